@@ -61,6 +61,7 @@ func (j *Journal) BeginCheckpoint() *Checkpoint {
 	if j.cur.end == headerBytes {
 		j.Settle(0, 1, 1) // of no queue: a segment without a record is not there when the log is read
 	}
+	j.settle = nil // a later range must not join a record that the checkpoint skips
 	c := &Checkpoint{j: j, pos: j.cur.base + uint64(j.cur.end)}
 	j.log.Load().each(func(s *segment) {
 		t := s.topology.Load()

@@ -65,7 +65,7 @@
 //	     4 seal      the segment's last record: another segment follows
 //	     5 closed    the last record of a clean shutdown, in a commit of its own
 //	     6 moved     as publish: a message copied forward by compaction (see compact.go)
-//	     7           reserved
+//	     7 state     body: per-queue state (see AppendState)
 //	     8 batch     body: count records that hold together, each with its own head
 //
 // A record lies in one segment. One that is larger than a segment has a file of its own, which

@@ -204,7 +204,7 @@ func TestReadGivesThePayload(t *testing.T) {
 		if err := j.Read(j.Committed()+8, nil); err == nil {
 			t.Fatal("read past the committed position")
 		}
-		if err := j.Read(big.pos+8, nil); !errors.Is(err, errRecord) {
+		if err := j.Read(big.pos+8, nil); !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("read between records: %v", err)
 		}
 		if err := j.Read(0, nil); !errors.Is(err, errGone) {
@@ -234,7 +234,7 @@ func TestReadVerifies(t *testing.T) {
 				f.WriteAt(b[:], int64(e.pos)%o.SegmentBytes+at)
 			}
 			flip()
-			if err := j.Read(e.pos, func([]byte) error { t.Fatal("a damaged record"); return nil }); !errors.Is(err, errRecord) {
+			if err := j.Read(e.pos, func([]byte) error { t.Fatal("a damaged record"); return nil }); !errors.Is(err, ErrCorrupt) {
 				t.Fatalf("byte %d: %v", at, err)
 			}
 			flip()

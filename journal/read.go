@@ -12,6 +12,8 @@ import (
 // Read gives f the payload of the message or topology record at pos, which must be committed and
 // must have a target that the caller has not freed. The payload is valid during the call. The
 // record's checksum is verified each time. Any goroutine; f must not append.
+//
+// Only an error that matches ErrCorrupt is permanent. Any other read may succeed when retried.
 func (j *Journal) Read(pos Position, f func(payload []byte) error) error {
 	s := j.log.Load().find(pos >> j.shift)
 	if s == nil || pos < s.base+headerBytes {
@@ -27,55 +29,80 @@ func (j *Journal) Read(pos Position, f func(payload []byte) error) error {
 		return fmt.Errorf("read journal at %d: %w", pos, err)
 	}
 	off := int64(pos - s.base)
-	if m == nil {
-		buf, err := readRecord(r, off, s.epoch, pos)
-		if err != nil {
-			return fmt.Errorf("read journal at %d: %s, offset %d: %w", pos, s.name, off, err)
-		}
-		defer buf.Release()
-		m, off = buf.B, 0
-	}
 	var h head
-	err = guard(func() (err error) {
-		h, err = verify(m[min(off, int64(len(m))):], int64(pos-s.base), s.epoch, pos)
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("read journal at %d: %s, offset %d: %w", pos, s.name, int64(pos-s.base), err)
+	var rec []byte
+	var buf *pool.Buf
+	if m != nil {
+		rec = m[min(off, int64(len(m))):]
+		err = guard(func() (err error) {
+			h, err = verify(rec, off, s.epoch, pos)
+			return err
+		})
+	} else {
+		h, buf, err = readRecord(r, off, s.epoch, pos)
 	}
-	body := m[off+recordHead : off+h.length]
+	if err == ErrCorrupt {
+		h, buf, err = s.reread(pos)
+	}
+	if err != nil {
+		return fmt.Errorf("read journal at %d: %s, offset %d: %w", pos, s.name, off, err)
+	}
+	if buf != nil {
+		defer buf.Release()
+		rec = buf.B
+	}
+	body := rec[recordHead:h.length]
 	if h.kind == kindPublish || h.kind == kindMoved {
 		body = body[h.count*targetBytes:]
 	}
 	return f(body)
 }
 
-var errRecord = errors.New("the record is damaged")
+// ErrCorrupt reports proven corruption: a record failed its checksum, and failed it again when
+// read in full through a new file descriptor.
+var ErrCorrupt = errors.New("the record is damaged")
 
 func verify(b []byte, off int64, epoch uint64, pos Position) (head, error) {
 	h, ok := parseHead(b, off, epoch, pos)
-	if !ok || !h.intact(b, epoch) || !h.wellFormed() {
-		return head{}, errRecord
+	if !ok || !h.intact(b, epoch) {
+		return head{}, ErrCorrupt
+	}
+	if !h.wellFormed() {
+		return head{}, errVersion
 	}
 	return h, nil
 }
 
-// readRecord copies a record out of a file that cannot be mapped.
-func readRecord(r io.ReaderAt, off int64, epoch uint64, pos Position) (*pool.Buf, error) {
+// reread reads a record without the segment's mapping, to confirm a checksum mismatch.
+func (s *segment) reread(pos Position) (head, *pool.Buf, error) {
+	f, err := s.fs.Open(s.name)
+	if err != nil {
+		return head{}, nil, err
+	}
+	defer f.Close()
+	return readRecord(f, int64(pos-s.base), s.epoch, pos)
+}
+
+// readRecord copies a record out of a file and verifies it.
+func readRecord(r io.ReaderAt, off int64, epoch uint64, pos Position) (head, *pool.Buf, error) {
 	var b [recordHead]byte
 	if _, err := r.ReadAt(b[:], off); err != nil {
-		return nil, err
+		return head{}, nil, err
 	}
 	h, ok := parseHead(b[:], off, epoch, pos)
 	if !ok || h.length > MaxRecord {
-		return nil, errRecord
+		return head{}, nil, ErrCorrupt
 	}
 	buf := pool.Get(int(h.length), pool.Receiving)
-	if _, err := r.ReadAt(buf.B, off); err != nil {
-		buf.Release()
-		return nil, err
+	_, err := r.ReadAt(buf.B, off)
+	if err == nil {
+		h, err = verify(buf.B, off, epoch, pos)
 	}
-	return buf, nil
+	if err != nil {
+		buf.Release()
+		return head{}, nil, err
+	}
+	return h, buf, nil
 }
 
 // guard turns a memory fault in do, which the kernel raises when it cannot read a page of a

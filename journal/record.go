@@ -21,7 +21,7 @@ const (
 	maxCount = 1<<24 - 1
 )
 
-// kind says what a record is. Part of the disk format: the number 7 is reserved.
+// kind says what a record is. Part of the disk format.
 type kind uint8
 
 const (
@@ -31,6 +31,7 @@ const (
 	kindSeal     kind = 4 // the last record of a segment: another segment follows
 	kindClosed   kind = 5 // the last record of a clean shutdown
 	kindMoved    kind = 6 // a message copied forward: its place for these targets is here now
+	kindState    kind = 7 // per-queue state, since data format 2
 	kindBatch    kind = 8 // its body is records that hold together
 )
 
@@ -110,7 +111,7 @@ func (h head) wellFormed() bool {
 		return int64(h.count)*targetBytes <= body
 	case kindSettle:
 		return int64(h.count)*rangeBytes == body
-	case kindTopology:
+	case kindTopology, kindState:
 		return h.count == 0
 	case kindBatch:
 		return h.count > 0 && body >= recordHead && body%alignment == 0

@@ -390,6 +390,10 @@ func (p *replayer) replay(data []byte, off int64) error {
 		case kindTopology:
 			p.s.topology.Store(pos)
 			err = p.r.Topology(pos, b)
+		case kindState:
+			if r, ok := p.r.(StateReplay); ok {
+				err = r.State(pos, b)
+			}
 		case kindBatch:
 			if p.batch {
 				return fmt.Errorf("record at %d: %w", off, errVersion)

@@ -21,7 +21,7 @@ import (
 )
 
 // Format is the version of the data directory's layout, in node.json.
-const Format = 1
+const Format = 2
 
 // level is the RabbitMQ version whose definitions format this is.
 const level = "3.13.7"
@@ -329,7 +329,7 @@ func Save(fsys vfs.FS, path string, s *broker.Snapshot) error {
 func CheckFormat(fsys vfs.FS, path string) error {
 	p, err := vfs.ReadFile(fsys, path, maxBytes)
 	if errors.Is(err, fs.ErrNotExist) {
-		return vfs.WriteFile(fsys, path, fmt.Appendf(nil, "{\"format\": %d}\n", Format))
+		return WriteFormat(fsys, path)
 	}
 	if err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
@@ -344,6 +344,12 @@ func CheckFormat(fsys vfs.FS, path string) error {
 		return fmt.Errorf("the data directory has format %d and this version reads up to %d: start the newer version that wrote it", n.Format, Format)
 	}
 	return nil
+}
+
+// WriteFormat records the current format in node.json, after which older releases refuse the
+// directory.
+func WriteFormat(fsys vfs.FS, path string) error {
+	return vfs.WriteFile(fsys, path, fmt.Appendf(nil, "{\"format\": %d}\n", Format))
 }
 
 // putUsers writes users and permissions.
