@@ -15,6 +15,7 @@ import (
 
 	"github.com/firemq/firemq/bench"
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/procgroup"
 )
 
 // node is one broker that can be started, stopped and loaded. One goroutine uses it.
@@ -91,7 +92,7 @@ func (n *native) start(ctx context.Context) (time.Duration, error) {
 	n.cmd = exec.Command(command[0], command[1:]...)
 	n.cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + n.inside()}, env...)
 	n.cmd.Stdout, n.cmd.Stderr = n.log, n.log
-	n.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	procgroup.Isolate(n.cmd)
 	began := time.Now()
 	if err := n.cmd.Start(); err != nil {
 		return 0, fmt.Errorf("start %s: %w", n.kind.name, err)
@@ -133,7 +134,7 @@ func (n *native) signal(sig syscall.Signal) error {
 	if n.cmd == nil {
 		return nil
 	}
-	if err := syscall.Kill(-n.cmd.Process.Pid, sig); err != nil {
+	if err := procgroup.Signal(n.cmd, sig); err != nil {
 		return fmt.Errorf("%s to %s: %w", sig, n.kind.name, err)
 	}
 	return nil
@@ -159,15 +160,15 @@ func (n *native) end(sig syscall.Signal) error {
 }
 
 func (n *native) freeze(on bool) error {
-	if on {
-		return n.signal(syscall.SIGSTOP)
+	if n.cmd == nil {
+		return nil
 	}
-	return n.signal(syscall.SIGCONT)
+	return procgroup.Suspend(n.cmd, on)
 }
 
 func (n *native) remove() {
 	if n.cmd != nil {
-		n.signal(syscall.SIGCONT)
+		n.freeze(false)
 		n.kill()
 	}
 	if n.kind.cleanup != nil {

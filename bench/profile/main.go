@@ -192,13 +192,6 @@ func (s subject) locks(preset string) ([]lock, *bench.Report, time.Duration, err
 	return byLock(after, make(sources)), rep, used, nil
 }
 
-// cpuTime is what this process has used so far.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	syscall.Getrusage(syscall.RUSAGE_SELF, &u) // of oneself it cannot fail
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
 const (
 	// steady is the messages a second at which allocations are counted: so few that the queue does not grow,
 	// whose messages would be counted as well.

@@ -20,6 +20,8 @@ var arrows = map[string][]string{
 	// RabbitMQ's command lines.
 	"internal/rabbitmqctl": {"broker/auth", "internal/misspelt", "mgmt/api"},
 
+	"internal/procgroup": {},
+
 	// What clients and the broker have in common of transports.
 	"internal/websocket": {},
 	"internal/transport": {"internal/websocket"},
@@ -62,7 +64,7 @@ var arrows = map[string][]string{
 	"sdk/go":        {"frames/fmq1", "frames/table", "internal/transport"},
 	"bench":         {"frames/amqp", "frames/fmq1", "frames/table", "internal/transport", "server"},
 	"bench/plot":    {},
-	"bench/compare": {"bench", "bench/plot", "internal/ports"},
+	"bench/compare": {"bench", "bench/plot", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
 	"cmd/firemq":    {"bench", "bench/plot", "internal/misspelt", "internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
 
@@ -101,7 +103,7 @@ var testArrows = map[string][]string{
 	"test/compat":          {"test/internal/brokertest"},
 	"test/conformance":     {"test/internal/brokertest"},
 	"test/crash":           {"sdk/go", "test/internal/brokertest"},
-	"test/oracle":          {"broker", "broker/auth", "broker/policy", "frames/amqp", "frames/amqp/text", "frames/table", "internal/ports", "internal/rabbitmqctl", "server"},
+	"test/oracle":          {"broker", "broker/auth", "broker/policy", "frames/amqp", "frames/amqp/text", "frames/table", "internal/ports", "internal/procgroup", "internal/rabbitmqctl", "server", "test/internal/brokertest"},
 	"test/pressure":        {"bench/plot", "frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go", "test/internal/brokertest"},
 	"test/scale":           {"test/internal/brokertest"},
 	"test/ui":              {"test/internal/brokertest"},

@@ -210,7 +210,7 @@ func startPrometheus(t *testing.T, b *brokertest.Broker) *prometheus {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(program, "--config.file="+file, "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address=127.0.0.1:0")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = brokertest.DieWithParent(syscall.SIGKILL)
 	log, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func Root() string {
 }
 
 // Need skips the test unless a file that "make deps" installs is there, or fails it when
-// FIREMQ_REQUIRE_CLIENTS is set, as "make test" does. The path is from the top folder, or absolute.
+// FIREMQ_REQUIRE_CLIENTS is set, as "make test-interop" does. The path is from the top folder, or absolute.
 func Need(t testing.TB, path ...string) string {
 	t.Helper()
 	file := filepath.Join(path...)
@@ -176,7 +176,7 @@ func start(bin string, o Options) (*Broker, error) {
 	b.cmd = exec.Command(bin, append(args, o.Flags...)...)
 	b.cmd.Dir, b.cmd.Env = os.TempDir(), environ()
 	b.cmd.Stdout, b.cmd.Stderr = b.out, b.out
-	b.cmd.SysProcAttr = dieWithParent()
+	b.cmd.SysProcAttr = DieWithParent(syscall.SIGKILL)
 	if err := b.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start firemq: %w", err)
 	}
@@ -295,7 +295,7 @@ func Run(t testing.TB, stdin string, env []string, args ...string) Result {
 	cmd := exec.CommandContext(ctx, Binary(t), args...)
 	cmd.Dir, cmd.Env = os.TempDir(), append(environ(), env...)
 	cmd.Stdin = strings.NewReader(stdin)
-	cmd.SysProcAttr = dieWithParent()
+	cmd.SysProcAttr = DieWithParent(syscall.SIGKILL)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()

@@ -2,7 +2,7 @@ package brokertest
 
 import "syscall"
 
-// dieWithParent has the kernel kill the child when the test process dies, whatever ended it.
-func dieWithParent() *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+// DieWithParent has the kernel send sig to a child process when the test process dies.
+func DieWithParent(sig syscall.Signal) *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Pdeathsig: sig}
 }

@@ -4,5 +4,5 @@ package brokertest
 
 import "syscall"
 
-// dieWithParent is Linux's; elsewhere a test process that is killed leaves its brokers running.
-func dieWithParent() *syscall.SysProcAttr { return nil }
+// DieWithParent is Linux's; elsewhere a test process that is killed leaves its brokers running.
+func DieWithParent(syscall.Signal) *syscall.SysProcAttr { return nil }
