@@ -145,6 +145,7 @@ type Broker struct {
 	// committing is held for reading while a transaction takes effect and is appended. Taken with
 	// no other lock held.
 	committing sync.RWMutex
+	commits    backgroundCommits
 
 	connMu sync.Mutex
 	conns  map[*Conn]struct{} // guarded by connMu
@@ -322,6 +323,7 @@ func (b *Broker) Close() error {
 	b.connMu.Lock()
 	b.closed = true
 	b.connMu.Unlock()
+	b.commits.pending.Wait()
 	b.timers.stop()
 	b.upkeep.stop()
 	var err error

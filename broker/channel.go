@@ -393,6 +393,7 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		ch.peer.Unlock()
 		return false, nil
 	}
+	c.charge(1 + int(entry.Size/bytesPerUnit))
 	if entry.Msg == nil {
 		m, err := c.b.load(entry.Pos)
 		if err != nil {

@@ -85,6 +85,9 @@ type Conn struct {
 	// Channel.Answer, 0 for nothing.
 	changed journal.Position
 
+	work       int  // charged in this turn; see turnBudget
+	committing bool // a commit runs in the background; counted in kept
+
 	kept  atomic.Int64 // answers that wait on its channels, and one more while it Rests
 	paced paced
 	held  int64 // its part of Broker.unfinished
@@ -225,9 +228,7 @@ func (c *Conn) EndTurn() (*Channel, *Error) {
 	if c.turn.now != 0 {
 		c.turn.end()
 	}
-	if c.paced.verbs > 0 {
-		c.settleUp()
-	}
+	c.renewBudget()
 	c.owing = false
 	return nil, nil
 }

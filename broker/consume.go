@@ -203,6 +203,7 @@ func (c *Conn) Recheck() {
 		list = append(list, k)
 	}
 	c.mu.Unlock()
+	c.charge(len(list))
 	t := c.begin()
 	for _, k := range list {
 		if k.q.replies {

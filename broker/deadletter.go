@@ -80,11 +80,15 @@ func (g *burial) pop() (d deadItem) {
 func (t *turn) burySome(g *burial, limit int) {
 	t.spill = t.b.spills()
 	defer func() { t.spill = false }()
-	for bytes := int64(0); limit > 0 && bytes < buryBytes && !g.done(); limit-- {
+	// A drop costs about as much as the enqueue that caused it, so a turn can afford all of its own.
+	// Leaving them to upkeep would let a wide fanout into full queues build an unbounded backlog.
+	drops, enqueues := 4*turnBudget, t.enqueues+turnBudget
+	for bytes := int64(0); limit > 0 && drops > 0 && bytes < buryBytes && t.enqueues < enqueues && !g.done(); drops-- {
 		d := g.pop()
 		strategy := 0
 		if s := d.q.settings.Load(); s.DeadLetterExchange != nil {
 			strategy = 1
+			limit--
 			bytes += weight(d.Entry.Size)
 			t.deadLetter(&d, &s.Settings)
 		}

@@ -196,6 +196,6 @@ func (c *Conn) goOn() {
 	}
 }
 
-// Rests reports that the connection had its part of other verbs than those for messages: nothing more is to be
-// carried out before Peer.Answered. By the reader.
-func (c *Conn) Rests() bool { return c.paced.waits.Load() }
+// Rests reports that the session must not process another frame before Peer.Answered: the connection
+// is throttled, has spent its turn budget, or waits for a background commit. By the reader.
+func (c *Conn) Rests() bool { return c.committing || c.paced.waits.Load() }

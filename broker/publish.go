@@ -69,6 +69,7 @@ func (ch *Channel) Publish(p *Publish) *Error {
 	} else {
 		pub.queues = r.Queues
 	}
+	ch.conn.charge(len(pub.queues) + ch.routes.TakeSteps())
 	if ch.tx != nil {
 		return ch.tx.addPublish(ch, pub)
 	}
@@ -407,6 +408,7 @@ func (b *Broker) enqueue(t *turn, pubs []publish) journal.Position {
 
 // beginEnqueue prepares the turn's scratch for publishes to n queues each.
 func (b *Broker) beginEnqueue(t *turn, pubs []publish, n int) {
+	t.enqueues += len(pubs) * n
 	t.targets = grow(t.targets, len(pubs)*n)
 	t.counts = grow(t.counts, len(pubs))
 	t.refused = grow(t.refused, len(pubs))

@@ -218,12 +218,20 @@ func (ch *Channel) unknownTag(o op) *Error {
 // finish carries out resolved settlements, one lock of a queue for each run of its deliveries, and of
 // each ring the oldest now, see settleAll.
 func (ch *Channel) finish(now int) {
-	if len(ch.settling.list)+len(ch.settling.whole) > 0 {
-		ch.conn.lateOwed = 0
+	s, c := &ch.settling, ch.conn
+	if len(s.list)+len(s.whole) == 0 {
+		return
 	}
-	if list := ch.settling.list; len(list) > 0 {
-		t := ch.conn.begin()
-		ch.conn.carried(len(list), t.now)
+	t := c.begin()
+	c.lateOwed = 0
+	c.carried(len(s.list), t.now)
+	c.charge(len(s.list) + len(s.whole)*settleNow)
+	ch.applySettlements(t, s, now)
+}
+
+// applySettlements is the part of finish that any goroutine may run. It empties all.
+func (ch *Channel) applySettlements(t *turn, all *settlements, now int) {
+	if list := all.list; len(list) > 0 {
 		for i := 0; i < len(list); {
 			q := list[i].q
 			q.mu.Lock()
@@ -239,15 +247,14 @@ func (ch *Channel) finish(now int) {
 		}
 		ch.roomier(t)
 		clear(list)
-		ch.settling.list = kept(list)
+		all.list = kept(list)
 	}
-	if whole := ch.settling.whole; len(whole) > 0 {
-		t := ch.conn.begin()
+	if whole := all.whole; len(whole) > 0 {
 		for i := range whole {
 			ch.settleAll(t, whole[i], now)
 			whole[i] = settleAll{}
 		}
-		ch.settling.whole = whole[:0]
+		all.whole = whole[:0]
 	}
 }
 

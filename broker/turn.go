@@ -31,6 +31,9 @@ type turn struct {
 	served []*Consumer
 	lists  [][]queue.Entry
 
+	// enqueues is a running total; callers bound their work by its difference.
+	enqueues int
+
 	// batch collects the records of the transaction that is being committed, nil else.
 	batch *txBatch
 

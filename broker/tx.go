@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"math"
 	"slices"
 
 	"github.com/firemq/firemq/broker/message"
@@ -25,6 +24,9 @@ const (
 type transaction struct {
 	pubs  []publish
 	bytes int64 // what its publishes take in the journal
+
+	enqueues int       // destinations of all its publishes
+	commit   *txCommit // running in the background, or nil
 }
 
 // TxSelect makes the channel transactional; again is a no-op. Errors: PreconditionFailed in
@@ -100,72 +102,6 @@ func (b *txBatch) append(t *turn) (pos journal.Position) {
 	return pos
 }
 
-// TxCommit carries out the transaction: publishes, then settlements. In the journal they are one
-// record, so that a crash leaves all of it or nothing; what it dead-letters follows. Sink.Committed
-// comes when it is safe. Errors: PreconditionFailed (not transactional, or a queue refused a publish).
-func (ch *Channel) TxCommit() *Error {
-	if ch.tx == nil {
-		return refuse(PreconditionFailed, "channel is not transactional")
-	}
-	tx, t, b := ch.tx, ch.conn.begin(), ch.conn.b
-	t.record() // what was settled before is not part of it
-	if b.journal != nil {
-		t.batch = &txBatch{}
-		b.committing.RLock()
-	}
-	for i := range tx.pubs {
-		tx.pubs[i].seq = 0
-	}
-	ch.conn.carried(len(tx.pubs), t.now)
-	partial := false
-	t.spill = b.spills() && ch.conn.owes()
-	for i := 0; i < len(tx.pubs); {
-		j := i + runOf(tx.pubs[i:])
-		if b.opt.Tracer != nil {
-			ch.beginSpans(t, tx.pubs[i:j])
-		}
-		ch.received(tx.pubs[i:j])
-		var refused []refusal
-		if allGone(tx.pubs[i].queues) {
-			ch.unroutable(t, tx.pubs[i:j])
-		} else {
-			b.enqueue(t, tx.pubs[i:j])
-			refused = t.refused
-			for _, r := range t.refused {
-				partial = partial || r.why != taken
-			}
-		}
-		if b.opt.Tracer != nil {
-			ch.endSpans(t, tx.pubs[i:j], refused)
-		}
-		i = j
-	}
-	t.spill = false
-	tx.dropPublishes(ch)
-	ch.peer.Lock()
-	ch.settling, ch.inTx = ch.inTx, settlements{}
-	ch.txOps.Store(0)
-	ch.countAcks()
-	ch.peer.Unlock()
-	arrangeTx(ch.settling.list)
-	ch.finish(math.MaxInt)
-	pos := journal.Position(0)
-	if t.batch != nil {
-		pos = max(t.batch.append(t), t.batch.original)
-		t.batch = nil
-		b.committing.RUnlock()
-	}
-	if partial {
-		return refuse(PreconditionFailed, "partial tx completion")
-	}
-	ch.peer.Lock()
-	ch.pledge(pledge{pos: pos, tx: true})
-	ch.peer.Unlock()
-	ch.settleConfirms(t)
-	ch.pushBack()
-	return nil
-}
-
 // allGone reports whether none of the queues that a message was routed to is left.
 func allGone(queues []*Queue) bool {
 	for _, q := range queues {
@@ -197,6 +133,9 @@ func (ch *Channel) rollback() {
 	}
 	ch.tx.dropPublishes(ch)
 	ch.peer.Lock()
+	if c := ch.tx.commit; c != nil {
+		c.cancelled = true
+	}
 	ch.putBack()
 	ch.peer.Unlock()
 }
@@ -207,6 +146,7 @@ func (ch *Channel) putBack() {
 	if n == 0 {
 		return
 	}
+	ch.conn.charge(n + ch.unacked.live)
 	all := make([]slot, 0, n+ch.unacked.live)
 	for i := range ch.inTx.list {
 		all = append(all, ch.inTx.list[i].slot)
@@ -234,7 +174,7 @@ func (ch *Channel) putBack() {
 func (tx *transaction) dropPublishes(ch *Channel) {
 	ch.conn.Hold(-tx.bytes)
 	clear(tx.pubs)
-	tx.pubs, tx.bytes = kept(tx.pubs), 0
+	tx.pubs, tx.bytes, tx.enqueues = kept(tx.pubs), 0, 0
 	ch.txPubs.Store(0)
 }
 
@@ -258,6 +198,7 @@ func (tx *transaction) addPublish(ch *Channel, p publish) *Error {
 	}
 	ch.txPubs.Store(int32(len(tx.pubs)))
 	tx.bytes += size
+	tx.enqueues += len(p.queues)
 	ch.conn.Publishing()
 	return nil
 }

@@ -71,6 +71,7 @@ type Conn struct {
 	received, reads atomic.Uint64 // written by the reader
 
 	closing atomic.Bool // OnData is not called any more
+	slow    atomic.Bool // the last run of its tasks took slowTurn or longer
 
 	// The number of OnTick and OnDrained calls going on, and the bits notOpen and ended: no more then.
 	callbacks     atomic.Int32
@@ -226,7 +227,8 @@ func (c *Conn) onData(b []byte) (n, want int) {
 }
 
 // Do runs f in the reader context, between two OnData calls, and flushes the outbox after it. It
-// is dropped when the connection is gone. Any goroutine, outbox not locked.
+// is dropped when the connection is gone. Any goroutine, outbox not locked. Other connections are
+// served between a task and any task that it posts.
 func (c *Conn) Do(f func()) {
 	c.ctl.Lock()
 	defer c.ctl.Unlock()
@@ -239,8 +241,13 @@ func (c *Conn) Do(f func()) {
 	}
 }
 
-// runTasks runs what Do was called with so far. By the reader.
-func (c *Conn) runTasks() {
+// slowTurn separates connections that work through a backlog from those with brief tasks. Slow
+// connections queue for their next turn among themselves, so that they do not delay the others.
+const slowTurn = 500 * time.Microsecond
+
+// runTasks runs the tasks posted so far and returns how long they took. By the reader.
+func (c *Conn) runTasks() time.Duration {
+	start := time.Now()
 	began := c.meter.begin()
 	c.ctl.Lock()
 	tasks := c.tasks
@@ -251,6 +258,9 @@ func (c *Conn) runTasks() {
 	}
 	c.Flush()
 	c.meter.end(began)
+	took := time.Since(start)
+	c.slow.Store(took >= slowTurn)
+	return took
 }
 
 func (c *Conn) runTask(f func()) {

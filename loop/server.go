@@ -77,6 +77,7 @@ type Server struct {
 	accepting chan struct{}  // closed by CloseListeners
 	upgrading chan struct{}  // has an element while a WebSocket waits to be taken
 	computing chan struct{}  // has an element for each TLS handshake that computes; as many as processors
+	slowTurns chan struct{}  // limits concurrent turns of slow goroutine connections to Options.Loops
 	readers   sync.WaitGroup // goroutines of goroutine connections
 	ticker    sync.WaitGroup
 	stopTick  chan struct{}
@@ -110,6 +111,7 @@ func New(opt Options) (*Server, error) {
 		return nil, fmt.Errorf("loop: low-water mark %d is above the high-water mark %d", opt.Low, opt.High)
 	}
 	s := &Server{opt: opt, maxConns: opt.MaxConns, loops: make([]meter, opt.Loops), accepting: make(chan struct{}), upgrading: make(chan struct{}, 1), computing: make(chan struct{}, runtime.GOMAXPROCS(0)), stopTick: make(chan struct{})}
+	s.slowTurns = make(chan struct{}, opt.Loops)
 	if !opt.Goroutines {
 		var err error
 		if s.engine, err = newEngine(s); err != nil {

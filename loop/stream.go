@@ -4,6 +4,7 @@ import (
 	"io"
 	"math"
 	"net"
+	"runtime"
 	"sync"
 
 	"github.com/firemq/firemq/pool"
@@ -46,6 +47,11 @@ func (t *stream) prepare(s *Server, tr transport) {
 		defer s.readers.Done()
 		t.turn.Lock()
 		defer t.turn.Unlock()
+		if t.slow.Load() {
+			s.slowTurns <- struct{}{}
+			defer func() { <-s.slowTurns }()
+			runtime.Gosched() // the handoff would put this goroutine ahead of all runnable ones
+		}
 		t.runTasks()
 	}
 }

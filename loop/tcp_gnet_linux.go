@@ -3,7 +3,6 @@
 package loop
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -33,6 +32,8 @@ type gnetEngine struct {
 	writes  *poller                           // immutable
 	reads   *poller                           // of who is read with care; immutable
 	epollOf func(gnet.EventLoop) (int, error) // immutable; epollOf but in tests
+
+	runQueues map[gnet.EventLoop]*runQueue // immutable once the engine has started
 }
 
 func newEngine(s *Server) (engine, error) { return newGnetEngine(s, epollOf) }
@@ -59,6 +60,10 @@ func newGnetEngine(s *Server, epollOf func(gnet.EventLoop) (int, error)) (engine
 		e.reads.stop()
 		return nil, fmt.Errorf("start event loops: %w", err)
 	}
+	if err := e.startRunQueues(); err != nil {
+		e.stop()
+		return nil, fmt.Errorf("start run queues: %w", err)
+	}
 	if err := e.check(); err != nil {
 		e.stop()
 		return nil, fmt.Errorf("check event loops: %w", err)
@@ -70,6 +75,9 @@ func newGnetEngine(s *Server, epollOf func(gnet.EventLoop) (int, error)) (engine
 func (e *gnetEngine) stop() {
 	if err := e.client.Stop(); err != nil {
 		e.srv.opt.Log.Error("event loops ended with an error", "err", err)
+	}
+	for _, q := range e.runQueues {
+		unix.Close(q.signal)
 	}
 	e.writes.stop()
 	e.reads.stop()
@@ -90,7 +98,12 @@ func (e *gnetEngine) enroll(nc net.Conn, h Handler) error {
 }
 
 func (e *gnetEngine) OnOpen(gc gnet.Conn) ([]byte, gnet.Action) {
+	if q, ok := gc.Context().(*runQueue); ok {
+		q.loop = gc.EventLoop()
+		return nil, gnet.None
+	}
 	t := gc.Context().(*gnetTCP)
+	t.runQueue = e.runQueues[gc.EventLoop()]
 	h := t.handler
 	t.gc, t.fd, t.handler = gc, gc.Fd(), nil
 	var err error
@@ -107,12 +120,20 @@ func (e *gnetEngine) OnOpen(gc gnet.Conn) ([]byte, gnet.Action) {
 
 func (e *gnetEngine) OnTraffic(gc gnet.Conn) gnet.Action {
 	b, _ := gc.Next(-1) // all of it, so that nothing gets into gnet's own buffers
-	gc.Context().(*gnetTCP).feed(b)
+	switch c := gc.Context().(type) {
+	case *gnetTCP:
+		c.feed(b)
+	case *runQueue:
+		c.run()
+	}
 	return gnet.None
 }
 
 func (e *gnetEngine) OnClose(gc gnet.Conn, err error) gnet.Action {
-	t := gc.Context().(*gnetTCP)
+	t, ok := gc.Context().(*gnetTCP)
+	if !ok { // a run queue: the engine is stopping
+		return gnet.None
+	}
 	switch {
 	case errors.Is(err, io.EOF):
 		// gnet says so of a reset as well when it did not read.
@@ -147,6 +168,9 @@ type gnetTCP struct {
 	gc    gnet.Conn
 	fd    int
 	epoll int // of its event loop
+
+	runQueue *runQueue // of its event loop; set by OnOpen
+	next     *gnetTCP  // guarded by runQueue.mu
 
 	wmu sync.Mutex // over each system call of the sending side
 	// Guarded by wmu.
@@ -287,13 +311,7 @@ func (t *gnetTCP) careful(again bool) bool {
 	return true
 }
 
-func (t *gnetTCP) wake() {
-	// It fails only if the loops are stopped, and then no connection is left.
-	_ = t.gc.EventLoop().Execute(context.Background(), gnet.RunnableFunc(func(context.Context) error {
-		t.runTasks()
-		return nil
-	}))
-}
+func (t *gnetTCP) wake() { t.runQueue.add(t) }
 
 func (t *gnetTCP) close() { _ = t.gc.Close() } // queued for the loop, from where OnClose is called
 
@@ -410,17 +428,11 @@ func (p *poller) stop() {
 
 // check proves with one connection that this gnet can be paused and resumed.
 func (e *gnetEngine) check() error {
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return os.NewSyscallError("socketpair", err)
-	}
-	defer unix.Close(fds[1])
-	f := os.NewFile(uintptr(fds[0]), "check")
-	nc, err := net.FileConn(f)
-	f.Close()
+	nc, peer, err := socketPair()
 	if err != nil {
 		return err
 	}
+	defer unix.Close(peer)
 	p := &probe{closed: make(chan struct{})}
 	var conn *Conn
 	e.srv.mu.Lock()
@@ -443,7 +455,7 @@ func (e *gnetEngine) check() error {
 		case 2:
 			conn.Resume(1)
 		}
-		if _, err := unix.Write(fds[1], []byte{0}); err != nil {
+		if _, err := unix.Write(peer, []byte{0}); err != nil {
 			return os.NewSyscallError("write", err)
 		}
 		n, err := p.received(conn)

@@ -115,6 +115,14 @@ func (c *Cache[Q]) RouteKeys(dst []Q, exchange []byte, keys [][]byte, m Message)
 	return c.w.end(), o == routed
 }
 
+// TakeSteps returns the routing work since the last call: the number of exchanges, bindings and
+// pattern nodes examined. A cache hit takes no steps.
+func (c *Cache[Q]) TakeSteps() int {
+	n := c.w.steps
+	c.w.steps = 0
+	return n
+}
+
 func (e *Entry[Q]) is(exchange, key []byte) bool {
 	return bytes.Equal(e.name[e.cut:], key) && bytes.Equal(e.name[:e.cut], exchange)
 }

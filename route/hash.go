@@ -163,6 +163,7 @@ func (x *hashIndex[Q]) match(w *walk[Q]) bool {
 		return false
 	}
 	h := x.on.hash(w.keys, w.headers, &w.props)
+	w.steps += len(x.shares)
 	var winner *node[Q]
 	best := math.Inf(1)
 	for i := range x.shares {

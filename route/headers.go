@@ -99,9 +99,13 @@ func (x *headersIndex[Q]) match(w *walk[Q]) bool {
 	return matched
 }
 
+// comparisonsPerStep is how many header name comparisons count as one routing step.
+const comparisonsPerStep = 32
+
 // takeMatching takes the destinations of those bindings whose rule the headers meet.
 func (w *walk[Q]) takeMatching(bindings []*binding[Q]) (matched bool) {
 	for _, b := range bindings {
+		w.steps += 1 + len(b.rule.criteria)*len(w.headers)/comparisonsPerStep
 		if b.rule.match(w.headers) {
 			w.takeNode(b.id.dst)
 			matched = true

@@ -179,6 +179,7 @@ func (x *topicIndex[Q]) matchKey(w *walk[Q], s *topicState[Q], key []byte) bool 
 		var word []byte
 		word, key, more = bytes.Cut(key, dot)
 		s.next = s.next[:0]
+		w.steps += len(s.now) + len(s.hashes)
 		for _, n := range s.now {
 			s.step(n, word)
 		}

@@ -35,6 +35,8 @@ type walk[Q comparable] struct {
 	record bool  // whether to note deps
 
 	topic topicState[Q]
+
+	steps int // see Cache.TakeSteps
 }
 
 // dep is a counter and the value it had when routing relied on it.
@@ -103,6 +105,7 @@ func emptied[K comparable](m map[K]struct{}) map[K]struct{} {
 // with m nil the walk ends at the first exchange that looks at the message.
 func (w *walk[Q]) run(seed uint64, vhost, exchange string, nameHash uint64, m Message) outcome {
 	if exchange == "" {
+		w.steps += len(w.keys)
 		for _, key := range w.keys {
 			w.toQueue(seed, vhost, key)
 		}
@@ -115,6 +118,7 @@ func (w *walk[Q]) run(seed uint64, vhost, exchange string, nameHash uint64, m Me
 	w.reach(first)
 	for i := 0; i < len(w.queue); i++ {
 		ex := w.queue[i]
+		w.steps += len(w.keys)
 		if ex.reads != 0 && m != nil {
 			w.read(ex.reads, m)
 		}
@@ -201,12 +205,14 @@ func (w *walk[Q]) take(k *bucket[Q]) {
 	if len(w.out) == w.base {
 		w.out = append(w.out, k.queues.items...)
 	} else {
+		w.steps += len(k.queues.items)
 		for _, q := range k.queues.items {
 			if !w.has(q) {
 				w.out = append(w.out, q)
 			}
 		}
 	}
+	w.steps += len(k.exchanges.items)
 	for _, ex := range k.exchanges.items {
 		w.reach(ex)
 	}

@@ -1,6 +1,9 @@
 package amqp
 
-import "github.com/firemq/firemq/frames/amqp"
+import (
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/frames/amqp"
+)
 
 // txSelect is tx.select.
 func (ch *channel) txSelect(args []byte) {
@@ -17,9 +20,21 @@ func (ch *channel) txCommit(args []byte) {
 		return
 	}
 	ch.committing.Store(true)
-	if e := ch.bc.TxCommit(); e != nil {
+	ch.commitResult(ch.bc.StartTxCommit(ch.resumeCommit))
+}
+
+// resumeCommit returns to the connection's reader after a commit that ran in the background.
+func (ch *channel) resumeCommit(finish func() *broker.Error) {
+	ch.s.out.Do(func() {
+		ch.commitResult(finish())
+		ch.s.endTurn()
+	})
+}
+
+func (ch *channel) commitResult(e *broker.Error) {
+	if e != nil {
 		ch.committing.Store(false)
-		ch.refused(e, m.ID())
+		ch.refused(e, amqp.IDTxCommit)
 	}
 }
 
