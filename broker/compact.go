@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/firemq/firemq/broker/queue"
@@ -12,7 +13,7 @@ const (
 	// lookRecords is how many records are looked at with a queue locked.
 	lookRecords = 1024
 	// moveRecords and moveBytes bound what is copied with the queues concerned locked.
-	moveRecords = 64
+	moveRecords = 512
 	moveBytes   = 256 << 10
 )
 
@@ -21,13 +22,17 @@ type moving struct {
 	records []movedRecord
 	queues  map[uint64]*movedQueue
 	order   []*movedQueue // by id, the order in which they are locked
+
+	last  journal.Position // of the last copy, 0 for none
+	bytes int64            // upper bound of the copies' size
 }
 
 type movedRecord struct {
 	pos     journal.Position
 	due     int64
 	targets []journal.Target
-	payload []byte
+	payload []byte // nil once copied
+	weight  int64
 }
 
 type movedQueue struct {
@@ -35,65 +40,31 @@ type movedQueue struct {
 	moves []queue.Move // ascending (see compareMoves)
 }
 
-// compact copies what is live in the oldest segments forward for as long as that is worth it.
-func (u *upkeep) compact() {
-	for patient := false; ; patient = true {
-		number, ok := u.b.journal.Wasteful(2)
-		if !ok {
-			// A segment that is about to be freed anyway is given some time.
-			number, ok = u.b.journal.Wasteful(1)
-			ok = ok && (patient || number == u.stuck)
-		}
-		if !ok || number == u.moved || !u.move(number) {
-			return
-		}
-		// The segment goes when what was copied is safe. If it does not, what was on its way
-		// between a channel and its queue is copied with a later attempt.
-		u.moved = number
-	}
-}
-
-// move copies the live messages of a segment forward. False: it had to stop.
-func (u *upkeep) move(number uint64) bool {
-	b := u.b
-	for from := int64(0); ; {
-		var found []movedRecord
-		next, err := b.journal.Records(number, from, func(pos journal.Position, targets []journal.Target, payload []byte) bool {
-			found = append(found, movedRecord{pos: pos, due: dueOf(payload), targets: slices.Clone(targets)})
-			return len(found) < lookRecords
+// copyBatch reads the first records of live and appends copies of those that are still live. It
+// returns the batch, which the caller must pass to relocate, and the remaining records.
+func (b *Broker) copyBatch(live []movedRecord) (*moving, []movedRecord, error) {
+	n, bytes := 0, int64(0)
+	for ; n < min(len(live), moveRecords) && bytes < moveBytes; n++ {
+		r := &live[n]
+		err := b.journal.Read(r.pos, func(payload []byte) error {
+			r.payload, r.weight = slices.Clone(payload), payloadWeight(payload)
+			return nil
 		})
-		// Most are dead: what is not is read and looked at again.
-		for live := b.moving(found).live(); len(live) > 0 && err == nil; {
-			n, bytes := 0, 0
-			for ; n < min(len(live), moveRecords) && bytes < moveBytes; n++ {
-				r := &live[n]
-				e := b.journal.Read(r.pos, func(payload []byte) error {
-					r.payload = slices.Clone(payload)
-					return nil
-				})
-				if e != nil {
-					b.log.Error("a message's record cannot be copied forward", "position", r.pos, "error", e)
-					r.targets = nil
-				}
-				bytes += len(r.payload)
-			}
-			err = b.move(b.moving(live[:n]))
-			live = live[n:]
+		if errors.Is(err, journal.ErrCorrupt) {
+			// The message stays in its queue, which counts the loss at delivery.
+			b.log.Error("a message's record cannot be copied forward", "position", r.pos, "error", err)
+			r.targets = nil
+		} else if err != nil {
+			return nil, nil, err
 		}
-		if err != nil {
-			b.log.Warn("journal compaction stopped", "error", err)
-			return false
-		}
-		if next == 0 {
-			return true
-		}
-		select {
-		case <-u.quit:
-			return false
-		default:
-		}
-		from = next
+		bytes += journal.MessageSize(len(r.targets), len(r.payload))
 	}
+	m := b.moving(live[:n])
+	m.last, m.bytes = b.copyLive(m), bytes
+	for i := range m.records {
+		m.records[i].payload = nil
+	}
+	return m, live[n:], nil
 }
 
 // moving makes a batch of records, with the queues that still exist.
@@ -179,16 +150,13 @@ func compareMoves(a, b queue.Move) int {
 	return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.From, b.From))
 }
 
-// move copies a batch, in two steps: with all its queues locked it appends copies of what is live,
-// so that whatever settles one comes after it in the journal; when they are safe, each queue looks
-// for its messages there. A message that was settled, or was on its way, meanwhile keeps its old
-// place.
-func (b *Broker) move(m *moving) error {
-	last := b.copyLive(m)
-	if last == 0 {
+// relocate waits until the copies of a batch are committed, then points the queues at them. A
+// message that was settled meanwhile, or is between a channel and its queue, keeps its old position.
+func (b *Broker) relocate(m *moving) error {
+	if m.last == 0 {
 		return nil
 	}
-	if err := b.journal.Sync(last); err != nil {
+	if err := b.journal.Sync(m.last); err != nil {
 		return err
 	}
 	var relocated []*movedQueue
@@ -210,7 +178,7 @@ func (b *Broker) move(m *moving) error {
 		if len(r.targets) == 0 {
 			continue
 		}
-		w := payloadWeight(r.payload)
+		w := r.weight
 		for _, t := range r.targets {
 			switch move := m.queues[t.Queue].at(t.Seq, r.pos); {
 			case move == nil:
@@ -225,7 +193,7 @@ func (b *Broker) move(m *moving) error {
 }
 
 // copyLive appends copies of the batch's live messages and gives the last one's position, 0 for
-// none.
+// none. The queues are locked meanwhile, so a record that settles a message follows its copy.
 func (b *Broker) copyLive(m *moving) (last journal.Position) {
 	// Nobody else locks two queues, so the order cannot lead to a deadlock.
 	for _, mq := range m.order {
@@ -256,7 +224,7 @@ func (b *Broker) copyLive(m *moving) (last journal.Position) {
 			continue
 		}
 		b.upkeep.copied.Add(1)
-		last = b.journal.Move(targets, payloadWeight(r.payload), r.payload)
+		last = b.journal.Move(targets, r.weight, r.payload)
 		for _, t := range targets {
 			m.queues[t.Queue].at(t.Seq, r.pos).To = last
 		}

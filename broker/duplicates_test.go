@@ -326,7 +326,7 @@ func TestKeysOutliveTheSegmentsOfTheirMessages(t *testing.T) {
 				c.publish("", "other", strings.Repeat("o", testSegment/10))
 				take("other")
 			}
-			b.upkeep.work()
+			b.upkeep.compactor.work(false)
 		}
 		crash := func() {
 			t.Helper()
@@ -345,7 +345,7 @@ func TestKeysOutliveTheSegmentsOfTheirMessages(t *testing.T) {
 			t.Helper()
 			seen := 0
 			until(t, "the journal to be of the right size", func() bool {
-				b.upkeep.work()
+				b.upkeep.compactor.work(false)
 				st, _ := b.JournalStats()
 				if seen++; least > st.Segments || st.Segments > most {
 					seen = 0

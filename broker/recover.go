@@ -45,7 +45,7 @@ func (b *Broker) recover() (Recovery, error) {
 		OnCommit: func(journal.Position) { b.done.signal() },
 		OnRoom:   b.done.signal,
 		OnStall:  b.opt.OnStall,
-		OnWaste:  b.upkeep.signal,
+		OnWaste:  b.upkeep.compactor.signal,
 		OnReplay: b.opt.OnReplay,
 		OnFatal:  b.opt.OnFatal,
 	}, r)

@@ -144,7 +144,7 @@ func TestStopWhileTheDiskIsFull(t *testing.T) {
 	}
 	c := connect(t, b)
 	c.declare(QueueDeclare{Name: "q", Durable: true})
-	b.upkeep.working.Lock() // until there is something to compact, and the disk is full
+	b.upkeep.compactor.mu.Lock() // until there is something to compact, and the disk is full
 	c.declare(QueueDeclare{Name: "stay", Durable: true})
 	for i := range 400 {
 		if i%10 == 0 {
@@ -161,8 +161,8 @@ func TestStopWhileTheDiskIsFull(t *testing.T) {
 	b.sync(t)
 	until(t, "something to compact", func() bool { _, ok := b.journal.Wasteful(2); return ok })
 	full.Store(true)
-	b.upkeep.working.Unlock()
-	b.upkeep.signal()
+	b.upkeep.compactor.mu.Unlock()
+	b.upkeep.compactor.signal()
 	<-stalls
 	c.declare(QueueDeclare{Name: "other", Durable: true})
 	snap = b.Snapshot()

@@ -1,19 +1,16 @@
 package broker
 
 import (
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/journal"
 )
 
 // upkeep does, on one goroutine and in small pieces, what nobody waits for: it settles and
-// releases the backlogs of purged and deleted queues, settles very many deliveries at a time, compacts
-// the journal and writes checkpoints. It waits for the disk, so another goroutine looks for deliveries that wait for
-// too long.
+// releases the backlogs of purged and deleted queues, and settles very many deliveries at a time. It waits
+// for the disk, so another goroutine looks for deliveries that wait for too long. A third runs the compactor.
 type upkeep struct {
 	b       *Broker
 	wake    chan struct{} // holds one token: there is something to do
@@ -32,11 +29,7 @@ type upkeep struct {
 	copied  atomic.Int64 // records copied forward
 	paged   atomic.Int64 // messages left to the journal
 
-	// Guarded by working.
-	moved   uint64           // the last segment that was compacted; tried again after a tick
-	stuck   uint64           // the oldest segment at the last tick, if it was not worth keeping
-	checked journal.Position // of the last checkpoint
-	size    int64            // of that checkpoint
+	compactor compactor
 }
 
 // sweep is the backlog of a queue that was purged or deleted. It belongs to upkeep.
@@ -64,12 +57,17 @@ const (
 )
 
 func newUpkeep(b *Broker) *upkeep {
-	return &upkeep{b: b, wake: make(chan struct{}, 1), quit: make(chan struct{})}
+	u := &upkeep{b: b, wake: make(chan struct{}, 1), quit: make(chan struct{})}
+	u.compactor = compactor{b: b, wake: make(chan struct{}, 1), quit: u.quit}
+	return u
 }
 
 func (u *upkeep) start() {
 	u.running.Go(u.run)
 	u.running.Go(u.lookOut)
+	if u.b.journal != nil {
+		u.running.Go(u.compactor.run)
+	}
 }
 
 // stop ends the goroutines when no backlog is left and waits for them: what was purged does not come
@@ -108,8 +106,6 @@ func (u *upkeep) look() {
 }
 
 func (u *upkeep) run() {
-	tick := time.NewTicker(upkeepTick)
-	defer tick.Stop()
 	for {
 		select {
 		case <-u.quit:
@@ -117,8 +113,6 @@ func (u *upkeep) run() {
 			return
 		case <-u.wake:
 			u.work()
-		case <-tick.C:
-			u.tick()
 		}
 	}
 }
@@ -127,46 +121,7 @@ func (u *upkeep) run() {
 func (u *upkeep) work() {
 	u.working.Lock()
 	defer u.working.Unlock()
-	u.all()
-}
-
-// tick is work after some time has passed.
-func (u *upkeep) tick() {
-	u.working.Lock()
-	defer u.working.Unlock()
-	u.moved = 0
-	u.all()
-	if u.b.journal != nil {
-		u.stuck, _ = u.b.journal.Wasteful(1)
-	}
-}
-
-func (u *upkeep) all() {
 	u.sweepAll()
-	if u.b.journal != nil {
-		u.compact()
-		u.checkpointWhenDue()
-	}
-}
-
-// checkpointWhenDue writes a checkpoint when so much of the log is behind the last one that a start
-// would take long, or the disk is full of what only the next one lets go. Where messages come and go at once
-// that never happens, but for queues that remember keys.
-func (u *upkeep) checkpointWhenDue() {
-	due := u.b.journal.Tail(u.checked) >= max(u.b.opt.tuning.checkpointBytes, checkpointRatio*u.size)
-	if !due && !(u.b.journal.Low() && u.b.journal.Kept()) {
-		return
-	}
-	pos, size, err := u.b.checkpoint()
-	switch {
-	case err == nil:
-		u.checked, u.size = pos, size
-	case errors.Is(err, journal.ErrTopology), errors.Is(err, errBusy):
-		u.b.log.Debug("checkpoint put off", "reason", err)
-	default:
-		u.b.log.Warn("checkpoint not written: a start after a crash takes longer", "error", err)
-		u.checked = pos
-	}
 }
 
 // sweep settles and releases the messages of a backlog: a short one now, as part of t, a long one

@@ -16,7 +16,8 @@ import "fmt"
 // Wasteful gives the number of the oldest segment when the log's records take more than twice the
 // bytes of its live messages and the given number of segments, and copying the messages of that one
 // forward would free it. With the rest of the current segment, the next one and the reserve, the
-// disk used is three segments more. Any goroutine that does not hold Lock.
+// disk used is three segments more. Leading segments without live messages count as freed already,
+// so that compaction does not wait for the keeper. Any goroutine that does not hold Lock.
 func (j *Journal) Wasteful(segments int64) (number uint64, ok bool) {
 	if j.dead.Load() || j.stalled.Load() {
 		return 0, false
@@ -24,7 +25,16 @@ func (j *Journal) Wasteful(segments int64) (number uint64, ok bool) {
 	_, records, live := j.usage()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	s := j.log.Load().oldest()
+	var s *segment
+	j.log.Load().each(func(g *segment) {
+		switch {
+		case s != nil:
+		case g.live.Load() > 0 || j.low.Load():
+			s = g
+		default:
+			records -= g.end - headerBytes
+		}
+	})
 	if s == nil || !s.sealed || s.live.Load() <= 0 {
 		return 0, false
 	}

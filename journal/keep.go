@@ -81,7 +81,12 @@ func (j *Journal) freeable() *segment {
 		return nil
 	}
 	if s.barrier == 0 {
-		s.barrier = j.total + 1 // 0 stands for none
+		// One commit covers every segment that is unused by now.
+		j.log.Load().each(func(g *segment) {
+			if g.barrier == 0 && g.sealed && g.live.Load() <= 0 {
+				g.barrier = j.total + 1 // 0 stands for none
+			}
+		})
 	}
 	if j.safe.Load() < s.barrier-1 {
 		j.wanting.Store(true)
@@ -102,8 +107,12 @@ func (j *Journal) free(s *segment) error {
 	used, _, live := j.usage()
 	// Beside what is left of the log there are the next segment, the reserve and this one.
 	spare := used+2*j.segSize <= 2*live+4*j.segSize
+	j.mu.Lock()
+	next := j.next
+	j.mu.Unlock()
 	j.files.Lock()
 	defer j.files.Unlock()
+	spare = spare || next != nil && !next.exists // reuse costs less than filling a new file
 	var err error
 	whole := s.end <= s.segSize && (!s.grows || nearlyFull(s.end, s.segSize))
 	switch {

@@ -146,7 +146,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 		}
 	}
 	for content, want := range map[string]string{
-		`{"format": 2}`: "has format 2 and this version reads up to 1",
+		`{"format": 3}`: "has format 3 and this version reads up to 2",
 		`{}`:            "does not say which format",
 		`x`:             "does not say which format",
 	} {

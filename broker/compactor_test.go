@@ -1,0 +1,123 @@
+package broker
+
+import (
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// tick runs the background work of one upkeepTick.
+func (u *upkeep) tick() {
+	u.work()
+	u.compactor.work(true)
+}
+
+const idleBacklog = 6000
+
+// wastefulBroker has idleBacklog messages in the queue "idle", followed by a large backlog in
+// "bulk". Purging "bulk" starts compaction.
+func wastefulBroker(t *testing.T, check func(vfs.Op) error) (*Broker, *client) {
+	t.Helper()
+	b, _, err := Open(Options{
+		FS: &vfs.Faults{FS: vfs.NewMem(), Check: check}, JournalDir: testDir,
+		Start:  Snapshot{VHosts: []string{"/"}},
+		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
+		tuning: tuning{segmentBytes: 1 << 20},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { b.Close() })
+	if err := b.AddFirstUser("guest", "guest"); err != nil {
+		t.Fatal(err)
+	}
+	c := connect(t, b)
+	c.declare(QueueDeclare{Name: "idle", Durable: true})
+	c.declare(QueueDeclare{Name: "bulk", Durable: true})
+	for range idleBacklog {
+		c.publish("", "idle", "waiting")
+	}
+	for range 500 {
+		c.publish("", "bulk", strings.Repeat("x", 10_000))
+	}
+	c.end()
+	b.sync(t)
+	snap := b.Snapshot()
+	b.Saved(&snap)
+	return b, c
+}
+
+func purgeBulk(c *client) {
+	_, e := c.PurgeQueue("bulk")
+	c.ok(e)
+	c.end()
+}
+
+func awaitCompaction(t *testing.T, b *Broker) {
+	t.Helper()
+	until(t, "compaction", func() bool {
+		b.upkeep.tick()
+		st, _ := b.JournalStats()
+		return st.Segments <= 2 && st.Live == idleBacklog
+	})
+}
+
+func TestCompactionSharesSyncs(t *testing.T) {
+	b, c := wastefulBroker(t, func(vfs.Op) error { return nil })
+	before, _ := b.JournalStats()
+	purgeBulk(c)
+	awaitCompaction(t, b)
+	if after, _ := b.JournalStats(); after.Syncs-before.Syncs > idleBacklog/256 {
+		t.Errorf("%d syncs to copy %d messages", after.Syncs-before.Syncs, idleBacklog)
+	}
+}
+
+func TestDeadLettersDoNotWaitForCompaction(t *testing.T) {
+	var gate vfs.Gate
+	b, c := wastefulBroker(t, gate.Check)
+	other := connect(t, b)
+	other.declare(QueueDeclare{Name: "dead"})
+	other.declare(QueueDeclare{Name: "source", Args: table.Table{
+		{Name: "x-dead-letter-exchange", Value: table.StringValue("")},
+		{Name: "x-dead-letter-routing-key", Value: table.StringValue("dead")},
+	}})
+	const rejected = 6000
+	for range rejected {
+		other.publish("", "source", "rejected")
+		other.end()
+		if ok, e := other.ch.Get("source", false, func(*Delivery, int) {}); !ok || e != nil {
+			t.Fatal(ok, e)
+		}
+	}
+	gate.Shut()
+	defer gate.Open()
+	purgeBulk(c)
+	until(t, "compaction to wait for the disk", func() bool { return b.upkeep.copied.Load() > 0 })
+	other.ok(other.ch.Nack(rejected, true, false))
+	other.end()
+	dead, _ := b.Queue("/", "dead")
+	until(t, "the dead letters", func() bool { return dead.View().Ready == rejected })
+}
+
+func TestCompactionRetriesAfterReadError(t *testing.T) {
+	var reads atomic.Int64
+	b, c := wastefulBroker(t, func(o vfs.Op) error {
+		if o.Kind == vfs.OpRead && reads.Add(1) == 3000 {
+			return syscall.EIO
+		}
+		return nil
+	})
+	purgeBulk(c)
+	awaitCompaction(t, b)
+	if reads.Load() < 3000 {
+		t.Fatal("no read failed")
+	}
+	if bodies, _ := c.drain("idle"); len(bodies) != idleBacklog {
+		t.Errorf("%d messages, want %d", len(bodies), idleBacklog)
+	}
+}
