@@ -140,7 +140,18 @@ func TestRateModeMeasuresFromTheIntendedTime(t *testing.T) {
 	})
 }
 
-func TestAlarmIsExact(t *testing.T) {
+func TestAlarmIsExact(t *testing.T) { shortestSleep(t) }
+
+func BenchmarkAlarmPrecision(b *testing.B) {
+	best := shortestSleep(b)
+	b.ReportMetric(float64(best.Microseconds()), "best-us")
+	if best > 20*time.Millisecond {
+		b.Errorf("the best of 20 sleeps of 300 us took %s", best)
+	}
+}
+
+// shortestSleep checks that the alarm never fires early and returns the shortest of 20 sleeps.
+func shortestSleep(t testing.TB) time.Duration {
 	a, err := newAlarm()
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +170,5 @@ func TestAlarmIsExact(t *testing.T) {
 		}
 		best = min(best, took)
 	}
-	if best > 20*time.Millisecond {
-		t.Errorf("the best of 20 sleeps of 300 us took %s", best)
-	}
+	return best
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
-// TestIdleMemory: a broker on an empty directory that has nothing to do is small, and stays so: what it gave back
+// BenchmarkIdleMemory: a broker on an empty directory that has nothing to do is small, and stays so: what it gave back
 // after the start would come back in the seconds that are watched, if it were in use. Among them is a sample of the
 // management's rates, one in 5 seconds.
-func TestIdleMemory(t *testing.T) {
+func BenchmarkIdleMemory(t *testing.B) {
 	if _, err := os.Stat("/proc/self/status"); err != nil {
 		t.Skip("resident memory is read from /proc: ", err)
 	}
@@ -32,7 +32,7 @@ func TestIdleMemory(t *testing.T) {
 }
 
 // resident is a process's resident memory in KiB.
-func resident(t *testing.T, pid int) int {
+func resident(t testing.TB, pid int) int {
 	t.Helper()
 	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
 	if err != nil {

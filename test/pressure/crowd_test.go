@@ -48,7 +48,7 @@ func TestMain(m *testing.M) {
 }
 
 // startCrowd starts the process, which knows more addresses of the broker if there are any; it ends with the test.
-func startCrowd(t *testing.T, b *brokertest.Broker, more ...string) *crowd {
+func startCrowd(t testing.TB, b *brokertest.Broker, more ...string) *crowd {
 	t.Helper()
 	c := &crowd{cmd: exec.Command(os.Args[0])}
 	c.cmd.Env = append(os.Environ(), crowdEnv+"="+strings.Join(append([]string{brokertest.Address(t, b.AMQPURL), brokertest.Address(t, b.FireURL)}, more...), " "))
@@ -77,7 +77,7 @@ func (c *crowd) leave() {
 }
 
 // do has the crowd carry out an order, and waits until it has.
-func (c *crowd) do(t *testing.T, order string, args ...any) {
+func (c *crowd) do(t testing.TB, order string, args ...any) {
 	t.Helper()
 	if err := c.ask(order, args...); err != nil {
 		t.Fatal(err)

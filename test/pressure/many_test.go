@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"math"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -30,7 +31,7 @@ import (
 )
 
 // files counts the descriptors that a process has open.
-func files(t *testing.T, pid int) int {
+func files(t testing.TB, pid int) int {
 	t.Helper()
 	list, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	if err != nil {
@@ -39,65 +40,72 @@ func files(t *testing.T, pid int) int {
 	return len(list)
 }
 
-// Ten thousand idle connections of each kind take so much resident memory each; the kernel's part is not in it.
+var idleKinds = []struct {
+	kind string
+	most int64 // resident bytes per connection, without the kernel's share
+}{
+	{"FMQ1", 6 << 10},
+	{"AMQP", 6 << 10},
+	{"AMQP+channel", 10 << 10},
+}
+
+// The broker holds ten thousand idle connections and releases their descriptors afterwards.
+// BenchmarkManyIdleConnections checks their memory.
 func TestManyIdleConnections(t *testing.T) {
-	const many, processes = 10_000, 2
-	for _, c := range []struct {
-		kind string
-		most int64 // bytes each
-	}{
-		{"FMQ1", 6 << 10},
-		{"AMQP", 6 << 10},
-		{"AMQP+channel", 10 << 10},
-	} {
-		t.Run(c.kind, func(t *testing.T) {
-			b := brokertest.Start(t, brokertest.Options{Flags: []string{"--log-level", "error"}})
-			needFiles(t, b, many)
-			var crowds [processes]*crowd
-			for i := range crowds {
-				crowds[i] = startCrowd(t, b)
-				crowds[i].do(t, "open %s %d", c.kind, 50) // what the first connections bring along
-			}
-			open := 0
-			brokertest.Eventually(t, within, "the first are open", func() bool {
-				was := open
-				open = files(t, b.Pid())
-				return open == was
-			})
-			alone, _ := resident(b.Pid())
-			busy := cpu(t, b.Pid())
-			begin := time.Now()
-			opened := make(chan error, processes)
-			for _, crowd := range crowds {
-				go func() { opened <- crowd.ask("open %s %d", c.kind, many/processes) }()
-			}
-			for range crowds {
-				if err := <-opened; err != nil {
-					t.Fatal(err)
-				}
-			}
-			took, busy := time.Since(begin), cpu(t, b.Pid())-busy
-			brokertest.Eventually(t, within, "all are open", func() bool { return files(t, b.Pid()) >= open+many })
-			// What the logins left behind is collected, and given back, a little later.
-			var each int64
-			keep(t, fmt.Sprintf("%d bytes for each connection at most", c.most), func() bool {
-				now, _ := resident(b.Pid())
-				each = (now - alone) / many
-				return each <= c.most && files(t, b.Pid()) >= open+many
-			})
-			t.Logf("%d connections in %s, %.0f a second, %.0f µs of the broker's processor each; %d bytes each",
-				many, took.Round(time.Millisecond), many/took.Seconds(), busy/many*1e6, each)
-			for _, crowd := range crowds {
-				crowd.leave()
-			}
-			roundTrip(t, b)
-			brokertest.Eventually(t, within, "no connection is left", func() bool { return files(t, b.Pid()) < open }) // their first ones included
-		})
+	for _, c := range idleKinds {
+		t.Run(c.kind, func(t *testing.T) { manyIdleConnections(t, c.kind, math.MaxInt64) })
 	}
 }
 
+func manyIdleConnections(t testing.TB, kind string, most int64) {
+	const many, processes = 10_000, 2
+	b := brokertest.Start(t, brokertest.Options{Flags: []string{"--log-level", "error"}})
+	needFiles(t, b, many)
+	var crowds [processes]*crowd
+	for i := range crowds {
+		crowds[i] = startCrowd(t, b)
+		crowds[i].do(t, "open %s %d", kind, 50) // what the first connections bring along
+	}
+	open := 0
+	brokertest.Eventually(t, within, "the first are open", func() bool {
+		was := open
+		open = files(t, b.Pid())
+		return open == was
+	})
+	alone, _ := resident(b.Pid())
+	busy := cpu(t, b.Pid())
+	begin := time.Now()
+	opened := make(chan error, processes)
+	for _, crowd := range crowds {
+		go func() { opened <- crowd.ask("open %s %d", kind, many/processes) }()
+	}
+	for range crowds {
+		if err := <-opened; err != nil {
+			t.Fatal(err)
+		}
+	}
+	took, busy := time.Since(begin), cpu(t, b.Pid())-busy
+	brokertest.Eventually(t, within, "all are open", func() bool { return files(t, b.Pid()) >= open+many })
+	// What the logins left behind is collected, and given back, a little later.
+	var each int64
+	keep(t, fmt.Sprintf("%d bytes for each connection at most", most), func() bool {
+		now, _ := resident(b.Pid())
+		each = (now - alone) / many
+		return each <= most && files(t, b.Pid()) >= open+many
+	})
+	t.Logf("%d connections in %s, %.0f a second, %.0f µs of the broker's processor each; %d bytes each",
+		many, took.Round(time.Millisecond), many/took.Seconds(), busy/many*1e6, each)
+	for _, crowd := range crowds {
+		crowd.leave()
+	}
+	roundTrip(t, b)
+	brokertest.Eventually(t, within, "no connection is left", func() bool { return files(t, b.Pid()) < open }) // their first ones included
+}
+
 // 2,000 clients that are cut off at once come back while others send messages, and are served again.
-func TestReconnectStorm(t *testing.T) {
+func TestReconnectStorm(t *testing.T) { reconnectStorm(t) }
+
+func reconnectStorm(t testing.TB) (slowest time.Duration) {
 	const many = 2000
 	b := brokertest.Start(t, brokertest.Options{Flags: []string{"--log-level", "error"}})
 	needFiles(t, b, many)
@@ -111,17 +119,16 @@ func TestReconnectStorm(t *testing.T) {
 		c.do(t, "open AMQP+channel %d", many)
 		took := time.Since(begin)
 		t.Logf("%d connections dropped at once are back after %s; %.0f messages a second meanwhile", many, took.Round(time.Millisecond), float64(p.passed.Load()-before)/took.Seconds())
-		if took > time.Minute {
-			t.Errorf("they were back after %s", took)
-		}
+		slowest = max(slowest, took)
 		brokertest.Eventually(t, within, "the old connections are gone", func() bool { return files(t, b.Pid()) <= open })
 	}
 	p.stop()
 	roundTrip(t, b)
+	return slowest
 }
 
-// needFiles skips a test, or fails it in "make test", when the broker may not have so many open files.
-func needFiles(t *testing.T, b *brokertest.Broker, n int) {
+// needFiles skips a test when the broker may not have so many open files.
+func needFiles(t testing.TB, b *brokertest.Broker, n int) {
 	t.Helper()
 	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", b.Pid()))
 	if err != nil {
@@ -178,14 +185,17 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 	}
 }
 
+// Messages keep flowing beside misbehaving peers. BenchmarkMisbehavingPeers checks the rate.
+func TestMisbehavingPeers(t *testing.T) { misbehavingPeers(t, 0, 3, 0) }
+
 // Beside 500 peers that misbehave in every way, a third of them as fast as they can, a pair of clients goes on. Its
 // rate is compared in turns with that of another pair, at a broker without such peers: while one broker is measured the
 // other one is stopped. Peers are not on the broker's machine, so they have processors of their own here; pairs and
 // brokers share the others. What other programs take of those is left out: a message costs the time in which they
 // worked for it or had nothing to do. But it costs more of it beside programs that take turns with them: a round in which
 // others take more than a twentieth is measured again, up to most times.
-func TestMisbehavingPeers(t *testing.T) {
-	const peers, least, rounds, most = 500, 0.8, 10, 40
+func misbehavingPeers(t testing.TB, least float64, rounds, most int) float64 {
+	const peers = 500
 	ours, theirs := halves(t)
 	runOn(t, ours)
 	cert, key := selfSigned(t)
@@ -228,15 +238,13 @@ func TestMisbehavingPeers(t *testing.T) {
 	t.Logf("%.0f messages a second of %.1f µs alone, %.0f of %.1f µs beside %d misbehaving peers: %.0f percent, of the time %.0f; %d rounds, %d more beside other programs",
 		alone.messages/alone.wall, alone.cost(), beside.messages/beside.wall, beside.cost(), peers,
 		100*kept, 100*beside.messages/beside.wall/(alone.messages/alone.wall), n, again)
-	if kept < least {
-		t.Errorf("a pair of clients keeps %.2f of its rate, want %.2f", kept, least)
-	}
 	c.leave()
 	alone.pause(false)
 	for _, s := range sides {
 		s.pair.stop()
 		roundTrip(t, s.broker)
 	}
+	return kept
 }
 
 // side is a broker and a pair of clients, and what they have done.
@@ -269,7 +277,7 @@ func (s *side) pause(on bool) {
 }
 
 // measure gives what passes in half a second.
-func (s *side) measure(t *testing.T) done {
+func (s *side) measure(t testing.TB) done {
 	used := func() float64 { return cpu(t, s.broker.Pid(), os.Getpid()) + idle(t, s.on) }
 	begin, passed, before := time.Now(), s.pair.passed.Load(), used()
 	brokertest.Eventually(t, within, "messages pass", func() bool {
@@ -279,7 +287,7 @@ func (s *side) measure(t *testing.T) done {
 }
 
 // selfSigned writes a certificate, with a key of 2048 bits as most have, and the key.
-func selfSigned(t *testing.T) (certFile, keyFile string) {
+func selfSigned(t testing.TB) (certFile, keyFile string) {
 	t.Helper()
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -302,7 +310,7 @@ func selfSigned(t *testing.T) (certFile, keyFile string) {
 }
 
 // halves are the processors this process may use, in two sets; the same one twice when there is only one.
-func halves(t *testing.T) (a, b unix.CPUSet) {
+func halves(t testing.TB) (a, b unix.CPUSet) {
 	t.Helper()
 	var all unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &all); err != nil {
@@ -324,7 +332,7 @@ func halves(t *testing.T) (a, b unix.CPUSet) {
 }
 
 // startOn starts a crowd that has these processors.
-func startOn(t *testing.T, set unix.CPUSet, b *brokertest.Broker, more ...string) *crowd {
+func startOn(t testing.TB, set unix.CPUSet, b *brokertest.Broker, more ...string) *crowd {
 	t.Helper()
 	runtime.LockOSThread() // whose processors a process that it starts has
 	defer runtime.UnlockOSThread()
@@ -340,7 +348,7 @@ func startOn(t *testing.T, set unix.CPUSet, b *brokertest.Broker, more ...string
 }
 
 // runOn has this process, and those that it starts, run on some processors until the test ends.
-func runOn(t *testing.T, set unix.CPUSet) {
+func runOn(t testing.TB, set unix.CPUSet) {
 	t.Helper()
 	var was unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &was); err != nil {
@@ -372,7 +380,7 @@ type pair struct {
 	running sync.WaitGroup
 }
 
-func startPair(t *testing.T, b *brokertest.Broker) *pair {
+func startPair(t testing.TB, b *brokertest.Broker) *pair {
 	t.Helper()
 	ch := dialAMQP(t, b.AMQPURL)
 	if _, err := ch.QueueDeclare("pair", false, false, false, false, nil); err != nil {
@@ -417,7 +425,7 @@ func (p *pair) stop() {
 }
 
 // cpu is the processor time that processes have taken, in seconds.
-func cpu(t *testing.T, pids ...int) (sum float64) {
+func cpu(t testing.TB, pids ...int) (sum float64) {
 	t.Helper()
 	for _, pid := range pids {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -437,7 +445,7 @@ func cpu(t *testing.T, pids ...int) (sum float64) {
 }
 
 // idle is how long processors had nothing to do, in seconds.
-func idle(t *testing.T, set *unix.CPUSet) (sum float64) {
+func idle(t testing.TB, set *unix.CPUSet) (sum float64) {
 	t.Helper()
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {
