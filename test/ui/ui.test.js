@@ -38,6 +38,25 @@ async function api(method, path, body, user = "guest:guest") {
 
 const queue = async (name, vhost = "/") => (await api("GET", `/queues/${encodeURIComponent(vhost)}/${encodeURIComponent(name)}`)).value;
 
+// A test's pages close before its fixtures are deleted. An open page keeps polling, and would
+// report a 404 for a deleted queue or a 401 for a deleted user.
+const teardowns = new WeakMap();
+
+function teardown(t) {
+  if (!teardowns.has(t)) {
+    const pages = [], fixtures = [];
+    teardowns.set(t, { pages, fixtures });
+    t.after(async () => {
+      for (const { context } of pages) await context.close();
+      for (const remove of fixtures) await remove();
+      assert.deepEqual(pages.flatMap((p) => p.problems), []);
+    });
+  }
+  return teardowns.get(t);
+}
+
+const cleanUp = (t, remove) => teardown(t).fixtures.push(remove);
+
 // open gives a page, logged in unless user is null, and fails the test over what the page reports. expected are
 // the statuses that the browser may report as failed to load.
 async function open(t, { url = base, user = "guest", password = "guest", hash = "", expected = [], ...options } = {}) {
@@ -49,12 +68,9 @@ async function open(t, { url = base, user = "guest", password = "guest", hash = 
   page.on("dialog", (d) => (problems.push(`a dialog: ${d.message()}`), d.dismiss()));
   page.on("console", (m) => {
     const status = /status of (\d+)/.exec(m.text())?.[1];
-    if (m.type() === "error" && !expected.includes(Number(status))) problems.push(m.text());
+    if (m.type() === "error" && !expected.includes(Number(status))) problems.push(`${m.text()} (${m.location().url})`);
   });
-  t.after(async () => {
-    await context.close();
-    assert.deepEqual(problems, []);
-  });
+  teardown(t).pages.push({ context, problems });
   await page.goto(`${url}/${hash}`);
   if (user !== null) {
     await login(page, user, password);
@@ -336,7 +352,7 @@ test("hostile names and payloads are only text", async (t) => {
   await api("PUT", `/policies/${v}/${n}`, { pattern: "<i>", definition: { "max-length": 10 } });
   await api("PUT", `/users/${n}`, { password: "p", tags: evil });
   await api("POST", `/exchanges/${v}/amq.default/publish`, { routing_key: evil, payload: evil, payload_encoding: "string", properties: { content_type: evil, headers: { [evil]: evil } } });
-  t.after(async () => {
+  cleanUp(t, async () => {
     await api("DELETE", `/vhosts/${v}`);
     await api("DELETE", `/users/${n}`);
   });
@@ -371,7 +387,7 @@ test("hostile names and payloads are only text", async (t) => {
 test("many queues come in pages, filtered and sorted by the broker", async (t) => {
   await Promise.all(Array.from({ length: 120 }, (_, i) => api("PUT", `/queues/%2F/many-${String(i).padStart(3, "0")}`, { durable: false })));
   await api("POST", "/exchanges/%2F/amq.default/publish", { routing_key: "many-077", payload: "x", payload_encoding: "string", properties: {} });
-  t.after(() => Promise.all(Array.from({ length: 120 }, (_, i) => api("DELETE", `/queues/%2F/many-${String(i).padStart(3, "0")}`))));
+  cleanUp(t, () => Promise.all(Array.from({ length: 120 }, (_, i) => api("DELETE", `/queues/%2F/many-${String(i).padStart(3, "0")}`))));
   const page = await open(t, { hash: "#/queues?name=many&size=50", expected: [400] });
   await page.getByText("1–50 of 120").waitFor();
   await button(page, "Next page").click();
@@ -394,7 +410,7 @@ test("tags decide what is shown", async (t) => {
   await api("PUT", "/permissions/%2F/small", { configure: "^$", write: ".*", read: ".*" });
   await api("PUT", "/users/rules", { password: "p", tags: "policymaker" });
   await api("PUT", "/permissions/%2F/rules", { configure: ".*", write: ".*", read: ".*" });
-  t.after(() => Promise.all([api("DELETE", "/users/small"), api("DELETE", "/users/rules")]));
+  cleanUp(t, () => Promise.all([api("DELETE", "/users/small"), api("DELETE", "/users/rules")]));
 
   const small = await open(t, { user: "small", password: "p", hash: "#/admin/users", expected: [401] });
   await heading(small, "Overview");
@@ -446,7 +462,7 @@ test("the keyboard is enough: focus stays through a refresh, dialogs give it bac
 
 test("pages fit a phone", async (t) => {
   await api("PUT", "/queues/%2F/phone", { durable: true });
-  t.after(() => api("DELETE", "/queues/%2F/phone"));
+  cleanUp(t, () => api("DELETE", "/queues/%2F/phone"));
   const page = await open(t, { viewport: { width: 360, height: 740 } });
   for (const hash of ["#/overview", "#/queues", "#/queues/%2F/phone", "#/queues/%2F/phone?tab=publish", "#/exchanges", "#/admin/users", "#/admin/vhosts/%2F", "#/admin/policies", "#/admin/definitions"]) {
     await page.goto(`${base}/${hash}`);
@@ -458,7 +474,7 @@ test("pages fit a phone", async (t) => {
 // filled is a queue with messages of the bodies "a 0", "b 1", "a 2" and so on.
 async function filled(t, name, n, args = {}) {
   await api("PUT", `/queues/%2F/${name}`, { durable: false, arguments: args });
-  t.after(() => api("DELETE", `/queues/%2F/${name}`));
+  cleanUp(t, () => api("DELETE", `/queues/%2F/${name}`));
   for (let i = 0; i < n; i++) await api("POST", "/exchanges/%2F/amq.default/publish", { routing_key: name, payload: `${i % 2 ? "b" : "a"} ${i}`, payload_encoding: "string", properties: {} });
 }
 
