@@ -1,19 +1,24 @@
-# make test     all that a change must pass; installs the clients and the RabbitMQ that it needs
-# make check    what CI runs beside it: format, vet, staticcheck, race tests, generated files, fuzzing
-# make soak     the drills of test/pressure and full disks for SOAK each, SEEDS random scripts against FireMQ and RabbitMQ,
-#               500 kills and 100 in an alarm, then the simulation of crashes without end
-# make pressure what clients that misbehave, flood or sit idle cost the others, with its figures
-# make lag      what consumers that lag or are gone do to memory, disk and throughput, drawn for docs/back-pressure.md
-# make build    the static binary ./firemq
-# make bench-allocs, bench-gate, bench-compare, bench-growth, profile: see below, and bench/run.sh
+# make build         the static binary ./firemq
+# make test          all tests that need only Go
+# make test-interop  clients in other languages, the RabbitMQ oracle, the browser, the race detector
+# make lint          linters, and go vet for every release platform
+# CONTRIBUTING.md describes these and the benchmarks and long campaigns below.
 
+# One setting for all targets lets them share the build cache. Only the race detector needs cgo.
+export CGO_ENABLED = 0
+export FIREMQ_RABBITMQ_DIR ?= $(CURDIR)/.cache/rabbitmq
+
+RABBITMQ     = 4.2.5
+PLATFORMS    = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
+TEST_BIN     = $(CURDIR)/.cache/bin/firemq
+KILLS        = 500
 STATICCHECK  = v0.8.2
 NATS_SERVER  = v2.15.3
 FUZZTIME     = 20000x
 SEEDS        = 10000
 SOAK         = 2m
 SECONDS_EACH = 20
-UNRACED      = ^Test(IdleMemory|DeclarationsStayUnderTheLimit|MisbehavingPeers|NoAllocations|ConsumersThatLag|ManyIdleConnections|Unfinished|UnfinishedHandshakes|WhoNeverAcknowledgesIsStopped|MemoryStaysUnderItsLimit|SeveralWindowsAtOnce|SmallPublisherBesideAFlood|MillionUnacked|AcksBehindTinyMessagesEndTheAlarm|FullDiskInAnAlarm)$$
+UNRACED      = ^Test(DeclarationsStayUnderTheLimit|MisbehavingPeers|NoAllocations|ConsumersThatLag|ManyIdleConnections|Unfinished|UnfinishedHandshakes|WhoNeverAcknowledgesIsStopped|MemoryStaysUnderItsLimit|SeveralWindowsAtOnce|SmallPublisherBesideAFlood|MillionUnacked|AcksBehindTinyMessagesEndTheAlarm|FullDiskInAnAlarm)$$
 RUNS         = 3
 
 GO_FILES     = $(shell git ls-files --cached --others --exclude-standard '*.go')
@@ -26,7 +31,14 @@ RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 
 .PHONY: build deps examples-deps amqp-tools rabbitmq prometheus chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
 .PHONY: lag compat bench scale bench-compare bench-growth bench-gate bench-allocs profile pressure soak clean
+.PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
 .DELETE_ON_ERROR:
+
+# $(call debian,PROGRAM,PACKAGE) installs a Debian package unless its program is present.
+debian = command -v $(1) >/dev/null || { \
+	[ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null && apt-get update -qq && \
+	DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(2) </dev/null >/dev/null; } || { \
+	echo "cannot install $(1): install the package $(2), or run make as root on Debian"; exit 1; }
 
 build:
 	CGO_ENABLED=0 go build -trimpath -o firemq ./cmd/firemq
@@ -69,36 +81,30 @@ $(JAVA): test/compat/java/pom.xml
 
 # The programs of rabbitmq-c, from Debian.
 amqp-tools:
-	@if command -v amqp-publish >/dev/null; then exit; fi; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends amqp-tools </dev/null >/dev/null && exit; \
-	fi; \
-	echo "amqp-tools are not installed, and only root can do it with apt-get: the tests in test/compat/tools will be skipped"
+	@$(call debian,amqp-publish,amqp-tools)
 
-# RabbitMQ, which test/oracle runs beside FireMQ; without it those tests are skipped.
+# RabbitMQ, which test/oracle runs beside FireMQ.
 rabbitmq:
-	@if [ -e /usr/lib/rabbitmq/bin/rabbitmq-server ]; then exit; fi; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends rabbitmq-server </dev/null >/dev/null && exit; \
-	fi; \
-	echo "RabbitMQ is not installed, and only root can do it with apt-get: the tests in test/oracle will be skipped"
+	@if [ -d "$(FIREMQ_RABBITMQ_DIR)/lib/rabbitmq/plugins/rabbit-$(RABBITMQ)" ]; then exit; fi; \
+	command -v micromamba >/dev/null || { \
+		echo "cannot install RabbitMQ: install micromamba, or set FIREMQ_RABBITMQ_DIR to a conda environment with rabbitmq-server $(RABBITMQ)"; exit 1; }; \
+	if [ -d "$(FIREMQ_RABBITMQ_DIR)/conda-meta" ]; then verb=install; else verb=create; fi; \
+	micromamba $$verb --quiet --yes --prefix "$(FIREMQ_RABBITMQ_DIR)" --channel conda-forge rabbitmq-server=$(RABBITMQ)
 
 # Prometheus and promtool, which test/prometheus runs: unpacked from Debian's package, so that no service starts.
 prometheus:
 	@if [ -x .cache/prometheus/usr/bin/promtool ]; then exit; fi; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		apt-get update -qq && rm -rf .cache/prometheus && mkdir -p .cache/prometheus && cd .cache/prometheus && \
-		apt-get -o APT::Sandbox::User=root download -qq prometheus && dpkg-deb -x prometheus_*.deb . && rm prometheus_*.deb && exit; \
-	fi; \
-	echo "Prometheus is not installed, and only root can do it with apt-get: the tests in test/prometheus will be skipped"
+	if [ "$$(id -u)" = 0 ]; then apt-get update -qq; fi; \
+	rm -rf .cache/prometheus && mkdir -p .cache/prometheus && cd .cache/prometheus && \
+	apt-get -o APT::Sandbox::User=root download -qq prometheus && dpkg-deb -x prometheus_*.deb . && rm prometheus_*.deb || { \
+		echo "cannot download Prometheus: put prometheus and promtool into .cache/prometheus/usr/bin"; exit 1; }
 
-# The browser for the tests of the UI, and of the TypeScript SDK in a page; without it they are skipped.
+# The browser for the tests of the UI, and of the TypeScript SDK in a page.
 chromium:
-	@if [ -e /usr/bin/chromium ]; then exit; fi; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium </dev/null >/dev/null && exit; \
-	fi; \
-	echo "Chromium is not installed, and only root can do it with apt-get: its tests in test/ui and test/conformance will be skipped"
+	@$(call debian,/usr/bin/chromium,chromium)
+
+shellcheck:
+	@$(call debian,shellcheck,shellcheck)
 
 # nats-server, which bench measures for reference; without it the test of that is skipped.
 nats:
@@ -108,8 +114,35 @@ nats:
 vet:
 	go vet ./...
 
-test: deps build vet
-	FIREMQ_BIN=$(CURDIR)/firemq FIREMQ_REQUIRE_CLIENTS=1 go run ./test/internal/suite
+# Vet compiles every dependency. Turning optimisation off makes that faster for other platforms.
+vet-platforms: vet
+	@set -e; for platform in $(filter-out $(shell go env GOOS)/$(shell go env GOARCH),$(PLATFORMS)); do \
+		echo "go vet: $$platform"; \
+		GOOS=$${platform%/*} GOARCH=$${platform#*/} go vet -gcflags='all=-N -l -dwarf=false' ./...; \
+	done
+
+# Built without -trimpath, so that the binary and the tests share compiled packages.
+test-binary:
+	go build -o $(TEST_BIN) ./cmd/firemq
+
+test: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go run ./test/internal/suite
+
+test-interop: deps test-binary
+	FIREMQ_BIN=$(TEST_BIN) FIREMQ_REQUIRE_CLIENTS=1 FIREMQ_REQUIRE_ORACLE=1 go run ./test/internal/suite -interop
+
+oracle: rabbitmq test-binary
+	FIREMQ_BIN=$(TEST_BIN) FIREMQ_REQUIRE_ORACLE=1 go test ./test/oracle -count=1 -timeout=20m
+
+lint: lint-deps vet-platforms
+	.ci/lint/run .cache/bin/staticcheck-$(STATICCHECK)
+
+lint-deps: .cache/bin/staticcheck-$(STATICCHECK) .cache/lint/.installed .ci/lint/node_modules/.installed shellcheck
+
+.cache/lint/.installed: .ci/lint/requirements.txt
+	python3 -m venv --clear .cache/lint
+	.cache/lint/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
+	touch $@
 
 check: fmt vet staticcheck rust-lint race generated fuzz bench-allocs
 
@@ -135,13 +168,13 @@ compat: rabbitmq build
 
 # The packages with the race detector; internal/tidy is one of them.
 race:
-	go test -race $$(go list ./... | grep -v /test/)
+	CGO_ENABLED=1 go test -race $$(go list ./... | grep -v /test/)
 
 # As race, then the tests in test/ with the race detector in them and in the broker that they start: the first race
 # ends it, and so fails its test. What measures memory or rates is left out: such a build takes many times as much.
 race-all: deps race
 	CGO_ENABLED=1 go build -race -o .cache/firemq-race ./cmd/firemq
-	FIREMQ_BIN=$(CURDIR)/.cache/firemq-race GORACE=halt_on_error=1 go test -race -count=1 -p 1 -timeout=30m -skip='$(UNRACED)' $$(go list ./... | grep /test/)
+	FIREMQ_BIN=$(CURDIR)/.cache/firemq-race GORACE=halt_on_error=1 CGO_ENABLED=1 go test -race -count=1 -p 1 -timeout=30m -skip='$(UNRACED)' $$(go list ./... | grep /test/)
 
 # The drills under load and full disks for longer, random scripts that RabbitMQ answers too, 500 kills of a real broker
 # and 100 in an alarm, then crashes and faults on a disk in memory without end, until a seed fails.
@@ -152,10 +185,19 @@ soak: rabbitmq build
 	go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill(InAnAlarm)?$$' -kills=500
 	FIREMQ_SEEDS=0 go test ./broker -run='^TestSimulation$$' -timeout=0
 
+# Finite campaigns: SEEDS runs of the crash simulation, and KILLS kills of a real broker.
+simulate:
+	FIREMQ_SEEDS=$(SEEDS) go test ./broker -count=1 -timeout=0 -run='^TestSimulation'
+
+kills: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)
+
+# Speed and memory targets, for an idle machine.
 # The rate of a pair of clients beside 500 that misbehave is given in percent of what another pair has at a broker
 # without them, in turns and in one run; docs/back-pressure.md says how.
 pressure: build
-	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -v -run='^Test(MisbehavingPeers|SmallPublisherBesideAFlood|ManyIdleConnections|ReconnectStorm|ConnectionsLeaveNothing)$$'
+	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -v -run='^TestConnectionsLeaveNothing$$' -bench=. -benchtime=1x
+	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./test/crash ./mgmt ./bench ./bench/compare -run='^$$' -bench='^Benchmark(IdleMemory|ManyAreCheap|AlarmPrecision|BesideBase)$$' -benchtime=1x
 
 # Memory, disk and throughput over time while consumers lag or are gone: the figures and tables of docs/back-pressure.md.
 lag: build
@@ -206,4 +248,4 @@ profile: build
 	go run ./bench/profile -firemq ./firemq -cpu .cache/cpu.pprof -mutex .cache/mutex.pprof -count 1000000
 
 clean:
-	rm -rf firemq .cache $(addsuffix /node_modules,examples/javascript examples/typescript sdk/ts test/compat/node test/ui) $(addsuffix /dist,examples/typescript sdk/ts)
+	rm -rf firemq .cache $(addsuffix /node_modules,.ci/lint examples/javascript examples/typescript sdk/ts test/compat/node test/ui) $(addsuffix /dist,examples/typescript sdk/ts)

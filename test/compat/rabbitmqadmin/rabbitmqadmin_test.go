@@ -1,6 +1,6 @@
 // Package rabbitmqadmin drives the firemq binary with RabbitMQ's own rabbitmqadmin: the Python script that
-// Debian's package rabbitmq-server holds, and version 2, which "make compat" builds. Where one is not installed
-// its test is skipped, or fails when FIREMQ_REQUIRE_RABBITMQADMIN is set.
+// RabbitMQ's management plugin holds, and version 2, which "make compat" builds. Where one is not installed
+// its test is skipped, or fails when FIREMQ_REQUIRE_CLIENTS (version 1) or FIREMQ_REQUIRE_RABBITMQADMIN (2) is set.
 package rabbitmqadmin
 
 import (
@@ -40,12 +40,15 @@ func runner(t *testing.T, tool string, b *brokertest.Broker, dir string) func(..
 }
 
 func TestRound(t *testing.T) {
-	script, err := exec.LookPath("rabbitmqadmin")
+	pattern := filepath.Join(brokertest.RabbitMQDir(), "lib/rabbitmq/plugins/rabbitmq_management-*/priv/www/cli/rabbitmqadmin")
+	found, _ := filepath.Glob(pattern)
+	source, err := os.ReadFile(brokertest.Need(t, append(found, pattern)[0]))
 	if err != nil {
-		if os.Getenv("FIREMQ_REQUIRE_RABBITMQADMIN") != "" {
-			t.Fatal(err)
-		}
-		t.Skip("rabbitmqadmin is not installed")
+		t.Fatal(err)
+	}
+	script := filepath.Join(t.TempDir(), "rabbitmqadmin") // the plugin's copy need not be executable
+	if err := os.WriteFile(script, source, 0o700); err != nil {
+		t.Fatal(err)
 	}
 	b := brokertest.Start(t, brokertest.Options{})
 	dir := t.TempDir()

@@ -3,6 +3,7 @@ package brokertest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -96,6 +97,17 @@ func (g *Target) Restart() error {
 	return err
 }
 
+// Kill ends the broker with SIGKILL and starts it again on the same address and data.
+func (g *Target) Kill() error {
+	if g.bin == "" {
+		return errors.New("cannot kill an external broker")
+	}
+	g.mu.Lock()
+	g.broker.Kill()
+	g.mu.Unlock()
+	return g.Restart()
+}
+
 // Alarm raises the alarm that pauses publishers, or ends it.
 func (g *Target) Alarm(on bool) error {
 	if g.broker == nil {
@@ -158,7 +170,7 @@ func (g *Target) call(word string) error {
 }
 
 // Serve lets programs in other languages control the broker until the test ends: POST to the URL that it
-// gives, with the path /restart, /alarm or /clear, is answered with 200 when that is done. The URL is
+// gives, with the path /restart, /kill, /alarm or /clear, is answered with 200 when that is done. The URL is
 // empty when nothing controls the broker.
 func (g *Target) Serve(t testing.TB) string {
 	t.Helper()
@@ -175,6 +187,7 @@ func (g *Target) Serve(t testing.TB) string {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("POST /restart", answer(g.Restart))
+	mux.Handle("POST /kill", answer(g.Kill))
 	mux.Handle("POST /alarm", answer(func() error { return g.Alarm(true) }))
 	mux.Handle("POST /clear", answer(func() error { return g.Alarm(false) }))
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -1,8 +1,5 @@
-// Suite runs the Go tests in the steps of "make test", one after the other, and closes with what
-// passed and failed in all. Tests that pass print nothing; those that fail print all of theirs.
-//
-// The steps are apart because they want different builds: allocation tests need a plain one, data
-// races only show in a race build, and the tests against the binary are never taken from the cache.
+// Suite runs the tests of "make test", or with -interop those of "make test-interop", and prints the
+// totals. Only failed tests print their output. plan.go assigns tests to the two commands.
 package main
 
 import (
@@ -10,6 +7,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -17,56 +15,39 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
-const (
-	module = "github.com/firemq/firemq"
-	oracle = module + "/test/oracle"
-)
+const module = "github.com/firemq/firemq"
 
 func main() {
+	interop := flag.Bool("interop", false, "run the tests that need more than Go")
+	flag.Parse()
 	packages, err := list()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "list the packages:", err)
 		os.Exit(1)
 	}
-	var inside, outside []string // without and with the built binary
-	racy := raceless() == ""
-	for _, p := range packages {
-		switch {
-		case p == oracle && racy: // it runs FireMQ inside, and in a step of its own
-		case strings.HasPrefix(p, module+"/test/"):
-			outside = append(outside, p)
-		default:
-			inside = append(inside, p)
-		}
+	total := newTally() // guarded by mu
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, lane := range plan(packages, *interop) {
+		wg.Go(func() {
+			for _, s := range lane {
+				start, t := time.Now(), newTally()
+				if err := run(s, t, os.Stdout); err != nil {
+					fmt.Printf("%s: %v\n", s.name, err)
+					t.failed = max(t.failed, 1)
+				}
+				fmt.Printf("== %s: %s in %s\n", s.name, t, time.Since(start).Round(time.Second))
+				mu.Lock()
+				total.add(t)
+				mu.Unlock()
+			}
+		})
 	}
-	total := newTally()
-	for _, step := range []struct {
-		name string
-		skip string // why the step can't run here
-		args []string
-	}{
-		{"packages", "", append([]string{"-timeout=15m"}, inside...)},
-		{"packages, race build", raceless(), append([]string{"-race", "-timeout=15m"}, inside...)},
-		{"RabbitMQ's answers, race build", raceless(), []string{"-race", "-count=1", "-timeout=15m", oracle}},
-		{"clients and crashes, built binary", "", append([]string{"-count=1", "-timeout=20m"}, outside...)},
-	} {
-		if step.skip != "" {
-			total.skips["step "+step.name] = step.skip
-			continue
-		}
-		fmt.Printf("== %s\n", step.name)
-		start := time.Now()
-		t := newTally()
-		if err := run(step.args, t, os.Stdout); err != nil {
-			fmt.Printf("%s: %v\n", step.name, err)
-			t.failed = max(t.failed, 1)
-		}
-		fmt.Printf("== %s: %s in %s\n\n", step.name, t, time.Since(start).Round(100*time.Millisecond))
-		total.add(t)
-	}
+	wg.Wait()
 	if len(total.skips) > 0 {
 		fmt.Println("skipped:")
 		for _, name := range slices.Sorted(maps.Keys(total.skips)) {
@@ -79,29 +60,25 @@ func main() {
 	}
 }
 
-// raceless says why this machine can't build with the race detector, "" when it can.
-func raceless() string {
-	out, err := exec.Command("go", "env", "CGO_ENABLED").Output()
-	if err != nil {
-		return err.Error()
-	}
-	if strings.TrimSpace(string(out)) != "1" {
-		return "the race detector needs a C compiler"
-	}
-	return ""
-}
-
+// list returns the module's packages relative to its root.
 func list() ([]string, error) {
 	out, err := exec.Command("go", "list", "./...").Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return nil, fmt.Errorf("%w\n%s", err, exit.Stderr)
 	}
-	return strings.Fields(string(out)), err
+	return strings.Fields(strings.NewReplacer(module+"/", "", module, ".").Replace(string(out))), err
 }
 
 // run runs go test and reports each package on w as it ends.
-func run(args []string, t *tally, w io.Writer) error {
-	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
+func run(s step, t *tally, w io.Writer) error {
+	args := append([]string{"test", "-json", "-vet=off", "-timeout=20m"}, s.flags...) // make lint runs vet
+	for _, p := range s.packages {
+		args = append(args, "./"+p)
+	}
+	cmd := exec.Command("go", args...)
+	if slices.Contains(s.flags, "-race") {
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=1")
+	}
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"slices"
+	"strings"
+)
+
+// interopPackages need more than Go in almost every test.
+var interopPackages = []string{
+	"test/compat", "test/compat/rabbitmqadmin", "test/compat/tools",
+	"test/oracle", "test/prometheus", "test/ui",
+}
+
+// interopTests matches the tests in other packages under test/ that need another language or
+// root. A new test opts in with a name that starts with TestInterop or ends with AsRoot.
+const interopTests = `^Test(Interop.*|.*AsRoot|Rust|TypeScript.*|` +
+	`FullDisk|FullDiskInAnAlarm|SmallDisk|StopOnAFullDisk|ReadOnlyDirectory)$`
+
+// step is one invocation of go test.
+type step struct {
+	name     string
+	flags    []string
+	packages []string // relative to the module root
+}
+
+// plan returns the steps of "make test" or "make test-interop" as lanes. Lanes run concurrently,
+// and the steps of a lane run in order.
+func plan(packages []string, interop bool) [][]step {
+	var unit, system, clients []string
+	for _, p := range packages {
+		switch {
+		case p == "test/oracle": // has its own step
+		case slices.Contains(interopPackages, p):
+			clients = append(clients, p)
+		case strings.HasPrefix(p, "test/"):
+			system = append(system, p)
+		default:
+			unit = append(unit, p)
+		}
+	}
+	// Go's test cache does not track the broker binary, hence -count=1 wherever tests start it.
+	if !interop {
+		return [][]step{
+			{{"packages", nil, unit}},
+			{{"broker process", []string{"-count=1", "-p=3", "-skip=" + interopTests}, system}},
+		}
+	}
+	return [][]step{{
+		{"packages, race detector", []string{"-race"}, unit},
+		{"RabbitMQ oracle, race detector", []string{"-race", "-count=1"}, []string{"test/oracle"}},
+	}, {
+		{"clients, browser and Prometheus", []string{"-count=1"}, clients},
+		{"SDK conformance and disk faults", []string{"-count=1", "-run=" + interopTests}, system},
+	}}
+}
