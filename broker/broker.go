@@ -139,8 +139,10 @@ type Broker struct {
 	fleeting  uint64            // as nextID, of other queues, from fleetingIDs on; guarded by topo
 	topoPos   journal.Position  // the last topology record; guarded by topo
 
-	// counted: a message in the journal came back to its queue, and only a checkpoint holds its count.
-	counted atomic.Bool
+	// stoppedCleanly: recovery ended at the record of a clean stop. Immutable after recovery.
+	stoppedCleanly bool
+	// quiescent: the broker is closing and can no longer deliver a message.
+	quiescent atomic.Bool
 
 	// committing is held for reading while a transaction takes effect and is appended. Taken with
 	// no other lock held.
@@ -226,8 +228,13 @@ type Counters struct {
 	QueuesDeclared, QueuesCreated, QueuesDeleted                         atomic.Uint64
 	// Dead counts the messages that left queues unsettled, by reason (queue.Reason); [1] those of
 	// queues with a dead-letter exchange, [0] those that were dropped.
-	Dead      [2][queue.Reasons]atomic.Uint64
-	Consumers atomic.Int64
+	Dead [2][queue.Reasons]atomic.Uint64
+	// DeadAtLeastOnce counts, instead of Dead[1], those forwarded under the at-least-once strategy.
+	DeadAtLeastOnce [queue.Reasons]atomic.Uint64
+	// ReadErrors counts the deliveries postponed because a message could not be read.
+	ReadErrors atomic.Uint64
+	removed    [Removals]atomic.Uint64
+	Consumers  atomic.Int64
 	// AckTimeouts counts the deliveries that waited for too long (see Channel.Late).
 	AckTimeouts atomic.Uint64
 	// Copies of the firehose, and those that an alarm forbade.
@@ -252,6 +259,9 @@ func Open(o Options) (*Broker, Recovery, error) {
 		return nil, rec, err
 	}
 	b.done.start()
+	if b.stoppedCleanly {
+		b.logStart()
+	}
 	b.timers.start()
 	b.upkeep.start()
 	return b, rec, nil
@@ -322,6 +332,7 @@ func (b *Broker) Close() error {
 	b.Hurry()
 	b.connMu.Lock()
 	b.closed = true
+	b.quiescent.Store(len(b.conns) == 0)
 	b.connMu.Unlock()
 	b.commits.pending.Wait()
 	b.timers.stop()
@@ -342,13 +353,16 @@ func (b *Broker) Close() error {
 	return err
 }
 
-// lastCheckpoint leaves one for the next start. Without it that only takes longer.
+// lastCheckpoint writes the checkpoint of a clean stop. Without it the next start takes longer and
+// flags messages as redelivered as it does after a crash.
 func (b *Broker) lastCheckpoint() {
-	if s := b.journal.Stats(); s.Failed || s.Stalled || s.Appended == 0 && s.Recovered.Records < 2 && !b.counted.Load() {
+	if s := b.journal.Stats(); s.Failed || s.Stalled || s.Appended == 0 && s.Recovered.Records == 0 {
 		return
 	}
-	if _, _, err := b.checkpoint(); err != nil {
+	if pos, _, err := b.checkpoint(); err != nil {
 		b.log.Info("no checkpoint was left for the next start", "reason", err)
+	} else if b.quiescent.Load() {
+		b.appendState(appendStateItem(nil, stateStopped, pos))
 	}
 }
 

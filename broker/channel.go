@@ -281,14 +281,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 	if ch.gone {
 		ch.peer.Unlock()
 		for i := range c.pending {
-			e := &c.pending[i]
-			ch.unreserve(c)
-			if c.NoAck {
-				// Final at hand-out, and so lost with the channel, as if it had been sent.
-				q.settle(t, e)
-			} else {
-				q.requeue(t, c, e)
-			}
+			q.undeliver(t, c, &c.pending[i])
 		}
 		return
 	}
@@ -346,7 +339,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 	if c.NoAck {
 		for i := range c.pending {
 			if c.pending[i].Seq != 0 { // else it is unsent
-				q.settle(t, &c.pending[i])
+				q.remove(t, &c.pending[i], RemovedAcknowledged)
 			}
 		}
 	}
@@ -394,15 +387,12 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		return false, nil
 	}
 	c.charge(1 + int(entry.Size/bytesPerUnit))
-	if entry.Msg == nil {
-		m, err := c.b.load(entry.Pos)
-		if err != nil {
-			c.b.log.Error("message lost: its record cannot be read", "queue", q.name, "vhost", q.vhost, "seq", entry.Seq, "error", err)
-			q.sm.Ack(nil, &entry)
-			q.settle(t, &entry)
-			return false, refuse(InternalError, "a message of %s cannot be read from disk", queueName(name, c.vhost.name))
-		}
-		entry.Msg = m
+	if entry.Msg == nil && !q.loadForDelivery(t, nil, &entry) {
+		return false, refuse(InternalError, "a message of %s cannot be read from disk", queueName(name, c.vhost.name))
+	}
+	if q.quorum {
+		q.unsealMark(t) // a get does not wait for the record
+		q.mark.advance(&entry)
 	}
 	// What has expired behind it does not count as remaining.
 	q.sm.Expire(t.now, &t.fx)
@@ -443,17 +433,22 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 	}
 	if noAck {
 		q.sm.Ack(nil, &entry)
-		q.settle(t, &entry)
+		q.remove(t, &entry, RemovedAcknowledged)
 	}
 	return true, nil
 }
 
 // count is Delivery.Count.
 func (q *Queue) count(e *queue.Entry) int64 {
-	if e.Deliveries > 0 && (q.own.Type == policy.Quorum || q.settings.Load().Config.DeliveryLimit != queue.None) {
+	if e.Deliveries > 0 && q.countsDeliveries() {
 		return int64(e.Deliveries)
 	}
 	return 0
+}
+
+// countsDeliveries reports whether delivery counts are shown to clients and journaled.
+func (q *Queue) countsDeliveries() bool {
+	return q.own.Type == policy.Quorum || q.settings.Load().Config.DeliveryLimit != queue.None
 }
 
 // settleAndFlush carries out everything collected, before a verb that could see a difference.

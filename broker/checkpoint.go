@@ -188,7 +188,9 @@ func capture(queues []*Queue, before journal.Position) []captured {
 	if len(holding) > 0 {
 		n := held(holding, func(i int, s *slot) {
 			c := places[i]
-			if c.unacked = append(c.unacked, s.e); len(c.unacked) == captureBatch {
+			e := s.e
+			e.Redelivered = true
+			if c.unacked = append(c.unacked, e); len(c.unacked) == captureBatch {
 				c.pack(before)
 			}
 		})
@@ -205,6 +207,9 @@ func capture(queues []*Queue, before journal.Position) []captured {
 			c.pack(before)
 			c.ready(q, before)
 			c.next = q.sm.NextSeq()
+			if q.quorum && (q.mark.sealed || q.b.quiescent.Load() && len(c.blocks) > 0) {
+				q.sealMark() // records before the checkpoint are not replayed
+			}
 		}
 		all[i].unacked = nil
 		q.mu.Unlock()
@@ -226,6 +231,13 @@ func bySeq(a, b queue.Entry) int { return cmp.Compare(a.Seq, b.Seq) }
 func (c *captured) ready(q *Queue, before journal.Position) {
 	for p := range q.sm.Pieces() {
 		switch {
+		case p.Redelivered && q.b.quiescent.Load():
+			// Only the last checkpoint needs exact flags, so only it pays for encoding them.
+			entries, _, _ := queue.DecodeBlock(make([]queue.Entry, 0, openEntries), p.Block)
+			for i := range entries {
+				entries[i].Redelivered = true
+			}
+			c.add(entries, before)
 		case p.Block != nil:
 			c.blocks = append(c.blocks, p.Block)
 		case slices.IsSortedFunc(p.Entries, bySeq):
@@ -273,6 +285,7 @@ func (r *recovery) Checkpoint(state []byte) error {
 		return fmt.Errorf("its state has the version %d, this one reads up to %d", version, checkpointState)
 	}
 	before := number()
+	r.checkpointAt = before
 	var entries []queue.Entry
 	for left := number(); left > 0 && !bad; left-- {
 		id, next := number(), number()
@@ -337,7 +350,8 @@ func (r *recovery) adopt(q *rebuilt, packed []byte, entries []queue.Entry, befor
 	delayed := false
 	for i := range entries {
 		e := &entries[i]
-		delayed = delayed || e.Due != 0
+		delayed = delayed || e.Due != 0 || e.Lag != 0
+		q.mixed = q.mixed || e.Priority != 0 || e.Death != 0
 		if e.Pos >= before {
 			whole = false
 		}
@@ -352,7 +366,7 @@ func (r *recovery) adopt(q *rebuilt, packed []byte, entries []queue.Entry, befor
 		from, sum = i+1, 0
 	}
 	if delayed {
-		q.delayed = true
+		q.mixed = true
 		for _, e := range entries {
 			if e.Pos < before {
 				e.Lag = 0

@@ -229,6 +229,13 @@ func (b *Broker) copyLive(m *moving) (last journal.Position) {
 			m.queues[t.Queue].at(t.Seq, r.pos).To = last
 		}
 	}
+	var state []byte
+	for _, mq := range m.order {
+		state = mq.q.movedState(state, mq.moves)
+	}
+	if len(state) > 0 {
+		last = b.journal.AppendState(state)
+	}
 	return last
 }
 

@@ -33,8 +33,9 @@ type completer struct {
 
 // settled is somebody who waits until the journal has committed pos.
 type settled struct {
-	pos  journal.Position
-	done chan<- struct{}
+	pos    journal.Position
+	done   chan<- struct{}
+	purges *purges // also waited for; may be nil
 }
 
 func newCompleter(b *Broker) *completer {
@@ -166,7 +167,7 @@ func (c *completer) pass() {
 	committed := c.b.committed()
 	c.mu.Lock()
 	c.settling = slices.DeleteFunc(c.settling, func(s settled) bool {
-		if s.pos >= committed {
+		if s.pos >= committed || s.purges.pending(committed) {
 			return false
 		}
 		close(s.done)
@@ -244,7 +245,7 @@ func (c *completer) await(pos journal.Position) <-chan struct{} {
 		return done
 	}
 	c.mu.Lock()
-	c.settling = append(c.settling, settled{pos, done})
+	c.settling = append(c.settling, settled{pos: pos, done: done})
 	c.mu.Unlock()
 	c.recheck(seen)
 	return done

@@ -19,6 +19,8 @@ type Condition struct {
 	Rejecting, Dropping bool
 	// DeadLetters says where its dead letters go; "" for nowhere.
 	DeadLetters DeadLetters
+	// AtLeastOnce: the queue keeps dead letters that do not arrive.
+	AtLeastOnce bool
 	// Of its consumers: Full ones hold as much as they may, Closed ones do not read what they are sent, or were
 	// granted no credit. Those of a single active consumer that only stand by are neither.
 	Full, Closed int
@@ -41,12 +43,13 @@ func (q *Queue) Condition() (c Condition, exchange string) {
 		exchange = *s.DeadLetterExchange
 		c.DeadLetters = q.b.deadLetters(q, &s.Settings)
 	}
-	c.Config = s.Config
+	c.Config, c.AtLeastOnce = s.Config, s.AtLeastOnce()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n, bytes := int64(q.sm.Len()), q.sm.Bytes()
 	if c.Config.Overflow != queue.DropHead {
-		n, bytes = n+int64(q.sm.Delayed()), bytes+q.sm.DelayedBytes()
+		retained, retainedBytes := q.sm.Retained()
+		n, bytes = n+int64(q.sm.Delayed()+retained), bytes+q.sm.DelayedBytes()+retainedBytes
 	}
 	limited := c.Config.MaxLength > 0 && n >= c.Config.MaxLength || c.Config.MaxBytes > 0 && bytes >= c.Config.MaxBytes
 	c.Rejecting = limited && c.Config.Overflow != queue.DropHead

@@ -15,6 +15,7 @@ type pledge struct {
 	err    *Error           // the run is this one publish, refused
 	tx     bool             // the end of a transaction instead of a publish
 	answer []byte           // the answer to another verb instead of a publish
+	purges *purges          // of an answer: also waited for; may be nil
 }
 
 // Confirms turns publisher confirms on. Errors: PreconditionFailed on a transactional channel.
@@ -65,7 +66,7 @@ func (ch *Channel) answer(committed journal.Position) (waiting, answered bool) {
 	}
 	for ch.waitHead < len(ch.wait) {
 		p := &ch.wait[ch.waitHead]
-		if p.pos != 0 && p.pos >= committed {
+		if p.pos != 0 && p.pos >= committed || p.purges.pending(committed) {
 			break
 		}
 		switch {
@@ -109,17 +110,20 @@ const maxKept = 4096
 // nothing to wait for, the session sends b itself.
 func (ch *Channel) Answer(b []byte) (kept bool) {
 	c := ch.conn
-	pos := c.changed
-	c.changed = 0
-	if ch.kept.Load() == 0 && (pos == 0 || pos < c.b.committed()) {
+	pos, purged := c.changed, c.purged
+	c.changed, c.purged = 0, nil
+	if ch.kept.Load() == 0 && (pos == 0 || pos < c.b.committed()) && !purged.pending(c.b.committed()) {
 		return false
 	}
 	c.kept.Add(1)
 	ch.kept.Add(1)
 	ch.peer.Lock()
-	ch.pledge(pledge{pos: pos, answer: bytes.Clone(b)})
+	ch.pledge(pledge{pos: pos, answer: bytes.Clone(b), purges: purged})
 	ch.peer.Unlock()
 	ch.settleConfirms(c.begin())
+	if purged != nil {
+		c.b.done.signal() // the purge may have finished before the channel was registered
+	}
 	ch.pushBack()
 	return true
 }

@@ -84,6 +84,7 @@ type Conn struct {
 	// changed is the journal position of what the verbs changed whose answers were not given yet to
 	// Channel.Answer, 0 for nothing.
 	changed journal.Position
+	purged  *purges // likewise, for a purge
 
 	work       int  // charged in this turn; see turnBudget
 	committing bool // a commit runs in the background; counted in kept

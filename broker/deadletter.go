@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/firemq/firemq/broker/message"
@@ -19,8 +21,8 @@ const (
 )
 
 // bury carries out what left queues unsettled: each message goes to its queue's dead-letter
-// exchange, if it has one, and is then settled where it was. Like RabbitMQ it publishes without
-// confirms: at most once.
+// exchange, if it has one, and is then settled where it was. One that cannot be forwarded
+// is retained: see retry.go.
 //
 // What dies by such a publish follows behind what has died already. So dead letters of one queue keep their
 // order, and of a message that reached several queues the copy with fewer deaths comes first, as it does
@@ -76,7 +78,7 @@ func (g *burial) pop() (d deadItem) {
 	return d
 }
 
-// burySome publishes limit dead letters of g, or those that reach buryBytes, or all.
+// burySome publishes dead letters of g until it reaches limit or buryBytes.
 func (t *turn) burySome(g *burial, limit int) {
 	t.spill = t.b.spills()
 	defer func() { t.spill = false }()
@@ -85,48 +87,98 @@ func (t *turn) burySome(g *burial, limit int) {
 	drops, enqueues := 4*turnBudget, t.enqueues+turnBudget
 	for bytes := int64(0); limit > 0 && drops > 0 && bytes < buryBytes && t.enqueues < enqueues && !g.done(); drops-- {
 		d := g.pop()
-		strategy := 0
+		var err error
 		if s := d.q.settings.Load(); s.DeadLetterExchange != nil {
-			strategy = 1
 			limit--
+			err = t.deadLetter(&d, &s.Settings)
 			bytes += weight(d.Entry.Size)
-			t.deadLetter(&d, &s.Settings)
 		}
-		t.b.counters.Dead[strategy][d.Reason].Add(1)
-		d.q.mu.Lock()
-		if d.Entry.Seq != 0 {
-			d.q.limbo--
-		}
-		d.q.settle(t, &d.Entry)
-		d.q.mu.Unlock()
+		t.finishDeadLetter(&d, err)
 		g.next = append(g.next, t.dead...)
 		clear(t.dead)
 		t.dead = t.dead[:0]
 	}
 }
 
+var errStopping = errors.New("the broker is stopping")
+
+// finishDeadLetter removes a dead message from its queue, or retains it if err says that it was not
+// forwarded.
+func (t *turn) finishDeadLetter(d *deadItem, err error) {
+	q, e := d.q, &d.Entry
+	if err == nil {
+		t.b.counters.countDead(&q.settings.Load().Settings, d.Reason)
+	}
+	if e.Seq == 0 { // a refused publish: it was never queued, and its publisher got a nack
+		t.release(e)
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.limbo--
+	if e.Death != 0 {
+		q.retrying--
+	}
+	switch {
+	case err == nil:
+		if e.Death != 0 && q.retrying == 0 {
+			q.scheduleDeadLetterRetry(t.now) // the target accepts messages again
+		}
+		q.remove(t, e, Removal(d.Reason))
+	case q.deleted:
+		q.remove(t, e, RemovedQueueDeleted)
+	case !q.removeIfCorrupt(t, e, err):
+		q.retainDeadLetter(t, &d.Dead, err)
+	}
+}
+
+func (c *Counters) countDead(s *policy.Settings, reason queue.Reason) {
+	switch {
+	case s.DeadLetterExchange == nil:
+		c.Dead[0][reason].Add(1)
+	case s.AtLeastOnce():
+		c.DeadAtLeastOnce[reason].Add(1)
+	default:
+		c.Dead[1][reason].Add(1)
+	}
+}
+
+// checkTargets returns an error unless all queues would accept a body of size bytes. Checking
+// first keeps retries from duplicating the message in the targets that do have capacity.
+func checkTargets(queues []*Queue, exchange string, size int) error {
+	if len(queues) == 0 {
+		return fmt.Errorf("dead-letter exchange '%s' does not exist, has no matching binding, or forms a cycle", exchange)
+	}
+	for _, q := range queues {
+		q.mu.Lock()
+		full := !q.deleted && q.sm.Rejects(size)
+		q.mu.Unlock()
+		if full {
+			return targetFull(q)
+		}
+	}
+	return nil
+}
+
+func targetFull(q *Queue) error { return fmt.Errorf("target queue '%s' is full", q.name) }
+
 var reasons = [...]string{
 	queue.Rejected: "rejected", queue.Expired: "expired", queue.MaxLen: "maxlen", queue.DeliveryLimit: "delivery_limit",
 }
 
-// deadLetter publishes one message to its queue's dead-letter exchange.
-func (t *turn) deadLetter(d *deadItem, s *policy.Settings) {
+// deadLetter publishes one message to its queue's dead-letter exchange. An error means that the
+// queue must keep the message. Under the at-most-once strategy a missing or full target is not an error.
+func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	b, q := t.b, d.q
 	if d.Entry.Msg == nil {
-		m, err := b.load(d.Entry.Pos)
-		if err != nil {
-			b.log.Error("message lost instead of dead-lettered: its record cannot be read",
-				"queue", q.name, "vhost", q.vhost, "seq", d.Entry.Seq, "error", err)
-			return
+		if d.Entry.Msg, err = b.load(d.Entry.Pos); err != nil {
+			return err
 		}
-		d.Entry.Msg = m
 	}
 	m := d.Entry.Msg
 	p, err := b.properties(m)
 	if err != nil {
-		b.log.Error("message lost instead of dead-lettered: its properties cannot be read",
-			"queue", q.name, "vhost", q.vhost, "error", err)
-		return
+		return fmt.Errorf("decode message properties: %w", err)
 	}
 	exchange := *s.DeadLetterExchange
 	seen := append([][]byte{m.Key()}, ccKeys(p.Headers)...)
@@ -138,28 +190,33 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) {
 	} else if len(blind) > 0 {
 		keys = append(slices.Clip(seen), blindKeys(m)...)
 	}
-	addDeath(&p, death{reason: reasons[d.Reason], queue: q.name, exchange: string(m.Exchange()), keys: seen, seconds: t.now / 1000})
-	deaths, _ := p.Headers.Get("x-death")
+	deaths := addDeath(&p, death{reason: reasons[d.Reason], queue: q.name, exchange: string(m.Exchange()), keys: seen, seconds: t.now / 1000}, ownDeaths(&m.Attributes))
 
 	b.topo.RLock()
 	v := b.vhosts[q.vhost]
 	b.topo.RUnlock()
 	if v == nil {
-		return
+		return nil
 	}
 	queues, _ := b.routes.RouteKeys(nil, v.name, exchange, keys, decoded{&p})
 	kept := queues[:0]
 	for _, to := range queues {
-		if d.Reason == queue.Rejected || !cycle(deaths.List, to.name) {
+		if d.Reason == queue.Rejected || !cycle(deaths, to.name) {
 			kept = append(kept, to)
 		}
 	}
+	if s.AtLeastOnce() {
+		if err := checkTargets(kept, exchange, len(m.Body())); err != nil {
+			return err
+		}
+	}
 	if len(kept) == 0 {
-		return
+		return nil
 	}
 	props := b.codecs[m.Encoding].Append(nil, &p)
 	a := m.Attributes
-	a.HasHeaders, a.Expiration, a.Delay = true, -1, 0
+	a.HasHeaders, a.Delay = true, 0
+	setOwnDeaths(&a, len(deaths))
 	out := message.NewBlind(a, []byte(exchange), keys[0], blind, props, len(m.Body()))
 	copy(out.Body(), m.Body())
 	var span Span
@@ -170,6 +227,14 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) {
 	if b.opt.Tracer != nil {
 		t.endDeadLetter(&span, []byte(exchange), keys[0], len(m.Body()))
 	}
+	switch {
+	case !s.AtLeastOnce():
+	case t.refused[0].why != taken:
+		err = targetFull(t.refused[0].q)
+	case allGone(kept):
+		err = errors.New("the target queue was deleted")
+	}
+	return err
 }
 
 // decoded is a message whose properties are, as route.Message.
@@ -177,99 +242,3 @@ type decoded struct{ p *table.Properties }
 
 func (d decoded) Headers() table.Table         { return d.p.Headers }
 func (d decoded) Properties() table.Properties { return *d.p }
-
-// death is one dying of a message.
-type death struct {
-	reason, queue, exchange string
-	keys                    [][]byte // the routing keys it had, without those of BCC
-	seconds                 int64
-}
-
-// addDeath writes the death into the headers as RabbitMQ does: x-death has an entry for
-// each (queue, reason), the latest first; x-first-death-* never change, x-last-death-* always do.
-// The expiration moves into the entry, so that the message does not expire again. A repeated
-// death counts in the entry of the first one, which keeps what it says.
-func addDeath(p *table.Properties, d death) {
-	str := table.StringValue
-	var entries []table.Value
-	if v, ok := p.Headers.Get("x-death"); ok && v.Kind == table.Array {
-		entries = v.List
-	}
-	var entry table.Table
-	var rest []table.Value
-	for _, e := range entries {
-		queue, _ := e.Table.Get("queue")
-		reason, _ := e.Table.Get("reason")
-		if e.Kind == table.Nested && queue.Str == d.queue && reason.Str == d.reason {
-			if entry == nil {
-				n, _ := e.Table.Get("count")
-				before, _ := n.AsInt()
-				entry = slices.Clone(e.Table)
-				entry.Set("count", table.IntValue(before+1))
-			}
-			continue
-		}
-		rest = append(rest, e)
-	}
-	if entry == nil {
-		keys := make([]table.Value, len(d.keys))
-		for i, k := range d.keys {
-			keys[i] = str(string(k))
-		}
-		entry = make(table.Table, 0, 7)
-		if p.Has&table.HasExpiration != 0 {
-			entry = append(entry, table.Field{Name: "original-expiration", Value: str(p.Expiration)})
-		}
-		entry = append(entry,
-			table.Field{Name: "count", Value: table.IntValue(1)},
-			table.Field{Name: "reason", Value: str(d.reason)},
-			table.Field{Name: "queue", Value: str(d.queue)},
-			table.Field{Name: "time", Value: table.TimeValue(d.seconds)},
-			table.Field{Name: "exchange", Value: str(d.exchange)},
-			table.Field{Name: "routing-keys", Value: table.ArrayValue(keys...)},
-		)
-	}
-	p.Has &^= table.HasExpiration
-	p.Expiration = ""
-	// A publisher may have set these headers itself: they count only where there was a death.
-	_, known := p.Headers.Get("x-first-death-reason")
-	known = known && len(entries) > 0
-	h := make(table.Table, 0, len(p.Headers)+7)
-	for _, f := range p.Headers {
-		switch f.Name {
-		case "x-death", "x-last-death-reason", "x-last-death-queue", "x-last-death-exchange":
-			continue
-		case "x-first-death-reason", "x-first-death-queue", "x-first-death-exchange":
-			if !known {
-				continue
-			}
-		}
-		h = append(h, f)
-	}
-	add := func(name string, v table.Value) { h = append(h, table.Field{Name: name, Value: v}) }
-	add("x-death", table.ArrayValue(append([]table.Value{table.TableValue(entry)}, rest...)...))
-	if !known {
-		add("x-first-death-reason", str(d.reason))
-		add("x-first-death-queue", str(d.queue))
-		add("x-first-death-exchange", str(d.exchange))
-	}
-	add("x-last-death-reason", str(d.reason))
-	add("x-last-death-queue", str(d.queue))
-	add("x-last-death-exchange", str(d.exchange))
-	p.Headers = h
-	p.Has |= table.HasHeaders
-}
-
-// cycle reports whether a message with these deaths went round through the queue without being
-// rejected on the way: such a copy is dropped.
-func cycle(deaths []table.Value, to string) bool {
-	for _, e := range deaths {
-		if reason, _ := e.Table.Get("reason"); reason.Str == reasons[queue.Rejected] {
-			return false
-		}
-		if name, _ := e.Table.Get("queue"); name.Str == to {
-			return true
-		}
-	}
-	return false
-}

@@ -283,6 +283,9 @@ func (c *Conn) DeclareQueue(d *QueueDeclare) (QueueStatus, *Error) {
 	}
 	b.counters.QueuesDeclared.Add(1)
 	b.counters.QueuesCreated.Add(1)
+	if ignored := q.Ignored(); len(ignored) > 0 {
+		b.log.Warn("queue has arguments or policy keys without effect", "queue", name, "vhost", v.name, "ignored", ignored)
+	}
 	return q.status(c.begin()), nil
 }
 
@@ -334,6 +337,9 @@ func (b *Broker) addQueue(v *VHost, q *Queue) {
 		q.own = &s.Settings // the same, kept once
 	}
 	q.sm.Init(s.Config)
+	if s.Config.Quorum && b.opt.JournalDir != "" {
+		q.quorum, q.mark = true, new(deliveryMark)
+	}
 	q.rewindow(s.Dedup, b.opt.Now())
 	q.used.Store(b.opt.Now())
 	q.kept = int64(q.args.Memory())
@@ -386,7 +392,7 @@ func (c *Conn) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, *Error) {
 	}
 	return c.b.deleteQueueIf(q, c.begin(), func() *Error {
 		switch {
-		case ifEmpty && q.sm.Len()+q.sm.Delayed() > 0:
+		case ifEmpty && q.sm.Len()+q.sm.Delayed()+q.retained() > 0:
 			return refuse(PreconditionFailed, "%s not empty", queueName(name, c.vhost.name))
 		case ifUnused && len(q.members) > 0:
 			return refuse(PreconditionFailed, "%s in use", queueName(name, c.vhost.name))
@@ -444,7 +450,7 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	}
 	b.topo.Unlock()
 
-	b.upkeep.sweep(t, q, left)
+	b.upkeep.sweep(t, sweep{q: q, backlog: left, why: RemovedQueueDeleted})
 	b.timers.forget(q)
 	if q.owner != nil {
 		q.owner.mu.Lock()
@@ -472,27 +478,6 @@ func (b *Broker) abandon(e *queue.Entry) {
 	if e.Journaled && pos != 0 {
 		b.journal.Free(pos, 1, weight(e.Size))
 	}
-}
-
-// PurgeQueue drops the ready and delayed messages of a queue and gives their number. Errors: NotFound,
-// ResourceLocked, AccessRefused.
-func (c *Conn) PurgeQueue(name string) (int, *Error) {
-	if e := c.allowQueue(rightRead, name); e != nil {
-		return 0, e
-	}
-	c.finishCollected()
-	q, e := c.queue(name)
-	if e != nil {
-		return 0, e
-	}
-	t := c.begin()
-	q.mu.Lock()
-	left := q.sm.Purge()
-	q.page(t)
-	q.mu.Unlock()
-	n := left.Len()
-	c.b.upkeep.sweep(t, q, left)
-	return n, nil
 }
 
 // finishCollected begins a verb that must come after the publishes of all channels: it carries those out.

@@ -148,14 +148,8 @@ func (r remembered) sorted() []dedup.Saved {
 
 // settled forgets the keys of messages that left a queue which remembers what it holds.
 func (q *rebuilt) settled(from, to uint64) {
-	switch {
-	case len(q.keys) == 0 || !q.q.settings.Load().Dedup.Present:
-	case to-from < uint64(len(q.keys)):
-		for seq := from; seq <= to; seq++ {
-			delete(q.keys, seq)
-		}
-	default:
-		maps.DeleteFunc(q.keys, func(seq uint64, _ dedup.Saved) bool { return from <= seq && seq <= to })
+	if len(q.keys) > 0 && q.q.settings.Load().Dedup.Present {
+		deleteRange(q.keys, from, to)
 	}
 }
 

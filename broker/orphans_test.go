@@ -31,7 +31,7 @@ func TestOrphans(t *testing.T) {
 			q.mu.Lock()
 			left := q.sm.Purge()
 			q.mu.Unlock()
-			b.upkeep.sweep(turn, q, left)
+			b.upkeep.sweep(turn, sweep{q: q, backlog: left, why: RemovedQueueDeleted})
 			b.deleteQueue(q, turn, nil)
 		},
 	} {

@@ -48,17 +48,17 @@ func (q *Queue) page(t *turn) {
 
 // requeue puts an unacked entry back. While the queue is at its bound it goes without its body.
 // Lock held.
-func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry) {
+func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry, nacked bool) {
 	if e.Journaled && e.Msg != nil && (q.sm.Resident() > q.b.opt.tuning.queueResident || q.b.resident.Load() > q.b.opt.tuning.brokerResident) {
 		if pos := e.Position(); pos < q.b.committed() && pos != 0 {
 			e.Pos = pos
 			t.release(e)
 		}
 	}
-	if e.Journaled && !q.b.counted.Load() {
-		q.b.counted.Store(true)
+	state := q.sm.RequeueAs(c.state(), *e, nacked, t.now, &t.fx)
+	if state != e.State() && q.countsDeliveries() {
+		t.logState(q, e, state)
 	}
-	q.sm.Requeue(c.state(), *e, t.now, &t.fx)
 }
 
 // load reads a message back from the journal with a reference of its own.

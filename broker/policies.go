@@ -57,6 +57,12 @@ func (p *policies) settle(q *Queue) *effective {
 	return e
 }
 
+// Ignored describes the queue's arguments and policy keys that have no effect.
+func (q *Queue) Ignored() []string {
+	s := q.settings.Load()
+	return s.Ignored(q.args, s.Definition)
+}
+
 // PutPolicy makes or replaces the policy of that name in its vhost and applies it at once to what
 // exists: queues over a new limit shrink, leases and expiries start. Any goroutine, no lock held.
 // Error: NotFound (the vhost).
@@ -71,6 +77,9 @@ func (b *Broker) PutPolicy(d PolicyDef) *Error {
 	b.note(&change{Op: opPutPolicy, VHost: v.name, Policy: describe(d)})
 	b.applyToExchanges(v)
 	b.topo.Unlock()
+	if ignored := d.Ignored(); len(ignored) > 0 {
+		b.log.Warn("policy has keys without effect", "policy", d.Name, "vhost", v.name, "ignored", ignored)
+	}
 	b.applyToQueues(v)
 	return nil
 }

@@ -448,7 +448,7 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 			}
 		}
 		m.Retain(1)
-		durable := q.journaled() && m.Persistent
+		durable := q.journaled() && (m.Persistent || q.quorum)
 		written := durable || t.spill && q.id != 0
 		e, ok := q.sm.Publish(m, written, t.now, &t.fx)
 		if !ok {

@@ -33,6 +33,7 @@ type Queue struct {
 	id      uint64      // in the journal: from fleetingIDs on it does not survive, 0 has none; immutable
 	durable bool        // survives a restart; an exclusive queue never does; immutable
 	replies bool        // stands behind a direct reply-to token: unlisted; immutable
+	quorum  bool        // a quorum queue in a broker with a journal; immutable
 	deleted bool        // guarded by mu
 	waiting bool        // the completer will dispatch it after a commit; guarded by mu
 	twins   bool        // a channel has, or had, several of its consumers; guarded by mu
@@ -64,6 +65,11 @@ type Queue struct {
 	// limbo is how many messages have left it for a dead-letter exchange and are not settled yet;
 	// guarded by mu.
 	limbo int
+	mark  *deliveryMark // nil unless quorum; guarded by mu
+	// retrying is how many of those are retained dead letters on another attempt; guarded by mu.
+	retrying int
+	faults   *faultState // nil before the first error; guarded by mu
+	purges   purges
 	// strays are the channels that may hold unacked messages without a consumer; guarded by mu, as
 	// is the number at which those without any are looked for.
 	strays     map[*Channel]struct{}
@@ -91,23 +97,6 @@ func (q *Queue) warmConsumer() {
 	}
 }
 
-// settle ends an entry: by a record of its own, unless the queue's deletion speaks for it. One whose publish is
-// not in the journal yet has to wait for that. Lock held.
-func (q *Queue) settle(t *turn, e *queue.Entry) {
-	if q.window != nil {
-		q.window.Forget(e.Seq)
-	}
-	switch {
-	case e.Journaled && e.Msg != nil && e.Msg.Position() == 0:
-		q.orphans = append(q.orphans, *e)
-		q.await(q.b.committed())
-	case q.deleted:
-		q.b.abandon(e)
-	default:
-		t.settle(q, e)
-	}
-}
-
 // fleetingIDs is the first id of queues that a restart ends: no queue that it brings back has one, so what is in the
 // journal for them is nobody's then.
 const fleetingIDs = 1 << 63
@@ -127,6 +116,9 @@ func (q *Queue) dispatch(t *turn) {
 		return
 	}
 	committed := q.b.committed()
+	if q.quorum {
+		q.gateOnMark(t, committed)
+	}
 	for round := 1; ; round++ {
 		more := q.sm.Dispatch(t.now, committed, dispatchBatch, &t.fx)
 		q.apply(t)
@@ -143,6 +135,9 @@ func (q *Queue) dispatch(t *turn) {
 	}
 	if q.sm.Waiting(committed) {
 		q.await(committed)
+	}
+	if q.quorum {
+		q.watchMark(t.now)
 	}
 	spills := q.b.spills()
 	if held := q.sm.Resident(); held > accountStep || held > 0 && spills || held > q.b.opt.tuning.queueResident || q.resident != 0 {
@@ -183,7 +178,7 @@ func (q *Queue) adopt(t *turn) {
 			kept = append(kept, e)
 			continue
 		}
-		q.settle(t, &e)
+		q.free(t, &e)
 	}
 	clear(q.orphans[len(kept):])
 	q.orphans = kept
@@ -215,22 +210,20 @@ func (q *Queue) die(t *turn, d queue.Dead) {
 // deliver sends t.fx.Deliver to the consumers' channels, each consumer's at once: its channel is locked once. Where
 // consumers share a channel, that one gets everything in the queue's order. Lock held.
 func (q *Queue) deliver(t *turn) {
+	unreadable := false
 	for i := range t.fx.Deliver {
 		d := &t.fx.Deliver[i]
 		c := d.Consumer.Receiver.(*Consumer)
-		if d.Entry.Msg == nil {
-			m, err := q.b.load(d.Entry.Pos)
-			if err != nil {
-				q.b.log.Error("message lost: its record cannot be read",
-					"queue", q.name, "vhost", q.vhost, "seq", d.Entry.Seq, "position", d.Entry.Pos, "error", err)
-				if !c.NoAck {
-					q.sm.Ack(d.Consumer, &d.Entry)
-				}
-				c.ch.unreserve(c)
-				q.settle(t, &d.Entry)
-				continue
-			}
-			d.Entry.Msg = m
+		if unreadable {
+			q.undeliver(t, c, &d.Entry)
+			continue
+		}
+		if d.Entry.Msg == nil && !q.loadForDelivery(t, c, &d.Entry) {
+			unreadable = q.inReadBackoff()
+			continue
+		}
+		if q.quorum {
+			q.mark.advance(&d.Entry)
 		}
 		if d.Entry.Journaled {
 			d.Entry.Msg.WarmContent() // which send is about to copy

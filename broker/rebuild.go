@@ -15,7 +15,9 @@ type rebuilt struct {
 	q       *Queue
 	streams []*stream
 	maxSeq  uint64
-	delayed bool // some of them have a due time
+	mixed   bool                   // some are delayed, prioritised or dead, so blocks cannot be restored whole
+	states  map[uint64]queue.State // from state records, by Seq
+	mark    deliveryMark
 	// unsorted are those that a checkpoint has in order of due time, until there are many or all.
 	unsorted []queue.Entry
 	keys     remembered
@@ -122,14 +124,13 @@ func (r *recovery) add(q *rebuilt, e queue.Entry, moved bool) bool {
 				return false
 			}
 			r.j.Free(r.scratch[i].Pos, 1, weight(r.scratch[i].Size))
+			q.noteState(e.Seq, r.scratch[i].State())
 			s.kill(b, i)
 		}
 	}
 	q.maxSeq = max(q.maxSeq, e.Seq)
-	q.delayed = q.delayed || e.Due != 0
-	if q.q.settings.Load().Config.MaxPriority == queue.None {
-		e.Priority = 0
-	}
+	e.Priority = q.q.sm.Level(e.Priority)
+	q.mixed = q.mixed || e.Due != 0 || e.Priority != 0
 	q.stream(e.Seq).push(e)
 	return true
 }
@@ -200,6 +201,7 @@ func (r *recovery) find(q *rebuilt, seq uint64) (*stream, *block, int) {
 // settle ends the entries from to to.
 func (r *recovery) settle(q *rebuilt, from, to uint64) {
 	q.maxSeq = max(q.maxSeq, to)
+	deleteRange(q.states, from, to)
 	for _, s := range q.streams {
 		for k := s.from(from); k < len(s.blocks) && s.blocks[k].first <= to; k++ {
 			b := s.blocks[k]

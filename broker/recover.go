@@ -22,6 +22,10 @@ type recovery struct {
 	damage []journal.Damage
 	j      *journal.Journal // only Free, Adopt and Holds may be called yet
 
+	// checkpointAt is the position of the checkpoint in use, and stoppedAt that of the one written
+	// by a clean stop that no start has followed. 0 means none.
+	checkpointAt, stoppedAt journal.Position
+
 	restored bool          // from a checkpoint
 	scratch  []queue.Entry // of find
 	cached   *block        // whose entries are in cache, for settle
@@ -52,7 +56,7 @@ func (b *Broker) recover() (Recovery, error) {
 	if err != nil {
 		return rec, err
 	}
-	b.journal = j
+	b.journal, b.stoppedCleanly = j, r.stoppedAt != 0
 	j.Floor(b.opt.Start.Position + 1)
 	rec.Bytes = stats.Recovered.Bytes
 	for _, q := range r.queues {
@@ -288,12 +292,12 @@ func (r *recovery) Publish(pos journal.Position, targets []journal.Target, paylo
 	w, due := weight(uint32(len(body))), dueOf(payload)
 	for _, t := range targets {
 		q := r.queues[t.Queue]
-		if q != nil && !a.Persistent {
+		if q != nil && !a.Persistent && !q.q.own.Config.Quorum {
 			q.maxSeq = max(q.maxSeq, t.Seq)
 			q = nil // it was written for want of memory (see Broker.spills)
 		}
 		if q == nil || !r.add(q, queue.Entry{
-			Seq: t.Seq, Pos: pos, Expiry: t.Expiry, Due: due, Size: uint32(len(body)), Priority: a.Priority, Redelivered: true, Journaled: true,
+			Seq: t.Seq, Pos: pos, Expiry: t.Expiry, Due: due, Size: uint32(len(body)), Priority: a.Priority, Journaled: true,
 		}, moved) {
 			r.j.Free(pos, 1, w)
 		}
@@ -319,22 +323,25 @@ func (r *recovery) Damage(d journal.Damage) { r.damage = append(r.damage, d) }
 // install hands a queue the entries that are left and gives their number.
 func (r *recovery) install(q *rebuilt) int {
 	n, lost := 0, 0
+	delivered := r.deliveredUpTo(q)
 	restore := func(e queue.Entry) {
 		if r.restored && !r.j.Holds(e.Pos) {
 			lost++
 			delete(q.keys, e.Seq)
 			return
 		}
-		e.Redelivered = true
+		e.Redelivered = e.Redelivered || e.Seq <= delivered[e.Priority&1]
+		e.Apply(q.states[e.Seq])
 		q.q.sm.Restore(e)
 		n++
 	}
-	if len(q.streams) == 1 && !q.delayed {
+	if len(q.streams) == 1 && !q.mixed && len(q.states) == 0 {
 		// The usual queue: whole blocks go in as they are, but for the last one.
 		blocks := slices.DeleteFunc(q.streams[0].blocks, func(b *block) bool { return b.live == 0 })
 		for i, b := range blocks {
 			if b.packed != nil && b.live == openEntries && !b.lost && i < len(blocks)-1 &&
-				q.q.sm.RestoreBlock(b.packed, b.first, b.last, b.bytes) {
+				(b.last <= delivered[0] || b.first > delivered[0]) &&
+				q.q.sm.RestorePacked(b.packed, b.first, b.last, b.bytes, b.last <= delivered[0]) {
 				n += openEntries
 				continue
 			}
@@ -348,12 +355,16 @@ func (r *recovery) install(q *rebuilt) int {
 		q.each(restore)
 	}
 	if lost > 0 {
+		r.b.counters.removed[RemovedCorrupt].Add(uint64(lost))
 		r.b.log.Error("messages lost: the journal no longer has their segment", "queue", q.q.name, "vhost", q.q.vhost, "messages", lost)
 		r.damage = append(r.damage, journal.Damage{Reason: fmt.Sprintf("%d messages of %s are lost with their segment", lost, queueName(q.q.name, q.q.vhost))})
 	}
 	q.q.sm.Restored()
 	q.q.sm.SetNextSeq(max(q.q.sm.NextSeq(), q.maxSeq+1))
-	q.q.persistent, q.q.persistentBytes = q.q.sm.Len()+q.q.sm.Delayed(), q.q.sm.Bytes()+q.q.sm.DelayedBytes()
+	_, retainedBytes := q.q.sm.Retained()
+	q.q.persistent, q.q.persistentBytes = n, q.q.sm.Bytes()+q.q.sm.DelayedBytes()+retainedBytes
+	q.q.scheduleDeadLetterRetry(1)
+	r.restoreMark(q)
 	if at := q.q.sm.NextExpiry(); at != 0 {
 		r.b.timers.expiry(q.q, at)
 	}

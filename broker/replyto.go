@@ -87,7 +87,7 @@ func (c *Consumer) endReplies(t *turn) {
 	clear(q.members)
 	left := q.sm.Close()
 	q.mu.Unlock()
-	q.b.upkeep.sweep(t, q, left)
+	q.b.upkeep.sweep(t, sweep{q: q, backlog: left, why: RemovedQueueDeleted})
 }
 
 // declareReplies answers a queue.declare of a name that begins with the pseudo-queue's, whatever its flags: only that

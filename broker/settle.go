@@ -16,6 +16,7 @@ const (
 	VerbAck
 	VerbNack
 	VerbReject
+	verbClose // the channel closed with the delivery unacked
 )
 
 // maxOps is how many settlements a channel collects before they are carried out.
@@ -188,7 +189,7 @@ func arrange(list []settling) {
 			if c := strings.Compare(a.c.tag(), b.c.tag()); c != 0 {
 				return c
 			}
-			if a.c != nil && a.dies() && a.e.Priority != b.e.Priority {
+			if a.c != nil && a.dies() && a.e.Priority != b.e.Priority && !a.q.own.Config.Quorum {
 				return cmp.Compare(b.e.Priority, a.e.Priority)
 			}
 			return cmp.Compare(a.slot.tag, b.slot.tag)
@@ -267,13 +268,13 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	}
 	switch {
 	case q.deleted:
-		q.settle(t, &s.e)
+		q.remove(t, &s.e, RemovedQueueDeleted)
 	case verb == VerbAck:
 		q.stats.Ack++
 		q.sm.Ack(s.c.state(), &s.e)
-		q.settle(t, &s.e)
+		q.remove(t, &s.e, RemovedAcknowledged)
 	case requeue:
-		q.requeue(t, s.c, &s.e)
+		q.requeue(t, s.c, &s.e, verb != verbClose)
 	default:
 		q.sm.Ack(s.c.state(), &s.e)
 		q.die(t, queue.Dead{Entry: s.e, Reason: queue.Rejected})
@@ -295,11 +296,11 @@ func (q *Queue) served(t *turn) {
 // giveBack requeues what a channel held that is closed: all of a queue at once, as RabbitMQ does.
 func (ch *Channel) giveBack(t *turn, left unacked) {
 	if left.live > settleNow {
-		ch.settleAll(t, settleAll{left: left, verb: VerbNack, requeue: true}, settleNow)
+		ch.settleAll(t, settleAll{left: left, verb: verbClose, requeue: true}, settleNow)
 		return
 	}
 	for left.trim(); left.live > 0; {
-		ch.settling.list = append(ch.settling.list, settling{slot: left.pop(), verb: VerbNack, requeue: true})
+		ch.settling.list = append(ch.settling.list, settling{slot: left.pop(), verb: verbClose, requeue: true})
 	}
 	slices.SortStableFunc(ch.settling.list, func(a, b settling) int { return byQueue(&a, &b) })
 	ch.finish(settleNow)

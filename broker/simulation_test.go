@@ -65,11 +65,12 @@ const (
 
 // simMessage is one message in one queue.
 type simMessage struct {
-	state simState
-	seq   uint64 // of its publish, 0 in a transaction
-	tx    int    // its transaction, 0 for none
-	held  uint64 // delivery tag while it is unacked, 0 else
-	due   int64  // 0 for a message without a delay
+	delivered bool // by an earlier check
+	state     simState
+	seq       uint64 // of its publish, 0 in a transaction
+	tx        int    // its transaction, 0 for none
+	held      uint64 // delivery tag while it is unacked, 0 else
+	due       int64  // 0 for a message without a delay
 }
 
 type simulation struct {
@@ -268,9 +269,10 @@ func (s *simulation) check() {
 				s.t.Fatalf("queue %s: message %d is here twice", name, id)
 			case name != "dead" && ((place{model[id].due, id + 1}).before(last[priority]) || priority > level):
 				s.t.Fatalf("queue %s: message %d of priority %d, due at %d, after %+v", name, id, priority, model[id].due, last[priority])
-			case !redelivered:
+			case !redelivered && (!s.b.stoppedCleanly || model[id].delivered):
 				s.t.Fatalf("queue %s: message %d is not marked as redelivered", name, id)
 			}
+			model[id].delivered = true
 			seen[id], last[priority], level = true, place{model[id].due, id + 1}, priority
 		}
 		for id, m := range model {

@@ -373,6 +373,9 @@ func (ch *Channel) delivered(t *turn, q *Queue, d *Delivery, seq uint64, journal
 
 // concluded is the span of a settlement: from the delivery until now. The lock of the queue is held.
 func (ch *Channel) concluded(t *turn, s *slot, verb Verb, requeue bool) {
+	if verb == verbClose {
+		verb = VerbNack
+	}
 	ch.peer.Lock()
 	f, ok := ch.traced[s.tag]
 	if ok {

@@ -43,7 +43,7 @@ func TestLongBacklogsAreSweptInPieces(t *testing.T) {
 		b.upkeep.mu.Unlock()
 		for left := int64(n); left > 0; {
 			turn := b.newTurn()
-			s.q.sweep(turn, &s.backlog)
+			s.step(turn)
 			turn.free()
 			if left -= sweepNow; live() != left {
 				t.Fatalf("%s: %d messages left after a turn, want %d", what, live(), left)

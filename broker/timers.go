@@ -27,6 +27,10 @@ type timerKind uint8
 const (
 	headExpiry timerKind = iota
 	idleLease
+	readRetry
+	deadLetterRetry
+	markIdle
+	timerKinds
 )
 
 type timerKey struct {
@@ -64,7 +68,7 @@ func (t *timers) lease(q *Queue, ms int64) { t.set(timerKey{q, idleLease}, t.b.o
 func (t *timers) forget(q *Queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, kind := range []timerKind{headExpiry, idleLease} {
+	for kind := range timerKinds {
 		if it := t.items[timerKey{q, kind}]; it != nil {
 			heap.Remove(&t.heap, it.i)
 			delete(t.items, it.timerKey)
@@ -72,7 +76,12 @@ func (t *timers) forget(q *Queue) {
 	}
 }
 
-func (t *timers) set(k timerKey, at int64) {
+func (t *timers) set(k timerKey, at int64) { t.schedule(k, at, true) }
+
+// setEarlier is set, except that it never postpones the timer.
+func (t *timers) setEarlier(k timerKey, at int64) { t.schedule(k, at, false) }
+
+func (t *timers) schedule(k timerKey, at int64, postpone bool) {
 	t.mu.Lock()
 	it := t.items[k]
 	switch {
@@ -80,7 +89,7 @@ func (t *timers) set(k timerKey, at int64) {
 		it = &timerItem{timerKey: k, at: at}
 		t.items[k] = it
 		heap.Push(&t.heap, it)
-	case it.at != at:
+	case at < it.at, at > it.at && postpone:
 		it.at = at
 		heap.Fix(&t.heap, it.i)
 	}
@@ -151,7 +160,22 @@ func (t *timers) fire() {
 			it.q.expire(turn)
 		case idleLease:
 			t.idle(it.q, turn)
+		case readRetry:
+			it.q.locked(turn, (*Queue).retryRead)
+		case deadLetterRetry:
+			it.q.locked(turn, (*Queue).retryDeadLetters)
+		case markIdle:
+			it.q.locked(turn, (*Queue).checkMark)
 		}
+	}
+}
+
+// locked calls f with q.mu held, unless q is deleted.
+func (q *Queue) locked(t *turn, f func(*Queue, *turn)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.deleted {
+		f(q, t)
 	}
 }
 

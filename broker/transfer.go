@@ -191,7 +191,7 @@ func (x *transfer) add(m *Browsed) {
 		p.to = []*Queue{x.queue(x.To).q}
 	}
 	a := m.Msg.Attributes
-	a.Delay = 0
+	a.Delay, a.Expiration = 0, max(a.Expiration, -1) // a new publish: see ownDeaths
 	p.copy = message.NewBlind(a, exchange, key, blind, m.Msg.Props(), len(m.Msg.Body()))
 	copy(p.copy.Body(), m.Msg.Body())
 	x.batch = append(x.batch, p)
@@ -281,6 +281,7 @@ func (x *transfer) carryOut() *Error {
 	clear(x.batch)
 	x.batch = x.batch[:0]
 	// The settlements follow the publishes in the journal.
+	x.last = max(x.last, t.record())
 	t.end()
 	if b.journal == nil || b.journal.Pending() < journalHigh {
 		return nil
@@ -314,7 +315,7 @@ func (x *transfer) run(t *turn, batch []picked) {
 	}
 	batch = x.withdraw(t, batch)
 	if x.Deed == Delete {
-		x.settle(t, batch)
+		x.settle(t, batch, RemovedPurged)
 		return
 	}
 	var put, back []picked
@@ -326,7 +327,7 @@ func (x *transfer) run(t *turn, batch []picked) {
 			put = append(put, batch[i])
 		}
 	})
-	x.settle(t, put)
+	x.settle(t, put, RemovedMoved)
 	x.giveBack(t, back)
 }
 
@@ -362,13 +363,13 @@ func (x *transfer) withdraw(t *turn, batch []picked) (there []picked) {
 }
 
 // settle ends the originals.
-func (x *transfer) settle(t *turn, batch []picked) {
+func (x *transfer) settle(t *turn, batch []picked, why Removal) {
 	q := x.from
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.limbo -= len(batch)
 	for i := range batch {
-		q.settle(t, &batch[i].entry)
+		q.remove(t, &batch[i].entry, why)
 	}
 	x.done += len(batch)
 }
@@ -381,7 +382,7 @@ func (x *transfer) giveBack(t *turn, batch []picked) {
 	q.limbo -= len(batch)
 	for i := range batch {
 		if q.deleted {
-			q.settle(t, &batch[i].entry)
+			q.remove(t, &batch[i].entry, RemovedQueueDeleted)
 		} else {
 			q.sm.Return(batch[i].entry)
 		}

@@ -17,14 +17,17 @@ type turn struct {
 	b   *Broker
 	now int64 // Unix ms at the turn's start
 
-	fx      queue.Effects
-	dirty   []Peer             // outboxes this turn staged into first
-	settled []span             // for the journal, in order
-	dead    []deadItem         // left a queue unsettled, to be dead-lettered or dropped
-	doomed  []*Queue           // auto-delete queues that lost their last consumer
-	taps    []tap              // deliveries to copy to the firehose
-	paged   []*message.Message // left to the journal, to be released
-	trail   *trail             // nil without a Tracer
+	fx       queue.Effects
+	dirty    []Peer // outboxes this turn staged into first
+	settled  []span // for the journal, in order
+	states   []byte // items of a state record
+	removed  removalTally
+	refunded []*Channel         // regained capacity from cancelled deliveries
+	dead     []deadItem         // left a queue unsettled, to be dead-lettered or dropped
+	doomed   []*Queue           // auto-delete queues that lost their last consumer
+	taps     []tap              // deliveries to copy to the firehose
+	paged    []*message.Message // left to the journal, to be released
+	trail    *trail             // nil without a Tracer
 
 	// Scratch of deliver: who gets something, and what; the lists are lent to consumers for that long, so
 	// that no queue and no consumer keeps one.
@@ -152,12 +155,14 @@ const segmentShift = 13
 
 // end carries out what was collected. No lock is held.
 func (t *turn) end() {
-	for len(t.dead) > 0 || len(t.doomed) > 0 || len(t.taps) > 0 {
+	for len(t.dead) > 0 || len(t.doomed) > 0 || len(t.taps) > 0 || len(t.refunded) > 0 {
+		t.wakeRefunded()
 		t.copyTaps()
 		t.bury()
 		t.reap()
 	}
 	t.record()
+	t.removed.flush(&t.b.counters)
 	t.await()
 	for i, m := range t.paged {
 		m.Release()
@@ -192,20 +197,26 @@ func (t *turn) await() {
 	t.waitFrom = 0
 }
 
-// record writes the collected settlements to the journal.
-func (t *turn) record() {
+// record writes the collected states and settlements to the journal. It returns the position of
+// the last settlement, or 0.
+func (t *turn) record() (last journal.Position) {
+	if len(t.states) > 0 {
+		t.b.appendState(t.states)
+		t.states = kept(t.states)
+	}
 	if len(t.settled) == 0 {
-		return
+		return 0
 	}
 	j := t.b.journal
 	j.Lock()
 	for i := 0; i < len(t.settled); {
 		var s span
 		s, i = t.settledRange(i)
-		j.Settle(s.queue, s.from, s.to)
+		last = j.Settle(s.queue, s.from, s.to)
 	}
 	j.Unlock()
 	t.freeSettled(len(t.settled))
+	return last
 }
 
 // settledRange gives the span i, joined with those behind it that differ only by where their

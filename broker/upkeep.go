@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/journal"
 )
 
 // upkeep does, on one goroutine and in small pieces, what nobody waits for: it settles and
@@ -36,6 +37,8 @@ type upkeep struct {
 type sweep struct {
 	q       *Queue
 	backlog queue.Backlog
+	why     Removal
+	last    journal.Position // of the settle records so far
 }
 
 // ring is what is left of a settleAll. It belongs to upkeep.
@@ -125,18 +128,14 @@ func (u *upkeep) work() {
 }
 
 // sweep settles and releases the messages of a backlog: a short one now, as part of t, a long one
-// in the background. No lock is held. A crash before a long one is settled brings the rest of a
-// purged one back.
-func (u *upkeep) sweep(t *turn, q *Queue, backlog queue.Backlog) {
-	switch n := backlog.Len(); {
-	case n == 0:
-		return
-	case n <= sweepNow:
-		q.sweep(t, &backlog)
+// in the background. No lock is held.
+func (u *upkeep) sweep(t *turn, s sweep) {
+	if s.backlog.Len() <= sweepNow {
+		s.step(t)
 		return
 	}
 	u.mu.Lock()
-	u.sweeps = append(u.sweeps, sweep{q, backlog})
+	u.sweeps = append(u.sweeps, s)
 	u.mu.Unlock()
 	u.signal()
 }
@@ -156,7 +155,7 @@ func (u *upkeep) sweepAll() {
 		sweeps, rings := u.sweeps, u.rings
 		u.sweeps, u.rings = nil, nil
 		u.mu.Unlock()
-		if len(sweeps) == 0 && len(rings) == 0 {
+		if len(sweeps) == 0 && len(rings) == 0 && !u.burying.Load() {
 			return
 		}
 		// Those first: somebody may wait for the messages.
@@ -171,7 +170,7 @@ func (u *upkeep) sweepAll() {
 		for i := range sweeps {
 			for s := &sweeps[i]; s.backlog.Len() > 0; u.awaitRoom() {
 				t := u.b.newTurn()
-				s.q.sweep(t, &s.backlog)
+				s.step(t)
 				t.free()
 			}
 			sweeps[i] = sweep{}
@@ -188,10 +187,13 @@ func (u *upkeep) buryLater(g burial) {
 	u.signal()
 }
 
-// buryAll publishes the dead letters that turns left behind, a bounded number at a time. When the
-// broker stops those that are left stay where they were: a durable queue has them again.
+// buryAll publishes the dead letters that turns have left behind so far, a bounded number at a time.
+// When the broker stops, their queues retain the rest for the next start.
 func (u *upkeep) buryAll() {
-	for u.burying.Load() {
+	u.mu.Lock()
+	pending := len(u.graves)
+	u.mu.Unlock()
+	for range pending + 1 {
 		u.mu.Lock()
 		if len(u.graves) == 0 {
 			u.burying.Store(false)
@@ -203,26 +205,25 @@ func (u *upkeep) buryAll() {
 		u.graves = u.graves[1:]
 		u.mu.Unlock()
 		for !g.done() {
+			t := u.b.newTurn()
 			select {
 			case <-u.quit:
 				for !g.done() {
-					if m := g.pop().Entry.Msg; m != nil {
-						m.Release()
-					}
+					d := g.pop()
+					t.finishDeadLetter(&d, errStopping)
 				}
-				continue
 			default:
+				t.burySome(&g, sweepNow)
 			}
-			t := u.b.newTurn()
-			t.burySome(&g, sweepNow)
 			t.free()
 			u.awaitRoom()
 		}
 	}
 }
 
-// sweep settles and releases the first sweepNow messages of a backlog that was taken off q.
-func (q *Queue) sweep(t *turn, backlog *queue.Backlog) {
+// step removes the first sweepNow messages of the backlog.
+func (s *sweep) step(t *turn) {
+	q, backlog := s.q, &s.backlog
 	var batch [sweepBatch]queue.Entry
 	for n := 0; n < sweepNow && backlog.Len() > 0; n += sweepBatch {
 		left := batch[:0]
@@ -230,9 +231,14 @@ func (q *Queue) sweep(t *turn, backlog *queue.Backlog) {
 		q.mu.Lock()
 		for i := range left {
 			// Those whose record is not appended yet are let go after it was committed (see Queue.await).
-			q.settle(t, &left[i])
+			q.remove(t, &left[i], s.why)
 		}
 		q.mu.Unlock()
+	}
+	if s.why == RemovedPurged {
+		if s.last = max(s.last, t.record()); backlog.Len() == 0 {
+			q.finishPurge(s.last)
+		}
 	}
 }
 

@@ -215,7 +215,9 @@ type QueueCounts struct {
 	ReadyBytes, UnackedBytes int64
 	Delayed                  int // not due yet
 	DelayedBytes             int64
-	Persistent               int // of all three
+	DeadLetters              int // retained until their target accepts them
+	DeadLetterBytes          int64
+	Persistent               int // of all of the above
 	PersistentBytes          int64
 	Consumers                int
 	Stats                    MessageStats
@@ -236,12 +238,14 @@ func (q *Queue) counts() QueueCounts {
 	if q.window != nil {
 		keys = q.window.Len()
 	}
+	_, retainedBytes := q.sm.Retained()
 	return QueueCounts{
+		DeadLetters: q.retained(), DeadLetterBytes: retainedBytes,
 		Ready: q.sm.Len(), Unacked: q.sm.Unacked(), ReadyBytes: q.sm.Bytes(), UnackedBytes: q.sm.UnackedBytes(),
 		Delayed: q.sm.Delayed(), DelayedBytes: q.sm.DelayedBytes(),
 		// What was purged a moment ago may not be off these yet.
-		Persistent:      min(q.persistent, q.sm.Len()+q.sm.Unacked()+q.sm.Delayed()),
-		PersistentBytes: min(q.persistentBytes, q.sm.Bytes()+q.sm.UnackedBytes()+q.sm.DelayedBytes()),
+		Persistent:      min(q.persistent, q.sm.Len()+q.sm.Unacked()+q.sm.Delayed()+q.retained()),
+		PersistentBytes: min(q.persistentBytes, q.sm.Bytes()+q.sm.UnackedBytes()+q.sm.DelayedBytes()+retainedBytes),
 		Consumers:       len(q.members), Stats: MessageStats{QueueStats: q.stats}, Keys: keys, Memory: q.memory(),
 	}
 }

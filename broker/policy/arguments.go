@@ -21,8 +21,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 )
 
-// Type is a queue's type (x-queue-type). All types are the same queue here; they differ in the
-// arguments and properties that they allow and in the delivery limit that they have unasked.
+// Type is a queue's type (x-queue-type).
 type Type uint8
 
 const (
@@ -75,8 +74,9 @@ type Settings struct {
 	// Dedup is what the queue remembers to know repetitions.
 	Dedup dedup.Config
 
-	ownOverflow       bool // the overflow is an argument's, which no policy replaces
-	ownDeliveryLimit  bool // so is the delivery limit, not the default
+	strategy          string // dead-letter strategy as configured; see AtLeastOnce
+	ownOverflow       bool   // the overflow is an argument's, which no policy replaces
+	ownDeliveryLimit  bool   // so is the delivery limit, not the default
 	ownExpireAnywhere bool
 	dedup             dedupSettings
 }
@@ -177,7 +177,7 @@ func Parse(args table.Table, p Properties, resource string) (Settings, *Invalid)
 			return Settings{}, invalid("invalid property '%s' for %s", property, resource)
 		}
 		s.Config.DeliveryLimit = QuorumDeliveryLimit
-		s.Config.OfferFirst = true
+		s.Config.OfferFirst, s.Config.Quorum = true, true
 	}
 	s.apply(args)
 	return s, nil
@@ -227,7 +227,16 @@ func (s *Settings) apply(args table.Table) {
 	s.Dedup = s.dedup.config()
 	s.DeadLetterExchange = text("x-dead-letter-exchange")
 	s.DeadLetterKey = text("x-dead-letter-routing-key")
+	if strategy := text("x-dead-letter-strategy"); strategy != nil {
+		s.strategy = *strategy
+	}
 	s.noteFleeting()
+}
+
+// AtLeastOnce reports whether a dead letter stays in the queue until its targets accept it. As in
+// RabbitMQ this requires reject-publish, because drop-head cannot bound the retained messages.
+func (s *Settings) AtLeastOnce() bool {
+	return s.strategy == "at-least-once" && s.DeadLetterExchange != nil && s.Config.Overflow == queue.RejectPublish
 }
 
 // noteFleeting follows a change of what Config.Fleeting depends on.

@@ -33,7 +33,7 @@ func TestParse(t *testing.T) {
 		change(&c)
 		return c
 	}
-	quorum := config(func(c *queue.Config) { c.DeliveryLimit, c.OfferFirst = 20, true })
+	quorum := config(func(c *queue.Config) { c.DeliveryLimit, c.OfferFirst, c.Quorum = 20, true, true })
 	for _, tc := range []struct {
 		name string
 		args table.Table
@@ -68,13 +68,13 @@ func TestParse(t *testing.T) {
 		{"a quorum queue's own arguments", args("x-queue-type", str("quorum"), "x-delivery-limit", i32(3), "x-quorum-initial-group-size", i32(3),
 			"x-max-in-memory-length", i32(0), "x-max-in-memory-bytes", i32(0), "x-dead-letter-strategy", str("at-least-once"),
 			"x-message-ttl", i32(9), "x-expires", i32(9), "x-single-active-consumer", boolean(true), "x-queue-leader-locator", str("client-local")),
-			Settings{Type: Quorum, ownDeliveryLimit: true, Config: config(func(c *queue.Config) {
-				c.DeliveryLimit, c.MessageTTL, c.Expires, c.SingleActive, c.OfferFirst = 3, 9, 9, true, true
+			Settings{Type: Quorum, ownDeliveryLimit: true, strategy: "at-least-once", Config: config(func(c *queue.Config) {
+				c.DeliveryLimit, c.MessageTTL, c.Expires, c.SingleActive, c.OfferFirst, c.Quorum = 3, 9, 9, true, true, true
 			})}},
 		{"a classic queue's delivery limit", args("x-delivery-limit", i32(3)),
 			Settings{Type: Classic, ownDeliveryLimit: true, Config: config(func(c *queue.Config) { c.DeliveryLimit = 3 })}},
 		{"a quorum queue without a limit", args("x-queue-type", str("quorum"), "x-delivery-limit", i32(-7)),
-			Settings{Type: Quorum, ownDeliveryLimit: true, Config: config(func(c *queue.Config) { c.OfferFirst = true })}},
+			Settings{Type: Quorum, ownDeliveryLimit: true, Config: config(func(c *queue.Config) { c.OfferFirst, c.Quorum = true, true })}},
 		{"a quorum queue drops its head instead of reject-publish-dlx", args("x-queue-type", str("quorum"), "x-overflow", str("reject-publish-dlx")),
 			Settings{Type: Quorum, ownOverflow: true, Config: quorum}},
 	} {

@@ -15,6 +15,7 @@ func Equivalent(current, received table.Table, resource string) (text string, ok
 		a := &arguments[i]
 		switch {
 		case a.types&t == 0:
+		case a.key == "x-consumer-timeout": // RabbitMQ does not compare it; the first value stays
 		case a.key == "x-queue-type":
 			if v, asked := received.Get(a.key); asked && (v.Kind != table.String || v.Str != t.String()) {
 				return inequivalent(a.key, resource, bare(v), "'"+t.String()+"'"), false

@@ -68,7 +68,7 @@ var settings = []setting{
 	{"dead-letter-exchange", queues | Exchanges, false, isString, "dead letter exchange name"},
 	{"dead-letter-routing-key", queues | Exchanges, false, isString, "dead letter routing key"},
 	{"dead-letter-strategy", QuorumQueues | Exchanges, false, among(strategies), "dead letter strategy"},
-	{"delivery-limit", queues | Exchanges, true, atLeast(0), "delivery limit"},
+	{"delivery-limit", queues | Exchanges, true, table.Value.IsInt, "delivery limit"},
 	{"max-in-memory-length", QuorumQueues | Exchanges, true, atLeast(0), "maximum memory in bytes"},
 	{"max-in-memory-bytes", QuorumQueues | Exchanges, true, atLeast(0), "maximum memory in bytes"},
 	{"target-group-size", QuorumQueues | Exchanges, true, atLeast(1), "target group size"},
@@ -235,7 +235,7 @@ func Effective(user, operator *Policy) table.Table {
 		for _, f := range operator.Definition {
 			n, isInt := f.Value.AsInt()
 			if have, ok := def.Get(f.Name); ok && isInt && f.Name != "queue-version" {
-				if m, ok := have.AsInt(); ok && m <= n {
+				if m, ok := have.AsInt(); ok && uint64(m) <= uint64(n) { // negative is unlimited
 					continue
 				}
 			}
@@ -265,8 +265,8 @@ func (s Settings) With(definition table.Table) Settings {
 	lower("max-length", &c.MaxLength)
 	lower("max-length-bytes", &c.MaxBytes)
 	if n, ok := number(definition, "delivery-limit"); ok && !s.ownDeliveryLimit {
-		c.DeliveryLimit = n // in place of the default
-	} else if c.DeliveryLimit != queue.None {
+		c.DeliveryLimit = max(n, queue.None) // in place of the default; negative is unlimited
+	} else if c.DeliveryLimit != queue.None && n >= 0 {
 		lower("delivery-limit", &c.DeliveryLimit)
 	}
 	if v, ok := definition.Get("expire-anywhere"); ok && !s.ownExpireAnywhere {
@@ -281,6 +281,9 @@ func (s Settings) With(definition table.Table) Settings {
 	s.Dedup = s.dedup.with(readDedup(definition.Get)).config()
 	s.DeadLetterExchange = text("dead-letter-exchange", s.DeadLetterExchange)
 	s.DeadLetterKey = text("dead-letter-routing-key", s.DeadLetterKey)
+	if v, ok := definition.Get("dead-letter-strategy"); ok && s.strategy == "" {
+		s.strategy = v.Str
+	}
 	s.noteFleeting()
 	return s
 }

@@ -370,7 +370,7 @@ func (q *Queue) Return(e Entry) {
 	q.transit = false
 	l := q.ready.enter(&e)
 	f := &l.fifo
-	if e.Due != 0 {
+	if e.Due != 0 || e.Lag != 0 {
 		if l.ripe == nil {
 			l.ripe = &fifo{ripe: true}
 		}

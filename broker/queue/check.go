@@ -292,7 +292,7 @@ func (cs *consumers) check(unacked int) error {
 			return fmt.Errorf("consumer is not in its place of the list")
 		}
 		last = c
-		mayTake := c.room > 0 && (!cs.single || c == cs.active)
+		mayTake := c.room > 0 && (!cs.single || c == cs.active && !cs.outranked())
 		switch c.state {
 		case taking:
 			turns++

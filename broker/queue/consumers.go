@@ -55,6 +55,8 @@ type consumers struct {
 	exclusive int
 	single    bool      // x-single-active-consumer; immutable
 	active    *Consumer // single only
+	// preemptive: a consumer of higher priority replaces the single active one. Immutable.
+	preemptive bool
 }
 
 func (cs *consumers) add(c *Consumer) {
@@ -80,6 +82,7 @@ func (cs *consumers) add(c *Consumer) {
 		cs.active = c
 	}
 	cs.admit(c)
+	cs.preempt()
 }
 
 // place is the index of the rank of a priority, or where it belongs.
@@ -136,7 +139,7 @@ func (cs *consumers) leave(c *Consumer) {
 
 // admit makes c taking if it is full and nothing holds it back any more.
 func (cs *consumers) admit(c *Consumer) {
-	if c.state != full || c.room == 0 || cs.single && c != cs.active {
+	if c.state != full || c.room == 0 || cs.single && (c != cs.active || cs.outranked()) {
 		return
 	}
 	c.state = taking
@@ -302,6 +305,7 @@ func (cs *consumers) remove(c *Consumer) {
 	if c == cs.active {
 		cs.failover()
 	}
+	cs.preempt()
 }
 
 // failover makes the next consumer active: by priority, then by registration.

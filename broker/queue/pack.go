@@ -20,12 +20,12 @@ import (
 //	  varint   bit 1: growth of Pos beyond what was guessed
 //	  uvarint  bit 2: Size; without it as before
 //	  varint   bit 3: Expiry's distance from the entry before; without it 0
-//	  uvarint  bit 4: Transient<<25 | Deliveries<<9 | Priority<<1 | Redelivered; without it as before
+//	  uvarint  bit 4: Death<<26 | Transient<<25 | Deliveries<<9 | Priority<<1 | Redelivered; without it as before
 //
 // Records of one queue follow each other more often than not, so the guess is that Pos grows by
 // the size of the entry before and by what it grew beyond that last time.
 //
-// A block with entries that have a delay is of another form (packdelayed.go), which its number of
+// A block with entries that have a Due or a Lag is of another form (packdelayed.go), which its number of
 // entries shows.
 
 const (
@@ -55,8 +55,11 @@ func newPacker(seq, pos uint64) packer { return packer{seq: seq - 1, pos: pos} }
 // flagBits are those of the flags below Transient.
 const flagBits = 25
 
+// deathShift is the position of Entry.Death in the flags.
+const deathShift = flagBits + 1
+
 func (e *Entry) flags() uint64 {
-	f := uint64(e.Deliveries)<<9 | uint64(e.Priority)<<1
+	f := uint64(e.Death)<<deathShift | uint64(e.Deliveries)<<9 | uint64(e.Priority)<<1
 	if e.Redelivered {
 		f |= 1
 	}
@@ -81,10 +84,10 @@ func (e *Entry) Position() uint64 {
 }
 
 // AppendBlock appends a block of at most MaxBlock entries, all of them journaled, to dst. They are in
-// ascending Seq unless one has a Due. Only their places go into it, not their messages.
+// ascending Seq unless one has a Due or a Lag. Only their places go into it, not their messages.
 func AppendBlock(dst []byte, entries []Entry) []byte {
 	for i := range entries {
-		if entries[i].Due != 0 {
+		if entries[i].Due != 0 || entries[i].Lag != 0 {
 			return appendDelayed(dst, entries)
 		}
 	}
@@ -205,13 +208,14 @@ func DecodeBlock(dst []Entry, src []byte) (entries []Entry, rest []byte, err err
 					flags = r.uvarint()
 				}
 			}
-			if r.bad || bits.Len64(size) > 32 || bits.Len64(flags) > flagBits+1 || i > 0 && seq <= p.seq {
+			if r.bad || bits.Len64(size) > 32 || flags>>deathShift > uint64(Reasons) || i > 0 && seq <= p.seq {
 				return dst, src, ErrBlock
 			}
 		}
 		dst = append(dst, Entry{
 			Seq: seq, Pos: pos, Expiry: expiry, Size: uint32(size), Deliveries: uint16(flags >> 9),
-			Priority: uint8(flags >> 1), Redelivered: flags&1 == 1, Journaled: true, Transient: flags>>flagBits == 1,
+			Priority: uint8(flags >> 1), Redelivered: flags&1 == 1, Journaled: true, Transient: flags>>flagBits&1 == 1,
+			Death: uint8(flags >> deathShift),
 		})
 		p.step(seq, pos, size, expiry, flags)
 	}

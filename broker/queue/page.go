@@ -167,23 +167,30 @@ func (c *chunk) unpackTo(to []Entry) []Entry {
 // Backlog is what Purge and Close took off a queue, to be settled and released by the owner in
 // pieces. It belongs to the owner alone, who needs no lock for it.
 type Backlog struct {
-	ready  ready
-	delays *delays // nil for none
+	ready    ready
+	delays   *delays // nil for none
+	retained *ready  // nil for none
 }
 
 // Len is the number of messages left in it.
 func (b *Backlog) Len() int {
+	n := b.ready.n
 	if b.delays != nil {
-		return b.ready.n + b.delays.n
+		n += b.delays.n
 	}
-	return b.ready.n
+	if b.retained != nil {
+		n += b.retained.n
+	}
+	return n
 }
 
 // Take moves up to limit messages to out: each priority level in order, then what was delayed.
 func (b *Backlog) Take(limit int, out *[]Entry) {
-	for ; limit > 0 && b.ready.n > 0; limit-- {
-		*out = append(*out, *b.ready.head())
-		b.ready.pop()
+	for _, r := range [...]*ready{&b.ready, b.retained} {
+		for ; limit > 0 && r != nil && r.n > 0; limit-- {
+			*out = append(*out, *r.head())
+			r.pop()
+		}
 	}
 	if b.delays != nil {
 		b.delays.take(limit, out)
@@ -196,6 +203,7 @@ func (r *ready) detach() ready {
 	*r = ready{}
 	if all.levels != nil {
 		r.levels = newLevels(len(all.levels.all))
+		r.levels.weighted = all.levels.weighted
 	}
 	return all
 }
@@ -207,6 +215,7 @@ type Move struct {
 	To    uint64
 	Due   int64 // 0 for a message that had no delay
 	Found bool
+	State State // of the entry that was found
 }
 
 // Find says in moves, which are in ascending Seq, which of them are ready or delayed messages with that
@@ -221,6 +230,9 @@ func (q *Queue) Find(moves []Move, relocate bool) {
 		if l.ripe != nil {
 			l.ripe.findRipe(moves, relocate)
 		}
+	}
+	if q.retained != nil {
+		q.retained.plain.ripe.findRipe(moves, relocate)
 	}
 	if q.delays != nil {
 		q.delays.match(moves, relocate)
@@ -237,7 +249,7 @@ func Match(moves []Move, e *Entry, relocate bool) bool {
 	i, _ := slices.BinarySearchFunc(moves, e.Seq, func(m Move, seq uint64) int { return cmp.Compare(m.Seq, seq) })
 	for pos := e.Position(); i < len(moves) && moves[i].Seq == e.Seq; i++ {
 		if m := &moves[i]; m.From == pos {
-			m.Found = true
+			m.Found, m.State = true, e.State()
 			if relocate {
 				e.Pos = m.To
 			}
@@ -282,9 +294,7 @@ func (f *fifo) findRipe(moves []Move, relocate bool) {
 	}
 	var dues []int64
 	for i := range moves {
-		if moves[i].Due != 0 {
-			dues = append(dues, moves[i].Due)
-		}
+		dues = append(dues, moves[i].Due) // 0 matches the chunks with requeued messages
 	}
 	slices.Sort(dues)
 	var scratch [chunkEntries]Entry
@@ -333,6 +343,8 @@ func (c *chunk) firstSeq() uint64 {
 type Piece struct {
 	Block   []byte
 	Entries []Entry
+	// Redelivered applies to every entry of Block, whatever the block itself says.
+	Redelivered bool
 }
 
 // Pieces walks the ready messages, then the delayed ones that the journal holds: each priority level in
@@ -350,6 +362,9 @@ func (q *Queue) Pieces() iter.Seq[Piece] {
 				}
 			}
 		}
+		if q.retained != nil && !q.retained.plain.ripe.pieces(yield) {
+			return
+		}
 		if q.delays != nil {
 			q.delays.pieces(yield)
 		}
@@ -358,7 +373,7 @@ func (q *Queue) Pieces() iter.Seq[Piece] {
 
 func (f *fifo) pieces(yield func(Piece) bool) bool {
 	for c := f.first; c != nil; c = c.next {
-		p := Piece{Block: c.packed}
+		p := Piece{Block: c.packed, Redelivered: c.again}
 		if c.packed == nil {
 			p.Entries = f.look(c, nil)
 		}

@@ -23,7 +23,7 @@
 //
 // Within a priority level messages leave in publish order. A requeued message goes back to its
 // original place. Nothing overtakes the message that is next: when that one waits for the
-// journal, everything behind it waits too, lower levels included.
+// journal, everything behind it waits too, lower levels included. Quorum queues differ: see quorum.go.
 //
 // A message with a delay becomes ready at its due time, as if it were published then: behind
 // everything that is ready, those due in order of due time, then of publishing. It stays delayed
@@ -78,7 +78,9 @@ type Config struct {
 	Fleeting bool
 	// OfferFirst: DropHead limits apply to what came back, and to all before it, only once no consumer takes it, as in
 	// RabbitMQ's quorum queues.
-	OfferFirst    bool
+	OfferFirst bool
+	// Quorum selects the priorities, requeue order and consumer takeover of quorum queues.
+	Quorum        bool
 	DeliveryLimit int64 // redeliveries until a message is dead-lettered, None: no limit
 	Expires       int64 // ms of disuse until the queue is deleted, None: never; the owner acts on it
 }
@@ -99,8 +101,9 @@ type Entry struct {
 	Deliveries  uint16           // times it came back by Requeue; stays at its maximum
 	Priority    uint8            // already capped to MaxPriority
 	Redelivered bool
-	Journaled   bool // it is in the journal for this queue: handed out only once committed
-	Transient   bool // Journaled, for want of memory: it is not there after a restart
+	Journaled   bool  // it is in the journal for this queue: handed out only once committed
+	Transient   bool  // Journaled, for want of memory: it is not there after a restart
+	Death       uint8 // of a retained dead letter: its Reason plus 1; otherwise 0
 }
 
 // rank is a message's place among the ready ones of its priority, lowest first: its Seq, or where
@@ -211,7 +214,9 @@ type Queue struct {
 	// arrivals says in which order those in transit leave; nil for a plain queue.
 	arrivals *arrivals
 	delays   *delays // nil while there never was one
+	retains  bool    // retained is not nil; kept here so that the hot path need not load it
 	closed   bool
+	paused   bool // see Pause
 	// transit: every ready message was published while a consumer was ready to take it and
 	// nothing was before it that was not in transit too. Meaningless while ready is empty.
 	transit bool
@@ -232,6 +237,8 @@ type Queue struct {
 	// before resume nobody looks for those that have expired.
 	soonest, resume int64
 
+	retained *ready // dead letters that wait for a retry; nil when there are none
+
 	debug debug
 }
 
@@ -247,6 +254,11 @@ func (q *Queue) Init(cfg Config) {
 		cfg.MaxPriority = min(max(cfg.MaxPriority, 0), math.MaxUint8)
 		q.ready.levels = newLevels(cfg.MaxPriority + 1)
 		q.arrivals = new(arrivals)
+	} else if cfg.Quorum {
+		q.ready.levels = newLevels(quorumLevels)
+		q.ready.levels.weighted = true
+		q.arrivals = new(arrivals)
+		q.consumers.preemptive = cfg.SingleActive
 	}
 	q.configure(cfg)
 }
@@ -292,10 +304,10 @@ func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effe
 	}
 	transit := e.Due == 0 && q.arrives()
 	// Field by field: a literal would be made apart and copied.
-	e.Msg, e.Size, e.Journaled, e.Transient = m, uint32(size), journaled, journaled && !m.Persistent
+	e.Msg, e.Size, e.Journaled, e.Transient = m, uint32(size), journaled, journaled && !m.Persistent && !q.cfg.Quorum
 	e.Expiry = q.expiry(m, from)
-	if q.cfg.MaxPriority != None {
-		e.Priority = min(m.Priority, uint8(q.cfg.MaxPriority))
+	if m.Priority != 0 {
+		e.Priority = q.Level(m.Priority)
 	}
 	if q.cfg.Overflow != DropHead && q.refuses(int64(size), transit) {
 		var fits bool
@@ -398,11 +410,12 @@ func (q *Queue) doom(e *Entry, now int64) (Reason, bool) {
 // depends on what was there at the time. It says how many died.
 func (q *Queue) replay(now int64, out *Effects) (dead int) {
 	all := make([]Entry, 0, q.ready.n)
+	turn := q.ready.levels.turn
 	for q.ready.n > 0 {
 		all = append(all, *q.head())
 		q.pop()
 	}
-	q.transit = false
+	q.transit, q.ready.levels.turn = false, turn
 	for i := range all {
 		q.ready.requeue(&all[i])
 		q.noteExpiry(&all[i])
@@ -464,9 +477,7 @@ func (q *Queue) ripen(now int64, limit int, out *Effects) (n int) {
 		}
 		e := *next
 		q.delays.pop()
-		// A number of its own says where it stands from now on.
-		e.Lag = uint32(min(q.nextSeq-e.Seq, math.MaxUint32))
-		q.nextSeq++
+		q.rankLast(&e)
 		if q.transit = q.arrives(); q.transit {
 			if q.strands(&e, now, out) {
 				continue
@@ -504,13 +515,13 @@ func (q *Queue) expiry(m *message.Message, now int64) int64 {
 func (q *Queue) refuses(size int64, transit bool) bool {
 	n, bytes := int64(q.ready.n)+1, q.ready.bytes+size
 	maxLength, maxBytes := q.cfg.MaxLength, q.cfg.MaxBytes
-	if q.delays != nil { // each has its place already
-		if maxLength >= 0 {
-			maxLength = max(maxLength-int64(q.delays.n), 0)
-		}
-		if maxBytes >= 0 {
-			maxBytes = max(maxBytes-q.delays.bytes, 0)
-		}
+	// Delayed messages and retained dead letters take their share of the limits.
+	retained, retainedBytes := q.Retained()
+	if maxLength >= 0 {
+		maxLength = max(maxLength-int64(q.Delayed()+retained), 0)
+	}
+	if maxBytes >= 0 {
+		maxBytes = max(maxBytes-q.DelayedBytes()-retainedBytes, 0)
 	}
 	if limit := maxLength; limit >= 0 && n > limit {
 		if limit == 0 || !transit || !q.consumers.haveRoom(uint64(n-limit)) {
@@ -582,12 +593,16 @@ func (q *Queue) SetNextSeq(n uint64) { q.nextSeq = max(q.nextSeq, n) }
 // Publish, and Restored after the last one. Limits are not applied: the first Expire does that, which
 // also makes ready what is due.
 func (q *Queue) Restore(e Entry) {
-	if q.cfg.MaxPriority == None {
+	if q.ready.levels == nil {
 		e.Priority = 0
 	} else {
-		e.Priority = min(e.Priority, uint8(q.cfg.MaxPriority))
+		e.Priority = min(e.Priority, uint8(len(q.ready.levels.all)-1))
 	}
 	q.nextSeq = max(q.nextSeq, e.Seq+1)
+	if e.Death != 0 {
+		q.retain(&e)
+		return
+	}
 	if e.Due != 0 {
 		q.delay().restore(&e)
 		return
@@ -614,10 +629,16 @@ const BlockEntries = chunkEntries
 // the block, has no priorities and is not empty, and an entry is restored after it. It reports false,
 // having done nothing, when the queue cannot take it.
 func (q *Queue) RestoreBlock(block []byte, first, last uint64, bytes int64) bool {
-	if q.ready.levels != nil || q.ready.n == 0 {
+	return q.RestorePacked(block, first, last, bytes, true)
+}
+
+// RestorePacked is RestoreBlock with a choice: unless redelivered is set, each entry keeps the flag
+// stored in the block. It also accepts a quorum queue whose messages all have normal priority.
+func (q *Queue) RestorePacked(block []byte, first, last uint64, bytes int64, redelivered bool) bool {
+	if q.cfg.MaxPriority != None || q.ready.n == 0 {
 		return false
 	}
-	q.ready.restoreBlock(block, first, bytes)
+	q.ready.restoreBlock(block, first, bytes, redelivered)
 	q.soonest = 1
 	q.nextSeq = max(q.nextSeq, last+1)
 	q.transit = false
@@ -640,6 +661,10 @@ func (q *Queue) Waiting(committed uint64) bool {
 	return q.ready.n > 0 && waits(q.head(), committed) || q.delays != nil && !q.delays.fresh.empty()
 }
 
+// dispatchBytes ends a Dispatch once it has delivered this many body bytes. Receivers see their
+// buffers fill only between calls, so this bounds the memory of a batch of large messages.
+const dispatchBytes = 1 << 20
+
 // Dispatch hands ready messages to consumers: the next message to the next consumer of the
 // highest priority that has room. Heads that have expired, and those over a limit that nobody
 // took, go to out.Dead. At most limit messages leave the queue; more says that this limit ended
@@ -655,7 +680,7 @@ func (q *Queue) Dispatch(now int64, committed uint64, limit int, out *Effects) (
 }
 
 func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (more bool) {
-	left := limit
+	left, bytes := limit, 0
 	plain := q.arrivals == nil
 	if plain {
 		q.ready.plain.fifo.warm(0, warmAhead)
@@ -687,11 +712,11 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 			more = left == 0 && (q.due(now) || q.over())
 			break
 		}
-		if left == 0 {
+		if left == 0 || bytes >= dispatchBytes {
 			more = true
 			break
 		}
-		if waits(e, committed) {
+		if waits(e, committed) || q.paused {
 			break
 		}
 		if !c.Receiver.Reserve() {
@@ -699,6 +724,7 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 			continue
 		}
 		out.Deliver = append(out.Deliver, Delivery{Consumer: c, Entry: *e})
+		bytes += int(e.Size)
 		if !c.NoAck {
 			c.inflight++
 			q.unacked++
@@ -770,6 +796,9 @@ func (q *Queue) settle(c *Consumer, e *Entry) {
 	if c != nil {
 		c.inflight--
 		q.consumers.freed(c)
+		if q.cfg.SingleActive {
+			q.consumers.preempt()
+		}
 	}
 }
 
@@ -777,11 +806,17 @@ func (q *Queue) settle(c *Consumer, e *Entry) {
 // It is Redelivered from then on and keeps its Expiry. c as in Ack. The entry dies instead when it
 // came back more often than the delivery limit allows. Requeued ends a run of these.
 func (q *Queue) Requeue(c *Consumer, e Entry, now int64, out *Effects) {
+	q.RequeueAs(c, e, true, now, out)
+}
+
+// RequeueAs is Requeue with its cause: nacked is true if the client rejected the message, and
+// false if its channel closed. It returns the entry's new state.
+func (q *Queue) RequeueAs(c *Consumer, e Entry, nacked bool, now int64, out *Effects) State {
 	if q.closed {
 		panic("BUG: queue: requeue to a closed queue")
 	}
 	q.settle(c, &e)
-	e.Redelivered = true
+	e.Redelivered, e.Priority = true, q.requeueLevel(&e, nacked)
 	if e.Deliveries < math.MaxUint16 {
 		e.Deliveries++
 	}
@@ -799,14 +834,13 @@ func (q *Queue) Requeue(c *Consumer, e Entry, now int64, out *Effects) {
 			break
 		}
 		q.arrive(&e)
-		q.ready.requeue(&e)
-		q.noteExpiry(&e)
+		q.reinsert(&e)
 	default:
 		q.transit = false
-		q.ready.requeue(&e)
-		q.noteExpiry(&e)
+		q.reinsert(&e)
 	}
 	q.checkNow()
+	return e.State()
 }
 
 // Requeued applies DropHead limits to what came back, all of it at once as in RabbitMQ: 1,024 messages at most
@@ -879,7 +913,7 @@ func (q *Queue) headExpiry() int64 {
 // most, then NextExpiry says that more have to go; a new time to live to later publishes only.
 // MaxPriority and SingleActive are fixed at New and keep their value.
 func (q *Queue) Reconfigure(cfg Config, now int64, out *Effects) {
-	cfg.MaxPriority, cfg.SingleActive = q.cfg.MaxPriority, q.cfg.SingleActive
+	cfg.MaxPriority, cfg.SingleActive, cfg.Quorum = q.cfg.MaxPriority, q.cfg.SingleActive, q.cfg.Quorum
 	if cfg.ExpireAnywhere && !q.cfg.ExpireAnywhere {
 		q.soonest, q.resume = 1, 0 // nobody kept it
 	}
@@ -896,8 +930,8 @@ func (q *Queue) Purge() Backlog {
 }
 
 func (q *Queue) detach() Backlog {
-	b := Backlog{q.ready.detach(), q.delays}
-	q.delays = nil
+	b := Backlog{q.ready.detach(), q.delays, q.retained}
+	q.delays, q.retained, q.retains = nil, nil, false
 	return b
 }
 
@@ -954,10 +988,14 @@ func (q *Queue) Wake(c *Consumer) {
 
 // Resident is about the memory, in bytes, of the ready and delayed messages that the journal holds too.
 func (q *Queue) Resident() int64 {
+	n := q.ready.resident
 	if q.delays != nil {
-		return q.ready.resident + q.delays.resident
+		n += q.delays.resident
 	}
-	return q.ready.resident
+	if q.retains {
+		n += q.retained.resident
+	}
+	return n
 }
 
 // IndexMemory is how many bytes the places of the ready and delayed messages take: what holds them, not the messages.
@@ -970,6 +1008,9 @@ func (q *Queue) IndexMemory() (n int64) {
 	}
 	if q.delays != nil {
 		n += q.delays.memory()
+	}
+	if q.retained != nil {
+		n += q.retained.plain.ripe.memory
 	}
 	return n
 }
@@ -987,6 +1028,9 @@ func (q *Queue) PageOut(keep int64, committed uint64, limit int, out *[]*message
 	if q.delays != nil {
 		q.delays.settle(committed, limit)
 		more = q.delays.pageOut(keep/2, limit, out)
+	}
+	if q.retained != nil {
+		more = q.retained.pageOut(0, committed, limit, out) || more
 	}
 	more = q.ready.pageOut(keep, committed, limit, out) || more
 	q.checkNow()

@@ -26,6 +26,9 @@ type levels struct {
 	all  []*level  // by priority; nil until a message comes
 	used [4]uint64 // those that hold messages
 	top  int       // the highest of them, while there are messages
+
+	weighted bool  // of a quorum queue; immutable
+	turn     uint8 // position in the cycle of high and normal priority; 0 unless weighted
 }
 
 func newLevels(n int) *levels { return &levels{all: make([]*level, n)} }
@@ -36,7 +39,7 @@ func (r *ready) head() *Entry {
 	if r.levels == nil {
 		return r.plain.head()
 	}
-	return r.levels.all[r.levels.top].head()
+	return r.levels.all[r.levels.next()].head()
 }
 
 // pop removes the head.
@@ -45,12 +48,13 @@ func (r *ready) pop() {
 		r.takeFrom(&r.plain)
 		return
 	}
-	r.take(r.levels.top)
+	r.take(r.levels.next())
 }
 
 // take removes the first message of priority p, in a queue with priorities.
 func (r *ready) take(p int) {
 	l := r.levels.all[p]
+	r.levels.advance(p)
 	if r.takeFrom(l); l.empty() {
 		r.leave(p)
 	}
@@ -100,13 +104,16 @@ func (f *fifo) checkOrder(seq uint64) {
 
 // restoreBlock is restore for a whole chunk, which stays packed. The next one to be restored, of
 // which there is at least one, follows in a chunk of its own.
-func (r *ready) restoreBlock(block []byte, first uint64, bytes int64) {
+func (r *ready) restoreBlock(block []byte, first uint64, bytes int64, redelivered bool) {
 	f := &r.plain.fifo
+	if r.levels != nil {
+		f = &r.levels.all[levelNormal].fifo
+	}
 	f.checkOrder(first)
 	if f.last.packed == nil {
 		f.last.entries = f.last.entries[:f.to]
 	}
-	c := &chunk{packed: block, again: true, soonest: 1} // until somebody looks
+	c := &chunk{packed: block, again: redelivered, soonest: 1} // until somebody looks
 	f.last.next = c
 	f.last, f.to = c, 0
 	f.memory += c.memory()
@@ -114,7 +121,7 @@ func (r *ready) restoreBlock(block []byte, first uint64, bytes int64) {
 	r.bytes += bytes
 }
 
-// ripen adds a message whose delay is over: behind all others of its level.
+// ripen adds a message with a new rank (see rankLast) behind all others of its level.
 func (r *ready) ripen(e *Entry) {
 	l := r.enter(e)
 	if l.ripe == nil {

@@ -1,0 +1,160 @@
+package broker
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/frames/table"
+)
+
+// keyEffect shows the effect of a key on the queue q: observe returns want with the key, and
+// something else without it. A key without observe must be reported and documented as ignored.
+type keyEffect struct {
+	key     table.Field
+	needs   []table.Field
+	observe func(*testNode) string
+	want    string
+}
+
+func keyEffects() []keyEffect {
+	needs := func(f ...table.Field) []table.Field { return f }
+	contents := func(n *testNode) string { n.put("q", "a b h"); n.elapse(10); return n.takeAll("q") }
+	requeued := func(n *testNode) string { n.put("q", "a"); n.nackHead("q", true); return n.takeAll("q") }
+	deadLetters := func(n *testNode) string { n.put("q", "a"); n.nackHead("q", false); return n.takeAll("other") }
+	duplicates := func(n *testNode) string {
+		for _, key := range []string{"a", "b", "a"} {
+			n.publishKey("q", key, true, header(key), word("tenant", "t"))
+			n.elapse(10)
+		}
+		return n.takeAll("q")
+	}
+	dedup := needs(enabled("x-message-deduplication"))
+	return []keyEffect{
+		{number("message-ttl", 10), nil, contents, ""},
+		{number("max-length", 2), nil, func(n *testNode) string { n.put("q", "a b c"); return n.takeAll("q") }, "b c"},
+		{number("max-length-bytes", 3), nil, func(n *testNode) string { n.put("q", "aa bb"); return n.takeAll("q") }, "bb"},
+		{word("overflow", "reject-publish"), needs(number("x-max-length", 1)), contents, "a"},
+		{number("max-priority", 9), nil, contents, "h a b"},
+		{number("delivery-limit", 0), nil, requeued, ""},
+		{word("dead-letter-exchange", "amq.fanout"), nil, deadLetters, "a"},
+		{word("dead-letter-routing-key", "other"), needs(word("x-dead-letter-exchange", "")), deadLetters, "a"},
+		{word("dead-letter-strategy", "at-least-once"), deadLetterTo("late", word("x-overflow", "reject-publish")), func(n *testNode) string {
+			deadLetters(n)
+			n.classic("late")
+			n.elapse(1000)
+			return n.takeAll("late")
+		}, "a"},
+		{number("expires", 10), nil, func(n *testNode) string {
+			n.elapse(10)
+			_, exists := n.b.Queue("/", "q")
+			return fmt.Sprint(exists)
+		}, "false"},
+		{enabled("single-active-consumer"), nil, func(n *testNode) string {
+			n.consume(ConsumeArgs{Queue: "q", Tag: "first"})
+			n.consume(ConsumeArgs{Queue: "q", Tag: "second"})
+			n.put("q", "a b")
+			return n.receive(2)[1].consumer
+		}, "first"},
+		{enabled("expire-anywhere"), nil, func(n *testNode) string {
+			n.put("q", "a")
+			n.ok(n.ch.Publish(&Publish{Msg: message.New(message.Attributes{Encoding: message.AMQP, Expiration: 10}, nil, []byte("q"), nil, 0)}))
+			n.elapse(10)
+			return fmt.Sprint(counts(n.b, "q").Ready)
+		}, "1"},
+		{number("consumer-timeout", 10), nil, func(n *testNode) string {
+			n.put("q", "a")
+			n.fetch("q")
+			n.elapse(20)
+			return fmt.Sprint(n.late())
+		}, "1 10"},
+		{enabled("message-deduplication"), nil, duplicates, "a b"},
+		{number("cache-size", 1), dedup, duplicates, "a b a"},
+		{number("cache-ttl", 15), dedup, duplicates, "a b a"},
+		{word("deduplication-by", "tenant"), dedup, duplicates, "a"},
+		{word("queue-type", "quorum"), nil, requeued, "a*1"},
+		{word("alternate-exchange", "amq.fanout"), nil, func(n *testNode) string {
+			n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "q", Type: "direct"}))
+			n.publish("q", "", "a")
+			return n.takeAll("other")
+		}, "a"},
+		{key: number("max-in-memory-length", 1)},
+		{key: number("max-in-memory-bytes", 1)},
+		{key: word("queue-mode", "lazy")},
+		{key: number("queue-version", 2)},
+		{key: word("queue-master-locator", "random")},
+		{key: word("queue-leader-locator", "balanced")},
+		{key: number("quorum-initial-group-size", 3)},
+		{key: number("target-group-size", 3)},
+		{key: word("max-age", "1D")},
+		{key: number("stream-max-segment-size-bytes", 1)},
+		{key: number("stream-filter-size-bytes", 16)},
+		{key: number("initial-cluster-size", 3)},
+	}
+}
+
+func TestEveryAcceptedKeyHasAnEffectOrIsListedAsIgnored(t *testing.T) {
+	page, err := os.ReadFile("../docs/queues.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, documented, _ := strings.Cut(string(page), "## Ignored arguments")
+	effects := keyEffects()
+	arguments, policyKeys := policy.Keys()
+	for _, name := range slices.Concat(arguments, policyKeys) {
+		t.Run(name, func(t *testing.T) {
+			bare, isArgument := strings.CutPrefix(name, "x-")
+			i := slices.IndexFunc(effects, func(e keyEffect) bool { return e.key.Name == bare })
+			if i < 0 {
+				t.Fatal("the key is accepted, but keyEffects has no entry for it")
+			}
+			effect, tested := effects[i], 0
+			argument := table.Field{Name: "x-" + bare, Value: effect.key.Value}
+			for _, base := range []table.Table{effect.needs, append(slices.Clip(effect.needs), word("x-queue-type", "quorum"))} {
+				withKey := append(slices.Clip(base), argument)
+				_, conflict := base.Get(argument.Name)
+				_, invalid := policy.Parse(withKey, policy.Properties{Durable: true}, "q")
+				if conflict || invalid != nil && (isArgument || effect.observe != nil) {
+					continue // this queue type does not accept the key
+				}
+				tested++
+				with, without := newTestNode(t), newTestNode(t)
+				without.classic("q", base...)
+				var ignored []string
+				if isArgument {
+					with.classic("q", withKey...)
+					q, _ := with.b.Queue("/", "q")
+					ignored = q.Ignored()
+				} else {
+					with.classic("q", base...)
+					p := policyOf(t, "p", "^q$", "all", 0, false, table.Table{effect.key})
+					with.ok(with.b.PutPolicy(p))
+					ignored = p.Ignored()
+				}
+				if (len(ignored) > 0) != (effect.observe == nil) {
+					t.Fatalf("reported as ignored: %q", ignored)
+				}
+				if effect.observe == nil {
+					if !strings.Contains(documented, bare+"`") {
+						t.Error("docs/queues.md does not list the key as ignored")
+					}
+					continue
+				}
+				for _, n := range []*testNode{with, without} {
+					n.classic("other")
+					n.ok(n.BindQueue("other", "amq.fanout", "", nil))
+				}
+				if got, control := effect.observe(with), effect.observe(without); got != effect.want || control == got {
+					t.Errorf("arguments %v: observed %q with the key and %q without, want %q with it", base, got, control, effect.want)
+				}
+			}
+			if tested == 0 {
+				t.Error("no queue type accepted the key")
+			}
+		})
+	}
+}

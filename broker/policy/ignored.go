@@ -1,0 +1,100 @@
+package policy
+
+import (
+	"strings"
+
+	"github.com/firemq/firemq/frames/table"
+)
+
+const (
+	singleNode = "queues are not placed or replicated individually"
+	autoPaging = "the broker decides which messages stay in memory"
+	noStreams  = "streams are not supported"
+)
+
+// alwaysIgnored maps the keys that are accepted only for compatibility with RabbitMQ to the reason
+// why they have no effect. Arguments are listed without their "x-" prefix.
+var alwaysIgnored = map[string]string{
+	"max-in-memory-length":          autoPaging,
+	"max-in-memory-bytes":           autoPaging,
+	"queue-mode":                    autoPaging,
+	"queue-version":                 "there is one storage format",
+	"queue-master-locator":          singleNode,
+	"queue-leader-locator":          singleNode,
+	"quorum-initial-group-size":     singleNode,
+	"target-group-size":             singleNode,
+	"max-age":                       noStreams,
+	"stream-max-segment-size-bytes": noStreams,
+	"stream-filter-size-bytes":      noStreams,
+	"initial-cluster-size":          noStreams,
+}
+
+// Keys returns the queue arguments and the policy keys that the broker validates.
+func Keys() (queueArguments, policyKeys []string) {
+	for _, a := range arguments {
+		if a.types&both != 0 {
+			queueArguments = append(queueArguments, a.key)
+		}
+	}
+	for _, s := range settings {
+		policyKeys = append(policyKeys, s.key)
+	}
+	return queueArguments, policyKeys
+}
+
+// Ignored returns "key (reason)" for each key of the policy that has no effect on any object.
+func (p *Policy) Ignored() (list []string) {
+	for _, f := range p.Definition {
+		if reason := alwaysIgnored[f.Name]; reason != "" {
+			list = append(list, f.Name+" ("+reason+")")
+		}
+	}
+	return list
+}
+
+// Ignored returns "key (reason)" for each x-argument of a queue that has no effect under its
+// settings s, and for each key of its policy definition that lacks a prerequisite.
+func (s *Settings) Ignored(args, definition table.Table) (list []string) {
+	add := func(key, reason string) {
+		if reason != "" {
+			list = append(list, key+" ("+reason+")")
+		}
+	}
+	for _, f := range args {
+		switch key, reserved := strings.CutPrefix(f.Name, "x-"); {
+		case !reserved: // the application's own metadata
+		case argumentOf(f.Name) == nil:
+			add(f.Name, "unknown argument")
+		case alwaysIgnored[key] != "":
+			add(f.Name, alwaysIgnored[key])
+		default:
+			add(f.Name, s.missingPrerequisite(key, f.Value))
+		}
+	}
+	for _, f := range definition {
+		add(f.Name, s.missingPrerequisite(f.Name, f.Value))
+	}
+	return list
+}
+
+func (s *Settings) missingPrerequisite(key string, v table.Value) string {
+	switch key {
+	case "dead-letter-strategy":
+		if v.Str == "at-least-once" && s.strategy == v.Str && !s.AtLeastOnce() {
+			return "at-least-once requires a dead-letter exchange and the overflow reject-publish"
+		}
+	case "dead-letter-routing-key":
+		if s.DeadLetterExchange == nil {
+			return "requires a dead-letter exchange"
+		}
+	case "overflow":
+		if v.Str == "reject-publish-dlx" && s.Type == Quorum {
+			return "a quorum queue uses drop-head instead of reject-publish-dlx"
+		}
+	case "cache-size", "cache-ttl", "deduplication-by":
+		if !s.Dedup.On {
+			return "requires message-deduplication"
+		}
+	}
+	return ""
+}

@@ -1,0 +1,96 @@
+package broker
+
+import (
+	"errors"
+	"math/bits"
+
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/journal"
+)
+
+// Removal is the reason why a message left a queue. The list is complete: every path that removes
+// a message goes through Queue.remove. An I/O error is deliberately not a reason.
+type Removal uint8
+
+// The first four values equal the corresponding queue.Reason.
+const (
+	RemovedRejected      Removal = iota // rejected or nacked without requeue
+	RemovedExpired                      // its TTL passed
+	RemovedMaxLength                    // dropped from the head of a full queue
+	RemovedDeliveryLimit                // requeued more often than the delivery limit allows
+	RemovedAcknowledged                 // acked, or sent to a client in automatic ack mode
+	RemovedPurged                       // purged, or deleted by an operator
+	RemovedMoved                        // moved to another queue by an operator
+	RemovedQueueDeleted                 // its queue or vhost was deleted
+	RemovedCorrupt                      // its record is proven to be damaged
+
+	// Removals is the number of reasons.
+	Removals = int(iota)
+)
+
+var removalNames = [Removals]string{
+	"rejected", "expired", "max_length", "delivery_limit", "acknowledged", "purged", "moved",
+	"queue_deleted", "corrupt",
+}
+
+// String returns the reason's metric label.
+func (r Removal) String() string { return removalNames[r] }
+
+// Removed returns the number of messages removed from queues since the start, indexed by Removal.
+func (b *Broker) Removed() (counts [Removals]uint64) {
+	for i := range counts {
+		counts[i] = b.counters.removed[i].Load()
+	}
+	return counts
+}
+
+// removalTally counts a turn's removals, so that shared counters change once per turn.
+type removalTally struct {
+	used   uint16 // a bit for each non-zero count
+	counts [Removals]uint32
+}
+
+func (r *removalTally) flush(to *Counters) {
+	for ; r.used != 0; r.used &= r.used - 1 {
+		i := bits.TrailingZeros16(r.used)
+		to.removed[i].Add(uint64(r.counts[i]))
+		r.counts[i] = 0
+	}
+}
+
+// remove permanently removes an entry that is no longer ready or unacked. q.mu must be held.
+func (q *Queue) remove(t *turn, e *queue.Entry, why Removal) {
+	t.removed.used |= 1 << why
+	t.removed.counts[why]++
+	if q.window != nil {
+		q.window.Forget(e.Seq)
+	}
+	q.free(t, e)
+}
+
+// free releases a removed entry's memory and journal space. q.mu must be held.
+func (q *Queue) free(t *turn, e *queue.Entry) {
+	switch {
+	case e.Journaled && e.Msg != nil && e.Msg.Position() == 0:
+		// The settle record must follow the publish record, which is not appended yet.
+		q.orphans = append(q.orphans, *e)
+		q.await(q.b.committed())
+	case q.deleted:
+		q.b.abandon(e)
+	default:
+		t.settle(q, e)
+	}
+}
+
+// removeIfCorrupt removes an entry if err, from loading it, proves that its record is damaged.
+// q.mu must be held.
+func (q *Queue) removeIfCorrupt(t *turn, e *queue.Entry, err error) bool {
+	if !errors.Is(err, journal.ErrCorrupt) {
+		return false
+	}
+	q.b.log.Error("message lost: its journal record is corrupt; check the disk and run firemq doctor",
+		"queue", q.name, "vhost", q.vhost, "seq", e.Seq, "position", e.Pos, "error", err)
+	q.fault().Corrupt++
+	q.remove(t, e, RemovedCorrupt)
+	return true
+}

@@ -1,0 +1,159 @@
+package broker
+
+import "github.com/firemq/firemq/broker/queue"
+
+// A message that cannot be read from disk, or forwarded as a dead letter, stays in its queue. A
+// timer retries the operation until it succeeds.
+const (
+	readRetryMillis       = 200
+	deadLetterRetryMillis = 1000
+	deadLetterRetryBatch  = 1024
+)
+
+// Faults describes a queue's storage and dead-lettering errors.
+type Faults struct {
+	// ReadError is why the ready message with the sequence number ReadSeq cannot be read.
+	ReadError error
+	ReadSeq   uint64
+	// DeadLetterError is why the most recently retained dead letter could not be forwarded.
+	DeadLetterError error
+	// Corrupt counts the messages removed since the start because their records were damaged.
+	Corrupt int
+}
+
+// faultState is allocated at a queue's first error and guarded by Queue.mu.
+type faultState struct {
+	Faults
+	readBackoff bool // deliveries are paused until the read retry timer fires
+}
+
+func (q *Queue) fault() *faultState {
+	if q.faults == nil {
+		q.faults = new(faultState)
+	}
+	return q.faults
+}
+
+// Faults returns the errors that currently affect the queue.
+func (q *Queue) Faults() Faults {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.faults == nil {
+		return Faults{}
+	}
+	f := q.faults.Faults
+	if head := q.sm.Head(); head == nil || head.Seq != f.ReadSeq {
+		f.ReadError = nil // the message has left the queue
+	}
+	if q.retained() == 0 {
+		f.DeadLetterError = nil
+	}
+	return f
+}
+
+// loadForDelivery reads the body of an entry that was assigned to c, or to a get if c is nil. On
+// failure it cancels the delivery and, unless the record is corrupt, puts the entry back and pauses
+// the queue to preserve the order. q.mu must be held.
+func (q *Queue) loadForDelivery(t *turn, c *Consumer, e *queue.Entry) bool {
+	var err error
+	if e.Msg, err = q.b.load(e.Pos); err == nil {
+		if f := q.faults; f != nil && f.ReadError != nil && f.ReadSeq == e.Seq {
+			f.ReadError = nil
+			q.b.log.Info("message is readable again; deliveries resumed", "queue", q.name, "vhost", q.vhost)
+		}
+		return true
+	}
+	q.refund(t, c, e)
+	if q.removeIfCorrupt(t, e, err) {
+		q.b.timers.setEarlier(timerKey{q, readRetry}, t.now) // c has room for another message
+		return false
+	}
+	q.sm.Return(*e)
+	q.b.counters.ReadErrors.Add(1)
+	f := q.fault()
+	if f.ReadError == nil || f.ReadSeq != e.Seq {
+		q.b.log.Error("cannot read message from the journal; it stays queued and the read is retried",
+			"queue", q.name, "vhost", q.vhost, "seq", e.Seq, "error", err)
+	}
+	f.ReadError, f.ReadSeq, f.readBackoff = err, e.Seq, true
+	q.sm.Pause(true)
+	q.b.timers.setEarlier(timerKey{q, readRetry}, t.now+readRetryMillis)
+	return false
+}
+
+func (q *Queue) inReadBackoff() bool { return q.faults != nil && q.faults.readBackoff }
+
+// undeliver puts back an entry that was assigned to c but never sent. It does not count as a
+// delivery. q.mu must be held.
+func (q *Queue) undeliver(t *turn, c *Consumer, e *queue.Entry) {
+	q.refund(t, c, e)
+	q.sm.Return(*e)
+}
+
+func (q *Queue) refund(t *turn, c *Consumer, e *queue.Entry) {
+	q.sm.Refund(c.state(), e)
+	if c != nil {
+		c.ch.unreserve(c)
+		t.refunded = append(t.refunded, c.ch)
+	}
+}
+
+// wakeRefunded wakes consumers that wait for the channel capacity that refund released.
+func (t *turn) wakeRefunded() {
+	channels := t.refunded
+	t.refunded = nil
+	for _, ch := range channels {
+		ch.roomier(t)
+	}
+}
+
+// retryRead resumes deliveries after a failed read. q.mu must be held.
+func (q *Queue) retryRead(t *turn) {
+	q.faults.readBackoff = false
+	q.sm.Pause(false)
+	q.dispatch(t)
+}
+
+// retainDeadLetter keeps a dead letter that could not be forwarded. q.mu must be held.
+func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
+	e := &d.Entry
+	if pos := e.Position(); e.Journaled && pos != 0 && pos < q.b.committed() {
+		e.Pos = pos
+		t.release(e)
+	}
+	state := q.sm.Retain(*d)
+	if e.Death == 0 {
+		t.logState(q, e, state)
+		if q.retained() == 1 {
+			q.b.log.Warn("cannot forward dead letter; it stays in its queue and is retried",
+				"queue", q.name, "vhost", q.vhost, "error", cause)
+		}
+	}
+	q.fault().DeadLetterError = cause
+	q.page(t)
+	q.scheduleDeadLetterRetry(t.now + deadLetterRetryMillis)
+}
+
+// retained returns the number of dead letters that q holds. q.mu must be held.
+func (q *Queue) retained() int {
+	n, _ := q.sm.Retained()
+	return n + q.retrying
+}
+
+// scheduleDeadLetterRetry sets the retry timer if q has retained dead letters. q.mu must be held.
+func (q *Queue) scheduleDeadLetterRetry(at int64) {
+	if n, _ := q.sm.Retained(); n > 0 {
+		q.b.timers.setEarlier(timerKey{q, deadLetterRetry}, at)
+	}
+}
+
+// retryDeadLetters hands the oldest retained dead letters to the turn. Those that fail again go to
+// the back, so an unroutable one does not block the others. q.mu must be held.
+func (q *Queue) retryDeadLetters(t *turn) {
+	if q.retrying == 0 { // otherwise the previous batch still waits for the disk
+		q.sm.Retry(deadLetterRetryBatch, buryBytes, &t.fx)
+		q.retrying = len(t.fx.Dead)
+		q.apply(t)
+	}
+	q.scheduleDeadLetterRetry(t.now + deadLetterRetryMillis)
+}
