@@ -185,6 +185,7 @@ func (b *broker) do(method, path, body string) error {
 	}
 	req.SetBasicAuth("guest", "guest")
 	req.Header.Set("Content-Type", "application/json")
+	req.Close = true // a pooled connection would be stale after a scenario kills the broker
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err

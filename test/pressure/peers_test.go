@@ -3,6 +3,7 @@
 package pressure
 
 import (
+	"bufio"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -14,6 +15,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -133,6 +135,7 @@ func roundTrip(t testing.TB, b *brokertest.Broker) {
 // name, nobody else notices, and memory stays below its limit.
 func TestUnfinished(t *testing.T) {
 	const each = 60 << 20
+	refusal := regexp.MustCompile("unfinished messages of all connections take more than")
 	long := table.Append(nil, table.Table{{Name: "long", Value: table.StringValue(strings.Repeat("x", 100_000))}})
 	tx := (&amqp.TxSelect{}).AppendFrame(nil, 1)
 	for name, kind := range map[string]struct {
@@ -164,7 +167,7 @@ func TestUnfinished(t *testing.T) {
 			var refused, sent atomic.Int64
 			var conns []net.Conn
 			var running sync.WaitGroup
-			for range 200 {
+			for client := range 200 {
 				var c net.Conn
 				most := each
 				if kind.fire {
@@ -177,22 +180,26 @@ func TestUnfinished(t *testing.T) {
 					c = rawamqp.Login(t, brokertest.Address(t, b.AMQPURL))
 				}
 				conns = append(conns, c)
+				// The broker discards what a refused client sends. A few clients keep sending to
+				// check that; the others stop, which saves gigabytes of loopback traffic.
+				var stop atomic.Bool
 				running.Go(func() {
-					c.SetDeadline(time.Now().Add(within / 2))
 					_, err := c.Write(kind.first)
-					for i, n := 0, 0; err == nil && n < most; i++ {
+					for i, n := 0, 0; err == nil && n < most && !stop.Load(); i++ {
 						part := kind.part(i)
 						_, err = c.Write(part)
 						n += len(part)
 						sent.Add(int64(len(part)))
 					}
-					answer, _ := io.ReadAll(c)
-					if strings.Contains(string(answer), "unfinished messages of all connections take more than") {
+				})
+				running.Go(func() {
+					if refusal.MatchReader(bufio.NewReader(c)) {
 						refused.Add(1)
+						stop.Store(client%20 != 0)
 					}
 				})
 			}
-			keep(t, "they are refused", func() bool { return refused.Load() > 50 })
+			keep(t, "they are refused", func() bool { return refused.Load() > 150 })
 			roundTrip(t, b)
 			for _, c := range conns {
 				c.Close()
