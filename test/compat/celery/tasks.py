@@ -61,3 +61,10 @@ def once_more(path):
     while tries < 2:
         time.sleep(0.02)
     return tries
+
+
+@app.task(name="tasks.touch", acks_late=True, ignore_result=True)
+def touch(path: str, wait_for: str) -> None:
+    """Creates path once wait_for exists."""
+    held(wait_for)
+    open(path, "w", encoding="utf-8").close()

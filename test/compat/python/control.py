@@ -8,6 +8,9 @@ import pytest
 CONTROL = os.environ.get("BROKER_CONTROL", "")
 
 needed = pytest.mark.skipif(not CONTROL, reason="nothing here restarts the broker or raises its alarm")
+killable = pytest.mark.skipif(
+    not CONTROL or "AMQP_CONTROL" in os.environ, reason="an external broker cannot be killed"
+)
 
 
 def _post(what):
@@ -17,6 +20,11 @@ def _post(what):
 def restart():
     """Stops the broker in good order and starts it again; it is ready when this returns."""
     _post("restart")
+
+
+def kill() -> None:
+    """Kills the broker with SIGKILL and returns when it has restarted."""
+    _post("kill")
 
 
 @contextlib.contextmanager
