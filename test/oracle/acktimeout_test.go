@@ -15,7 +15,7 @@ const (
 	ackTimeoutTick = 1500 * time.Millisecond
 )
 
-// The cases are not among those of testdata, because RabbitMQ 3.10 has one timeout for the whole broker.
+// The cases are not among those of testdata, because they need a short timeout for the whole broker.
 var ackTimeoutCases = `
 == consumer timeout: a consumer, beside a channel that holds nothing
 1 queue.declare queue="q"
@@ -141,37 +141,20 @@ await a "channel.close"
 
 // TestConsumerTimeout plays what happens to deliveries that nobody acknowledges in time, on brokers of its own.
 func TestConsumerTimeout(t *testing.T) {
-	if b := both(t); b.rabbit.cmd == nil {
+	if *rabbitFlag != "" {
 		t.Skip("the RabbitMQ that was given has another timeout")
 	}
 	scripts, err := parseScripts(ackTimeoutCases)
 	if err != nil || len(scripts) > 2*workers {
 		t.Fatal(len(scripts), err)
 	}
-	rabbit, _, err := startRabbit(fmt.Sprintf("{consumer_timeout, %d}, {channel_tick_interval, %d}", ackTimeout.Milliseconds(), ackTimeoutTick.Milliseconds()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := rabbit.stop(); err != nil {
-			t.Error(err)
-		}
-	}()
-	fire, err := startFire(ackTimeout)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		if err := fire.stop(); err != nil {
-			t.Error(err)
-		}
-	}()
+	b := dedicated(t, fmt.Sprintf("{consumer_timeout, %d}, {channel_tick_interval, %d}", ackTimeout.Milliseconds(), ackTimeoutTick.Milliseconds()), ackTimeout)
 	// Each waits for a clock, in a vhost of its own.
 	var wg sync.WaitGroup
 	for i, sc := range scripts {
 		wg.Go(func() {
 			t.Run(sc.name, func(t *testing.T) {
-				r, err := run(sc, rabbit, fire, vhost(i), vhost(i), grace)
+				r, err := run(sc, b.rabbit, b.fire, vhost(i), vhost(i), grace)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -25,7 +25,9 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/procgroup"
 	"github.com/firemq/firemq/server"
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 // side is one of the two brokers as a script needs it. Any goroutine.
@@ -59,20 +61,28 @@ type rabbit struct {
 	name    string // of the node
 	amqp    string
 	http    string
-	root    string    // the folder that it is installed in; "": the machine's own
-	dir     string    // as the machine sees it; "": not ours
+	dir     string // "": not ours
+	env     []string
 	cmd     *exec.Cmd // the group leader of all its processes
 	epmd    string    // the port of its epmd
-	exited  chan error
+	exited  chan struct{}
 	output  bytes.Buffer // of cmd, once exited
 	tracing sync.Mutex   // held while the tracing of a vhost changes
 	low     [2]bool      // on memory and disk, see setAlarms
 }
 
-const (
-	rabbitServer = "/usr/lib/rabbitmq/bin/rabbitmq-server"
-	startLimit   = 90 * time.Second
-)
+const startLimit = 5 * time.Minute
+
+// rabbitSettings turns off SASL ANONYMOUS, which FireMQ does not offer, and shortens the interval
+// at which RabbitMQ retries at-least-once dead letters from three minutes.
+const rabbitSettings = "{auth_mechanisms, ['PLAIN', 'AMQPLAIN']}," +
+	"{dead_letter_worker_publisher_confirm_timeout, 2000},"
+
+// rabbitProgram returns the path of a RabbitMQ script. The wrappers in bin/ are bypassed because
+// they change the working directory and may pick another Erlang cookie.
+func rabbitProgram(name string) string {
+	return filepath.Join(brokertest.RabbitMQDir(), "lib", "rabbitmq", "sbin", name)
+}
 
 // startRabbit starts a node, or says why it can't. environment, if it is not "", is a list of the application's
 // settings in Erlang's words, {name, value}.
@@ -82,18 +92,13 @@ func startRabbit(environment string) (r *rabbit, skip string, err error) {
 		r = &rabbit{amqp: amqp, http: api}
 		return r, "", r.prepare()
 	}
-	if _, err := os.Stat(filepath.Join("/", *rootFlag, rabbitServer)); err != nil {
-		return nil, "RabbitMQ is not installed (make deps does it, as root on Debian): " + err.Error(), nil
+	if _, err := os.Stat(rabbitProgram("rabbitmq-server")); err != nil {
+		return nil, "RabbitMQ is not installed, run make rabbitmq: " + err.Error(), nil
 	}
-	base := ""
-	if *rootFlag != "" {
-		base = filepath.Join(*rootFlag, "tmp")
-	}
-	dir, err := os.MkdirTemp(base, "oracle-")
+	dir, err := os.MkdirTemp("", "oracle-")
 	if err != nil {
 		return nil, "", err
 	}
-	inside := strings.TrimPrefix(dir, strings.TrimSuffix(*rootFlag, "/"))
 	list, err := ports.Free(4)
 	if err != nil {
 		return nil, "", err
@@ -102,65 +107,107 @@ func startRabbit(environment string) (r *rabbit, skip string, err error) {
 	r = &rabbit{
 		name: "oracle" + port(0) + "@localhost",
 		amqp: "127.0.0.1:" + port(0), http: "127.0.0.1:" + port(1), epmd: port(3),
-		root: *rootFlag, dir: dir, exited: make(chan error, 1),
+		dir: dir,
 	}
 	config := fmt.Sprintf("listeners.tcp.default = %s\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %s\n", r.amqp, port(1))
-	for name, content := range map[string]string{"rabbitmq.conf": config, "plugins": "[rabbitmq_management,rabbitmq_consistent_hash_exchange,rabbitmq_random_exchange]."} {
+	for name, content := range map[string]string{
+		"rabbitmq.conf":   config + "distribution.listener.interface = 127.0.0.1\n",
+		"advanced.config": "[{rabbit, [" + strings.TrimSuffix(rabbitSettings+environment, ",") + "]}].",
+		"plugins":         "[rabbitmq_management,rabbitmq_consistent_hash_exchange,rabbitmq_random_exchange].",
+	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
 			return nil, "", err
 		}
 	}
-	r.cmd = exec.Command(rabbitServer)
-	r.cmd.Dir = inside
-	r.cmd.Env = []string{
-		"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + inside, // HOME: a cookie of its own
+	// One scheduler without busy waiting: several of them stall each other on a loaded machine.
+	const erlangFlags = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none"
+	r.env = []string{
+		"PATH=" + filepath.Join(brokertest.RabbitMQDir(), "bin") + ":" + os.Getenv("PATH"),
+		"LANG=C.UTF-8", "HOME=" + dir, // HOME: a cookie of its own
 		"RABBITMQ_NODENAME=" + r.name,
 		"RABBITMQ_NODE_PORT=" + port(0), "RABBITMQ_DIST_PORT=" + port(2),
-		"RABBITMQ_MNESIA_BASE=" + filepath.Join(inside, "data"), "RABBITMQ_LOG_BASE=" + filepath.Join(inside, "log"),
-		"RABBITMQ_CONFIG_FILE=" + filepath.Join(inside, "rabbitmq.conf"),
-		"RABBITMQ_ENABLED_PLUGINS_FILE=" + filepath.Join(inside, "plugins"),
+		"RABBITMQ_MNESIA_BASE=" + filepath.Join(dir, "data"), "RABBITMQ_LOG_BASE=" + filepath.Join(dir, "log"),
+		"RABBITMQ_CONFIG_FILE=" + filepath.Join(dir, "rabbitmq.conf"),
+		"RABBITMQ_ADVANCED_CONFIG_FILE=" + filepath.Join(dir, "advanced.config"),
+		"RABBITMQ_ENABLED_PLUGINS_FILE=" + filepath.Join(dir, "plugins"),
+		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlangFlags, "RABBITMQ_CTL_ERL_ARGS=" + erlangFlags,
 		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + r.epmd,
 	}
-	if environment != "" { // an empty one has RabbitMQ list its mechanisms in another order
-		file := filepath.Join(dir, "advanced.config")
-		if err := os.WriteFile(file, []byte("[{rabbit, ["+environment+"]}]."), 0o644); err != nil {
-			return nil, "", err
-		}
-		r.cmd.Env = append(r.cmd.Env, "RABBITMQ_ADVANCED_CONFIG_FILE="+filepath.Join(inside, "advanced.config"))
+	if err = r.launch(); err == nil {
+		err = r.prepare()
 	}
-	r.cmd.Stdout, r.cmd.Stderr = &r.output, &r.output
+	if err != nil {
+		return nil, "", errors.Join(err, r.stop())
+	}
+	return r, "", nil
+}
+
+// launch starts the node's processes and waits until the AMQP listener is up.
+func (r *rabbit) launch() error {
+	cmd, exited := exec.Command(rabbitProgram("rabbitmq-server")), make(chan struct{})
+	r.cmd, r.exited = cmd, exited
+	cmd.Dir, cmd.Env = r.dir, r.env
+	cmd.Stdout, cmd.Stderr = &r.output, &r.output
 	// The start script stops the node on SIGTERM, which it gets should the test die.
-	r.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM, Chroot: *rootFlag}
+	cmd.SysProcAttr = brokertest.DieWithParent(syscall.SIGTERM)
+	procgroup.Isolate(cmd)
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // the signal comes when the thread ends that started the process
-		started <- r.cmd.Start()
-		r.exited <- r.cmd.Wait()
+		defer runtime.UnlockOSThread()
+		defer close(exited)
+		started <- cmd.Start()
+		cmd.Wait()
 	}()
 	if err := <-started; err != nil {
-		return nil, "", fmt.Errorf("start RabbitMQ: %w", err)
+		<-exited
+		return fmt.Errorf("start RabbitMQ: %w", err)
 	}
-	deadline := time.Now().Add(startLimit)
-	for {
-		err := r.call("GET", "/api/overview", nil)
+	for deadline := time.Now().Add(startLimit); ; {
+		err := r.call("GET", "/api/health/checks/protocol-listener/amqp", nil)
 		if err == nil {
-			break
+			return nil
 		}
 		select {
-		case <-r.exited:
-			return nil, "", fmt.Errorf("RabbitMQ ended at its start:\n%s", &r.output)
+		case <-exited:
+			return fmt.Errorf("RabbitMQ ended at its start:\n%s", &r.output)
 		case <-time.After(100 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			r.stop()
-			return nil, "", fmt.Errorf("RabbitMQ is not up after %s: %w", startLimit, err)
+			return fmt.Errorf("RabbitMQ is not up after %s: %w", startLimit, err)
 		}
 	}
-	if err := r.prepare(); err != nil {
-		r.stop()
-		return nil, "", err
+}
+
+// terminate signals the node, if it is running, and waits for it to exit.
+func (r *rabbit) terminate(sig syscall.Signal) (err error) {
+	select {
+	case <-r.exited:
+		return nil
+	default:
 	}
-	return r, "", nil
+	if sig == syscall.SIGKILL {
+		err = procgroup.Signal(r.cmd, sig)
+	} else {
+		err = r.cmd.Process.Signal(sig) // the start script forwards it
+	}
+	if err != nil {
+		return err
+	}
+	select {
+	case <-r.exited:
+		return nil
+	case <-time.After(startLimit):
+		return fmt.Errorf("RabbitMQ is still running %s after signal %d", startLimit, sig)
+	}
+}
+
+// restart ends the node with sig and starts it again on the same data and ports.
+func (r *rabbit) restart(sig syscall.Signal) error {
+	if err := r.terminate(sig); err != nil {
+		return err
+	}
+	return r.launch()
 }
 
 // prepare makes the workers' vhosts.
@@ -181,17 +228,13 @@ func (r *rabbit) stop() error {
 	if r.dir == "" {
 		return nil
 	}
-	if err := syscall.Kill(-r.cmd.Process.Pid, syscall.SIGKILL); err != nil {
+	if err := r.terminate(syscall.SIGKILL); err != nil {
 		return err
 	}
-	<-r.exited
 	// epmd refuses to end while it knows a node, for a moment after the node's death.
 	var out []byte
 	for deadline := time.Now().Add(awaitLimit); time.Now().Before(deadline); <-time.After(20 * time.Millisecond) {
-		epmd := exec.Command("epmd", "-port", r.epmd, "-kill")
-		if r.root != "" {
-			epmd = exec.Command("chroot", r.root, "epmd", "-port", r.epmd, "-kill")
-		}
+		epmd := exec.Command(filepath.Join(brokertest.RabbitMQDir(), "bin", "epmd"), "-port", r.epmd, "-kill")
 		if out, _ = epmd.CombinedOutput(); !bytes.Contains(out, []byte("not allowed")) {
 			return os.RemoveAll(r.dir)
 		}

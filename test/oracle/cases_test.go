@@ -34,15 +34,15 @@ func TestCases(t *testing.T) {
 	b := both(t)
 	var mu sync.Mutex
 	found := make(map[string][]string) // guarded by mu
-	play := func(t *testing.T, sc *script, worker int) {
+	play := func(t *testing.T, sc *script, fire side, worker int) {
 		d := known[sc.name]
 		wait := grace
-		if d != nil || *rewriteFlag {
+		if (d != nil || *rewriteFlag) && sc.restarts() == "" { // a restart script cannot be retried
 			wait = shortGrace
 		}
-		r, err := run(sc, b.rabbit, b.fire, vhost(worker), vhost(worker), wait)
-		if err == nil && d != nil && !slices.Equal(d.diff, r.diff()) && !*rewriteFlag {
-			r, err = run(sc, b.rabbit, b.fire, vhost(worker), vhost(worker), grace) // the short while was too short
+		r, err := run(sc, b.rabbit, fire, vhost(worker), vhost(worker), wait)
+		if err == nil && d != nil && wait != grace && !slices.Equal(d.diff, r.diff()) && !*rewriteFlag {
+			r, err = run(sc, b.rabbit, fire, vhost(worker), vhost(worker), grace) // the short while was too short
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -71,15 +71,20 @@ func TestCases(t *testing.T) {
 	for worker := range workers {
 		wg.Go(func() {
 			for sc := range work {
-				t.Run(sc.name, func(t *testing.T) { play(t, sc, worker) })
+				t.Run(sc.name, func(t *testing.T) { play(t, sc, b.fire, worker) })
 			}
 		})
 	}
 	for _, sc := range scripts {
-		work <- sc
+		if sc.restarts() == "" {
+			work <- sc
+		}
 	}
 	close(work)
 	wg.Wait()
+	for _, batch := range restartBatches(scripts) {
+		playBatch(t, b.rabbit, batch, play)
+	}
 	if !*rewriteFlag {
 		return
 	}

@@ -52,6 +52,9 @@ func run(sc *script, rabbit, fire side, rabbitVHost, fireVHost string, grace tim
 	}
 	for i := range sc.steps {
 		s := &sc.steps[i]
+		if s.op == "restart" {
+			sc.awaitRestart(s.arg)
+		}
 		if err = each(func(p *player) error { return p.play(s) }); err != nil {
 			err = fmt.Errorf("%s: %w", s.src, err)
 			break
@@ -153,13 +156,12 @@ type difference struct {
 
 const differencesFile = "differences.txt"
 
-const differencesHead = `# What FireMQ answers otherwise than RabbitMQ 3.10.8, on purpose. Each entry is a case, the reason,
-# and the difference: "- " is RabbitMQ's line, "+ " FireMQ's. The test fails when the two differ in
-# any other way, and when they differ no longer. "pending" entries are not meant to stay.
-# "go test ./test/oracle -rewrite" writes the file anew; the reasons are written by hand.
+const differencesHead = `# Known differences between FireMQ and RabbitMQ 4.2.5. Each entry has the script's name, the reason,
+# and the lines that differ: "- " is RabbitMQ's response and "+ " is FireMQ's. The test fails on an
+# unlisted difference and on a listed difference that no longer occurs.
+# "go test ./test/oracle -run TestCases -rewrite" regenerates the lines and keeps the reasons.
 #
-# As in 3.10 to 4.2, a delivery that is not acknowledged in time closes its channel, from whatever queue it is
-# (TestConsumerTimeout). 4.3 has the timeout for quorum queues alone, and cancels the consumer.
+# RabbitMQ also offers SASL ANONYMOUS by default. FireMQ does not, and the tests turn it off.
 `
 
 func loadDifferences(t *testing.T) (all []*difference) {

@@ -130,14 +130,14 @@ func (s *apiSide) common(p []byte) []byte {
 // TestHTTP compares the requests of testdata/http/requests.txt. Each is a line, with the user before it in brackets
 // unless that is guest. Lines with a "!" are steps of this test.
 func TestHTTP(t *testing.T) {
-	b := both(t)
+	b := dedicated(t, "", 0) // connections and queues of other tests would show up in the responses
 	c := &comparison{
 		t: t, b: b, mutated: make(map[string]bool),
 		rabbit: &apiSide{addr: b.rabbit.http, amqp: b.rabbit.amqp},
 		fire:   &apiSide{addr: b.fire.s.HTTPAddr().String(), amqp: b.fire.addr()},
 	}
 	defer c.disconnect()
-	for _, s := range [...]*apiSide{c.rabbit, c.fire} { // other tests leave something, and a RabbitMQ that was given too
+	for _, s := range [...]*apiSide{c.rabbit, c.fire} { // a node given with -rabbit may not be empty
 		var queues []struct{ Name, VHost string }
 		if a := ask(t, s.addr, guest, "GET", "/queues?columns=name,vhost", ""); json.Unmarshal(a.body, &queues) != nil {
 			t.Fatalf("queues: %d %s", a.status, a.body)
@@ -181,7 +181,7 @@ func TestHTTP(t *testing.T) {
 			}
 		}
 	}
-	judge(t, "testdata/http/"+b.rabbit.differences(t), c.found)
+	judge(t, "testdata/http/differences.txt", c.found)
 }
 
 // httpRequests are the lines of the file, comments left out.
@@ -268,21 +268,6 @@ func (c *comparison) play(line string, user httpUser, r asked, reasons bool) int
 		c.t.Logf("%s\n%s\nRabbitMQ %d %.2000s\nFireMQ   %d %.2000s", line, strings.Join(c.found[before:], "\n"), want.status, want.body, got.status, got.body)
 	}
 	return want.status
-}
-
-// differences is the file of what may differ from this version: that of Debian, or 4 and later.
-func (r *rabbit) differences(t *testing.T) string {
-	p := ask(t, r.http, guest, "GET", "/overview", "").body
-	var o struct {
-		Version string `json:"rabbitmq_version"`
-	}
-	if err := json.Unmarshal(p, &o); err != nil || o.Version == "" {
-		t.Fatalf("the version of RabbitMQ: %v %.200s", err, p)
-	}
-	if strings.HasPrefix(o.Version, "3.") {
-		return "differences.txt"
-	}
-	return "differences-4.txt"
 }
 
 // unlike lists what our answer lacks, or has otherwise when values are compared too.

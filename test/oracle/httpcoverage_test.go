@@ -11,13 +11,14 @@ import (
 // Lists of all that RabbitMQ's management API has: a method and a path a line, with names as ":name". The test writes
 // them from what a RabbitMQ says of itself.
 const (
-	endpoints3 = "testdata/http/endpoints-3.10.txt"
-	endpoints4 = "testdata/http/endpoints-4.txt"
+	endpoints3  = "testdata/http/endpoints-3.10.txt"
+	endpoints42 = "testdata/http/endpoints-4.2.txt"
+	endpoints43 = "testdata/http/endpoints-4.3.txt"
 )
 
-// TestHTTPCoverage: each endpoint of either RabbitMQ is asked for by guest.
+// TestHTTPCoverage: each endpoint of each RabbitMQ is asked for by guest.
 func TestHTTPCoverage(t *testing.T) {
-	for _, file := range [...]string{endpoints3, endpoints4} {
+	for _, file := range [...]string{endpoints3, endpoints42, endpoints43} {
 		endpoints := readEndpoints(t, file)
 		covered := make(map[string]bool)
 		for _, line := range httpRequests(t) {
@@ -79,10 +80,7 @@ func TestHTTPEndpoints(t *testing.T) {
 	if b.rabbit.cmd == nil {
 		t.Skip("needs a RabbitMQ of its own")
 	}
-	file := endpoints3
-	if b.rabbit.differences(t) != "differences.txt" {
-		file = endpoints4
-	}
+	const file = endpoints42
 	// The node writes them: what rabbitmqctl prints of a long text is not made to be read again.
 	const name = "endpoints"
 	script := `

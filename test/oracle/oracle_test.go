@@ -9,23 +9,24 @@
 // TestHTTP does the same with requests of the management API, and TestRabbitmqctl with command lines, both of
 // testdata/http. TestHTTPCoverage fails when an endpoint that a RabbitMQ says it has is not among the requests.
 //
-// RabbitMQ is Debian's rabbitmq-server, or with -root one in another root folder, which the test starts once in a
-// folder and on ports of its own. Without it the tests are skipped, or fail when FIREMQ_REQUIRE_ORACLE is set. FireMQ runs
-// inside the test process.
+// The tests start the RabbitMQ 4 that "make rabbitmq" installs, in a temporary directory and on free
+// ports. Without it they are skipped, or fail when FIREMQ_REQUIRE_ORACLE is set. FireMQ runs inside
+// the test process, except for scripts that restart it.
 package oracle
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"sync"
 	"testing"
+	"time"
 
-	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 var (
-	rootFlag    = flag.String("root", "", "a root folder with another RabbitMQ installed in it, which the test starts as root instead of the machine's own")
 	rabbitFlag  = flag.String("rabbit", "", "a running RabbitMQ, AMQP,API addresses, instead of one that the test starts")
 	rewriteFlag = flag.Bool("rewrite", false, "write testdata/differences.txt anew, keeping the reasons that are in it")
 	verboseFlag = flag.Bool("transcripts", false, "log what RabbitMQ answered in every case")
@@ -38,7 +39,7 @@ var (
 // workers is how many scripts run at a time, each in a vhost of its own.
 const workers = 8
 
-// brokers are the two sides, shared by all tests of the process.
+// brokers are the two sides.
 type brokers struct {
 	rabbit *rabbit
 	fire   *fire
@@ -54,38 +55,61 @@ var (
 // both gives the two running brokers; it skips the test when RabbitMQ is not installed.
 func both(t *testing.T) *brokers {
 	t.Helper()
-	once.Do(func() {
-		sides.rabbit, sides.skip, sides.err = startRabbit("")
-		if sides.err == nil && sides.skip == "" {
-			sides.fire, sides.err = startFire(0)
+	once.Do(func() { sides.start("", 0) })
+	return sides.require(t)
+}
+
+// dedicated starts a pair of brokers for one test. See startRabbit and startFire for the arguments.
+func dedicated(t *testing.T, environment string, consumerTimeout time.Duration) *brokers {
+	t.Helper()
+	b := new(brokers)
+	t.Cleanup(func() {
+		if err := b.stop(); err != nil {
+			t.Error(err)
 		}
 	})
-	switch {
-	case sides.err != nil:
-		t.Fatal(sides.err)
-	case sides.skip != "" && os.Getenv("FIREMQ_REQUIRE_ORACLE") != "":
-		t.Fatal(sides.skip)
-	case sides.skip != "":
-		t.Skip(sides.skip)
+	b.start(environment, consumerTimeout)
+	return b.require(t)
+}
+
+func (b *brokers) start(environment string, consumerTimeout time.Duration) {
+	b.rabbit, b.skip, b.err = startRabbit(environment)
+	if b.err == nil && b.skip == "" {
+		b.fire, b.err = startFire(consumerTimeout)
 	}
-	return &sides
+}
+
+// require fails or skips the test unless both brokers started.
+func (b *brokers) require(t *testing.T) *brokers {
+	t.Helper()
+	switch {
+	case b.err != nil:
+		t.Fatal(b.err)
+	case b.skip != "" && os.Getenv("FIREMQ_REQUIRE_ORACLE") != "":
+		t.Fatal(b.skip)
+	case b.skip != "":
+		t.Skip(b.skip)
+	}
+	return b
+}
+
+func (b *brokers) stop() (err error) {
+	if b.fire != nil {
+		err = b.fire.stop()
+	}
+	if b.rabbit != nil {
+		err = errors.Join(err, b.rabbit.stop())
+	}
+	return err
 }
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	os.Exit(leak.Main(func() int {
+	os.Exit(brokertest.Main(func() int {
 		code := m.Run()
-		if sides.fire != nil {
-			if err := sides.fire.stop(); err != nil {
-				fmt.Fprintln(os.Stderr, "stop FireMQ:", err)
-				code = max(code, 1)
-			}
-		}
-		if sides.rabbit != nil {
-			if err := sides.rabbit.stop(); err != nil {
-				fmt.Fprintln(os.Stderr, "stop RabbitMQ:", err)
-				code = max(code, 1)
-			}
+		if err := sides.stop(); err != nil {
+			fmt.Fprintln(os.Stderr, "stop the brokers:", err)
+			code = max(code, 1)
 		}
 		return code
 	}))

@@ -211,6 +211,8 @@ var (
 	deathTime = regexp.MustCompile(`time=T\d+`)
 	selfWords = regexp.MustCompile(`\b(cluster_name|copyright|information|platform|product|version)=S"(?:[^"\\]|\\.)*"`)
 	vhostName = regexp.MustCompile(`vhost 'v\d+'`)
+	vhostTerm = regexp.MustCompile(`<<\\"v\d+\\">>`)
+	nodeName  = regexp.MustCompile(`oracle\d+@localhost`)
 	tracedBy  = regexp.MustCompile(`\b(node|vhost|connection)=S"[^"]*"`)
 	numbered  = regexp.MustCompile(`\$(gen|ctag|reply|-?\d+)(\d*)`)
 )
@@ -231,6 +233,8 @@ func (p *player) normal(line string) string {
 		line = tracedBy.ReplaceAllString(line, `$1=S"?"`)
 	}
 	line = vhostName.ReplaceAllString(line, "vhost '/'")
+	line = vhostTerm.ReplaceAllString(line, `<<\"/\">>`)
+	line = nodeName.ReplaceAllString(line, "NODE")
 	return selfWords.ReplaceAllString(line, `$1=S"?"`)
 }
 
@@ -271,6 +275,8 @@ func (p *player) play(s *step) error {
 		d, _ := time.ParseDuration(s.arg)
 		<-time.After(d)
 		return nil
+	case "restart":
+		return p.reconnect()
 	case "user":
 		f, _ := fields(s.arg)
 		name := f["name"]
@@ -491,14 +497,16 @@ func (p *player) send(c *client, ch uint16, line string) error {
 	return nil
 }
 
-// sorted sorts the tables of a connection.start and of a content header: their order is no promise
-// of either broker.
+// sorted sorts the SASL mechanisms and the tables of a connection.start and of a content header:
+// their order is no promise of either broker.
 func sorted(f amqp.Frame, random bool) amqp.Frame {
 	var start amqp.ConnectionStart
 	if id, args, ok := amqp.CutMethod(f.Payload); ok && f.Type == amqp.FrameMethod && id == start.ID() && start.Decode(args) == nil {
 		if t, err := table.Decode(start.ServerProperties); err == nil {
 			sortTable(t)
 			start.ServerProperties = table.Append(nil, t)
+			mechanisms := slices.Sorted(strings.FieldsSeq(string(start.Mechanisms)))
+			start.Mechanisms = []byte(strings.Join(mechanisms, " "))
 			f.Payload = start.Append(nil)
 		}
 		return f
@@ -511,48 +519,13 @@ func sorted(f amqp.Frame, random bool) amqp.Frame {
 	if err != nil || len(props.Headers) == 0 {
 		return f
 	}
-	props.Headers = plainDeaths(props.Headers, random)
-	if random {
-		// RabbitMQ 3.10 has it on the first delivery too, see differences.txt.
-		props.Headers = slices.DeleteFunc(props.Headers, func(f table.Field) bool {
-			n, ok := f.Value.AsInt()
-			return f.Name == "x-delivery-count" && ok && n == 0
-		})
-		if len(props.Headers) == 0 {
-			props.Has &^= table.HasHeaders
-		}
-	}
-	if copied, ok := props.Headers.Get("properties"); ok { // by the firehose
-		if h, ok := copied.Table.Get("headers"); ok {
-			copied.Table.Set("headers", table.TableValue(plainDeaths(h.Table, random)))
-			props.Headers.Set("properties", copied)
-		}
+	if _, dead := props.Headers.Get("x-death"); dead && random {
+		// The CC header of a dead letter is a known difference, which written scripts cover.
+		props.Headers = slices.DeleteFunc(props.Headers, func(f table.Field) bool { return f.Name == "CC" })
 	}
 	sortTable(props.Headers)
 	f.Payload = amqp.PropertyCodec{}.Append(slices.Clone(f.Payload[:12]), &props)
 	return f
-}
-
-// plainDeaths takes x-last-death-* away, which RabbitMQ adds from 3.13 on, where they say the same as the first
-// entry of x-death.
-func plainDeaths(headers table.Table, random bool) table.Table {
-	deaths, ok := headers.Get("x-death")
-	if !ok || len(deaths.List) == 0 {
-		return headers
-	}
-	last := deaths.List[0].Table
-	headers = slices.DeleteFunc(headers, func(field table.Field) bool {
-		key, ok := strings.CutPrefix(field.Name, "x-last-death-")
-		same, _ := last.Get(key)
-		return ok && same.Kind == table.String && same.Str == field.Value.Str
-	})
-	if random {
-		slices.SortFunc(deaths.List[1:], func(x, y table.Value) int {
-			return strings.Compare(fmt.Sprint(x.Table.Get("queue"))+fmt.Sprint(x.Table.Get("reason")),
-				fmt.Sprint(y.Table.Get("queue"))+fmt.Sprint(y.Table.Get("reason")))
-		})
-	}
-	return headers
 }
 
 func sortTable(t table.Table) {
@@ -934,9 +907,9 @@ func (p *player) fenceLog() {
 	p.canary.take()
 }
 
-// keepCanary makes the connection for fenceLog, if this is RabbitMQ and the script made up with a quorum queue.
+// keepCanary makes the connection for fenceLog, if this is RabbitMQ and the script has a quorum queue.
 func (p *player) keepCanary() error {
-	if _, ok := p.side.(*rabbit); !ok || !p.script.random || !strings.Contains(p.script.String(), `x-queue-type=S"quorum"`) {
+	if _, ok := p.side.(*rabbit); !ok || !strings.Contains(p.script.String(), `x-queue-type=S"quorum"`) {
 		return nil
 	}
 	canary := newPlayer(p.side, p.vhost, &script{})

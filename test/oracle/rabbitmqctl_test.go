@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -31,9 +29,8 @@ const ctlLimit = time.Minute
 func (r *rabbit) ctl(ctx context.Context, args []string) (printed, error) {
 	ctx, cancel := context.WithTimeout(ctx, ctlLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(filepath.Dir(rabbitServer), "rabbitmqctl"), append([]string{"-n", r.name}, args...)...)
+	cmd := exec.CommandContext(ctx, rabbitProgram("rabbitmqctl"), append([]string{"-n", r.name}, args...)...)
 	cmd.Env, cmd.Dir = r.cmd.Env, r.cmd.Dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: r.root}
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()

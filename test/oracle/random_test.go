@@ -293,7 +293,7 @@ func (g *generator) queue(i int) string {
 		add("x-overflow=S%q", g.one("drop-head", "reject-publish", "reject-publish-dlx"))
 	}
 	if !g.timed && g.chance(3) {
-		add("x-max-priority=I%d", g.one("0", "1", "3", "10")[0]-'0')
+		add("x-max-priority=I%d", []int{1, 2, 3, 10}[g.IntN(4)]) // 0 is a known difference
 	}
 	if g.chance(5) {
 		add("x-message-ttl=I%s", g.lifetime())

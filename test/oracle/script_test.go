@@ -52,13 +52,16 @@ import (
 //	a kick "why"                                         an administrator closes connection a
 //	trace on                                             the vhost is traced, until "trace off" or the end
 //	alarm memory disk                                    the broker is low on both, one or, with "off", none: for cases that are alone
+//	restart clean                                        restarts the broker with SIGTERM, or with SIGKILL for "restart kill"
 type script struct {
 	name  string
 	steps []step
 
-	// random: made up, so that errors are part of it. Closed connections are opened again, and the
-	// entries of x-death behind the first are compared as a set: RabbitMQ 3.10 reverses them at each death.
+	// random: made up, so that errors are part of it. Closed connections are opened again.
 	random bool
+
+	// awaitRestart blocks until both brokers have restarted. playBatch sets it.
+	awaitRestart func(mode string)
 }
 
 type step struct {
@@ -96,6 +99,11 @@ func parseStep(line string) (s step, err error) {
 	case "trace":
 		if s.op, s.arg = word, rest; rest != "on" && rest != "off" {
 			return s, fmt.Errorf("trace is on or off: %q", line)
+		}
+		return s, nil
+	case "restart":
+		if s.op, s.arg = word, rest; rest != "clean" && rest != "kill" {
+			return s, fmt.Errorf("restart mode must be clean or kill: %q", line)
 		}
 		return s, nil
 	case "alarm":
@@ -387,7 +395,7 @@ func TestScripts(t *testing.T) {
 
 func TestLinesThatAreNoStep(t *testing.T) {
 	for _, line := range []string{
-		"1", "queue.declare", "a", "await a", `await 1 "x"`, "until 1 basic.qos", `until "x" a lose`, "quiet", "quiet soon", "user name", "alarm fire", "a kick why", "70000 basic.qos",
+		"1", "queue.declare", "a", "await a", `await 1 "x"`, "until 1 basic.qos", `until "x" a lose`, "quiet", "quiet soon", "user name", "alarm fire", "restart", "a kick why", "70000 basic.qos",
 	} {
 		if s, err := parseStep(line); err == nil {
 			t.Errorf("%q is %+v", line, s)

@@ -1,0 +1,128 @@
+package oracle
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+// restarts returns the script's restart modes in order, or "" if it has no restart step.
+func (s *script) restarts() string {
+	var modes []string
+	for _, st := range s.steps {
+		if st.op == "restart" {
+			modes = append(modes, st.arg)
+		}
+	}
+	return strings.Join(modes, " ")
+}
+
+// restartBatches groups scripts that restart the brokers in the same way. RabbitMQ takes seconds
+// to start, so the scripts of a batch run concurrently, one per vhost, and share each restart.
+func restartBatches(scripts []*script) (batches [][]*script) {
+	groups := make(map[string][]*script)
+	for _, sc := range scripts {
+		if modes := sc.restarts(); modes != "" {
+			groups[modes] = append(groups[modes], sc)
+		}
+	}
+	for _, modes := range slices.Sorted(maps.Keys(groups)) {
+		batches = slices.AppendSeq(batches, slices.Chunk(groups[modes], 2*workers))
+	}
+	return batches
+}
+
+// fireProcess is FireMQ in a separate process, so that it can be killed. It is administered
+// through the HTTP API with the same requests as RabbitMQ.
+type fireProcess struct {
+	rabbit
+	data   string
+	broker *brokertest.Broker
+}
+
+func (f *fireProcess) start(t *testing.T) {
+	f.broker = brokertest.Start(t, brokertest.Options{Data: f.data})
+	f.amqp = brokertest.Address(t, f.broker.AMQPURL)
+	f.http = brokertest.Address(t, f.broker.HTTPURL)
+}
+
+// playBatch plays the scripts of one batch. It restarts both brokers whenever every unfinished
+// script has reached a restart step.
+func playBatch(t *testing.T, r *rabbit, batch []*script, play func(*testing.T, *script, side, int)) {
+	if r.cmd == nil {
+		t.Log("skipping restart scripts: cannot restart a node given with -rabbit")
+		return
+	}
+	f := &fireProcess{data: t.TempDir()}
+	f.start(t)
+	if err := f.prepare(); err != nil {
+		t.Fatal(err)
+	}
+	type arrival struct {
+		mode   string // "" when the script has finished
+		resume chan struct{}
+	}
+	arrivals, aborted := make(chan arrival, 2*len(batch)), make(chan struct{})
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer close(aborted)
+	for worker, sc := range batch {
+		sc.awaitRestart = func(mode string) {
+			resume := make(chan struct{})
+			arrivals <- arrival{mode, resume}
+			select {
+			case <-resume:
+			case <-aborted:
+			}
+		}
+		wg.Go(func() {
+			t.Run(sc.name, func(t *testing.T) { play(t, sc, f, worker) })
+			arrivals <- arrival{}
+		})
+	}
+	for running := len(batch); ; {
+		var waiting []arrival
+		for range running {
+			if a := <-arrivals; a.mode != "" {
+				waiting = append(waiting, a)
+			}
+		}
+		if running = len(waiting); running == 0 {
+			return
+		}
+		sig := syscall.SIGTERM
+		if waiting[0].mode == "kill" {
+			sig = syscall.SIGKILL
+			f.broker.Kill()
+		} else {
+			f.broker.Stop(t)
+		}
+		if err := r.restart(sig); err != nil {
+			t.Fatal(err)
+		}
+		f.start(t)
+		for _, a := range waiting {
+			close(a.resume)
+		}
+	}
+}
+
+// reconnect drops the connections that a restart closed. Later steps open new ones.
+func (p *player) reconnect() error {
+	for name, c := range p.conns {
+		if !p.wait(answerLimit, func() bool { return c.closed }) {
+			p.note(name, 0, "the connection survived the restart")
+		}
+		c.nc.Close()
+	}
+	clear(p.conns)
+	if p.canary != nil {
+		p.canary.conns["y"].nc.Close()
+	}
+	return p.keepCanary()
+}
