@@ -13,6 +13,9 @@ func (b *Broker) SetAlarm(memory, disk bool) {
 	if disk {
 		r |= PauseDisk
 	}
+	if r != 0 && !b.Alarmed() {
+		b.room.graceEnd.Store(b.opt.Now() + alarmGrace)
+	}
 	was := Reason(b.alarm.Swap(uint32(r)))
 	if was == r {
 		return
@@ -27,6 +30,17 @@ func (b *Broker) SetAlarm(memory, disk bool) {
 
 // Alarmed reports whether an alarm holds. Any goroutine.
 func (b *Broker) Alarmed() bool { return b.alarm.Load() != 0 }
+
+// alarmGrace is how long after the start of an alarm a publish may still have been in flight, in ms.
+// Later, only connections with deliveries to settle may publish: their acks may end the alarm.
+const alarmGrace = 1000
+
+// EndAlarmGrace makes the current alarm block every further publish, as if alarmGrace had passed.
+func (b *Broker) EndAlarmGrace() { b.room.graceEnd.Store(0) }
+
+// AlarmGraceOver reports whether an alarm is in effect and no longer admits in-flight publishes. A
+// session must then check the alarm before a publish (see Conn.Heed). Any goroutine.
+func (b *Broker) AlarmGraceOver() bool { return b.Alarmed() && b.opt.Now() >= b.room.graceEnd.Load() }
 
 // allConns lists all connections, the broker's own too.
 func (b *Broker) allConns() []*Conn {
@@ -157,7 +171,7 @@ func (c *Conn) MayPublish() bool {
 		return false
 	}
 	c.during()
-	if b.late.Load() > 0 && c.lateSum < lateMost && !c.newcomer() {
+	if b.late.Load() > 0 && c.lateSum < lateMost && !c.newcomer() && (!b.AlarmGraceOver() || c.owes()) {
 		return true
 	}
 	each := b.owingEach.Load()

@@ -52,7 +52,7 @@ func (b *Broker) Authenticate(name, password string, remote net.Addr) (*auth.Use
 	}
 	u, err := b.users.Authenticate(name, password)
 	if err != nil {
-		b.attempts.Failed(name, remote, now)
+		b.attempts.FailedWith(name, password, remote, now)
 		return nil, refuseLogin(LoginRefused, err)
 	}
 	return u, nil

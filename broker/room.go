@@ -42,6 +42,8 @@ type room struct {
 	declared atomic.Int64 // bytes of them for what outlives its connection
 	most     atomic.Int64 // bytes that all of that may take
 
+	graceEnd atomic.Int64 // Unix ms until which an alarm leaves room for in-flight publishes
+
 	mu      sync.Mutex
 	waiting []*Conn // guarded by mu; a connection is in it once (Conn.starved)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -496,6 +497,9 @@ func hostPort(a net.Addr) (host string, port int) {
 		return t.IP.String(), t.Port
 	}
 	if a != nil {
+		if ap, err := netip.ParseAddrPort(a.String()); err == nil { // a proxy's address
+			return ap.Addr().String(), int(ap.Port())
+		}
 		return a.String(), 0
 	}
 	return "", 0

@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	upgrade "github.com/fasthttp/websocket"
 	"github.com/valyala/fasthttp"
 
+	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/internal/websocket"
 	"github.com/firemq/firemq/pool"
 )
@@ -65,15 +67,31 @@ func (s *Server) WebSocket(o WebSocketOptions, h func(query func(name string) st
 			s.logAccept("WebSocket of a foreign page refused", "origin", origin, "remote", ctx.RemoteAddr())
 			return
 		}
+		if !validKey(ctx.Request.Header.PeekAll("Sec-WebSocket-Key")) {
+			u.Error(ctx, fasthttp.StatusBadRequest, errKey)
+			return
+		}
 		if s.closedOrFull() {
 			ctx.Error("there are too many connections, or the server stops\n", fasthttp.StatusServiceUnavailable)
 			return
 		}
 		handler := h(func(name string) string { return string(ctx.QueryArgs().Peek(name)) })
-		if err := u.Upgrade(ctx, func(c *upgrade.Conn) { s.serveWebSocket(c.NetConn(), handler) }); err != nil {
+		remote := forwarded.Remote(ctx.RemoteAddr(), &ctx.Request.Header)
+		if err := u.Upgrade(ctx, func(c *upgrade.Conn) { s.serveWebSocket(c.NetConn(), remote, handler) }); err != nil {
 			s.opt.Log.Debug("WebSocket refused", "remote", ctx.RemoteAddr(), "err", err)
 		}
 	}
+}
+
+var errKey = errors.New("invalid Sec-WebSocket-Key: send one header with 16 bytes in base64")
+
+// validKey checks the Sec-WebSocket-Key headers of a request (RFC 6455, 4.2.1).
+func validKey(values [][]byte) bool {
+	if len(values) != 1 {
+		return false
+	}
+	key, err := base64.StdEncoding.DecodeString(string(values[0]))
+	return err == nil && len(key) == 16
 }
 
 // allows says whether a page of the origin may connect to the host; "" is no page.
@@ -117,7 +135,7 @@ type hijacked interface {
 }
 
 // serveWebSocket serves a connection to its end.
-func (s *Server) serveWebSocket(nc net.Conn, h Handler) {
+func (s *Server) serveWebSocket(nc net.Conn, remote net.Addr, h Handler) {
 	c, ok := nc.(hijacked)
 	if !ok {
 		panic(fmt.Sprintf("BUG: loop: fasthttp hijacks into a %T", nc))
@@ -133,6 +151,7 @@ func (s *Server) serveWebSocket(nc net.Conn, h Handler) {
 	t := &webSocket{stream: stream{in: c, out: socket, socket: socket}}
 	t.dec.Masked = true
 	t.prepare(s, t)
+	t.remote = remote
 	t.read(t.openLocked(t.handler(h)), websocket.PrefixSize, t.receive)
 }
 

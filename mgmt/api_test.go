@@ -315,8 +315,8 @@ func TestLogin(t *testing.T) {
 func TestGuessing(t *testing.T) {
 	c := start(t)
 	limited := 0
-	for range 30 {
-		if a := c.as("guest", "wrong").do("GET", "/whoami", nil); a.status == 429 {
+	for i := range 30 {
+		if a := c.as("guest", fmt.Sprint("wrong", i)).do("GET", "/whoami", nil); a.status == 429 {
 			limited++
 		}
 	}

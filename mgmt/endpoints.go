@@ -88,9 +88,9 @@ func endpoints() []endpoint {
 		{path: "/global-parameters/{name}", level: policymaker, write: policymaker, get: getGlobal, put: putGlobal, delete: deleteGlobal},
 		{path: "/cluster-name", level: member, write: administrator, get: getClusterName, put: putClusterName},
 
-		{path: "/definitions", level: administrator, write: administrator, large: true, get: exportAll, post: importAll},
-		{path: "/all-configuration", level: administrator, write: administrator, large: true, get: exportAll, post: importAll},
-		{path: "/definitions/{vhost}", level: administrator, write: administrator, large: true, get: exportVHost, post: importVHost},
+		{path: "/definitions", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll},
+		{path: "/all-configuration", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll},
+		{path: "/definitions/{vhost}", level: administrator, write: administrator, definitions: true, get: exportVHost, post: importVHost},
 
 		{path: "/vhosts/{vhost}/permissions", level: administrator, get: listPermissions},
 		{path: "/vhosts/{vhost}/topic-permissions", level: administrator, get: listTopicPermissions},

@@ -163,7 +163,7 @@ func TestBodies(t *testing.T) {
 		{"of a user of no vhost", head("POST", publishX, "managing:secret", length(19_000_000)), 404, "vhost_not_found"},
 		{"for what needs none", head("PUT", putQueue, "guest:guest", length(65537)), 413, "Exceeded HTTP request body size limit of 65536 bytes"},
 		{"of a login", head("POST", "/api/login", "", length(5000)), 413, "Exceeded HTTP request body size limit of 4096 bytes"},
-		{"of definitions", head("POST", "/api/definitions", "guest:guest", length(20<<20+1)), 413, "Exceeded HTTP request body size limit of 20971520 bytes"},
+		{"of definitions", head("POST", "/api/definitions", "guest:guest", length(512<<20+1)), 413, "Exceeded HTTP request body size limit of 536870912 bytes"},
 		{"of a message", head("POST", publishX, "guest:guest", length(20<<20+1)), 413, "Exceeded HTTP request body size limit of 20971520 bytes"},
 		{"in chunks", head("PUT", putQueue, "guest:guest", "Transfer-Encoding: chunked") + "11000\r\n" + strings.Repeat("x", 0x11000) + "\r\n", 413, "Exceeded HTTP request body size limit of 65536 bytes"},
 		{"that no method takes", head("PATCH", putQueue, "guest:guest", length(1_000_000)), 405, "null"},

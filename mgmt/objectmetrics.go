@@ -179,15 +179,7 @@ func (s *Server) writeQueues(e *exposition, g *registry) {
 		}
 	}
 	if g.families == nil {
-		for i := range ownQueueFamilies {
-			f := &ownQueueFamilies[i]
-			writeRows(e, f.name, f.kind, f.help, rows, f.value)
-		}
-		const age = "firemq_queue_oldest_message_age_seconds"
-		e.family(age, "gauge", "Since when the oldest ready message of a queue waits, 0 without one")
-		for i := range rows {
-			e.float(age, e.labels.of(i), rows[i].age.Seconds())
-		}
+		writeQueueSeries(e, g)
 	}
 }
 

@@ -30,6 +30,7 @@ var exchangeTypes = []api.ExchangeType{
 
 var authMechanisms = []api.ExchangeType{
 	{Name: "AMQPLAIN", Description: "name and password in a field table", Enabled: true},
+	{Name: "ANONYMOUS", Description: "SASL ANONYMOUS: local clients, while guest has its default password", Enabled: true},
 	{Name: "PLAIN", Description: "SASL PLAIN", Enabled: true},
 }
 

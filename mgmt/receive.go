@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"runtime/debug"
 	"time"
@@ -14,12 +15,19 @@ import (
 // Bounds of a request's body, felt by its sender. It is read when the credentials, the tags and the vhost were
 // found good, by what reads it: of any other request nothing is kept.
 const (
-	maxBody      = 20 << 20 // of endpoints for large ones: definitions, messages, lists of users
+	maxBody      = 20 << 20 // of endpoints for large ones: messages, lists of users
 	maxAnyBody   = 64 << 10 // of the others
 	maxLoginBody = 4 << 10  // of the only one that needs no credentials
 
 	bodyPace = 512 << 10 // so much, or what is left if that is less, must come in pace.body: 51 KiB a second
 )
+
+// MaxDefinitions is the size of the largest definitions document that a broker with this memory
+// limit imports, in bytes. Declarations may take half of the limit and are smaller as JSON than in
+// memory, so a broker accepts its own export.
+func MaxDefinitions(memoryLimit int64) int {
+	return int(min(max(memoryLimit/2, maxBody), math.MaxInt/2))
+}
 
 // pace is how long clients may take.
 type pace struct {

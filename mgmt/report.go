@@ -32,7 +32,11 @@ func healthReport(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.ok(r.s.report(r.vhosts(), time.Duration(s)*time.Second, time.Now()))
+	d := &doctor{s: r.s, patience: time.Duration(s) * time.Second, now: time.Now()}
+	if !r.seesAll() {
+		d.onlyUser = r.user.Name
+	}
+	return r.ok(d.report(r.vhosts()))
 }
 
 // doctor collects findings.
@@ -41,10 +45,14 @@ type doctor struct {
 	patience time.Duration
 	now      time.Time
 	list     []api.Finding
+
+	onlyUser string // the reader sees only this user's connections; empty: all connections
 }
 
-func (s *Server) report(vhosts []string, patience time.Duration, now time.Time) api.Report {
-	d := &doctor{s: s, patience: patience, now: now}
+// sees applies the visibility rule of /api/connections and /api/consumers.
+func (d *doctor) sees(user string) bool { return d.onlyUser == "" || d.onlyUser == user }
+
+func (d *doctor) report(vhosts []string) api.Report {
 	d.resources()
 	d.journal()
 	applied := make(map[*policy.Policy]bool)
@@ -305,6 +313,11 @@ func (d *doctor) consumers(vhosts []string) {
 				capital(who), h.User, h.Channel, connection, count(h.Unacked, "message", "messages"), lasted(held), h.Tag),
 			Action: "See what that client does; see the messages with \"firemq ctl unacked\". Closing its connection with \"firemq ctl close-connection\" gives them to others.",
 		}
+		if !d.sees(h.User) {
+			f.Cause = fmt.Sprintf("Another user's client has %s unacknowledged; the oldest was delivered %s ago.",
+				count(h.Unacked, "message", "messages"), lasted(held))
+			f.Action = "Ask a user with the monitoring or administrator tag to identify the client."
+		}
 		switch {
 		case h.Full && ready > 0:
 			f.Severity, f.Code = api.Warning, "consumer-stuck"
@@ -330,7 +343,7 @@ func (d *doctor) consumers(vhosts []string) {
 func (d *doctor) connections(vhosts []string) {
 	j, _ := d.s.opt.Broker.JournalStats()
 	for _, c := range d.s.opt.Broker.Slowed(d.patience) {
-		if !slices.Contains(vhosts, c.VHost) {
+		if !slices.Contains(vhosts, c.VHost) || !d.sees(c.User) {
 			continue
 		}
 		cause, action := "More waits for the disk than may: the disk is too slow for what is published.",

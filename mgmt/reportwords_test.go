@@ -433,3 +433,8 @@ func TestReportOverTime(t *testing.T) {
 		t.Errorf("without vhosts: %+v", got)
 	}
 }
+
+// report is the health report as an administrator sees it.
+func (s *Server) report(vhosts []string, patience time.Duration, now time.Time) api.Report {
+	return (&doctor{s: s, patience: patience, now: now}).report(vhosts)
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -368,7 +369,7 @@ func credentials(header []byte) (name, password string, present bool, err error)
 
 // login finds out who asks.
 func (r *request) login(name, password string) (*auth.User, *failure) {
-	u, e := r.s.opt.Broker.LoginHTTP(name, password, r.RemoteAddr())
+	u, e := r.s.opt.Broker.LoginHTTP(name, password, forwarded.Remote(r.RemoteAddr(), &r.Request.Header))
 	if e == nil {
 		return u, nil
 	}

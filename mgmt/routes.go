@@ -47,6 +47,8 @@ type endpoint struct {
 	parts []string // of path
 	typed bool     // bodies need the content type application/json
 	large bool     // bodies may be large
+
+	definitions bool // bodies are definitions; see MaxDefinitions
 }
 
 // handler finds the one of a method; nil: not allowed.
@@ -183,8 +185,10 @@ func (r *request) fail(err error) {
 }
 
 // mostBody is how large a body may be.
-func (e *endpoint) mostBody() int {
+func (e *endpoint) mostBody(s *Server) int {
 	switch {
+	case e.definitions:
+		return MaxDefinitions(s.share(1)())
 	case e.large:
 		return maxBody
 	case e.write == public:
@@ -254,11 +258,11 @@ func (r *request) check(segments []string) error {
 		}
 	}
 	if r.writes() {
-		if err := r.admit(e.mostBody()); err != nil {
+		if err := r.admit(e.mostBody(r.s)); err != nil {
 			return err
 		}
 	}
-	r.handler, r.most = h, e.mostBody()
+	r.handler, r.most = h, e.mostBody(r.s)
 	return nil
 }
 

@@ -49,6 +49,7 @@ type alarms struct {
 	stall   error         // why the journal cannot write, nil when it can
 	forced  broker.Reason // alarms that an administrator has raised
 	r       Resources
+	sizing  int64 // see sizingLimit
 	started bool
 	limited bool // the Go runtime has a limit of ours
 
@@ -104,6 +105,9 @@ func (a *alarms) setLimits(limit MemoryLimit, diskFree int64) {
 	a.r.MemoryLimit = limit.of(a.r.MemoryTotal)
 	a.r.DiskFreeLimit = diskFree
 	memory, total := a.r.MemoryLimit, a.r.MemoryTotal
+	if !a.started || memory <= 0 || memory >= minMemoryLimit {
+		a.sizing = memory
+	}
 	if memory > 0 || a.limited {
 		a.limited = memory > 0
 		a.probe.limit(memory)
@@ -116,6 +120,18 @@ func (a *alarms) setLimits(limit MemoryLimit, diskFree int64) {
 		a.log.Warn("the memory of this machine is not known, there is no memory alarm: give a size with --memory-limit")
 	}
 	a.poke()
+}
+
+// sizingLimit is the memory limit from which the bounds on declarations and unfinished messages
+// derive. An administrator sets a limit below minMemoryLimit only to block publishers, so such a
+// limit leaves these bounds as they were.
+func (a *alarms) sizingLimit() int64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.r.MemoryLimit == nothing {
+		return nothing
+	}
+	return a.sizing
 }
 
 // of gives the limit in bytes, 0 for none; total is what there is, 0 when it is not known.
@@ -242,7 +258,8 @@ func (a *alarms) sample() (next time.Duration) {
 	}
 	disk := known && stall == nil
 	owing, each := is.owingRoom(disk, a.floor)
-	a.allow(granted{room, is.lateRoom(disk), owing, each, keptRoom(is.MemoryLimit, is.Memory), declaredRoom(is.MemoryLimit)})
+	sizing := a.sizingLimit()
+	a.allow(granted{room, is.lateRoom(disk), owing, each, keptRoom(sizing, is.Memory), declaredRoom(sizing)})
 	if is.MemoryAlarm != was.MemoryAlarm {
 		a.logChange(is.MemoryAlarm, "memory", "resident", is.Memory, "limit", is.MemoryLimit)
 	}

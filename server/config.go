@@ -194,6 +194,11 @@ var table = []Setting{
 		Help:  "comma-separated users who may only connect from this machine; empty: nobody is held to it",
 		apply: field(func(c *Config) *[]string { return &c.Options.LoopbackUsers }, parseList),
 	},
+	{
+		Flag: "login-throttle", Section: "users", Key: "login_throttle", Default: "true", kind: boolean, Live: true,
+		Help:  "throttle logins from an address that has tried many different wrong passwords",
+		apply: field(func(c *Config) *bool { return &c.Options.NoLoginThrottle }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
+	},
 
 	{
 		Flag: "tracing-endpoint", Section: "tracing", Key: "endpoint", Default: "", Arg: "url", kind: text,

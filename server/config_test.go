@@ -32,6 +32,7 @@ var samples = map[string]struct {
 	"tls-key":          {good: []sample{{"/etc/tls/key.pem", ""}, {"b.pem", ""}}},
 	"data":             {good: []sample{{"/var/lib/firemq", ""}, {`a "b" \c`, ""}}, bad: []sample{{"", "empty"}}},
 	"fsync":            boolSamples,
+	"login-throttle":   boolSamples,
 	"ephemeral":        boolSamples,
 	"import":           {good: []sample{{"/etc/firemq/definitions.json", ""}, {"b.json", ""}}},
 	"memory-limit":     {good: []sample{{"512MB", ""}, {"2GiB", ""}, {"1000000000", ""}, {"60%", ""}, {"0", ""}, {"64mib", ""}}, bad: []sample{{"much", "512MB"}, {"101%", "between 1% and 100%"}, {"0%", "between"}, {"1MB", "less than 32MiB"}, {"9999999999GiB", "too large"}}},

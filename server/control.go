@@ -94,7 +94,7 @@ func (s *Server) SetMemoryLimit(size string, fraction float64) error {
 		bytes = max(nothing, bytes)
 	}
 	s.alarms.setLimits(MemoryLimit{Bytes: bytes}, s.Resources().DiskFreeLimit)
-	s.alarms.look()
+	s.applyAlarms()
 	s.limitUnfinished()
 	s.log.Info("an administrator has set the memory limit", "limit", s.Resources().MemoryLimit)
 	return nil
@@ -107,7 +107,7 @@ func (s *Server) SetDiskFreeLimit(size string, fraction float64) error {
 		return fmt.Errorf("disk_free: %w", err)
 	}
 	s.alarms.setLimits(MemoryLimit{Bytes: s.Resources().MemoryLimit}, bytes)
-	s.alarms.look()
+	s.applyAlarms()
 	s.log.Info("an administrator has set the limit of free disk space", "limit", bytes)
 	return nil
 }
@@ -123,7 +123,14 @@ func (s *Server) CheckLimit(size string, fraction float64) error {
 func (s *Server) ForceAlarm(which broker.Reason, on bool) {
 	s.log.Info("an administrator decides about an alarm", "memory", which&broker.PauseMemory != 0, "disk", which&broker.PauseDisk != 0, "raised", on)
 	s.alarms.force(which, on)
+	s.applyAlarms()
+}
+
+// applyAlarms brings an administrator's change into effect. A publish that follows the command was
+// not in flight, so an alarm blocks it.
+func (s *Server) applyAlarms() {
 	s.alarms.look()
+	s.broker.EndAlarmGrace()
 }
 
 // sizeOrShare is a size or, if that is "", a share of the machine's memory.

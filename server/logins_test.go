@@ -55,10 +55,10 @@ func TestGuessersAreSlowedDown(t *testing.T) {
 	for i := range 60 {
 		all.Go(func() {
 			if i%2 == 0 {
-				if err := overAMQP("victim", "wrong"); !refusedAMQP(err) {
+				if err := overAMQP("victim", fmt.Sprint("wrong", i)); !refusedAMQP(err) {
 					t.Errorf("over AMQP: %v, want 403", err)
 				}
-			} else if err := overFire("victim", "wrong"); !refusedFire(err) {
+			} else if err := overFire("victim", fmt.Sprint("wrong", i)); !refusedFire(err) {
 				t.Errorf("over the FireMQ protocol: %v, want 403", err)
 			}
 		})
@@ -81,8 +81,8 @@ func TestGuessersAreSlowedDown(t *testing.T) {
 		return res.StatusCode
 	}
 	eventually(t, "the right password is taken after the pause", func() bool { return get() == 200 })
-	for range 25 { // as many as count
-		s.Broker().Authenticate("victim", "wrong", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	for i := range 25 { // as many as count
+		s.Broker().Authenticate("victim", fmt.Sprint("other", i), &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	}
 	begin = time.Now()
 	if err := overAMQP("victim", "secret"); !refusedAMQP(err) {
@@ -103,8 +103,8 @@ func TestGuessersAreSlowedDown(t *testing.T) {
 func TestRefusedClientsLeave(t *testing.T) {
 	s, stop := run(t, Options{AMQP: free, Fire: free})
 	defer stop()
-	for range 25 {
-		s.Broker().Authenticate("guest", "wrong", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	for i := range 25 {
+		s.Broker().Authenticate("guest", fmt.Sprint("wrong", i), &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), broker.LoginPause/4)
 	defer cancel()
@@ -156,5 +156,20 @@ func TestRightPasswordsAreNotSlowed(t *testing.T) {
 			t.Fatalf("login %d: %v", i, err)
 		}
 		c.Close()
+	}
+}
+
+func TestLoginThrottleCanBeTurnedOff(t *testing.T) {
+	s, _ := run(t, Options{NoLoginThrottle: true})
+	for _, want := range []bool{false, true} {
+		throttled := false
+		for i := range 500 {
+			_, e := s.Broker().Authenticate("guest", fmt.Sprint(want, i), localClient)
+			throttled = throttled || e.Kind == broker.LoginLimited
+		}
+		if throttled != want {
+			t.Errorf("throttled: %t, want %t", throttled, want)
+		}
+		s.Reload(Options{})
 	}
 }

@@ -59,8 +59,11 @@ func totalMemory(root fs.FS) int64 {
 		controllers, group, _ := strings.Cut(rest, ":")
 		switch {
 		case id == "0" && controllers == "": // version 2, alone or beside version 1
-			total = min(total, cgroupLimit(root, "sys/fs/cgroup", group, "memory.max"))
-			total = min(total, cgroupLimit(root, "sys/fs/cgroup/unified", group, "memory.max"))
+			// The kernel throttles the process at memory.high and kills it at memory.max.
+			for _, file := range []string{"memory.high", "memory.max"} {
+				total = min(total, cgroupLimit(root, "sys/fs/cgroup", group, file))
+				total = min(total, cgroupLimit(root, "sys/fs/cgroup/unified", group, file))
+			}
 		case strings.Contains(","+controllers+",", ",memory,"):
 			total = min(total, cgroupLimit(root, "sys/fs/cgroup/memory", group, "memory.limit_in_bytes"))
 		}

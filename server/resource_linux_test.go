@@ -28,6 +28,9 @@ func TestTotalMemory(t *testing.T) {
 		"v2, the machine's path in a container": {map[string]string{
 			"proc/self/cgroup": "0::/docker/0123\n", "sys/fs/cgroup/memory.max": "1073741824\n",
 		}, gib},
+		"v2, memory.high below memory.max": {map[string]string{
+			"proc/self/cgroup": "0::/a/b\n", "sys/fs/cgroup/a/memory.high": "1073741824\n", "sys/fs/cgroup/a/b/memory.max": "2147483648\n",
+		}, gib},
 		"v1": {map[string]string{
 			"proc/self/cgroup": "5:cpu,cpuacct:/a\n4:memory:/a/b\n1:name=systemd:/x\n", "sys/fs/cgroup/memory/a/b/memory.limit_in_bytes": "1073741824\n",
 		}, gib},

@@ -60,6 +60,8 @@ type Options struct {
 	DefaultUser, DefaultPass string
 	// LoopbackUsers may log in from this machine only; nil: guest, empty but not nil: nobody.
 	LoopbackUsers []string
+	// NoLoginThrottle turns off the throttling of logins after repeated wrong passwords.
+	NoLoginThrottle bool
 
 	// MemoryLimit is the resident memory of this process from which on publishers are paused; the Go
 	// runtime's own limit is set from it, unless GOMEMLIMIT did. The zero value is no limit: a program
@@ -247,7 +249,7 @@ func (s *Server) importFile() error {
 	if name == "" {
 		return nil
 	}
-	document, err := readFile(name, maxDefinitions)
+	document, err := readFile(name, max(maxDefinitions, int64(mgmt.MaxDefinitions(s.alarms.sizingLimit()))))
 	if err != nil {
 		if p, ok := errors.AsType[*fs.PathError](err); ok {
 			err = p.Err
@@ -289,6 +291,7 @@ func (s *Server) listen() error {
 	}
 	s.loop = l
 	s.limits.Store(s.limitsOf(&s.opt))
+	s.broker.SetLoginThrottle(!s.opt.NoLoginThrottle)
 	secure, err := s.secure()
 	if err != nil {
 		return err
@@ -402,6 +405,7 @@ const amqpFrameMax = 131072
 // count for connections accepted from now on. Any goroutine.
 func (s *Server) Reload(o Options) {
 	s.limits.Store(s.limitsOf(&o))
+	s.broker.SetLoginThrottle(!o.NoLoginThrottle)
 	s.loop.SetMaxConns(o.MaxConnections)
 	s.alarms.setLimits(o.MemoryLimit, o.DiskFreeLimit)
 	s.limitUnfinished()
@@ -420,7 +424,7 @@ func consumerTimeout(d time.Duration) time.Duration {
 const unfinishedShare = 4
 
 func (s *Server) limitUnfinished() {
-	s.broker.LimitUnfinished(s.alarms.resources().MemoryLimit / unfinishedShare)
+	s.broker.LimitUnfinished(s.alarms.sizingLimit() / unfinishedShare)
 }
 
 // Resources are the latest readings of memory and disk, their limits and the alarms. Any goroutine.

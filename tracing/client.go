@@ -23,7 +23,7 @@ import (
 
 const (
 	backoff     = time.Second      // before the second try; it doubles
-	maxBackoff  = 30 * time.Second // also of what a collector asks for
+	maxBackoff  = 30 * time.Second // unless the collector asks for longer
 	patience    = time.Minute      // how long a batch is tried
 	maxResponse = 64 << 10
 	maxReason   = 512 // bytes of it in the log
@@ -132,11 +132,14 @@ func (c *client) send(body []byte, n int) (dropped int) {
 		}
 		c.failures.Add(1)
 		failed, ok := errors.AsType[*responseError](err)
-		pause := wait/2 + rand.N(wait) // so that brokers do not come back all at once
+		pause := min(wait/2+rand.N(wait), maxBackoff) // so that brokers do not come back all at once
 		if ok {
+			if failed.after > time.Until(deadline) {
+				return n
+			}
 			pause = max(pause, failed.after)
 		}
-		if ok && !failed.again || time.Now().After(deadline) || !c.sleep(min(pause, maxBackoff)) {
+		if ok && !failed.again || time.Now().After(deadline) || !c.sleep(pause) {
 			return n
 		}
 	}
@@ -218,7 +221,7 @@ func refusal(resp *http.Response) *responseError {
 		e.again = true
 	}
 	after := resp.Header.Get("Retry-After")
-	if seconds, err := strconv.ParseUint(after, 10, 16); err == nil {
+	if seconds, err := strconv.ParseUint(after, 10, 16); err == nil || errors.Is(err, strconv.ErrRange) {
 		e.after = time.Duration(seconds) * time.Second
 	} else if at, err := http.ParseTime(after); err == nil {
 		e.after = time.Until(at)

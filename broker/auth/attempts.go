@@ -25,6 +25,22 @@ type Attempts struct {
 	mu   sync.Mutex
 	seed maphash.Seed
 	debt map[origin]int64 // Unix ms when all wrong passwords are forgotten; guarded by mu
+
+	disabled bool               // guarded by mu
+	tried    map[guess]struct{} // wrong passwords that were counted; guarded by mu
+}
+
+// guess identifies a wrong password by a hash with a random seed; the password is not kept.
+type guess struct {
+	origin
+	password uint64
+}
+
+// SetEnabled turns throttling on (the default) or off.
+func (a *Attempts) SetEnabled(on bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.disabled = !on
 }
 
 // origin is where passwords come from: a name tried from an address, or all that comes from it.
@@ -38,7 +54,7 @@ type origin struct {
 func (a *Attempts) Blocked(name string, from net.Addr, now int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.debt) == 0 {
+	if a.disabled || len(a.debt) == 0 {
 		return false
 	}
 	one, all := a.origins(name, from)
@@ -49,8 +65,39 @@ func (a *Attempts) Blocked(name string, from net.Addr, now int64) bool {
 func (a *Attempts) Failed(name string, from net.Addr, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.prepare()
+	a.count(name, from, now)
+}
+
+// FailedWith counts a wrong password unless the same address has already tried it for that name. A
+// repeat tells an attacker nothing, and is what clients send after a password rotation.
+func (a *Attempts) FailedWith(name, password string, from net.Addr, now int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.prepare()
+	one, _ := a.origins(name, from)
+	g := guess{one, maphash.String(a.seed, password)}
+	if _, repeat := a.tried[g]; repeat {
+		return
+	}
+	if len(a.tried) >= origins {
+		clear(a.tried)
+	}
+	a.tried[g] = struct{}{}
+	a.count(name, from, now)
+}
+
+// prepare initializes the zero value. mu is held.
+func (a *Attempts) prepare() {
 	if a.debt == nil {
-		a.debt, a.seed = make(map[origin]int64), maphash.MakeSeed()
+		a.debt, a.tried, a.seed = make(map[origin]int64), make(map[guess]struct{}), maphash.MakeSeed()
+	}
+}
+
+// count charges one guess. mu is held.
+func (a *Attempts) count(name string, from net.Addr, now int64) {
+	if a.disabled {
+		return
 	}
 	if len(a.debt) >= origins-1 {
 		for o, until := range a.debt {

@@ -21,6 +21,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/firemq/firemq/internal/forwarded"
 )
 
 // Right is one of the three permissions of a user in a vhost.
@@ -122,7 +124,7 @@ func (s *Store) LoopbackOnly(name string, remote net.Addr) error {
 	s.mu.RLock()
 	loopback := s.loopback
 	s.mu.RUnlock()
-	if !slices.Contains(loopback, name) || isLoopback(remote) {
+	if !slices.Contains(loopback, name) || IsLocal(remote) {
 		return nil
 	}
 	return refuse(name, "can only connect via localhost")
@@ -133,6 +135,12 @@ const loggedName = 255
 
 func refuse(name, reason string) error {
 	return &LoginError{strings.Clone(name[:min(len(name), loggedName)]), reason}
+}
+
+// IsLocal reports whether a client is on this machine. A client behind a proxy is not.
+func IsLocal(a net.Addr) bool {
+	_, proxied := a.(forwarded.Addr)
+	return !proxied && isLoopback(a)
 }
 
 // isLoopback is true for 127/8, ::1 and ::ffff:127/104, and for what never left the machine.

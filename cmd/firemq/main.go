@@ -30,6 +30,7 @@ const (
 )
 
 func main() {
+	abortOnCrash()
 	if name := toolName(os.Args[0]); name != "" {
 		os.Exit(runTool(context.Background(), standard(), name, os.Args[1:]))
 	}

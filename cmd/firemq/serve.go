@@ -86,6 +86,7 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 	r := s.Resources()
 	log.Info("started", "version", o.Version, "settings", config.File, "memory_limit", r.MemoryLimit, "memory", r.MemoryTotal,
 		"disk_free_limit", r.DiskFreeLimit, "disk_free", r.DiskFree, "files", files)
+	notifySupervisor(t, log.Logger, serviceReady)
 	writeBanner(t.out, s, o, time.Since(started))
 	debug.FreeOSMemory() // what only the start needed, as the program's pages
 	trim()
@@ -109,6 +110,7 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 		}
 		running = false
 	}
+	notifySupervisor(t, log.Logger, serviceStopping)
 	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), config.ShutdownTimeout)
 	defer cancel()
 	err = s.Shutdown(limit)

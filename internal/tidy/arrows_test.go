@@ -23,6 +23,7 @@ var arrows = map[string][]string{
 	"internal/procgroup": {},
 
 	// What clients and the broker have in common of transports.
+	"internal/forwarded": {},
 	"internal/websocket": {},
 	"internal/transport": {"internal/websocket"},
 
@@ -32,7 +33,7 @@ var arrows = map[string][]string{
 	"broker/pattern":     {},
 	"broker/dedup":       {"frames/table"},
 	"broker/policy":      {"broker/dedup", "broker/pattern", "broker/queue", "frames/table"},
-	"broker/auth":        {"broker/pattern"},
+	"broker/auth":        {"broker/pattern", "internal/forwarded"},
 	"broker/definitions": {"broker", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":              {"broker/dedup", "frames/table", "internal/prefetch"},
 	"journal":            {"internal/vfs", "pool"},
@@ -45,12 +46,12 @@ var arrows = map[string][]string{
 	"session":      {"pool"},
 	"session/amqp": {"broker", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session"},
 	"session/fmq1": {"broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session"},
-	"loop":         {"internal/websocket", "pool"},
+	"loop":         {"internal/forwarded", "internal/websocket", "pool"},
 
 	// What joins and shows them.
 	"mgmt": {
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
-		"route",
+		"internal/forwarded", "route",
 	},
 	"mgmt/api": {},
 	"tracing":  {"broker"},

@@ -26,6 +26,10 @@ type channel struct {
 	content  content
 
 	committing atomic.Bool // tx.commit is not answered yet; cleared by Committed
+
+	// Guarded by the outbox's lock; see deferCancels.
+	deleting bool
+	cancels  []byte
 }
 
 // content is a publish whose frames are not all here yet.

@@ -44,7 +44,8 @@ type Options struct {
 	// CloseTimeout ends a connection whose client does not answer connection.close: 5 s after it last took
 	// something of what is before it, and six times that in all.
 	CloseTimeout time.Duration
-	// ClusterName and Version are shown to clients in connection.start.
+	// ClusterName and Version are shown to clients in connection.start. The default ClusterName is
+	// the broker's current one.
 	ClusterName string
 	Version     string
 
@@ -212,6 +213,7 @@ func (s *Session) OnData(b []byte) (n, want int) {
 			return n, lastOfBody
 		}
 	}
+	s.wait.newcomer = s.wait.newcomer || s.b.AlarmGraceOver()
 	k, want := s.frames(b[n:])
 	n += k
 	s.endTurn()
@@ -532,7 +534,7 @@ func (s *Session) OnTick(now int64) {
 	case paused != 0: // that it takes its answers is then its sign of life
 		s.quiet.Store(max(s.quiet.Load(), s.out.LastWrite()))
 	}
-	if now-max(s.out.LastRead(), s.quiet.Load()) > 2*beat+int64(time.Second) {
+	if now-max(s.out.LastRead(), s.quiet.Load()) > 2*beat+min(beat/4, int64(time.Second)) {
 		s.out.Abort(errHeartbeat)
 		return
 	}

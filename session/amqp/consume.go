@@ -171,6 +171,10 @@ func (ch *channel) Cancelled(c *broker.Consumer, _ *broker.Error) {
 		return
 	}
 	m := amqp.BasicCancel{ConsumerTag: []byte(c.Tag), NoWait: true}
+	if ch.deleting {
+		ch.cancels = m.AppendFrame(ch.cancels, ch.id)
+		return
+	}
 	out := ch.s.out
 	out.Put(m.AppendFrame(out.Tail(amqp.FrameOverhead+4+1+len(c.Tag)+1), ch.id))
 }

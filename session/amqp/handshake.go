@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"runtime"
 	"strings"
@@ -13,7 +14,14 @@ import (
 	"github.com/firemq/firemq/session"
 )
 
-const mechanisms = "PLAIN AMQPLAIN"
+// mechanisms lists the SASL mechanisms that this client can use. ANONYMOUS is last, because some
+// clients take the first mechanism they know.
+func (s *Session) mechanisms() string {
+	if s.b.AllowsAnonymous(s.info.Remote) {
+		return "PLAIN AMQPLAIN ANONYMOUS"
+	}
+	return "PLAIN AMQPLAIN"
+}
 
 // otherHeader is how clients of 0-9 announce what is the same protocol.
 const otherHeader = "AMQP\x01\x01\x00\x09"
@@ -35,7 +43,7 @@ func (s *Session) header(b []byte) (n int) {
 	s.send(0, &amqp.ConnectionStart{
 		VersionMajor: 0, VersionMinor: 9,
 		ServerProperties: table.Append(nil, s.serverProperties()),
-		Mechanisms:       []byte(mechanisms),
+		Mechanisms:       []byte(s.mechanisms()),
 		Locales:          []byte("en_US"),
 	})
 	return n
@@ -54,7 +62,7 @@ func (s *Session) serverProperties() table.Table {
 	}
 	return table.Table{
 		{Name: "capabilities", Value: table.TableValue(can)},
-		{Name: "cluster_name", Value: table.StringValue(s.opt.ClusterName)},
+		{Name: "cluster_name", Value: table.StringValue(cmp.Or(s.opt.ClusterName, s.b.ClusterName()))},
 		{Name: "copyright", Value: table.StringValue("Copyright (c) the FireMQ authors")},
 		{Name: "information", Value: table.StringValue("AMQP 0-9-1 with RabbitMQ's extensions")},
 		{Name: "platform", Value: table.StringValue("Go " + runtime.Version())},
@@ -137,6 +145,10 @@ func (s *Session) startOk(args []byte) {
 	switch s.mechanism {
 	case "PLAIN":
 		name, password, ok = plain(m.Response)
+	case "ANONYMOUS": // the response is optional trace information (RFC 4505)
+		user, e := s.b.LoginAnonymous(&s.info)
+		s.finishLogin(broker.AnonymousUser, user, e)
+		return
 	case "AMQPLAIN":
 		name, password, ok = amqplain(m.Response)
 	default:
@@ -148,6 +160,11 @@ func (s *Session) startOk(args []byte) {
 		return
 	}
 	user, e := s.b.Login(name, password, &s.info)
+	s.finishLogin(name, user, e)
+}
+
+// finishLogin responds to connection.start-ok.
+func (s *Session) finishLogin(name string, user *broker.User, e *broker.Error) {
 	if e != nil {
 		s.refuseLogin(name, e)
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/firemq/firemq/broker"
 )
 
-const startOk = `0 connection.start-ok client-properties={capabilities=F{authentication_failure_close=t1}} mechanism="PLAIN" response="\x00USER\x00hunter2" locale="en_US"`
+const startOk = `0 connection.start-ok client-properties={capabilities=F{authentication_failure_close=t1}} mechanism="PLAIN" response="\x00USER\x00` + password + `" locale="en_US"`
 
 // A refused login is one line with the client's address, the user that it named and the code, and no password.
 // After too many it is refused unseen, and told so in the same words after a pause in which it is ignored.
@@ -20,7 +20,9 @@ func TestRefusedLogins(t *testing.T) {
 		b := newBroker(t)
 		var log bytes.Buffer
 		opt := Options{Log: slog.New(slog.NewTextHandler(&log, nil))}
+		password := "hunter2"
 		attempt := func(user string) *client {
+			password += "!" // only different passwords count as guesses
 			c := newClient(t, b, opt)
 			c.send(hello)
 			c.got()

@@ -158,8 +158,25 @@ func (ch *channel) queueDelete(args []byte) {
 	if !ok || !ch.settled(m.ID()) {
 		return
 	}
+	ch.deferCancels(true)
 	n, e := ch.conn.DeleteQueue(queue, m.IfUnused, m.IfEmpty)
-	if ch.ok(e, m.ID()) && !m.NoWait {
+	cancels := ch.deferCancels(false)
+	if !ch.ok(e, m.ID()) {
+		return // the channel closes, which ends its consumers
+	}
+	if !m.NoWait {
 		ch.answer(&amqp.QueueDeleteOk{MessageCount: uint32(n)})
 	}
+	if len(cancels) > 0 && !ch.bc.Answer(cancels) {
+		ch.s.stage(cancels)
+	}
+}
+
+// deferCancels starts or stops collecting the channel's basic.cancel frames and returns those
+// collected. They must follow queue.delete-ok, because a client may close the channel on a cancel.
+func (ch *channel) deferCancels(on bool) (frames []byte) {
+	ch.s.out.Lock()
+	defer ch.s.out.Unlock() // the reader flushes after the turn
+	frames, ch.cancels, ch.deleting = ch.cancels, nil, on
+	return frames
 }

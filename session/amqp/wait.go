@@ -19,7 +19,7 @@ import (
 // little by little.
 type wait struct {
 	// Owned by the connection's reader.
-	newcomer bool // it has not published yet, and came during an alarm, which may still hold
+	newcomer bool // the next publish was not in flight when the alarm began, so it must check the alarm
 
 	on    bool   // frames are held, or an error is, or the rest of a frame is not read
 	stop  bool   // because publishes must wait, and not for answers

@@ -68,9 +68,9 @@ func TestLoginAfterTooManyIsRefusedLater(t *testing.T) {
 		m := wire.Hello{Ver: wire.Version, Auth: wire.Auth{Mech: "plain", User: "guest", Pass: password}}
 		return append([]byte(wire.Preface), wire.Append(nil, wire.OpHello, &m)...)
 	}
-	for range 20 {
+	for i := range 20 {
 		l := newLink(t, b, Options{})
-		l.feed(hello("wrong"))
+		l.feed(hello(strings.Repeat("x", i+1)))
 		if l.s.state != ended {
 			t.Fatal("a wrong password is not refused at once")
 		}

@@ -165,6 +165,7 @@ func (s *Session) OnData(b []byte) (n, want int) { return s.take(b, true) }
 // take is OnData, also for frames that were held: what is kept behind those stays as it is.
 func (s *Session) take(b []byte, fresh bool) (n, want int) {
 	s.inTurn, s.throttle = true, false
+	s.wait.newcomer = s.wait.newcomer || s.b.AlarmGraceOver()
 	seq := s.lastSeq
 	n, want = s.read(b)
 	// What comes of a large frame is looked at on its way, so that it is counted.

@@ -1,0 +1,40 @@
+package mgmt
+
+import (
+	"cmp"
+	"slices"
+)
+
+// maxQueueSeries is the number of queues that /metrics lists individually. It keeps a scrape below
+// about 6 MB. /metrics/per-object has no limit.
+const maxQueueSeries = 10_000
+
+// writeQueueSeries writes the firemq_queue_* families for the queues in e.
+func writeQueueSeries(e *exposition, g *registry) {
+	rows := e.queues
+	shown := make([]int, len(rows))
+	for i := range shown {
+		shown[i] = i
+	}
+	if !g.objects && len(rows) > maxQueueSeries {
+		// Keep the longest queues, which are the ones that alerts look for. Ties keep their order,
+		// so that the set of series changes little between scrapes.
+		depth := func(i int) int { return rows[i].ready + rows[i].unacked + rows[i].delayed }
+		slices.SortFunc(shown, func(a, b int) int { return cmp.Or(depth(b)-depth(a), a-b) })
+		shown = shown[:maxQueueSeries]
+	}
+	e.one("firemq_metrics_queues_omitted", "gauge",
+		"Queues without firemq_queue_* series in this scrape; /metrics/per-object lists all queues",
+		int64(len(rows)-len(shown)))
+	for _, f := range ownQueueFamilies {
+		e.family(f.name, f.kind, f.help)
+		for _, i := range shown {
+			e.int(f.name, e.labels.of(i), f.value(&rows[i]))
+		}
+	}
+	const age = "firemq_queue_oldest_message_age_seconds"
+	e.family(age, "gauge", "Age of the oldest ready message of a queue, 0 if there is none")
+	for _, i := range shown {
+		e.float(age, e.labels.of(i), rows[i].age.Seconds())
+	}
+}
