@@ -11,7 +11,7 @@ import (
 	"github.com/firemq/firemq/broker"
 )
 
-const startOk = `0 connection.start-ok client-properties={capabilities=F{authentication_failure_close=t1}} mechanism="PLAIN" response="\x00USER\x00` + password + `" locale="en_US"`
+const startOk = `0 connection.start-ok client-properties={capabilities=F{authentication_failure_close=t1}} mechanism="PLAIN" response="\x00USER\x00PASSWORD" locale="en_US"`
 
 // A refused login is one line with the client's address, the user that it named and the code, and no password.
 // After too many it is refused unseen, and told so in the same words after a pause in which it is ignored.
@@ -26,7 +26,7 @@ func TestRefusedLogins(t *testing.T) {
 			c := newClient(t, b, opt)
 			c.send(hello)
 			c.got()
-			c.send(strings.Replace(startOk, "USER", user, 1))
+			c.send(strings.Replace(strings.Replace(startOk, "PASSWORD", password, 1), "USER", user, 1))
 			return c
 		}
 		logged := func(want ...string) {
