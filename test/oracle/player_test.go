@@ -26,7 +26,7 @@ const (
 	fenceChannel = 2000
 	fenceBatch   = 8 // queues that are asked at a time; their answers must fit into client.fence
 
-	answerLimit = 20 * time.Second // for what must be answered at once, by a busy machine too
+	answerLimit = 2 * time.Minute  // on a busy machine RabbitMQ needs a minute for 255 priorities
 	awaitLimit  = 12 * time.Second // for await and until
 )
 

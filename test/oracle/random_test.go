@@ -165,9 +165,7 @@ func (s *script) fenceBursts() {
 // without acks but not both; a tag is never used again; the active one of several does not leave while others wait; dead letters go from
 // a queue to the next one only; no queue is lazy; messages do not expire in a queue with priorities; a policy that
 // begins to refuse publishes lowers no limit in the same breath. Of a quorum queue, whose cases in quorum.txt show what
-// else differs, one message is out at a time, to a consumer or to somebody who gets, because there what comes back keeps the
-// order in which it did; it has delivery limits only where nobody consumes, because a death by one gives a consumer's
-// room back twice; it has no limit, as one of bytes, that lets several messages go at once, which there go newest first;
+// else differs, messages go to one consumer or to gets; it has no byte limit, which drops several messages at once;
 // and nobody's dead letters go to it, which may come before copies that were published with them.
 type generator struct {
 	*rand.Rand
@@ -201,7 +199,7 @@ const (
 func generate(seed uint64) *script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	g.timed, g.settles = g.chance(2), g.chance(2)
-	if g.quorum = -1; g.chance(8) {
+	if g.quorum = -1; g.chance(3) {
 		g.quorum, g.getting, g.timed = 0, g.chance(2), false // nobody's dead letters go to the first one
 	}
 	for i := range queues {
@@ -327,7 +325,6 @@ func (g *generator) queue(i int) string {
 }
 
 func (g *generator) quorumQueue(i int) string {
-	// Without a limit RabbitMQ puts what comes back behind all others.
 	args := fmt.Sprintf(`x-queue-type=S"quorum" x-delivery-limit=I%s`, g.deliveries())
 	if g.chance(2) {
 		args += fmt.Sprintf(" x-max-length=I%d", g.IntN(4))
@@ -355,10 +352,7 @@ func (g *generator) redeclare(line string) {
 
 // deliveries is a delivery limit of the quorum queue.
 func (g *generator) deliveries() string {
-	if g.getting {
-		return g.one("0", "1", "2", "50")
-	}
-	return "50"
+	return g.one("-1", "0", "1", "2", "50", "50")
 }
 
 // policy puts a policy on one queue, or takes it away.
@@ -567,6 +561,9 @@ func (g *generator) expiration() string {
 
 func (g *generator) step() {
 	i := g.IntN(queues)
+	if g.quorum >= 0 && g.chance(2) {
+		i = g.quorum
+	}
 	if i == g.quorum {
 		g.quorumStep(i)
 		return
@@ -712,13 +709,12 @@ func (g *generator) quorumStep(i int) {
 	case 6, 7, 8, 9:
 		switch {
 		case g.getting:
-			g.add("%s basic.%s", own, g.one("ack delivery-tag=$0", "nack delivery-tag=$0 requeue"))
 			g.add(`%s basic.get queue="q%d"%s`, own, i, g.one("", "", "", " no-ack"))
 		case !g.consuming[i]:
 			g.consuming[i] = true
 			g.tags++
 			g.own[i] = g.tags
-			g.add("%s basic.qos prefetch-count=1", own)
+			g.add("%s basic.qos prefetch-count=%d", own, 1+g.IntN(3))
 			g.add(`%s basic.consume queue="q%d" consumer-tag="t%d"`, own, i, g.tags)
 		default:
 			g.add("%s basic.ack delivery-tag=$0", own)
@@ -726,9 +722,9 @@ func (g *generator) quorumStep(i int) {
 	case 10, 11:
 		g.add("%s basic.ack delivery-tag=$0", own)
 	case 12, 13, 14:
-		g.add("%s basic.nack delivery-tag=$0%s", own, g.one("", " requeue", " requeue"))
+		g.add("%s basic.nack delivery-tag=%s%s", own, g.one("$0", "$-1", "$-1 multiple"), g.one("", " requeue", " requeue"))
 	case 15:
-		g.add("%s basic.reject delivery-tag=$0%s", own, g.one("", " requeue"))
+		g.add("%s basic.reject delivery-tag=%s%s", own, g.one("$0", "$-1"), g.one("", " requeue"))
 	case 16:
 		g.add("%s basic.recover requeue", own)
 	case 17:
