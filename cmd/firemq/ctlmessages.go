@@ -337,11 +337,13 @@ func (x *ctl) messageVerbs() []*cobra.Command {
 		headers   []string
 	)
 	get := x.verb("get QUEUE", "Show the first messages of a queue and leave them there", func(a []string) error {
-		mode := "ack_requeue_true"
+		var p []byte
+		var err error
 		if take {
-			mode = "ack_requeue_false"
+			p, err = x.call("POST", api.Path("queues", x.vhost, a[0], "get"), map[string]any{"count": count, "ackmode": "ack_requeue_false", "encoding": "auto"})
+		} else {
+			p, err = x.peek(a[0], count)
 		}
-		p, err := x.call("POST", api.Path("queues", x.vhost, a[0], "get"), map[string]any{"count": count, "ackmode": mode, "encoding": "auto"})
 		if err != nil {
 			return err
 		}

@@ -136,11 +136,11 @@ func TestSubJSON(t *testing.T) {
 	if err != nil || !confirm.Wait() {
 		t.Fatal("no confirm", err)
 	}
-	// Peeked at, so that it is redelivered.
+	// A peek does not mark messages as redelivered.
 	command(t, url, "", "sub", "jobs", "--peek")
 	got := command(t, url, "", "sub", "jobs", "--count", "2", "--json")
-	want := `{"body":"<first>","exchange":"","routing_key":"jobs","redelivered":true,"properties":{"content_type":"text/plain"},"headers":{"empty":"","trace":"abc"}}
-{"body_base64":"/wA=","exchange":"amq.direct","routing_key":"key","redelivered":true,"properties":{"content_type":"a/b","content_encoding":"c","correlation_id":"d","reply_to":"e","expiration":60000,"message_id":"f","timestamp":1700000000,"type":"g","user_id":"guest","app_id":"h","priority":7},"headers":{"b":true,"list":["x",1],"map":{"k":0.5},"n":-5,"nil":null}}
+	want := `{"body":"<first>","exchange":"","routing_key":"jobs","redelivered":false,"properties":{"content_type":"text/plain"},"headers":{"empty":"","trace":"abc"}}
+{"body_base64":"/wA=","exchange":"amq.direct","routing_key":"key","redelivered":false,"properties":{"content_type":"a/b","content_encoding":"c","correlation_id":"d","reply_to":"e","expiration":60000,"message_id":"f","timestamp":1700000000,"type":"g","user_id":"guest","app_id":"h","priority":7},"headers":{"b":true,"list":["x",1],"map":{"k":0.5},"n":-5,"nil":null}}
 `
 	if got != want {
 		t.Errorf("got\n%swant\n%s", got, want)

@@ -28,8 +28,8 @@ func newSub(t terminal) *cobra.Command {
 		Short: "Print the messages of a queue and acknowledge them",
 		Long: `Sub prints each message of a queue and acknowledges it, until Ctrl-C or for --count messages.
 
-With --peek it prints what is in the queue now and puts everything back in its place; the broker
-marks those messages as redelivered.`,
+With --peek it prints the ready messages and changes nothing. They are not marked as redelivered
+and do not count towards a delivery limit.`,
 		Example: `  firemq sub jobs
   firemq sub jobs --count 10
   firemq sub jobs --peek --count 1
@@ -74,11 +74,7 @@ const prefetch = 100
 
 // consume prints and acknowledges, in this order: what could not be printed stays in the queue.
 func (f *subFlags) consume(ctx context.Context, t terminal, c *fire.Client, queue string) error {
-	o := fire.SubscribeOptions{Prefetch: prefetch}
-	if f.count > 0 {
-		o.Prefetch = min(o.Prefetch, f.count)
-	}
-	sub, err := c.Subscribe(ctx, queue, o)
+	sub, err := c.Subscribe(ctx, queue, fire.SubscribeOptions{Prefetch: prefetch, Limit: f.count})
 	if err != nil {
 		return err
 	}
@@ -97,27 +93,24 @@ func (f *subFlags) consume(ctx context.Context, t terminal, c *fire.Client, queu
 	return nil
 }
 
-// look prints what the queue has now and puts it back. Messages go back only at the end, since each would
-// come again at once.
-func (f *subFlags) look(ctx context.Context, t terminal, c *fire.Client, queue string) (err error) {
+// look prints the ready messages without taking them from the queue.
+func (f *subFlags) look(ctx context.Context, t terminal, c *fire.Client, queue string) error {
 	n := 0
-	for ; f.count == 0 || n < f.count; n++ {
-		d, ok, err := c.Get(ctx, queue, fire.GetOptions{})
+	for d, err := range c.Peek(ctx, queue) {
 		if err != nil {
-			return err // what was taken goes back when the connection closes
-		}
-		if !ok {
-			break
+			return err
 		}
 		if err := f.print(t, d); err != nil {
 			return err
 		}
+		if n++; n == f.count {
+			break
+		}
 	}
 	if n == 0 {
 		fmt.Fprintf(t.err, "queue '%s' is empty\n", queue)
-		return nil
 	}
-	return c.Nack(0, true, true) // every delivery of this connection
+	return nil
 }
 
 // print writes one message in one write.

@@ -272,6 +272,7 @@ type GetOK struct {
 	Remaining   uint64
 	Props       []byte // a complete map, nil when absent
 	Headers     []byte // a complete map, nil when absent
+	Cursor      []byte // of a peek
 }
 
 // AppendTo appends the header map.
@@ -290,6 +291,10 @@ func (m *GetOK) AppendTo(dst []byte) []byte {
 	if len(m.Key) > 0 {
 		dst[at]++
 		dst = msgp.AppendStringFromBytes(append(dst, "\xa3key"...), m.Key)
+	}
+	if len(m.Cursor) > 0 {
+		dst[at]++
+		dst = msgp.AppendStringFromBytes(append(dst, "\xa6cursor"...), m.Cursor)
 	}
 	if m.Remaining != 0 {
 		dst[at]++
@@ -321,6 +326,8 @@ func (m *GetOK) Decode(b []byte) error {
 			m.Exchange, b, err = msgp.ReadStringZC(b)
 		case "key":
 			m.Key, b, err = msgp.ReadStringZC(b)
+		case "cursor":
+			m.Cursor, b, err = msgp.ReadStringZC(b)
 		case "remaining":
 			m.Remaining, b, err = readUint(b)
 		case "props":

@@ -157,7 +157,15 @@ type Get struct {
 	RID   uint64 `msg:"rid,omitempty"`
 	Queue string `msg:"queue,omitempty"`
 	NoAck bool   `msg:"no_ack,omitempty"`
+
+	// Peek names a queue to read without a delivery (CapPeek). It replaces Queue, so that a server
+	// without the capability finds no queue and removes nothing.
+	Peek   string `msg:"peek,omitempty"`
+	Cursor string `msg:"cursor,omitempty"` // of the previous peek; empty: the head of the queue
 }
+
+// CapPeek is the capability of Get.Peek. A server lists it if the client does.
+const CapPeek = "peek"
 
 // Map is a complete MessagePack map in its encoded form; empty means none. Decoding copies it.
 type Map []byte

@@ -1080,11 +1080,11 @@ func (z Flow) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Get) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *Get) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.RID == 0 {
 		zb0001Len--
@@ -1097,6 +1097,14 @@ func (z Get) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.NoAck == false {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Peek == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Cursor == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1117,6 +1125,16 @@ func (z Get) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "no_ack"
 			o = append(o, 0xa6, 0x6e, 0x6f, 0x5f, 0x61, 0x63, 0x6b)
 			o = msgp.AppendBool(o, z.NoAck)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "peek"
+			o = append(o, 0xa4, 0x70, 0x65, 0x65, 0x6b)
+			o = msgp.AppendString(o, z.Peek)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "cursor"
+			o = append(o, 0xa6, 0x63, 0x75, 0x72, 0x73, 0x6f, 0x72)
+			o = msgp.AppendString(o, z.Cursor)
 		}
 	}
 	return
@@ -1162,6 +1180,18 @@ func (z *Get) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NoAck")
 				return
 			}
+		case "peek":
+			z.Peek, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Peek")
+				return
+			}
+		case "cursor":
+			z.Cursor, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Cursor")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1175,8 +1205,8 @@ func (z *Get) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Get) Msgsize() (s int) {
-	s = 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Queue) + 7 + msgp.BoolSize
+func (z *Get) Msgsize() (s int) {
+	s = 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Queue) + 7 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Peek) + 7 + msgp.StringPrefixSize + len(z.Cursor)
 	return
 }
 

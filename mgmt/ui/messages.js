@@ -218,11 +218,14 @@ function holders(vhost, queue) {
 // messagesOf are the ways to see the messages of a queue.
 export const messagesOf = (ctx, vhost, queue) => [card("Browse and search", browser(ctx, vhost, queue)), card("Who holds messages", holders(vhost, queue)), card("Peek or take", reader(ctx, vhost, queue))];
 
-// reader gets messages from a queue as a consumer does: it puts them back, or takes them.
+// reader shows or takes the first messages of a queue. A peek browses, because a requeue would count
+// towards the delivery limit.
 function reader(ctx, vhost, queue) {
   const out = h("div", { class: "messages", "aria-live": "polite" });
-  const fetchThem = async (v, ackmode) => {
-    const list = await post(`/queues${path(vhost, queue)}/get`, { count: v.count, ackmode, encoding: v.encoding, truncate: SHOWN });
+  const fetchThem = async (v, take) => {
+    const base = `/queues${path(vhost, queue)}`;
+    const query = { count: v.count, encoding: v.encoding, truncate: SHOWN };
+    const list = take ? await post(`${base}/get`, { ...query, ackmode: "ack_requeue_false" }) : (await get(`${base}/messages`, query)).messages;
     fill(out, list.length === 0 ? h("p", { class: "empty" }, "No message is ready.") : list.map((m) => message(m)));
     ctx.refresh();
     return list.length;
@@ -231,12 +234,12 @@ function reader(ctx, vhost, queue) {
     { name: "count", label: "Messages", type: "number", value: 10, min: 1, max: 1000, required: true },
     { name: "encoding", label: "Show payloads as", type: "select", options: [["auto", "text where possible"], ["base64", "base64"]] },
   ], [
-    { text: "Peek", run: async (v) => void (await fetchThem(v, "ack_requeue_true")) },
+    { text: "Peek", run: async (v) => void (await fetchThem(v, false)) },
     {
-      text: "Take", kind: "danger", run: async (v) => void ask("Take messages", `Up to ${num(v.count)} messages are shown here and are gone from the queue.`, "Take", async () => `${num(await fetchThem(v, "ack_requeue_false"))} taken.`),
+      text: "Take", kind: "danger", run: async (v) => void ask("Take messages", `Up to ${num(v.count)} messages are shown here and are gone from the queue.`, "Take", async () => `${num(await fetchThem(v, true))} taken.`),
     },
   ], { label: "Read messages" });
-  return [h("p", { class: "note" }, "Peek puts the messages back: they are marked as redelivered, and the queue's delivery limit counts it. Take removes them."), el, out];
+  return [h("p", { class: "note" }, "Peek shows the messages and changes nothing. Take removes them."), el, out];
 }
 
 export const exchangeLink = (vhost, name) => h("a", { href: link("exchanges", vhost, exchangeName(name)) }, name === "" ? "(default)" : name);

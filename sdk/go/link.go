@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,7 @@ type link struct {
 	server    string        // immutable
 	maxFrame  uint32        // immutable
 	heartbeat time.Duration // immutable; 0: none
+	canPeek   bool          // immutable
 	since     time.Time     // immutable
 	in        *input        // owned by who reads
 
@@ -84,7 +86,7 @@ func (l *link) login(c *Config) error {
 	hello := fmq1.Hello{
 		Ver: fmq1.Version, VHost: c.VHost, Auth: fmq1.Auth{Mech: "plain", User: c.User, Pass: c.Password},
 		Heartbeat: uint32(c.Heartbeat / time.Second), Client: fmq1.AppendTable(nil, info),
-		Caps: []string{"confirms", "credit", "mandatory"},
+		Caps: []string{"confirms", "credit", "mandatory", fmq1.CapPeek},
 	}
 	if _, err := l.conn.Write(fmq1.Append(c.preface(), fmq1.OpHello, &hello)); err != nil {
 		return err
@@ -106,6 +108,7 @@ func (l *link) login(c *Config) error {
 			if w.Ver != fmq1.Version {
 				return fmt.Errorf("the broker speaks version %d of the protocol, this client %d", w.Ver, fmq1.Version)
 			}
+			l.canPeek = slices.Contains(w.Caps, fmq1.CapPeek)
 			l.id, l.server = w.ConnID, w.Server.Name+" "+w.Server.Version
 			l.maxFrame, l.heartbeat = w.MaxFrame, time.Duration(w.Heartbeat)*time.Second
 			return nil

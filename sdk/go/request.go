@@ -50,6 +50,8 @@ type reply struct {
 	ok  fmq1.OK
 	got *Delivery // get_ok
 	err error
+
+	cursor string // get_ok of a peek
 }
 
 // call is a request that waits for its answer. Its functions are called with mu held.
@@ -145,6 +147,7 @@ func (c *Client) answer(f fmq1.Frame) error {
 		c.lastTag = max(c.lastTag, m.Tag)
 		r.got = ownGet(&m, f.Payload)
 		r.got.client = c
+		r.cursor = string(m.Cursor)
 	}
 	w := c.calls[rid]
 	if w == nil {

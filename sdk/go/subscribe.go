@@ -16,6 +16,9 @@ type SubscribeOptions struct {
 	Exclusive bool           // refuse other consumers of the queue (405 when there are some)
 	Tag       string         // the consumer's name for operators; empty: the broker chooses one
 	Args      map[string]any // such as "x-priority": 10
+	// Limit is the total number of messages to receive; 0 is no limit. The broker sends no more, so
+	// none has to be requeued. Messages left unsettled by a lost connection do not count.
+	Limit int
 }
 
 const (
@@ -49,6 +52,8 @@ type Subscription struct {
 	batches   []*batch // received, oldest first; the reader adds to the last
 	free      *batch   // to be used again
 	processed int      // deliveries since the last top-up
+	total     int      // deliveries processed over all connections
+	granted   int      // total that the credit granted so far allows
 	err       error    // why no more come
 }
 
@@ -150,10 +155,20 @@ func (c *Client) Subscribe(ctx context.Context, queue string, o SubscribeOptions
 
 // header makes the request. mu held.
 func (s *Subscription) header(rid uint64) fmq1.Header {
+	s.granted = s.total
 	return &fmq1.Subscribe{
-		RID: rid, Sub: s.id, Queue: s.c.topology.queue(s.queue), Credit: uint64(s.o.Prefetch), NoAck: s.noAck, Exclusive: s.o.Exclusive,
+		RID: rid, Sub: s.id, Queue: s.c.topology.queue(s.queue), Credit: s.grant(s.o.Prefetch), NoAck: s.noAck, Exclusive: s.o.Exclusive,
 		Tag: s.o.Tag, Args: s.args,
 	}
+}
+
+// grant returns n credits, or as many as Limit still allows. mu held.
+func (s *Subscription) grant(n int) uint64 {
+	if s.o.Limit > 0 {
+		n = max(min(n, s.o.Limit-s.granted), 0)
+		s.granted += n
+	}
+	return uint64(n)
 }
 
 // Queue is the queue's name. That of a queue which the broker named is another one after a reconnection.
@@ -342,13 +357,16 @@ func (s *Subscription) process(n int, turn uint64) {
 	if turn != s.turn {
 		return
 	}
+	s.total += n
 	if s.processed += n; s.processed < s.part || s.err != nil || !s.c.live() {
 		return
 	}
 	start := len(s.c.out)
-	m := fmq1.Credit{Sub: s.id, Credit: uint64(s.processed)}
+	m := fmq1.Credit{Sub: s.id, Credit: s.grant(s.processed)}
+	if s.processed = 0; m.Credit == 0 {
+		return
+	}
 	s.c.out = fmq1.End(m.AppendTo(fmq1.Begin(s.c.out, fmq1.OpCredit)), start, 0)
-	s.processed = 0
 	s.c.wakeWriter()
 }
 

@@ -82,25 +82,40 @@ type getting struct {
 	rid      uint64
 	tooLarge int // size of a message that does not fit in a frame, 0 otherwise
 	tag      uint64
+	cursor   []byte // of a peek
 }
 
 func (s *Session) getOne(f wire.Frame) {
 	var m wire.Get
-	if !s.decode(f, &m) || !s.names(m.RID, m.Queue) {
+	if !s.decode(f, &m) || !s.names(m.RID, m.Queue, m.Peek) {
 		return
 	}
 	s.get = getting{rid: m.RID}
-	ok, e := s.ch.Get(m.Queue, m.NoAck, s.sendGet)
+	var ok bool
+	var e *broker.Error
+	if m.Peek != "" {
+		ok, e = s.ch.Peek(m.Peek, m.Cursor, s.stagePeek)
+	} else {
+		ok, e = s.ch.Get(m.Queue, m.NoAck, s.sendGet)
+	}
 	switch {
 	case s.failed(m.RID, e):
 	case !ok:
 		s.reply(wire.OK{RID: m.RID, Empty: true})
 	case s.get.tooLarge != 0:
-		s.failed(0, s.giveBack(s.get.tag))
+		if m.Peek == "" {
+			s.failed(0, s.giveBack(s.get.tag))
+		}
 		s.fail(m.RID, misfit(s.get.tooLarge, s.opt.MaxFrame))
 	default:
 		s.answered.Store(true)
 	}
+}
+
+// stagePeek is the send function of Channel.Peek, called with the outbox locked.
+func (s *Session) stagePeek(d *broker.Delivery, ready int, next string) {
+	s.get.cursor = []byte(next)
+	s.stageGet(d, ready)
 }
 
 // giveBack requeues a delivery that could not be sent.

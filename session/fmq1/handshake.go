@@ -2,6 +2,7 @@ package fmq1
 
 import (
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -93,7 +94,11 @@ func (s *Session) hello(f wire.Frame) {
 		panic("BUG: fmq1: a new channel refuses confirms: " + e.Text)
 	}
 	s.opt.Log.Info("connection open", "peer", info.Name, "user", s.user, "vhost", s.vhost)
-	s.welcome(info.Name, negotiate(m.Heartbeat, s.opt.Heartbeat))
+	caps := capabilities
+	if slices.Contains(m.Caps, wire.CapPeek) {
+		caps = append(slices.Clip(caps), wire.CapPeek)
+	}
+	s.welcome(info.Name, negotiate(m.Heartbeat, s.opt.Heartbeat), caps)
 }
 
 // refuseLogin ends the connection, one that may not even try after a pause.
@@ -117,14 +122,14 @@ func negotiate(client uint32, server time.Duration) uint32 {
 	return min(client, uint32(max(1, server/time.Second)))
 }
 
-func (s *Session) welcome(id string, heartbeat uint32) {
+func (s *Session) welcome(id string, heartbeat uint32, caps []string) {
 	s.deadline.Store(0)
 	s.alive.Store(s.opt.Now())
 	s.heartbeat.Store(int64(heartbeat) * int64(time.Second))
 	s.state = open
 	m := wire.Welcome{
 		Ver: wire.Version, Server: wire.Server{Name: "firemq", Version: s.opt.Version}, ConnID: id,
-		Heartbeat: heartbeat, MaxFrame: s.opt.MaxFrame, Caps: capabilities,
+		Heartbeat: heartbeat, MaxFrame: s.opt.MaxFrame, Caps: caps,
 	}
 	s.o.Lock()
 	s.o.Put(wire.Append(s.o.Tail(wire.Overhead+m.Msgsize()), wire.OpWelcome, &m))

@@ -154,8 +154,9 @@ func (s *Session) stageGet(d *broker.Delivery, remaining int) {
 	props, headers := wire.Split(s.stored(m, d.Count))
 	h := wire.GetOK{
 		RID: s.get.rid, Tag: d.Tag, Redelivered: d.Redelivered, Exchange: m.Exchange(), Key: m.Key(),
-		Remaining: uint64(remaining), Props: props, Headers: headers,
+		Remaining: uint64(remaining), Props: props, Headers: headers, Cursor: s.get.cursor,
 	}
+	// Overhead has room for a cursor (51 bytes at most), so every message that fits a get fits a peek.
 	room := wire.Overhead + len(h.Exchange) + len(h.Key) + len(props) + len(headers)
 	if room+len(m.Body()) > int(s.opt.MaxFrame) {
 		s.get.tooLarge, s.get.tag, d.Unsent = len(m.Body()), d.Tag, true
