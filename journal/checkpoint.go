@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -157,19 +156,6 @@ func (w *writerAt) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// loadCheckpoint gives the folder's checkpoint and its state, or nil with the reason why there is
-// none to be used.
-func loadCheckpoint(fsys vfs.FS, name string) (c *Checkpoint, state []byte, err error) {
-	b, err := vfs.ReadFile(fsys, name, 1<<40)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, nil
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	return parseCheckpoint(b)
-}
-
 var errCheckpoint = errors.New("it is damaged")
 
 func parseCheckpoint(b []byte) (c *Checkpoint, state []byte, err error) {
@@ -215,6 +201,8 @@ func (c *Checkpoint) usable(j *Journal, files []file, last *scan) error {
 		case f.s != nil && f.s.epoch != k.epoch:
 			return fmt.Errorf("%s is another one", segmentName(f.number))
 		case f.s == nil:
+		case f.size < k.end:
+			return fmt.Errorf("%s ends before it", segmentName(f.number))
 		case c.within(k, f.s):
 			found = true
 			if i == len(files)-1 && (last == nil || f.s.base+uint64(last.end) < c.pos) {

@@ -267,6 +267,9 @@ func (j *Journal) commit(s *segment, chunks []*chunk) error {
 	}
 	last := chunks[len(chunks)-1]
 	end := s.base + uint64(last.off) + uint64(len(last.buf))
+	if chunks[0].off == headerBytes {
+		j.markCommitted(end)
+	}
 	j.committed.Store(end)
 	j.safe.Add(bytes)
 	j.commits.Add(1)
@@ -349,6 +352,7 @@ func (j *Journal) close() error {
 		j.done.Wait()
 	}
 	j.waits--
+	end := j.committed.Load()
 	if j.failed == nil && !fresh {
 		// The mark is a commit of its own, after all others: it proves that they are whole.
 		rec, _ := j.append(recordHead)
@@ -362,6 +366,7 @@ func (j *Journal) close() error {
 		j.step(false)
 	}
 	j.running.Wait()
+	j.markCommitted(end)
 
 	j.mu.Lock()
 	err := j.failed

@@ -70,7 +70,7 @@ func (j *Journal) Records(number uint64, from int64, f func(pos Position, target
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	m, r, err := s.view()
+	m, err := s.view()
 	if err != nil {
 		return 0, fmt.Errorf("read segment %s: %w", s.name, err)
 	}
@@ -80,16 +80,23 @@ func (j *Journal) Records(number uint64, from int64, f func(pos Position, target
 	if c := j.committed.Load(); c < s.base+uint64(end) {
 		end = max(int64(c)-int64(s.base), 0)
 	}
-	if m == nil {
-		m = make([]byte, end)
-		if _, err := r.ReadAt(m, 0); err != nil {
-			return 0, fmt.Errorf("read segment %s: %w", s.name, err)
+	// window returns at least n bytes from off on. Without a mapping it reads ahead.
+	start := int64(0) // file offset of m
+	window := func(off, n int64) ([]byte, error) {
+		if off+n > start+int64(len(m)) {
+			start, m = off, make([]byte, min(max(n, chunkBytes), end-off))
+			return m, s.readAt(m, off)
 		}
+		return m[off-start:], nil
 	}
 	err = guard(func() error {
 		var targets []Target
 		for off := max(from, headerBytes); off+recordHead <= end; {
-			b, pos := m[off:end], s.base+uint64(off)
+			b, err := window(off, recordHead)
+			if err != nil {
+				return err
+			}
+			pos := s.base + uint64(off)
 			h, ok := parseHead(b, off, s.epoch, pos)
 			if !ok {
 				off += alignment
@@ -99,10 +106,13 @@ func (j *Journal) Records(number uint64, from int64, f func(pos Position, target
 			if off += padded(h.length); h.kind == kindBatch {
 				off = at + recordHead
 			}
-			if h.kind != kindPublish && h.kind != kindMoved || !h.wellFormed() || h.length > int64(len(b)) {
+			if h.kind != kindPublish && h.kind != kindMoved || !h.wellFormed() || h.length > end-at {
 				continue
 			}
-			targets = appendTargets(targets[:0], m[at+recordHead:], h.count)
+			if b, err = window(at, h.length); err != nil {
+				return err
+			}
+			targets = appendTargets(targets[:0], b[recordHead:], h.count)
 			if !f(pos, targets, b[recordHead+int64(h.count)*targetBytes:h.length]) {
 				next = off
 				return nil

@@ -22,7 +22,7 @@ type Segment struct {
 
 // Inspect reads all of a folder's log into r, as Open without a checkpoint does, verifies every
 // checksum, and changes nothing. The folder must not be in use. Options are as for Open; only FS,
-// Dir, After, Opening and Log count.
+// Dir, After, Opening, Replayed and Log count.
 func Inspect(o Options, r Replay) ([]Segment, Stats, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -55,7 +55,7 @@ func Inspect(o Options, r Replay) ([]Segment, Stats, error) {
 
 // findAside lists the files that were moved aside.
 func findAside(fs vfs.FS, dir string) ([]Segment, error) {
-	names, err := fs.List(dir)
+	names, err := listFiles(fs, dir)
 	if err != nil {
 		return nil, err
 	}

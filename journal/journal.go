@@ -42,6 +42,10 @@ type Options struct {
 	// OnReplay tells Open's caller how far it is: after each segment, the bytes read of those that are
 	// to be read, and the records found in them. From Open's goroutine.
 	OnReplay func(read, of, records int64)
+	// Replayed is called by Open after the last call of Replay and before any file is changed. An
+	// error ends Open and leaves the folder as it was. complete reports that no segment was ever
+	// freed or lost before the first one found.
+	Replayed func(complete bool) error
 	// OnCommit says that Committed has moved to p. From the writer's goroutine: it must not block
 	// and must not take Journal.Lock.
 	OnCommit func(p Position)
@@ -174,6 +178,10 @@ type Journal struct {
 	files      sync.Mutex  // making and naming files: the writer's, the keeper's
 	hasSpare   atomic.Bool // written with files held, as is hasReserve; read by any goroutine
 	hasReserve atomic.Bool
+
+	extent  extentFile
+	readers [readerSlots]readerSlot
+	repairs []func() error // see afterReplay; owned by Open
 
 	writing   []*chunk // owned by the writer, who changes it under mu
 	recovered Stats    // immutable after Open

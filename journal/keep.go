@@ -104,6 +104,10 @@ func (j *Journal) free(s *segment) error {
 	if err := s.close(true); err != nil {
 		return err
 	}
+	first := j.log.Load().drop(s).first
+	if err := j.updateExtent(func(e *extent) { e.first = first }); err != nil {
+		return err
+	}
 	used, _, live := j.usage()
 	// Beside what is left of the log there are the next segment, the reserve and this one.
 	spare := used+2*j.segSize <= 2*live+4*j.segSize

@@ -3,7 +3,6 @@ package journal
 import (
 	"errors"
 	"fmt"
-	"io"
 	"runtime/debug"
 
 	"github.com/firemq/firemq/pool"
@@ -24,7 +23,7 @@ func (j *Journal) Read(pos Position, f func(payload []byte) error) error {
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	m, r, err := s.view()
+	m, err := s.view()
 	if err != nil {
 		return fmt.Errorf("read journal at %d: %w", pos, err)
 	}
@@ -39,10 +38,11 @@ func (j *Journal) Read(pos Position, f func(payload []byte) error) error {
 			return err
 		})
 	} else {
-		h, buf, err = readRecord(r, off, s.epoch, pos)
+		h, buf, err = s.readRecord(pos)
 	}
 	if err == ErrCorrupt {
-		h, buf, err = s.reread(pos)
+		s.releaseFile()
+		h, buf, err = s.readRecord(pos)
 	}
 	if err != nil {
 		return fmt.Errorf("read journal at %d: %s, offset %d: %w", pos, s.name, off, err)
@@ -73,20 +73,11 @@ func verify(b []byte, off int64, epoch uint64, pos Position) (head, error) {
 	return h, nil
 }
 
-// reread reads a record without the segment's mapping, to confirm a checksum mismatch.
-func (s *segment) reread(pos Position) (head, *pool.Buf, error) {
-	f, err := s.fs.Open(s.name)
-	if err != nil {
-		return head{}, nil, err
-	}
-	defer f.Close()
-	return readRecord(f, int64(pos-s.base), s.epoch, pos)
-}
-
-// readRecord copies a record out of a file and verifies it.
-func readRecord(r io.ReaderAt, off int64, epoch uint64, pos Position) (head, *pool.Buf, error) {
+// readRecord copies a record out of the file, bypassing any mapping, and verifies it.
+func (s *segment) readRecord(pos Position) (head, *pool.Buf, error) {
+	off, epoch := int64(pos-s.base), s.epoch
 	var b [recordHead]byte
-	if _, err := r.ReadAt(b[:], off); err != nil {
+	if err := s.readAt(b[:], off); err != nil {
 		return head{}, nil, err
 	}
 	h, ok := parseHead(b[:], off, epoch, pos)
@@ -94,7 +85,7 @@ func readRecord(r io.ReaderAt, off int64, epoch uint64, pos Position) (head, *po
 		return head{}, nil, ErrCorrupt
 	}
 	buf := pool.Get(int(h.length), pool.Receiving)
-	_, err := r.ReadAt(buf.B, off)
+	err := s.readAt(buf.B, off)
 	if err == nil {
 		h, err = verify(buf.B, off, epoch, pos)
 	}

@@ -3,7 +3,7 @@ package journal
 import (
 	"errors"
 	"fmt"
-	"io"
+	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -44,9 +44,6 @@ func Open(o Options, r Replay) (*Journal, Stats, error) {
 
 // recover finds the segments, replays them and makes the journal ready to append.
 func (j *Journal) recover(o Options, r Replay) error {
-	if err := o.FS.MakeDir(o.Dir); err != nil {
-		return err
-	}
 	found, err := findSegments(o.FS, o.Dir)
 	if err != nil {
 		return err
@@ -56,6 +53,7 @@ func (j *Journal) recover(o Options, r Replay) error {
 		segSize = found[i].segSize
 	}
 	j.init(o, segSize)
+	j.afterReplay(func() error { return o.FS.MakeDir(o.Dir) })
 	if o.Opening != nil {
 		o.Opening(j)
 	}
@@ -76,33 +74,84 @@ func (j *Journal) recover(o Options, r Replay) error {
 			return err
 		}
 	}
-	cp, err := j.checkpoint(files, last)
+	cp, proven, err := j.checkpoint(files, last)
 	if err != nil {
 		return err
 	}
+	if proven = max(proven, j.extent.end); o.After > 0 {
+		proven = max(proven, o.After+1)
+	}
+	j.checkHead(files, r)
 	if err := j.replayAll(files, last, cp, r); err != nil {
 		return err
 	}
-	return j.resume(files, last, found)
+	lost := j.checkTail(files, proven, r)
+	if lost {
+		j.o.After = proven - 1 // lost positions are not used again
+	}
+	if err := j.resume(files, last, found); err != nil {
+		return err
+	}
+	if lost {
+		j.recovered.Recovered.Clean = false
+	}
+	if o.Replayed != nil {
+		complete := j.extent.first <= 1 && (len(files) == 0 && !lost || len(files) > 0 && files[0].number == 1)
+		if err := o.Replayed(complete); err != nil {
+			return err
+		}
+	}
+	for _, repair := range j.repairs {
+		if err := repair(); err != nil {
+			return err
+		}
+	}
+	j.repairs = nil
+	return j.updateExtent(func(e *extent) { *e = extent{j.log.Load().first, j.committed.Load()} })
 }
 
-// checkpoint gives the folder's checkpoint if it can be used.
-func (j *Journal) checkpoint(files []file, last *scan) (*Checkpoint, error) {
-	if j.o.inspect {
-		return nil, nil
+// afterReplay defers a change to the folder until Options.Replayed has accepted its content.
+func (j *Journal) afterReplay(repair func() error) { j.repairs = append(j.repairs, repair) }
+
+// report logs damage and passes it on.
+func (j *Journal) report(r Replay, d Damage) {
+	j.recovered.Recovered.Damaged++
+	j.o.Log.Error("journal: damage", "file", d.File, "offset", d.Offset, "bytes", d.Bytes, "reason", d.Reason)
+	r.Damage(d)
+}
+
+// checkpoint gives the folder's checkpoint if it can be used. Even an unusable one proves that the
+// log was committed up to its position.
+func (j *Journal) checkpoint(files []file, last *scan) (c *Checkpoint, proven Position, err error) {
+	name := j.path(checkpointName)
+	b, err := vfs.ReadFile(j.o.FS, name, 1<<40)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, 0, nil
 	}
-	c, state, err := loadCheckpoint(j.o.FS, j.path(checkpointName))
-	if err == nil && c != nil {
+	if err != nil {
+		// Replay cannot stand in for it: only the checkpoint has the keys of consumed messages.
+		return nil, 0, fmt.Errorf("read %s: %w", name, err)
+	}
+	c, state, err := parseCheckpoint(b)
+	if err == nil {
+		c.state, proven = state, c.pos
 		err = c.usable(j, files, last)
+	}
+	if j.o.inspect {
+		return nil, proven, nil
 	}
 	if err != nil {
 		j.o.Log.Warn("journal: the checkpoint is not used, all of the log is replayed", "reason", err)
-		return nil, nil
+		j.afterReplay(func() error {
+			if proven <= j.committed.Load() {
+				return nil
+			}
+			// It refers to lost records, and would seem to fit once the log has grown again.
+			return j.o.FS.Remove(name)
+		})
+		return nil, proven, nil
 	}
-	if c != nil {
-		c.state = state
-	}
-	return c, nil
+	return c, proven, nil
 }
 
 // file is a segment on its way through recovery; s is nil when the header is damaged.
@@ -155,18 +204,18 @@ func (j *Journal) dropEmpty(files []file) ([]file, *scan, error) {
 		}
 		sc.release()
 		j.tear(f.s, sc.broken)
-		if !j.hasSpare.Load() && nearlyFull(f.size, j.segSize) {
-			err = j.o.FS.Rename(f.s.name, j.path(spareName))
-			j.hasSpare.Store(true)
-		} else {
-			err = j.o.FS.Remove(f.s.name)
-		}
-		if err == nil {
-			err = j.o.FS.SyncDir(j.o.Dir)
-		}
-		if err != nil {
-			return nil, nil, err
-		}
+		j.afterReplay(func() (err error) {
+			if !j.hasSpare.Load() && nearlyFull(f.size, j.segSize) {
+				err = j.o.FS.Rename(f.s.name, j.path(spareName))
+				j.hasSpare.Store(true)
+			} else {
+				err = j.o.FS.Remove(f.s.name)
+			}
+			if err == nil {
+				err = j.o.FS.SyncDir(j.o.Dir)
+			}
+			return err
+		})
 		files = files[:len(files)-1]
 	}
 	return nil, nil, nil
@@ -257,25 +306,24 @@ func (j *Journal) replayAll(files []file, last *scan, cp *Checkpoint, r Replay) 
 func (j *Journal) replayFile(files []file, sc *scan, last bool, cp *Checkpoint, r Replay) error {
 	f := files[len(files)-1]
 	damage := func(off, n int64, reason string) {
-		d := Damage{File: j.path(segmentName(f.number)), Offset: off, Bytes: n, Pos: f.number*uint64(j.segSize) + uint64(off), Reason: reason}
-		j.recovered.Recovered.Damaged++
-		j.o.Log.Error("journal: damage", "file", d.File, "offset", d.Offset, "bytes", d.Bytes, "reason", d.Reason)
-		r.Damage(d)
+		j.report(r, Damage{File: j.path(segmentName(f.number)), Offset: off, Bytes: n, Pos: f.number*uint64(j.segSize) + uint64(off), Reason: reason})
 	}
 	if f.s == nil {
 		damage(0, f.size, f.err.Error())
-		return j.o.FS.Rename(j.path(segmentName(f.number)), j.path(segmentName(f.number)+damagedSuffix))
+		name := j.path(segmentName(f.number))
+		j.afterReplay(func() error { return j.o.FS.Rename(name, name+damagedSuffix) })
+		return nil
 	}
 	s := f.s
+	if len(files) > 1 && s.prev > files[len(files)-2].number {
+		damage(0, 0, fmt.Sprintf("segment %d before it is missing", s.prev))
+	}
 	if cp.covers(&f) {
 		k := cp.find(s.number)
 		k.restore(s)
 		s.end, s.sealed = k.end, true
 		j.log.Store(j.log.Load().add(s, max(1, s.slots(s.end))))
 		return nil
-	}
-	if len(files) > 1 && s.prev != files[len(files)-2].number {
-		damage(0, 0, fmt.Sprintf("segment %d before it is missing", s.prev))
 	}
 	if last {
 		if cp != nil && cp.find(s.number) != nil {
@@ -312,7 +360,7 @@ func (j *Journal) replayFile(files []file, sc *scan, last bool, cp *Checkpoint, 
 	}
 	j.committed.Store(s.base + uint64(s.end))
 	if last && sc.intactEnd > sc.end {
-		return j.erase(s, sc.end, sc.intactEnd)
+		j.afterReplay(func() error { return j.erase(s, sc.end, sc.intactEnd) })
 	}
 	return nil
 }
@@ -413,7 +461,7 @@ func (p *replayer) replay(data []byte, off int64) error {
 
 // resume decides where the next record goes.
 func (j *Journal) resume(files []file, last *scan, found []foundFile) error {
-	var prev, number uint64 = 0, 1
+	var prev, number uint64 = 0, max(1, j.extent.first)
 	for _, f := range files {
 		prev = f.number
 		if f.s != nil {
@@ -456,9 +504,18 @@ type foundFile struct {
 	err  error // the header cannot be used; number is the name's
 }
 
+// listFiles treats a missing folder as an empty one.
+func listFiles(fsys vfs.FS, dir string) ([]string, error) {
+	names, err := fsys.List(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return names, err
+}
+
 // findSegments reads the headers of a folder's segments, oldest first.
 func findSegments(fs vfs.FS, dir string) ([]foundFile, error) {
-	names, err := fs.List(dir)
+	names, err := listFiles(fs, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -491,18 +548,17 @@ func readHeader(fs vfs.FS, name string) (found foundFile, err error) {
 	if found.size, err = f.Size(); err != nil {
 		return foundFile{}, err
 	}
-	b := make([]byte, headerBytes)
-	n, err := f.ReadAt(b, 0)
-	if err != nil && err != io.EOF {
+	b := make([]byte, min(found.size, headerBytes))
+	if err := vfs.ReadFull(f, b, 0); err != nil {
 		return foundFile{}, fmt.Errorf("read %s: %w", name, err)
 	}
-	found.header, found.err = parseHeader(b[:n])
+	found.header, found.err = parseHeader(b)
 	return found, nil
 }
 
 // tidyFiles takes stock of the files that are not segments.
 func (j *Journal) tidyFiles() error {
-	names, err := j.o.FS.List(j.o.Dir)
+	names, err := listFiles(j.o.FS, j.o.Dir)
 	if err != nil {
 		return err
 	}
@@ -529,11 +585,12 @@ func (j *Journal) tidyFiles() error {
 			}
 		case newName, checkpointTemp:
 		default:
+			if e, ok := parseExtent(name); ok {
+				j.foundExtent(e)
+			}
 			continue
 		}
-		if err := j.o.FS.Remove(j.path(name)); err != nil {
-			return err
-		}
+		j.afterReplay(func() error { return j.o.FS.Remove(j.path(name)) })
 	}
 	return nil
 }
@@ -579,9 +636,7 @@ func (s *segment) scan() (*scan, error) {
 		vfs.Populate(data)
 	} else if errors.Is(err, errors.ErrUnsupported) {
 		data = make([]byte, size)
-		if _, err = f.ReadAt(data, 0); err == io.EOF {
-			err = nil
-		}
+		err = vfs.ReadFull(f, data, 0)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", s.name, err)

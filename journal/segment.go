@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -68,11 +67,12 @@ type segment struct {
 
 	f vfs.File // owned by the writer, and by Close when that has ended
 
+	reader *readerSlot // immutable
+
 	mu     sync.RWMutex
-	m      []byte   // mapping for Read, nil before the first one; guarded by mu
-	r      vfs.File // for Read where the system cannot map; guarded by mu
-	mapped bool     // m or r is set; guarded by mu
-	gone   bool     // freed: m and r are not to be used; guarded by mu
+	m      []byte // mapping for Read, nil before the first one or if mapping failed; guarded by mu
+	mapped bool   // mapping was attempted; guarded by mu
+	gone   bool   // freed: it is not to be read; guarded by mu
 }
 
 func segmentName(number uint64) string { return fmt.Sprintf("%010d%s", number, segmentSuffix) }
@@ -97,6 +97,7 @@ func (j *Journal) segment(h header) *segment {
 	return &segment{
 		number: h.number, prev: h.prev, epoch: h.epoch, base: h.number * uint64(h.segSize), segSize: h.segSize,
 		fs: j.o.FS, name: filepath.Join(j.o.Dir, segmentName(h.number)), end: headerBytes,
+		reader: &j.readers[h.number%readerSlots],
 	}
 }
 
@@ -190,9 +191,9 @@ func parseHeader(b []byte) (h header, err error) {
 
 func validSegmentBytes(n int64) bool { return n >= minSegmentBytes && n <= 1<<32 && n&(n-1) == 0 }
 
-// view gives the segment's bytes for reading: a mapping, or nil and a file for ReadAt. The
+// view gives the segment's bytes for reading: a mapping, or nil for readAt. The
 // caller holds mu for reading, and it may have been given up meanwhile.
-func (s *segment) view() (m []byte, r io.ReaderAt, err error) {
+func (s *segment) view() (m []byte, err error) {
 	if !s.mapped && !s.gone {
 		s.mu.RUnlock()
 		s.mu.Lock()
@@ -201,37 +202,30 @@ func (s *segment) view() (m []byte, r io.ReaderAt, err error) {
 		s.mu.RLock()
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if s.gone {
-		return nil, nil, errGone
+		return nil, errGone
 	}
-	return s.m, s.r, nil
+	return s.m, nil
 }
 
 func (s *segment) open() error {
 	if s.mapped || s.gone {
 		return nil
 	}
-	f, err := s.fs.Open(s.name)
-	if err != nil {
-		return err
-	}
-	size, err := f.Size()
-	if err == nil {
+	defer s.releaseFile()
+	return s.withFile(func(f vfs.File) error {
+		size, err := f.Size()
+		if err != nil {
+			return err
+		}
 		// A file that still grows is mapped at its full size: only committed records are read,
-		// and those are inside it.
-		s.m, err = f.Map(max(size, s.segSize))
-	}
-	if errors.Is(err, errors.ErrUnsupported) {
-		s.r, s.mapped = f, true
+		// and those are inside it. Without a mapping, as at an address space limit, readAt is used.
+		s.m, _ = f.Map(max(size, s.segSize))
+		s.mapped = true
 		return nil
-	}
-	s.mapped = err == nil
-	if e := f.Close(); err == nil {
-		err = e
-	}
-	return err
+	})
 }
 
 // close ends reading; with gone it never starts again.
@@ -242,10 +236,8 @@ func (s *segment) close(gone bool) error {
 	if s.m != nil {
 		err = s.fs.Unmap(s.m)
 	}
-	if s.r != nil {
-		err = s.r.Close()
-	}
-	s.m, s.r, s.mapped, s.gone = nil, nil, false, s.gone || gone
+	s.releaseFile()
+	s.m, s.mapped, s.gone = nil, false, s.gone || gone
 	return err
 }
 

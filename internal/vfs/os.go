@@ -28,7 +28,7 @@ func open(name string, flag int) (File, error) {
 	return osFile{f}, nil
 }
 
-func (OS) Rename(oldname, newname string) error { return os.Rename(oldname, newname) }
+func (OS) Rename(oldname, newname string) error { return rename(oldname, newname) }
 
 func (OS) Remove(name string) error { return os.Remove(name) }
 

@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+func rename(oldname, newname string) error { return os.Rename(oldname, newname) }
+
 func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

@@ -5,13 +5,63 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/windows"
 )
 
-// syncDir does nothing: Windows has no call for it, NTFS journals names in order.
-func syncDir(string) error { return nil }
+// rename returns when the new name is on disk, which os.Rename does not request.
+func rename(oldname, newname string) error {
+	from, fromErr := extendedPath(oldname)
+	to, toErr := extendedPath(newname)
+	err := errors.Join(fromErr, toErr)
+	if err == nil {
+		err = windows.MoveFileEx(from, to, windows.MOVEFILE_REPLACE_EXISTING|windows.MOVEFILE_WRITE_THROUGH)
+	}
+	if err != nil {
+		return &os.LinkError{Op: "rename", Old: oldname, New: newname, Err: err}
+	}
+	return nil
+}
+
+// syncDir flushes a directory. That needs write access, and not every file system supports it.
+// Where it is refused, names rely on the write-through of rename.
+func syncDir(dir string) error {
+	name, err := extendedPath(dir)
+	if err != nil {
+		return err
+	}
+	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
+	h, err := windows.CreateFile(name, windows.GENERIC_WRITE, share, nil,
+		windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
+	if err == nil {
+		err = windows.FlushFileBuffers(h)
+		windows.CloseHandle(h)
+	}
+	switch err {
+	case nil, windows.ERROR_ACCESS_DENIED, windows.ERROR_SHARING_VIOLATION, windows.ERROR_INVALID_FUNCTION,
+		windows.ERROR_INVALID_PARAMETER, windows.ERROR_INVALID_HANDLE, windows.ERROR_NOT_SUPPORTED:
+		return nil
+	}
+	return &os.PathError{Op: "sync", Path: dir, Err: err}
+}
+
+// extendedPath converts a path to the form that is not limited to MAX_PATH.
+func extendedPath(path string) (*uint16, error) {
+	path, err := filepath.Abs(path)
+	switch {
+	case err != nil:
+		return nil, err
+	case strings.HasPrefix(path, `\\?\`), strings.HasPrefix(path, `\\.\`):
+	case strings.HasPrefix(path, `\\`):
+		path = `\\?\UNC` + path[1:]
+	default:
+		path = `\\?\` + path
+	}
+	return windows.UTF16PtrFromString(path)
+}
 
 func mapFile(*os.File, int64) ([]byte, error) { return nil, errors.ErrUnsupported }
 

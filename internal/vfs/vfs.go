@@ -74,10 +74,22 @@ func ReadFile(fs FS, name string, limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %d bytes are more than the limit of %d", name, n, limit)
 	}
 	b := make([]byte, n)
-	if _, err := f.ReadAt(b, 0); err != nil && !(err == io.EOF && n == 0) {
+	if err := ReadFull(f, b, 0); err != nil {
 		return nil, err
 	}
 	return b, nil
+}
+
+// ReadFull fills p from offset off. A short read is an error.
+func ReadFull(f io.ReaderAt, p []byte, off int64) error {
+	n, err := f.ReadAt(p, off)
+	switch {
+	case err != nil && err != io.EOF:
+		return err
+	case n < len(p):
+		return io.ErrUnexpectedEOF
+	}
+	return nil
 }
 
 // WriteFile replaces a file's content so that a crash leaves either the old or the new one:
