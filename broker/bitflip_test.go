@@ -66,7 +66,7 @@ func TestNoFlippedBitYieldsAWrongMessage(t *testing.T) {
 		if content[name], err = vfs.ReadFile(disk, name, 1<<20); err != nil {
 			t.Fatal(err)
 		}
-		if n != "spare" && n != "reserve" {
+		if n != "spare" && n != "reserve" && len(content[name]) > 0 {
 			files = append(files, name)
 		}
 	}

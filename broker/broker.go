@@ -45,6 +45,8 @@ type Options struct {
 	OnGrowth func()
 	// OnReplay tells how far the recovery is; see journal.Options.OnReplay.
 	OnReplay func(read, of, records int64)
+	// OnReplayed may reject the recovered data before any file changes; see journal.Options.Replayed.
+	OnReplayed func(complete bool, damage []journal.Damage) error
 
 	// Codecs read and write message properties, one for each message.Encoding.
 	Codecs map[message.Encoding]message.Codec
@@ -246,8 +248,9 @@ type Recovery struct {
 	Queues   int // durable queues
 	Messages int // messages ready in them
 	Damaged  []journal.Damage
-	Restored bool  // from a checkpoint and the journal's tail
-	Bytes    int64 // journal read
+	Notices  []string // queues that were restored or renamed
+	Restored bool     // from a checkpoint and the journal's tail
+	Bytes    int64    // journal read
 	Took     time.Duration
 }
 

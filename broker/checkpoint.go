@@ -289,7 +289,7 @@ func (r *recovery) Checkpoint(state []byte) error {
 	var entries []queue.Entry
 	for left := number(); left > 0 && !bad; left-- {
 		id, next := number(), number()
-		q := r.queues[id]
+		q := r.queueFor(id)
 		for !bad {
 			var err error
 			var rest []byte

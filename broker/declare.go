@@ -37,6 +37,9 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if e := c.allowExchange(rightConfigure, d.Name); e != nil {
 		return e
 	}
+	if e := checkUTF8("exchange name", d.Name); e != nil {
+		return e
+	}
 	kind, fault := ExchangeKind(d.Type, d.Args)
 	if !IsExchangeType(d.Type) {
 		return fault
@@ -205,6 +208,9 @@ func (c *Conn) DeclareQueue(d *QueueDeclare) (QueueStatus, *Error) {
 		return QueueStatus{}, refuse(AccessRefused, "queue name '%s' contains reserved prefix 'amq.*'", name)
 	}
 	if e := c.allowQueue(rightConfigure, name); e != nil {
+		return QueueStatus{}, e
+	}
+	if e := checkUTF8("queue name", name); e != nil {
 		return QueueStatus{}, e
 	}
 	typed := *d
@@ -558,6 +564,9 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 			c.promise(b.topoPos)
 		}
 		return nil
+	}
+	if e := checkUTF8("binding key", r.Key); e != nil {
+		return e
 	}
 	size, own := bindingMemory+int64(r.Args.Memory()), !r.ToExchange && q.exclusive
 	e := CheckTable(r.Args, argumentsOf("a binding from "+exchangeName(r.Source, v.name)))

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/firemq/firemq/journal"
@@ -16,6 +17,11 @@ type Inspection struct {
 	Clean    bool  // the broker was shut down, not killed
 	Records  int64
 	Bytes    int64 // of intact records
+
+	Unknown     []UnknownQueue // Open fails if there are any
+	Notices     []string       // see Recovery
+	Complete    bool           // the journal starts with its very first segment
+	Definitions Snapshot       // with the changes in the journal applied
 }
 
 // InspectedQueue is a durable queue with what is ready in it.
@@ -31,13 +37,17 @@ type InspectedQueue struct {
 func Inspect(o Options) (Inspection, error) {
 	var in Inspection
 	b := prepare(o)
-	r := &recovery{b: b, after: o.Start.Position, queues: make(map[uint64]*rebuilt)}
+	r := newRecovery(b)
 	if err := r.restore(&o.Start); err != nil {
-		return in, err
+		return in, fmt.Errorf("%w: %w", ErrDefinitions, err)
 	}
 	segments, stats, err := journal.Inspect(journal.Options{
 		FS: o.FS, Dir: o.JournalDir, After: o.Start.Position, Log: o.Log,
 		Opening: func(j *journal.Journal) { r.j = j },
+		Replayed: func(complete bool) error {
+			in.Unknown, in.Complete = r.resolve(), complete
+			return r.number()
+		},
 	}, r)
 	if err != nil {
 		return in, err
@@ -49,6 +59,7 @@ func Inspect(o Options) (Inspection, error) {
 	slices.SortFunc(in.Queues, func(a, b InspectedQueue) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
 	})
+	in.Notices, in.Definitions = r.notices, b.Snapshot()
 	in.Segments, in.Damaged = segments, r.damage
 	in.Torn, in.Clean = stats.Recovered.Torn, stats.Recovered.Clean
 	in.Records, in.Bytes = stats.Recovered.Records, stats.Recovered.Bytes

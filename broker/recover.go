@@ -26,6 +26,8 @@ type recovery struct {
 	// by a clean stop that no start has followed. 0 means none.
 	checkpointAt, stoppedAt journal.Position
 
+	identities
+
 	restored bool          // from a checkpoint
 	scratch  []queue.Entry // of find
 	cached   *block        // whose entries are in cache, for settle
@@ -36,9 +38,9 @@ type recovery struct {
 func (b *Broker) recover() (Recovery, error) {
 	begun := time.Now()
 	var rec Recovery
-	r := &recovery{b: b, after: b.opt.Start.Position, queues: make(map[uint64]*rebuilt)}
+	r := newRecovery(b)
 	if err := r.restore(&b.opt.Start); err != nil {
-		return rec, err
+		return rec, fmt.Errorf("%w: %w", ErrDefinitions, err)
 	}
 	if b.opt.JournalDir == "" {
 		return rec, nil
@@ -46,6 +48,7 @@ func (b *Broker) recover() (Recovery, error) {
 	j, stats, err := journal.Open(journal.Options{
 		FS: b.opt.FS, Dir: b.opt.JournalDir, NoSync: b.opt.NoSync, SegmentBytes: b.opt.tuning.segmentBytes, After: b.opt.Start.Position, Log: b.log,
 		Opening:  func(j *journal.Journal) { r.j = j },
+		Replayed: r.accept,
 		OnCommit: func(journal.Position) { b.done.signal() },
 		OnRoom:   b.done.signal,
 		OnStall:  b.opt.OnStall,
@@ -58,6 +61,11 @@ func (b *Broker) recover() (Recovery, error) {
 	}
 	b.journal, b.stoppedCleanly = j, r.stoppedAt != 0
 	j.Floor(b.opt.Start.Position + 1)
+	if err := r.number(); err != nil {
+		j.Close()
+		return rec, err
+	}
+	rec.Notices = r.notices
 	rec.Bytes = stats.Recovered.Bytes
 	for _, q := range r.queues {
 		rec.Messages += r.install(q)
@@ -87,7 +95,7 @@ func (r *recovery) restore(s *Snapshot) error {
 		b.log.Warn("definitions: " + w)
 	}
 	for _, name := range s.VHosts {
-		b.addVHost(name)
+		r.addVHost(name)
 	}
 	maps.Copy(b.globals, s.Globals)
 	for vhost, m := range s.VHostMeta {
@@ -110,17 +118,7 @@ func (r *recovery) restore(s *Snapshot) error {
 			return err
 		}
 	}
-	for i := range s.Queues {
-		if err := r.queue(&s.Queues[i]); err != nil {
-			return err
-		}
-	}
-	for _, x := range s.Bindings {
-		if err := r.bind(x); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.restoreQueues(s)
 }
 
 func (r *recovery) exchange(vhost string, x *Exchange) error {
@@ -143,18 +141,33 @@ func (r *recovery) exchange(vhost string, x *Exchange) error {
 	return nil
 }
 
-func (r *recovery) queue(d *QueueDef) error {
-	b := r.b
-	v := b.vhosts[d.VHost]
+// checkQueue validates a definition and returns its vhost and settings.
+func (r *recovery) checkQueue(d *QueueDef) (*VHost, policy.Settings, error) {
+	v := r.b.vhosts[d.VHost]
 	if v == nil {
-		return fmt.Errorf("queue '%s' belongs to vhost '%s', which is not defined", d.Name, d.VHost)
-	}
-	if v.queues[d.Name] != nil {
-		return nil
+		return nil, policy.Settings{}, fmt.Errorf("queue '%s' belongs to vhost '%s', which is not defined", d.Name, d.VHost)
 	}
 	settings, bad := policy.Parse(d.Args, policy.Properties{Durable: true, AutoDelete: d.AutoDelete}, queueName(d.Name, d.VHost))
 	if bad != nil {
-		return fmt.Errorf("%s", bad.Text)
+		return nil, settings, fmt.Errorf("%s", bad.Text)
+	}
+	return v, settings, nil
+}
+
+func (r *recovery) queue(d *QueueDef) error {
+	b := r.b
+	v, settings, err := r.checkQueue(d)
+	if err != nil {
+		return err
+	}
+	holder := v.queues[d.Name]
+	switch {
+	case holder != nil && (d.ID == 0 || d.ID == holder.id):
+		return nil
+	case r.queues[d.ID] != nil:
+		return fmt.Errorf("%w: %s has id %d, which another queue uses", ErrDefinitions, queueName(d.Name, d.VHost), d.ID)
+	case holder != nil:
+		r.resolveCollision(v, holder, d)
 	}
 	if d.ID == 0 {
 		d.ID = b.nextID
@@ -186,13 +199,18 @@ func (r *recovery) bind(x route.Binding) error {
 		return nil
 	}
 	_, err := r.b.routes.Bind(x)
+	for _, x.Dest = range r.collisions[queueKey{x.VHost, x.Dest}] {
+		if err == nil && !x.ToExchange {
+			err = r.bind(x)
+		}
+	}
 	return err
 }
 
 // Topology implements journal.Replay.
 func (r *recovery) Topology(pos journal.Position, payload []byte) error {
 	if pos <= r.after {
-		return nil
+		return r.audit(payload)
 	}
 	r.b.topoPos = pos
 	c, err := decodeChange(payload)
@@ -211,16 +229,17 @@ func (r *recovery) Topology(pos journal.Position, payload []byte) error {
 			delete(b.globals, c.Name)
 		}
 		return nil
+	case opAddVHost:
+		r.addVHost(c.VHost)
+		return nil
+	case opDeclareQueue:
+		r.implyVHost(c.VHost)
 	}
 	v := b.vhosts[c.VHost]
-	if v == nil {
-		if c.Op == opAddVHost {
-			b.addVHost(c.VHost)
-		}
+	if v == nil || r.ambiguous(c) {
 		return nil
 	}
 	switch c.Op {
-	case opAddVHost:
 	case opVHostMeta:
 		v.setMeta(*c.Meta)
 	case opDeleteVHost:
@@ -277,6 +296,7 @@ func (r *recovery) applyPolicies(v *VHost) {
 // forget lets go of a deleted queue's messages.
 func (r *recovery) forget(q *Queue) {
 	r.b.timers.forget(q)
+	r.deleted[q.id] = true
 	if old := r.queues[q.id]; old != nil {
 		r.discard(old)
 		delete(r.queues, q.id)
@@ -291,7 +311,10 @@ func (r *recovery) Publish(pos journal.Position, targets []journal.Target, paylo
 	}
 	w, due := weight(uint32(len(body))), dueOf(payload)
 	for _, t := range targets {
-		q := r.queues[t.Queue]
+		q := r.queueFor(t.Queue)
+		if !a.Persistent && r.unknown[t.Queue] {
+			r.nonPersistent[t.Queue] = true
+		}
 		if q != nil && !a.Persistent && !q.q.own.Config.Quorum {
 			q.maxSeq = max(q.maxSeq, t.Seq)
 			q = nil // it was written for want of memory (see Broker.spills)

@@ -17,6 +17,13 @@ type Snapshot struct {
 	Position journal.Position
 	// NextQueueID is the journal id of the next durable queue.
 	NextQueueID uint64
+	// Directory identifies the data directory that the ids belong to; the broker does not use it.
+	Directory string
+	// Unverified means that queues may have been edited out, so an id below NextQueueID that no
+	// queue has does not prove a deletion.
+	Unverified bool
+	// Omitted are queues that were edited out. Open restores those that have messages.
+	Omitted []QueueDef
 
 	VHosts      []string
 	VHostLimits map[string]Limits

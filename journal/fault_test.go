@@ -41,7 +41,14 @@ func TestNothingIsCommittedAfterAnError(t *testing.T) {
 			t.Run(fmt.Sprintf("%s %d", c.name, nth), func(t *testing.T) {
 				mem := vfs.NewMem()
 				var fatal atomic.Int64
-				o := Options{FS: &vfs.Faults{FS: mem, Check: vfs.Fail(c.kind, nth, c.err)}, NoSync: false,
+				fail := vfs.Fail(c.kind, nth, c.err)
+				check := func(o vfs.Op) error {
+					if strings.Contains(o.Name, "extent-") {
+						return nil // commits do not depend on it
+					}
+					return fail(o)
+				}
+				o := Options{FS: &vfs.Faults{FS: mem, Check: check}, NoSync: false,
 					OnFatal: func(error) { fatal.Add(1) }, SegmentBytes: 1 << 20, manual: true}
 				j, _ := mustOpen(t, o)
 				var all []entry

@@ -178,7 +178,7 @@ func TestGrowingSegmentEndsEarly(t *testing.T) {
 	j, _ := mustOpen(t, Options{FS: mem, manual: true})
 	publish(j, "1", Target{1, 1, 0})
 	j.step(false)
-	if names, _ := mem.List("journal"); len(names) != 1 {
+	if names, _ := mem.List("journal"); len(names) != 2 { // the segment and the extent file
 		t.Fatalf("the first commit made %v", names)
 	}
 	j.keepOnce()

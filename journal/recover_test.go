@@ -166,7 +166,9 @@ func TestDamage(t *testing.T) {
 
 func lastOf(all map[string][]byte) (last string) {
 	for name := range all {
-		last = max(last, name)
+		if strings.HasSuffix(name, segmentSuffix) {
+			last = max(last, name)
+		}
 	}
 	return last
 }
@@ -291,10 +293,10 @@ func TestAfter(t *testing.T) {
 			want = written(t, mem)
 		}
 		o := Options{FS: mem, SegmentBytes: 8 << 10, After: 3_000_000, manual: true}
-		for range 2 {
+		for start := range 2 {
 			j, r := mustOpen(t, o)
 			r.expect(t, want)
-			if len(r.damage) > 0 {
+			if len(r.damage) != 1-start { // the first start reports the loss
 				t.Fatal(r.damage)
 			}
 			e := publish(j, "after", Target{1, uint64(len(want) + 1000), 0})

@@ -21,6 +21,9 @@ type Options struct {
 	Loops int
 	// MaxConns bounds the connections; one more is closed at once and counted. Default: no bound.
 	MaxConns int
+	// MaxSockets bounds connections and TLS handshakes together. Further TCP clients wait, and
+	// WebSocket upgrades get 503. Default: no bound.
+	MaxSockets int
 	// High and Low are the marks of a connection's backlog in bytes: from High on it is not
 	// Writable, and below Low it is told OnDrained. Default 1 MiB and half of High. They bound
 	// memory only as far as sessions ask Writable.
@@ -167,6 +170,10 @@ func (s *Server) accept(ln net.Listener, serve func(net.Conn) error, rested func
 			return
 		}
 		if err == nil {
+			if !s.awaitSocket(ln, nc) {
+				nc.Close()
+				return
+			}
 			err = serve(nc)
 		}
 		rest := acceptPause
@@ -215,7 +222,8 @@ func (s *Server) refuse(nc net.Conn) {
 func (s *Server) admitReader() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.noListen || s.full() {
+	// Each listener can pass awaitSocket at the same moment; only WebSockets exceed that margin.
+	if s.noListen || s.full() || s.outOfSockets(len(s.listeners)) {
 		s.rejected.Add(1)
 		return false
 	}
@@ -228,7 +236,7 @@ func (s *Server) admitReader() bool {
 func (s *Server) closedOrFull() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.noListen || s.full()
+	return s.noListen || s.full() || s.outOfSockets(0)
 }
 
 // zoned addresses are kept from gnet: it puts the memory of the zone's name, which package net

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -38,9 +39,16 @@ func TestFindingsAreListed(t *testing.T) {
 			told[strings.TrimSpace(code)] = strings.TrimSpace(severities[min(i, len(severities)-1)])
 		}
 	}
-	source, err := os.ReadFile("report.go")
-	if err != nil {
-		t.Fatal(err)
+	var source []byte
+	names, _ := filepath.Glob("report*.go")
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.HasSuffix(name, "_test.go") {
+			source = append(source, text...)
+		}
 	}
 	made := map[string]string{}
 	severity := map[string]string{"Critical": api.Critical, "Warning": api.Warning, "Note": api.Note}

@@ -44,6 +44,10 @@ type Options struct {
 	Spans     func() SpanStats  // what became of spans; nil: there are none
 	Network   func() Network    // what connections did; nil: not known
 	Control   Control           // changes how the broker runs; nil: nobody may
+	Storage   func() Storage    // the state of the data directory; nil: not known
+
+	// MaxSockets is the listener's share of the open-file limit; further clients wait. 0: no limit.
+	MaxSockets int
 }
 
 // Control changes how the broker runs, until its next start. Any goroutine.
@@ -68,6 +72,7 @@ type Resources struct {
 	MemoryLimit, DiskFreeLimit  int64 // bytes, 0: none
 	MemoryAlarm, DiskAlarm      bool
 	Connections, MaxConnections int // MaxConnections 0: no limit
+	MaxSockets                  int // connections that the open-file limit allows, 0: no limit
 }
 
 // SpanStats are what became of spans since the start.
@@ -209,6 +214,7 @@ func (s *Server) accept() {
 			time.Sleep(acceptPause)
 			continue
 		}
+		s.awaitSocket()
 		s.add(c.(*net.TCPConn))
 	}
 }

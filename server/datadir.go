@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/datadir"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt"
 )
@@ -26,40 +26,30 @@ func (s *Server) open() error {
 		OnReplay:        s.opt.OnReplay,
 		Codecs:          codecs,
 	}
-	var file, diskDir string
-	if !s.opt.Ephemeral {
-		dir := s.opt.Data
-		if err := s.claim(dir); err != nil {
+	var dir *datadir.Dir
+	var diskDir string
+	open := broker.Open
+	if s.opt.Ephemeral {
+		datadir.AddDefaultVHost(&o.Start)
+	} else {
+		diskDir = s.opt.Data
+		if err := s.claim(diskDir); err != nil {
 			return err
 		}
-		diskDir = dir
-		s.checkDisk(dir)
-		file = filepath.Join(dir, "definitions.json")
-		start, err := definitions.Load(vfs.OS{}, file)
-		if err != nil {
-			return fmt.Errorf("%w; restore it from a backup, or move it away to start without topology and users", err)
-		}
-		o.Start = start
-		if o.FS = s.opt.fs; o.FS == nil {
-			o.FS = vfs.OS{}
-		}
-		o.JournalDir = filepath.Join(dir, "journal")
+		s.checkDisk(diskDir)
+		dir = &datadir.Dir{FS: vfs.OS{}, Path: diskDir}
+		o.FS, open = s.opt.fs, dir.Open
 	}
-	fresh := len(o.Start.VHosts) == 0
-	if fresh {
-		o.Start.VHosts = []string{"/"}
-		o.Start.VHostMeta = map[string]broker.VHostMeta{"/": {Description: "Default virtual host"}} // as RabbitMQ's
-	}
-	s.saver = newSaver(file, s.log)
+	s.saver = newSaver(dir, s.log)
 	o.OnChange = s.saver.changed
 	alarms := newAlarms(s.log, systemProbe(), s.opt.MemoryLimit, s.opt.DiskFreeLimit, diskDir)
 	o.OnStall, o.OnGrowth = alarms.stalled, alarms.poke
 	if s.trace(); s.spans != nil {
 		o.Tracer = s.spans
 	}
-	b, rec, err := broker.Open(o)
+	b, rec, err := open(o)
 	if err != nil {
-		return fmt.Errorf("recover %s: %w", s.opt.Data, err)
+		return err
 	}
 	s.broker = b
 	s.alarms = alarms
@@ -75,16 +65,39 @@ func (s *Server) open() error {
 		return err
 	}
 	if len(b.Users().Users()) == 0 {
+		if dir != nil && rec.Queues > 0 {
+			const notice = "the definitions have no user, so the default user was created"
+			s.log.Warn(notice, "user", s.opt.DefaultUser)
+			dir.Notices = append(dir.Notices, notice)
+		}
 		if err := b.AddFirstUser(s.opt.DefaultUser, s.opt.DefaultPass); err != nil {
 			return fmt.Errorf("create user '%s': %w", s.opt.DefaultUser, err)
 		}
 	}
-	if fresh {
-		if err := s.saver.now(); err != nil {
-			return err
-		}
+	if dir == nil || !dir.Unsaved {
+		return nil
 	}
-	return nil
+	if err = s.saver.now(); err != nil && !dir.New {
+		s.saver.changed() // logs the error and retries; consumers must be able to drain a full disk
+		return nil
+	}
+	return err
+}
+
+// storage is what the health report shows of the data directory.
+func (s *Server) storage() (st mgmt.Storage) {
+	dir := s.saver.dir
+	if dir == nil {
+		return st
+	}
+	if err := s.saver.failure.Load(); err != nil {
+		st.SaveError = *err
+	}
+	st.Notices = dir.Notices
+	for _, l := range dir.Losses() {
+		st.Losses = append(st.Losses, mgmt.Loss{Time: l.Time, File: l.File, Reason: l.Reason})
+	}
+	return st
 }
 
 // leastDisk is what the journal needs before it takes any messages, in bytes: a segment, and what is kept for when the
@@ -93,7 +106,7 @@ const leastDisk = 64 << 20
 
 // checkDisk warns, before the first start in dir has taken any of the disk, when that has no room for it.
 func (s *Server) checkDisk(dir string) {
-	if old, err := os.ReadDir(filepath.Join(dir, "journal")); err != nil || len(old) > 0 {
+	if old, _ := os.ReadDir(filepath.Join(dir, "journal")); len(old) > 0 {
 		return
 	}
 	free, err := systemProbe().diskFree(dir)
@@ -105,7 +118,7 @@ func (s *Server) checkDisk(dir string) {
 
 // claim makes the data directory and locks it for this process.
 func (s *Server) claim(dir string) error {
-	if err := os.MkdirAll(filepath.Join(dir, "journal"), 0o750); err != nil {
+	if err := (vfs.OS{}).MakeDir(filepath.Clean(dir)); err != nil {
 		return dataError(dir, err)
 	}
 	lock, err := vfs.Lock(filepath.Join(dir, "firemq.lock"))
@@ -116,10 +129,7 @@ func (s *Server) claim(dir string) error {
 		return dataError(dir, err)
 	}
 	s.lock = lock
-	if err := definitions.CheckFormat(vfs.OS{}, filepath.Join(dir, "node.json")); err != nil {
-		return err
-	}
-	return definitions.WriteFormat(vfs.OS{}, filepath.Join(dir, "node.json"))
+	return nil
 }
 
 func dataError(dir string, err error) error {

@@ -3,12 +3,13 @@ package server
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/datadir"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -18,30 +19,56 @@ type Inspection = broker.Inspection
 // Inspect reads a data directory that no broker uses and verifies every checksum in it. It changes
 // nothing but the lock file.
 func Inspect(dir string) (Inspection, error) {
-	var none Inspection
-	if _, err := os.Stat(filepath.Join(dir, "node.json")); err != nil {
-		if errors.Is(err, fs.ErrNotExist) {
-			return none, fmt.Errorf("%s is not a data directory of FireMQ: it has no node.json", dir)
+	r, err := Diagnose(dir)
+	return r.Inspection, err
+}
+
+// Diagnosis is an Inspection together with the state of the other files in the directory.
+type Diagnosis = datadir.Report
+
+// Diagnose is Inspect, and also reports earlier losses and whether a broker would refuse to start.
+func Diagnose(dir string) (Diagnosis, error) {
+	d, lock, err := lockStopped(dir)
+	if err != nil {
+		return Diagnosis{}, err
+	}
+	defer lock.Close()
+	return d.Inspect(broker.Options{Codecs: codecs})
+}
+
+type (
+	// RepairOptions control Repair. With the zero value it keeps every message.
+	RepairOptions = datadir.RepairOptions
+	// QueueName is a value of RepairOptions.Assign.
+	QueueName = datadir.QueueName
+)
+
+// Repair makes the data directory of a stopped broker consistent, and describes each step.
+func Repair(dir string, o RepairOptions) (steps []string, err error) {
+	d, lock, err := lockStopped(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer lock.Close()
+	return d.Repair(broker.Options{Codecs: codecs}, o)
+}
+
+// lockStopped locks an existing data directory.
+func lockStopped(dir string) (*datadir.Dir, io.Closer, error) {
+	_, err := os.Stat(filepath.Join(dir, "node.json"))
+	if errors.Is(err, fs.ErrNotExist) {
+		if segments, _ := fs.Glob(os.DirFS(dir), "journal/*.seg"); len(segments) == 0 {
+			return nil, nil, fmt.Errorf("%s is not a data directory of FireMQ: it has no node.json", dir)
 		}
-		return none, dataError(dir, err)
+	} else if err != nil {
+		return nil, nil, dataError(dir, err)
 	}
 	lock, err := vfs.Lock(filepath.Join(dir, "firemq.lock"))
 	if err != nil {
 		if errors.Is(err, vfs.ErrInUse) {
-			return none, fmt.Errorf("data directory %s is in use by a broker: stop it first", dir)
+			return nil, nil, fmt.Errorf("data directory %s is in use by a broker: stop it first", dir)
 		}
-		return none, dataError(dir, err)
+		return nil, nil, dataError(dir, err)
 	}
-	defer lock.Close()
-	if err := definitions.CheckFormat(vfs.OS{}, filepath.Join(dir, "node.json")); err != nil {
-		return none, err
-	}
-	start, err := definitions.Load(vfs.OS{}, filepath.Join(dir, "definitions.json"))
-	if err != nil {
-		return none, err
-	}
-	if len(start.VHosts) == 0 {
-		start.VHosts = []string{"/"}
-	}
-	return broker.Inspect(broker.Options{FS: vfs.OS{}, JournalDir: filepath.Join(dir, "journal"), Start: start, Codecs: codecs})
+	return &datadir.Dir{FS: vfs.OS{}, Path: dir}, lock, nil
 }

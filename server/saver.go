@@ -3,11 +3,11 @@ package server
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/definitions"
-	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/internal/datadir"
 )
 
 // A change of topology waits for others before definitions.json is rewritten, which takes the longer the more there is in it: so
@@ -25,18 +25,19 @@ func saveAfter(took time.Duration) time.Duration {
 
 // saver rewrites definitions.json shortly after a durable change.
 type saver struct {
-	file string // "": nothing is kept
+	dir  *datadir.Dir // nil: nothing is kept
 	log  *slog.Logger
 	b    *broker.Broker // set by start
 	wake chan struct{}  // holds one token: something changed
 	quit chan struct{}
 	over chan struct{}
 
-	writing sync.Mutex // held by now: the outermost lock
+	writing sync.Mutex            // held by now: the outermost lock
+	failure atomic.Pointer[error] // result of the last save; nil before the first
 }
 
-func newSaver(file string, log *slog.Logger) *saver {
-	return &saver{file: file, log: log, wake: make(chan struct{}, 1), quit: make(chan struct{}), over: make(chan struct{})}
+func newSaver(dir *datadir.Dir, log *slog.Logger) *saver {
+	return &saver{dir: dir, log: log, wake: make(chan struct{}, 1), quit: make(chan struct{}), over: make(chan struct{})}
 }
 
 // changed asks for a rewrite. Any goroutine; never blocks.
@@ -79,17 +80,18 @@ func (s *saver) run() {
 // now rewrites the file with the state at this moment. A start calls it beside the goroutine, which a change of that
 // start may have woken: two at once would write the same file beside definitions.json, and the later of their states
 // might not be the one that stays.
-func (s *saver) now() error {
-	if s.file == "" {
+func (s *saver) now() (err error) {
+	if s.dir == nil {
 		return nil
 	}
 	s.writing.Lock()
 	defer s.writing.Unlock()
+	defer func() { s.failure.Store(&err) }()
 	snap := s.b.Snapshot()
 	if err := s.b.Commit(&snap); err != nil {
 		return err
 	}
-	if err := definitions.Save(vfs.OS{}, s.file, &snap); err != nil {
+	if err := s.dir.Save(&snap); err != nil {
 		return err
 	}
 	s.b.Saved(&snap)

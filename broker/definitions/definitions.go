@@ -135,6 +135,8 @@ type own struct {
 	Position    uint64    `json:"journal_position"`
 	NextQueueID uint64    `json:"next_queue_id"`
 	Queues      []queueID `json:"queues"`
+	Directory   string    `json:"directory,omitempty"`
+	Checksum    string    `json:"checksum,omitempty"`
 	// Args holds the arguments of exchanges, queues and bindings as field tables, in
 	// their order here: JSON alone loses the types of numbers.
 	ExchangeArgs, QueueArgs, BindingArgs [][]byte
@@ -188,7 +190,15 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	d.object("firemq")
 	d.value("journal_position", s.Position)
 	d.value("next_queue_id", s.NextQueueID)
-	listOf(d, "queues", s.Queues, func(q *broker.QueueDef) queueID { return queueID{q.VHost, q.Name, q.ID} })
+	o := own{Directory: s.Directory, Position: s.Position, NextQueueID: s.NextQueueID, Queues: make([]queueID, len(s.Queues))}
+	for i, q := range s.Queues {
+		o.Queues[i] = queueID{q.VHost, q.Name, q.ID}
+	}
+	listOf(d, "queues", o.Queues, as)
+	if o.Directory != "" {
+		d.value("directory", o.Directory)
+	}
+	d.value("checksum", o.checksum())
 	listOf(d, "ExchangeArgs", s.Exchanges, func(x *broker.ExchangeDef) []byte { return encoded(x.Args) })
 	listOf(d, "QueueArgs", s.Queues, func(q *broker.QueueDef) []byte { return encoded(q.Args) })
 	listOf(d, "BindingArgs", s.Bindings, func(r *route.Binding) []byte { return encoded(r.Args) })
@@ -225,7 +235,9 @@ func arguments(t table.Table) map[string]any {
 	if len(t) == 0 {
 		return noArguments
 	}
-	return t.Map()
+	m := t.Map()
+	finite(m)
+	return m
 }
 
 // Decode reads a document written by Encode or exported by RabbitMQ.
@@ -242,6 +254,8 @@ func Decode(p []byte) (broker.Snapshot, error) {
 		o = &own{}
 	}
 	s.Position, s.NextQueueID = o.Position, o.NextQueueID
+	s.Directory, s.Unverified = o.Directory, o.Checksum != o.checksum()
+	exchangeArgs, bindingArgs := typedArguments{encoded: o.ExchangeArgs}, typedArguments{encoded: o.BindingArgs}
 	f.users(&s.Users)
 	for _, v := range f.VHosts {
 		s.VHosts = append(s.VHosts, v.Name)
@@ -256,7 +270,7 @@ func Decode(p []byte) (broker.Snapshot, error) {
 		return s, err
 	}
 	for i, x := range f.Exchanges {
-		args, err := argumentsOf(x.Arguments, o.ExchangeArgs, i, len(f.Exchanges))
+		args, err := exchangeArgs.resolve(x.Arguments, i)
 		if err != nil {
 			return s, fmt.Errorf("exchange '%s' in vhost '%s': arguments: %w", x.Name, x.VHost, err)
 		}
@@ -265,22 +279,11 @@ func Decode(p []byte) (broker.Snapshot, error) {
 				Name: x.Name, Type: x.Type, Durable: true, AutoDelete: x.AutoDelete, Internal: x.Internal, Args: args}})
 		}
 	}
-	ids := make(map[[2]string]uint64, len(o.Queues))
-	for _, q := range o.Queues {
-		ids[[2]string{q.VHost, q.Name}] = q.ID
-	}
-	for i, q := range f.Queues {
-		args, err := argumentsOf(q.Arguments, o.QueueArgs, i, len(f.Queues))
-		if err != nil {
-			return s, fmt.Errorf("queue '%s' in vhost '%s': arguments: %w", q.Name, q.VHost, err)
-		}
-		if q.Durable {
-			s.Queues = append(s.Queues, broker.QueueDef{
-				VHost: q.VHost, Name: q.Name, ID: ids[[2]string{q.VHost, q.Name}], AutoDelete: q.AutoDelete, Args: args})
-		}
+	if err := f.queues(&s, o); err != nil {
+		return s, err
 	}
 	for i, r := range f.Bindings {
-		args, err := argumentsOf(r.Arguments, o.BindingArgs, i, len(f.Bindings))
+		args, err := bindingArgs.resolve(r.Arguments, i)
 		if err != nil {
 			return s, fmt.Errorf("binding of '%s' in vhost '%s': arguments: %w", r.Destination, r.VHost, err)
 		}
@@ -288,17 +291,6 @@ func Decode(p []byte) (broker.Snapshot, error) {
 			VHost: r.VHost, Source: r.Source, ToExchange: r.DestinationType == "exchange", Dest: r.Destination, Key: r.RoutingKey, Args: args})
 	}
 	return s, nil
-}
-
-// argumentsOf prefers the typed arguments, when the list is whole.
-func argumentsOf(m map[string]any, typed [][]byte, i, n int) (table.Table, error) {
-	if len(typed) == n {
-		if len(typed[i]) == 0 {
-			return nil, nil
-		}
-		return table.Decode(typed[i])
-	}
-	return table.FromMap(m)
 }
 
 // maxBytes is more than the topology of any broker takes: a larger file is something else.
@@ -327,29 +319,56 @@ func Save(fsys vfs.FS, path string, s *broker.Snapshot) error {
 
 // CheckFormat reads node.json, or writes it for a new directory. A newer format is refused.
 func CheckFormat(fsys vfs.FS, path string) error {
-	p, err := vfs.ReadFile(fsys, path, maxBytes)
-	if errors.Is(err, fs.ErrNotExist) {
+	format, err := ReadFormat(fsys, path)
+	if err == nil && format == 0 {
 		return WriteFormat(fsys, path)
 	}
+	return err
+}
+
+// ReadFormat returns the format in node.json, or 0 if there is no such file. A newer format is refused.
+func ReadFormat(fsys vfs.FS, path string) (int, error) {
+	p, err := vfs.ReadFile(fsys, path, maxBytes)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
 	if err != nil {
-		return fmt.Errorf("read %s: %w", path, err)
+		return 0, fmt.Errorf("read %s: %w", path, err)
 	}
 	var n struct {
 		Format int `json:"format"`
 	}
 	if err := json.Unmarshal(p, &n); err != nil || n.Format < 1 {
-		return fmt.Errorf("%s does not say which format the data directory has: this is no FireMQ data directory, or the file is damaged; choose another with --data", path)
+		return 0, fmt.Errorf("%s does not say which format the data directory has: this is no FireMQ data directory, or the file is damaged; choose another with --data", path)
 	}
 	if n.Format > Format {
-		return fmt.Errorf("the data directory has format %d and this version reads up to %d: start the newer version that wrote it", n.Format, Format)
+		return 0, fmt.Errorf("the data directory has format %d and this version reads up to %d: start the newer version that wrote it", n.Format, Format)
 	}
-	return nil
+	return n.Format, nil
 }
 
 // WriteFormat records the current format in node.json, after which older releases refuse the
 // directory.
 func WriteFormat(fsys vfs.FS, path string) error {
-	return vfs.WriteFile(fsys, path, fmt.Appendf(nil, "{\"format\": %d}\n", Format))
+	content := fmt.Appendf(nil, "{\"format\": %d}\n", Format)
+	err := vfs.WriteFile(fsys, path, content)
+	if !vfs.Full(err) {
+		return err
+	}
+	// A broker must start on a full disk so that consumers can free space. Changing one digit in
+	// place is atomic and needs no new block.
+	f, openErr := fsys.OpenWrite(path)
+	if openErr != nil {
+		return err
+	}
+	defer f.Close()
+	if size, _ := f.Size(); size != int64(len(content)) {
+		return err
+	}
+	if _, err = f.WriteAt(content, 0); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // putUsers writes users and permissions.

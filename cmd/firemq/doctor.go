@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -27,8 +28,8 @@ running.
 
 With --data it checks the data directory of a stopped broker instead: it reads all of the journal,
 verifies every checksum, and prints segments, queues, live and dead bytes and every damage. It
-changes nothing. The exit status is 1 if something is damaged. A segment that an earlier start found damaged and
-moved aside is mentioned.`,
+changes nothing. The exit status is 1 if data is damaged or missing, if an earlier start recorded a
+loss in losses.json, or if the directory needs "firemq repair".`,
 		Example: `  firemq doctor
   firemq doctor --data /var/lib/firemq`,
 		Args: noArgs,
@@ -36,7 +37,7 @@ moved aside is mentioned.`,
 			if data == "" {
 				return checkMachine(t)
 			}
-			in, err := server.Inspect(data)
+			in, err := server.Diagnose(data)
 			if err != nil {
 				return err
 			}
@@ -55,7 +56,7 @@ func checkMachine(t terminal) error {
 	if soft, hard, ok := fileLimit(); ok {
 		advice := ""
 		if hard < 65536 {
-			advice = "; raise the hard limit to 65536 for many connections or large backlogs"
+			advice = "; raise the hard limit to 65536 for many connections"
 		}
 		fmt.Fprintf(t.out, "Open files        soft limit %d, hard limit %d%s\n", soft, hard, advice)
 	}
@@ -104,7 +105,7 @@ func runningBroker(address string) string {
 	return "what listens on the default AMQP port is not a broker"
 }
 
-func reportData(t terminal, dir string, in *server.Inspection) error {
+func reportData(t terminal, dir string, in *server.Diagnosis) error {
 	stopped := "shut down cleanly"
 	if !in.Clean {
 		stopped = "not shut down: it crashed or was killed"
@@ -147,12 +148,34 @@ func reportData(t terminal, dir string, in *server.Inspection) error {
 		fmt.Fprintf(t.out, "NOTE %s was damaged when the broker started, and moved aside: what only it had is lost; nothing reads it any more, keep or delete it\n",
 			filepath.Join(dir, "journal", file))
 	}
-	if len(in.Damaged) == 0 {
+	for _, notice := range in.Notices {
+		fmt.Fprintf(t.out, "NOTE at the next start: %s\n", printable(notice))
+	}
+	if in.Unsaved {
+		fmt.Fprintln(t.out, "NOTE definitions.json could not be saved at shutdown; the journal has the changes, and the log has the cause")
+	}
+	for _, q := range in.Unknown {
+		fmt.Fprintf(t.out, "UNKNOWN queue id %d: %s, %d bytes\n", q.ID, count(q.Messages, "message"), q.Bytes)
+	}
+	lost := false
+	for _, l := range in.Losses {
+		if !slices.Contains(aside, l.File+".damaged") { // those have a note above
+			lost = true
+			fmt.Fprintf(t.out, "LOSS found at %s: %s %s\n", l.Time.Format(time.RFC3339), l.File, printable(l.Reason))
+		}
+	}
+	if lost {
+		fmt.Fprintf(t.out, "Delete %s to acknowledge these losses.\n", filepath.Join(dir, "losses.json"))
+	}
+	if len(in.Damaged) == 0 && !lost && in.Refusal == nil {
 		fmt.Fprintln(t.out, "No damage.")
 		return nil
 	}
 	for _, d := range in.Damaged {
 		fmt.Fprintf(t.out, "DAMAGE %s offset %d, %d bytes: %s\n", d.File, d.Offset, d.Bytes, d.Reason)
+	}
+	if in.Refusal != nil {
+		return in.Refusal
 	}
 	return errDamage
 }

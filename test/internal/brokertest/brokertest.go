@@ -106,6 +106,8 @@ func Main(run func() int) int {
 type Options struct {
 	Data  string   // data directory; "" keeps everything in memory
 	Flags []string // further flags, behind those of this package
+
+	OpenFiles int // soft and hard limit of open files, set through sh; 0 inherits it
 }
 
 // Broker is one running firemq process. Its methods are for the test's goroutine.
@@ -171,6 +173,10 @@ func start(bin string, o Options) (*Broker, error) {
 		args = append(args, "--ephemeral")
 	} else {
 		args = append(args, "--data", o.Data)
+	}
+	if o.OpenFiles > 0 {
+		script := fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, o.OpenFiles)
+		bin, args = "sh", append([]string{"-c", script, bin}, args...)
 	}
 	b := &Broker{out: newOutput(), exited: make(chan struct{})}
 	b.cmd = exec.Command(bin, append(args, o.Flags...)...)

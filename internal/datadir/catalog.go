@@ -1,0 +1,140 @@
+package datadir
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// The catalog is the journal's own copy of definitions.json: the same bytes, then a line with
+// their SHA-256. Operators edit, replace and restore definitions.json, but not the catalog.
+const (
+	trailerFormat = "\n%x\n"
+	trailerBytes  = 2*sha256.Size + 2
+)
+
+// Save writes definitions.json, then the catalog. In that order a crash never leaves a
+// definitions.json that looks like an old backup. Calls must not overlap.
+func (d *Dir) Save(s *broker.Snapshot) error {
+	s.Directory = d.id
+	return vfs.WriteFileFrom(d.FS, d.path(catalogFile), func(catalog io.Writer) error {
+		sum := sha256.New()
+		err := vfs.WriteFileFrom(d.FS, d.path(definitionsFile), func(w io.Writer) error {
+			return definitions.Encode(io.MultiWriter(w, catalog, sum), s)
+		})
+		if err == nil {
+			_, err = fmt.Fprintf(catalog, trailerFormat, sum.Sum(nil))
+		}
+		return err
+	})
+}
+
+// catalogDocument verifies a catalog and returns its document, or nil.
+func catalogDocument(p []byte) []byte {
+	n := len(p) - trailerBytes
+	if n <= 0 || string(p[n:]) != fmt.Sprintf(trailerFormat, sha256.Sum256(p[:n])) {
+		return nil
+	}
+	return p[:n]
+}
+
+// source is the outcome of comparing definitions.json with the catalog.
+type source struct {
+	snapshot  broker.Snapshot
+	current   bool // both files are the same
+	absent    bool // neither file has definitions
+	noCatalog bool // the catalog is missing
+	replaced  bool // definitions.json exists but is not used
+	notices   []string
+}
+
+// load chooses the definitions to start with. With skipFile it disregards definitions.json.
+func (d *Dir) load(skipFile bool) (*source, error) {
+	document, fileErr := d.read(definitionsFile)
+	stored, catalogErr := d.read(catalogFile)
+	if err := errors.Join(fileErr, catalogErr); err != nil {
+		return nil, err
+	}
+	src := &source{noCatalog: stored == nil}
+	notice := func(text string) { src.notices = append(src.notices, text) }
+	copied := catalogDocument(stored)
+	if copied == nil && stored != nil {
+		notice(catalogFile + " is damaged and is not used")
+	}
+	var catalog, file broker.Snapshot
+	var err error
+	if copied != nil {
+		if catalog, err = definitions.Decode(copied); err != nil {
+			return nil, fmt.Errorf("read %s: %w", d.path(catalogFile), err)
+		}
+	}
+	src.snapshot, src.current = catalog, copied != nil && bytes.Equal(copied, document)
+	if src.current {
+		return src, nil
+	}
+	if document == nil || skipFile {
+		src.absent, src.replaced = copied == nil, document != nil
+		if src.replaced {
+			notice(definitionsFile + " is invalid; it is kept as " + replacedFile)
+		} else if !src.absent {
+			notice(definitionsFile + " is missing; it is restored from " + catalogFile)
+		}
+		return src, nil
+	}
+	if file, err = definitions.Decode(document); err != nil {
+		return nil, &InconsistentError{d.Path, fmt.Errorf("%s is damaged: %w", definitionsFile, err)}
+	}
+	own := file.Directory == catalog.Directory
+	format1 := file.Directory == "" && file.Position > 0
+	switch {
+	case copied == nil:
+		src.snapshot = file
+	case (own || format1) && file.Position < catalog.Position:
+		src.replaced = true
+		notice(definitionsFile + " is older than the journal; it is restored from " + catalogFile +
+			", and the older file is kept as " + replacedFile)
+	case own && !file.Unverified && (file.Position > catalog.Position || file.NextQueueID > catalog.NextQueueID):
+		src.snapshot = file // a save was interrupted, or the catalog is from a backup
+	default:
+		if !own {
+			notice(definitionsFile + " was not written for this journal; queues are matched by name")
+			if len(file.Users.Users) == 0 {
+				file.Users = catalog.Users // or the start would create the default user
+			}
+		}
+		rebase(&file, &catalog)
+		src.snapshot = file
+	}
+	return src, nil
+}
+
+// rebase ties an edited or foreign document to the journal, using only the catalog's ids.
+func rebase(file, catalog *broker.Snapshot) {
+	type key struct{ vhost, name string }
+	file.Directory, file.Position, file.NextQueueID = catalog.Directory, catalog.Position, catalog.NextQueueID
+	file.Unverified, file.Omitted = false, nil
+	unmatched := make(map[key]uint64, len(catalog.Queues))
+	for _, q := range catalog.Queues {
+		unmatched[key{q.VHost, q.Name}] = q.ID
+	}
+	for i, q := range file.Queues {
+		file.Queues[i].ID = unmatched[key{q.VHost, q.Name}]
+		delete(unmatched, key{q.VHost, q.Name})
+	}
+	for _, q := range catalog.Queues {
+		if unmatched[key{q.VHost, q.Name}] != 0 {
+			file.Omitted = append(file.Omitted, q)
+		}
+	}
+	for _, b := range catalog.Bindings {
+		if !b.ToExchange && unmatched[key{b.VHost, b.Dest}] != 0 {
+			file.Bindings = append(file.Bindings, b)
+		}
+	}
+}

@@ -1,0 +1,162 @@
+// Package datadir keeps the files of a data directory consistent with each other. It decides which
+// definitions a broker starts with, saves them, records losses, and repairs a directory that a
+// broker refuses. docs/storage.md describes the rules.
+package datadir
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"sync"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/journal"
+)
+
+const (
+	nodeFile        = "node.json"
+	definitionsFile = "definitions.json"
+	replacedFile    = "definitions.json.replaced"
+	lossFile        = "losses.json"
+	journalDir      = "journal"
+	catalogFile     = "journal/catalog"
+	checkpointFile  = "journal/checkpoint"
+
+	maxFileBytes = 4 << 30
+)
+
+// Dir is a data directory. The caller holds its lock.
+type Dir struct {
+	FS   vfs.FS
+	Path string
+
+	// Set by Open.
+	New     bool     // the directory had no definitions
+	Unsaved bool     // the files must be rewritten even if no definition changes
+	Notices []string // corrections to files; they name no vhost or queue
+
+	id string // tells this directory's definitions from those of another
+
+	mu         sync.Mutex
+	unrecorded []Loss // losses that could not be written; guarded by mu
+}
+
+func (d *Dir) path(name string) string { return filepath.Join(d.Path, filepath.FromSlash(name)) }
+
+// read returns nil for a missing file. Any other error says nothing about the file's content.
+func (d *Dir) read(name string) ([]byte, error) {
+	p, err := vfs.ReadFile(d.FS, d.path(name), maxFileBytes)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read %s: %w", d.path(name), err)
+	}
+	return p, nil
+}
+
+// InconsistentError reports a directory that a broker cannot open without risking data.
+type InconsistentError struct {
+	Path  string
+	Cause error
+}
+
+func (e *InconsistentError) Error() string {
+	return fmt.Sprintf("data directory %s is inconsistent and was not changed: %v; "+
+		"restore %s from a current backup, or run: firemq repair --data %s",
+		e.Path, e.Cause, definitionsFile, e.Path)
+}
+
+func (e *InconsistentError) Unwrap() error { return e.Cause }
+
+var errNoDefinitions = errors.New(definitionsFile +
+	" is missing, and the journal no longer has all users, queues and bindings")
+
+// Open recovers a broker from the directory. It sets o.JournalDir and o.Start, and o.FS if that is
+// nil. No file changes until the content of the directory has been accepted.
+func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
+	log := cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	format, err := definitions.ReadFormat(d.FS, d.path(nodeFile))
+	if err != nil {
+		return nil, broker.Recovery{}, err
+	}
+	src, err := d.load(false)
+	if err != nil {
+		return nil, broker.Recovery{}, err
+	}
+	d.configure(&o, src)
+	o.OnReplayed = func(complete bool, damage []journal.Damage) error {
+		if src.absent && !complete {
+			return errNoDefinitions
+		}
+		if err := d.upgrade(format); err != nil {
+			return err
+		}
+		// Recovery is about to remove the evidence.
+		d.recordLosses(damage, log)
+		return d.keepReplaced(src)
+	}
+	b, rec, err := broker.Open(o)
+	if unknown, ok := errors.AsType[*broker.UnknownQueuesError](err); ok {
+		return nil, rec, &InconsistentError{d.Path, unknown}
+	}
+	switch {
+	case errors.Is(err, errNoDefinitions):
+		return nil, rec, &InconsistentError{d.Path, errNoDefinitions}
+	case errors.Is(err, broker.ErrDefinitions):
+		return nil, rec, &InconsistentError{d.Path, err}
+	case err != nil:
+		return nil, rec, fmt.Errorf("recover %s: %w", d.Path, err)
+	}
+	d.recordLosses(rec.Damaged, log)
+	if format >= 2 && src.noCatalog && !src.absent {
+		src.notices = append(src.notices, catalogFile+" is missing; "+definitionsFile+" is used instead")
+	}
+	if src.absent && rec.Queues > 0 {
+		src.notices = append(src.notices, definitionsFile+" is missing; it is rebuilt from the journal")
+	}
+	d.New, d.Notices = src.absent, src.notices
+	d.Unsaved = !src.current || len(rec.Notices) > 0
+	for _, notice := range append(rec.Notices[:len(rec.Notices):len(rec.Notices)], src.notices...) {
+		log.Warn("data directory corrected", "directory", d.Path, "reason", notice)
+	}
+	if n := len(rec.Notices); n > 0 {
+		d.Notices = append(d.Notices, fmt.Sprintf("queues were restored or renamed (%d); the log names them", n))
+	}
+	return b, rec, nil
+}
+
+func (d *Dir) configure(o *broker.Options, src *source) {
+	if o.FS == nil {
+		o.FS = d.FS
+	}
+	o.JournalDir, o.Start = d.path(journalDir), src.snapshot
+	AddDefaultVHost(&o.Start)
+	d.id = cmp.Or(o.Start.Directory, rand.Text())
+}
+
+// AddDefaultVHost adds RabbitMQ's default vhost to definitions that have no vhost.
+func AddDefaultVHost(s *broker.Snapshot) {
+	if len(s.VHosts) == 0 {
+		s.VHosts = []string{"/"}
+		s.VHostMeta = map[string]broker.VHostMeta{"/": {Description: "Default virtual host"}}
+	}
+}
+
+func (d *Dir) upgrade(format int) error {
+	if format == definitions.Format {
+		return nil
+	}
+	return definitions.WriteFormat(d.FS, d.path(nodeFile))
+}
+
+// keepReplaced keeps a definitions.json that is not used, because the next save overwrites it.
+func (d *Dir) keepReplaced(src *source) error {
+	if !src.replaced {
+		return nil
+	}
+	return d.FS.Rename(d.path(definitionsFile), d.path(replacedFile))
+}

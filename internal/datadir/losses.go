@@ -1,0 +1,75 @@
+package datadir
+
+import (
+	"encoding/json"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/journal"
+)
+
+// maxLosses bounds losses.json. The log has every report.
+const maxLosses = 1000
+
+// Loss is damage that a start found. It stays in losses.json until an operator deletes that file,
+// so a restart does not hide it.
+type Loss struct {
+	Time   time.Time `json:"time"`
+	File   string    `json:"file,omitempty"` // without directory; empty if Reason names a queue
+	Offset int64     `json:"offset,omitempty"`
+	Reason string    `json:"reason"`
+}
+
+// Losses returns the losses that have not been acknowledged. It is safe for concurrent use.
+func (d *Dir) Losses() []Loss {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	losses, err := d.readLosses()
+	if err != nil {
+		losses = []Loss{{Time: time.Now(), File: lossFile, Reason: "cannot be read: " + err.Error()}}
+	}
+	return append(losses, d.unrecorded...)
+}
+
+func (d *Dir) readLosses() (losses []Loss, err error) {
+	p, err := d.read(lossFile)
+	if p != nil {
+		err = json.Unmarshal(p, &losses)
+	}
+	return losses, err
+}
+
+// recordLosses adds damage to losses.json. A full disk must not keep the broker from starting, so
+// after an error the losses are reported from memory.
+func (d *Dir) recordLosses(damage []journal.Damage, log *slog.Logger) {
+	if len(damage) == 0 {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	losses, err := d.readLosses()
+	known := len(losses)
+	for _, found := range damage {
+		l := Loss{Time: time.Now().UTC().Truncate(time.Second), Offset: found.Offset, Reason: found.Reason}
+		if found.File != "" {
+			l.File = filepath.Base(found.File)
+		}
+		same := func(o Loss) bool { return o.File == l.File && o.Offset == l.Offset && o.Reason == l.Reason }
+		if len(losses) < maxLosses && !slices.ContainsFunc(losses, same) {
+			losses = append(losses, l)
+		}
+	}
+	if err == nil && len(losses) > known {
+		var p []byte
+		if p, err = json.MarshalIndent(losses, "", " "); err == nil {
+			err = vfs.WriteFile(d.FS, d.path(lossFile), p)
+		}
+	}
+	if d.unrecorded = nil; err != nil {
+		d.unrecorded = losses[known:]
+		log.Error("cannot record journal damage", "file", d.path(lossFile), "error", err)
+	}
+}

@@ -1,0 +1,69 @@
+package mgmt
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// Storage is the state of the data directory.
+type Storage struct {
+	SaveError error    // of the last attempt to save the definitions
+	Notices   []string // corrections made at startup; they name no vhost or queue
+	Losses    []Loss   // not yet acknowledged, oldest first
+}
+
+// Loss is journal damage that a start found.
+type Loss struct {
+	Time   time.Time
+	File   string // empty if Reason names a queue, which not every user may see
+	Reason string
+}
+
+// dataDirectory reports failed saves, lost data and corrections made at startup.
+func (d *doctor) dataDirectory() {
+	if d.s.opt.Storage == nil {
+		return
+	}
+	s := d.s.opt.Storage()
+	if s.SaveError != nil {
+		d.node(api.Critical, "definitions-not-saved", "The broker cannot save its definitions.",
+			fmt.Sprintf("The last attempt failed: %v. The journal keeps the changes, "+
+				"and cannot free disk space until a save succeeds.", s.SaveError),
+			"Check the free space and permissions of the data directory. The broker retries automatically.")
+	}
+	if n := len(s.Losses); n > 0 {
+		cause := fmt.Sprintf("Recovery reported %s, most recently at %s.",
+			count(n, "problem", "problems"), s.Losses[n-1].Time.Format(time.RFC3339))
+		for _, l := range slices.Backward(s.Losses) {
+			if l.File != "" {
+				cause += fmt.Sprintf(" %s: %s.", l.File, l.Reason)
+				break
+			}
+		}
+		d.node(api.Critical, "journal-damaged", "Part of the journal was missing or damaged, so messages may be lost.",
+			cause, "See losses.json in the data directory. Restore a backup or republish the messages, "+
+				"then delete that file to clear this finding.")
+	}
+	if len(s.Notices) > 0 {
+		d.node(api.Warning, "definitions-restored", "The broker corrected its definitions at startup.",
+			"At startup: "+strings.Join(s.Notices, "; ")+".",
+			"Check users, queues and bindings. To load a backup, use \"firemq ctl import\". "+
+				"This finding clears at the next restart.")
+	}
+}
+
+// sockets reports that clients wait because of the open-file limit.
+func (d *doctor) sockets() {
+	if d.s.opt.Resources == nil {
+		return
+	}
+	if r := d.s.opt.Resources(); r.MaxSockets > 0 && r.Connections >= r.MaxSockets {
+		d.node(api.Warning, "open-files-at-limit", "New clients wait until a connection closes.",
+			fmt.Sprintf("The open-file limit allows %s.", count(r.MaxSockets, "connection", "connections")),
+			"Raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the broker, or close unused connections.")
+	}
+}
