@@ -17,12 +17,14 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/journal"
 )
 
 // TestSimulation runs a broker on a file system in memory with random operations, faults and power
 // failures, and compares what is there afterwards with a model: every confirmed message that was
 // not taken, nothing whose settlement was on disk, in order, nothing twice, each with its body, and
-// transactions as a whole. A failing seed is printed; FIREMQ_SEED runs it again, FIREMQ_SEEDS says
+// transactions as a whole. simulation_faults_test.go adds read errors, lost files and conservation.
+// A failing seed is printed; FIREMQ_SEED runs it again, FIREMQ_SEEDS says
 // how many to run (0: without end).
 func TestSimulation(t *testing.T) {
 	seeds, first := uint64(1000), uint64(1)
@@ -44,7 +46,8 @@ func TestSimulation(t *testing.T) {
 		}
 	}
 	t.Logf("%+v", did)
-	if seeds >= 60 && (did.delayed == 0 || did.moved == 0 || did.paged == 0 || did.restored == 0 || did.torn == 0 || did.faults == 0 || did.spilled == 0) {
+	if seeds >= 60 && (did.delayed == 0 || did.moved == 0 || did.paged == 0 || did.restored == 0 || did.torn == 0 || did.faults == 0 || did.spilled == 0 ||
+		did.failedReads == 0 || did.failedStarts == 0 || did.removed == 0 || did.rolledBack == 0 || did.balanced == 0) {
 		t.Errorf("the simulation does not reach what it is for: %+v", did)
 	}
 }
@@ -53,6 +56,8 @@ func TestSimulation(t *testing.T) {
 type simCounts struct {
 	published, delayed, transient, moved, paged, restored, torn, faults, transactions int
 	spilled                                                                           int // transient ones seen that the journal has
+
+	failedReads, failedStarts, removed, rolledBack, reportedLosses, balanced int
 }
 
 type simState uint8
@@ -65,7 +70,7 @@ const (
 
 // simMessage is one message in one queue.
 type simMessage struct {
-	delivered bool // by an earlier check
+	delivered bool
 	state     simState
 	seq       uint64 // of its publish, 0 in a transaction
 	tx        int    // its transaction, 0 for none
@@ -84,9 +89,17 @@ type simulation struct {
 	fault  atomic.Pointer[func(vfs.Op) error]
 	failed atomic.Bool
 
+	readFault atomic.Pointer[func(vfs.Op) error]
+	injected  atomic.Int64     // read errors so far
+	backup    *vfs.Mem         // an earlier state of fs
+	tampered  string           // the file that was changed before this start
+	clean     bool             // the last run ended with a clean stop
+	routed    map[int][]string // the queues of each message
+	ledger    ledger
+
 	b      *Broker
 	now    atomic.Int64 // the clock
-	saved  Snapshot
+	store  SimStore
 	p, k   *client // publishes; takes
 	tx     *client
 	queues map[string]map[int]*simMessage
@@ -104,9 +117,12 @@ type simulation struct {
 }
 
 // b dead-letters to dead; fleeting does not survive.
-var simNames = []string{"a", "b", "priority", fleeting}
+var simNames = []string{"a", "b", "priority", simQuorum, fleeting}
 
-const fleeting = "fleeting"
+const (
+	fleeting  = "fleeting"
+	simQuorum = "quorum"
+)
 
 // body is id and a filling that only this id has.
 func (s *simulation) body(id int) string {
@@ -126,7 +142,8 @@ func (s *simulation) id(body string) int {
 func (s *simulation) run(t *testing.T) {
 	s.t = t
 	s.fs = vfs.NewMem()
-	s.fs.MakeDir(testDir)
+	s.fs.MakeDir(simData)
+	s.backup, s.routed = vfs.NewMem(), map[int][]string{}
 	s.queues = map[string]map[int]*simMessage{}
 	for _, n := range append(simNames, "dead") {
 		s.queues[n] = map[int]*simMessage{}
@@ -151,10 +168,21 @@ func (s *simulation) run(t *testing.T) {
 			s.settleDown()
 		}
 		s.noteConfirms()
+		loseSegment := s.r.IntN(10) == 0
+		if loseSegment {
+			s.must(s.fs.SyncDir(simJournal)) // as after kill -9, the extent file is current
+		}
 		if s.r.IntN(4) == 0 && !s.failed.Load() {
 			s.stop()
 		} else {
 			s.crash()
+		}
+		if loseSegment {
+			s.loseSegment(s.clean)
+			return
+		}
+		if s.tampered = ""; s.r.IntN(2) == 0 {
+			s.tamper(false, s.r.IntN(2) == 0)
 		}
 	}
 	s.open()
@@ -162,24 +190,41 @@ func (s *simulation) run(t *testing.T) {
 	s.finish()
 }
 
+func (s *simulation) options() Options {
+	resident := []int64{1, 2000, 0}[s.r.IntN(3)]
+	return Options{
+		Now: s.now.Load, OnFatal: func(error) { s.failed.Store(true) },
+		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
+		tuning: tuning{segmentBytes: 8192, queueResident: resident, queueKeep: resident / 2, checkpointBytes: 4096},
+	}
+}
+
 func (s *simulation) open() {
 	s.failed.Store(false)
 	s.fault.Store(nil)
 	s.now.Add(simLongest + 1) // all that was there is due
 	s.faults = &vfs.Faults{FS: s.fs, Check: func(o vfs.Op) error {
+		if f := s.readFault.Load(); f != nil && !o.Changes() {
+			return (*f)(o)
+		}
 		if f := s.fault.Load(); f != nil {
 			return (*f)(o)
 		}
 		return nil
 	}}
-	start := s.saved
-	start.VHosts = []string{"/"}
-	resident := []int64{1, 2000, 0}[s.r.IntN(3)]
-	b, rec, err := Open(Options{
-		FS: s.faults, JournalDir: testDir, Start: start, Now: s.now.Load, OnFatal: func(error) { s.failed.Store(true) },
-		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
-		tuning: tuning{segmentBytes: 8192, queueResident: resident, queueKeep: resident / 2, checkpointBytes: 4096},
-	})
+	s.store = NewSimStore(s.faults, simData)
+	s.readFault.Store(nil)
+	if s.r.IntN(3) == 0 {
+		s.breakReads(30)
+	}
+	o, injected := s.options(), s.injected.Load()
+	o.OnReplayed = func(bool, []journal.Damage) error { s.readFault.Store(nil); return nil }
+	b, rec, err := s.store.Open(o)
+	if err != nil && s.injected.Load() > injected {
+		s.did.failedStarts++
+		s.readFault.Store(nil)
+		b, rec, err = s.store.Open(o)
+	}
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -194,9 +239,15 @@ func (s *simulation) open() {
 		s.did.torn++
 	}
 	if len(b.Users().Users()) == 0 {
+		if s.p != nil {
+			s.t.Fatal("the users are lost")
+		}
 		if err := b.AddFirstUser("guest", "guest"); err != nil {
 			s.t.Fatal(err)
 		}
+	}
+	if s.store.NeedsSave() {
+		s.save()
 	}
 	s.p, s.k, s.tx = connect(s.t, b), connect(s.t, b), connect(s.t, b)
 	s.p.ok(s.p.ch.Confirms())
@@ -221,6 +272,9 @@ func (s *simulation) declare(name string) {
 	if name == "priority" {
 		d.Args = table.Table{{Name: "x-max-priority", Value: table.Int32Value(3)}}
 	}
+	if name == simQuorum {
+		d.Args = keepAll
+	}
 	if name == "b" {
 		d.Args = table.Table{
 			{Name: "x-dead-letter-exchange", Value: table.StringValue("")},
@@ -236,6 +290,8 @@ const simLongest = 60
 
 // check compares every queue with the model, and leaves the messages in it.
 func (s *simulation) check() {
+	s.healReads()
+	defer s.openLedger()
 	arrived := map[int]map[bool]int{} // by transaction: how many of its messages are there, and are not
 	for id := range s.rejected {
 		if m := s.queues["b"][id]; m != nil && m.state == simSure {
@@ -267,12 +323,14 @@ func (s *simulation) check() {
 				s.t.Fatalf("queue %s: message %d cannot be here", name, id)
 			case seen[id]:
 				s.t.Fatalf("queue %s: message %d is here twice", name, id)
+			case name == simQuorum && model[id].delivered: // a requeue changes its position
+				s.checkRedelivered(name, id, redelivered)
+				seen[id] = true
+				continue
 			case name != "dead" && ((place{model[id].due, id + 1}).before(last[priority]) || priority > level):
 				s.t.Fatalf("queue %s: message %d of priority %d, due at %d, after %+v", name, id, priority, model[id].due, last[priority])
-			case !redelivered && (!s.b.stoppedCleanly || model[id].delivered):
-				s.t.Fatalf("queue %s: message %d is not marked as redelivered", name, id)
 			}
-			model[id].delivered = true
+			s.checkRedelivered(name, id, redelivered)
 			seen[id], last[priority], level = true, place{model[id].due, id + 1}, priority
 		}
 		for id, m := range model {
@@ -288,7 +346,7 @@ func (s *simulation) check() {
 			case !seen[id]:
 				delete(model, id)
 			default:
-				*m = simMessage{state: simSure, due: m.due} // it was recovered, so it is on disk
+				*m = simMessage{state: simSure, due: m.due, delivered: true} // it was recovered, so it is on disk
 			}
 		}
 	}
@@ -318,16 +376,22 @@ func (s *simulation) drop(name string, id int) {
 func (s *simulation) step() {
 	name := simNames[s.r.IntN(len(simNames))]
 	model := s.queues[name]
-	switch s.r.IntN(42) {
+	switch s.r.IntN(44) {
+	case 42:
+		s.breakReads(6)
+	case 43:
+		if s.r.IntN(2) == 0 {
+			s.backup = s.fs.Crash(0)
+		}
 	case 0:
 		if s.r.IntN(4) > 0 {
 			return
 		}
 		s.endTurns()
 		s.waitConfirms() // of what is purged the model knows that it was published
-		if _, e := s.p.PurgeQueue(name); e != nil {
-			s.t.Fatal(e.Text)
-		}
+		n, e := s.p.PurgeQueue(name)
+		s.p.ok(e)
+		s.ledger.removed[RemovedPurged] += uint64(n)
 		for id, m := range model {
 			if m.held == 0 {
 				s.drop(name, id)
@@ -339,14 +403,15 @@ func (s *simulation) step() {
 		}
 		s.endTurns()
 		s.waitConfirms()
-		if _, e := s.p.DeleteQueue(name, false, false); e != nil {
-			s.t.Fatal(e.Text)
-		}
+		n, e := s.p.DeleteQueue(name, false, false)
+		s.p.ok(e)
+		s.ledger.removed[RemovedQueueDeleted] += uint64(n)
 		// Its messages are gone for good when the deletion is on disk, which the next declare waits for.
 		s.declare(name)
 		for _, m := range model {
 			if m.held != 0 {
 				s.k.ok(s.k.ch.Ack(m.held, false))
+				s.ledger.removed[RemovedAcknowledged]++
 			}
 		}
 		s.k.end()
@@ -399,6 +464,8 @@ func (s *simulation) step() {
 		}
 		m := s.message(exchange, name)
 		s.p.seq++
+		s.routed[s.next] = to
+		s.ledger.entered += uint64(len(to))
 		for _, n := range to {
 			s.queues[n][s.next] = &simMessage{seq: s.p.seq, due: s.due(m)}
 		}
@@ -470,7 +537,12 @@ func (p place) before(q place) bool { return p.due < q.due || p.due == q.due && 
 func (s *simulation) take(name string, what int) {
 	var tag uint64
 	var body string
+	injected := s.injected.Load()
 	ok, e := s.k.ch.Get(name, what == 0 && s.r.IntN(2) == 0, func(d *Delivery, _ int) { tag, body = d.Tag, string(d.Msg.Body()) })
+	if e != nil && s.injected.Load() > injected {
+		s.did.failedReads++ // the model still expects the message
+		e = nil
+	}
 	s.k.ok(e)
 	s.k.end()
 	if !ok {
@@ -484,6 +556,7 @@ func (s *simulation) take(name string, what int) {
 	case what == 0:
 		s.drop(name, id)
 		s.k.ch.Ack(tag, false) // an error for a get that needed none
+		s.ledger.removed[RemovedAcknowledged]++
 		s.k.EndTurn()
 		s.k.EndTurn()
 	case what == 1:
@@ -492,6 +565,7 @@ func (s *simulation) take(name string, what int) {
 	default:
 		m.held = tag
 	}
+	m.delivered = true
 }
 
 // consume has a consumer take a few messages, settle some of them, and go.
@@ -507,6 +581,7 @@ func (s *simulation) consume(name string) {
 		if m == nil {
 			s.t.Fatalf("queue %s: delivered %.20q, which cannot be here", name, d.body)
 		}
+		m.delivered = true
 		switch s.r.IntN(4) {
 		case 0:
 			c.ok(c.ch.Nack(d.tag, false, true))
@@ -514,10 +589,14 @@ func (s *simulation) consume(name string) {
 		case 1, 2:
 			s.drop(name, id)
 			c.ok(c.ch.Ack(d.tag, false))
+			s.ledger.removed[RemovedAcknowledged]++
 			c.end()
 		}
 	}
 	c.Close()
+	for _, d := range c.sink.take() {
+		s.queues[name][s.id(d.body)].delivered = true
+	}
 }
 
 func (s *simulation) settleHeld(name string) {
@@ -534,12 +613,15 @@ func (s *simulation) settleHeld(name string) {
 			sure := m.state == simSure
 			s.drop(name, ids[i])
 			s.k.ok(s.k.ch.Nack(m.held, false, false))
+			s.ledger.removed[RemovedRejected]++
 			if name == "b" {
+				s.ledger.entered++
 				s.rejected[ids[i]] = sure
 				s.queues["dead"][ids[i]] = &simMessage{state: simMaybe}
 			}
 		default:
 			s.k.ok(s.k.ch.Ack(m.held, false))
+			s.ledger.removed[RemovedAcknowledged]++
 			s.drop(name, ids[i])
 		}
 		m.held = 0
@@ -557,6 +639,8 @@ func (s *simulation) commit() {
 		name := simNames[s.r.IntN(len(simNames))]
 		m := s.message("", name)
 		s.queues[name][s.next] = &simMessage{tx: s.txs, due: s.due(m)}
+		s.routed[s.next] = []string{name}
+		s.ledger.entered++
 		s.tx.ok(s.tx.ch.Publish(&Publish{Msg: m}))
 		s.next++
 	}
@@ -594,12 +678,17 @@ func (s *simulation) save() bool {
 	}
 	snap := s.b.Snapshot()
 	if err := s.b.Commit(&snap); err != nil {
-		if !s.failed.Load() && !errors.Is(err, syscall.EIO) {
+		if !s.failed.Load() && !errors.Is(err, syscall.EIO) && s.injected.Load() == 0 {
 			s.t.Fatal(err)
 		}
 		return false
 	}
-	s.saved = snap
+	if err := s.store.Save(&snap); err != nil {
+		if s.fault.Load() == nil {
+			s.t.Fatal(err)
+		}
+		return false
+	}
 	s.b.Saved(&snap)
 	return true
 }
@@ -611,6 +700,7 @@ func (s *simulation) endTurns() {
 }
 
 func (s *simulation) waitConfirms() {
+	s.healReads()
 	seq, txs := s.p.seq, len(s.txOpen)
 	until(s.t, "all confirms", func() bool {
 		s.p.peer.mu.Lock()
@@ -651,6 +741,8 @@ func (s *simulation) settleDown() {
 		return
 	}
 	s.b.upkeep.work() // sweeps
+	s.b.upkeep.compactor.work(false)
+	s.checkConservation()
 	s.b.journal.Lock()
 	pos := s.b.journal.Settle(1<<40, 1, 1)
 	s.b.journal.Unlock()
@@ -670,7 +762,7 @@ func (s *simulation) gone() {
 	s.did.moved += int(s.b.upkeep.copied.Load())
 	s.did.paged += int(s.b.upkeep.paged.Load())
 	for name, model := range s.queues {
-		maps.DeleteFunc(model, func(id int, _ *simMessage) bool { return s.transient[id] || name == fleeting })
+		maps.DeleteFunc(model, func(id int, _ *simMessage) bool { return s.transient[id] && name != simQuorum || name == fleeting })
 		for _, m := range model {
 			m.seq, m.held = 0, 0
 		}
@@ -686,7 +778,7 @@ func (s *simulation) crash() {
 	}
 	s.b.Close()
 	s.gone()
-	s.fs = after
+	s.fs, s.clean = after, false
 }
 
 func (s *simulation) stop() {
@@ -694,12 +786,14 @@ func (s *simulation) stop() {
 		c.Close()
 	}
 	s.fault.Store(nil)
+	s.readFault.Store(nil)
 	if !s.failed.Load() {
 		s.save()
 	}
 	if err := s.b.Close(); err != nil && !s.failed.Load() {
 		s.t.Fatal(err)
 	}
+	s.clean = !s.failed.Load()
 	s.gone()
 }
 
@@ -714,6 +808,8 @@ func (s *simulation) finish() {
 		s.crash()
 		return
 	}
+	s.k.end()
+	s.checkConservation()
 	s.save()
 	defer func() {
 		if st, _ := s.b.JournalStats(); s.t.Failed() {

@@ -101,6 +101,9 @@ func Import(b *broker.Broker, document []byte, vhost string) (warnings []string,
 	if err != nil {
 		return nil, noDocument{err}
 	}
+	if err := checkNames(document, doc); err != nil {
+		return nil, err
+	}
 	m := &importer{b: b, only: vhost, vhosts: make(map[string]bool), users: make(map[string]bool)}
 	m.read(doc)
 	if len(m.faults) > 0 {

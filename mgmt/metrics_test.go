@@ -115,7 +115,7 @@ func TestMetrics(t *testing.T) {
 	}
 
 	sample(t, c)
-	c.want(201, "PUT", "/queues/%2F/"+esc("a\"b\\c\nd\xff"), object{})
+	c.want(201, "PUT", "/queues/%2F/"+esc("a\"b\\c\nd\uFFFD"), object{})
 	samples, _ = scrape(t, c, "/metrics")
 	for series, want := range map[string]string{
 		`rabbitmq_global_messages_received_total{protocol="amqp091"}`:                                                     "26",

@@ -54,7 +54,9 @@ func (d *doctor) sees(user string) bool { return d.onlyUser == "" || d.onlyUser 
 
 func (d *doctor) report(vhosts []string) api.Report {
 	d.resources()
+	d.sockets()
 	d.journal()
+	d.dataDirectory()
 	applied := make(map[*policy.Policy]bool)
 	for _, v := range vhosts {
 		d.queues(v, applied)

@@ -170,6 +170,9 @@ func (r *request) body() (body, error) {
 		}
 		return nil, badRequest("not_json")
 	}
+	if err := checkNames(p, b); err != nil {
+		return nil, failed(400, "bad_request", err.Error())
+	}
 	return b, nil
 }
 

@@ -246,6 +246,9 @@ func (r *request) check(segments []string) error {
 	if _, err := url.QueryUnescape(string(r.URI().QueryString())); err != nil {
 		return &failure{status: 400}
 	}
+	if method == fasthttp.MethodPut && !validText([]byte(strings.Join(segments, "/"))) {
+		return failed(400, "bad_request", "Names must be valid UTF-8")
+	}
 	if !acceptsJSON(string(r.Request.Header.Peek("Accept"))) {
 		return &failure{status: 406}
 	}

@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -127,6 +128,7 @@ type Server struct {
 	certs    *certificates     // nil: no TLS
 	tls      *tls.Config       // of certs
 	recovery Recovery
+	sockets  socketBudget
 	alarms   *alarms // nil before the broker is open
 
 	limits atomic.Pointer[limits] // of connections accepted from now on
@@ -281,8 +283,9 @@ const tick = 250 * time.Millisecond
 
 // listen binds every listener.
 func (s *Server) listen() error {
+	s.sockets = divideFiles(openFileLimit(), runtime.GOMAXPROCS(0))
 	l, err := loop.New(loop.Options{
-		Log: s.part("loop"), Tick: tick, MaxConns: s.opt.MaxConnections,
+		Log: s.part("loop"), Tick: tick, MaxConns: s.opt.MaxConnections, MaxSockets: s.sockets.clients,
 		Admitted: s.broker.Admitted, Handshake: s.broker.Handshake,
 		MaxWant: maxFrame + fmq1frames.Overhead, // whatever a reload makes of MaxFrame
 	})
@@ -334,7 +337,7 @@ func (s *Server) listen() error {
 		}
 		h, err := mgmt.Listen(addr, mgmt.Options{
 			Broker: s.broker, Version: s.opt.Version, Log: s.part("http"), Fire: ws, Data: data, Listeners: s.ports, Resources: s.resources,
-			Spans: s.spanStats, Network: s.network, Control: s,
+			Spans: s.spanStats, Network: s.network, Control: s, Storage: s.storage, MaxSockets: s.sockets.http,
 		})
 		if err != nil {
 			return bindError("HTTP", "--http", addr, err)
@@ -372,6 +375,7 @@ func (s *Server) resources() mgmt.Resources {
 	r := s.Resources()
 	m := mgmt.Resources{MemoryLimit: r.MemoryLimit, DiskFreeLimit: r.DiskFreeLimit, MemoryAlarm: r.MemoryAlarm, DiskAlarm: r.DiskAlarm}
 	m.Connections, m.MaxConnections = s.loop.Connections()
+	m.MaxSockets = s.sockets.clients
 	return m
 }
 

@@ -107,7 +107,7 @@ func newRoot(t terminal) *cobra.Command {
 	root.SetErr(t.err)
 	root.SilenceErrors = true
 	root.SilenceUsage = true
-	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), newCtl(t), newBench(t), newDoctor(t))
+	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), newCtl(t), newBench(t), newDoctor(t), newRepair(t))
 	root.AddCommand(newTools(t)...)
 	root.InitDefaultCompletionCmd()
 	if c, _, err := root.Find([]string{"completion"}); err == nil {

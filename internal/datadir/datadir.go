@@ -88,9 +88,15 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 		return nil, broker.Recovery{}, err
 	}
 	d.configure(&o, src)
+	accept := o.OnReplayed
 	o.OnReplayed = func(complete bool, damage []journal.Damage) error {
 		if src.absent && !complete {
 			return errNoDefinitions
+		}
+		if accept != nil {
+			if err := accept(complete, damage); err != nil {
+				return err
+			}
 		}
 		if err := d.upgrade(format); err != nil {
 			return err

@@ -53,11 +53,12 @@ var arrows = map[string][]string{
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/forwarded", "route",
 	},
-	"mgmt/api": {},
-	"tracing":  {"broker"},
+	"internal/datadir": {"broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
+	"mgmt/api":         {},
+	"tracing":          {"broker"},
 	"server": {
-		"broker", "broker/definitions", "broker/message", "frames/amqp", "frames/fmq1", "internal/misspelt", "internal/vfs",
-		"loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing",
+		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
+		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing",
 	},
 	"": {"server"}, // package firemq
 
@@ -92,7 +93,8 @@ var arrows = map[string][]string{
 
 // testArrows says what the tests of a package may import beside its arrows, itself and internal/leak.
 var testArrows = map[string][]string{
-	"":                     {"pool", "sdk/go"}, // its leak check, and the other end of its benchmark
+	"":                     {"pool", "sdk/go"},   // its leak check, and the other end of its benchmark
+	"broker":               {"internal/datadir"}, // the simulation runs on a whole data directory
 	"broker/definitions":   {"broker/message", "journal"},
 	"frames/amqp":          {"frames/amqp/text"},
 	"internal/rabbitmqctl": {"server"},  // a whole broker
@@ -100,7 +102,7 @@ var testArrows = map[string][]string{
 	"session/amqp":         {"broker/auth", "frames/amqp/text", "internal/vfs", "journal"},
 	"session/fmq1":         {"broker/auth", "internal/vfs", "journal"},
 	"sdk/go":               {""}, // a whole broker
-	"server":               {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
+	"server":               {"broker/definitions", "internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"test/compat":          {"test/internal/brokertest"},
 	"test/conformance":     {"test/internal/brokertest"},
 	"test/crash":           {"sdk/go", "test/internal/brokertest"},

@@ -1,0 +1,25 @@
+package broker_test
+
+import (
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/datadir"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// Package datadir imports broker, so only an external test package can hand it to the simulation.
+func init() {
+	broker.NewSimStore = func(fs vfs.FS, path string) broker.SimStore {
+		return simStore{&datadir.Dir{FS: fs, Path: path}}
+	}
+}
+
+type simStore struct{ *datadir.Dir }
+
+func (s simStore) NeedsSave() bool { return s.Unsaved }
+
+func (s simStore) ReportsLoss() bool { return len(s.Losses()) > 0 }
+
+func (s simStore) RepairAll(o broker.Options) error {
+	_, err := s.Repair(o, datadir.RepairOptions{})
+	return err
+}
