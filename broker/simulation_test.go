@@ -411,7 +411,7 @@ func (s *simulation) step() {
 		for _, m := range model {
 			if m.held != 0 {
 				s.k.ok(s.k.ch.Ack(m.held, false))
-				s.ledger.removed[RemovedAcknowledged]++
+				s.ledger.removed[RemovedQueueDeleted]++
 			}
 		}
 		s.k.end()
