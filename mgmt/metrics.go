@@ -345,7 +345,7 @@ func (s *Server) writeGlobal(e *exposition) {
 			}
 		}
 	}
-	dead := &s.opt.Broker.Counters().Dead
+	dead, forwarded := &s.opt.Broker.Counters().Dead, int64(0)
 	for _, f := range []struct {
 		name   string
 		reason queue.Reason
@@ -362,10 +362,15 @@ func (s *Server) writeGlobal(e *exposition) {
 			e.int(name, labels("queue_type", queueTypeLabels[0], "dead_letter_strategy", l), int64(dead[strategy][f.reason].Load()))
 			e.int(name, labels("queue_type", queueTypeLabels[1], "dead_letter_strategy", l), 0)
 		}
+		if f.reason != queue.MaxLen { // at-least-once excludes drop-head
+			n := int64(s.opt.Broker.Counters().DeadAtLeastOnce[f.reason].Load())
+			e.int(name, labels("queue_type", queueTypeLabels[1], "dead_letter_strategy", "at_least_once"), n)
+			forwarded += n
+		}
 	}
 	const confirmed = p + "messages_dead_lettered_confirmed_total"
 	e.family(confirmed, "counter", "Total number of messages dead-lettered and confirmed by target queues")
-	e.int(confirmed, labels("queue_type", queueTypeLabels[1], "dead_letter_strategy", "at_least_once"), 0)
+	e.int(confirmed, labels("queue_type", queueTypeLabels[1], "dead_letter_strategy", "at_least_once"), forwarded)
 	const size = "rabbitmq_message_size_bytes"
 	e.family(size, "histogram", "Size of messages received from publishers")
 	for _, w := range wires {
@@ -406,6 +411,12 @@ func (s *Server) writeOwn(e *exposition) {
 	s.writeNetwork(e)
 	writePool(e)
 	c := s.opt.Broker.Counters()
+	const removed = "firemq_messages_removed_total"
+	e.family(removed, "counter", "Messages removed from queues, by reason")
+	for reason, n := range s.opt.Broker.Removed() {
+		e.int(removed, labels("reason", broker.Removal(reason).String()), int64(n))
+	}
+	e.one("firemq_message_read_errors_total", "counter", "Deliveries postponed because the message could not be read from disk", int64(c.ReadErrors.Load()))
 	e.one("firemq_acknowledgement_timeouts_total", "counter", "Deliveries that were not acknowledged in time", int64(c.AckTimeouts.Load()))
 	e.one("firemq_firehose_messages_total", "counter", "Messages copied to amq.rabbitmq.trace", int64(c.Traced.Load()))
 	e.one("firemq_firehose_messages_dropped_total", "counter", "Messages of traced vhosts that were not copied because of an alarm", int64(c.TraceDropped.Load()))

@@ -11,19 +11,19 @@ import (
 
 // queueRow is what a scrape shows of one queue, and no more: thousands of them are read once for each family.
 type queueRow struct {
-	ready, unacked, delayed, persistent, consumers    int
-	readyBytes, unackedBytes, persistentBytes, memory int64
-	publish, duplicate, get, getNoAck, getEmpty       uint64
-	deliver, deliverNoAck, redeliver, ack             uint64
-	age                                               time.Duration // since when the oldest ready message waits
-	head                                              float64       // property timestamp of the first ready message, NaN without one
+	ready, unacked, delayed, dlx, persistent, consumers int
+	readyBytes, unackedBytes, persistentBytes, memory   int64
+	publish, duplicate, get, getNoAck, getEmpty         uint64
+	deliver, deliverNoAck, redeliver, ack               uint64
+	age                                                 time.Duration // since when the oldest ready message waits
+	head                                                float64       // property timestamp of the first ready message, NaN without one
 }
 
 // rowOf reads a queue, at a time in Unix ms, and what it takes.
 func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 	c := q.Counts()
 	r := queueRow{
-		ready: c.Ready, unacked: c.Unacked, delayed: c.Delayed, persistent: c.Persistent, consumers: c.Consumers,
+		ready: c.Ready, unacked: c.Unacked, delayed: c.Delayed, dlx: c.DeadLetters, persistent: c.Persistent, consumers: c.Consumers,
 		readyBytes: c.ReadyBytes, unackedBytes: c.UnackedBytes, persistentBytes: c.PersistentBytes, memory: queueMemory(&c),
 		publish: c.Stats.Publish, duplicate: c.Stats.Duplicate, get: c.Stats.Get, getNoAck: c.Stats.GetNoAck, getEmpty: c.Stats.GetEmpty,
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
@@ -57,7 +57,7 @@ type queueFamily struct {
 var queueFamilies = []queueFamily{
 	{"queue_coarse_metrics", "queue_messages_ready", "gauge", "Messages ready to be delivered to consumers", func(q *queueRow) int64 { return int64(q.ready) }},
 	{"queue_coarse_metrics", "queue_messages_unacked", "gauge", "Messages delivered to consumers but not yet acknowledged", func(q *queueRow) int64 { return int64(q.unacked) }},
-	{"queue_coarse_metrics", "queue_messages", "gauge", "Sum of ready and unacknowledged messages - total queue depth", func(q *queueRow) int64 { return int64(q.ready + q.unacked) }},
+	{"queue_coarse_metrics", "queue_messages", "gauge", "Sum of ready and unacknowledged messages - total queue depth", func(q *queueRow) int64 { return int64(q.ready + q.unacked + q.dlx) }},
 	{"queue_consumer_count", "queue_consumers", "gauge", "Consumers on a queue", func(q *queueRow) int64 { return int64(q.consumers) }},
 	{"queue_metrics", "queue_messages_ram", "gauge", "Ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return int64(q.ready + q.unacked) }},
 	{"queue_metrics", "queue_messages_ram_bytes", "gauge", "Size of ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.readyBytes + q.unackedBytes }},

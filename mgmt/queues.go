@@ -98,6 +98,7 @@ func (r *request) queue(w *view, q *broker.Queue, need parts) api.Queue {
 		MessagesRAM: n, MessagesReadyRAM: v.Ready, MessagesUnackedRAM: v.Unacked, MessagesPersistent: v.Persistent, MessagesDelayed: v.Delayed,
 		MessageBytes: bytes, MessageBytesReady: v.ReadyBytes, MessageBytesUnacked: v.UnackedBytes,
 		MessageBytesRAM: bytes, MessageBytesPersistent: v.PersistentBytes, MessageBytesDelayed: v.DelayedBytes,
+		MessagesDLX: v.DeadLetters, MessageBytesDLX: v.DeadLetterBytes,
 		StorageVersion: 1, Deduplicated: v.Stats.Duplicate, DeduplicationKeys: v.Keys,
 	}
 	if need&partSettings != 0 {
@@ -122,6 +123,7 @@ func (r *request) queue(w *view, q *broker.Queue, need parts) api.Queue {
 		shown.Lengths = w.lengthsOf(s, lengths{v.Ready, v.Unacked})
 		shown.MessageStats = w.stats(s, lengthFields, &v.Stats, true)
 	}
+	shown.Messages += v.DeadLetters
 	return shown
 }
 
@@ -216,12 +218,23 @@ func purgeQueue(r *request) error {
 	if _, err := r.queueOf(); err != nil {
 		return err
 	}
-	return r.act(func(c *broker.Conn) error {
+	var durable <-chan struct{}
+	err := r.act(func(c *broker.Conn) error {
 		if _, e := c.PurgeQueue(r.vars["queue"]); e != nil {
 			return refusal(e)
 		}
-		return r.done(false)
+		durable = c.Purged()
+		return nil
 	})
+	if err != nil {
+		return err
+	}
+	select {
+	case <-durable:
+		return r.done(false)
+	case <-r.s.quit:
+		return failed(503, "service_unavailable", "the broker is stopping; repeat the purge after it restarts")
+	}
 }
 
 // queueActions were those of mirrored queues: there is none any more, as in RabbitMQ 4.

@@ -197,6 +197,10 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		d.find(api.Finding{Severity: severity, Code: code, Kind: "queue", VHost: v.VHost, Name: v.Name, Summary: summary, Cause: cause, Action: action})
 	}
 	c, exchange := q.Condition()
+	reportQueueFaults(q.Faults(), v, found)
+	if c.AtLeastOnce {
+		c.DeadLetters = broker.DeadLettersArrive // or they are retained, which is reported above
+	}
 	switch c.DeadLetters {
 	case broker.DeadLettersMissing:
 		found(api.Warning, "dead-letter-exchange-missing", "Messages that die in this queue are lost.",
@@ -210,7 +214,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	switch {
 	case c.Rejecting:
 		found(api.Warning, "queue-full", "The queue is full and refuses what is published.",
-			fmt.Sprintf("It holds %s, at its limit, and x-overflow is to reject.", count(v.Ready+v.Delayed, "message", "messages")),
+			fmt.Sprintf("It holds %s, at its limit, and x-overflow is to reject.", count(v.Ready+v.Delayed+v.DeadLetters, "message", "messages")),
 			"Add consumers or purge it; or raise max-length or max-length-bytes.")
 	case c.Dropping && v.Ready > 0:
 		found(api.Note, "queue-at-limit", "The queue is at its limit: for each new message the oldest one goes.",

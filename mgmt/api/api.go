@@ -142,6 +142,8 @@ type Queue struct {
 	MessagesUnackedRAM     int               `json:"messages_unacknowledged_ram"`
 	MessagesPersistent     int               `json:"messages_persistent"`
 	MessagesDelayed        int               `json:"messages_delayed"`
+	MessagesDLX            int               `json:"messages_dlx"` // dead letters retained for a retry
+	MessageBytesDLX        int64             `json:"message_bytes_dlx"`
 	MessageBytes           int64             `json:"message_bytes"`
 	MessageBytesReady      int64             `json:"message_bytes_ready"`
 	MessageBytesUnacked    int64             `json:"message_bytes_unacknowledged"`

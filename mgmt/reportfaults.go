@@ -1,0 +1,27 @@
+package mgmt
+
+import (
+	"fmt"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// reportQueueFaults reports messages that a queue cannot read or forward, or has lost.
+func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity, code, summary, cause, action string)) {
+	if f.ReadError != nil {
+		found(api.Critical, "message-unreadable", "The queue cannot read its next message from disk. Deliveries are paused.",
+			fmt.Sprintf("Reading the message with sequence number %d failed: %v. The message stays queued and the read is retried.", f.ReadSeq, f.ReadError),
+			"Check the disk, file permissions and the open-file limit. To discard the message, use \"firemq ctl delete-messages --sequence\".")
+	}
+	if f.Corrupt > 0 {
+		found(api.Critical, "messages-corrupt", "The queue lost messages to disk corruption.",
+			fmt.Sprintf("%s failed the checksum since the broker started. The log lists the sequence numbers.", count(f.Corrupt, "message", "messages")),
+			"Check the disk. Stop the broker and run \"firemq doctor\" to verify the remaining data.")
+	}
+	if f.DeadLetterError != nil {
+		found(api.Warning, "dead-letters-retained", "The queue cannot forward its dead letters.",
+			fmt.Sprintf("It retains %s for a retry. The last attempt failed: %v.", count(v.DeadLetters, "message", "messages"), f.DeadLetterError),
+			"Bind a queue to the dead-letter exchange, or consume from the full target queue.")
+	}
+}

@@ -1,0 +1,48 @@
+package mgmt
+
+import (
+	"syscall"
+	"testing"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+func TestFindingsOfUnreadableAndCorruptMessages(t *testing.T) {
+	o, fault := disk(t)
+	s, b := watchedBroker(t, o)
+	p := newClient(t, b)
+	p.declare("q")
+	p.publish("q", 9<<20) // too large to stay in memory
+	for _, name := range []string{"first", "second"} {
+		p.declare(name) // after two commits, the message has been paged out
+		<-b.Settled()
+	}
+	get := func() {
+		t.Helper()
+		if _, e := p.ch.Get("q", true, func(*broker.Delivery, int) {}); e == nil {
+			t.Fatal("the get succeeded")
+		}
+	}
+	failReads := func(op vfs.Op) error {
+		if op.Kind == vfs.OpRead {
+			return syscall.EIO
+		}
+		return nil
+	}
+	fault.Store(&failReads)
+	get()
+	s.finding(t, "message-unreadable", "q")
+
+	fault.Store(nil)
+	f, err := o.FS.OpenWrite("j/0000000001.seg")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt([]byte("damage"), 1<<20); err != nil {
+		t.Fatal(err)
+	}
+	get()
+	s.finding(t, "messages-corrupt", "q")
+}
