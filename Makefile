@@ -118,7 +118,7 @@ vet:
 vet-platforms: vet
 	@set -e; for platform in $(filter-out $(shell go env GOOS)/$(shell go env GOARCH),$(PLATFORMS)); do \
 		echo "go vet: $$platform"; \
-		GOOS=$${platform%/*} GOARCH=$${platform#*/} go vet -gcflags='all=-N -l -dwarf=false' ./...; \
+		GOGC=400 GOOS=$${platform%/*} GOARCH=$${platform#*/} go vet -gcflags='all=-N -l -dwarf=false' ./...; \
 	done
 
 # Built without -trimpath, so that the binary and the tests share compiled packages.
