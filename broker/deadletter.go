@@ -39,9 +39,12 @@ func (t *turn) bury() {
 		t.b.upkeep.buryLater(g)
 		return
 	}
+	list := g.now
 	if t.burySome(&g, buryBatch); !g.done() {
 		t.b.upkeep.buryLater(g)
+		return
 	}
+	recycleDeadList(list)
 }
 
 // lettered says that it is to be published, and not dropped.

@@ -204,7 +204,7 @@ func (q *Queue) die(t *turn, d queue.Dead) {
 	if d.Entry.Seq != 0 {
 		q.limbo++
 	}
-	t.dead = append(t.dead, deadItem{q, d})
+	t.addDead(deadItem{q, d})
 }
 
 // deliver sends t.fx.Deliver to the consumers' channels, each consumer's at once: its channel is locked once. Where

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"time"
 
@@ -128,6 +129,9 @@ func (q *runQueue) run() {
 	q.mu.Unlock()
 	if more {
 		q.notify()
+		if lastSlow != nil {
+			runtime.Gosched() // a loop that is never idle would delay acceptors and heartbeats
+		}
 	}
 }
 

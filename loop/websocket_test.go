@@ -413,7 +413,7 @@ func TestWebSocketPingsWithoutReading(t *testing.T) {
 	peer.SetDeadline(time.Now().Add(patience))
 	var served sync.WaitGroup
 	served.Go(func() {
-		s.serveWebSocket(piped{server}, func(c *Conn) Session {
+		s.serveWebSocket(piped{server}, &net.TCPAddr{}, func(c *Conn) Session {
 			conns <- c
 			return &messages{c: c, limit: 100, each: func([]byte) { close(seen) }}
 		})
