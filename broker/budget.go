@@ -19,6 +19,21 @@ func (c *Conn) charge(units int) {
 	}
 }
 
+// The loop runs one continuation per poll, but the first turns of all readable connections back to
+// back. Expensive publishes therefore get a shorter first turn, for when many bursts start together.
+const (
+	expensivePublish = 256 // units
+	firstTurnFactor  = 8
+)
+
+// chargePublish is charge for the routing and the enqueues of one message.
+func (c *Conn) chargePublish(units int) {
+	if units > expensivePublish && !c.yielded {
+		units *= firstTurnFactor
+	}
+	c.charge(units)
+}
+
 // yield makes the session end the turn before its next frame. EndTurn schedules the next turn.
 func (c *Conn) yield() {
 	if !c.info.Internal && !c.quiet {
@@ -28,11 +43,11 @@ func (c *Conn) yield() {
 
 // renewBudget ends the turn's accounting and resumes a connection that yielded.
 func (c *Conn) renewBudget() {
-	yielded := c.work >= turnBudget
+	c.yielded = c.work >= turnBudget
 	c.work = 0
 	if c.paced.verbs > 0 {
 		c.settleUp()
-	} else if yielded {
+	} else if c.yielded {
 		c.goOn()
 	}
 }

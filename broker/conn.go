@@ -87,6 +87,7 @@ type Conn struct {
 	purged  *purges // likewise, for a purge
 
 	work       int  // charged in this turn; see turnBudget
+	yielded    bool // the previous turn spent its budget
 	committing bool // a commit runs in the background; counted in kept
 
 	kept  atomic.Int64 // answers that wait on its channels, and one more while it Rests

@@ -69,7 +69,7 @@ func (ch *Channel) Publish(p *Publish) *Error {
 	} else {
 		pub.queues = r.Queues
 	}
-	ch.conn.charge(len(pub.queues) + ch.routes.TakeSteps())
+	ch.conn.chargePublish(len(pub.queues) + ch.routes.TakeSteps())
 	if ch.tx != nil {
 		return ch.tx.addPublish(ch, pub)
 	}
