@@ -13,7 +13,7 @@ import "fmt"
 // A crash leaves both places or the new one, and the later record wins. What settles a message is
 // always appended after its last copy, so replay never brings one back.
 
-// Wasteful gives the number of the oldest segment when the log's records take more than twice the
+// Wasteful gives the number of the oldest segment when the log's records come close to twice the
 // bytes of its live messages and the given number of segments, and copying the messages of that one
 // forward would free it. With the rest of the current segment, the next one and the reserve, the
 // disk used is three segments more. Leading segments without live messages count as freed already,
@@ -42,7 +42,9 @@ func (j *Journal) Wasteful(segments int64) (number uint64, ok bool) {
 	if j.low.Load() && s.liveBytes() > j.segSize/4 {
 		return 0, false
 	}
-	return s.number, records > 2*live+segments*j.segSize
+	// Start early: the log keeps growing while the live messages are copied.
+	headroom := min(live/2, 4*j.segSize)
+	return s.number, records+headroom > 2*live+segments*j.segSize
 }
 
 // usage gives the bytes that the log's segments take, those of the records in them, and those of its
