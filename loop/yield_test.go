@@ -20,7 +20,8 @@ func TestContinuationsDoNotStarveOtherConnections(t *testing.T) {
 			count := &turns[accepted.Add(1)-1]
 			var turn func()
 			turn = func() {
-				time.Sleep(time.Millisecond)
+				for start := time.Now(); time.Since(start) < time.Millisecond; { // a CPU-bound turn
+				}
 				if count.Add(1); !stop.Load() {
 					c.Do(turn)
 				}

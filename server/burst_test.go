@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/frames/amqp"
-	fields "github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/rawamqp"
 )
 
@@ -22,7 +21,7 @@ func TestBurstDoesNotDelayOthersOrTheShutdown(t *testing.T) {
 		conns[i] = rawamqp.Login(t, addr)
 		defer conns[i].Close()
 	}
-	limit := fields.Append(nil, fields.Table{{Name: "x-max-length", Value: fields.IntValue(10)}})
+	limit := []byte("\x0cx-max-lengthb\x0a") // the field table {x-max-length: 10}
 	bind := (&amqp.QueueDeclare{Arguments: limit}).AppendFrame(nil, 1)
 	bind = (&amqp.QueueBind{Exchange: []byte("amq.fanout")}).AppendFrame(bind, 1)
 	for range queues {

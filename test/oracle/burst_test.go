@@ -103,7 +103,9 @@ func measureBurst(b *testing.B, addr string, publishers, messages int) map[strin
 	var probing sync.WaitGroup
 	for i, probe := range probes {
 		probing.Go(func() {
-			for end := time.Now().Add(burstWindow); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+			tick := time.NewTicker(20 * time.Millisecond)
+			defer tick.Stop()
+			for end := time.Now().Add(burstWindow); time.Now().Before(end); <-tick.C {
 				start := time.Now()
 				err := probe()
 				took := time.Since(start)
