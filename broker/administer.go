@@ -25,7 +25,7 @@ const apiProtocol = "AMQP 0-9-1"
 // Administer is ActFor without a user: no permission limits it. For imports.
 func (b *Broker) Administer(vhost string) (*Conn, *Error) {
 	b.topo.RLock()
-	v := b.vhosts[vhost]
+	v := b.topo.vhosts[vhost]
 	b.topo.RUnlock()
 	if v == nil {
 		return nil, refuse(NotAllowed, "vhost %s not found", vhost)

@@ -1,6 +1,10 @@
 package broker
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/store"
+)
 
 // SetAlarm says whether the broker is low on memory or on disk. While it is, the client of a connection that
 // publishes is told, and what it publishes after that waits (see Peer.Pause and AllowLate); one that only
@@ -167,7 +171,7 @@ func (c *Conn) MayPublish() bool {
 	if b.alarm.Load() == 0 || b.allowance.Load() <= 0 || c.quiet {
 		return false
 	}
-	if b.journal != nil && b.journal.Pending() > journalHigh {
+	if b.store.Pending() > store.HighWater {
 		return false
 	}
 	c.during()
@@ -196,7 +200,7 @@ func (c *Conn) owes() bool {
 // spills reports whether messages are to leave memory for the journal as soon as they can: memory is short, and the
 // disk is not. Any goroutine.
 func (b *Broker) spills() bool {
-	return Reason(b.alarm.Load()) == PauseMemory && b.journal != nil
+	return Reason(b.alarm.Load()) == PauseMemory && b.store.Durable()
 }
 
 // Newcomer reports whether the connection was made during an alarm. Any goroutine.

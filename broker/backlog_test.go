@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -34,7 +35,7 @@ func (c *client) fill(b *Broker, queue string, n, size int) {
 		c.ok(c.ch.Publish(&Publish{Msg: m}))
 		if i%200 == 199 || i == n-1 {
 			c.end()
-			if b.journal.Pending() > journalHigh {
+			if b.store.Pending() > store.HighWater {
 				b.sync(c.t)
 			}
 		}
@@ -44,10 +45,10 @@ func (c *client) fill(b *Broker, queue string, n, size int) {
 // sync waits until everything appended is on disk.
 func (b *Broker) sync(t testing.TB) {
 	t.Helper()
-	b.journal.Lock()
-	pos := b.journal.Settle(1<<40, 1, 1)
-	b.journal.Unlock()
-	if err := b.journal.Sync(pos); err != nil {
+	b.store.Journal().Lock()
+	pos := b.store.Journal().Settle(1<<40, 1, 1)
+	b.store.Journal().Unlock()
+	if err := b.store.Sync(pos); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -46,7 +46,7 @@ func TestNoFlippedBitYieldsAWrongMessage(t *testing.T) {
 	b.sync(t)
 	start := b.Snapshot()
 	b.Saved(&start)
-	if _, _, err := b.checkpoint(); err != nil {
+	if _, _, err := b.store.Checkpoint(false); err != nil {
 		t.Fatal(err)
 	}
 	put(30)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
@@ -74,7 +75,7 @@ type tuning struct {
 	queueResident   int64 // see page.go, as all up to the next
 	queueKeep       int64
 	brokerResident  int64
-	checkpointBytes int64 // see checkpoint.go
+	checkpointBytes int64 // see store.New
 	maxUnacked      int64
 	withholdUnacked int64
 	maxConsumers    int64 // see consume.go
@@ -84,7 +85,7 @@ type tuning struct {
 func (t *tuning) fill() {
 	for at, value := range map[*int64]int64{
 		&t.queueResident: queueResident, &t.queueKeep: queueKeep, &t.brokerResident: brokerResident,
-		&t.checkpointBytes: checkpointBytes, &t.maxUnacked: maxUnacked, &t.withholdUnacked: withholdUnacked,
+		&t.maxUnacked: maxUnacked, &t.withholdUnacked: withholdUnacked,
 		&t.maxConsumers: maxConsumers, &t.maxExchanges: maxExchanges,
 	} {
 		if *at == 0 {
@@ -95,12 +96,12 @@ func (t *tuning) fill() {
 
 // Broker is one running broker. All methods are safe for any goroutine unless they say otherwise.
 type Broker struct {
-	opt     Options            // immutable
-	codecs  [256]message.Codec // immutable
-	log     *slog.Logger       // immutable
-	journal *journal.Journal   // immutable, nil when everything is in memory
-	routes  *route.Table[*Queue]
-	users   *auth.Store
+	opt    Options            // immutable
+	codecs [256]message.Codec // immutable
+	log    *slog.Logger       // immutable
+	store  *store.Store       // immutable
+	routes *route.Table[*Queue]
+	users  *auth.Store
 	// attempts are the wrong passwords of all protocols. Any goroutine.
 	attempts auth.Attempts
 	done     *completer
@@ -126,30 +127,12 @@ type Broker struct {
 	// alarm is the Reason for which publishers are paused, 0 for none. Any goroutine.
 	alarm atomic.Uint32
 
-	// topo guards which vhosts, exchanges, queues and bindings exist. It is the outermost lock:
-	// a queue's lock and the locks inside route, auth and journal may be taken under it, and it is
-	// never taken under one of them.
-	topo    sync.RWMutex
-	globals map[string]json.RawMessage // guarded by topo
-	vhosts  map[string]*VHost          // guarded by topo
-	// exchanges is how many there are in all vhosts, those included that every vhost has; guarded by topo.
-	exchanges int64
-	// arguments are about what those of queues and exchanges take, in bytes. Any goroutine.
-	arguments atomic.Int64
-	byID      map[uint64]*Queue // durable queues by journal id; guarded by topo
-	nextID    uint64            // journal id of the next durable queue; guarded by topo
-	fleeting  uint64            // as nextID, of other queues, from fleetingIDs on; guarded by topo
-	topoPos   journal.Position  // the last topology record; guarded by topo
+	topo topology
 
 	// stoppedCleanly: recovery ended at the record of a clean stop. Immutable after recovery.
 	stoppedCleanly bool
-	// quiescent: the broker is closing and can no longer deliver a message.
-	quiescent atomic.Bool
 
-	// committing is held for reading while a transaction takes effect and is appended. Taken with
-	// no other lock held.
-	committing sync.RWMutex
-	commits    backgroundCommits
+	commits backgroundCommits
 
 	connMu sync.Mutex
 	conns  map[*Conn]struct{} // guarded by connMu
@@ -194,7 +177,7 @@ type VHost struct {
 	changes   uint64 // of queues
 	policies  policies
 	limits    Limits    // never changed in place
-	meta      VHostMeta // changed by setMeta alone
+	meta      VHostMeta // mirrored in traced
 
 	// Guarded by Broker.connMu.
 	conns int  // open connections
@@ -216,12 +199,12 @@ type Exchange struct {
 	Internal   bool
 	Args       table.Table
 
-	alternate string           // of Args; immutable
-	kept      int64            // about what Args take, in bytes; immutable
-	noted     journal.Position // of its declaration, 0 when it is not durable or was recovered; immutable
-	kind      route.Kind       // how it routes; immutable
-	governing Governing        // guarded by Broker.topo
-	stats     *ExchangeStats   // immutable
+	alternate string         // of Args; immutable
+	kept      int64          // about what Args take, in bytes; immutable
+	noted     store.Position // of its declaration, 0 when it is not durable or was recovered; immutable
+	kind      route.Kind     // how it routes; immutable
+	governing Governing      // guarded by Broker.topo
+	stats     *ExchangeStats // immutable
 }
 
 // Counters are what happened since the start, messages excepted (see Traffic). Any goroutine.
@@ -267,6 +250,7 @@ func Open(o Options) (*Broker, Recovery, error) {
 	}
 	b.timers.start()
 	b.upkeep.start()
+	b.store.Start()
 	return b, rec, nil
 }
 
@@ -290,17 +274,14 @@ func prepare(o Options) *Broker {
 	o.tuning.fill()
 	b := &Broker{
 		opt: o, log: o.Log,
-		routes:  route.New[*Queue](),
-		users:   auth.NewStore(),
-		vhosts:  make(map[string]*VHost),
-		byID:    make(map[uint64]*Queue),
-		conns:   make(map[*Conn]struct{}),
-		usage:   make(map[string]*usage),
-		empty:   make(chan struct{}),
-		globals: make(map[string]json.RawMessage),
-		census:  census{channels: make(map[*Channel]struct{}), past: make(map[string]*MessageStats)},
-		nextID:  1,
+		routes: route.New[*Queue](),
+		users:  auth.NewStore(),
+		conns:  make(map[*Conn]struct{}),
+		usage:  make(map[string]*usage),
+		empty:  make(chan struct{}),
+		census: census{channels: make(map[*Channel]struct{}), past: make(map[string]*MessageStats)},
 	}
+	b.topo = topology{b: b, nextID: 1, vhosts: map[string]*VHost{}, byID: map[uint64]*Queue{}, globals: map[string]json.RawMessage{}}
 	b.routes.Now = o.Now
 	for enc, c := range o.Codecs {
 		b.codecs[enc] = c
@@ -316,6 +297,11 @@ func prepare(o Options) *Broker {
 	b.room.declared.Store(Unlimited)
 	b.pace.start = time.Now()
 	b.done = newCompleter(b)
+	b.store = store.New(journal.Options{
+		FS: o.FS, Dir: o.JournalDir, NoSync: o.NoSync, SegmentBytes: o.tuning.segmentBytes, After: o.Start.Position, Log: o.Log,
+		OnCommit: func(store.Position) { b.done.signal() }, OnRoom: b.done.signal,
+		OnStall: o.OnStall, OnReplay: o.OnReplay, OnFatal: o.OnFatal,
+	}, storeIndex{b}, o.tuning.checkpointBytes)
 	b.timers = newTimers(b)
 	b.upkeep = newUpkeep(b)
 	return b
@@ -323,11 +309,7 @@ func prepare(o Options) *Broker {
 
 // Hurry is called at the beginning of a shutdown: from now on nobody waits for a disk that has no room, neither Commit nor
 // what an operator's Transfer or the broker itself writes. It is an error then. Any goroutine, no lock held.
-func (b *Broker) Hurry() {
-	if b.journal != nil {
-		b.journal.Hurry()
-	}
-}
+func (b *Broker) Hurry() { b.store.Hurry() }
 
 // Close refuses new connections, makes everything appended durable and stops the broker's goroutines. The
 // sessions have been told and closed before (see Stop).
@@ -335,38 +317,21 @@ func (b *Broker) Close() error {
 	b.Hurry()
 	b.connMu.Lock()
 	b.closed = true
-	b.quiescent.Store(len(b.conns) == 0)
+	quiescent := len(b.conns) == 0
 	b.connMu.Unlock()
 	b.commits.pending.Wait()
 	b.timers.stop()
 	b.upkeep.stop()
-	var err error
-	if b.journal != nil {
-		b.lastCheckpoint()
-		err = b.journal.Close()
-	}
+	err := b.store.Close(quiescent)
 	b.done.stop()
 	b.topo.Lock()
 	defer b.topo.Unlock()
-	for _, v := range b.vhosts {
+	for _, v := range b.topo.vhosts {
 		for _, q := range v.queues {
 			q.discard()
 		}
 	}
 	return err
-}
-
-// lastCheckpoint writes the checkpoint of a clean stop. Without it the next start takes longer and
-// flags messages as redelivered as it does after a crash.
-func (b *Broker) lastCheckpoint() {
-	if s := b.journal.Stats(); s.Failed || s.Stalled || s.Appended == 0 && s.Recovered.Records == 0 {
-		return
-	}
-	if pos, _, err := b.checkpoint(); err != nil {
-		b.log.Info("no checkpoint was left for the next start", "reason", err)
-	} else if b.quiescent.Load() {
-		b.appendState(appendStateItem(nil, stateStopped, pos))
-	}
 }
 
 // Stop refuses new connections and stops reading the open ones, sends the confirms of what they had
@@ -427,7 +392,7 @@ func (b *Broker) Objects() Objects {
 	}
 	b.topo.RLock()
 	defer b.topo.RUnlock()
-	for _, v := range b.vhosts {
+	for _, v := range b.topo.vhosts {
 		o.Exchanges += len(v.exchanges)
 		o.Queues += len(v.queues)
 	}
@@ -452,20 +417,7 @@ func (b *Broker) Totals() Totals {
 }
 
 // JournalStats tells how the journal is doing; ok is false for a broker in memory.
-func (b *Broker) JournalStats() (s journal.Stats, ok bool) {
-	if b.journal == nil {
-		return s, false
-	}
-	return b.journal.Stats(), true
-}
-
-// committed is the journal position below which everything is safe.
-func (b *Broker) committed() journal.Position {
-	if b.journal == nil {
-		return 0
-	}
-	return b.journal.Committed()
-}
+func (b *Broker) JournalStats() (s journal.Stats, ok bool) { return b.store.Stats() }
 
 // unique makes a name nobody chose: prefix and 22 characters of base64url (128 random bits).
 func unique(prefix string) string {

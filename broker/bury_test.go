@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
@@ -121,14 +122,14 @@ func TestDeadLettersWaitForTheDisk(t *testing.T) {
 	close(gate)
 	now.Add(2000)
 	most := int64(0)
-	look := func() { most = max(most, b.journal.Pending()) }
+	look := func() { most = max(most, b.store.Pending()) }
 	for tag := range uint64(many) {
 		c.ok(c.ch.Reject(tag+1, false))
 		c.end()
 		look()
 	}
 	until(t, "the end of what is dropped", func() bool { b.timers.fire(); look(); n := counts(b, "dropped"); return n.Ready == 0 })
-	if limit := int64(journalHigh + 3*buryBytes); most > limit {
+	if limit := int64(store.HighWater + 3*buryBytes); most > limit {
 		t.Errorf("%d MiB waited for the disk, want at most %d", most>>20, limit>>20)
 	}
 	close(release)

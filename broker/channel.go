@@ -413,7 +413,7 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 	noAck = noAck && !d.Unsent
 	if !noAck {
 		if entry.Journaled && c.b.spills() {
-			if pos := entry.Position(); pos < c.b.committed() {
+			if pos := entry.Position(); pos < c.b.store.Committed() {
 				entry.Pos = pos
 			}
 		}

@@ -103,7 +103,7 @@ func TestAnUnackedMessageDoesNotKeepTheJournal(t *testing.T) {
 		t.Fatalf("%+v", st)
 	}
 	// A checkpoint finds them where they are now.
-	if _, _, err := b.checkpoint(); err != nil {
+	if _, _, err := b.store.Checkpoint(false); err != nil {
 		t.Fatal(err)
 	}
 	crashed := fs.Crash(1)
@@ -197,7 +197,7 @@ func TestJournalSpaceIsBounded(t *testing.T) {
 
 // A checkpoint has unacked messages of several channels, more than it copies at a time, each once and in order.
 func TestCheckpointOfManyUnacked(t *testing.T) {
-	const n = 3 * captureBatch
+	const n = 3 << 14
 	fs := vfs.NewMem()
 	b, _ := diskBroker(t, fs, Snapshot{})
 	c, d := connect(t, b), connect(t, b)
@@ -222,7 +222,7 @@ func TestCheckpointOfManyUnacked(t *testing.T) {
 	})
 	start := b.Snapshot()
 	b.Saved(&start)
-	if _, _, err := b.checkpoint(); err != nil {
+	if _, _, err := b.store.Checkpoint(false); err != nil {
 		t.Fatal(err)
 	}
 	crashed := fs.Crash(1)

@@ -14,7 +14,7 @@ import (
 // tick runs the background work of one upkeepTick.
 func (u *upkeep) tick() {
 	u.work()
-	u.compactor.work(true)
+	u.b.store.Compact(true)
 }
 
 const idleBacklog = 6000
@@ -97,7 +97,7 @@ func TestDeadLettersDoNotWaitForCompaction(t *testing.T) {
 	gate.Shut()
 	defer gate.Open()
 	purgeBulk(c)
-	until(t, "compaction to wait for the disk", func() bool { return b.upkeep.copied.Load() > 0 })
+	until(t, "compaction to wait for the disk", func() bool { return b.store.Copied() > 0 })
 	other.ok(other.ch.Nack(rejected, true, false))
 	other.end()
 	dead, _ := b.Queue("/", "dead")

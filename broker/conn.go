@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/journal"
 	"github.com/firemq/firemq/route"
 )
 
@@ -83,7 +83,7 @@ type Conn struct {
 	closed   bool
 	// changed is the journal position of what the verbs changed whose answers were not given yet to
 	// Channel.Answer, 0 for nothing.
-	changed journal.Position
+	changed store.Position
 	purged  *purges // likewise, for a purge
 
 	work       int  // charged in this turn; see turnBudget
@@ -145,7 +145,7 @@ func (b *Broker) Connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 
 func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	b.topo.RLock()
-	v := b.vhosts[info.VHost]
+	v := b.topo.vhosts[info.VHost]
 	var limits Limits
 	if v != nil {
 		limits = v.limits

@@ -4,7 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
+	"github.com/firemq/firemq/broker/internal/headers"
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
@@ -34,7 +37,7 @@ func (t *turn) bury() {
 		return
 	}
 	// Earlier ones still wait there, or these would only wait for the disk, and take memory until then.
-	later := t.b.upkeep.burying.Load() || t.b.journal != nil && t.b.journal.Pending() > journalHigh
+	later := t.b.upkeep.burying.Load() || t.b.store.Pending() > store.HighWater
 	if later && slices.ContainsFunc(g.now, deadItem.lettered) {
 		t.b.upkeep.buryLater(g)
 		return
@@ -94,7 +97,7 @@ func (t *turn) burySome(g *burial, limit int) {
 		if s := d.q.settings.Load(); s.DeadLetterExchange != nil {
 			limit--
 			err = t.deadLetter(&d, &s.Settings)
-			bytes += weight(d.Entry.Size)
+			bytes += int64(d.Entry.Size)
 		}
 		t.finishDeadLetter(&d, err)
 		g.next = append(g.next, t.dead...)
@@ -174,7 +177,7 @@ var reasons = [...]string{
 func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	b, q := t.b, d.q
 	if d.Entry.Msg == nil {
-		if d.Entry.Msg, err = b.load(d.Entry.Pos); err != nil {
+		if d.Entry.Msg, err = b.store.Load(d.Entry.Pos); err != nil {
 			return err
 		}
 	}
@@ -184,19 +187,19 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		return fmt.Errorf("decode message properties: %w", err)
 	}
 	exchange := *s.DeadLetterExchange
-	seen := append([][]byte{m.Key()}, ccKeys(p.Headers)...)
+	seen := append([][]byte{m.Key()}, headers.CCKeys(p.Headers)...)
 	keys, blind := seen, m.Blind()
 	if s.DeadLetterKey != nil {
 		// It alone routes the message, whatever its sender selected.
 		keys, blind = [][]byte{[]byte(*s.DeadLetterKey)}, nil
-		p.Headers = without(p.Headers, headerCC)
+		p.Headers = headers.Without(p.Headers, headers.CC)
 	} else if len(blind) > 0 {
-		keys = append(slices.Clip(seen), blindKeys(m)...)
+		keys = append(slices.Clip(seen), headers.BCCKeys(m)...)
 	}
-	deaths := addDeath(&p, death{reason: reasons[d.Reason], queue: q.name, exchange: string(m.Exchange()), keys: seen, seconds: t.now / 1000}, ownDeaths(&m.Attributes))
+	deaths := headers.AddDeath(&p, headers.Death{Reason: reasons[d.Reason], Queue: q.name, Exchange: string(m.Exchange()), Keys: seen, Seconds: t.now / 1000}, headers.OwnDeaths(&m.Attributes))
 
 	b.topo.RLock()
-	v := b.vhosts[q.vhost]
+	v := b.topo.vhosts[q.vhost]
 	b.topo.RUnlock()
 	if v == nil {
 		return nil
@@ -204,7 +207,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	queues, _ := b.routes.RouteKeys(nil, v.name, exchange, keys, decoded{&p})
 	kept := queues[:0]
 	for _, to := range queues {
-		if d.Reason == queue.Rejected || !cycle(deaths, to.name) {
+		if d.Reason == queue.Rejected || !headers.Cycle(deaths, to.name) {
 			kept = append(kept, to)
 		}
 	}
@@ -219,7 +222,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	props := b.codecs[m.Encoding].Append(nil, &p)
 	a := m.Attributes
 	a.HasHeaders, a.Delay = true, 0
-	setOwnDeaths(&a, len(deaths))
+	headers.SetOwnDeaths(&a, len(deaths))
 	out := message.NewBlind(a, []byte(exchange), keys[0], blind, props, len(m.Body()))
 	copy(out.Body(), m.Body())
 	var span Span
@@ -245,3 +248,26 @@ type decoded struct{ p *table.Properties }
 
 func (d decoded) Headers() table.Table         { return d.p.Headers }
 func (d decoded) Properties() table.Properties { return *d.p }
+
+// deadLists recycles long turn.dead lists. A wide fanout into full queues fills one in every turn,
+// and regrowing it would keep the garbage collector running.
+var deadLists sync.Pool // of *[]deadItem
+
+// longDeadList is the length from which a list is worth recycling.
+const longDeadList = 256
+
+func (t *turn) addDead(d deadItem) {
+	if len(t.dead) == longDeadList {
+		if list, ok := deadLists.Get().(*[]deadItem); ok {
+			t.dead = append(*list, t.dead...)
+		}
+	}
+	t.dead = append(t.dead, d)
+}
+
+// recycleDeadList takes a list whose items have all been popped, which zeroes them.
+func recycleDeadList(list []deadItem) {
+	if len(list) > longDeadList && cap(list) <= 4*turnBudget {
+		deadLists.Put(new(list[:0]))
+	}
+}

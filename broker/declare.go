@@ -5,10 +5,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/policy"
-	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/journal"
 	"github.com/firemq/firemq/route"
 )
 
@@ -40,7 +39,7 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if e := checkUTF8("exchange name", d.Name); e != nil {
 		return e
 	}
-	kind, fault := ExchangeKind(d.Type, d.Args)
+	_, fault := ExchangeKind(d.Type, d.Args)
 	if !IsExchangeType(d.Type) {
 		return fault
 	}
@@ -51,7 +50,7 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	c.finishCollected()
 	b.topo.Lock()
 	defer b.topo.Unlock()
-	if b.vhosts[v.name] != v {
+	if b.topo.vhosts[v.name] != v {
 		return refuse(NotAllowed, "vhost %s not found", v.name)
 	}
 	if x := v.exchanges[d.Name]; x != nil {
@@ -76,17 +75,14 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if e := CheckTable(d.Args, argumentsOf(name)); e != nil {
 		return e
 	}
-	if most := b.opt.tuning.maxExchanges; b.exchanges >= most {
+	if most := b.opt.tuning.maxExchanges; b.topo.exchanges >= most {
 		return refuse(PreconditionFailed, "cannot declare %s: exchange limit of %d is reached", name, most)
 	}
 	if e := c.claim(exchangeMemory+int64(d.Args.Memory()), false); e != nil {
 		return e
 	}
-	x := &Exchange{Name: d.Name, Type: d.Type, Durable: d.Durable, AutoDelete: d.AutoDelete, Internal: d.Internal, Args: d.Args, alternate: alternate}
-	b.addExchange(v, x, kind)
-	if x.Durable {
-		x.noted = b.note(&change{Op: opDeclareExchange, VHost: v.name, Exchange: x})
-	}
+	x := &Exchange{Name: d.Name, Type: d.Type, Durable: d.Durable, AutoDelete: d.AutoDelete, Internal: d.Internal, Args: d.Args}
+	x.noted = b.topo.mustCommit(&change{Op: opDeclareExchange, VHost: v.name, Exchange: x})
 	c.promise(x.noted)
 	return nil
 }
@@ -115,16 +111,6 @@ func (x *Exchange) equivalent(d *ExchangeDeclare, vhost string) *Error {
 	return nil
 }
 
-// addExchange makes x exist. topo locked.
-func (b *Broker) addExchange(v *VHost, x *Exchange, kind route.Kind) {
-	x.kind, x.stats, x.kept = kind, new(ExchangeStats), int64(x.Args.Memory())
-	v.exchanges[x.Name] = x
-	b.exchanges++
-	b.arguments.Add(x.kept)
-	b.routes.AddExchange(v.name, x.Name, kind, x.Args)
-	b.applyToExchange(v, x)
-}
-
 // DeleteExchange deletes an exchange and its bindings; a missing one is no error. Errors:
 // AccessRefused, PreconditionFailed (ifUnused and it has bindings).
 func (c *Conn) DeleteExchange(name string, ifUnused bool) *Error {
@@ -143,45 +129,14 @@ func (c *Conn) DeleteExchange(name string, ifUnused bool) *Error {
 	defer b.topo.Unlock()
 	x := v.exchanges[name]
 	if x == nil {
-		c.promise(b.topoPos)
+		c.promise(b.topo.pos)
 		return nil
 	}
 	if ifUnused && b.routes.Sources(v.name, name) > 0 {
 		return refuse(PreconditionFailed, "%s in use", exchangeName(name, v.name))
 	}
-	b.removeExchange(v, x)
-	if x.Durable {
-		c.promise(b.topoPos)
-	}
+	c.promise(b.topo.mustCommit(&change{Op: opDeleteExchange, VHost: v.name, Name: name}))
 	return nil
-}
-
-// removeExchange deletes x, its bindings, and auto-delete exchanges that lose their last
-// binding by it. topo locked.
-func (b *Broker) removeExchange(v *VHost, x *Exchange) {
-	removed := b.dropExchange(v, x)
-	if x.Durable {
-		b.note(&change{Op: opDeleteExchange, VHost: v.name, Name: x.Name})
-	}
-	b.sweep(v, removed)
-}
-
-// dropExchange undoes addExchange, and gives the bindings that x had. topo locked.
-func (b *Broker) dropExchange(v *VHost, x *Exchange) []route.Binding {
-	delete(v.exchanges, x.Name)
-	b.exchanges--
-	b.arguments.Add(-x.kept)
-	x.stats.gone.Store(true)
-	return b.routes.RemoveExchange(v.name, x.Name)
-}
-
-// sweep deletes the auto-delete exchanges whose last binding as source was among removed.
-func (b *Broker) sweep(v *VHost, removed []route.Binding) {
-	for _, r := range removed {
-		if x := v.exchanges[r.Source]; x != nil && x.AutoDelete && b.routes.Sources(v.name, r.Source) == 0 {
-			b.removeExchange(v, x)
-		}
-	}
 }
 
 // DeclareQueue makes a queue, or checks that an equal one exists. Errors: AccessRefused, NotFound
@@ -257,7 +212,7 @@ func (c *Conn) DeclareQueue(d *QueueDeclare) (QueueStatus, *Error) {
 	}
 	b.topo.Lock()
 	other, full := v.queues[name], v.roomForQueue(name)
-	if gone := b.vhosts[v.name] != v; gone || other != nil || full != nil {
+	if gone := b.topo.vhosts[v.name] != v; gone || other != nil || full != nil {
 		b.topo.Unlock()
 		c.unclaim(size, d.Exclusive)
 		switch {
@@ -268,18 +223,7 @@ func (c *Conn) DeclareQueue(d *QueueDeclare) (QueueStatus, *Error) {
 		}
 		return QueueStatus{}, full
 	}
-	switch {
-	case q.durable:
-		q.id = b.nextID
-		b.nextID++
-	case b.journal != nil:
-		q.id = fleetingIDs + b.fleeting
-		b.fleeting++
-	}
-	b.addQueue(v, q)
-	if q.durable {
-		q.noted = b.note(&change{Op: opDeclareQueue, VHost: v.name, Queue: q.definition()})
-	}
+	q.noted = b.topo.mustCommit(&change{Op: opDeclareQueue, VHost: v.name, queue: q})
 	b.topo.Unlock()
 	c.promise(q.noted)
 	if d.Exclusive {
@@ -320,7 +264,7 @@ func (c *Conn) redeclare(q *Queue, d *QueueDeclare) (QueueStatus, *Error) {
 
 // promise notes that the answer to a verb waits until the journal has committed pos. What the broker
 // started with is safe, also when the journal was lost and ends before it.
-func (c *Conn) promise(pos journal.Position) {
+func (c *Conn) promise(pos store.Position) {
 	if pos > c.b.opt.Start.Position {
 		c.changed = max(c.changed, pos)
 	}
@@ -331,43 +275,7 @@ func (c *Conn) promise(pos journal.Position) {
 func (c *Conn) promiseAll() {
 	c.b.topo.RLock()
 	defer c.b.topo.RUnlock()
-	c.promise(c.b.topoPos)
-}
-
-// addQueue makes q exist. topo locked.
-func (b *Broker) addQueue(v *VHost, q *Queue) {
-	s := v.policies.settle(q)
-	q.settings.Store(s)
-	b.timeouts.note(s.ConsumerTimeout)
-	if len(s.Definition) == 0 {
-		q.own = &s.Settings // the same, kept once
-	}
-	q.sm.Init(s.Config)
-	if s.Config.Quorum && b.opt.JournalDir != "" {
-		q.quorum, q.mark = true, new(deliveryMark)
-	}
-	q.rewindow(s.Dedup, b.opt.Now())
-	q.used.Store(b.opt.Now())
-	q.kept = int64(q.args.Memory())
-	b.arguments.Add(q.kept)
-	v.queues[q.name] = q
-	v.changes++
-	if q.id != 0 {
-		b.byID[q.id] = q
-	}
-	b.routes.AddQueue(v.name, q.name, q)
-	if s.Config.Expires != queue.None {
-		b.timers.lease(q, s.Config.Expires)
-	}
-}
-
-// dropQueue undoes addQueue, and gives the bindings that q had. topo locked.
-func (b *Broker) dropQueue(v *VHost, q *Queue) []route.Binding {
-	delete(v.queues, q.name)
-	b.arguments.Add(-q.kept)
-	v.changes++
-	delete(b.byID, q.id)
-	return b.routes.RemoveQueue(v.name, q.name)
+	c.promise(c.b.topo.pos)
 }
 
 // status answers a declare; it counts as a use of the queue.
@@ -447,12 +355,8 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	q.serves.Store(nil)
 	q.mu.Unlock()
 
-	if v := b.vhosts[q.vhost]; v != nil && v.queues[q.name] == q {
-		removed := b.dropQueue(v, q)
-		if q.durable {
-			b.note(&change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name})
-		}
-		b.sweep(v, removed)
+	if v := b.topo.vhosts[q.vhost]; v != nil && v.queues[q.name] == q {
+		b.topo.mustCommit(&change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name})
 	}
 	b.topo.Unlock()
 
@@ -472,18 +376,6 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	}
 	b.counters.QueuesDeleted.Add(1)
 	return n, nil
-}
-
-// abandon lets go of an entry of a deleted queue: the deletion's record speaks for it.
-func (b *Broker) abandon(e *queue.Entry) {
-	pos := e.Position()
-	if e.Msg != nil {
-		e.Msg.Release()
-		e.Msg = nil
-	}
-	if e.Journaled && pos != 0 {
-		b.journal.Free(pos, 1, weight(e.Size))
-	}
 }
 
 // finishCollected begins a verb that must come after the publishes of all channels: it carries those out.
@@ -555,13 +447,8 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 		}
 	}
 	if !add {
-		if b.routes.Unbind(r) {
-			if b.durableBinding(v, &r) {
-				c.promise(b.note(&change{Op: opUnbind, VHost: v.name, Binding: &r}))
-			}
-			b.sweep(v, []route.Binding{r})
-		} else {
-			c.promise(b.topoPos)
+		if b.topo.vhosts[v.name] == v {
+			c.promise(b.topo.mustCommit(&change{Op: opUnbind, VHost: v.name, Binding: &r}))
 		}
 		return nil
 	}
@@ -576,19 +463,15 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 	if e != nil && !b.bound(&r) {
 		return e
 	}
-	added, err := b.routes.Bind(r)
-	if !added && e == nil {
+	bind := &change{Op: opBind, VHost: v.name, Binding: &r}
+	pos, err := b.topo.commit(bind)
+	if !bind.changed && e == nil {
 		c.unclaim(size, own)
 	}
 	if err != nil {
 		return refuse(PreconditionFailed, "%s", err)
 	}
-	if b.durableBinding(v, &r) {
-		if added {
-			b.note(&change{Op: opBind, VHost: v.name, Binding: &r})
-		}
-		c.promise(b.topoPos)
-	}
+	c.promise(pos)
 	return nil
 }
 
@@ -618,43 +501,38 @@ func (c *Conn) allowDest(r *route.Binding) *Error {
 	return c.allowQueue(rightWrite, r.Dest)
 }
 
-// durableBinding: both ends are durable. topo locked.
-func (b *Broker) durableBinding(v *VHost, r *route.Binding) bool {
-	x := v.exchanges[r.Source]
-	if x == nil || !x.Durable {
-		return false
+// The names used by RabbitMQ's delayed message plugin.
+const (
+	typeDelayed  = "x-delayed-message"
+	argDelayType = "x-delayed-type"
+)
+
+// ExchangeKind is how an exchange of a type with these arguments routes. One of the type
+// x-delayed-message routes as its argument says; every exchange delays messages that ask for it. Error:
+// PreconditionFailed, also for a type that is not known.
+func ExchangeKind(name string, args table.Table) (route.Kind, *Error) {
+	if name == typeDelayed {
+		v, _ := args.Get(argDelayType)
+		switch {
+		case v.Kind != table.String:
+			return 0, refuse(PreconditionFailed, "Invalid argument, '%s' must be an existing exchange type", argDelayType)
+		case v.Str == typeDelayed:
+			return 0, refuse(PreconditionFailed, "Invalid argument, '%s' can't be used for '%s'", typeDelayed, argDelayType)
+		}
+		name = v.Str
 	}
-	if r.ToExchange {
-		d := v.exchanges[r.Dest]
-		return d != nil && d.Durable
+	kind, ok := route.ParseKind(name)
+	if !ok {
+		return 0, refuse(PreconditionFailed, "unknown exchange type '%s'", name)
 	}
-	q := v.queues[r.Dest]
-	return q != nil && q.durable
+	if err := route.CheckExchange(kind, args); err != nil {
+		return 0, refuse(PreconditionFailed, "%s", err)
+	}
+	return kind, nil
 }
 
-// predeclared are the exchanges that every vhost has (all durable).
-var predeclared = []Exchange{
-	{Name: "amq.direct", Type: "direct"},
-	{Name: "amq.fanout", Type: "fanout"},
-	{Name: "amq.topic", Type: "topic"},
-	{Name: "amq.headers", Type: "headers"},
-	{Name: "amq.match", Type: "headers"},
-	{Name: "amq.rabbitmq.trace", Type: "topic", Internal: true},
-}
-
-// addVHost makes a vhost with its pre-declared exchanges. topo locked.
-func (b *Broker) addVHost(name string) *VHost {
-	v := &VHost{name: name, exchanges: make(map[string]*Exchange), queues: make(map[string]*Queue)}
-	b.vhosts[name] = v
-	for _, p := range predeclared {
-		x := p
-		x.Durable = true
-		kind, _ := route.ParseKind(x.Type)
-		b.addExchange(v, &x, kind)
-	}
-	return v
-}
-
-func isPredeclared(name string) bool {
-	return slices.ContainsFunc(predeclared, func(x Exchange) bool { return x.Name == name })
+// IsExchangeType says whether an exchange may be declared with that type.
+func IsExchangeType(name string) bool {
+	_, ok := route.ParseKind(name)
+	return ok || name == typeDelayed
 }

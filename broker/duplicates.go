@@ -1,13 +1,11 @@
 package broker
 
 import (
-	"cmp"
-	"maps"
 	"slices"
 
-	"github.com/firemq/firemq/broker/dedup"
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/journal"
+	"github.com/firemq/firemq/internal/dedup"
 )
 
 // A queue that de-duplicates has a window of the keys of the messages that it took. A publish with a
@@ -34,22 +32,23 @@ func (b *Broker) keysOf(t *turn, pubs []publish, by string) []dedup.Key {
 	t.keys = grow(t.keys, len(pubs))
 	for i := range pubs {
 		m := pubs[i].msg
-		codec := b.codecs[m.Encoding]
-		switch {
-		case by == dedup.MessageID:
-			p := codec.Properties(m.Props())
-			t.keys[i] = dedup.KeyOf(p.MessageID)
-		case m.HasHeaders:
-			t.headers = codec.Headers(t.headers[:0], m.Props())
-			v, _ := t.headers.Get(by)
-			t.keys[i] = dedup.KeyIn(v)
-			clear(t.headers)
-			t.headers = kept(t.headers)
-		default:
-			t.keys[i] = dedup.Key{}
-		}
+		t.keys[i] = b.keyOf(t, &m.Attributes, m.Props(), by)
 	}
 	return t.keys
+}
+
+func (b *Broker) keyOf(t *turn, a *message.Attributes, props []byte, by string) (key dedup.Key) {
+	switch codec := b.codecs[a.Encoding]; {
+	case by == dedup.MessageID:
+		key = dedup.KeyOf(codec.Properties(props).MessageID)
+	case a.HasHeaders:
+		t.headers = codec.Headers(t.headers[:0], props)
+		v, _ := t.headers.Get(by)
+		key = dedup.KeyIn(v)
+		clear(t.headers)
+		t.headers = kept(t.headers)
+	}
+	return key
 }
 
 // ownSpan is a range of messages that a turn has put into a queue with a window.
@@ -83,7 +82,7 @@ func (t *turn) owns(q *Queue, seq uint64) bool {
 }
 
 // placed tells the windows where the records of their messages are. No lock held.
-func placed(spans []ownSpan, pos journal.Position) {
+func placed(spans []ownSpan, pos store.Position) {
 	for _, s := range spans {
 		s.q.mu.Lock()
 		if s.q.window != nil {
@@ -102,64 +101,4 @@ func (q *Queue) rewindow(cfg dedup.Config, now int64) {
 	case q.window == nil || !q.window.Configure(cfg, now):
 		q.window = dedup.New(cfg)
 	}
-}
-
-// remembered are the keys of a queue while the journal is replayed, by Seq.
-type remembered map[uint64]dedup.Saved
-
-// remember notes the key of a publish record.
-func (r *recovery) remember(q *rebuilt, pos journal.Position, seq uint64, a message.Attributes, props []byte, moved bool) {
-	cfg := &q.q.settings.Load().Dedup
-	if !cfg.On || moved && !cfg.Present {
-		return // a copy tells no more than the record that it was made of
-	}
-	if _, known := q.keys[seq]; known {
-		return
-	}
-	m := message.New(a, nil, nil, props, 0)
-	defer m.Release()
-	if k := r.b.keysOf(&r.turn, []publish{{msg: m}}, cfg.By)[0]; k != (dedup.Key{}) {
-		// Records have no time: it is remembered as if it were published now, longer rather than shorter.
-		q.note(dedup.Saved{Seq: seq, Key: k, At: r.b.opt.Now()}, cfg)
-		if !cfg.Present {
-			r.j.Keep(pos)
-		}
-	}
-}
-
-// note adds a key. There are never more than twice as many as the window may hold.
-func (q *rebuilt) note(s dedup.Saved, cfg *dedup.Config) {
-	if q.keys == nil {
-		q.keys = make(remembered)
-	}
-	q.keys[s.Seq] = s
-	if len(q.keys) > 2*cfg.Size {
-		all := q.keys.sorted()
-		clear(q.keys)
-		for _, s := range all[len(all)-cfg.Size:] {
-			q.keys[s.Seq] = s
-		}
-	}
-}
-
-func (r remembered) sorted() []dedup.Saved {
-	return slices.SortedFunc(maps.Values(r), func(a, b dedup.Saved) int { return cmp.Compare(a.Seq, b.Seq) })
-}
-
-// settled forgets the keys of messages that left a queue which remembers what it holds.
-func (q *rebuilt) settled(from, to uint64) {
-	if len(q.keys) > 0 && q.q.settings.Load().Dedup.Present {
-		deleteRange(q.keys, from, to)
-	}
-}
-
-// restoreKeys hands a queue the keys that are left.
-func (q *rebuilt) restoreKeys(now int64) {
-	if q.q.window == nil {
-		return
-	}
-	for _, s := range q.keys.sorted() {
-		q.q.window.Restore(s, now)
-	}
-	q.keys = nil
 }

@@ -245,7 +245,7 @@ func TestDuplicateWaitsForItsOriginal(t *testing.T) {
 	c.declare(QueueDeclare{Name: "q", Durable: true, Args: deduplicates()})
 	c.ok(c.ch.Confirms())
 	c.ok(slow.ch.Confirms())
-	b.journal.Lock()
+	b.store.Journal().Lock()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -256,7 +256,7 @@ func TestDuplicateWaitsForItsOriginal(t *testing.T) {
 	until(t, "the publish", func() bool { return counts(b, "q").Ready == 1 })
 	c.publishKey("q", "3", true, header("k"))
 	c.ch.flush()
-	b.journal.Unlock()
+	b.store.Journal().Unlock()
 	<-done
 	eq(t, "confirms", c.sink.events, []string{"nack 1 the message is on its way to queue 'q' in vhost '/' already"})
 	slow.confirmed(2)
@@ -326,7 +326,7 @@ func TestKeysOutliveTheSegmentsOfTheirMessages(t *testing.T) {
 				c.publish("", "other", strings.Repeat("o", testSegment/10))
 				take("other")
 			}
-			b.upkeep.compactor.work(false)
+			b.store.Compact(false)
 		}
 		crash := func() {
 			t.Helper()
@@ -345,7 +345,7 @@ func TestKeysOutliveTheSegmentsOfTheirMessages(t *testing.T) {
 			t.Helper()
 			seen := 0
 			until(t, "the journal to be of the right size", func() bool {
-				b.upkeep.compactor.work(false)
+				b.store.Compact(false)
 				st, _ := b.JournalStats()
 				if seen++; least > st.Segments || st.Segments > most {
 					seen = 0
@@ -363,7 +363,7 @@ func TestKeysOutliveTheSegmentsOfTheirMessages(t *testing.T) {
 			crash()
 			roll()
 		}
-		if _, _, err := b.checkpoint(); err != nil {
+		if _, _, err := b.store.Checkpoint(false); err != nil {
 			t.Fatal(err)
 		}
 		segments(1, 2)
@@ -432,7 +432,7 @@ func TestDuplicatesAfterACrash(t *testing.T) {
 				}
 				switch r.IntN(12) {
 				case 0:
-					if _, _, err := b.checkpoint(); err != nil {
+					if _, _, err := b.store.Checkpoint(false); err != nil {
 						t.Fatal(err)
 					}
 				case 1:

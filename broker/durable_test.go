@@ -238,10 +238,10 @@ func crashRun(t *testing.T, seed uint64) {
 			// Every publish is confirmed and every settlement on disk: nothing is in doubt.
 			seq := c.seq
 			until(t, "all confirms", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == seq })
-			b.journal.Lock()
-			pos := b.journal.Settle(1<<40, 1, 1)
-			b.journal.Unlock()
-			if err := b.journal.Sync(pos); err != nil {
+			b.store.Journal().Lock()
+			pos := b.store.Journal().Settle(1<<40, 1, 1)
+			b.store.Journal().Unlock()
+			if err := b.store.Sync(pos); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -320,8 +320,8 @@ func TestGetDoesNotWaitForAnother(t *testing.T) {
 	slow, c := connect(t, b), connect(t, b)
 	c.declare(QueueDeclare{Name: "q", Durable: true})
 	c.ok(c.ch.Confirms())
-	b.journal.Lock()
-	unlock := sync.OnceFunc(b.journal.Unlock)
+	b.store.Journal().Lock()
+	unlock := sync.OnceFunc(b.store.Journal().Unlock)
 	t.Cleanup(unlock)
 	done := make(chan struct{})
 	go func() {
@@ -350,7 +350,7 @@ func TestGetDoesNotWaitForAnother(t *testing.T) {
 	eq(t, "messages", got, []string{"persistent", "t"})
 	c.end()
 	until(t, "the settlement", func() bool {
-		q := b.vhosts["/"].queues["q"]
+		q := b.topo.vhosts["/"].queues["q"]
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		return len(q.orphans) == 0 && q.persistent == 0

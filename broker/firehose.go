@@ -1,8 +1,7 @@
 package broker
 
 import (
-	"math"
-
+	"github.com/firemq/firemq/broker/internal/headers"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 )
@@ -25,12 +24,6 @@ type tap struct {
 	queue       string
 	msg         *message.Message
 	redelivered bool
-}
-
-// setMeta notes something else about a vhost. topo locked.
-func (v *VHost) setMeta(m VHostMeta) {
-	v.meta = m
-	v.traced.Store(m.Tracing)
 }
 
 // tapIn copies messages that were published and routed.
@@ -144,13 +137,13 @@ func (c *traceCopy) build() {
 	c.again = from.Str == TraceExchange
 	str := table.StringValue
 	keys := []table.Value{str(string(c.m.Key()))}
-	for _, k := range append(ccKeys(p.Headers), blindKeys(c.m)...) {
+	for _, k := range append(headers.CCKeys(p.Headers), headers.BCCKeys(c.m)...) {
 		keys = append(keys, str(string(k)))
 	}
 	h := table.Table{
 		{Name: "exchange_name", Value: str(string(c.m.Exchange()))},
 		{Name: "routing_keys", Value: table.ArrayValue(keys...)},
-		{Name: "properties", Value: table.TableValue(traceProperties(&p))},
+		{Name: "properties", Value: table.TableValue(headers.TraceProperties(&p))},
 		{Name: "node", Value: str(conn.b.opt.Node)},
 	}
 	h = append(h, c.before...)
@@ -161,42 +154,4 @@ func (c *traceCopy) build() {
 		table.Field{Name: "user", Value: str(conn.user.Name())},
 	)
 	c.props = table.Properties{Has: table.HasHeaders, Headers: append(h, c.after...)}
-}
-
-// traceProperties are the properties that a message has, as RabbitMQ lists them: the last one first, and
-// numbers as signed integers of 32 bits, unless one does not fit.
-func traceProperties(p *table.Properties) table.Table {
-	var out table.Table
-	text := func(bit table.Present, name, s string) {
-		if p.Has&bit != 0 {
-			out = append(out, table.Field{Name: name, Value: table.StringValue(s)})
-		}
-	}
-	number := func(bit table.Present, name string, n uint64) {
-		if p.Has&bit == 0 {
-			return
-		}
-		v := table.IntValue(int64(n))
-		if n <= math.MaxInt32 {
-			v = table.Int32Value(int32(n))
-		}
-		out = append(out, table.Field{Name: name, Value: v})
-	}
-	text(table.HasClusterID, "cluster_id", p.ClusterID)
-	text(table.HasAppID, "app_id", p.AppID)
-	text(table.HasUserID, "user_id", p.UserID)
-	text(table.HasType, "type", p.Type)
-	number(table.HasTimestamp, "timestamp", p.Timestamp)
-	text(table.HasMessageID, "message_id", p.MessageID)
-	text(table.HasExpiration, "expiration", p.Expiration)
-	text(table.HasReplyTo, "reply_to", p.ReplyTo)
-	text(table.HasCorrelationID, "correlation_id", p.CorrelationID)
-	number(table.HasPriority, "priority", uint64(p.Priority))
-	number(table.HasDeliveryMode, "delivery_mode", uint64(p.DeliveryMode))
-	if p.Has&table.HasHeaders != 0 {
-		out = append(out, table.Field{Name: "headers", Value: table.TableValue(p.Headers)})
-	}
-	text(table.HasContentEncoding, "content_encoding", p.ContentEncoding)
-	text(table.HasContentType, "content_type", p.ContentType)
-	return out
 }

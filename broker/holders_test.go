@@ -95,10 +95,8 @@ func TestHeldOfSeveralQueues(t *testing.T) {
 		q.mu.Unlock()
 	}
 	// Locked together are at most so many, in order.
-	m := lockTogether(queues)
-	for _, q := range queues[:m] {
-		q.mu.Unlock()
-	}
+	m := 0
+	inLockedGroups(queues, false, func(_ int, group []*Queue) { m = max(m, len(group)) })
 	if m != together || slices.ContainsFunc(queues[m:], func(q *Queue) bool { free := q.mu.TryLock(); q.mu.Unlock(); return !free }) {
 		t.Errorf("%d locked together", m)
 	}

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/policy"
-	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/route"
 )
@@ -59,8 +59,6 @@ type identities struct {
 	omitted map[uint64]bool // queues that are kept only if they have messages
 	implied map[string]bool // vhosts that exist only for their queues
 
-	nonPersistent map[uint64]bool // unknown queues with non-persistent messages
-
 	// Queues without an id get one after the replay, when all ids in use are known.
 	unnumbered         []QueueDef
 	unnumberedBindings []route.Binding
@@ -77,23 +75,24 @@ type identities struct {
 }
 
 func newRecovery(b *Broker) *recovery {
-	return &recovery{
-		b: b, after: b.opt.Start.Position, queues: map[uint64]*rebuilt{},
+	r := &recovery{
+		b: b, queues: map[uint64]*recovered{},
 		identities: identities{
 			deleted: map[uint64]bool{}, unknown: map[uint64]bool{}, omitted: map[uint64]bool{},
 			implied: map[string]bool{}, collisions: map[queueKey][]string{},
-			nonPersistent: map[uint64]bool{},
-			declared:      map[uint64]*QueueDef{}, declaredAs: map[queueKey]uint64{},
+			declared: map[uint64]*QueueDef{}, declaredAs: map[queueKey]uint64{},
 		},
 	}
+	r.replay = store.NewReplay(r)
+	return r
 }
 
 // restoreQueues creates the queues and bindings of a snapshot.
 func (r *recovery) restoreQueues(s *Snapshot) error {
 	unnumbered := map[queueKey]bool{}
 	for _, d := range s.Queues {
-		if d.ID == 0 && r.b.opt.JournalDir != "" {
-			if _, _, err := r.checkQueue(&d); err != nil {
+		if d.ID == 0 && r.b.store.Durable() {
+			if _, err := r.newQueue(&d); err != nil {
 				return err
 			}
 			r.unnumbered = append(r.unnumbered, d)
@@ -130,18 +129,17 @@ func (r *recovery) restoreOmitted(d QueueDef) error {
 
 // implyVHost returns the vhost of a queue, and creates it if the definitions lack it.
 func (r *recovery) implyVHost(name string) *VHost {
-	if v := r.b.vhosts[name]; v != nil {
-		return v
+	if c := (&change{Op: opAddVHost, VHost: name}); r.b.topo.apply(c) == nil && c.changed {
+		r.implied[name] = true
 	}
-	r.implied[name] = true
-	return r.b.addVHost(name)
+	return r.b.topo.vhosts[name]
 }
 
 // freeName derives an unused name from a queue's name and id.
 func (r *recovery) freeName(d *QueueDef) string {
 	const maxStem = 220 // leaves room for the suffix within 255 bytes
 	name := fmt.Sprintf("%s.%d", strings.ToValidUTF8(d.Name[:min(len(d.Name), maxStem)], ""), d.ID)
-	for r.b.vhosts[d.VHost].queues[name] != nil {
+	for r.b.topo.vhosts[d.VHost].queues[name] != nil {
 		name += "_"
 	}
 	return name
@@ -160,10 +158,10 @@ func checkUTF8(what, name string) *Error {
 func mangled(name string) bool { return strings.ContainsRune(name, utf8.RuneError) }
 
 // resolveCollision makes room for d when a queue with another id has its name.
-func (r *recovery) resolveCollision(v *VHost, holder *Queue, d *QueueDef) {
+func (r *recovery) resolveCollision(holder *Queue, d *QueueDef) {
 	if !mangled(d.VHost + d.Name) {
 		// The record that deleted the holder is gone. Without that proof its messages are kept.
-		r.b.dropQueue(v, holder)
+		r.b.topo.apply(&change{Op: opDeleteQueue, VHost: d.VHost, Name: d.Name})
 		r.unknown[holder.id] = true
 		return
 	}
@@ -174,42 +172,29 @@ func (r *recovery) resolveCollision(v *VHost, holder *Queue, d *QueueDef) {
 		"because of invalid UTF-8; it has a new name and the bindings of both", queueName(d.Name, d.VHost)))
 }
 
-// addVHost creates a vhost, or notes that two were stored under one name.
-func (r *recovery) addVHost(name string) {
-	delete(r.implied, name)
-	if r.b.vhosts[name] == nil {
-		r.b.addVHost(name)
-	} else if mangled(name) {
-		r.collisions[queueKey{vhost: name}] = nil
-	}
-}
-
 // ambiguous reports whether c deletes one of several objects that were stored under one name.
 func (r *recovery) ambiguous(c *change) bool {
 	_, collides := r.collisions[queueKey{c.VHost, c.Name}]
 	return collides && (c.Op == opDeleteQueue || c.Op == opDeleteVHost)
 }
 
-// queueFor returns the queue that receives the messages stored for id, or nil if they may be freed.
-func (r *recovery) queueFor(id uint64) *rebuilt {
-	if q := r.queues[id]; q != nil {
-		return q
-	}
+// Unknown implements store.Catalog. It tracks the queue unless its deletion is proven.
+func (r *recovery) Unknown(id uint64) {
 	start := &r.b.opt.Start
-	if id >= fleetingIDs || r.deleted[id] || id < start.NextQueueID && !start.Unverified {
-		return nil
+	if id >= transientIDs || r.deleted[id] || id < start.NextQueueID && !start.Unverified {
+		return
 	}
 	if d := r.declared[id]; d != nil && r.restoreOmitted(*d) == nil {
-		return r.queues[id]
+		return
 	}
 	// A placeholder lets later records settle the messages.
 	settings, _ := policy.Parse(keepAll, policy.Properties{Durable: true}, "")
 	q := &Queue{b: r.b, id: id, durable: true, own: &settings}
 	q.settings.Store(&effective{Settings: settings})
 	q.sm.Init(settings.Config)
-	r.b.nextID = max(r.b.nextID, id+1)
-	r.queues[id], r.unknown[id] = &rebuilt{q: q}, true
-	return r.queues[id]
+	r.b.topo.nextID = max(r.b.topo.nextID, id+1)
+	r.unknown[id] = true
+	r.track(q)
 }
 
 // audit reads a topology record that the snapshot includes. An unverified snapshot can lack a queue
@@ -250,14 +235,14 @@ func (r *recovery) audit(payload []byte) error {
 }
 
 // drop removes a queue, if there is one, and frees its records.
-func (r *recovery) drop(q *rebuilt) {
+func (r *recovery) drop(q *recovered) {
 	if q == nil {
 		return
 	}
-	if v := r.b.vhosts[q.q.vhost]; v != nil && v.queues[q.q.name] == q.q {
-		r.b.dropQueue(v, q.q)
+	if v := r.b.topo.vhosts[q.vhost]; v != nil && v.queues[q.name] == q.Queue {
+		r.b.topo.apply(&change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name})
 	}
-	r.forget(q.q)
+	r.forget(q.Queue)
 }
 
 // resolve runs after the replay. It drops placeholders and empty omitted queues, and returns the
@@ -268,18 +253,13 @@ func (r *recovery) resolve() (unknown []UnknownQueue) {
 			continue
 		}
 		q, found := r.queues[id], UnknownQueue{ID: id}
-		q.each(func(e queue.Entry) {
-			if r.j.Holds(e.Pos) {
-				found.Messages++
-				found.Bytes += int64(e.Size)
-			}
-		})
+		found.Messages, found.Bytes = r.replay.Count(q.backlog)
 		if found.Messages > 0 && !r.unknown[id] {
-			r.notices = append(r.notices, queueName(q.q.name, q.q.vhost)+
+			r.notices = append(r.notices, queueName(q.name, q.vhost)+
 				" is missing from the definitions and was restored because it has messages")
 			continue
 		}
-		if r.nonPersistent[id] {
+		if q.backlog.NonPersistent {
 			found.Args = keepAll
 		}
 		if found.Messages > 0 {
@@ -288,8 +268,8 @@ func (r *recovery) resolve() (unknown []UnknownQueue) {
 		r.drop(q)
 	}
 	for name := range r.implied {
-		if v := r.b.vhosts[name]; v != nil && len(v.queues) == 0 {
-			r.b.removeVHost(v)
+		if v := r.b.topo.vhosts[name]; v != nil && len(v.queues) == 0 {
+			r.b.topo.apply(&change{Op: opDeleteVHost, VHost: name})
 		}
 	}
 	older := 0
@@ -307,31 +287,25 @@ func (r *recovery) accept(complete bool) error {
 	if unknown := r.resolve(); len(unknown) > 0 {
 		return &UnknownQueuesError{unknown}
 	}
-	if len(r.damage) > 0 {
-		// Missing segments may be put back later, so their sequence numbers must not be reused.
-		for _, q := range r.queues {
-			q.maxSeq += 1 << 32
-		}
-	}
 	if r.b.opt.OnReplayed == nil {
 		return nil
 	}
-	return r.b.opt.OnReplayed(complete, r.damage)
+	return r.b.opt.OnReplayed(complete, r.replay.Damaged)
 }
 
 // number creates the queues that the snapshot has without an id, and journals their identity.
 func (r *recovery) number() error {
 	for _, d := range r.unnumbered {
-		if v := r.b.vhosts[d.VHost]; v == nil || v.queues[d.Name] != nil {
+		if v := r.b.topo.vhosts[d.VHost]; v == nil || v.queues[d.Name] != nil {
 			continue
 		}
 		if err := r.queue(&d); err != nil {
 			return err
 		}
-		r.b.note(&change{Op: opDeclareQueue, VHost: d.VHost, Queue: &d})
+		r.b.topo.log(&change{Op: opDeclareQueue, VHost: d.VHost, Queue: &d})
 	}
 	for _, x := range r.unnumberedBindings {
-		if r.b.vhosts[x.VHost] == nil {
+		if r.b.topo.vhosts[x.VHost] == nil {
 			continue
 		}
 		if err := r.bind(x); err != nil {

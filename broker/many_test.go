@@ -1,13 +1,11 @@
 package broker
 
 import (
-	"bufio"
 	"fmt"
-	"io"
-	"math"
 	"strconv"
 	"testing"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 )
@@ -275,17 +273,11 @@ var manyCases = []struct {
 	}},
 	// What checkpoints and compaction collect: each queue has one unacked message, on four channels.
 	{"capture-unacked", func(c *many) {
-		c.queues(QueueDeclare{})
+		c.queues(QueueDeclare{Durable: true})
 		c.each(func(i int) { c.consumeOn(c.channel(i), c.name(i), c.name(i), nil) })
 		c.publishEach()
-		var queues []*Queue
-		for i := range c.n {
-			q, e := c.queue(c.name(i))
-			c.ok(e)
-			queues = append(queues, q)
-		}
 		c.measure()
-		if err := save(bufio.NewWriter(io.Discard), queues, math.MaxUint64); err != nil {
+		if err := (storeIndex{c.broker}).Capture(func(uint64) *store.QueueState { return new(store.QueueState) }); err != nil {
 			c.b.Fatal(err)
 		}
 	}},

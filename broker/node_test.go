@@ -92,7 +92,7 @@ func (n *testNode) crash() {
 
 func (n *testNode) commit() {
 	n.end()
-	until(n.t, "the commit", func() bool { return n.b.journal.Pending() == 0 })
+	until(n.t, "the commit", func() bool { return n.b.store.Pending() == 0 })
 }
 
 func eachRestart(t *testing.T, f func(n *testNode, restart func())) {

@@ -52,7 +52,7 @@ func TestOrphans(t *testing.T) {
 			other.publish("", "q", "0")
 			other.end()
 
-			b.journal.Lock()
+			b.store.Journal().Lock()
 			var both sync.WaitGroup
 			both.Go(func() {
 				publisher.publish("", "q", "1")
@@ -67,13 +67,13 @@ func TestOrphans(t *testing.T) {
 			last.mu.Unlock()
 			b.done.again(last)
 			until(t, "a pass of the completer", func() bool { last.mu.Lock(); defer last.mu.Unlock(); return !last.waiting })
-			b.journal.Unlock()
+			b.store.Journal().Unlock()
 			close(release)
 			both.Wait()
 			until(t, "the orphan to be settled", func() bool {
 				q.mu.Lock()
 				defer q.mu.Unlock()
-				return len(q.orphans) == 0 && b.journal.Stats().Live == 0
+				return len(q.orphans) == 0 && b.store.Journal().Stats().Live == 0
 			})
 			b.sync(t)
 			crashed := fs.(*vfs.Faults).FS.(*vfs.Mem).Crash(1)

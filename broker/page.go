@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -38,7 +37,7 @@ func (q *Queue) page(t *turn) {
 		return
 	}
 	before := len(t.paged)
-	more := q.sm.PageOut(keep, q.b.committed(), pageBatch, &t.paged)
+	more := q.sm.PageOut(keep, q.b.store.Committed(), pageBatch, &t.paged)
 	if more && !q.waiting && !q.deleted {
 		q.waiting = true
 		q.b.done.again(q)
@@ -50,7 +49,7 @@ func (q *Queue) page(t *turn) {
 // Lock held.
 func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry, nacked bool) {
 	if e.Journaled && e.Msg != nil && (q.sm.Resident() > q.b.opt.tuning.queueResident || q.b.resident.Load() > q.b.opt.tuning.brokerResident) {
-		if pos := e.Position(); pos < q.b.committed() && pos != 0 {
+		if pos := e.Position(); pos < q.b.store.Committed() && pos != 0 {
 			e.Pos = pos
 			t.release(e)
 		}
@@ -59,19 +58,4 @@ func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry, nacked bool) {
 	if state != e.State() && q.countsDeliveries() {
 		t.logState(q, e, state)
 	}
-}
-
-// load reads a message back from the journal with a reference of its own.
-func (b *Broker) load(pos uint64) (*message.Message, error) {
-	var m *message.Message
-	err := b.journal.Read(pos, func(payload []byte) error {
-		var err error
-		m, err = decodeMessage(payload)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	m.SetPosition(pos)
-	return m, nil
 }

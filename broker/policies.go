@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/firemq/firemq/broker/policy"
@@ -67,50 +68,48 @@ func (q *Queue) Ignored() []string {
 // exists: queues over a new limit shrink, leases and expiries start. Any goroutine, no lock held.
 // Error: NotFound (the vhost).
 func (b *Broker) PutPolicy(d PolicyDef) *Error {
-	b.topo.Lock()
-	v := b.vhosts[d.VHost]
-	if v == nil {
-		b.topo.Unlock()
+	if !b.changePolicy(&change{Op: opPutPolicy, VHost: d.VHost, Policy: describe(d)}) {
 		return refuse(NotFound, "vhost %s not found", d.VHost)
 	}
-	b.setPolicy(v, d)
-	b.note(&change{Op: opPutPolicy, VHost: v.name, Policy: describe(d)})
-	b.applyToExchanges(v)
-	b.topo.Unlock()
 	if ignored := d.Ignored(); len(ignored) > 0 {
-		b.log.Warn("policy has keys without effect", "policy", d.Name, "vhost", v.name, "ignored", ignored)
+		b.log.Warn("policy has keys without effect", "policy", d.Name, "vhost", d.VHost, "ignored", ignored)
 	}
-	b.applyToQueues(v)
 	return nil
-}
-
-// setPolicy puts d among the vhost's policies. topo locked.
-func (b *Broker) setPolicy(v *VHost, d PolicyDef) {
-	list := v.policies.of(d.Operator)
-	kept := slices.DeleteFunc(slices.Clone(*list), func(p *policy.Policy) bool { return p.Name == d.Name })
-	*list = append(kept, d.Policy)
 }
 
 // DeletePolicy takes a policy away from what it applied to. Error: NotFound.
 func (b *Broker) DeletePolicy(vhost, name string, operator bool) *Error {
-	b.topo.Lock()
-	v := b.vhosts[vhost]
-	if v == nil || !v.policies.remove(name, operator) {
-		b.topo.Unlock()
+	if !b.changePolicy(&change{Op: opDeletePolicy, VHost: vhost, Policy: &policyChange{Name: name, Operator: operator}}) {
 		return refuse(NotFound, "no policy '%s' in vhost '%s'", name, vhost)
 	}
-	b.note(&change{Op: opDeletePolicy, VHost: vhost, Policy: &policyChange{Name: name, Operator: operator}})
-	b.applyToExchanges(v)
-	b.topo.Unlock()
-	b.applyToQueues(v)
 	return nil
 }
 
-func (p *policies) remove(name string, operator bool) (removed bool) {
+// changePolicy commits c and reconfigures the vhost's queues. It reports whether anything changed.
+func (b *Broker) changePolicy(c *change) bool {
+	b.topo.Lock()
+	if _, err := b.topo.commit(c); err != nil || !c.changed {
+		b.topo.Unlock()
+		return false
+	}
+	v := b.topo.vhosts[c.VHost]
+	queues := slices.Collect(maps.Values(v.queues))
+	b.topo.Unlock()
+	for _, q := range queues {
+		q.applyPolicies(v)
+	}
+	return true
+}
+
+// replace replaces or adds the named policy, or deletes it if with is nil.
+func (p *policies) replace(name string, operator bool, with *policy.Policy) (changed bool) {
 	list := p.of(operator)
 	n := len(*list)
 	*list = slices.DeleteFunc(slices.Clone(*list), func(p *policy.Policy) bool { return p.Name == name })
-	return len(*list) < n
+	if with != nil {
+		*list = append(*list, with)
+	}
+	return with != nil || len(*list) < n
 }
 
 // Policies lists all policies and operator policies.
@@ -122,7 +121,7 @@ func (b *Broker) Policies() (list []PolicyDef) {
 
 // listPolicies is Policies. topo locked.
 func (b *Broker) listPolicies() (list []PolicyDef) {
-	for name, v := range b.vhosts {
+	for name, v := range b.topo.vhosts {
 		for _, p := range v.policies.user {
 			list = append(list, PolicyDef{name, false, p})
 		}
@@ -133,36 +132,13 @@ func (b *Broker) listPolicies() (list []PolicyDef) {
 	return list
 }
 
-// applyToExchanges sets every exchange's alternate anew. topo locked.
-func (b *Broker) applyToExchanges(v *VHost) {
-	for _, x := range v.exchanges {
-		b.applyToExchange(v, x)
-	}
-}
-
-func (b *Broker) applyToExchange(v *VHost, x *Exchange) {
-	x.governing = v.policies.governing(policy.Exchanges, x.Name)
-	b.routes.SetAlternate(v.name, x.Name, policy.Alternate(x.alternate, x.governing.Definition))
-}
-
-// applyToQueues gives every queue of the vhost the settings of the policies as they are now. No lock
-// is held: each queue is locked for itself, and a newly declared one has them already.
-func (b *Broker) applyToQueues(v *VHost) {
-	b.topo.RLock()
-	queues := make([]*Queue, 0, len(v.queues))
-	for _, q := range v.queues {
-		queues = append(queues, q)
-	}
-	b.topo.RUnlock()
-	for _, q := range queues {
-		t := b.newTurn()
-		// Under topo the policies cannot change between the look at them and their effect, so that
-		// the last change wins.
-		b.topo.RLock()
-		q.reconfigure(t, v.policies.settle(q))
-		b.topo.RUnlock()
-		t.free()
-	}
+// applyPolicies gives q the settings of its vhost's current policies. No lock is held.
+func (q *Queue) applyPolicies(v *VHost) {
+	t := q.b.newTurn()
+	defer t.free()
+	q.b.topo.RLock() // so that the last of several concurrent changes wins
+	defer q.b.topo.RUnlock()
+	q.reconfigure(t, v.policies.settle(q))
 }
 
 // reconfigure applies new settings at once.

@@ -7,11 +7,12 @@ import (
 	"unsafe"
 
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/broker/dedup"
+	"github.com/firemq/firemq/broker/internal/headers"
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/journal"
+	"github.com/firemq/firemq/internal/dedup"
 )
 
 const (
@@ -19,10 +20,6 @@ const (
 	rightWrite     = auth.Write
 	rightRead      = auth.Read
 )
-
-// journalHigh is how many bytes may wait for the disk before publishers are no longer read; they
-// are read again below half of it. With what a read brings in, it bounds the commit buffers.
-const journalHigh = 8 << 20
 
 // publish is one routed message that waits for the end of its batch.
 type publish struct {
@@ -389,7 +386,7 @@ func sameRoute(a, b *publish) bool {
 // It gives the position that the run's confirms wait for, 0 for none; refused messages are in
 // t.refused. It takes over the messages' references. Within a transaction the records go into its
 // batch instead, and the last step is its commit's.
-func (b *Broker) enqueue(t *turn, pubs []publish) journal.Position {
+func (b *Broker) enqueue(t *turn, pubs []publish) store.Position {
 	queues := pubs[0].queues
 	b.beginEnqueue(t, pubs, len(queues))
 	joined := b.opt.Tracer != nil && len(t.trailOf().run) == 0
@@ -475,7 +472,7 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 			q.persistent++
 			q.persistentBytes += int64(e.Size)
 		}
-		targets[i*n+counts[i]] = journal.Target{Queue: q.id, Seq: e.Seq, Expiry: e.Expiry}
+		targets[i*n+counts[i]] = store.Target{Queue: q.id, Seq: e.Seq, Expiry: e.Expiry}
 		counts[i]++
 		journaled = true
 	}
@@ -494,48 +491,41 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 }
 
 // endEnqueue is the second step of enqueue, and takes over the messages' references.
-func (b *Broker) endEnqueue(t *turn, pubs []publish, n int) journal.Position {
-	var last journal.Position
-	switch {
-	case !slices.ContainsFunc(t.counts, func(n int) bool { return n > 0 }):
-	case t.batch != nil:
-		t.batch.publish(pubs, t)
-		t.batch.spans = append(t.batch.spans, t.spans...)
-		t.batch.lasting = t.batch.lasting || t.lasting
-	default:
-		j := b.journal
-		j.Lock()
-		for i := range pubs {
-			if t.counts[i] == 0 {
-				continue
-			}
-			m := pubs[i].msg
-			var head [headMax]byte
-			last = j.Publish(t.targets[i*n:i*n+t.counts[i]], weight(uint32(len(m.Body()))), encodeHead(&head, m, t.now), m.Bytes())
-			m.SetPosition(last)
-			if t.lasting {
-				j.Keep(last)
-			}
-		}
-		j.Unlock()
-		t.appended(last)
-		placed(t.spans, last)
+func (b *Broker) endEnqueue(t *turn, pubs []publish, n int) store.Position {
+	records := &t.published
+	if t.batch != nil {
+		records = &t.changes
 	}
-	if t.original > last {
-		last = t.original
+	for i := range pubs {
+		switch targets := t.targets[i*n:][:t.counts[i]]; {
+		case len(targets) == 0:
+			pubs[i].msg.Release()
+		case t.batch != nil: // the next run reuses t.targets
+			records.Publish(pubs[i].msg, slices.Clone(targets))
+		default:
+			records.Publish(pubs[i].msg, targets)
+		}
 	}
 	if t.batch != nil {
 		t.batch.original = max(t.batch.original, t.original)
 	}
-	for i := range pubs {
-		pubs[i].msg.Release()
+	if !records.HasPublishes() {
+		return t.original
 	}
-	return last
+	records.HasKeys = records.HasKeys || t.lasting
+	if t.batch != nil {
+		t.batch.spans = append(t.batch.spans, t.spans...)
+		return t.original
+	}
+	last := b.store.Append(records)
+	t.appended(last)
+	placed(t.spans, last)
+	return max(last, t.original)
 }
 
 // promise queues the confirms of publishes; pos is what they wait for. With places, which say where each of them was
 // enqueued, pos is for those that went to the journal: the others wait for an original alone.
-func (ch *Channel) promise(t *turn, pubs []publish, places []uint16, pos journal.Position) {
+func (ch *Channel) promise(t *turn, pubs []publish, places []uint16, pos store.Position) {
 	ch.peer.Lock()
 	for i := range pubs {
 		at, due := i, pos
@@ -602,17 +592,14 @@ func (ch *Channel) pushBack() {
 	if !b.grow(grown) {
 		ch.conn.await(PauseGrowth)
 	}
-	if b.journal == nil {
-		return
-	}
-	switch pending := b.journal.Pending(); {
-	case b.journal.Low():
+	switch pending := b.store.Pending(); {
+	case b.store.Full():
 		ch.conn.await(PauseJournal)
-	case pending < journalHigh/2:
+	case pending < store.HighWater/2:
 		ch.conn.share = 0
-	case pending > journalHigh:
+	case pending > store.HighWater:
 		// Who brings little is not made to wait for those who bring much.
-		if ch.conn.share += grown; ch.conn.share > smallShare || pending > 2*journalHigh {
+		if ch.conn.share += grown; ch.conn.share > smallShare || pending > 2*store.HighWater {
 			ch.conn.await(PauseJournal)
 		}
 	}
@@ -635,3 +622,17 @@ func grow[T any](s []T, n int) []T {
 }
 
 var _ queue.Receiver = (*Consumer)(nil)
+
+// undelayed is a message as its publisher gets it back: its x-delay is as it came. The result has a reference
+// of its own.
+func (b *Broker) undelayed(m *message.Message) *message.Message {
+	p, err := b.codecs[m.Encoding].Decode(m.Props())
+	if m.Delay == 0 || m.DueAt || err != nil {
+		m.Retain(1)
+		return m
+	}
+	p.Headers = headers.WithDelay(p.Headers, m.Delay)
+	out := message.NewBlind(m.Attributes, m.Exchange(), m.Key(), m.Blind(), b.codecs[m.Encoding].Append(nil, &p), len(m.Body()))
+	copy(out.Body(), m.Body())
+	return out
+}

@@ -6,12 +6,12 @@ import (
 	"sync/atomic"
 	"unsafe"
 
-	"github.com/firemq/firemq/broker/dedup"
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dedup"
 	"github.com/firemq/firemq/internal/prefetch"
-	"github.com/firemq/firemq/journal"
 )
 
 // dispatchBatch is how many messages are handed out before the outboxes' marks are looked at
@@ -30,7 +30,7 @@ type Queue struct {
 	// What every message needs lies side by side, from here to the hot part of sm: see warm.
 	mu      sync.Mutex
 	b       *Broker     // immutable
-	id      uint64      // in the journal: from fleetingIDs on it does not survive, 0 has none; immutable
+	id      uint64      // in the journal: from transientIDs on it does not survive, 0 has none; immutable
 	durable bool        // survives a restart; an exclusive queue never does; immutable
 	replies bool        // stands behind a direct reply-to token: unlisted; immutable
 	quorum  bool        // a quorum queue in a broker with a journal; immutable
@@ -57,7 +57,7 @@ type Queue struct {
 	exclusive  bool
 	autoDelete bool
 	args       table.Table
-	noted      journal.Position // of its declaration; 0 when it is not durable or was recovered
+	noted      store.Position // of its declaration; 0 when it is not durable or was recovered
 
 	members map[*Consumer]struct{} // consumers; nil before the first one; guarded by mu
 	// channels counts them by channel, nil while they are few: see consumersOf; guarded by mu.
@@ -97,12 +97,8 @@ func (q *Queue) warmConsumer() {
 	}
 }
 
-// fleetingIDs is the first id of queues that a restart ends: no queue that it brings back has one, so what is in the
-// journal for them is nobody's then.
-const fleetingIDs = 1 << 63
-
 // journaled: persistent messages of this queue go to the journal.
-func (q *Queue) journaled() bool { return q.durable && q.b.journal != nil }
+func (q *Queue) journaled() bool { return q.durable && q.b.store.Durable() }
 
 // dispatch hands ready messages to consumers until none can be handed out. Lock held.
 func (q *Queue) dispatch(t *turn) {
@@ -115,7 +111,7 @@ func (q *Queue) dispatch(t *turn) {
 		}
 		return
 	}
-	committed := q.b.committed()
+	committed := q.b.store.Committed()
 	if q.quorum {
 		q.gateOnMark(t, committed)
 	}
@@ -149,7 +145,7 @@ func (q *Queue) dispatch(t *turn) {
 }
 
 // await has the completer dispatch q, and let go of its orphans, after the next commit beyond committed. Lock held.
-func (q *Queue) await(committed journal.Position) {
+func (q *Queue) await(committed store.Position) {
 	if !q.waiting {
 		q.waiting = true
 		q.b.done.awaitQueues(committed, q)

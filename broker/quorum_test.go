@@ -123,18 +123,18 @@ func TestAtLeastOnceRetriesDoNotDuplicate(t *testing.T) {
 func (n *testNode) churn() {
 	n.classic("churn")
 	n.save()
-	pos := n.b.committed() - 1
+	pos := n.b.store.Committed() - 1
 	until(n.t, "compaction", func() bool {
 		n.put("churn", strings.Repeat("x", 16<<10))
 		n.takeAll("churn")
-		return !n.b.journal.Holds(pos)
+		return !n.b.store.Journal().Holds(pos)
 	})
 }
 
 func TestDeliveryStateSurvivesCrash(t *testing.T) {
 	for name, before := range map[string]func(*testNode){
 		"replay":     func(*testNode) {},
-		"checkpoint": func(n *testNode) { n.save(); _, _, err := n.b.checkpoint(); n.must(err) },
+		"checkpoint": func(n *testNode) { n.save(); _, _, err := n.b.store.Checkpoint(false); n.must(err) },
 		"compaction": (*testNode).churn,
 		"restart":    (*testNode).restart,
 	} {

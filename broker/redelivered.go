@@ -1,14 +1,13 @@
 package broker
 
 import (
-	"math"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/journal"
 )
 
-// This file decides which recovered messages are flagged as redelivered. A delivered message must
+// This file records what recovery needs to flag messages as redelivered. A delivered message must
 // be flagged; flagging another one is only imprecise.
 //
 // After a clean stop the last checkpoint has the exact flags. After a crash a classic queue flags
@@ -22,42 +21,32 @@ const markMillis = 1000
 // queue seals the mark by logging it, and logs that it is unsealed before it delivers again.
 // Guarded by Queue.mu.
 type deliveryMark struct {
-	highest  [2]uint64        // sequence numbers delivered at normal and at high priority
-	sealed   bool             // the journal says that nothing above highest was delivered
-	unsealed journal.Position // of the record that consumers wait for; 0 for none
-	active   bool             // a message was delivered since the timer was set
+	store.Mark
+	unsealed store.Position // of the record that consumers wait for; 0 for none
+	active   bool           // a message was delivered since the timer was set
 	timerSet bool
-}
-
-func (m *deliveryMark) append(dst []byte, id uint64) []byte {
-	return appendStateItem(dst, stateDelivered, id, m.highest[0], m.highest[1])
 }
 
 // advance records the delivery of e.
 func (m *deliveryMark) advance(e *queue.Entry) {
 	if m.active = true; !e.Redelivered {
-		m.highest[e.Priority&1] = max(m.highest[e.Priority&1], e.Seq)
+		m.Highest[e.Priority&1] = max(m.Highest[e.Priority&1], e.Seq)
 	}
 }
 
-// sealMark logs the mark. q.mu must be held, as for all methods of Queue in this file.
-func (q *Queue) sealMark() {
-	q.mark.sealed = true
-	q.b.appendState(q.mark.append(nil, q.id))
-}
-
+// unsealMark logs that deliveries resume. q.mu must be held, as for the methods below.
 func (q *Queue) unsealMark(t *turn) {
-	if m := q.mark; m.sealed {
-		m.sealed, m.active = false, true
-		m.unsealed = q.b.appendState(appendStateItem(nil, stateDelivering, q.id))
+	if m := q.mark; m.Sealed {
+		m.Sealed, m.active = false, true
+		m.unsealed = q.b.store.AppendMark(q.id, m.Mark)
 		q.watchMark(t.now)
 	}
 }
 
 // gateOnMark pauses deliveries to consumers until the mark is unsealed on disk.
-func (q *Queue) gateOnMark(t *turn, committed journal.Position) {
+func (q *Queue) gateOnMark(t *turn, committed store.Position) {
 	m := q.mark
-	if m.sealed && q.sm.Deliverable() {
+	if m.Sealed && q.sm.Deliverable() {
 		q.unsealMark(t)
 	}
 	waiting := m.unsealed != 0 && m.unsealed >= committed
@@ -69,7 +58,7 @@ func (q *Queue) gateOnMark(t *turn, committed journal.Position) {
 
 // watchMark sets the timer that seals the mark of a queue with a backlog.
 func (q *Queue) watchMark(now int64) {
-	if m := q.mark; !m.sealed && !m.timerSet && q.sm.Len()+q.sm.Delayed() > 0 {
+	if m := q.mark; !m.Sealed && !m.timerSet && q.sm.Len()+q.sm.Delayed() > 0 {
 		m.timerSet = true
 		q.b.timers.set(timerKey{q, markIdle}, now+markMillis)
 	}
@@ -78,42 +67,20 @@ func (q *Queue) watchMark(now int64) {
 // checkMark runs when the mark's timer fires.
 func (q *Queue) checkMark(t *turn) {
 	m := q.mark
-	if !m.active && !m.sealed && q.sm.Len()+q.sm.Delayed() > 0 && !q.sm.Deliverable() {
-		q.sealMark()
+	if !m.active && !m.Sealed && q.sm.Len()+q.sm.Delayed() > 0 && !q.sm.Deliverable() {
+		m.Sealed = true
+		q.b.store.AppendMark(q.id, m.Mark)
 	}
 	m.timerSet, m.active, m.unsealed = false, false, 0
 	q.dispatch(t)
 }
 
-// deliveredUpTo returns, for normal and high priority, the sequence number up to which q's
-// recovered messages must be flagged in addition to those whose entries have the flag.
-func (r *recovery) deliveredUpTo(q *rebuilt) [2]uint64 {
-	switch {
-	case len(r.damage) > 0: // a later state record may be lost
-	case r.stoppedAt != 0 && r.stoppedAt == r.checkpointAt:
-		return [2]uint64{}
-	case q.mark.sealed:
-		return q.mark.highest
-	}
-	return [2]uint64{math.MaxUint64, math.MaxUint64}
-}
-
-// restoreMark continues a recovered quorum queue's mark.
-func (r *recovery) restoreMark(q *rebuilt) {
-	if m := q.q.mark; m != nil {
-		if *m = q.mark; !m.sealed || len(r.damage) > 0 {
-			m.highest = [2]uint64{q.maxSeq, q.maxSeq}
-		}
-	}
-}
-
-// logStart cancels the record of a clean stop before anything is delivered. Otherwise a crash
-// without any other write would look like that stop.
+// logStart cancels the record of a clean stop before anything is delivered.
 func (b *Broker) logStart() {
 	timeout := time.NewTimer(markMillis * time.Millisecond)
 	defer timeout.Stop()
 	select {
-	case <-b.done.await(b.appendState([]byte{stateStarted})):
+	case <-b.done.await(b.store.AppendStarted()):
 	case <-timeout.C:
 	}
 }

@@ -2,8 +2,6 @@ package broker
 
 import (
 	"testing"
-
-	"github.com/firemq/firemq/broker/queue"
 )
 
 func TestEachRemovalHasItsReason(t *testing.T) {
@@ -46,21 +44,4 @@ func TestEachRemovalHasItsReason(t *testing.T) {
 			eq(t, "removals", got, []string{reason})
 		})
 	}
-}
-
-func FuzzStateRecord(f *testing.F) {
-	f.Add(appendMessageState([]byte{stateStarted}, 1, 7, queue.State{Deliveries: 3, Priority: 2, Death: 1}))
-	f.Add(appendStateItem(nil, stateDelivered, 1, 5, 6))
-	f.Fuzz(func(t *testing.T, body []byte) {
-		q := new(rebuilt)
-		r := &recovery{queues: map[uint64]*rebuilt{1: q}}
-		if r.State(1, body) != nil {
-			return
-		}
-		for seq, s := range q.states {
-			if seq > q.maxSeq || int(s.Death) > queue.Reasons {
-				t.Fatalf("accepted the state %+v for message %d of %d", s, seq, q.maxSeq)
-			}
-		}
-	})
 }

@@ -58,6 +58,7 @@ func (ch *Channel) consumeReplies(a *ConsumeArgs) (*Consumer, *Error) {
 	}
 	q.sm.Init(cfg)
 	q.settings.Store(&effective{Settings: policy.Settings{Type: policy.Classic, Config: cfg}})
+	q.own = &q.settings.Load().Settings
 	c := ch.newConsumer(a, q)
 	q.members[c] = struct{}{}
 	q.sm.AddConsumer(&c.Consumer)

@@ -56,7 +56,7 @@ func (q *Queue) Faults() Faults {
 // the queue to preserve the order. q.mu must be held.
 func (q *Queue) loadForDelivery(t *turn, c *Consumer, e *queue.Entry) bool {
 	var err error
-	if e.Msg, err = q.b.load(e.Pos); err == nil {
+	if e.Msg, err = q.b.store.Load(e.Pos); err == nil {
 		if f := q.faults; f != nil && f.ReadError != nil && f.ReadSeq == e.Seq {
 			f.ReadError = nil
 			q.b.log.Info("message is readable again; deliveries resumed", "queue", q.name, "vhost", q.vhost)
@@ -117,7 +117,7 @@ func (q *Queue) retryRead(t *turn) {
 // retainDeadLetter keeps a dead letter that could not be forwarded. q.mu must be held.
 func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	e := &d.Entry
-	if pos := e.Position(); e.Journaled && pos != 0 && pos < q.b.committed() {
+	if pos := e.Position(); e.Journaled && pos != 0 && pos < q.b.store.Committed() {
 		e.Pos = pos
 		t.release(e)
 	}

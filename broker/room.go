@@ -72,13 +72,13 @@ func (b *Broker) AllowKept(n, declared int64) {
 
 // declaredMemory is about what queues, exchanges and bindings take, without messages, in bytes.
 func (b *Broker) declaredMemory() int64 {
-	n := b.arguments.Load() + b.routes.ArgumentMemory() + int64(b.routes.Len())*bindingMemory
+	n := b.topo.arguments.Load() + b.routes.ArgumentMemory() + int64(b.routes.Len())*bindingMemory
 	b.topo.RLock()
 	defer b.topo.RUnlock()
-	for _, v := range b.vhosts {
+	for _, v := range b.topo.vhosts {
 		n += int64(len(v.queues)) * queueMemory
 	}
-	return n + b.exchanges*exchangeMemory
+	return n + b.topo.exchanges*exchangeMemory
 }
 
 // claim takes room for something that is made and takes n bytes; own says that it ends with the connection. A

@@ -175,9 +175,9 @@ func TestDeclarationsHaveAShare(t *testing.T) {
 	c.ok(in.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "fanout", Args: argumentOf(1000)}))
 	in.EndTurn()
 	in.Close()
-	before := b.arguments.Load()
+	before := b.topo.arguments.Load()
 	c.ok(b.DeleteVHost("v"))
-	if freed := before - b.arguments.Load(); freed != 2*int64(argumentOf(1000).Memory()) {
+	if freed := before - b.topo.arguments.Load(); freed != 2*int64(argumentOf(1000).Memory()) {
 		t.Errorf("%d bytes are freed with a vhost", freed)
 	}
 	c.end()
@@ -337,8 +337,8 @@ func TestDeletionsAreRecoveredWithTheirRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	b, _ = diskBroker(t, fs, Snapshot{}) // all of it is in the journal alone
-	if n := b.declaredMemory(); n != empty || b.exchanges != int64(len(predeclared)) {
-		t.Errorf("after a start %d bytes are left, and there are %d exchanges", n-empty, b.exchanges)
+	if n := b.declaredMemory(); n != empty || b.topo.exchanges != int64(len(predeclared)) {
+		t.Errorf("after a start %d bytes are left, and there are %d exchanges", n-empty, b.topo.exchanges)
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)

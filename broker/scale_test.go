@@ -74,7 +74,7 @@ func TestManyDeliveriesSettleInPieces(t *testing.T) {
 	until(t, "the requeue", func() bool { return b.Totals().Ready == n })
 	seq := uint64(0)
 	b.topo.RLock()
-	q := b.vhosts["/"].queues["q"]
+	q := b.topo.vhosts["/"].queues["q"]
 	b.topo.RUnlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -155,7 +155,7 @@ func schedule(t *testing.T, rng *rand.Rand, steps int) {
 
 // stalled describes a consumer that has room while its queue has a message; "" when there is none.
 func (b *Broker) stalled() string {
-	for _, q := range b.vhosts["/"].queues {
+	for _, q := range b.topo.vhosts["/"].queues {
 		if q.sm.Len() == 0 {
 			continue
 		}

@@ -741,12 +741,12 @@ func (s *simulation) settleDown() {
 		return
 	}
 	s.b.upkeep.work() // sweeps
-	s.b.upkeep.compactor.work(false)
+	s.b.store.Compact(false)
 	s.checkConservation()
-	s.b.journal.Lock()
-	pos := s.b.journal.Settle(1<<40, 1, 1)
-	s.b.journal.Unlock()
-	if s.b.journal.Sync(pos) != nil {
+	s.b.store.Journal().Lock()
+	pos := s.b.store.Journal().Settle(1<<40, 1, 1)
+	s.b.store.Journal().Unlock()
+	if s.b.store.Sync(pos) != nil {
 		return
 	}
 	for id := range s.rejected {
@@ -759,7 +759,7 @@ func (s *simulation) settleDown() {
 }
 
 func (s *simulation) gone() {
-	s.did.moved += int(s.b.upkeep.copied.Load())
+	s.did.moved += int(s.b.store.Copied())
 	s.did.paged += int(s.b.upkeep.paged.Load())
 	for name, model := range s.queues {
 		maps.DeleteFunc(model, func(id int, _ *simMessage) bool { return s.transient[id] && name != simQuorum || name == fleeting })

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/journal"
 	"github.com/firemq/firemq/route"
 )
 
@@ -14,7 +14,7 @@ import (
 // definitions writes it as RabbitMQ's JSON.
 type Snapshot struct {
 	// Position is the journal position of the last topology change it holds.
-	Position journal.Position
+	Position store.Position
 	// NextQueueID is the journal id of the next durable queue.
 	NextQueueID uint64
 	// Directory identifies the data directory that the ids belong to; the broker does not use it.
@@ -63,11 +63,11 @@ func (q *Queue) definition() *QueueDef {
 func (b *Broker) Snapshot() Snapshot {
 	b.topo.RLock()
 	defer b.topo.RUnlock()
-	s := Snapshot{Position: b.topoPos, NextQueueID: b.nextID, Users: b.exportUsers()}
+	s := Snapshot{Position: b.topo.pos, NextQueueID: b.topo.nextID, Users: b.exportUsers()}
 	s.Policies = b.listPolicies()
-	s.Globals = maps.Clone(b.globals)
+	s.Globals = maps.Clone(b.topo.globals)
 	s.VHostMeta = make(map[string]VHostMeta)
-	for name, v := range b.vhosts {
+	for name, v := range b.topo.vhosts {
 		s.VHosts = append(s.VHosts, name)
 		s.VHostMeta[name] = v.meta
 		if len(v.limits) > 0 {
@@ -88,7 +88,7 @@ func (b *Broker) Snapshot() Snapshot {
 			}
 		}
 		b.routes.Bindings(name, func(r route.Binding) bool {
-			if b.durableBinding(v, &r) {
+			if _, durable := v.endsOf(&r); durable {
 				s.Bindings = append(s.Bindings, r)
 			}
 			return true
@@ -100,10 +100,10 @@ func (b *Broker) Snapshot() Snapshot {
 // Commit waits until the journal holds everything s says, so that s may be written to disk. What the
 // broker started with is there already, also when the journal was lost and ends before it.
 func (b *Broker) Commit(s *Snapshot) error {
-	if b.journal == nil || s.Position <= b.opt.Start.Position {
+	if s.Position <= b.opt.Start.Position {
 		return nil
 	}
-	return b.journal.Sync(s.Position)
+	return b.store.Sync(s.Position)
 }
 
 // Settled gives a chan that is closed when the disk has every change of topology, users and the rest of
@@ -111,9 +111,9 @@ func (b *Broker) Commit(s *Snapshot) error {
 // Any goroutine, no lock held.
 func (b *Broker) Settled() <-chan struct{} {
 	b.topo.RLock()
-	pos := b.topoPos
+	pos := b.topo.pos
 	b.topo.RUnlock()
-	if b.journal == nil || pos <= b.opt.Start.Position {
+	if pos <= b.opt.Start.Position {
 		done := make(chan struct{})
 		close(done)
 		return done
@@ -123,7 +123,5 @@ func (b *Broker) Settled() <-chan struct{} {
 
 // Saved says that s is safely on disk: the journal may forget the topology records it covers.
 func (b *Broker) Saved(s *Snapshot) {
-	if b.journal != nil {
-		b.journal.Floor(s.Position + 1)
-	}
+	b.store.TopologySaved(s.Position)
 }

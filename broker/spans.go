@@ -3,11 +3,11 @@ package broker
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/hex"
 	"math/rand/v2"
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/headers"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 )
@@ -140,7 +140,7 @@ func (t *turn) context(m *message.Message) (c spanContext, known bool) {
 	x := t.trailOf()
 	x.contexts = t.b.codecs[m.Encoding].Headers(x.contexts[:0], m.Props())
 	v, _ := x.contexts.Get(headerTraceParent)
-	trace, parent, sampled, known := parseTraceParent(v.Str)
+	trace, parent, sampled, known := headers.ParseTraceParent(v.Str)
 	if sampled {
 		c.trace, c.parent = trace, parent
 		if state, _ := x.contexts.Get(headerTraceState); len(state.Str) <= maxTraceState {
@@ -150,48 +150,6 @@ func (t *turn) context(m *message.Message) (c spanContext, known bool) {
 	clear(x.contexts)
 	x.contexts = kept(x.contexts)
 	return c, known
-}
-
-// parseTraceParent reads version 00 of a traceparent, and of a later one what that has in common with it:
-// 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01.
-func parseTraceParent(s string) (trace TraceID, parent SpanID, sampled, ok bool) {
-	var version, flags [1]byte
-	switch {
-	case len(s) < 55 || s[2] != '-' || s[35] != '-' || s[52] != '-',
-		!unhex(version[:], s[:2]) || !unhex(trace[:], s[3:35]) || !unhex(parent[:], s[36:52]) || !unhex(flags[:], s[53:55]),
-		version[0] == 0xff || trace == TraceID{} || parent == SpanID{},
-		len(s) > 55 && (version[0] == 0 || s[55] != '-'):
-		return TraceID{}, SpanID{}, false, false
-	}
-	return trace, parent, flags[0]&1 != 0, true
-}
-
-// unhex reads lower-case hexadecimal digits, the only ones that are allowed.
-func unhex(dst []byte, s string) bool {
-	for i := range dst {
-		hi, lo := digit(s[2*i]), digit(s[2*i+1])
-		if hi|lo > 15 {
-			return false
-		}
-		dst[i] = hi<<4 | lo
-	}
-	return true
-}
-
-func digit(c byte) byte {
-	switch {
-	case '0' <= c && c <= '9':
-		return c - '0'
-	case 'a' <= c && c <= 'f':
-		return c - 'a' + 10
-	}
-	return 255
-}
-
-func appendTraceParent(dst []byte, trace TraceID, parent SpanID) []byte {
-	dst = hex.AppendEncode(append(dst, "00-"...), trace[:])
-	dst = hex.AppendEncode(append(dst, '-'), parent[:])
-	return append(dst, "-01"...)
 }
 
 // newTraceID is random but for its last bit, by which it is not zero.
@@ -213,7 +171,7 @@ func spanID(n uint64) (id SpanID) {
 func (q *Queue) enqueueSpan(trace *TraceID, seq uint64, journaled bool) SpanID {
 	const offset, prime = 14695981039346656037, 1099511628211 // FNV-1a
 	h, salt := uint64(offset), q.b.spanSalt
-	if journaled && q.id < fleetingIDs {
+	if journaled && q.id < transientIDs {
 		salt = q.id
 	}
 	word := func(n uint64) {
@@ -273,8 +231,8 @@ func (b *Broker) withContext(m *message.Message, trace TraceID, span SpanID) *me
 	if err != nil {
 		return m
 	}
-	h := without(p.Headers, headerTraceState)
-	h.Set(headerTraceParent, table.StringValue(string(appendTraceParent(nil, trace, span))))
+	h := headers.Without(p.Headers, headerTraceState)
+	h.Set(headerTraceParent, table.StringValue(string(headers.AppendTraceParent(nil, trace, span))))
 	p.Headers = h
 	p.Has |= table.HasHeaders
 	a := m.Attributes

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/firemq/firemq/broker/internal/headers"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 )
@@ -30,11 +31,11 @@ func TestTraceParent(t *testing.T) {
 		"00-" + trace + "-" + parent + "_01":                   {},
 		"":                                                     {},
 	} {
-		id, span, sampled, ok := parseTraceParent(header)
+		id, span, sampled, ok := headers.ParseTraceParent(header)
 		if sampled != want.sampled || ok != want.ok {
 			t.Errorf("%q: sampled %v, ok %v", header, sampled, ok)
 		}
-		if got := string(appendTraceParent(nil, id, span)); ok && got != "00-"+trace+"-"+parent+"-01" {
+		if got := string(headers.AppendTraceParent(nil, id, span)); ok && got != "00-"+trace+"-"+parent+"-01" {
 			t.Errorf("%q became %s", header, got)
 		}
 	}

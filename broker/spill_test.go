@@ -136,7 +136,7 @@ func TestWhatBecomesOfLatePublishesIsOnTheDisk(t *testing.T) {
 		}
 	}
 	get := func(c *client) (tag uint64) {
-		until(t, "they are on the disk", func() bool { return c.b.journal.Pending() == 0 })
+		until(t, "they are on the disk", func() bool { return c.b.store.Pending() == 0 })
 		for range n {
 			ok, e := c.ch.Get("q", false, func(d *Delivery, _ int) { tag = d.Tag })
 			if !ok || e != nil {
@@ -314,7 +314,7 @@ func TestDeliveriesAreWithheld(t *testing.T) {
 			c.publish("", "q", body)
 			c.end()
 		}
-		until(t, "the disk", func() bool { return b.journal.Pending() == 0 })
+		until(t, "the disk", func() bool { return b.store.Pending() == 0 })
 		b.sync(t)
 	}
 	got := func(when string, want ...string) {

@@ -144,7 +144,7 @@ func TestStopWhileTheDiskIsFull(t *testing.T) {
 	}
 	c := connect(t, b)
 	c.declare(QueueDeclare{Name: "q", Durable: true})
-	b.upkeep.compactor.mu.Lock() // until there is something to compact, and the disk is full
+	b.store.Maintenance.Lock() // until there is something to compact, and the disk is full
 	c.declare(QueueDeclare{Name: "stay", Durable: true})
 	for i := range 400 {
 		if i%10 == 0 {
@@ -159,10 +159,9 @@ func TestStopWhileTheDiskIsFull(t *testing.T) {
 	c.drain("q")
 	c.end()
 	b.sync(t)
-	until(t, "something to compact", func() bool { _, ok := b.journal.Wasteful(2); return ok })
+	until(t, "something to compact", func() bool { _, ok := b.store.Journal().Wasteful(2); return ok })
 	full.Store(true)
-	b.upkeep.compactor.mu.Unlock()
-	b.upkeep.compactor.signal()
+	b.store.Maintenance.Unlock()
 	<-stalls
 	c.declare(QueueDeclare{Name: "other", Durable: true})
 	snap = b.Snapshot()

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/journal"
 )
 
 // Moving messages, and what is like it, for an operator. A message that is moved is taken off its queue, put into the
@@ -60,7 +60,7 @@ func (c *Conn) Transfer(a *Transfer) (Transferred, *Error) {
 	if x.from, err = c.readable(a.Queue); err != nil {
 		return r, err
 	}
-	if a.Deed != Delete && (c.b.Alarmed() || c.b.journal != nil && c.b.journal.Low()) {
+	if a.Deed != Delete && (c.b.Alarmed() || c.b.store.Full()) {
 		return r, refuse(ResourceError, "the broker is low on memory or disk: it takes no messages")
 	}
 	if a.Deed == Copy || a.Deed == Move {
@@ -121,7 +121,7 @@ type transfer struct {
 	targets map[string]*target
 
 	batch        []picked
-	last         journal.Position // of what was put into queues, 0 for nothing
+	last         store.Position // of what was put into queues, 0 for nothing
 	done, failed int
 	reason       *Error
 }
@@ -191,7 +191,7 @@ func (x *transfer) add(m *Browsed) {
 		p.to = []*Queue{x.queue(x.To).q}
 	}
 	a := m.Msg.Attributes
-	a.Delay, a.Expiration = 0, max(a.Expiration, -1) // a new publish: see ownDeaths
+	a.Delay, a.Expiration = 0, max(a.Expiration, -1) // a new publish: see headers.OwnDeaths
 	p.copy = message.NewBlind(a, exchange, key, blind, m.Msg.Props(), len(m.Msg.Body()))
 	copy(p.copy.Body(), m.Msg.Body())
 	x.batch = append(x.batch, p)
@@ -283,7 +283,7 @@ func (x *transfer) carryOut() *Error {
 	// The settlements follow the publishes in the journal.
 	x.last = max(x.last, t.record())
 	t.end()
-	if b.journal == nil || b.journal.Pending() < journalHigh {
+	if b.store.Pending() < store.HighWater {
 		return nil
 	}
 	return x.sync()
@@ -291,10 +291,7 @@ func (x *transfer) carryOut() *Error {
 
 // sync waits until what was put into queues is safe. Error: InternalError, the journal failed.
 func (x *transfer) sync() *Error {
-	if x.last == 0 {
-		return nil
-	}
-	if err := x.c.b.journal.Sync(x.last); err != nil {
+	if err := x.c.b.store.Sync(x.last); err != nil {
 		x.c.b.log.Error("messages are not moved: the journal failed", "queue", x.from.name, "vhost", x.from.vhost, "error", err)
 		return refuse(InternalError, "the journal failed")
 	}

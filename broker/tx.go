@@ -2,22 +2,16 @@ package broker
 
 import (
 	"cmp"
+	"math"
 	"slices"
+	"sync"
 
-	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/journal"
+	"github.com/firemq/firemq/broker/internal/store"
 )
 
 // maxTx is how many publishes one transaction may hold; the client that goes on gets a resource error. What it
 // settles is bounded as all unacked deliveries of the channel are, of which it is a part until the commit.
 const maxTx = 1 << 20
-
-const (
-	// maxTxBytes bounds its publishes in the journal. The other half of a record is for what it
-	// settles: more than ten million ranges, and should there be more, they are not atomic with it.
-	maxTxBytes = journal.MaxRecord / 2
-	maxTxTail  = 1 << 10
-)
 
 // transaction holds a channel's publishes until commit (0-9-1's tx class); its settlements are in Channel.inTx.
 // Messages are routed when published. Owned by the connection's reader.
@@ -47,59 +41,10 @@ func (ch *Channel) TxSelect() *Error {
 	return nil
 }
 
-// txBatch is what a commit appends to the journal as one record.
+// txBatch is the de-duplication state of a commit; its records are in turn.changes.
 type txBatch struct {
-	records  journal.Batch
-	messages []*message.Message // by their number in records, each with a reference
-	spans    []ownSpan          // as in turn, like the next two
-	lasting  bool
-	original journal.Position
-}
-
-// publish adds a run of messages and their targets, which are in t.
-func (b *txBatch) publish(pubs []publish, t *turn) {
-	n := len(pubs[0].queues)
-	for i := range pubs {
-		if t.counts[i] == 0 {
-			continue
-		}
-		m := pubs[i].msg
-		var head [headMax]byte
-		b.records.Publish(t.targets[i*n:i*n+t.counts[i]], weight(uint32(len(m.Body()))), encodeHead(&head, m, t.now), m.Bytes())
-		m.Retain(1)
-		b.messages = append(b.messages, m)
-	}
-}
-
-// append writes the batch and what the turn has settled to the journal, and gives the position to
-// wait for, 0 for none.
-func (b *txBatch) append(t *turn) (pos journal.Position) {
-	taken := 0
-	for taken < len(t.settled) && b.records.Len() < journal.MaxRecord-maxTxTail {
-		var s span
-		s, taken = t.settledRange(taken)
-		b.records.Settle(s.queue, s.from, s.to)
-	}
-	if b.records.Parts() == 0 {
-		return 0
-	}
-	j := t.b.journal
-	j.Lock()
-	pos = j.Append(&b.records)
-	for i, m := range b.messages {
-		m.SetPosition(b.records.Position(i))
-	}
-	if b.lasting {
-		j.Keep(pos)
-	}
-	j.Unlock()
-	t.freeSettled(taken)
-	placed(b.spans, pos)
-	for _, m := range b.messages {
-		m.Release()
-	}
-	t.appended(pos)
-	return pos
+	spans    []ownSpan      // as in turn
+	original store.Position // as in turn
 }
 
 // allGone reports whether none of the queues that a message was routed to is left.
@@ -183,10 +128,10 @@ func (tx *transaction) addPublish(ch *Channel, p publish) *Error {
 		p.msg.Release()
 		return refuse(ResourceError, "transaction holds more than %d messages", maxTx)
 	}
-	size := journal.MessageSize(len(p.queues), headMax+len(p.msg.Bytes()))
-	if tx.bytes+size > maxTxBytes {
+	size := store.RecordSize(p.msg, len(p.queues))
+	if tx.bytes+size > store.MaxAtomicBytes {
 		p.msg.Release()
-		return refuse(ResourceError, "transaction holds more than %d bytes", maxTxBytes)
+		return refuse(ResourceError, "transaction holds more than %d bytes", store.MaxAtomicBytes)
 	}
 	if e := ch.conn.Hold(size); e != nil {
 		p.msg.Release()
@@ -226,4 +171,211 @@ func arrangeTx(list []settling) {
 		list[i].apart = true
 		i = j
 	}
+}
+
+// txCommit is a transaction that is being applied.
+//
+// A commit is one journal record, so it cannot be split into turns. A commit that exceeds the turn
+// budget runs on its own goroutine while its connection rests.
+type txCommit struct {
+	ch    *Channel
+	pubs  []publish
+	spill bool
+
+	cancelled bool // the channel closed; guarded by the Peer's lock
+
+	partial bool           // a queue refused a message
+	pos     store.Position // tx.commit-ok waits for this record; 0 if there is none
+}
+
+// backgroundCommits runs large commits one at a time. They occupy one processor at most, and a
+// shutdown has to wait for only one of them.
+type backgroundCommits struct {
+	running sync.Mutex // taken before Store.Transactions
+	pending sync.WaitGroup
+}
+
+// TxCommit applies the transaction: publishes, then settlements. They form one journal record, so a
+// crash keeps all of them or none; dead letters follow separately. Sink.Committed is called when the
+// record is on disk. Errors: PreconditionFailed (not transactional, or a queue refused a publish).
+func (ch *Channel) TxCommit() *Error {
+	if ch.tx == nil {
+		return refuse(PreconditionFailed, "channel is not transactional")
+	}
+	ch.conn.b.store.Transactions.RLock()
+	return ch.commitInline()
+}
+
+// StartTxCommit is TxCommit for callers on an event loop. If the commit would stall the loop, it
+// continues in the background and the connection rests. The broker then calls resume from another
+// goroutine. The session must call finish on the connection's reader, treat the result as that of
+// TxCommit, and end the turn. finish returns nil if the channel has closed.
+func (ch *Channel) StartTxCommit(resume func(finish func() *Error)) *Error {
+	if ch.tx == nil {
+		return ch.TxCommit()
+	}
+	conn, b := ch.conn, ch.conn.b
+	// The lock is unavailable while a checkpoint waits for a background commit.
+	if ch.commitCost() <= turnBudget && b.store.Transactions.TryRLock() {
+		return ch.commitInline()
+	}
+	c, t := ch.beginCommit(), conn.begin()
+	routed := c.pubs[:0]
+	for rest := c.pubs; len(rest) > 0; {
+		run := rest[:runOf(rest)]
+		if rest = rest[len(run):]; c.accept(t, run) {
+			routed = append(routed, run...)
+		}
+	}
+	c.pubs, ch.tx.pubs, ch.tx.commit = routed, nil, &c
+	conn.committing = true
+	conn.kept.Add(1)
+	b.commits.pending.Go(func() {
+		c.runInBackground()
+		resume(c.resumeConnection)
+	})
+	return nil
+}
+
+// commitCost is the work of committing the open transaction, in units of the turn budget.
+func (ch *Channel) commitCost() int { return ch.tx.enqueues + int(ch.txOps.Load()) }
+
+func (ch *Channel) beginCommit() txCommit {
+	conn, pubs := ch.conn, ch.tx.pubs
+	for i := range pubs {
+		pubs[i].seq = 0
+	}
+	settled := int(ch.txOps.Load())
+	if settled > 0 {
+		conn.lateOwed = 0
+	}
+	conn.carried(len(pubs)+settled, conn.begin().now)
+	return txCommit{ch: ch, pubs: pubs, spill: conn.b.spills() && conn.owes()}
+}
+
+// commitInline commits within the current turn. It releases Store.Transactions.
+func (ch *Channel) commitInline() *Error {
+	ch.conn.charge(ch.commitCost())
+	c, t := ch.beginCommit(), ch.conn.begin()
+	t.record() // earlier settlements are not part of the transaction
+	c.apply(t, false)
+	t.b.store.Transactions.RUnlock()
+	return c.respond()
+}
+
+func (c *txCommit) runInBackground() {
+	b := c.ch.conn.b
+	b.commits.running.Lock()
+	defer b.commits.running.Unlock()
+	t := b.newTurn()
+	defer t.free()
+	b.store.Transactions.RLock()
+	defer b.store.Transactions.RUnlock()
+	c.apply(t, true)
+}
+
+// accept counts a run of publishes and reports whether it has a queue. If it has none, accept
+// returns or drops the messages. Only the connection's reader may call it.
+func (c *txCommit) accept(t *turn, run []publish) bool {
+	ch := c.ch
+	ch.received(run)
+	if !allGone(run[0].queues) {
+		return true
+	}
+	if t.b.opt.Tracer != nil {
+		ch.beginSpans(t, run)
+		defer ch.endSpans(t, run, nil)
+	}
+	ch.unroutable(t, run)
+	return false
+}
+
+// apply enqueues, settles and appends the record. It does nothing of this if the channel closed
+// first. Store.Transactions is held for reading. In the background, accept has already seen c.pubs.
+func (c *txCommit) apply(t *turn, background bool) {
+	ch := c.ch
+	settled, ok := c.takeSettlements()
+	if !ok {
+		for i := range c.pubs {
+			c.pubs[i].msg.Release()
+		}
+		return
+	}
+	t.batch = new(txBatch)
+	for rest := c.pubs; len(rest) > 0; {
+		run := rest[:runOf(rest)]
+		if rest = rest[len(run):]; background || c.accept(t, run) {
+			c.enqueue(t, run)
+		}
+		if batch := t.batch; background && !t.changes.HasPublishes() {
+			// Nothing depends on the record yet, so deliveries and overflow need not pile up.
+			t.batch = nil
+			t.end()
+			t.batch, t.now = batch, t.b.opt.Now()
+		}
+	}
+	arrangeTx(settled.list)
+	ch.applySettlements(t, &settled, math.MaxInt)
+	t.changes.Atomic = true
+	pos := t.record()
+	placed(t.batch.spans, pos)
+	t.appended(pos)
+	c.pos, t.batch = max(pos, t.batch.original), nil
+}
+
+// takeSettlements is the point after which closing the channel no longer rolls the commit back.
+func (c *txCommit) takeSettlements() (s settlements, ok bool) {
+	ch := c.ch
+	ch.peer.Lock()
+	defer ch.peer.Unlock()
+	if c.cancelled {
+		return s, false
+	}
+	s, ch.inTx = ch.inTx, settlements{}
+	ch.txOps.Store(0)
+	ch.stats.Ack += s.acks
+	return s, true
+}
+
+func (c *txCommit) enqueue(t *turn, run []publish) {
+	traced := t.b.opt.Tracer != nil
+	if traced {
+		c.ch.beginSpans(t, run)
+	}
+	t.spill = c.spill
+	t.b.enqueue(t, run)
+	t.spill = false
+	for _, r := range t.refused {
+		c.partial = c.partial || r.why != taken
+	}
+	if traced {
+		c.ch.endSpans(t, run, t.refused)
+	}
+}
+
+// resumeConnection completes a background commit on the connection's reader.
+func (c *txCommit) resumeConnection() *Error {
+	conn := c.ch.conn
+	c.ch.tx.commit, conn.committing = nil, false
+	conn.kept.Add(-1)
+	conn.peer.Answered()
+	if c.cancelled {
+		return nil
+	}
+	return c.respond()
+}
+
+// respond reports a refused publish, or schedules Sink.Committed.
+func (c *txCommit) respond() *Error {
+	ch := c.ch
+	ch.tx.dropPublishes(ch)
+	if c.partial {
+		return refuse(PreconditionFailed, "partial tx completion")
+	}
+	ch.peer.Lock()
+	ch.pledge(pledge{pos: c.pos, tx: true})
+	ch.peer.Unlock()
+	ch.settleConfirms(ch.conn.begin())
+	ch.pushBack()
+	return nil
 }

@@ -5,13 +5,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/journal"
 )
 
 // upkeep does, on one goroutine and in small pieces, what nobody waits for: it settles and
 // releases the backlogs of purged and deleted queues, and settles very many deliveries at a time. It waits
-// for the disk, so another goroutine looks for deliveries that wait for too long. A third runs the compactor.
+// for the disk, so another goroutine looks for deliveries that wait for too long.
 type upkeep struct {
 	b       *Broker
 	wake    chan struct{} // holds one token: there is something to do
@@ -27,10 +27,7 @@ type upkeep struct {
 
 	working sync.Mutex   // one works at a time; the outermost of all locks
 	looking sync.Mutex   // one looks for late deliveries at a time; as outermost
-	copied  atomic.Int64 // records copied forward
 	paged   atomic.Int64 // messages left to the journal
-
-	compactor compactor
 }
 
 // sweep is the backlog of a queue that was purged or deleted. It belongs to upkeep.
@@ -38,7 +35,7 @@ type sweep struct {
 	q       *Queue
 	backlog queue.Backlog
 	why     Removal
-	last    journal.Position // of the settle records so far
+	last    store.Position // of the settle records so far
 }
 
 // ring is what is left of a settleAll. It belongs to upkeep.
@@ -54,23 +51,17 @@ const (
 	sweepBatch = 256
 	// roomRetry is how often upkeep looks whether the journal has room again.
 	roomRetry = 10 * time.Millisecond
-	// upkeepTick is how often the journal's space and its checkpoint are looked at when nothing
-	// else calls for it.
+	// upkeepTick is the interval between scans for timed-out deliveries.
 	upkeepTick = time.Second
 )
 
 func newUpkeep(b *Broker) *upkeep {
-	u := &upkeep{b: b, wake: make(chan struct{}, 1), quit: make(chan struct{})}
-	u.compactor = compactor{b: b, wake: make(chan struct{}, 1), quit: u.quit}
-	return u
+	return &upkeep{b: b, wake: make(chan struct{}, 1), quit: make(chan struct{})}
 }
 
 func (u *upkeep) start() {
 	u.running.Go(u.run)
 	u.running.Go(u.lookOut)
-	if u.b.journal != nil {
-		u.running.Go(u.compactor.run)
-	}
 }
 
 // stop ends the goroutines when no backlog is left and waits for them: what was purged does not come
@@ -244,13 +235,13 @@ func (s *sweep) step(t *turn) {
 
 // awaitRoom waits while too much waits for the disk, unless the broker stops.
 func (u *upkeep) awaitRoom() {
-	j := u.b.journal
-	if j == nil || j.Pending() < journalHigh {
+	j := u.b.store
+	if j.Pending() < store.HighWater {
 		return
 	}
 	retry := time.NewTicker(roomRetry)
 	defer retry.Stop()
-	for j.Pending() >= journalHigh/2 {
+	for j.Pending() >= store.HighWater/2 {
 		select {
 		case <-u.quit:
 			return

@@ -1,7 +1,12 @@
 package broker
 
 import (
+	"encoding/json"
 	"maps"
+	"slices"
+
+	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/frames/table"
 )
 
 // The limits of a vhost and of a user. A negative one is none, 0 allows nothing.
@@ -25,19 +30,16 @@ func (l Limits) limit(name string) (n int, limited bool) {
 func (b *Broker) AddVHost(name string) (created bool) {
 	b.topo.Lock()
 	defer b.topo.Unlock()
-	if b.vhosts[name] != nil {
-		return false
-	}
-	b.addVHost(name)
-	b.note(&change{Op: opAddVHost, VHost: name})
-	return true
+	c := &change{Op: opAddVHost, VHost: name}
+	b.topo.mustCommit(c)
+	return c.changed
 }
 
 // DeleteVHost deletes a vhost with all that is in it, permissions included, and closes its connections.
 // Errors: NotFound; PreconditionFailed if it is protected. Any goroutine, no lock held.
 func (b *Broker) DeleteVHost(name string) *Error {
 	b.topo.Lock()
-	v := b.vhosts[name]
+	v := b.topo.vhosts[name]
 	if v == nil {
 		b.topo.Unlock()
 		return refuse(NotFound, "vhost %s not found", name)
@@ -46,35 +48,20 @@ func (b *Broker) DeleteVHost(name string) *Error {
 		b.topo.Unlock()
 		return refuse(PreconditionFailed, "Refusing to delete virtual host '%s' because it is protected from deletion", name)
 	}
-	queues := b.removeVHost(v)
-	b.note(&change{Op: opDeleteVHost, VHost: name})
+	deletion := &change{Op: opDeleteVHost, VHost: name}
+	b.topo.mustCommit(deletion)
 	b.topo.Unlock()
 
 	b.connMu.Lock()
 	v.gone = true
 	b.connMu.Unlock()
 	b.closeConns(refuse(ConnectionForced, "vhost '%s' is deleted", name), func(c *Conn) bool { return c.vhost == v })
-	for _, q := range queues {
+	for _, q := range deletion.removed {
 		t := b.newTurn()
 		b.deleteQueue(q, t, nil)
 		t.free()
 	}
 	return nil
-}
-
-// removeVHost makes a vhost, its topology and the permissions in it not exist; its queues, which it
-// gives, still hold their messages. topo locked.
-func (b *Broker) removeVHost(v *VHost) (queues []*Queue) {
-	delete(b.vhosts, v.name)
-	b.users.DeleteVHost(v.name)
-	for _, x := range v.exchanges {
-		b.dropExchange(v, x)
-	}
-	for _, q := range v.queues {
-		b.dropQueue(v, q)
-		queues = append(queues, q)
-	}
-	return queues
 }
 
 // closeConns asks connections to end with the reason for their clients.
@@ -97,7 +84,7 @@ func (b *Broker) closeConns(e *Error, which func(*Conn) bool) {
 func (b *Broker) SetVHostLimit(vhost, limit string, n int) *Error {
 	b.topo.Lock()
 	defer b.topo.Unlock()
-	v := b.vhosts[vhost]
+	v := b.topo.vhosts[vhost]
 	if v == nil {
 		return refuse(NotFound, "vhost %s not found", vhost)
 	}
@@ -108,8 +95,7 @@ func (b *Broker) SetVHostLimit(vhost, limit string, n int) *Error {
 	if limits[limit] = n; n < 0 {
 		delete(limits, limit)
 	}
-	v.limits = limits
-	b.note(&change{Op: opVHostLimits, VHost: vhost, Limits: limits})
+	b.topo.mustCommit(&change{Op: opVHostLimits, VHost: vhost, Limits: limits})
 	return nil
 }
 
@@ -117,7 +103,7 @@ func (b *Broker) SetVHostLimit(vhost, limit string, n int) *Error {
 func (b *Broker) VHostLimits(vhost string) Limits {
 	b.topo.RLock()
 	defer b.topo.RUnlock()
-	if v := b.vhosts[vhost]; v != nil {
+	if v := b.topo.vhosts[vhost]; v != nil {
 		return maps.Clone(v.limits)
 	}
 	return nil
@@ -188,4 +174,83 @@ func (c *Conn) countChannel() *Error {
 	}
 	b.count(user, 0, 1)
 	return nil
+}
+
+// VHostMeta is what operators note about a vhost.
+type VHostMeta struct {
+	Description      string   `json:"description,omitempty"`
+	Tags             []string `json:"tags,omitempty"`
+	DefaultQueueType string   `json:"default_queue_type,omitempty"` // "": classic
+	Tracing          bool     `json:"tracing,omitempty"`
+	Protected        bool     `json:"protected_from_deletion,omitempty"` // DeleteVHost refuses
+}
+
+// Empty says that nothing is noted.
+func (m *VHostMeta) Empty() bool {
+	return m.Description == "" && len(m.Tags) == 0 && m.DefaultQueueType == "" && !m.Tracing && !m.Protected
+}
+
+// VHostMeta gives what is noted about a vhost.
+func (b *Broker) VHostMeta(vhost string) VHostMeta {
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	if v := b.topo.vhosts[vhost]; v != nil {
+		return v.meta
+	}
+	return VHostMeta{}
+}
+
+// ChangeVHostMeta has alter change what is noted about a vhost, while nobody else does; it may call nothing of the
+// broker. Error: NotFound.
+func (b *Broker) ChangeVHostMeta(vhost string, alter func(*VHostMeta)) *Error {
+	b.topo.Lock()
+	defer b.topo.Unlock()
+	v := b.topo.vhosts[vhost]
+	if v == nil {
+		return refuse(NotFound, "vhost %s not found", vhost)
+	}
+	m := v.meta
+	alter(&m)
+	b.topo.mustCommit(&change{Op: opVHostMeta, VHost: vhost, Meta: &m})
+	return nil
+}
+
+// withDefaultType adds the vhost's default queue type to the arguments of a queue that names none and
+// can be of that type.
+func (c *Conn) withDefaultType(d *QueueDeclare) table.Table {
+	c.b.topo.RLock()
+	kind := c.vhost.meta.DefaultQueueType
+	c.b.topo.RUnlock()
+	if kind != policy.Quorum.String() || !d.Durable || d.Exclusive || d.AutoDelete || d.Name == "" {
+		return d.Args
+	}
+	if _, ok := d.Args.Get("x-queue-type"); ok {
+		return d.Args
+	}
+	return append(slices.Clip(d.Args), table.Field{Name: "x-queue-type", Value: table.StringValue(kind)})
+}
+
+// Globals are the global parameters by name, each a JSON value.
+func (b *Broker) Globals() map[string]json.RawMessage {
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	return maps.Clone(b.topo.globals)
+}
+
+// SetGlobal makes or replaces a global parameter.
+func (b *Broker) SetGlobal(name string, value json.RawMessage) (created bool) {
+	b.topo.Lock()
+	defer b.topo.Unlock()
+	_, existed := b.topo.globals[name]
+	b.topo.mustCommit(&change{Op: opGlobal, Name: name, Value: value})
+	return !existed
+}
+
+// DeleteGlobal deletes a global parameter; false if there is none.
+func (b *Broker) DeleteGlobal(name string) bool {
+	b.topo.Lock()
+	defer b.topo.Unlock()
+	c := &change{Op: opGlobal, Name: name}
+	b.topo.mustCommit(c)
+	return c.changed
 }

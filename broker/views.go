@@ -20,8 +20,8 @@ import (
 // VHosts lists the names of all vhosts in order.
 func (b *Broker) VHosts() []string {
 	b.topo.RLock()
-	names := make([]string, 0, len(b.vhosts))
-	for name := range b.vhosts {
+	names := make([]string, 0, len(b.topo.vhosts))
+	for name := range b.topo.vhosts {
 		names = append(names, name)
 	}
 	b.topo.RUnlock()
@@ -33,7 +33,7 @@ func (b *Broker) VHosts() []string {
 func (b *Broker) HasVHost(name string) bool {
 	b.topo.RLock()
 	defer b.topo.RUnlock()
-	return b.vhosts[name] != nil
+	return b.topo.vhosts[name] != nil
 }
 
 // ExchangeView is one exchange; the default one has an empty name.
@@ -48,7 +48,7 @@ type ExchangeView struct {
 // Exchanges lists a vhost's exchanges by name, the default one first.
 func (b *Broker) Exchanges(vhost string) []ExchangeView {
 	b.topo.RLock()
-	v := b.vhosts[vhost]
+	v := b.topo.vhosts[vhost]
 	if v == nil {
 		b.topo.RUnlock()
 		return nil
@@ -67,7 +67,7 @@ func (b *Broker) Exchanges(vhost string) []ExchangeView {
 func (b *Broker) Exchange(vhost, name string) (ExchangeView, bool) {
 	b.topo.RLock()
 	defer b.topo.RUnlock()
-	v := b.vhosts[vhost]
+	v := b.topo.vhosts[vhost]
 	switch {
 	case v == nil:
 		return ExchangeView{}, false
@@ -144,7 +144,7 @@ func (b *Broker) Queues(vhost string) []*Queue { return slices.Clone(b.queuesOf(
 // queuesOf is Queues with a list that others have too.
 func (b *Broker) queuesOf(vhost string) []*Queue {
 	b.topo.RLock()
-	v := b.vhosts[vhost]
+	v := b.topo.vhosts[vhost]
 	if v == nil {
 		b.topo.RUnlock()
 		return nil
@@ -173,7 +173,7 @@ type VHostTotals struct {
 // VHostTotals counts them now. It locks each queue for a moment.
 func (b *Broker) VHostTotals(vhost string) (t VHostTotals) {
 	b.topo.RLock()
-	if v := b.vhosts[vhost]; v != nil {
+	if v := b.topo.vhosts[vhost]; v != nil {
 		t.Exchanges = len(v.exchanges) + 1
 	}
 	b.topo.RUnlock()
@@ -199,7 +199,7 @@ type sortedQueues struct {
 func (b *Broker) Queue(vhost, name string) (*Queue, bool) {
 	b.topo.RLock()
 	defer b.topo.RUnlock()
-	if v := b.vhosts[vhost]; v != nil {
+	if v := b.topo.vhosts[vhost]; v != nil {
 		q := v.queues[name]
 		return q, q != nil
 	}

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/firemq/firemq/broker/dedup"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dedup"
 )
 
 // dedupIndex is a fanout that matches the first of all messages with the same key, and those without one.

@@ -16,9 +16,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/firemq/firemq/broker/dedup"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dedup"
 )
 
 // Type is a queue's type (x-queue-type).

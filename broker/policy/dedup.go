@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/firemq/firemq/broker/dedup"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dedup"
 )
 
 // De-duplication has the argument names of the plugin that RabbitMQ's users have for it, whose clients

@@ -3,8 +3,8 @@ package policy
 import (
 	"testing"
 
-	"github.com/firemq/firemq/broker/dedup"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dedup"
 )
 
 func TestDedup(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/broker/dedup"
 	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dedup"
 )
 
 // Target is what a policy can apply to; targets add up.

@@ -6,10 +6,10 @@ var arrows = map[string][]string{
 	// Bytes and values, without state.
 	"pool":              {},
 	"frames/table":      {},
-	"frames/amqp":       {"broker/message", "frames/table"}, // message: the codec of stored properties
+	"frames/amqp":       {"frames/table"},
 	"frames/amqp/text":  {"frames/amqp", "frames/table"},
 	"frames/amqp/gen":   {},
-	"frames/fmq1":       {"broker/message", "frames/table"},
+	"frames/fmq1":       {"frames/table"},
 	"internal/prefetch": {},
 	"internal/vfs":      {},
 	"internal/leak":     {"pool"},
@@ -28,17 +28,23 @@ var arrows = map[string][]string{
 	"internal/transport": {"internal/websocket"},
 
 	// The broker: decides, without sockets or wire frames.
-	"broker/message":     {"frames/table", "internal/prefetch", "pool"},
-	"broker/queue":       {"broker/message"},
-	"broker/pattern":     {},
-	"broker/dedup":       {"frames/table"},
-	"broker/policy":      {"broker/dedup", "broker/pattern", "broker/queue", "frames/table"},
-	"broker/auth":        {"broker/pattern", "internal/forwarded"},
-	"broker/definitions": {"broker", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
-	"route":              {"broker/dedup", "frames/table", "internal/prefetch"},
-	"journal":            {"internal/vfs", "pool"},
+	"broker/message":          {"frames/table", "internal/prefetch", "pool"},
+	"broker/queue":            {"broker/message"},
+	"broker/pattern":          {},
+	"internal/dedup":          {"frames/table"},
+	"broker/policy":           {"internal/dedup", "broker/pattern", "broker/queue", "frames/table"},
+	"broker/auth":             {"broker/pattern", "internal/forwarded"},
+	"broker/definitions":      {"broker", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
+	"route":                   {"internal/dedup", "frames/table", "internal/prefetch"},
+	"journal":                 {"internal/vfs", "pool"},
+	"broker/dedup":            {"frames/table", "internal/dedup"},
+	"broker/internal/headers": {"broker/message", "broker/policy", "frames/table"},
+	"broker/internal/store":   {"broker/message", "broker/queue", "internal/dedup", "journal"},
+
+	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
 	"broker": {
-		"broker/auth", "broker/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
+		"broker/internal/headers", "broker/internal/store",
+		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
 		"internal/prefetch", "internal/vfs", "journal", "pool", "route",
 	},
 
@@ -126,7 +132,7 @@ var homes = map[string][]string{
 	"github.com/tinylib/msgp":                 {"frames/fmq1"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt"},
 	"github.com/fasthttp/websocket":           {"loop"},
-	"github.com/cespare/xxhash/v2":            {"broker/dedup", "journal", "route"},
+	"github.com/cespare/xxhash/v2":            {"internal/dedup", "journal", "route"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt"},
 	"github.com/klauspost/compress":           {"mgmt"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench"},

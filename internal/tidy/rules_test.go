@@ -57,6 +57,7 @@ var rules = []rule{
 	{"imports go down", onGo(importsGoDown)},
 	{"modules have homes", onGo(modulesHaveHomes)},
 	{"banned imports", onGo(bannedImports)},
+	{"only the store uses the journal", onGo(onlyStoreUsesJournal)},
 	{"banned calls", onGo(bannedCalls)},
 	{"panics are bugs", onGo(panicsAreBugs)},
 	{"package names", onGo(packageNames)},
@@ -185,6 +186,26 @@ func bannedCalls(s *source, found report) {
 		case pkg == "os" && name == "Exit" && !program && !s.isTest():
 			found(s, node, "only a program exits")
 		}
+	})
+}
+
+// onlyStoreUsesJournal keeps the store the broker's only path to the journal.
+func onlyStoreUsesJournal(s *source, found report) {
+	if s.dir() != "broker" || s.isTest() {
+		return
+	}
+	calls(s, func(pkg, name string, node ast.Node) {
+		if path.Base(pkg) == "journal" && !slices.Contains([]string{"Damage", "Options", "Segment", "Stats"}, name) {
+			found(s, node, "call the journal through broker/internal/store")
+		}
+	})
+	ast.Inspect(s.ast, func(n ast.Node) bool {
+		if call, ok := n.(*ast.CallExpr); ok {
+			if method, ok := call.Fun.(*ast.SelectorExpr); ok && method.Sel.Name == "Journal" {
+				found(s, n, "Store.Journal is for tests")
+			}
+		}
+		return true
 	})
 }
 

@@ -142,6 +142,7 @@ func TestRulesCanFail(t *testing.T) {
 		text string
 		want string // part of the only finding, "" for none
 	}{
+		{"only the store uses the journal", "broker/a.go", `package broker; var j = b.store.Journal()`, "is for tests"},
 		{"imports go down", "pool/a.go", `package pool; import "github.com/firemq/firemq/broker"`, `"pool" may not import "broker"`},
 		{"imports go down", "broker/a.go", `package broker; import "github.com/firemq/firemq/frames/amqp"`, `"broker" may not import "frames/amqp"`},
 		{"imports go down", "loop/a.go", `package loop; import _ "github.com/firemq/firemq"`, `"loop" may not import ""`},

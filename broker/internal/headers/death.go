@@ -1,26 +1,26 @@
-package broker
+package headers
 
 import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 )
 
-// death describes one dead-lettering of a message.
-type death struct {
-	reason, queue, exchange string
-	keys                    [][]byte // the routing keys it had, without those of BCC
-	seconds                 int64
+// Death describes one dead-lettering of a message.
+type Death struct {
+	Reason, Queue, Exchange string
+	Keys                    [][]byte // the routing keys it had, without those of BCC
+	Seconds                 int64
 }
 
-// ownDeaths returns how many leading x-death entries the broker has written since a client
+// OwnDeaths returns how many leading x-death entries the broker has written since a client
 // published the message. Only those are trusted to detect a cycle. A dead letter has no TTL, and
 // any negative Expiration means none, so the number is stored there as -1 - n.
-func ownDeaths(a *message.Attributes) int { return int(max(-1-a.Expiration, 0)) }
+func OwnDeaths(a *message.Attributes) int { return int(max(-1-a.Expiration, 0)) }
 
-func setOwnDeaths(a *message.Attributes, n int) { a.Expiration = -1 - int64(n) }
+// SetOwnDeaths stores the number that OwnDeaths returns.
+func SetOwnDeaths(a *message.Attributes, n int) { a.Expiration = -1 - int64(n) }
 
 type deathKey struct{ queue, reason string }
 
@@ -59,16 +59,16 @@ func deathEntries(headers table.Table) (entries []table.Value) {
 	return entries
 }
 
-// addDeath records d in the headers. x-death lists the latest entry first; a repeated death
+// AddDeath records d in the headers. x-death lists the latest entry first; a repeated death
 // increments the count of the existing entry. x-first-death-* never change and x-last-death-* always
 // do. The expiration moves into the entry, so that the message does not expire again. own is the
-// message's ownDeaths, and the result is the trusted entries afterwards.
-func addDeath(p *table.Properties, d death, own int) []table.Value {
+// message's OwnDeaths, and the result is the trusted entries afterwards.
+func AddDeath(p *table.Properties, d Death, own int) []table.Value {
 	str := table.StringValue
 	entries := deathEntries(p.Headers)
 	hadDeaths := len(entries) > 0
 	var entry table.Table
-	i := slices.IndexFunc(entries, func(e table.Value) bool { return deathKeyOf(e.Table) == deathKey{d.queue, d.reason} })
+	i := slices.IndexFunc(entries, func(e table.Value) bool { return deathKeyOf(e.Table) == deathKey{d.Queue, d.Reason} })
 	if i >= 0 {
 		entry = entries[i].Table
 		entry.Set("count", table.IntValue(deathCount(entry)+1))
@@ -78,8 +78,8 @@ func addDeath(p *table.Properties, d death, own int) []table.Value {
 		own++
 	}
 	if entry == nil {
-		keys := make([]table.Value, len(d.keys))
-		for i, k := range d.keys {
+		keys := make([]table.Value, len(d.Keys))
+		for i, k := range d.Keys {
 			keys[i] = str(string(k))
 		}
 		entry = make(table.Table, 0, 7)
@@ -88,10 +88,10 @@ func addDeath(p *table.Properties, d death, own int) []table.Value {
 		}
 		entry = append(entry,
 			table.Field{Name: "count", Value: table.IntValue(1)},
-			table.Field{Name: "reason", Value: str(d.reason)},
-			table.Field{Name: "queue", Value: str(d.queue)},
-			table.Field{Name: "time", Value: table.TimeValue(d.seconds)},
-			table.Field{Name: "exchange", Value: str(d.exchange)},
+			table.Field{Name: "reason", Value: str(d.Reason)},
+			table.Field{Name: "queue", Value: str(d.Queue)},
+			table.Field{Name: "time", Value: table.TimeValue(d.Seconds)},
+			table.Field{Name: "exchange", Value: str(d.Exchange)},
 			table.Field{Name: "routing-keys", Value: table.ArrayValue(keys...)},
 		)
 	}
@@ -116,23 +116,23 @@ func addDeath(p *table.Properties, d death, own int) []table.Value {
 	entries = slices.Insert(entries, 0, table.TableValue(entry))
 	add("x-death", table.ArrayValue(entries...))
 	if !known {
-		add("x-first-death-reason", str(d.reason))
-		add("x-first-death-queue", str(d.queue))
-		add("x-first-death-exchange", str(d.exchange))
+		add("x-first-death-reason", str(d.Reason))
+		add("x-first-death-queue", str(d.Queue))
+		add("x-first-death-exchange", str(d.Exchange))
 	}
-	add("x-last-death-reason", str(d.reason))
-	add("x-last-death-queue", str(d.queue))
-	add("x-last-death-exchange", str(d.exchange))
+	add("x-last-death-reason", str(d.Reason))
+	add("x-last-death-queue", str(d.Queue))
+	add("x-last-death-exchange", str(d.Exchange))
 	p.Headers = h
 	p.Has |= table.HasHeaders
 	return entries[:min(own, len(entries))]
 }
 
-// cycle reports whether the message has already passed through the queue without being rejected
+// Cycle reports whether the message has already passed through the queue without being rejected
 // since. Forwarding it there would loop forever.
-func cycle(deaths []table.Value, to string) bool {
+func Cycle(deaths []table.Value, to string) bool {
 	for _, e := range deaths {
-		if reason, _ := e.Table.Get("reason"); reason.Str == reasons[queue.Rejected] {
+		if reason, _ := e.Table.Get("reason"); reason.Str == "rejected" {
 			return false
 		}
 		if name, _ := e.Table.Get("queue"); name.Str == to {

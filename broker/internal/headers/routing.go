@@ -1,4 +1,7 @@
-package broker
+// Package headers reads and writes the message headers and properties that have a meaning to the
+// broker. Its functions keep no state, read no clock, and never modify a table they are given.
+// Error texts are RabbitMQ's.
+package headers
 
 import (
 	"fmt"
@@ -10,23 +13,21 @@ import (
 
 // The headers of sender-selected distribution: arrays of further routing keys.
 const (
-	headerCC  = "CC"
-	headerBCC = "BCC"
+	CC  = "CC"
+	BCC = "BCC"
 )
 
 // Selection is what the headers CC and BCC of a message ask for.
 type Selection struct {
 	Keys  [][]byte // of both, for Publish.Keys; copies
 	Blind []byte   // those of BCC, as message.AppendKey writes them
-	BCC   bool     // there is such a header, and the session must remove it (see WithoutBCC)
+	BCC   bool     // there is such a header, and the session must remove it
 }
 
-// Select reads CC and BCC. Elements that are no strings are passed over, as RabbitMQ does; fault is the
-// text of Publish.Fault for a header that is no array.
-//
-// A session calls it only for messages whose header bytes contain "CC" at all, so others pay nothing.
+// Select reads CC and BCC, ignoring elements that are not strings. fault is set if either header is
+// not an array.
 func Select(headers table.Table) (s Selection, fault string) {
-	for _, name := range [...]string{headerCC, headerBCC} {
+	for _, name := range [...]string{CC, BCC} {
 		v, ok := headers.Get(name)
 		if !ok {
 			continue
@@ -34,7 +35,7 @@ func Select(headers table.Table) (s Selection, fault string) {
 		if v.Kind != table.Array {
 			return Selection{}, fmt.Sprintf(`invalid message: {unacceptable_type_in_header,"%s",%s}`, name, v.Kind)
 		}
-		s.BCC = name == headerBCC
+		s.BCC = name == BCC
 		for _, e := range v.List {
 			if e.Kind != table.String {
 				continue
@@ -49,26 +50,23 @@ func Select(headers table.Table) (s Selection, fault string) {
 	return s, ""
 }
 
-// WithoutBCC is headers as receivers see them.
-func WithoutBCC(headers table.Table) table.Table { return without(headers, headerBCC) }
-
-// WithDeliveryCount is the headers of a delivery that has a Delivery.Count.
-func WithDeliveryCount(headers table.Table, count int64) table.Table {
-	out := make(table.Table, len(headers), len(headers)+1)
-	copy(out, headers)
-	out.Set("x-delivery-count", table.IntValue(count))
+// With returns a copy of headers in which name has the given value.
+func With(headers table.Table, name string, v table.Value) table.Table {
+	out := append(make(table.Table, 0, len(headers)+1), headers...)
+	out.Set(name, v)
 	return out
 }
 
-func without(headers table.Table, name string) table.Table {
+// Without returns a copy of headers that lacks name.
+func Without(headers table.Table, name string) table.Table {
 	out := slices.Clone(headers)
 	out.Delete(name)
 	return out
 }
 
-// ccKeys are the keys of a stored message's CC header.
-func ccKeys(headers table.Table) (keys [][]byte) {
-	v, _ := headers.Get(headerCC)
+// CCKeys are the keys of a stored message's CC header.
+func CCKeys(headers table.Table) (keys [][]byte) {
+	v, _ := headers.Get(CC)
 	for _, e := range v.List {
 		if e.Kind == table.String {
 			keys = append(keys, []byte(e.Str))
@@ -77,8 +75,8 @@ func ccKeys(headers table.Table) (keys [][]byte) {
 	return keys
 }
 
-// blindKeys are the keys that a message's BCC header had.
-func blindKeys(m *message.Message) (keys [][]byte) {
+// BCCKeys are the keys that a message's BCC header had.
+func BCCKeys(m *message.Message) (keys [][]byte) {
 	for blind := m.Blind(); ; {
 		key, rest, ok := message.CutKey(blind)
 		if !ok {

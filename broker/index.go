@@ -1,0 +1,226 @@
+package broker
+
+import (
+	"cmp"
+	"maps"
+	"runtime"
+	"slices"
+	"unsafe"
+
+	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// storeIndex implements store.Index. Only its methods lock several queues at once, always in the
+// order of their ids.
+type storeIndex struct{ b *Broker }
+
+// captureTries is how often a checkpoint looks at a queue that has a message in transit.
+const captureTries = 10_000
+
+func (x storeIndex) Locate(all []*store.Moves, relocate bool, whileLocked func()) {
+	var queues []*Queue
+	var moves []*store.Moves
+	x.b.topo.RLock()
+	for _, m := range all {
+		if q := x.b.topo.byID[m.ID]; q != nil && len(m.Moves) > 0 {
+			queues, moves = append(queues, q), append(moves, m)
+		}
+	}
+	x.b.topo.RUnlock()
+	inLockedGroups(queues, whileLocked != nil, func(first int, group []*Queue) {
+		for i, q := range group {
+			if q.sm.Find(moves[first+i].Moves, relocate); q.quorum {
+				moves[first+i].Mark = q.mark.Mark
+			}
+		}
+		held(group, func(i int, s *slot) { queue.Match(moves[first+i].Moves, &s.e, relocate) })
+		if whileLocked != nil {
+			whileLocked()
+		}
+	})
+}
+
+func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
+	x.b.topo.RLock()
+	queues := slices.Collect(maps.Values(x.b.topo.byID))
+	x.b.topo.RUnlock()
+	queues = slices.DeleteFunc(queues, func(q *Queue) bool { return !q.durable })
+	slices.SortFunc(queues, func(a, b *Queue) int { return cmp.Compare(a.id, b.id) })
+	states := make(map[*Queue]*store.QueueState, len(queues))
+	for _, q := range queues {
+		states[q] = newState(q.id)
+		if !q.captureKeys(states[q]) {
+			return store.ErrBusy
+		}
+	}
+	for range captureTries {
+		var busy []*Queue
+		inLockedGroups(queues, false, func(_ int, group []*Queue) {
+			found := held(group, func(i int, s *slot) { states[group[i]].AddUnacked(s.e) })
+			for i, q := range group {
+				switch {
+				case q.deleted:
+				case q.limbo > 0 || found[i] != q.sm.Unacked():
+					states[q].Reset()
+					busy = append(busy, q)
+				case q.quorum:
+					states[q].AddQueued(&q.sm, &q.mark.Mark)
+				default:
+					states[q].AddQueued(&q.sm, nil)
+				}
+			}
+		})
+		if queues = busy; len(busy) == 0 {
+			return nil
+		}
+		runtime.Gosched()
+	}
+	return store.ErrBusy
+}
+
+// captureKeys adds the de-duplication keys once the window knows the positions of all messages
+// published so far.
+func (q *Queue) captureKeys(state *store.QueueState) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for next, tries := q.sm.NextSeq(), 0; q.window != nil && q.window.Unplaced(next); tries++ {
+		if tries == captureTries {
+			return false
+		}
+		q.mu.Unlock()
+		runtime.Gosched()
+		q.mu.Lock()
+	}
+	if q.window != nil && !q.deleted {
+		state.AddKeys(q.window)
+	}
+	return true
+}
+
+// inLockedGroups calls f for consecutive groups of queues while they are locked. first is the
+// group's index in queues. With all, there is only one group.
+func inLockedGroups(queues []*Queue, all bool, f func(first int, group []*Queue)) {
+	for first, end := 0, 0; end < len(queues); first = end {
+		for unacked := 0; end < len(queues) && (all || end-first < together && unacked < togetherHeld); end++ {
+			queues[end].mu.Lock()
+			unacked += queues[end].sm.Unacked()
+		}
+		f(first, queues[first:end])
+		for _, q := range queues[first:end] {
+			q.mu.Unlock()
+		}
+	}
+}
+
+// An unacked message is in the ring of the channel that it was delivered to, not in its queue.
+// Compaction and checkpoints have to find all of a queue's: they look, with the queue locked, at
+// the channels of its consumers and at its strays, the channels that may hold some without a
+// consumer. For a moment, or longer while upkeep settles very many, a message is in neither,
+// between a channel's ring and its queue; then fewer are found than the queue counts.
+
+// stray notes that ch may hold messages of q without a consumer. Lock held.
+func (q *Queue) stray(ch *Channel) {
+	if q.strays == nil {
+		q.strays = make(map[*Channel]struct{})
+	}
+	q.strays[ch] = struct{}{}
+	if len(q.strays) >= 64 && len(q.strays) >= q.strayLimit {
+		held([]*Queue{q}, func(int, *slot) {})
+		q.strayLimit = 2 * len(q.strays)
+	}
+}
+
+// A channel that holds messages of many queues is gone through once for several of them, not once for each: together
+// is how many queues are locked for that at most, and togetherHeld about how many unacked messages they have together.
+const (
+	together     = 256
+	togetherHeld = 64 << 10
+)
+
+// held calls f for each unacked message of queues that is in a channel's ring, with its queue's index and the channel's
+// Peer locked, and gives their number for each queue. Strays without any are forgotten. All of the queues are locked.
+func held(queues []*Queue, f func(i int, s *slot)) []int {
+	index := make(map[*Queue]int, len(queues))
+	channels := make(map[*Channel][]int) // with the queues that they do not consume
+	var sieve sieve                      // most slots are of other queues
+	for i, q := range queues {
+		if q.deleted || q.sm.Unacked() == 0 {
+			clear(q.strays)
+			continue
+		}
+		index[q] = i
+		sieve.add(q)
+		consuming := q.consuming()
+		for ch := range consuming {
+			if _, known := channels[ch]; !known {
+				channels[ch] = nil
+			}
+		}
+		for ch := range q.strays {
+			if consuming[ch] == 0 {
+				channels[ch] = append(channels[ch], i)
+			}
+		}
+	}
+	n := make([]int, len(queues))
+	before := make([]int, len(queues))
+	for ch, strays := range channels {
+		for _, i := range strays {
+			before[i] = n[i]
+		}
+		ch.eachSlot(func(s *slot) {
+			if s.q == nil || !sieve.has(s.q) {
+				return
+			}
+			if i, ok := index[s.q]; ok {
+				f(i, s)
+				n[i]++
+			}
+		})
+		for _, i := range strays {
+			if n[i] == before[i] {
+				delete(queues[i].strays, ch)
+			}
+		}
+	}
+	return n
+}
+
+// sieve says of a queue that it is surely not one of a few hundred, or that it may be, and looks at its address alone.
+type sieve [64]uint64
+
+func (s *sieve) add(q *Queue) {
+	word, bit := sieveBit(q)
+	s[word] |= bit
+}
+
+func (s *sieve) has(q *Queue) bool {
+	word, bit := sieveBit(q)
+	return s[word]&bit != 0
+}
+
+func sieveBit(q *Queue) (word int, bit uint64) {
+	h := uint64(uintptr(unsafe.Pointer(q))) * 0x9E3779B97F4A7C15 >> 52
+	return int(h >> 6), 1 << (h & 63)
+}
+
+// eachSlot calls f for each slot of the channel's rings, those of its open transaction and settled ones too, with its Peer locked.
+func (ch *Channel) eachSlot(f func(*slot)) {
+	each := func(u *unacked) {
+		for i := range u.n {
+			f(u.at(i))
+		}
+	}
+	ch.peer.Lock()
+	each(&ch.unacked)
+	for i := range ch.inTx.list {
+		f(&ch.inTx.list[i].slot)
+	}
+	for i := range ch.inTx.whole {
+		each(&ch.inTx.whole[i].left)
+	}
+	if ch.peer.Unlock() {
+		panic("BUG: broker: looking at unacked messages staged bytes")
+	}
+}

@@ -1,0 +1,141 @@
+package store
+
+import (
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/journal"
+)
+
+// Target is a message's place in one queue.
+type Target = journal.Target
+
+const (
+	// MaxAtomicBytes limits the publishes of an atomic batch. The rest of the record holds over ten
+	// million settled ranges; any further ones follow it and are not atomic.
+	MaxAtomicBytes = journal.MaxRecord / 2
+	// minSegmentShift: positions that agree above this bit are in the same segment.
+	minSegmentShift = 13
+	// maxReused is the largest capacity that a batch's slices keep after Append.
+	maxReused = 1 << 14
+)
+
+// Batch collects records so that the journal is locked once for all of them. It belongs to one
+// goroutine, and Append resets it for reuse.
+type Batch struct {
+	// Atomic makes a crash keep all publishes and settlements of the batch, or none.
+	Atomic bool
+	// HasKeys keeps the publishes until the next checkpoint, because their de-duplication keys
+	// outlive the messages.
+	HasKeys bool
+
+	publishes []publish
+	settled   []settledRange
+	states    []byte
+}
+
+type publish struct {
+	msg     *message.Message
+	targets []Target
+}
+
+// settledRange is a run of sequence numbers whose publish records are in one segment.
+type settledRange struct {
+	queue, first, last uint64
+	pos                Position
+	weight             int64
+}
+
+// Publish adds a message and takes over one reference to it. targets must stay unchanged until
+// Append, which sets the message's position.
+func (b *Batch) Publish(m *message.Message, targets []Target) {
+	b.publishes = append(b.publishes, publish{m, targets})
+}
+
+// HasPublishes reports whether Publish was called since the last Append.
+func (b *Batch) HasPublishes() bool { return len(b.publishes) > 0 }
+
+// Settle records that a journaled entry has left the queue with the given id.
+func (b *Batch) Settle(id uint64, e *queue.Entry) {
+	pos := e.Position()
+	if n := len(b.settled); n > 0 {
+		r := &b.settled[n-1]
+		if r.queue == id && r.last+1 == e.Seq && r.pos>>minSegmentShift == pos>>minSegmentShift {
+			r.last, r.weight = e.Seq, r.weight+weight(e.Size)
+			return
+		}
+	}
+	b.settled = append(b.settled, settledRange{id, e.Seq, e.Seq, pos, weight(e.Size)})
+}
+
+// SetState records a queued message's new state.
+func (b *Batch) SetState(id, seq uint64, s queue.State) {
+	b.states = appendMessageState(b.states, id, seq, s)
+}
+
+// Append writes the batch and returns the position of its last record, or 0 if it is empty.
+func (s *Store) Append(b *Batch) (last Position) {
+	atomic, hasKeys := b.Atomic, b.HasKeys
+	b.Atomic, b.HasKeys = false, false
+	if len(b.publishes)+len(b.settled)+len(b.states) == 0 {
+		return 0
+	}
+	j, publishes, settled := s.j, b.publishes, b.settled
+	if atomic && len(publishes)+len(settled) > 0 {
+		last, settled = s.appendAtomic(publishes, settled, hasKeys)
+		publishes = nil
+	}
+	var head [maxHeadSize]byte
+	j.Lock()
+	for _, p := range publishes {
+		last = j.Publish(p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Bytes())
+		p.msg.SetPosition(last)
+		if hasKeys {
+			j.Keep(last)
+		}
+	}
+	if len(b.states) > 0 {
+		last = j.AppendState(b.states)
+	}
+	for _, r := range settled {
+		last = j.Settle(r.queue, r.first, r.last) // merges adjacent ranges
+	}
+	j.Unlock()
+	for _, r := range b.settled {
+		j.Free(r.pos, int(r.last-r.first+1), r.weight)
+	}
+	for _, p := range b.publishes {
+		p.msg.Release()
+	}
+	clear(b.publishes)
+	b.publishes, b.settled, b.states = reuse(b.publishes), reuse(b.settled), reuse(b.states)
+	return last
+}
+
+// appendAtomic writes one record and returns the ranges that did not fit into it.
+func (s *Store) appendAtomic(publishes []publish, settled []settledRange, hasKeys bool) (Position, []settledRange) {
+	var record journal.Batch
+	var head [maxHeadSize]byte
+	for _, p := range publishes {
+		record.Publish(p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Bytes())
+	}
+	for ; len(settled) > 0 && record.Len() < journal.MaxRecord-1<<10; settled = settled[1:] {
+		record.Settle(settled[0].queue, settled[0].first, settled[0].last)
+	}
+	s.j.Lock()
+	defer s.j.Unlock()
+	pos := s.j.Append(&record)
+	for i, p := range publishes {
+		p.msg.SetPosition(record.Position(i))
+	}
+	if hasKeys {
+		s.j.Keep(pos)
+	}
+	return pos, settled
+}
+
+func reuse[T any](s []T) []T {
+	if cap(s) > maxReused {
+		return nil
+	}
+	return s[:0]
+}

@@ -1,0 +1,210 @@
+package store
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/dedup"
+)
+
+// A checkpoint lists the positions of all messages in durable queues, so that a start replays only
+// the tail of the journal. Its integers are uvarints:
+//
+//	version, position, number of queues
+//	for each: id, next sequence number, blocks of entries (queue.AppendBlock), an empty block
+//	number of queues that de-duplicate (absent in version 1)
+//	for each: id, keys (dedup.Window.Append)
+//
+// Queues are captured one by one while the broker runs. Each reflects all records before the
+// checkpoint's position and some later ones, which replay can safely apply again.
+const checkpointVersion = 2
+
+// ErrBusy is returned by Index.Capture if a queue always had a message that it could not find.
+var ErrBusy = errors.New("a queue was too busy to capture")
+
+// QueueState collects one queue's part of a checkpoint. The queue is locked during each call.
+type QueueState struct {
+	s       *Store
+	id      uint64
+	before  Position
+	final   bool
+	nextSeq uint64
+	blocks  [][]byte
+	unacked []queue.Entry // not yet packed
+	keys    []byte
+}
+
+// Reset discards what has been added, for another attempt.
+func (q *QueueState) Reset() { q.blocks, q.unacked = nil, nil }
+
+// AddUnacked adds a delivered message.
+func (q *QueueState) AddUnacked(e queue.Entry) {
+	e.Redelivered = true
+	if q.unacked = append(q.unacked, e); len(q.unacked) == maxReused { // bounds the copy's memory
+		q.pack(q.unacked)
+		q.unacked = q.unacked[:0]
+	}
+}
+
+// AddQueued adds all other messages, after the unacked ones. mark is nil for a classic queue.
+func (q *QueueState) AddQueued(from *queue.Queue, mark *Mark) {
+	q.pack(q.unacked)
+	q.unacked, q.nextSeq = nil, from.NextSeq()
+	for p := range from.Pieces() {
+		switch {
+		case p.Redelivered && q.final: // only the final checkpoint needs exact flags
+			entries := unpack(make([]queue.Entry, 0, queue.BlockEntries), p.Block)
+			for i := range entries {
+				entries[i].Redelivered = true
+			}
+			q.pack(entries)
+		case p.Block != nil:
+			q.blocks = append(q.blocks, p.Block)
+		default:
+			q.pack(slices.Clone(p.Entries))
+		}
+	}
+	if mark != nil && (mark.Sealed || q.final && len(q.blocks) > 0) {
+		mark.Sealed = true
+		q.s.AppendMark(q.id, *mark) // earlier state records will not be replayed
+	}
+}
+
+// AddKeys adds the queue's de-duplication keys.
+func (q *QueueState) AddKeys(w *dedup.Window) {
+	q.keys = w.Append(binary.AppendUvarint(nil, q.id), q.before)
+}
+
+// pack adds the entries whose records precede the checkpoint. It modifies the slice.
+func (q *QueueState) pack(entries []queue.Entry) {
+	entries = slices.DeleteFunc(entries, func(e queue.Entry) bool {
+		pos := e.Position()
+		return !e.Journaled || pos == 0 || pos >= q.before
+	})
+	slices.SortFunc(entries, bySeq)
+	for part := range slices.Chunk(entries, queue.BlockEntries) {
+		q.blocks = append(q.blocks, queue.AppendBlock(nil, part))
+	}
+}
+
+// Checkpoint writes a checkpoint and returns its position and size. final means that no message
+// will be delivered afterwards. It must not run concurrently with compaction.
+func (s *Store) Checkpoint(final bool) (pos Position, size int64, err error) {
+	c := s.j.BeginCheckpoint()
+	pos = c.Position()
+	err = c.Save(func(file io.Writer) error {
+		var queues []*QueueState
+		if err := s.index.Capture(func(id uint64) *QueueState {
+			queues = append(queues, &QueueState{s: s, id: id, before: pos, final: final})
+			return queues[len(queues)-1]
+		}); err != nil {
+			return err
+		}
+		w := bufio.NewWriter(file) // keeps the first error for Flush
+		write := func(parts ...[]byte) {
+			for _, p := range parts {
+				w.Write(p)
+				size += int64(len(p))
+			}
+		}
+		var keys [][]byte
+		write(appendUvarints(nil, checkpointVersion, pos, uint64(len(queues))))
+		for _, q := range queues {
+			write(appendUvarints(nil, q.id, q.nextSeq))
+			write(append(q.blocks, queue.AppendBlock(nil, nil))...)
+			if q.keys != nil {
+				keys = append(keys, q.keys)
+				s.j.Keep(pos) // a checkpoint is unusable without its segment
+			}
+		}
+		write(appendUvarints(nil, uint64(len(keys))))
+		write(keys...)
+		s.Transactions.Lock()
+		defer s.Transactions.Unlock()
+		return w.Flush()
+	})
+	return pos, size, err
+}
+
+// Checkpoint implements journal.Replay.
+func (r *Replay) Checkpoint(state []byte) (err error) {
+	in := uvarints{rest: state}
+	version := in.next()
+	if version < 1 || version > checkpointVersion {
+		return fmt.Errorf("its state has version %d, but this release reads up to %d", version, checkpointVersion)
+	}
+	r.checkpointAt = in.next()
+	var entries []queue.Entry
+	for left := in.next(); left > 0 && !in.malformed; left-- {
+		q, nextSeq := r.backlog(in.next()), in.next()
+		for !in.malformed {
+			start := in.rest
+			if entries, in.rest, err = queue.DecodeBlock(entries[:0], start); err != nil {
+				return err
+			}
+			if len(entries) == 0 {
+				break
+			}
+			if q != nil {
+				r.adopt(q, start[:len(start)-len(in.rest)], entries)
+			}
+		}
+		if q != nil {
+			q.flushUnsorted()
+			q.unsorted, q.maxSeq = nil, max(q.maxSeq, max(nextSeq, 1)-1)
+		}
+	}
+	if version > 1 {
+		for left := in.next(); left > 0 && !in.malformed && err == nil; left-- {
+			q := r.backlogs[in.next()]
+			in.rest, err = dedup.Read(in.rest, func(s dedup.Saved) {
+				if q != nil && q.dedup.On {
+					q.addKey(s)
+					r.j.Keep(r.checkpointAt)
+				}
+			})
+		}
+	}
+	if in.malformed {
+		return queue.ErrBlock
+	}
+	return err
+}
+
+// adopt adds a checkpoint's block to q, without repacking it if all its entries apply.
+func (r *Replay) adopt(q *Backlog, packed []byte, entries []queue.Entry) {
+	total := len(entries)
+	entries = slices.DeleteFunc(entries, func(e queue.Entry) bool { return e.Transient || e.Pos >= r.checkpointAt })
+	if len(entries) == 0 {
+		return
+	}
+	b := &block{first: entries[0].Seq, last: entries[len(entries)-1].Seq, packed: packed, live: len(entries)}
+	unordered, count, sum := false, 0, int64(0)
+	for i := range entries {
+		e := &entries[i]
+		unordered = unordered || e.Due != 0 || e.Lag != 0
+		q.mixed = q.mixed || unordered || e.Priority != 0 || e.Death != 0
+		e.Lag = 0
+		b.bytes += int64(e.Size)
+		count, sum = count+1, sum+weight(e.Size)
+		if i+1 == len(entries) || !r.j.SameSegment(e.Pos, entries[i+1].Pos) {
+			b.lost = !r.j.Adopt(e.Pos, count, sum) || b.lost
+			count, sum = 0, 0
+		}
+	}
+	switch {
+	case unordered:
+		if q.unsorted = append(q.unsorted, entries...); len(q.unsorted) >= maxUnsorted {
+			q.flushUnsorted()
+		}
+	case len(entries) == total && total <= queue.BlockEntries:
+		q.runFor(b.first).addBlock(b)
+	default:
+		q.runFor(b.first).push(entries...)
+	}
+}

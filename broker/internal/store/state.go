@@ -1,0 +1,118 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// A state record holds changes to queued messages other than their removal. Its body is a sequence
+// of items, each a kind followed by its fields, all as uvarints.
+const (
+	stateMessage    = 1 + iota // queue id, sequence number, deliveries, priority level, death
+	stateDelivering            // queue id: any message may be delivered from here on
+	stateDelivered             // queue id, highest delivered sequence number of each of 2 levels
+	stateStopped               // position of the checkpoint written by a clean stop
+	stateStarted               // no fields: cancels stateStopped
+)
+
+var errStateRecord = errors.New("malformed state record")
+
+// Mark records how far a quorum queue has delivered.
+type Mark struct {
+	Highest [2]uint64 // sequence numbers delivered at normal and at high priority
+	Sealed  bool      // nothing above Highest is delivered until an unsealed mark is appended
+}
+
+func (m Mark) append(dst []byte, id uint64) []byte {
+	if !m.Sealed {
+		return appendUvarints(dst, stateDelivering, id)
+	}
+	return appendUvarints(dst, stateDelivered, id, m.Highest[0], m.Highest[1])
+}
+
+// AppendMark appends a queue's mark. The queue's lock must order the calls.
+func (s *Store) AppendMark(id uint64, m Mark) Position { return s.appendState(m.append(nil, id)) }
+
+// AppendStarted cancels the record of a clean stop. It must commit before the first delivery, or
+// a crash without any other write would look like that stop.
+func (s *Store) AppendStarted() Position { return s.appendState([]byte{stateStarted}) }
+
+func (s *Store) appendState(body []byte) Position {
+	s.j.Lock()
+	defer s.j.Unlock()
+	return s.j.AppendState(body)
+}
+
+func appendMessageState(dst []byte, id, seq uint64, s queue.State) []byte {
+	return appendUvarints(dst, stateMessage, id, seq, uint64(s.Deliveries), uint64(s.Priority), uint64(s.Death))
+}
+
+// State implements journal.StateReplay.
+func (r *Replay) State(_ Position, body []byte) error {
+	in := uvarints{rest: body}
+	nextQueue := func() *Backlog {
+		if q := r.backlogs[in.next()]; q != nil {
+			return q
+		}
+		return new(Backlog) // deleted
+	}
+	for len(in.rest) > 0 && !in.malformed {
+		switch in.next() {
+		case stateMessage:
+			q, seq, deliveries, priority, death := nextQueue(), in.next(), in.next(), in.next(), in.next()
+			if deliveries > math.MaxUint16 || priority > math.MaxUint8 || death > uint64(queue.Reasons) {
+				return errStateRecord
+			}
+			q.setState(seq, queue.State{Deliveries: uint16(deliveries), Priority: uint8(priority), Death: uint8(death)})
+		case stateDelivering:
+			nextQueue().mark = Mark{}
+		case stateDelivered:
+			q := nextQueue()
+			q.mark = Mark{[2]uint64{in.next(), in.next()}, true}
+		case stateStopped:
+			r.stoppedAt = in.next()
+		case stateStarted:
+			r.stoppedAt = 0
+		default:
+			in.malformed = true
+		}
+	}
+	if in.malformed {
+		return errStateRecord
+	}
+	return nil
+}
+
+// setState remembers a message's state until the end of the replay.
+func (q *Backlog) setState(seq uint64, s queue.State) {
+	if !s.Changed() {
+		return
+	}
+	if q.states == nil {
+		q.states = make(map[uint64]queue.State)
+	}
+	q.states[seq] = q.states[seq].Merge(s)
+	q.maxSeq = max(q.maxSeq, seq) // the publish may be lost; its number must not be reused
+}
+
+func appendUvarints(dst []byte, values ...uint64) []byte {
+	for _, v := range values {
+		dst = binary.AppendUvarint(dst, v)
+	}
+	return dst
+}
+
+// uvarints reads a sequence of integers and remembers whether one was malformed.
+type uvarints struct {
+	rest      []byte
+	malformed bool
+}
+
+func (u *uvarints) next() uint64 {
+	v, n := binary.Uvarint(u.rest)
+	u.rest, u.malformed = u.rest[max(n, 0):], u.malformed || n <= 0
+	return v
+}

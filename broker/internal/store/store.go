@@ -1,0 +1,188 @@
+// Package store is the broker's only path to the journal. It encodes records, replays them at
+// startup, writes checkpoints and compacts. It knows queues only by id, and topology changes only
+// as opaque bytes.
+//
+// Queues change in memory first and append afterwards. A client is promised a change only when
+// Committed has passed its position, so replication fits below this package: it has to ship the
+// appended bytes and delay Committed.
+//
+// Invariants:
+//   - A message's settle record follows its publish record and every copy of it.
+//   - Each target of a publish is released exactly once, by Batch.Settle or by Discard.
+//   - No record is copied while a checkpoint is written; one goroutine does both.
+//   - An error never releases a record.
+//
+// A Store without a directory is ephemeral. It has nothing pending, every position is 0, and the
+// caller must not append messages to it. Methods are safe for concurrent use, also with queue
+// locks held, unless they call the Index.
+package store
+
+import (
+	"sync"
+
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/journal"
+)
+
+// Position is an offset in the journal. 0 is no position.
+type Position = journal.Position
+
+// ErrCorrupt marks a Load error that proves a damaged record. Any other error may be temporary.
+var ErrCorrupt = journal.ErrCorrupt
+
+// HighWater is the number of pending bytes above which producers must wait.
+const HighWater = 8 << 20
+
+// Index gives the store access to the messages that queues hold. It is called once per batch.
+type Index interface {
+	// Locate calls queue.Match for the ready and unacked messages of each queue, and fills in Mark.
+	// The list is sorted by id. If whileLocked is not nil, it runs while all queues are locked.
+	Locate(queues []*Moves, relocate bool, whileLocked func())
+	// Capture calls newState for each durable queue and adds the queue's messages to the result.
+	Capture(newState func(id uint64) *QueueState) error
+}
+
+// Store owns the journal.
+type Store struct {
+	options         journal.Options
+	index           Index
+	checkpointBytes int64
+	j               *journal.Journal // nil if ephemeral, and before Open
+	compactor       compactor
+
+	// Transactions is read-locked while a transaction changes queues and appends its batch, so
+	// that a checkpoint contains all of it or nothing. Take it with no queue lock held.
+	Transactions sync.RWMutex
+	// Maintenance is held during compaction and periodic checkpoints. It is the outermost lock.
+	Maintenance sync.Mutex
+}
+
+// New returns a store for o.Dir. It writes a checkpoint after checkpointBytes of journal, or after
+// the default amount if that is 0.
+func New(o journal.Options, index Index, checkpointBytes int64) *Store {
+	s := &Store{options: o, index: index, checkpointBytes: checkpointBytes}
+	s.compactor.wake, s.compactor.quit = make(chan struct{}, 1), make(chan struct{})
+	s.options.OnWaste = s.compactor.signal
+	return s
+}
+
+// Durable reports whether the store writes to disk.
+func (s *Store) Durable() bool { return s.options.Dir != "" }
+
+// Journal exposes the journal to tests.
+func (s *Store) Journal() *journal.Journal { return s.j }
+
+// Start begins compaction and checkpoints. The queues must be restored first.
+func (s *Store) Start() {
+	if s.j != nil {
+		s.compactor.running.Go(s.runCompactor)
+	}
+}
+
+// Hurry makes Sync fail instead of waiting for a full disk. Call it when a shutdown begins.
+func (s *Store) Hurry() {
+	if s.j != nil {
+		s.j.Hurry()
+	}
+}
+
+// Close writes a last checkpoint, commits everything and closes the journal. quiescent promises
+// that no further message can be delivered, which makes the stored redelivered flags exact.
+func (s *Store) Close(quiescent bool) error {
+	if s.j == nil {
+		return nil
+	}
+	close(s.compactor.quit)
+	s.compactor.running.Wait()
+	if st := s.j.Stats(); !st.Failed && !st.Stalled && (st.Appended > 0 || st.Recovered.Records > 0) {
+		if pos, _, err := s.Checkpoint(quiescent); err != nil {
+			s.options.Log.Info("cannot write the final checkpoint; the next start replays the journal", "reason", err)
+		} else if quiescent {
+			s.appendState(appendUvarints(nil, stateStopped, pos))
+		}
+	}
+	return s.j.Close()
+}
+
+// Committed returns the position below which every record is on disk.
+func (s *Store) Committed() Position {
+	if s.j == nil {
+		return 0
+	}
+	return s.j.Committed()
+}
+
+// Sync waits until the record at pos is committed.
+func (s *Store) Sync(pos Position) error {
+	if s.j == nil || pos == 0 {
+		return nil
+	}
+	return s.j.Sync(pos)
+}
+
+// Pending returns the number of bytes that are appended but not committed.
+func (s *Store) Pending() int64 {
+	if s.j == nil {
+		return 0
+	}
+	return s.j.Pending()
+}
+
+// Full reports whether the disk has no space for another segment. Settlements still succeed.
+func (s *Store) Full() bool { return s.j != nil && s.j.Low() }
+
+// Memory returns the size of the commit buffers in bytes.
+func (s *Store) Memory() int64 {
+	if s.j == nil {
+		return 0
+	}
+	return s.j.Buffers()
+}
+
+// Stats returns the journal's statistics. ok is false for an ephemeral store.
+func (s *Store) Stats() (stats journal.Stats, ok bool) {
+	if s.j == nil {
+		return stats, false
+	}
+	return s.j.Stats(), true
+}
+
+// AppendTopology appends a topology change.
+func (s *Store) AppendTopology(payload []byte) Position {
+	if s.j == nil {
+		return 0
+	}
+	s.j.Lock()
+	defer s.j.Unlock()
+	return s.j.Topology(payload)
+}
+
+// TopologySaved allows the topology records up to pos to be freed.
+func (s *Store) TopologySaved(pos Position) {
+	if s.j != nil {
+		s.j.Floor(pos + 1)
+	}
+}
+
+// Load reads a committed message. The caller owns the returned reference.
+func (s *Store) Load(pos Position) (m *message.Message, err error) {
+	err = s.j.Read(pos, func(payload []byte) error {
+		r, err := parseRecord(payload)
+		if err == nil {
+			m = message.NewBlind(r.Attributes, r.exchange, r.key, r.blind, r.props, len(r.body))
+			copy(m.Body(), r.body)
+			m.SetPosition(pos)
+		}
+		return err
+	})
+	return m, err
+}
+
+// Discard releases an entry's record without a settle record. Replay must drop the entry for
+// another reason, such as the deletion of its queue.
+func (s *Store) Discard(e *queue.Entry) {
+	if pos := e.Position(); e.Journaled && pos != 0 {
+		s.j.Free(pos, 1, weight(e.Size))
+	}
+}
