@@ -210,7 +210,7 @@ func (r *recovery) audit(payload []byte) error {
 	}
 	deleted := func(key queueKey, id uint64) {
 		delete(r.declaredAs, key)
-		if q := r.queues[id]; q == nil || r.omitted[id] {
+		if q := r.queues[id]; q == nil || r.omitted[id] || r.unknown[id] {
 			r.deleted[id] = true
 			r.drop(q)
 		}

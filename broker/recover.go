@@ -152,12 +152,13 @@ func (r *recovery) queue(d *QueueDef) error {
 	switch holder := r.b.topo.vhosts[d.VHost].queues[d.Name]; {
 	case holder != nil && (d.ID == 0 || d.ID == holder.id):
 		return nil
-	case r.queues[d.ID] != nil:
+	case r.queues[d.ID] != nil && !r.unknown[d.ID]:
 		return fmt.Errorf("%w: %s has id %d, which another queue uses", ErrDefinitions, queueName(d.Name, d.VHost), d.ID)
 	case holder != nil:
 		r.resolveCollision(holder, d)
 		q.name = d.Name
 	}
+	delete(r.unknown, d.ID) // a concurrent checkpoint or publish can precede the declaration
 	err = r.apply(&change{Op: opDeclareQueue, VHost: d.VHost, queue: q})
 	d.ID = q.id
 	return err

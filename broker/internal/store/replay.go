@@ -87,10 +87,16 @@ func (r *Replay) UsedCheckpoint() bool { return r.checkpointAt != 0 }
 // StoppedCleanly reports whether the journal ends with a clean stop; see Store.AppendStarted.
 func (r *Replay) StoppedCleanly() bool { return r.stoppedAt != 0 }
 
-// Track collects the messages with the given queue id, for Restore to put into q.
+// Track collects the messages with the given queue id, for Restore to put into q. Tracking
+// an id again keeps the messages collected so far.
 func (r *Replay) Track(id uint64, q *queue.Queue, quorum bool, cfg dedup.Config) *Backlog {
-	r.backlogs[id] = &Backlog{queue: q, quorum: quorum, dedup: cfg}
-	return r.backlogs[id]
+	b := r.backlogs[id]
+	if b == nil {
+		b = new(Backlog)
+		r.backlogs[id] = b
+	}
+	b.queue, b.quorum, b.dedup = q, quorum, cfg
+	return b
 }
 
 // Drop frees the messages of a tracked queue and stops tracking it.
