@@ -73,10 +73,8 @@ type rabbit struct {
 
 const startLimit = 5 * time.Minute
 
-// rabbitSettings turns off SASL ANONYMOUS, which FireMQ does not offer, and shortens the interval
-// at which RabbitMQ retries at-least-once dead letters from three minutes.
-const rabbitSettings = "{auth_mechanisms, ['PLAIN', 'AMQPLAIN']}," +
-	"{dead_letter_worker_publisher_confirm_timeout, 2000},"
+// rabbitSettings shortens the interval at which RabbitMQ retries at-least-once dead letters.
+const rabbitSettings = "{dead_letter_worker_publisher_confirm_timeout, 2000},"
 
 // rabbitProgram returns the path of a RabbitMQ script. The wrappers in bin/ are bypassed because
 // they change the working directory and may pick another Erlang cookie.

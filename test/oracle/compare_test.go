@@ -65,6 +65,9 @@ func run(sc *script, rabbit, fire side, rabbitVHost, fireVHost string, grace tim
 			continue
 		}
 		each(func(p *player) error { p.settle(); return nil })
+		if sc.random && slices.ContainsFunc(sides[0].peek(), isCommitToDeletedQueue) {
+			break
+		}
 		if !parted {
 			parted = !agree(sides, grace)
 		}
@@ -78,6 +81,12 @@ func run(sc *script, rabbit, fire side, rabbitVHost, fireVHost string, grace tim
 		err = e
 	}
 	return r, err
+}
+
+// isCommitToDeletedQueue recognises a known difference that the generator cannot avoid, because it
+// does not track auto-delete queues. The brokers' states diverge there, so a random script ends.
+func isCommitToDeletedQueue(line string) bool {
+	return strings.Contains(line, "RESOURCE_ERROR - failed to deliver message: {not_found,")
 }
 
 // agree waits until both players received the same; false after grace.
@@ -160,8 +169,6 @@ const differencesHead = `# Known differences between FireMQ and RabbitMQ 4.2.5. 
 # and the lines that differ: "- " is RabbitMQ's response and "+ " is FireMQ's. The test fails on an
 # unlisted difference and on a listed difference that no longer occurs.
 # "go test ./test/oracle -run TestCases -rewrite" regenerates the lines and keeps the reasons.
-#
-# RabbitMQ also offers SASL ANONYMOUS by default. FireMQ does not, and the tests turn it off.
 `
 
 func loadDifferences(t *testing.T) (all []*difference) {

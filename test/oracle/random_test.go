@@ -365,6 +365,9 @@ func (g *generator) policy(i int) {
 	definition := g.limits()
 	if i == g.quorum {
 		definition = []string{"delivery-limit=I" + g.deliveries()}
+		if strings.Contains(g.declare[i], "x-delivery-limit=I-1") {
+			definition = []string{"delivery-limit=I-1"} // any other value is a known difference
+		}
 	}
 	if i+1 < queues && g.chance(2) {
 		definition = append(definition, fmt.Sprintf(`dead-letter-exchange=S"" dead-letter-routing-key=S"q%d"`, i+1))
@@ -649,7 +652,7 @@ func (g *generator) step() {
 			g.add("%s", g.one(
 				`e 1 basic.consume queue="amq.rabbitmq.reply-to" consumer-tag="r" no-ack`,
 				fmt.Sprintf(`e 1 publish routing-key="q%d" "ask" reply-to="amq.rabbitmq.reply-to"`, i),
-				`c 1 publish routing-key="$reply1" mandatory "answer"`,
+				`c 1 publish routing-key="$reply1" "answer"`, // mandatory is a known difference
 			))
 		case 0:
 			g.add(`%s queue.purge queue="q%d"`, g.looker(i), i)
