@@ -35,9 +35,23 @@ func (b *Broker) SetAlarm(memory, disk bool) {
 // Alarmed reports whether an alarm holds. Any goroutine.
 func (b *Broker) Alarmed() bool { return b.alarm.Load() != 0 }
 
-// alarmGrace is how long after the start of an alarm a publish may still have been in flight, in ms.
-// Later, only connections with deliveries to settle may publish: their acks may end the alarm.
-const alarmGrace = 1000
+// How long after the start of an alarm a publish may still have been in flight, in ms. Later, only
+// connections with deliveries to settle may publish: their acks may end the alarm.
+const (
+	alarmGrace = 1000
+	// drainGrace is added for a connection that was publishing when the alarm began. A busy broker or
+	// a slow network takes time to deliver its window, and a basic.consume may be queued behind that.
+	drainGrace = 30_000
+)
+
+// inGrace reports whether the connection's next publish may have been in flight when the alarm began.
+func (c *Conn) inGrace() bool {
+	end := c.b.room.graceEnd.Load()
+	if end != 0 && (c.lateSum > 0 || c.holding != 0 && c.holding < end) {
+		end += drainGrace
+	}
+	return c.b.opt.Now() < end
+}
 
 // EndAlarmGrace makes the current alarm block every further publish, as if alarmGrace had passed.
 func (b *Broker) EndAlarmGrace() { b.room.graceEnd.Store(0) }
@@ -175,7 +189,7 @@ func (c *Conn) MayPublish() bool {
 		return false
 	}
 	c.during()
-	if b.late.Load() > 0 && c.lateSum < lateMost && !c.newcomer() && (!b.AlarmGraceOver() || c.owes()) {
+	if b.late.Load() > 0 && c.lateSum < lateMost && !c.newcomer() && (c.inGrace() || c.owes()) {
 		return true
 	}
 	each := b.owingEach.Load()

@@ -37,6 +37,7 @@ func TestAlarmAdmitsInFlightPublishesOnlyBriefly(t *testing.T) {
 			b.AllowLate(1<<30, 0, 0)
 			for range inFlight {
 				c.feed(emptyMessages(1, "", "q", 1))
+				time.Sleep(10 * time.Second) // an active publisher's window may arrive slowly
 			}
 			time.Sleep(2 * time.Second)
 			c.feed(emptyMessages(20, "", "q", 1))
