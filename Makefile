@@ -75,7 +75,7 @@ $(JAVA): test/compat/java/pom.xml
 	touch $@
 
 # The Rust SDK, its driver, its tests and the examples: one workspace, in one folder with the above.
-.cache/cargo/.sdk: $(shell git ls-files sdk/rust examples/rust 2>/dev/null)
+.cache/cargo/.sdk: $(shell git ls-files sdk/rust examples/rust 2>/dev/null || :)
 	cargo build --quiet --locked --workspace --all-targets --manifest-path sdk/rust/Cargo.toml --target-dir .cache/cargo
 	touch $@
 

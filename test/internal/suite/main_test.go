@@ -1,9 +1,14 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
+
+	"github.com/firemq/firemq/internal/leak"
 )
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 func TestTally(t *testing.T) {
 	const stream = `{"Action":"start","Package":"github.com/firemq/firemq/a"}
