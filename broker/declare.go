@@ -223,7 +223,9 @@ func (c *Conn) DeclareQueue(d *QueueDeclare) (QueueStatus, *Error) {
 		}
 		return QueueStatus{}, full
 	}
+	q.mu.Lock() // q becomes routable before it is logged; no publish may precede its record
 	q.noted = b.topo.mustCommit(&change{Op: opDeclareQueue, VHost: v.name, queue: q})
+	q.mu.Unlock()
 	b.topo.Unlock()
 	c.promise(q.noted)
 	if d.Exclusive {
