@@ -149,6 +149,9 @@ func (s *Server) serveWebSocket(nc net.Conn, remote net.Addr, h Handler) {
 	defer s.readers.Done()
 	s.queueUp()
 	t := &webSocket{stream: stream{in: c, out: socket, socket: socket}}
+	if wrapper, ok := socket.(interface{ NetConn() net.Conn }); ok {
+		t.out = wrapper.NetConn() // net.Buffers uses writev only on the socket itself
+	}
 	t.dec.Masked = true
 	t.prepare(s, t)
 	t.remote = remote

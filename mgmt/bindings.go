@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/route"
 )
 
@@ -50,9 +51,9 @@ func (r *request) bindings(f broker.BindingFilter) error {
 		all = append(all, r.s.opt.Broker.Bindings(v, f)...)
 	}
 	if field := r.query("sort"); field != "" {
-		all = sortBy(all, field, r.query("sort_reverse") == "true", len(all), func(b *route.Binding, _ parts) api.Binding { return bindingOf(b) })
+		all = jsonview.SortBy(all, field, r.query("sort_reverse") == "true", len(all), func(b *route.Binding, _ jsonview.Parts) api.Binding { return bindingOf(b) })
 	}
-	return r.items(encodeList(nil, all, bindingOf, parseColumns(r.query("columns"))))
+	return r.items(jsonview.EncodeList(nil, all, bindingOf, jsonview.ParseColumns(r.query("columns"))))
 }
 
 func listBindings(r *request) error { return r.bindings(broker.BindingFilter{}) }

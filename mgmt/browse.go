@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
@@ -302,7 +303,7 @@ func (g *getter) payload(body []byte) (text, encoding string) {
 	if g.truncate >= 0 && g.truncate < len(body) {
 		body = body[:g.truncate]
 	}
-	if g.base64 || !validText(body) {
+	if g.base64 || !utf8.Valid(body) {
 		return base64.StdEncoding.EncodeToString(body), "base64"
 	}
 	return string(body), "string"

@@ -8,6 +8,8 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 // connections are those that the user sees.
@@ -24,18 +26,18 @@ func listConnections(r *request) error {
 	if err != nil {
 		return err
 	}
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
+	w.RLock()
+	defer w.RUnlock()
 	if _, ok := r.vars["vhost"]; ok {
 		conns := r.connections()
 		items := make([]api.Connection, len(conns))
 		for i := range conns {
-			items[i] = r.connection(w, &conns[i], allParts)
+			items[i] = r.connection(w, &conns[i], jsonview.AllParts)
 		}
 		return plain(r, items)
 	}
 	return list(r, r.connections(), func(c *broker.ConnView) string { return c.Name },
-		func(c *broker.ConnView, need parts) api.Connection { return r.connection(w, c, need) })
+		func(c *broker.ConnView, need jsonview.Parts) api.Connection { return r.connection(w, c, need) })
 }
 
 // secure says whether that port is one of TLS.
@@ -57,8 +59,8 @@ func protocolName(p string) string {
 	return p
 }
 
-func (r *request) connection(w *view, c *broker.ConnView, need parts) api.Connection {
-	n := octetsOf(c.ConnInfo)
+func (r *request) connection(w *stats.View, c *broker.ConnView, need jsonview.Parts) api.Connection {
+	n := stats.OctetsOf(c.ConnInfo)
 	name, _ := c.Properties.Get("connection_name")
 	shown := api.Connection{
 		Name: c.Name, Node: r.s.opt.Node, State: string(c.State), Type: "network", Protocol: protocolName(c.Protocol),
@@ -67,18 +69,18 @@ func (r *request) connection(w *view, c *broker.ConnView, need parts) api.Connec
 		AuthMechanism: c.Mechanism, UserProvidedName: name.Str,
 		RecvOct: n.Received, RecvCnt: n.Reads, SendOct: n.Sent, SendCnt: n.Writes,
 	}
-	if need&partAddresses != 0 {
+	if need&jsonview.PartAddresses != 0 {
 		shown.Host, shown.Port = c.LocalHost()
 		shown.PeerHost, shown.PeerPort = c.RemoteHost()
 		shown.SSL = r.s.secure(shown.Port)
 	}
-	if need&partProperties != 0 {
+	if need&jsonview.PartProperties != 0 {
 		shown.ClientProperties = argumentMap(c.Properties)
 	}
-	if need&partRates != 0 {
-		s := w.s.conns[c.ConnInfo]
-		shown.RecvOctDetails = s.details(0, int64(n.Received), w.now, w.bytes)
-		shown.SendOctDetails = s.details(1, int64(n.Sent), w.now, w.bytes)
+	if need&jsonview.PartRates != 0 {
+		s := w.Conns[c.ConnInfo]
+		shown.RecvOctDetails = s.Details(0, int64(n.Received), w.Now, w.Bytes)
+		shown.SendOctDetails = s.Details(1, int64(n.Sent), w.Now, w.Bytes)
 	}
 	return shown
 }
@@ -106,9 +108,9 @@ func getConnection(r *request) error {
 	if err != nil {
 		return err
 	}
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
-	one := r.connection(w, c, allParts)
+	w.RLock()
+	defer w.RUnlock()
+	one := r.connection(w, c, jsonview.AllParts)
 	for _, text := range [...]**string{
 		&one.PeerCertSubject, &one.PeerCertIssuer, &one.PeerCertValidity, &one.PeerCertSerial,
 		&one.SSLProtocol, &one.SSLCipher, &one.SSLKeyExchange, &one.SSLHash,
@@ -117,7 +119,7 @@ func getConnection(r *request) error {
 			*text = new(string)
 		}
 	}
-	return r.send(fasthttp.StatusOK, encode(nil, one, nil)) // columns are of lists, as in RabbitMQ
+	return r.send(fasthttp.StatusOK, jsonview.Encode(nil, one, nil)) // columns are of lists, as in RabbitMQ
 }
 
 // closing is the reason that a closed connection's client is told.
@@ -181,24 +183,24 @@ func listChannels(r *request) error {
 	if err != nil {
 		return err
 	}
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
+	w.RLock()
+	defer w.RUnlock()
 	if _, ok := r.vars["vhost"]; ok {
 		return plain(r, r.channelList(w, r.channels()))
 	}
-	return list(r, r.channels(), func(c *broker.ChannelView) string { return channelName(c.Connection, c.Number) },
-		func(c *broker.ChannelView, need parts) api.Channel { return r.channel(w, c, need) })
+	return list(r, r.channels(), func(c *broker.ChannelView) string { return stats.ChannelName(c.Connection, c.Number) },
+		func(c *broker.ChannelView, need jsonview.Parts) api.Channel { return r.channel(w, c, need) })
 }
 
-func (r *request) channelList(w *view, channels []broker.ChannelView) []api.Channel {
+func (r *request) channelList(w *stats.View, channels []broker.ChannelView) []api.Channel {
 	items := make([]api.Channel, len(channels))
 	for i := range channels {
-		items[i] = r.channel(w, &channels[i], allParts)
+		items[i] = r.channel(w, &channels[i], jsonview.AllParts)
 	}
 	return items
 }
 
-func (r *request) channel(w *view, c *broker.ChannelView, need parts) api.Channel {
+func (r *request) channel(w *stats.View, c *broker.ChannelView, need jsonview.Parts) api.Channel {
 	shown := api.Channel{
 		Number: c.Number, VHost: c.Connection.VHost, User: c.User, PerformedBy: c.User,
 		Node: r.s.opt.Node, State: "running", ConsumerCount: c.Consumers,
@@ -206,11 +208,11 @@ func (r *request) channel(w *view, c *broker.ChannelView, need parts) api.Channe
 		PrefetchCount: c.Prefetch, GlobalPrefetchCount: c.Limit, Unacknowledged: c.Unacked, Unconfirmed: c.Unconfirmed,
 		Uncommitted: c.TxPublishes, AcksUncommitted: c.TxOps,
 	}
-	if need&partAddresses != 0 {
-		shown.Name, shown.ConnectionDetails = channelName(c.Connection, c.Number), peerOf(c.Connection)
+	if need&jsonview.PartAddresses != 0 {
+		shown.Name, shown.ConnectionDetails = stats.ChannelName(c.Connection, c.Number), peerOf(c.Connection)
 	}
-	if need&partRates != 0 {
-		shown.MessageStats = w.stats(w.s.channels[channelKey{c.Connection, c.Number}], 0, &c.Stats, false)
+	if need&jsonview.PartRates != 0 {
+		shown.MessageStats = w.Stats(w.Channels[stats.ChannelKey{Conn: c.Connection, Number: c.Number}], 0, &c.Stats, false)
 	}
 	return shown
 }
@@ -224,8 +226,8 @@ func listConnectionChannels(r *request) error {
 	if err != nil {
 		return err
 	}
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
+	w.RLock()
+	defer w.RUnlock()
 	return plain(r, r.channelList(w, slices.DeleteFunc(r.s.opt.Broker.Channels(), func(c broker.ChannelView) bool {
 		return c.Connection != conn.ConnInfo
 	})))
@@ -233,7 +235,7 @@ func listConnectionChannels(r *request) error {
 
 func getChannel(r *request) error {
 	for _, c := range r.s.opt.Broker.Channels() {
-		if channelName(c.Connection, c.Number) != r.vars["channel"] {
+		if stats.ChannelName(c.Connection, c.Number) != r.vars["channel"] {
 			continue
 		}
 		if !r.seesAll() && c.User != r.user.Name {
@@ -243,9 +245,9 @@ func getChannel(r *request) error {
 		if err != nil {
 			return err
 		}
-		w.s.mu.RLock()
-		defer w.s.mu.RUnlock()
-		d := api.ChannelDetail{Channel: r.channel(w, &c, allParts), ConsumerDetails: []api.Consumer{}, Publishes: []any{}, Deliveries: []any{}}
+		w.RLock()
+		defer w.RUnlock()
+		d := api.ChannelDetail{Channel: r.channel(w, &c, jsonview.AllParts), ConsumerDetails: []api.Consumer{}, Publishes: []any{}, Deliveries: []any{}}
 		for _, q := range r.s.opt.Broker.Queues(c.Connection.VHost) {
 			for _, k := range q.Consumers() {
 				if k.Connection == c.Connection && k.Channel == c.Number {

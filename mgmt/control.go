@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
 // putLimits sets the limits of the alarms until the next start: {"memory": "1GB"}, {"memory_fraction": 0.4} of
@@ -99,9 +100,7 @@ func (r *request) stop(control Control) error {
 	if err != nil {
 		return badRequest(err.Error())
 	}
-	r.s.mu.Lock()
-	r.socket().then = stop
-	r.s.mu.Unlock()
+	httpd.ConnOf(r.RequestCtx).AfterClose(stop)
 	r.SetConnectionClose()
 	return r.done(false)
 }

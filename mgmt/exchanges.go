@@ -3,6 +3,8 @@ package mgmt
 import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 func listExchanges(r *request) error {
@@ -14,13 +16,13 @@ func listExchanges(r *request) error {
 	if err != nil {
 		return err
 	}
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
+	w.RLock()
+	defer w.RUnlock()
 	return list(r, all, func(x *broker.ExchangeView) string { return x.Name },
-		func(x *broker.ExchangeView, _ parts) api.Exchange { return exchangeOf(w, x) })
+		func(x *broker.ExchangeView, _ jsonview.Parts) api.Exchange { return exchangeOf(w, x) })
 }
 
-func exchangeOf(w *view, v *broker.ExchangeView) api.Exchange {
+func exchangeOf(w *stats.View, v *broker.ExchangeView) api.Exchange {
 	x := api.Exchange{
 		Name: v.Name, VHost: v.VHost, Type: v.Type, Durable: v.Durable, AutoDelete: v.AutoDelete, Internal: v.Internal,
 		Arguments: argumentMap(v.Args), User: "firemq",
@@ -28,12 +30,12 @@ func exchangeOf(w *view, v *broker.ExchangeView) api.Exchange {
 	if v.Governing.User != nil {
 		x.Policy = v.Governing.User.Name
 	}
-	s := w.s.exchanges[v.Stats]
+	s := w.Exchanges[v.Stats]
 	if in := v.Stats.In.Load(); in > 0 {
-		x.MessageStats = append(x.MessageStats, api.Stat{Name: "publish_in", Total: in, Details: s.details(0, int64(in), w.now, w.messages)})
+		x.MessageStats = append(x.MessageStats, api.Stat{Name: "publish_in", Total: in, Details: s.Details(0, int64(in), w.Now, w.Messages)})
 	}
 	if out := v.Stats.Out.Load(); out > 0 {
-		x.MessageStats = append(x.MessageStats, api.Stat{Name: "publish_out", Total: out, Details: s.details(1, int64(out), w.now, w.messages)})
+		x.MessageStats = append(x.MessageStats, api.Stat{Name: "publish_out", Total: out, Details: s.Details(1, int64(out), w.Now, w.Messages)})
 	}
 	return x
 }
@@ -55,8 +57,8 @@ func getExchange(r *request) error {
 	if err != nil {
 		return err
 	}
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
+	w.RLock()
+	defer w.RUnlock()
 	return r.ok(api.ExchangeDetail{Exchange: exchangeOf(w, &x), Incoming: []any{}, Outgoing: []any{}})
 }
 

@@ -1,41 +1,32 @@
 package mgmt
 
-import "time"
+import (
+	"time"
+
+	"github.com/firemq/firemq/mgmt/internal/httpd"
+)
 
 // The bounds that tests go to.
 const (
-	MaxOfOne = maxOfOne
-	MaxConns = maxConns
+	MaxOfOne = httpd.MaxConnsPerAddress
+	MaxConns = httpd.MaxConns
 
-	GarbageBytes = garbageBytes
+	GarbageBytes = httpd.GarbageBytes
 )
 
 // ListenAt is Listen with other times for a header, a body and an answer.
 func ListenAt(addr string, o Options, header, body, answer time.Duration) (*Server, error) {
-	return listen(addr, o, pace{header: header, body: body, answer: answer, idle: usualPace.idle})
+	return listen(addr, o, httpd.Timeouts{Header: header, Body: body, Response: answer, Idle: time.Minute})
 }
 
 // Held is what requests hold of the budgets of bodies and answers now, in bytes.
-func (s *Server) Held() (bodies, answers int64) { return s.bodies.all(), s.answers.all() }
-
-func (b *budget) all() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.large != nil {
-		return b.held + b.large.bytes
-	}
-	return b.held
-}
+func (s *Server) Held() (bodies, answers int64) { u := s.http.Usage(); return u.Bodies, u.Responses }
 
 // Connections are counted by the bounds.
-func (s *Server) Connections() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.conns)
-}
+func (s *Server) Connections() int { return s.http.Usage().Connections }
 
 // Garbage is what finished requests have held since memory was last given back, in bytes.
-func (s *Server) Garbage() int64 { return s.garbage.Load() }
+func (s *Server) Garbage() int64 { return s.http.Usage().Garbage }
 
 // Endpoint is one method of one path of the API.
 type Endpoint struct{ Method, Path string }
@@ -54,13 +45,4 @@ func AllEndpoints() []Endpoint {
 }
 
 // Serving are the connections whose requests are under way.
-func (s *Server) Serving() (n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.conns {
-		if c.stage == serving {
-			n++
-		}
-	}
-	return n
-}
+func (s *Server) Serving() int { return s.http.Usage().Serving }

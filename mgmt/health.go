@@ -11,25 +11,16 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
-// machine is what the broker uses of its machine.
-type machine struct {
-	resident, mapped    uint64 // bytes; mapped: of files, and part of resident
-	filesOpen, filesMax int
-	diskFree            uint64 // bytes, where the data is
-
-	memoryLimit, diskLimit uint64 // of the alarms; 0: none
-	memoryAlarm, diskAlarm bool
-}
-
 // machine reads it now.
-func (s *Server) machine() machine {
-	m := readMachine(s.opt.Data)
+func (s *Server) machine() stats.Machine {
+	m := stats.ReadMachine(s.opt.Data)
 	if s.opt.Resources != nil {
 		r := s.opt.Resources()
-		m.memoryLimit, m.diskLimit = uint64(r.MemoryLimit), uint64(r.DiskFreeLimit)
-		m.memoryAlarm, m.diskAlarm = r.MemoryAlarm, r.DiskAlarm
+		m.MemoryLimit, m.DiskLimit = uint64(r.MemoryLimit), uint64(r.DiskFreeLimit)
+		m.MemoryAlarm, m.DiskAlarm = r.MemoryAlarm, r.DiskAlarm
 	}
 	return m
 }
@@ -65,10 +56,10 @@ func checkAlarms(where string) handler {
 	return func(r *request) error {
 		m := r.s.machine()
 		var alarms []map[string]string
-		if m.memoryAlarm {
+		if m.MemoryAlarm {
 			alarms = append(alarms, map[string]string{"node": r.s.opt.Node, "resource": "memory"})
 		}
-		if m.diskAlarm {
+		if m.DiskAlarm {
 			alarms = append(alarms, map[string]string{"node": r.s.opt.Node, "resource": "disk space"})
 		}
 		if alarms == nil {
@@ -231,10 +222,10 @@ func checkNode(r *request) error {
 	}
 	m := r.s.machine()
 	var alarms []string
-	if m.memoryAlarm {
+	if m.MemoryAlarm {
 		alarms = append(alarms, "memory")
 	}
-	if m.diskAlarm {
+	if m.DiskAlarm {
 		alarms = append(alarms, "disk")
 	}
 	if alarms != nil {
@@ -271,3 +262,5 @@ func aliveness(r *request) error {
 		return healthy(r)
 	})
 }
+
+func (s *Server) memory() stats.Memory { return stats.ReadMemory(s.opt.Broker.Memory(), s.machine()) }

@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/route"
 )
 
@@ -234,7 +235,7 @@ func (m *importer) read(doc body) {
 		m.readPermissions(doc)
 		m.section(doc, "global_parameters", func(b body) {
 			if name, ok := m.name(b, "global_parameters", "name"); ok {
-				value := encode(nil, b["value"], nil)
+				value := jsonview.Encode(nil, b["value"], nil)
 				if err := within("global parameter '"+name+"'", len(value)); err != nil {
 					m.fault("%s", reasonOf(err))
 				}

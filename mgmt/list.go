@@ -10,6 +10,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
 // Bounds of a page.
@@ -21,7 +22,7 @@ const (
 
 // list answers with the items that the query asks for, of T made by view from an S with the parts that are needed. name
 // gives what ?name= filters by; nil for lists that have no such filter. all is the list's own, to be sorted in place.
-func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, parts) T) error {
+func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, jsonview.Parts) T) error {
 	total := len(all)
 	if pattern := r.query("name"); pattern != "" && name != nil {
 		keep, err := nameFilter(r, pattern)
@@ -57,15 +58,15 @@ func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, par
 		to = min(from+size, n)
 	}
 	if field := r.query("sort"); field != "" {
-		all = sortBy(all, field, reverse, to, view)
+		all = jsonview.SortBy(all, field, reverse, to, view)
 	} else if reverse {
 		slices.Reverse(all)
 	}
-	columns := parseColumns(r.query("columns"))
-	need := partsOf[T](columns)
+	columns := jsonview.ParseColumns(r.query("columns"))
+	need := jsonview.PartsOf[T](columns)
 	whole := func(item *S) T { return view(item, need) }
 	if !r.has("page") {
-		return r.items(encodeList(nil, all, whole, columns))
+		return r.items(jsonview.EncodeList(nil, all, whole, columns))
 	}
 	p := api.Page[T]{
 		TotalCount: total, FilteredCount: n, ItemCount: to - from, Page: page, PageSize: size,
@@ -80,9 +81,9 @@ func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, par
 // plain answers with a list that has no pages and no filter.
 func plain[T any](r *request, items []T) error {
 	if field := r.query("sort"); field != "" {
-		items = sortBy(items, field, r.query("sort_reverse") == "true", len(items), func(item *T, _ parts) T { return *item })
+		items = jsonview.SortBy(items, field, r.query("sort_reverse") == "true", len(items), func(item *T, _ jsonview.Parts) T { return *item })
 	}
-	return r.items(encodeList(nil, items, itself, parseColumns(r.query("columns"))))
+	return r.items(jsonview.EncodeList(nil, items, itself, jsonview.ParseColumns(r.query("columns"))))
 }
 
 // itself is the view of what is shown as it is.
@@ -93,14 +94,14 @@ func (r *request) items(list []byte) error { return r.send(fasthttp.StatusOK, li
 
 // page answers with a page: the columns are those of its items.
 func (r *request) page(p any) error {
-	var c columns
-	if items := parseColumns(r.query("columns")); items != nil {
-		c = columns{"items": items}
+	var c jsonview.Columns
+	if items := jsonview.ParseColumns(r.query("columns")); items != nil {
+		c = jsonview.Columns{"items": items}
 		for _, k := range [...]string{"total_count", "item_count", "filtered_count", "page", "page_size", "page_count"} {
 			c[k] = nil
 		}
 	}
-	return r.send(fasthttp.StatusOK, encode(nil, p, c))
+	return r.send(fasthttp.StatusOK, jsonview.Encode(nil, p, c))
 }
 
 func (r *request) pageOf() (page, size int, err error) {

@@ -13,6 +13,8 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/httpd"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
 // Bounds of one get, felt as fewer messages than were asked for.
@@ -97,7 +99,7 @@ func publish(r *request) error {
 		}
 		select {
 		case e = <-out.settled:
-		case <-r.s.quit:
+		case <-r.s.http.Done():
 			return failed(503, "service_unavailable", "the broker stops: the message may be lost")
 		case <-time.After(confirmWait):
 			return fmt.Errorf("no confirm within %s", confirmWait)
@@ -292,7 +294,7 @@ func getMessages(r *request) error {
 			return refusal(e)
 		}
 		defer ch.Close() // puts back what is not settled
-		if !r.room(freeBytes + 1) {
+		if !r.room(httpd.FreeBytes + 1) {
 			return r.busy()
 		}
 		var last uint64
@@ -334,7 +336,7 @@ func getMessages(r *request) error {
 		if g.requeue {
 			return r.ok(list)
 		}
-		r.put(fasthttp.StatusOK, encode(nil, list, parseColumns(r.query("columns")))) // they are in no queue any more
+		r.put(fasthttp.StatusOK, jsonview.Encode(nil, list, jsonview.ParseColumns(r.query("columns")))) // they are in no queue any more
 		return nil
 	})
 }

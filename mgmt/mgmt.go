@@ -1,31 +1,29 @@
-// Package mgmt shows: the HTTP listener with RabbitMQ's management API, a UI on top of it, metrics and a health check.
+// Package mgmt serves RabbitMQ's management API, the UI, metrics and health checks over HTTP.
 //
-//	/         ui.go: the files in ui/, which call the API from a browser
-//	/api      routes.go finds the endpoint (endpoints.go), checks credentials, tags and vhost, and calls its
-//	          handler: one file a resource. json.go writes the answers, list.go pages and sorts them.
-//	/metrics  metrics.go
-//	/healthz  no credentials
+// It holds the routing (routes.go, endpoints.go) and the handlers, one file per resource. A handler
+// that changes something acts through a broker.Conn of the requesting user, so permissions apply.
+// Handlers run on their connection's goroutine and may wait for the disk.
 //
-// Verbs that change something act through a broker.Conn of the user who asks, so that permissions hold.
-// Rates come from samples (rates.go). A handler runs in its connection's goroutine and may wait for the disk.
+// Its internal packages are httpd (connections and limits), jsonview (responses), stats (rates
+// and memory) and metrics (Prometheus).
 package mgmt
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
-	"maps"
 	"net"
-	"net/netip"
 	"os"
-	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/internal/httpd"
+	"github.com/firemq/firemq/mgmt/internal/metrics"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 // Options configure the listener.
@@ -75,65 +73,29 @@ type Resources struct {
 	MaxSockets                  int // connections that the open-file limit allows, 0: no limit
 }
 
-// SpanStats are what became of spans since the start.
-type SpanStats struct {
-	Exported, Dropped, Failures uint64 // Failures are requests to the collector
-	Waiting                     int
-}
-
-// Network is what the connections of clients did since the start.
-type Network struct {
-	Loops                  []Loop
-	Received, Sent, Writes uint64   // bytes, and calls that sent them
-	Pauses                 []Pauses // why they, or their publishes, had to wait
-}
-
-// Loop is an event loop: its turns, and how long they took.
-type Loop struct {
-	Name  string
-	Turns uint64
-	Busy  time.Duration
-}
-
-// Pauses says how often connections were paused for a reason.
-type Pauses struct {
-	Reason string
-	Count  uint64
-}
-
-// Bounds of a request, felt by its sender.
-const (
-	maxHeader   = 16 << 10
-	acceptPause = 50 * time.Millisecond // after a failed accept
+// The statistics that Options supplies for /metrics.
+type (
+	SpanStats = metrics.SpanStats
+	Network   = metrics.Network
+	Loop      = metrics.Loop
+	Pauses    = metrics.Pauses
 )
 
 // Server is a running HTTP listener.
 type Server struct {
-	opt      Options // immutable, like all up to mu
-	pace     pace
-	started  time.Time // of the listener
-	listener net.Listener
-	http     *fasthttp.Server
+	opt      Options
+	started  time.Time
+	addr     net.Addr
+	http     *httpd.Server
 	router   *router
-	sampler  *sampler
-	quit     chan struct{} // closed by Close
-	sweep    chan struct{} // holds one token: there is garbage
-
-	bodies, answers budget       // of all requests
-	garbage         atomic.Int64 // bytes that requests have held since the last sweep
-
-	running sync.WaitGroup // the acceptor, the sampler, the sweeper and a goroutine for each connection
-	open    sync.WaitGroup // every connection, hijacked ones too
-	mu      sync.Mutex
-	conns   map[*conn]struct{}   // those that are not hijacked; guarded by mu
-	byOwner map[netip.Prefix]int // how many of them; guarded by mu
-	closed  bool                 // guarded by mu
+	sampler  *stats.Sampler
+	sampling sync.WaitGroup
 }
 
 // Listen binds addr and serves it. Errors are those of the bind.
-func Listen(addr string, o Options) (*Server, error) { return listen(addr, o, usualPace) }
+func Listen(addr string, o Options) (*Server, error) { return listen(addr, o, httpd.DefaultTimeouts) }
 
-func listen(addr string, o Options, p pace) (*Server, error) {
+func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, err
@@ -144,32 +106,14 @@ func listen(addr string, o Options, p pace) (*Server, error) {
 	if o.Node == "" {
 		o.Node = NodeName()
 	}
-	s := &Server{
-		opt: o, pace: p, started: time.Now(), listener: l, router: newRouter(endpoints()),
-		sampler: newSampler(o.Broker), quit: make(chan struct{}), sweep: make(chan struct{}, 1),
-		conns: make(map[*conn]struct{}), byOwner: make(map[netip.Prefix]int),
-	}
-	s.bodies, s.answers = newBudget(s.share(bodiesShare)), newBudget(s.share(answersShare))
-	s.http = &fasthttp.Server{
-		Handler:            s.handler(),
-		Name:               "FireMQ",
-		Logger:             quiet{o.Log},
-		MaxRequestBodySize: 1, // is read before the handler is called: the rest is up to receive
-		StreamRequestBody:  true,
-		ReadBufferSize:     maxHeader,
-		ReadTimeout:        p.header,
-		WriteTimeout:       p.answer,
-		IdleTimeout:        p.idle,
-		ErrorHandler:       unreadable,
-		ExpectHandler:      s.expect,
-		ConnState:          s.state,
-
-		DisablePreParseMultipartForm: true,
-	}
+	s := &Server{opt: o, started: time.Now(), addr: l.Addr(), router: newRouter(endpoints()), sampler: stats.NewSampler(o.Broker)}
+	s.http = httpd.New(httpd.Options{
+		Timeouts: timeouts, Log: o.Log, MaxSockets: o.MaxSockets, MemoryLimit: s.memoryLimit,
+		Handle: s.handler(), Expect: s.expect, Malformed: unreadable,
+	})
 	s.ensureClusterID()
-	s.running.Go(s.accept)
-	s.running.Go(func() { s.sampler.run(s.quit) })
-	s.running.Go(s.sweeper)
+	s.sampling.Go(func() { s.sampler.Run(s.http.Done()) })
+	s.http.Serve(l)
 	return s, nil
 }
 
@@ -197,57 +141,31 @@ func unreadable(c *fasthttp.RequestCtx, err error) {
 	c.SetConnectionClose()
 }
 
-// accept serves each connection in a goroutine of its own. fasthttp's worker pool is not used: its
-// janitor outlives the server by ten seconds.
-func (s *Server) accept() {
-	for {
-		c, err := s.listener.Accept()
-		if err != nil {
-			s.mu.Lock()
-			closed := s.closed
-			s.mu.Unlock()
-			if closed {
-				return
-			}
-			// Out of descriptors, for the most part: others may be closed meanwhile.
-			s.opt.Log.Warn("the HTTP listener cannot accept", "error", err)
-			time.Sleep(acceptPause)
-			continue
-		}
-		s.awaitSocket()
-		s.add(c.(*net.TCPConn))
+// memoryLimit returns the broker's memory limit, or 1 GiB if it has none.
+func (s *Server) memoryLimit() int64 {
+	if s.opt.Resources == nil {
+		return 1 << 30
 	}
+	return cmp.Or(s.opt.Resources().MemoryLimit, 1<<30)
 }
 
 // Addr is the bound address.
-func (s *Server) Addr() net.Addr { return s.listener.Addr() }
+func (s *Server) Addr() net.Addr { return s.addr }
 
 // Close stops the listener, cuts off its connections and waits for their goroutines. No request is
 // served any more when it returns; hijacked connections live on.
 func (s *Server) Close() {
-	s.mu.Lock()
-	if !s.closed {
-		close(s.quit)
-	}
-	s.closed = true
-	conns := slices.Collect(maps.Keys(s.conns))
-	s.mu.Unlock()
-	for _, c := range conns {
-		c.cutOff()
-	}
-	s.listener.Close()
-	s.running.Wait()
+	s.http.Close()
+	s.sampling.Wait()
 }
 
 // Wait waits, after Close, until hijacked connections are closed, too: by those who hijacked them.
-func (s *Server) Wait() { s.open.Wait() }
+func (s *Server) Wait() { s.http.Wait() }
 
 // handler compresses what clients accept compressed; /fire takes the connection as it is, and metrics write to it.
 func (s *Server) handler() fasthttp.RequestHandler {
 	rest := fasthttp.CompressHandlerLevel(s.serve, fasthttp.CompressBestSpeed)
 	return func(c *fasthttp.RequestCtx) {
-		socket := c.Conn().(*conn)
-		s.enter(socket, serving)
 		path := string(c.Path())
 		if _, isAPI := apiPath(c); isAPI || !c.IsGet() && !c.IsHead() {
 			path = ""
@@ -257,9 +175,7 @@ func (s *Server) handler() fasthttp.RequestHandler {
 				c.Error("no clients are taken now\n", fasthttp.StatusServiceUnavailable)
 				return
 			}
-			if s.opt.Fire(c); c.Hijacked() {
-				s.remove(socket) // before its client knows: from its first byte on it is not Close's to cut off
-			}
+			s.opt.Fire(c)
 			return
 		}
 		if path == "/metrics" || strings.HasPrefix(path, "/metrics/") {
@@ -285,14 +201,5 @@ func (s *Server) serve(c *fasthttp.RequestCtx) {
 		c.WriteString("ok\n")
 	case !serveUI(c, path):
 		c.Error("not found\n", fasthttp.StatusNotFound)
-	}
-}
-
-// quiet sends what fasthttp logs of single connections to the debug level.
-type quiet struct{ log *slog.Logger }
-
-func (q quiet) Printf(format string, args ...any) {
-	if q.log != nil {
-		q.log.Debug("http", "format", format, "args", args)
 	}
 }

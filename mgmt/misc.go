@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 // index lists the paths of the API with their methods, for who looks at /api in a browser.
@@ -56,16 +58,6 @@ type attemptsOf struct {
 	Succeeded uint64 `json:"auth_attempts_succeeded"`
 }
 
-// protocolLabels are the protocols as metrics and the API's attempts name them.
-var protocolLabels = map[string]string{"AMQP 0-9-1": "amqp091", "FMQ1": "fire1", "http": "http"}
-
-func label(protocol string) string {
-	if l, ok := protocolLabels[protocol]; ok {
-		return l
-	}
-	return protocol
-}
-
 func listAttempts(r *request) error {
 	if err := r.thisNode(); err != nil {
 		return err
@@ -73,7 +65,7 @@ func listAttempts(r *request) error {
 	items := []attemptsOf{}
 	for p, n := range r.s.opt.Broker.Logins() {
 		ok, bad := n.Succeeded.Load(), n.Failed.Load()
-		items = append(items, attemptsOf{label(p), ok + bad, bad, ok})
+		items = append(items, attemptsOf{stats.ProtocolLabel(p), ok + bad, bad, ok})
 	}
 	slices.SortFunc(items, func(a, b attemptsOf) int { return strings.Compare(a.Protocol, b.Protocol) })
 	return plain(r, items)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 // compatibleVersion is the version of RabbitMQ whose API this is; tools compare it.
@@ -56,11 +57,11 @@ func overview(r *request) error {
 		ErlangVersion: runtime.Version(), ErlangFullVersion: platform(), CryptoLibVersion: cryptoVersion(),
 		ReleaseSupport: "supported", DefaultQueueType: "classic", OpPolicyUpdating: true, Node: r.s.opt.Node,
 	}
-	var sum lengths
+	var sum stats.Lengths
 	for _, v := range r.vhosts() {
 		t := r.s.opt.Broker.VHostTotals(v)
-		sum.ready += t.Ready
-		sum.unacked += t.Unacked
+		sum.Ready += t.Ready
+		sum.Unacked += t.Unacked
 		o.ObjectTotals.Queues += t.Queues
 		o.ObjectTotals.Consumers += t.Consumers
 		o.ObjectTotals.Exchanges += t.Exchanges
@@ -75,10 +76,10 @@ func overview(r *request) error {
 	traffic := r.s.opt.Broker.Traffic()
 	total := traffic.Total()
 	var buf [8]int64
-	churn := churnRow(buf[:0], r.s.opt.Broker.Counters())
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
-	s := &w.s.total
+	churn := stats.ChurnRow(buf[:0], r.s.opt.Broker.Counters())
+	w.RLock()
+	defer w.RUnlock()
+	s := &w.Total
 	if !all {
 		// The rates of the whole are not those of what the user sees.
 		s = nil
@@ -89,13 +90,13 @@ func overview(r *request) error {
 			}
 		}
 	}
-	o.QueueTotals = w.lengthsOf(s, sum)
-	o.MessageStats = w.stats(s, lengthFields, &total, false)
+	o.QueueTotals = w.LengthsOf(s, sum)
+	o.MessageStats = w.Stats(s, stats.LengthFields, &total, false)
 	if len(o.MessageStats) > 0 {
-		never := (*series)(nil).details(0, 0, w.now, w.messages)
+		never := (*stats.Series)(nil).Details(0, 0, w.Now, w.Messages)
 		o.MessageStats = append(o.MessageStats, api.Stat{Name: "disk_reads", Details: never}, api.Stat{Name: "disk_writes", Details: never})
 	}
-	o.ChurnRates = w.named(&w.s.total, lengthFields+len(statNames), churnNames[:], churn, w.messages)
+	o.ChurnRates = w.Named(&w.Total, stats.LengthFields+len(stats.StatNames), stats.ChurnNames[:], churn, w.Messages)
 	if all {
 		o.Listeners = r.s.listeners()
 		o.Contexts = []api.Context{r.s.context()}
@@ -149,16 +150,16 @@ var gcQueues = map[string]int{
 }
 
 // nodeOf is the one node there is.
-func (r *request) nodeOf(w *view) map[string]any {
+func (r *request) nodeOf(w *stats.View) map[string]any {
 	s := r.s
 	m := s.machine()
 	n := map[string]any{
 		"name": s.opt.Node, "type": "disc", "running": true, "being_drained": false,
 		"os_pid":  strconv.Itoa(os.Getpid()),
-		"fd_used": m.filesOpen, "fd_total": m.filesMax, "sockets_used": s.opt.Broker.ConnectionCount(), "sockets_total": m.filesMax,
+		"fd_used": m.FilesOpen, "fd_total": m.FilesMax, "sockets_used": s.opt.Broker.ConnectionCount(), "sockets_total": m.FilesMax,
 		"proc_used": runtime.NumGoroutine(), "proc_total": 1 << 20,
-		"mem_used": m.resident, "mem_limit": m.memoryLimit, "mem_alarm": m.memoryAlarm, "mem_calculation_strategy": "rss",
-		"disk_free": m.diskFree, "disk_free_limit": m.diskLimit, "disk_free_alarm": m.diskAlarm,
+		"mem_used": m.Resident, "mem_limit": m.MemoryLimit, "mem_alarm": m.MemoryAlarm, "mem_calculation_strategy": "rss",
+		"disk_free": m.DiskFree, "disk_free_limit": m.DiskLimit, "disk_free_alarm": m.DiskAlarm,
 		"uptime": time.Since(s.started).Milliseconds(), "run_queue": 0, "processors": runtime.NumCPU(),
 		"rates_mode": "basic", "net_ticktime": 60, "partitions": []any{}, "cluster_links": []any{},
 		"exchange_types": exchangeTypes, "auth_mechanisms": authMechanisms,
@@ -197,7 +198,7 @@ func (r *request) nodeOf(w *view) map[string]any {
 		n[k+"_details"] = api.Details{}
 	}
 	var buf [8]int64
-	for _, c := range w.named(&w.s.total, lengthFields+len(statNames), churnNames[:], churnRow(buf[:0], s.opt.Broker.Counters()), w.messages) {
+	for _, c := range w.Named(&w.Total, stats.LengthFields+len(stats.StatNames), stats.ChurnNames[:], stats.ChurnRow(buf[:0], s.opt.Broker.Counters()), w.Messages) {
 		n[c.Name], n[c.Name+"_details"] = c.Total, c.Details
 	}
 	return n
@@ -208,8 +209,8 @@ func listNodes(r *request) error {
 	if err != nil {
 		return err
 	}
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
+	w.RLock()
+	defer w.RUnlock()
 	return plain(r, []map[string]any{r.nodeOf(w)})
 }
 
@@ -229,14 +230,14 @@ func getNode(r *request) error {
 	if err != nil {
 		return err
 	}
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
+	w.RLock()
+	defer w.RUnlock()
 	n := r.nodeOf(w)
 	if r.query("memory") == "true" {
-		n["memory"] = r.s.memory().breakdown()
+		n["memory"] = r.s.memory().Breakdown()
 	}
 	if r.query("binary") == "true" {
-		n["binary"] = r.s.binaries()
+		n["binary"] = stats.Binaries(r.s.opt.Broker.Memory())
 	}
 	return r.ok(n)
 }
@@ -245,7 +246,7 @@ func getNodeMemory(r *request) error {
 	if err := r.thisNode(); err != nil {
 		return err
 	}
-	return r.ok(map[string]any{"memory": r.s.memory().breakdown()})
+	return r.ok(map[string]any{"memory": r.s.memory().Breakdown()})
 }
 
 func getNodeMemoryRelative(r *request) error {
@@ -254,8 +255,8 @@ func getNodeMemoryRelative(r *request) error {
 	}
 	m := r.s.memory()
 	shares := make(map[string]any)
-	for _, k := range m.kinds() {
-		shares[k.name] = k.bytes * 100 / max(m.allocated(), 1)
+	for _, k := range m.Kinds() {
+		shares[k.Name] = k.Bytes * 100 / max(m.Allocated(), 1)
 	}
 	shares["total"] = 100
 	return r.ok(map[string]any{"memory": shares})
@@ -267,6 +268,6 @@ func reset(r *request) error {
 			return err
 		}
 	}
-	r.s.sampler.reset()
+	r.s.sampler.Reset()
 	return r.done(false)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
 // The components of parameters.
@@ -145,7 +146,7 @@ func (r *request) parameters(component string) []api.Parameter {
 	items := []api.Parameter{}
 	rule := func(component string, operator bool) {
 		for _, p := range r.policies(operator) {
-			value := encode(nil, map[string]any{
+			value := jsonview.Encode(nil, map[string]any{
 				"pattern": p.Pattern, "apply-to": p.ApplyTo, "definition": p.Definition, "priority": p.Priority,
 			}, nil)
 			items = append(items, api.Parameter{VHost: p.VHost, Component: component, Name: p.Name, Value: value})
@@ -160,7 +161,7 @@ func (r *request) parameters(component string) []api.Parameter {
 	if component == "" || component == componentLimits {
 		for _, v := range r.scope() {
 			if l := r.s.opt.Broker.VHostLimits(v); len(l) > 0 {
-				items = append(items, api.Parameter{VHost: v, Component: componentLimits, Name: limitsParameter, Value: encode(nil, l, nil)})
+				items = append(items, api.Parameter{VHost: v, Component: componentLimits, Name: limitsParameter, Value: jsonview.Encode(nil, l, nil)})
 			}
 		}
 	}
@@ -304,7 +305,7 @@ func (s *Server) clusterName() string {
 // ensureClusterID makes the cluster's id when the listener first starts.
 func (s *Server) ensureClusterID() {
 	if s.clusterID() == "" {
-		s.opt.Broker.SetGlobal(clusterIDParameter, encode(nil, "rabbitmq-cluster-id-"+rand.Text(), nil))
+		s.opt.Broker.SetGlobal(clusterIDParameter, jsonview.Encode(nil, "rabbitmq-cluster-id-"+rand.Text(), nil))
 	}
 }
 
@@ -336,7 +337,7 @@ func putGlobal(r *request) error {
 	if _, ok := b["value"]; !ok { // null is one
 		return b.need("value")
 	}
-	value := encode(nil, b["value"], nil)
+	value := jsonview.Encode(nil, b["value"], nil)
 	if err := within("global parameter", len(r.vars["name"])+len(value)); err != nil {
 		return err
 	}
@@ -367,6 +368,6 @@ func putClusterName(r *request) error {
 	if err := within("name", len(name)); err != nil {
 		return err
 	}
-	r.s.opt.Broker.SetGlobal(clusterNameParameter, encode(nil, name, nil))
+	r.s.opt.Broker.SetGlobal(clusterNameParameter, jsonview.Encode(nil, name, nil))
 	return r.done(false)
 }

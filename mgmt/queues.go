@@ -3,12 +3,13 @@ package mgmt
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 // queues are those of the request's scope.
@@ -25,15 +26,15 @@ func queueNameOf(q **broker.Queue) string { return (*q).Name() }
 func listQueues(r *request) error {
 	if r.query("disable_stats") == "true" {
 		totals := r.query("enable_queue_totals") == "true"
-		return list(r, r.queues(), queueNameOf, func(q **broker.Queue, _ parts) api.QueueBasics { return r.queueBasics(*q, totals) })
+		return list(r, r.queues(), queueNameOf, func(q **broker.Queue, _ jsonview.Parts) api.QueueBasics { return r.queueBasics(*q, totals) })
 	}
 	v, err := r.rates()
 	if err != nil {
 		return err
 	}
-	v.s.mu.RLock()
-	defer v.s.mu.RUnlock()
-	return list(r, r.queues(), queueNameOf, func(q **broker.Queue, need parts) api.Queue { return r.queue(v, *q, need) })
+	v.RLock()
+	defer v.RUnlock()
+	return list(r, r.queues(), queueNameOf, func(q **broker.Queue, need jsonview.Parts) api.Queue { return r.queue(v, *q, need) })
 }
 
 func (r *request) queueBasics(q *broker.Queue, totals bool) api.QueueBasics {
@@ -66,20 +67,9 @@ func optional(s string) *string {
 	return &some
 }
 
-// queueOverhead is about the memory of a queue without messages, in bytes.
-const queueOverhead = 1 << 10
-
-// entryOverhead is about what a ready message costs beside its body.
-const entryOverhead = 128
-
-// queueMemory is about what a queue and its messages take.
-func queueMemory(c *broker.QueueCounts) int64 {
-	return queueOverhead + int64(c.Ready+c.Unacked)*entryOverhead + c.ReadyBytes + c.UnackedBytes
-}
-
-func (r *request) queue(w *view, q *broker.Queue, need parts) api.Queue {
+func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api.Queue {
 	var v broker.QueueView
-	if need&partSettings != 0 {
+	if need&jsonview.PartSettings != 0 {
 		v = q.View()
 	} else {
 		v.QueueCounts = q.Counts()
@@ -94,20 +84,20 @@ func (r *request) queue(w *view, q *broker.Queue, need parts) api.Queue {
 		Name: q.Name(), VHost: q.VHost(), Node: r.s.opt.Node, State: "running",
 		Lengths:   api.Lengths{Messages: n, Ready: v.Ready, Unacknowledged: v.Unacked},
 		Consumers: v.Consumers, ConsumerCapacity: capacity, ConsumerUtilisation: capacity,
-		Memory:      queueMemory(&v.QueueCounts),
+		Memory:      stats.QueueMemory(&v.QueueCounts),
 		MessagesRAM: n, MessagesReadyRAM: v.Ready, MessagesUnackedRAM: v.Unacked, MessagesPersistent: v.Persistent, MessagesDelayed: v.Delayed,
 		MessageBytes: bytes, MessageBytesReady: v.ReadyBytes, MessageBytesUnacked: v.UnackedBytes,
 		MessageBytesRAM: bytes, MessageBytesPersistent: v.PersistentBytes, MessageBytesDelayed: v.DelayedBytes,
 		MessagesDLX: v.DeadLetters, MessageBytesDLX: v.DeadLetterBytes,
 		StorageVersion: 1, Deduplicated: v.Stats.Duplicate, DeduplicationKeys: v.Keys,
 	}
-	if need&partSettings != 0 {
+	if need&jsonview.PartSettings != 0 {
 		shown.Type, shown.Durable, shown.AutoDelete, shown.Exclusive = v.Type.String(), v.Durable, v.AutoDelete, v.Exclusive
 		shown.Arguments, shown.EffectivePolicyDefinition = argumentMap(v.Args), argumentMap(v.Definition)
 		shown.Policy, shown.OperatorPolicy = policyName(v.User), policyName(v.Operator)
 		shown.ExclusiveConsumerTag, shown.SingleActiveTag = optional(v.ExclusiveTag), optional(v.ActiveTag)
 	}
-	if need&partHead != 0 {
+	if need&jsonview.PartHead != 0 {
 		head := q.Head()
 		if head.HasTimestamp {
 			n := int64(head.Timestamp)
@@ -118,10 +108,10 @@ func (r *request) queue(w *view, q *broker.Queue, need parts) api.Queue {
 			shown.OldestMessageAge = &n
 		}
 	}
-	if need&partRates != 0 {
-		s := w.s.queues[q]
-		shown.Lengths = w.lengthsOf(s, lengths{v.Ready, v.Unacked})
-		shown.MessageStats = w.stats(s, lengthFields, &v.Stats, true)
+	if need&jsonview.PartRates != 0 {
+		s := w.Queues[q]
+		shown.Lengths = w.LengthsOf(s, stats.Lengths{Ready: v.Ready, Unacked: v.Unacked})
+		shown.MessageStats = w.Stats(s, stats.LengthFields, &v.Stats, true)
 	}
 	shown.Messages += v.DeadLetters
 	return shown
@@ -145,10 +135,10 @@ func getQueue(r *request) error {
 	if err != nil {
 		return err
 	}
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
+	w.RLock()
+	defer w.RUnlock()
 	d := api.QueueDetail{
-		Queue: r.queue(w, q, allParts), ConsumerDetails: r.consumers(q.Consumers()), Incoming: []any{}, Deliveries: []any{},
+		Queue: r.queue(w, q, jsonview.AllParts), ConsumerDetails: r.consumers(q.Consumers()), Incoming: []any{}, Deliveries: []any{},
 	}
 	if o := q.View().Owner; o != nil {
 		p := peerOf(o)
@@ -232,7 +222,7 @@ func purgeQueue(r *request) error {
 	select {
 	case <-durable:
 		return r.done(false)
-	case <-r.s.quit:
+	case <-r.s.http.Done():
 		return failed(503, "service_unavailable", "the broker is stopping; repeat the purge after it restarts")
 	}
 }
@@ -286,16 +276,12 @@ func (r *request) consumers(views []broker.ConsumerView) []api.Consumer {
 			Exclusive: v.Exclusive, PrefetchCount: v.Prefetch, Active: v.Active, ActivityStatus: status,
 			Arguments: argumentMap(v.Args), ConsumerTimeout: v.Timeout,
 			ChannelDetails: api.ChannelName{
-				Name: channelName(v.Connection, v.Channel), Number: v.Channel, Node: r.s.opt.Node, User: v.User,
+				Name: stats.ChannelName(v.Connection, v.Channel), Number: v.Channel, Node: r.s.opt.Node, User: v.User,
 				ConnectionName: v.Connection.Name, PeerHost: host, PeerPort: port,
 			},
 		}
 	}
 	return list
-}
-
-func channelName(c *broker.ConnInfo, number uint16) string {
-	return c.Name + " (" + strconv.Itoa(int(number)) + ")"
 }
 
 func peerOf(c *broker.ConnInfo) api.Peer {

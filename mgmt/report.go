@@ -98,23 +98,23 @@ func (d *doctor) resources() {
 		}
 		return text
 	}
-	if m.memoryAlarm {
-		limit := "its limit is " + bytesText(m.memoryLimit)
-		if m.memoryLimit == 0 {
+	if m.MemoryAlarm {
+		limit := "its limit is " + bytesText(m.MemoryLimit)
+		if m.MemoryLimit == 0 {
 			limit = "which has no limit"
 		}
 		d.node(api.Critical, "memory-alarm", "The memory alarm is in effect: nobody can publish.",
-			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.resident), limit, publishers(m.memoryLimit > 0 && m.resident >= m.memoryLimit)),
+			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.Resident), limit, publishers(m.MemoryLimit > 0 && m.Resident >= m.MemoryLimit)),
 			"See \"firemq ctl memory\" for what takes it. Consume or purge long queues of transient messages, close idle connections, or raise limits.memory.")
 	}
 	switch {
-	case m.diskAlarm:
+	case m.DiskAlarm:
 		d.node(api.Critical, "disk-alarm", "The disk alarm is in effect: nobody can publish.",
-			fmt.Sprintf("%s are free where the data is, the limit is %s. %s", bytesText(m.diskFree), bytesText(m.diskLimit), publishers(m.diskFree <= m.diskLimit)),
+			fmt.Sprintf("%s are free where the data is, the limit is %s. %s", bytesText(m.DiskFree), bytesText(m.DiskLimit), publishers(m.DiskFree <= m.DiskLimit)),
 			"Free or add disk space; consume or purge long queues.")
-	case m.diskLimit > 0 && m.diskFree < m.diskLimit+m.diskLimit/4:
+	case m.DiskLimit > 0 && m.DiskFree < m.DiskLimit+m.DiskLimit/4:
 		d.node(api.Warning, "disk-low", "The disk is nearly full.",
-			fmt.Sprintf("%s are free where the data is. Below %s nobody can publish.", bytesText(m.diskFree), bytesText(m.diskLimit)),
+			fmt.Sprintf("%s are free where the data is. Below %s nobody can publish.", bytesText(m.DiskFree), bytesText(m.DiskLimit)),
 			"Free or add disk space; consume or purge long queues.")
 	}
 	if d.s.suspended() {
@@ -127,9 +127,9 @@ func (d *doctor) resources() {
 			fmt.Sprintf("There are %s, as many as limits.connections lets in: the next client is refused.", count(n, "connection", "connections")),
 			"See \"firemq ctl list connections\" for clients that open too many, or raise limits.connections.")
 	}
-	if !m.memoryAlarm && m.memoryLimit > 0 && m.resident > m.memoryLimit/20*19 {
+	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.Resident > m.MemoryLimit/20*19 {
 		d.node(api.Warning, "memory-low", "The broker is close to its memory limit.",
-			fmt.Sprintf("It uses %s of %s. Above that nobody can publish.", bytesText(m.resident), bytesText(m.memoryLimit)),
+			fmt.Sprintf("It uses %s of %s. Above that nobody can publish.", bytesText(m.Resident), bytesText(m.MemoryLimit)),
 			"See \"firemq ctl memory\" for what takes it, or raise limits.memory.")
 	}
 }
@@ -184,7 +184,7 @@ func (d *doctor) exchange(x *broker.ExchangeView) {
 				"Declare that exchange and bind a queue to it, or correct the exchange's argument or policy.")
 		}
 	}
-	in, out, window := d.s.sampler.routed(x.Stats, d.now.UnixMilli())
+	in, out, window := d.s.sampler.Routed(x.Stats, d.now.UnixMilli())
 	if in > 0 && out == 0 && window >= d.patience/2 && x.Name != broker.TraceExchange {
 		found(api.Note, "nothing-routed", "Nothing that is published to this exchange reaches a queue.",
 			fmt.Sprintf("%s in %s, and no queue was bound for any.", count(int(in), "message came", "messages came"), lasted(window)),
@@ -221,10 +221,10 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 			fmt.Sprintf("It holds %s, and x-overflow is to drop from the head.", count(v.Ready, "message", "messages")),
 			"If no message may be lost: add consumers, raise the limit, or set x-overflow to reject-publish.")
 	}
-	by, window := d.s.sampler.change(q, v, d.now.UnixMilli())
-	if left := by.published - by.grown; left <= 0 && by.redelivered >= int64(againAndAgain+2*(v.Ready+v.Unacked)) && window >= d.patience/2 {
+	by, window := d.s.sampler.Change(q, v, d.now.UnixMilli())
+	if left := by.Published - by.Grown; left <= 0 && by.Redelivered >= int64(againAndAgain+2*(v.Ready+v.Unacked)) && window >= d.patience/2 {
 		found(api.Warning, "redelivered-without-end", "Messages are delivered again and again, and none leaves the queue.",
-			fmt.Sprintf("In %s %d were delivered that had been before, and none was settled: consumers give them back, or end with them.", lasted(window), by.redelivered),
+			fmt.Sprintf("In %s %d were delivered that had been before, and none was settled: consumers give them back, or end with them.", lasted(window), by.Redelivered),
 			"See why the consumers cannot work them off. With x-delivery-limit and a dead-letter exchange such messages leave the queue.")
 	}
 	if v.Ready == 0 {
@@ -235,7 +235,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	if oldest != 0 && waited < d.patience {
 		return
 	}
-	growing := by.grown > 0 && by.published > 0 && window >= d.patience/2
+	growing := by.Grown > 0 && by.Published > 0 && window >= d.patience/2
 	old := "since the broker was started, or longer"
 	if oldest != 0 {
 		old = "for " + lasted(waited)
@@ -244,16 +244,16 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	switch {
 	case v.QueueCounts.Consumers == 0 && growing:
 		found(api.Warning, "queue-without-consumer", "The queue grows and has no consumer.",
-			fmt.Sprintf("%s It grew by %d in %s.", waits, by.grown, lasted(window)),
+			fmt.Sprintf("%s It grew by %d in %s.", waits, by.Grown, lasted(window)),
 			"Start the consumer, or see why it is gone. If nobody needs the messages, remove the queue's bindings or give it a limit or a time to live.")
 	case v.QueueCounts.Consumers == 0:
 		found(api.Note, "messages-without-consumer", "The queue has messages and no consumer.", waits,
 			"Start the consumer; or look at them with \"firemq ctl browse\", and purge the queue if nobody needs them.")
-	case by.taken > 0 && growing:
+	case by.Delivered > 0 && growing:
 		found(api.Warning, "consumers-too-slow", "The queue grows: its consumers are slower than its publishers.",
-			fmt.Sprintf("%s In %s %d were published and %d delivered.", waits, lasted(window), by.published, by.taken),
+			fmt.Sprintf("%s In %s %d were published and %d delivered.", waits, lasted(window), by.Published, by.Delivered),
 			"Add consumers, or make them faster; a larger prefetch helps those that wait for the network.")
-	case by.taken > 0:
+	case by.Delivered > 0:
 	case c.Full == 0 && c.Closed == 0:
 		// They could take the messages: another dispatch is on its way, or the disk is waited for.
 	case c.Full > 0 && c.Closed == 0:
@@ -366,41 +366,6 @@ func (d *doctor) connections(vhosts []string) {
 		})
 	}
 }
-
-// change is by how much a queue grew, and what was counted.
-type change struct{ grown, published, taken, redelivered int64 }
-
-// change is what became of a queue since the oldest sample, and how long ago that was; all 0 if there is none.
-func (s *sampler) change(q *broker.Queue, v *broker.QueueView, now int64) (by change, window time.Duration) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	of := s.queues[q]
-	if of == nil || len(of.times) == 0 {
-		return change{}, 0
-	}
-	var buf [32]int64
-	row := statsRow(lengths{v.Ready, v.Unacked}.row(buf[:0]), &v.Stats)
-	first := of.values[0]
-	since := func(name string) int64 { return row[statField(name)] - first[statField(name)] }
-	return change{row[0] - first[0], since("publish"), since("deliver_get"), since("redeliver")},
-		time.Duration(now-of.times[0]) * time.Millisecond
-}
-
-// routed is how many messages came to an exchange, and how many it gave to queues, since the oldest sample, and how long
-// ago that was.
-func (s *sampler) routed(x *broker.ExchangeStats, now int64) (in, out int64, window time.Duration) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	of := s.exchanges[x]
-	if of == nil || len(of.times) == 0 {
-		return 0, 0, 0
-	}
-	first := of.values[0]
-	return int64(x.In.Load()) - first[0], int64(x.Out.Load()) - first[1], time.Duration(now-of.times[0]) * time.Millisecond
-}
-
-// statField is where a counter is in a row of a queue.
-func statField(name string) int { return lengthFields + slices.Index(statNames[:], name) }
 
 // count is a number with its noun.
 func count(n int, one, many string) string {

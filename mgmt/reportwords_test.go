@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 // noProperties is a codec for messages without any.
@@ -39,7 +40,7 @@ func watchedBroker(t *testing.T, o broker.Options) (*Server, *broker.Broker) {
 	if err := b.AddFirstUser("guest", "guest"); err != nil {
 		t.Fatal(err)
 	}
-	return &Server{opt: Options{Broker: b, Node: "n"}, sampler: newSampler(b)}, b
+	return &Server{opt: Options{Broker: b, Node: "n"}, sampler: stats.NewSampler(b)}, b
 }
 
 // client is a connection without a socket. It keeps why it is not read, as an outbox does.
@@ -278,7 +279,7 @@ func TestFindingsOfRoutes(t *testing.T) {
 			t.Fatal(e)
 		}
 	}
-	s.sampler.sample(now.UnixMilli())
+	s.sampler.Sample(now.UnixMilli())
 	now = now.Add(61 * time.Second)
 	publish(3)
 	CheckFinding(t, s.report([]string{"/"}, time.Minute, now), "nothing-routed", "x")
@@ -308,7 +309,7 @@ func TestFindingOfRedeliveries(t *testing.T) {
 			t.Fatal(ok, e)
 		}
 	}
-	s.sampler.sample(now.UnixMilli())
+	s.sampler.Sample(now.UnixMilli())
 	now = now.Add(61 * time.Second)
 	for range 26 {
 		get()
@@ -335,7 +336,7 @@ func TestFindingOfRedeliveries(t *testing.T) {
 	for range 30 {
 		p.publish("taken over", 1)
 	}
-	s.sampler.sample(now.UnixMilli())
+	s.sampler.Sample(now.UnixMilli())
 	now = now.Add(61 * time.Second)
 	for range 2 {
 		if e := p.ch.Nack(0, true, true); e != nil {
@@ -391,7 +392,7 @@ func TestReportOverTime(t *testing.T) {
 		return strings.Join(list, ", ")
 	}
 	publish(10)
-	s.sampler.sample(now.UnixMilli())
+	s.sampler.Sample(now.UnixMilli())
 	if got := codes(); got != "" {
 		t.Errorf("at once: %s", got)
 	}
@@ -408,9 +409,9 @@ func TestReportOverTime(t *testing.T) {
 	if want := "15 messages wait, the oldest for 61 seconds. It grew by 5 in 61 seconds."; f.Cause != want {
 		t.Errorf("cause %q, want %q", f.Cause, want)
 	}
-	s.sampler.reset()
+	s.sampler.Reset()
 	now = now.Add(24 * time.Hour)
-	s.sampler.sample(now.UnixMilli())
+	s.sampler.Sample(now.UnixMilli())
 	if got := codes(); got != "note messages-without-consumer" {
 		t.Errorf("after a day: %s", got)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"slices"
 	"strconv"
@@ -18,6 +19,9 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/httpd"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 // request is one call of the API. It lives as long as its handler runs.
@@ -89,7 +93,7 @@ func (r *request) write(f *failure) {
 		return
 	}
 	r.SetContentType("application/json")
-	r.SetBody(encode(nil, api.Error{Error: f.error, Reason: f.reason}, nil))
+	r.SetBody(jsonview.Encode(nil, api.Error{Error: f.error, Reason: f.reason}, nil))
 }
 
 const challenge = `Basic realm="RabbitMQ Management"`
@@ -98,7 +102,7 @@ const challenge = `Basic realm="RabbitMQ Management"`
 func (r *request) ok(v any) error { return r.answer(fasthttp.StatusOK, v) }
 
 func (r *request) answer(status int, v any) error {
-	return r.send(status, encode(nil, v, parseColumns(r.query("columns"))))
+	return r.send(status, jsonview.Encode(nil, v, jsonview.ParseColumns(r.query("columns"))))
 }
 
 // send answers with JSON.
@@ -113,24 +117,12 @@ func (r *request) send(status int, p []byte) error {
 // room reports whether there is room for n bytes of an answer, with what it takes to make it, beside those of others. It
 // counts them from then on.
 func (r *request) room(n int) bool {
-	if n <= freeBytes {
-		return true
-	}
-	return r.s.answers.take(r.answering(), int64(n))
-}
-
-// answering is the request's share of the answers.
-func (r *request) answering() *share {
-	c := r.socket()
-	c.answer.of(r.user, c.from)
-	return &c.answer
+	return httpd.ConnOf(r.RequestCtx).ReserveResponse(int64(n), false)
 }
 
 // put is send for an answer that must not be lost, whatever others do.
 func (r *request) put(status int, p []byte) {
-	if len(p) > freeBytes {
-		r.s.answers.add(r.answering(), int64(len(p)))
-	}
+	httpd.ConnOf(r.RequestCtx).ReserveResponse(int64(len(p)), true)
 	r.SetStatusCode(status)
 	r.SetContentType("application/json")
 	r.Response.Header.Set("Cache-Control", "no-cache")
@@ -399,4 +391,65 @@ func (r *request) logRefusal(f *failure) {
 	}
 	r.s.opt.Log.Warn("request refused", "peer", r.RemoteAddr().String(), "user", user, "vhost", r.vars["vhost"], "code", f.status, "reason", f.cause,
 		"method", string(r.Method()), "path", r.path)
+}
+
+// Bounds of a request's body, felt by its sender. It is read when the credentials, the tags and the vhost were
+// found good, by what reads it: of any other request nothing is kept.
+const (
+	maxBody      = 20 << 20 // of endpoints for large ones: messages, lists of users
+	maxAnyBody   = 64 << 10 // of the others
+	maxLoginBody = 4 << 10  // of the only one that needs no credentials
+)
+
+// MaxDefinitions is the size of the largest definitions document that a broker with this memory
+// limit imports, in bytes. Declarations may take half of the limit and are smaller as JSON than in
+// memory, so a broker accepts its own export.
+func MaxDefinitions(memoryLimit int64) int {
+	return int(min(max(memoryLimit/2, maxBody), math.MaxInt/2))
+}
+
+// busy is the answer of a request that has to wait for others.
+func (r *request) busy() error {
+	return r.unavailable("Large requests of others take the memory there is for them: try again")
+}
+
+// unavailable has the client try again later.
+func (r *request) unavailable(reason string) error {
+	r.Response.Header.Set("Retry-After", "1")
+	return failed(fasthttp.StatusServiceUnavailable, "service_unavailable", reason)
+}
+
+// bodyFailure maps an error of httpd's body functions to a response.
+func (r *request) bodyFailure(err error, limit int) error {
+	switch err {
+	case httpd.ErrTooLarge:
+		return failed(fasthttp.StatusRequestEntityTooLarge, "bad_request", fmt.Sprintf("Exceeded HTTP request body size limit of %d bytes", limit))
+	case httpd.ErrBusy:
+		return r.busy()
+	case httpd.ErrTimeout:
+		return failed(fasthttp.StatusRequestTimeout, "request_timeout", "The request's body comes too slowly")
+	case httpd.ErrIncomplete:
+		return badRequest("The request's body is not complete")
+	}
+	return badRequest("The request's body is malformed")
+}
+
+// maxAge is the oldest sample that can be asked for, in seconds.
+const maxAge = 1 << 31
+
+// rates reads the windows of the query.
+func (r *request) rates() (*stats.View, error) {
+	v := &stats.View{Sampler: r.s.sampler, Now: time.Now().UnixMilli()}
+	for prefix, w := range map[string]*stats.Window{"lengths": &v.Lengths, "msg_rates": &v.Messages, "data_rates": &v.Bytes} {
+		age, e1 := strconv.Atoi(r.query(prefix + "_age"))
+		incr, e2 := strconv.Atoi(r.query(prefix + "_incr"))
+		if e1 != nil || e2 != nil {
+			continue
+		}
+		if age <= 0 || incr <= 0 || age > maxAge || incr > maxAge {
+			return nil, failed(400, "invalid_range_parameters", fmt.Sprintf("Invalid range parameters: age %d, incr %d", age, incr))
+		}
+		*w = stats.Window{Age: int64(age) * 1000, Incr: int64(incr) * 1000}
+	}
+	return v, nil
 }

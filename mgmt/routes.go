@@ -5,11 +5,13 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
 // level says who may use an endpoint. Levels for one vhost look at the {vhost} of the path.
@@ -137,23 +139,20 @@ type checkedKey struct{}
 
 // expect decides, of a request whose sender waits for leave to send the body, whether it may: what serveAPI would refuse
 // without a look at the body is refused here, and the connection ends behind the answer.
-func (s *Server) expect(c *fasthttp.RequestCtx) int {
-	socket := c.Conn().(*conn)
-	s.enter(socket, serving)
+func (s *Server) expect(c *fasthttp.RequestCtx) bool {
 	segments, isAPI := apiPath(c)
 	if !isAPI {
 		if c.IsGet() || c.IsHead() {
-			return fasthttp.StatusContinue
+			return true
 		}
 		s.serve(c) // none of the others takes a body
 	} else if r, err := s.newRequest(c, segments); err != nil {
 		r.fail(err)
 	} else if r.handler != nil {
 		c.SetUserValue(checkedKey{}, r)
-		return fasthttp.StatusContinue
+		return true
 	}
-	socket.linger = true // some send the body although they said that they would wait
-	return c.Response.StatusCode()
+	return false
 }
 
 // apiPath is the path of a request below /api, in segments; nil for /api itself, and when an escape is malformed.
@@ -180,7 +179,7 @@ func (r *request) fail(err error) {
 		r.logRefusal(f)
 	}
 	r.ResetBody()
-	r.drop()
+	httpd.SkipBody(r.RequestCtx)
 	r.write(f)
 }
 
@@ -188,7 +187,7 @@ func (r *request) fail(err error) {
 func (e *endpoint) mostBody(s *Server) int {
 	switch {
 	case e.definitions:
-		return MaxDefinitions(s.share(1)())
+		return MaxDefinitions(s.memoryLimit())
 	case e.large:
 		return maxBody
 	case e.write == public:
@@ -246,7 +245,7 @@ func (r *request) check(segments []string) error {
 	if _, err := url.QueryUnescape(string(r.URI().QueryString())); err != nil {
 		return &failure{status: 400}
 	}
-	if method == fasthttp.MethodPut && !validText([]byte(strings.Join(segments, "/"))) {
+	if method == fasthttp.MethodPut && !utf8.Valid([]byte(strings.Join(segments, "/"))) {
 		return failed(400, "bad_request", "Names must be valid UTF-8")
 	}
 	if !acceptsJSON(string(r.Request.Header.Peek("Accept"))) {
@@ -261,8 +260,8 @@ func (r *request) check(segments []string) error {
 		}
 	}
 	if r.writes() {
-		if err := r.admit(e.mostBody(r.s)); err != nil {
-			return err
+		if err := httpd.CheckBody(r.RequestCtx, e.mostBody(r.s)); err != nil {
+			return r.bodyFailure(err, e.mostBody(r.s))
 		}
 	}
 	r.handler, r.most = h, e.mostBody(r.s)
@@ -298,8 +297,8 @@ func (r *request) carryOut() error {
 	if !r.writes() {
 		return r.handler(r)
 	}
-	if err := r.receive(r.most); err != nil {
-		return err
+	if err := httpd.ReadBody(r.RequestCtx, r.most); err != nil {
+		return r.bodyFailure(err, r.most)
 	}
 	if err := r.handler(r); err != nil {
 		return err
@@ -308,7 +307,7 @@ func (r *request) carryOut() error {
 	select {
 	case <-r.s.opt.Broker.Settled():
 		return nil
-	case <-r.s.quit:
+	case <-r.s.http.Done():
 		return failed(503, "service_unavailable", "the broker stops: what was changed may be lost")
 	}
 }
@@ -332,6 +331,7 @@ func (r *request) identify() error {
 		return f
 	}
 	r.user = u
+	httpd.ConnOf(r.RequestCtx).SetUser(u.Name)
 	return nil
 }
 

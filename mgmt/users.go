@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
 func whoami(r *request) error {
@@ -29,7 +30,7 @@ func userOf(u *auth.User) api.User {
 
 func listUsers(r *request) error {
 	return list(r, r.s.opt.Broker.Users().Users(), func(u **auth.User) string { return (*u).Name },
-		func(u **auth.User, _ parts) api.User { return userOf(*u) })
+		func(u **auth.User, _ jsonview.Parts) api.User { return userOf(*u) })
 }
 
 func listUsersWithoutPermissions(r *request) error {
@@ -450,7 +451,7 @@ func term(v any) string {
 	if s, ok := v.(string); ok {
 		return `<<"` + s + `">>`
 	}
-	return strings.TrimSpace(string(encode(nil, v, nil)))
+	return strings.TrimSpace(string(jsonview.Encode(nil, v, nil)))
 }
 
 func putUserLimit(r *request) error {

@@ -8,6 +8,8 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 func listVHosts(r *request) error {
@@ -15,41 +17,29 @@ func listVHosts(r *request) error {
 	if err != nil {
 		return err
 	}
-	traffic, octets := r.s.opt.Broker.Traffic(), octetsByVHost(r.s.opt.Broker.Connections())
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
-	return list(r, r.vhosts(), func(v *string) string { return *v }, func(v *string, _ parts) api.VHost { return r.vhost(w, &traffic, octets[*v], *v) })
+	traffic, octets := r.s.opt.Broker.Traffic(), stats.OctetsByVHost(r.s.opt.Broker.Connections())
+	w.RLock()
+	defer w.RUnlock()
+	return list(r, r.vhosts(), func(v *string) string { return *v }, func(v *string, _ jsonview.Parts) api.VHost { return r.vhost(w, &traffic, octets[*v], *v) })
 }
 
-// octetsByVHost adds up what open connections received and sent.
-func octetsByVHost(conns []broker.ConnView) map[string]broker.Octets {
-	sums := make(map[string]broker.Octets)
-	for _, c := range conns {
-		sum, n := sums[c.VHost], octetsOf(c.ConnInfo)
-		sum.Received += n.Received
-		sum.Sent += n.Sent
-		sums[c.VHost] = sum
-	}
-	return sums
-}
-
-func (r *request) vhost(w *view, traffic *broker.Traffic, octets broker.Octets, name string) api.VHost {
+func (r *request) vhost(w *stats.View, traffic *broker.Traffic, octets broker.Octets, name string) api.VHost {
 	b := r.s.opt.Broker
 	m := b.VHostMeta(name)
 	metadata := metadataOf(m)
 	sum := b.VHostTotals(name)
-	s := w.s.vhosts[name]
-	first := lengthFields + len(statNames)
+	s := w.VHosts[name]
+	first := stats.LengthFields + len(stats.StatNames)
 	v := api.VHost{
 		Name: name, Description: m.Description, Tags: metadata.Tags, DefaultQueueType: metadata.DefaultQueueType,
 		Metadata: metadata, Protected: m.Protected,
 		Tracing: m.Tracing, ClusterState: map[string]string{r.s.opt.Node: "running"},
-		Lengths: w.lengthsOf(s, lengths{sum.Ready, sum.Unacked}),
-		RecvOct: octets.Received, RecvOctDetails: s.details(first, int64(octets.Received), w.now, w.bytes),
-		SendOct: octets.Sent, SendOctDetails: s.details(first+1, int64(octets.Sent), w.now, w.bytes),
+		Lengths: w.LengthsOf(s, stats.Lengths{Ready: sum.Ready, Unacked: sum.Unacked}),
+		RecvOct: octets.Received, RecvOctDetails: s.Details(first, int64(octets.Received), w.Now, w.Bytes),
+		SendOct: octets.Sent, SendOctDetails: s.Details(first+1, int64(octets.Sent), w.Now, w.Bytes),
 	}
 	if t := traffic.VHosts[name]; t != nil {
-		v.MessageStats = w.stats(s, lengthFields, t, false)
+		v.MessageStats = w.Stats(s, stats.LengthFields, t, false)
 	}
 	return v
 }
@@ -62,9 +52,9 @@ func getVHost(r *request) error {
 	if err != nil {
 		return err
 	}
-	traffic, octets := r.s.opt.Broker.Traffic(), octetsByVHost(r.s.opt.Broker.Connections())
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
+	traffic, octets := r.s.opt.Broker.Traffic(), stats.OctetsByVHost(r.s.opt.Broker.Connections())
+	w.RLock()
+	defer w.RUnlock()
 	return r.ok(r.vhost(w, &traffic, octets[r.vars["vhost"]], r.vars["vhost"]))
 }
 

@@ -55,7 +55,12 @@ var arrows = map[string][]string{
 	"loop":         {"internal/forwarded", "internal/websocket", "pool"},
 
 	// What joins and shows them.
+	"mgmt/internal/httpd":    {},
+	"mgmt/internal/jsonview": {"mgmt/api"},
+	"mgmt/internal/stats":    {"broker", "mgmt/api"},
+	"mgmt/internal/metrics":  {"broker", "broker/queue", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
+		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/forwarded", "route",
 	},
@@ -130,11 +135,11 @@ var testArrows = map[string][]string{
 var homes = map[string][]string{
 	"github.com/panjf2000/gnet/v2":            {"loop"},
 	"github.com/tinylib/msgp":                 {"frames/fmq1"},
-	"github.com/valyala/fasthttp":             {"loop", "mgmt"},
-	"github.com/fasthttp/websocket":           {"loop"},
+	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
+	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
 	"github.com/cespare/xxhash/v2":            {"internal/dedup", "journal", "route"},
-	"github.com/VictoriaMetrics/metrics":      {"mgmt"},
-	"github.com/klauspost/compress":           {"mgmt"},
+	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
+	"github.com/klauspost/compress":           {"mgmt/internal/metrics"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench"},
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},

@@ -130,7 +130,7 @@ func bannedImports(s *source, found report) {
 			found(s, node, "encoding/gob is no format that others can read")
 		case "reflect":
 			// loop reaches into gnet's event loop, text prints any method, json.go writes any of the API's types.
-			if !s.isTest() && s.dir() != "loop" && s.dir() != "frames/amqp/text" && s.path != "mgmt/json.go" {
+			if !s.isTest() && s.dir() != "loop" && s.dir() != "frames/amqp/text" && s.path != "mgmt/internal/jsonview/json.go" {
 				found(s, node, "reflect hides from the reader what is called")
 			}
 		}

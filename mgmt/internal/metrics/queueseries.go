@@ -1,4 +1,4 @@
-package mgmt
+package metrics
 
 import (
 	"cmp"
@@ -10,13 +10,13 @@ import (
 const maxQueueSeries = 10_000
 
 // writeQueueSeries writes the firemq_queue_* families for the queues in e.
-func writeQueueSeries(e *exposition, g *registry) {
+func writeQueueSeries(e *exposition, g *Registry) {
 	rows := e.queues
 	shown := make([]int, len(rows))
 	for i := range shown {
 		shown[i] = i
 	}
-	if !g.objects && len(rows) > maxQueueSeries {
+	if !g.Objects && len(rows) > maxQueueSeries {
 		// Keep the longest queues, which are the ones that alerts look for. Ties keep their order,
 		// so that the set of series changes little between scrapes.
 		depth := func(i int) int { return rows[i].ready + rows[i].unacked + rows[i].delayed }

@@ -1,177 +1,42 @@
-package mgmt
+package metrics
 
 import (
-	"errors"
-	"io"
-	"regexp"
+	"maps"
 	"runtime"
 	"slices"
 	"time"
 
-	"github.com/valyala/fasthttp"
-
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/journal"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 	"github.com/firemq/firemq/pool"
 )
 
-// Metrics in Prometheus' text format, under the names of RabbitMQ's plugin, so that its dashboards work, and
-// some of FireMQ's own. docs/metrics.md lists them.
-//
-//	/metrics                   sums over all objects; firemq_queue_* a queue
-//	/metrics/per-object        the same families with a series for each queue, channel, connection and exchange
-//	/metrics/detailed          the families that the query names, prefix rabbitmq_detailed_
-//	/metrics/memory-breakdown  what memory is used for
-//
-// A family's series come together. The objects are read once for a scrape and written family by family.
-
-// registry is one of the endpoints.
-type registry struct {
-	endpoint string // label rabbitmq_endpoint
-	prefix   string // of the object families
-	objects  bool   // a series for each object
-	// families picks object families; nil: all.
-	families []string
-	vhosts   []string       // only these; nil: all
-	queue    *regexp.Regexp // only these; nil: all
+func (g *Registry) has(family string) bool {
+	return g.Families == nil || slices.Contains(g.Families, family)
 }
 
-func (g *registry) has(family string) bool {
-	return g.families == nil || slices.Contains(g.families, family)
-}
+func (g *Registry) hasVHost(v string) bool { return g.VHosts == nil || slices.Contains(g.VHosts, v) }
 
-func (g *registry) hasVHost(v string) bool { return g.vhosts == nil || slices.Contains(g.vhosts, v) }
-
-// serveMetrics answers a scrape; path is what follows /metrics.
-func (s *Server) serveMetrics(c *fasthttp.RequestCtx, path string) {
-	g := &registry{prefix: "rabbitmq_"}
-	switch path {
-	case "":
-		g.endpoint = "aggregated"
-	case "/per-object":
-		g.endpoint, g.objects = "per-object", true
-	case "/detailed":
-		g.endpoint, g.prefix, g.objects = "detailed", "rabbitmq_detailed_", true
-		g.families = []string{}
-		for _, f := range c.QueryArgs().PeekMulti("family") {
-			g.families = append(g.families, string(f))
-		}
-		for _, v := range c.QueryArgs().PeekMulti("vhost") {
-			g.vhosts = append(g.vhosts, string(v))
-		}
-		if pattern := c.QueryArgs().Peek("queue"); len(pattern) > 0 {
-			re, err := regexp.Compile(string(pattern))
-			if err != nil || len(pattern) > maxPattern {
-				c.Error("queue is no regular expression\n", fasthttp.StatusBadRequest)
-				return
-			}
-			g.queue = re
-		}
-	case "/memory-breakdown":
-		g.endpoint = "memory-breakdown"
-	default:
-		c.Error("Unknown Registry", fasthttp.StatusNotFound)
-		return
-	}
-	// What it keeps of objects until its reader has it counts as an answer does.
-	socket := c.Conn().(*conn)
-	o := s.opt.Broker.Objects()
-	rows := o.Queues
-	if g.objects {
-		rows += o.Connections + o.Channels
-	}
-	unread := func() {
-		c.Error("other scrapes are not read\n", fasthttp.StatusServiceUnavailable)
-		c.Response.Header.Set("Retry-After", "1")
-	}
-	socket.answer.of(nil, socket.from)
-	if n := int64(rows) * rowBytes; n > freeBytes && !s.answers.take(&socket.answer, n) {
-		unread()
-		return
-	}
-	c.SetContentType("text/plain; version=0.0.4; charset=utf-8")
-	c.Response.Header.Set("Vary", "Accept-Encoding")
-	a := &scrape{s: s, g: g, packed: c.Request.Header.HasAcceptEncoding("gzip")}
-	if a.packed {
-		c.Response.Header.SetContentEncoding("gzip")
-	}
-	if c.Request.Header.IsHTTP11() {
-		c.SetBodyStream(a, -1)
-		return
-	}
-	// A client of HTTP/1.0 must know the length before.
-	k := &kept{s: s, socket: socket}
-	if _, err := a.WriteTo(k); err != nil {
-		unread()
-		return
-	}
-	c.Response.SetBodyRaw(k.body)
-}
-
-// kept is a scrape in memory, which counts as an answer.
-type kept struct {
-	s      *Server
-	socket *conn
-	body   []byte
-}
-
-var errUnread = errors.New("answers that are not read take the memory there is for them")
-
-func (k *kept) Write(p []byte) (int, error) {
-	if n := len(k.body) + len(p); n > cap(k.body) {
-		more := max(2*cap(k.body), n)
-		if more > freeBytes && !k.s.answers.take(&k.socket.answer, k.socket.answer.bytes+int64(more-cap(k.body))) {
-			return 0, errUnread
-		}
-		k.body = append(make([]byte, 0, more), k.body...)
-	}
-	k.body = append(k.body, p...)
-	return len(p), nil
-}
-
-// rowBytes is about what a scrape keeps of an object that it shows, until its reader has it.
-const rowBytes = 512
-
-// scrape is the body of an answer. It is written straight to the connection: a reader between them would take a
-// goroutine, a copy, and a gzip block for each 4 KiB.
-type scrape struct {
-	s      *Server
-	g      *registry
-	packed bool // with gzip
-}
-
-// SupportsBodyWriteTo, WriteTo and Read make it a fasthttp.BodyWriterTo.
-func (a *scrape) SupportsBodyWriteTo() bool { return true }
-
-func (a *scrape) Read([]byte) (int, error) { panic("BUG: mgmt: a scrape is not read") }
-
-func (a *scrape) WriteTo(w io.Writer) (int64, error) {
-	e := expositions.Get().(*exposition)
-	defer expositions.Put(e)
-	e.begin(w, a.packed)
-	a.s.writeMetrics(e, a.g)
-	return e.end()
-}
-
-func (s *Server) writeMetrics(e *exposition, g *registry) {
+func (s *Source) writeMetrics(e *exposition, g *Registry) {
 	s.writeIdentity(e, g)
-	if g.endpoint == "memory-breakdown" {
+	if g.Endpoint == "memory-breakdown" {
 		s.writeMemory(e)
 		return
 	}
-	detailed := g.families != nil
+	detailed := g.Families != nil
 	if !detailed || g.has("connection_churn_metrics") {
-		s.writeChurn(e, g.prefix)
+		s.writeChurn(e, g.Prefix)
 	}
 	if !detailed || g.has("node_coarse_metrics") || g.has("node_metrics") || g.has("node_persister_metrics") {
-		s.writeNode(e, g.prefix)
+		s.writeNode(e, g.Prefix)
 	}
 	if !detailed || g.has("auth_attempt_metrics") {
-		s.writeLogins(e, g.prefix)
+		s.writeLogins(e, g.Prefix)
 	}
-	if g.objects && g.has("auth_attempt_detailed_metrics") {
-		writeLoginSources(e, g.prefix)
+	if g.Objects && g.has("auth_attempt_detailed_metrics") {
+		writeLoginSources(e, g.Prefix)
 	}
 	if !detailed {
 		s.writeTotals(e)
@@ -187,18 +52,18 @@ func (s *Server) writeMetrics(e *exposition, g *registry) {
 	}
 }
 
-func (s *Server) writeIdentity(e *exposition, g *registry) {
+func (s *Source) writeIdentity(e *exposition, g *Registry) {
 	e.family("rabbitmq_identity_info", "untyped", "RabbitMQ node & cluster identity info")
-	e.int("rabbitmq_identity_info", labels("rabbitmq_node", s.opt.Node, "rabbitmq_cluster", s.clusterName(),
-		"rabbitmq_cluster_permanent_id", s.clusterID(), "rabbitmq_endpoint", g.endpoint), 1)
+	e.int("rabbitmq_identity_info", labels("rabbitmq_node", s.Node, "rabbitmq_cluster", s.ClusterName,
+		"rabbitmq_cluster_permanent_id", s.ClusterID, "rabbitmq_endpoint", g.Endpoint), 1)
 	e.family("rabbitmq_build_info", "untyped", "RabbitMQ & Erlang/OTP version info")
-	e.int("rabbitmq_build_info", labels("rabbitmq_version", compatibleVersion, "prometheus_plugin_version", compatibleVersion,
-		"prometheus_client_version", s.opt.Version, "erlang_version", runtime.Version(),
-		"product_name", "FireMQ", "product_version", s.opt.Version), 1)
+	e.int("rabbitmq_build_info", labels("rabbitmq_version", s.RabbitMQVersion, "prometheus_plugin_version", s.RabbitMQVersion,
+		"prometheus_client_version", s.Version, "erlang_version", runtime.Version(),
+		"product_name", "FireMQ", "product_version", s.Version), 1)
 }
 
-func (s *Server) writeChurn(e *exposition, p string) {
-	n := s.opt.Broker.Counters()
+func (s *Source) writeChurn(e *exposition, p string) {
+	n := s.Broker.Counters()
 	e.one(p+"connections_opened_total", "counter", "Total number of connections opened", int64(n.ConnectionsOpened.Load()))
 	e.one(p+"connections_closed_total", "counter", "Total number of connections closed or terminated", int64(n.ConnectionsClosed.Load()))
 	e.one(p+"channels_opened_total", "counter", "Total number of channels opened", int64(n.ChannelsOpened.Load()))
@@ -208,22 +73,22 @@ func (s *Server) writeChurn(e *exposition, p string) {
 	e.one(p+"queues_deleted_total", "counter", "Total number of queues deleted", int64(n.QueuesDeleted.Load()))
 }
 
-func (s *Server) writeNode(e *exposition, p string) {
-	m := s.machine()
-	e.one(p+"process_open_fds", "gauge", "Open file descriptors", int64(m.filesOpen))
-	e.one(p+"process_max_fds", "gauge", "Open file descriptors limit", int64(m.filesMax))
-	e.one(p+"process_open_tcp_sockets", "gauge", "Open TCP sockets", int64(s.opt.Broker.ConnectionCount()))
-	e.one(p+"process_max_tcp_sockets", "gauge", "Open TCP sockets limit", int64(m.filesMax))
-	e.one(p+"process_resident_memory_bytes", "gauge", "Memory used in bytes", int64(m.resident))
-	e.one(p+"resident_memory_limit_bytes", "gauge", "Memory high watermark in bytes", int64(m.memoryLimit))
-	e.one(p+"disk_space_available_bytes", "gauge", "Disk space available in bytes", int64(m.diskFree))
-	e.one(p+"disk_space_available_limit_bytes", "gauge", "Free disk space low watermark in bytes", int64(m.diskLimit))
+func (s *Source) writeNode(e *exposition, p string) {
+	m := s.Machine
+	e.one(p+"process_open_fds", "gauge", "Open file descriptors", int64(m.FilesOpen))
+	e.one(p+"process_max_fds", "gauge", "Open file descriptors limit", int64(m.FilesMax))
+	e.one(p+"process_open_tcp_sockets", "gauge", "Open TCP sockets", int64(s.Broker.ConnectionCount()))
+	e.one(p+"process_max_tcp_sockets", "gauge", "Open TCP sockets limit", int64(m.FilesMax))
+	e.one(p+"process_resident_memory_bytes", "gauge", "Memory used in bytes", int64(m.Resident))
+	e.one(p+"resident_memory_limit_bytes", "gauge", "Memory high watermark in bytes", int64(m.MemoryLimit))
+	e.one(p+"disk_space_available_bytes", "gauge", "Disk space available in bytes", int64(m.DiskFree))
+	e.one(p+"disk_space_available_limit_bytes", "gauge", "Free disk space low watermark in bytes", int64(m.DiskLimit))
 	e.family(p+"erlang_uptime_seconds", "gauge", "Node uptime")
-	e.float(p+"erlang_uptime_seconds", nil, time.Since(s.started).Seconds())
+	e.float(p+"erlang_uptime_seconds", nil, time.Since(s.Started).Seconds())
 	e.one(p+"erlang_processes_used", "gauge", "Erlang processes used", int64(runtime.NumGoroutine()))
 	// RabbitMQ has it as a gauge, which linters take for a part of a histogram.
 	e.one(p+"unreachable_cluster_peers_count", "untyped", "Number of peers in the cluster the current node cannot reach.", 0)
-	j, _ := s.opt.Broker.JournalStats() // 0 for a broker in memory
+	j, _ := s.Broker.JournalStats() // 0 for a broker in memory
 	e.one(p+"io_write_bytes_total", "counter", "Total number of I/O bytes written", j.Appended)
 	e.one(p+"io_sync_ops_total", "counter", "Total number of I/O sync operations", j.Syncs)
 	bit := func(b bool) int64 {
@@ -233,12 +98,12 @@ func (s *Server) writeNode(e *exposition, p string) {
 		return 0
 	}
 	e.one(p+"alarms_file_descriptor_limit", "untyped", "is 1 if file descriptor limit alarm is in effect", 0)
-	e.one(p+"alarms_free_disk_space_watermark", "untyped", "is 1 if free disk space watermark alarm is in effect", bit(m.diskAlarm))
-	e.one(p+"alarms_memory_used_watermark", "untyped", "is 1 if VM memory watermark alarm is in effect", bit(m.memoryAlarm))
+	e.one(p+"alarms_free_disk_space_watermark", "untyped", "is 1 if free disk space watermark alarm is in effect", bit(m.DiskAlarm))
+	e.one(p+"alarms_memory_used_watermark", "untyped", "is 1 if VM memory watermark alarm is in effect", bit(m.MemoryAlarm))
 }
 
-func (s *Server) writeLogins(e *exposition, p string) {
-	logins := s.opt.Broker.Logins()
+func (s *Source) writeLogins(e *exposition, p string) {
+	logins := s.Broker.Logins()
 	for _, f := range []struct {
 		name, help string
 		value      func(*broker.LoginAttempts) uint64
@@ -251,8 +116,8 @@ func (s *Server) writeLogins(e *exposition, p string) {
 			func(n *broker.LoginAttempts) uint64 { return n.Failed.Load() }},
 	} {
 		e.family(p+f.name, "counter", f.help)
-		for _, protocol := range sortedKeys(logins) {
-			e.int(p+f.name, labels("protocol", label(protocol)), int64(f.value(logins[protocol])))
+		for _, protocol := range slices.Sorted(maps.Keys(logins)) {
+			e.int(p+f.name, labels("protocol", stats.ProtocolLabel(protocol)), int64(f.value(logins[protocol])))
 		}
 	}
 }
@@ -265,8 +130,8 @@ func writeLoginSources(e *exposition, p string) {
 	e.family(p+"auth_attempts_detailed_failed_total", "counter", "Total number of failed authentication attempts with source info")
 }
 
-func (s *Server) writeTotals(e *exposition) {
-	t := s.opt.Broker.Objects()
+func (s *Source) writeTotals(e *exposition) {
+	t := s.Broker.Objects()
 	e.one("rabbitmq_connections", "gauge", "Connections currently open", int64(t.Connections))
 	e.one("rabbitmq_channels", "gauge", "Channels currently open", int64(t.Channels))
 	e.one("rabbitmq_consumers", "gauge", "Consumers currently connected", int64(t.Consumers))
@@ -306,9 +171,9 @@ var queueTypeLabels = [...]string{"rabbit_classic_queue", "rabbit_quorum_queue",
 // wires are the protocols that messages come by.
 var wires = [...]string{"AMQP 0-9-1", "FMQ1"}
 
-func (s *Server) writeGlobal(e *exposition) {
+func (s *Source) writeGlobal(e *exposition) {
 	const p = "rabbitmq_global_"
-	t := s.opt.Broker.Traffic()
+	t := s.Broker.Traffic()
 	of := func(wire string) *broker.MessageStats {
 		if n := t.Protocols[wire]; n != nil {
 			return n
@@ -318,7 +183,7 @@ func (s *Server) writeGlobal(e *exposition) {
 	for _, f := range byProtocol {
 		e.family(p+f.name, "counter", f.help)
 		for _, w := range wires {
-			e.int(p+f.name, labels("protocol", label(w)), int64(f.value(of(w))))
+			e.int(p+f.name, labels("protocol", stats.ProtocolLabel(w)), int64(f.value(of(w))))
 		}
 	}
 	for _, f := range []struct {
@@ -330,7 +195,7 @@ func (s *Server) writeGlobal(e *exposition) {
 	} {
 		e.family(p+f.name, "gauge", f.help)
 		for _, w := range wires {
-			e.int(p+f.name, labels("protocol", label(w)), int64(f.value[w]))
+			e.int(p+f.name, labels("protocol", stats.ProtocolLabel(w)), int64(f.value[w]))
 		}
 	}
 	for _, f := range byQueueType {
@@ -341,11 +206,11 @@ func (s *Server) writeGlobal(e *exposition) {
 				if i == 0 {
 					v = int64(f.value(of(w)))
 				}
-				e.int(p+f.name, labels("protocol", label(w), "queue_type", kind), v)
+				e.int(p+f.name, labels("protocol", stats.ProtocolLabel(w), "queue_type", kind), v)
 			}
 		}
 	}
-	dead, forwarded := &s.opt.Broker.Counters().Dead, int64(0)
+	dead, forwarded := &s.Broker.Counters().Dead, int64(0)
 	for _, f := range []struct {
 		name   string
 		reason queue.Reason
@@ -363,7 +228,7 @@ func (s *Server) writeGlobal(e *exposition) {
 			e.int(name, labels("queue_type", queueTypeLabels[1], "dead_letter_strategy", l), 0)
 		}
 		if f.reason != queue.MaxLen { // at-least-once excludes drop-head
-			n := int64(s.opt.Broker.Counters().DeadAtLeastOnce[f.reason].Load())
+			n := int64(s.Broker.Counters().DeadAtLeastOnce[f.reason].Load())
 			e.int(name, labels("queue_type", queueTypeLabels[1], "dead_letter_strategy", "at_least_once"), n)
 			forwarded += n
 		}
@@ -377,10 +242,10 @@ func (s *Server) writeGlobal(e *exposition) {
 		n, sum := of(w), uint64(0)
 		for i, le := range sizeLabels {
 			sum += n.Sizes[i]
-			e.int(size+"_bucket", labels("protocol", label(w), "le", le), int64(sum))
+			e.int(size+"_bucket", labels("protocol", stats.ProtocolLabel(w), "le", le), int64(sum))
 		}
-		e.int(size+"_count", labels("protocol", label(w)), int64(sum))
-		e.int(size+"_sum", labels("protocol", label(w)), int64(n.Bytes))
+		e.int(size+"_count", labels("protocol", stats.ProtocolLabel(w)), int64(sum))
+		e.int(size+"_sum", labels("protocol", stats.ProtocolLabel(w)), int64(n.Bytes))
 	}
 }
 
@@ -388,8 +253,8 @@ func (s *Server) writeGlobal(e *exposition) {
 var sizeLabels = [...]string{"100.0", "1000.0", "10000.0", "100000.0", "1e+06", "1e+07", "5e+07", "1e+08", "+Inf"}
 
 // writeOwn writes what RabbitMQ does not have.
-func (s *Server) writeOwn(e *exposition) {
-	if j, ok := s.opt.Broker.JournalStats(); ok {
+func (s *Source) writeOwn(e *exposition) {
+	if j, ok := s.Broker.JournalStats(); ok {
 		e.one("firemq_journal_segments", "gauge", "Files in the journal", int64(j.Segments))
 		e.one("firemq_journal_bytes", "gauge", "Disk taken by the journal's files", j.Bytes)
 		e.one("firemq_journal_live_records", "gauge", "Messages in the journal that are not settled", j.Live)
@@ -410,18 +275,18 @@ func (s *Server) writeOwn(e *exposition) {
 	}
 	s.writeNetwork(e)
 	writePool(e)
-	c := s.opt.Broker.Counters()
+	c := s.Broker.Counters()
 	const removed = "firemq_messages_removed_total"
 	e.family(removed, "counter", "Messages removed from queues, by reason")
-	for reason, n := range s.opt.Broker.Removed() {
+	for reason, n := range s.Broker.Removed() {
 		e.int(removed, labels("reason", broker.Removal(reason).String()), int64(n))
 	}
 	e.one("firemq_message_read_errors_total", "counter", "Deliveries postponed because the message could not be read from disk", int64(c.ReadErrors.Load()))
 	e.one("firemq_acknowledgement_timeouts_total", "counter", "Deliveries that were not acknowledged in time", int64(c.AckTimeouts.Load()))
 	e.one("firemq_firehose_messages_total", "counter", "Messages copied to amq.rabbitmq.trace", int64(c.Traced.Load()))
 	e.one("firemq_firehose_messages_dropped_total", "counter", "Messages of traced vhosts that were not copied because of an alarm", int64(c.TraceDropped.Load()))
-	if s.opt.Spans != nil {
-		x := s.opt.Spans()
+	if s.Spans != nil {
+		x := s.Spans()
 		e.one("firemq_trace_spans_exported_total", "counter", "Spans that the collector took", int64(x.Exported))
 		e.one("firemq_trace_spans_dropped_total", "counter", "Spans that were not exported: no room was left for them, or the collector did not take them", int64(x.Dropped))
 		e.one("firemq_trace_export_failures_total", "counter", "Requests to the collector that failed", int64(x.Failures))
@@ -441,11 +306,11 @@ func floats(bounds []int64) []float64 {
 	return list
 }
 
-func (s *Server) writeNetwork(e *exposition) {
-	if s.opt.Network == nil {
+func (s *Source) writeNetwork(e *exposition) {
+	if s.Network == nil {
 		return
 	}
-	n := s.opt.Network()
+	n := s.Network()
 	e.family("firemq_loop_turns_total", "counter", "Turns of event loops: a read that was given to its connection, or something else done for one")
 	for _, l := range n.Loops {
 		e.int("firemq_loop_turns_total", labels("loop", l.Name), int64(l.Turns))
@@ -483,9 +348,9 @@ func writePool(e *exposition) {
 }
 
 // writeCluster writes what exists, for the detailed registry.
-func (s *Server) writeCluster(e *exposition, g *registry) {
+func (s *Source) writeCluster(e *exposition, g *Registry) {
 	const p = "rabbitmq_cluster_"
-	vhosts := slices.DeleteFunc(s.opt.Broker.VHosts(), func(v string) bool { return !g.hasVHost(v) })
+	vhosts := slices.DeleteFunc(s.Broker.VHosts(), func(v string) bool { return !g.hasVHost(v) })
 	if g.has("vhost_status") {
 		e.family(p+"vhost_status", "gauge", "Whether a given vhost is running")
 		for _, v := range vhosts {
@@ -494,7 +359,7 @@ func (s *Server) writeCluster(e *exposition, g *registry) {
 	}
 	exchanges := func(write func(labels []byte, x *broker.ExchangeView)) {
 		for _, v := range vhosts {
-			for _, x := range s.opt.Broker.Exchanges(v) {
+			for _, x := range s.Broker.Exchanges(v) {
 				if x.Name != "" && x.Name != "amq.rabbitmq.trace" {
 					write(labels("vhost", v, "exchange", x.Name, "type", x.Type), &x)
 				}
@@ -508,29 +373,32 @@ func (s *Server) writeCluster(e *exposition, g *registry) {
 	if g.has("exchange_bindings") {
 		e.family(p+"exchange_bindings", "gauge", "Number of bindings for an exchange. This value is cluster-wide.")
 		exchanges(func(labels []byte, x *broker.ExchangeView) {
-			e.int(p+"exchange_bindings", labels, int64(len(s.opt.Broker.Bindings(x.VHost, broker.BindingFilter{Source: &x.Name}))))
+			e.int(p+"exchange_bindings", labels, int64(len(s.Broker.Bindings(x.VHost, broker.BindingFilter{Source: &x.Name}))))
 		})
 	}
 }
 
-func (s *Server) writeMemory(e *exposition) {
-	m := s.memory()
-	for _, k := range m.kinds() {
-		if k.metric != "" {
-			e.one("rabbitmq_memory_"+k.metric+"_bytes", "gauge", k.help, k.bytes)
+func (s *Source) writeMemory(e *exposition) {
+	m := stats.ReadMemory(s.Broker.Memory(), s.Machine)
+	for _, k := range m.Kinds() {
+		if k.Metric != "" {
+			e.one("rabbitmq_memory_"+k.Metric+"_bytes", "gauge", k.Help, k.Bytes)
 		}
 	}
 }
 
 // writeOwnMemory is the same accounting under FireMQ's names.
-func (s *Server) writeOwnMemory(e *exposition, queues broker.QueueMemory) {
-	m := s.memoryOf(s.opt.Broker.MemoryWith(queues))
+func (s *Source) writeOwnMemory(e *exposition, queues broker.QueueMemory) {
+	m := stats.ReadMemory(s.Broker.MemoryWith(queues), s.Machine)
 	e.family("firemq_memory_bytes", "gauge", "Resident memory by what it is used for")
-	for _, k := range [...]named{
+	for _, k := range [...]struct {
+		Name  string
+		Bytes int64
+	}{
 		{"messages", m.Messages}, {"sending", m.Sending}, {"receiving", m.Receiving}, {"index", m.Index}, {"queues", m.Queues},
 		{"topology", m.Topology}, {"connections", m.Connections}, {"channels", m.Channels}, {"journal", m.Journal},
-		{"program", m.program}, {"mapped", m.mapped}, {"stacks", m.stacks}, {"runtime", m.runtime}, {"unused", m.unused},
+		{"program", m.Program}, {"mapped", m.Mapped}, {"stacks", m.Stacks}, {"runtime", m.Runtime}, {"unused", m.Unused},
 	} {
-		e.int("firemq_memory_bytes", labels("kind", k.name), k.bytes)
+		e.int("firemq_memory_bytes", labels("kind", k.Name), k.Bytes)
 	}
 }

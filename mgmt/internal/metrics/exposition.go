@@ -1,4 +1,4 @@
-package mgmt
+package metrics
 
 import (
 	"bufio"
@@ -13,6 +13,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"github.com/firemq/firemq/journal"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
 // exposition writes families. Its buffer is handed on in pieces; beside it a scrape takes about 200 bytes a queue,
@@ -103,7 +104,7 @@ func (e *exposition) float(name string, labels []byte, v float64) {
 		e.buf = append(e.buf, "NaN\n"...)
 		return
 	}
-	e.buf = append(appendFloat(e.buf, v), '\n')
+	e.buf = append(jsonview.AppendFloat(e.buf, v), '\n')
 }
 
 // one is a family of one series.

@@ -1,4 +1,7 @@
-package mgmt
+// Package jsonview encodes API responses. Unlike encoding/json it writes only the requested columns,
+// sorts by a field that the client names, and encodes a long list one element at a time. Names
+// keep their bytes, even invalid UTF-8, so that a client can send them back.
+package jsonview
 
 import (
 	"cmp"
@@ -9,35 +12,30 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"unicode/utf8"
 
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// What the API answers is written by this file instead of encoding/json for three reasons: a list of
-// thousands is written field by field as the columns ask, it is sorted by a field that the client names,
-// and names keep bytes that are no UTF-8, so that a client can send them back.
+// Columns picks fields of objects, a tree by name. nil picks everything.
+type Columns map[string]Columns
 
-// columns picks fields of objects, a tree by name. nil picks everything.
-type columns map[string]columns
-
-// parseColumns reads "name,message_stats.publish".
-func parseColumns(s string) columns {
+// ParseColumns reads "name,message_stats.publish".
+func ParseColumns(s string) Columns {
 	if s == "" {
 		return nil
 	}
-	all := make(columns)
+	all := make(Columns)
 	for path := range strings.SplitSeq(s, ",") {
 		at := all
-		parts := strings.Split(path, ".")
-		for i, p := range parts {
+		names := strings.Split(path, ".")
+		for i, p := range names {
 			sub, known := at[p]
 			switch {
 			case known && sub == nil: // all of it already
-			case i == len(parts)-1:
+			case i == len(names)-1:
 				at[p] = nil
 			case !known:
-				sub = make(columns)
+				sub = make(Columns)
 				at[p] = sub
 			}
 			if at[p] == nil {
@@ -50,7 +48,7 @@ func parseColumns(s string) columns {
 }
 
 // pick says whether the field is wanted, and what of it.
-func (c columns) pick(name string) (sub columns, wanted bool) {
+func (c Columns) pick(name string) (sub Columns, wanted bool) {
 	if c == nil {
 		return nil, true
 	}
@@ -64,31 +62,31 @@ type field struct {
 	quoted    string // "name":
 	index     []int
 	omitEmpty bool
-	part      parts // that it belongs to
+	part      Parts // that it belongs to
 }
 
-// parts of an object are what a view of it can leave out, if no field of theirs is asked for, because they take longer than
+// Parts of an object are what a view of it can leave out, if no field of theirs is asked for, because they take longer than
 // all the rest. A field says so by its tag "part", with the name here.
-type parts uint8
+type Parts uint8
 
 const (
-	partRates      parts = 1 << iota // changes a second and samples, and counters that have them
-	partHead                         // what is known of the messages that leave next
-	partSettings                     // what a queue was declared with, policies, who consumes it
-	partProperties                   // of connections
-	partAddresses                    // of connections, and names made of them
-	allParts       = partRates | partHead | partSettings | partProperties | partAddresses
+	PartRates      Parts = 1 << iota // changes a second and samples, and counters that have them
+	PartHead                         // what is known of the messages that leave next
+	PartSettings                     // what a queue was declared with, policies, who consumes it
+	PartProperties                   // of connections
+	PartAddresses                    // of connections, and names made of them
+	AllParts       = PartRates | PartHead | PartSettings | PartProperties | PartAddresses
 )
 
-var partNames = map[string]parts{
-	"": 0, "rates": partRates, "head": partHead, "settings": partSettings, "properties": partProperties, "addresses": partAddresses,
+var partNames = map[string]Parts{
+	"": 0, "rates": PartRates, "head": PartHead, "settings": PartSettings, "properties": PartProperties, "addresses": PartAddresses,
 }
 
-// partsOf are those that the columns of a type need.
-func partsOf[T any](c columns) (need parts) {
+// PartsOf are those that the columns of a type need.
+func PartsOf[T any](c Columns) (need Parts) {
 	t := reflect.TypeFor[T]()
 	if c == nil || t.Kind() != reflect.Struct {
-		return allParts
+		return AllParts
 	}
 	for _, f := range fieldsOf(t) {
 		if _, wanted := c.pick(f.name); wanted {
@@ -116,7 +114,7 @@ func fieldsOf(t reflect.Type) []field {
 		}
 		part, known := partNames[f.Tag.Get("part")]
 		if !known {
-			panic("BUG: mgmt: " + name + " is of no part")
+			panic("BUG: jsonview: " + name + " is of no part")
 		}
 		list = append(list, field{name, string(appendText(nil, name)) + ":", f.Index, opts == "omitempty", part})
 	}
@@ -124,13 +122,13 @@ func fieldsOf(t reflect.Type) []field {
 	return list
 }
 
-// encode writes v as JSON behind dst: those fields of it that the columns pick, or of its elements if
+// Encode writes v as JSON behind dst: those fields of it that the columns pick, or of its elements if
 // it is a list.
-func encode(dst []byte, v any, c columns) []byte { return appendValue(dst, reflect.ValueOf(v), c) }
+func Encode(dst []byte, v any, c Columns) []byte { return appendValue(dst, reflect.ValueOf(v), c) }
 
-// encodeList writes what view makes of each item as a JSON array behind dst, one at a time: the views of a long list
+// EncodeList writes what view makes of each item as a JSON array behind dst, one at a time: the views of a long list
 // would take as much memory as its text.
-func encodeList[S, T any](dst []byte, list []S, view func(*S) T, c columns) []byte {
+func EncodeList[S, T any](dst []byte, list []S, view func(*S) T, c Columns) []byte {
 	const sample = 16
 	var shown T
 	v := reflect.ValueOf(&shown).Elem()
@@ -154,7 +152,7 @@ var (
 	bytesType = reflect.TypeFor[[]byte]()
 )
 
-func appendValue(dst []byte, v reflect.Value, c columns) []byte {
+func appendValue(dst []byte, v reflect.Value, c Columns) []byte {
 	switch v.Kind() {
 	case reflect.Invalid:
 		return append(dst, "null"...)
@@ -170,7 +168,7 @@ func appendValue(dst []byte, v reflect.Value, c columns) []byte {
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		return strconv.AppendUint(dst, v.Uint(), 10)
 	case reflect.Float32, reflect.Float64:
-		return appendFloat(dst, v.Float())
+		return AppendFloat(dst, v.Float())
 	case reflect.String:
 		if v.Type() == reflect.TypeFor[json.Number]() {
 			return append(dst, v.String()...)
@@ -198,10 +196,10 @@ func appendValue(dst []byte, v reflect.Value, c columns) []byte {
 		}
 		return append(dst, ']')
 	}
-	panic("BUG: mgmt: no JSON for " + v.Type().String())
+	panic("BUG: jsonview: no JSON for " + v.Type().String())
 }
 
-func appendStruct(dst []byte, v reflect.Value, c columns) []byte {
+func appendStruct(dst []byte, v reflect.Value, c Columns) []byte {
 	dst = append(dst, '{')
 	start := len(dst)
 	fields := fieldsOf(v.Type())
@@ -235,7 +233,7 @@ func isEmpty(v reflect.Value) bool {
 	return v.IsZero()
 }
 
-func appendMap(dst []byte, v reflect.Value, c columns) []byte {
+func appendMap(dst []byte, v reflect.Value, c Columns) []byte {
 	dst = append(dst, '{')
 	start := len(dst)
 	keys := make([]string, 0, v.Len())
@@ -259,7 +257,7 @@ func appendMap(dst []byte, v reflect.Value, c columns) []byte {
 }
 
 // appendStats writes counters as RabbitMQ does: "publish":7,"publish_details":{"rate":0.2}.
-func appendStats(dst []byte, stats api.Stats, c columns) []byte {
+func appendStats(dst []byte, stats api.Stats, c Columns) []byte {
 	dst = append(dst, '{')
 	start := len(dst)
 	for i := range stats {
@@ -282,8 +280,8 @@ func appendStats(dst []byte, stats api.Stats, c columns) []byte {
 	return append(dst, '}')
 }
 
-// appendFloat writes 0.0, 2.5 or 1e+21: with a point or an exponent, as a float of RabbitMQ's has.
-func appendFloat(dst []byte, f float64) []byte {
+// AppendFloat writes 0.0, 2.5 or 1e+21: with a point or an exponent, as a float of RabbitMQ's has.
+func AppendFloat(dst []byte, f float64) []byte {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		return append(dst, "null"...)
 	}
@@ -374,10 +372,10 @@ func fieldAt(t reflect.Type, path []string) (index []int, rest []string) {
 	return index, path
 }
 
-// sortBy gives the first items of a list as sorted by the field at path of what view makes of them, equals in the list's
+// SortBy gives the first items of a list as sorted by the field at path of what view makes of them, equals in the list's
 // order. A missing field counts as the least. A view has the parts that the field needs and is thrown away once its key is
 // read, and of the keys those stay that may be among the first: a page of a long list costs little more than its rows.
-func sortBy[S, T any](list []S, path string, reverse bool, first int, view func(*S, parts) T) []S {
+func SortBy[S, T any](list []S, path string, reverse bool, first int, view func(*S, Parts) T) []S {
 	type keyed struct {
 		key sortKey
 		at  int
@@ -390,7 +388,7 @@ func sortBy[S, T any](list []S, path string, reverse bool, first int, view func(
 		return cmp.Or(c, cmp.Compare(a.at, b.at))
 	}
 	names := strings.Split(path, ".")
-	need := partsOf[T](columns{names[0]: nil})
+	need := PartsOf[T](Columns{names[0]: nil})
 	index, names := fieldAt(reflect.TypeFor[T](), names)
 	var shown T
 	field := reflect.ValueOf(&shown).Elem()
@@ -454,4 +452,3 @@ func (k *sortKey) compare(o *sortKey) int {
 }
 
 // validText reports whether a payload can be shown as a JSON string.
-func validText(p []byte) bool { return utf8.Valid(p) }

@@ -1,4 +1,4 @@
-package mgmt
+package stats
 
 import (
 	"os"
@@ -7,26 +7,26 @@ import (
 	"syscall"
 )
 
-// readMachine asks the system. What it does not tell stays 0.
-func readMachine(dir string) (m machine) {
+// ReadMachine asks the system. What it does not tell stays 0.
+func ReadMachine(dir string) (m Machine) {
 	if p, err := os.ReadFile("/proc/self/statm"); err == nil {
 		if fields := strings.Fields(string(p)); len(fields) > 2 {
 			pages, _ := strconv.ParseUint(fields[1], 10, 64)
 			mapped, _ := strconv.ParseUint(fields[2], 10, 64)
-			m.resident, m.mapped = pages*uint64(os.Getpagesize()), mapped*uint64(os.Getpagesize())
+			m.Resident, m.Mapped = pages*uint64(os.Getpagesize()), mapped*uint64(os.Getpagesize())
 		}
 	}
-	m.filesOpen = openFiles()
+	m.FilesOpen = openFiles()
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil {
-		m.filesMax = int(min(files.Cur, 1<<31))
+		m.FilesMax = int(min(files.Cur, 1<<31))
 	}
 	if dir == "" {
 		dir = "."
 	}
 	var disk syscall.Statfs_t
 	if syscall.Statfs(dir, &disk) == nil {
-		m.diskFree = disk.Bavail * uint64(disk.Bsize)
+		m.DiskFree = disk.Bavail * uint64(disk.Bsize)
 	}
 	return m
 }

@@ -1,4 +1,4 @@
-package mgmt
+package metrics
 
 import (
 	"iter"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 // queueRow is what a scrape shows of one queue, and no more: thousands of them are read once for each family.
@@ -24,7 +25,7 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 	c := q.Counts()
 	r := queueRow{
 		ready: c.Ready, unacked: c.Unacked, delayed: c.Delayed, dlx: c.DeadLetters, persistent: c.Persistent, consumers: c.Consumers,
-		readyBytes: c.ReadyBytes, unackedBytes: c.UnackedBytes, persistentBytes: c.PersistentBytes, memory: queueMemory(&c),
+		readyBytes: c.ReadyBytes, unackedBytes: c.UnackedBytes, persistentBytes: c.PersistentBytes, memory: stats.QueueMemory(&c),
 		publish: c.Stats.Publish, duplicate: c.Stats.Duplicate, get: c.Stats.Get, getNoAck: c.Stats.GetNoAck, getEmpty: c.Stats.GetEmpty,
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
 	}
@@ -106,22 +107,22 @@ func (t *queueSums) add(q *queueRow) {
 }
 
 // readQueues reads every queue that the registry shows; their sums too, if it shows those.
-func (s *Server) readQueues(e *exposition, g *registry) (sums queueSums) {
+func (s *Source) readQueues(e *exposition, g *Registry) (sums queueSums) {
 	e.queues = e.queues[:0]
 	e.labels.reset()
 	sums.families = make([]int64, len(queueFamilies))
 	now := time.Now().UnixMilli()
-	for _, v := range s.opt.Broker.VHosts() {
+	for _, v := range s.Broker.VHosts() {
 		if !g.hasVHost(v) {
 			continue
 		}
-		for _, q := range s.opt.Broker.Queues(v) {
-			if g.queue == nil || g.queue.MatchString(q.Name()) {
+		for _, q := range s.Broker.Queues(v) {
+			if g.Queue == nil || g.Queue.MatchString(q.Name()) {
 				e.labels.add("vhost", v, "queue", q.Name())
 				row, memory := rowOf(q, now)
 				e.queues = append(e.queues, row)
 				sums.memory.Add(memory)
-				if !g.objects {
+				if !g.Objects {
 					sums.add(&e.queues[len(e.queues)-1]) // row would be on the heap
 				}
 			}
@@ -130,29 +131,29 @@ func (s *Server) readQueues(e *exposition, g *registry) (sums queueSums) {
 	return sums
 }
 
-func (s *Server) writeQueues(e *exposition, g *registry) {
-	if g.families != nil && !slices.ContainsFunc(queueFamilies, func(f queueFamily) bool { return g.has(f.family) }) {
+func (s *Source) writeQueues(e *exposition, g *Registry) {
+	if g.Families != nil && !slices.ContainsFunc(queueFamilies, func(f queueFamily) bool { return g.has(f.family) }) {
 		return
 	}
 	sums := s.readQueues(e, g)
-	if g.families == nil {
+	if g.Families == nil {
 		s.writeOwnMemory(e, sums.memory)
 	}
 	rows := e.queues
 	for i := range queueFamilies {
 		switch f := &queueFamilies[i]; {
 		case !g.has(f.family):
-		case g.objects:
-			writeRows(e, g.prefix+f.name, f.kind, f.help, rows, f.value)
+		case g.Objects:
+			writeRows(e, g.Prefix+f.name, f.kind, f.help, rows, f.value)
 		default:
-			e.one(g.prefix+f.name, f.kind, f.help, sums.families[i])
+			e.one(g.Prefix+f.name, f.kind, f.help, sums.families[i])
 		}
 	}
 	if g.has("queue_metrics") {
 		for _, f := range [...][2]string{{"queue_consumer_capacity", "Consumer capacity"}, {"queue_consumer_utilisation", "Same as consumer capacity"}} {
-			name := g.prefix + f[0]
+			name := g.Prefix + f[0]
 			e.family(name, "gauge", f[1])
-			if !g.objects {
+			if !g.Objects {
 				e.float(name, nil, sums.capacity)
 				continue
 			}
@@ -160,17 +161,17 @@ func (s *Server) writeQueues(e *exposition, g *registry) {
 				e.float(name, e.labels.of(i), rows[i].capacity())
 			}
 		}
-		name := g.prefix + "queue_head_message_timestamp"
+		name := g.Prefix + "queue_head_message_timestamp"
 		e.family(name, "gauge", "Timestamp of the first message in the queue, if any")
 		for i := range rows {
-			if g.objects {
+			if g.Objects {
 				e.float(name, e.labels.of(i), rows[i].head)
 			}
 		}
 	}
-	if g.objects && (g.has("queue_coarse_metrics") || g.has("queue_consumer_count") || g.has("queue_metrics")) {
+	if g.Objects && (g.has("queue_coarse_metrics") || g.has("queue_consumer_count") || g.has("queue_metrics")) {
 		const more = `,queue_type="rabbit_classic_queue",membership="leader"} 1` + "\n"
-		name := g.prefix + "queue_info"
+		name := g.Prefix + "queue_info"
 		e.family(name, "gauge", "A metric with a constant '1' value and labels that provide some queue details")
 		for i := range rows {
 			l := e.labels.of(i)
@@ -178,7 +179,7 @@ func (s *Server) writeQueues(e *exposition, g *registry) {
 			e.buf = append(e.buf[:len(e.buf)-1], more...)
 		}
 	}
-	if g.families == nil {
+	if g.Families == nil {
 		writeQueueSeries(e, g)
 	}
 }
@@ -220,11 +221,11 @@ var channelFamilies = []rowFamily[broker.ChannelView]{
 
 // writeFamilies writes the families of one kind of object. list gives the objects in order, for a registry that shows them one
 // by one, and each in any order, for sums; label adds the labels of one.
-func writeFamilies[T any](e *exposition, g *registry, families []rowFamily[T], list func() []T, each iter.Seq[*T], label func(*labelList, *T)) {
-	if g.families != nil && !slices.ContainsFunc(families, func(f rowFamily[T]) bool { return g.has(f.family) }) {
+func writeFamilies[T any](e *exposition, g *Registry, families []rowFamily[T], list func() []T, each iter.Seq[*T], label func(*labelList, *T)) {
+	if g.Families != nil && !slices.ContainsFunc(families, func(f rowFamily[T]) bool { return g.has(f.family) }) {
 		return
 	}
-	if !g.objects {
+	if !g.Objects {
 		sums := make([]int64, len(families))
 		for row := range each {
 			for i := range families {
@@ -232,7 +233,7 @@ func writeFamilies[T any](e *exposition, g *registry, families []rowFamily[T], l
 			}
 		}
 		for i := range families {
-			e.one(g.prefix+families[i].name, families[i].kind, families[i].help, sums[i])
+			e.one(g.Prefix+families[i].name, families[i].kind, families[i].help, sums[i])
 		}
 		return
 	}
@@ -243,15 +244,15 @@ func writeFamilies[T any](e *exposition, g *registry, families []rowFamily[T], l
 	}
 	for i := range families {
 		if f := &families[i]; g.has(f.family) {
-			writeRows(e, g.prefix+f.name, f.kind, f.help, rows, f.value)
+			writeRows(e, g.Prefix+f.name, f.kind, f.help, rows, f.value)
 		}
 	}
 }
 
-func (s *Server) writeChannels(e *exposition, g *registry) {
+func (s *Source) writeChannels(e *exposition, g *Registry) {
 	writeFamilies(e, g, channelFamilies, func() []broker.ChannelView {
-		return slices.DeleteFunc(s.opt.Broker.Channels(), func(c broker.ChannelView) bool { return !g.hasVHost(c.Connection.VHost) })
-	}, s.opt.Broker.EachChannel(), func(l *labelList, c *broker.ChannelView) { l.add("channel", channelName(c.Connection, c.Number)) })
+		return slices.DeleteFunc(s.Broker.Channels(), func(c broker.ChannelView) bool { return !g.hasVHost(c.Connection.VHost) })
+	}, s.Broker.EachChannel(), func(l *labelList, c *broker.ChannelView) { l.add("channel", stats.ChannelName(c.Connection, c.Number)) })
 }
 
 // connRow is one connection of a scrape.
@@ -269,28 +270,28 @@ var connectionFamilies = []rowFamily[connRow]{
 	{"connection_metrics", "connection_channels", "gauge", "Channels on a connection", func(c *connRow) int64 { return int64(c.Channels) }},
 }
 
-func (s *Server) writeConnections(e *exposition, g *registry) {
+func (s *Source) writeConnections(e *exposition, g *Registry) {
 	states := make(map[broker.ConnState]int64) // what keeps them from publishing
 	list := func() []connRow {
-		conns := s.opt.Broker.Connections()
+		conns := s.Broker.Connections()
 		rows := make([]connRow, len(conns))
 		for i, c := range conns {
 			states[c.State]++
-			rows[i] = connRow{c, octetsOf(c.ConnInfo)}
+			rows[i] = connRow{c, stats.OctetsOf(c.ConnInfo)}
 		}
 		return rows
 	}
 	each := func(yield func(*connRow) bool) {
 		var row connRow
-		for c := range s.opt.Broker.EachConnection() {
+		for c := range s.Broker.EachConnection() {
 			states[c.State]++
-			if row = (connRow{*c, octetsOf(c.ConnInfo)}); !yield(&row) {
+			if row = (connRow{*c, stats.OctetsOf(c.ConnInfo)}); !yield(&row) {
 				return
 			}
 		}
 	}
 	writeFamilies(e, g, connectionFamilies, list, each, func(l *labelList, c *connRow) { l.add("connection", c.Name) })
-	if g.families == nil {
+	if g.Families == nil {
 		e.family("firemq_connections", "gauge", "Connections by state")
 		for _, state := range [...]broker.ConnState{broker.StateRunning, broker.StateFlow, broker.StateBlocking, broker.StateBlocked} {
 			e.int("firemq_connections", labels("state", string(state)), states[state])
@@ -303,11 +304,11 @@ var exchangeFamilies = []rowFamily[broker.ExchangeView]{
 	{"exchange_metrics", "exchange_messages_routed_total", "counter", "Total number of messages that an exchange gave to queues", func(x *broker.ExchangeView) int64 { return int64(x.Stats.Out.Load()) }},
 }
 
-func (s *Server) writeExchanges(e *exposition, g *registry) {
+func (s *Source) writeExchanges(e *exposition, g *Registry) {
 	list := func() (all []broker.ExchangeView) {
-		for _, v := range s.opt.Broker.VHosts() {
+		for _, v := range s.Broker.VHosts() {
 			if g.hasVHost(v) {
-				all = append(all, s.opt.Broker.Exchanges(v)...)
+				all = append(all, s.Broker.Exchanges(v)...)
 			}
 		}
 		return all
