@@ -3,27 +3,9 @@ package server
 import (
 	"errors"
 	"fmt"
-	"net"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/loop"
 )
-
-// clientPort is one listener for clients.
-type clientPort struct {
-	name, flag, value string
-	secure            bool
-	h                 loop.Handler
-	bound             *net.Addr // nil in it: off
-}
-
-// bind listens for one kind of clients.
-func (s *Server) bind(l *clientPort, addr string) (net.Addr, error) {
-	if l.secure {
-		return s.loop.ListenTLS("tcp", addr, s.tls, l.h)
-	}
-	return s.loop.Listen("tcp", addr, l.h)
-}
 
 // Suspend closes the listeners of AMQP and of the FireMQ protocol, and with close the connections, whose clients
 // are told that the broker goes down. Queues, messages and the HTTP listener stay as they are. A client that is
@@ -57,12 +39,12 @@ func (s *Server) Resume() error {
 	}
 	for i := range s.listeners {
 		l := &s.listeners[i]
-		if *l.bound == nil {
+		if l.bound == nil {
 			continue
 		}
-		if _, err := s.bind(l, (*l.bound).String()); err != nil {
+		if _, err := s.bind(l, l.bound.String()); err != nil {
 			s.loop.Unlisten() // all or none
-			return bindError(l.name, l.flag, (*l.bound).String(), err)
+			return bindError(l.name, l.flag, l.bound.String(), err)
 		}
 	}
 	s.suspended.Store(false)

@@ -138,7 +138,7 @@ type Server struct {
 	control   sync.Mutex   // one change by Suspend, Resume or Shutdown at a time; a leaf
 	suspended atomic.Bool  // the listeners of clients are closed
 
-	amqp, fire, amqps, fires, httpAddr net.Addr
+	httpAddr net.Addr
 
 	fatal     chan struct{} // closed when nothing can be confirmed any more
 	fatalOnce sync.Once
@@ -295,34 +295,16 @@ func (s *Server) listen() error {
 	s.loop = l
 	s.limits.Store(s.limitsOf(&s.opt))
 	s.broker.SetLoginThrottle(!s.opt.NoLoginThrottle)
-	secure, err := s.secure()
-	if err != nil {
+	s.listeners = s.protocols()
+	if s.tls, err = s.secure(); err != nil {
 		return err
 	}
-	bind := func(name, flag, value string, listen func(addr string) (net.Addr, error)) (net.Addr, error) {
-		addr, ok := address(value)
-		if !ok {
-			return nil, nil
-		}
-		a, err := listen(addr)
-		if err != nil {
-			return nil, bindError(name, flag, addr, err)
-		}
-		return a, nil
-	}
-	amqpHandler := func(c *loop.Conn) loop.Session { return amqp.New(c, s.broker, s.limits.Load().amqp) }
-	fireHandler := func(c *loop.Conn) loop.Session { return fmq1.New(c, s.broker, s.limits.Load().fmq1) }
-	s.listeners = []clientPort{
-		{"AMQP", "--amqp", s.opt.AMQP, false, amqpHandler, &s.amqp},
-		{"AMQP over TLS", "--amqps", s.opt.AMQPS, true, amqpHandler, &s.amqps},
-		{"FireMQ protocol", "--fire", s.opt.Fire, false, fireHandler, &s.fire},
-		{"FireMQ protocol over TLS", "--fires", s.opt.Fires, true, fireHandler, &s.fires},
-	}
-	s.tls = secure
 	for i := range s.listeners {
-		on := &s.listeners[i]
-		if *on.bound, err = bind(on.name, on.flag, on.value, func(addr string) (net.Addr, error) { return s.bind(on, addr) }); err != nil {
-			return err
+		p := &s.listeners[i]
+		if addr, on := address(p.value); on {
+			if p.bound, err = s.bind(p, addr); err != nil {
+				return bindError(p.name, p.flag, addr, err)
+			}
 		}
 	}
 	if addr, ok := address(s.opt.HTTP); ok {
@@ -353,15 +335,11 @@ func (s *Server) ports() (list []mgmt.Listener) {
 	if s.suspended.Load() {
 		return nil
 	}
-	for _, l := range []struct {
-		protocol string
-		addr     net.Addr
-		secure   bool
-	}{{"amqp", s.amqp, false}, {"amqp/ssl", s.amqps, true}, {"fire", s.fire, false}, {"fire/ssl", s.fires, true}} {
-		if l.addr == nil {
+	for _, l := range s.listeners {
+		if l.bound == nil {
 			continue
 		}
-		m := mgmt.Listener{Protocol: l.protocol, Addr: l.addr, TLS: l.secure}
+		m := mgmt.Listener{Protocol: l.protocol, Addr: l.bound, TLS: l.secure}
 		if l.secure {
 			m.Certificate = s.certs.leaf
 		}
@@ -438,8 +416,8 @@ func (s *Server) Resources() Resources { return s.alarms.resources() }
 func (s *Server) secure() (*tls.Config, error) {
 	cert, key := s.opt.TLSCert, s.opt.TLSKey
 	if cert == "" && key == "" {
-		for _, l := range []struct{ flag, value string }{{"--amqps", s.opt.AMQPS}, {"--fires", s.opt.Fires}} {
-			if _, on := address(l.value); on {
+		for _, l := range s.listeners {
+			if _, on := address(l.value); on && l.secure {
 				return nil, fmt.Errorf("%s needs a certificate: give its files with --tls-cert and --tls-key", l.flag)
 			}
 		}
@@ -496,10 +474,10 @@ func bindError(name, flag, addr string, err error) error {
 
 // AMQPAddr, AMQPSAddr, FireAddr, FiresAddr and HTTPAddr are the bound addresses; nil when the listener is
 // off.
-func (s *Server) AMQPAddr() net.Addr  { return s.amqp }
-func (s *Server) AMQPSAddr() net.Addr { return s.amqps }
-func (s *Server) FireAddr() net.Addr  { return s.fire }
-func (s *Server) FiresAddr() net.Addr { return s.fires }
+func (s *Server) AMQPAddr() net.Addr  { return s.addr("--amqp") }
+func (s *Server) AMQPSAddr() net.Addr { return s.addr("--amqps") }
+func (s *Server) FireAddr() net.Addr  { return s.addr("--fire") }
+func (s *Server) FiresAddr() net.Addr { return s.addr("--fires") }
 func (s *Server) HTTPAddr() net.Addr  { return s.httpAddr }
 
 // Recovered says what the start found on disk.

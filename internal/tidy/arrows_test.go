@@ -49,10 +49,11 @@ var arrows = map[string][]string{
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
-	"session":      {"pool"},
-	"session/amqp": {"broker", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session"},
-	"session/fmq1": {"broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session"},
-	"loop":         {"internal/forwarded", "internal/websocket", "pool"},
+	"session":                 {"pool"},
+	"session/internal/driver": {"broker", "session"},
+	"session/amqp":            {"broker", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver"},
+	"session/fmq1":            {"broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
+	"loop":                    {"internal/forwarded", "internal/websocket", "pool"},
 
 	// What joins and shows them.
 	"mgmt/internal/httpd":    {},

@@ -281,7 +281,7 @@ func (ch *channel) raise(code uint16, text string, id amqp.MethodID) {
 		return
 	}
 	if ch.bc.Kept() {
-		ch.s.later(func() {
+		ch.s.peer.Later(func() {
 			if ch.bc != nil {
 				ch.raise(code, text, id)
 			}
@@ -316,7 +316,7 @@ func (ch *channel) answer(m amqp.Method) {
 	s := ch.s
 	s.scratch = m.AppendFrame(s.scratch[:0], ch.id)
 	if ch.bc.Answer(s.scratch) {
-		s.answered = true
+		s.peer.Replied()
 		return
 	}
 	s.stage(s.scratch)

@@ -19,12 +19,12 @@ package amqp
 import (
 	"errors"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // Options configure sessions. The zero value of a field is its documented default.
@@ -148,20 +148,9 @@ type Session struct {
 	scratch       []byte // encoded replies
 	rewritten     []byte // properties of a publish that are stored otherwise than they came
 	body          body   // of which a part was taken
-	kept          int    // bytes of a partial frame, as counted by Conn.Hold or Broker.HoldGuest
-	guest         int64  // what is held before connection.open, as counted by Broker.HoldGuest
-	answered      bool   // this turn staged answers, which a client may ask for faster than it reads
-	wait          wait   // for answers that are kept until the disk has what they promise
 
 	props []byte // scratch of a delivery that crosses protocols; guarded by the outbox's lock
 	peer  peer   // the broker's view of this connection
-
-	// Any goroutine. limit ends the connection that long after the first tick that saw it.
-	beat      atomic.Uint32 // heartbeat interval in s, 0: none
-	limit     atomic.Int64  // ns, 0: none
-	goodbye   atomic.Bool   // connection.close is staged: limit counts from when the client last took something
-	limitFrom atomic.Int64  // Unix ns of that tick, 0: not seen yet
-	quiet     atomic.Int64  // Unix ns until which reading was paused, so that silence is no fault
 }
 
 // directChannels is below which number channels are found by index instead of in a map.
@@ -172,8 +161,8 @@ const directChannels = 256
 func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 	s := &Session{out: o, b: b, opt: opt.withDefaults(), frameMax: preTuneFrameMax}
 	s.log = s.opt.Log
-	s.peer = peer{Outbox: o, s: s}
-	s.peer.reading.Of(o, uint32(broker.PauseAlarm), uint32(broker.PausePublish), s.opt.Pauses)
+	s.peer.s = s
+	s.peer.Init(o, b, &s.peer, false, s.opt.Pauses)
 	s.info = broker.ConnInfo{
 		Protocol: "AMQP 0-9-1",
 		Name:     o.RemoteAddr().String() + " -> " + o.LocalAddr().String(),
@@ -183,21 +172,14 @@ func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 
 		ChannelsMemory: channelsMemory,
 	}
-	if o, ok := o.(session.Counting); ok {
-		s.info.Octets = func() (n broker.Octets) {
-			n.Received, n.Sent, n.Reads, n.Writes = o.Octets()
-			return n
-		}
-	}
-	s.info.Paused = s.peer.Paused
-	s.setLimit(s.opt.HandshakeTimeout)
+	s.peer.SetDeadline(&driver.Deadline{After: s.opt.HandshakeTimeout})
 	return s
 }
 
 // OnData takes the whole frames of b and reports how many bytes those were, and how many the next
 // frame is known to need. Called by the connection's reader.
 func (s *Session) OnData(b []byte) (n, want int) {
-	if s.wait.bad != nil {
+	if s.peer.Discarding() {
 		return len(b), 0
 	}
 	if s.state == expectHeader {
@@ -208,22 +190,22 @@ func (s *Session) OnData(b []byte) (n, want int) {
 	if s.body.left > 0 {
 		whole := false
 		if n, whole = s.moreBody(b); !whole {
-			s.stopInFrame(amqp.FrameBody, n)
-			s.readHeld()
+			s.peer.Incomplete(driver.Content, n)
+			s.peer.EndRead(maxContent)
 			return n, lastOfBody
 		}
 	}
-	s.wait.newcomer = s.wait.newcomer || s.b.AlarmGraceOver()
+	s.peer.BeginRead()
 	k, want := s.frames(b[n:])
 	n += k
 	s.endTurn()
-	s.keep(len(b)-n, want)
-	s.pushBack()
-	if s.wait.on {
-		if s.wait.rest = len(b) - n; s.wait.rest > 0 {
-			s.wait.rest = max(s.wait.rest, want)
-		}
-		s.readHeld()
+	if e := s.peer.Buffer(len(b)-n, want); e != nil {
+		s.fail(codeOf(e.Kind), e.Text, 0)
+	}
+	if s.body.left > 0 {
+		s.peer.EndRead(maxContent) // a streamed frame cannot be deferred
+	} else {
+		s.peer.EndRead(want)
 	}
 	if s.state == closed {
 		return len(b), 0
@@ -239,22 +221,19 @@ func (s *Session) frames(b []byte) (n, want int) {
 			if k = s.partialBody(b[n:]); k > 0 {
 				return n + k, lastOfBody
 			}
-			if n < len(b) {
-				s.stopInFrame(b[n], 0)
+			if n < len(b) && b[n] != amqp.FrameMethod && b[n] != amqp.FrameHeartbeat {
+				s.peer.Incomplete(driver.Content, 0)
 			}
 			return n, amqp.Want(b[n:])
 		}
-		if k > 0 && (s.wait.on || err == nil && s.mustWait(f)) {
-			if err != nil || !isHeartbeat(f) {
-				s.hold(b[n : n+k])
-			}
+		if k > 0 && s.peer.Gated() && s.peer.Defer(s.classify(f, err), b[n:n+k]) {
 			n += k
 			continue
 		}
 		n += k
 		if err != nil {
 			s.frameError(err)
-			if s.wait.bad != nil {
+			if s.peer.Discarding() {
 				return len(b), 0
 			}
 			continue
@@ -262,50 +241,6 @@ func (s *Session) frames(b []byte) (n, want int) {
 		n += s.frame(f, b[n:])
 	}
 	return n, 0
-}
-
-// keep counts what is kept of a frame that is not whole: left bytes now, of want.
-func (s *Session) keep(left, want int) {
-	if left += left; left <= partialBytes {
-		left = 0 // as most often
-	}
-	n := min(left, want)
-	if n == s.kept || s.conn == nil && (s.state == closing || s.state == closed) {
-		return
-	}
-	if e := s.holdMore(int64(n - s.kept)); e != nil {
-		s.fail(codeOf(e.Kind), e.Text, 0)
-		return
-	}
-	s.kept = n
-}
-
-// holdMore counts n bytes more, or less, of what is unfinished.
-func (s *Session) holdMore(n int64) *broker.Error {
-	if s.conn != nil {
-		return s.conn.Hold(n)
-	}
-	return s.b.HoldGuest(&s.guest, n)
-}
-
-// pauseBacklog is this package's own reason to stop reading, beside the broker's: the client asks
-// for more answers than it reads.
-const pauseBacklog = broker.Reason(session.PauseBacklog)
-
-// pushBack stops reading a client that asks for answers, returns and confirms without reading them,
-// until it has read half of the outbox. Deliveries alone are no reason: the broker stops them by itself, and
-// acks must still be read. Pausing is undone here when its reason went away in between.
-func (s *Session) pushBack() {
-	if !s.answered {
-		return
-	}
-	s.answered = false
-	if s.state != closed && !s.out.Writable() {
-		s.peer.Pause(pauseBacklog)
-		if s.out.Writable() {
-			s.peer.Resume(pauseBacklog)
-		}
-	}
 }
 
 // frame carries out one frame. rest is what follows it; the frames of a complete publish
@@ -356,10 +291,8 @@ func (s *Session) unknownFrame(f amqp.Frame) {
 func (s *Session) frameError(err error) {
 	var e *amqp.FrameError
 	fatal := !errors.As(err, &e) || e.Fatal()
-	if fatal && s.waits() {
-		s.wait.bad = err
-		s.startWait()
-		s.readHeld()
+	if fatal && s.peer.Waiting() {
+		s.peer.Fatal(func() { s.frameError(err) })
 		return
 	}
 	if s.state == closing {
@@ -405,8 +338,8 @@ func (s *Session) endTurn() {
 // is about, 0 for none. Before the login it is silent: what is not trusted is not talked to. Answers
 // that are kept and frames that are held come first.
 func (s *Session) fail(code uint16, text string, id amqp.MethodID) {
-	if s.waits() {
-		s.later(func() { s.failNow(code, text, id) })
+	if s.peer.Waiting() {
+		s.peer.Later(func() { s.failNow(code, text, id) })
 		return
 	}
 	s.failNow(code, text, id)
@@ -436,20 +369,16 @@ func (s *Session) login() string {
 func (s *Session) sendClose(code uint16, text string, id amqp.MethodID) {
 	s.detach()
 	s.state = closing
-	s.beat.Store(0)
-	s.goodbye.Store(true)
-	s.setLimit(s.opt.CloseTimeout)
+	s.peer.SetDeadline(&driver.Deadline{After: s.opt.CloseTimeout, Max: 6 * s.opt.CloseTimeout})
 	s.send(0, &amqp.ConnectionClose{
 		ReplyCode: code, ReplyText: replyText(code, text), ClassID: id.Class(), MethodID: id.Method(),
 	})
-	s.peer.reading.Free() // the close-ok must be read
 }
 
 // detach ends the broker's side: what the turn collected is carried out, channels are closed, unacked
 // deliveries requeued, exclusive queues deleted. No Sink method is called afterwards.
 func (s *Session) detach() {
-	s.wait.drop()
-	s.b.HoldGuest(&s.guest, -s.guest)
+	s.peer.Detach()
 	for _, ch := range s.channels {
 		if ch != nil {
 			ch.dropContent()
@@ -468,7 +397,6 @@ func (s *Session) detach() {
 		}
 		s.conn.Quiesce()
 		s.conn, s.leaving = nil, s.conn
-		s.peer.conn.Store(nil)
 	}
 	s.channels, s.others, s.open = nil, nil, 0
 }
@@ -483,80 +411,20 @@ func (s *Session) finish() {
 func (s *Session) leave() {
 	s.detach()
 	s.state = closed
-	s.beat.Store(0)
-	s.setLimit(0)
+	s.peer.SetDeadline(nil)
 	if s.leaving != nil {
 		s.leaving.Close()
 		s.leaving = nil
 	}
 }
 
-// setLimit ends the connection in d from the next tick on, unless it is set again; 0: never.
-func (s *Session) setLimit(d time.Duration) {
-	s.limit.Store(int64(d))
-	s.limitFrom.Store(0)
-}
-
-// closeStretch is how many times CloseTimeout a client may take that reads slowly.
-const closeStretch = 6
-
-// progress is from when the client's time counts: the start, or in a goodbye what it last took.
-func (s *Session) progress(from int64) int64 {
-	if s.goodbye.Load() {
-		return max(from, s.out.LastWrite())
-	}
-	return from
-}
-
-var (
-	errTimeout   = errors.New("peer did not answer in time")
-	errHeartbeat = errors.New("missed heartbeats from client")
-)
-
 // OnTick sends and expects heartbeats, and ends a connection that outstays the time for its
 // handshake or for its close-ok. Any goroutine, about once a second.
-func (s *Session) OnTick(now int64) {
-	if limit := s.limit.Load(); limit > 0 {
-		if from := s.limitFrom.Load(); from == 0 {
-			s.limitFrom.CompareAndSwap(0, now)
-		} else if now-from >= closeStretch*limit || now-s.progress(from) >= limit {
-			s.out.Abort(errTimeout)
-			return
-		}
-	}
-	beat := int64(s.beat.Load()) * int64(time.Second)
-	if beat == 0 {
-		return
-	}
-	switch paused := broker.Reason(s.peer.reading.Stops()); {
-	case paused&^pauseBacklog != 0:
-		s.quiet.Store(now)
-	case paused != 0: // that it takes its answers is then its sign of life
-		s.quiet.Store(max(s.quiet.Load(), s.out.LastWrite()))
-	}
-	if now-max(s.out.LastRead(), s.quiet.Load()) > 2*beat+min(beat/4, int64(time.Second)) {
-		s.out.Abort(errHeartbeat)
-		return
-	}
-	// Ticks are coarse: a heartbeat that would be due shortly after this one is sent now. A client that
-	// has a full outbox to read needs none.
-	if now-s.out.LastWrite() >= beat/2-int64(100*time.Millisecond) && s.out.Writable() {
-		s.out.Lock()
-		s.out.Put(amqp.AppendHeartbeat(s.out.Tail(amqp.FrameOverhead)))
-		if s.out.Unlock() {
-			s.out.Flush()
-		}
-	}
-}
+func (s *Session) OnTick(now int64) { s.peer.Tick(now) }
 
 // OnDrained goes on reading a client that was behind with its answers, and lets the broker serve the consumers
 // again that were passed over. Any goroutine.
-func (s *Session) OnDrained() {
-	s.peer.Resume(pauseBacklog)
-	if c := s.peer.conn.Load(); c != nil {
-		c.Drained()
-	}
-}
+func (s *Session) OnDrained() { s.peer.Drained() }
 
 // OnClose is the connection's end, whoever caused it. Called once, by the connection's reader.
 func (s *Session) OnClose(err error) {
@@ -574,77 +442,8 @@ func (s *Session) send(channel uint16, m amqp.Method) {
 
 // stage copies whole frames into the outbox. By the reader, whose caller flushes.
 func (s *Session) stage(frames []byte) {
-	s.answered = true
+	s.peer.Replied()
 	s.out.Lock()
 	s.out.Put(append(s.out.Tail(len(frames)), frames...))
 	s.out.Unlock()
 }
-
-// peer is the connection as the broker sees it (broker.Peer). Any goroutine.
-type peer struct {
-	session.Outbox
-	s       *Session
-	reading session.Reading
-	conn    atomic.Pointer[broker.Conn]
-}
-
-// Pause has publishes wait, or stops reading the connection. A client that asked for it is told of an alarm.
-func (p *peer) Pause(r broker.Reason) {
-	was := p.reading.Pause(uint32(r))
-	if broker.Reason(was)&broker.PauseAlarm == 0 && r&broker.PauseAlarm != 0 && p.s.wantsBlocked {
-		m := amqp.ConnectionBlocked{Reason: []byte(lowOn(r))}
-		p.tell(m.AppendFrame(nil, 0))
-	}
-}
-
-// lowOn is RabbitMQ's text for an alarm.
-func lowOn(r broker.Reason) string {
-	switch r & broker.PauseAlarm {
-	case broker.PauseMemory:
-		return "low on memory"
-	case broker.PauseDisk:
-		return "low on disk"
-	}
-	return "low on disk & memory"
-}
-
-// Resume takes reasons of Pause back; the client is told when no alarm is left, and what waited is looked at.
-func (p *peer) Resume(r broker.Reason) {
-	was := broker.Reason(p.reading.Resume(uint32(r)))
-	if was&broker.PauseAlarm != 0 && was&^r&broker.PauseAlarm == 0 && p.s.wantsBlocked {
-		p.tell((&amqp.ConnectionUnblocked{}).AppendFrame(nil, 0))
-	}
-	if was&r&broker.PausePublish != 0 {
-		p.Answered()
-	}
-}
-
-// Careful has little of the connection read at once.
-func (p *peer) Careful(on bool) { p.reading.Careful(on) }
-
-// Paused is broker.ConnInfo.Paused.
-func (p *peer) Paused() (broker.Reason, int64) {
-	return broker.Reason(p.reading.Reasons()), p.reading.Last()
-}
-
-func (p *peer) tell(frame []byte) {
-	p.Lock()
-	p.Put(append(p.Tail(len(frame)), frame...))
-	if p.Unlock() {
-		p.Flush()
-	}
-}
-
-// Close ends the connection from the broker's side: connection.close with the reason.
-func (p *peer) Close(e *broker.Error) {
-	p.Do(func() {
-		s := p.s
-		if s.state == closing || s.state == closed {
-			return
-		}
-		s.log.Info("connection closed by the broker", "peer", s.info.Name, "user", s.login(), "vhost", s.info.VHost, "code", codeOf(e.Kind), "reason", e.Text)
-		s.sendClose(codeOf(e.Kind), e.Text, 0)
-	})
-}
-
-var _ broker.Peer = (*peer)(nil)

@@ -75,7 +75,7 @@ func (ch *channel) get(args []byte) {
 	if !ok {
 		return
 	}
-	ch.s.answered = true
+	ch.s.peer.Replied()
 	ok, e := ch.bc.Get(queue, m.NoAck, ch.sendGetOk)
 	if ch.ok(e, m.ID()) && !ok {
 		ch.reply(&amqp.BasicGetEmpty{})

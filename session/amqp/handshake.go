@@ -131,7 +131,7 @@ func (s *Session) startOk(args []byte) {
 	if !ok {
 		return
 	}
-	if e := s.holdMore(broker.PropertiesMemory(props)); e != nil {
+	if e := s.peer.Hold(broker.PropertiesMemory(props)); e != nil {
 		s.fail(codeOf(e.Kind), e.Text, m.ID())
 		return
 	}
@@ -268,20 +268,17 @@ func (s *Session) openVHost(args []byte) {
 	}
 	s.info.VHost = string(m.VirtualHost)
 	s.info.Mechanism, s.info.FrameMax, s.info.ChannelMax, s.info.Heartbeat = s.mechanism, s.frameMax, s.channelMax, s.heartbeat
-	s.b.HoldGuest(&s.guest, -s.guest)
-	s.kept = 0
-	conn, e := s.b.Connect(s.user, &s.peer, &s.info)
+	conn, e := s.peer.Connect(s.user, &s.peer, &s.info)
 	if e != nil {
 		s.fail(codeOf(e.Kind), e.Text, m.ID())
 		return
 	}
 	s.conn = conn
-	s.peer.conn.Store(conn)
-	s.wait.newcomer = conn.Newcomer()
 	s.state = running
-	s.setLimit(0)
-	s.quiet.Store(0)
-	s.beat.Store(uint32(s.heartbeat))
+	s.peer.SetDeadline(nil)
+	// Ticks are coarse, so heartbeats are sent slightly early and expected slightly late.
+	beat := time.Duration(s.heartbeat) * time.Second
+	s.peer.SetHeartbeat(beat/2-100*time.Millisecond, 2*beat+min(beat/4, time.Second))
 	s.log.Info("connection open", "peer", s.info.Name, "user", s.user.Name(), "vhost", s.info.VHost)
 	s.send(0, &amqp.ConnectionOpenOk{})
 }

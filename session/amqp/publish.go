@@ -185,7 +185,7 @@ func (ch *channel) publish(m *message.Message, mandatory bool, l *letter) {
 		p.UserID, p.Fault, p.Keys = l.userID, l.fault, l.keys
 	}
 	if mandatory || ch.confirms {
-		ch.s.answered = true
+		ch.s.peer.Replied()
 	}
 	if ch.confirms {
 		ch.seq++
@@ -334,7 +334,7 @@ type body struct {
 // partialBody takes what is there of a body frame whose end is not, so that long bodies are copied once,
 // into their message. It returns the length taken, 0: none.
 func (s *Session) partialBody(b []byte) int {
-	if s.state != running || len(b) < partialBytes || s.wait.on || s.conn.Rests() || s.stopped() && !s.conn.MayFinish(len(b)) {
+	if s.state != running || len(b) < partialBytes || !s.peer.MayStream(len(b)) {
 		return 0
 	}
 	id, size, part, ok := amqp.CutBodyHead(b, s.frameMax)

@@ -17,6 +17,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/amqp/text"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // Wherever the input is cut, the answers are the same, but for how confirms are gathered and how
@@ -306,7 +307,7 @@ func TestAnswersAreBounded(t *testing.T) {
 func TestPausedConnectionsAreNotDroppedForSilence(t *testing.T) {
 	c := openChannel(t, newBroker(t), Options{})
 	c.s.peer.Pause(broker.PauseJournal)
-	c.send("1 basic.publish", fmt.Sprint("1 header size=", heldMost), fmt.Sprintf("1 body %q", strings.Repeat("x", heldMost)))
+	c.send("1 basic.publish", fmt.Sprint("1 header size=", driver.MaxDeferred), fmt.Sprintf("1 body %q", strings.Repeat("x", driver.MaxDeferred)))
 	c.tick(1000)
 	if c.out.closed || c.out.paused == 0 {
 		t.Fatal("dropped while it was not read")
@@ -318,7 +319,7 @@ func TestPausedConnectionsAreNotDroppedForSilence(t *testing.T) {
 		t.Fatal("dropped before it could say something")
 	}
 	c.tick(2)
-	if !errors.Is(c.out.aborted, errHeartbeat) {
+	if !errors.Is(c.out.aborted, driver.ErrHeartbeat) {
 		t.Fatalf("after two intervals of silence: %v", c.out.aborted)
 	}
 }
@@ -341,7 +342,7 @@ func TestClientThatTakesNoAnswersIsDropped(t *testing.T) {
 	for range 4 {
 		c.tick(100)
 	}
-	if !errors.Is(c.out.aborted, errHeartbeat) {
+	if !errors.Is(c.out.aborted, driver.ErrHeartbeat) {
 		t.Fatalf("after a long time without a sign of life: %v", c.out.aborted)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // half begins a message of size bytes on channel 1 and sends so many of them.
@@ -152,8 +153,8 @@ func TestPublishesWait(t *testing.T) {
 			if want := []string{`1 queue.purge-ok message-count=1`, `1 basic.ack delivery-tag=1`, `1 basic.ack delivery-tag=2`, `1 basic.get-ok delivery-tag=1 routing-key="q"`, `1 header size=0`}; !same(got, want) {
 				t.Fatalf("got %s", list(got))
 			}
-			if c.out.paused != 0 || c.out.little || c.s.wait.held != nil {
-				t.Errorf("reads little %t, paused for %b, %d bytes are held", c.out.little, c.out.paused, len(c.s.wait.held))
+			if c.out.paused != 0 || c.out.little || c.deferred() != 0 {
+				t.Errorf("reads little %t, paused for %b, %d bytes are held", c.out.little, c.out.paused, c.deferred())
 			}
 		})
 	}
@@ -180,14 +181,14 @@ func TestHeldFramesAreBounded(t *testing.T) {
 			c.send(`1 queue.declare queue="q"`)
 			c.s.peer.Pause(broker.PauseJournal)
 			c.send(`1 basic.publish routing-key="q"`, `1 header size=0`)
-			for range 4 * heldMost / amqp.FrameOverhead {
+			for range 4 * driver.MaxDeferred / amqp.FrameOverhead {
 				c.send(`0 heartbeat`)
 			}
 			if c.out.paused != 0 {
-				t.Fatalf("paused for %x, %d bytes are held", c.out.paused, len(c.s.wait.held))
+				t.Fatalf("paused for %x, %d bytes are held", c.out.paused, c.deferred())
 			}
 			more(c)
-			if n := len(c.s.wait.held) + len(c.carry); c.out.paused == 0 || n > heldMost+littleRead {
+			if n := c.deferred() + len(c.carry); c.out.paused == 0 || n > driver.MaxDeferred+littleRead {
 				t.Fatalf("paused for %x, %d bytes are held", c.out.paused, n)
 			}
 			for range 3 { // somebody says that it should look again
@@ -200,8 +201,8 @@ func TestHeldFramesAreBounded(t *testing.T) {
 			c.got()
 			c.s.peer.Resume(broker.PauseJournal)
 			c.runTasks()
-			if c.out.paused != 0 || c.s.wait.held != nil {
-				t.Errorf("paused for %x, %d bytes are held", c.out.paused, len(c.s.wait.held))
+			if c.out.paused != 0 || c.deferred() != 0 {
+				t.Errorf("paused for %x, %d bytes are held", c.out.paused, c.deferred())
 			}
 			switch got := c.got(); {
 			case name == "frames" && (len(got) < 200 || got[0] != `1 basic.qos-ok`):
@@ -226,8 +227,8 @@ func TestSilenceBehindAHeldPublish(t *testing.T) {
 	}{
 		"silent":           {false, 0, true},
 		"alive":            {true, 0, false},
-		"nothing is read":  {false, 2 * heldMost, false},
-		"silent, and more": {false, heldMost / 2, true},
+		"nothing is read":  {false, 2 * driver.MaxDeferred, false},
+		"silent, and more": {false, driver.MaxDeferred / 2, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBroker(t)
@@ -246,7 +247,7 @@ func TestSilenceBehindAHeldPublish(t *testing.T) {
 					x.send(`0 heartbeat`)
 				}
 			}
-			if dead := x.out.aborted == errHeartbeat; dead != c.dead || !c.dead && x.out.closed {
+			if dead := x.out.aborted == driver.ErrHeartbeat; dead != c.dead || !c.dead && x.out.closed {
 				t.Fatalf("dead %t, ended by %v", dead, x.out.aborted)
 			}
 			if c.dead {
@@ -415,4 +416,9 @@ func TestClosingEndsInTime(t *testing.T) {
 			t.Errorf("reads %t: %v after %d s, want %d", reads, c.out.aborted, seconds, want)
 		}
 	}
+}
+
+func (c *client) deferred() int {
+	n, _ := c.s.peer.Buffered()
+	return n
 }

@@ -108,7 +108,7 @@ func (s *Session) getOne(f wire.Frame) {
 		}
 		s.fail(m.RID, misfit(s.get.tooLarge, s.opt.MaxFrame))
 	default:
-		s.answered.Store(true)
+		s.peer.Replied()
 	}
 }
 

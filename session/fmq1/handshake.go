@@ -61,30 +61,21 @@ func (s *Session) hello(f wire.Frame) {
 	s.user, s.vhost = session.Clip(m.Auth.User), session.Clip(m.VHost) // who is refused is named, too
 	info := &broker.ConnInfo{
 		Protocol: "FMQ1", Name: name(s.o), VHost: m.VHost, Remote: s.o.RemoteAddr(), Local: s.o.LocalAddr(), Properties: client,
-		AlarmsAtOnce: true, Memory: sessionMemory, Paused: s.isPaused,
+		Memory: sessionMemory,
 	}
 	info.Mechanism, info.FrameMax, info.ChannelMax = "PLAIN", s.opt.MaxFrame, 1
 	info.Heartbeat = uint16(min(negotiate(m.Heartbeat, s.opt.Heartbeat), 1<<16-1))
-	if o, ok := s.o.(session.Counting); ok {
-		info.Octets = func() (n broker.Octets) {
-			n.Received, n.Sent, n.Reads, n.Writes = o.Octets()
-			return n
-		}
-	}
 	user, e := s.b.Login(m.Auth.User, m.Auth.Pass, info)
 	if e != nil {
 		s.refuseLogin(e)
 		return
 	}
-	s.b.HoldGuest(&s.guest, -s.guest)
-	s.kept = 0
-	conn, e := s.b.Connect(user, (*peer)(s), info)
+	conn, e := s.peer.Connect(user, &s.peer, info)
 	if e != nil {
 		s.fatal(0, refused(e))
 		return
 	}
 	s.conn.Store(conn)
-	s.wait.newcomer = conn.Newcomer()
 	s.user, s.vhost = user.Name(), m.VHost
 	if s.ch, e = conn.Open(1, (*sink)(s)); e != nil {
 		s.fatal(0, refused(e))
@@ -110,7 +101,7 @@ func (s *Session) refuseLogin(e *broker.Error) {
 		return
 	}
 	s.state = atRefusal
-	s.deadline.Store(s.opt.Now() + int64(broker.LoginPause))
+	s.setDeadline(broker.LoginPause)
 }
 
 // negotiate gives the heartbeat interval in seconds: the smaller of the two, none when the client
@@ -123,9 +114,9 @@ func negotiate(client uint32, server time.Duration) uint32 {
 }
 
 func (s *Session) welcome(id string, heartbeat uint32, caps []string) {
-	s.deadline.Store(0)
-	s.alive.Store(s.opt.Now())
-	s.heartbeat.Store(int64(heartbeat) * int64(time.Second))
+	s.peer.SetDeadline(nil)
+	beat := time.Duration(heartbeat) * time.Second
+	s.peer.SetHeartbeat(beat/2, 2*beat)
 	s.state = open
 	m := wire.Welcome{
 		Ver: wire.Version, Server: wire.Server{Name: "firemq", Version: s.opt.Version}, ConnID: id,
@@ -134,7 +125,7 @@ func (s *Session) welcome(id string, heartbeat uint32, caps []string) {
 	s.o.Lock()
 	s.o.Put(wire.Append(s.o.Tail(wire.Overhead+m.Msgsize()), wire.OpWelcome, &m))
 	s.welcomed = true
-	if s.alarm.Load() != 0 {
+	if s.peer.Alarmed() {
 		s.stageFlow(true)
 	}
 	s.unlock()

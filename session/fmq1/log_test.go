@@ -45,7 +45,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 	lines(`level=WARN msg="publish refused" ` + addr + "user=guest vhost=/ code=404")
 	p = wire.Publish{Seq: 2, Key: []byte("nowhere")}
 	l.feed(wire.End(p.AppendTo(wire.Begin(nil, wire.OpPublish)), 0, 0))
-	(*peer)(l.s).Close(&broker.Error{Kind: broker.ConnectionForced, Text: "enough"})
+	l.s.peer.Close(&broker.Error{Kind: broker.ConnectionForced, Text: "enough"})
 	l.o.run()
 	lines(`level=INFO msg="connection closed by the broker" ` + addr + `user=guest vhost=/ code=320 reason="CONNECTION_FORCED - enough"`)
 

@@ -5,17 +5,18 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
-// peer is the session as broker.Peer. Any goroutine. Pause and Resume take the outbox and so must be
-// called without it.
-type peer Session
-
-func (p *peer) Lock() { p.o.Lock() }
+// peer is the connection's driver together with its driver.Protocol.
+type peer struct {
+	driver.Driver
+	s *Session
+}
 
 // Unlock stages the confirms that came due under the lock, so that a batch of them is one frame.
 func (p *peer) Unlock() bool {
-	s := (*Session)(p)
+	s := p.s
 	if !s.quiet {
 		s.stageUpto()
 	}
@@ -31,40 +32,47 @@ func (p *peer) Unlock() bool {
 	return flush
 }
 
-func (p *peer) Flush()         { p.o.Flush() }
-func (p *peer) Writable() bool { return p.o.Writable() }
+func (p *peer) AckTimeout(*broker.Channel) { p.s.late() }
+func (p *peer) Shutdown(e *broker.Error)   { p.s.shut(e) }
+func (p *peer) Blocked(r broker.Reason)    { p.s.flow(r != 0) }
+func (p *peer) Expired()                   { p.Do(p.s.overdue) }
 
-// Pause has publishes wait, or stops reading; for an alarm the client is asked to stop publishing first, and
-// its publishes wait once it does so nevertheless.
-func (p *peer) Pause(r broker.Reason) {
-	s := (*Session)(p)
-	if a := r & broker.PauseAlarm; a != 0 && s.alarm.Or(uint32(a)) == 0 {
-		s.flow(true)
+func (p *peer) Replay(frames []byte) {
+	p.s.inTurn = true
+	p.s.read(frames)
+}
+
+func (p *peer) EndTurn() {
+	if p.s.endTurn(); p.s.throttle {
+		p.Throttle()
 	}
-	if r &^= broker.PauseAlarm; r != 0 {
-		s.pause(r)
+	p.s.inTurn, p.s.throttle = false, false
+}
+
+func (p *peer) Heartbeat() {
+	if p.Lock(); !p.s.quiet {
+		p.Put(wire.AppendEmpty(p.Tail(wire.Overhead), wire.OpPing))
+	}
+	if p.Unlock() {
+		p.Flush()
 	}
 }
 
-func (p *peer) Careful(on bool) { (*Session)(p).reading.Careful(on) }
-
-func (p *peer) Resume(r broker.Reason) {
-	s := (*Session)(p)
-	if a := r & broker.PauseAlarm; a != 0 {
-		if was := s.alarm.And(^uint32(a)); was != 0 && was&^uint32(a) == 0 {
-			s.flow(false)
-			s.resume(pauseThrottle)
+func (s *Session) classify(op wire.Op) driver.Class {
+	switch op {
+	case wire.OpPublish:
+		return driver.Publish
+	case wire.OpPing, wire.OpPong:
+		return driver.Heartbeat
+	case wire.OpAck, wire.OpNack, wire.OpCredit:
+		return driver.Pipelined
+	case wire.OpDeclareExchange, wire.OpDeleteExchange, wire.OpDeclareQueue, wire.OpDeleteQueue, wire.OpPurgeQueue,
+		wire.OpBind, wire.OpUnbind:
+		if s.ch != nil && !s.ch.Full() {
+			return driver.Pipelined
 		}
 	}
-	if r &^= broker.PauseAlarm; r != 0 {
-		s.resume(r)
-	}
-	p.Answered()
-}
-
-func (p *peer) Close(e *broker.Error) {
-	s := (*Session)(p)
-	s.o.Do(func() { s.shut(e) })
+	return driver.Barrier
 }
 
 // flow tells the client of an alarm, once it is welcome.
@@ -171,7 +179,7 @@ var noRoute = []byte("NO_ROUTE")
 
 func (k *sink) Return(seq uint64, m *message.Message) {
 	s := (*Session)(k)
-	s.answered.Store(true)
+	s.peer.Replied()
 	props, headers := wire.Split(s.stored(m, 0))
 	h := wire.Return{Seq: seq, Code: wire.NoRoute, Msg: noRoute, Exchange: m.Exchange(), Key: m.Key(), Props: props, Headers: headers}
 	b := s.begin(wire.Overhead+len(h.Exchange)+len(h.Key)+len(props)+len(headers), m, wire.OpReturn)

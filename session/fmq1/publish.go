@@ -28,7 +28,7 @@ var noMaps = []byte{0x80, 0x80}
 // publish hands one message to the broker. Its confirm comes through sink; a refusal by the broker or a
 // malformed header is answered here, with a confirm when the client wanted one.
 func (s *Session) publish(f wire.Frame) {
-	if s.alarm.Load() != 0 {
+	if s.peer.Alarmed() {
 		s.throttle = true
 	}
 	p := &s.pub
@@ -145,6 +145,7 @@ func (s *Session) inSequence(seq uint64) bool {
 		return false
 	}
 	s.lastSeq = seq
+	s.peer.Replied() // with a confirm
 	return true
 }
 
@@ -155,7 +156,7 @@ func (s *Session) refuse(seq uint64, f fault) {
 		return
 	}
 	s.log(slog.LevelWarn, "publish refused", f)
-	s.answered.Store(true)
+	s.peer.Replied()
 	s.o.Lock()
 	s.stageNack(seq, f)
 	s.unlock()

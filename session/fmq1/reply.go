@@ -69,7 +69,7 @@ func (s *Session) unlock() {
 
 // reply answers a request.
 func (s *Session) reply(ok wire.OK) {
-	s.answered.Store(true)
+	s.peer.Replied()
 	s.stage(wire.OpOK, &ok)
 }
 
@@ -89,14 +89,14 @@ func (s *Session) fail(rid uint64, f fault) {
 		s.inOrder(wire.OpError, &e)
 		return
 	}
-	s.answered.Store(true)
+	s.peer.Replied()
 	s.stage(wire.OpError, &e)
 }
 
 // inOrder stages an answer, or has the broker keep it: until the disk has what it promises, or behind
 // another one that is kept.
 func (s *Session) inOrder(op wire.Op, m wire.Header) {
-	s.answered.Store(true)
+	s.peer.Replied()
 	s.frameBuf = wire.Append(s.frameBuf[:0], op, m)
 	if !s.ch.Answer(s.frameBuf) {
 		s.o.Lock()
@@ -127,13 +127,11 @@ func (s *Session) failed(rid uint64, e *broker.Error) bool {
 // fatal tells the client why and ends the connection, after the answers that are kept and the frames that are
 // held. What comes behind it is dropped.
 func (s *Session) fatal(rid uint64, f fault) {
-	if s.state == ended || s.wait.fault != nil {
+	if s.state == ended || s.peer.Discarding() {
 		return
 	}
-	if s.waits() {
-		s.wait.fault, s.wait.rid = &f, rid
-		s.startWait()
-		s.readHeld()
+	if s.peer.Waiting() {
+		s.peer.Fatal(func() { s.fatal(rid, f) })
 		return
 	}
 	s.log(slog.LevelWarn, "connection error", f)

@@ -18,6 +18,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // Options configure a Session; the zero value is a server with the documented defaults.
@@ -60,13 +61,6 @@ const (
 	largeFrame = 64 << 10
 )
 
-// pauseBacklog is this package's own reason to stop reading, beside the broker's: the client asks
-// for more answers than it reads.
-const pauseBacklog = broker.Reason(session.PauseBacklog)
-
-// pauseThrottle is a reason for publishes to wait: the client publishes although it was asked not to.
-const pauseThrottle = broker.Reason(session.PauseThrottle)
-
 // state is where the connection is in its life.
 type state uint8
 
@@ -87,11 +81,9 @@ type Session struct {
 
 	// Owned by the connection's reader.
 	state    state
-	inTurn   bool  // OnData is running: the transport flushes after it
-	settling bool  // acks or nacks may be collected in the channel
-	throttle bool  // this turn published during an alarm
-	kept     int   // bytes of a partial frame, as counted by Conn.Hold or Broker.HoldGuest
-	guest    int64 // what is held before welcome, as counted by Broker.HoldGuest
+	inTurn   bool // OnData is running: the transport flushes after it
+	settling bool // acks or nacks may be collected in the channel
+	throttle bool // this turn published during an alarm
 	ch       *broker.Channel
 	user     string
 	vhost    string
@@ -105,7 +97,6 @@ type Session struct {
 	get      getting
 	sendGet  func(*broker.Delivery, int)
 	frameBuf []byte // an answer
-	wait     wait   // for answers that are kept until the disk has what they promise
 
 	// Guarded by the outbox.
 	upto      uint64   // every publish up to this one is confirmed or refused
@@ -116,13 +107,8 @@ type Session struct {
 	quiet     bool     // the connection is ending: no pings and flows any more
 
 	// Any goroutine.
-	conn      atomic.Pointer[broker.Conn]
-	answered  atomic.Bool // this turn staged answers, which a client may ask for faster than it reads
-	reading   session.Reading
-	alarm     atomic.Uint32 // reasons for which publishers should stop
-	heartbeat atomic.Int64  // negotiated interval in ns, 0: none
-	alive     atomic.Int64  // Unix ns when the peer last had an excuse for silence
-	deadline  atomic.Int64  // Unix ns by which the handshake or close must be over, 0: none
+	conn atomic.Pointer[broker.Conn]
+	peer peer
 }
 
 // New makes the session of a connection whose sending side is o. The transport then calls OnData and
@@ -150,72 +136,37 @@ func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 		opt.Now = func() int64 { return time.Now().UnixNano() }
 	}
 	s := &Session{o: o, b: b, opt: opt, subs: map[uint64]*broker.Consumer{}}
-	s.reading.Of(o, uint32(broker.PauseAlarm|pauseThrottle), uint32(broker.PausePublish|pauseThrottle), s.opt.Pauses)
+	s.peer.s = s
+	s.peer.Init(o, b, &s.peer, true, opt.Pauses)
 	if opt.Framed {
 		s.state = atHello
 	}
 	s.sendGet = s.stageGet
-	s.deadline.Store(opt.Now() + int64(opt.HandshakeTimeout))
+	s.setDeadline(opt.HandshakeTimeout)
 	return s
 }
 
 // OnData takes received bytes; see loop.Session.
-func (s *Session) OnData(b []byte) (n, want int) { return s.take(b, true) }
-
-// take is OnData, also for frames that were held: what is kept behind those stays as it is.
-func (s *Session) take(b []byte, fresh bool) (n, want int) {
-	s.inTurn, s.throttle = true, false
-	s.wait.newcomer = s.wait.newcomer || s.b.AlarmGraceOver()
-	seq := s.lastSeq
-	n, want = s.read(b)
-	// What comes of a large frame is looked at on its way, so that it is counted.
-	want = min(want, max(2*(len(b)-n), largeFrame))
-	s.endTurn()
-	if fresh {
-		s.keep(len(b)-n, want)
+func (s *Session) OnData(b []byte) (n, want int) {
+	s.inTurn = true
+	s.peer.BeginRead()
+	n, size := s.read(b)
+	// A large frame is revisited whenever its buffer doubles, so that the memory is accounted for.
+	want = min(size, max(2*(len(b)-n), largeFrame))
+	s.throttle = s.throttle || want > 2*largeFrame && s.peer.Alarmed()
+	s.peer.EndTurn()
+	if e := s.peer.Buffer(len(b)-n, want); e != nil {
+		s.fatal(0, refused(e))
 	}
-	s.inTurn = false
-	if s.lastSeq != seq { // confirms are answers too
-		s.answered.Store(true)
-	}
-	s.pushBack()
-	if fresh && s.wait.on {
-		if s.wait.rest = len(b) - n; s.wait.rest > 0 {
-			s.wait.rest = max(s.wait.rest, want)
-		}
-		s.readHeld()
-	}
-	if s.state == ended {
+	if s.peer.EndRead(want); s.state == ended {
 		return len(b), 0
 	}
 	return n, want
 }
 
-// keep counts what is kept of a frame that is not whole: left bytes now, of want. One so large is a publish,
-// for which an alarm counts before its end; one that is not comes to its end, as what is behind it can't be read
-// before.
-func (s *Session) keep(left, want int) {
-	if left += left; left <= keptScratch {
-		left = 0 // as most often
-	}
-	n := min(left, want)
-	if n > 2*largeFrame && s.alarm.Load() != 0 {
-		s.throttle = true
-	}
-	if n == s.kept || s.state > open {
-		return
-	}
-	var e *broker.Error
-	if c := s.conn.Load(); c != nil {
-		e = c.Hold(int64(n - s.kept))
-	} else {
-		e = s.b.HoldGuest(&s.guest, int64(n-s.kept))
-	}
-	if e != nil {
-		s.fatal(0, refused(e))
-		return
-	}
-	s.kept = n
+// setDeadline calls overdue when more than d has passed.
+func (s *Session) setDeadline(d time.Duration) {
+	s.peer.SetDeadline(&driver.Deadline{From: s.opt.Now() + 1, After: d})
 }
 
 // MaxMessage is the largest frame accepted now, in bytes as counted by len. By the reader.
@@ -241,7 +192,7 @@ func (s *Session) read(b []byte) (n, want int) {
 		s.state = atHello
 	}
 	for s.state != ended && n < len(b) {
-		if s.wait.fault != nil {
+		if s.peer.Discarding() {
 			return len(b), 0
 		}
 		f, taken, more, err := wire.Next(b[n:], uint32(s.MaxMessage()))
@@ -250,12 +201,12 @@ func (s *Session) read(b []byte) (n, want int) {
 			return len(b), 0
 		}
 		if taken == 0 {
-			s.stopInFrame(b[n:])
+			if op := n + 4; op < len(b) { // the op follows the length
+				s.peer.Incomplete(s.classify(wire.Op(b[op])), 0)
+			}
 			return n, more
 		}
-		if s.wait.on || s.mustWait(f) {
-			s.hold(f, b[n:n+taken])
-		} else {
+		if !s.peer.Gated() || !s.peer.Defer(s.classify(f.Op), b[n:n+taken]) {
 			s.frame(f)
 		}
 		n += taken
@@ -332,7 +283,7 @@ func (s *Session) unknown(f wire.Frame) {
 }
 
 func (s *Session) pong() {
-	s.answered.Store(true)
+	s.peer.Replied()
 	s.o.Lock()
 	s.o.Put(wire.AppendEmpty(s.o.Tail(wire.Overhead), wire.OpPong))
 	s.unlock()
@@ -374,8 +325,7 @@ func (s *Session) leave() {
 	if c := s.conn.Load(); c != nil {
 		c.Quiesce()
 	}
-	s.b.HoldGuest(&s.guest, -s.guest)
-	s.wait.drop()
+	s.peer.Detach()
 	s.o.Lock()
 	s.quiet = true
 	s.o.Unlock()
@@ -384,8 +334,7 @@ func (s *Session) leave() {
 // end closes the connection after what is staged.
 func (s *Session) end() {
 	s.state = ended
-	s.deadline.Store(0)
-	s.heartbeat.Store(0)
+	s.peer.SetDeadline(nil)
 	s.o.CloseAfterFlush()
 }
 
@@ -399,8 +348,7 @@ func (s *Session) shut(e *broker.Error) {
 		s.leave()
 		s.stage(wire.OpClose, &wire.Close{Code: f.code, Msg: f.text})
 		s.state = closing
-		s.deadline.Store(s.opt.Now() + int64(closeTimeout))
-		s.reading.Free() // the client's close must be read
+		s.setDeadline(closeTimeout)
 	case atPreface, atHello, atRefusal:
 		s.fatal(0, f)
 	}
@@ -437,74 +385,10 @@ func (s *Session) endTurn() {
 	}
 }
 
-// pushBack stops reading from a client that asks for answers without reading them, and has the publishes wait of
-// one that goes on after a flow frame. Pausing is undone here when its reason went away in between.
-func (s *Session) pushBack() {
-	if s.answered.Swap(false) && !s.o.Writable() {
-		s.pause(pauseBacklog)
-		if s.o.Writable() {
-			s.resume(pauseBacklog)
-		}
-	}
-	if s.throttle {
-		s.slow()
-	}
-}
-
-// slow has publishes wait for the end of an alarm, if it holds still.
-func (s *Session) slow() {
-	s.pause(pauseThrottle)
-	if s.alarm.Load() == 0 {
-		s.resume(pauseThrottle)
-	}
-}
-
-func (s *Session) pause(r broker.Reason)  { s.reading.Pause(uint32(r)) }
-func (s *Session) resume(r broker.Reason) { s.reading.Resume(uint32(r)) }
-
-// isPaused is broker.ConnInfo.Paused: that a client is throttled is the alarm's doing.
-func (s *Session) isPaused() (broker.Reason, int64) {
-	r := broker.Reason(s.reading.Reasons())
-	if r&pauseThrottle != 0 {
-		r = r&^pauseThrottle | broker.Reason(s.alarm.Load())
-	}
-	return r, s.reading.Last()
-}
-
 // OnTick is the clock: heartbeats and the deadlines of handshake and close; see loop.Session.
-func (s *Session) OnTick(now int64) {
-	if d := s.deadline.Load(); d != 0 && now > d && s.deadline.CompareAndSwap(d, 0) {
-		s.o.Do(s.overdue)
-	}
-	h := s.heartbeat.Load()
-	if h == 0 {
-		return
-	}
-	switch paused := broker.Reason(s.reading.Stops()); {
-	case paused&^pauseBacklog != 0:
-		s.alive.Store(now) // nothing is read: its silence says nothing
-	case paused != 0: // that it takes its answers is then its sign of life
-		s.alive.Store(max(s.alive.Load(), s.o.LastWrite()))
-	}
-	if now-max(s.o.LastRead(), s.alive.Load()) > 2*h {
-		s.o.Abort(errDead)
-		return
-	}
-	if now-s.o.LastWrite() >= h/2 && s.o.Writable() {
-		s.o.Lock()
-		if !s.quiet {
-			s.o.Put(wire.AppendEmpty(s.o.Tail(wire.Overhead), wire.OpPing))
-		}
-		if s.o.Unlock() {
-			s.o.Flush()
-		}
-	}
-}
+func (s *Session) OnTick(now int64) { s.peer.Tick(now) }
 
-var (
-	errDead  = errors.New("no heartbeat from the client")
-	errClose = errors.New("the client did not answer close")
-)
+var errClose = errors.New("the client did not answer close")
 
 // overdue ends a connection whose deadline passed. Reader's goroutine.
 func (s *Session) overdue() {
@@ -520,12 +404,7 @@ func (s *Session) overdue() {
 }
 
 // OnDrained lets deliveries go on after a backlog; see loop.Session.
-func (s *Session) OnDrained() {
-	s.resume(pauseBacklog)
-	if c := s.conn.Load(); c != nil {
-		c.Drained()
-	}
-}
+func (s *Session) OnDrained() { s.peer.Drained() }
 
 // OnClose gives everything back; see loop.Session.
 func (s *Session) OnClose(err error) {
@@ -533,8 +412,7 @@ func (s *Session) OnClose(err error) {
 		s.opt.Log.Warn("connection lost", "peer", name(s.o), "user", s.user, "vhost", s.vhost, "error", err)
 	}
 	s.state = ended
-	s.deadline.Store(0)
-	s.heartbeat.Store(0)
+	s.peer.SetDeadline(nil)
 	s.leave()
 	if c := s.conn.Load(); c != nil {
 		c.Close()

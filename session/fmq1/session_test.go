@@ -388,20 +388,20 @@ func play(t *testing.T, b *broker.Broker, text string, feed func(l *link, p []by
 			}
 			l.s.OnTick(l.now)
 		case "alarm":
-			(*peer)(l.s).Pause(broker.PauseAlarm)
+			l.s.peer.Pause(broker.PauseAlarm)
 		case "over":
-			(*peer)(l.s).Resume(broker.PauseAlarm)
+			l.s.peer.Resume(broker.PauseAlarm)
 		case "pause":
-			(*peer)(l.s).Pause(broker.PauseJournal)
+			l.s.peer.Pause(broker.PauseJournal)
 		case "resume":
-			(*peer)(l.s).Resume(broker.PauseJournal)
+			l.s.peer.Resume(broker.PauseJournal)
 		case "full":
 			l.o.full = true
 		case "drained":
 			l.o.full = false
 			l.s.OnDrained()
 		case "shutdown":
-			(*peer)(l.s).Close(&broker.Error{Kind: broker.ConnectionForced, Text: arg})
+			l.s.peer.Close(&broker.Error{Kind: broker.ConnectionForced, Text: arg})
 		case "user": // a login with these patterns for configure, write and read
 			w := strings.Fields(arg)
 			if err := b.Users().AddUser(w[0], w[0]); err != nil {
@@ -526,7 +526,7 @@ func TestOtherProtocol(t *testing.T) {
 		t.Fatal(e)
 	}
 	other := newLink(t, b, Options{})
-	conn, e := b.Connect(u, (*peer)(other.s), info)
+	conn, e := b.Connect(u, &other.s.peer, info)
 	if e != nil {
 		t.Fatal(e)
 	}
@@ -573,7 +573,7 @@ func TestToOtherProtocol(t *testing.T) {
 		t.Fatal(e)
 	}
 	other := newLink(t, b, Options{})
-	conn, e := b.Connect(u, (*peer)(other.s), info)
+	conn, e := b.Connect(u, &other.s.peer, info)
 	if e != nil {
 		t.Fatal(e)
 	}

@@ -11,6 +11,8 @@ import (
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
+	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // onHeldDisk runs a test with a broker on a disk that syncs when the gate is open.
@@ -107,7 +109,7 @@ func TestRequestsWaitBehindKeptAnswers(t *testing.T) {
 		}
 		l.feed(append(parse(t, `subscribe {"rid": 302, "sub": 1, "queue": "q1", "credit": 1}`), parse(t, `close {}`)...))
 		l.settle()
-		if got := show(t, l.o.take()); len(got) != 0 || broker.Reason(l.o.paused) != pauseHeld {
+		if got := show(t, l.o.take()); len(got) != 0 || l.o.paused != session.PauseHeld {
 			t.Errorf("got %q before the disk has anything, paused for %x", got, l.o.paused)
 		}
 		gate.Open()
@@ -155,7 +157,7 @@ func TestFatalFaultBehindHeldFrames(t *testing.T) {
 				l.feed(append(append(send, c.bad...), never...))
 				l.feed(never)
 				l.settle()
-				if got := show(t, l.o.take()); len(got) > 0 || broker.Reason(l.o.paused) != pauseHeld {
+				if got := show(t, l.o.take()); len(got) > 0 || l.o.paused != session.PauseHeld {
 					t.Errorf("%s: got %q before the disk has anything, paused for %x", q, got, l.o.paused)
 				}
 				gate.Open()
@@ -192,14 +194,14 @@ func TestPartialFrameBehindHeldOnesIsCounted(t *testing.T) {
 		part := append([]byte{0, 1, 0, 0, byte(wire.OpPublish), 0, 0, 0, 1, 0x80}, make([]byte, 40_000)...)
 		l.feed(part)
 		l.settle()
-		held := l.s.kept
-		if held == 0 || !l.s.wait.on {
-			t.Fatalf("%d bytes are counted, waits %t", held, l.s.wait.on)
+		_, held := l.s.peer.Buffered()
+		if held == 0 || !l.s.peer.Waiting() {
+			t.Fatalf("%d bytes are counted, waits %t", held, l.s.peer.Waiting())
 		}
 		gate.Open()
 		l.settle()
-		if l.s.wait.on || l.s.kept != held {
-			t.Errorf("%d bytes are counted instead of %d, waits %t", l.s.kept, held, l.s.wait.on)
+		if _, n := l.s.peer.Buffered(); l.s.peer.Waiting() || n != held {
+			t.Errorf("%d bytes are counted instead of %d, waits %t", n, held, l.s.peer.Waiting())
 		}
 	})
 }
@@ -231,7 +233,7 @@ func TestHalfSentMessageWaits(t *testing.T) {
 		t.Fatalf("%d bytes are read", n)
 	}
 	for range 3 {
-		(*peer)(l.s).Answered()
+		l.s.peer.Answered()
 		l.o.run()
 	}
 	if n := feed(); n != 0 {
@@ -261,7 +263,7 @@ func TestSilenceBehindAHeldPublish(t *testing.T) {
 		"silent":          {"", 10, true},
 		"pings":           {"ping", 10, false},
 		"pongs":           {"pong", 10, false},
-		"nothing is read": {"", 2 * heldMost, false},
+		"nothing is read": {"", 2 * driver.MaxDeferred, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := openBroker(t, broker.Options{})
@@ -287,7 +289,7 @@ func TestSilenceBehindAHeldPublish(t *testing.T) {
 					l.feed(parse(t, c.sends))
 				}
 			}
-			if dead := l.o.err == errDead; dead != c.dead || !c.dead && l.o.closed {
+			if dead := l.o.err == driver.ErrHeartbeat; dead != c.dead || !c.dead && l.o.closed {
 				t.Fatalf("dead %t, ended by %v", dead, l.o.err)
 			}
 			if c.dead {

@@ -1,0 +1,189 @@
+package driver
+
+import (
+	"sync/atomic"
+
+	"github.com/firemq/firemq/session"
+)
+
+// Class says what a frame has to wait for.
+type Class uint8
+
+// The classes of frames.
+const (
+	Pipelined Class = iota // has no reply, or one that is queued behind pending replies
+	Barrier                // its reply would overtake a reply that waits for the disk
+	Publish                // starts a message
+	Content                // continues a message
+	Heartbeat              // never waits
+)
+
+// MaxDeferred is how many bytes are read behind a blocked publish, to see the client's heartbeats.
+const MaxDeferred = 8 << 10
+
+// deferral is the input that cannot run yet, in this order: frames[:failAt], fail, frames[failAt:],
+// fatal.
+type deferral struct {
+	active     bool
+	onPublish  bool // waits for the publish gate, not for pending replies
+	stopped    bool // reading is paused with session.PauseHeld
+	checkAlarm bool // the next publish cannot have been in flight when the alarm began
+	incoming   int  // size of the incomplete frame after frames
+	frames     []byte
+	failAt     int
+	fail       func()
+	fatal      func()
+	armed      atomic.Bool // Answered schedules a replay
+}
+
+func (w *deferral) reset() {
+	w.active, w.onPublish, w.frames, w.failAt, w.fail, w.fatal = false, false, nil, 0, nil, nil
+	w.armed.Store(false)
+}
+
+// BeginRead starts a turn.
+func (d *Driver) BeginRead() { d.checkAlarm = d.checkAlarm || d.b.AlarmGraceOver() }
+
+// EndRead pauses or resumes reading after a turn. incoming is the size of the incomplete frame at
+// the end of the input, or 0.
+func (d *Driver) EndRead(incoming int) {
+	if d.incoming = incoming; d.replied.Swap(false) && !d.detached && !d.Writable() {
+		if d.reading.Pause(session.PauseBacklog); d.Writable() { // drained in between
+			d.reading.Resume(session.PauseBacklog)
+		}
+	}
+	d.syncReading()
+}
+
+func (d *Driver) syncReading() {
+	stop := d.active && (!d.onPublish || d.fail != nil || d.fatal != nil || len(d.frames)+d.incoming > MaxDeferred)
+	if stop && !d.stopped {
+		d.reading.Pause(session.PauseHeld)
+	} else if !stop && d.stopped {
+		d.reading.Resume(session.PauseHeld)
+	}
+	d.stopped = stop
+}
+
+// Gated reports whether the next frame must be offered to Defer.
+func (d *Driver) Gated() bool {
+	return d.conn != nil && (d.active || d.checkAlarm || d.reading.PublishesWait() || d.conn.Kept())
+}
+
+// Waiting reports whether input is deferred or replies are pending. An error must then be reported
+// through Later or Fatal.
+func (d *Driver) Waiting() bool { return d.active || d.conn != nil && d.conn.Kept() }
+
+// Defer copies a frame for Protocol.Replay if it cannot run now, and reports whether it did.
+func (d *Driver) Defer(c Class, frame []byte) bool {
+	if c == Heartbeat {
+		return false
+	}
+	if !d.active {
+		if d.checkAlarm && (c == Publish || c == Content) {
+			d.checkAlarm = false
+			if d.conn.Publishing(); d.advisory {
+				d.Throttle()
+			}
+		}
+		d.onPublish = d.blocks(c, len(frame))
+		if !d.onPublish && !d.conn.Rests() && (c != Barrier || !d.conn.Kept()) {
+			return false
+		}
+	}
+	d.frames = append(d.frames, frame...)
+	d.begin()
+	return true
+}
+
+// blocks reports whether the publish gate stops n bytes of a frame.
+func (d *Driver) blocks(c Class, n int) bool {
+	return (c == Publish || c == Content) && d.conn != nil && d.reading.PublishesWait() &&
+		!d.conn.MayPublish() && (c == Publish || !d.conn.MayFinish(n))
+}
+
+// MayStream reports whether n bytes of an incomplete content frame may be consumed now.
+func (d *Driver) MayStream(n int) bool { return !d.active && !d.conn.Rests() && !d.blocks(Content, n) }
+
+// Incomplete applies the publish gate to an incomplete frame, of which n bytes were just consumed.
+func (d *Driver) Incomplete(c Class, n int) {
+	if !d.active && d.blocks(c, n) {
+		d.onPublish = true
+		d.begin()
+	}
+}
+
+// Later calls fail after the pending replies and deferred frames. Further frames wait for it.
+func (d *Driver) Later(fail func()) {
+	if first := d.fail; first == nil {
+		d.fail, d.failAt = fail, len(d.frames)
+	} else {
+		d.fail = func() {
+			if first(); !d.detached {
+				fail()
+			}
+		}
+	}
+	d.begin()
+	d.syncReading()
+}
+
+// Fatal is Later for an error after which the session must discard all input; see Discarding.
+func (d *Driver) Fatal(fail func()) {
+	d.fatal = fail
+	d.begin()
+	d.syncReading()
+}
+
+// Discarding reports whether an error passed to Fatal is pending.
+func (d *Driver) Discarding() bool { return d.fatal != nil }
+
+func (d *Driver) begin() {
+	if !d.active {
+		d.active = true
+		d.conn.Holds(true)
+		d.arm()
+	}
+}
+
+// arm requests a replay. It checks the cause again, which may have ended before armed was set.
+func (d *Driver) arm() {
+	if d.armed.Store(true); d.onPublish && !d.blocks(Publish, 0) || !d.onPublish && !d.conn.Kept() {
+		d.Answered()
+	}
+}
+
+// Answered implements broker.Peer.
+func (d *Driver) Answered() {
+	if d.armed.Swap(false) {
+		d.Do(d.replay)
+	}
+}
+
+func (d *Driver) replay() {
+	if !d.active {
+		return
+	}
+	frames, at, fail, fatal := d.frames, d.failAt, d.fail, d.fatal
+	if fail == nil && fatal == nil && len(frames) == 0 && d.blocks(Publish, 0) { // within a frame
+		d.arm()
+		return
+	}
+	d.reset()
+	d.frames = frames[:0] // frames that are deferred again move to the front
+	d.proto.Replay(frames[:at])
+	if fail != nil && d.Waiting() {
+		d.Later(fail)
+	} else if fail != nil {
+		fail()
+	}
+	if d.proto.Replay(frames[at:]); fatal != nil {
+		fatal()
+	}
+	if d.proto.EndTurn(); !d.active {
+		if d.frames = nil; d.conn != nil {
+			d.conn.Holds(false)
+		}
+	}
+	d.EndRead(d.incoming)
+}

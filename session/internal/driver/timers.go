@@ -1,0 +1,65 @@
+package driver
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/session"
+)
+
+// ErrHeartbeat ends a connection that has been silent for too long.
+var ErrHeartbeat = errors.New("missed heartbeats from client")
+
+// timers holds durations in ns and times in Unix ns.
+type timers struct {
+	sendAfter, timeout atomic.Int64
+	excused            atomic.Int64 // silence before this time does not count
+	deadline           atomic.Pointer[Deadline]
+}
+
+// Deadline limits a handshake.
+type Deadline struct {
+	From  int64 // Unix ns; 0 is the next tick
+	After time.Duration
+	// Max, if set, restarts After whenever the client accepts output, up to Max in total.
+	Max time.Duration
+}
+
+// SetDeadline replaces the deadline and takes ownership of it. nil removes it.
+func (d *Driver) SetDeadline(t *Deadline) { d.deadline.Store(t) }
+
+// SetHeartbeat sends a heartbeat after sendAfter without output, and aborts the connection after
+// timeout without input. A timeout of 0 disables both.
+func (d *Driver) SetHeartbeat(sendAfter, timeout time.Duration) {
+	d.sendAfter.Store(int64(sendAfter))
+	d.timeout.Store(int64(timeout))
+}
+
+// Tick checks the timers. now is in Unix ns. Calls must not overlap.
+func (d *Driver) Tick(now int64) {
+	if t := d.deadline.Load(); t != nil {
+		if t.From == 0 {
+			t.From = now
+		}
+		end := max(t.From+int64(t.After), min(d.LastWrite()+int64(t.After), t.From+int64(t.Max)))
+		if now >= end && d.deadline.CompareAndSwap(t, nil) {
+			d.proto.Expired()
+		}
+	}
+	paused := d.reading.Stops()
+	timeout := d.timeout.Load()
+	switch {
+	case timeout == 0:
+		return
+	case paused&^session.PauseBacklog != 0:
+		d.excused.Store(now)
+	case paused != 0: // accepting output is then the client's only sign of life
+		d.excused.Store(max(d.excused.Load(), d.LastWrite()))
+	}
+	if now-max(d.LastRead(), d.excused.Load()) > timeout {
+		d.Abort(ErrHeartbeat)
+	} else if now-d.LastWrite() >= d.sendAfter.Load() && d.Writable() {
+		d.proto.Heartbeat()
+	}
+}
