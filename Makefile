@@ -197,7 +197,7 @@ kills: test-binary
 # without them, in turns and in one run; docs/back-pressure.md says how.
 pressure: build
 	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -v -run='^TestConnectionsLeaveNothing$$' -bench=. -benchtime=1x
-	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./test/crash ./mgmt ./bench ./bench/compare -run='^$$' -bench='^Benchmark(IdleMemory|ManyAreCheap|AlarmPrecision|BesideBase)$$' -benchtime=1x
+	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./mgmt ./bench ./bench/compare -run='^$$' -bench='^Benchmark(ManyAreCheap|AlarmPrecision|BesideBase)$$' -benchtime=1x
 
 # Memory, disk and throughput over time while consumers lag or are gone: the figures and tables of docs/back-pressure.md.
 lag: build

@@ -44,6 +44,11 @@ type Options struct {
 	Control   Control           // changes how the broker runs; nil: nobody may
 	Storage   func() Storage    // the state of the data directory; nil: not known
 
+	// Admin is a Unix socket on which a request without credentials has every right. Metrics is a TCP
+	// listener for /metrics and /healthz only. Either may be nil. Close closes them.
+	Admin, Metrics   net.Listener
+	MetricsPerObject bool // serve /metrics/per-object at /metrics
+
 	// MaxSockets is the listener's share of the open-file limit; further clients wait. 0: no limit.
 	MaxSockets int
 }
@@ -93,12 +98,18 @@ type Server struct {
 }
 
 // Listen binds addr and serves it. Errors are those of the bind.
+// With "off" it serves only the listeners in o, and Addr is nil.
 func Listen(addr string, o Options) (*Server, error) { return listen(addr, o, httpd.DefaultTimeouts) }
 
 func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
-	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		return nil, err
+	var l net.Listener
+	var bound net.Addr
+	if addr != "off" {
+		var err error
+		if l, err = net.Listen("tcp", addr); err != nil {
+			return nil, err
+		}
+		bound = l.Addr()
 	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -106,14 +117,19 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 	if o.Node == "" {
 		o.Node = NodeName()
 	}
-	s := &Server{opt: o, started: time.Now(), addr: l.Addr(), router: newRouter(endpoints()), sampler: stats.NewSampler(o.Broker)}
+	s := &Server{opt: o, started: time.Now(), addr: bound, router: newRouter(endpoints()), sampler: stats.NewSampler(o.Broker)}
 	s.http = httpd.New(httpd.Options{
 		Timeouts: timeouts, Log: o.Log, MaxSockets: o.MaxSockets, MemoryLimit: s.memoryLimit,
-		Handle: s.handler(), Expect: s.expect, Malformed: unreadable,
+		Handle: s.handler(), Malformed: unreadable,
+		Expect: func(c *fasthttp.RequestCtx) bool { return s.onMetricsListener(c) || s.expect(c) },
 	})
 	s.ensureClusterID()
 	s.sampling.Go(func() { s.sampler.Run(s.http.Done()) })
-	s.http.Serve(l)
+	for _, l := range []net.Listener{l, o.Admin, o.Metrics} {
+		if l != nil {
+			s.http.Serve(l)
+		}
+	}
 	return s, nil
 }
 
@@ -170,6 +186,12 @@ func (s *Server) handler() fasthttp.RequestHandler {
 		if _, isAPI := apiPath(c); isAPI || !c.IsGet() && !c.IsHead() {
 			path = ""
 		}
+		scrape := path == "/metrics" || strings.HasPrefix(path, "/metrics/")
+		if !scrape && path != "/healthz" && s.onMetricsListener(c) {
+			c.Error("not found\n", fasthttp.StatusNotFound)
+			c.SetConnectionClose() // a body is not read
+			return
+		}
 		if path == "/fire" && s.opt.Fire != nil && c.IsGet() {
 			if s.opt.Control != nil && s.opt.Control.Suspended() {
 				c.Error("no clients are taken now\n", fasthttp.StatusServiceUnavailable)
@@ -178,7 +200,7 @@ func (s *Server) handler() fasthttp.RequestHandler {
 			s.opt.Fire(c)
 			return
 		}
-		if path == "/metrics" || strings.HasPrefix(path, "/metrics/") {
+		if scrape {
 			s.serveMetrics(c, strings.TrimSuffix(strings.TrimPrefix(path, "/metrics"), "/"))
 			return
 		}
@@ -196,6 +218,8 @@ func (s *Server) serve(c *fasthttp.RequestCtx) {
 		return
 	}
 	switch path := string(c.Path()); {
+	case path == "/healthz" && c.QueryArgs().Has("ready") && s.opt.Control != nil && s.opt.Control.Suspended():
+		c.Error("client listeners are suspended\n", fasthttp.StatusServiceUnavailable)
 	case path == "/healthz":
 		c.SetContentType("text/plain; charset=utf-8")
 		c.WriteString("ok\n")

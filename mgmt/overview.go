@@ -129,13 +129,22 @@ func (s *Server) listeners() []api.Listener {
 			add(l.Protocol, l.Addr, l.TLS)
 		}
 	}
-	add("http", s.Addr(), false)
-	add("http/prometheus", s.Addr(), false)
+	if s.addr != nil {
+		add("http", s.addr, false)
+	}
+	if s.opt.Metrics != nil {
+		add("http/prometheus", s.opt.Metrics.Addr(), false)
+	} else if s.addr != nil {
+		add("http/prometheus", s.addr, false)
+	}
 	return list
 }
 
 func (s *Server) context() api.Context {
-	_, port, _ := net.SplitHostPort(s.Addr().String())
+	var port string
+	if s.addr != nil {
+		_, port, _ = net.SplitHostPort(s.addr.String())
+	}
 	return api.Context{
 		SSLOpts: []any{}, Node: s.opt.Node, Description: "FireMQ Management", Path: "/", CowboyOpts: "[{sendfile,false}]", Port: port,
 	}

@@ -210,9 +210,11 @@ func purgeQueue(r *request) error {
 	}
 	var durable <-chan struct{}
 	err := r.act(func(c *broker.Conn) error {
-		if _, e := c.PurgeQueue(r.vars["queue"]); e != nil {
+		n, e := c.PurgeQueue(r.vars["queue"])
+		if e != nil {
 			return refusal(e)
 		}
+		r.Response.Header.Set(api.PurgedHeader, fmt.Sprint(n))
 		durable = c.Purged()
 		return nil
 	})

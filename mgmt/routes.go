@@ -322,6 +322,10 @@ func (r *request) identify() error {
 	if err != nil {
 		return &failure{status: 400}
 	}
+	if !present && r.s.onAdminSocket(r.RequestCtx) {
+		r.user = owner
+		return nil
+	}
 	if !present {
 		r.Response.Header.Set("WWW-Authenticate", challenge)
 		return failed(401, "not_authorised", "Not_Authorized")
@@ -420,7 +424,7 @@ func (r *request) scope() []string {
 
 // act runs verbs in the vhost of the path with the user's own permissions.
 func (r *request) act(verbs func(c *broker.Conn) error) error {
-	c, e := r.s.opt.Broker.ActFor(broker.UserOf(r.user), r.vars["vhost"])
+	c, e := r.connect()
 	if e != nil {
 		return refusal(e)
 	}

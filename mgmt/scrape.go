@@ -13,6 +13,9 @@ import (
 // serveMetrics answers a scrape; path is what follows /metrics.
 func (s *Server) serveMetrics(c *fasthttp.RequestCtx, path string) {
 	g := &metrics.Registry{Prefix: "rabbitmq_"}
+	if path == "" && s.opt.MetricsPerObject {
+		path = "/per-object"
+	}
 	switch path {
 	case "":
 		g.Endpoint = "aggregated"

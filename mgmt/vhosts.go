@@ -98,14 +98,14 @@ func putVHost(r *request) error {
 	}); e != nil {
 		return refusal(e)
 	}
-	if created {
+	if creator := r.creator(); created && creator != "" {
 		// Who makes a vhost may do everything in it.
 		if _, err := r.s.opt.Broker.Users().SetPermissions(auth.Permission{
-			User: r.user.Name, VHost: name, Configure: ".*", Write: ".*", Read: ".*",
+			User: creator, VHost: name, Configure: ".*", Write: ".*", Read: ".*",
 		}); err != nil {
 			return err
 		}
-		r.s.opt.Broker.UsersChanged(r.user.Name)
+		r.s.opt.Broker.UsersChanged(creator)
 	}
 	return r.done(created)
 }

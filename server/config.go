@@ -91,6 +91,16 @@ var table = []Setting{
 	},
 
 	{
+		Flag: "metrics", Section: "listeners", Key: "metrics", Default: "off", Arg: "host:port", kind: listener,
+		Help:  "additional listener that serves only /metrics and /healthz: host:port, port or off",
+		apply: field(func(c *Config) *string { return &c.Options.Metrics }, parseListener),
+	},
+	{
+		Flag: "admin-socket", Section: "listeners", Key: "admin_socket", Default: "true", kind: boolean,
+		Help:  "let the owner of the data directory manage the broker without a password, over a Unix socket",
+		apply: field(func(c *Config) *bool { return &c.Options.AdminSocket }, parseBool),
+	},
+	{
 		Flag: "ws-origins", Section: "listeners", Key: "ws_origins", Default: "", Arg: "origins", kind: list,
 		Help:  "comma-separated origins of web pages that may connect over WebSocket, https://app.example.com, or * for all; empty: those of the broker's own host",
 		apply: field(func(c *Config) *[]string { return &c.Options.Origins }, parseOrigins),
@@ -149,6 +159,11 @@ var table = []Setting{
 		apply: field(func(c *Config) *int { return &c.Options.MaxFrame }, sizeWithin(minFrame, maxFrame)),
 	},
 	{
+		Flag: "amqp-frame-max", Section: "limits", Key: "amqp_frame", Default: "0", Arg: "size", kind: size, Live: true,
+		Help:  "frame_max offered to AMQP clients; 0 for 131072, or limits.frame if that is lower",
+		apply: field(func(c *Config) *int { return &c.Options.AMQPFrameMax }, parseAMQPFrame),
+	},
+	{
 		Flag: "max-connections", Section: "limits", Key: "connections", Default: "0", Arg: "count", kind: count, Live: true,
 		Help:  "connections at a time, one more is closed at once; 0 for no limit",
 		apply: field(func(c *Config) *int { return &c.Options.MaxConnections }, countWithin(0, 10_000_000)),
@@ -190,6 +205,31 @@ var table = []Setting{
 		apply: field(func(c *Config) *string { return &c.Options.DefaultPass }, notEmpty("the first user needs a password")),
 	},
 	{
+		Flag: "default-vhost", Section: "users", Key: "default_vhost", Default: "/", Arg: "name", kind: text,
+		Help:  "vhost created at the first start",
+		apply: field(func(c *Config) *string { return &c.Options.DefaultVHost }, parseVHost),
+	},
+	{
+		Flag: "default-tags", Section: "users", Key: "default_tags", Default: "administrator", Arg: "tags", kind: list,
+		Help:  "comma-separated tags of the default user",
+		apply: field(func(c *Config) *[]string { return &c.Options.DefaultTags }, parseList),
+	},
+	{
+		Flag: "default-configure", Section: "users", Key: "default_configure", Default: ".*", Arg: "pattern", kind: text,
+		Help:  "configure permission of the default user",
+		apply: field(func(c *Config) *string { return &c.Options.DefaultConfigure }, parsePermission),
+	},
+	{
+		Flag: "default-write", Section: "users", Key: "default_write", Default: ".*", Arg: "pattern", kind: text,
+		Help:  "write permission of the default user",
+		apply: field(func(c *Config) *string { return &c.Options.DefaultWrite }, parsePermission),
+	},
+	{
+		Flag: "default-read", Section: "users", Key: "default_read", Default: ".*", Arg: "pattern", kind: text,
+		Help:  "read permission of the default user",
+		apply: field(func(c *Config) *string { return &c.Options.DefaultRead }, parsePermission),
+	},
+	{
 		Flag: "loopback-users", Section: "users", Key: "loopback_users", Default: "guest", Arg: "users", kind: list,
 		Help:  "comma-separated users who may only connect from this machine; empty: nobody is held to it",
 		apply: field(func(c *Config) *[]string { return &c.Options.LoopbackUsers }, parseList),
@@ -198,6 +238,12 @@ var table = []Setting{
 		Flag: "login-throttle", Section: "users", Key: "login_throttle", Default: "true", kind: boolean, Live: true,
 		Help:  "throttle logins from an address that has tried many different wrong passwords",
 		apply: field(func(c *Config) *bool { return &c.Options.NoLoginThrottle }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
+	},
+
+	{
+		Flag: "metrics-per-object", Section: "metrics", Key: "per_object", Default: "false", kind: boolean,
+		Help:  "serve the series of /metrics/per-object at /metrics",
+		apply: field(func(c *Config) *bool { return &c.Options.MetricsPerObject }, parseBool),
 	},
 
 	{
@@ -260,7 +306,9 @@ type Config struct {
 	LogLevels       LogLevels
 	LogJSON         bool
 	ShutdownTimeout time.Duration
-	File            string // the settings file that was read, "" for none
+	File            string   // the settings file that was read, "" for none
+	RabbitMQFiles   []string // RabbitMQ configuration files that were read
+	Warnings        []string // ignored or suspicious settings, each with its place
 
 	values []given // by position in the table
 }
@@ -270,7 +318,7 @@ type given struct {
 	text   string
 	source source
 	line   int    // of the file
-	name   string // byStandard: the variable
+	name   string // byStandard, bySecretFile: the variable; byRabbitMQ: the place and key
 }
 
 // source is where a value comes from; the greater one wins.
@@ -278,9 +326,11 @@ type source uint8
 
 const (
 	byDefault source = iota
+	byRabbitMQ
 	byStandard
 	byFile
 	byDev
+	bySecretFile
 	byEnv
 	byFlag
 )
@@ -291,6 +341,10 @@ type Sources struct {
 	Dev   bool                             // --dev: comes before the file, after environment and flags
 	Env   func(name string) (string, bool) // nil: nothing is set
 	File  string                           // a settings file that must exist; "": DefaultFile if it exists
+
+	// RabbitMQDir is searched for rabbitmq.conf, conf.d and related files. If it is empty, only the
+	// files that RABBITMQ_* variables name are read.
+	RabbitMQDir string
 }
 
 // Resolve reads all sources and checks them. The error has everything that is wrong, each with its
@@ -302,6 +356,7 @@ func Resolve(from Sources) (*Config, error) {
 	for i := range table {
 		c.values[i].text = table[i].Default
 	}
+	errs = c.readRabbitMQ(&from)
 	if text, err := c.openFile(from.File); err != nil {
 		bad(err)
 	} else if c.File != "" {
@@ -322,6 +377,9 @@ func Resolve(from Sources) (*Config, error) {
 				*v = given{text: text, source: byEnv}
 			}
 		}
+		if err := c.readSecret(i, &from); err != nil {
+			bad(err)
+		}
 		if text, ok := from.Flags[s.Flag]; ok {
 			*v = given{text: text, source: byFlag}
 		}
@@ -332,6 +390,7 @@ func Resolve(from Sources) (*Config, error) {
 	if len(errs) == 0 {
 		c.Options.AMQPS, c.Options.Fires = c.listener(c.at("amqps")), c.listener(c.at("fires"))
 		errs = c.combinations()
+		c.warnOfUnits()
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
@@ -424,7 +483,9 @@ func (c *Config) place(i int) string {
 		return fmt.Sprintf("--%s %q", s.Flag, text)
 	case byEnv:
 		return fmt.Sprintf("environment variable %s=%q", s.Env(), text)
-	case byStandard:
+	case byRabbitMQ:
+		return fmt.Sprintf("%s = %q", v.name, text)
+	case byStandard, bySecretFile:
 		return fmt.Sprintf("environment variable %s=%q", v.name, text)
 	case byFile:
 		return fmt.Sprintf("%s:%d: %s = %s", c.File, v.line, s.Name(), s.kind.toml(text))

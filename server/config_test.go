@@ -533,7 +533,7 @@ func TestSizes(t *testing.T) {
 			t.Errorf("%d is written %q, which is %d", want, formatSize(want), back)
 		}
 	}
-	for _, text := range []string{"", "x", "1.5GB", "-1", "1K", "9223372036854775808", "8388608TiB", "1 2", "MB", "0x10"} {
+	for _, text := range []string{"", "x", "1.5GB", "-1", "1X", "9223372036854775808", "8388608TiB", "1 2", "MB", "0x10"} {
 		if n, err := parseSize(text); err == nil {
 			t.Errorf("%q is taken as %d", text, n)
 		}

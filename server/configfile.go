@@ -124,8 +124,13 @@ func isSection(name string) bool {
 	return slices.ContainsFunc(table, func(s Setting) bool { return s.Section == name })
 }
 
+const noSuggestion = `"firemq config show" lists the valid settings`
+
 func nearestSection(name string) string {
 	best := slices.MinFunc(table, func(a, b Setting) int { return misspelt.Distance(name, a.Section) - misspelt.Distance(name, b.Section) })
+	if _, near := misspelt.Meant(name, []string{best.Section}); !near {
+		return noSuggestion
+	}
 	return "did you mean [" + best.Section + "]?"
 }
 
@@ -137,20 +142,25 @@ func nearest(key string) string {
 		return min(2*misspelt.Distance(key, s.Name()), 2*misspelt.Distance(last, s.Key)+1, 2*misspelt.Distance(strings.ReplaceAll(last, "-", "_"), strings.ReplaceAll(s.Flag, "-", "_"))+1)
 	}
 	best := slices.MinFunc(table, func(a, b Setting) int { return score(a) - score(b) })
+	// A key from another section must match more closely: log.file is not listeners.fire.
+	tolerance := min(2, len(last)/5)
+	if strings.HasPrefix(key, best.Section+".") {
+		tolerance = min(2, len(last)/2)
+	}
+	if score(best)/2 > tolerance {
+		return noSuggestion
+	}
 	return "did you mean " + best.Name() + "?"
 }
 
 // commandVariables are environment variables that are no settings of the broker.
-var commandVariables = []string{"FIREMQ_CONFIG", "FIREMQ_URL", "FIREMQ_HTTP_URL", "FIREMQ_USER", "FIREMQ_PASS"}
+var commandVariables = []string{"FIREMQ_CONFIG", "FIREMQ_URL", "FIREMQ_HTTP_URL", "FIREMQ_USER", "FIREMQ_PASS", "FIREMQ_CA_FILE"}
 
 // Misspelt gives the names in environ, of the form NAME=value, that are almost but not quite those of settings,
 // with the names that were meant. They are no error: whoever starts the broker may set variables with its
 // name, as Kubernetes does.
 func Misspelt(environ []string) map[string]string {
-	known := slices.Clone(commandVariables)
-	for i := range table {
-		known = append(known, table[i].Env())
-	}
+	known := knownVariables()
 	wrong := make(map[string]string)
 	for _, v := range environ {
 		name, _, _ := strings.Cut(v, "=")
@@ -237,7 +247,7 @@ func (c *Config) origin(i int) string {
 		return "--" + s.Flag
 	case byDev:
 		return "--dev"
-	case byStandard:
+	case byStandard, byRabbitMQ, bySecretFile:
 		return v.name
 	case byEnv:
 		return s.Env()

@@ -37,6 +37,7 @@ func (s *Server) open() error {
 			return err
 		}
 		s.checkDisk(diskDir)
+		s.warnOfRabbitMQData(diskDir)
 		dir = &datadir.Dir{FS: vfs.OS{}, Path: diskDir}
 		o.FS, open = s.opt.fs, dir.Open
 	}
@@ -61,6 +62,11 @@ func (s *Server) open() error {
 	})
 	s.saver.start(b)
 	s.recovery = Recovery{Queues: rec.Queues, Messages: rec.Messages, Damaged: len(rec.Damaged), Took: rec.Took}
+	if (dir == nil || dir.New) && rec.Queues == 0 && len(b.Users().Users()) == 0 {
+		if err := s.createDefaultVHost(); err != nil {
+			return err
+		}
+	}
 	if err := s.importFile(); err != nil {
 		return err
 	}
@@ -70,7 +76,7 @@ func (s *Server) open() error {
 			s.log.Warn(notice, "user", s.opt.DefaultUser)
 			dir.Notices = append(dir.Notices, notice)
 		}
-		if err := b.AddFirstUser(s.opt.DefaultUser, s.opt.DefaultPass); err != nil {
+		if err := s.createDefaultUser(); err != nil {
 			return fmt.Errorf("create user '%s': %w", s.opt.DefaultUser, err)
 		}
 	}

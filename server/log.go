@@ -32,7 +32,7 @@ const (
 
 var levelNames = map[string]slog.Level{
 	"trace": levelTrace, "debug": slog.LevelDebug, "info": slog.LevelInfo,
-	"warn": slog.LevelWarn, "error": slog.LevelError, "off": levelOff,
+	"warn": slog.LevelWarn, "warning": slog.LevelWarn, "error": slog.LevelError, "off": levelOff,
 }
 
 // ParseLogLevels reads a value of the setting log.level.
@@ -100,8 +100,11 @@ func (l *Log) Flush() { l.out.flush() }
 // SetLevels changes the levels of this logger and of all made from it.
 func (l *Log) SetLevels(levels LogLevels) { l.levels.Store(&levels) }
 
-// nameTrace gives the level below debug its name.
+// nameTrace gives the level below debug its name, and durations their unit in JSON.
 func nameTrace(groups []string, a slog.Attr) slog.Attr {
+	if a.Value.Kind() == slog.KindDuration {
+		return slog.String(a.Key, a.Value.Duration().String())
+	}
 	if level, ok := a.Value.Any().(slog.Level); ok && len(groups) == 0 && a.Key == slog.LevelKey && level == levelTrace {
 		a.Value = slog.StringValue("TRACE")
 	}

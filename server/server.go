@@ -39,6 +39,12 @@ type Options struct {
 	// "off" ("" too).
 	// Port 0 is any free one, which AMQPAddr, FireAddr and HTTPAddr tell.
 	AMQP, Fire, HTTP string
+	// Metrics is an additional listener that serves only /metrics and /healthz.
+	Metrics string
+	// MetricsPerObject serves the series of /metrics/per-object at /metrics.
+	MetricsPerObject bool
+	// AdminSocket serves the management API without a password on a Unix socket in Data.
+	AdminSocket bool
 
 	// AMQPS and Fires are the listeners inside TLS; they need TLSCert and TLSKey.
 	AMQPS, Fires string
@@ -59,6 +65,12 @@ type Options struct {
 
 	// DefaultUser and DefaultPass are the first user, made when there are no users; "": guest.
 	DefaultUser, DefaultPass string
+	// DefaultTags are that user's tags; nil: administrator.
+	DefaultTags []string
+	// DefaultConfigure, DefaultWrite and DefaultRead are that user's permissions; "": ".*".
+	DefaultConfigure, DefaultWrite, DefaultRead string
+	// DefaultVHost is created at the first start; "": "/".
+	DefaultVHost string
 	// LoopbackUsers may log in from this machine only; nil: guest, empty but not nil: nobody.
 	LoopbackUsers []string
 	// NoLoginThrottle turns off the throttling of logins after repeated wrong passwords.
@@ -76,6 +88,7 @@ type Options struct {
 	MaxConnections   int // 0: no limit
 	MaxMessageSize   int // bytes of a body
 	MaxFrame         int // bytes of a FireMQ protocol frame
+	AMQPFrameMax     int // frame_max offered to AMQP clients; 0: derived from MaxFrame
 	ChannelMax       uint16
 	Heartbeat        time.Duration // whole seconds; negative: none is offered
 	HandshakeTimeout time.Duration
@@ -307,27 +320,19 @@ func (s *Server) listen() error {
 			}
 		}
 	}
-	if addr, ok := address(s.opt.HTTP); ok {
-		ws := l.WebSocket(loop.WebSocketOptions{Origins: s.opt.Origins}, func(query func(string) string) loop.Handler {
-			o := s.limits.Load().fmq1
-			o.Framed, o.VHost = true, query("vhost")
-			return func(c *loop.Conn) loop.Session { return fmq1.New(c, s.broker, o) }
-		})
-		data := s.opt.Data
-		if s.opt.Ephemeral {
-			data = ""
-		}
-		h, err := mgmt.Listen(addr, mgmt.Options{
-			Broker: s.broker, Version: s.opt.Version, Log: s.part("http"), Fire: ws, Data: data, Listeners: s.ports, Resources: s.resources,
-			Spans: s.spanStats, Network: s.network, Control: s, Storage: s.storage, MaxSockets: s.sockets.http,
-		})
-		if err != nil {
-			return bindError("HTTP", "--http", addr, err)
-		}
-		s.http = h
-		s.httpAddr = h.Addr()
+	ws := l.WebSocket(loop.WebSocketOptions{Origins: s.opt.Origins}, func(query func(string) string) loop.Handler {
+		o := s.limits.Load().fmq1
+		o.Framed, o.VHost = true, query("vhost")
+		return func(c *loop.Conn) loop.Session { return fmq1.New(c, s.broker, o) }
+	})
+	data := s.opt.Data
+	if s.opt.Ephemeral {
+		data = ""
 	}
-	return nil
+	return s.listenHTTP(mgmt.Options{
+		Broker: s.broker, Version: s.opt.Version, Log: s.part("http"), Fire: ws, Data: data, Listeners: s.ports, Resources: s.resources,
+		Spans: s.spanStats, Network: s.network, Control: s, Storage: s.storage, MaxSockets: s.sockets.http,
+	})
 }
 
 // ports lists the protocol listeners for operators.
@@ -374,7 +379,9 @@ func (s *Server) limitsOf(o *Options) *limits {
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("fire"),
 		},
 	}
-	if 0 < o.MaxFrame && o.MaxFrame < amqpFrameMax {
+	if o.AMQPFrameMax > 0 {
+		l.amqp.FrameMax = uint32(o.AMQPFrameMax)
+	} else if 0 < o.MaxFrame && o.MaxFrame < amqpFrameMax {
 		l.amqp.FrameMax = uint32(o.MaxFrame)
 	}
 	return l

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 )
 
 // kind is how the values of a setting are spelt.
@@ -170,6 +171,8 @@ var units = map[string]int64{
 	"": 1, "b": 1,
 	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
 	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
+	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
+	"k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40, // binary, as in RabbitMQ and Docker
 }
 
 // parseSize reads 1000000, 512MB, 2GiB.
@@ -235,6 +238,20 @@ func countWithin(low, high int) func(string) (int, error) {
 		}
 		return n, nil
 	}
+}
+
+func parseAMQPFrame(s string) (int, error) {
+	if s == "0" {
+		return 0, nil
+	}
+	return sizeWithin(4<<10, maxFrame)(s)
+}
+
+func parseVHost(s string) (string, error) {
+	if s == "" || len(s) > math.MaxUint8 || !utf8.ValidString(s) {
+		return "", errors.New("must be 1 to 255 bytes of UTF-8")
+	}
+	return s, nil
 }
 
 func parseChannelMax(s string) (uint16, error) {

@@ -22,7 +22,7 @@ const defaultURL = "fire://localhost"
 
 // clientFlags say which broker to connect to.
 type clientFlags struct {
-	url string
+	url, vhost string
 	trust
 }
 
@@ -41,6 +41,7 @@ func (f *trust) add(flags *pflag.FlagSet) {
 func (f *clientFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.url, "url", defaultURL, "the broker, `fire://user:pass@host:port/vhost`; fires://, ws://host:port/fire?vhost=name or wss://")
 	withEnv(flags, "url")
+	flags.StringVar(&f.vhost, "vhost", "", "virtual host; overrides the one in --url")
 	f.trust.add(flags)
 }
 
@@ -53,6 +54,9 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 		return nil, usagef("--url: %s", plain(err))
 	}
 	cfg.CAFile, cfg.Insecure, cfg.OnFlow = f.caFile, f.insecure, onFlow
+	if f.vhost != "" {
+		cfg.VHost = f.vhost
+	}
 	cfg.Reconnect.Off = true // a command that fails says so
 	c, err := cfg.Dial(ctx)
 	if err == nil {

@@ -1,7 +1,12 @@
 package main
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
@@ -24,6 +29,12 @@ func addSettings(flags *pflag.FlagSet) {
 	flags.Bool("dev", false, "development: in memory, guest from any host, log level debug")
 }
 
+// addHiddenSettings accepts the broker's flags, but lists only --config and --data in the help.
+func addHiddenSettings(flags *pflag.FlagSet) {
+	addSettings(flags)
+	flags.VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "config" && f.Name != "data" })
+}
+
 // settingFlag takes what is written; package server checks it, as it does what comes from elsewhere.
 type settingFlag struct{ text, kind string }
 
@@ -43,7 +54,7 @@ func resolveSettings(t terminal, flags *pflag.FlagSet) (*server.Config, error) {
 	if err := fromEnv(t, flags); err != nil {
 		return nil, err
 	}
-	from := server.Sources{Flags: make(map[string]string), Env: t.env}
+	from := server.Sources{Flags: make(map[string]string), Env: t.env, RabbitMQDir: t.rabbitMQDir}
 	from.File, _ = flags.GetString("config")
 	from.Dev, _ = flags.GetBool("dev")
 	flags.Visit(func(f *pflag.Flag) {
@@ -83,12 +94,38 @@ says everything that is wrong with it, a line each, with the place. The exit sta
 			if len(args) > 0 {
 				file = args[0]
 			}
-			if err := server.CheckFile(file); err != nil {
+			config, err := checkFile(t, file)
+			if err != nil {
 				return &problems{err}
 			}
-			_, err := fmt.Fprintf(t.out, "%s is fine\n", file)
+			printWarnings(t, config)
+			_, err = fmt.Fprintf(t.out, "%s is fine\n", file)
 			return err
 		},
+	}
+}
+
+// checkFile reads one file. A .conf or .config file is RabbitMQ's, unless it is FireMQ's TOML.
+func checkFile(t terminal, file string) (*server.Config, error) {
+	config, err := server.Resolve(server.Sources{File: file})
+	if ext := filepath.Ext(file); err == nil || errors.Is(err, fs.ErrNotExist) || ext != ".conf" && ext != ".config" {
+		return config, err
+	}
+	text, _ := os.ReadFile(file)
+	return server.Resolve(server.Sources{File: os.DevNull, Env: func(name string) (string, bool) {
+		switch {
+		case name == "RABBITMQ_CONFIG_FILE":
+			return file, true
+		case bytes.Contains(text, []byte("$("+name+")")):
+			return t.env(name)
+		}
+		return "", false
+	}})
+}
+
+func printWarnings(t terminal, config *server.Config) {
+	for _, warning := range config.Warnings {
+		fmt.Fprintln(t.err, "warning:", printable(warning))
 	}
 }
 
@@ -107,6 +144,7 @@ environment in the same directory. Passwords that were set are hidden.`,
 			if err != nil {
 				return err
 			}
+			printWarnings(t, config)
 			_, err = fmt.Fprint(t.out, config.Text())
 			return err
 		},

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/adminsock"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -26,6 +28,7 @@ import (
 type ctl struct {
 	t                      terminal
 	url, user, pass, vhost string
+	data                   string
 	asJSON                 bool
 	c                      *cobra.Command // the verb; set before it runs
 }
@@ -65,11 +68,15 @@ Tables are for people: --json prints what the API answers.`,
 		flags.StringVar(f.value, f.name, f.or, f.say+" ["+f.env+"]")
 		flags.Lookup(f.name).Annotations = map[string][]string{envAnnotation: {f.env}}
 	}
+	flags.StringVar(&x.data, "data", "", "connect through the admin socket in this data `directory`")
 	flags.StringVar(&x.vhost, "vhost", "/", "virtual host")
 	root.RegisterFlagCompletionFunc("vhost", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
 	})
 	flags.BoolVar(&x.asJSON, "json", false, "print what the API answers instead of a table")
+	for _, flag := range []string{"url", "user", "pass"} {
+		root.MarkFlagsMutuallyExclusive("data", flag)
+	}
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.brokerVerbs())...)
 	return root
 }
@@ -185,7 +192,8 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 		}
 		r = bytes.NewReader(p)
 	}
-	base, err := url.Parse(x.url)
+	socket, address := x.endpoint(ctx)
+	base, err := url.Parse(address)
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
 		return nil, nil, usagef("--url %s is no URL: write http://HOST:15672", x.url)
 	}
@@ -198,14 +206,22 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 		user = base.User.Username()
 		pass, _ = base.User.Password()
 	}
-	req.SetBasicAuth(user, pass)
+	client := http.DefaultClient
+	if socket != "" {
+		client = adminsock.Client(socket)
+	} else {
+		req.SetBasicAuth(user, pass)
+	}
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
 	for i := 0; i+1 < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := client.Do(req)
+	if err != nil && socket != "" {
+		return nil, nil, fmt.Errorf("cannot use %s: %s; check that the broker is running and that you own its data directory", adminsock.Path(socket), cause(err))
+	}
 	if err != nil {
 		return nil, nil, unreached(base, err)
 	}
@@ -218,6 +234,20 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 		return p, res.Header, nil
 	}
 	return nil, nil, refused(res.StatusCode, p, path)
+}
+
+// endpoint selects the admin socket of a data directory, or else the URL to send credentials to.
+func (x *ctl) endpoint(ctx context.Context) (data, address string) {
+	if x.data != "" {
+		return x.data, "http://localhost"
+	}
+	if slices.ContainsFunc([]string{"url", "user", "pass"}, x.c.Flags().Changed) {
+		return "", x.url
+	}
+	if data, address = localBroker(x.t); !adminsock.Reachable(ctx, data) {
+		data = ""
+	}
+	return data, cmp.Or(address, x.url)
 }
 
 // unreached is a request without an answer: why, and what to do.

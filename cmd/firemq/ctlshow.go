@@ -118,6 +118,8 @@ var lists = map[string]struct {
 var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions"}
 
 func (x *ctl) showVerbs() []*cobra.Command {
+	var allVHosts bool
+	var sort string
 	list := x.verb("list KIND", "List "+strings.Join(listNames, ", "), func(args []string) error {
 		l, ok := lists[args[0]]
 		if !ok {
@@ -127,8 +129,21 @@ func (x *ctl) showVerbs() []*cobra.Command {
 			return usagef("there is no list of %s: %s", args[0], strings.Join(listNames, ", "))
 		}
 		path := api.Path(l.path)
-		if l.scoped {
+		if l.scoped && allVHosts {
+			vhost := column{"VHOST", "vhost"}
+			if l.path == "consumers" {
+				vhost.field = "queue.vhost"
+			}
+			l.columns = append([]column{vhost}, l.columns...)
+		} else if l.scoped {
 			path = api.Path(l.path, x.vhost)
+		}
+		if sort != "" {
+			query, err := sortQuery(sort, l.path, l.columns)
+			if err != nil {
+				return err
+			}
+			path += query
 		}
 		p, err := x.call("GET", path, nil)
 		if err != nil {
@@ -136,11 +151,48 @@ func (x *ctl) showVerbs() []*cobra.Command {
 		}
 		return x.show(p, l.columns)
 	})
+	list.Flags().BoolVarP(&allVHosts, "all-vhosts", "A", false, "list the objects of every vhost")
+	list.Flags().StringVar(&sort, "sort", "", "sort by this `column`, or queues by depth; counts sort largest first")
 	return []*cobra.Command{
 		x.verb("overview", "Show totals and rates", func([]string) error { return x.overview() }),
 		x.verb("memory", "Show what memory is used for", func([]string) error { return x.memory() }),
 		list,
 	}
+}
+
+// sortQuery returns the query string that makes the API sort a list by a column heading.
+func sortQuery(heading, kind string, columns []column) (string, error) {
+	if kind == "queues" {
+		columns = append([]column{{"DEPTH", "messages"}, {"MESSAGES", "messages"}}, columns...)
+	}
+	var headings []string
+	for _, c := range columns {
+		if strings.EqualFold(c.head, heading) {
+			isCount := strings.HasPrefix(c.field, "messages") || strings.HasSuffix(c.field, "_count") ||
+				c.field == "consumers" || c.field == "channels"
+			return fmt.Sprintf("?sort=%s&sort_reverse=%t", c.field, isCount), nil
+		}
+		headings = append(headings, strings.ToLower(c.head))
+	}
+	return "", usagef("invalid --sort %q: use one of %s", heading, strings.Join(headings, ", "))
+}
+
+// memoryCategories translates the names in the RabbitMQ-compatible API to what FireMQ reports there.
+var memoryCategories = map[string]string{
+	"binary":               "messages",
+	"msg_index":            "queue indexes",
+	"queue_procs":          "queues",
+	"mnesia":               "exchanges and bindings",
+	"other_ets":            "journal buffers",
+	"connection_readers":   "receive buffers",
+	"connection_writers":   "send buffers",
+	"connection_channels":  "channels",
+	"connection_other":     "connections",
+	"code":                 "program code",
+	"other_proc":           "goroutine stacks",
+	"other_system":         "Go runtime",
+	"allocated_unused":     "free heap and garbage",
+	"reserved_unallocated": "mapped files and other",
 }
 
 // memory shows the kinds that take something, the largest first.
@@ -174,6 +226,9 @@ func (x *ctl) memory() error {
 	for name, raw := range answer.Memory {
 		var n int64
 		if json.Unmarshal(raw, &n) == nil && n > 0 {
+			if o.ProductName != "RabbitMQ" || strings.HasPrefix(o.Node, "firemq@") {
+				name = cmp.Or(memoryCategories[name], name)
+			}
 			uses = append(uses, use{name, n})
 		}
 	}

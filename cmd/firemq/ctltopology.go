@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,8 +15,13 @@ import (
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// keyValues reads what a flag is given, key=value: a value that is a JSON number, true or false is that, anything
-// else text.
+// stringArguments are always strings, even if the value looks like a number.
+var stringArguments = []string{
+	"x-dead-letter-exchange", "x-dead-letter-routing-key", "alternate-exchange", "hash-header", "hash-property",
+}
+
+// keyValues parses the key=value pairs of a flag. A JSON number, boolean or string has that type, and
+// so does an array or object in an argument. Any other value is a string.
 func keyValues(flag string, list []string) (map[string]any, error) {
 	m := make(map[string]any)
 	for _, a := range list {
@@ -22,15 +29,24 @@ func keyValues(flag string, list []string) (map[string]any, error) {
 		if !ok || key == "" {
 			return nil, usagef("--%s %s is not key=value", flag, a)
 		}
+		m[key] = text
 		var v any
-		if err := api.Decode([]byte(text), &v); err == nil {
-			switch v.(type) {
-			case bool, json.Number:
+		if api.Decode([]byte(text), &v) != nil {
+			continue
+		}
+		alwaysString := flag == "arg" && slices.Contains(stringArguments, key)
+		switch v.(type) {
+		case string:
+			m[key] = v
+		case bool, json.Number:
+			if !alwaysString {
 				m[key] = v
-				continue
+			}
+		case []any, map[string]any:
+			if flag == "arg" && !alwaysString {
+				m[key] = v
 			}
 		}
-		m[key] = text
 	}
 	return m, nil
 }
@@ -137,7 +153,19 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 	}))
 
 	purge := x.verb("purge QUEUE", "Drop a queue's ready messages", func(a []string) error {
-		return x.change("DELETE", api.Path("queues", x.vhost, a[0], "contents"), nil, "queue %s purged", printable(a[0]))
+		_, header, err := x.exchange("DELETE", api.Path("queues", x.vhost, a[0], "contents"), nil)
+		if err != nil {
+			return err
+		}
+		result := "queue " + printable(a[0]) + " purged"
+		switch n, err := strconv.Atoi(header.Get(api.PurgedHeader)); {
+		case err != nil: // RabbitMQ reports no count
+			return x.say("%s", result)
+		case x.asJSON:
+			return json.NewEncoder(x.t.out).Encode(map[string]any{"result": result, "messages": n})
+		default:
+			return x.say("%s: %s removed", result, count(n, "message"))
+		}
 	})
 	deleteQueue := x.verb("delete-queue QUEUE", "Delete a queue with its messages", func(a []string) error {
 		return x.change("DELETE", api.Path("queues", x.vhost, a[0])+query(), nil, "queue %s deleted", printable(a[0]))

@@ -19,7 +19,6 @@ import (
 var errDamage = errors.New("the journal is damaged")
 
 func newDoctor(t terminal) *cobra.Command {
-	var data string
 	c := &cobra.Command{
 		Use:   "doctor",
 		Short: "Check the machine, or the data directory of a stopped broker",
@@ -34,8 +33,14 @@ loss in losses.json, or if the directory needs "firemq repair".`,
   firemq doctor --data /var/lib/firemq`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if data == "" {
-				return checkMachine(t)
+			data := c.Flags().Lookup("data").Value.String()
+			if !c.Flags().Changed("data") || data == "" {
+				config, err := resolveSettings(t, c.Flags())
+				if err != nil {
+					return err
+				}
+				printWarnings(t, config)
+				return checkMachine(t, &config.Options)
 			}
 			in, err := server.Diagnose(data)
 			if err != nil {
@@ -44,14 +49,13 @@ loss in losses.json, or if the directory needs "firemq repair".`,
 			return reportData(t, data, &in)
 		},
 	}
-	c.Flags().StringVar(&data, "data", "", "data `directory` of a stopped broker to check")
+	addHiddenSettings(c.Flags())
+	data := c.Flags().Lookup("data")
+	data.Usage, data.DefValue = "data `directory` of a stopped broker to check", ""
 	return c
 }
 
-// ports are the default listeners.
-var ports = []struct{ name, port string }{{"AMQP 0-9-1", "5672"}, {"FireMQ protocol", "5673"}, {"HTTP", "15672"}}
-
-func checkMachine(t terminal) error {
+func checkMachine(t terminal, o *server.Options) error {
 	fmt.Fprintf(t.out, "FireMQ %s\n\n", server.Version)
 	if soft, hard, ok := fileLimit(); ok {
 		advice := ""
@@ -60,16 +64,23 @@ func checkMachine(t terminal) error {
 		}
 		fmt.Fprintf(t.out, "Open files        soft limit %d, hard limit %d%s\n", soft, hard, advice)
 	}
-	for _, p := range ports {
-		fmt.Fprintf(t.out, "Port %-12s %s: %s\n", p.port, p.name, portState(p.port))
+	for _, l := range []struct{ name, value string }{
+		{"AMQP 0-9-1", o.AMQP}, {"AMQP over TLS", o.AMQPS}, {"FireMQ protocol", o.Fire},
+		{"FireMQ protocol over TLS", o.Fires}, {"HTTP", o.HTTP}, {"Metrics", o.Metrics},
+	} {
+		if _, port := splitListener(l.value); port != "" {
+			fmt.Fprintf(t.out, "Port %-12s %s: %s\n", port, l.name, portState(l.value))
+		}
 	}
-	fmt.Fprintf(t.out, "Broker            %s\n", runningBroker("127.0.0.1:5672"))
+	if address := dialAddress(o.AMQP); address != "" {
+		fmt.Fprintf(t.out, "Broker            %s\n", runningBroker(address))
+	}
 	return nil
 }
 
 // portState tells whether a listener could have the port now.
-func portState(port string) string {
-	l, err := net.Listen("tcp", ":"+port)
+func portState(listener string) string {
+	l, err := net.Listen("tcp", net.JoinHostPort(splitListener(listener)))
 	switch {
 	case err == nil:
 		l.Close()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -34,7 +35,11 @@ func main() {
 	if name := toolName(os.Args[0]); name != "" {
 		os.Exit(runTool(context.Background(), standard(), name, os.Args[1:]))
 	}
-	os.Exit(run(context.Background(), standard(), os.Args[1:]))
+	t := standard()
+	if strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe") == "rabbitmq-server" {
+		t.rabbitMQDir = os.Getenv("SYS_PREFIX") + "/etc/rabbitmq"
+	}
+	os.Exit(run(context.Background(), t, os.Args[1:]))
 }
 
 func standard() terminal {
@@ -48,6 +53,8 @@ type terminal struct {
 	env      func(string) (string, bool)
 	environ  func() []string  // all of env; nil: nothing
 	exit     func(status int) // at once, for the second signal
+
+	rabbitMQDir string // see server.Sources; set only under the name rabbitmq-server
 }
 
 // isTerminal reports whether a person sees what is written to, or types what is read from, f.
@@ -87,6 +94,9 @@ func run(ctx context.Context, t terminal, args []string) int {
 	if err == nil {
 		return exitOK
 	}
+	if errors.Is(err, errLogged) {
+		return exitFailure
+	}
 	if p, ok := errors.AsType[*problems](err); ok {
 		fmt.Fprintln(t.err, p)
 		return exitFailure
@@ -101,13 +111,13 @@ func run(ctx context.Context, t terminal, args []string) int {
 func newRoot(t terminal) *cobra.Command {
 	root := newServe(t)
 	root.Version = server.Version
-	root.SetVersionTemplate("FireMQ {{.Version}}\n")
+	root.SetVersionTemplate(versionText())
 	root.SetIn(t.in)
 	root.SetOut(t.out)
 	root.SetErr(t.err)
 	root.SilenceErrors = true
 	root.SilenceUsage = true
-	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), newCtl(t), newBench(t), newDoctor(t), newRepair(t))
+	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), newCtl(t), newBench(t), newDoctor(t), newRepair(t), newHealth(t), newVersion(t))
 	root.AddCommand(newTools(t)...)
 	root.InitDefaultCompletionCmd()
 	if c, _, err := root.Find([]string{"completion"}); err == nil {
@@ -131,6 +141,9 @@ func newRoot(t terminal) *cobra.Command {
 	})
 	return root
 }
+
+// errLogged replaces an error that is already in the JSON log.
+var errLogged = errors.New("see the log")
 
 // usageError is a command line that makes no sense: exit status 2.
 type usageError struct{ text string }

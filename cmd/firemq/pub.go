@@ -15,6 +15,8 @@ import (
 // maxBody is the largest body that pub reads: what a frame of the FireMQ protocol holds by default.
 const maxBody = 16 << 20
 
+const blockedNotice = "the broker is low on memory or disk: publishing is blocked until the alarm clears"
+
 // pubFlags say what to publish.
 type pubFlags struct {
 	clientFlags
@@ -24,6 +26,7 @@ type pubFlags struct {
 	contentType string
 	persistent  bool
 	mandatory   bool
+	priority    uint8
 }
 
 func newPub(t terminal) *cobra.Command {
@@ -55,6 +58,9 @@ Without BODY and --file the body comes from standard input.`,
 			}
 			ctx, stop := interruptible(c.Context())
 			defer stop()
+			if strings.HasPrefix(f.url, "amqp://") || strings.HasPrefix(f.url, "amqps://") {
+				return f.publishAMQP(ctx, t, m)
+			}
 			return f.publish(ctx, t, m)
 		},
 	}
@@ -67,6 +73,7 @@ Without BODY and --file the body comes from standard input.`,
 	flags.StringVar(&f.contentType, "content-type", "", "content type, such as application/json")
 	flags.BoolVar(&f.persistent, "persistent", true, "write to disk: the message survives a restart in a durable queue")
 	flags.BoolVar(&f.mandatory, "mandatory", false, "fail if no queue receives the message; always so with --queue")
+	flags.Uint8Var(&f.priority, "priority", 0, "message `priority`, 0 to 255")
 	f.clientFlags.add(flags)
 	return c
 }
@@ -76,6 +83,9 @@ func (f *pubFlags) message(args []string, c *cobra.Command) (m fire.Message, err
 	m.Mandatory = f.mandatory
 	m.Transient = !f.persistent
 	m.Properties.ContentType = f.contentType
+	if c.Flags().Changed("priority") {
+		m.Properties.Priority = &f.priority
+	}
 	switch {
 	case c.Flags().Changed("queue"):
 		if f.queue == "" {
@@ -138,7 +148,7 @@ func (f *pubFlags) readBody(t terminal) ([]byte, error) {
 func (f *pubFlags) publish(ctx context.Context, t terminal, m fire.Message) error {
 	c, err := f.connect(ctx, func(paused bool) {
 		if paused {
-			fmt.Fprintln(t.err, "the broker is low on memory or disk: what is published waits until it has room")
+			fmt.Fprintln(t.err, blockedNotice)
 		}
 	})
 	if err != nil {
@@ -155,11 +165,14 @@ func (f *pubFlags) publish(ctx context.Context, t terminal, m fire.Message) erro
 	if err := p.Flush(ctx); err != nil {
 		return explain(err, f.queue)
 	}
-	took := time.Since(begin)
+	return f.report(t, time.Since(begin))
+}
+
+func (f *pubFlags) report(t terminal, took time.Duration) error {
 	text := count(f.count, "message") + " confirmed"
 	if f.count > 1 {
 		text += fmt.Sprintf(" in %.3f s, %s/s", took.Seconds(), thousands(float64(f.count)/took.Seconds(), 0))
 	}
-	_, err = fmt.Fprintln(t.out, text)
+	_, err := fmt.Fprintln(t.out, text)
 	return err
 }

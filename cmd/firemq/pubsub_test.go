@@ -236,7 +236,7 @@ func TestPubSubErrors(t *testing.T) {
 		"pub bad count":          {[]string{"pub", "--queue", "jobs", "x", "--count", "0"}, 2, "--count 0"},
 		"pub empty queue":        {[]string{"pub", "--queue", "", "x"}, 2, "--queue is empty"},
 		"pub missing file":       {[]string{"pub", "--queue", "jobs", "--file", "/does/not/exist"}, 1, "no such file"},
-		"pub bad URL":            {[]string{"pub", "--queue", "jobs", "x", "--url", "amqp://localhost"}, 2, "needs fire://"},
+		"pub bad URL":            {[]string{"pub", "--queue", "jobs", "x", "--url", "http://localhost"}, 2, "needs fire://"},
 		"pub without broker":     {[]string{"pub", "--queue", "jobs", "x", "--url", "fire://127.0.0.1:1"}, 1, "(connection refused): start one"},
 		"pub wrong password":     {[]string{"pub", "--queue", "jobs", "x", "--url", wrong}, 1, "check user, password and vhost"},
 		"sub of nothing":         {[]string{"sub", "nope"}, 1, "no queue 'nope' in vhost '/': declare the queue first"},

@@ -24,7 +24,8 @@ func toolName(program string) string {
 func runTool(ctx context.Context, t terminal, name string, args []string) int {
 	ctx, stop := interruptible(ctx)
 	defer stop()
-	return rabbitmqctl.Run(ctx, rabbitmqctl.Terminal{In: t.in, Out: t.out, Err: t.err, Env: t.env, Version: server.Version}, name, args)
+	data, url := localBroker(t)
+	return rabbitmqctl.Run(ctx, rabbitmqctl.Terminal{In: t.in, Out: t.out, Err: t.err, Env: t.env, Version: server.Version, Data: data, URL: url}, name, args)
 }
 
 // newTools are the tools for the help; run carries them out before cobra sees their line.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/url"
 	"os"
@@ -42,7 +43,7 @@ environment variable, else from the settings file, else it has its default.`,
 }
 
 // serve runs the broker until a signal, a fatal error or the end of ctx. reload reads the settings again.
-func serve(ctx context.Context, t terminal, config *server.Config, reload func() (*server.Config, error)) error {
+func serve(ctx context.Context, t terminal, config *server.Config, reload func() (*server.Config, error)) (err error) {
 	// From the first moment: a signal during a long recovery counts, too.
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
@@ -61,11 +62,18 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 
 	log := config.NewLog(t.err)
 	defer log.Flush()
+	defer func() {
+		if err != nil && config.LogJSON && log.Enabled(ctx, slog.LevelError) {
+			log.Error("broker failed", "error", oneLine(err))
+			err = errLogged
+		}
+	}()
+	logConfiguration(log, config)
 	files, filesErr := server.RaiseFileLimit()
 	o := config.Options
 	o.Log, o.Version = log.Logger, server.Version
 	o.OnStop = ask
-	p := newProgress(t.err, isTerminal(t.err), log.Logger)
+	p := newProgress(t.err, isTerminal(t.err) && !config.LogJSON, log.Logger)
 	o.OnReplay = p.replayed
 	s, err := server.Start(ctx, o)
 	p.end()
@@ -76,8 +84,13 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 		return err
 	}
 	if t.environ != nil {
-		for name, meant := range server.Misspelt(t.environ()) {
-			log.Warn("an environment variable is no setting", "name", name, "meant", meant)
+		meant := server.Misspelt(t.environ())
+		for _, name := range server.UnknownVariables(t.environ()) {
+			attrs := []any{"name", name}
+			if meant[name] != "" {
+				attrs = append(attrs, "meant", meant[name])
+			}
+			log.Warn("an environment variable is no setting", attrs...)
 		}
 	}
 	if filesErr != nil {
@@ -87,19 +100,15 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 	log.Info("started", "version", o.Version, "settings", config.File, "memory_limit", r.MemoryLimit, "memory", r.MemoryTotal,
 		"disk_free_limit", r.DiskFreeLimit, "disk_free", r.DiskFree, "files", files)
 	notifySupervisor(t, log.Logger, serviceReady)
-	writeBanner(t.out, s, o, time.Since(started))
-	debug.FreeOSMemory() // what only the start needed, as the program's pages
-	trim()
-	settled := time.NewTimer(settle)
-	defer settled.Stop()
+	// Testcontainers and deployment scripts wait for this RabbitMQ text.
+	log.Info("Server startup complete", startupAttrs(s)...)
+	if !config.LogJSON {
+		writeBanner(t.out, s, o, time.Since(started))
+	}
+	debug.FreeOSMemory() // the garbage of the recovery
 	var fatal error
 	for running := true; running; {
 		select {
-		case <-settled.C:
-			if s.Broker().ConnectionCount() == 0 { // else pages that are in use would go and come back
-				trim()
-			}
-			continue
 		case <-hangups:
 			reloadSettings(log, config, s, reload)
 			continue
@@ -123,9 +132,26 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 	return nil
 }
 
-// settle is how long after a start the last of its work is done: definitions.json is written, which takes as many
-// pages of the program as all that an idle broker does.
-const settle = 1500 * time.Millisecond
+func logConfiguration(log *server.Log, config *server.Config) {
+	for _, file := range config.RabbitMQFiles {
+		log.Info("RabbitMQ configuration loaded", "file", file)
+	}
+	for _, warning := range config.Warnings {
+		log.Warn("configuration warning", "detail", warning)
+	}
+}
+
+// startupAttrs carries the facts of the banner, which JSON logging omits.
+func startupAttrs(s broker) []any {
+	attrs := []any{"queues", s.Recovered().Queues, "messages", s.Recovered().Messages}
+	names := []string{"amqp", "amqps", "fire", "fires", "http"}
+	for i, a := range []net.Addr{s.AMQPAddr(), s.AMQPSAddr(), s.FireAddr(), s.FiresAddr(), s.HTTPAddr()} {
+		if a != nil {
+			attrs = append(attrs, names[i], a.String())
+		}
+	}
+	return attrs
+}
 
 // reloadSettings carries out a SIGHUP: what may change while the broker runs does, and the log says so. When
 // the settings are wrong they all stay as they are.
@@ -135,6 +161,7 @@ func reloadSettings(log *server.Log, config *server.Config, s *server.Server, re
 		log.Error("the settings are wrong and were not reloaded", "error", oneLine(err))
 		return
 	}
+	logConfiguration(log, next)
 	changed, restart := config.Adopt(next)
 	log.SetLevels(config.LogLevels)
 	s.Reload(config.Options)

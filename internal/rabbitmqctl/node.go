@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/internal/adminsock"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -39,8 +40,22 @@ func (c *call) node() (o api.Overview, n object, err error) {
 	return o, n, err
 }
 
-func ping(c *call) error {
+// anonymous reports whether a request failed only because the caller configured no credentials.
+func (c *call) anonymous(err error) bool {
+	return c.implicit && (status(err) == 401 || status(err) == 429)
+}
+
+// liveNode is nodeName for health checks, which need no credentials.
+func (c *call) liveNode() (string, error) {
 	node, err := c.nodeName()
+	if c.anonymous(err) {
+		return cmp.Or(c.options["node"], "firemq"), c.do("GET", "/healthz", nil)
+	}
+	return node, err
+}
+
+func ping(c *call) error {
+	node, err := c.liveNode()
 	if err != nil {
 		return err
 	}
@@ -60,6 +75,9 @@ func serverVersion(c *call) error {
 // check says whether a health check of the API passes.
 func (c *call) check(name string) (bool, error) {
 	err := c.do("GET", api.Path("health/checks/"+name), nil)
+	if name == "ready-to-serve-clients" && c.anonymous(err) {
+		err = c.do("GET", "/healthz?ready", nil)
+	}
 	if status(err) == 503 {
 		return false, nil
 	}
@@ -69,7 +87,7 @@ func (c *call) check(name string) (bool, error) {
 // running says whether the node serves clients; announcement has its name. In JSON it may tell that, too.
 func running(announcement string, tells bool) func(c *call) error {
 	return func(c *call) error {
-		node, err := c.nodeName()
+		node, err := c.liveNode()
 		if err != nil {
 			return err
 		}
@@ -396,11 +414,15 @@ func suspendListeners(c *call) error {
 
 // stop returns when the broker is gone.
 func stop(c *call) error {
+	local := adminsock.Reachable(c.ctx, c.data)
 	if err := c.act("Stopping and halting node %s ...", "stop"); err != nil {
 		return err
 	}
 	var d net.Dialer
 	return c.until(func() (bool, error) {
+		if local {
+			return !adminsock.Reachable(c.ctx, c.data) && c.ctx.Err() == nil, nil
+		}
 		nc, err := d.DialContext(c.ctx, "tcp", c.address())
 		if err == nil {
 			nc.Close()

@@ -6,14 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	builtin "github.com/firemq/firemq/internal/plugins"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 // plugins are those of RabbitMQ whose work FireMQ does itself.
-var plugins = []string{
-	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_management", "rabbitmq_management_agent",
-	"rabbitmq_message_deduplication", "rabbitmq_prometheus", "rabbitmq_random_exchange",
-}
+var plugins = builtin.BuiltIn
 
 // explicit are those that count as enabled by somebody; the others came with the broker.
 var explicit = []string{"rabbitmq_management", "rabbitmq_prometheus"}

@@ -25,6 +25,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/firemq/firemq/internal/adminsock"
 	"github.com/firemq/firemq/internal/misspelt"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -58,6 +59,10 @@ type Terminal struct {
 	Out, Err io.Writer
 	Env      func(string) (string, bool)
 	Version  string // of the program
+
+	// Data and URL locate the local broker: the directory of its admin socket, and its HTTP listener.
+	// They apply only if the environment names no URL and no credentials.
+	Data, URL string
 }
 
 // failure is a command that failed. Its text may have several lines, as RabbitMQ's have.
@@ -80,17 +85,19 @@ func misused(format string, args ...any) error {
 
 // call is one command line, taken apart, and what carries it out.
 type call struct {
-	t       Terminal
-	ctx     context.Context
-	tool    string
-	line    []string // as given, without the tool
-	command *command
-	args    []string
-	options map[string]string // by long name; "" for those without a value
-	url     string
-	user    string
-	pass    string
-	said    bool // something was printed, but for what announces it
+	t        Terminal
+	ctx      context.Context
+	tool     string
+	line     []string // as given, without the tool
+	command  *command
+	args     []string
+	options  map[string]string // by long name; "" for those without a value
+	url      string
+	user     string
+	pass     string
+	data     string // directory of the admin socket to try first
+	implicit bool   // the environment names no credentials
+	said     bool   // something was printed, but for what announces it
 }
 
 // defaultTimeout bounds a call without --timeout; RabbitMQ waits for ever with most commands, and scripts hang.
@@ -110,6 +117,10 @@ func Run(ctx context.Context, t Terminal, tool string, line []string) int {
 		user: env("FIREMQ_USER", "guest"), pass: env("FIREMQ_PASS", "guest"),
 	}
 	err := c.parse()
+	c.implicit = env("FIREMQ_USER", "") == "" && env("FIREMQ_PASS", "") == ""
+	if c.implicit && env("FIREMQ_HTTP_URL", "") == "" {
+		c.data, c.url = t.Data, cmp.Or(t.URL, c.url)
+	}
 	if err == nil {
 		limit := defaultTimeout
 		if s, ok := c.options["timeout"]; ok && s != "infinity" {
@@ -360,7 +371,14 @@ func (c *call) request(user, pass, method, path string, body any) ([]byte, error
 	if reason, ok := c.options["reason"]; ok {
 		req.Header.Set("X-Reason", reason)
 	}
-	res, err := http.DefaultClient.Do(req)
+	client := http.DefaultClient
+	if adminsock.Reachable(c.ctx, c.data) { // per request: await_startup begins before the socket exists
+		client = adminsock.Client(c.data)
+		if c.command.name != "authenticate_user" {
+			req.Header.Del("Authorization")
+		}
+	}
+	res, err := client.Do(req)
 	if err != nil {
 		if c.ctx.Err() != nil {
 			return nil, c.ctx.Err()

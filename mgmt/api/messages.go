@@ -80,3 +80,6 @@ type Transferred struct {
 	Cursor  string `json:"cursor"` // where to go on
 	More    bool   `json:"more"`   // there may be messages behind it
 }
+
+// PurgedHeader holds the number of removed messages in the response to a purge.
+const PurgedHeader = "FireMQ-Purged"

@@ -42,6 +42,7 @@ func removeQueue(d document, name string) {
 func copyOf(t *testing.T, data string) string {
 	t.Helper()
 	to := t.TempDir()
+	noError(t, os.RemoveAll(filepath.Join(data, "run"))) // CopyFS refuses a killed broker's socket
 	noError(t, os.CopyFS(to, os.DirFS(data)))
 	return to
 }

@@ -171,7 +171,7 @@ func fingerprint(t *testing.T, dir string) (list string) {
 	t.Helper()
 	noError(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		var content []byte
-		if err == nil && !d.IsDir() {
+		if err == nil && d.Type().IsRegular() {
 			content, err = os.ReadFile(path)
 		}
 		list += fmt.Sprintf("%s %x\n", path, sha256.Sum256(content))

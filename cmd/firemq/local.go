@@ -1,0 +1,56 @@
+package main
+
+import (
+	"net"
+	"os"
+	"strings"
+
+	"github.com/firemq/firemq/server"
+)
+
+// packageData is the data directory of the Debian package and the systemd unit.
+const packageData = "/var/lib/firemq"
+
+// localBroker finds the broker that the environment and configuration files describe: the data
+// directory that holds its admin socket, and the URL of its HTTP listener. Either may be empty.
+func localBroker(t terminal) (data, url string) {
+	file, _ := t.env("FIREMQ_CONFIG")
+	data, _ = t.env("FIREMQ_DATA")
+	config, err := server.Resolve(server.Sources{Env: t.env, File: file})
+	if err != nil {
+		return data, "" // a broken file must not lock the operator out of a running broker
+	}
+	o := &config.Options
+	if address := dialAddress(o.HTTP); address != "" {
+		url = "http://" + address
+	}
+	if o.Ephemeral {
+		return "", url
+	}
+	if _, err := os.Stat(o.Data); err != nil && data == "" && config.File == "" && o.HTTP == "15672" {
+		return packageData, url
+	}
+	return o.Data, url
+}
+
+// splitListener splits the value of a listener setting. The port is "" if the listener is off.
+func splitListener(value string) (host, port string) {
+	if value != "off" && !strings.Contains(value, ":") {
+		return "", value
+	}
+	host, port, _ = net.SplitHostPort(value)
+	return host, port
+}
+
+// dialAddress is where a local client reaches a listener, or "" if it is off. It avoids the name
+// localhost, because an image may have no /etc/hosts.
+func dialAddress(listener string) string {
+	host, port := splitListener(listener)
+	if port == "" {
+		return ""
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	return net.JoinHostPort(host, port)
+}

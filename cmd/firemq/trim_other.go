@@ -1,6 +1,0 @@
-//go:build !linux
-
-package main
-
-// trim does nothing: the kernel takes back what it needs.
-func trim() {}

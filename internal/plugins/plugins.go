@@ -1,0 +1,13 @@
+// Package plugins names the RabbitMQ plugins whose features are built into FireMQ.
+package plugins
+
+// BuiltIn is shared by rabbitmq-plugins and the check of enabled_plugins. It is sorted.
+var BuiltIn = []string{
+	"rabbitmq_consistent_hash_exchange",
+	"rabbitmq_delayed_message_exchange",
+	"rabbitmq_management",
+	"rabbitmq_management_agent",
+	"rabbitmq_message_deduplication",
+	"rabbitmq_prometheus",
+	"rabbitmq_random_exchange",
+}

@@ -1,0 +1,47 @@
+package mgmt
+
+import (
+	"net"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+)
+
+// owner is the user of a request without credentials on Options.Admin. It is recognized by
+// identity, so a stored user with the same name gains nothing.
+var owner = &auth.User{Name: "(data directory owner)", Tags: []string{tagAdministrator}}
+
+func (s *Server) onAdminSocket(c *fasthttp.RequestCtx) bool {
+	return s.opt.Admin != nil && c.LocalAddr().String() == s.opt.Admin.Addr().String()
+}
+
+func (s *Server) onMetricsListener(c *fasthttp.RequestCtx) bool {
+	local, tcp := c.LocalAddr().(*net.TCPAddr)
+	if s.opt.Metrics == nil || !tcp {
+		return false
+	}
+	bound := s.opt.Metrics.Addr().(*net.TCPAddr)
+	return local.Port == bound.Port && (bound.IP.IsUnspecified() || bound.IP.Equal(local.IP))
+}
+
+// connect opens the request's vhost with the permissions of its user.
+func (r *request) connect() (*broker.Conn, *broker.Error) {
+	if r.user == owner {
+		return r.s.opt.Broker.Administer(r.vars["vhost"])
+	}
+	return r.s.opt.Broker.ActFor(broker.UserOf(r.user), r.vars["vhost"])
+}
+
+// creator names the user who gets all permissions in a new vhost, or "" for nobody. The commands
+// log in as guest where there is no admin socket, so an unchanged guest gets them in both cases.
+func (r *request) creator() string {
+	if r.user != owner {
+		return r.user.Name
+	}
+	if u, err := r.s.opt.Broker.Users().Authenticate("guest", "guest"); err == nil && u.HasTag(tagAdministrator) {
+		return u.Name
+	}
+	return ""
+}
