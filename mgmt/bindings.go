@@ -113,7 +113,7 @@ func postBinding(r *request) error {
 	if err != nil {
 		return err
 	}
-	key, err := b.textIfThere("routing_key")
+	key, err := b.NonNullText("routing_key")
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func postBinding(r *request) error {
 	if v, ok := b["arguments"]; ok && v == nil {
 		return badRequest("null_not_allowed")
 	}
-	args, err := b.arguments("arguments")
+	args, err := b.Table("arguments")
 	if err != nil {
 		return err
 	}

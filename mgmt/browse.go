@@ -153,7 +153,7 @@ func (r *request) filter() (*broker.Filter, error) {
 //	older_than, newer_than    seconds
 func filterOf(b body) (*broker.Filter, error) {
 	f := new(broker.Filter)
-	regex, err := b.boolean("use_regex", false)
+	regex, err := b.Bool("use_regex", false)
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func filterOf(b body) (*broker.Filter, error) {
 			return nil
 		}
 		set = true
-		s, err := b.text(key)
+		s, err := b.Text(key)
 		if err != nil {
 			return err
 		}
@@ -181,7 +181,7 @@ func filterOf(b body) (*broker.Filter, error) {
 		return nil, err
 	}
 	if _, ok := b["exchange"]; ok {
-		s, err := b.text("exchange")
+		s, err := b.Text("exchange")
 		if err != nil {
 			return nil, err
 		}
@@ -218,7 +218,7 @@ func filterOf(b body) (*broker.Filter, error) {
 		if _, ok := b[key]; !ok {
 			continue
 		}
-		n, err := b.integer(key, 0)
+		n, err := b.Int(key, 0)
 		if err != nil {
 			return nil, err
 		}

@@ -49,7 +49,7 @@ func putLimits(r *request) error {
 		if b[key] == nil {
 			continue
 		}
-		on, err := b.boolean(key, false)
+		on, err := b.Bool(key, false)
 		if err != nil {
 			return err
 		}

@@ -68,7 +68,7 @@ func putExchange(r *request) error {
 		return err
 	}
 	d := broker.ExchangeDeclare{Name: exchangeSegment(r.vars["exchange"])}
-	if d.Type, err = b.text("type"); err != nil {
+	if d.Type, err = b.Text("type"); err != nil {
 		return err
 	}
 	if _, there := b["type"]; !there {
@@ -77,16 +77,16 @@ func putExchange(r *request) error {
 	if !broker.IsExchangeType(d.Type) {
 		return badRequestf("invalid exchange type '%s'", d.Type)
 	}
-	if d.Durable, err = b.boolean("durable", false); err != nil {
+	if d.Durable, err = b.Bool("durable", false); err != nil {
 		return err
 	}
-	if d.AutoDelete, err = b.boolean("auto_delete", false); err != nil {
+	if d.AutoDelete, err = b.Bool("auto_delete", false); err != nil {
 		return err
 	}
-	if d.Internal, err = b.boolean("internal", false); err != nil {
+	if d.Internal, err = b.Bool("internal", false); err != nil {
 		return err
 	}
-	if d.Args, err = b.arguments("arguments"); err != nil {
+	if d.Args, err = b.Table("arguments"); err != nil {
 		return err
 	}
 	if err := shortName("exchange", d.Name); err != nil {

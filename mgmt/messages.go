@@ -55,10 +55,10 @@ func publish(r *request) error {
 	if err != nil {
 		return failed(404, "not_found", "exchange_not_found")
 	}
-	if err := b.need("routing_key", "properties", "payload", "payload_encoding"); err != nil {
+	if err := b.Require("routing_key", "properties", "payload", "payload_encoding"); err != nil {
 		return err
 	}
-	key, err := b.text("routing_key")
+	key, err := b.Text("routing_key")
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func replyText(e *broker.Error) string {
 }
 
 func payloadOf(b body) ([]byte, error) {
-	encoding, err := b.text("payload_encoding")
+	encoding, err := b.Text("payload_encoding")
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +199,7 @@ func propertiesOf(v any) (*table.Properties, error) {
 		}
 	}
 	if m["headers"] != nil {
-		headers, err := b.arguments("headers")
+		headers, err := b.Table("headers")
 		if err != nil {
 			return nil, err
 		}
@@ -247,25 +247,25 @@ type getter struct {
 }
 
 func getterOf(b body) (g getter, err error) {
-	if err := b.need("ackmode", "count", "encoding"); err != nil {
+	if err := b.Require("ackmode", "count", "encoding"); err != nil {
 		return g, err
 	}
-	ackmode, _ := b.text("ackmode")
+	ackmode, _ := b.Text("ackmode")
 	mode, ok := ackModes[ackmode]
 	if !ok {
 		return g, badRequestf("Invalid ackmode value: %s. Valid values are: ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false", ackmode)
 	}
 	g.noAck, g.requeue = mode.noAck, mode.requeue
-	if g.count, err = b.integer("count", 0); err != nil {
+	if g.count, err = b.Int("count", 0); err != nil {
 		return g, err
 	}
 	if g.count < 0 || g.count > maxGetMessages {
 		g.count = maxGetMessages
 	}
-	if g.truncate, err = b.integer("truncate", -1); err != nil {
+	if g.truncate, err = b.Int("truncate", -1); err != nil {
 		return g, err
 	}
-	switch encoding, _ := b.text("encoding"); encoding {
+	switch encoding, _ := b.Text("encoding"); encoding {
 	case "auto":
 	case "base64":
 		g.base64 = true

@@ -1,16 +1,12 @@
 package mgmt
 
 import (
-	"cmp"
 	"crypto/rand"
 	"encoding/json"
-	"html"
 	"slices"
-	"strings"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/policy"
-	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
@@ -25,25 +21,9 @@ const (
 // limitsParameter is the name of the only parameter of componentLimits.
 const limitsParameter = "limits"
 
-func policyOf(p *broker.PolicyDef) api.Policy {
-	return api.Policy{
-		VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: argumentMap(p.Definition), Priority: p.Priority,
-	}
-}
-
 // policies lists the policies, or the operator policies, of the scope.
 func (r *request) policies(operator bool) []api.Policy {
-	scope := r.scope()
-	items := []api.Policy{}
-	for _, p := range r.s.opt.Broker.Policies() {
-		if p.Operator == operator && slices.Contains(scope, p.VHost) {
-			items = append(items, policyOf(&p))
-		}
-	}
-	slices.SortFunc(items, func(a, b api.Policy) int {
-		return cmp.Or(strings.Compare(a.VHost, b.VHost), strings.Compare(a.Name, b.Name))
-	})
-	return items
+	return definitions.Policies(r.s.opt.Broker.Policies(), r.scope(), operator)
 }
 
 func listPolicies(operator bool) handler {
@@ -64,49 +44,6 @@ func getPolicy(operator bool) handler {
 	}
 }
 
-// policyFrom checks a policy's definition.
-func policyFrom(name string, b body, operator bool) (*policy.Policy, error) {
-	if err := b.need("pattern", "definition"); err != nil {
-		return nil, err
-	}
-	value := func(key string, absent table.Value) (table.Value, error) {
-		if _, ok := b[key]; !ok {
-			return absent, nil
-		}
-		v, err := table.FromAny(b[key])
-		if err != nil {
-			return v, badRequest(err.Error())
-		}
-		return v, nil
-	}
-	var fields [4]table.Value
-	for i, f := range []struct {
-		key    string
-		absent table.Value
-	}{
-		{"pattern", table.VoidValue()}, {"definition", table.VoidValue()},
-		{"priority", table.IntValue(0)}, {"apply-to", table.StringValue("all")},
-	} {
-		var err error
-		if fields[i], err = value(f.key, f.absent); err != nil {
-			return nil, err
-		}
-	}
-	if err := within("policy", len(name)+len(fields[0].Str)+fields[1].Table.Size()); err != nil {
-		return nil, err
-	}
-	p, err := policy.New(name, fields[0], fields[1], fields[2], fields[3], operator)
-	if err != nil {
-		text := err.Error()
-		if !operator {
-			text = html.EscapeString(text)
-			text = strings.NewReplacer("&#34;", `"`, "&#39;", "'").Replace(text)
-		}
-		return nil, badRequest("Validation failed\n\n" + text + "\n")
-	}
-	return p, nil
-}
-
 func putPolicy(operator bool) handler {
 	return func(r *request) error {
 		if r.known() != nil {
@@ -121,7 +58,7 @@ func putPolicy(operator bool) handler {
 }
 
 func (r *request) putPolicyAs(b body, operator bool) error {
-	p, err := policyFrom(r.vars["name"], b, operator)
+	p, err := definitions.ParsePolicy(r.vars["name"], b, operator)
 	if err != nil {
 		return err
 	}
@@ -143,29 +80,8 @@ func deletePolicy(operator bool) handler {
 
 // parameters lists those of one component, or all but policies, in the scope.
 func (r *request) parameters(component string) []api.Parameter {
-	items := []api.Parameter{}
-	rule := func(component string, operator bool) {
-		for _, p := range r.policies(operator) {
-			value := jsonview.Encode(nil, map[string]any{
-				"pattern": p.Pattern, "apply-to": p.ApplyTo, "definition": p.Definition, "priority": p.Priority,
-			}, nil)
-			items = append(items, api.Parameter{VHost: p.VHost, Component: component, Name: p.Name, Value: value})
-		}
-	}
-	if component == componentPolicy {
-		rule(component, false)
-	}
-	if component == "" || component == componentOperatorPolicy {
-		rule(componentOperatorPolicy, true)
-	}
-	if component == "" || component == componentLimits {
-		for _, v := range r.scope() {
-			if l := r.s.opt.Broker.VHostLimits(v); len(l) > 0 {
-				items = append(items, api.Parameter{VHost: v, Component: componentLimits, Name: limitsParameter, Value: jsonview.Encode(nil, l, nil)})
-			}
-		}
-	}
-	return items
+	b := r.s.opt.Broker
+	return definitions.Parameters(b.Policies(), b.VHostLimits, r.scope(), component)
 }
 
 func listParameters(r *request) error { return plain(r, r.parameters(r.vars["component"])) }
@@ -201,7 +117,7 @@ func putParameter(r *request) error {
 	default:
 		return badRequestf("Validation failed\n\ncomponent %s not found\n", component)
 	}
-	if err := b.need("value"); err != nil {
+	if err := b.Require("value"); err != nil {
 		return err
 	}
 	value, ok := b["value"].(map[string]any)
@@ -225,7 +141,7 @@ func putParameter(r *request) error {
 	if r.vars["name"] != limitsParameter {
 		return badRequestf("Validation failed\n\nlimits of a vhost are named %s\n", limitsParameter)
 	}
-	limits, err := limitsFrom(value)
+	limits, err := definitions.ParseLimits(value)
 	if err != nil {
 		return err
 	}
@@ -240,22 +156,6 @@ func putParameter(r *request) error {
 		}
 	}
 	return r.done(!existed)
-}
-
-// limitsFrom reads the limits of a vhost.
-func limitsFrom(value map[string]any) (broker.Limits, error) {
-	limits := make(broker.Limits)
-	for _, name := range sortedKeys(value) {
-		if !slices.Contains(vhostLimitNames, name) {
-			return nil, badRequestf("Validation failed\n\nUnrecognised terms [{<<\"%s\">>,%s}] in limits\n", name, term(value[name]))
-		}
-		n, err := body(value).integer(name, -1)
-		if err != nil {
-			return nil, badRequestf("Validation failed\n\n%s should be a number, actually was %s\n", name, term(value[name]))
-		}
-		limits[name] = n
-	}
-	return limits, nil
 }
 
 func deleteParameter(r *request) error {
@@ -283,16 +183,6 @@ const (
 	clusterIDParameter   = "internal_cluster_id"
 )
 
-// globals are the global parameters: clusterNameParameter is there once it was set.
-func (s *Server) globals() []api.GlobalParameter {
-	m := s.opt.Broker.Globals()
-	items := []api.GlobalParameter{}
-	for _, name := range sortedKeys(m) {
-		items = append(items, api.GlobalParameter{Name: name, Value: m[name]})
-	}
-	return items
-}
-
 // clusterName is what operators call the broker.
 func (s *Server) clusterName() string {
 	var name string
@@ -318,10 +208,10 @@ func (s *Server) clusterID() string {
 	return id
 }
 
-func listGlobals(r *request) error { return plain(r, r.s.globals()) }
+func listGlobals(r *request) error { return plain(r, definitions.Globals(r.s.opt.Broker.Globals())) }
 
 func getGlobal(r *request) error {
-	for _, g := range r.s.globals() {
+	for _, g := range definitions.Globals(r.s.opt.Broker.Globals()) {
 		if g.Name == r.vars["name"] {
 			return r.ok(g)
 		}
@@ -335,10 +225,10 @@ func putGlobal(r *request) error {
 		return err
 	}
 	if _, ok := b["value"]; !ok { // null is one
-		return b.need("value")
+		return b.Require("value")
 	}
 	value := jsonview.Encode(nil, b["value"], nil)
-	if err := within("global parameter", len(r.vars["name"])+len(value)); err != nil {
+	if err := definitions.CheckSize("global parameter", len(r.vars["name"])+len(value)); err != nil {
 		return err
 	}
 	return r.done(r.s.opt.Broker.SetGlobal(r.vars["name"], value))
@@ -358,14 +248,14 @@ func putClusterName(r *request) error {
 	if err != nil {
 		return err
 	}
-	if err := b.need("name"); err != nil {
+	if err := b.Require("name"); err != nil {
 		return err
 	}
-	name, err := b.text("name")
+	name, err := b.Text("name")
 	if err != nil {
 		return err
 	}
-	if err := within("name", len(name)); err != nil {
+	if err := definitions.CheckSize("name", len(name)); err != nil {
 		return err
 	}
 	r.s.opt.Broker.SetGlobal(clusterNameParameter, jsonview.Encode(nil, name, nil))

@@ -156,16 +156,16 @@ func putQueue(r *request) error {
 		return err
 	}
 	d := broker.QueueDeclare{Name: r.vars["queue"]}
-	if d.Durable, err = b.boolean("durable", false); err != nil {
+	if d.Durable, err = b.Bool("durable", false); err != nil {
 		return err
 	}
-	if d.AutoDelete, err = b.boolean("auto_delete", false); err != nil {
+	if d.AutoDelete, err = b.Bool("auto_delete", false); err != nil {
 		return err
 	}
-	if d.Args, err = b.arguments("arguments"); err != nil {
+	if d.Args, err = b.Table("arguments"); err != nil {
 		return err
 	}
-	if node, _ := b.text("node"); node != "" && node != r.s.opt.Node {
+	if node, _ := b.Text("node"); node != "" && node != r.s.opt.Node {
 		return badRequestf("Node %s could not be contacted", node)
 	}
 	if err := shortName("queue", d.Name); err != nil {
@@ -238,10 +238,10 @@ func queueActions(r *request) error {
 	if err != nil {
 		return err
 	}
-	if err := b.need("action"); err != nil {
+	if err := b.Require("action"); err != nil {
 		return err
 	}
-	action, err := b.text("action")
+	action, err := b.Text("action")
 	if err != nil {
 		return err
 	}

@@ -2,12 +2,10 @@ package mgmt
 
 import (
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/forwarded"
+	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -145,7 +144,7 @@ func (r *request) query(name string) string { return string(r.QueryArgs().Peek(n
 func (r *request) has(name string) bool { return r.QueryArgs().Has(name) }
 
 // body is the request's JSON object.
-type body map[string]any
+type body = jsonobject.Object
 
 // body reads the request body; an empty one is an empty object.
 func (r *request) body() (body, error) {
@@ -162,150 +161,10 @@ func (r *request) body() (body, error) {
 		}
 		return nil, badRequest("not_json")
 	}
-	if err := checkNames(p, b); err != nil {
+	if err := jsonobject.CheckNames(p, b); err != nil {
 		return nil, failed(400, "bad_request", err.Error())
 	}
 	return b, nil
-}
-
-// need reports the mandatory keys that are missing, in the order of the endpoint.
-func (b body) need(keys ...string) error {
-	var lacks []string
-	for _, k := range keys {
-		if v, ok := b[k]; !ok || v == nil {
-			lacks = append(lacks, "{key_missing,"+k+"}")
-		}
-	}
-	if lacks == nil {
-		return nil
-	}
-	text := "[" + strings.Join(lacks, ",") + "]"
-	if len(text) > termColumns {
-		text = "[" + strings.Join(lacks, ",\n ") + "]"
-	}
-	return badRequest(text)
-}
-
-// termColumns is the longest Erlang term that is printed on one line.
-const termColumns = 78
-
-// text is a string, "" when it is absent.
-func (b body) text(key string) (string, error) {
-	switch v := b[key].(type) {
-	case nil:
-		return "", nil
-	case string:
-		return v, nil
-	}
-	return "", badRequest([]any{"not_string", key})
-}
-
-// textIfThere is a string that may be absent, but not null.
-func (b body) textIfThere(key string) (string, error) {
-	if v, ok := b[key]; ok && v == nil {
-		return "", badRequest([]any{"not_string", key})
-	}
-	return b.text(key)
-}
-
-// boolean is true or false, also as a string. It may be absent, but not null.
-func (b body) boolean(key string, absent bool) (bool, error) {
-	v, there := b[key]
-	if !there {
-		return absent, nil
-	}
-	switch v := v.(type) {
-	case bool:
-		return v, nil
-	case string:
-		switch v {
-		case "true":
-			return true, nil
-		case "false":
-			return false, nil
-		}
-	}
-	return false, badRequest([]any{"not_boolean", v})
-}
-
-// integer is a whole number, also as a string.
-func (b body) integer(key string, absent int) (int, error) {
-	switch v := b[key].(type) {
-	case nil:
-		return absent, nil
-	case json.Number:
-		if n, err := strconv.Atoi(v.String()); err == nil {
-			return n, nil
-		}
-	case string:
-		if n, err := strconv.Atoi(v); err == nil {
-			return n, nil
-		}
-	}
-	return 0, badRequest([]any{"not_integer", b[key]})
-}
-
-// arguments is a field table.
-func (b body) arguments(key string) (table.Table, error) {
-	switch v := b[key].(type) {
-	case nil:
-		return nil, nil
-	case []any:
-		if len(v) == 0 {
-			return nil, nil
-		}
-	case map[string]any:
-		if hasNull(v) {
-			return nil, badRequest("null_not_allowed")
-		}
-		t, err := table.FromMap(v)
-		if err != nil {
-			return nil, badRequest(err.Error())
-		}
-		if len(t) == 0 {
-			return nil, nil
-		}
-		return t, nil
-	}
-	return nil, badRequest([]any{"not_json_object", key})
-}
-
-// maxKept is how much of one object that operators make is kept, in bytes: of a policy, a user, a permission, what is
-// noted about a vhost, a parameter. Who sends more is answered 400.
-const maxKept = 16 << 10
-
-// itemSize is what an item of a list takes beside its bytes.
-const itemSize = 16
-
-func sizeOf(list []string) (n int) {
-	for _, s := range list {
-		n += len(s) + itemSize
-	}
-	return n
-}
-
-// within refuses an object that takes more.
-func within(what string, bytes int) error {
-	if bytes > maxKept {
-		return badRequestf("%s takes %d bytes, %d at most", what, bytes, maxKept)
-	}
-	return nil
-}
-
-func hasNull(v any) bool {
-	switch v := v.(type) {
-	case nil:
-		return true
-	case map[string]any:
-		for _, e := range v {
-			if hasNull(e) {
-				return true
-			}
-		}
-	case []any:
-		return slices.ContainsFunc(v, hasNull)
-	}
-	return false
 }
 
 // noArguments is never changed.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
@@ -170,6 +171,9 @@ func apiPath(c *fasthttp.RequestCtx) (segments []string, isAPI bool) {
 
 // fail answers with an error, of which all but a *failure is one of the broker itself.
 func (r *request) fail(err error) {
+	if invalid, ok := errors.AsType[*jsonobject.Error](err); ok {
+		err = badRequest(invalid.Reason)
+	}
 	f, ok := errors.AsType[*failure](err)
 	if !ok {
 		r.s.opt.Log.Error("a request of the management API failed", "method", string(r.Method()), "path", string(r.Path()), "error", err)

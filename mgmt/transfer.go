@@ -58,28 +58,28 @@ func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
 	switch deed {
 	case broker.Copy, broker.Move:
 		keys = append(keys, "to")
-		if err := b.need("to"); err != nil {
+		if err := b.Require("to"); err != nil {
 			return nil, err
 		}
-		if a.To, err = b.text("to"); err != nil {
+		if a.To, err = b.Text("to"); err != nil {
 			return nil, err
 		}
 	case broker.Replay:
 		keys = append(keys, "through_exchange")
-		if a.Through, err = b.boolean("through_exchange", false); err != nil {
+		if a.Through, err = b.Bool("through_exchange", false); err != nil {
 			return nil, err
 		}
 	}
 	if err := known(b, keys...); err != nil {
 		return nil, err
 	}
-	if a.Limit, err = b.integer("limit", transferDefault); err != nil {
+	if a.Limit, err = b.Int("limit", transferDefault); err != nil {
 		return nil, err
 	}
 	if a.Limit < 1 || a.Limit > maxTransfer {
 		return nil, badRequestf("limit is no number from 1 to %d", maxTransfer)
 	}
-	all, err := b.boolean("all", false)
+	all, err := b.Bool("all", false)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
 	if !all && a.Match == nil && a.Sequences == nil {
 		return nil, badRequest(`say which messages: "filter", "sequences", or "all": true`)
 	}
-	if s, err := b.text("cursor"); err != nil {
+	if s, err := b.Text("cursor"); err != nil {
 		return nil, err
 	} else if s != "" {
 		c, err := broker.ParseCursor(s)

@@ -3,9 +3,10 @@ package mgmt
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
@@ -18,19 +19,9 @@ func whoami(r *request) error {
 	}{r.user.Name, slices.Concat([]string{}, r.user.Tags), true})
 }
 
-func userOf(u *auth.User) api.User {
-	limits := u.Limits
-	if limits == nil {
-		limits = map[string]int{}
-	}
-	return api.User{
-		Name: u.Name, PasswordHash: u.Hash, HashingAlgorithm: string(u.Algorithm), Tags: append(api.Tags{}, u.Tags...), Limits: limits,
-	}
-}
-
 func listUsers(r *request) error {
 	return list(r, r.s.opt.Broker.Users().Users(), func(u **auth.User) string { return (*u).Name },
-		func(u **auth.User, _ jsonview.Parts) api.User { return userOf(*u) })
+		func(u **auth.User, _ jsonview.Parts) api.User { return definitions.UserOf(*u) })
 }
 
 func listUsersWithoutPermissions(r *request) error {
@@ -41,7 +32,7 @@ func listUsersWithoutPermissions(r *request) error {
 	items := []api.User{}
 	for _, u := range r.s.opt.Broker.Users().Users() {
 		if !has[u.Name] {
-			items = append(items, userOf(u))
+			items = append(items, definitions.UserOf(u))
 		}
 	}
 	return plain(r, items)
@@ -60,73 +51,7 @@ func getUser(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.ok(userOf(u))
-}
-
-// userFrom reads a user's definition.
-func userFrom(name string, b body) (auth.User, error) {
-	u := auth.User{Name: name}
-	switch tags := b["tags"].(type) {
-	case string:
-		u.Tags = api.SplitTags(tags)
-	case []any:
-		for _, t := range tags {
-			s, ok := t.(string)
-			if !ok {
-				return u, badRequest([]string{"not_string", "tags"})
-			}
-			u.Tags = append(u.Tags, s)
-		}
-	case nil:
-		if admin, err := b.boolean("administrator", false); err != nil {
-			return u, err
-		} else if b["administrator"] == nil {
-			return u, badRequest("tags_not_present")
-		} else if admin {
-			u.Tags = []string{tagAdministrator}
-		}
-	default:
-		return u, badRequest([]string{"not_string", "tags"})
-	}
-	password, err := b.textIfThere("password")
-	if err != nil {
-		return u, err
-	}
-	hash, err := b.textIfThere("password_hash")
-	if err != nil {
-		return u, err
-	}
-	algorithm, err := b.text("hashing_algorithm")
-	if err != nil {
-		return u, err
-	}
-	_, withPassword := b["password"]
-	_, withHash := b["password_hash"]
-	switch {
-	case withPassword && withHash:
-		return u, badRequest("both_password_and_password_hash_are_provided")
-	case withPassword:
-		u.Hash, u.Algorithm = auth.HashPassword(password), auth.DefaultAlgorithm
-	case withHash:
-		u.Hash, u.Algorithm = hash, auth.Algorithm(algorithm)
-	}
-	if limits, ok := b["limits"].(map[string]any); ok {
-		for k := range limits {
-			n, err := body(limits).integer(k, -1)
-			if err != nil {
-				return u, err
-			}
-			if u.Limits == nil {
-				u.Limits = make(map[string]int)
-			}
-			u.Limits[k] = n
-		}
-	}
-	size := len(name) + len(u.Hash) + len(u.Algorithm) + sizeOf(u.Tags)
-	for k := range u.Limits {
-		size += len(k) + itemSize
-	}
-	return u, within("user", size)
+	return r.ok(definitions.UserOf(u))
 }
 
 // badUser is the answer to a user that the store refuses.
@@ -146,7 +71,7 @@ func putUser(r *request) error {
 		return err
 	}
 	name := r.vars["user"]
-	u, err := userFrom(name, b)
+	u, err := definitions.ParseUser(name, b)
 	if err != nil {
 		return err
 	}
@@ -157,7 +82,7 @@ func putUser(r *request) error {
 			if !ok || !r.s.opt.Broker.HasVHost(vhost) {
 				return badRequest("vhost_or_user_not_found")
 			}
-			g, err := permissionFrom(name, vhost, p)
+			g, err := definitions.ParsePermission(name, vhost, p)
 			if err != nil {
 				return err
 			}
@@ -197,7 +122,7 @@ func deleteUsers(r *request) error {
 	if err != nil {
 		return err
 	}
-	if err := b.need("users"); err != nil {
+	if err := b.Require("users"); err != nil {
 		return err
 	}
 	names, ok := b["users"].([]any)
@@ -293,21 +218,6 @@ func (r *request) bothKnown() error {
 	return nil
 }
 
-func permissionFrom(user, vhost string, b body) (auth.Permission, error) {
-	p := auth.Permission{User: user, VHost: vhost}
-	if err := b.need("configure", "write", "read"); err != nil {
-		return p, err
-	}
-	for key, field := range map[string]*string{"configure": &p.Configure, "write": &p.Write, "read": &p.Read} {
-		s, ok := b[key].(string)
-		if !ok {
-			return p, badRequest([]string{"not_string", key})
-		}
-		*field = s
-	}
-	return p, within("permission", len(p.Configure)+len(p.Write)+len(p.Read))
-}
-
 // badPattern is the answer to a pattern that does not compile.
 func badPattern(err error) error {
 	if p, ok := errors.AsType[*auth.PatternError](err); ok {
@@ -327,7 +237,7 @@ func putPermission(r *request) error {
 	if err != nil {
 		return err
 	}
-	p, err := permissionFrom(r.vars["user"], r.vars["vhost"], b)
+	p, err := definitions.ParsePermission(r.vars["user"], r.vars["vhost"], b)
 	if err != nil {
 		return err
 	}
@@ -355,7 +265,7 @@ func putTopicPermission(r *request) error {
 	if err != nil {
 		return err
 	}
-	if err := b.need("exchange", "write", "read"); err != nil {
+	if err := b.Require("exchange", "write", "read"); err != nil {
 		return err
 	}
 	p := auth.TopicPermission{User: r.vars["user"], VHost: r.vars["vhost"]}
@@ -366,7 +276,7 @@ func putTopicPermission(r *request) error {
 		}
 		*field = s
 	}
-	if err := within("topic permission", len(p.Exchange)+len(p.Write)+len(p.Read)); err != nil {
+	if err := definitions.CheckSize("topic permission", len(p.Exchange)+len(p.Write)+len(p.Read)); err != nil {
 		return err
 	}
 	if _, ok := r.s.opt.Broker.Exchange(p.VHost, p.Exchange); !ok {
@@ -431,27 +341,19 @@ func limitFrom(r *request, known []string, kind string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err := b.need("value"); err != nil {
+	if err := b.Require("value"); err != nil {
 		return 0, err
 	}
 	name := r.vars["limit"]
-	n, err := b.integer("value", 0)
+	n, err := b.Int("value", 0)
 	_, text := b["value"].(string)
 	switch {
 	case !slices.Contains(known, name):
-		return 0, badRequestf("Unrecognised terms [{<<\"%s\">>,%v}] in %s", name, term(b["value"]), kind)
+		return 0, badRequestf("Unrecognised terms [{<<\"%s\">>,%v}] in %s", name, jsonobject.Term(b["value"]), kind)
 	case err != nil, text:
-		return 0, badRequestf("%s should be a number, actually was %s", name, term(b["value"]))
+		return 0, badRequestf("%s should be a number, actually was %s", name, jsonobject.Term(b["value"]))
 	}
 	return n, nil
-}
-
-// term is a JSON value as RabbitMQ's error texts print it.
-func term(v any) string {
-	if s, ok := v.(string); ok {
-		return `<<"` + s + `">>`
-	}
-	return strings.TrimSpace(string(jsonview.Encode(nil, v, nil)))
 }
 
 func putUserLimit(r *request) error {

@@ -3,10 +3,10 @@ package mgmt
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -26,7 +26,7 @@ func listVHosts(r *request) error {
 func (r *request) vhost(w *stats.View, traffic *broker.Traffic, octets broker.Octets, name string) api.VHost {
 	b := r.s.opt.Broker
 	m := b.VHostMeta(name)
-	metadata := metadataOf(m)
+	metadata := definitions.MetadataOf(m)
 	sum := b.VHostTotals(name)
 	s := w.VHosts[name]
 	first := stats.LengthFields + len(stats.StatNames)
@@ -71,22 +71,22 @@ func putVHost(r *request) error {
 		return err
 	}
 	var m broker.VHostMeta
-	if m.Description, err = b.text("description"); err != nil {
+	if m.Description, err = b.Text("description"); err != nil {
 		return err
 	}
-	if m.Tags, err = tagsOf(b["tags"]); err != nil {
+	if m.Tags, err = definitions.ParseTags(b["tags"]); err != nil {
 		return err
 	}
-	if m.DefaultQueueType, err = b.text("default_queue_type"); err != nil {
+	if m.DefaultQueueType, err = b.Text("default_queue_type"); err != nil {
 		return err
 	}
 	if m.DefaultQueueType != "" && !slices.Contains(queueTypes, m.DefaultQueueType) {
 		return badRequestf("Unsupported default queue type: %s", m.DefaultQueueType)
 	}
-	if err := metaWithin(&m); err != nil {
+	if err := definitions.CheckMetadata(&m); err != nil {
 		return err
 	}
-	if m.Tracing, err = b.boolean("tracing", false); err != nil {
+	if m.Tracing, err = b.Bool("tracing", false); err != nil {
 		return err
 	}
 	created := r.s.opt.Broker.AddVHost(name)
@@ -108,32 +108,6 @@ func putVHost(r *request) error {
 		r.s.opt.Broker.UsersChanged(creator)
 	}
 	return r.done(created)
-}
-
-// metaWithin refuses too much to note about a vhost.
-func metaWithin(m *broker.VHostMeta) error {
-	return within("metadata", len(m.Description)+sizeOf(m.Tags))
-}
-
-// tagsOf reads a list of strings, or one string with commas.
-func tagsOf(v any) ([]string, error) {
-	switch v := v.(type) {
-	case nil:
-		return nil, nil
-	case string:
-		return api.SplitTags(v), nil
-	case []any:
-		tags := make([]string, 0, len(v))
-		for _, t := range v {
-			s, ok := t.(string)
-			if !ok {
-				return nil, badRequest([]string{"not_string", "tags"})
-			}
-			tags = append(tags, s)
-		}
-		return tags, nil
-	}
-	return nil, badRequest([]string{"not_string", "tags"})
 }
 
 func deleteVHost(r *request) error {
@@ -191,9 +165,7 @@ func putVHostLimit(r *request) error {
 	}
 	n, err := limitFrom(r, vhostLimitNames, "limits")
 	if f, ok := err.(*failure); ok {
-		if s, ok := f.reason.(string); ok && !strings.HasPrefix(s, "[{key") {
-			return badRequest("Validation failed\n\n" + s + "\n")
-		}
+		return badRequestf("Validation failed\n\n%s\n", f.reason)
 	}
 	if err != nil {
 		return err

@@ -1,11 +1,12 @@
 package definitions
 
 import (
-	"encoding/json"
 	"math"
 	"strconv"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/mgmt/api"
 )
 
 // Arguments are stored twice: visibly as JSON, which an operator may edit, and as field tables,
@@ -33,10 +34,10 @@ func finite(v any) any {
 // appearance is the canonical JSON of a value after it was written to the file and read back.
 func appearance(v any) string {
 	var read any
-	if err := decode(raw(finite(v)), &read); err != nil {
+	if err := api.Decode(jsonobject.Encode(finite(v)), &read); err != nil {
 		return ""
 	}
-	return string(raw(read))
+	return string(jsonobject.Encode(read))
 }
 
 // typedArguments are the field tables of one kind of object.
@@ -63,10 +64,7 @@ func (a *typedArguments) resolve(visible map[string]any, hint int) (table.Table,
 	if len(visible) == 0 {
 		return nil, nil
 	}
-	want, err := json.Marshal(visible)
-	if err != nil {
-		return nil, err
-	}
+	want := jsonobject.Encode(visible)
 	saved := a.at(hint)
 	if appearance(saved.Map()) == string(want) {
 		return saved, nil

@@ -17,6 +17,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/route"
 )
 
@@ -28,45 +29,26 @@ const level = "3.13.7"
 
 // file is the JSON document.
 type file struct {
-	RabbitVersion    string            `json:"rabbit_version"`
-	RabbitMQVersion  string            `json:"rabbitmq_version"`
-	ProductName      string            `json:"product_name"`
-	Users            []user            `json:"users"`
-	VHosts           []vhost           `json:"vhosts"`
-	Permissions      []permission      `json:"permissions"`
-	TopicPermissions []topicPermission `json:"topic_permissions"`
-	Parameters       []parameter       `json:"parameters"`
-	GlobalParameters []global          `json:"global_parameters"`
-	Policies         []policyDef       `json:"policies"`
-	Queues           []queue           `json:"queues"`
-	Exchanges        []exchange        `json:"exchanges"`
-	Bindings         []binding         `json:"bindings"`
-	FireMQ           *own              `json:"firemq,omitempty"`
+	RabbitVersion    string                   `json:"rabbit_version"`
+	RabbitMQVersion  string                   `json:"rabbitmq_version"`
+	ProductName      string                   `json:"product_name"`
+	Users            []user                   `json:"users"`
+	VHosts           []vhost                  `json:"vhosts"`
+	Permissions      []api.Permission         `json:"permissions"`
+	TopicPermissions []api.TopicPermission    `json:"topic_permissions"`
+	Parameters       []api.Parameter          `json:"parameters"`
+	GlobalParameters []api.GlobalParameter    `json:"global_parameters"`
+	Policies         []policyDef              `json:"policies"`
+	Queues           []queue                  `json:"queues"`
+	Exchanges        []api.ExchangeDefinition `json:"exchanges"`
+	Bindings         []api.BindingDefinition  `json:"bindings"`
+	FireMQ           *own                     `json:"firemq,omitempty"`
 }
 
+// user also accepts the empty array that RabbitMQ writes for no limits.
 type user struct {
-	Name             string  `json:"name"`
-	PasswordHash     string  `json:"password_hash"`
-	HashingAlgorithm string  `json:"hashing_algorithm"`
-	Tags             tagList `json:"tags"`
-	Limits           limits  `json:"limits"`
-}
-
-// tagList is an array, or the comma-separated string of older exports.
-type tagList []string
-
-func (t *tagList) UnmarshalJSON(p []byte) error {
-	var s string
-	if json.Unmarshal(p, &s) == nil {
-		*t = nil
-		for _, tag := range strings.Split(s, ",") {
-			if tag = strings.TrimSpace(tag); tag != "" {
-				*t = append(*t, tag)
-			}
-		}
-		return nil
-	}
-	return json.Unmarshal(p, (*[]string)(t))
+	api.User
+	Limits limits `json:"limits"`
 }
 
 // limits is an object; RabbitMQ writes an empty array for none at times.
@@ -87,47 +69,12 @@ func (l limits) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[string]int(l))
 }
 
-type permission struct {
-	User      string `json:"user"`
-	VHost     string `json:"vhost"`
-	Configure string `json:"configure"`
-	Write     string `json:"write"`
-	Read      string `json:"read"`
-}
-
-type topicPermission struct {
-	User     string `json:"user"`
-	VHost    string `json:"vhost"`
-	Exchange string `json:"exchange"`
-	Write    string `json:"write"`
-	Read     string `json:"read"`
-}
-
 type queue struct {
 	Name       string         `json:"name"`
 	VHost      string         `json:"vhost"`
 	Durable    bool           `json:"durable"`
 	AutoDelete bool           `json:"auto_delete"`
 	Arguments  map[string]any `json:"arguments"`
-}
-
-type exchange struct {
-	Name       string         `json:"name"`
-	VHost      string         `json:"vhost"`
-	Type       string         `json:"type"`
-	Durable    bool           `json:"durable"`
-	AutoDelete bool           `json:"auto_delete"`
-	Internal   bool           `json:"internal"`
-	Arguments  map[string]any `json:"arguments"`
-}
-
-type binding struct {
-	Source          string         `json:"source"`
-	VHost           string         `json:"vhost"`
-	Destination     string         `json:"destination"`
-	DestinationType string         `json:"destination_type"`
-	RoutingKey      string         `json:"routing_key"`
-	Arguments       map[string]any `json:"arguments"`
 }
 
 // own ties the document to the journal beside it.
@@ -150,9 +97,6 @@ type queueID struct {
 
 // Encode writes s to w, an object at a time: there may be many, and what they are encoded with takes memory.
 func Encode(w io.Writer, s *broker.Snapshot) error {
-	var f file
-	f.putUsers(&s.Users)
-	f.putPolicies(s)
 	slices.Sort(s.VHosts)
 	slices.SortFunc(s.Exchanges, func(a, b broker.ExchangeDef) int {
 		return compare(a.VHost, b.VHost, a.Name, b.Name)
@@ -165,28 +109,24 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	d.value("rabbit_version", level)
 	d.value("rabbitmq_version", level)
 	d.value("product_name", "FireMQ")
-	listOf(d, "users", f.Users, as)
+	listOf(d, "users", s.Users.Users, UserOf)
 	listOf(d, "vhosts", s.VHosts, func(v *string) vhost {
 		return vhost{Name: *v, Metadata: metadata(s.VHostMeta[*v]), Tracing: s.VHostMeta[*v].Tracing}
 	})
-	listOf(d, "permissions", f.Permissions, as)
-	listOf(d, "topic_permissions", f.TopicPermissions, as)
-	listOf(d, "parameters", f.Parameters, as)
-	listOf(d, "global_parameters", globals(s.Globals), as)
-	listOf(d, "policies", f.Policies, as)
+	listOf(d, "permissions", s.Users.Permissions, func(p *auth.Permission) api.Permission { return api.Permission(*p) })
+	listOf(d, "topic_permissions", s.Users.Topics, func(p *auth.TopicPermission) api.TopicPermission { return api.TopicPermission(*p) })
+	listOf(d, "parameters", Parameters(s.Policies, func(v string) broker.Limits { return s.VHostLimits[v] }, s.VHosts, ""), as)
+	listOf(d, "global_parameters", Globals(s.Globals), as)
+	listOf(d, "policies", Policies(s.Policies, s.VHosts, false), as)
 	listOf(d, "queues", s.Queues, func(q *broker.QueueDef) queue {
 		return queue{q.Name, q.VHost, true, q.AutoDelete, arguments(q.Args)}
 	})
-	listOf(d, "exchanges", s.Exchanges, func(x *broker.ExchangeDef) exchange {
-		return exchange{x.Name, x.VHost, x.Type, true, x.AutoDelete, x.Internal, arguments(x.Args)}
+	listOf(d, "exchanges", s.Exchanges, func(x *broker.ExchangeDef) api.ExchangeDefinition {
+		stored := exchangeOf(x.VHost, x.Exchange)
+		stored.Durable = true
+		return stored
 	})
-	listOf(d, "bindings", s.Bindings, func(r *route.Binding) binding {
-		to := "queue"
-		if r.ToExchange {
-			to = "exchange"
-		}
-		return binding{r.Source, r.VHost, r.Dest, to, r.Key, arguments(r.Args)}
-	})
+	listOf(d, "bindings", s.Bindings, bindingOf)
 	d.object("firemq")
 	d.value("journal_position", s.Position)
 	d.value("next_queue_id", s.NextQueueID)
@@ -369,19 +309,6 @@ func WriteFormat(fsys vfs.FS, path string) error {
 		return err
 	}
 	return f.Sync()
-}
-
-// putUsers writes users and permissions.
-func (f *file) putUsers(d *broker.UserDefs) {
-	for _, u := range d.Users {
-		f.Users = append(f.Users, user{u.Name, u.Hash, string(u.Algorithm), orEmpty(u.Tags), u.Limits})
-	}
-	for _, p := range d.Permissions {
-		f.Permissions = append(f.Permissions, permission(p))
-	}
-	for _, p := range d.Topics {
-		f.TopicPermissions = append(f.TopicPermissions, topicPermission(p))
-	}
 }
 
 // users reads users and permissions.

@@ -2,10 +2,9 @@ package definitions
 
 import (
 	"encoding/json"
-	"maps"
-	"slices"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/api"
 )
 
 // vhost is a vhost with what is noted about it; RabbitMQ also reads the three at the top.
@@ -14,14 +13,14 @@ type vhost struct {
 	Metadata    vhostMetadata `json:"metadata"`
 	Tracing     bool          `json:"tracing,omitempty"`
 	Description string        `json:"description,omitempty"`
-	Tags        tagList       `json:"tags,omitempty"`
+	Tags        api.Tags      `json:"tags,omitempty"`
 }
 
 type vhostMetadata struct {
-	Description      string  `json:"description"`
-	Tags             tagList `json:"tags"`
-	DefaultQueueType string  `json:"default_queue_type,omitempty"`
-	Protected        bool    `json:"protected_from_deletion,omitempty"`
+	Description      string   `json:"description"`
+	Tags             api.Tags `json:"tags"`
+	DefaultQueueType string   `json:"default_queue_type,omitempty"`
+	Protected        bool     `json:"protected_from_deletion,omitempty"`
 }
 
 func metadata(m broker.VHostMeta) vhostMetadata {
@@ -45,21 +44,7 @@ func (v *vhost) meta() broker.VHostMeta {
 	return m
 }
 
-// global is a global parameter.
-type global struct {
-	Name  string          `json:"name"`
-	Value json.RawMessage `json:"value"`
-}
-
-func globals(m map[string]json.RawMessage) []global {
-	list := []global{}
-	for _, name := range slices.Sorted(maps.Keys(m)) {
-		list = append(list, global{name, m[name]})
-	}
-	return list
-}
-
-func globalsOf(list []global) map[string]json.RawMessage {
+func globalsOf(list []api.GlobalParameter) map[string]json.RawMessage {
 	if len(list) == 0 {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/mgmt/api"
 )
 
 // policyDef is a policy.
@@ -26,48 +27,10 @@ type rule struct {
 	Priority   json.Number    `json:"priority"`
 }
 
-// parameter is a runtime parameter of a vhost. Those of components that are not here are left out.
-type parameter struct {
-	VHost     string          `json:"vhost"`
-	Component string          `json:"component"`
-	Name      string          `json:"name"`
-	Value     json.RawMessage `json:"value"`
-}
-
 const (
 	operatorPolicy = "operator_policy"
 	vhostLimits    = "vhost-limits"
 )
-
-// putPolicies writes policies, operator policies and the limits of vhosts.
-func (f *file) putPolicies(s *broker.Snapshot) {
-	list := slices.Clone(s.Policies)
-	slices.SortFunc(list, func(a, b broker.PolicyDef) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
-	for _, p := range list {
-		r := rule{p.Pattern, p.ApplyTo, arguments(p.Definition), json.Number(fmt.Sprint(p.Priority))}
-		if p.Operator {
-			f.Parameters = append(f.Parameters, parameter{p.VHost, operatorPolicy, p.Name, raw(r)})
-		} else {
-			f.Policies = append(f.Policies, policyDef{p.VHost, p.Name, r})
-		}
-	}
-	for _, v := range s.VHosts {
-		if l := s.VHostLimits[v]; len(l) > 0 {
-			f.Parameters = append(f.Parameters, parameter{v, vhostLimits, "limits", raw(l)})
-		}
-	}
-	slices.SortFunc(f.Parameters, func(a, b parameter) int {
-		return compare(a.Component, b.Component, a.VHost, b.VHost, a.Name, b.Name)
-	})
-}
-
-func raw(v any) json.RawMessage {
-	p, err := json.Marshal(v)
-	if err != nil {
-		panic("BUG: definitions: " + err.Error())
-	}
-	return p
-}
 
 // policies reads policies, operator policies and the limits of vhosts.
 func (f *file) policies(s *broker.Snapshot) error {
@@ -80,7 +43,7 @@ func (f *file) policies(s *broker.Snapshot) error {
 		switch p.Component {
 		case operatorPolicy:
 			var r rule
-			if err := decode(p.Value, &r); err != nil {
+			if err := api.Decode(p.Value, &r); err != nil {
 				return fmt.Errorf("operator policy '%s' in vhost '%s': %w", p.Name, p.VHost, err)
 			}
 			if err := addPolicy(s, p.VHost, p.Name, r, true); err != nil {
@@ -102,12 +65,6 @@ func (f *file) policies(s *broker.Snapshot) error {
 	return nil
 }
 
-func decode(p []byte, into any) error {
-	d := json.NewDecoder(strings.NewReader(string(p)))
-	d.UseNumber()
-	return d.Decode(into)
-}
-
 // addPolicy leaves out what is only of use in a cluster or to a plugin, above all ha-*, with a warning; a
 // policy of nothing else is left out as a whole.
 func addPolicy(s *broker.Snapshot, vhost, name string, r rule, operator bool) error {
@@ -115,17 +72,8 @@ func addPolicy(s *broker.Snapshot, vhost, name string, r rule, operator bool) er
 	if operator {
 		kind = "operator policy"
 	}
-	known := make(map[string]any, len(r.Definition))
-	var out []string
-	for key, v := range r.Definition {
-		if policy.Known(key, operator) {
-			known[key] = v
-		} else {
-			out = append(out, key)
-		}
-	}
+	known, out := splitKeys(r.Definition, operator)
 	if len(out) > 0 {
-		slices.Sort(out)
 		s.Warnings = append(s.Warnings, fmt.Sprintf("%s '%s' in vhost '%s': %s was left out: it means nothing here", kind, name, vhost, strings.Join(out, ", ")))
 		if len(known) == 0 {
 			return nil
@@ -152,4 +100,19 @@ func addPolicy(s *broker.Snapshot, vhost, name string, r rule, operator bool) er
 	}
 	s.Policies = append(s.Policies, broker.PolicyDef{VHost: vhost, Operator: operator, Policy: p})
 	return nil
+}
+
+// splitKeys separates the supported keys of a policy definition from the names of the others.
+func splitKeys(definition map[string]any, operator bool) (map[string]any, []string) {
+	known := make(map[string]any, len(definition))
+	var out []string
+	for key, v := range definition {
+		if policy.Known(key, operator) {
+			known[key] = v
+		} else {
+			out = append(out, key)
+		}
+	}
+	slices.Sort(out)
+	return known, out
 }

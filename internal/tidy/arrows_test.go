@@ -34,7 +34,8 @@ var arrows = map[string][]string{
 	"internal/dedup":          {"frames/table"},
 	"broker/policy":           {"internal/dedup", "broker/pattern", "broker/queue", "frames/table"},
 	"broker/auth":             {"broker/pattern", "internal/forwarded"},
-	"broker/definitions":      {"broker", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
+	"internal/jsonobject":     {"frames/table", "mgmt/api"},
+	"broker/definitions":      {"broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                   {"internal/dedup", "frames/table", "internal/prefetch"},
 	"journal":                 {"internal/vfs", "pool"},
 	"broker/dedup":            {"frames/table", "internal/dedup"},
@@ -61,6 +62,7 @@ var arrows = map[string][]string{
 	"mgmt/internal/stats":    {"broker", "mgmt/api"},
 	"mgmt/internal/metrics":  {"broker", "broker/queue", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
+		"broker/definitions", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/forwarded", "route",

@@ -1,0 +1,133 @@
+package definitions
+
+import (
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/firemq/firemq/broker"
+)
+
+// apply makes what was read. All of it was checked: an error is a change that somebody else made meanwhile, or
+// a broker that stops.
+func (m *importer) apply() error {
+	var errs []error
+	note := func(err error) {
+		if err != nil {
+			errs = append(errs, err)
+		}
+	}
+	refused := func(e *broker.Error) {
+		if e != nil {
+			errs = append(errs, e)
+		}
+	}
+	users := m.b.Users()
+	var changed []string
+	for _, u := range m.newUsers {
+		_, err := users.PutUser(u)
+		note(err)
+		changed = append(changed, u.Name)
+	}
+	for _, v := range slices.Sorted(maps.Keys(m.newVHosts)) {
+		m.b.AddVHost(v)
+		refused(m.b.ChangeVHostMeta(v, func(old *broker.VHostMeta) {
+			for _, change := range m.newVHosts[v] {
+				change(old)
+			}
+		}))
+	}
+	for _, p := range m.permissions {
+		_, err := users.SetPermissions(p)
+		note(err)
+		changed = append(changed, p.User)
+	}
+	for _, p := range m.topics {
+		_, err := users.SetTopicPermission(p)
+		note(err)
+		changed = append(changed, p.User)
+	}
+	m.b.UsersChanged(changed...)
+	for _, g := range m.globals {
+		m.b.SetGlobal(g.Name, g.Value)
+	}
+	for _, p := range m.policies {
+		refused(m.b.PutPolicy(p))
+	}
+	for _, v := range slices.Sorted(maps.Keys(m.limits)) {
+		for _, name := range vhostLimitNames {
+			n, ok := m.limits[v][name]
+			if !ok {
+				n = -1
+			}
+			refused(m.b.SetVHostLimit(v, name, n))
+		}
+	}
+	for _, v := range m.touched() {
+		note(m.declare(v))
+	}
+	return errors.Join(errs...)
+}
+
+// touched are the vhosts in which something is declared.
+func (m *importer) touched() []string {
+	seen := make(map[string]bool)
+	for i := range m.exchanges {
+		seen[m.exchanges[i].vhost] = true
+	}
+	for i := range m.queues {
+		seen[m.queues[i].vhost] = true
+	}
+	for i := range m.bindings {
+		seen[m.bindings[i].VHost] = true
+	}
+	return slices.Sorted(maps.Keys(seen))
+}
+
+// declare makes the topology of one vhost.
+func (m *importer) declare(vhost string) error {
+	c, e := m.b.Administer(vhost)
+	if e != nil {
+		return e
+	}
+	defer c.Close()
+	var errs []error
+	for i := range m.exchanges {
+		x := &m.exchanges[i]
+		if _, exists := m.b.Exchange(vhost, x.def.Name); x.vhost != vhost || exists {
+			continue
+		}
+		if e := c.DeclareExchange(&x.def); e != nil {
+			errs = append(errs, e)
+		}
+	}
+	for i := range m.queues {
+		q := &m.queues[i]
+		if _, exists := m.b.Queue(vhost, q.def.Name); q.vhost != vhost || exists {
+			continue
+		}
+		if _, e := c.DeclareQueue(&q.def); e != nil {
+			errs = append(errs, e)
+		}
+	}
+	for i := range m.bindings {
+		r := &m.bindings[i]
+		if r.VHost != vhost {
+			continue
+		}
+		var e *broker.Error
+		if r.ToExchange {
+			e = c.BindExchange(r.Dest, r.Source, r.Key, r.Args)
+		} else {
+			e = c.BindQueue(r.Dest, r.Source, r.Key, r.Args)
+		}
+		switch {
+		case e == nil:
+		case e.Kind == broker.NotFound: // as in RabbitMQ
+			m.warn("binding of '%s' to '%s' with the key '%s' in vhost '%s' was skipped: %s", r.Dest, r.Source, r.Key, vhost, e.Text)
+		default:
+			errs = append(errs, e)
+		}
+	}
+	return errors.Join(errs...)
+}
