@@ -166,12 +166,12 @@ func (w *amqpWire) frame() (amqp.Frame, error) {
 // malformed explains bytes that are no frame.
 func (w *amqpWire) malformed(err error) error {
 	if b := w.buf[w.r:w.w]; len(b) >= 8 && string(b[:4]) == "AMQP" {
-		return fmt.Errorf("the broker does not speak AMQP 0-9-1 on this port, but %d-%d-%d", b[5], b[6], b[7])
+		return fmt.Errorf("the broker offers AMQP %d-%d-%d instead of 0-9-1 on this port", b[5], b[6], b[7])
 	}
 	if !w.heard {
 		return errors.New("the broker does not speak AMQP 0-9-1 on this port")
 	}
-	return fmt.Errorf("the broker sent what is not AMQP 0-9-1: %w", err)
+	return fmt.Errorf("the broker sent invalid AMQP 0-9-1: %w", err)
 }
 
 // unexpected is what the broker says with a method that ends the channel or the connection.
@@ -364,7 +364,7 @@ func (w *amqpWire) method(h handler, f amqp.Frame) error {
 	if err := unexpected(f, id, args); err != nil {
 		return err
 	}
-	return fmt.Errorf("the broker sent %s, which nobody asked for", amqp.Snippet(f))
+	return fmt.Errorf("the broker sent an unexpected %s", amqp.Snippet(f))
 }
 
 // deliver notes the consumer tag and the delivery tag of a basic.deliver; the names that follow do
@@ -385,7 +385,7 @@ func (w *amqpWire) deliver(args []byte) error {
 func handleOf(tag []byte) (handle uint32, err error) {
 	for _, c := range tag {
 		if c < '0' || c > '9' || handle > MaxQueues {
-			return 0, fmt.Errorf("the broker sent the consumer tag %q, which nobody uses", tag)
+			return 0, fmt.Errorf("the broker sent an unknown consumer tag %q", tag)
 		}
 		handle = handle*10 + uint32(c-'0')
 	}

@@ -27,7 +27,7 @@ func Depth(ctx context.Context, url, queue string, patience time.Duration) (uint
 	defer w.close()
 	a, ok := w.(*amqpWire)
 	if !ok {
-		return 0, usagef("the depth of a queue is asked for over AMQP")
+		return 0, usagef("reading the queue depth requires AMQP")
 	}
 	var answer amqp.QueueDeclareOk
 	err = a.request(&amqp.QueueDeclare{Queue: []byte(queue), Passive: true}, amqp.IDQueueDeclareOk, &answer)

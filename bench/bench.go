@@ -167,7 +167,7 @@ func (o Options) withDefaults() (Options, protocol, error) {
 	set(&o.Publishers, 1)
 	set(&o.Queues, 1)
 	if len(o.Sizes) > MaxSizes {
-		return o, protocol{}, usagef("there are more than %d sizes", MaxSizes)
+		return o, protocol{}, usagef("at most %d sizes are allowed", MaxSizes)
 	}
 	if len(o.Sizes) > 0 {
 		o.Size = 0
@@ -210,7 +210,7 @@ func (o Options) withDefaults() (Options, protocol, error) {
 		}
 	}
 	if min(o.Rate, o.RampTo, o.ConsumeRate) < 0 || min(o.Duration, o.Warmup, o.Patience, o.Work, o.TTL) < 0 {
-		return o, protocol{}, usagef("a rate or a duration is below 0")
+		return o, protocol{}, usagef("rates and durations must not be negative")
 	}
 	proto, err := protocolOf(o.URL)
 	if err != nil {
@@ -223,35 +223,35 @@ func (o Options) withDefaults() (Options, protocol, error) {
 		return o, proto, err
 	}
 	if o.arguments, err = table.FromMap(o.QueueArguments); err != nil {
-		return o, proto, usagef("the queues' arguments: %v", err)
+		return o, proto, usagef("invalid queue arguments: %v", err)
 	}
 	if o.headers, err = table.FromMap(o.Headers); err != nil {
-		return o, proto, usagef("the headers: %v", err)
+		return o, proto, usagef("invalid headers: %v", err)
 	}
 	if n := len(table.Append(nil, o.headers)); n > maxHeaders {
-		return o, proto, usagef("headers of %d bytes are more than %d", n, maxHeaders)
+		return o, proto, usagef("headers of %d bytes exceed the limit of %d", n, maxHeaders)
 	}
 	switch {
 	case max(o.Count, o.Backlog) > MaxCount:
-		return o, proto, usagef("a count is above %d", uint64(MaxCount))
+		return o, proto, usagef("a count must not exceed %d", uint64(MaxCount))
 	case o.Drain && (o.Backlog == 0 || o.Consumers == 0):
-		return o, proto, usagef("to drain takes a backlog and a consumer")
+		return o, proto, usagef("draining requires a backlog and a consumer")
 	case o.Drain && (o.Count > 0 || o.Rate > 0 || o.Warmup > 0):
-		return o, proto, usagef("to drain is to publish nothing after the backlog: no count, rate or warm-up")
+		return o, proto, usagef("draining cannot be combined with a count, rate or warm-up")
 	case o.RampTo > 0 && (o.Rate == 0 || o.Count > 0):
-		return o, proto, usagef("a ramp begins at a rate and lasts as long as the measured time: a rate and no count")
+		return o, proto, usagef("a ramp requires a starting rate and cannot be combined with a count")
 	case o.Count > 0 && o.Warmup > 0:
-		return o, proto, usagef("a run with a count has no warm-up")
+		return o, proto, usagef("a count cannot be combined with a warm-up")
 	case o.Multiple && o.AutoAck:
-		return o, proto, usagef("there are no acks to be multiple without acks")
+		return o, proto, usagef("multiple acks cannot be combined with consuming without acks")
 	case o.Work > MaxWork || o.ConsumeRate > 0 && float64(o.Consumers)/o.ConsumeRate > MaxWork.Seconds():
-		return o, proto, usagef("a consumer takes at most %s for a message", MaxWork)
+		return o, proto, usagef("processing time must not exceed %s per message", MaxWork)
 	case (o.Work > 0 || o.ConsumeRate > 0) && (o.Consumers == 0 || o.Drain):
-		return o, proto, usagef("what slows consumers down is for the time in which publishers publish")
+		return o, proto, usagef("consumer throttling applies only while publishers are running")
 	case o.TTL%time.Millisecond != 0:
-		return o, proto, usagef("a time to live is in whole milliseconds, not %s", o.TTL)
+		return o, proto, usagef("the TTL must be a whole number of milliseconds, not %s", o.TTL)
 	case proto.name == "NATS" && (o.Backlog > 0 || o.Persistent):
-		return o, proto, usagef("core NATS keeps no message: use jetstream://")
+		return o, proto, usagef("core NATS does not store messages: use jetstream://")
 	}
 	if proto.nats() {
 		return o, proto, o.checkNATS()
@@ -265,12 +265,12 @@ func (o *Options) checkNATS() error {
 		what string
 		is   bool
 	}{
-		{"another URL for consumers", o.ConsumeURL != ""}, {"an exchange", o.ExchangeType != ""}, {"queue arguments", len(o.QueueArguments) > 0},
+		{"a separate consumer URL", o.ConsumeURL != ""}, {"an exchange", o.ExchangeType != ""}, {"queue arguments", len(o.QueueArguments) > 0},
 		{"predeclared queues", o.Predeclared}, {"multiple acks", o.Multiple}, {"consuming without acks", o.AutoAck},
 		{"publishing without confirms", o.NoConfirms}, {"a priority", o.Priority > 0}, {"a time to live", o.TTL > 0}, {"headers", len(o.Headers) > 0},
 	} {
 		if v.is {
-			return usagef("%s: not over NATS", v.what)
+			return usagef("%s: not supported over NATS", v.what)
 		}
 	}
 	return nil
@@ -279,22 +279,22 @@ func (o *Options) checkNATS() error {
 // checkSteps refuses steps that make no load.
 func (o *Options) checkSteps() error {
 	if len(o.Steps) > MaxSteps {
-		return usagef("there are more than %d steps", MaxSteps)
+		return usagef("at most %d steps are allowed", MaxSteps)
 	}
 	messages := 0.0
 	for _, s := range o.Steps {
 		if s.Rate < 0 || s.For <= 0 {
-			return usagef("a step of a rate below 0, or of no time")
+			return usagef("each step requires a non-negative rate and a positive duration")
 		}
 		messages += s.Rate * s.For.Seconds()
 	}
 	switch {
 	case o.Steps != nil && messages < 1:
-		return usagef("all steps together are less than one message")
+		return usagef("the steps must publish at least one message in total")
 	case o.Steps != nil && (o.Rate > 0 || o.RampTo > 0 || o.Drain):
-		return usagef("steps are rates: no other rate, and not to drain")
+		return usagef("rate steps cannot be combined with another rate or with draining")
 	case o.Jitter && !o.paced():
-		return usagef("random moments are those of a rate")
+		return usagef("jitter requires a rate")
 	}
 	return nil
 }
@@ -329,17 +329,17 @@ func (o *Options) topology() error {
 	}
 	switch {
 	case !known:
-		return usagef("an exchange of the type %q is none of direct, topic, fanout, x-consistent-hash and x-random", o.ExchangeType)
+		return usagef("invalid exchange type %q: use direct, topic, fanout, x-consistent-hash or x-random", o.ExchangeType)
 	case o.Keys < 0 || o.Keys*o.Queues > MaxKeys:
-		return usagef("%d keys for each of %d queues are not between 1 and %d", o.Keys, o.Queues, MaxKeys)
+		return usagef("%d keys for each of %d queues: the total must be between 1 and %d", o.Keys, o.Queues, MaxKeys)
 	case o.Keys > 1 && o.ExchangeType == "":
-		return usagef("several keys take an exchange: with the default exchange the key is the queue's name")
+		return usagef("multiple routing keys require an exchange")
 	case o.QueueName != "" && o.Queues > 1 && strings.Count(o.QueueName, "%d") != 1:
-		return usagef("the name of %d queues takes %%d for their number, once", o.Queues)
+		return usagef("the name for %d queues must contain %%d exactly once", o.Queues)
 	case o.Predeclared && (o.QueueName == "" || o.ExchangeType != "" || len(o.QueueArguments) > 0):
-		return usagef("queues that are there have a name, and neither arguments nor an exchange of the run's own")
+		return usagef("predeclared queues require a name and cannot be combined with arguments or an exchange")
 	case (o.Predeclared || o.Keep) && o.ExchangeType != "":
-		return usagef("the exchange is deleted with its queues: with it they are not kept")
+		return usagef("keeping the queues cannot be combined with an exchange")
 	}
 	return nil
 }
@@ -408,7 +408,7 @@ func (t target) webSocket() bool { return t.Scheme == "ws" || t.Scheme == "wss" 
 func protocolOf(raw string) (protocol, error) {
 	u, err := url.Parse(raw)
 	if err != nil {
-		return protocol{}, usagef("the URL cannot be read: %v", errors.Unwrap(err))
+		return protocol{}, usagef("invalid URL: %v", errors.Unwrap(err))
 	}
 	if p, ok := protocols[u.Scheme]; ok {
 		return p, nil
@@ -421,7 +421,7 @@ func protocolOf(raw string) (protocol, error) {
 func targetOf(o Options, raw string, p protocol) (target, error) {
 	u, err := url.Parse(raw)
 	if err != nil {
-		return target{}, usagef("the URL cannot be read: %v", errors.Unwrap(err))
+		return target{}, usagef("invalid URL: %v", errors.Unwrap(err))
 	}
 	t := target{user: "guest", pass: "guest", vhost: "/", patience: o.Patience, size: slices.Max(o.Sizes), persistent: o.Persistent}
 	switch {
@@ -455,7 +455,7 @@ func targetOf(o Options, raw string, p protocol) (target, error) {
 		}
 	} else if len(path) > 1 {
 		if t.vhost, err = url.PathUnescape(path[1:]); err != nil {
-			return target{}, usagef("the vhost in the URL cannot be read: %v", err)
+			return target{}, usagef("invalid vhost in the URL: %v", err)
 		}
 	}
 	return t, nil

@@ -82,7 +82,7 @@ func (w *fmq1Wire) open(to target) error {
 	}
 	w.name = welcome.Server.Name + " " + welcome.Server.Version
 	if need := to.size + headerRoom; welcome.MaxFrame != 0 && uint32(need) > welcome.MaxFrame {
-		return fmt.Errorf("a body of %d bytes does not fit in the broker's frames of %d bytes: take a smaller --size", to.size, welcome.MaxFrame)
+		return fmt.Errorf("a body of %d bytes exceeds the broker's frame limit of %d bytes: use a smaller --size", to.size, welcome.MaxFrame)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (w *fmq1Wire) frame() (fmq1.Frame, error) {
 			return f, errors.New("the broker does not speak FMQ1 on this port")
 		}
 		if err != nil {
-			return f, fmt.Errorf("the broker sent what is not FMQ1: %w", err)
+			return f, fmt.Errorf("the broker sent invalid FMQ1: %w", err)
 		}
 		if n > 0 {
 			w.r += n
@@ -162,7 +162,7 @@ func refusal(f fmq1.Frame) error {
 		}
 		return fmt.Errorf("the broker cancelled a subscription: %d %s", m.Code, m.Msg)
 	}
-	return fmt.Errorf("the broker sent %s, which nobody asked for", f.Op)
+	return fmt.Errorf("the broker sent an unexpected %s", f.Op)
 }
 
 func (w *fmq1Wire) declareQueue(name string, arguments table.Table) error {
@@ -299,7 +299,7 @@ func (w *fmq1Wire) frames(h handler) error {
 	for {
 		f, n, _, err := fmq1.Next(w.buf[w.r:w.w], w.maxFrame)
 		if err != nil {
-			return fmt.Errorf("the broker sent what is not FMQ1: %w", err)
+			return fmt.Errorf("the broker sent invalid FMQ1: %w", err)
 		}
 		if n == 0 {
 			return nil

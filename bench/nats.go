@@ -80,9 +80,9 @@ func (w *natsWire) open(to target) error {
 	}
 	switch {
 	case info.TLS:
-		return errors.New("the server insists on TLS, which is not measured over NATS")
+		return errors.New("the server requires TLS, which bench does not support over NATS")
 	case info.MaxPayload > 0 && to.size > info.MaxPayload:
-		return fmt.Errorf("a body of %d bytes is above the server's max_payload of %d: take a smaller --size", to.size, info.MaxPayload)
+		return fmt.Errorf("a body of %d bytes exceeds the server's max_payload of %d: use a smaller --size", to.size, info.MaxPayload)
 	}
 	w.name = "nats-server " + info.Version
 	connect, err := json.Marshal(map[string]any{
@@ -111,7 +111,7 @@ func (w *natsWire) settled(commands string) error {
 		case "PING":
 			err = w.write([]byte("PONG" + crlf))
 		case "MSG", "HMSG":
-			return errors.New("the broker sent a message that nobody asked for")
+			return errors.New("the broker sent an unexpected message")
 		default:
 			err = m.err()
 		}
@@ -139,7 +139,7 @@ func (m *natsMessage) err() error {
 	case "-ERR":
 		return fmt.Errorf("the broker refused: %s", bytes.Trim(m.payload, "'"))
 	}
-	return fmt.Errorf("the broker sent %.30q, which nobody asked for", m.op)
+	return fmt.Errorf("the broker sent an unexpected %.30q", m.op)
 }
 
 // status is the line of a header that stands for a message, such as "503 No Responders"; "": there is none.
@@ -149,7 +149,7 @@ func (m *natsMessage) status() string {
 	return string(status)
 }
 
-var errNATS = errors.New("the broker sent what is not NATS")
+var errNATS = errors.New("the broker sent invalid NATS data")
 
 // nextNATS takes one message off b, of n bytes; n is 0 if it is not complete.
 func nextNATS(b []byte, most int) (m natsMessage, n int, err error) {
@@ -268,7 +268,7 @@ func (w *natsWire) ask(api string, request, answer any) error {
 // answered decodes what JetStream says.
 func answered(m natsMessage, into any) error {
 	if status := m.status(); status != "" {
-		return fmt.Errorf("JetStream does not answer (%s): is it on?", status)
+		return fmt.Errorf("no response from JetStream (%s): check that it is enabled", status)
 	}
 	var refused struct {
 		Error *struct {

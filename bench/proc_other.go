@@ -14,7 +14,7 @@ type usage struct {
 }
 
 func usageOf(int) (usage, error) {
-	return usage{}, errors.New("the CPU time of the broker can be measured on Linux only; leave the process id out")
+	return usage{}, errors.New("broker CPU time can be measured only on Linux; omit the process ID")
 }
 
 // ownCPU is not known here.

@@ -219,7 +219,7 @@ func (p *publisher) lastConfirms(seq uint64) error {
 		case <-p.run.ctx.Done():
 			return p.run.ctx.Err()
 		case <-patience.C:
-			return fmt.Errorf("%d publishes have no confirm after %s", seq-low, p.run.o.Patience)
+			return fmt.Errorf("%d publishes are unconfirmed after %s", seq-low, p.run.o.Patience)
 		}
 	}
 }

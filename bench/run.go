@@ -140,7 +140,7 @@ func consumeEnd(o Options) (e end, err error) {
 		return e, err
 	}
 	if e.nats() {
-		return e, usagef("consumers of NATS have no URL of their own")
+		return e, usagef("a separate consumer URL is not supported over NATS")
 	}
 	e.to, err = targetOf(o, o.ConsumeURL, e.protocol)
 	return e, err
@@ -234,11 +234,11 @@ func (r *run) deleteAll(to target) (left uint64, err error) {
 	}
 	fresh, dialErr := r.proto.dial(context.Background(), to)
 	if dialErr != nil {
-		return 0, fmt.Errorf("the queues %s... are left behind", r.name)
+		return 0, fmt.Errorf("the queues %s... were not deleted", r.name)
 	}
 	defer fresh.close()
 	if left, err = r.deleteOver(fresh); err != nil {
-		return 0, fmt.Errorf("the queues %s... are left behind: %w", r.name, err)
+		return 0, fmt.Errorf("the queues %s... were not deleted: %w", r.name, err)
 	}
 	return left, nil
 }
@@ -494,7 +494,7 @@ func (r *run) finish(c *crew, rep *Report) error {
 	r.halt()
 	if r.o.NoConfirms { // nothing else notices that a socket takes no more
 		stuck := time.AfterFunc(r.o.Patience, func() {
-			r.cancel(fmt.Errorf("the broker has not taken what was published after %s", r.o.Patience))
+			r.cancel(fmt.Errorf("the broker did not accept all publishes within %s", r.o.Patience))
 		})
 		defer stuck.Stop()
 		c.writers.Wait()
@@ -514,7 +514,7 @@ func (r *run) finish(c *crew, rep *Report) error {
 			r.check("consumer", id, con.cancel())
 		}
 		patience := time.AfterFunc(r.o.Patience, func() {
-			r.cancel(fmt.Errorf("the broker has not answered basic.cancel or unsubscribe after %s", r.o.Patience))
+			r.cancel(fmt.Errorf("the broker did not respond to basic.cancel or unsubscribe within %s", r.o.Patience))
 		})
 		defer patience.Stop()
 	}

@@ -182,7 +182,7 @@ func TestRunEndsWithTheBrokersWords(t *testing.T) {
 		want     string
 	}{
 		"closed":           {faults{end: 300}, 10 * time.Second, "INTERNAL_ERROR - told to"},
-		"confirms missing": {faults{mute: 300}, time.Second, "no confirm after"},
+		"confirms missing": {faults{mute: 300}, time.Second, "unconfirmed after"},
 		"strange body":     {faults{scramble: 300}, 10 * time.Second, "has not published"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -361,11 +361,11 @@ func TestRunSaysWhyItCannotConnect(t *testing.T) {
 	for name, c := range map[string]struct{ url, want string }{
 		"password, amqp": {"amqp://guest:wrong@" + host, "403 ACCESS_REFUSED"},
 		"password, fire": {"fire://guest:wrong@" + host, "403 ACCESS_REFUSED"},
-		"nobody there":   {"amqp://127.0.0.1:1", "no broker answers at 127.0.0.1:1 (connection refused)"},
+		"nobody there":   {"amqp://127.0.0.1:1", "cannot connect to 127.0.0.1:1 (connection refused)"},
 		"not AMQP":       {"amqp://" + says(t, "\x00\x00\x00\x50\x07\x00\x00\x00\x00"), "does not speak AMQP 0-9-1 on this port"},
 		"not FMQ1":       {"fire://" + says(t, "AMQP\x00\x00\x09\x01"), "does not speak FMQ1 on this port"},
-		"silent, amqp":   {"amqp://" + says(t, ""), "the broker closed the connection before it said anything"},
-		"silent, fire":   {"fire://" + says(t, ""), "the broker closed the connection before it said anything"},
+		"silent, amqp":   {"amqp://" + says(t, ""), "the broker closed the connection before the handshake"},
+		"silent, fire":   {"fire://" + says(t, ""), "the broker closed the connection before the handshake"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Run(t.Context(), short(c.url))

@@ -108,10 +108,10 @@ func dialLink(ctx context.Context, to target, frameMax int) (*link, error) {
 	defer cancel()
 	conn, err := to.Open(ctx)
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return nil, fmt.Errorf("the certificate at %s is not trusted (%s): give its authority with --ca-file", to.Addr, e.Err)
+		return nil, fmt.Errorf("the certificate at %s is not trusted (%s): specify its CA with --ca-file", to.Addr, e.Err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("no broker answers at %s (%s): start one, or give its --url", to.Addr, plainCause(err))
+		return nil, fmt.Errorf("cannot connect to %s (%s): start a broker, or check --url", to.Addr, plainCause(err))
 	}
 	return &link{conn: conn, patience: to.patience, buf: make([]byte, frameMax+readSize)}, nil
 }
@@ -148,7 +148,7 @@ func (l *link) fill() error {
 	if errors.Is(err, io.EOF) {
 		return errors.New("the broker closed the connection")
 	}
-	return fmt.Errorf("the connection broke: %s", plainCause(err))
+	return fmt.Errorf("connection lost: %s", plainCause(err))
 }
 
 // unheard explains why a login failed in which the other side said nothing at all.
@@ -156,12 +156,12 @@ func (l *link) unheard(err error) error {
 	if l.heard || l.w > 0 {
 		return err
 	}
-	return fmt.Errorf("%w before it said anything: is it the right port, or one for TLS?", err)
+	return fmt.Errorf("%w before the handshake: check the port and whether it requires TLS", err)
 }
 
 func (l *link) write(b []byte) error {
 	if _, err := l.conn.Write(b); err != nil {
-		return fmt.Errorf("the connection broke: %s", plainCause(err))
+		return fmt.Errorf("connection lost: %s", plainCause(err))
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ func TestControl(t *testing.T) {
 		{"PUT", "/nodes/" + node + "/limits", object{"memory": "1GB", "disk_free": "1GB", "disk_alarm": "loud"}, 400, "not_boolean"},
 		{"POST", "/nodes/other/actions", object{"action": "resume"}, 404, "Not Found"},
 		{"POST", "/nodes/" + node + "/actions", object{"action": "dance"}, 400, "Unknown action: dance"},
-		{"POST", "/nodes/" + node + "/actions", object{"action": "stop"}, 400, "part of a program"},
+		{"POST", "/nodes/" + node + "/actions", object{"action": "stop"}, 400, "only by its host program"},
 		{"POST", "/nodes/" + node + "/actions", object{"action": "resume"}, 204, ""}, // nothing to do
 	} {
 		if a := c.do(r.method, r.path, r.body); a.status != r.status || r.status >= 400 && !strings.Contains(a.reason(), r.reason) {

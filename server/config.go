@@ -102,34 +102,34 @@ var table = []Setting{
 	},
 	{
 		Flag: "ws-origins", Section: "listeners", Key: "ws_origins", Default: "", Arg: "origins", kind: list,
-		Help:  "comma-separated origins of web pages that may connect over WebSocket, https://app.example.com, or * for all; empty: those of the broker's own host",
+		Help:  "comma-separated origins allowed to connect over WebSocket, such as https://app.example.com, or * for all; leave empty to allow only the broker's host",
 		apply: field(func(c *Config) *[]string { return &c.Options.Origins }, parseOrigins),
 	},
 
 	{
 		Flag: "tls-cert", Section: "tls", Key: "cert", Default: "", Arg: "file", kind: text,
-		Help:  "PEM file with the TLS certificate and its chain; read again when it changes, and on SIGHUP",
+		Help:  "PEM file with the TLS certificate and its chain; reloaded when it changes and on SIGHUP",
 		apply: field(func(c *Config) *string { return &c.Options.TLSCert }, parseText),
 	},
 	{
 		Flag: "tls-key", Section: "tls", Key: "key", Default: "", Arg: "file", kind: text,
-		Help:  "PEM file with the certificate's key",
+		Help:  "PEM file with the certificate's private key",
 		apply: field(func(c *Config) *string { return &c.Options.TLSKey }, parseText),
 	},
 
 	{
 		Flag: "data", Section: "storage", Key: "data", Default: "firemq-data", Arg: "directory", kind: text,
 		Help:  "data directory",
-		apply: field(func(c *Config) *string { return &c.Options.Data }, notEmpty("name a directory, or keep everything in memory with --ephemeral")),
+		apply: field(func(c *Config) *string { return &c.Options.Data }, notEmpty("specify a directory, or use --ephemeral to keep all data in memory")),
 	},
 	{
 		Flag: "fsync", Section: "storage", Key: "fsync", Default: "true", kind: boolean,
-		Help:  "sync persistent messages to disk before confirming them",
+		Help:  "fsync persistent messages before confirming them",
 		apply: field(func(c *Config) *bool { return &c.Options.NoSync }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
 	},
 	{
 		Flag: "ephemeral", Section: "storage", Key: "ephemeral", Default: "false", kind: boolean,
-		Help:  "keep everything in memory",
+		Help:  "keep all data in memory",
 		apply: field(func(c *Config) *bool { return &c.Options.Ephemeral }, parseBool),
 	},
 	{
@@ -140,22 +140,22 @@ var table = []Setting{
 
 	{
 		Flag: "memory-limit", Section: "limits", Key: "memory", Default: "40%", Arg: "size", kind: size, Live: true,
-		Help:  "resident memory from which on publishers are paused: a size, a percentage of the machine's or container's memory, or 0 for no limit",
+		Help:  "block publishers when resident memory reaches this limit: a size, a percentage of available memory, or 0 for no limit",
 		apply: field(func(c *Config) *MemoryLimit { return &c.Options.MemoryLimit }, parseMemory),
 	},
 	{
 		Flag: "disk-free-limit", Section: "limits", Key: "disk_free", Default: "50MB", Arg: "size", kind: size, Live: true,
-		Help:  "free space of the data directory's file system below which publishers are paused; 0 for no limit",
+		Help:  "block publishers when free disk space falls below this limit; 0 for no limit",
 		apply: field(func(c *Config) *int64 { return &c.Options.DiskFreeLimit }, parseSize),
 	},
 	{
 		Flag: "max-message-size", Section: "limits", Key: "message_size", Default: "128MiB", Arg: "size", kind: size, Live: true,
-		Help:  "largest body of a message; over the FireMQ protocol a message also fits in one frame",
+		Help:  "maximum message body size; FireMQ protocol messages are also limited to one frame",
 		apply: field(func(c *Config) *int { return &c.Options.MaxMessageSize }, sizeWithin(minMessageSize, maxMessageSize)),
 	},
 	{
 		Flag: "max-frame", Section: "limits", Key: "frame", Default: "16MiB", Arg: "size", kind: size, Live: true,
-		Help:  "largest frame of the FireMQ protocol; AMQP frames are never larger than 131072 bytes",
+		Help:  "maximum frame size of the FireMQ protocol",
 		apply: field(func(c *Config) *int { return &c.Options.MaxFrame }, sizeWithin(minFrame, maxFrame)),
 	},
 	{
@@ -165,44 +165,44 @@ var table = []Setting{
 	},
 	{
 		Flag: "max-connections", Section: "limits", Key: "connections", Default: "0", Arg: "count", kind: count, Live: true,
-		Help:  "connections at a time, one more is closed at once; 0 for no limit",
+		Help:  "maximum number of client connections; 0 for no limit",
 		apply: field(func(c *Config) *int { return &c.Options.MaxConnections }, countWithin(0, 10_000_000)),
 	},
 	{
 		Flag: "channel-max", Section: "limits", Key: "channel_max", Default: "2047", Arg: "count", kind: count, Live: true,
-		Help:  "channels of an AMQP connection",
+		Help:  "maximum number of channels per AMQP connection",
 		apply: field(func(c *Config) *uint16 { return &c.Options.ChannelMax }, parseChannelMax),
 	},
 	{
 		Flag: "heartbeat", Section: "limits", Key: "heartbeat", Default: "60s", Arg: "duration", kind: duration, Live: true,
-		Help:  "heartbeat interval offered to clients, in whole seconds; 0 offers none",
+		Help:  "heartbeat interval offered to clients, in whole seconds; 0 to disable",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.Heartbeat }, parseHeartbeat),
 	},
 	{
 		Flag: "handshake-timeout", Section: "limits", Key: "handshake_timeout", Default: "10s", Arg: "duration", kind: duration, Live: true,
-		Help:  "time a client has to log in",
+		Help:  "timeout for a client to complete its login",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.HandshakeTimeout }, durationWithin(time.Second, 10*time.Minute)),
 	},
 	{
 		Flag: "consumer-timeout", Section: "limits", Key: "consumer_timeout", Default: "30m", Arg: "duration", kind: duration, Live: true,
-		Help:  "time a consumer has to acknowledge a message, where neither it nor the queue says otherwise; 0 for no limit",
+		Help:  "acknowledgement timeout, unless the consumer or queue sets its own; 0 for no limit",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.ConsumerTimeout }, parseConsumerTimeout),
 	},
 	{
 		Flag: "shutdown-timeout", Section: "limits", Key: "shutdown_timeout", Default: "8s", Arg: "duration", kind: duration, Live: true,
-		Help:  "time clients, and the disk, have when the broker is told to stop",
+		Help:  "time to wait for clients and pending disk writes at shutdown",
 		apply: field(func(c *Config) *time.Duration { return &c.ShutdownTimeout }, durationWithin(0, time.Hour)),
 	},
 
 	{
 		Flag: "default-user", Section: "users", Key: "default_user", Default: "guest", Arg: "user", kind: text,
-		Help:  "first user, created when there is none",
-		apply: field(func(c *Config) *string { return &c.Options.DefaultUser }, notEmpty("name the first user")),
+		Help:  "user to create if no users exist",
+		apply: field(func(c *Config) *string { return &c.Options.DefaultUser }, notEmpty("specify a username")),
 	},
 	{
 		Flag: "default-pass", Section: "users", Key: "default_pass", Default: "guest", Arg: "password", kind: text, Secret: true,
-		Help:  "the first user's password",
-		apply: field(func(c *Config) *string { return &c.Options.DefaultPass }, notEmpty("the first user needs a password")),
+		Help:  "password of the default user",
+		apply: field(func(c *Config) *string { return &c.Options.DefaultPass }, notEmpty("specify a password")),
 	},
 	{
 		Flag: "default-vhost", Section: "users", Key: "default_vhost", Default: "/", Arg: "name", kind: text,
@@ -231,12 +231,12 @@ var table = []Setting{
 	},
 	{
 		Flag: "loopback-users", Section: "users", Key: "loopback_users", Default: "guest", Arg: "users", kind: list,
-		Help:  "comma-separated users who may only connect from this machine; empty: nobody is held to it",
+		Help:  "comma-separated users restricted to loopback connections; leave empty to let all users connect remotely",
 		apply: field(func(c *Config) *[]string { return &c.Options.LoopbackUsers }, parseList),
 	},
 	{
 		Flag: "login-throttle", Section: "users", Key: "login_throttle", Default: "true", kind: boolean, Live: true,
-		Help:  "throttle logins from an address that has tried many different wrong passwords",
+		Help:  "throttle logins from an address after repeated authentication failures",
 		apply: field(func(c *Config) *bool { return &c.Options.NoLoginThrottle }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
 	},
 
@@ -248,7 +248,7 @@ var table = []Setting{
 
 	{
 		Flag: "tracing-endpoint", Section: "tracing", Key: "endpoint", Default: "", Arg: "url", kind: text,
-		Help:  "OpenTelemetry collector that gets the spans of messages, by OTLP over HTTP: http://host:4318, without a path /v1/traces is meant; empty: nothing is traced",
+		Help:  "OTLP/HTTP collector URL, such as http://host:4318 (default path /v1/traces); leave empty to disable tracing",
 		apply: field(func(c *Config) *string { return &c.Options.Tracing.Endpoint }, parseEndpoint),
 		standard: []standard{
 			{name: "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"},
@@ -257,19 +257,19 @@ var table = []Setting{
 	},
 	{
 		Flag: "tracing-sample-ratio", Section: "tracing", Key: "sample_ratio", Default: "0", Arg: "ratio", kind: fraction,
-		Help:     "part of the messages without a traceparent that are traced, 0 to 1; those with one say it themselves",
+		Help:     "sampling ratio (0 to 1) for messages without a traceparent header",
 		apply:    field(func(c *Config) *float64 { return &c.Options.Tracing.SampleRatio }, parseRatio),
 		standard: []standard{{name: samplerArg}},
 	},
 	{
 		Flag: "tracing-service-name", Section: "tracing", Key: "service_name", Default: "firemq", Arg: "name", kind: text,
-		Help:     "the broker's service.name in spans",
-		apply:    field(func(c *Config) *string { return &c.Options.Tracing.Service }, notEmpty("name the service")),
+		Help:     "service.name attribute of exported spans",
+		apply:    field(func(c *Config) *string { return &c.Options.Tracing.Service }, notEmpty("specify a service name")),
 		standard: []standard{{name: "OTEL_SERVICE_NAME"}},
 	},
 	{
 		Flag: "tracing-timeout", Section: "tracing", Key: "timeout", Default: "10s", Arg: "duration", kind: duration,
-		Help:  "time the collector has for a request",
+		Help:  "timeout for requests to the collector",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.Tracing.Timeout }, durationWithin(time.Millisecond, time.Hour)),
 		standard: []standard{
 			{"OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", milliseconds}, {"OTEL_EXPORTER_OTLP_TIMEOUT", milliseconds},
@@ -277,14 +277,14 @@ var table = []Setting{
 	},
 	{
 		Flag: "tracing-headers", Section: "tracing", Key: "headers", Default: "", Arg: "headers", kind: list, Secret: true,
-		Help:     "comma-separated headers of requests to the collector, name=value, where a value may be percent-encoded",
+		Help:     "comma-separated name=value headers to send to the collector; values may be percent-encoded",
 		apply:    field(func(c *Config) *http.Header { return &c.Options.Tracing.Headers }, parseHeaders),
 		standard: []standard{{name: "OTEL_EXPORTER_OTLP_TRACES_HEADERS"}, {name: "OTEL_EXPORTER_OTLP_HEADERS"}},
 	},
 
 	{
 		Flag: "log-level", Section: "log", Key: "level", Default: "info", Arg: "level", kind: text, Live: true,
-		Help:  "log level: trace, debug, info, warn, error or off; also by module (amqp, broker, fire, http, loop, tracing): info,amqp=debug",
+		Help:  "log level: trace, debug, info, warn, error or off; set a module (amqp, broker, fire, http, loop, tracing) as in info,amqp=debug",
 		apply: field(func(c *Config) *LogLevels { return &c.LogLevels }, ParseLogLevels),
 	},
 	{
@@ -446,7 +446,7 @@ func (c *Config) openFile(name string) ([]byte, error) {
 	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		err = p.Err
 	}
-	return nil, fmt.Errorf("settings file %s cannot be read: %w; name another with --config, or make one with firemq init", name, err)
+	return nil, fmt.Errorf("configuration file %s cannot be read: %w; check --config, or create a file with firemq init", name, err)
 }
 
 // maxSettings is the size of a settings file, a certificate or a key at most, maxDefinitions that of a file of definitions.
@@ -521,24 +521,24 @@ func (c *Config) combinations() (errs []error) {
 		}
 		place := c.place(i)
 		if s.auto != "" && c.Options.TLSCert == "" && c.Options.TLSKey == "" {
-			errs = append(errs, fmt.Errorf("%s: TLS needs a certificate: give its files with --tls-cert and --tls-key", place))
+			errs = append(errs, fmt.Errorf("%s: TLS requires a certificate: set --tls-cert and --tls-key", place))
 		}
 		if first, taken := listeners[addr]; taken && !strings.HasSuffix(addr, ":0") {
-			errs = append(errs, fmt.Errorf("%s: the address is that of another listener (%s): give each its own port", place, first))
+			errs = append(errs, fmt.Errorf("%s: address conflicts with another listener (%s): use a different port", place, first))
 		}
 		listeners[addr] = place
 	}
 	if len(listeners) == 0 {
-		errs = append(errs, fmt.Errorf("%s: every listener is off, nobody could connect: turn one on", c.place(c.at("amqp"))))
+		errs = append(errs, fmt.Errorf("%s: every listener is off: enable at least one", c.place(c.at("amqp"))))
 	}
 	for _, pair := range [][2]string{{"tls-cert", "tls-key"}, {"tls-key", "tls-cert"}} {
 		if given, other := c.at(pair[0]), c.at(pair[1]); c.values[given].text != "" && c.values[other].text == "" {
-			errs = append(errs, fmt.Errorf("%s: a certificate and its key belong together: give --%s, too", c.place(given), pair[1]))
+			errs = append(errs, fmt.Errorf("%s: TLS requires both a certificate and a key: also set --%s", c.place(given), pair[1]))
 		}
 	}
 	// The default message size is for large and small brokers.
 	if m, limit := c.at("max-message-size"), c.Options.MemoryLimit.Bytes; limit > 0 && int64(c.Options.MaxMessageSize) > limit && c.values[m].text != table[m].Default {
-		errs = append(errs, fmt.Errorf("%s: a message could be larger than the memory limit (%s): make one of them fit", c.place(m), c.place(c.at("memory-limit"))))
+		errs = append(errs, fmt.Errorf("%s: maximum message size exceeds the memory limit (%s): lower the size or raise the limit", c.place(m), c.place(c.at("memory-limit"))))
 	}
 	return errs
 }

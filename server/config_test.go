@@ -22,44 +22,53 @@ var samples = map[string]struct {
 	good []sample
 	bad  []sample
 }{
-	"amqp":             listenerSamples,
-	"fire":             listenerSamples,
-	"http":             listenerSamples,
-	"amqps":            autoSamples,
-	"fires":            autoSamples,
-	"ws-origins":       {good: []sample{{"*", ""}, {"https://a.example,http://b:8080", ""}, {"", ""}}, bad: []sample{{"a.example", "no origin"}, {"https://a.example/", "without a path"}}},
-	"tls-cert":         {good: []sample{{"/etc/tls/cert.pem", ""}, {"b.pem", ""}}},
-	"tls-key":          {good: []sample{{"/etc/tls/key.pem", ""}, {"b.pem", ""}}},
-	"data":             {good: []sample{{"/var/lib/firemq", ""}, {`a "b" \c`, ""}}, bad: []sample{{"", "empty"}}},
-	"fsync":            boolSamples,
-	"login-throttle":   boolSamples,
-	"ephemeral":        boolSamples,
-	"import":           {good: []sample{{"/etc/firemq/definitions.json", ""}, {"b.json", ""}}},
-	"memory-limit":     {good: []sample{{"512MB", ""}, {"2GiB", ""}, {"1000000000", ""}, {"60%", ""}, {"0", ""}, {"64mib", ""}}, bad: []sample{{"much", "512MB"}, {"101%", "between 1% and 100%"}, {"0%", "between"}, {"1MB", "less than 32MiB"}, {"9999999999GiB", "too large"}}},
-	"disk-free-limit":  {good: []sample{{"1GB", ""}, {"0", ""}, {"5 GB", ""}}, bad: []sample{{"-1", "not a size"}, {"5PB", "not a size"}, {"", "not a size"}}},
-	"max-message-size": {good: []sample{{"1MiB", ""}, {"512MiB", ""}}, bad: []sample{{"1", "not between 1KiB and 512MiB"}, {"1GiB", "not between"}, {"MiB", "not a size"}}},
-	"max-frame":        {good: []sample{{"64KiB", ""}, {"32MiB", ""}}, bad: []sample{{"4096", "not between 64KiB and 512MiB"}, {"x", "not a size"}}},
-	"max-connections":  {good: []sample{{"0", ""}, {"10000", ""}}, bad: []sample{{"-1", "whole number"}, {"many", "whole number"}, {"1e3", "whole number"}}},
-	"channel-max":      {good: []sample{{"1", ""}, {"65535", ""}}, bad: []sample{{"0", "between 1 and 65535"}, {"65536", "between"}}},
-	"heartbeat":        {good: []sample{{"0", ""}, {"30", ""}, {"1m30s", ""}}, bad: []sample{{"1500ms", "whole seconds"}, {"20h", "not between 0s and"}, {"-1s", "not between"}, {"soon", "neither"}}},
+	"amqp":               listenerSamples,
+	"fire":               listenerSamples,
+	"http":               listenerSamples,
+	"amqps":              autoSamples,
+	"fires":              autoSamples,
+	"metrics":            listenerSamples,
+	"admin-socket":       boolSamples,
+	"metrics-per-object": boolSamples,
+	"default-configure":  patternSamples,
+	"default-write":      patternSamples,
+	"default-read":       patternSamples,
+	"default-tags":       {good: []sample{{"monitoring,management", ""}, {"", ""}}},
+	"default-vhost":      {good: []sample{{"shop", ""}, {"/a", ""}}, bad: []sample{{"", "1 to 255 bytes"}}},
+	"amqp-frame-max":     {good: []sample{{"8192", ""}, {"0", ""}}, bad: []sample{{"100", "between 4KiB"}}},
+	"ws-origins":         {good: []sample{{"*", ""}, {"https://a.example,http://b:8080", ""}, {"", ""}}, bad: []sample{{"a.example", "invalid origin"}, {"https://a.example/", "without a path"}}},
+	"tls-cert":           {good: []sample{{"/etc/tls/cert.pem", ""}, {"b.pem", ""}}},
+	"tls-key":            {good: []sample{{"/etc/tls/key.pem", ""}, {"b.pem", ""}}},
+	"data":               {good: []sample{{"/var/lib/firemq", ""}, {`a "b" \c`, ""}}, bad: []sample{{"", "empty"}}},
+	"fsync":              boolSamples,
+	"login-throttle":     boolSamples,
+	"ephemeral":          boolSamples,
+	"import":             {good: []sample{{"/etc/firemq/definitions.json", ""}, {"b.json", ""}}},
+	"memory-limit":       {good: []sample{{"512MB", ""}, {"2GiB", ""}, {"1000000000", ""}, {"60%", ""}, {"0", ""}, {"64mib", ""}}, bad: []sample{{"much", "512MB"}, {"101%", "between 1% and 100%"}, {"0%", "between"}, {"1MB", "at least 32MiB"}, {"9999999999GiB", "too large"}}},
+	"disk-free-limit":    {good: []sample{{"1GB", ""}, {"0", ""}, {"5 GB", ""}}, bad: []sample{{"-1", "not a size"}, {"5PB", "not a size"}, {"", "not a size"}}},
+	"max-message-size":   {good: []sample{{"1MiB", ""}, {"512MiB", ""}}, bad: []sample{{"1", "must be between 1KiB and 512MiB"}, {"1GiB", "must be between"}, {"MiB", "not a size"}}},
+	"max-frame":          {good: []sample{{"64KiB", ""}, {"32MiB", ""}}, bad: []sample{{"4096", "must be between 64KiB and 512MiB"}, {"x", "not a size"}}},
+	"max-connections":    {good: []sample{{"0", ""}, {"10000", ""}}, bad: []sample{{"-1", "an integer"}, {"many", "an integer"}, {"1e3", "an integer"}}},
+	"channel-max":        {good: []sample{{"1", ""}, {"65535", ""}}, bad: []sample{{"0", "between 1 and 65535"}, {"65536", "between"}}},
+	"heartbeat":          {good: []sample{{"0", ""}, {"30", ""}, {"1m30s", ""}}, bad: []sample{{"1500ms", "whole number of seconds"}, {"20h", "must be between 0s and"}, {"-1s", "must be between"}, {"soon", "expected"}}},
 	"handshake-timeout": {good: []sample{{"1s", ""}, {"1500ms", ""}, {"5", ""}},
-		bad: []sample{{"0", "not between 1s and"}, {"x", "neither seconds"}, {"", "neither seconds"}}},
+		bad: []sample{{"0", "must be between 1s and"}, {"x", "expected seconds"}, {"", "expected seconds"}}},
 	"consumer-timeout": {good: []sample{{"0", ""}, {"45m", ""}, {"1500ms", ""}, {"90", ""}},
-		bad: []sample{{"-1s", "not between 0s and"}, {"1us", "not in whole milliseconds"}, {"never", "neither seconds"}}},
-	"shutdown-timeout": {good: []sample{{"0", ""}, {"30s", ""}}, bad: []sample{{"2h", "not between"}}},
+		bad: []sample{{"-1s", "must be between 0s and"}, {"1us", "must be a whole number of milliseconds"}, {"never", "expected seconds"}}},
+	"shutdown-timeout": {good: []sample{{"0", ""}, {"30s", ""}}, bad: []sample{{"2h", "must be between"}}},
 	"default-user":     {good: []sample{{"me", ""}, {"ü=#", ""}}, bad: []sample{{"", "empty"}}},
 	"default-pass":     {good: []sample{{"secret", ""}, {"\"\\\t", ""}}, bad: []sample{{"", "empty"}}},
 	"loopback-users":   {good: []sample{{"", ""}, {"a,b", ""}, {"a", ""}}},
-	"tracing-endpoint": {good: []sample{{"http://localhost:4318", ""}, {"https://[::1]:4318/v1/traces", ""}, {"http://a:65535", ""}}, bad: []sample{{"localhost:4318", "not a URL"}, {"ftp://a", "not a URL"}, {"http://", "not a URL"}, {"http://u:p@a", "without user and password"},
-		{"http://a:99999", "1 to 65535"}, {"http://a:65536/v1/traces", "1 to 65535"}, {"http://[::1]:0", "1 to 65535"}}},
+	"tracing-endpoint": {good: []sample{{"http://localhost:4318", ""}, {"https://[::1]:4318/v1/traces", ""}, {"http://a:65535", ""}}, bad: []sample{{"localhost:4318", "expected a URL"}, {"ftp://a", "expected a URL"}, {"http://", "expected a URL"}, {"http://u:p@a", "must not contain credentials"},
+		{"http://a:99999", "1 and 65535"}, {"http://a:65536/v1/traces", "1 and 65535"}, {"http://[::1]:0", "1 and 65535"}}},
 	"tracing-sample-ratio": {good: []sample{{"0.25", ""}, {"1", ""}, {"0", ""}, {"1e-3", ""}},
 		bad: []sample{{"2", "between 0 and 1"}, {"-0.1", "between 0 and 1"}, {"NaN", "between 0 and 1"}, {"", "between 0 and 1"}}},
 	"tracing-service-name": {good: []sample{{"orders-broker", ""}, {"b", ""}}, bad: []sample{{"", "empty"}}},
-	"tracing-timeout":      {good: []sample{{"1500ms", ""}, {"5", ""}}, bad: []sample{{"0", "not between"}, {"x", "neither seconds"}}},
+	"tracing-timeout":      {good: []sample{{"1500ms", ""}, {"5", ""}}, bad: []sample{{"0", "must be between"}, {"x", "expected seconds"}}},
 	"tracing-headers": {good: []sample{{"authorization=Bearer%20abc", ""}, {"a=1,b=2%2c3", ""}, {"", ""}},
-		bad: []sample{{"hunter 2", "not headers"}, {"a b=c", "not headers"}, {"= c d", "not headers"}, {"a=%zz b", "not headers"}, {"a=%0d%0ab: c", "not headers"}}},
-	"log-level":  {good: []sample{{"debug", ""}, {"warn,amqp=trace", ""}}, bad: []sample{{"loud", `"loud"`}, {"", "none of"}, {"info,amqp=", "none of"}, {"info,ampq=debug", `log module "ampq" is none of amqp, broker, fire, http, loop, tracing`}}},
-	"log-format": {good: []sample{{"json", ""}, {"text", ""}}, bad: []sample{{"xml", "neither text nor json"}}},
+		bad: []sample{{"hunter 2", "expected headers"}, {"a b=c", "expected headers"}, {"= c d", "expected headers"}, {"a=%zz b", "expected headers"}, {"a=%0d%0ab: c", "expected headers"}}},
+	"log-level":  {good: []sample{{"debug", ""}, {"warn,amqp=trace", ""}}, bad: []sample{{"loud", `"loud"`}, {"", "invalid log level"}, {"info,amqp=", "invalid log level"}, {"info,ampq=debug", `unknown log module "ampq": expected one of amqp, broker, fire, http, loop, tracing`}}},
+	"log-format": {good: []sample{{"json", ""}, {"text", ""}}, bad: []sample{{"xml", "expected text or json"}}},
 }
 
 // companions are the flags without which a setting is refused.
@@ -77,10 +86,11 @@ type sampleSet = struct{ good, bad []sample }
 var (
 	listenerSamples = sampleSet{
 		good: []sample{{"6001", ""}, {"127.0.0.1:6001", ""}, {"[::1]:0", ""}, {"localhost:6001", ""}, {"off", ""}},
-		bad:  []sample{{"localhost", "neither host:port"}, {"70000", "between 0"}, {"a:b:c", "neither"}, {"host:", "neither"}, {"", "neither"}, {"-1", "neither"}},
+		bad:  []sample{{"localhost", "expected host:port"}, {"70000", "between 0"}, {"a:b:c", "expected"}, {"host:", "expected"}, {"", "expected"}, {"-1", "expected"}},
 	}
-	autoSamples = sampleSet{good: append([]sample{{"auto", ""}}, listenerSamples.good...), bad: listenerSamples.bad}
-	boolSamples = sampleSet{good: []sample{{"true", ""}, {"false", ""}}, bad: []sample{{"perhaps", "neither true nor false"}, {"1", "neither"}, {"TRUE", "neither"}}}
+	autoSamples    = sampleSet{good: append([]sample{{"auto", ""}}, listenerSamples.good...), bad: listenerSamples.bad}
+	patternSamples = sampleSet{good: []sample{{"^app", ""}, {"^$", ""}}, bad: []sample{{"(", "missing closing"}}}
+	boolSamples    = sampleSet{good: []sample{{"true", ""}, {"false", ""}}, bad: []sample{{"perhaps", "expected true or false"}, {"1", "expected"}, {"TRUE", "expected"}}}
 )
 
 // environment is a process environment.
@@ -178,7 +188,7 @@ func TestEverySettingFromEverySource(t *testing.T) {
 						continue // not set
 					}
 					if name == "file" && (s.kind == boolean || s.kind == count) {
-						want = "wants"
+						want = "expected"
 					}
 					_, err := Resolve(c.from)
 					if err == nil || !strings.Contains(err.Error(), c.place) || !strings.Contains(err.Error(), want) {
@@ -290,35 +300,35 @@ func TestWrongFiles(t *testing.T) {
 		"wrong section":       {[]string{"[storage]", "amqp = 1"}, []string{"FILE:2: unknown key storage.amqp: did you mean listeners.amqp?"}},
 		"no section":          {[]string{"amqp = 1"}, []string{"FILE:1: unknown key amqp: did you mean listeners.amqp?"}},
 		"unknown section":     {[]string{"[listener]", "amqp = 1"}, []string{"FILE:1: unknown section [listener]: did you mean [listeners]?"}},
-		"array of tables":     {[]string{"[[log]]", `level = "info"`}, []string{"FILE:1: [[log]] would be one of several: write [log]"}},
+		"array of tables":     {[]string{"[[log]]", `level = "info"`}, []string{"FILE:1: [[log]] is an array of tables: write [log]"}},
 		"unknown array":       {[]string{"[[logs]]", `level = "info"`}, []string{"FILE:1: unknown section [logs]: did you mean [log]?"}},
 		"section in section":  {[]string{"[listeners.amqp]", "port = 1"}, []string{"FILE:1: unknown section [listeners.amqp]"}},
-		"two problems":        {[]string{"[log]", `leevl = "info"`, `format = "xml"`}, []string{"FILE:2: unknown key log.leevl: did you mean log.level?", `FILE:3: log.format = "xml": neither text nor json`}},
+		"two problems":        {[]string{"[log]", `leevl = "info"`, `format = "xml"`}, []string{"FILE:2: unknown key log.leevl: did you mean log.level?", `FILE:3: log.format = "xml": expected text or json`}},
 		"key twice":           {[]string{"[log]", `level = "info"`, `level = "info"`}, []string{"FILE:3: "}},
 		"section twice":       {[]string{"[log]", "[log]"}, []string{"FILE:2: "}},
 		"no value":            {[]string{"[log]", "level = "}, []string{"FILE:2: "}},
 		"not closed":          {[]string{"[log"}, []string{"FILE:1: "}},
 		"not TOML":            {[]string{"level: info"}, []string{"FILE:1: "}},
 		"not UTF-8":           {[]string{"# \xff"}, []string{"FILE:1: "}},
-		"number for a name":   {[]string{"[users]", "default_user = 7"}, []string{"FILE:2: users.default_user: wants a string"}},
-		"string for a bool":   {[]string{"[storage]", `fsync = "true"`}, []string{"FILE:2: storage.fsync: wants true or false"}},
-		"bool for a listener": {[]string{"[listeners]", "amqp = true"}, []string{"FILE:2: listeners.amqp: wants"}},
-		"float for a size":    {[]string{"[limits]", "memory = 1.5"}, []string{"FILE:2: limits.memory: wants a size"}},
-		"string for a list":   {[]string{"[users]", `loopback_users = "a"`}, []string{"FILE:2: users.loopback_users: wants an array of strings"}},
-		"numbers in a list":   {[]string{"[users]", "loopback_users = [1]"}, []string{"FILE:2: users.loopback_users: not an array of strings"}},
-		"comma in a list":     {[]string{"[users]", `loopback_users = ["a,b"]`}, []string{"FILE:2: users.loopback_users: \"a,b\": one item each"}},
+		"number for a name":   {[]string{"[users]", "default_user = 7"}, []string{"FILE:2: users.default_user: expected a string"}},
+		"string for a bool":   {[]string{"[storage]", `fsync = "true"`}, []string{"FILE:2: storage.fsync: expected true or false"}},
+		"bool for a listener": {[]string{"[listeners]", "amqp = true"}, []string{"FILE:2: listeners.amqp: expected"}},
+		"float for a size":    {[]string{"[limits]", "memory = 1.5"}, []string{"FILE:2: limits.memory: expected a size"}},
+		"string for a list":   {[]string{"[users]", `loopback_users = "a"`}, []string{"FILE:2: users.loopback_users: expected an array of strings"}},
+		"numbers in a list":   {[]string{"[users]", "loopback_users = [1]"}, []string{"FILE:2: users.loopback_users: expected an array of strings"}},
+		"comma in a list":     {[]string{"[users]", `loopback_users = ["a,b"]`}, []string{"FILE:2: users.loopback_users: \"a,b\": an item must not contain commas"}},
 		"inline table":        {[]string{"log = {level = 'info'}"}, []string{"FILE:1: log is a section: write [log] on a line of its own, and its keys below"}},
 		"not a section":       {[]string{"log = 3"}, []string{"FILE:1: log is a section"}},
-		"a secret's value":    {[]string{"[users]", `default_pass = ""`}, []string{`FILE:2: users.default_pass = "": is empty`}},
+		"a secret's value":    {[]string{"[users]", `default_pass = ""`}, []string{`FILE:2: users.default_pass = "": must not be empty`}},
 
-		"one port twice":       {[]string{"[listeners]", "amqp = 1000", "fire = 1000"}, []string{"FILE:3: listeners.fire = 1000: the address is that of another listener (FILE:2: listeners.amqp = 1000)"}},
-		"a default port twice": {[]string{"[listeners]", "fire = 5672"}, []string{"FILE:2: listeners.fire = 5672: the address is that of another listener (listeners.amqp)"}},
-		"TLS without files":    {[]string{"[listeners]", "amqps = 5671"}, []string{"FILE:2: listeners.amqps = 5671: TLS needs a certificate"}},
-		"cert without key":     {[]string{"[tls]", "cert = 'a.pem'"}, []string{"FILE:2: tls.cert = \"a.pem\": a certificate and its key belong together: give --tls-key, too"}},
-		"key without cert":     {[]string{"[tls]", "key = 'a.pem'"}, []string{"FILE:2: tls.key = \"a.pem\": a certificate and its key belong together: give --tls-cert, too"}},
-		"TLS port twice":       {[]string{"[listeners]", "amqp = 5671", "[tls]", "cert = 'a'", "key = 'b'"}, []string{"listeners.amqps: the address is that of another listener (FILE:2: listeners.amqp = 5671)"}},
+		"one port twice":       {[]string{"[listeners]", "amqp = 1000", "fire = 1000"}, []string{"FILE:3: listeners.fire = 1000: address conflicts with another listener (FILE:2: listeners.amqp = 1000)"}},
+		"a default port twice": {[]string{"[listeners]", "fire = 5672"}, []string{"FILE:2: listeners.fire = 5672: address conflicts with another listener (listeners.amqp)"}},
+		"TLS without files":    {[]string{"[listeners]", "amqps = 5671"}, []string{"FILE:2: listeners.amqps = 5671: TLS requires a certificate"}},
+		"cert without key":     {[]string{"[tls]", "cert = 'a.pem'"}, []string{"FILE:2: tls.cert = \"a.pem\": TLS requires both a certificate and a key: also set --tls-key"}},
+		"key without cert":     {[]string{"[tls]", "key = 'a.pem'"}, []string{"FILE:2: tls.key = \"a.pem\": TLS requires both a certificate and a key: also set --tls-cert"}},
+		"TLS port twice":       {[]string{"[listeners]", "amqp = 5671", "[tls]", "cert = 'a'", "key = 'b'"}, []string{"listeners.amqps: address conflicts with another listener (FILE:2: listeners.amqp = 5671)"}},
 		"all off":              {[]string{"[listeners]", `amqp = "off"`, `fire = "off"`, `http = "off"`}, []string{`FILE:2: listeners.amqp = "off": every listener is off`}},
-		"message over memory":  {[]string{"[limits]", `memory = "100MB"`, `message_size = "200MB"`}, []string{"FILE:3: limits.message_size = \"200MB\": a message could be larger than the memory limit (FILE:2: limits.memory = \"100MB\")"}},
+		"message over memory":  {[]string{"[limits]", `memory = "100MB"`, `message_size = "200MB"`}, []string{"FILE:3: limits.message_size = \"200MB\": maximum message size exceeds the memory limit (FILE:2: limits.memory = \"100MB\")"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := settingsFile(t, c.lines...)
@@ -360,7 +370,7 @@ func TestHugeFiles(t *testing.T) {
 	if err := os.WriteFile(name, bytes.Repeat([]byte("#\n"), maxSettings/2+1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want := "settings file " + name + " cannot be read: larger than 1MiB; "
+	want := "configuration file " + name + " cannot be read: larger than 1MiB; "
 	if err := CheckFile(name); err == nil || !strings.HasPrefix(err.Error(), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -512,7 +522,7 @@ func settingsTable() string {
 		s := &table[i]
 		if s.Section != section {
 			section = s.Section
-			fmt.Fprintf(&b, "\n### [%s]\n\n| flag | environment | key | default | | what it is |\n| --- | --- | --- | --- | --- | --- |\n", section)
+			fmt.Fprintf(&b, "\n### [%s]\n\n| Flag | Variable | Key | Default | Reload | Description |\n| --- | --- | --- | --- | --- | --- |\n", section)
 		}
 		live := ""
 		if s.Live {

@@ -45,7 +45,7 @@ func (c *Config) readFile(b []byte) (errs []error) {
 			switch known = e.Kind == unstable.Table && isSection(key); {
 			case known:
 			case isSection(key):
-				bad(line, "[[%s]] would be one of several: write [%[1]s]", key)
+				bad(line, "[[%s]] is an array of tables: write [%[1]s]", key)
 			default:
 				bad(line, "unknown section [%s]: %s", key, nearestSection(key))
 			}
@@ -102,11 +102,11 @@ func scalar(k kind, v *unstable.Node) (string, error) {
 		var items []string
 		for it := v.Children(); it.Next(); {
 			if it.Node().Kind != unstable.String {
-				return "", errors.New("not an array of strings")
+				return "", errors.New("expected an array of strings")
 			}
 			item := string(it.Node().Data)
 			if strings.Contains(item, ",") {
-				return "", fmt.Errorf("%q: one item each, without commas", item)
+				return "", fmt.Errorf("%q: an item must not contain commas", item)
 			}
 			items = append(items, item)
 		}
@@ -117,7 +117,7 @@ func scalar(k kind, v *unstable.Node) (string, error) {
 		count: "a whole number", duration: `seconds or a duration such as "1m30s"`, list: "an array of strings",
 		fraction: "a number",
 	}
-	return "", fmt.Errorf("wants %s", want[k])
+	return "", fmt.Errorf("expected %s", want[k])
 }
 
 func isSection(name string) bool {
@@ -177,12 +177,14 @@ func Misspelt(environ []string) map[string]string {
 // DefaultText is a settings file with every setting, its default and what it does.
 func DefaultText() string {
 	var b strings.Builder
-	b.WriteString(`# Settings of FireMQ. A command-line flag comes before an environment variable, and both before
-# this file. Every setting is here with its default: delete what you don't change. Sizes take units:
-# 512MB, 2GiB, 1000000; durations too: 90s, 1m30s, 90. "firemq config check" tests this file, and
-# "firemq config show" prints what counts in the end.
+	b.WriteString(`# FireMQ configuration. Flags and environment variables take precedence over this file.
+# Every setting is listed with its default. Delete the settings that you do not change,
+# because a value in this file overrides rabbitmq.conf and the RABBITMQ_* variables.
 #
-# [live]: on SIGHUP the broker reads it again and changes it. Everything else needs a restart.
+# Sizes are bytes or have a unit (512MB, 2GiB). Durations are seconds or have units (1m30s).
+# "firemq config check" validates this file. "firemq config show" prints the effective values.
+#
+# Settings marked [live] are reloaded on SIGHUP. The others require a restart.
 `)
 	section := ""
 	for i := range table {

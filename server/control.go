@@ -17,7 +17,7 @@ func (s *Server) Suspend(close bool) {
 	defer s.control.Unlock()
 	if !s.suspended.Swap(true) {
 		s.loop.Unlisten()
-		s.log.Info("no clients are taken any more: an administrator has suspended the listeners")
+		s.log.Info("client listeners suspended by an administrator")
 	}
 	if close {
 		e := &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'shutdown'"}
@@ -31,7 +31,7 @@ func (s *Server) Suspended() bool { return s.suspended.Load() }
 // Resume opens the listeners again that Suspend has closed, at their addresses. Any goroutine.
 func (s *Server) Resume() error {
 	if !s.control.TryLock() {
-		return errors.New("another change of the listeners is under way")
+		return errors.New("another listener change is in progress; retry")
 	}
 	defer s.control.Unlock()
 	if !s.suspended.Load() {
@@ -48,17 +48,17 @@ func (s *Server) Resume() error {
 		}
 	}
 	s.suspended.Store(false)
-	s.log.Info("clients are taken again")
+	s.log.Info("client listeners resumed")
 	return nil
 }
 
 // Stop gives what asks whoever runs the broker to shut it down.
 func (s *Server) Stop() (stop func(), err error) {
 	if s.opt.OnStop == nil {
-		return nil, errors.New("this broker is part of a program, which alone can stop it")
+		return nil, errors.New("an embedded broker can be stopped only by its host program")
 	}
 	return func() {
-		s.log.Info("an administrator stops the broker")
+		s.log.Info("shutdown requested by an administrator")
 		s.opt.OnStop()
 	}, nil
 }
@@ -78,7 +78,7 @@ func (s *Server) SetMemoryLimit(size string, fraction float64) error {
 	s.alarms.setLimits(MemoryLimit{Bytes: bytes}, s.Resources().DiskFreeLimit)
 	s.applyAlarms()
 	s.limitUnfinished()
-	s.log.Info("an administrator has set the memory limit", "limit", s.Resources().MemoryLimit)
+	s.log.Info("memory limit changed by an administrator", "limit", s.Resources().MemoryLimit)
 	return nil
 }
 
@@ -90,7 +90,7 @@ func (s *Server) SetDiskFreeLimit(size string, fraction float64) error {
 	}
 	s.alarms.setLimits(MemoryLimit{Bytes: s.Resources().MemoryLimit}, bytes)
 	s.applyAlarms()
-	s.log.Info("an administrator has set the limit of free disk space", "limit", bytes)
+	s.log.Info("disk free limit changed by an administrator", "limit", bytes)
 	return nil
 }
 
@@ -103,7 +103,7 @@ func (s *Server) CheckLimit(size string, fraction float64) error {
 // ForceAlarm raises the alarm of memory or of the disk although nothing is short, as tests of clients want it, until it
 // is called again or the next start: then the limits decide. Any goroutine.
 func (s *Server) ForceAlarm(which broker.Reason, on bool) {
-	s.log.Info("an administrator decides about an alarm", "memory", which&broker.PauseMemory != 0, "disk", which&broker.PauseDisk != 0, "raised", on)
+	s.log.Info("alarm manually overridden", "memory", which&broker.PauseMemory != 0, "disk", which&broker.PauseDisk != 0, "raised", on)
 	s.alarms.force(which, on)
 	s.applyAlarms()
 }
@@ -122,7 +122,7 @@ func (s *Server) sizeOrShare(size string, fraction float64) (int64, error) {
 	}
 	total := s.Resources().MemoryTotal
 	if total == 0 {
-		return 0, errors.New("how much memory this machine has is not known: give a size")
+		return 0, errors.New("total memory is unknown: specify an absolute size")
 	}
 	return int64(fraction * float64(total)), nil
 }

@@ -117,7 +117,7 @@ func (s *Server) checkDisk(dir string) {
 	}
 	free, err := systemProbe().diskFree(dir)
 	if need := leastDisk + s.opt.DiskFreeLimit; err == nil && free < need {
-		s.log.Warn("the disk is too small, publishers will be paused: give --data another one, make room, or lower --disk-free-limit",
+		s.log.Warn("insufficient disk space; publishers will be blocked: free some space, change --data, or lower --disk-free-limit",
 			"directory", dir, "free", free, "needed", need)
 	}
 }
@@ -143,5 +143,5 @@ func dataError(dir string, err error) error {
 	if errors.As(err, &p) {
 		err = p.Err
 	}
-	return fmt.Errorf("data directory %s cannot be used: %w; give this user access to it, or choose another with --data", dir, err)
+	return fmt.Errorf("data directory %s cannot be used: %w; check its permissions, or choose another with --data", dir, err)
 }

@@ -58,7 +58,7 @@ func lockStopped(dir string) (*datadir.Dir, io.Closer, error) {
 	_, err := os.Stat(filepath.Join(dir, "node.json"))
 	if errors.Is(err, fs.ErrNotExist) {
 		if segments, _ := fs.Glob(os.DirFS(dir), "journal/*.seg"); len(segments) == 0 {
-			return nil, nil, fmt.Errorf("%s is not a data directory of FireMQ: it has no node.json", dir)
+			return nil, nil, fmt.Errorf("%s is not a FireMQ data directory: node.json is missing", dir)
 		}
 	} else if err != nil {
 		return nil, nil, dataError(dir, err)

@@ -45,7 +45,7 @@ func ParseLogLevels(s string) (LogLevels, error) {
 		}
 		level, ok := levelNames[strings.ToLower(strings.TrimSpace(name))]
 		if !ok {
-			return l, fmt.Errorf("log level %q is none of trace, debug, info, warn, error, off, or MODULE=LEVEL after it", part)
+			return l, fmt.Errorf("invalid log level %q: expected trace, debug, info, warn, error, off or MODULE=LEVEL", part)
 		}
 		// firemq_amqp is another spelling of the module amqp.
 		module = strings.TrimPrefix(strings.TrimSpace(module), "firemq_")
@@ -54,7 +54,7 @@ func ParseLogLevels(s string) (LogLevels, error) {
 			continue
 		}
 		if !slices.Contains(modules, module) {
-			return l, fmt.Errorf("log module %q is none of %s", module, strings.Join(modules, ", "))
+			return l, fmt.Errorf("unknown log module %q: expected one of %s", module, strings.Join(modules, ", "))
 		}
 		if l.modules == nil {
 			l.modules = make(map[string]slog.Level)

@@ -71,7 +71,7 @@ func (s *saver) run() {
 		began := time.Now()
 		err := s.now()
 		if took = time.Since(began); err != nil {
-			s.log.Error("definitions.json could not be rewritten; the journal keeps the changes and it is tried again", "error", err)
+			s.log.Error("cannot save definitions.json; retrying (the journal retains the changes)", "error", err)
 			s.changed()
 		}
 	}

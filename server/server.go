@@ -425,13 +425,13 @@ func (s *Server) secure() (*tls.Config, error) {
 	if cert == "" && key == "" {
 		for _, l := range s.listeners {
 			if _, on := address(l.value); on && l.secure {
-				return nil, fmt.Errorf("%s needs a certificate: give its files with --tls-cert and --tls-key", l.flag)
+				return nil, fmt.Errorf("%s requires a certificate: set --tls-cert and --tls-key", l.flag)
 			}
 		}
 		return nil, nil
 	}
 	if cert == "" || key == "" {
-		return nil, errors.New("a TLS certificate and its key belong together: give both --tls-cert and --tls-key")
+		return nil, errors.New("TLS requires both a certificate and a key: set --tls-cert and --tls-key")
 	}
 	var err error
 	if s.certs, err = openCertificates(cert, key, certPoll, s.log); err != nil {
@@ -444,7 +444,7 @@ func (s *Server) secure() (*tls.Config, error) {
 // certificate stays. Any goroutine.
 func (s *Server) ReloadTLS() error {
 	if s.certs == nil {
-		return errors.New("there is no TLS certificate to read again: give one with --tls-cert and --tls-key")
+		return errors.New("no TLS certificate to reload: set --tls-cert and --tls-key")
 	}
 	return s.certs.reload()
 }
@@ -474,9 +474,9 @@ func bindError(name, flag, addr string, err error) error {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%s port %s is in use: stop the program that listens there, or choose another port with %s", name, addr, flag)
 	case errors.Is(err, syscall.EACCES):
-		return fmt.Errorf("%s address %s may not be bound by this user: choose a port above 1023 with %s", name, addr, flag)
+		return fmt.Errorf("%s address %s cannot be bound: permission denied; choose a port above 1023 with %s", name, addr, flag)
 	}
-	return fmt.Errorf("%s address %s cannot be bound: %w; give host:port, a port, or off with %s", name, addr, err, flag)
+	return fmt.Errorf("%s address %s cannot be bound: %w; specify host:port, a port, or off with %s", name, addr, err, flag)
 }
 
 // AMQPAddr, AMQPSAddr, FireAddr, FiresAddr and HTTPAddr are the bound addresses; nil when the listener is
@@ -542,7 +542,7 @@ func (s *Server) shutdown(ctx context.Context) error {
 	left := s.loop.Len()
 	if err := s.loop.Shutdown(ctx); err != nil {
 		// Nothing is lost by it: what they were promised is written below.
-		s.log.Warn("clients that did not leave in time were cut off", "connections", left)
+		s.log.Warn("shutdown timeout reached; remaining connections closed", "connections", left)
 	}
 	least := time.NewTimer(diskLeast)
 	defer least.Stop()
@@ -569,7 +569,7 @@ func (s *Server) shutdown(ctx context.Context) error {
 // diskLeast is how long a shutdown waits for the disk, at least, when clients have taken all the time there was.
 const diskLeast = 2 * time.Second
 
-var errDisk = errors.New("the disk does not answer")
+var errDisk = errors.New("timed out waiting for the disk")
 
 // finish stops what is behind the sessions. ctx bounds how long the last spans are waited for.
 func (s *Server) finish(ctx context.Context) error {

@@ -92,7 +92,7 @@ func (c *certificates) read() error {
 	leaf := pair.Leaf
 	c.log.Info("TLS certificate loaded", "file", c.cert, "subject", leaf.Subject.String(), "expires", leaf.NotAfter.Format(time.RFC3339))
 	if time.Now().After(leaf.NotAfter) {
-		c.log.Warn("the TLS certificate has expired: clients will refuse it", "file", c.cert, "expired", leaf.NotAfter.Format(time.RFC3339))
+		c.log.Warn("TLS certificate has expired; clients will reject it", "file", c.cert, "expired", leaf.NotAfter.Format(time.RFC3339))
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func (c *certificates) look() {
 		return
 	}
 	if err := c.read(); err != nil && err.Error() != before {
-		c.log.Error("the new TLS certificate cannot be used, the old one stays", "error", err)
+		c.log.Error("cannot load the new TLS certificate; keeping the current one", "error", err)
 	}
 }
 
@@ -146,12 +146,12 @@ func loadPair(certFile, keyFile string) (*tls.Certificate, error) {
 		file, want, flag string
 	}{{cert, certFile, "CERTIFICATE", "--tls-cert"}, {key, keyFile, "PRIVATE KEY", "--tls-key"}} {
 		if !hasBlock(f.text, f.want) {
-			return nil, fmt.Errorf("TLS file %s has no %s in PEM form: give the right file with %s", f.file, f.want, f.flag)
+			return nil, fmt.Errorf("TLS file %s has no %s in PEM format: check %s", f.file, f.want, f.flag)
 		}
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return nil, fmt.Errorf("TLS certificate %s and key %s cannot be used: %w; give the two files of one pair, the certificate before its chain and the key without a password", certFile, keyFile, err)
+		return nil, fmt.Errorf("TLS certificate %s and key %s cannot be used: %w; the key must match and be unencrypted, and the certificate must precede its chain", certFile, keyFile, err)
 	}
 	return &pair, nil // with its Leaf parsed
 }
@@ -162,7 +162,7 @@ func readPEM(file, what, flag string) ([]byte, error) {
 		if p, ok := errors.AsType[*fs.PathError](err); ok {
 			err = p.Err
 		}
-		return nil, fmt.Errorf("TLS %s %s cannot be read: %w; give a file that this user may read with %s", what, file, err, flag)
+		return nil, fmt.Errorf("TLS %s %s cannot be read: %w; check the file's permissions and %s", what, file, err, flag)
 	}
 	return b, nil
 }

@@ -320,7 +320,7 @@ func TestCertificateFilesAreWatched(t *testing.T) {
 	if err := os.Rename(newCert, cert); err != nil {
 		t.Fatal(err)
 	}
-	expect("the old one stays")
+	expect("keeping the current one")
 	if got := c.current.Load().Leaf.SerialNumber.Int64(); got != 20 {
 		t.Errorf("certificate %d, want the old one", got)
 	}
@@ -357,15 +357,15 @@ func TestTLSErrors(t *testing.T) {
 		o    Options
 		want string
 	}{
-		"no certificate":       {Options{TLSKey: key}, "give both"},
-		"no key":               {Options{TLSCert: cert, Fires: free}, "give both"},
-		"listener alone":       {Options{AMQPS: free}, "--amqps needs a certificate"},
+		"no certificate":       {Options{TLSKey: key}, "requires both"},
+		"no key":               {Options{TLSCert: cert, Fires: free}, "requires both"},
+		"listener alone":       {Options{AMQPS: free}, "--amqps requires a certificate"},
 		"missing certificate":  {Options{TLSCert: missing, TLSKey: key}, "no such file"},
 		"missing key":          {Options{TLSCert: cert, TLSKey: missing}, "--tls-key"},
 		"empty certificate":    {Options{TLSCert: empty, TLSKey: key}, "no CERTIFICATE in PEM form"},
 		"key for certificate":  {Options{TLSCert: key, TLSKey: key}, "no CERTIFICATE in PEM form"},
 		"certificate for key":  {Options{TLSCert: cert, TLSKey: cert}, "no PRIVATE KEY in PEM form"},
-		"key of another":       {Options{TLSCert: cert, TLSKey: other}, "one pair"},
+		"key of another":       {Options{TLSCert: cert, TLSKey: other}, "must match"},
 		"directory as the key": {Options{TLSCert: cert, TLSKey: dir}, "is a directory"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -85,7 +85,7 @@ func field[T any](at func(*Config) *T, parse func(string) (T, error)) func(*Conf
 func notEmpty(cure string) func(string) (string, error) {
 	return func(s string) (string, error) {
 		if s == "" {
-			return "", errors.New("is empty: " + cure)
+			return "", errors.New("must not be empty: " + cure)
 		}
 		return s, nil
 	}
@@ -98,7 +98,7 @@ func parseBool(s string) (bool, error) {
 	case "false":
 		return false, nil
 	}
-	return false, errors.New("neither true nor false")
+	return false, errors.New("expected true or false")
 }
 
 func parseFormat(s string) (json bool, err error) {
@@ -108,7 +108,7 @@ func parseFormat(s string) (json bool, err error) {
 	case "text":
 		return false, nil
 	}
-	return false, errors.New("neither text nor json")
+	return false, errors.New("expected text or json")
 }
 
 func parseListener(value string) (string, error) {
@@ -119,14 +119,14 @@ func parseListener(value string) (string, error) {
 	if strings.Contains(value, ":") {
 		var err error
 		if _, port, err = net.SplitHostPort(value); err != nil {
-			return "", errors.New("neither host:port nor a port nor off")
+			return "", errors.New("expected host:port, a port or off")
 		}
 	}
 	if port == "" || !isPort(port) {
-		return "", errors.New("neither host:port nor a port nor off")
+		return "", errors.New("expected host:port, a port or off")
 	}
 	if n, err := strconv.Atoi(port); err != nil || n > 65535 {
-		return "", errors.New("a port is between 0 (any free one) and 65535")
+		return "", errors.New("port must be between 0 (any free port) and 65535")
 	}
 	return value, nil
 }
@@ -147,7 +147,7 @@ func parseOrigins(s string) ([]string, error) {
 		// What no browser sends as an origin matches none.
 		u, err := url.Parse(o)
 		if o != "*" && o != "null" && (err != nil || u.Scheme == "" || u.Host == "" || u.Scheme+"://"+u.Host != o) {
-			return nil, fmt.Errorf("%q is no origin: scheme://host or scheme://host:port, without a path; * stands for all", o)
+			return nil, fmt.Errorf("invalid origin %q: expected scheme://host[:port] without a path, or *", o)
 		}
 	}
 	if len(origins) == 0 {
@@ -184,7 +184,7 @@ func parseSize(s string) (int64, error) {
 	}
 	n, err := strconv.ParseInt(s[:digits], 10, 64)
 	if err != nil || n > math.MaxInt64/unit {
-		return 0, errors.New("too large for a size")
+		return 0, errors.New("size is too large")
 	}
 	return n * unit, nil
 }
@@ -193,7 +193,7 @@ func sizeWithin(low, high int64) func(string) (int, error) {
 	return func(s string) (int, error) {
 		n, err := parseSize(s)
 		if err == nil && (n < low || n > high) {
-			err = fmt.Errorf("not between %s and %s", formatSize(low), formatSize(high))
+			err = fmt.Errorf("must be between %s and %s", formatSize(low), formatSize(high))
 		}
 		return int(n), err
 	}
@@ -220,12 +220,12 @@ func parseMemory(s string) (m MemoryLimit, err error) {
 	if digits, ok := strings.CutSuffix(s, "%"); ok {
 		m.Percent, err = strconv.Atoi(digits)
 		if err != nil || m.Percent < 1 || m.Percent > 100 {
-			return MemoryLimit{}, errors.New("a percentage is between 1% and 100%")
+			return MemoryLimit{}, errors.New("percentage must be between 1% and 100%")
 		}
 		return m, nil
 	}
 	if m.Bytes, err = parseSize(s); err == nil && m.Bytes != 0 && m.Bytes < minMemoryLimit {
-		err = fmt.Errorf("less than %s, which an idle broker comes close to; 0 for no limit", formatSize(minMemoryLimit))
+		err = fmt.Errorf("must be at least %s, or 0 for no limit", formatSize(minMemoryLimit))
 	}
 	return m, err
 }
@@ -234,7 +234,7 @@ func countWithin(low, high int) func(string) (int, error) {
 	return func(s string) (int, error) {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < low || n > high {
-			return 0, fmt.Errorf("not a whole number between %d and %d", low, high)
+			return 0, fmt.Errorf("must be an integer between %d and %d", low, high)
 		}
 		return n, nil
 	}
@@ -266,7 +266,7 @@ func parseDuration(s string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil {
-		return 0, errors.New("neither seconds nor a duration such as 1m30s")
+		return 0, errors.New("expected seconds or a duration such as 1m30s")
 	}
 	return d, nil
 }
@@ -275,7 +275,7 @@ func durationWithin(low, high time.Duration) func(string) (time.Duration, error)
 	return func(s string) (time.Duration, error) {
 		d, err := parseDuration(s)
 		if err == nil && (d < low || d > high) {
-			err = fmt.Errorf("not between %s and %s", low, high)
+			err = fmt.Errorf("must be between %s and %s", low, high)
 		}
 		return d, err
 	}
@@ -288,7 +288,7 @@ func parseHeartbeat(s string) (time.Duration, error) {
 	case err != nil:
 		return 0, err
 	case d%time.Second != 0:
-		return 0, errors.New("not in whole seconds")
+		return 0, errors.New("must be a whole number of seconds")
 	case d == 0:
 		return -1, nil
 	}
@@ -302,7 +302,7 @@ func parseConsumerTimeout(s string) (time.Duration, error) {
 	case err != nil:
 		return 0, err
 	case d%time.Millisecond != 0:
-		return 0, errors.New("not in whole milliseconds")
+		return 0, errors.New("must be a whole number of milliseconds")
 	case d == 0:
 		return -1, nil
 	}
@@ -320,13 +320,13 @@ func parseEndpoint(s string) (string, error) {
 	u, err := url.Parse(s)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
-		return "", errors.New("not a URL such as http://localhost:4318")
+		return "", errors.New("expected a URL such as http://localhost:4318")
 	case u.User != nil:
-		return "", errors.New("a URL without user and password is wanted: give those as a header, with --tracing-headers")
+		return "", errors.New("the URL must not contain credentials: use --tracing-headers")
 	}
 	if port := u.Port(); port != "" {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return "", errors.New("a port is a number from 1 to 65535")
+			return "", errors.New("port must be between 1 and 65535")
 		}
 	}
 	if u.Path == "" || u.Path == "/" {
@@ -338,7 +338,7 @@ func parseEndpoint(s string) (string, error) {
 func parseRatio(s string) (float64, error) {
 	r, err := strconv.ParseFloat(s, 64)
 	if err != nil || !(r >= 0 && r <= 1) {
-		return 0, errors.New("not a number between 0 and 1")
+		return 0, errors.New("must be a number between 0 and 1")
 	}
 	return r, nil
 }
@@ -351,7 +351,7 @@ func parseHeaders(s string) (http.Header, error) {
 		name, value, ok := strings.Cut(item, "=")
 		value, err := url.PathUnescape(strings.TrimSpace(value))
 		if name = strings.TrimSpace(name); !ok || err != nil || !isToken(name) || strings.ContainsFunc(value, unicode.IsControl) {
-			return nil, errors.New("not headers such as authorization=secret,x-tenant=a")
+			return nil, errors.New("expected headers such as authorization=secret,x-tenant=a")
 		}
 		if h == nil {
 			h = make(http.Header)

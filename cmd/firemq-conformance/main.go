@@ -32,14 +32,14 @@ func run(ctx context.Context, args []string, out, errs io.Writer) int {
 	var o conformance.Options
 	flags := flag.NewFlagSet("firemq-conformance run", flag.ContinueOnError)
 	flags.SetOutput(errs)
-	flags.StringVar(&o.Driver, "driver", "", "`command` of the driver")
-	transports := flags.String("transport", "fire", "how the driver connects: a comma-separated `list` of "+strings.Join(conformance.Transports, ", "))
+	flags.StringVar(&o.Driver, "driver", "", "`command` that starts the driver")
+	transports := flags.String("transport", "fire", "transports to test: a comma-separated `list` of "+strings.Join(conformance.Transports, ", "))
 	flags.Func("only", "`name` of a scenario to run; may be repeated", func(s string) error {
 		o.Only = append(o.Only, s)
 		return nil
 	})
 	list := flags.Bool("list", false, "list the scenarios")
-	flags.StringVar(&o.Broker, "broker", "", "the firemq binary, a `file`; default FIREMQ_BIN, or else it is built")
+	flags.StringVar(&o.Broker, "broker", "", "firemq binary `file` (default: FIREMQ_BIN, or built from source)")
 	verbose := flags.Bool("verbose", false, "print commands, replies and the driver's log")
 	if len(args) == 0 || args[0] != "run" {
 		fmt.Fprintln(errs, "usage: firemq-conformance run --driver command [flags]")
@@ -50,7 +50,7 @@ func run(ctx context.Context, args []string, out, errs io.Writer) int {
 		return exitUsage
 	}
 	if flags.NArg() > 0 {
-		fmt.Fprintf(errs, "firemq-conformance: %q is no flag\n", flags.Arg(0))
+		fmt.Fprintf(errs, "firemq-conformance: unexpected argument %q\n", flags.Arg(0))
 		return exitUsage
 	}
 	if *list {

@@ -33,15 +33,16 @@ func newBench(t terminal) *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use:   "bench",
-		Short: "Put load on a broker and measure throughput and latency",
-		Long: `Bench publishes to queues of its own, consumes from them, and checks that every message
-arrives exactly once. It shows what was published and consumed every second, then the averages
-and the latencies from publish to delivery and from publish to confirm.
+		Short: "Measure a broker's throughput and latency",
+		Long: `Bench declares temporary queues, publishes and consumes messages, and verifies that each message
+arrives exactly once. It prints the rates every second, then the averages and the delivery and
+confirm latencies.
 
-It speaks the FireMQ protocol, or AMQP 0-9-1 with --amqp or an amqp:// URL to any broker.
-The exit status is 1 if a message was lost, duplicated or refused, or a --min-rate or --max-p99 was missed.
+It uses the FireMQ protocol by default. With --amqp or an amqp:// URL it can test any AMQP 0-9-1
+broker. The exit status is 1 if a message was lost, duplicated or rejected, or if the run missed
+--min-rate or --max-p99.
 
-Presets are loads with a name; flags given beside one replace what it says:
+A preset is a named workload. Other flags override its values:
 ` + presetTable(),
 		Example: `  firemq bench --embedded
   firemq bench --publishers 4 --consumers 4 --size 1024 --duration 30s
@@ -55,10 +56,10 @@ Presets are loads with a name; flags given beside one replace what it says:
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if embedded && (c.Flags().Changed("url") || o.ConsumeURL != "" || o.BrokerPID != 0) {
-				return usagef("--embedded starts a broker in this process: leave out --url, --consume-url and --broker-pid")
+				return usagef("--embedded cannot be combined with --url, --consume-url or --broker-pid")
 			}
 			if c.Flags().Changed("rate") && o.Steps != nil {
-				return usagef("--rate and --rate-steps: give one of them")
+				return usagef("--rate and --rate-steps are mutually exclusive")
 			}
 			if err := fromEnv(t, c.Flags()); err != nil {
 				return err
@@ -70,14 +71,14 @@ Presets are loads with a name; flags given beside one replace what it says:
 			}
 			for _, name := range []string{"publishers", "queues", "window", "prefetch"} { // to package bench 0 is the default
 				if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == "0" {
-					return usagef("--%s 0 makes no load: see %s --help", name, c.CommandPath())
+					return usagef("--%s must be greater than 0: see %s --help", name, c.CommandPath())
 				}
 			}
 			if o.Duration == 0 {
-				return usagef("--duration 0 measures nothing: see %s --help", c.CommandPath())
+				return usagef("--duration must be greater than 0: see %s --help", c.CommandPath())
 			}
 			if len(rates) > 1 && o.RampTo > 0 {
-				return usagef("--ramp-to begins at one rate: see %s --help", c.CommandPath())
+				return usagef("--ramp-to requires a single --rate: see %s --help", c.CommandPath())
 			}
 			for flag, path := range map[string]string{"html": page, "csv": sheet} {
 				if err := creatable(flag, path); err != nil {
@@ -100,7 +101,7 @@ Presets are loads with a name; flags given beside one replace what it says:
 			ctx, stop := interruptible(c.Context())
 			defer stop()
 			if amqp && !embedded && url != "" && !strings.HasPrefix(url, "amqp") {
-				return usagef("--amqp does not fit the URL %q", url)
+				return usagef("--amqp conflicts with the URL %q", url)
 			}
 			o.URL, o.Version = url, server.Version
 			o.CAFile, o.Insecure = trusted.caFile, trusted.insecure
@@ -144,51 +145,51 @@ Presets are loads with a name; flags given beside one replace what it says:
 	}
 	f := c.Flags()
 	f.SortFlags = false
-	f.StringVar(&preset, "preset", "", "a load with a `name`, listed above")
-	f.BoolVar(&embedded, "embedded", false, "start a broker in this process: in memory, with --persistent in a temporary directory")
-	f.StringVar(&url, "url", "", "the broker, `fire://user:pass@host:port/vhost` or amqp://..., fires:// or amqps:// over TLS, ws:// or wss:// over WebSocket; for reference nats:// or jetstream:// (default: this machine)")
+	f.StringVar(&preset, "preset", "", "`name` of a preset listed above")
+	f.BoolVar(&embedded, "embedded", false, "run the broker in this process: in memory, or in a temporary directory with --persistent")
+	f.StringVar(&url, "url", "", "broker `URL`, as fire://user:pass@host:port/vhost; also amqp, amqps, fires, ws, wss, nats and jetstream (default: localhost)")
 	withEnv(f, "url")
-	f.StringVar(&o.ConsumeURL, "consume-url", "", "where consumers connect, perhaps over another protocol (default: the --url)")
+	f.StringVar(&o.ConsumeURL, "consume-url", "", "broker URL for consumers, which may use another protocol (default: --url)")
 	trusted.add(f)
-	f.BoolVar(&amqp, "amqp", false, "speak AMQP 0-9-1 instead of the FireMQ protocol")
-	f.IntVarP(&o.Publishers, "publishers", "p", 1, "connections that publish")
-	f.IntVarP(&o.Consumers, "consumers", "c", 1, "connections that consume; 0: the messages stay until the end")
-	f.IntVarP(&o.Queues, "queues", "q", 1, "queues, shared out among publishers and consumers")
-	f.StringVar(&o.ExchangeType, "exchange-type", "", "publish to an exchange of this `type`: direct or topic, each key for one queue; fanout, every message to each queue; x-consistent-hash or x-random, to one of them")
-	f.IntVar(&o.Keys, "keys", 0, "routing keys for each queue, or for all of a hash, in turn (default 1, of a hash 1,000)")
-	f.IntSliceVarP(&o.Sizes, "size", "s", []int{256}, fmt.Sprintf("`bytes` of a body, at least %d; several, as 100,2000,50000: in turn", bench.MinSize))
-	f.VarP(newSeconds(&o.Duration, 10*time.Second), "duration", "d", "measured time, in seconds or as 1m30s")
-	f.Var(newSeconds(&o.Warmup, time.Second), "warmup", "load before the measured time")
-	f.BoolVar(&o.Persistent, "persistent", false, "persistent messages; a confirm then means on disk")
-	f.Uint8Var(&o.Priority, "priority", 0, "priority of the messages")
-	f.DurationVar(&o.TTL, "ttl", 0, "time to live of a message; one that expires counts as lost")
-	f.StringArrayVarP(&headers, "header", "H", nil, "an application header, `key=value`; again for more")
-	f.IntVarP(&o.Window, "window", "w", 1000, "unconfirmed messages in flight, a publisher; 1: each waits for the confirm before it")
-	f.BoolVar(&o.NoConfirms, "no-confirms", false, "publish without confirms, as fast as the broker reads")
-	f.IntVar(&o.Prefetch, "prefetch", 1000, "unacknowledged messages, a consumer and queue")
-	f.BoolVar(&o.Multiple, "multiple-acks", false, "acknowledge what came together with one ack, not each message")
+	f.BoolVar(&amqp, "amqp", false, "use AMQP 0-9-1 instead of the FireMQ protocol")
+	f.IntVarP(&o.Publishers, "publishers", "p", 1, "number of publisher connections")
+	f.IntVarP(&o.Consumers, "consumers", "c", 1, "number of consumer connections; with 0, messages accumulate")
+	f.IntVarP(&o.Queues, "queues", "q", 1, "number of queues, distributed among publishers and consumers")
+	f.StringVar(&o.ExchangeType, "exchange-type", "", "publish to an exchange of this `type`: direct, topic, fanout, x-consistent-hash or x-random")
+	f.IntVar(&o.Keys, "keys", 0, "number of routing keys per queue, or in total for x-consistent-hash (default 1, or 1,000 for x-consistent-hash)")
+	f.IntSliceVarP(&o.Sizes, "size", "s", []int{256}, fmt.Sprintf("body size in `bytes`, at least %d; a list such as 100,2000,50000 is used in rotation", bench.MinSize))
+	f.VarP(newSeconds(&o.Duration, 10*time.Second), "duration", "d", "measurement duration, in seconds or as 1m30s")
+	f.Var(newSeconds(&o.Warmup, time.Second), "warmup", "warm-up duration before the measurement")
+	f.BoolVar(&o.Persistent, "persistent", false, "publish persistent messages, which are confirmed after they reach the disk")
+	f.Uint8Var(&o.Priority, "priority", 0, "message priority")
+	f.DurationVar(&o.TTL, "ttl", 0, "message TTL; an expired message counts as lost")
+	f.StringArrayVarP(&headers, "header", "H", nil, "message header, as `key=value`; repeatable")
+	f.IntVarP(&o.Window, "window", "w", 1000, "maximum unconfirmed messages per publisher")
+	f.BoolVar(&o.NoConfirms, "no-confirms", false, "publish without confirms")
+	f.IntVar(&o.Prefetch, "prefetch", 1000, "maximum unacknowledged messages per consumer and queue")
+	f.BoolVar(&o.Multiple, "multiple-acks", false, "acknowledge each batch of deliveries with one ack")
 	f.BoolVar(&o.AutoAck, "auto-ack", false, "consume without acks")
-	f.DurationVar(&o.Work, "work", 0, "time that a consumer takes for each message before it acknowledges it, as 2ms")
-	f.Float64Var(&o.ConsumeRate, "consume-rate", 0, "messages per second that all consumers take at most (default: all that come)")
-	f.Float64SliceVarP(&rates, "rate", "r", nil, "`messages` per second of all publishers; several, as 1000,5000,20000: a run at each (default: as many as the window lets through)")
-	f.Float64Var(&o.RampTo, "ramp-to", 0, "let --rate change steadily to this one over the measured time")
-	f.Var((*steps)(&o.Steps), "rate-steps", "rates in one run, each for its time, over and over, as 1000:10s,50000:500ms,0:5s")
-	f.BoolVar(&o.Jitter, "jitter", false, "publish at random moments: each message somewhere in its interval of the rate")
-	f.Uint64Var(&o.Count, "count", 0, "end after this many messages of all publishers")
-	f.Uint64Var(&o.Backlog, "backlog", 0, "publish this many messages before consumers and the measured time begin")
-	f.BoolVar(&o.Drain, "drain", false, "publish nothing after the backlog: measure how it is consumed")
-	f.StringVar(&o.QueueName, "queue-name", "", "the `name` of the queue, instead of one that nobody else has; of several with %d, as jobs-%d: jobs-0, jobs-1")
-	f.StringArrayVar(&args, "arg", nil, "an argument of the queues, `key=value`, as x-queue-type=quorum; again for more")
-	f.BoolVar(&o.Predeclared, "predeclared", false, "the queues of --queue-name are there, and empty: declare and delete nothing")
-	f.BoolVar(&o.Keep, "keep", false, "leave the queues and what is in them")
-	f.IntVar(&o.BrokerPID, "broker-pid", 0, "measure CPU time and memory of this process and its children (Linux)")
-	f.Float64Var(&limits.rate, "min-rate", 0, "fail if fewer messages a second are consumed, or published where nothing is consumed")
-	f.DurationVar(&limits.p99, "max-p99", 0, "fail if p99 of the delivery latency, or of confirms where nothing is consumed, is above this, as 5ms")
-	f.BoolVar(&asJSON, "json", false, "print the report as JSON, parameters and versions included, and nothing else on standard output; with several rates, one a line")
-	f.StringVar(&sheet, "csv", "", "write what every second shows to this `file`, a line each")
+	f.DurationVar(&o.Work, "work", 0, "simulated processing time per message, such as 2ms")
+	f.Float64Var(&o.ConsumeRate, "consume-rate", 0, "total consume rate in messages per second (default: unlimited)")
+	f.Float64SliceVarP(&rates, "rate", "r", nil, "total publish rate in `messages` per second; a list such as 1000,5000 runs once per rate (default: unlimited)")
+	f.Float64Var(&o.RampTo, "ramp-to", 0, "change the rate linearly from --rate to this value during the measurement")
+	f.Var((*steps)(&o.Steps), "rate-steps", "repeating sequence of RATE:DURATION steps, such as 1000:10s,50000:500ms,0:5s")
+	f.BoolVar(&o.Jitter, "jitter", false, "randomize each publish time within its rate interval")
+	f.Uint64Var(&o.Count, "count", 0, "stop after publishing this many messages in total")
+	f.Uint64Var(&o.Backlog, "backlog", 0, "publish this many messages before consumers and the measurement start")
+	f.BoolVar(&o.Drain, "drain", false, "measure only the consumption of the backlog")
+	f.StringVar(&o.QueueName, "queue-name", "", "queue `name`; use %d for multiple queues, as in jobs-%d (default: a unique name)")
+	f.StringArrayVar(&args, "arg", nil, "queue argument, as `key=value`, such as x-queue-type=quorum; repeatable")
+	f.BoolVar(&o.Predeclared, "predeclared", false, "use the existing, empty queues named by --queue-name")
+	f.BoolVar(&o.Keep, "keep", false, "keep the queues and their messages after the run")
+	f.IntVar(&o.BrokerPID, "broker-pid", 0, "measure the CPU time and memory of this process ID and its children (Linux)")
+	f.Float64Var(&limits.rate, "min-rate", 0, "fail below this consume rate, or publish rate without consumers, in messages per second")
+	f.DurationVar(&limits.p99, "max-p99", 0, "fail if p99 delivery latency, or confirm latency without consumers, exceeds this duration")
+	f.BoolVar(&asJSON, "json", false, "print only the report, as one line of JSON per rate")
+	f.StringVar(&sheet, "csv", "", "write the per-second samples to this CSV `file`")
 	f.Lookup("size").DefValue, f.Lookup("rate").DefValue = "256", "" // not as Go's slices
-	f.StringVar(&page, "html", "", "write the report with its charts to this `file`, which needs no other")
-	f.BoolVar(&quiet, "quiet", false, "no line every second")
+	f.StringVar(&page, "html", "", "write a self-contained HTML report to this `file`")
+	f.BoolVar(&quiet, "quiet", false, "do not print per-second progress")
 	return c
 }
 
@@ -229,7 +230,7 @@ func creatable(flag, path string) error {
 	case path == "":
 		return nil
 	case path == "-":
-		return usagef("--%s takes a file: standard output is that of the report", flag)
+		return usagef("--%s requires a file name: standard output is reserved for the report", flag)
 	}
 	_, missing := os.Lstat(path)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
@@ -255,10 +256,10 @@ func (l limits) check(rep *bench.Report) error {
 		rate, latency, of = rep.PublishRate, rep.ConfirmLatency, "confirms"
 	}
 	if rate < l.rate {
-		return fmt.Errorf("%s messages a second are below --min-rate %s", thousands(rate, 0), thousands(l.rate, 0))
+		return fmt.Errorf("%s messages per second is below --min-rate %s", thousands(rate, 0), thousands(l.rate, 0))
 	}
 	if l.p99 > 0 && latency.Count == 0 {
-		return fmt.Errorf("there is no latency for --max-p99: no message of the measured time arrived")
+		return fmt.Errorf("cannot check --max-p99: no message arrived during the measurement")
 	}
 	if p99 := time.Duration(latency.P99 * 1e3); l.p99 > 0 && p99 > l.p99 {
 		return fmt.Errorf("p99 of %s is %s, above --max-p99 %s", of, p99.Round(time.Microsecond), l.p99)
@@ -291,7 +292,7 @@ func startEmbedded(ctx context.Context, durable, amqp bool) (stop func(), url st
 	}
 	if durable {
 		if o.Data, err = os.MkdirTemp("", "firemq-bench-"); err != nil {
-			return nil, "", fmt.Errorf("make a data directory: %w", err)
+			return nil, "", fmt.Errorf("create data directory: %w", err)
 		}
 	}
 	// The broker outlives ctx: a run that is interrupted still drains.
@@ -338,7 +339,7 @@ func (s *steps) Set(text string) error {
 		rate, long, ok := strings.Cut(one, ":")
 		var err error
 		if step.Rate, err = strconv.ParseFloat(rate, 64); err != nil || !ok {
-			return fmt.Errorf("%q is not a rate and its time, such as 1000:10s", one)
+			return fmt.Errorf("invalid step %q: expected RATE:DURATION, such as 1000:10s", one)
 		}
 		if err := (seconds{&step.For}).Set(long); err != nil {
 			return err
@@ -369,7 +370,7 @@ func (s seconds) Set(text string) error {
 	d, err := time.ParseDuration(text)
 	if err != nil {
 		if d, err = time.ParseDuration(text + "s"); err != nil {
-			return fmt.Errorf("%q is neither seconds nor a duration such as 1m30s", text)
+			return fmt.Errorf("invalid duration %q: expected seconds or a duration such as 1m30s", text)
 		}
 	}
 	*s.d = d

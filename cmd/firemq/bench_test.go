@@ -78,7 +78,7 @@ func TestBenchView(t *testing.T) {
 	want := `measure
    5.0 s         1,000 published/s           999 consumed/s  p50   0.12  p99   1.50 ms
 drain
-   1.0 s             0 published/s           999 consumed/s  p50   0.00  p99   0.00 ms  5,000 to come
+   1.0 s             0 published/s           999 consumed/s  p50   0.00  p99   0.00 ms  5,000 remaining
 
 FireMQ 0.1.0 over FMQ1, persistent messages of 256 bytes, 1 publisher, 2 consumers, 1 queue, 10.0 s
   published     1,234,568/s
@@ -91,9 +91,9 @@ FireMQ 0.1.0 over FMQ1, persistent messages of 256 bytes, 1 publisher, 2 consume
   delivery          0.001     0.010     0.100     1.000    10.000   100.000
   confirm           0.001     0.010     0.100     1.000    10.000   100.000
 
-  the rate was not reached: 2,000 due messages were not sent, for want of confirms
+  the rate was not reached: 2,000 scheduled messages were not sent because the confirm window was full
 
-  the broker made publishers wait 3 times
+  the broker blocked publishers 3 times
 
   12,345,678 published, 1 lost, 0 duplicated
 `
@@ -123,7 +123,7 @@ func TestBenchChart(t *testing.T) {
 		}
 	}
 	v.second(bench.Second{Phase: bench.Drain, Backlog: 77})
-	if !strings.Contains(b.String(), "77 to come") {
+	if !strings.Contains(b.String(), "77 remaining") {
 		t.Errorf("no backlog in\n%s", b.String())
 	}
 	// The terminal becomes narrower: no line reaches its end.
@@ -245,7 +245,7 @@ func TestBenchProperties(t *testing.T) {
 func TestBenchSteps(t *testing.T) {
 	sheet := filepath.Join(t.TempDir(), "seconds.csv")
 	got := runWith(t.Context(), nil, "", "bench", "--embedded", "--rate-steps", "2000:100ms,0:0.3", "--duration", "1.2", "--warmup", "0", "--quiet", "--csv", sheet)
-	if got.status != 0 || !strings.Contains(got.out, ", in turn 2,000 a second for 100ms, 0 a second for 300ms, ") {
+	if got.status != 0 || !strings.Contains(got.out, ", repeating 2,000 per second for 100ms, 0 per second for 300ms, ") {
 		t.Errorf("status %d, error %q, output\n%s", got.status, got.err, got.out)
 	}
 	raw, err := os.ReadFile(sheet)
@@ -256,7 +256,7 @@ func TestBenchSteps(t *testing.T) {
 	if len(lines) < 2 || lines[0] != "run,rate,phase,elapsed_s,published_s,consumed_s,backlog,p50_us,p99_us" || !strings.HasPrefix(lines[1], "1,0,measure,1") || strings.Count(lines[1], ",") != 8 {
 		t.Errorf("%q", lines)
 	}
-	for text, want := range map[string]string{"1000": "1000:10s", "x:1s": "1000:10s", "10:soon": "neither seconds", "0:1s": "less than one message", "1:0s": "no time"} {
+	for text, want := range map[string]string{"1000": "1000:10s", "x:1s": "1000:10s", "10:soon": "expected seconds", "0:1s": "less than one message", "1:0s": "no time"} {
 		got := runWith(t.Context(), nil, "", "bench", "--embedded", "--rate-steps", text)
 		if got.status != exitUsage || !isOneLine(got.err) || !strings.Contains(got.err, want) {
 			t.Errorf("%s: status %d, error %q", text, got.status, got.err)
@@ -300,10 +300,10 @@ func TestBenchSaysAtOnce(t *testing.T) {
 		flags, want string
 		status      int
 	}{
-		{"--publishers 0", "--publishers 0 makes no load", exitUsage},
-		{"--prefetch 0", "--prefetch 0 makes no load", exitUsage},
+		{"--publishers 0", "--publishers must be greater than 0", exitUsage},
+		{"--prefetch 0", "--prefetch must be greater than 0", exitUsage},
 		{"--rate 100,200 --ramp-to 300", "--ramp-to begins at one rate", exitUsage},
-		{"--csv -", "--csv takes a file", exitUsage},
+		{"--csv -", "--csv requires a file", exitUsage},
 		{"--html " + dir + "/none/report.html", "--html: open " + dir, exitFailure},
 		{"--csv " + dir, "--csv: open " + dir, exitFailure},
 	} {
@@ -340,7 +340,7 @@ func TestBenchPredeclared(t *testing.T) {
 
 func TestBenchRamp(t *testing.T) {
 	got := runWith(t.Context(), nil, "", "bench", "--embedded", "--rate", "100", "--ramp-to", "900", "--duration", "0.5", "--warmup", "0", "--quiet")
-	if got.status != 0 || !strings.Contains(got.out, ", 100 to 900 a second, ") {
+	if got.status != 0 || !strings.Contains(got.out, ", 100 to 900 per second, ") {
 		t.Errorf("status %d, error %q, output\n%s", got.status, got.err, got.out)
 	}
 }

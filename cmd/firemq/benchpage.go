@@ -32,7 +32,7 @@ var pageTemplate = template.Must(template.New("bench.html").Funcs(template.FuncM
 func writePage(path string, reports []*bench.Report) error {
 	var b bytes.Buffer
 	if err := pageTemplate.Execute(&b, reports); err != nil {
-		return fmt.Errorf("make the HTML report: %w", err)
+		return fmt.Errorf("create the HTML report: %w", err)
 	}
 	if err := os.WriteFile(path, b.Bytes(), 0o644); err != nil {
 		return fmt.Errorf("write the HTML report: %w", err)

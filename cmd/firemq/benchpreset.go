@@ -15,16 +15,16 @@ type preset struct {
 
 // presets are the loads that BENCHMARKS.md compares brokers with, too.
 var presets = []preset{
-	{"transient", "one publisher, one consumer, 256 bytes in memory", nil},
-	{"transient-4x4", "four of each on one queue", map[string]string{"publishers": "4", "consumers": "4"}},
-	{"persistent", "one of each, on disk before it is confirmed", map[string]string{"persistent": "true"}},
-	{"persistent-4x4", "four of each on one queue, on disk", map[string]string{"persistent": "true", "publishers": "4", "consumers": "4"}},
-	{"persistent-1k", "one of each, 1 KiB, on disk", map[string]string{"persistent": "true", "size": "1024"}},
-	{"fanout", "every message to ten queues, on disk", map[string]string{"persistent": "true", "exchange-type": "fanout", "queues": "10", "consumers": "10"}},
-	{"queues", "a hundred queues, ten of each, on disk", map[string]string{"persistent": "true", "queues": "100", "publishers": "10", "consumers": "10"}},
-	{"latency", "1,000 messages a second in memory", map[string]string{"rate": "1000"}},
-	{"latency-persistent", "1,000 messages a second, on disk", map[string]string{"rate": "1000", "persistent": "true"}},
-	{"drain", "a backlog of two million on disk, then one consumer", map[string]string{"persistent": "true", "backlog": "2000000", "drain": "true", "warmup": "0"}},
+	{"transient", "1 publisher, 1 consumer, 256 bytes, transient", nil},
+	{"transient-4x4", "4 publishers, 4 consumers, 1 queue, transient", map[string]string{"publishers": "4", "consumers": "4"}},
+	{"persistent", "1 publisher, 1 consumer, persistent", map[string]string{"persistent": "true"}},
+	{"persistent-4x4", "4 publishers, 4 consumers, 1 queue, persistent", map[string]string{"persistent": "true", "publishers": "4", "consumers": "4"}},
+	{"persistent-1k", "1 publisher, 1 consumer, 1 KiB, persistent", map[string]string{"persistent": "true", "size": "1024"}},
+	{"fanout", "fanout to 10 queues, persistent", map[string]string{"persistent": "true", "exchange-type": "fanout", "queues": "10", "consumers": "10"}},
+	{"queues", "10 publishers, 10 consumers, 100 queues, persistent", map[string]string{"persistent": "true", "queues": "100", "publishers": "10", "consumers": "10"}},
+	{"latency", "1,000 messages per second, transient", map[string]string{"rate": "1000"}},
+	{"latency-persistent", "1,000 messages per second, persistent", map[string]string{"rate": "1000", "persistent": "true"}},
+	{"drain", "1 consumer drains 2 million persistent messages", map[string]string{"persistent": "true", "backlog": "2000000", "drain": "true", "warmup": "0"}},
 }
 
 // applyPreset sets the flags of a preset that the command line has not set.
@@ -43,7 +43,7 @@ func applyPreset(name string, f *pflag.FlagSet) error {
 		}
 		return nil
 	}
-	return usagef("there is no preset %q: %s", name, presetNames())
+	return usagef("unknown preset %q: use one of %s", name, presetNames())
 }
 
 func presetNames() string {

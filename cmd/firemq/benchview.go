@@ -68,7 +68,7 @@ func (v *benchView) second(s bench.Second) {
 	fmt.Fprintf(v.live, "%6.1f s  %s published/s  %s consumed/s  p50 %s  p99 %s ms", s.Elapsed,
 		thousands(s.Published, 12), thousands(s.Consumed, 12), milliseconds(s.P50), milliseconds(s.P99))
 	if s.Phase == bench.Drain {
-		fmt.Fprintf(v.live, "  %s to come", thousands(float64(s.Backlog), 0))
+		fmt.Fprintf(v.live, "  %s remaining", thousands(float64(s.Backlog), 0))
 	}
 	fmt.Fprintln(v.live)
 }
@@ -106,7 +106,7 @@ func (v *benchView) draw(s bench.Second, columns int) {
 	if total := v.total[s.Phase]; total > 0 {
 		line("%12s %s", "", v.style.bar(s.Elapsed/total.Seconds()))
 	} else if s.Phase == bench.Drain {
-		line("%14s %s to come", "", thousands(float64(s.Backlog), 0))
+		line("%14s %s remaining", "", thousands(float64(s.Backlog), 0))
 	}
 	io.WriteString(v.live, b.String())
 	v.drawn = lines
@@ -194,14 +194,14 @@ func (v *benchView) report(rep *bench.Report) error {
 		b.WriteByte('\n')
 	}
 	if rep.Unsent > 0 {
-		fmt.Fprintf(&b, "\n  %s\n", v.style.red(fmt.Sprintf("the rate was not reached: %s due messages were not sent, for want of confirms", thousands(float64(rep.Unsent), 0))))
+		fmt.Fprintf(&b, "\n  %s\n", v.style.red(fmt.Sprintf("the rate was not reached: %s scheduled messages were not sent because the confirm window was full", thousands(float64(rep.Unsent), 0))))
 	}
 	if rep.Pauses > 0 {
-		fmt.Fprintf(&b, "\n  the broker made publishers wait %d times\n", rep.Pauses)
+		fmt.Fprintf(&b, "\n  the broker blocked publishers %d times\n", rep.Pauses)
 	}
 	counts := fmt.Sprintf("%s published, %s lost, %s duplicated", thousands(float64(rep.Published), 0), thousands(float64(rep.Lost), 0), thousands(float64(rep.Duplicated), 0))
 	if rep.Broken != "" {
-		counts = fmt.Sprintf("%s published and %s consumed before the run broke", thousands(float64(rep.Published), 0), thousands(float64(rep.Consumed), 0))
+		counts = fmt.Sprintf("%s published and %s consumed before the run failed", thousands(float64(rep.Published), 0), thousands(float64(rep.Consumed), 0))
 	}
 	if rep.Err() == nil {
 		counts = v.style.green(counts)
@@ -227,13 +227,13 @@ func schedule(p bench.Parameters) string {
 	case p.Steps != nil:
 		var all []string
 		for _, s := range p.Steps {
-			all = append(all, fmt.Sprintf("%s a second for %s", thousands(s.Rate, 0), s.For))
+			all = append(all, fmt.Sprintf("%s per second for %s", thousands(s.Rate, 0), s.For))
 		}
-		return ", in turn " + strings.Join(all, ", ")
+		return ", repeating " + strings.Join(all, ", ")
 	case p.RampTo > 0:
-		return fmt.Sprintf(", %s to %s a second", thousands(p.Rate, 0), thousands(p.RampTo, 0))
+		return fmt.Sprintf(", %s to %s per second", thousands(p.Rate, 0), thousands(p.RampTo, 0))
 	case p.Rate > 0:
-		return fmt.Sprintf(", %s a second", thousands(p.Rate, 0))
+		return fmt.Sprintf(", %s per second", thousands(p.Rate, 0))
 	}
 	return ""
 }

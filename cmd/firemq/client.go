@@ -33,13 +33,13 @@ type trust struct {
 }
 
 func (f *trust) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.caFile, "ca-file", "", "PEM `file` with the authority of the broker's certificate, beside the system's")
-	flags.BoolVar(&f.insecure, "insecure", false, "accept any certificate: for tests")
+	flags.StringVar(&f.caFile, "ca-file", "", "PEM `file` with additional CA certificates to trust")
+	flags.BoolVar(&f.insecure, "insecure", false, "skip TLS certificate verification (for testing only)")
 	withEnv(flags, "ca-file")
 }
 
 func (f *clientFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.url, "url", defaultURL, "the broker, `fire://user:pass@host:port/vhost`; fires://, ws://host:port/fire?vhost=name or wss://")
+	flags.StringVar(&f.url, "url", defaultURL, "broker `URL`, as fire://user:pass@host:port/vhost; also fires://, ws://host:port/fire?vhost=name and wss://")
 	withEnv(flags, "url")
 	flags.StringVar(&f.vhost, "vhost", "", "virtual host; overrides the one in --url")
 	f.trust.add(flags)
@@ -73,9 +73,9 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 		return nil, usagef("--ca-file: %s", plain(err))
 	}
 	if unverified(err) {
-		return nil, fmt.Errorf("the certificate at %s is not trusted (%s): give its authority with --ca-file", at, cause(err))
+		return nil, fmt.Errorf("the certificate at %s is not trusted (%s): specify its CA with --ca-file", at, cause(err))
 	}
-	return nil, fmt.Errorf("no broker answers at %s (%s): start one with \"firemq\", or give its --url", at, cause(err))
+	return nil, fmt.Errorf("cannot connect to %s (%s): start a broker with \"firemq\", or check --url", at, cause(err))
 }
 
 func unverified(err error) bool {
@@ -103,10 +103,10 @@ func explain(err error, queue string) error {
 		return fmt.Errorf("%s: declare the queue first", e.Msg)
 	}
 	if errors.Is(err, context.Canceled) {
-		return errors.New("interrupted before everything was confirmed: what was sent may be published")
+		return errors.New("interrupted: unconfirmed messages may have been published")
 	}
 	if errors.Is(err, fire.ErrUnroutable) && queue != "" {
-		return fmt.Errorf("there is no queue '%s': declare the queue first", queue)
+		return fmt.Errorf("queue '%s' not found: declare the queue first", queue)
 	}
 	return errors.New(plain(err))
 }

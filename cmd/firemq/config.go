@@ -24,9 +24,9 @@ func addSettings(flags *pflag.FlagSet) {
 			f.NoOptDefVal = "true"
 		}
 	}
-	flags.String("config", "", "settings `file` (default "+server.DefaultFile+" if there is one)")
+	flags.String("config", "", "configuration `file` (default "+server.DefaultFile+" if it exists)")
 	withEnv(flags, "config")
-	flags.Bool("dev", false, "development: in memory, guest from any host, log level debug")
+	flags.Bool("dev", false, "development mode: keep data in memory, allow guest from any host, and log at debug level")
 }
 
 // addHiddenSettings accepts the broker's flags, but lists only --config and --data in the help.
@@ -72,10 +72,10 @@ func resolveSettings(t terminal, flags *pflag.FlagSet) (*server.Config, error) {
 func newConfig(t terminal) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "config",
-		Short: "Check a settings file, or show the settings that count",
+		Short: "Validate a configuration file or print the effective configuration",
 		Args:  noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return usagef("check or show: see %s --help", c.CommandPath())
+			return usagef("specify check or show: see %s --help", c.CommandPath())
 		},
 	}
 	c.AddCommand(newConfigCheck(t), newConfigShow(t))
@@ -85,9 +85,10 @@ func newConfig(t terminal) *cobra.Command {
 func newConfigCheck(t terminal) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check [FILE]",
-		Short: "Check a settings file, by default " + server.DefaultFile,
-		Long: `Check reads a settings file as a start of the broker would, without environment and flags, and
-says everything that is wrong with it, a line each, with the place. The exit status is 1 then.`,
+		Short: "Validate a configuration file, by default " + server.DefaultFile,
+		Long: `Check validates a firemq.toml, rabbitmq.conf or Erlang-format .config file on its own, without
+flags or environment settings. It prints each error and warning with its file and line.
+The exit status is 1 if the file has errors.`,
 		Args: argsBetween(0, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			file := server.DefaultFile
@@ -99,7 +100,7 @@ says everything that is wrong with it, a line each, with the place. The exit sta
 				return &problems{err}
 			}
 			printWarnings(t, config)
-			_, err = fmt.Fprintf(t.out, "%s is fine\n", file)
+			_, err = fmt.Fprintf(t.out, "%s is valid\n", file)
 			return err
 		},
 	}
@@ -135,9 +136,9 @@ type problems struct{ error }
 func newConfigShow(t terminal) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "show",
-		Short: "Show every setting, its value and where that comes from",
-		Long: `Show prints the settings that a broker would have that is started now with the same flags and
-environment in the same directory. Passwords that were set are hidden.`,
+		Short: "Print the effective value and source of every setting",
+		Long: `Show prints the configuration that a broker would use if started with the same flags, environment
+and working directory. Configured secrets are hidden.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			config, err := resolveSettings(t, c.Flags())

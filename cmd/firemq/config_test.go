@@ -13,7 +13,7 @@ import (
 func TestInit(t *testing.T) {
 	t.Chdir(t.TempDir())
 	got := runWith(t.Context(), nil, "", "init")
-	if got.status != 0 || got.out != "firemq.toml is written: change what you need, and start the broker with firemq\n" {
+	if got.status != 0 || got.out != "Created firemq.toml. Edit it, then start the broker with firemq\n" {
 		t.Fatalf("%+v", got)
 	}
 	text, err := os.ReadFile("firemq.toml")
@@ -38,7 +38,7 @@ func TestInit(t *testing.T) {
 	if got := runWith(t.Context(), nil, "", "init", "other.toml"); got.status != 0 || !strings.HasSuffix(got.out, " with firemq --config other.toml\n") {
 		t.Errorf("%+v", got)
 	}
-	if got := runWith(t.Context(), nil, "", "config", "check", "other.toml"); got.status != 0 || got.out != "other.toml is fine\n" {
+	if got := runWith(t.Context(), nil, "", "config", "check", "other.toml"); got.status != 0 || got.out != "other.toml is valid\n" {
 		t.Errorf("%+v", got)
 	}
 }
@@ -50,7 +50,7 @@ func TestConfigCheck(t *testing.T) {
 	}
 	got := runWith(t.Context(), map[string]string{"FIREMQ_AMQP": "not read"}, "", "config", "check")
 	want := "firemq.toml:2: unknown key limits.memroy: did you mean limits.memory?\n" +
-		`firemq.toml:4: log.level = "loud": log level "loud" is none of trace, debug, info, warn, error, off, or MODULE=LEVEL after it` + "\n"
+		`firemq.toml:4: log.level = "loud": invalid log level "loud": expected trace, debug, info, warn, error, off or MODULE=LEVEL` + "\n"
 	if got.status != exitFailure || got.out != "" || got.err != want {
 		t.Errorf("status %d\n%s%swant\n%s", got.status, got.out, got.err, want)
 	}

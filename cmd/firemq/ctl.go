@@ -41,10 +41,14 @@ func newCtl(t terminal) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "ctl VERB",
 		Short: "Manage a broker through its HTTP API",
-		Long: `Ctl manages a running broker through its HTTP API: queues, exchanges, bindings, users,
-permissions, policies and definitions. Its user needs a tag that opens the API; see docs/ctl.md.
+		Long: `Ctl manages the queues, exchanges, bindings, users, permissions, policies and definitions of a
+running broker.
 
-Tables are for people: --json prints what the API answers.`,
+The owner of the local broker's data directory needs no password. With --url, --user or --pass,
+ctl logs in to the HTTP API. That user needs the management, policymaker, monitoring or
+administrator tag.
+
+Use --json for machine-readable output.`,
 		Example: `  firemq ctl overview
   firemq ctl list queues
   firemq ctl declare-queue orders --arg x-message-ttl=60000
@@ -52,7 +56,7 @@ Tables are for people: --json prints what the API answers.`,
   firemq ctl export definitions.json`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return usagef("ctl needs a verb: see %s --help", c.CommandPath())
+			return usagef("missing command: see %s --help", c.CommandPath())
 		},
 	}
 	flags := root.PersistentFlags()
@@ -61,7 +65,7 @@ Tables are for people: --json prints what the API answers.`,
 		value              *string
 		name, or, env, say string
 	}{
-		{&x.url, "url", "http://localhost:15672", "FIREMQ_HTTP_URL", "where the API is"},
+		{&x.url, "url", "http://localhost:15672", "FIREMQ_HTTP_URL", "management API URL"},
 		{&x.user, "user", "guest", "FIREMQ_USER", "user"},
 		{&x.pass, "pass", "guest", "FIREMQ_PASS", "password"},
 	} {
@@ -73,7 +77,7 @@ Tables are for people: --json prints what the API answers.`,
 	root.RegisterFlagCompletionFunc("vhost", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
 	})
-	flags.BoolVar(&x.asJSON, "json", false, "print what the API answers instead of a table")
+	flags.BoolVar(&x.asJSON, "json", false, "print JSON instead of a table")
 	for _, flag := range []string{"url", "user", "pass"} {
 		root.MarkFlagsMutuallyExclusive("data", flag)
 	}
@@ -195,7 +199,7 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 	socket, address := x.endpoint(ctx)
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
-		return nil, nil, usagef("--url %s is no URL: write http://HOST:15672", x.url)
+		return nil, nil, usagef("invalid --url %s: use http://HOST:15672", x.url)
 	}
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(base.Scheme+"://"+base.Host+base.EscapedPath(), "/")+path, r)
 	if err != nil {
@@ -228,7 +232,7 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 	defer res.Body.Close()
 	p, err := io.ReadAll(res.Body)
 	if err != nil {
-		return nil, nil, fmt.Errorf("read the answer of %s: %w", base.Redacted(), err)
+		return nil, nil, fmt.Errorf("read the response from %s: %w", base.Redacted(), err)
 	}
 	if res.StatusCode < 300 {
 		return p, res.Header, nil
@@ -255,17 +259,17 @@ func unreached(base *url.URL, err error) error {
 	if u, ok := errors.AsType[*url.Error](err); ok {
 		err = u.Err
 	}
-	to := "is a broker running there, and --url right?"
+	to := "check that the broker is running and that --url is correct"
 	var authority x509.UnknownAuthorityError
 	switch text := err.Error(); {
 	case errors.Is(err, http.ErrSchemeMismatch):
-		to = "it speaks HTTP without TLS: write http:// instead of https://"
+		to = "the server does not use TLS: use http:// instead of https://"
 	case errors.As(err, &authority):
-		to = "SSL_CERT_FILE names a file with the certificate of who signed the server's"
+		to = "set SSL_CERT_FILE to the CA certificate that signed the server's certificate"
 	case strings.Contains(text, "malformed HTTP response"):
-		to = "that is no port of the HTTP API, or one with TLS that wants https://"
+		to = "this is not the management port (default 15672), or it requires https://"
 	case errors.Is(err, context.DeadlineExceeded):
-		to = "is the broker overloaded, or a firewall in between?"
+		to = "the broker may be overloaded or blocked by a firewall"
 	}
 	return fmt.Errorf("%s cannot be reached: %w; %s", base.Redacted(), err, to)
 }
@@ -291,9 +295,9 @@ func refused(status int, body []byte, path string) error {
 	}
 	switch {
 	case status == http.StatusUnauthorized && e.Error == "not_authorized":
-		text = "wrong user or password: give --user and --pass"
+		text = "wrong user or password: set --user and --pass, or use --data as the owner of the data directory"
 	case text == "Not management user":
-		text = "the user has no tag that opens the API: it needs management, policymaker, monitoring or administrator"
+		text = "the user needs the tag management, policymaker, monitoring or administrator"
 	case text == "Not monitor user":
 		text = "the user needs the tag monitoring or administrator"
 	case text == "Not administrator user":
@@ -302,7 +306,7 @@ func refused(status int, body []byte, path string) error {
 		status == http.StatusNotFound && (e.Error == "Object Not Found" || e.Reason == nil):
 		text = absent(path, text)
 	case status == http.StatusTooManyRequests:
-		text += ": wait a second, then give the right --user and --pass"
+		text += ": wait a second, then retry with the correct --user and --pass"
 	}
 	return &refusal{status, text}
 }
@@ -324,15 +328,15 @@ func absent(path, reason string) string {
 	switch {
 	case len(names) == 0:
 	case kind == "permissions" && len(names) > 1:
-		return fmt.Sprintf("there is no user %s or no vhost %s, or the user has no permissions there: see firemq ctl list permissions", names[1], names[0])
+		return fmt.Sprintf("user %s, vhost %s or their permissions not found: see firemq ctl list permissions", names[1], names[0])
 	case kind == "users" || kind == "connections":
-		return fmt.Sprintf("there is no %s %s: see firemq ctl list %s", what, names[0], kind)
+		return fmt.Sprintf("%s %s not found: see firemq ctl list %s", what, names[0], kind)
 	case kind == "vhosts" || len(names) == 1 || reason == "vhost_not_found":
-		return fmt.Sprintf("there is no vhost %s: see firemq ctl list vhosts", names[0])
+		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[0])
 	case kind == "queues" || kind == "exchanges" || kind == "policies":
-		return fmt.Sprintf("there is no %s %s in vhost %s: see firemq ctl list %s", what, names[1], names[0], kind)
+		return fmt.Sprintf("%s %s not found in vhost %s: see firemq ctl list %s", what, names[1], names[0], kind)
 	}
-	return "there is no such object"
+	return "object not found"
 }
 
 // loaded tells of an import, with a line for each thing that was skipped.
@@ -384,16 +388,16 @@ func (x *ctl) raw(p []byte) error {
 
 func (x *ctl) brokerVerbs() []*cobra.Command {
 	var description, queueType, reason string
-	addVHost := x.verb("add-vhost NAME", "Add a vhost, and give its maker every permission in it", func(a []string) error {
+	addVHost := x.verb("add-vhost NAME", "Create a vhost and grant the calling user full permissions in it", func(a []string) error {
 		body := map[string]any{"description": description}
 		if queueType != "" {
 			body["default_queue_type"] = queueType
 		}
 		return x.change("PUT", api.Path("vhosts", a[0]), body, "vhost %s added", printable(a[0]))
 	})
-	addVHost.Flags().StringVar(&description, "description", "", "what it is for")
-	addVHost.Flags().StringVar(&queueType, "default-queue-type", "", "type of queues that name none: classic or quorum")
-	deleteVHost := x.verb("delete-vhost VHOST", "Delete a vhost with all that is in it", func(a []string) error {
+	addVHost.Flags().StringVar(&description, "description", "", "description of the vhost")
+	addVHost.Flags().StringVar(&queueType, "default-queue-type", "", "type of queues declared without x-queue-type: classic or quorum")
+	deleteVHost := x.verb("delete-vhost VHOST", "Delete a vhost and all its queues, exchanges and messages", func(a []string) error {
 		return x.change("DELETE", api.Path("vhosts", a[0]), nil, "vhost %s deleted", printable(a[0]))
 	})
 	// trace writes the other settings of the vhost again, because a PUT replaces them.
@@ -404,16 +408,16 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		}
 		var v api.VHost
 		if err := json.Unmarshal(p, &v); err != nil {
-			return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+			return fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		return x.change("PUT", api.Path("vhosts", x.vhost), map[string]any{
 			"description": v.Description, "tags": v.Tags, "default_queue_type": v.DefaultQueueType, "tracing": on,
 		}, said, printable(x.vhost))
 	}
-	traceOn := x.verb("trace-on", "Copy what the clients of a vhost publish and get to amq.rabbitmq.trace", func([]string) error {
+	traceOn := x.verb("trace-on", "Enable firehose tracing to amq.rabbitmq.trace for a vhost", func([]string) error {
 		return trace(true, "vhost %s is traced")
 	})
-	traceOff := x.verb("trace-off", "End what trace-on began", func([]string) error {
+	traceOff := x.verb("trace-off", "Disable firehose tracing for a vhost", func([]string) error {
 		return trace(false, "vhost %s is not traced")
 	})
 	// definitions are those of the broker, or of one vhost if --vhost is given.
@@ -423,14 +427,14 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		}
 		return api.Path("definitions")
 	}
-	export := x.verb("export [FILE]", "Write the definitions of the broker, or of --vhost, to a file or standard output", func(a []string) error {
+	export := x.verb("export [FILE]", "Export the definitions of the broker, or of --vhost, to a file or standard output", func(a []string) error {
 		p, err := x.call("GET", definitions(), nil)
 		if err != nil {
 			return err
 		}
 		var b bytes.Buffer
 		if err := json.Indent(&b, p, "", "  "); err != nil {
-			return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+			return fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		b.WriteByte('\n')
 		if len(a) == 0 || a[0] == "-" {
@@ -471,7 +475,7 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		}
 		return x.loaded(api.Warnings(header.Values(api.WarningHeader)))
 	})
-	closeConnection := x.verb("close-connection CONNECTION", "Close a connection, named as in the list of connections", func(a []string) error {
+	closeConnection := x.verb("close-connection CONNECTION", "Close a connection by name", func(a []string) error {
 		header := []string{}
 		if reason != "" {
 			header = []string{"X-Reason", reason}
@@ -481,6 +485,6 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		}
 		return x.say("connection %s closed", printable(a[0]))
 	})
-	closeConnection.Flags().StringVar(&reason, "reason", "", "what its client is told")
+	closeConnection.Flags().StringVar(&reason, "reason", "", "reason to send to the client")
 	return []*cobra.Command{addVHost, deleteVHost, traceOn, traceOff, export, load, closeConnection}
 }

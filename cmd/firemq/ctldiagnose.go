@@ -14,7 +14,7 @@ import (
 
 func (x *ctl) diagnoseVerbs() []*cobra.Command {
 	var patience time.Duration
-	diagnose := x.verb("diagnose", "Say what is stuck or wrong, why, and what to do", func([]string) error {
+	diagnose := x.verb("diagnose", "Report problems with their causes and fixes", func([]string) error {
 		q := url.Values{"patience": {strconv.Itoa(int(patience.Seconds()))}}
 		p, err := x.call("GET", api.Path("health", "report")+"?"+q.Encode(), nil)
 		if err != nil {
@@ -25,17 +25,17 @@ func (x *ctl) diagnoseVerbs() []*cobra.Command {
 		}
 		var r api.Report
 		if err := api.Decode(p, &r); err != nil {
-			return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+			return fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		return x.diagnosis(&r)
 	})
-	diagnose.Flags().Var(newSeconds(&patience, time.Minute), "patience", "how long something must have lasted to be reported")
+	diagnose.Flags().Var(newSeconds(&patience, time.Minute), "patience", "minimum duration of a condition before it is reported")
 	return []*cobra.Command{diagnose}
 }
 
 func (x *ctl) diagnosis(r *api.Report) error {
 	if len(r.Findings) == 0 {
-		return x.say("nothing is wrong")
+		return x.say("no problems found")
 	}
 	for i, f := range r.Findings {
 		if i > 0 {
@@ -46,8 +46,8 @@ func (x *ctl) diagnosis(r *api.Report) error {
 			object += " in vhost " + f.VHost
 		}
 		fmt.Fprintf(x.t.out, "%s  %s: %s\n", strings.ToUpper(f.Severity), printable(object), printable(f.Summary))
-		fmt.Fprintf(x.t.out, "  why:  %s\n", printable(f.Cause))
-		if _, err := fmt.Fprintf(x.t.out, "  do:   %s\n", printable(f.Action)); err != nil {
+		fmt.Fprintf(x.t.out, "  cause: %s\n", printable(f.Cause))
+		if _, err := fmt.Fprintf(x.t.out, "  fix:   %s\n", printable(f.Action)); err != nil {
 			return err
 		}
 	}

@@ -26,14 +26,14 @@ type pick struct {
 
 func (p *pick) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&p.body, "body", "", "`text` in the body")
-	f.StringVar(&p.key, "key", "", "its routing key")
-	f.StringVar(&p.exchange, "exchange", "", "the exchange that it was published to")
-	f.StringArrayVarP(&p.headers, "header", "H", nil, "a header, `name=value`, or a name that must be there; again for more")
-	f.StringArrayVar(&p.properties, "property", nil, "a property, `name=value`: content_type, type, message_id...; again for more")
-	f.DurationVar(&p.olderThan, "older-than", 0, "at least that long in the queue: 90s, 12m, 48h")
-	f.DurationVar(&p.newerThan, "newer-than", 0, "at most that long in the queue")
-	f.BoolVar(&p.regex, "regex", false, "key, body and values are regular expressions (RE2)")
+	f.StringVar(&p.body, "body", "", "match bodies that contain this `text`")
+	f.StringVar(&p.key, "key", "", "match this routing key")
+	f.StringVar(&p.exchange, "exchange", "", "match messages published to this exchange")
+	f.StringArrayVarP(&p.headers, "header", "H", nil, "match a header by `name=value`, or by name alone; repeatable")
+	f.StringArrayVar(&p.properties, "property", nil, "match a property such as content_type or message_id, as `name=value`; repeatable")
+	f.DurationVar(&p.olderThan, "older-than", 0, "minimum time in the queue, such as 90s, 12m or 48h")
+	f.DurationVar(&p.newerThan, "newer-than", 0, "maximum time in the queue")
+	f.BoolVar(&p.regex, "regex", false, "treat the key, body and values as regular expressions (RE2)")
 }
 
 // object is the filter as a body of a request has it, empty for none.
@@ -103,7 +103,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		}
 		b := new(api.Browse)
 		if err := api.Decode(answer, b); err != nil {
-			return nil, fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+			return nil, fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		return b, nil
 	}
@@ -151,25 +151,25 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 	}
 	common := func(c *cobra.Command) *cobra.Command {
 		f := c.Flags()
-		f.IntVar(&count, "count", 20, "how many")
-		f.StringVar(&state, "state", "ready", "ready, unacked or delayed")
-		f.StringVar(&cursor, "cursor", "", "go on where an earlier look ended")
-		f.IntVar(&truncate, "truncate", 200, "bytes of the payload that are shown, -1 for all")
+		f.IntVar(&count, "count", 20, "maximum number of messages")
+		f.StringVar(&state, "state", "ready", "message state: ready, unacked or delayed")
+		f.StringVar(&cursor, "cursor", "", "resume from the cursor that a previous call printed")
+		f.IntVar(&truncate, "truncate", 200, "maximum payload bytes to show; -1 for all")
 		return c
 	}
-	browse := common(x.verb("browse QUEUE", "Look at a queue's messages and change nothing", func(a []string) error {
+	browse := common(x.verb("browse QUEUE", "List a queue's messages without consuming them", func(a []string) error {
 		return look(a[0], make(url.Values))
 	}))
-	browse.Flags().IntVar(&offset, "offset", 0, "pass over so many first")
-	search := common(x.verb("search QUEUE", "Find messages in a queue and change nothing", func(a []string) error {
+	browse.Flags().IntVar(&offset, "offset", 0, "number of messages to skip")
+	search := common(x.verb("search QUEUE", "Search a queue's messages without consuming them", func(a []string) error {
 		q := p.query(x.c)
 		if len(q) == 0 {
-			return usagef("say what to look for: --body, --key, --header... see %s --help", x.c.CommandPath())
+			return usagef("specify a filter such as --body, --key or --header: see %s --help", x.c.CommandPath())
 		}
 		return look(a[0], q)
 	}))
 	p.flags(search)
-	unacked := x.verb("unacked QUEUE", "List the messages that consumers hold, the oldest deliveries first", func(a []string) error {
+	unacked := x.verb("unacked QUEUE", "List unacknowledged messages, oldest delivery first", func(a []string) error {
 		p, err := x.call("GET", api.Path("queues", x.vhost, a[0], "unacked")+"?count="+strconv.Itoa(count), nil)
 		if err != nil {
 			return err
@@ -179,7 +179,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		}
 		var list []api.UnackedMessage
 		if err := api.Decode(p, &list); err != nil {
-			return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+			return fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "SEQUENCE\tUNACKED FOR\tCONSUMER\tCONNECTION\tCHANNEL\tUSER\tREDELIVERED\tBYTES")
@@ -190,7 +190,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		}
 		return w.Flush()
 	})
-	unacked.Flags().IntVar(&count, "count", 100, "how many")
+	unacked.Flags().IntVar(&count, "count", 100, "maximum number of messages")
 	return []*cobra.Command{browse, search, unacked}
 }
 
@@ -256,7 +256,7 @@ func (x *ctl) transferVerbs() []*cobra.Command {
 			body["sequences"] = sequences
 		}
 		if !all && body["filter"] == nil && body["sequences"] == nil {
-			return usagef("say which messages: --all, --sequence, --body, --header... see %s --help", x.c.CommandPath())
+			return usagef("select messages with --all, --sequence or a filter such as --body: see %s --help", x.c.CommandPath())
 		}
 		var total api.Transferred
 		for {
@@ -270,7 +270,7 @@ func (x *ctl) transferVerbs() []*cobra.Command {
 			}
 			var r api.Transferred
 			if err := api.Decode(answer, &r); err != nil {
-				return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+				return fmt.Errorf("invalid response from the management API: %w", err)
 			}
 			total.Done += r.Done
 			total.Failed += r.Failed
@@ -294,38 +294,38 @@ func (x *ctl) transferVerbs() []*cobra.Command {
 		case total.Failed > 0:
 			return fmt.Errorf("%s %s, %d left: %s", messagesWere(total.Done), done, total.Failed, total.Reason)
 		case total.Done == 0:
-			return x.say("no message fits")
+			return x.say("no matching messages")
 		}
 		if err := x.say("%s %s", count(total.Done, "message"), done); err != nil || !total.More {
 			return err
 		}
-		return x.say("there may be more: --limit %d was reached", limit)
+		return x.say("--limit %d reached; more messages may match", limit)
 	}
 	picks := func(c *cobra.Command) *cobra.Command {
 		p.flags(c)
 		f := c.Flags()
-		f.Int64SliceVar(&sequences, "sequence", nil, "`numbers` as browse shows them, with commas")
-		f.BoolVar(&all, "all", false, "all messages")
-		f.IntVar(&limit, "limit", 1_000_000, "at most so many")
+		f.Int64SliceVar(&sequences, "sequence", nil, "comma-separated sequence `numbers`, as shown by browse")
+		f.BoolVar(&all, "all", false, "select all messages")
+		f.IntVar(&limit, "limit", 1_000_000, "maximum number of messages")
 		return c
 	}
-	move := picks(x.verb("move QUEUE TO", "Move messages that fit to another queue", func(a []string) error {
+	move := picks(x.verb("move QUEUE TO", "Move messages that match a filter to another queue", func(a []string) error {
 		done = "moved"
 		return ask(a[0], "move", map[string]any{"to": a[1]})
 	}))
-	dup := picks(x.verb("copy QUEUE TO", "Copy messages that fit to another queue", func(a []string) error {
+	dup := picks(x.verb("copy QUEUE TO", "Copy messages that match a filter to another queue", func(a []string) error {
 		done = "copied"
 		return ask(a[0], "copy", map[string]any{"to": a[1]})
 	}))
-	remove := picks(x.verb("delete-messages QUEUE", "Delete messages that fit", func(a []string) error {
+	remove := picks(x.verb("delete-messages QUEUE", "Delete messages that match a filter", func(a []string) error {
 		done = "deleted"
 		return ask(a[0], "delete", nil)
 	}))
-	replay := picks(x.verb("replay QUEUE", "Move dead letters that fit back to where they came from", func(a []string) error {
+	replay := picks(x.verb("replay QUEUE", "Return dead letters that match a filter to their original queue", func(a []string) error {
 		done = "replayed"
 		return ask(a[0], "replay", map[string]any{"through_exchange": through})
 	}))
-	replay.Flags().BoolVar(&through, "through-exchange", false, "publish them to their exchange again instead of putting them into the queue they died in")
+	replay.Flags().BoolVar(&through, "through-exchange", false, "republish to the original exchange instead of the original queue")
 	return []*cobra.Command{move, dup, remove, replay}
 }
 
@@ -336,7 +336,7 @@ func (x *ctl) messageVerbs() []*cobra.Command {
 		transient bool
 		headers   []string
 	)
-	get := x.verb("get QUEUE", "Show the first messages of a queue and leave them there", func(a []string) error {
+	get := x.verb("get QUEUE", "Show the first messages of a queue without removing them", func(a []string) error {
 		var p []byte
 		var err error
 		if take {
@@ -350,9 +350,9 @@ func (x *ctl) messageVerbs() []*cobra.Command {
 		return x.show(p, []column{{"EXCHANGE", "exchange"}, {"KEY", "routing_key"}, {"REDELIVERED", "redelivered"}, {"BYTES", "payload_bytes"},
 			{"PROPERTIES", "properties"}, {"PAYLOAD", "payload"}})
 	})
-	get.Flags().IntVar(&count, "count", 1, "how many")
-	get.Flags().BoolVar(&take, "take", false, "remove them from the queue")
-	publish := x.verb("publish EXCHANGE KEY [PAYLOAD]", `Publish a message; the exchange "" is the default one`, func(a []string) error {
+	get.Flags().IntVar(&count, "count", 1, "maximum number of messages")
+	get.Flags().BoolVar(&take, "take", false, "remove the messages from the queue")
+	publish := x.verb("publish EXCHANGE KEY [PAYLOAD]", `Publish a message; use "" for the default exchange`, func(a []string) error {
 		var payload []byte
 		if len(a) > 2 {
 			payload = []byte(a[2])
@@ -385,14 +385,14 @@ func (x *ctl) messageVerbs() []*cobra.Command {
 		}
 		var r struct{ Routed bool }
 		if err := json.Unmarshal(p, &r); err != nil {
-			return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+			return fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		if !r.Routed {
 			return errors.New("no queue received the message")
 		}
 		return x.say("published")
 	})
-	publish.Flags().StringArrayVarP(&headers, "header", "H", nil, "an application header, `key=value`; again for more")
-	publish.Flags().BoolVar(&transient, "transient", false, "do not write it to disk")
+	publish.Flags().StringArrayVarP(&headers, "header", "H", nil, "message header, as `key=value`; repeatable")
+	publish.Flags().BoolVar(&transient, "transient", false, "publish a transient message")
 	return []*cobra.Command{get, publish}
 }

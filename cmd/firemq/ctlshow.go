@@ -25,7 +25,7 @@ func (x *ctl) show(p []byte, columns []column) error {
 	}
 	var rows []map[string]any
 	if err := api.Decode(p, &rows); err != nil {
-		return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+		return fmt.Errorf("invalid response from the management API: %w", err)
 	}
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 	for i, c := range columns {
@@ -124,9 +124,9 @@ func (x *ctl) showVerbs() []*cobra.Command {
 		l, ok := lists[args[0]]
 		if !ok {
 			if meant, ok := misspelt.Meant(args[0], listNames); ok {
-				return usagef("there is no list of %s: did you mean %s?", args[0], meant)
+				return usagef("cannot list %s: did you mean %s?", args[0], meant)
 			}
-			return usagef("there is no list of %s: %s", args[0], strings.Join(listNames, ", "))
+			return usagef("cannot list %s: use one of %s", args[0], strings.Join(listNames, ", "))
 		}
 		path := api.Path(l.path)
 		if l.scoped && allVHosts {
@@ -155,7 +155,7 @@ func (x *ctl) showVerbs() []*cobra.Command {
 	list.Flags().StringVar(&sort, "sort", "", "sort by this `column`, or queues by depth; counts sort largest first")
 	return []*cobra.Command{
 		x.verb("overview", "Show totals and rates", func([]string) error { return x.overview() }),
-		x.verb("memory", "Show what memory is used for", func([]string) error { return x.memory() }),
+		x.verb("memory", "Show memory usage by category", func([]string) error { return x.memory() }),
 		list,
 	}
 }
@@ -203,7 +203,7 @@ func (x *ctl) memory() error {
 	}
 	var o api.Overview
 	if err := json.Unmarshal(p, &o); err != nil {
-		return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+		return fmt.Errorf("invalid response from the management API: %w", err)
 	}
 	if p, err = x.call("GET", api.Path("nodes", o.Node, "memory"), nil); err != nil {
 		return err
@@ -216,7 +216,7 @@ func (x *ctl) memory() error {
 	}
 	var total map[string]int64
 	if json.Unmarshal(p, &answer) != nil || json.Unmarshal(answer.Memory["total"], &total) != nil {
-		return errors.New("the answer is not what a broker's API gives")
+		return errors.New("invalid response from the management API")
 	}
 	type use struct {
 		name  string
@@ -250,7 +250,7 @@ func (x *ctl) overview() error {
 	}
 	var o api.Overview
 	if err := json.Unmarshal(p, &o); err != nil {
-		return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+		return fmt.Errorf("invalid response from the management API: %w", err)
 	}
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 	n := o.ObjectTotals

@@ -58,7 +58,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		key, toExchange                                    string
 	)
 	withArgs := func(c *cobra.Command) *cobra.Command {
-		c.Flags().StringArrayVar(&args, "arg", nil, "an argument, `key=value`; again for more")
+		c.Flags().StringArrayVar(&args, "arg", nil, "argument, as `key=value`; JSON syntax sets the type; repeatable")
 		return c
 	}
 	query := func() string {
@@ -83,10 +83,10 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		body := map[string]any{"durable": !transient, "auto_delete": autoDelete, "arguments": m}
 		return x.change("PUT", api.Path("queues", x.vhost, a[0]), body, "queue %s declared", printable(a[0]))
 	}))
-	declareQueue.Flags().BoolVar(&transient, "transient", false, "not durable: gone after a restart")
-	declareQueue.Flags().BoolVar(&autoDelete, "auto-delete", false, "deleted with its last consumer")
+	declareQueue.Flags().BoolVar(&transient, "transient", false, "declare as non-durable, so that a restart deletes it")
+	declareQueue.Flags().BoolVar(&autoDelete, "auto-delete", false, "delete the queue when its last consumer unsubscribes")
 
-	declareExchange := withArgs(x.verb("declare-exchange NAME TYPE", "Declare a durable exchange: direct, fanout, topic, headers or another type of docs/exchanges.md", func(a []string) error {
+	declareExchange := withArgs(x.verb("declare-exchange NAME TYPE", "Declare a durable exchange of a type such as direct, fanout, topic or headers", func(a []string) error {
 		m, err := keyValues("arg", args)
 		if err != nil {
 			return err
@@ -94,9 +94,9 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		body := map[string]any{"type": a[1], "durable": !transient, "auto_delete": autoDelete, "internal": internal, "arguments": m}
 		return x.change("PUT", api.Path("exchanges", x.vhost, a[0]), body, "exchange %s declared", printable(a[0]))
 	}))
-	declareExchange.Flags().BoolVar(&transient, "transient", false, "not durable: gone after a restart")
-	declareExchange.Flags().BoolVar(&autoDelete, "auto-delete", false, "deleted with its last binding")
-	declareExchange.Flags().BoolVar(&internal, "internal", false, "only exchanges publish to it")
+	declareExchange.Flags().BoolVar(&transient, "transient", false, "declare as non-durable, so that a restart deletes it")
+	declareExchange.Flags().BoolVar(&autoDelete, "auto-delete", false, "delete the exchange when its last binding is removed")
+	declareExchange.Flags().BoolVar(&internal, "internal", false, "accept messages only from other exchanges")
 
 	// ends are the path of the bindings between two ends. The destination is a queue, or an exchange with --to-exchange.
 	ends := func(a []string) (path, dest string, err error) {
@@ -107,13 +107,13 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		case toExchange == "" && len(a) == 2:
 			dest = a[1]
 		default:
-			return "", "", usagef("name either a queue or --to-exchange")
+			return "", "", usagef("specify either a queue or --to-exchange")
 		}
 		return api.Path("bindings", x.vhost, "e", exchangePath(a[0]), kind, dest), dest, nil
 	}
 	withKey := func(c *cobra.Command) *cobra.Command {
 		c.Flags().StringVar(&key, "key", "", "routing `key`")
-		c.Flags().StringVar(&toExchange, "to-exchange", "", "the destination is this `exchange` instead of a queue")
+		c.Flags().StringVar(&toExchange, "to-exchange", "", "use this `exchange` as the destination instead of a queue")
 		return withArgs(c)
 	}
 	bind := withKey(x.verb("bind EXCHANGE [QUEUE]", "Bind a queue to an exchange", func(a []string) error {
@@ -142,17 +142,17 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		}
 		var all []api.Binding
 		if err := api.Decode(p, &all); err != nil {
-			return fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+			return fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		for _, b := range all {
 			if b.RoutingKey == key && sameJSON(b.Arguments, m) {
 				return x.change("DELETE", path+"/"+url.PathEscape(b.PropertiesKey), nil, "%s unbound from %s", printable(dest), printable(a[0]))
 			}
 		}
-		return errors.New("there is no such binding: give its --key and --arg as they are in the list of bindings")
+		return errors.New("binding not found: --key and --arg must match an entry of firemq ctl list bindings")
 	}))
 
-	purge := x.verb("purge QUEUE", "Drop a queue's ready messages", func(a []string) error {
+	purge := x.verb("purge QUEUE", "Remove all ready messages from a queue", func(a []string) error {
 		_, header, err := x.exchange("DELETE", api.Path("queues", x.vhost, a[0], "contents"), nil)
 		if err != nil {
 			return err
@@ -167,15 +167,15 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 			return x.say("%s: %s removed", result, count(n, "message"))
 		}
 	})
-	deleteQueue := x.verb("delete-queue QUEUE", "Delete a queue with its messages", func(a []string) error {
+	deleteQueue := x.verb("delete-queue QUEUE", "Delete a queue and its messages", func(a []string) error {
 		return x.change("DELETE", api.Path("queues", x.vhost, a[0])+query(), nil, "queue %s deleted", printable(a[0]))
 	})
-	deleteQueue.Flags().BoolVar(&ifEmpty, "if-empty", false, "only if it holds no ready message")
-	deleteQueue.Flags().BoolVar(&ifUnused, "if-unused", false, "only if it has no consumer")
-	deleteExchange := x.verb("delete-exchange EXCHANGE", "Delete an exchange with its bindings", func(a []string) error {
+	deleteQueue.Flags().BoolVar(&ifEmpty, "if-empty", false, "delete only if the queue has no ready messages")
+	deleteQueue.Flags().BoolVar(&ifUnused, "if-unused", false, "delete only if the queue has no consumers")
+	deleteExchange := x.verb("delete-exchange EXCHANGE", "Delete an exchange and its bindings", func(a []string) error {
 		return x.change("DELETE", api.Path("exchanges", x.vhost, exchangePath(a[0]))+query(), nil, "exchange %s deleted", printable(a[0]))
 	})
-	deleteExchange.Flags().BoolVar(&ifUnused, "if-unused", false, "only if it has no binding")
+	deleteExchange.Flags().BoolVar(&ifUnused, "if-unused", false, "delete only if the exchange has no bindings")
 	return []*cobra.Command{declareQueue, declareExchange, bind, unbind, purge, deleteQueue, deleteExchange}
 }
 
@@ -191,14 +191,14 @@ func (x *ctl) policyVerbs() []*cobra.Command {
 	set := x.verb("set-policy NAME PATTERN DEFINITION", "Set a policy; DEFINITION is a JSON object", func(a []string) error {
 		var def map[string]any
 		if err := api.Decode([]byte(a[2]), &def); err != nil || def == nil {
-			return usagef("the definition %s is no JSON object", a[2])
+			return usagef("the definition %s is not a JSON object", a[2])
 		}
 		return x.change("PUT", api.Path("policies", x.vhost, a[0]), map[string]any{
 			"pattern": a[1], "definition": def, "priority": priority, "apply-to": applyTo,
 		}, "policy %s set", printable(a[0]))
 	})
-	set.Flags().IntVar(&priority, "priority", 0, "of two policies that match, the higher one applies")
-	set.Flags().StringVar(&applyTo, "apply-to", "all", "all, queues or exchanges")
+	set.Flags().IntVar(&priority, "priority", 0, "if several policies match, the highest priority applies")
+	set.Flags().StringVar(&applyTo, "apply-to", "all", "objects that the policy applies to: all, queues or exchanges")
 	remove := x.verb("delete-policy POLICY", "Delete a policy", func(a []string) error {
 		return x.change("DELETE", api.Path("policies", x.vhost, a[0]), nil, "policy %s deleted", printable(a[0]))
 	})

@@ -25,13 +25,13 @@ func (x *ctl) userVerbs() []*cobra.Command {
 		}
 		var u map[string]any
 		if err := api.Decode(p, &u); err != nil {
-			return nil, fmt.Errorf("the answer is not what a broker's API gives: %w", err)
+			return nil, fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		return u, nil
 	}
-	addUser := x.verb("add-user NAME [PASSWORD]", "Add a user; without PASSWORD it is read from standard input", func(a []string) error {
+	addUser := x.verb("add-user NAME [PASSWORD]", "Create a user; PASSWORD is read from standard input if omitted", func(a []string) error {
 		if _, err := user(a[0]); err == nil {
-			return fmt.Errorf("there is a user %s already: see firemq ctl change-password and set-tags", printable(a[0]))
+			return fmt.Errorf("user %s already exists: see firemq ctl change-password and set-tags", printable(a[0]))
 		} else if r, ok := errors.AsType[*refusal](err); !ok || r.status != http.StatusNotFound {
 			return err
 		}
@@ -42,7 +42,7 @@ func (x *ctl) userVerbs() []*cobra.Command {
 		x.warnOfTags(tags)
 		return x.change("PUT", api.Path("users", a[0]), map[string]any{"password": password, "tags": tags}, "user %s added", printable(a[0]))
 	})
-	addUser.Flags().StringVar(&tags, "tags", "", "administrator, monitoring, policymaker, management; with commas")
+	addUser.Flags().StringVar(&tags, "tags", "", "comma-separated tags: administrator, monitoring, policymaker, management")
 	changePassword := x.verb("change-password USER [PASSWORD]", "Change a user's password", func(a []string) error {
 		u, err := user(a[0])
 		if err != nil {
@@ -57,7 +57,7 @@ func (x *ctl) userVerbs() []*cobra.Command {
 		u["password"] = password
 		return x.change("PUT", api.Path("users", a[0]), u, "password of %s changed", printable(a[0]))
 	})
-	setTags := x.verb("set-tags USER [TAGS]", "Replace a user's tags; with commas", func(a []string) error {
+	setTags := x.verb("set-tags USER [TAGS]", "Replace a user's tags with a comma-separated list", func(a []string) error {
 		u, err := user(a[0])
 		if err != nil {
 			return err
@@ -69,14 +69,14 @@ func (x *ctl) userVerbs() []*cobra.Command {
 	deleteUser := x.verb("delete-user USER", "Delete a user and close its connections", func(a []string) error {
 		return x.change("DELETE", api.Path("users", a[0]), nil, "user %s deleted", printable(a[0]))
 	})
-	setPermissions := x.verb("set-permissions USER", "Set what a user may do in a vhost; patterns left out allow everything", func(a []string) error {
+	setPermissions := x.verb("set-permissions USER", "Set a user's permissions in a vhost; omitted patterns allow everything", func(a []string) error {
 		return x.change("PUT", api.Path("permissions", x.vhost, a[0]), map[string]any{"configure": configure, "write": write, "read": read},
 			"permissions of %s in %s set", printable(a[0]), printable(x.vhost))
 	})
-	setPermissions.Flags().StringVar(&configure, "configure", ".*", "pattern of names that it may declare and delete")
-	setPermissions.Flags().StringVar(&write, "write", ".*", "pattern of names that it may publish and bind to")
-	setPermissions.Flags().StringVar(&read, "read", ".*", "pattern of names that it may consume and bind from")
-	clearPermissions := x.verb("clear-permissions USER", "Take a user's permissions in a vhost away", func(a []string) error {
+	setPermissions.Flags().StringVar(&configure, "configure", ".*", "pattern of resources that the user may declare and delete")
+	setPermissions.Flags().StringVar(&write, "write", ".*", "pattern of resources that the user may publish and bind to")
+	setPermissions.Flags().StringVar(&read, "read", ".*", "pattern of resources that the user may consume and bind from")
+	clearPermissions := x.verb("clear-permissions USER", "Revoke a user's permissions in a vhost", func(a []string) error {
 		return x.change("DELETE", api.Path("permissions", x.vhost, a[0]), nil, "permissions of %s in %s cleared", printable(a[0]), printable(x.vhost))
 	})
 	return []*cobra.Command{addUser, changePassword, setTags, deleteUser, setPermissions, clearPermissions}
@@ -89,7 +89,7 @@ var knownTags = []string{"administrator", "monitoring", "policymaker", "manageme
 func (x *ctl) warnOfTags(tags string) {
 	for tag := range strings.SplitSeq(tags, ",") {
 		if tag = strings.TrimSpace(tag); tag != "" && !slices.Contains(knownTags, tag) {
-			fmt.Fprintf(x.t.err, "warning: the tag %s gives no rights: %s do\n", printable(tag), strings.Join(knownTags, ", "))
+			fmt.Fprintf(x.t.err, "warning: the tag %s grants no access; the built-in tags are %s\n", printable(tag), strings.Join(knownTags, ", "))
 		}
 	}
 }
@@ -98,7 +98,7 @@ func (x *ctl) warnOfTags(tags string) {
 func (x *ctl) password(args []string) (password string, err error) {
 	defer func() {
 		if err == nil && password == "" {
-			err = usagef("the password is empty: nobody could log in with it")
+			err = usagef("the password must not be empty")
 		}
 	}()
 	if len(args) > 0 {

@@ -21,14 +21,14 @@ var errDamage = errors.New("the journal is damaged")
 func newDoctor(t terminal) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check the machine, or the data directory of a stopped broker",
-		Long: `Doctor reports the open-files limit, whether the default ports are free, and whether a broker is
-running.
+		Short: "Check the host, or the data directory of a stopped broker",
+		Long: `Doctor reports the open-file limit, whether the configured ports are free, and whether a broker is
+running. It reads the same flags, environment and configuration file as the broker.
 
-With --data it checks the data directory of a stopped broker instead: it reads all of the journal,
-verifies every checksum, and prints segments, queues, live and dead bytes and every damage. It
-changes nothing. The exit status is 1 if data is damaged or missing, if an earlier start recorded a
-loss in losses.json, or if the directory needs "firemq repair".`,
+With --data it checks the data directory of a stopped broker instead, without changing it. It
+verifies every journal checksum and lists segments, queues, live and dead bytes, and any damage.
+The exit status is 1 if data is damaged or missing, if an earlier start recorded a loss in
+losses.json, or if the directory needs "firemq repair".`,
 		Example: `  firemq doctor
   firemq doctor --data /var/lib/firemq`,
 		Args: noArgs,
@@ -96,7 +96,7 @@ func runningBroker(address string) string {
 	const patience = 2 * time.Second
 	c, err := net.DialTimeout("tcp", address, patience)
 	if err != nil {
-		return "none is running on the default AMQP port"
+		return "no broker is listening on the AMQP port"
 	}
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(patience))
@@ -113,7 +113,7 @@ func runningBroker(address string) string {
 	case bytes.HasPrefix(reply, []byte("AMQP")), n > 0 && reply[0] == 1:
 		return "another AMQP broker is running"
 	}
-	return "what listens on the default AMQP port is not a broker"
+	return "the program on the AMQP port is not a broker"
 }
 
 func reportData(t terminal, dir string, in *server.Diagnosis) error {
@@ -153,10 +153,10 @@ func reportData(t terminal, dir string, in *server.Diagnosis) error {
 	w.Flush()
 	fmt.Fprintf(t.out, "%s, %s; %s of %d bytes verified\n", count(len(in.Queues), "queue"), count(messages, "message"), count(int(in.Records), "record"), in.Bytes)
 	if in.Torn > 0 {
-		fmt.Fprintf(t.out, "%d bytes of an unfinished commit will be cut off; nothing in them was confirmed\n", in.Torn)
+		fmt.Fprintf(t.out, "%d bytes of an unfinished commit will be truncated; they contain no confirmed messages\n", in.Torn)
 	}
 	for _, file := range aside {
-		fmt.Fprintf(t.out, "NOTE %s was damaged when the broker started, and moved aside: what only it had is lost; nothing reads it any more, keep or delete it\n",
+		fmt.Fprintf(t.out, "NOTE %s was damaged and moved aside at startup. Messages stored only in it are lost. The file is no longer used and can be deleted.\n",
 			filepath.Join(dir, "journal", file))
 	}
 	for _, notice := range in.Notices {

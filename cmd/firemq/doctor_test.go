@@ -153,8 +153,8 @@ func TestDoctorLeavesARunningBrokerAlone(t *testing.T) {
 }
 
 func TestDoctorChecksTheMachine(t *testing.T) {
-	r := runWith(t.Context(), nil, "", "doctor")
-	if r.status != exitOK || !strings.Contains(r.out, "Open files") || !strings.Contains(r.out, "5672") {
+	r := runWith(t.Context(), nil, "", "doctor", "--amqp", "off", "--http", "off", "--fire", "127.0.0.1:0")
+	if r.status != exitOK || !strings.Contains(r.out, "Open files") || !strings.Contains(r.out, "FireMQ protocol: free") {
 		t.Errorf("%+v", r)
 	}
 	l, err := net.Listen("tcp", ":0")

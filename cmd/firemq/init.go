@@ -14,9 +14,9 @@ import (
 func newInit(t terminal) *cobra.Command {
 	return &cobra.Command{
 		Use:   "init [FILE]",
-		Short: "Write a settings file with every setting and its default",
-		Long: `Init writes a settings file, by default ` + server.DefaultFile + ` in the working directory: every setting with its
-default and what it does. It never overwrites a file.`,
+		Short: "Create a configuration file with every setting and its default",
+		Long: `Init creates a configuration file, by default ` + server.DefaultFile + ` in the working directory. The file lists
+every setting with its default and description. Init never overwrites a file.`,
 		Args: argsBetween(0, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			name := server.DefaultFile
@@ -30,7 +30,7 @@ default and what it does. It never overwrites a file.`,
 			if filepath.Clean(name) != server.DefaultFile {
 				start += " --config " + name
 			}
-			_, err := fmt.Fprintf(t.out, "%s is written: change what you need, and start the broker with %s\n", name, start)
+			_, err := fmt.Fprintf(t.out, "Created %s. Edit it, then start the broker with %s\n", name, start)
 			return err
 		},
 	}
@@ -41,10 +41,10 @@ default and what it does. It never overwrites a file.`,
 func writeNew(name, text string) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s exists already and is never overwritten: name another file, or move it away", name)
+		return fmt.Errorf("%s already exists: choose another name or remove the file", name)
 	}
 	if err != nil {
-		return fmt.Errorf("write the settings file: %w", err)
+		return fmt.Errorf("write the configuration file: %w", err)
 	}
 	_, err = f.WriteString(text)
 	if e := f.Close(); err == nil {
@@ -52,7 +52,7 @@ func writeNew(name, text string) error {
 	}
 	if err != nil {
 		os.Remove(name)
-		return fmt.Errorf("write the settings file: %w", err)
+		return fmt.Errorf("write the configuration file: %w", err)
 	}
 	return nil
 }

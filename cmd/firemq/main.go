@@ -123,7 +123,7 @@ func newRoot(t terminal) *cobra.Command {
 	if c, _, err := root.Find([]string{"completion"}); err == nil {
 		c.Args = noArgs
 		c.RunE = func(c *cobra.Command, _ []string) error {
-			return usagef("name a shell: bash, zsh, fish or powershell: see %s --help", c.CommandPath())
+			return usagef("specify a shell (bash, zsh, fish or powershell): see %s --help", c.CommandPath())
 		}
 	}
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
@@ -135,7 +135,7 @@ func newRoot(t terminal) *cobra.Command {
 			}
 		}
 		if text, _, ok := strings.Cut(err.Error(), "strconv."); ok {
-			return usagef("%sno number that fits: see %s --help", text, c.CommandPath())
+			return usagef("%sinvalid or out-of-range value: see %s --help", text, c.CommandPath())
 		}
 		return usagef("%s: see %s --help", err, c.CommandPath())
 	})
@@ -179,7 +179,7 @@ func argsBetween(least, most int) cobra.PositionalArgs {
 		case len(args) < least:
 			return usagef("%s is missing: %s: see %s --help", strings.Trim(names[len(args)], "[]"), strings.Join(append([]string{c.CommandPath()}, names...), " "), c.CommandPath())
 		case len(args) > most:
-			return usagef("%q is one argument too many: %s: see %s --help", args[most], strings.Join(append([]string{c.CommandPath()}, names...), " "), c.CommandPath())
+			return usagef("unexpected argument %q: %s: see %s --help", args[most], strings.Join(append([]string{c.CommandPath()}, names...), " "), c.CommandPath())
 		}
 		return nil
 	}

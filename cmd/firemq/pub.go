@@ -34,10 +34,11 @@ func newPub(t terminal) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "pub {EXCHANGE KEY | --queue QUEUE} [BODY]",
 		Short: "Publish a message and wait for the broker's confirm",
-		Long: `Pub publishes one message, or --count of them, over the FireMQ protocol. When it returns, the
-broker has confirmed all of them: persistent messages in durable queues are on disk.
+		Long: `Pub publishes a message and returns when the broker has confirmed it. A persistent message in a
+durable queue is then on disk. Pub uses the FireMQ protocol, or AMQP 0-9-1 if --url starts with
+amqp:// or amqps://.
 
-Without BODY and --file the body comes from standard input.`,
+Without BODY or --file, the body is read from standard input.`,
 		Example: `  firemq pub events order.created '{"id": 1}' --content-type application/json
   firemq pub --queue jobs "one task"
   firemq pub --queue jobs --count 10000 "load"
@@ -66,13 +67,13 @@ Without BODY and --file the body comes from standard input.`,
 	}
 	flags := c.Flags()
 	flags.SortFlags = false
-	flags.StringVarP(&f.queue, "queue", "q", "", "publish straight to this `queue`")
-	flags.IntVarP(&f.count, "count", "n", 1, "publish it so many times, pipelined")
-	flags.StringVarP(&f.file, "file", "f", "", "take the body from this `file`")
-	flags.StringArrayVarP(&f.headers, "header", "H", nil, "an application header, `key=value`; again for more")
+	flags.StringVarP(&f.queue, "queue", "q", "", "publish directly to this `queue`")
+	flags.IntVarP(&f.count, "count", "n", 1, "number of copies to publish")
+	flags.StringVarP(&f.file, "file", "f", "", "read the body from this `file`")
+	flags.StringArrayVarP(&f.headers, "header", "H", nil, "message header, as `key=value`; repeatable")
 	flags.StringVar(&f.contentType, "content-type", "", "content type, such as application/json")
-	flags.BoolVar(&f.persistent, "persistent", true, "write to disk: the message survives a restart in a durable queue")
-	flags.BoolVar(&f.mandatory, "mandatory", false, "fail if no queue receives the message; always so with --queue")
+	flags.BoolVar(&f.persistent, "persistent", true, "publish a persistent message, which survives a restart in a durable queue")
+	flags.BoolVar(&f.mandatory, "mandatory", false, "fail if no queue receives the message; implied by --queue")
 	flags.Uint8Var(&f.priority, "priority", 0, "message `priority`, 0 to 255")
 	f.clientFlags.add(flags)
 	return c
@@ -89,20 +90,20 @@ func (f *pubFlags) message(args []string, c *cobra.Command) (m fire.Message, err
 	switch {
 	case c.Flags().Changed("queue"):
 		if f.queue == "" {
-			return m, usagef("--queue is empty: name the queue")
+			return m, usagef("--queue must not be empty")
 		}
 		m.Key, m.Mandatory = f.queue, true
 	case len(args) < 2:
-		return m, usagef("say where to publish: EXCHANGE KEY, or --queue QUEUE: see %s --help", c.CommandPath())
+		return m, usagef("specify EXCHANGE KEY, or --queue QUEUE: see %s --help", c.CommandPath())
 	default:
 		m.Exchange, m.Key = args[0], args[1]
 		args = args[2:]
 	}
 	switch {
 	case len(args) > 1:
-		return m, usagef("more than one body: put it in quotes: see %s --help", c.CommandPath())
+		return m, usagef("more than one body: quote a body that contains spaces: see %s --help", c.CommandPath())
 	case len(args) == 1 && f.file != "":
-		return m, usagef("a body and --file: give one of them")
+		return m, usagef("BODY and --file are mutually exclusive")
 	case len(args) == 1:
 		m.Body = []byte(args[0])
 	}
@@ -133,14 +134,14 @@ func (f *pubFlags) readBody(t terminal) ([]byte, error) {
 		defer file.Close()
 		from = file
 	} else if isTerminal(t.in) {
-		fmt.Fprintln(t.err, "the body comes from standard input: end it with Ctrl-D")
+		fmt.Fprintln(t.err, "reading the body from standard input; press Ctrl-D to finish")
 	}
 	body, err := io.ReadAll(io.LimitReader(from, maxBody+1))
 	if err != nil {
 		return nil, fmt.Errorf("read the body: %w", err)
 	}
 	if len(body) > maxBody {
-		return nil, fmt.Errorf("the body is larger than %d bytes, the most that a message over the FireMQ protocol holds", maxBody)
+		return nil, fmt.Errorf("the body is larger than %d bytes, the limit of this command", maxBody)
 	}
 	return body, nil
 }

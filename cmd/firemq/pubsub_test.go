@@ -178,8 +178,8 @@ func TestPubSaysThatItWaitsDuringAnAlarm(t *testing.T) {
 		in: strings.NewReader(""), out: io.Discard, env: func(string) (string, bool) { return "", false },
 		err: writeFunc(func(p []byte) { said += string(p); cancel() }), // it would wait for ever
 	}, []string{"pub", "--url", url, "--queue", "jobs", "--count", "100000", "x"})
-	if want := "the broker is low on memory or disk: what is published waits until it has room\n" +
-		"firemq: interrupted before everything was confirmed: what was sent may be published\n"; said != want || status != exitFailure {
+	if want := "the broker is low on memory or disk: publishing is blocked until the alarm clears\n" +
+		"firemq: interrupted: unconfirmed messages may have been published\n"; said != want || status != exitFailure {
 		t.Errorf("status %d, %q", status, said)
 	}
 }

@@ -32,7 +32,7 @@ func runTool(ctx context.Context, t terminal, name string, args []string) int {
 func newTools(terminal) (list []*cobra.Command) {
 	for _, name := range rabbitmqctl.Tools {
 		list = append(list, &cobra.Command{
-			Use: name + " COMMAND", Short: "Answer as RabbitMQ's " + name + " does, over the HTTP API", DisableFlagParsing: true,
+			Use: name + " COMMAND", Short: "Run a RabbitMQ-compatible " + name + " command", DisableFlagParsing: true,
 			Run: func(*cobra.Command, []string) {},
 			ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 				if len(args) > 0 {

@@ -22,12 +22,12 @@ import (
 func newServe(t terminal) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "firemq",
-		Short: "FireMQ is a message broker: AMQP 0-9-1 for RabbitMQ clients, and its own protocol",
-		Long: `FireMQ is a message broker. RabbitMQ clients connect to it unchanged over AMQP 0-9-1;
-FireMQ's own protocol serves its SDKs.
+		Short: "FireMQ is a RabbitMQ-compatible message broker",
+		Long: `FireMQ is a message broker. RabbitMQ clients connect to it unchanged over AMQP 0-9-1.
+The FireMQ SDKs use the FireMQ protocol.
 
-Without a command, firemq runs the broker. A setting comes from its flag, else from its
-environment variable, else from the settings file, else it has its default.`,
+Without a command, firemq runs the broker. In order of precedence, settings come from flags,
+FIREMQ_* variables, the configuration file, and RabbitMQ's variables and configuration files.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			resolve := func() (*server.Config, error) { return resolveSettings(t, c.Flags()) }
@@ -90,11 +90,11 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 			if meant[name] != "" {
 				attrs = append(attrs, "meant", meant[name])
 			}
-			log.Warn("an environment variable is no setting", attrs...)
+			log.Warn("ignoring unknown environment variable", attrs...)
 		}
 	}
 	if filesErr != nil {
-		log.Warn("the number of connections is limited", "error", filesErr)
+		log.Warn("cannot raise the open-file limit, which limits the number of connections", "error", filesErr)
 	}
 	r := s.Resources()
 	log.Info("started", "version", o.Version, "settings", config.File, "memory_limit", r.MemoryLimit, "memory", r.MemoryTotal,
@@ -127,7 +127,7 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 	case fatal != nil:
 		return fatal
 	case err != nil:
-		return fmt.Errorf("the shutdown could not write everything: %w; the next start recovers what was confirmed", err)
+		return fmt.Errorf("shutdown could not flush all data: %w; the next start recovers all confirmed messages", err)
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func startupAttrs(s broker) []any {
 func reloadSettings(log *server.Log, config *server.Config, s *server.Server, reload func() (*server.Config, error)) {
 	next, err := reload()
 	if err != nil {
-		log.Error("the settings are wrong and were not reloaded", "error", oneLine(err))
+		log.Error("invalid configuration; keeping the current settings", "error", oneLine(err))
 		return
 	}
 	logConfiguration(log, next)
@@ -167,11 +167,11 @@ func reloadSettings(log *server.Log, config *server.Config, s *server.Server, re
 	s.Reload(config.Options)
 	if config.Options.TLSCert != "" {
 		if err := s.ReloadTLS(); err != nil {
-			log.Error("the TLS certificate was not changed", "error", err)
+			log.Error("cannot reload the TLS certificate; keeping the current one", "error", err)
 		}
 	}
 	for _, c := range restart {
-		log.Warn("a setting was changed that needs a restart", "setting", c.Name, "running", c.Old, "file", c.New)
+		log.Warn("changed setting requires a restart", "setting", c.Name, "running", c.Old, "file", c.New)
 	}
 	for _, c := range changed {
 		log.Info("setting changed", "setting", c.Name, "old", c.Old, "new", c.New)
@@ -251,7 +251,7 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 		line("Metrics", "http://%s/metrics", reachable(a))
 	}
 	if o.Ephemeral {
-		line("Data", "in memory, gone when the broker stops")
+		line("Data", "in memory, discarded when the broker stops")
 	} else {
 		r := s.Recovered()
 		text := fmt.Sprintf("%s, %s recovered", count(r.Queues, "queue"), count(r.Messages, "message"))

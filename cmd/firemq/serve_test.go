@@ -110,7 +110,7 @@ func TestBanner(t *testing.T) {
   WebSocket    ws://localhost:8080/fire
   Management   http://localhost:8080
   Metrics      http://localhost:8080/metrics
-  Data         in memory, gone when the broker stops
+  Data         in memory, discarded when the broker stops
 
 `},
 	} {
@@ -446,9 +446,9 @@ func TestReload(t *testing.T) {
 	write("[limits]\nmemory = '2GB'\nconnections = 7\n[users]\ndefault_pass = 'hunter2'\n[log]\nlevel = 'debug'\n")
 	lines := hangup("settings reloaded")
 	says(lines, `msg="setting changed" setting=limits.memory old=1GB new=2GB`, `msg="setting changed" setting=log.level old=info new=debug`,
-		`level=WARN msg="a setting was changed that needs a restart" setting=users.default_pass running=******** file=********`, "changed=2 need_restart=1")
+		`level=WARN msg="changed setting requires a restart" setting=users.default_pass running=******** file=********`, "changed=2 need_restart=1")
 	write("[limits]\nmemory = 'much'\n")
-	says(hangup("not reloaded"), `level=ERROR msg="the settings are wrong and were not reloaded" error="mine.toml:2: limits.memory`)
+	says(hangup("keeping the current settings"), `level=ERROR msg="invalid configuration; keeping the current settings" error="mine.toml:2: limits.memory`)
 	write("")
 	says(hangup("settings reloaded"), "setting=limits.memory old=2GB new=40%", "setting=log.level old=debug new=info", "changed=2 need_restart=0")
 	if err := p.Process.Signal(syscall.SIGTERM); err != nil {

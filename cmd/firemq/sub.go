@@ -62,9 +62,9 @@ and do not count towards a delivery limit.`,
 	}
 	flags := c.Flags()
 	flags.SortFlags = false
-	flags.IntVarP(&f.count, "count", "n", 0, "stop after so many messages; 0: until Ctrl-C, with --peek all of them")
-	flags.BoolVar(&f.peek, "peek", false, "look without removing")
-	flags.BoolVar(&f.asJSON, "json", false, "one JSON object a line, with properties and headers")
+	flags.IntVarP(&f.count, "count", "n", 0, "stop after this many messages; 0 for no limit")
+	flags.BoolVar(&f.peek, "peek", false, "print ready messages without consuming them")
+	flags.BoolVar(&f.asJSON, "json", false, "print one JSON object per line, with properties and headers")
 	f.clientFlags.add(flags)
 	return c
 }

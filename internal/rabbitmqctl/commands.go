@@ -139,12 +139,12 @@ func init() {
 		absent("reset", "stop the broker and remove its data directory"),
 		absent("force_reset", "stop the broker and remove its data directory"),
 		{name: "eval", form: "<expression>", least: 1, most: -1, run: eval},
-		absent("eval_file", "there is no Erlang in it"),
-		absent("exec", "there is no Elixir in it"),
-		absent("environment", "'firemq config show' shows the settings"),
-		absent("join_cluster", "it is a single node"),
-		absent("forget_cluster_node", "it is a single node"),
-		absent("set_log_level", "log.level in its settings file is read again on SIGHUP"),
+		absent("eval_file", "it has no Erlang runtime"),
+		absent("exec", "it has no Elixir runtime"),
+		absent("environment", "use 'firemq config show'"),
+		absent("join_cluster", "clustering is not supported"),
+		absent("forget_cluster_node", "clustering is not supported"),
+		absent("set_log_level", "set log.level in the configuration file and send SIGHUP"),
 		{name: "rotate_logs", run: func(*call) error {
 			return failed(exitUnavailable, "This command does not rotate logs anymore [deprecated]")
 		}},
@@ -158,8 +158,8 @@ func init() {
 		{name: "quorum_status", form: "[--vhost <vhost>] <queue>", least: 1, most: 1, run: quorumStatus},
 		{name: "grow", form: "<node> <all | even>", least: 2, most: 2, run: grow},
 		{name: "shrink", form: "<node>", least: 1, most: 1, run: shrink},
-		absent("add_member", "it is a single node"),
-		absent("delete_member", "it is a single node"),
+		absent("add_member", "clustering is not supported"),
+		absent("delete_member", "clustering is not supported"),
 
 		{name: "await_online_quorum_plus_one", run: fine("Will wait for a quorum + 1 of nodes to be online for all quorum queues and streams for TIMEOUT seconds...", alone, nil)},
 		{name: "await_online_synchronized_mirror", run: fine("Will wait for a synchronised mirror to be online for all classic mirrored queues for TIMEOUT seconds...", alone, nil)},
@@ -182,7 +182,7 @@ func init() {
 // absent is a command that there is nothing for here; instead says what there is.
 func absent(name, instead string) command {
 	return command{name: name, most: -1, run: func(*call) error {
-		return failed(exitUnavailable, "FireMQ has no %s: %s", name, instead)
+		return failed(exitUnavailable, "FireMQ does not support %s: %s", name, instead)
 	}}
 }
 
@@ -324,7 +324,7 @@ func setUserTags(c *call) error {
 func limitsFrom(text string) (map[string]json.Number, error) {
 	var m map[string]json.Number
 	if err := api.Decode([]byte(text), &m); err != nil || m == nil {
-		return nil, failed(exitUnavailable, "JSON decoding error. Reason: %s is no object of numbers", text)
+		return nil, failed(exitUnavailable, "JSON decoding error. Reason: %s is not an object of numbers", text)
 	}
 	return m, nil
 }
@@ -723,7 +723,7 @@ func setPolicy(kind, said string) func(c *call) error {
 		}
 		n, err := strconv.Atoi(priority)
 		if err != nil {
-			return failed(exitUnavailable, "priority %s is no number", priority)
+			return failed(exitUnavailable, "priority %s is not a number", priority)
 		}
 		return otherwise(c.do("PUT", api.Path(kind, c.vhost(), name), map[string]any{
 			"pattern": pattern, "definition": definition, "priority": n, "apply-to": cmp.Or(c.options["apply-to"], "all"),

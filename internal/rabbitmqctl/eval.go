@@ -70,5 +70,5 @@ func eval(c *call) error {
 			return c.result(term, f)
 		}
 	}
-	return failed(exitUnavailable, "FireMQ has no Erlang: eval knows node(), rabbit:is_running(), and rabbit_alarm:set_alarm and clear_alarm of memory and disk")
+	return failed(exitUnavailable, "FireMQ has no Erlang runtime: eval supports only node(), rabbit:is_running(), and rabbit_alarm:set_alarm and clear_alarm for memory and disk")
 }

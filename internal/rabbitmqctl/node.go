@@ -59,7 +59,7 @@ func ping(c *call) error {
 	if err != nil {
 		return err
 	}
-	c.announce("Will ping %s. This only checks that its API answers.", node)
+	c.announce("Will ping %s. This only checks that its API responds.", node)
 	return c.result("Ping succeeded", nil)
 }
 
@@ -109,7 +109,7 @@ func running(announcement string, tells bool) func(c *call) error {
 func checkPortListener(c *call) error {
 	port, err := strconv.Atoi(c.args[0])
 	if err != nil {
-		return misused("the port has to be a number: %s", c.args[0])
+		return misused("the port must be a number: %s", c.args[0])
 	}
 	o, _, err := c.node()
 	if err != nil {
@@ -380,7 +380,7 @@ func awaitStartup(c *call) error {
 func awaitNodes(c *call) error {
 	n, err := strconv.Atoi(c.args[0])
 	if err != nil || n < 1 {
-		return c.badArguments("Bad argument: %s is no number of nodes", c.args[0])
+		return c.badArguments("Bad argument: %s is not a number of nodes", c.args[0])
 	}
 	if n > 1 {
 		return failed(exitUnavailable, "FireMQ is a single node: %d will never be online", n)

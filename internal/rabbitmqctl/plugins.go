@@ -80,7 +80,7 @@ func pluginsEnabled(c *call) error {
 func enablePlugins(c *call) error {
 	for _, p := range c.args {
 		if !slices.Contains(plugins, p) {
-			return failed(exitUnavailable, "FireMQ has no plugin %s: there are %s", p, strings.Join(plugins, ", "))
+			return failed(exitUnavailable, "FireMQ does not support the plugin %s. Built-in plugins: %s", p, strings.Join(plugins, ", "))
 		}
 	}
 	return c.say("Plugin configuration unchanged.")
@@ -90,12 +90,12 @@ func enablePlugins(c *call) error {
 func disablePlugins(c *call) error {
 	for _, p := range c.args {
 		if slices.Contains(plugins, p) {
-			return failed(exitUnavailable, "%s is a part of FireMQ and cannot be disabled", p)
+			return failed(exitUnavailable, "%s is built into FireMQ and cannot be disabled", p)
 		}
 	}
 	switch {
 	case c.has("all"):
-		return failed(exitUnavailable, "what stands for plugins here is a part of FireMQ and cannot be disabled")
+		return failed(exitUnavailable, "built-in plugins cannot be disabled")
 	case len(c.args) == 0:
 		return c.badArguments("not enough arguments.")
 	}

@@ -126,7 +126,7 @@ func Run(ctx context.Context, t Terminal, tool string, line []string) int {
 		if s, ok := c.options["timeout"]; ok && s != "infinity" {
 			n, bad := strconv.Atoi(s)
 			if bad != nil {
-				err = misused("Error (argument validation): the timeout %s is no number of seconds", s)
+				err = misused("Error (argument validation): the timeout %s is not a number of seconds", s)
 			} else if n > 0 {
 				limit = time.Duration(n) * time.Second
 			}
@@ -362,7 +362,7 @@ func (c *call) request(user, pass, method, path string, body any) ([]byte, error
 	}
 	req, err := http.NewRequestWithContext(c.ctx, method, c.url+path, r)
 	if err != nil {
-		return nil, failed(exitUsage, "FIREMQ_HTTP_URL=%s is no URL", c.url)
+		return nil, failed(exitUsage, "FIREMQ_HTTP_URL=%s is not a valid URL", c.url)
 	}
 	req.SetBasicAuth(user, pass)
 	if body != nil {
@@ -386,13 +386,13 @@ func (c *call) request(user, pass, method, path string, body any) ([]byte, error
 		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err
 		}
-		return nil, failed(exitUnavailable, "unable to perform an operation on node '%s': %s cannot be reached: %s\nFIREMQ_HTTP_URL says where the broker's API is.",
+		return nil, failed(exitUnavailable, "unable to perform an operation on node '%s': %s cannot be reached: %s\nCheck that the broker is running. Set FIREMQ_DATA to its data directory, or FIREMQ_HTTP_URL to its API.",
 			cmp.Or(c.options["node"], "firemq"), c.url, err)
 	}
 	defer res.Body.Close()
 	p, err := io.ReadAll(res.Body)
 	if err != nil {
-		return nil, fmt.Errorf("read the answer of %s: %w", c.url, err)
+		return nil, fmt.Errorf("read the response from %s: %w", c.url, err)
 	}
 	for _, w := range api.Warnings(res.Header.Values(api.WarningHeader)) {
 		fmt.Fprintln(c.t.Err, "warning:", strings.Map(func(r rune) rune {
@@ -415,7 +415,7 @@ func (c *call) request(user, pass, method, path string, body any) ([]byte, error
 		}
 	}
 	if res.StatusCode == http.StatusUnauthorized && e.Error == "not_authorized" {
-		text = "wrong user or password: FIREMQ_USER and FIREMQ_PASS say who asks"
+		text = "wrong user or password: set FIREMQ_USER and FIREMQ_PASS, or unset them and run as the owner of FIREMQ_DATA"
 	}
 	return nil, &refusal{res.StatusCode, text}
 }
@@ -433,7 +433,7 @@ func (c *call) get(path string, v any) error {
 		return err
 	}
 	if err := api.Decode(p, v); err != nil {
-		return fmt.Errorf("the answer of %s is not what a broker's API gives: %w", c.url, err)
+		return fmt.Errorf("invalid response from the management API at %s: %w", c.url, err)
 	}
 	return nil
 }
@@ -490,7 +490,7 @@ func (c *call) helpText() string {
 			fmt.Fprintf(&b, "   %s\n", strings.TrimSpace(k.name+" "+k.form))
 		}
 	}
-	b.WriteString("\nThe node is the one at FIREMQ_HTTP_URL; FIREMQ_USER and FIREMQ_PASS say who asks.")
+	b.WriteString("\nThe owner of the local data directory (FIREMQ_DATA) needs no password.\nOtherwise set FIREMQ_HTTP_URL, FIREMQ_USER and FIREMQ_PASS.")
 	return b.String()
 }
 

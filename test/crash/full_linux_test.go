@@ -27,7 +27,7 @@ func TestFullDisk(t *testing.T) {
 
 // A disk on which the broker cannot take messages is a line in the log of its first start, with what to do.
 func TestSmallDisk(t *testing.T) {
-	const said = "the disk is too small, publishers will be paused: give --data another one, make room, or lower --disk-free-limit"
+	const said = "insufficient disk space; publishers will be blocked: free some space, change --data, or lower --disk-free-limit"
 	for size, want := range map[string]bool{"64m": true, "192m": false} {
 		b := brokertest.Start(t, brokertest.Options{Data: smallDisk(t, size) + "/data"})
 		if got := strings.Contains(b.Output(), said); got != want {
@@ -73,7 +73,7 @@ func TestStopOnAFullDisk(t *testing.T) {
 	})
 	syscall.Kill(b.Pid(), syscall.SIGTERM)
 	b.Fails(t, 30*time.Second)
-	if !strings.Contains(b.Output(), "the shutdown could not write everything") {
+	if !strings.Contains(b.Output(), "shutdown could not flush all data") {
 		t.Errorf("it does not say what it could not write:\n%s", b.Output())
 	}
 	if err := os.Remove(fill); err != nil {

@@ -1,0 +1,36 @@
+package rabbitconf
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// FuzzParse checks that every error has a file and line, and that CRLF changes nothing.
+func FuzzParse(f *testing.F) {
+	f.Add("a.b = 'c' # d\nlisteners.tcp.1 = ::1:5\nloopback_users = none\nx = $(Y)")
+	f.Add(`[{rabbit, [{tcp_listeners, [{"h", 1}]}, {a, #{b => <<"c\"">>}}]}]. % d`)
+	f.Add("+S 1 -rabbit disk_free_limit {mem_relative,1.0}")
+	located := regexp.MustCompile(`^f:\d+: `)
+	f.Fuzz(func(t *testing.T, text string) {
+		l := loader{Sources: Sources{TotalMemory: func() int64 { return 1 << 30 }}}
+		l.Settings = map[string]Value{}
+		conf, errs := parseConf("f", text, strings.ToLower)
+		terms, err := parseErlang("f", text)
+		l.check(err)
+		args, err := parseArguments("f:1", text)
+		l.check(err)
+		l.add(slices.Concat(conf, terms, args)...)
+		l.translate()
+		for _, err := range append(errs, l.Errors...) {
+			if !located.MatchString(err.Error()) {
+				t.Errorf("no file and line: %v", err)
+			}
+		}
+		windows, _ := parseConf("f", strings.ReplaceAll(text, "\n", "\r\n"), strings.ToLower)
+		if !strings.Contains(text, "\r") && !slices.Equal(conf, windows) {
+			t.Errorf("LF: %q, CRLF: %q", conf, windows)
+		}
+	})
+}
