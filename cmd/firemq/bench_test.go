@@ -256,7 +256,7 @@ func TestBenchSteps(t *testing.T) {
 	if len(lines) < 2 || lines[0] != "run,rate,phase,elapsed_s,published_s,consumed_s,backlog,p50_us,p99_us" || !strings.HasPrefix(lines[1], "1,0,measure,1") || strings.Count(lines[1], ",") != 8 {
 		t.Errorf("%q", lines)
 	}
-	for text, want := range map[string]string{"1000": "1000:10s", "x:1s": "1000:10s", "10:soon": "expected seconds", "0:1s": "less than one message", "1:0s": "no time"} {
+	for text, want := range map[string]string{"1000": "1000:10s", "x:1s": "1000:10s", "10:soon": "expected seconds", "0:1s": "at least one message", "1:0s": "positive duration"} {
 		got := runWith(t.Context(), nil, "", "bench", "--embedded", "--rate-steps", text)
 		if got.status != exitUsage || !isOneLine(got.err) || !strings.Contains(got.err, want) {
 			t.Errorf("%s: status %d, error %q", text, got.status, got.err)
@@ -302,7 +302,7 @@ func TestBenchSaysAtOnce(t *testing.T) {
 	}{
 		{"--publishers 0", "--publishers must be greater than 0", exitUsage},
 		{"--prefetch 0", "--prefetch must be greater than 0", exitUsage},
-		{"--rate 100,200 --ramp-to 300", "--ramp-to begins at one rate", exitUsage},
+		{"--rate 100,200 --ramp-to 300", "--ramp-to requires a single --rate", exitUsage},
 		{"--csv -", "--csv requires a file", exitUsage},
 		{"--html " + dir + "/none/report.html", "--html: open " + dir, exitFailure},
 		{"--csv " + dir, "--csv: open " + dir, exitFailure},

@@ -26,7 +26,7 @@ func TestInit(t *testing.T) {
 	if err := os.WriteFile("firemq.toml", []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := runWith(t.Context(), nil, "", "init"); got.status != exitFailure || !isOneLine(got.err) || !strings.Contains(got.err, "never overwritten") {
+	if got := runWith(t.Context(), nil, "", "init"); got.status != exitFailure || !isOneLine(got.err) || !strings.Contains(got.err, "already exists") {
 		t.Errorf("%+v", got)
 	}
 	if text, _ := os.ReadFile("firemq.toml"); string(text) != "mine" {

@@ -101,7 +101,7 @@ func TestCtl(t *testing.T) {
 		{[]string{"add-user", "typed"}, "from stdin\n", "user typed added"},
 		{[]string{"add-user", "blank", ""}, "", "!the password must not be empty"},
 		{[]string{"delete-exchange", ""}, "", "!Access refused."},
-		{[]string{"diagnose", "--patience", "soon"}, "", `!"soon" is expected seconds or a duration`},
+		{[]string{"diagnose", "--patience", "soon"}, "", `!"soon": expected seconds or a duration`},
 		{[]string{"diagnose", "--patience", "5", "--json"}, "", `{"status":`},
 		{[]string{"declare-queue", ""}, "", "!NAME is empty: see firemq ctl declare-queue --help"},
 		{[]string{"delete-user", ""}, "", "!USER is empty"},
@@ -130,14 +130,14 @@ func TestCtl(t *testing.T) {
 		{[]string{"delete-policy", "ttl"}, "", "policy ttl deleted"},
 		{[]string{"delete-queue", "orders"}, "", "queue orders deleted"},
 		{[]string{"delete-queue", "orders"}, "", "!queue orders not found in vhost /: see firemq ctl list queues"},
-		{[]string{"delete-queue", "a/b c", "--vhost", "x y"}, "", "!there is no queue a/b c in vhost x y: see"},
+		{[]string{"delete-queue", "a/b c", "--vhost", "x y"}, "", "!queue a/b c not found in vhost x y: see"},
 		{[]string{"list", "queues", "--vhost", "absent"}, "", "!vhost absent not found: see firemq ctl list vhosts"},
-		{[]string{"list", "bindings", "--vhost", "absent"}, "", "!there is no vhost absent"},
-		{[]string{"declare-queue", "q", "--vhost", "absent"}, "", "!there is no vhost absent"},
-		{[]string{"publish", "absent", "k", "x"}, "", "!there is no exchange absent in vhost /"},
-		{[]string{"delete-policy", "absent"}, "", "!there is no policy absent in vhost /"},
+		{[]string{"list", "bindings", "--vhost", "absent"}, "", "!vhost absent not found"},
+		{[]string{"declare-queue", "q", "--vhost", "absent"}, "", "!vhost absent not found"},
+		{[]string{"publish", "absent", "k", "x"}, "", "!exchange absent not found in vhost /"},
+		{[]string{"delete-policy", "absent"}, "", "!policy absent not found in vhost /"},
 		{[]string{"delete-user", "absent"}, "", "!user absent not found: see firemq ctl list users"},
-		{[]string{"set-permissions", "absent"}, "", "!there is no user absent or no vhost /"},
+		{[]string{"set-permissions", "absent"}, "", "!user absent, vhost / or their permissions not found"},
 		{[]string{"delete-exchange", "events"}, "", "exchange events deleted"},
 		{[]string{"delete-vhost", "v"}, "", "vhost v deleted"},
 		{[]string{"import", file}, "", "definitions loaded"},
@@ -156,16 +156,16 @@ func TestCtl(t *testing.T) {
 		{[]string{"list", "connections"}, "", "NAME  USER"},
 		{[]string{"list", "channels"}, "", "NAME  USER"},
 		{[]string{"list", "consumers"}, "", "QUEUE  TAG"},
-		{[]string{"close-connection", "127.0.0.1:50000 -> 127.0.0.1:5672"}, "", "!there is no connection 127.0.0.1:50000 -> 127.0.0.1:5672: see"},
+		{[]string{"close-connection", "127.0.0.1:50000 -> 127.0.0.1:5672"}, "", "!connection 127.0.0.1:50000 -> 127.0.0.1:5672 not found: see"},
 		{[]string{"delete-user", "app"}, "", "user app deleted"},
 		{[]string{"list", "queues", "--zzzz"}, "", "!unknown flag: --zzzz: see firemq ctl list --help"},
-		{[]string{"list", "nothing"}, "", "!there is no list of nothing"},
+		{[]string{"list", "nothing"}, "", "!cannot list nothing"},
 		{[]string{"list"}, "", "!KIND is missing: firemq ctl list KIND"},
 		{[]string{"list", "queue"}, "", "!cannot list queue: did you mean queues?"},
-		{[]string{"list", "queues", "more"}, "", `!"more" is one argument too many`},
+		{[]string{"list", "queues", "more"}, "", `!unexpected argument "more"`},
 		{[]string{"lst", "queues"}, "", `!unknown command "lst": did you mean list?`},
 		{[]string{"frobnicate"}, "", "!unknown command or argument"},
-		{nil, "", "!ctl needs a verb"},
+		{nil, "", "!missing command"},
 		{[]string{"overview", "--url", "localhost"}, "", "!invalid --url localhost: use http://HOST:15672"},
 		{[]string{"overview", "--url", "http://127.0.0.1:1"}, "", "!http://127.0.0.1:1 cannot be reached"},
 	} {
@@ -193,13 +193,13 @@ func TestCtl(t *testing.T) {
 func TestCtlTags(t *testing.T) {
 	ctl := ctlFor(t)
 	got := ctl("", "add-user", "app", "secret", "--tags", "management, adminstrator", "--json")
-	if got.status != exitOK || got.err != "warning: the tag adminstrator gives no rights: administrator, monitoring, policymaker, management, impersonator do\n" {
+	if got.status != exitOK || got.err != "warning: the tag adminstrator grants no access; the built-in tags are administrator, monitoring, policymaker, management, impersonator\n" {
 		t.Errorf("%+v", got)
 	}
 	if got := ctl("", "memory", "--user", "app", "--pass", "secret"); got.status != exitFailure || !strings.Contains(got.err, "the user needs the tag monitoring or administrator") {
 		t.Errorf("%+v", got)
 	}
-	if got := ctl("", "set-tags", "app", "adminstrator"); got.status != exitOK || !strings.Contains(got.err, "gives no rights") {
+	if got := ctl("", "set-tags", "app", "adminstrator"); got.status != exitOK || !strings.Contains(got.err, "grants no access") {
 		t.Errorf("%+v", got)
 	}
 	if got := ctl("", "overview", "--user", "app", "--pass", "secret"); got.status != exitFailure || !strings.Contains(got.err, "the user has no tag that opens the API") {

@@ -131,7 +131,7 @@ func TestDoctorMentionsWhatWasMovedAside(t *testing.T) {
 
 func TestDoctorWithoutADataDirectory(t *testing.T) {
 	r := runWith(t.Context(), nil, "", "doctor", "--data", t.TempDir())
-	if r.status != exitFailure || !strings.Contains(r.err, "is not a data directory") {
+	if r.status != exitFailure || !strings.Contains(r.err, "is not a FireMQ data directory") {
 		t.Errorf("%+v", r)
 	}
 }

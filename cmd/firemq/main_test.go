@@ -149,14 +149,14 @@ func TestUsageErrors(t *testing.T) {
 		"settings file":        {map[string]string{"FIREMQ_CONFIG": "/does/not/exist"}, nil, "configuration file /does/not/exist cannot be read: no such file"},
 		"config":               {nil, []string{"config"}, "check or show"},
 		"config show":          {nil, []string{"config", "show", "--amqp", "x"}, `--amqp "x"`},
-		"config check of two":  {nil, []string{"config", "check", "a", "b"}, `"b" is one argument too many: firemq config check [FILE]`},
+		"config check of two":  {nil, []string{"config", "check", "a", "b"}, `unexpected argument "b": firemq config check [FILE]`},
 		"unknown flag of show": {nil, []string{"config", "show", "--fyre", "x"}, "did you mean --fire?"},
 		"bench size":           {nil, []string{"bench", "--size", "3"}, "size 3"},
 		"bench argument":       {nil, []string{"bench", "fast"}, `"fast"`},
 		"bench URL":            {nil, []string{"bench", "--url", "http://x"}, "fires://"},
 		"bench duration":       {nil, []string{"bench", "--duration", "soon"}, "expected seconds or a duration"},
-		"bench two brokers":    {nil, []string{"bench", "--embedded", "--url", "amqp://x"}, "leave out --url"},
-		"bench two protocols":  {nil, []string{"bench", "--amqp", "--url", "fire://x"}, "--amqp does not fit"},
+		"bench two brokers":    {nil, []string{"bench", "--embedded", "--url", "amqp://x"}, "cannot be combined with --url"},
+		"bench two protocols":  {nil, []string{"bench", "--amqp", "--url", "fire://x"}, "--amqp conflicts"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := runWith(t.Context(), c.env, "", c.args...)

@@ -103,7 +103,7 @@ func TestReplacesRabbitMQServer(t *testing.T) {
 	d.expect("rabbitmq-diagnostics check_port_connectivity", 0, "Successfully")
 	d.expect("ctl declare-queue q --vhost shop", 0, "declared")
 	metrics := "127.0.0.1:" + d.expect("rabbitmqctl status", 0, `(\d+), protocol: http/prometheus`)[1]
-	d.get(metrics+"/metrics", 200, `registry="per-object"`)
+	d.get(metrics+"/metrics", 200, `rabbitmq_endpoint="per-object"`)
 	d.get("app:pw@"+metrics+"/api/users", 404, "")
 	d.get(d.ready.HTTP+"/api/users", 401, "")
 	d.expect("ctl overview --url http://"+d.ready.HTTP, 1, "wrong user or password")
