@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
@@ -113,6 +114,9 @@ func checkFile(t terminal, file string) (*server.Config, error) {
 		return config, err
 	}
 	text, _ := os.ReadFile(file)
+	if toml, _ := regexp.Match(`(?m)^\s*(\[\w+\]\s*$|(limits|storage|users|tls)\.)`, text); toml && filepath.Ext(file) == ".conf" {
+		return nil, err
+	}
 	return server.Resolve(server.Sources{File: os.DevNull, Env: func(name string) (string, bool) {
 		switch {
 		case name == "RABBITMQ_CONFIG_FILE":

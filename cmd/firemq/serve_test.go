@@ -388,7 +388,7 @@ func TestStopWithoutTheClientsAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	status := p.status(t)
-	if took := time.Since(begin); status != 0 || took < time.Second || !strings.Contains(p.err.String(), "cut off") {
+	if took := time.Since(begin); status != 0 || took < time.Second || !strings.Contains(p.err.String(), "shutdown timeout reached") {
 		t.Errorf("status %d after %s\n%s", status, took, p.err)
 	}
 }
