@@ -156,7 +156,7 @@ func TestOnlyCloseKeysAreSuggested(t *testing.T) {
 }
 
 func TestFileVariantsGiveTheSameOptions(t *testing.T) {
-	const conf = "heartbeat = 30\ndefault_vhost = 'a b'\nvm_memory_high_watermark.absolute = '2G'\n"
+	const conf = "heartbeat = 30\ndefault_vhost = 'a b'\nvm_memory_high_watermark.absolute = '2Gi'\n"
 	const toml = "limits.heartbeat = 30\nusers.default_vhost = 'a b'\nlimits.memory = '2048Mi'\n"
 	want := mustResolve(t, Sources{}).Options
 	want.Heartbeat, want.DefaultVHost, want.MemoryLimit = 30*time.Second, "a b", MemoryLimit{Bytes: 2 << 30}
@@ -172,6 +172,14 @@ func TestFileVariantsGiveTheSameOptions(t *testing.T) {
 					t.Errorf("%q: %+v", r, got)
 				}
 			}
+		}
+	}
+}
+
+func TestShortSizeUnitsMatchRabbitMQ(t *testing.T) {
+	for text, want := range map[string]int64{"2k": 2e3, "2M": 2e6, "2G": 2e9, "2Gi": 2 << 30} {
+		if got, err := parseSize(text); err != nil || got != want {
+			t.Errorf("%s: %d, %v; want %d", text, got, err, want)
 		}
 	}
 }

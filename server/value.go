@@ -172,7 +172,7 @@ var units = map[string]int64{
 	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
 	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
 	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
-	"k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40, // binary, as in RabbitMQ and Docker
+	"k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, // decimal, as in RabbitMQ 4 and Kubernetes
 }
 
 // parseSize reads 1000000, 512MB, 2GiB.
