@@ -18,7 +18,11 @@ var arrows = map[string][]string{
 	"internal/ports":    {},
 
 	// RabbitMQ's command lines.
-	"internal/rabbitmqctl": {"broker/auth", "internal/misspelt", "mgmt/api"},
+	"internal/rabbitmqctl": {"broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
+
+	"internal/adminsock":         {},
+	"internal/plugins":           {},
+	"server/internal/rabbitconf": {"internal/misspelt", "internal/plugins"},
 
 	"internal/procgroup": {},
 
@@ -71,6 +75,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
+		"broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
 		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing",
 	},
@@ -82,7 +87,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/compare": {"bench", "bench/plot", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"bench", "bench/plot", "internal/misspelt", "internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
+	"cmd/firemq":    {"bench", "bench/plot", "internal/adminsock", "internal/misspelt", "internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
 
 	// What checks clients.
 	"conformance":            {"frames/fmq1", "internal/websocket"},
@@ -153,7 +158,7 @@ var homes = map[string][]string{
 	"go.opentelemetry.io/otel":                {"tracing"},
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"google.golang.org/protobuf":              {"tracing"},
-	"github.com/rabbitmq/amqp091-go":          {"conformance", "examples/go/amqp_hello"},
+	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 }
 
