@@ -2,13 +2,13 @@ package mgmt
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
@@ -24,14 +24,16 @@ const (
 // gives what ?name= filters by; nil for lists that have no such filter. all is the list's own, to be sorted in place.
 func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, jsonview.Parts) T) error {
 	total := len(all)
-	if pattern := r.query("name"); pattern != "" && name != nil {
-		keep, err := nameFilter(r, pattern)
+	if filter := r.query("name"); filter != "" && name != nil {
+		keep, err := nameFilter(r, filter)
 		if err != nil {
 			return err
 		}
 		kept := make([]S, 0, len(all))
 		for i := range all {
-			if keep(name(&all[i])) {
+			if found, err := keep(name(&all[i])); err != nil {
+				return badRequestf("name filter: %v; use a simpler expression", err)
+			} else if found {
 				kept = append(kept, all[i])
 			}
 		}
@@ -125,17 +127,17 @@ func (r *request) pageOf() (page, size int, err error) {
 }
 
 // nameFilter is ?name= as a substring, or with use_regex=true as a regular expression.
-func nameFilter(r *request, pattern string) (func(string) bool, error) {
-	if len(pattern) > maxPattern {
+func nameFilter(r *request, filter string) (func(string) (bool, error), error) {
+	if len(filter) > maxPattern {
 		return nil, badRequestf("name filter is longer than %d bytes", maxPattern)
 	}
 	if r.query("use_regex") == "true" {
-		re, err := regexp.Compile("(?i)" + pattern)
+		re, err := pattern.Compile("(?i)" + filter)
 		if err != nil {
 			return nil, badRequest("Pagination parameters are invalid")
 		}
-		return re.MatchString, nil
+		return re.Match, nil
 	}
-	pattern = strings.ToLower(pattern)
-	return func(s string) bool { return strings.Contains(strings.ToLower(s), pattern) }, nil
+	filter = strings.ToLower(filter)
+	return func(s string) (bool, error) { return strings.Contains(strings.ToLower(s), filter), nil }, nil
 }

@@ -37,9 +37,7 @@ func TestLookahead(t *testing.T) {
 // Where taking the lookahead off would change the meaning, the pattern is refused.
 func TestRefusedPatterns(t *testing.T) {
 	for _, expr := range []string{
-		`(`, `[`, `a{2000}`, `(?<=a)b`, `(a)\1`, `a++`, `(?>a)`,
-		`(?!a)b`, `^a(?!b)`, `^(?!a)b|c`, `^(?!a)*b`, `^(?!a)+`, `^(?!a`, `^(?!a))b`, `^(?!(?!a)b)c`, `^(?!a)b(?=c)`, `^(?![)`, `^(?!`, `^(?!\`, `^(?!\Qa`,
-		`^(?!\1)a`, `(?i)^(?!a)b`,
+		`(`, `[`, `a{2000}`, `^(?!a`, `^(?!a))b`, `^(?![)`, `^(?!`, `^(?!\`, `^(?!\Qa`, `^(?!\1)a`, `a(?R)`, `(*FAIL)`,
 	} {
 		if _, err := compile(expr); err == nil {
 			t.Errorf("%s was accepted", expr)

@@ -1,36 +1,37 @@
-// Package pattern reads the regular expressions of permissions and policies. RabbitMQ's are PCRE;
-// Go's (RE2) are the same for nearly all that is in use, and take linear time.
-//
-// RE2 has no back references, atomic groups, possessive repeats or lookahead. Lookahead is understood in
-// one place only, the widespread "^(?!amq\.)...". What cannot be read is refused, never taken for
-// something else.
+// Package pattern compiles the PCRE-style regular expressions of policies, permissions and API
+// filters. It uses Go's linear-time engine where that accepts the expression, and otherwise a
+// backtracking engine with a time limit. Syntax that neither supports is an error.
 package pattern
 
 import (
 	"errors"
 	"regexp"
 	"regexp/syntax"
-	"strings"
+	"time"
+
+	"github.com/dlclark/regexp2"
 )
 
-// Regexp is a compiled expression. Any goroutine.
-type Regexp struct {
-	re    *regexp.Regexp
-	ahead []lookahead // all must hold as well
-}
+// attemptTimeout limits one attempt of the backtracking engine. An ordinary match takes microseconds.
+const attemptTimeout = 20 * time.Millisecond
 
-// lookahead is a "(?!...)" or "(?=...)" at the very beginning of an anchored expression. There it
-// is just one more expression for the whole text, which must not or must match.
-type lookahead struct {
-	re   *regexp.Regexp // anchored at the beginning
-	want bool
+// The library's default resolution of 100 ms would be added to every timeout.
+func init() { regexp2.SetTimeoutCheckPeriod(attemptTimeout / 2) }
+
+// ErrTimeout means that it is unknown whether the expression matches.
+var ErrTimeout = errors.New("regular expression exceeded its time limit")
+
+// Regexp is a compiled expression. It is safe for concurrent use.
+type Regexp struct {
+	linear       *regexp.Regexp
+	backtracking *regexp2.Regexp // used if linear is nil
 }
 
 // Error says what is wrong with an expression, and where.
 type Error struct {
 	Reason string // in PCRE's words where it has them
 	At     int    // byte offset
-	Err    error  // the regexp package's own; nil where the fault is a lookahead's
+	Err    error  // the regexp package's own; nil if that does not describe the fault
 }
 
 func (e *Error) Error() string {
@@ -42,145 +43,49 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Compile reads an expression. It is found anywhere in a text unless it anchors itself. The error is an
-// *Error.
+// Compile compiles an unanchored expression. The error is an *Error.
 func Compile(expr string) (*Regexp, error) {
-	r := &Regexp{}
-	rest, err := r.cutLookaheads(expr)
-	if err != nil {
-		return nil, err
-	}
-	if r.re, err = compile(rest); err != nil {
-		return nil, err
-	}
-	return r, nil
-}
-
-// MatchString reports whether the expression is found in s.
-func (r *Regexp) MatchString(s string) bool {
-	for _, l := range r.ahead {
-		if l.re.MatchString(s) != l.want {
-			return false
-		}
-	}
-	return r.re.MatchString(s)
-}
-
-// cutLookaheads takes the lookaheads off "^(?!X)(?=Y)Z" and gives "^Z", or all of expr if there are none.
-func (r *Regexp) cutLookaheads(expr string) (rest string, err error) {
-	rest, anchored := strings.CutPrefix(expr, "^")
-	for anchored && (strings.HasPrefix(rest, "(?!") || strings.HasPrefix(rest, "(?=")) {
-		end, _ := scan(rest[1:])
-		if end < 0 {
-			return "", &Error{Reason: "missing )", At: len(expr)}
-		}
-		inside := rest[3 : 1+end]
-		if _, err := compile(inside); err != nil {
-			return "", err
-		}
-		re, err := compile("^(?:" + inside + ")")
-		if err != nil {
-			return "", err
-		}
-		r.ahead = append(r.ahead, lookahead{re, rest[2] == '='})
-		rest = rest[end+2:]
-	}
-	if len(r.ahead) == 0 {
-		return expr, nil
-	}
-	at := len(expr) - len(rest)
-	if _, alternatives := scan(rest); alternatives { // "^(?!X)Y|Z" is "(^(?!X)Y)|Z"
-		return "", &Error{Reason: "alternatives after a lookahead are not supported", At: at}
-	}
-	if rest != "" && strings.ContainsRune("*+?{", rune(rest[0])) { // "(?!X)*" repeats the lookahead
-		return "", &Error{Reason: "a repeated lookahead is not supported", At: at}
-	}
-	return "^" + rest, nil
-}
-
-// scan finds the ")" that closes a group whose inside expr begins with, -1 if there is none, and
-// whether a "|" stands outside of any other group.
-func scan(expr string) (end int, alternatives bool) {
-	depth := 0
-	for i := 0; i < len(expr); i++ {
-		switch expr[i] {
-		case '\\':
-			if strings.HasPrefix(expr[i:], `\Q`) {
-				quoted := strings.Index(expr[i:], `\E`)
-				if quoted < 0 {
-					return -1, alternatives
-				}
-				i += quoted
-			}
-			i++
-		case '[':
-			i += class(expr[i:]) - 1
-		case '(':
-			depth++
-		case '|':
-			alternatives = alternatives || depth == 0
-		case ')':
-			if depth == 0 {
-				return i, alternatives
-			}
-			depth--
-		}
-	}
-	return -1, alternatives
-}
-
-// class is the length of the character class that expr begins with, or of all of expr.
-func class(expr string) int {
-	i := 1
-	if strings.HasPrefix(expr[i:], "^") {
-		i++
-	}
-	for first := true; i < len(expr); first = false {
-		switch {
-		case expr[i] == '\\':
-			i += 2
-		case strings.HasPrefix(expr[i:], "[:") && strings.Contains(expr[i:], ":]"):
-			i += strings.Index(expr[i:], ":]") + 2
-		case expr[i] == ']' && !first:
-			return i + 1
-		default:
-			i++
-		}
-	}
-	return len(expr)
-}
-
-// compile is regexp.Compile with PCRE's words for what is wrong.
-func compile(expr string) (*regexp.Regexp, error) {
-	re, err := regexp.Compile(expr)
+	linear, err := regexp.Compile(expr)
 	if err == nil {
-		return re, nil
+		return &Regexp{linear: linear}, nil
 	}
-	e := &Error{Reason: err.Error(), Err: err}
-	var bad *syntax.Error
-	if !errors.As(err, &bad) {
-		return nil, e
+	if e, ok := errors.AsType[*syntax.Error](err); ok {
+		switch e.Code {
+		case syntax.ErrInvalidRepeatSize, syntax.ErrLarge, syntax.ErrNestingDepth: // too large for either engine
+			return nil, &Error{Reason: e.Code.String(), Err: err}
+		}
 	}
-	if reason, ok := reasons[bad.Code]; ok {
-		e.Reason = reason
-	} else {
-		e.Reason = bad.Code.String()
+	translated, invalid := translate(expr)
+	if invalid != nil {
+		if e, ok := errors.AsType[*syntax.Error](err); ok && reasons[e.Code] == invalid.Reason {
+			invalid.Err = err
+		}
+		return nil, invalid
 	}
-	switch bad.Code {
-	case syntax.ErrMissingParen, syntax.ErrMissingBracket, syntax.ErrTrailingBackslash:
-		e.At = len(expr)
-	case syntax.ErrUnexpectedParen:
-		e.At, _ = scan(expr)
-	default:
-		e.At = max(strings.Index(expr, bad.Expr), 0)
+	re, err := regexp2.Compile(translated, regexp2.RE2)
+	if err != nil {
+		return nil, &Error{Reason: err.Error()}
 	}
-	return nil, e
+	re.MatchTimeout = attemptTimeout
+	return &Regexp{backtracking: re}, nil
 }
 
-var reasons = map[syntax.ErrorCode]string{
-	syntax.ErrMissingParen:          "missing )",
-	syntax.ErrUnexpectedParen:       "unmatched parentheses",
-	syntax.ErrMissingBracket:        "missing terminating ] for character class",
-	syntax.ErrMissingRepeatArgument: "nothing to repeat",
-	syntax.ErrTrailingBackslash:     `\ at end of pattern`,
+// Match reports whether the expression is found in s. The only error is ErrTimeout.
+func (r *Regexp) Match(s string) (bool, error) {
+	if r.linear != nil {
+		return r.linear.MatchString(s), nil
+	}
+	// The limit is in wall-clock time, so one attempt can fail because the thread was descheduled.
+	for range 3 {
+		if found, err := r.backtracking.MatchString(s); err == nil {
+			return found, nil
+		}
+	}
+	return false, ErrTimeout
+}
+
+// MatchString is Match with a timeout reported as no match, which denies a permission.
+func (r *Regexp) MatchString(s string) bool {
+	found, _ := r.Match(s)
+	return found
 }

@@ -2,6 +2,7 @@ package pattern
 
 import (
 	"errors"
+	"strings"
 	"testing"
 )
 
@@ -10,6 +11,22 @@ func TestMatches(t *testing.T) {
 		expr    string
 		yes, no []string
 	}{
+		{`.*(?<!\.dlq)$`, []string{"a"}, []string{"a.dlq"}},
+		{`^((?!dlq).)*$`, []string{"jobs"}, []string{"xdlqx"}},
+		{`^app\.(?!admin).*`, []string{"app.x"}, []string{"app.admin"}},
+		{`^(?!amq\.).*|^x$`, []string{"x"}, []string{"amq.x"}},
+		{`^(amq\.gen.*|(?!amq\.).*)$`, []string{"amq.gen1"}, []string{"amq.x"}},
+		{`(?i)^JOBS\Z`, []string{"jobs\n"}, []string{"jobs_error"}},
+		{`^a.*+$`, []string{"abc"}, []string{"b"}},
+		{`^(a++a|b)`, []string{"b"}, []string{"aaa"}},
+		{`^(ab){1,2}+ab$`, []string{"ababab"}, []string{"abab"}},
+		{`^[]+*]++x`, []string{"]+x"}, []string{"x"}},
+		{`^\Qa.\E++$`, []string{"a.."}, []string{"a.a."}},
+		{`^(.)\1\g{1}\h`, []string{"aaa "}, []string{"aaah"}},
+		{`^(?<!x)é++$`, []string{"éé"}, []string{"e"}},
+		{`^(?!x)[\w-]+[a[]$`, []string{"a-b["}, []string{"a.a"}},
+		{`^(?!x)\<a\_`, []string{"<a_"}, []string{"a_"}},
+		{`(?!^amq\.)`, []string{"a", "amq.x"}, nil},
 		{`a`, []string{"a", "xax"}, []string{"", "b"}},
 		{`^(?!amq\.).*`, []string{"q", "", "xamq."}, []string{"amq.gen-x"}},
 		{`^(?!amq\.)(?!(a|b[)]))c?$`, []string{"c", ""}, []string{"amq.x", "a", "b)", "d"}},
@@ -35,22 +52,17 @@ func TestMatches(t *testing.T) {
 	}
 }
 
-// Where taking a lookahead off would change the meaning, or it cannot be read, the expression is refused.
 func TestRefuses(t *testing.T) {
 	for expr, want := range map[string]Error{
-		`(`:            {Reason: "missing )", At: 1},
-		`a)`:           {Reason: "unmatched parentheses", At: 1},
-		`[a`:           {Reason: "missing terminating ] for character class", At: 2},
-		`*`:            {Reason: "nothing to repeat", At: 0},
-		`a\`:           {Reason: `\ at end of pattern`, At: 2},
-		`a(?!b)`:       {Reason: "invalid or unsupported Perl syntax", At: 1},
-		`(a)\1`:        {Reason: "invalid escape sequence", At: 3},
-		`^(?!a`:        {Reason: "missing )", At: 5},
-		`^(?!*)`:       {Reason: "nothing to repeat", At: 0},
-		`^(?!a)b|c`:    {Reason: "alternatives after a lookahead are not supported", At: 6},
-		`^(?!a)*`:      {Reason: "a repeated lookahead is not supported", At: 6},
-		`^(?!a)b)c`:    {Reason: "unmatched parentheses", At: 2},
-		`^(?!a)(?<!b)`: {Reason: "invalid named capture", At: 1},
+		`(`:         {Reason: "missing )", At: 1},
+		`a)`:        {Reason: "unmatched parentheses", At: 1},
+		`[a`:        {Reason: "missing terminating ] for character class", At: 2},
+		`*`:         {Reason: "nothing to repeat", At: 0},
+		`a\`:        {Reason: `\ at end of pattern`, At: 2},
+		`^(?!a`:     {Reason: "missing )", At: 5},
+		`^(?!*)`:    {Reason: "nothing to repeat", At: 4},
+		`^(?!a)b)c`: {Reason: "unmatched parentheses", At: 7},
+		`a\X`:       {Reason: `unsupported escape sequence \X`, At: 1},
 	} {
 		_, err := Compile(expr)
 		var e *Error
@@ -74,4 +86,15 @@ func FuzzCompile(f *testing.F) {
 			t.Errorf("%q: %+v", expr, err)
 		}
 	})
+}
+
+func TestTimeoutIsNoMatch(t *testing.T) {
+	r, err := Compile(`^(?!(a+)+b)`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := strings.Repeat("a", 80)
+	if _, err := r.Match(name); err != ErrTimeout || r.MatchString(name) {
+		t.Errorf("got %v, want a timeout and no match", err)
+	}
 }

@@ -98,14 +98,14 @@ func TestPatterns(t *testing.T) {
 	}
 	for expr, want := range map[string]string{
 		"a)":          `{"unmatched parentheses",1}`,
-		"a**":         `{"invalid nested repetition operator",1}`,
+		"a**":         `{"nothing to repeat",2}`,
 		"*":           `{"nothing to repeat",0}`,
 		`a\`:          `{"\\ at end of pattern",2}`,
 		"^(?!a":       `{"missing )",5}`,
 		"^(?!a(b)":    `{"missing )",8}`,
-		"^(?!*)":      `{"nothing to repeat",0}`,
-		"^(?!a)b|c":   `{"alternatives after a lookahead are not supported",6}`,
-		"a(?!b)":      `{"invalid or unsupported Perl syntax",1}`,
+		"^(?!*)":      `{"nothing to repeat",4}`,
+		"^(?!a)b|c":   ``,
+		"a(?!b)":      ``,
 		"^(?![a]()":   `{"missing )",9}`,
 		`^(?![^]\)])`: ``,
 	} {

@@ -18,7 +18,7 @@ var arrows = map[string][]string{
 	"internal/ports":    {},
 
 	// RabbitMQ's command lines.
-	"internal/rabbitmqctl": {"broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
+	"internal/rabbitmqctl": {"internal/jsonobject", "broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
 
 	"internal/adminsock":         {},
 	"internal/plugins":           {},
@@ -66,7 +66,7 @@ var arrows = map[string][]string{
 	"mgmt/internal/stats":    {"broker", "mgmt/api"},
 	"mgmt/internal/metrics":  {"broker", "broker/queue", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
-		"broker/definitions", "internal/jsonobject",
+		"broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/forwarded", "route",
@@ -75,7 +75,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
-		"broker/auth", "internal/adminsock", "server/internal/rabbitconf",
+		"internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
 		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing",
 	},
@@ -87,7 +87,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/compare": {"bench", "bench/plot", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"bench", "bench/plot", "internal/adminsock", "internal/misspelt", "internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
+	"cmd/firemq":    {"internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
 
 	// What checks clients.
 	"conformance":            {"frames/fmq1", "internal/websocket"},
@@ -159,6 +159,7 @@ var homes = map[string][]string{
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"google.golang.org/protobuf":              {"tracing"},
 	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello"},
+	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 }
 
