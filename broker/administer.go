@@ -86,6 +86,10 @@ func (b *Broker) LoginHTTP(name, password string, remote net.Addr) (*auth.User, 
 // What the properties ask for counts as it does there: expiration, delay, CC and BCC, user_id; a reply_to that names the
 // pseudo-queue is a fault, for nobody could answer. Exchange and key hold at most message.MaxName bytes. Any goroutine.
 func (b *Broker) NewPublish(p *table.Properties, exchange, key string, body []byte) *Publish {
+	return b.newPublish(p, exchange, key, body, true)
+}
+
+func (b *Broker) newPublish(p *table.Properties, exchange, key string, body []byte, delays bool) *Publish {
 	a := message.Attributes{
 		Encoding: message.AMQP, Persistent: p.DeliveryMode == 2, Priority: p.Priority,
 		HasHeaders: p.Has&table.HasHeaders != 0, Expiration: -1,
@@ -110,7 +114,9 @@ func (b *Broker) NewPublish(p *table.Properties, exchange, key string, body []by
 	if selected.BCC {
 		own.Headers = WithoutBCC(own.Headers)
 	}
-	own.Headers, _ = b.Delay(&a, own.Headers)
+	if delays {
+		own.Headers, _ = b.Delay(&a, own.Headers)
+	}
 	out.Msg = message.NewBlind(a, []byte(exchange), []byte(key), selected.Blind, b.codecs[message.AMQP].Append(nil, &own), len(body))
 	copy(out.Msg.Body(), body)
 	return out

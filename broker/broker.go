@@ -57,6 +57,11 @@ type Options struct {
 
 	Node string // the broker's name, for the firehose
 
+	// NoExtensions restricts delays to x-delayed-message exchanges, and policies with delivery-limit
+	// to quorum queues, as in RabbitMQ.
+	NoExtensions bool
+	Product      string // the product name that clients see; "": FireMQ
+
 	Tracer Tracer // gets the spans of messages; nil: there are none
 
 	// LoopbackUsers may log in from this machine only.

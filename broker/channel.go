@@ -205,6 +205,7 @@ func (ch *Channel) Qos(prefetch uint16, global bool) *Error {
 		ch.peer.Lock()
 		ch.shown = ch.prefetch
 		ch.peer.Unlock()
+		ch.updateRunningConsumers()
 	}
 	ch.roomier(ch.conn.begin())
 	return nil

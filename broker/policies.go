@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -35,13 +36,18 @@ type Governing struct {
 }
 
 // governing finds what applies to one object.
-func (p *policies) governing(t policy.Target, name string) Governing {
+func (p *policies) governing(b *Broker, vhost string, t policy.Target, name string) Governing {
 	if len(p.user) == 0 && len(p.operator) == 0 {
 		return Governing{}
 	}
-	g := Governing{User: policy.Match(p.user, t, name), Operator: policy.Match(p.operator, t, name)}
-	g.Definition = policy.Effective(g.User, g.Operator)
-	return g
+	user, userErr := policy.Select(p.user, t, name, b.Extensions())
+	operator, operatorErr := policy.Select(p.operator, t, name, b.Extensions())
+	if err := cmp.Or(userErr, operatorErr); err != nil {
+		// Any other policy, or the default delivery limit, might drop what the undecided one keeps.
+		b.log.Error("cannot match policy; no policy applies to this object until the pattern is simplified", "vhost", vhost, "name", name, "error", err)
+		return Governing{Definition: table.Table{{Name: "delivery-limit", Value: table.IntValue(-1)}}}
+	}
+	return Governing{user, operator, policy.Effective(user, operator)}
 }
 
 // effective is what arguments and policies make of a queue. Immutable.
@@ -51,12 +57,15 @@ type effective struct {
 }
 
 func (p *policies) settle(q *Queue) *effective {
-	e := &effective{Settings: *q.own, Governing: p.governing(policy.Target(q.own.Type), q.name)}
+	e := &effective{Settings: *q.own, Governing: p.governing(q.b, q.vhost, policy.Target(q.own.Type), q.name)}
 	if len(e.Definition) > 0 {
 		e.Settings = q.own.With(e.Definition)
 	}
 	return e
 }
+
+// DeliveryLimit is the effective delivery limit, or queue.None.
+func (q *Queue) DeliveryLimit() int64 { return q.settings.Load().Config.DeliveryLimit }
 
 // Ignored describes the queue's arguments and policy keys that have no effect.
 func (q *Queue) Ignored() []string {

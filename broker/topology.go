@@ -218,7 +218,7 @@ func (t *topology) addExchange(v *VHost, x *Exchange) error {
 
 // governExchange applies the vhost's policies to x.
 func (t *topology) governExchange(v *VHost, x *Exchange) {
-	x.governing = v.policies.governing(policy.Exchanges, x.Name)
+	x.governing = v.policies.governing(t.b, v.name, policy.Exchanges, x.Name)
 	t.b.routes.SetAlternate(v.name, x.Name, policy.Alternate(x.alternate, x.governing.Definition))
 }
 
@@ -339,12 +339,13 @@ type policyChange struct {
 	Pattern  string `json:"pattern,omitempty"`
 	ApplyTo  string `json:"apply_to,omitempty"`
 	Priority int64  `json:"priority,omitempty"`
+	RabbitMQ bool   `json:"rabbitmq,omitempty"` // see policy.FromRabbitMQ
 
 	compiled *policy.Policy // nil for a deletion
 }
 
 func describe(d PolicyDef) *policyChange {
-	return &policyChange{Name: d.Name, Operator: d.Operator, Pattern: d.Pattern, ApplyTo: d.ApplyTo, Priority: d.Priority, compiled: d.Policy}
+	return &policyChange{Name: d.Name, Operator: d.Operator, Pattern: d.Pattern, ApplyTo: d.ApplyTo, Priority: d.Priority, RabbitMQ: d.RabbitMQSemantics(), compiled: d.Policy}
 }
 
 func (c *change) encode() ([]byte, error) {
@@ -388,7 +389,7 @@ func decodeChange(p []byte) (*change, error) {
 	case c.Binding != nil:
 		c.Binding.Args = args
 	case c.Op == opPutPolicy && c.Policy != nil:
-		p, err := policy.Make(c.Policy.Name, c.Policy.Pattern, args, c.Policy.Priority, c.Policy.ApplyTo, c.Policy.Operator)
+		p, err := policy.Restore(c.Policy.Name, c.Policy.Pattern, args, c.Policy.Priority, c.Policy.ApplyTo, c.Policy.Operator, c.Policy.RabbitMQ)
 		if err != nil {
 			return nil, fmt.Errorf("topology record: policy '%s': %w", c.Policy.Name, err)
 		}

@@ -18,14 +18,15 @@ import (
 // TestImportExports: what RabbitMQ itself has written is taken whole, but for what is said to be skipped.
 func TestImportExports(t *testing.T) {
 	plugins := []string{
-		"policy 'federated' in vhost 'plain' was skipped (federation-upstream-set): there is no federation",
-		"parameter 'move' of component 'shovel' in vhost 'sales' was skipped: there is no such component",
-		"parameter 'upstream' of component 'federation-upstream' in vhost 'plain' was skipped: there is no such component",
-		"parameter 'both' of component 'federation-upstream-set' in vhost 'plain' was skipped: there is no such component",
+		"policy 'quorum' in vhost 'sales' has delivery-limit and, as in RabbitMQ, does not apply to classic queues",
+		"policy 'federated' in vhost 'plain' has unsupported keys (federation-upstream-set): no messages will arrive from upstream brokers; it still overrides policies of lower priority",
+		"parameter 'move' of component 'shovel' in vhost 'sales' was skipped: messages will not be forwarded from queue 'app-in' to queue 'app-out'",
+		"parameter 'upstream' of component 'federation-upstream' in vhost 'plain' was skipped: no messages will arrive from upstream brokers",
+		"parameter 'both' of component 'federation-upstream-set' in vhost 'plain' was skipped: no messages will arrive from upstream brokers",
 	}
 	mirrors := []string{
-		"policy 'mirrored' in vhost 'plain' was skipped (ha-mode, ha-params, ha-sync-mode): there are no mirrored queues",
-		"policy 'mirrored-and-more' in vhost 'plain' goes without ha-mode: there are no mirrored queues",
+		"policy 'mirrored' in vhost 'plain' has unsupported keys (ha-mode, ha-params, ha-sync-mode): queues will not be mirrored; it still overrides policies of lower priority",
+		"policy 'mirrored-and-more' in vhost 'plain' has unsupported keys (ha-mode): queues will not be mirrored; it still overrides policies of lower priority",
 	}
 	for file, warnings := range map[string][]string{
 		"rabbitmq-3.8.json":    slices.Concat(plugins, mirrors),
@@ -71,7 +72,7 @@ func TestImportExports(t *testing.T) {
 				"global_parameters": {[]string{"name", "value"}, func(o object) bool {
 					return o["name"] == "internal_cluster_id" || o["name"] == "cluster_name"
 				}},
-				"policies": {[]string{"vhost", "name", "pattern", "apply-to", "priority"}, func(o object) bool { return o["name"] == "mirrored" || o["name"] == "federated" }},
+				"policies": {[]string{"vhost", "name", "pattern", "apply-to", "priority"}, nil},
 				"queues":   {[]string{"vhost", "name", "durable", "auto_delete", "arguments"}, nil},
 				"exchanges": {[]string{"vhost", "name", "type", "durable", "auto_delete", "arguments"}, func(o object) bool {
 					return strings.HasPrefix(o["name"].(string), "amq.")
@@ -89,7 +90,7 @@ func TestImportExports(t *testing.T) {
 				t.Errorf("tags: %s", tags)
 			}
 			if old {
-				if p := get[object](c, "/policies/plain/mirrored-and-more")["definition"]; !reflect.DeepEqual(p, object{"message-ttl": 60000.0}) {
+				if p := get[object](c, "/policies/plain/mirrored-and-more")["definition"]; !reflect.DeepEqual(p, object{"ha-mode": "all", "message-ttl": 60000.0}) {
 					t.Errorf("a mirrored policy that says more: %v", p)
 				}
 			}
@@ -142,7 +143,7 @@ func picked(section any, fields []string, skip func(o object) bool) []string {
 	return all
 }
 
-// TestImportStreams: all streams of an export are named, and nothing of it is made.
+// TestImportStreams: a strict import names all streams and changes nothing.
 func TestImportStreams(t *testing.T) {
 	text, err := os.ReadFile("testdata/definitions/rabbitmq-4.3.6-streams.json")
 	if err != nil {
@@ -150,7 +151,7 @@ func TestImportStreams(t *testing.T) {
 	}
 	c := start(t)
 	before := get[object](c, "/definitions")
-	a := c.want(400, "POST", "/definitions", string(text))
+	a := c.want(400, "POST", "/definitions?strict=true", string(text))
 	for _, name := range []string{"queue 'log' in vhost 'plain'", "queue 'audit' in vhost 'sales'"} {
 		if !strings.Contains(a.reason(), name) {
 			t.Errorf("%s does not name %s", a.reason(), name)
@@ -173,7 +174,7 @@ func TestImportWarnings(t *testing.T) {
 	}
 	a := c.want(204, "POST", "/definitions", object{"vhosts": []any{object{"name": "v"}}, "parameters": many, "queues": []any{object{"name": "amq.gen-x", "vhost": "v"}}})
 	got := api.Warnings(a.header.Values(api.WarningHeader))
-	if len(got) < 10 || len(got) > 41 || got[0] != "parameter 'ü\n0' of component 'shovel' in vhost 'v' was skipped: there is no such component" {
+	if len(got) < 10 || len(got) > 41 || got[0] != "parameter 'ü\n0' of component 'shovel' in vhost 'v' was skipped: messages will not be forwarded from its source to its destination" {
 		t.Errorf("%d warnings: %q", len(got), got)
 	}
 	if last := got[len(got)-1]; last != fmt.Sprintf("and %d more: see the broker's log", 1001-len(got)+1) {
@@ -263,14 +264,11 @@ func TestImportNothingHalf(t *testing.T) {
 		"nameless queue":        {"queues", object{"vhost": "v"}, "an object of queues has no name"},
 		"user without tags":     {"users", object{"name": "u"}, "tags_not_present"},
 		"bad hash":              {"users", object{"name": "u", "tags": "", "password_hash": "a!!"}, "base64"},
-		"unknown algorithm":     {"users", object{"name": "u", "tags": "", "password_hash": "", "hashing_algorithm": "rot13"}, "algorithm"},
 		"unknown user":          {"permissions", object{"user": "u", "vhost": "v", "configure": "", "write": "", "read": ""}, "user 'u' does not exist"},
 		"bad pattern":           {"permissions", object{"user": "new", "vhost": "v", "configure": "(", "write": "", "read": ""}, "("},
 		"unknown vhost":         {"queues", object{"name": "q", "vhost": "w"}, "vhost 'w' does not exist"},
 		"no vhost":              {"queues", object{"name": "q"}, "names no vhost"},
-		"stream":                {"queues", object{"name": "s", "vhost": "v", "arguments": object{"x-queue-type": "stream"}}, "stream"},
 		"bad argument":          {"queues", object{"name": "s", "vhost": "v", "arguments": object{"x-max-length": -1}}, "x-max-length"},
-		"unknown type":          {"exchanges", object{"name": "s", "vhost": "v", "type": "x-mine"}, "exchange 's' in vhost 'v' has the unsupported type 'x-mine'"},
 		"bad x-match":           {"bindings", object{"source": "h", "vhost": "v", "destination": "q", "arguments": object{"x-match": "some"}}, "x-match"},
 		"bad policy":            {"policies", object{"name": "p2", "vhost": "v", "pattern": "(", "definition": object{"max-length": 1}}, "(v/p2)"},
 		"bad limit":             {"parameters", object{"name": "limits", "vhost": "v", "component": "vhost-limits", "value": object{"max-x": 1}}, "max-x"},
@@ -300,7 +298,7 @@ func TestImportNothingHalf(t *testing.T) {
 	// All faults are told at once, and each once.
 	d := good()
 	d["exchanges"] = []any{object{"name": "a", "vhost": "v", "type": "x-one"}, object{"name": "b", "vhost": "v", "type": "x-two"}}
-	if r := c.do("POST", "/definitions", d).reason(); !strings.Contains(r, "x-one") || !strings.Contains(r, "x-two") {
+	if r := c.do("POST", "/definitions?strict=true", d).reason(); !strings.Contains(r, "x-one") || !strings.Contains(r, "x-two") {
 		t.Error(r)
 	}
 	d = good()
@@ -328,10 +326,10 @@ func TestImportRabbitMQ(t *testing.T) {
 		"queues": [{"vhost": "v", "name": "qq", "durable": true, "auto_delete": false, "arguments": {"x-queue-type": "quorum"}}],
 		"exchanges": [], "bindings": [{"source": "absent", "vhost": "v", "destination": "qq", "destination_type": "queue", "routing_key": "", "arguments": {}}]
 	}`)
-	if q := get[object](c, "/queues/v/qq"); q["type"] != "quorum" || q["durable"] != true || q["policy"] != "both" {
+	if q := get[object](c, "/queues/v/qq"); q["type"] != "quorum" || q["durable"] != true || q["policy"] != nil { // mirroring policies are for classic queues
 		t.Errorf("%v", q)
 	}
-	if p := get[[]object](c, "/policies/v"); names(p) != "both" {
+	if p := get[[]object](c, "/policies/v"); len(p) != 2 {
 		t.Errorf("%v", p)
 	}
 	c.as("md", "test12").want(200, "GET", "/whoami", nil)

@@ -24,7 +24,7 @@ func endpoints() []endpoint {
 		{path: "/reset", write: administrator, delete: reset},
 		{path: "/reset/{node}", write: administrator, delete: reset},
 		{path: "/rebalance/queues", write: administrator, post: nothing},
-		{path: "/feature-flags", level: member, get: emptyList},
+		{path: "/feature-flags", level: member, get: listFlags},
 		{path: "/feature-flags/{flag}/enable", write: administrator, put: enableFlag},
 		{path: "/deprecated-features", level: member, get: emptyList},
 		{path: "/deprecated-features/used", level: member, get: emptyList},
@@ -89,6 +89,8 @@ func endpoints() []endpoint {
 		{path: "/cluster-name", level: member, write: administrator, get: getClusterName, put: putClusterName},
 
 		{path: "/definitions", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll},
+		{path: "/check-definitions", level: administrator, write: administrator, definitions: true, post: importAll},
+		{path: "/check-definitions/{vhost}", level: administrator, write: administrator, definitions: true, post: importVHost},
 		{path: "/all-configuration", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll},
 		{path: "/definitions/{vhost}", level: administrator, write: administrator, definitions: true, get: exportVHost, post: importVHost},
 

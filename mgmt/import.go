@@ -7,6 +7,7 @@ import (
 	"io"
 	"mime"
 	"mime/multipart"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -34,7 +35,19 @@ func (r *request) importInto(vhost string) error {
 	} else if k := r.Request.Header.ContentType(); len(k) > 0 && !jsonBody(r) && !bytes.HasPrefix(k, []byte("application/x-www-form-urlencoded")) {
 		return &failure{status: 415}
 	}
-	warnings, err := Import(r.s.opt.Broker, p, vhost)
+	// A dry run has its own path because an older broker would ignore a parameter and import.
+	o := definitions.ImportOptions{VHost: vhost, DryRun: strings.HasPrefix(r.path, "/check-definitions")}
+	if r.has("strict") {
+		var err error
+		if o.Strict, err = strconv.ParseBool(r.query("strict")); err != nil {
+			return badRequest("strict must be true or false")
+		}
+	}
+	report, err := definitions.Import(r.s.opt.Broker, p, o)
+	if o.DryRun && err == nil {
+		return r.ok(report)
+	}
+	warnings := append(report.Warnings, report.Notes...)
 	if e, ok := errors.AsType[definitions.SyntaxError](err); ok {
 		r.warn([]string{e.Error()}) // where RabbitMQ says no more than this
 		return badRequest("failed_to_parse_json")
@@ -87,5 +100,6 @@ func uploaded(kind string, form []byte) ([]byte, error) {
 
 // Import loads a definitions document; see definitions.Import.
 func Import(b *broker.Broker, document []byte, vhost string) (warnings []string, err error) {
-	return definitions.Import(b, document, vhost)
+	report, err := definitions.Import(b, document, definitions.ImportOptions{VHost: vhost})
+	return slices.Concat(report.Warnings, report.Notes), err
 }

@@ -86,7 +86,7 @@ func publish(r *request) error {
 		if e := ch.Confirms(); e != nil {
 			return refusal(e)
 		}
-		p := r.s.opt.Broker.NewPublish(props, x.Name, key, payload)
+		p := c.NewPublish(props, x.Name, key, payload)
 		p.Seq, p.Mandatory = 1, true
 		if e = ch.Publish(p); e == nil {
 			_, e = c.EndTurn()

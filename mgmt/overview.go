@@ -15,7 +15,7 @@ import (
 )
 
 // compatibleVersion is the version of RabbitMQ whose API this is; tools compare it.
-const compatibleVersion = "3.13.7"
+const compatibleVersion = broker.RabbitMQVersion
 
 var exchangeTypes = []api.ExchangeType{
 	{Name: "direct", Description: "routes by the whole routing key", Enabled: true},
@@ -26,7 +26,7 @@ var exchangeTypes = []api.ExchangeType{
 	{Name: "x-local-random", Description: "routes to one queue, by chance", Enabled: true},
 	{Name: "x-random", Description: "routes to one binding, by chance", Enabled: true},
 	{Name: "x-message-deduplication", Description: "routes the first message with a key to every binding", Enabled: true},
-	{Name: "x-delayed-message", Description: "routes as its x-delayed-type does; delays as every exchange does", Enabled: true},
+	{Name: "x-delayed-message", Description: "delays messages and routes them as its x-delayed-type does", Enabled: true},
 }
 
 var authMechanisms = []api.ExchangeType{
@@ -51,7 +51,7 @@ func overview(r *request) error {
 	all := r.seesAll()
 	o := api.Overview{
 		ManagementVersion: compatibleVersion, RabbitMQVersion: compatibleVersion,
-		ProductName: "FireMQ", ProductVersion: r.s.opt.Version,
+		ProductName: r.s.opt.Broker.Product(), ProductVersion: r.s.opt.Broker.ProductVersion(r.s.opt.Version),
 		RatesMode: "basic", SampleRetention: retention, ExchangeTypes: exchangeTypes,
 		ClusterName: r.s.clusterName(), ClusterTags: map[string]any{}, NodeTags: map[string]any{},
 		ErlangVersion: runtime.Version(), ErlangFullVersion: platform(), CryptoLibVersion: cryptoVersion(),

@@ -95,6 +95,11 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		shown.Type, shown.Durable, shown.AutoDelete, shown.Exclusive = v.Type.String(), v.Durable, v.AutoDelete, v.Exclusive
 		shown.Arguments, shown.EffectivePolicyDefinition = argumentMap(v.Args), argumentMap(v.Definition)
 		shown.Policy, shown.OperatorPolicy = policyName(v.User), policyName(v.Operator)
+		if limit := q.DeliveryLimit(); limit >= 0 {
+			shown.DeliveryLimit = limit
+		} else if v.Type == policy.Quorum {
+			shown.DeliveryLimit = "unlimited"
+		}
 		shown.ExclusiveConsumerTag, shown.SingleActiveTag = optional(v.ExclusiveTag), optional(v.ActiveTag)
 	}
 	if need&jsonview.PartHead != 0 {

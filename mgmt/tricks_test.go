@@ -40,7 +40,7 @@ func TestPathTricks(t *testing.T) {
 	}
 
 	// Whatever a queue is called, its path is its own.
-	for _, name := range []string{"..%2F..%2F..%2F..%2F..%2Fmetrics", "..%2F..%2F..%2Fhealthz", "..%2F..%2F..%2F", "%2F..%2F..%2F..%2F..%2Fui%2Fapp.js", ".%2F", "...", "%00", "%0D%0AX:%20y", "%FF", "a;b", "a%3Fb", "a%23b", "%25"} {
+	for _, name := range []string{"..%2F..%2F..%2F..%2F..%2Fmetrics", "..%2F..%2F..%2Fhealthz", "..%2F..%2F..%2F", "%2F..%2F..%2F..%2F..%2Fui%2Fapp.js", ".%2F", "...", "%00", "%0D%0AX:%20y", "%C3%BF", "a;b", "a%3Fb", "a%23b", "%25"} {
 		path := "/api/queues/%2F/" + name
 		if a := g.dial("127.0.0.1").send(head("PUT", path, "guest:guest", length(0))).answer(); a.status != 201 {
 			t.Errorf("PUT %s: %d %s", path, a.status, a.body)

@@ -134,7 +134,7 @@ var table = []Setting{
 	},
 	{
 		Flag: "import", Section: "storage", Key: "import", Default: "", Arg: "file", kind: text,
-		Help:  "definitions of FireMQ or RabbitMQ, JSON, that every start loads before clients can connect",
+		Help:  "definitions file or directory to import at every start, before clients can connect",
 		apply: field(func(c *Config) *string { return &c.Options.Import }, parseText),
 	},
 
@@ -244,6 +244,17 @@ var table = []Setting{
 		Flag: "metrics-per-object", Section: "metrics", Key: "per_object", Default: "false", kind: boolean,
 		Help:  "serve the series of /metrics/per-object at /metrics",
 		apply: field(func(c *Config) *bool { return &c.Options.MetricsPerObject }, parseBool),
+	},
+
+	{
+		Flag: "extensions", Section: "compat", Key: "extensions", Default: "true", kind: boolean,
+		Help:  "honour x-delay on every exchange and delivery-limit policies on classic queues; false behaves like RabbitMQ",
+		apply: field(func(c *Config) *bool { return &c.Options.NoExtensions }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
+	},
+	{
+		Flag: "product", Section: "compat", Key: "product", Default: "FireMQ", Arg: "name", kind: text,
+		Help:  "product name reported to AMQP clients and by the HTTP API",
+		apply: field(func(c *Config) *string { return &c.Options.Product }, notEmpty("give a product name, such as RabbitMQ")),
 	},
 
 	{

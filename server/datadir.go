@@ -18,6 +18,8 @@ func (s *Server) open() error {
 	o := broker.Options{
 		Node:          mgmt.NodeName(),
 		NoSync:        s.opt.NoSync,
+		NoExtensions:  s.opt.NoExtensions,
+		Product:       s.opt.Product,
 		LoopbackUsers: s.opt.LoopbackUsers,
 
 		ConsumerTimeout: consumerTimeout(s.opt.ConsumerTimeout),

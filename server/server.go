@@ -23,6 +23,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
@@ -59,9 +60,14 @@ type Options struct {
 	Data      string // data directory; not used with Ephemeral
 	Ephemeral bool   // keep everything in memory
 	NoSync    bool   // confirm after the write to the OS, without waiting for the disk
-	// Import is a file of definitions that the start loads before it listens; "": none. If anything in it is
+	// Import is a file or directory of definitions that the start loads before it listens; "": none. If anything in it is
 	// wrong the start fails and nothing is changed.
 	Import string
+	// NoExtensions restricts delays to x-delayed-message exchanges, and policies with delivery-limit
+	// to quorum queues, as in RabbitMQ.
+	NoExtensions bool
+	// Product is the product name that AMQP clients and the HTTP API see; "": FireMQ.
+	Product string
 
 	// DefaultUser and DefaultPass are the first user, made when there are no users; "": guest.
 	DefaultUser, DefaultPass string
@@ -264,7 +270,9 @@ func (s *Server) importFile() error {
 	if name == "" {
 		return nil
 	}
-	document, err := readFile(name, max(maxDefinitions, int64(mgmt.MaxDefinitions(s.alarms.sizingLimit()))))
+	document, err := jsonobject.ReadPath(name, func(file string) ([]byte, error) {
+		return readFile(file, max(maxDefinitions, int64(mgmt.MaxDefinitions(s.alarms.sizingLimit()))))
+	})
 	if err != nil {
 		if p, ok := errors.AsType[*fs.PathError](err); ok {
 			err = p.Err

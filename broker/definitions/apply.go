@@ -121,11 +121,7 @@ func (m *importer) declare(vhost string) error {
 		} else {
 			e = c.BindQueue(r.Dest, r.Source, r.Key, r.Args)
 		}
-		switch {
-		case e == nil:
-		case e.Kind == broker.NotFound: // as in RabbitMQ
-			m.warn("binding of '%s' to '%s' with the key '%s' in vhost '%s' was skipped: %s", r.Dest, r.Source, r.Key, vhost, e.Text)
-		default:
+		if e != nil {
 			errs = append(errs, e)
 		}
 	}

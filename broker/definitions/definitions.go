@@ -25,7 +25,7 @@ import (
 const Format = 2
 
 // level is the RabbitMQ version whose definitions format this is.
-const level = "3.13.7"
+const level = broker.RabbitMQVersion
 
 // file is the JSON document.
 type file struct {

@@ -41,6 +41,11 @@ func ExportVHost(b *broker.Broker, version, name string) api.VHostDefinitions {
 
 func exportParts(b *broker.Broker, vhosts []string, named bool) (d api.VHostParts) {
 	policies := b.Policies()
+	for i, p := range policies {
+		if !b.Extensions() { // the importing broker may have them on
+			policies[i].Policy = p.WithoutExtensions()
+		}
+	}
 	d.Policies, d.Parameters = Policies(policies, vhosts, false), Parameters(policies, b.VHostLimits, vhosts, "")
 	for _, vhost := range vhosts {
 		label := ""

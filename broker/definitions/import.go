@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,31 +20,59 @@ import (
 // SyntaxError gives the line, column and cause when a document is not a JSON object.
 type SyntaxError struct{ error }
 
-// Import makes what a definitions document of FireMQ or RabbitMQ says, in one vhost if that is named. What
-// exists stays, users, permissions, policies and parameters excepted: they are replaced. The whole document is
-// checked first: after an error, which names everything wrong, nothing has changed. Warnings, 1,000 at most, say what was
-// skipped and why.
-func Import(b *broker.Broker, document []byte, vhost string) (warnings []string, err error) {
+// ImportOptions control Import.
+type ImportOptions struct {
+	VHost  string // the vhost that receives every object; "": each object names its own
+	DryRun bool   // validate and report, but change nothing
+	Strict bool   // treat warnings as errors
+}
+
+// Import loads a definitions document of FireMQ or RabbitMQ. It keeps existing queues and exchanges,
+// and replaces users, permissions, policies and parameters. The whole document is validated first,
+// so an invalid one changes nothing. Unsupported objects are skipped with at most 1,000 warnings.
+func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportReport, error) {
 	doc, err := api.Document(document)
 	if err != nil {
-		return nil, SyntaxError{err}
+		return api.ImportReport{}, SyntaxError{err}
 	}
-	if err := jsonobject.CheckNames(document, doc); err != nil {
-		return nil, err
+	m := &importer{b: b, only: o.VHost, vhosts: map[string]bool{}, users: map[string]bool{}}
+	for _, v := range b.VHosts() {
+		m.vhosts[v] = true
 	}
-	m := &importer{b: b, only: vhost, vhosts: make(map[string]bool), users: make(map[string]bool)}
-	m.read(doc)
-	if len(m.faults) > 0 {
-		return nil, errors.New(strings.Join(m.faults, "; "))
+	for _, u := range b.Users().Users() {
+		m.users[u.Name] = true
 	}
+	for name, file := range jsonobject.Files(doc) {
+		if name != "" {
+			m.prefix = name + ": "
+		}
+		if err := jsonobject.CheckNames(document, file); err != nil {
+			m.fault("%s", err)
+		}
+		m.read(file)
+	}
+	m.prefix = ""
+	m.checkQueueLimits()
+	m.skipDanglingBindings()
 	if !m.found && (len(doc) > 0 || len(document) == 0) && doc["limits"] == nil {
 		m.warn("there are no definitions in the file")
 	}
-	err = m.apply()
 	if m.unsaid > 0 {
 		m.warnings = append(m.warnings, fmt.Sprintf("and %d more", m.unsaid))
 	}
-	return m.warnings, err
+	switch {
+	case len(m.faults) > 0:
+		return api.ImportReport{}, errors.New(strings.Join(m.faults, "; "))
+	case o.Strict && len(m.warnings) > 0:
+		return api.ImportReport{}, errors.New("a strict import allows no warnings: " + strings.Join(m.warnings, "; "))
+	case !o.DryRun:
+		err = m.apply()
+	}
+	return api.ImportReport{Warnings: orEmpty(m.warnings), Notes: orEmpty(m.notes), Objects: map[string]int{
+		"users": len(m.newUsers), "vhosts": len(m.newVHosts), "permissions": len(m.permissions),
+		"topic_permissions": len(m.topics), "global_parameters": len(m.globals), "policies": len(m.policies),
+		"vhost_limits": len(m.limits), "exchanges": len(m.exchanges), "queues": len(m.queues), "bindings": len(m.bindings),
+	}}, err
 }
 
 // newVHost is what a file says of a vhost: each is one change.
@@ -59,6 +88,9 @@ type importer struct {
 	found    bool // there is a section of definitions in it
 	warnings []string
 	unsaid   int // warnings beyond those
+	notes    []string
+	prefix   string // names the current file of a directory in errors and warnings
+	native   bool   // FireMQ exported the current file
 
 	newUsers    []auth.User
 	newVHosts   map[string]newVHost
@@ -81,7 +113,7 @@ type inVHost[T any] struct {
 func (m *importer) fault(format string, args ...any) {
 	// A document can be wrong in every line; the first ones are enough.
 	const most = 100
-	if text := fmt.Sprintf(format, args...); len(m.faults) < most && !slices.Contains(m.faults, text) {
+	if text := m.prefix + fmt.Sprintf(format, args...); len(m.faults) < most && !slices.Contains(m.faults, text) {
 		m.faults = append(m.faults, text)
 	}
 }
@@ -93,7 +125,7 @@ func (m *importer) warn(format string, args ...any) {
 		m.unsaid++
 		return
 	}
-	m.warnings = append(m.warnings, fmt.Sprintf(format, args...))
+	m.warnings = append(m.warnings, m.prefix+fmt.Sprintf(format, args...))
 }
 
 // section gives each object of a list to read.
@@ -149,12 +181,7 @@ func (m *importer) vhost(b jsonobject.Object, section string) (string, bool) {
 }
 
 func (m *importer) read(doc jsonobject.Object) {
-	for _, v := range m.b.VHosts() {
-		m.vhosts[v] = true
-	}
-	for _, u := range m.b.Users().Users() {
-		m.users[u.Name] = true
-	}
+	m.native = doc["product_name"] == "FireMQ"
 	if m.only == "" {
 		m.readUsers(doc)
 		m.section(doc, "vhosts", m.readVHost)
@@ -177,7 +204,6 @@ func (m *importer) read(doc jsonobject.Object) {
 	m.section(doc, "parameters", m.readParameter)
 	m.section(doc, "queues", m.readQueue)
 	m.section(doc, "bindings", m.readBinding)
-	m.checkQueueLimits()
 }
 
 func (m *importer) readUsers(doc jsonobject.Object) {
@@ -198,7 +224,10 @@ func (m *importer) readUsers(doc jsonobject.Object) {
 		if u.Algorithm == "" {
 			u.Algorithm = algorithm
 		}
-		if err := u.Validate(); err != nil {
+		if err := u.Validate(); errors.Is(err, auth.ErrBadAlgorithm) {
+			m.warn("user '%s' has the unsupported hashing algorithm '%s' and cannot log in until a password is set", name, u.Algorithm)
+			u.Hash, u.Algorithm = "", auth.DefaultAlgorithm
+		} else if err != nil {
 			m.fault("user '%s': %s", name, err)
 			return
 		}
@@ -248,9 +277,13 @@ func (m *importer) readVHost(b jsonobject.Object) {
 	}
 	if kind, ok := pick("default_queue_type").(string); ok {
 		switch kind {
-		case "", "undefined", "classic":
+		case "", "undefined", "classic", "rabbit_classic_queue":
 			kind = ""
-		case "quorum":
+		case "quorum", "rabbit_quorum_queue":
+			kind = "quorum"
+		case "stream", "rabbit_stream_queue":
+			m.warn("vhost '%s' has the unsupported default queue type 'stream': queues declared without a type will be classic queues", name)
+			kind = ""
 		default:
 			m.fault("vhost '%s': default queue type '%s' is not supported", name, kind)
 		}
@@ -288,17 +321,6 @@ func (m *importer) setLimits(vhost string, value map[string]any) {
 		m.limits = make(map[string]broker.Limits)
 	}
 	m.limits[vhost] = limits
-}
-
-// useless says why a policy's key means nothing here.
-func useless(key string) string {
-	switch {
-	case strings.HasPrefix(key, "ha-") || key == "queue-master-locator":
-		return "there are no mirrored queues"
-	case strings.HasPrefix(key, "federation-"):
-		return "there is no federation"
-	}
-	return "it means nothing here"
 }
 
 func (m *importer) readPermissions(doc jsonobject.Object) {
@@ -349,8 +371,7 @@ func (m *importer) readPermissions(doc jsonobject.Object) {
 	})
 }
 
-// readPolicy reads a policy, or the value of an operator policy. What only a cluster or a plugin has use for is left
-// out.
+// readPolicy reads a policy, or the value of an operator policy.
 func (m *importer) readPolicy(b, value jsonobject.Object, operator bool) {
 	name, ok := m.name(b, "policies", "name")
 	if !ok {
@@ -360,27 +381,26 @@ func (m *importer) readPolicy(b, value jsonobject.Object, operator bool) {
 	if !ok {
 		return
 	}
+	what := fmt.Sprintf("policy '%s' in vhost '%s'", name, vhost)
+	if operator {
+		what = "operator " + what
+	}
 	if def, ok := value["definition"].(map[string]any); ok {
-		known, out := splitKeys(def, operator)
-		if out != nil {
-			kind := "policy"
-			if operator {
-				kind = "operator policy"
-			}
-			if len(known) == 0 {
-				m.warn("%s '%s' in vhost '%s' was skipped (%s): %s", kind, name, vhost, strings.Join(out, ", "), useless(out[0]))
-				return
-			}
-			for _, k := range out {
-				m.warn("%s '%s' in vhost '%s' goes without %s: %s", kind, name, vhost, k, useless(k))
-			}
-			value["definition"] = known
+		_, unsupported := splitKeys(def, operator)
+		if len(unsupported) > 0 {
+			m.warn("%s has unsupported keys (%s): %s; it still overrides policies of lower priority", what, strings.Join(unsupported, ", "), keyConsequences(unsupported))
+		}
+		if !m.native || len(unsupported) > 0 || b["firemq_semantics"] == rabbitMQSemantics {
+			value["firemq_semantics"] = rabbitMQSemantics
 		}
 	}
 	p, err := ParsePolicy(name, value, operator)
 	if err != nil {
 		m.fault("%s (%s/%s)", err, vhost, name)
 		return
+	}
+	if p.RabbitMQSemantics() && p.LimitsClassicQueues() && m.b.Extensions() {
+		m.notes = append(m.notes, what+" has delivery-limit and, as in RabbitMQ, does not apply to classic queues")
 	}
 	m.policies = append(m.policies, broker.PolicyDef{VHost: vhost, Operator: operator, Policy: p})
 }
@@ -409,11 +429,14 @@ func (m *importer) readParameter(b jsonobject.Object) {
 		}
 		m.setLimits(vhost, value)
 	default:
-		m.warn("parameter '%s' of component '%s' in vhost '%s' was skipped: there is no such component", name, component, vhost)
+		m.warn("parameter '%s' of component '%s' in vhost '%s' was skipped: %s", name, component, vhost, parameterConsequence(component, value))
 	}
 }
 
 func (m *importer) readExchange(b jsonobject.Object) {
+	if b["name"] == "" {
+		return // the default exchange
+	}
 	name, ok := m.name(b, "exchanges", "name")
 	if !ok || strings.HasPrefix(name, "amq.") {
 		return
@@ -427,14 +450,20 @@ func (m *importer) readExchange(b jsonobject.Object) {
 	if d.Type == "" {
 		d.Type = "direct"
 	}
-	if !broker.IsExchangeType(d.Type) {
-		m.fault("exchange '%s' in vhost '%s' has the unsupported type '%s'", name, vhost, d.Type)
+	kind := d.Type
+	if routed := stringArgument(b, "x-delayed-type"); kind == "x-delayed-message" && strings.HasPrefix(routed, "x-") {
+		kind = routed
+	}
+	if !broker.IsExchangeType(kind) {
+		m.warn("exchange '%s' in vhost '%s' was skipped: type '%s' is not supported, so publishing to it will fail", name, vhost, kind)
 		return
 	}
 	var errs [4]error
 	d.Durable, errs[0] = b.Bool("durable", true)
 	d.AutoDelete, errs[1] = b.Bool("auto_delete", false)
-	d.Internal, errs[2] = b.Bool("internal", false)
+	if b["internal"] != nil {
+		d.Internal, errs[2] = b.Bool("internal", false)
+	}
 	d.Args, errs[3] = b.Table("arguments")
 	if _, e := broker.ExchangeKind(d.Type, d.Args); e != nil && errs[3] == nil {
 		errs[3] = errors.New(e.Text)
@@ -456,6 +485,10 @@ func (m *importer) readExchange(b jsonobject.Object) {
 }
 
 func (m *importer) readQueue(b jsonobject.Object) {
+	if b["name"] == "" {
+		m.warn("a queue with an empty name was skipped: clients cannot address it")
+		return
+	}
 	name, ok := m.name(b, "queues", "name")
 	if !ok {
 		return
@@ -466,6 +499,17 @@ func (m *importer) readQueue(b jsonobject.Object) {
 	}
 	if strings.HasPrefix(name, "amq.") {
 		m.warn("queue '%s' in vhost '%s' was skipped: names that begin with 'amq.' are given by the broker", name, vhost)
+		return
+	}
+	declared := ""
+	if m.native { // RabbitMQ reads the type from the arguments only
+		declared, _ = b["type"].(string)
+	}
+	if args, _ := b["arguments"].(map[string]any); args["x-queue-type"] == "undefined" {
+		delete(args, "x-queue-type") // written by some RabbitMQ versions for the default type
+	}
+	if kind := cmp.Or(stringArgument(b, "x-queue-type"), declared); slices.Contains(unsupportedQueueTypes, kind) {
+		m.warn("queue '%s' in vhost '%s' was skipped: type '%s' is not supported, so messages for it will not be stored and its consumers will fail", name, vhost, kind)
 		return
 	}
 	d := broker.QueueDeclare{Name: name}
@@ -482,10 +526,13 @@ func (m *importer) readQueue(b jsonobject.Object) {
 			return
 		}
 	}
-	if kind, _ := b["type"].(string); kind != "" && kind != "classic" && kind != "default" && d.Args == nil {
+	if kind := declared; kind != "" && kind != "classic" && kind != "default" && d.Args == nil {
 		d.Args = table.Table{{Name: "x-queue-type", Value: table.StringValue(kind)}}
 	}
-	// A quorum queue becomes what it is here: a durable queue with a delivery limit.
+	if stringArgument(b, "x-queue-type") == "quorum" && (!d.Durable || d.AutoDelete) {
+		m.warn("queue '%s' in vhost '%s' was skipped, as in RabbitMQ: a quorum queue must be durable and not auto-delete", name, vhost)
+		return
+	}
 	_, bad := policy.Parse(d.Args, policy.Properties{Durable: d.Durable, AutoDelete: d.AutoDelete}, fmt.Sprintf("queue '%s' in vhost '%s'", name, vhost))
 	if bad != nil {
 		m.fault("queue '%s' in vhost '%s': %s", name, vhost, bad.Text)
@@ -550,8 +597,13 @@ func (m *importer) kindOf(vhost, name string) route.Kind {
 
 // checkQueueLimits finds the vhosts that cannot take the new queues.
 func (m *importer) checkQueueLimits() {
-	fresh := make(map[string]int)
+	fresh, seen := map[string]int{}, map[[2]string]bool{}
 	for i := range m.queues {
+		key := [2]string{m.queues[i].vhost, m.queues[i].def.Name}
+		if seen[key] {
+			continue
+		}
+		seen[key] = true
 		if _, exists := m.b.Queue(m.queues[i].vhost, m.queues[i].def.Name); !exists {
 			fresh[m.queues[i].vhost]++
 		}

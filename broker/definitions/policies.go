@@ -17,6 +17,7 @@ type policyDef struct {
 	VHost string `json:"vhost"`
 	Name  string `json:"name"`
 	rule
+	Semantics string `json:"firemq_semantics,omitempty"`
 }
 
 // rule is what a policy and the value of an operator policy have in common.
@@ -35,7 +36,7 @@ const (
 // policies reads policies, operator policies and the limits of vhosts.
 func (f *file) policies(s *broker.Snapshot) error {
 	for _, p := range f.Policies {
-		if err := addPolicy(s, p.VHost, p.Name, p.rule, false); err != nil {
+		if err := addPolicy(s, p.VHost, p.Name, p.rule, false, p.Semantics == rabbitMQSemantics); err != nil {
 			return err
 		}
 	}
@@ -46,7 +47,7 @@ func (f *file) policies(s *broker.Snapshot) error {
 			if err := api.Decode(p.Value, &r); err != nil {
 				return fmt.Errorf("operator policy '%s' in vhost '%s': %w", p.Name, p.VHost, err)
 			}
-			if err := addPolicy(s, p.VHost, p.Name, r, true); err != nil {
+			if err := addPolicy(s, p.VHost, p.Name, r, true, p.Semantics == rabbitMQSemantics); err != nil {
 				return err
 			}
 		case vhostLimits:
@@ -66,14 +67,16 @@ func (f *file) policies(s *broker.Snapshot) error {
 }
 
 // addPolicy leaves out what is only of use in a cluster or to a plugin, above all ha-*, with a warning; a
-// policy of nothing else is left out as a whole.
-func addPolicy(s *broker.Snapshot, vhost, name string, r rule, operator bool) error {
+// policy of nothing else is left out as a whole. A policy with RabbitMQ semantics keeps all keys.
+func addPolicy(s *broker.Snapshot, vhost, name string, r rule, operator, rabbitMQ bool) error {
 	kind := "policy"
 	if operator {
 		kind = "operator policy"
 	}
 	known, out := splitKeys(r.Definition, operator)
-	if len(out) > 0 {
+	if rabbitMQ {
+		known = r.Definition
+	} else if len(out) > 0 {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("%s '%s' in vhost '%s': %s was left out: it means nothing here", kind, name, vhost, strings.Join(out, ", ")))
 		if len(known) == 0 {
 			return nil
@@ -94,7 +97,7 @@ func addPolicy(s *broker.Snapshot, vhost, name string, r rule, operator bool) er
 	if r.ApplyTo == "" {
 		r.ApplyTo = "all"
 	}
-	p, err := policy.Make(name, r.Pattern, def, priority, r.ApplyTo, operator)
+	p, err := policy.Restore(name, r.Pattern, def, priority, r.ApplyTo, operator, rabbitMQ)
 	if err != nil {
 		return fmt.Errorf("%s '%s' in vhost '%s': %w", kind, name, vhost, err)
 	}

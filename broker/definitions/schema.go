@@ -16,6 +16,9 @@ import (
 
 // The API, exports and definitions.json share the types of package api and these conversions.
 
+// rabbitMQSemantics is the value of "firemq_semantics"; see policy.FromRabbitMQ.
+const rabbitMQSemantics = "rabbitmq"
+
 func convert[S, T any](items []S, f func(S) T) []T {
 	out := make([]T, len(items))
 	for i := range items {
@@ -68,6 +71,9 @@ func Policies(all []broker.PolicyDef, vhosts []string, operator bool) []api.Poli
 			items = append(items, api.Policy{
 				VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: arguments(p.Definition), Priority: p.Priority,
 			})
+			if p.RabbitMQSemantics() {
+				items[len(items)-1].Semantics = rabbitMQSemantics
+			}
 		}
 	}
 	slices.SortFunc(items, func(a, b api.Policy) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
@@ -80,7 +86,7 @@ func Parameters(policies []broker.PolicyDef, limits func(vhost string) broker.Li
 	if c := cmp.Or(component, operatorPolicy); c == operatorPolicy || c == "policy" {
 		for _, p := range Policies(policies, vhosts, c == operatorPolicy) {
 			value := jsonobject.Encode(rule{p.Pattern, p.ApplyTo, p.Definition, json.Number(fmt.Sprint(p.Priority))})
-			items = append(items, api.Parameter{VHost: p.VHost, Component: c, Name: p.Name, Value: value})
+			items = append(items, api.Parameter{VHost: p.VHost, Component: c, Name: p.Name, Value: value, Semantics: p.Semantics})
 		}
 	}
 	for _, v := range vhosts {

@@ -126,7 +126,11 @@ func ParsePolicy(name string, b jsonobject.Object, operator bool) (*policy.Polic
 	if err := CheckSize("policy", len(name)+len(fields[0].Str)+fields[1].Table.Size()); err != nil {
 		return nil, err
 	}
-	p, err := policy.New(name, fields[0], fields[1], fields[2], fields[3], operator)
+	create := policy.New
+	if b["firemq_semantics"] == rabbitMQSemantics {
+		create = policy.FromRabbitMQ
+	}
+	p, err := create(name, fields[0], fields[1], fields[2], fields[3], operator)
 	if err != nil {
 		text := err.Error()
 		if !operator {

@@ -43,6 +43,8 @@ type Policy struct {
 	pattern *pattern.Regexp
 	targets Target // of ApplyTo
 	fits    Target // that know every key of Definition
+
+	rabbitMQ bool // see FromRabbitMQ
 }
 
 // setting is one key of a policy definition.
@@ -119,6 +121,10 @@ func oneOrTwo(v table.Value) bool { return v.IsInt() && (v.Num == 1 || v.Num == 
 // fraction is cut. The error has one line for each complaint, as RabbitMQ prints them after
 // "Validation failed".
 func New(name string, patternField, definition, priority, applyTo table.Value, operator bool) (*Policy, error) {
+	return build(name, patternField, definition, priority, applyTo, operator, false)
+}
+
+func build(name string, patternField, definition, priority, applyTo table.Value, operator, imported bool) (*Policy, error) {
 	p := &Policy{Name: name, Pattern: patternField.Str, ApplyTo: applyTo.Str, Definition: definition.Table}
 	var complaints []string
 	complain := func(format string, args ...any) {
@@ -141,15 +147,25 @@ func New(name string, patternField, definition, priority, applyTo table.Value, o
 	if p.targets = targets[applyTo.Str]; p.targets == 0 || applyTo.Kind != table.String {
 		complain("apply-to '%s' unrecognised; should be 'queues', 'exchanges' or 'all'", applyTo.String())
 	}
-	if complaint := checkDefinition(definition, operator); complaint != "" {
+	if complaint := checkDefinition(definition, operator, imported); complaint != "" {
 		complain("%s", complaint)
 	}
 	if complaints != nil {
 		return nil, &Invalid{Text: strings.Join(complaints, "\n")}
 	}
 	p.fits = everything
-	for i := range p.Definition {
-		p.fits &= settingOf(p.Definition[i].Name, operator).targets
+	for _, f := range p.Definition {
+		if imported && (f.Name == "queue-version" || f.Name == "stream-filter-size-bytes") {
+			p.rabbitMQ = true // there, these keys do not restrict the queue type
+			continue
+		}
+		s := settingOf(f.Name, operator)
+		if s != nil {
+			p.fits &= s.targets
+		} else if strings.HasPrefix(f.Name, "ha-") {
+			p.fits &= ClassicQueues | Exchanges
+		}
+		p.rabbitMQ = p.rabbitMQ || imported && (s == nil || f.Name == "delivery-limit")
 	}
 	return p, nil
 }
@@ -163,7 +179,7 @@ func Make(name, pattern string, definition table.Table, priority int64, applyTo 
 func Known(key string, operator bool) bool { return settingOf(key, operator) != nil }
 
 // checkDefinition finds the first fault: a known key with a bad value before the unknown keys.
-func checkDefinition(v table.Value, operator bool) string {
+func checkDefinition(v table.Value, operator, allowUnknown bool) string {
 	switch {
 	case v.Kind != table.Nested:
 		return "definition must be a dictionary: " + term(v)
@@ -188,7 +204,7 @@ func checkDefinition(v table.Value, operator bool) string {
 		return "[" + strings.Join(twice, ",") + "] duplicate keys not allowed"
 	case complaint != "":
 		return complaint
-	case unknown != nil:
+	case unknown != nil && !allowUnknown:
 		return "[" + strings.Join(unknown, ",") + "] are not recognised policy settings"
 	}
 	return ""
@@ -206,21 +222,13 @@ func settingOf(key string, operator bool) *setting {
 // Applies says whether p applies to the object of that name and kind, one Target. A policy with a
 // key that its kind does not know does not apply.
 func (p *Policy) Applies(t Target, name string) bool {
-	return p.targets&p.fits&t != 0 && p.pattern.MatchString(name)
+	return p.covers(t, true) && p.pattern.MatchString(name)
 }
 
 // Match picks the one policy that applies to an object: of the highest priority, and among equals
 // the first by name. nil: none applies.
 func Match(policies []*Policy, t Target, name string) *Policy {
-	var best *Policy
-	for _, p := range policies {
-		if best != nil && (p.Priority < best.Priority || p.Priority == best.Priority && p.Name >= best.Name) {
-			continue
-		}
-		if p.Applies(t, name) {
-			best = p
-		}
-	}
+	best, _ := Select(policies, t, name, true)
 	return best
 }
 
@@ -233,6 +241,9 @@ func Effective(user, operator *Policy) table.Table {
 	}
 	if operator != nil {
 		for _, f := range operator.Definition {
+			if operator.rabbitMQ && !Known(f.Name, true) {
+				continue
+			}
 			n, isInt := f.Value.AsInt()
 			if have, ok := def.Get(f.Name); ok && isInt && f.Name != "queue-version" {
 				if m, ok := have.AsInt(); ok && uint64(m) <= uint64(n) { // negative is unlimited

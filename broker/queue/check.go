@@ -309,7 +309,7 @@ func (cs *consumers) check(unacked int) error {
 		default:
 			return fmt.Errorf("consumer listed in state %d", c.state)
 		}
-		if !c.NoAck && !c.Credited && c.Prefetch > 0 && c.inflight+c.room != uint64(c.Prefetch) {
+		if !c.NoAck && !c.Credited && c.Prefetch > 0 && c.inflight+c.room != max(uint64(c.Prefetch), c.inflight) {
 			return fmt.Errorf("consumer has %d inflight, room %d, prefetch %d", c.inflight, c.room, c.Prefetch)
 		}
 	}

@@ -225,7 +225,7 @@ func (cs *consumers) wake(c *Consumer) {
 
 // freed gives c the room of one settled delivery back.
 func (cs *consumers) freed(c *Consumer) {
-	if c.Credited {
+	if c.Credited || c.room == 0 && c.inflight >= uint64(c.Prefetch) { // the latter after SetPrefetch
 		return
 	}
 	if c.room++; c.room == 1 {

@@ -203,7 +203,7 @@ const sweep = 1024
 // Invariants (checked by check in tests and race builds):
 //   - every unsettled message is in exactly one of delays, ready and unacked, and counted there;
 //   - within a priority level, ready is in order of rank, whatever was requeued;
-//   - a consumer's inflight never exceeds its prefetch;
+//   - a consumer's inflight never exceeds its prefetch, unless SetPrefetch lowered that;
 //   - the ring holds exactly the consumers that may take a message and are not parked.
 type Queue struct {
 	// What every message of a queue without priorities and limits needs comes first, up to what consumers begins with: see

@@ -449,32 +449,7 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		}
 		return x.say("definitions written to %s", a[0])
 	})
-	load := x.verb("import [FILE]", "Load definitions of FireMQ or RabbitMQ from a file or standard input", func(a []string) error {
-		var p []byte
-		var err error
-		name := "standard input"
-		if len(a) == 0 || a[0] == "-" {
-			p, err = io.ReadAll(x.t.in)
-		} else {
-			name = a[0]
-			p, err = os.ReadFile(name)
-		}
-		if e, ok := errors.AsType[*fs.PathError](err); ok {
-			return fmt.Errorf("%s cannot be read: %w", name, e.Err)
-		} else if err != nil {
-			return err
-		}
-		if _, err := api.Document(p); err != nil {
-			return fmt.Errorf("%s was not loaded: %w", name, err)
-		}
-		_, header, err := x.exchange("POST", definitions(), p)
-		if no, ok := errors.AsType[*refusal](err); ok && no.status == http.StatusBadRequest {
-			return fmt.Errorf("%s was not loaded: %w", name, err)
-		} else if err != nil {
-			return err
-		}
-		return x.loaded(api.Warnings(header.Values(api.WarningHeader)))
-	})
+	load := x.importVerb(definitions)
 	closeConnection := x.verb("close-connection CONNECTION", "Close a connection by name", func(a []string) error {
 		header := []string{}
 		if reason != "" {

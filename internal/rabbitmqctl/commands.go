@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -859,10 +860,17 @@ func importDefinitions(c *call) error {
 		p, err = io.ReadAll(c.t.In)
 	} else {
 		c.announce(`Importing definitions in JSON from a file at "%s" ...`, c.args[0])
-		p, err = os.ReadFile(c.args[0])
+		p, err = jsonobject.ReadPath(c.args[0], os.ReadFile)
 	}
 	if err != nil {
 		return failed(exitUnavailable, "%s", err)
+	}
+	if _, err := api.Document(p); err != nil {
+		name := "standard input"
+		if len(c.args) > 0 && c.args[0] != "-" {
+			name = c.args[0]
+		}
+		fmt.Fprintf(c.t.Err, "%s: %v\n", name, err) // the broker's refusal sets the exit status
 	}
 	if err := c.do("POST", api.Path("definitions"), p); err != nil {
 		return err

@@ -142,7 +142,8 @@ type Queue struct {
 	MessagesUnackedRAM     int               `json:"messages_unacknowledged_ram"`
 	MessagesPersistent     int               `json:"messages_persistent"`
 	MessagesDelayed        int               `json:"messages_delayed"`
-	MessagesDLX            int               `json:"messages_dlx"` // dead letters retained for a retry
+	DeliveryLimit          any               `json:"delivery_limit,omitempty" part:"settings"` // a number or "unlimited"
+	MessagesDLX            int               `json:"messages_dlx"`                             // dead letters retained for a retry
 	MessageBytesDLX        int64             `json:"message_bytes_dlx"`
 	MessageBytes           int64             `json:"message_bytes"`
 	MessageBytesReady      int64             `json:"message_bytes_ready"`
@@ -440,6 +441,8 @@ type Policy struct {
 	ApplyTo    string         `json:"apply-to"`
 	Definition map[string]any `json:"definition"`
 	Priority   int64          `json:"priority"`
+	// Semantics is "rabbitmq" for a policy that keeps the meaning it has in RabbitMQ.
+	Semantics string `json:"firemq_semantics,omitempty"`
 }
 
 // Parameter is a parameter of a vhost, GlobalParameter one of all.
@@ -448,6 +451,8 @@ type Parameter struct {
 	Component string          `json:"component"`
 	Name      string          `json:"name"`
 	Value     json.RawMessage `json:"value"`
+	// Semantics is "rabbitmq" for a policy that keeps the meaning it has in RabbitMQ.
+	Semantics string `json:"firemq_semantics,omitempty"`
 }
 
 // GlobalParameter is a parameter of the broker.
@@ -683,4 +688,11 @@ type BindingDefinition struct {
 	DestinationType string         `json:"destination_type"`
 	RoutingKey      string         `json:"routing_key"`
 	Arguments       map[string]any `json:"arguments"`
+}
+
+// ImportReport describes the result of importing definitions, or of a dry run.
+type ImportReport struct {
+	Objects  map[string]int `json:"objects"`  // supported objects per section, including existing ones
+	Warnings []string       `json:"warnings"` // unsupported objects, each with its consequence
+	Notes    []string       `json:"notes"`    // remarks about supported objects
 }

@@ -66,8 +66,8 @@ func (s *Session) serverProperties() table.Table {
 		{Name: "copyright", Value: table.StringValue("Copyright (c) the FireMQ authors")},
 		{Name: "information", Value: table.StringValue("AMQP 0-9-1 with RabbitMQ's extensions")},
 		{Name: "platform", Value: table.StringValue("Go " + runtime.Version())},
-		{Name: "product", Value: table.StringValue("FireMQ")},
-		{Name: "version", Value: table.StringValue(s.opt.Version)},
+		{Name: "product", Value: table.StringValue(s.b.Product())},
+		{Name: "version", Value: table.StringValue(s.b.ProductVersion(s.opt.Version))},
 	}
 }
 

@@ -42,7 +42,7 @@ func (ch *channel) publishMethod(args, rest []byte) int {
 			return n
 		}
 		var l letter
-		props, ok := ch.examine(props, &l)
+		props, ok := ch.examine(m.Exchange, props, &l)
 		if !ok {
 			return n
 		}
@@ -95,7 +95,7 @@ type letter struct {
 // examine reads from property bytes what the broker must know. It gives the bytes to store: others than
 // came when a BCC header must go, a reply-to is rewritten or there is a delay; those are valid until the next call. False:
 // they are malformed, and the connection is closed.
-func (ch *channel) examine(props []byte, l *letter) (stored []byte, ok bool) {
+func (ch *channel) examine(exchange, props []byte, l *letter) (stored []byte, ok bool) {
 	scan, err := amqp.ScanProps(props)
 	if err != nil {
 		ch.s.log.Warn("malformed message properties", "peer", ch.s.info.Name, "user", ch.s.login(), "vhost", ch.s.info.VHost, "channel", ch.id, "error", err)
@@ -148,7 +148,7 @@ func (ch *channel) examine(props []byte, l *letter) (stored []byte, ok bool) {
 		panic("BUG: amqp: properties that were scanned do not decode: " + err.Error())
 	}
 	if delayed {
-		headers, differ := ch.s.b.Delay(&l.attr, p.Headers)
+		headers, differ := ch.conn.Delay(exchange, &l.attr, p.Headers)
 		if p.Headers = headers; !differ && token == "" && !bcc {
 			return props, true
 		}
@@ -244,7 +244,7 @@ func (ch *channel) contentHeader(f amqp.Frame) {
 		ch.fail(amqp.CodePreconditionFailed, fmt.Sprintf("message size %d is larger than configured max size %d", h.BodySize, ch.s.opt.MaxMessageSize), amqp.IDBasicPublish)
 		return
 	}
-	props, ok := ch.examine(h.Props, &c.letter)
+	props, ok := ch.examine(c.meta[:c.exchange], h.Props, &c.letter)
 	if !ok {
 		return
 	}

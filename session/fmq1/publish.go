@@ -76,7 +76,7 @@ func (s *Session) publish(f wire.Frame) {
 		s.props = appendMap(appendMap(s.props[:0], p.Props), p.Headers)
 		maps = s.props
 		if replies || bytes.Contains(p.Headers, headerCC) || delays {
-			maps, blind = s.rewrite(&attr, maps)
+			maps, blind = s.rewrite(p.Exchange, &attr, maps)
 		}
 	}
 	m := message.NewBlind(attr, p.Exchange, p.Key, blind, maps, len(f.Payload))
@@ -105,7 +105,7 @@ var (
 // rewrite carries out direct reply-to, sender-selected distribution and delays, for messages that may
 // ask for one of them: it notes further keys and faults in s.args and the delay in attr, and gives the
 // property bytes to store.
-func (s *Session) rewrite(attr *message.Attributes, maps []byte) (stored, blind []byte) {
+func (s *Session) rewrite(exchange []byte, attr *message.Attributes, maps []byte) (stored, blind []byte) {
 	props, err := wire.Codec{}.Decode(maps)
 	if err != nil {
 		panic("BUG: fmq1: properties that were checked do not decode: " + err.Error())
@@ -123,7 +123,7 @@ func (s *Session) rewrite(attr *message.Attributes, maps []byte) (stored, blind 
 	if selected.BCC {
 		props.Headers = broker.WithoutBCC(props.Headers)
 	}
-	props.Headers, _ = s.b.Delay(attr, props.Headers)
+	props.Headers, _ = s.conn.Load().Delay(exchange, attr, props.Headers)
 	return wire.Codec{}.Append(nil, &props), selected.Blind
 }
 

@@ -1,0 +1,61 @@
+package policy
+
+import (
+	"fmt"
+
+	"github.com/firemq/firemq/frames/table"
+)
+
+// FromRabbitMQ is New for a policy that keeps RabbitMQ's meaning. With delivery-limit it does not
+// apply to classic queues. Unknown keys are kept without effect, so that the policy still takes
+// precedence over policies of lower priority.
+func FromRabbitMQ(name string, pattern, definition, priority, applyTo table.Value, operator bool) (*Policy, error) {
+	return build(name, pattern, definition, priority, applyTo, operator, true)
+}
+
+// Restore is Make for a stored policy. rabbitMQ is the stored result of RabbitMQSemantics.
+func Restore(name, pattern string, definition table.Table, priority int64, applyTo string, operator, rabbitMQ bool) (*Policy, error) {
+	return build(name, table.StringValue(pattern), table.TableValue(definition), table.IntValue(priority), table.StringValue(applyTo), operator, rabbitMQ)
+}
+
+// RabbitMQSemantics reports whether FromRabbitMQ created p and New would treat it differently.
+func (p *Policy) RabbitMQSemantics() bool { return p.rabbitMQ }
+
+// LimitsClassicQueues reports whether p is a delivery-limit policy that FireMQ's extension would
+// apply to classic queues.
+func (p *Policy) LimitsClassicQueues() bool {
+	_, limited := p.Definition.Get("delivery-limit")
+	return limited && p.targets&p.fits&ClassicQueues != 0
+}
+
+func (p *Policy) covers(t Target, extensions bool) bool {
+	if (p.rabbitMQ || !extensions) && p.LimitsClassicQueues() {
+		t &^= ClassicQueues
+	}
+	return p.targets&p.fits&t != 0
+}
+
+// Select is Match with FireMQ's extensions on or off. If the pattern of a policy that might win
+// times out, it returns an error instead of a policy of lower priority.
+func Select(policies []*Policy, t Target, name string, extensions bool) (best *Policy, err error) {
+	for _, p := range policies {
+		outranked := best != nil && (p.Priority < best.Priority || p.Priority == best.Priority && p.Name >= best.Name)
+		if outranked || !p.covers(t, extensions) {
+			continue
+		}
+		if found, timeout := p.pattern.Match(name); found || timeout != nil {
+			best, err = p, timeout
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("policy '%s': %w", best.Name, err)
+	}
+	return best, nil
+}
+
+// WithoutExtensions returns a copy of p that has RabbitMQ's meaning on any broker.
+func (p *Policy) WithoutExtensions() *Policy {
+	c := *p
+	c.rabbitMQ = c.rabbitMQ || c.LimitsClassicQueues()
+	return &c
+}

@@ -1,0 +1,31 @@
+package mgmt
+
+// featureFlags are the names and descriptions of RabbitMQ's flags whose behaviour FireMQ has.
+// Frameworks rely on this list, so an unsupported feature such as stream_queue must stay out of it.
+var featureFlags = map[string]string{
+	"detailed_queues_endpoint":  "GET /api/queues/detailed",
+	"drop_unroutable_metric":    "Count dropped unroutable messages",
+	"empty_basic_get_metric":    "Count basic.get requests on empty queues",
+	"implicit_default_bindings": "Implicit bindings of the default exchange",
+	"quorum_queue":              "Queues of type quorum",
+	"user_limits":               "Connection and channel limits per user",
+	"virtual_host_metadata":     "Descriptions and tags of virtual hosts",
+}
+
+func listFlags(r *request) error {
+	var items []map[string]any
+	for _, name := range sortedKeys(featureFlags) {
+		items = append(items, map[string]any{
+			"name": name, "desc": featureFlags[name], "doc_url": "", "state": "enabled", "stability": "required",
+			"require_level": "hard", "experiment_level": "supported", "callbacks": []any{}, "provided_by": "rabbit",
+		})
+	}
+	return r.ok(items)
+}
+
+func enableFlag(r *request) error {
+	if featureFlags[r.vars["flag"]] == "" {
+		return badRequest("unsupported")
+	}
+	return r.done(false)
+}
