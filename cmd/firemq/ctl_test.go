@@ -206,7 +206,7 @@ func TestCtlTags(t *testing.T) {
 	if got := ctl("", "set-tags", "app", "adminstrator"); got.status != exitOK || !strings.Contains(got.err, "grants no access") {
 		t.Errorf("%+v", got)
 	}
-	if got := ctl("", "overview", "--user", "app", "--pass", "secret"); got.status != exitFailure || !strings.Contains(got.err, "the user has no tag that opens the API") {
+	if got := ctl("", "overview", "--user", "app", "--pass", "secret"); got.status != exitFailure || !strings.Contains(got.err, "the user needs the tag management") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -340,13 +340,13 @@ func TestUnreached(t *testing.T) {
 	t.Cleanup(secure.Close)
 	api := s.HTTPAddr().String()
 	for url, want := range map[string]string{
-		"http://127.0.0.1:1":                        "connection refused; is a broker running there",
+		"http://127.0.0.1:1":                        "connection refused; check that the broker is running",
 		"http://u:hidden@127.0.0.1:1":               "http://u:xxxxx@127.0.0.1:1 cannot be reached",
-		"https://" + api:                            "write http:// instead of https://",
+		"https://" + api:                            "use http:// instead of https://",
 		secure.URL:                                  "SSL_CERT_FILE",
-		"http://" + s.AMQPAddr().String():           "that is no port of the HTTP API",
+		"http://" + s.AMQPAddr().String():           "this is not the management port",
 		"http://guest:hidden@" + api:                "wrong user or password",
-		"127.0.0.1:15672":                           "is no URL: write http://HOST:15672",
+		"127.0.0.1:15672":                           "invalid --url 127.0.0.1:15672: use http://HOST:15672",
 		"http://" + secure.Listener.Addr().String(): "Bad Request",
 	} {
 		got := runWith(t.Context(), nil, "", "ctl", "overview", "--url", url)

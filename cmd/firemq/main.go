@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
 	"github.com/firemq/firemq/internal/misspelt"
-	"github.com/firemq/firemq/internal/rabbitmqctl"
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/internal/rabbitmqctl"
+	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 )

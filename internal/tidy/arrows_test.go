@@ -18,7 +18,7 @@ var arrows = map[string][]string{
 	"internal/ports":    {},
 
 	// RabbitMQ's command lines.
-	"internal/rabbitmqctl": {"internal/jsonobject", "broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
+	"cmd/firemq/internal/rabbitmqctl": {"internal/jsonobject", "broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
 
 	"internal/adminsock":         {},
 	"internal/plugins":           {},
@@ -87,7 +87,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/compare": {"bench", "bench/plot", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
+	"cmd/firemq":    {"internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
 
 	// What checks clients.
 	"conformance":            {"frames/fmq1", "internal/websocket"},
@@ -112,25 +112,25 @@ var arrows = map[string][]string{
 
 // testArrows says what the tests of a package may import beside its arrows, itself and internal/leak.
 var testArrows = map[string][]string{
-	"":                     {"pool", "sdk/go"},   // its leak check, and the other end of its benchmark
-	"broker":               {"internal/datadir"}, // the simulation runs on a whole data directory
-	"broker/definitions":   {"broker/message", "journal"},
-	"frames/amqp":          {"frames/amqp/text"},
-	"internal/rabbitmqctl": {"server"},  // a whole broker
-	"loop":                 {"session"}, // that a connection is the outbox that sessions need
-	"session/amqp":         {"broker/auth", "frames/amqp/text", "internal/vfs", "journal"},
-	"session/fmq1":         {"broker/auth", "internal/vfs", "journal"},
-	"sdk/go":               {""}, // a whole broker
-	"server":               {"broker/definitions", "internal/rawamqp", "internal/transport", "pool", "sdk/go"},
-	"test/compat":          {"test/internal/brokertest"},
-	"test/conformance":     {"test/internal/brokertest"},
-	"test/crash":           {"sdk/go", "test/internal/brokertest"},
-	"test/oracle":          {"broker", "broker/auth", "broker/policy", "frames/amqp", "frames/amqp/text", "frames/table", "internal/ports", "internal/procgroup", "internal/rabbitmqctl", "internal/rawamqp", "server", "test/internal/brokertest"},
-	"test/pressure":        {"bench/plot", "frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go", "test/internal/brokertest"},
-	"test/scale":           {"test/internal/brokertest"},
-	"test/ui":              {"test/internal/brokertest"},
-	"mgmt":                 {"frames/amqp", "internal/vfs", "server"}, // properties of messages, a broken disk, a whole broker
-	"tracing":              {"sdk/go", "server"},
+	"":                                {"pool", "sdk/go"},   // its leak check, and the other end of its benchmark
+	"broker":                          {"internal/datadir"}, // the simulation runs on a whole data directory
+	"broker/definitions":              {"broker/message", "journal"},
+	"frames/amqp":                     {"frames/amqp/text"},
+	"cmd/firemq/internal/rabbitmqctl": {"server"},  // a whole broker
+	"loop":                            {"session"}, // that a connection is the outbox that sessions need
+	"session/amqp":                    {"broker/auth", "frames/amqp/text", "internal/vfs", "journal"},
+	"session/fmq1":                    {"broker/auth", "internal/vfs", "journal"},
+	"sdk/go":                          {""}, // a whole broker
+	"server":                          {"broker/definitions", "internal/rawamqp", "internal/transport", "pool", "sdk/go"},
+	"test/compat":                     {"test/internal/brokertest"},
+	"test/conformance":                {"test/internal/brokertest"},
+	"test/crash":                      {"sdk/go", "test/internal/brokertest"},
+	"test/oracle":                     {"broker", "broker/auth", "broker/policy", "frames/amqp", "frames/amqp/text", "frames/table", "internal/ports", "internal/procgroup", "internal/rawamqp", "server", "test/internal/brokertest"},
+	"test/pressure":                   {"bench/plot", "frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go", "test/internal/brokertest"},
+	"test/scale":                      {"test/internal/brokertest"},
+	"test/ui":                         {"test/internal/brokertest"},
+	"mgmt":                            {"frames/amqp", "internal/vfs", "server"}, // properties of messages, a broken disk, a whole broker
+	"tracing":                         {"sdk/go", "server"},
 
 	"test/compat/go":            {"test/internal/brokertest"},
 	"test/compat/rabbitmqadmin": {"test/internal/brokertest"},

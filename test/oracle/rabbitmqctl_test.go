@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/internal/rabbitmqctl"
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 // printed is what a command line left behind.
@@ -43,12 +43,9 @@ func (r *rabbit) ctl(ctx context.Context, args []string) (printed, error) {
 // ctl runs ours.
 func (f *fire) ctl(t *testing.T, args []string) printed {
 	t.Helper()
-	var out, errs bytes.Buffer
-	env := func(name string) (string, bool) {
-		return "http://" + f.s.HTTPAddr().String(), name == "FIREMQ_HTTP_URL"
-	}
-	status := rabbitmqctl.Run(t.Context(), rabbitmqctl.Terminal{In: strings.NewReader(""), Out: &out, Err: &errs, Env: env}, rabbitmqctl.Ctl, args)
-	return printed{status, out.String(), errs.String()}
+	env := []string{"FIREMQ_HTTP_URL=http://" + f.s.HTTPAddr().String()}
+	r := brokertest.Run(t, "", env, append([]string{"rabbitmqctl"}, args...)...)
+	return printed{r.Code, r.Stdout, r.Stderr}
 }
 
 var (
