@@ -139,7 +139,7 @@ func TestNATSSaysWhatIsWrong(t *testing.T) {
 		"TLS":             {"nats", map[string]string{"": "INFO {\"tls_required\":true}\r\n"}, "requires TLS"},
 		"large bodies":    {"nats", map[string]string{"": "INFO {\"max_payload\":10}\r\n"}, "max_payload of 10"},
 		"password":        {"nats", map[string]string{"": info, "PING": "-ERR 'Authorization Violation'\r\n"}, "Authorization Violation"},
-		"no JetStream":    {"jetstream", map[string]string{"": info, "PING": "PONG\r\n", "PUB $JS": "HMSG INBOX 0 30 30\r\nNATS/1.0 503 No Responders\r\n\r\n\r\n"}, "is it on?"},
+		"no JetStream":    {"jetstream", map[string]string{"": info, "PING": "PONG\r\n", "PUB $JS": "HMSG INBOX 0 30 30\r\nNATS/1.0 503 No Responders\r\n\r\n\r\n"}, "check that it is enabled"},
 		"stream refused":  {"jetstream", map[string]string{"": info, "PING": "PONG\r\n", "PUB $JS": fmt.Sprintf("MSG INBOX 0 %d\r\n%s\r\n", len(refusal), refusal)}, "insufficient resources"},
 		"publish refused": {"jetstream", map[string]string{"": info, "PING": "PONG\r\n", "PUB $JS.API.STREAM": created, "PUB $JS.API.CONSUMER.CREATE": created, "PUB firemq": fmt.Sprintf("MSG INBOX 0 %d\r\n%s\r\n", len(refusal), refusal)}, "insufficient resources"},
 		"early message":   {"nats", map[string]string{"": info, "PING": "PONG\r\n", "SUB firemq": "MSG q 1 2\r\nhi\r\n"}, "sent an unexpected"},
