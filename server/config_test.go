@@ -41,6 +41,8 @@ var samples = map[string]struct {
 	"tls-key":            {good: []sample{{"/etc/tls/key.pem", ""}, {"b.pem", ""}}},
 	"data":               {good: []sample{{"/var/lib/firemq", ""}, {`a "b" \c`, ""}}, bad: []sample{{"", "empty"}}},
 	"fsync":              boolSamples,
+	"extensions":         boolSamples,
+	"product":            {good: []sample{{"RabbitMQ", ""}, {"b", ""}}, bad: []sample{{"", "empty"}}},
 	"login-throttle":     boolSamples,
 	"ephemeral":          boolSamples,
 	"import":             {good: []sample{{"/etc/firemq/definitions.json", ""}, {"b.json", ""}}},

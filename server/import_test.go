@@ -100,12 +100,12 @@ func TestImportWithoutUsers(t *testing.T) {
 func TestImportRefused(t *testing.T) {
 	data := t.TempDir()
 	faulty := strings.Replace(exported, `"queues": [`, `"queues": [
-		{"name": "log", "vhost": "sales", "arguments": {"x-queue-type": "stream"}}, {"name": "lost", "vhost": "nowhere"},`, 1)
+		{"name": "log", "vhost": "sales", "arguments": {"x-max-length": -1}}, {"name": "lost", "vhost": "nowhere"},`, 1)
 	_, err := server.Start(t.Context(), importing(t, data, faulty))
 	if err == nil {
 		t.Fatal("it starts")
 	}
-	for _, want := range []string{"import.json was not imported", "'log'", "stream", "vhost 'nowhere' does not exist", "start without --import"} {
+	for _, want := range []string{"import.json was not imported", "'log'", "x-max-length", "vhost 'nowhere' does not exist", "start without --import"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("no %q in %q", want, err)
 		}

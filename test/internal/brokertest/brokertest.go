@@ -296,9 +296,10 @@ type Result struct {
 // environment and stdin as its input.
 func Run(t testing.TB, stdin string, env []string, args ...string) Result {
 	t.Helper()
+	binary := Binary(t) // the first call builds it, which must not count against the timeout
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, Binary(t), args...)
+	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Dir, cmd.Env = os.TempDir(), append(environ(), env...)
 	cmd.Stdin = strings.NewReader(stdin)
 	cmd.SysProcAttr = DieWithParent(syscall.SIGKILL)

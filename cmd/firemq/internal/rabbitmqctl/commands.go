@@ -865,13 +865,6 @@ func importDefinitions(c *call) error {
 	if err != nil {
 		return failed(exitUnavailable, "%s", err)
 	}
-	if _, err := api.Document(p); err != nil {
-		name := "standard input"
-		if len(c.args) > 0 && c.args[0] != "-" {
-			name = c.args[0]
-		}
-		fmt.Fprintf(c.t.Err, "%s: %v\n", name, err) // the broker's refusal sets the exit status
-	}
 	if err := c.do("POST", api.Path("definitions"), p); err != nil {
 		return err
 	}

@@ -164,7 +164,7 @@ func TestCommands(t *testing.T) {
 		}
 	}
 	got := run("rabbitmqctl", `{"policies": [{"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}]}`, "import_definitions", "-")
-	if want := "warning: policy 'ha' in vhost '/' was skipped (ha-mode): there are no mirrored queues\n"; got.status != 0 || got.err != want {
+	if want := "warning: policy 'ha' in vhost '/' has unsupported keys (ha-mode): queues will not be mirrored; it still overrides policies of lower priority\n"; got.status != 0 || got.err != want {
 		t.Errorf("an import: %d %q, want %q", got.status, got.err, want)
 	}
 	if got := run("rabbitmqctl", "{\n\"queues\": [,]}", "import_definitions", "-"); !strings.HasPrefix(got.err, "warning: line 2, column 12: invalid character ','") {
