@@ -107,23 +107,31 @@ func (b *Broker) lookForLate(now int64) {
 // looks, and the rule for connections that are slowed all the time.
 const longHold = 1000
 
+// ackClock suspends a connection's acknowledgement timeouts while its frames are deferred. Times
+// are Unix ms. The reader writes all fields.
+type ackClock struct {
+	holding int64        // when the deferral began, or 0
+	before  int64        // timely before that
+	timely  atomic.Int64 // no timeout starts earlier
+}
+
 // Holds says that the session holds frames, or no more: acknowledgements may be among them, or behind them in the
 // socket. Meanwhile no delivery of the connection is late. If that took long their times begin anew, so that what
 // the client has sent by then is read before. By the connection's reader.
 func (c *Conn) Holds(on bool) {
-	if on == (c.holding != 0) {
+	if on == (c.ackClock.holding != 0) {
 		return
 	}
 	now := c.b.opt.Now()
 	if on {
-		c.holding, c.before = now, c.timely.Swap(math.MaxInt64)
+		c.ackClock.holding, c.ackClock.before = now, c.ackClock.timely.Swap(math.MaxInt64)
 		return
 	}
-	if now-c.holding >= longHold {
-		c.before = now
+	if now-c.ackClock.holding >= longHold {
+		c.ackClock.before = now
 	}
-	c.holding = 0
-	c.timely.Store(c.before)
+	c.ackClock.holding = 0
+	c.ackClock.timely.Store(c.ackClock.before)
 }
 
 // Late is a delivery that has waited for its acknowledgement for too long.
@@ -138,7 +146,7 @@ type Late struct {
 // late finds the first delivery whose time is over; without one it notes from when there may be one. Deliveries are in the order of their times: where all have the same timeout
 // the oldest alone is looked at, else those older than the shortest. Any goroutine, no lock held.
 func (ch *Channel) late(now int64) (l Late, found bool) {
-	timely := ch.conn.timely.Load()
+	timely := ch.conn.ackClock.timely.Load()
 	if timely > now {
 		return l, false
 	}

@@ -37,6 +37,7 @@ func (b *Broker) Administer(vhost string) (*Conn, *Error) {
 		consumers: make(map[*Consumer]struct{}),
 	}
 	c.turn.b = b
+	c.account.Open(b.budget, (*flowClient)(c), false)
 	b.connMu.Lock()
 	defer b.connMu.Unlock()
 	if b.closed {

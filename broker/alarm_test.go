@@ -31,11 +31,11 @@ func TestAlarmsAndPublishesAgree(t *testing.T) {
 		b.SetAlarm(false, false)
 	})
 	for range 2000 {
-		c.heed(true)
+		c.Publishing()
 	}
 	wg.Wait()
-	if p.paused != 0 || c.blocked != 0 {
-		t.Fatalf("paused for %b, blocked for %b after the alarms", p.paused, c.blocked)
+	if p.paused != 0 {
+		t.Fatalf("paused for %b after the alarms", p.paused)
 	}
 	b.SetAlarm(false, true)
 	if p.paused != 0 {
@@ -43,12 +43,12 @@ func TestAlarmsAndPublishesAgree(t *testing.T) {
 	}
 	c.publish("", "nowhere", "x")
 	c.end()
-	if p.paused != PauseDisk || c.blocked != PauseDisk {
+	if p.paused != PauseDisk {
 		t.Fatalf("paused for %b", p.paused)
 	}
 	b.SetAlarm(true, false)
-	if p.paused != PauseMemory || idle.blocked != 0 {
-		t.Fatalf("paused for %b, the idle one blocked for %b", p.paused, idle.blocked)
+	if p.paused != PauseMemory || idle.peer.paused != 0 {
+		t.Fatalf("paused for %b, the idle one blocked for %b", p.paused, idle.peer.paused)
 	}
 	// A protocol that tells its clients at once does so for one that comes during an alarm, too.
 	q := &alarmPeer{}

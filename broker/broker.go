@@ -7,7 +7,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	mathrand "math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 	"github.com/firemq/firemq/route"
@@ -112,25 +115,13 @@ type Broker struct {
 	done     *completer
 	timers   *timers
 	upkeep   *upkeep
-	// resident is about how many bytes of messages that the journal has are in memory (see
-	// Queue.page). Any goroutine.
-	resident atomic.Int64
 
-	// unfinished is how many bytes connections hold of what is not complete, see Conn.Hold. Any goroutine.
-	unfinished, unfinishedLimit atomic.Int64
-
-	// allowance is how many bytes may still be published before memory is looked at again, see Allow. Any
-	// goroutine.
-	allowance atomic.Int64
-	tight     tightness
-
-	room room
-	pace pace
+	budget      *flow.Budget
+	pager       pager
+	pace        pace
+	withholding atomic.Bool // see flow.AlarmGrant.Withhold
 
 	timeouts timeouts
-
-	// alarm is the Reason for which publishers are paused, 0 for none. Any goroutine.
-	alarm atomic.Uint32
 
 	topo topology
 
@@ -139,11 +130,7 @@ type Broker struct {
 
 	commits backgroundCommits
 
-	connMu sync.Mutex
-	conns  map[*Conn]struct{} // guarded by connMu
-	usage  map[string]*usage  // by user; guarded by connMu
-	closed bool               // guarded by connMu
-	empty  chan struct{}      // closed when the last connection of a closed broker ends
+	connRegistry
 
 	// tracedDeliveries is how many channels keep for their settlement. Any goroutine.
 	tracedDeliveries atomic.Int64
@@ -152,24 +139,21 @@ type Broker struct {
 	counters Counters
 	census   census
 	logins   sync.Map // protocol -> *LoginAttempts
+}
 
-	// Beside alarm. Any goroutine.
-	alarms    atomic.Uint64 // how often there was none before
-	late      atomic.Int64  // see AllowLate, as the next three
-	owing     atomic.Int64
-	owingEach atomic.Int64
-	// withholding is whether deliveries are held back from channels that have many to settle, see withhold.
-	withholding atomic.Bool
-	withheldMu  sync.Mutex
-	withheld    map[*Channel]struct{} // those whose consumers wait for its end (Channel.withheld); nil: none; guarded by withheldMu, a leaf
-	// owingOf is the alarm that owing is about; owned by AllowLate's caller, like spare.
-	owingOf uint64
-	// spare is how many bytes are left of what may be published in an alarm whatever memory is in use, and how many of them owing
-	// was made of.
-	spare struct {
-		alarm      uint64
-		left, lent int64
-	}
+// connRegistry tracks the open connections, including internal ones.
+type connRegistry struct {
+	connMu sync.Mutex
+	conns  map[*Conn]struct{} // guarded by connMu
+	usage  map[string]*usage  // by user; guarded by connMu
+	closed bool               // guarded by connMu
+	empty  chan struct{}      // closed when the last connection of a closed broker ends
+}
+
+func (r *connRegistry) allConns() []*Conn {
+	r.connMu.Lock()
+	defer r.connMu.Unlock()
+	return slices.Collect(maps.Keys(r.conns))
 }
 
 // VHost is one namespace of exchanges and queues.
@@ -281,9 +265,7 @@ func prepare(o Options) *Broker {
 		opt: o, log: o.Log,
 		routes: route.New[*Queue](),
 		users:  auth.NewStore(),
-		conns:  make(map[*Conn]struct{}),
-		usage:  make(map[string]*usage),
-		empty:  make(chan struct{}),
+		budget: flow.NewBudget(o.Now, o.OnGrowth),
 		census: census{channels: make(map[*Channel]struct{}), past: make(map[string]*MessageStats)},
 	}
 	b.topo = topology{b: b, nextID: 1, vhosts: map[string]*VHost{}, byID: map[uint64]*Queue{}, globals: map[string]json.RawMessage{}}
@@ -296,11 +278,10 @@ func prepare(o Options) *Broker {
 	}
 	b.SetConsumerTimeout(o.ConsumerTimeout)
 	b.users.SetLoopbackUsers(o.LoopbackUsers...)
-	b.allowance.Store(Unlimited)
-	b.tight.window.Store(2) // no connection has published yet
-	b.room.left.Store(Unlimited)
-	b.room.declared.Store(Unlimited)
-	b.pace.start = time.Now()
+	b.connRegistry = connRegistry{conns: map[*Conn]struct{}{}, usage: map[string]*usage{}, empty: make(chan struct{})}
+	b.pace.logins, b.pace.handshakes = flow.NewThrottle(loginBurst), flow.NewThrottle(loginBurst)
+	b.pager.b, b.pager.wake = b, make(chan struct{}, 1)
+	b.pager.softLimit.Store(flow.MaxSoftLimit)
 	b.done = newCompleter(b)
 	b.store = store.New(journal.Options{
 		FS: o.FS, Dir: o.JournalDir, NoSync: o.NoSync, SegmentBytes: o.tuning.segmentBytes, After: o.Start.Position, Log: o.Log,
@@ -345,10 +326,7 @@ func (b *Broker) Close() error {
 func (b *Broker) Stop(ctx context.Context, e *Error) {
 	b.connMu.Lock()
 	b.closed = true
-	conns := make([]*Conn, 0, len(b.conns))
-	for c := range b.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(b.conns))
 	empty := b.empty
 	if len(conns) == 0 {
 		b.connMu.Unlock()

@@ -35,7 +35,7 @@ type Channel struct {
 	prefetch uint32       // of consumers started from now on
 	tx       *transaction // nil: not transactional
 	fresh    MessageStats // published since stats was brought up to date
-	grown    int64        // bytes published since the allowance was asked
+	grown    int64        // bytes published since the last pushBack
 	exchange exchangeTally
 
 	// Guarded by the Peer's lock.
@@ -60,7 +60,6 @@ type Channel struct {
 	limit    atomic.Int64 // prefetch of the channel as a whole, 0: none
 	inflight atomic.Int64 // deliveries to consumers that count towards it
 	denials  atomic.Int32 // how many are in denied
-	withheld atomic.Bool  // the channel is in Broker.withheld
 
 	kept atomic.Int64 // answers that wait: added by the reader, taken away under the Peer's lock
 
@@ -81,11 +80,11 @@ const (
 // NotAllowed (the user's limit), ResourceError (memory).
 func (c *Conn) Open(number uint16, s Sink) (*Channel, *Error) {
 	c.costly()
-	if e := c.claim(channelMemory, true); e != nil {
+	if e := c.reserve(channelMemory, true); e != nil {
 		return nil, e
 	}
 	if e := c.countChannel(); e != nil {
-		c.unclaim(channelMemory, true)
+		c.account.ReleaseObject(channelMemory, true)
 		return nil, e
 	}
 	ch := &Channel{conn: c, peer: c.peer, sink: s, number: number, first: len(c.channels) == 0, routes: c.b.routes.NewCache(c.vhost.name)}
@@ -150,7 +149,6 @@ func (ch *Channel) Close() {
 		ch.conn.active = slices.Delete(ch.conn.active, i, i+1)
 		ch.active = false
 	}
-	ch.unwithhold()
 	b := ch.conn.b
 	b.census.close(ch)
 	if !ch.conn.info.Internal {
@@ -256,7 +254,7 @@ func (c *Consumer) Room() (n uint64, shared any) {
 
 // maxUnacked is how many deliveries of a channel may wait for their settlement, whatever its prefetch
 // says. Its consumers wait then, and a get is refused. Consumers get no more than withholdUnacked while memory is all but used
-// up beyond its limit, see Broker.withhold: what is ready takes a few bytes, a delivery that is not settled about a hundred.
+// up beyond its limit, see flow.AlarmGrant: what is ready takes a few bytes, a delivery that is not settled about a hundred.
 const (
 	maxUnacked      = 1 << 21
 	withholdUnacked = 1 << 16
@@ -287,7 +285,6 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		return
 	}
 	redelivered := uint64(0)
-	spills := t.b.spills()
 	unsent, tapped := false, ch.conn.vhost.traced.Load() && !q.replies
 	traced := t.b.opt.Tracer != nil
 	d := &ch.out
@@ -304,7 +301,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 			t.tapOut(ch, q, e.Msg, e.Redelivered)
 		}
 		if traced && !d.Unsent {
-			ch.delivered(t, q, d, e.Seq, e.Journaled, !c.NoAck)
+			ch.delivered(t, q, d, e.Seq, e.Journaled && !e.Transient, !c.NoAck)
 		}
 		if q.replies && !c.Credited {
 			ch.nextTag-- // like RabbitMQ: over AMQP a reply takes no tag, it shows the next one
@@ -317,11 +314,8 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 			holder, unsent = nil, true
 			q.sm.Keep(e)
 		}
-		if spills && e.Journaled {
-			e.Pos = e.Position()
-		}
 		if e.Pos != 0 {
-			// It was read back for this delivery, or memory is short: it is read again should it be requeued.
+			// It was read back for this delivery: it is read again should it be requeued.
 			t.release(e)
 		}
 		ch.unacked.push(ch.nextTag, q, holder, e, t.now)
@@ -405,7 +399,7 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 	strays := false
 	send(d, q.sm.Len())
 	if c.b.opt.Tracer != nil && !d.Unsent {
-		ch.delivered(t, q, d, entry.Seq, entry.Journaled, !noAck)
+		ch.delivered(t, q, d, entry.Seq, entry.Journaled && !entry.Transient, !noAck)
 	}
 	d.Msg = nil
 	if !d.Unsent && c.vhost.traced.Load() {
@@ -413,16 +407,11 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 	}
 	noAck = noAck && !d.Unsent
 	if !noAck {
-		if entry.Journaled && c.b.spills() {
-			if pos := entry.Position(); pos < c.b.store.Committed() {
-				entry.Pos = pos
-			}
-		}
 		if entry.Pos != 0 { // as in send
 			t.release(&entry)
 		}
 		ch.unacked.push(ch.nextTag, q, nil, &entry, t.now)
-		strays = q.durable || entry.Journaled
+		strays = q.id != 0
 	}
 	ch.stats.got(noAck, entry.Redelivered)
 	if ch.peer.Unlock() {

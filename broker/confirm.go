@@ -175,8 +175,6 @@ type completer struct {
 	mu       sync.Mutex        // a leaf
 	queues   []*Queue          // guarded by mu; a queue is in it once (Queue.waiting)
 	channels []*Channel        // guarded by mu; likewise (Channel.awaiting)
-	paused   []*Conn           // guarded by mu; a connection is in it once (Conn.awaitsRoom)
-	late     []*Conn           // guarded by mu; likewise (Conn.awaitsDisk)
 	settling []settled         // guarded by mu
 	passing  bool              // a pass goes on; guarded by mu
 	idlers   []chan<- struct{} // wait until no channel waits; guarded by mu
@@ -248,43 +246,6 @@ func (c *completer) recheck(seen store.Position) {
 	}
 }
 
-// awaitRoom resumes conn when less waits for the disk, and more may be published.
-func (c *completer) awaitRoom(conn *Conn) {
-	if conn.awaitsRoom.Swap(true) {
-		return
-	}
-	c.mu.Lock()
-	c.paused = append(c.paused, conn)
-	c.mu.Unlock()
-	if c.b.hasRoom() {
-		c.signal()
-	}
-}
-
-// awaitDisk reports whether more than lateHigh bytes wait for the disk; conn is asked to look again when less do.
-func (c *completer) awaitDisk(conn *Conn) bool {
-	if c.b.diskIsFree() {
-		return false
-	}
-	if !conn.awaitsDisk.Swap(true) {
-		c.mu.Lock()
-		c.late = append(c.late, conn)
-		c.mu.Unlock()
-	}
-	if c.b.diskIsFree() {
-		c.signal()
-	}
-	return true
-}
-
-// diskIsFree says whether what is published during an alarm may go to the disk.
-func (b *Broker) diskIsFree() bool { return b.store.Pending() <= lateHigh && !b.store.Full() }
-
-// hasRoom says whether publishers that wait may go on.
-func (b *Broker) hasRoom() bool {
-	return b.allowance.Load() > 0 && (b.store.Pending() < store.HighWater/2 && !b.store.Full())
-}
-
 func (c *completer) run() {
 	defer close(c.over)
 	for {
@@ -308,16 +269,6 @@ func (c *completer) pass() {
 	c.passing = true
 	queues, channels := c.queues, c.channels
 	c.queues, c.channels = c.oldQueues[:0], c.oldChannels[:0]
-	paused := c.paused
-	if len(paused) > 0 && c.b.hasRoom() {
-		c.paused = nil
-	} else {
-		paused = nil
-	}
-	var late []*Conn
-	if len(c.late) > 0 && c.b.diskIsFree() {
-		late, c.late = c.late, nil
-	}
 	c.mu.Unlock()
 
 	committed := c.b.store.Committed()
@@ -370,14 +321,7 @@ func (c *completer) pass() {
 		}
 		channels[i] = nil
 	}
-	for _, conn := range paused {
-		conn.awaitsRoom.Store(false)
-		conn.peer.Resume(PauseJournal | PauseGrowth)
-	}
-	for _, conn := range late {
-		conn.awaitsDisk.Store(false)
-		conn.peer.Answered()
-	}
+	c.b.openGate()
 	c.oldQueues, c.oldChannels = queues, channels
 	t.end()
 	c.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/route"
 )
 
@@ -28,7 +29,7 @@ const LoginPause = time.Second
 // machine. Any goroutine. The error's text is what a client may see; its cause is for the session to log.
 // Errors: LoginRefused, LoginLimited.
 func (b *Broker) Login(name, password string, info *ConnInfo) (*User, *Error) {
-	b.arrive(&b.pace.logins, due(loginCost, 1))
+	b.throttle(b.pace.logins, loginCost)
 	u, e := b.Authenticate(name, password, info.Remote)
 	if e == nil {
 		if err := b.users.LoopbackOnly(name, info.Remote); err != nil {
@@ -86,59 +87,25 @@ type Conn struct {
 	changed store.Position
 	purged  *purges // likewise, for a purge
 
-	work       int  // charged in this turn; see turnBudget
-	yielded    bool // the previous turn spent its budget
-	committing bool // a commit runs in the background; counted in kept
+	kept     atomic.Int64 // answers that wait on its channels, and one more while it Rests
+	paced    paced
+	account  flow.Account
+	ackClock ackClock
 
-	kept  atomic.Int64 // answers that wait on its channels, and one more while it Rests
-	paced paced
-	held  int64 // its part of Broker.unfinished
-	// indulged are the bytes that it claimed without there being room.
-	indulged int64
-	share    int64 // bytes published while the journal was behind
-
-	since int64  // Unix ms of the login; immutable
-	born  uint64 // the alarm that held at the login, by Broker.alarms, 0 for none; immutable
-	all   bool   // every permission (see Administer); immutable
-
-	// alarmMu orders what the peer is told of alarms. Nothing else takes it, so that holding it while
-	// the peer stages and flushes a frame holds up nobody.
-	alarmMu sync.Mutex
-	blocked Reason // guarded by alarmMu
-
-	brought atomic.Uint32 // the last window in which it published, see tightness
-	careful atomic.Bool   // it is read with care; changed under alarmMu
-
-	starved atomic.Bool // in room.waiting; any goroutine
+	since int64 // Unix ms of the login; immutable
+	all   bool  // every permission (see Administer); immutable
 
 	mu        sync.Mutex
 	exclusive map[*Queue]struct{}    // exclusive queues; guarded by mu
 	consumers map[*Consumer]struct{} // of all channels; guarded by mu
 	consumed  uint64                 // consumers so far; guarded by mu
-
-	// Owned by the connection's reader.
-	lateOf   uint64 // the alarm that the next three are about, by Broker.alarms
-	lateSum  int64  // bytes published during it
-	lateOwed int64  // bytes published beyond what all might since it last settled something
-	lateRest int    // bytes of MayFinish
-
-	owing bool // it had deliveries to settle in this turn
-
-	awaitsRoom atomic.Bool // the completer has it in its list
-	awaitsDisk atomic.Bool // likewise
-
-	// Owned by the connection's reader.
-	holding int64 // Unix ms since when its session holds frames, 0: it does not
-	before  int64 // timely before that
-
-	timely atomic.Int64 // Unix ms before which no delivery's time begins: see Holds; any goroutine
 }
 
 // Connect opens info.VHost for a user that logged in. Errors: NotAllowed with RabbitMQ's texts.
 func (b *Broker) Connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	c, e := b.connect(u, p, info)
 	if e == nil && info.AlarmsAtOnce {
-		c.heed(false)
+		c.account.SyncAlarm(false)
 	}
 	return c, e
 }
@@ -160,16 +127,15 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 		consumers: make(map[*Consumer]struct{}),
 	}
 	c.turn.b = b
-	if b.alarm.Load() != 0 {
-		c.born = b.alarms.Load()
-	}
-	if e := b.HoldGuest(&c.held, PropertiesMemory(info.Properties)); e != nil {
-		return nil, e
+	c.account.Open(b.budget, (*flowClient)(c), info.AlarmsAtOnce)
+	b.budget.Charge(PropertiesMemory(info.Properties))
+	if err := c.account.Hold(PropertiesMemory(info.Properties), 0); err != nil {
+		return nil, resourceError(err)
 	}
 	ok := false
 	defer func() {
 		if !ok {
-			b.unfinished.Add(-c.held)
+			c.account.Close()
 		}
 	}()
 	b.connMu.Lock()
@@ -231,7 +197,7 @@ func (c *Conn) EndTurn() (*Channel, *Error) {
 		c.turn.end()
 	}
 	c.renewBudget()
-	c.owing = false
+	c.turn.hadUnacked = false
 	return nil, nil
 }
 
@@ -242,11 +208,9 @@ func (c *Conn) Quiesce() {
 	if c.quiet {
 		return
 	}
-	c.b.unfinished.Add(-c.held)
-	c.held, c.quiet = 0, true
-	if c.paced.timer != nil {
-		c.paced.timer.Stop()
-	}
+	c.quiet = true
+	defer c.account.Close()
+	c.stopThrottle()
 	t := c.begin()
 	c.mu.Lock()
 	for k := range c.consumers {

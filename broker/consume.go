@@ -47,7 +47,7 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 		return nil, refuse(PreconditionFailed, "%s", bad.Text)
 	}
 	size := consumerMemory + int64(a.Args.Memory())
-	if e := conn.claim(size, true); e != nil {
+	if e := conn.reserve(size, true); e != nil {
 		return nil, e
 	}
 	c := ch.newConsumer(a, q)
@@ -73,7 +73,7 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 	q.mu.Unlock()
 	if e != nil {
 		c.forget()
-		conn.unclaim(size, true)
+		conn.account.ReleaseObject(size, true)
 		return nil, e
 	}
 	return c, nil
@@ -398,20 +398,6 @@ func (ch *Channel) deny(c *Consumer) bool {
 		ch.denials.Store(ch.denied.n)
 	}
 	ch.peer.Unlock()
-	return ch.crowded()
-}
-
-// crowded reports whether there is no room for another delivery. Consumers that wait are told when there is: it is said
-// first that they do.
-func (ch *Channel) crowded() bool {
-	if b := ch.conn.b; b.withholding.Load() && !ch.withheld.Swap(true) {
-		b.withheldMu.Lock()
-		if b.withheld == nil {
-			b.withheld = make(map[*Channel]struct{})
-		}
-		b.withheld[ch] = struct{}{}
-		b.withheldMu.Unlock()
-	}
 	return ch.inflight.Load() >= ch.most()
 }
 
@@ -428,21 +414,10 @@ func (ch *Channel) undeny(c *Consumer) {
 	ch.peer.Unlock()
 }
 
-// unwithhold takes ch, which is closed and has no consumers, off those that wait for the end of an alarm.
-func (ch *Channel) unwithhold() {
-	if !ch.withheld.Load() {
-		return
-	}
-	b := ch.conn.b
-	b.withheldMu.Lock()
-	delete(b.withheld, ch)
-	b.withheldMu.Unlock()
-}
-
 // roomier wakes consumers that wait for room, after settlements, a new limit or the end of an alarm may have made some. No lock is held.
 func (ch *Channel) roomier(t *turn) {
 	for ch.denials.Load() > 0 {
-		if ch.inflight.Load() >= ch.most() && ch.crowded() {
+		if ch.inflight.Load() >= ch.most() {
 			return
 		}
 		ch.peer.Lock()

@@ -37,7 +37,7 @@ func (t *turn) bury() {
 		return
 	}
 	// Earlier ones still wait there, or these would only wait for the disk, and take memory until then.
-	later := t.b.upkeep.burying.Load() || t.b.store.Pending() > store.HighWater
+	later := t.b.upkeep.burying.Load() || t.b.store.Pending() > store.HighWater || t.b.pager.behind(false)
 	if later && slices.ContainsFunc(g.now, deadItem.lettered) {
 		t.b.upkeep.buryLater(g)
 		return
@@ -86,8 +86,6 @@ func (g *burial) pop() (d deadItem) {
 
 // burySome publishes dead letters of g until it reaches limit or buryBytes.
 func (t *turn) burySome(g *burial, limit int) {
-	t.spill = t.b.spills()
-	defer func() { t.spill = false }()
 	// A drop costs about as much as the enqueue that caused it, so a turn can afford all of its own.
 	// Leaving them to upkeep would let a wide fanout into full queues build an unbounded backlog.
 	drops, enqueues := 4*turnBudget, t.enqueues+turnBudget
@@ -98,6 +96,7 @@ func (t *turn) burySome(g *burial, limit int) {
 			limit--
 			err = t.deadLetter(&d, &s.Settings)
 			bytes += int64(d.Entry.Size)
+			t.b.pager.grew(int64(d.Entry.Size) + messageCost)
 		}
 		t.finishDeadLetter(&d, err)
 		g.next = append(g.next, t.dead...)

@@ -78,7 +78,7 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if most := b.opt.tuning.maxExchanges; b.topo.exchanges >= most {
 		return refuse(PreconditionFailed, "cannot declare %s: exchange limit of %d is reached", name, most)
 	}
-	if e := c.claim(exchangeMemory+int64(d.Args.Memory()), false); e != nil {
+	if e := c.reserve(exchangeMemory+int64(d.Args.Memory()), false); e != nil {
 		return e
 	}
 	x := &Exchange{Name: d.Name, Type: d.Type, Durable: d.Durable, AutoDelete: d.AutoDelete, Internal: d.Internal, Args: d.Args}
@@ -199,7 +199,7 @@ func (c *Conn) DeclareQueue(d *QueueDeclare) (QueueStatus, *Error) {
 		}
 	}
 	size := queueMemory + int64(d.Args.Memory())
-	if e := c.claim(size, d.Exclusive); e != nil {
+	if e := c.reserve(size, d.Exclusive); e != nil {
 		return QueueStatus{}, e
 	}
 	q = &Queue{
@@ -214,7 +214,7 @@ func (c *Conn) DeclareQueue(d *QueueDeclare) (QueueStatus, *Error) {
 	other, full := v.queues[name], v.roomForQueue(name)
 	if gone := b.topo.vhosts[v.name] != v; gone || other != nil || full != nil {
 		b.topo.Unlock()
-		c.unclaim(size, d.Exclusive)
+		c.account.ReleaseObject(size, d.Exclusive)
 		switch {
 		case gone:
 			return QueueStatus{}, refuse(NotAllowed, "vhost %s not found", v.name)
@@ -460,7 +460,7 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 	size, own := bindingMemory+int64(r.Args.Memory()), !r.ToExchange && q.exclusive
 	e := CheckTable(r.Args, argumentsOf("a binding from "+exchangeName(r.Source, v.name)))
 	if e == nil {
-		e = c.claim(size, own)
+		e = c.reserve(size, own)
 	}
 	if e != nil && !b.bound(&r) {
 		return e
@@ -468,7 +468,7 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 	bind := &change{Op: opBind, VHost: v.name, Binding: &r}
 	pos, err := b.topo.commit(bind)
 	if !bind.changed && e == nil {
-		c.unclaim(size, own)
+		c.account.ReleaseObject(size, own)
 	}
 	if err != nil {
 		return refuse(PreconditionFailed, "%s", err)
@@ -538,3 +538,26 @@ func IsExchangeType(name string) bool {
 	_, ok := route.ParseKind(name)
 	return ok || name == typeDelayed
 }
+
+// Bounds of one table of arguments that is kept, of a queue, an exchange, a binding or a consumer, felt by who sends it.
+// A value of one byte takes 80 in memory.
+const (
+	maxTable  = 16 << 10 // bytes as AMQP encodes it (0-9-1 4.2.5.5)
+	maxValues = 1024     // those in arrays and nested tables, too
+)
+
+// CheckTable reports a table that is too large to be kept; what names it. Error: PreconditionFailed.
+func CheckTable(t table.Table, what string) *Error {
+	if len(t) == 0 {
+		return nil
+	}
+	if n := t.Size(); n > maxTable {
+		return refuse(PreconditionFailed, "%s take %d bytes, %d at most", what, n, maxTable)
+	}
+	if n := t.Values(); n > maxValues {
+		return refuse(PreconditionFailed, "%s are %d values, %d at most", what, n, maxValues)
+	}
+	return nil
+}
+
+func argumentsOf(name string) string { return "arguments of " + name }

@@ -73,7 +73,7 @@ func (t *turn) copyTaps() {
 // headers of this kind of copy, on both sides of those that all have.
 func (t *turn) trace(ch *Channel, m *message.Message, key string, before, after table.Table) int64 {
 	b, vhost := t.b, ch.conn.vhost.name
-	if b.alarm.Load() != 0 {
+	if b.Alarmed() {
 		b.counters.TraceDropped.Add(1)
 		return 0
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 )
 
-// storeIndex implements store.Index. Only its methods lock several queues at once, always in the
-// order of their ids.
+// storeIndex implements store.Index. Only its methods and the pager lock several queues at once,
+// always in the order of their ids.
 type storeIndex struct{ b *Broker }
 
 // captureTries is how often a checkpoint looks at a queue that has a message in transit.
@@ -42,11 +42,7 @@ func (x storeIndex) Locate(all []*store.Moves, relocate bool, whileLocked func()
 }
 
 func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
-	x.b.topo.RLock()
-	queues := slices.Collect(maps.Values(x.b.topo.byID))
-	x.b.topo.RUnlock()
-	queues = slices.DeleteFunc(queues, func(q *Queue) bool { return !q.durable })
-	slices.SortFunc(queues, func(a, b *Queue) int { return cmp.Compare(a.id, b.id) })
+	queues := slices.DeleteFunc(x.b.queuesByID(), func(q *Queue) bool { return !q.durable })
 	states := make(map[*Queue]*store.QueueState, len(queues))
 	for _, q := range queues {
 		states[q] = newState(q.id)
@@ -78,6 +74,17 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 	}
 	return store.ErrBusy
 }
+
+// queuesByID returns the queues that can have records in the journal, in locking order.
+func (b *Broker) queuesByID() []*Queue {
+	b.topo.RLock()
+	queues := slices.Collect(maps.Values(b.topo.byID))
+	b.topo.RUnlock()
+	slices.SortFunc(queues, compareIDs)
+	return queues
+}
+
+func compareIDs(a, b *Queue) int { return cmp.Compare(a.id, b.id) }
 
 // captureKeys adds the de-duplication keys once the window knows the positions of all messages
 // published so far.

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/firemq/firemq/internal/flow"
 )
 
 // declares carries out so many declares in one turn that takes so long, and says when it is over whether the
@@ -56,6 +58,9 @@ func TestOtherVerbsRestWhileMessagesFlow(t *testing.T) {
 
 		for n, c := range []*client{c, other} {
 			sender.flow()
+			if n == 1 && !connect(t, b).declares(1, time.Second) {
+				t.Fatal("the competing connection is not throttled")
+			}
 			before, told := time.Now(), c.peer.answered.Load()
 			if !c.declares(1, 40*time.Millisecond) {
 				t.Fatal("a connection does not wait while messages flow")
@@ -64,7 +69,7 @@ func TestOtherVerbsRestWhileMessagesFlow(t *testing.T) {
 				<-time.After(time.Millisecond)
 				synctest.Wait()
 			}
-			got, want := time.Since(before), 40*time.Millisecond+parts(40*time.Millisecond, n+1)-paceAhead
+			got, want := time.Since(before), 40*time.Millisecond+parts(40*time.Millisecond, n+1)-operationBurst
 			if got < want || got > want+5*time.Millisecond {
 				t.Errorf("connection %d rests for %s, want %s", n, got, want)
 			}
@@ -146,7 +151,7 @@ func TestArrivalsRestWhileMessagesFlow(t *testing.T) {
 			}
 			return n
 		}
-		want := int((10*time.Second + loginSaved) / parts(acceptCost+loginCost, 1))
+		want := int((10*time.Second + loginBurst) / parts(acceptCost+loginCost, 1))
 		if n := flood(); n < want*9/10 || n > want*11/10 {
 			t.Errorf("%d logins in ten seconds, want %d", n, want)
 		}
@@ -182,7 +187,7 @@ func TestHandshakesRestWhileMessagesFlow(t *testing.T) {
 			b.Handshake(took)
 			<-time.After(b.Handshake(0))
 		}
-		want := int((10*time.Second + loginSaved) * paceShakes / parts(took, 1))
+		want := int((10*time.Second + loginBurst) * paceShakes / parts(took, 1))
 		if n < want*9/10 || n > want*11/10 {
 			t.Errorf("%d handshakes in ten seconds, want %d", n, want)
 		}
@@ -191,7 +196,7 @@ func TestHandshakesRestWhileMessagesFlow(t *testing.T) {
 			t.Errorf("who comes without TLS waits for %s", d)
 		}
 		b.Handshake(time.Hour)
-		if d := b.Handshake(0); d > paceMost {
+		if d := b.Handshake(0); d > flow.MaxDelay {
 			t.Errorf("the next one waits for %s", d)
 		}
 	})
@@ -208,7 +213,7 @@ func TestArrivalsRestForSoLongAtMost(t *testing.T) {
 		for range 100_000 {
 			b.Login("nobody", "wrong", &ConnInfo{})
 		}
-		if d := b.Admitted(); d > paceMost {
+		if d := b.Admitted(); d > flow.MaxDelay {
 			t.Errorf("the next one waits for %s", d)
 		}
 	})

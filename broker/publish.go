@@ -198,9 +198,7 @@ func (ch *Channel) flush() {
 	if ch.conn.vhost.traced.Load() {
 		ch.tapIn(t, ch.pubs)
 	}
-	t.spill = ch.conn.b.spills() && ch.conn.owes()
 	ch.publish(t, ch.pubs)
-	t.spill = false
 	clear(ch.pubs)
 	ch.pubs = ch.pubs[:0]
 	if len(ch.matched.queues) > 0 {
@@ -430,6 +428,8 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 	if q.deleted {
 		return
 	}
+	q.paging = q.paging && q.sm.Len()+q.sm.Delayed()+q.sm.Unacked() > 0
+	t.fedBacklog = t.fedBacklog || q.paging
 	transient, journaled := false, false
 	first := q.sm.NextSeq()
 	targets, counts, refused := t.targets[at*n:], t.counts[at:], t.refused[at:]
@@ -446,8 +446,7 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 		}
 		m.Retain(1)
 		durable := q.journaled() && (m.Persistent || q.quorum)
-		written := durable || t.spill && q.id != 0
-		e, ok := q.sm.Publish(m, written, t.now, &t.fx)
+		e, ok := q.sm.Publish(m, durable, t.now, &t.fx)
 		if !ok {
 			refused[i] = refusal{q, full}
 			m.Release()
@@ -462,16 +461,14 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 		}
 		q.stats.Publish++
 		if traced {
-			q.enqueued(t, i, m, e.Seq, written)
+			q.enqueued(t, i, m, e.Seq, durable)
 		}
-		if !written {
+		if !durable {
 			transient = true
 			continue
 		}
-		if durable {
-			q.persistent++
-			q.persistentBytes += int64(e.Size)
-		}
+		q.persistent++
+		q.persistentBytes += int64(e.Size)
 		targets[i*n+counts[i]] = store.Target{Queue: q.id, Seq: e.Seq, Expiry: e.Expiry}
 		counts[i]++
 		journaled = true
@@ -576,42 +573,6 @@ func (ch *Channel) unroutable(t *turn, pubs []publish) {
 	}
 	ch.fresh.ReturnUnroutable += returned
 	ch.fresh.DropUnroutable += dropped
-}
-
-// pushBack has further publishes wait during an alarm, while too much waits for the disk or it is
-// full, and when memory must be looked at first.
-func (ch *Channel) pushBack() {
-	b := ch.conn.b
-	grown := ch.grown
-	ch.grown = 0
-	ch.conn.brings()
-	if b.alarm.Load() != 0 {
-		ch.conn.heed(true)
-		ch.conn.published(grown)
-	}
-	if !b.grow(grown) {
-		ch.conn.await(PauseGrowth)
-	}
-	switch pending := b.store.Pending(); {
-	case b.store.Full():
-		ch.conn.await(PauseJournal)
-	case pending < store.HighWater/2:
-		ch.conn.share = 0
-	case pending > store.HighWater:
-		// Who brings little is not made to wait for those who bring much.
-		if ch.conn.share += grown; ch.conn.share > smallShare || pending > 2*store.HighWater {
-			ch.conn.await(PauseJournal)
-		}
-	}
-}
-
-// smallShare is how many bytes a connection may publish while the journal is behind before it is paused.
-const smallShare = 64 << 10
-
-// await has the connection's publishes wait until there is room again.
-func (c *Conn) await(r Reason) {
-	c.peer.Pause(r)
-	c.b.done.awaitRoom(c)
 }
 
 func grow[T any](s []T, n int) []T {

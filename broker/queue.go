@@ -36,6 +36,7 @@ type Queue struct {
 	quorum  bool        // a quorum queue in a broker with a journal; immutable
 	deleted bool        // guarded by mu
 	waiting bool        // the completer will dispatch it after a commit; guarded by mu
+	paging  bool        // the pager has written some of its backlog; guarded by mu
 	twins   bool        // a channel has, or had, several of its consumers; guarded by mu
 	dedups  atomic.Bool // it has a window: publishers make keys before they take mu
 	// window knows repetitions; nil for a queue that does not de-duplicate. Guarded by mu.
@@ -45,7 +46,7 @@ type Queue struct {
 	// orphans left the queue before their publish was in the journal: purged, dropped by a limit or settled
 	// after a get in the very moment of publishing. They are settled once the publish is; guarded by mu.
 	orphans []queue.Entry
-	// resident is its part of Broker.resident; guarded by mu.
+	// resident is its part of pager.resident; guarded by mu.
 	resident int64
 	// persistent messages, ready and unacked, and their body bytes; guarded by mu.
 	persistent      int
@@ -135,12 +136,8 @@ func (q *Queue) dispatch(t *turn) {
 	if q.quorum {
 		q.watchMark(t.now)
 	}
-	spills := q.b.spills()
-	if held := q.sm.Resident(); held > accountStep || held > 0 && spills || held > q.b.opt.tuning.queueResident || q.resident != 0 {
+	if held := q.sm.Resident(); held > accountStep || held > q.b.opt.tuning.queueResident || q.resident != 0 {
 		q.page(t)
-	}
-	if spills && q.sm.Resident() > 0 {
-		q.await(committed) // the rest leaves when it is on disk, whatever is at the head
 	}
 }
 

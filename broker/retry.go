@@ -117,10 +117,7 @@ func (q *Queue) retryRead(t *turn) {
 // retainDeadLetter keeps a dead letter that could not be forwarded. q.mu must be held.
 func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	e := &d.Entry
-	if pos := e.Position(); e.Journaled && pos != 0 && pos < q.b.store.Committed() {
-		e.Pos = pos
-		t.release(e)
-	}
+	dropCommitted(e, q.b.store.Committed())
 	state := q.sm.Retain(*d)
 	if e.Death == 0 {
 		t.logState(q, e, state)

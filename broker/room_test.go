@@ -364,9 +364,7 @@ func TestWhatIsRefusedTakesNoRoom(t *testing.T) {
 				t.Fatalf("opens a channel beyond the limit: %v", e)
 			}
 		}
-		if left := b.room.left.Load(); left != room || other.indulged != 0 {
-			t.Errorf("of %d bytes of room %d are left, %d beyond it", room, left, other.indulged)
-		}
+		c.ok(other.reserve(room, false))
 	}
 	b.AllowKept(Unlimited, Unlimited)
 	c.end()

@@ -224,7 +224,7 @@ func (ch *Channel) finish(now int) {
 		return
 	}
 	t := c.begin()
-	c.lateOwed = 0
+	c.account.Acked()
 	c.carried(len(s.list), t.now)
 	c.charge(len(s.list) + len(s.whole)*settleNow)
 	ch.applySettlements(t, s, now)

@@ -256,13 +256,7 @@ func (s *simulation) open() {
 		s.declare(n)
 	}
 	s.p.declare(QueueDeclare{Name: "dead", Durable: true})
-	// Who has deliveries to settle publishes to the journal during an alarm.
-	s.k.declare(QueueDeclare{Name: "owed"})
-	s.k.publish("", "owed", "")
-	s.k.end()
-	if ok, e := s.p.ch.Get("owed", false, func(*Delivery, int) {}); !ok || e != nil {
-		s.t.Fatal(ok, e)
-	}
+	// The pager writes transient messages to the journal during an alarm.
 	s.alarm = s.r.IntN(3) == 0
 	b.SetAlarm(s.alarm, false)
 }

@@ -364,7 +364,7 @@ func (t *turn) beginDeadLetter(d *deadItem) (s Span) {
 			VHost: d.q.vhost, Queue: d.q.tracedName(), Reason: reasons[d.Reason],
 		}
 		if d.Entry.Seq != 0 { // else it was refused, and never in the queue
-			s.Parent = d.q.enqueueSpan(&c.trace, d.Entry.Seq, d.Entry.Journaled)
+			s.Parent = d.q.enqueueSpan(&c.trace, d.Entry.Seq, d.Entry.Journaled && !d.Entry.Transient)
 		}
 		c.parent = s.ID
 	}

@@ -4,123 +4,10 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/pool"
 )
-
-// While memory is short, what a connection publishes that has deliveries to settle goes to the journal and leaves memory:
-// transient messages, and those to queues that do not survive, too. It waits while too much is on its way there, and is
-// asked to look again when it is not. What others publish stays in memory.
-func TestLatePublishesGoByWayOfTheDisk(t *testing.T) {
-	fs, gate, release := slowDisk()
-	b, _ := diskBroker(t, fs, Snapshot{})
-	defer b.Close()
-	c, other := connect(t, b), connect(t, b)
-	c.declare(QueueDeclare{Name: "owed"})
-	c.declare(QueueDeclare{Name: "q"})
-	c.publish("", "owed", "")
-	c.end()
-	if ok, e := c.ch.Get("owed", false, func(*Delivery, int) {}); !ok || e != nil {
-		t.Fatal(ok, e)
-	}
-	publish := func(c *client) {
-		t.Helper()
-		m := message.New(message.Attributes{Encoding: message.AMQP, Expiration: -1}, nil, []byte("q"), nil, 100_000)
-		c.ok(c.ch.Publish(&Publish{Msg: m}))
-		c.end()
-	}
-	q, e := c.queue("q")
-	c.ok(e)
-	entries := func() (list []queue.Entry) {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		for p := range q.sm.Pieces() {
-			list = append(list, p.Entries...)
-		}
-		return list
-	}
-	b.SetAlarm(true, false)
-	const room, each = 8 << 20, 3 << 20
-	b.AllowLate(0, room, each)
-	if !c.MayPublish() || other.MayPublish() {
-		t.Fatal("who has deliveries to settle may not publish, or who has none may")
-	}
-	publish(other)
-	if list := entries(); len(list) != 1 || list[0].Journaled {
-		t.Fatalf("the message of who has nothing to settle: %+v", list)
-	}
-
-	close(gate)
-	n := 0
-	for ; c.MayPublish() && n < 100; n++ {
-		publish(c)
-	}
-	if n*100_000 < lateHigh || n*100_000 > lateHigh+200_000 {
-		t.Errorf("stopped with %d messages on their way to the disk", n)
-	}
-	answered := c.peer.answered.Load()
-	close(release)
-	until(t, "it is asked to look again", func() bool { return c.peer.answered.Load() > answered })
-	until(t, "it may publish", c.MayPublish)
-	until(t, "all that is late has left memory", func() bool {
-		list := entries()
-		for i := range list {
-			if list[i].Msg != nil && list[i].Journaled {
-				return false
-			}
-		}
-		return len(list) == n+1
-	})
-
-	// Its own bound is between two settlements.
-	for c.MayPublish() && n < 100 {
-		publish(c)
-		n++
-		until(t, "the disk", func() bool { return b.diskIsFree() })
-	}
-	if n*100_000 < each*3/4 || n*100_000 > each {
-		t.Errorf("stopped after %d messages", n)
-	}
-	b.AllowLate(0, room, each)
-	if c.MayPublish() {
-		t.Error("a reading of memory gives it more")
-	}
-	c.ok(c.ch.Ack(1, false))
-	if ok, e := c.ch.Get("q", false, func(*Delivery, int) {}); !ok || e != nil {
-		t.Fatal(ok, e)
-	}
-	c.end()
-	if !c.MayPublish() {
-		t.Error("a settlement does not")
-	}
-	// What all of them may bring is renewed with each reading.
-	b.AllowLate(0, 300_000, each)
-	for range 3 {
-		publish(c)
-	}
-	if c.MayPublish() {
-		t.Error("there is no bound for all")
-	}
-	b.AllowLate(0, 300_000, each)
-	if !c.MayPublish() {
-		t.Error("it has not been renewed")
-	}
-
-	// With the disk short as well nothing goes there.
-	b.SetAlarm(true, true)
-	b.AllowLate(0, room, 0)
-	publish(c)
-	b.SetAlarm(false, false)
-	list := entries()
-	if e := list[len(list)-1]; e.Journaled {
-		t.Errorf("written during an alarm of the disk: %+v", e)
-	}
-	if got, _ := c.drain("q"); len(got) != len(list) || len(got[0]) != 100_000 || len(got[n]) != 100_000 {
-		t.Errorf("%d messages came of %d", len(got), len(list))
-	}
-}
 
 // What an alarm has put on the disk does not come back into memory by what becomes of it there: messages that are got
 // or dead-lettered are on the disk alone, and so are those of a transaction.
@@ -210,7 +97,7 @@ func TestCommitsWithoutAcksAllowNothing(t *testing.T) {
 	c.ok(c.ch.Publish(&Publish{Msg: m}))
 	c.ok(c.ch.TxCommit())
 	c.end()
-	until(t, "the disk", b.diskIsFree)
+	until(t, "the disk", func() bool { return b.bodiesInMemory() == 0 && c.account.Waiting() == 0 })
 	c.ok(c.ch.TxCommit())
 	c.end()
 	if c.MayPublish() {
@@ -224,46 +111,6 @@ func TestCommitsWithoutAcksAllowNothing(t *testing.T) {
 	c.end()
 	if !c.MayPublish() {
 		t.Error("one with an acknowledgement does not")
-	}
-}
-
-// Memory that is not the broker's own may be in use beyond any bound: those whose acks may end the alarm go on by way of
-// the disk, in small steps, as far as there is something spare in this alarm.
-func TestMemoryInUseElsewhereStopsNoAcks(t *testing.T) {
-	b := onDisk(t)
-	c := connect(t, b)
-	c.declare(QueueDeclare{Name: "q"})
-	c.publish("", "q", "")
-	c.end()
-	if ok, e := c.ch.Get("q", false, func(*Delivery, int) {}); !ok || e != nil {
-		t.Fatal(ok, e)
-	}
-	const size, each = 64_000, 8 << 20
-	for range 2 {
-		b.SetAlarm(true, false)
-		n := 0
-		for range 3 * each / lateSpare / lateStep {
-			b.AllowLate(0, 0, each)
-			b.AllowLate(0, 0, each) // what was not used is not lost
-			for last := n + 2*lateStep/size; n < last && c.MayPublish(); n++ {
-				c.ok(c.ch.Publish(&Publish{Msg: message.New(message.Attributes{Encoding: message.AMQP, Expiration: -1}, nil, []byte("q"), nil, size)}))
-				c.end()
-				until(t, "the disk", b.diskIsFree)
-			}
-		}
-		if n < each/lateSpare/(size+2*messageCost)-2 || n > each/lateSpare/size+2 {
-			t.Errorf("%d messages of %d bytes", n, size)
-		}
-		b.AllowLate(0, 10*lateStep, each)
-		if !c.MayPublish() {
-			t.Error("there is room, and it may not publish")
-		}
-		b.SetAlarm(true, true)
-		b.AllowLate(0, 0, each)
-		if c.MayPublish() {
-			t.Error("the disk is short, too")
-		}
-		b.SetAlarm(false, false)
 	}
 }
 
@@ -291,8 +138,8 @@ func TestNewcomerWithDeliveriesMayPublish(t *testing.T) {
 	newcomer.publish("", "q", "passed on")
 	newcomer.ok(newcomer.ch.Ack(1, false))
 	newcomer.end()
-	if newcomer.MayPublish() || b.late.Load() != 1<<20 {
-		t.Errorf("it may when it has settled all; %d bytes are left of what is late", b.late.Load())
+	if newcomer.MayPublish() {
+		t.Error("it may when it has settled all")
 	}
 }
 
@@ -327,11 +174,11 @@ func TestDeliveriesAreWithheld(t *testing.T) {
 	put("0", "1", "2", "3")
 	got("without an alarm", "0", "1", "2", "3")
 	b.SetAlarm(true, false)
-	b.AllowLate(0, each/lateHold, each)
+	b.AllowLate(0, each/128, each)
 	put("4")
 	got("with room", "4")
 
-	b.AllowLate(0, each/lateHold-1, each)
+	b.AllowLate(0, each/128-1, each)
 	put("5", "6")
 	c.publish("", "other", "x")
 	c.end()
@@ -344,7 +191,7 @@ func TestDeliveriesAreWithheld(t *testing.T) {
 	got("with 1 to settle", "5", "6")
 	put("7", "8")
 	got("with 3 to settle")
-	b.AllowLate(0, each/lateHold, each)
+	b.AllowLate(0, each/128, each)
 	got("with room again", "7", "8")
 
 	b.AllowLate(0, 0, each)
@@ -358,20 +205,14 @@ func TestDeliveriesAreWithheld(t *testing.T) {
 		}
 		c.consume(ConsumeArgs{Queue: "many", Tag: "k"})
 		c.end()
-		if !c.ch.withheld.Load() {
+		if c.ch.denials.Load() == 0 {
 			t.Fatal("a channel with 3 to settle gets more")
 		}
 		gone(c)
 	}
-	if len(b.withheld) != 1 {
-		t.Errorf("%d channels wait beside those that are closed", len(b.withheld)-1)
-	}
 	b.SetAlarm(false, false)
 	b.AllowLate(0, 0, each)
 	got("after the alarm", "9")
-	if b.withheld != nil {
-		t.Errorf("%d channels wait still", len(b.withheld))
-	}
 }
 
 // A consumer that the channel's limit refused before deliveries were held back gets what it waits for when they are no

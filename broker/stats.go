@@ -294,7 +294,7 @@ const (
 	queueMemory      = 1650
 	exchangeMemory   = 700
 	bindingMemory    = 570
-	connectionMemory = 2900 // without its session
+	connectionMemory = 3300 // without its session
 	channelMemory    = 2150 // without what the channels of a connection share
 	consumerMemory   = 700
 )

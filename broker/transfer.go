@@ -194,6 +194,7 @@ func (x *transfer) add(m *Browsed) {
 	a.Delay, a.Expiration = 0, max(a.Expiration, -1) // a new publish: see headers.OwnDeaths
 	p.copy = message.NewBlind(a, exchange, key, blind, m.Msg.Props(), len(m.Msg.Body()))
 	copy(p.copy.Body(), m.Msg.Body())
+	x.c.b.pager.grew(int64(len(m.Msg.Body())) + messageCost)
 	x.batch = append(x.batch, p)
 }
 
@@ -283,6 +284,9 @@ func (x *transfer) carryOut() *Error {
 	// The settlements follow the publishes in the journal.
 	x.last = max(x.last, t.record())
 	t.end()
+	for b.pager.behind(false) {
+		<-time.After(roomRetry)
+	}
 	if b.store.Pending() < store.HighWater {
 		return nil
 	}

@@ -45,8 +45,8 @@ type turn struct {
 	waits    []*Queue
 	waitFrom store.Position
 
-	// spill has publishes written to the journal that would be in memory alone, see Broker.spills.
-	spill bool
+	fedBacklog bool // it enqueued to a queue that is being paged
+	hadUnacked bool // caches flowClient.HasUnacked
 
 	// Scratch of publish: journal targets and results, a row a message.
 	targets []store.Target

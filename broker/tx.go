@@ -178,9 +178,8 @@ func arrangeTx(list []settling) {
 // A commit is one journal record, so it cannot be split into turns. A commit that exceeds the turn
 // budget runs on its own goroutine while its connection rests.
 type txCommit struct {
-	ch    *Channel
-	pubs  []publish
-	spill bool
+	ch   *Channel
+	pubs []publish
 
 	cancelled bool // the channel closed; guarded by the Peer's lock
 
@@ -228,7 +227,7 @@ func (ch *Channel) StartTxCommit(resume func(finish func() *Error)) *Error {
 		}
 	}
 	c.pubs, ch.tx.pubs, ch.tx.commit = routed, nil, &c
-	conn.committing = true
+	conn.paced.committing = true
 	conn.kept.Add(1)
 	b.commits.pending.Go(func() {
 		c.runInBackground()
@@ -247,10 +246,10 @@ func (ch *Channel) beginCommit() txCommit {
 	}
 	settled := int(ch.txOps.Load())
 	if settled > 0 {
-		conn.lateOwed = 0
+		conn.account.Acked()
 	}
 	conn.carried(len(pubs)+settled, conn.begin().now)
-	return txCommit{ch: ch, pubs: pubs, spill: conn.b.spills() && conn.owes()}
+	return txCommit{ch: ch, pubs: pubs}
 }
 
 // commitInline commits within the current turn. It releases Store.Transactions.
@@ -342,9 +341,7 @@ func (c *txCommit) enqueue(t *turn, run []publish) {
 	if traced {
 		c.ch.beginSpans(t, run)
 	}
-	t.spill = c.spill
 	t.b.enqueue(t, run)
-	t.spill = false
 	for _, r := range t.refused {
 		c.partial = c.partial || r.why != taken
 	}
@@ -356,7 +353,7 @@ func (c *txCommit) enqueue(t *turn, run []publish) {
 // resumeConnection completes a background commit on the connection's reader.
 func (c *txCommit) resumeConnection() *Error {
 	conn := c.ch.conn
-	c.ch.tx.commit, conn.committing = nil, false
+	c.ch.tx.commit, conn.paced.committing = nil, false
 	conn.kept.Add(-1)
 	conn.peer.Answered()
 	if c.cancelled {

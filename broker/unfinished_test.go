@@ -10,6 +10,9 @@ import (
 	"github.com/firemq/firemq/pool"
 )
 
+// Documented in docs/limits.md.
+const unfinishedFree, leastFree, ownFree = 64 << 10, 4 << 10, 64 << 10
+
 // What is unfinished has a bound over all connections. It holds for who takes more than a little, and not
 // for one that is alone.
 func TestUnfinishedIsBounded(t *testing.T) {
@@ -24,7 +27,7 @@ func TestUnfinishedIsBounded(t *testing.T) {
 	c.ok(c.Hold(-3_000_000))
 	a.ok(a.Hold(900_000))
 	c.refused(c.Hold(70_000), ResourceError, text)
-	if n := b.unfinished.Load(); n != 900_000+unfinishedFree {
+	if n := b.budget.Held(); n != 900_000+unfinishedFree {
 		t.Fatalf("%d bytes are held", n)
 	}
 	// Open transactions count until they end.
@@ -34,16 +37,16 @@ func TestUnfinishedIsBounded(t *testing.T) {
 	c.ok(c.ch.TxRollback())
 	c.publish("", "nowhere", strings.Repeat("x", 30_000))
 	c.ok(c.ch.TxCommit())
-	if n := b.unfinished.Load(); n != 900_000+unfinishedFree {
+	if n := b.budget.Held(); n != 900_000+unfinishedFree {
 		t.Fatalf("%d bytes are held after the transactions", n)
 	}
 	d.publish("", "nowhere", "x")
 	a.Close()
-	if n := b.unfinished.Load(); n != 0 {
+	if n := b.budget.Held(); n != 0 {
 		t.Fatalf("%d bytes are held after the connection that held them", n)
 	}
 	a.ok(a.Hold(-5)) // too late to count
-	if n := b.unfinished.Load(); n != 0 {
+	if n := b.budget.Held(); n != 0 {
 		t.Fatalf("%d bytes", n)
 	}
 	b.LimitUnfinished(0)
@@ -91,7 +94,7 @@ func TestUnfinishedOfManyIsBounded(t *testing.T) {
 	}
 	c, e = login(long)
 	last.ok(e)
-	if n := b.unfinished.Load(); n < propertiesFree || n > 2*propertiesFree {
+	if n := b.budget.Held(); n < propertiesFree || n > 2*propertiesFree {
 		t.Errorf("%d bytes are held", n)
 	}
 	c.Close()
@@ -100,7 +103,7 @@ func TestUnfinishedOfManyIsBounded(t *testing.T) {
 	if _, e := b.Connect(user, last.peer, &ConnInfo{VHost: "/missing/", Properties: long}); e == nil {
 		t.Error("a vhost that is not there")
 	}
-	if n := b.unfinished.Load(); n != 0 {
+	if n := b.budget.Held(); n != 0 {
 		t.Errorf("%d bytes are held by nobody", n)
 	}
 }

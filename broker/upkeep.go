@@ -62,6 +62,7 @@ func newUpkeep(b *Broker) *upkeep {
 func (u *upkeep) start() {
 	u.running.Go(u.run)
 	u.running.Go(u.lookOut)
+	u.running.Go(func() { u.b.pager.run(u.quit) })
 }
 
 // stop ends the goroutines when no backlog is left and waits for them: what was purged does not come
@@ -236,12 +237,12 @@ func (s *sweep) step(t *turn) {
 // awaitRoom waits while too much waits for the disk, unless the broker stops.
 func (u *upkeep) awaitRoom() {
 	j := u.b.store
-	if j.Pending() < store.HighWater {
+	if j.Pending() < store.HighWater && !u.b.pager.behind(false) {
 		return
 	}
 	retry := time.NewTicker(roomRetry)
 	defer retry.Stop()
-	for j.Pending() >= store.HighWater/2 {
+	for j.Pending() >= store.HighWater/2 || u.b.pager.behind(false) {
 		select {
 		case <-u.quit:
 			return

@@ -360,7 +360,7 @@ func (c *Conn) state(now int64) ConnState {
 	switch {
 	case paused&PauseAlarm != 0:
 		return StateBlocked
-	case c.b.alarm.Load() != 0:
+	case c.b.Alarmed():
 		return StateBlocking
 	case paused != 0 || last != 0 && now-last < int64(flowShown):
 		return StateFlow

@@ -120,6 +120,7 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 	s := &Server{opt: o, started: time.Now(), addr: bound, router: newRouter(endpoints()), sampler: stats.NewSampler(o.Broker)}
 	s.http = httpd.New(httpd.Options{
 		Timeouts: timeouts, Log: o.Log, MaxSockets: o.MaxSockets, MemoryLimit: s.memoryLimit,
+		Charge: func(n int64) { o.Broker.Budget().Charge(n) },
 		Handle: s.handler(), Malformed: unreadable,
 		Expect: func(c *fasthttp.RequestCtx) bool { return s.onMetricsListener(c) || s.expect(c) },
 	})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/flow"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -253,9 +254,9 @@ func TestHeldAcknowledgementsAreInTime(t *testing.T) {
 		}
 		eventually(t, "all is delivered", func() bool { return counts(q).Unacked == each })
 	}
-	o.MemoryLimit = MemoryLimit{Bytes: nothing}
+	o.MemoryLimit = MemoryLimit{Bytes: flow.BlockAll}
 	s.Reload(o)
-	s.alarms.look()
+	s.alarms.sample()
 	if !s.Broker().Alarmed() {
 		t.Fatal("no alarm")
 	}

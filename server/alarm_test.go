@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/flow"
 )
 
 // machine is what a fake system says.
@@ -50,8 +51,13 @@ type watched struct {
 func watch(m *machine, limit MemoryLimit, diskFree int64, dir string) *watched {
 	w := new(watched)
 	w.alarms = newAlarms(slog.New(slog.NewTextHandler(&w.log, nil)), m.probe(), limit, diskFree, dir)
-	w.raise = func(memory, disk bool) { w.raised = append(w.raised, fmt.Sprint(memory, disk)) }
-	w.allow = func(g granted) { w.room, w.taken = g.published, g.late }
+	var last flow.Reason
+	w.apply = func(g flow.Grant) {
+		if g.Alarm != last {
+			w.raised = append(w.raised, fmt.Sprint(g.Alarm&flow.Memory != 0, g.Alarm&flow.Disk != 0))
+		}
+		last, w.room, w.taken = g.Alarm, g.Credit, g.InFlight
+	}
 	return w
 }
 
@@ -62,18 +68,18 @@ const mb = 1000 * 1000
 func TestRoomBesideMessages(t *testing.T) {
 	for _, c := range []struct{ limit, resident, kept, declared int64 }{
 		{0, 500 * mb, broker.Unlimited, broker.Unlimited},
-		{nothing, 500 * mb, broker.Unlimited, broker.Unlimited},
+		{flow.BlockAll, 500 * mb, broker.Unlimited, broker.Unlimited},
 		{320 * mb, 100 * mb, 230 * mb, 160 * mb},
 		{320 * mb, 320 * mb, 10 * mb, 160 * mb},
 		{320 * mb, 327 * mb, 3 * mb, 160 * mb},
 		{320 * mb, 400 * mb, 0, 160 * mb},
 	} {
 		m := &machine{total: 1000 * mb, resident: c.resident}
-		var g granted
+		var g flow.Grant
 		w := watch(m, MemoryLimit{Bytes: c.limit}, 0, "")
-		w.allow = func(now granted) { g = now }
+		w.apply = func(now flow.Grant) { g = now }
 		w.sample()
-		if g.kept != c.kept || g.declared != c.declared {
+		if g.Objects != c.kept || g.DeclaredCap != c.declared {
 			t.Errorf("limit %d, resident %d: granted %+v", c.limit, c.resident, g)
 		}
 	}
@@ -97,7 +103,7 @@ func TestMemoryAlarm(t *testing.T) {
 		if r := w.resources(); r.MemoryAlarm != step.holds || r.Memory != step.resident || r.MemoryLimit != 400*mb || r.MemoryTotal != 1000*mb {
 			t.Errorf("at %d: %+v", step.resident, r)
 		}
-		room := max(387_500_000-step.resident, leastRoom)
+		room := max(387_500_000-step.resident, 1<<20)
 		if step.holds {
 			room = broker.Unlimited // the alarm itself stops publishers
 		}
@@ -154,7 +160,7 @@ func TestStallIsADiskAlarm(t *testing.T) {
 	if !w.resources().DiskAlarm || !strings.Contains(w.log.String(), `journal="no space left on device"`) {
 		t.Errorf("%+v\n%s", w.resources(), &w.log)
 	}
-	if w.taken != broker.Unlimited/2 { // the journal has a bound of its own
+	if w.taken < 1<<50 { // the journal has a bound of its own
 		t.Errorf("%d bytes may be late", w.taken)
 	}
 	w.stalled(nil)
@@ -235,9 +241,9 @@ func TestWhenToLookAgain(t *testing.T) {
 		{"no limits", 0, 0, time.Second, time.Second},
 		{"much room", 4 << 30, 1 << 30, time.Second, time.Second},
 		{"half a second", (10*mb + 1<<30) * 32 / 31, 0, 499 * time.Millisecond, 501 * time.Millisecond},
-		{"little room", 11 * mb, 0, sampleLeast, sampleLeast},
+		{"little room", 11 * mb, 0, 5 * time.Millisecond, 5 * time.Millisecond},
 		{"memory alarm", 10 * mb, 0, time.Second, time.Second},
-		{"no room for those who acknowledge", 9 * mb, 0, sampleSoon, sampleSoon},
+		{"no room for those who acknowledge", 9 * mb, 0, 100 * time.Millisecond, 100 * time.Millisecond},
 		{"little disk", 0, 1<<40 - 1, 50 * time.Millisecond, 50 * time.Millisecond},
 		{"disk alarm", 0, 1<<40 + 1, time.Second, time.Second},
 	} {
@@ -266,7 +272,7 @@ func TestLimitsChange(t *testing.T) {
 		t.Errorf("the runtime got %s, want %s", got, want)
 	}
 	w.setLimits(MemoryLimit{Bytes: 2000 * mb}, 0)
-	if !strings.Contains(w.log.String(), "above all memory") {
+	if !strings.Contains(w.log.String(), "exceeds available memory") {
 		t.Error(w.log.String())
 	}
 	if unknown := watch(&machine{}, MemoryLimit{Percent: 40}, 0, ""); !strings.Contains(unknown.log.String(), "not known") || unknown.resources().MemoryLimit != 0 {
@@ -282,7 +288,13 @@ func TestWatch(t *testing.T) {
 		resident.Store(200 * mb)
 		w.probe.resident = func() (int64, error) { return resident.Load(), nil }
 		changes := make(chan string, 10)
-		w.start(func(memory, disk bool) { changes <- fmt.Sprint(memory, disk) }, func(granted) {})
+		last := ""
+		w.start(func(g flow.Grant) {
+			if now := fmt.Sprint(g.Alarm&flow.Memory != 0, g.Alarm&flow.Disk != 0); now != last {
+				last = now
+				changes <- now
+			}
+		})
 		if got := <-changes; got != "true false" {
 			t.Errorf("at the start: %s", got)
 		}
@@ -317,26 +329,29 @@ func TestWhatThoseMayPublishWhoOweAcks(t *testing.T) {
 		{"memory, far beyond", memory, 68 * mb, 1 << 40, "data", 0, 2 * memory},
 		{"memory, no disk", memory, 64 * mb, 0, "", 1 * mb, 0},
 		{"disk", memory, 30 * mb, 300 * mb, "data", 16 * mb, 2 * memory},
-		{"disk, no limit of memory", 0, 30 * mb, 300 * mb, "data", 75 * mb, owingMost},
-		{"memory, a large limit", 1000 * memory, 1000 * memory, 1 << 40, "data", 2000 * mb, owingMost},
+		{"disk, no limit of memory", 0, 30 * mb, 300 * mb, "data", 75 * mb, 1 << 30},
+		{"memory, a large limit", 1000 * memory, 1000 * memory, 1 << 40, "data", 2000 * mb, 1 << 30},
 		{"both", memory, 64 * mb, 300 * mb, "data", 1 * mb, 0},
 	} {
 		w := watch(&machine{resident: c.resident, free: c.free}, MemoryLimit{Bytes: c.limit}, disk, c.dir)
-		var got granted
-		w.allow = func(g granted) { got = g }
+		var got flow.Grant
+		w.apply = func(g flow.Grant) { got = g }
 		w.sample()
-		if got.owing != c.room || got.each != c.each {
-			t.Errorf("%s: %d bytes, %d of each, want %d and %d", c.name, got.owing, got.each, c.room, c.each)
+		if c.each == 0 { // only the reserve
+			got.AckOnly, c.each = got.Reserve, 512<<10
+		}
+		if got.AckOnly != c.room || got.PerAck != c.each {
+			t.Errorf("%s: %d bytes, %d of each, want %d and %d", c.name, got.AckOnly, got.PerAck, c.room, c.each)
 		}
 	}
 	// The disk is left half of its limit, or of what was free when the alarm began, whichever is less.
 	m := new(machine)
 	w := watch(m, MemoryLimit{}, disk, "data")
-	var got granted
-	w.allow = func(g granted) { got = g }
+	var got flow.Grant
+	w.apply = func(g flow.Grant) { got = g }
 	for m.free = 100 * mb; m.free >= 40*mb; m.free -= 10 * mb {
-		if w.sample(); got.owing != max(m.free-50*mb, 0)/2 {
-			t.Errorf("%d bytes free: %d may be published", m.free, got.owing)
+		if w.sample(); got.AckOnly != max(m.free-50*mb, 0)/2 {
+			t.Errorf("%d bytes free: %d may be published", m.free, got.AckOnly)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/flow"
 )
 
 // Suspend closes the listeners of AMQP and of the FireMQ protocol, and with close the connections, whose clients
@@ -73,11 +74,10 @@ func (s *Server) SetMemoryLimit(size string, fraction float64) error {
 		return fmt.Errorf("memory: %w", err)
 	}
 	if size == "" {
-		bytes = max(nothing, bytes)
+		bytes = max(flow.BlockAll, bytes)
 	}
 	s.alarms.setLimits(MemoryLimit{Bytes: bytes}, s.Resources().DiskFreeLimit)
 	s.applyAlarms()
-	s.limitUnfinished()
 	s.log.Info("memory limit changed by an administrator", "limit", s.Resources().MemoryLimit)
 	return nil
 }
@@ -104,15 +104,15 @@ func (s *Server) CheckLimit(size string, fraction float64) error {
 // is called again or the next start: then the limits decide. Any goroutine.
 func (s *Server) ForceAlarm(which broker.Reason, on bool) {
 	s.log.Info("alarm manually overridden", "memory", which&broker.PauseMemory != 0, "disk", which&broker.PauseDisk != 0, "raised", on)
-	s.alarms.force(which, on)
+	s.alarms.force(flow.Reason(which), on)
 	s.applyAlarms()
 }
 
 // applyAlarms brings an administrator's change into effect. A publish that follows the command was
 // not in flight, so an alarm blocks it.
 func (s *Server) applyAlarms() {
-	s.alarms.look()
-	s.broker.EndAlarmGrace()
+	s.alarms.sample()
+	s.broker.Budget().EndGrace()
 }
 
 // sizeOrShare is a size or, if that is "", a share of the machine's memory.

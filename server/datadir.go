@@ -56,12 +56,7 @@ func (s *Server) open() error {
 	}
 	s.broker = b
 	s.alarms = alarms
-	s.limitUnfinished()
-	alarms.start(b.SetAlarm, func(g granted) {
-		b.Allow(g.published)
-		b.AllowLate(g.late, g.owing, g.each)
-		b.AllowKept(g.kept, g.declared)
-	})
+	alarms.start(b.Apply)
 	s.saver.start(b)
 	s.recovery = Recovery{Queues: rec.Queues, Messages: rec.Messages, Damaged: len(rec.Damaged), Took: rec.Took}
 	if (dir == nil || dir.New) && rec.Queues == 0 && len(b.Users().Users()) == 0 {

@@ -23,6 +23,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/loop"
@@ -241,6 +242,7 @@ var pauseReasons = [...]struct {
 	{"journal", uint32(broker.PauseJournal)},
 	{"throttle", session.PauseThrottle},
 	{"room", uint32(broker.PauseRoom)},
+	{"large_message", uint32(flow.Large)},
 	{"backlog", session.PauseBacklog},
 	{"held", session.PauseHeld},
 	{"closing", uint32(broker.PauseClosing)},
@@ -271,7 +273,7 @@ func (s *Server) importFile() error {
 		return nil
 	}
 	document, err := jsonobject.ReadPath(name, func(file string) ([]byte, error) {
-		return readFile(file, max(maxDefinitions, int64(mgmt.MaxDefinitions(s.alarms.sizingLimit()))))
+		return readFile(file, max(maxDefinitions, int64(mgmt.MaxDefinitions(s.Resources().MemoryLimit))))
 	})
 	if err != nil {
 		if p, ok := errors.AsType[*fs.PathError](err); ok {
@@ -405,7 +407,6 @@ func (s *Server) Reload(o Options) {
 	s.broker.SetLoginThrottle(!o.NoLoginThrottle)
 	s.loop.SetMaxConns(o.MaxConnections)
 	s.alarms.setLimits(o.MemoryLimit, o.DiskFreeLimit)
-	s.limitUnfinished()
 	s.broker.SetConsumerTimeout(consumerTimeout(o.ConsumerTimeout))
 }
 
@@ -415,13 +416,6 @@ func consumerTimeout(d time.Duration) time.Duration {
 		return 30 * time.Minute
 	}
 	return d
-}
-
-// unfinishedShare is the part of the memory limit that unfinished messages may take together: 1/4.
-const unfinishedShare = 4
-
-func (s *Server) limitUnfinished() {
-	s.broker.LimitUnfinished(s.alarms.sizingLimit() / unfinishedShare)
 }
 
 // Resources are the latest readings of memory and disk, their limits and the alarms. Any goroutine.

@@ -115,6 +115,8 @@ func (f *fifo) browse(after uint64, limit int, s *selection) (gaveUp bool) {
 // marks are chunks at which browsers stand, so that the next page need not walk to them from the front: in a fifo
 // of millions that would take longer than the page.
 type marks struct {
+	evicted *chunk // no earlier chunk has a message in memory; may be nil
+
 	at   [8]mark
 	next int // to be replaced
 }
@@ -156,6 +158,9 @@ func (f *fifo) mark(c *chunk, behind uint64) {
 func (f *fifo) unmark(c *chunk) {
 	if f.marks == nil {
 		return
+	}
+	if f.marks.evicted == c {
+		f.marks.evicted = nil
 	}
 	for i := range f.marks.at {
 		if f.marks.at[i].chunk == c {

@@ -102,7 +102,7 @@ func (r *ready) check(anywhere bool, soonest int64) (n int, bytes, resident int6
 			if memory != f.memory {
 				return 0, 0, 0, fmt.Errorf("chunks of %d bytes, counted %d", memory, f.memory)
 			}
-			if err := f.checkPaging(f == l.ripe); err != nil {
+			if err := f.checkPaging(); err != nil {
 				return 0, 0, 0, err
 			}
 			if err := f.checkMarks(); err != nil {
@@ -220,14 +220,13 @@ func (f *fifo) each(yield func(*Entry) bool) {
 	}
 }
 
-// checkPaging checks the cursor, and that the chunks at both ends are not packed, nor those that the
-// cursor has not passed, unless they are packed anyway.
-func (f *fifo) checkPaging(anyway bool) error {
+// checkPaging checks the cursor, and that the chunks at both ends are not packed.
+func (f *fifo) checkPaging() error {
 	cur, found := f.paging, f.paging.chunk == nil
 	before := int64(0)
 	from := f.from
 	for c := f.first; c != nil; c = c.next {
-		if (c.packed != nil) != (c.entries == nil) || c.packed != nil && (found && !anyway || c == f.first || c == f.last) {
+		if (c.packed != nil) != (c.entries == nil) || c.packed != nil && (c == f.first || c == f.last) {
 			return fmt.Errorf("a chunk is packed and must not be")
 		}
 		for _, e := range f.look(c, make([]Entry, chunkEntries)) {

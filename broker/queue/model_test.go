@@ -467,6 +467,20 @@ func testModel(t *testing.T) {
 					e.Msg, e.Pos = nil, msg.Position()
 				}
 			},
+			"evict": func(t *rapid.T) {
+				q.Evict(func(e *Entry) bool {
+					if !waits(e, committed) && rapid.Bool().Draw(t, "evict") {
+						before := *e
+						e.Msg, e.Pos, e.Journaled = nil, max(e.Position(), 1), true
+						for _, list := range [][]Entry{m.ready, m.delayed} {
+							if i := slices.Index(list, before); i >= 0 {
+								list[i] = *e
+							}
+						}
+					}
+					return rapid.IntRange(0, 9).Draw(t, "continue") > 0
+				})
+			},
 			"commit": func(t *rapid.T) { committed += rapid.Uint64Range(1, 8).Draw(t, "by") },
 			"tick":   func(t *rapid.T) { now += rapid.Int64Range(1, 6).Draw(t, "ms") },
 			"dispatch": func(t *rapid.T) {

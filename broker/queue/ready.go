@@ -225,7 +225,7 @@ type fifo struct {
 	memory      int64 // bytes of the chunks in the list
 
 	paging cursor
-	marks  *marks // nil while nobody has browsed
+	marks  *marks // nil while it was never browsed or evicted from
 	ripe   bool   // of messages that were delayed: in order of rank, not of Seq; immutable
 }
 

@@ -42,22 +42,23 @@ var arrows = map[string][]string{
 	"broker/definitions":      {"broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                   {"internal/dedup", "frames/table", "internal/prefetch"},
 	"journal":                 {"internal/vfs", "pool"},
+	"internal/flow":           {},
 	"broker/dedup":            {"frames/table", "internal/dedup"},
 	"broker/internal/headers": {"broker/message", "broker/policy", "frames/table"},
 	"broker/internal/store":   {"broker/message", "broker/queue", "internal/dedup", "journal"},
 
 	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
 	"broker": {
-		"broker/internal/headers", "broker/internal/store",
+		"internal/flow", "broker/internal/headers", "broker/internal/store",
 		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
 		"internal/prefetch", "internal/vfs", "journal", "pool", "route",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
 	"session":                 {"pool"},
-	"session/internal/driver": {"broker", "session"},
+	"session/internal/driver": {"internal/flow", "broker", "session"},
 	"session/amqp":            {"broker", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver"},
-	"session/fmq1":            {"broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
+	"session/fmq1":            {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
 	"loop":                    {"internal/forwarded", "internal/websocket", "pool"},
 
 	// What joins and shows them.
@@ -75,7 +76,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
-		"internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
+		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
 		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing",
 	},
@@ -112,16 +113,16 @@ var arrows = map[string][]string{
 
 // testArrows says what the tests of a package may import beside its arrows, itself and internal/leak.
 var testArrows = map[string][]string{
-	"":                                {"pool", "sdk/go"},   // its leak check, and the other end of its benchmark
-	"broker":                          {"internal/datadir"}, // the simulation runs on a whole data directory
+	"":                                {"pool", "sdk/go"},                    // its leak check, and the other end of its benchmark
+	"broker":                          {"internal/flow", "internal/datadir"}, // the simulation runs on a whole data directory
 	"broker/definitions":              {"broker/message", "journal"},
 	"frames/amqp":                     {"frames/amqp/text"},
 	"cmd/firemq/internal/rabbitmqctl": {"server"},  // a whole broker
 	"loop":                            {"session"}, // that a connection is the outbox that sessions need
 	"session/amqp":                    {"broker/auth", "frames/amqp/text", "internal/vfs", "journal"},
-	"session/fmq1":                    {"broker/auth", "internal/vfs", "journal"},
+	"session/fmq1":                    {"internal/flow", "broker/auth", "internal/vfs", "journal"},
 	"sdk/go":                          {""}, // a whole broker
-	"server":                          {"broker/definitions", "internal/rawamqp", "internal/transport", "pool", "sdk/go"},
+	"server":                          {"internal/flow", "broker/definitions", "internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"test/compat":                     {"test/internal/brokertest"},
 	"test/conformance":                {"test/internal/brokertest"},
 	"test/crash":                      {"sdk/go", "test/internal/brokertest"},
@@ -152,6 +153,7 @@ var homes = map[string][]string{
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},
 	"github.com/pelletier/go-toml/v2":         {"server"},
+	"golang.org/x/time":                       {"internal/flow"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
 	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure"},

@@ -257,6 +257,7 @@ func (ch *channel) contentHeader(f amqp.Frame) {
 		ch.contentComplete()
 		return
 	}
+	ch.s.peer.Announce(c.size)
 	ch.hold(len(c.meta))
 }
 
@@ -279,7 +280,7 @@ func (ch *channel) bodyFrame(part []byte) {
 		return
 	}
 	ch.conn.Publishing()
-	if c.msg == nil && (c.got+len(part))*earlyFactor >= c.size {
+	if got := c.got + len(part); c.msg == nil && (got == c.size || got*earlyFactor >= c.size && ch.conn.Account().Admitted()) {
 		if len(part) < c.size && !ch.hold(c.size-c.held) {
 			return
 		}
@@ -400,6 +401,7 @@ func (ch *channel) contentComplete() {
 	c := &ch.content
 	m, mandatory, l := c.msg, c.mandatory, c.letter
 	ch.conn.Hold(-int64(c.held))
+	ch.s.peer.Announce(-c.size)
 	c.reset()
 	ch.publish(m, mandatory, &l)
 }
@@ -422,5 +424,6 @@ func (ch *channel) dropContent() {
 	}
 	ch.content.dropEarly()
 	ch.conn.Hold(-int64(ch.content.held))
+	ch.s.peer.Announce(-ch.content.size)
 	ch.content = content{}
 }

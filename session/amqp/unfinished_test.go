@@ -25,18 +25,22 @@ func (c *client) half(size, sent int) {
 	}
 }
 
-// Messages half sent have a bound over all connections: who passes it hears 506. Their memory comes back.
+// Messages half sent have a bound over all connections: a further one waits. Their memory comes back.
 func TestHalfSentMessagesAreBounded(t *testing.T) {
 	b := newBroker(t)
 	b.LimitUnfinished(10 << 20)
 	const size = 6 << 20
 	first, second := openChannel(t, b, Options{}), openChannel(t, b, Options{})
 	first.half(size, size-1)
-	second.half(size, size-1)
-	if got := second.got(); len(got) != 1 || !strings.Contains(got[0], `connection.close reply-code=506 reply-text="RESOURCE_ERROR - unfinished messages of all connections take more than 10485760 bytes"`) {
-		t.Fatalf("got %s", list(got))
+	second.half(size, 1000)
+	if second.expect(); second.out.paused == 0 {
+		t.Fatal("the second message is read beyond the limit")
 	}
 	first.feed(amqp.AppendBody(nil, 1, make([]byte, 1), 131072))
+	if second.out.paused != 0 {
+		t.Fatal("the second message still waits")
+	}
+	second.lose()
 	first.send(`1 queue.declare queue="q"`)
 	first.expect(`1 queue.declare-ok queue="q"`)
 	// A frame of another kind counts too, and so does an abandoned message until its channel is closed.
@@ -311,7 +315,7 @@ func TestLatePublishesAreTaken(t *testing.T) {
 	for ; c.out.paused == 0 && n < 200; n++ {
 		message()
 	}
-	if n < 72 || n > 76 {
+	if n < 77 || n > 81 { // 8 MiB in flight, and 512 KiB to reach an ack
 		t.Errorf("stopped at message %d", n)
 	}
 	b.SetAlarm(false, false)

@@ -5,6 +5,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -47,6 +48,7 @@ func (p *peer) EndTurn() {
 		p.Throttle()
 	}
 	p.s.inTurn, p.s.throttle = false, false
+	p.s.pub, p.s.args = wire.Publish{}, broker.Publish{} // they would keep the last message alive
 }
 
 func (p *peer) Heartbeat() {
@@ -56,6 +58,15 @@ func (p *peer) Heartbeat() {
 	if p.Unlock() {
 		p.Flush()
 	}
+}
+
+// classifyComplete lets a large publish pass the gate, which applied while it was being received.
+// In a queue it can be paged. Deferred, it would hold memory that nothing can free.
+func (s *Session) classifyComplete(op wire.Op, size int) driver.Class {
+	if op == wire.OpPublish && size > flow.LargeMessage {
+		return driver.Pipelined
+	}
+	return s.classify(op)
 }
 
 func (s *Session) classify(op wire.Op) driver.Class {

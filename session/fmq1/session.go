@@ -17,6 +17,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
@@ -87,6 +88,7 @@ type Session struct {
 	ch       *broker.Channel
 	user     string
 	vhost    string
+	incoming int // announced size of the incomplete frame
 	lastSeq  uint64
 	subs     map[uint64]*broker.Consumer
 	pub      wire.Publish
@@ -155,6 +157,12 @@ func (s *Session) OnData(b []byte) (n, want int) {
 	want = min(size, max(2*(len(b)-n), largeFrame))
 	s.throttle = s.throttle || want > 2*largeFrame && s.peer.Alarmed()
 	s.peer.EndTurn()
+	if max(size, s.incoming) > flow.LargeMessage && (n > 0 || size != s.incoming) {
+		s.peer.Buffer(0, 0)
+		s.peer.Announce(-s.incoming)
+		s.peer.Announce(size)
+		s.incoming = size
+	}
 	if e := s.peer.Buffer(len(b)-n, want); e != nil {
 		s.fatal(0, refused(e))
 	}
@@ -206,7 +214,7 @@ func (s *Session) read(b []byte) (n, want int) {
 			}
 			return n, more
 		}
-		if !s.peer.Gated() || !s.peer.Defer(s.classify(f.Op), b[n:n+taken]) {
+		if !s.peer.Gated() || !s.peer.Defer(s.classifyComplete(f.Op, taken), b[n:n+taken]) {
 			s.frame(f)
 		}
 		n += taken

@@ -20,7 +20,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// In these drills one connection, the only one, holds the memory alarm: it has filled the memory with messages of
+// In these drills one connection, the only one, runs during a forced memory alarm. It has a backlog of
 // which it has got one, and settles none. What it publishes meanwhile, and acknowledges, goes by way of the disk.
 const (
 	spillLimit  = brokertest.RaceFactor * 64 << 20
@@ -109,6 +109,9 @@ func fillMemory(t *testing.T, b *brokertest.Broker, rng *rand.Rand, sent uint64,
 			t.Fatalf("no alarm\n%s", b.Output())
 		}
 		must(s.cch.Publish("", "ballast", false, false, amqp.Publishing{Body: make([]byte, spillBody)}))
+		if n == 100 {
+			b.ForceMemoryAlarm(t, true)
+		}
 		if n == 0 {
 			_, ok, err := s.cch.Get("ballast", false)
 			must(err)
@@ -456,9 +459,7 @@ func fullDiskInAnAlarm(t *testing.T, limit string, kill bool) {
 		return s.done.Load() == s.sent.Load() && s.arrived.Load() == s.sent.Load()
 	})
 	brokertest.Eventually(t, time.Minute, says[1], func() bool { return lastOf(b.Output(), says[1], says[0]) })
-	if _, err := s.cch.QueuePurge("ballast", false); err != nil {
-		t.Fatal(err)
-	}
+	b.ForceMemoryAlarm(t, false)
 	brokertest.Eventually(t, time.Minute, "the memory alarm is over", func() bool { return !s.holds() })
 	t.Logf("%d messages, %d MiB", s.done.Load(), s.volume.Load()>>20)
 	if err := s.conn.Close(); err != nil {

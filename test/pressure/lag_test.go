@@ -44,8 +44,8 @@ type sample struct{ at, memory, disk, published, fast, slow float64 }
 const lagBody, lagRate = 1 << 10, 4000 // bytes, messages a second
 
 // A publisher of 4 MB/s, and consumers that lag behind or are not there. Memory and the others' throughput stay as they
-// are, what waits is on disk, and is given back when it was consumed. Only transient messages take memory, up to its
-// limit: then the publisher waits.
+// are, what waits is on disk, and is given back when it was consumed. Transient messages go there
+// above the soft limit.
 func TestConsumersThatLag(t *testing.T) {
 	for _, c := range []struct {
 		name, title string
@@ -78,10 +78,8 @@ func TestConsumersThatLag(t *testing.T) {
 			stop := l.consume("fast", &l.fast, 0)
 			l.watch(2)
 			stop()
-			l.until("the memory alarm", func() bool { return lastOf(l.b.Output(), raised, over) })
-			l.watch(2)
+			l.watch(6)
 			l.consume("fast", &l.fast, 0)
-			l.until("the end of the alarm", func() bool { return lastOf(l.b.Output(), over, raised) })
 			l.drained()
 			l.watch(2)
 		}},

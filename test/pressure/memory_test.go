@@ -35,7 +35,7 @@ func TestMemoryStaysUnderItsLimit(t *testing.T) {
 	for name, c := range map[string]struct {
 		publish func(*load, context.Context, int) error
 		alarm   bool // always reached: bodies of persistent messages may leave memory before
-		rests   bool // until it ends: who has deliveries to settle goes on by way of the disk
+		rests   bool // until it ends: who has deliveries to settle may use the reserve
 	}{
 		"AMQP transient":    {(*load).publishAMQP, true, true},
 		"FireMQ transient":  {(*load).publishFire, true, true},
@@ -62,7 +62,11 @@ type load struct {
 }
 
 func drill(t *testing.T, publish func(*load, context.Context, int) error, alarm, rests bool) {
-	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--memory-limit", strconv.Itoa(memoryLimit)}})
+	data := "" // only an ephemeral broker cannot page
+	if !alarm {
+		data = t.TempDir()
+	}
+	b := brokertest.Start(t, brokertest.Options{Data: data, Flags: []string{"--memory-limit", strconv.Itoa(memoryLimit)}})
 	l := newLoad(b)
 	ctx, cancel := context.WithTimeout(t.Context(), *soak+2*time.Minute)
 	defer cancel()
@@ -166,7 +170,7 @@ func lastOf(text, a, b string) bool { return strings.LastIndex(text, a) > string
 
 // watchRSS looks at the resident memory of a process until the test ends. Pages of mapped files beyond the
 // program, of the journal that a backlog is read from, are not the broker's to bound: the kernel takes them back.
-func watchRSS(t *testing.T, pid int) (peak func() int64) {
+func watchRSS(t testing.TB, pid int) (peak func() int64) {
 	var most atomic.Int64
 	quit, over := make(chan struct{}), make(chan struct{})
 	go func() {

@@ -69,7 +69,7 @@ func stayed(t *testing.T, peak func() int64) {
 }
 
 // stayedWithin checks that at most so many bytes were resident. A race build keeps what it notes of others beside that.
-func stayedWithin(t *testing.T, most int64, peak func() int64) {
+func stayedWithin(t testing.TB, most int64, peak func() int64) {
 	t.Helper()
 	t.Logf("at most %d MiB resident, %d allowed", peak()>>20, most>>20)
 	if peak() > most && brokertest.RaceFactor == 1 {
@@ -199,7 +199,11 @@ func TestUnfinished(t *testing.T) {
 					}
 				})
 			}
-			keep(t, "they are refused", func() bool { return refused.Load() > 150 })
+			want := int64(150)
+			if strings.HasSuffix(name, "half sent") {
+				want = 1 // these wait for their turn, and are refused one by one when they stall
+			}
+			keep(t, "they are refused", func() bool { return refused.Load() > want })
 			roundTrip(t, b)
 			for _, c := range conns {
 				c.Close()

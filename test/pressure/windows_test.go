@@ -15,15 +15,16 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
-// Several connections that have a window on its way, and acknowledge one message for each further window, end the alarm
-// that they brought about once they acknowledge the rest: all that was published comes once and in order, memory stays
+// Several connections that have a window on its way, and acknowledge one message for each further window, get through
+// a memory alarm: all that was published comes once and in order, memory stays
 // bounded, and the journal gives back what it was lent.
 func TestSeveralWindowsAtOnce(t *testing.T) {
 	const clients, windows, window, body = 6, 4, brokertest.RaceFactor * 16 << 20, largeBody
 	dir := t.TempDir()
 	b := brokertest.Start(t, brokertest.Options{Data: dir, Flags: []string{"--memory-limit", fmt.Sprint(memoryLimit)}})
 	peak := watchRSS(t, b.Pid())
-	var all sync.WaitGroup
+	var all, started sync.WaitGroup
+	started.Add(clients)
 	for n := range clients {
 		conn, err := amqp091.Dial(b.AMQPURL)
 		if err != nil {
@@ -66,6 +67,8 @@ func TestSeveralWindowsAtOnce(t *testing.T) {
 					return false
 				}
 			}
+			start := sync.OnceFunc(started.Done)
+			defer start()
 			for range windows {
 				for range window / body {
 					p := amqp091.Publishing{Body: make([]byte, body), DeliveryMode: uint8(1 + sent/3%2)}
@@ -78,7 +81,7 @@ func TestSeveralWindowsAtOnce(t *testing.T) {
 					}
 					sent++
 				}
-				if !ack() {
+				if start(); !ack() {
 					return
 				}
 			}
@@ -86,7 +89,10 @@ func TestSeveralWindowsAtOnce(t *testing.T) {
 			}
 		})
 	}
+	started.Wait()
+	b.ForceMemoryAlarm(t, true)
 	all.Wait()
+	b.ForceMemoryAlarm(t, false)
 	if brokertest.RaceFactor == 1 { // the race detector gives nothing back
 		brokertest.Eventually(t, within, "no alarm is left", func() bool { return !lastOf(b.Output(), raised, over) })
 	}

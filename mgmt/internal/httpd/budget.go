@@ -22,7 +22,8 @@ type reservation struct {
 // budget limits the memory of concurrent requests. One request at a time may exceed it, if its
 // user and its address have no other reservation.
 type budget struct {
-	limit func() int64
+	limit  func() int64
+	charge func(int64) // may be nil
 
 	mu        sync.Mutex
 	used      int64 // without oversized
@@ -64,7 +65,9 @@ func (b *budget) reserve(r *reservation, size int64, force bool) bool {
 	default:
 		return false
 	}
-	r.bytes = size
+	if r.bytes = size; b.charge != nil {
+		b.charge(more)
+	}
 	return true
 }
 

@@ -41,12 +41,13 @@ type Timeouts struct {
 // DefaultTimeouts are the timeouts outside tests.
 var DefaultTimeouts = Timeouts{10 * time.Second, 10 * time.Second, 30 * time.Second, time.Minute}
 
-// Options configure a Server. All fields but MaxSockets are required.
+// Options configure a Server. All fields but MaxSockets and Charge are required.
 type Options struct {
 	Timeouts
 	Log         *slog.Logger
-	MaxSockets  int          // further clients wait; 0 is no limit
-	MemoryLimit func() int64 // from which the budgets derive
+	MaxSockets  int               // further clients wait; 0 is no limit
+	MemoryLimit func() int64      // from which the budgets derive
+	Charge      func(bytes int64) // reports reservations to the broker's flow budget
 
 	Handle fasthttp.RequestHandler
 	// Expect decides whether a client that sent "Expect: 100-continue" may send its body. If not,
@@ -80,6 +81,7 @@ func New(o Options) *Server {
 		options: o, quit: make(chan struct{}), collect: make(chan struct{}, 1), bodies: newBudget(limit), responses: newBudget(limit),
 		conns: make(map[*Conn]struct{}), byAddress: make(map[netip.Prefix]int),
 	}
+	s.bodies.charge, s.responses.charge = o.Charge, o.Charge
 	s.http = fasthttp.Server{
 		Name: "FireMQ", Logger: slog.NewLogLogger(o.Log.Handler(), slog.LevelDebug), SecureErrorLogMessage: true,
 		Handler: s.handle, ExpectHandler: s.expect, ErrorHandler: o.Malformed, ConnState: s.trackState,

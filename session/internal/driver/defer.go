@@ -42,7 +42,7 @@ func (w *deferral) reset() {
 }
 
 // BeginRead starts a turn.
-func (d *Driver) BeginRead() { d.checkAlarm = d.checkAlarm || d.b.AlarmGraceOver() }
+func (d *Driver) BeginRead() { d.checkAlarm = d.checkAlarm || d.b.Budget().GraceOver() }
 
 // EndRead pauses or resumes reading after a turn. incoming is the size of the incomplete frame at
 // the end of the input, or 0.
@@ -99,7 +99,7 @@ func (d *Driver) Defer(c Class, frame []byte) bool {
 // blocks reports whether the publish gate stops n bytes of a frame.
 func (d *Driver) blocks(c Class, n int) bool {
 	return (c == Publish || c == Content) && d.conn != nil && d.reading.PublishesWait() &&
-		!d.conn.MayPublish() && (c == Publish || !d.conn.MayFinish(n))
+		!d.conn.MayPublish() && (c == Publish || !d.conn.Account().MayFinish(n))
 }
 
 // MayStream reports whether n bytes of an incomplete content frame may be consumed now.

@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/session"
 )
 
@@ -81,7 +82,7 @@ func (d *Driver) Connect(u *broker.User, peer broker.Peer, info *broker.ConnInfo
 	d.buffered = 0
 	c, e := d.b.Connect(u, peer, info)
 	if e == nil {
-		d.conn, d.checkAlarm = c, c.Newcomer()
+		d.conn, d.checkAlarm = c, c.Account().OpenedInAlarm()
 		d.shared.Store(c)
 	}
 	return c, e
@@ -119,6 +120,17 @@ func (d *Driver) Buffer(left, want int) *broker.Error {
 		d.buffered = n
 	}
 	return e
+}
+
+// Announce declares an incomplete message of size bytes, or its end if size is negative. Reading
+// pauses until the broker has memory for a large one.
+func (d *Driver) Announce(size int) {
+	if d.conn == nil || max(size, -size) <= flow.LargeMessage {
+		return
+	}
+	if d.conn.Account().Announce(int64(size)); size < 0 {
+		d.upload.completed.Store(true)
+	}
 }
 
 // Buffered returns the bytes of deferred frames and those accounted by Buffer.

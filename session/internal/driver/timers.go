@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/session"
 )
 
@@ -16,6 +17,7 @@ type timers struct {
 	sendAfter, timeout atomic.Int64
 	excused            atomic.Int64 // silence before this time does not count
 	deadline           atomic.Pointer[Deadline]
+	upload             upload
 }
 
 // Deadline limits a handshake.
@@ -48,6 +50,7 @@ func (d *Driver) Tick(now int64) {
 		}
 	}
 	paused := d.reading.Stops()
+	d.checkUpload(now, paused)
 	timeout := d.timeout.Load()
 	switch {
 	case timeout == 0:
@@ -62,4 +65,42 @@ func (d *Driver) Tick(now int64) {
 	} else if now-d.LastWrite() >= d.sendAfter.Load() && d.Writable() {
 		d.proto.Heartbeat()
 	}
+}
+
+// A client whose large message keeps others waiting must send minUpload bytes per uploadWindow.
+const (
+	uploadWindow = 5 * time.Second
+	minUpload    = 512 << 10
+)
+
+// upload measures that rate. Tick owns all fields but completed.
+type upload struct {
+	completed atomic.Bool // a large message ended since the last tick
+	start     int64       // of the window; 0 if no other connection waits
+	received  uint64      // at start
+	due       int64       // bytes, over all windows
+}
+
+func (d *Driver) checkUpload(now int64, paused uint32) {
+	c, u := d.shared.Load(), &d.upload
+	counter, ok := d.Outbox.(session.Counting)
+	if c == nil || !ok {
+		return
+	}
+	size, cause := c.Account().Obstructs()
+	if u.completed.Swap(false) || cause == nil || paused&^session.PauseBacklog != 0 {
+		u.start, u.due = 0, 0
+		return
+	}
+	received, _, _, _ := counter.Octets()
+	if u.start != 0 {
+		if now-u.start < int64(uploadWindow) {
+			return
+		}
+		// The second condition catches a client that sends other frames instead of the message.
+		if u.due += minUpload; received-u.received < minUpload || u.due > size+minUpload {
+			d.Close(&broker.Error{Kind: broker.ResourceError, Text: cause.Error()})
+		}
+	}
+	u.start, u.received = now, received
 }
