@@ -253,8 +253,8 @@ func (c *Consumer) Room() (n uint64, shared any) {
 }
 
 // maxUnacked is how many deliveries of a channel may wait for their settlement, whatever its prefetch
-// says. Its consumers wait then, and a get is refused. Consumers get no more than withholdUnacked while memory is all but used
-// up beyond its limit, see flow.AlarmGrant: what is ready takes a few bytes, a delivery that is not settled about a hundred.
+// says. Its consumers wait then, and a get is refused. Consumers get no more than withholdUnacked during a
+// memory alarm, see flow.AlarmGrant: what is ready takes a few bytes, a delivery that is not settled about a hundred.
 const (
 	maxUnacked      = 1 << 21
 	withholdUnacked = 1 << 16

@@ -176,7 +176,7 @@ func held(queues []*Queue, f func(i int, s *slot)) []int {
 		for _, i := range strays {
 			before[i] = n[i]
 		}
-		ch.eachSlot(func(s *slot) {
+		ch.eachSlot(false, func(s *slot) {
 			if s.q == nil || !sieve.has(s.q) {
 				return
 			}
@@ -213,9 +213,14 @@ func sieveBit(q *Queue) (word int, bit uint64) {
 }
 
 // eachSlot calls f for each slot of the channel's rings, those of its open transaction and settled ones too, with its Peer locked.
-func (ch *Channel) eachSlot(f func(*slot)) {
+// skipPaged omits the oldest slots, as far as they have no body in memory.
+func (ch *Channel) eachSlot(skipPaged bool, f func(*slot)) {
 	each := func(u *unacked) {
-		for i := range u.n {
+		i := 0
+		if skipPaged {
+			i = u.firstInMemory()
+		}
+		for ; i < u.n; i++ {
 			f(u.at(i))
 		}
 	}

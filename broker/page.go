@@ -115,11 +115,22 @@ func (p *pager) candidates() (groups [65][]*Queue) {
 // locked. visit returns false to skip the rest of a queue.
 func visitBodies(queues []*Queue, visit func(*Queue, *queue.Entry) bool) {
 	inLockedGroups(queues, false, func(_ int, group []*Queue) {
-		held(group, func(i int, s *slot) {
-			if s.e.Msg != nil {
-				visit(group[i], &s.e)
+		locked, channels := map[*Queue]bool{}, map[*Channel]struct{}{}
+		for _, q := range group {
+			if locked[q] = !q.deleted && q.sm.Unacked() > 0; locked[q] {
+				maps.Copy(channels, q.strays)
+				for ch := range q.consuming() {
+					channels[ch] = struct{}{}
+				}
 			}
-		})
+		}
+		for ch := range channels {
+			ch.eachSlot(true, func(s *slot) {
+				if s.e.Msg != nil && locked[s.q] {
+					visit(s.q, &s.e)
+				}
+			})
+		}
 		for _, q := range group {
 			q.sm.Evict(func(e *queue.Entry) bool { return visit(q, e) })
 			q.accountResident()

@@ -28,6 +28,7 @@ type unacked struct {
 	head   int                 // the oldest slot in its block
 	n      int                 // slots in use, holes too
 	live   int                 // slots outstanding
+	paged  uint64              // no slot up to this tag has its body in memory
 }
 
 const (
@@ -102,6 +103,15 @@ func (u *unacked) drop() {
 // from gives the index of the first slot with that tag or a later one; u.n if there is none.
 func (u *unacked) from(tag uint64) int {
 	return sort.Search(u.n, func(i int) bool { return u.at(i).tag >= tag })
+}
+
+// firstInMemory returns the index of the first slot that has its body, or u.n.
+func (u *unacked) firstInMemory() int {
+	i := u.from(u.paged + 1)
+	for ; i < u.n && u.at(i).e.Msg == nil; i++ {
+		u.paged = u.at(i).tag
+	}
+	return i
 }
 
 // find gives the index of an outstanding tag, or -1.

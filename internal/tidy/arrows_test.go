@@ -113,16 +113,16 @@ var arrows = map[string][]string{
 
 // testArrows says what the tests of a package may import beside its arrows, itself and internal/leak.
 var testArrows = map[string][]string{
-	"":                                {"pool", "sdk/go"},                    // its leak check, and the other end of its benchmark
-	"broker":                          {"internal/flow", "internal/datadir"}, // the simulation runs on a whole data directory
+	"":                                {"pool", "sdk/go"},   // its leak check, and the other end of its benchmark
+	"broker":                          {"internal/datadir"}, // the simulation runs on a whole data directory
 	"broker/definitions":              {"broker/message", "journal"},
 	"frames/amqp":                     {"frames/amqp/text"},
 	"cmd/firemq/internal/rabbitmqctl": {"server"},  // a whole broker
 	"loop":                            {"session"}, // that a connection is the outbox that sessions need
 	"session/amqp":                    {"broker/auth", "frames/amqp/text", "internal/vfs", "journal"},
-	"session/fmq1":                    {"internal/flow", "broker/auth", "internal/vfs", "journal"},
+	"session/fmq1":                    {"broker/auth", "internal/vfs", "journal"},
 	"sdk/go":                          {""}, // a whole broker
-	"server":                          {"internal/flow", "broker/definitions", "internal/rawamqp", "internal/transport", "pool", "sdk/go"},
+	"server":                          {"broker/definitions", "internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"test/compat":                     {"test/internal/brokertest"},
 	"test/conformance":                {"test/internal/brokertest"},
 	"test/crash":                      {"sdk/go", "test/internal/brokertest"},
