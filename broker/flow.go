@@ -108,7 +108,10 @@ func (c *Conn) wait(r flow.Reason) {
 func (ch *Channel) pushBack() {
 	c, b, n := ch.conn, ch.conn.b, ch.grown
 	c.Publishing()
-	b.pager.grew(n)
+	if c.turn.unreported += n; c.turn.unreported >= 8<<10 {
+		b.pager.grew(c.turn.unreported)
+		c.turn.unreported = 0
+	}
 	if !c.account.Spend(n) {
 		c.wait(flow.Growth)
 	}

@@ -45,8 +45,9 @@ type turn struct {
 	waits    []*Queue
 	waitFrom store.Position
 
-	fedBacklog bool // it enqueued to a queue that is being paged
-	hadUnacked bool // caches flowClient.HasUnacked
+	unreported int64 // published bytes that the pager does not know of yet
+	fedBacklog bool  // it enqueued to a queue that is being paged
+	hadUnacked bool  // caches flowClient.HasUnacked
 
 	// Scratch of publish: journal targets and results, a row a message.
 	targets []store.Target

@@ -48,7 +48,6 @@ func (p *peer) EndTurn() {
 		p.Throttle()
 	}
 	p.s.inTurn, p.s.throttle = false, false
-	p.s.pub, p.s.args = wire.Publish{}, broker.Publish{} // they would keep the last message alive
 }
 
 func (p *peer) Heartbeat() {

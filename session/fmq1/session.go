@@ -236,7 +236,9 @@ func (s *Session) frame(f wire.Frame) {
 	}
 	switch f.Op {
 	case wire.OpPublish:
-		s.publish(f)
+		if s.publish(f); len(f.Payload) > keptScratch {
+			s.pub, s.args = wire.Publish{}, broker.Publish{} // they would keep its buffers alive
+		}
 	case wire.OpAck:
 		s.ack(f)
 	case wire.OpNack:

@@ -47,7 +47,7 @@ func (d *Driver) BeginRead() { d.checkAlarm = d.checkAlarm || d.b.Budget().Grace
 // EndRead pauses or resumes reading after a turn. incoming is the size of the incomplete frame at
 // the end of the input, or 0.
 func (d *Driver) EndRead(incoming int) {
-	if d.incoming = incoming; d.replied.Swap(false) && !d.detached && !d.Writable() {
+	if d.incoming = incoming; d.replied.Load() && d.replied.Swap(false) && !d.detached && !d.Writable() {
 		if d.reading.Pause(session.PauseBacklog); d.Writable() { // drained in between
 			d.reading.Resume(session.PauseBacklog)
 		}
