@@ -109,3 +109,15 @@ func TestLargeMessagesNeverDeadlock(t *testing.T) {
 		}
 	}
 }
+
+func TestOversizedMessageIsAcceptedOnlyAlone(t *testing.T) {
+	b, c := open(2)
+	b.SetInputCap(1 << 20)
+	c[0].Announce(2 << 20)
+	if c[1].Hold(1000, 2) != nil || c[0].Hold(2<<20, 2) == nil {
+		t.Error("incomplete input exceeds twice the cap")
+	}
+	if c[1].Close(); c[0].Hold(2<<20, 1) != nil {
+		t.Error("the only sender is refused")
+	}
+}

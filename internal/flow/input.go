@@ -51,7 +51,10 @@ func (a *Account) Hold(n, connections int64) error {
 	} else if connections > 0 {
 		free = min(smallAmount, max(a.b.inputCap.Load()/connections, 4<<10))
 	}
-	change := min(max(a.held+n-a.admitted.Load(), 0)-a.unannounced, max(n, 0))
+	// The oldest sender is admitted at any size. Its excess over the cap counts as unannounced,
+	// which keeps the incomplete input of concurrent senders within twice the cap.
+	covered := min(a.admitted.Load(), a.b.inputCap.Load())
+	change := min(max(a.held+n-covered, 0)-a.unannounced, max(n, 0))
 	if err := a.b.HoldUnannounced(&a.unannounced, change, free); err != nil {
 		return err
 	}

@@ -200,7 +200,7 @@ func TestUnfinished(t *testing.T) {
 				})
 			}
 			want := int64(150)
-			if strings.HasSuffix(name, "half sent") {
+			if kind.fire {
 				want = 1 // these wait for their turn, and are refused one by one when they stall
 			}
 			keep(t, "they are refused", func() bool { return refused.Load() > want })
