@@ -2,6 +2,7 @@
 # make test          all tests that need only Go
 # make test-interop  clients in other languages, the RabbitMQ oracle, the browser, the race detector
 # make lint          linters, and go vet for every release platform
+# make release       archives, Debian packages and checksums in dist/
 # CONTRIBUTING.md describes these and the benchmarks and long campaigns below.
 
 # One setting for all targets lets them share the build cache. Only the race detector needs cgo.
@@ -11,6 +12,7 @@ export FIREMQ_RABBITMQ_DIR ?= $(CURDIR)/.cache/rabbitmq
 RABBITMQ     = 4.2.5
 PLATFORMS    = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 TEST_BIN     = $(CURDIR)/.cache/bin/firemq
+GORELEASER   = 2.11.2
 KILLS        = 500
 STATICCHECK  = v0.8.2
 NATS_SERVER  = v2.15.3
@@ -32,6 +34,7 @@ RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 .PHONY: build deps examples-deps amqp-tools rabbitmq prometheus chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
 .PHONY: lag compat bench scale bench-compare bench-growth bench-gate bench-allocs profile pressure soak clean
 .PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
+.PHONY: release test-packaging packaging-deps
 .DELETE_ON_ERROR:
 
 # $(call debian,PROGRAM,PACKAGE) installs a Debian package unless its program is present.
@@ -42,6 +45,29 @@ debian = command -v $(1) >/dev/null || { \
 
 build:
 	CGO_ENABLED=0 go build -trimpath -o firemq ./cmd/firemq
+
+# Uses goreleaser from PATH, or builds it.
+release:
+	RELEASE_VERSION=$$(sed -n 's/^const Version = "\(.*\)"/\1/p' server/version.go) \
+	$$(command -v goreleaser || echo go run github.com/goreleaser/goreleaser/v2@v$(GORELEASER)) release --snapshot --clean
+
+# Installs and runs the linux/amd64 packages and both images, and runs the manual's commands. Needs root.
+test-packaging: export PATH := $(CURDIR)/.cache/packaging/venv/bin:$(CURDIR)/.cache/packaging/bin:$(PATH)
+test-packaging: packaging-deps
+	RELEASE_LINUX_AMD64_ONLY=1 $(MAKE) release
+	.cache/packaging/venv/bin/pytest -q -p no:cacheprovider --tb=short test/packaging
+
+packaging-deps: .cache/packaging/.installed
+	@$(call debian,ruby,ruby)
+	@$(call debian,ip,iproute2)
+	@$(call debian,curl,curl)
+
+.cache/packaging/.installed: test/packaging/requirements.txt
+	rm -rf $(@D)
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge goreleaser=$(GORELEASER) actionlint docker-compose
+	python3 -m venv $(@D)/venv
+	$(@D)/venv/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
+	touch $@
 
 # The clients for the examples and test/compat, as their lock files pin them, and the TypeScript SDK.
 deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq prometheus chromium nats
@@ -248,4 +274,4 @@ profile: build
 	go run ./bench/profile -firemq ./firemq -cpu .cache/cpu.pprof -mutex .cache/mutex.pprof -count 1000000
 
 clean:
-	rm -rf firemq .cache $(addsuffix /node_modules,.ci/lint examples/javascript examples/typescript sdk/ts test/compat/node test/ui) $(addsuffix /dist,examples/typescript sdk/ts)
+	rm -rf firemq dist .cache $(addsuffix /node_modules,.ci/lint examples/javascript examples/typescript sdk/ts test/compat/node test/ui) $(addsuffix /dist,examples/typescript sdk/ts)

@@ -1,0 +1,10 @@
+#!/bin/sh
+# Runs the broker as the user rabbitmq. A mounted volume may belong to root, so the data directory
+# is created first. RabbitMQ's own files beside it are not touched.
+set -eu
+if [ "${1:-}" = rabbitmq-server ] && [ "$(id -u)" = 0 ]; then
+	mkdir -p "$FIREMQ_DATA"
+	chown -R rabbitmq:rabbitmq "$FIREMQ_DATA"
+	exec setpriv --reuid rabbitmq --regid rabbitmq --init-groups "$@"
+fi
+exec "$@"

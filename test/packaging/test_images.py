@@ -1,0 +1,89 @@
+"""Assembles each image's root file system from the Dockerfile and runs it, without an engine.
+
+The release binary stands in for the build stage, and this machine's programs for the Debian base.
+"""
+
+import json
+import shlex
+
+from conftest import REPO
+
+DEBIAN_BASE = """
+mkdir -p root/etc root/usr/{bin,sbin,lib,lib64} && ln -s usr/{bin,sbin,lib,lib64} root
+for program in /usr/bin/{sh,id,mkdir,chown,setpriv} /usr/sbin/{groupadd,useradd}; do
+    for file in $program $(ldd $program | grep -o '/[^ ]*'); do install -D $file root$file; done
+done
+echo root:x:0:0::/:/bin/sh >root/etc/passwd && echo root:x:0: >root/etc/group
+"""
+
+
+def image(target):
+    """Returns a script that builds ./root and defines the functions inside, start and healthy."""
+    stage = (REPO / "Dockerfile").read_text().split(f" AS {target}\n")[1].split("\nFROM ")[0]
+    script = ['sh "$REPO/deploy/docker/rootfs.sh" "$(command -v firemq)" out', "mkdir -p root/{proc,dev}"]
+    script += ["mount -t proc none root/proc", "mount --bind /dev root/dev"]
+    config = {"USER": "0:0", "CMD": "[]"}
+    for line in stage.splitlines():
+        instruction, _, rest = line.partition(" ")
+        if instruction == "COPY":
+            *flags, source, destination = rest.split()
+            script.append(f"mkdir -p root{destination} && cp -a .{source}. root{destination}")
+            script += [f"chown -R {f.removeprefix('--chown=')} root{destination}" for f in flags if "chown" in f]
+        elif instruction == "RUN":
+            script.append(f"chroot root sh -c {shlex.quote(rest)}")
+        else:
+            config[instruction] = rest
+    command = json.loads(config["ENTRYPOINT"]) + json.loads(config["CMD"])
+    check = json.loads(config["HEALTHCHECK"].split(" CMD ")[1])
+    enter = f"env -i PATH=/usr/local/bin:/usr/bin {config['ENV']} ${{E:-}} /usr/sbin/chroot --userspec={config['USER']} root"
+    script += [
+        f'inside() {{ {enter} "$@"; }}',
+        f"healthy() {{ inside {shlex.join(check)}; }}",
+        f"start() {{ refute healthy; {enter} {shlex.join(command)} 2>&1 & pid=$!; eventually healthy; }}",
+        "stop() { kill $pid; wait $pid; }",
+        # The broker treats a forwarded request as remote.
+        "remote() { curl -fsu $1 -H 'X-Forwarded-For: 192.0.2.1' http://localhost:15672/api/$2; }",
+    ]
+    return "\n".join(script)
+
+
+def test_minimal_image(shell):
+    assert "survivor" in shell(f"""{image("firemq")}
+        start
+        [ "$(stat -c %u root/data/node.json)" = 65532 ]
+        remote guest:guest overview >/dev/null
+        inside firemq ctl declare-queue q && inside firemq pub --queue q survivor >/dev/null
+        stop; start
+        inside firemq sub q --count 1
+        inside firemq bench --embedded --duration 1s
+    """)
+
+
+def test_minimal_image_with_credentials(shell):
+    assert '"app"' in shell(f"""{image("firemq")}
+        E="FIREMQ_DEFAULT_USER=app FIREMQ_DEFAULT_PASS=secret"
+        start
+        refute remote guest:guest whoami
+        remote app:secret whoami
+    """)
+
+
+def test_replacement_image(shell, tmp_path):
+    output = shell(f"""{DEBIAN_BASE}{image("rabbitmq")}
+        inside sh -c 'rabbitmq-plugins enable --offline rabbitmq_prometheus'
+        chown 0:0 root/var/lib/rabbitmq && mkdir -p root/var/lib/rabbitmq/mnesia/rabbit@host
+        echo 'default_vhost = shop' >root/etc/rabbitmq/rabbitmq.conf
+        E="RABBITMQ_DEFAULT_USER=app RABBITMQ_DEFAULT_PASS=secret"
+        start
+        inside sh -c 'rabbitmqctl status && rabbitmqctl change_password app new'
+        remote app:new vhosts/shop
+        refute remote guest:guest whoami
+        stop
+    """)
+    assert "Server startup complete" in output
+    assert "mnesia" in output.split("Server startup complete")[0]
+    assert (tmp_path / "root/var/lib/rabbitmq/firemq/node.json").stat().st_uid == 999
+
+
+def test_replacement_image_allows_remote_guest(shell):
+    assert '"guest"' in shell(f"{DEBIAN_BASE}{image('rabbitmq')}\nstart; remote guest:guest whoami")

@@ -1,0 +1,100 @@
+"""Each installation method yields a binary that works outside the checkout."""
+
+import os
+import re
+import subprocess
+
+import pytest
+from conftest import REPO
+
+BENCH = "bench --embedded --duration 1s"
+MIRROR = """
+mkdir mirror && cp "$REPO"/dist/{checksums.txt,firemq_linux_amd64.tar.gz} mirror
+python3 -m http.server --bind 127.0.0.1 --directory mirror 8000 >/dev/null 2>&1 &
+export FIREMQ_DOWNLOAD_URL=http://127.0.0.1:8000
+eventually curl -f $FIREMQ_DOWNLOAD_URL
+"""
+
+
+def test_archive(shell):
+    assert "0 lost, 0 duplicated" in shell(f'(cd "$REPO/dist" && sha256sum --check checksums.txt) && firemq {BENCH}')
+
+
+def test_deb(shell):
+    # Overlays keep dpkg and the maintainer scripts from changing this machine.
+    output = shell(f"""
+        mkdir layers && mount -t tmpfs none layers && mount -t tmpfs none /run
+        for d in etc usr var; do
+            mkdir layers/$d layers/$d.work
+            mount -t overlay none -o lowerdir=/$d,upperdir=layers/$d,workdir=layers/$d.work /$d
+        done
+        dpkg --install "$REPO/dist/firemq_linux_amd64.deb"
+        cd / && export PATH=/usr/sbin:/usr/bin
+        firemq {BENCH}
+        install -d -o firemq /var/lib/firemq
+        runuser -u firemq -- $(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/firemq.service) &
+        eventually firemq ctl declare-queue q
+        dpkg --purge firemq
+        ls /var/lib/firemq
+    """)
+    assert "definitions.json" in output
+
+
+def test_install_script(shell, tmp_path):
+    shell(f'{MIRROR} FIREMQ_INSTALL_DIR="my bin" sh <"$REPO/install.sh" && "my bin/firemq" {BENCH}')
+    assert os.listdir(tmp_path / "my bin") == ["firemq"]
+
+
+@pytest.mark.parametrize(
+    ("damage", "error"),
+    [
+        ("echo >>mirror/firemq_linux_amd64.tar.gz", "does not match"),
+        (": >mirror/checksums.txt", "does not match"),
+        ("rm mirror/checksums.txt", "download of"),
+    ],
+)
+def test_install_script_rejects_a_bad_download(shell, tmp_path, damage, error):
+    assert error in shell(f'{MIRROR} {damage}; FIREMQ_INSTALL_DIR=bin refute sh "$REPO/install.sh" 2>&1')
+    assert os.listdir(tmp_path / "bin") == []
+
+
+def test_setup_action(shell):
+    assert "hello" in shell(f"""{MIRROR}
+        export RUNNER_TEMP=$PWD GITHUB_PATH=$PWD/path GITHUB_ACTION_PATH=$REPO/deploy/setup-firemq INPUT_VERSION=latest
+        INPUT_ARGS=--no-such-flag refute bash "$GITHUB_ACTION_PATH/start.sh"
+        INPUT_ARGS="--heartbeat 30s" bash "$GITHUB_ACTION_PATH/start.sh"
+        PATH=$(tail -1 path)
+        firemq ctl declare-queue q && firemq pub --queue q hello && firemq sub q --count 1
+    """)
+
+
+def test_go_install(shell, tmp_path):
+    commit = subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=REPO, text=True).strip()
+    env = os.environ | {
+        "GOBIN": str(tmp_path),
+        "GOPRIVATE": "github.com/firemq",
+        "GIT_CONFIG_COUNT": "1",
+        "GIT_CONFIG_KEY_0": f"url.{REPO.as_uri()}.insteadOf",
+        "GIT_CONFIG_VALUE_0": "https://github.com/firemq/firemq",
+    }
+    subprocess.run(["go", "install", f"github.com/firemq/firemq/cmd/firemq@{commit}"], cwd=tmp_path, env=env, check=True)
+    assert "0 lost, 0 duplicated" in shell(f"./firemq {BENCH}")
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "actionlint .github/workflows/release.yml",
+        "check-jsonschema --builtin-schema vendor.github-actions deploy/setup-firemq/action.yml",
+        "docker-compose --file deploy/docker-compose.yml config --quiet",
+        "kubernetes-validate --strict deploy/kubernetes/firemq.yaml",
+        "ruby -wc deploy/homebrew/firemq.rb",
+    ],
+)
+def test_files_that_cannot_run_here_are_valid(command):
+    assert subprocess.call(command.split(), cwd=REPO) == 0
+
+
+def test_formula_has_the_current_version():
+    version = re.search(r'Version = "(.+)"', (REPO / "server/version.go").read_text())[1]
+    assert f'tag: "v{version}"' in (REPO / "deploy/homebrew/firemq.rb").read_text()
