@@ -220,12 +220,12 @@ kills: test-binary
 
 # Speed and memory targets, for an idle machine.
 # The rate of a pair of clients beside 500 that misbehave is given in percent of what another pair has at a broker
-# without them, in turns and in one run; docs/back-pressure.md says how.
+# without them, in turns and in one run; docs/memory.md says how.
 pressure: build
 	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -v -run='^TestConnectionsLeaveNothing$$' -bench=. -benchtime=1x
 	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./mgmt ./bench ./bench/compare -run='^$$' -bench='^Benchmark(ManyAreCheap|AlarmPrecision|BesideBase)$$' -benchtime=1x
 
-# Memory, disk and throughput over time while consumers lag or are gone: the figures and tables of docs/back-pressure.md.
+# Memory, disk and throughput over time while consumers lag or are gone: the figures and tables of docs/memory.md.
 lag: build
 	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -v -run='^TestConsumersThatLag$$' -figures=$(CURDIR)/docs/images
 
