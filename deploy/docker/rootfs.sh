@@ -12,5 +12,5 @@ install -D -m 755 "$here/docker-entrypoint.sh" "$out/rabbitmq/usr/local/bin/dock
 for name in rabbitmq-server rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-upgrade; do
 	ln -s firemq "$out/rabbitmq/usr/local/bin/$name"
 done
-# As in RabbitMQ's image, guest may connect through the container network.
-echo "loopback_users.guest = false" >"$out/rabbitmq/etc/rabbitmq/conf.d/10-defaults.conf"
+# As in RabbitMQ's image, guest may connect through the container network, and metrics have a port.
+printf '%s\n' "loopback_users.guest = false" "prometheus.tcp.port = 15692" >"$out/rabbitmq/etc/rabbitmq/conf.d/10-defaults.conf"

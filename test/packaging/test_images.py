@@ -77,6 +77,7 @@ def test_replacement_image(shell, tmp_path):
         start
         inside sh -c 'rabbitmqctl status && rabbitmqctl change_password app new'
         remote app:new vhosts/shop
+        curl -fs http://localhost:15692/metrics >/dev/null
         refute remote guest:guest whoami
         stop
     """)
