@@ -1,5 +1,5 @@
 #!/bin/sh
-# Measures what the journal costs: bench/journal.sh. Lines for BENCHMARKS.md go to standard output.
+# Measures what the journal costs: bench/journal.sh. Results go to standard output.
 #
 #   DATA=FOLDER     where data directories are made, and removed: a temporary folder if not given
 #   BIG=10000000    messages of 256 bytes that are held at the end; 0 leaves that out

@@ -16,6 +16,7 @@ import (
 
 // dispatchBatch is how many messages are handed out before the outboxes' marks are looked at
 // again; it bounds how far a delivery burst overshoots an outbox's high-water mark.
+// A batch of 512 overshoots further, with no gain distinguishable from noise.
 const dispatchBatch = 128
 
 // Queue is one queue and the lock around its state machine. The lock is taken once for a batch;

@@ -11,6 +11,7 @@ import (
 const (
 	// chunkBytes is the size of the pieces that the commit buffer is made of. A batch of several
 	// chunks is written with a call for each: at this size the calls cost nothing beside the copy.
+	// Chunks of 64 KiB and 1 MiB were not measurably cheaper.
 	chunkBytes = 256 << 10
 	// keptChunks bounds the chunks kept when the journal is idle: 2 MiB, touched only by bursts.
 	keptChunks = 8

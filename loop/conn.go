@@ -274,7 +274,9 @@ func (c *Conn) runTask(f func()) {
 
 // mostRead is the most bytes that are read at once: by an event loop, which has one buffer of this size;
 // other transports read less. A turn is over one read, and what a turn costs is shared by its messages;
-// but a full read keeps the loop's other connections waiting: BENCHMARKS.md has what larger ones do.
+// but a full read keeps the loop's other connections waiting.
+// Compared with 64 KiB, 128 KiB saved about 10% CPU per message and 32 KiB cost about 30% more.
+// At 256 KiB a turn publishes more than consumers take, so queues grow.
 const mostRead = 128 << 10
 
 // littleRead is the most bytes that are read at once of a connection that is read with care.

@@ -11,6 +11,7 @@ const (
 	// The sizes of blocks that staged bytes are copied into. A connection with little traffic has
 	// small ones, so that ten thousand slow ones stay small; each full block makes the next one
 	// larger. An idle connection has none.
+	// Blocks of 256 KiB were no faster and quadruple the memory of a busy connection.
 	minBlock = 4 << 10
 	maxBlock = 64 << 10
 
@@ -21,6 +22,7 @@ const (
 	// the write poller, for itself. It is well above the burst that a usual prefetch of 1,000 small
 	// messages makes (330 KB): a quarter of it sent the end of each such burst through the write
 	// poller, at three to five times the CPU per message.
+	// Raising it to 4 MiB had no measurable benefit.
 	turnBytes = 1 << 20
 	// keptSegs bounds the lists of segments that are kept for reuse: 32 KiB each.
 	keptSegs = 1024

@@ -48,6 +48,8 @@ func newGnetEngine(s *Server, epollOf func(gnet.EventLoop) (int, error)) (engine
 		e.writes.stop()
 		return nil, err
 	}
+	// Pinning loops to threads or cores had no measurable benefit. Spinning before sleep raised
+	// latency on a busy machine, because the loop uses up its time slice before a message arrives.
 	e.client, err = gnet.NewClient(e,
 		gnet.WithNumEventLoop(s.opt.Loops),
 		gnet.WithReadBufferCap(mostRead),

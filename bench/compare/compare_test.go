@@ -178,7 +178,7 @@ func TestTables(t *testing.T) {
 	first := made()
 	for _, want := range []string{
 		"| | FIREMQ | RABBITMQ |\n", "| transient, 1 publisher, 1 consumer | 0.97 | 30.00 |\n", "| drain 200k persistent | 1,000,000/s, 0.97 us |",
-		"| 10,000 | 1.25 us | 1,000,000 | 10 MiB | 1.25 |", "| at least 20 | 31 | yes |", "| 2026-01-02 | abc | 0.97 |", "No message was lost",
+		"| 10,000 | 1.25 us | 1,000,000 | 10 MiB | 1.25 |", "| at least 20 | 31 | yes |", "2026-01-02 at commit abc", "No message was lost",
 	} {
 		if !strings.Contains(first, want) {
 			t.Errorf("no %q in\n%s", want, first)

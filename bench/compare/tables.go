@@ -37,17 +37,12 @@ var sections = []struct {
 	name string
 	make func(*report, settings) (string, error)
 }{
-	{"headline", headline},
 	{"method", method},
 	{"throughput", throughput},
 	{"latency", latency},
 	{"backlog", backlog},
 	{"targets", targets},
 	{"growth", growthTables},
-	{"history", history},
-	{"behind", behindTable},
-	{"limits", limitsTable},
-	{"watched", watchedLine},
 }
 
 // tables makes the marked parts of the document, and the figures beside the CSV files.
@@ -305,7 +300,7 @@ func rowName(scenario string, m machine) string {
 		"half": "transient, half of its own full rate", "half-persistent": "persistent, half of its own full rate",
 		"fill":  fmt.Sprintf("fill %s persistent", plot.Short(float64(m.Messages))),
 		"drain": fmt.Sprintf("drain %s persistent", plot.Short(float64(m.Messages))),
-		"idle":  "new", "ready-after-stop": "after a clean stop", "ready-after-kill": "after kill -9",
+		"idle":  "no data", "ready-after-stop": "after a clean stop", "ready-after-kill": "after kill -9",
 	}
 	return cmp.Or(names[scenario], scenario)
 }
@@ -318,12 +313,12 @@ var (
 func method(r *report, _ settings) (string, error) {
 	m := r.machine
 	var b strings.Builder
-	fmt.Fprintf(&b, "Measured on %s at commit %s: %d cores of an %s, %s, %s; %s. %d runs of %g s, in turn; of each the median of %d.\n",
+	fmt.Fprintf(&b, "Measured on %s at commit %s: %d cores of an %s, %s, %s; %s. There are %d measurements. Timed runs last %g s, and each figure is the median of %d runs.\n",
 		m.Date, cmp.Or(m.Commit, "(not committed)"), m.Cores, m.CPU, m.Kernel, m.Go, m.Engine, r.runs, m.Seconds, m.Runs)
 	if len(r.lost) > 0 {
 		fmt.Fprintf(&b, "\nLost or delivered twice:\n\n- %s\n", strings.Join(r.lost, "\n- "))
 	} else {
-		fmt.Fprint(&b, "\nNo message was lost or delivered twice by any of them, in any run that ended.\n")
+		fmt.Fprint(&b, "\nNo message was lost or delivered twice in any completed run.\n")
 	}
 	for _, f := range r.failed {
 		fmt.Fprintf(&b, "\nRun %s of *%s* of %s failed: %s\n", f.run, rowName(f.scenario, m), cmp.Or(r.title[f.broker], f.broker), f.err)
@@ -380,15 +375,15 @@ func backlog(r *report, _ settings) (string, error) {
 		switch {
 		case r.Lost > 0:
 			return fmt.Sprintf("%.2f s, %s missing", r.Seconds, thousands(float64(r.Lost)))
-		case r.RSS > 0:
-			return fmt.Sprintf("%.3f s, then %.1f MiB resident", r.Seconds, r.RSS)
+		case r.Scenario == "idle":
+			return fmt.Sprintf("%.3f s", r.Seconds)
 		}
 		return fmt.Sprintf("%.2f s", r.Seconds)
 	})
 	if filled+ready == "" {
 		return "", nil
 	}
-	return filled + fmt.Sprintf("From the start of the process to the first login, and with %s messages until all are there again:\n\n",
+	return "Messages per second, and broker CPU per message:\n\n" + filled + fmt.Sprintf("Time from process start to the first login, or until all %s messages are recovered:\n\n",
 		plot.Short(float64(r.machine.Messages))) + ready, nil
 }
 
@@ -479,10 +474,9 @@ var goals = []target{
 	{"latency at 1,000/s: times RabbitMQ's, worst figure", behind("rabbitmq", deliveryP50, deliveryP99, confirmP50, confirmP99), "", 1},
 	{"confirm at 1,000/s: times LavinMQ's, worst figure", behind("lavinmq", confirmP50, confirmP99), "", 1},
 	{"confirm at 1,000/s, transient over FMQ1: p99", figure("firemq-fmq1", "latency", confirmP99), "ms", 0.5},
-	{"idle: memory", figure("firemq", "idle", func(r result) float64 { return r.RSS }), "MiB", 10},
 	{"transient, 1 and 1: memory", figure("firemq", "transient", func(r result) float64 { return r.RSS }), "MiB", 30},
-	{"messages for the CPU of one of RabbitMQ, worst load", worst("rabbitmq"), "", -20},
-	{"messages for the CPU of one of LavinMQ, worst load", worst("lavinmq"), "", -2},
+	{"RabbitMQ's CPU per message divided by FireMQ's, worst load", worst("rabbitmq"), "", -20},
+	{"LavinMQ's CPU per message divided by FireMQ's, worst load", worst("lavinmq"), "", -2},
 }
 
 func targets(r *report, _ settings) (string, error) {
@@ -513,36 +507,6 @@ func figureOf(v float64, unit string) string {
 		return thousands(v) + unit
 	}
 	return strings.TrimSpace(plot.Short(v) + " " + unit)
-}
-
-// history is what the headline figures were at each commit that was measured.
-func history(r *report, s settings) (string, error) {
-	found, err := filepath.Glob(filepath.Join(s.results, "*", "runs.csv"))
-	if err != nil {
-		return "", err
-	}
-	if this := filepath.Join(r.dir, "runs.csv"); !slices.Contains(found, this) {
-		found = append(found, this)
-	}
-	slices.SortFunc(found, byDate)
-	var b strings.Builder
-	for _, path := range found {
-		old, err := readReport(filepath.Dir(path))
-		if err != nil {
-			return "", err
-		}
-		cells := []string{old.machine.Date, old.machine.Commit}
-		for _, name := range loads {
-			row, ok := old.get(name, "firemq")
-			if !ok {
-				cells = append(cells, "")
-				continue
-			}
-			cells = append(cells, fmt.Sprintf("%.2f", row.CPU))
-		}
-		fmt.Fprintf(&b, "| %s |\n", strings.Join(cells, " | "))
-	}
-	return "| date | commit | " + strings.Join(loads, " | ") + " |\n|" + strings.Repeat(" --- |", len(loads)+2) + "\n" + b.String(), nil
 }
 
 // bars draws a figure of all brokers into the folder of the results.

@@ -8,6 +8,9 @@ import (
 
 // syncData is fdatasync: the bytes and, when it changed, the length, but no timestamps. It is
 // what makes overwriting a recycled segment cheap.
+// io_uring took 1.4 to 2.1 times as long per commit, because the kernel hands each sync to a
+// worker thread. O_DSYNC would sync every chunk of a batch. O_DIRECT saves only a copy, which is
+// cheap next to the sync, and writes partial blocks twice.
 func syncData(f *os.File) error {
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); err != unix.EINTR {

@@ -74,6 +74,7 @@ const (
 
 	// refBytes is the body size from which a delivery refers to the message's buffer instead
 	// of copying it into the outbox.
+	// Thresholds of 1 KiB and 16 KiB were not measurably cheaper.
 	refBytes = 4 << 10
 )
 
