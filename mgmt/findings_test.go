@@ -27,7 +27,7 @@ func TestFindingsAreListed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(page), "| code | severity | says |")
+	_, table, _ := strings.Cut(string(page), "| Code | Severity | Meaning |")
 	told := map[string]string{}
 	for line := range strings.Lines(table) {
 		cells := strings.Split(line, "|")

@@ -92,45 +92,45 @@ func (d *doctor) resources() {
 		}
 	}
 	publishers := func(short bool) string {
-		text := fmt.Sprintf("Publishers wait until it is over; %s.", count(blocked, "connection is blocked now", "connections are blocked now"))
+		text := fmt.Sprintf("Publishing resumes when the alarm clears; %s.", count(blocked, "connection is blocked now", "connections are blocked now"))
 		if !short { // for tests of clients, perhaps
-			text += " It was raised by hand, or is about to end."
+			text += " The alarm was set manually or is about to clear."
 		}
 		return text
 	}
 	if m.MemoryAlarm {
-		limit := "its limit is " + bytesText(m.MemoryLimit)
+		limit := "and the limit is " + bytesText(m.MemoryLimit)
 		if m.MemoryLimit == 0 {
-			limit = "which has no limit"
+			limit = "and no limit is set"
 		}
-		d.node(api.Critical, "memory-alarm", "The memory alarm is in effect: nobody can publish.",
+		d.node(api.Critical, "memory-alarm", "The memory alarm is active, so publishers are blocked.",
 			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.Resident), limit, publishers(m.MemoryLimit > 0 && m.Resident >= m.MemoryLimit)),
-			"See \"firemq ctl memory\" for what takes it. Consume or purge long queues of transient messages, close idle connections, or raise limits.memory.")
+			"Run \"firemq ctl memory\" for a breakdown. Consume or purge long queues, close idle connections, or raise limits.memory.")
 	}
 	switch {
 	case m.DiskAlarm:
-		d.node(api.Critical, "disk-alarm", "The disk alarm is in effect: nobody can publish.",
-			fmt.Sprintf("%s are free where the data is, the limit is %s. %s", bytesText(m.DiskFree), bytesText(m.DiskLimit), publishers(m.DiskFree <= m.DiskLimit)),
-			"Free or add disk space; consume or purge long queues.")
+		d.node(api.Critical, "disk-alarm", "The disk alarm is active, so publishers are blocked.",
+			fmt.Sprintf("%s is free on the data disk, and the minimum is %s. %s", bytesText(m.DiskFree), bytesText(m.DiskLimit), publishers(m.DiskFree <= m.DiskLimit)),
+			"Free or add disk space, or consume or purge long queues.")
 	case m.DiskLimit > 0 && m.DiskFree < m.DiskLimit+m.DiskLimit/4:
 		d.node(api.Warning, "disk-low", "The disk is nearly full.",
-			fmt.Sprintf("%s are free where the data is. Below %s nobody can publish.", bytesText(m.DiskFree), bytesText(m.DiskLimit)),
-			"Free or add disk space; consume or purge long queues.")
+			fmt.Sprintf("%s is free on the data disk. Below %s the broker blocks publishers.", bytesText(m.DiskFree), bytesText(m.DiskLimit)),
+			"Free or add disk space, or consume or purge long queues.")
 	}
 	if d.s.suspended() {
 		d.node(api.Warning, "listeners-suspended", "No clients can connect.",
-			"The listeners of clients are suspended, as by rabbitmqctl stop_app or rabbitmq-upgrade drain.",
-			"Have them resumed, with rabbitmqctl start_app or rabbitmq-upgrade revive, when the work is done.")
+			"Client listeners were suspended, for example by rabbitmqctl stop_app or rabbitmq-upgrade drain.",
+			"After maintenance, run rabbitmqctl start_app or rabbitmq-upgrade revive.")
 	}
 	if full, n := d.s.connectionsFull(); full {
 		d.node(api.Warning, "connections-at-limit", "No more clients can connect.",
-			fmt.Sprintf("There are %s, as many as limits.connections lets in: the next client is refused.", count(n, "connection", "connections")),
-			"See \"firemq ctl list connections\" for clients that open too many, or raise limits.connections.")
+			fmt.Sprintf("There are %s, the maximum that limits.connections allows.", count(n, "connection", "connections")),
+			"Run \"firemq ctl list connections\" to find connection leaks, or raise limits.connections.")
 	}
 	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.Resident > m.MemoryLimit/20*19 {
 		d.node(api.Warning, "memory-low", "The broker is close to its memory limit.",
-			fmt.Sprintf("It uses %s of %s. Above that nobody can publish.", bytesText(m.Resident), bytesText(m.MemoryLimit)),
-			"See \"firemq ctl memory\" for what takes it, or raise limits.memory.")
+			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.Resident), bytesText(m.MemoryLimit)),
+			"Run \"firemq ctl memory\" for a breakdown, or raise limits.memory.")
 	}
 }
 
@@ -145,17 +145,17 @@ func (d *doctor) journal() {
 	}
 	switch {
 	case j.Failed:
-		d.node(api.Critical, "journal-failed", "The journal failed: nothing is confirmed any more.",
-			"The disk refused to write or to sync; the broker's log says what it said.", "Replace or repair the disk, then start the broker again.")
+		d.node(api.Critical, "journal-failed", "The journal failed, so the broker cannot confirm publishes.",
+			"A write or fsync failed. The broker log contains the error.", "Replace or repair the disk, then restart the broker.")
 	case j.Stalled:
-		d.node(api.Critical, "journal-stalled", "The journal has no room to write: publishes wait.",
-			"The disk is full, up to the reserve that lets consumers go on.", "Free or add disk space; consume or purge long queues.")
+		d.node(api.Critical, "journal-stalled", "The journal is out of disk space, so publishers are blocked.",
+			"The disk is full, except for the space reserved for consumers.", "Free or add disk space, or consume or purge long queues.")
 	}
 	if want := 2 * j.LiveSize; j.Bytes > want+compactionBehind {
-		d.node(api.Warning, "compaction-behind", "The journal takes more disk than its messages should need.",
-			fmt.Sprintf("It takes %s for %s of messages that are not settled. Old messages that nobody takes keep the files behind them, and copying them forward is behind, or the disk is too full for it.",
+		d.node(api.Warning, "compaction-behind", "The journal uses more disk space than expected.",
+			fmt.Sprintf("It uses %s for %s of live messages. Old unconsumed messages prevent segment deletion, and compaction is lagging or lacks disk space.",
 				bytesText(uint64(j.Bytes)), bytesText(uint64(j.LiveSize))),
-			"Wait a minute and look again. If it stays: consume or purge the queues with the oldest messages, and see that the disk has room.")
+			"If this persists for more than a minute, consume or purge the queues with the oldest messages, and check free disk space.")
 	}
 }
 
@@ -179,16 +179,16 @@ func (d *doctor) exchange(x *broker.ExchangeView) {
 	}
 	if x.Alternate != "" {
 		if _, ok := d.s.opt.Broker.Exchange(x.VHost, x.Alternate); !ok {
-			found(api.Warning, "alternate-exchange-missing", "What this exchange routes to no queue is lost.",
+			found(api.Warning, "alternate-exchange-missing", "Unroutable messages published to this exchange are lost.",
 				fmt.Sprintf("Its alternate exchange '%s' does not exist.", x.Alternate),
 				"Declare that exchange and bind a queue to it, or correct the exchange's argument or policy.")
 		}
 	}
 	in, out, window := d.s.sampler.Routed(x.Stats, d.now.UnixMilli())
 	if in > 0 && out == 0 && window >= d.patience/2 && x.Name != broker.TraceExchange {
-		found(api.Note, "nothing-routed", "Nothing that is published to this exchange reaches a queue.",
-			fmt.Sprintf("%s in %s, and no queue was bound for any.", count(int(in), "message came", "messages came"), lasted(window)),
-			"See \"firemq ctl list bindings\" and the publisher's routing keys. With mandatory a publisher is told.")
+		found(api.Note, "nothing-routed", "No message published to this exchange reaches a queue.",
+			fmt.Sprintf("%s in %s, and no binding matched.", count(int(in), "message was published", "messages were published"), lasted(window)),
+			"Run \"firemq ctl list bindings\" and compare the publisher's routing keys. Publish with the mandatory flag to have unroutable messages returned.")
 	}
 }
 
@@ -203,29 +203,29 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	}
 	switch c.DeadLetters {
 	case broker.DeadLettersMissing:
-		found(api.Warning, "dead-letter-exchange-missing", "Messages that die in this queue are lost.",
+		found(api.Warning, "dead-letter-exchange-missing", "Messages dead-lettered from this queue are lost.",
 			fmt.Sprintf("Its dead-letter exchange '%s' does not exist.", exchange),
 			"Declare that exchange and bind a queue to it, or correct the queue's argument or policy.")
 	case broker.DeadLettersNoTarget:
-		found(api.Warning, "dead-letters-unroutable", "Messages that die in this queue are lost.",
-			fmt.Sprintf("Nothing is bound to its dead-letter exchange '%s', or the queue of its dead-letter routing key does not exist.", exchange),
-			"Bind a queue to the exchange, or declare the one that the routing key names.")
+		found(api.Warning, "dead-letters-unroutable", "Messages dead-lettered from this queue are lost.",
+			fmt.Sprintf("Nothing is bound to its dead-letter exchange '%s', or the queue named by its dead-letter routing key does not exist.", exchange),
+			"Bind a queue to the exchange, or declare the queue that the routing key names.")
 	}
 	switch {
 	case c.Rejecting:
-		found(api.Warning, "queue-full", "The queue is full and refuses what is published.",
-			fmt.Sprintf("It holds %s, at its limit, and x-overflow is to reject.", count(v.Ready+v.Delayed+v.DeadLetters, "message", "messages")),
-			"Add consumers or purge it; or raise max-length or max-length-bytes.")
+		found(api.Warning, "queue-full", "The queue is full and rejects new messages.",
+			fmt.Sprintf("It holds %s, at its limit, and x-overflow rejects publishes.", count(v.Ready+v.Delayed+v.DeadLetters, "message", "messages")),
+			"Add consumers, purge the queue, or raise max-length or max-length-bytes.")
 	case c.Dropping && v.Ready > 0:
-		found(api.Note, "queue-at-limit", "The queue is at its limit: for each new message the oldest one goes.",
-			fmt.Sprintf("It holds %s, and x-overflow is to drop from the head.", count(v.Ready, "message", "messages")),
-			"If no message may be lost: add consumers, raise the limit, or set x-overflow to reject-publish.")
+		found(api.Note, "queue-at-limit", "The queue is at its length limit and drops its oldest messages.",
+			fmt.Sprintf("It holds %s, and x-overflow is drop-head.", count(v.Ready, "message", "messages")),
+			"To avoid message loss, add consumers, raise the limit, or set x-overflow to reject-publish.")
 	}
 	by, window := d.s.sampler.Change(q, v, d.now.UnixMilli())
 	if left := by.Published - by.Grown; left <= 0 && by.Redelivered >= int64(againAndAgain+2*(v.Ready+v.Unacked)) && window >= d.patience/2 {
-		found(api.Warning, "redelivered-without-end", "Messages are delivered again and again, and none leaves the queue.",
-			fmt.Sprintf("In %s %d were delivered that had been before, and none was settled: consumers give them back, or end with them.", lasted(window), by.Redelivered),
-			"See why the consumers cannot work them off. With x-delivery-limit and a dead-letter exchange such messages leave the queue.")
+		found(api.Warning, "redelivered-without-end", "Messages are redelivered repeatedly, and none leaves the queue.",
+			fmt.Sprintf("In %s, %d redeliveries occurred and no message was settled. Consumers requeue the messages or disconnect before acknowledging.", lasted(window), by.Redelivered),
+			"Check the consumers for errors. Set x-delivery-limit and a dead-letter exchange to remove poison messages.")
 	}
 	if v.Ready == 0 {
 		return
@@ -236,23 +236,23 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		return
 	}
 	growing := by.Grown > 0 && by.Published > 0 && window >= d.patience/2
-	old := "since the broker was started, or longer"
+	old := "at least since the broker started"
 	if oldest != 0 {
 		old = "for " + lasted(waited)
 	}
-	waits := fmt.Sprintf("%s, the oldest %s.", count(v.Ready, "message waits", "messages wait"), old)
+	waits := fmt.Sprintf("%s, the oldest %s.", count(v.Ready, "message is waiting", "messages are waiting"), old)
 	switch {
 	case v.QueueCounts.Consumers == 0 && growing:
-		found(api.Warning, "queue-without-consumer", "The queue grows and has no consumer.",
+		found(api.Warning, "queue-without-consumer", "The queue is growing and has no consumer.",
 			fmt.Sprintf("%s It grew by %d in %s.", waits, by.Grown, lasted(window)),
-			"Start the consumer, or see why it is gone. If nobody needs the messages, remove the queue's bindings or give it a limit or a time to live.")
+			"Start the consumer, or check why it disconnected. If the messages are not needed, remove the queue's bindings or set a length limit or TTL.")
 	case v.QueueCounts.Consumers == 0:
 		found(api.Note, "messages-without-consumer", "The queue has messages and no consumer.", waits,
-			"Start the consumer; or look at them with \"firemq ctl browse\", and purge the queue if nobody needs them.")
+			"Start a consumer, or inspect the messages with \"firemq ctl browse\" and purge the queue if they are not needed.")
 	case by.Delivered > 0 && growing:
-		found(api.Warning, "consumers-too-slow", "The queue grows: its consumers are slower than its publishers.",
-			fmt.Sprintf("%s In %s %d were published and %d delivered.", waits, lasted(window), by.Published, by.Delivered),
-			"Add consumers, or make them faster; a larger prefetch helps those that wait for the network.")
+		found(api.Warning, "consumers-too-slow", "The queue is growing because its consumers are slower than its publishers.",
+			fmt.Sprintf("%s In %s, %d messages were published and %d delivered.", waits, lasted(window), by.Published, by.Delivered),
+			"Add consumers or speed up processing. Raise the prefetch count if network latency limits the consumers.")
 	case by.Delivered > 0:
 	case c.Full == 0 && c.Closed == 0:
 		// They could take the messages: another dispatch is on its way, or the disk is waited for.
@@ -263,9 +263,9 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		if v.ActiveTag != "" {
 			who = "The single active consumer '" + v.ActiveTag + "' does not read"
 		}
-		found(api.Warning, "consumers-do-not-read", "Consumers do not take the queue's messages.",
-			fmt.Sprintf("%s %s what it was sent, or granted no credit.", waits, who),
-			"See whether the client hangs; close its connection with \"firemq ctl close-connection\" so that others get the messages.")
+		found(api.Warning, "consumers-do-not-read", "Consumers are not receiving the queue's messages.",
+			fmt.Sprintf("%s %s from the socket, or granted no credit.", waits, who),
+			"Check whether the client is hung. Close its connection with \"firemq ctl close-connection\" to requeue its unacknowledged messages.")
 	}
 }
 
@@ -286,9 +286,9 @@ func (d *doctor) policies(vhosts []string, applied map[*policy.Policy]bool) {
 		}
 		d.find(api.Finding{
 			Severity: api.Note, Code: "policy-without-effect", Kind: kind, VHost: p.VHost, Name: p.Name,
-			Summary: "The policy applies to nothing.",
-			Cause:   fmt.Sprintf("No queue or exchange matches its pattern %s, or others of higher priority apply to all that do.", p.Pattern),
-			Action:  "Correct the pattern, \"apply-to\" or priority, or delete it. It may be meant for what will be declared later.",
+			Summary: "The policy has no effect.",
+			Cause:   fmt.Sprintf("No queue or exchange matches its pattern %s, or higher-priority policies override it.", p.Pattern),
+			Action:  "Correct the pattern, \"apply-to\" or priority, or delete the policy. Ignore this finding if matching objects will be declared later.",
 		})
 	}
 }
@@ -307,7 +307,7 @@ func (d *doctor) consumers(vhosts []string) {
 		ready, held := q.Counts().Ready, d.since(h.At)
 		who := fmt.Sprintf("consumer '%s'", h.Consumer)
 		if h.Consumer == "" {
-			who = "who got it with basic.get"
+			who = "a basic.get client"
 		}
 		connection := h.Connection.Name
 		if own, _ := h.Connection.Properties.Get("connection_name"); own.Str != "" {
@@ -317,7 +317,7 @@ func (d *doctor) consumers(vhosts []string) {
 			Kind: "queue", VHost: h.VHost, Name: h.Queue,
 			Cause: fmt.Sprintf("%s, user %s, channel %d of connection %s, has %s unacknowledged; the oldest was delivered %s ago (delivery tag %d).",
 				capital(who), h.User, h.Channel, connection, count(h.Unacked, "message", "messages"), lasted(held), h.Tag),
-			Action: "See what that client does; see the messages with \"firemq ctl unacked\". Closing its connection with \"firemq ctl close-connection\" gives them to others.",
+			Action: "Check the client, and list its messages with \"firemq ctl unacked\". Closing its connection with \"firemq ctl close-connection\" requeues them.",
 		}
 		if !d.sees(h.User) {
 			f.Cause = fmt.Sprintf("Another user's client has %s unacknowledged; the oldest was delivered %s ago.",
@@ -332,9 +332,9 @@ func (d *doctor) consumers(vhosts []string) {
 			case h.Consumer != "" && h.Consumer == v.ExclusiveTag:
 				f.Cause += " It consumes exclusively."
 			case h.Consumer != "" && h.Consumer == v.ActiveTag:
-				f.Cause += fmt.Sprintf(" It is the single active consumer; %s for its end.", others)
+				f.Cause += fmt.Sprintf(" It is the single active consumer; %s to take over.", others)
 			}
-			f.Summary = fmt.Sprintf("A consumer at its prefetch limit has not acknowledged for %s, and %s.", lasted(held), count(ready, "message waits", "messages wait"))
+			f.Summary = fmt.Sprintf("A consumer at its prefetch limit has not acknowledged for %s, and %s.", lasted(held), count(ready, "message is waiting", "messages are waiting"))
 		case held >= unackedLong:
 			f.Severity, f.Code = api.Note, "unacked-for-long"
 			f.Summary = fmt.Sprintf("A message has been unacknowledged for %s.", lasted(held))
@@ -352,17 +352,17 @@ func (d *doctor) connections(vhosts []string) {
 		if !slices.Contains(vhosts, c.VHost) || !d.sees(c.User) {
 			continue
 		}
-		cause, action := "More waits for the disk than may: the disk is too slow for what is published.",
-			"See the metrics of the journal and of the disk; a faster disk, or fewer and larger messages help."
+		cause, action := "The journal write buffer is full because the disk cannot keep up with publishers.",
+			"Check the journal and disk metrics. Use a faster disk, or publish fewer, larger messages."
 		switch {
 		case j.Stalled:
-			cause, action = "The disk is full, up to the reserve that lets consumers go on.", "Free or add disk space; consume or purge long queues."
+			cause, action = "The disk is full, except for the space reserved for consumers.", "Free or add disk space, or consume or purge long queues."
 		case c.Reason&broker.PauseGrowth != 0:
-			cause, action = "Memory fills faster than the broker can make room.", "Consume or purge long queues of transient messages, publish more slowly, or raise limits.memory."
+			cause, action = "Publishers fill memory faster than the broker can free it.", "Consume or purge long queues, publish more slowly, or raise limits.memory."
 		}
 		d.find(api.Finding{
 			Severity: api.Warning, Code: "connection-in-flow", Kind: "connection", VHost: c.VHost, Name: c.Name,
-			Summary: fmt.Sprintf("A publisher has not been read for %s.", lasted(c.For)), Cause: cause, Action: action,
+			Summary: fmt.Sprintf("A publisher has been throttled for %s.", lasted(c.For)), Cause: cause, Action: action,
 		})
 	}
 }

@@ -406,7 +406,7 @@ func TestReportOverTime(t *testing.T) {
 		t.Errorf("after a minute: %s", got)
 	}
 	f := s.report([]string{"/"}, time.Minute, now).Findings[0]
-	if want := "15 messages wait, the oldest for 61 seconds. It grew by 5 in 61 seconds."; f.Cause != want {
+	if want := "15 messages are waiting, the oldest for 61 seconds. It grew by 5 in 61 seconds."; f.Cause != want {
 		t.Errorf("cause %q, want %q", f.Cause, want)
 	}
 	s.sampler.Reset()
@@ -426,7 +426,7 @@ func TestReportOverTime(t *testing.T) {
 		t.Errorf("with alarms: %s", got)
 	}
 	for _, f := range s.report([]string{"/"}, time.Minute, now).Findings[:1] { // nothing is short
-		if !strings.HasSuffix(f.Cause, " It was raised by hand, or is about to end.") {
+		if !strings.HasSuffix(f.Cause, " The alarm was set manually or is about to clear.") {
 			t.Errorf("%s: %s", f.Code, f.Cause)
 		}
 	}

@@ -79,7 +79,7 @@ func TestCtl(t *testing.T) {
 		{[]string{"search", "orders"}, "", "!specify a filter"},
 		{[]string{"unacked", "orders"}, "", "SEQUENCE  UNACKED FOR"},
 		{[]string{"unacked", "absent"}, "", "!queue absent not found in vhost /: see firemq ctl list queues"},
-		{[]string{"diagnose"}, "", "WARNING  queue orders in vhost /: Messages that die in this queue are lost.\n  cause: Its dead-letter exchange 'dlx' does not exist."},
+		{[]string{"diagnose"}, "", "WARNING  queue orders in vhost /: Messages dead-lettered from this queue are lost.\n  cause: Its dead-letter exchange 'dlx' does not exist."},
 		{[]string{"diagnose", "--json"}, "", `{"status":"warning","findings":[`},
 		{[]string{"declare-queue", "spare"}, "", "queue spare declared"},
 		{[]string{"copy", "orders", "spare", "--all"}, "", "2 messages copied"},
