@@ -61,6 +61,7 @@ packaging-deps: .cache/packaging/.installed
 	@$(call debian,ruby,ruby)
 	@$(call debian,ip,iproute2)
 	@$(call debian,curl,curl)
+	@$(call debian,openssl,openssl)
 
 .cache/packaging/.installed: test/packaging/requirements.txt
 	rm -rf $(@D)
