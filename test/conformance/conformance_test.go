@@ -174,7 +174,7 @@ func TestUsage(t *testing.T) {
 		{[]string{"--driver", "true", "--only", "nothing"}, 1, `no scenario "nothing"`},
 		{[]string{"--driver", "true", "--transport", "pigeon"}, 1, `no transport "pigeon"`},
 		{[]string{"--driver", "true", "--only", "publish-get"}, 1, "the driver ended"},
-		{[]string{"stray"}, 2, `"stray" is no flag`},
+		{[]string{"stray"}, 2, `unexpected argument "stray"`},
 		{[]string{"--unknown"}, 2, "flag provided but not defined"},
 	} {
 		status, out := run(t, nil, c.args...)
