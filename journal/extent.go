@@ -115,6 +115,9 @@ func (j *Journal) checkTail(files []file, proven Position, r Replay) (lost bool)
 			})
 		}
 	}
+	if from == to && proven == to<<j.shift+headerBytes {
+		return false // the log ended in a segment without records, which Open drops
+	}
 	if from == 0 {
 		j.report(r, Damage{File: j.o.Dir, Reason: "all segments of the journal are missing"})
 	} else if from <= to {

@@ -45,6 +45,23 @@ func TestMissingEndsAreReportedOnce(t *testing.T) {
 	}
 }
 
+// Recovery can cut a torn first commit back to the segment header, and records that as the extent.
+func TestEmptyLastSegmentIsNotALoss(t *testing.T) {
+	mem := vfs.NewMem()
+	written(t, mem)
+	all := files(t, mem, "journal")
+	maps.DeleteFunc(all, func(name string, _ []byte) bool { return strings.HasPrefix(name, "extent-") })
+	var number uint64
+	if _, err := fmt.Sscanf(lastOf(all), "%d.seg", &number); err != nil {
+		t.Fatal(err)
+	}
+	clear(all[lastOf(all)][headerBytes:])
+	all[extent{1, number*(8<<10) + headerBytes}.name()] = nil
+	if _, r := mustOpen(t, Options{FS: folder(t, all), SegmentBytes: 8 << 10, manual: true}); len(r.damage) > 0 {
+		t.Errorf("damage %+v", r.damage)
+	}
+}
+
 func TestRejectedReplayChangesNothing(t *testing.T) {
 	mem := vfs.NewMem()
 	written(t, mem)
