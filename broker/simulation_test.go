@@ -212,6 +212,7 @@ func (s *simulation) open() {
 		}
 		return nil
 	}}
+	s.t.Logf("opening %v %v, clean: %v", simFiles(s.fs, true), simFiles(s.fs, false), s.clean)
 	s.store = NewSimStore(s.faults, simData)
 	s.readFault.Store(nil)
 	if s.r.IntN(3) == 0 {
@@ -285,6 +286,15 @@ const simLongest = 60
 // check compares every queue with the model, and leaves the messages in it.
 func (s *simulation) check() {
 	s.healReads()
+	if len(s.rejected) > 0 {
+		// The model takes every message found below to be on disk, including dead letters that
+		// were forwarded after this start.
+		j := s.b.store.Journal()
+		j.Lock()
+		pos := j.Settle(1<<40, 1, 1)
+		j.Unlock()
+		s.must(s.b.store.Sync(pos))
+	}
 	defer s.openLedger()
 	arrived := map[int]map[bool]int{} // by transaction: how many of its messages are there, and are not
 	for id := range s.rejected {
