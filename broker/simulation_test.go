@@ -289,11 +289,7 @@ func (s *simulation) check() {
 	if len(s.rejected) > 0 {
 		// The model takes every message found below to be on disk, including dead letters that
 		// were forwarded after this start.
-		j := s.b.store.Journal()
-		j.Lock()
-		pos := j.Settle(1<<40, 1, 1)
-		j.Unlock()
-		s.must(s.b.store.Sync(pos))
+		s.must(s.syncJournal())
 	}
 	defer s.openLedger()
 	arrived := map[int]map[bool]int{} // by transaction: how many of its messages are there, and are not
@@ -747,10 +743,7 @@ func (s *simulation) settleDown() {
 	s.b.upkeep.work() // sweeps
 	s.b.store.Compact(false)
 	s.checkConservation()
-	s.b.store.Journal().Lock()
-	pos := s.b.store.Journal().Settle(1<<40, 1, 1)
-	s.b.store.Journal().Unlock()
-	if s.b.store.Sync(pos) != nil {
+	if s.syncJournal() != nil {
 		return
 	}
 	for id := range s.rejected {
@@ -760,6 +753,15 @@ func (s *simulation) settleDown() {
 	for _, model := range s.queues {
 		maps.DeleteFunc(model, func(_ int, m *simMessage) bool { return m.state == simMaybe })
 	}
+}
+
+// syncJournal waits until everything appended so far is committed.
+func (s *simulation) syncJournal() error {
+	j := s.b.store.Journal()
+	j.Lock()
+	pos := j.Settle(1<<40, 1, 1)
+	j.Unlock()
+	return s.b.store.Sync(pos)
 }
 
 func (s *simulation) gone() {
@@ -789,8 +791,12 @@ func (s *simulation) stop() {
 	for _, c := range []*client{s.p, s.k, s.tx} {
 		c.Close()
 	}
-	s.fault.Store(nil)
+	faulty := s.fault.Swap(nil) != nil
 	s.readFault.Store(nil)
+	// A journal that still waits for disk space stops without a checkpoint, so without exact flags.
+	if st, _ := s.b.JournalStats(); (faulty || st.Stalled) && s.syncJournal() != nil {
+		s.failed.Store(true)
+	}
 	if !s.failed.Load() {
 		s.save()
 	}
