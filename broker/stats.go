@@ -295,7 +295,7 @@ const (
 	exchangeMemory   = 700
 	bindingMemory    = 570
 	connectionMemory = 3300 // without its session
-	channelMemory    = 2150 // without what the channels of a connection share
+	channelMemory    = 2500 // without what the channels of a connection share
 	consumerMemory   = 700
 )
 
