@@ -22,6 +22,7 @@ def image(target):
     stage = (REPO / "Dockerfile").read_text().split(f" AS {target}\n")[1].split("\nFROM ")[0]
     script = ['sh "$REPO/deploy/docker/rootfs.sh" "$(command -v firemq)" out', "mkdir -p root/{proc,dev}"]
     script += ["mount -t proc none root/proc", "mount --bind /dev root/dev"]
+    script.append("mkdir -p root/etc && echo 127.0.0.1 localhost >root/etc/hosts")  # an engine provides it
     config = {"USER": "0:0", "CMD": "[]"}
     for line in stage.splitlines():
         instruction, _, rest = line.partition(" ")
