@@ -291,10 +291,10 @@ func (m *Memory) Sum() int64 {
 
 // What one of them takes with all that belongs to it, about, in bytes: TestMemoryIsAccounted measures it.
 const (
-	queueMemory      = 1650
+	queueMemory      = 1880
 	exchangeMemory   = 700
 	bindingMemory    = 570
-	connectionMemory = 3300 // without its session
+	connectionMemory = 3500 // without its session
 	channelMemory    = 2500 // without what the channels of a connection share
 	consumerMemory   = 700
 )
