@@ -32,10 +32,30 @@ def shell(tmp_path, binary):
     """Runs a bash script in an empty directory and returns its standard output."""
 
     def run(script):
-        env = {"PATH": f"{binary.parent}:{os.environ['PATH']}", "HOME": str(tmp_path), "REPO": str(REPO)}
-        command = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", "bash", "-euxc", PRELUDE + script + "\nexit"]
+        env = {
+            "PATH": f"{binary.parent}:{os.environ['PATH']}",
+            "HOME": str(tmp_path),
+            "REPO": str(REPO),
+        }
+        command = [
+            "unshare",
+            "--net",
+            "--pid",
+            "--mount-proc",
+            "--kill-child",
+            "bash",
+            "-euxc",
+            PRELUDE + script + "\nexit",
+        ]
         done = subprocess.run(
-            command, cwd=tmp_path, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300, check=False
+            command,
+            cwd=tmp_path,
+            env=env,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=300,
+            check=False,
         )
         assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-3000:]
         return done.stdout

@@ -19,7 +19,9 @@ def commands(page):
 PAGES = {p for p in [REPO / "README.md", *REPO.glob("docs/*.md")] if commands(p)}
 
 
-@pytest.mark.parametrize("page", sorted(PAGES | {REPO / f"docs/{n}.md" for n in REQUIRED}), ids=lambda p: p.name)
+@pytest.mark.parametrize(
+    "page", sorted(PAGES | {REPO / f"docs/{n}.md" for n in REQUIRED}), ids=lambda p: p.name
+)
 def test_commands(shell, page):
     script = commands(page)
     assert script

@@ -20,27 +20,38 @@ echo root:x:0:0::/:/bin/sh >root/etc/passwd && echo root:x:0: >root/etc/group
 def image(target):
     """Returns a script that builds ./root and defines the functions inside, start and healthy."""
     stage = (REPO / "Dockerfile").read_text().split(f" AS {target}\n")[1].split("\nFROM ")[0]
-    script = ['sh "$REPO/deploy/docker/rootfs.sh" "$(command -v firemq)" out', "mkdir -p root/{proc,dev}"]
+    script = [
+        'sh "$REPO/deploy/docker/rootfs.sh" "$(command -v firemq)" out',
+        "mkdir -p root/{proc,dev}",
+    ]
     script += ["mount -t proc none root/proc", "mount --bind /dev root/dev"]
-    script.append("mkdir -p root/etc && echo 127.0.0.1 localhost >root/etc/hosts")  # an engine provides it
+    script.append(
+        "mkdir -p root/etc && echo 127.0.0.1 localhost >root/etc/hosts"
+    )  # an engine provides it
     config = {"USER": "0:0", "CMD": "[]"}
     for line in stage.splitlines():
         instruction, _, rest = line.partition(" ")
         if instruction == "COPY":
             *flags, source, destination = rest.split()
             script.append(f"mkdir -p root{destination} && cp -a .{source}. root{destination}")
-            script += [f"chown -R {f.removeprefix('--chown=')} root{destination}" for f in flags if "chown" in f]
+            script += [
+                f"chown -R {f.removeprefix('--chown=')} root{destination}"
+                for f in flags
+                if "chown" in f
+            ]
         elif instruction == "RUN":
             script.append(f"chroot root sh -c {shlex.quote(rest)}")
         else:
             config[instruction] = rest
     command = json.loads(config["ENTRYPOINT"]) + json.loads(config["CMD"])
     check = json.loads(config["HEALTHCHECK"].split(" CMD ")[1])
-    enter = f"env -i PATH=/usr/local/bin:/usr/bin {config['ENV']} ${{E:-}} /usr/sbin/chroot --userspec={config['USER']} root"
+    enter = f"env -i PATH=/usr/local/bin:/usr/bin {config['ENV']} ${{E:-}}"
+    enter += f" /usr/sbin/chroot --userspec={config['USER']} root"
     script += [
         f'inside() {{ {enter} "$@"; }}',
         f"healthy() {{ inside {shlex.join(check)}; }}",
-        f"start() {{ refute healthy; {enter} {shlex.join(command)} 2>&1 & pid=$!; eventually healthy; }}",
+        f"start() {{ refute healthy; {enter} {shlex.join(command)} 2>&1 & pid=$!",
+        "    eventually healthy; }",
         "stop() { kill $pid; wait $pid; }",
         # The broker treats a forwarded request as remote.
         "remote() { curl -fsu $1 -H 'X-Forwarded-For: 192.0.2.1' http://localhost:15672/api/$2; }",

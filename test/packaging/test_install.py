@@ -17,7 +17,9 @@ eventually curl -f $FIREMQ_DOWNLOAD_URL
 
 
 def test_archive(shell):
-    assert "0 lost, 0 duplicated" in shell(f'(cd "$REPO/dist" && sha256sum --check checksums.txt) && firemq {BENCH}')
+    assert "0 lost, 0 duplicated" in shell(
+        f'(cd "$REPO/dist" && sha256sum --check checksums.txt) && firemq {BENCH}'
+    )
 
 
 def test_deb(shell):
@@ -54,13 +56,16 @@ def test_install_script(shell, tmp_path):
     ],
 )
 def test_install_script_rejects_a_bad_download(shell, tmp_path, damage, error):
-    assert error in shell(f'{MIRROR} {damage}; FIREMQ_INSTALL_DIR=bin refute sh "$REPO/install.sh" 2>&1')
+    assert error in shell(
+        f'{MIRROR} {damage}; FIREMQ_INSTALL_DIR=bin refute sh "$REPO/install.sh" 2>&1'
+    )
     assert os.listdir(tmp_path / "bin") == []
 
 
 def test_setup_action(shell):
     assert "hello" in shell(f"""{MIRROR}
-        export RUNNER_TEMP=$PWD GITHUB_PATH=$PWD/path GITHUB_ACTION_PATH=$REPO/deploy/setup-firemq INPUT_VERSION=latest
+        export RUNNER_TEMP=$PWD GITHUB_PATH=$PWD/path
+        export GITHUB_ACTION_PATH=$REPO/deploy/setup-firemq INPUT_VERSION=latest
         INPUT_ARGS=--no-such-flag refute bash "$GITHUB_ACTION_PATH/start.sh"
         INPUT_ARGS="--heartbeat 30s" bash "$GITHUB_ACTION_PATH/start.sh"
         PATH=$(tail -1 path)
@@ -77,7 +82,12 @@ def test_go_install(shell, tmp_path):
         "GIT_CONFIG_KEY_0": f"url.{REPO.as_uri()}.insteadOf",
         "GIT_CONFIG_VALUE_0": "https://github.com/firemq/firemq",
     }
-    subprocess.run(["go", "install", f"github.com/firemq/firemq/cmd/firemq@{commit}"], cwd=tmp_path, env=env, check=True)
+    subprocess.run(
+        ["go", "install", f"github.com/firemq/firemq/cmd/firemq@{commit}"],
+        cwd=tmp_path,
+        env=env,
+        check=True,
+    )
     assert "0 lost, 0 duplicated" in shell(f"./firemq {BENCH}")
 
 
