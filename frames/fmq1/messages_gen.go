@@ -1079,67 +1079,6 @@ func (z Flow) Msgsize() (s int) {
 	return
 }
 
-// MarshalMsg implements msgp.Marshaler
-func (z *Get) MarshalMsg(b []byte) (o []byte, err error) {
-	o = msgp.Require(b, z.Msgsize())
-	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
-	_ = zb0001Mask
-	if z.RID == 0 {
-		zb0001Len--
-		zb0001Mask |= 0x1
-	}
-	if z.Queue == "" {
-		zb0001Len--
-		zb0001Mask |= 0x2
-	}
-	if z.NoAck == false {
-		zb0001Len--
-		zb0001Mask |= 0x4
-	}
-	if z.Peek == "" {
-		zb0001Len--
-		zb0001Mask |= 0x8
-	}
-	if z.Cursor == "" {
-		zb0001Len--
-		zb0001Mask |= 0x10
-	}
-	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
-
-	// skip if no fields are to be emitted
-	if zb0001Len != 0 {
-		if (zb0001Mask & 0x1) == 0 { // if not omitted
-			// string "rid"
-			o = append(o, 0xa3, 0x72, 0x69, 0x64)
-			o = msgp.AppendUint64(o, z.RID)
-		}
-		if (zb0001Mask & 0x2) == 0 { // if not omitted
-			// string "queue"
-			o = append(o, 0xa5, 0x71, 0x75, 0x65, 0x75, 0x65)
-			o = msgp.AppendString(o, z.Queue)
-		}
-		if (zb0001Mask & 0x4) == 0 { // if not omitted
-			// string "no_ack"
-			o = append(o, 0xa6, 0x6e, 0x6f, 0x5f, 0x61, 0x63, 0x6b)
-			o = msgp.AppendBool(o, z.NoAck)
-		}
-		if (zb0001Mask & 0x8) == 0 { // if not omitted
-			// string "peek"
-			o = append(o, 0xa4, 0x70, 0x65, 0x65, 0x6b)
-			o = msgp.AppendString(o, z.Peek)
-		}
-		if (zb0001Mask & 0x10) == 0 { // if not omitted
-			// string "cursor"
-			o = append(o, 0xa6, 0x63, 0x75, 0x72, 0x73, 0x6f, 0x72)
-			o = msgp.AppendString(o, z.Cursor)
-		}
-	}
-	return
-}
-
 // UnmarshalMsg implements msgp.Unmarshaler
 func (z *Get) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
@@ -1201,12 +1140,6 @@ func (z *Get) UnmarshalMsg(bts []byte) (o []byte, err error) {
 		}
 	}
 	o = bts
-	return
-}
-
-// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Get) Msgsize() (s int) {
-	s = 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Queue) + 7 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Peek) + 7 + msgp.StringPrefixSize + len(z.Cursor)
 	return
 }
 
