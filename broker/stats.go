@@ -294,8 +294,8 @@ const (
 	queueMemory      = 1880
 	exchangeMemory   = 700
 	bindingMemory    = 570
-	connectionMemory = 3500 // without its session
-	channelMemory    = 2500 // without what the channels of a connection share
+	connectionMemory = 3400 // without its session
+	channelMemory    = 2600 // without what the channels of a connection share
 	consumerMemory   = 700
 )
 

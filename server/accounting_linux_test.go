@@ -17,6 +17,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -422,7 +423,12 @@ func TestMemoryIsAccounted(t *testing.T) {
 			b.warm()
 			before := b.read().reading
 			c.load(b)
-			b.read()
+			// The estimates for these objects include their rate history, which the management
+			// sampler allocates at its next 5-second tick.
+			if m := b.read().Memory; m.Queues+m.Connections+m.Channels > 8<<20 {
+				<-time.After(6 * time.Second)
+				b.read()
+			}
 			resident, accounted := b.Resident-before.Resident, b.Memory.Sum()-before.Memory.Sum()
 			t.Logf("%.1f MiB resident more, %.1f accounted: %+v", float64(resident)/(1<<20), float64(accounted)/(1<<20), b.Memory)
 			most := max(resident/10, 2<<20)
