@@ -291,11 +291,11 @@ func (m *Memory) Sum() int64 {
 
 // What one of them takes with all that belongs to it, about, in bytes: TestMemoryIsAccounted measures it.
 const (
-	queueMemory      = 1880
+	queueMemory      = 1650
 	exchangeMemory   = 700
 	bindingMemory    = 570
-	connectionMemory = 3400 // without its session
-	channelMemory    = 2600 // without what the channels of a connection share
+	connectionMemory = 3300 // without its session
+	channelMemory    = 2250 // without what the channels of a connection share
 	consumerMemory   = 700
 )
 

@@ -17,7 +17,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -25,6 +24,7 @@ import (
 	frames "github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/rawamqp"
+	"github.com/firemq/firemq/mgmt"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -52,12 +52,21 @@ type reading struct {
 // serveTest runs a broker until its input ends; each line of it asks for a reading.
 func serveTest(dir string) error {
 	RaiseFileLimit()
-	s, err := Start(context.Background(), Options{AMQP: free, Fire: free, HTTP: free, Data: dir, NoSync: true, Log: slog.New(slog.DiscardHandler)})
+	s, err := Start(context.Background(), Options{AMQP: free, Fire: free, HTTP: "off", Data: dir, NoSync: true, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}
 	out := json.NewEncoder(os.Stdout)
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+		// The API starts on request, after the measurement. Its rate history is not part of
+		// broker.Memory and grows every five seconds, so the result would depend on timing.
+		httpAddr := ""
+		if in.Text() == "http" {
+			if s.http, err = mgmt.Listen(free, mgmt.Options{Broker: s.broker, Log: s.log, Resources: s.resources}); err != nil {
+				return err
+			}
+			httpAddr = s.http.Addr().String()
+		}
 		var resident int64
 		memory := s.broker.Memory()
 		for range 100 { // until nothing is paged out while it is read
@@ -75,7 +84,7 @@ func serveTest(dir string) error {
 		for _, c := range s.broker.Connections() {
 			received += int64(c.Octets().Received)
 		}
-		if err := out.Encode(reading{s.AMQPAddr().String(), s.FireAddr().String(), s.HTTPAddr().String(), resident, received, memory}); err != nil {
+		if err := out.Encode(reading{s.AMQPAddr().String(), s.FireAddr().String(), httpAddr, resident, received, memory}); err != nil {
 			return err
 		}
 	}
@@ -423,12 +432,7 @@ func TestMemoryIsAccounted(t *testing.T) {
 			b.warm()
 			before := b.read().reading
 			c.load(b)
-			// The estimates for these objects include their rate history, which the management
-			// sampler allocates at its next 5-second tick.
-			if m := b.read().Memory; m.Queues+m.Connections+m.Channels > 8<<20 {
-				<-time.After(6 * time.Second)
-				b.read()
-			}
+			b.read()
 			resident, accounted := b.Resident-before.Resident, b.Memory.Sum()-before.Memory.Sum()
 			t.Logf("%.1f MiB resident more, %.1f accounted: %+v", float64(resident)/(1<<20), float64(accounted)/(1<<20), b.Memory)
 			most := max(resident/10, 2<<20)
@@ -451,6 +455,10 @@ func argument() amqp.Table { return amqp.Table{"x-note": strings.Repeat("n", 16_
 // apiAgrees compares the kinds of memory of the management API with the resident memory.
 func (b *testBroker) apiAgrees() {
 	b.t.Helper()
+	if _, err := io.WriteString(b.in, "http"); err != nil {
+		b.t.Fatal(err)
+	}
+	b.read()
 	get := func(path string, into any) {
 		b.t.Helper()
 		req, err := http.NewRequestWithContext(within(b.t), "GET", "http://"+b.HTTP+path, nil)
