@@ -200,7 +200,7 @@ func (ch *Channel) Late() (l Late, e *Error) {
 	if l.Consumer != nil {
 		consumer = l.Consumer.Tag
 	}
-	b.log.Warn("no acknowledgement in time", "peer", ch.conn.info.Name, "user", ch.conn.User(), "vhost", l.queue.vhost, "channel", ch.number,
+	b.log.Warn("delivery acknowledgement timed out", "peer", ch.conn.info.Name, "user", ch.conn.User(), "vhost", l.queue.vhost, "channel", ch.number,
 		"queue", l.queue.name, "consumer", consumer, "delivery_tag", l.Tag, "timeout_ms", l.Timeout)
 	return l, refuse(PreconditionFailed, "delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
 		"This timeout value can be configured, see consumers doc guide to learn more", ch.number, l.Timeout)

@@ -65,7 +65,7 @@ func (c Cursor) String() string {
 // ParseCursor reads what String wrote.
 func ParseCursor(s string) (c Cursor, err error) {
 	parts := strings.Split(s, ".")
-	bad := errors.New("this is no cursor that the broker gave")
+	bad := errors.New("invalid cursor: use the cursor of the previous response")
 	if len(parts) != 4 {
 		return c, bad
 	}
@@ -275,7 +275,7 @@ func (q *Queue) read(m *Browsed, at Cursor) (there bool) {
 			return false
 		}
 		if pos == m.pos {
-			q.b.log.Error("a message cannot be shown: its record cannot be read", "queue", q.name, "vhost", q.vhost,
+			q.b.log.Error("cannot browse message: its journal record is unreadable", "queue", q.name, "vhost", q.vhost,
 				"seq", m.Seq, "position", m.pos, "error", err)
 			return true
 		}

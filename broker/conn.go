@@ -49,7 +49,7 @@ func (b *Broker) Login(name, password string, info *ConnInfo) (*User, *Error) {
 func (b *Broker) Authenticate(name, password string, remote net.Addr) (*auth.User, *Error) {
 	now := b.opt.Now()
 	if b.attempts.Blocked(name, remote, now) {
-		return nil, &Error{Kind: LoginLimited, Text: "login refused", Cause: "too many wrong passwords from there"}
+		return nil, &Error{Kind: LoginLimited, Text: "login refused", Cause: "too many failed logins from this address"}
 	}
 	u, err := b.users.Authenticate(name, password)
 	if err != nil {

@@ -40,14 +40,14 @@ const maxPattern = 4 << 10
 // NewText makes a Text. Error: PreconditionFailed.
 func NewText(s string, isRegexp bool) (*Text, *Error) {
 	if len(s) > maxPattern {
-		return nil, refuse(PreconditionFailed, "a text to look for is longer than %d bytes", maxPattern)
+		return nil, refuse(PreconditionFailed, "search text is longer than %d bytes", maxPattern)
 	}
 	if !isRegexp {
 		return &Text{plain: s}, nil
 	}
 	re, err := regexp.Compile(s)
 	if err != nil {
-		return nil, refuse(PreconditionFailed, "'%s' is no regular expression: %s", s, err)
+		return nil, refuse(PreconditionFailed, "'%s' is not a valid regular expression: %s", s, err)
 	}
 	return &Text{s, re}, nil
 }

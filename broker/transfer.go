@@ -61,7 +61,7 @@ func (c *Conn) Transfer(a *Transfer) (Transferred, *Error) {
 		return r, err
 	}
 	if a.Deed != Delete && (c.b.Alarmed() || c.b.store.Full()) {
-		return r, refuse(ResourceError, "the broker is low on memory or disk: it takes no messages")
+		return r, refuse(ResourceError, "the broker is low on memory or disk: publishing is blocked")
 	}
 	if a.Deed == Copy || a.Deed == Move {
 		if t := x.queue(a.To); t.err != nil {
@@ -212,7 +212,7 @@ func (x *transfer) origin(m *Browsed) (o origin, err *Error) {
 	}
 	deaths, _ := p.Headers.Get("x-death")
 	if deaths.Kind != table.Array || len(deaths.List) == 0 || deaths.List[0].Kind != table.Nested {
-		return o, refuse(PreconditionFailed, "message %d is no dead letter: it has no x-death", m.Seq)
+		return o, refuse(PreconditionFailed, "message %d is not a dead letter: it has no x-death", m.Seq)
 	}
 	last := deaths.List[0].Table
 	exchange, _ := last.Get("exchange")
@@ -224,7 +224,7 @@ func (x *transfer) origin(m *Browsed) (o origin, err *Error) {
 		}
 	}
 	if exchange.Kind != table.String || len(exchange.Str) > message.MaxName || from.Kind != table.String || len(o.keys) == 0 {
-		return o, refuse(PreconditionFailed, "x-death of message %d does not say where it came from", m.Seq)
+		return o, refuse(PreconditionFailed, "x-death of message %d does not name its origin", m.Seq)
 	}
 	o.exchange = exchange.Str
 	if !x.Through {
@@ -261,9 +261,9 @@ func (x *transfer) through(exchange string, keys [][]byte, p *table.Properties) 
 	queues, _ := c.b.routes.RouteKeys(nil, c.vhost.name, exchange, keys, decoded{p})
 	switch {
 	case len(queues) == 0:
-		return nil, refuse(NotFound, "no queue receives what is published to %s under '%s'", exchangeName(exchange, c.vhost.name), keys[0])
+		return nil, refuse(NotFound, "no queue is bound to %s for routing key '%s'", exchangeName(exchange, c.vhost.name), keys[0])
 	case slices.Contains(queues, x.from):
-		return nil, refuse(PreconditionFailed, "the message would come back to %s", queueName(x.from.name, c.vhost.name))
+		return nil, refuse(PreconditionFailed, "the message would be routed back to %s", queueName(x.from.name, c.vhost.name))
 	}
 	return queues, nil
 }
@@ -296,7 +296,7 @@ func (x *transfer) carryOut() *Error {
 // sync waits until what was put into queues is safe. Error: InternalError, the journal failed.
 func (x *transfer) sync() *Error {
 	if err := x.c.b.store.Sync(x.last); err != nil {
-		x.c.b.log.Error("messages are not moved: the journal failed", "queue", x.from.name, "vhost", x.from.vhost, "error", err)
+		x.c.b.log.Error("cannot move messages: the journal failed", "queue", x.from.name, "vhost", x.from.vhost, "error", err)
 		return refuse(InternalError, "the journal failed")
 	}
 	return nil

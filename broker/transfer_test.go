@@ -82,7 +82,7 @@ func TestTransfer(t *testing.T) {
 			c.refused(e, NotFound, "no queue 'absent' in vhost '/'")
 			b.SetAlarm(true, false)
 			_, e = c.Transfer(&Transfer{Browse: Browse{Queue: "a"}, Deed: Move, To: "b"})
-			c.refused(e, ResourceError, "the broker is low on memory or disk: it takes no messages")
+			c.refused(e, ResourceError, "the broker is low on memory or disk: publishing is blocked")
 			b.SetAlarm(false, false)
 			if body, _ := c.get("a"); body != "m6" {
 				t.Errorf("%s is next", body)
@@ -115,7 +115,7 @@ func TestReplay(t *testing.T) {
 	c.end()
 	until(t, "all are dead", func() bool { return c.content("dead") == "alive j0 j1 j2 j3" })
 	r := c.transfer(Transfer{Browse: Browse{Queue: "dead", Limit: 2}, Deed: Replay})
-	if r.Done != 2 || r.Failed != 1 || !strings.Contains(r.Reason.Text, "is no dead letter") {
+	if r.Done != 2 || r.Failed != 1 || !strings.Contains(r.Reason.Text, "is not a dead letter") {
 		t.Errorf("%+v", r)
 	}
 	if dead, work := c.content("dead"), c.content("work"); dead != "alive j2 j3" || work != "j0 j1" {

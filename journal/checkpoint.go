@@ -74,7 +74,7 @@ func (j *Journal) BeginCheckpoint() *Checkpoint {
 func (c *Checkpoint) Position() Position { return c.pos }
 
 // ErrTopology is a checkpoint that is not written because Floor has not passed its topology yet.
-var ErrTopology = errors.New("the topology before the checkpoint is not saved elsewhere yet")
+var ErrTopology = errors.New("topology changes before the checkpoint are not saved yet")
 
 // Save writes the checkpoint in place of the one before, with the state that write gives, after
 // everything appended until then is committed.
@@ -156,14 +156,14 @@ func (w *writerAt) Write(p []byte) (int, error) {
 	return n, err
 }
 
-var errCheckpoint = errors.New("it is damaged")
+var errCheckpoint = errors.New("checkpoint is damaged")
 
 func parseCheckpoint(b []byte) (c *Checkpoint, state []byte, err error) {
 	if len(b) < checkpointHead+8 || string(b[:8]) != checkpointMagic {
 		return nil, nil, errCheckpoint
 	}
 	if v := order.Uint32(b[8:]); v != checkpointVersion {
-		return nil, nil, fmt.Errorf("its format is %d, this version reads %d", v, checkpointVersion)
+		return nil, nil, fmt.Errorf("checkpoint has format %d, but this version reads %d", v, checkpointVersion)
 	}
 	b, sum := b[:len(b)-8], order.Uint64(b[len(b)-8:])
 	n := int(order.Uint32(b[12:]))
@@ -186,7 +186,7 @@ func parseCheckpoint(b []byte) (c *Checkpoint, state []byte, err error) {
 // one's scan.
 func (c *Checkpoint) usable(j *Journal, files []file, last *scan) error {
 	if j.o.After < c.topology {
-		return errors.New("the definitions are older than it")
+		return errors.New("the definitions are older than the checkpoint")
 	}
 	number := c.pos >> j.shift
 	found := false
@@ -195,23 +195,23 @@ func (c *Checkpoint) usable(j *Journal, files []file, last *scan) error {
 		switch {
 		case f.number > number && k == nil:
 		case k == nil:
-			return fmt.Errorf("it does not know %s", segmentName(f.number))
+			return fmt.Errorf("checkpoint does not list %s", segmentName(f.number))
 		case f.s == nil && f.number == number:
 			return fmt.Errorf("%s cannot be read", segmentName(f.number))
 		case f.s != nil && f.s.epoch != k.epoch:
-			return fmt.Errorf("%s is another one", segmentName(f.number))
+			return fmt.Errorf("%s was replaced after the checkpoint", segmentName(f.number))
 		case f.s == nil:
 		case f.size < k.end:
-			return fmt.Errorf("%s ends before it", segmentName(f.number))
+			return fmt.Errorf("%s ends before the checkpoint", segmentName(f.number))
 		case c.within(k, f.s):
 			found = true
 			if i == len(files)-1 && (last == nil || f.s.base+uint64(last.end) < c.pos) {
-				return fmt.Errorf("%s ends before it", segmentName(f.number))
+				return fmt.Errorf("%s ends before the checkpoint", segmentName(f.number))
 			}
 		}
 	}
 	if !found {
-		return errors.New("its segment is gone")
+		return errors.New("the checkpoint's segment is missing")
 	}
 	return nil
 }

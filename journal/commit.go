@@ -329,7 +329,7 @@ func (j *Journal) persist(s *segment, do func() error) error {
 		if j.o.OnStall != nil {
 			j.o.OnStall(nil)
 		}
-		j.o.Log.Info("journal goes on")
+		j.o.Log.Info("journal writes resumed")
 	}
 	return err
 }

@@ -128,7 +128,7 @@ type Stats struct {
 var (
 	errGone   = errors.New("the journal no longer holds this position")
 	errClosed = errors.New("the journal is closed")
-	errNoRoom = errors.New("the journal has no room to write, and is about to be closed")
+	errNoRoom = errors.New("the journal is out of disk space and is closing")
 )
 
 // Journal is an open log. See the package comment for who may call what.

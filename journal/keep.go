@@ -198,9 +198,9 @@ func (j *Journal) setLow(err error) {
 		return
 	}
 	if low {
-		j.o.Log.Error("journal: no file can be made for what comes next: publishers wait", "err", err)
+		j.o.Log.Error("journal: cannot create segment; publishers blocked", "err", err)
 	} else {
-		j.o.Log.Info("journal: there is room again")
+		j.o.Log.Info("journal: disk space is available; publishers unblocked")
 	}
 	if j.o.OnRoom != nil {
 		j.o.OnRoom()

@@ -141,7 +141,7 @@ func (j *Journal) checkpoint(files []file, last *scan) (c *Checkpoint, proven Po
 		return nil, proven, nil
 	}
 	if err != nil {
-		j.o.Log.Warn("journal: the checkpoint is not used, all of the log is replayed", "reason", err)
+		j.o.Log.Warn("journal: checkpoint ignored; replaying the whole journal", "reason", err)
 		j.afterReplay(func() error {
 			if proven <= j.committed.Load() {
 				return nil
@@ -245,7 +245,7 @@ func (j *Journal) secure(s *segment) error {
 func (j *Journal) tear(s *segment, n int64) {
 	if n > 0 {
 		j.recovered.Recovered.Torn += n
-		j.o.Log.Warn("journal: an unfinished commit was cut off", "file", s.name, "bytes", n)
+		j.o.Log.Warn("journal: truncated an incomplete commit", "file", s.name, "bytes", n)
 	}
 }
 
@@ -316,7 +316,7 @@ func (j *Journal) replayFile(files []file, sc *scan, last bool, cp *Checkpoint, 
 	}
 	s := f.s
 	if len(files) > 1 && s.prev > files[len(files)-2].number {
-		damage(0, 0, fmt.Sprintf("segment %d before it is missing", s.prev))
+		damage(0, 0, fmt.Sprintf("preceding segment %d is missing", s.prev))
 	}
 	if cp.covers(&f) {
 		k := cp.find(s.number)
@@ -472,7 +472,7 @@ func (j *Journal) resume(files []file, last *scan, found []foundFile) error {
 	}
 	after := j.o.After >> j.shift
 	if len(files) > 0 && after > number+maxGap {
-		return fmt.Errorf("it ends at position %d, far from the %d that the definitions hold: it is not theirs", j.committed.Load(), j.o.After)
+		return fmt.Errorf("journal does not match the definitions: it ends at position %d, but they refer to %d", j.committed.Load(), j.o.After)
 	}
 	if n := len(files); n > 0 && last != nil {
 		s := files[n-1].s
@@ -530,7 +530,7 @@ func findSegments(fs vfs.FS, dir string) ([]foundFile, error) {
 			return nil, err
 		}
 		if f.err == nil && f.number != number {
-			f.err = fmt.Errorf("the header is that of segment %d", f.number)
+			f.err = fmt.Errorf("the header belongs to segment %d", f.number)
 		}
 		f.number = number
 		found = append(found, f)
@@ -676,7 +676,7 @@ func (sc *scan) read(epoch uint64, base Position) {
 		}
 		if broken < 0 {
 			sc.addRun(from, off)
-			broken, reason = off, "not a record"
+			broken, reason = off, "invalid record"
 		}
 		if ok {
 			reason = "checksum mismatch"

@@ -128,10 +128,10 @@ func TestDamage(t *testing.T) {
 		{"both headers", func(all map[string][]byte) { zero(all["0000000001.seg"], 0, 4096) }, errHeader.Error(), 5},
 		{"both headers of the last", func(all map[string][]byte) { zero(all[lastOf(all)], 0, 4096) }, errHeader.Error(), 1},
 		{"one header", func(all map[string][]byte) { zero(all["0000000001.seg"], 0, 512) }, "", 0},
-		{"a missing segment", func(all map[string][]byte) { delete(all, "0000000002.seg") }, "segment 2 before it is missing", 3},
+		{"a missing segment", func(all map[string][]byte) { delete(all, "0000000002.seg") }, "preceding segment 2 is missing", 3},
 		{"a short file", func(all map[string][]byte) { all["0000000001.seg"] = all["0000000001.seg"][:6000] }, "the end of the segment is missing", 3},
 		{"an empty file", func(all map[string][]byte) { all["0000000001.seg"] = nil }, errHeader.Error(), 5},
-		{"a segment under another name", func(all map[string][]byte) { all["0000000001.seg"] = all["0000000002.seg"] }, "the header is that of segment 2", 5},
+		{"a segment under another name", func(all map[string][]byte) { all["0000000001.seg"] = all["0000000002.seg"] }, "the header belongs to segment 2", 5},
 		{"foreign files", func(all map[string][]byte) {
 			all["readme"], all["1.seg"], all["new.tmp"], all["spare"] = []byte("x"), []byte("x"), []byte("x"), []byte("x")
 		}, "", 0},

@@ -174,7 +174,7 @@ func parseHeader(b []byte) (h header, err error) {
 			continue
 		}
 		if v := order.Uint32(c[8:]); v > version {
-			err = fmt.Errorf("%w: its format is %d, this one reads up to %d", errVersion, v, version)
+			err = fmt.Errorf("%w: its format is %d, but this version reads up to %d", errVersion, v, version)
 			continue
 		}
 		if order.Uint64(c[48:]) != xxhash.Sum64(c[:48]) {

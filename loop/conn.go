@@ -19,7 +19,7 @@ var (
 	// what Listen returns after the listeners were closed.
 	ErrServerClosed = errors.New("server closed")
 	// ErrLinger is what OnClose gets when the peer did not take the last bytes: Options.Linger.
-	ErrLinger = errors.New("peer did not take the last bytes in time")
+	ErrLinger = errors.New("timed out flushing output to the peer")
 
 	errArm = errors.New("cannot wait for the socket to become writable")
 )
@@ -465,7 +465,7 @@ func (c *Conn) callback(name string, f func(Session)) {
 // broken reports a panic of the session that is being recovered, and closes its connection alone.
 func (c *Conn) broken(where string, v any) {
 	c.unlockBroken()
-	c.srv.opt.Log.Error("session panicked, its connection is closed",
+	c.srv.opt.Log.Error("session panicked; closing its connection",
 		"in", where, "panic", v, "remote", c.remote, "stack", string(debug.Stack()))
 	c.Abort(fmt.Errorf("session panicked in %s: %v", where, v))
 }

@@ -94,7 +94,7 @@ func TestOutOfFiles(t *testing.T) {
 		}
 		end()
 		most := 1 + int(time.Since(began)/logPause)
-		if got := strings.Count(log.String(), "cannot take a connection"); got < 1 || got > most {
+		if got := strings.Count(log.String(), "cannot accept connection"); got < 1 || got > most {
 			t.Errorf("%d log lines about it, want 1 to %d:\n%s", got, most, log.String())
 		}
 	})

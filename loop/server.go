@@ -118,7 +118,7 @@ func New(opt Options) (*Server, error) {
 	if !opt.Goroutines {
 		var err error
 		if s.engine, err = newEngine(s); err != nil {
-			opt.Log.Warn("event loops are not usable, connections get a goroutine each", "err", err)
+			opt.Log.Warn("event loops unavailable; using one goroutine per connection", "err", err)
 		}
 	}
 	s.ticker.Go(s.tick)
@@ -178,7 +178,7 @@ func (s *Server) accept(ln net.Listener, serve func(net.Conn) error, rested func
 		}
 		rest := acceptPause
 		if err != nil {
-			s.logAccept("cannot take a connection, trying again", "listener", ln.Addr(), "err", err)
+			s.logAccept("cannot accept connection; retrying", "listener", ln.Addr(), "err", err)
 		} else if rest = rested(); rest <= 0 {
 			continue
 		}
@@ -214,7 +214,7 @@ func (s *Server) full() bool { return s.maxConns > 0 && s.live >= s.maxConns }
 func (s *Server) refuse(nc net.Conn) {
 	s.rejected.Add(1)
 	nc.Close()
-	s.logAccept("connection refused, there are too many", "remote", nc.RemoteAddr())
+	s.logAccept("connection refused: connection limit reached", "remote", nc.RemoteAddr())
 }
 
 // admitReader counts a connection that no listener of ours accepted, and the goroutine that reads

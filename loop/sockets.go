@@ -31,7 +31,7 @@ func (s *Server) awaitSocket(ln net.Listener, nc net.Conn) bool {
 				return true
 			}
 		}
-		s.logAccept("cannot take a connection, trying again", "listener", ln.Addr(), "err", err)
+		s.logAccept("cannot accept connection; retrying", "listener", ln.Addr(), "err", err)
 		select {
 		case <-s.accepting:
 		case <-time.After(acceptPause):

@@ -154,7 +154,7 @@ func (e *gnetEngine) OnClose(gc gnet.Conn, err error) gnet.Action {
 func epollOf(el gnet.EventLoop) (fd int, err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			err = fmt.Errorf("this gnet is not the known one: %v", v)
+			err = fmt.Errorf("unsupported gnet version: %v", v)
 		}
 	}()
 	return int(reflect.ValueOf(el).Elem().FieldByName("poller").Elem().FieldByName("fd").Int()), nil

@@ -61,7 +61,7 @@ func (s *Server) serveTLS(nc net.Conn, config *tls.Config, h Handler) {
 	s.mu.Unlock()
 	if oldest != nil {
 		oldest.Close()
-		s.logAccept("TLS handshake cut off, there are too many at once", "remote", oldest.RemoteAddr(), "max", maxHandshakes)
+		s.logAccept("TLS handshake aborted: too many concurrent handshakes", "remote", oldest.RemoteAddr(), "max", maxHandshakes)
 	}
 	s.acceptors.Go(func() { s.handshake(nc, config, h) }) // counted on top of the acceptor, which lives
 }

@@ -63,8 +63,8 @@ func (s *Server) WebSocket(o WebSocketOptions, h func(query func(name string) st
 			return
 		}
 		if origin := string(ctx.Request.Header.Peek("Origin")); !o.allows(origin, string(ctx.Host())) {
-			ctx.Error("pages of "+origin+" may not connect here\n", fasthttp.StatusForbidden)
-			s.logAccept("WebSocket of a foreign page refused", "origin", origin, "remote", ctx.RemoteAddr())
+			ctx.Error("origin "+origin+" is not allowed\n", fasthttp.StatusForbidden)
+			s.logAccept("WebSocket refused: origin not allowed", "origin", origin, "remote", ctx.RemoteAddr())
 			return
 		}
 		if !validKey(ctx.Request.Header.PeekAll("Sec-WebSocket-Key")) {
@@ -72,7 +72,7 @@ func (s *Server) WebSocket(o WebSocketOptions, h func(query func(name string) st
 			return
 		}
 		if s.closedOrFull() {
-			ctx.Error("there are too many connections, or the server stops\n", fasthttp.StatusServiceUnavailable)
+			ctx.Error("too many connections, or the server is shutting down\n", fasthttp.StatusServiceUnavailable)
 			return
 		}
 		handler := h(func(name string) string { return string(ctx.QueryArgs().Peek(name)) })

@@ -68,7 +68,7 @@ func (r *request) browse() (*broker.Browse, *getter, error) {
 	if s := r.query("state"); s != "" {
 		var ok bool
 		if stage, ok = broker.ParseStage(s); !ok {
-			return nil, nil, badRequest("state is none of ready, unacked, delayed")
+			return nil, nil, badRequest("state must be ready, unacked or delayed")
 		}
 	}
 	a.From = broker.Before(stage)
@@ -78,7 +78,7 @@ func (r *request) browse() (*broker.Browse, *getter, error) {
 		case err != nil:
 			return nil, nil, badRequest(err.Error())
 		case r.has("state") && c.Stage != stage:
-			return nil, nil, badRequest("the cursor is of another state")
+			return nil, nil, badRequest("the cursor belongs to a different state")
 		}
 		a.From = c
 	}
@@ -115,7 +115,7 @@ func (r *request) number(name string, absent, least, most int) (int, error) {
 	}
 	n, err := strconv.Atoi(r.query(name))
 	if err != nil || n < least || n > most {
-		return 0, badRequestf("%s is no number from %d to %d", name, least, most)
+		return 0, badRequestf("%s must be a number from %d to %d", name, least, most)
 	}
 	return n, nil
 }
@@ -195,7 +195,7 @@ func filterOf(b body) (*broker.Filter, error) {
 		}
 		for _, name := range sortedKeys(m) {
 			if key == "properties" && !slices.Contains(propertyNames, name) {
-				return nil, badRequestf("%s is no property: %s", name, strings.Join(propertyNames, ", "))
+				return nil, badRequestf("%s is not a message property: %s", name, strings.Join(propertyNames, ", "))
 			}
 			n := broker.NamedText{Name: name}
 			switch v := m[name].(type) {
@@ -207,7 +207,7 @@ func filterOf(b body) (*broker.Filter, error) {
 				}
 				n.Text = t
 			default:
-				return nil, badRequestf("the value of %s is neither a text nor a number", name)
+				return nil, badRequestf("the value of %s must be a string or a number", name)
 			}
 			*to = append(*to, n)
 			set = true
@@ -223,7 +223,7 @@ func filterOf(b body) (*broker.Filter, error) {
 			return nil, err
 		}
 		if n < 0 || n > 1<<40 {
-			return nil, badRequestf("%s is no number of seconds", key)
+			return nil, badRequestf("%s must be a number of seconds", key)
 		}
 		*to = now - int64(n)*1000
 		set = true

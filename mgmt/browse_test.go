@@ -99,8 +99,8 @@ func TestBrowse(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 	for query, reason := range map[string]string{
-		"state=gone": "state is none of", "property=contenttype=x": "contenttype is no property: content_type, ", "cursor=x": "no cursor", "count=0": "count is no number", "count=x": "count is no number",
-		"body=(&use_regex=true": "no regular expression", "state=unacked&cursor=ready.0.0.0": "another state", "older_than=x": "not_integer",
+		"state=gone": "state must be", "property=contenttype=x": "contenttype is not a message property: content_type, ", "cursor=x": "invalid cursor", "count=0": "count is no number", "count=x": "count is no number",
+		"body=(&use_regex=true": "not a valid regular expression", "state=unacked&cursor=ready.0.0.0": "different state", "older_than=x": "not_integer",
 		"encoding=z": "Unsupported encoding", "body=" + strings.Repeat("x", 5000): "longer than",
 	} {
 		if a := c.do("GET", path+"?"+query, nil); a.status != 400 || !strings.Contains(a.reason(), reason) {

@@ -36,7 +36,7 @@ func putLimits(r *request) error {
 		default:
 			f, err := strconv.ParseFloat(fmt.Sprint(share), 64)
 			if err != nil || !(f >= 0 && f <= 1000) {
-				return badRequest(key + "_fraction is no number of 0 or more")
+				return badRequest(key + "_fraction must be a non-negative number")
 			}
 			fraction = f
 		}
@@ -73,7 +73,7 @@ func nodeActions(r *request) error {
 	}
 	control := r.s.opt.Control
 	if control == nil {
-		return badRequest("this broker cannot be told to do that")
+		return badRequest("this broker does not support control actions")
 	}
 	b, err := r.body()
 	if err != nil {

@@ -22,8 +22,8 @@ func TestControl(t *testing.T) {
 		{"PUT", "/nodes/" + node + "/limits", object{"memory": "much"}, 400, "memory: not a size such as"},
 		{"PUT", "/nodes/" + node + "/limits", object{"memory": ""}, 400, "memory: not a size such as"},
 		{"PUT", "/nodes/" + node + "/limits", object{"disk_free": true}, 400, "disk_free: not a size such as"},
-		{"PUT", "/nodes/" + node + "/limits", object{"memory_fraction": "NaN"}, 400, "memory_fraction is no number of 0 or more"},
-		{"PUT", "/nodes/" + node + "/limits", object{"disk_free_fraction": -1}, 400, "disk_free_fraction is no number of 0 or more"},
+		{"PUT", "/nodes/" + node + "/limits", object{"memory_fraction": "NaN"}, 400, "memory_fraction must be a non-negative number"},
+		{"PUT", "/nodes/" + node + "/limits", object{"disk_free_fraction": -1}, 400, "disk_free_fraction must be a non-negative number"},
 		{"PUT", "/nodes/" + node + "/limits", object{"memory_alarm": "loud"}, 400, "not_boolean"},
 		{"PUT", "/nodes/" + node + "/limits", object{"memory": "512MiB", "disk_free": 1000}, 204, ""},
 		// Of several all or none.

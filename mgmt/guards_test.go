@@ -167,7 +167,7 @@ func TestBodies(t *testing.T) {
 		{"of a message", head("POST", publishX, "guest:guest", length(20<<20+1)), 413, "Exceeded HTTP request body size limit of 20971520 bytes"},
 		{"in chunks", head("PUT", putQueue, "guest:guest", "Transfer-Encoding: chunked") + "11000\r\n" + strings.Repeat("x", 0x11000) + "\r\n", 413, "Exceeded HTTP request body size limit of 65536 bytes"},
 		{"that no method takes", head("PATCH", putQueue, "guest:guest", length(1_000_000)), 405, "null"},
-		{"beyond an import, without an end", head("POST", "/api/definitions", "guest:guest", "Transfer-Encoding: chunked") + "x", 400, "The request's body is malformed"},
+		{"beyond an import, without an end", head("POST", "/api/definitions", "guest:guest", "Transfer-Encoding: chunked") + "x", 400, "Request body is malformed"},
 	} {
 		a := g.dial("127.0.0.1").send(r.head + "x").answer()
 		if a.status != r.status || a.reason() != r.reason {
@@ -246,7 +246,7 @@ func TestBodiesTogether(t *testing.T) {
 		t.Helper()
 		before, _ := g.s.Held()
 		a := g.dial(from).send(request(user)[:len(text)/2]).answer()
-		if a.status != 503 || a.header.Get("Retry-After") == "" || !strings.Contains(a.body, "try again") {
+		if a.status != 503 || a.header.Get("Retry-After") == "" || !strings.Contains(a.body, "retry later") {
 			t.Fatalf("one more of %s from %s: %d %s", user, from, a.status, a.body)
 		}
 		if bodies, _ := g.s.Held(); bodies > before {
@@ -374,7 +374,7 @@ func TestSlowBodies(t *testing.T) {
 	h := guard(t, 0, time.Hour, 50*time.Millisecond, time.Hour)
 	for _, size := range []int{2, 60_000, 19 << 20} {
 		c := h.dial("127.0.0.1").send(head("POST", publishX, "guest:guest", length(size)) + "{")
-		if a := c.answer(); a.status != 408 || a.reason() != "The request's body comes too slowly" {
+		if a := c.answer(); a.status != 408 || a.reason() != "Request body timed out" {
 			t.Errorf("a body of %d bytes that does not come: %d %s", size, a.status, a.body)
 		}
 		if !c.gone() {

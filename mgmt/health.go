@@ -257,7 +257,7 @@ func aliveness(r *request) error {
 			return refusal(e)
 		}
 		if !ok {
-			return r.health("the message published was not there", nil)
+			return r.health("the test message was not received", nil)
 		}
 		return healthy(r)
 	})

@@ -45,7 +45,7 @@ func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, jso
 	case "true":
 		reverse = true
 	default:
-		return badRequest("sort_reverse is neither true nor false")
+		return badRequest("sort_reverse must be true or false")
 	}
 	n := len(all)
 	page, size, from, to := 1, n, 0, n

@@ -74,7 +74,7 @@ func publish(r *request) error {
 		return err
 	}
 	if r.s.opt.Broker.Alarmed() {
-		return r.unavailable("The broker is low on memory or disk: it takes no messages")
+		return r.unavailable("The broker is low on memory or disk: publishing is blocked")
 	}
 	out := &outcome{settled: make(chan *broker.Error, 1)}
 	return r.act(func(c *broker.Conn) error {
@@ -100,7 +100,7 @@ func publish(r *request) error {
 		select {
 		case e = <-out.settled:
 		case <-r.s.http.Done():
-			return failed(503, "service_unavailable", "the broker stops: the message may be lost")
+			return failed(503, "service_unavailable", "the broker is stopping; the message may be lost")
 		case <-time.After(confirmWait):
 			return fmt.Errorf("no confirm within %s", confirmWait)
 		}

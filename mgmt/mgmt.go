@@ -149,7 +149,7 @@ func unreadable(c *fasthttp.RequestCtx, err error) {
 	var small *fasthttp.ErrSmallBuffer
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		reason, status = "The request comes too slowly", fasthttp.StatusRequestTimeout
+		reason, status = "Request timed out", fasthttp.StatusRequestTimeout
 	case errors.As(err, &small):
 		reason, status = "Exceeded HTTP header size limit", fasthttp.StatusRequestHeaderFieldsTooLarge
 	}
@@ -195,7 +195,7 @@ func (s *Server) handler() fasthttp.RequestHandler {
 		}
 		if path == "/fire" && s.opt.Fire != nil && c.IsGet() {
 			if s.opt.Control != nil && s.opt.Control.Suspended() {
-				c.Error("no clients are taken now\n", fasthttp.StatusServiceUnavailable)
+				c.Error("not accepting clients\n", fasthttp.StatusServiceUnavailable)
 				return
 			}
 			s.opt.Fire(c)

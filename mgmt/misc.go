@@ -12,7 +12,7 @@ import (
 // index lists the paths of the API with their methods, for who looks at /api in a browser.
 func index(r *request) error {
 	var text strings.Builder
-	text.WriteString("The HTTP API of FireMQ, as RabbitMQ has it. docs/http-api.md says more.\n\n")
+	text.WriteString("FireMQ's RabbitMQ-compatible HTTP API. See docs/http-api.md for details.\n\n")
 	for _, e := range endpoints() {
 		fmt.Fprintf(&text, "%s%s: %s\n", apiPrefix, e.path, e.allow())
 	}

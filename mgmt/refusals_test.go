@@ -69,7 +69,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 		"a secret in the path":  {c.as("nobody", "secret"), "GET", "/auth/hash_password/hunter2", nil, 401, `user=nobody vhost="" code=401 reason="Not management user" method=GET path=/auth/hash_password/{password}`},
 		"no permission":         {c.as("reader", "secret"), "DELETE", "/queues/v/q", nil, 401, `user=reader vhost=v code=401 reason="configure access to queue 'q' in vhost 'v' refused for user 'reader'" method=DELETE path=/queues/{vhost}/{queue}`},
 		"an inequivalent queue": {c, "PUT", "/queues/v/q", object{"durable": false}, 400, `user=guest vhost=v code=400 reason="inequivalent arg 'durable' for queue 'q' in vhost 'v'`},
-		"a page of elsewhere":   {c, "PUT", "/queues/v/q2", object{}, 403, `user="" vhost=v code=403 reason="it comes from a page of another site" method=PUT`},
+		"a page of elsewhere":   {c, "PUT", "/queues/v/q2", object{}, 403, `user="" vhost=v code=403 reason="cross-site request" method=PUT`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var header []string

@@ -269,7 +269,7 @@ func MaxDefinitions(memoryLimit int64) int {
 
 // busy is the answer of a request that has to wait for others.
 func (r *request) busy() error {
-	return r.unavailable("Large requests of others take the memory there is for them: try again")
+	return r.unavailable("Too many large requests in progress; retry later")
 }
 
 // unavailable has the client try again later.
@@ -286,11 +286,11 @@ func (r *request) bodyFailure(err error, limit int) error {
 	case httpd.ErrBusy:
 		return r.busy()
 	case httpd.ErrTimeout:
-		return failed(fasthttp.StatusRequestTimeout, "request_timeout", "The request's body comes too slowly")
+		return failed(fasthttp.StatusRequestTimeout, "request_timeout", "Request body timed out")
 	case httpd.ErrIncomplete:
-		return badRequest("The request's body is not complete")
+		return badRequest("Request body is incomplete")
 	}
-	return badRequest("The request's body is malformed")
+	return badRequest("Request body is malformed")
 }
 
 // maxAge is the oldest sample that can be asked for, in seconds.

@@ -176,7 +176,7 @@ func (r *request) fail(err error) {
 	}
 	f, ok := errors.AsType[*failure](err)
 	if !ok {
-		r.s.opt.Log.Error("a request of the management API failed", "method", string(r.Method()), "path", string(r.Path()), "error", err)
+		r.s.opt.Log.Error("management API request failed", "method", string(r.Method()), "path", string(r.Path()), "error", err)
 		f = failed(500, "internal_server_error", "see the broker's log")
 	}
 	if f.cause != "" {
@@ -232,7 +232,7 @@ func (r *request) check(segments []string) error {
 		return &failure{status: 405}
 	}
 	if crossSite(r) {
-		return failed(403, "not_authorised", "Requests from another site are refused").because("it comes from a page of another site")
+		return failed(403, "not_authorised", "Requests from another site are refused").because("cross-site request")
 	}
 	need := e.level
 	if r.writes() {
@@ -312,7 +312,7 @@ func (r *request) carryOut() error {
 	case <-r.s.opt.Broker.Settled():
 		return nil
 	case <-r.s.http.Done():
-		return failed(503, "service_unavailable", "the broker stops: what was changed may be lost")
+		return failed(503, "service_unavailable", "the broker is stopping; the change may be lost")
 	}
 }
 

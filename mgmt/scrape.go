@@ -85,7 +85,7 @@ type kept struct {
 	body   []byte
 }
 
-var errUnread = errors.New("answers that are not read take the memory there is for them")
+var errUnread = errors.New("memory limit for unread responses reached")
 
 func (k *kept) Write(p []byte) (int, error) {
 	if n := len(k.body) + len(p); n > cap(k.body) {

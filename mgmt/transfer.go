@@ -77,7 +77,7 @@ func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
 		return nil, err
 	}
 	if a.Limit < 1 || a.Limit > maxTransfer {
-		return nil, badRequestf("limit is no number from 1 to %d", maxTransfer)
+		return nil, badRequestf("limit must be a number from 1 to %d", maxTransfer)
 	}
 	all, err := b.Bool("all", false)
 	if err != nil {
@@ -102,14 +102,14 @@ func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
 		a.Scan = 0 // the others are passed over without a look
 	}
 	if !all && a.Match == nil && a.Sequences == nil {
-		return nil, badRequest(`say which messages: "filter", "sequences", or "all": true`)
+		return nil, badRequest(`select messages with "filter", "sequences", or "all": true`)
 	}
 	if s, err := b.Text("cursor"); err != nil {
 		return nil, err
 	} else if s != "" {
 		c, err := broker.ParseCursor(s)
 		if err != nil || c.Stage != broker.StageReady {
-			return nil, badRequest("this is no cursor of ready messages")
+			return nil, badRequest("the cursor does not refer to ready messages")
 		}
 		a.From = c
 	}
@@ -120,7 +120,7 @@ func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
 func sequencesOf(v any) (map[uint64]struct{}, broker.Cursor, error) {
 	list, ok := v.([]any)
 	if !ok || len(list) == 0 || len(list) > maxSequences {
-		return nil, broker.Cursor{}, badRequestf("sequences is no list of 1 to %d numbers", maxSequences)
+		return nil, broker.Cursor{}, badRequestf("sequences must be a list of 1 to %d numbers", maxSequences)
 	}
 	wanted := make(map[uint64]struct{}, len(list))
 	var numbers []uint64
@@ -128,7 +128,7 @@ func sequencesOf(v any) (map[uint64]struct{}, broker.Cursor, error) {
 		s, _ := v.(json.Number)
 		n, err := strconv.ParseUint(s.String(), 10, 64)
 		if err != nil || n == 0 {
-			return nil, broker.Cursor{}, badRequestf("sequences is no list of 1 to %d numbers", maxSequences)
+			return nil, broker.Cursor{}, badRequestf("sequences must be a list of 1 to %d numbers", maxSequences)
 		}
 		wanted[n] = struct{}{}
 		numbers = append(numbers, n)

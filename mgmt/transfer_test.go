@@ -43,7 +43,7 @@ func TestTransfer(t *testing.T) {
 	if r := c.transfer("/queues/%2F/dead/messages/replay", object{"all": true, "through_exchange": true}); r.Done != 1 || r.More || content("work") != "b1 c" {
 		t.Errorf("%+v", r)
 	}
-	if r := c.transfer("/queues/%2F/other/messages/replay", object{"all": true}); r.Done != 0 || r.Failed != 3 || !strings.Contains(r.Reason, "is no dead letter") {
+	if r := c.transfer("/queues/%2F/other/messages/replay", object{"all": true}); r.Done != 0 || r.Failed != 3 || !strings.Contains(r.Reason, "is not a dead letter") {
 		t.Errorf("%+v", r)
 	}
 	for _, x := range []struct {
@@ -52,8 +52,8 @@ func TestTransfer(t *testing.T) {
 		status int
 		reason string
 	}{
-		{work + "/delete", object{}, 400, "say which messages"},
-		{work + "/delete", object{"filter": object{}}, 400, "say which messages"},
+		{work + "/delete", object{}, 400, "select messages"},
+		{work + "/delete", object{"filter": object{}}, 400, "select messages"},
 		{work + "/delete", object{"filter": object{"bdoy": "x"}}, 400, "bdoy is not known"},
 		{work + "/delete", object{"all": true, "to": "other"}, 400, "to is not known"},
 		{work + "/delete", object{"sequences": []any{"x"}}, 400, "no list"},
@@ -61,7 +61,7 @@ func TestTransfer(t *testing.T) {
 		{work + "/move", object{"all": true}, 400, "{key_missing,to}"},
 		{work + "/move", object{"all": true, "to": "work"}, 400, "cannot receive its own messages"},
 		{work + "/move", object{"all": true, "to": "absent"}, 404, "no queue 'absent'"},
-		{work + "/move", object{"all": true, "to": "other", "cursor": "x"}, 400, "no cursor"},
+		{work + "/move", object{"all": true, "to": "other", "cursor": "x"}, 400, "cursor does not refer"},
 	} {
 		if a := c.do("POST", x.path, x.body); a.status != x.status || !strings.Contains(a.reason(), x.reason) {
 			t.Errorf("%s %v: %d %s", x.path, x.body, a.status, a.body)

@@ -128,8 +128,8 @@ func TestImportRefused(t *testing.T) {
 	}
 
 	for document, want := range map[string]string{
-		"{":                          "import.json was not imported: line 1, column 2: the file ends before its JSON does; correct it",
-		"[1]":                        "import.json was not imported: line 1, column 1: this is no JSON object",
+		"{":                          "import.json was not imported: line 1, column 2: unexpected end of file; correct it",
+		"[1]":                        "import.json was not imported: line 1, column 1: expected a JSON object",
 		"{\"users\": [],\n \"é\" 1}": "import.json was not imported: line 2, column 6: invalid character '1' after object key",
 	} {
 		if _, err := server.Start(t.Context(), importing(t, "", document)); err == nil || !strings.Contains(err.Error(), want) {

@@ -107,7 +107,7 @@ func (c *client) UploadTraces(_ context.Context, batch []*otlp.ResourceSpans) er
 	// An ExportTraceServiceRequest is spelt like TracesData.
 	body, err := proto.Marshal(&otlp.TracesData{ResourceSpans: batch})
 	if err != nil {
-		c.opt.Log.Error("spans cannot be encoded", "spans", n, "error", err)
+		c.opt.Log.Error("cannot encode spans", "spans", n, "error", err)
 		c.done(n, n)
 		return nil
 	}
@@ -164,7 +164,7 @@ type responseError struct {
 	after  time.Duration // not before, 0: whenever
 }
 
-func (e *responseError) Error() string { return "the collector answers " + e.status }
+func (e *responseError) Error() string { return "the collector returned " + e.status }
 
 // post sends one request with n spans and gives the number of those that the collector refused. The first failure,
 // and the end of it, are logged.
@@ -177,9 +177,9 @@ func (c *client) post(body []byte, n int) (refused int, err error) {
 	}
 	switch {
 	case err != nil && !c.failing:
-		c.opt.Log.Warn("spans are not exported", "endpoint", endpoint, "error", err)
+		c.opt.Log.Warn("span export failed", "endpoint", endpoint, "error", err)
 	case err == nil && c.failing:
-		c.opt.Log.Info("spans are exported again", "endpoint", endpoint)
+		c.opt.Log.Info("span export resumed", "endpoint", endpoint)
 	}
 	c.failing = err != nil
 	if refused > 0 {

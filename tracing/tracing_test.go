@@ -194,8 +194,8 @@ func TestAnswers(t *testing.T) {
 		want  tracing.Stats
 		says  string // the log
 	}{
-		"busy":                {status(503), tracing.Stats{Exported: 2, Failures: 1}, "the collector answers 503 Service Unavailable"},
-		"too many requests":   {status(429, "Retry-After", "0"), tracing.Stats{Exported: 2, Failures: 1}, "spans are exported again"},
+		"busy":                {status(503), tracing.Stats{Exported: 2, Failures: 1}, "the collector returned 503 Service Unavailable"},
+		"too many requests":   {status(429, "Retry-After", "0"), tracing.Stats{Exported: 2, Failures: 1}, "span export resumed"},
 		"busy until a date":   {status(502, "Retry-After", time.Now().UTC().Format(http.TimeFormat)), tracing.Stats{Exported: 2, Failures: 1}, "502"},
 		"busy until sometime": {status(504, "Retry-After", "soon"), tracing.Stats{Exported: 2, Failures: 1}, "504"},
 		"broken":              {status(500, "Retry-After", "1"), tracing.Stats{Dropped: 2, Failures: 1}, "500"},

@@ -279,7 +279,7 @@ func ReadFormat(fsys vfs.FS, path string) (int, error) {
 		Format int `json:"format"`
 	}
 	if err := json.Unmarshal(p, &n); err != nil || n.Format < 1 {
-		return 0, fmt.Errorf("%s does not say which format the data directory has: this is no FireMQ data directory, or the file is damaged; choose another with --data", path)
+		return 0, fmt.Errorf("%s has no format version: this is not a FireMQ data directory, or the file is damaged; choose another with --data", path)
 	}
 	if n.Format > Format {
 		return 0, fmt.Errorf("the data directory has format %d and this version reads up to %d: start the newer version that wrote it", n.Format, Format)

@@ -147,8 +147,8 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	}
 	for content, want := range map[string]string{
 		`{"format": 3}`: "has format 3 and this version reads up to 2",
-		`{}`:            "does not say which format",
-		`x`:             "does not say which format",
+		`{}`:            "has no format version",
+		`x`:             "has no format version",
 	} {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)

@@ -424,7 +424,7 @@ func (m *importer) readParameter(b jsonobject.Object) {
 			isObject = true
 		}
 		if !isObject {
-			m.fault("limits of vhost '%s' are no object", vhost)
+			m.fault("limits of vhost '%s' are not an object", vhost)
 			return
 		}
 		m.setLimits(vhost, value)
@@ -498,7 +498,7 @@ func (m *importer) readQueue(b jsonobject.Object) {
 		return
 	}
 	if strings.HasPrefix(name, "amq.") {
-		m.warn("queue '%s' in vhost '%s' was skipped: names that begin with 'amq.' are given by the broker", name, vhost)
+		m.warn("queue '%s' in vhost '%s' was skipped: the prefix 'amq.' is reserved", name, vhost)
 		return
 	}
 	declared := ""
@@ -559,7 +559,7 @@ func (m *importer) readBinding(b jsonobject.Object) {
 	case "exchange":
 		r.ToExchange = true
 	default:
-		m.fault("binding of '%s' in vhost '%s' leads to the unknown type '%s'", r.Dest, r.VHost, kind)
+		m.fault("binding of '%s' in vhost '%s' has the unknown destination type '%s'", r.Dest, r.VHost, kind)
 		return
 	}
 	var err error
@@ -614,7 +614,7 @@ func (m *importer) checkQueueLimits() {
 			limits = m.b.VHostLimits(v)
 		}
 		if most, limited := limits[broker.MaxQueues]; limited && most >= 0 && len(m.b.Queues(v))+fresh[v] > most {
-			m.fault("vhost '%s' may have %d queues: %d more are too many", v, most, fresh[v])
+			m.fault("vhost '%s' is limited to %d queues: cannot add %d more", v, most, fresh[v])
 		}
 	}
 }

@@ -60,7 +60,7 @@ func (f *file) policies(s *broker.Snapshot) error {
 			}
 			s.VHostLimits[p.VHost] = broker.Limits(l)
 		default:
-			s.Warnings = append(s.Warnings, fmt.Sprintf("parameter '%s' of component '%s' in vhost '%s' was left out: there is no such component", p.Name, p.Component, p.VHost))
+			s.Warnings = append(s.Warnings, fmt.Sprintf("parameter '%s' of component '%s' in vhost '%s' was skipped: unknown component", p.Name, p.Component, p.VHost))
 		}
 	}
 	return nil
@@ -77,7 +77,7 @@ func addPolicy(s *broker.Snapshot, vhost, name string, r rule, operator, rabbitM
 	if rabbitMQ {
 		known = r.Definition
 	} else if len(out) > 0 {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("%s '%s' in vhost '%s': %s was left out: it means nothing here", kind, name, vhost, strings.Join(out, ", ")))
+		s.Warnings = append(s.Warnings, fmt.Sprintf("%s '%s' in vhost '%s': %s was skipped: not supported", kind, name, vhost, strings.Join(out, ", ")))
 		if len(known) == 0 {
 			return nil
 		}

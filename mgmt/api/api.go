@@ -564,7 +564,7 @@ func Decode(p []byte, v any) error {
 		return err
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return errors.New("there is more behind the value")
+		return errors.New("unexpected data after the JSON value")
 	}
 	return nil
 }
@@ -580,9 +580,9 @@ func Document(p []byte) (map[string]any, error) {
 	if err := Decode(p, &doc); err == nil && doc != nil {
 		return doc, nil
 	}
-	at, cause := len(p)-len(bytes.TrimLeft(p, " \t\r\n")), "this is no JSON object, which begins with {"
+	at, cause := len(p)-len(bytes.TrimLeft(p, " \t\r\n")), "expected a JSON object, starting with {"
 	if e, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(p, new(json.RawMessage))); ok {
-		at, cause = len(p), "the file ends before its JSON does"
+		at, cause = len(p), "unexpected end of file"
 		if e.Error() != endsEarly {
 			at, cause = int(e.Offset)-1, e.Error() // the offset is behind the byte that does not fit
 		}

@@ -52,7 +52,7 @@ func TestRefusedLogins(t *testing.T) {
 		logged("user=" + strings.Repeat("x", 255) + " ")
 
 		c := attempt("guest")
-		logged(`user=guest vhost="" code=403 reason="too many wrong passwords from there"`)
+		logged(`user=guest vhost="" code=403 reason="too many failed logins from this address"`)
 		c.expect()
 		c.send(login[2:]...)
 		time.Sleep(broker.LoginPause - time.Millisecond)

@@ -14,7 +14,7 @@ type peer struct {
 	s *Session
 }
 
-var errTimeout = errors.New("peer did not answer in time")
+var errTimeout = errors.New("timed out waiting for the peer")
 
 func (p *peer) Replay(frames []byte)          { p.s.frames(frames) }
 func (p *peer) EndTurn()                      { p.s.endTurn() }

@@ -398,7 +398,7 @@ func (s *Session) endTurn() {
 // OnTick is the clock: heartbeats and the deadlines of handshake and close; see loop.Session.
 func (s *Session) OnTick(now int64) { s.peer.Tick(now) }
 
-var errClose = errors.New("the client did not answer close")
+var errClose = errors.New("timed out waiting for the client's close response")
 
 // overdue ends a connection whose deadline passed. Reader's goroutine.
 func (s *Session) overdue() {

@@ -41,7 +41,7 @@ func TestConnectionsCannotTakeStorageDescriptors(t *testing.T) {
 		return conns
 	}
 	clients := flood(s.AMQPURL, "AMQP\x00\x00\x09\x01")
-	s.logs("cannot take a connection")
+	s.logs("cannot accept connection")
 	mentions(t, s.health(), "open-files-at-limit")
 	others := flood(s.HTTPURL, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	others = append(others, flood(s.FireURL, "")...)

@@ -188,7 +188,7 @@ func (s *Store) checkpointWhenDue() {
 	case errors.Is(err, journal.ErrTopology), errors.Is(err, ErrBusy):
 		s.options.Log.Debug("checkpoint postponed", "reason", err)
 	default:
-		s.options.Log.Warn("checkpoint not written: a start after a crash takes longer", "error", err)
+		s.options.Log.Warn("cannot write checkpoint; crash recovery will take longer", "error", err)
 		c.checkpoint = pos
 	}
 }

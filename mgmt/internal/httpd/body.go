@@ -12,7 +12,7 @@ import (
 // Errors of CheckBody and ReadBody.
 var (
 	ErrTooLarge   = errors.New("request body is too large")
-	ErrBusy       = errors.New("other requests use the memory budget")
+	ErrBusy       = errors.New("request body memory limit reached")
 	ErrIncomplete = errors.New("request body is incomplete")
 	ErrTimeout    = errors.New("request body timed out")
 	ErrMalformed  = errors.New("request body is malformed")
