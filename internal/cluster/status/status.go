@@ -1,0 +1,64 @@
+// Package status describes a cluster as one node sees it. It is the body of GET /api/cluster.
+package status
+
+import "errors"
+
+// The roles of a node.
+const (
+	Leader   = "leader"
+	Follower = "follower"
+	Learner  = "learner" // copying data; does not vote yet
+	Joining  = "joining" // listed or added, but without a member ID in the cluster
+)
+
+// Errors of membership changes. Any other error is an invalid or unsafe request.
+var (
+	ErrRetry      = errors.New("the leader is changing or busy; retry")
+	ErrNoSuchNode = errors.New("no such node in the cluster")
+)
+
+// Cluster is one node's view of its cluster.
+type Cluster struct {
+	Leader  string `json:"leader"` // empty if unknown
+	Nodes   []Node `json:"nodes"`  // sorted by name
+	Self    string `json:"node"`
+	ID      string `json:"cluster_id"`      // empty until the cluster has formed
+	Version int    `json:"cluster_version"` // the replication format that all members support
+	Term    uint64 `json:"term"`
+	Serving bool   `json:"serving"` // the leader accepts clients
+
+	// Figures of this node. Counters start with the process.
+	LeaderChanges      uint64 `json:"leader_changes"`
+	SnapshotsInstalled uint64 `json:"snapshots_installed"`
+	CatchUpBytes       uint64 `json:"catch_up_bytes"` // copied from peers, for snapshots and repairs
+	RepairedFiles      uint64 `json:"repaired_files"`
+	Forwarded          int64  `json:"forwarded_connections"` // open tunnels to the leader
+}
+
+// Node is one member. The figures of an unreachable node are the last that it reported.
+type Node struct {
+	Name      string `json:"name"`
+	Address   string `json:"address"`
+	ID        string `json:"id"`
+	Role      string `json:"role"`
+	Reachable bool   `json:"reachable"`
+	Lag       uint64 `json:"lag"`             // committed log entries that the node does not have
+	Error     string `json:"error,omitempty"` // why it is not reachable
+	Damaged   int    `json:"damaged_files"`   // files that await repair from a peer
+	Resources
+}
+
+// Voter reports whether the node counts toward a majority.
+func (n Node) Voter() bool { return n.Role == Leader || n.Role == Follower }
+
+// Resources describes a node's process and machine. Sizes are in bytes.
+type Resources struct {
+	Version       string `json:"version"`
+	UptimeMillis  int64  `json:"uptime"`
+	Memory        int64  `json:"mem_used"`
+	MemoryLimit   int64  `json:"mem_limit"`
+	MemoryAlarm   bool   `json:"mem_alarm"`
+	DiskFree      int64  `json:"disk_free"` // without the space reserved for the Raft log
+	DiskFreeLimit int64  `json:"disk_free_limit"`
+	DiskAlarm     bool   `json:"disk_free_alarm"`
+}

@@ -1,0 +1,39 @@
+package forwarded
+
+import (
+	"crypto/tls"
+	"net"
+)
+
+// Protocols of management connections. Other connections carry the name of their listener.
+const (
+	HTTP  = "http"
+	Admin = "admin" // HTTP on the admin socket of the entry node
+)
+
+// Origin describes a client's connection to the cluster node that accepted it.
+type Origin struct {
+	Protocol      string
+	Local, Remote net.Addr
+	TLS           *tls.ConnectionState // nil without TLS
+}
+
+// Conn is a client's connection that an authenticated cluster node has tunneled to the leader.
+type Conn struct {
+	net.Conn
+	Origin Origin
+}
+
+// LocalAddr returns the address that the client connected to.
+func (c *Conn) LocalAddr() net.Addr { return c.Origin.Local }
+
+// RemoteAddr returns the client's address.
+func (c *Conn) RemoteAddr() net.Addr { return c.Origin.Remote }
+
+// CloseWrite ends the stream to the client.
+func (c *Conn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return c.Close()
+}
