@@ -65,6 +65,8 @@ type Channel struct {
 
 	// What the open transaction holds, for inspection.
 	txPubs, txOps atomic.Int32
+
+	headUncommitted bool // see RetryGet; owned by the reader
 }
 
 // Mode is how a channel treats its publishes.
@@ -372,8 +374,15 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		return false, refuse(NotFound, "no %s", queueName(name, c.vhost.name))
 	}
 	q.used.Store(t.now)
-	entry, ok := q.sm.Get(t.now, &t.fx)
-	q.apply(t)
+	var entry queue.Entry
+	if c.b.store.Replicated() { // a failover could undo an uncommitted publish
+		entry, ok, ch.headUncommitted = q.sm.GetCommitted(t.now, c.b.store.Committed(), &t.fx)
+	} else {
+		entry, ok = q.sm.Get(t.now, &t.fx)
+	}
+	if q.apply(t); ch.headUncommitted {
+		return false, nil
+	}
 	if !ok {
 		q.stats.GetEmpty++
 		ch.peer.Lock()

@@ -37,6 +37,9 @@ func (ch *Channel) Confirms() *Error {
 
 // pledge adds a run to the confirms to be sent. Peer locked.
 func (ch *Channel) pledge(p pledge) {
+	if s := ch.conn.b.store; p.pos == 0 && s.Replicated() && p.answer == nil {
+		p.pos = s.Barrier() // a deposed leader's routing may be stale, so it must not confirm
+	}
 	if n := len(ch.wait); n > ch.waitHead && p.run() {
 		if last := &ch.wait[n-1]; last.run() && p.pos <= last.pos {
 			last.to = p.to
@@ -127,6 +130,17 @@ func (ch *Channel) Answer(b []byte) (kept bool) {
 		c.b.done.signal() // the purge may have finished before the channel was registered
 	}
 	ch.pushBack()
+	return true
+}
+
+// RetryGet reports whether the last Get found a message that the cluster has not committed yet. The
+// session then repeats the Get when the connection has no kept answers.
+func (ch *Channel) RetryGet() bool {
+	if !ch.headUncommitted {
+		return false
+	}
+	ch.headUncommitted, ch.conn.changed = false, ch.conn.b.store.Barrier()
+	ch.Answer([]byte{})
 	return true
 }
 

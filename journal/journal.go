@@ -138,6 +138,8 @@ type Journal struct {
 	shift   uint    // position >> shift is a segment's number
 	limit   int64   // records end at or before this offset, the seal behind it
 
+	replica vfs.Replicated // o.FS if it is replicated, else nil; immutable
+
 	mu     sync.Mutex
 	cur    *segment // where records go; guarded by mu, as is all up to kept
 	next   *segment // its successor, nil until cur has a record
@@ -382,6 +384,7 @@ func (j *Journal) Close() error {
 
 func (j *Journal) init(o Options, segSize int64) {
 	j.o, j.segSize = o, segSize
+	j.replica, _ = o.FS.(vfs.Replicated)
 	j.shift = uint(bits.TrailingZeros64(uint64(segSize)))
 	j.limit = segSize - sealBytes
 	j.wake.L, j.done.L = &j.mu, &j.mu

@@ -118,7 +118,7 @@ func (j *Journal) free(s *segment) error {
 	defer j.files.Unlock()
 	spare = spare || next != nil && !next.exists // reuse costs less than filling a new file
 	var err error
-	whole := s.end <= s.segSize && (!s.grows || nearlyFull(s.end, s.segSize))
+	whole := j.replica == nil && s.end <= s.segSize && (!s.grows || nearlyFull(s.end, s.segSize))
 	switch {
 	case whole && !j.hasSpare.Load() && spare:
 		if err = j.o.FS.Rename(s.name, j.path(spareName)); err == nil {
@@ -152,7 +152,7 @@ func (j *Journal) prepare() error {
 	cur, next := j.cur, j.next
 	alone := j.log.Load().oldest() == cur // a small log needs no reserve
 	j.mu.Unlock()
-	if next == nil || j.dead.Load() {
+	if next == nil || j.dead.Load() || j.replica != nil {
 		return nil
 	}
 	err := j.succeed(cur, next)
@@ -303,6 +303,9 @@ func (j *Journal) openForWrite(s *segment) (vfs.File, error) {
 // install makes a segment's file out of the spare or a new one. The header is safe before the
 // file gets its name, so that a named file without a valid header is always damage.
 func (j *Journal) install(s *segment) error {
+	if j.replica != nil {
+		return j.createReplicated(s)
+	}
 	name, open := j.path(newName), j.o.FS.Create
 	if j.hasSpare.Load() {
 		name, open = j.path(spareName), j.o.FS.OpenWrite

@@ -40,6 +40,12 @@ func (j *Journal) Read(pos Position, f func(payload []byte) error) error {
 	} else {
 		h, buf, err = s.readRecord(pos)
 	}
+	if err != nil && j.replica != nil {
+		// Damage to one node's copy must not remove the message from the whole cluster.
+		if local := j.replica.Verify(s.name); local != nil {
+			err = local
+		}
+	}
 	if err == ErrCorrupt {
 		s.releaseFile()
 		h, buf, err = s.readRecord(pos)

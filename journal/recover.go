@@ -205,7 +205,7 @@ func (j *Journal) dropEmpty(files []file) ([]file, *scan, error) {
 		sc.release()
 		j.tear(f.s, sc.broken)
 		j.afterReplay(func() (err error) {
-			if !j.hasSpare.Load() && nearlyFull(f.size, j.segSize) {
+			if j.replica == nil && !j.hasSpare.Load() && nearlyFull(f.size, j.segSize) {
 				err = j.o.FS.Rename(f.s.name, j.path(spareName))
 				j.hasSpare.Store(true)
 			} else {
@@ -359,7 +359,9 @@ func (j *Journal) replayFile(files []file, sc *scan, last bool, cp *Checkpoint, 
 		return fmt.Errorf("replay %s: %w", s.name, err)
 	}
 	j.committed.Store(s.base + uint64(s.end))
-	if last && sc.intactEnd > sc.end {
+	if last && j.replica != nil {
+		j.afterReplay(func() error { return j.truncate(s, sc.end) })
+	} else if last && sc.intactEnd > sc.end {
 		j.afterReplay(func() error { return j.erase(s, sc.end, sc.intactEnd) })
 	}
 	return nil

@@ -756,20 +756,35 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 // A message that waits for the journal is handed out too, even before its record is appended: a client that
 // publishes and then gets must find its message, and what is confirmed may lie behind one that is not.
 func (q *Queue) Get(now int64, out *Effects) (e Entry, ok bool) {
+	if !q.prepareHead(now, out) {
+		return Entry{}, false
+	}
+	return q.takeHead(), true
+}
+
+// GetCommitted is Get, except that it leaves a head whose record is not committed and reports that.
+func (q *Queue) GetCommitted(now int64, committed uint64, out *Effects) (e Entry, ok, uncommitted bool) {
+	if ok = q.prepareHead(now, out); !ok || waits(q.head(), committed) {
+		return Entry{}, false, ok
+	}
+	return q.takeHead(), true, false
+}
+
+// prepareHead applies delays and expiry, and reports whether a message is ready.
+func (q *Queue) prepareHead(now int64, out *Effects) bool {
 	if q.delays != nil {
 		q.ripen(now, sweep, out)
 	}
-	if q.expire(now, sweep, out) == sweep && q.due(now) || q.ready.n == 0 {
-		q.checkNow()
-		return Entry{}, false
-	}
-	e = *q.head()
-	q.pop()
-	q.unacked++
-	q.unackedBytes += int64(e.Size)
-	q.debug.take(nil, e.Seq)
+	expiring := q.expire(now, sweep, out) == sweep && q.due(now)
 	q.checkNow()
-	return e, true
+	return !expiring && q.ready.n > 0
+}
+
+func (q *Queue) takeHead() Entry {
+	e := *q.head()
+	q.pop()
+	q.Keep(&e)
+	return e
 }
 
 // Keep counts a delivery to a NoAck consumer as unacked after all, because it could not be sent: settle it

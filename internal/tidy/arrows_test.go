@@ -45,7 +45,7 @@ var arrows = map[string][]string{
 	"internal/flow":           {},
 	"broker/dedup":            {"frames/table", "internal/dedup"},
 	"broker/internal/headers": {"broker/message", "broker/policy", "frames/table"},
-	"broker/internal/store":   {"broker/message", "broker/queue", "internal/dedup", "journal"},
+	"broker/internal/store":   {"broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
 
 	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
 	"broker": {

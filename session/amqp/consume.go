@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
@@ -72,12 +73,23 @@ func (ch *channel) get(args []byte) {
 		return
 	}
 	queue, ok := ch.queueName(m.Queue, verbatim, m.ID())
-	if !ok {
-		return
+	if ok {
+		ch.getFrom(queue, m.NoAck)
 	}
+}
+
+func (ch *channel) getFrom(queue string, noAck bool) {
 	ch.s.peer.Replied()
-	ok, e := ch.bc.Get(queue, m.NoAck, ch.sendGetOk)
-	if ch.ok(e, m.ID()) && !ok {
+	switch ok, e := ch.bc.Get(queue, noAck, ch.sendGetOk); {
+	case !ch.ok(e, amqp.IDBasicGet) || ok:
+	case ch.bc.RetryGet():
+		name := strings.Clone(queue)
+		ch.s.peer.Later(func() {
+			if ch.bc != nil {
+				ch.getFrom(name, noAck)
+			}
+		})
+	default:
 		ch.reply(&amqp.BasicGetEmpty{})
 	}
 }

@@ -1,6 +1,7 @@
 package fmq1
 
 import (
+	"bytes"
 	"strconv"
 
 	"github.com/firemq/firemq/broker"
@@ -100,6 +101,10 @@ func (s *Session) getOne(f wire.Frame) {
 	}
 	switch {
 	case s.failed(m.RID, e):
+	case !ok && s.ch.RetryGet():
+		again := f
+		again.Payload = bytes.Clone(f.Payload)
+		s.peer.Later(func() { s.frame(again) })
 	case !ok:
 		s.reply(wire.OK{RID: m.RID, Empty: true})
 	case s.get.tooLarge != 0:

@@ -3,8 +3,8 @@
 // as opaque bytes.
 //
 // Queues change in memory first and append afterwards. A client is promised a change only when
-// Committed has passed its position, so replication fits below this package: it has to ship the
-// appended bytes and delay Committed.
+// Committed has passed its position, so replication fits below this package: in a cluster, the
+// journal writes to a vfs.Replicated, whose Sync waits for a majority.
 //
 // Invariants:
 //   - A message's settle record follows its publish record and every copy of it.
@@ -22,6 +22,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
 
@@ -50,6 +51,7 @@ type Store struct {
 	checkpointBytes int64
 	j               *journal.Journal // nil if ephemeral, and before Open
 	compactor       compactor
+	replicated      bool
 
 	// Transactions is read-locked while a transaction changes queues and appends its batch, so
 	// that a checkpoint contains all of it or nothing. Take it with no queue lock held.
@@ -63,12 +65,23 @@ type Store struct {
 func New(o journal.Options, index Index, checkpointBytes int64) *Store {
 	s := &Store{options: o, index: index, checkpointBytes: checkpointBytes}
 	s.compactor.wake, s.compactor.quit = make(chan struct{}, 1), make(chan struct{})
+	_, s.replicated = o.FS.(vfs.Replicated)
 	s.options.OnWaste = s.compactor.signal
 	return s
 }
 
 // Durable reports whether the store writes to disk.
 func (s *Store) Durable() bool { return s.options.Dir != "" }
+
+// Replicated reports whether commits go to a majority of a cluster.
+func (s *Store) Replicated() bool { return s.replicated }
+
+// Barrier returns a position whose commit proves that this node still leads its cluster.
+func (s *Store) Barrier() Position {
+	s.j.Lock()
+	defer s.j.Unlock()
+	return s.j.Barrier()
+}
 
 // Journal exposes the journal to tests.
 func (s *Store) Journal() *journal.Journal { return s.j }

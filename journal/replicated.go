@@ -1,0 +1,48 @@
+package journal
+
+import (
+	"errors"
+
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// On a vfs.Replicated file system, segments grow by appending and are never preallocated or reused.
+// A failover looks like a crash, and can leave an incomplete commit at the end of the log.
+
+// Barrier returns a position that only a commit beginning after this call makes safe. In a cluster,
+// that commit proves that this node was still the leader. Lock is held.
+func (j *Journal) Barrier() Position {
+	if len(j.batch) == 0 {
+		return j.Settle(0, 1, 1) // no queue has id 0
+	}
+	return j.batch[0].seg.base + uint64(j.batch[0].off)
+}
+
+// createReplicated creates a segment's file with its header. files is held.
+func (j *Journal) createReplicated(s *segment) error {
+	f, err := j.o.FS.Create(s.name)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(header{s.number, s.prev, s.segSize, s.epoch}.append(nil), 0)
+	err = syncAndClose(f, err)
+	s.exists, s.grows = err == nil, true
+	s.short.Store(true)
+	return err
+}
+
+// truncate cuts a segment's file after its last record, so that the next one can be appended.
+func (j *Journal) truncate(s *segment, end int64) error {
+	f, err := j.o.FS.OpenWrite(s.name)
+	if err != nil {
+		return err
+	}
+	return syncAndClose(f, f.Truncate(end))
+}
+
+func syncAndClose(f vfs.File, err error) error {
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
