@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/forwarded"
 )
 
 // owner is the user of a request without credentials on Options.Admin. It is recognized by
@@ -14,12 +15,15 @@ import (
 var owner = &auth.User{Name: "(data directory owner)", Tags: []string{tagAdministrator}}
 
 func (s *Server) onAdminSocket(c *fasthttp.RequestCtx) bool {
+	if tunnel := tunnelOf(c); tunnel != nil {
+		return tunnel.Origin.Protocol == forwarded.Admin
+	}
 	return s.opt.Admin != nil && c.LocalAddr().String() == s.opt.Admin.Addr().String()
 }
 
 func (s *Server) onMetricsListener(c *fasthttp.RequestCtx) bool {
 	local, tcp := c.LocalAddr().(*net.TCPAddr)
-	if s.opt.Metrics == nil || !tcp {
+	if s.opt.Metrics == nil || !tcp || tunnelOf(c) != nil {
 		return false
 	}
 	bound := s.opt.Metrics.Addr().(*net.TCPAddr)

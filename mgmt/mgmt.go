@@ -10,12 +10,14 @@ package mgmt
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"log/slog"
 	"net"
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -43,6 +45,7 @@ type Options struct {
 	Network   func() Network    // what connections did; nil: not known
 	Control   Control           // changes how the broker runs; nil: nobody may
 	Storage   func() Storage    // the state of the data directory; nil: not known
+	Cluster   Cluster           // nil: standalone. Otherwise see SetBroker.
 
 	// Admin is a Unix socket on which a request without credentials has every right. Metrics is a TCP
 	// listener for /metrics and /healthz only. Either may be nil. Close closes them.
@@ -88,13 +91,21 @@ type (
 
 // Server is a running HTTP listener.
 type Server struct {
-	opt      Options
-	started  time.Time
-	addr     net.Addr
-	http     *httpd.Server
-	router   *router
-	sampler  *stats.Sampler
-	sampling sync.WaitGroup
+	opt     Options
+	started time.Time
+	addr    net.Addr
+	http    *httpd.Server
+	router  *router
+	ctx     context.Context // ends at Close or, for handlers, with their tenure
+
+	// Set in the Server that Listen returns.
+	cancel    context.CancelFunc
+	switching sync.RWMutex // orders a tenure's new requests before its end
+	current   atomic.Pointer[Server]
+
+	// Set in the Server of a tenure.
+	tenure  *tenure
+	sampler *stats.Sampler
 }
 
 // Listen binds addr and serves it. Errors are those of the bind.
@@ -117,15 +128,15 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 	if o.Node == "" {
 		o.Node = NodeName()
 	}
-	s := &Server{opt: o, started: time.Now(), addr: bound, router: newRouter(endpoints()), sampler: stats.NewSampler(o.Broker)}
+	s := &Server{opt: o, started: time.Now(), addr: bound, router: newRouter(endpoints())}
+	s.opt.Broker = nil // it belongs to a tenure
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.http = httpd.New(httpd.Options{
 		Timeouts: timeouts, Log: o.Log, MaxSockets: o.MaxSockets, MemoryLimit: s.memoryLimit,
-		Charge: func(n int64) { o.Broker.Budget().Charge(n) },
-		Handle: s.handler(), Malformed: unreadable,
-		Expect: func(c *fasthttp.RequestCtx) bool { return s.onMetricsListener(c) || s.expect(c) },
+		Charge: func(n int64) { s.current.Load().opt.Broker.Budget().Charge(n) },
+		Handle: s.dispatch, Expect: s.dispatchExpect, Malformed: unreadable,
 	})
-	s.ensureClusterID()
-	s.sampling.Go(func() { s.sampler.Run(s.http.Done()) })
+	s.SetBroker(o.Broker, o.Cluster == nil)
 	for _, l := range []net.Listener{l, o.Admin, o.Metrics} {
 		if l != nil {
 			s.http.Serve(l)
@@ -172,8 +183,9 @@ func (s *Server) Addr() net.Addr { return s.addr }
 // Close stops the listener, cuts off its connections and waits for their goroutines. No request is
 // served any more when it returns; hijacked connections live on.
 func (s *Server) Close() {
+	s.cancel()
 	s.http.Close()
-	s.sampling.Wait()
+	s.current.Load().tenure.users.Wait()
 }
 
 // Wait waits, after Close, until hijacked connections are closed, too: by those who hijacked them.
@@ -194,7 +206,7 @@ func (s *Server) handler() fasthttp.RequestHandler {
 			return
 		}
 		if path == "/fire" && s.opt.Fire != nil && c.IsGet() {
-			if s.opt.Control != nil && s.opt.Control.Suspended() {
+			if s.refusesClient(c) || !s.tenure.leading {
 				c.Error("not accepting clients\n", fasthttp.StatusServiceUnavailable)
 				return
 			}
@@ -221,6 +233,8 @@ func (s *Server) serve(c *fasthttp.RequestCtx) {
 	switch path := string(c.Path()); {
 	case path == "/healthz" && c.QueryArgs().Has("ready") && s.opt.Control != nil && s.opt.Control.Suspended():
 		c.Error("client listeners are suspended\n", fasthttp.StatusServiceUnavailable)
+	case path == "/healthz" && c.QueryArgs().Has("ready") && s.leaderless():
+		c.Error(noLeader+"\n", fasthttp.StatusServiceUnavailable)
 	case path == "/healthz":
 		c.SetContentType("text/plain; charset=utf-8")
 		c.WriteString("ok\n")

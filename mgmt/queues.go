@@ -229,7 +229,7 @@ func purgeQueue(r *request) error {
 	select {
 	case <-durable:
 		return r.done(false)
-	case <-r.s.http.Done():
+	case <-r.s.ctx.Done():
 		return failed(503, "service_unavailable", "the broker is stopping; repeat the purge after it restarts")
 	}
 }

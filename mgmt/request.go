@@ -26,10 +26,11 @@ import (
 // request is one call of the API. It lives as long as its handler runs.
 type request struct {
 	*fasthttp.RequestCtx
-	s    *Server
-	user *auth.User        // who asks; nil for endpoints that need nobody
-	vars map[string]string // the names in the path, decoded
-	path string            // of the endpoint
+	s     *Server
+	user  *auth.User        // who asks; nil for endpoints that need nobody
+	vars  map[string]string // the names in the path, decoded
+	path  string            // of the endpoint
+	local bool              // see endpoint.local
 
 	handler handler // of a request that was checked
 	most    int     // bytes of its body

@@ -52,6 +52,7 @@ type endpoint struct {
 	large bool     // bodies may be large
 
 	definitions bool // bodies are definitions; see MaxDefinitions
+	local       bool // concerns this node, so it needs no cluster leader and stores nothing
 }
 
 // handler finds the one of a method; nil: not allowed.
@@ -220,7 +221,7 @@ func (r *request) check(segments []string) error {
 	if e == nil {
 		return missing
 	}
-	r.vars, r.path = vars, e.path
+	r.vars, r.path, r.local = vars, e.path, e.local
 	method := string(r.Method())
 	if method == fasthttp.MethodOptions {
 		r.Response.Header.Set("Allow", e.allow())
@@ -304,16 +305,18 @@ func (r *request) carryOut() error {
 	if err := httpd.ReadBody(r.RequestCtx, r.most); err != nil {
 		return r.bodyFailure(err, r.most)
 	}
-	if err := r.handler(r); err != nil {
+	if err := r.handler(r); r.local || err != nil && r.s.ctx.Err() == nil {
 		return err
 	}
 	// Success promises that the change outlives a crash.
 	select {
 	case <-r.s.opt.Broker.Settled():
-		return nil
-	case <-r.s.http.Done():
-		return failed(503, "service_unavailable", "the broker is stopping; the change may be lost")
+	case <-r.s.ctx.Done():
 	}
+	if r.s.ctx.Err() != nil {
+		return r.unavailable("the broker is stopping or no longer leads its cluster; the change may be lost")
+	}
+	return nil
 }
 
 // identify checks the credentials.

@@ -70,7 +70,7 @@ var arrows = map[string][]string{
 		"broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
-		"internal/forwarded", "route",
+		"internal/cluster/status", "internal/forwarded", "route",
 	},
 	"internal/datadir": {"broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
 	"mgmt/api":         {},

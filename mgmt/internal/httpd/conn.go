@@ -46,6 +46,7 @@ type Conn struct {
 	stage      stage
 	since      time.Time
 
+	afterRequest   func()
 	body, response reservation
 	linger         bool // the client may still be sending a body that nobody reads
 }
@@ -60,12 +61,17 @@ func (c *Conn) AfterClose(f func()) {
 	c.afterClose = f
 }
 
+// AfterRequest makes the connection call f once the response has been written or has failed.
+func (c *Conn) AfterRequest(f func()) { c.afterRequest = f }
+
 // NetConn returns the socket, so that a hijacker can use vectored writes.
 func (c *Conn) NetConn() net.Conn { return c.Conn }
 
 // CloseWrite shuts down the sending side if the transport supports that.
-func (c *Conn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+func (c *Conn) CloseWrite() error { return closeWrite(c.Conn) }
+
+func closeWrite(c net.Conn) error {
+	if half, ok := c.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return nil
@@ -111,8 +117,8 @@ func addressOf(a net.Addr) (p netip.Prefix) {
 	return p
 }
 
-// add serves a connection, or refuses it if no other can be evicted.
-func (s *Server) add(socket net.Conn) {
+// ServeConn serves a connection in the background, or refuses it if no other can be evicted.
+func (s *Server) ServeConn(socket net.Conn) {
 	c := &Conn{Conn: socket, s: s, address: addressOf(socket.RemoteAddr())}
 	stale := func(o *Conn) bool { return time.Since(o.since) >= evictAfter }
 	s.mu.Lock()
@@ -187,4 +193,8 @@ func (s *Server) trackState(socket net.Conn, state fasthttp.ConnState) {
 	s.bodies.release(&c.body)
 	s.responses.release(&c.response)
 	c.SetUser("")
+	if after := c.afterRequest; after != nil {
+		c.afterRequest = nil
+		after()
+	}
 }

@@ -107,7 +107,7 @@ func (s *Server) Serve(l net.Listener) {
 				s.options.Log.Warn("cannot accept HTTP connection; retrying", "error", err)
 				s.sleep(acceptRetry)
 			default:
-				s.add(c)
+				s.ServeConn(c)
 			}
 		}
 	})
@@ -122,9 +122,6 @@ func (s *Server) sleep(d time.Duration) bool {
 		return true
 	}
 }
-
-// Done is closed when Close begins.
-func (s *Server) Done() <-chan struct{} { return s.quit }
 
 // Close closes listeners and connections and waits for handlers. Hijacked connections stay open.
 func (s *Server) Close() {
