@@ -99,7 +99,7 @@ func TestBrowse(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 	for query, reason := range map[string]string{
-		"state=gone": "state must be", "property=contenttype=x": "contenttype is not a message property: content_type, ", "cursor=x": "invalid cursor", "count=0": "count is no number", "count=x": "count is no number",
+		"state=gone": "state must be", "property=contenttype=x": "contenttype is not a message property: content_type, ", "cursor=x": "invalid cursor", "count=0": "count must be a number", "count=x": "count must be a number",
 		"body=(&use_regex=true": "not a valid regular expression", "state=unacked&cursor=ready.0.0.0": "different state", "older_than=x": "not_integer",
 		"encoding=z": "Unsupported encoding", "body=" + strings.Repeat("x", 5000): "longer than",
 	} {

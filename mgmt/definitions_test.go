@@ -273,7 +273,7 @@ func TestImportNothingHalf(t *testing.T) {
 		"bad policy":            {"policies", object{"name": "p2", "vhost": "v", "pattern": "(", "definition": object{"max-length": 1}}, "(v/p2)"},
 		"bad limit":             {"parameters", object{"name": "limits", "vhost": "v", "component": "vhost-limits", "value": object{"max-x": 1}}, "max-x"},
 		"null in arguments":     {"queues", object{"name": "s", "vhost": "v", "arguments": object{"a": nil}}, "null_not_allowed"},
-		"too many queues":       {"parameters", object{"name": "limits", "vhost": "v", "component": "vhost-limits", "value": object{"max-queues": 0}}, "vhost 'v' may have 0 queues"},
+		"too many queues":       {"parameters", object{"name": "limits", "vhost": "v", "component": "vhost-limits", "value": object{"max-queues": 0}}, "vhost 'v' is limited to 0 queues"},
 		"item is not an object": {"bindings", nil, "is not an object"},
 	} {
 		d := good()

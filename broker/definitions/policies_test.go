@@ -50,9 +50,9 @@ func TestPoliciesOfAnExport(t *testing.T) {
 	check(&s)
 	warned := strings.Join(s.Warnings, "\n")
 	for _, want := range []string{
-		"policy 'ha' in vhost '/': ha-mode, ha-sync-mode was left out",
-		"policy 'mixed' in vhost '/': ha-mode was left out",
-		"parameter 's' of component 'shovel' in vhost '/' was left out",
+		"policy 'ha' in vhost '/': ha-mode, ha-sync-mode was skipped",
+		"policy 'mixed' in vhost '/': ha-mode was skipped",
+		"parameter 's' of component 'shovel' in vhost '/' was skipped",
 	} {
 		if !strings.Contains(warned, want) {
 			t.Errorf("no warning %q in\n%s", want, warned)
