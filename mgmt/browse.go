@@ -68,7 +68,7 @@ func (r *request) browse() (*broker.Browse, *getter, error) {
 	if s := r.query("state"); s != "" {
 		var ok bool
 		if stage, ok = broker.ParseStage(s); !ok {
-			return nil, nil, badRequest("state must be ready, unacked or delayed")
+			return nil, nil, badRequest("state must be ready, unacked, delayed or retained")
 		}
 	}
 	a.From = broker.Before(stage)

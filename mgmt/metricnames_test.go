@@ -13,16 +13,16 @@ var leftOut = []struct {
 	why   string
 	names *regexp.Regexp
 }{
-	{"there are no Raft logs and no streams", regexp.MustCompile(`^rabbitmq_(detailed_)?(raft_|stream_)`)},
-	{"there is no Erlang machine; `go_*` and `process_*` are about Go's", regexp.MustCompile(`^erlang_vm_`)},
-	{"likewise; `erlang_processes_used` counts goroutines, `erlang_uptime_seconds` is there",
+	{"FireMQ has no Raft logs or streams.", regexp.MustCompile(`^rabbitmq_(detailed_)?(raft_|stream_)`)},
+	{"`go_*` and `process_*` describe the Go runtime.", regexp.MustCompile(`^erlang_vm_`)},
+	{"Specific to Erlang. `erlang_uptime_seconds` exists, and `erlang_processes_used` counts goroutines.",
 		regexp.MustCompile(`^rabbitmq_(detailed_)?(erlang_(gc|scheduler|processes_limit|net_ticktime)|\w+_process_reductions_total$)`)},
-	{"they measure how RabbitMQ's stores use the disk; `firemq_journal_*` does for ours",
+	{"Use `firemq_journal_*`.",
 		regexp.MustCompile(`^rabbitmq_(detailed_)?(io_(read|seek|reopen|write_ops|write_time|sync_time)|schema_db_|msg_store_|queue_index_|queue_disk_(reads|writes)_)`)},
-	{"exchanges count what they take and give; `rabbitmq_global_messages_*` has what became of it",
+	{"Exchanges count only input and output. Use `rabbitmq_global_messages_*`.",
 		regexp.MustCompile(`^rabbitmq_(detailed_)?exchange_messages_(confirmed|unroutable_(returned|dropped))_total$`)},
-	{"nothing is counted for each pair of an exchange and a queue", regexp.MustCompile(`^rabbitmq_(detailed_)?queue_exchange_messages_published_total$`)},
-	{"Prometheus itself has them, as `scrape_duration_seconds`", regexp.MustCompile(`^telemetry_scrape_`)},
+	{"There are no counters per exchange and queue pair.", regexp.MustCompile(`^rabbitmq_(detailed_)?queue_exchange_messages_published_total$`)},
+	{"Use Prometheus's `scrape_duration_seconds`.", regexp.MustCompile(`^telemetry_scrape_`)},
 }
 
 // TestNamesOfMetrics compares names, types and help with testdata/rabbitmq-metrics.tsv: what a RabbitMQ 4.3.6 with

@@ -179,7 +179,7 @@ func TestTLS(t *testing.T) {
 		if b, err := io.ReadAll(nc); err != nil || len(b) > 7 { // at most an alert
 			t.Errorf("got %q %v", b, err)
 		}
-		if _, err := (fire.Config{Scheme: "fires", Addr: s.HTTPAddr().String()}).Dial(within(t)); err == nil || !strings.Contains(err.Error(), "does not speak TLS") {
+		if _, err := (fire.Config{Scheme: "fires", Addr: s.HTTPAddr().String()}).Dial(within(t)); err == nil || !strings.Contains(err.Error(), "does not use TLS") {
 			t.Errorf("TLS to a plain listener: %v", err)
 		}
 	})

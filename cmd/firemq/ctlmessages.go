@@ -152,7 +152,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 	common := func(c *cobra.Command) *cobra.Command {
 		f := c.Flags()
 		f.IntVar(&count, "count", 20, "maximum number of messages")
-		f.StringVar(&state, "state", "ready", "message state: ready, unacked or delayed")
+		f.StringVar(&state, "state", "ready", "message state: ready, unacked, delayed or retained")
 		f.StringVar(&cursor, "cursor", "", "resume from the cursor that a previous call printed")
 		f.IntVar(&truncate, "truncate", 200, "maximum payload bytes to show; -1 for all")
 		return c

@@ -47,52 +47,52 @@ const (
 var rows = []row{
 	{"Overview", []panel{
 		{stat, "Ready", count, "Messages that wait for a consumer", one("", `sum(rabbitmq_queue_messages_ready{i})`)},
-		{stat, "Unacknowledged", count, "Messages that consumers have", one("", `sum(rabbitmq_queue_messages_unacked{i})`)},
+		{stat, "Unacknowledged", count, "Messages delivered but not yet acknowledged", one("", `sum(rabbitmq_queue_messages_unacked{i})`)},
 		{stat, "Published", rate, "", one("", `sum(rate(rabbitmq_global_messages_received_total{i}[$__rate_interval]))`)},
 		{stat, "Delivered", rate, "", one("", `sum(rate(rabbitmq_global_messages_delivered_total{i}[$__rate_interval]))`)},
 		{stat, "Connections", count, "", one("", `sum(rabbitmq_connections{i})`)},
 		{stat, "Queues", count, "", one("", `sum(rabbitmq_queues{i})`)},
 		{stat, "Consumers", count, "", one("", `sum(rabbitmq_consumers{i})`)},
-		{stat, "Alarms", count, "Publishers are paused while there is one", one("",
+		{stat, "Alarms", count, "An active alarm blocks publishers", one("",
 			`sum(rabbitmq_alarms_memory_used_watermark{i}) + sum(rabbitmq_alarms_free_disk_space_watermark{i})`)},
 	}},
 	{"Messages", []panel{
-		{line, "Published", rate, "What clients send; confirmed: what is safe on disk", []query{
+		{line, "Published", rate, "Messages received from publishers, and confirms sent", []query{
 			{"published {{protocol}}", `sum by (protocol) (rate(rabbitmq_global_messages_received_total{i}[$__rate_interval]))`},
 			{"confirmed {{protocol}}", `sum by (protocol) (rate(rabbitmq_global_messages_confirmed_total{i}[$__rate_interval]))`},
 		}},
 		{line, "Delivered", rate, "", []query{
 			{"manual ack", `sum(rate(rabbitmq_global_messages_delivered_consume_manual_ack_total{i}[$__rate_interval]))`},
 			{"no ack", `sum(rate(rabbitmq_global_messages_delivered_consume_auto_ack_total{i}[$__rate_interval]))`},
-			{"got, manual ack", `sum(rate(rabbitmq_global_messages_delivered_get_manual_ack_total{i}[$__rate_interval]))`},
-			{"got, no ack", `sum(rate(rabbitmq_global_messages_delivered_get_auto_ack_total{i}[$__rate_interval]))`},
+			{"basic.get, manual ack", `sum(rate(rabbitmq_global_messages_delivered_get_manual_ack_total{i}[$__rate_interval]))`},
+			{"basic.get, no ack", `sum(rate(rabbitmq_global_messages_delivered_get_auto_ack_total{i}[$__rate_interval]))`},
 		}},
-		{line, "Settled", rate, "Redelivered: what was not acknowledged and came again", []query{
+		{line, "Settled", rate, "Redelivered counts deliveries of requeued messages", []query{
 			{"acknowledged", `sum(rate(rabbitmq_global_messages_acknowledged_total{i}[$__rate_interval]))`},
 			{"redelivered", `sum(rate(rabbitmq_global_messages_redelivered_total{i}[$__rate_interval]))`},
 		}},
 		{line, "In queues", count, "", []query{
 			{"ready", `sum(rabbitmq_queue_messages_ready{i})`},
 			{"unacknowledged", `sum(rabbitmq_queue_messages_unacked{i})`},
-			{"not due yet", `sum(firemq_queue_messages_delayed{q})`},
+			{"delayed", `sum(firemq_queue_messages_delayed{q})`},
 		}},
-		{line, "Went nowhere", rate, "No binding matched: dropped, or returned to the publisher if mandatory", []query{
+		{line, "Unroutable", rate, "No binding matched: dropped, or returned to the publisher if mandatory", []query{
 			{"dropped", `sum(rate(rabbitmq_global_messages_unroutable_dropped_total{i}[$__rate_interval]))`},
 			{"returned", `sum(rate(rabbitmq_global_messages_unroutable_returned_total{i}[$__rate_interval]))`},
 		}},
-		{line, "Dead letters", rate, "By reason, dropped ones too", []query{
+		{line, "Dead letters", rate, "By reason, including dropped messages", []query{
 			{"queue full", `sum(rate(rabbitmq_global_messages_dead_lettered_maxlen_total{i}[$__rate_interval]))`},
 			{"expired", `sum(rate(rabbitmq_global_messages_dead_lettered_expired_total{i}[$__rate_interval]))`},
 			{"rejected", `sum(rate(rabbitmq_global_messages_dead_lettered_rejected_total{i}[$__rate_interval]))`},
-			{"delivered too often", `sum(rate(rabbitmq_global_messages_dead_lettered_delivery_limit_total{i}[$__rate_interval]))`},
+			{"delivery limit", `sum(rate(rabbitmq_global_messages_dead_lettered_delivery_limit_total{i}[$__rate_interval]))`},
 		}},
-		{line, "Average size", bytesIn, "Of the bodies published", one("{{protocol}}",
+		{line, "Average size", bytesIn, "Average body size of published messages", one("{{protocol}}",
 			`sum by (protocol) (rate(rabbitmq_message_size_bytes_sum{i}[$__rate_interval])) / sum by (protocol) (rate(rabbitmq_message_size_bytes_count{i}[$__rate_interval]))`)},
-		{line, "Repetitions", rate, "What queues that de-duplicate did not take again", one("{{vhost}} {{queue}}",
+		{line, "Duplicates", rate, "Duplicates dropped by deduplicating queues", one("{{vhost}} {{queue}}",
 			`topk(10, rate(firemq_queue_messages_deduplicated_total{q}[$__rate_interval]))`)},
 	}},
-	{"Queues, the ten largest", []panel{
-		{line, "Ready", count, "Grows steadily: its consumers do not keep up", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_messages_ready{q})`)},
+	{"Top ten queues", []panel{
+		{line, "Ready", count, "Steady growth means that consumers are too slow", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_messages_ready{q})`)},
 		{line, "Unacknowledged", count, "", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_messages_unacked{q})`)},
 		{line, "Published", rate, "", one("{{vhost}} {{queue}}", `topk(10, rate(firemq_queue_messages_published_total{q}[$__rate_interval]))`)},
 		{line, "Delivered", rate, "", one("{{vhost}} {{queue}}", `topk(10, rate(firemq_queue_messages_delivered_total{q}[$__rate_interval]))`)},
@@ -100,7 +100,7 @@ var rows = []row{
 		{line, "Consumers", count, "", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_consumers{q})`)},
 	}},
 	{"Clients", []panel{
-		{line, "Connections", count, "Flow: not read for a moment; blocked: paused by an alarm", one("{{state}}", `sum by (state) (firemq_connections{i})`)},
+		{line, "Connections", count, "Flow: briefly throttled; blocked: paused by an alarm", one("{{state}}", `sum by (state) (firemq_connections{i})`)},
 		{line, "Connections opened and closed", rate, "", []query{
 			{"opened", `sum(rate(rabbitmq_connections_opened_total{i}[$__rate_interval]))`},
 			{"closed", `sum(rate(rabbitmq_connections_closed_total{i}[$__rate_interval]))`},
@@ -117,13 +117,13 @@ var rows = []row{
 			{"received", `sum(rate(rabbitmq_connection_incoming_bytes_total{i}[$__rate_interval]))`},
 			{"sent", `sum(rate(rabbitmq_connection_outgoing_bytes_total{i}[$__rate_interval]))`},
 		}},
-		{line, "Pauses", rate, "How often the publishes of a connection, or all that it sends, had to wait, by reason", one("{{reason}}",
+		{line, "Pauses", rate, "Connection throttling events by reason", one("{{reason}}",
 			`sum by (reason) (rate(firemq_connection_pauses_total{i}[$__rate_interval]))`)},
-		{line, "Network, all connections", bytesPS, "With those that are closed", []query{
+		{line, "Network, all connections", bytesPS, "Includes closed connections", []query{
 			{"received", `sum(rate(firemq_network_received_bytes_total{i}[$__rate_interval]))`},
 			{"sent", `sum(rate(firemq_network_sent_bytes_total{i}[$__rate_interval]))`},
 		}},
-		{line, "Bytes of a write", bytesIn, "How well answers are sent together", one("{{instance}}",
+		{line, "Bytes per write", bytesIn, "Larger writes mean better batching", one("{{instance}}",
 			`rate(firemq_network_sent_bytes_total{i}[$__rate_interval]) / rate(firemq_network_writes_total{i}[$__rate_interval])`)},
 		{line, "Queues declared", rate, "", []query{
 			{"created", `sum(rate(rabbitmq_queues_created_total{i}[$__rate_interval]))`},
@@ -132,24 +132,24 @@ var rows = []row{
 	}},
 	{"Journal", []panel{
 		{line, "Written", bytesPS, "", one("{{instance}}", `rate(firemq_journal_appended_bytes_total{i}[$__rate_interval])`)},
-		{line, "Commits and syncs", rate, "Confirms wait for a sync; one serves all that came meanwhile", []query{
+		{line, "Commits and syncs", rate, "Confirms wait for an fsync, which covers a whole group commit", []query{
 			{"commits {{instance}}", `rate(firemq_journal_commits_total{i}[$__rate_interval])`},
 			{"syncs {{instance}}", `rate(firemq_journal_syncs_total{i}[$__rate_interval])`},
 		}},
-		{line, "Records of a commit", count, "How well the group commit groups", one("{{instance}}",
+		{line, "Records per commit", count, "Average batch size of group commits", one("{{instance}}",
 			`rate(firemq_journal_records_total{i}[$__rate_interval]) / rate(firemq_journal_commits_total{i}[$__rate_interval])`)},
-		{line, "The last sync took", seconds, "", one("{{instance}}", `firemq_journal_last_sync_seconds{i}`)},
-		{line, "Commits take", seconds, "Until a confirm can be sent", []query{
-			{"half {{instance}}", `histogram_quantile(0.5, rate(firemq_journal_commit_seconds_bucket{i}[$__rate_interval]))`},
-			{"99 % {{instance}}", `histogram_quantile(0.99, rate(firemq_journal_commit_seconds_bucket{i}[$__rate_interval]))`},
+		{line, "Last fsync duration", seconds, "", one("{{instance}}", `firemq_journal_last_sync_seconds{i}`)},
+		{line, "Commit latency", seconds, "Until a confirm can be sent", []query{
+			{"p50 {{instance}}", `histogram_quantile(0.5, rate(firemq_journal_commit_seconds_bucket{i}[$__rate_interval]))`},
+			{"p99 {{instance}}", `histogram_quantile(0.99, rate(firemq_journal_commit_seconds_bucket{i}[$__rate_interval]))`},
 			{"99 % of the syncs {{instance}}", `histogram_quantile(0.99, rate(firemq_journal_sync_seconds_bucket{i}[$__rate_interval]))`},
 		}},
-		{line, "Size of a commit", bytesIn, "", []query{
-			{"half {{instance}}", `histogram_quantile(0.5, rate(firemq_journal_commit_bytes_bucket{i}[$__rate_interval]))`},
-			{"99 % {{instance}}", `histogram_quantile(0.99, rate(firemq_journal_commit_bytes_bucket{i}[$__rate_interval]))`},
+		{line, "Commit size", bytesIn, "", []query{
+			{"p50 {{instance}}", `histogram_quantile(0.5, rate(firemq_journal_commit_bytes_bucket{i}[$__rate_interval]))`},
+			{"p99 {{instance}}", `histogram_quantile(0.99, rate(firemq_journal_commit_bytes_bucket{i}[$__rate_interval]))`},
 		}},
 		{line, "On disk", bytesIn, "", one("{{instance}}", `firemq_journal_bytes{i}`)},
-		{line, "Messages in it", count, "", []query{
+		{line, "Live messages", count, "", []query{
 			{"not settled {{instance}}", `firemq_journal_live_records{i}`},
 			{"files {{instance}}", `firemq_journal_segments{i}`},
 		}},
@@ -164,22 +164,22 @@ var rows = []row{
 			{"free {{instance}}", `rabbitmq_disk_space_available_bytes{i}`},
 			{"limit {{instance}}", `rabbitmq_disk_space_available_limit_bytes{i}`},
 		}},
-		{line, "Open files", percent, "Of those allowed", one("{{instance}}", `rabbitmq_process_open_fds{i} / rabbitmq_process_max_fds{i}`)},
+		{line, "Open files", percent, "Compared with the limit", one("{{instance}}", `rabbitmq_process_open_fds{i} / rabbitmq_process_max_fds{i}`)},
 		{line, "CPU", count, "Cores in use", one("{{instance}}", `rate(process_cpu_seconds_total{i}[$__rate_interval])`)},
-		{line, "Event loops", percent, "Part of a core that each uses", one("{{instance}} {{loop}}",
+		{line, "Event loops", percent, "CPU utilization per event loop", one("{{instance}} {{loop}}",
 			`rate(firemq_loop_busy_seconds_total{i}[$__rate_interval])`)},
-		{line, "Turns of event loops", rate, "", one("{{instance}} {{loop}}", `rate(firemq_loop_turns_total{i}[$__rate_interval])`)},
+		{line, "Event loop iterations", rate, "", one("{{instance}} {{loop}}", `rate(firemq_loop_turns_total{i}[$__rate_interval])`)},
 		{line, "Buffers in use", count, "", one("{{use}}", `sum by (use) (firemq_pool_lent_buffers{i})`)},
-		{line, "Buffers allocated", rate, "None was left to reuse, or they are too large to be kept", one("{{reason}}",
+		{line, "Buffers allocated", rate, "Pool misses and buffers too large for the pool", one("{{reason}}",
 			`sum by (reason) (rate(firemq_pool_misses_total{i}[$__rate_interval]))`)},
-		{line, "Garbage collection", percent, "Part of the CPU time", one("{{instance}}",
+		{line, "Garbage collection", percent, "Share of CPU time", one("{{instance}}",
 			`rate(go_gc_cpu_seconds_total{i}[$__rate_interval]) / rate(process_cpu_seconds_total{i}[$__rate_interval])`)},
 		{line, "Goroutines", count, "", one("{{instance}}", `go_goroutines{i}`)},
 		{line, "Firehose", rate, "Copies of messages of traced vhosts", []query{
 			{"copied", `sum(rate(firemq_firehose_messages_total{i}[$__rate_interval]))`},
 			{"not copied", `sum(rate(firemq_firehose_messages_dropped_total{i}[$__rate_interval]))`},
 		}},
-		{line, "Spans", rate, "Of messages, to the OpenTelemetry collector", []query{
+		{line, "Spans", rate, "Message spans exported to the OpenTelemetry collector", []query{
 			{"exported", `sum(rate(firemq_trace_spans_exported_total{i}[$__rate_interval]))`},
 			{"dropped", `sum(rate(firemq_trace_spans_dropped_total{i}[$__rate_interval]))`},
 		}},

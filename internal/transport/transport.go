@@ -67,7 +67,7 @@ func (t Target) Open(ctx context.Context) (net.Conn, error) {
 		u, err := url.Parse("http://" + t.Addr + t.Path)
 		if err != nil {
 			nc.Close()
-			return nil, fmt.Errorf("the path %q is none of a URL", t.Path)
+			return nil, fmt.Errorf("invalid URL path %q", t.Path)
 		}
 		return websocket.Client(ctx, nc, u)
 	}
@@ -92,7 +92,7 @@ func (t Target) encrypt(ctx context.Context, nc net.Conn) (net.Conn, error) {
 	if err := secure.HandshakeContext(ctx); err != nil {
 		nc.Close()
 		if e, ok := errors.AsType[tls.RecordHeaderError](err); ok {
-			return nil, fmt.Errorf("what answers does not speak TLS: %w", e)
+			return nil, fmt.Errorf("the server does not use TLS: %w", e)
 		}
 		return nil, err
 	}

@@ -95,7 +95,7 @@ func (c *Conn) handshake(u *url.URL) error {
 		return fmt.Errorf("the server refused the WebSocket: %s: %s", resp.Status, strings.TrimSpace(string(reason)))
 	}
 	if resp.Header.Get("Sec-Websocket-Accept") != accept(key) || !strings.EqualFold(resp.Header.Get("Upgrade"), "websocket") {
-		return errors.New("what answers is no WebSocket server")
+		return errors.New("the server does not support WebSocket")
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (c *Conn) answerHandshake() error {
 	key := req.Header.Get("Sec-Websocket-Key")
 	if !strings.EqualFold(req.Header.Get("Upgrade"), "websocket") || key == "" {
 		io.WriteString(c.Conn, "HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
-		return errors.New("the request is for no WebSocket")
+		return errors.New("not a WebSocket upgrade request")
 	}
 	_, err = io.WriteString(c.Conn, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: "+accept(key)+"\r\n\r\n")
 	return err

@@ -69,9 +69,9 @@ func TestAcceptOfTheStandardsExample(t *testing.T) { // RFC 6455 1.3
 func TestClientRefusals(t *testing.T) {
 	for name, c := range map[string]struct{ answer, want string }{
 		"status":        {"HTTP/1.1 403 Forbidden\r\nContent-Length: 9\r\n\r\nnot you\r\n", "403 Forbidden: not you"},
-		"no WebSocket":  {"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: x\r\n\r\n", "no WebSocket server"},
+		"no WebSocket":  {"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: x\r\n\r\n", "does not support WebSocket"},
 		"no HTTP":       {"AMQP\x00\x00\x09\x01\r\n\r\n", "no answer"},
-		"other upgrade": {"HTTP/1.1 101 Switching Protocols\r\nUpgrade: h2c\r\n\r\n", "no WebSocket server"},
+		"other upgrade": {"HTTP/1.1 101 Switching Protocols\r\nUpgrade: h2c\r\n\r\n", "does not support WebSocket"},
 	} {
 		nc, _ := server(t, func(*http.Request) string { return c.answer })
 		_, err := Client(t.Context(), nc, endpoint)

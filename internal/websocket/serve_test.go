@@ -74,7 +74,7 @@ func TestServe(t *testing.T) {
 func TestServeRefuses(t *testing.T) {
 	a, b := pair(t)
 	go io.WriteString(a, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-	if _, err := Serve(t.Context(), b); err == nil || !strings.Contains(err.Error(), "no WebSocket") {
+	if _, err := Serve(t.Context(), b); err == nil || !strings.Contains(err.Error(), "not a WebSocket") {
 		t.Errorf("a plain request: %v", err)
 	}
 	if answer, _ := io.ReadAll(a); !bytes.HasPrefix(answer, []byte("HTTP/1.1 400 ")) {

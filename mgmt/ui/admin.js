@@ -5,8 +5,8 @@ import { ask, form, formDialog, without } from "./form.js";
 import { listPage } from "./list.js";
 
 const TAGS = [
-  ["administrator", "everything"], ["policymaker", "policies and parameters of its vhosts"],
-  ["monitoring", "sees all vhosts, connections, channels and the node"], ["management", "its vhosts and its own connections"],
+  ["administrator", "everything"], ["policymaker", "manages policies and parameters in the user's vhosts"],
+  ["monitoring", "sees all vhosts, connections, channels and the node"], ["management", "sees the user's own vhosts and connections"],
 ];
 
 // admin is the page of one section, below a row of all of them.
@@ -35,18 +35,18 @@ function users(ctx, name) {
     { name: "all", label: `All permissions in ${ctx.vhost || "/"}`, type: "checkbox", value: true },
   ], "Create", async (v) => {
     const existing = await get(`/users${path(v.name)}`).catch((e) => (e.status === 404 ? null : Promise.reject(e)));
-    if (existing !== null) throw new Error(`There is a user ${v.name} already.`);
+    if (existing !== null) throw new Error(`User ${v.name} already exists.`);
     await put(`/users${path(v.name)}`, { password: v.password, tags: tagsOf(v) });
     if (v.all) await put(`/permissions${path(ctx.vhost || "/", v.name)}`, { configure: ".*", write: ".*", read: ".*" });
     ctx.refresh();
-    return `User ${v.name} is there.`;
+    return `User ${v.name} created.`;
   });
   return listPage(ctx, {
     title: "Users", what: "users", sort: "name", where: () => "/users", fields: "name,tags,limits", empty: "There are no users.",
     actions: h("button", { type: "button", class: "primary", onclick: create }, "New user"),
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (u) => h("a", { href: link("admin", "users", u.name) }, u.name) },
-      { title: "Tags", cell: (u) => h("span", { class: "badges" }, u.tags.length === 0 ? h("span", { class: "quiet" }, "none: may not log in here") : u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : ""))) },
+      { title: "Tags", cell: (u) => h("span", { class: "badges" }, u.tags.length === 0 ? h("span", { class: "quiet" }, "none (no management access)") : u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : ""))) },
       { title: "Limits", cell: (u) => objectFacts(u.limits, "") },
     ],
   });
@@ -62,12 +62,12 @@ const permissionColumns = (other, where, forget) => [
 // permissionForm gives a user permissions in a vhost; one of both is known.
 const permissionForm = (ctx, known, label) => form([
   known.vhost === undefined ? { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts } : { name: "user", label: "User", required: true },
-  ...["configure", "write", "read"].map((name) => ({ name, label: name[0].toUpperCase() + name.slice(1), value: ".*", hint: name === "configure" ? "Regular expressions of names; empty: nothing" : undefined })),
+  ...["configure", "write", "read"].map((name) => ({ name, label: name[0].toUpperCase() + name.slice(1), value: ".*", hint: name === "configure" ? "Regular expression for resource names. Empty denies access." : undefined })),
 ], [{
   text: "Set permissions", run: async (v) => {
     await put(`/permissions${path(known.vhost ?? v.vhost, known.user ?? v.user)}`, { configure: v.configure, write: v.write, read: v.read });
     ctx.refresh();
-    return "The permissions are set.";
+    return "Permissions saved.";
   },
 }], { label });
 
@@ -75,7 +75,7 @@ function user(ctx, name) {
   const where = `/users${path(name)}`;
   const badges = h("span", { class: "badges" }), permissions = h("div", {}), topics = h("div", {});
   let current;
-  const clear = (p) => ask("Clear permissions", `${name} can no longer use the vhost ${p.vhost}.`, "Clear", async () => {
+  const clear = (p) => ask("Clear permissions", `${name} will lose access to the vhost ${p.vhost}.`, "Clear", async () => {
     await del(`/permissions${path(p.vhost, name)}`);
     ctx.refresh();
     return "Cleared.";
@@ -87,22 +87,22 @@ function user(ctx, name) {
     fill(permissions, table("Permissions", permissionColumns("vhost", "vhosts", clear), list, "This user can't use any vhost."));
     fill(topics, table("Topic permissions", [
       { title: "Vhost", cell: (p) => p.vhost }, { title: "Exchange", cell: (p) => p.exchange }, { title: "Write", cell: (p) => h("code", {}, p.write) }, { title: "Read", cell: (p) => h("code", {}, p.read) },
-    ], topicList, "None: topic exchanges ask for no more than the permissions."));
+    ], topicList, "No topic permissions. Routing keys are not restricted."));
   };
   const edit = () => formDialog(`Tags of ${name}`, [...tagFields(current.tags), { name: "others", label: "Other tags", value: otherTags(current.tags), hint: "Separated by commas" }], "Save", async (v) => {
     const now = await get(where); // its password may have changed meanwhile
     await put(where, { password_hash: now.password_hash, hashing_algorithm: now.hashing_algorithm, tags: tagsOf(v) });
     ctx.refresh();
-    return "The tags are saved.";
+    return "Tags saved.";
   });
   const password = () => formDialog(`New password for ${name}`, [{ name: "password", label: "Password", type: "password", required: true, autocomplete: "new-password" }], "Save", async (v) => {
     await put(where, { password: v.password, tags: (await get(where)).tags });
-    return "The password is saved.";
+    return "Password saved.";
   });
-  const remove = () => ask("Delete the user", `${name} can no longer log in, and its connections are closed.`, "Delete", async () => {
+  const remove = () => ask("Delete user", `${name} will be deleted, and the user's connections will be closed.`, "Delete", async () => {
     await del(where);
     ctx.leave(link("admin", "users"));
-    toast(`User ${name} is deleted.`);
+    toast(`User ${name} deleted.`);
   });
   return {
     title: name, every: 5000, refresh, missing: `There is no user ${name}.`, back: ["admin/users", "All users"],
@@ -125,11 +125,11 @@ const vhostBody = (v) => ({ description: v.description, tags: v.tags, default_qu
 function vhosts(ctx, name) {
   if (name !== undefined) return vhost(ctx, name);
   const create = () => formDialog("New vhost", [{ name: "name", label: "Name", required: true }, ...vhostFields()], "Create", async (v) => {
-    if (ctx.vhosts.includes(v.name)) throw new Error(`There is a vhost ${v.name} already.`);
+    if (ctx.vhosts.includes(v.name)) throw new Error(`Vhost ${v.name} already exists.`);
     await put(`/vhosts${path(v.name)}`, vhostBody(v));
     await ctx.loadVHosts();
     ctx.refresh();
-    return `Vhost ${v.name} is there.`;
+    return `Vhost ${v.name} created.`;
   });
   return listPage(ctx, {
     title: "Vhosts", what: "vhosts", sort: "name", where: () => "/vhosts", empty: "There are no vhosts.",
@@ -151,7 +151,7 @@ function vhost(ctx, name) {
   const where = `/vhosts${path(name)}`;
   const details = h("div", {}), permissions = h("div", {}), limits = h("div", {});
   let current;
-  const clear = (p) => ask("Clear permissions", `${p.user} can no longer use the vhost ${name}.`, "Clear", async () => {
+  const clear = (p) => ask("Clear permissions", `${p.user} will lose access to the vhost ${name}.`, "Clear", async () => {
     await del(`/permissions${path(name, p.user)}`);
     ctx.refresh();
     return "Cleared.";
@@ -163,7 +163,7 @@ function vhost(ctx, name) {
       ["Description", v.description], ["Tags", v.tags.join(", ")], ["Default queue type", v.default_queue_type || "classic"], ["Ready", num(v.messages_ready)], ["Unacked", num(v.messages_unacknowledged)],
       ["Received", bytes(v.recv_oct)], ["Sent", bytes(v.send_oct)],
     ]));
-    fill(permissions, table("Permissions", permissionColumns("user", "users", clear), list, "Nobody may use this vhost."));
+    fill(permissions, table("Permissions", permissionColumns("user", "users", clear), list, "No user has access to this vhost."));
     fill(limits, objectFacts(bounds[0]?.value, "No limits."));
   };
   const edit = () => formDialog(`Vhost ${name}`, vhostFields(current), "Save", async (v) => {
@@ -171,22 +171,22 @@ function vhost(ctx, name) {
     ctx.refresh();
     return "Saved.";
   });
-  const remove = () => ask("Delete the vhost", `The vhost ${name} is removed with all of its queues, messages, exchanges and policies, and its connections are closed.`, "Delete", async () => {
+  const remove = () => ask("Delete vhost", `The vhost ${name} will be deleted with its queues, messages, exchanges and policies. Its connections will be closed.`, "Delete", async () => {
     await del(where);
     await ctx.loadVHosts();
     ctx.leave(link("admin", "vhosts"));
-    toast(`Vhost ${name} is deleted.`);
+    toast(`Vhost ${name} deleted.`);
   }, name);
   const limit = form([
     { name: "which", label: "Limit", type: "select", options: [["max-queues", "queues"], ["max-connections", "connections"]] },
-    { name: "value", label: "At most", type: "number", min: -1, hint: "Empty: no limit" },
+    { name: "value", label: "Maximum", type: "number", min: -1, hint: "Leave empty for no limit" },
   ], [{
     text: "Set limit", run: async (v) => {
       const one = `/vhost-limits${path(name, v.which)}`;
       if (v.value === undefined) await del(one);
       else await put(one, { value: v.value });
       ctx.refresh();
-      return "The limit is set.";
+      return "Limit saved.";
     },
   }], { label: "Set a limit" });
   return {
@@ -207,25 +207,25 @@ function policies(ctx) {
   const edit = (kind, p) => formDialog(p ? `Policy ${p.name}` : kind === "policies" ? "New policy" : "New operator policy", [
     { name: "name", label: "Name", required: true, value: p?.name, readonly: p !== undefined },
     p ? null : { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
-    { name: "pattern", label: "Pattern", value: p?.pattern, placeholder: "^orders\\.", hint: "A regular expression of names", required: true },
+    { name: "pattern", label: "Pattern", value: p?.pattern, placeholder: "^orders\\.", hint: "Regular expression for queue or exchange names", required: true },
     { name: "apply", label: "Applies to", type: "select", options: kind === "policies" ? APPLY : APPLY.filter((a) => a !== "exchanges" && a !== "all"), value: p?.["apply-to"] ?? "queues" },
-    { name: "priority", label: "Priority", type: "number", value: p?.priority ?? 0, hint: "The highest that matches is the one" },
+    { name: "priority", label: "Priority", type: "number", value: p?.priority ?? 0, hint: "The matching policy with the highest priority applies" },
     { name: "definition", label: "Definition", type: "json", rows: 5, wide: true, value: JSON.stringify(p?.definition ?? {}, null, 2), hint: 'Such as {"max-length": 1000, "overflow": "reject-publish"}' },
   ].filter(Boolean), "Save", async (v) => {
     await put(`/${kind}${path(p?.vhost ?? v.vhost, p?.name ?? v.name)}`, without({ pattern: v.pattern, "apply-to": v.apply, priority: v.priority, definition: v.definition }));
     ctx.refresh();
-    return `Policy ${p?.name ?? v.name} is saved.`;
+    return `Policy ${p?.name ?? v.name} saved.`;
   });
-  const remove = (kind, p) => ask("Delete the policy", `${p.name} no longer applies to what it matches.`, "Delete", async () => {
+  const remove = (kind, p) => ask("Delete policy", `${p.name} will no longer apply to matching queues and exchanges.`, "Delete", async () => {
     await del(`/${kind}${path(p.vhost, p.name)}`);
     ctx.refresh();
-    return "The policy is deleted.";
+    return "Policy deleted.";
   });
   const list = (kind, rows, mayChange) => table(kind === "policies" ? "Policies" : "Operator policies", [
     { title: "Name", class: "name", cell: (p) => p.name }, { title: "Vhost", cell: (p) => p.vhost }, { title: "Pattern", cell: (p) => h("code", {}, p.pattern) },
     { title: "Applies to", cell: (p) => p["apply-to"] }, { title: "Priority", num: true, cell: (p) => String(p.priority) }, { title: "Definition", cell: (p) => objectFacts(p.definition) },
     { title: "", class: "act", cell: (p) => mayChange && [h("button", { type: "button", class: "small", onclick: () => edit(kind, p) }, "Edit"), " ", h("button", { type: "button", class: "small", onclick: () => remove(kind, p) }, "Delete")] },
-  ], rows, "There are none.");
+  ], rows, "No policies.");
   const refresh = async (signal) => {
     const scope = ctx.vhost ? path(ctx.vhost) : "";
     const [mine, operators] = await Promise.all([get(`/policies${scope}`, {}, signal), get(`/operator-policies${scope}`, {}, signal)]);
@@ -238,7 +238,7 @@ function policies(ctx) {
       h("header", { class: "head" }, h("h1", {}, "Policies"), h("div", { class: "buttons" }, h("button", { type: "button", class: "primary", onclick: () => edit("policies") }, "New policy"))),
       h("section", { class: "card flush" }, body),
       h("header", { class: "head" }, h("h2", {}, "Operator policies"), h("div", { class: "buttons" }, ctx.user.admin && h("button", { type: "button", onclick: () => edit("operator-policies") }, "New operator policy"))),
-      h("p", { class: "note" }, "They set bounds that policies and arguments can't exceed."),
+      h("p", { class: "note" }, "Operator policies set limits that policies and arguments cannot exceed."),
       h("section", { class: "card flush" }, operator),
     ],
   };
@@ -247,7 +247,7 @@ function policies(ctx) {
 function definitions(ctx) {
   const choices = [["", "the whole broker"], ...ctx.vhosts.map((v) => [v, `vhost ${v}`])];
   const of = (v) => `/definitions${v === "" ? "" : path(v)}`;
-  const save = form([{ name: "vhost", label: "Of", type: "select", options: choices }], [{
+  const save = form([{ name: "vhost", label: "Export scope", type: "select", options: choices }], [{
     text: "Export", run: async (v) => {
       const all = await get(of(v.vhost));
       const url = URL.createObjectURL(new Blob([JSON.stringify(all, null, 2)], { type: "application/json" }));
@@ -257,7 +257,7 @@ function definitions(ctx) {
     },
   }], { label: "Export definitions" });
   const restore = form([
-    { name: "vhost", label: "Into", type: "select", options: choices },
+    { name: "vhost", label: "Import scope", type: "select", options: choices },
     { name: "file", label: "File", type: "file", accept: ".json,application/json", required: true },
   ], [{
     text: "Import", run: async (v) => {
@@ -269,17 +269,17 @@ function definitions(ctx) {
       }
       await call("POST", of(v.vhost), { body });
       await ctx.loadVHosts();
-      return `${v.file.name} is imported.`;
+      return `${v.file.name} imported.`;
     },
   }], { label: "Import definitions" });
   return {
     title: "Definitions", every: 0, refresh: async () => {},
     content: [
       h("header", { class: "head" }, h("h1", {}, "Definitions")),
-      h("p", { class: "note" }, "Users, vhosts, permissions, queues, exchanges, bindings and policies as one JSON file, in RabbitMQ's format. Messages are not in it; hashes of passwords are."),
+      h("p", { class: "note" }, "Users, vhosts, permissions, queues, exchanges, bindings and policies as one JSON file, in RabbitMQ's format. The file contains password hashes but no messages."),
       h("div", { class: "grid two" },
         card("Export", save),
-        card("Import", h("p", { class: "note" }, "The file is checked as a whole before anything changes. What exists stays; users, permissions and policies are replaced."), restore)),
+        card("Import", h("p", { class: "note" }, "The whole file is validated first. Existing objects are kept, but users, permissions and policies in the file overwrite those with the same name."), restore)),
     ],
   };
 }

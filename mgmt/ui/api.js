@@ -5,7 +5,7 @@ const KEY = "firemq.login";
 
 export class ApiError extends Error {
   constructor(status, error, reason) {
-    super(typeof reason === "string" ? reason.trim() : reason === undefined ? `The broker answered ${status}.` : JSON.stringify(reason));
+    super(typeof reason === "string" ? reason.trim() : reason === undefined ? `The broker returned HTTP ${status}.` : JSON.stringify(reason));
     this.status = status;
     this.error = error;
   }

@@ -25,7 +25,7 @@ let timer, calls = new AbortController();
 
 function loginPage(why) {
   const panel = form([
-    { name: "name", label: "User name", required: true, autocomplete: "username" },
+    { name: "name", label: "Username", required: true, autocomplete: "username" },
     { name: "password", label: "Password", type: "password", autocomplete: "current-password" },
   ], [{
     text: "Log in", run: async (v) => {
@@ -34,7 +34,7 @@ function loginPage(why) {
         await enter();
       } catch (e) {
         logout();
-        if (e.error === "not_authorized") throw new Error("The user name or the password is wrong.");
+        if (e.error === "not_authorized") throw new Error("Invalid username or password.");
         if (e.message === "Not management user") throw new Error("This user has none of the tags administrator, monitoring, policymaker and management.");
         throw e;
       }
@@ -72,7 +72,7 @@ function leaveSession(why) {
   loginPage(why);
 }
 
-watchLogout((e) => user && leaveSession(e.error === "not_authorized" ? "The broker no longer accepts this login." : "This user may no longer log in here."));
+watchLogout((e) => user && leaveSession(e.error === "not_authorized" ? "The broker no longer accepts this login." : "This user no longer has management access."));
 
 function build(o) {
   const select = h("select", { id: "vhost", onchange: () => chooseVHost(select.value) });
@@ -82,10 +82,10 @@ function build(o) {
     nav: h("nav", { "aria-label": "Pages" }), main: h("main", { id: "main", tabindex: "-1" }),
   };
   fill(app,
-    h("a", { class: "skip", href: "#main", onclick: (e) => (e.preventDefault(), frame.main.focus()) }, "Skip to the page"),
+    h("a", { class: "skip", href: "#main", onclick: (e) => (e.preventDefault(), frame.main.focus()) }, "Skip to content"),
     h("div", { class: "frame" },
       h("aside", {}, brand(), frame.nav,
-        h("footer", {}, h("p", { title: "The cluster's name" }, o.cluster_name), h("p", { class: "quiet" }, `FireMQ ${o.product_version}`))),
+        h("footer", {}, h("p", { title: "Cluster name" }, o.cluster_name), h("p", { class: "quiet" }, `FireMQ ${o.product_version}`))),
       h("div", { class: "page" },
         h("div", { class: "top" }, frame.scope,
           h("div", { class: "who" }, h("span", { class: "name" }, user.name), user.tags.map((t) => badge(t, "Tag")), h("button", { type: "button", class: "small", onclick: () => leaveSession() }, "Log out"))),
@@ -169,12 +169,12 @@ async function tick() {
     if (signal.aborted || frame === null) return;
     if (e.status === 404 && page.missing) {
       const [where, text] = page.back;
-      frame.main.replaceChildren(h("div", { class: "content" }, h("div", { class: "card gone" }, h("h1", {}, "Not there"), h("p", {}, page.missing), h("a", { href: `#/${where}` }, text))));
+      frame.main.replaceChildren(h("div", { class: "content" }, h("div", { class: "card gone" }, h("h1", {}, "Not found"), h("p", {}, page.missing), h("a", { href: `#/${where}` }, text))));
       return;
     }
     frame.main.classList.add("stale");
     frame.trouble.hidden = false;
-    fill(frame.trouble, e instanceof Unreachable ? "The broker can't be reached. What you see may be old; trying again." : `The broker refused: ${e.message}`);
+    fill(frame.trouble, e instanceof Unreachable ? "The broker can't be reached. The data may be stale. Retrying." : `Request failed: ${e.message}`);
   }
   if (page.every > 0 && !document.hidden) timer = setTimeout(tick, page.every);
 }
@@ -189,7 +189,7 @@ async function alarms(signal) {
     list = e.value?.alarms ?? [];
   }
   frame.alarm.hidden = list.length === 0;
-  fill(frame.alarm, list.length > 0 && [h("strong", {}, `Alarm: ${list.map((a) => a.resource).join(", ")}. `), "Publishers wait until it is over. Consumers go on, so that queues drain."]);
+  fill(frame.alarm, list.length > 0 && [h("strong", {}, `Alarm: ${list.map((a) => a.resource).join(", ")}. `), "Publishers are blocked until the alarm clears. Consumers keep running, so queues can drain."]);
 }
 
 window.addEventListener("hashchange", route);

@@ -14,7 +14,7 @@ export function connections(ctx) {
   return listPage(ctx, {
     title: "Connections", what: "connections", sort: "name", where: () => "/connections",
     fields: "name,user_provided_name,user,vhost,state,protocol,ssl,channels,connected_at,recv_oct_details.rate,send_oct_details.rate",
-    empty: "Nobody is connected.",
+    empty: "No connections.",
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (c) => [h("a", { href: link("connections", c.name) }, c.user_provided_name || c.name), c.user_provided_name && h("small", {}, c.name)] },
       { title: "Vhost", sort: "vhost", cell: (c) => c.vhost },
@@ -32,7 +32,7 @@ export function connections(ctx) {
 const channelColumns = [
   { title: "Channel", sort: "name", class: "name", cell: (c) => h("a", { href: link("channels", c.name) }, c.name) },
   { title: "User", sort: "user", cell: (c) => c.user },
-  { title: "Mode", cell: (c) => h("span", { class: "badges" }, c.confirm && badge("confirms", "Publishes are confirmed"), c.transactional && badge("tx", "Transactional")) },
+  { title: "Mode", cell: (c) => h("span", { class: "badges" }, c.confirm && badge("confirms", "Publisher confirms enabled"), c.transactional && badge("tx", "Transactional")) },
   { title: "Consumers", sort: "consumer_count", num: true, cell: (c) => num(c.consumer_count) },
   { title: "Prefetch", sort: "prefetch_count", num: true, cell: (c) => (c.prefetch_count ? num(c.prefetch_count) : "unlimited") },
   { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (c) => num(c.messages_unacknowledged) },
@@ -54,7 +54,7 @@ export function channels(ctx) {
 function connection(ctx, name) {
   const where = `/connections${path(name)}`;
   const badges = h("span", { class: "badges" }), details = h("div", {}), client = h("div", {}), list = h("div", {});
-  const flow = new Chart("Bytes a second");
+  const flow = new Chart("Bytes per second");
   const refresh = async (signal) => {
     const [c, channels] = await Promise.all([get(where, window(60), signal), get(`${where}/channels`, {}, signal)]);
     fill(badges, state(c.state), badge(c.protocol, "Protocol"), c.ssl && badge("TLS", "Encrypted"));
@@ -64,16 +64,16 @@ function connection(ctx, name) {
     ], 60, (n) => bytes(Math.round(n)));
     fill(details, facts([
       ["User", c.user], ["Vhost", c.vhost], ["Client", `${c.peer_host}:${c.peer_port}`], ["Connected", `${date(c.connected_at)}, ${duration(Date.now() - c.connected_at)} ago`],
-      ["Login", c.auth_mechanism], ["Heartbeat", c.timeout ? `${c.timeout} s` : "off"], ["Largest frame", bytes(c.frame_max)], ["Channels", `${num(c.channels)} of ${num(c.channel_max)}`],
+      ["Login", c.auth_mechanism], ["Heartbeat", c.timeout ? `${c.timeout} s` : "off"], ["Max frame size", bytes(c.frame_max)], ["Channels", `${num(c.channels)} of ${num(c.channel_max)}`],
       ["Received", bytes(c.recv_oct)], ["Sent", bytes(c.send_oct)],
     ]));
-    fill(client, objectFacts(Object.fromEntries(Object.entries(c.client_properties).map(([k, v]) => [k, show(v)])), "It says nothing of itself."));
-    fill(list, table("Channels", channelColumns, channels, "It has no channels."));
+    fill(client, objectFacts(Object.fromEntries(Object.entries(c.client_properties).map(([k, v]) => [k, show(v)])), "No client properties."));
+    fill(list, table("Channels", channelColumns, channels, "No channels."));
   };
-  const close = () => formDialog("Close the connection", [{ name: "reason", label: "Reason, for the client", value: "Closed by an operator", wide: true }], "Close it", async (v) => {
+  const close = () => formDialog("Close connection", [{ name: "reason", label: "Reason (sent to the client)", value: "Closed by an operator", wide: true }], "Disconnect", async (v) => {
     await del(where, {}, { "X-Reason": v.reason.replace(/[^\x20-\x7e]/g, "?") });
     ctx.leave(link("connections"));
-    return "The connection is closed.";
+    return "Connection closed.";
   }, { kind: "danger" });
   return {
     title: name, every: 3000, refresh, missing: "This connection is closed.", back: ["connections", "All connections"],
@@ -81,7 +81,7 @@ function connection(ctx, name) {
       h("header", { class: "head" },
         h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("connections") }, "Connections")), h("h1", {}, name), badges),
         h("div", { class: "buttons" }, h("button", { type: "button", class: "danger", onclick: close }, "Close"))),
-      h("div", { class: "grid two" }, flow.el, card("Details", details)), card("Channels", list), card("What the client says of itself", client),
+      h("div", { class: "grid two" }, flow.el, card("Details", details)), card("Channels", list), card("Client properties", client),
     ],
   };
 }
@@ -93,15 +93,15 @@ function channel(ctx, name) {
   const refresh = async (signal) => {
     const c = await get(where, window(60), signal);
     fill(tiles,
-      tile("Unacked", compact(c.messages_unacknowledged), "deliveries not settled"),
-      tile("Unconfirmed", compact(c.messages_unconfirmed), c.confirm ? "publishes on their way" : "confirms are off"),
-      tile("Prefetch", c.prefetch_count ? num(c.prefetch_count) : "unlimited", c.global_prefetch_count ? `${num(c.global_prefetch_count)} for the channel` : "for each consumer"),
+      tile("Unacked", compact(c.messages_unacknowledged), "awaiting acknowledgement"),
+      tile("Unconfirmed", compact(c.messages_unconfirmed), c.confirm ? "awaiting confirmation" : "confirms are off"),
+      tile("Prefetch", c.prefetch_count ? num(c.prefetch_count) : "unlimited", c.global_prefetch_count ? `${num(c.global_prefetch_count)} for the channel` : "per consumer"),
       tile("Consumers", num(c.consumer_count)));
     drawRates(flow, c.message_stats, { publish: "Publish", confirm: "Confirm", deliver_get: "Deliver", ack: "Ack" }, 60);
     fill(details, facts([
       ["Connection", h("a", { href: link("connections", c.connection_details.name) }, c.connection_details.name)], ["Number", String(c.number)], ["User", c.user], ["Vhost", c.vhost],
-      ["Mode", c.transactional ? "transactional" : c.confirm ? "publishes are confirmed" : "no confirms"],
-      ["In the transaction", c.transactional ? `${num(c.messages_uncommitted)} publishes, ${num(c.acks_uncommitted)} acks` : null],
+      ["Mode", c.transactional ? "transactional" : c.confirm ? "publisher confirms" : "no confirms"],
+      ["Uncommitted", c.transactional ? `${num(c.messages_uncommitted)} publishes, ${num(c.acks_uncommitted)} acks` : null],
     ]));
     fill(consumers, consumerTable(c.consumer_details, true));
   };

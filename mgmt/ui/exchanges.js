@@ -10,7 +10,7 @@ const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-r
 
 const features = (x) => [
   x.durable && badge("D", "Durable: survives a restart"),
-  x.auto_delete && badge("AD", "Deleted with its last binding"),
+  x.auto_delete && badge("AD", "Auto-delete: deleted when its last binding is removed"),
   x.internal && badge("I", "Internal: clients can't publish to it"),
   x.arguments?.["alternate-exchange"] && badge("AE", `Alternate exchange: ${x.arguments["alternate-exchange"]}`),
   x.policy && badge(x.policy, "Policy", "policy"),
@@ -21,16 +21,16 @@ function create(ctx) {
     { name: "name", label: "Name", required: true },
     { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
     { name: "type", label: "Type", type: "select", options: TYPES },
-    { name: "alternate", label: "Alternate exchange", hint: "Gets what matches no binding" },
+    { name: "alternate", label: "Alternate exchange", hint: "Receives unroutable messages" },
     { name: "durable", label: "Durable", type: "checkbox", value: true },
-    { name: "auto_delete", label: "Delete with its last binding", type: "checkbox" },
+    { name: "auto_delete", label: "Auto-delete", type: "checkbox" },
     { name: "internal", label: "Internal", type: "checkbox" },
     { name: "arguments", label: "Arguments", type: "json", wide: true },
   ], "Create", async (v) => {
     const args = v.alternate ? { "alternate-exchange": v.alternate, ...v.arguments } : v.arguments;
     await put(`/exchanges${path(v.vhost, v.name)}`, { type: v.type, durable: v.durable, auto_delete: v.auto_delete, internal: v.internal, arguments: args });
     ctx.refresh();
-    return `Exchange ${v.name} is there.`;
+    return `Exchange ${v.name} created.`;
   });
 }
 
@@ -47,7 +47,7 @@ export function exchanges(ctx) {
       { title: "Vhost", sort: "vhost", cell: (x) => x.vhost },
       { title: "Type", sort: "type", cell: (x) => x.type },
       { title: "Features", cell: (x) => h("span", { class: "badges" }, features(x)) },
-      { title: "In", hint: "Published to it", sort: "message_stats.publish_in_details.rate", num: true, cell: (x) => rate(x.message_stats?.publish_in_details?.rate) },
+      { title: "In", hint: "Published to the exchange", sort: "message_stats.publish_in_details.rate", num: true, cell: (x) => rate(x.message_stats?.publish_in_details?.rate) },
       { title: "Out", hint: "Routed to queues", sort: "message_stats.publish_out_details.rate", num: true, cell: (x) => rate(x.message_stats?.publish_out_details?.rate) },
     ],
   });
@@ -69,13 +69,13 @@ function exchange(ctx, vhost, name) {
     fill(badges, badge(x.type, "Type"), features(x));
     drawRates(flow, x.message_stats, { publish_in: "In", publish_out: "Out" }, 60);
     fill(details, facts([["Vhost", x.vhost], ["Type", x.type], ["Durable", x.durable ? "yes" : "no"], ["Auto-delete", x.auto_delete ? "yes" : "no"], ["Internal", x.internal ? "yes" : "no"], ["Policy", x.policy]]), h("h3", {}, "Arguments"), objectFacts(x.arguments));
-    fill(from, bindingTable(ctx, source, "destination", name === "" ? "Every queue is bound here by its name." : "Nothing is bound: what is published here reaches nobody."));
-    fill(to, bindingTable(ctx, destination, "source", "No exchange leads here."));
+    fill(from, bindingTable(ctx, source, "destination", name === "" ? "Every queue is bound to the default exchange by its name." : "No bindings from this exchange."));
+    fill(to, bindingTable(ctx, destination, "source", "No bindings to this exchange."));
   };
-  const remove = () => ask("Delete the exchange", `The exchange ${shown} and its bindings are removed.`, "Delete", async () => {
+  const remove = () => ask("Delete exchange", `The exchange ${shown} and its bindings will be deleted.`, "Delete", async () => {
     await del(where);
     ctx.leave(link("exchanges"));
-    toast(`Exchange ${shown} is deleted.`);
+    toast(`Exchange ${shown} deleted.`);
   });
 
   return {
@@ -86,7 +86,7 @@ function exchange(ctx, vhost, name) {
         h("div", { class: "buttons" }, !builtIn && h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
       tabs(ctx, [
         { id: "state", title: "State", content: h("div", { class: "grid two" }, flow.el, card("Details", details)) },
-        { id: "bindings", title: "Bindings", content: [card("From this exchange", from), name !== "" && [card("To this exchange", to), card("Bind to it", binder(ctx, vhost, { from: name }))]] },
+        { id: "bindings", title: "Bindings", content: [card("From this exchange", from), name !== "" && [card("To this exchange", to), card("Add binding", binder(ctx, vhost, { from: name }))]] },
         { id: "publish", title: "Publish", content: card("Publish a message", publisher(ctx, vhost, name)) },
       ]),
     ],

@@ -106,7 +106,7 @@ export function ask(title, text, verb, run, typed) {
   dialog(title, (close) => [h("p", {}, text), form(list, [
     {
       text: verb, kind: "danger", run: async (v) => {
-        if (typed !== undefined && v.typed !== typed) throw new Error("That is another name.");
+        if (typed !== undefined && v.typed !== typed) throw new Error("The name does not match.");
         const done = await run();
         close();
         return done;

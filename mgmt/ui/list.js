@@ -25,7 +25,7 @@ export function listPage(ctx, o) {
     oninput: () => (clearTimeout(typing), typing = setTimeout(() => set({ name: filter.value }), 250)),
   });
   const regex = h("input", { type: "checkbox", checked: state().regex, onchange: () => set({ regex: regex.checked }) });
-  const size = h("select", { "aria-label": "Rows on a page", onchange: () => set({ size: size.value }) },
+  const size = h("select", { "aria-label": "Rows per page", onchange: () => set({ size: size.value }) },
     SIZES.map((s) => h("option", { value: s, selected: s === state().size }, `${s} rows`)));
 
   const head = (c) => {

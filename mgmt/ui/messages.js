@@ -10,8 +10,8 @@ export function publisher(ctx, vhost, exchange, key) {
   const list = [
     key === undefined && { name: "routing_key", label: "Routing key" },
     { name: "payload", label: "Payload", type: "text", rows: 6, wide: true },
-    { name: "encoding", label: "Payload is", type: "select", options: [["string", "text"], ["base64", "base64"]] },
-    { name: "delivery_mode", label: "Delivery", type: "select", options: [["2", "persistent"], ["1", "transient"]] },
+    { name: "encoding", label: "Payload encoding", type: "select", options: [["string", "text"], ["base64", "base64"]] },
+    { name: "delivery_mode", label: "Delivery mode", type: "select", options: [["2", "persistent"], ["1", "transient"]] },
     { name: "headers", label: "Headers", type: "json", hint: 'A JSON object, such as {"x-delay": 5000}' },
   ].filter(Boolean);
   const texts = ["content_type", "content_encoding", "correlation_id", "reply_to", "expiration", "message_id", "type", "user_id", "app_id"];
@@ -23,7 +23,7 @@ export function publisher(ctx, vhost, exchange, key) {
       if (Object.keys(v.headers).length > 0) properties.headers = v.headers;
       const { routed } = await post(`/exchanges${path(vhost, exchangeName(exchange))}/publish`, { routing_key: key ?? v.routing_key, payload: v.payload, payload_encoding: v.encoding, properties });
       ctx.refresh();
-      if (!routed) throw new Error("The message was published, but no queue took it: nothing is bound for its routing key.");
+      if (!routed) throw new Error("The message was published but not routed: no binding matches.");
       return "Published.";
     },
   }], { label: "Publish a message", more });
@@ -48,17 +48,17 @@ function message(m, box) {
   const shown = m.payload_encoding === "base64" ? Math.floor((m.payload.length * 3) / 4) : new TextEncoder().encode(m.payload).length;
   return h("article", { class: "message" },
     h("header", {},
-      m.sequence && h(box ? "label" : "span", { class: "inline", title: "The queue's own number of it" }, box, `#${m.sequence}`),
+      m.sequence && h(box ? "label" : "span", { class: "inline", title: "Sequence number in the queue" }, box, `#${m.sequence}`),
       h("span", {}, h("span", { class: "quiet" }, "exchange "), m.exchange === "" ? "(default)" : m.exchange),
       h("span", {}, h("span", { class: "quiet" }, "key "), m.routing_key),
       h("span", { class: "quiet" }, bytes(m.payload_bytes)),
       m.payload_encoding === "base64" && badge("base64", "The payload is not text"),
-      m.redelivered && badge(m.delivery_count > 0 ? `redelivered ${num(m.delivery_count)} times` : "redelivered", "It was delivered before"),
-      m.unreadable && badge("damaged", "Its record on disk can't be read", "warn"),
-      m.age > 0 && h("span", { class: "quiet" }, `here for ${duration(m.age)}`),
+      m.redelivered && badge(m.delivery_count > 0 ? `redelivered ${num(m.delivery_count)} times` : "redelivered", "The message was delivered before"),
+      m.unreadable && badge("damaged", "The message cannot be read from disk", "warn"),
+      m.age > 0 && h("span", { class: "quiet" }, `queued for ${duration(m.age)}`),
       m.due_at && h("span", { class: "quiet" }, `due ${date(m.due_at)}`),
       m.expires_at && h("span", { class: "quiet" }, `expires ${date(m.expires_at)}`)),
-    m.unacked && h("p", { class: "holder" }, `Delivered ${duration(m.unacked.unacked_age)} ago to ${m.unacked.user}, ${m.unacked.consumer_tag ? `consumer ${m.unacked.consumer_tag}` : "by a get"}, on `, h("a", { href: link("connections", m.unacked.connection) }, m.unacked.connection)),
+    m.unacked && h("p", { class: "holder" }, `Delivered ${duration(m.unacked.unacked_age)} ago to ${m.unacked.user}, ${m.unacked.consumer_tag ? `consumer ${m.unacked.consumer_tag}` : "by basic.get"}, on `, h("a", { href: link("connections", m.unacked.connection) }, m.unacked.connection)),
     Object.keys(properties).length > 0 && objectFacts(Object.fromEntries(Object.entries(properties).map(([k, v]) => [k, k === "delivery_mode" ? (v === 2 ? "persistent" : "transient") : k === "timestamp" ? date(v * 1000) : show(v)]))),
     Object.keys(headers ?? {}).length > 0 && [h("h4", {}, "Headers"), objectFacts(headers)],
     payload(m),
@@ -66,10 +66,10 @@ function message(m, box) {
 }
 
 const DEEDS = {
-  move: { title: "Move", done: "moved", to: true, text: "They come last in the other queue and are gone from this one." },
-  copy: { title: "Copy", done: "copied", to: true, text: "They stay here; the copies come last in the other queue." },
-  replay: { title: "Replay", done: "replayed", through: true, text: "Dead letters go back to the queue in which they died. Messages that are no dead letters stay here." },
-  delete: { title: "Delete", done: "deleted", kind: "danger", text: "They can't be brought back." },
+  move: { title: "Move", done: "moved", to: true, text: "The messages will be appended to the destination queue and removed from this queue." },
+  copy: { title: "Copy", done: "copied", to: true, text: "Copies will be appended to the destination queue. The originals stay in this queue." },
+  replay: { title: "Replay", done: "replayed", through: true, text: "Dead letters will be returned to their original queue. Other messages stay in this queue." },
+  delete: { title: "Delete", done: "deleted", kind: "danger", text: "This cannot be undone." },
 };
 
 const STEP = 5000; // messages of one request: so often progress is shown, and Cancel is heard
@@ -79,8 +79,8 @@ const STEP = 5000; // messages of one request: so often progress is shown, and C
 function treat(vhost, queue, name, picked, filter, then) {
   const deed = DEEDS[name];
   const which = picked.length > 0 ? { sequences: picked } : filter ? { filter } : { all: true };
-  const whichText = picked.length > 0 ? (picked.length === 1 ? "The message that is selected." : `The ${num(picked.length)} messages that are selected.`)
-    : filter ? "Ready messages that fit the search, those first that are delivered first." : "Ready messages of the queue, those first that are delivered first.";
+  const whichText = picked.length > 0 ? (picked.length === 1 ? "Applies to the selected message." : `Applies to the ${num(picked.length)} selected messages.`)
+    : filter ? "Applies to ready messages that match the search, in delivery order." : "Applies to the queue's ready messages, in delivery order.";
   const said = h("p", { class: "quiet", "aria-live": "polite" });
   const run = async (v, el, close) => {
     const limit = picked.length || v.limit;
@@ -102,7 +102,7 @@ function treat(vhost, queue, name, picked, filter, then) {
       if (done > 0) then();
     }
     const gone = picked.length > 0 && el.isConnected ? picked.length - done - failed : 0;
-    const told = [`${num(done)} ${deed.done}.`, failed > 0 && `${num(failed)} stay where they are.`, reason, gone > 0 && `${num(gone)} are no longer there.`].filter(Boolean).join(" ");
+    const told = [`${num(done)} ${deed.done}.`, failed > 0 && `${num(failed)} failed and remain in the queue.`, reason, gone > 0 && `${num(gone)} are no longer in the queue.`].filter(Boolean).join(" ");
     if (failed > 0 || reason || gone > 0) {
       if (el.isConnected) throw new Error(told);
       return told;
@@ -111,9 +111,9 @@ function treat(vhost, queue, name, picked, filter, then) {
     return told;
   };
   dialog(`${deed.title} messages`, (close) => [h("p", {}, whichText, " ", deed.text), form([
-    deed.to && { name: "to", label: "To the queue", required: true },
-    deed.through && { name: "through_exchange", label: "Publish them to their exchange again", type: "checkbox", hint: "to all queues that are bound now, instead of the one in which they died" },
-    picked.length === 0 && { name: "limit", label: "At most", type: "number", value: 1000, min: 1, required: true },
+    deed.to && { name: "to", label: "Destination queue", required: true },
+    deed.through && { name: "through_exchange", label: "Republish to the original exchange", type: "checkbox", hint: "Routes by the current bindings instead of directly to the original queue" },
+    picked.length === 0 && { name: "limit", label: "Maximum", type: "number", value: 1000, min: 1, required: true },
   ].filter(Boolean), [
     { text: deed.title, kind: deed.kind, run: (v, el) => run(v, el, close) },
     { text: "Cancel", leave: close },
@@ -137,7 +137,7 @@ function browser(ctx, vhost, queue) {
   const out = h("div", { class: "messages" });
   const more = h("div", { class: "buttons" });
   const said = h("p", { class: "quiet", "aria-live": "polite" });
-  const tools = h("div", { class: "tools", role: "group", "aria-label": "What to do with messages", hidden: true });
+  const tools = h("div", { class: "tools", role: "group", "aria-label": "Message actions", hidden: true });
   const all = h("input", { type: "checkbox", onchange: () => (boxes.forEach((b) => (b.checked = all.checked)), count()) });
   const target = h("span", { class: "quiet", "aria-live": "polite" });
   let shown, looked, boxes, filter, last;
@@ -146,7 +146,7 @@ function browser(ctx, vhost, queue) {
     const n = picked().length;
     all.checked = n > 0 && n === boxes.length;
     all.indeterminate = n > 0 && n < boxes.length;
-    fill(target, n > 0 ? `${num(n)} selected` : `none selected: all that ${filter ? "fit" : "are ready"}`);
+    fill(target, n > 0 ? `${num(n)} selected` : `none selected: applies to all ${filter ? "matching" : "ready"} messages`);
   };
   tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, h("div", { class: "buttons" }, Object.entries(DEEDS).map(([name, deed]) =>
     h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, picked(), filter, () => (browse(last).catch((e) => fill(said, e.message)), ctx.refresh())) }, `${deed.title}…`))));
@@ -160,7 +160,7 @@ function browser(ctx, vhost, queue) {
       boxes.push(box);
       return message(m, box);
     }));
-    fill(said, shown === 0 && !b.more ? "No message fits." : `${num(shown)} shown, ${num(looked)} looked at${b.more ? "; there are more" : ""}.`);
+    fill(said, shown === 0 && !b.more ? "No matching messages." : `${num(shown)} shown, ${num(looked)} scanned${b.more ? "; more available" : ""}.`);
     fill(more, b.more && h("button", { type: "button", onclick: () => page(query, b.cursor).catch((e) => fill(said, e.message)) }, "More"));
     tools.hidden = query.state !== "ready" || shown === 0;
     count();
@@ -174,23 +174,23 @@ function browser(ctx, vhost, queue) {
     await page({ ...without(v), use_regex: v.use_regex ? "true" : undefined, truncate: SHOWN });
   };
   const el = form([
-    { name: "state", label: "Messages that are", type: "select", options: ["ready", "unacked", "delayed"] },
-    { name: "body", label: "Text in the body" },
+    { name: "state", label: "Message state", type: "select", options: ["ready", "unacked", "delayed", "retained"] },
+    { name: "body", label: "Body contains" },
     { name: "routing_key", label: "Routing key" },
     { name: "header", label: "Header", hint: "name, or name=value" },
   ], [{ text: "Browse", run: browse }], {
     label: "Browse messages", more: {
       title: "More filters", fields: [
-        { name: "count", label: "Messages on a page", type: "number", value: 20, min: 1, max: 1000, required: true },
+        { name: "count", label: "Messages per page", type: "number", value: 20, min: 1, max: 1000, required: true },
         { name: "exchange", label: "Exchange" },
         { name: "property", label: "Property", hint: "name, or name=value" },
-        { name: "older_than", label: "Here longer than (s)", type: "number", min: 0 },
-        { name: "newer_than", label: "Here shorter than (s)", type: "number", min: 0 },
+        { name: "older_than", label: "Min age (s)", type: "number", min: 0 },
+        { name: "newer_than", label: "Max age (s)", type: "number", min: 0 },
         { name: "use_regex", label: "Regular expressions", type: "checkbox", hint: "for body, routing key and values" },
       ],
     },
   });
-  return [h("p", { class: "note" }, "Looking changes nothing: order, counts and marks of redelivery stay. What is ready can then be moved, copied, replayed or deleted."), el, said, tools, out, more];
+  return [h("p", { class: "note" }, "Browsing does not change message order, delivery counts or redelivered flags. You can move, copy, replay or delete ready messages."), el, said, tools, out, more];
 }
 
 // holders lists who has the messages that are not acknowledged, those first that were delivered first.
@@ -203,20 +203,20 @@ function holders(vhost, queue) {
       fill(out, table("Deliveries", [
         { title: "Message", cell: (m) => `#${m.sequence}` },
         { title: "Delivered", cell: (m) => `${duration(m.unacked_age)} ago` },
-        { title: "To", cell: (m) => (m.consumer_tag ? h("code", {}, m.consumer_tag) : "a get") },
+        { title: "To", cell: (m) => (m.consumer_tag ? h("code", {}, m.consumer_tag) : "basic.get") },
         { title: "User", cell: (m) => m.user },
         { title: "Channel", cell: (m) => h("a", { href: link("channels", channel(m)) }, channel(m)) },
         { title: "Delivery tag", num: true, cell: (m) => num(m.delivery_tag) },
         { title: "Size", num: true, cell: (m) => bytes(m.payload_bytes) },
-        { title: "", cell: (m) => m.redelivered && badge("redelivered", "It was delivered before") },
-      ], list, "Nobody holds a message."));
+        { title: "", cell: (m) => m.redelivered && badge("redelivered", "The message was delivered before") },
+      ], list, "No unacknowledged messages."));
     },
   }], { label: "List deliveries" });
-  return [h("p", { class: "note" }, "Deliveries that are not acknowledged, the oldest first. Closing the connection gives them to others."), el, out];
+  return [h("p", { class: "note" }, "Unacknowledged deliveries, oldest first. Closing a connection requeues its messages."), el, out];
 }
 
 // messagesOf are the ways to see the messages of a queue.
-export const messagesOf = (ctx, vhost, queue) => [card("Browse and search", browser(ctx, vhost, queue)), card("Who holds messages", holders(vhost, queue)), card("Peek or take", reader(ctx, vhost, queue))];
+export const messagesOf = (ctx, vhost, queue) => [card("Browse and search", browser(ctx, vhost, queue)), card("Unacknowledged messages", holders(vhost, queue)), card("Peek or take", reader(ctx, vhost, queue))];
 
 // reader shows or takes the first messages of a queue. A peek browses, because a requeue would count
 // towards the delivery limit.
@@ -236,7 +236,7 @@ function reader(ctx, vhost, queue) {
   ], [
     { text: "Peek", run: async (v) => void (await fetchThem(v, false)) },
     {
-      text: "Take", kind: "danger", run: async (v) => void ask("Take messages", `Up to ${num(v.count)} messages are shown here and are gone from the queue.`, "Take", async () => `${num(await fetchThem(v, true))} taken.`),
+      text: "Take", kind: "danger", run: async (v) => void ask("Take messages", `Up to ${num(v.count)} messages will be shown here and removed from the queue.`, "Take", async () => `${num(await fetchThem(v, true))} taken.`),
     },
   ], { label: "Read messages" });
   return [h("p", { class: "note" }, "Peek shows the messages and changes nothing. Take removes them."), el, out];
@@ -249,7 +249,7 @@ const end = (b) => h("a", { href: b.destination_type === "queue" ? link("queues"
 
 // bindingTable lists bindings, with the end that the page is not about.
 export function bindingTable(ctx, list, other, empty) {
-  const unbind = (b) => ask("Unbind", `Messages from ${b.source} with the key "${b.routing_key}" no longer reach ${b.destination}.`, "Unbind", async () => {
+  const unbind = (b) => ask("Unbind", `Messages from ${b.source} with the key "${b.routing_key}" will no longer reach ${b.destination}.`, "Unbind", async () => {
     await del(`/bindings${path(b.vhost, "e", b.source, b.destination_type[0], exchangeName(b.destination), b.properties_key)}`);
     ctx.refresh();
     return "Unbound.";
@@ -267,7 +267,7 @@ export function binder(ctx, vhost, { from, to }) {
   const list = [
     from === undefined && { name: "source", label: "From exchange", required: true },
     to === undefined && { name: "kind", label: "To", type: "select", options: [["q", "queue"], ["e", "exchange"]] },
-    to === undefined && { name: "destination", label: "Its name", required: true },
+    to === undefined && { name: "destination", label: "Destination name", required: true },
     { name: "routing_key", label: "Routing key" },
     { name: "arguments", label: "Arguments", type: "json", hint: 'For a headers exchange, such as {"x-match": "any", "kind": "order"}' },
   ].filter(Boolean);

@@ -31,7 +31,7 @@ export function overview(ctx) {
   const flow = new Chart("Message rates");
   const machine = h("div", {});
   const ports = h("div", {});
-  const range = h("select", { "aria-label": "Time shown", onchange: () => {
+  const range = h("select", { "aria-label": "Time range", onchange: () => {
     seconds = Number(range.value);
     ctx.query.set("range", seconds);
     ctx.remember(ctx.query);
@@ -46,12 +46,12 @@ export function overview(ctx) {
     const q = o.queue_totals, m = o.message_stats ?? {}, n = o.object_totals, churn = o.churn_rates ?? {};
     const r = (name) => rate(m[`${name}_details`]?.rate);
     fill(tiles,
-      tile("Ready", compact(q.messages_ready), "to be delivered"),
-      tile("Unacked", compact(q.messages_unacknowledged), "to be settled"),
-      tile("Published", r("publish"), `${compact(m.publish ?? 0)} in all`),
-      tile("Delivered", r("deliver_get"), `${compact(m.deliver_get ?? 0)} in all`),
-      tile("Acknowledged", r("ack"), `${compact(m.ack ?? 0)} in all`),
-      tile("Unroutable", rate((m.return_unroutable_details?.rate ?? 0) + (m.drop_unroutable_details?.rate ?? 0)), `${compact((m.return_unroutable ?? 0) + (m.drop_unroutable ?? 0))} in all`));
+      tile("Ready", compact(q.messages_ready), "awaiting delivery"),
+      tile("Unacked", compact(q.messages_unacknowledged), "awaiting ack"),
+      tile("Published", r("publish"), `${compact(m.publish ?? 0)} total`),
+      tile("Delivered", r("deliver_get"), `${compact(m.deliver_get ?? 0)} total`),
+      tile("Acknowledged", r("ack"), `${compact(m.ack ?? 0)} total`),
+      tile("Unroutable", rate((m.return_unroutable_details?.rate ?? 0) + (m.drop_unroutable_details?.rate ?? 0)), `${compact((m.return_unroutable ?? 0) + (m.drop_unroutable ?? 0))} total`));
     fill(counts,
       tile("Connections", num(n.connections), `${compact(churn.connection_created ?? 0)} opened`, link("connections")),
       tile("Channels", num(n.channels), `${compact(churn.channel_created ?? 0)} opened`, link("channels")),
@@ -66,7 +66,7 @@ export function overview(ctx) {
       { title: "Address", cell: (l) => l.ip_address },
       { title: "Port", num: true, cell: (l) => String(l.port) },
       { title: "TLS", cell: (l) => (l.tls ? "yes" : "no") },
-    ], o.listeners ?? [], "None is shown to this user."));
+    ], o.listeners ?? [], "No listeners are visible to this user."));
   };
 
   return {

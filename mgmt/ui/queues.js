@@ -7,16 +7,16 @@ import { listPage } from "./list.js";
 import { binder, bindingTable, messagesOf, publisher, tabs } from "./messages.js";
 
 const MARKS = {
-  "x-message-ttl": ["TTL", "Messages expire"], "x-expires": ["Exp", "The queue expires when it is unused"],
-  "x-max-length": ["Lim", "Bounded number of messages"], "x-max-length-bytes": ["Lim B", "Bounded size"],
-  "x-dead-letter-exchange": ["DLX", "Dead letters go to an exchange"], "x-max-priority": ["Pri", "Messages have priorities"],
-  "x-single-active-consumer": ["SAC", "One consumer at a time"],
+  "x-message-ttl": ["TTL", "Message TTL"], "x-expires": ["Exp", "Queue expiry"],
+  "x-max-length": ["Lim", "Max length"], "x-max-length-bytes": ["Lim B", "Max length in bytes"],
+  "x-dead-letter-exchange": ["DLX", "Dead letter exchange"], "x-max-priority": ["Pri", "Max priority"],
+  "x-single-active-consumer": ["SAC", "Single active consumer"],
 };
 
 export const features = (q) => [
   q.durable && badge("D", "Durable: survives a restart"),
-  q.auto_delete && badge("AD", "Deleted with its last consumer"),
-  q.exclusive && badge("Excl", "Belongs to one connection"),
+  q.auto_delete && badge("AD", "Auto-delete: deleted when its last consumer unsubscribes"),
+  q.exclusive && badge("Excl", "Exclusive to one connection"),
   Object.keys(q.arguments ?? {}).map((k) => MARKS[k] && badge(MARKS[k][0], `${MARKS[k][1]}: ${JSON.stringify(q.arguments[k])}`)),
   q.policy && badge(q.policy, "Policy", "policy"),
   q.operator_policy && badge(q.operator_policy, "Operator policy", "policy"),
@@ -28,23 +28,23 @@ function create(ctx) {
   formDialog("New queue", [
     { name: "name", label: "Name", required: true },
     { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
-    { name: "type", label: "Type", type: "select", options: [["", "default of the vhost"], "classic", "quorum"] },
+    { name: "type", label: "Type", type: "select", options: [["", "vhost default"], "classic", "quorum"] },
     { name: "durable", label: "Durable", type: "checkbox", value: true },
-    { name: "auto_delete", label: "Delete with its last consumer", type: "checkbox" },
+    { name: "auto_delete", label: "Auto-delete", type: "checkbox" },
     { name: "arguments", label: "Arguments", type: "json", wide: true, hint: 'A JSON object, such as {"x-max-priority": 5}' },
   ], "Create", async (v) => {
     const args = without({ "x-queue-type": v.type, "x-message-ttl": v.ttl, "x-max-length": v.length, "x-dead-letter-exchange": v.dlx, "x-dead-letter-routing-key": v.dlk, "x-max-priority": v.priority });
     await put(`/queues${path(v.vhost, v.name)}`, { durable: v.durable, auto_delete: v.auto_delete, arguments: { ...args, ...v.arguments } });
     ctx.refresh();
-    return `Queue ${v.name} is there.`;
+    return `Queue ${v.name} created.`;
   }, {
     more: {
       title: "Limits and dead letters", fields: [
-        { name: "ttl", label: "Messages expire after (ms)", type: "number", min: 0 },
-        { name: "length", label: "At most so many messages", type: "number", min: 0 },
+        { name: "ttl", label: "Message TTL (ms)", type: "number", min: 0 },
+        { name: "length", label: "Max length", type: "number", min: 0 },
         { name: "dlx", label: "Dead letter exchange" },
         { name: "dlk", label: "Dead letter routing key" },
-        { name: "priority", label: "Highest priority", type: "number", min: 1, max: 255 },
+        { name: "priority", label: "Max priority", type: "number", min: 1, max: 255 },
       ],
     },
   });
@@ -67,10 +67,10 @@ export function queues(ctx) {
       { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (q) => num(q.messages_unacknowledged) },
       { title: "Delayed", sort: "messages_delayed", num: true, cell: (q) => num(q.messages_delayed) },
       { title: "Total", sort: "messages", num: true, cell: (q) => num(q.messages) },
-      { title: "Oldest", hint: "How long the oldest ready message has waited", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
+      { title: "Oldest", hint: "Age of the oldest ready message", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
       { title: "Consumers", sort: "consumers", num: true, cell: (q) => num(q.consumers) },
       { title: "In", hint: "Published", sort: "message_stats.publish_details.rate", num: true, cell: (q) => r(q, "publish") },
-      { title: "Out", hint: "Delivered and got", sort: "message_stats.deliver_get_details.rate", num: true, cell: (q) => r(q, "deliver_get") },
+      { title: "Out", hint: "Deliveries, including basic.get", sort: "message_stats.deliver_get_details.rate", num: true, cell: (q) => r(q, "deliver_get") },
       { title: "Ack", hint: "Acknowledged", sort: "message_stats.ack_details.rate", num: true, cell: (q) => r(q, "ack") },
     ],
   });
@@ -86,7 +86,7 @@ export const consumerTable = (list, ofChannel) => table("Consumers", [
   { title: "Acks", cell: (c) => (c.ack_required ? "manual" : "automatic") },
   { title: "Prefetch", num: true, cell: (c) => (c.prefetch_count ? num(c.prefetch_count) : "unlimited") },
   { title: "State", cell: (c) => (c.exclusive ? "exclusive" : c.activity_status.replace("_", " ")) },
-], list, "Nobody consumes.");
+], list, "No consumers.");
 
 function queue(ctx, vhost, name) {
   const where = `/queues${path(vhost, name)}`;
@@ -105,7 +105,7 @@ function queue(ctx, vhost, name) {
       q.messages_delayed > 0 && tile("Delayed", compact(q.messages_delayed), bytes(q.message_bytes_delayed)),
       tile("In", r(q, "publish"), `${compact(q.message_stats?.publish ?? 0)} published`),
       tile("Out", r(q, "deliver_get"), `${compact(q.message_stats?.deliver_get ?? 0)} delivered`),
-      tile("Consumers", num(q.consumers), q.consumers ? (q.consumer_capacity > 0 ? "can take more" : "all are busy") : "nobody consumes"));
+      tile("Consumers", num(q.consumers), q.consumers ? (q.consumer_capacity > 0 ? "capacity available" : "at capacity") : "no consumers"));
     drawLengths(lengths, q, 60);
     drawRates(flow, q.message_stats, { publish: "Publish", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, 60);
     fill(details, facts([
@@ -113,25 +113,25 @@ function queue(ctx, vhost, name) {
       ["Owner", q.owner_pid_details && h("a", { href: link("connections", q.owner_pid_details.name) }, q.owner_pid_details.name)],
       ["Persistent", `${num(q.messages_persistent)} messages, ${bytes(q.message_bytes_persistent)}`],
       ["Oldest ready message", q.oldest_message_age > 0 ? `since ${date(Date.now() - q.oldest_message_age)}` : null],
-      ["Next one's timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
+      ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
       ["Memory", bytes(q.memory)],
-      ["Repetitions refused", q.messages_deduplicated ? num(q.messages_deduplicated) : null],
+      ["Duplicates dropped", q.messages_deduplicated ? num(q.messages_deduplicated) : null],
       ["Active consumer", q.single_active_consumer_tag],
     ]), h("h3", {}, "Arguments"), objectFacts(q.arguments));
-    fill(policies, facts([["Policy", q.policy ?? "none"], ["Operator policy", q.operator_policy ?? "none"]]), h("h3", {}, "In effect"), objectFacts(q.effective_policy_definition));
+    fill(policies, facts([["Policy", q.policy ?? "none"], ["Operator policy", q.operator_policy ?? "none"]]), h("h3", {}, "Effective definition"), objectFacts(q.effective_policy_definition));
     fill(consumers, consumerTable(q.consumer_details));
-    fill(bindings, bindingTable(ctx, bound.filter((b) => b.source !== ""), "source", "Only the default exchange leads here, with the queue's name as routing key."));
+    fill(bindings, bindingTable(ctx, bound.filter((b) => b.source !== ""), "source", "The queue is bound only to the default exchange, with its name as the routing key."));
   };
 
-  const purge = () => ask("Purge the queue", `All messages of ${name} that are ready are removed. They can't be brought back.`, "Purge", async () => {
+  const purge = () => ask("Purge queue", `All ready messages in ${name} will be deleted. This cannot be undone.`, "Purge", async () => {
     await del(`${where}/contents`);
     ctx.refresh();
     return "Purged.";
   });
-  const remove = () => ask("Delete the queue", `The queue ${name}, its messages and its bindings are removed.`, "Delete", async () => {
+  const remove = () => ask("Delete queue", `The queue ${name}, its messages and its bindings will be deleted.`, "Delete", async () => {
     await del(where);
     ctx.leave(link("queues"));
-    toast(`Queue ${name} is deleted.`);
+    toast(`Queue ${name} deleted.`);
   }, name.length < 60 ? name : undefined);
 
   return {

@@ -83,13 +83,13 @@ func ParseURL(s string) (Config, error) {
 	port, ok := defaultPorts[u.Scheme]
 	switch {
 	case u.Scheme == "amqp" || u.Scheme == "amqps":
-		return Config{}, invalid("%s:// is for AMQP clients; this one needs fire:// or fires://, ws:// or wss://", u.Scheme)
+		return Config{}, invalid("%s:// is for AMQP clients; use fire://, fires://, ws:// or wss://", u.Scheme)
 	case !ok:
 		return Config{}, invalid("the URL must start with fire:// or fires://, ws:// or wss://")
 	case u.Opaque != "" || u.Hostname() == "":
 		return Config{}, invalid("the URL has no host")
 	case u.Fragment != "":
-		return Config{}, invalid("a %s:// URL has no fragment: write # in a vhost as %%23", u.Scheme)
+		return Config{}, invalid("a %s:// URL must not have a fragment: write # in a vhost as %%23", u.Scheme)
 	}
 	if p := u.Port(); p != "" {
 		if port, err = strconv.Atoi(p); err != nil || port < 1 || port > 65535 {
@@ -111,18 +111,18 @@ func ParseURL(s string) (Config, error) {
 func (c *Config) place(u *url.URL) error {
 	if !c.webSocket() {
 		if u.RawQuery != "" || u.ForceQuery {
-			return invalid("a %s:// URL has no query: the vhost is its path", c.Scheme)
+			return invalid("a %s:// URL must not have a query: the vhost is its path", c.Scheme)
 		}
 		c.VHost = strings.TrimPrefix(u.Path, "/")
 		return nil
 	}
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return invalid("the query of the URL cannot be read: percent-encode what is special in the vhost")
+		return invalid("the query of the URL cannot be read: percent-encode special characters in the vhost")
 	}
 	for name, values := range query {
 		if name != "vhost" || len(values) != 1 {
-			return invalid("the query of a %s:// URL is one vhost=name, and nothing else", c.Scheme)
+			return invalid("the query of a %s:// URL must be a single vhost=name", c.Scheme)
 		}
 	}
 	c.VHost = query.Get("vhost")
@@ -138,7 +138,7 @@ func (c *Config) webSocket() bool { return c.Scheme == "ws" || c.Scheme == "wss"
 func strip(err error, s string) string {
 	text := err.Error()
 	if at := strings.LastIndexByte(s, '@'); at >= 0 && strings.ContainsAny(text, "\"") {
-		return "check its user, password and port, and percent-encode what is special in them"
+		return "check its user, password and port, and percent-encode special characters in them"
 	}
 	return text
 }

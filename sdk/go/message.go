@@ -62,7 +62,7 @@ func (p *Properties) table() (t table.Properties, err error) {
 	set(table.HasAppID, &t.AppID, p.AppID)
 	if p.Expiration != nil {
 		if *p.Expiration < 0 {
-			return t, invalid("a negative expiration")
+			return t, invalid("expiration must not be negative")
 		}
 		t.Has |= table.HasExpiration
 		t.Expiration = strconv.FormatInt(p.Expiration.Milliseconds(), 10)
@@ -73,7 +73,7 @@ func (p *Properties) table() (t table.Properties, err error) {
 	}
 	if !p.Timestamp.IsZero() {
 		if p.Timestamp.Unix() < 0 {
-			return t, invalid("a timestamp before 1970")
+			return t, invalid("timestamp must not be before 1970")
 		}
 		t.Has |= table.HasTimestamp
 		t.Timestamp = uint64(p.Timestamp.Unix())

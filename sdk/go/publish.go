@@ -277,7 +277,7 @@ func (c *Client) send(ctx context.Context, m *Message, p *Publisher) (w *waiter,
 		return nil, err
 	}
 	if size > int(c.link.maxFrame) {
-		return nil, invalid("a message of %d bytes does not fit in the broker's frames of %d", len(m.Body), c.link.maxFrame)
+		return nil, invalid("a message of %d bytes exceeds the broker's maximum frame size of %d", len(m.Body), c.link.maxFrame)
 	}
 	e := entry{publisher: p}
 	if p != nil {

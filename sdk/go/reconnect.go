@@ -222,7 +222,7 @@ func (c *Client) redeclared(l *link, f fmq1.Frame, batch []declaration) (answers
 			return 0, err
 		}
 		if m.RID == 0 || m.RID > uint64(len(batch)) {
-			return 0, fmt.Errorf("the broker answers request %d, which there is not", m.RID)
+			return 0, fmt.Errorf("response to unknown request %d", m.RID)
 		}
 		if q := batch[m.RID-1].queue; q != nil {
 			c.topology.rename(q, m.Name)
@@ -344,7 +344,7 @@ func (c *Client) republish() {
 		}
 		if len(e.frame) > 4+int(c.last.maxFrame) {
 			c.kept.release(&e)
-			c.finish(&e, invalid("a message of %d bytes does not fit in the broker's frames of %d", len(e.frame), c.last.maxFrame))
+			c.finish(&e, invalid("a message of %d bytes exceeds the broker's maximum frame size of %d", len(e.frame), c.last.maxFrame))
 			continue
 		}
 		f, _, _, err := fmq1.Next(e.frame, uint32(len(e.frame)))

@@ -151,7 +151,7 @@ func (c *Client) answer(f fmq1.Frame) error {
 	}
 	w := c.calls[rid]
 	if w == nil {
-		return fmt.Errorf("the broker answers request %d, which there is not", rid)
+		return fmt.Errorf("response to unknown request %d", rid)
 	}
 	if r.got != nil {
 		if r.got.noAck = w.noAck; !w.noAck {

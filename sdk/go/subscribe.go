@@ -405,7 +405,7 @@ func (c *Client) deliver(f fmq1.Frame) error {
 	c.lastTag = max(c.lastTag, m.Tag)
 	s := c.subs[m.Sub]
 	if s == nil {
-		return fmt.Errorf("the broker delivers for subscription %d, which there is not", m.Sub)
+		return fmt.Errorf("delivery for unknown subscription %d", m.Sub)
 	}
 	if !s.noAck {
 		c.unacked.push(m.Tag, s)

@@ -80,7 +80,7 @@ async function open(t, { url = base, user = "guest", password = "guest", hash = 
 }
 
 async function login(page, user, password) {
-  await page.getByLabel("User name").fill(user);
+  await page.getByLabel("Username").fill(user);
   await page.getByLabel("Password").fill(password);
   await page.getByRole("button", { name: "Log in" }).click();
 }
@@ -92,7 +92,7 @@ const toast = (page, text) => page.locator(".toast", { hasText: text }).first().
 test("a wrong password is told, and does not open a login window of the browser", async (t) => {
   const page = await open(t, { user: null, expected: [401] });
   await login(page, "guest", "wrong");
-  await page.getByText("The user name or the password is wrong.").waitFor();
+  await page.getByText("Invalid username or password.").waitFor();
   await login(page, "guest", "guest");
   await heading(page, "Overview");
 });
@@ -109,9 +109,9 @@ test("a login outlives a reload, and ends with Log out", async (t) => {
   await page.reload();
   await heading(page, "Queues");
   await button(page, "Log out").click();
-  await page.getByLabel("User name").waitFor();
+  await page.getByLabel("Username").waitFor();
   await page.reload();
-  await page.getByLabel("User name").waitFor();
+  await page.getByLabel("Username").waitFor();
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
   assert.equal((await page.context().cookies()).length, 0);
 });
@@ -126,7 +126,7 @@ test("a user that is deleted is logged out", async (t) => {
 
 test("every page shows what it is about", async (t) => {
   const page = await open(t);
-  for (const [name, shown] of [["Connections", "Nobody is connected."], ["Channels", "There are no channels."], ["Exchanges", "amq.topic"], ["Queues", "New queue"], ["Health", "What is stuck or wrong"], ["Overview", "Message rates"]]) {
+  for (const [name, shown] of [["Connections", "No connections."], ["Channels", "There are no channels."], ["Exchanges", "amq.topic"], ["Queues", "New queue"], ["Health", "Problems with their causes"], ["Overview", "Message rates"]]) {
     await page.getByRole("link", { name, exact: true }).first().click();
     await heading(page, name);
     await page.getByText(shown).first().waitFor();
@@ -144,9 +144,9 @@ test("a queue is made, bound, published to, peeked at, emptied and deleted", asy
   await button(page, "New queue").click();
   await page.getByLabel("Name", { exact: true }).fill("work");
   await page.getByText("Limits and dead letters").click();
-  await page.getByLabel("At most so many messages").fill("1000");
+  await page.getByLabel("Max length").fill("1000");
   await button(page, "Create").click();
-  await toast(page, "Queue work is there.");
+  await toast(page, "Queue work created.");
   assert.deepEqual((await queue("work")).arguments, { "x-max-length": 1000 });
   await page.getByRole("link", { name: "work", exact: true }).click();
   await heading(page, "work");
@@ -159,7 +159,7 @@ test("a queue is made, bound, published to, peeked at, emptied and deleted", asy
   await page.getByRole("cell", { name: "work.#" }).waitFor();
   await button(page, "Unbind").click();
   await page.getByRole("dialog").getByRole("button", { name: "Unbind" }).click();
-  await page.getByText("Only the default exchange leads here").waitFor();
+  await page.getByText("bound only to the default exchange").waitFor();
 
   await page.getByRole("tab", { name: "Publish" }).click();
   await page.getByLabel("Payload", { exact: true }).fill('{"order": 1}');
@@ -175,21 +175,21 @@ test("a queue is made, bound, published to, peeked at, emptied and deleted", asy
   }
 
   await page.getByRole("tab", { name: "Messages" }).click();
-  await page.getByLabel("Text in the body").fill("nowhere");
+  await page.getByLabel("Body contains").fill("nowhere");
   await button(page, "Browse").click();
-  await page.getByText("No message fits.").waitFor();
-  await page.getByLabel("Text in the body").fill("order");
+  await page.getByText("No matching messages.").waitFor();
+  await page.getByLabel("Body contains").fill("order");
   await page.getByText("More filters").click();
-  await page.getByLabel("Messages on a page").fill("2");
+  await page.getByLabel("Messages per page").fill("2");
   await button(page, "Browse").click();
   await page.locator("article.message").nth(1).waitFor();
   assert.equal(await page.locator("article.message").count(), 2);
   await button(page, "More").click();
   await page.locator("article.message").nth(2).waitFor();
   assert.equal(await page.locator("article.message").count(), 3);
-  await page.getByLabel("Text in the body").fill("nowhere");
+  await page.getByLabel("Body contains").fill("nowhere");
   await button(page, "Browse").click();
-  await page.getByText("No message fits.").waitFor();
+  await page.getByText("No matching messages.").waitFor();
   await button(page, "Peek").click();
   await page.getByText('"order": 1').first().waitFor();
   assert.equal(await page.locator("article.message").count(), 3);
@@ -214,7 +214,7 @@ test("a queue is made, bound, published to, peeked at, emptied and deleted", asy
   await button(page, "Delete").click();
   await page.getByLabel("Type work to confirm").fill("wok");
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
-  await page.getByText("That is another name.").waitFor();
+  await page.getByText("The name does not match.").waitFor();
   await page.getByLabel("Type work to confirm").fill("work");
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
   await heading(page, "Queues");
@@ -232,7 +232,7 @@ test("an exchange is made, and a message that no queue takes is told", async (t)
   await page.getByRole("tab", { name: "Publish" }).click();
   await page.getByRole("textbox", { name: "Routing key" }).fill("a.b");
   await button(page, "Publish").click();
-  await page.getByText("no queue took it").waitFor();
+  await page.getByText("not routed").waitFor();
   await button(page, "Delete").click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
   await heading(page, "Exchanges");
@@ -256,7 +256,7 @@ test("a user, its permissions, its password and its tags", async (t) => {
   await page.getByLabel("Password", { exact: true }).fill("first");
   await page.getByLabel("monitoring", { exact: true }).check();
   await button(page, "Create").click();
-  await toast(page, "User ada is there.");
+  await toast(page, "User ada created.");
   assert.deepEqual((await api("GET", "/whoami", undefined, "ada:first")).value.tags, ["monitoring"]);
   assert.equal((await api("GET", "/permissions/%2F/ada")).value.write, ".*");
 
@@ -268,11 +268,11 @@ test("a user, its permissions, its password and its tags", async (t) => {
   await button(page, "Password").click();
   await page.getByLabel("Password", { exact: true }).fill("second");
   await button(page, "Save").click();
-  await toast(page, "The password is saved.");
+  await toast(page, "Password saved.");
   await button(page, "Tags").click();
   await page.getByLabel("policymaker", { exact: true }).check();
   await button(page, "Save").click();
-  await toast(page, "The tags are saved.");
+  await toast(page, "Tags saved.");
   assert.deepEqual((await api("GET", "/whoami", undefined, "ada:second")).value.tags.sort(), ["monitoring", "policymaker"]);
   await button(page, "Clear").click();
   await page.getByRole("dialog").getByRole("button", { name: "Clear" }).click();
@@ -291,7 +291,7 @@ test("a vhost with a limit, a policy in it, and definitions out and in again", a
   await button(page, "Create").click();
   await page.getByRole("link", { name: "shop", exact: true }).click();
   await heading(page, "shop");
-  await page.getByLabel("At most").fill("3");
+  await page.getByLabel("Maximum").fill("3");
   await button(page, "Set limit").click();
   await page.getByText("max-queues").waitFor();
   await api("PUT", "/queues/shop/kept", { durable: true });
@@ -303,7 +303,7 @@ test("a vhost with a limit, a policy in it, and definitions out and in again", a
   await page.getByLabel("Pattern").fill("^kept$");
   await page.getByLabel("Definition").fill('{"max-length": 5}');
   await button(page, "Save").click();
-  await toast(page, "Policy bounded is saved.");
+  await toast(page, "Policy bounded saved.");
   assert.equal((await queue("kept", "shop")).policy, "bounded");
   await button(page, "Edit").click();
   await page.getByLabel("Priority").fill("7");
@@ -311,17 +311,17 @@ test("a vhost with a limit, a policy in it, and definitions out and in again", a
   await page.getByRole("cell", { name: "7", exact: true }).waitFor();
 
   await page.getByRole("link", { name: "Definitions" }).click();
-  await page.getByLabel("Of", { exact: true }).selectOption("shop");
+  await page.getByLabel("Export scope", { exact: true }).selectOption("shop");
   const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export").click()]);
   const file = join(folder, download.suggestedFilename());
   await download.saveAs(file);
   const exported = JSON.parse(await readFile(file, "utf8"));
   assert.deepEqual(exported.queues.map((q) => q.name), ["kept"]);
   await api("DELETE", "/queues/shop/kept");
-  await page.getByLabel("Into").selectOption("shop");
+  await page.getByLabel("Import scope").selectOption("shop");
   await page.getByLabel("File").setInputFiles(file);
   await button(page, "Import").click();
-  await toast(page, "is imported.");
+  await toast(page, "imported.");
   assert.equal((await queue("kept", "shop")).policy, "bounded");
   const broken = join(folder, "broken.json");
   await writeFile(broken, "{");
@@ -332,7 +332,7 @@ test("a vhost with a limit, a policy in it, and definitions out and in again", a
   await page.getByRole("link", { name: "Policies" }).click();
   await button(page, "Delete").click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
-  await toast(page, "The policy is deleted.");
+  await toast(page, "Policy deleted.");
   await page.goto(`${base}/#/admin/vhosts/shop`);
   await button(page, "Delete").click();
   await page.getByLabel("Type shop to confirm").fill("shop");
@@ -370,7 +370,7 @@ test("hostile names and payloads are only text", async (t) => {
   await page.getByRole("tab", { name: "Bindings" }).click();
   await button(page, "Unbind").click();
   await page.getByRole("dialog").getByRole("button", { name: "Unbind" }).click();
-  await page.getByText("Only the default exchange leads here").waitFor();
+  await page.getByText("bound only to the default exchange").waitFor();
   for (const hash of [`#/exchanges/${v}/${n}`, `#/admin/users/${n}`, `#/admin/vhosts/${v}`, "#/admin/users", "#/admin/vhosts", "#/admin/policies", "#/exchanges"]) {
     await page.goto(`${base}/${hash}`);
     await page.locator("#main").getByText(hash.endsWith(v) ? vhost : evil, { exact: true }).first().waitFor();
@@ -498,11 +498,11 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
   await page.getByText("2 selected").waitFor();
   assert.equal(await page.getByLabel("Select all shown").evaluate((b) => b.indeterminate), true);
   let dialog = await treat("Move");
-  await dialog.getByText("The 2 messages that are selected.").waitFor();
-  await dialog.getByLabel("To the queue").fill("nowhere");
+  await dialog.getByText("Applies to the 2 selected messages.").waitFor();
+  await dialog.getByLabel("Destination queue").fill("nowhere");
   await page.keyboard.press("Enter");
   await dialog.getByRole("alert").filter({ hasText: "no queue 'nowhere'" }).waitFor();
-  await dialog.getByLabel("To the queue").fill("parking");
+  await dialog.getByLabel("Destination queue").fill("parking");
   await page.keyboard.press("Enter");
   await toast(page, "2 moved.");
   await page.locator("article.message").nth(3).waitFor();
@@ -515,21 +515,21 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
   await page.getByText("4 selected").waitFor();
   await api("POST", "/queues/%2F/from/messages/delete", { sequences: [1] });
   dialog = await treat("Copy");
-  await dialog.getByLabel("To the queue").fill("small-parking");
+  await dialog.getByLabel("Destination queue").fill("small-parking");
   await dialog.getByRole("button", { name: "Copy" }).click();
   await dialog.getByRole("alert").filter({ hasText: /1 copied\. 2 stay where they are\..* 1 are no longer there\./ }).waitFor();
   await dialog.getByRole("button", { name: "Cancel" }).click();
   assert.deepEqual(await bodies("small-parking"), ["b 3"]);
 
   // Nothing selected: all that fit.
-  await page.getByLabel("Text in the body").fill("b");
+  await page.getByLabel("Body contains").fill("b");
   await button(page, "Browse").click();
   await page.getByText("all that fit").waitFor();
   dialog = await treat("Delete");
-  await dialog.getByText("Ready messages that fit the search").waitFor();
+  await dialog.getByText("ready messages that match the search").waitFor();
   await dialog.getByRole("button", { name: "Delete" }).click();
   await toast(page, "2 deleted.");
-  await page.getByText("No message fits.").waitFor();
+  await page.getByText("No matching messages.").waitFor();
   assert.deepEqual(await bodies("from"), ["a 4"]);
 });
 
@@ -548,7 +548,7 @@ test("a cursor goes on where a step ended, and Cancel stops between steps", asyn
   });
   await button(page, "Browse").click();
   await button(page, "Delete…").click();
-  await page.getByLabel("At most").fill("3");
+  await page.getByLabel("Maximum").fill("3");
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
   await toast(page, "3 deleted.");
   assert.equal(asked.length, 2);
@@ -592,7 +592,7 @@ test("nobody holds a message of an empty queue", async (t) => {
   await filled(t, "empty", 0);
   const page = await open(t, { hash: "#/queues/%2F/empty?tab=messages" });
   await button(page, "List").click();
-  await page.getByText("Nobody holds a message.").waitFor();
+  await page.getByText("No unacknowledged messages.").waitFor();
 });
 
 test("who holds messages, and how old the oldest one is, beside a consumer that does not acknowledge", async (t) => {
@@ -600,7 +600,7 @@ test("who holds messages, and how old the oldest one is, beside a consumer that 
   await button(page, "List").click();
   const row = page.getByRole("row", { name: /#1 .* ago keeper guest 127\.0\.0\.1:.* \(1\) 1 4 B/ });
   await row.waitFor();
-  await page.getByLabel("Messages that are").selectOption("unacked");
+  await page.getByLabel("Message state").selectOption("unacked");
   await button(page, "Browse").click();
   await page.getByText("consumer keeper").waitFor();
   assert.equal(await button(page, "Move…").count(), 0);
@@ -608,5 +608,5 @@ test("who holds messages, and how old the oldest one is, beside a consumer that 
   await page.getByText("Oldest ready message").waitFor();
   await page.getByRole("tab", { name: "Messages" }).click();
   await row.getByRole("link").click();
-  await page.getByText("deliveries not settled").waitFor();
+  await page.getByText("awaiting acknowledgement").waitFor();
 });

@@ -32,7 +32,7 @@ func main() {
 		dec := json.NewDecoder(bytes.NewReader(lines.Bytes()))
 		dec.UseNumber() // a float64 does not hold every integer
 		if err := dec.Decode(&c); err != nil {
-			fmt.Fprintln(os.Stderr, "a command that cannot be read:", err)
+			fmt.Fprintln(os.Stderr, "invalid command:", err)
 			os.Exit(1)
 		}
 		result, err := d.do(context.Background(), &c)
@@ -213,7 +213,7 @@ func (d *driver) do(ctx context.Context, c *command) (any, error) {
 	case "ack", "nack":
 		tag, err := strconv.ParseUint(c.Tag, 10, 64)
 		if err != nil {
-			return nil, &fire.InvalidError{Text: "the tag is none: " + c.Tag}
+			return nil, &fire.InvalidError{Text: "invalid tag: " + c.Tag}
 		}
 		if c.Op == "ack" {
 			return object{}, d.client.Ack(tag, c.Multiple)

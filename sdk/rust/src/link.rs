@@ -30,7 +30,7 @@ pub(crate) struct End(pub(crate) Arc<Shared>);
 
 impl Drop for End {
     fn drop(&mut self) {
-        self.0.lock().fail(&self.0, Error::Closed("the task of the client ended".into()));
+        self.0.lock().fail(&self.0, Error::Closed("the client's task stopped".into()));
     }
 }
 
@@ -246,7 +246,7 @@ fn redeclared(sh: &Arc<Shared>, batch: &[Declaration], frame: &Frame) -> Result<
                 Some(Declaration::Queue(first, _)) => st.topology.rename(first, &h.name),
                 Some(Declaration::Exchange(_)) => {}
                 None => {
-                    return Err(Error::protocol(format!("the broker answers request {}, which there is not", h.rid)))
+                    return Err(Error::protocol(format!("response to unknown request {}", h.rid)))
                 }
             }
             Ok(true)

@@ -177,7 +177,7 @@ impl ConnectOptions {
         let Some(transport) = Transport::of_scheme(&scheme) else {
             if scheme == "amqp" || scheme == "amqps" {
                 return invalid(format!(
-                    "{scheme}:// is for AMQP clients; this one needs fire:// or fires://, ws:// or wss://"
+                    "{scheme}:// is for AMQP clients; use fire://, fires://, ws:// or wss://"
                 ));
             }
             return invalid("the URL must start with fire:// or fires://, ws:// or wss://");
@@ -186,7 +186,7 @@ impl ConnectOptions {
             return invalid("the URL has a space or a control character: percent-encode it");
         }
         if rest.contains('#') {
-            return invalid(format!("a {scheme}:// URL has no fragment: write # in a vhost as %23"));
+            return invalid(format!("a {scheme}:// URL must not have a fragment: write # in a vhost as %23"));
         }
         let (rest, query) = match rest.split_once('?') {
             Some((rest, query)) => (rest, Some(query)),
@@ -226,11 +226,11 @@ impl ConnectOptions {
                     Some(("vhost", vhost)) if !vhost.contains('&') => {
                         o.vhost = decode(&vhost.replace('+', " "), "vhost")?
                     }
-                    _ => return invalid(format!("the query of a {scheme}:// URL is one vhost=name, and nothing else")),
+                    _ => return invalid(format!("the query of a {scheme}:// URL must be a single vhost=name")),
                 }
             }
         } else if query.is_some() {
-            return invalid(format!("a {scheme}:// URL has no query: the vhost is its path"));
+            return invalid(format!("a {scheme}:// URL must not have a query: the vhost is its path"));
         } else {
             o.vhost = decode(path.strip_prefix('/').unwrap_or(path), "vhost")?;
         }

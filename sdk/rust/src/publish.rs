@@ -132,7 +132,7 @@ impl Publishes {
 }
 
 fn too_large(len: usize, max_frame: usize) -> Error {
-    Error::Invalid(format!("a message of {len} bytes does not fit in the broker's frames of {max_frame}"))
+    Error::Invalid(format!("a message of {len} bytes exceeds the broker's maximum frame size of {max_frame}"))
 }
 
 /// The confirm of a message that was published by a [`Publisher`]: a future, which may be dropped.

@@ -424,7 +424,7 @@ impl State {
 
     fn answer(&mut self, sh: &Arc<Shared>, rid: u64, mut reply: Reply) -> Result<(), Error> {
         let Some(call) = self.calls.remove(&rid) else {
-            return Err(Error::protocol(format!("the broker answers request {rid}, which there is not")));
+            return Err(Error::protocol(format!("response to unknown request {rid}")));
         };
         if call.reply.is_some() {
             if let Some(link) = &mut self.link {
@@ -526,7 +526,7 @@ impl State {
     fn delivered(&mut self, sh: &Arc<Shared>, h: Header, payload: Bytes) -> Result<(), Error> {
         let sub = h.sub;
         let Some((no_ack, abandoned)) = self.subs.get(&sub).map(|s| (s.no_ack, s.abandoned)) else {
-            return Err(Error::protocol(format!("the broker delivers for subscription {sub}, which there is not")));
+            return Err(Error::protocol(format!("delivery for unknown subscription {sub}")));
         };
         let m = self.message(sh, h, payload, no_ack);
         if !no_ack {

@@ -120,7 +120,7 @@ impl Reader {
                         return Ok(());
                     }
                     Some(Ok(tungstenite::Message::Text(_))) => {
-                        return Err(Error::protocol("a text message, where frames are binary"))
+                        return Err(Error::protocol("expected a binary message, got text"))
                     }
                     Some(Ok(tungstenite::Message::Close(_))) | None => return Err(eof()),
                     Some(Ok(_)) => {} // a ping or pong of WebSocket
@@ -216,7 +216,7 @@ async fn connect(o: &ConnectOptions) -> Result<Connection, Error> {
     let mut io: Io = Box::new(tcp);
     if o.transport.is_tls() {
         let name =
-            ServerName::try_from(o.host.clone()).map_err(|_| Error::Invalid("the host is no name for TLS".into()))?;
+            ServerName::try_from(o.host.clone()).map_err(|_| Error::Invalid("invalid TLS server name".into()))?;
         io = Box::new(TlsConnector::from(tls(o).await?).connect(name, io).await?);
     }
     let (source, sink) = if o.transport.is_web_socket() {
@@ -353,13 +353,13 @@ impl Verifier {
                 trusted.push(certificate);
             }
             if trusted.is_empty() {
-                return Err(bad(&"there are none"));
+                return Err(bad(&"none were found"));
             }
         }
         let provider = Arc::new(crypto::ring::default_provider());
         let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
             .build()
-            .map_err(|e| Error::Invalid(format!("there are no certificates to verify the broker's with: {e}")))?;
+            .map_err(|e| Error::Invalid(format!("no CA certificates are available to verify the broker: {e}")))?;
         Ok(Verifier { usual, trusted })
     }
 }

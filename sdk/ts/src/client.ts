@@ -163,7 +163,7 @@ export class Client {
     this.#address = address;
     this.#options = options;
     const heartbeat = options.heartbeat ?? 0;
-    if (!Number.isSafeInteger(heartbeat) || heartbeat < 0) throw new InvalidError("the heartbeat is no whole number of seconds");
+    if (!Number.isSafeInteger(heartbeat) || heartbeat < 0) throw new InvalidError("the heartbeat must be a whole number of seconds");
     const r = options.reconnect ?? {};
     if (r !== false) {
       const { minDelay = 100, maxDelay = 5_000, maxAttempts = Infinity, wait = 30_000 } = r;
@@ -582,7 +582,7 @@ export class Client {
 
   #deliver(m: Header<"deliver">, payload: Uint8Array): void {
     const s = this.#subscriptions.get(small(m.sub));
-    if (s === undefined) throw new ProtocolError(`a delivery for subscription ${m.sub}, which there is not`);
+    if (s === undefined) throw new ProtocolError(`delivery for unknown subscription ${m.sub}`);
     s.deliver(this.#delivery(m, payload, s, s.noAck));
   }
 
@@ -829,7 +829,7 @@ export class Client {
 /** Checks that a publish fits in a frame. */
 function fits(p: Spelt, maxFrame: number): void {
   const frame = p.bytes.length + 5 + 5 + 4 + 9; // op and hlen, the map's head, "seq" and its number
-  if (frame > maxFrame) throw new InvalidError(`a message of ${p.bytes.length} bytes does not fit in the broker's frames of ${maxFrame}`);
+  if (frame > maxFrame) throw new InvalidError(`a message of ${p.bytes.length} bytes exceeds the broker's maximum frame size of ${maxFrame}`);
 }
 
 /** The ok that a request is answered with that is no get. */

@@ -155,7 +155,7 @@ export class Connection {
    */
   request<N extends Request>(op: N, fields: Omit<Fields<N>, "rid">, done: (a: Answer) => void, fail: (e: Error) => void): void {
     if (this.#over !== undefined) return fail(new Lost(this.#over));
-    if (this.#requests.size >= maxRequests) return fail(new FullError(`${maxRequests} requests wait for their answers`));
+    if (this.#requests.size >= maxRequests) return fail(new FullError(`${maxRequests} requests are awaiting a response`));
     const rid = ++this.#rid;
     this.send(op, { ...fields, rid } as Fields<N>);
     this.#requests.set(rid, { op, done, fail });
@@ -187,7 +187,7 @@ export class Connection {
       work();
     } catch (e) {
       if (!(e instanceof ProtocolError)) throw e;
-      this.#fail(new ClosedError(`the broker broke the protocol: ${e.message}`, e));
+      this.#fail(new ClosedError(`protocol violation by the broker: ${e.message}`, e));
     }
   }
 
@@ -260,7 +260,7 @@ export class Connection {
   #answer(answer: Answer): void {
     const rid = small(answer.header.rid);
     const request = this.#requests.get(rid);
-    if (request === undefined) throw new ProtocolError(`an answer to request ${rid}, which there is not`);
+    if (request === undefined) throw new ProtocolError(`response to unknown request ${rid}`);
     if (answer.op === "get_ok" && request.op !== "get") throw new ProtocolError(`get_ok answers ${request.op}`);
     this.#requests.delete(rid);
     request.done(answer);

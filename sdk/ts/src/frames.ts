@@ -165,7 +165,7 @@ function decodeHeader(name: OpName, bytes: Uint8Array): Record<string, Value> {
     const v = map[field];
     if (v === undefined) header[field] = zeroOf(kind);
     else if (is(v, kind)) header[field] = v;
-    else throw new ProtocolError(`${field} of a ${name} frame is no ${kind}`);
+    else throw new ProtocolError(`${field} of a ${name} frame is not of type ${kind}`);
   }
   return header;
 }

@@ -69,7 +69,7 @@ export function propsOf(p: Properties): ValueMap {
     if (v === undefined) continue;
     if (!integers.has(name)) map[key] = short(v as string, `the property ${name}`);
     else if ((typeof v === "bigint" || Number.isSafeInteger(v)) && (v as number) >= 0) map[key] = v;
-    else throw new InvalidError(`the property ${name} is no whole number that is not negative`);
+    else throw new InvalidError(`the property ${name} must be a non-negative integer`);
   }
   return map;
 }
@@ -126,12 +126,12 @@ function bytesOf(body: Body): Uint8Array {
   if (typeof body === "string") return utf8.encode(body);
   if (body instanceof Uint8Array) return body;
   if (body instanceof ArrayBuffer) return new Uint8Array(body);
-  throw new InvalidError("a body is a string, a Uint8Array or an ArrayBuffer");
+  throw new InvalidError("the body must be a string, a Uint8Array or an ArrayBuffer");
 }
 
 /** Checks the length of a name. */
 export function short(s: string, what: string): string {
-  if (typeof s !== "string") throw new InvalidError(`${what} is no string`);
+  if (typeof s !== "string") throw new InvalidError(`${what} must be a string`);
   if (s.length > maxName || (3 * s.length > maxName && utf8.encode(s).length > maxName)) {
     throw new InvalidError(`${what} is longer than ${maxName} bytes`);
   }

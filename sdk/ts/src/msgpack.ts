@@ -252,12 +252,12 @@ class Reader {
 
   fields(wanted: object): ValueMap {
     const head = this.#uint(1);
-    if ((head & 0xf0) !== 0x80 && head !== 0xde && head !== 0xdf) throw new FormatError("it is no map");
+    if ((head & 0xf0) !== 0x80 && head !== 0xde && head !== 0xdf) throw new FormatError("expected a map");
     const n = head < 0x90 ? head & 0x0f : this.#uint(head === 0xde ? 2 : 4);
     const map: Record<string, Value> = {};
     for (let i = 0; i < n; i++) {
       const key = this.value(1);
-      if (typeof key !== "string") throw new FormatError("a key of a map is no string");
+      if (typeof key !== "string") throw new FormatError("map keys must be strings");
       if (Object.hasOwn(wanted, key)) map[key] = this.value(1);
       else this.#skip();
     }
@@ -388,7 +388,7 @@ class Reader {
     const map: Record<string, Value> = {};
     for (let i = 0; i < n; i++) {
       const key = this.value(depth + 1);
-      if (typeof key !== "string") throw new FormatError("a key of a map is no string");
+      if (typeof key !== "string") throw new FormatError("map keys must be strings");
       const item = this.value(depth + 1);
       if (key === "__proto__") Object.defineProperty(map, key, { value: item, enumerable: true, configurable: true, writable: true });
       else map[key] = item;

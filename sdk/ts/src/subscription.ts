@@ -64,7 +64,7 @@ export class Subscription implements AsyncIterable<Delivery> {
   /** @internal */
   constructor(id: number, queue: QueueRecord | string, supply: Supply, o: SubscribeOptions) {
     const { prefetch = defaultPrefetch, noAck = false, exclusive = false, tag = "", args = {} } = o;
-    if (!Number.isSafeInteger(prefetch) || prefetch < 1) throw new InvalidError("the prefetch is no whole number above 0");
+    if (!Number.isSafeInteger(prefetch) || prefetch < 1) throw new InvalidError("the prefetch must be a positive integer");
     this.id = id;
     this.prefetch = prefetch;
     this.noAck = noAck;

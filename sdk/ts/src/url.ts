@@ -31,17 +31,17 @@ const shape = /^([a-z][a-z0-9+.-]*):\/\/(?:([^/?#@]*)@)?(\[[0-9a-f:.]+\]|[^/?#@:
  */
 export function parseURL(url: string): Address {
   const parts = shape.exec(url);
-  if (parts === null) throw new InvalidError("the URL can't be read: percent-encode what is special in its user and password");
+  if (parts === null) throw new InvalidError("the URL can't be read: percent-encode special characters in its user and password");
   const [, given = "", login, host = "", portText, path = "", query = "", fragment] = parts;
   const scheme = given.toLowerCase();
   if (scheme === "amqp" || scheme === "amqps") {
-    throw new InvalidError(`${scheme}:// is for AMQP clients; this one needs fire://, fires://, ws:// or wss://`);
+    throw new InvalidError(`${scheme}:// is for AMQP clients; use fire://, fires://, ws:// or wss://`);
   }
   if (scheme !== "fire" && scheme !== "fires" && scheme !== "ws" && scheme !== "wss") {
     throw new InvalidError("the URL must start with fire://, fires://, ws:// or wss://");
   }
-  if (host === "" || !/^(\[[0-9a-f:.]+\]|[a-z0-9._~%-]+)$/i.test(host)) throw new InvalidError("the URL has no host that can be used");
-  if (fragment !== undefined) throw new InvalidError(`a ${scheme}:// URL has no fragment: write # in a vhost as %23`);
+  if (host === "" || !/^(\[[0-9a-f:.]+\]|[a-z0-9._~%-]+)$/i.test(host)) throw new InvalidError("the URL has no valid host");
+  if (fragment !== undefined) throw new InvalidError(`a ${scheme}:// URL must not have a fragment: write # in a vhost as %23`);
   let port = ports[scheme];
   if (portText !== undefined && portText !== "") {
     port = /^\d{1,5}$/.test(portText) ? Number(portText) : 0;
@@ -66,14 +66,14 @@ function credentials(login: string): [string, string] {
 }
 
 function vhostOfPath(scheme: string, path: string, query: string): string {
-  if (query !== "") throw new InvalidError(`a ${scheme}:// URL has no query: the vhost is its path`);
+  if (query !== "") throw new InvalidError(`a ${scheme}:// URL must not have a query: the vhost is its path`);
   return decoded(path.slice(1));
 }
 
 function vhostOfQuery(scheme: string, query: string): string {
   const parameters = [...new URLSearchParams(query)];
   if (parameters.length > 1 || (parameters.length === 1 && parameters[0]![0] !== "vhost")) {
-    throw new InvalidError(`the query of a ${scheme}:// URL is one vhost=name, and nothing else`);
+    throw new InvalidError(`the query of a ${scheme}:// URL must be a single vhost=name`);
   }
   return parameters[0]?.[1] ?? "";
 }
@@ -82,6 +82,6 @@ function decoded(s: string): string {
   try {
     return decodeURIComponent(s);
   } catch {
-    throw new InvalidError("the URL has a % that begins no percent-encoded character");
+    throw new InvalidError("the URL has invalid percent-encoding");
   }
 }

@@ -258,7 +258,7 @@ impl Driver {
             "unsubscribe" => self.sub(c)?.0.unsubscribe().await?,
             op @ ("ack" | "nack") => {
                 let tag =
-                    c.str("tag").parse().map_err(|_| Error::Invalid(format!("the tag is none: {}", c.str("tag"))))?;
+                    c.str("tag").parse().map_err(|_| Error::Invalid(format!("invalid tag: {}", c.str("tag"))))?;
                 if op == "ack" {
                     client.ack(tag, c.bool("multiple"))?;
                 } else {
