@@ -8,7 +8,7 @@ builds:
     main: ./cmd/firemq
     env: [CGO_ENABLED=0]
     flags: [-trimpath]
-    ldflags: [-s -w]
+    ldflags: ['-s -w -X main.commit={{ envOrDefault "RELEASE_COMMIT" .FullCommit }}']
     mod_timestamp: "{{ .CommitTimestamp }}"
     targets: [linux_amd64]
   - <<: *build
@@ -17,7 +17,7 @@ builds:
     targets: [linux_arm64, darwin_amd64, darwin_arm64, windows_amd64, windows_arm64]
 
 snapshot:
-  version_template: "{{ .Env.RELEASE_VERSION }}-g{{ .ShortCommit }}"
+  version_template: '{{ .Env.RELEASE_VERSION }}-g{{ printf "%.7s" .Env.RELEASE_COMMIT }}'
 
 # File names have no version, so that install.sh can download "latest" without an API call.
 archives:

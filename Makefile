@@ -46,8 +46,10 @@ debian = command -v $(1) >/dev/null || { \
 build:
 	CGO_ENABLED=0 go build -trimpath -o firemq ./cmd/firemq
 
-# Uses goreleaser from PATH, or builds it.
+# Uses goreleaser from PATH, or builds it. GoReleaser ignores Git in a clone without a remote, so the
+# commit is passed to it.
 release:
+	RELEASE_COMMIT=$$(git rev-parse HEAD || echo unknown) \
 	RELEASE_VERSION=$$(sed -n 's/^const Version = "\(.*\)"/\1/p' server/version.go) \
 	$$(command -v goreleaser || echo go run github.com/goreleaser/goreleaser/v2@v$(GORELEASER)) release --snapshot --clean
 

@@ -22,6 +22,12 @@ def test_archive(shell):
     )
 
 
+def test_release_names_its_commit(shell):
+    commit = subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=REPO, text=True).strip()
+    assert f"commit {commit}" in shell("firemq version")
+    assert f"g{commit[:7]}" in shell('dpkg-deb --field "$REPO/dist/firemq_linux_amd64.deb" Version')
+
+
 def test_deb(shell):
     # Overlays keep dpkg and the maintainer scripts from changing this machine.
     output = shell(f"""
