@@ -41,6 +41,8 @@ type (
 	RepairOptions = datadir.RepairOptions
 	// QueueName is a value of RepairOptions.Assign.
 	QueueName = datadir.QueueName
+	// Damage is the argument of RepairOptions.OnDamage.
+	Damage = datadir.Damage
 )
 
 // Repair makes the data directory of a stopped broker consistent, and describes each step.

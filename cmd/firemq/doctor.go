@@ -183,7 +183,7 @@ func reportData(t terminal, dir string, in *server.Diagnosis) error {
 		return nil
 	}
 	for _, d := range in.Damaged {
-		fmt.Fprintf(t.out, "DAMAGE %s offset %d, %d bytes: %s\n", d.File, d.Offset, d.Bytes, d.Reason)
+		printDamage(t, d)
 	}
 	if in.Refusal != nil {
 		return in.Refusal

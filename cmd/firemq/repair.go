@@ -34,6 +34,11 @@ definitions.json.replaced.`,
 			if o.Assign, err = parseAssignments(assign); err != nil {
 				return err
 			}
+			damaged := false
+			o.OnDamage = func(d server.Damage) {
+				damaged = true
+				printDamage(t, d)
+			}
 			steps, err := server.Repair(data, o)
 			if err != nil {
 				return err
@@ -48,6 +53,10 @@ definitions.json.replaced.`,
 				fmt.Fprintln(t.out, "Dry run. Nothing was changed.")
 			default:
 				fmt.Fprintln(t.out, "Repaired.")
+			}
+			if damaged {
+				fmt.Fprintln(t.out, "Repair cannot recover damaged or missing records. The broker skips them. "+
+					"Restore a backup or republish their messages.")
 			}
 			return nil
 		},
@@ -76,4 +85,8 @@ func parseAssignments(values []string) (map[uint64]server.QueueName, error) {
 		names[id] = server.QueueName{VHost: vhost, Name: name}
 	}
 	return names, nil
+}
+
+func printDamage(t terminal, d server.Damage) {
+	fmt.Fprintf(t.out, "DAMAGE %s offset %d, %d bytes: %s\n", d.File, d.Offset, d.Bytes, printable(d.Reason))
 }

@@ -24,6 +24,7 @@ const (
 	definitionsFile = "definitions.json"
 	replacedFile    = "definitions.json.replaced"
 	lossFile        = "losses.json"
+	seenFile        = "losses.seen"
 	journalDir      = "journal"
 	catalogFile     = "journal/catalog"
 	checkpointFile  = "journal/checkpoint"

@@ -2,9 +2,12 @@ package datadir
 
 import (
 	"encoding/json"
+	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/firemq/firemq/internal/vfs"
@@ -52,7 +55,17 @@ func (d *Dir) recordLosses(damage []journal.Damage, log *slog.Logger) {
 	defer d.mu.Unlock()
 	losses, err := d.readLosses()
 	known := len(losses)
+	seen := d.readSeen()
+	seenBefore := len(seen)
 	for _, found := range damage {
+		// Damage without a position has no identity: the same report may be a new loss.
+		if found.Pos != 0 {
+			key := fmt.Sprintf("%d+%d", found.Pos, found.Bytes)
+			if seen[key] {
+				continue
+			}
+			seen[key] = true
+		}
 		l := Loss{Time: time.Now().UTC().Truncate(time.Second), Offset: found.Offset, Reason: found.Reason}
 		if found.File != "" {
 			l.File = filepath.Base(found.File)
@@ -71,5 +84,24 @@ func (d *Dir) recordLosses(damage []journal.Damage, log *slog.Logger) {
 	if d.unrecorded = nil; err != nil {
 		d.unrecorded = losses[known:]
 		log.Error("cannot record journal damage", "file", d.path(lossFile), "error", err)
+		return
 	}
+	// Written after losses.json, so that a crash can repeat a report but cannot hide it.
+	if len(seen) > seenBefore {
+		p := strings.Join(slices.Sorted(maps.Keys(seen)), "\n") + "\n"
+		if err := vfs.WriteFile(d.FS, d.path(seenFile), []byte(p)); err != nil {
+			log.Warn("cannot mark journal damage as reported", "file", d.path(seenFile), "error", err)
+		}
+	}
+}
+
+// readSeen returns the journal ranges whose damage was already recorded. Every start finds such
+// damage again until its segment is freed.
+func (d *Dir) readSeen() map[string]bool {
+	p, _ := d.read(seenFile) // after an error, the damage is reported again
+	seen := map[string]bool{}
+	for key := range strings.FieldsSeq(string(p)) {
+		seen[key] = true
+	}
+	return seen
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/journal"
 )
 
 // lostAndFound is the vhost for queues whose names are lost. A separate vhost keeps their messages
@@ -57,6 +58,9 @@ func (d *Dir) inspect(o broker.Options, skipFile bool) (r Report, src *source, e
 	return r, src, nil
 }
 
+// Damage is a damaged or missing part of the journal.
+type Damage = journal.Damage
+
 // QueueName identifies a queue.
 type QueueName struct{ VHost, Name string }
 
@@ -65,6 +69,7 @@ type RepairOptions struct {
 	Assign         map[uint64]QueueName // names for unknown queues, by id
 	DiscardUnknown bool                 // delete the unknown queues that Assign does not name
 	DryRun         bool                 // change nothing
+	OnDamage       func(Damage)         // called for journal damage, which Repair cannot fix
 }
 
 // Repair makes a directory consistent and returns a description of each step. It does not modify
@@ -81,6 +86,11 @@ func (d *Dir) Repair(o broker.Options, opt RepairOptions) (steps []string, err e
 		if !slices.ContainsFunc(r.Unknown, func(q broker.UnknownQueue) bool { return q.ID == id }) {
 			return nil, fmt.Errorf("cannot assign queue id %d: it is not an unknown queue; "+
 				"list those with: firemq doctor --data %s", id, d.Path)
+		}
+	}
+	if opt.OnDamage != nil {
+		for _, damage := range r.Damaged {
+			opt.OnDamage(damage)
 		}
 	}
 	steps = r.Notices

@@ -221,6 +221,10 @@ func TestMissingSegmentsAreReported(t *testing.T) {
 			if h := s.health(); strings.Contains(h, "journal-damaged") {
 				t.Errorf("after the acknowledgement: %s", h)
 			}
+			s.Stop(t)
+			if h := openSession(t, data).health(); strings.Contains(h, "journal-damaged") {
+				t.Errorf("after a restart: %s", h)
+			}
 		})
 	}
 	t.Run("put back", func(t *testing.T) {
