@@ -40,28 +40,28 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has opened {{ $value | humanizePercentage }} of the files that it may"
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open-file limit"
 
       - alert: FireMQQueueGrows
         expr: deriv(firemq_queue_messages_ready[15m]) > 1 and firemq_queue_messages_ready > 10000
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.queue }} in {{ $labels.vhost }} grows by {{ $value | humanize }} messages a second: its consumers do not keep up"
+          summary: "{{ $labels.queue }} in {{ $labels.vhost }} grows by {{ $value | humanize }} messages per second: its consumers do not keep up"
 
       - alert: FireMQQueueWithoutConsumers
         expr: firemq_queue_consumers == 0 and firemq_queue_messages_ready > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "nobody consumes {{ $labels.queue }} in {{ $labels.vhost }}, which has messages"
+          summary: "{{ $labels.queue }} in {{ $labels.vhost }} has messages but no consumers"
 
       - alert: FireMQMessagesUnroutable
         expr: sum by (instance) (rate(rabbitmq_global_messages_unroutable_dropped_total[5m])) > 0
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }} drops {{ $value | humanize }} messages a second that no binding matches"
+          summary: "{{ $labels.instance }} drops {{ $value | humanize }} messages per second that no binding matches"
 
       - alert: FireMQSyncSlow
         expr: firemq_journal_last_sync_seconds > 1
@@ -75,4 +75,4 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanize }} logins a second fail at {{ $labels.instance }}"
+          summary: "{{ $value | humanize }} logins per second fail at {{ $labels.instance }}"

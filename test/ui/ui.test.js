@@ -490,7 +490,7 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
     return page.getByRole("dialog", { name: `${name} messages` });
   };
   await button(page, "Browse").click();
-  await page.getByText("all that are ready").waitFor();
+  await page.getByText("all ready messages").waitFor();
   // With the keyboard alone.
   await page.getByLabel("Select message 2").focus();
   await page.keyboard.press("Space");
@@ -521,10 +521,10 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
   await dialog.getByRole("button", { name: "Cancel" }).click();
   assert.deepEqual(await bodies("small-parking"), ["b 3"]);
 
-  // Nothing selected: all that fit.
+  // Nothing selected: all matching messages.
   await page.getByLabel("Body contains").fill("b");
   await button(page, "Browse").click();
-  await page.getByText("all that fit").waitFor();
+  await page.getByText("all matching messages").waitFor();
   dialog = await treat("Delete");
   await dialog.getByText("ready messages that match the search").waitFor();
   await dialog.getByRole("button", { name: "Delete" }).click();

@@ -245,9 +245,7 @@ fn redeclared(sh: &Arc<Shared>, batch: &[Declaration], frame: &Frame) -> Result<
             match declared {
                 Some(Declaration::Queue(first, _)) => st.topology.rename(first, &h.name),
                 Some(Declaration::Exchange(_)) => {}
-                None => {
-                    return Err(Error::protocol(format!("response to unknown request {}", h.rid)))
-                }
+                None => return Err(Error::protocol(format!("response to unknown request {}", h.rid))),
             }
             Ok(true)
         }

@@ -176,9 +176,7 @@ impl ConnectOptions {
         let scheme = scheme.to_ascii_lowercase();
         let Some(transport) = Transport::of_scheme(&scheme) else {
             if scheme == "amqp" || scheme == "amqps" {
-                return invalid(format!(
-                    "{scheme}:// is for AMQP clients; use fire://, fires://, ws:// or wss://"
-                ));
+                return invalid(format!("{scheme}:// is for AMQP clients; use fire://, fires://, ws:// or wss://"));
             }
             return invalid("the URL must start with fire:// or fires://, ws:// or wss://");
         };

@@ -71,7 +71,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
-              summary: "b has opened 95% of the files that it may"
+              summary: "b uses 95% of its open-file limit"
   - name: FireMQQueueGrows
     interval: 1m
     input_series:
@@ -82,7 +82,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vhost: /, queue: orders, instance: b}
             exp_annotations:
-              summary: "orders in / grows by 2 messages a second: its consumers do not keep up"
+              summary: "orders in / grows by 2 messages per second: its consumers do not keep up"
   - name: FireMQQueueWithoutConsumers
     interval: 1m
     input_series:
@@ -94,7 +94,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vhost: /, queue: orders, instance: b}
             exp_annotations:
-              summary: "nobody consumes orders in /, which has messages"
+              summary: "orders in / has messages but no consumers"
   - name: FireMQMessagesUnroutable
     interval: 1m
     input_series:
@@ -106,7 +106,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, instance: b}
             exp_annotations:
-              summary: "b drops 2 messages a second that no binding matches"
+              summary: "b drops 2 messages per second that no binding matches"
   - name: FireMQSyncSlow
     interval: 1m
     input_series:
@@ -128,7 +128,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
-              summary: "3 logins a second fail at b"
+              summary: "3 logins per second fail at b"
   - name: a broker that is well
     interval: 1m
     input_series:

@@ -257,8 +257,7 @@ impl Driver {
             "next" => return self.next(c).await,
             "unsubscribe" => self.sub(c)?.0.unsubscribe().await?,
             op @ ("ack" | "nack") => {
-                let tag =
-                    c.str("tag").parse().map_err(|_| Error::Invalid(format!("invalid tag: {}", c.str("tag"))))?;
+                let tag = c.str("tag").parse().map_err(|_| Error::Invalid(format!("invalid tag: {}", c.str("tag"))))?;
                 if op == "ack" {
                     client.ack(tag, c.bool("multiple"))?;
                 } else {
