@@ -24,9 +24,10 @@ const (
 	StageReady Stage = iota
 	StageUnacked
 	StageDelayed
+	StageRetained // dead letters that wait for a retry
 )
 
-var stageNames = [...]string{StageReady: "ready", StageUnacked: "unacked", StageDelayed: "delayed"}
+var stageNames = [...]string{StageReady: "ready", StageUnacked: "unacked", StageDelayed: "delayed", StageRetained: "retained"}
 
 func (s Stage) String() string { return stageNames[s] }
 
@@ -160,9 +161,12 @@ func (q *Queue) browse(a *Browse, each func(m *Browsed) (more bool)) Page {
 	for p.More {
 		list, cursors = list[:0], cursors[:0]
 		var more bool
-		if a.From.Stage == StageUnacked {
+		switch a.From.Stage {
+		case StageUnacked:
 			list, cursors, more = q.browseUnacked(p.Next, list, cursors)
-		} else {
+		case StageRetained:
+			list, cursors, more = q.browseRetained(p.Next, list, cursors)
+		default:
 			list, cursors, more = q.browseQueued(p.Next, list, cursors)
 		}
 		enough := false
@@ -305,7 +309,11 @@ func (q *Queue) lookAgain(m *Browsed, at Cursor) (pos uint64, there bool) {
 	var found []queue.Entry
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !q.deleted {
+	switch {
+	case q.deleted:
+	case at.Stage == StageRetained:
+		q.sm.BrowseRetained(&place, 1, &found)
+	default:
 		q.sm.Browse(&place, 1, &found)
 	}
 	if len(found) == 0 || found[0].Seq != m.Seq {

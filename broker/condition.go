@@ -107,6 +107,7 @@ type Holding struct {
 	Unacked      int // on the channel, of all queues
 	Prefetch     uint32
 	Full         bool // it gets nothing more until it acknowledges
+	Unlimited    bool // a consumer that neither prefetch nor credit limits
 	q            *Queue
 	c            *Consumer
 }
@@ -126,6 +127,7 @@ func (b *Broker) HoldingSince(before int64) []Holding {
 			}
 			if s.c != nil {
 				h.Consumer, h.Prefetch = s.c.Tag, s.c.Prefetch
+				h.Unlimited = h.Prefetch == 0 && !s.c.Credited && ch.limit.Load() == 0
 			}
 			list = append(list, h)
 		}

@@ -168,6 +168,7 @@ func (b *Broker) queuesOf(vhost string) []*Queue {
 type VHostTotals struct {
 	Exchanges, Queues, Consumers int
 	Ready, Unacked               int
+	DeadLetters                  int // retained for a retry
 }
 
 // VHostTotals counts them now. It locks each queue for a moment.
@@ -183,6 +184,7 @@ func (b *Broker) VHostTotals(vhost string) (t VHostTotals) {
 		t.Consumers += len(q.members)
 		t.Ready += q.sm.Len()
 		t.Unacked += q.sm.Unacked()
+		t.DeadLetters += q.retained()
 		q.mu.Unlock()
 	}
 	return t

@@ -1,6 +1,10 @@
 package mgmt_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
 
 func TestRetainedDeadLettersAreReported(t *testing.T) {
 	c := startOn(t, t.TempDir())
@@ -19,4 +23,33 @@ func TestRetainedDeadLettersAreReported(t *testing.T) {
 		samples, _ := scrape(t, c, "/metrics")
 		return samples[`firemq_messages_removed_total{reason="purged"}`] == "1"
 	})
+}
+
+func TestRetainedCursorSurvivesRetries(t *testing.T) {
+	const total = 600 // more than two browse batches
+	c := start(t)
+	c.want(201, "PUT", "/queues/%2F/q", object{"durable": true, "arguments": object{
+		"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-message-ttl": 0,
+		"x-dead-letter-exchange": "missing", "x-dead-letter-strategy": "at-least-once",
+	}})
+	for range total {
+		c.want(200, "POST", "/exchanges/%2F/amq.default/publish", message("q", "m"))
+	}
+	// page returns n messages that end with the sequence number last, if that is not 0. It polls
+	// because a page omits dead letters in the middle of a retry.
+	page := func(query string, n int, last uint64) (b api.Browse) {
+		waitFor(t, func() bool {
+			b = get[api.Browse](c, "/queues/%2F/q/messages?state=retained&"+query)
+			return len(b.Messages) == n && (last == 0 || b.Messages[n-1].Sequence == last)
+		})
+		return b
+	}
+	all := page("count=1000", total, 0).Messages
+	cursor := func() string { return page("count=100", 100, all[99].Sequence).Cursor }
+	before := cursor()
+	waitFor(t, func() bool { return cursor() != before }) // a retry has moved the message
+	rest := page("count=1000&cursor="+before, total-100, all[total-1].Sequence)
+	if rest.More || rest.Messages[0].Sequence != all[100].Sequence {
+		t.Errorf("second page starts at %d, want %d; more: %t", rest.Messages[0].Sequence, all[100].Sequence, rest.More)
+	}
 }

@@ -45,7 +45,7 @@ func TestImportExports(t *testing.T) {
 			}
 			c := start(t)
 			a := c.want(204, "POST", "/definitions", string(text))
-			got := api.Warnings(a.header.Values(api.WarningHeader))
+			got := api.Warnings(slices.Concat(a.header.Values(api.WarningHeader), a.header.Values(api.NoteHeader)))
 			slices.Sort(got)
 			slices.Sort(warnings)
 			if !slices.Equal(got, warnings) {

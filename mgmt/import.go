@@ -47,15 +47,15 @@ func (r *request) importInto(vhost string) error {
 	if o.DryRun && err == nil {
 		return r.ok(report)
 	}
-	warnings := append(report.Warnings, report.Notes...)
 	if e, ok := errors.AsType[definitions.SyntaxError](err); ok {
-		r.warn([]string{e.Error()}) // where RabbitMQ says no more than this
+		r.warn(api.WarningHeader, []string{e.Error()}) // where RabbitMQ says no more than this
 		return badRequest("failed_to_parse_json")
 	}
-	for _, w := range warnings {
+	for _, w := range slices.Concat(report.Warnings, report.Notes) {
 		r.s.opt.Log.Warn("definitions: " + w)
 	}
-	r.warn(warnings)
+	r.warn(api.WarningHeader, report.Warnings)
+	r.warn(api.NoteHeader, report.Notes)
 	if err != nil {
 		return badRequest(err.Error())
 	}
@@ -69,15 +69,15 @@ const (
 )
 
 // warn shows warnings to who asked, in headers that RabbitMQ does not have: each a Go string literal in ASCII.
-func (r *request) warn(warnings []string) {
+func (r *request) warn(header string, warnings []string) {
 	bytes := 0
 	for i, w := range warnings {
 		text := strconv.QuoteToASCII(w)
 		if bytes += len(text); i >= maxWarnings || bytes > maxWarningBytes {
-			r.Response.Header.Add(api.WarningHeader, strconv.QuoteToASCII(fmt.Sprintf("and %d more: see the broker's log", len(warnings)-i)))
+			r.Response.Header.Add(header, strconv.QuoteToASCII(fmt.Sprintf("and %d more: see the broker's log", len(warnings)-i)))
 			return
 		}
-		r.Response.Header.Add(api.WarningHeader, text)
+		r.Response.Header.Add(header, text)
 	}
 }
 

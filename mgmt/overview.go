@@ -62,6 +62,7 @@ func overview(r *request) error {
 		t := r.s.opt.Broker.VHostTotals(v)
 		sum.Ready += t.Ready
 		sum.Unacked += t.Unacked
+		o.MessagesDLX += t.DeadLetters
 		o.ObjectTotals.Queues += t.Queues
 		o.ObjectTotals.Consumers += t.Consumers
 		o.ObjectTotals.Exchanges += t.Exchanges

@@ -335,6 +335,11 @@ func (d *doctor) consumers(vhosts []string) {
 				f.Cause += fmt.Sprintf(" It is the single active consumer; %s to take over.", others)
 			}
 			f.Summary = fmt.Sprintf("A consumer at its prefetch limit has not acknowledged for %s, and %s.", lasted(held), count(ready, "message is waiting", "messages are waiting"))
+		case h.Unlimited:
+			// It never becomes full, so its backlog is unacknowledged instead of ready.
+			f.Severity, f.Code = api.Warning, "consumer-without-prefetch"
+			f.Summary = fmt.Sprintf("A consumer without a prefetch limit has left a message unacknowledged for %s.", lasted(held))
+			f.Action = "Make the consumer acknowledge every message and set a prefetch count. " + f.Action
 		case held >= unackedLong:
 			f.Severity, f.Code = api.Note, "unacked-for-long"
 			f.Summary = fmt.Sprintf("A message has been unacknowledged for %s.", lasted(held))

@@ -151,3 +151,26 @@ func TestReportOfBusyBroker(t *testing.T) {
 		}
 	}
 }
+
+func TestReportConsumerWithoutPrefetch(t *testing.T) {
+	c := start(t)
+	for name, prefetch := range map[string]int{"unlimited": 0, "consumer": 5, "channel": 5} {
+		c.want(201, "PUT", "/queues/%2F/"+name, object{})
+		c.want(200, "POST", "/exchanges/%2F/amq.default/publish", message(name, "x"))
+		ch := dial(t, c)
+		if err := ch.Qos(prefetch, 0, name == "channel"); err != nil {
+			t.Fatal(err)
+		}
+		deliveries, err := ch.Consume(name, name, false, false, false, false, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-deliveries
+	}
+	c.finding("consumer-without-prefetch", "unlimited")
+	for patience, want := range map[string]int{"0": 1, "600": 0} {
+		if r := get[api.Report](c, "/health/report?patience="+patience); len(r.Findings) != want {
+			t.Errorf("patience %s: %+v", patience, r)
+		}
+	}
+}

@@ -340,13 +340,14 @@ func absent(path, reason string) string {
 }
 
 // loaded tells of an import, with a line for each thing that was skipped.
-func (x *ctl) loaded(warnings []string) error {
+func (x *ctl) loaded(warnings, notes []string) error {
 	const said = "definitions loaded"
 	if x.asJSON {
 		p, err := json.Marshal(struct {
 			Result   string   `json:"result"`
 			Warnings []string `json:"warnings,omitempty"`
-		}{said, warnings})
+			Notes    []string `json:"notes,omitempty"`
+		}{said, warnings, notes})
 		if err != nil {
 			return err
 		}
@@ -354,6 +355,11 @@ func (x *ctl) loaded(warnings []string) error {
 	}
 	for _, w := range warnings {
 		if _, err := fmt.Fprintln(x.t.out, "warning:", printable(w)); err != nil {
+			return err
+		}
+	}
+	for _, n := range notes {
+		if _, err := fmt.Fprintln(x.t.out, "note:", printable(n)); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/firemq/firemq/server"
 )
@@ -86,7 +87,7 @@ func TestCtl(t *testing.T) {
 		{[]string{"move", "spare", "orders", "-H", "n=2"}, "", "no matching messages"},
 		{[]string{"delete-messages", "spare", "--sequence", "1,7"}, "", "1 message deleted\n"},
 		{[]string{"delete-messages", "spare"}, "", "!select messages"},
-		{[]string{"replay", "spare", "--all"}, "", "!0 messages were replayed, 1 left: message 2 is no dead letter"},
+		{[]string{"replay", "spare", "--all"}, "", "!0 messages were replayed, 1 left: message 2 is not a dead letter"},
 		{[]string{"delete-messages", "spare", "--all", "--json"}, "", `"done":1,`},
 		{[]string{"move", "spare", "absent", "--all"}, "", "!no queue 'absent'"},
 		{[]string{"delete-queue", "spare"}, "", "queue spare deleted"},
@@ -356,5 +357,42 @@ func TestUnreached(t *testing.T) {
 	}
 	if got := runWith(t.Context(), nil, "", "ctl", "overview", "--url", "http://guest:guest@"+api); got.status != exitOK {
 		t.Errorf("with the password in the URL: %+v", got)
+	}
+}
+
+func TestCtlImportLabelsNotesLikeDryRun(t *testing.T) {
+	ctl := ctlFor(t)
+	const file = `{"rabbit_version": "4.2.5", "policies": [{"vhost": "/", "name": "p", "pattern": "",
+		"apply-to": "queues", "priority": 0, "definition": {"delivery-limit": 3}}]}`
+	for _, flag := range []string{"--dry-run", "--dry-run=false"} {
+		if r := ctl(file, "import", flag); !strings.Contains(r.out, "note: policy 'p'") || strings.Contains(r.out, "warning:") {
+			t.Errorf("%s: %+v", flag, r)
+		}
+	}
+}
+
+func TestCtlShowsRetainedDeadLetters(t *testing.T) {
+	ctl := ctlFor(t)
+	ctl("", "declare-queue", "q", "--arg", "x-queue-type=quorum", "--arg", "x-overflow=reject-publish", "--arg", "x-message-ttl=0",
+		"--arg", "x-dead-letter-exchange=missing", "--arg", "x-dead-letter-strategy=at-least-once")
+	if r := ctl("", "list", "queues"); strings.Contains(r.out, "RETAINED") {
+		t.Errorf("without dead letters: %+v", r)
+	}
+	ctl("", "publish", "", "q", "stranded")
+	for command, want := range map[string]string{
+		"list queues":               "RETAINED",
+		"overview":                  "1 retained dead letter",
+		"browse q":                  "--state retained",
+		"browse q --state retained": "stranded",
+	} {
+		for deadline := time.Now().Add(20 * time.Second); ; { // browse omits a message during its retry
+			r := ctl("", strings.Fields(command)...)
+			if strings.Contains(r.out, want) {
+				break
+			}
+			if time.Now().After(deadline) {
+				t.Fatalf("%s: %+v, want %q", command, r, want)
+			}
+		}
 	}
 }

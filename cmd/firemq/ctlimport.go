@@ -55,7 +55,7 @@ func (x *ctl) importVerb(definitions func() string) *cobra.Command {
 		} else if err != nil {
 			return err
 		}
-		return x.loaded(api.Warnings(header.Values(api.WarningHeader)))
+		return x.loaded(api.Warnings(header.Values(api.WarningHeader)), api.Warnings(header.Values(api.NoteHeader)))
 	})
 	load.Flags().BoolVar(&dryRun, "dry-run", false, "print a compatibility report and change nothing")
 	load.Flags().BoolVar(&strict, "strict", false, "refuse definitions that contain anything unsupported")

@@ -147,6 +147,9 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		if all.More {
 			return x.say("more with --cursor %s", all.Cursor)
 		}
+		if state == "ready" {
+			return x.mentionRetained(queue)
+		}
 		return nil
 	}
 	common := func(c *cobra.Command) *cobra.Command {
@@ -395,4 +398,14 @@ func (x *ctl) messageVerbs() []*cobra.Command {
 	publish.Flags().StringArrayVarP(&headers, "header", "H", nil, "message header, as `key=value`; repeatable")
 	publish.Flags().BoolVar(&transient, "transient", false, "publish a transient message")
 	return []*cobra.Command{get, publish}
+}
+
+// mentionRetained points to the dead letters that a list of ready messages omits.
+func (x *ctl) mentionRetained(queue string) error {
+	var q api.Queue
+	p, err := x.call("GET", api.Path("queues", x.vhost, queue)+"?columns=messages_dlx", nil)
+	if err != nil || api.Decode(p, &q) != nil || q.MessagesDLX == 0 {
+		return nil // the listing itself succeeded
+	}
+	return x.say("%s not shown: use --state retained", count(q.MessagesDLX, "retained dead letter"))
 }

@@ -18,6 +18,9 @@ import (
 // column is one column of a table: its heading, and the path of its field.
 type column struct{ head, field string }
 
+// retainedColumn is shown only if a queue retains dead letters.
+var retainedColumn = column{"RETAINED", "messages_dlx"}
+
 // show prints a list as a table, or as it came.
 func (x *ctl) show(p []byte, columns []column) error {
 	if x.asJSON {
@@ -26,6 +29,10 @@ func (x *ctl) show(p []byte, columns []column) error {
 	var rows []map[string]any
 	if err := api.Decode(p, &rows); err != nil {
 		return fmt.Errorf("invalid response from the management API: %w", err)
+	}
+	retains := func(row map[string]any) bool { return cmp.Or(cell(row, retainedColumn.field), "0") != "0" }
+	if !slices.ContainsFunc(rows, retains) {
+		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == retainedColumn })
 	}
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 	for i, c := range columns {
@@ -97,7 +104,7 @@ var lists = map[string]struct {
 	columns []column
 }{
 	"queues": {"queues", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"READY", "messages_ready"},
-		{"UNACKED", "messages_unacknowledged"}, {"DELAYED", "messages_delayed"}, {"CONSUMERS", "consumers"}, {"POLICY", "policy"}, {"ARGUMENTS", "arguments"}}},
+		{"UNACKED", "messages_unacknowledged"}, {"DELAYED", "messages_delayed"}, retainedColumn, {"CONSUMERS", "consumers"}, {"POLICY", "policy"}, {"ARGUMENTS", "arguments"}}},
 	"exchanges": {"exchanges", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"AUTO-DELETE", "auto_delete"},
 		{"INTERNAL", "internal"}, {"ARGUMENTS", "arguments"}}},
 	"bindings": {"bindings", true, []column{{"SOURCE", "source"}, {"KIND", "destination_type"}, {"DESTINATION", "destination"},
@@ -254,9 +261,13 @@ func (x *ctl) overview() error {
 	}
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 	n := o.ObjectTotals
+	messages := fmt.Sprintf("%d ready, %d unacknowledged", o.QueueTotals.Ready, o.QueueTotals.Unacknowledged)
+	if o.MessagesDLX > 0 {
+		messages += ", " + count(o.MessagesDLX, "retained dead letter")
+	}
 	for _, l := range [][2]string{
 		{"Broker", printable(fmt.Sprintf("%s %s, %s", o.ProductName, o.ProductVersion, o.ClusterName))},
-		{"Messages", fmt.Sprintf("%d ready, %d unacknowledged", o.QueueTotals.Ready, o.QueueTotals.Unacknowledged)},
+		{"Messages", messages},
 		{"Rates", fmt.Sprintf("%.1f/s published, %.1f/s delivered, %.1f/s acknowledged",
 			o.MessageStats.Rate("publish"), o.MessageStats.Rate("deliver_get"), o.MessageStats.Rate("ack"))},
 		{"Objects", strings.Join([]string{count(n.Queues, "queue"), count(n.Exchanges, "exchange"), count(n.Connections, "connection"),

@@ -543,6 +543,7 @@ type Overview struct {
 	MessageStats           Stats            `json:"message_stats"`
 	ChurnRates             Stats            `json:"churn_rates"`
 	QueueTotals            Lengths          `json:"queue_totals"`
+	MessagesDLX            int              `json:"messages_dlx,omitempty"` // retained dead letters
 	ObjectTotals           ObjectTotals     `json:"object_totals"`
 	StatisticsDBEventQueue int              `json:"statistics_db_event_queue"`
 	Node                   string           `json:"node"`
@@ -596,6 +597,9 @@ const endsEarly = "unexpected end of JSON input"
 
 // WarningHeader is the name of headers in the answer to an import that say what was skipped: each is a Go string literal.
 const WarningHeader = "FireMQ-Warning"
+
+// NoteHeader is like WarningHeader, for remarks about objects that were imported.
+const NoteHeader = "FireMQ-Note"
 
 // Warnings are what those headers say.
 func Warnings(headers []string) []string {

@@ -11,7 +11,7 @@ type Browse struct {
 // Browsed is one message as it is in its queue. Ages are in ms, times in Unix ms.
 type Browsed struct {
 	Sequence        uint64         `json:"sequence"`
-	State           string         `json:"state"` // ready, unacked, delayed
+	State           string         `json:"state"` // ready, unacked, delayed, retained
 	Age             *int64         `json:"age"`   // null: not known
 	Exchange        string         `json:"exchange"`
 	RoutingKey      string         `json:"routing_key"`

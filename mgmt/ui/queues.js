@@ -103,6 +103,7 @@ function queue(ctx, vhost, name) {
       tile("Ready", compact(q.messages_ready), q.oldest_message_age > 0 ? `${bytes(q.message_bytes_ready)}, the oldest ${duration(q.oldest_message_age)}` : bytes(q.message_bytes_ready)),
       tile("Unacked", compact(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
       q.messages_delayed > 0 && tile("Delayed", compact(q.messages_delayed), bytes(q.message_bytes_delayed)),
+      q.messages_dlx > 0 && tile("Retained", compact(q.messages_dlx), "dead letters awaiting a retry"),
       tile("In", r(q, "publish"), `${compact(q.message_stats?.publish ?? 0)} published`),
       tile("Out", r(q, "deliver_get"), `${compact(q.message_stats?.deliver_get ?? 0)} delivered`),
       tile("Consumers", num(q.consumers), q.consumers ? (q.consumer_capacity > 0 ? "capacity available" : "at capacity") : "no consumers"));

@@ -394,13 +394,15 @@ func (c *call) request(user, pass, method, path string, body any) ([]byte, error
 	if err != nil {
 		return nil, fmt.Errorf("read the response from %s: %w", c.url, err)
 	}
-	for _, w := range api.Warnings(res.Header.Values(api.WarningHeader)) {
-		fmt.Fprintln(c.t.Err, "warning:", strings.Map(func(r rune) rune {
-			if unicode.IsControl(r) {
-				return '?'
-			}
-			return r
-		}, w))
+	for _, kind := range []struct{ header, label string }{{api.WarningHeader, "warning:"}, {api.NoteHeader, "note:"}} {
+		for _, w := range api.Warnings(res.Header.Values(kind.header)) {
+			fmt.Fprintln(c.t.Err, kind.label, strings.Map(func(r rune) rune {
+				if unicode.IsControl(r) {
+					return '?'
+				}
+				return r
+			}, w))
+		}
 	}
 	if res.StatusCode < 300 {
 		return p, nil
