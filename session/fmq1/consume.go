@@ -102,8 +102,7 @@ func (s *Session) getOne(f wire.Frame) {
 	switch {
 	case s.failed(m.RID, e):
 	case !ok && s.ch.RetryGet():
-		again := f
-		again.Payload = bytes.Clone(f.Payload)
+		again := wire.Frame{Op: f.Op, Header: bytes.Clone(f.Header)}
 		s.peer.Later(func() { s.frame(again) })
 	case !ok:
 		s.reply(wire.OK{RID: m.RID, Empty: true})
