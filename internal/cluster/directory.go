@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// Format is the number in node.json of a cluster member's data directory.
+const Format = 3
+
+// Paths in the data directory.
+const (
+	formatFile   = "node.json"
+	raftDir      = "raft"
+	identityFile = "raft/identity"
+	stateFile    = "raft/state"
+	reserveFile  = "raft/reserve"
+	walDir       = "raft/wal"
+	filesDir     = "raft/files"
+)
+
+// identity ties a data directory to a member.
+type identity struct {
+	Name string `json:"name"` // empty after Init, until the first start
+	ID   uint64 `json:"id"`
+	// Cluster is written after the state and the WAL, and before the node's first Raft message.
+	Cluster string `json:"cluster"`
+}
+
+// newMemberID avoids 0 and the highest values, which Raft reserves.
+func newMemberID() uint64 { return 1 + rand.Uint64()>>1 }
+
+// readFormat returns 0 for a directory without a format file.
+func readFormat(dir string) (int, error) {
+	var node struct{ Format int }
+	content, err := os.ReadFile(filepath.Join(dir, formatFile))
+	if err == nil {
+		err = json.Unmarshal(content, &node)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
+	}
+	if node.Format > Format {
+		return 0, fmt.Errorf("%w: %s has format %d", errTooNew, dir, node.Format)
+	}
+	return node.Format, nil
+}
+
+func writeFormat(dir string) error {
+	return vfs.WriteFile(vfs.OS{}, filepath.Join(dir, formatFile), fmt.Appendf(nil, "{\"format\": %d}\n", Format))
+}
+
+func exists(dir, name string) bool {
+	_, err := os.Stat(filepath.Join(dir, name))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// IsMember reports whether dir is the data directory of a cluster node.
+func IsMember(dir string) bool {
+	format, err := readFormat(dir)
+	return format == Format || format == 0 && err == nil && exists(dir, identityFile)
+}
+
+// readIdentity returns the directory's identity, or a new one. It changes nothing.
+func readIdentity(dir, name string) (id identity, err error) {
+	format, err := readFormat(dir)
+	if err != nil {
+		return id, err
+	}
+	if !IsMember(dir) && (format > 0 || exists(dir, "journal") || exists(dir, "definitions.json")) {
+		return id, fmt.Errorf("data directory %s belongs to a standalone broker and was not changed; "+
+			"use an empty directory, or convert it with: firemq cluster init --data %s", dir, dir)
+	}
+	err = readChecked(vfs.OS{}, filepath.Join(dir, identityFile), &id)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && !exists(dir, stateFile):
+		return identity{ID: newMemberID()}, nil
+	case err != nil:
+		return id, fmt.Errorf("cannot read the node's identity: %w; if the other nodes are healthy, move %s aside and restart this node", err, dir)
+	case id.Cluster != "" && id.Name != "" && id.Name != name:
+		return id, fmt.Errorf("data directory %s belongs to node %s, not %s; correct --node-name or --data", dir, id.Name, name)
+	}
+	return id, nil
+}
+
+// claimDirectory stores the node's name and ID at its first start.
+func (n *Node) claimDirectory() error {
+	dir, id := n.cfg.Dir, &n.identity
+	if id.Name == n.cfg.Name {
+		return nil
+	}
+	if id.Name = n.cfg.Name; id.Cluster != "" { // converted: this node is the only voter so far
+		var s state
+		if err := readChecked(vfs.OS{}, filepath.Join(dir, stateFile), &s); err != nil {
+			return err
+		}
+		s.Membership = n.configuredMembers().with(member{Name: id.Name, Address: n.cfg.Peers[id.Name], ID: id.ID, Voter: true})
+		s.Membership.Converting = true
+		if err := writeChecked(vfs.OS{}, filepath.Join(dir, stateFile), s); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(writeFormat(dir), vfs.OS{}.MakeDir(filepath.Join(dir, filesDir))); err != nil {
+		return err
+	}
+	return writeChecked(vfs.OS{}, filepath.Join(dir, identityFile), id)
+}
+
+// createMember writes the first state and an empty WAL, and then the identity that validates them.
+func createMember(dir string, id identity, first state) error {
+	err := errors.Join(writeChecked(vfs.OS{}, filepath.Join(dir, stateFile), first), createWAL(filepath.Join(dir, walDir)))
+	if err != nil {
+		return err
+	}
+	return writeChecked(vfs.OS{}, filepath.Join(dir, identityFile), id)
+}

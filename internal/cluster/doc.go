@@ -1,0 +1,18 @@
+// Package cluster replicates a data directory through one Raft group (go.etcd.io/raft).
+//
+// Only the leader runs a broker. It writes to a replica.FS, whose changes are the entries of the
+// Raft log. Followers store the files and tunnel their clients to the leader. A new leader starts
+// its broker with ordinary crash recovery.
+//
+// core is the deterministic part, without goroutines, clocks or sockets, and the simulation tests
+// it. Node drives a core from one goroutine and adds the peer connections.
+//
+// Invariants:
+//   - A change returns only after a majority has fsynced it.
+//   - Votes and append acknowledgements are sent only after the WAL is synced.
+//   - A broker changes files only under its lease, which ends with the term or a dropped proposal.
+//   - The WAL is truncated, and removed files are deleted, only up to the durable state's index.
+//   - A member ID belongs to one data directory and is never reused.
+//
+// docs/storage.md describes the files, and docs/cluster.md the operation.
+package cluster

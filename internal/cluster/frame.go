@@ -1,0 +1,119 @@
+package cluster
+
+import (
+	"crypto/tls"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// A peer frame is: group u32, kind u8, payload length u32, payload. Integers are big-endian. The
+// group selects the Raft group, so that vhosts can later be spread over several.
+const (
+	frameHeader = 9
+	mainGroup   = 0
+	maxFrame    = 64 << 20
+)
+
+type frameKind uint8
+
+const (
+	frameJSON  frameKind = 1 // its type follows from the connection's purpose
+	frameRaft  frameKind = 2
+	frameData  frameKind = 3 // bytes of a file
+	frameError frameKind = 4 // text, in place of the expected frame
+)
+
+// readFrame returns the next frame, reusing buf for its payload.
+func readFrame(r io.Reader, buf []byte) (frameKind, []byte, error) {
+	buf = slices.Grow(buf[:0], frameHeader)[:frameHeader]
+	if _, err := io.ReadFull(r, buf); err != nil {
+		return 0, nil, err
+	}
+	group, kind, size := binary.BigEndian.Uint32(buf), frameKind(buf[4]), binary.BigEndian.Uint32(buf[5:])
+	if group != mainGroup || size > maxFrame {
+		return 0, nil, fmt.Errorf("invalid peer frame: group %d, %d bytes", group, size)
+	}
+	buf = slices.Grow(buf[:0], int(size))[:size]
+	_, err := io.ReadFull(r, buf)
+	if err == nil && kind == frameError {
+		err = errors.New(string(buf))
+	}
+	return kind, buf, err
+}
+
+func appendHeader(dst []byte, kind frameKind, size int) []byte {
+	dst = append(binary.BigEndian.AppendUint32(dst, mainGroup), byte(kind))
+	return binary.BigEndian.AppendUint32(dst, uint32(size))
+}
+
+// peerConn is an authenticated connection. One goroutine may read while another writes.
+type peerConn struct {
+	*tls.Conn
+	socket  *batchedConn
+	timeout time.Duration // of each frame
+	in, out []byte
+}
+
+func newPeerConn(socket net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, config *tls.Config) *peerConn {
+	batched := &batchedConn{Conn: socket}
+	batched.SetDeadline(time.Now().Add(handshakeTimeout))
+	return &peerConn{Conn: side(batched, config), socket: batched, timeout: handshakeTimeout}
+}
+
+// Close does not send a TLS alert, which could wait for a stalled peer.
+func (c *peerConn) Close() error { return c.socket.Close() }
+
+func (c *peerConn) closeOnDone() { c.Close() }
+
+// read returns the next frame. The payload is valid until the next call.
+func (c *peerConn) read() (kind frameKind, payload []byte, err error) {
+	c.SetReadDeadline(time.Now().Add(c.timeout))
+	kind, c.in, err = readFrame(c.Conn, c.in)
+	return kind, c.in, err
+}
+
+func (c *peerConn) expect(want frameKind) ([]byte, error) {
+	kind, payload, err := c.read()
+	if err == nil && kind != want {
+		err = fmt.Errorf("unexpected peer frame of kind %d", kind)
+	}
+	return payload, err
+}
+
+func (c *peerConn) readJSON(v any) error {
+	payload, err := c.expect(frameJSON)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(payload, v)
+}
+
+func (c *peerConn) write(kind frameKind, payload []byte) error {
+	c.out = append(appendHeader(c.out, kind, len(payload)), payload...)
+	return c.flush()
+}
+
+func (c *peerConn) writeJSON(v any) error { return c.write(frameJSON, encodeJSON(v)) }
+
+// stage adds a Raft message to the next flush.
+func (c *peerConn) stage(m *pb.Message) (err error) {
+	c.out, err = proto.MarshalOptions{}.MarshalAppend(appendHeader(c.out, frameRaft, proto.Size(m)), m)
+	return err
+}
+
+func (c *peerConn) flush() error {
+	c.SetWriteDeadline(time.Now().Add(c.timeout))
+	c.socket.hold()
+	_, err := c.Conn.Write(c.out)
+	c.out = c.out[:0]
+	return errors.Join(err, c.socket.release())
+}

@@ -1,0 +1,232 @@
+package cluster
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/firemq/firemq/internal/cluster/status"
+)
+
+const (
+	dialTimeout      = time.Second
+	handshakeTimeout = 5 * time.Second
+	maxHandshakes    = 32 // unauthenticated connections; further ones wait in the listen queue
+)
+
+// The purposes of a peer connection.
+const (
+	forProbe    = "probe"    // only the reports
+	forLink     = "link"     // Raft messages from the dialer, and reports in both directions
+	forSnapshot = "snapshot" // a snapshot, then the dialer serves its files
+	forRepair   = "repair"   // the dialer fetches files
+	forClient   = "client"   // a tunnel to the leader
+)
+
+// report is what a node tells its peers about itself.
+type report struct {
+	Name       string            `json:"name"`
+	ID         uint64            `json:"id"`
+	Process    string            `json:"process"`           // random for each start
+	Cluster    string            `json:"cluster,omitempty"` // empty before the node has joined
+	Peers      []string          `json:"peers"`             // names in --cluster-peers, sorted
+	Membership membership        `json:"membership"`
+	MaxVersion int               `json:"max_version"`
+	Serving    bool              `json:"serving,omitempty"`
+	Stopping   bool              `json:"stopping,omitempty"`
+	Stalled    bool              `json:"stalled,omitempty"`
+	Lag        map[uint64]uint64 `json:"lag,omitempty"` // by member ID; from the leader
+	Damaged    int               `json:"damaged,omitempty"`
+	Resources  status.Resources  `json:"resources"`
+}
+
+// hello is the first frame in each direction.
+type hello struct {
+	Report    report `json:"report"`
+	Purpose   string `json:"purpose,omitempty"`
+	To        string `json:"to,omitempty"`
+	Duplicate string `json:"duplicate,omitempty"` // address of a running node with the dialer's name
+}
+
+// mismatchError is a configuration error that keeps two nodes from working together.
+type mismatchError struct{ text string }
+
+func (e *mismatchError) Error() string { return e.text }
+
+func mismatch(format string, args ...any) error { return &mismatchError{fmt.Sprintf(format, args...)} }
+
+var (
+	errDuplicate = errors.New("duplicate node name")
+	errRemoved   = errors.New("this node was removed from the cluster; to add it again, " +
+		"start it with an empty data directory and run firemq cluster add")
+)
+
+// compatible checks whether two nodes may work together. Both sides call it for every report.
+func compatible(own, peer report) error {
+	switch {
+	case own.Cluster != "" && peer.Cluster != "" && own.Cluster != peer.Cluster:
+		return mismatch("the data directories belong to different clusters (%s here, %s on %s); "+
+			"start the misplaced node with its own directory or an empty one", own.Cluster, peer.Cluster, peer.Name)
+	case own.Cluster == "" && peer.Cluster == "" && !slices.Equal(own.Peers, peer.Peers):
+		return mismatch("the peer lists differ (%s here, %s on %s); use the same --cluster-peers on every node",
+			strings.Join(own.Peers, ","), strings.Join(peer.Peers, ","), peer.Name)
+	case slices.Contains(peer.Membership.Removed, own.ID):
+		return errRemoved
+	case slices.Contains(own.Membership.Removed, peer.ID):
+		return mismatch("node %s uses the data directory of a removed member; start it with an empty one", peer.Name)
+	case min(own.MaxVersion, peer.MaxVersion) < max(own.Membership.Version, peer.Membership.Version):
+		return mismatch("the cluster version is newer than one of the releases supports (%s here, %s on %s); upgrade the older node",
+			own.Resources.Version, peer.Resources.Version, peer.Name)
+	}
+	return nil
+}
+
+// dial connects to a node. The end of ctx interrupts the handshake only.
+func (n *Node) dial(ctx context.Context, name, purpose string) (_ *peerConn, _ report, err error) {
+	address := n.address(name)
+	socket, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, report{}, err
+	}
+	c := newPeerConn(socket, tls.Client, n.tls)
+	defer context.AfterFunc(ctx, c.closeOnDone)()
+	own, reply := n.report(), hello{}
+	if err = c.Handshake(); err == nil {
+		err = c.writeJSON(hello{Report: own, Purpose: purpose, To: name})
+	}
+	if err == nil {
+		err = c.readJSON(&reply)
+	}
+	switch alert, _ := errors.AsType[*net.OpError](err); {
+	case alert != nil && alert.Op == "remote error": // the peer rejected this node's key
+		err = errWrongSecret
+	case err != nil:
+	case reply.Report.Name != name:
+		err = mismatch("the node at %s is named %s, not %s; correct --node-name or --cluster-peers", address, reply.Report.Name, name)
+	case reply.Duplicate != "":
+		err = fmt.Errorf("%w: another node named %s is running at %s; stop it, or choose another --node-name", errDuplicate, own.Name, reply.Duplicate)
+	default:
+		err = compatible(own, reply.Report)
+	}
+	if err != nil {
+		c.Close()
+		return nil, report{}, err
+	}
+	return c, reply.Report, nil
+}
+
+func (n *Node) accept(listener net.Listener) {
+	slots := make(chan struct{}, maxHandshakes)
+	for n.ctx.Err() == nil {
+		socket, err := listener.Accept()
+		if err != nil {
+			sleep(n.ctx, retryInterval)
+			continue
+		}
+		slots <- struct{}{}
+		n.running.Go(func() {
+			c := newPeerConn(socket, tls.Server, n.tls)
+			defer context.AfterFunc(n.ctx, c.closeOnDone)()
+			err := c.Handshake()
+			if <-slots; err == nil {
+				err = n.serve(c)
+			}
+			if err != nil {
+				c.Close()
+				n.cfg.Log.Debug("peer connection ended", "peer", socket.RemoteAddr(), "error", err)
+			}
+		})
+	}
+}
+
+// serve answers a peer. If it returns nil, it has closed c or handed it over.
+func (n *Node) serve(c *peerConn) error {
+	var h hello
+	if err := c.readJSON(&h); err != nil {
+		return err
+	}
+	reply := hello{Report: n.report()}
+	if h.Purpose == forLink && h.To == n.cfg.Name && n.nameTaken(h.Report) {
+		reply.Duplicate = n.address(h.Report.Name)
+	}
+	if err := errors.Join(c.writeJSON(reply), compatible(reply.Report, h.Report)); err != nil {
+		return err
+	}
+	switch {
+	case h.To != n.cfg.Name || reply.Duplicate != "":
+	case h.Purpose == forLink:
+		return n.receiveLink(c, h.Report)
+	case h.Report.Cluster == "" || h.Report.Cluster != reply.Report.Cluster:
+	case h.Purpose == forSnapshot:
+		return errors.Join(n.receiveSnapshot(c, h.Report.Name), c.Close())
+	case h.Purpose == forRepair:
+		_, err := n.serveFiles(n.ctx, c)
+		return errors.Join(err, c.Close())
+	case h.Purpose == forClient:
+		return n.receiveClient(c)
+	}
+	return c.Close()
+}
+
+// nameTaken reports whether another process answers at the address of the peer's name.
+func (n *Node) nameTaken(peer report) bool {
+	known, up := n.reachable()[peer.Name]
+	if !up || known.Process == peer.Process {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, dialTimeout)
+	defer cancel()
+	c, current, err := n.dial(ctx, peer.Name, forProbe) // the known process may just have ended
+	if err != nil {
+		return false
+	}
+	c.Close()
+	return current.Process != peer.Process
+}
+
+// preflight contacts the peers before any file changes. It fails if they show that this node is the
+// misconfigured one. Other mismatches are logged while the node runs.
+func (n *Node) preflight(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*dialTimeout)
+	defer cancel()
+	others := len(n.cfg.Peers) - 1
+	results := make(chan error, others)
+	for name := range n.cfg.Peers {
+		if name == n.cfg.Name {
+			continue
+		}
+		n.running.Go(func() {
+			c, _, err := n.dial(ctx, name, forLink)
+			if err == nil {
+				c.Close()
+			}
+			results <- err
+		})
+	}
+	refusals := 0
+	for range others {
+		err := <-results
+		if _, refused := errors.AsType[*mismatchError](err); refused {
+			refusals++
+		}
+		if errors.Is(err, errDuplicate) || errors.Is(err, errRemoved) || refusals >= min(others, len(n.cfg.Peers)/2+1) {
+			return fmt.Errorf("cannot join the cluster: %w", err)
+		}
+	}
+	return nil
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

@@ -1,0 +1,194 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/firemq/firemq/internal/cluster/replica"
+)
+
+const (
+	reportInterval = 250 * time.Millisecond
+	retryInterval  = 100 * time.Millisecond
+)
+
+// link is the outgoing connection to one peer. Each report is answered, so a link that is up
+// proves that both directions work.
+type link struct {
+	name   string
+	queue  chan *pb.Message
+	cancel context.CancelFunc
+
+	// Guarded by Node.mu.
+	up      context.Context // ends with the connection; nil while disconnected
+	report  report          // the last one received
+	problem error           // why it is disconnected
+}
+
+// syncLinks connects to the members, or to the configured peers while those are unknown.
+// n.mu must be held.
+func (n *Node) syncLinks() {
+	wanted := n.knownMembers()
+	for name, l := range n.links {
+		if _, ok := wanted.byName(name); !ok {
+			l.cancel()
+			delete(n.links, name)
+		}
+	}
+	for _, x := range wanted.Members {
+		if x.Name != n.cfg.Name && n.links[x.Name] == nil {
+			n.openLink(x.Name)
+		}
+	}
+}
+
+// openLink starts to connect to a node. n.mu must be held.
+func (n *Node) openLink(name string) {
+	ctx, cancel := context.WithCancel(n.ctx)
+	l := &link{name: name, queue: make(chan *pb.Message, 1024), cancel: cancel}
+	n.links[name] = l
+	n.running.Go(func() {
+		for pause := time.Duration(0); sleep(ctx, pause); {
+			if err := n.runLink(ctx, l); ctx.Err() == nil {
+				pause = n.linkFailed(l, err)
+			}
+		}
+	})
+}
+
+// linkFailed records an error, logs it if it is news, and returns the pause before the next attempt.
+func (n *Node) linkFailed(l *link, err error) (pause time.Duration) {
+	n.mu.Lock()
+	previous := l.problem
+	l.up, l.problem = nil, err
+	n.mu.Unlock()
+	for len(l.queue) > 0 {
+		<-l.queue // Raft retransmits
+	}
+	level, news, pause := slog.LevelWarn, previous == nil, retryInterval
+	if _, ok := errors.AsType[*mismatchError](err); ok || errors.Is(err, errDuplicate) {
+		level, news, pause = slog.LevelError, news || previous.Error() != err.Error(), time.Second
+	}
+	if errors.Is(err, errRemoved) {
+		n.fail(err)
+	} else if news {
+		n.cfg.Log.Log(n.ctx, level, "cannot connect to cluster node; retrying", "node", l.name, "address", n.address(l.name), "error", err)
+	}
+	return pause
+}
+
+// linkTimeout is short because a new connection recovers from a partition sooner than TCP does.
+func (n *Node) linkTimeout() time.Duration { return max(2*time.Second, 2*n.cfg.ElectionTimeout) }
+
+func (n *Node) runLink(ctx context.Context, l *link) error {
+	c, peer, err := n.dial(ctx, l.name, forLink)
+	if err != nil {
+		return err
+	}
+	n.cfg.Log.Info("connected to cluster node", "node", l.name, "version", peer.Resources.Version)
+	c.timeout = n.linkTimeout()
+	ctx, stop := context.WithCancelCause(ctx)
+	context.AfterFunc(ctx, c.closeOnDone)
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		stop(n.writeLink(ctx, l, c))
+	}()
+	for err == nil {
+		n.mu.Lock()
+		l.up, l.report, l.problem = ctx, peer, nil
+		n.learn(peer)
+		n.mu.Unlock()
+		peer = report{}
+		if err = c.readJSON(&peer); err == nil {
+			err = compatible(n.report(), peer)
+		}
+	}
+	stop(err)
+	<-written
+	return context.Cause(ctx)
+}
+
+func (n *Node) writeLink(ctx context.Context, l *link, c *peerConn) (err error) {
+	ticker := time.NewTicker(reportInterval)
+	defer ticker.Stop()
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-ticker.C:
+			err = c.writeJSON(n.report())
+		case m := <-l.queue:
+			for err = c.stage(m); err == nil && len(l.queue) > 0 && len(c.out) < replica.ChunkSize; {
+				err = c.stage(<-l.queue)
+			}
+			if err == nil {
+				err = c.flush()
+			}
+		}
+	}
+	return err
+}
+
+// receiveLink serves the other end of a link until it fails.
+func (n *Node) receiveLink(c *peerConn, peer report) error {
+	c.timeout = n.linkTimeout()
+	c.socket.readAhead()
+	for own := n.report(); ; {
+		kind, payload, err := c.read()
+		switch {
+		case err != nil:
+		case kind == frameJSON:
+			peer, own = report{}, n.report()
+			if err = errors.Join(json.Unmarshal(payload, &peer), c.writeJSON(own), compatible(own, peer)); err == nil {
+				n.mu.Lock()
+				n.learn(peer)
+				n.mu.Unlock()
+			}
+		case kind == frameRaft && own.Cluster != "" && peer.Cluster == own.Cluster:
+			m := &pb.Message{}
+			if err = proto.Unmarshal(payload, m); err == nil && m.GetFrom() == peer.ID && m.GetType() != pb.MsgSnap {
+				select {
+				case n.inbox <- m:
+				case <-n.ctx.Done():
+				}
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// learn keeps a peer's membership if it is newer than any known. A node that was offline during
+// membership changes needs it to reach the current leader. n.mu must be held.
+func (n *Node) learn(peer report) {
+	if peer.Cluster == n.identity.Cluster && peer.Membership.Revision > n.latest.Revision {
+		n.latest = peer.Membership
+		n.syncLinks()
+	}
+}
+
+// send implements coreConfig.send.
+func (n *Node) send(m *pb.Message) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, l := range n.links {
+		switch {
+		case l.up == nil || l.report.ID != m.GetTo():
+		case m.GetType() == pb.MsgSnap:
+			n.startSnapshot(l, m)
+			return true
+		case len(l.queue) < cap(l.queue):
+			l.queue <- m
+			return true
+		}
+	}
+	return false
+}

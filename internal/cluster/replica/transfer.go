@@ -1,0 +1,158 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// ErrDamaged reports that this node's copy of a file differs from what the cluster committed.
+var ErrDamaged = errors.New("local copy is damaged")
+
+var errChecksum = errors.New("checksum mismatch")
+
+// ChunkSize is the most bytes that Send passes to one Write.
+const ChunkSize = 256 << 10
+
+// syncInterval limits the dirty pages of a transfer, which would delay the fsync of the Raft log.
+const syncInterval = 8 << 20
+
+// Source writes the bytes of f from an offset to f.Size.
+type Source func(f File, from int64, w io.Writer) error
+
+// copyRange writes the stored bytes of f, starting at from, to w.
+func (s *Store) copyRange(f File, from int64, w io.Writer) error {
+	h, err := s.fs.Open(s.Path(f))
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	buf := make([]byte, min(ChunkSize, f.Size-from))
+	for ; from < f.Size && err == nil; from += ChunkSize {
+		chunk := buf[:min(ChunkSize, f.Size-from)]
+		if err = vfs.ReadFull(h, chunk, from); err == nil {
+			_, err = w.Write(chunk)
+		}
+	}
+	return err
+}
+
+func (s *Store) compare(f File) error {
+	var stored File
+	err := s.copyRange(f, 0, &stored)
+	if err == nil && stored.Sum != f.Sum {
+		return errChecksum
+	}
+	return err
+}
+
+// Verify compares the first f.Size stored bytes with f.Sum, and records a mismatch for repair.
+func (s *Store) Verify(f File) error { return s.noteDamage(f, s.compare(f)) }
+
+// noteDamage classifies an error from reading f. The result never matches fs.ErrNotExist.
+func (s *Store) noteDamage(f File, err error) error {
+	if err == nil || vfs.Full(err) { // Full: out of file descriptors
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if own := s.byID[f.ID]; own == nil || own.Size < f.Size {
+		return fmt.Errorf("%s is not available on this node", f.Name)
+	}
+	s.damaged[f.ID] = fmt.Errorf("%s: %w: %v", s.Path(f), ErrDamaged, err)
+	return s.damaged[f.ID]
+}
+
+// Damaged returns the files that need Repair.
+func (s *Store) Damaged() (files []File) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id := range s.damaged {
+		if f := s.byID[id]; f != nil {
+			files = append(files, *f)
+		}
+	}
+	return files
+}
+
+// Damage returns the recorded damage of a file, or nil.
+func (s *Store) Damage(f File) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.damaged[f.ID]
+}
+
+// Send is a Source. It verifies the file first, so damage does not spread to other nodes.
+func (s *Store) Send(f File, from int64, w io.Writer) error {
+	if from < 0 || from > f.Size {
+		return fmt.Errorf("invalid range of %s", f.Name)
+	}
+	if err := s.Verify(f); err != nil {
+		return err
+	}
+	return s.copyRange(f, from, w)
+}
+
+// Fetch completes the stored copy of f from src. It resumes an earlier attempt.
+func (s *Store) Fetch(f File, src Source) error {
+	if own, ok := s.lookupID(f.ID); ok && own.Size >= f.Size {
+		return nil
+	}
+	err := s.download(f, src, true)
+	if errors.Is(err, errChecksum) { // a crash left holes in the earlier attempt
+		err = s.download(f, src, false)
+	}
+	return err
+}
+
+// Repair overwrites a damaged file from src. Memory mappings of the file see the result.
+func (s *Store) Repair(f File, src Source) error {
+	s.Close() // Apply may be writing to a file that was deleted
+	if err := s.download(f, src, false); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	delete(s.damaged, f.ID)
+	s.mu.Unlock()
+	if grown, ok := s.lookupID(f.ID); ok && grown.Size > f.Size {
+		s.Verify(grown) // records any damage in the newer part
+	}
+	return nil
+}
+
+func (s *Store) download(f File, src Source, resume bool) error {
+	s.writing.Lock()
+	h, err := s.openOrCreate(f)
+	s.writing.Unlock()
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	w := &syncingWriter{file: h}
+	if resume {
+		w.offset, err = h.Size()
+	}
+	if err == nil && w.offset < f.Size {
+		err = src(f, w.offset, w)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(h.Sync(), s.fs.SyncDir(s.dir), s.compare(f))
+}
+
+type syncingWriter struct {
+	file             vfs.File
+	offset, unsynced int64
+}
+
+func (w *syncingWriter) Write(p []byte) (int, error) {
+	n, err := w.file.WriteAt(p, w.offset)
+	w.offset += int64(n)
+	if w.unsynced += int64(n); err == nil && w.unsynced >= syncInterval {
+		w.unsynced, err = 0, w.file.Sync()
+	}
+	return n, err
+}

@@ -1,0 +1,200 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/cluster/status"
+)
+
+// view is the core's state for other goroutines.
+type view struct {
+	leader string // empty if unknown
+	term   uint64
+	ctx    context.Context // ends when leader or term changes
+	cancel context.CancelFunc
+
+	membership               membership // as applied here
+	lag                      map[uint64]uint64
+	leaderChanges, installed uint64
+}
+
+func (n *Node) currentView() view {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.view
+}
+
+// publish updates the view. It runs on the Raft goroutine.
+func (n *Node) publish(c *core) {
+	s, m, v := c.raw.BasicStatus(), c.applied.Membership, &n.view
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if v.installed = c.installed; m.Revision != v.membership.Revision {
+		var roles []string
+		for _, x := range m.Members {
+			role := x.role()
+			if x.Voter {
+				role = "voter"
+			}
+			roles = append(roles, x.Name+"="+role)
+		}
+		n.cfg.Log.Info("cluster membership", "nodes", roles, "cluster_id", n.identity.Cluster, "cluster_version", m.Version)
+		v.membership = m
+		n.learn(report{Cluster: n.identity.Cluster, Membership: m})
+	}
+	leader, _ := n.latest.byID(s.Lead)
+	if leader.Name == v.leader && s.GetTerm() == v.term {
+		return
+	}
+	if leader.Name != "" {
+		v.leaderChanges++
+		n.cfg.Log.Info("cluster leader elected", "leader", leader.Name, "term", s.GetTerm())
+	} else if v.leader != "" {
+		n.cfg.Log.Warn("cluster leader lost; clients wait for an election", "previous", v.leader)
+	}
+	v.cancel()
+	v.ctx, v.cancel = context.WithCancel(n.ctx)
+	v.leader, v.term = leader.Name, s.GetTerm()
+}
+
+func (n *Node) publishLag(c *core) {
+	s, lag := c.raw.Status(), map[uint64]uint64{}
+	for id, p := range s.Progress {
+		lag[id] = s.GetCommit() - min(p.Match, s.GetCommit())
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.view.lag = lag
+}
+
+func (x member) role() string {
+	switch {
+	case x.Voter:
+		return status.Follower
+	case x.ID != 0:
+		return status.Learner
+	}
+	return status.Joining
+}
+
+// knownMembers falls back to the configured peers. n.mu must be held.
+func (n *Node) knownMembers() membership {
+	if n.latest.Revision > 0 {
+		return n.latest
+	}
+	return n.configuredMembers()
+}
+
+func (n *Node) configuredMembers() membership {
+	m := membership{Revision: 1, Version: 1}
+	for name, address := range n.cfg.Peers {
+		m = m.with(member{Name: name, Address: address})
+	}
+	return m
+}
+
+// address prefers the configured address of a node, so that an operator can move it.
+func (n *Node) address(name string) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	x, _ := n.latest.byName(name)
+	return cmp.Or(n.cfg.Peers[name], x.Address)
+}
+
+func (n *Node) report() report {
+	r := report{
+		Name: n.cfg.Name, Process: n.process, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)), MaxVersion: maxVersion,
+		Serving: n.acceptor() != nil, Stopping: n.stopping.Load(), Stalled: n.stalled.Load(), Resources: n.cfg.Resources(),
+	}
+	r.Resources.UptimeMillis = time.Since(n.started).Milliseconds()
+	if store := n.Store(); store != nil {
+		r.Damaged = len(store.Damaged())
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
+	return r
+}
+
+// Store returns this node's copy of the files, or nil before it has joined a cluster.
+func (n *Node) Store() *replica.Store {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.identity.Cluster == "" || n.disk == nil {
+		return nil
+	}
+	return n.disk.store
+}
+
+// reachable returns the current reports by node name, including this node's.
+func (n *Node) reachable() map[string]report {
+	reports := map[string]report{n.cfg.Name: n.report()}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for name, l := range n.links {
+		if l.up != nil {
+			reports[name] = l.report
+		}
+	}
+	return reports
+}
+
+// Status describes the cluster as this node sees it.
+func (n *Node) Status() status.Cluster {
+	reachable := n.reachable()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	v, leader := n.view, reachable[n.view.leader]
+	s := status.Cluster{
+		Leader: v.leader, Self: n.cfg.Name, ID: n.identity.Cluster, Version: n.latest.Version, Term: v.term,
+		Serving: leader.Serving, LeaderChanges: v.leaderChanges, SnapshotsInstalled: v.installed,
+		CatchUpBytes: n.fetched.Load(), RepairedFiles: n.repaired.Load(), Forwarded: n.tunnels.Load(),
+	}
+	for _, x := range n.knownMembers().Members {
+		r, up := reachable[x.Name]
+		node := status.Node{Name: x.Name, Address: cmp.Or(n.cfg.Peers[x.Name], x.Address), Role: x.role(), Lag: leader.Lag[x.ID]}
+		if x.ID != 0 {
+			node.ID = fmt.Sprintf("%016x", x.ID)
+		}
+		if x.Name == v.leader {
+			node.Role = status.Leader
+		}
+		if l := n.links[x.Name]; l != nil && l.problem != nil {
+			r, node.Error = l.report, l.problem.Error()
+		} else if up && x.ID != 0 && r.ID != x.ID {
+			up, node.Error = false, "the node has a new data directory and waits for the majority to readmit it"
+		} else if up && r.Stalled {
+			up, node.Error = false, "the node's disk does not respond"
+		}
+		node.Reachable, node.Damaged, node.Resources = up, r.Damaged, r.Resources
+		s.Nodes = append(s.Nodes, node)
+	}
+	return s
+}
+
+// watchdog disconnects the clients of a node whose Raft goroutine is stuck in disk I/O. That
+// goroutine cannot notice that the other nodes have elected a new leader.
+func (n *Node) watchdog() {
+	for suspected := false; sleep(n.ctx, reportInterval); {
+		// Two readings distinguish a stuck goroutine from a process that was suspended.
+		stuck := time.Since(n.started)-time.Duration(n.lastTick.Load()) > n.linkTimeout()
+		stalled := stuck && suspected
+		if suspected = stuck; n.stalled.Swap(stalled) || !stalled {
+			continue
+		}
+		n.cfg.Log.Error("the disk does not respond; disconnecting clients so that they can use another node")
+		if t := n.term.Load(); t != nil {
+			t.lose()
+		}
+		n.mu.Lock()
+		n.view.cancel()
+		n.view.leader, n.view.term = "", 0
+		n.mu.Unlock()
+	}
+}
