@@ -141,6 +141,9 @@ type tlsStream struct {
 
 // TLS is what was negotiated; ok is false if the connection is not inside TLS. Any goroutine.
 func (c *Conn) TLS() (state tls.ConnectionState, ok bool) {
+	if t, ok := c.tr.(*tunnelStream); ok && t.origin.TLS != nil {
+		return *t.origin.TLS, true
+	}
 	t, ok := c.tr.(*tlsStream)
 	if ok {
 		state = t.secure.ConnectionState()

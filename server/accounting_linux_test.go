@@ -62,13 +62,13 @@ func serveTest(dir string) error {
 		// broker.Memory and grows every five seconds, so the result would depend on timing.
 		httpAddr := ""
 		if in.Text() == "http" {
-			if s.http, err = mgmt.Listen(free, mgmt.Options{Broker: s.broker, Log: s.log, Resources: s.resources}); err != nil {
+			if s.http, err = mgmt.Listen(free, mgmt.Options{Broker: s.Broker(), Log: s.log, Resources: s.resources}); err != nil {
 				return err
 			}
 			httpAddr = s.http.Addr().String()
 		}
 		var resident int64
-		memory := s.broker.Memory()
+		memory := s.Broker().Memory()
 		for range 100 { // until nothing is paged out while it is read
 			before := memory
 			debug.FreeOSMemory() // what the first collection takes out of pools, the second one frees
@@ -76,12 +76,12 @@ func serveTest(dir string) error {
 			if resident, err = anonymousMemory(); err != nil {
 				return err
 			}
-			if memory = s.broker.Memory(); memory == before {
+			if memory = s.Broker().Memory(); memory == before {
 				break
 			}
 		}
 		received := int64(0)
-		for _, c := range s.broker.Connections() {
+		for _, c := range s.Broker().Connections() {
 			received += int64(c.Octets().Received)
 		}
 		if err := out.Encode(reading{s.AMQPAddr().String(), s.FireAddr().String(), httpAddr, resident, received, memory}); err != nil {

@@ -63,7 +63,9 @@ const (
 )
 
 // table has the settings in the order in which they are shown; a section's stand together.
-var table = []Setting{
+var table = slices.Concat(baseSettings, clusterSettings)
+
+var baseSettings = []Setting{
 	{
 		Flag: "amqp", Section: "listeners", Key: "amqp", Default: "5672", Arg: "host:port", kind: listener,
 		Help:  "AMQP 0-9-1 listener: host:port, a port on all interfaces, or off",
@@ -546,6 +548,9 @@ func (c *Config) combinations() (errs []error) {
 		if given, other := c.at(pair[0]), c.at(pair[1]); c.values[given].text != "" && c.values[other].text == "" {
 			errs = append(errs, fmt.Errorf("%s: TLS requires both a certificate and a key: also set --%s", c.place(given), pair[1]))
 		}
+	}
+	if err := c.Options.checkCluster(); err != nil {
+		errs = append(errs, err)
 	}
 	// The default message size is for large and small brokers.
 	if m, limit := c.at("max-message-size"), c.Options.MemoryLimit.Bytes; limit > 0 && int64(c.Options.MaxMessageSize) > limit && c.values[m].text != table[m].Default {

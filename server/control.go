@@ -22,7 +22,10 @@ func (s *Server) Suspend(close bool) {
 	}
 	if close {
 		e := &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'shutdown'"}
-		s.broker.CloseConnections(e, func(*broker.ConnInfo, string) bool { return true })
+		s.Broker().CloseConnections(e, func(*broker.ConnInfo, string) bool { return true })
+		if s.member != nil {
+			s.member.CloseTunnels()
+		}
 	}
 }
 
@@ -112,7 +115,7 @@ func (s *Server) ForceAlarm(which broker.Reason, on bool) {
 // not in flight, so an alarm blocks it.
 func (s *Server) applyAlarms() {
 	s.alarms.sample()
-	s.broker.Budget().EndGrace()
+	s.Broker().Budget().EndGrace()
 }
 
 // sizeOrShare is a size or, if that is "", a share of the machine's memory.

@@ -1,99 +1,82 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 
-	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/datadir"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt"
 )
 
-// open takes the data directory and recovers the broker.
-func (s *Server) open() error {
-	o := broker.Options{
-		Node:          mgmt.NodeName(),
-		NoSync:        s.opt.NoSync,
-		NoExtensions:  s.opt.NoExtensions,
-		Product:       s.opt.Product,
-		LoopbackUsers: s.opt.LoopbackUsers,
-
-		ConsumerTimeout: consumerTimeout(s.opt.ConsumerTimeout),
-		Log:             s.part("broker"),
-		OnFatal:         s.fail,
-		OnReplay:        s.opt.OnReplay,
-		Codecs:          codecs,
-	}
-	var dir *datadir.Dir
-	var diskDir string
-	open := broker.Open
-	if s.opt.Ephemeral {
-		datadir.AddDefaultVHost(&o.Start)
-	} else {
-		diskDir = s.opt.Data
-		if err := s.claim(diskDir); err != nil {
-			return err
-		}
-		s.checkDisk(diskDir)
-		s.warnOfRabbitMQData(diskDir)
-		dir = &datadir.Dir{FS: vfs.OS{}, Path: diskDir}
-		o.FS, open = s.opt.fs, dir.Open
-	}
-	s.saver = newSaver(dir, s.log)
-	o.OnChange = s.saver.changed
-	alarms := newAlarms(s.log, systemProbe(), s.opt.MemoryLimit, s.opt.DiskFreeLimit, diskDir)
-	o.OnStall, o.OnGrowth = alarms.stalled, alarms.poke
-	if s.trace(); s.spans != nil {
-		o.Tracer = s.spans
-	}
-	b, rec, err := open(o)
-	if err != nil {
+// open locks the data directory, and recovers the broker or opens the cluster node.
+func (s *Server) open(ctx context.Context) error {
+	if err := s.opt.checkCluster(); err != nil {
 		return err
 	}
-	s.broker = b
-	s.alarms = alarms
-	alarms.start(b.Apply)
-	s.saver.start(b)
-	s.recovery = Recovery{Queues: rec.Queues, Messages: rec.Messages, Damaged: len(rec.Damaged), Took: rec.Took}
-	if (dir == nil || dir.New) && rec.Queues == 0 && len(b.Users().Users()) == 0 {
-		if err := s.createDefaultVHost(); err != nil {
+	var path string
+	if !s.opt.Ephemeral {
+		path = s.opt.Data
+		if err := s.claim(path); err != nil {
 			return err
 		}
+		s.checkDisk(path)
+		s.warnOfRabbitMQData(path)
 	}
-	if err := s.importFile(); err != nil {
-		return err
+	s.limits.Store(s.limitsOf(&s.opt))
+	s.alarms = newAlarms(s.log, systemProbe(), s.opt.MemoryLimit, s.opt.DiskFreeLimit, path)
+	s.trace()
+	if !s.opt.Cluster.enabled() {
+		return s.openStandalone(path)
 	}
-	if len(b.Users().Users()) == 0 {
-		if dir != nil && rec.Queues > 0 {
-			const notice = "the definitions have no user, so the default user was created"
-			s.log.Warn(notice, "user", s.opt.DefaultUser)
-			dir.Notices = append(dir.Notices, notice)
-		}
-		if err := s.createDefaultUser(); err != nil {
-			return fmt.Errorf("create user '%s': %w", s.opt.DefaultUser, err)
-		}
-	}
-	if dir == nil || !dir.Unsaved {
-		return nil
-	}
-	if err = s.saver.now(); err != nil && !dir.New {
-		s.saver.changed() // logs the error and retries; consumers must be able to drain a full disk
-		return nil
+	err := s.openMember(ctx)
+	if err == nil {
+		s.alarms.start(func(g flow.Grant) { s.Broker().Apply(g) })
 	}
 	return err
 }
 
+func (s *Server) openStandalone(path string) error {
+	o := s.brokerOptions()
+	o.OnFatal, o.OnReplay = s.fail, s.opt.OnReplay
+	var dir *datadir.Dir
+	if !s.opt.Ephemeral {
+		if err := refuseMember(path); err != nil {
+			return err
+		}
+		dir, o.FS = &datadir.Dir{FS: vfs.OS{}, Path: path}, s.opt.fs
+	}
+	in, err := s.openInstance(dir, o)
+	if err != nil {
+		return err
+	}
+	s.activate(in)
+	s.alarms.start(in.broker.Apply)
+	return s.provision(in, true, s.fatal)
+}
+
+func refuseMember(path string) error {
+	if !cluster.IsMember(path) {
+		return nil
+	}
+	return fmt.Errorf("data directory %s belongs to a cluster node and was not changed; start it with its cluster settings, "+
+		"or if the other nodes are lost for good, run: firemq cluster recover --data %s", path, path)
+}
+
 // storage is what the health report shows of the data directory.
 func (s *Server) storage() (st mgmt.Storage) {
-	dir := s.saver.dir
+	in := s.current.Load()
+	dir := in.dir
 	if dir == nil {
 		return st
 	}
-	if err := s.saver.failure.Load(); err != nil {
+	if err := in.saver.failure.Load(); err != nil {
 		st.SaveError = *err
 	}
 	st.Notices = dir.Notices

@@ -3,6 +3,7 @@ package server
 import (
 	"math"
 
+	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/journal"
 )
 
@@ -29,4 +30,12 @@ func divideFiles(limit uint64, loops int) socketBudget {
 	left := int(min(limit, math.MaxInt32)) - storageFiles - processFiles - listenerFiles - loops*filesPerLoop
 	http := min(max(left/8, 1), httpSockets)
 	return socketBudget{clients: max(left-http, 1), http: http}
+}
+
+// forCluster also reserves descriptors for the Raft log and the peers, and a tunnel for each client.
+func (b socketBudget) forCluster() socketBudget {
+	if b.clients > 0 {
+		b.clients = max((b.clients-b.http-cluster.MaxOpenFiles)/2, 1)
+	}
+	return b
 }

@@ -2,28 +2,34 @@ package server
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/mgmt"
 )
 
 // createDefaultVHost replaces the empty "/" of a new broker with Options.DefaultVHost.
-func (s *Server) createDefaultVHost() error {
+func (s *Server) createDefaultVHost(b *broker.Broker) error {
 	name := cmp.Or(s.opt.DefaultVHost, "/")
-	if name == "/" || !s.broker.HasVHost("/") {
+	if name == "/" || !b.HasVHost("/") {
 		return nil
 	}
-	s.broker.AddVHost(name)
-	if e := s.broker.DeleteVHost("/"); e != nil {
+	b.AddVHost(name)
+	if e := b.DeleteVHost("/"); e != nil {
 		return fmt.Errorf("create default vhost %q: %s", name, e.Text)
 	}
 	return nil
 }
 
-func (s *Server) createDefaultUser() error {
-	o, users := &s.opt, s.broker.Users()
+func (s *Server) createDefaultUser(b *broker.Broker) error {
+	o, users := &s.opt, b.Users()
 	tags := o.DefaultTags
 	if tags == nil {
 		tags = []string{"administrator"}
@@ -38,12 +44,12 @@ func (s *Server) createDefaultUser() error {
 	if err := users.AddUser(o.DefaultUser, o.DefaultPass, tags...); err != nil {
 		return err
 	}
-	for _, p.VHost = range s.broker.VHosts() {
+	for _, p.VHost = range b.VHosts() {
 		if _, err := users.SetPermissions(p); err != nil {
 			return err
 		}
 	}
-	s.broker.UsersChanged(o.DefaultUser)
+	b.UsersChanged(o.DefaultUser)
 	return nil
 }
 
@@ -70,4 +76,36 @@ func (s *Server) warnOfRabbitMQData(data string) {
 			}
 		}
 	}
+}
+
+// importFile loads the definitions of Options.Import and waits until they are on disk. It comes before the first
+// user is made: definitions with users need no other.
+func (s *Server) importFile(b *broker.Broker, failed <-chan struct{}) error {
+	name := s.opt.Import
+	if name == "" {
+		return nil
+	}
+	document, err := jsonobject.ReadPath(name, func(file string) ([]byte, error) {
+		return readFile(file, max(maxDefinitions, int64(mgmt.MaxDefinitions(s.Resources().MemoryLimit))))
+	})
+	if err != nil {
+		if p, ok := errors.AsType[*fs.PathError](err); ok {
+			err = p.Err
+		}
+		return fmt.Errorf("definitions file %s cannot be read: %w; name another with --import", name, err)
+	}
+	warnings, err := mgmt.Import(b, document, "")
+	if err != nil {
+		return fmt.Errorf("definitions file %s was not imported: %w; correct it, or start without --import", name, err)
+	}
+	for _, w := range warnings {
+		s.log.Warn("definitions: "+w, "file", name)
+	}
+	select {
+	case <-b.Settled():
+	case <-failed:
+		return cmp.Or(s.Err(), cluster.ErrNotLeader)
+	}
+	s.log.Info("definitions imported", "file", name)
+	return nil
 }

@@ -9,7 +9,10 @@ import (
 
 // listenHTTP binds the management listener, the metrics listener and the admin socket.
 func (s *Server) listenHTTP(o mgmt.Options) (err error) {
-	o.MetricsPerObject = s.opt.MetricsPerObject
+	o.MetricsPerObject, o.Node = s.opt.MetricsPerObject, s.nodeName()
+	if s.member != nil {
+		o.Cluster = s.member
+	}
 	if addr, on := address(s.opt.Metrics); on {
 		if o.Metrics, err = net.Listen("tcp", addr); err != nil {
 			return bindError("metrics", "--metrics", addr, err)
@@ -23,7 +26,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	}
 	addr, on := address(s.opt.HTTP)
 	if !on {
-		if o.Metrics == nil && o.Admin == nil {
+		if o.Metrics == nil && o.Admin == nil && s.member == nil {
 			return nil
 		}
 		addr = "off"

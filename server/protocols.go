@@ -3,10 +3,14 @@ package server
 import (
 	"net"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/session/amqp"
 	"github.com/firemq/firemq/session/fmq1"
 )
+
+// sessionFactory starts a protocol session on a broker.
+type sessionFactory func(*loop.Conn, *broker.Broker) loop.Session
 
 // clientPort is one listener for clients.
 type clientPort struct {
@@ -14,14 +18,14 @@ type clientPort struct {
 	name        string // in error messages
 	flag, value string // its setting
 	secure      bool
-	h           loop.Handler
+	session     sessionFactory
 	bound       net.Addr // nil if the listener is off
 }
 
 // protocols is the table of client listeners. Binding, TLS, suspending and listing derive from it.
 func (s *Server) protocols() []clientPort {
-	newAMQP := func(c *loop.Conn) loop.Session { return amqp.New(c, s.broker, s.limits.Load().amqp) }
-	newFire := func(c *loop.Conn) loop.Session { return fmq1.New(c, s.broker, s.limits.Load().fmq1) }
+	newAMQP := func(c *loop.Conn, b *broker.Broker) loop.Session { return amqp.New(c, b, s.limits.Load().amqp) }
+	newFire := func(c *loop.Conn, b *broker.Broker) loop.Session { return fmq1.New(c, b, s.limits.Load().fmq1) }
 	return []clientPort{
 		{"amqp", "AMQP", "--amqp", s.opt.AMQP, false, newAMQP, nil},
 		{"amqp/ssl", "AMQP over TLS", "--amqps", s.opt.AMQPS, true, newAMQP, nil},
@@ -43,7 +47,7 @@ func (s *Server) addr(flag string) net.Addr {
 // bind listens for one kind of clients.
 func (s *Server) bind(l *clientPort, addr string) (net.Addr, error) {
 	if l.secure {
-		return s.loop.ListenTLS("tcp", addr, s.tls, l.h)
+		return s.loop.ListenTLS("tcp", addr, s.tls, s.handler(l))
 	}
-	return s.loop.Listen("tcp", addr, l.h)
+	return s.loop.Listen("tcp", addr, s.handler(l))
 }

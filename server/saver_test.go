@@ -35,7 +35,7 @@ func TestDefinitionsAreWrittenByOneAtATime(t *testing.T) {
 	for range 4 {
 		all.Go(func() {
 			for range 5 {
-				if err := s.saver.now(); err != nil {
+				if err := s.current.Load().saver.now(); err != nil {
 					t.Error(err)
 					return
 				}

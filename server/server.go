@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
@@ -24,7 +23,6 @@ import (
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/flow"
-	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
@@ -103,6 +101,9 @@ type Options struct {
 	// queue says otherwise; 0: 30 minutes, negative: for ever.
 	ConsumerTimeout time.Duration
 
+	NodeName string // "": the host name
+	Cluster  Cluster
+
 	Tracing Tracing // the export of spans
 
 	// OnStop is called when an administrator stops the broker over the API; whoever has started it shuts it down.
@@ -137,19 +138,18 @@ type Recovery struct {
 
 // Server is a running broker. Any goroutine may call its methods.
 type Server struct {
-	opt      Options
-	log      *slog.Logger
-	broker   *broker.Broker
-	loop     *loop.Server
-	http     *mgmt.Server
-	lock     io.Closer
-	saver    *saver
-	spans    *tracing.Exporter // nil: nothing is traced
-	certs    *certificates     // nil: no TLS
-	tls      *tls.Config       // of certs
-	recovery Recovery
-	sockets  socketBudget
-	alarms   *alarms // nil before the broker is open
+	opt     Options
+	log     *slog.Logger
+	current atomic.Pointer[instance]
+	member  *member // nil if standalone
+	loop    *loop.Server
+	http    *mgmt.Server
+	lock    io.Closer
+	spans   *tracing.Exporter // nil: nothing is traced
+	certs   *certificates     // nil: no TLS
+	tls     *tls.Config       // of certs
+	sockets socketBudget
+	alarms  *alarms // nil before the broker is open
 
 	limits atomic.Pointer[limits] // of connections accepted from now on
 	pauses session.Pauses         // of all connections
@@ -184,7 +184,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 		o.LoopbackUsers = []string{"guest"}
 	}
 	s := &Server{opt: o, log: o.Log, fatal: make(chan struct{})}
-	if err := s.open(); err != nil {
+	if err := s.open(ctx); err != nil {
 		s.abandon()
 		return nil, err
 	}
@@ -195,6 +195,9 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if err := s.listen(); err != nil {
 		s.abandon()
 		return nil, err
+	}
+	if s.member != nil {
+		s.member.start()
 	}
 	return s, nil
 }
@@ -219,7 +222,7 @@ func (s *Server) trace() {
 	}
 	s.spans = tracing.New(tracing.Options{
 		Endpoint: t.Endpoint, Headers: t.Headers, Timeout: t.Timeout, Ratio: t.SampleRatio,
-		Service: t.Service, Instance: mgmt.NodeName(), Version: s.opt.Version, Log: s.part("tracing"),
+		Service: t.Service, Instance: s.nodeName(), Version: s.opt.Version, Log: s.part("tracing"),
 	})
 }
 
@@ -265,38 +268,6 @@ func (s *Server) network() (n mgmt.Network) {
 	return n
 }
 
-// importFile loads the definitions of Options.Import and waits until they are on disk. It comes before the first
-// user is made: definitions with users need no other.
-func (s *Server) importFile() error {
-	name := s.opt.Import
-	if name == "" {
-		return nil
-	}
-	document, err := jsonobject.ReadPath(name, func(file string) ([]byte, error) {
-		return readFile(file, max(maxDefinitions, int64(mgmt.MaxDefinitions(s.Resources().MemoryLimit))))
-	})
-	if err != nil {
-		if p, ok := errors.AsType[*fs.PathError](err); ok {
-			err = p.Err
-		}
-		return fmt.Errorf("definitions file %s cannot be read: %w; name another with --import", name, err)
-	}
-	warnings, err := mgmt.Import(s.broker, document, "")
-	if err != nil {
-		return fmt.Errorf("definitions file %s was not imported: %w; correct it, or start without --import", name, err)
-	}
-	for _, w := range warnings {
-		s.log.Warn("definitions: "+w, "file", name)
-	}
-	select {
-	case <-s.broker.Settled():
-	case <-s.fatal:
-		return s.err
-	}
-	s.log.Info("definitions imported", "file", name)
-	return nil
-}
-
 // part is the log of one part of the broker, which --log-level addresses by this name.
 func (s *Server) part(name string) *slog.Logger { return s.log.With("module", name) }
 
@@ -307,17 +278,19 @@ const tick = 250 * time.Millisecond
 // listen binds every listener.
 func (s *Server) listen() error {
 	s.sockets = divideFiles(openFileLimit(), runtime.GOMAXPROCS(0))
+	if s.member != nil {
+		s.sockets = s.sockets.forCluster()
+	}
 	l, err := loop.New(loop.Options{
 		Log: s.part("loop"), Tick: tick, MaxConns: s.opt.MaxConnections, MaxSockets: s.sockets.clients,
-		Admitted: s.broker.Admitted, Handshake: s.broker.Handshake,
-		MaxWant: maxFrame + fmq1frames.Overhead, // whatever a reload makes of MaxFrame
+		Admitted:  func() time.Duration { return s.Broker().Admitted() },
+		Handshake: func(took time.Duration) time.Duration { return s.Broker().Handshake(took) },
+		MaxWant:   maxFrame + fmq1frames.Overhead, // whatever a reload makes of MaxFrame
 	})
 	if err != nil {
 		return fmt.Errorf("start the event loops: %w", err)
 	}
 	s.loop = l
-	s.limits.Store(s.limitsOf(&s.opt))
-	s.broker.SetLoginThrottle(!s.opt.NoLoginThrottle)
 	s.listeners = s.protocols()
 	if s.tls, err = s.secure(); err != nil {
 		return err
@@ -333,14 +306,14 @@ func (s *Server) listen() error {
 	ws := l.WebSocket(loop.WebSocketOptions{Origins: s.opt.Origins}, func(query func(string) string) loop.Handler {
 		o := s.limits.Load().fmq1
 		o.Framed, o.VHost = true, query("vhost")
-		return func(c *loop.Conn) loop.Session { return fmq1.New(c, s.broker, o) }
+		return s.localHandler(func(c *loop.Conn, b *broker.Broker) loop.Session { return fmq1.New(c, b, o) })
 	})
 	data := s.opt.Data
 	if s.opt.Ephemeral {
 		data = ""
 	}
 	return s.listenHTTP(mgmt.Options{
-		Broker: s.broker, Version: s.opt.Version, Log: s.part("http"), Fire: ws, Data: data, Listeners: s.ports, Resources: s.resources,
+		Broker: s.Broker(), Version: s.opt.Version, Log: s.part("http"), Fire: ws, Data: data, Listeners: s.ports, Resources: s.resources,
 		Spans: s.spanStats, Network: s.network, Control: s, Storage: s.storage, MaxSockets: s.sockets.http,
 	})
 }
@@ -376,10 +349,14 @@ func (s *Server) resources() mgmt.Resources {
 type limits struct {
 	amqp amqp.Options
 	fmq1 fmq1.Options
+
+	loginThrottle   bool
+	consumerTimeout time.Duration
 }
 
 func (s *Server) limitsOf(o *Options) *limits {
 	l := &limits{
+		loginThrottle: !o.NoLoginThrottle, consumerTimeout: consumerTimeout(o.ConsumerTimeout),
 		amqp: amqp.Options{
 			ChannelMax: o.ChannelMax, Heartbeat: o.Heartbeat, MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout,
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("amqp"),
@@ -404,10 +381,16 @@ const amqpFrameMax = 131072
 // count for connections accepted from now on. Any goroutine.
 func (s *Server) Reload(o Options) {
 	s.limits.Store(s.limitsOf(&o))
-	s.broker.SetLoginThrottle(!o.NoLoginThrottle)
 	s.loop.SetMaxConns(o.MaxConnections)
 	s.alarms.setLimits(o.MemoryLimit, o.DiskFreeLimit)
-	s.broker.SetConsumerTimeout(consumerTimeout(o.ConsumerTimeout))
+	s.configureBroker()
+}
+
+// configureBroker applies the reloadable settings to the current broker.
+func (s *Server) configureBroker() {
+	l, b := s.limits.Load(), s.Broker()
+	b.SetLoginThrottle(l.loginThrottle)
+	b.SetConsumerTimeout(l.consumerTimeout)
 }
 
 // consumerTimeout is an option's as the broker has it.
@@ -490,18 +473,18 @@ func (s *Server) FiresAddr() net.Addr { return s.addr("--fires") }
 func (s *Server) HTTPAddr() net.Addr  { return s.httpAddr }
 
 // Recovered says what the start found on disk.
-func (s *Server) Recovered() Recovery { return s.recovery }
+func (s *Server) Recovered() Recovery { return s.current.Load().recovery }
 
 // FirstUser says whether there is a user Options.DefaultUser, and whether Options.DefaultPass is its password: definitions that
 // were imported may have other users, and a password may have been changed since.
 func (s *Server) FirstUser() (exists, password bool) {
-	_, exists = s.broker.Users().User(s.opt.DefaultUser)
-	_, err := s.broker.Users().Authenticate(s.opt.DefaultUser, s.opt.DefaultPass)
+	_, exists = s.Broker().Users().User(s.opt.DefaultUser)
+	_, err := s.Broker().Users().Authenticate(s.opt.DefaultUser, s.opt.DefaultPass)
 	return exists, err == nil
 }
 
-// Broker is the broker inside, for the management API and tests.
-func (s *Server) Broker() *broker.Broker { return s.broker }
+// Broker is the broker inside, for the management API and tests. In a cluster it changes with the leader.
+func (s *Server) Broker() *broker.Broker { return s.current.Load().broker }
 
 // Done is closed on a fatal error, after which nothing is confirmed; Err tells it.
 func (s *Server) Done() <-chan struct{} { return s.fatal }
@@ -536,11 +519,14 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) shutdown(ctx context.Context) error {
 	s.control.Lock() // for good: nothing resumes a broker that stops
 	s.loop.CloseListeners()
-	s.broker.Hurry() // requests over HTTP may wait for the disk
+	if s.member != nil {
+		s.member.Resign(ctx)
+	}
+	s.Broker().Hurry() // requests over HTTP may wait for the disk
 	if s.http != nil {
 		s.http.Close()
 	}
-	s.broker.Stop(ctx, &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'shutdown'"})
+	s.Broker().Stop(ctx, &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'shutdown'"})
 	left := s.loop.Len()
 	if err := s.loop.Shutdown(ctx); err != nil {
 		// Nothing is lost by it: what they were promised is written below.
@@ -576,20 +562,17 @@ var errDisk = errors.New("timed out waiting for the disk")
 // finish stops what is behind the sessions. ctx bounds how long the last spans are waited for.
 func (s *Server) finish(ctx context.Context) error {
 	var errs []error
+	if s.member != nil {
+		errs = append(errs, s.member.close())
+	}
 	if s.alarms != nil {
 		s.alarms.stop()
 	}
 	if s.certs != nil {
 		s.certs.stop()
 	}
-	if s.broker != nil {
-		s.broker.Hurry() // the saver waits for it
-	}
-	if s.saver != nil {
-		errs = append(errs, s.saver.stop())
-	}
-	if s.broker != nil {
-		errs = append(errs, s.broker.Close())
+	if in := s.current.Load(); in != nil {
+		errs = append(errs, in.close())
 	}
 	if s.spans != nil {
 		s.spans.Shutdown(ctx)

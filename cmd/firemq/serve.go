@@ -15,8 +15,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
+
+	"github.com/firemq/firemq/server"
 )
 
 func newServe(t terminal) *cobra.Command {
@@ -252,6 +253,9 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 	}
 	if o.Ephemeral {
 		line("Data", "in memory, discarded when the broker stops")
+	} else if peers := o.Cluster.Peers; len(peers) > 0 {
+		line("Cluster", "node %s of %d; clients are served when a majority has elected a leader", o.NodeName, len(peers))
+		line("Data", "%s", o.Data)
 	} else {
 		r := s.Recovered()
 		text := fmt.Sprintf("%s, %s recovered", count(r.Queues, "queue"), count(r.Messages, "message"))

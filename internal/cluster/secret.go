@@ -37,6 +37,12 @@ func parseSecrets(content []byte) ([][]byte, error) {
 	return secrets, nil
 }
 
+// CheckSecretFile validates a secret file.
+func CheckSecretFile(file string) error {
+	_, err := loadTLS(file)
+	return err
+}
+
 // loadTLS returns the configuration for both ends of a peer connection. Every node derives the same
 // key from the secret, and accepts only peers that prove possession of it.
 func loadTLS(file string) (*tls.Config, error) {

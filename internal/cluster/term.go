@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"sync/atomic"
 	"time"
 
@@ -27,6 +29,20 @@ type Term struct {
 func (t *Term) Serve(accept func(*forwarded.Conn)) {
 	t.FS.Recovered()
 	t.accept.Store(&accept)
+}
+
+// Abandon ends Lost, so that the broker can be closed without saving anything.
+func (t *Term) Abandon() { t.lose() }
+
+// VerifyLocal returns an error if the file exists and this node's copy of it is not intact.
+func (t *Term) VerifyLocal(name string) error {
+	if name == "" {
+		return nil
+	}
+	if err := t.FS.Verify(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // acceptor returns nil unless this node is the serving leader.

@@ -118,6 +118,14 @@ func (n *Node) openTunnel(ctx context.Context, v view, p preamble) (net.Conn, er
 	return &tunnel{c, sync.OnceFunc(func() { stop(); n.tunnels.Add(-1) })}, nil
 }
 
+// CloseTunnels disconnects the clients that this node forwards.
+func (n *Node) CloseTunnels() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.view.cancel()
+	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
+}
+
 type tunnel struct {
 	*peerConn
 	release func()

@@ -1,0 +1,179 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/internal/datadir"
+	"github.com/firemq/firemq/journal"
+)
+
+const (
+	clusterPoll = 250 * time.Millisecond
+	// Time for clients to receive their last confirms and the close reason. No leader serves during
+	// a handover, so it is short.
+	handoverGrace = time.Second
+	demotionGrace = 200 * time.Millisecond
+)
+
+// member connects a Server to its cluster node. Listeners, alarms and the management API last as
+// long as the process, while the broker is replaced at each change of leadership.
+type member struct {
+	*cluster.Node
+	s       *Server
+	standby *instance // holds the replicated users, for requests that a follower answers itself
+
+	peerDiskFree atomic.Int64 // the lowest among the voters, while this node leads
+	quit         chan struct{}
+	running      sync.WaitGroup
+}
+
+// openMember opens the cluster node, which stays passive until start.
+func (s *Server) openMember(ctx context.Context) error {
+	o := s.opt.Cluster
+	m := &member{s: s, quit: make(chan struct{})}
+	m.peerDiskFree.Store(math.MaxInt64)
+	peers, err := cluster.ParsePeers(o.Peers)
+	if err != nil {
+		return err
+	}
+	if m.standby, err = s.openInstance(nil, s.brokerOptions()); err != nil {
+		return err
+	}
+	s.activate(m.standby)
+	listen, _ := address(o.Listen)
+	m.Node, err = cluster.Open(ctx, cluster.Config{
+		Name: s.opt.NodeName, Dir: s.opt.Data, Listen: listen, Peers: peers, SecretFile: o.SecretFile,
+		ElectionTimeout: o.ElectionTimeout, MemoryLimit: s.Resources().MemoryLimit, Log: s.part("cluster"),
+		Lead: m.lead, Resources: m.resources, OnFatal: s.fail,
+	})
+	if err != nil {
+		return err
+	}
+	s.member = m
+	s.alarms.probe.diskFree = func(string) (int64, error) { return min(m.diskFree(), m.peerDiskFree.Load()), nil }
+	if _, replicated := m.definitions(); replicated {
+		return nil
+	}
+	return s.provision(m.standby, false, nil)
+}
+
+func (m *member) start() {
+	loaded := m.syncStandby(0)
+	m.Start()
+	m.running.Go(func() {
+		for ticker := time.NewTicker(clusterPoll); ; {
+			select {
+			case <-m.quit:
+				return
+			case <-ticker.C:
+				m.watchDisks()
+				loaded = m.syncStandby(loaded)
+			}
+		}
+	})
+}
+
+// close leaves the standby as the current instance.
+func (m *member) close() error {
+	close(m.quit)
+	m.running.Wait()
+	return m.Close()
+}
+
+// lead runs the broker for one term.
+func (m *member) lead(t *cluster.Term) error {
+	s, o := m.s, m.s.brokerOptions()
+	running, fail := context.WithCancelCause(t.Retired)
+	defer fail(nil)
+	o.OnFatal = fail
+	o.OnReplayed = func(_ bool, damage []journal.Damage) error {
+		for _, d := range damage { // skipping damage that only this copy has would lose data everywhere
+			if err := t.VerifyLocal(d.File); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	in, err := s.openInstance(&datadir.Dir{FS: t.FS, Path: s.opt.Data}, o)
+	if err != nil {
+		return err
+	}
+	if !in.dir.New && s.opt.Import != "" {
+		s.log.Info("definitions not imported: a cluster uses --import only when it is formed", "file", s.opt.Import)
+	}
+	if err := s.provision(in, in.dir.New, running.Done()); err != nil {
+		if running.Err() == nil {
+			s.fail(err)
+		}
+		t.Abandon() // saving the definitions would mark the import as done
+		return errors.Join(err, in.close())
+	}
+	m.switchTo(in)
+	in.clients.open()
+	t.Serve(m.serveForwarded)
+	s.log.Info("serving as cluster leader", "queues", in.recovery.Queues, "messages", in.recovery.Messages, "recovery", in.recovery.Took)
+
+	if <-running.Done(); t.Retired.Err() == nil {
+		err = context.Cause(running)
+	}
+	grace := handoverGrace
+	if t.Lost.Err() != nil {
+		grace = demotionGrace
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), grace)
+	defer cancel()
+	in.clients.refuse()
+	in.broker.Hurry()
+	in.broker.Stop(ctx, &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'cluster leader changed'"})
+	m.switchTo(m.standby)
+	in.clients.disconnect(ctx)
+	return errors.Join(err, in.close())
+}
+
+// switchTo returns when neither the alarms nor the management API use the previous instance.
+func (m *member) switchTo(in *instance) {
+	m.s.activate(in)
+	m.s.alarms.sample()
+	m.s.http.SetBroker(in.broker, in != m.standby)
+}
+
+func (m *member) diskFree() int64 {
+	free, err := systemProbe().diskFree(m.s.opt.Data)
+	if err != nil {
+		return math.MaxInt64 / 2 // unknown on this platform; must not block the cluster
+	}
+	return max(0, free-cluster.DiskHeadroom)
+}
+
+func (m *member) resources() status.Resources {
+	r, free := m.s.Resources(), m.diskFree()
+	return status.Resources{
+		Version: m.s.opt.Version, Memory: r.Memory, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
+		DiskFree: free, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: free <= r.DiskFreeLimit,
+	}
+}
+
+// watchDisks blocks publishers on the leader while any reachable voter is low on space.
+func (m *member) watchDisks() {
+	lowest, view := int64(math.MaxInt64), m.Status()
+	var low error
+	for _, node := range view.Nodes {
+		if view.Leader != view.Self || !node.Voter() || !node.Reachable {
+			continue
+		}
+		if lowest = min(lowest, node.DiskFree); node.DiskAlarm {
+			low = fmt.Errorf("node %s is low on disk space", node.Name)
+		}
+	}
+	m.peerDiskFree.Store(lowest)
+	m.s.alarms.stalled(low)
+}

@@ -1,0 +1,126 @@
+package server
+
+import (
+	"context"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/firemq/firemq/internal/forwarded"
+	"github.com/firemq/firemq/loop"
+)
+
+// handler returns the handler of a client listener. A cluster node that does not lead relays the
+// client to the leader.
+func (s *Server) handler(p *clientPort) loop.Handler {
+	local := s.localHandler(p.session)
+	if s.member == nil {
+		return local
+	}
+	return func(c *loop.Conn) loop.Session {
+		if session := local(c); session != nil {
+			return session
+		}
+		origin := forwarded.Origin{Protocol: p.protocol, Local: c.LocalAddr(), Remote: c.RemoteAddr()}
+		if state, ok := c.TLS(); ok {
+			origin.TLS = &state
+		}
+		return loop.Relay(c, func(ctx context.Context) (net.Conn, loop.Handler, error) {
+			tunnel, err := s.member.Forward(ctx, origin)
+			if tunnel == nil && err == nil {
+				return nil, local, nil
+			}
+			return tunnel, nil, err
+		})
+	}
+}
+
+// localHandler starts sessions on the current broker. It refuses clients if this node does not lead.
+func (s *Server) localHandler(start sessionFactory) loop.Handler {
+	return func(c *loop.Conn) loop.Session {
+		in := s.current.Load()
+		if s.member == nil {
+			return start(c, in.broker)
+		}
+		if !in.clients.add(c) {
+			return nil
+		}
+		return &trackedSession{start(c, in.broker), c, &in.clients}
+	}
+}
+
+// serveForwarded takes over a client of another node, even if its listener is off on this one.
+func (m *member) serveForwarded(c *forwarded.Conn) {
+	if c.Origin.Protocol == forwarded.HTTP || c.Origin.Protocol == forwarded.Admin {
+		m.s.http.ServeForwarded(c)
+		return
+	}
+	for i := range m.s.listeners {
+		if p := &m.s.listeners[i]; p.protocol == c.Origin.Protocol {
+			m.s.loop.ServeForwarded(c, m.s.localHandler(p.session))
+			return
+		}
+	}
+	c.Close()
+}
+
+// clientSet tracks the connections of one broker, including those that have not logged in.
+type clientSet struct {
+	mu        sync.Mutex
+	accepting bool
+	conns     map[*loop.Conn]struct{}
+	active    sync.WaitGroup
+}
+
+func (s *clientSet) open() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.accepting, s.conns = true, map[*loop.Conn]struct{}{}
+}
+
+func (s *clientSet) refuse() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.accepting = false
+}
+
+func (s *clientSet) add(c *loop.Conn) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.accepting {
+		s.conns[c] = struct{}{}
+		s.active.Add(1)
+	}
+	return s.accepting
+}
+
+func (s *clientSet) each(f func(*loop.Conn)) {
+	s.mu.Lock()
+	conns := slices.Collect(maps.Keys(s.conns))
+	s.mu.Unlock()
+	for _, c := range conns {
+		f(c)
+	}
+}
+
+// disconnect closes all connections and waits for their sessions. Output is flushed until ctx ends.
+func (s *clientSet) disconnect(ctx context.Context) {
+	s.each((*loop.Conn).CloseAfterFlush)
+	defer context.AfterFunc(ctx, func() { s.each(func(c *loop.Conn) { c.Abort(loop.ErrServerClosed) }) })()
+	s.active.Wait()
+}
+
+type trackedSession struct {
+	loop.Session
+	conn *loop.Conn
+	set  *clientSet
+}
+
+func (t *trackedSession) OnClose(err error) {
+	defer t.set.active.Done()
+	t.Session.OnClose(err)
+	t.set.mu.Lock()
+	defer t.set.mu.Unlock()
+	delete(t.set.conns, t.conn)
+}

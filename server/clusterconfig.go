@@ -1,0 +1,84 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/mgmt"
+)
+
+// Cluster makes the server a node of a cluster. The zero value is a standalone broker.
+type Cluster struct {
+	Listen          string        // listener for the other nodes
+	Peers           []string      // NAME=HOST:PORT of every node, including this one
+	SecretFile      string        // shared by all nodes
+	ElectionTimeout time.Duration // 0: 500 ms
+}
+
+func (c Cluster) enabled() bool {
+	_, listens := address(c.Listen)
+	return listens || len(c.Peers) > 0 || c.SecretFile != ""
+}
+
+var clusterSettings = []Setting{
+	{
+		Flag: "node-name", Section: "cluster", Key: "node_name", Default: "", Arg: "name", kind: text,
+		Help: "name of this node; required in a cluster, otherwise the host name by default",
+		apply: field(func(c *Config) *string { return &c.Options.NodeName }, func(s string) (string, error) {
+			if s == "" {
+				return "", nil
+			}
+			return s, cluster.CheckName(s)
+		}),
+	},
+	{
+		Flag: "cluster-listen", Section: "cluster", Key: "listen", Default: "off", Arg: "host:port", kind: listener,
+		Help:  "listener for the other cluster nodes: host:port, port or off",
+		apply: field(func(c *Config) *string { return &c.Options.Cluster.Listen }, parseListener),
+	},
+	{
+		Flag: "cluster-peers", Section: "cluster", Key: "peers", Default: "", Arg: "nodes", kind: list,
+		Help: "comma-separated NAME=HOST:PORT of every cluster node, including this one",
+		apply: field(func(c *Config) *[]string { return &c.Options.Cluster.Peers }, func(s string) ([]string, error) {
+			items, _ := parseList(s)
+			_, err := cluster.ParsePeers(items)
+			return items, err
+		}),
+	},
+	{
+		Flag: "cluster-secret-file", Section: "cluster", Key: "secret_file", Default: "", Arg: "file", kind: text,
+		Help:  "file with the secret that all cluster nodes share, at least 32 bytes",
+		apply: field(func(c *Config) *string { return &c.Options.Cluster.SecretFile }, parseText),
+	},
+	{
+		Flag: "cluster-election-timeout", Section: "cluster", Key: "election_timeout", Default: "500ms", Arg: "duration", kind: duration,
+		Help:  "elect a new leader after one to two times this long without a heartbeat",
+		apply: field(func(c *Config) *time.Duration { return &c.Options.Cluster.ElectionTimeout }, durationWithin(100*time.Millisecond, time.Minute)),
+	},
+}
+
+// checkCluster rejects incomplete or contradictory cluster settings.
+func (o *Options) checkCluster() error {
+	c := o.Cluster
+	_, listens := address(c.Listen)
+	switch peers, err := cluster.ParsePeers(c.Peers); {
+	case !c.enabled() || err != nil:
+		return err
+	case o.NodeName == "" || !listens || len(peers) == 0 || c.SecretFile == "":
+		return errors.New("incomplete cluster settings: set all of --node-name, --cluster-listen, --cluster-peers and --cluster-secret-file")
+	case peers[o.NodeName] == "":
+		return fmt.Errorf("--cluster-peers does not list this node: add %s=HOST:PORT, or correct --node-name", o.NodeName)
+	case o.Ephemeral || o.NoSync:
+		return errors.New("a cluster node must fsync its data: remove --ephemeral, --dev and --fsync=false")
+	}
+	return cluster.CheckSecretFile(c.SecretFile)
+}
+
+func (s *Server) nodeName() string {
+	if s.opt.NodeName == "" {
+		return mgmt.NodeName()
+	}
+	return "firemq@" + s.opt.NodeName
+}

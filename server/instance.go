@@ -1,0 +1,95 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/datadir"
+)
+
+// instance is a broker and what shares its lifetime. A standalone server has one. A cluster node
+// opens one for each term in which it leads, and otherwise uses its standby.
+type instance struct {
+	broker   *broker.Broker
+	dir      *datadir.Dir // nil if the broker is in memory
+	saver    *saver
+	recovery Recovery
+	clients  clientSet // used in a cluster only
+}
+
+func (s *Server) brokerOptions() broker.Options {
+	o := broker.Options{
+		Node: s.nodeName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
+		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,
+		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke,
+	}
+	if s.spans != nil {
+		o.Tracer = s.spans
+	}
+	return o
+}
+
+// openInstance recovers a broker from dir, or starts an empty one in memory if dir is nil.
+func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, error) {
+	in, open := &instance{dir: dir, saver: newSaver(dir, s.log)}, dir.Open
+	if o.OnChange = in.saver.changed; dir == nil {
+		datadir.AddDefaultVHost(&o.Start)
+		open = broker.Open
+	}
+	b, rec, err := open(o)
+	if err != nil {
+		return nil, err
+	}
+	in.broker = b
+	in.recovery = Recovery{Queues: rec.Queues, Messages: rec.Messages, Damaged: len(rec.Damaged), Took: rec.Took}
+	in.saver.start(b)
+	return in, nil
+}
+
+// activate makes in the current instance.
+func (s *Server) activate(in *instance) {
+	s.current.Store(in)
+	s.configureBroker()
+}
+
+// provision creates the default vhost and user, imports definitions, and saves the result. failed is
+// closed if the broker can commit nothing more.
+func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) error {
+	b, dir := in.broker, in.dir
+	if (dir == nil || dir.New) && in.recovery.Queues == 0 && len(b.Users().Users()) == 0 {
+		if err := s.createDefaultVHost(b); err != nil {
+			return err
+		}
+	}
+	if imports {
+		if err := s.importFile(b, failed); err != nil {
+			return err
+		}
+	}
+	if len(b.Users().Users()) == 0 {
+		if dir != nil && in.recovery.Queues > 0 {
+			const notice = "the definitions have no user, so the default user was created"
+			s.log.Warn(notice, "user", s.opt.DefaultUser)
+			dir.Notices = append(dir.Notices, notice)
+		}
+		if err := s.createDefaultUser(b); err != nil {
+			return fmt.Errorf("create user '%s': %w", s.opt.DefaultUser, err)
+		}
+	}
+	if dir == nil || !dir.Unsaved {
+		return nil
+	}
+	err := in.saver.now()
+	if err != nil && !dir.New {
+		in.saver.changed() // logs the error and retries; consumers must be able to drain a full disk
+		return nil
+	}
+	return err
+}
+
+// close saves the definitions and closes the broker, whose sessions must have ended.
+func (in *instance) close() error {
+	in.broker.Hurry() // the saver must not wait for a full disk
+	return errors.Join(in.saver.stop(), in.broker.Close())
+}
