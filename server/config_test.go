@@ -69,7 +69,15 @@ var samples = map[string]struct {
 	"tracing-timeout":      {good: []sample{{"1500ms", ""}, {"5", ""}}, bad: []sample{{"0", "must be between"}, {"x", "expected seconds"}}},
 	"tracing-headers": {good: []sample{{"authorization=Bearer%20abc", ""}, {"a=1,b=2%2c3", ""}, {"", ""}},
 		bad: []sample{{"hunter 2", "expected headers"}, {"a b=c", "expected headers"}, {"= c d", "expected headers"}, {"a=%zz b", "expected headers"}, {"a=%0d%0ab: c", "expected headers"}}},
-	"log-level":  {good: []sample{{"debug", ""}, {"warn,amqp=trace", ""}}, bad: []sample{{"loud", `"loud"`}, {"", "invalid log level"}, {"info,amqp=", "invalid log level"}, {"info,ampq=debug", `unknown log module "ampq": expected one of amqp, broker, fire, http, loop, tracing`}}},
+	"log-level": {good: []sample{{"debug", ""}, {"warn,amqp=trace", ""}}, bad: []sample{{"loud", `"loud"`}, {"", "invalid log level"}, {"info,amqp=", "invalid log level"}, {"info,ampq=debug", `unknown log module "ampq": expected one of amqp, broker, cluster, fire, http, loop, tracing`}}},
+
+	"node-name":      {good: []sample{{"a", ""}, {"firemq-0", ""}}, bad: []sample{{"a b", "invalid node name"}}},
+	"cluster-listen": {good: []sample{{"25673", ""}, {"127.0.0.1:25673", ""}}, bad: listenerSamples.bad},
+	"cluster-peers": {good: []sample{{"a=h:1", ""}, {"a=h:1,b=[::1]:2", ""}},
+		bad: []sample{{"h:1", "NAME=HOST:PORT"}, {"a=h", "invalid address"}, {"a=h:1,a=h:2", "duplicate node name"}, {"a=h:1,b=h:1", "duplicate address"}}},
+	"cluster-secret-file":      {good: []sample{{testSecret, ""}, {"./" + testSecret, ""}}},
+	"cluster-election-timeout": {good: []sample{{"1s", ""}, {"250ms", ""}}},
+
 	"log-format": {good: []sample{{"json", ""}, {"text", ""}}, bad: []sample{{"xml", "expected text or json"}}},
 }
 
@@ -133,6 +141,9 @@ func TestEverySettingFromEverySource(t *testing.T) {
 				file := settingsFile(t, "["+s.Section+"]", s.Key+" = "+s.kind.toml(g.value))
 				flags, env := map[string]string{s.Flag: g.value}, environment(s.Env(), g.value)
 				beside := companions[s.Flag]
+				if s.Section == "cluster" {
+					beside = clusterCompanions(s.Flag)
+				}
 				// A value that each source can be told by, where the kind has two.
 				other := set.good[0].value
 				if other == g.value {

@@ -57,6 +57,9 @@ func Repair(dir string, o RepairOptions) (steps []string, err error) {
 
 // lockStopped locks an existing data directory.
 func lockStopped(dir string) (*datadir.Dir, io.Closer, error) {
+	if err := refuseMember(dir); err != nil {
+		return nil, nil, err
+	}
 	_, err := os.Stat(filepath.Join(dir, "node.json"))
 	if errors.Is(err, fs.ErrNotExist) {
 		if segments, _ := fs.Glob(os.DirFS(dir), "journal/*.seg"); len(segments) == 0 {

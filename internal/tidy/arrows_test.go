@@ -61,6 +61,11 @@ var arrows = map[string][]string{
 	"session/fmq1":            {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
 	"loop":                    {"internal/forwarded", "internal/websocket", "pool"},
 
+	// Replication, below the journal.
+	"internal/cluster/status":  {},
+	"internal/cluster/replica": {"internal/vfs"},
+	"internal/cluster":         {"internal/cluster/replica", "internal/cluster/status", "internal/forwarded", "internal/vfs"},
+
 	// What joins and shows them.
 	"mgmt/internal/httpd":    {},
 	"mgmt/internal/jsonview": {"mgmt/api"},
@@ -76,6 +81,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
+		"broker/definitions", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
 		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing",
@@ -122,7 +128,7 @@ var testArrows = map[string][]string{
 	"session/amqp":                    {"broker/auth", "frames/amqp/text", "internal/vfs", "journal"},
 	"session/fmq1":                    {"broker/auth", "internal/vfs", "journal"},
 	"sdk/go":                          {""}, // a whole broker
-	"server":                          {"broker/definitions", "internal/rawamqp", "internal/transport", "pool", "sdk/go"},
+	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"test/compat":                     {"test/internal/brokertest"},
 	"test/conformance":                {"test/internal/brokertest"},
 	"test/crash":                      {"sdk/go", "test/internal/brokertest"},
@@ -153,13 +159,16 @@ var homes = map[string][]string{
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},
 	"github.com/pelletier/go-toml/v2":         {"server"},
-	"golang.org/x/time":                       {"internal/flow"},
+	"golang.org/x/time":                       {"internal/cluster", "internal/flow"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
 	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure"},
 	"go.opentelemetry.io/otel":                {"tracing"},
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
-	"google.golang.org/protobuf":              {"tracing"},
+	"go.etcd.io/raft/v3":                      {"internal/cluster"},
+	"go.etcd.io/etcd/server/v3":               {"internal/cluster"},
+	"go.etcd.io/etcd/client/pkg/v3":           {"internal/cluster"},
+	"google.golang.org/protobuf":              {"internal/cluster", "tracing"},
 	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"go.uber.org/goleak":                      {"internal/leak"},
