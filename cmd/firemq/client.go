@@ -39,7 +39,7 @@ func (f *trust) add(flags *pflag.FlagSet) {
 }
 
 func (f *clientFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.url, "url", defaultURL, "broker `URL`, as fire://user:pass@host:port/vhost; also fires://, ws://host:port/fire?vhost=name and wss://")
+	flags.StringVar(&f.url, "url", defaultURL, "broker `URL`, as fire://user:pass@host:port[,host:port...]/vhost; also fires://, ws://host:port/fire?vhost=name and wss://")
 	withEnv(flags, "url")
 	flags.StringVar(&f.vhost, "vhost", "", "virtual host; overrides the one in --url")
 	f.trust.add(flags)
@@ -63,7 +63,9 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 		return c, nil
 	}
 	at := f.url
-	if u, e := url.Parse(f.url); e == nil {
+	if len(cfg.Fallbacks) > 0 { // url.Parse may reject a host list, and could not hide the password
+		at = cfg.Scheme + "://" + cfg.Addr + "," + strings.Join(cfg.Fallbacks, ",")
+	} else if u, e := url.Parse(f.url); e == nil {
 		at = u.Redacted()
 	}
 	if _, ok := errors.AsType[*fire.ServerError](err); ok {

@@ -11,6 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/transport"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -18,7 +19,23 @@ import (
 const confirmWindow = 1000
 
 func (f *clientFlags) connectAMQP() (*amqp.Connection, error) {
-	uri, err := amqp.ParseURI(f.url)
+	urls, err := transport.SplitHosts(f.url)
+	if err != nil {
+		return nil, usagef("--url: %s", err)
+	}
+	var failures []error
+	for _, url := range urls {
+		conn, err := f.dialAMQP(url, dialTimeout/time.Duration(len(urls)))
+		if _, invalid := errors.AsType[*usageError](err); err == nil || invalid {
+			return conn, err
+		}
+		failures = append(failures, err)
+	}
+	return nil, errors.Join(failures...)
+}
+
+func (f *clientFlags) dialAMQP(url string, timeout time.Duration) (*amqp.Connection, error) {
+	uri, err := amqp.ParseURI(url)
 	if err != nil { // its text may quote the password
 		return nil, usagef("invalid --url: use amqp://user:pass@host:port/vhost")
 	}
@@ -35,8 +52,8 @@ func (f *clientFlags) connectAMQP() (*amqp.Connection, error) {
 			return nil, usagef("--ca-file: %s contains no PEM certificate", f.caFile)
 		}
 	}
-	config := amqp.Config{Vhost: f.vhost, TLSClientConfig: secure, Dial: amqp.DefaultDial(dialTimeout)}
-	conn, err := amqp.DialConfig(f.url, config)
+	config := amqp.Config{Vhost: f.vhost, TLSClientConfig: secure, Dial: amqp.DefaultDial(timeout)}
+	conn, err := amqp.DialConfig(url, config)
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to %s port %d (%s): check --url", uri.Host, uri.Port, cause(err))
 	}

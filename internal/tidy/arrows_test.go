@@ -18,7 +18,7 @@ var arrows = map[string][]string{
 	"internal/ports":    {},
 
 	// RabbitMQ's command lines.
-	"cmd/firemq/internal/rabbitmqctl": {"internal/jsonobject", "broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
+	"cmd/firemq/internal/rabbitmqctl": {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
 
 	"internal/adminsock":         {},
 	"internal/plugins":           {},
@@ -70,7 +70,7 @@ var arrows = map[string][]string{
 	"mgmt/internal/httpd":    {},
 	"mgmt/internal/jsonview": {"mgmt/api"},
 	"mgmt/internal/stats":    {"broker", "mgmt/api"},
-	"mgmt/internal/metrics":  {"broker", "broker/queue", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
+	"mgmt/internal/metrics":  {"broker", "broker/queue", "internal/cluster/status", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
 		"broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
@@ -94,7 +94,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/compare": {"bench", "bench/plot", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
+	"cmd/firemq":    {"internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
 
 	// What checks clients.
 	"conformance":            {"frames/fmq1", "internal/websocket"},

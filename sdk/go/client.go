@@ -68,6 +68,7 @@ type Client struct {
 	events   []func() // for the reader to run without mu
 
 	delay time.Duration // the last pause before an attempt to reconnect; owned by run
+	next  int           // index of the address to try next; owned by run
 }
 
 // Dial connects to the broker that a URL names (see ParseURL). ctx limits connecting only.
@@ -85,13 +86,14 @@ func Dial(ctx context.Context, url string) (*Client, error) {
 // Dial connects as c says. ctx limits connecting only. Errors are those of the function Dial.
 func (c Config) Dial(ctx context.Context) (*Client, error) {
 	c = c.withDefaults()
-	l, err := c.open(ctx)
+	next := 0
+	l, err := c.openAny(ctx, &next)
 	if err != nil {
 		return nil, err
 	}
 	cl := &Client{
 		cfg: c, done: make(chan struct{}), ended: make(chan struct{}), wake: make(chan struct{}, 1), last: l,
-		calls: map[uint64]*call{}, subs: map[uint64]*Subscription{}, topology: newTopology(),
+		calls: map[uint64]*call{}, subs: map[uint64]*Subscription{}, topology: newTopology(), next: next,
 	}
 	cl.ctx, cl.cancel = context.WithCancel(context.Background())
 	cl.gets = Subscription{c: cl, part: math.MaxInt} // grants no credit

@@ -32,6 +32,10 @@ type Config struct {
 	Password string // empty: guest
 	VHost    string // empty: /
 
+	// Fallbacks are the other nodes of a cluster, as host:port. The client tries Addr and these in
+	// turn. They share 10 s, or the shorter time that Dial's context allows.
+	Fallbacks []string
+
 	// Heartbeat is the interval to ask for, in whole seconds; 0 is 30 s, negative none. The broker may
 	// choose a shorter one. A connection that is silent for two intervals is lost.
 	Heartbeat time.Duration
@@ -72,7 +76,28 @@ type Config struct {
 // User and password default to guest, the port to the one above, the path of a WebSocket to /fire and the
 // vhost to "/". The vhost of fire and fires is the path without its leading slash, percent-decoded, so that
 // "/" is written %2F or left out. Errors are *InvalidError and never contain the password.
+//
+// The host may be a list, as in fire://a,b:5683,c/vhost. Hosts after the first become Fallbacks.
 func ParseURL(s string) (Config, error) {
+	urls, err := transport.SplitHosts(s)
+	if err != nil {
+		return Config{}, invalid("%v", err)
+	}
+	c, err := parseSingleURL(urls[0])
+	if err != nil {
+		return Config{}, err
+	}
+	for _, u := range urls[1:] {
+		other, err := parseSingleURL(u)
+		if err != nil {
+			return Config{}, err
+		}
+		c.Fallbacks = append(c.Fallbacks, other.Addr)
+	}
+	return c, nil
+}
+
+func parseSingleURL(s string) (Config, error) {
 	u, err := url.Parse(s)
 	if err != nil {
 		if e, ok := errors.AsType[*url.Error](err); ok {

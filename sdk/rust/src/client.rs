@@ -60,8 +60,8 @@ impl Client {
 
     /// Connects as the options say.
     pub async fn connect_with(options: ConnectOptions) -> Result<Client, Error> {
-        let connection = transport::open(&options).await?;
         let shared = Arc::new(Shared::new(options));
+        let connection = transport::open(&shared.options, &shared.next_node).await?;
         shared.lock().start(&shared, &connection);
         let (ended, task) = oneshot::channel();
         tokio::spawn(link::run(End(shared.clone()), connection, ended));

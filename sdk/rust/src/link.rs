@@ -210,7 +210,7 @@ fn shortened(d: Duration) -> Duration {
 
 /// Tries once to make a connection that is as the one before was.
 async fn attempt(sh: &Arc<Shared>) -> Result<Connection, Error> {
-    let mut c = transport::open(&sh.options).await?;
+    let mut c = transport::open(&sh.options, &sh.next_node).await?;
     match timeout(sh.options.timeout, redeclare(sh, &mut c)).await {
         Ok(result) => result?,
         Err(_) => return Err(io::Error::new(io::ErrorKind::TimedOut, "the broker does not answer declarations").into()),

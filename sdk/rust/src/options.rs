@@ -82,6 +82,8 @@ pub struct ConnectOptions {
     pub host: String,
     /// The port.
     pub port: u16,
+    /// The other nodes of a cluster, as host and port. The client tries all nodes in turn, and they share `timeout`.
+    pub fallbacks: Vec<(String, u16)>,
     /// Of the WebSocket endpoint.
     pub path: String,
     /// The user.
@@ -115,6 +117,7 @@ impl fmt::Debug for ConnectOptions {
             .field("transport", &self.transport)
             .field("host", &self.host)
             .field("port", &self.port)
+            .field("fallbacks", &self.fallbacks)
             .field("path", &self.path)
             .field("user", &self.user)
             .field("vhost", &self.vhost)
@@ -169,6 +172,8 @@ impl ConnectOptions {
     /// User and password default to guest, the port to the one above, the path of a WebSocket to `/fire` and the vhost
     /// to `/`. The vhost of `fire` and `fires` is the path without its leading slash, percent-decoded, so that `/` is
     /// written `%2F` or left out. Errors are [`Error::Invalid`] and never contain the password.
+    ///
+    /// The host may be a list, as in `fire://a,b:5683,c/vhost`. Hosts after the first become `fallbacks`.
     pub fn from_url(url: &str) -> Result<ConnectOptions, Error> {
         let Some((scheme, rest)) = url.split_once("://") else {
             return invalid("the URL must start with fire:// or fires://, ws:// or wss://");
@@ -199,11 +204,13 @@ impl ConnectOptions {
             None => ("", authority),
         };
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        let (host, port) = host_and_port(address)?;
+        let mut hosts = host_list(address, transport.default_port())?;
+        let (host, port) = hosts.remove(0);
         let mut o = ConnectOptions {
             transport,
             host,
-            port: port.unwrap_or(transport.default_port()),
+            port,
+            fallbacks: hosts,
             path: String::new(),
             user: or(decode(user, "user")?, "guest"),
             password: or(decode(password, "password")?, "guest"),
@@ -251,6 +258,14 @@ fn or(s: String, default: &str) -> String {
     } else {
         s
     }
+}
+
+/// Returns at least one host.
+fn host_list(list: &str, default_port: u16) -> Result<Vec<(String, u16)>, Error> {
+    if list.contains(',') && list.split(',').any(|host| host.is_empty() || host.ends_with(':')) {
+        return invalid("invalid host list: use one URL with HOST:PORT,HOST:PORT");
+    }
+    list.split(',').map(|a| host_and_port(a).map(|(host, port)| (host, port.unwrap_or(default_port)))).collect()
 }
 
 fn host_and_port(address: &str) -> Result<(String, Option<u16>), Error> {

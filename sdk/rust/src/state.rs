@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
@@ -37,6 +38,8 @@ const NOT_FOUND: u16 = 404;
 /// What the client, its task, subscriptions and messages share.
 pub(crate) struct Shared {
     pub(crate) options: ConnectOptions,
+    /// Selects the node to connect to next.
+    pub(crate) next_node: AtomicUsize,
     state: Mutex<State>,
     /// There is something to write.
     pub(crate) wake: Notify,
@@ -182,7 +185,7 @@ pub(crate) struct State {
 
 impl Shared {
     pub(crate) fn new(options: ConnectOptions) -> Self {
-        Shared { options, state: Mutex::default(), wake: Notify::new(), changed: Notify::new() }
+        Shared { options, next_node: 0.into(), state: Mutex::default(), wake: Notify::new(), changed: Notify::new() }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {

@@ -124,6 +124,28 @@ fn text(m: Option<Message>) -> String {
     m.expect("the subscription ended").body_str().unwrap().to_owned()
 }
 
+#[test]
+fn a_url_may_list_several_hosts() {
+    let o = ConnectOptions::from_url("fires://u:p,q@a:1,[::1],c:2/x,y").unwrap();
+    assert_eq!((&*o.host, o.port, &*o.password, &*o.vhost), ("a", 1, "p,q", "x,y"));
+    assert_eq!(o.fallbacks, [("::1".into(), 5674), ("c".into(), 2)]);
+    for hosts in ["a,", ",a", "a,b:0", "a,fire://b"] {
+        assert!(ConnectOptions::from_url(&format!("fire://{hosts}")).is_err(), "{hosts}");
+    }
+}
+
+#[tokio::test]
+async fn connect_and_reconnect_skip_nodes_that_close_or_hang() {
+    let (closing, silent, first, second) = tokio::join!(Broker::new(), Broker::new(), Broker::new(), Broker::new());
+    let hosts = [&closing, &silent, &first, &silent, &second].map(|b| b.0.local_addr().unwrap().to_string());
+    tokio::spawn(async move { drop(closing.0.accept().await) });
+    let (_client, peer) = first.client(format!("fire://{}", hosts.join(",")).parse().unwrap()).await;
+    drop(peer);
+    let mut peer = second.accept().await;
+    peer.send(op::PING, |e| e).await;
+    peer.expect(op::PONG).await;
+}
+
 #[tokio::test]
 async fn unconfirmed_publishes_are_sent_again_in_order() {
     let broker = Broker::new().await;

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -202,29 +203,42 @@ impl Writer {
     }
 }
 
-/// Connects and logs in.
-pub(crate) async fn open(o: &ConnectOptions) -> Result<Connection, Error> {
-    match tokio::time::timeout(o.timeout, connect(o)).await {
-        Ok(result) => result,
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no connection within {:?}", o.timeout)).into()),
+/// Connects and logs in. Tries each node once, beginning at `next`, which counts the nodes tried.
+pub(crate) async fn open(o: &ConnectOptions, next: &AtomicUsize) -> Result<Connection, Error> {
+    let nodes = 1 + o.fallbacks.len();
+    let share = o.timeout / nodes as u32;
+    let mut left = nodes;
+    loop {
+        let (host, port) = match next.fetch_add(1, Ordering::Relaxed) % nodes {
+            0 => (&o.host, o.port),
+            i => (&o.fallbacks[i - 1].0, o.fallbacks[i - 1].1),
+        };
+        let result = tokio::time::timeout(share, connect(o, host, port)).await.unwrap_or_else(|_| {
+            Err(io::Error::new(io::ErrorKind::TimedOut, format!("no connection within {share:?}")).into())
+        });
+        left -= 1;
+        // Every node would refuse the same login or vhost.
+        if left == 0 || matches!(result, Ok(_) | Err(Error::Invalid(_) | Error::Server { code: 403 | 530, .. })) {
+            return result;
+        }
     }
 }
 
-async fn connect(o: &ConnectOptions) -> Result<Connection, Error> {
-    let tcp = TcpStream::connect((&*o.host, o.port)).await?;
+async fn connect(o: &ConnectOptions, host: &str, port: u16) -> Result<Connection, Error> {
+    let tcp = TcpStream::connect((host, port)).await?;
     tcp.set_nodelay(true)?;
     let mut io: Io = Box::new(tcp);
     if o.transport.is_tls() {
         let name =
-            ServerName::try_from(o.host.clone()).map_err(|_| Error::Invalid("invalid TLS server name".into()))?;
+            ServerName::try_from(host.to_owned()).map_err(|_| Error::Invalid("invalid TLS server name".into()))?;
         io = Box::new(TlsConnector::from(tls(o).await?).connect(name, io).await?);
     }
     let (source, sink) = if o.transport.is_web_socket() {
         let scheme = if o.transport.is_tls() { "wss" } else { "ws" };
-        let host = if o.host.contains(':') { format!("[{}]", o.host) } else { o.host.clone() };
+        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         // The limit of a frame is checked with each; it is not known before welcome.
         let config = WebSocketConfig::default().max_message_size(Some(MAX_MESSAGE)).max_frame_size(Some(MAX_MESSAGE));
-        let url = format!("{scheme}://{host}:{}{}", o.port, o.path);
+        let url = format!("{scheme}://{host}:{port}{}", o.path);
         let (ws, _) =
             tokio_tungstenite::client_async_with_config(url, io, Some(config)).await.map_err(of_web_socket)?;
         let (sink, messages) = futures_util::StreamExt::split(ws);

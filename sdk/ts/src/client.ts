@@ -8,7 +8,7 @@ import { FormatError, type ValueMap, Writer } from "./msgpack.js";
 import { type SubscribeOptions, Subscription } from "./subscription.js";
 import { type QueueRecord, Topology } from "./topology.js";
 import type { Dial } from "./transport.js";
-import { type Address, parseURL } from "./url.js";
+import { type Address, parseURLs } from "./url.js";
 
 export interface ReconnectOptions {
   /** The first pause before an attempt, in milliseconds. Each is twice as long as the one before. Default: 100. */
@@ -26,7 +26,7 @@ export interface ConnectOptions {
   name?: string | undefined;
   /** The heartbeat to ask for, in seconds; 0 for none. A connection that is silent for two is lost. Default: 30. */
   heartbeat?: number | undefined;
-  /** How long connecting may take, in milliseconds. Default: 10000. */
+  /** How long connecting may take, in milliseconds. Several hosts share it. Default: 10000. */
   timeout?: number | undefined;
   /** How a connection that is lost comes back; false: the client is closed instead. */
   reconnect?: ReconnectOptions | false | undefined;
@@ -120,7 +120,8 @@ const maxWindow = 65_536; // of publishAll
  */
 export class Client {
   readonly #dial: Dial;
-  readonly #address: Address;
+  readonly #addresses: readonly Address[];
+  #nextAddress = 0;
   readonly #options: ConnectOptions;
   readonly #reconnect: Required<{ [K in keyof ReconnectOptions]: number }> | undefined;
 
@@ -153,14 +154,14 @@ export class Client {
 
   /** Connects, for the entry points of the package. @internal */
   static async connect(dial: Dial, url: string, options: ConnectOptions): Promise<Client> {
-    const client = new Client(dial, parseURL(url), options);
+    const client = new Client(dial, parseURLs(url), options);
     client.#ready = await client.#attempt(options.signal);
     return client;
   }
 
-  private constructor(dial: Dial, address: Address, options: ConnectOptions) {
+  private constructor(dial: Dial, addresses: readonly Address[], options: ConnectOptions) {
     this.#dial = dial;
-    this.#address = address;
+    this.#addresses = addresses;
     this.#options = options;
     const heartbeat = options.heartbeat ?? 0;
     if (!Number.isSafeInteger(heartbeat) || heartbeat < 0) throw new InvalidError("the heartbeat must be a whole number of seconds");
@@ -655,15 +656,28 @@ export class Client {
 
   // ---- Connections
 
-  /** Opens a connection on which nothing is declared yet. */
+  /** Tries each address once, beginning after the one that was used last. */
   async #attempt(signal?: AbortSignal): Promise<Connection> {
+    for (let left = this.#addresses.length - 1; ; left--) {
+      try {
+        return await this.#openAt(this.#addresses[this.#nextAddress++ % this.#addresses.length]!, signal);
+      } catch (e) {
+        // Every node would refuse the same login or vhost.
+        const final = !(e instanceof FireError) || e.kind === "invalid" || e.code === 403 || e.code === 530;
+        if (final || left === 0 || this.#over !== undefined) throw e;
+      }
+    }
+  }
+
+  /** Opens a connection on which nothing is declared yet. */
+  async #openAt(address: Address, signal?: AbortSignal): Promise<Connection> {
     let connection: Connection | undefined;
     let lost: FireError | undefined; // while nobody could be told
     const { name = "", heartbeat = 30, timeout = 10_000 } = this.#options;
     connection = await Connection.open(
       this.#dial,
-      this.#address,
-      { name, heartbeat, timeout },
+      address,
+      { name, heartbeat, timeout: Math.ceil(timeout / this.#addresses.length) },
       {
         frame: (f) => this.#frame(f),
         drained: () => this.#pump(),

@@ -24,5 +24,5 @@ export {
 export { type Body, Delivery, type Message, type Properties, type PublishOptions } from "./message.js";
 export type { Value, ValueMap } from "./msgpack.js";
 export { type SubscribeOptions, Subscription } from "./subscription.js";
-export { type Address, parseURL } from "./url.js";
+export { type Address, parseURL, parseURLs } from "./url.js";
 export { version } from "./version.js";

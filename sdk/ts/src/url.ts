@@ -60,6 +60,16 @@ export function parseURL(url: string): Address {
   };
 }
 
+/** parseURLs is parseURL for a URL that may list several hosts, as in fire://a,b:5683,c/vhost. */
+export function parseURLs(url: string): Address[] {
+  const [, before = "", list = "", after = ""] = /^([^/]*\/\/(?:[^/?#]*@)?)([^/?#]*)(.*)$/s.exec(url) ?? [];
+  if (!list.includes(",")) return [parseURL(url)];
+  return list.split(",").map((host) => {
+    if (host === "" || host.endsWith(":")) throw new InvalidError("invalid host list: use one URL with HOST:PORT,HOST:PORT");
+    return parseURL(before + host + after);
+  });
+}
+
 function credentials(login: string): [string, string] {
   const colon = login.indexOf(":");
   return colon < 0 ? [decoded(login), ""] : [decoded(login.slice(0, colon)), decoded(login.slice(colon + 1))];
