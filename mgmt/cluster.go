@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/mgmt/api"
 )
 
 // cluster returns this node's view of its cluster. A standalone broker is one node that leads.
@@ -77,4 +80,75 @@ func (r *request) changeMembers(change func(ctx context.Context, name string) er
 	default:
 		return badRequest(err.Error())
 	}
+}
+
+// peers returns the other members of the cluster.
+func (s *Server) peers() []status.Node {
+	if s.opt.Cluster == nil {
+		return nil
+	}
+	c := s.opt.Cluster.Status()
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n status.Node) bool { return n.Name == c.Self })
+}
+
+// peer finds another member by its prefixed name.
+func (s *Server) peer(node string) (status.Node, bool) {
+	for _, n := range s.peers() {
+		if nodePrefix+n.Name == node {
+			return n, true
+		}
+	}
+	return status.Node{}, false
+}
+
+func (s *Server) isMember(node string) bool {
+	_, ok := s.peer(node)
+	return ok || node == s.opt.Node
+}
+
+// peerView is another member in /api/nodes. As in RabbitMQ, a stopped node has no figures.
+func peerView(n status.Node) map[string]any {
+	view := map[string]any{"name": nodePrefix + n.Name, "type": "disc", "running": n.Reachable}
+	if n.Reachable {
+		maps.Copy(view, map[string]any{
+			"uptime": n.UptimeMillis, "partitions": []any{}, "rabbitmq_version": compatibleVersion,
+			"mem_used": n.Memory, "mem_limit": n.MemoryLimit, "mem_alarm": n.MemoryAlarm,
+			"disk_free": n.DiskFree, "disk_free_limit": n.DiskFreeLimit, "disk_free_alarm": n.DiskAlarm,
+			"applications": []map[string]string{{"name": "firemq", "description": "FireMQ", "version": n.Version}},
+		})
+	}
+	return view
+}
+
+// vhostStates returns the state of any vhost on each member.
+func (s *Server) vhostStates() map[string]string {
+	states := map[string]string{s.opt.Node: "running"}
+	for _, n := range s.peers() {
+		if states[nodePrefix+n.Name] = "nodedown"; n.Reachable {
+			states[nodePrefix+n.Name] = "running"
+		}
+	}
+	return states
+}
+
+// replicas are the nodes that store every quorum queue.
+type replicas struct {
+	Leader  string   `json:"leader,omitempty" part:"settings"`
+	Members []string `json:"members,omitempty" part:"settings"`
+	Online  []string `json:"online,omitempty" part:"settings"`
+}
+
+// listedQueue is a queue in /api/queues.
+type listedQueue struct {
+	api.Queue
+	replicas
+}
+
+func (s *Server) replicas() replicas {
+	self := []string{s.opt.Node}
+	r := replicas{s.opt.Node, self, self}
+	if s.opt.Cluster != nil {
+		r.Members, r.Online = s.opt.Cluster.Status().Names()
+	}
+	return r
 }

@@ -113,16 +113,19 @@ func (s *Server) needsLeader(c *fasthttp.RequestCtx) bool {
 		return string(c.Path()) == "/fire" && !s.refusesClient(c)
 	}
 	e, vars := s.router.find(segments)
+	if e != nil && e.path == "/overview" {
+		return string(c.QueryArgs().Peek("local")) != "true"
+	}
 	if e == nil || !e.local {
 		return true // a newer leader may know an unknown path
 	}
 	// Tools take the leader's name from /api/overview and then ask for that node's details.
 	node := vars["node"]
-	return node != "" && c.IsGet() && node != s.opt.Node && node == nodePrefix+s.opt.Cluster.Status().Leader
+	return node != "" && c.IsGet() && node != s.opt.Node && tunnelOf(c) == nil &&
+		node == nodePrefix+s.opt.Cluster.Status().Leader
 }
 
-// nodePrefix turns a member's name into its name in RabbitMQ's API.
-const nodePrefix = "firemq@"
+const nodePrefix = status.NodePrefix
 
 // refusesClient reports whether the client has connected to a suspended node.
 func (s *Server) refusesClient(c *fasthttp.RequestCtx) bool {

@@ -39,9 +39,11 @@ func (r *request) health(reason string, extras map[string]any) error {
 	return r.answer(status, m)
 }
 
-// healthy is for what nothing can be wrong with: while the API answers, all vhosts and what describes them are there, and
-// the one node leads every queue. In a vhost if the path names one.
+// healthy checks what a serving leader implies: all vhosts run, and every queue has a leader.
 func healthy(r *request) error {
+	if r.s.leaderless() {
+		return r.health(noLeader, nil)
+	}
 	if err := r.known(); err != nil {
 		return err
 	}
@@ -52,15 +54,23 @@ func singleNode(r *request) error {
 	return r.health("", map[string]any{"reason": "single node cluster"})
 }
 
-func checkAlarms(where string) handler {
+func checkAlarms(where string, peers bool) handler {
 	return func(r *request) error {
-		m := r.s.machine()
 		var alarms []map[string]string
-		if m.MemoryAlarm {
-			alarms = append(alarms, map[string]string{"node": r.s.opt.Node, "resource": "memory"})
+		add := func(node string, memory, disk bool) {
+			if memory {
+				alarms = append(alarms, map[string]string{"node": node, "resource": "memory"})
+			}
+			if disk {
+				alarms = append(alarms, map[string]string{"node": node, "resource": "disk space"})
+			}
 		}
-		if m.DiskAlarm {
-			alarms = append(alarms, map[string]string{"node": r.s.opt.Node, "resource": "disk space"})
+		m := r.s.machine()
+		add(r.s.opt.Node, m.MemoryAlarm, m.DiskAlarm)
+		for _, n := range r.s.peers() {
+			if peers && n.Reachable {
+				add(nodePrefix+n.Name, n.MemoryAlarm, n.DiskAlarm)
+			}
 		}
 		if alarms == nil {
 			return r.health("", nil)
@@ -146,6 +156,9 @@ func checkConnectionLimit(r *request) error {
 }
 
 func checkServing(r *request) error {
+	if r.s.leaderless() {
+		return r.health(noLeader, nil)
+	}
 	if r.s.suspended() {
 		return r.health("the rabbit node is not currently available to serve", nil)
 	}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -159,7 +160,7 @@ var gcQueues = map[string]int{
 	"vhost_deleted": 0, "node_node_deleted": 0, "channel_consumer_deleted": 0,
 }
 
-// nodeOf is the one node there is.
+// nodeOf describes this node.
 func (r *request) nodeOf(w *stats.View) map[string]any {
 	s := r.s
 	m := s.machine()
@@ -221,11 +222,19 @@ func listNodes(r *request) error {
 	}
 	w.RLock()
 	defer w.RUnlock()
-	return plain(r, []map[string]any{r.nodeOf(w)})
+	nodes := []map[string]any{r.nodeOf(w)}
+	for _, n := range r.s.peers() {
+		nodes = append(nodes, peerView(n))
+	}
+	slices.SortFunc(nodes, func(a, b map[string]any) int { return strings.Compare(a["name"].(string), b["name"].(string)) })
+	return plain(r, nodes)
 }
 
 // thisNode refuses the name of any other node.
 func (r *request) thisNode() error {
+	if _, ok := r.s.peer(r.vars["node"]); ok {
+		return badRequestf("this is node %s; send the request to the HTTP API of %s", r.s.opt.Node, r.vars["node"])
+	}
 	if r.vars["node"] != r.s.opt.Node {
 		return missing
 	}
@@ -233,6 +242,9 @@ func (r *request) thisNode() error {
 }
 
 func getNode(r *request) error {
+	if n, ok := r.s.peer(r.vars["node"]); ok {
+		return r.ok(peerView(n))
+	}
 	if err := r.thisNode(); err != nil {
 		return err
 	}

@@ -189,7 +189,11 @@ func (s *Server) clusterName() string {
 	if v, ok := s.opt.Broker.Globals()[clusterNameParameter]; ok && json.Unmarshal(v, &name) == nil {
 		return name
 	}
-	return s.opt.Node
+	name = s.opt.Node
+	for _, n := range s.peers() { // the same on every member
+		name = min(name, nodePrefix+n.Name)
+	}
+	return name
 }
 
 // ensureClusterID makes the cluster's id when the listener first starts.

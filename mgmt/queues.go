@@ -34,7 +34,14 @@ func listQueues(r *request) error {
 	}
 	v.RLock()
 	defer v.RUnlock()
-	return list(r, r.queues(), queueNameOf, func(q **broker.Queue, need jsonview.Parts) api.Queue { return r.queue(v, *q, need) })
+	nodes := r.s.replicas()
+	return list(r, r.queues(), queueNameOf, func(q **broker.Queue, need jsonview.Parts) listedQueue {
+		shown := listedQueue{Queue: r.queue(v, *q, need)}
+		if shown.Type == "quorum" {
+			shown.replicas = nodes
+		}
+		return shown
+	})
 }
 
 func (r *request) queueBasics(q *broker.Queue, totals bool) api.QueueBasics {
@@ -150,7 +157,8 @@ func getQueue(r *request) error {
 		d.Owner = &p
 	}
 	if d.Type == "quorum" {
-		d.Leader, d.Members, d.Online = d.Node, []string{d.Node}, []string{d.Node}
+		nodes := r.s.replicas()
+		d.Leader, d.Members, d.Online = nodes.Leader, nodes.Members, nodes.Online
 	}
 	return r.ok(d)
 }
@@ -170,7 +178,7 @@ func putQueue(r *request) error {
 	if d.Args, err = b.Table("arguments"); err != nil {
 		return err
 	}
-	if node, _ := b.Text("node"); node != "" && node != r.s.opt.Node {
+	if node, _ := b.Text("node"); node != "" && !r.s.isMember(node) {
 		return badRequestf("Node %s could not be contacted", node)
 	}
 	if err := shortName("queue", d.Name); err != nil {

@@ -54,6 +54,7 @@ func (d *doctor) sees(user string) bool { return d.onlyUser == "" || d.onlyUser 
 
 func (d *doctor) report(vhosts []string) api.Report {
 	d.resources()
+	d.cluster()
 	d.sockets()
 	d.journal()
 	d.dataDirectory()

@@ -33,7 +33,7 @@ func (r *request) vhost(w *stats.View, traffic *broker.Traffic, octets broker.Oc
 	v := api.VHost{
 		Name: name, Description: m.Description, Tags: metadata.Tags, DefaultQueueType: metadata.DefaultQueueType,
 		Metadata: metadata, Protected: m.Protected,
-		Tracing: m.Tracing, ClusterState: map[string]string{r.s.opt.Node: "running"},
+		Tracing: m.Tracing, ClusterState: r.s.vhostStates(),
 		Lengths: w.LengthsOf(s, stats.Lengths{Ready: sum.Ready, Unacked: sum.Unacked}),
 		RecvOct: octets.Received, RecvOctDetails: s.Details(first, int64(octets.Received), w.Now, w.Bytes),
 		SendOct: octets.Sent, SendOctDetails: s.Details(first+1, int64(octets.Sent), w.Now, w.Bytes),
@@ -133,7 +133,7 @@ func protectVHost(protected bool) handler {
 
 func startVHost(r *request) error {
 	switch {
-	case r.vars["node"] != r.s.opt.Node:
+	case !r.s.isMember(r.vars["node"]):
 		return badRequestf("Request to node %s failed with nodedown", r.vars["node"])
 	case r.known() != nil:
 		return badRequestf("Request to node %s failed with {no_such_vhost,<<\"%s\">>}", r.vars["node"], r.vars["vhost"])

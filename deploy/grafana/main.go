@@ -154,6 +154,20 @@ var rows = []row{
 			{"files {{instance}}", `firemq_journal_segments{i}`},
 		}},
 	}},
+	{"Cluster", []panel{
+		{line, "Leader", count, "1 on the leader. A standalone broker always leads.", one("{{instance}}",
+			`firemq_cluster_is_leader{i}`)},
+		{line, "Reachable voters", count, "Confirms need a majority", one("{{instance}}",
+			`firemq_cluster_reachable_voters{i}`)},
+		{line, "Replication lag", count, "Committed log entries that a member lacks", one("{{member}}",
+			`max by (member) (firemq_cluster_member_lag_entries{i})`)},
+		{line, "Leader changes", count, "Each change disconnects all clients", one("{{instance}}",
+			`increase(firemq_cluster_leader_changes_total{i}[$__rate_interval])`)},
+		{line, "Catch-up traffic", bytesPS, "Snapshots and repairs", one("{{instance}}",
+			`rate(firemq_cluster_catch_up_bytes_total{i}[$__rate_interval])`)},
+		{line, "Forwarded connections", count, "Clients that reach the leader through a follower", one("{{instance}}",
+			`firemq_cluster_forwarded_connections{i}`)},
+	}},
 	{"Resources", []panel{
 		{line, "Memory", bytesIn, "At the limit publishers are paused", []query{
 			{"resident {{instance}}", `rabbitmq_process_resident_memory_bytes{i}`},

@@ -9,6 +9,46 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
 
+      - alert: FireMQClusterNoLeader
+        expr: firemq_cluster_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no cluster leader and cannot serve clients"
+
+      - alert: FireMQClusterMemberUnreachable
+        expr: firemq_cluster_member_reachable == 0 and on (instance) firemq_cluster_is_leader == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader cannot reach node {{ $labels.member }}"
+
+      - alert: FireMQClusterMemberLagging
+        expr: firemq_cluster_member_lag_entries > 1000 and on (instance) firemq_cluster_is_leader == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.member }} is {{ $value }} log entries behind the leader"
+
+      - alert: FireMQClusterMemberDamaged
+        expr: firemq_cluster_member_damaged_files > 0 and on (instance) firemq_cluster_is_leader == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.member }} cannot repair its corrupt files"
+
+      - alert: FireMQClusterFilesRepaired
+        expr: increase(firemq_cluster_repaired_files_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} replaced corrupt files: check its disk"
+
+      - alert: FireMQClusterLeaderUnstable
+        expr: increase(firemq_cluster_leader_changes_total[15m]) > 4
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sees frequent leader changes, which disconnect all clients"
+
       - alert: FireMQMemoryAlarm
         expr: rabbitmq_alarms_memory_used_watermark == 1
         labels: {severity: critical}

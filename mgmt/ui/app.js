@@ -4,6 +4,7 @@
 // every (ms). Only the page that is shown asks the broker for anything, and only while its tab is visible.
 import { admin } from "./admin.js";
 import { Unreachable, call, get, login, loggedIn, logout, watchLogout } from "./api.js";
+import { cluster } from "./cluster.js";
 import { channels, connections } from "./connections.js";
 import { badge, fill, h, link } from "./dom.js";
 import { exchanges } from "./exchanges.js";
@@ -12,13 +13,13 @@ import { health } from "./health.js";
 import { overview } from "./overview.js";
 import { queues } from "./queues.js";
 
-const PAGES = { overview, connections, channels, exchanges, queues, health, admin };
-const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", health: "Health", admin: "Admin" };
+const PAGES = { overview, connections, channels, exchanges, queues, health, cluster, admin };
+const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", health: "Health", cluster: "Cluster", admin: "Admin" };
 const VHOST = "firemq.vhost";
 
 const app = document.getElementById("app");
 let user = null; // who is logged in
-let vhosts = [];
+let vhosts = [], vhostsPending = false;
 let shown = null; // the page that is shown
 let frame = null; // its parts: main, banner, nav, select
 let timer, calls = new AbortController();
@@ -52,14 +53,18 @@ async function enter() {
   const who = await get("/whoami");
   const has = (t) => who.tags.includes(t);
   user = { name: who.name, tags: who.tags, admin: has("administrator"), policies: has("administrator") || has("policymaker"), monitors: has("administrator") || has("monitoring") };
-  await loadVHosts();
-  const o = await get("/overview", { columns: "cluster_name,product_version" });
+  // Without a leader only the cluster page works, and the vhosts are loaded later.
+  vhostsPending = user.monitors && !(await get("/cluster", { columns: "serving" })).serving;
+  if (vhostsPending) history.replaceState(null, "", link("cluster"));
+  else await loadVHosts();
+  const o = await get("/overview", { columns: "cluster_name,product_version", local: true });
   build(o);
   route();
 }
 
 async function loadVHosts() {
   vhosts = (await get("/vhosts", { columns: "name" })).map((v) => v.name);
+  vhostsPending = false;
   if (frame) fillVHosts();
 }
 
@@ -113,6 +118,8 @@ function chooseVHost(v) {
   route();
 }
 
+const allowed = (page) => (page === "admin" ? user.policies : page !== "cluster" || user.monitors);
+
 // parse cuts the address "#/queues/%2F/orders?tab=messages".
 function parse() {
   const [where, query] = location.hash.slice(1).split("?");
@@ -122,7 +129,7 @@ function parse() {
   } catch {
     parts = [];
   }
-  const name = parts[0] in PAGES && (parts[0] !== "admin" || user.policies) ? parts[0] : "overview";
+  const name = parts[0] in PAGES && allowed(parts[0]) ? parts[0] : "overview";
   return { name, rest: name === parts[0] ? parts.slice(1) : [], where: where || "/overview", query: new URLSearchParams(query) };
 }
 
@@ -136,7 +143,7 @@ function route() {
     remember: (q) => history.replaceState(null, "", `#${at.where}${q.size ? `?${q}` : ""}`),
     leave: (where) => (location.hash = where),
   };
-  fill(frame.nav, Object.entries(TITLES).filter(([n]) => n !== "admin" || user.policies).map(([n, title]) =>
+  fill(frame.nav, Object.entries(TITLES).filter(([n]) => allowed(n)).map(([n, title]) =>
     h("a", { href: link(n), "aria-current": n === at.name && "page" }, title)));
   shown = PAGES[at.name](ctx);
   document.title = `${shown.title} – FireMQ`;
@@ -160,6 +167,10 @@ async function tick() {
   const page = shown, { signal } = calls;
   if (page === null) return;
   try {
+    if (vhostsPending && parse().name !== "cluster") {
+      await loadVHosts();
+      return route();
+    }
     await Promise.all([page.refresh(signal), alarms(signal)]);
     if (signal.aborted) return;
     frame.main.firstChild.classList.remove("loading");

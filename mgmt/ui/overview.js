@@ -13,12 +13,12 @@ function node(n) {
   const diskLimit = n.disk_free_limit > 0;
   return [
     meter("Memory", n.mem_used, n.mem_limit, n.mem_limit > 0 ? `${bytes(n.mem_used)} of ${bytes(n.mem_limit)}` : bytes(n.mem_used), n.mem_alarm),
-    meter("Open files", n.fd_used, n.fd_total, `${num(n.fd_used)} of ${num(n.fd_total)}`),
+    n.fd_total !== undefined && meter("Open files", n.fd_used, n.fd_total, `${num(n.fd_used)} of ${num(n.fd_total)}`),
     facts([
       ["Disk free", n.disk_free > 0 ? `${bytes(n.disk_free)}${diskLimit ? `, alarm below ${bytes(n.disk_free_limit)}` : ""}` : null],
       ["Uptime", duration(n.uptime)],
-      ["Data", n.db_dir || "in memory only"],
-      ["Processors", num(n.processors)],
+      ["Data", n.db_dir === "" ? "in memory only" : n.db_dir],
+      ["Processors", n.processors && num(n.processors)],
     ]),
   ];
 }
@@ -40,8 +40,8 @@ export function overview(ctx) {
 
   const refresh = async (signal) => {
     const [o, nodes] = await Promise.all([
-      get("/overview", { ...window(seconds), columns: "cluster_name,product_version,queue_totals,message_stats,object_totals,listeners,churn_rates" }, signal),
-      ctx.user.monitors ? get("/nodes", { columns: "mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,fd_used,fd_total,uptime,db_dir,processors" }, signal) : [],
+      get("/overview", { ...window(seconds), columns: "node,cluster_name,product_version,queue_totals,message_stats,object_totals,listeners,churn_rates" }, signal),
+      ctx.user.monitors ? get("/nodes", { columns: "name,running,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,fd_used,fd_total,uptime,db_dir,processors" }, signal) : [],
     ]);
     const q = o.queue_totals, m = o.message_stats ?? {}, n = o.object_totals, churn = o.churn_rates ?? {};
     const r = (name) => rate(m[`${name}_details`]?.rate);
@@ -60,7 +60,7 @@ export function overview(ctx) {
       tile("Consumers", num(n.consumers)));
     drawLengths(lengths, q, seconds);
     drawRates(flow, m, { publish: "Publish", confirm: "Confirm", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, seconds);
-    fill(machine, nodes.map(node));
+    fill(machine, nodes.filter((n) => n.name === o.node && n.running).map(node));
     fill(ports, table("Ports", [
       { title: "Protocol", cell: (l) => l.protocol },
       { title: "Address", cell: (l) => l.ip_address },

@@ -2,6 +2,7 @@ package httpd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -36,7 +37,8 @@ func NewProxy(lifetime context.Context, ctx *fasthttp.RequestCtx, upstream net.C
 	})
 	// Both servers parse the same bytes, so they agree on where the body ends.
 	h := &ctx.Request.Header
-	_, err := fmt.Fprintf(upstream, "%s %s %s\r\n%s", h.Method(), h.RequestURI(), h.Protocol(), h.RawHeaders())
+	fields := cmp.Or(string(h.RawHeaders()), "\r\n") // includes the blank line, unless it is empty
+	_, err := fmt.Fprintf(upstream, "%s %s %s\r\n%s", h.Method(), h.RequestURI(), h.Protocol(), fields)
 	return p, err
 }
 

@@ -42,6 +42,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeTotals(e)
 		s.writeGlobal(e)
 		s.writeOwn(e)
+		s.writeReplication(e)
 	}
 	s.writeQueues(e, g)
 	s.writeChannels(e, g)
@@ -87,16 +88,10 @@ func (s *Source) writeNode(e *exposition, p string) {
 	e.float(p+"erlang_uptime_seconds", nil, time.Since(s.Started).Seconds())
 	e.one(p+"erlang_processes_used", "gauge", "Erlang processes used", int64(runtime.NumGoroutine()))
 	// RabbitMQ has it as a gauge, which linters take for a part of a histogram.
-	e.one(p+"unreachable_cluster_peers_count", "untyped", "Number of peers in the cluster the current node cannot reach.", 0)
+	e.one(p+"unreachable_cluster_peers_count", "untyped", "Number of peers in the cluster the current node cannot reach.", s.unreachablePeers())
 	j, _ := s.Broker.JournalStats() // 0 for a broker in memory
 	e.one(p+"io_write_bytes_total", "counter", "Total number of I/O bytes written", j.Appended)
 	e.one(p+"io_sync_ops_total", "counter", "Total number of I/O sync operations", j.Syncs)
-	bit := func(b bool) int64 {
-		if b {
-			return 1
-		}
-		return 0
-	}
 	e.one(p+"alarms_file_descriptor_limit", "untyped", "is 1 if file descriptor limit alarm is in effect", 0)
 	e.one(p+"alarms_free_disk_space_watermark", "untyped", "is 1 if free disk space watermark alarm is in effect", bit(m.DiskAlarm))
 	e.one(p+"alarms_memory_used_watermark", "untyped", "is 1 if VM memory watermark alarm is in effect", bit(m.MemoryAlarm))

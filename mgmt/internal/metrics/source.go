@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -34,6 +35,7 @@ type Source struct {
 	Broker                       *broker.Broker
 	Node, ClusterName, ClusterID string
 	Version, RabbitMQVersion     string
+	Cluster                      status.Cluster
 	Started                      time.Time
 	Machine                      stats.Machine
 	Spans                        func() SpanStats // may be nil, like Network

@@ -143,8 +143,8 @@ func init() {
 		absent("eval_file", "it has no Erlang runtime"),
 		absent("exec", "it has no Elixir runtime"),
 		absent("environment", "use 'firemq config show'"),
-		absent("join_cluster", "clustering is not supported"),
-		absent("forget_cluster_node", "clustering is not supported"),
+		absent("join_cluster", "use 'firemq cluster add'"),
+		absent("forget_cluster_node", "use 'firemq cluster remove'"),
 		absent("set_log_level", "set log.level in the configuration file and send SIGHUP"),
 		{name: "rotate_logs", run: func(*call) error {
 			return failed(exitUnavailable, "This command does not rotate logs anymore [deprecated]")
@@ -152,17 +152,15 @@ func init() {
 		{name: "report", run: report},
 		{name: "autocomplete", form: "[<word>]", most: -1, run: autocomplete},
 
-		{name: "check_if_node_is_quorum_critical", run: fine("Checking if node NODE is critical for quorum of any queues/streams ...",
-			"Node NODE seems to be the only one in a single node cluster, the check does not apply",
-			fields{"result": "ok", "message": "Target node seems to be the only one in a single node cluster, the check does not apply"})},
+		{name: "check_if_node_is_quorum_critical", run: checkQuorumCritical},
 		{name: "rebalance", form: "all | classic | quorum", least: 1, most: 1, run: fine("Re-balancing leaders of all queues...", "", nil)},
 		{name: "quorum_status", form: "[--vhost <vhost>] <queue>", least: 1, most: 1, run: quorumStatus},
 		{name: "grow", form: "<node> <all | even>", least: 2, most: 2, run: grow},
 		{name: "shrink", form: "<node>", least: 1, most: 1, run: shrink},
-		absent("add_member", "clustering is not supported"),
-		absent("delete_member", "clustering is not supported"),
+		absent("add_member", "every node stores all queues; use 'firemq cluster add'"),
+		absent("delete_member", "every node stores all queues; use 'firemq cluster remove'"),
 
-		{name: "await_online_quorum_plus_one", run: fine("Will wait for a quorum + 1 of nodes to be online for all quorum queues and streams for TIMEOUT seconds...", alone, nil)},
+		{name: "await_online_quorum_plus_one", run: awaitQuorumPlusOne},
 		{name: "await_online_synchronized_mirror", run: fine("Will wait for a synchronised mirror to be online for all classic mirrored queues for TIMEOUT seconds...", alone, nil)},
 		{name: "post_upgrade", run: fine("Executing post upgrade tasks...", "", nil)},
 		{name: "drain", run: func(c *call) error {

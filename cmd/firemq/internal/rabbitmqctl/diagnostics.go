@@ -21,13 +21,17 @@ func showAlarms(c *call) error {
 		return err
 	}
 	c.announce("Asking node %s to report any known resource alarms ...", o.Node)
-	alarms := n.alarms()
+	remote, err := c.peerAlarms(o.Node)
+	if err != nil {
+		return err
+	}
+	alarms := append(n.alarms(), remote...)
 	switch {
 	case alarms == nil && c.json():
 		return c.say("%s", compact(map[string]any{"result": "ok", "node": o.Node, "alarms": []string{}}))
 	case c.json():
 		return c.say("%s", compact(map[string]any{
-			"result": "ok", "local": alarms, "global": []string{}, "message": "Node " + o.Node + " reported alarms",
+			"result": "ok", "local": alarms[:len(alarms)-len(remote)], "global": remote, "message": "Node " + o.Node + " reported alarms",
 		}))
 	case alarms == nil:
 		return c.say("Node %s reported no alarms, local or clusterwide", o.Node)
@@ -37,19 +41,25 @@ func showAlarms(c *call) error {
 
 // checkAlarms fails while there is an alarm.
 func checkAlarms(c *call) error {
-	return c.alarmsAre("Node %s reported no alarms, local or clusterwide")
+	return c.alarmsAre("Node %s reported no alarms, local or clusterwide", true)
 }
 
-// checkLocalAlarms is the same: the node is alone.
-func checkLocalAlarms(c *call) error { return c.alarmsAre("Node %s reported no local alarms") }
+// checkLocalAlarms ignores other nodes.
+func checkLocalAlarms(c *call) error { return c.alarmsAre("Node %s reported no local alarms", false) }
 
-func (c *call) alarmsAre(none string) error {
+func (c *call) alarmsAre(none string, peers bool) error {
 	o, n, err := c.node()
 	if err != nil {
 		return err
 	}
 	c.announce("Asking node %s to report any local resource alarms ...", o.Node)
-	if alarms := n.alarms(); alarms != nil {
+	var remote []string
+	if peers {
+		if remote, err = c.peerAlarms(o.Node); err != nil {
+			return err
+		}
+	}
+	if alarms := append(n.alarms(), remote...); alarms != nil {
 		return failed(exitUnavailable, "%s", strings.Join(alarms, "\n"))
 	}
 	return c.result(fmt.Sprintf(none, o.Node), passed)
@@ -208,8 +218,7 @@ func report(c *call) error {
 	return nil
 }
 
-// quorumStatus shows who has a quorum queue: the only node there is leads it. There is no log of Raft whose positions
-// could be told.
+// quorumStatus shows the members of a quorum queue.
 func quorumStatus(c *call) error {
 	node, err := c.nodeName()
 	if err != nil {
@@ -228,12 +237,16 @@ func quorumStatus(c *call) error {
 	if !c.has("formatter") {
 		c.options["formatter"] = "pretty_table"
 	}
+	rows, err := c.quorumRows(node, q)
+	if err != nil {
+		return err
+	}
 	return c.rows([]string{
 		"Node Name", "Raft State", "Membership", "Last Log Index", "Last Written", "Last Applied", "Commit Index", "Snapshot Index", "Term", "Machine Version",
-	}, [][]any{{node, "leader", "voter", 0, 0, 0, 0, -1, 1, 0}})
+	}, rows)
 }
 
-// grow has nothing to do: the only node there is has every queue.
+// grow has nothing to do: every node has every queue.
 func grow(c *call) error {
 	node, err := c.nodeName()
 	switch {
@@ -241,10 +254,10 @@ func grow(c *call) error {
 		return err
 	case c.args[1] != "all" && c.args[1] != "even":
 		return c.badArguments(`"strategy '%s' is not recognised."`, c.args[1])
-	case c.args[0] != node:
+	case c.args[0] != node && !c.clusteredWith(c.args[0]):
 		return c.badArguments("node %s is not a member of the cluster", c.args[0])
 	}
-	c.announce("Growing all queues on %s...", node)
+	c.announce("Growing all queues on %s...", c.args[0])
 	return nil
 }
 
@@ -255,6 +268,9 @@ func shrink(c *call) error {
 		return err
 	}
 	c.announce("Shrinking queues on %s...", c.args[0])
+	if c.clusteredWith(c.args[0]) {
+		return failed(exitUnavailable, "every node stores all queues; use 'firemq cluster remove'")
+	}
 	if c.args[0] != node {
 		return failed(exitUnavailable, "{:node_not_running, :%s}", c.args[0])
 	}

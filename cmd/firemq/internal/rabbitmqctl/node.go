@@ -34,7 +34,7 @@ func (c *call) until(done func() (bool, error)) error {
 
 // node reads the broker's overview and its node.
 func (c *call) node() (o api.Overview, n object, err error) {
-	if err = c.get(api.Path("overview"), &o); err == nil {
+	if err = c.get(localOverview, &o); err == nil {
 		err = c.get(api.Path("nodes", o.Node), &n)
 	}
 	return o, n, err
@@ -279,7 +279,7 @@ func showStatus(c *call) error {
 	}
 	c.announce("Status of node %s ...", o.Node)
 	var vhosts []object
-	if err := c.get(api.Path("vhosts"), &vhosts); err != nil {
+	if err := c.get(api.Path("vhosts"), &vhosts); err != nil && status(err) != 503 { // 503: no leader
 		return err
 	}
 	var memory struct{ Memory map[string]any }
@@ -322,32 +322,6 @@ func showStatus(c *call) error {
 	return nil
 }
 
-func clusterStatus(c *call) error {
-	o, n, err := c.node()
-	if err != nil {
-		return err
-	}
-	c.announce("Cluster status of node %s ...", o.Node)
-	if c.machine() {
-		return c.say("%s", compact(map[string]any{
-			"cluster_name": o.ClusterName, "disk_nodes": []string{o.Node}, "ram_nodes": []string{}, "running_nodes": []string{o.Node},
-			"alarms": append([]string{}, n.alarms()...), "partitions": map[string]any{}, "listeners": map[string]any{o.Node: listenersOf(o.Listeners)},
-			"versions":           map[string]any{o.Node: map[string]any{"rabbitmq_name": o.ProductName, "rabbitmq_version": o.RabbitMQVersion}},
-			"maintenance_status": map[string]any{o.Node: "not under maintenance"}, "feature_flags": []any{},
-		}))
-	}
-	c.section("Basics", "Cluster name: "+o.ClusterName)
-	c.section("Disk Nodes", o.Node)
-	c.section("Running Nodes", o.Node)
-	c.section("Versions", fmt.Sprintf("%s: RabbitMQ %s, %s %s", o.Node, o.RabbitMQVersion, o.ProductName, o.ProductVersion))
-	c.section("Maintenance status", fmt.Sprintf("Node: %s, status: not under maintenance", o.Node))
-	c.section("Alarms", n.alarms()...)
-	c.section("Network Partitions")
-	c.section("Listeners", listenerLines("Node: "+o.Node+", interface", listenersOf(o.Listeners))...)
-	c.section("Feature flags")
-	return nil
-}
-
 func nodeHealthCheck(c *call) error {
 	node, err := c.nodeName()
 	if err != nil {
@@ -375,20 +349,6 @@ func awaitStartup(c *call) error {
 		}
 		return ok, err
 	})
-}
-
-func awaitNodes(c *call) error {
-	n, err := strconv.Atoi(c.args[0])
-	if err != nil || n < 1 {
-		return c.badArguments("Bad argument: %s is not a number of nodes", c.args[0])
-	}
-	if n > 1 {
-		return failed(exitUnavailable, "FireMQ is a single node: %d will never be online", n)
-	}
-	node, _ := c.nodeName() // it may not be there yet
-	c.announce("Will wait for at least %d nodes to join the cluster of %s. Timeout: %s seconds.",
-		n, cmp.Or(node, c.options["node"], "the broker"), cmp.Or(c.options["timeout"], "300"))
-	return awaitStartup(c)
 }
 
 // act carries out an action of the node.

@@ -27,7 +27,7 @@ func listPlugins(c *call) error {
 	}
 	var o api.Overview
 	if !c.has("minimal") {
-		if err := c.get(api.Path("overview"), &o); err != nil {
+		if err := c.get(localOverview, &o); err != nil {
 			return err
 		}
 	}

@@ -443,7 +443,7 @@ func (c *call) get(path string, v any) error {
 // nodeName asks for the broker's name.
 func (c *call) nodeName() (string, error) {
 	var o api.Overview
-	err := c.get(api.Path("overview"), &o)
+	err := c.get(localOverview, &o)
 	return o.Node, err
 }
 

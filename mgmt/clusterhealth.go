@@ -1,0 +1,75 @@
+package mgmt
+
+import (
+	"fmt"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+func checkQuorumCritical(r *request) error {
+	c := r.s.cluster()
+	if len(c.Nodes) == 1 {
+		return singleNode(r)
+	}
+	if !c.Critical(c.Self) {
+		return r.health("", nil)
+	}
+	// One Raft group holds all queues, so a single entry stands for them.
+	group := map[string]string{
+		"name": "(all)", "readable_name": "all durable queues", "virtual_host": "(not applicable)", "type": "process",
+	}
+	return r.health("There are quorum queues that would lose their quorum if the target node is shut down",
+		map[string]any{"queues": []any{group}})
+}
+
+func checkClusterSize(r *request) error {
+	c := r.s.cluster()
+	if _, online := c.Voters(); online < len(c.Nodes) {
+		return r.health(fmt.Sprintf("only %d of %d nodes are reachable voters", online, len(c.Nodes)), nil)
+	}
+	return r.health("", nil)
+}
+
+// cluster reports the problems of members. It runs on the leader.
+func (d *doctor) cluster() {
+	if d.s.opt.Cluster == nil || d.onlyUser != "" { // /api/cluster needs the monitoring tag too
+		return
+	}
+	c := d.s.cluster()
+	if voters, online := c.Voters(); c.Critical(c.Self) {
+		d.node(api.Warning, "cluster-quorum-critical", "The cluster cannot survive the loss of another node.",
+			fmt.Sprintf("%d of %d voters are reachable. Confirms need %d that are up to date.", online, voters, voters/2+1),
+			"Restore or add nodes before you stop any. Run \"firemq cluster status\" for details.")
+	}
+	for _, n := range c.Nodes {
+		found := func(severity, code, summary, cause, action string) {
+			d.find(api.Finding{
+				Severity: severity, Code: code, Kind: "node", Name: nodePrefix + n.Name,
+				Summary: summary, Cause: cause, Action: action,
+			})
+		}
+		if !n.Reachable {
+			found(api.Warning, "cluster-node-unreachable", "The leader cannot reach the node at "+n.Address+".", n.Error,
+				"Start the node, and check its log and the network. If it is permanently lost, run \"firemq cluster remove\".")
+			continue
+		}
+		if n.Behind() {
+			found(api.Note, "cluster-node-behind", "The node is catching up.",
+				fmt.Sprintf("Its role is %s, and it lacks %s.", n.Role, count(int(n.Lag), "log entry", "log entries")),
+				"If the lag does not shrink, check the node's disk and network.")
+		}
+		if n.Damaged > 0 {
+			found(api.Warning, "cluster-node-damaged", "The node has corrupt files.",
+				"It must copy "+count(n.Damaged, "file", "files")+" from another node.", "Check or replace the node's disk.")
+		}
+		if n.DiskAlarm && n.Name != c.Self {
+			found(api.Critical, "cluster-disk-alarm", "The node is low on disk space. Publishers are blocked while any voter is.",
+				fmt.Sprintf("%s is free, and the minimum is %s.", bytesText(uint64(max(n.DiskFree, 0))), bytesText(uint64(n.DiskFreeLimit))),
+				"Free or add disk space on that node, or consume or purge long queues.")
+		}
+		if n.Version != "" && n.Version != d.s.opt.Version {
+			found(api.Note, "cluster-mixed-versions", "The node's version differs from the leader's.",
+				fmt.Sprintf("It runs %s, and the leader runs %s.", n.Version, d.s.opt.Version), "Complete the rolling upgrade.")
+		}
+	}
+}

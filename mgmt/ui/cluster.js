@@ -1,0 +1,92 @@
+// The cluster as the connected node sees it. This page works without a leader.
+import { del, get, path, put } from "./api.js";
+import { badge, bytes, card, duration, facts, fill, h, num, tile } from "./dom.js";
+import { ask, formDialog } from "./form.js";
+
+/**
+ * @typedef {{ name: string, address: string, role: string, reachable: boolean, lag: number,
+ *   error?: string, damaged_files: number, version: string, uptime: number, mem_used: number,
+ *   mem_alarm: boolean, disk_free: number, disk_free_alarm: boolean }} Member
+ * @typedef {{ user: { admin: boolean }, refresh: () => void }} Context
+ */
+
+/** @param {Context} ctx */
+function addNode(ctx) {
+  formDialog("Add node", [
+    { name: "name", label: "Name", required: true, hint: "The new node's --node-name." },
+    { name: "address", label: "Peer address", required: true, placeholder: "host:25672" },
+  ], "Add", async ({ name, address }) => {
+    await put(path("cluster", "nodes", name), { address });
+    ctx.refresh();
+    return `Node ${name} added. Start it with an empty data directory.`;
+  });
+}
+
+/** @param {Context} ctx @param {Member} node */
+function removeNode(ctx, { name, role }) {
+  const handover = role === "leader" ? " It first transfers leadership, which disconnects all clients." : "";
+  ask(`Remove node ${name}`, `The node can rejoin only with an empty data directory.${handover}`, "Remove", async () => {
+    for (let retries = 3; ; retries--) {
+      try {
+        await del(path("cluster", "nodes", name));
+        ctx.refresh();
+        return `Node ${name} removed.`;
+      } catch (e) {
+        if (e.status !== 503 || retries === 0) throw e;
+        await new Promise((resolve) => setTimeout(resolve, 1000));
+      }
+    }
+  }, name);
+}
+
+/** @param {Member} n @param {boolean} connected @param {false | (() => void)} remove */
+const member = (n, connected, remove) => card(n.name,
+  h("p", { class: "badges" },
+    badge(n.role, "Role", n.role === "leader" ? "good" : ""),
+    connected && badge("this node", "Your browser is connected to this node"),
+    !n.reachable && badge("unreachable", "The node does not respond", "warn"),
+    n.reachable && n.mem_alarm && badge("memory alarm", "The node is at its memory limit", "warn"),
+    n.reachable && n.disk_free_alarm && badge("disk alarm", "The node is low on disk space", "warn")),
+  facts([
+    ["Peer address", n.address], ["Version", n.version], ["Error", n.error],
+    ...(n.reachable ? [
+      ["Lag (log entries)", num(n.lag)], ["Uptime", duration(n.uptime)], ["Memory", bytes(n.mem_used)],
+      ["Disk free", n.disk_free > 0 ? bytes(n.disk_free) : null], ["Corrupt files", n.damaged_files || null],
+    ] : []),
+  ]),
+  remove && h("button", { type: "button", class: "small", "aria-label": `Remove ${n.name}`, onclick: remove }, "Remove"));
+
+/** @param {Context} ctx */
+export function cluster(ctx) {
+  const actions = h("div", {});
+  const notice = h("p", { role: "status" });
+  const tiles = h("div", { class: "tiles" });
+  const members = h("div", { class: "grid members" });
+  /** @param {AbortSignal} signal */
+  const refresh = async (signal) => {
+    const c = await get("/cluster", {}, signal);
+    const standalone = c.cluster_id === "" && c.nodes.length === 1;
+    const voters = c.nodes.filter((n) => n.role === "leader" || n.role === "follower");
+    const online = voters.filter((n) => n.reachable).length;
+    const majority = Math.floor(voters.length / 2) + 1;
+    const editable = ctx.user.admin && !standalone && c.serving;
+    let text = `The cluster can lose ${online - majority} of its nodes and stay available.`;
+    if (standalone) text = "This broker is standalone. To replicate its data, see firemq cluster init --help.";
+    else if (!c.serving) text = "No leader accepts clients. Start the unreachable nodes and check the network.";
+    else if (online <= majority) text = "The cluster cannot survive the loss of another node.";
+    notice.className = standalone || (c.serving && online > majority) ? "quiet" : "problem";
+    fill(notice, text);
+    fill(actions, editable && h("button", { type: "button", class: "primary", onclick: () => addNode(ctx) }, "Add node"));
+    tiles.hidden = standalone;
+    fill(tiles,
+      tile("Leader", c.leader || "none", `term ${num(c.term)}`),
+      tile("Reachable voters", `${online} of ${voters.length}`, `${majority} needed`),
+      tile("Leader changes", num(c.leader_changes), "since this node started"),
+      tile("Forwarded", num(c.forwarded_connections), "connections to the leader"));
+    fill(members, c.nodes.map((n) => member(n, n.name === c.node, editable && (() => removeNode(ctx, n)))));
+  };
+  return {
+    title: "Cluster", every: 2000, refresh,
+    content: [h("header", { class: "head" }, h("h1", {}, "Cluster"), actions), notice, tiles, members],
+  };
+}

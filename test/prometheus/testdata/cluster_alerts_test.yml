@@ -1,0 +1,23 @@
+# Every series is healthy for 20 minutes and then fails.
+rule_files: [../../../deploy/prometheus/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'firemq_cluster_has_leader{instance="a"}', values: '1x20 0x20'}
+      - {series: 'firemq_cluster_is_leader{instance="b"}', values: '1x40'}
+      - {series: 'firemq_cluster_member_reachable{instance="b", member="c"}', values: '1x20 0x20'}
+      - {series: 'firemq_cluster_member_lag_entries{instance="b", member="c"}', values: '2x20 5000x20'}
+      - {series: 'firemq_cluster_member_damaged_files{instance="b", member="c"}', values: '0x20 1x20'}
+      - {series: 'firemq_cluster_leader_changes_total{instance="a"}', values: '1x20 1+1x20'}
+      - {series: 'firemq_cluster_repaired_files_total{instance="a"}', values: '0x20 1x20'}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 19m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 39m
+        exp_samples:
+          - {labels: '{alertname="FireMQClusterNoLeader"}', value: 1}
+          - {labels: '{alertname="FireMQClusterMemberUnreachable"}', value: 1}
+          - {labels: '{alertname="FireMQClusterMemberLagging"}', value: 1}
+          - {labels: '{alertname="FireMQClusterMemberDamaged"}', value: 1}
+          - {labels: '{alertname="FireMQClusterFilesRepaired"}', value: 1}
+          - {labels: '{alertname="FireMQClusterLeaderUnstable"}', value: 1}
