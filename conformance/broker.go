@@ -37,6 +37,9 @@ type broker struct {
 	caFile string          // immutable
 	cert   tls.Certificate // immutable
 
+	storage []string  // flags for the data directory and the cluster
+	peers   []*broker // the other nodes of its cluster
+
 	ports map[string]string // of the banner: what -> host:port; immutable once the first start has found them
 	cmd   *exec.Cmd
 	out   *banner
@@ -48,7 +51,7 @@ var listeners = []struct{ line, flag string }{
 	{"AMQP 0-9-1", "--amqp"}, {"FireMQ", "--fire"}, {"FireMQ, TLS", "--fires"}, {"Management", "--http"},
 }
 
-func newBroker(ctx context.Context, bin, folder string) (*broker, error) {
+func newBroker(ctx context.Context, bin, folder string, clustered bool) (*broker, error) {
 	b := &broker{ctx: ctx, folder: folder, caFile: filepath.Join(folder, "cert.pem"), ports: map[string]string{}}
 	for _, l := range listeners {
 		b.ports[l.line] = "127.0.0.1:0"
@@ -69,6 +72,13 @@ func newBroker(ctx context.Context, bin, folder string) (*broker, error) {
 	if b.cert, err = b.certificate(); err != nil {
 		return nil, err
 	}
+	if clustered {
+		if err = b.startCluster(); err != nil {
+			b.killAll()
+		}
+		return b, err
+	}
+	b.storage = []string{"--data", filepath.Join(b.folder, "data"), "--fsync=false"}
 	return b, b.start()
 }
 
@@ -105,14 +115,14 @@ func (b *broker) keyFile() string { return filepath.Join(b.folder, "key.pem") }
 // start starts the process and waits for its banner.
 func (b *broker) start() error {
 	args := []string{
-		"--data", filepath.Join(b.folder, "data"), "--fsync=false", "--amqps", "off", "--ws-origins", "*",
+		"--amqps", "off", "--ws-origins", "*",
 		"--tls-cert", b.caFile, "--tls-key", b.keyFile(),
 	}
 	for _, l := range listeners {
 		args = append(args, l.flag, b.ports[l.line])
 	}
 	b.out = &banner{ready: make(chan struct{})}
-	b.cmd = exec.CommandContext(b.ctx, b.bin, args...)
+	b.cmd = exec.CommandContext(b.ctx, b.bin, append(args, b.storage...)...)
 	b.cmd.Dir = b.folder
 	b.cmd.Stdout, b.cmd.Stderr = b.out, b.out
 	for _, v := range os.Environ() {

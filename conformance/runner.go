@@ -22,6 +22,7 @@ type Options struct {
 	Broker     string    // the firemq binary; empty: FIREMQ_BIN, or else one built from the current directory
 	Out        io.Writer // a line for each scenario
 	Log        io.Writer // commands, replies and what the driver writes to stderr; nil: only that of a scenario that failed
+	Cluster    bool      // connect through a follower of a three-node cluster
 }
 
 // Result counts how scenarios ended.
@@ -60,11 +61,11 @@ func Run(ctx context.Context, o Options) (r Result, err error) {
 		return r, err
 	}
 	defer os.RemoveAll(folder)
-	b, err := newBroker(ctx, o.Broker, folder)
+	b, err := newBroker(ctx, o.Broker, folder, o.Cluster)
 	if err != nil {
 		return r, err
 	}
-	defer b.kill()
+	defer b.killAll()
 	for _, t := range o.Transports {
 		p := &play{ctx: ctx, options: o, broker: b, scheme: t}
 		for _, s := range chosen {

@@ -272,14 +272,17 @@ func TestClusterHealth(t *testing.T) {
 	m.responds(critical, nil, 503)
 	m.responds("GET /health/checks/alarms", nil, 503, "firemq@c")
 	m.responds("GET /health/checks/local-alarms", nil, 200)
-	m.responds("GET /health/report", nil, 200, "node-behind", "node-damaged", "cluster-disk-alarm", "mixed-versions")
+	for _, code := range []string{"node-behind", "node-damaged", "disk-alarm", "mixed-versions"} {
+		m.finding("cluster-"+code, "firemq@c")
+	}
 
-	m.change(func() { c.Lag, c.Reachable = 0, false })
+	m.change(func() { c.Lag, c.Reachable, c.Address, c.Error = 0, false, "c:1", "refused" })
 	m.responds(critical, nil, 503)
 	m.responds(size, nil, 503)
 	m.responds("GET /health/checks/alarms", nil, 200)
 	m.responds("GET /nodes/firemq@c", nil, 200, `"running":false`)
-	m.responds("GET /health/report", nil, 200, "node-unreachable", "quorum-critical")
+	m.finding("cluster-node-unreachable", "firemq@c")
+	m.finding("cluster-quorum-critical", "firemq@a")
 	m.addUser("plain", "management").responds("GET /health/report", nil, 200, `"findings":[]`)
 	m.responds("GET //metrics", nil, 200, `member_reachable{member="c"} 0`, "unreachable_cluster_peers_count 1")
 }

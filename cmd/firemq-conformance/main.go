@@ -40,6 +40,7 @@ func run(ctx context.Context, args []string, out, errs io.Writer) int {
 	})
 	list := flags.Bool("list", false, "list the scenarios")
 	flags.StringVar(&o.Broker, "broker", "", "firemq binary `file` (default: FIREMQ_BIN, or built from source)")
+	flags.BoolVar(&o.Cluster, "cluster", false, "connect through a follower of a three-node cluster")
 	verbose := flags.Bool("verbose", false, "print commands, replies and the driver's log")
 	if len(args) == 0 || args[0] != "run" {
 		fmt.Fprintln(errs, "usage: firemq-conformance run --driver command [flags]")

@@ -59,6 +59,17 @@ Use --json for machine-readable output.`,
 			return usagef("missing command: see %s --help", c.CommandPath())
 		},
 	}
+	x.addConnectionFlags(root)
+	root.PersistentFlags().StringVar(&x.vhost, "vhost", "/", "virtual host")
+	root.RegisterFlagCompletionFunc("vhost", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
+	})
+	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.brokerVerbs())...)
+	return root
+}
+
+// addConnectionFlags adds the flags that select the broker, the user and the output format.
+func (x *ctl) addConnectionFlags(root *cobra.Command) {
 	flags := root.PersistentFlags()
 	flags.SortFlags = false
 	for _, f := range []struct {
@@ -73,16 +84,10 @@ Use --json for machine-readable output.`,
 		flags.Lookup(f.name).Annotations = map[string][]string{envAnnotation: {f.env}}
 	}
 	flags.StringVar(&x.data, "data", "", "connect through the admin socket in this data `directory`")
-	flags.StringVar(&x.vhost, "vhost", "/", "virtual host")
-	root.RegisterFlagCompletionFunc("vhost", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
-	})
 	flags.BoolVar(&x.asJSON, "json", false, "print JSON instead of a table")
 	for _, flag := range []string{"url", "user", "pass"} {
 		root.MarkFlagsMutuallyExclusive("data", flag)
 	}
-	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.brokerVerbs())...)
-	return root
 }
 
 // verb makes one verb of ctl. use is its name and arguments: [X] may be left out.

@@ -11,6 +11,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 )
@@ -41,6 +42,9 @@ losses.json, or if the directory needs "firemq repair".`,
 				}
 				printWarnings(t, config)
 				return checkMachine(t, &config.Options)
+			}
+			if cluster.IsMember(data) {
+				return checkMember(t, data)
 			}
 			in, err := server.Diagnose(data)
 			if err != nil {

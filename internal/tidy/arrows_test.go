@@ -94,10 +94,10 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/compare": {"bench", "bench/plot", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
+	"cmd/firemq":    {"internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
 
 	// What checks clients.
-	"conformance":            {"frames/fmq1", "internal/websocket"},
+	"conformance":            {"internal/ports", "frames/fmq1", "internal/websocket"},
 	"cmd/firemq-conformance": {"conformance"},
 	"sdk/go/conformance":     {"sdk/go"},
 
@@ -134,6 +134,7 @@ var testArrows = map[string][]string{
 	"test/crash":                      {"sdk/go", "test/internal/brokertest"},
 	"test/oracle":                     {"broker", "broker/auth", "broker/policy", "frames/amqp", "frames/amqp/text", "frames/table", "internal/ports", "internal/procgroup", "internal/rawamqp", "server", "test/internal/brokertest"},
 	"test/pressure":                   {"bench/plot", "frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go", "test/internal/brokertest"},
+	"test/clustertools":               {"test/internal/brokertest"},
 	"test/scale":                      {"test/internal/brokertest"},
 	"test/ui":                         {"test/internal/brokertest"},
 	"mgmt":                            {"frames/amqp", "internal/vfs", "server"}, // properties of messages, a broken disk, a whole broker

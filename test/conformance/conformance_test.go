@@ -94,9 +94,9 @@ var (
 )
 
 // suite runs all scenarios and reports each as a subtest.
-func suite(t *testing.T, driver, transports string) {
+func suite(t *testing.T, driver, transports string, flags ...string) {
 	t.Helper()
-	status, out := run(t, nil, "--driver", driver, "--transport", transports)
+	status, out := run(t, nil, append(flags, "--driver", driver, "--transport", transports)...)
 	lines := resultLine.FindAllStringSubmatchIndex(out, -1)
 	for i, at := range lines {
 		result, name := out[at[2]:at[3]], out[at[4]:at[5]]
@@ -113,6 +113,11 @@ func suite(t *testing.T, driver, transports string) {
 	if status != 0 && !t.Failed() || len(lines) == 0 || !totalLine.MatchString(out) {
 		t.Errorf("status %d\n%s", status, out)
 	}
+}
+
+func TestInteropGoThroughFollower(t *testing.T) {
+	_, driver := build(t)
+	suite(t, driver, "fire,fires,ws", "--cluster")
 }
 
 func TestGo(t *testing.T) {

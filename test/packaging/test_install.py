@@ -104,6 +104,8 @@ def test_go_install(shell, tmp_path):
         "check-jsonschema --builtin-schema vendor.github-actions deploy/setup-firemq/action.yml",
         "docker-compose --file deploy/docker-compose.yml config --quiet",
         "kubernetes-validate --strict deploy/kubernetes/firemq.yaml",
+        "docker-compose --file deploy/docker-compose.cluster.yml config --quiet",
+        "kubernetes-validate --strict deploy/kubernetes/cluster.yaml",
         "ruby -wc deploy/homebrew/firemq.rb",
     ],
 )

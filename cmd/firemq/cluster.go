@@ -1,0 +1,149 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+func newCluster(t terminal) *cobra.Command {
+	root := &cobra.Command{
+		Use:   "cluster COMMAND",
+		Short: "Try, inspect, change or recover a cluster",
+		Long: `A cluster replicates all durable state and stays available while a majority of its nodes runs.
+
+The commands status, add and remove connect to any running node, in the same way as "firemq ctl".
+The commands init and recover work on the data directory of a stopped node.`,
+		Example: `  firemq cluster local
+  firemq cluster status
+  firemq cluster add d mq-d.example.com:25672
+  firemq cluster remove c`,
+		Args: noArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return usagef("missing command: see %s --help", c.CommandPath())
+		},
+	}
+	x := &ctl{t: t}
+	for _, c := range []*cobra.Command{
+		x.verb("status", "Show the leader and all nodes; exit with 1 if no leader accepts clients", x.clusterStatus),
+		x.verb("add NAME HOST:PORT", "Add a node by its --node-name and peer address", x.addNode),
+		x.verb("remove NAME", "Remove a node permanently", x.removeNode),
+	} {
+		x.addConnectionFlags(c)
+		root.AddCommand(c)
+	}
+	root.AddCommand(newClusterInit(t), newClusterRecover(t), newClusterLocal(t))
+	return root
+}
+
+func (x *ctl) clusterStatus([]string) error {
+	p, err := x.call("GET", api.Path("cluster"), nil)
+	if err != nil {
+		return err
+	}
+	var c status.Cluster
+	if err := json.Unmarshal(p, &c); err != nil {
+		return fmt.Errorf("invalid response from the management API: %w", err)
+	}
+	if x.asJSON {
+		err = x.raw(p)
+	} else {
+		err = writeClusterStatus(x.t.out, c)
+	}
+	if err == nil && !c.Serving {
+		return errors.New("no leader accepts clients: start the unreachable nodes, and check their logs and the network")
+	}
+	return err
+}
+
+func writeClusterStatus(out io.Writer, c status.Cluster) error {
+	if c.ID == "" && len(c.Nodes) == 1 {
+		_, err := fmt.Fprintf(out, "%s is a standalone broker. See \"firemq cluster init --help\".\n", printable(c.Self))
+		return err
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(w, "Cluster\t%s, as seen by node %s\n", printable(cmp.Or(c.ID, "not formed yet")), printable(c.Self))
+	fmt.Fprintf(w, "Leader\t%s (term %d)\n", printable(cmp.Or(c.Leader, "none")), c.Term)
+	if voters, reachable := c.Voters(); voters > 0 {
+		fmt.Fprintf(w, "Voters\t%d of %d reachable, %d needed\n", reachable, voters, voters/2+1)
+	}
+	fmt.Fprintln(w, "\nNAME\tADDRESS\tROLE\tLAG\tVERSION\tSTATE")
+	for _, n := range c.Nodes {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", printable(n.Name), printable(n.Address), printable(n.Role),
+			n.Lag, printable(cmp.Or(n.Version, "-")), printable(nodeState(n)))
+	}
+	return w.Flush()
+}
+
+func nodeState(n status.Node) string {
+	if !n.Reachable {
+		return strings.TrimSuffix("unreachable: "+n.Error, ": ")
+	}
+	state := "running"
+	if n.MemoryAlarm {
+		state += ", memory alarm"
+	}
+	if n.DiskAlarm {
+		state += ", disk alarm"
+	}
+	if n.Damaged > 0 {
+		state += ", " + count(n.Damaged, "corrupt file")
+	}
+	return state
+}
+
+func (x *ctl) addNode(args []string) error {
+	if _, err := x.changeMembership("PUT", args[0], map[string]string{"address": args[1]}); err != nil {
+		return err
+	}
+	return x.say("node %s added; start it with an empty data directory, and it votes when it has caught up", printable(args[0]))
+}
+
+func (x *ctl) removeNode(args []string) error {
+	retried, err := x.changeMembership("DELETE", args[0], nil)
+	if retried && hasStatus(err, http.StatusNotFound) { // an interrupted attempt may have succeeded
+		return x.say("node %s is not a member of the cluster", printable(args[0]))
+	}
+	if err != nil {
+		return err
+	}
+	return x.say("node %s removed; it can rejoin only with an empty data directory", printable(args[0]))
+}
+
+const (
+	membershipTimeout = 30 * time.Second
+	membershipRetry   = 300 * time.Millisecond
+)
+
+// changeMembership repeats an idempotent request while the leader changes.
+func (x *ctl) changeMembership(method, name string, body any) (retried bool, err error) {
+	for deadline := time.Now().Add(membershipTimeout); ; retried = true {
+		_, err = x.call(method, api.Path("cluster", "nodes", name), body)
+		temporary := hasStatus(err, http.StatusServiceUnavailable) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+		if !temporary || time.Now().After(deadline) {
+			return retried, err
+		}
+		select {
+		case <-x.c.Context().Done():
+			return retried, err
+		case <-time.After(membershipRetry):
+		}
+	}
+}
+
+func hasStatus(err error, code int) bool {
+	r, ok := errors.AsType[*refusal](err)
+	return ok && r.status == code
+}
