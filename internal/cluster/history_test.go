@@ -1,0 +1,130 @@
+package cluster
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// history is the simulation's reference: the committed log, and the files after each entry.
+type history struct {
+	entries    []*pb.Entry // by index, as is files
+	files      []map[string]modelFile
+	membership membership
+	leaseTerms map[string]uint64 // by proposed entry
+}
+
+type modelFile struct {
+	id      uint64
+	content []byte
+}
+
+func newHistory(first state) *history {
+	return &history{
+		entries: make([]*pb.Entry, 2), files: []map[string]modelFile{{}, {}},
+		membership: first.Membership, leaseTerms: map[string]uint64{},
+	}
+}
+
+// randomOp returns a unique change that fits the files at index.
+func (h *history) randomOp(rng *rand.Rand, index, leaseTerm uint64) []byte {
+	name := func() string { return string(rune('p' + rng.IntN(4))) }
+	op := replica.Op{Kind: replica.Create, Name: name(), Sum: uint32(len(h.leaseTerms))}
+	op.Data = bytes.Repeat(fmt.Append(nil, op.Sum, ","), 1+rng.IntN(150))
+	switch f, exists := h.files[index][op.Name]; {
+	case !exists || rng.IntN(15) == 0:
+	case rng.IntN(12) == 0:
+		op.Kind, op.Data = replica.Rename, []byte(name())
+	case rng.IntN(12) == 0:
+		op.Kind = replica.Remove
+	case rng.IntN(12) == 0:
+		var prefix replica.File
+		prefix.Write(f.content[:rng.IntN(len(f.content)+1)])
+		op.Kind, op.ID, op.Offset, op.Sum = replica.Truncate, f.id, prefix.Size, prefix.Sum
+	default:
+		op.Kind, op.ID, op.Offset = replica.Append, f.id, int64(len(f.content))
+	}
+	entry := op.Encode(nil)
+	h.leaseTerms[string(entry)] = leaseTerm
+	return entry
+}
+
+// commit records an entry that a node has applied.
+func (h *history) commit(e *pb.Entry) error {
+	switch index := int(e.GetIndex()); {
+	case e == nil || index > len(h.entries):
+		return errors.New("an applied entry is not durable")
+	case index < len(h.entries):
+		if known := h.entries[index]; known.GetTerm() != e.GetTerm() || !bytes.Equal(known.Data, e.Data) {
+			return fmt.Errorf("nodes applied different entries at index %d", index)
+		}
+		return nil
+	}
+	files := maps.Clone(h.files[len(h.files)-1])
+	h.entries, h.files = append(h.entries, e), append(h.files, files)
+	if e.GetType() == pb.EntryConfChange {
+		var change pb.ConfChange
+		var next membership
+		err := errors.Join(proto.Unmarshal(e.Data, &change), json.Unmarshal(change.Context, &next))
+		if next.Revision != h.membership.Revision+1 || slices.Contains(h.membership.Removed, change.GetNodeId()) {
+			return fmt.Errorf("membership %+v cannot follow %+v", next, h.membership)
+		}
+		h.membership = next
+		return err
+	}
+	if len(e.Data) == 0 {
+		return nil
+	}
+	if term := h.leaseTerms[string(e.Data)]; term != e.GetTerm() {
+		return fmt.Errorf("a broker of term %d wrote in term %d", term, e.GetTerm())
+	}
+	op, err := replica.DecodeOp(e.Data)
+	applyToModel(files, e.GetIndex(), op)
+	return err
+}
+
+func applyToModel(files map[string]modelFile, index uint64, op replica.Op) {
+	for name, f := range files {
+		if f.id == op.ID {
+			op.Name = name
+		}
+	}
+	switch f, exists := files[op.Name]; {
+	case op.Kind == replica.Create:
+		files[op.Name] = modelFile{index, op.Data}
+	case op.Kind == replica.Remove:
+		delete(files, op.Name)
+	case op.Kind == replica.Rename && exists:
+		delete(files, op.Name)
+		files[string(op.Data)] = f
+	case op.Kind == replica.Append && f.id == op.ID && int(op.Offset) == len(f.content):
+		files[op.Name] = modelFile{f.id, slices.Concat(f.content, op.Data)}
+	case op.Kind == replica.Truncate && f.id == op.ID:
+		files[op.Name] = modelFile{index, f.content[:op.Offset]}
+	}
+}
+
+// verify compares the bytes on a node's disk with the files at index.
+func (h *history) verify(index uint64, d *disk) error {
+	files := d.store.Files()
+	if len(files) != len(h.files[index]) {
+		return fmt.Errorf("wrong files at index %d: %v", index, files)
+	}
+	for _, f := range files {
+		stored, err := vfs.ReadFile(d.fs, d.store.Path(f), maxFrame)
+		if want := h.files[index][f.Name].content; err != nil || int(f.Size) != len(want) || !bytes.HasPrefix(stored, want) {
+			return fmt.Errorf("file %v differs from the committed bytes at index %d (%v)", f, index, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,148 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"sync"
+	"testing"
+
+	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/journal"
+)
+
+// pair applies every change to two stores, until it has used up its commits.
+type pair struct {
+	mu      sync.Mutex
+	stores  [2]*Store
+	index   uint64
+	commits int
+}
+
+func newPair(t *testing.T) *pair {
+	p := &pair{commits: 1 << 30}
+	for i := range p.stores {
+		p.stores[i] = NewStore(vfs.OS{}, t.TempDir(), nil)
+		t.Cleanup(p.stores[i].Close)
+	}
+	return p
+}
+
+func (p *pair) fs(node int) *FS {
+	return NewFS(p.stores[node], "data", func(entry []byte) (uint64, error) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.commits--; p.commits < 0 {
+			return 0, errors.New("leadership lost")
+		}
+		p.index++
+		return p.index, errors.Join(p.stores[0].Apply(p.index, entry), p.stores[1].Apply(p.index, entry))
+	})
+}
+
+type replayed struct {
+	journal.Replay // any call but Publish is unexpected
+	sizes          []int
+}
+
+func (r *replayed) Publish(_ journal.Position, _ []journal.Target, payload []byte, _ bool) (int64, error) {
+	r.sizes = append(r.sizes, len(payload))
+	return 1, nil
+}
+
+func (p *pair) open(node int) (*journal.Journal, []int, error) {
+	r, files := &replayed{}, p.fs(node)
+	j, _, err := journal.Open(journal.Options{FS: files, Dir: "data/journal", SegmentBytes: 2 << 20}, r)
+	files.Recovered()
+	return j, r.sizes, err
+}
+
+func publish(j *journal.Journal, size int) (journal.Position, error) {
+	j.Lock()
+	pos := j.Publish([]journal.Target{{Queue: 1, Seq: 1}}, 1, nil, bytes.Repeat([]byte("m"), size))
+	j.Unlock()
+	return pos, j.Sync(pos)
+}
+
+func TestJournalFailsOverAfterEveryCommit(t *testing.T) {
+	sizes := []int{10, 3 << 19, 20, 3 << 20, 30} // some take several entries, one exceeds a segment
+	for commits, confirmed := 1, 0; confirmed < len(sizes); commits++ {
+		p := newPair(t)
+		p.commits = commits
+		j, _, err := p.open(0)
+		for confirmed = 0; err == nil && confirmed < len(sizes); confirmed++ {
+			if _, err = publish(j, sizes[confirmed]); err != nil {
+				break
+			}
+		}
+		j.Close()
+		p.commits = 1 << 30
+		for round, node := range []int{1, 0} {
+			j, got, err := p.open(node)
+			if err != nil || len(got) != confirmed+round {
+				t.Fatalf("%d commits, %d confirmed: replayed %v, %v", commits, confirmed, got, err)
+			}
+			if _, err := publish(j, 5); err != nil || j.Close() != nil {
+				t.Fatalf("%d commits: the new leader cannot append: %v", commits, err)
+			}
+		}
+	}
+}
+
+func TestLocalDamageIsRepairedAndNeverReplicated(t *testing.T) {
+	for name, damage := range map[string]func(path string) error{
+		"deleted":   os.Remove,
+		"truncated": func(path string) error { return os.Truncate(path, 5000) },
+		"overwritten": func(path string) error {
+			b, _ := os.ReadFile(path)
+			b[5000]++
+			return os.WriteFile(path, b, 0o600)
+		},
+	} {
+		p := newPair(t)
+		j, _, _ := p.open(0)
+		pos, err := publish(j, 9000)
+		f, _ := p.stores[0].Lookup("journal/0000000001.seg")
+		if err = errors.Join(err, damage(p.stores[0].Path(f))); err != nil {
+			t.Fatal(err)
+		}
+		before := p.index
+		read := func() error { return j.Read(pos, func([]byte) error { return nil }) }
+		_, _, promotion := p.open(0)
+		for _, err := range []error{read(), promotion, p.stores[1].Repair(f, p.stores[0].Send)} {
+			if !errors.Is(err, ErrDamaged) || errors.Is(err, journal.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) || p.index != before {
+				t.Errorf("%s: got %v and %d changes", name, err, p.index-before)
+			}
+		}
+		if err := errors.Join(p.stores[0].Repair(f, p.stores[1].Send), read(), j.Close()); err != nil || len(p.stores[0].Damaged()) > 0 {
+			t.Errorf("%s: after the repair: %v", name, err)
+		}
+	}
+}
+
+func TestPinDelaysCollection(t *testing.T) {
+	p := newPair(t)
+	s, files := p.stores[0], p.fs(0)
+	err := vfs.WriteFile(files, "data/x", []byte("x"))
+	pinned, release := s.Pin()
+	if err = errors.Join(err, files.Remove("data/x")); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []bool{true, false} {
+		kept, err := s.Collect(p.index, s.Files())
+		if err != nil || kept != want || (s.Verify(pinned[0]) == nil) != want {
+			t.Errorf("kept = %v, want %v (%v)", kept, want, err)
+		}
+		release()
+	}
+}
+
+func FuzzOp(f *testing.F) {
+	f.Add(Op{Kind: Create, Name: "journal/x", Data: []byte("data")}.Encode(nil))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if op, err := DecodeOp(b); err == nil && !bytes.Equal(op.Encode(nil), b) {
+			t.Errorf("%+v does not encode as the input", op)
+		}
+	})
+}

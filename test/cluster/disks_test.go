@@ -1,0 +1,125 @@
+//go:build linux
+
+package cluster
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+func TestCatchUpBySnapshot(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).start()
+	nodes := c.healthy()
+	nodes[2].kill()
+	check := nodes[1].store("large", 80<<20) // more than the log in memory, and than one WAL file
+	nodes[2].start()
+	c.await("a snapshot is installed", func() bool { return nodes[2].status().SnapshotsInstalled > 0 })
+	c.await("the WAL is truncated", func() bool { return len(nodes[0].files("wal/0000000000000000-*")) == 0 })
+	c.promote(nodes[2])
+	check(nodes[0])
+}
+
+func TestEveryNodeIsWipedInTurn(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).start()
+	h := c.record()
+	for _, n := range c.healthy() {
+		n.wipe()
+		n.start()
+		c.healthy()
+	}
+	h.verify(c.nodes[0])
+}
+
+func (n *node) files(pattern string) []string {
+	names, _ := filepath.Glob(filepath.Join(n.data, "raft", pattern))
+	return names
+}
+
+func overwrite(t *testing.T, name string, offset int64) {
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	noError(t, err)
+	_, err = f.WriteAt([]byte("damage"), offset)
+	noError(t, errors.Join(err, f.Close()))
+}
+
+func TestDamageIsRepairedFromPeers(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).start()
+	check := c.nodes[0].store("victim", 1<<20)
+	c.promote(c.healthy()[1]) // the message is now on disk only
+	nodes := c.healthy()
+	overwrite(t, nodes[0].files("files/*.seg")[0], 500_000)
+	noError(t, os.Remove(nodes[1].files("files/*.seg")[0]))
+	for _, n := range nodes[:2] {
+		check(n)
+		n.logs("damaged file repaired")
+	}
+	c.promote(nodes[1])
+	check(nodes[1])
+
+	nodes[2].kill()
+	overwrite(t, nodes[2].files("wal/*.wal")[0], 500_000)
+	nodes[2].start()
+	nodes[2].exits(1, "move the directory aside")
+}
+
+func TestFullDiskAsRoot(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
+	c := newCluster(t)
+	for _, n := range c.nodes {
+		shell(t, "mkdir $1; mount -t tmpfs -o size=800m none $1", n.data)
+		defer shell(t, "umount -l $1", n.data)
+	}
+	h := c.start().record()
+	for _, n := range c.healthy()[:2] {
+		n.store("drained", 100)
+		c.await("the reserve exists", func() bool { return len(n.files("reserve")) == 1 })
+		shell(t, "fallocate -l $(df -B1 --output=avail $1 | tail -1 | awk '{print $1 - 200000}') $1/filler; head -c 300000 /dev/zero >>$1/filler || :", n.data)
+		c.await("publishers are blocked", func() bool {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			return time.Since(h.lastConfirm) > time.Second && n.status().Serving
+		})
+		n.retry(func(ch *amqp.Channel) error { // needs a commit
+			_, err := ch.QueuePurge("drained", false)
+			return err
+		})
+		noError(t, os.Remove(filepath.Join(n.data, "filler")))
+		h.progress()
+	}
+	h.verify(c.healthy()[0])
+}
+
+func TestStalledDiskAsRoot(t *testing.T) {
+	if !isolate(t) {
+		return
+	}
+	c := newCluster(t)
+	n := c.nodes[0]
+	const mount = "mkdir $1; truncate -s 1G $1.img; mkfs.ext4 -q $1.img; mount -o loop $1.img $1"
+	if out, err := exec.Command("sh", "-ec", mount, "sh", n.data).CombinedOutput(); err != nil {
+		t.Skipf("needs a loop device: %s", out)
+	}
+	defer shell(t, "fsfreeze -u $1 || :; umount -l $1", n.data)
+	h := c.start().record()
+	c.promote(n)
+	for round := range 2 { // as leader, then as follower
+		shell(t, "fsfreeze -f $1", n.data)
+		h.progress()
+		c.await("the node disconnects its clients", func() bool { return strings.Count(n.output(), "disk does not respond") > round })
+		shell(t, "fsfreeze -u $1", n.data)
+		c.healthy()
+	}
+	h.verify(n)
+}

@@ -1,0 +1,296 @@
+//go:build linux
+
+// Package cluster tests clusters of real firemq processes.
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
+
+const patience = 2 * time.Minute
+
+func noError(t testing.TB, err error) {
+	if t.Helper(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+type cluster struct {
+	t     testing.TB
+	dir   string
+	nodes []*node
+	flags []string
+}
+
+type node struct {
+	c                *cluster
+	name, data, log  string
+	host             string
+	peer, amqp, http int
+	prefix           []string // runs a command in the node's network namespace
+	cmd              *exec.Cmd
+	exited           chan struct{}
+}
+
+// newCluster prepares three nodes without starting them.
+func newCluster(t testing.TB, flags ...string) *cluster {
+	c := &cluster{t: t, dir: t.TempDir()}
+	c.flags = append([]string{"--cluster-secret-file", c.secret("s"), "--fire=off", "--default-user=app", "--default-pass=app"}, flags...)
+	c.nodes = []*node{c.newNode("a"), c.newNode("b"), c.newNode("c")}
+	return c
+}
+
+// secret returns a secret file with one line for each letter.
+func (c *cluster) secret(letters string) string {
+	name, content := filepath.Join(c.dir, "secret-"+letters), ""
+	for _, letter := range letters {
+		content += strings.Repeat(string(letter), 32) + "\n"
+	}
+	noError(c.t, os.WriteFile(name, []byte(content), 0o600))
+	return name
+}
+
+var usedPorts sync.Map // of all tests, whose nodes are not always listening
+
+func (c *cluster) port() int {
+	for {
+		free, err := ports.Free(1)
+		noError(c.t, err)
+		if _, used := usedPorts.LoadOrStore(free[0], true); !used {
+			return free[0]
+		}
+	}
+}
+
+func (c *cluster) newNode(name string) *node {
+	n := &node{c: c, name: name, host: "127.0.0.1", peer: c.port(), amqp: c.port(), http: c.port()}
+	n.data = filepath.Join(c.dir, fmt.Sprint(name, n.peer))
+	n.log = n.data + ".log"
+	c.t.Cleanup(func() {
+		n.kill()
+		out := n.output()
+		if strings.Contains(out, "panic") || strings.Contains(out, "DATA RACE") {
+			c.t.Errorf("node %s crashed", name)
+		}
+		if c.t.Failed() {
+			c.t.Logf("log of node %s:\n%s", name, out[max(0, len(out)-3000):])
+		}
+	})
+	return n
+}
+
+func (c *cluster) start() *cluster {
+	for _, n := range c.nodes {
+		n.start()
+	}
+	c.healthy()
+	return c
+}
+
+func (n *node) address(port int) string { return fmt.Sprint(n.host, ":", port) }
+func (n *node) url() string             { return "amqp://app:app@" + n.address(n.amqp) }
+
+func (n *node) command(args ...string) *exec.Cmd {
+	args = slices.Concat(n.prefix, args)
+	return exec.Command(args[0], args[1:]...)
+}
+
+func (n *node) start(flags ...string) {
+	var peers []string
+	for _, peer := range n.c.nodes {
+		peers = append(peers, peer.name+"="+peer.address(peer.peer))
+	}
+	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	noError(n.c.t, err)
+	defer log.Close()
+	cmd, exited := n.command(slices.Concat([]string{
+		brokertest.Binary(n.c.t), "--node-name", n.name, "--data", n.data, "--log-level=info,amqp=error",
+		"--cluster-listen", n.address(n.peer), "--cluster-peers", strings.Join(peers, ","),
+		"--amqp", n.address(n.amqp), "--http", n.address(n.http),
+	}, n.c.flags, flags)...), make(chan struct{})
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, brokertest.DieWithParent(syscall.SIGKILL)
+	noError(n.c.t, cmd.Start())
+	n.cmd, n.exited = cmd, exited
+	go func() { cmd.Wait(); close(exited) }()
+}
+
+func (n *node) signal(s syscall.Signal) { n.cmd.Process.Signal(s) }
+
+func (n *node) kill() {
+	if n.cmd != nil {
+		n.signal(syscall.SIGKILL)
+		<-n.exited
+	}
+}
+
+func (n *node) stop() {
+	n.signal(syscall.SIGTERM)
+	n.exits(0, "")
+}
+
+func (n *node) wipe() {
+	n.kill()
+	noError(n.c.t, os.RemoveAll(n.data))
+}
+
+func (n *node) exits(code int, text string) {
+	n.c.t.Helper()
+	select {
+	case <-n.exited:
+	case <-time.After(patience):
+		n.c.t.Fatalf("node %s does not exit with %q", n.name, text)
+	}
+	if got := n.cmd.ProcessState.ExitCode(); got != code || !strings.Contains(n.output(), text) {
+		n.c.t.Fatalf("node %s: exit status %d, want %d and %q", n.name, got, code, text)
+	}
+}
+
+func (n *node) output() string {
+	b, _ := os.ReadFile(n.log)
+	return string(b)
+}
+
+func (n *node) logs(text string) {
+	n.c.t.Helper()
+	n.c.await(n.name+" logs "+text, func() bool { return strings.Contains(n.output(), text) })
+}
+
+func (c *cluster) await(what string, done func() bool) {
+	c.t.Helper()
+	for deadline, ticker := time.Now().Add(patience), time.NewTicker(50*time.Millisecond); !done(); <-ticker.C {
+		if time.Now().After(deadline) {
+			c.t.Fatalf("timed out until %s; status: %+v", what, c.nodes[0].status())
+		}
+	}
+}
+
+// api returns the HTTP status, or 0 without a response.
+func (n *node) api(method, path, body string, result any) int {
+	request, _ := http.NewRequest(method, "http://app:app@"+n.address(n.http)+"/api"+path, strings.NewReader(body))
+	request.Close = true
+	request.Header.Set("Content-Type", "application/json")
+	response, err := (&http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{}}).Do(request)
+	if err != nil {
+		return 0
+	}
+	defer response.Body.Close()
+	json.NewDecoder(response.Body).Decode(result)
+	return response.StatusCode
+}
+
+func (n *node) status() (s status.Cluster) {
+	n.api("GET", "/cluster", "", &s)
+	return s
+}
+
+// healthy waits until all nodes are current voters with one serving leader. It returns the nodes,
+// with the leader first.
+func (c *cluster) healthy() (nodes []*node) {
+	c.t.Helper()
+	c.await("the cluster is healthy", func() bool {
+		nodes = nil
+		leader := c.nodes[0].status().Leader
+		for _, n := range c.nodes {
+			s := n.status()
+			if !s.Serving || s.Leader != leader || len(s.Nodes) != len(c.nodes) ||
+				slices.ContainsFunc(s.Nodes, func(x status.Node) bool { return !x.Voter() || !x.Reachable || x.Lag > 30 || x.Damaged > 0 }) {
+				return false
+			}
+			if nodes = append(nodes, n); n.name == leader {
+				slices.Reverse(nodes)
+			}
+		}
+		return true
+	})
+	return nodes
+}
+
+// promote restarts leaders until n leads.
+func (c *cluster) promote(n *node) {
+	for nodes := c.healthy(); nodes[0] != n; nodes = c.healthy() {
+		nodes[0].kill()
+		nodes[0].start()
+	}
+}
+
+// withChannel runs f on a new connection, which is cut when ctx ends.
+func withChannel(ctx context.Context, url string, f func(*amqp.Channel) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	conn, err := amqp.DialConfig(url, amqp.Config{Dial: func(network, address string) (net.Conn, error) {
+		socket, err := amqp.DefaultDial(10*time.Second)(network, address)
+		if err == nil {
+			context.AfterFunc(ctx, func() { socket.Close() })
+		}
+		return socket, err
+	}})
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ch, err := conn.Channel()
+	if err != nil {
+		return err
+	}
+	return f(ch)
+}
+
+// retry repeats f until it succeeds, since a busy machine can cause an election at any time.
+func (n *node) retry(f func(*amqp.Channel) error) {
+	n.c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	n.c.await("a client of "+n.name+" succeeds", func() bool { return withChannel(ctx, n.url(), f) == nil })
+}
+
+func publish(ch *amqp.Channel, queue string, body []byte) error {
+	if err := ch.Confirm(false); err != nil {
+		return err
+	}
+	confirm, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: body})
+	if err == nil && !acknowledged(ch, confirm) {
+		return amqp.ErrClosed
+	}
+	return err
+}
+
+// store leaves one confirmed message in a queue, and returns a check that a node serves it intact.
+func (n *node) store(queue string, size int) (check func(*node)) {
+	body := bytes.Repeat([]byte(queue), size/len(queue))
+	n.retry(func(ch *amqp.Channel) error {
+		_, err := ch.QueueDeclare(queue, true, false, false, false, nil)
+		return errors.Join(err, publish(ch, queue, body))
+	})
+	return func(from *node) {
+		from.retry(func(ch *amqp.Channel) error {
+			d, _, err := ch.Get(queue, false)
+			if err == nil && !bytes.Equal(d.Body, body) {
+				n.c.t.Errorf("queue %s returned %d different bytes, want %d", queue, len(d.Body), len(body))
+			}
+			return err
+		})
+	}
+}

@@ -1,0 +1,109 @@
+//go:build linux
+
+package cluster
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+var (
+	backlog     = flag.Int("backlog", 10_000_000, "messages queued in BenchmarkFailover")
+	catchUpSize = flag.Int("catch-up", 5e9, "bytes queued in BenchmarkCatchUp")
+)
+
+func (n *node) load(args ...string) *exec.Cmd {
+	return n.command(append([]string{brokertest.Binary(n.c.t), "bench", "--url", n.url(), "--persistent", "--quiet", "--duration=1h"}, args...)...)
+}
+
+// fill queues messages, and returns a check that a node still has them all.
+func (n *node) fill(count, size int) (check func(*node)) {
+	out, err := n.load("--consumers=0", "--keep", "--queue-name=backlog", fmt.Sprint("--count=", count), fmt.Sprint("--size=", size)).CombinedOutput()
+	if err != nil {
+		n.c.t.Fatalf("%v: %s", err, out)
+	}
+	return func(from *node) {
+		var queue struct{ Messages int }
+		if from.api("GET", "/queues/%2F/backlog", "", &queue); queue.Messages != count {
+			n.c.t.Errorf("%d of %d messages are queued", queue.Messages, count)
+		}
+	}
+}
+
+// BenchmarkFailover reports the longest time without a confirm, over three faults of each kind.
+func BenchmarkFailover(b *testing.B) {
+	c := newCluster(b).start()
+	leader := c.healthy()[0]
+	checkLarge, checkBacklog, h := leader.store("huge", 128<<20), leader.fill(*backlog, 256), c.record()
+	for name, inject := range processFaults {
+		for range 3 {
+			heal := inject(c.healthy())
+			h.progress()
+			heal()
+		}
+		h.mu.Lock()
+		b.ReportMetric(h.longestGap.Seconds(), name+"-gap-s")
+		if h.longestGap > 3*time.Second {
+			b.Errorf("%s: no confirm for %v", name, h.longestGap)
+		}
+		h.longestGap = 0
+		h.mu.Unlock()
+	}
+	follower := c.healthy()[1]
+	h.verify(follower)
+	checkBacklog(follower)
+	checkLarge(follower)
+}
+
+func (n *node) peakMemory() (bytes float64) {
+	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
+	_, value, _ := strings.Cut(string(content), "VmHWM:")
+	_, err := fmt.Sscan(value, &bytes)
+	noError(n.c.t, err)
+	return bytes * 1024
+}
+
+// BenchmarkCatchUp refills a wiped node while the leader compacts, and kills each side once.
+func BenchmarkCatchUp(b *testing.B) {
+	const limit, size = 256 << 20, 16 << 10
+	c := newCluster(b, fmt.Sprint("--memory-limit=", limit), "--cluster-election-timeout=2s").start()
+	nodes := c.healthy()
+	behind := nodes[2]
+	behind.wipe()
+	// Consuming as much as is queued makes half of the journal waste, which starts compaction.
+	check := nodes[0].fill(*catchUpSize/size, size)
+	churn := func(bytes int, rate string) *exec.Cmd {
+		return nodes[0].load(fmt.Sprint("--size=", size), fmt.Sprint("--count=", bytes/size), "--rate="+rate)
+	}
+	oldest := nodes[0].files("files/*.seg")[0]
+	noError(b, churn(*catchUpSize*95/100, "0").Run())
+	h, load, peak := c.record(), churn(*catchUpSize, "3000"), 0.0
+	noError(b, load.Start())
+	defer func() { load.Process.Kill(); load.Wait() }()
+	b.ResetTimer()
+	behind.start()
+	for _, victim := range []*node{behind, nodes[0]} {
+		c.await("the transfer is under way", func() bool { return behind.status().CatchUpBytes > uint64(*catchUpSize/2) })
+		peak = max(peak, victim.peakMemory())
+		victim.kill()
+		victim.start()
+	}
+	for _, n := range c.healthy() {
+		peak = max(peak, n.peakMemory())
+	}
+	b.StopTimer()
+	if b.ReportMetric(peak/limit, "peak/limit"); peak > limit {
+		b.Errorf("peak resident memory: %.0f MiB", peak/(1<<20))
+	}
+	c.promote(behind)
+	h.verify(behind)
+	check(behind)
+	c.await("compaction has freed the oldest segment", func() bool { return nodes[0].files("files/*.seg")[0] != oldest })
+}

@@ -1,0 +1,34 @@
+package crash
+
+// openMember starts a cluster of one node, which never dials its own address.
+func openMember(t *testing.T, data string) *session {
+	secret := filepath.Join(t.TempDir(), "secret")
+	noError(t, os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600))
+	s := &session{t: t, data: data, Broker: brokertest.Start(t, brokertest.Options{Data: data, Flags: []string{
+		"--node-name=a", "--cluster-listen=127.0.0.1:0", "--cluster-peers=a=127.0.0.1:1", "--cluster-secret-file", secret,
+	}})}
+	brokertest.Eventually(t, time.Minute, "the node leads", func() bool {
+		response, err := http.Get(s.HTTPURL + "/healthz?ready")
+		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
+	})
+	s.use("")
+	return s
+}
+
+func TestFixturesOpenWholeInACluster(t *testing.T) {
+	for _, name := range []string{"1-clean", "1-killed", "2-killed", "3-killed"} {
+		t.Run(name, func(t *testing.T) {
+			data, format := fixture(t, "format"+name), name[:1]
+			if format != "3" {
+				command(t, 0, data, "cluster", "init")
+			}
+			command(t, 0, data, "doctor")
+			openMember(t, data).verifyFixture(format)
+		})
+	}
+	t.Run("recover", func(t *testing.T) {
+		data := fixture(t, "format3-killed")
+		command(t, 0, data, "cluster", "recover")
+		openSession(t, data).verifyFixture("3")
+	})
+}
