@@ -34,6 +34,8 @@ type alarms struct {
 	quit    chan struct{}
 	running sync.WaitGroup
 
+	minDiskLimit int64 // set before start
+
 	mu    sync.Mutex // guards the next three
 	stall error      // why the journal cannot write
 	last  flow.Sample
@@ -86,7 +88,7 @@ func (a *alarms) setLimits(limit MemoryLimit, diskFree int64) {
 			a.probe.limit(memory)
 		}
 		// An administrator sets a tiny limit only to block publishers, so the caps stay as they were.
-		if s.MemoryLimit, s.DiskLimit = memory, diskFree; memory <= 0 || memory >= minMemoryLimit {
+		if s.MemoryLimit, s.DiskLimit = memory, max(diskFree, a.minDiskLimit); memory <= 0 || memory >= minMemoryLimit {
 			s.SizingLimit = memory
 		}
 	})

@@ -3,8 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +15,8 @@ import (
 )
 
 const (
-	clusterPoll = 250 * time.Millisecond
+	unknownSpace = 1 << 50 // never raises an alarm
+	clusterPoll  = 250 * time.Millisecond
 	// Time for clients to receive their last confirms and the close reason. No leader serves during
 	// a handover, so it is short.
 	handoverGrace = time.Second
@@ -31,16 +30,17 @@ type member struct {
 	s       *Server
 	standby *instance // holds the replicated users, for requests that a follower answers itself
 
-	peerDiskFree atomic.Int64 // the lowest among the voters, while this node leads
-	quit         chan struct{}
-	running      sync.WaitGroup
+	diskMargin atomic.Int64 // the least free space above a voter's limit, while this node leads
+	lowNode    string       // a voter below its limit; owned by watchDisks
+	quit       chan struct{}
+	running    sync.WaitGroup
 }
 
 // openMember opens the cluster node, which stays passive until start.
 func (s *Server) openMember(ctx context.Context) error {
 	o := s.opt.Cluster
 	m := &member{s: s, quit: make(chan struct{})}
-	m.peerDiskFree.Store(math.MaxInt64)
+	m.diskMargin.Store(unknownSpace)
 	peers, err := cluster.ParsePeers(o.Peers)
 	if err != nil {
 		return err
@@ -59,7 +59,11 @@ func (s *Server) openMember(ctx context.Context) error {
 		return err
 	}
 	s.member = m
-	s.alarms.probe.diskFree = func(string) (int64, error) { return min(m.diskFree(), m.peerDiskFree.Load()), nil }
+	s.alarms.probe.diskFree = func(string) (int64, error) {
+		return min(m.diskFree(), max(0, m.diskMargin.Load()+s.Resources().DiskFreeLimit)), nil
+	}
+	s.alarms.minDiskLimit = 1 // a node stops when its disk is full, so the alarm cannot be disabled
+	s.alarms.setLimits(s.opt.MemoryLimit, s.opt.DiskFreeLimit)
 	if _, replicated := m.definitions(); replicated {
 		return nil
 	}
@@ -117,6 +121,7 @@ func (m *member) lead(t *cluster.Term) error {
 		t.Abandon() // saving the definitions would mark the import as done
 		return errors.Join(err, in.close())
 	}
+	in.term = t
 	m.switchTo(in)
 	in.clients.open()
 	t.Serve(m.serveForwarded)
@@ -143,13 +148,13 @@ func (m *member) lead(t *cluster.Term) error {
 func (m *member) switchTo(in *instance) {
 	m.s.activate(in)
 	m.s.alarms.sample()
-	m.s.http.SetBroker(in.broker, in != m.standby)
+	m.s.http.SetBroker(in.broker, in.term != nil)
 }
 
 func (m *member) diskFree() int64 {
 	free, err := systemProbe().diskFree(m.s.opt.Data)
 	if err != nil {
-		return math.MaxInt64 / 2 // unknown on this platform; must not block the cluster
+		return unknownSpace
 	}
 	return max(0, free-cluster.DiskHeadroom)
 }
@@ -158,22 +163,26 @@ func (m *member) resources() status.Resources {
 	r, free := m.s.Resources(), m.diskFree()
 	return status.Resources{
 		Version: m.s.opt.Version, Memory: r.Memory, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
-		DiskFree: free, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: free <= r.DiskFreeLimit,
+		DiskFree: free, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: free < r.DiskFreeLimit,
 	}
 }
 
 // watchDisks blocks publishers on the leader while any reachable voter is low on space.
 func (m *member) watchDisks() {
-	lowest, view := int64(math.MaxInt64), m.Status()
-	var low error
+	margin, low, view := int64(unknownSpace), "", m.Status()
 	for _, node := range view.Nodes {
 		if view.Leader != view.Self || !node.Voter() || !node.Reachable {
 			continue
 		}
-		if lowest = min(lowest, node.DiskFree); node.DiskAlarm {
-			low = fmt.Errorf("node %s is low on disk space", node.Name)
+		if margin = min(margin, node.DiskFree-node.DiskFreeLimit); node.DiskAlarm {
+			low = node.Name
 		}
 	}
-	m.peerDiskFree.Store(lowest)
-	m.s.alarms.stalled(low)
+	if m.diskMargin.Store(margin); low == m.lowNode {
+		return
+	}
+	if m.lowNode = low; low != "" {
+		m.s.log.Warn("a cluster node is low on disk space; publishers are blocked", "node", low)
+	}
+	m.s.alarms.poke()
 }

@@ -3,10 +3,15 @@ package server
 import (
 	"flag"
 	"net"
+	"runtime"
+	"slices"
 	"testing"
 	"time"
+	"weak"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/broker"
 )
 
 var demotions = flag.Int("demotions", 10, "number of demotions in TestDemotionsLeakNothing")

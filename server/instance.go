@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/datadir"
 )
 
@@ -15,7 +16,10 @@ type instance struct {
 	dir      *datadir.Dir // nil if the broker is in memory
 	saver    *saver
 	recovery Recovery
-	clients  clientSet // used in a cluster only
+
+	// Of a cluster leader.
+	term    *cluster.Term
+	clients clientSet
 }
 
 func (s *Server) brokerOptions() broker.Options {

@@ -214,7 +214,7 @@ func (n *Node) preflight(ctx context.Context) error {
 		if _, refused := errors.AsType[*mismatchError](err); refused {
 			refusals++
 		}
-		if errors.Is(err, errDuplicate) || errors.Is(err, errRemoved) || refusals >= min(others, len(n.cfg.Peers)/2+1) {
+		if errors.Is(err, errDuplicate) || errors.Is(err, errRemoved) || refusals > others/2 {
 			return fmt.Errorf("cannot join the cluster: %w", err)
 		}
 	}

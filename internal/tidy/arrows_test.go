@@ -129,6 +129,8 @@ var testArrows = map[string][]string{
 	"session/fmq1":                    {"broker/auth", "internal/vfs", "journal"},
 	"sdk/go":                          {""}, // a whole broker
 	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
+	"internal/cluster/replica":        {"journal"},
+	"test/cluster":                    {"internal/cluster/status", "internal/ports", "test/internal/brokertest"},
 	"test/compat":                     {"test/internal/brokertest"},
 	"test/conformance":                {"test/internal/brokertest"},
 	"test/crash":                      {"sdk/go", "test/internal/brokertest"},

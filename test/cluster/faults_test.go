@@ -223,7 +223,7 @@ func TestGuestIsLocalToTheEntryNodeAsRoot(t *testing.T) {
 		follower.api("PUT", "/users/guest", `{"password":"guest","tags":"administrator"}`, nil)
 		return follower.api("PUT", "/permissions/%2F/guest", `{"configure":".*","write":".*","read":".*"}`, nil)/100 == 2
 	})
-	for _, args := range []string{"pub --url amqp://guest:guest@%s --exchange amq.topic key body", "ctl --url http://guest:guest@%s:15672 list queues"} {
+	for _, args := range []string{"pub --url amqp://guest:guest@%s amq.topic key body", "ctl --url http://guest:guest@%s:15672 list queues"} {
 		run := func(host string) ([]byte, error) {
 			return follower.command(append([]string{brokertest.Binary(t)}, strings.Fields(fmt.Sprintf(args, host))...)...).CombinedOutput()
 		}

@@ -1,11 +1,23 @@
 package crash
 
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
 // openMember starts a cluster of one node, which never dials its own address.
 func openMember(t *testing.T, data string) *session {
 	secret := filepath.Join(t.TempDir(), "secret")
 	noError(t, os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600))
 	s := &session{t: t, data: data, Broker: brokertest.Start(t, brokertest.Options{Data: data, Flags: []string{
 		"--node-name=a", "--cluster-listen=127.0.0.1:0", "--cluster-peers=a=127.0.0.1:1", "--cluster-secret-file", secret,
+		"--default-user=admin", "--default-pass=secret",
 	}})}
 	brokertest.Eventually(t, time.Minute, "the node leads", func() bool {
 		response, err := http.Get(s.HTTPURL + "/healthz?ready")
@@ -14,6 +26,8 @@ func openMember(t *testing.T, data string) *session {
 	s.use("")
 	return s
 }
+
+func newMember(t *testing.T) *session { return openMember(t, t.TempDir()) }
 
 func TestFixturesOpenWholeInACluster(t *testing.T) {
 	for _, name := range []string{"1-clean", "1-killed", "2-killed", "3-killed"} {

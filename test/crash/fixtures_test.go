@@ -200,8 +200,12 @@ func writeFixtures(t *testing.T, format string) {
 	if format == "1" {
 		ends = append(ends, "invalid")
 	}
+	open := newSession
+	if format == "3" { // a cluster node has no separate clean state
+		ends, open = ends[1:], newMember
+	}
 	for _, end := range ends {
-		s := newSession(t)
+		s := open(t)
 		if end == "invalid" {
 			s.populateInvalid()
 		} else {
@@ -213,6 +217,9 @@ func writeFixtures(t *testing.T, format string) {
 			s.Kill()
 		}
 		os.Remove(filepath.Join(s.data, "journal", "reserve")) // 32 MiB of zeros
+		for _, unused := range []string{"raft/reserve", "raft/wal/0.tmp", "raft/wal/1.tmp", "run/admin.sock"} {
+			os.Remove(filepath.Join(s.data, unused))
+		}
 		name := filepath.Join("testdata", fmt.Sprintf("format%s-%s.zip", format, end))
 		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 		noError(t, err)
