@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"os"
+	"sync"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
@@ -20,6 +21,7 @@ const (
 type reserve struct {
 	vfs.OS
 	path string
+	mu   sync.Mutex // a caller of adjust must wait until a concurrent deletion has freed the space
 }
 
 func newReserve(path string) *reserve { return &reserve{path: path} }
@@ -27,6 +29,8 @@ func newReserve(path string) *reserve { return &reserve{path: path} }
 // adjust deletes the file when space runs out, and with create restores it when there is plenty.
 // free excludes DiskHeadroom.
 func (r *reserve) adjust(free int64, create bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if free <= 0 {
 		os.Remove(r.path)
 	}
@@ -51,7 +55,7 @@ func (n *Node) keepReserve() {
 func retry[T any](r *reserve, do func() (T, error)) (T, error) {
 	result, err := do()
 	if vfs.Full(err) {
-		os.Remove(r.path)
+		r.adjust(0, false)
 		return do()
 	}
 	return result, err

@@ -6,8 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"log"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -169,7 +168,7 @@ func (s *simulation) newNode(name string, first state) *simNode {
 	return n
 }
 
-var silentLogger = &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}
+var silentLogger = newRaftLogger(slog.New(slog.DiscardHandler))
 
 func (s *simulation) boot(n *simNode) {
 	d, err := openDisk(&vfs.Faults{FS: n.mem, Check: func(op vfs.Op) error {

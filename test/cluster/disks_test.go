@@ -84,7 +84,10 @@ func TestFullDiskAsRoot(t *testing.T) {
 	h := c.start().record()
 	for _, n := range c.healthy()[:2] {
 		n.store("drained", 100)
-		c.await("the reserve exists", func() bool { return len(n.files("reserve")) == 1 })
+		c.await("the reserve exists", func() bool {
+			info, err := os.Stat(filepath.Join(n.data, "raft", "reserve"))
+			return err == nil && info.Size() > 0
+		})
 		shell(t, "fallocate -l $(df -B1 --output=avail $1 | tail -1 | awk '{print $1 - 200000}') $1/filler; head -c 300000 /dev/zero >>$1/filler || :", n.data)
 		c.await("publishers are blocked", func() bool {
 			h.mu.Lock()

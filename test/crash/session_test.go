@@ -153,7 +153,8 @@ func (s *session) freeDeclarations() {
 
 func segments(data string) []string {
 	names, _ := filepath.Glob(filepath.Join(data, "journal", "*.seg"))
-	return names
+	replicated, _ := filepath.Glob(filepath.Join(data, "raft", "files", "*.seg"))
+	return append(names, replicated...)
 }
 
 // command runs the binary on a data directory and returns its output.

@@ -8,9 +8,12 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 // pair applies every change to two stores, until it has used up its commits.
 type pair struct {
