@@ -34,6 +34,8 @@ type amqpWire struct {
 	rest     int             // still to come
 	head     [stampSize]byte // the body's first bytes
 	headSize int
+
+	onProperties func([]byte) error // called for each delivery; may be nil
 }
 
 type contentStage uint8
@@ -399,6 +401,11 @@ func (w *amqpWire) header(h handler, f amqp.Frame) error {
 	}
 	w.size, w.rest, w.headSize = int(c.BodySize), int(c.BodySize), 0
 	w.stage = wantsBody
+	if w.onProperties != nil {
+		if err := w.onProperties(c.Props); err != nil {
+			return err
+		}
+	}
 	if w.rest == 0 {
 		return w.whole(h)
 	}

@@ -105,6 +105,13 @@ type Options struct {
 	// before it is given up; 0: 10 s and what a consumer takes for a message by Work and ConsumeRate.
 	Patience time.Duration
 
+	// BindKeys gives a topic exchange one wildcard binding per key instead of one per queue.
+	BindKeys bool
+	// RPC makes consumers reply over direct reply-to. The reply replaces the confirm. AMQP only.
+	RPC bool
+	// Reconnect opens a new connection for each publish. It requires AMQP and a Window of 1.
+	Reconnect bool
+
 	// BrokerPID is the broker's process, whose CPU time and memory are measured with those of all its
 	// descendants; 0: not measured. Linux only.
 	BrokerPID int
@@ -219,6 +226,9 @@ func (o Options) withDefaults() (Options, protocol, error) {
 	if err := o.checkSteps(); err != nil {
 		return o, proto, err
 	}
+	if err := o.checkPattern(); err != nil {
+		return o, proto, err
+	}
 	if err := o.topology(); err != nil {
 		return o, proto, err
 	}
@@ -257,6 +267,22 @@ func (o Options) withDefaults() (Options, protocol, error) {
 		return o, proto, o.checkNATS()
 	}
 	return o, proto, nil
+}
+
+// checkPattern validates RPC and Reconnect.
+func (o *Options) checkPattern() error {
+	switch {
+	case !o.RPC && !o.Reconnect:
+	case !strings.HasPrefix(o.URL, "amqp") || o.RPC && o.ConsumeURL != "" && !strings.HasPrefix(o.ConsumeURL, "amqp"):
+		return usagef("RPC and reconnecting require AMQP: use --amqp or an amqp:// URL")
+	case o.NoConfirms || o.RPC && o.Reconnect:
+		return usagef("RPC, reconnecting and publishing without confirms are mutually exclusive")
+	case o.RPC && (o.Consumers == 0 || o.Queues > 1 || o.Backlog > 0 || o.Work > 0):
+		return usagef("RPC requires one queue and a consumer, without a backlog or processing time")
+	case o.Reconnect && (o.Window > 1 || slices.Max(o.Sizes) > maxReconnectSize):
+		return usagef("reconnecting requires a window of 1 and bodies of at most %d bytes", maxReconnectSize)
+	}
+	return nil
 }
 
 // checkNATS refuses what NATS has no word for.
@@ -332,6 +358,8 @@ func (o *Options) topology() error {
 		return usagef("invalid exchange type %q: use direct, topic, fanout, x-consistent-hash or x-random", o.ExchangeType)
 	case o.Keys < 0 || o.Keys*o.Queues > MaxKeys:
 		return usagef("%d keys for each of %d queues: the total must be between 1 and %d", o.Keys, o.Queues, MaxKeys)
+	case o.BindKeys && o.ExchangeType != "topic":
+		return usagef("a binding per key requires a topic exchange")
 	case o.Keys > 1 && o.ExchangeType == "":
 		return usagef("multiple routing keys require an exchange")
 	case o.QueueName != "" && o.Queues > 1 && strings.Count(o.QueueName, "%d") != 1:

@@ -17,6 +17,8 @@ const userHZ = 100
 type usage struct {
 	cpu time.Duration // user and system, children that have ended included
 	rss int64         // resident bytes now
+
+	anonymous int64 // bytes of rss
 }
 
 // ownCPU is the CPU time of this process so far.
@@ -54,6 +56,7 @@ func usageOf(pid int) (usage, error) {
 	}
 	for todo := []int{pid}; len(todo) > 0; {
 		next := children[todo[0]]
+		sum.anonymous += anonymousBytes(todo[0])
 		todo = todo[1:]
 		for _, s := range next {
 			sum.cpu += s.cpu
@@ -62,6 +65,14 @@ func usageOf(pid int) (usage, error) {
 		}
 	}
 	return sum, nil
+}
+
+// anonymousBytes returns RssAnon, or 0 if the process has exited.
+func anonymousBytes(pid int) int64 {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
+	var size, resident, shared int64
+	fmt.Sscan(string(text), &size, &resident, &shared)
+	return (resident - shared) * int64(os.Getpagesize())
 }
 
 // stat is one process as /proc/PID/stat shows it.

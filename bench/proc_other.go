@@ -11,6 +11,8 @@ import (
 type usage struct {
 	cpu time.Duration
 	rss int64
+
+	anonymous int64
 }
 
 func usageOf(int) (usage, error) {

@@ -105,6 +105,9 @@ type Parameters struct {
 	ConsumeRate    float64        `json:"consume_rate,omitempty"`
 	Steps          []Step         `json:"rate_steps,omitempty"`
 	Jitter         bool           `json:"jitter,omitempty"`
+	BindKeys       bool           `json:"bind_keys,omitempty"`
+	RPC            bool           `json:"rpc,omitempty"`
+	Reconnect      bool           `json:"reconnect,omitempty"`
 }
 
 // Filled is the time before the consumers came.
@@ -156,6 +159,7 @@ func newReport(r *run) *Report {
 			Count: o.Count, Backlog: o.Backlog, Drain: o.Drain,
 			Priority: o.Priority, TTL: o.TTL.Milliseconds(), Headers: o.Headers, NoConfirms: o.NoConfirms, AutoAck: o.AutoAck,
 			Work: o.Work.Seconds(), ConsumeRate: o.ConsumeRate, Steps: o.Steps, Jitter: o.Jitter,
+			BindKeys: o.BindKeys, RPC: o.RPC, Reconnect: o.Reconnect,
 		},
 		Seconds: []Second{},
 		live:    o.Live,

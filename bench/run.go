@@ -200,7 +200,12 @@ func (r *run) bindings(queue int) (keys []string) {
 			keys = append(keys, r.key(queue, k))
 		}
 	case "topic":
-		keys = []string{fmt.Sprintf("q%d.#", queue)}
+		if !r.o.BindKeys {
+			return []string{fmt.Sprintf("q%d.#", queue)}
+		}
+		for k := range r.o.Keys {
+			keys = append(keys, r.key(queue, k)+".#")
+		}
 	default: // of a hash it is the weight
 		keys = []string{"1"}
 	}
@@ -218,6 +223,10 @@ func (r *run) model() model {
 	}
 	if r.o.headers != nil {
 		p.Has |= table.HasHeaders
+	}
+	if r.o.RPC {
+		p.Has |= table.HasReplyTo
+		p.ReplyTo = directReplyTo
 	}
 	if r.o.TTL > 0 {
 		p.Has |= table.HasExpiration
@@ -286,6 +295,9 @@ func (r *run) load(ctx context.Context, to, from end) (*Report, error) {
 		if err != nil {
 			return nil, err
 		}
+		if r.o.RPC {
+			w = newRPCServer(w.(*amqpWire), from.to.size)
+		}
 		con := newConsumer(r, id, w)
 		if r.o.Work > 0 || r.o.ConsumeRate > 0 {
 			if con.alarm, err = newAlarm(); err != nil {
@@ -302,6 +314,12 @@ func (r *run) load(ctx context.Context, to, from end) (*Report, error) {
 		w, err := connect(to, "publisher", id)
 		if err != nil {
 			return nil, err
+		}
+		switch {
+		case r.o.RPC:
+			w = &rpcClient{amqpWire: w.(*amqpWire)}
+		case r.o.Reconnect:
+			w = newReconnector(r.ctx, w, to.to)
 		}
 		if !r.o.NoConfirms {
 			if err := w.publishing(r.o.Window); err != nil {

@@ -162,6 +162,11 @@ func (v *benchView) report(rep *bench.Report) error {
 	if p.Persistent {
 		kind = "persistent"
 	}
+	if p.RPC {
+		kind += " RPC (confirms are replies)"
+	} else if p.Reconnect {
+		kind += " (a connection per publish)"
+	}
 	fmt.Fprintf(&b, "\n%s\n", v.style.bold(fmt.Sprintf("%s over %s, %s messages of %s%s, %s, %s, %s, %.1f s",
 		rep.Broker.Product, rep.Broker.Protocol, kind, sizes(p), schedule(p),
 		count(p.Publishers, "publisher"), count(p.Consumers, "consumer"), count(p.Queues, "queue"), rep.Measured)))
