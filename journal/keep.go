@@ -116,6 +116,11 @@ func (j *Journal) free(s *segment) error {
 	j.mu.Unlock()
 	j.files.Lock()
 	defer j.files.Unlock()
+	if next != nil && !next.exists && j.hasSpare.Load() {
+		// Use the spare first, so that s can replace it. Otherwise s is deleted, and the following
+		// segment has to be zero-filled. prepare retries and reports a failure.
+		_ = j.install(next)
+	}
 	spare = spare || next != nil && !next.exists // reuse costs less than filling a new file
 	var err error
 	whole := j.replica == nil && s.end <= s.segSize && (!s.grows || nearlyFull(s.end, s.segSize))
