@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/pool"
 )
 
 const (
@@ -25,11 +26,17 @@ type chunk struct {
 	seg *segment
 	off int64 // of buf in the file
 	buf []byte
+
+	body *pool.Buf // see PublishShared; usually nil
 }
 
 // putChecks completes the chunk's records. That is most of the cost of an append, so the writer
 // does it instead of those who wait for the lock. It gives their number.
 func (c *chunk) putChecks() (records int64) {
+	if c.body != nil {
+		c.putSharedChecks()
+		return 1
+	}
 	for at := int64(0); at < int64(len(c.buf)); {
 		at += putChecks(c.buf[at:], c.seg.epoch, c.seg.base+uint64(c.off+at))
 		records++
@@ -109,7 +116,13 @@ func (j *Journal) place(n, count int) (rec []byte, pos Position) {
 }
 
 func (j *Journal) append(n int) (rec []byte, pos Position) {
-	s, room := j.cur, padded(int64(n))
+	room := padded(int64(n))
+	return j.put(j.segmentFor(room), n, room)
+}
+
+// segmentFor returns the segment that takes the next record, which needs room bytes.
+func (j *Journal) segmentFor(room int64) *segment {
+	s := j.cur
 	if s.end > headerBytes && (s.end+room > j.limit || s.early) {
 		j.roll()
 		s = j.cur
@@ -117,7 +130,7 @@ func (j *Journal) append(n int) (rec []byte, pos Position) {
 	if s.end == headerBytes {
 		j.begin(s, room)
 	}
-	return j.put(s, n, room)
+	return s
 }
 
 // put appends to the chunk at the end of the batch, or to a new one.
@@ -126,18 +139,23 @@ func (j *Journal) put(s *segment, n int, room int64) (rec []byte, pos Position) 
 	if c == nil || int64(cap(c.buf)-len(c.buf)) < room {
 		c = j.grow(s, room)
 	}
-	if j.start == 0 {
-		j.start = s.end
-	}
 	at := len(c.buf)
 	c.buf = c.buf[:at+int(room)]
 	order.PutUint64(c.buf[len(c.buf)-alignment:], 0) // the padding
+	return c.buf[at : at+n : at+int(room)], j.advance(s, room)
+}
+
+// advance accounts for a record of room bytes at the end of s and returns its position.
+func (j *Journal) advance(s *segment, room int64) (pos Position) {
+	if j.start == 0 {
+		j.start = s.end
+	}
 	pos = s.base + uint64(s.end)
 	s.end += room
 	j.total += room
 	j.count++
 	j.settle, j.unused = nil, false
-	return c.buf[at : at+n : at+int(room)], pos
+	return pos
 }
 
 // grow adds a chunk for at least room bytes at cur's end to the batch.
@@ -190,7 +208,7 @@ func (j *Journal) write() {
 // has ended.
 func (j *Journal) step(wait bool) bool {
 	j.mu.Lock()
-	for wait && len(j.batch) == 0 && !j.ending && j.failed == nil {
+	for wait && (len(j.batch) == 0 || j.deferral.holding && !j.closed) && !j.ending && j.failed == nil {
 		j.idle = true
 		j.wake.Wait()
 		j.idle = false
@@ -201,6 +219,7 @@ func (j *Journal) step(wait bool) bool {
 	}
 	j.writing, j.batch = j.batch, j.writing[:0]
 	j.tail, j.settle, j.start = nil, nil, 0
+	j.deferral.urgent, j.deferral.holding = false, false
 	j.mu.Unlock()
 
 	var err error
@@ -216,6 +235,7 @@ func (j *Journal) step(wait bool) bool {
 	}
 
 	j.mu.Lock()
+	releaseBodies(j.writing)
 	for i, c := range j.writing {
 		if err == nil && cap(c.buf) == chunkBytes && len(j.spares) < keptChunks {
 			c.seg, c.buf = nil, c.buf[:0]
@@ -225,6 +245,7 @@ func (j *Journal) step(wait bool) bool {
 	}
 	if err != nil {
 		j.failed = err
+		releaseBodies(j.batch)
 		j.batch, j.tail, j.settle = nil, nil, nil
 		j.dead.Store(true)
 	}
@@ -251,10 +272,15 @@ func (j *Journal) commit(s *segment, chunks []*chunk) error {
 	bytes, records := int64(0), int64(0)
 	for _, c := range chunks {
 		records += c.putChecks()
-		if err := j.persist(s, func() error { _, err := f.WriteAt(c.buf, c.off); return err }); err != nil {
-			return fmt.Errorf("write segment %s: %w", s.name, err)
+		for _, part := range c.parts() {
+			if len(part) == 0 {
+				break
+			}
+			if err := j.persist(s, func() error { _, err := f.WriteAt(part, chunks[0].off+bytes); return err }); err != nil {
+				return fmt.Errorf("write segment %s: %w", s.name, err)
+			}
+			bytes += int64(len(part))
 		}
-		bytes += int64(len(c.buf))
 	}
 	if !j.o.NoSync {
 		began := time.Now()
@@ -266,8 +292,7 @@ func (j *Journal) commit(s *segment, chunks []*chunk) error {
 		observe(&j.syncTime, TimeBounds[:], took)
 		j.syncs.Add(1)
 	}
-	last := chunks[len(chunks)-1]
-	end := s.base + uint64(last.off) + uint64(len(last.buf))
+	end := s.base + uint64(chunks[0].off+bytes)
 	if chunks[0].off == headerBytes {
 		j.markCommitted(end)
 	}

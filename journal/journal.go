@@ -160,6 +160,8 @@ type Journal struct {
 	done   sync.Cond // committed moved, failed, or nobody may wait for it any more
 	spares []*chunk  // for reuse, at most keptChunks
 
+	deferral deferral
+
 	log       atomic.Pointer[table]
 	floor     atomic.Uint64
 	covered   atomic.Uint64 // position of the last checkpoint since Open
@@ -202,6 +204,7 @@ func (j *Journal) Lock() { j.mu.Lock() }
 // Unlock ends appending and wakes the writer.
 func (j *Journal) Unlock() {
 	j.appended.Store(j.total)
+	j.deferral.urgent, j.deferral.holding = len(j.batch) > 0, false
 	if j.idle && len(j.batch) > 0 {
 		j.idle = false
 		j.wake.Signal()

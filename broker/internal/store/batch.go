@@ -27,6 +27,8 @@ type Batch struct {
 	// HasKeys keeps the publishes until the next checkpoint, because their de-duplication keys
 	// outlive the messages.
 	HasKeys bool
+	// Acked marks settlements that come from acks. Alone, they do not start a commit at once.
+	Acked bool
 
 	publishes []publish
 	settled   []settledRange
@@ -74,8 +76,8 @@ func (b *Batch) SetState(id, seq uint64, s queue.State) {
 
 // Append writes the batch and returns the position of its last record, or 0 if it is empty.
 func (s *Store) Append(b *Batch) (last Position) {
-	atomic, hasKeys := b.Atomic, b.HasKeys
-	b.Atomic, b.HasKeys = false, false
+	atomic, hasKeys, acked := b.Atomic, b.HasKeys, b.Acked
+	b.Atomic, b.HasKeys, b.Acked = false, false, false
 	if len(b.publishes)+len(b.settled)+len(b.states) == 0 {
 		return 0
 	}
@@ -87,7 +89,7 @@ func (s *Store) Append(b *Batch) (last Position) {
 	var head [maxHeadSize]byte
 	j.Lock()
 	for _, p := range publishes {
-		last = j.Publish(p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Bytes())
+		last = j.PublishShared(p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Buf())
 		p.msg.SetPosition(last)
 		if hasKeys {
 			j.Keep(last)
@@ -99,7 +101,11 @@ func (s *Store) Append(b *Batch) (last Position) {
 	for _, r := range settled {
 		last = j.Settle(r.queue, r.first, r.last) // merges adjacent ranges
 	}
-	j.Unlock()
+	if acked && !atomic && len(publishes)+len(b.states) == 0 {
+		j.UnlockDeferred()
+	} else {
+		j.Unlock()
+	}
 	for _, r := range b.settled {
 		j.Free(r.pos, int(r.last-r.first+1), r.weight)
 	}
