@@ -20,7 +20,8 @@ const (
 )
 
 // maxOps is how many settlements a channel collects before they are carried out.
-const maxOps = 512
+// Every channel that acks in bursts keeps about 100 bytes for each.
+const maxOps = 64
 
 // op is one collected ack, nack or reject.
 type op struct {
@@ -271,6 +272,7 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 		q.remove(t, &s.e, RemovedQueueDeleted)
 	case verb == VerbAck:
 		q.stats.Ack++
+		t.changes.Acked = true
 		q.sm.Ack(s.c.state(), &s.e)
 		q.remove(t, &s.e, RemovedAcknowledged)
 	case requeue:

@@ -34,6 +34,8 @@ type turn struct {
 	served []*Consumer
 	lists  [][]queue.Entry
 
+	borrowed *deliveryScratch // holds the turn's own scratch space during a loan; else nil
+
 	// enqueues is a running total; callers bound their work by its difference.
 	enqueues int
 
@@ -128,6 +130,7 @@ func (t *turn) end() {
 		t.bury()
 		t.reap()
 	}
+	t.returnScratch()
 	t.record()
 	t.removed.flush(&t.b.counters)
 	t.await()

@@ -3,6 +3,7 @@ package broker
 import (
 	"slices"
 	"sort"
+	"sync"
 
 	"github.com/firemq/firemq/broker/queue"
 )
@@ -33,7 +34,8 @@ type unacked struct {
 
 const (
 	blockSlots = 64
-	keptBlocks = 64 // with little outstanding; more are the memory of a burst
+	keptBlocks = 1   // with little outstanding; more are the memory of a burst
+	keptIndex  = 256 // capacity of blocks that outlasts a burst
 )
 
 func (u *unacked) at(i int) *slot {
@@ -72,8 +74,11 @@ func (u *unacked) extend() {
 		u.n = n
 		return
 	}
-	u.append(new([blockSlots]slot))
+	u.append(spareBlocks.Get().(*[blockSlots]slot))
 }
+
+// spareBlocks holds empty blocks, so that a channel does not keep those of its largest burst.
+var spareBlocks = sync.Pool{New: func() any { return new([blockSlots]slot) }}
 
 func (u *unacked) append(b *[blockSlots]slot) {
 	if len(u.blocks) == cap(u.blocks) && u.first > len(u.blocks)/2 {
@@ -85,7 +90,7 @@ func (u *unacked) append(b *[blockSlots]slot) {
 }
 
 // drop takes off the oldest slot, which is empty. A block that it leaves becomes room at the end, unless
-// there is enough: as much as there are slots in use, or keptBlocks in all.
+// there is enough: keptBlocks in all.
 func (u *unacked) drop() {
 	u.n--
 	if u.head++; u.head < blockSlots {
@@ -95,8 +100,10 @@ func (u *unacked) drop() {
 	u.blocks[u.first] = nil
 	u.first++
 	u.head = 0
-	if u.slots() < max(2*u.n, keptBlocks*blockSlots) {
+	if u.slots() < keptBlocks*blockSlots {
 		u.append(b)
+	} else {
+		spareBlocks.Put(b)
 	}
 }
 
@@ -208,7 +215,11 @@ func (u *unacked) pop() slot {
 func (u *unacked) trim() {
 	if u.live == 0 {
 		u.head, u.n = 0, 0
-		if len(u.blocks)-u.first > keptBlocks {
+		for ; len(u.blocks)-u.first > keptBlocks; u.first++ {
+			spareBlocks.Put(u.blocks[u.first])
+			u.blocks[u.first] = nil
+		}
+		if cap(u.blocks) > keptIndex {
 			*u = unacked{}
 		}
 		return

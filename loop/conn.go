@@ -81,6 +81,7 @@ type Conn struct {
 	// Guarded by ctl.
 	rate    rate     // what the transport was told
 	paused  uint32   // reasons
+	queued  bool     // waits for its turn among bulk senders
 	little  bool     // see ReadLittle
 	tasks   []func() // for the reader; what Do is called with before they run is bounded by the callers
 	linger  int64    // when CloseAfterFlush was called, Unix ns; 0: it was not
@@ -324,7 +325,7 @@ func (c *Conn) setRate() {
 	r := readMost
 	switch {
 	case c.linger != 0: // all is read, and dropped
-	case c.paused != 0:
+	case c.paused != 0 || c.queued:
 		r = readNone
 	case c.little:
 		r = readLittle

@@ -23,6 +23,7 @@ import (
 type runQueue struct {
 	loop   gnet.EventLoop // set by OnOpen, then immutable
 	signal int            // write end of the socket pair; immutable
+	bulk   admission      // owned by the loop
 
 	mu sync.Mutex // a leaf, taken under Conn.ctl
 	// Guarded by mu.
@@ -93,6 +94,13 @@ func (q *runQueue) add(t *gnetTCP) {
 	} else {
 		q.quick.push(t)
 	}
+	q.mu.Unlock()
+	q.schedule()
+}
+
+// schedule makes sure that run is called.
+func (q *runQueue) schedule() {
+	q.mu.Lock()
 	idle := !q.signalled
 	q.signalled = true
 	q.mu.Unlock()
@@ -123,8 +131,9 @@ func (q *runQueue) run() {
 	q.mu.Unlock()
 	q.serve(&q.quick, lastQuick)
 	q.serve(&q.slow, lastSlow)
+	more := q.bulk.admit()
 	q.mu.Lock()
-	more := q.quick.head != nil || q.slow.head != nil
+	more = more || q.quick.head != nil || q.slow.head != nil
 	q.signalled = more
 	q.mu.Unlock()
 	if more {

@@ -26,7 +26,8 @@ type Options struct {
 	MaxSockets int
 	// High and Low are the marks of a connection's backlog in bytes: from High on it is not
 	// Writable, and below Low it is told OnDrained. Default 1 MiB and half of High. They bound
-	// memory only as far as sessions ask Writable.
+	// memory only as far as sessions ask Writable. A High of 256 KiB or 4 MiB made no measurable
+	// difference to the CPU per message.
 	High, Low int
 	// MaxWant is the most bytes a session may leave or wait for; its protocol's limits come first,
 	// so that reaching it is a bug of the session. Default 64 MiB.

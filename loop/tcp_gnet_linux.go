@@ -101,7 +101,7 @@ func (e *gnetEngine) enroll(nc net.Conn, h Handler) error {
 
 func (e *gnetEngine) OnOpen(gc gnet.Conn) ([]byte, gnet.Action) {
 	if q, ok := gc.Context().(*runQueue); ok {
-		q.loop = gc.EventLoop()
+		q.loop, q.bulk = gc.EventLoop(), newAdmission(gc.EventLoop())
 		return nil, gnet.None
 	}
 	t := gc.Context().(*gnetTCP)
@@ -125,6 +125,9 @@ func (e *gnetEngine) OnTraffic(gc gnet.Conn) gnet.Action {
 	switch c := gc.Context().(type) {
 	case *gnetTCP:
 		c.feed(b)
+		if c.runQueue.bulk.observe(c, len(b)) {
+			c.runQueue.schedule()
+		}
 	case *runQueue:
 		c.run()
 	}
@@ -173,6 +176,8 @@ type gnetTCP struct {
 
 	runQueue *runQueue // of its event loop; set by OnOpen
 	next     *gnetTCP  // guarded by runQueue.mu
+
+	lastBulkRead uint64 // admission.bulkReads at its last one; owned by the reader
 
 	wmu sync.Mutex // over each system call of the sending side
 	// Guarded by wmu.

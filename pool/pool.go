@@ -6,6 +6,9 @@
 // MaxPooled are plain allocations left to the garbage collector, and what the
 // pools hold is freed by it too, so idle memory shrinks by itself.
 //
+// Messages therefore leave almost no garbage, and the broker does not tune GOGC: values from 50 to
+// off made no measurable difference.
+//
 // Any goroutine may call any function. In race builds Live counts what is lent,
 // and a Release too many panics in every build.
 package pool
