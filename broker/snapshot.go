@@ -125,3 +125,6 @@ func (b *Broker) Settled() <-chan struct{} {
 func (b *Broker) Saved(s *Snapshot) {
 	b.store.TopologySaved(s.Position)
 }
+
+// PinJournal keeps the segments in place for a backup. The broker must have a journal.
+func (b *Broker) PinJournal() (files func() []store.PinnedFile, release func()) { return b.store.Pin() }

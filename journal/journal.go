@@ -183,6 +183,8 @@ type Journal struct {
 	hasSpare   atomic.Bool // written with files held, as is hasReserve; read by any goroutine
 	hasReserve atomic.Bool
 
+	freeing sync.RWMutex // held by the keeper while it frees a segment, and read-locked by Pin
+
 	extent  extentFile
 	readers [readerSlots]readerSlot
 	repairs []func() error // see afterReplay; owned by Open

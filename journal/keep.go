@@ -42,8 +42,9 @@ func (j *Journal) keep() {
 // keepOnce does all there is to do now. What fails is logged and tried again with the next
 // kick: nothing depends on it but disk space and speed.
 func (j *Journal) keepOnce() {
-	for s := j.freeable(); s != nil; s = j.freeable() {
-		if err := j.free(s); err != nil {
+	for s := j.freeable(); s != nil && j.freeing.TryLock(); s = j.freeable() {
+		err := j.free(s)
+		if j.freeing.Unlock(); err != nil {
 			j.o.Log.Warn("free journal segment", "file", s.name, "err", err)
 			break
 		}

@@ -90,6 +90,7 @@ func endpoints() []endpoint {
 		{path: "/global-parameters/{name}", level: policymaker, write: policymaker, get: getGlobal, put: putGlobal, delete: deleteGlobal},
 		{path: "/cluster-name", level: member, write: administrator, get: getClusterName, put: putClusterName},
 
+		{path: "/backup", write: administrator, post: postBackup},
 		{path: "/definitions", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll},
 		{path: "/check-definitions", level: administrator, write: administrator, definitions: true, post: importAll},
 		{path: "/check-definitions/{vhost}", level: administrator, write: administrator, definitions: true, post: importVHost},

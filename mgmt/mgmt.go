@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -46,6 +47,9 @@ type Options struct {
 	Control   Control           // changes how the broker runs; nil: nobody may
 	Storage   func() Storage    // the state of the data directory; nil: not known
 	Cluster   Cluster           // nil: standalone. Otherwise see SetBroker.
+
+	// Backup returns an archive of b's data, and the size of the files in it; nil: there is no data.
+	Backup func(b *broker.Broker) (archive io.ReadCloser, size int64, err error)
 
 	// Admin is a Unix socket on which a request without credentials has every right. Metrics is a TCP
 	// listener for /metrics and /healthz only. Either may be nil. Close closes them.

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster"
@@ -16,6 +17,8 @@ type instance struct {
 	dir      *datadir.Dir // nil if the broker is in memory
 	saver    *saver
 	recovery Recovery
+
+	backingUp sync.Mutex
 
 	// Of a cluster leader.
 	term    *cluster.Term

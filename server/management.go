@@ -10,6 +10,9 @@ import (
 // listenHTTP binds the management listener, the metrics listener and the admin socket.
 func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MetricsPerObject, o.Node = s.opt.MetricsPerObject, s.nodeName()
+	if !s.opt.Ephemeral {
+		o.Backup = s.backup
+	}
 	if s.member != nil {
 		o.Cluster = s.member
 	}

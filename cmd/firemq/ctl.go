@@ -65,6 +65,7 @@ Use --json for machine-readable output.`,
 		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.brokerVerbs())...)
+	root.AddCommand(x.backupVerb())
 	return root
 }
 
@@ -189,6 +190,20 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, ctlTimeout)
 	defer cancel()
+	res, err := x.send(ctx, method, path, body, header...)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer res.Body.Close()
+	p, err := io.ReadAll(res.Body)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read the response from %s://%s: %w", res.Request.URL.Scheme, res.Request.URL.Host, err)
+	}
+	return p, res.Header, nil
+}
+
+// send returns a successful response, whose body the caller must close.
+func (x *ctl) send(ctx context.Context, method, path string, body any, header ...string) (*http.Response, error) {
 	var r io.Reader
 	switch b := body.(type) {
 	case nil:
@@ -197,18 +212,18 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 	default:
 		p, err := json.Marshal(b)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		r = bytes.NewReader(p)
 	}
 	socket, address := x.endpoint(ctx)
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
-		return nil, nil, usagef("invalid --url %s: use http://HOST:15672", x.url)
+		return nil, usagef("invalid --url %s: use http://HOST:15672", x.url)
 	}
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(base.Scheme+"://"+base.Host+base.EscapedPath(), "/")+path, r)
 	if err != nil {
-		return nil, nil, usagef("--url %s: %s", x.url, err)
+		return nil, usagef("--url %s: %s", x.url, err)
 	}
 	user, pass := x.user, x.pass
 	if base.User != nil && !x.c.Flags().Changed("user") && !x.c.Flags().Changed("pass") {
@@ -229,20 +244,17 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 	}
 	res, err := client.Do(req)
 	if err != nil && socket != "" {
-		return nil, nil, fmt.Errorf("cannot use %s: %s; check that the broker is running and that you own its data directory", adminsock.Path(socket), cause(err))
+		return nil, fmt.Errorf("cannot use %s: %s; check that the broker is running and that you own its data directory", adminsock.Path(socket), cause(err))
 	}
 	if err != nil {
-		return nil, nil, unreached(base, err)
-	}
-	defer res.Body.Close()
-	p, err := io.ReadAll(res.Body)
-	if err != nil {
-		return nil, nil, fmt.Errorf("read the response from %s: %w", base.Redacted(), err)
+		return nil, unreached(base, err)
 	}
 	if res.StatusCode < 300 {
-		return p, res.Header, nil
+		return res, nil
 	}
-	return nil, nil, refused(res.StatusCode, p, path)
+	defer res.Body.Close()
+	reason, _ := io.ReadAll(res.Body) // the status alone also explains the refusal
+	return nil, refused(res.StatusCode, reason, path)
 }
 
 // endpoint selects the admin socket of a data directory, or else the URL to send credentials to.

@@ -66,6 +66,8 @@ var arrows = map[string][]string{
 	"internal/cluster/replica": {"internal/vfs"},
 	"internal/cluster":         {"internal/cluster/replica", "internal/cluster/status", "internal/forwarded", "internal/vfs"},
 
+	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
+
 	// What joins and shows them.
 	"mgmt/internal/httpd":    {},
 	"mgmt/internal/jsonview": {"mgmt/api"},
@@ -77,11 +79,11 @@ var arrows = map[string][]string{
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/cluster/status", "internal/forwarded", "route",
 	},
-	"internal/datadir": {"broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
+	"internal/datadir": {"internal/backup", "internal/cluster/replica", "broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
-		"broker/definitions", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
+		"broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
 		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing",
@@ -94,7 +96,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/compare": {"bench", "bench/plot", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
+	"cmd/firemq":    {"internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
 
 	// What checks clients.
 	"conformance":            {"internal/ports", "frames/fmq1", "internal/websocket"},

@@ -83,6 +83,12 @@ func (s *Store) Barrier() Position {
 	return s.j.Barrier()
 }
 
+// PinnedFile is the committed part of a journal file.
+type PinnedFile = journal.PinnedFile
+
+// Pin keeps the segments in place for a backup; see journal.Journal.Pin.
+func (s *Store) Pin() (files func() []PinnedFile, release func()) { return s.j.Pin() }
+
 // Journal exposes the journal to tests.
 func (s *Store) Journal() *journal.Journal { return s.j }
 

@@ -133,6 +133,17 @@ func (r *FS) Verify(name string) error {
 	return r.store.Verify(f)
 }
 
+// Snapshot pins the files, except those that are still being written under a temporary name. They
+// include every change that the cluster confirmed before the call.
+func (r *FS) Snapshot() (files []File, send Source, release func(), err error) {
+	// Committing an operation without effect proves that no newer leader exists.
+	if _, err := r.commit(Op{Kind: Remove}.Encode(nil)); !errors.Is(err, ErrRejected) {
+		return nil, nil, nil, fmt.Errorf("confirm leadership: %w", err)
+	}
+	files, release = r.store.Pin()
+	return slices.DeleteFunc(files, func(f File) bool { return path.Ext(f.Name) == ".tmp" }), r.store.Send, release, nil
+}
+
 // handle is an open file, for reading or for writing. One goroutine at a time may write.
 type handle struct {
 	fs     *FS

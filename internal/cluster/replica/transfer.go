@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -29,15 +30,23 @@ func (s *Store) copyRange(f File, from int64, w io.Writer) error {
 		return err
 	}
 	defer h.Close()
-	buf := make([]byte, min(ChunkSize, f.Size-from))
-	for ; from < f.Size && err == nil; from += ChunkSize {
-		chunk := buf[:min(ChunkSize, f.Size-from)]
-		if err = vfs.ReadFull(h, chunk, from); err == nil {
+	return CopyRange(w, h, from, f.Size)
+}
+
+// CopyRange writes a range of a file to w. A file that ends earlier is an error.
+func CopyRange(w io.Writer, file io.ReaderAt, from, to int64) (err error) {
+	buf := chunks.Get().(*[ChunkSize]byte)
+	defer chunks.Put(buf)
+	for ; from < to && err == nil; from += ChunkSize {
+		chunk := buf[:min(ChunkSize, to-from)]
+		if err = vfs.ReadFull(file, chunk, from); err == nil {
 			_, err = w.Write(chunk)
 		}
 	}
 	return err
 }
+
+var chunks = sync.Pool{New: func() any { return new([ChunkSize]byte) }}
 
 func (s *Store) compare(f File) error {
 	var stored File

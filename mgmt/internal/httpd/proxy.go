@@ -118,7 +118,7 @@ func (p *Proxy) respond(r *http.Response) {
 		ConnOf(p.ctx).AfterClose(p.close)
 		p.ctx.Hijack(p.splice)
 	case r.Body != http.NoBody:
-		out.SetBodyStream(io.NopCloser(r.Body), int(r.ContentLength)) // Close would drain it
+		Stream(p.ctx, io.NopCloser(r.Body), int(r.ContentLength)) // Close would drain it
 	}
 	if r.Close {
 		out.SetConnectionClose()

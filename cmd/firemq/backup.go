@@ -1,0 +1,183 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/server"
+)
+
+const archiveBuffer = 256 << 10
+
+func (x *ctl) backupVerb() *cobra.Command {
+	return x.verb("backup FILE", "Save the definitions and stored messages of a running broker; - is standard output", func(a []string) error {
+		if x.c.Flags().Changed("vhost") {
+			return usagef("a backup covers all vhosts: remove --vhost")
+		}
+		if a[0] == "-" {
+			_, err := x.download(x.t.out)
+			return err
+		}
+		if info, err := os.Stat(a[0]); err == nil && !info.Mode().IsRegular() {
+			return usagef("%s is not a regular file: name a file, or use - for standard output", a[0])
+		}
+		// An earlier backup is replaced only by a complete and verified one.
+		f, err := os.CreateTemp(filepath.Dir(a[0]), filepath.Base(a[0])+".partial-*")
+		if err != nil {
+			return fmt.Errorf("cannot write %s: %w", a[0], err)
+		}
+		defer os.Remove(f.Name())
+		size, err := x.download(f)
+		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+			return err
+		}
+		if err := errors.Join(os.Rename(f.Name(), a[0]), vfs.OS{}.SyncDir(filepath.Dir(a[0]))); err != nil {
+			return err
+		}
+		if x.asJSON {
+			return json.NewEncoder(x.t.out).Encode(map[string]any{"file": a[0], "bytes": size})
+		}
+		_, err = fmt.Fprintf(x.t.out, "Backup saved to %s (%d bytes).\n", a[0], size)
+		return err
+	})
+}
+
+// download copies a backup to w and verifies it on the way.
+func (x *ctl) download(w io.Writer) (size int64, err error) {
+	ctx, stop := interruptible(x.c.Context())
+	defer stop()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	idle := time.AfterFunc(ctlTimeout, cancel)
+	defer idle.Stop()
+	response, err := x.send(ctx, "POST", api.Path("backup"), nil)
+	if err != nil {
+		return 0, err
+	}
+	defer response.Body.Close()
+	total, _ := strconv.ParseInt(response.Header.Get(api.BackupSizeHeader), 10, 64)
+	meter, out := newMeter(ctx, x.t, "Backing up", response.Body, total), bufio.NewWriterSize(w, archiveBuffer)
+	meter.onRead = func() { idle.Reset(ctlTimeout) }
+	err = backup.Verify(io.TeeReader(meter, out))
+	meter.end()
+	if writeErr := out.Flush(); writeErr != nil {
+		return 0, fmt.Errorf("cannot write the backup: %w", writeErr)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("backup failed: %w; see the broker's log, and retry", err)
+	}
+	io.Copy(io.Discard, response.Body) // the broker accepts the next backup after the response's end
+	return meter.done, nil
+}
+
+func newRestore(t terminal) *cobra.Command {
+	var data string
+	c := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Restore a backup into an empty data directory",
+		Long: `Restore verifies an archive from "firemq ctl backup" and extracts it into a new or empty data
+directory. Run it as the user that runs the broker. With - it reads standard input.
+
+The result is a standalone directory. "firemq cluster init" converts it for a cluster.`,
+		Example: "  firemq restore backup.tar --data /var/lib/firemq",
+		Args:    argsBetween(1, 1),
+		RunE: func(c *cobra.Command, a []string) error {
+			if data == "" {
+				return usagef("--data is required: see %s --help", c.CommandPath())
+			}
+			if err := extract(c.Context(), t, a[0], data); err != nil {
+				return fmt.Errorf("%s was not restored: %w", a[0], err)
+			}
+			return reportRestored(t, data)
+		},
+	}
+	c.Flags().StringVar(&data, "data", "", "new or empty data `directory`")
+	return c
+}
+
+func extract(ctx context.Context, t terminal, name, data string) error {
+	source, total := t.in, int64(0)
+	if name != "-" {
+		f, err := os.Open(name)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		if info, err := f.Stat(); err == nil {
+			total = info.Size()
+		}
+		source = f
+		var stop func()
+		ctx, stop = interruptible(ctx) // a read from standard input could not be interrupted
+		defer stop()
+	}
+	meter := newMeter(ctx, t, "Restoring", source, total)
+	defer meter.end()
+	return backup.Restore(bufio.NewReaderSize(meter, archiveBuffer), data)
+}
+
+// reportRestored reads every record, which finds damage that the original disk already had.
+func reportRestored(t terminal, data string) error {
+	report, err := server.Diagnose(data)
+	if err = errors.Join(err, report.Refusal); err != nil {
+		return fmt.Errorf("the archive was extracted, but a broker cannot open it: %w", err)
+	}
+	messages := 0
+	for _, q := range report.Queues {
+		messages += q.Messages
+	}
+	fmt.Fprintf(t.out, "Restored %s and %s to %s.\n", count(len(report.Queues), "queue"), count(messages, "message"), data)
+	for _, d := range report.Damaged {
+		printDamage(t, d)
+	}
+	if len(report.Damaged) > 0 {
+		return errors.New("the journal was damaged before the backup; a broker skips the damaged records")
+	}
+	return nil
+}
+
+// meter shows the progress of a reader on standard error.
+type meter struct {
+	*progress
+	ctx         context.Context
+	label       string
+	source      io.Reader
+	done, total int64 // total is 0 if unknown
+	onRead      func()
+}
+
+func newMeter(ctx context.Context, t terminal, label string, source io.Reader, total int64) *meter {
+	return &meter{newProgress(t.err, isTerminal(t.err), nil), ctx, label, source, 0, total, func() {}}
+}
+
+func (m *meter) Read(p []byte) (int, error) {
+	n, err := m.source.Read(p)
+	m.done += int64(n)
+	if m.onRead(); m.now().After(m.due) {
+		line := fmt.Sprintf("%s: %d MiB", m.label, m.done>>20)
+		if m.total > 0 {
+			line += fmt.Sprintf(" of %d (%d%%)", m.total>>20, min(100, 100*m.done/m.total))
+		}
+		if m.start(); m.tty {
+			m.shown = true
+			fmt.Fprint(m.w, "\r\x1b[K", line)
+		} else {
+			fmt.Fprintln(m.w, line)
+		}
+	}
+	return n, cmp.Or(err, m.ctx.Err())
+}

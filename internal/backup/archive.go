@@ -1,0 +1,140 @@
+// Package backup writes and restores archives of a data directory.
+//
+// An archive is a tar file with the files of a standalone directory, followed by a manifest of their
+// sizes and checksums. It is written from the same list of files and the same replica.Source as a
+// cluster snapshot. Memory use does not depend on the size of the files.
+package backup
+
+import (
+	"archive/tar"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/firemq/firemq/internal/cluster/replica"
+)
+
+const (
+	manifestName  = "firemq-backup.json"
+	formatFile    = "node.json"
+	archiveFormat = 1
+	maxManifest   = 64 << 20
+	maxFiles      = 500_000 // about 15 TiB of segments
+)
+
+type manifest struct {
+	Format int     `json:"format"`
+	Files  []entry `json:"files"`
+}
+
+type entry struct {
+	Name string `json:"name"`
+	Size int64  `json:"size"`
+	Sum  uint32 `json:"crc32c"`
+}
+
+// Snapshot is a consistent set of files, which stay readable until Release.
+type Snapshot struct {
+	Files   []replica.File
+	Send    replica.Source
+	Release func()
+}
+
+// Size returns the total size of the files.
+func (s *Snapshot) Size() (n int64) {
+	for _, f := range s.Files {
+		n += f.Size
+	}
+	return n
+}
+
+// Write writes the archive.
+func (s *Snapshot) Write(w io.Writer) error {
+	archive, m, now := tar.NewWriter(w), manifest{Format: archiveFormat}, time.Now()
+	begin := func(name string, size int64) error {
+		return archive.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: now})
+	}
+	for _, f := range s.Files {
+		var written replica.File
+		err := begin(f.Name, f.Size)
+		if err == nil {
+			err = s.Send(f, 0, io.MultiWriter(archive, &written))
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.Name, err)
+		}
+		m.Files = append(m.Files, entry{f.Name, f.Size, written.Sum})
+	}
+	document, err := json.Marshal(m)
+	if err = errors.Join(err, begin(manifestName, int64(len(document)))); err != nil {
+		return err
+	}
+	_, err = archive.Write(document)
+	return errors.Join(err, archive.Close())
+}
+
+// ErrInvalid reports an archive that cannot be restored.
+var ErrInvalid = errors.New("the archive is damaged, incomplete or not a FireMQ backup")
+
+// Verify reads an archive to its end and checks it.
+func Verify(r io.Reader) error {
+	return read(r, func(_ string, content io.Reader) error {
+		_, err := io.Copy(io.Discard, content)
+		return err
+	})
+}
+
+// read passes each file to store. The files are valid only if it returns nil.
+func read(r io.Reader, store func(name string, content io.Reader) error) error {
+	var found []entry
+	for archive := tar.NewReader(r); len(found) <= maxFiles; {
+		h, err := archive.Next()
+		switch {
+		case err != nil:
+			return fmt.Errorf("%w: %w", ErrInvalid, err)
+		case h.Typeflag != tar.TypeReg || !fs.ValidPath(h.Name) || !filepath.IsLocal(h.Name) || h.Name == ".":
+			return fmt.Errorf("%w: unexpected entry %q", ErrInvalid, h.Name)
+		case h.Name == manifestName:
+			return checkManifest(archive, r, found)
+		}
+		var seen replica.File
+		if err := store(h.Name, io.TeeReader(archive, &seen)); errors.Is(err, io.ErrUnexpectedEOF) {
+			return fmt.Errorf("%w: it ends in %q", ErrInvalid, h.Name)
+		} else if err != nil {
+			return err
+		}
+		found = append(found, entry{h.Name, seen.Size, seen.Sum})
+	}
+	return fmt.Errorf("%w: it has more than %d files", ErrInvalid, maxFiles)
+}
+
+// checkManifest compares the manifest with the files found, and reads the rest of the archive.
+func checkManifest(archive io.Reader, rest io.Reader, found []entry) error {
+	const blockSize = 512
+	var m manifest
+	document, err := io.ReadAll(io.LimitReader(archive, maxManifest))
+	if err = errors.Join(err, json.Unmarshal(document, &m)); err != nil {
+		return fmt.Errorf("%w: invalid manifest", ErrInvalid)
+	}
+	if m.Format != archiveFormat {
+		return fmt.Errorf("the archive has format %d, and this release reads format %d; use the release that wrote it", m.Format, archiveFormat)
+	}
+	for i, want := range m.Files {
+		if i >= len(found) || found[i] != want {
+			return fmt.Errorf("%w: %q does not match its checksum", ErrInvalid, want.Name)
+		}
+	}
+	if len(found) != len(m.Files) || !slices.ContainsFunc(found, func(e entry) bool { return e.Name == formatFile }) {
+		return fmt.Errorf("%w: the manifest does not list the expected files", ErrInvalid)
+	}
+	trailer := make([]byte, -len(document)&(blockSize-1)+2*blockSize) // padding and two zero blocks
+	if _, err := io.ReadFull(rest, trailer); err != nil || slices.Max(trailer) != 0 {
+		return fmt.Errorf("%w: invalid end of archive", ErrInvalid)
+	}
+	return nil
+}

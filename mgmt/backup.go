@@ -1,0 +1,26 @@
+package mgmt
+
+import (
+	"strconv"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/httpd"
+)
+
+// postBackup streams an archive. It is a POST so that it is audited and cannot be started by a link.
+func postBackup(r *request) error {
+	if r.s.opt.Backup == nil {
+		return badRequest("this broker stores no messages on disk; export its definitions instead")
+	}
+	archive, size, err := r.s.opt.Backup(r.s.opt.Broker)
+	if err != nil {
+		return r.unavailable("cannot start the backup: " + err.Error())
+	}
+	r.Request.Header.Del(fasthttp.HeaderAcceptEncoding) // compression would take CPU from the broker
+	r.SetContentType("application/x-tar")
+	r.Response.Header.Set(api.BackupSizeHeader, strconv.FormatInt(size, 10))
+	httpd.Stream(r.RequestCtx, archive, -1)
+	return nil
+}
