@@ -19,7 +19,7 @@ NATS_SERVER  = v2.15.3
 FUZZTIME     = 20000x
 SEEDS        = 10000
 SOAK         = 2m
-SECONDS_EACH = 20
+SECONDS_EACH = 10
 UNRACED      = ^Test(DeclarationsStayUnderTheLimit|MisbehavingPeers|NoAllocations|ConsumersThatLag|ManyIdleConnections|Unfinished|UnfinishedHandshakes|WhoNeverAcknowledgesIsStopped|MemoryStaysUnderItsLimit|SeveralWindowsAtOnce|SmallPublisherBesideAFlood|MillionUnacked|AcksBehindTinyMessagesEndTheAlarm|FullDiskInAnAlarm)$$
 RUNS         = 3
 
@@ -272,7 +272,8 @@ bench-allocs:
 	bench/gate.sh allocs
 
 # Where the broker's time goes under all loads, what it waits for, and what it allocates. With the first file
-# "go build -pgo" optimises by what really runs.
+# "go build -pgo" optimises by what really runs. Releases do not use it: the gain over the network was
+# within the noise, and it recompiles every dependency.
 profile: build
 	go run ./bench/profile -firemq ./firemq -cpu .cache/cpu.pprof -mutex .cache/mutex.pprof -count 1000000
 

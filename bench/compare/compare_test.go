@@ -17,7 +17,7 @@ import (
 func TestResultRecord(t *testing.T) {
 	want := result{
 		Scenario: "transient", Broker: "firemq", Product: "firemq 1", Run: 2, Published: 1.5e6, Delivered: 1.25e6, CPU: 0.5, Cores: 0.75,
-		LoadCPU: 0.25, RSS: 12.5, DeliveryP50: 0.125, DeliveryP99: 2, ConfirmP50: 3, ConfirmP99: 4, Seconds: 5, Expected: 6, Lost: 7, Again: 8,
+		LoadCPU: 0.25, RSS: 12.5, DeliveryP50: 0.125, DeliveryP99: 2, ConfirmP50: 3, ConfirmP99: 4, Seconds: 5, Expected: 6, Lost: 7, Again: 8, Anonymous: 9,
 	}
 	rec := want.record()
 	if len(rec) != len(header) {
@@ -177,14 +177,14 @@ func TestTables(t *testing.T) {
 	}
 	first := made()
 	for _, want := range []string{
-		"| | FIREMQ | RABBITMQ |\n", "| transient, 1 publisher, 1 consumer | 0.97 | 30.00 |\n", "| drain 200k persistent | 1,000,000/s, 0.97 us |",
-		"| 10,000 | 1.25 us | 1,000,000 | 10 MiB | 1.25 |", "| at least 20 | 31 | yes |", "2026-01-02 at commit abc", "No message was lost",
+		"| | FIREMQ | RABBITMQ |\n", "| transient, 1 publisher, 1 consumer | 0.97 | 30.0 |\n", "| drain 200k persistent | 1,000,000/s, 0.97 us |",
+		"| 10,000 | 1.25 us | 1,000,000 | 10 MiB | 1.25 |", "| 1.00 | at most 1.5: met |", "2026-01-02 at commit abc", "No message was lost",
 	} {
 		if !strings.Contains(first, want) {
 			t.Errorf("no %q in\n%s", want, first)
 		}
 	}
-	for _, file := range []string{"cpu.svg", "rate.svg", "latency.svg", "growth.svg"} {
+	for _, file := range []string{"cpu.svg", "growth.svg"} {
 		if raw, err := os.ReadFile(filepath.Join(folder, file)); err != nil || !strings.HasPrefix(string(raw), "<svg") {
 			t.Errorf("%s: %v", file, err)
 		}
@@ -240,7 +240,7 @@ func TestContainers(t *testing.T) {
 	if err != nil || rep.ConsumeRate != 7 {
 		t.Errorf("%+v, %v", rep, err)
 	}
-	if rss, err := n.rss(); err != nil || rss != 12.5*(1<<20) {
+	if rss, err := c.rss(); err != nil || rss != 12.5*(1<<20) {
 		t.Errorf("%d bytes, %v", rss, err)
 	}
 	for _, err := range []error{n.freeze(true), n.freeze(false), n.stop(), n.kill()} {
@@ -272,14 +272,14 @@ func TestCompareFireMQ(t *testing.T) {
 	}
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "firemq")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "../../cmd/firemq").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", dir, "../../cmd/firemq", "../floor").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for name, value := range map[string]string{"TMPDIR": dir, "BROKER_CORES": "", "LOAD_CORES": "", "ENGINE": "native", "BROKERS": "firemq firemq-fmq1", "SCENARIOS": "transient half fill drain restart"} {
+	for name, value := range map[string]string{"TMPDIR": dir, "BROKER_CORES": "", "LOAD_CORES": "", "ENGINE": "native", "BROKERS": "firemq firemq-fmq1 floor", "SCENARIOS": "idle tls transient half fill drain restart"} {
 		t.Setenv(name, value)
 	}
 	out := filepath.Join(dir, "out")
-	if err := run(t.Context(), []string{"run", "-firemq", binary, "-seconds", "0.1", "-runs", "1", "-messages", "5000", "-out", out}); err != nil {
+	if err := run(t.Context(), []string{"run", "-firemq", binary, "-floor", filepath.Join(dir, "floor"), "-seconds", "0.1", "-runs", "1", "-messages", "5000", "-out", out}); err != nil {
 		t.Fatal(err)
 	}
 	r, err := readReport(out)
@@ -288,11 +288,14 @@ func TestCompareFireMQ(t *testing.T) {
 	}
 	for _, want := range []struct{ scenario, broker string }{
 		{"transient", "firemq"}, {"transient", "firemq-fmq1"}, {"half", "firemq"}, {"fill", "firemq"}, {"drain", "firemq"},
-		{"ready-after-stop", "firemq"}, {"ready-after-kill", "firemq"},
+		{"ready-after-stop", "firemq"}, {"ready-after-kill", "firemq"}, {"tls", "firemq"}, {"transient", "floor"},
 	} {
 		if row, ok := r.get(want.scenario, want.broker); !ok || row.Seconds <= 0 || row.Lost > 0 {
 			t.Errorf("%s of %s: %+v", want.scenario, want.broker, row)
 		}
+	}
+	if row, _ := r.get("idle", "firemq"); row.Anonymous <= 0 || row.Anonymous >= row.RSS {
+		t.Errorf("memory after first use: %+v", row)
 	}
 	if left, err := filepath.Glob(filepath.Join(dir, "compare-*")); len(left) > 0 || err != nil {
 		t.Errorf("left behind: %v, %v", left, err)

@@ -186,6 +186,12 @@ func (c *container) load(ctx context.Context, scheme string, flags ...string) (*
 	return runLoad(ctx, append(command, flags...))
 }
 
+// usage reports only RSS: the engine does not separate anonymous memory.
+func (c *container) usage() (bench.ProcessUsage, error) {
+	rss, err := c.rss()
+	return bench.ProcessUsage{RSS: rss}, err
+}
+
 // rss is what the engine counts as used by the container.
 func (c *container) rss() (int64, error) {
 	out, err := docker(context.Background(), "stats", "--no-stream", "--format", "{{.MemUsage}}", c.name)

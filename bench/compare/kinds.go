@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -24,6 +26,10 @@ type kind struct {
 	command func(inside string, ports []int) (command, env []string)
 	cleanup func(ports []int) // what a stop leaves running; nil: nothing
 
+	tls bool // it accepts AMQP over TLS on its fourth port
+	// leader is set for clusters. It returns the leader's index once all nodes have joined.
+	leader func(ctx context.Context, dir string, ports []int) (int, error)
+
 	image string   // of a container
 	port  int      // that it listens on for the main scheme in there; 0: AMQP's
 	flags []string // of the container's command
@@ -45,20 +51,22 @@ func (c column) runs(scenario string) bool {
 
 // columns are all brokers that can be compared.
 func columns(s settings) []column {
-	firemq := fireMQ(s)
-	rabbit := rabbitMQ("rabbitmq", "")
+	firemq, baseline := fireMQ(s), fireMQ(settings{firemq: s.baseline})
+	baseline.name, baseline.image = "baseline", ""
+	rabbit := rabbitMQ("rabbitmq", "", s.rabbitDir)
 	rabbit.image = "rabbitmq:4-management"
 	lavin, eager := lavinMQ(s, "lavinmq", false), lavinMQ(s, "lavinmq-nodelay", true)
-	durable := []string{"persistent", "persistent-4x4", "persistent-1k", "latency-persistent"}
+	durable := []string{"persistent", "persistent-4x4", "persistent-1k", "latency-persistent", "sync", "sync-50x50", "paced", "persistent-16k"}
 	list := []column{
 		{name: "firemq", kind: firemq, scheme: "amqp"},
 		{name: "firemq-fmq1", kind: firemq, scheme: "fire", only: []string{
 			"transient", "transient-4x4", "persistent", "persistent-4x4", "persistent-1k", "latency", "latency-persistent"}},
+		{name: "baseline", kind: baseline, scheme: "amqp"},
+		{name: "floor", kind: floorRelay(s), scheme: "amqp", only: targetLoads},
 		{name: "lavinmq", kind: lavin, scheme: "amqp"},
-		{name: "lavinmq-nodelay", kind: eager, scheme: "amqp", only: []string{
-			"transient", "transient-4x4", "persistent", "persistent-4x4", "persistent-1k", "fanout", "queues", "latency", "latency-persistent", "half", "half-persistent"}},
+		{name: "lavinmq-nodelay", kind: eager, scheme: "amqp"},
 		{name: "rabbitmq", kind: rabbit, scheme: "amqp"},
-		{name: "rabbitmq-quorum", kind: rabbit, scheme: "amqp", queueType: "quorum", only: durable},
+		{name: "rabbitmq-quorum", kind: rabbit, scheme: "amqp", queueType: "quorum", only: append(slices.Clone(durable), "persistent-1m")},
 	}
 	nats, synced := natsServer(s, "nats", ""), natsServer(s, "nats-sync", "always")
 	nats.image, nats.flags = "nats:latest", []string{"-js", "-sd", "/data"}
@@ -67,7 +75,7 @@ func columns(s settings) []column {
 		column{name: "nats-jetstream", kind: nats, scheme: "jetstream", only: append(slices.Clone(durable), "drain")},
 		column{name: "nats-jetstream-sync", kind: synced, scheme: "jetstream", only: durable}) // a backlog takes it half an hour
 	if s.rabbitRoot != "" {
-		other := rabbitMQ("rabbitmq-root", s.rabbitRoot)
+		other := rabbitMQ("rabbitmq-root", s.rabbitRoot, "")
 		list = append(list,
 			column{name: "rabbitmq-root", kind: other, scheme: "amqp"},
 			column{name: "rabbitmq-root-quorum", kind: other, scheme: "amqp", queueType: "quorum", only: durable})
@@ -87,21 +95,51 @@ func fireMQ(s settings) *kind {
 	return &kind{
 		name:    "firemq",
 		found:   func() error { _, err := exec.LookPath(s.firemq); return err },
-		prepare: func(string, string, []int) error { return nil },
+		tls:     true,
+		prepare: func(_, dir string, _ []int) error { return writeCertificate(dir) },
 		command: func(inside string, ports []int) ([]string, []string) {
 			return []string{s.firemq, "--amqp", local(ports[0]), "--fire", local(ports[1]), "--http", local(ports[2]),
+				"--amqps", local(ports[3]), "--fires", "off",
+				"--tls-cert", filepath.Join(inside, certificateFile), "--tls-key", filepath.Join(inside, keyFile),
 				"--data", filepath.Join(inside, "data"), "--log-level", "warn"}, nil
 		},
 		image: loadImage,
 	}
 }
 
+func floorRelay(s settings) *kind {
+	return &kind{
+		name:    "floor",
+		found:   func() error { _, err := exec.LookPath(s.floor); return err },
+		prepare: func(string, string, []int) error { return nil },
+		command: func(inside string, ports []int) ([]string, []string) {
+			return []string{s.floor, fmt.Sprint(ports[0]), filepath.Join(inside, "data")}, nil
+		},
+	}
+}
+
+func rabbitNodeName(ports []int) string { return fmt.Sprintf("compare%d@localhost", ports[0]) }
+
+// configureRabbitMQ writes a node's configuration, followed by the lines in extra.
+func configureRabbitMQ(dir string, ports []int, extra string) error {
+	config := fmt.Sprintf("listeners.tcp.default = %s\n%s", local(ports[0]), extra)
+	return errors.Join(os.MkdirAll(dir, 0o755),
+		os.WriteFile(filepath.Join(dir, "rabbitmq.conf"), []byte(config), 0o644),
+		os.WriteFile(filepath.Join(dir, "plugins"), []byte("[].\n"), 0o644))
+}
+
 func local(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // rabbitMQ is a node without plugins, on ports and in a folder of its own.
-func rabbitMQ(name, root string) *kind {
-	const server = "/usr/lib/rabbitmq/bin/rabbitmq-server"
+// It prefers the conda environment, if that exists, to Debian's package.
+func rabbitMQ(name, root, conda string) *kind {
+	server, path := "/usr/lib/rabbitmq/bin/rabbitmq-server", os.Getenv("PATH")
 	epmd := []string{"epmd"}
+	if dir, err := filepath.Abs(conda); err == nil && conda != "" {
+		if found, err := exec.LookPath(filepath.Join(dir, "lib/rabbitmq/sbin/rabbitmq-server")); err == nil {
+			server, path, epmd = found, filepath.Join(dir, "bin")+":"+path, []string{filepath.Join(dir, "bin/epmd")}
+		}
+	}
 	if root != "" {
 		epmd = []string{"chroot", root, "epmd"}
 	}
@@ -109,17 +147,17 @@ func rabbitMQ(name, root string) *kind {
 		name:  name,
 		root:  root,
 		slow:  true,
+		tls:   true,
 		found: func() error { _, err := os.Stat(filepath.Join("/", root, server)); return err },
 		prepare: func(inside, dir string, ports []int) error {
-			config := fmt.Sprintf("listeners.tcp.default = %s\n", local(ports[0]))
-			if err := os.WriteFile(filepath.Join(dir, "rabbitmq.conf"), []byte(config), 0o644); err != nil {
-				return err
-			}
-			return os.WriteFile(filepath.Join(dir, "plugins"), []byte("[].\n"), 0o644)
+			tls := fmt.Sprintf("listeners.ssl.default = %s\nssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_none\n",
+				local(ports[3]), filepath.Join(inside, certificateFile), filepath.Join(inside, keyFile))
+			return errors.Join(writeCertificate(dir), configureRabbitMQ(dir, ports, tls))
 		},
 		command: func(inside string, ports []int) ([]string, []string) {
 			return []string{server}, []string{
-				fmt.Sprintf("RABBITMQ_NODENAME=compare%d@localhost", ports[0]),
+				"PATH=" + path, "RABBITMQ_NODENAME=" + rabbitNodeName(ports),
+				"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+sbwt none +sbwtdcpu none +sbwtdio none", // busy waiting would count as CPU time
 				fmt.Sprintf("RABBITMQ_NODE_PORT=%d", ports[0]),
 				fmt.Sprintf("RABBITMQ_DIST_PORT=%d", ports[1]),
 				fmt.Sprintf("ERL_EPMD_PORT=%d", ports[2]), "ERL_EPMD_ADDRESS=127.0.0.1",

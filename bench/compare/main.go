@@ -2,6 +2,7 @@
 // BENCHMARKS.md from what it measured.
 //
 //	compare run      runs every scenario against every broker, in turn, and writes runs.csv
+//	compare cluster  compares three-node clusters of FireMQ and RabbitMQ: cluster.csv
 //	compare growth   what a message costs FireMQ with more queues, connections, backlog and cores: growth.csv
 //	compare watched  what a scrape and a look at the UI each second cost FireMQ under load: watched.csv, one line
 //	compare gate     fails if FireMQ costs more than another binary of it, or its benchmarks more than they did
@@ -32,8 +33,8 @@ type settings struct {
 	seconds      float64
 	runs         int
 	messages     int      // of a backlog
-	brokers      []string // columns wanted; none: all found
-	scenarios    []string // wanted; none: all
+	brokers      []string // columns wanted; see wantsBroker
+	scenarios    []string // wanted; see wantsCell
 	brokerCores  string   // of taskset; "": not pinned
 	loadCores    string
 	rabbitRoot   string // a root folder with a RabbitMQ in it
@@ -42,6 +43,12 @@ type settings struct {
 	engine       string // "", native or docker
 	cpus, memory string // of a container
 	document     string // BENCHMARKS.md
+
+	baseline, floor string // binaries: an earlier FireMQ, and bench/floor
+	rabbitDir       string // a conda environment with RabbitMQ
+	perfTest        string // PerfTest's class path
+	readme          string // receives the headline figures; may be empty
+	cluster         bool
 
 	// Of gate: the binary to compare with, two files of go test -bench, a folder of test binaries, and the most
 	// times slower.
@@ -66,7 +73,7 @@ func main() {
 
 func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
-		return fmt.Errorf("say what to do: run, growth, watched, gate, folder or tables")
+		return fmt.Errorf("say what to do: run, cluster, growth, watched, gate, folder or tables")
 	}
 	var s settings
 	var brokers, scenarios string
@@ -74,14 +81,19 @@ func run(ctx context.Context, args []string) error {
 	f.StringVar(&s.firemq, "firemq", "./firemq", "the binary of FireMQ")
 	f.StringVar(&s.results, "results", "bench/results", "the folder of all results")
 	f.StringVar(&s.out, "out", "", "the folder of these results (default: today's in -results)")
-	f.Float64Var(&s.seconds, "seconds", 20, "measured time of a run")
+	f.Float64Var(&s.seconds, "seconds", 10, "measured time of a run")
 	f.IntVar(&s.runs, "runs", 3, "runs of each scenario and broker")
 	f.IntVar(&s.messages, "messages", 0, "messages of a backlog (default: 100,000 a second of a run, at most 2,000,000)")
-	f.StringVar(&brokers, "brokers", os.Getenv("BROKERS"), "brokers, by their names in the tables, separated by spaces (default: all that are found)")
-	f.StringVar(&scenarios, "scenarios", os.Getenv("SCENARIOS"), "scenarios, separated by spaces (default: all)")
+	f.StringVar(&brokers, "brokers", os.Getenv("BROKERS"), "brokers, by their names in the tables, separated by spaces or all (default: the standard set)")
+	f.StringVar(&scenarios, "scenarios", os.Getenv("SCENARIOS"), "scenarios, separated by spaces or all (default: the standard set)")
 	f.StringVar(&s.brokerCores, "broker-cores", envOr("BROKER_CORES", "0"), "cores of the broker, as taskset takes them; none: not pinned")
 	f.StringVar(&s.loadCores, "load-cores", envOr("LOAD_CORES", "1"), "cores of the load")
 	f.StringVar(&s.rabbitRoot, "rabbitmq-root", os.Getenv("RABBITMQ_ROOT"), "a root folder with another RabbitMQ installed in it")
+	f.StringVar(&s.rabbitDir, "rabbitmq-dir", envOr("FIREMQ_RABBITMQ_DIR", ".cache/rabbitmq"), "conda environment with RabbitMQ")
+	f.StringVar(&s.baseline, "baseline", os.Getenv("BASELINE"), "FireMQ binary built from commit 21d07f0")
+	f.StringVar(&s.floor, "floor", "", "binary of bench/floor")
+	f.StringVar(&s.perfTest, "perftest", os.Getenv("PERFTEST"), "Java class path of RabbitMQ PerfTest")
+	f.StringVar(&s.readme, "readme", "README.md", "document that receives the headline figures")
 	f.StringVar(&s.lavinmq, "lavinmq", envOr("LAVINMQ", "lavinmq"), "the command that starts LavinMQ")
 	f.StringVar(&s.nats, "nats", envOr("NATS", "nats-server"), "the nats-server")
 	f.StringVar(&s.engine, "engine", os.Getenv("ENGINE"), "native or docker (default: docker if an engine answers)")
@@ -122,8 +134,12 @@ func run(ctx context.Context, args []string) error {
 		}
 	}
 	switch args[0] {
-	case "run":
-		return compare(ctx, s)
+	case "run", "cluster":
+		s.cluster = args[0] == "cluster"
+		if err := compare(ctx, s); err != nil {
+			return err
+		}
+		return removeEarlierRuns(s)
 	case "growth":
 		return growth(ctx, s)
 	case "gate":
@@ -140,7 +156,7 @@ func run(ctx context.Context, args []string) error {
 		}
 		return tables(s, dir)
 	}
-	return fmt.Errorf("%q is none of run, growth, watched, gate, folder and tables", args[0])
+	return fmt.Errorf("%q is none of run, cluster, growth, watched, gate, folder and tables", args[0])
 }
 
 func envOr(name, otherwise string) string {

@@ -31,7 +31,7 @@ type node interface {
 	url(scheme string) string
 	// load runs "firemq bench" with these flags against the broker.
 	load(ctx context.Context, scheme string, flags ...string) (report *bench.Report, raw []byte, err error)
-	rss() (bytes int64, err error)
+	usage() (bench.ProcessUsage, error)
 }
 
 const (
@@ -39,6 +39,7 @@ const (
 	stopPatience  = time.Minute     // of one that stops
 	askPatience   = 30 * time.Second
 	startPoll     = time.Millisecond
+	portsPerNode  = 4
 )
 
 // native is a broker as a process of this machine, pinned to its cores.
@@ -47,6 +48,7 @@ type native struct {
 	kind   *kind
 	dir    string // its data and settings
 	ports  []int
+	leader int // index of the cluster node that takes the load
 	cmd    *exec.Cmd
 	exited chan struct{}
 	log    *os.File
@@ -62,7 +64,7 @@ func newNative(s settings, k *kind) (*native, error) {
 	if n.dir, err = os.MkdirTemp(base, "compare-"); err != nil {
 		return nil, err
 	}
-	if n.ports, err = ports.Free(4); err != nil {
+	if n.ports, err = ports.Free(portsPerNode * len(clusterNodes)); err != nil {
 		return nil, err
 	}
 	if err := k.prepare(n.inside(), n.dir, n.ports); err != nil {
@@ -104,6 +106,9 @@ func (n *native) start(ctx context.Context) (time.Duration, error) {
 		close(exited)
 	}()
 	err := awaitReady(ctx, n.url(cmp.Or(n.kind.main, "amqp")), exited)
+	if err == nil && n.kind.leader != nil {
+		err = n.awaitLeader(ctx)
+	}
 	if err != nil {
 		return 0, fmt.Errorf("start %s: %w (see %s)", n.kind.name, err, n.log.Name())
 	}
@@ -160,7 +165,7 @@ func (n *native) end(sig syscall.Signal) error {
 }
 
 func (n *native) freeze(on bool) error {
-	if n.cmd == nil {
+	if n.cmd == nil || n.kind.leader != nil { // suspending a cluster would cause elections
 		return nil
 	}
 	return procgroup.Suspend(n.cmd, on)
@@ -179,9 +184,12 @@ func (n *native) remove() {
 }
 
 func (n *native) url(scheme string) string {
-	port := n.ports[0]
-	if scheme == "fire" {
+	port := nodePorts(n.ports, n.leader)[0]
+	switch scheme {
+	case "fire":
 		port = n.ports[1]
+	case "amqps":
+		port = n.ports[3]
 	}
 	return fmt.Sprintf("%s://127.0.0.1:%d", scheme, port)
 }
@@ -195,7 +203,7 @@ func (n *native) load(ctx context.Context, scheme string, flags ...string) (*ben
 func runLoad(ctx context.Context, command []string) (*bench.Report, []byte, error) {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = stopPatience
+	cmd.WaitDelay = 5 * time.Second
 	var failure strings.Builder
 	cmd.Stderr = &failure
 	raw, err := cmd.Output()
@@ -212,4 +220,6 @@ func runLoad(ctx context.Context, command []string) (*bench.Report, []byte, erro
 	return &rep, raw, nil // what was lost is in the report
 }
 
-func (n *native) rss() (int64, error) { return bench.RSS(n.cmd.Process.Pid) }
+func (n *native) usage() (bench.ProcessUsage, error) {
+	return bench.ReadProcessUsage(n.cmd.Process.Pid)
+}

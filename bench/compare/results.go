@@ -29,6 +29,8 @@ type result struct {
 	Seconds                   float64 // of a start, or of the measured time
 	Expected, Lost, Again     uint64  // messages
 
+	Anonymous float64 // MiB of RSS; measured after first use only
+
 	fill *bench.Filled
 }
 
@@ -48,7 +50,7 @@ func resultOf(name, column string, run int, rep *bench.Report) result {
 
 var header = []string{
 	"scenario", "broker", "product", "run", "published_s", "delivered_s", "cpu_us", "cores", "load_cpu_us", "rss_mib",
-	"delivery_p50_ms", "delivery_p99_ms", "confirm_p50_ms", "confirm_p99_ms", "seconds", "expected", "lost", "duplicated",
+	"delivery_p50_ms", "delivery_p99_ms", "confirm_p50_ms", "confirm_p99_ms", "seconds", "expected", "lost", "duplicated", "anonymous_mib",
 }
 
 func (r result) record() []string {
@@ -56,7 +58,7 @@ func (r result) record() []string {
 	u := func(v uint64) string { return strconv.FormatUint(v, 10) }
 	return []string{
 		r.Scenario, r.Broker, r.Product, strconv.Itoa(r.Run), f(r.Published), f(r.Delivered), f(r.CPU), f(r.Cores), f(r.LoadCPU), f(r.RSS),
-		f(r.DeliveryP50), f(r.DeliveryP99), f(r.ConfirmP50), f(r.ConfirmP99), f(r.Seconds), u(r.Expected), u(r.Lost), u(r.Again),
+		f(r.DeliveryP50), f(r.DeliveryP99), f(r.ConfirmP50), f(r.ConfirmP99), f(r.Seconds), u(r.Expected), u(r.Lost), u(r.Again), f(r.Anonymous),
 	}
 }
 
@@ -82,7 +84,8 @@ func parseResult(rec []string) (r result, err error) {
 			return r, err
 		}
 	}
-	return r, nil
+	r.Anonymous, err = strconv.ParseFloat(rec[18], 64)
+	return r, err
 }
 
 // machine is where and how it was measured: machine.json.
@@ -112,8 +115,12 @@ func thisMachine(s settings, engine string) machine {
 		Date: time.Now().Format(time.DateOnly), Cores: runtime.NumCPU(), Go: runtime.Version(), CPU: runtime.GOARCH,
 		Engine: engine, Seconds: s.seconds, Runs: s.runs, Messages: s.messages,
 	}
-	if out, err := exec.Command("git", "describe", "--always", "--dirty").Output(); err == nil {
+	if out, err := exec.Command("git", "describe", "--always").Output(); err == nil {
 		m.Commit = strings.TrimSpace(string(out))
+		// The output of an earlier run does not change what is measured.
+		if exec.Command("git", "diff", "--quiet", "HEAD", "--", ":/", ":!*.md", ":!bench/results").Run() != nil {
+			m.Commit += "-dirty"
+		}
 	}
 	if out, err := exec.Command("uname", "-sr").Output(); err == nil {
 		m.Kernel = strings.TrimSpace(string(out))
@@ -161,12 +168,35 @@ func newResults(s settings, where place, without []absence) (*results, error) {
 	if err := writeJSON(filepath.Join(s.out, "machine.json"), m); err != nil {
 		return nil, err
 	}
-	runs, err := newTable(filepath.Join(s.out, "runs.csv"), header)
+	runs, err := newTable(filepath.Join(s.out, s.runsFile()), header)
 	if err != nil {
 		return nil, err
 	}
 	failures, err := newTable(filepath.Join(s.out, failuresFile), []string{"scenario", "broker", "run", "error"})
 	return &results{runs: runs, failures: failures}, err
+}
+
+const clusterFile = "cluster.csv"
+
+func (s settings) runsFile() string {
+	if s.cluster {
+		return clusterFile
+	}
+	return "runs.csv"
+}
+
+// removeEarlierRuns deletes the results that a finished run replaces.
+func removeEarlierRuns(s settings) error {
+	if filepath.Dir(s.out) != filepath.Clean(s.results) {
+		return nil
+	}
+	files, err := filepath.Glob(filepath.Join(s.results, "*", s.runsFile()))
+	for _, file := range files {
+		if dir := filepath.Dir(file); err == nil && dir != filepath.Clean(s.out) {
+			err = os.RemoveAll(dir)
+		}
+	}
+	return err
 }
 
 // failuresFile has the runs that ended with an error.

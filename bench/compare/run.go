@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,16 +20,25 @@ type scenario struct {
 	run   func(ctx context.Context, r *round, n node, c column) ([]result, error)
 }
 
+// timeout bounds a run, so that a stuck broker does not stop the comparison.
+func (sc scenario) timeout(s settings) time.Duration {
+	if sc.name == "drain" || sc.name == "restart" {
+		return time.Duration(s.messages) * time.Millisecond
+	}
+	return time.Duration(s.seconds * float64(time.Second))
+}
+
 // round is one run of every scenario.
 type round struct {
-	s      settings
-	number int
+	s       settings
+	number  int
+	startup time.Duration // of the broker that was started last
 	// reached is what a column delivered a second, by scenario.
 	reached map[string]float64
 }
 
 // Seconds of load before a measured time. A broker that is new has to grow its buffers and caches.
-const warmup = 1.0
+const warmup = 0.5
 
 // recovery is the queue that a restart has to bring back.
 const recoveryQueue = "recovery"
@@ -38,31 +46,33 @@ const recoveryQueue = "recovery"
 // scenarios are the rows, in order.
 var scenarios = []scenario{
 	{name: "idle", fresh: true, run: idle},
-	{name: "transient", run: preset("transient")},
-	{name: "transient-4x4", run: preset("transient-4x4")},
-	{name: "persistent", run: preset("persistent")},
-	{name: "persistent-4x4", run: preset("persistent-4x4")},
-	{name: "persistent-1k", run: preset("persistent-1k")},
-	{name: "fanout", run: preset("fanout")},
-	{name: "queues", run: preset("queues")},
-	{name: "latency", run: preset("latency")},
-	{name: "latency-persistent", run: preset("latency-persistent")},
+	preset("transient"),
+	preset("transient-4x4"),
+	timed("queues-10k", "--preset", "transient-4x4", "--queues", "10000"),
+	timed("pairs-1k", "--publishers", "1000", "--consumers", "1000", "--queues", "1000"),
+	preset("persistent"),
+	preset("persistent-4x4"),
+	preset("persistent-1k"),
+	preset("sync"),
+	preset("sync-50x50"),
+	preset("paced"),
+	preset("persistent-16k"),
+	preset("persistent-1m"),
+	preset("rpc"),
+	preset("headers"),
+	{name: "tls", run: overTLS},
+	perfTest("perftest", "1000"),
+	perfTest("perftest-sync", "1"),
+	preset("reconnect"),
+	preset("topic"),
+	preset("fanout"),
+	preset("queues"),
+	preset("latency"),
+	preset("latency-persistent"),
 	{name: "half", run: half("transient")},
 	{name: "half-persistent", run: half("persistent", "--persistent")},
 	{name: "drain", run: drain},
 	{name: "restart", fresh: true, run: restart},
-}
-
-// preset runs a load that firemq bench has a name for.
-func preset(name string) func(context.Context, *round, node, column) ([]result, error) {
-	return func(ctx context.Context, r *round, n node, c column) ([]result, error) {
-		res, err := r.load(ctx, n, c, name, "--preset", name, "--duration", r.duration(), "--warmup", fmt.Sprint(warmup))
-		if err != nil {
-			return nil, err
-		}
-		r.reached[c.name+" "+name] = res.Delivered
-		return []result{res}, nil
-	}
 }
 
 // half is half the rate that this broker has reached in this round, so that queues stay short.
@@ -99,25 +109,24 @@ func drain(ctx context.Context, r *round, n node, c column) ([]result, error) {
 	return []result{fill, res}, nil
 }
 
-// settle is how long a broker has for what it does after its start.
-const settle = 2 * time.Second
+// settle is the pause between a broker's first use and the measurement of its memory.
+const settle = time.Second
 
-// idle is the time to the first login of a new broker, which was just measured, and its memory.
+// idle reports a new broker's time to its first login, and its memory after 1,000 messages.
 func idle(ctx context.Context, r *round, n node, c column) ([]result, error) {
-	if err := n.stop(); err != nil {
-		return nil, err
-	}
-	took, err := n.start(ctx)
+	used, err := r.load(ctx, n, c, "idle", "--count", "1000", "--window", "10", fmt.Sprint("--persistent=", c.scheme != "nats"))
 	if err != nil {
 		return nil, err
 	}
-	select {
-	case <-time.After(settle):
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	time.Sleep(settle)
+	u, err := n.usage()
+	if err != nil {
+		return nil, err
 	}
-	rss, err := n.rss()
-	return []result{{Scenario: "idle", Broker: c.name, Run: r.number, Seconds: took.Seconds(), RSS: mebibytes(rss)}}, err
+	return []result{{
+		Scenario: "idle", Broker: c.name, Product: used.Product, Run: r.number,
+		Seconds: r.startup.Seconds(), RSS: mebibytes(u.RSS), Anonymous: mebibytes(u.Anonymous),
+	}}, nil
 }
 
 // restart is the time from the start of the process until all messages of a queue are there again, after
@@ -197,20 +206,23 @@ func (r *round) load(ctx context.Context, n node, c column, name string, flags .
 
 // compare runs everything in turn: the speed of a shared machine drifts, so that only neighbours compare.
 func compare(ctx context.Context, s settings) error {
+	candidates, scenarios := columns(s), scenarios
+	if s.cluster {
+		candidates, scenarios, s.engine = clusterColumns(s), clusterScenarios, "native"
+	}
 	where, err := engine(ctx, s)
 	if err != nil {
 		return err
 	}
 	var found []column
 	var without []absence
-	for _, c := range columns(s) {
-		if len(s.brokers) > 0 && !slices.Contains(s.brokers, c.name) {
-			without = append(without, absence{c.name, "not asked for"})
+	for _, c := range candidates {
+		if !s.wantsBroker(c.name) {
 			continue
 		}
 		if err := where.found(c.kind); err != nil {
 			fmt.Printf("without %s: %v\n", c.name, err)
-			without = append(without, absence{c.name, err.Error()})
+			without = append(without, absence{c.name, "not installed"})
 			continue
 		}
 		found = append(found, c)
@@ -229,11 +241,8 @@ func compare(ctx context.Context, s settings) error {
 	for number := 1; number <= s.runs; number++ {
 		r := &round{s: s, number: number, reached: map[string]float64{}}
 		for _, sc := range scenarios {
-			if len(s.scenarios) > 0 && !slices.Contains(s.scenarios, sc.name) {
-				continue
-			}
 			for _, c := range found {
-				if !c.runs(sc.name) {
+				if !s.wantsCell(sc.name, c) {
 					continue
 				}
 				if ctx.Err() != nil {
@@ -248,7 +257,7 @@ func compare(ctx context.Context, s settings) error {
 					}
 				}
 				for _, res := range all {
-					fmt.Println(res.line())
+					fmt.Printf("%4.0fs %s\n", time.Since(began).Seconds(), res.line())
 					if err := out.add(res); err != nil {
 						return err
 					}
@@ -267,9 +276,16 @@ type keeper struct {
 }
 
 func (k *keeper) run(ctx context.Context, r *round, sc scenario, c column) ([]result, error) {
-	n, keep := k.nodes[c.kind], c.kind.slow && !sc.fresh
+	ctx, cancel := context.WithTimeout(ctx, startPatience+sc.timeout(r.s))
+	defer cancel()
+	n, keep := k.nodes[c.kind], c.kind.slow && sc.name != "restart" // which leaves a backlog
+	if n != nil && sc.fresh {
+		n.remove()
+		delete(k.nodes, c.kind)
+		n = nil
+	}
 	switch {
-	case n != nil && keep:
+	case n != nil:
 		if err := n.freeze(false); err != nil {
 			return nil, err
 		}
@@ -278,7 +294,7 @@ func (k *keeper) run(ctx context.Context, r *round, sc scenario, c column) ([]re
 		if n, err = k.where.make(c.kind); err != nil {
 			return nil, err
 		}
-		if _, err = n.start(ctx); err != nil {
+		if r.startup, err = n.start(ctx); err != nil {
 			n.remove()
 			return nil, err
 		}

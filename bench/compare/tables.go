@@ -25,6 +25,7 @@ type report struct {
 	runs    int      // lines of runs.csv
 	brokers []string // in order of columns
 	title   map[string]string
+	samples map[[2]string][]result // all runs, by scenario and broker
 	lost    []string
 	failed  []failure
 }
@@ -40,6 +41,10 @@ var sections = []struct {
 	{"method", method},
 	{"throughput", throughput},
 	{"latency", latency},
+	{"perftest", perfTestTables},
+	{"memory", memory},
+	{"cluster", clusterTables},
+	{"wins", peerWins},
 	{"backlog", backlog},
 	{"targets", targets},
 	{"growth", growthTables},
@@ -67,14 +72,23 @@ func tables(s settings, dir string) error {
 		if err != nil {
 			return err
 		}
-		if part == "" {
-			continue // not measured: what the document says of it stays
+		if section.name != "backlog" && section.name != "growth" { // these have no heading of their own
+			part = cmp.Or(part, "Not measured in this run.")
 		}
 		if text, err = replaceSection(text, section.name, part); err != nil {
 			return err
 		}
 	}
-	return os.WriteFile(s.document, []byte(text), 0o644)
+	if err := os.WriteFile(s.document, []byte(text), 0o644); err != nil || s.readme == "" {
+		return err
+	}
+	if raw, err = os.ReadFile(s.readme); err != nil {
+		return err
+	}
+	if text, err = replaceSection(string(raw), "headline", headline(r)); err != nil {
+		return err
+	}
+	return os.WriteFile(s.readme, []byte(text), 0o644)
 }
 
 // replaceSection replaces what is between the markers of a name.
@@ -106,13 +120,15 @@ func byDate(a, b string) int {
 	return cmp.Or(cmp.Compare(day(a), day(b)), cmp.Compare(len(a), len(b)), cmp.Compare(a, b))
 }
 
-func readReport(dir string) (*report, error) {
+func readReport(dir string) (*report, error) { return readRuns(dir, "runs.csv") }
+
+func readRuns(dir, file string) (*report, error) {
 	r := &report{dir: dir, title: map[string]string{}}
 	var err error
 	if r.machine, err = readMachine(dir); err != nil {
 		return nil, err
 	}
-	records, err := readCSV(filepath.Join(dir, "runs.csv"))
+	records, err := readCSV(filepath.Join(dir, file))
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +137,7 @@ func readReport(dir string) (*report, error) {
 	for i, rec := range records {
 		res, err := parseResult(rec)
 		if err != nil {
-			return nil, fmt.Errorf("runs.csv, line %d: %w", i+2, err)
+			return nil, fmt.Errorf("%s, line %d: %w", file, i+2, err)
 		}
 		key := [2]string{res.Scenario, res.Broker}
 		if all[key] == nil {
@@ -138,7 +154,7 @@ func readReport(dir string) (*report, error) {
 			r.lost = append(r.lost, fmt.Sprintf("%s, %s: %d lost and %d delivered twice of %d", res.Scenario, res.Broker, res.Lost, res.Again, res.Expected))
 		}
 	}
-	r.runs = len(records)
+	r.runs, r.samples = len(records), all
 	failed, err := readCSV(filepath.Join(dir, failuresFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -175,6 +191,8 @@ func readMachine(dir string) (m machine, err error) {
 func title(broker, product string) string {
 	product = strings.TrimSpace(strings.Replace(product, "firemq", "FireMQ", 1))
 	switch {
+	case broker == "baseline":
+		return "FireMQ baseline"
 	case strings.HasSuffix(broker, "-quorum"):
 		return product + ", quorum queue"
 	case strings.HasSuffix(broker, "-nodelay"):
@@ -208,7 +226,7 @@ func median(runs []result) result {
 		func(r *result) *float64 { return &r.LoadCPU }, func(r *result) *float64 { return &r.RSS },
 		func(r *result) *float64 { return &r.DeliveryP50 }, func(r *result) *float64 { return &r.DeliveryP99 },
 		func(r *result) *float64 { return &r.ConfirmP50 }, func(r *result) *float64 { return &r.ConfirmP99 },
-		func(r *result) *float64 { return &r.Seconds },
+		func(r *result) *float64 { return &r.Seconds }, func(r *result) *float64 { return &r.Anonymous },
 	} {
 		of(get)
 	}
@@ -249,7 +267,7 @@ func (r *report) fails(scenario, broker string) bool {
 // of are the brokers with results, or failures, in any of these scenarios.
 func (r *report) of(scenarios ...string) (brokers []string) {
 	for _, b := range r.brokers {
-		if slices.ContainsFunc(scenarios, func(s string) bool { _, ok := r.get(s, b); return ok || r.fails(s, b) }) {
+		if b != "floor" && slices.ContainsFunc(scenarios, func(s string) bool { _, ok := r.get(s, b); return ok || r.fails(s, b) }) {
 			brokers = append(brokers, b)
 		}
 	}
@@ -300,14 +318,19 @@ func rowName(scenario string, m machine) string {
 		"half": "transient, half of its own full rate", "half-persistent": "persistent, half of its own full rate",
 		"fill":  fmt.Sprintf("fill %s persistent", plot.Short(float64(m.Messages))),
 		"drain": fmt.Sprintf("drain %s persistent", plot.Short(float64(m.Messages))),
-		"idle":  "no data", "ready-after-stop": "after a clean stop", "ready-after-kill": "after kill -9",
+		"sync":  "window 1, prefetch 1", "sync-50x50": "window 1, prefetch 1, 50 and 50", "paced": "paced at 5,000/s",
+		"persistent-16k": "16 KiB, window 100", "persistent-1m": "1 MiB, window 8", "rpc": "RPC, transient",
+		"topic": "10,000 topic bindings", "headers": "10 headers", "tls": "TLS", "reconnect": "connection per publish",
+		"queues-10k": "transient, 4 and 4 on 10,000 queues", "pairs-1k": "transient, 1,000 pairs",
+		"perftest": "PerfTest, window 1,000", "perftest-sync": "PerfTest, window 1",
+		"idle": "after first use", "ready-after-stop": "after a clean stop", "ready-after-kill": "after kill -9",
 	}
 	return cmp.Or(names[scenario], scenario)
 }
 
 var (
-	loads     = []string{"transient", "transient-4x4", "persistent", "persistent-4x4", "persistent-1k", "fanout", "queues"}
-	latencies = []string{"latency", "latency-persistent", "half", "half-persistent"}
+	loads     = slices.Concat(targetLoads, featureLoads, growthLoads, []string{"persistent-4x4", "persistent-1k", "fanout", "queues"})
+	latencies = []string{"sync", "paced", "rpc", "latency", "latency-persistent", "half", "half-persistent"}
 )
 
 func method(r *report, _ settings) (string, error) {
@@ -324,7 +347,7 @@ func method(r *report, _ settings) (string, error) {
 		fmt.Fprintf(&b, "\nRun %s of *%s* of %s failed: %s\n", f.run, rowName(f.scenario, m), cmp.Or(r.title[f.broker], f.broker), f.err)
 	}
 	if len(m.Without) > 0 {
-		fmt.Fprint(&b, "\nNot measured, and why:\n\n")
+		fmt.Fprint(&b, "\nNot measured:\n\n")
 		for _, w := range m.Without {
 			fmt.Fprintf(&b, "- `%s`: %s\n", w.Broker, w.Why)
 		}
@@ -333,180 +356,38 @@ func method(r *report, _ settings) (string, error) {
 }
 
 func throughput(r *report, _ settings) (string, error) {
-	cpu := r.grid(loads, func(r result) string {
-		if r.CPU == 0 {
-			return "none delivered"
-		}
-		return fmt.Sprintf("%.2f", r.CPU)
-	})
-	if cpu == "" {
+	if len(r.of(loads...)) == 0 {
 		return "", nil
 	}
-	rate := r.grid(loads, func(r result) string { return thousands(r.Delivered) })
-	rss := r.grid(loads, func(r result) string { return fmt.Sprintf("%.0f", r.RSS) })
-	if err := r.bars("cpu.svg", "Broker CPU per delivered message", "us", loads, func(r result) float64 { return r.CPU }); err != nil {
-		return "", err
-	}
-	if err := r.bars("rate.svg", "Delivered per second", "", loads, func(r result) float64 { return r.Delivered }); err != nil {
-		return "", err
-	}
-	return "Microseconds of broker CPU per delivered message:\n\n" + cpu + "Delivered per second:\n\n" + rate +
-		"Peak resident memory in MiB:\n\n" + rss + r.figure("cpu.svg", "CPU per message") + r.figure("rate.svg", "delivered per second"), nil
+	return r.spreadGrid("Broker CPU time per delivered message, in µs", loads, cpu) + r.figure("cpu.svg", "CPU per message") +
+		r.spreadGrid("Messages delivered per second", loads, rate), r.bars("cpu.svg", "Broker CPU per delivered message", "us", loads, cpu)
 }
 
 func latency(r *report, _ settings) (string, error) {
-	delivery := r.grid(latencies, func(r result) string { return fmt.Sprintf("%.2f / %.2f", r.DeliveryP50, r.DeliveryP99) })
-	if delivery == "" {
-		return "", nil
+	grid := func(p50, p99 metric) string {
+		return r.grid(latencies, func(row result) string {
+			return r.spread(row.Scenario, row.Broker, p50) + " / " + r.spread(row.Scenario, row.Broker, p99)
+		})
 	}
-	confirm := r.grid(latencies, func(r result) string { return fmt.Sprintf("%.2f / %.2f", r.ConfirmP50, r.ConfirmP99) })
-	if err := r.bars("latency.svg", "p99 of delivery", "ms", latencies, func(r result) float64 { return r.DeliveryP99 }); err != nil {
-		return "", err
-	}
-	return "From publish to delivery, p50 / p99 in milliseconds:\n\n" + delivery + "From publish to confirm:\n\n" + confirm +
-		r.figure("latency.svg", "latency"), nil
+	return captioned("Publish to delivery, p50 / p99 in ms", grid(deliveryP50, deliveryP99)) +
+		captioned("Publish to confirm or RPC reply, p50 / p99 in ms", grid(confirmP50, confirmP99)), nil
 }
 
 func backlog(r *report, _ settings) (string, error) {
 	filled := r.grid([]string{"fill", "drain"}, func(r result) string {
 		return fmt.Sprintf("%s/s, %.2f us", thousands(max(r.Published, r.Delivered)), r.CPU)
 	})
-	ready := r.grid([]string{"idle", "ready-after-stop", "ready-after-kill"}, func(r result) string {
-		switch {
-		case r.Lost > 0:
+	ready := r.grid([]string{"ready-after-stop", "ready-after-kill"}, func(r result) string {
+		if r.Lost > 0 {
 			return fmt.Sprintf("%.2f s, %s missing", r.Seconds, thousands(float64(r.Lost)))
-		case r.Scenario == "idle":
-			return fmt.Sprintf("%.3f s", r.Seconds)
 		}
 		return fmt.Sprintf("%.2f s", r.Seconds)
 	})
 	if filled+ready == "" {
 		return "", nil
 	}
-	return "Messages per second, and broker CPU per message:\n\n" + filled + fmt.Sprintf("Time from process start to the first login, or until all %s messages are recovered:\n\n",
+	return "Messages per second, and broker CPU per message:\n\n" + filled + fmt.Sprintf("Time from process start until all %s messages are recovered:\n\n",
 		plot.Short(float64(r.machine.Messages))) + ready, nil
-}
-
-// target is what a figure should be.
-type target struct {
-	says string
-	// is is the figure, and whether it was measured.
-	is   func(*report) (float64, bool)
-	unit string
-	most float64 // or, negative: at least its opposite
-}
-
-func cpuOf(broker, scenario string) func(*report) (float64, bool) {
-	return func(r *report) (float64, bool) { row, ok := r.get(scenario, broker); return row.CPU, ok }
-}
-
-func figure(broker, scenario string, f func(result) float64) func(*report) (float64, bool) {
-	return func(r *report) (float64, bool) { row, ok := r.get(scenario, broker); return f(row), ok }
-}
-
-// worst is the least ratio of a peer's CPU per message to FireMQ's over all loads.
-func worst(prefix string) func(*report) (float64, bool) {
-	return func(r *report) (float64, bool) {
-		least := math.Inf(1)
-		for _, broker := range r.brokers {
-			if !strings.HasPrefix(broker, prefix) {
-				continue
-			}
-			for _, load := range append(slices.Clone(loads), "drain") {
-				mine, ok := r.get(load, "firemq")
-				theirs, ok2 := r.get(load, broker)
-				if ok && ok2 && mine.CPU > 0 {
-					least = min(least, theirs.CPU/mine.CPU)
-				}
-			}
-		}
-		return least, !math.IsInf(least, 1)
-	}
-}
-
-// behind is by what FireMQ's latency is longer than that of the best of the peers with the prefix: the largest
-// ratio of all figures that of gives at a fixed rate.
-func behind(prefix string, of ...func(result) float64) func(*report) (float64, bool) {
-	return func(r *report) (float64, bool) {
-		most, found := 0.0, false
-		for _, broker := range r.brokers {
-			if !strings.HasPrefix(broker, prefix) {
-				continue
-			}
-			for _, load := range []string{"latency", "latency-persistent"} {
-				mine, ok := r.get(load, "firemq")
-				theirs, ok2 := r.get(load, broker)
-				for _, f := range of {
-					if ok && ok2 && f(theirs) > 0 {
-						most, found = max(most, f(mine)/f(theirs)), true
-					}
-				}
-			}
-		}
-		return most, found
-	}
-}
-
-func deliveryP50(r result) float64 { return r.DeliveryP50 }
-func deliveryP99(r result) float64 { return r.DeliveryP99 }
-func confirmP50(r result) float64  { return r.ConfirmP50 }
-func confirmP99(r result) float64  { return r.ConfirmP99 }
-
-var goals = []target{
-	{"transient, 1 and 1: CPU", cpuOf("firemq", "transient"), "us", 1},
-	{"transient, 4 and 4: CPU", cpuOf("firemq", "transient-4x4"), "us", 1},
-	{"transient, 1 and 1: delivered", figure("firemq", "transient", func(r result) float64 { return r.Delivered }), "/s", -600_000},
-	{"transient, 4 and 4: delivered", figure("firemq", "transient-4x4", func(r result) float64 { return r.Delivered }), "/s", -800_000},
-	{"transient over FMQ1: CPU", cpuOf("firemq-fmq1", "transient"), "us", 0.8},
-	{"persistent, 1 and 1: CPU", cpuOf("firemq", "persistent"), "us", 1.5},
-	{"persistent, 4 and 4: CPU", cpuOf("firemq", "persistent-4x4"), "us", 1.5},
-	{"persistent, 1 and 1: delivered", figure("firemq", "persistent", func(r result) float64 { return r.Delivered }), "/s", -400_000},
-	{"persistent, 1 KiB: CPU", cpuOf("firemq", "persistent-1k"), "us", 2.5},
-	{"fanout to 10: CPU", cpuOf("firemq", "fanout"), "us", 0.8},
-	{"100 queues: CPU", cpuOf("firemq", "queues"), "us", 1.8},
-	{"100 queues: memory", figure("firemq", "queues", func(r result) float64 { return r.RSS }), "MiB", 150},
-	{"drain: CPU", cpuOf("firemq", "drain"), "us", 0.8},
-	{"confirm at 1,000/s, transient: p99", figure("firemq", "latency", confirmP99), "ms", 0.5},
-	{"confirm at 1,000/s, persistent: p50", figure("firemq", "latency-persistent", confirmP50), "ms", 0.5},
-	{"confirm at 1,000/s, persistent: p99", figure("firemq", "latency-persistent", confirmP99), "ms", 1.5},
-	{"delivery at half of full throughput, transient: p99", figure("firemq", "half", deliveryP99), "ms", 5},
-	{"delivery at half of full throughput, persistent: p99", figure("firemq", "half-persistent", deliveryP99), "ms", 5},
-	{"latency at 1,000/s: times RabbitMQ's, worst figure", behind("rabbitmq", deliveryP50, deliveryP99, confirmP50, confirmP99), "", 1},
-	{"confirm at 1,000/s: times LavinMQ's, worst figure", behind("lavinmq", confirmP50, confirmP99), "", 1},
-	{"confirm at 1,000/s, transient over FMQ1: p99", figure("firemq-fmq1", "latency", confirmP99), "ms", 0.5},
-	{"transient, 1 and 1: memory", figure("firemq", "transient", func(r result) float64 { return r.RSS }), "MiB", 30},
-	{"RabbitMQ's CPU per message divided by FireMQ's, worst load", worst("rabbitmq"), "", -20},
-	{"LavinMQ's CPU per message divided by FireMQ's, worst load", worst("lavinmq"), "", -2},
-}
-
-func targets(r *report, _ settings) (string, error) {
-	var b strings.Builder
-	for _, g := range goals {
-		v, ok := g.is(r)
-		if !ok {
-			continue
-		}
-		bound, reached := fmt.Sprintf("at most %s", figureOf(g.most, g.unit)), v <= g.most
-		if g.most < 0 {
-			bound, reached = fmt.Sprintf("at least %s", figureOf(-g.most, g.unit)), v >= -g.most
-		}
-		verdict := "yes"
-		if !reached {
-			verdict = "**no**"
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", g.says, bound, figureOf(v, g.unit), verdict)
-	}
-	if b.Len() == 0 {
-		return "", nil
-	}
-	return "| | target | measured | reached |\n| --- | --- | --- | --- |\n" + b.String(), nil
-}
-
-func figureOf(v float64, unit string) string {
-	if unit == "/s" {
-		return thousands(v) + unit
-	}
-	return strings.TrimSpace(plot.Short(v) + " " + unit)
 }
 
 // bars draws a figure of all brokers into the folder of the results.

@@ -54,7 +54,7 @@ func watched(ctx context.Context, s settings) error {
 		watching <- err
 	}()
 	rep, err := bench.Run(ctx, bench.Options{
-		URL: n.url("amqp"), Consumers: 1, Persistent: s.persistent, Warmup: warmup * time.Second,
+		URL: n.url("amqp"), Consumers: 1, Persistent: s.persistent, Warmup: time.Second,
 		Duration: time.Duration(2*s.pairs*s.window+2) * time.Second, Live: w.second,
 	})
 	cancel()
