@@ -32,7 +32,7 @@ func TestDeferredRecords(t *testing.T) {
 			time.Sleep(maxDeferral - 1)
 			ack()
 			expect("before the deadline", pos, false)
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			expect("at the deadline", pos, true)
 		}
 		ack()
