@@ -34,6 +34,7 @@ RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 .PHONY: build deps examples-deps amqp-tools rabbitmq prometheus chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
 .PHONY: lag compat bench scale bench-compare bench-growth bench-gate bench-allocs profile pressure soak clean
 .PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
+.PHONY: cluster-simulate cluster-faults cluster-scale iproute2
 .PHONY: release test-packaging packaging-deps
 .DELETE_ON_ERROR:
 
@@ -73,7 +74,7 @@ packaging-deps: .cache/packaging/.installed
 	touch $@
 
 # The clients for the examples and test/compat, as their lock files pin them, and the TypeScript SDK.
-deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq prometheus chromium nats
+deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq prometheus chromium nats iproute2
 
 # What examples/run.sh takes of them: nothing that is installed on the machine.
 examples-deps: $(PYTHON) examples/javascript/node_modules/.installed $(TYPESCRIPT) .cache/cargo/.sdk
@@ -129,6 +130,9 @@ prometheus:
 		echo "cannot download Prometheus: put prometheus and promtool into .cache/prometheus/usr/bin"; exit 1; }
 
 # The browser for the tests of the UI, and of the TypeScript SDK in a page.
+iproute2:
+	@$(call debian,ip,iproute2)
+
 chromium:
 	@$(call debian,/usr/bin/chromium,chromium)
 
@@ -217,6 +221,17 @@ soak: rabbitmq build
 # Finite campaigns: SEEDS runs of the crash simulation, and KILLS kills of a real broker.
 simulate:
 	FIREMQ_SEEDS=$(SEEDS) go test ./broker -count=1 -timeout=0 -run='^TestSimulation'
+
+cluster-simulate:
+	go test ./internal/cluster -count=1 -timeout=0 -v -run='^TestSimulation' -seeds=$(SEEDS) -mutations
+
+FAULTS ?= 200
+cluster-faults: test-binary iproute2
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -count=1 -timeout=0 -v -run='^TestPartitionsAsRoot$$' -faults=$(FAULTS)
+	go test ./server -count=1 -timeout=0 -run='^TestDemotionsLeakNothing$$' -demotions=1000
+
+cluster-scale: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -timeout=0 -run='^$$' -bench=. -benchtime=1x
 
 kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)

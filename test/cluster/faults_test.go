@@ -16,6 +16,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -202,7 +203,11 @@ func TestPartitionsAsRoot(t *testing.T) {
 		}
 		h.progress()
 		heal := faults[name](nodes)
-		h.progress()
+		// Confirms continue when a follower fails, so the fault also has a minimum duration.
+		until := time.Now().Add(time.Duration(rng.IntN(1500)) * time.Millisecond)
+		for h.progress(); time.Now().Before(until); {
+			h.progress()
+		}
 		heal()
 	}
 	h.verify(c.healthy()[0])

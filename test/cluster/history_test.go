@@ -193,7 +193,8 @@ func checkHistory(sent map[int]int, confirmed map[messageID]bool, log, work []de
 			return fmt.Errorf("invented: %v", d)
 		}
 		if d.number < next[d.publisher] {
-			return fmt.Errorf("duplicated or out of order: %v", d)
+			return fmt.Errorf("out of order: %v after %d (duplicate: %t, confirmed: %t)",
+				d, next[d.publisher]-1, stored[d.messageID], confirmed[d.messageID])
 		}
 		stored[d.messageID], next[d.publisher] = true, d.number+1
 	}
