@@ -19,7 +19,7 @@ var demotions = flag.Int("demotions", 10, "number of demotions in TestDemotionsL
 // The package's leak check finds goroutines, buffers and files that a discarded broker leaves.
 func TestDemotionsLeakNothing(t *testing.T) {
 	s, err := Start(t.Context(), Options{AMQP: "127.0.0.1:0", Data: t.TempDir(), NodeName: "a", Cluster: Cluster{
-		Listen: "127.0.0.1:0", Peers: []string{"a=127.0.0.1:1"}, SecretFile: testSecret, ElectionTimeout: 100 * time.Millisecond,
+		Listen: "127.0.0.1:0", Peers: []string{"a=127.0.0.1:1"}, SecretFile: testSecret, ElectionTimeout: time.Minute,
 	}})
 	if err != nil {
 		t.Fatal(err)

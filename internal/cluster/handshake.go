@@ -168,7 +168,7 @@ func (n *Node) serve(c *peerConn) error {
 		_, err := n.serveFiles(n.ctx, c)
 		return errors.Join(err, c.Close())
 	case h.Purpose == forClient:
-		return n.receiveClient(c)
+		return n.receiveClient(c, h.Report.Name)
 	}
 	return c.Close()
 }
@@ -179,7 +179,7 @@ func (n *Node) nameTaken(peer report) bool {
 	if !up || known.Process == peer.Process {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(n.ctx, handshakeTimeout/2)
 	defer cancel()
 	c, current, err := n.dial(ctx, peer.Name, forProbe) // the known process may just have ended
 	if err != nil {
@@ -192,7 +192,8 @@ func (n *Node) nameTaken(peer report) bool {
 // preflight contacts the peers before any file changes. It fails if they show that this node is the
 // misconfigured one. Other mismatches are logged while the node runs.
 func (n *Node) preflight(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer n.running.Wait()
 	defer cancel()
 	others := len(n.cfg.Peers) - 1
 	results := make(chan error, others)
@@ -211,6 +212,9 @@ func (n *Node) preflight(ctx context.Context) error {
 	refusals := 0
 	for range others {
 		err := <-results
+		if err == nil {
+			break
+		}
 		if _, refused := errors.AsType[*mismatchError](err); refused {
 			refusals++
 		}

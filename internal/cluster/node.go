@@ -123,6 +123,7 @@ func (n *Node) Start() {
 	n.running.Go(func() {
 		err := n.join()
 		if err == nil && n.core != nil {
+			n.lastTick.Store(int64(time.Since(n.started)))
 			n.running.Go(n.watchdog)
 			n.running.Go(n.scrub)
 			n.running.Go(n.repair)
@@ -183,7 +184,9 @@ func (n *Node) run(c *core) (err error) {
 	ticker := time.NewTicker(n.cfg.ElectionTimeout / electionTicks)
 	defer ticker.Stop()
 	checkpoints := checkpointer{at: time.Now()}
-	for ticks := 0; err == nil; {
+	upkeep := time.NewTicker(reportInterval)
+	defer upkeep.Stop()
+	for err == nil {
 		select {
 		case <-n.ctx.Done():
 			return nil
@@ -194,12 +197,14 @@ func (n *Node) run(c *core) (err error) {
 		case f := <-n.calls:
 			f(c)
 		case <-ticker.C:
-			n.lastTick.Store(int64(time.Since(n.started)))
 			c.raw.Tick()
-			if ticks++; ticks%4 == 0 {
-				c.reconcile(n.reachable())
-				n.publishLag(c)
+		case <-upkeep.C:
+			n.lastTick.Store(int64(time.Since(n.started)))
+			if voters := c.applied.Membership.confState().Voters; c.lease == nil && slices.Equal(voters, []uint64{c.id}) {
+				c.raw.Campaign() // a sole voter need not wait for the election timeout
 			}
+			c.reconcile(n.reachable())
+			n.publishLag(c)
 		}
 		for waiting := len(n.inbox); waiting > 0 && err == nil; waiting-- { // one fsync covers them all
 			err = c.step(<-n.inbox)

@@ -77,7 +77,9 @@ func (n *Node) maybeLead(c *core) {
 			if n.term.Store(nil); c.lease == l {
 				c.revoke()
 				c.handOver(n.reachable())
-				n.nextLead = time.Now().Add(n.cfg.ElectionTimeout)
+				if t.accept.Load() == nil { // give a repair time before the next attempt
+					n.nextLead = time.Now().Add(DefaultElectionTimeout)
+				}
 			}
 		})
 	})

@@ -112,6 +112,9 @@ func (n *Node) openTunnel(ctx context.Context, v view, p preamble) (net.Conn, er
 		c.Close()
 		return nil, err
 	}
+	// Closing must discard unsent bytes. The kernel would otherwise deliver them when a partition
+	// heals, behind the messages that the client has published on its next connection.
+	c.socket.Conn.(*net.TCPConn).SetLinger(0)
 	n.tunnels.Add(1)
 	// The delay lets the last frames of a leader that stopped in an orderly way reach the client.
 	stop := context.AfterFunc(v.ctx, func() { time.AfterFunc(retryInterval, c.closeOnDone) })
@@ -137,7 +140,7 @@ func (t *tunnel) Close() error {
 }
 
 // receiveClient passes a tunnel to the broker, and waits for that while it recovers.
-func (n *Node) receiveClient(c *peerConn) error {
+func (n *Node) receiveClient(c *peerConn, from string) error {
 	var p preamble
 	if err := c.readJSON(&p); err != nil {
 		return err
@@ -154,9 +157,22 @@ func (n *Node) receiveClient(c *peerConn) error {
 			if err := errors.Join(c.writeJSON(struct{}{}), c.SetDeadline(time.Time{})); err != nil {
 				return err
 			}
-			accept(&forwarded.Conn{Conn: c, Origin: origin})
+			accept(&forwarded.Conn{Conn: n.tieToLink(c, from), Origin: origin})
 			return nil
 		}
 	}
 	return ErrNotLeader
+}
+
+// tieToLink closes a client's tunnel when its entry node becomes unreachable. Otherwise the client's
+// unacked messages and exclusive queues would stay locked until its heartbeat timeout.
+func (n *Node) tieToLink(c *peerConn, node string) net.Conn {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l := n.links[node]
+	if l == nil || l.up == nil {
+		return c
+	}
+	stop := context.AfterFunc(l.up, c.closeOnDone)
+	return &tunnel{c, func() { stop() }}
 }

@@ -111,9 +111,31 @@ func TestMinorityPromisesNothing(t *testing.T) {
 		t.Errorf("creating a vhost without a majority: status %d", code)
 	}
 	finished.Wait()
-	if s := nodes[0].status(); s.Leader != "" || s.Serving || len(s.Nodes) != 3 {
-		t.Errorf("status without a majority: %+v", s)
+	c.await("the node reports that it has no leader", func() bool {
+		s := nodes[0].status()
+		return s.Leader == "" && !s.Serving && len(s.Nodes) == 3
+	})
+}
+
+func TestFrozenEntryNodeReleasesItsDeliveries(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "--heartbeat=1h").start()
+	nodes := c.healthy()
+	nodes[0].store("held", 100)
+	get := func(ch *amqp.Channel) error {
+		if _, ok, _ := ch.Get("held", false); !ok {
+			return amqp.ErrClosed
+		}
+		return nil
 	}
+	nodes[1].retry(func(ch *amqp.Channel) (err error) {
+		if err = get(ch); err == nil {
+			nodes[1].signal(syscall.SIGSTOP)
+			nodes[0].retry(get)
+			nodes[1].kill()
+		}
+		return err
+	})
 }
 
 // isolate runs the calling test again in private network and mount namespaces, and reports whether

@@ -17,7 +17,7 @@ func openMember(t *testing.T, data string) *session {
 	noError(t, os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600))
 	s := &session{t: t, data: data, Broker: brokertest.Start(t, brokertest.Options{Data: data, Flags: []string{
 		"--node-name=a", "--cluster-listen=127.0.0.1:0", "--cluster-peers=a=127.0.0.1:1", "--cluster-secret-file", secret,
-		"--default-user=admin", "--default-pass=secret",
+		"--cluster-election-timeout=1m", "--default-user=admin", "--default-pass=secret",
 	}})}
 	brokertest.Eventually(t, time.Minute, "the node leads", func() bool {
 		response, err := http.Get(s.HTTPURL + "/healthz?ready")
