@@ -178,7 +178,7 @@ func (ch *Channel) settleConfirms(t *turn) {
 }
 
 // completer carries out what waits for the journal: after each commit it dispatches the queues
-// whose head waited, sends the confirms that are due and lets paused publishers go on. It has
+// whose head waited, sends the confirms that are due and resumes paused publishers. It has
 // one goroutine, woken at most once a commit.
 type completer struct {
 	b    *Broker
@@ -190,7 +190,7 @@ type completer struct {
 	queues   []*Queue          // guarded by mu; a queue is in it once (Queue.waiting)
 	channels []*Channel        // guarded by mu; likewise (Channel.awaiting)
 	settling []settled         // guarded by mu
-	passing  bool              // a pass goes on; guarded by mu
+	passing  bool              // a pass is running; guarded by mu
 	idlers   []chan<- struct{} // wait until no channel waits; guarded by mu
 
 	// Owned by the goroutine.
@@ -310,7 +310,7 @@ func (c *completer) pass() {
 			q.dispatch(t)
 		}
 		if len(q.orphans) > 0 {
-			q.await(committed) // who appends their records may have found it waiting, and left them to this pass
+			q.await(committed) // the publisher may have seen q.waiting and not registered q again
 		}
 		q.mu.Unlock()
 		queues[i] = nil

@@ -336,9 +336,9 @@ func (q *Queue) consuming() map[*Channel]int {
 	return channels
 }
 
-// denied are the consumers of a channel that its limit refused a delivery, or maxUnacked, who was refused first in front.
-// They are woken one by one for as long as there is room, so that a settlement costs nothing for those that go on
-// waiting, and one that takes a message and is refused the next comes behind the others: all get their share.
+// denied is a FIFO of the consumers that the channel limit or maxUnacked has blocked. They are woken
+// only while there is capacity, so a settlement does not visit the others. A consumer that is blocked
+// again goes to the back, which keeps the shares fair.
 type denied struct {
 	first, last *Consumer
 	n           int32

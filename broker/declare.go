@@ -539,7 +539,7 @@ func IsExchangeType(name string) bool {
 	return ok || name == typeDelayed
 }
 
-// Bounds of one table of arguments that is kept, of a queue, an exchange, a binding or a consumer, felt by who sends it.
+// Limits on the arguments of one queue, exchange, binding or consumer.
 // A value of one byte takes 80 in memory.
 const (
 	maxTable  = 16 << 10 // bytes as AMQP encodes it (0-9-1 4.2.5.5)

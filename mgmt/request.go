@@ -253,8 +253,7 @@ func (r *request) logRefusal(f *failure) {
 		"method", string(r.Method()), "path", r.path)
 }
 
-// Bounds of a request's body, felt by its sender. It is read when the credentials, the tags and the vhost were
-// found good, by what reads it: of any other request nothing is kept.
+// Limits on a request's body. It is read only after the request has been authorized.
 const (
 	maxBody      = 20 << 20 // of endpoints for large ones: messages, lists of users
 	maxAnyBody   = 64 << 10 // of the others

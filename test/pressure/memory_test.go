@@ -35,7 +35,7 @@ func TestMemoryStaysUnderItsLimit(t *testing.T) {
 	for name, c := range map[string]struct {
 		publish func(*load, context.Context, int) error
 		alarm   bool // always reached: bodies of persistent messages may leave memory before
-		rests   bool // until it ends: who has deliveries to settle may use the reserve
+		rests   bool // blocked until it ends; a client with unacked deliveries may use the reserve
 	}{
 		"AMQP transient":    {(*load).publishAMQP, true, true},
 		"FireMQ transient":  {(*load).publishFire, true, true},

@@ -34,7 +34,7 @@ func TestSeries(t *testing.T) {
 	if !reflect.DeepEqual(d.Samples, want) || *d.Avg != 180 || *d.AvgRate != 2 {
 		t.Errorf("%+v, avg %v, rate %v", d.Samples, *d.Avg, *d.AvgRate)
 	}
-	// An object that is still keeps one sample, and goes on from there.
+	// An idle object keeps one sample.
 	for i := range int64(3 * keepObject) {
 		s.add(now+i*every, []int64{190, 7}, keepObject)
 	}
