@@ -117,6 +117,9 @@ type trackedSession struct {
 	set  *clientSet
 }
 
+// MaxMessage implements loop.MessageSession. Only WebSocket connections call it.
+func (t *trackedSession) MaxMessage() int { return t.Session.(loop.MessageSession).MaxMessage() }
+
 func (t *trackedSession) OnClose(err error) {
 	defer t.set.active.Done()
 	t.Session.OnClose(err)

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/firemq/firemq/internal/cluster"
@@ -63,11 +64,17 @@ var clusterSettings = []Setting{
 func (o *Options) checkCluster() error {
 	c := o.Cluster
 	_, listens := address(c.Listen)
+	var missing []string
+	for i, set := range []bool{o.NodeName != "", listens, len(c.Peers) > 0, c.SecretFile != ""} {
+		if !set {
+			missing = append(missing, "--"+clusterSettings[i].Flag)
+		}
+	}
 	switch peers, err := cluster.ParsePeers(c.Peers); {
 	case !c.enabled() || err != nil:
 		return err
-	case o.NodeName == "" || !listens || len(peers) == 0 || c.SecretFile == "":
-		return errors.New("incomplete cluster settings: set all of --node-name, --cluster-listen, --cluster-peers and --cluster-secret-file")
+	case len(missing) > 0:
+		return fmt.Errorf("incomplete cluster settings: also set %s", strings.Join(missing, ", "))
 	case peers[o.NodeName] == "":
 		return fmt.Errorf("--cluster-peers does not list this node: add %s=HOST:PORT, or correct --node-name", o.NodeName)
 	case o.Ephemeral || o.NoSync:

@@ -20,10 +20,10 @@ func clusterCompanions(flag string) map[string]string {
 
 func TestInvalidClusterSettings(t *testing.T) {
 	for _, c := range []struct{ flag, value, want string }{
-		{"node-name", "", "incomplete cluster settings"},
-		{"cluster-listen", "off", "incomplete cluster settings"},
-		{"cluster-peers", "", "incomplete cluster settings"},
-		{"cluster-secret-file", "", "incomplete cluster settings"},
+		{"node-name", "", "also set --node-name"},
+		{"cluster-listen", "off", "also set --cluster-listen"},
+		{"cluster-peers", "", "also set --cluster-peers"},
+		{"cluster-secret-file", "", "also set --cluster-secret-file"},
 		{"cluster-secret-file", "testdata/missing", "cannot use cluster secret file"},
 		{"cluster-listen", "5672", "conflicts with another listener"},
 		{"node-name", "z", "does not list this node"},

@@ -85,6 +85,9 @@ A preset is a named workload. Other flags override its values:
 					return err
 				}
 			}
+			if o.Reconnect && !c.Flags().Changed("window") {
+				o.Window = 1
+			}
 			if o.Count > 0 && !c.Flags().Changed("duration") {
 				o.Duration = 0 // as long as it takes
 			}
@@ -159,7 +162,7 @@ A preset is a named workload. Other flags override its values:
 	f.IntVar(&o.Keys, "keys", 0, "number of routing keys per queue, or in total for x-consistent-hash (default 1, or 1,000 for x-consistent-hash)")
 	f.BoolVar(&o.BindKeys, "bind-keys", false, "create a wildcard binding for each key of a topic exchange, instead of one per queue")
 	f.BoolVar(&o.RPC, "rpc", false, "wait for a consumer's reply over direct reply-to instead of a confirm (AMQP)")
-	f.BoolVar(&o.Reconnect, "reconnect", false, "open a new connection for each publish (AMQP, with --window 1)")
+	f.BoolVar(&o.Reconnect, "reconnect", false, "open a new connection for each publish (AMQP; implies --window 1)")
 	f.IntSliceVarP(&o.Sizes, "size", "s", []int{256}, fmt.Sprintf("body size in `bytes`, at least %d; a list such as 100,2000,50000 is used in rotation", bench.MinSize))
 	f.VarP(newSeconds(&o.Duration, 10*time.Second), "duration", "d", "measurement duration, in seconds or as 1m30s")
 	f.Var(newSeconds(&o.Warmup, time.Second), "warmup", "warm-up duration before the measurement")

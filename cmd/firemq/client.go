@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
 	"strings"
 	"syscall"
@@ -73,6 +74,10 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 	}
 	if _, ok := errors.AsType[*fire.InvalidError](err); ok {
 		return nil, usagef("--ca-file: %s", plain(err))
+	}
+	if errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("cannot connect to %s (the server closed the connection): check --url and the broker's log; "+
+			"a cluster needs a leader", at)
 	}
 	if unverified(err) {
 		return nil, fmt.Errorf("the certificate at %s is not trusted (%s): specify its CA with --ca-file", at, cause(err))

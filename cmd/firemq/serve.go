@@ -254,7 +254,7 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 	if o.Ephemeral {
 		line("Data", "in memory, discarded when the broker stops")
 	} else if peers := o.Cluster.Peers; len(peers) > 0 {
-		line("Cluster", "node %s of %d; clients are served when a majority has elected a leader", o.NodeName, len(peers))
+		line("Cluster", "node %s of %d; clients are served once the cluster has a leader", o.NodeName, len(peers))
 		line("Data", "%s", o.Data)
 	} else {
 		r := s.Recovered()

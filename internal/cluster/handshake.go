@@ -63,7 +63,7 @@ func mismatch(format string, args ...any) error { return &mismatchError{fmt.Spri
 var (
 	errDuplicate = errors.New("duplicate node name")
 	errRemoved   = errors.New("this node was removed from the cluster; to add it again, " +
-		"start it with an empty data directory and run firemq cluster add")
+		"run firemq cluster add and start it with an empty data directory")
 )
 
 // compatible checks whether two nodes may work together. Both sides call it for every report.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"log/slog"
 	"time"
 
@@ -64,6 +65,9 @@ func (n *Node) openLink(name string) {
 
 // linkFailed records an error, logs it if it is news, and returns the pause before the next attempt.
 func (n *Node) linkFailed(l *link, err error) (pause time.Duration) {
+	if errors.Is(err, io.EOF) {
+		err = errors.New("the node closed the connection; see its log")
+	}
 	n.mu.Lock()
 	previous := l.problem
 	l.up, l.problem = nil, err

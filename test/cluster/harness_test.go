@@ -30,7 +30,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
-const patience = 2 * time.Minute
+var patience = 2 * time.Minute
 
 func noError(t testing.TB, err error) {
 	if t.Helper(); err != nil {

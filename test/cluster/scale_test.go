@@ -16,7 +16,7 @@ import (
 
 var (
 	backlog     = flag.Int("backlog", 10_000_000, "messages queued in BenchmarkFailover")
-	catchUpSize = flag.Int("catch-up", 5e9, "bytes queued in BenchmarkCatchUp")
+	catchUpSize = flag.Int("catch-up", 5e9, "journal bytes to copy in BenchmarkCatchUp")
 )
 
 func (n *node) load(args ...string) *exec.Cmd {
@@ -75,22 +75,23 @@ func BenchmarkCatchUp(b *testing.B) {
 	const limit, size = 256 << 20, 16 << 10
 	c := newCluster(b, fmt.Sprint("--memory-limit=", limit), "--cluster-election-timeout=2s").start()
 	nodes := c.healthy()
-	behind := nodes[2]
+	behind, h, queued := nodes[2], c.record(), *catchUpSize*52/100
+	patience = 10 * time.Minute
 	behind.wipe()
 	// Consuming as much as is queued makes half of the journal waste, which starts compaction.
-	check := nodes[0].fill(*catchUpSize/size, size)
+	check := nodes[0].fill(queued/size, size)
 	churn := func(bytes int, rate string) *exec.Cmd {
 		return nodes[0].load(fmt.Sprint("--size=", size), fmt.Sprint("--count=", bytes/size), "--rate="+rate)
 	}
 	oldest := nodes[0].files("files/*.seg")[0]
-	noError(b, churn(*catchUpSize*95/100, "0").Run())
-	h, load, peak := c.record(), churn(*catchUpSize, "3000"), 0.0
+	noError(b, churn(*catchUpSize-queued, "0").Run())
+	load, peak := churn(*catchUpSize, "3000"), 0.0
 	noError(b, load.Start())
 	defer func() { load.Process.Kill(); load.Wait() }()
 	b.ResetTimer()
 	behind.start()
 	for _, victim := range []*node{behind, nodes[0]} {
-		c.await("the transfer is under way", func() bool { return behind.status().CatchUpBytes > uint64(*catchUpSize/2) })
+		c.await("the transfer is under way", func() bool { return behind.status().CatchUpBytes > uint64(*catchUpSize/4) })
 		peak = max(peak, victim.peakMemory())
 		victim.kill()
 		victim.start()
