@@ -162,13 +162,14 @@ func (v *benchView) report(rep *bench.Report) error {
 	if p.Persistent {
 		kind = "persistent"
 	}
+	mode := ""
 	if p.RPC {
-		kind += " RPC (confirms are replies)"
+		mode = ", RPC with replies counted as confirms"
 	} else if p.Reconnect {
-		kind += " (a connection per publish)"
+		mode = ", a connection per publish"
 	}
 	fmt.Fprintf(&b, "\n%s\n", v.style.bold(fmt.Sprintf("%s over %s, %s messages of %s%s, %s, %s, %s, %.1f s",
-		rep.Broker.Product, rep.Broker.Protocol, kind, sizes(p), schedule(p),
+		rep.Broker.Product, rep.Broker.Protocol, kind, sizes(p), schedule(p)+mode,
 		count(p.Publishers, "publisher"), count(p.Consumers, "consumer"), count(p.Queues, "queue"), rep.Measured)))
 	if fill := rep.Fill; fill != nil {
 		fmt.Fprintf(&b, "  filled     %s/s  %s messages in %.2f s\n", thousands(fill.Rate, 12), thousands(float64(p.Backlog), 0), fill.Seconds)

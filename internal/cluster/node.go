@@ -26,6 +26,9 @@ const (
 	checkpointBytes    = 32 << 20
 	checkpointInterval = 5 * time.Second
 
+	// removalGrace lets a node relay the response to the request that removed it.
+	removalGrace = 1500 * time.Millisecond
+
 	tailStep = 1 << 20
 	maxTail  = 64 << 20
 
@@ -171,6 +174,9 @@ func (n *Node) explain(err error) error {
 }
 
 func (n *Node) fail(err error) {
+	if errors.Is(err, errRemoved) {
+		sleep(n.ctx, removalGrace)
+	}
 	if n.ctx.Err() == nil {
 		n.cfg.OnFatal(err)
 	}

@@ -173,6 +173,11 @@ func (n *Node) tieToLink(c *peerConn, node string) net.Conn {
 	if l == nil || l.up == nil {
 		return c
 	}
-	stop := context.AfterFunc(l.up, c.closeOnDone)
+	stop := context.AfterFunc(l.up, func() {
+		if _, isMember := n.currentView().membership.byName(node); !isMember {
+			sleep(n.ctx, removalGrace)
+		}
+		c.Close()
+	})
 	return &tunnel{c, func() { stop() }}
 }
