@@ -24,7 +24,7 @@ type Config struct {
 	Peers           map[string]string // addresses by node name, including this node
 	SecretFile      string
 	ElectionTimeout time.Duration
-	MemoryLimit     int64 // an eighth of it, up to 64 MiB, holds log entries
+	MemoryLimit     int64 // a sixteenth of it, up to 64 MiB, holds log entries
 	Log             *slog.Logger
 
 	// Lead runs a broker until the term is lost or retired. If it returns earlier, the node hands

@@ -296,7 +296,13 @@ func (c *core) trimTail() {
 	needed := uint64(math.MaxUint64)
 	if c.raw.BasicStatus().RaftState == raft.StateLeader {
 		c.raw.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
-			needed = min(needed, max(p.Match, p.PendingSnapshot))
+			has := max(p.Match, p.PendingSnapshot)
+			if p.State == tracker.StateProbe {
+				has = p.Next - 1
+			}
+			if first, _ := c.FirstIndex(); has+1 >= first { // otherwise it needs a snapshot anyway
+				needed = min(needed, has)
+			}
 		})
 	}
 	for len(c.marks) > minTailSteps && (len(c.marks) > c.tailSteps || c.marks[0] <= needed) {

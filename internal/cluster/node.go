@@ -151,7 +151,7 @@ func (n *Node) load(id identity) (err error) {
 	}
 	n.core, err = newCore(coreConfig{
 		id: id.ID, disk: n.disk, log: n.wal, logger: newRaftLogger(n.cfg.Log), send: n.send,
-		tailStep: tailStep, tailSteps: int(min(maxTail, cmp.Or(n.cfg.MemoryLimit/8, maxTail)) / tailStep),
+		tailStep: tailStep, tailSteps: int(min(maxTail, cmp.Or(n.cfg.MemoryLimit/16, maxTail)) / tailStep),
 	}, content.hard, content.entries)
 	if err == nil {
 		n.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -41,11 +42,12 @@ func openWAL(dir string, durable *state) (*etcdLog, *walContent, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	w, err := wal.Open(nil, dir, &walpb.Snapshot{Index: new(durable.Index), Term: new(durable.Term)})
+	// Starting past every index keeps ReadAll from loading the entries a second time.
+	w, err := wal.Open(nil, dir, &walpb.Snapshot{Index: new(uint64(math.MaxUint64))})
 	if err != nil {
 		return nil, nil, err
 	}
-	// ReadAll positions the log at its end. Checkpoints write no snapshot record for it to find.
+	// ReadAll positions the log at its end. It finds no snapshot record with that index.
 	if _, _, _, err = w.ReadAll(); err == nil || errors.Is(err, wal.ErrSnapshotNotFound) {
 		// Saving tells the WAL which state to carry into its next file. Syncing covers entries that
 		// a killed process wrote but did not sync.

@@ -67,6 +67,7 @@ func (n *node) peakMemory() (bytes float64) {
 	_, value, _ := strings.Cut(string(content), "VmHWM:")
 	_, err := fmt.Sscan(value, &bytes)
 	noError(n.c.t, err)
+	n.c.t.Logf("node %s: peak resident memory %.0f MiB", n.name, bytes/1024)
 	return bytes * 1024
 }
 
