@@ -160,6 +160,9 @@ func reconnectBrokerKilled(s *scene) {
 	s.must(s.play.broker.start())
 	s.receive("publish")
 	s.take(durable, "persistent")
+	if s.play.broker.peers != nil { // only a follower was killed, so the leader still has it
+		s.take(durable, "transient")
+	}
 	s.take(durable, "meanwhile")
 	s.empty(durable)
 	s.publish(transient, "", "routed")

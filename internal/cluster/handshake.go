@@ -41,6 +41,7 @@ type report struct {
 	Stopping   bool              `json:"stopping,omitempty"`
 	Stalled    bool              `json:"stalled,omitempty"`
 	Lag        map[uint64]uint64 `json:"lag,omitempty"` // by member ID; from the leader
+	Log        status.Log        `json:"log"`
 	Damaged    int               `json:"damaged,omitempty"`
 	Resources  status.Resources  `json:"resources"`
 }

@@ -210,7 +210,7 @@ func (n *Node) run(c *core) (err error) {
 				c.raw.Campaign() // a sole voter need not wait for the election timeout
 			}
 			c.reconcile(n.reachable())
-			n.publishLag(c)
+			n.publishProgress(c)
 		}
 		for waiting := len(n.inbox); waiting > 0 && err == nil; waiting-- { // one fsync covers them all
 			err = c.step(<-n.inbox)

@@ -20,6 +20,7 @@ type view struct {
 	cancel context.CancelFunc
 
 	membership               membership // as applied here
+	log                      status.Log
 	lag                      map[uint64]uint64
 	leaderChanges, installed uint64
 }
@@ -63,7 +64,7 @@ func (n *Node) publish(c *core) {
 	v.leader, v.term = leader.Name, s.GetTerm()
 }
 
-func (n *Node) publishLag(c *core) {
+func (n *Node) publishProgress(c *core) {
 	s, lag := c.raw.Status(), map[uint64]uint64{}
 	for id, p := range s.Progress {
 		lag[id] = s.GetCommit() - min(p.Match, s.GetCommit())
@@ -71,6 +72,8 @@ func (n *Node) publishLag(c *core) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.view.lag = lag
+	first, _ := c.FirstIndex()
+	n.view.log = status.Log{Last: c.lastIndex(), Commit: s.GetCommit(), Applied: c.applied.Index, Snapshot: first - 1}
 }
 
 func (x member) role() string {
@@ -119,6 +122,7 @@ func (n *Node) report() report {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
+	r.Log = n.view.log
 	return r
 }
 
@@ -172,7 +176,7 @@ func (n *Node) Status() status.Cluster {
 		} else if up && r.Stalled {
 			up, node.Error = false, "the node's disk does not respond"
 		}
-		node.Reachable, node.Damaged, node.Resources = up, r.Damaged, r.Resources
+		node.Reachable, node.Damaged, node.Log, node.Resources = up, r.Damaged, r.Log, r.Resources
 		s.Nodes = append(s.Nodes, node)
 	}
 	return s

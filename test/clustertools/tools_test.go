@@ -128,6 +128,7 @@ func TestLoseNodesAndRecover(t *testing.T) {
 	n.run("pub --queue q two --url "+c.leader.amqp+","+strings.TrimPrefix(n.amqp, "amqp://"), 0, "")
 	n.run("sub q --peek --count 2 --url "+c.url, 0, "one\ntwo")
 	n.run("rabbitmqctl quorum_status q", 0, "firemq@"+c.leader.name+`\W+noproc`)
+	n.run("rabbitmqctl quorum_status q", 0, `leader\W+voter(\W+[1-9]\d*){7}`)
 	n.run("rabbitmqctl check_if_node_is_quorum_critical", 69, "unavailable")
 	n.run("rabbitmqctl await_online_quorum_plus_one --timeout 1", 75, "")
 	n.run("cluster remove "+other.name, 1, "no majority")

@@ -45,7 +45,16 @@ type Node struct {
 	Lag       uint64 `json:"lag"`             // committed log entries that the node does not have
 	Error     string `json:"error,omitempty"` // why it is not reachable
 	Damaged   int    `json:"damaged_files"`   // files that await repair from a peer
+	Log       Log    `json:"log"`
 	Resources
+}
+
+// Log has a node's positions in the Raft log.
+type Log struct {
+	Last     uint64 `json:"last_index"` // fsynced
+	Commit   uint64 `json:"commit_index"`
+	Applied  uint64 `json:"applied_index"`
+	Snapshot uint64 `json:"snapshot_index"` // a peer that is further behind gets a snapshot
 }
 
 // Voter reports whether the node counts toward a majority.

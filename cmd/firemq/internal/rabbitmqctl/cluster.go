@@ -85,8 +85,7 @@ func clusterStatus(c *call) error {
 	return nil
 }
 
-// quorumRows returns the rows of quorum_status. All queues share one log, whose positions the
-// API does not report.
+// quorumRows returns the rows of quorum_status. All queues share one log.
 func (c *call) quorumRows(node string, queue object) (rows [][]any, err error) {
 	if members, _ := queue.at("members").([]any); len(members) <= 1 {
 		return [][]any{{node, "leader", "voter", 0, 0, 0, 0, -1, 1, 0}}, nil
@@ -97,9 +96,10 @@ func (c *call) quorumRows(node string, queue object) (rows [][]any, err error) {
 		if !n.Voter() {
 			state, membership = cluster.Follower, "promotable"
 		}
-		row := []any{cluster.NodePrefix + n.Name, state, membership, "", "", "", "", "", int(view.Term), view.Version}
-		if !n.Reachable {
-			row[1], row[8], row[9] = "noproc", "", ""
+		row := []any{cluster.NodePrefix + n.Name, "noproc", membership, "", "", "", "", "", "", ""}
+		if l := n.Log; n.Reachable {
+			row = append(row[:1], state, membership, int(l.Last), int(l.Last), int(l.Applied), int(l.Commit),
+				int(l.Snapshot), int(view.Term), view.Version)
 		}
 		rows = append(rows, row)
 	}
