@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash/fnv"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
@@ -49,6 +50,20 @@ func (r *request) bindings(f broker.BindingFilter) error {
 	var all []route.Binding
 	for _, v := range r.scope() {
 		all = append(all, r.s.opt.Broker.Bindings(v, f)...)
+	}
+	// Paging is opt-in, because existing clients expect an array even if they send ?page=.
+	if r.query("paginate") == "true" {
+		all = slices.DeleteFunc(all, func(b route.Binding) bool { return b.Source == "" })
+		// An end that the path names would match every binding.
+		var ends []func(*route.Binding) string
+		if f.Source == nil {
+			ends = append(ends, func(b *route.Binding) string { return b.Source })
+		}
+		if f.Dest == nil {
+			ends = append(ends, func(b *route.Binding) string { return b.Dest })
+		}
+		return list(r, all, func(b *route.Binding) string { return b.Key },
+			func(b *route.Binding, _ jsonview.Parts) api.Binding { return bindingOf(b) }, ends...)
 	}
 	if field := r.query("sort"); field != "" {
 		all = jsonview.SortBy(all, field, r.query("sort_reverse") == "true", len(all), func(b *route.Binding, _ jsonview.Parts) api.Binding { return bindingOf(b) })

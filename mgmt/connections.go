@@ -36,8 +36,22 @@ func listConnections(r *request) error {
 		}
 		return plain(r, items)
 	}
-	return list(r, r.connections(), func(c *broker.ConnView) string { return c.Name },
-		func(c *broker.ConnView, need jsonview.Parts) api.Connection { return r.connection(w, c, need) })
+	conns := slices.DeleteFunc(r.connections(), func(c broker.ConnView) bool { return r.otherVHost(c.ConnInfo) })
+	return list(r, conns, func(c *broker.ConnView) string { return c.Name },
+		func(c *broker.ConnView, need jsonview.Parts) api.Connection { return r.connection(w, c, need) },
+		func(c *broker.ConnView) string { return c.User },
+		func(c *broker.ConnView) string { return providedName(c.ConnInfo) })
+}
+
+// otherVHost reports whether ?vhost= excludes the connection.
+func (r *request) otherVHost(c *broker.ConnInfo) bool {
+	vhost := r.QueryArgs().Peek("vhost")
+	return len(vhost) > 0 && string(vhost) != c.VHost
+}
+
+func providedName(c *broker.ConnInfo) string {
+	name, _ := c.Properties.Get("connection_name")
+	return name.Str
 }
 
 // secure says whether that port is one of TLS.
@@ -61,12 +75,11 @@ func protocolName(p string) string {
 
 func (r *request) connection(w *stats.View, c *broker.ConnView, need jsonview.Parts) api.Connection {
 	n := stats.OctetsOf(c.ConnInfo)
-	name, _ := c.Properties.Get("connection_name")
 	shown := api.Connection{
 		Name: c.Name, Node: r.s.opt.Node, State: string(c.State), Type: "network", Protocol: protocolName(c.Protocol),
 		User: c.User, PerformedBy: c.User, VHost: c.VHost, ConnectedAt: c.Since,
 		Channels: c.Channels, ChannelMax: c.ChannelMax, FrameMax: c.FrameMax, Timeout: c.Heartbeat,
-		AuthMechanism: c.Mechanism, UserProvidedName: name.Str,
+		AuthMechanism: c.Mechanism, UserProvidedName: providedName(c.ConnInfo),
 		RecvOct: n.Received, RecvCnt: n.Reads, SendOct: n.Sent, SendCnt: n.Writes,
 	}
 	if need&jsonview.PartAddresses != 0 {
@@ -188,8 +201,11 @@ func listChannels(r *request) error {
 	if _, ok := r.vars["vhost"]; ok {
 		return plain(r, r.channelList(w, r.channels()))
 	}
-	return list(r, r.channels(), func(c *broker.ChannelView) string { return stats.ChannelName(c.Connection, c.Number) },
-		func(c *broker.ChannelView, need jsonview.Parts) api.Channel { return r.channel(w, c, need) })
+	channels := slices.DeleteFunc(r.channels(), func(c broker.ChannelView) bool { return r.otherVHost(c.Connection) })
+	return list(r, channels, func(c *broker.ChannelView) string { return stats.ChannelName(c.Connection, c.Number) },
+		func(c *broker.ChannelView, need jsonview.Parts) api.Channel { return r.channel(w, c, need) },
+		func(c *broker.ChannelView) string { return c.User },
+		func(c *broker.ChannelView) string { return providedName(c.Connection) })
 }
 
 func (r *request) channelList(w *stats.View, channels []broker.ChannelView) []api.Channel {

@@ -22,22 +22,17 @@ const (
 
 // list answers with the items that the query asks for, of T made by view from an S with the parts that are needed. name
 // gives what ?name= filters by; nil for lists that have no such filter. all is the list's own, to be sorted in place.
-func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, jsonview.Parts) T) error {
+// ?search= matches the name or any of the searchable fields.
+func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, jsonview.Parts) T, searchable ...func(*S) string) error {
 	total := len(all)
-	if filter := r.query("name"); filter != "" && name != nil {
-		keep, err := nameFilter(r, filter)
-		if err != nil {
+	if name != nil {
+		var err error
+		if all, err = matching(r, "name", all, name); err != nil {
 			return err
 		}
-		kept := make([]S, 0, len(all))
-		for i := range all {
-			if found, err := keep(name(&all[i])); err != nil {
-				return badRequestf("name filter: %v; use a simpler expression", err)
-			} else if found {
-				kept = append(kept, all[i])
-			}
+		if all, err = matching(r, "search", all, append(searchable, name)...); err != nil {
+			return err
 		}
-		all = kept
 	}
 	reverse := false
 	switch r.query("sort_reverse") {
@@ -78,6 +73,30 @@ func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, jso
 		p.Items[i] = whole(&all[from+i])
 	}
 	return r.page(p)
+}
+
+// matching returns the items with a field that matches the query parameter, or all if it is empty.
+func matching[S any](r *request, parameter string, all []S, fields ...func(*S) string) ([]S, error) {
+	filter := r.query(parameter)
+	if filter == "" {
+		return all, nil
+	}
+	keep, err := nameFilter(r, filter)
+	if err != nil {
+		return nil, err
+	}
+	kept := make([]S, 0, len(all))
+	for i := range all {
+		for _, field := range fields {
+			if found, err := keep(field(&all[i])); err != nil {
+				return nil, badRequestf("%s filter: %v; use a simpler expression", parameter, err)
+			} else if found {
+				kept = append(kept, all[i])
+				break
+			}
+		}
+	}
+	return kept, nil
 }
 
 // plain answers with a list that has no pages and no filter.

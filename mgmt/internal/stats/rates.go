@@ -30,6 +30,8 @@ type Series struct {
 	values [][]int64 // one row a time
 	still  int       // samples since something changed
 	seen   uint64    // the tick of the last one
+
+	history []snapshot // queues only: one sample per minute, oldest first
 }
 
 func (s *Series) add(now int64, row []int64, keep int) {
@@ -95,10 +97,16 @@ func (s *Series) samples(d *api.Details, i int, current, now int64, w Window) {
 		for at > 0 && s.times[at] > t {
 			at--
 		}
-		if s.times[at] > t {
-			break
-		}
 		v := s.values[at][i]
+		if s.times[at] > t {
+			var ok bool
+			if v, ok = s.archived(i, t); !ok {
+				break
+			}
+		}
+		if s.history != nil && back >= historyStep {
+			w.Incr = max(w.Incr, historyStep) // finer steps would only inflate the response
+		}
 		d.Samples = append(d.Samples, api.Sample{Sample: v, Timestamp: t})
 		sum += float64(v)
 	}
@@ -120,7 +128,7 @@ func (s *Series) Details(i int, current, now int64, w Window) api.Details {
 // kind is all series of one kind of object.
 type kind[K comparable] map[K]*Series
 
-func (k kind[K]) add(tick uint64, key K, now int64, row []int64) {
+func (k kind[K]) add(tick uint64, key K, now int64, row []int64) *Series {
 	s := k[key]
 	if s == nil {
 		s = new(Series)
@@ -128,6 +136,7 @@ func (k kind[K]) add(tick uint64, key K, now int64, row []int64) {
 	}
 	s.seen = tick
 	s.add(now, row, keepObject)
+	return s
 }
 
 // sweep forgets objects that are gone.
@@ -206,7 +215,10 @@ func (s *Sampler) Sample(now int64) {
 			in.Ready += c.Ready
 			in.Unacked += c.Unacked
 			row = Lengths{c.Ready, c.Unacked}.row(row[:0])
-			s.Queues.add(s.tick, q, now, statsRow(row, &c.Stats))
+			series := s.Queues.add(s.tick, q, now, statsRow(row, &c.Stats))
+			if series.history == nil || s.tick%historyTicks == 0 {
+				series.archive()
+			}
 		}
 		for _, x := range s.b.Exchanges(v) {
 			s.Exchanges.add(s.tick, x.Stats, now, append(row[:0], int64(x.Stats.In.Load()), int64(x.Stats.Out.Load())))
