@@ -1,8 +1,9 @@
 // Users, vhosts, policies and definitions.
 import { call, del, get, path, put } from "./api.js";
-import { badge, bytes, card, facts, fill, h, link, num, objectFacts, rate, table, toast } from "./dom.js";
+import { badge, bytes, card, download, facts, fill, h, link, num, objectFacts, rate, table, toast } from "./dom.js";
 import { ask, form, formDialog, without } from "./form.js";
 import { listPage } from "./list.js";
+import { checkPolicyKeys, policyKeys } from "./policykeys.js";
 
 const TAGS = [
   ["administrator", "everything"], ["policymaker", "manages policies and parameters in the user's vhosts"],
@@ -46,7 +47,7 @@ function users(ctx, name) {
     actions: h("button", { type: "button", class: "primary", onclick: create }, "New user"),
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (u) => h("a", { href: link("admin", "users", u.name) }, u.name) },
-      { title: "Tags", cell: (u) => h("span", { class: "badges" }, u.tags.length === 0 ? h("span", { class: "quiet" }, "none (no management access)") : u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : ""))) },
+      { title: "Tags", phone: true, cell: (u) => h("span", { class: "badges" }, u.tags.length === 0 ? h("span", { class: "quiet" }, "none (no management access)") : u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : ""))) },
       { title: "Limits", cell: (u) => objectFacts(u.limits, "") },
     ],
   });
@@ -56,7 +57,7 @@ function users(ctx, name) {
 const permissionColumns = (other, where, forget) => [
   { title: other === "vhost" ? "Vhost" : "User", cell: (p) => h("a", { href: link("admin", where, p[other]) }, p[other]) },
   ...["configure", "write", "read"].map((k) => ({ title: k[0].toUpperCase() + k.slice(1), cell: (p) => h("code", {}, p[k] === "" ? "nothing" : p[k]) })),
-  { title: "", class: "act", cell: (p) => h("button", { type: "button", class: "small", onclick: () => forget(p) }, "Clear") },
+  { title: "Actions", class: "act", cell: (p) => h("button", { type: "button", class: "small", onclick: () => forget(p) }, "Clear") },
 ];
 
 // permissionForm gives a user permissions in a vhost; one of both is known.
@@ -71,9 +72,39 @@ const permissionForm = (ctx, known, label) => form([
   },
 }], { label });
 
+const limitForm = (ctx, kind, name, resources) => form([
+  { name: "which", label: "Limit", type: "select", options: resources.map((r) => [`max-${r}`, r]) },
+  { name: "value", label: "Maximum", type: "number", min: -1, hint: "Leave empty for no limit" },
+], [{
+  text: "Set limit", run: async (v) => {
+    const one = path(kind, name, v.which);
+    if (v.value === undefined) await del(one);
+    else await put(one, { value: v.value });
+    ctx.refresh();
+    return "Limit saved.";
+  },
+}], { label: "Set a limit" });
+
 function user(ctx, name) {
   const where = `/users${path(name)}`;
-  const badges = h("span", { class: "badges" }), permissions = h("div", {}), topics = h("div", {});
+  const badges = h("span", { class: "badges" }), permissions = h("div", {}), topics = h("div", {}), limits = h("div", {});
+  const editTopic = (p) => formDialog("Topic permission", [
+    { name: "vhost", label: "Vhost", type: "select", options: p ? [p.vhost] : ctx.vhosts },
+    { name: "exchange", label: "Exchange", value: p?.exchange ?? "amq.topic", required: true, readonly: p !== undefined },
+    { name: "write", label: "Write", value: p?.write ?? ".*", hint: "Regular expression for routing keys" },
+    { name: "read", label: "Read", value: p?.read ?? ".*" },
+  ], "Save", async ({ vhost, ...permission }) => {
+    await put(path("topic-permissions", vhost, name), permission).catch((e) => {
+      throw e.value?.reason?.[0] === "no_such_exchange" ? new Error(`There is no exchange ${permission.exchange} in the vhost ${vhost}.`) : e;
+    });
+    ctx.refresh();
+    return "Topic permission saved.";
+  });
+  const removeTopic = (p) => ask("Remove topic permission", `${name} will be able to use any routing key on ${p.exchange}.`, "Remove", async () => {
+    await del(path("topic-permissions", p.vhost, name, p.exchange));
+    ctx.refresh();
+    return "Removed.";
+  });
   let current;
   const clear = (p) => ask("Clear permissions", `${name} will lose access to the vhost ${p.vhost}.`, "Clear", async () => {
     await del(`/permissions${path(p.vhost, name)}`);
@@ -83,10 +114,12 @@ function user(ctx, name) {
   const refresh = async (signal) => {
     const [u, list, topicList] = await Promise.all([get(where, {}, signal), get(`${where}/permissions`, {}, signal), get(`${where}/topic-permissions`, {}, signal)]);
     current = u;
+    fill(limits, objectFacts(u.limits, "No limits."));
     fill(badges, u.tags.length ? u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : "")) : h("span", { class: "quiet" }, "no tags"));
     fill(permissions, table("Permissions", permissionColumns("vhost", "vhosts", clear), list, "This user can't use any vhost."));
     fill(topics, table("Topic permissions", [
       { title: "Vhost", cell: (p) => p.vhost }, { title: "Exchange", cell: (p) => p.exchange }, { title: "Write", cell: (p) => h("code", {}, p.write) }, { title: "Read", cell: (p) => h("code", {}, p.read) },
+      { title: "Actions", class: "act", cell: (p) => [h("button", { type: "button", class: "small", onclick: () => editTopic(p) }, "Edit"), " ", h("button", { type: "button", class: "small", onclick: () => removeTopic(p) }, "Remove")] },
     ], topicList, "No topic permissions. Routing keys are not restricted."));
   };
   const edit = () => formDialog(`Tags of ${name}`, [...tagFields(current.tags), { name: "others", label: "Other tags", value: otherTags(current.tags), hint: "Separated by commas" }], "Save", async (v) => {
@@ -110,7 +143,9 @@ function user(ctx, name) {
       h("header", { class: "head" },
         h("div", {}, h("h1", {}, name), badges),
         h("div", { class: "buttons" }, h("button", { type: "button", onclick: edit }, "Tags"), h("button", { type: "button", onclick: password }, "Password"), h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
-      card("Permissions", permissions, permissionForm(ctx, { user: name }, "Set permissions")), card("Topic permissions", topics),
+      card("Permissions", permissions, permissionForm(ctx, { user: name }, "Set permissions")),
+      card("Topic permissions", topics, h("button", { type: "button", onclick: () => editTopic() }, "Add topic permission")),
+      card("Limits", limits, limitForm(ctx, "user-limits", name, ["connections", "channels"])),
     ],
   };
 }
@@ -139,7 +174,7 @@ function vhosts(ctx, name) {
       { title: "Name", sort: "name", class: "name", cell: (v) => h("a", { href: link("admin", "vhosts", v.name) }, v.name) },
       { title: "Description", cell: (v) => v.description },
       { title: "Tags", cell: (v) => h("span", { class: "badges" }, v.tags.map((t) => badge(t, "Tag"))) },
-      { title: "Ready", sort: "messages_ready", num: true, cell: (v) => num(v.messages_ready) },
+      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (v) => num(v.messages_ready) },
       { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (v) => num(v.messages_unacknowledged) },
       { title: "In", num: true, sort: "message_stats.publish_details.rate", cell: (v) => rate(v.message_stats?.publish_details?.rate) },
       { title: "Out", num: true, sort: "message_stats.deliver_get_details.rate", cell: (v) => rate(v.message_stats?.deliver_get_details?.rate) },
@@ -177,18 +212,7 @@ function vhost(ctx, name) {
     ctx.leave(link("admin", "vhosts"));
     toast(`Vhost ${name} deleted.`);
   }, name);
-  const limit = form([
-    { name: "which", label: "Limit", type: "select", options: [["max-queues", "queues"], ["max-connections", "connections"]] },
-    { name: "value", label: "Maximum", type: "number", min: -1, hint: "Leave empty for no limit" },
-  ], [{
-    text: "Set limit", run: async (v) => {
-      const one = `/vhost-limits${path(name, v.which)}`;
-      if (v.value === undefined) await del(one);
-      else await put(one, { value: v.value });
-      ctx.refresh();
-      return "Limit saved.";
-    },
-  }], { label: "Set a limit" });
+  const limit = limitForm(ctx, "vhost-limits", name, ["queues", "connections"]);
   return {
     title: name, every: 5000, refresh, missing: `There is no vhost ${name}.`, back: ["admin/vhosts", "All vhosts"],
     content: [
@@ -210,8 +234,9 @@ function policies(ctx) {
     { name: "pattern", label: "Pattern", value: p?.pattern, placeholder: "^orders\\.", hint: "Regular expression for queue or exchange names", required: true },
     { name: "apply", label: "Applies to", type: "select", options: kind === "policies" ? APPLY : APPLY.filter((a) => a !== "exchanges" && a !== "all"), value: p?.["apply-to"] ?? "queues" },
     { name: "priority", label: "Priority", type: "number", value: p?.priority ?? 0, hint: "The matching policy with the highest priority applies" },
-    { name: "definition", label: "Definition", type: "json", rows: 5, wide: true, value: JSON.stringify(p?.definition ?? {}, null, 2), hint: 'Such as {"max-length": 1000, "overflow": "reject-publish"}' },
+    { name: "definition", label: "Definition", type: "json", rows: 5, wide: true, value: JSON.stringify(p?.definition ?? {}, null, 2), hint: `Such as {"max-length": 1000}. Valid keys: ${policyKeys(kind !== "policies").join(", ")}.` },
   ].filter(Boolean), "Save", async (v) => {
+    checkPolicyKeys(v.definition, kind !== "policies");
     await put(`/${kind}${path(p?.vhost ?? v.vhost, p?.name ?? v.name)}`, without({ pattern: v.pattern, "apply-to": v.apply, priority: v.priority, definition: v.definition }));
     ctx.refresh();
     return `Policy ${p?.name ?? v.name} saved.`;
@@ -224,7 +249,7 @@ function policies(ctx) {
   const list = (kind, rows, mayChange) => table(kind === "policies" ? "Policies" : "Operator policies", [
     { title: "Name", class: "name", cell: (p) => p.name }, { title: "Vhost", cell: (p) => p.vhost }, { title: "Pattern", cell: (p) => h("code", {}, p.pattern) },
     { title: "Applies to", cell: (p) => p["apply-to"] }, { title: "Priority", num: true, cell: (p) => String(p.priority) }, { title: "Definition", cell: (p) => objectFacts(p.definition) },
-    { title: "", class: "act", cell: (p) => mayChange && [h("button", { type: "button", class: "small", onclick: () => edit(kind, p) }, "Edit"), " ", h("button", { type: "button", class: "small", onclick: () => remove(kind, p) }, "Delete")] },
+    { title: "Actions", class: "act", cell: (p) => mayChange && [h("button", { type: "button", class: "small", onclick: () => edit(kind, p) }, "Edit"), " ", h("button", { type: "button", class: "small", onclick: () => remove(kind, p) }, "Delete")] },
   ], rows, "No policies.");
   const refresh = async (signal) => {
     const scope = ctx.vhost ? path(ctx.vhost) : "";
@@ -249,10 +274,8 @@ function definitions(ctx) {
   const of = (v) => `/definitions${v === "" ? "" : path(v)}`;
   const save = form([{ name: "vhost", label: "Export scope", type: "select", options: choices }], [{
     text: "Export", run: async (v) => {
-      const all = await get(of(v.vhost));
-      const url = URL.createObjectURL(new Blob([JSON.stringify(all, null, 2)], { type: "application/json" }));
-      h("a", { href: url, download: `firemq-${v.vhost === "" ? "definitions" : v.vhost.replace(/[^\w.-]+/g, "_")}-${new Date().toISOString().slice(0, 10)}.json` }).click();
-      setTimeout(() => URL.revokeObjectURL(url), 10_000);
+      const file = await call("GET", of(v.vhost), { raw: true });
+      download(`firemq-${v.vhost === "" ? "definitions" : v.vhost.replace(/[^\w.-]+/g, "_")}-${new Date().toISOString().slice(0, 10)}.json`, file);
       return "Exported.";
     },
   }], { label: "Export definitions" });
@@ -261,13 +284,12 @@ function definitions(ctx) {
     { name: "file", label: "File", type: "file", accept: ".json,application/json", required: true },
   ], [{
     text: "Import", run: async (v) => {
-      let body;
       try {
-        body = JSON.parse(await v.file.text());
+        JSON.parse(await v.file.text());
       } catch (e) {
         throw new Error(`${v.file.name} is not JSON: ${e.message}`);
       }
-      await call("POST", of(v.vhost), { body });
+      await call("POST", of(v.vhost), { body: v.file });
       await ctx.loadVHosts();
       return `${v.file.name} imported.`;
     },

@@ -3,19 +3,23 @@
 // A page is an object: title, content (nodes, made once), refresh(signal) (fetches and fills what changes) and
 // every (ms). Only the page that is shown asks the broker for anything, and only while its tab is visible.
 import { admin } from "./admin.js";
-import { Unreachable, call, get, login, loggedIn, logout, watchLogout } from "./api.js";
+import { Unreachable, call, get, login, loggedIn, logout, logoutOtherTabs, shareLogin, watchLogout } from "./api.js";
 import { cluster } from "./cluster.js";
 import { channels, connections } from "./connections.js";
 import { badge, fill, h, link } from "./dom.js";
 import { exchanges } from "./exchanges.js";
 import { form } from "./form.js";
-import { health } from "./health.js";
+import { health, leaveHealth, pollHealth } from "./health.js";
+import { nodes } from "./nodes.js";
 import { overview } from "./overview.js";
 import { queues } from "./queues.js";
 
-const PAGES = { overview, connections, channels, exchanges, queues, health, cluster, admin };
-const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", health: "Health", cluster: "Cluster", admin: "Admin" };
-const VHOST = "firemq.vhost";
+const PAGES = { overview, connections, channels, exchanges, queues, health, nodes, cluster, admin };
+const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", health: "Health", nodes: "Nodes", cluster: "Cluster", admin: "Admin" };
+const VHOST = "firemq.vhost", REFRESH = "firemq.refresh";
+const INTERVALS = [["", "Auto refresh"], ["10000", "Every 10 s"], ["30000", "Every 30 s"], ["300000", "Every 5 min"], ["0", "Paused"]];
+const DOCS = "https://github.com/firemq/firemq/blob/main/docs";
+const TOPICS = { exchanges: "exchanges", queues: "queues", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", policies: "policies" };
 
 const app = document.getElementById("app");
 let user = null; // who is logged in
@@ -42,7 +46,7 @@ function loginPage(why) {
     },
   }], { label: "Log in" });
   document.title = "Log in – FireMQ";
-  fill(app, h("main", { class: "login" }, h("div", { class: "card" }, brand(), why && h("p", { class: "problem", role: "alert" }, why), panel)));
+  app.replaceChildren(h("main", { class: "login" }, h("div", { class: "card" }, brand(), h("h1", {}, "Log in"), why && h("p", { class: "problem", role: "alert" }, why), panel)));
   panel.elements[0].focus();
 }
 
@@ -57,7 +61,7 @@ async function enter() {
   vhostsPending = user.monitors && !(await get("/cluster", { columns: "serving" })).serving;
   if (vhostsPending) history.replaceState(null, "", link("cluster"));
   else await loadVHosts();
-  const o = await get("/overview", { columns: "cluster_name,product_version", local: true });
+  const o = await get("/overview", { columns: "node,cluster_name,product_version", local: true });
   build(o);
   route();
 }
@@ -82,20 +86,37 @@ watchLogout((e) => user && leaveSession(e.error === "not_authorized" ? "The brok
 function build(o) {
   const select = h("select", { id: "vhost", onchange: () => chooseVHost(select.value) });
   frame = {
+    node: o.node, healthCount: h("span", { id: "health-count" }),
+    docs: h("a", { target: "_blank", rel: "noreferrer" }, "Documentation"),
+    menu: h("button", { type: "button", class: "menu", onclick: () => void (frame.menu.ariaExpanded = frame.menu.ariaExpanded !== "true") }, "Menu"),
+    interval: h("select", { "aria-label": "Refresh interval", onchange: chooseInterval },
+      INTERVALS.map(([value, text]) => h("option", { value, selected: value === localStorage.getItem(REFRESH) }, text))),
     select, scope: h("div", { class: "scope", hidden: true }, h("label", { for: "vhost" }, "Vhost"), select),
     alarm: h("div", { class: "alarm", role: "alert", hidden: true }), trouble: h("div", { class: "alarm", role: "alert", hidden: true }),
-    nav: h("nav", { "aria-label": "Pages" }), main: h("main", { id: "main", tabindex: "-1" }),
+    nav: h("nav", { "aria-label": "Pages", onclick: () => void (frame.menu.ariaExpanded = false) }), main: h("main", { id: "main", tabindex: "-1" }),
   };
-  fill(app,
-    h("a", { class: "skip", href: "#main", onclick: (e) => (e.preventDefault(), frame.main.focus()) }, "Skip to content"),
+  fill(frame.nav, Object.entries(TITLES).filter(([n]) => allowed(n)).map(([n, title]) =>
+    h("a", { href: link(n) }, title, n === "health" && frame.healthCount)));
+  app.replaceChildren(
     h("div", { class: "frame" },
-      h("aside", {}, brand(), frame.nav,
-        h("footer", {}, h("p", { title: "Cluster name" }, o.cluster_name), h("p", { class: "quiet" }, `FireMQ ${o.product_version}`))),
+      h("aside", {},
+        h("a", { class: "skip", href: "#main", onclick: (e) => (e.preventDefault(), frame.main.focus()) }, "Skip to content"),
+        brand(), frame.menu, frame.nav,
+        h("footer", {}, frame.docs, h("p", { title: "Cluster name" }, o.cluster_name), h("p", { class: "quiet" }, `FireMQ ${o.product_version}`))),
       h("div", { class: "page" },
-        h("div", { class: "top" }, frame.scope,
-          h("div", { class: "who" }, h("span", { class: "name" }, user.name), user.tags.map((t) => badge(t, "Tag")), h("button", { type: "button", class: "small", onclick: () => leaveSession() }, "Log out"))),
+        h("header", { class: "top" }, frame.scope, frame.interval,
+          h("div", { class: "who" }, h("span", { class: "name" }, user.name), user.tags.map((t) => badge(t, "Tag")), h("button", { type: "button", class: "small", onclick: () => (logoutOtherTabs(), leaveSession()) }, "Log out"))),
         frame.alarm, frame.trouble, frame.main)));
   fillVHosts();
+}
+
+// interval is the time between refreshes in ms, or 0 for none.
+const interval = () => shown?.every && Number(frame.interval.value || shown.every);
+
+function chooseInterval() {
+  localStorage.setItem(REFRESH, frame.interval.value);
+  if (interval()) tick();
+  else clearTimeout(timer);
 }
 
 const vhost = () => {
@@ -118,7 +139,7 @@ function chooseVHost(v) {
   route();
 }
 
-const allowed = (page) => (page === "admin" ? user.policies : page !== "cluster" || user.monitors);
+const allowed = (page) => (page === "admin" ? user.policies : !["cluster", "nodes"].includes(page) || user.monitors);
 
 // parse cuts the address "#/queues/%2F/orders?tab=messages".
 function parse() {
@@ -139,12 +160,14 @@ function route() {
   const at = parse();
   const ctx = {
     user, vhosts, vhost: vhost(), rest: at.rest, query: at.query, loadVHosts,
-    refresh: () => tick(),
+    node: frame.node, healthCount: frame.healthCount, refresh: () => tick(true),
     remember: (q) => history.replaceState(null, "", `#${at.where}${q.size ? `?${q}` : ""}`),
     leave: (where) => (location.hash = where),
   };
-  fill(frame.nav, Object.entries(TITLES).filter(([n]) => allowed(n)).map(([n, title]) =>
-    h("a", { href: link(n), "aria-current": n === at.name && "page" }, title)));
+  for (const a of frame.nav.children) a.ariaCurrent = a.hash === link(at.name) ? "page" : null;
+  frame.menu.ariaExpanded = false;
+  frame.docs.href = `${DOCS}/${TOPICS[at.name === "admin" ? at.rest[0] : at.name] ?? "ui"}.md`;
+  leaveHealth();
   shown = PAGES[at.name](ctx);
   document.title = `${shown.title} – FireMQ`;
   frame.scope.hidden = shown.vhosts !== true;
@@ -162,7 +185,7 @@ function stop() {
 }
 
 // tick refreshes the page that is shown, and again after its interval.
-async function tick() {
+async function tick(changed) {
   stop();
   const page = shown, { signal } = calls;
   if (page === null) return;
@@ -173,6 +196,9 @@ async function tick() {
     }
     await Promise.all([page.refresh(signal), alarms(signal)]);
     if (signal.aborted) return;
+    // The report needs a leader and must not delay the page. The Health page shows its errors.
+    const { healthCount } = frame;
+    pollHealth(healthCount, changed).catch(() => fill(healthCount, badge("?", "The health report is unavailable")));
     frame.main.firstChild.classList.remove("loading");
     frame.main.classList.remove("stale");
     frame.trouble.hidden = true;
@@ -187,7 +213,7 @@ async function tick() {
     frame.trouble.hidden = false;
     fill(frame.trouble, e instanceof Unreachable ? "The broker can't be reached. The data may be stale. Retrying." : `Request failed: ${e.message}`);
   }
-  if (page.every > 0 && !document.hidden) timer = setTimeout(tick, page.every);
+  if (interval() && !document.hidden) timer = setTimeout(tick, interval());
 }
 
 // alarms shows the banner while the broker has stopped reading from publishers.
@@ -204,7 +230,9 @@ async function alarms(signal) {
 }
 
 window.addEventListener("hashchange", route);
-document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(timer) : user && tick()));
+document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(timer) : interval() && tick()));
 
-if (loggedIn()) enter().catch((e) => (e instanceof Unreachable ? loginPage(e.message) : leaveSession(e.error === "not_authorized" ? "Please log in again." : e.message)));
+const resume = () => enter().catch((e) => (e instanceof Unreachable ? loginPage(e.message) : leaveSession(e.error === "not_authorized" ? "Please log in again." : e.message)));
+shareLogin({ verified: () => user !== null, received: resume, ended: leaveSession });
+if (loggedIn()) resume();
 else loginPage();

@@ -1,5 +1,5 @@
 // Line charts from the API's samples.
-import { clock, compact, fill, h, svg } from "./dom.js";
+import { clock, compact, fill, h, num, svg } from "./dom.js";
 
 const HEIGHT = 170, LEFT = 46, RIGHT = 8, TOP = 10, BOTTOM = 22;
 
@@ -14,6 +14,15 @@ export function window(seconds) {
   return w;
 }
 
+const RANGES = [[60, "1 min"], [600, "10 min"], [3600, "1 hour"]];
+
+// rangeSelect chooses the charts' time range in seconds, and keeps it in the URL.
+export const rangeSelect = (ctx) => h("select", { "aria-label": "Time range", class: "range", onchange: (e) => {
+  ctx.query.set("range", e.target.value);
+  ctx.remember(ctx.query);
+  ctx.refresh();
+} }, RANGES.map(([s, text]) => h("option", { value: s, selected: s === Number(ctx.query.get("range")) }, `Last ${text}`)));
+
 // levels are the points of a number that goes up and down; the newest sample comes first.
 export const levels = (details) => (details?.samples ?? []).map((s) => [s.timestamp, s.sample]).reverse();
 
@@ -25,7 +34,7 @@ export function rates(details) {
 
 // axis gives the end of an axis that holds max, and the step between its lines.
 function axis(max) {
-  if (max <= 0) return [1, 1];
+  if (max <= 1) return [1, 1];
   const power = 10 ** Math.floor(Math.log10(max / 3));
   const step = [1, 2, 5, 10].map((m) => m * power).find((s) => s * 4 >= max) ?? 10 * power;
   return [Math.ceil(max / step) * step, step];
@@ -57,7 +66,7 @@ export class Chart {
 
   render() {
     const width = Math.max(this.plot.clientWidth, 240);
-    const drawn = this.series.map((s) => (s.points.length === 1 && !s.rate ? [[s.points[0][0] - this.seconds * 1000, s.points[0][1]], ...s.points] : s.points));
+    const drawn = this.series.map((s) => (s.points.length === 1 ? [s.points[0], s.points[0]] : s.points)); // one sample is a dot
     const end = Math.max(...drawn.flat().map(([t]) => t), 0) || Date.now();
     const start = end - this.seconds * 1000;
     const [top, step] = axis(Math.max(...drawn.flat().map(([, v]) => v), 0));
@@ -102,9 +111,9 @@ export class Chart {
 // drawLengths and drawRates show what the API gives of a queue, a channel or all.
 export function drawLengths(chart, o, seconds) {
   chart.draw([
-    { name: "Ready", points: levels(o.messages_ready_details), text: compact(o.messages_ready) },
-    { name: "Unacked", points: levels(o.messages_unacknowledged_details), text: compact(o.messages_unacknowledged) },
-    { name: "Total", points: levels(o.messages_details), text: compact(o.messages) },
+    { name: "Ready", points: levels(o.messages_ready_details), text: num(o.messages_ready) },
+    { name: "Unacked", points: levels(o.messages_unacknowledged_details), text: num(o.messages_unacknowledged) },
+    { name: "Total", points: levels(o.messages_details), text: num(o.messages) },
   ], seconds);
 }
 
@@ -112,6 +121,6 @@ export function drawRates(chart, stats, names, seconds) {
   const each = (n) => `${compact(n < 10 ? Math.round(n * 10) / 10 : Math.round(n))}/s`;
   chart.draw(Object.entries(names).map(([field, name]) => {
     const details = stats?.[`${field}_details`];
-    return { name, points: rates(details), text: each(details?.rate ?? 0), rate: true };
+    return { name, points: rates(details), text: each(details?.rate ?? 0) };
   }), seconds, each);
 }

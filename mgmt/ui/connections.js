@@ -1,8 +1,9 @@
 // Connections and channels: their lists, and the page of one.
 import { del, get, path } from "./api.js";
 import { Chart, drawRates, rates, window } from "./chart.js";
-import { badge, bytes, card, compact, date, duration, facts, fill, h, link, num, objectFacts, rate, show, table, tile } from "./dom.js";
+import { badge, bytes, card, date, duration, facts, fill, h, link, num, objectFacts, rate, show, table, tile } from "./dom.js";
 import { formDialog } from "./form.js";
+import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
 import { consumerTable } from "./queues.js";
 
@@ -13,13 +14,14 @@ export function connections(ctx) {
   if (ctx.rest.length === 1) return connection(ctx, ctx.rest[0]);
   return listPage(ctx, {
     title: "Connections", what: "connections", sort: "name", where: () => "/connections",
+    vhosts: true, query: { vhost: ctx.vhost }, by: "name, user or address",
     fields: "name,user_provided_name,user,vhost,state,protocol,ssl,channels,connected_at,recv_oct_details.rate,send_oct_details.rate",
     empty: "No connections.",
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (c) => [h("a", { href: link("connections", c.name) }, c.user_provided_name || c.name), c.user_provided_name && h("small", {}, c.name)] },
       { title: "Vhost", sort: "vhost", cell: (c) => c.vhost },
-      { title: "User", sort: "user", cell: (c) => c.user },
-      { title: "State", sort: "state", cell: (c) => state(c.state) },
+      { title: "User", phone: true, sort: "user", cell: (c) => c.user },
+      { title: "State", phone: true, sort: "state", cell: (c) => state(c.state) },
       { title: "Protocol", sort: "protocol", cell: (c) => [c.protocol, c.ssl && [" ", badge("TLS", "Encrypted")]] },
       { title: "Channels", sort: "channels", num: true, cell: (c) => num(c.channels) },
       { title: "From client", sort: "recv_oct_details.rate", num: true, cell: (c) => octets(c.recv_oct_details) },
@@ -35,7 +37,7 @@ const channelColumns = [
   { title: "Mode", cell: (c) => h("span", { class: "badges" }, c.confirm && badge("confirms", "Publisher confirms enabled"), c.transactional && badge("tx", "Transactional")) },
   { title: "Consumers", sort: "consumer_count", num: true, cell: (c) => num(c.consumer_count) },
   { title: "Prefetch", sort: "prefetch_count", num: true, cell: (c) => (c.prefetch_count ? num(c.prefetch_count) : "unlimited") },
-  { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (c) => num(c.messages_unacknowledged) },
+  { title: "Unacked", phone: true, sort: "messages_unacknowledged", num: true, cell: (c) => num(c.messages_unacknowledged) },
   { title: "Unconfirmed", sort: "messages_unconfirmed", num: true, cell: (c) => num(c.messages_unconfirmed) },
   { title: "Publish", sort: "message_stats.publish_details.rate", num: true, cell: (c) => rate(c.message_stats?.publish_details?.rate) },
   { title: "Deliver", sort: "message_stats.deliver_get_details.rate", num: true, cell: (c) => rate(c.message_stats?.deliver_get_details?.rate) },
@@ -46,6 +48,7 @@ export function channels(ctx) {
   if (ctx.rest.length === 1) return channel(ctx, ctx.rest[0]);
   return listPage(ctx, {
     title: "Channels", what: "channels", sort: "name", where: () => "/channels",
+    vhosts: true, query: { vhost: ctx.vhost }, by: "name, user or address",
     fields: "name,user,confirm,transactional,consumer_count,prefetch_count,messages_unacknowledged,messages_unconfirmed,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
     empty: "There are no channels.", columns: channelColumns,
   });
@@ -59,8 +62,8 @@ function connection(ctx, name) {
     const [c, channels] = await Promise.all([get(where, window(60), signal), get(`${where}/channels`, {}, signal)]);
     fill(badges, state(c.state), badge(c.protocol, "Protocol"), c.ssl && badge("TLS", "Encrypted"));
     flow.draw([
-      { name: "From client", points: rates(c.recv_oct_details), text: octets(c.recv_oct_details), rate: true },
-      { name: "To client", points: rates(c.send_oct_details), text: octets(c.send_oct_details), rate: true },
+      { name: "From client", points: rates(c.recv_oct_details), text: octets(c.recv_oct_details) },
+      { name: "To client", points: rates(c.send_oct_details), text: octets(c.send_oct_details) },
     ], 60, (n) => bytes(Math.round(n)));
     fill(details, facts([
       ["User", c.user], ["Vhost", c.vhost], ["Client", `${c.peer_host}:${c.peer_port}`], ["Connected", `${date(c.connected_at)}, ${duration(Date.now() - c.connected_at)} ago`],
@@ -81,6 +84,7 @@ function connection(ctx, name) {
       h("header", { class: "head" },
         h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("connections") }, "Connections")), h("h1", {}, name), badges),
         h("div", { class: "buttons" }, h("button", { type: "button", class: "danger", onclick: close }, "Close"))),
+      findingsFor(ctx, "connection", name),
       h("div", { class: "grid two" }, flow.el, card("Details", details)), card("Channels", list), card("Client properties", client),
     ],
   };
@@ -93,8 +97,8 @@ function channel(ctx, name) {
   const refresh = async (signal) => {
     const c = await get(where, window(60), signal);
     fill(tiles,
-      tile("Unacked", compact(c.messages_unacknowledged), "awaiting acknowledgement"),
-      tile("Unconfirmed", compact(c.messages_unconfirmed), c.confirm ? "awaiting confirmation" : "confirms are off"),
+      tile("Unacked", num(c.messages_unacknowledged), "awaiting acknowledgement"),
+      tile("Unconfirmed", num(c.messages_unconfirmed), c.confirm ? "awaiting confirmation" : "confirms are off"),
       tile("Prefetch", c.prefetch_count ? num(c.prefetch_count) : "unlimited", c.global_prefetch_count ? `${num(c.global_prefetch_count)} for the channel` : "per consumer"),
       tile("Consumers", num(c.consumer_count)));
     drawRates(flow, c.message_stats, { publish: "Publish", confirm: "Confirm", deliver_get: "Deliver", ack: "Ack" }, 60);

@@ -1,4 +1,5 @@
 // Elements without markup: what the broker sends only ever becomes text nodes and attributes.
+import { LargeInt } from "./json.js";
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -58,7 +59,7 @@ const whole = new Intl.NumberFormat("en");
 const short = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
 const tenth = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 
-export const num = (n) => (n === undefined || n === null ? "–" : whole.format(n));
+export const num = (n) => (n === undefined || n === null ? "–" : whole.format(n instanceof LargeInt ? BigInt(n.digits) : n));
 export const compact = (n) => (n < 10_000 ? (Number.isInteger(n) ? whole : tenth).format(n) : short.format(n));
 export const rate = (r) => (r ? `${compact(Math.abs(r) < 10 ? r : Math.round(r))}/s` : "0/s");
 
@@ -109,7 +110,7 @@ export function table(label, columns, rows, empty) {
   if (rows.length === 0) return h("p", { class: "empty" }, empty);
   return h("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": label },
     h("table", {},
-      h("thead", {}, h("tr", {}, columns.map((c) => h("th", { class: c.num && "num", scope: "col" }, c.title)))),
+      h("thead", {}, h("tr", {}, columns.map((c) => h("th", { class: c.num ? "num" : c.class, scope: "col" }, c.title)))),
       h("tbody", {}, rows.map((r) => h("tr", {}, columns.map((c) => h("td", { class: c.num ? "num" : c.class }, c.cell(r))))))));
 }
 
@@ -118,4 +119,10 @@ export function toast(text) {
   const el = h("div", { class: "toast" }, text);
   document.getElementById("toasts").append(el);
   setTimeout(() => el.remove(), 5000);
+}
+
+export function download(name, content) {
+  const url = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
+  h("a", { href: url, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(url), 10_000);
 }

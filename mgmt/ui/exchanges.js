@@ -3,8 +3,9 @@ import { del, exchangeName, get, path, put } from "./api.js";
 import { Chart, drawRates, window } from "./chart.js";
 import { badge, card, facts, fill, h, link, objectFacts, rate, toast } from "./dom.js";
 import { ask, formDialog } from "./form.js";
+import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
-import { binder, bindingTable, exchangeLink, publisher, tabs } from "./messages.js";
+import { binder, bindingList, exchangeLink, publisher, tabs } from "./messages.js";
 
 const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-random", "x-local-random", "x-message-deduplication", "x-delayed-message"];
 
@@ -45,9 +46,9 @@ export function exchanges(ctx) {
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (x) => exchangeLink(x.vhost, x.name) },
       { title: "Vhost", sort: "vhost", cell: (x) => x.vhost },
-      { title: "Type", sort: "type", cell: (x) => x.type },
+      { title: "Type", phone: true, sort: "type", cell: (x) => x.type },
       { title: "Features", cell: (x) => h("span", { class: "badges" }, features(x)) },
-      { title: "In", hint: "Published to the exchange", sort: "message_stats.publish_in_details.rate", num: true, cell: (x) => rate(x.message_stats?.publish_in_details?.rate) },
+      { title: "In", phone: true, hint: "Published to the exchange", sort: "message_stats.publish_in_details.rate", num: true, cell: (x) => rate(x.message_stats?.publish_in_details?.rate) },
       { title: "Out", hint: "Routed to queues", sort: "message_stats.publish_out_details.rate", num: true, cell: (x) => rate(x.message_stats?.publish_out_details?.rate) },
     ],
   });
@@ -56,21 +57,21 @@ export function exchanges(ctx) {
 function exchange(ctx, vhost, name) {
   const where = `/exchanges${path(vhost, exchangeName(name))}`;
   const shown = name === "" ? "(default)" : name;
-  const badges = h("span", { class: "badges" }), details = h("div", {}), from = h("div", {}), to = h("div", {});
+  const badges = h("span", { class: "badges" }), details = h("div", {});
+  const from = bindingList(ctx, `${where}/bindings/source`, "destination", "No bindings from this exchange.");
+  const to = bindingList(ctx, `${where}/bindings/destination`, "source", "No bindings to this exchange.");
   const flow = new Chart("Rates");
   const builtIn = name === "" || name.startsWith("amq.");
 
   const refresh = async (signal) => {
-    const [x, source, destination] = await Promise.all([
+    const [x] = await Promise.all([
       get(where, window(60), signal),
-      name === "" ? [] : get(`${where}/bindings/source`, {}, signal),
-      name === "" ? [] : get(`${where}/bindings/destination`, {}, signal),
+      name !== "" && from.refresh(signal),
+      name !== "" && to.refresh(signal),
     ]);
     fill(badges, badge(x.type, "Type"), features(x));
     drawRates(flow, x.message_stats, { publish_in: "In", publish_out: "Out" }, 60);
     fill(details, facts([["Vhost", x.vhost], ["Type", x.type], ["Durable", x.durable ? "yes" : "no"], ["Auto-delete", x.auto_delete ? "yes" : "no"], ["Internal", x.internal ? "yes" : "no"], ["Policy", x.policy]]), h("h3", {}, "Arguments"), objectFacts(x.arguments));
-    fill(from, bindingTable(ctx, source, "destination", name === "" ? "Every queue is bound to the default exchange by its name." : "No bindings from this exchange."));
-    fill(to, bindingTable(ctx, destination, "source", "No bindings to this exchange."));
   };
   const remove = () => ask("Delete exchange", `The exchange ${shown} and its bindings will be deleted.`, "Delete", async () => {
     await del(where);
@@ -84,9 +85,11 @@ function exchange(ctx, vhost, name) {
       h("header", { class: "head" },
         h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("exchanges") }, "Exchanges"), " in vhost ", vhost), h("h1", {}, shown), badges),
         h("div", { class: "buttons" }, !builtIn && h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
+      findingsFor(ctx, "exchange", exchangeName(name), vhost),
       tabs(ctx, [
         { id: "state", title: "State", content: h("div", { class: "grid two" }, flow.el, card("Details", details)) },
-        { id: "bindings", title: "Bindings", content: [card("From this exchange", from), name !== "" && [card("To this exchange", to), card("Add binding", binder(ctx, vhost, { from: name }))]] },
+        { id: "bindings", title: "Bindings", content: name === "" ? card(null, "Every queue is bound to the default exchange by its name.")
+          : [h("h2", {}, "From this exchange"), from.content, h("h2", {}, "To this exchange"), to.content, card("Add binding", binder(ctx, vhost, { from: name }))] },
         { id: "publish", title: "Publish", content: card("Publish a message", publisher(ctx, vhost, name)) },
       ]),
     ],

@@ -1,5 +1,6 @@
 // Forms and dialogs.
 import { fill, h, toast } from "./dom.js";
+import { parseJSON, parseNumber } from "./json.js";
 
 let fields = 0;
 
@@ -11,14 +12,14 @@ function read(field, input) {
     if (text.trim() === "") return {};
     let value;
     try {
-      value = JSON.parse(text);
+      value = parseJSON(text);
     } catch (e) {
       throw new Error(`${field.label}: not JSON (${e.message})`);
     }
     if (value === null || typeof value !== "object" || Array.isArray(value)) throw new Error(`${field.label}: not a JSON object, such as {"key": 1}`);
     return value;
   }
-  if (field.type === "number") return text === "" ? undefined : Number(text);
+  if (field.type === "number") return text === "" ? undefined : parseNumber(text);
   if (field.type === "file") return input.files[0];
   return text;
 }
@@ -82,7 +83,7 @@ export function form(list, buttons, { label, more } = {}) {
 export function dialog(title, make) {
   const close = () => el.close();
   const el = h("dialog", { "aria-label": title, onclose: () => el.remove() },
-    h("header", {}, h("h2", {}, title), h("button", { type: "button", class: "plain", "aria-label": "Close", onclick: close }, "✕")),
+    h("div", { class: "title" }, h("h2", {}, title), h("button", { type: "button", class: "plain", "aria-label": "Close", onclick: close }, "✕")),
     make(close));
   document.body.append(el);
   el.showModal();

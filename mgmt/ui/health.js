@@ -1,29 +1,90 @@
-// What is stuck or wrong, why, and what to do: the broker's own report.
+// The broker's health report: its page, the count in the navigation, and panels on other pages.
 import { get } from "./api.js";
 import { badge, card, fill, h, link, num } from "./dom.js";
 
-const COLOURS = { critical: "warn", warning: "warn", note: "" };
+const COLOURS = { critical: "critical", warning: "warn", note: "" };
+const INTERVAL = 15_000; // ms; a report visits every queue
 
-// where leads to the page of what a finding is about.
-const where = (f) => (f.kind === "queue" || f.kind === "exchange" ? link(f.kind + "s", f.vhost, f.name) : null);
+let panel = null; // draws a report on the current page
+let requested = 0;
 
-const finding = (f) => card(null,
-  h("p", {}, badge(f.severity, "Severity", COLOURS[f.severity]), " ",
-    f.kind, f.name && " ", f.name && (where(f) ? h("a", { href: where(f) }, f.name) : h("b", {}, f.name)), f.vhost && ` in vhost ${f.vhost}`),
-  h("p", {}, h("b", {}, f.summary)),
-  f.cause && h("p", {}, f.cause),
-  f.action && h("p", {}, h("b", {}, "Fix: "), f.action));
+function objectPage(f, user) {
+  if (f.kind === "queue" || f.kind === "exchange") return link(`${f.kind}s`, f.vhost, f.name);
+  if (f.kind === "connection") return link("connections", f.name);
+  if (f.kind === "node") return user.monitors && (f.code.startsWith("cluster") ? link("cluster") : link("nodes", f.name));
+  return user.policies && link("admin", "policies");
+}
 
-export function health() {
-  const list = h("div", { class: "grid" });
-  const refresh = async (signal) => {
-    const r = await get("/health/report", {}, signal);
-    fill(list,
-      r.findings.length === 0 ? card(null, h("p", {}, "No problems found.")) : r.findings.map(finding),
-      r.left_out > 0 && card(null, h("p", {}, `${num(r.left_out)} more are not shown.`)));
+// advice replaces the commands in a finding's action with links to the equivalent pages.
+function advice(f, page, user) {
+  const messages = ["the Messages tab", `${page}?tab=messages`], connections = ["the Connections page", link("connections")];
+  const pages = {
+    memory: page && ["the node page", page], browse: messages, unacked: messages, "list connections": connections,
+    "close-connection": connections, "list bindings": ["the Bindings tab", `${page}?tab=bindings`],
+    "delete-messages --sequence": messages, import: user.admin && ["the Definitions page", link("admin", "definitions")],
   };
+  const anchor = ([text, href]) => h("a", { href }, text);
+  const text = f.action.split(/((?:Run|with|use) "firemq ctl [^"]+")/).map((part, i) => {
+    const target = i % 2 === 1 && pages[/ctl (.+)"/.exec(part)[1]];
+    return target ? [{ Run: "Open ", with: "on ", use: "use " }[part.split(" ")[0]], anchor(target)] : part;
+  });
+  return [text, [
+    /exchange-missing|unroutable/.test(f.code) && ["Manage exchanges", link("exchanges")],
+    /long queues/.test(f.action) && ["Show the longest queues", `${link("queues")}?sort=messages_ready&desc=1`],
+    user.policies && f.kind !== "node" && /policy|limit|max-length/.test(f.action) && ["Edit policies", link("admin", "policies")],
+  ].map((target) => target && [" ", anchor(target), "."])];
+}
+
+function finding(f, user, { named = true, brief = false } = {}) {
+  const page = objectPage(f, user);
+  return h("div", { class: `card finding ${COLOURS[f.severity]}` },
+    h("p", {}, badge(f.severity, "Severity", COLOURS[f.severity]), " ", h("strong", {}, f.summary),
+      named && [` (${f.kind} `, page ? h("a", { href: page }, f.name) : f.name, f.vhost && ` in vhost ${f.vhost}`, ")"]),
+    !brief && [h("p", {}, f.cause), f.action && h("p", {}, h("strong", {}, "Fix: "), advice(f, page, user))]);
+}
+
+const problems = (report) => report.findings.filter((f) => f.severity !== "note");
+
+function reportPanel(render) {
+  const el = h("div", { class: "grid findings" });
+  panel = (report) => fill(el, render(report));
+  return el;
+}
+
+export const findingsFor = (ctx, kind, name, vhost) => reportPanel((r) => r.findings
+  .filter((f) => f.kind === kind && f.name === name && (vhost === undefined || f.vhost === vhost))
+  .slice(0, 5).map((f) => finding(f, ctx.user, { named: false })));
+
+export const topFindings = (ctx) => reportPanel((r) => [
+  problems(r).slice(0, 3).map((f) => finding(f, ctx.user, { brief: true })),
+  problems(r).length > 3 && h("a", { href: link("health") }, "Show all findings"),
+]);
+
+// leaveHealth must be called before the next page is built.
+export function leaveHealth() {
+  panel = null;
+  requested = 0;
+}
+
+// pollHealth updates the counter and the page's panel. With force, a panel skips the interval.
+export async function pollHealth(counter, force) {
+  if (!(force && panel) && Date.now() - requested < INTERVAL) return;
+  const started = (requested = Date.now());
+  const report = await get("/health/report");
+  if (started !== requested) return;
+  const n = problems(report).length;
+  const count = `${n}${report.left_out > 0 && n === report.findings.length ? "+" : ""}`;
+  fill(counter, n > 0 && badge(count, "Critical findings and warnings", COLOURS[report.status]));
+  panel?.(report);
+}
+
+export function health(ctx) {
+  const list = reportPanel((r) => [
+    r.findings.length === 0 ? card(null, h("p", {}, "No problems found.")) : r.findings.map((f) => finding(f, ctx.user)),
+    r.left_out > 0 && card(null, h("p", {}, `${num(r.left_out)} more are not shown.`)),
+  ]);
   return {
-    title: "Health", every: 5000, refresh,
+    title: "Health", every: 5000, refresh: () => pollHealth(ctx.healthCount, true),
     content: [h("header", { class: "head" }, h("h1", {}, "Health"), h("p", { class: "quiet" }, "Problems with their causes and fixes")), list],
   };
 }

@@ -1,5 +1,6 @@
 // Lists that the broker filters, sorts and cuts into pages, so that ten thousand rows cost as much as fifty.
 import { get } from "./api.js";
+import { columnChooser } from "./columns.js";
 import { fill, h, num } from "./dom.js";
 
 const SIZES = ["25", "50", "100", "500"];
@@ -7,9 +8,20 @@ const SIZES = ["25", "50", "100", "500"];
 // listPage makes a page of a list. o: title, what ("queues"), where() (the path), fields (the columns asked for), columns
 // { title, sort, cell, num }, actions (buttons), sort (the first one). Its state is in the address, so that a link shows the same.
 export function listPage(ctx, o) {
+  const { refresh, content } = pagedList(ctx, o, columnChooser(o.what, o.columns, ctx.refresh));
+  return {
+    title: o.title, vhosts: o.vhosts, every: 5000, refresh,
+    content: [h("header", { class: "head" }, h("h1", {}, o.title), h("div", { class: "buttons" }, o.actions)), content],
+  };
+}
+
+const cellClass = (c) => `${c.num ? "num" : c.class ?? ""}${c.optional ? " optional" : ""}`;
+
+// pagedList is the filter, table and pager. o.query adds parameters; o.by names the searched fields.
+export function pagedList(ctx, o, chooser) {
   const q = ctx.query;
   const body = h("div", {});
-  const foot = h("nav", { class: "pager", "aria-label": "Pages" });
+  const foot = h("nav", { class: "pager", "aria-label": `Pages of ${o.what}` });
   const problem = h("p", { class: "problem", role: "alert" });
   const state = () => ({ page: Number(q.get("page") ?? 1), size: q.get("size") ?? "50", sort: q.get("sort") ?? o.sort, desc: q.get("desc") === "1", name: q.get("name") ?? "", regex: q.get("regex") === "1" });
 
@@ -21,7 +33,7 @@ export function listPage(ctx, o) {
 
   let typing;
   const filter = h("input", {
-    type: "search", placeholder: `Filter ${o.what} by name`, "aria-label": `Filter ${o.what} by name`, value: state().name, spellcheck: "false",
+    type: "search", placeholder: `Filter by ${o.by ?? "name"}`, "aria-label": `Filter ${o.what} by ${o.by ?? "name"}`, value: state().name, spellcheck: "false",
     oninput: () => (clearTimeout(typing), typing = setTimeout(() => set({ name: filter.value }), 250)),
   });
   const regex = h("input", { type: "checkbox", checked: state().regex, onchange: () => set({ regex: regex.checked }) });
@@ -30,9 +42,9 @@ export function listPage(ctx, o) {
 
   const head = (c) => {
     const s = state();
-    if (!c.sort) return h("th", { scope: "col", class: c.num && "num" }, c.title);
+    if (!c.sort) return h("th", { scope: "col", class: cellClass(c) }, c.title);
     const sorted = s.sort === c.sort;
-    return h("th", { scope: "col", class: c.num && "num", "aria-sort": sorted ? (s.desc ? "descending" : "ascending") : "none" },
+    return h("th", { scope: "col", class: cellClass(c), "aria-sort": sorted ? (s.desc ? "descending" : "ascending") : "none" },
       h("button", { type: "button", class: "sort", title: c.hint, onclick: () => set({ sort: c.sort, desc: sorted ? !s.desc : c.num === true }) }, c.title, h("span", { class: "arrow", "aria-hidden": "true" }, sorted ? (s.desc ? "▼" : "▲") : "")));
   };
 
@@ -40,19 +52,20 @@ export function listPage(ctx, o) {
     const s = state();
     let answer;
     try {
-      answer = await get(o.where(), { page: s.page, page_size: s.size, sort: s.sort, sort_reverse: s.desc, name: s.name, use_regex: s.regex ? "true" : undefined, columns: o.fields }, signal);
+      answer = await get(o.where(), { ...o.query, page: s.page, page_size: s.size, sort: s.sort, sort_reverse: s.desc, search: s.name, use_regex: s.regex ? "true" : undefined, columns: o.fields }, signal);
     } catch (e) {
       if (e.error === "page_out_of_range") return set({ page: null });
       if (e.status !== 400) throw e;
       return fill(problem, s.regex ? `The filter is not a regular expression: ${e.message}` : e.message);
     }
     fill(problem);
-    const rows = answer.items;
+    const rows = answer.items, columns = chooser?.visible() ?? o.columns;
+    if (rows.length === 0 && s.page > 1) return set({ page: s.page - 1 });
     fill(body, rows.length === 0
       ? h("p", { class: "empty" }, answer.total_count > 0 && s.name ? `None of ${num(answer.total_count)} ${o.what} matches the filter.` : o.empty)
       : h("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": o.title },
-        h("table", {}, h("thead", {}, h("tr", {}, o.columns.map(head))),
-          h("tbody", {}, rows.map((r) => h("tr", {}, o.columns.map((c) => h("td", { class: c.num ? "num" : c.class }, c.cell(r)))))))));
+        h("table", { class: chooser && "list" }, h("thead", {}, h("tr", {}, columns.map(head))),
+          h("tbody", {}, rows.map((r) => h("tr", {}, columns.map((c) => h("td", { class: cellClass(c) }, c.cell(r)))))))));
     const to = (page, text, label, off) => h("button", { type: "button", disabled: off, "aria-label": label, onclick: () => set({ page }) }, text);
     const from = (answer.page - 1) * answer.page_size;
     fill(foot, h("span", { class: "quiet" }, rows.length ? `${num(from + 1)}–${num(from + rows.length)} of ${num(answer.filtered_count)}` : ""),
@@ -64,10 +77,9 @@ export function listPage(ctx, o) {
   };
 
   return {
-    title: o.title, vhosts: o.vhosts, every: 5000, refresh,
+    refresh,
     content: [
-      h("header", { class: "head" }, h("h1", {}, o.title), h("div", { class: "buttons" }, o.actions)),
-      h("div", { class: "filter" }, filter, h("label", { class: "inline" }, regex, "Regular expression"), size),
+      h("div", { class: "filter" }, filter, h("label", { class: "inline" }, regex, "Regular expression"), size, chooser?.button),
       problem, h("section", { class: "card flush" }, body), foot,
     ],
   };

@@ -1,9 +1,9 @@
 // What the pages of queues and exchanges have in common: publishing, reading and binding.
 import { del, exchangeName, get, path, post } from "./api.js";
-import { badge, bytes, card, date, duration, fill, h, link, num, objectFacts, show, table } from "./dom.js";
+import { badge, bytes, card, duration, fill, h, link, num, objectFacts, table } from "./dom.js";
 import { ask, dialog, form, without } from "./form.js";
-
-const SHOWN = 50_000; // bytes of a payload that are fetched
+import { pagedList } from "./list.js";
+import { SHOWN, messageRow, messageTable } from "./messagetable.js";
 
 // publisher is a form that publishes to an exchange; key: the routing key, unless the user gives it.
 export function publisher(ctx, vhost, exchange, key) {
@@ -29,40 +29,12 @@ export function publisher(ctx, vhost, exchange, key) {
   }], { label: "Publish a message", more });
 }
 
-// payload shows JSON with its indentation, and the rest as it is.
-function payload(m) {
-  let text = m.payload;
-  if (m.payload_encoding === "string" && m.payload_bytes <= SHOWN && /^\s*[[{]/.test(text)) {
-    try {
-      text = JSON.stringify(JSON.parse(text), null, 2);
-    } catch {
-      // It only looks like JSON.
-    }
-  }
-  return h("pre", { tabindex: "0", "aria-label": "Payload" }, text);
-}
-
-// message shows one message, got or browsed; box is what selects it.
-function message(m, box) {
-  const { headers, ...properties } = m.properties;
-  const shown = m.payload_encoding === "base64" ? Math.floor((m.payload.length * 3) / 4) : new TextEncoder().encode(m.payload).length;
-  return h("article", { class: "message" },
-    h("header", {},
-      m.sequence && h(box ? "label" : "span", { class: "inline", title: "Sequence number in the queue" }, box, `#${m.sequence}`),
-      h("span", {}, h("span", { class: "quiet" }, "exchange "), m.exchange === "" ? "(default)" : m.exchange),
-      h("span", {}, h("span", { class: "quiet" }, "key "), m.routing_key),
-      h("span", { class: "quiet" }, bytes(m.payload_bytes)),
-      m.payload_encoding === "base64" && badge("base64", "The payload is not text"),
-      m.redelivered && badge(m.delivery_count > 0 ? `redelivered ${num(m.delivery_count)} times` : "redelivered", "The message was delivered before"),
-      m.unreadable && badge("damaged", "The message cannot be read from disk", "warn"),
-      m.age > 0 && h("span", { class: "quiet" }, `queued for ${duration(m.age)}`),
-      m.due_at && h("span", { class: "quiet" }, `due ${date(m.due_at)}`),
-      m.expires_at && h("span", { class: "quiet" }, `expires ${date(m.expires_at)}`)),
-    m.unacked && h("p", { class: "holder" }, `Delivered ${duration(m.unacked.unacked_age)} ago to ${m.unacked.user}, ${m.unacked.consumer_tag ? `consumer ${m.unacked.consumer_tag}` : "by basic.get"}, on `, h("a", { href: link("connections", m.unacked.connection) }, m.unacked.connection)),
-    Object.keys(properties).length > 0 && objectFacts(Object.fromEntries(Object.entries(properties).map(([k, v]) => [k, k === "delivery_mode" ? (v === 2 ? "persistent" : "transient") : k === "timestamp" ? date(v * 1000) : show(v)]))),
-    Object.keys(headers ?? {}).length > 0 && [h("h4", {}, "Headers"), objectFacts(headers)],
-    payload(m),
-    shown + 2 < m.payload_bytes && h("small", {}, `The first ${bytes(shown)} of ${bytes(m.payload_bytes)}.`));
+// fetchFull repeats a browse request to get the message at index without truncation.
+async function fetchFull(where, query, index, { sequence }) {
+  const { cursor } = index === 0 ? query : await get(where, { ...query, count: index, truncate: 0 });
+  const [m] = (await get(where, { ...query, cursor, count: 1, truncate: undefined })).messages;
+  if (m?.sequence !== sequence) throw new Error("Cannot fetch the payload because the queue has changed. Browse again.");
+  return m;
 }
 
 const DEEDS = {
@@ -151,14 +123,14 @@ function browser(ctx, vhost, queue) {
   tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, h("div", { class: "buttons" }, Object.entries(DEEDS).map(([name, deed]) =>
     h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, picked(), filter, () => (browse(last).catch((e) => fill(said, e.message)), ctx.refresh())) }, `${deed.title}…`))));
   const page = async (query, cursor) => {
-    const b = await get(`/queues${path(vhost, queue)}/messages`, { ...query, cursor });
+    const where = `/queues${path(vhost, queue)}/messages`;
+    const b = await get(where, { ...query, cursor });
     looked += b.scanned;
     shown += b.messages.length;
-    out.append(...b.messages.map((m) => {
-      if (m.state !== "ready") return message(m);
-      const box = h("input", { type: "checkbox", value: m.sequence, "aria-label": `Select message ${m.sequence}`, onchange: count });
-      boxes.push(box);
-      return message(m, box);
+    out.firstChild.append(...b.messages.map((m, index) => {
+      const checkbox = m.state === "ready" && h("input", { type: "checkbox", value: m.sequence, "aria-label": `Select message ${m.sequence}`, onchange: count });
+      if (checkbox) boxes.push(checkbox);
+      return messageRow(vhost, m, { index, checkbox, open: shown === 1, fetchFull: () => fetchFull(where, { ...query, cursor }, index, m) });
     }));
     fill(said, shown === 0 && !b.more ? "No matching messages." : `${num(shown)} shown, ${num(looked)} scanned${b.more ? "; more available" : ""}.`);
     fill(more, b.more && h("button", { type: "button", onclick: () => page(query, b.cursor).catch((e) => fill(said, e.message)) }, "More"));
@@ -166,7 +138,7 @@ function browser(ctx, vhost, queue) {
     count();
   };
   const browse = async (v) => {
-    out.replaceChildren();
+    out.replaceChildren(messageTable());
     shown = looked = 0;
     boxes = [];
     filter = filterOf(v);
@@ -208,7 +180,7 @@ function holders(vhost, queue) {
         { title: "Channel", cell: (m) => h("a", { href: link("channels", channel(m)) }, channel(m)) },
         { title: "Delivery tag", num: true, cell: (m) => num(m.delivery_tag) },
         { title: "Size", num: true, cell: (m) => bytes(m.payload_bytes) },
-        { title: "", cell: (m) => m.redelivered && badge("redelivered", "The message was delivered before") },
+        { title: "Flags", cell: (m) => m.redelivered && badge("redelivered", "The message was delivered before") },
       ], list, "No unacknowledged messages."));
     },
   }], { label: "List deliveries" });
@@ -225,8 +197,11 @@ function reader(ctx, vhost, queue) {
   const fetchThem = async (v, take) => {
     const base = `/queues${path(vhost, queue)}`;
     const query = { count: v.count, encoding: v.encoding, truncate: SHOWN };
-    const list = take ? await post(`${base}/get`, { ...query, ackmode: "ack_requeue_false" }) : (await get(`${base}/messages`, query)).messages;
-    fill(out, list.length === 0 ? h("p", { class: "empty" }, "No message is ready.") : list.map((m) => message(m)));
+    // A taken message cannot be fetched again, so it is not truncated.
+    const list = take ? await post(`${base}/get`, { ...query, truncate: undefined, ackmode: "ack_requeue_false" }) : (await get(`${base}/messages`, query)).messages;
+    out.replaceChildren(list.length === 0 ? h("p", { class: "empty" }, "No message is ready.") : messageTable());
+    out.firstChild.append(...list.map((m, index) =>
+      messageRow(vhost, m, { index, open: list.length === 1, fetchFull: !take && (() => fetchFull(`${base}/messages`, query, index, m)) })));
     ctx.refresh();
     return list.length;
   };
@@ -247,19 +222,23 @@ export const exchangeLink = (vhost, name) => h("a", { href: link("exchanges", vh
 // end names what a binding leads to.
 const end = (b) => h("a", { href: b.destination_type === "queue" ? link("queues", b.vhost, b.destination) : link("exchanges", b.vhost, exchangeName(b.destination)) }, b.destination);
 
-// bindingTable lists bindings, with the end that the page is not about.
-export function bindingTable(ctx, list, other, empty) {
+// bindingList lists bindings, with the end that the page is not about.
+export function bindingList(ctx, where, other, empty) {
   const unbind = (b) => ask("Unbind", `Messages from ${b.source} with the key "${b.routing_key}" will no longer reach ${b.destination}.`, "Unbind", async () => {
     await del(`/bindings${path(b.vhost, "e", b.source, b.destination_type[0], exchangeName(b.destination), b.properties_key)}`);
     ctx.refresh();
     return "Unbound.";
   });
-  return table("Bindings", [
+  const columns = [
     other === "source" ? { title: "From exchange", cell: (b) => exchangeLink(b.vhost, b.source) } : { title: "To", cell: (b) => [end(b), " ", badge(b.destination_type, "")] },
     { title: "Routing key", cell: (b) => h("code", {}, b.routing_key) },
     { title: "Arguments", cell: (b) => objectFacts(b.arguments, "") },
-    { title: "", class: "act", cell: (b) => b.source !== "" && h("button", { type: "button", class: "small", onclick: () => unbind(b) }, "Unbind") },
-  ], list, empty);
+    { title: "Actions", class: "act", cell: (b) => h("button", { type: "button", class: "small", onclick: () => unbind(b) }, "Unbind") },
+  ];
+  const what = other === "source" ? "incoming bindings" : "outgoing bindings";
+  // A page can have two such lists, so their state stays out of the URL.
+  return pagedList({ ...ctx, query: new URLSearchParams("size=25"), remember() {} },
+    { title: what, what, by: `key or ${other}`, where: () => where, query: { paginate: true }, columns, empty });
 }
 
 // binder is a form that binds; from and to are given, or asked for.

@@ -1,15 +1,14 @@
 // The state of the whole broker.
 import { get } from "./api.js";
-import { Chart, drawLengths, drawRates, window } from "./chart.js";
+import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
 import { bytes, card, compact, duration, facts, fill, h, link, num, rate, table, tile } from "./dom.js";
-
-const RANGES = [[60, "1 min"], [600, "10 min"], [3600, "1 hour"]];
+import { topFindings } from "./health.js";
 
 const meter = (label, value, limit, text, high) =>
   h("div", { class: "meter" }, h("div", {}, h("span", {}, label), h("b", {}, text)),
     limit > 0 && h("progress", { max: limit, value: Math.min(value, limit), class: high ? "high" : "", "aria-label": label }));
 
-function node(n) {
+export function node(n) {
   const diskLimit = n.disk_free_limit > 0;
   return [
     meter("Memory", n.mem_used, n.mem_limit, n.mem_limit > 0 ? `${bytes(n.mem_used)} of ${bytes(n.mem_limit)}` : bytes(n.mem_used), n.mem_alarm),
@@ -24,21 +23,21 @@ function node(n) {
 }
 
 export function overview(ctx) {
-  let seconds = Number(ctx.query.get("range") ?? 60);
   const tiles = h("div", { class: "tiles" });
   const counts = h("div", { class: "tiles small" });
   const lengths = new Chart("Queued messages");
   const flow = new Chart("Message rates");
   const machine = h("div", {});
   const ports = h("div", {});
-  const range = h("select", { "aria-label": "Time range", onchange: () => {
-    seconds = Number(range.value);
-    ctx.query.set("range", seconds);
-    ctx.remember(ctx.query);
-    ctx.refresh();
-  } }, RANGES.map(([s, text]) => h("option", { value: s, selected: s === seconds }, `Last ${text}`)));
+  const range = rangeSelect(ctx);
+  const churnCharts = [
+    [new Chart("Connection churn"), { connection_created: "Opened", connection_closed: "Closed" }],
+    [new Chart("Channel churn"), { channel_created: "Opened", channel_closed: "Closed" }],
+    [new Chart("Queue churn"), { queue_declared: "Declared", queue_created: "Created", queue_deleted: "Deleted" }],
+  ];
 
   const refresh = async (signal) => {
+    const seconds = Number(range.value);
     const [o, nodes] = await Promise.all([
       get("/overview", { ...window(seconds), columns: "node,cluster_name,product_version,queue_totals,message_stats,object_totals,listeners,churn_rates" }, signal),
       ctx.user.monitors ? get("/nodes", { columns: "name,running,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,fd_used,fd_total,uptime,db_dir,processors" }, signal) : [],
@@ -46,8 +45,8 @@ export function overview(ctx) {
     const q = o.queue_totals, m = o.message_stats ?? {}, n = o.object_totals, churn = o.churn_rates ?? {};
     const r = (name) => rate(m[`${name}_details`]?.rate);
     fill(tiles,
-      tile("Ready", compact(q.messages_ready), "awaiting delivery"),
-      tile("Unacked", compact(q.messages_unacknowledged), "awaiting ack"),
+      tile("Ready", num(q.messages_ready), "awaiting delivery"),
+      tile("Unacked", num(q.messages_unacknowledged), "awaiting ack"),
       tile("Published", r("publish"), `${compact(m.publish ?? 0)} total`),
       tile("Delivered", r("deliver_get"), `${compact(m.deliver_get ?? 0)} total`),
       tile("Acknowledged", r("ack"), `${compact(m.ack ?? 0)} total`),
@@ -60,6 +59,7 @@ export function overview(ctx) {
       tile("Consumers", num(n.consumers)));
     drawLengths(lengths, q, seconds);
     drawRates(flow, m, { publish: "Publish", confirm: "Confirm", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, seconds);
+    for (const [chart, names] of churnCharts) drawRates(chart, churn, names, seconds);
     fill(machine, nodes.filter((n) => n.name === o.node && n.running).map(node));
     fill(ports, table("Ports", [
       { title: "Protocol", cell: (l) => l.protocol },
@@ -73,8 +73,9 @@ export function overview(ctx) {
     title: "Overview", every: 5000, refresh,
     content: [
       h("header", { class: "head" }, h("h1", {}, "Overview"), h("div", { class: "buttons" }, range)),
-      tiles, h("div", { class: "grid two" }, lengths.el, flow.el), counts,
+      topFindings(ctx), tiles, h("div", { class: "grid two" }, lengths.el, flow.el), counts,
       ctx.user.monitors && h("div", { class: "grid two" }, card("Node", machine), card("Ports", ports)),
+      h("div", { class: "grid three" }, churnCharts.map(([chart]) => chart.el)),
     ],
   };
 }

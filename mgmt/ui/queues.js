@@ -1,10 +1,11 @@
 // Queues: the list, and the page of one.
 import { del, get, path, put } from "./api.js";
-import { Chart, drawLengths, drawRates, window } from "./chart.js";
-import { badge, bytes, card, compact, date, duration, facts, fill, h, link, num, objectFacts, rate, table, tile, toast } from "./dom.js";
+import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
+import { badge, bytes, card, date, duration, facts, fill, h, link, num, objectFacts, rate, table, tile, toast } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
+import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
-import { binder, bindingTable, messagesOf, publisher, tabs } from "./messages.js";
+import { binder, bindingList, messagesOf, publisher, tabs } from "./messages.js";
 
 const MARKS = {
   "x-message-ttl": ["TTL", "Message TTL"], "x-expires": ["Exp", "Queue expiry"],
@@ -63,15 +64,15 @@ export function queues(ctx) {
       { title: "Vhost", sort: "vhost", cell: (q) => q.vhost },
       { title: "Type", sort: "type", cell: (q) => q.type },
       { title: "Features", cell: (q) => h("span", { class: "badges" }, features(q)) },
-      { title: "Ready", sort: "messages_ready", num: true, cell: (q) => num(q.messages_ready) },
+      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (q) => num(q.messages_ready) },
       { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (q) => num(q.messages_unacknowledged) },
       { title: "Delayed", sort: "messages_delayed", num: true, cell: (q) => num(q.messages_delayed) },
-      { title: "Total", sort: "messages", num: true, cell: (q) => num(q.messages) },
+      { title: "Total", extra: true, sort: "messages", num: true, cell: (q) => num(q.messages) },
       { title: "Oldest", hint: "Age of the oldest ready message", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
-      { title: "Consumers", sort: "consumers", num: true, cell: (q) => num(q.consumers) },
+      { title: "Consumers", phone: true, sort: "consumers", num: true, cell: (q) => num(q.consumers) },
       { title: "In", hint: "Published", sort: "message_stats.publish_details.rate", num: true, cell: (q) => r(q, "publish") },
       { title: "Out", hint: "Deliveries, including basic.get", sort: "message_stats.deliver_get_details.rate", num: true, cell: (q) => r(q, "deliver_get") },
-      { title: "Ack", hint: "Acknowledged", sort: "message_stats.ack_details.rate", num: true, cell: (q) => r(q, "ack") },
+      { title: "Ack", extra: true, hint: "Acknowledged", sort: "message_stats.ack_details.rate", num: true, cell: (q) => r(q, "ack") },
     ],
   });
 }
@@ -94,34 +95,37 @@ function queue(ctx, vhost, name) {
   const tiles = h("div", { class: "tiles" });
   const lengths = new Chart("Messages");
   const flow = new Chart("Rates");
-  const details = h("div", {}), policies = h("div", {}), consumers = h("div", {}), bindings = h("div", {});
+  const details = h("div", {}), policies = h("div", {}), consumers = h("div", {});
+  const bindings = bindingList(ctx, `${where}/bindings`, "source", "The queue is bound only to the default exchange, with its name as the routing key.");
+  const range = rangeSelect(ctx);
 
   const refresh = async (signal) => {
-    const [q, bound] = await Promise.all([get(where, window(60), signal), get(`${where}/bindings`, {}, signal)]);
+    const seconds = Number(range.value);
+    const [q] = await Promise.all([get(where, window(seconds), signal), bindings.refresh(signal)]);
     fill(badges, badge(q.type, "Type"), features(q));
     fill(tiles,
-      tile("Ready", compact(q.messages_ready), q.oldest_message_age > 0 ? `${bytes(q.message_bytes_ready)}, the oldest ${duration(q.oldest_message_age)}` : bytes(q.message_bytes_ready)),
-      tile("Unacked", compact(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
-      q.messages_delayed > 0 && tile("Delayed", compact(q.messages_delayed), bytes(q.message_bytes_delayed)),
-      q.messages_dlx > 0 && tile("Retained", compact(q.messages_dlx), "dead letters awaiting a retry"),
-      tile("In", r(q, "publish"), `${compact(q.message_stats?.publish ?? 0)} published`),
-      tile("Out", r(q, "deliver_get"), `${compact(q.message_stats?.deliver_get ?? 0)} delivered`),
+      tile("Ready", num(q.messages_ready), q.oldest_message_age > 0 ? `${bytes(q.message_bytes_ready)}, oldest ${duration(q.oldest_message_age)}` : bytes(q.message_bytes_ready)),
+      tile("Unacked", num(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
+      q.messages_delayed > 0 && tile("Delayed", num(q.messages_delayed), bytes(q.message_bytes_delayed)),
+      q.messages_dlx > 0 && tile("Retained", num(q.messages_dlx), "dead letters awaiting a retry"),
+      tile("In", r(q, "publish"), `${num(q.message_stats?.publish ?? 0)} published`),
+      tile("Out", r(q, "deliver_get"), `${num(q.message_stats?.deliver_get ?? 0)} delivered`),
       tile("Consumers", num(q.consumers), q.consumers ? (q.consumer_capacity > 0 ? "capacity available" : "at capacity") : "no consumers"));
-    drawLengths(lengths, q, 60);
-    drawRates(flow, q.message_stats, { publish: "Publish", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, 60);
+    drawLengths(lengths, q, seconds);
+    drawRates(flow, q.message_stats, { publish: "Publish", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, seconds);
     fill(details, facts([
       ["Vhost", q.vhost], ["Type", q.type], ["Durable", q.durable ? "yes" : "no"], ["Auto-delete", q.auto_delete ? "yes" : "no"],
       ["Owner", q.owner_pid_details && h("a", { href: link("connections", q.owner_pid_details.name) }, q.owner_pid_details.name)],
       ["Persistent", `${num(q.messages_persistent)} messages, ${bytes(q.message_bytes_persistent)}`],
       ["Oldest ready message", q.oldest_message_age > 0 ? `since ${date(Date.now() - q.oldest_message_age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
+      ["Delivery limit", q.delivery_limit],
       ["Memory", bytes(q.memory)],
       ["Duplicates dropped", q.messages_deduplicated ? num(q.messages_deduplicated) : null],
       ["Active consumer", q.single_active_consumer_tag],
     ]), h("h3", {}, "Arguments"), objectFacts(q.arguments));
     fill(policies, facts([["Policy", q.policy ?? "none"], ["Operator policy", q.operator_policy ?? "none"]]), h("h3", {}, "Effective definition"), objectFacts(q.effective_policy_definition));
     fill(consumers, consumerTable(q.consumer_details));
-    fill(bindings, bindingTable(ctx, bound.filter((b) => b.source !== ""), "source", "The queue is bound only to the default exchange, with its name as the routing key."));
   };
 
   const purge = () => ask("Purge queue", `All ready messages in ${name} will be deleted. This cannot be undone.`, "Purge", async () => {
@@ -141,10 +145,10 @@ function queue(ctx, vhost, name) {
       h("header", { class: "head" },
         h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("queues") }, "Queues"), " in vhost ", vhost), h("h1", {}, name), badges),
         h("div", { class: "buttons" }, h("button", { type: "button", onclick: purge }, "Purge"), h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
-      tiles,
+      findingsFor(ctx, "queue", name, vhost), tiles,
       tabs(ctx, [
-        { id: "state", title: "State", content: [h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), card("Consumers", consumers)] },
-        { id: "bindings", title: "Bindings", content: [card("Bindings", bindings), card("Bind to an exchange", binder(ctx, vhost, { to: { kind: "q", name } }))] },
+        { id: "state", title: "State", content: [range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), card("Consumers", consumers)] },
+        { id: "bindings", title: "Bindings", content: [bindings.content, card("Bind to an exchange", binder(ctx, vhost, { to: { kind: "q", name } }))] },
         { id: "publish", title: "Publish", content: card("Publish a message to this queue", publisher(ctx, vhost, "", name)) },
         { id: "messages", title: "Messages", content: messagesOf(ctx, vhost, name) },
       ]),

@@ -4,8 +4,9 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { test } from "node:test";
 
-import axe from "axe-core";
 import { chromium } from "playwright-core";
+
+import { checkPage } from "./check.js";
 
 /** @param {import("node:test").TestContext} t */
 async function startCluster(t) {
@@ -15,20 +16,6 @@ async function startCluster(t) {
   t.after(() => (child.kill(), exited));
   const [banner] = await Promise.race([once(child.stdout, "data"), exited]);
   return [...String(banner).matchAll(/^ +(\w) +(\d+) +\S+ +(\S+)$/gm)].map(([, name, pid, url]) => ({ name, pid: Number(pid), url }));
-}
-
-/** @param {import("playwright-core").Page} page @param {string} state */
-async function checkPage(page, state) {
-  await page.evaluate(axe.source);
-  for (const [width, colorScheme] of [[390, "dark"], [1300, "light"]]) {
-    await page.setViewportSize({ width, height: 800 });
-    await page.emulateMedia({ colorScheme });
-    await page.waitForFunction(() => globalThis.document.getAnimations().length === 0);
-    if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/${state}-${width}.png`, fullPage: true });
-    const { violations } = await page.evaluate("axe.run({ preload: false })");
-    assert.deepEqual(violations.flatMap((v) => v.nodes.map((n) => `${v.id}: ${n.html} ${n.failureSummary}`)), []);
-    assert.ok(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"), "horizontal overflow");
-  }
 }
 
 test("the cluster page changes members and works without a leader", async (t) => {
@@ -43,10 +30,21 @@ test("the cluster page changes members and works without a leader", async (t) =>
   /** @param {string} name */
   const click = (name) => page.getByRole("button", { name, exact: true }).click();
   const logIn = async () => {
-    await page.getByLabel("User name").fill("guest");
+    await page.getByLabel("Username").fill("guest");
     await page.getByLabel("Password").fill("guest");
     await click("Log in");
   };
+  const { leader } = await (await fetch(`${a.url}/api/cluster`, { headers: { authorization: `Basic ${btoa("guest:guest")}` } })).json();
+  const follower = leader === b.name ? c : b;
+  await page.goto(`${follower.url}/#/nodes`);
+  await logIn();
+  await page.getByRole("cell", { name: "Go runtime" }).waitFor();
+  await checkPage(page, "follower-node");
+  for (const [hash, text] of [["exchanges/%2F/amq.topic?tab=bindings", "No bindings from"], ["exchanges?name=fanout", "1–1 of 1"]]) {
+    await page.goto(`${follower.url}/#/${hash}`);
+    await page.getByText(text).waitFor();
+  }
+
   await page.goto(a.url);
   await logIn();
   await page.getByText("Uptime").waitFor(); // of the leader only

@@ -2,92 +2,14 @@
 // ui_test.go), and ALARMED_HTTP_URL. Whatever a test does, the page must not report an error or a violation of its content
 // security policy.
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
+import { test } from "node:test";
 
-import { chromium } from "playwright-core";
+import { api, base, button, cleanUp, folder, heading, login, open, queue, toast } from "./harness.js";
 
-const base = process.env.FIREMQ_HTTP_URL;
 const used = process.env.USED_HTTP_URL;
 const alarmed = process.env.ALARMED_HTTP_URL;
-let browser, folder;
-
-before(async () => {
-  folder = await mkdtemp(join(tmpdir(), "firemq-ui-"));
-  browser = await chromium.launch({
-    executablePath: "/usr/bin/chromium",
-    // The sandbox can't be had as root, and there is nothing out there that the browser has to talk to.
-    args: ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
-  });
-});
-
-after(async () => {
-  await browser?.close();
-  await rm(folder, { recursive: true, force: true });
-});
-
-async function api(method, path, body, user = "guest:guest") {
-  const answer = await fetch(`${base}/api${path}`, {
-    method, headers: { authorization: `Basic ${btoa(user)}`, "content-type": "application/json" }, body: body && JSON.stringify(body),
-  });
-  const text = await answer.text();
-  return { status: answer.status, value: text === "" ? undefined : JSON.parse(text) };
-}
-
-const queue = async (name, vhost = "/") => (await api("GET", `/queues/${encodeURIComponent(vhost)}/${encodeURIComponent(name)}`)).value;
-
-// A test's pages close before its fixtures are deleted. An open page keeps polling, and would
-// report a 404 for a deleted queue or a 401 for a deleted user.
-const teardowns = new WeakMap();
-
-function teardown(t) {
-  if (!teardowns.has(t)) {
-    const pages = [], fixtures = [];
-    teardowns.set(t, { pages, fixtures });
-    t.after(async () => {
-      for (const { context } of pages) await context.close();
-      for (const remove of fixtures) await remove();
-      assert.deepEqual(pages.flatMap((p) => p.problems), []);
-    });
-  }
-  return teardowns.get(t);
-}
-
-const cleanUp = (t, remove) => teardown(t).fixtures.push(remove);
-
-// open gives a page, logged in unless user is null, and fails the test over what the page reports. expected are
-// the statuses that the browser may report as failed to load.
-async function open(t, { url = base, user = "guest", password = "guest", hash = "", expected = [], ...options } = {}) {
-  const context = await browser.newContext({ viewport: { width: 1300, height: 900 }, acceptDownloads: true, ...options });
-  const page = await context.newPage();
-  page.setDefaultTimeout(30_000);
-  const problems = [];
-  page.on("pageerror", (e) => problems.push(e.stack ?? e.message));
-  page.on("dialog", (d) => (problems.push(`a dialog: ${d.message()}`), d.dismiss()));
-  page.on("console", (m) => {
-    const status = /status of (\d+)/.exec(m.text())?.[1];
-    if (m.type() === "error" && !expected.includes(Number(status))) problems.push(`${m.text()} (${m.location().url})`);
-  });
-  teardown(t).pages.push({ context, problems });
-  await page.goto(`${url}/${hash}`);
-  if (user !== null) {
-    await login(page, user, password);
-    await page.getByRole("heading", { level: 1 }).waitFor();
-  }
-  return page;
-}
-
-async function login(page, user, password) {
-  await page.getByLabel("Username").fill(user);
-  await page.getByLabel("Password").fill(password);
-  await page.getByRole("button", { name: "Log in" }).click();
-}
-
-const button = (page, name) => page.getByRole("button", { name, exact: true });
-const heading = (page, name) => page.getByRole("heading", { name, level: 1, exact: true }).waitFor();
-const toast = (page, text) => page.locator(".toast", { hasText: text }).first().waitFor();
 
 test("a wrong password is told, and does not open a login window of the browser", async (t) => {
   const page = await open(t, { user: null, expected: [401] });
@@ -127,7 +49,7 @@ test("a user that is deleted is logged out", async (t) => {
 test("every page shows what it is about", async (t) => {
   const page = await open(t);
   for (const [name, shown] of [["Connections", "No connections."], ["Channels", "There are no channels."], ["Exchanges", "amq.topic"], ["Queues", "New queue"], ["Health", "Problems with their causes"], ["Overview", "Message rates"]]) {
-    await page.getByRole("link", { name, exact: true }).first().click();
+    await page.getByRole("link", { name }).first().click();
     await heading(page, name);
     await page.getByText(shown).first().waitFor();
   }
@@ -182,17 +104,18 @@ test("a queue is made, bound, published to, peeked at, emptied and deleted", asy
   await page.getByText("More filters").click();
   await page.getByLabel("Messages per page").fill("2");
   await button(page, "Browse").click();
-  await page.locator("article.message").nth(1).waitFor();
-  assert.equal(await page.locator("article.message").count(), 2);
+  await page.locator(".message").nth(1).waitFor();
+  assert.equal(await page.locator(".message").count(), 2);
   await button(page, "More").click();
-  await page.locator("article.message").nth(2).waitFor();
-  assert.equal(await page.locator("article.message").count(), 3);
+  await page.locator(".message").nth(2).waitFor();
+  assert.equal(await page.locator(".message").count(), 3);
   await page.getByLabel("Body contains").fill("nowhere");
   await button(page, "Browse").click();
   await page.getByText("No matching messages.").waitFor();
   await button(page, "Peek").click();
   await page.getByText('"order": 1').first().waitFor();
-  assert.equal(await page.locator("article.message").count(), 3);
+  assert.equal(await page.locator(".message").count(), 3);
+  await button(page, "#1").click();
   await page.getByText("c-7").first().waitFor();
   await page.getByText("north").first().waitFor();
   assert.equal((await queue("work")).messages, 3);
@@ -365,7 +288,7 @@ test("hostile names and payloads are only text", async (t) => {
   await page.getByRole("cell", { name: evil }).first().waitFor();
   await page.getByRole("tab", { name: "Messages" }).click();
   await button(page, "Peek").click();
-  assert.equal(await page.locator("article pre").innerText(), evil);
+  assert.equal(await page.locator(".message pre").innerText(), evil);
   assert.equal(await elements(), 0);
   await page.getByRole("tab", { name: "Bindings" }).click();
   await button(page, "Unbind").click();
@@ -378,7 +301,6 @@ test("hostile names and payloads are only text", async (t) => {
   }
   await page.goto(`${base}/#/queues/${v}/${n}`);
   await button(page, "Delete").click();
-  await page.getByRole("dialog").getByLabel(/Type .* to confirm/).fill(evil).catch(() => {});
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
   await heading(page, "Queues");
   assert.equal((await api("GET", `/queues/${v}/${n}`)).status, 404);
@@ -505,10 +427,10 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
   await dialog.getByLabel("Destination queue").fill("parking");
   await page.keyboard.press("Enter");
   await toast(page, "2 moved.");
-  await page.locator("article.message").nth(3).waitFor();
+  await page.locator(".message").nth(3).waitFor();
   assert.deepEqual(await bodies("parking"), ["b 1", "a 2"]);
   assert.deepEqual(await bodies("from"), ["a 0", "b 3", "a 4", "b 5"]);
-  assert.equal(await page.locator("article.message").count(), 4);
+  assert.equal(await page.locator(".message").count(), 4);
 
   // One of them is gone meanwhile, and the queue takes but one.
   await page.getByLabel("Select all shown").check();
@@ -560,7 +482,7 @@ test("a cursor goes on where a step ended, and Cancel stops between steps", asyn
   hold = true;
   asked.length = 0;
   await button(page, "Browse").click();
-  await page.locator("article.message").nth(5).waitFor();
+  await page.locator(".message").nth(5).waitFor();
   await button(page, "Delete…").click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
   while (held === undefined) await new Promise((f) => setTimeout(f, 5));

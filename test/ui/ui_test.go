@@ -23,6 +23,7 @@ var failed = regexp.MustCompile(`(?m)^not ok`)
 
 // TestUI runs ui.test.js against a broker, one that has a client, and one whose disk is too full for its limit.
 func TestUI(t *testing.T) {
+	t.Parallel()
 	brokertest.Need(t, "/usr/bin/chromium")
 	installed := brokertest.Need(t, "test", "ui", "node_modules", ".installed")
 	broker := brokertest.Start(t, brokertest.Options{})

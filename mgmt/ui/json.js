@@ -1,0 +1,40 @@
+// JSON handling that preserves 64-bit integers.
+
+/** An integer beyond 2^53. It prints and serializes exactly; arithmetic on it is approximate. */
+export class LargeInt {
+  /** @param {string} digits */
+  constructor(digits) { this.digits = digits; }
+  valueOf() { return Number(this.digits); }
+  toString() { return this.digits; }
+  toJSON() { return JSON.rawJSON(this.digits); }
+}
+
+/** @param {string} text */
+export function parseNumber(text) {
+  const large = JSON.rawJSON && /^-?[1-9]\d*$/.test(text) && !Number.isSafeInteger(Number(text));
+  return large ? new LargeInt(text) : Number(text);
+}
+
+/** @param {string} text */
+export function parseJSON(text) {
+  if (!/\d{16}/.test(text)) return JSON.parse(text); // a reviver is slow
+  return JSON.parse(text, (_, v, context) => (typeof v === "number" && context ? parseNumber(context.source) : v));
+}
+
+/** Changes only the whitespace of JSON, and returns other text as it is. @param {string} text */
+export function indent(text) {
+  try {
+    JSON.parse(text);
+  } catch {
+    return text;
+  }
+  let depth = 0;
+  // The cap keeps the output of deeply nested input linear in size.
+  const newline = (change) => `\n${"  ".repeat(Math.min((depth += change), 20))}`;
+  return text.replace(/"(?:[^"\\]|\\.)*"|[[{]\s*[\]}]|[[\]{},:]|\s+/g, (token) => {
+    if (token === "{" || token === "[") return token + newline(1);
+    if (token === "}" || token === "]") return newline(-1) + token;
+    if (token === ",") return token + newline(0);
+    return token === ":" ? ": " : token.trim();
+  });
+}

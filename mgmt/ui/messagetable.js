@@ -1,0 +1,105 @@
+// Messages as a table with one expandable row each.
+import { badge, bytes, date, download, duration, fill, h, link, num, objectFacts, show, table, toast } from "./dom.js";
+import { indent } from "./json.js";
+
+/** @typedef {Record<string, any>} Message A message from the browse or get endpoint. */
+
+export const SHOWN = 50_000; // payload bytes
+
+/** @param {Message} m */
+const decode = (m) => (m.payload_encoding === "base64" ? Uint8Array.from(atob(m.payload), (c) => c.charCodeAt(0)) : new TextEncoder().encode(m.payload));
+
+/** Publishers can put any value in a timestamp. @param {unknown} seconds */
+const time = (seconds) => (typeof seconds === "number" && Math.abs(seconds) < 1e11 ? date(seconds * 1000) : show(seconds));
+
+/** Returns the x-death entries, newest first, if they are well-formed. @param {Message} m */
+function deaths(m) {
+  const list = m.properties.headers?.["x-death"];
+  return Array.isArray(list) && list.every((d) => typeof d?.queue === "string") ? list : [];
+}
+
+/** @param {string} text */
+async function copy(text) {
+  if (navigator.clipboard) return navigator.clipboard.writeText(text);
+  // The Clipboard API is unavailable over plain HTTP.
+  document.oncopy = (e) => (e.clipboardData.setData("text/plain", text), false);
+  const copied = document.execCommand("copy");
+  document.oncopy = null;
+  if (!copied) throw new Error("The browser denied clipboard access. Use Download.");
+}
+
+/** @param {Message} m @param {() => Promise<Message>} [fetchFull] */
+function payload(m, fetchFull) {
+  const truncated = m.payload_bytes > SHOWN;
+  const raw = truncated ? m.payload.slice(0, SHOWN) : m.payload;
+  const pretty = indent(raw);
+  const text = h("pre", { tabindex: "0" }, pretty);
+  const action = (label, run) => h("button", {
+    type: "button", class: "small",
+    onclick: () => Promise.resolve(truncated && fetchFull ? fetchFull() : m).then(run).catch((e) => toast(e.message)),
+  }, label);
+  return [text, h("div", { class: "buttons" },
+    action("Copy payload", (full) => copy(full.payload).then(() => toast("Copied."))),
+    action("Download", (full) => download(`message-${m.sequence ?? "taken"}.bin`, decode(full))),
+    pretty !== raw && h("label", { class: "inline" }, h("input", { type: "checkbox", onchange: (e) => fill(text, e.target.checked ? raw : pretty) }), "Raw"),
+    truncated && h("small", {}, "Truncated. Copy and Download use the whole payload."))];
+}
+
+let histories = 0; // scroll regions need unique labels
+
+/** @param {Message} m */
+function metadata(m) {
+  const { headers: { ...headers } = {}, ...properties } = m.properties;
+  const history = deaths(m), holder = m.unacked;
+  if (history.length > 0) delete headers["x-death"];
+  if (properties.delivery_mode) properties.delivery_mode = properties.delivery_mode === 2 ? "persistent" : "transient";
+  if (properties.timestamp < 1e11) properties.timestamp += ` (${time(properties.timestamp)})`;
+  return [
+    h("p", { class: "quiet" }, [
+      bytes(m.payload_bytes), m.age > 0 && `queued for ${duration(m.age)}`, m.due_at && `due ${date(m.due_at)}`,
+      m.expires_at && `expires ${date(m.expires_at)}`, m.redelivered && (m.delivery_count > 0 ? `redelivered ${num(m.delivery_count)} times` : "redelivered"),
+    ].filter(Boolean).join(", ")),
+    holder && h("p", {}, `Delivered ${duration(holder.unacked_age)} ago to ${holder.user}, ${holder.consumer_tag ? `consumer ${holder.consumer_tag}` : "by basic.get"}, on `,
+      h("a", { href: link("connections", holder.connection) }, holder.connection)),
+    objectFacts({ exchange: m.exchange || "(default)", routing_key: m.routing_key, ...properties }),
+    Object.keys(headers).length > 0 && [h("h3", {}, "Headers"), objectFacts(headers)],
+    history.length > 0 && [h("h3", {}, "Dead-letter history (x-death)"), table(`Dead-letter history ${++histories}`,
+      [...new Set(["reason", "queue", "time", ...history.flatMap(Object.keys)])].slice(0, 12)
+        .map((key) => ({ title: key, cell: (d) => (key === "time" ? time : show)(d[key]) })), history)],
+  ];
+}
+
+// The style sheet shows the "death" columns only if the table has a dead letter.
+const COLUMNS = [
+  ["Message", "nowrap"], ["Reason", "death"], ["Source queue", "death source"], ["Dead-lettered", "death optional nowrap"],
+  ["Routing key", "optional source"], ["Payload", "preview"], ["Size", "num optional"],
+];
+
+/** Returns an empty table for messageRow's elements. */
+export const messageTable = () => h("table", { class: "message-table" },
+  h("thead", {}, h("tr", {}, COLUMNS.map(([title, kind]) => h("th", { scope: "col", class: kind }, title)))));
+
+/**
+ * @param {string} vhost @param {Message} m
+ * @param {{ index: number, open: boolean, checkbox?: Node, fetchFull?: () => Promise<Message> }} o
+ */
+export function messageRow(vhost, m, { index, open, checkbox, fetchFull }) {
+  const [death] = deaths(m);
+  const toggle = () => {
+    const details = body.rows[1];
+    button.setAttribute("aria-expanded", !details);
+    if (details) return details.remove();
+    body.append(h("tr", {}, h("td", { colspan: COLUMNS.length, class: "expanded" }, metadata(m), !m.unreadable && payload(m, fetchFull))));
+  };
+  const button = h("button", { type: "button", class: "small plain", "aria-expanded": "false", onclick: toggle }, `#${m.sequence ?? index + 1}`);
+  const cells = [
+    h("span", { class: "inline" }, checkbox, button), show(death?.reason),
+    death && h("a", { href: link("queues", vhost, death.queue) }, death.queue), time(death?.time), m.routing_key,
+    [m.unreadable && badge("damaged", "The message cannot be read from disk", "warn"),
+      m.payload_encoding === "base64" && badge("base64", "Payload encoding"), h("code", {}, m.payload.slice(0, 200))],
+    bytes(m.payload_bytes),
+  ];
+  const body = h("tbody", { class: death ? "message dead" : "message" }, h("tr", {}, cells.map((c, i) => h("td", { class: COLUMNS[i][1] }, c))));
+  if (open) toggle();
+  return body;
+}
