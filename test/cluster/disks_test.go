@@ -88,7 +88,10 @@ func TestFullDiskAsRoot(t *testing.T) {
 			info, err := os.Stat(filepath.Join(n.data, "raft", "reserve"))
 			return err == nil && info.Size() > 0
 		})
-		shell(t, "fallocate -l $(df -B1 --output=avail $1 | tail -1 | awk '{print $1 - 200000}') $1/filler; head -c 300000 /dev/zero >>$1/filler || :", n.data)
+		c.await("the file system shrinks to its content", func() bool { // fails if the node writes meanwhile
+			const shrink = "mount -o remount,size=$(($(df -B1 --output=used $1 | tail -1))) $1"
+			return exec.Command("sh", "-c", shrink, "sh", n.data).Run() == nil
+		})
 		c.await("publishers are blocked", func() bool {
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -98,7 +101,7 @@ func TestFullDiskAsRoot(t *testing.T) {
 			_, err := ch.QueuePurge("drained", false)
 			return err
 		})
-		noError(t, os.Remove(filepath.Join(n.data, "filler")))
+		shell(t, "mount -o remount,size=800m $1", n.data)
 		h.progress()
 	}
 	h.verify(c.healthy()[0])
