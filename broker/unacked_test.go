@@ -83,6 +83,9 @@ func TestUnackedModel(t *testing.T) {
 
 // A consumer that acknowledges as it goes costs no allocation.
 func TestUnackedSteadyStateDoesNotAllocate(t *testing.T) {
+	if raceEnabled {
+		t.Skip("sync.Pool drops objects under the race detector")
+	}
 	q, e := &Queue{}, &queue.Entry{}
 	for _, held := range []int{1, 100, 1000, 10_000} {
 		var u unacked
