@@ -41,6 +41,9 @@ func (s *Server) backup(b *broker.Broker) (archive io.ReadCloser, size int64, er
 
 func (in *instance) snapshot() (*backup.Snapshot, error) {
 	if in.term != nil {
+		if err := in.dir.UpgradeFormat(); err != nil {
+			return nil, err
+		}
 		files, send, release, err := in.term.FS.Snapshot()
 		return &backup.Snapshot{Files: files, Send: send, Release: release}, err
 	}

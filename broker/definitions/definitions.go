@@ -22,7 +22,10 @@ import (
 )
 
 // Format is the version of the data directory's layout, in node.json.
-const Format = 2
+const Format = 4
+
+// clusterFormat marks the directory of a cluster node.
+const clusterFormat = 3
 
 // level is the RabbitMQ version whose definitions format this is.
 const level = broker.RabbitMQVersion
@@ -281,6 +284,9 @@ func ReadFormat(fsys vfs.FS, path string) (int, error) {
 	if err := json.Unmarshal(p, &n); err != nil || n.Format < 1 {
 		return 0, fmt.Errorf("%s has no format version: this is not a FireMQ data directory, or the file is damaged; choose another with --data", path)
 	}
+	if n.Format == clusterFormat {
+		return 0, errors.New("the data directory belongs to a cluster node; start it with its cluster settings")
+	}
 	if n.Format > Format {
 		return 0, fmt.Errorf("the data directory has format %d and this version reads up to %d: start the newer version that wrote it", n.Format, Format)
 	}
@@ -290,7 +296,11 @@ func ReadFormat(fsys vfs.FS, path string) (int, error) {
 // WriteFormat records the current format in node.json, after which older releases refuse the
 // directory.
 func WriteFormat(fsys vfs.FS, path string) error {
-	content := fmt.Appendf(nil, "{\"format\": %d}\n", Format)
+	format := Format
+	if vfs.HasOlderReaders(fsys) {
+		format = 2
+	}
+	content := fmt.Appendf(nil, "{\"format\": %d}\n", format)
 	err := vfs.WriteFile(fsys, path, content)
 	if !vfs.Full(err) {
 		return err

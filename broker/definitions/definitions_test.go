@@ -146,7 +146,8 @@ func TestNewerFormatIsRefused(t *testing.T) {
 		}
 	}
 	for content, want := range map[string]string{
-		`{"format": 3}`: "has format 3 and this version reads up to 2",
+		`{"format": 3}`: "belongs to a cluster node",
+		`{"format": 5}`: "has format 5 and this version reads up to 4",
 		`{}`:            "has no format version",
 		`x`:             "has no format version",
 	} {

@@ -15,6 +15,9 @@ import (
 // Format is the number in node.json of a cluster member's data directory.
 const Format = 3
 
+// standaloneFormat is the newest format of a directory that Init reads and Recover writes.
+const standaloneFormat = 4
+
 // Paths in the data directory.
 const (
 	formatFile   = "node.json"
@@ -47,14 +50,14 @@ func readFormat(dir string) (int, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
 	}
-	if node.Format > Format {
+	if node.Format > standaloneFormat {
 		return 0, fmt.Errorf("%w: %s has format %d", errTooNew, dir, node.Format)
 	}
 	return node.Format, nil
 }
 
-func writeFormat(dir string) error {
-	return vfs.WriteFile(vfs.OS{}, filepath.Join(dir, formatFile), fmt.Appendf(nil, "{\"format\": %d}\n", Format))
+func writeFormat(dir string, format int) error {
+	return vfs.WriteFile(vfs.OS{}, filepath.Join(dir, formatFile), fmt.Appendf(nil, "{\"format\": %d}\n", format))
 }
 
 func exists(dir, name string) bool {
@@ -107,7 +110,7 @@ func (n *Node) claimDirectory() error {
 			return err
 		}
 	}
-	if err := errors.Join(writeFormat(dir), vfs.OS{}.MakeDir(filepath.Join(dir, filesDir))); err != nil {
+	if err := errors.Join(writeFormat(dir, Format), vfs.OS{}.MakeDir(filepath.Join(dir, filesDir))); err != nil {
 		return err
 	}
 	return writeChecked(vfs.OS{}, filepath.Join(dir, identityFile), id)

@@ -41,6 +41,7 @@ func planJoin(id identity, listed membership, reachable map[string]report) (clus
 		case peer.Cluster == "":
 			x.ID, x.Voter = peer.ID, true
 			founders = founders.with(x)
+			founders.Version = min(founders.Version, peer.MaxVersion)
 		case place.ID == id.ID && peer.Membership.Revision == 1: // the peer was the first to found it
 			return peer.Cluster, state{Index: 1, Term: 1, Membership: peer.Membership}, ""
 		case place.ID == id.ID: // the leader sends a snapshot

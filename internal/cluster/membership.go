@@ -15,7 +15,8 @@ import (
 
 // maxVersion is the newest cluster version that this release supports. A release may write a new
 // format of entries, records or definitions only when membership.Version has reached it.
-const maxVersion = 1
+// Version 2 allows data format 4.
+const maxVersion = 2
 
 // promotionLag is how many entries a learner may be behind when it becomes a voter.
 const promotionLag = 64

@@ -60,7 +60,7 @@ func Init(dir string) error {
 	if err := errors.Join(store.Sync(first.Files, nil), createMember(dir, id, first)); err != nil {
 		return err
 	}
-	if err := writeFormat(dir); err != nil {
+	if err := writeFormat(dir, Format); err != nil {
 		return err
 	}
 	return removeStandalone(dir)
@@ -180,8 +180,7 @@ func Recover(dir string) (warnings []string, err error) {
 			}
 		}
 	}
-	err = vfs.WriteFileFrom(vfs.OS{}, filepath.Join(dir, formatFile), func(w io.Writer) error { return d.store.Send(format, 0, w) })
-	if err != nil {
+	if err := writeFormat(dir, standaloneFormat); err != nil {
 		return nil, err
 	}
 	if len(warnings) > 0 {

@@ -65,6 +65,7 @@ func (n *Node) maybeLead(c *core) {
 	t := &Term{Lost: l.ctx, lose: l.cancel, ended: make(chan struct{})}
 	t.Retired, t.retire = context.WithCancel(l.ctx)
 	t.FS = replica.NewFS(n.disk.store, n.cfg.Dir, func(entry []byte) (uint64, error) { return n.commit(l, entry) })
+	t.FS.Upgrading = func() bool { return n.currentView().membership.Version < maxVersion }
 	if n.term.Store(t); n.stopping.Load() { // Close may not have seen t
 		t.retire()
 	}

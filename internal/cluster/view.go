@@ -95,7 +95,7 @@ func (n *Node) knownMembers() membership {
 }
 
 func (n *Node) configuredMembers() membership {
-	m := membership{Revision: 1, Version: 1}
+	m := membership{Revision: 1, Version: maxVersion}
 	for name, address := range n.cfg.Peers {
 		m = m.with(member{Name: name, Address: address})
 	}

@@ -153,6 +153,15 @@ func AddDefaultVHost(s *broker.Snapshot) {
 	}
 }
 
+// UpgradeFormat updates node.json of a cluster whose rolling upgrade has ended since Open.
+func (d *Dir) UpgradeFormat() error {
+	format, err := definitions.ReadFormat(d.FS, d.path(nodeFile))
+	if err != nil {
+		return err
+	}
+	return d.upgrade(format)
+}
+
 func (d *Dir) upgrade(format int) error {
 	if format == definitions.Format {
 		return nil

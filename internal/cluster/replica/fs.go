@@ -21,6 +21,9 @@ type Commit func(entry []byte) (index uint64, err error)
 // FS presents a Store to the leader's broker as a vfs.Replicated. Reads are local. Each change is
 // committed before it becomes visible.
 type FS struct {
+	// Upgrading, if not nil, reports whether a member may still run an older release.
+	Upgrading func() bool
+
 	store     *Store
 	root      string
 	commit    Commit
@@ -33,6 +36,9 @@ var _ vfs.Replicated = (*FS)(nil)
 func NewFS(store *Store, root string, commit Commit) *FS {
 	return &FS{store: store, root: root, commit: commit}
 }
+
+// HasOlderReaders is the method that vfs.HasOlderReaders calls.
+func (f *FS) HasOlderReaders() bool { return f.Upgrading != nil && f.Upgrading() }
 
 // Recovered ends the verification of whole files by File.Map. Recovery needs it, because it would
 // take local damage at the end of the journal for an incomplete commit and truncate every copy.
