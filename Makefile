@@ -31,7 +31,7 @@ JAVA         = .cache/java/.installed
 NATS         = .cache/bin/nats-server-$(NATS_SERVER)
 RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 
-.PHONY: build deps examples-deps amqp-tools rabbitmq prometheus chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
+.PHONY: build deps examples-deps amqp-tools rabbitmq prometheus proxies chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
 .PHONY: lag compat bench scale bench-compare bench-growth bench-gate bench-allocs profile pressure soak clean
 .PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
 .PHONY: cluster-simulate cluster-faults cluster-scale iproute2
@@ -74,7 +74,7 @@ packaging-deps: .cache/packaging/.installed
 	touch $@
 
 # The clients for the examples and test/compat, as their lock files pin them, and the TypeScript SDK.
-deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq prometheus chromium nats iproute2
+deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq prometheus proxies chromium nats iproute2
 
 # What examples/run.sh takes of them: nothing that is installed on the machine.
 examples-deps: $(PYTHON) examples/javascript/node_modules/.installed $(TYPESCRIPT) .cache/cargo/.sdk
@@ -128,6 +128,15 @@ prometheus:
 	rm -rf .cache/prometheus && mkdir -p .cache/prometheus && cd .cache/prometheus && \
 	apt-get -o APT::Sandbox::User=root download -qq prometheus && dpkg-deb -x prometheus_*.deb . && rm prometheus_*.deb || { \
 		echo "cannot download Prometheus: put prometheus and promtool into .cache/prometheus/usr/bin"; exit 1; }
+
+# HAProxy and nginx for test/security, unpacked with HAProxy's libraries so that no service starts.
+proxies:
+	@if [ -x .cache/proxies/usr/sbin/nginx ]; then exit; fi; \
+	if [ "$$(id -u)" = 0 ]; then apt-get update -qq; fi; \
+	libs=$$(apt-cache depends haproxy libopentracing-c-wrapper0 | awk '/Depends: lib(lua|opentracing|jemalloc)/ {print $$2}'); \
+	rm -rf .cache/proxies && mkdir -p .cache/proxies && cd .cache/proxies && \
+	apt-get -o APT::Sandbox::User=root download -qq haproxy nginx $$libs && for p in *.deb; do dpkg-deb -x $$p .; done || { \
+		echo "cannot download the proxies: put haproxy and nginx into .cache/proxies/usr/sbin"; exit 1; }
 
 # The browser for the tests of the UI, and of the TypeScript SDK in a page.
 iproute2:

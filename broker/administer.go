@@ -71,7 +71,7 @@ func (*silent) Late(*Channel)  {}
 // NotAllowed for a loopback user from elsewhere.
 func (b *Broker) LoginHTTP(name, password string, remote net.Addr) (*auth.User, *Error) {
 	u, e := b.Authenticate(name, password, remote)
-	if e == nil {
+	if e == nil && !u.FromToken() {
 		if err := b.users.LoopbackOnly(name, remote); err != nil {
 			e = refuseLogin(NotAllowed, err)
 		}

@@ -75,6 +75,9 @@ type Options struct {
 	tuning tuning
 	// Now is the clock, Unix ms; nil: the system's.
 	Now func() int64
+
+	Login LoginOptions
+	Audit *slog.Logger // receives administrative actions; nil: discarded
 }
 
 // tuning is for tests, which are too small for the real bounds; zero values stand for those.
@@ -139,6 +142,8 @@ type Broker struct {
 	counters Counters
 	census   census
 	logins   sync.Map // protocol -> *LoginAttempts
+
+	events atomic.Pointer[events] // nil: disabled
 }
 
 // connRegistry tracks the open connections, including internal ones.
@@ -305,6 +310,7 @@ func (b *Broker) Close() error {
 	b.closed = true
 	quiescent := len(b.conns) == 0
 	b.connMu.Unlock()
+	b.stopEvents()
 	b.commits.pending.Wait()
 	b.timers.stop()
 	b.upkeep.stop()

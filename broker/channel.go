@@ -94,6 +94,7 @@ func (c *Conn) Open(number uint16, s Sink) (*Channel, *Error) {
 	c.b.census.open(ch)
 	if !c.info.Internal {
 		c.b.counters.ChannelsOpened.Add(1)
+		c.event("channel.created")
 	}
 	return ch, nil
 }
@@ -158,6 +159,7 @@ func (ch *Channel) Close() {
 		b.count(ch.conn.user.Name(), 0, -1)
 		b.connMu.Unlock()
 		b.counters.ChannelsClosed.Add(1)
+		ch.conn.event("channel.closed")
 	}
 }
 

@@ -30,8 +30,11 @@ const LoginPause = time.Second
 // Errors: LoginRefused, LoginLimited.
 func (b *Broker) Login(name, password string, info *ConnInfo) (*User, *Error) {
 	b.throttle(b.pace.logins, loginCost)
+	if e := b.checkMechanism(info); e != nil {
+		return nil, e
+	}
 	u, e := b.Authenticate(name, password, info.Remote)
-	if e == nil {
+	if e == nil && !u.FromToken() {
 		if err := b.users.LoopbackOnly(name, info.Remote); err != nil {
 			e = refuseLogin(LoginRefused, err)
 		}
@@ -47,6 +50,12 @@ func (b *Broker) Login(name, password string, info *ConnInfo) (*User, *Error) {
 // wrong ones from there nobody looks at it, so that a right one is not told from them. Any goroutine. Errors:
 // LoginRefused, LoginLimited.
 func (b *Broker) Authenticate(name, password string, remote net.Addr) (*auth.User, *Error) {
+	if b.IsToken(password) {
+		return b.VerifyToken(password)
+	}
+	if b.opt.Login.NoStoredUsers {
+		return nil, refuseLogin(LoginRefused, errStoredUsers)
+	}
 	now := b.opt.Now()
 	if b.attempts.Blocked(name, remote, now) {
 		return nil, &Error{Kind: LoginLimited, Text: "login refused", Cause: "too many failed logins from this address"}
@@ -77,6 +86,7 @@ type Conn struct {
 	// Owned by the connection's reader.
 	access   *auth.Access // what the user may do, as of epoch; nil: nothing
 	epoch    uint64
+	token    tokenState
 	turn     turn
 	channels []*Channel
 	active   []*Channel // have collected publishes or settlements
@@ -151,10 +161,14 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 		return nil, e
 	}
 	c.epoch = b.users.Epoch()
-	if c.access, ok = b.users.Access(u.user.Name, v.name); !ok {
+	if c.access, ok = b.users.AccessOf(u.user, v.name); !ok {
 		return nil, refuse(NotAllowed, "access to vhost '%s' refused for user '%s'", v.name, u.user.Name)
 	}
+	if u.user.FromToken() {
+		c.setToken(u.user)
+	}
 	b.conns[c] = struct{}{}
+	c.event("connection.created", textField("name", info.Name))
 	if !info.Internal {
 		v.conns++
 		b.count(u.user.Name, 1, 0)
@@ -166,6 +180,7 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 // drop forgets a connection that ended. connMu locked.
 func (b *Broker) drop(c *Conn) {
 	delete(b.conns, c)
+	c.event("connection.closed", textField("name", c.info.Name))
 	if !c.info.Internal {
 		c.vhost.conns--
 		b.count(c.user.Name(), -1, 0)
@@ -211,6 +226,7 @@ func (c *Conn) Quiesce() {
 	c.quiet = true
 	defer c.account.Close()
 	c.stopThrottle()
+	c.token.stop()
 	t := c.begin()
 	c.mu.Lock()
 	for k := range c.consumers {
@@ -292,7 +308,7 @@ func (c *Conn) VHost() string { return c.vhost.name }
 
 // rights are the user's permissions as they are now, nil when they were taken away.
 func (c *Conn) rights() *auth.Access {
-	if epoch := c.b.users.Epoch(); epoch != c.epoch {
+	if epoch := c.b.users.Epoch(); epoch != c.epoch && !c.UsesToken() {
 		c.access, _ = c.b.users.Access(c.user.Name(), c.vhost.name)
 		c.epoch = epoch
 	}

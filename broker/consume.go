@@ -114,6 +114,7 @@ func (c *Conn) remember(k *Consumer) {
 	k.order = c.consumed
 	c.mu.Unlock()
 	c.b.counters.Consumers.Add(1)
+	c.event("consumer.created", textField("consumer_tag", k.Tag), textField("queue", k.Queue))
 }
 
 // Start begins deliveries, or tells the session that the queue is gone already. Called once, by the
@@ -245,6 +246,7 @@ func (c *Consumer) forget() {
 	conn.mu.Unlock()
 	if known {
 		conn.b.counters.Consumers.Add(-1)
+		conn.event("consumer.deleted", textField("consumer_tag", c.Tag), textField("queue", c.Queue))
 	}
 }
 

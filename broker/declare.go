@@ -136,6 +136,7 @@ func (c *Conn) DeleteExchange(name string, ifUnused bool) *Error {
 		return refuse(PreconditionFailed, "%s in use", exchangeName(name, v.name))
 	}
 	c.promise(b.topo.mustCommit(&change{Op: opDeleteExchange, VHost: v.name, Name: name}))
+	c.audit("exchange.delete", "exchange", name)
 	return nil
 }
 
@@ -306,7 +307,7 @@ func (c *Conn) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, *Error) {
 	if q.durable {
 		defer c.promiseAll()
 	}
-	return c.b.deleteQueueIf(q, c.begin(), func() *Error {
+	n, e := c.b.deleteQueueIf(q, c.begin(), func() *Error {
 		switch {
 		case ifEmpty && q.sm.Len()+q.sm.Delayed()+q.retained() > 0:
 			return refuse(PreconditionFailed, "%s not empty", queueName(name, c.vhost.name))
@@ -315,6 +316,10 @@ func (c *Conn) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, *Error) {
 		}
 		return nil
 	})
+	if e == nil && !q.exclusive && !q.autoDelete {
+		c.audit("queue.delete", "queue", name)
+	}
+	return n, e
 }
 
 // deleteQueue deletes q unless it is deleted already; still is asked under its lock.

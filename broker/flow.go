@@ -31,7 +31,8 @@ func (b *Broker) Apply(g flow.Grant) {
 }
 
 func (b *Broker) setAlarm(r flow.Reason) {
-	if b.budget.SetAlarm(r) {
+	if before := b.budget.Alarm(); b.budget.SetAlarm(r) {
+		b.announceAlarms(before, r)
 		for _, c := range b.allConns() {
 			c.account.SyncAlarm(false)
 		}

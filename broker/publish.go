@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"sync"
 	"unsafe"
@@ -49,7 +50,7 @@ func (ch *Channel) Publish(p *Publish) *Error {
 	pub := publish{msg: m, seq: p.Seq, mandatory: p.Mandatory}
 	r, exists := ch.routes.Route(m.Exchange(), m.Key())
 	// The tag remembers the epoch of the permissions that were checked, plus one: 0 is unchecked.
-	if epoch := ch.conn.b.users.Epoch() + 1; !exists || r.Tag != epoch || p.Fault != "" || len(p.Keys) > 0 ||
+	if epoch := ch.conn.b.users.Epoch() + ch.conn.token.refreshes + 1; !exists || r.Tag != epoch || p.Fault != "" || len(p.Keys) > 0 ||
 		p.UserID != "" && p.UserID != ch.conn.user.Name() {
 		if e := ch.mayPublish(p); e != nil {
 			m.Release()
@@ -113,7 +114,7 @@ func (ch *Channel) mayPublish(p *Publish) *Error {
 	} else if p.Fault != "" {
 		return refuse(PreconditionFailed, "%s", p.Fault)
 	}
-	if own := c.user.Name(); p.UserID != "" && p.UserID != own && !c.user.user.HasTag("impersonator") {
+	if own := c.user.Name(); p.UserID != "" && p.UserID != own && !cmp.Or(c.token.user, c.user.user).HasTag("impersonator") {
 		return refuse(PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, own)
 	}
 	return nil

@@ -150,6 +150,7 @@ func (c *Conn) PurgeQueue(name string) (int, *Error) {
 	if q.journaled() {
 		c.purged = &q.purges
 	}
+	c.audit("queue.purge", "queue", name)
 	n := s.backlog.Len()
 	c.b.upkeep.sweep(t, s)
 	return n, nil

@@ -3,6 +3,7 @@ package loop
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"iter"
@@ -130,7 +131,7 @@ func New(opt Options) (*Server, error) {
 // each to h. It returns the bound address, or what kept it from binding: syscall.EADDRINUSE is
 // found in it by errors.Is.
 func (s *Server) Listen(network, addr string, h Handler) (net.Addr, error) {
-	return s.listen(network, addr, func(nc net.Conn) error { return s.serve(nc, h) }, s.admitted)
+	return s.listen(network, addr, nil, h)
 }
 
 // admitted is Options.Admitted.
@@ -141,8 +142,7 @@ func (s *Server) admitted() time.Duration {
 	return s.opt.Admitted()
 }
 
-// listen has connections taken by serve; rested says how long to rest after each.
-func (s *Server) listen(network, addr string, serve func(net.Conn) error, rested func() time.Duration) (net.Addr, error) {
+func (s *Server) listen(network, addr string, config *tls.Config, h Handler) (net.Addr, error) {
 	switch network {
 	case "tcp", "tcp4", "tcp6":
 	default:
@@ -152,11 +152,16 @@ func (s *Server) listen(network, addr string, serve func(net.Conn) error, rested
 	if err != nil {
 		return nil, fmt.Errorf("listen on %s: %w", addr, err)
 	}
+	return s.Serve(ln, config, h)
+}
+
+// startAccepting passes connections to serve; rested says how long to pause after each.
+func (s *Server) startAccepting(ln net.Listener, serve func(net.Conn) error, rested func() time.Duration) (net.Addr, error) {
 	s.mu.Lock()
 	if s.noListen {
 		s.mu.Unlock()
 		ln.Close()
-		return nil, fmt.Errorf("listen on %s: %w", addr, ErrServerClosed)
+		return nil, fmt.Errorf("listen on %s: %w", ln.Addr(), ErrServerClosed)
 	}
 	s.listeners = append(s.listeners, ln)
 	s.acceptors.Go(func() { s.accept(ln, serve, rested) })

@@ -42,7 +42,7 @@ func (s *Server) awaitSocket(ln net.Listener, nc net.Conn) bool {
 // checkSpareDescriptor fails if nc cannot be duplicated. The engine duplicates each socket, and
 // closes it if that fails.
 func (s *Server) checkSpareDescriptor(nc net.Conn) error {
-	tcp, ok := nc.(*net.TCPConn)
+	tcp, ok := socketOf(nc).(*net.TCPConn)
 	if !ok || s.engine == nil {
 		return nil
 	}

@@ -88,7 +88,7 @@ func (e *gnetEngine) stop() {
 func (e *gnetEngine) enroll(nc net.Conn, h Handler) error {
 	t := &gnetTCP{engine: e, handler: h}
 	t.init(e.srv, t, nc)
-	if _, err := e.client.EnrollContext(nc, t); err != nil {
+	if _, err := e.client.EnrollContext(socketOf(nc), t); err != nil {
 		e.srv.release(nil)
 		return fmt.Errorf("register connection: %w", err)
 	}

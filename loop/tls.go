@@ -1,9 +1,11 @@
 package loop
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,13 +24,7 @@ const (
 // Conn, no session and no place among MaxConns. The addresses of a Conn are those of TCP, and its TLS
 // method tells what was negotiated. config needs a certificate, or a way to get one for each client.
 func (s *Server) ListenTLS(network, addr string, config *tls.Config, h Handler) (net.Addr, error) {
-	config = config.Clone()
-	// Small first records help pages that a browser renders as they come; here they are system calls.
-	config.DynamicRecordSizingDisabled = true
-	return s.listen(network, addr, func(nc net.Conn) error {
-		s.serveTLS(nc, config, h)
-		return nil
-	}, func() time.Duration { return max(s.admitted(), s.shook(0)) })
+	return s.listen(network, addr, cmp.Or(config, new(tls.Config)), h)
 }
 
 // shook is Options.Handshake.
@@ -83,7 +79,11 @@ func (s *Server) handshake(nc net.Conn, config *tls.Config, h Handler) {
 	s.mu.Unlock()
 	if err != nil {
 		nc.Close()
-		s.opt.Log.Debug("TLS handshake failed", "remote", nc.RemoteAddr(), "err", err)
+		log := s.opt.Log.Debug
+		if config.ClientAuth != tls.NoClientCert && strings.Contains(err.Error(), "certificate") { // a missing one has no error type
+			log = s.opt.Log.Warn
+		}
+		log("TLS handshake failed", "remote", nc.RemoteAddr(), "err", err)
 		return
 	}
 	nc.SetDeadline(time.Time{})

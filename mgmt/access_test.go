@@ -46,6 +46,7 @@ var accessBodies = map[string]object{
 	"PUT /user-limits/{user}/{limit}":                          {"value": 100},
 	"PUT /cluster-name":                                        {"name": "c"},
 	"PUT /nodes/{node}/limits":                                 {"disk_free": "1"},
+	"PUT /log-level":                                           {"level": "info"},
 	"POST /nodes/{node}/actions":                               {"action": "resume"},
 	"PUT /exchanges/{vhost}/{exchange}":                        {"type": "direct", "durable": true},
 	"PUT /queues/{vhost}/{queue}":                              {"durable": true},
@@ -130,7 +131,7 @@ func TestAccess(t *testing.T) {
 		for _, u := range users {
 			fill := strings.NewReplacer(
 				"{vhost}", vhost, "{queue}", "q", "{exchange}", "x", "{destination}", "q", "{type}", "q", "{props}", "k",
-				"{user}", user, "{node}", node, "{connection}", esc(connection), "{channel}", esc(connection+" (1)"), "{limit}", limit, "{name}", name,
+				"{user}", user, "{node}", node, "{profile}", "heap", "{connection}", esc(connection), "{channel}", esc(connection+" (1)"), "{limit}", limit, "{name}", name,
 				"{component}", "vhost-limits", "{password}", "x", "{within}", "1", "{unit}", "days", "{port}", "1", "{protocol}", "amqp", "{flag}", "f", "{pattern}", ".*",
 			)
 			path := fill.Replace(e.Path)

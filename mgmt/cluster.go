@@ -69,7 +69,6 @@ func (r *request) changeMembers(change func(ctx context.Context, name string) er
 	name := strings.TrimPrefix(r.vars["name"], nodePrefix)
 	switch err := change(ctx, name); {
 	case err == nil:
-		r.s.opt.Log.Info("cluster membership changed", "method", string(r.Method()), "member", name, "user", r.user.Name)
 		return r.done(false)
 	case errors.Is(err, status.ErrRetry):
 		return r.unavailable(err.Error())

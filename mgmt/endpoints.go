@@ -21,6 +21,8 @@ func endpoints() []endpoint {
 		{path: "/nodes/{node}/memory/relative", local: true, level: monitoring, get: getNodeMemoryRelative},
 		{path: "/nodes/{node}/limits", local: true, write: administrator, put: putLimits},
 		{path: "/nodes/{node}/actions", local: true, write: administrator, post: nodeActions},
+		{path: "/log-level", local: true, write: administrator, put: putLogLevel},
+		{path: "/pprof/{profile}", local: true, level: administrator, get: getProfile},
 		{path: "/auth/attempts/{node}", level: monitoring, write: administrator, get: listAttempts, delete: deleteAttempts},
 		{path: "/auth/attempts/{node}/source", level: monitoring, write: administrator, get: attemptsBySource, delete: deleteAttempts},
 		{path: "/reset", write: administrator, delete: reset},

@@ -68,6 +68,9 @@ func (s *Server) dispatchExpect(c *fasthttp.RequestCtx) (proceed bool) {
 }
 
 func (s *Server) destinationOf(c *fasthttp.RequestCtx) destination {
+	if !s.stripPrefix(c) {
+		return destination{}
+	}
 	if s.opt.Cluster == nil {
 		return destination{local: s.current.Load()}
 	}

@@ -11,6 +11,7 @@ package mgmt
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -55,6 +56,14 @@ type Options struct {
 	// listener for /metrics and /healthz only. Either may be nil. Close closes them.
 	Admin, Metrics   net.Listener
 	MetricsPerObject bool // serve /metrics/per-object at /metrics
+	NoQueueMetrics   bool // serve no series that name an object
+
+	// HTTPS, if not nil, is a TCP listener that is served with TLS. Close closes it.
+	HTTPS       net.Listener
+	TLS         *tls.Config
+	WrapHTTP    func(net.Listener) net.Listener // applied to the plain listener; may be nil
+	PathPrefix  string                          // removed from paths that start with it
+	SetLogLevel func(levels string) error       // nil: the level is fixed
 
 	// MaxSockets is the listener's share of the open-file limit; further clients wait. 0: no limit.
 	MaxSockets int
@@ -124,7 +133,9 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 		if l, err = net.Listen("tcp", addr); err != nil {
 			return nil, err
 		}
-		bound = l.Addr()
+		if bound = l.Addr(); o.WrapHTTP != nil {
+			l = o.WrapHTTP(l)
+		}
 	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -145,6 +156,9 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 		if l != nil {
 			s.http.Serve(l)
 		}
+	}
+	if o.HTTPS != nil {
+		s.http.ServeTLS(o.HTTPS, o.TLS)
 	}
 	return s, nil
 }

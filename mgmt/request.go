@@ -211,6 +211,9 @@ func credentials(header []byte) (name, password string, present bool, err error)
 		return "", "", false, nil
 	}
 	scheme, coded, _ := strings.Cut(string(header), " ")
+	if strings.EqualFold(scheme, "bearer") {
+		return "", strings.TrimSpace(coded), true, nil
+	}
 	if !strings.EqualFold(scheme, "basic") {
 		return "", "", true, nil // known to nobody
 	}

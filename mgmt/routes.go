@@ -300,12 +300,12 @@ func (r *request) writes() bool { return !r.IsGet() && !r.IsHead() }
 // carryOut runs the handler of a request that was checked.
 func (r *request) carryOut() error {
 	if !r.writes() {
-		return r.handler(r)
+		return r.handleAudited()
 	}
 	if err := httpd.ReadBody(r.RequestCtx, r.most); err != nil {
 		return r.bodyFailure(err, r.most)
 	}
-	if err := r.handler(r); r.local || err != nil && r.s.ctx.Err() == nil {
+	if err := r.handleAudited(); r.local || err != nil && r.s.ctx.Err() == nil {
 		return err
 	}
 	// Success promises that the change outlives a crash.
@@ -394,7 +394,7 @@ func opensAPI(u *auth.User) bool {
 
 // opens says whether the user may open the vhost.
 func (s *Server) opens(u *auth.User, vhost string) bool {
-	_, ok := s.opt.Broker.Users().Access(u.Name, vhost)
+	_, ok := s.opt.Broker.Users().AccessOf(u, vhost)
 	return ok
 }
 

@@ -5,9 +5,10 @@ import (
 	"io"
 	"regexp"
 
+	"github.com/valyala/fasthttp"
+
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
-	"github.com/valyala/fasthttp"
 )
 
 // serveMetrics answers a scrape; path is what follows /metrics.
@@ -42,6 +43,10 @@ func (s *Server) serveMetrics(c *fasthttp.RequestCtx, path string) {
 		g.Endpoint = "memory-breakdown"
 	default:
 		c.Error("Unknown Registry", fasthttp.StatusNotFound)
+		return
+	}
+	if g.NoQueues = s.opt.NoQueueMetrics; g.NoQueues && g.Objects {
+		c.Error("per-object series are disabled by metrics.per_queue\n", fasthttp.StatusNotFound)
 		return
 	}
 	// What it keeps of objects until its reader has it counts as an answer does.

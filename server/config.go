@@ -63,7 +63,7 @@ const (
 )
 
 // table has the settings in the order in which they are shown; a section's stand together.
-var table = slices.Concat(baseSettings, clusterSettings)
+var table = bySection(slices.Concat(baseSettings, securitySettings, clusterSettings))
 
 var baseSettings = []Setting{
 	{
@@ -548,6 +548,9 @@ func (c *Config) combinations() (errs []error) {
 		if given, other := c.at(pair[0]), c.at(pair[1]); c.values[given].text != "" && c.values[other].text == "" {
 			errs = append(errs, fmt.Errorf("%s: TLS requires both a certificate and a key: also set --%s", c.place(given), pair[1]))
 		}
+	}
+	if err := c.Options.checkSecurity(); err != nil {
+		errs = append(errs, err)
 	}
 	if err := c.Options.checkCluster(); err != nil {
 		errs = append(errs, err)

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -29,7 +30,7 @@ func (s *Server) brokerOptions() broker.Options {
 	o := broker.Options{
 		Node: s.nodeName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
 		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,
-		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke,
+		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke, Login: s.login, Audit: s.part(auditModule),
 	}
 	if s.spans != nil {
 		o.Tracer = s.spans
@@ -68,6 +69,9 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 		if err := s.createDefaultVHost(b); err != nil {
 			return err
 		}
+	}
+	if s.opt.EventExchange {
+		b.EnableEvents(cmp.Or(s.opt.DefaultVHost, "/"))
 	}
 	if imports {
 		if err := s.importFile(b, failed); err != nil {

@@ -2,9 +2,11 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -15,8 +17,11 @@ import (
 // moduleKey is the attribute by which parts of the broker name themselves: log.With("module", "amqp").
 const moduleKey = "module"
 
+// auditModule logs administrative actions. Its lines are not rate limited.
+const auditModule = "audit"
+
 // modules are the parts of the broker that log under a name of their own; a filter may name them.
-var modules = []string{"amqp", "broker", "cluster", "fire", "http", "loop", "tracing"}
+var modules = []string{"amqp", auditModule, "broker", "cluster", "fire", "http", "loop", "tracing"}
 
 // LogLevels say from which level on something is logged: "info", or with filters for modules
 // "info,amqp=debug". Immutable.
@@ -121,9 +126,27 @@ type moduleHandler struct {
 	module  string
 }
 
+// setLevels changes the levels for the HTTP API, which must not be able to silence its own audit.
+func (h *moduleHandler) setLevels(text string) error {
+	levels, err := ParseLogLevels(text)
+	if err != nil {
+		return err
+	}
+	if _, named := levels.modules[auditModule]; named {
+		return errors.New("the audit level cannot be changed over HTTP; set log.level and send SIGHUP")
+	}
+	filters := map[string]slog.Level{auditModule: h.levels.Load().of(auditModule)}
+	maps.Copy(filters, levels.modules)
+	h.levels.Store(&LogLevels{levels.base, filters})
+	return nil
+}
+
 // Handle writes a line, or counts it when there are too many like it.
 func (h *moduleHandler) Handle(ctx context.Context, r slog.Record) error {
-	left, ok := h.repeats.allow(&r)
+	left, ok := uint64(0), true
+	if h.module != auditModule {
+		left, ok = h.repeats.allow(&r)
+	}
 	if !ok {
 		return nil
 	}

@@ -16,6 +16,25 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	if s.member != nil {
 		o.Cluster = s.member
 	}
+	o.NoQueueMetrics, o.PathPrefix = s.opt.NoQueueMetrics, s.opt.Proxy.PathPrefix
+	o.WrapHTTP = func(l net.Listener) net.Listener { return s.behindProxy("--http", l) }
+	if h, ok := s.log.Handler().(*moduleHandler); ok {
+		o.SetLogLevel = h.setLevels
+	}
+	defer func() {
+		for _, l := range []net.Listener{o.HTTPS, o.Metrics, o.Admin} {
+			if err != nil && l != nil {
+				l.Close()
+			}
+		}
+	}()
+	if addr, on := address(s.opt.HTTPS); on {
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			return bindError("HTTPS", "--https", addr, err)
+		}
+		o.HTTPS, o.TLS, s.httpsAddr = s.behindProxy("--https", l), s.tlsConfig(s.opt.ClientTLS.HTTPSMode), l.Addr()
+	}
 	if addr, on := address(s.opt.Metrics); on {
 		if o.Metrics, err = net.Listen("tcp", addr); err != nil {
 			return bindError("metrics", "--metrics", addr, err)
@@ -29,17 +48,12 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	}
 	addr, on := address(s.opt.HTTP)
 	if !on {
-		if o.Metrics == nil && o.Admin == nil && s.member == nil {
+		if o.HTTPS == nil && o.Metrics == nil && o.Admin == nil && s.member == nil {
 			return nil
 		}
 		addr = "off"
 	}
 	if s.http, err = mgmt.Listen(addr, o); err != nil {
-		for _, l := range []net.Listener{o.Metrics, o.Admin} {
-			if l != nil {
-				l.Close()
-			}
-		}
 		return bindError("HTTP", "--http", addr, err)
 	}
 	s.httpAddr = s.http.Addr()

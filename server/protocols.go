@@ -1,6 +1,7 @@
 package server
 
 import (
+	"crypto/tls"
 	"net"
 
 	"github.com/firemq/firemq/broker"
@@ -46,8 +47,13 @@ func (s *Server) addr(flag string) net.Addr {
 
 // bind listens for one kind of clients.
 func (s *Server) bind(l *clientPort, addr string) (net.Addr, error) {
-	if l.secure {
-		return s.loop.ListenTLS("tcp", addr, s.tls, s.handler(l))
+	ln, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, err
 	}
-	return s.loop.Listen("tcp", addr, s.handler(l))
+	var config *tls.Config
+	if l.secure {
+		config = s.tlsConfig(s.opt.ClientTLS.Mode)
+	}
+	return s.loop.Serve(s.behindProxy(l.flag, ln), config, s.handler(l))
 }

@@ -51,6 +51,14 @@ func TestRabbitMQKeys(t *testing.T) {
 		{"listeners.tcp.default = 5673", "amqp=5673 fire=off"},
 		{"listeners.tcp.1 = ::1:6000\nlisteners.tcp.2 = 7000", "amqp=[::1]:6000 fire=[::1]:5673"},
 		{cert + "listeners.tcp = none\nlisteners.ssl.default = 5671", "amqp=off fire=off amqps=5671"},
+		{cert + "ssl_options.cacertfile = ca\nssl_options.verify = verify_peer\nmanagement.ssl.port = 15671",
+			"tls-client-ca=ca tls-client-auth=require https-client-auth=off https=15671 http=off auth-mechanisms=PLAIN,AMQPLAIN,ANONYMOUS"},
+		{"auth_oauth2.resource_server_id = mq\nauth_oauth2.signing_keys.a = a.pem\nauth_oauth2.default_key = a\n" +
+			"auth_oauth2.scope_aliases.1.alias = api://ops\nauth_oauth2.scope_aliases.1.scope = mq.tag:monitoring\nauth_oauth2.scope_aliases.dev = mq.read:*/*",
+			"oauth-keys=a.pem oauth-scope-aliases=api://ops=mq.tag:monitoring,dev=mq.read:*/*"},
+		{"auth_mechanisms.2 = PLAIN\nauth_mechanisms.1 = EXTERNAL\nssl_cert_login_from = common_name", "auth-mechanisms=EXTERNAL,PLAIN tls-login-from=common_name"},
+		{"auth_backends.1 = rabbit_auth_backend_oauth2\nauth_oauth2.resource_server_id = mq\nauth_oauth2.issuer = https://id.example",
+			"auth-backends=oauth2 oauth-audience=mq oauth-issuer=https://id.example"},
 		{cert + "ssl_options.cacertfile = ca\nssl_options.verify = verify_none", "tls-key=k amqps=off"},
 		{"management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = 80", "http=127.0.0.1:80"},
 		{"management.listener.port = 80\nmanagement.listener.ssl = false", "http=80"},
@@ -93,10 +101,10 @@ func TestRabbitMQErlangFormat(t *testing.T) {
 func TestRabbitMQErrorsNameFileAndLine(t *testing.T) {
 	for file, texts := range map[string][]string{
 		"rabbitmq.conf": {
-			"ssl_options.verify = verify_peer", "ssl_options.cacertfile = ca", "auth_mechanisms.1 = EXTERNAL",
-			"ssl_options.fail_if_no_peer_cert = true", "ssl_cert_login_from = common_name",
-			"auth_backends.1 = ldap", "management.ssl.port = 15671", "ssl_options.versions.1 = tlsv1.3",
-			"ssl_options.password = hunter2", "proxy_protocol = true", "default_password = hunter2",
+			"ssl_options.verify = verify_peer", "ssl_options.cacertfile = ca", "auth_mechanisms.1 = GSSAPI",
+			"ssl_options.fail_if_no_peer_cert = true", "ssl_cert_login_from = serial",
+			"auth_backends.1 = ldap", "auth_oauth2.verify_aud = false", "ssl_options.versions.1 = tlsv1.3",
+			"ssl_options.password = hunter2", "proxy_protocol = yes", "default_password = hunter2",
 			"default_pass hunter2", "default_pass = 'hunter2", `default_pass = "hunter2"`,
 			"default_pass = encrypted:hunter2", "default_pass = $(UNSET)", "default_pass = #hunter2",
 			"heartbeat = soon", "loopback_users.guest = no", "definitions.import_backend = https", "h\x00e\x00",

@@ -51,6 +51,16 @@ type Options struct {
 	// TLSCert and TLSKey are PEM files: the certificate with its chain, and its key. They are read again
 	// when they change, and by ReloadTLS.
 	TLSCert, TLSKey string
+	// HTTPS serves the same as HTTP, over TLS.
+	HTTPS     string
+	ClientTLS ClientTLS
+	OAuth     OAuth
+	Proxy     Proxy
+	// AuthBackends and AuthMechanisms restrict logins, like the auth settings; nil: all.
+	AuthBackends, AuthMechanisms []string
+
+	NoQueueMetrics bool // serve no series that name an object
+	EventExchange  bool // publish to amq.rabbitmq.event in DefaultVHost
 
 	// Origins are the origins of web pages that may connect over WebSocket, "https://app.example.com",
 	// or "*" for all; nil: those of the host that they connect to.
@@ -158,7 +168,10 @@ type Server struct {
 	control   sync.Mutex   // one change by Suspend, Resume or Shutdown at a time; a leaf
 	suspended atomic.Bool  // the listeners of clients are closed
 
-	httpAddr net.Addr
+	httpAddr, httpsAddr net.Addr
+
+	login     broker.LoginOptions
+	clientCAs *caFile // nil: no mutual TLS
 
 	fatal     chan struct{} // closed when nothing can be confirmed any more
 	fatalOnce sync.Once
@@ -184,6 +197,9 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 		o.LoopbackUsers = []string{"guest"}
 	}
 	s := &Server{opt: o, log: o.Log, fatal: make(chan struct{})}
+	if err := s.openSecurity(); err != nil {
+		return nil, err
+	}
 	if err := s.open(ctx); err != nil {
 		s.abandon()
 		return nil, err
@@ -332,6 +348,9 @@ func (s *Server) ports() (list []mgmt.Listener) {
 			m.Certificate = s.certs.leaf
 		}
 		list = append(list, m)
+	}
+	if s.httpsAddr != nil {
+		list = append(list, mgmt.Listener{Protocol: "https", Addr: s.httpsAddr, TLS: true, Certificate: s.certs.leaf})
 	}
 	return list
 }

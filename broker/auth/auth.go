@@ -54,6 +54,8 @@ type User struct {
 	Algorithm Algorithm // empty: DefaultAlgorithm
 	Tags      []string
 	Limits    map[string]int // "max-connections", "max-channels"; negative: no limit
+
+	token *token // nil for a stored user
 }
 
 // HasTag reports whether the user has that tag, such as "administrator".

@@ -197,6 +197,7 @@ func (s *Store) Access(user, vhost string) (*Access, bool) {
 type Access struct {
 	rights [3]*pattern
 	topics map[string]*topic
+	scopes []topicScope // of a token; they replace topics
 }
 
 // Allowed reports whether the user has that right on the queue or exchange of that name. The
@@ -209,6 +210,9 @@ func (a *Access) AllowedBytes(r Right, name []byte) bool { return a.rights[r].ma
 // TopicAllowed reports whether the user may publish to (Write) or bind with (Read) that routing
 // key on a topic exchange. The arguments may be borrowed.
 func (a *Access) TopicAllowed(r Right, exchange, key []byte) bool {
+	if a.scopes != nil {
+		return a.scopeAllows(r, exchange, key)
+	}
 	if len(a.topics) == 0 {
 		return true
 	}
@@ -217,7 +221,7 @@ func (a *Access) TopicAllowed(r Right, exchange, key []byte) bool {
 }
 
 // Topics reports whether TopicAllowed can ever say no.
-func (a *Access) Topics() bool { return len(a.topics) > 0 }
+func (a *Access) Topics() bool { return len(a.topics) > 0 || a.scopes != nil }
 
 // Validate reports a pattern that does not compile: *PatternError.
 func (p *Permission) Validate() error { return compileAll(p.Configure, p.Write, p.Read) }

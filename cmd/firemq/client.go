@@ -24,7 +24,8 @@ const defaultURL = "fire://localhost"
 // clientFlags say which broker to connect to.
 type clientFlags struct {
 	url, vhost string
-	trust
+	certLogin  bool
+	clientTLS
 }
 
 // trust says whose certificates are accepted over TLS.
@@ -43,7 +44,8 @@ func (f *clientFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.url, "url", defaultURL, "broker `URL`, as fire://user:pass@host:port[,host:port...]/vhost; also fires://, ws://host:port/fire?vhost=name and wss://")
 	withEnv(flags, "url")
 	flags.StringVar(&f.vhost, "vhost", "", "virtual host; overrides the one in --url")
-	f.trust.add(flags)
+	f.clientTLS.add(flags)
+	flags.BoolVar(&f.certLogin, "cert-login", false, "log in as the user that --cert-file names, without a password")
 }
 
 // connect logs in. Its errors name the cure. onFlow, unless nil, is told when the broker asks publishers to pause, and to go on.
@@ -54,7 +56,10 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 	if err != nil {
 		return nil, usagef("--url: %s", plain(err))
 	}
-	cfg.CAFile, cfg.Insecure, cfg.OnFlow = f.caFile, f.insecure, onFlow
+	if cfg.TLS, err = f.tlsConfig(); err != nil {
+		return nil, err
+	}
+	cfg.OnFlow, cfg.CertificateLogin = onFlow, f.certLogin
 	if f.vhost != "" {
 		cfg.VHost = f.vhost
 	}

@@ -29,6 +29,7 @@ type ctl struct {
 	t                      terminal
 	url, user, pass, vhost string
 	data                   string
+	tls                    clientTLS
 	asJSON                 bool
 	c                      *cobra.Command // the verb; set before it runs
 }
@@ -85,6 +86,7 @@ func (x *ctl) addConnectionFlags(root *cobra.Command) {
 		flags.Lookup(f.name).Annotations = map[string][]string{envAnnotation: {f.env}}
 	}
 	flags.StringVar(&x.data, "data", "", "connect through the admin socket in this data `directory`")
+	x.tls.add(flags)
 	flags.BoolVar(&x.asJSON, "json", false, "print JSON instead of a table")
 	for _, flag := range []string{"url", "user", "pass"} {
 		root.MarkFlagsMutuallyExclusive("data", flag)
@@ -230,7 +232,10 @@ func (x *ctl) send(ctx context.Context, method, path string, body any, header ..
 		user = base.User.Username()
 		pass, _ = base.User.Password()
 	}
-	client := http.DefaultClient
+	client, err := x.tls.httpClient()
+	if err != nil {
+		return nil, err
+	}
 	if socket != "" {
 		client = adminsock.Client(socket)
 	} else {
@@ -282,7 +287,7 @@ func unreached(base *url.URL, err error) error {
 	case errors.Is(err, http.ErrSchemeMismatch):
 		to = "the server does not use TLS: use http:// instead of https://"
 	case errors.As(err, &authority):
-		to = "set SSL_CERT_FILE to the CA certificate that signed the server's certificate"
+		to = "set --ca-file or SSL_CERT_FILE to the CA certificate that signed the server's certificate"
 	case strings.Contains(text, "malformed HTTP response"):
 		to = "this is not the management port (default 15672), or it requires https://"
 	case errors.Is(err, context.DeadlineExceeded):

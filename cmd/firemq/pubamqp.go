@@ -2,11 +2,8 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -39,20 +36,14 @@ func (f *clientFlags) dialAMQP(url string, timeout time.Duration) (*amqp.Connect
 	if err != nil { // its text may quote the password
 		return nil, usagef("invalid --url: use amqp://user:pass@host:port/vhost")
 	}
-	secure := &tls.Config{InsecureSkipVerify: f.insecure}
-	if f.caFile != "" {
-		pem, err := os.ReadFile(f.caFile)
-		if err != nil {
-			return nil, usagef("--ca-file: %s", err)
-		}
-		if secure.RootCAs, err = x509.SystemCertPool(); err != nil {
-			secure.RootCAs = x509.NewCertPool()
-		}
-		if !secure.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, usagef("--ca-file: %s contains no PEM certificate", f.caFile)
-		}
+	secure, err := f.tlsConfig()
+	if err != nil {
+		return nil, err
 	}
 	config := amqp.Config{Vhost: f.vhost, TLSClientConfig: secure, Dial: amqp.DefaultDial(timeout)}
+	if f.certLogin {
+		config.SASL = []amqp.Authentication{&amqp.ExternalAuth{}}
+	}
 	conn, err := amqp.DialConfig(url, config)
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to %s port %d (%s): check --url", uri.Host, uri.Port, cause(err))

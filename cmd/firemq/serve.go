@@ -251,6 +251,9 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 		line("Management", "http://%s", reachable(a))
 		line("Metrics", "http://%s/metrics", reachable(a))
 	}
+	if secure, ok := s.(interface{ HTTPSAddr() net.Addr }); ok && secure.HTTPSAddr() != nil {
+		line("HTTPS", "https://%s", reachable(secure.HTTPSAddr()))
+	}
 	if o.Ephemeral {
 		line("Data", "in memory, discarded when the broker stops")
 	} else if peers := o.Cluster.Peers; len(peers) > 0 {

@@ -3,6 +3,8 @@ package plugins
 
 // BuiltIn is shared by rabbitmq-plugins and the check of enabled_plugins. It is sorted.
 var BuiltIn = []string{
+	"rabbitmq_auth_backend_oauth2",
+	"rabbitmq_auth_mechanism_ssl",
 	"rabbitmq_consistent_hash_exchange",
 	"rabbitmq_delayed_message_exchange",
 	"rabbitmq_management",

@@ -24,6 +24,9 @@ var arrows = map[string][]string{
 	"internal/plugins":           {},
 	"server/internal/rabbitconf": {"internal/misspelt", "internal/plugins"},
 
+	"server/internal/oauth":   {"broker/auth"},
+	"server/internal/proxied": {},
+
 	"internal/procgroup": {},
 
 	// What clients and the broker have in common of transports.
@@ -56,8 +59,8 @@ var arrows = map[string][]string{
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
 	"session":                 {"pool"},
-	"session/internal/driver": {"internal/flow", "broker", "session"},
-	"session/amqp":            {"broker", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver"},
+	"session/internal/driver": {"internal/flow", "broker", "frames/table", "session"},
+	"session/amqp":            {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver"},
 	"session/fmq1":            {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
 	"loop":                    {"internal/forwarded", "internal/websocket", "pool"},
 
@@ -85,6 +88,7 @@ var arrows = map[string][]string{
 	"server": {
 		"broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
+		"server/internal/oauth", "server/internal/proxied",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
 		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing",
 	},
@@ -128,7 +132,7 @@ var testArrows = map[string][]string{
 	"frames/amqp":                     {"frames/amqp/text"},
 	"cmd/firemq/internal/rabbitmqctl": {"server"},  // a whole broker
 	"loop":                            {"session"}, // that a connection is the outbox that sessions need
-	"session/amqp":                    {"broker/auth", "frames/amqp/text", "internal/vfs", "journal"},
+	"session/amqp":                    {"frames/amqp/text", "internal/vfs", "journal"},
 	"session/fmq1":                    {"broker/auth", "internal/vfs", "journal"},
 	"sdk/go":                          {""}, // a whole broker
 	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
@@ -149,6 +153,7 @@ var testArrows = map[string][]string{
 	"test/compat/rabbitmqadmin": {"test/internal/brokertest"},
 	"test/compat/tools":         {"test/internal/brokertest"},
 	"test/prometheus":           {"test/internal/brokertest"},
+	"test/security":             {"frames/fmq1", "internal/ports", "sdk/go", "server", "test/internal/brokertest"},
 }
 
 // homes says which packages may import a module of others. Most have one home, so that replacing
@@ -177,6 +182,8 @@ var homes = map[string][]string{
 	"google.golang.org/protobuf":              {"internal/cluster", "tracing"},
 	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
+	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security"},
+	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 }
 

@@ -60,7 +60,7 @@ export async function call(method, where, { query, body, headers, signal, raw } 
   const search = query ? `?${new URLSearchParams(Object.entries(query).filter(([, v]) => v !== undefined && v !== ""))}` : "";
   let answer;
   try {
-    answer = await fetch(`/api${where}${search}`, {
+    answer = await fetch(`api${where}${search}`, {
       method, signal,
       headers: {
         Authorization: `Basic ${sessionStorage.getItem(KEY)}`,

@@ -28,29 +28,33 @@ let shown = null; // the page that is shown
 let frame = null; // its parts: main, banner, nav, select
 let timer, calls = new AbortController();
 
+async function tryLogin(name, secret, invalid) {
+  login(name, secret);
+  try {
+    await enter();
+  } catch (e) {
+    logout();
+    if (e.error === "not_authorized") throw new Error(invalid);
+    if (e.message === "Not management user") throw new Error("This user has none of the tags administrator, monitoring, policymaker and management.");
+    throw e;
+  }
+}
+
 function loginPage(why) {
   const panel = form([
     { name: "name", label: "Username", required: true, autocomplete: "username" },
     { name: "password", label: "Password", type: "password", autocomplete: "current-password" },
-  ], [{
-    text: "Log in", run: async (v) => {
-      login(v.name, v.password);
-      try {
-        await enter();
-      } catch (e) {
-        logout();
-        if (e.error === "not_authorized") throw new Error("Invalid username or password.");
-        if (e.message === "Not management user") throw new Error("This user has none of the tags administrator, monitoring, policymaker and management.");
-        throw e;
-      }
-    },
-  }], { label: "Log in" });
+  ], [{ text: "Log in", run: (v) => tryLogin(v.name, v.password, "Invalid username or password.") }], { label: "Log in" });
+  get("/auth").then((a) => a.oauth_enabled && panel.after(h("br", {}), form(
+    [{ name: "token", label: "Access token", type: "password", required: true }],
+    [{ text: "Use token", kind: "", run: (v) => tryLogin("", v.token.trim(), "Invalid or expired token.") }],
+  )), () => {});
   document.title = "Log in – FireMQ";
   app.replaceChildren(h("main", { class: "login" }, h("div", { class: "card" }, brand(), h("h1", {}, "Log in"), why && h("p", { class: "problem", role: "alert" }, why), panel)));
   panel.elements[0].focus();
 }
 
-const brand = () => h("div", { class: "brand" }, h("img", { src: "/ui/icon.svg", alt: "", width: 28, height: 28 }), h("span", {}, "FireMQ"));
+const brand = () => h("div", { class: "brand" }, h("img", { src: "ui/icon.svg", alt: "", width: 28, height: 28 }), h("span", {}, "FireMQ"));
 
 // enter finds out who is logged in, and shows the page of the address.
 async function enter() {

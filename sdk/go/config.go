@@ -30,7 +30,9 @@ type Config struct {
 	Path     string // of the WebSocket endpoint; empty: /fire
 	User     string // empty: guest
 	Password string // empty: guest
-	VHost    string // empty: /
+	// CertificateLogin logs in as the user that the client certificate in TLS names. It needs fires.
+	CertificateLogin bool
+	VHost            string // empty: /
 
 	// Fallbacks are the other nodes of a cluster, as host:port. The client tries Addr and these in
 	// turn. They share 10 s, or the shorter time that Dial's context allows.

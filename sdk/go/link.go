@@ -84,7 +84,7 @@ func (l *link) login(c *Config) error {
 		info = append(info, table.Field{Name: kv[0], Value: table.Value{Kind: table.String, Str: kv[1]}})
 	}
 	hello := fmq1.Hello{
-		Ver: fmq1.Version, VHost: c.VHost, Auth: fmq1.Auth{Mech: "plain", User: c.User, Pass: c.Password},
+		Ver: fmq1.Version, VHost: c.VHost, Auth: c.auth(),
 		Heartbeat: uint32(c.Heartbeat / time.Second), Client: fmq1.AppendTable(nil, info),
 		Caps: []string{"confirms", "credit", "mandatory", fmq1.CapPeek},
 	}
@@ -437,4 +437,11 @@ func (c *Client) closedByServer(f fmq1.Frame) error {
 	c.link.conn.Write(b) // best effort: the broker closes anyway
 	c.closing = false
 	return &ServerError{Code: int(m.Code), Msg: m.Msg, Fatal: true}
+}
+
+func (c *Config) auth() fmq1.Auth {
+	if c.CertificateLogin {
+		return fmq1.Auth{Mech: "external"}
+	}
+	return fmq1.Auth{Mech: "plain", User: c.User, Pass: c.Password}
 }

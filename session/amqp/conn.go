@@ -152,6 +152,9 @@ type Session struct {
 
 	props []byte // scratch of a delivery that crosses protocols; guarded by the outbox's lock
 	peer  peer   // the broker's view of this connection
+
+	opened    time.Time
+	verifying bool // a token is being verified; owned by the reader
 }
 
 // directChannels is below which number channels are found by index instead of in a map.
@@ -430,7 +433,7 @@ func (s *Session) OnDrained() { s.peer.Drained() }
 // OnClose is the connection's end, whoever caused it. Called once, by the connection's reader.
 func (s *Session) OnClose(err error) {
 	if s.state == running {
-		s.log.Warn("connection lost", "peer", s.info.Name, "user", s.login(), "vhost", s.info.VHost, "error", err)
+		s.log.Warn("connection lost", "peer", s.info.Name, "user", s.login(), "vhost", s.info.VHost, "error", err, "duration", time.Since(s.opened).Round(time.Millisecond))
 	}
 	s.leave()
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,15 +13,20 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // mechanisms lists the SASL mechanisms that this client can use. ANONYMOUS is last, because some
 // clients take the first mechanism they know.
 func (s *Session) mechanisms() string {
-	if s.b.AllowsAnonymous(s.info.Remote) {
-		return "PLAIN AMQPLAIN ANONYMOUS"
+	names := []string{"PLAIN", "AMQPLAIN"}
+	if s.peer.Certificate() != nil {
+		names = append(names, "EXTERNAL")
 	}
-	return "PLAIN AMQPLAIN"
+	if s.b.AllowsAnonymous(s.info.Remote) {
+		names = append(names, "ANONYMOUS")
+	}
+	return strings.Join(slices.DeleteFunc(names, func(m string) bool { return !s.b.AllowsMechanism(m) }), " ")
 }
 
 // otherHeader is how clients of 0-9 announce what is the same protocol.
@@ -76,7 +82,7 @@ func (s *Session) connectionMethod(id amqp.MethodID, args []byte) {
 	switch {
 	case !id.Known():
 		s.fail(amqp.CodeCommandInvalid, "unimplemented method", id)
-	case id == amqp.IDConnectionStartOk && s.state == starting:
+	case id == amqp.IDConnectionStartOk && s.state == starting && !s.verifying:
 		s.startOk(args)
 	case id == amqp.IDConnectionTuneOk && s.state == tuning:
 		s.tuneOk(args)
@@ -85,17 +91,17 @@ func (s *Session) connectionMethod(id amqp.MethodID, args []byte) {
 	case id == amqp.IDConnectionClose:
 		var m amqp.ConnectionClose
 		if s.decode(&m, args) {
+			if s.state == running {
+				s.log.Info("connection closed", "peer", s.info.Name, "user", s.login(), "vhost", s.info.VHost, "duration", time.Since(s.opened).Round(time.Millisecond))
+			}
 			s.detach() // exclusive queues are gone before the close-ok
 			s.send(0, &amqp.ConnectionCloseOk{})
 			s.finish()
 		}
-	case id == amqp.IDConnectionUpdateSecret && s.state == running:
-		// A password is checked once, at the login: a new one changes nothing, but what the user may read
-		// is looked at again.
+	case id == amqp.IDConnectionUpdateSecret && s.state == running && !s.verifying:
 		var m amqp.ConnectionUpdateSecret
 		if s.decode(&m, args) {
-			s.send(0, &amqp.ConnectionUpdateSecretOk{})
-			s.conn.Recheck()
+			s.updateSecret(string(m.NewSecret))
 		}
 	default:
 		s.fail(amqp.CodeChannelError, "unexpected method in connection state "+s.state.String(), id)
@@ -140,6 +146,11 @@ func (s *Session) startOk(args []byte) {
 	s.wantsBlocked = capable(props, "connection.blocked")
 	s.wantsAuthFail = capable(props, "authentication_failure_close")
 	s.mechanism = string(m.Mechanism)
+	s.info.Mechanism, s.log = s.mechanism, driver.NamedLog(s.log, props)
+	if cert := s.peer.Certificate(); cert != nil && s.mechanism == "EXTERNAL" {
+		s.finishLogin(s.b.LoginExternal(cert, &s.info))
+		return
+	}
 
 	var name, password string
 	switch s.mechanism {
@@ -157,6 +168,10 @@ func (s *Session) startOk(args []byte) {
 	}
 	if !ok {
 		s.fail(amqp.CodeSyntaxError, fmt.Sprintf("response of authentication mechanism %s is malformed", m.Mechanism), m.ID())
+		return
+	}
+	if s.b.IsToken(password) {
+		s.loginWithToken(name, password)
 		return
 	}
 	user, e := s.b.Login(name, password, &s.info)
@@ -273,7 +288,7 @@ func (s *Session) openVHost(args []byte) {
 		s.fail(codeOf(e.Kind), e.Text, m.ID())
 		return
 	}
-	s.conn = conn
+	s.conn, s.opened = conn, time.Now()
 	s.state = running
 	s.peer.SetDeadline(nil)
 	// Ticks are coarse, so heartbeats are sent slightly early and expected slightly late.

@@ -8,6 +8,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // capabilities are what version 1 servers support.
@@ -51,7 +52,10 @@ func (s *Session) hello(f wire.Frame) {
 		s.fatal(0, faultOf(wire.NotImplemented, "protocol version %d is not supported, this server speaks %d", m.Ver, wire.Version))
 		return
 	}
-	if m.Auth.Mech != "plain" && m.Auth.Mech != "" {
+	// Without PLAIN, a certificate also logs in clients whose SDK cannot choose a mechanism.
+	cert := s.peer.Certificate()
+	external := cert != nil && (m.Auth.Mech == "external" || !s.b.AllowsMechanism("PLAIN"))
+	if !external && m.Auth.Mech != "plain" && m.Auth.Mech != "" {
 		s.fatal(0, faultOf(wire.NotImplemented, "authentication mechanism '%.32s' is not supported, this server has plain", m.Auth.Mech))
 		return
 	}
@@ -65,7 +69,33 @@ func (s *Session) hello(f wire.Frame) {
 	}
 	info.Mechanism, info.FrameMax, info.ChannelMax = "PLAIN", s.opt.MaxFrame, 1
 	info.Heartbeat = uint16(min(negotiate(m.Heartbeat, s.opt.Heartbeat), 1<<16-1))
-	user, e := s.b.Login(m.Auth.User, m.Auth.Pass, info)
+	s.opt.Log = driver.NamedLog(s.opt.Log, client)
+	var user *broker.User
+	var e *broker.Error
+	if external {
+		info.Mechanism = "EXTERNAL"
+		s.user, user, e = s.b.LoginExternal(cert, info)
+		s.finishLogin(&m, info, user, e)
+		return
+	}
+	login := func() { user, e = s.b.Login(m.Auth.User, m.Auth.Pass, info) }
+	if s.verifying = s.b.IsToken(m.Auth.Pass); !s.verifying {
+		login()
+		s.finishLogin(&m, info, user, e)
+		return
+	}
+	// Decoding has copied every field of m, so the read buffer may be reused meanwhile.
+	s.peer.Offload(login, func() {
+		frames := s.pipelined
+		if s.verifying, s.pipelined = false, nil; s.state == atHello {
+			s.finishLogin(&m, info, user, e)
+			s.OnData(frames)
+		}
+	})
+}
+
+// finishLogin responds to hello.
+func (s *Session) finishLogin(m *wire.Hello, info *broker.ConnInfo, user *broker.User, e *broker.Error) {
 	if e != nil {
 		s.refuseLogin(e)
 		return
@@ -76,6 +106,7 @@ func (s *Session) hello(f wire.Frame) {
 		return
 	}
 	s.conn.Store(conn)
+	s.opened = time.Now()
 	s.user, s.vhost = user.Name(), m.VHost
 	if s.ch, e = conn.Open(1, (*sink)(s)); e != nil {
 		s.fatal(0, refused(e))

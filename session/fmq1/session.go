@@ -111,6 +111,10 @@ type Session struct {
 	// Any goroutine.
 	conn atomic.Pointer[broker.Conn]
 	peer peer
+
+	opened    time.Time
+	verifying bool   // the token in hello is being verified; owned by the reader
+	pipelined []byte // frames that arrived meanwhile
 }
 
 // New makes the session of a connection whose sending side is o. The transport then calls OnData and
@@ -207,6 +211,15 @@ func (s *Session) read(b []byte) (n, want int) {
 		if err != nil {
 			s.fatal(0, malformed(err))
 			return len(b), 0
+		}
+		if s.verifying && taken > 0 {
+			if e := s.peer.Hold(int64(taken)); e != nil { // released by Connect or Detach
+				s.fatal(0, refused(e))
+				return len(b), 0
+			}
+			s.pipelined = append(s.pipelined, b[n:n+taken]...)
+			n += taken
+			continue
 		}
 		if taken == 0 {
 			if op := n + 4; op < len(b) { // the op follows the length
@@ -323,6 +336,9 @@ func tooLarge(f wire.Frame) error {
 
 // closed answers the client's close.
 func (s *Session) closed() {
+	if s.state == open {
+		s.opt.Log.Info("connection closed", "peer", name(s.o), "user", s.user, "vhost", s.vhost, "duration", time.Since(s.opened).Round(time.Millisecond))
+	}
 	s.endTurn()
 	s.leave()
 	s.stage(wire.OpClose, &wire.Close{Code: wire.ReplySuccess, Msg: "bye"})
@@ -419,7 +435,7 @@ func (s *Session) OnDrained() { s.peer.Drained() }
 // OnClose gives everything back; see loop.Session.
 func (s *Session) OnClose(err error) {
 	if s.state == open {
-		s.opt.Log.Warn("connection lost", "peer", name(s.o), "user", s.user, "vhost", s.vhost, "error", err)
+		s.opt.Log.Warn("connection lost", "peer", name(s.o), "user", s.user, "vhost", s.vhost, "error", err, "duration", time.Since(s.opened).Round(time.Millisecond))
 	}
 	s.state = ended
 	s.peer.SetDeadline(nil)

@@ -135,8 +135,10 @@ func (s *Server) ServeConn(socket net.Conn) {
 	if s.byAddress[c.address] >= MaxConnsPerAddress && !s.evict(func(o *Conn) bool { return o.address == c.address }) ||
 		len(s.conns) >= MaxConns && !s.evict(func(*Conn) bool { return true }) {
 		s.options.Log.Warn("too many HTTP connections: a client was refused", "peer", socket.RemoteAddr())
-		io.WriteString(socket, tooManyConnections) // fits the empty socket buffer
-		c.CloseWrite()
+		if _, secure := socket.(*tlsConn); !secure { // a handshake would block
+			io.WriteString(socket, tooManyConnections) // fits the empty socket buffer
+			c.CloseWrite()
+		}
 		socket.Close()
 		return
 	}

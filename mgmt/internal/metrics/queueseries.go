@@ -16,7 +16,9 @@ func writeQueueSeries(e *exposition, g *Registry) {
 	for i := range shown {
 		shown[i] = i
 	}
-	if !g.Objects && len(rows) > maxQueueSeries {
+	if g.NoQueues {
+		shown = nil
+	} else if !g.Objects && len(rows) > maxQueueSeries {
 		// Keep the longest queues, which are the ones that alerts look for. Ties keep their order,
 		// so that the set of series changes little between scrapes.
 		depth := func(i int) int { return rows[i].ready + rows[i].unacked + rows[i].delayed }

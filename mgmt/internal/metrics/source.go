@@ -28,6 +28,8 @@ type Registry struct {
 	Families []string
 	VHosts   []string       // only these; nil: all
 	Queue    *regexp.Regexp // only these; nil: all
+
+	NoQueues bool // omit the firemq_queue_* series
 }
 
 // Source is the input of one scrape.

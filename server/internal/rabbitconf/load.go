@@ -170,7 +170,9 @@ func (l *loader) readPlugins(file string) {
 		return
 	}
 	for _, p := range list {
-		if !slices.Contains(plugins.BuiltIn, p.text) {
+		if p.text == "rabbitmq_event_exchange" {
+			l.set("event-exchange", "true", entry{key: p.text, place: p.place})
+		} else if !slices.Contains(plugins.BuiltIn, p.text) {
 			l.warn("%s: plugin %s is not supported", p.place, p.text)
 		}
 	}

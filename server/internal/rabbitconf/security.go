@@ -24,15 +24,13 @@ func (l *loader) satisfied(e entry) bool {
 	case strings.HasPrefix(e.key, "auth_backends."):
 		internal := e.value == "internal" || e.value == "rabbit_auth_backend_internal"
 		return internal && strings.IndexAny(e.key, "123456789") == len("auth_backends.")
-	case strings.HasPrefix(e.key, "auth_mechanisms."):
-		return slices.Contains([]string{"PLAIN", "AMQPLAIN", "ANONYMOUS"}, e.value)
 	case strings.HasPrefix(e.key, "ssl_options.versions."):
 		return has("ssl_options.versions.", "tlsv1.2") // FireMQ's minimum
 	}
 	switch e.key {
-	case "ssl_options.verify", "ssl_options.cacertfile", "ssl_options.depth":
+	case "ssl_options.depth":
 		return has("ssl_options.verify", "verify_none")
-	case "ssl_options.fail_if_no_peer_cert", "management.listener.ssl", "proxy_protocol",
+	case "management.listener.ssl", "proxy_protocol",
 		"management.disable_basic_auth", "management.oauth_enabled", "prometheus.authentication.enabled":
 		return e.value == "false"
 	case "ssl_options.honor_cipher_order", "ssl_options.honor_ecc_order":

@@ -48,6 +48,14 @@ var mappings = map[string]mapping{
 	"log.default.level":                    logLevel,
 	"log.file.level":                       logLevel,
 
+	"management.path_prefix":         {flag: "path-prefix"},
+	"auth_oauth2.resource_server_id": {flag: "oauth-audience"},
+	"auth_oauth2.issuer":             {flag: "oauth-issuer"},
+	"auth_oauth2.jwks_uri":           {flag: "oauth-jwks-url"},
+	"auth_oauth2.jwks_url":           {flag: "oauth-jwks-url"},
+	"auth_oauth2.https.cacertfile":   {flag: "oauth-ca"},
+	"auth_oauth2.scope_prefix":       {flag: "oauth-scope-prefix", aliases: map[string]string{"": "none", "''": "none"}},
+
 	"log.console.formatter": {flag: "log-format", aliases: map[string]string{"plaintext": "text"}},
 	"channel_max":           {flag: "channel-max", aliases: map[string]string{"0": "65535"}},
 	"connection_max":        {flag: "max-connections", aliases: map[string]string{"infinity": "0"}},
@@ -113,6 +121,9 @@ func (l *loader) apply(e entry) error {
 		}
 		l.set(m.flag, cmp.Or(m.aliases[e.value], text), e)
 		return nil
+	}
+	if known, err := l.applyLogin(e); known {
+		return err
 	}
 	if f, ok := fixed[e.key]; ok {
 		if e.value != f[0] {

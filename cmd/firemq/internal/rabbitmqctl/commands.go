@@ -145,7 +145,7 @@ func init() {
 		absent("environment", "use 'firemq config show'"),
 		absent("join_cluster", "use 'firemq cluster add'"),
 		absent("forget_cluster_node", "use 'firemq cluster remove'"),
-		absent("set_log_level", "set log.level in the configuration file and send SIGHUP"),
+		{name: "set_log_level", form: "<log_level>", least: 1, most: 1, run: setLogLevel},
 		{name: "rotate_logs", run: func(*call) error {
 			return failed(exitUnavailable, "This command does not rotate logs anymore [deprecated]")
 		}},
@@ -837,6 +837,12 @@ func (c *call) limit(announced, said string, body map[string]any) error {
 	}
 	c.announce(announced, node, said)
 	return c.do("PUT", api.Path("nodes", node, "limits"), body)
+}
+
+func setLogLevel(c *call) error {
+	c.announce(`Setting log level to "%s" ...`, c.args[0])
+	aliases := map[string]string{"notice": "info", "critical": "error", "none": "off"}
+	return c.do("PUT", api.Path("log-level"), map[string]any{"level": cmp.Or(aliases[c.args[0]], c.args[0])})
 }
 
 func exportDefinitions(c *call) error {

@@ -1,0 +1,187 @@
+package broker
+
+import (
+	"strings"
+	"sync/atomic"
+
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/flow"
+)
+
+// EventExchange receives a message for each change, once EnableEvents has been called.
+const EventExchange = "amq.rabbitmq.event"
+
+const maxPendingEvents = 16384
+
+// events are raised under the broker's locks, so a goroutine publishes them later, in order.
+type events struct {
+	vhost      string
+	pending    chan *event
+	dropped    atomic.Uint64
+	quit, done chan struct{}
+}
+
+// event implements route.Message.
+type event struct {
+	key   string
+	props table.Properties
+}
+
+func (e *event) Headers() table.Table         { return e.props.Headers }
+func (e *event) Properties() table.Properties { return e.props }
+
+// EnableEvents declares EventExchange in vhost, now or when the vhost is created, and starts
+// publishing. The exchange is stored like any other, so its bindings survive a start without
+// events. Call it at most once.
+func (b *Broker) EnableEvents(vhost string) {
+	s := &events{
+		vhost: vhost, pending: make(chan *event, maxPendingEvents),
+		quit: make(chan struct{}), done: make(chan struct{}),
+	}
+	b.topo.Lock()
+	defer b.topo.Unlock()
+	if b.topo.vhosts[vhost] != nil {
+		b.topo.declareEventExchange(vhost)
+	}
+	b.events.Store(s)
+	go func() {
+		defer close(s.done)
+		for {
+			select {
+			case <-s.quit:
+				return
+			case e := <-s.pending:
+				b.publishEvent(s, e)
+			}
+		}
+	}()
+}
+
+func (t *topology) declareEventExchange(vhost string) {
+	x := &Exchange{Name: EventExchange, Type: "topic", Durable: true, Internal: true}
+	t.mustCommit(&change{Op: opDeclareExchange, VHost: vhost, Exchange: x})
+}
+
+func (b *Broker) stopEvents() {
+	if s := b.events.Swap(nil); s != nil {
+		close(s.quit)
+		<-s.done
+	}
+}
+
+func (b *Broker) publishEvent(s *events, e *event) {
+	queues, _ := b.routes.RouteKeys(nil, s.vhost, EventExchange, [][]byte{[]byte(e.key)}, e)
+	if len(queues) == 0 {
+		return
+	}
+	if b.Alarmed() && !strings.HasPrefix(e.key, "alarm.") {
+		s.dropped.Add(1)
+		return
+	}
+	if n := s.dropped.Swap(0); n > 0 {
+		b.log.Warn("events were dropped during an alarm or a burst", "exchange", EventExchange, "count", n)
+	}
+	a := message.Attributes{Encoding: message.AMQP, HasHeaders: true, Expiration: -1}
+	m := message.New(a, []byte(EventExchange), []byte(e.key), b.codecs[message.AMQP].Append(nil, &e.props), 0)
+	t := b.newTurn()
+	b.enqueue(t, []publish{{msg: m, queues: queues, dead: true}})
+	t.free()
+}
+
+// Event publishes to EventExchange if events are enabled. It never blocks, and any lock may be held.
+func (b *Broker) Event(key string, headers ...table.Field) {
+	s := b.events.Load()
+	if s == nil {
+		return
+	}
+	all := append(table.Table{{Name: "timestamp_in_ms", Value: table.IntValue(b.opt.Now())}}, headers...)
+	select {
+	case s.pending <- &event{key, table.Properties{Has: table.HasHeaders, Headers: all}}:
+	default:
+		s.dropped.Add(1)
+	}
+}
+
+func textField(name, v string) table.Field {
+	return table.Field{Name: name, Value: table.StringValue(v)}
+}
+func boolField(name string, v bool) table.Field {
+	return table.Field{Name: name, Value: table.BoolValue(v)}
+}
+
+// event raises an event about a client connection or something that belongs to it.
+func (c *Conn) event(key string, headers ...table.Field) {
+	if c.b.events.Load() != nil && !c.info.Internal {
+		c.b.Event(key, append(table.Table{
+			textField("vhost", c.vhost.name), textField("user", c.user.Name()), textField("connection", c.info.Name),
+		}, headers...)...)
+	}
+}
+
+// announce raises the events of a change that has been applied.
+func (t *topology) announce(c *change) {
+	s := t.b.events.Load()
+	if s == nil || !c.changed {
+		return
+	}
+	raise := func(key, name string, more ...table.Field) {
+		t.b.Event(key, append(more, textField("name", name), textField("vhost", c.VHost))...)
+	}
+	key, bindings := "binding.deleted", c.unbound
+	if c.Op == opBind {
+		key, bindings = "binding.created", append(bindings, *c.Binding)
+	}
+	for _, r := range bindings {
+		t.b.Event(key, textField("vhost", c.VHost), textField("source_name", r.Source),
+			textField("destination_name", r.Dest), textField("routing_key", r.Key))
+	}
+	for _, q := range c.removed {
+		raise("queue.deleted", q.name)
+	}
+	switch c.Op {
+	case opDeclareQueue:
+		q := c.queue
+		raise("queue.created", q.name, boolField("durable", q.durable),
+			boolField("auto_delete", q.autoDelete), boolField("exclusive", q.exclusive))
+	case opDeclareExchange:
+		x := c.Exchange
+		raise("exchange.created", x.Name, textField("type", x.Type), boolField("durable", x.Durable))
+	case opDeleteExchange:
+		raise("exchange.deleted", c.Name)
+	case opAddVHost:
+		if c.VHost == s.vhost {
+			t.declareEventExchange(s.vhost)
+		}
+		raise("vhost.created", c.VHost)
+	case opDeleteVHost:
+		raise("vhost.deleted", c.VHost)
+	case opGlobal:
+		raise(parameterEvent(c.Value != nil), c.Name, textField("component", "global"))
+	case opVHostLimits:
+		raise(parameterEvent(len(c.Limits) > 0), "limits", textField("component", "vhost-limits"))
+	case opPutPolicy:
+		raise("policy.set", c.Policy.Name, textField("pattern", c.Policy.Pattern))
+	case opDeletePolicy:
+		raise("policy.cleared", c.Policy.Name)
+	}
+}
+
+func parameterEvent(set bool) string {
+	if set {
+		return "parameter.set"
+	}
+	return "parameter.cleared"
+}
+
+func (b *Broker) announceAlarms(before, now flow.Reason) {
+	for source, alarm := range map[string]flow.Reason{"memory": flow.Memory, "disk": flow.Disk} {
+		key := "alarm.cleared"
+		if now&alarm != 0 {
+			key = "alarm.set"
+		}
+		if (before^now)&alarm != 0 {
+			b.Event(key, textField("source", source), textField("node", b.opt.Node))
+		}
+	}
+}

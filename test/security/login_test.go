@@ -1,0 +1,244 @@
+package security_test
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/frames/fmq1"
+	fire "github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+func TestLogins(t *testing.T) {
+	everywhere(t, flags{"path-prefix": "/mq", "event-exchange": "true"}, func(t *testing.T, s *site) {
+		t.Run("certificates", s.testCertificates)
+		t.Run("tokens", s.testTokens)
+		t.Run("invalid tokens", s.testInvalidTokens)
+		t.Run("refresh", s.testRefresh)
+		t.Run("commands", s.testCommands)
+		t.Run("audit", s.testAudit)
+		if s.logged(`eyJ|hunter2`) {
+			t.Error("the log contains a secret")
+		}
+	})
+}
+
+func (s *site) testCertificates(t *testing.T) {
+	s.addCertificateUser(t)
+	roundTrip(t, must(s.external(s.client)))
+	s.wantLog(t, `connection open.*user="CN=app,O=Example"`)
+	config := must(fire.ParseURL(fmt.Sprint("fires://", s.FiresAddr())))
+	config.TLS, config.CertificateLogin = s.tls(s.client), true
+	check(must(config.Dial(t.Context())).Close())
+	s.wantLog(t, `connection open" module=fire.*user="CN=app,O=Example"`)
+	for reason, client := range map[string]*identity{
+		"didn't provide a certificate": nil,
+		"certificate has expired":      issue(t, s.ca, "app", -time.Minute),
+		"unknown authority":            issue(t, issue(t, nil, "ca", time.Hour), "app", time.Hour),
+		"no user matches":              issue(t, s.ca, "other", time.Hour),
+	} {
+		if _, err := s.external(client); err == nil {
+			t.Errorf("%s: logged in", reason)
+		}
+		s.wantLog(t, reason)
+	}
+	if status, _ := send(&http.Transport{TLSClientConfig: s.tls(nil)}, "", "GET", fmt.Sprint("https://", s.HTTPSAddr()), ""); status != 0 {
+		t.Errorf("HTTPS without a certificate: %d", status)
+	}
+}
+
+func (s *site) testTokens(t *testing.T) {
+	roundTrip(t, must(s.dial(s.token(nil))))
+	for scheme, at := range map[string]any{"fire": s.FireAddr(), "fires": s.FiresAddr(), "wss": s.HTTPSAddr().String() + "/mq/fire"} {
+		config := must(fire.ParseURL(fmt.Sprintf("%s://token:%s@%s", scheme, s.token(nil), at)))
+		config.TLS = s.tls(s.client)
+		c := must(config.Dial(t.Context()))
+		must(c.DeclareQueue(t.Context(), scheme, fire.QueueOptions{}))
+		c.Close()
+	}
+	s.wantLog(t, `"connection closed" module=fire.*user=service.*duration=`)
+	if body := s.admin(t, "GET", "/mq/api/whoami", ""); !strings.Contains(body, `"service"`) {
+		t.Error(body)
+	}
+	limited := s.token(claims{"sub": "guest", "scope": []string{"mq.tag:management", "mq.configure:%2F/a.*"}})
+	for path, want := range map[string]int{"queues/%2F/a.1": 201, "queues/%2F/ab": 401, "vhosts/v": 401} {
+		if status, body := s.request(limited, "PUT", "/mq/api/"+path, `{"durable":true}`); status != want {
+			t.Errorf("%s: %d %s", path, status, body)
+		}
+	}
+}
+
+func (s *site) testInvalidTokens(t *testing.T) {
+	otherKey := jose.JSONWebKey{Key: newKey(), KeyID: s.key.Load().KeyID}
+	for reason, token := range map[string]string{
+		"token expired":                 s.token(claims{"exp": time.Now().Unix() - 1}),
+		"no exp claim":                  s.token(claims{"exp": nil}),
+		"not valid yet":                 s.token(claims{"nbf": time.Now().Unix() + 600}),
+		"token audience":                s.token(claims{"aud": "other"}),
+		"token issuer":                  s.token(claims{"iss": "other"}),
+		"invalid signature":             s.sign(jose.SigningKey{Algorithm: jose.ES256, Key: otherKey}, nil),
+		"algorithm is not allowed":      s.sign(jose.SigningKey{Algorithm: jose.HS256, Key: make([]byte, 32)}, nil),
+		"vhost '/' refused for user 'g": s.token(claims{"sub": "guest", "scope": "read:*/* mq.read:other/*"}),
+	} {
+		_, amqpErr := s.dial(token)
+		config := must(fire.ParseURL(fmt.Sprintf("fire://token:%s@%s", token, s.FireAddr())))
+		_, fireErr := config.Dial(t.Context())
+		if status, _ := s.request(token, "GET", "/api/queues", ""); amqpErr == nil || fireErr == nil || status != 401 {
+			t.Errorf("%s: AMQP %v, FMQ1 %v, HTTP %d", reason, amqpErr, fireErr, status)
+		}
+		s.wantLog(t, reason)
+	}
+}
+
+func (s *site) testRefresh(t *testing.T) {
+	c := must(s.dial(s.token(nil)))
+	ch := must(c.Channel())
+	check(ch.Confirm(false))
+	publish := func(key string) bool {
+		return must(ch.PublishWithDeferredConfirm("amq.topic", key, false, false, amqp.Publishing{})).Wait()
+	}
+	before := publish("b.1")
+	check(c.UpdateSecret(s.token(claims{"scope": "mq.write:*/amq.topic/a.*"}), ""))
+	if !before || !publish("a.1") || publish("b.1") {
+		t.Error("publish permissions do not follow the token")
+	}
+	check(c.UpdateSecret(s.token(nil), ""))
+	ch = must(c.Channel())
+	q := must(ch.QueueDeclare("", false, false, true, false, nil))
+	cancelled := ch.NotifyCancel(make(chan string, 1))
+	must(ch.Consume(q.Name, "reader", true, false, false, false, nil))
+	check(c.UpdateSecret(s.token(claims{"scope": "mq.write:*/*"}), ""))
+	if receive(t, cancelled) != "reader" {
+		t.Error("the consumer outlived its read scope")
+	}
+	if c.UpdateSecret(s.token(claims{"sub": "other"}), "") == nil {
+		t.Error("accepted another user's token")
+	}
+	s.wantLog(t, "belongs to another user")
+}
+
+func (s *site) testCommands(t *testing.T) {
+	s.addCertificateUser(t)
+	login := fmt.Sprintf("://token:%s@%s/mq", s.token(nil), s.HTTPSAddr())
+	var out []byte
+	for _, args := range [][]string{
+		{"ctl", "declare-queue", "cli", "--url", "https" + login},
+		{"pub", "--queue", "cli", "hello", "--cert-login", "--url", fmt.Sprint("fires://", s.FiresAddr())},
+		{"sub", "cli", "--count", "1", "--url", "wss" + login + "/fire"},
+	} {
+		var err error
+		args = append(args, "--ca-file", s.ca.file, "--cert-file", s.client.file)
+		if out, err = exec.Command(brokertest.Binary(t), args...).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", args[0], err, out)
+		}
+	}
+	if !strings.Contains(string(out), "hello") {
+		t.Errorf("sub printed %q", out)
+	}
+}
+
+func TestTokenExpiry(t *testing.T) {
+	t.Parallel()
+	s := start(t, 1, nil)
+	refreshed := must(s.dial(s.token(nil)))
+	short := s.token(claims{"exp": time.Now().Unix() + 5})
+	closed := must(s.dial(short)).NotifyClose(make(chan *amqp.Error, 1))
+	check(refreshed.UpdateSecret(short, ""))
+	check(refreshed.UpdateSecret(s.token(nil), ""))
+	if e := receive(t, closed); e == nil || e.Code != 320 || !strings.Contains(e.Reason, "expired") {
+		t.Errorf("closed with %v", e)
+	}
+	roundTrip(t, refreshed)
+}
+
+func TestKeyRotation(t *testing.T) {
+	t.Parallel()
+	s := start(t, 1, nil)
+	old := s.token(nil)
+	roundTrip(t, must(s.dial(old)))
+	s.rotate()
+	s.stall.Lock()
+	fetches, waiting := s.fetches.Load(), make(chan *amqp.Connection)
+	go func() { waiting <- must(s.dial(s.token(nil))) }()
+	eventually(t, "a request for keys", func() bool { return s.fetches.Load() > fetches })
+	for range 4 { // the event loops serve other clients meanwhile
+		must(s.dial(old)).Close()
+	}
+	s.stall.Unlock()
+	roundTrip(t, receive(t, waiting))
+	s.issuer.Close()
+	if _, err := s.dial(old); err == nil {
+		t.Error("accepted a withdrawn key")
+	}
+	roundTrip(t, must(s.dial(s.token(nil))))
+}
+
+func TestPasswordsCanBeDisabled(t *testing.T) {
+	for flag, value := range (flags{"auth-backends": "oauth2", "auth-mechanisms": "EXTERNAL"}) {
+		s := start(t, 1, flags{flag: value})
+		_, amqpErr := s.dial("guest")
+		config := must(fire.ParseURL(fmt.Sprint("fire://guest:guest@", s.FireAddr())))
+		if _, err := config.Dial(t.Context()); err == nil || amqpErr == nil {
+			t.Errorf("%s: AMQP %v, FMQ1 %v", flag, amqpErr, err)
+		}
+	}
+}
+
+func TestFramesBehindTokenLogin(t *testing.T) {
+	t.Parallel()
+	s := start(t, 1, nil)
+	c := must(net.Dial("tcp", s.FireAddr().String()))
+	defer c.Close()
+	hello := &fmq1.Hello{Ver: fmq1.Version, Auth: fmq1.Auth{Pass: s.token(nil)}, Client: fmq1.Map("\x81\xa4name\xa6worker")}
+	s.stall.Lock()
+	must(c.Write(fmq1.Append(fmq1.Append([]byte(fmq1.Preface), fmq1.OpHello, hello), fmq1.OpClose, &fmq1.Close{})))
+	eventually(t, "a request for keys", func() bool { return s.fetches.Load() > 0 })
+	for range 4 { // overwrites the read buffers of the event loops
+		s.dial(strings.Repeat("x", 2000))
+	}
+	s.stall.Unlock()
+	s.wantLog(t, `"connection closed".*connection_name=worker.*user=service`)
+}
+
+func TestStaticKeysAndAliases(t *testing.T) {
+	t.Parallel()
+	signer := issue(t, nil, "signer", time.Hour)
+	s := start(t, 1, flags{
+		"oauth-issuer": "", "oauth-keys": signer.file, "oauth-scope-claims": "realm.roles",
+		"oauth-scope-aliases": "dev=mq.configure:*/* mq.read:*/* mq.write:*/*",
+	})
+	role := claims{"scope": nil, "realm": claims{"roles": []string{"dev"}}, "groups": strings.Repeat("g", 6000)}
+	token := s.sign(jose.SigningKey{Algorithm: jose.ES256, Key: signer.PrivateKey}, role)
+	roundTrip(t, must(s.dial(token)))
+	if _, body := s.request(token, "GET", "/api/whoami", ""); !strings.Contains(body, "Not management user") {
+		t.Errorf("a large token without tags: %s", body)
+	}
+	if _, err := s.dial(s.token(nil)); err == nil {
+		t.Error("accepted an unknown key")
+	}
+}
+
+func TestClientCAReload(t *testing.T) {
+	t.Parallel()
+	s := start(t, 1, flags{"auth-mechanisms": "EXTERNAL"})
+	s.addCertificateUser(t)
+	check(os.WriteFile(s.ca.file, []byte("incomplete"), 0o600))
+	roundTrip(t, must(s.external(s.client)))
+	next := issue(t, nil, "ca", time.Hour)
+	check(os.Rename(next.file, s.ca.file))
+	config := must(fire.ParseURL(fmt.Sprint("fires://", s.FiresAddr())))
+	config.TLS = s.tls(issue(t, next, "app", time.Hour))
+	check(must(config.Dial(t.Context())).Close())
+	if _, err := s.external(s.client); err == nil {
+		t.Error("accepted a certificate of the removed CA")
+	}
+}
