@@ -218,7 +218,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	if len(kept) == 0 {
 		return nil
 	}
-	props := b.codecs[m.Encoding].Append(nil, &p)
+	props := b.reencode(m, &p)
 	a := m.Attributes
 	a.HasHeaders, a.Delay = true, 0
 	headers.SetOwnDeaths(&a, len(deaths))

@@ -143,6 +143,11 @@ func (c *Conn) DeleteExchange(name string, ifUnused bool) *Error {
 // DeclareQueue makes a queue, or checks that an equal one exists. Errors: AccessRefused, NotFound
 // (passive), ResourceLocked, PreconditionFailed (arguments), ResourceError (memory).
 func (c *Conn) DeclareQueue(d *QueueDeclare) (QueueStatus, *Error) {
+	return c.declareQueue(d, "amq.gen-")
+}
+
+// declareQueue takes the prefix for a server-generated name.
+func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error) {
 	b, v := c.b, c.vhost
 	c.finishCollected()
 	if s, ours, e := c.declareReplies(d.Name); ours {
@@ -159,7 +164,7 @@ func (c *Conn) DeclareQueue(d *QueueDeclare) (QueueStatus, *Error) {
 	name := d.Name
 	serverNamed := name == ""
 	if serverNamed {
-		name = unique("amq.gen-")
+		name = unique(prefix)
 	} else if strings.HasPrefix(name, "amq.") {
 		return QueueStatus{}, refuse(AccessRefused, "queue name '%s' contains reserved prefix 'amq.*'", name)
 	}

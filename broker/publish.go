@@ -594,7 +594,7 @@ func (b *Broker) undelayed(m *message.Message) *message.Message {
 		return m
 	}
 	p.Headers = headers.WithDelay(p.Headers, m.Delay)
-	out := message.NewBlind(m.Attributes, m.Exchange(), m.Key(), m.Blind(), b.codecs[m.Encoding].Append(nil, &p), len(m.Body()))
+	out := message.NewBlind(m.Attributes, m.Exchange(), m.Key(), m.Blind(), b.reencode(m, &p), len(m.Body()))
 	copy(out.Body(), m.Body())
 	return out
 }

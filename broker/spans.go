@@ -237,7 +237,7 @@ func (b *Broker) withContext(m *message.Message, trace TraceID, span SpanID) *me
 	p.Has |= table.HasHeaders
 	a := m.Attributes
 	a.HasHeaders = true
-	out := message.NewBlind(a, m.Exchange(), m.Key(), m.Blind(), b.codecs[m.Encoding].Append(nil, &p), len(m.Body()))
+	out := message.NewBlind(a, m.Exchange(), m.Key(), m.Blind(), b.reencode(m, &p), len(m.Body()))
 	copy(out.Body(), m.Body())
 	m.Release()
 	return out
