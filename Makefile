@@ -242,6 +242,13 @@ cluster-faults: test-binary iproute2
 cluster-scale: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -timeout=0 -run='^$$' -bench=. -benchtime=1x
 
+.PHONY: migrate-million bench-shovel
+migrate-million: test-binary rabbitmq
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -v -run='^TestInteropMigrate$$' -messages=1000000
+
+bench-shovel: test-binary rabbitmq
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -run='^$$' -bench=. -benchtime=3x
+
 kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)
 

@@ -76,6 +76,9 @@ type Options struct {
 	// Now is the clock, Unix ms; nil: the system's.
 	Now func() int64
 
+	// OnParameter is called under the topology lock when a Parameter changes. It may be nil.
+	OnParameter func()
+
 	Login LoginOptions
 	Audit *slog.Logger // receives administrative actions; nil: discarded
 }

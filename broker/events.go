@@ -156,6 +156,8 @@ func (t *topology) announce(c *change) {
 		raise("vhost.created", c.VHost)
 	case opDeleteVHost:
 		raise("vhost.deleted", c.VHost)
+	case opPutParameter, opDeleteParameter:
+		raise(parameterEvent(c.Op == opPutParameter), c.Parameter.Name, textField("component", c.Parameter.Component))
 	case opGlobal:
 		raise(parameterEvent(c.Value != nil), c.Name, textField("component", "global"))
 	case opVHostLimits:

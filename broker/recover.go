@@ -65,6 +65,11 @@ func (r *recovery) restore(s *Snapshot) error {
 		apply(change{Op: opVHostMeta, VHost: name, Meta: new(s.VHostMeta[name])})
 		apply(change{Op: opVHostLimits, VHost: name, Limits: s.VHostLimits[name]})
 	}
+	for _, p := range s.Parameters {
+		if t.vhosts[p.VHost] != nil {
+			apply(change{Op: opPutParameter, VHost: p.VHost, Parameter: &p})
+		}
+	}
 	for _, p := range s.Policies {
 		if t.vhosts[p.VHost] != nil {
 			apply(change{Op: opPutPolicy, VHost: p.VHost, Policy: describe(p)})

@@ -30,6 +30,7 @@ type Snapshot struct {
 	VHostMeta   map[string]VHostMeta
 	Globals     map[string]json.RawMessage
 	Policies    []PolicyDef
+	Parameters  []Parameter
 	Users       UserDefs
 	Exchanges   []ExchangeDef
 	Queues      []QueueDef
@@ -65,6 +66,7 @@ func (b *Broker) Snapshot() Snapshot {
 	defer b.topo.RUnlock()
 	s := Snapshot{Position: b.topo.pos, NextQueueID: b.topo.nextID, Users: b.exportUsers()}
 	s.Policies = b.listPolicies()
+	s.Parameters = b.topo.parameters.sorted()
 	s.Globals = maps.Clone(b.topo.globals)
 	s.VHostMeta = make(map[string]VHostMeta)
 	for name, v := range b.topo.vhosts {

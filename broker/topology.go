@@ -31,6 +31,8 @@ type topology struct {
 	exchanges int64             // in all vhosts, predeclared ones included
 	arguments atomic.Int64      // estimated bytes of queue and exchange arguments; needs no lock
 
+	parameters parameters
+
 	nextID          uint64         // of the next durable queue
 	transientQueues uint64         // ids assigned from transientIDs on
 	pos             store.Position // of the last topology record
@@ -118,6 +120,8 @@ func (t *topology) apply(c *change) (err error) {
 		}
 	case opDeleteVHost:
 		c.removed = t.removeVHost(v)
+	case opPutParameter, opDeleteParameter:
+		c.changed = t.applyParameter(c)
 	case opVHostMeta:
 		v.meta = *c.Meta
 		v.traced.Store(c.Meta.Tracing)
@@ -191,6 +195,7 @@ func (t *topology) addVHost(name string) (err error) {
 
 func (t *topology) removeVHost(v *VHost) (queues []*Queue) {
 	delete(t.vhosts, v.name)
+	t.removeParameters(v.name)
 	t.b.users.DeleteVHost(v.name)
 	for _, x := range v.exchanges {
 		t.removeExchange(v, x)
@@ -322,6 +327,8 @@ type change struct {
 	// an AMQP field table: JSON alone would lose their types.
 	Args []byte `json:"args,omitempty"`
 
+	Parameter *Parameter `json:"parameter,omitempty"`
+
 	queue *Queue // of opDeclareQueue: the queue to add; apply derives Queue from it
 	outcome
 }
@@ -396,7 +403,7 @@ func decodeChange(p []byte) (*change, error) {
 		}
 		c.Policy.compiled = p
 	case c.Op == opDeletePolicy && c.Policy != nil:
-	case c.Op == opVHostMeta && c.Meta == nil:
+	case c.Op == opVHostMeta && c.Meta == nil, (c.Op == opPutParameter || c.Op == opDeleteParameter) && c.Parameter == nil:
 		return nil, fmt.Errorf("topology record '%s' without its content", c.Op)
 	case c.Op == opPutPolicy, c.Op == opDeletePolicy:
 		return nil, fmt.Errorf("topology record '%s' without a policy", c.Op)

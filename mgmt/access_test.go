@@ -26,6 +26,7 @@ var accessObjects = object{
 	"bindings":          []any{object{"source": "x", "vhost": "/", "destination": "q", "destination_type": "queue", "routing_key": "k", "arguments": object{}}},
 	"policies":          []any{object{"name": "p", "vhost": "/", "pattern": "^z", "definition": object{"max-length": 1}}},
 	"parameters": []any{
+		object{"name": "p", "vhost": "/", "component": "shovel", "value": object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp:///absent"}},
 		object{"name": "limits", "vhost": "/", "component": "vhost-limits", "value": object{"max-queues": 100}},
 		object{"name": "p", "vhost": "/", "component": "operator_policy", "value": object{"pattern": "^z", "definition": object{"max-length": 1}}},
 	},

@@ -20,7 +20,7 @@ func TestImportExports(t *testing.T) {
 	plugins := []string{
 		"policy 'quorum' in vhost 'sales' has delivery-limit and, as in RabbitMQ, does not apply to classic queues",
 		"policy 'federated' in vhost 'plain' has unsupported keys (federation-upstream-set): no messages will arrive from upstream brokers; it still overrides policies of lower priority",
-		"parameter 'move' of component 'shovel' in vhost 'sales' was skipped: messages will not be forwarded from queue 'app-in' to queue 'app-out'",
+		"shovel 'move' in vhost 'sales' starts to move messages when it is imported",
 		"parameter 'upstream' of component 'federation-upstream' in vhost 'plain' was skipped: no messages will arrive from upstream brokers",
 		"parameter 'both' of component 'federation-upstream-set' in vhost 'plain' was skipped: no messages will arrive from upstream brokers",
 	}
@@ -67,7 +67,7 @@ func TestImportExports(t *testing.T) {
 				"permissions":       {[]string{"user", "vhost", "configure", "write", "read"}, nil},
 				"topic_permissions": {[]string{"user", "vhost", "exchange", "write", "read"}, nil},
 				"parameters": {[]string{"component", "vhost", "name", "value"}, func(o object) bool {
-					return o["component"] != "vhost-limits" && o["component"] != "operator_policy"
+					return o["component"] != "vhost-limits" && o["component"] != "operator_policy" && o["component"] != "shovel"
 				}},
 				"global_parameters": {[]string{"name", "value"}, func(o object) bool {
 					return o["name"] == "internal_cluster_id" || o["name"] == "cluster_name"
@@ -174,7 +174,7 @@ func TestImportWarnings(t *testing.T) {
 	}
 	a := c.want(204, "POST", "/definitions", object{"vhosts": []any{object{"name": "v"}}, "parameters": many, "queues": []any{object{"name": "amq.gen-x", "vhost": "v"}}})
 	got := api.Warnings(a.header.Values(api.WarningHeader))
-	if len(got) < 10 || len(got) > 41 || got[0] != "parameter 'ü\n0' of component 'shovel' in vhost 'v' was skipped: messages will not be forwarded from its source to its destination" {
+	if len(got) < 10 || len(got) > 41 || got[0] != "parameter 'ü\n0' of component 'shovel' in vhost 'v' was skipped: messages will not be forwarded from its source to its destination (src-uri: expected amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://..., with special characters percent-encoded)" {
 		t.Errorf("%d warnings: %q", len(got), got)
 	}
 	if last := got[len(got)-1]; last != fmt.Sprintf("and %d more: see the broker's log", 1001-len(got)+1) {

@@ -25,6 +25,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/shovel"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -64,6 +65,8 @@ type Options struct {
 	WrapHTTP    func(net.Listener) net.Listener // applied to the plain listener; may be nil
 	PathPrefix  string                          // removed from paths that start with it
 	SetLogLevel func(levels string) error       // nil: the level is fixed
+
+	Shovels *shovel.Manager // nil: none run
 
 	// MaxSockets is the listener's share of the open-file limit; further clients wait. 0: no limit.
 	MaxSockets int
@@ -137,6 +140,7 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 			l = o.WrapHTTP(l)
 		}
 	}
+	o.Shovels = cmp.Or(o.Shovels, new(shovel.Manager))
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/shovel"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
@@ -81,7 +82,8 @@ func deletePolicy(operator bool) handler {
 // parameters lists those of one component, or all but policies, in the scope.
 func (r *request) parameters(component string) []api.Parameter {
 	b := r.s.opt.Broker
-	return definitions.Parameters(b.Policies(), b.VHostLimits, r.scope(), component)
+	items := definitions.Parameters(b.Policies(), b.VHostLimits, r.scope(), component)
+	return definitions.AppendParameters(items, b.Parameters(), r.scope(), component)
 }
 
 func listParameters(r *request) error { return plain(r, r.parameters(r.vars["component"])) }
@@ -113,7 +115,7 @@ func putParameter(r *request) error {
 	switch component {
 	case componentPolicy:
 		return badRequest("policies may not be set using this method")
-	case componentOperatorPolicy, componentLimits:
+	case componentOperatorPolicy, componentLimits, shovel.Component:
 	default:
 		return badRequestf("Validation failed\n\ncomponent %s not found\n", component)
 	}
@@ -126,6 +128,9 @@ func putParameter(r *request) error {
 	}
 	if !ok {
 		return badRequest([]string{"not_json_object", "value"})
+	}
+	if component == shovel.Component {
+		return r.putShovel(value)
 	}
 	if component == componentOperatorPolicy {
 		if !r.user.HasTag(tagAdministrator) {
@@ -163,6 +168,8 @@ func deleteParameter(r *request) error {
 		return err
 	}
 	switch r.vars["component"] {
+	case shovel.Component:
+		return deleteShovel(r)
 	case componentPolicy:
 		return badRequest("policies may not be cleared using this method")
 	case componentOperatorPolicy:

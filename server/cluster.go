@@ -124,12 +124,16 @@ func (m *member) lead(t *cluster.Term) error {
 	in.term = t
 	m.switchTo(in)
 	in.clients.open()
+	s.startShovels()
 	t.Serve(m.serveForwarded)
 	s.log.Info("serving as cluster leader", "queues", in.recovery.Queues, "messages", in.recovery.Messages, "recovery", in.recovery.Took)
 
 	if <-running.Done(); t.Retired.Err() == nil {
 		err = context.Cause(running)
 	}
+	// Stopping can wait for confirms, which must not delay the handover.
+	var shovels sync.WaitGroup
+	shovels.Go(s.shovels.Stop)
 	grace := handoverGrace
 	if t.Lost.Err() != nil {
 		grace = demotionGrace
@@ -141,6 +145,7 @@ func (m *member) lead(t *cluster.Term) error {
 	in.broker.Stop(ctx, &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'cluster leader changed'"})
 	m.switchTo(m.standby)
 	in.clients.disconnect(ctx)
+	shovels.Wait()
 	return errors.Join(err, in.close())
 }
 

@@ -23,6 +23,7 @@ import (
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/internal/shovel"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
@@ -170,6 +171,7 @@ type Server struct {
 
 	httpAddr, httpsAddr net.Addr
 
+	shovels   shovel.Manager
 	login     broker.LoginOptions
 	clientCAs *caFile // nil: no mutual TLS
 
@@ -214,6 +216,8 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	}
 	if s.member != nil {
 		s.member.start()
+	} else {
+		s.startShovels()
 	}
 	return s, nil
 }
@@ -538,6 +542,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) shutdown(ctx context.Context) error {
 	s.control.Lock() // for good: nothing resumes a broker that stops
 	s.loop.CloseListeners()
+	s.shovels.Stop()
 	if s.member != nil {
 		s.member.Resign(ctx)
 	}

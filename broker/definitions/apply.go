@@ -66,6 +66,9 @@ func (m *importer) apply() error {
 	for _, v := range m.touched() {
 		note(m.declare(v))
 	}
+	for _, p := range m.shovels { // last, or they would declare their queues without arguments
+		note(m.b.PutParameter(p))
+	}
 	return errors.Join(errs...)
 }
 

@@ -118,7 +118,8 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	})
 	listOf(d, "permissions", s.Users.Permissions, func(p *auth.Permission) api.Permission { return api.Permission(*p) })
 	listOf(d, "topic_permissions", s.Users.Topics, func(p *auth.TopicPermission) api.TopicPermission { return api.TopicPermission(*p) })
-	listOf(d, "parameters", Parameters(s.Policies, func(v string) broker.Limits { return s.VHostLimits[v] }, s.VHosts, ""), as)
+	parameters := Parameters(s.Policies, func(v string) broker.Limits { return s.VHostLimits[v] }, s.VHosts, "")
+	listOf(d, "parameters", AppendParameters(parameters, s.Parameters, s.VHosts, ""), as)
 	listOf(d, "global_parameters", Globals(s.Globals), as)
 	listOf(d, "policies", Policies(s.Policies, s.VHosts, false), as)
 	listOf(d, "queues", s.Queues, func(q *broker.QueueDef) queue {

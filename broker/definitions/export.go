@@ -47,6 +47,7 @@ func exportParts(b *broker.Broker, vhosts []string, named bool) (d api.VHostPart
 		}
 	}
 	d.Policies, d.Parameters = Policies(policies, vhosts, false), Parameters(policies, b.VHostLimits, vhosts, "")
+	d.Parameters = AppendParameters(d.Parameters, b.Parameters(), vhosts, "")
 	for _, vhost := range vhosts {
 		label := ""
 		if named {

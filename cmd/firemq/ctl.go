@@ -65,7 +65,7 @@ Use --json for machine-readable output.`,
 	root.RegisterFlagCompletionFunc("vhost", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
 	})
-	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.brokerVerbs())...)
+	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.brokerVerbs())...)
 	root.AddCommand(x.backupVerb())
 	return root
 }
@@ -140,6 +140,8 @@ func (x *ctl) complete(words []string) cobra.CompletionFunc {
 			path = api.Path("users")
 		case "VHOST":
 			path = api.Path("vhosts")
+		case "SHOVEL":
+			path = api.Path("shovels", x.vhost)
 		case "POLICY":
 			path = api.Path("policies", x.vhost)
 		}
@@ -349,6 +351,10 @@ func absent(path, reason string) string {
 	}
 	switch {
 	case len(names) == 0:
+	case kind == "shovels" && len(names) > 2:
+		return fmt.Sprintf("shovel %s not found in vhost %s: see firemq ctl list shovels", names[2], names[1])
+	case kind == "parameters" && len(names) > 1:
+		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
 	case kind == "permissions" && len(names) > 1:
 		return fmt.Sprintf("user %s, vhost %s or their permissions not found: see firemq ctl list permissions", names[1], names[0])
 	case kind == "users" || kind == "connections":

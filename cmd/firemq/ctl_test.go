@@ -145,7 +145,7 @@ func TestCtl(t *testing.T) {
 		{[]string{"import"}, `{"policies": [{"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}]}`,
 			"warning: policy 'ha' in vhost '/' has unsupported keys (ha-mode): queues will not be mirrored; it still overrides policies of lower priority\ndefinitions loaded\n"},
 		{[]string{"import", "--json"}, `{"parameters": [{"vhost": "/", "name": "s", "component": "shovel", "value": {}}]}`,
-			`{"result":"definitions loaded","warnings":["parameter 's' of component 'shovel' in vhost '/' was skipped: messages will not be forwarded from its source to its destination"]}`},
+			`{"result":"definitions loaded","warnings":["parameter 's' of component 'shovel' in vhost '/' was skipped: messages will not be forwarded from its source to its destination (src-uri: expected amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://..., with special characters percent-encoded)"]}`},
 		{[]string{"import", "--dry-run"}, `{"vhosts": [{"name": "dry"}]}`, "vhosts             1\nDry run: nothing was changed"},
 		{[]string{"import", "--strict"}, `{"vhosts": [{"name": "dry", "default_queue_type": "stream"}]}`, "!--strict allows no warnings: vhost 'dry'"},
 		{[]string{"import"}, `{"queues": [{"vhost": "dry", "name": "q"}]}`, "!vhost 'dry' does not exist"},

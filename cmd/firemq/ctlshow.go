@@ -115,6 +115,8 @@ var lists = map[string]struct {
 		{"UNACKED", "messages_unacknowledged"}, {"UNCONFIRMED", "messages_unconfirmed"}, {"PREFETCH", "prefetch_count"}}},
 	"consumers": {"consumers", true, []column{{"QUEUE", "queue.name"}, {"TAG", "consumer_tag"}, {"ACK", "ack_required"}, {"PREFETCH", "prefetch_count"},
 		{"ACTIVE", "active"}, {"CHANNEL", "channel_details.name"}}},
+	"shovels": {"shovels", true, []column{{"NAME", "name"}, {"STATE", "state"}, {"SOURCE", "src_uri"}, {"FROM-QUEUE", "src_queue"},
+		{"DESTINATION", "dest_uri"}, {"TO-QUEUE", "dest_queue"}, {"FORWARDED", "forwarded"}, {"PROBLEM", "reason"}}},
 	"users":       {"users", false, []column{{"NAME", "name"}, {"TAGS", "tags"}, {"LIMITS", "limits"}}},
 	"vhosts":      {"vhosts", false, []column{{"NAME", "name"}, {"DESCRIPTION", "description"}, {"MESSAGES", "messages"}, {"QUEUE TYPE", "default_queue_type"}}},
 	"policies":    {"policies", true, []column{{"NAME", "name"}, {"PATTERN", "pattern"}, {"APPLIES TO", "apply-to"}, {"PRIORITY", "priority"}, {"DEFINITION", "definition"}}},
@@ -122,7 +124,7 @@ var lists = map[string]struct {
 }
 
 // listNames are the kinds of objects in the order of the manual.
-var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions"}
+var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions", "shovels"}
 
 func (x *ctl) showVerbs() []*cobra.Command {
 	var allVHosts bool

@@ -12,12 +12,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
-	"github.com/firemq/firemq/internal/misspelt"
-	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
+
+	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
+	"github.com/firemq/firemq/internal/misspelt"
+	"github.com/firemq/firemq/server"
 )
 
 // started is the zero of "ready in N ms".
@@ -117,7 +118,7 @@ func newRoot(t terminal) *cobra.Command {
 	root.SetErr(t.err)
 	root.SilenceErrors = true
 	root.SilenceUsage = true
-	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), newCtl(t), newCluster(t), newBench(t), newDoctor(t), newRepair(t), newRestore(t), newHealth(t), newVersion(t))
+	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), newCtl(t), newCluster(t), newBench(t), newDoctor(t), newRepair(t), newRestore(t), newMigrate(t), newHealth(t), newVersion(t))
 	root.AddCommand(newTools(t)...)
 	root.InitDefaultCompletionCmd()
 	if c, _, err := root.Find([]string{"completion"}); err == nil {

@@ -12,4 +12,7 @@ var BuiltIn = []string{
 	"rabbitmq_message_deduplication",
 	"rabbitmq_prometheus",
 	"rabbitmq_random_exchange",
+	"rabbitmq_shovel",
+	"rabbitmq_shovel_management",
+	"rabbitmq_shovel_prometheus",
 }

@@ -42,7 +42,7 @@ var arrows = map[string][]string{
 	"broker/policy":           {"internal/dedup", "broker/pattern", "broker/queue", "frames/table"},
 	"broker/auth":             {"broker/pattern", "internal/forwarded"},
 	"internal/jsonobject":     {"frames/table", "mgmt/api"},
-	"broker/definitions":      {"broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
+	"broker/definitions":      {"internal/shovel", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                   {"internal/dedup", "frames/table", "internal/prefetch"},
 	"journal":                 {"internal/vfs", "pool"},
 	"internal/flow":           {},
@@ -69,15 +69,16 @@ var arrows = map[string][]string{
 	"internal/cluster/replica": {"internal/vfs"},
 	"internal/cluster":         {"internal/cluster/replica", "internal/cluster/status", "internal/forwarded", "internal/vfs"},
 
+	"internal/shovel": {"mgmt/api"},
 	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
 
 	// What joins and shows them.
 	"mgmt/internal/httpd":    {},
 	"mgmt/internal/jsonview": {"mgmt/api"},
 	"mgmt/internal/stats":    {"broker", "mgmt/api"},
-	"mgmt/internal/metrics":  {"broker", "broker/queue", "internal/cluster/status", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
+	"mgmt/internal/metrics":  {"mgmt/api", "broker", "broker/queue", "internal/cluster/status", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
-		"broker/definitions", "broker/pattern", "internal/jsonobject",
+		"internal/shovel", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/cluster/status", "internal/forwarded", "route",
@@ -86,7 +87,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
-		"broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
+		"internal/shovel", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
@@ -101,7 +102,7 @@ var arrows = map[string][]string{
 	"bench/floor":   {"frames/amqp"},
 	"bench/compare": {"bench", "bench/plot", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
+	"cmd/firemq":    {"internal/shovel", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
 
 	// What checks clients.
 	"conformance":            {"internal/ports", "frames/fmq1", "internal/websocket"},
@@ -153,6 +154,7 @@ var testArrows = map[string][]string{
 	"test/compat/rabbitmqadmin": {"test/internal/brokertest"},
 	"test/compat/tools":         {"test/internal/brokertest"},
 	"test/prometheus":           {"test/internal/brokertest"},
+	"test/shovel":               {"internal/ports", "internal/procgroup", "mgmt/api", "test/internal/brokertest"},
 	"test/security":             {"frames/fmq1", "internal/ports", "sdk/go", "server", "test/internal/brokertest"},
 }
 
@@ -180,7 +182,7 @@ var homes = map[string][]string{
 	"go.etcd.io/etcd/server/v3":               {"internal/cluster"},
 	"go.etcd.io/etcd/client/pkg/v3":           {"internal/cluster"},
 	"google.golang.org/protobuf":              {"internal/cluster", "tracing"},
-	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello"},
+	"github.com/rabbitmq/amqp091-go":          {"internal/shovel", "cmd/firemq", "conformance", "examples/go/amqp_hello"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},

@@ -453,6 +453,8 @@ type Parameter struct {
 	Value     json.RawMessage `json:"value"`
 	// Semantics is "rabbitmq" for a policy that keeps the meaning it has in RabbitMQ.
 	Semantics string `json:"firemq_semantics,omitempty"`
+	// Owner is the user whose permissions restrict a shovel.
+	Owner string `json:"firemq_owner,omitempty"`
 }
 
 // GlobalParameter is a parameter of the broker.

@@ -4,6 +4,7 @@ import { badge, bytes, card, download, facts, fill, h, link, num, objectFacts, r
 import { ask, form, formDialog, without } from "./form.js";
 import { listPage } from "./list.js";
 import { checkPolicyKeys, policyKeys } from "./policykeys.js";
+import { shovels } from "./shovels.js";
 
 const TAGS = [
   ["administrator", "everything"], ["policymaker", "manages policies and parameters in the user's vhosts"],
@@ -14,7 +15,7 @@ const TAGS = [
 export function admin(ctx) {
   const sections = [
     ctx.user.admin && ["users", "Users", users], ctx.user.admin && ["vhosts", "Vhosts", vhosts],
-    ["policies", "Policies", policies], ctx.user.admin && ["definitions", "Definitions", definitions],
+    ["policies", "Policies", policies], ["shovels", "Shovels", shovels], ctx.user.admin && ["definitions", "Definitions", definitions],
   ].filter(Boolean);
   const [id, , page] = sections.find(([s]) => s === ctx.rest[0]) ?? sections[0];
   const p = page(ctx, ctx.rest[1]);

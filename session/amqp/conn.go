@@ -49,6 +49,9 @@ type Options struct {
 	ClusterName string
 	Version     string
 
+	// User, if set, replaces the login. It is for connections within the process.
+	User *broker.User
+
 	Pauses *session.Pauses // counts why connections were paused; nil: nobody asks
 
 	Log *slog.Logger // nil: discarded

@@ -19,6 +19,9 @@ import (
 // mechanisms lists the SASL mechanisms that this client can use. ANONYMOUS is last, because some
 // clients take the first mechanism they know.
 func (s *Session) mechanisms() string {
+	if s.opt.User != nil {
+		return "PLAIN"
+	}
 	names := []string{"PLAIN", "AMQPLAIN"}
 	if s.peer.Certificate() != nil {
 		names = append(names, "EXTERNAL")
@@ -147,6 +150,10 @@ func (s *Session) startOk(args []byte) {
 	s.wantsAuthFail = capable(props, "authentication_failure_close")
 	s.mechanism = string(m.Mechanism)
 	s.info.Mechanism, s.log = s.mechanism, driver.NamedLog(s.log, props)
+	if s.opt.User != nil {
+		s.finishLogin("", s.opt.User, nil)
+		return
+	}
 	if cert := s.peer.Certificate(); cert != nil && s.mechanism == "EXTERNAL" {
 		s.finishLogin(s.b.LoginExternal(cert, &s.info))
 		return

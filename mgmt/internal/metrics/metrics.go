@@ -43,6 +43,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeGlobal(e)
 		s.writeOwn(e)
 		s.writeReplication(e)
+		s.writeShovels(e, g)
 	}
 	s.writeQueues(e, g)
 	s.writeChannels(e, g)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -38,6 +39,7 @@ type Source struct {
 	Node, ClusterName, ClusterID string
 	Version, RabbitMQVersion     string
 	Cluster                      status.Cluster
+	Shovels                      []api.Shovel
 	Started                      time.Time
 	Machine                      stats.Machine
 	Spans                        func() SpanStats // may be nil, like Network

@@ -8,8 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 // TestRoundV2 drives rabbitmqadmin v2, the program that took the script's place, through every command group. What
@@ -176,7 +177,7 @@ func TestRoundV2(t *testing.T) {
 		{"parameters list --component vhost-limits --vhost second", "max-queues: 10"},
 		{"parameters list_in --component vhost-limits --vhost second", "limits"},
 		{"list parameters", "op"},
-		{`parameters set --component shovel --name sh --value {"a":1}`, noPlugin},
+		{`parameters set --component shovel --name sh --value {"a":1}`, "!src-uri"},
 		{`declare parameter --component federation-upstream --name up --value {"uri":"amqp://localhost"}`, noPlugin},
 		{"parameters clear --component federation-upstream --name up", absent},
 		{"delete parameter --component federation-upstream --name up", absent},
@@ -185,10 +186,11 @@ func TestRoundV2(t *testing.T) {
 		{"global_parameters clear --name g", ""},
 		{"global_parameters clear --name g", absent},
 
-		{"shovels list_all", absent},
-		{"shovels list", absent},
-		{"shovels declare_amqp091 --name sh --source-uri amqp://localhost --destination-uri amqp://localhost --source-queue orders --destination-queue copy", noPlugin},
-		{"shovels declare_amqp10 --name sh --source-uri amqp://localhost --destination-uri amqp://localhost --source-address /queues/orders --destination-address /queues/copy", noPlugin},
+		{"shovels declare_amqp091 --name sh --source-uri amqp:// --destination-uri amqp:// --source-queue inbox --destination-queue copy", ""},
+		{"shovels list_all", "inbox"},
+		{"shovels list", "inbox"},
+		{"shovels declare_amqp10 --name sh --source-uri amqp:// --destination-uri amqp:// --source-address /queues/orders --destination-address /queues/copy", "!src-protocol"},
+		{"shovels delete --name sh", ""},
 		{"shovels delete --name sh", absent},
 		{"delete shovel --name sh --idempotently", ""},
 		{"shovels disable_tls_peer_verification_for_all_source_uris", "0 items"},

@@ -1,0 +1,264 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// migration copies a RabbitMQ broker into the FireMQ broker that ctl selects.
+type migration struct {
+	*ctl
+	source  migrationSource
+	pattern string
+	timeout time.Duration
+
+	yes, dryRun, definitionsOnly, messagesOnly, withShovels bool
+
+	document map[string]any // the definitions to import
+	queues   []*migratedQueue
+	report   migrationReport
+}
+
+type migrationReport struct {
+	api.ImportReport
+	Queues []*migratedQueue `json:"queues"` // those with messages
+}
+
+func newMigrate(t terminal) *cobra.Command {
+	m := &migration{ctl: &ctl{t: t}}
+	c := m.verb("migrate", "Copy the definitions of a running RabbitMQ and move its messages", func([]string) error { return m.run() })
+	c.Long = `Migrate prints a compatibility report for a running RabbitMQ broker and asks for confirmation.
+It then copies the definitions to FireMQ and moves the queued messages with shovels.
+
+RabbitMQ removes a message only after FireMQ has confirmed it. To resume after an interruption,
+run the command again. Both users need the administrator tag.`
+	c.Example = `  firemq migrate --from http://admin:secret@rabbit:15672 --dry-run
+  firemq migrate --from http://admin:secret@rabbit:15672`
+	f := c.Flags()
+	f.SortFlags = false
+	f.StringVar(&m.source.url, "from", "", "RabbitMQ's management `URL`, with user and password")
+	withEnv(f, "from")
+	f.StringVar(&m.source.amqpURL, "from-amqp", "", "RabbitMQ's AMQP `URI` (default: its listener on the host of --from)")
+	f.BoolVar(&m.dryRun, "dry-run", false, "print the report and change nothing")
+	f.BoolVarP(&m.yes, "yes", "y", false, "do not ask for confirmation")
+	f.BoolVar(&m.definitionsOnly, "definitions-only", false, "move no messages")
+	f.BoolVar(&m.messagesOnly, "messages-only", false, "copy no definitions")
+	f.BoolVar(&m.withShovels, "with-shovels", false, "also copy RabbitMQ's shovels, which start immediately")
+	f.StringVar(&m.vhost, "vhost", "", "move only the messages in this virtual host")
+	f.StringVar(&m.pattern, "queues", "", "move only the messages of queues that match this `regexp`")
+	f.DurationVar(&m.timeout, "timeout", 5*time.Minute, "fail if a queue makes no progress for this long")
+	c.MarkFlagsMutuallyExclusive("messages-only", "definitions-only")
+	c.MarkFlagsMutuallyExclusive("messages-only", "with-shovels")
+	m.addConnectionFlags(c)
+	return c
+}
+
+func (m *migration) run() error {
+	selected, err := regexp.Compile(m.pattern)
+	if err != nil {
+		return usagef("--queues: %s", err)
+	}
+	if m.timeout <= 0 {
+		return usagef("--timeout must be positive")
+	}
+	ctx := m.c.Context()
+	defer m.source.close()
+	if err := m.source.open(ctx, &m.tls); err != nil {
+		return err
+	}
+	if err := m.planDefinitions(ctx); err != nil {
+		return err
+	}
+	if err := m.checkListeners(); err != nil {
+		return err
+	}
+	if !m.definitionsOnly {
+		if err := m.planMessages(ctx, selected); err != nil {
+			return err
+		}
+	}
+	if err := m.printReport(); err != nil || m.dryRun {
+		return err
+	}
+	if !m.yes && !m.confirmed() {
+		return errors.New("nothing was changed: answer yes, or use --yes")
+	}
+	if !m.messagesOnly {
+		if _, err := m.call("POST", api.Path("definitions"), m.document); err != nil {
+			return fmt.Errorf("import the definitions: %w", err)
+		}
+		if err := m.say("definitions copied"); err != nil || m.definitionsOnly {
+			return err
+		}
+	}
+	return m.moveMessages(ctx)
+}
+
+// request calls FireMQ's API and decodes the response.
+func (m *migration) request(method, path string, body, into any) error {
+	p, err := m.call(method, path, body)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(p, into)
+}
+
+func (m *migration) warn(format string, args ...any) {
+	m.report.Warnings = append(m.report.Warnings, fmt.Sprintf(format, args...))
+}
+
+// planDefinitions lets the destination judge the definitions, so the report matches its version.
+func (m *migration) planDefinitions(ctx context.Context) error {
+	var self struct {
+		Name string
+		Tags []string
+	}
+	if err := m.request("GET", api.Path("whoami"), nil, &self); err != nil {
+		return err
+	}
+	if !slices.Contains(self.Tags, "administrator") {
+		return errors.New("the FireMQ user needs the tag administrator")
+	}
+	if m.messagesOnly {
+		return nil
+	}
+	if err := m.source.get(ctx, api.Path("definitions"), &m.document); err != nil {
+		return err
+	}
+	m.omit("global_parameters", "name", "internal_cluster_id")
+	keptUser, shovels := m.omit("users", "name", self.Name) > 0, 0
+	if !m.withShovels {
+		shovels = m.omit("parameters", "component", "shovel")
+	}
+	if err := m.request("POST", api.Path("check-definitions"), m.document, &m.report.ImportReport); err != nil {
+		return fmt.Errorf("check the definitions: %w", err)
+	}
+	if keptUser {
+		m.report.Notes = append(m.report.Notes, "user '"+self.Name+"' runs the migration and keeps its FireMQ password and tags")
+	}
+	if shovels > 0 {
+		m.warn("shovels are not copied, because they would run on both brokers (found: %d); use --with-shovels to copy them", shovels)
+	}
+	return nil
+}
+
+// omit removes the objects of a section that have this value, and returns their number.
+func (m *migration) omit(section, key, value string) int {
+	all, _ := m.document[section].([]any)
+	kept := slices.DeleteFunc(all, func(item any) bool {
+		object, _ := item.(map[string]any)
+		return object[key] == value
+	})
+	if len(kept) < len(all) {
+		m.document[section] = kept
+	}
+	return len(all) - len(kept)
+}
+
+func (m *migration) checkListeners() error {
+	var own brokerOverview
+	if err := m.request("GET", api.Path("overview"), nil, &own); err != nil {
+		return err
+	}
+	seen := map[string]bool{"clustering": true, "clustering/ssl": true, "http/prometheus": true}
+	for _, l := range m.source.overview.Listeners {
+		if !seen[l.Protocol] && own.port(l.Protocol) == 0 {
+			m.warn("RabbitMQ listens for %s on port %d, and this FireMQ broker has no such listener", l.Protocol, l.Port)
+		}
+		seen[l.Protocol] = true
+	}
+	return nil
+}
+
+func (m *migration) planMessages(ctx context.Context, selected *regexp.Regexp) error {
+	var all []struct {
+		VHost, Name, Type string
+		Exclusive         bool
+		AutoDelete        bool `json:"auto_delete"`
+	}
+	path := api.Path("queues")
+	if m.vhost != "" {
+		path = api.Path("queues", m.vhost)
+	}
+	if err := m.source.get(ctx, path+"?disable_stats=true", &all); err != nil {
+		return err
+	}
+	for _, found := range all {
+		q := &migratedQueue{VHost: found.VHost, Name: found.Name}
+		switch {
+		case !selected.MatchString(q.Name):
+		case found.Exclusive:
+			m.warn("%s is not moved: it is exclusive to its connection", q)
+		case found.AutoDelete:
+			m.warn("%s is not moved: it is auto-delete, so an interruption would delete its messages", q)
+		case found.Type == "stream":
+			m.warn("%s is not moved: a stream's offsets cannot be kept; copy it with a shovel", q)
+		default:
+			counts, err := m.source.inspect(ctx, q)
+			if err != nil {
+				return err
+			}
+			if counts.Consumers > 0 {
+				m.warn("%s has consumers; its migration finishes only after they have stopped", q)
+			}
+			m.queues = append(m.queues, q)
+			if q.Messages, q.left = counts.Messages, counts.Messages; q.Messages > 0 {
+				m.report.Queues = append(m.report.Queues, q)
+			}
+		}
+	}
+	return nil
+}
+
+func (m *migration) printReport() error {
+	r := m.report
+	if m.asJSON {
+		return json.NewEncoder(m.t.out).Encode(r)
+	}
+	o := m.source.overview
+	p := fmt.Appendf(nil, "Source: %s\n", printable(o.ClusterName+", version "+o.Version))
+	if !m.messagesOnly {
+		p = append(p, "Definitions to copy:\n"...)
+	}
+	for _, section := range slices.Sorted(maps.Keys(r.Objects)) {
+		if n := r.Objects[section]; n > 0 {
+			p = fmt.Appendf(p, "%10d  %s\n", n, section)
+		}
+	}
+	total, _ := m.totals()
+	p = fmt.Appendf(p, "Messages to move: %d\n", total)
+	for _, q := range r.Queues {
+		p = fmt.Appendf(p, "%10d  %s\n", q.Messages, q)
+	}
+	for _, text := range r.Warnings {
+		p = fmt.Appendln(p, "warning:", printable(text))
+	}
+	for _, text := range r.Notes {
+		p = fmt.Appendln(p, "note:", printable(text))
+	}
+	return m.raw(p)
+}
+
+func (m *migration) confirmed() bool {
+	if !m.messagesOnly {
+		fmt.Fprintln(m.t.err, "FireMQ's users, permissions and policies with the same names will be replaced.")
+	}
+	if !m.definitionsOnly {
+		fmt.Fprintln(m.t.err, "The messages will be removed from RabbitMQ.")
+	}
+	fmt.Fprint(m.t.err, "Continue? [y/N] ")
+	answer, _ := bufio.NewReader(m.t.in).ReadString('\n') // no answer declines
+	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer)))
+}

@@ -1,0 +1,161 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/shovel"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// migrationSource reads the broker that is being migrated. It consumes nothing.
+type migrationSource struct {
+	url, amqpURL string // the flags
+
+	http       *http.Client
+	base, amqp *url.URL
+	overview   brokerOverview
+	link       *shovel.Link // nil, or open in linkVHost
+	linkVHost  string
+}
+
+type brokerOverview struct {
+	ClusterName string `json:"cluster_name"`
+	Version     string `json:"product_version"`
+	Listeners   []struct {
+		Protocol string
+		Port     int
+	}
+}
+
+// port returns 0 if no listener has the protocol.
+func (o *brokerOverview) port(protocol string) int {
+	for _, l := range o.Listeners {
+		if l.Protocol == protocol {
+			return l.Port
+		}
+	}
+	return 0
+}
+
+func (s *migrationSource) open(ctx context.Context, secure *clientTLS) (err error) {
+	s.base, err = url.Parse(s.url)
+	if err != nil || s.base.User == nil || s.base.Host == "" || s.base.Scheme != "http" && s.base.Scheme != "https" {
+		return usagef("set --from to http://USER:PASSWORD@HOST:15672 or https://..., with special characters percent-encoded")
+	}
+	if s.amqpURL != "" {
+		if uri, err := shovel.ParseURI(s.amqpURL); err != nil {
+			return usagef("--from-amqp: %s", err)
+		} else if uri.Local || uri.VHost != "/" {
+			return usagef("--from-amqp needs a host and no vhost; select a vhost with --vhost")
+		}
+	}
+	if s.http, err = secure.httpClient(); err != nil {
+		return err
+	}
+	if err := s.get(ctx, api.Path("overview"), &s.overview); err != nil {
+		return err
+	}
+	scheme, port := "amqp", cmp.Or(s.overview.port("amqp"), 5672)
+	if s.base.Scheme == "https" { // the password must not fall back to plain text
+		scheme, port = "amqps", cmp.Or(s.overview.port("amqp/ssl"), 5671)
+	}
+	s.amqp = &url.URL{Scheme: scheme, Host: net.JoinHostPort(s.base.Hostname(), strconv.Itoa(port))}
+	if s.amqpURL != "" {
+		s.amqp, _ = url.Parse(s.amqpURL) // validated above
+	}
+	s.amqp.User = cmp.Or(s.amqp.User, s.base.User)
+	return nil
+}
+
+func (s *migrationSource) get(ctx context.Context, path string, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, ctlTimeout)
+	defer cancel()
+	address := s.base.Scheme + "://" + s.base.Host + strings.TrimSuffix(s.base.EscapedPath(), "/") + path
+	request, err := http.NewRequestWithContext(ctx, "GET", address, nil)
+	if err != nil {
+		return err
+	}
+	password, _ := s.base.User.Password()
+	request.SetBasicAuth(s.base.User.Username(), password)
+	response, err := s.http.Do(request)
+	if err != nil {
+		return fmt.Errorf("cannot reach RabbitMQ: %w; check --from and the management plugin", err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: %s; --from needs RabbitMQ's management URL and an administrator", address, response.Status)
+	}
+	body, err := io.ReadAll(response.Body)
+	if err == nil {
+		err = api.Decode(body, into)
+	}
+	if err != nil {
+		return fmt.Errorf("GET %s: invalid response: %w", address, err)
+	}
+	return nil
+}
+
+// vhostPath is a vhost as the path of an AMQP URI.
+func vhostPath(vhost string) string {
+	return "/" + strings.ReplaceAll(url.PathEscape(vhost), "@", "%40")
+}
+
+// uri includes the password.
+func (s *migrationSource) uri(vhost string) string {
+	u := *s.amqp
+	u.Path, u.RawPath = "/"+vhost, vhostPath(vhost)
+	return u.String()
+}
+
+// inspect counts over AMQP, because RabbitMQ's management statistics lag by seconds.
+func (s *migrationSource) inspect(ctx context.Context, q *migratedQueue) (counts amqp.Queue, err error) {
+	if s.link == nil || s.linkVHost != q.VHost {
+		err = s.connect(ctx, q.VHost)
+	}
+	if err == nil {
+		counts, err = s.link.Inspect(q.Name)
+	}
+	if err != nil {
+		s.close()
+		err = fmt.Errorf("cannot read %s at %s: %w; check --from-amqp and the user's permissions in that vhost", q, s.amqp.Host, err)
+	}
+	return counts, err
+}
+
+func (s *migrationSource) connect(ctx context.Context, vhost string) error {
+	s.close()
+	uri, err := shovel.ParseURI(s.uri(vhost))
+	if err != nil {
+		return err
+	}
+	nc, err := uri.DialTCP(ctx)
+	if err != nil {
+		return err
+	}
+	if s.link, err = uri.Open(ctx, nc, "firemq migrate"); err != nil {
+		return err
+	}
+	s.linkVHost = vhost
+	// Behind a port mapping, the listener's own port can belong to another broker.
+	if name := s.link.Conn.Properties["cluster_name"]; s.amqpURL == "" && name != s.overview.ClusterName {
+		return fmt.Errorf("that port belongs to another broker, %q", name)
+	}
+	return nil
+}
+
+func (s *migrationSource) close() {
+	if s.link != nil {
+		s.link.Close()
+		s.link = nil
+	}
+}

@@ -1,0 +1,61 @@
+package shovel
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/firemq/firemq/internal/leak"
+)
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
+
+const minimal = `{"src-uri": "amqp://", "dest-uri": ["amqp:///v"], "src-queue": "q",`
+
+// definitions maps additional keys to a part of the error, or to "".
+var definitions = map[string]string{
+	`"prefetch-count": 5, "src-queue-args": []`:    "",
+	`"dest-exchange": "", "src-delete-after": 0`:   "",
+	`"src-queue": null`:                            "src-queue or src-exchange",
+	`"src-exchange": "x"`:                          "cannot be combined",
+	`"dest-uri": []`:                               "dest-uri",
+	`"dest-uri": "amqp://u:hunter2%@h"`:            "percent-encoded",
+	`"dest-uri": "amqp://u:1/hunter2@h"`:           "percent-encoded",
+	`"dest-uri": "amqp://u:?hunter2@h"`:            "percent-encoded",
+	`"dest-uri": "amqps://h?password=hunter2"`:     `"password"`,
+	`"dest-protocol": "amqp10"`:                    "dest-protocol",
+	`"ack-mode": "later"`:                          "on-confirm",
+	`"src-delete-after": -2`:                       "between 0",
+	`"src-prefetch-count": 65536`:                  "65535",
+	`"dest-queeu": "q"`:                            "dest-queeu",
+	`"dest-publish-properties": {"colour": "red"}`: "colour",
+}
+
+func TestParse(t *testing.T) {
+	for keys, want := range definitions {
+		_, err := Parse([]byte(minimal + keys + "}"))
+		if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2")) {
+			t.Errorf("%s: got %v, want %q", keys, err, want)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	for keys := range definitions {
+		f.Add(minimal + keys + "}")
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		c, err := Parse([]byte(text))
+		if err != nil {
+			return
+		}
+		if len(c.src.uris) == 0 || len(c.dest.uris) == 0 || c.prefetch < 1 || c.consumerArgs.Validate() != nil {
+			t.Fatalf("unusable configuration: %+v", c)
+		}
+		for _, u := range c.URIs() {
+			if strings.Contains(u.String(), "@") {
+				t.Fatalf("%s shows credentials", u)
+			}
+		}
+	})
+}

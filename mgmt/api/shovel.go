@@ -1,0 +1,26 @@
+package api
+
+// Shovel is the status of a dynamic shovel. Its URIs have no credentials.
+type Shovel struct {
+	Node          string `json:"node"`
+	VHost         string `json:"vhost"`
+	Name          string `json:"name"`
+	Type          string `json:"type"`
+	State         string `json:"state"`          // starting, running or terminated
+	BlockedStatus string `json:"blocked_status"` // running or blocked
+	Reason        string `json:"reason,omitempty"`
+	Timestamp     string `json:"timestamp"` // of the last change of State
+	Forwarded     int64  `json:"forwarded"`
+	Pending       int64  `json:"pending"` // published and not yet confirmed
+
+	SrcURI          string  `json:"src_uri"`
+	SrcProtocol     string  `json:"src_protocol"`
+	SrcQueue        string  `json:"src_queue,omitempty"`
+	SrcExchange     *string `json:"src_exchange,omitempty"`
+	SrcExchangeKey  *string `json:"src_exchange_key,omitempty"`
+	DestURI         string  `json:"dest_uri"`
+	DestProtocol    string  `json:"dest_protocol"`
+	DestQueue       string  `json:"dest_queue,omitempty"`
+	DestExchange    *string `json:"dest_exchange,omitempty"`
+	DestExchangeKey *string `json:"dest_exchange_key,omitempty"`
+}

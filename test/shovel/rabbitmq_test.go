@@ -1,0 +1,164 @@
+//go:build linux
+
+package shovel_test
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/procgroup"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+var messages = flag.Int("messages", 60_000, "messages in TestInteropMigrate")
+
+// spawn starts a process group that is killed at the end of the test, or earlier by kill.
+func spawn(t testing.TB, cmd *exec.Cmd) (kill func()) {
+	cmd.SysProcAttr = brokertest.DieWithParent(syscall.SIGTERM)
+	procgroup.Isolate(cmd)
+	check(cmd.Start())
+	kill = sync.OnceFunc(func() {
+		if cmd.ProcessState == nil {
+			procgroup.Signal(cmd, syscall.SIGKILL)
+			cmd.Wait()
+		}
+	})
+	t.Cleanup(kill)
+	return kill
+}
+
+func startRabbitMQ(t testing.TB) (n *node, pidFile string) {
+	server := brokertest.Need(t, filepath.Join(brokertest.RabbitMQDir(), "lib", "rabbitmq", "sbin", "rabbitmq-server"))
+	dir, p, bin := t.TempDir(), must(ports.Free(4)), filepath.Join(brokertest.RabbitMQDir(), "bin")
+	config := fmt.Sprintf("listeners.tcp.default = %s\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n"+
+		"distribution.listener.interface = 127.0.0.1\n", local(p[0]), p[1])
+	check(os.WriteFile(dir+"/rabbitmq.conf", []byte(config), 0o600))
+	check(os.WriteFile(dir+"/plugins", []byte("[rabbitmq_shovel_management]."), 0o600))
+	spawn(t, exec.Command(bin+"/epmd", "-address", "127.0.0.1", "-port", fmt.Sprint(p[3])))
+	n = newNode(t, p)
+	n.launch = func() {
+		cmd := exec.Command(server)
+		cmd.Dir, cmd.Env = dir, []string{
+			"PATH=" + bin + ":" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + dir, "RABBITMQ_NODENAME=source@localhost",
+			fmt.Sprint("RABBITMQ_DIST_PORT=", p[2]), fmt.Sprint("ERL_EPMD_PORT=", p[3]), "ERL_EPMD_ADDRESS=127.0.0.1",
+			"RABBITMQ_MNESIA_BASE=" + dir + "/data", "RABBITMQ_LOG_BASE=" + dir + "/log", "RABBITMQ_PID_FILE=" + dir + "/pid",
+			"RABBITMQ_CONFIG_FILE=" + dir + "/rabbitmq.conf", "RABBITMQ_ENABLED_PLUGINS_FILE=" + dir + "/plugins",
+			"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+sbwt none +sbwtdcpu none +sbwtdio none",
+		}
+		n.kill = spawn(t, cmd)
+		brokertest.Eventually(t, 5*timeout, "RabbitMQ", func() bool {
+			status, _ := n.request("GET", "/api/health/checks/ready-to-serve-clients", nil)
+			return status == 200
+		})
+	}
+	n.launch()
+	return n, dir + "/pid"
+}
+
+func TestInteropMigrate(t *testing.T) {
+	src, _ := startRabbitMQ(t)
+	dest, each, queues := startFireMQ(t), *messages/2, []string{"classic", "quorum"}
+	for _, q := range queues {
+		src.declare(q, object{"x-queue-type": q})
+		src.fill(q, each, 100)
+	}
+	migrate := func() (*exec.Cmd, func()) {
+		cmd := exec.Command(brokertest.Binary(t), "migrate", "--yes", "--from", src.http, "--url", dest.http)
+		cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
+		return cmd, spawn(t, cmd)
+	}
+	// A length limit keeps the migration from finishing before both kills.
+	const limit = "/api/operator-policies/%2F/limit"
+	dest.call("PUT", limit, object{"pattern": "", "definition": object{"max-length": each * 9 / 10, "overflow": "reject-publish"}})
+	reach := func(percent int, next string) {
+		moved := 0
+		brokertest.Eventually(t, 10*timeout, next, func() bool {
+			moved = dest.depth("classic") + dest.depth("quorum")
+			return moved >= *messages*percent/100
+		})
+		t.Logf("%d messages moved: %s", moved, next)
+	}
+	_, killCommand := migrate()
+	reach(20, "killing FireMQ and the command")
+	dest.kill()
+	killCommand()
+	dest.launch()
+	cmd, _ := migrate()
+	reach(50, "killing RabbitMQ")
+	src.kill()
+	dest.call("DELETE", limit, nil)
+	src.launch()
+	if cmd.Wait() != nil { // RabbitMQ was killed before the report was complete
+		t.Log("running the command again")
+		cmd, _ = migrate()
+		check(cmd.Wait())
+	}
+	dest.kill()
+	dest.launch()
+	for _, q := range queues {
+		equal(t, q+" on RabbitMQ", src.depth(q), 0)
+		t.Logf("%s: all %d messages arrived, with %d duplicates", q, each, dest.drain(q, each))
+	}
+}
+
+// cpuSeconds reads a process's user and system time, which Linux counts in hundredths.
+func cpuSeconds(pid string) float64 {
+	fields := strings.Fields(string(must(os.ReadFile("/proc/" + strings.TrimSpace(pid) + "/stat"))))
+	return float64(must(strconv.Atoi(fields[13]))+must(strconv.Atoi(fields[14]))) / 100
+}
+
+// BenchmarkShovel lets a FireMQ and a RabbitMQ take turns at running the same definition.
+func BenchmarkShovel(b *testing.B) {
+	const count = 100_000
+	rabbit, pidFile := startRabbitMQ(b)
+	fire, third := startFireMQ(b), startFireMQ(b)
+	pids := []string{fmt.Sprint(fire.process.Pid()), string(must(os.ReadFile(pidFile)))}
+	for _, c := range []struct {
+		name      string
+		src, dest *node // nil: the shovel's own broker
+	}{{"remote", third, third}, {"local", nil, nil}, {"migration", rabbit, fire}} {
+		b.Run(c.name, func(b *testing.B) {
+			var seconds, cpu [2]float64
+			for b.Loop() {
+				for i, host := range []*node{fire, rabbit} {
+					src, dest, uris := cmp.Or(c.src, host), cmp.Or(c.dest, host), object{}
+					for key, n := range map[string]*node{"src-uri": src, "dest-uri": dest} {
+						if n != host {
+							uris[key] = n.amqp
+						}
+					}
+					src.declare("a", nil)
+					dest.declare("b", nil)
+					src.fill("a", count, 256)
+					ch, start, before := dest.channel(), time.Now(), cpuSeconds(pids[i])
+					host.setShovel(uris)
+					brokertest.Eventually(b, 5*timeout, "the transfer", func() bool {
+						return must(ch.QueueDeclarePassive("b", false, false, false, false, nil)).Messages >= count
+					})
+					seconds[i] += time.Since(start).Seconds()
+					cpu[i] += cpuSeconds(pids[i]) - before
+					host.call("DELETE", parameter, nil)
+					src.call("DELETE", "/api/queues/%2F/a", nil)
+					dest.call("DELETE", "/api/queues/%2F/b", nil)
+				}
+			}
+			for i, name := range []string{"firemq", "rabbitmq"} {
+				b.ReportMetric(float64(count*b.N)/seconds[i], name+"-msg/s")
+				b.ReportMetric(cpu[i]*1e6/float64(count*b.N), name+"-µs-CPU/msg")
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(seconds[1]/seconds[0], "ratio")
+		})
+	}
+}
