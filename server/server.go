@@ -382,7 +382,7 @@ func (s *Server) limitsOf(o *Options) *limits {
 		loginThrottle: !o.NoLoginThrottle, consumerTimeout: consumerTimeout(o.ConsumerTimeout),
 		amqp: amqp.Options{
 			ChannelMax: o.ChannelMax, Heartbeat: o.Heartbeat, MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout,
-			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("amqp"),
+			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("amqp"), DefaultVHost: s.opt.DefaultVHost,
 		},
 		fmq1: fmq1.Options{
 			MaxFrame: uint32(o.MaxFrame), MaxMessageSize: o.MaxMessageSize, Heartbeat: o.Heartbeat, HandshakeTimeout: o.HandshakeTimeout,

@@ -48,6 +48,8 @@ type Options struct {
 	// the broker's current one.
 	ClusterName string
 	Version     string
+	// DefaultVHost is for AMQP 1.0 clients that select no vhost: "/".
+	DefaultVHost string
 
 	// User, if set, replaces the login. It is for connections within the process.
 	User *broker.User

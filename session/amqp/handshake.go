@@ -1,11 +1,9 @@
 package amqp
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,22 +13,6 @@ import (
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
-
-// mechanisms lists the SASL mechanisms that this client can use. ANONYMOUS is last, because some
-// clients take the first mechanism they know.
-func (s *Session) mechanisms() string {
-	if s.opt.User != nil {
-		return "PLAIN"
-	}
-	names := []string{"PLAIN", "AMQPLAIN"}
-	if s.peer.Certificate() != nil {
-		names = append(names, "EXTERNAL")
-	}
-	if s.b.AllowsAnonymous(s.info.Remote) {
-		names = append(names, "ANONYMOUS")
-	}
-	return strings.Join(slices.DeleteFunc(names, func(m string) bool { return !s.b.AllowsMechanism(m) }), " ")
-}
 
 // otherHeader is how clients of 0-9 announce what is the same protocol.
 const otherHeader = "AMQP\x01\x01\x00\x09"
@@ -52,7 +34,7 @@ func (s *Session) header(b []byte) (n int) {
 	s.send(0, &amqp.ConnectionStart{
 		VersionMajor: 0, VersionMinor: 9,
 		ServerProperties: table.Append(nil, s.serverProperties()),
-		Mechanisms:       []byte(s.mechanisms()),
+		Mechanisms:       []byte(strings.Join(s.peer.Mechanisms(), " ")),
 		Locales:          []byte("en_US"),
 	})
 	return n
@@ -162,13 +144,13 @@ func (s *Session) startOk(args []byte) {
 	var name, password string
 	switch s.mechanism {
 	case "PLAIN":
-		name, password, ok = plain(m.Response)
+		name, password, ok = driver.ParsePlain(m.Response)
 	case "ANONYMOUS": // the response is optional trace information (RFC 4505)
 		user, e := s.b.LoginAnonymous(&s.info)
 		s.finishLogin(broker.AnonymousUser, user, e)
 		return
 	case "AMQPLAIN":
-		name, password, ok = amqplain(m.Response)
+		name, password, ok = driver.ParseAMQPlain(m.Response)
 	default:
 		s.fail(amqp.CodeCommandInvalid, fmt.Sprintf("unknown authentication mechanism '%s'", m.Mechanism), m.ID())
 		return
@@ -231,28 +213,6 @@ func capable(props table.Table, name string) bool {
 	v, _ := can.Table.Get(name)
 	is, _ := v.AsBool()
 	return is
-}
-
-// plain reads NUL user NUL password, with nothing in front and nothing behind (RFC 4616 without an
-// authorization identity).
-func plain(response []byte) (name, password string, ok bool) {
-	parts := bytes.Split(response, []byte{0})
-	if len(parts) != 3 || len(parts[0]) != 0 {
-		return "", "", false
-	}
-	return string(parts[1]), string(parts[2]), true
-}
-
-// amqplain reads a field table with LOGIN and PASSWORD.
-func amqplain(response []byte) (name, password string, ok bool) {
-	t, err := table.Decode(response)
-	if err != nil {
-		return "", "", false
-	}
-	login, _ := t.Get("LOGIN")
-	pass, _ := t.Get("PASSWORD")
-	text := func(v table.Value) bool { return v.Kind == table.String || v.Kind == table.Bytes }
-	return login.Str, pass.Str, text(login) && text(pass)
 }
 
 // tuneOk takes the client's limits: they are final, within what was offered.

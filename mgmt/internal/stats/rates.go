@@ -405,4 +405,4 @@ func ProtocolLabel(protocol string) string {
 }
 
 // protocolLabels are the protocols as metrics and the API's attempts name them.
-var protocolLabels = map[string]string{"AMQP 0-9-1": "amqp091", "FMQ1": "fire1", "http": "http"}
+var protocolLabels = map[string]string{"AMQP 0-9-1": "amqp091", broker.ProtocolAMQP10: "amqp10", "FMQ1": "fire1", "http": "http"}

@@ -12,6 +12,10 @@ import (
 // ErrHeartbeat ends a connection that has been silent for too long.
 var ErrHeartbeat = errors.New("missed heartbeats from client")
 
+// IdleCloser is a Protocol that tells a silent client why its connection is closed. IdleTimeout
+// replaces the abort, and runs on any goroutine.
+type IdleCloser interface{ IdleTimeout() }
+
 // timers holds durations in ns and times in Unix ns.
 type timers struct {
 	sendAfter, timeout atomic.Int64
@@ -61,6 +65,10 @@ func (d *Driver) Tick(now int64) {
 		d.excused.Store(max(d.excused.Load(), d.LastWrite()))
 	}
 	if now-max(d.LastRead(), d.excused.Load()) > timeout {
+		if p, ok := d.proto.(IdleCloser); ok {
+			p.IdleTimeout()
+			return
+		}
 		d.Abort(ErrHeartbeat)
 	} else if now-d.LastWrite() >= d.sendAfter.Load() && d.Writable() {
 		d.proto.Heartbeat()

@@ -259,6 +259,9 @@ var connectionList = list{
 			if o.text("protocol") == "AMQP 0-9-1" {
 				return raw("{0,9,1}"), true
 			}
+			if o.text("protocol") == "AMQP 1-0" {
+				return raw("{1,0}"), true
+			}
 		}
 		return nil, false
 	},
