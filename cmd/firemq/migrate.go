@@ -208,9 +208,10 @@ func (m *migration) planMessages(ctx context.Context, selected *regexp.Regexp) e
 		default:
 			counts, err := m.source.inspect(ctx, q)
 			if err != nil {
-				return err
+				return fmt.Errorf("%s: %w; check --from-amqp and the user's permissions in that vhost", q, err)
 			}
-			if counts.Consumers > 0 {
+			resumed := counts.Consumers == 1 && m.request("GET", q.statusPath(), nil, new(api.Shovel)) == nil
+			if counts.Consumers > 0 && !resumed {
 				m.warn("%s has consumers; its migration finishes only after they have stopped", q)
 			}
 			m.queues = append(m.queues, q)

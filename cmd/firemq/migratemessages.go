@@ -122,6 +122,9 @@ func (m *migration) advance(ctx context.Context, q *migratedQueue) (done bool, _
 		return false, err
 	}
 	counts, err := m.source.inspect(ctx, q)
+	if err == nil && !active && counts.Messages+counts.Consumers == 0 {
+		counts, err = m.source.recount(ctx, q)
+	}
 	if err != nil {
 		return false, err
 	}

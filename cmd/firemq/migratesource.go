@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -17,7 +18,7 @@ import (
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// migrationSource reads the broker that is being migrated. It consumes nothing.
+// migrationSource reads the broker that is being migrated. It acknowledges no message.
 type migrationSource struct {
 	url, amqpURL string // the flags
 
@@ -127,9 +128,26 @@ func (s *migrationSource) inspect(ctx context.Context, q *migratedQueue) (counts
 	}
 	if err != nil {
 		s.close()
-		err = fmt.Errorf("cannot read %s at %s: %w; check --from-amqp and the user's permissions in that vhost", q, s.amqp.Host, err)
+		err = fmt.Errorf("cannot query RabbitMQ at %s: %w", s.amqp.Host, err)
 	}
 	return counts, err
+}
+
+// recount follows an inspect that found no messages. A quorum queue also reports none while it
+// recovers or is overloaded, but it answers basic.get only from its current state.
+func (s *migrationSource) recount(ctx context.Context, q *migratedQueue) (amqp.Queue, error) {
+	d, found, err := s.link.Get(q.Name, false)
+	if found || err != nil {
+		s.close() // requeues the message
+	}
+	if found {
+		return amqp.Queue{Messages: int(d.MessageCount) + 1}, nil
+	}
+	// A queue with a single active consumer refuses basic.get.
+	if e, ok := errors.AsType[*amqp.Error](err); err != nil && !(ok && e.Code == amqp.ResourceLocked) {
+		return amqp.Queue{}, err
+	}
+	return s.inspect(ctx, q)
 }
 
 func (s *migrationSource) connect(ctx context.Context, vhost string) error {

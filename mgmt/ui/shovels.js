@@ -25,9 +25,10 @@ export function shovels(ctx) {
   });
   /** @param {Record<string, any>} s */
   const item = (s) => card(s.name,
+    s.reason && h("p", { class: "problem" }, s.reason),
     facts([
       ["State", badge(s.blocked_status === "blocked" ? "blocked" : s.state, "State", s.reason ? "warn" : "good")],
-      ["Problem", s.reason], ["Vhost", s.vhost],
+      ["Vhost", s.vhost],
       ...sides.map(([side, title]) => [title, `${s[`${side}_queue`] ?? `exchange ${s[`${side}_exchange`] ?? "(unchanged)"}`} at ${s[`${side}_uri`]}`]),
       ["Forwarded", num(s.forwarded)], ["Unconfirmed", num(s.pending)],
     ]),

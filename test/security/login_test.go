@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"strings"
@@ -240,5 +241,24 @@ func TestClientCAReload(t *testing.T) {
 	check(must(config.Dial(t.Context())).Close())
 	if _, err := s.external(s.client); err == nil {
 		t.Error("accepted a certificate of the removed CA")
+	}
+}
+
+func TestShovelWithClientCertificate(t *testing.T) {
+	t.Parallel()
+	s := start(t, 1, flags{"auth-mechanisms": "EXTERNAL"})
+	s.addCertificateUser(t)
+	const path = "/api/parameters/shovel/%2F/s"
+	definition := func(uri string) string {
+		return fmt.Sprintf(`{"value": {"src-uri": "amqp://", "src-queue": "a", "dest-uri": %q, "dest-queue": "b"}}`, uri)
+	}
+	uri := fmt.Sprintf("amqps://%s?auth_mechanism=external&certfile=%s", s.AMQPSAddr(), url.QueryEscape(s.client.file))
+	s.admin(t, "PUT", path, definition(uri))
+	s.wantLog(t, "shovel cannot forward.*x509")
+	s.admin(t, "PUT", path, definition(uri+"&cacertfile="+url.QueryEscape(s.ca.file)))
+	s.wantLog(t, "shovel running")
+	maker := s.token(claims{"sub": "guest", "scope": "mq.tag:policymaker mq.read:*/none"})
+	if status, body := s.request(maker, "PUT", path, definition("amqp://")); status != 400 {
+		t.Errorf("a token's shovel got the permissions of a stored user: %d %s", status, body)
 	}
 }

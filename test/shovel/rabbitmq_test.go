@@ -73,6 +73,9 @@ func TestInteropMigrate(t *testing.T) {
 		src.declare(q, object{"x-queue-type": q})
 		src.fill(q, each, 100)
 	}
+	src.declare("single", object{"x-queue-type": "quorum", "x-single-active-consumer": true})
+	src.fill("single", 10, 100)
+	src.declare("stream", object{"x-queue-type": "stream"})
 	migrate := func() (*exec.Cmd, func()) {
 		cmd := exec.Command(brokertest.Binary(t), "migrate", "--yes", "--from", src.http, "--url", dest.http)
 		cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
@@ -106,6 +109,7 @@ func TestInteropMigrate(t *testing.T) {
 	}
 	dest.kill()
 	dest.launch()
+	dest.drain("single", 10)
 	for _, q := range queues {
 		equal(t, q+" on RabbitMQ", src.depth(q), 0)
 		t.Logf("%s: all %d messages arrived, with %d duplicates", q, each, dest.drain(q, each))
@@ -125,24 +129,27 @@ func BenchmarkShovel(b *testing.B) {
 	fire, third := startFireMQ(b), startFireMQ(b)
 	pids := []string{fmt.Sprint(fire.process.Pid()), string(must(os.ReadFile(pidFile)))}
 	for _, c := range []struct {
-		name      string
-		src, dest *node // nil: the shovel's own broker
-	}{{"remote", third, third}, {"local", nil, nil}, {"migration", rabbit, fire}} {
+		name, protocol string
+		src, dest      *node // nil: the shovel's own broker
+	}{
+		{"remote", "amqp091", third, third}, {"migration", "amqp091", rabbit, fire},
+		{"internal", "amqp091", nil, nil}, {"local-protocol", "local", nil, nil},
+	} {
 		b.Run(c.name, func(b *testing.B) {
 			var seconds, cpu [2]float64
 			for b.Loop() {
 				for i, host := range []*node{fire, rabbit} {
-					src, dest, uris := cmp.Or(c.src, host), cmp.Or(c.dest, host), object{}
+					src, dest, keys := cmp.Or(c.src, host), cmp.Or(c.dest, host), object{"src-protocol": c.protocol, "dest-protocol": c.protocol}
 					for key, n := range map[string]*node{"src-uri": src, "dest-uri": dest} {
 						if n != host {
-							uris[key] = n.amqp
+							keys[key] = n.amqp
 						}
 					}
 					src.declare("a", nil)
 					dest.declare("b", nil)
 					src.fill("a", count, 256)
 					ch, start, before := dest.channel(), time.Now(), cpuSeconds(pids[i])
-					host.setShovel(uris)
+					host.setShovel(keys)
 					brokertest.Eventually(b, 5*timeout, "the transfer", func() bool {
 						return must(ch.QueueDeclarePassive("b", false, false, false, false, nil)).Messages >= count
 					})
