@@ -150,7 +150,7 @@ func (m *migration) advance(ctx context.Context, q *migratedQueue) (done bool, _
 	// This also updates the credentials in a shovel of an earlier run.
 	_, err = m.call("PUT", api.Path("parameters", "shovel", q.VHost, q.shovel()), map[string]any{"value": map[string]any{
 		"src-uri": m.source.uri(q.VHost), "src-queue": q.Name, "src-predeclared": true,
-		"dest-uri": "amqp://" + vhostPath(q.VHost), "dest-queue": q.Name, "dest-predeclared": true,
+		"dest-uri": "amqp://" + vhostPath(q.VHost), "dest-queue": q.Name, "dest-predeclared": true, "dest-keep-routing": true,
 		"ack-mode": "on-confirm", "src-delete-after": "queue-length", "reconnect-delay": 1,
 	}})
 	if err == nil {

@@ -41,8 +41,8 @@ type Config struct {
 	consumerTag    string
 	consumerArgs   amqp.Table
 
-	overrides                       []func(*amqp.Publishing)
-	forwardHeaders, timestampHeader bool
+	overrides                                    []func(*amqp.Publishing)
+	forwardHeaders, timestampHeader, keepRouting bool
 }
 
 type endpoint struct {
@@ -95,6 +95,13 @@ func Parse(value []byte) (*Config, error) {
 	}
 	if c.src.queue == "" && valueOr(c.src.exchange, "") == "" {
 		f.fail("specify src-queue or src-exchange")
+	}
+	if c.keepRouting = f.flag("dest-keep-routing"); c.keepRouting {
+		for _, u := range c.dest.uris {
+			if u.OnlyQueue = c.dest.queue; !u.Local || u.OnlyQueue == "" {
+				f.fail("dest-keep-routing requires dest-queue and a dest-uri without a host")
+			}
+		}
 	}
 	properties := &fields{rest: f.object("dest-publish-properties")}
 	if c.overrides = properties.overrides(); properties.finish() != nil {

@@ -24,6 +24,7 @@ var definitions = map[string]string{
 	`"dest-uri": "amqp://u:?hunter2@h"`:            "percent-encoded",
 	`"dest-uri": "amqps://h?password=hunter2"`:     `"password"`,
 	`"dest-protocol": "amqp10"`:                    "dest-protocol",
+	`"dest-keep-routing": true`:                    "requires dest-queue",
 	`"ack-mode": "later"`:                          "on-confirm",
 	`"src-delete-after": -2`:                       "between 0",
 	`"src-prefetch-count": 65536`:                  "65535",

@@ -68,7 +68,9 @@ func (c *Config) prepare(d *amqp.Delivery, hop amqp.Table) *message {
 			Timestamp: d.Timestamp, Type: d.Type, UserId: d.UserId, AppId: d.AppId, Body: d.Body,
 		},
 	}
-	if c.dest.queue != "" {
+	if c.keepRouting {
+		m.exchange, m.key = d.Exchange, d.RoutingKey
+	} else if c.dest.queue != "" {
 		m.exchange, m.key = "", c.dest.queue
 		// The default exchange would copy the message to the queues that these headers name.
 		if keys, ok := m.Headers["CC"]; ok {

@@ -18,8 +18,9 @@ import (
 // URI is the address of an endpoint.
 type URI struct {
 	VHost, User string
-	Local       bool // the shovel's own broker
-	HasLogin    bool // User is explicit
+	Local       bool   // the shovel's own broker
+	HasLogin    bool   // User is explicit
+	OnlyQueue   string // the local queue that must receive every publish, for dest-keep-routing
 
 	parsed amqp.URI
 	query  url.Values

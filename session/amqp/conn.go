@@ -53,6 +53,8 @@ type Options struct {
 
 	// User, if set, replaces the login. It is for connections within the process.
 	User *broker.User
+	// OnlyQueue, if not empty, receives every publish; see broker.Channel.PublishTo.
+	OnlyQueue []byte
 
 	Pauses *session.Pauses // counts why connections were paused; nil: nobody asks
 

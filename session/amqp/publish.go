@@ -191,7 +191,13 @@ func (ch *channel) publish(m *message.Message, mandatory bool, l *letter) {
 		ch.seq++
 		p.Seq = ch.seq
 	}
-	if e := ch.bc.Publish(&p); e != nil {
+	var e *broker.Error
+	if queue := ch.s.opt.OnlyQueue; len(queue) > 0 {
+		e = ch.bc.PublishTo(queue, &p)
+	} else {
+		e = ch.bc.Publish(&p)
+	}
+	if e != nil {
 		ch.refused(e, amqp.IDBasicPublish)
 	}
 }

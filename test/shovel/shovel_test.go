@@ -175,6 +175,8 @@ func TestPermissions(t *testing.T) {
 	n.awaitForwarded(0)
 	check(n.channel().Publish("", "a", false, false, amqp.Publishing{UserId: "guest"}))
 	n.awaitReason("user_id")
+	maker.setShovel(object{"dest-keep-routing": true})
+	n.awaitReason("impersonator")
 	maker.setShovel(object{"dest-publish-properties": object{"user_id": ""}})
 	n.awaitForwarded(1)
 	n.call("DELETE", "/api/users/maker", nil)
@@ -225,6 +227,31 @@ func TestShovelFollowsTheLeader(t *testing.T) {
 	survivor := nodes[(leader+1)%3]
 	survivor.awaitForwarded(0)
 	survivor.drain("b", count)
+}
+
+func TestMigrationKeepsRouting(t *testing.T) {
+	t.Parallel()
+	src, dest := startFireMQ(t), startFireMQ(t)
+	ch := src.channel()
+	check(ch.ExchangeDeclare("deleted", "fanout", true, false, false, false, nil))
+	exchanges, queues := []string{"amq.fanout", "deleted"}, []string{"a", "b"}
+	for _, x := range exchanges {
+		for _, q := range queues {
+			src.declare(q, nil)
+			check(ch.QueueBind(q, "", x, false, nil))
+		}
+		check(ch.Publish(x, "eu.1", false, false, amqp.Publishing{UserId: "guest", Headers: amqp.Table{"CC": []any{"b"}}}))
+	}
+	check(ch.ExchangeDelete("deleted", false, false))
+	result := brokertest.Run(t, "", nil, "migrate", "--yes", "--from", src.http, "--url", dest.http)
+	contains(t, result.Stdout+result.Stderr, "4 messages moved")
+	for _, q := range queues {
+		equal(t, q, dest.depth(q), 2)
+		for _, x := range exchanges {
+			d, _, _ := dest.channel().Get(q, true)
+			equal(t, q, fmt.Sprintln(d.Exchange, d.RoutingKey, d.UserId, d.Headers), x+" eu.1 guest map[CC:[b]]\n")
+		}
+	}
 }
 
 func TestMigrateCommand(t *testing.T) {
