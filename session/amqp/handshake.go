@@ -14,6 +14,13 @@ import (
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
+func (s *Session) mechanisms() string {
+	if s.opt.User != nil {
+		return "PLAIN"
+	}
+	return strings.Join(s.peer.Mechanisms(), " ")
+}
+
 // otherHeader is how clients of 0-9 announce what is the same protocol.
 const otherHeader = "AMQP\x01\x01\x00\x09"
 
@@ -34,7 +41,7 @@ func (s *Session) header(b []byte) (n int) {
 	s.send(0, &amqp.ConnectionStart{
 		VersionMajor: 0, VersionMinor: 9,
 		ServerProperties: table.Append(nil, s.serverProperties()),
-		Mechanisms:       []byte(strings.Join(s.peer.Mechanisms(), " ")),
+		Mechanisms:       []byte(s.mechanisms()),
 		Locales:          []byte("en_US"),
 	})
 	return n
