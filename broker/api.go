@@ -108,6 +108,9 @@ type Delivery struct {
 	// Unsent is for the session to set when its protocol cannot carry the message: the tag then waits for
 	// its settlement, although the consumer or the get is no-ack.
 	Unsent bool
+	// Offset is the position in a stream, if HasOffset is set.
+	HasOffset bool
+	Offset    uint64
 }
 
 // Consumer is a channel's subscription to a queue.
@@ -210,6 +213,15 @@ type ConsumeArgs struct {
 	Credited  bool   // FMQ1: deliveries need granted credit
 	Credit    uint64 // the first grant
 	Args      table.Table
+
+	// The remaining fields matter only for streams.
+
+	// OwnOffsets says that the session sends Delivery.Offset. Otherwise messages are converted to
+	// AMQP 0-9-1 and get the header x-stream-offset.
+	OwnOffsets bool
+	// Match selects messages, if it is not nil. It runs on another goroutine.
+	Match  func(*message.Message) bool
+	native *Subscription
 }
 
 // Publish is one message to route. Exchange and key are the message's own.

@@ -19,6 +19,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/amqp10"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
@@ -135,6 +136,7 @@ type Broker struct {
 	stoppedCleanly bool
 
 	commits backgroundCommits
+	streams streams
 
 	connRegistry
 
@@ -248,6 +250,7 @@ func Open(o Options) (*Broker, Recovery, error) {
 	b.timers.start()
 	b.upkeep.start()
 	b.store.Start()
+	b.streams.Start()
 	return b, rec, nil
 }
 
@@ -278,6 +281,7 @@ func prepare(o Options) *Broker {
 	}
 	b.topo = topology{b: b, nextID: 1, vhosts: map[string]*VHost{}, byID: map[uint64]*Queue{}, globals: map[string]json.RawMessage{}}
 	b.routes.Now = o.Now
+	b.codecs[message.AMQP10] = amqp10.Codec{}
 	for enc, c := range o.Codecs {
 		b.codecs[enc] = c
 	}
@@ -296,6 +300,7 @@ func prepare(o Options) *Broker {
 		OnCommit: func(store.Position) { b.done.signal() }, OnRoom: b.done.signal,
 		OnStall: o.OnStall, OnReplay: o.OnReplay, OnFatal: o.OnFatal,
 	}, storeIndex{b}, o.tuning.checkpointBytes)
+	b.prepareStreams()
 	b.timers = newTimers(b)
 	b.upkeep = newUpkeep(b)
 	return b
@@ -315,9 +320,11 @@ func (b *Broker) Close() error {
 	b.connMu.Unlock()
 	b.stopEvents()
 	b.commits.pending.Wait()
+	b.stopFeeds()
 	b.timers.stop()
 	b.upkeep.stop()
 	err := b.store.Close(quiescent)
+	b.streams.Close(err == nil)
 	b.done.stop()
 	b.topo.Lock()
 	defer b.topo.Unlock()

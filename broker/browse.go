@@ -216,7 +216,11 @@ func (c *Conn) readable(name string) (*Queue, *Error) {
 	if e := c.allowQueue(rightRead, name); e != nil {
 		return nil, e
 	}
-	return c.queue(name)
+	q, e := c.queue(name)
+	if e == nil && q.stream != nil {
+		return nil, refuse(NotImplemented, "cannot browse or move the messages of stream %s; consume from an offset instead", queueName(name, q.vhost))
+	}
+	return q, e
 }
 
 // browseQueued adds the ready or delayed messages behind a cursor, with a reference each where they are in memory.

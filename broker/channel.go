@@ -292,13 +292,16 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 	unsent, tapped := false, ch.conn.vhost.traced.Load() && !q.replies
 	traced := t.b.opt.Tracer != nil
 	d := &ch.out
-	d.Consumer = c
+	d.Consumer, d.HasOffset = c, q.cursor != nil
 	for i := range c.pending {
 		e := &c.pending[i]
 		ch.nextTag++
 		d.Tag, d.Redelivered, d.Count, d.Msg, d.Unsent = ch.nextTag, e.Redelivered, q.count(e), e.Msg, false
 		if e.Redelivered {
 			redelivered++
+		}
+		if d.HasOffset {
+			d.Offset = q.cursor.take(e.Msg)
 		}
 		ch.sink.Deliver(d)
 		if tapped && !d.Unsent {
@@ -318,7 +321,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 			holder, unsent = nil, true
 			q.sm.Keep(e)
 		}
-		if e.Pos != 0 {
+		if e.Pos != 0 || d.HasOffset {
 			// It was read back for this delivery: it is read again should it be requeued.
 			t.release(e)
 		}
@@ -327,7 +330,10 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 			*e = queue.Entry{}
 		}
 	}
-	d.Msg = nil
+	if d.HasOffset {
+		q.cursor.sent(d.Offset)
+	}
+	d.Msg, d.HasOffset = nil, false
 	ch.conn.flows(t.now)
 	ch.stats.delivered(c.NoAck, uint64(len(c.pending)), redelivered)
 	flush := ch.peer.Unlock()
@@ -362,6 +368,9 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 	q, e := c.queue(name)
 	if e != nil {
 		return false, e
+	}
+	if q.stream != nil {
+		return false, q.refuseStream("basic.get")
 	}
 	if q.own.Type == policy.Quorum && q.own.Config.SingleActive {
 		return false, refuse(ResourceLocked, "cannot obtain access to locked %s. basic.get operations are not supported by quorum queues with single active consumer", queueName(name, c.vhost.name))

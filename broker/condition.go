@@ -46,6 +46,9 @@ func (q *Queue) Condition() (c Condition, exchange string) {
 		c.DeadLetters = q.b.deadLetters(q, &s.Settings)
 	}
 	c.Config, c.AtLeastOnce = s.Config, s.AtLeastOnce()
+	if q.stream != nil {
+		return c, exchange
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n, bytes := int64(q.sm.Len()), q.sm.Bytes()

@@ -47,10 +47,18 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 		return nil, refuse(PreconditionFailed, "%s", bad.Text)
 	}
 	size := consumerMemory + int64(a.Args.Memory())
+	from := q
+	if q.stream != nil {
+		cursor, e := ch.newCursor(q, a)
+		if e != nil {
+			return nil, e
+		}
+		from, size = cursor.buffer, size+cursorMemory
+	}
 	if e := conn.reserve(size, true); e != nil {
 		return nil, e
 	}
-	c := ch.newConsumer(a, q)
+	c := ch.newConsumer(a, from)
 	c.Priority, c.timeout = own.Priority, own.Timeout
 	conn.b.timeouts.note(c.timeout)
 	t := conn.begin()
@@ -60,6 +68,8 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 	switch {
 	case q.deleted:
 		e = refuse(NotFound, "no %s", queueName(a.Queue, conn.vhost.name))
+	case q.stream != nil:
+		e = from.cursor.attach(c, a.Credit)
 	case q.sm.HasExclusive(), a.Exclusive && (q.sm.Consumers() > 0 || q.own.Config.SingleActive):
 		e = refuse(ExclusiveUse, "%s in exclusive use", queueName(a.Queue, conn.vhost.name))
 	default:
@@ -130,6 +140,9 @@ func (c *Consumer) Start() {
 	if p.Unlock() {
 		t.touch(p)
 	}
+	if k := c.q.cursor; k != nil && k.grouped() {
+		k.joinGroup(t)
+	}
 	c.wake(t)
 }
 
@@ -146,6 +159,10 @@ func (c *Consumer) Grant(n uint64) {
 
 // wake offers the queue's messages again to a consumer that had no room.
 func (c *Consumer) wake(t *turn) {
+	if k := c.q.cursor; k != nil && k.native != nil {
+		k.wake()
+		return
+	}
 	c.q.mu.Lock()
 	defer c.q.mu.Unlock()
 	if _, ok := c.q.members[c]; ok {
@@ -174,6 +191,9 @@ func (c *Consumer) remove(t *turn) {
 		c.endReplies(t)
 		c.forget()
 		return
+	}
+	if q.cursor != nil {
+		q.cursor.leave(t)
 	}
 	q.mu.Lock()
 	_, member := q.members[c]

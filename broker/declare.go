@@ -204,6 +204,11 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 			return QueueStatus{}, e
 		}
 	}
+	if settings.Type == policy.Stream {
+		if err := b.requireExtendedFormat(); err != nil {
+			return QueueStatus{}, refuse(PreconditionFailed, "cannot declare stream %s: %s", queueName(name, v.name), err)
+		}
+	}
 	size := queueMemory + int64(d.Args.Memory())
 	if e := c.reserve(size, d.Exclusive); e != nil {
 		return QueueStatus{}, e
@@ -291,7 +296,7 @@ func (q *Queue) status(t *turn) QueueStatus {
 	q.used.Store(t.now)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return QueueStatus{Name: q.name, Messages: q.sm.Len(), Consumers: len(q.members)}
+	return QueueStatus{Name: q.name, Messages: q.ready(), Consumers: len(q.members)}
 }
 
 // DeleteQueue deletes a queue and gives the number of ready and delayed messages that went with it; a missing
@@ -314,7 +319,7 @@ func (c *Conn) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, *Error) {
 	}
 	n, e := c.b.deleteQueueIf(q, c.begin(), func() *Error {
 		switch {
-		case ifEmpty && q.sm.Len()+q.sm.Delayed()+q.retained() > 0:
+		case ifEmpty && q.ready()+q.sm.Delayed()+q.retained() > 0:
 			return refuse(PreconditionFailed, "%s not empty", queueName(name, c.vhost.name))
 		case ifUnused && len(q.members) > 0:
 			return refuse(PreconditionFailed, "%s in use", queueName(name, c.vhost.name))
@@ -358,6 +363,9 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	q.page(t)
 	q.adopt(t)
 	n := left.Len()
+	if q.stream != nil {
+		n = q.ready()
+	}
 	members := make([]*Consumer, 0, len(q.members))
 	for c := range q.members {
 		members = append(members, c)
@@ -374,6 +382,9 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 
 	b.upkeep.sweep(t, sweep{q: q, backlog: left, why: RemovedQueueDeleted})
 	b.timers.forget(q)
+	if q.stream != nil {
+		q.dropStream(t, members)
+	}
 	if q.owner != nil {
 		q.owner.mu.Lock()
 		delete(q.owner.exclusive, q)

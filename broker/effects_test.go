@@ -90,8 +90,16 @@ func keyEffects() []keyEffect {
 		{key: word("queue-leader-locator", "balanced")},
 		{key: number("quorum-initial-group-size", 3)},
 		{key: number("target-group-size", 3)},
-		{key: word("max-age", "1D")},
-		{key: number("stream-max-segment-size-bytes", 1)},
+		{word("max-age", "1s"), table.Table{streamType, segmentPerCommit}, func(n *testNode) string {
+			n.putEach("q", "a b")
+			n.clock.Add(2000)
+			n.b.streams.Sweep()
+			return n.replay("q")
+		}, "b"},
+		{number("stream-max-segment-size-bytes", 1), table.Table{streamType}, func(n *testNode) string {
+			n.putEach("q", "a b")
+			return fmt.Sprint(counts(n.b, "q").Stream.Segments)
+		}, "2"},
 		{key: number("stream-filter-size-bytes", 16)},
 		{key: number("initial-cluster-size", 3)},
 	}

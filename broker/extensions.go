@@ -60,7 +60,7 @@ func (ch *Channel) updateRunningConsumers() {
 		return
 	}
 	for _, c := range ch.consumers() {
-		if c.q == nil || c.NoAck || c.Credited {
+		if c.q == nil || c.NoAck || c.Credited || c.IsStream() {
 			continue
 		}
 		t := ch.conn.begin()

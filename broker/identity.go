@@ -284,13 +284,18 @@ func (r *recovery) resolve() (unknown []UnknownQueue) {
 
 // accept decides whether the broker may start with what was replayed.
 func (r *recovery) accept(complete bool) error {
+	if err := r.recoverStreams(false); err != nil {
+		return err
+	}
 	if unknown := r.resolve(); len(unknown) > 0 {
 		return &UnknownQueuesError{unknown}
 	}
-	if r.b.opt.OnReplayed == nil {
-		return nil
+	if r.b.opt.OnReplayed != nil {
+		if err := r.b.opt.OnReplayed(complete, r.replay.Damaged); err != nil {
+			return err
+		}
 	}
-	return r.b.opt.OnReplayed(complete, r.replay.Damaged)
+	return r.b.streams.Repair()
 }
 
 // number creates the queues that the snapshot has without an id, and journals their identity.

@@ -160,6 +160,9 @@ func (q *Queue) reconfigure(t *turn, e *effective) {
 		q.b.timeouts.changed.Store(true)
 	}
 	q.rewindow(e.Dedup, t.now)
+	if q.stream != nil {
+		q.configureStream()
+	}
 	if changed {
 		q.used.Store(t.now) // its lease begins anew, as in RabbitMQ
 		q.sm.Reconfigure(e.Config, t.now, &t.fx)

@@ -429,6 +429,10 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 	if q.deleted {
 		return
 	}
+	if q.stream != nil {
+		q.appendToStream(t, pubs)
+		return
+	}
 	q.paging = q.paging && q.sm.Len()+q.sm.Delayed()+q.sm.Unacked() > 0
 	t.fedBacklog = t.fedBacklog || q.paging
 	transient, journaled := false, false

@@ -42,6 +42,8 @@ type Queue struct {
 	dedups  atomic.Bool // it has a window: publishers make keys before they take mu
 	// window knows repetitions; nil for a queue that does not de-duplicate. Guarded by mu.
 	window *dedup.Window
+	stream *streamState  // nil unless it is a stream; immutable
+	cursor *streamCursor // nil unless it is the buffer of a stream consumer; immutable
 	// serves is who got a message last, nil if that one is gone: any goroutine may ask for its memory. Changed under mu.
 	serves atomic.Pointer[Consumer]
 	// orphans left the queue before their publish was in the journal: purged, dropped by a limit or settled

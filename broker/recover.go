@@ -23,6 +23,8 @@ type recovery struct {
 	queues map[uint64]*recovered
 	identities
 	turn turn // scratch for Key
+
+	streamDamage []journal.Damage
 }
 
 type recovered struct {
@@ -44,7 +46,7 @@ func (b *Broker) recover() (Recovery, error) {
 		r.install(q)
 		rec.Messages += q.persistent
 	}
-	b.stoppedCleanly, rec.Damaged, rec.Took = r.replay.StoppedCleanly(), r.replay.Damaged, time.Since(begun)
+	b.stoppedCleanly, rec.Damaged, rec.Took = r.replay.StoppedCleanly(), append(r.replay.Damaged, r.streamDamage...), time.Since(begun)
 	return rec, nil
 }
 
@@ -216,6 +218,9 @@ func (r *recovery) install(q *recovered) {
 	}
 	retained, retainedBytes := q.sm.Retained()
 	q.persistent, q.persistentBytes = q.sm.Len()+q.sm.Delayed()+retained, q.sm.Bytes()+q.sm.DelayedBytes()+retainedBytes
+	if q.stream != nil {
+		q.persistent, q.persistentBytes = q.ready(), q.stream.log.Stats().Bytes
+	}
 	q.scheduleDeadLetterRetry(1)
 	if at := q.sm.NextExpiry(); at != 0 {
 		r.b.timers.expiry(q.Queue, at)
@@ -256,6 +261,9 @@ func Inspect(o Options) (Inspection, error) {
 		return in, fmt.Errorf("%w: %w", ErrDefinitions, err)
 	}
 	segments, stats, err := b.store.Inspect(r.replay, func(complete bool) error {
+		if err := r.recoverStreams(true); err != nil {
+			return err
+		}
 		in.Unknown, in.Complete = r.resolve(), complete
 		return r.number()
 	})
@@ -270,7 +278,7 @@ func Inspect(o Options) (Inspection, error) {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
 	})
 	in.Notices, in.Definitions = r.notices, b.Snapshot()
-	in.Segments, in.Damaged = segments, r.replay.Damaged
+	in.Segments, in.Damaged = segments, append(r.replay.Damaged, r.streamDamage...)
 	in.Torn, in.Clean = stats.Recovered.Torn, stats.Recovered.Clean
 	in.Records, in.Bytes = stats.Recovered.Records, stats.Recovered.Bytes
 	return in, nil

@@ -61,8 +61,10 @@ func (r *removalTally) flush(to *Counters) {
 
 // remove permanently removes an entry that is no longer ready or unacked. q.mu must be held.
 func (q *Queue) remove(t *turn, e *queue.Entry, why Removal) {
-	t.removed.used |= 1 << why
-	t.removed.counts[why]++
+	if q.cursor == nil { // a stream keeps the message
+		t.removed.used |= 1 << why
+		t.removed.counts[why]++
+	}
 	if q.window != nil {
 		q.window.Forget(e.Seq)
 	}
@@ -140,6 +142,9 @@ func (c *Conn) PurgeQueue(name string) (int, *Error) {
 	q, e := c.queue(name)
 	if e != nil {
 		return 0, e
+	}
+	if q.stream != nil {
+		return 0, q.refuseStream("queue.purge")
 	}
 	t := c.begin()
 	q.mu.Lock()

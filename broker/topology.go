@@ -256,6 +256,9 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 		q.own = &s.Settings // identical, so keep one copy
 	}
 	q.sm.Init(s.Config)
+	if s.Type == policy.Stream {
+		q.initStream()
+	}
 	if s.Config.Quorum && b.store.Durable() {
 		q.quorum, q.mark = true, new(deliveryMark)
 	}

@@ -57,7 +57,7 @@ type turn struct {
 	refused []refusal
 
 	// Of publishes to queues that de-duplicate: their keys, what they put there in this run, and the last
-	// position of an original that a repetition's confirm waits for.
+	// position of an original that a repetition's confirm waits for, or that covers an append to a stream.
 	keys     []dedup.Key
 	headers  table.Table
 	spans    []ownSpan

@@ -221,7 +221,7 @@ func (c *Conn) withDefaultType(d *QueueDeclare) table.Table {
 	c.b.topo.RLock()
 	kind := c.vhost.meta.DefaultQueueType
 	c.b.topo.RUnlock()
-	if kind != policy.Quorum.String() || !d.Durable || d.Exclusive || d.AutoDelete || d.Name == "" {
+	if kind != policy.Quorum.String() && kind != policy.Stream.String() || !d.Durable || d.Exclusive || d.AutoDelete || d.Name == "" {
 		return d.Args
 	}
 	if _, ok := d.Args.Get("x-queue-type"); ok {

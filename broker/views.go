@@ -182,7 +182,7 @@ func (b *Broker) VHostTotals(vhost string) (t VHostTotals) {
 		t.Queues++
 		q.mu.Lock()
 		t.Consumers += len(q.members)
-		t.Ready += q.sm.Len()
+		t.Ready += q.ready()
 		t.Unacked += q.sm.Unacked()
 		t.DeadLetters += q.retained()
 		q.mu.Unlock()
@@ -226,6 +226,7 @@ type QueueCounts struct {
 	Stats                    MessageStats
 	Keys                     int // of messages that are known, in a queue that de-duplicates
 	Memory                   QueueMemory
+	Stream                   *StreamCounts // nil for other queue types
 }
 
 // Counts reads a queue's sizes and counters.
@@ -237,6 +238,9 @@ func (q *Queue) Counts() QueueCounts {
 
 // counts is Counts with the lock held.
 func (q *Queue) counts() QueueCounts {
+	if q.stream != nil {
+		return q.streamCounts()
+	}
 	keys := 0
 	if q.window != nil {
 		keys = q.window.Len()
@@ -309,6 +313,7 @@ type ConsumerView struct {
 	Channel    uint16
 	User       string
 	Connection *ConnInfo
+	Stream     *StreamPosition // nil for other queue types
 }
 
 // Consumers lists a queue's consumers by tag.
@@ -322,6 +327,9 @@ func (q *Queue) Consumers() []ConsumerView {
 			Prefetch: c.Prefetch, Active: active == nil || &c.Consumer == active, Single: active != nil, Args: c.Args, Timeout: q.ackTimeout(c),
 			Channel: c.ch.number, User: c.ch.conn.User(), Connection: &c.ch.conn.info,
 		})
+		if c.IsStream() {
+			c.q.cursor.describe(&list[len(list)-1])
+		}
 	}
 	q.mu.Unlock()
 	slices.SortFunc(list, func(a, b ConsumerView) int {

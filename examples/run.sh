@@ -17,3 +17,4 @@ for program in hello work_queues publish_subscribe routing topics rpc; do
   run ".cache/cargo/debug/$program"
 done
 run go run ./examples/go/amqp_hello
+run go run ./examples/go/stream_replay

@@ -223,6 +223,9 @@ func (j *Journal) step(wait bool) bool {
 	j.mu.Unlock()
 
 	var err error
+	if j.o.BeforeCommit != nil {
+		err = j.persist(j.writing[0].seg, j.o.BeforeCommit)
+	}
 	for chunks := j.writing; len(chunks) > 0 && err == nil; {
 		// A segment is safe before the next one gets its first byte, so that only the last
 		// segment with records can end in a torn commit.

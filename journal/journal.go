@@ -46,6 +46,9 @@ type Options struct {
 	// error ends Open and leaves the folder as it was. complete reports that no segment was ever
 	// freed or lost before the first one found.
 	Replayed func(complete bool) error
+	// BeforeCommit makes other files durable before the records appended so far are written. It runs
+	// on the writer's goroutine and may block. Its errors are treated like those of a segment write.
+	BeforeCommit func() error
 	// OnCommit says that Committed has moved to p. From the writer's goroutine: it must not block
 	// and must not take Journal.Lock.
 	OnCommit func(p Position)

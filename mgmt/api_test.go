@@ -37,7 +37,7 @@ func TestAnswers(t *testing.T) {
 		{"PUT", "/queues/%2F/q2", object{"durable": nil}, 400, `["not_boolean",null]`},
 		{"PUT", "/exchanges/%2F/x2", object{"type": "topic", "internal": nil}, 400, `["not_boolean",null]`},
 		{"PUT", "/queues/%2F/q2", object{"arguments": object{"x-max-length": nil}}, 400, "null_not_allowed"},
-		{"PUT", "/queues/%2F/q2", object{"arguments": object{"x-queue-type": "stream"}}, 400, "stream"},
+		{"PUT", "/queues/%2F/q2", object{"arguments": object{"x-queue-type": "stream"}}, 400, "non-durable"},
 		{"PUT", "/queues/%2F/q2", "{", 400, "not_json"},
 		{"PUT", "/queues/%2F/q2", "[]", 400, "not_json"},
 		{"PUT", "/queues/%2F/q2", `"{}"`, 400, "invalid payload: the request body JSON-decoded to a string. Is the input doubly-JSON-encoded?"},

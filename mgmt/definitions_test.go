@@ -143,22 +143,20 @@ func picked(section any, fields []string, skip func(o object) bool) []string {
 	return all
 }
 
-// TestImportStreams: a strict import names all streams and changes nothing.
 func TestImportStreams(t *testing.T) {
 	text, err := os.ReadFile("testdata/definitions/rabbitmq-4.3.6-streams.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := start(t)
-	before := get[object](c, "/definitions")
-	a := c.want(400, "POST", "/definitions?strict=true", string(text))
-	for _, name := range []string{"queue 'log' in vhost 'plain'", "queue 'audit' in vhost 'sales'"} {
-		if !strings.Contains(a.reason(), name) {
-			t.Errorf("%s does not name %s", a.reason(), name)
+	for range 2 { // from RabbitMQ's export, then from FireMQ's
+		c := start(t)
+		c.want(204, "POST", "/definitions", string(text))
+		for _, path := range []string{"/queues/plain/log", "/queues/sales/audit"} {
+			if q := get[object](c, path); q["type"] != "stream" {
+				t.Errorf("%s: %v", path, q)
+			}
 		}
-	}
-	if after := get[object](c, "/definitions"); !reflect.DeepEqual(after, before) {
-		t.Error("something was made")
+		text = []byte(c.want(200, "GET", "/definitions", nil).body)
 	}
 }
 

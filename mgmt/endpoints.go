@@ -66,6 +66,18 @@ func endpoints() []endpoint {
 		{path: "/queues/{vhost}/{queue}/get", write: vhostUser, post: getMessages},
 		{path: "/queues/{vhost}/{queue}/actions", write: administrator, post: queueActions},
 
+		{path: "/stream/connections", level: member, get: listStreamConnections},
+		{path: "/stream/connections/{vhost}", level: vhostUser, get: listStreamConnections},
+		{path: "/stream/connections/{vhost}/{connection}", level: vhostUser, write: vhostUser, get: getConnection, delete: deleteConnection},
+		{path: "/stream/connections/{vhost}/{connection}/consumers", level: vhostUser, get: listStreamConsumers},
+		{path: "/stream/connections/{vhost}/{connection}/publishers", level: vhostUser, get: listStreamPublishers},
+		{path: "/stream/consumers", level: member, get: listStreamConsumers},
+		{path: "/stream/consumers/{vhost}", level: vhostUser, get: listStreamConsumers},
+		{path: "/stream/publishers", level: member, get: listStreamPublishers},
+		{path: "/stream/publishers/{vhost}", level: vhostUser, get: listStreamPublishers},
+		{path: "/stream/publishers/{vhost}/{queue}", level: vhostUser, get: listStreamPublishers},
+		{path: "/stream/{vhost}/{queue}/tracking", level: vhostUser, get: getStreamTracking},
+
 		{path: "/bindings", level: member, get: listBindings},
 		{path: "/bindings/{vhost}", level: vhostUser, get: listBindings},
 		{path: "/bindings/{vhost}/e/{exchange}/{type}/{destination}", level: vhostUser, write: vhostUser, get: listBindingsBetween, post: postBinding},

@@ -1,15 +1,18 @@
 package mgmt
 
 // featureFlags are the names and descriptions of RabbitMQ's flags whose behaviour FireMQ has.
-// Frameworks rely on this list, so an unsupported feature such as stream_queue must stay out of it.
+// Frameworks rely on this list, so an unsupported feature must stay out of it.
 var featureFlags = map[string]string{
-	"detailed_queues_endpoint":  "GET /api/queues/detailed",
-	"drop_unroutable_metric":    "Count dropped unroutable messages",
-	"empty_basic_get_metric":    "Count basic.get requests on empty queues",
-	"implicit_default_bindings": "Implicit bindings of the default exchange",
-	"quorum_queue":              "Queues of type quorum",
-	"user_limits":               "Connection and channel limits per user",
-	"virtual_host_metadata":     "Descriptions and tags of virtual hosts",
+	"detailed_queues_endpoint":      "GET /api/queues/detailed",
+	"drop_unroutable_metric":        "Count dropped unroutable messages",
+	"empty_basic_get_metric":        "Count basic.get requests on empty queues",
+	"implicit_default_bindings":     "Implicit bindings of the default exchange",
+	"quorum_queue":                  "Queues of type quorum",
+	"stream_filtering":              "Filter values in streams",
+	"stream_queue":                  "Queues of type stream",
+	"stream_single_active_consumer": "Single active consumer for streams",
+	"user_limits":                   "Connection and channel limits per user",
+	"virtual_host_metadata":         "Descriptions and tags of virtual hosts",
 }
 
 func listFlags(r *request) error {

@@ -13,7 +13,7 @@ var leftOut = []struct {
 	why   string
 	names *regexp.Regexp
 }{
-	{"FireMQ has no Raft logs or streams.", regexp.MustCompile(`^rabbitmq_(detailed_)?(raft_|stream_)`)},
+	{"Queues have no Raft logs of their own.", regexp.MustCompile(`^rabbitmq_(detailed_)?raft_`)},
 	{"`go_*` and `process_*` describe the Go runtime.", regexp.MustCompile(`^erlang_vm_`)},
 	{"Specific to Erlang. `erlang_uptime_seconds` exists, and `erlang_processes_used` counts goroutines.",
 		regexp.MustCompile(`^rabbitmq_(detailed_)?(erlang_(gc|scheduler|processes_limit|net_ticktime)|\w+_process_reductions_total$)`)},
@@ -68,6 +68,9 @@ func TestNamesOfMetrics(t *testing.T) {
 		if strings.HasSuffix(name, "_count") { // as a part of a histogram: linters dislike RabbitMQ's type, gauge
 			want = "untyped " + f[3]
 		}
+		if strings.HasSuffix(name, "_stream_segments") { // a counter in RabbitMQ, although retention lowers it
+			want = "gauge " + f[3]
+		}
 		got, ok := ours[path][name]
 		reason := -1
 		for i := range leftOut {
@@ -101,4 +104,4 @@ const allFamilies = `connection_churn_metrics node_coarse_metrics node_metrics n
 	auth_attempt_detailed_metrics queue_coarse_metrics queue_consumer_count queue_metrics queue_delivery_metrics
 	queue_exchange_metrics exchange_metrics channel_metrics channel_exchange_metrics channel_queue_metrics
 	channel_queue_exchange_metrics channel_process_metrics connection_coarse_metrics connection_metrics vhost_status
-	exchange_names exchange_bindings`
+	exchange_names exchange_bindings stream_consumer_metrics`

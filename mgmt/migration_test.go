@@ -93,7 +93,7 @@ func TestMigrationKeepsPolicyMeaning(t *testing.T) {
 func TestMigrationSkipsUnsupportedObjects(t *testing.T) {
 	const document = `{"vhosts": [{"name": "v"}],
 "exchanges": [{"vhost": "v", "name": ""}, {"vhost": "v", "name": "link", "type": "x-federation-upstream"}],
-"queues": [{"vhost": "v", "name": "q"}, {"vhost": "v", "name": "log", "arguments": {"x-queue-type": "stream"}}],
+"queues": [{"vhost": "v", "name": "q"}, {"vhost": "v", "name": "log", "arguments": {"x-queue-type": "rabbit_mqtt_qos0_queue"}}],
 "bindings": [{"vhost": "v", "source": "amq.topic", "destination": "q"}, {"vhost": "v", "source": "amq.topic", "destination": "log"}],
 "parameters": [{"vhost": "v", "component": "shovel", "name": "s", "value": {"src-uri": "amqp://u:hidden@h", "src-queue": "q", "dest-exchange": "x"}}]}`
 	c := start(t)
@@ -171,7 +171,7 @@ func TestMigrationSettings(t *testing.T) {
 	if p := conn.Properties; p["product"] != "RabbitMQ" || p["version"] != "4.2.0" {
 		t.Errorf("server properties: %v", p)
 	}
-	if flags := names(get[[]object](c, "/feature-flags")); !strings.Contains(flags, "quorum_queue") || strings.Contains(flags, "stream") {
+	if flags := names(get[[]object](c, "/feature-flags")); !strings.Contains(flags, "quorum_queue") || !strings.Contains(flags, "stream_queue") {
 		t.Errorf("feature flags: %s", flags)
 	}
 	c.want(204, "POST", "/definitions/%2F", `{"queues": [{"name": "q"}], "bindings": [{"source": "later", "destination": "q"}, {"source": "amq.fanout", "destination": "q"}],

@@ -37,7 +37,7 @@ func listQueues(r *request) error {
 	nodes := r.s.replicas()
 	return list(r, r.queues(), queueNameOf, func(q **broker.Queue, need jsonview.Parts) listedQueue {
 		shown := listedQueue{Queue: r.queue(v, *q, need)}
-		if shown.Type == "quorum" {
+		if shown.Type == "quorum" || (*q).IsStream() {
 			shown.replicas = nodes
 		}
 		return shown
@@ -126,6 +126,9 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		shown.MessageStats = w.Stats(s, stats.LengthFields, &v.Stats, true)
 	}
 	shown.Messages += v.DeadLetters
+	if v.Stream != nil {
+		showStream(&shown, v.Stream)
+	}
 	return shown
 }
 
@@ -156,7 +159,7 @@ func getQueue(r *request) error {
 		p := peerOf(o)
 		d.Owner = &p
 	}
-	if d.Type == "quorum" {
+	if d.Type == "quorum" || q.IsStream() {
 		nodes := r.s.replicas()
 		d.Leader, d.Members, d.Online = nodes.Leader, nodes.Members, nodes.Online
 	}
@@ -294,6 +297,9 @@ func (r *request) consumers(views []broker.ConsumerView) []api.Consumer {
 				Name: stats.ChannelName(v.Connection, v.Channel), Number: v.Channel, Node: r.s.opt.Node, User: v.User,
 				ConnectionName: v.Connection.Name, PeerHost: host, PeerPort: port,
 			},
+		}
+		if s := v.Stream; s != nil {
+			list[i].Offset, list[i].OffsetLag = &s.Offset, &s.Lag
 		}
 	}
 	return list

@@ -228,7 +228,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 			fmt.Sprintf("In %s, %d redeliveries occurred and no message was settled. Consumers requeue the messages or disconnect before acknowledging.", lasted(window), by.Redelivered),
 			"Check the consumers for errors. Set x-delivery-limit and a dead-letter exchange to remove poison messages.")
 	}
-	if v.Ready == 0 {
+	if v.Ready == 0 || v.Stream != nil { // a stream keeps its messages by design
 		return
 	}
 	oldest := q.Head().Oldest

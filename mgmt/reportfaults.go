@@ -14,7 +14,11 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 			fmt.Sprintf("Reading the message with sequence number %d failed: %v. The message stays queued and the read is retried.", f.ReadSeq, f.ReadError),
 			"Check the disk, file permissions and the open-file limit. To discard the message, use \"firemq ctl delete-messages --sequence\".")
 	}
-	if f.Corrupt > 0 {
+	if f.Corrupt > 0 && v.Stream != nil {
+		found(api.Critical, "messages-corrupt", "The stream lost messages to disk corruption.",
+			fmt.Sprintf("Consumers skipped a corrupt chunk %s since the broker started. The log names the files.", count(f.Corrupt, "time", "times")),
+			"Check the disk. Stop the broker and run \"firemq doctor\" to verify the remaining data.")
+	} else if f.Corrupt > 0 {
 		found(api.Critical, "messages-corrupt", "The queue lost messages to disk corruption.",
 			fmt.Sprintf("%s failed the checksum since the broker started. The log lists the sequence numbers.", count(f.Corrupt, "message", "messages")),
 			"Check the disk. Stop the broker and run \"firemq doctor\" to verify the remaining data.")

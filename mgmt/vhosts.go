@@ -59,7 +59,7 @@ func getVHost(r *request) error {
 }
 
 // queueTypes are what a vhost's default queue type can be.
-var queueTypes = []string{"classic", "quorum"}
+var queueTypes = []string{"classic", "quorum", "stream"}
 
 func putVHost(r *request) error {
 	b, err := r.body()

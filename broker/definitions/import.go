@@ -285,8 +285,7 @@ func (m *importer) readVHost(b jsonobject.Object) {
 		case "quorum", "rabbit_quorum_queue":
 			kind = "quorum"
 		case "stream", "rabbit_stream_queue":
-			m.warn("vhost '%s' has the unsupported default queue type 'stream': queues declared without a type will be classic queues", name)
-			kind = ""
+			kind = "stream"
 		default:
 			m.fault("vhost '%s': default queue type '%s' is not supported", name, kind)
 		}
@@ -512,6 +511,8 @@ func (m *importer) readQueue(b jsonobject.Object) {
 	}
 	if args, _ := b["arguments"].(map[string]any); args["x-queue-type"] == "undefined" {
 		delete(args, "x-queue-type") // written by some RabbitMQ versions for the default type
+	} else if args["x-queue-type"] == "rabbit_stream_queue" {
+		args["x-queue-type"] = "stream"
 	}
 	if kind := cmp.Or(stringArgument(b, "x-queue-type"), declared); slices.Contains(unsupportedQueueTypes, kind) {
 		m.warn("queue '%s' in vhost '%s' was skipped: type '%s' is not supported, so messages for it will not be stored and its consumers will fail", name, vhost, kind)
@@ -534,8 +535,8 @@ func (m *importer) readQueue(b jsonobject.Object) {
 	if kind := declared; kind != "" && kind != "classic" && kind != "default" && d.Args == nil {
 		d.Args = table.Table{{Name: "x-queue-type", Value: table.StringValue(kind)}}
 	}
-	if stringArgument(b, "x-queue-type") == "quorum" && (!d.Durable || d.AutoDelete) {
-		m.warn("queue '%s' in vhost '%s' was skipped, as in RabbitMQ: a quorum queue must be durable and not auto-delete", name, vhost)
+	if kind := stringArgument(b, "x-queue-type"); (kind == "quorum" || kind == "stream") && (!d.Durable || d.AutoDelete) {
+		m.warn("queue '%s' in vhost '%s' was skipped, as in RabbitMQ: a %s queue must be durable and not auto-delete", name, vhost, kind)
 		return
 	}
 	_, bad := policy.Parse(d.Args, policy.Properties{Durable: d.Durable, AutoDelete: d.AutoDelete}, fmt.Sprintf("queue '%s' in vhost '%s'", name, vhost))

@@ -10,7 +10,7 @@ import (
 	"github.com/firemq/firemq/route"
 )
 
-var unsupportedQueueTypes = []string{"stream", "rabbit_stream_queue", "rabbit_mqtt_qos0_queue"}
+var unsupportedQueueTypes = []string{"rabbit_mqtt_qos0_queue"}
 
 func stringArgument(object jsonobject.Object, name string) string {
 	args, _ := object["arguments"].(map[string]any)

@@ -27,13 +27,16 @@ type Type uint8
 const (
 	Classic Type = 1 << iota
 	Quorum
-	stream // known only so that what belongs to it is refused or ignored
+	Stream
 )
 
 // String is the type as x-queue-type and the management API spell it.
 func (t Type) String() string {
-	if t == Quorum {
+	switch t {
+	case Quorum:
 		return "quorum"
+	case Stream:
+		return "stream"
 	}
 	return "classic"
 }
@@ -109,7 +112,7 @@ var arguments = []argument{
 	{"x-dead-letter-routing-key", both, checkDeadLetterKey},
 	{"x-dead-letter-strategy", Quorum, oneOf("invalid_dlx_strategy", strategies...)},
 	{"x-max-length", both, checkNatural},
-	{"x-max-length-bytes", both | stream, checkNatural},
+	{"x-max-length-bytes", both | Stream, checkNatural},
 	{"x-max-in-memory-length", Quorum, checkNatural},
 	{"x-max-in-memory-bytes", Quorum, checkNatural},
 	{"x-max-priority", Classic, checkMaxPriority},
@@ -119,7 +122,7 @@ var arguments = []argument{
 	{"x-single-active-consumer", both, checkBool},
 	{"x-expire-anywhere", both, checkBool},
 	{"x-consumer-timeout", both, checkNatural},
-	{"x-queue-type", both | stream, checkType},
+	{"x-queue-type", both | Stream, checkType},
 	{"x-quorum-initial-group-size", Quorum, checkPositive},
 	{"x-delivery-limit", both, checkInt},
 	{"x-message-deduplication", both, checkSwitch},
@@ -127,11 +130,11 @@ var arguments = []argument{
 	{"x-cache-ttl", both, checkCache(MaxTTL)},
 	{"x-deduplication-by", both, checkBy},
 	{"x-queue-master-locator", Classic, checkAny},
-	{"x-queue-leader-locator", both | stream, oneOf("invalid_queue_locator_arg", leaderLocators...)},
-	{"x-max-age", stream, checkAny},
-	{"x-stream-max-segment-size-bytes", stream, checkAny},
-	{"x-stream-filter-size-bytes", stream, checkAny},
-	{"x-initial-cluster-size", stream, checkAny},
+	{"x-queue-leader-locator", both | Stream, oneOf("invalid_queue_locator_arg", leaderLocators...)},
+	{"x-max-age", Stream, checkAge},
+	{"x-stream-max-segment-size-bytes", Stream, checkSegmentSize},
+	{"x-stream-filter-size-bytes", Stream, checkFilterSize},
+	{"x-initial-cluster-size", Stream, checkPositive},
 }
 
 var (
@@ -144,7 +147,7 @@ var (
 // Parse checks the arguments of a new queue and makes its Settings, without any policy.
 func Parse(args table.Table, p Properties, resource string) (Settings, *Invalid) {
 	s := Settings{Type: typeOf(args), Config: queue.Plain, ConsumerTimeout: queue.None}
-	if s.Type == Quorum && p.ServerNamed {
+	if s.Type != Classic && p.ServerNamed {
 		return Settings{}, invalid("Cannot declare a server-named queue for type %s", s.Type.module())
 	}
 	if v, ok := args.Get("x-dead-letter-exchange"); ok && v.Kind != table.String {
@@ -163,7 +166,7 @@ func Parse(args table.Table, p Properties, resource string) (Settings, *Invalid)
 			return Settings{}, invalid("invalid arg '%s' for %s of queue type %s", a.key, resource, s.Type.module())
 		}
 	}
-	if s.Type == Quorum {
+	if s.Type != Classic {
 		property := ""
 		switch {
 		case p.AutoDelete:
@@ -176,6 +179,8 @@ func Parse(args table.Table, p Properties, resource string) (Settings, *Invalid)
 		if property != "" {
 			return Settings{}, invalid("invalid property '%s' for %s", property, resource)
 		}
+	}
+	if s.Type == Quorum {
 		s.Config.DeliveryLimit = QuorumDeliveryLimit
 		s.Config.OfferFirst, s.Config.Quorum = true, true
 	}
@@ -257,8 +262,11 @@ func (s *Settings) overflow(name string) queue.Overflow {
 
 // typeOf is the type that a queue's arguments ask for, Classic if they ask for none.
 func typeOf(args table.Table) Type {
-	if v, ok := args.Get("x-queue-type"); ok && v.Kind == table.String && v.Str == "quorum" {
-		return Quorum
+	v, _ := args.Get("x-queue-type")
+	for _, t := range [...]Type{Quorum, Stream} {
+		if v.Kind == table.String && v.Str == t.String() {
+			return t
+		}
 	}
 	return Classic
 }
@@ -438,7 +446,7 @@ func checkVersion(v table.Value, all table.Table) string {
 }
 
 func checkType(v table.Value, all table.Table) string {
-	return oneOf(quote("unsupported queue type '"+v.Str+"'"), Classic.String(), Quorum.String())(v, all)
+	return oneOf(quote("unsupported queue type '"+v.Str+"'"), Classic.String(), Quorum.String(), Stream.String())(v, all)
 }
 
 // quote prints a string as an Erlang term.

@@ -121,7 +121,7 @@ func TestParseRefuses(t *testing.T) {
 		{args("x-dead-letter-routing-key", i64(1), "x-dead-letter-exchange", str("d")), durable, `{unacceptable_type,long}`},
 		{args("x-overflow", str("reject")), durable, `invalid_overflow`},
 		{args("x-queue-type", str("x")), durable, `"unsupported queue type 'x'"`},
-		{args("x-queue-type", str("stream")), durable, `"unsupported queue type 'stream'"`},
+		{args("x-queue-type", str("log")), durable, `"unsupported queue type 'log'"`},
 		{args("x-queue-type", str(`a"b\`)), durable, `"unsupported queue type 'a\"b\\'"`},
 		{args("x-queue-mode", str("x")), durable, `"unsupported queue mode 'x'"`},
 		{args("x-queue-version", i32(3)), durable, `"unsupported queue version '3'"`},

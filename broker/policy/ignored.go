@@ -9,24 +9,22 @@ import (
 const (
 	singleNode = "queues are not placed or replicated individually"
 	autoPaging = "the broker decides which messages stay in memory"
-	noStreams  = "streams are not supported"
+	invalidAge = "requires a positive number with the unit Y, M, D, h, m or s"
 )
 
 // alwaysIgnored maps the keys that are accepted only for compatibility with RabbitMQ to the reason
 // why they have no effect. Arguments are listed without their "x-" prefix.
 var alwaysIgnored = map[string]string{
-	"max-in-memory-length":          autoPaging,
-	"max-in-memory-bytes":           autoPaging,
-	"queue-mode":                    autoPaging,
-	"queue-version":                 "there is one storage format",
-	"queue-master-locator":          singleNode,
-	"queue-leader-locator":          singleNode,
-	"quorum-initial-group-size":     singleNode,
-	"target-group-size":             singleNode,
-	"max-age":                       noStreams,
-	"stream-max-segment-size-bytes": noStreams,
-	"stream-filter-size-bytes":      noStreams,
-	"initial-cluster-size":          noStreams,
+	"max-in-memory-length":      autoPaging,
+	"max-in-memory-bytes":       autoPaging,
+	"queue-mode":                autoPaging,
+	"queue-version":             "there is one storage format",
+	"queue-master-locator":      singleNode,
+	"queue-leader-locator":      singleNode,
+	"quorum-initial-group-size": singleNode,
+	"target-group-size":         singleNode,
+	"stream-filter-size-bytes":  "streams store exact filter values",
+	"initial-cluster-size":      singleNode,
 }
 
 // Keys returns the queue arguments and the policy keys that the broker validates.
@@ -47,6 +45,8 @@ func (p *Policy) Ignored() (list []string) {
 	for _, f := range p.Definition {
 		if reason := alwaysIgnored[f.Name]; reason != "" {
 			list = append(list, f.Name+" ("+reason+")")
+		} else if _, ok := ParseAge(f.Value.Str); f.Name == "max-age" && !ok {
+			list = append(list, f.Name+" ("+invalidAge+")")
 		}
 	}
 	return list
@@ -86,6 +86,10 @@ func (s *Settings) missingPrerequisite(key string, v table.Value) string {
 	case "dead-letter-routing-key":
 		if s.DeadLetterExchange == nil {
 			return "requires a dead-letter exchange"
+		}
+	case "max-age":
+		if _, ok := ParseAge(v.Str); !ok {
+			return invalidAge
 		}
 	case "overflow":
 		if v.Str == "reject-publish-dlx" && s.Type == Quorum {

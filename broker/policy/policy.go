@@ -18,11 +18,11 @@ type Target uint8
 const (
 	ClassicQueues = Target(Classic)
 	QuorumQueues  = Target(Quorum)
-	streams       = Target(stream)
+	streams       = Target(Stream)
 	Exchanges     = Target(1 << 3)
 )
 
-// targets are the values of apply-to. There are no streams here for a policy to apply to.
+// targets are the values of apply-to.
 var targets = map[string]Target{
 	"all":            ClassicQueues | QuorumQueues | streams | Exchanges,
 	"queues":         ClassicQueues | QuorumQueues | streams,

@@ -147,7 +147,7 @@ func TestCtl(t *testing.T) {
 		{[]string{"import", "--json"}, `{"parameters": [{"vhost": "/", "name": "s", "component": "shovel", "value": {}}]}`,
 			`{"result":"definitions loaded","warnings":["parameter 's' of component 'shovel' in vhost '/' was skipped: messages will not be forwarded from its source to its destination (src-uri: expected amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://..., with special characters percent-encoded)"]}`},
 		{[]string{"import", "--dry-run"}, `{"vhosts": [{"name": "dry"}]}`, "vhosts             1\nDry run: nothing was changed"},
-		{[]string{"import", "--strict"}, `{"vhosts": [{"name": "dry", "default_queue_type": "stream"}]}`, "!--strict allows no warnings: vhost 'dry'"},
+		{[]string{"import", "--strict"}, `{"vhosts": [{"name": "dry"}], "queues": [{"vhost": "dry", "name": "amq.q"}]}`, "!--strict allows no warnings: queue 'amq.q'"},
 		{[]string{"import"}, `{"queues": [{"vhost": "dry", "name": "q"}]}`, "!vhost 'dry' does not exist"},
 		{[]string{"import", "--strict", filepath.Dir(file)}, "", "definitions loaded"},
 		{[]string{"import"}, "{", "!standard input was not loaded: line 1, column 2: unexpected end of file"},

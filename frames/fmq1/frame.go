@@ -70,6 +70,7 @@ const (
 	OpNack            Op = 0x36
 	OpGet             Op = 0x37
 	OpGetOK           Op = 0x38
+	OpCommitOffset    Op = 0x39
 )
 
 var opNames = [256]string{
@@ -81,7 +82,7 @@ var opNames = [256]string{
 	OpPublish: "publish", OpConfirm: "confirm", OpReturn: "return",
 	OpSubscribe: "subscribe", OpUnsubscribe: "unsubscribe", OpCredit: "credit",
 	OpDeliver: "deliver", OpCancelled: "cancelled", OpAck: "ack", OpNack: "nack",
-	OpGet: "get", OpGetOK: "get_ok",
+	OpGet: "get", OpGetOK: "get_ok", OpCommitOffset: "commit_offset",
 }
 
 // Known reports whether version 1 has the op.

@@ -200,6 +200,8 @@ type Deliver struct {
 	Key         []byte
 	Props       []byte // a complete map, nil when absent
 	Headers     []byte // a complete map, nil when absent
+	HasOffset   bool   // the message comes from a stream
+	Offset      uint64
 }
 
 // AppendTo appends the header map.
@@ -207,6 +209,10 @@ func (m *Deliver) AppendTo(dst []byte) []byte {
 	at := len(dst)
 	dst = msgp.AppendUint64(append(dst, "\x82\xa3sub"...), m.Sub)
 	dst = msgp.AppendUint64(append(dst, "\xa3tag"...), m.Tag)
+	if m.HasOffset {
+		dst[at]++
+		dst = msgp.AppendUint64(append(dst, "\xa6offset"...), m.Offset)
+	}
 	if m.Redelivered {
 		dst[at]++
 		dst = append(dst, "\xabredelivered\xc3"...)
@@ -239,6 +245,9 @@ func (m *Deliver) Decode(b []byte) error {
 			m.Sub, b, err = readUint(b)
 		case "tag":
 			m.Tag, b, err = readUint(b)
+		case "offset":
+			m.HasOffset = true
+			m.Offset, b, err = readUint(b)
 		case "redelivered":
 			m.Redelivered, b, err = msgp.ReadBoolBytes(b)
 		case "exchange":

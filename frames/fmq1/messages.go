@@ -55,11 +55,12 @@ type Close struct {
 
 // OK answers a request (op 0x06).
 type OK struct {
-	RID       uint64 `msg:"rid,omitempty"`
-	Name      string `msg:"name,omitempty"`
-	Messages  uint64 `msg:"messages,omitempty"`
-	Consumers uint64 `msg:"consumers,omitempty"`
-	Empty     bool   `msg:"empty,omitempty"`
+	RID       uint64  `msg:"rid,omitempty"`
+	Name      string  `msg:"name,omitempty"`
+	Messages  uint64  `msg:"messages,omitempty"`
+	Consumers uint64  `msg:"consumers,omitempty"`
+	Empty     bool    `msg:"empty,omitempty"`
+	Offset    *uint64 `msg:"offset,omitempty"` // where a subscription to a stream starts
 }
 
 // ServerError refuses a request, or the connection when Fatal (op 0x07).
@@ -139,6 +140,19 @@ type Subscribe struct {
 	Exclusive bool   `msg:"exclusive,omitempty"`
 	Tag       string `msg:"tag,omitempty"` // empty: "fire-<sub>"
 	Args      Map    `msg:"args,omitzero"`
+
+	// Offset is where to start in a stream: "first", "last", "next", an age, a uint or {"ts": Unix ms}.
+	Offset Raw `msg:"offset,omitzero"`
+	// Name resumes after the offset that is stored under it, if there is one.
+	Name string `msg:"name,omitempty"`
+}
+
+// CommitOffset stores the last offset that a named consumer has processed (op 0x39).
+type CommitOffset struct {
+	RID    uint64 `msg:"rid,omitempty"`
+	Queue  string `msg:"queue,omitempty"`
+	Name   string `msg:"name,omitempty"`
+	Offset uint64 `msg:"offset,omitempty"`
 }
 
 // Unsubscribe is op 0x31.

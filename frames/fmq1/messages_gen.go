@@ -451,6 +451,122 @@ func (z Close) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *CommitOffset) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.RID == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.Queue == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Name == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Offset == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "rid"
+			o = append(o, 0xa3, 0x72, 0x69, 0x64)
+			o = msgp.AppendUint64(o, z.RID)
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "queue"
+			o = append(o, 0xa5, 0x71, 0x75, 0x65, 0x75, 0x65)
+			o = msgp.AppendString(o, z.Queue)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "name"
+			o = append(o, 0xa4, 0x6e, 0x61, 0x6d, 0x65)
+			o = msgp.AppendString(o, z.Name)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "offset"
+			o = append(o, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+			o = msgp.AppendUint64(o, z.Offset)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CommitOffset) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	if zb0001 > z2c18a699limitMaps {
+		err = msgp.ErrLimitExceeded
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "rid":
+			z.RID, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RID")
+				return
+			}
+		case "queue":
+			z.Queue, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Queue")
+				return
+			}
+		case "name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "offset":
+			z.Offset, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Offset")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CommitOffset) Msgsize() (s int) {
+	s = 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Queue) + 5 + msgp.StringPrefixSize + len(z.Name) + 7 + msgp.Uint64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *DeclareExchange) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -1395,8 +1511,8 @@ func (z *Hello) Msgsize() (s int) {
 func (z *OK) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.RID == 0 {
 		zb0001Len--
@@ -1417,6 +1533,10 @@ func (z *OK) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Empty == false {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Offset == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1447,6 +1567,15 @@ func (z *OK) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "empty"
 			o = append(o, 0xa5, 0x65, 0x6d, 0x70, 0x74, 0x79)
 			o = msgp.AppendBool(o, z.Empty)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "offset"
+			o = append(o, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+			if z.Offset == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendUint64(o, *z.Offset)
+			}
 		}
 	}
 	return
@@ -1504,6 +1633,23 @@ func (z *OK) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Empty")
 				return
 			}
+		case "offset":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Offset = nil
+			} else {
+				if z.Offset == nil {
+					z.Offset = new(uint64)
+				}
+				*z.Offset, bts, err = msgp.ReadUint64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Offset")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1518,7 +1664,12 @@ func (z *OK) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *OK) Msgsize() (s int) {
-	s = 1 + 4 + msgp.Uint64Size + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.Uint64Size + 10 + msgp.Uint64Size + 6 + msgp.BoolSize
+	s = 1 + 4 + msgp.Uint64Size + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.Uint64Size + 10 + msgp.Uint64Size + 6 + msgp.BoolSize + 7
+	if z.Offset == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.Uint64Size
+	}
 	return
 }
 
@@ -1814,8 +1965,8 @@ func (z *ServerError) Msgsize() (s int) {
 func (z *Subscribe) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.RID == 0 {
 		zb0001Len--
@@ -1848,6 +1999,14 @@ func (z *Subscribe) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Args.IsZero() {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.Offset.IsZero() {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	if z.Name == "" {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1897,6 +2056,20 @@ func (z *Subscribe) MarshalMsg(b []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Args")
 				return
 			}
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "offset"
+			o = append(o, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+			o, err = z.Offset.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Offset")
+				return
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "name"
+			o = append(o, 0xa4, 0x6e, 0x61, 0x6d, 0x65)
+			o = msgp.AppendString(o, z.Name)
 		}
 	}
 	return
@@ -1972,6 +2145,18 @@ func (z *Subscribe) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Args")
 				return
 			}
+		case "offset":
+			bts, err = z.Offset.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Offset")
+				return
+			}
+		case "name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1986,7 +2171,7 @@ func (z *Subscribe) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Subscribe) Msgsize() (s int) {
-	s = 1 + 4 + msgp.Uint64Size + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Queue) + 7 + msgp.Uint64Size + 7 + msgp.BoolSize + 10 + msgp.BoolSize + 4 + msgp.StringPrefixSize + len(z.Tag) + 5 + z.Args.Msgsize()
+	s = 1 + 4 + msgp.Uint64Size + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Queue) + 7 + msgp.Uint64Size + 7 + msgp.BoolSize + 10 + msgp.BoolSize + 4 + msgp.StringPrefixSize + len(z.Tag) + 5 + z.Args.Msgsize() + 7 + z.Offset.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Name)
 	return
 }
 

@@ -72,6 +72,13 @@ func standaloneFiles(dir string) ([]string, error) {
 	if exists(dir, "definitions.json") {
 		names = append(names, "definitions.json")
 	}
+	segments, err := vfs.OS{}.List(filepath.Join(dir, "streams"))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	for _, name := range segments {
+		names = append(names, "streams/"+name)
+	}
 	entries, err := os.ReadDir(filepath.Join(dir, "journal"))
 	for _, e := range entries {
 		if name := e.Name(); !e.IsDir() && name != "spare" && name != "reserve" && !strings.HasSuffix(name, ".tmp") {
@@ -82,7 +89,8 @@ func standaloneFiles(dir string) ([]string, error) {
 }
 
 func removeStandalone(dir string) error {
-	return errors.Join(os.RemoveAll(filepath.Join(dir, "journal")), os.RemoveAll(filepath.Join(dir, "definitions.json")))
+	return errors.Join(os.RemoveAll(filepath.Join(dir, "journal")), os.RemoveAll(filepath.Join(dir, "streams")),
+		os.RemoveAll(filepath.Join(dir, "definitions.json")))
 }
 
 func copyFrom(name string, w io.Writer) error {

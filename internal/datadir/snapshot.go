@@ -18,12 +18,14 @@ import (
 // journal up to their position. An open file keeps its content when the broker replaces it.
 func (d *Dir) Snapshot(b *broker.Broker) (*backup.Snapshot, error) {
 	segments, unpin := b.PinJournal()
+	streams, unpinStreams := b.PinStreams()
 	s, opened := &backup.Snapshot{}, map[string]vfs.File{}
 	s.Release = func() {
 		for _, f := range opened {
 			f.Close()
 		}
 		unpin()
+		unpinStreams()
 	}
 	for _, name := range []string{nodeFile, checkpointFile, catalogFile, definitionsFile} {
 		f, err := d.FS.Open(d.path(name))
@@ -43,6 +45,9 @@ func (d *Dir) Snapshot(b *broker.Broker) (*backup.Snapshot, error) {
 	}
 	for _, f := range segments() {
 		s.Files = append(s.Files, replica.File{Name: journalDir + "/" + f.Name, Size: f.Size})
+	}
+	for _, f := range streams() {
+		s.Files = append(s.Files, replica.File{Name: broker.StreamDir + "/" + f.Name, Size: f.Size})
 	}
 	s.Send = func(f replica.File, from int64, w io.Writer) (err error) {
 		if f.Size == 0 {

@@ -48,10 +48,15 @@ var arrows = map[string][]string{
 	"internal/flow":           {},
 	"broker/dedup":            {"frames/table", "internal/dedup"},
 	"broker/internal/headers": {"broker/message", "broker/policy", "frames/table"},
-	"broker/internal/store":   {"broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
+	"internal/chunk":          {"pool"},
+	"internal/amqp10":         {"broker/message", "frames/table"},
+	"internal/amqp10/filter":  {"internal/amqp10"},
+	"broker/internal/stream":  {"internal/chunk", "internal/vfs", "pool"},
+	"broker/internal/store":   {"broker/internal/stream", "broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
 
 	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
 	"broker": {
+		"broker/internal/stream", "internal/chunk", "internal/amqp10",
 		"internal/flow", "broker/internal/headers", "broker/internal/store",
 		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
 		"internal/prefetch", "internal/vfs", "journal", "pool", "route",
@@ -111,7 +116,7 @@ var arrows = map[string][]string{
 
 	// Tests of the whole and programs for readers.
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
-	"test/internal/brokertest": {"internal/leak", "internal/ports", "sdk/go"},
+	"test/internal/brokertest": {"internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
 	"test/internal/suite":      {},
 
 	"deploy/grafana": {},
@@ -121,6 +126,7 @@ var arrows = map[string][]string{
 	"examples/go/publish_subscribe": {"sdk/go"},
 	"examples/go/routing":           {"sdk/go"},
 	"examples/go/rpc":               {"sdk/go"},
+	"examples/go/stream_replay":     {},
 	"examples/go/topics":            {"sdk/go"},
 	"examples/go/work_queues":       {"sdk/go"},
 }
@@ -167,7 +173,7 @@ var homes = map[string][]string{
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
 	"github.com/cespare/xxhash/v2":            {"internal/dedup", "journal", "route"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
-	"github.com/klauspost/compress":           {"mgmt/internal/metrics"},
+	"github.com/klauspost/compress":           {"internal/chunk", "mgmt/internal/metrics"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench"},
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},
@@ -182,7 +188,8 @@ var homes = map[string][]string{
 	"go.etcd.io/etcd/server/v3":               {"internal/cluster"},
 	"go.etcd.io/etcd/client/pkg/v3":           {"internal/cluster"},
 	"google.golang.org/protobuf":              {"internal/cluster", "tracing"},
-	"github.com/rabbitmq/amqp091-go":          {"internal/shovel", "cmd/firemq", "conformance", "examples/go/amqp_hello"},
+	"github.com/rabbitmq/amqp091-go":          {"internal/shovel", "cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay"},
+	"github.com/pierrec/lz4/v4":               {"internal/chunk"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},

@@ -133,17 +133,24 @@ type Queue struct {
 	OperatorPolicy            *string        `json:"operator_policy" part:"settings"`
 	EffectivePolicyDefinition map[string]any `json:"effective_policy_definition" part:"settings"`
 	Lengths
-	Consumers              int               `json:"consumers"`
-	ConsumerUtilisation    float64           `json:"consumer_utilisation"`
-	ConsumerCapacity       float64           `json:"consumer_capacity"`
-	Memory                 int64             `json:"memory"`
-	MessagesRAM            int               `json:"messages_ram"`
-	MessagesReadyRAM       int               `json:"messages_ready_ram"`
-	MessagesUnackedRAM     int               `json:"messages_unacknowledged_ram"`
-	MessagesPersistent     int               `json:"messages_persistent"`
-	MessagesDelayed        int               `json:"messages_delayed"`
-	DeliveryLimit          any               `json:"delivery_limit,omitempty" part:"settings"` // a number or "unlimited"
-	MessagesDLX            int               `json:"messages_dlx"`                             // dead letters retained for a retry
+	Consumers           int     `json:"consumers"`
+	ConsumerUtilisation float64 `json:"consumer_utilisation"`
+	ConsumerCapacity    float64 `json:"consumer_capacity"`
+	Memory              int64   `json:"memory"`
+	MessagesRAM         int     `json:"messages_ram"`
+	MessagesReadyRAM    int     `json:"messages_ready_ram"`
+	MessagesUnackedRAM  int     `json:"messages_unacknowledged_ram"`
+	MessagesPersistent  int     `json:"messages_persistent"`
+	MessagesDelayed     int     `json:"messages_delayed"`
+	DeliveryLimit       any     `json:"delivery_limit,omitempty" part:"settings"` // a number or "unlimited"
+
+	// Only a stream has the next four fields. CommittedOffset is -1 before its first message.
+	Segments        *int    `json:"segments,omitempty"`
+	FirstOffset     *uint64 `json:"first_offset,omitempty"`
+	CommittedOffset *int64  `json:"committed_offset,omitempty"`
+	MaxOffsetLag    *uint64 `json:"max_offset_lag,omitempty"`
+
+	MessagesDLX            int               `json:"messages_dlx"` // dead letters retained for a retry
 	MessageBytesDLX        int64             `json:"message_bytes_dlx"`
 	MessageBytes           int64             `json:"message_bytes"`
 	MessageBytesReady      int64             `json:"message_bytes_ready"`
@@ -335,6 +342,8 @@ type Consumer struct {
 	Arguments       map[string]any `json:"arguments"`
 	ConsumerTimeout int64          `json:"consumer_timeout"` // ms; 0: none
 	ChannelDetails  ChannelName    `json:"channel_details"`
+	Offset          *uint64        `json:"offset,omitempty"` // of the last delivery from a stream
+	OffsetLag       *uint64        `json:"offset_lag,omitempty"`
 }
 
 // QueueName names a queue.

@@ -154,7 +154,7 @@ function user(ctx, name) {
 const vhostFields = (v) => [
   { name: "description", label: "Description", value: v?.description },
   { name: "tags", label: "Tags", value: v?.tags?.join(", "), hint: "Separated by commas" },
-  { name: "type", label: "Default queue type", type: "select", options: ["classic", "quorum"], value: v?.default_queue_type },
+  { name: "type", label: "Default queue type", type: "select", options: ["classic", "quorum", "stream"], value: v?.default_queue_type },
 ];
 const vhostBody = (v) => ({ description: v.description, tags: v.tags, default_queue_type: v.type });
 
@@ -225,7 +225,7 @@ function vhost(ctx, name) {
   };
 }
 
-const APPLY = ["all", "queues", "classic_queues", "quorum_queues", "exchanges"];
+const APPLY = ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"];
 
 function policies(ctx) {
   const body = h("div", {}), operator = h("div", {});

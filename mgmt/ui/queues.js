@@ -11,7 +11,7 @@ const MARKS = {
   "x-message-ttl": ["TTL", "Message TTL"], "x-expires": ["Exp", "Queue expiry"],
   "x-max-length": ["Lim", "Max length"], "x-max-length-bytes": ["Lim B", "Max length in bytes"],
   "x-dead-letter-exchange": ["DLX", "Dead letter exchange"], "x-max-priority": ["Pri", "Max priority"],
-  "x-single-active-consumer": ["SAC", "Single active consumer"],
+  "x-single-active-consumer": ["SAC", "Single active consumer"], "x-max-age": ["Age", "Max age"],
 };
 
 export const features = (q) => [
@@ -29,7 +29,7 @@ function create(ctx) {
   formDialog("New queue", [
     { name: "name", label: "Name", required: true },
     { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
-    { name: "type", label: "Type", type: "select", options: [["", "vhost default"], "classic", "quorum"] },
+    { name: "type", label: "Type", type: "select", options: [["", "vhost default"], "classic", "quorum", "stream"] },
     { name: "durable", label: "Durable", type: "checkbox", value: true },
     { name: "auto_delete", label: "Auto-delete", type: "checkbox" },
     { name: "arguments", label: "Arguments", type: "json", wide: true, hint: 'A JSON object, such as {"x-max-priority": 5}' },
@@ -87,6 +87,10 @@ export const consumerTable = (list, ofChannel) => table("Consumers", [
   { title: "Acks", cell: (c) => (c.ack_required ? "manual" : "automatic") },
   { title: "Prefetch", num: true, cell: (c) => (c.prefetch_count ? num(c.prefetch_count) : "unlimited") },
   { title: "State", cell: (c) => (c.exclusive ? "exclusive" : c.activity_status.replace("_", " ")) },
+  ...(list.some((c) => "offset" in c) ? [
+    { title: "Offset", num: true, cell: (c) => num(c.offset) },
+    { title: "Lag", num: true, cell: (c) => num(c.offset_lag) },
+  ] : []),
 ], list, "No consumers.");
 
 function queue(ctx, vhost, name) {
@@ -95,7 +99,7 @@ function queue(ctx, vhost, name) {
   const tiles = h("div", { class: "tiles" });
   const lengths = new Chart("Messages");
   const flow = new Chart("Rates");
-  const details = h("div", {}), policies = h("div", {}), consumers = h("div", {});
+  const details = h("div", {}), policies = h("div", {}), consumers = h("div", {}), stored = h("div", {});
   const bindings = bindingList(ctx, `${where}/bindings`, "source", "The queue is bound only to the default exchange, with its name as the routing key.");
   const range = rangeSelect(ctx);
 
@@ -103,9 +107,19 @@ function queue(ctx, vhost, name) {
     const seconds = Number(range.value);
     const [q] = await Promise.all([get(where, window(seconds), signal), bindings.refresh(signal)]);
     fill(badges, badge(q.type, "Type"), features(q));
+    const stream = q.type === "stream";
+    if (stream) {
+      purgeButton.remove();
+      const { offsets = {} } = await get(`/stream${path(vhost, name)}/tracking`, {}, signal).catch(() => ({}));
+      fill(stored, h("h3", {}, "Stored offsets"), table("Stored offsets", [
+        { title: "Name", cell: ([n]) => n },
+        { title: "Offset", num: true, cell: ([, o]) => num(o) },
+        { title: "Lag", num: true, cell: ([, o]) => num(Math.max(q.committed_offset - o, 0) || 0) },
+      ], Object.entries(offsets).slice(0, 500), "None visible."));
+    }
     fill(tiles,
-      tile("Ready", num(q.messages_ready), q.oldest_message_age > 0 ? `${bytes(q.message_bytes_ready)}, oldest ${duration(q.oldest_message_age)}` : bytes(q.message_bytes_ready)),
-      tile("Unacked", num(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
+      tile(stream ? "Stored" : "Ready", num(q.messages_ready), q.oldest_message_age > 0 ? `${bytes(q.message_bytes_ready)}, oldest ${duration(q.oldest_message_age)}` : bytes(q.message_bytes_ready)),
+      stream ? tile("Max lag", num(q.max_offset_lag), "messages") : tile("Unacked", num(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
       q.messages_delayed > 0 && tile("Delayed", num(q.messages_delayed), bytes(q.message_bytes_delayed)),
       q.messages_dlx > 0 && tile("Retained", num(q.messages_dlx), "dead letters awaiting a retry"),
       tile("In", r(q, "publish"), `${num(q.message_stats?.publish ?? 0)} published`),
@@ -119,6 +133,7 @@ function queue(ctx, vhost, name) {
       ["Persistent", `${num(q.messages_persistent)} messages, ${bytes(q.message_bytes_persistent)}`],
       ["Oldest ready message", q.oldest_message_age > 0 ? `since ${date(Date.now() - q.oldest_message_age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
+      ["Offsets", stream && q.messages ? `${num(q.first_offset)} to ${num(q.committed_offset)}` : null], ["Segments", q.segments],
       ["Delivery limit", q.delivery_limit],
       ["Memory", bytes(q.memory)],
       ["Duplicates dropped", q.messages_deduplicated ? num(q.messages_deduplicated) : null],
@@ -133,6 +148,7 @@ function queue(ctx, vhost, name) {
     ctx.refresh();
     return "Purged.";
   });
+  const purgeButton = h("button", { type: "button", onclick: purge }, "Purge");
   const remove = () => ask("Delete queue", `The queue ${name}, its messages and its bindings will be deleted.`, "Delete", async () => {
     await del(where);
     ctx.leave(link("queues"));
@@ -144,10 +160,10 @@ function queue(ctx, vhost, name) {
     content: [
       h("header", { class: "head" },
         h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("queues") }, "Queues"), " in vhost ", vhost), h("h1", {}, name), badges),
-        h("div", { class: "buttons" }, h("button", { type: "button", onclick: purge }, "Purge"), h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
+        h("div", { class: "buttons" }, purgeButton, h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
       findingsFor(ctx, "queue", name, vhost), tiles,
       tabs(ctx, [
-        { id: "state", title: "State", content: [range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), card("Consumers", consumers)] },
+        { id: "state", title: "State", content: [range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), card("Consumers", consumers, stored)] },
         { id: "bindings", title: "Bindings", content: [bindings.content, card("Bind to an exchange", binder(ctx, vhost, { to: { kind: "q", name } }))] },
         { id: "publish", title: "Publish", content: card("Publish a message to this queue", publisher(ctx, vhost, "", name)) },
         { id: "messages", title: "Messages", content: messagesOf(ctx, vhost, name) },

@@ -14,7 +14,7 @@ func (s *Session) subscribe(f wire.Frame) {
 		return
 	}
 	args, ok := s.table(m.RID, m.Args)
-	if !ok {
+	if !ok || !s.streamArguments(&m, &args) {
 		return
 	}
 	if c := s.subs[m.Sub]; c != nil && s.ch.Consumer(c.Tag) == c {
@@ -24,14 +24,20 @@ func (s *Session) subscribe(f wire.Frame) {
 	if m.Tag == "" {
 		m.Tag = "fire-" + strconv.FormatUint(m.Sub, 10)
 	}
+	if s.streams && (len(m.Offset) > 0 || m.Name != "") {
+		if _, e := s.conn.Load().StreamStats(m.Queue); s.failed(m.RID, e) {
+			return
+		}
+	}
 	c, e := s.ch.Consume(&broker.ConsumeArgs{
 		Queue: m.Queue, Tag: m.Tag, Handle: m.Sub, NoAck: m.NoAck, Exclusive: m.Exclusive, Credited: true, Credit: m.Credit, Args: args,
+		OwnOffsets: true,
 	})
 	if s.failed(m.RID, e) {
 		return
 	}
 	s.subs[m.Sub] = c
-	s.reply(wire.OK{RID: m.RID})
+	s.reply(wire.OK{RID: m.RID, Offset: c.StartOffset()})
 	c.Start()
 }
 

@@ -120,6 +120,9 @@ func (s *Session) finishLogin(m *wire.Hello, info *broker.ConnInfo, user *broker
 	if slices.Contains(m.Caps, wire.CapPeek) {
 		caps = append(slices.Clip(caps), wire.CapPeek)
 	}
+	if s.streams = slices.Contains(m.Caps, wire.CapStreams); s.streams {
+		caps = append(slices.Clip(caps), wire.CapStreams)
+	}
 	s.welcome(info.Name, negotiate(m.Heartbeat, s.opt.Heartbeat), caps)
 }
 

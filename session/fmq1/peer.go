@@ -77,7 +77,7 @@ func (s *Session) classify(op wire.Op) driver.Class {
 	case wire.OpAck, wire.OpNack, wire.OpCredit:
 		return driver.Pipelined
 	case wire.OpDeclareExchange, wire.OpDeleteExchange, wire.OpDeclareQueue, wire.OpDeleteQueue, wire.OpPurgeQueue,
-		wire.OpBind, wire.OpUnbind:
+		wire.OpBind, wire.OpUnbind, wire.OpCommitOffset:
 		if s.ch != nil && !s.ch.Full() {
 			return driver.Pipelined
 		}
@@ -112,6 +112,7 @@ func (k *sink) Deliver(d *broker.Delivery) {
 	props, headers := wire.Split(s.stored(m, d.Count))
 	h := wire.Deliver{
 		Sub: d.Consumer.Handle, Tag: d.Tag, Redelivered: d.Redelivered, Exchange: m.Exchange(), Key: m.Key(), Props: props, Headers: headers,
+		HasOffset: d.HasOffset, Offset: d.Offset,
 	}
 	room := wire.Overhead + len(h.Exchange) + len(h.Key) + len(props) + len(headers)
 	if size := len(m.Body()); room+size > int(s.opt.MaxFrame) {

@@ -85,6 +85,7 @@ type Session struct {
 	inTurn   bool // OnData is running: the transport flushes after it
 	settling bool // acks or nacks may be collected in the channel
 	throttle bool // this turn published during an alarm
+	streams  bool // the client listed wire.CapStreams
 	ch       *broker.Channel
 	user     string
 	vhost    string
@@ -291,6 +292,8 @@ func (s *Session) request(f wire.Frame) {
 		s.unsubscribe(f)
 	case wire.OpGet:
 		s.getOne(f)
+	case wire.OpCommitOffset:
+		s.commitOffset(f)
 	default:
 		if f.Op.Known() {
 			s.fatal(0, faultOf(wire.CommandInvalid, "%s is not allowed here", f.Op))

@@ -20,6 +20,7 @@ package store
 import (
 	"sync"
 
+	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/vfs"
@@ -52,6 +53,7 @@ type Store struct {
 	j               *journal.Journal // nil if ephemeral, and before Open
 	compactor       compactor
 	replicated      bool
+	streams         *stream.Set // see AttachStreams
 
 	// Transactions is read-locked while a transaction changes queues and appends its batch, so
 	// that a checkpoint contains all of it or nothing. Take it with no queue lock held.
@@ -144,6 +146,9 @@ func (s *Store) Sync(pos Position) error {
 func (s *Store) Pending() int64 {
 	if s.j == nil {
 		return 0
+	}
+	if s.streams != nil {
+		return s.j.Pending() + s.streams.Pending()
 	}
 	return s.j.Pending()
 }

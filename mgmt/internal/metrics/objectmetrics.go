@@ -18,6 +18,7 @@ type queueRow struct {
 	deliver, deliverNoAck, redeliver, ack               uint64
 	age                                                 time.Duration // since when the oldest ready message waits
 	head                                                float64       // property timestamp of the first ready message, NaN without one
+	stream                                              *broker.StreamCounts
 }
 
 // rowOf reads a queue, at a time in Unix ms, and what it takes.
@@ -29,7 +30,7 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 		publish: c.Stats.Publish, duplicate: c.Stats.Duplicate, get: c.Stats.Get, getNoAck: c.Stats.GetNoAck, getEmpty: c.Stats.GetEmpty,
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
 	}
-	r.head = math.NaN()
+	r.head, r.stream = math.NaN(), c.Stream
 	if c.Ready > 0 {
 		h := q.Head()
 		if h.Oldest != 0 {
@@ -42,8 +43,16 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 	return r, c.Memory
 }
 
+// inRAM is n, or 0 for a stream, whose messages are on disk.
+func (q *queueRow) inRAM(n int64) int64 {
+	if q.stream != nil {
+		return 0
+	}
+	return n
+}
+
 func (q *queueRow) capacity() float64 {
-	if q.consumers > 0 && q.ready == 0 {
+	if q.consumers > 0 && (q.ready == 0 || q.stream != nil && q.stream.MaxLag == 0) {
 		return 1
 	}
 	return 0
@@ -60,9 +69,9 @@ var queueFamilies = []queueFamily{
 	{"queue_coarse_metrics", "queue_messages_unacked", "gauge", "Messages delivered to consumers but not yet acknowledged", func(q *queueRow) int64 { return int64(q.unacked) }},
 	{"queue_coarse_metrics", "queue_messages", "gauge", "Sum of ready and unacknowledged messages - total queue depth", func(q *queueRow) int64 { return int64(q.ready + q.unacked + q.dlx) }},
 	{"queue_consumer_count", "queue_consumers", "gauge", "Consumers on a queue", func(q *queueRow) int64 { return int64(q.consumers) }},
-	{"queue_metrics", "queue_messages_ram", "gauge", "Ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return int64(q.ready + q.unacked) }},
-	{"queue_metrics", "queue_messages_ram_bytes", "gauge", "Size of ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.readyBytes + q.unackedBytes }},
-	{"queue_metrics", "queue_messages_ready_ram", "gauge", "Ready messages stored in memory", func(q *queueRow) int64 { return int64(q.ready) }},
+	{"queue_metrics", "queue_messages_ram", "gauge", "Ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(int64(q.ready + q.unacked)) }},
+	{"queue_metrics", "queue_messages_ram_bytes", "gauge", "Size of ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(q.readyBytes + q.unackedBytes) }},
+	{"queue_metrics", "queue_messages_ready_ram", "gauge", "Ready messages stored in memory", func(q *queueRow) int64 { return q.inRAM(int64(q.ready)) }},
 	{"queue_metrics", "queue_messages_unacked_ram", "gauge", "Unacknowledged messages stored in memory", func(q *queueRow) int64 { return int64(q.unacked) }},
 	{"queue_metrics", "queue_messages_persistent", "gauge", "Persistent messages", func(q *queueRow) int64 { return int64(q.persistent) }},
 	{"queue_metrics", "queue_messages_persistent_bytes", "gauge", "Size in bytes of persistent messages", func(q *queueRow) int64 { return q.persistentBytes }},
@@ -132,7 +141,7 @@ func (s *Source) readQueues(e *exposition, g *Registry) (sums queueSums) {
 }
 
 func (s *Source) writeQueues(e *exposition, g *Registry) {
-	if g.Families != nil && !slices.ContainsFunc(queueFamilies, func(f queueFamily) bool { return g.has(f.family) }) {
+	if g.Families != nil && !g.has(streamConsumerFamily) && !slices.ContainsFunc(queueFamilies, func(f queueFamily) bool { return g.has(f.family) }) {
 		return
 	}
 	sums := s.readQueues(e, g)
@@ -149,6 +158,7 @@ func (s *Source) writeQueues(e *exposition, g *Registry) {
 			e.one(g.Prefix+f.name, f.kind, f.help, sums.families[i])
 		}
 	}
+	writeStreams(e, g)
 	if g.has("queue_metrics") {
 		for _, f := range [...][2]string{{"queue_consumer_capacity", "Consumer capacity"}, {"queue_consumer_utilisation", "Same as consumer capacity"}} {
 			name := g.Prefix + f[0]
@@ -170,10 +180,13 @@ func (s *Source) writeQueues(e *exposition, g *Registry) {
 		}
 	}
 	if g.Objects && (g.has("queue_coarse_metrics") || g.has("queue_consumer_count") || g.has("queue_metrics")) {
-		const more = `,queue_type="rabbit_classic_queue",membership="leader"} 1` + "\n"
 		name := g.Prefix + "queue_info"
 		e.family(name, "gauge", "A metric with a constant '1' value and labels that provide some queue details")
 		for i := range rows {
+			more := `,queue_type="rabbit_classic_queue",membership="leader"} 1` + "\n"
+			if rows[i].stream != nil {
+				more = `,queue_type="rabbit_stream_queue",membership="leader"} 1` + "\n"
+			}
 			l := e.labels.of(i)
 			e.series(name, l[:len(l)-1]) // without the brace, and then without the space
 			e.buf = append(e.buf[:len(e.buf)-1], more...)

@@ -150,5 +150,8 @@ const entryOverhead = 128
 
 // QueueMemory is about what a queue and its messages take.
 func QueueMemory(c *broker.QueueCounts) int64 {
+	if c.Stream != nil {
+		return c.Memory.Queues
+	}
 	return queueOverhead + int64(c.Ready+c.Unacked)*entryOverhead + c.ReadyBytes + c.UnackedBytes
 }

@@ -53,7 +53,7 @@ func TestRoundV2(t *testing.T) {
 		}
 		return args
 	}
-	const absent, noPlugin, noStream = "!404 Not Found", "!not found", "!unsupported queue type 'stream'"
+	const absent, noPlugin = "!404 Not Found", "!not found"
 	for _, step := range []struct{ line, want string }{ // "!": it fails
 		{"show overview", "FireMQ"},
 		{"show churn", "Client connections opened"},
@@ -84,9 +84,9 @@ func TestRoundV2(t *testing.T) {
 		{"declare queue --name orders", ""},
 		{`queues declare --name a/b --arguments {"x-max-length":10}`, ""},
 		{"declare queue --name qq --type quorum", ""},
-		{"declare queue --name s --type stream", noStream},
-		{"streams declare --name s --expiration 1D --max-length-bytes 100000", noStream},
-		{"declare stream --name s --expiration 1D", noStream},
+		{"streams declare --name s --expiration 1D --max-length-bytes 100000", ""},
+		{"streams show --name s", "stream"},
+		{"streams delete --name s", ""},
 		{"streams list", "orders"}, // of all types, as RabbitMQ's
 		{"streams show --name s", absent},
 		{"streams delete --name s", absent},

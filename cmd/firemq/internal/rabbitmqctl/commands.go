@@ -544,7 +544,7 @@ func updateVHost(c *call) error {
 	if len(changes) == 0 {
 		return c.badArguments("not enough arguments.")
 	}
-	if kind, ok := c.options["default-queue-type"]; ok && kind != "quorum" && kind != "classic" {
+	if kind, ok := c.options["default-queue-type"]; ok && kind != "quorum" && kind != "classic" && kind != "stream" {
 		return c.badArgument("Default queue type must be one of: quorum, classic. Provided: %s", kind)
 	}
 	c.announce(`Updating metadata of vhost "%s" ...`, c.args[0])

@@ -1,0 +1,39 @@
+package store
+
+import (
+	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/message"
+)
+
+// AttachStreams makes every commit cover what was appended to the streams before it, and counts
+// their buffers as pending. Call it before Open.
+func (s *Store) AttachStreams(set *stream.Set) { s.streams, s.options.BeforeCommit = set, set.Flush }
+
+// CommitStream returns a position whose commit makes all appends to l so far durable.
+func (s *Store) CommitStream(l *stream.Log) Position {
+	if s.j == nil {
+		l.Flush() // to memory, which cannot fail
+		return 0
+	}
+	return s.Barrier()
+}
+
+// AppendToStream appends m in the format of a publish record.
+func AppendToStream(l *stream.Log, m *message.Message, filter string, now int64) {
+	var head [maxHeadSize]byte
+	l.AppendRouted(encodeHead(&head, m), m.Bytes(), filter, now)
+}
+
+// FromStream reverses AppendToStream. If rewrite is not nil, its result replaces the properties.
+func FromStream(entry []byte, rewrite func(message.Attributes, []byte) (message.Attributes, []byte)) (*message.Message, error) {
+	r, err := parseRecord(entry)
+	if err != nil {
+		return nil, err
+	}
+	if rewrite != nil {
+		r.Attributes, r.props = rewrite(r.Attributes, r.props)
+	}
+	m := message.New(r.Attributes, r.exchange, r.key, r.props, len(r.body))
+	copy(m.Body(), r.body)
+	return m, nil
+}

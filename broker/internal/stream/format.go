@@ -1,0 +1,155 @@
+package stream
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+)
+
+// A segment is a sequence of chunks. A chunk is a little-endian header, data and a trailer.
+//
+//	0  magic "FMQS"     4 kind u8       6 entries u16    8 records u32   12 CRC-32 of the data
+//	16 timestamp i64   24 first offset u64              32 data size u32 36 trailer size u32
+//	40 file position at which the chunk's commit began, u64
+//	48 CRC-32 of the trailer                            52 CRC-32 of the bytes 0 to 51
+//
+// The last checksum starts from the segment's salt and the chunk's position, so bytes inside a
+// message cannot pass for a header. A reader can therefore find the next chunk from any position,
+// which replaces an index and limits the effect of damage to one chunk.
+const (
+	magic      = "FMQS"
+	headerSize = 56
+)
+
+var le = binary.LittleEndian
+
+// Kind says what the data of a chunk is. It is part of the disk format.
+type Kind uint8
+
+const (
+	// Native chunks have entries from the stream protocol, which are AMQP 1.0 messages.
+	Native Kind = iota + 1
+	// Routed chunks have entries in the format of the journal's publish records.
+	Routed
+	// state starts a segment. It has the stream's definition as data, and all tracked values.
+	state
+)
+
+// Header describes a chunk. First and Timestamp never decrease within a stream.
+type Header struct {
+	Kind      Kind
+	Entries   uint16
+	Records   uint32
+	CRC       uint32 // IEEE, of the data
+	Timestamp int64  // Unix ms of the newest message in or before the chunk
+	First     uint64 // offset
+
+	dataSize, trailerSize uint32
+	commit                int64
+	trailerCRC            uint32
+}
+
+// End returns the offset after the chunk's last message.
+func (h *Header) End() uint64 { return h.First + uint64(h.Records) }
+
+func (h *Header) size() int64 { return headerSize + int64(h.dataSize) + int64(h.trailerSize) }
+
+// seal writes the header of the chunk b, which is stored at pos.
+func (h *Header) seal(b []byte, salt uint32, pos, commit int64) {
+	data, trailer := b[headerSize:][:h.dataSize], b[headerSize+h.dataSize:]
+	copy(b, magic)
+	b[4], b[5] = byte(h.Kind), 0
+	le.PutUint16(b[6:], h.Entries)
+	le.PutUint32(b[8:], h.Records)
+	le.PutUint32(b[12:], crc32.ChecksumIEEE(data))
+	le.PutUint64(b[16:], uint64(h.Timestamp))
+	le.PutUint64(b[24:], h.First)
+	le.PutUint32(b[32:], h.dataSize)
+	le.PutUint32(b[36:], uint32(len(trailer)))
+	le.PutUint64(b[40:], uint64(commit))
+	le.PutUint32(b[48:], crc32.ChecksumIEEE(trailer))
+	le.PutUint32(b[52:], headerCRC(b, salt, pos))
+}
+
+func headerCRC(b []byte, salt uint32, pos int64) uint32 {
+	return crc32.Update(salt+uint32(pos), crc32.IEEETable, b[:headerSize-4])
+}
+
+func parseHeader(b []byte, salt uint32, pos int64) (h Header, ok bool) {
+	if len(b) < headerSize || string(b[:4]) != magic || le.Uint32(b[52:]) != headerCRC(b, salt, pos) {
+		return h, false
+	}
+	return Header{
+		Kind: Kind(b[4]), Entries: le.Uint16(b[6:]), Records: le.Uint32(b[8:]), CRC: le.Uint32(b[12:]),
+		Timestamp: int64(le.Uint64(b[16:])), First: le.Uint64(b[24:]),
+		dataSize: le.Uint32(b[32:]), trailerSize: le.Uint32(b[36:]),
+		commit: int64(le.Uint64(b[40:])), trailerCRC: le.Uint32(b[48:]),
+	}, true
+}
+
+// Tag is the type of a trailer field: tag u8, value uvarint, name length uvarint, name.
+type Tag uint8
+
+const (
+	filterValue Tag = iota + 1 // the name is the filter value of the entry with that index
+	// Sequence is the highest publishing ID of a named publisher.
+	Sequence
+	// Offset is the offset that a named consumer stored.
+	Offset
+)
+
+// Key identifies a tracked value.
+type Key struct {
+	Tag  Tag
+	Name string
+}
+
+func appendField[T string | []byte](b []byte, tag Tag, name T, value uint64) []byte {
+	b = binary.AppendUvarint(append(b, byte(tag)), value)
+	return append(binary.AppendUvarint(b, uint64(len(name))), name...)
+}
+
+// cutField returns the tag 0 at the end of a trailer.
+func cutField(b []byte) (tag Tag, name []byte, value uint64, rest []byte) {
+	if len(b) == 0 {
+		return 0, nil, 0, nil
+	}
+	value, n := binary.Uvarint(b[1:])
+	if n <= 0 {
+		return 0, nil, 0, nil
+	}
+	size, m := binary.Uvarint(b[1+n:])
+	if m <= 0 || size > uint64(len(b)-1-n-m) {
+		return 0, nil, 0, nil
+	}
+	rest = b[1+n+m:]
+	return Tag(b[0]), rest[:size], value, rest[size:]
+}
+
+// applyTrailer copies the tracked values of a trailer.
+func applyTrailer(to map[Key]uint64, trailer []byte) {
+	for tag, name, value, rest := cutField(trailer); tag != 0; tag, name, value, rest = cutField(rest) {
+		if tag != filterValue {
+			to[Key{tag, string(name)}] = value
+		}
+	}
+}
+
+// segment describes a file. All but its size is in its name, so a start does not read old files.
+type segment struct {
+	number uint64 // consecutive within the stream
+	first  uint64 // offset
+	after  int64  // Unix ms of the newest message before the segment
+	salt   uint32
+	size   int64 // committed bytes
+	path   string
+}
+
+func (s *segment) name(id uint64) string {
+	return fmt.Sprintf("%d-%010d-%d-%d-%08x.seg", id, s.number, s.first, s.after, s.salt)
+}
+
+func parseName(name string) (id uint64, s segment, ok bool) {
+	_, err := fmt.Sscanf(name, "%d-%d-%d-%d-%x.seg", &id, &s.number, &s.first, &s.after, &s.salt)
+	return id, s, err == nil && s.name(id) == name
+}

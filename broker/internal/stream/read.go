@@ -1,0 +1,186 @@
+package stream
+
+import (
+	"fmt"
+	"sort"
+)
+
+// Origin is the type of a Start.
+type Origin uint8
+
+// The places at which a reader can start.
+const (
+	FromNext   Origin = iota // the next message to be appended
+	FromFirst                // the oldest message
+	FromLast                 // the newest chunk
+	FromOffset               // an offset, limited to the range of the stream
+	FromTime                 // the first chunk that ends at or after a time, in Unix ms
+)
+
+// Start says where a reader begins.
+type Start struct {
+	Origin Origin
+	Value  uint64
+}
+
+// Damage is a range of a segment that has no intact chunk.
+type Damage struct {
+	File          string
+	Offset, Bytes int64
+}
+
+func (d *Damage) Error() string {
+	return fmt.Sprintf("%d bytes at position %d of %s are corrupt", d.Bytes, d.Offset, d.File)
+}
+
+// Reader iterates over the chunks of a stream. It belongs to one goroutine.
+type Reader struct {
+	// From is the first offset wanted. The first chunk may begin before it.
+	From uint64
+	// Reached is the end of the stream as of the last Next that returned nil.
+	Reached uint64
+
+	log     *Log
+	wake    func()
+	since   int64 // Unix ms
+	located bool
+	file    scanner
+	pos     int64
+	chunk   Chunk
+}
+
+// NewReader does no I/O. After Next has reached the end, wake is called when there are new messages.
+// It must not block or take a lock.
+func (l *Log) NewReader(start Start, wake func()) *Reader {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r := &Reader{From: l.appended.next, log: l, wake: wake, file: scanner{set: l.set}}
+	switch start.Origin {
+	case FromFirst:
+		r.From = 0
+	case FromLast:
+		r.From = l.committed.lastChunk
+	case FromOffset:
+		r.From = min(start.Value, r.From)
+	case FromTime:
+		if int64(start.Value) <= l.appended.timestamp {
+			r.From, r.since = 0, int64(start.Value)
+		}
+	}
+	if r.From == l.appended.next {
+		l.closeChunk() // a client that asks for new messages does not skip older ones in a chunk
+	}
+	if n := len(l.segments); n > 0 && r.From >= l.committed.next {
+		r.file.segment, r.pos, r.located = l.segments[n-1], l.segments[n-1].size, true
+	}
+	return r
+}
+
+// Close frees the reader's buffer.
+func (r *Reader) Close() {
+	r.file.release()
+	r.log.mu.Lock()
+	defer r.log.mu.Unlock()
+	delete(r.log.waiting, r)
+}
+
+func (r *Reader) wants(end uint64, timestamp int64) bool { return end > r.From && timestamp >= r.since }
+
+// Next returns the next chunk with messages, or nil at the end of the stream. It reads from disk. A
+// *Damage error reports a range that was skipped. After any other error, Next may be retried.
+func (r *Reader) Next() (*Chunk, error) {
+	for r.advance() {
+		found, err := r.step()
+		if err != nil && !r.expired() {
+			r.file.release()
+			return nil, err
+		}
+		if found {
+			return &r.chunk, nil
+		}
+	}
+	r.file.release()
+	return nil, nil
+}
+
+// advance selects a segment with unread bytes, or registers the reader for a wake-up.
+func (r *Reader) advance() bool {
+	if r.pos < r.file.size {
+		return true
+	}
+	l := r.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	all := l.segments
+	i := sort.Search(len(all), func(i int) bool {
+		return all[i].number >= r.file.number && (i == len(all)-1 || r.wants(all[i+1].first, all[i+1].after))
+	})
+	for _, s := range all[i:] {
+		if s.number != r.file.number {
+			r.file.release()
+			r.pos = 0
+		}
+		if r.file.segment = s; r.pos < s.size {
+			return true
+		}
+	}
+	l.waiting[r], r.Reached = struct{}{}, l.committed.next
+	return false
+}
+
+// expired reports whether retention has removed the current segment, and leaves it if so.
+func (r *Reader) expired() bool {
+	l := r.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.segments) > 0 && l.segments[0].number <= r.file.number {
+		return false
+	}
+	r.pos = r.file.size
+	return true
+}
+
+// step reads one chunk and reports whether the caller wants it.
+func (r *Reader) step() (bool, error) {
+	if !r.located {
+		return false, r.locate()
+	}
+	c := &r.chunk
+	at, err := r.file.findChunk(r.pos, c)
+	if err != nil {
+		return false, err
+	}
+	if at > r.pos {
+		if err := r.file.verifyReplica(); err != nil {
+			return false, err
+		}
+		r.file.release() // the file may have been repaired since it was read
+		if at, err = r.file.findChunk(r.pos, c); err != nil {
+			return false, err
+		}
+	}
+	if from := r.pos; at > from {
+		r.pos = at
+		return false, &Damage{r.file.path, from, at - from}
+	}
+	r.pos += c.size()
+	return c.Records > 0 && r.wants(c.End(), c.Timestamp), nil
+}
+
+// locate bisects the segment until the first wanted chunk is near.
+func (r *Reader) locate() error {
+	for high := r.file.size; high-r.pos > readAhead && (r.From > r.file.first || r.since > r.file.after); {
+		middle := r.pos + (high-r.pos)/2
+		at, h, err := r.file.findHeader(middle)
+		if err != nil {
+			return err
+		}
+		if at == r.file.size || r.wants(h.End(), h.Timestamp) {
+			high = middle
+		} else {
+			r.pos = at + h.size()
+		}
+	}
+	r.located = true
+	return nil
+}

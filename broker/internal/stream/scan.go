@@ -1,0 +1,111 @@
+package stream
+
+import (
+	"bytes"
+	"hash/crc32"
+
+	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/pool"
+)
+
+// readAhead is the smallest read, so that small chunks share a system call.
+const readAhead = 64 << 10
+
+// Chunk is a verified chunk. Its slices are valid until the next read, unless Buf is retained.
+type Chunk struct {
+	Header
+	Data    []byte
+	Buf     *pool.Buf // holds Data
+	trailer []byte
+}
+
+// FilterValue returns the filter value of an entry, or nil. Ask for each entry once, in order.
+func (c *Chunk) FilterValue(entry int) []byte {
+	if tag, name, index, rest := cutField(c.trailer); tag == filterValue && index == uint64(entry) {
+		c.trailer = rest
+		return name
+	}
+	return nil
+}
+
+// scanner reads the chunks of one segment through a buffer.
+type scanner struct {
+	set *Set
+	segment
+	buf   *pool.Buf
+	start int64 // file position of buf
+}
+
+func (s *scanner) release() {
+	if s.buf != nil {
+		s.buf.Release()
+		s.buf = nil
+	}
+}
+
+// read returns at least n bytes from pos on. They must be within the segment.
+func (s *scanner) read(pos, n int64) ([]byte, error) {
+	if s.buf != nil && pos >= s.start && pos+n <= s.start+int64(len(s.buf.B)) {
+		return s.buf.B[pos-s.start:], nil
+	}
+	s.release()
+	s.set.readers <- struct{}{}
+	defer func() { <-s.set.readers }()
+	f, err := s.set.o.FS.Open(s.path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	// Including the next header lets the next read have the exact size of its chunk.
+	s.buf, s.start = pool.Get(int(min(max(n+headerSize, readAhead), s.size-pos)), pool.Messages), pos
+	if err := vfs.ReadFull(f, s.buf.B, pos); err != nil {
+		s.release()
+		return nil, err
+	}
+	return s.buf.B, nil
+}
+
+// findHeader returns the first valid header at or after pos. Without one it returns s.size.
+func (s *scanner) findHeader(pos int64) (int64, Header, error) {
+	for pos+headerSize <= s.size {
+		b, err := s.read(pos, headerSize)
+		if err != nil {
+			return 0, Header{}, err
+		}
+		if h, ok := parseHeader(b, s.salt, pos); ok && pos+h.size() <= s.size {
+			return pos, h, nil
+		}
+		if i := bytes.Index(b[1:], []byte(magic)); i >= 0 {
+			pos += int64(i) + 1
+		} else {
+			pos += int64(len(b) - len(magic) + 1)
+		}
+	}
+	return s.size, Header{}, nil
+}
+
+// findChunk reads the first intact chunk at or after pos, and returns its position or s.size.
+func (s *scanner) findChunk(pos int64, c *Chunk) (_ int64, err error) {
+	for ; ; pos += c.size() {
+		if pos, c.Header, err = s.findHeader(pos); err != nil || pos == s.size {
+			return pos, err
+		}
+		b, err := s.read(pos, c.size())
+		if err != nil {
+			return 0, err
+		}
+		b = b[headerSize:c.size()]
+		c.Buf, c.Data, c.trailer = s.buf, b[:c.dataSize], b[c.dataSize:]
+		if crc32.ChecksumIEEE(c.Data) == c.CRC && crc32.ChecksumIEEE(c.trailer) == c.trailerCRC {
+			return pos, nil
+		}
+	}
+}
+
+// verifyReplica fails if a bad chunk is local to this cluster node, which will repair the file.
+func (s *scanner) verifyReplica() error {
+	if r, ok := s.set.o.FS.(vfs.Replicated); ok {
+		return r.Verify(s.path)
+	}
+	return nil
+}

@@ -1,0 +1,139 @@
+package broker
+
+import (
+	"path/filepath"
+	"sync"
+
+	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/policy"
+)
+
+// A stream is a Queue for routing, permissions and policies, but its state machine stays empty.
+// Messages go to a stream.Log, and each consumer reads that through a streamCursor.
+
+// StreamDir is the directory of the stream segments. It is next to Options.JournalDir.
+const StreamDir = "streams"
+
+const (
+	filterHeader = "x-stream-filter-value"
+	offsetHeader = "x-stream-offset"
+
+	trackedMemory = 512 // estimated bytes of a stored offset or sequence
+)
+
+// streams is the state that all streams of a broker share.
+type streams struct {
+	*stream.Set
+	feeds sync.WaitGroup
+}
+
+// streamState is the part of a Queue that only a stream has. Queue.mu guards all but log.
+type streamState struct {
+	log        *stream.Log
+	groups     map[string]*consumerGroup
+	publishers map[*StreamPublisher]struct{}
+	exclusive  bool // it has an exclusive consumer
+	stopped    bool // the broker is closing
+}
+
+func (b *Broker) prepareStreams() {
+	o := stream.Options{FS: b.opt.FS, NoSync: b.opt.NoSync, Now: b.opt.Now, Committed: b.store.Committed, Log: b.log}
+	if b.store.Durable() {
+		o.Dir = filepath.Join(filepath.Dir(b.opt.JournalDir), StreamDir)
+	}
+	b.streams.Set = stream.NewSet(o)
+	b.store.AttachStreams(b.streams.Set)
+}
+
+// PinStreams keeps the stream segments in place for a backup. Call files after listing the journal,
+// so that the backup has every message that was moved from a queue to a stream.
+func (b *Broker) PinStreams() (files func() []stream.File, release func()) { return b.streams.Pin() }
+
+// stopFeeds ends all reading from streams.
+func (b *Broker) stopFeeds() {
+	for _, q := range b.queuesByID() {
+		if q.stream != nil {
+			q.mu.Lock()
+			q.stream.stopped = true
+			for c := range q.members {
+				c.q.cursor.detach()
+			}
+			q.mu.Unlock()
+		}
+	}
+	b.streams.feeds.Wait()
+}
+
+// IsStream reports whether the queue is a stream.
+func (q *Queue) IsStream() bool { return q.stream != nil }
+
+func (q *Queue) initStream() {
+	q.stream = &streamState{
+		log: q.b.streams.Log(q.id), groups: map[string]*consumerGroup{}, publishers: map[*StreamPublisher]struct{}{},
+	}
+	q.configureStream()
+}
+
+// configureStream passes the current settings to the log.
+func (q *Queue) configureStream() {
+	definition, err := (&change{Op: opDeclareQueue, VHost: q.vhost, Queue: q.definition()}).encode()
+	if err != nil {
+		panic("BUG: broker: stream definition: " + err.Error())
+	}
+	s := q.settings.Load()
+	c := stream.Config{Definition: definition, MaxBytes: s.Config.MaxBytes}
+	c.MaxAge, c.SegmentBytes = policy.StreamLimits(q.args, s.Definition)
+	q.stream.log.Configure(c)
+}
+
+// appendToStream is put for a stream. q.mu is held.
+func (q *Queue) appendToStream(t *turn, pubs []publish) {
+	for i := range pubs {
+		store.AppendToStream(q.stream.log, pubs[i].msg, t.filterValue(pubs[i].msg), t.now)
+	}
+	q.stats.Publish += uint64(len(pubs))
+	t.original = max(t.original, q.b.store.CommitStream(q.stream.log))
+}
+
+// filterValue returns a string that aliases m.
+func (t *turn) filterValue(m *message.Message) string {
+	if !m.HasHeaders {
+		return ""
+	}
+	t.headers = t.b.codecs[m.Encoding].Headers(t.headers[:0], m.Props())
+	v, _ := t.headers.Get(filterHeader)
+	clear(t.headers)
+	t.headers = kept(t.headers)
+	return v.Str
+}
+
+// dropStream completes the deletion of a stream, after its record is appended. No lock is held.
+func (q *Queue) dropStream(t *turn, members []*Consumer) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	s := q.stream
+	s.log.Delete(q.b.store.CommitStream(s.log))
+	for _, c := range members {
+		c.q.cursor.detach()
+	}
+	for p := range s.publishers {
+		p.ch.notify(t, func(sink StreamSink) { sink.StreamDeleted(q.name) })
+	}
+	clear(s.publishers)
+}
+
+// refuseStream is the error for an operation that only other queue types have.
+func (q *Queue) refuseStream(operation string) *Error {
+	return refuse(NotImplemented, "%s not supported by stream queues %s", operation, queueName(q.name, q.vhost))
+}
+
+// ready returns the number of ready messages, which for a stream is all that it stores.
+func (q *Queue) ready() int {
+	if q.stream == nil {
+		return q.sm.Len()
+	}
+	s := q.stream.log.Stats()
+	return int(s.Next - s.First)
+}

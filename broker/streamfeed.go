@@ -1,0 +1,266 @@
+package broker
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/amqp10"
+	"github.com/firemq/firemq/internal/chunk"
+)
+
+// A feed passes messages on in batches of this size. A buffer holds less than two batches.
+const (
+	feedBatch = 512
+	feedBytes = 256 << 10
+	feedRetry = time.Second // after a read error
+)
+
+// streamFeed is the goroutine that reads a stream for one consumer. It owns all but its first
+// three fields.
+type streamFeed struct {
+	*streamCursor
+	signal  chan struct{}
+	blocked atomic.Bool // it waits for the consumer, not for new messages
+
+	reader    *stream.Reader
+	offset    uint64 // of the message being loaded
+	batch     []*message.Message
+	bytes     int
+	converter amqp10.Converter
+	headers   table.Table
+	encoded   []byte // a converted chunk
+	template  offsetTemplate
+}
+
+// startFeed begins reading. source.mu is held.
+func (k *streamCursor) startFeed(start stream.Start) {
+	if k.source.stream.stopped {
+		return
+	}
+	f := &streamFeed{streamCursor: k, signal: make(chan struct{}, 1)}
+	f.reader = k.source.stream.log.NewReader(start, f.wake)
+	k.loaded.Store(f.reader.From)
+	k.feed.Store(f)
+	k.source.b.streams.feeds.Go(f.run)
+}
+
+// stopFeed does not wait for the goroutine, which may be reading. source.mu is held.
+func (k *streamCursor) stopFeed() {
+	if f := k.feed.Swap(nil); f != nil {
+		f.wake()
+	}
+}
+
+func (f *streamFeed) wake() {
+	select {
+	case f.signal <- struct{}{}:
+	default:
+	}
+}
+
+func (f *streamFeed) running() bool { return f.feed.Load() == f }
+
+// await blocks until ready is true or the feed is stopped.
+func (f *streamFeed) await(ready func() bool) {
+	for f.blocked.Store(true); f.running() && !ready(); {
+		<-f.signal
+	}
+	f.blocked.Store(false)
+}
+
+func (f *streamFeed) run() {
+	defer f.reader.Close()
+	defer f.push()
+	for failing := false; f.running(); {
+		c, err := f.reader.Next()
+		switch {
+		case err != nil:
+			f.push()
+			f.readFailed(err, failing)
+		case c == nil && len(f.batch) > 0:
+			f.push() // it may use up a signal, so the reader is asked again
+		case c == nil:
+			f.loaded.Store(f.reader.Reached)
+			f.encoded = kept(f.encoded)
+			<-f.signal
+		case f.native != nil:
+			f.sendChunk(c)
+		default:
+			f.loadChunk(c)
+		}
+		failing = err != nil
+	}
+}
+
+func (f *streamFeed) readFailed(err error, repeated bool) {
+	if _, damaged := errors.AsType[*stream.Damage](err); damaged {
+		f.reportCorrupt(err)
+		return
+	}
+	q := f.source
+	if q.b.counters.ReadErrors.Add(1); !repeated {
+		q.b.log.Error("cannot read stream; retrying", "queue", q.name, "vhost", q.vhost, "error", err)
+	}
+	select {
+	case <-f.signal:
+	case <-time.After(feedRetry):
+	}
+}
+
+func (f *streamFeed) reportCorrupt(err error) {
+	q := f.source
+	q.b.log.Error("stream consumer skipped a corrupt chunk; check the disk and run firemq doctor",
+		"queue", q.name, "vhost", q.vhost, "error", err)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.fault().Corrupt++
+}
+
+func (f *streamFeed) passes(filterValue []byte) bool {
+	return f.filters == nil || f.filters[string(filterValue)]
+}
+
+// loadChunk converts the wanted entries of a chunk to messages.
+func (f *streamFeed) loadChunk(c *stream.Chunk) {
+	f.offset = c.First
+	e, rest := chunk.Cut(c.Data)
+	for i := 0; e != nil && f.running(); i++ {
+		next := f.offset + uint64(e.Records())
+		switch {
+		case !f.passes(c.FilterValue(i)) || next <= f.reader.From:
+		case e.IsBatch():
+			f.loadBatch(c, e)
+		default:
+			f.load(c, e)
+		}
+		f.offset = next
+		e, rest = chunk.Cut(rest)
+	}
+	if len(f.batch) == 0 || f.filters != nil || f.match != nil { // the next match may be far away
+		f.push()
+	}
+}
+
+func (f *streamFeed) loadBatch(c *stream.Chunk, batch chunk.Entry) {
+	buf, err := batch.Expand()
+	if err != nil {
+		f.reportCorrupt(err)
+		return
+	}
+	defer buf.Release()
+	for e, rest := chunk.Cut(buf.B); e != nil; e, rest = chunk.Cut(rest) {
+		if f.offset >= f.reader.From {
+			f.load(c, e)
+		}
+		f.offset++
+	}
+}
+
+func (f *streamFeed) load(c *stream.Chunk, e chunk.Entry) {
+	if len(f.batch) >= feedBatch || f.bytes >= feedBytes {
+		f.push()
+	}
+	m, err := f.decode(c.Kind, e.Message())
+	if err != nil {
+		f.reportCorrupt(err)
+		return
+	}
+	if f.match != nil && !f.match(m) {
+		m.Release()
+		return
+	}
+	m.Expiration, m.Delay, m.Taken = -1, 0, c.Timestamp // the buffer must not expire or delay it
+	m.SetPosition(f.offset)                             // free for this use, because it is not journaled
+	f.batch, f.bytes = append(f.batch, m), f.bytes+len(m.Bytes())
+}
+
+func (f *streamFeed) decode(kind stream.Kind, entry []byte) (*message.Message, error) {
+	switch {
+	case kind == stream.Routed && f.ownOffsets:
+		return store.FromStream(entry, nil)
+	case kind == stream.Routed:
+		return store.FromStream(entry, f.addOffset)
+	}
+	m := f.converter.FromEntry(entry, f.source.name, -1)
+	if f.ownOffsets {
+		return m, nil
+	}
+	defer m.Release()
+	a, props := f.addOffset(m.Attributes, m.Props())
+	out := message.New(a, m.Exchange(), m.Key(), props, len(m.Body()))
+	copy(out.Body(), m.Body())
+	return out, nil
+}
+
+// offsetTemplate caches the last result of addOffset. Neighbours often have equal properties, and
+// then only the eight bytes of the offset change.
+type offsetTemplate struct {
+	encoding   message.Encoding
+	persistent bool
+	source     []byte
+	decoded    table.Properties
+	props      []byte
+	at         int // of the offset in props; 0: unknown
+}
+
+// offsetField precedes the value of the offset header in an AMQP 0-9-1 field table.
+var offsetField = []byte("\x0f" + offsetHeader + "l")
+
+// addOffset returns properties in the AMQP 0-9-1 encoding, with the header x-stream-offset.
+func (f *streamFeed) addOffset(a message.Attributes, props []byte) (message.Attributes, []byte) {
+	t, codecs := &f.template, &f.source.b.codecs
+	if t.at > 0 && t.encoding == a.Encoding && t.persistent == a.Persistent && bytes.Equal(t.source, props) {
+		binary.BigEndian.PutUint64(t.props[t.at:], f.offset)
+	} else {
+		t.encoding, t.persistent, t.source, t.at = a.Encoding, a.Persistent, append(t.source[:0], props...), 0
+		p := &t.decoded
+		*p = codecs[a.Encoding].Properties(t.source)
+		f.headers = codecs[a.Encoding].Headers(f.headers[:0], t.source)
+		f.headers.Set(offsetHeader, table.IntValue(int64(f.offset)))
+		p.Headers, p.Has = f.headers, p.Has|table.HasHeaders
+		if a.Persistent && p.Has&table.HasDeliveryMode == 0 {
+			p.DeliveryMode, p.Has = 2, p.Has|table.HasDeliveryMode
+		}
+		if t.props = codecs[message.AMQP].Append(t.props[:0], p); bytes.Count(t.props, offsetField) == 1 {
+			t.at = bytes.Index(t.props, offsetField) + len(offsetField)
+		}
+	}
+	a.Encoding, a.HasHeaders = message.AMQP, true
+	return a, t.props
+}
+
+// push moves the batch to the buffer, dispatches it, and waits until the buffer takes more.
+func (f *streamFeed) push() {
+	q := f.buffer
+	t := q.b.newTurn()
+	q.mu.Lock()
+	for _, m := range f.batch {
+		if q.deleted {
+			m.Release()
+		} else {
+			q.sm.Publish(m, false, t.now, &t.fx)
+		}
+	}
+	if f.buffered += f.bytes; f.offset > 0 {
+		f.loaded.Store(max(f.offset, f.reader.From))
+	}
+	if !q.deleted {
+		q.dispatch(t)
+	}
+	q.mu.Unlock()
+	t.free()
+	clear(f.batch)
+	f.batch, f.bytes = f.batch[:0], 0
+	f.await(func() bool {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return f.needsMore()
+	})
+}

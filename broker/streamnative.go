@@ -1,0 +1,243 @@
+package broker
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"strconv"
+
+	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/chunk"
+)
+
+// This file serves the stream protocol, which publishes and delivers encoded entries in bulk.
+
+type (
+	// StreamChunk is a run of entries with its checksum. If Buf is nil, Data must be copied.
+	StreamChunk = stream.Chunk
+	// StreamStart says where a subscription begins.
+	StreamStart = stream.Start
+	// StreamStats describe the committed part of a stream.
+	StreamStats = stream.Stats
+)
+
+// The origins of a StreamStart.
+const (
+	FromNext   = stream.FromNext
+	FromFirst  = stream.FromFirst
+	FromLast   = stream.FromLast
+	FromOffset = stream.FromOffset
+	FromTime   = stream.FromTime
+)
+
+// StreamSink must be implemented by the Sink of a channel that uses Subscribe or OpenPublisher.
+type StreamSink interface {
+	// DeliverChunk sends a chunk. lastChunk is the first offset of the stream's newest one.
+	DeliverChunk(c *Consumer, k *StreamChunk, lastChunk uint64)
+	// SetActive asks a single active consumer to start or stop; see Consumer.ActiveSet.
+	SetActive(c *Consumer, active bool)
+	// StreamDeleted says that a StreamPublisher has lost its stream.
+	StreamDeleted(name string)
+}
+
+// notify calls the channel's StreamSink with the outbox locked.
+func (ch *Channel) notify(t *turn, f func(StreamSink)) {
+	if ch.peer.Lock(); !ch.gone {
+		f(ch.sink.(StreamSink))
+	}
+	if ch.peer.Unlock() {
+		t.touch(ch.peer)
+	}
+}
+
+// Rest makes the session defer all frames until the connection's reader calls resume.
+func (c *Conn) Rest() (resume func()) {
+	c.paced.committing = true
+	c.kept.Add(1)
+	return func() {
+		c.paced.committing = false
+		c.kept.Add(-1)
+		c.peer.Answered()
+	}
+}
+
+// Charge counts work that the session did itself against the turn budget.
+func (c *Conn) Charge(units int) { c.charge(units) }
+
+// MayConfigureQueue checks the configure permission. Error: AccessRefused.
+func (c *Conn) MayConfigureQueue(name string) *Error { return c.allowQueue(rightConfigure, name) }
+
+// StreamStats requires the read permission. Errors: AccessRefused, NotFound, PreconditionFailed.
+func (c *Conn) StreamStats(name string) (StreamStats, *Error) {
+	q, e := c.findStream(rightRead, name)
+	if e != nil {
+		return StreamStats{}, e
+	}
+	return q.stream.log.Stats(), nil
+}
+
+// StreamPublisher appends to one stream without routing. Its methods belong to the reader.
+type StreamPublisher struct {
+	ID           uint8
+	Stream, Name string
+
+	ch        *Channel
+	q         *Queue
+	published uint64 // guarded by q.mu
+}
+
+// OpenPublisher returns a publisher, which de-duplicates if it has a name. The caller must close it.
+// Errors: AccessRefused, NotFound, PreconditionFailed, ResourceError.
+func (ch *Channel) OpenPublisher(id uint8, queue, name string) (*StreamPublisher, *Error) {
+	ch.conn.costly()
+	q, e := ch.conn.findStream(rightWrite, queue)
+	if e == nil && name != "" {
+		e = ch.conn.admitName(q, stream.Key{Tag: stream.Sequence, Name: name})
+	}
+	if e != nil {
+		return nil, e
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.deleted {
+		return nil, refuse(NotFound, "no %s", queueName(queue, q.vhost))
+	}
+	p := &StreamPublisher{ID: id, Stream: queue, Name: name, ch: ch, q: q}
+	q.stream.publishers[p] = struct{}{}
+	return p, nil
+}
+
+// Close unregisters the publisher.
+func (p *StreamPublisher) Close() {
+	p.q.mu.Lock()
+	defer p.q.mu.Unlock()
+	delete(p.q.stream.publishers, p)
+}
+
+// Orphaned reports whether the publisher's stream has been deleted.
+func (p *StreamPublisher) Orphaned() bool { return allGone([]*Queue{p.q}) }
+
+// Publish copies validated entries into the stream. Sink.Confirm is called with seq when they, or the
+// entries that they duplicate, are on disk. Errors: AccessRefused, NotFound.
+func (p *StreamPublisher) Publish(entries []chunk.Published, seq uint64) *Error {
+	ch, q := p.ch, p.q
+	if e := ch.conn.allowQueue(rightWrite, q.name); e != nil {
+		return e
+	}
+	var stats MessageStats
+	for i := range entries {
+		e := entries[i].Entry
+		bucket, records := 0, e.Records()
+		for bucket < len(SizeBounds) && len(e) > SizeBounds[bucket]*records {
+			bucket++
+		}
+		stats.Publish += uint64(records)
+		stats.Sizes[bucket] += uint64(records)
+		stats.Bytes += uint64(len(e))
+	}
+	t := ch.conn.begin()
+	q.mu.Lock()
+	if q.deleted {
+		q.mu.Unlock()
+		return refuse(NotFound, "no %s", queueName(q.name, q.vhost))
+	}
+	stored := q.stream.log.AppendNative(p.Name, entries, t.now)
+	pos := q.b.store.CommitStream(q.stream.log)
+	q.stats.Publish += stored
+	q.stats.Duplicate += stats.Publish - stored
+	p.published += stats.Publish
+	q.mu.Unlock()
+
+	stats.PublishConfirm, stats.Routed = stats.Publish, stats.Publish
+	ch.fresh.Add(&stats)
+	ch.grown += int64(stats.Bytes) + 16*int64(len(entries)) // the session keeps each ID
+	ch.conn.carried(len(entries), t.now)
+	ch.peer.Lock()
+	ch.pledge(pledge{to: seq, pos: pos})
+	ch.peer.Unlock()
+	ch.settleConfirms(t)
+	ch.pushBack()
+	return nil
+}
+
+// Subscription describes a consumer that takes whole chunks.
+type Subscription struct {
+	ID              uint8
+	Stream          string
+	Start           StreamStart
+	Filters         []string
+	MatchUnfiltered bool
+	Name            string
+	SingleActive    bool // only one consumer with this Name is active
+	Partition       int  // index of Stream in the consumer's super stream, or 0
+	Properties      table.Table
+}
+
+// Subscribe is Consume for a Subscription. Deliveries need Consumer.Start and Consumer.GrantChunks.
+func (ch *Channel) Subscribe(s *Subscription) (*Consumer, *Error) {
+	if _, e := ch.conn.findStream(rightRead, s.Stream); e != nil {
+		return nil, e
+	}
+	c, e := ch.Consume(&ConsumeArgs{
+		Queue: s.Stream, Tag: "stream.subid-" + strconv.Itoa(int(s.ID)), Handle: uint64(s.ID),
+		NoAck: true, Credited: true, Args: s.Properties, native: s,
+	})
+	if e == nil && !c.IsStream() { // replaced by another queue in between
+		ch.Cancel(c.Tag)
+		return nil, refuse(NotFound, "no stream '%s'", s.Stream)
+	}
+	return c, e
+}
+
+// GrantChunks adds credit to a consumer from Subscribe.
+func (c *Consumer) GrantChunks(n uint16) {
+	c.q.cursor.credit.Add(int64(n))
+	c.q.cursor.wake()
+}
+
+// sendChunk delivers a chunk if any of its entries passes the filter.
+func (f *streamFeed) sendChunk(c *stream.Chunk) {
+	wanted := false
+	for i := 0; i < int(c.Entries) && !wanted; i++ {
+		wanted = f.passes(c.FilterValue(i))
+	}
+	if !wanted || c.Kind == stream.Routed && !f.convertChunk(c) {
+		f.loaded.Store(c.End())
+		return
+	}
+	ch := f.consumer.ch
+	f.await(func() bool { return f.credit.Load() > 0 && f.consumer.started.Load() && ch.peer.Writable() })
+	lastChunk := f.source.stream.log.Stats().LastChunk
+	f.buffer.mu.Lock()
+	if ch.peer.Lock(); f.running() && !ch.gone {
+		ch.sink.(StreamSink).DeliverChunk(f.consumer, c, lastChunk)
+		f.credit.Add(-1)
+		f.loaded.Store(c.End())
+		f.delivered.Store(c.End() - 1)
+		ch.stats.DeliverNoAck += uint64(c.Records)
+		f.buffer.stats.DeliverNoAck += uint64(c.Records)
+	}
+	flush := ch.peer.Unlock()
+	if f.buffer.mu.Unlock(); flush {
+		ch.peer.Flush()
+	}
+}
+
+// convertChunk replaces the data of a routed chunk with AMQP 1.0 messages.
+func (f *streamFeed) convertChunk(c *stream.Chunk) bool {
+	b := f.encoded[:0]
+	for e, rest := chunk.Cut(c.Data); e != nil; e, rest = chunk.Cut(rest) {
+		m, err := store.FromStream(e.Message(), nil)
+		if err != nil {
+			f.reportCorrupt(err)
+			return false
+		}
+		at := len(b)
+		b = f.converter.AppendEntry(append(b, 0, 0, 0, 0), m, f.source.b.codecs[m.Encoding])
+		binary.BigEndian.PutUint32(b[at:], uint32(len(b)-at-chunk.MessageHeader))
+		m.Release()
+	}
+	f.encoded, c.Data, c.Buf, c.CRC = b, b, nil, crc32.ChecksumIEEE(b)
+	return true
+}

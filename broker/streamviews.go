@@ -1,0 +1,93 @@
+package broker
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/stream"
+)
+
+// StreamCounts are the figures of a stream.
+type StreamCounts struct {
+	StreamStats
+	MaxLag uint64 // of its active consumers
+}
+
+// StreamPosition is a consumer's progress in a stream.
+type StreamPosition struct {
+	Offset    uint64 // of its last delivery
+	Lag       uint64 // stored messages that it has not been sent; 0 while it is inactive
+	Delivered uint64
+	Native    bool // it uses the stream protocol, and the next fields are set
+	ID        uint8
+	Credit    int64
+}
+
+func (k *streamCursor) lag(s *StreamStats, buffered int) uint64 {
+	if k.feed.Load() == nil {
+		return 0
+	}
+	return s.Next - min(max(k.loaded.Load(), s.First), s.Next) + uint64(buffered)
+}
+
+// streamCounts is counts for a stream. As in RabbitMQ, all stored messages count as ready.
+func (q *Queue) streamCounts() QueueCounts {
+	s := &StreamCounts{StreamStats: q.stream.log.Stats()}
+	n := int(s.Next - s.First)
+	c := QueueCounts{
+		Ready: n, ReadyBytes: s.Bytes, Persistent: n, PersistentBytes: s.Bytes, Stream: s,
+		Consumers: len(q.members), Stats: MessageStats{QueueStats: q.stats}, Memory: q.memory(),
+	}
+	c.Memory.Queues += int64(s.Tracked*trackedMemory + len(q.members)*cursorMemory)
+	for member := range q.members {
+		k := member.q.cursor
+		s.MaxLag = max(s.MaxLag, k.lag(&s.StreamStats, k.addCounts(&c.Stats.QueueStats)))
+	}
+	return c
+}
+
+// describe completes the view of a stream consumer. source.mu is held.
+func (k *streamCursor) describe(v *ConsumerView) {
+	var sum QueueStats
+	s := k.source.stream.log.Stats()
+	lag := k.lag(&s, k.addCounts(&sum))
+	v.Active, v.Single = k.feed.Load() != nil, k.grouped()
+	v.Stream = &StreamPosition{Offset: k.delivered.Load(), Lag: lag, Delivered: sum.Delivered()}
+	if k.native != nil {
+		v.Stream.Native, v.Stream.ID, v.Stream.Credit = true, k.native.ID, k.credit.Load()
+	}
+}
+
+// StreamTracking returns a stream's stored offsets and publisher sequences by name.
+func (q *Queue) StreamTracking() (offsets, sequences map[string]uint64) {
+	offsets, sequences = map[string]uint64{}, map[string]uint64{}
+	for key, value := range q.stream.log.AllTracked() {
+		if key.Tag == stream.Offset {
+			offsets[key.Name] = value
+		} else {
+			sequences[key.Name] = value
+		}
+	}
+	return offsets, sequences
+}
+
+// StreamPublisherView is a publisher of the stream protocol.
+type StreamPublisherView struct {
+	ID         uint8
+	Name, User string
+	Published  uint64
+	Connection *ConnInfo
+}
+
+// StreamPublishers lists a stream's publishers by connection.
+func (q *Queue) StreamPublishers() (list []StreamPublisherView) {
+	q.mu.Lock()
+	for p := range q.stream.publishers {
+		list = append(list, StreamPublisherView{p.ID, p.Name, p.ch.conn.User(), p.published, &p.ch.conn.info})
+	}
+	q.mu.Unlock()
+	slices.SortFunc(list, func(a, b StreamPublisherView) int {
+		return cmp.Or(cmp.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.ID, b.ID))
+	})
+	return list
+}

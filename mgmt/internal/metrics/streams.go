@@ -1,0 +1,30 @@
+package metrics
+
+// writeStreams writes the families of the streams among the queues in e.
+func writeStreams(e *exposition, g *Registry) {
+	var streams []int
+	var segments, lag int64
+	for i := range e.queues {
+		if s := e.queues[i].stream; s != nil {
+			streams, segments, lag = append(streams, i), segments+int64(s.Segments), max(lag, int64(s.MaxLag))
+		}
+	}
+	write := func(f queueFamily, total int64) {
+		switch name := g.Prefix + f.name; {
+		case !g.has(f.family):
+		case g.Objects:
+			e.family(name, f.kind, f.help)
+			for _, i := range streams {
+				e.int(name, e.labels.of(i), f.value(&e.queues[i]))
+			}
+		default:
+			e.one(name, f.kind, f.help, total)
+		}
+	}
+	write(queueFamily{"queue_metrics", "stream_segments", "gauge", "Total number of stream segment files",
+		func(q *queueRow) int64 { return int64(q.stream.Segments) }}, segments)
+	write(queueFamily{streamConsumerFamily, "stream_consumer_max_offset_lag", "gauge", "Highest consumer offset lag",
+		func(q *queueRow) int64 { return int64(q.stream.MaxLag) }}, lag)
+}
+
+const streamConsumerFamily = "stream_consumer_metrics"
