@@ -104,7 +104,7 @@ type play struct {
 	scheme  string
 
 	driver   *driver  // nil: to be started
-	features []string // of the SDK; nil: all
+	features []string // of the SDK
 	n        int      // scenarios played
 }
 
@@ -119,10 +119,12 @@ func (p *play) scenario(s scenario, r *Result) {
 			return
 		}
 	}
-	if s.needs != "" && p.features != nil && !slices.Contains(p.features, s.needs) {
-		r.Skipped++
-		p.report("skip", s, start, "the SDK has no "+s.needs, "")
-		return
+	for feature := range strings.FieldsSeq(s.needs) {
+		if !slices.Contains(p.features, feature) {
+			r.Skipped++
+			p.report("skip", s, start, "the SDK has no "+feature, "")
+			return
+		}
 	}
 	sc := &scene{play: p, vhost: fmt.Sprintf("%s-%s-%d", s.name, p.scheme, p.n), ended: make(chan struct{})}
 	sc.perform(s)
@@ -157,7 +159,7 @@ func (p *play) start() error {
 		return fmt.Errorf("start the driver: %w\n%s", err, log)
 	}
 	p.driver = d
-	p.features = nil
+	p.features = []string{"reconnect"} // later features are opt-in, so existing drivers keep passing
 	if list, ok := info.Result["features"].([]any); ok {
 		p.features = []string{}
 		for _, f := range list {

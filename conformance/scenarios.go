@@ -79,4 +79,9 @@ var scenarios = []scenario{
 	{"reconnect-deleted", "deleted objects are not redeclared", "reconnect", reconnectDeleted},
 	{"reconnect-broker-killed", "the client recovers after the broker is killed and restarted", "reconnect", reconnectBrokerKilled},
 	{"reconnect-close", "close works while disconnected", "reconnect", reconnectClose},
+
+	{"stream-offsets", "a stream is read from each kind of offset, and deliveries carry their offset", "streams", streamOffsets},
+	{"stream-commit", "a named subscription starts after its committed offset", "streams", streamCommit},
+	{"stream-filter", "a filtered subscription skips other messages", "streams", streamFilter},
+	{"stream-reconnect", "a stream subscription resumes without skipping a message", "streams reconnect", streamReconnect},
 }

@@ -18,7 +18,7 @@ import (
 type scenario struct {
 	name   string
 	checks string // what, for --list
-	needs  string // a feature of the SDK; empty: none
+	needs  string // features of the SDK, separated by spaces
 	run    func(s *scene)
 }
 
@@ -173,6 +173,8 @@ var all = map[string]fields{
 	"publish_bytes":    {"exchange": "", "key": "", "body_base64": "", "persistent": true, "mandatory": false, "properties": fields{}, "headers": fields{}},
 	"publish_many":     {"exchange": "", "key": "", "count": 0, "body": "body", "persistent": true},
 	"subscribe":        {"sub": "", "queue": "", "prefetch": 10, "no_ack": false, "exclusive": false, "tag": "", "args": fields{}},
+	"subscribe_stream": {"sub": "", "queue": "", "prefetch": 10, "no_ack": false, "exclusive": false, "tag": "", "args": fields{}, "offset": "next", "name": ""},
+	"commit_offset":    {"queue": "", "name": "", "offset": 0},
 	"next":             {"sub": "", "timeout_ms": int(nextLimit / time.Millisecond)},
 	"unsubscribe":      {"sub": ""},
 	"ack":              {"tag": "", "multiple": false},
@@ -301,6 +303,7 @@ type message struct {
 	Tag         *string `json:"tag"`
 	Properties  fields  `json:"properties"`
 	Headers     fields  `json:"headers"`
+	Offset      any     `json:"offset"` // a json.Number, or nil
 }
 
 func (m *message) text() string {

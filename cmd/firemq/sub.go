@@ -19,6 +19,9 @@ type subFlags struct {
 	count  int
 	peek   bool
 	asJSON bool
+
+	offset, consumerName string
+	start                fire.Offset // parsed from offset
 }
 
 func newSub(t terminal) *cobra.Command {
@@ -29,11 +32,14 @@ func newSub(t terminal) *cobra.Command {
 		Long: `Sub prints each message of a queue and acknowledges it, until Ctrl-C or for --count messages.
 
 With --peek it prints the ready messages and changes nothing. They are not marked as redelivered
-and do not count towards a delivery limit.`,
+and do not count towards a delivery limit.
+
+A stream keeps its messages. Sub prints only new ones, unless --offset selects an earlier start.`,
 		Example: `  firemq sub jobs
   firemq sub jobs --count 10
   firemq sub jobs --peek --count 1
-  firemq sub jobs --json`,
+  firemq sub jobs --json
+  firemq sub events --offset first`,
 		Args: argsBetween(1, 1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := fromEnv(t, c.Flags()); err != nil {
@@ -41,6 +47,13 @@ and do not count towards a delivery limit.`,
 			}
 			if f.count < 0 {
 				return usagef("--count %d is less than 0", f.count)
+			}
+			if f.peek && f.offset+f.consumerName != "" {
+				return usagef("--offset and --consumer-name read a stream, which keeps its messages; omit --peek")
+			}
+			var err error
+			if f.start, err = parseOffset(f.offset); err != nil {
+				return err
 			}
 			ctx, stop := interruptible(c.Context())
 			defer stop()
@@ -65,6 +78,8 @@ and do not count towards a delivery limit.`,
 	flags.IntVarP(&f.count, "count", "n", 0, "stop after this many messages; 0 for no limit")
 	flags.BoolVar(&f.peek, "peek", false, "print ready messages without consuming them")
 	flags.BoolVar(&f.asJSON, "json", false, "print one JSON object per line, with properties and headers")
+	flags.StringVar(&f.offset, "offset", "", "start of a stream: first, last, next, a number, an age (1h) or an RFC 3339 time")
+	flags.StringVar(&f.consumerName, "consumer-name", "", "resume a stream after the offset stored under this name, and store it on exit")
 	f.clientFlags.add(flags)
 	return c
 }
@@ -73,11 +88,17 @@ and do not count towards a delivery limit.`,
 const prefetch = 100
 
 // consume prints and acknowledges, in this order: what could not be printed stays in the queue.
-func (f *subFlags) consume(ctx context.Context, t terminal, c *fire.Client, queue string) error {
-	sub, err := c.Subscribe(ctx, queue, fire.SubscribeOptions{Prefetch: prefetch, Limit: f.count})
+func (f *subFlags) consume(ctx context.Context, t terminal, c *fire.Client, queue string) (err error) {
+	sub, err := c.Subscribe(ctx, queue, fire.SubscribeOptions{Prefetch: prefetch, Limit: f.count, Offset: f.start, ConsumerName: f.consumerName})
 	if err != nil {
 		return err
 	}
+	var printed *fire.Delivery
+	defer func() {
+		if failed := f.commitOffset(c, queue, printed); failed != nil {
+			err = fmt.Errorf("store the offset: %w", failed)
+		}
+	}()
 	for n := 0; f.count == 0 || n < f.count; n++ {
 		d, err := sub.Next(ctx)
 		if err != nil {
@@ -86,6 +107,7 @@ func (f *subFlags) consume(ctx context.Context, t terminal, c *fire.Client, queu
 		if err := f.print(t, d); err != nil {
 			return err
 		}
+		printed = d
 		if err := d.Ack(); err != nil {
 			return err
 		}
@@ -135,6 +157,7 @@ type messageJSON struct {
 	Exchange    string         `json:"exchange"`
 	RoutingKey  string         `json:"routing_key"`
 	Redelivered bool           `json:"redelivered"`
+	Offset      *uint64        `json:"offset,omitempty"` // streams only
 	Properties  propertiesJSON `json:"properties"`
 	Headers     map[string]any `json:"headers"`
 }
@@ -170,6 +193,9 @@ func jsonLine(d *fire.Delivery) ([]byte, error) {
 			ReplyTo: p.ReplyTo, MessageID: p.MessageID, Type: p.Type, UserID: p.UserID, AppID: p.AppID, Priority: p.Priority,
 		},
 		Headers: make(map[string]any, len(headers)),
+	}
+	if offset, ok := d.Offset(); ok {
+		m.Offset = &offset
 	}
 	if p.Expiration != nil {
 		m.Properties.Expiration = new(p.Expiration.Milliseconds())

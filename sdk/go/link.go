@@ -18,14 +18,15 @@ import (
 
 // link is one connection to the broker. A Client has one at a time, and another when it reconnects.
 type link struct {
-	conn      net.Conn      // immutable
-	id        string        // immutable
-	server    string        // immutable
-	maxFrame  uint32        // immutable
-	heartbeat time.Duration // immutable; 0: none
-	canPeek   bool          // immutable
-	since     time.Time     // immutable
-	in        *input        // owned by who reads
+	conn       net.Conn      // immutable
+	id         string        // immutable
+	server     string        // immutable
+	maxFrame   uint32        // immutable
+	heartbeat  time.Duration // immutable; 0: none
+	hasStreams bool          // immutable
+	canPeek    bool          // immutable
+	since      time.Time     // immutable
+	in         *input        // owned by who reads
 
 	reads, writes atomic.Uint64 // system calls that moved bytes; for heartbeats
 	done          chan struct{} // closed when the Client has given it up
@@ -86,7 +87,7 @@ func (l *link) login(c *Config) error {
 	hello := fmq1.Hello{
 		Ver: fmq1.Version, VHost: c.VHost, Auth: c.auth(),
 		Heartbeat: uint32(c.Heartbeat / time.Second), Client: fmq1.AppendTable(nil, info),
-		Caps: []string{"confirms", "credit", "mandatory", fmq1.CapPeek},
+		Caps: []string{"confirms", "credit", "mandatory", fmq1.CapPeek, fmq1.CapStreams},
 	}
 	if _, err := l.conn.Write(fmq1.Append(c.preface(), fmq1.OpHello, &hello)); err != nil {
 		return err
@@ -108,6 +109,7 @@ func (l *link) login(c *Config) error {
 			if w.Ver != fmq1.Version {
 				return fmt.Errorf("the broker speaks version %d of the protocol, this client %d", w.Ver, fmq1.Version)
 			}
+			l.hasStreams = slices.Contains(w.Caps, fmq1.CapStreams)
 			l.canPeek = slices.Contains(w.Caps, fmq1.CapPeek)
 			l.id, l.server = w.ConnID, w.Server.Name+" "+w.Server.Version
 			l.maxFrame, l.heartbeat = w.MaxFrame, time.Duration(w.Heartbeat)*time.Second

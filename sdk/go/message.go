@@ -110,6 +110,7 @@ type Delivery struct {
 
 	client   *Client
 	noAck    bool // there is nothing to acknowledge
+	position position
 	exchange []byte
 	key      []byte
 	props    []byte // a map, or empty

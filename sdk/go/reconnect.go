@@ -69,6 +69,7 @@ func (c *Client) disconnected(l *link, err error) bool {
 	// What was delivered is the broker's again, what was asked for and published is asked and published
 	// again: see restore.
 	c.base.Store(c.lastTag)
+	c.rewindStreams()
 	c.unacked = unacked{}
 	for _, s := range c.subs {
 		s.interrupt()

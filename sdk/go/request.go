@@ -61,6 +61,8 @@ type call struct {
 	ok    func(*fmq1.OK)               // what happens when the broker carried it out; nil: nothing
 	noAck bool                         // of a get
 
+	needsStreams bool // an older broker would ignore the fields or close the connection
+
 	done chan reply
 	gone bool        // nobody waits any more
 	then func(reply) // what happens at the answer when nobody ever waited for it
@@ -89,6 +91,10 @@ func (c *Client) do(ctx context.Context, w *call) (reply, error) {
 	if err := c.connected(ctx); err != nil {
 		c.mu.Unlock()
 		return reply{}, err
+	}
+	if w.needsStreams && !c.link.hasStreams {
+		c.mu.Unlock()
+		return reply{}, errNoStreams
 	}
 	c.rid++
 	rid := c.rid

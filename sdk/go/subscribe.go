@@ -19,6 +19,11 @@ type SubscribeOptions struct {
 	// Limit is the total number of messages to receive; 0 is no limit. The broker sends no more, so
 	// none has to be requeued. Messages left unsettled by a lost connection do not count.
 	Limit int
+	// Offset is where to start in a stream. Other queues refuse it and ConsumerName (406).
+	Offset Offset
+	// ConsumerName starts a stream after the offset that CommitOffset stored under this name. Offset
+	// applies only if none is stored.
+	ConsumerName string
 }
 
 const (
@@ -55,6 +60,7 @@ type Subscription struct {
 	total     int      // deliveries processed over all connections
 	granted   int      // total that the credit granted so far allows
 	err       error    // why no more come
+	resumeAt  position // in a stream, after a reconnection
 }
 
 // batch is deliveries with the memory that they alias.
@@ -120,7 +126,7 @@ func (c *Client) Subscribe(ctx context.Context, queue string, o SubscribeOptions
 		wake: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	_, err = c.do(ctx, &call{
-		op: fmq1.OpSubscribe,
+		op: fmq1.OpSubscribe, needsStreams: o.Offset != Offset{} || o.ConsumerName != "",
 		build: func(rid uint64) fmq1.Header {
 			// It is known before the request is sent: deliveries come right behind the answer.
 			if s.id == 0 {
@@ -131,7 +137,7 @@ func (c *Client) Subscribe(ctx context.Context, queue string, o SubscribeOptions
 			}
 			return s.header(rid)
 		},
-		ok: func(*fmq1.OK) { s.active = true },
+		ok: s.started,
 	})
 	if err == nil {
 		return s, nil
@@ -156,9 +162,10 @@ func (c *Client) Subscribe(ctx context.Context, queue string, o SubscribeOptions
 // header makes the request. mu held.
 func (s *Subscription) header(rid uint64) fmq1.Header {
 	s.granted = s.total
+	offset, name := s.start()
 	return &fmq1.Subscribe{
 		RID: rid, Sub: s.id, Queue: s.c.topology.queue(s.queue), Credit: s.grant(s.o.Prefetch), NoAck: s.noAck, Exclusive: s.o.Exclusive,
-		Tag: s.o.Tag, Args: s.args,
+		Tag: s.o.Tag, Args: s.args, Offset: offset, Name: name,
 	}
 }
 
@@ -409,8 +416,9 @@ func (c *Client) deliver(f fmq1.Frame) error {
 	if s == nil {
 		return fmt.Errorf("delivery for unknown subscription %d", m.Sub)
 	}
+	s.resumeAt = position{m.Offset + 1, m.HasOffset}
 	if !s.noAck {
-		c.unacked.push(m.Tag, s)
+		c.unacked.push(m.Tag, s).offset = m.Offset
 		if s.err != nil { // its caller gave up: see Subscribe
 			if c.live() {
 				c.settle(m.Tag, false, fmq1.OpNack, true)
@@ -432,7 +440,7 @@ func (c *Client) deliver(f fmq1.Frame) error {
 	}
 	b.room(len(m.Exchange) + len(m.Key) + len(m.Props) + len(m.Headers) + len(f.Payload))
 	b.items = append(b.items, Delivery{
-		Tag: m.Tag, Redelivered: m.Redelivered, Body: b.keep(f.Payload), client: c, noAck: s.noAck,
+		Tag: m.Tag, Redelivered: m.Redelivered, Body: b.keep(f.Payload), client: c, noAck: s.noAck, position: position{m.Offset, m.HasOffset},
 		exchange: b.keep(m.Exchange), key: b.keep(m.Key), props: b.keep(m.Props), headers: b.keep(m.Headers),
 	})
 	return nil
@@ -533,19 +541,21 @@ type unacked struct {
 }
 
 type outstanding struct {
-	tag uint64
-	sub *Subscription // nil once settled
+	tag    uint64
+	sub    *Subscription // nil once settled
+	offset uint64        // in a stream
 }
 
 func (u *unacked) at(i int) *outstanding { return &u.ring[(u.head+i)&(len(u.ring)-1)] }
 
-func (u *unacked) push(tag uint64, s *Subscription) {
+func (u *unacked) push(tag uint64, s *Subscription) *outstanding {
 	if u.n == len(u.ring) {
 		u.grow()
 	}
-	*u.at(u.n) = outstanding{tag, s}
+	*u.at(u.n) = outstanding{tag: tag, sub: s}
 	u.n++
 	u.live++
+	return u.at(u.n - 1)
 }
 
 func (u *unacked) grow() {

@@ -83,6 +83,7 @@ type command struct {
 	TimeoutMS  int            `json:"timeout_ms"`
 	Multiple   bool           `json:"multiple"`
 	Requeue    bool           `json:"requeue"`
+	Offset     any            `json:"offset"`
 }
 
 type reply struct {
@@ -155,7 +156,7 @@ func (d *driver) do(ctx context.Context, c *command) (any, error) {
 		d.errors = nil
 		return object{"errors": append([]errorInfo{}, list...)}, nil
 	case "info":
-		return object{"name": "firemq-go", "version": fire.Version, "lang": "go"}, nil
+		return object{"name": "firemq-go", "version": fire.Version, "lang": "go", "features": []string{"reconnect", "streams"}}, nil
 	}
 	if d.client == nil {
 		return nil, fire.ErrClosed
@@ -194,9 +195,13 @@ func (d *driver) do(ctx context.Context, c *command) (any, error) {
 		return object{}, d.client.Publish(ctx, c.message(c.BodyBase64))
 	case "publish_many":
 		return d.publishMany(ctx, c)
-	case "subscribe":
+	case "commit_offset":
+		offset, _ := plainValue(c.Offset).(int64)
+		return object{}, d.client.CommitOffset(ctx, c.Queue, c.Name, uint64(offset))
+	case "subscribe", "subscribe_stream":
 		s, err := d.client.Subscribe(ctx, c.Queue, fire.SubscribeOptions{
 			Prefetch: c.Prefetch, NoAck: c.NoAck, Exclusive: c.Exclusive, Tag: c.Tag, Args: plain(c.Args),
+			Offset: c.start(), ConsumerName: c.Name,
 		})
 		if err == nil {
 			d.subs[c.Sub] = subscription{s, c.NoAck}
@@ -338,6 +343,23 @@ func (c *command) message(body []byte) fire.Message {
 	return m
 }
 
+// start converts the offset of subscribe_stream.
+func (c *command) start() fire.Offset {
+	switch v := plainValue(c.Offset).(type) {
+	case string:
+		return map[string]fire.Offset{"first": fire.OffsetFirst(), "last": fire.OffsetLast(), "next": fire.OffsetNext()}[v]
+	case int64:
+		return fire.OffsetAt(uint64(v))
+	case map[string]any:
+		if ms, ok := v["ts"].(int64); ok {
+			return fire.OffsetTime(time.UnixMilli(ms))
+		}
+		seconds, _ := v["age"].(int64)
+		return fire.OffsetAge(time.Duration(seconds) * time.Second)
+	}
+	return fire.Offset{}
+}
+
 // show is a message as the runner reads it.
 func show(m *fire.Delivery, noAck bool) (any, error) {
 	p, err := m.Properties()
@@ -364,6 +386,9 @@ func show(m *fire.Delivery, noAck bool) (any, error) {
 	}
 	if utf8.Valid(m.Body) {
 		o["body"] = string(m.Body)
+	}
+	if offset, ok := m.Offset(); ok {
+		o["offset"] = offset
 	}
 	if !noAck {
 		o["tag"] = strconv.FormatUint(m.Tag, 10)

@@ -9,6 +9,7 @@ use crate::message::{Message, PublishOptions};
 use crate::options::{ConnectOptions, DeleteOptions, ExchangeOptions, QueueOptions, SubscribeOptions};
 use crate::publish::{self, Publisher};
 use crate::state::{Reply, Request, Shared, Sub};
+use crate::stream::StreamOptions;
 use crate::subscription::Subscription;
 use crate::topology::{Bind, DeclareExchange, DeclareQueue};
 use crate::transport;
@@ -240,6 +241,44 @@ impl Client {
 
     /// Begins to receive messages from a queue.
     pub async fn subscribe(&self, queue: &str, options: SubscribeOptions) -> Result<Subscription, Error> {
+        self.subscribe_from(queue, None, options).await
+    }
+
+    /// Subscribes to a stream from an [`Offset`](crate::Offset) or from [`StreamOptions`]. Other queues refuse
+    /// this (406).
+    pub async fn subscribe_stream(
+        &self,
+        stream: &str,
+        start: impl Into<StreamOptions>,
+        options: SubscribeOptions,
+    ) -> Result<Subscription, Error> {
+        let start = start.into();
+        check(&[&start.consumer_name])?;
+        self.require_streams().await?;
+        self.subscribe_from(stream, Some(start), options).await
+    }
+
+    /// Durably stores the offset of the last message that a consumer has processed. A subscription with that name
+    /// as its [`StreamOptions::consumer_name`] starts at the following message.
+    pub async fn commit_offset(&self, stream: &str, name: &str, offset: u64) -> Result<(), Error> {
+        self.require_streams().await?;
+        let request = Request::CommitOffset { stream: stream.into(), name: name.into(), offset };
+        self.request(&[stream, name], request).await.map(drop)
+    }
+
+    async fn require_streams(&self) -> Result<(), Error> {
+        if self.shared().connected(|st| st.link.as_ref().map(|link| link.has_streams)).await? {
+            return Ok(());
+        }
+        Err(Error::Invalid("this broker version does not support streams; upgrade the broker".into()))
+    }
+
+    async fn subscribe_from(
+        &self,
+        queue: &str,
+        start: Option<StreamOptions>,
+        options: SubscribeOptions,
+    ) -> Result<Subscription, Error> {
         check(&[queue, &options.tag])?;
         let args = arguments(&options.args)?;
         let sh = self.shared();
@@ -248,6 +287,7 @@ impl Client {
             let first = st.topology.first(queue).to_owned();
             let mut sub = Sub::new(first, options.prefetch.max(1), args);
             (sub.no_ack, sub.exclusive, sub.tag) = (options.no_ack, options.exclusive, options.tag);
+            sub.start = start;
             st.add_sub(sub)
         };
         // Dropped on an error, or with this future, it undoes what was done.

@@ -37,6 +37,7 @@ mod message;
 mod options;
 mod publish;
 mod state;
+mod stream;
 mod subscription;
 mod topology;
 mod transport;
@@ -55,6 +56,7 @@ pub use options::{
     Transport,
 };
 pub use publish::{Confirm, Publisher};
+pub use stream::{Offset, StreamOptions};
 pub use subscription::Subscription;
 pub use tokio_rustls::rustls;
 pub use value::{Map, Value};

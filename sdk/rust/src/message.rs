@@ -73,6 +73,8 @@ pub struct Message {
     pub body: Bytes,
     /// How many are left in the queue; only of [`Client::get`](crate::Client::get).
     pub remaining: u64,
+    /// The offset of the message in its stream; none for other queues.
+    pub offset: Option<u64>,
     pub(crate) no_ack: bool,
     pub(crate) shared: Arc<Shared>,
 }
@@ -121,6 +123,7 @@ impl fmt::Debug for Message {
         f.debug_struct("Message")
             .field("tag", &self.tag)
             .field("redelivered", &self.redelivered)
+            .field("offset", &self.offset)
             .field("exchange", &self.exchange)
             .field("routing_key", &self.routing_key)
             .field("properties", &self.properties)

@@ -15,9 +15,10 @@ use crate::error::Error;
 use crate::message::Message;
 use crate::options::{ConnectOptions, Event};
 use crate::publish::{Pending, Publishes};
+use crate::stream::{Offset, StreamOptions};
 use crate::topology::{Bind, DeclareExchange, DeclareQueue, Topology};
 use crate::transport::Connection;
-use crate::wire::{op, Encoder, Frame, Header};
+use crate::wire::{encode_offset, op, Encoder, Frame, Header};
 
 /// How many bytes wait for the socket before publishers wait too; acknowledgements and requests do not, they are
 /// bounded by credit and by callers.
@@ -60,6 +61,7 @@ pub(crate) enum Request {
     Subscribe { sub: u64 },
     Unsubscribe { sub: u64 },
     Get { queue: String, no_ack: bool },
+    CommitOffset { stream: String, name: String, offset: u64 },
 }
 
 /// The answer to a request.
@@ -68,6 +70,7 @@ pub(crate) struct Reply {
     pub(crate) name: String,
     pub(crate) messages: u64,
     pub(crate) consumers: u64,
+    offset: Option<u64>,
     pub(crate) message: Option<Message>,
 }
 
@@ -93,6 +96,7 @@ impl Call {
 /// A connection that is there.
 pub(crate) struct Link {
     pub(crate) max_frame: usize,
+    pub(crate) has_streams: bool,
     since: Instant,
     /// A message was confirmed or a call answered over it.
     useful: bool,
@@ -107,6 +111,8 @@ pub(crate) struct Sub {
     pub(crate) exclusive: bool,
     pub(crate) tag: String,
     pub(crate) args: Vec<u8>,
+    /// Where the next subscribe request starts in a stream.
+    pub(crate) start: Option<StreamOptions>,
     /// The broker has it: it is resumed over another connection.
     active: bool,
     /// Received and not handed out. Bounded by credit.
@@ -129,12 +135,20 @@ impl Sub {
             exclusive: false,
             tag: String::new(),
             args,
+            start: None,
             active: false,
             received: VecDeque::new(),
             processed: 0,
             ended: None,
             abandoned: false,
             waker: None,
+        }
+    }
+
+    /// Drops the consumer name too, because its stored offset would take precedence.
+    fn resume_at(&mut self, offset: Option<u64>) {
+        if let Some(offset) = offset {
+            self.start = Some(Offset::At(offset).into());
         }
     }
 
@@ -174,7 +188,8 @@ pub(crate) struct State {
     pub(crate) subs: BTreeMap<u64, Sub>,
     pub(crate) publishes: Publishes,
     /// The subscription of each delivery without an ack, 0 for a get's. Bounded by credit and by callers of get.
-    pub(crate) unacked: BTreeMap<u64, u64>,
+    /// A delivery from a stream also has its offset.
+    pub(crate) unacked: BTreeMap<u64, (u64, Option<u64>)>,
     /// The last delivery tag of earlier connections; a tag is this and what the broker calls it.
     base: u64,
     last_tag: u64,
@@ -343,8 +358,16 @@ impl State {
                     .bool("exclusive", s.exclusive)
                     .str("tag", &s.tag)
                     .raw("args", &s.args)
+                    .raw("offset", &s.start.as_ref().map_or_else(Vec::new, |start| encode_offset(start.offset)))
+                    .str("name", s.start.as_ref().map_or("", |start| &start.consumer_name))
                     .end(&[]);
             }
+            Request::CommitOffset { stream, name, offset } => Encoder::new(out, op::COMMIT_OFFSET)
+                .uint("rid", rid)
+                .str("queue", stream)
+                .str("name", name)
+                .uint("offset", *offset)
+                .end(&[]),
             Request::Unsubscribe { sub } => {
                 Encoder::new(out, op::UNSUBSCRIBE).uint("rid", rid).uint("sub", *sub).end(&[])
             }
@@ -383,7 +406,13 @@ impl State {
             }
             op::RETURN => self.publishes.returned(h.seq),
             op::OK => {
-                let reply = Reply { name: h.name, messages: h.messages, consumers: h.consumers, message: None };
+                let reply = Reply {
+                    name: h.name,
+                    messages: h.messages,
+                    consumers: h.consumers,
+                    offset: h.offset,
+                    message: None,
+                };
                 return self.answer(sh, h.rid, reply);
             }
             op::GET_OK => {
@@ -444,6 +473,7 @@ impl State {
             Request::Subscribe { sub } => {
                 if let Some(s) = self.subs.get_mut(sub) {
                     s.active = !s.abandoned;
+                    s.resume_at(reply.offset);
                 }
             }
             Request::Unsubscribe { sub } => self.unsubscribed(sh, *sub),
@@ -451,7 +481,7 @@ impl State {
                 if let Some(m) = &mut reply.message {
                     m.no_ack = *no_ack;
                     if !no_ack {
-                        self.unacked.insert(m.tag, 0);
+                        self.unacked.insert(m.tag, (0, None));
                         if call.is_gone() {
                             let tag = m.tag;
                             self.give_back(sh, tag);
@@ -459,7 +489,7 @@ impl State {
                     }
                 }
             }
-            Request::PurgeQueue { .. } => {}
+            Request::PurgeQueue { .. } | Request::CommitOffset { .. } => {}
         }
         call.finish(Ok(reply));
         Ok(())
@@ -521,6 +551,7 @@ impl State {
             headers: h.headers,
             body: if payload.len() < SHARED_BODY { Bytes::copy_from_slice(&payload) } else { payload },
             remaining: h.remaining,
+            offset: h.offset,
             no_ack,
             shared: sh.clone(),
         }
@@ -533,13 +564,14 @@ impl State {
         };
         let m = self.message(sh, h, payload, no_ack);
         if !no_ack {
-            self.unacked.insert(m.tag, sub);
+            self.unacked.insert(m.tag, (sub, m.offset));
         }
         if abandoned {
             if !no_ack {
                 self.give_back(sh, m.tag);
             }
         } else if let Some(s) = self.subs.get_mut(&sub) {
+            s.resume_at(m.offset.map(|offset| offset.saturating_add(1)));
             s.received.push_back(m);
             s.wake();
         }
@@ -573,7 +605,7 @@ impl State {
             .end(&[]);
         sh.wake.notify_one();
         if !multiple {
-            if let Some(sub) = self.unacked.remove(&tag) {
+            if let Some((sub, _)) = self.unacked.remove(&tag) {
                 self.processed(sh, sub);
             }
             return Ok(());
@@ -582,7 +614,7 @@ impl State {
             if tag != 0 && *first.key() > tag {
                 break;
             }
-            let sub = first.remove();
+            let (sub, _) = first.remove();
             self.processed(sh, sub);
         }
         Ok(())
@@ -686,7 +718,8 @@ impl State {
 
     /// A connection begins.
     pub(crate) fn start(&mut self, sh: &Shared, c: &Connection) {
-        self.link = Some(Link { max_frame: c.max_frame, since: Instant::now(), useful: false });
+        self.link =
+            Some(Link { max_frame: c.max_frame, has_streams: c.has_streams, since: Instant::now(), useful: false });
         self.conn_id.clone_from(&c.id);
         self.server.clone_from(&c.server);
         self.lost = None;
@@ -712,7 +745,12 @@ impl State {
         self.pause(sh, false);
         // What was delivered is the broker's again; what was asked for and published is asked and published again.
         self.base = self.last_tag;
-        self.unacked.clear();
+        // A stream does not redeliver, so its subscription resumes at the oldest unsettled message.
+        while let Some((_, (sub, offset))) = self.unacked.pop_last() {
+            if let Some(s) = self.subs.get_mut(&sub) {
+                s.resume_at(offset);
+            }
+        }
         self.subs.retain(|_, s| {
             s.processed = 0;
             if !s.no_ack {

@@ -45,6 +45,7 @@ pub(crate) struct Connection {
     pub(crate) id: String,
     pub(crate) server: String,
     pub(crate) max_frame: usize,
+    pub(crate) has_streams: bool,
     pub(crate) heartbeat: Duration,
 }
 
@@ -254,6 +255,7 @@ async fn connect(o: &ConnectOptions, host: &str, port: u16) -> Result<Connection
         id: String::new(),
         server: String::new(),
         max_frame: 0,
+        has_streams: false,
         heartbeat: Duration::ZERO,
     };
     c.log_in(o).await?;
@@ -273,7 +275,7 @@ impl Connection {
             .raw("auth", &text(&[("mech", "plain"), ("user", &o.user), ("pass", &o.password)])?)
             .uint("heartbeat", o.heartbeat.as_secs())
             .raw("client", &text(&[("name", &o.name), ("version", env!("CARGO_PKG_VERSION")), ("lang", "rust")])?)
-            .raw("caps", &wire::encode_texts(&["confirms", "credit", "mandatory"]))
+            .raw("caps", &wire::encode_texts(&["confirms", "credit", "mandatory", "streams"]))
             .end(&[]);
         if hello.len() > 4 + wire::MAX_BEFORE_WELCOME {
             return Err(Error::Invalid("user, password, vhost and name are too long".into()));
@@ -294,6 +296,7 @@ impl Connection {
                     let of = |key| h.server.get(key).and_then(Value::as_str).unwrap_or_default();
                     self.server = format!("{} {}", of("name"), of("version"));
                     self.id = h.conn_id;
+                    self.has_streams = h.has_streams;
                     self.max_frame = u32::try_from(h.max_frame).unwrap_or(u32::MAX) as usize;
                     self.reader.limit = self.max_frame;
                     self.heartbeat = Duration::from_secs(h.heartbeat.min(u32::MAX.into()));

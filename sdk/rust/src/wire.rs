@@ -11,6 +11,7 @@ use rmp::{decode, encode, Marker};
 
 use crate::error::Error;
 use crate::message::Properties;
+use crate::stream::Offset;
 use crate::value::{Map, Value};
 
 pub(crate) const PREFACE: &[u8] = b"FMQ1";
@@ -52,6 +53,7 @@ pub(crate) mod op {
     pub(crate) const NACK: u8 = 0x36;
     pub(crate) const GET: u8 = 0x37;
     pub(crate) const GET_OK: u8 = 0x38;
+    pub(crate) const COMMIT_OFFSET: u8 = 0x39;
 }
 
 /// A received frame.
@@ -225,6 +227,12 @@ pub(crate) fn encode_texts(texts: &[&str]) -> Vec<u8> {
     out
 }
 
+pub(crate) fn encode_offset(offset: Offset) -> Vec<u8> {
+    let mut out = Vec::new();
+    never(write_value(&mut out, &offset.value(), 1));
+    out
+}
+
 fn write_map(out: &mut Vec<u8>, map: &Map, depth: usize) -> Result<(), Error> {
     never(encode::write_map_len(out, map.len() as u32));
     for (name, value) in map {
@@ -328,6 +336,8 @@ pub(crate) struct Header {
     pub(crate) tag: u64,
     pub(crate) redelivered: bool,
     pub(crate) remaining: u64,
+    pub(crate) offset: Option<u64>,
+    pub(crate) has_streams: bool,
 }
 
 impl Header {
@@ -359,6 +369,8 @@ impl Header {
                 "tag" => h.tag = d.uint()?,
                 "redelivered" => h.redelivered = d.bool()?,
                 "remaining" => h.remaining = d.uint()?,
+                "offset" => h.offset = Some(d.uint()?),
+                "caps" => h.has_streams = matches!(d.value(1)?, Value::Array(caps) if caps.contains(&"streams".into())),
                 _ => d.skip()?, // a key of a later version
             }
             Ok(())

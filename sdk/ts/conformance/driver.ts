@@ -21,6 +21,7 @@ interface Command {
   if_unused: boolean;
   if_empty: boolean;
   args: ValueMap;
+  offset: "first" | "last" | "next" | number | { ts: number } | { age: number };
   exchange: string;
   queue: string;
   to_exchange: string;
@@ -95,7 +96,7 @@ export class Driver {
         return { errors };
       }
       case "info":
-        return { name: "firemq-ts", version, lang: "typescript" };
+        return { name: "firemq-ts", version, lang: "typescript", features: ["reconnect", "streams"] };
     }
     if (this.#client === undefined) throw new ClosedError("not connected");
     return await this.#use(this.#client, c);
@@ -150,6 +151,15 @@ export class Driver {
           c.sub,
           await client.subscribe(c.queue, { prefetch: c.prefetch, noAck: c.no_ack, exclusive, tag: c.tag, args }),
         );
+        return {};
+      case "subscribe_stream": {
+        const offset = typeof c.offset !== "object" ? c.offset : "ts" in c.offset ? new Date(c.offset.ts) : (`${c.offset.age}s` as const);
+        const options = { prefetch: c.prefetch, noAck: c.no_ack, exclusive, tag: c.tag, args };
+        this.#subscriptions.set(c.sub, await client.subscribe(c.queue, { ...options, offset, consumerName: c.name }));
+        return {};
+      }
+      case "commit_offset":
+        await client.commitOffset(c.queue, c.name, c.offset as number);
         return {};
       case "next":
         return await this.#next(c);
@@ -222,6 +232,7 @@ function show(m: Delivery): ValueMap {
     routing_key: m.key,
     redelivered: m.redelivered,
     tag: m.tag === 0 ? "" : String(m.tag),
+    offset: m.offset ?? null,
     properties: p,
     headers: m.headers,
   };

@@ -5,6 +5,7 @@ import { CancelledError, ClosedError, FireError, FullError, InvalidError, Nacked
 import { beginFrame, endFrame, endHeader, type Fields, type Frame, type Header, Op, ProtocolError } from "./frames.js";
 import { type Body, Delivery, type Message, type PublishOptions, short, spell, type Spelt } from "./message.js";
 import { FormatError, type ValueMap, Writer } from "./msgpack.js";
+import { checkOffset } from "./offset.js";
 import { type SubscribeOptions, Subscription } from "./subscription.js";
 import { type QueueRecord, Topology } from "./topology.js";
 import type { Dial } from "./transport.js";
@@ -450,6 +451,7 @@ export class Client {
   async subscribe(queue: string, o: SubscribeOptions = {}): Promise<Subscription> {
     const s = new Subscription(++this.#lastSubscription, this.#topology.queue(queue) ?? queue, this.#supply, o);
     const fields = (): Omit<Fields<"subscribe">, "rid"> => {
+      if (o.offset !== undefined || (o.consumerName ?? "") !== "") this.#requireStreams();
       this.#subscriptions.set(s.id, s); // deliveries come right behind the answer
       return s.fields;
     };
@@ -458,13 +460,30 @@ export class Client {
       else void this.#end(s).catch(() => {}); // nobody is left to hear of it
     };
     try {
-      await this.#call("subscribe", fields, o.signal, undefined, late);
+      await this.#call("subscribe", fields, o.signal, (a) => s.started(ok(a).offset), late);
       return s;
     } catch (e) {
       s.finish(undefined);
       if (o.signal?.aborted !== true) this.#subscriptions.delete(s.id);
       throw e;
     }
+  }
+
+  /**
+   * Durably stores the offset of the last message that a consumer has processed. A subscription with that
+   * name as its consumerName starts at the following message.
+   */
+  async commitOffset(stream: string, name: string, offset: number, o: Call = {}): Promise<void> {
+    const fields = { queue: short(stream, "the stream"), name: short(name, "the consumer name"), offset: checkOffset(offset) };
+    const request = (): typeof fields => {
+      this.#requireStreams();
+      return fields;
+    };
+    await this.#call("commit_offset", request, o.signal);
+  }
+
+  #requireStreams(): void {
+    if (this.#ready?.hasStreams === false) throw new InvalidError("this broker version does not support streams; upgrade the broker");
   }
 
   readonly #supply = {
@@ -542,13 +561,13 @@ export class Client {
     if (!multiple) {
       const s = this.#unacked.get(tag);
       this.#unacked.delete(tag);
-      s?.processed();
+      s?.settled(tag);
       return;
     }
     for (const [t, s] of this.#unacked) {
       if (!all && t > tag) break;
       this.#unacked.delete(t);
-      s?.processed();
+      s?.settled(t);
     }
   }
 

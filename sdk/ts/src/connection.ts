@@ -18,6 +18,7 @@ export type Request =
   | "purge_queue"
   | "bind"
   | "unbind"
+  | "commit_offset"
   | "subscribe"
   | "unsubscribe"
   | "get";
@@ -100,6 +101,7 @@ export class Connection {
           auth: { mech: "plain", user: address.user, pass: address.password },
           heartbeat: hello.heartbeat,
           client,
+          caps: ["streams"],
         });
       },
       received: (bytes) => this.#guarded(() => this.#receive(bytes)),
@@ -113,6 +115,11 @@ export class Connection {
   /** The longest frame that the broker takes. */
   get maxFrame(): number {
     return small(this.#welcome!.max_frame);
+  }
+
+  /** Whether the broker supports streams. */
+  get hasStreams(): boolean {
+    return this.#welcome!.caps.includes("streams");
   }
 
   /** The name of the connection in the broker's management. */

@@ -30,13 +30,15 @@ export const Op = {
   nack: 0x36,
   get: 0x37,
   get_ok: 0x38,
+  commit_offset: 0x39,
 } as const;
 
 export type OpName = keyof typeof Op;
 
 const names = new Map<number, OpName>(Object.entries(Op).map(([name, op]) => [op, name as OpName]));
 
-type Kind = "uint" | "str" | "bool" | "map" | "strs";
+// An "offset" or a "start" has no zero value: 0 differs from an absent field.
+type Kind = "uint" | "str" | "bool" | "map" | "strs" | "offset" | "start";
 
 const message = { exchange: "str", key: "str", props: "map", headers: "map" } as const;
 
@@ -47,7 +49,7 @@ const fields = {
   ping: {},
   pong: {},
   close: { code: "uint", msg: "str" },
-  ok: { rid: "uint", name: "str", messages: "uint", consumers: "uint", empty: "bool" },
+  ok: { rid: "uint", name: "str", messages: "uint", consumers: "uint", empty: "bool", offset: "offset" },
   error: { rid: "uint", code: "uint", msg: "str", fatal: "bool" },
   flow: { pause: "bool" },
   declare_exchange: { rid: "uint", name: "str", type: "str", durable: "bool", auto_delete: "bool", internal: "bool", passive: "bool", args: "map" },
@@ -60,18 +62,29 @@ const fields = {
   publish: { seq: "uint", mandatory: "bool", persistent: "bool", ...message },
   confirm: { upto: "uint", seq: "uint", nack: "bool", code: "uint", msg: "str" },
   return: { seq: "uint", code: "uint", msg: "str", ...message },
-  subscribe: { rid: "uint", sub: "uint", queue: "str", credit: "uint", no_ack: "bool", exclusive: "bool", tag: "str", args: "map" },
+  subscribe: { rid: "uint", sub: "uint", queue: "str", credit: "uint", no_ack: "bool", exclusive: "bool", tag: "str", args: "map", offset: "start", name: "str" },
   unsubscribe: { rid: "uint", sub: "uint" },
   credit: { sub: "uint", credit: "uint" },
-  deliver: { sub: "uint", tag: "uint", redelivered: "bool", ...message },
+  deliver: { sub: "uint", tag: "uint", redelivered: "bool", offset: "offset", ...message },
   cancelled: { sub: "uint", code: "uint", msg: "str" },
   ack: { tag: "uint", multiple: "bool" },
   nack: { tag: "uint", multiple: "bool", requeue: "bool" },
   get: { rid: "uint", queue: "str", no_ack: "bool" },
   get_ok: { rid: "uint", tag: "uint", redelivered: "bool", remaining: "uint", ...message },
+  commit_offset: { rid: "uint", queue: "str", name: "str", offset: "uint" },
 } as const satisfies Record<OpName, Record<string, Kind>>;
 
-type Typed<K> = K extends "uint" ? number | bigint : K extends "str" ? string : K extends "bool" ? boolean : K extends "map" ? ValueMap : string[];
+interface Types {
+  uint: number | bigint;
+  str: string;
+  bool: boolean;
+  map: ValueMap;
+  strs: string[];
+  offset: number | bigint | undefined;
+  start: Value | undefined;
+}
+
+type Typed<K> = K extends Kind ? Types[K] : never;
 
 /** The decoded header of an op: every field, with its zero value when it was absent. */
 export type Header<N extends OpName> = { -readonly [F in keyof (typeof fields)[N]]: Typed<(typeof fields)[N][F]> };
@@ -100,7 +113,7 @@ export class ProtocolError extends Error {
 /** appendFrame writes a frame, with its length in front if it is for a stream. */
 export function appendFrame<N extends OpName>(w: Writer, name: N, header: Fields<N>, payload?: Uint8Array, stream = true): void {
   const start = beginFrame(w, Op[name], stream);
-  const entries = Object.entries(header as ValueMap).filter((e): e is [string, Value] => !zero(e[1]));
+  const entries = Object.entries(header as ValueMap).filter((e): e is [string, Value] => (e[0] === "offset" ? e[1] !== undefined : !zero(e[1])));
   if (entries.length > 0) {
     w.mapHead(entries.length);
     for (const [key, v] of entries) {
@@ -163,8 +176,9 @@ function decodeHeader(name: OpName, bytes: Uint8Array): Record<string, Value> {
   const header: Record<string, Value> = {};
   for (const [field, kind] of Object.entries(fields[name]) as [string, Kind][]) {
     const v = map[field];
-    if (v === undefined) header[field] = zeroOf(kind);
-    else if (is(v, kind)) header[field] = v;
+    if (v === undefined) {
+      if (kind !== "offset" && kind !== "start") header[field] = zeroOf(kind);
+    } else if (is(v, kind)) header[field] = v;
     else throw new ProtocolError(`${field} of a ${name} frame is not of type ${kind}`);
   }
   return header;
@@ -173,7 +187,7 @@ function decodeHeader(name: OpName, bytes: Uint8Array): Record<string, Value> {
 const isMap = (v: Value | undefined): v is ValueMap =>
   typeof v === "object" && v !== null && !Array.isArray(v) && !(v instanceof Uint8Array);
 
-function zeroOf(kind: Kind): Value {
+function zeroOf(kind: Exclude<Kind, "offset" | "start">): Value {
   switch (kind) {
     case "uint":
       return 0;
@@ -190,6 +204,9 @@ function zeroOf(kind: Kind): Value {
 
 function is(v: Value, kind: Kind): boolean {
   switch (kind) {
+    case "start":
+      return true;
+    case "offset":
     case "uint":
       return (typeof v === "number" && Number.isSafeInteger(v) && v >= 0) || (typeof v === "bigint" && v >= 0n);
     case "str":

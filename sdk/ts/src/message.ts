@@ -158,11 +158,13 @@ export class Delivery {
   readonly properties: Properties;
   readonly headers: ValueMap;
   readonly body: Uint8Array;
+  /** The offset of the message in its stream; undefined for other queues. */
+  readonly offset: number | undefined;
   readonly #settler: Settler | undefined;
 
   /** Without a settler there is nothing to acknowledge. @internal */
   constructor(
-    message: { redelivered: boolean; exchange: string; key: string; props: ValueMap; headers: ValueMap },
+    message: { redelivered: boolean; exchange: string; key: string; props: ValueMap; headers: ValueMap; offset?: number | bigint | undefined },
     tag: number,
     body: Uint8Array,
     settler: Settler | undefined,
@@ -174,6 +176,7 @@ export class Delivery {
     this.properties = propertiesOf(message.props);
     this.headers = message.headers;
     this.body = body;
+    this.offset = message.offset === undefined ? undefined : Number(message.offset);
     this.#settler = settler;
   }
 

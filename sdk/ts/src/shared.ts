@@ -23,6 +23,7 @@ export {
 } from "./errors.js";
 export { type Body, Delivery, type Message, type Properties, type PublishOptions } from "./message.js";
 export type { Value, ValueMap } from "./msgpack.js";
+export type { Offset } from "./offset.js";
 export { type SubscribeOptions, Subscription } from "./subscription.js";
 export { type Address, parseURL, parseURLs } from "./url.js";
 export { version } from "./version.js";

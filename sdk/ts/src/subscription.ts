@@ -4,6 +4,7 @@ import { Deque } from "./deque.js";
 import type { Fields } from "./frames.js";
 import type { ValueMap } from "./msgpack.js";
 import { type Delivery, short } from "./message.js";
+import { encodeOffset, type Offset } from "./offset.js";
 import type { QueueRecord } from "./topology.js";
 
 export interface SubscribeOptions {
@@ -20,6 +21,10 @@ export interface SubscribeOptions {
   tag?: string | undefined;
   /** Such as { "x-priority": 10 }. */
   args?: ValueMap | undefined;
+  /** Where to start in a stream. Default: "next". Other queues refuse it and consumerName (406). */
+  offset?: Offset | undefined;
+  /** Starts a stream after the offset that commitOffset stored under this name, if there is one. */
+  consumerName?: string | undefined;
   signal?: AbortSignal | undefined;
 }
 
@@ -59,6 +64,8 @@ export class Subscription implements AsyncIterable<Delivery> {
   #buffer = new Deque<Delivery>();
   #waiters = new Set<Waiter>();
   #processed = 0; // since the last grant
+  #nextOffset: number | undefined; // in a stream
+  readonly #unsettledOffsets = new Map<number, number>(); // by tag, oldest first
   #end: { error: FireError | undefined; own: boolean } | undefined;
 
   /** @internal */
@@ -70,6 +77,8 @@ export class Subscription implements AsyncIterable<Delivery> {
     this.noAck = noAck;
     this.#queue = queue;
     this.#asked = { sub: id, no_ack: noAck, exclusive, tag: short(tag, "the tag"), args };
+    if (o.offset !== undefined) this.#asked.offset = encodeOffset(o.offset);
+    if (o.consumerName !== undefined) this.#asked.name = short(o.consumerName, "the consumer name");
     this.#supply = supply;
     this.#part = Math.ceil(prefetch / 8);
   }
@@ -189,11 +198,28 @@ export class Subscription implements AsyncIterable<Delivery> {
 
   /** The request on a new connection. Its credit is the prefetch, less what is buffered still. @internal */
   get fields(): Fields<"subscribe"> {
-    return { ...this.#asked, queue: this.queue, credit: this.prefetch - this.#buffer.length };
+    // The stored offset of a name would take precedence.
+    const resume = this.#nextOffset === undefined ? {} : { offset: this.#nextOffset, name: "" };
+    return { ...this.#asked, ...resume, queue: this.queue, credit: this.prefetch - this.#buffer.length };
+  }
+
+  /** Records where a stream subscription starts. @internal */
+  started(offset: number | bigint | undefined): void {
+    if (offset !== undefined) this.#nextOffset ??= Number(offset);
+  }
+
+  /** @internal */
+  settled(tag: number): void {
+    this.#unsettledOffsets.delete(tag);
+    this.processed();
   }
 
   /** @internal */
   deliver(d: Delivery): void {
+    if (d.offset !== undefined) {
+      this.#nextOffset = d.offset + 1;
+      if (!this.noAck) this.#unsettledOffsets.set(d.tag, d.offset);
+    }
     if (this.#end !== undefined) return this.#supply.giveBack([d]);
     for (const waiter of this.#waiters) {
       this.#waiters.delete(waiter);
@@ -212,6 +238,9 @@ export class Subscription implements AsyncIterable<Delivery> {
 
   /** The connection is lost. What nobody has received is delivered again; with noAck it is not. @internal */
   disconnected(): void {
+    const [oldest = this.#nextOffset] = this.#unsettledOffsets.values(); // a stream does not redeliver
+    this.#nextOffset = oldest;
+    this.#unsettledOffsets.clear();
     this.#processed = 0;
     if (!this.noAck) this.#buffer.drain();
   }

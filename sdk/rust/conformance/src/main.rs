@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use base64::engine::{general_purpose::STANDARD as BASE64, Engine};
 use firemq_client::{
-    Client, ConnectOptions, DeleteOptions, Error, Event, ExchangeOptions, Map, Message, Properties, PublishOptions,
-    QueueOptions, Reconnect, SubscribeOptions, Subscription, Value,
+    Client, ConnectOptions, DeleteOptions, Error, Event, ExchangeOptions, Map, Message, Offset, Properties,
+    PublishOptions, QueueOptions, Reconnect, StreamOptions, SubscribeOptions, Subscription, Value,
 };
 use serde_json::{json, Value as Json};
 
@@ -79,6 +79,18 @@ impl Command {
 
     fn map(&self, field: &str) -> Map {
         self.0.get(field).and_then(Json::as_object).map(of_object).unwrap_or_default()
+    }
+
+    fn offset(&self) -> Offset {
+        let offset = &self.0["offset"];
+        match (offset.as_u64(), offset["ts"].as_u64(), offset["age"].as_u64()) {
+            (Some(n), _, _) => Offset::At(n),
+            (_, Some(ms), _) => Offset::Time(std::time::UNIX_EPOCH + Duration::from_millis(ms)),
+            (_, _, Some(seconds)) => Offset::Age(Duration::from_secs(seconds)),
+            _ if offset == "first" => Offset::First,
+            _ if offset == "last" => Offset::Last,
+            _ => Offset::Next,
+        }
     }
 
     fn publish_options(&self) -> PublishOptions {
@@ -165,7 +177,7 @@ fn show(m: &Message, no_ack: bool) -> Json {
     }
     json!({
         "body": m.body_str().ok(), "body_base64": BASE64.encode(&m.body), "exchange": m.exchange,
-        "routing_key": m.routing_key, "redelivered": m.redelivered,
+        "routing_key": m.routing_key, "redelivered": m.redelivered, "offset": m.offset,
         "tag": if no_ack { String::new() } else { m.tag.to_string() },
         "properties": properties, "headers": to_object(&m.headers),
     })
@@ -193,7 +205,10 @@ impl Driver {
                 let errors = std::mem::take(&mut *self.errors.lock().unwrap_or_else(PoisonError::into_inner));
                 return Ok(json!({"errors": errors}));
             }
-            "info" => return Ok(json!({"name": "firemq-rust", "version": firemq_client::VERSION, "lang": "rust"})),
+            "info" => {
+                return Ok(json!({"name": "firemq-rust", "version": firemq_client::VERSION, "lang": "rust",
+                    "features": ["reconnect", "streams"]}))
+            }
             _ => {}
         }
         let client = self.client.clone().ok_or_else(|| Error::Closed("not connected".into()))?;
@@ -243,7 +258,8 @@ impl Driver {
                 client.publish_with(c.str("exchange"), c.str("key"), body, c.publish_options()).await?;
             }
             "publish_many" => return publish_many(&client, c).await,
-            "subscribe" => {
+            "commit_offset" => client.commit_offset(c.str("queue"), c.str("name"), c.uint("offset")).await?,
+            op @ ("subscribe" | "subscribe_stream") => {
                 let options = SubscribeOptions {
                     prefetch: c.uint("prefetch") as u32,
                     no_ack: c.bool("no_ack"),
@@ -251,7 +267,12 @@ impl Driver {
                     tag: c.str("tag").into(),
                     args: c.map("args"),
                 };
-                let sub = client.subscribe(c.str("queue"), options).await?;
+                let sub = if op == "subscribe" {
+                    client.subscribe(c.str("queue"), options).await?
+                } else {
+                    let start = StreamOptions { offset: c.offset(), consumer_name: c.str("name").into() };
+                    client.subscribe_stream(c.str("queue"), start, options).await?
+                };
                 self.subs.insert(c.str("sub").into(), (sub, c.bool("no_ack")));
             }
             "next" => return self.next(c).await,
