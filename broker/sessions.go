@@ -7,6 +7,9 @@ const (
 	ContainerID = "container_id"
 )
 
+// NodeName returns Options.Node.
+func (b *Broker) NodeName() string { return b.opt.Node }
+
 // SessionView is one AMQP 1.0 session.
 type SessionView struct {
 	Channel                              uint16

@@ -82,6 +82,10 @@ func (r *request) connection(w *stats.View, c *broker.ConnView, need jsonview.Pa
 		AuthMechanism: c.Mechanism, UserProvidedName: providedName(c.ConnInfo),
 		RecvOct: n.Received, RecvCnt: n.Reads, SendOct: n.Sent, SendCnt: n.Writes,
 	}
+	if c.Protocol == broker.ProtocolAMQP10 {
+		id, _ := c.Properties.Get(broker.ContainerID)
+		shown.ContainerID = id.Str
+	}
 	if need&jsonview.PartAddresses != 0 {
 		shown.Host, shown.Port = c.LocalHost()
 		shown.PeerHost, shown.PeerPort = c.RemoteHost()

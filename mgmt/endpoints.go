@@ -36,6 +36,7 @@ func endpoints() []endpoint {
 		{path: "/connections", level: member, get: listConnections},
 		{path: "/connections/{connection}", level: member, write: member, get: getConnection, delete: deleteConnection},
 		{path: "/connections/{connection}/channels", level: member, get: listConnectionChannels},
+		{path: "/connections/{connection}/sessions", level: member, get: listConnectionSessions},
 		{path: "/connections/username/{user}", level: member, write: member, get: listUserConnections, delete: deleteUserConnections},
 		{path: "/vhosts/{vhost}/connections", level: vhostUser, get: listConnections},
 		{path: "/channels", level: member, get: listChannels},

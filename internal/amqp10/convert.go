@@ -49,9 +49,10 @@ func (m *Message) Decode(scratch table.Table) (p table.Properties) {
 }
 
 func (m *Message) decodeProperties(p *table.Properties) {
-	p.Has, p.DeliveryMode = table.HasDeliveryMode, 1
 	if m.Durable {
-		p.DeliveryMode = 2
+		p.Has, p.DeliveryMode = table.HasDeliveryMode, 2
+	} else if m.HasDurable {
+		p.Has, p.DeliveryMode = table.HasDeliveryMode, 1
 	}
 	if m.HasPriority {
 		p.Has, p.Priority = p.Has|table.HasPriority, m.Priority
@@ -173,11 +174,11 @@ func isAnnotated(header string, annotated uint) bool {
 
 // appendLongIdentifier adds an identifier that does not fit a short string as a header.
 func appendLongIdentifier(dst table.Table, name string, id Value) table.Table {
-	text, isText := id.Text()
+	_, isText := id.Text()
 	if _, fits := shortText(id); !isText || fits && id.Type() != TypeBinary {
 		return dst
 	}
-	return append(dst, table.Field{Name: name, Value: table.StringValue(text)})
+	return append(dst, table.Field{Name: name, Value: id.Field()})
 }
 
 // restoreHeaders replaces converted headers in dst[first:] by the originals in annotationHeaders.
@@ -223,7 +224,10 @@ func (m *Message) Update(p *table.Properties, now int64) {
 // convert sets everything except the body from another protocol's properties. The sections are
 // written into buf, which is returned.
 func (m *Message) convert(buf []byte, p *table.Properties, lossless bool) []byte {
-	m.Header = Header{Durable: p.DeliveryMode == 2, HasPriority: p.Has&table.HasPriority != 0, Priority: p.Priority}
+	m.Header = Header{
+		HasDurable: p.Has&table.HasDeliveryMode != 0, Durable: p.DeliveryMode == 2,
+		HasPriority: p.Has&table.HasPriority != 0, Priority: p.Priority,
+	}
 	if p.Has&table.HasExpiration != 0 {
 		ms, err := strconv.ParseInt(p.Expiration, 10, 64)
 		m.HasTTL, m.TTL = err == nil, uint32(min(max(ms, 0), math.MaxUint32))

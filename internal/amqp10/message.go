@@ -9,6 +9,7 @@ import (
 // Header is the part of the header section that the broker keeps.
 type Header struct {
 	Durable     bool
+	HasDurable  bool // false is explicit, not the default
 	HasPriority bool
 	HasTTL      bool
 	Priority    uint8
@@ -164,6 +165,7 @@ func (m *Message) setSection(d Descriptor, section, v Value) error {
 	switch d {
 	case DescHeader:
 		f := v.Fields()
+		m.HasDurable = !Value(f.rest).IsNull()
 		m.Durable = f.Bool()
 		priority, present := f.OptionalUint()
 		m.Priority, m.HasPriority = uint8(priority), present

@@ -22,10 +22,11 @@ import (
 const storedHead = 6
 
 const (
-	maskForm     = 3
-	flagDurable  = 1 << 2
-	flagPriority = 1 << 3
-	flagTTL      = 1 << 4
+	maskForm       = 3
+	flagDurable    = 1 << 2
+	flagPriority   = 1 << 3
+	flagTTL        = 1 << 4
+	flagHasDurable = 1 << 5
 )
 
 var errStored = errors.New("amqp10: malformed stored properties")
@@ -37,6 +38,9 @@ func (m *Message) appendStored(dst []byte) []byte {
 	}
 	if m.Durable {
 		flags |= flagDurable
+	}
+	if m.HasDurable {
+		flags |= flagHasDurable
 	}
 	if m.HasPriority {
 		flags |= flagPriority
@@ -83,7 +87,7 @@ func (m *Message) loadProperties(props []byte) bool {
 	flags := props[0]
 	m.Header = Header{
 		Durable: flags&flagDurable != 0, HasPriority: flags&flagPriority != 0, HasTTL: flags&flagTTL != 0,
-		Priority: props[1], TTL: be.Uint32(props[2:]),
+		HasDurable: flags&flagHasDurable != 0, Priority: props[1], TTL: be.Uint32(props[2:]),
 	}
 	m.form, m.heads, m.Annotations, m.Footer = bodyForm(flags&maskForm), rest, parts[0], parts[3]
 	m.Properties, _ = Cut(parts[1])

@@ -276,6 +276,7 @@ type Connection struct {
 	AuthMechanism     string            `json:"auth_mechanism"`
 	ClientProperties  map[string]any    `json:"client_properties" part:"properties"`
 	UserProvidedName  string            `json:"user_provided_name,omitempty"`
+	ContainerID       string            `json:"container_id,omitempty"` // AMQP 1.0 only
 	RecvOct           uint64            `json:"recv_oct"`
 	RecvOctDetails    Details           `json:"recv_oct_details" part:"rates"`
 	RecvCnt           uint64            `json:"recv_cnt"`

@@ -44,6 +44,13 @@ const channelColumns = [
   { title: "Ack", sort: "message_stats.ack_details.rate", num: true, cell: (c) => rate(c.message_stats?.ack_details?.rate) },
 ];
 
+const linkColumns = [
+  { title: "Link", class: "name", cell: (l) => l.link_name },
+  { title: "Role", cell: (l) => ("source_address" in l ? "consumer" : "publisher") },
+  { title: "Address", phone: true, cell: (l) => l.source_address || l.target_address || "anonymous" },
+  { title: "Credit", phone: true, num: true, cell: (l) => num(l.credit) },
+];
+
 export function channels(ctx) {
   if (ctx.rest.length === 1) return channel(ctx, ctx.rest[0]);
   return listPage(ctx, {
@@ -56,7 +63,7 @@ export function channels(ctx) {
 
 function connection(ctx, name) {
   const where = `/connections${path(name)}`;
-  const badges = h("span", { class: "badges" }), details = h("div", {}), client = h("div", {}), list = h("div", {});
+  const badges = h("span", { class: "badges" }), details = h("div", {}), client = h("div", {}), list = h("div", {}), links = h("div", { hidden: true });
   const flow = new Chart("Bytes per second");
   const refresh = async (signal) => {
     const [c, channels] = await Promise.all([get(where, window(60), signal), get(`${where}/channels`, {}, signal)]);
@@ -72,6 +79,10 @@ function connection(ctx, name) {
     ]));
     fill(client, objectFacts(Object.fromEntries(Object.entries(c.client_properties).map(([k, v]) => [k, show(v)])), "No client properties."));
     fill(list, table("Channels", channelColumns, channels, "No channels."));
+    if (c.protocol !== "AMQP 1-0") return;
+    const rows = (await get(`${where}/sessions`, {}, signal)).flatMap((s) => [...s.incoming_links, ...s.outgoing_links]);
+    links.hidden = false;
+    fill(links, card("Links", table("Links", linkColumns, rows, "No links.")));
   };
   const close = () => formDialog("Close connection", [{ name: "reason", label: "Reason (sent to the client)", value: "Closed by an operator", wide: true }], "Disconnect", async (v) => {
     await del(where, {}, { "X-Reason": v.reason.replace(/[^\x20-\x7e]/g, "?") });
@@ -85,7 +96,7 @@ function connection(ctx, name) {
         h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("connections") }, "Connections")), h("h1", {}, name), badges),
         h("div", { class: "buttons" }, h("button", { type: "button", class: "danger", onclick: close }, "Close"))),
       findingsFor(ctx, "connection", name),
-      h("div", { class: "grid two" }, flow.el, card("Details", details)), card("Channels", list), card("Client properties", client),
+      h("div", { class: "grid two" }, flow.el, card("Details", details)), card("Channels", list), links, card("Client properties", client),
     ],
   };
 }

@@ -19,11 +19,13 @@ package amqp
 import (
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/amqp10"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -160,6 +162,8 @@ type Session struct {
 	props []byte // scratch of a delivery that crosses protocols; guarded by the outbox's lock
 	peer  peer   // the broker's view of this connection
 
+	amqp10 atomic.Pointer[amqp10.Conn] // takes over all calls if the client speaks AMQP 1.0
+
 	opened    time.Time
 	verifying bool // a token is being verified; owned by the reader
 }
@@ -190,6 +194,12 @@ func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 // OnData takes the whole frames of b and reports how many bytes those were, and how many the next
 // frame is known to need. Called by the connection's reader.
 func (s *Session) OnData(b []byte) (n, want int) {
+	if s.state == expectHeader && !s.selectVersion(b) {
+		return 0, len(amqp.ProtocolHeader)
+	}
+	if c := s.amqp10.Load(); c != nil {
+		return c.OnData(b)
+	}
 	if s.peer.Discarding() {
 		return len(b), 0
 	}
@@ -431,14 +441,30 @@ func (s *Session) leave() {
 
 // OnTick sends and expects heartbeats, and ends a connection that outstays the time for its
 // handshake or for its close-ok. Any goroutine, about once a second.
-func (s *Session) OnTick(now int64) { s.peer.Tick(now) }
+func (s *Session) OnTick(now int64) {
+	if c := s.amqp10.Load(); c != nil {
+		c.OnTick(now)
+		return
+	}
+	s.peer.Tick(now)
+}
 
 // OnDrained goes on reading a client that was behind with its answers, and lets the broker serve the consumers
 // again that were passed over. Any goroutine.
-func (s *Session) OnDrained() { s.peer.Drained() }
+func (s *Session) OnDrained() {
+	if c := s.amqp10.Load(); c != nil {
+		c.OnDrained()
+		return
+	}
+	s.peer.Drained()
+}
 
 // OnClose is the connection's end, whoever caused it. Called once, by the connection's reader.
 func (s *Session) OnClose(err error) {
+	if c := s.amqp10.Load(); c != nil {
+		c.OnClose(err)
+		return
+	}
 	if s.state == running {
 		s.log.Warn("connection lost", "peer", s.info.Name, "user", s.login(), "vhost", s.info.VHost, "error", err, "duration", time.Since(s.opened).Round(time.Millisecond))
 	}
