@@ -92,6 +92,8 @@ func again(op Op, header []byte) ([]byte, error) {
 		return rare(&Cancelled{})
 	case OpGet:
 		return rare(&Get{})
+	case OpCommitOffset:
+		return rare(&CommitOffset{})
 	case OpPublish:
 		return hot(&Publish{})
 	case OpReturn:
@@ -123,7 +125,7 @@ var known = map[Op]string{
 	OpReturn:    "seq code msg exchange key props headers",
 	OpSubscribe: "rid sub queue credit no_ack exclusive tag args", OpUnsubscribe: "rid sub", OpCredit: "sub credit",
 	OpDeliver: "sub tag redelivered exchange key props headers", OpCancelled: "sub code msg",
-	OpAck: "tag multiple", OpNack: "tag multiple requeue", OpGet: "rid queue no_ack",
+	OpAck: "tag multiple", OpNack: "tag multiple requeue", OpGet: "rid queue no_ack", OpCommitOffset: "rid queue name offset",
 	OpGetOK: "rid tag redelivered exchange key remaining props headers",
 }
 

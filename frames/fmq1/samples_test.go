@@ -107,6 +107,7 @@ func samples() []sample {
 		f("ack: explicit false", OpAck, enc("tag", 2, "multiple", false), ""),
 		f("nack", OpNack, enc("tag", 3, "multiple", true, "requeue", true), ""),
 		f("get", OpGet, enc("rid", 16, "queue", "jobs", "no_ack", true), ""),
+		f("commit_offset", OpCommitOffset, enc("rid", 17, "queue", "events", "name", "billing", "offset", 41), ""),
 		f("get_ok", OpGetOK, enc("rid", 16, "tag", 301, "redelivered", true, "exchange", "orders", "key", "order.created", "remaining", 12,
 			"props", allProps, "headers", allHeaders), "hello"),
 	}
