@@ -25,7 +25,7 @@ RUNS         = 3
 
 GO_FILES     = $(shell git ls-files --cached --others --exclude-standard '*.go')
 PYTHON       = .cache/venv/.installed
-NODE         = $(addsuffix /node_modules/.installed,examples/javascript examples/typescript sdk/ts test/compat/node test/ui)
+NODE         = $(addsuffix /node_modules/.installed,examples/javascript examples/typescript sdk/ts test/amqp10 test/compat/node test/ui)
 TYPESCRIPT   = sdk/ts/dist/.built examples/typescript/dist/.built
 JAVA         = .cache/java/.installed
 NATS         = .cache/bin/nats-server-$(NATS_SERVER)
@@ -287,6 +287,11 @@ bench:
 bench-compare:
 	bench/run.sh $(SECONDS_EACH) $(RUNS)
 
+# AMQP 1.0 beside RabbitMQ, with the same client.
+.PHONY: bench-amqp10
+bench-amqp10: rabbitmq test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/amqp10 -run='^$$' -bench=. -benchtime=1x
+
 bench-growth:
 	bench/run.sh growth $(SECONDS_EACH) $(RUNS)
 
@@ -309,4 +314,4 @@ profile: build
 	go run ./bench/profile -firemq ./firemq -cpu .cache/cpu.pprof -mutex .cache/mutex.pprof -count 1000000
 
 clean:
-	rm -rf firemq dist .cache $(addsuffix /node_modules,.ci/lint examples/javascript examples/typescript sdk/ts test/compat/node test/ui) $(addsuffix /dist,examples/typescript sdk/ts)
+	rm -rf firemq dist .cache $(addsuffix /node_modules,.ci/lint examples/javascript examples/typescript sdk/ts test/amqp10 test/compat/node test/ui) $(addsuffix /dist,examples/typescript sdk/ts)

@@ -118,9 +118,12 @@ func (c *Consumer) Close() {
 // ResourceError if the properties would exceed limit bytes, InternalError.
 func (ch *Channel) Annotate(tag uint64, annotations []byte, limit int) *Error {
 	ch.peer.Lock()
-	q := ch.unacked.at(ch.unacked.find(tag)).q
+	delivery := *ch.unacked.at(ch.unacked.find(tag))
 	ch.peer.Unlock()
-	b := ch.conn.b
+	if delivery.c.IsStream() { // neither redelivers nor dead-letters
+		return nil
+	}
+	b, q := ch.conn.b, delivery.q
 	q.mu.Lock() // keeps paging and compaction away from the entry
 	defer q.mu.Unlock()
 	if q.deleted {

@@ -17,4 +17,5 @@ for program in hello work_queues publish_subscribe routing topics rpc; do
   run ".cache/cargo/debug/$program"
 done
 run go run ./examples/go/amqp_hello
+run go run ./examples/go/amqp10_hello
 run go run ./examples/go/stream_replay

@@ -113,6 +113,9 @@ func TestExamples(t *testing.T) {
 			check(t, tutorial.lines, filepath.Join(cargoTarget(), "debug", tutorial.name))
 		})
 	}
+	t.Run("go/amqp10_hello", func(t *testing.T) {
+		check(t, tutorials[0].lines, filepath.Join(programs, "amqp10_hello"))
+	})
 	t.Run("go/amqp_hello", func(t *testing.T) {
 		check(t, tutorials[0].lines, filepath.Join(programs, "amqp_hello"))
 	})
@@ -120,7 +123,7 @@ func TestExamples(t *testing.T) {
 
 // Every program in examples/ is in the table above, so that none can rot.
 func TestEveryExampleRuns(t *testing.T) {
-	known := map[string]bool{"amqp_hello": true, "stream_replay": true}
+	known := map[string]bool{"amqp_hello": true, "amqp10_hello": true, "stream_replay": true}
 	for _, tutorial := range tutorials {
 		known[tutorial.name] = true
 	}

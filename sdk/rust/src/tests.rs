@@ -469,3 +469,12 @@ fn the_end_of_the_runtime_closes_the_client() {
         soon(client.close()).await.unwrap();
     });
 }
+
+#[tokio::test]
+async fn streams_need_the_capability() {
+    let broker = Broker::new().await;
+    let (client, _peer) = broker.client(broker.options()).await;
+    let subscribe = client.subscribe_stream("log", crate::Offset::At(0), SubscribeOptions::default());
+    assert!(matches!(soon(subscribe).await, Err(Error::Invalid(_))));
+    assert!(matches!(soon(client.commit_offset("log", "name", 0)).await, Err(Error::Invalid(_))));
+}

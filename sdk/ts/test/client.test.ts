@@ -676,3 +676,10 @@ test("an auto-delete queue does not come back without its subscription", async (
   const p2 = await b.accept();
   assert.equal((await p2.grant("declare_queue", { name: "stays" })).name, "stays");
 });
+
+test("stream calls are refused if the broker lacks the capability", async (t) => {
+  const { c } = await connected(t);
+  await assert.rejects(c.subscribe("log", { offset: 0 }), /does not support streams/);
+  await assert.rejects(c.commitOffset("log", "name", 0), /does not support streams/);
+  await assert.rejects(c.subscribe("log", { offset: -1 }), /non-negative integer/);
+});

@@ -59,8 +59,7 @@ for (const v of vectors) {
   });
 }
 
-// commit_offset belongs to the optional capability "streams", which the conformance suite covers.
-test("the vectors have every op", () => assert.deepEqual([...new Set([...vectors.map((v) => v.op), Op.commit_offset])].sort(), Object.values(Op).sort()));
+test("the vectors have every op", () => assert.deepEqual([...new Set(vectors.map((v) => v.op))].sort(), Object.values(Op).sort()));
 
 // What is a matter of form a client refuses too; the rest are limits for what clients send.
 const form = /^(header|bytes after|a key that|a byte|hlen|payload|str for|negative for|float for|nil for|int for|bin for|array for|extension|timestamp ext|nested map)/;

@@ -3,6 +3,7 @@ package amqp10
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
@@ -174,8 +175,10 @@ func (c *Conn) describeQueue(status int, name string) response {
 	} else { // direct reply-to
 		v.AutoDelete, v.Exclusive, v.Consumers = true, true, 1
 	}
+	args := slices.Clone(v.Args)
+	args.Set("x-queue-type", table.StringValue(kind)) // RabbitMQ's Go client panics on an empty map
 	return response{status, wire.Map{
-		"name", name, "vhost", c.info.VHost, "type", kind, "arguments", encodeArguments(v.Args),
+		"name", name, "vhost", c.info.VHost, "type", kind, "arguments", encodeArguments(args),
 		"durable", v.Durable, "auto_delete", v.AutoDelete, "exclusive", v.Exclusive,
 		"message_count", uint64(v.Ready), "consumer_count", uint32(v.Consumers),
 		"leader", c.b.NodeName(), "replicas", wire.Array{c.b.NodeName()},
