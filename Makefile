@@ -100,6 +100,12 @@ $(JAVA): test/compat/java/pom.xml
 	mvn -q -B --file $< test -Dtest=None
 	touch $@
 
+deps: .cache/java-stream/.installed
+.cache/java-stream/.installed: test/stream/java/pom.xml
+	rm -rf $(@D)
+	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	touch $@
+
 .cache/cargo/.installed: test/compat/lapin/Cargo.lock
 	cargo test --quiet --locked --no-run --manifest-path test/compat/lapin/Cargo.toml --target-dir .cache/cargo
 	touch $@
@@ -291,6 +297,10 @@ bench-compare:
 .PHONY: bench-amqp10
 bench-amqp10: rabbitmq test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/amqp10 -run='^$$' -bench=. -benchtime=1x
+
+.PHONY: bench-streams
+bench-streams: rabbitmq test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/stream -run='^$$' -bench=. -benchtime=1x -timeout=20m
 
 bench-growth:
 	bench/run.sh growth $(SECONDS_EACH) $(RUNS)

@@ -16,6 +16,9 @@ import (
 // StreamDir is the directory of the stream segments. It is next to Options.JournalDir.
 const StreamDir = "streams"
 
+// MaxStreamFiles is the number of file descriptors that all streams use at most.
+const MaxStreamFiles = stream.MaxOpenFiles
+
 const (
 	filterHeader = "x-stream-filter-value"
 	offsetHeader = "x-stream-offset"

@@ -19,3 +19,4 @@ done
 run go run ./examples/go/amqp_hello
 run go run ./examples/go/amqp10_hello
 run go run ./examples/go/stream_replay
+[ -z "${STREAM_URL:-}" ] || run go run ./examples/go/stream_protocol

@@ -3,15 +3,16 @@ package server
 import (
 	"math"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/journal"
 )
 
 // File descriptors that connections may not use.
 const (
-	storageFiles  = journal.MaxOpenFiles + 8 // also the lock, the definitions and the loss record
-	processFiles  = 24                       // standard streams, pollers, probes, certificates, tracing
-	listenerFiles = 5 * 3                    // each has its socket, a waiting client and its duplicate
+	storageFiles  = journal.MaxOpenFiles + broker.MaxStreamFiles + 8 // also the lock, the definitions and the loss record
+	processFiles  = 24                                               // standard streams, pollers, probes, certificates, tracing
+	listenerFiles = 5 * 3                                            // each has its socket, a waiting client and its duplicate
 	filesPerLoop  = 4
 )
 

@@ -3,6 +3,7 @@ package server
 import (
 	"crypto/tls"
 	"net"
+	"strings"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/loop"
@@ -32,7 +33,31 @@ func (s *Server) protocols() []clientPort {
 		{"amqp/ssl", "AMQP over TLS", "--amqps", s.opt.AMQPS, true, newAMQP, nil},
 		{"fire", "FireMQ protocol", "--fire", s.opt.Fire, false, newFire, nil},
 		{"fire/ssl", "FireMQ protocol over TLS", "--fires", s.opt.Fires, true, newFire, nil},
+		{"stream", "Stream", "--stream", s.opt.Stream.Plain.Address, false, s.streamSessions(s.opt.Stream.Plain), nil},
+		{"stream/ssl", "Stream over TLS", "--stream-tls", s.opt.Stream.TLS.Address, true, s.streamSessions(s.opt.Stream.TLS), nil},
 	}
+}
+
+// ExtraListener is a client listener for a protocol other than AMQP and FireMQ's own.
+type ExtraListener struct {
+	Name, Flag string
+	Address    string   // as configured
+	Bound      net.Addr // nil unless it is listening
+}
+
+// ExtraListeners describes the configured listeners, including those that are off.
+func (o *Options) ExtraListeners() []ExtraListener { return extra((&Server{opt: *o}).protocols()) }
+
+// ExtraListeners is Options.ExtraListeners with the bound addresses.
+func (s *Server) ExtraListeners() []ExtraListener { return extra(s.listeners) }
+
+func extra(ports []clientPort) (list []ExtraListener) {
+	for _, p := range ports {
+		if base, _, _ := strings.Cut(p.protocol, "/"); base != "amqp" && base != "fire" {
+			list = append(list, ExtraListener{p.name, strings.TrimPrefix(p.flag, "--"), p.value, p.bound})
+		}
+	}
+	return list
 }
 
 // addr returns the address of the listener that flag configures, or nil.

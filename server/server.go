@@ -24,6 +24,7 @@ import (
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/shovel"
+	"github.com/firemq/firemq/internal/streamsession"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
@@ -49,6 +50,7 @@ type Options struct {
 
 	// AMQPS and Fires are the listeners inside TLS; they need TLSCert and TLSKey.
 	AMQPS, Fires string
+	Stream       Stream
 	// TLSCert and TLSKey are PEM files: the certificate with its chain, and its key. They are read again
 	// when they change, and by ReloadTLS.
 	TLSCert, TLSKey string
@@ -370,8 +372,9 @@ func (s *Server) resources() mgmt.Resources {
 
 // limits are what sessions are made with. Immutable.
 type limits struct {
-	amqp amqp.Options
-	fmq1 fmq1.Options
+	amqp   amqp.Options
+	fmq1   fmq1.Options
+	stream streamsession.Options
 
 	loginThrottle   bool
 	consumerTimeout time.Duration
@@ -387,6 +390,10 @@ func (s *Server) limitsOf(o *Options) *limits {
 		fmq1: fmq1.Options{
 			MaxFrame: uint32(o.MaxFrame), MaxMessageSize: o.MaxMessageSize, Heartbeat: o.Heartbeat, HandshakeTimeout: o.HandshakeTimeout,
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("fire"),
+		},
+		stream: streamsession.Options{
+			FrameMax: s.opt.Stream.FrameMax, MaxMessageSize: o.MaxMessageSize, Heartbeat: o.Heartbeat, HandshakeTimeout: o.HandshakeTimeout,
+			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("stream"),
 		},
 	}
 	if o.AMQPFrameMax > 0 {

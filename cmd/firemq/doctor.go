@@ -76,6 +76,11 @@ func checkMachine(t terminal, o *server.Options) error {
 			fmt.Fprintf(t.out, "Port %-12s %s: %s\n", port, l.name, portState(l.value))
 		}
 	}
+	for _, l := range o.ExtraListeners() {
+		if _, port := splitListener(l.Address); port != "" {
+			fmt.Fprintf(t.out, "Port %-12s %s: %s\n", port, l.Name, portState(l.Address))
+		}
+	}
 	if address := dialAddress(o.AMQP); address != "" {
 		fmt.Fprintf(t.out, "Broker            %s\n", runningBroker(address))
 	}

@@ -151,7 +151,22 @@ func startupAttrs(s broker) []any {
 			attrs = append(attrs, names[i], a.String())
 		}
 	}
+	for _, l := range extraListeners(s) {
+		attrs = append(attrs, l.Flag, l.Bound.String())
+	}
 	return attrs
+}
+
+// extraListeners returns those that are listening.
+func extraListeners(s broker) (list []server.ExtraListener) {
+	if s, ok := s.(*server.Server); ok {
+		for _, l := range s.ExtraListeners() {
+			if l.Bound != nil {
+				list = append(list, l)
+			}
+		}
+	}
+	return list
 }
 
 // reloadSettings carries out a SIGHUP: what may change while the broker runs does, and the log says so. When
@@ -245,6 +260,9 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 	}
 	if a := s.FiresAddr(); a != nil {
 		line("FireMQ, TLS", "fires://%s%s", login, reachable(a))
+	}
+	for _, l := range extraListeners(s) {
+		line(strings.Replace(l.Name, " over ", ", ", 1), "%s", reachable(l.Bound))
 	}
 	if a := s.HTTPAddr(); a != nil {
 		line("WebSocket", "ws://%s/fire", reachable(a))

@@ -15,4 +15,9 @@ var BuiltIn = []string{
 	"rabbitmq_shovel",
 	"rabbitmq_shovel_management",
 	"rabbitmq_shovel_prometheus",
+	"rabbitmq_stream",
+	"rabbitmq_stream_management",
 }
+
+// ListenerFlag names the flag that opens the port of a protocol plugin.
+var ListenerFlag = map[string]string{"rabbitmq_stream": "--stream", "rabbitmq_stream_management": "--stream"}

@@ -63,11 +63,13 @@ var arrows = map[string][]string{
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
-	"session":                 {"pool"},
-	"session/internal/driver": {"internal/flow", "broker", "frames/table", "session"},
-	"session/amqp":            {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver"},
-	"session/fmq1":            {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
-	"loop":                    {"internal/forwarded", "internal/websocket", "pool"},
+	"session":                {"pool"},
+	"internal/driver":        {"internal/flow", "broker", "frames/table", "session"},
+	"session/amqp":           {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "internal/driver"},
+	"session/fmq1":           {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "internal/driver"},
+	"internal/streamwire":    {"internal/chunk"},
+	"internal/streamsession": {"broker", "broker/auth", "broker/message", "frames/table", "internal/chunk", "internal/driver", "internal/flow", "internal/streamwire", "route", "session"},
+	"loop":                   {"internal/forwarded", "internal/websocket", "pool"},
 
 	// Replication, below the journal.
 	"internal/cluster/status":  {},
@@ -92,6 +94,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
+		"internal/streamsession",
 		"internal/shovel", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",
@@ -117,6 +120,7 @@ var arrows = map[string][]string{
 	// Tests of the whole and programs for readers.
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
 	"test/internal/brokertest": {"internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
+	"test/internal/rawstream":  {"internal/chunk", "internal/streamwire"},
 	"test/internal/suite":      {},
 
 	"deploy/grafana": {},
@@ -127,6 +131,7 @@ var arrows = map[string][]string{
 	"examples/go/routing":           {"sdk/go"},
 	"examples/go/rpc":               {"sdk/go"},
 	"examples/go/stream_replay":     {},
+	"examples/go/stream_protocol":   {},
 	"examples/go/topics":            {"sdk/go"},
 	"examples/go/work_queues":       {"sdk/go"},
 }
@@ -159,6 +164,7 @@ var testArrows = map[string][]string{
 	"test/compat/go":            {"test/internal/brokertest"},
 	"test/compat/rabbitmqadmin": {"test/internal/brokertest"},
 	"test/compat/tools":         {"test/internal/brokertest"},
+	"test/stream":               {"internal/ports", "internal/streamwire", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/prometheus":           {"test/internal/brokertest"},
 	"test/shovel":               {"internal/ports", "internal/procgroup", "mgmt/api", "test/internal/brokertest"},
 	"test/security":             {"frames/fmq1", "internal/ports", "sdk/go", "server", "test/internal/brokertest"},
@@ -194,6 +200,8 @@ var homes = map[string][]string{
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},
 	"go.uber.org/goleak":                      {"internal/leak"},
+
+	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/stream"},
 }
 
 // testModules are for tests only, of any package.

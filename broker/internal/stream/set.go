@@ -32,8 +32,9 @@ import (
 
 // Files are open only during a write or a read. These limits therefore bound the descriptors.
 const (
-	maxWriters = 8
-	maxReaders = 4
+	maxWriters   = 8
+	maxReaders   = 4
+	MaxOpenFiles = maxWriters + maxReaders + 1 // retention opens the directory
 )
 
 const retentionInterval = time.Second

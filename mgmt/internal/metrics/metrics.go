@@ -165,7 +165,7 @@ var byQueueType = []measured{
 var queueTypeLabels = [...]string{"rabbit_classic_queue", "rabbit_quorum_queue", "rabbit_stream_queue"}
 
 // wires are the protocols that messages come by.
-var wires = [...]string{"AMQP 0-9-1", broker.ProtocolAMQP10, "FMQ1"}
+var wires = [...]string{"AMQP 0-9-1", broker.ProtocolAMQP10, "FMQ1", "stream"}
 
 func (s *Source) writeGlobal(e *exposition) {
 	const p = "rabbitmq_global_"

@@ -38,6 +38,7 @@ type loader struct {
 	Sources
 	Result
 	entries []entry // in increasing precedence, one for each key
+	plugins []string
 }
 
 // Load reads the files in RabbitMQ's order, then the variables.
@@ -170,6 +171,7 @@ func (l *loader) readPlugins(file string) {
 		return
 	}
 	for _, p := range list {
+		l.enablePlugin(entry{key: p.text, place: p.place})
 		if p.text == "rabbitmq_event_exchange" {
 			l.set("event-exchange", "true", entry{key: p.text, place: p.place})
 		} else if !slices.Contains(plugins.BuiltIn, p.text) {

@@ -48,6 +48,12 @@ var mappings = map[string]mapping{
 	"log.default.level":                    logLevel,
 	"log.file.level":                       logLevel,
 
+	"stream.advertised_host":     {flag: "stream-host"},
+	"stream.advertised_port":     {flag: "stream-port"},
+	"stream.advertised_tls_host": {flag: "stream-tls-host"},
+	"stream.advertised_tls_port": {flag: "stream-tls-port"},
+	"stream.frame_max":           {flag: "stream-frame-max", aliases: map[string]string{"0": "512MiB"}},
+
 	"management.path_prefix":         {flag: "path-prefix"},
 	"auth_oauth2.resource_server_id": {flag: "oauth-audience"},
 	"auth_oauth2.issuer":             {flag: "oauth-issuer"},
@@ -158,6 +164,7 @@ func (l *loader) apply(e entry) error {
 		return l.setMember("loopback-users", e)
 	case in("default_user_tags"):
 		return l.setMember("default-tags", e)
+	case l.applyPluginListener(e):
 	case l.satisfied(e):
 	case securityKey.MatchString(e.key) && e.key != "ssl_handshake_timeout":
 		return errors.New("unsupported security setting; remove it to run without this protection")

@@ -16,8 +16,8 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/amqp10"
+	"github.com/firemq/firemq/internal/driver"
 	transport "github.com/firemq/firemq/session"
-	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // Options are taken from amqp.Options, with the defaults applied.

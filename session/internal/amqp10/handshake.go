@@ -12,8 +12,8 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	wire "github.com/firemq/firemq/internal/amqp10"
+	"github.com/firemq/firemq/internal/driver"
 	transport "github.com/firemq/firemq/session"
-	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // SASL outcome codes.

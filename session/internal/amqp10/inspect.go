@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/session/internal/driver"
+	"github.com/firemq/firemq/internal/driver"
 )
 
 // inspectTimeout bounds the wait for the reader, which runs no tasks once the connection has closed.

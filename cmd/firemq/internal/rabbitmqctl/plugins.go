@@ -82,6 +82,9 @@ func enablePlugins(c *call) error {
 		if !slices.Contains(plugins, p) {
 			return failed(exitUnavailable, "FireMQ does not support the plugin %s. Built-in plugins: %s", p, strings.Join(plugins, ", "))
 		}
+		if flag := builtin.ListenerFlag[p]; flag != "" {
+			c.say("%s is built in. To open its port, start the broker with %s or list the plugin in enabled_plugins.", p, flag)
+		}
 	}
 	return c.say("Plugin configuration unchanged.")
 }

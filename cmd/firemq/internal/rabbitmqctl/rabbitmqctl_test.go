@@ -148,9 +148,9 @@ func TestCommands(t *testing.T) {
 		{"rabbitmq-plugins list -m", "", "rabbitmq_management\n"},
 		{"rabbitmq-plugins list prometheus", "", "[E*] rabbitmq_prometheus               4.2.0\n"},
 		{"rabbitmq-plugins is_enabled rabbitmq_management", "", "is enabled on node"},
-		{"rabbitmq-plugins is_enabled rabbitmq_stream", "", "69 Plugin rabbitmq_stream is not enabled"},
+		{"rabbitmq-plugins is_enabled rabbitmq_federation", "", "69 Plugin rabbitmq_federation is not enabled"},
 		{"rabbitmq-plugins enable rabbitmq_management", "", "unchanged"},
-		{"rabbitmq-plugins enable rabbitmq_stream", "", "69 does not support the plugin rabbitmq_stream"},
+		{"rabbitmq-plugins enable rabbitmq_federation", "", "69 does not support the plugin rabbitmq_federation"},
 		{"rabbitmq-plugins list_users", "", "64 Command 'list_users' not found."},
 	} {
 		args := strings.Fields(step.line)

@@ -1,0 +1,52 @@
+package rabbitconf
+
+import (
+	"slices"
+	"strings"
+)
+
+// pluginListener maps a listener of a protocol plugin to a setting.
+type pluginListener struct {
+	plugins []string // any of them enables the listener
+	family  string   // of its keys
+	flag    string
+	port    string // if no key sets it; empty: off
+}
+
+var streamPlugins = []string{"rabbitmq_stream", "rabbitmq_stream_management"}
+
+var pluginListeners = []pluginListener{
+	{streamPlugins, "stream.listeners.tcp", "stream", "5552"},
+	{streamPlugins, "stream.listeners.ssl", "stream-tls", ""},
+}
+
+// enablePlugin turns on the default listeners of a plugin. Keys override them later.
+func (l *loader) enablePlugin(e entry) {
+	l.plugins = append(l.plugins, e.key)
+	for _, p := range pluginListeners {
+		if p.port != "" && slices.Contains(p.plugins, e.key) {
+			l.set(p.flag, p.port, e)
+		}
+	}
+}
+
+// applyPluginListener reports whether e is a key of a plugin's listener. As in RabbitMQ, the key
+// alone opens no port.
+func (l *loader) applyPluginListener(e entry) bool {
+	i := slices.IndexFunc(pluginListeners, func(p pluginListener) bool { return strings.HasPrefix(e.key+".", p.family+".") })
+	if i < 0 {
+		return false
+	}
+	p, colon := pluginListeners[i], strings.LastIndexByte(e.value, ':')
+	switch first := l.Settings[p.flag].Key; {
+	case !slices.ContainsFunc(p.plugins, func(name string) bool { return slices.Contains(l.plugins, name) }):
+		l.warn("%s: %s is ignored: add %s to enabled_plugins, or set --%s", e.place, e.key, p.plugins[0], p.flag)
+	case strings.HasPrefix(first, p.family+"."):
+		l.warn("%s: %s is ignored: a listener has one address, and %s sets it", e.place, e.key, first)
+	case e.value == "none":
+		l.set(p.flag, "off", e)
+	default:
+		l.set(p.flag, address(e.value[:max(colon, 0)], e.value[colon+1:]), e)
+	}
+	return true
+}

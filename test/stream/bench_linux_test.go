@@ -1,0 +1,152 @@
+package stream
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	amqp10 "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
+	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
+	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+)
+
+const batchSize = 500
+
+// write publishes confirmed batches, with at most 20 of them unconfirmed.
+func write(b *testing.B, env *client.Environment, stream string, count, size int) {
+	p, err := env.NewProducer(stream, client.NewProducerOptions().SetConfirmationTimeOut(time.Minute))
+	check(b, err)
+	defer p.Close()
+	window, done, confirms := make(chan bool, 20), make(chan bool), p.NotifyPublishConfirmation()
+	go func() {
+		defer close(done)
+		for n := 0; n < count; {
+			for _, c := range <-confirms {
+				if n++; n%batchSize == 0 {
+					<-window
+				}
+				if !c.IsConfirmed() {
+					b.Error(c.GetError())
+				}
+			}
+		}
+	}()
+	body := make([]byte, size)
+	for range count / batchSize {
+		batch := make([]message.StreamMessage, batchSize)
+		for i := range batch {
+			batch[i] = amqp10.NewMessage(body)
+		}
+		window <- true
+		check(b, p.BatchSend(batch))
+	}
+	<-done
+}
+
+func replay(b *testing.B, env *client.Environment, stream string, count int) {
+	done := make(chan bool)
+	c, err := env.NewConsumer(stream, func(client.ConsumerContext, *amqp10.Message) {
+		if count--; count == 0 {
+			close(done)
+		}
+	}, from(at.First()))
+	check(b, err)
+	<-done
+	check(b, c.Close())
+}
+
+func replayAMQP(b *testing.B, g *target, stream string, count, ackEvery int) {
+	ch := g.channel(b)
+	defer ch.Close()
+	deliveries, err := ch.Consume(stream, "", false, false, false, false, amqp.Table{"x-stream-offset": "first"})
+	check(b, err)
+	for n := 1; n <= count; n++ {
+		if d := <-deliveries; n%ackEvery == 0 {
+			check(b, d.Ack(ackEvery > 1))
+		}
+	}
+}
+
+// cpu returns the user and system time of a process in microseconds.
+func cpu(b *testing.B, pid int) float64 {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	check(b, err)
+	var user, system float64
+	_, fields, _ := strings.Cut(string(text), ") ")
+	_, err = fmt.Sscan(strings.Join(strings.Fields(fields)[11:13], " "), &user, &system)
+	check(b, err)
+	return (user + system) * 10_000
+}
+
+// BenchmarkBesideRabbitMQ reports broker CPU per 256-byte message. The brokers take turns, and each
+// figure is the median of three rounds.
+func BenchmarkBesideRabbitMQ(b *testing.B) {
+	const count = 1_000_000
+	brokers := []*target{startFireMQ(b, b.TempDir()), startRabbitMQ(b)}
+	costs := map[string][2][]float64{}
+	for range 3 {
+		for i, g := range brokers {
+			measure := func(load string, n int, run func(n int)) {
+				before, c := cpu(b, g.pid), costs[load]
+				run(n)
+				c[i] = append(c[i], (cpu(b, g.pid)-before)/float64(n))
+				costs[load] = c
+			}
+			env := g.connect(b)
+			check(b, env.DeclareStream("s", client.NewStreamOptions()))
+			measure("write", count, func(n int) { write(b, env, "s", n, 256) })
+			measure("replay", count, func(n int) { replay(b, env, "s", n) })
+			measure("amqp-ack-500", count/4, func(n int) { replayAMQP(b, g, "s", n, 500) })
+			measure("amqp-ack-each", count/10, func(n int) { replayAMQP(b, g, "s", n, 1) })
+			check(b, env.DeleteStream("s"))
+		}
+	}
+	for load, c := range costs {
+		slices.Sort(c[0])
+		slices.Sort(c[1])
+		b.Logf("%s: FireMQ %.2f µs, RabbitMQ %.2f µs", load, c[0], c[1])
+		b.ReportMetric(c[1][1]/c[0][1], load+"-ratio")
+	}
+}
+
+// BenchmarkMemory reports the peak anonymous memory while 10 GB are written, and while they are
+// replayed after kill -9.
+func BenchmarkMemory(b *testing.B) {
+	const count, size = 10_000_000, 1000
+	data := b.TempDir()
+	g := startFireMQ(b, data)
+	peak := func(unit string, run func(*client.Environment)) {
+		stop, result := make(chan bool), make(chan float64, 1)
+		go func() {
+			for highest, kib := 0.0, 0.0; ; highest = max(highest, kib) {
+				select {
+				case <-stop:
+					result <- highest / 1024
+					return
+				case <-time.After(20 * time.Millisecond):
+					status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", g.pid))
+					_, value, _ := strings.Cut(string(status), "RssAnon:")
+					fmt.Sscan(value, &kib)
+				}
+			}
+		}()
+		env := g.connect(b)
+		run(env)
+		env.Close()
+		close(stop)
+		b.ReportMetric(<-result, unit)
+	}
+	peak("write-MiB", func(env *client.Environment) {
+		check(b, env.DeclareStream("s", client.NewStreamOptions()))
+		write(b, env, "s", count, size)
+	})
+	g.fire.Kill()
+	began := time.Now()
+	g = startFireMQ(b, data)
+	b.ReportMetric(float64(time.Since(began).Milliseconds()), "restart-ms")
+	peak("replay-MiB", func(env *client.Environment) { replay(b, env, "s", count) })
+}

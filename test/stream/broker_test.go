@@ -1,0 +1,224 @@
+package stream
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+
+	wire "github.com/firemq/firemq/internal/streamwire"
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/rawstream"
+)
+
+func (g *target) http(t *testing.T, method, path, body string) string {
+	t.Helper()
+	r, err := http.NewRequest(method, g.fire.HTTPURL+path, strings.NewReader(body))
+	check(t, err)
+	r.SetBasicAuth("guest", "guest")
+	r.Header.Set("Content-Type", "application/json")
+	r.Close = true
+	response, err := http.DefaultClient.Do(r)
+	check(t, err)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	check(t, err)
+	return response.Status + string(text)
+}
+
+func (g *target) awaitHTTP(t *testing.T, path, want string) {
+	t.Helper()
+	brokertest.Eventually(t, patience, path+" shows "+want, func() bool { return strings.Contains(g.http(t, "GET", path, ""), want) })
+}
+
+// raw returns a client that must have no error when the test ends.
+func (g *target) raw(t *testing.T, user string) *rawstream.Client {
+	c := rawstream.Dial(g.addr, user)
+	t.Cleanup(func() {
+		c.Close()
+		check(t, c.Err)
+	})
+	return c
+}
+
+func publishOne() wire.Frame { return wire.Begin(nil, wire.Publish, 1).U8(0).U32(1).U64(1) }
+
+func publisher(stream string) wire.Frame {
+	return request(wire.DeclarePublisher).U8(0).Text("").Text(stream)
+}
+
+func expectRejected(c *rawstream.Client, f wire.Frame, want wire.Code) {
+	c.Send(f)
+	d := c.Receive(wire.PublishError)
+	_, code := d.Take(13), wire.Code(d.U16())
+	c.Expect(code == want, "publish error %#x, want %#x", code, want)
+}
+
+func TestKill(t *testing.T) {
+	data, ledger, rng := t.TempDir(), rawstream.Ledger{Stream: "s"}, rand.New(rand.NewPCG(1, 1))
+	g := startFireMQ(t, data)
+	g.raw(t, "guest").Call(request(wire.Create).Text("s").Map("stream-max-segment-size-bytes", "20000"), wire.OK)
+	for range 12 {
+		rounds := 0
+		ledger.Append(rawstream.Dial(g.addr, "guest"), func() bool {
+			if rounds++; rounds == 3 {
+				time.AfterFunc(time.Duration(rng.IntN(30_000))*time.Microsecond, g.fire.Kill)
+			}
+			return true
+		})
+		next(t, g.fire.Exited())
+		g = startFireMQ(t, data)
+		check(t, ledger.Verify(rawstream.Dial(g.addr, "guest")))
+	}
+	g.fire.Stop(t)
+	equal(t, brokertest.Run(t, "", nil, "doctor", "--data", data, "--amqp=off", "--fire=127.0.0.1:0", "--http=off").Code, 0)
+	files, _ := filepath.Glob(filepath.Join(data, "streams", "*"))
+	check(t, os.Truncate(files[0], 1000))
+	if r := brokertest.Run(t, "", nil, "doctor", "--data", data, "--amqp=off", "--fire=127.0.0.1:0", "--http=off"); !strings.Contains(r.Stdout, "corrupt stream chunk") {
+		t.Errorf("doctor misses the damage: %+v", r)
+	}
+}
+
+func TestInvalidInputAffectsOnlyItsConnection(t *testing.T) {
+	s := newScene(t, startFireMQ(t, "", "--max-message-size=1KiB"), "s")
+	_, bystander := s.subscribe(from(at.First()))
+	for frame, want := range map[string]wire.Code{
+		"\x7f\xff\xff\xff":                                 wire.FrameTooLarge,
+		"\x00\x00\x00\x00":                                 wire.UnknownFrame,
+		string(request(99).End(0)):                         wire.UnknownFrame,
+		string(request(wire.Metadata).U32(1 << 30).End(0)): wire.UnknownFrame,
+		string(request(wire.Open).Text("/").End(0)):        wire.UnknownFrame,
+		string(publishOne().U32(100).End(0)):               wire.UnknownFrame,
+	} {
+		c := s.raw(t, "guest")
+		io.WriteString(c, frame)
+		d := c.Receive(wire.Close)
+		d.U32()
+		equal(t, d.U16(), want)
+	}
+	var bomb bytes.Buffer
+	w := gzip.NewWriter(&bomb)
+	w.Write(make([]byte, 32<<20))
+	w.Close()
+	c := s.raw(t, "guest")
+	expectRejected(c, publishOne().U32(0), wire.NoPublisher)
+	c.Call(publisher("s"), wire.OK)
+	for _, declared := range []uint32{4, 32 << 20} {
+		expectRejected(c, append(publishOne().U8(0x90).U16(1).U32(declared).U32(uint32(bomb.Len())), bomb.Bytes()...), wire.PreconditionFailed)
+	}
+	expectRejected(c, append(publishOne().U32(2000), make([]byte, 2000)...), wire.PreconditionFailed)
+	s.send(nil, messages("valid"))
+	s.expect(bystander, "valid")
+}
+
+func TestPermissions(t *testing.T) {
+	s := newScene(t, startFireMQ(t, ""), "s")
+	s.http(t, "PUT", "/api/users/app", `{"password": "app", "tags": ""}`)
+	s.http(t, "PUT", "/api/permissions/%2F/app", `{"configure": "^own", "write": "^s$", "read": ""}`)
+	check(t, s.env.DeclareSuperStream("super", client.NewPartitionsOptions(1)))
+	c := s.raw(t, "app")
+	c.Call(publisher("s"), wire.OK)
+	c.Send(wire.Begin(nil, wire.StoreOffset, 1).Text("c").Text("s").U64(1))
+	s.http(t, "PUT", "/api/permissions/%2F/app", `{"configure": "^own", "write": "", "read": ""}`)
+	expectRejected(c, publishOne().U32(0), wire.AccessRefused)
+	c.Call(request(wire.DeletePublisher).U8(0), wire.OK)
+	for _, f := range []wire.Frame{
+		publisher("s"), subscription("s"), request(wire.Create).Text("new").Map(), request(wire.Delete).Text("s"),
+		request(wire.QueryOffset).Text("c").Text("s"), request(wire.QuerySequence).Text("p").Text("s"), request(wire.StreamStats).Text("s"),
+		request(wire.CreateSuperStream).Text("own").Texts("own-0").Texts("0").Map(), request(wire.DeleteSuperStream).Text("super"),
+	} {
+		c.Call(f, wire.AccessRefused)
+	}
+	s.awaitHTTP(t, "/api/stream/%2F/s/tracking", `"offsets":{}`)
+	s.awaitHTTP(t, "/api/queues/%2F/own-0", "404")
+	s.awaitHTTP(t, "/api/exchanges/%2F/own", "404")
+}
+
+func TestAlarmBlocksOnlyPublishers(t *testing.T) {
+	data := t.TempDir()
+	s := newScene(t, startFireMQ(t, data), "s")
+	s.send(nil, messages("a"))
+	limit := func(size string) {
+		if r := brokertest.Run(t, "", []string{"FIREMQ_DATA=" + data}, "rabbitmqctl", "set_disk_free_limit", size); r.Code != 0 {
+			t.Fatal(r)
+		}
+	}
+	limit("900000GB")
+	s.awaitHTTP(t, "/api/health/checks/alarms", "503")
+	c := s.raw(t, "guest")
+	c.Call(publisher("s"), wire.OK)
+	c.Send(publishOne().U32(0))
+	s.awaitHTTP(t, "/api/stream/connections", `"blocked"`)
+	s.read(from(at.First()), "a")
+	s.awaitHTTP(t, "/api/queues/%2F/s", `"committed_offset":0`)
+	limit("1MB")
+	c.Receive(wire.PublishConfirm)
+}
+
+func TestMonitoring(t *testing.T) {
+	s := newScene(t, startFireMQ(t, t.TempDir()), "s")
+	s.send(nil, messages("a b"), messages("c d e"))
+	c := s.raw(t, "guest")
+	c.Call(publisher("s"), wire.OK)
+	c.Call(subscription("s"), wire.OK)
+	c.Send(wire.Begin(nil, wire.StoreOffset, 1).Text("billing").Text("s").U64(1))
+	c.Send(wire.Begin(nil, wire.Credit, 1).U8(0).U16(1))
+	for path, want := range map[string]string{
+		"/api/queues": `"max_offset_lag":3`, "/api/consumers": `"offset_lag":3`, "/api/stream/consumers/%2F": `"consumed":2`,
+		"/api/stream/publishers/%2F/s": `"publisher_id":0`, "/api/stream/%2F/s/tracking": `"billing":1`,
+		"/api/overview": `"protocol":"stream"`, "/api/queues/%2F/s/messages": "consume from an offset",
+		"/metrics":            `rabbitmq_global_messages_received_total{protocol="stream"} 5`,
+		"/metrics/per-object": `rabbitmq_stream_consumer_max_offset_lag{vhost="/",queue="s"} 3`,
+	} {
+		s.awaitHTTP(t, path, want)
+	}
+}
+
+func TestMessagesAreKeptAsPublished(t *testing.T) {
+	s := newScene(t, startFireMQ(t, t.TempDir()), "s")
+	large, nested := bytes.Repeat([]byte("0123456789"), 300_000), amqp.Table{"list": []any{int32(1), "two"}}
+	check(t, s.channel(t).Publish("", "s", false, false, amqp.Publishing{Expiration: "0", Headers: amqp.Table{"nested": nested}, Body: large}))
+	deliveries := s.consume(amqp.Table{"x-stream-offset": "first"})
+	d := next(t, deliveries)
+	equal(t, []any{d.Headers["nested"], d.Expiration, bytes.Equal(d.Body, large)}, []any{nested, "0", true})
+	c := s.raw(t, "guest")
+	c.Call(publisher("s"), wire.OK)
+	c.Send(append(publishOne().U32(900_000), large[:900_000]...)) // not an AMQP 1.0 message
+	equal(t, bytes.Equal(next(t, deliveries).Body, large[:900_000]), true)
+}
+
+func TestTLSAndAdvertisedAddress(t *testing.T) {
+	source := httptest.NewTLSServer(nil) // has a certificate for 127.0.0.1
+	source.Close()
+	key, err := x509.MarshalPKCS8PrivateKey(source.TLS.Certificates[0].PrivateKey)
+	check(t, err)
+	file, roots := filepath.Join(t.TempDir(), "tls.pem"), x509.NewCertPool()
+	roots.AddCert(source.Certificate())
+	check(t, os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...), 0o600))
+	g := startFireMQ(t, "", "--tls-cert", file, "--tls-key", file, "--amqps=off", "--fires=off", "--stream-tls=127.0.0.1:0",
+		"--stream-host=mq.example", "--stream-port=1234", "--stream-tls-host=127.0.0.1")
+	equal(t, g.raw(t, "guest").Properties, "map[advertised_host:mq.example advertised_port:1234]")
+	env, err := client.NewEnvironment(client.NewEnvironmentOptions().
+		SetUri("rabbitmq-stream+tls://guest:guest@" + bannerAddress(g.fire, "Stream, TLS") + "/%2f").
+		SetTLSConfig(&tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}))
+	check(t, err)
+	defer env.Close()
+	check(t, env.DeclareStream("s", client.NewStreamOptions()))
+	s := &scene{t, g, env, "s"}
+	s.send(nil, messages("secret"))
+	s.read(from(at.First()), "secret")
+}

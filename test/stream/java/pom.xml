@@ -1,0 +1,15 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>com.firemq</groupId>
+  <artifactId>stream-scenarios</artifactId>
+  <version>1</version>
+  <description>The class path of Scenarios.java</description>
+  <dependencies>
+    <dependency>
+      <groupId>com.rabbitmq</groupId>
+      <artifactId>stream-client</artifactId>
+      <version>1.13.1</version>
+    </dependency>
+  </dependencies>
+</project>
