@@ -253,7 +253,7 @@ migrate-million: test-binary rabbitmq
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -v -run='^TestInteropMigrate$$' -messages=1000000
 
 bench-shovel: test-binary rabbitmq
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -run='^$$' -bench=. -benchtime=3x
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -run='^$$' -bench=. -benchtime=2x
 
 kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)

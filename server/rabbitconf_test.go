@@ -156,7 +156,12 @@ func TestConfigurationWarnings(t *testing.T) {
 }
 
 func TestOnlyCloseKeysAreSuggested(t *testing.T) {
-	for _, key := range []string{"listeners.proxy_protocol", "listeners.path_prefix", "log.fire_hose", "log.file"} {
+	for key, want := range map[string]string{"listeners.proxy_protocol": "proxy.protocol", "listeners.path_prefix": "proxy.path_prefix"} {
+		if got := nearest(key); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", key, got)
+		}
+	}
+	for _, key := range []string{"log.fire_hose", "log.file"} {
 		if got := nearest(key); got != noSuggestion && !strings.Contains(got, key) {
 			t.Errorf("%s: %s", key, got)
 		}
