@@ -99,7 +99,7 @@ test("pings are answered, and what breaks the protocol ends the connection", asy
   p3.send("ok", { rid: 5 });
   await p3.gone;
   const p4 = await b.accept();
-  p4.raw(new Uint8Array([0, 0, 0, 6, 0x39, 0, 0, 0, 0, 7])); // an op of a later version
+  p4.raw(new Uint8Array([0, 0, 0, 6, 0x7f, 0, 0, 0, 0, 7])); // an op of a later version
   await p4.settled();
 });
 
@@ -298,7 +298,7 @@ test("credit is granted by eighths, exactly", async (t) => {
   const { c, p } = await connected(t);
   const subscribing = c.subscribe("q", { prefetch: 20, exclusive: true, tag: "w", args: { "x-priority": 1 } });
   const { rid, ...asked } = await p.grant("subscribe");
-  assert.deepEqual(asked, { sub: 1, queue: "q", credit: 20, no_ack: false, exclusive: true, tag: "w", args: { "x-priority": 1 } });
+  assert.deepEqual(asked, { sub: 1, queue: "q", credit: 20, no_ack: false, exclusive: true, tag: "w", name: "", args: { "x-priority": 1 } });
   const s = await subscribing;
   p.deliver(1, "a", "b", "c", "d", "e");
   const got = [];
