@@ -3,6 +3,7 @@ package plugins
 
 // BuiltIn is shared by rabbitmq-plugins and the check of enabled_plugins. It is sorted.
 var BuiltIn = []string{
+	"rabbitmq_amqp1_0",
 	"rabbitmq_auth_backend_oauth2",
 	"rabbitmq_auth_mechanism_ssl",
 	"rabbitmq_consistent_hash_exchange",

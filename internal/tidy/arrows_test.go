@@ -63,13 +63,14 @@ var arrows = map[string][]string{
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
-	"session":                {"pool"},
-	"internal/driver":        {"internal/flow", "broker", "frames/table", "session"},
-	"session/amqp":           {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "internal/driver"},
-	"session/fmq1":           {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "internal/driver"},
-	"internal/streamwire":    {"internal/chunk"},
-	"internal/streamsession": {"broker", "broker/auth", "broker/message", "frames/table", "internal/chunk", "internal/driver", "internal/flow", "internal/streamwire", "route", "session"},
-	"loop":                   {"internal/forwarded", "internal/websocket", "pool"},
+	"session":                 {"pool"},
+	"internal/driver":         {"internal/flow", "broker", "frames/table", "session"},
+	"session/amqp":            {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "internal/driver", "session/internal/amqp10"},
+	"session/internal/amqp10": {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/amqp10", "internal/amqp10/filter", "internal/driver", "pool", "route", "session"},
+	"session/fmq1":            {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "internal/driver"},
+	"internal/streamwire":     {"internal/chunk"},
+	"internal/streamsession":  {"broker", "broker/auth", "broker/message", "frames/table", "internal/chunk", "internal/driver", "internal/flow", "internal/streamwire", "route", "session"},
+	"loop":                    {"internal/forwarded", "internal/websocket", "pool"},
 
 	// Replication, below the journal.
 	"internal/cluster/status":  {},
@@ -125,6 +126,7 @@ var arrows = map[string][]string{
 
 	"deploy/grafana": {},
 
+	"examples/go/amqp10_hello":      {},
 	"examples/go/amqp_hello":        {},
 	"examples/go/hello":             {"sdk/go"},
 	"examples/go/publish_subscribe": {"sdk/go"},
@@ -150,6 +152,9 @@ var testArrows = map[string][]string{
 	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"internal/cluster/replica":        {"journal"},
 	"test/cluster":                    {"internal/cluster/status", "internal/ports", "test/internal/brokertest"},
+	"internal/amqp10":                 {"frames/amqp", "frames/fmq1"},
+	"session/internal/amqp10":         {"internal/vfs"},
+	"test/amqp10":                     {"internal/ports", "sdk/go", "test/internal/brokertest"},
 	"test/compat":                     {"test/internal/brokertest"},
 	"test/conformance":                {"test/internal/brokertest"},
 	"test/crash":                      {"sdk/go", "test/internal/brokertest"},
@@ -174,10 +179,10 @@ var testArrows = map[string][]string{
 // one touches one package.
 var homes = map[string][]string{
 	"github.com/panjf2000/gnet/v2":            {"loop"},
-	"github.com/tinylib/msgp":                 {"frames/fmq1"},
+	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
-	"github.com/cespare/xxhash/v2":            {"internal/dedup", "journal", "route"},
+	"github.com/cespare/xxhash/v2":            {"internal/dedup", "journal", "route", "session/internal/amqp10"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
 	"github.com/klauspost/compress":           {"internal/chunk", "mgmt/internal/metrics"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench"},
@@ -201,11 +206,14 @@ var homes = map[string][]string{
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 
-	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/stream"},
+	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/stream"},
+	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10"},
+	"github.com/Azure/go-amqp":                      {"examples/go/amqp10_hello"},
 }
 
 // testModules are for tests only, of any package.
 var testModules = []string{
+	"github.com/Azure/go-amqp",
 	"github.com/rabbitmq/amqp091-go",
 	"github.com/tinylib/msgp",
 	"pgregory.net/rapid",

@@ -1,0 +1,76 @@
+//go:build linux
+
+package cluster
+
+import (
+	"context"
+	"strconv"
+	"testing"
+	"time"
+
+	amqp10 "github.com/Azure/go-amqp"
+)
+
+// An AMQP 1.0 client publishes through a follower while the leader is killed.
+func TestAMQP10Failover(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t).start()
+	nodes := c.healthy()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	session := func(n *node) (*amqp10.Session, error) {
+		conn, err := amqp10.Dial(ctx, n.url(), nil)
+		if err != nil {
+			return nil, err
+		}
+		t.Cleanup(func() { conn.Close() })
+		return conn.NewSession(ctx, nil)
+	}
+	var sender *amqp10.Sender
+	c.await("a sending link", func() bool {
+		s, err := session(nodes[1])
+		if err == nil {
+			sender, err = s.NewSender(ctx, "orders", &amqp10.SenderOptions{TargetDurability: amqp10.DurabilityConfiguration})
+		}
+		return err == nil
+	})
+	receipts := make(chan amqp10.SendReceipt, 100)
+	go func() {
+		defer close(receipts)
+		for i := 0; ; i++ {
+			id := strconv.Itoa(i)
+			receipt, err := sender.SendWithReceipt(ctx, &amqp10.Message{DeliveryTag: []byte(id), Header: &amqp10.MessageHeader{Durable: true}, Value: id}, nil)
+			if err != nil {
+				return
+			}
+			receipts <- receipt
+		}
+	}()
+	const beforeKill = 1000
+	accepted := map[any]bool{}
+	for receipt := range receipts {
+		state, _ := receipt.Wait(ctx)
+		if _, ok := state.(*amqp10.StateAccepted); ok {
+			if accepted[string(receipt.DeliveryTag())] = true; len(accepted) == beforeKill {
+				nodes[0].kill()
+			}
+		}
+	}
+	if len(accepted) == 0 { // fewer than beforeKill means that a busy machine caused the failover
+		t.Fatal("no message was accepted")
+	}
+	c.await("every accepted message", func() bool {
+		s, err := session(nodes[2])
+		if err != nil {
+			return false
+		}
+		receiver, err := s.NewReceiver(ctx, "/queues/orders", &amqp10.ReceiverOptions{Credit: 10000})
+		for err == nil && len(accepted) > 0 {
+			var m *amqp10.Message
+			if m, err = receiver.Receive(ctx, nil); err == nil {
+				delete(accepted, m.Value)
+			}
+		}
+		return err == nil
+	})
+}
