@@ -108,6 +108,11 @@ type Delivery struct {
 	// Unsent is for the session to set when its protocol cannot carry the message: the tag then waits for
 	// its settlement, although the consumer or the get is no-ack.
 	Unsent bool
+	// Settled is for the session to set when it expects no ack for this one delivery to a consumer
+	// that is not no-ack.
+	Settled bool
+	// Seq identifies the message in its queue. It is set for deliveries to consumers.
+	Seq uint64
 	// Offset is the position in a stream, if HasOffset is set.
 	HasOffset bool
 	Offset    uint64
@@ -152,6 +157,9 @@ type ConnInfo struct {
 	// AlarmsAtOnce: Peer.Pause for an alarm comes when it fires, for a protocol that asks its clients
 	// to stop before it stops reading them. Else it comes with the next publish.
 	AlarmsAtOnce bool
+
+	// ClientID replaces {client_id} in topic permissions, unless it is empty.
+	ClientID string
 
 	// What the two sides agreed on, for operators.
 	Mechanism  string // of the login

@@ -288,7 +288,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		}
 		return
 	}
-	redelivered := uint64(0)
+	redelivered, settled := uint64(0), 0
 	unsent, tapped := false, ch.conn.vhost.traced.Load() && !q.replies
 	traced := t.b.opt.Tracer != nil
 	d := &ch.out
@@ -303,15 +303,21 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		if d.HasOffset {
 			d.Offset = q.cursor.take(e.Msg)
 		}
+		d.Seq, d.Settled = e.Seq, false
 		ch.sink.Deliver(d)
 		if tapped && !d.Unsent {
 			t.tapOut(ch, q, e.Msg, e.Redelivered)
 		}
 		if traced && !d.Unsent {
-			ch.delivered(t, q, d, e.Seq, e.Journaled && !e.Transient, !c.NoAck)
+			ch.delivered(t, q, d, e.Seq, e.Journaled && !e.Transient, !c.NoAck && !d.Settled)
 		}
 		if q.replies && !c.Credited {
 			ch.nextTag-- // like RabbitMQ: over AMQP a reply takes no tag, it shows the next one
+		}
+		if d.Settled {
+			c.pending[settled] = *e // the entries before e are no longer needed
+			settled++
+			continue
 		}
 		holder := c
 		if c.NoAck {
@@ -335,12 +341,16 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 	}
 	d.Msg, d.HasOffset = nil, false
 	ch.conn.flows(t.now)
-	ch.stats.delivered(c.NoAck, uint64(len(c.pending)), redelivered)
+	ch.stats.delivered(c.NoAck, uint64(len(c.pending)-settled), redelivered)
+	ch.stats.delivered(true, uint64(settled), 0)
 	flush := ch.peer.Unlock()
 	if flush {
 		t.touch(ch.peer)
 	}
-	q.stats.delivered(c.NoAck, uint64(len(c.pending)), redelivered)
+	q.stats.delivered(c.NoAck, uint64(len(c.pending)-settled), redelivered)
+	if settled > 0 {
+		ch.settleOnDelivery(t, c, c.pending[:settled])
+	}
 	if c.NoAck {
 		for i := range c.pending {
 			if c.pending[i].Seq != 0 { // else it is unsent

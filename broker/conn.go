@@ -167,6 +167,7 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	if u.user.FromToken() {
 		c.setToken(u.user)
 	}
+	c.access = c.access.ForClient(info.ClientID)
 	b.conns[c] = struct{}{}
 	c.event("connection.created", textField("name", info.Name))
 	if !info.Internal {
@@ -310,7 +311,7 @@ func (c *Conn) VHost() string { return c.vhost.name }
 func (c *Conn) rights() *auth.Access {
 	if epoch := c.b.users.Epoch(); epoch != c.epoch && !c.UsesToken() {
 		c.access, _ = c.b.users.Access(c.user.Name(), c.vhost.name)
-		c.epoch = epoch
+		c.access, c.epoch = c.access.ForClient(c.info.ClientID), epoch
 	}
 	return c.access
 }

@@ -360,6 +360,7 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	}
 	q.deleted = true
 	left := q.sm.Close()
+	q.eachRecord(b.store.Discard)
 	q.page(t)
 	q.adopt(t)
 	n := left.Len()

@@ -239,7 +239,7 @@ func (r *recovery) drop(q *recovered) {
 	if q == nil {
 		return
 	}
-	if v := r.b.topo.vhosts[q.vhost]; v != nil && v.queues[q.name] == q.Queue {
+	if r.b.topo.storedQueue(q.vhost, q.name) == q.Queue {
 		r.b.topo.apply(&change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name})
 	}
 	r.forget(q.Queue)
@@ -268,7 +268,7 @@ func (r *recovery) resolve() (unknown []UnknownQueue) {
 		r.drop(q)
 	}
 	for name := range r.implied {
-		if v := r.b.topo.vhosts[name]; v != nil && len(v.queues) == 0 {
+		if v := r.b.topo.vhosts[name]; v != nil && len(v.queues) == 0 && r.b.topo.stateQueues[v] == nil {
 			r.b.topo.apply(&change{Op: opDeleteVHost, VHost: name})
 		}
 	}

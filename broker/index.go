@@ -30,6 +30,7 @@ func (x storeIndex) Locate(all []*store.Moves, relocate bool, whileLocked func()
 	x.b.topo.RUnlock()
 	inLockedGroups(queues, whileLocked != nil, func(first int, group []*Queue) {
 		for i, q := range group {
+			q.findRecords(moves[first+i].Moves, relocate)
 			if q.sm.Find(moves[first+i].Moves, relocate); q.quorum {
 				moves[first+i].Mark = q.mark.Mark
 			}
@@ -63,6 +64,7 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 				case q.quorum:
 					states[q].AddQueued(&q.sm, &q.mark.Mark)
 				default:
+					q.eachRecord(func(e *queue.Entry) { states[q].AddUnacked(*e) })
 					states[q].AddQueued(&q.sm, nil)
 				}
 			}

@@ -41,7 +41,7 @@ func (b *Broker) recover() (Recovery, error) {
 	if err != nil || !b.store.Durable() {
 		return Recovery{}, err
 	}
-	rec := Recovery{Queues: len(r.queues), Notices: r.notices, Bytes: stats.Recovered.Bytes, Restored: r.replay.UsedCheckpoint()}
+	rec := Recovery{Queues: len(r.queues) - len(b.topo.stateQueues), Notices: r.notices, Bytes: stats.Recovered.Bytes, Restored: r.replay.UsedCheckpoint()}
 	for _, q := range r.queues {
 		r.install(q)
 		rec.Messages += q.persistent
@@ -156,7 +156,7 @@ func (r *recovery) queue(d *QueueDef) error {
 	if err != nil {
 		return err
 	}
-	switch holder := r.b.topo.vhosts[d.VHost].queues[d.Name]; {
+	switch holder := r.b.topo.storedQueue(d.VHost, d.Name); {
 	case holder != nil && (d.ID == 0 || d.ID == holder.id):
 		return nil
 	case r.queues[d.ID] != nil && !r.unknown[d.ID]:
@@ -216,6 +216,7 @@ func (r *recovery) install(q *recovered) {
 	for _, key := range q.backlog.Keys() {
 		q.window.Restore(key, r.b.opt.Now())
 	}
+	q.restoreRecords()
 	retained, retainedBytes := q.sm.Retained()
 	q.persistent, q.persistentBytes = q.sm.Len()+q.sm.Delayed()+retained, q.sm.Bytes()+q.sm.DelayedBytes()+retainedBytes
 	if q.stream != nil {

@@ -89,6 +89,9 @@ func (b *Broker) Snapshot() Snapshot {
 				s.Queues = append(s.Queues, *q.definition())
 			}
 		}
+		if q := b.topo.stateQueues[v]; q != nil {
+			s.Queues = append(s.Queues, *q.definition())
+		}
 		b.routes.Bindings(name, func(r route.Binding) bool {
 			if _, durable := v.endsOf(&r); durable {
 				s.Bindings = append(s.Bindings, r)

@@ -33,6 +33,8 @@ type topology struct {
 
 	parameters parameters
 
+	stateQueues map[*VHost]*Queue // see State
+
 	nextID          uint64         // of the next durable queue
 	transientQueues uint64         // ids assigned from transientIDs on
 	pos             store.Position // of the last topology record
@@ -148,7 +150,7 @@ func (t *topology) apply(c *change) (err error) {
 			c.Queue = c.queue.definition()
 		}
 	case opDeleteQueue:
-		q := v.queues[c.Name]
+		q := t.storedQueue(c.VHost, c.Name)
 		if c.changed = q != nil; c.changed {
 			c.transient, c.removed, c.unbound = !q.durable, []*Queue{q}, t.removeQueue(v, q)
 		}
@@ -204,7 +206,7 @@ func (t *topology) removeVHost(v *VHost) (queues []*Queue) {
 		t.removeQueue(v, q)
 		queues = append(queues, q)
 	}
-	return queues
+	return append(queues, t.removeStateQueue(v)...)
 }
 
 func (t *topology) addExchange(v *VHost, x *Exchange) error {
@@ -249,6 +251,10 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	if q.id != 0 {
 		t.byID[q.id] = q
 	}
+	if q.name == stateQueue {
+		t.addStateQueue(v, q)
+		return
+	}
 	s := v.policies.settle(q)
 	q.settings.Store(s)
 	b.timeouts.note(s.ConsumerTimeout)
@@ -275,6 +281,10 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 }
 
 func (t *topology) removeQueue(v *VHost, q *Queue) []route.Binding {
+	if q.records != nil {
+		t.removeStateQueue(v)
+		return nil
+	}
 	delete(v.queues, q.name)
 	delete(t.byID, q.id)
 	t.arguments.Add(-q.kept)

@@ -21,6 +21,7 @@ type transaction struct {
 
 	enqueues int       // destinations of all its publishes
 	commit   *txCommit // running in the background, or nil
+	record   txRecord
 }
 
 // TxSelect makes the channel transactional; again is a no-op. Errors: PreconditionFailed in
@@ -316,7 +317,7 @@ func (c *txCommit) apply(t *turn, background bool) {
 	arrangeTx(settled.list)
 	ch.applySettlements(t, &settled, math.MaxInt)
 	t.changes.Atomic = true
-	pos := t.record()
+	pos := c.appendRecords(t)
 	placed(t.batch.spans, pos)
 	t.appended(pos)
 	c.pos, t.batch = max(pos, t.batch.original), nil

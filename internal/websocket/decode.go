@@ -30,6 +30,9 @@ type Decoder struct {
 	// Limit bounds a message that comes in fragments. A longer one is in the stream as its length
 	// alone, which is then above Limit: its reader must not go on after that.
 	Limit int
+	// Unframed yields only payloads, of text messages too, for protocols that delimit their own
+	// frames. Nothing is collected, and dst may be src.
+	Unframed bool
 
 	at   place
 	head [maxHeader]byte
@@ -178,6 +181,9 @@ func (d *Decoder) begin() error {
 	case second&^maskBit == 126 && d.left < 126, second&^maskBit == 127 && d.left <= 0xffff:
 		return protocolError("frame length in more bytes than it needs")
 	}
+	if d.Unframed && d.op == OpText {
+		d.op = OpBinary
+	}
 	switch d.op {
 	case OpBinary, OpContinuation:
 		return d.beginData()
@@ -199,6 +205,9 @@ func (d *Decoder) beginData() error {
 		return protocolError("message inside another one")
 	case d.op == OpContinuation && !d.fragments:
 		return protocolError("continuation of no message")
+	case d.Unframed:
+		d.fragments, d.at = !d.fin, atPayload
+		return nil
 	case d.op == OpBinary && d.fin:
 		d.announce(d.left, atPayload)
 		return nil

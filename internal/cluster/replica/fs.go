@@ -38,7 +38,7 @@ func NewFS(store *Store, root string, commit Commit) *FS {
 }
 
 // HasOlderReaders is the method that vfs.HasOlderReaders calls.
-func (f *FS) HasOlderReaders() bool { return f.Upgrading != nil && f.Upgrading() }
+func (r *FS) HasOlderReaders() bool { return r.Upgrading != nil && r.Upgrading() }
 
 // Recovered ends the verification of whole files by File.Map. Recovery needs it, because it would
 // take local damage at the end of the journal for an incomplete commit and truncate every copy.

@@ -1,0 +1,234 @@
+package broker
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// stateQueue is the name under which a vhost's protocol state is stored. Each record is a message
+// of this queue, so it is replayed, compacted, replicated and backed up like any other. The queue is
+// in neither the vhost nor the routing table, so clients and policies cannot reach it.
+const stateQueue = "amq.firemq.state"
+
+// State holds the durable records of a vhost that protocols need beside queues, such as MQTT
+// sessions. Values are equal if they belong to the same incarnation of a vhost. Methods are safe for
+// any goroutine that holds no broker lock. In a broker without a journal, every RecordID is 0.
+type State struct {
+	b *Broker
+	v *VHost
+}
+
+// RecordID identifies a record. Later records have higher IDs. 0 is no record.
+type RecordID uint64
+
+// stateRecords is the content of a state queue. Queue.mu guards it.
+type stateRecords struct {
+	entries map[RecordID]*queue.Entry
+	last    store.Position // of the last change
+}
+
+// State returns the protocol state of a vhost.
+func (b *Broker) State(vhost string) (State, bool) {
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	v := b.topo.vhosts[vhost]
+	return State{b, v}, v != nil
+}
+
+// State returns the protocol state of the connection's vhost.
+func (c *Conn) State() State { return State{c.b, c.vhost} }
+
+// Durable reports whether records are stored.
+func (s State) Durable() bool { return s.b.store.Durable() }
+
+func (s State) queue() *Queue {
+	s.b.topo.RLock()
+	defer s.b.topo.RUnlock()
+	return s.b.topo.stateQueues[s.v]
+}
+
+// ensureQueue declares the state queue at its first use.
+func (s State) ensureQueue() (*Queue, *Error) {
+	if q := s.queue(); q != nil {
+		return q, nil
+	}
+	if err := s.b.requireExtendedFormat(); err != nil {
+		return nil, refuse(PreconditionFailed, "%s", err)
+	}
+	t := &s.b.topo
+	t.Lock()
+	defer t.Unlock()
+	if t.vhosts[s.v.name] != s.v {
+		return nil, refuse(NotAllowed, "vhost %s not found", s.v.name)
+	}
+	if t.stateQueues[s.v] == nil {
+		q := &Queue{b: s.b, vhost: s.v.name, name: stateQueue, durable: true}
+		t.mustCommit(&change{Op: opDeclareQueue, VHost: s.v.name, queue: q})
+	}
+	return t.stateQueues[s.v], nil
+}
+
+// storedQueue finds a queue by the name in its definition. Unlike clients, it sees state queues.
+func (t *topology) storedQueue(vhost, name string) *Queue {
+	v := t.vhosts[vhost]
+	if v == nil || name == stateQueue {
+		return t.stateQueues[v]
+	}
+	return v.queues[name]
+}
+
+// addStateQueue is the rest of addQueue for a state queue.
+func (t *topology) addStateQueue(v *VHost, q *Queue) {
+	settings, _ := policy.Parse(nil, policy.Properties{Durable: true}, "")
+	q.own, q.records = &settings, &stateRecords{entries: map[RecordID]*queue.Entry{}}
+	q.settings.Store(&effective{Settings: settings})
+	q.sm.Init(settings.Config)
+	if t.stateQueues == nil {
+		t.stateQueues = map[*VHost]*Queue{}
+	}
+	t.stateQueues[v] = q
+}
+
+// removeStateQueue detaches the state queue of a deleted vhost and returns it, if there is one.
+func (t *topology) removeStateQueue(v *VHost) []*Queue {
+	q := t.stateQueues[v]
+	if q == nil {
+		return nil
+	}
+	delete(t.stateQueues, v)
+	delete(t.byID, q.id)
+	return []*Queue{q}
+}
+
+// restoreRecords moves the recovered messages of a state queue to its records.
+func (q *Queue) restoreRecords() {
+	if q.records == nil {
+		return
+	}
+	var entries []queue.Entry
+	for backlog := q.sm.Purge(); backlog.Len() > 0; entries = entries[:0] {
+		backlog.Take(sweepBatch, &entries)
+		for _, e := range entries {
+			q.records.entries[RecordID(e.Seq)] = &e
+		}
+	}
+}
+
+// eachRecord visits the records of a state queue, and nothing of other queues. q.mu must be held.
+func (q *Queue) eachRecord(visit func(*queue.Entry)) {
+	if q.records != nil {
+		for _, e := range q.records.entries {
+			visit(e)
+		}
+	}
+}
+
+// findRecords is queue.Queue.Find for a state queue. q.mu must be held.
+func (q *Queue) findRecords(moves []queue.Move, relocate bool) {
+	for i := 0; q.records != nil && !q.deleted && i < len(moves); i++ {
+		if e := q.records.entries[RecordID(moves[i].Seq)]; e != nil {
+			queue.Match(moves[i:i+1], e, relocate)
+		}
+	}
+}
+
+// Update adds a record unless value is nil, and deletes others. A crash keeps all of this or
+// nothing, and never keeps an update without the earlier ones. Conn.AwaitState makes a reply wait.
+func (s State) Update(value []byte, drop ...RecordID) (RecordID, *Error) {
+	if !s.Durable() || value == nil && !slices.ContainsFunc(drop, func(id RecordID) bool { return id != 0 }) {
+		return 0, nil
+	}
+	q, e := s.ensureQueue()
+	if e != nil {
+		return 0, e
+	}
+	id, _ := q.appendRecord(&store.Batch{Atomic: true}, value, drop)
+	return id, nil
+}
+
+// appendRecord adds changes of records to a batch, and appends the batch.
+func (q *Queue) appendRecord(batch *store.Batch, value []byte, drop []RecordID) (id RecordID, pos store.Position) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.deleted {
+		return 0, q.b.store.Append(batch)
+	}
+	for _, id := range drop {
+		if e := q.records.entries[id]; e != nil {
+			batch.Settle(q.id, e)
+			delete(q.records.entries, id)
+		}
+	}
+	if value != nil {
+		attributes := message.Attributes{Encoding: message.AMQP, Persistent: true, Expiration: -1}
+		m, seq := message.New(attributes, nil, nil, []byte{0, 0}, len(value)), q.sm.NextSeq()
+		copy(m.Body(), value)
+		m.Retain(1)
+		q.sm.SetNextSeq(seq + 1)
+		batch.Publish(m, []store.Target{{Queue: q.id, Seq: seq}})
+		id, pos = RecordID(seq), q.b.store.Append(batch)
+		q.records.entries[id] = &queue.Entry{Seq: seq, Pos: m.Position(), Size: uint32(len(value)), Journaled: true}
+		m.Release()
+	} else {
+		pos = q.b.store.Append(batch)
+	}
+	q.records.last = max(q.records.last, pos)
+	return id, pos
+}
+
+// Records lists the records, oldest first.
+func (s State) Records() []RecordID {
+	q := s.queue()
+	if q == nil {
+		return nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.Sorted(maps.Keys(q.records.entries))
+}
+
+// Read returns a committed record, or nil if it no longer exists. A record that is proven to be
+// damaged is logged and removed, like a message.
+func (s State) Read(id RecordID) ([]byte, error) {
+	q := s.queue()
+	if q == nil {
+		return nil, nil
+	}
+	t := s.b.newTurn()
+	defer t.free()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	e := q.records.entries[id]
+	if e == nil || q.deleted {
+		return nil, nil
+	}
+	if e.Pos >= s.b.store.Committed() {
+		return nil, errors.New("the record is not committed yet")
+	}
+	m, err := s.b.store.Load(e.Pos)
+	if q.removeIfCorrupt(t, e, err) {
+		delete(q.records.entries, id)
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer m.Release()
+	return bytes.Clone(m.Body()), nil
+}
+
+// AwaitState makes the connection's next Channel.Fence wait for all updates of its vhost's State.
+func (c *Conn) AwaitState() {
+	if q := c.State().queue(); q != nil {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		c.changed = max(c.changed, q.records.last)
+	}
+}
