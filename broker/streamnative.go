@@ -206,6 +206,7 @@ func (f *streamFeed) sendChunk(c *stream.Chunk) {
 		f.loaded.Store(c.End())
 		return
 	}
+	trimChunk(c, f.reader.From)
 	ch := f.consumer.ch
 	f.await(func() bool { return f.credit.Load() > 0 && f.consumer.started.Load() && ch.peer.Writable() })
 	lastChunk := f.source.stream.log.Stats().LastChunk
@@ -240,4 +241,17 @@ func (f *streamFeed) convertChunk(c *stream.Chunk) bool {
 	}
 	f.encoded, c.Data, c.Buf, c.CRC = b, b, nil, crc32.ChecksumIEEE(b)
 	return true
+}
+
+// trimChunk drops the entries that end before the offset from, which is before c.End. Clients are
+// meant to skip them, but the Java client does not when a single active consumer takes over.
+func trimChunk(c *stream.Chunk, from uint64) {
+	if c.First >= from {
+		return
+	}
+	for e, rest := chunk.Cut(c.Data); e != nil && c.First+uint64(e.Records()) <= from; e, rest = chunk.Cut(rest) {
+		c.Data, c.Entries = rest, c.Entries-1
+		c.First, c.Records = c.First+uint64(e.Records()), c.Records-uint32(e.Records())
+	}
+	c.CRC = crc32.ChecksumIEEE(c.Data)
 }

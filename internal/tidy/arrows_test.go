@@ -151,7 +151,7 @@ var testArrows = map[string][]string{
 	"sdk/go":                          {""}, // a whole broker
 	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"internal/cluster/replica":        {"journal"},
-	"test/cluster":                    {"internal/cluster/status", "internal/ports", "test/internal/brokertest"},
+	"test/cluster":                    {"test/internal/rawstream", "internal/cluster/status", "internal/ports", "test/internal/brokertest"},
 	"internal/amqp10":                 {"frames/amqp", "frames/fmq1"},
 	"session/internal/amqp10":         {"internal/vfs"},
 	"test/amqp10":                     {"internal/ports", "sdk/go", "test/internal/brokertest"},
@@ -162,13 +162,14 @@ var testArrows = map[string][]string{
 	"test/pressure":                   {"bench/plot", "frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go", "test/internal/brokertest"},
 	"test/clustertools":               {"test/internal/brokertest"},
 	"test/scale":                      {"test/internal/brokertest"},
-	"test/ui":                         {"test/internal/brokertest"},
+	"test/ui":                         {"internal/streamwire", "test/internal/rawstream", "test/internal/brokertest"},
 	"mgmt":                            {"frames/amqp", "internal/vfs", "server"}, // properties of messages, a broken disk, a whole broker
 	"tracing":                         {"sdk/go", "server"},
 
 	"test/compat/go":            {"test/internal/brokertest"},
 	"test/compat/rabbitmqadmin": {"test/internal/brokertest"},
 	"test/compat/tools":         {"test/internal/brokertest"},
+	"internal/streamsession":    {"internal/vfs", "pool"},
 	"test/stream":               {"internal/ports", "internal/streamwire", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/prometheus":           {"test/internal/brokertest"},
 	"test/shovel":               {"internal/ports", "internal/procgroup", "mgmt/api", "test/internal/brokertest"},

@@ -119,7 +119,8 @@ public class Scenarios {
 
   static void singleActive(String s) throws InterruptedException {
     Reader first = new Reader(member(from(s))), second = new Reader(member(from(s)));
-    send(to(s), "a b c");
+    send(to(s), "a b");
+    send(to(s), "c"); // a new chunk: after a handover, the client does not skip within one
     first.expect("a b c").store(1);
     await(() -> {
       try {
