@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker/message"
@@ -168,9 +169,12 @@ func (b *Broker) annotatedProperties(m *message.Message, annotations amqp10.Entr
 		return amqp10.Annotate(m.Props(), annotations)
 	}
 	p, _ := b.Codec(m).Decode(m.Props()) // validated when it was published
-	for _, f := range (&amqp10.Message{Annotations: annotations}).AppendHeaders(nil) {
-		p.Headers.Set(f.Name, f.Value)
+	added := (&amqp10.Message{Annotations: annotations}).AppendHeaders(nil)
+	replaced := make(map[string]bool, len(added))
+	for _, f := range added {
+		replaced[f.Name] = true
 	}
+	p.Headers = append(slices.DeleteFunc(p.Headers, func(f table.Field) bool { return replaced[f.Name] }), added...)
 	p.Has |= table.HasHeaders
 	return b.reencode(m, &p)
 }

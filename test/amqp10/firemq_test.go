@@ -103,6 +103,7 @@ func TestAlarm(t *testing.T) {
 		must(s.client(s.url).Management().QueueInfo(s.ctx, queue))
 		r := s.receiver(queue, &amqp.ReceiverOptions{Credit: 10})
 		for _, m := range s.receiveRich(r) {
+			s.equal("a worker publishes before it settles", s.outcome(sender, durable("result")), "Accepted")
 			check(r.AcceptMessage(s.ctx, m))
 		}
 		s.firemq.ForceMemoryAlarm(s, false)

@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -62,7 +63,10 @@ func permissions(s *scene) {
 
 func idleConnection(s *scene) {
 	s.session = s.connect(s.url, &amqp.ConnOptions{IdleTimeout: 4 * time.Second})
-	time.Sleep(5 * time.Second) // the client closes the connection unless the broker sends heartbeats
+	idle, cancel := context.WithTimeout(s.ctx, 5*time.Second)
+	defer cancel()
+	// Without the broker's heartbeats, the client would close the connection first.
+	s.equal("receive", second(s.receiver(s.queue(nil), nil).Receive(idle, nil)), context.DeadlineExceeded)
 	s.fill(s.queue(nil), "alive")
 }
 
@@ -247,16 +251,19 @@ func consumerPriority(s *scene) {
 
 func presettled(s *scene) {
 	const count = 6000 // more than the publisher's credit and the client's session window
-	queue, settled := s.queue(nil), amqp.SenderSettleModeSettled.Ptr()
+	queue, stream, settled := s.queue(nil), s.queue(streamQueue), amqp.SenderSettleModeSettled.Ptr()
 	sender := must(s.session.NewSender(s.ctx, "/queues/"+queue, &amqp.SenderOptions{SettlementMode: settled}))
 	for i := range count {
-		check(sender.Send(s.ctx, amqp.NewMessage([]byte(strconv.Itoa(i))), nil))
+		check(sender.Send(s.ctx, &amqp.Message{Annotations: amqp.Annotations{"x-cc": []any{stream}}, Data: [][]byte{[]byte(strconv.Itoa(i))}}, nil))
 	}
-	r := s.receiver(queue, &amqp.ReceiverOptions{Credit: 2 * count, RequestedSenderSettleMode: settled})
-	for i := range count {
-		s.receive(r, strconv.Itoa(i))
+	for source, o := range map[string]*amqp.ReceiverOptions{queue: {}, stream: fromOffset("first")} {
+		o.Credit, o.RequestedSenderSettleMode = 2*count, settled
+		r := s.receiver(source, o)
+		for i := range count {
+			s.receive(r, strconv.Itoa(i))
+		}
+		check(r.Close(s.ctx))
 	}
-	check(r.Close(s.ctx))
 	s.awaitReady(queue, 0)
 }
 

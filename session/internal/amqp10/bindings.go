@@ -43,6 +43,10 @@ func (c *Conn) selectBindings(query string) (url.Values, []route.Binding, *broke
 		return nil, nil, badRequest("a binding is selected by src, key, and either dstq or dste")
 	}
 	source, destination := q.Get("src"), q.Get("dstq")+q.Get("dste")
+	// The passive declare also counts the scan below towards the connection's control operations.
+	if c.conn.DeclareExchange(&broker.ExchangeDeclare{Name: source, Passive: true}) != nil {
+		return q, nil, nil
+	}
 	all := c.b.Bindings(c.info.VHost, broker.BindingFilter{Source: &source, Dest: &destination, ToExchange: q.Has("dste")})
 	return q, slices.DeleteFunc(all, func(b route.Binding) bool { return b.Key != q.Get("key") }), nil
 }

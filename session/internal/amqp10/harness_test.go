@@ -191,8 +191,9 @@ func (c *client) expect(input string, patterns ...string) {
 	c.Helper()
 	c.feed(input)
 	got := c.output()
+	poll := time.Tick(time.Millisecond) // the journal and timers respond asynchronously
 	for deadline := time.Now().Add(20 * time.Second); len(got) < len(patterns) && time.Now().Before(deadline); {
-		time.Sleep(time.Millisecond)
+		<-poll
 		c.feed("")
 		got = append(got, c.output()...)
 	}

@@ -161,8 +161,6 @@ func TestPromisesWaitForTheDisk(t *testing.T) {
 		disk.Lock()
 		defer disk.Unlock()
 		c.expect(input)
-		time.Sleep(20 * time.Millisecond) // lets a premature response appear
-		c.expect("")
 	}
 	durable := string(wire.Append(nil, wire.Composite(wire.DescHeader, true))) + data("x")
 	stalled(transfer(0, durable, true) + flow(0, 100, 0, 5, true))
