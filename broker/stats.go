@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -172,7 +173,7 @@ func (s *census) close(ch *Channel) {
 	ch.peer.Lock()
 	did := ch.stats
 	ch.peer.Unlock()
-	p := ch.conn.info.Protocol
+	p := ch.conn.info.countedProtocol()
 	if s.past[p] == nil {
 		s.past[p] = new(MessageStats)
 	}
@@ -214,7 +215,7 @@ func (b *Broker) Traffic() Traffic {
 		ch.peer.Lock()
 		s := ch.stats
 		ch.peer.Unlock()
-		p := ch.conn.info.Protocol
+		p := ch.conn.info.countedProtocol()
 		if t.Protocols[p] == nil {
 			t.Protocols[p] = new(MessageStats)
 		}
@@ -229,7 +230,7 @@ func (b *Broker) Traffic() Traffic {
 	b.census.mu.Unlock()
 	for _, c := range b.connections() {
 		c.mu.Lock()
-		t.Consumers[c.info.Protocol] += len(c.consumers)
+		t.Consumers[c.info.countedProtocol()] += len(c.consumers)
 		c.mu.Unlock()
 	}
 	return t
@@ -360,3 +361,6 @@ func (b *Broker) MemoryWith(queues QueueMemory) Memory {
 	b.census.mu.Unlock()
 	return m
 }
+
+// countedProtocol is the protocol without its transport, as counters name it.
+func (i *ConnInfo) countedProtocol() string { return strings.TrimPrefix(i.Protocol, "Web ") }

@@ -100,6 +100,7 @@ func checkPort(r *request) error {
 var protocolAliases = map[string]string{
 	"amqp091": "amqp", "amqp0-9-1": "amqp", "amqp0.9.1": "amqp", "amqp0_9_1": "amqp", "amqps": "amqp/ssl", "fires": "fire/ssl",
 	"amqp10": "amqp", "amqp1-0": "amqp", "amqp1.0": "amqp", "amqp1_0": "amqp",
+	"mqtts": "mqtt/ssl", "stomps": "stomp/ssl", "web-mqtt": "http/web-mqtt", "web-stomp": "http/web-stomp",
 	"management": "http", "management_ui": "http", "ui": "http", "http_api": "http", "http1": "http", "http1.1": "http",
 }
 

@@ -66,7 +66,8 @@ type Options struct {
 	PathPrefix  string                          // removed from paths that start with it
 	SetLogLevel func(levels string) error       // nil: the level is fixed
 
-	Shovels *shovel.Manager // nil: none run
+	Shovels *shovel.Manager  // nil: none run
+	MQTT    func() MQTTStats // may be nil
 
 	// MaxSockets is the listener's share of the open-file limit; further clients wait. 0: no limit.
 	MaxSockets int

@@ -125,7 +125,10 @@ func (a *scrape) WriteTo(w io.Writer) (int64, error) {
 	source := metrics.Source{
 		Broker: o.Broker, Node: o.Node, Version: o.Version, RabbitMQVersion: compatibleVersion, Started: s.started,
 		ClusterName: s.clusterName(), ClusterID: s.clusterID(), Machine: s.machine(), Spans: o.Spans, Network: o.Network,
-		Cluster: s.cluster(), Shovels: o.Shovels.Status(),
+		Cluster: s.cluster(), Shovels: o.Shovels.Status(), MQTT: o.MQTT,
 	}
 	return source.Write(w, a.g, a.packed)
 }
+
+// MQTTStats counts MQTT sessions and retained messages.
+type MQTTStats = metrics.MQTTStats

@@ -41,12 +41,12 @@ func (s *Server) localHandler(start sessionFactory) loop.Handler {
 	return func(c *loop.Conn) loop.Session {
 		in := s.current.Load()
 		if s.member == nil {
-			return start(c, in.broker)
+			return start(c, in)
 		}
 		if !in.clients.add(c) {
 			return nil
 		}
-		return &trackedSession{start(c, in.broker), c, &in.clients}
+		return &trackedSession{start(c, in), c, &in.clients}
 	}
 }
 

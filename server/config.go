@@ -63,7 +63,7 @@ const (
 )
 
 // table has the settings in the order in which they are shown; a section's stand together.
-var table = bySection(slices.Concat(baseSettings, securitySettings, streamSettings, clusterSettings))
+var table = bySection(slices.Concat(baseSettings, securitySettings, streamSettings, mqttStompSettings, clusterSettings))
 
 var baseSettings = []Setting{
 	{

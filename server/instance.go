@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/datadir"
+	"github.com/firemq/firemq/internal/mqtt"
 )
 
 // instance is a broker and what shares its lifetime. A standalone server has one. A cluster node
@@ -17,6 +18,7 @@ type instance struct {
 	broker   *broker.Broker
 	dir      *datadir.Dir // nil if the broker is in memory
 	saver    *saver
+	mqtt     *mqtt.Hub
 	recovery Recovery
 
 	backingUp sync.Mutex
@@ -51,6 +53,9 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 		return nil, err
 	}
 	in.broker = b
+	if err := s.openMQTT(in); err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
 	in.recovery = Recovery{Queues: rec.Queues, Messages: rec.Messages, Damaged: len(rec.Damaged), Took: rec.Took}
 	in.saver.start(b)
 	return in, nil
@@ -102,6 +107,7 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 
 // close saves the definitions and closes the broker, whose sessions must have ended.
 func (in *instance) close() error {
+	in.mqtt.Close()
 	in.broker.Hurry() // the saver must not wait for a full disk
 	return errors.Join(in.saver.stop(), in.broker.Close())
 }

@@ -5,14 +5,13 @@ import (
 	"net"
 	"strings"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/session/amqp"
 	"github.com/firemq/firemq/session/fmq1"
 )
 
 // sessionFactory starts a protocol session on a broker.
-type sessionFactory func(*loop.Conn, *broker.Broker) loop.Session
+type sessionFactory func(*loop.Conn, *instance) loop.Session
 
 // clientPort is one listener for clients.
 type clientPort struct {
@@ -26,16 +25,16 @@ type clientPort struct {
 
 // protocols is the table of client listeners. Binding, TLS, suspending and listing derive from it.
 func (s *Server) protocols() []clientPort {
-	newAMQP := func(c *loop.Conn, b *broker.Broker) loop.Session { return amqp.New(c, b, s.limits.Load().amqp) }
-	newFire := func(c *loop.Conn, b *broker.Broker) loop.Session { return fmq1.New(c, b, s.limits.Load().fmq1) }
-	return []clientPort{
+	newAMQP := func(c *loop.Conn, in *instance) loop.Session { return amqp.New(c, in.broker, s.limits.Load().amqp) }
+	newFire := func(c *loop.Conn, in *instance) loop.Session { return fmq1.New(c, in.broker, s.limits.Load().fmq1) }
+	return append([]clientPort{
 		{"amqp", "AMQP", "--amqp", s.opt.AMQP, false, newAMQP, nil},
 		{"amqp/ssl", "AMQP over TLS", "--amqps", s.opt.AMQPS, true, newAMQP, nil},
 		{"fire", "FireMQ protocol", "--fire", s.opt.Fire, false, newFire, nil},
 		{"fire/ssl", "FireMQ protocol over TLS", "--fires", s.opt.Fires, true, newFire, nil},
 		{"stream", "Stream", "--stream", s.opt.Stream.Plain.Address, false, s.streamSessions(s.opt.Stream.Plain), nil},
 		{"stream/ssl", "Stream over TLS", "--stream-tls", s.opt.Stream.TLS.Address, true, s.streamSessions(s.opt.Stream.TLS), nil},
-	}
+	}, s.mqttStompPorts()...)
 }
 
 // ExtraListener is a client listener for a protocol other than AMQP and FireMQ's own.

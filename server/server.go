@@ -22,6 +22,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/endpoint"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/shovel"
 	"github.com/firemq/firemq/internal/streamsession"
@@ -51,6 +52,8 @@ type Options struct {
 	// AMQPS and Fires are the listeners inside TLS; they need TLSCert and TLSKey.
 	AMQPS, Fires string
 	Stream       Stream
+	MQTT         MQTT
+	STOMP        ProtocolListeners
 	// TLSCert and TLSKey are PEM files: the certificate with its chain, and its key. They are read again
 	// when they change, and by ReloadTLS.
 	TLSCert, TLSKey string
@@ -328,7 +331,7 @@ func (s *Server) listen() error {
 	ws := l.WebSocket(loop.WebSocketOptions{Origins: s.opt.Origins}, func(query func(string) string) loop.Handler {
 		o := s.limits.Load().fmq1
 		o.Framed, o.VHost = true, query("vhost")
-		return s.localHandler(func(c *loop.Conn, b *broker.Broker) loop.Session { return fmq1.New(c, b, o) })
+		return s.localHandler(func(c *loop.Conn, in *instance) loop.Session { return fmq1.New(c, in.broker, o) })
 	})
 	data := s.opt.Data
 	if s.opt.Ephemeral {
@@ -376,6 +379,8 @@ type limits struct {
 	fmq1   fmq1.Options
 	stream streamsession.Options
 
+	mqtt, stomp [len(transports)]endpoint.Options
+
 	loginThrottle   bool
 	consumerTimeout time.Duration
 }
@@ -391,6 +396,7 @@ func (s *Server) limitsOf(o *Options) *limits {
 			MaxFrame: uint32(o.MaxFrame), MaxMessageSize: o.MaxMessageSize, Heartbeat: o.Heartbeat, HandshakeTimeout: o.HandshakeTimeout,
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("fire"),
 		},
+		mqtt: s.endpointOptions("mqtt", &s.opt.MQTT.ProtocolListeners, o), stomp: s.endpointOptions("stomp", &s.opt.STOMP, o),
 		stream: streamsession.Options{
 			FrameMax: s.opt.Stream.FrameMax, MaxMessageSize: o.MaxMessageSize, Heartbeat: o.Heartbeat, HandshakeTimeout: o.HandshakeTimeout,
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("stream"),

@@ -86,7 +86,7 @@ func (h *shovelHost) dialLocal(uri *shovel.URI, owner string) (net.Conn, error) 
 	client, server := net.Pipe()
 	origin := forwarded.Origin{Local: pipeAddr("local:0"), Remote: pipeAddr(fmt.Sprint("shovel:", h.connections.Add(1)))}
 	h.s.loop.ServeForwarded(&forwarded.Conn{Conn: server, Origin: origin},
-		h.s.localHandler(func(c *loop.Conn, b *broker.Broker) loop.Session { return amqp.New(c, b, o) }))
+		h.s.localHandler(func(c *loop.Conn, in *instance) loop.Session { return amqp.New(c, in.broker, o) }))
 	return client, nil
 }
 

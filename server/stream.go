@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/streamsession"
 	"github.com/firemq/firemq/loop"
 )
@@ -79,7 +78,7 @@ func parsePort(text string) (int, error) {
 }
 
 func (s *Server) streamSessions(l StreamListener) sessionFactory {
-	return func(c *loop.Conn, b *broker.Broker) loop.Session {
+	return func(c *loop.Conn, in *instance) loop.Session {
 		o := s.limits.Load().stream
 		o.Host, o.Port = cmp.Or(l.AdvertisedHost, s.opt.Stream.Plain.AdvertisedHost), l.AdvertisedPort
 		// A relayed client reached another node, whose port may not go with this node's host.
@@ -88,6 +87,6 @@ func (s *Server) streamSessions(l StreamListener) sessionFactory {
 			_, port, _ := net.SplitHostPort(addr)
 			o.Port, _ = strconv.Atoi(port)
 		}
-		return streamsession.New(c, b, o)
+		return streamsession.New(c, in.broker, o)
 	}
 }

@@ -11,14 +11,21 @@ var BuiltIn = []string{
 	"rabbitmq_management",
 	"rabbitmq_management_agent",
 	"rabbitmq_message_deduplication",
+	"rabbitmq_mqtt",
 	"rabbitmq_prometheus",
 	"rabbitmq_random_exchange",
 	"rabbitmq_shovel",
 	"rabbitmq_shovel_management",
 	"rabbitmq_shovel_prometheus",
+	"rabbitmq_stomp",
 	"rabbitmq_stream",
 	"rabbitmq_stream_management",
+	"rabbitmq_web_mqtt",
+	"rabbitmq_web_stomp",
 }
 
 // ListenerFlag names the flag that opens the port of a protocol plugin.
-var ListenerFlag = map[string]string{"rabbitmq_stream": "--stream", "rabbitmq_stream_management": "--stream"}
+var ListenerFlag = map[string]string{
+	"rabbitmq_mqtt": "--mqtt", "rabbitmq_web_mqtt": "--web-mqtt", "rabbitmq_stomp": "--stomp", "rabbitmq_web_stomp": "--web-stomp",
+	"rabbitmq_stream": "--stream", "rabbitmq_stream_management": "--stream",
+}

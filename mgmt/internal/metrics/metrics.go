@@ -44,6 +44,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeOwn(e)
 		s.writeReplication(e)
 		s.writeShovels(e, g)
+		s.writeMQTT(e)
 	}
 	s.writeQueues(e, g)
 	s.writeChannels(e, g)
@@ -164,12 +165,17 @@ var byQueueType = []measured{
 // because panels add up counters that must have the same labels.
 var queueTypeLabels = [...]string{"rabbit_classic_queue", "rabbit_quorum_queue", "rabbit_stream_queue"}
 
-// wires are the protocols that messages come by.
-var wires = [...]string{"AMQP 0-9-1", broker.ProtocolAMQP10, "FMQ1", "stream"}
+// builtInProtocols have series from the start. Others get them with their first client.
+var builtInProtocols = [...]string{"AMQP 0-9-1", broker.ProtocolAMQP10, "FMQ1", "stream"}
 
 func (s *Source) writeGlobal(e *exposition) {
 	const p = "rabbitmq_global_"
-	t := s.Broker.Traffic()
+	t, wires := s.Broker.Traffic(), builtInProtocols[:]
+	for _, name := range slices.Sorted(maps.Keys(t.Protocols)) {
+		if !slices.Contains(wires, name) {
+			wires = append(wires, name)
+		}
+	}
 	of := func(wire string) *broker.MessageStats {
 		if n := t.Protocols[wire]; n != nil {
 			return n

@@ -40,6 +40,7 @@ type Source struct {
 	Version, RabbitMQVersion     string
 	Cluster                      status.Cluster
 	Shovels                      []api.Shovel
+	MQTT                         func() MQTTStats // may be nil
 	Started                      time.Time
 	Machine                      stats.Machine
 	Spans                        func() SpanStats // may be nil, like Network

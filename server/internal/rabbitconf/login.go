@@ -74,7 +74,7 @@ func (l *loader) applyLogin(e entry) (bool, error) {
 		if e.value != "true" {
 			return false, nil
 		}
-		l.set("proxy-protocol", "amqp,amqps", e)
+		return true, errors.Join(l.addItem("proxy-protocol", "amqp", e), l.addItem("proxy-protocol", "amqps", e))
 	default:
 		return false, nil
 	}

@@ -13,11 +13,23 @@ type pluginListener struct {
 	port    string // if no key sets it; empty: off
 }
 
-var streamPlugins = []string{"rabbitmq_stream", "rabbitmq_stream_management"}
+var (
+	streamPlugins = []string{"rabbitmq_stream", "rabbitmq_stream_management"}
+	mqttPlugins   = []string{"rabbitmq_mqtt", "rabbitmq_web_mqtt"}
+	stompPlugins  = []string{"rabbitmq_stomp", "rabbitmq_web_stomp"}
+)
 
 var pluginListeners = []pluginListener{
 	{streamPlugins, "stream.listeners.tcp", "stream", "5552"},
 	{streamPlugins, "stream.listeners.ssl", "stream-tls", ""},
+	{mqttPlugins, "mqtt.listeners.tcp", "mqtt", "1883"},
+	{mqttPlugins, "mqtt.listeners.ssl", "mqtts", ""},
+	{mqttPlugins[1:], "web_mqtt.tcp.listener", "web-mqtt", "15675"},
+	{mqttPlugins[1:], "web_mqtt.ssl.listener", "web-mqtts", ""},
+	{stompPlugins, "stomp.listeners.tcp", "stomp", "61613"},
+	{stompPlugins, "stomp.listeners.ssl", "stomps", ""},
+	{stompPlugins[1:], "web_stomp.tcp.listener", "web-stomp", "15674"},
+	{stompPlugins[1:], "web_stomp.ssl.listener", "web-stomps", ""},
 }
 
 // enablePlugin turns on the default listeners of a plugin. Keys override them later.

@@ -48,6 +48,14 @@ var mappings = map[string]mapping{
 	"log.default.level":                    logLevel,
 	"log.file.level":                       logLevel,
 
+	"mqtt.vhost":           {flag: "mqtt-vhost"},
+	"mqtt.exchange":        {flag: "mqtt-exchange"},
+	"mqtt.prefetch":        {flag: "mqtt-prefetch"},
+	"mqtt.allow_anonymous": {flag: "mqtt-anonymous"},
+	"mqtt.ssl_cert_login":  {flag: "mqtt-certificate-login"},
+	"stomp.default_vhost":  {flag: "stomp-vhost"},
+	"stomp.ssl_cert_login": {flag: "stomp-certificate-login"},
+
 	"stream.advertised_host":     {flag: "stream-host"},
 	"stream.advertised_port":     {flag: "stream-port"},
 	"stream.advertised_tls_host": {flag: "stream-tls-host"},
@@ -129,6 +137,9 @@ func (l *loader) apply(e entry) error {
 		return nil
 	}
 	if known, err := l.applyLogin(e); known {
+		return err
+	}
+	if known, err := l.applyMQTTAndSTOMP(e); known {
 		return err
 	}
 	if f, ok := fixed[e.key]; ok {

@@ -1,0 +1,177 @@
+// Package mqtt serves MQTT 3.1, 3.1.1 and 5.0 on the broker's exchanges and queues.
+//
+// A session has one queue, and each subscription is a binding of it. A shared subscription has a
+// queue of its own. Everything else that must survive a restart is a record in the broker's State.
+//
+// QoS 2 is exactly once because each step commits atomically with its record, before the client
+// hears of it: routing a message with its packet identifier, and taking a message off its queue with
+// the identifier under which it will be sent.
+package mqtt
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/firemq/firemq/broker"
+)
+
+// HubOptions configure MQTT on a broker. The zero value of a field selects its default.
+type HubOptions struct {
+	Exchange         string        // a topic exchange; "amq.topic"
+	MaxSessionExpiry time.Duration // 24 h; negative for no limit
+	MaxSessions      int           // persistent sessions per vhost; 100,000
+	MaxSubscriptions int           // per session; 1,000
+	MaxRetainedBytes int64         // per vhost; 64 MiB
+	Prefetch         int           // unacknowledged messages per client; 128
+	Log              *slog.Logger
+}
+
+// Hub holds the sessions and retained messages of one broker. It is safe for concurrent use.
+type Hub struct {
+	broker   *broker.Broker
+	opt      HubOptions
+	exchange []byte
+	sweeping sync.Mutex // the outermost lock
+
+	mu        sync.Mutex // a leaf that guards the remaining fields
+	vhosts    map[broker.State]*vhost
+	timer     *time.Timer
+	due       int64 // Unix ms at which the timer fires; 0 if it is not set
+	notBefore int64 // Unix ms; keeps sweeps to a small share of the CPU
+	closed    bool
+}
+
+// Open restores the MQTT state of a broker. Close the hub before the broker.
+func Open(b *broker.Broker, o HubOptions) (*Hub, error) {
+	o.Exchange, o.MaxSessionExpiry = cmp.Or(o.Exchange, "amq.topic"), cmp.Or(o.MaxSessionExpiry, 24*time.Hour)
+	o.MaxSessions, o.MaxSubscriptions = cmp.Or(o.MaxSessions, 100_000), cmp.Or(o.MaxSubscriptions, 1000)
+	o.MaxRetainedBytes, o.Prefetch = cmp.Or(o.MaxRetainedBytes, 64<<20), min(cmp.Or(o.Prefetch, 128), math.MaxUint16)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	h := &Hub{broker: b, opt: o, exchange: []byte(o.Exchange), vhosts: map[broker.State]*vhost{}}
+	for _, name := range b.VHosts() {
+		if state, _ := b.State(name); len(state.Records()) > 0 {
+			if err := h.vhost(name, state).load(); err != nil {
+				return nil, fmt.Errorf("vhost '%s': %w", name, err)
+			}
+		}
+	}
+	h.sweep()
+	return h, nil
+}
+
+// Close stops the expiry of sessions and the publishing of delayed wills.
+func (h *Hub) Close() {
+	h.sweeping.Lock()
+	defer h.sweeping.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.closed = true; h.timer != nil {
+		h.timer.Stop()
+	}
+}
+
+func (h *Hub) maxExpiry() uint32 {
+	if h.opt.MaxSessionExpiry < 0 {
+		return math.MaxUint32
+	}
+	return uint32(min(h.opt.MaxSessionExpiry/time.Second, math.MaxUint32))
+}
+
+func (h *Hub) vhost(name string, state broker.State) *vhost {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.vhosts[state] == nil {
+		h.vhosts[state] = &vhost{hub: h, name: name, state: state, sessions: map[string]*sessionState{}, shares: map[string]*share{}}
+		h.setTimer(now() + idleSweep)
+	}
+	return h.vhosts[state]
+}
+
+// liveVHosts returns the vhosts that exist, and forgets the others.
+func (h *Hub) liveVHosts() []*vhost {
+	h.mu.Lock()
+	all := slices.Collect(maps.Values(h.vhosts))
+	h.mu.Unlock()
+	return slices.DeleteFunc(all, func(v *vhost) bool {
+		current, _ := h.broker.State(v.name)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if current != v.state {
+			delete(h.vhosts, v.state)
+		}
+		return current != v.state
+	})
+}
+
+// idleSweep is the longest time between sweeps, in ms. They also release deleted vhosts.
+const idleSweep = 600_000
+
+// schedule asks for a sweep at the given time in Unix ms, unless that is 0.
+func (h *Hub) schedule(at int64) {
+	if at != 0 {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.setTimer(at)
+	}
+}
+
+func (h *Hub) setTimer(at int64) {
+	if at = max(at, h.notBefore); h.closed || h.due != 0 && h.due <= at {
+		return
+	}
+	if h.timer != nil {
+		h.timer.Stop()
+	}
+	h.due, h.timer = at, time.AfterFunc(time.Duration(min(at-now(), idleSweep))*time.Millisecond, h.sweep)
+}
+
+// sweep publishes the wills that are due and deletes what has expired.
+func (h *Hub) sweep() {
+	h.sweeping.Lock()
+	defer h.sweeping.Unlock()
+	start := now()
+	h.mu.Lock()
+	h.due = 0
+	skip := h.closed || start < h.notBefore
+	if skip {
+		h.setTimer(h.notBefore)
+	}
+	h.mu.Unlock()
+	if skip {
+		return
+	}
+	for _, v := range h.liveVHosts() {
+		v.sweep()
+		h.schedule(start + idleSweep)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.notBefore = now() + min(20*(now()-start), 5000)
+}
+
+// Stats are the totals of all vhosts.
+type Stats struct {
+	Sessions, OfflineSessions, RetainedMessages int
+	RetainedBytes                               int64
+}
+
+// Stats returns the current totals.
+func (h *Hub) Stats() (s Stats) {
+	for _, v := range h.liveVHosts() {
+		v.mu.Lock()
+		s.Sessions += len(v.sessions)
+		s.OfflineSessions += len(v.sessions) - v.online
+		v.mu.Unlock()
+		v.retained.mu.Lock()
+		s.RetainedMessages += v.retained.count
+		s.RetainedBytes += v.retained.bytes
+		v.retained.mu.Unlock()
+	}
+	return s
+}

@@ -1,0 +1,163 @@
+package server
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/firemq/firemq/internal/endpoint"
+	"github.com/firemq/firemq/internal/mqtt"
+	"github.com/firemq/firemq/internal/stomp"
+	"github.com/firemq/firemq/loop"
+)
+
+// ProtocolListeners configures the listeners of MQTT or STOMP. The zero value is off.
+type ProtocolListeners struct {
+	TCP, TLS, WebSocket, WebSocketTLS string // as Options.AMQP
+
+	VHost            string // of clients that name none; empty: the default vhost
+	NoAnonymous      bool
+	CertificateLogin bool
+}
+
+// MQTT configures MQTT, like the mqtt settings. A limit of 0 selects its default.
+type MQTT struct {
+	ProtocolListeners
+	Exchange         string
+	MaxSessionExpiry time.Duration // negative for no limit
+
+	MaxSessions, MaxSubscriptions, MaxRetainedBytes, Prefetch int
+}
+
+var mqttStompSettings = slices.Concat(
+	listenerSettings("mqtt", [4]string{"1883", "8883", "15675", "15676"}, func(c *Config) *ProtocolListeners { return &c.Options.MQTT.ProtocolListeners }),
+	listenerSettings("stomp", [4]string{"61613", "61614", "15674", "15673"}, func(c *Config) *ProtocolListeners { return &c.Options.STOMP }),
+	mqttSettings,
+)
+
+var mqttSettings = []Setting{
+	{
+		Flag: "mqtt-exchange", Section: "mqtt", Key: "exchange", Default: "amq.topic", Arg: "name", kind: text,
+		Help:  "topic exchange that MQTT messages pass through",
+		apply: field(func(c *Config) *string { return &c.Options.MQTT.Exchange }, parseVHost),
+	},
+	{
+		Flag: "mqtt-max-session-expiry", Section: "mqtt", Key: "max_session_expiry", Default: "24h", Arg: "duration", kind: duration,
+		Help:  "maximum time for which an offline session is kept; 0 for no limit",
+		apply: field(func(c *Config) *time.Duration { return &c.Options.MQTT.MaxSessionExpiry }, parseSessionExpiry),
+	},
+	{
+		Flag: "mqtt-max-sessions", Section: "mqtt", Key: "max_sessions", Default: "100000", Arg: "count", kind: count,
+		Help:  "maximum number of persistent sessions per vhost",
+		apply: field(func(c *Config) *int { return &c.Options.MQTT.MaxSessions }, countWithin(1, 10_000_000)),
+	},
+	{
+		Flag: "mqtt-max-subscriptions", Section: "mqtt", Key: "max_subscriptions", Default: "1000", Arg: "count", kind: count,
+		Help:  "maximum number of subscriptions per session",
+		apply: field(func(c *Config) *int { return &c.Options.MQTT.MaxSubscriptions }, countWithin(1, 10_000)),
+	},
+	{
+		Flag: "mqtt-max-retained", Section: "mqtt", Key: "max_retained", Default: "64MiB", Arg: "size", kind: size,
+		Help:  "maximum memory for retained messages per vhost",
+		apply: field(func(c *Config) *int { return &c.Options.MQTT.MaxRetainedBytes }, sizeWithin(1<<10, 64<<30)),
+	},
+	{
+		Flag: "mqtt-prefetch", Section: "mqtt", Key: "prefetch", Default: "128", Arg: "count", kind: count,
+		Help:  "maximum number of unacknowledged messages per client",
+		apply: field(func(c *Config) *int { return &c.Options.MQTT.Prefetch }, countWithin(1, math.MaxUint16)),
+	},
+}
+
+func parseSessionExpiry(text string) (time.Duration, error) {
+	d, err := durationWithin(0, math.MaxUint32*time.Second)(text)
+	return cmp.Or(d, -1), err
+}
+
+// transports are those of ProtocolListeners, in the order of addresses. % stands for the protocol.
+var transports = [4]struct {
+	flag, protocol, suffix string
+	secure, web            bool
+}{
+	{"%", "%", "", false, false},
+	{"%s", "%/ssl", " over TLS", true, false},
+	{"web-%", "http/web-%", " over WebSocket", false, true},
+	{"web-%s", "https/web-%", " over WebSocket and TLS", true, true},
+}
+
+func (l *ProtocolListeners) addresses() [4]*string {
+	return [4]*string{&l.TCP, &l.TLS, &l.WebSocket, &l.WebSocketTLS}
+}
+
+func listenerSettings(name string, ports [4]string, of func(*Config) *ProtocolListeners) (list []Setting) {
+	title := strings.ToUpper(name)
+	for i, t := range transports {
+		flag := strings.ReplaceAll(t.flag, "%", name)
+		list = append(list, Setting{
+			Flag: flag, Section: "listeners", Key: strings.ReplaceAll(flag, "-", "_"), Default: "off", Arg: "host:port", kind: listener,
+			Help:  title + t.suffix + ", usually " + ports[i] + ": host:port, port or off",
+			apply: field(func(c *Config) *string { return of(c).addresses()[i] }, parseListener),
+		})
+		if t.secure {
+			list[i].auto = ports[i]
+		}
+	}
+	return append(list, Setting{
+		Flag: name + "-vhost", Section: name, Key: "vhost", Default: "", Arg: "name", kind: text,
+		Help:  "vhost of " + title + " clients that name none; leave empty for the default vhost",
+		apply: field(func(c *Config) *string { return &of(c).VHost }, parseText),
+	}, Setting{
+		Flag: name + "-anonymous", Section: name, Key: "anonymous", Default: "true", kind: boolean,
+		Help:  "log loopback " + title + " clients without credentials in as guest, while guest has its default password",
+		apply: field(func(c *Config) *bool { return &of(c).NoAnonymous }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
+	}, Setting{
+		Flag: name + "-certificate-login", Section: name, Key: "certificate_login", Default: "false", kind: boolean,
+		Help:  "log " + title + " clients without credentials in with their TLS certificate",
+		apply: field(func(c *Config) *bool { return &of(c).CertificateLogin }, parseBool),
+	})
+}
+
+// endpointOptions returns the session options of each transport. o has the reloadable ones.
+func (s *Server) endpointOptions(name string, l *ProtocolListeners, o *Options) (all [4]endpoint.Options) {
+	for i, t := range transports {
+		all[i] = endpoint.Options{
+			MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout, VHost: cmp.Or(l.VHost, s.opt.DefaultVHost),
+			NoAnonymous: l.NoAnonymous, CertificateLogin: l.CertificateLogin, WebSocket: t.web, Origins: s.opt.Origins,
+			Pauses: &s.pauses, Log: s.part(name),
+		}
+	}
+	return all
+}
+
+func (s *Server) mqttStompPorts() []clientPort {
+	ports := func(name string, l *ProtocolListeners, start func(int, *loop.Conn, *instance) loop.Session) (list []clientPort) {
+		for i, t := range transports {
+			list = append(list, clientPort{
+				protocol: strings.ReplaceAll(t.protocol, "%", name), name: strings.ToUpper(name) + t.suffix,
+				flag: "--" + strings.ReplaceAll(t.flag, "%", name), value: *l.addresses()[i], secure: t.secure,
+				session: func(c *loop.Conn, in *instance) loop.Session { return start(i, c, in) },
+			})
+		}
+		return list
+	}
+	return slices.Concat(
+		ports("mqtt", &s.opt.MQTT.ProtocolListeners, func(i int, c *loop.Conn, in *instance) loop.Session {
+			return in.mqtt.New(c, &s.limits.Load().mqtt[i])
+		}),
+		ports("stomp", &s.opt.STOMP, func(i int, c *loop.Conn, in *instance) loop.Session {
+			return stomp.New(c, in.broker, &s.limits.Load().stomp[i], s.opt.Version)
+		}),
+	)
+}
+
+// openMQTT restores a broker's MQTT state. That happens even if the listeners are off, so that
+// sessions expire and other cluster nodes can forward clients.
+func (s *Server) openMQTT(in *instance) (err error) {
+	o := &s.opt.MQTT
+	in.mqtt, err = mqtt.Open(in.broker, mqtt.HubOptions{
+		Exchange: o.Exchange, MaxSessionExpiry: o.MaxSessionExpiry, MaxSessions: o.MaxSessions, Prefetch: o.Prefetch,
+		MaxSubscriptions: o.MaxSubscriptions, MaxRetainedBytes: int64(o.MaxRetainedBytes), Log: s.part("mqtt"),
+	})
+	return err
+}

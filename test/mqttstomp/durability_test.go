@@ -1,0 +1,188 @@
+package mqttstomp
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/eclipse/paho.golang/packets"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+var kills = flag.Int("kills", 10, "random kills in TestExactlyOnce")
+
+// pair is a publisher and a subscriber that keep the client's side of QoS 2 across crashes. They
+// exchange one message at a time and reuse one packet identifier.
+type pair struct {
+	t        *testing.T
+	b        *target
+	pub, sub *device
+	held     map[uint16]bool // received and not yet released
+	got      []string
+	steps    int // until the next kill
+}
+
+// step kills the broker if this is the chosen step, and reports whether the connections still stand.
+func (p *pair) step() bool {
+	if p.steps--; p.steps != 0 {
+		return true
+	}
+	p.b.crash(p.t)
+	p.pub, p.sub = p.b.resume(p.t, "pub"), p.b.resume(p.t, "sub")
+	return false
+}
+
+// call repeats a request until its response is processed. A kill can precede the request, follow
+// it at once, or make the client miss the response.
+func (p *pair) call(request io.WriterTo, response string) {
+	for !(p.step() && p.pub.send(request) != nil && p.step() && p.pub.expect(response) != nil && p.step()) {
+		if m, ok := request.(*publish); ok {
+			m.Duplicate = true
+		}
+	}
+}
+
+func (p *pair) transfer(body string) {
+	p.call(message("once", body, 2), "PUBREC 0")
+	p.call(&packets.Pubrel{PacketID: 7}, "PUBCOMP")
+	for !slices.Contains(p.got, body) || len(p.held) > 0 {
+		text, packet := p.sub.read(), p.sub.last
+		if !p.step() {
+			continue
+		}
+		id := packet.PacketID()
+		var response io.WriterTo = &packets.Pubcomp{PacketID: id}
+		if text == "PUBREL" {
+			delete(p.held, id)
+		} else {
+			if contains(p.t, text, "q2"); !p.held[id] {
+				p.got = append(p.got, string(packet.Content.(*publish).Payload))
+			}
+			p.held[id], response = true, &packets.Pubrec{PacketID: id}
+		}
+		if p.step() {
+			p.sub.send(response)
+			p.step()
+		}
+	}
+}
+
+func TestExactlyOnce(t *testing.T) {
+	t.Parallel()
+	b, random := fireMQ(t), rand.New(rand.NewPCG(1, 2))
+	p := &pair{t: t, b: b, held: map[uint16]bool{}, pub: b.device(t, "pub", persistent), sub: b.device(t, "sub", persistent).subscribe("once", 2)}
+	const handshake = 12 // steps
+	var want []string
+	for i := range 2*handshake + *kills + 1 {
+		if p.steps = i % 2 * (i/2 + 1); i >= 2*handshake { // every other message has no kill, and clears retries
+			p.steps = 1 + random.IntN(handshake)
+		}
+		want = append(want, fmt.Sprint(i))
+		p.transfer(want[i])
+	}
+	equal(t, fmt.Sprint(p.got), fmt.Sprint(want))
+}
+
+// storeState leaves every kind of durable MQTT and STOMP state in a broker.
+func storeState(t *testing.T, b *target) {
+	forever := expiry(1<<32 - 1)
+	b.device(t, "offline", forever).subscribe("s/+", 1).leave()
+	b.device(t, "member", forever).subscribe("$share/g/s/a", 1).leave()
+	b.device(t, "").subscribe("$share/orphan/x", 1)
+	b.session(t, "").call("SUBSCRIBE|id:1|destination:/topic/s.a|durable:true|auto-delete:false", "").call("DISCONNECT", "")
+	flying := b.device(t, "flying", forever).subscribe("f", 2)
+	pub := b.device(t, "dying", forever, will("s/will", 0), func(c *packets.Connect) { c.WillQOS = 1 })
+	pub.deliver(retained("r/old", "x"), retained("r/old", ""), retained("r/a.b", "kept")).publish("s/a", "queued")
+	pub.send(message("f", "1", 2), &packets.Pubrel{PacketID: 7}, message("f", "2", 2)).expect("PUBREC 0", "PUBCOMP", "PUBREC 0")
+	id := flying.expect("f=1 q2").last.PacketID()
+	flying.expect("f=2 q2").send(&packets.Pubrec{PacketID: id}).expect("PUBREL")
+}
+
+func verifyState(t *testing.T, b *target) {
+	offline := b.resume(t, "offline")
+	contains(t, offline.read()+offline.read(), "s/a=queued q1", "s/will=gone q1")
+	contains(t, b.resume(t, "member").read(), "s/a=queued q1")
+	b.session(t, "").send("SUBSCRIBE|id:1|destination:/topic/s.a|durable:true|auto-delete:false", "").expect("MESSAGE|queued")
+	flying := b.resume(t, "flying")
+	contains(t, flying.read()+flying.read(), "f=2 q2 dup", "PUBREL")
+	b.resume(t, "dying").send(message("f", "2", 2)).expect("PUBREC 0").publish("f", "3").send(message("x", "", 1)).expect("PUBACK 10")
+	flying.expect("f=3 q1").subscribe("r/#", 0).expect("r/a.b=kept q0 retained").idle()
+}
+
+func TestStateSurvives(t *testing.T) {
+	t.Parallel()
+	for name, disturb := range map[string]func(*testing.T, *target){
+		"kill": func(t *testing.T, b *target) { b.crash(t) },
+		"restart": func(t *testing.T, b *target) {
+			b.process.Stop(t)
+			b.start(t)
+		},
+		"replaced definitions": func(t *testing.T, b *target) {
+			export := b.api(t, "GET", "/api/definitions", "")
+			b.process.Stop(t)
+			check(t, os.WriteFile(filepath.Join(b.options.Data, "definitions.json"), []byte(export), 0o600))
+			b.start(t)
+		},
+		"backup": func(t *testing.T, b *target) {
+			archive, data := filepath.Join(t.TempDir(), "backup"), t.TempDir()
+			for _, args := range [][]string{{"ctl", "--url", b.process.HTTPURL, "backup", archive}, {"restore", archive, "--data", data}} {
+				if result := brokertest.Run(t, "", nil, args...); result.Code != 0 {
+					t.Fatal(result)
+				}
+			}
+			b.options.Data = data
+			b.crash(t)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := fireMQ(t)
+			storeState(t, b)
+			disturb(t, b)
+			verifyState(t, b)
+		})
+	}
+}
+
+func TestStateSurvivesFailover(t *testing.T) {
+	t.Parallel()
+	secret := filepath.Join(t.TempDir(), "secret")
+	check(t, os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600))
+	peers, nodes := []string{"a=" + freeAddress(t), "b=" + freeAddress(t), "c=" + freeAddress(t)}, map[string]*target{}
+	for _, peer := range peers {
+		name, address, _ := strings.Cut(peer, "=")
+		nodes[name] = fireMQ(t, "--node-name", name, "--cluster-listen", address, "--cluster-peers", strings.Join(peers, ","),
+			"--cluster-secret-file", secret, "--cluster-election-timeout", "3s")
+	}
+	var status struct {
+		Leader  string
+		Serving bool
+	}
+	follower := func() (b *target) {
+		brokertest.Eventually(t, patience, "a leader", func() bool {
+			for name, node := range nodes {
+				if json.Unmarshal([]byte(node.api(t, "GET", "/api/cluster", "")), &status) != nil || !status.Serving || nodes[status.Leader] == nil {
+					return false
+				} else if name != status.Leader {
+					b = node
+				}
+			}
+			return true
+		})
+		return b
+	}
+	storeState(t, follower())
+	nodes[status.Leader].process.Kill()
+	delete(nodes, status.Leader)
+	verifyState(t, follower())
+	for _, node := range nodes {
+		node.process.Kill()
+	}
+}
