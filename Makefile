@@ -25,7 +25,7 @@ RUNS         = 3
 
 GO_FILES     = $(shell git ls-files --cached --others --exclude-standard '*.go')
 PYTHON       = .cache/venv/.installed
-NODE         = $(addsuffix /node_modules/.installed,examples/javascript examples/typescript sdk/ts test/amqp10 test/compat/node test/ui)
+NODE         = $(addsuffix /node_modules/.installed,examples/javascript examples/typescript sdk/ts test/amqp10 test/compat/node test/mqttstomp test/ui)
 TYPESCRIPT   = sdk/ts/dist/.built examples/typescript/dist/.built
 JAVA         = .cache/java/.installed
 NATS         = .cache/bin/nats-server-$(NATS_SERVER)
@@ -74,7 +74,7 @@ packaging-deps: .cache/packaging/.installed
 	touch $@
 
 # The clients for the examples and test/compat, as their lock files pin them, and the TypeScript SDK.
-deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq prometheus proxies chromium nats iproute2
+deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq mosquitto prometheus proxies chromium nats iproute2
 
 # What examples/run.sh takes of them: nothing that is installed on the machine.
 examples-deps: $(PYTHON) examples/javascript/node_modules/.installed $(TYPESCRIPT) .cache/cargo/.sdk
@@ -118,6 +118,11 @@ deps: .cache/java-stream/.installed
 # The programs of rabbitmq-c, from Debian.
 amqp-tools:
 	@$(call debian,amqp-publish,amqp-tools)
+
+.PHONY: mosquitto bench-mqtt-stomp
+mosquitto:
+	@$(call debian,/usr/sbin/mosquitto,mosquitto)
+	@$(call debian,mosquitto_pub,mosquitto-clients)
 
 # RabbitMQ, which test/oracle runs beside FireMQ.
 rabbitmq:
@@ -301,6 +306,9 @@ bench-amqp10: rabbitmq test-binary
 .PHONY: bench-streams
 bench-streams: rabbitmq test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/stream -run='^$$' -bench=. -benchtime=1x -timeout=20m
+
+bench-mqtt-stomp: rabbitmq mosquitto test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/mqttstomp -run='^$$' -bench=. -benchtime=1x
 
 bench-growth:
 	bench/run.sh growth $(SECONDS_EACH) $(RUNS)

@@ -2,11 +2,16 @@ package mqtt
 
 import (
 	"math/rand/v2"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/firemq/firemq/internal/leak"
 )
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 func randomTopic(r *rand.Rand, extra ...string) string {
 	words := append([]string{"a", "b", "", "*", "a.b", "*.", "$s", "ü"}, extra...)

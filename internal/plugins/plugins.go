@@ -1,6 +1,8 @@
 // Package plugins names the RabbitMQ plugins whose features are built into FireMQ.
 package plugins
 
+import "strings"
+
 // BuiltIn is shared by rabbitmq-plugins and the check of enabled_plugins. It is sorted.
 var BuiltIn = []string{
 	"rabbitmq_amqp1_0",
@@ -28,4 +30,11 @@ var BuiltIn = []string{
 var ListenerFlag = map[string]string{
 	"rabbitmq_mqtt": "--mqtt", "rabbitmq_web_mqtt": "--web-mqtt", "rabbitmq_stomp": "--stomp", "rabbitmq_web_stomp": "--web-stomp",
 	"rabbitmq_stream": "--stream", "rabbitmq_stream_management": "--stream",
+}
+
+// Optional reports whether "rabbitmq-plugins disable" accepts a built-in plugin. Scripts that
+// disabled these before they were built in must keep working.
+func Optional(plugin string) bool {
+	return ListenerFlag[plugin] != "" || plugin == "rabbitmq_amqp1_0" ||
+		strings.HasPrefix(plugin, "rabbitmq_shovel") || strings.HasPrefix(plugin, "rabbitmq_auth_")
 }

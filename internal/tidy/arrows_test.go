@@ -68,6 +68,11 @@ var arrows = map[string][]string{
 	"session/amqp":            {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "internal/driver", "session/internal/amqp10"},
 	"session/internal/amqp10": {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/amqp10", "internal/amqp10/filter", "internal/driver", "pool", "route", "session"},
 	"session/fmq1":            {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "internal/driver"},
+	"internal/endpoint":       {"broker", "broker/message", "frames/table", "internal/driver", "internal/flow", "internal/websocket", "session"},
+	"internal/mqtt":           {"broker", "broker/message", "broker/policy", "frames/amqp", "frames/table", "internal/driver", "internal/endpoint", "internal/mqttwire", "session"},
+	"internal/mqttwire":       {},
+	"internal/stomp":          {"broker", "broker/message", "frames/amqp", "frames/table", "internal/driver", "internal/endpoint", "internal/stompwire", "session"},
+	"internal/stompwire":      {},
 	"internal/streamwire":     {"internal/chunk"},
 	"internal/streamsession":  {"broker", "broker/auth", "broker/message", "frames/table", "internal/chunk", "internal/driver", "internal/flow", "internal/streamwire", "route", "session"},
 	"loop":                    {"internal/forwarded", "internal/websocket", "pool"},
@@ -95,7 +100,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
-		"internal/streamsession",
+		"internal/streamsession", "internal/endpoint", "internal/mqtt", "internal/stomp",
 		"internal/shovel", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",
@@ -170,6 +175,8 @@ var testArrows = map[string][]string{
 	"test/compat/rabbitmqadmin": {"test/internal/brokertest"},
 	"test/compat/tools":         {"test/internal/brokertest"},
 	"internal/streamsession":    {"internal/vfs", "pool"},
+	"test/mqttstomp":            {"internal/ports", "test/internal/brokertest"},
+	"internal/endpoint":         {"frames/amqp", "internal/mqtt", "internal/stomp", "internal/vfs", "pool"},
 	"test/stream":               {"internal/ports", "internal/streamwire", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/prometheus":           {"test/internal/brokertest"},
 	"test/shovel":               {"internal/ports", "internal/procgroup", "mgmt/api", "test/internal/brokertest"},
@@ -209,6 +216,8 @@ var homes = map[string][]string{
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/stream"},
 	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10"},
+	"github.com/eclipse/paho.golang":                {"test/mqttstomp"},
+	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security"},
 	"github.com/Azure/go-amqp":                      {"examples/go/amqp10_hello"},
 }
 

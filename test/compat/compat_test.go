@@ -124,6 +124,7 @@ func TestExamples(t *testing.T) {
 // Every program in examples/ is in the table above, so that none can rot.
 func TestEveryExampleRuns(t *testing.T) {
 	known := map[string]bool{"amqp_hello": true, "amqp10_hello": true, "stream_replay": true, "stream_protocol": true}
+	known["mqtt_hello"], known["stomp_hello"] = true, true // test/mqttstomp runs them
 	for _, tutorial := range tutorials {
 		known[tutorial.name] = true
 	}

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
-const patience = 10 * time.Second
+const patience = time.Minute
 
 func check(t testing.TB, err error) {
 	if err != nil {

@@ -136,7 +136,7 @@ var mqttScenarios = []scenario{
 		sub.expect("over/a=1 q1", "over=2 q0")
 	}},
 	{"shared subscriptions", "RabbitMQ has none", func(t *testing.T, b *target) {
-		pub := b.device(t, "").deliver(retained("job/a", "old"))
+		pub := b.device(t, "")
 		first, second := b.device(t, "").subscribe("$share/g/job/+", 1).idle(), b.device(t, "").subscribe("$share/g/job/+", 1).idle()
 		other := b.device(t, "").subscribe("$share/h/job/+", 0)
 		pub.publish("job/a", "1", "2")
@@ -146,6 +146,9 @@ var mqttScenarios = []scenario{
 		first.ack().leave()
 		second.ack().send(&packets.Unsubscribe{PacketID: 2, Topics: []string{"$share/g/job/+"}}).expect("UNSUBACK 00")
 		pub.send(message("job/a", "", 1)).expect("PUBACK 10")
+	}},
+	{"shared subscriptions get no retained messages", "mosquitto 2.0.11 sends them; RabbitMQ has none", func(t *testing.T, b *target) {
+		b.device(t, "").deliver(retained("task", "old")).subscribe("$share/g/task", 0).send(message("task", "new", 0)).expect("task=new q0")
 	}},
 	{"properties", "", func(t *testing.T, b *target) {
 		sub, pub := b.device(t, "").subscribe("props", 1), b.device(t, "")
@@ -166,9 +169,14 @@ var mqttScenarios = []scenario{
 		b.device(t, "").deliver(first, second).publish("alias/b", "3")
 		sub.expect("alias/a=1 q1", "=2 q1", "alias/b=3 q1")
 	}},
-	{"client limits", "", func(t *testing.T, b *target) {
+	{"Maximum Packet Size", "mosquitto 2.0.11 counts the skipped message as in flight", func(t *testing.T, b *target) {
 		sub := b.device(t, "limits", window(1), func(c *packets.Connect) { c.Properties.MaximumPacketSize = new(uint32(100)) }).subscribe("few", 1)
-		b.device(t, "").publish("few", strings.Repeat("x", 100), "1", "2")
+		b.device(t, "").publish("few", strings.Repeat("x", 100), "1")
+		sub.expect("few=1 q1").leave()
+	}},
+	{"Receive Maximum", "", func(t *testing.T, b *target) {
+		sub := b.device(t, "", window(1)).subscribe("few", 1)
+		b.device(t, "").publish("few", "1", "2")
 		id := sub.expect("few=1 q1").last.PacketID()
 		sub.idle().send(&packets.Puback{PacketID: id}).expect("few=2 q1")
 	}},

@@ -20,11 +20,14 @@ type session struct {
 	last string
 }
 
+func (b *target) socket(t testing.TB) *session {
+	conn := dial(t, b.stomp)
+	return &session{t: t, Conn: conn, in: bufio.NewReaderSize(conn, 64<<10)}
+}
+
 func (b *target) session(t testing.TB, headers string) *session {
 	t.Helper()
-	conn := dial(t, b.stomp)
-	s := &session{t: t, Conn: conn, in: bufio.NewReaderSize(conn, 64<<10)}
-	return s.send(strings.ReplaceAll("CONNECT|"+headers+"|accept-version:1.2", "||", "|"), "").expect("CONNECTED")
+	return b.socket(t).send(strings.ReplaceAll("CONNECT|"+headers+"|accept-version:1.2", "||", "|"), "").expect("CONNECTED")
 }
 
 func (s *session) send(head, body string) *session {
@@ -192,8 +195,8 @@ var stompScenarios = []scenario{
 		} {
 			b.session(t, "").call("SUBSCRIBE|id:1|destination:/queue/e", "").send(frame, "").expect("ERROR|message:" + want)
 		}
-		contains(t, exchange(t, b.stomp, "CONNECT\nlogin:x\npasscode:y\n\n\x00"), "message:Bad CONNECT")
-		contains(t, exchange(t, b.stomp, "CONNECT\naccept-version:2.0\n\n\x00"), "message:Version mismatch")
+		b.socket(t).send("CONNECT|login:x|passcode:y", "").expect("message:Bad CONNECT")
+		b.socket(t).send("CONNECT|accept-version:2.0", "").expect("message:Version mismatch")
 	}},
 }
 

@@ -21,6 +21,6 @@ func (s *Source) writeMQTT(e *exposition) {
 		{"firemq_mqtt_retained_bytes", "Estimated memory of retained MQTT messages", totals.RetainedBytes},
 	} {
 		e.family(m.name, "gauge", m.help)
-		e.int(m.name, "", m.value)
+		e.int(m.name, nil, m.value)
 	}
 }

@@ -43,6 +43,8 @@ func listPlugins(c *call) error {
 		}
 		switch {
 		case !re.MatchString(p), sign == "e" && c.has("enabled"):
+		case !c.has("minimal") && !isRunning(p, &o):
+			err = c.say("[  ] %-*s %s", width, p, o.RabbitMQVersion)
 		case c.has("minimal"):
 			err = c.say("%s", p)
 		default:
@@ -52,11 +54,20 @@ func listPlugins(c *call) error {
 	return err
 }
 
+// isRunning reports whether a plugin is built in and, if it serves a protocol, has a listener.
+func isRunning(plugin string, o *api.Overview) bool {
+	protocol := strings.TrimPrefix(builtin.ListenerFlag[plugin], "--")
+	return slices.Contains(plugins, plugin) && (protocol == "" || slices.ContainsFunc(o.Listeners, func(l api.Listener) bool {
+		return slices.Contains(strings.Split(l.Protocol, "/"), protocol)
+	}))
+}
+
 func pluginsEnabled(c *call) error {
-	node, err := c.nodeName()
-	if err != nil {
+	var o api.Overview
+	if err := c.get(localOverview, &o); err != nil {
 		return err
 	}
+	node, running := o.Node, slices.DeleteFunc(slices.Clone(plugins), func(p string) bool { return !isRunning(p, &o) })
 	names := strings.Join(c.args, ", ")
 	if len(c.args) == 1 {
 		c.announce("Asking node %s if plugin %s is enabled...", node, names)
@@ -64,8 +75,8 @@ func pluginsEnabled(c *call) error {
 		c.announce("Asking node %s if plugins %s are enabled...", node, names)
 	}
 	for _, p := range c.args {
-		if !slices.Contains(plugins, p) {
-			return failed(exitUnavailable, "Plugin %s is not enabled on node %s. Enabled plugins and dependencies: %s", p, node, strings.Join(plugins, ", "))
+		if !slices.Contains(running, p) {
+			return failed(exitUnavailable, "Plugin %s is not enabled on node %s. Enabled plugins and dependencies: %s", p, node, strings.Join(running, ", "))
 		}
 	}
 	said := fmt.Sprintf("Plugins %s are enabled on node %s", names, node)
@@ -92,7 +103,9 @@ func enablePlugins(c *call) error {
 // disablePlugins does nothing for what is not there, and refuses the rest.
 func disablePlugins(c *call) error {
 	for _, p := range c.args {
-		if slices.Contains(plugins, p) {
+		if slices.Contains(plugins, p) && builtin.Optional(p) {
+			c.say("%s is built in and stays as it is configured.", p)
+		} else if slices.Contains(plugins, p) {
 			return failed(exitUnavailable, "%s is built into FireMQ and cannot be disabled", p)
 		}
 	}

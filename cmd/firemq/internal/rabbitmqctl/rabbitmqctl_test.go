@@ -127,7 +127,7 @@ func TestCommands(t *testing.T) {
 		{"rabbitmqctl hash_password", "piped\n", "Will hash provided password\n"},
 		{"rabbitmqctl stauts", "", "64 Did you mean 'status'?"},
 		{"rabbitmq-plugins enable rabbitmq_delayed_message_exchange rabbitmq_consistent_hash_exchange", "", "unchanged"},
-		{"rabbitmq-plugins disable rabbitmq_federation", "", "unchanged"},
+		{"rabbitmq-plugins disable rabbitmq_stomp", "", "unchanged"},
 		{"rabbitmq-plugins disable rabbitmq_prometheus", "", "69 rabbitmq_prometheus is built into FireMQ"},
 		{"rabbitmq-plugins disable --all", "", "69 cannot be disabled"},
 		{"rabbitmq-plugins list -E -m", "", "rabbitmq_management\nrabbitmq_prometheus\n"},
