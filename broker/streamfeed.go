@@ -1,13 +1,10 @@
 package broker
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"sync/atomic"
 	"time"
 
-	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
@@ -16,8 +13,9 @@ import (
 )
 
 // A feed passes messages on in batches of this size. A buffer holds less than two batches.
+// A small batch is still in the CPU cache when it is sent.
 const (
-	feedBatch = 512
+	feedBatch = 64
 	feedBytes = 256 << 10
 	feedRetry = time.Second // after a read error
 )
@@ -30,6 +28,7 @@ type streamFeed struct {
 	blocked atomic.Bool // it waits for the consumer, not for new messages
 
 	reader    *stream.Reader
+	turn      *turn  // spans the batches of a chunk, so that they share a write
 	offset    uint64 // of the message being loaded
 	batch     []*message.Message
 	bytes     int
@@ -77,12 +76,15 @@ func (f *streamFeed) await(ready func() bool) {
 
 func (f *streamFeed) run() {
 	defer f.reader.Close()
+	defer f.flush()
 	defer f.push()
 	for failing := false; f.running(); {
+		f.flush()
 		c, err := f.reader.Next()
 		switch {
 		case err != nil:
 			f.push()
+			f.flush()
 			f.readFailed(err, failing)
 		case c == nil && len(f.batch) > 0:
 			f.push() // it may use up a signal, so the reader is asked again
@@ -149,6 +151,9 @@ func (f *streamFeed) loadChunk(c *stream.Chunk) {
 }
 
 func (f *streamFeed) loadBatch(c *stream.Chunk, batch chunk.Entry) {
+	if batch.Compressed() { // it may wait for a decoder
+		f.flush()
+	}
 	buf, err := batch.Expand()
 	if err != nil {
 		f.reportCorrupt(err)
@@ -181,65 +186,13 @@ func (f *streamFeed) load(c *stream.Chunk, e chunk.Entry) {
 	f.batch, f.bytes = append(f.batch, m), f.bytes+len(m.Bytes())
 }
 
-func (f *streamFeed) decode(kind stream.Kind, entry []byte) (*message.Message, error) {
-	switch {
-	case kind == stream.Routed && f.ownOffsets:
-		return store.FromStream(entry, nil)
-	case kind == stream.Routed:
-		return store.FromStream(entry, f.addOffset)
-	}
-	m := f.converter.FromEntry(entry, f.source.name, -1)
-	if f.ownOffsets {
-		return m, nil
-	}
-	defer m.Release()
-	a, props := f.addOffset(m.Attributes, m.Props())
-	out := message.New(a, m.Exchange(), m.Key(), props, len(m.Body()))
-	copy(out.Body(), m.Body())
-	return out, nil
-}
-
-// offsetTemplate caches the last result of addOffset. Neighbours often have equal properties, and
-// then only the eight bytes of the offset change.
-type offsetTemplate struct {
-	encoding   message.Encoding
-	persistent bool
-	source     []byte
-	decoded    table.Properties
-	props      []byte
-	at         int // of the offset in props; 0: unknown
-}
-
-// offsetField precedes the value of the offset header in an AMQP 0-9-1 field table.
-var offsetField = []byte("\x0f" + offsetHeader + "l")
-
-// addOffset returns properties in the AMQP 0-9-1 encoding, with the header x-stream-offset.
-func (f *streamFeed) addOffset(a message.Attributes, props []byte) (message.Attributes, []byte) {
-	t, codecs := &f.template, &f.source.b.codecs
-	if t.at > 0 && t.encoding == a.Encoding && t.persistent == a.Persistent && bytes.Equal(t.source, props) {
-		binary.BigEndian.PutUint64(t.props[t.at:], f.offset)
-	} else {
-		t.encoding, t.persistent, t.source, t.at = a.Encoding, a.Persistent, append(t.source[:0], props...), 0
-		p := &t.decoded
-		*p = codecs[a.Encoding].Properties(t.source)
-		f.headers = codecs[a.Encoding].Headers(f.headers[:0], t.source)
-		f.headers.Set(offsetHeader, table.IntValue(int64(f.offset)))
-		p.Headers, p.Has = f.headers, p.Has|table.HasHeaders
-		if a.Persistent && p.Has&table.HasDeliveryMode == 0 {
-			p.DeliveryMode, p.Has = 2, p.Has|table.HasDeliveryMode
-		}
-		if t.props = codecs[message.AMQP].Append(t.props[:0], p); bytes.Count(t.props, offsetField) == 1 {
-			t.at = bytes.Index(t.props, offsetField) + len(offsetField)
-		}
-	}
-	a.Encoding, a.HasHeaders = message.AMQP, true
-	return a, t.props
-}
-
 // push moves the batch to the buffer, dispatches it, and waits until the buffer takes more.
 func (f *streamFeed) push() {
 	q := f.buffer
-	t := q.b.newTurn()
+	if f.turn == nil {
+		f.turn = q.b.newTurn()
+	}
+	t := f.turn
 	q.mu.Lock()
 	for _, m := range f.batch {
 		if q.deleted {
@@ -254,13 +207,25 @@ func (f *streamFeed) push() {
 	if !q.deleted {
 		q.dispatch(t)
 	}
+	more := f.needsMore()
 	q.mu.Unlock()
-	t.free()
 	clear(f.batch)
 	f.batch, f.bytes = f.batch[:0], 0
+	if more {
+		return
+	}
+	f.flush()
 	f.await(func() bool {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		return f.needsMore()
 	})
+}
+
+// flush writes the staged deliveries. It must precede every wait.
+func (f *streamFeed) flush() {
+	if f.turn != nil {
+		f.turn.free()
+		f.turn = nil
+	}
 }

@@ -85,6 +85,7 @@ type StreamPublisher struct {
 	ch        *Channel
 	q         *Queue
 	published uint64 // guarded by q.mu
+	window    uint64 // recent maximum of unconfirmed entries; see pipelines
 }
 
 // OpenPublisher returns a publisher, which de-duplicates if it has a name. The caller must close it.
@@ -136,14 +137,17 @@ func (p *StreamPublisher) Publish(entries []chunk.Published, seq uint64) *Error 
 		stats.Sizes[bucket] += uint64(records)
 		stats.Bytes += uint64(len(e))
 	}
-	t := ch.conn.begin()
+	t, commit := ch.conn.begin(), q.b.store.CommitStream
+	if p.pipelines(len(entries), seq) {
+		commit = q.b.store.CommitStreamSoon
+	}
 	q.mu.Lock()
 	if q.deleted {
 		q.mu.Unlock()
 		return refuse(NotFound, "no %s", queueName(q.name, q.vhost))
 	}
 	stored := q.stream.log.AppendNative(p.Name, entries, t.now)
-	pos := q.b.store.CommitStream(q.stream.log)
+	pos := commit(q.stream.log)
 	q.stats.Publish += stored
 	q.stats.Duplicate += stats.Publish - stored
 	p.published += stats.Publish
@@ -159,6 +163,22 @@ func (p *StreamPublisher) Publish(entries []chunk.Published, seq uint64) *Error 
 	ch.settleConfirms(t)
 	ch.pushBack()
 	return nil
+}
+
+// bulkEntries is the size from which a publish counts as bulk traffic.
+const bulkEntries = 64
+
+// pipelines reports whether a bulk publisher will probably send more without waiting for these n
+// entries, so that one fsync can cover several frames. That holds while it has used less than half
+// of its window. A publisher that waits for each confirm has no window.
+func (p *StreamPublisher) pipelines(n int, seq uint64) bool {
+	p.ch.peer.Lock()
+	unconfirmed := seq - p.ch.told
+	p.ch.peer.Unlock()
+	if p.window = p.window * 255 / 256; unconfirmed > uint64(n) {
+		p.window = max(p.window, unconfirmed)
+	}
+	return n >= bulkEntries && unconfirmed < p.window/2
 }
 
 // Subscription describes a consumer that takes whole chunks.

@@ -37,3 +37,13 @@ func FromStream(entry []byte, rewrite func(message.Attributes, []byte) (message.
 	copy(m.Body(), r.body)
 	return m, nil
 }
+
+// CommitStreamSoon is CommitStream, but the commit may wait a few milliseconds for further appends.
+func (s *Store) CommitStreamSoon(l *stream.Log) Position {
+	if s.j == nil {
+		return s.CommitStream(l)
+	}
+	s.j.Lock()
+	defer s.j.UnlockDeferred()
+	return s.j.Barrier()
+}

@@ -50,6 +50,7 @@ type Recovery struct {
 // Recover finds the end of the stream and its tracked values. It reads from the newest segment with
 // an intact state chunk, or with verifyAll from the oldest.
 func (l *Log) Recover(verifyAll bool) (r Recovery, err error) {
+	defer l.set.closeFiles()
 	from := len(l.segments) - 1
 	for ; from > 0; from-- {
 		var c Chunk

@@ -28,6 +28,45 @@ func (c *Chunk) FilterValue(entry int) []byte {
 	return nil
 }
 
+// readSlot permits one read at a time, and keeps its last file open until the next sweep.
+type readSlot struct {
+	path string
+	file vfs.File
+}
+
+func (r *readSlot) read(fs vfs.FS, path string, p []byte, pos int64) (err error) {
+	if r.path != path {
+		r.close()
+		if r.file, err = fs.Open(path); err != nil {
+			return err
+		}
+		r.path = path
+	}
+	if err = vfs.ReadFull(r.file, p, pos); err != nil {
+		r.close()
+	}
+	return err
+}
+
+func (r *readSlot) close() {
+	if r.path != "" {
+		r.file.Close()
+		*r = readSlot{}
+	}
+}
+
+// closeFiles waits for running reads and closes their files. Calls must not overlap.
+func (s *Set) closeFiles() {
+	var slots [maxReaders]readSlot
+	for i := range slots {
+		slots[i] = <-s.readers
+		slots[i].close()
+	}
+	for _, slot := range slots {
+		s.readers <- slot
+	}
+}
+
 // scanner reads the chunks of one segment through a buffer.
 type scanner struct {
 	set *Set
@@ -49,16 +88,11 @@ func (s *scanner) read(pos, n int64) ([]byte, error) {
 		return s.buf.B[pos-s.start:], nil
 	}
 	s.release()
-	s.set.readers <- struct{}{}
-	defer func() { <-s.set.readers }()
-	f, err := s.set.o.FS.Open(s.path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
+	slot := <-s.set.readers
+	defer func() { s.set.readers <- slot }()
 	// Including the next header lets the next read have the exact size of its chunk.
 	s.buf, s.start = pool.Get(int(min(max(n+headerSize, readAhead), s.size-pos)), pool.Messages), pos
-	if err := vfs.ReadFull(f, s.buf.B, pos); err != nil {
+	if err := slot.read(s.set.o.FS, s.path, s.buf.B, pos); err != nil {
 		s.release()
 		return nil, err
 	}

@@ -30,7 +30,7 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-// Files are open only during a write or a read. These limits therefore bound the descriptors.
+// These limits bound the open files, whatever the number of streams and consumers.
 const (
 	maxWriters   = 8
 	maxReaders   = 4
@@ -53,7 +53,7 @@ type Options struct {
 type Set struct {
 	o       Options
 	pending atomic.Int64 // bytes
-	readers chan struct{}
+	readers chan readSlot
 
 	mu      sync.Mutex
 	logs    map[uint64]*Log
@@ -70,7 +70,11 @@ func NewSet(o Options) *Set {
 	if o.Dir == "" {
 		o.FS = new(memoryFS)
 	}
-	return &Set{o: o, logs: map[uint64]*Log{}, readers: make(chan struct{}, maxReaders)}
+	s := &Set{o: o, logs: map[uint64]*Log{}, readers: make(chan readSlot, maxReaders)}
+	for range maxReaders {
+		s.readers <- readSlot{}
+	}
+	return s
 }
 
 // Log returns the stream with the given queue id, and creates it in memory if necessary.
@@ -160,6 +164,7 @@ func (s *Set) Sweep() {
 		return
 	}
 	defer s.removing.Unlock()
+	defer s.closeFiles() // an open file keeps its disk space
 	for _, l := range s.Logs() {
 		gone := l.expire(s.o.Now(), s.o.Committed())
 		err := l.removeExpired()
@@ -237,6 +242,7 @@ func (s *Set) Close(clean bool) {
 		s.timer.Stop()
 	}
 	s.mu.Unlock()
+	s.closeFiles()
 	s.sweeping.Unlock()
 	for _, l := range s.Logs() {
 		l.mu.Lock()
