@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"testing"
 )
 
@@ -17,7 +18,7 @@ func TestEachRemovalHasItsReason(t *testing.T) {
 		"corrupt": func(n *testNode) {
 			n.restart()
 			q, _ := n.b.Queue("/", "q")
-			f, err := n.disk.OpenWrite(testDir + "/0000000001.seg")
+			f, err := n.disk.OpenWrite(fmt.Sprintf("%s/%010d.seg", testDir, q.sm.Head().Pos/(64<<10)))
 			n.must(err)
 			_, err = f.WriteAt([]byte("damage"), int64(q.sm.Head().Pos%(64<<10)))
 			n.must(err)

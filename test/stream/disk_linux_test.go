@@ -4,6 +4,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	wire "github.com/firemq/firemq/internal/streamwire"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -19,24 +20,37 @@ func TestFullDiskAsRoot(t *testing.T) {
 	}
 	t.Cleanup(func() { check(t, syscall.Unmount(data, 0)) })
 	g := startFireMQ(t, data, "--disk-free-limit=0")
-	admin := g.raw(t, "guest")
-	fill := func(l *rawstream.Ledger, count uint64) error {
-		return l.Append(rawstream.Dial(g.addr, "guest"), func() bool { return l.Confirmed < count })
+	admin, ledger := g.raw(t, "guest"), rawstream.Ledger{Stream: "ledger"}
+	for _, name := range []string{"old", "new", "ledger"} {
+		admin.Call(request(wire.Create).Text(name).Map(), wire.OK)
 	}
-	admin.Call(request(wire.Create).Text("old").Map(), wire.OK)
-	admin.Call(request(wire.Create).Text("new").Map(), wire.OK)
-	c := g.raw(t, "guest")
-	c.Call(publisher("old"), wire.OK)
-	for range 100 {
-		c.Send(append(publishOne().U32(1e6), make([]byte, 1e6)...))
-		c.Receive(wire.PublishConfirm)
+	check(t, ledger.Append(rawstream.Dial(g.addr, "guest"), func() bool { return ledger.Confirmed < 100 }))
+	confirms := make(chan error, 200)
+	fill := func(stream string, megabytes int) {
+		c := rawstream.Dial(g.addr, "guest")
+		defer c.Close()
+		c.Call(publisher(stream), wire.OK)
+		for range megabytes {
+			c.Send(append(publishOne().U32(1e6), make([]byte, 1e6)...))
+			c.Receive(wire.PublishConfirm)
+			confirms <- c.Err
+		}
 	}
-	ledger, done := &rawstream.Ledger{Stream: "new"}, make(chan error, 1)
-	go func() { done <- fill(ledger, 150_000) }()
-	brokertest.Eventually(t, patience, "the disk is full", func() bool { return strings.Contains(g.fire.Output(), "no space left") })
+	fill("old", 100)
+	go fill("new", 100)
+	count, since := 0, time.Now()
+	brokertest.Eventually(t, patience, "the publisher is blocked", func() bool {
+		if len(confirms) > count {
+			count, since = len(confirms), time.Now()
+		}
+		return count < 200 && time.Since(since) > 3*time.Second && strings.Contains(g.fire.Output(), "no space left")
+	})
 	admin.Call(request(wire.Delete).Text("old"), wire.OK)
-	check(t, next(t, done))
+	for range 200 {
+		check(t, next(t, confirms))
+	}
 	g.fire.Kill()
-	t.Log(g.fire.Output())
-	check(t, ledger.Verify(rawstream.Dial(startFireMQ(t, data, "--disk-free-limit=0").addr, "guest")))
+	g = startFireMQ(t, data, "--disk-free-limit=0")
+	g.awaitHTTP(t, "/api/queues/%2F/new", `"committed_offset":99`)
+	check(t, ledger.Verify(rawstream.Dial(g.addr, "guest")))
 }
