@@ -43,7 +43,7 @@ func (ch *Channel) newCursor(q *Queue, a *ConsumeArgs) (*streamCursor, *Error) {
 	switch {
 	case a.Credited:
 	case a.NoAck:
-		return nil, q.refuseStream("automatic acknowledgement")
+		return nil, refuse(NotImplemented, "automatic acknowledgement not supported by stream %s", resource)
 	case ch.prefetch == 0:
 		return nil, refuse(PreconditionFailed, "consumer prefetch count is not set for stream %s", resource)
 	}
