@@ -2,6 +2,7 @@ package driver
 
 import (
 	"bytes"
+	"net"
 	"slices"
 
 	"github.com/firemq/firemq/frames/table"
@@ -9,12 +10,12 @@ import (
 
 // Mechanisms lists the SASL mechanisms that this client can use. ANONYMOUS is last, because some
 // clients take the first mechanism they know.
-func (d *Driver) Mechanisms() []string {
+func (d *Driver) Mechanisms(remote net.Addr) []string {
 	names := []string{"PLAIN", "AMQPLAIN"}
 	if d.Certificate() != nil {
 		names = append(names, "EXTERNAL")
 	}
-	if d.b.AllowsAnonymous(d.RemoteAddr()) {
+	if d.b.AllowsAnonymous(remote) {
 		names = append(names, "ANONYMOUS")
 	}
 	return slices.DeleteFunc(names, func(m string) bool { return !d.b.AllowsMechanism(m) })

@@ -18,7 +18,7 @@ func (s *Session) mechanisms() string {
 	if s.opt.User != nil {
 		return "PLAIN"
 	}
-	return strings.Join(s.peer.Mechanisms(), " ")
+	return strings.Join(s.peer.Mechanisms(s.info.Remote), " ")
 }
 
 // otherHeader is how clients of 0-9 announce what is the same protocol.

@@ -144,7 +144,7 @@ func TestExtensions(t *testing.T) {
 			check(r.IssueCredit(10))
 			s.accept(r, "0")
 			check(r.DrainCredit(s.ctx, nil))
-			s.equal("received before the drain ended", r.Prefetched() != nil && r.Prefetched() != nil, true)
+			s.equal("received before the drain ended", string(r.Prefetched().GetData())+string(r.Prefetched().GetData()), "12")
 		},
 		"a responder checks that its requester is connected": func(s *scene) {
 			r, management := must(s.session.NewReceiver(s.ctx, "", dynamicSource("rabbitmq:volatile-queue"))), s.client(s.url).Management()

@@ -13,7 +13,7 @@ URL = os.environ["AMQP_URL"]
 TIMEOUT = 30
 
 
-class TemporaryQueue(LinkOption):  # type: ignore[misc]
+class TemporaryQueue(LinkOption):
     def apply(self, link: Any) -> None:
         capabilities = link.source.capabilities
         capabilities.put_array(False, capabilities.SYMBOL)
@@ -22,7 +22,7 @@ class TemporaryQueue(LinkOption):  # type: ignore[misc]
         capabilities.exit()
 
 
-class Coordinator(LinkOption):  # type: ignore[misc]
+class Coordinator(LinkOption):
     def apply(self, link: Any) -> None:
         link.target.type = Terminus.COORDINATOR
 
@@ -35,7 +35,9 @@ class Scenarios(unittest.TestCase):
         self.address = "/queues/" + name
 
     def connect(self, url: str, mechanism: str) -> Any:
-        connection = BlockingConnection(url, timeout=TIMEOUT, allowed_mechs=mechanism, max_frame_size=4096, heartbeat=20)
+        connection = BlockingConnection(
+            url, timeout=TIMEOUT, allowed_mechs=mechanism, max_frame_size=4096, heartbeat=20
+        )
         self.addCleanup(connection.close)
         return connection
 
@@ -45,16 +47,35 @@ class Scenarios(unittest.TestCase):
 
     def test_bodies_and_properties(self) -> None:
         receiver = self.connection.create_receiver(self.address)
-        properties = {"id": uuid.uuid4(), "symbol": symbol("s"), "time": timestamp(1700000000123), "n": ulong(2**63)}
+        properties = {
+            "id": uuid.uuid4(),
+            "symbol": symbol("s"),
+            "time": timestamp(1700000000123),
+            "n": ulong(2**63),
+        }
         for body in ["text", {"a": [1, 2.5, None]}, [1, "two"], os.urandom(1_000_000)]:
-            self.sender.send(Message(body, id=ulong(7), subject="s", durable=True, properties=properties, inferred=True))
+            self.sender.send(
+                Message(
+                    body,
+                    id=ulong(7),
+                    subject="s",
+                    durable=True,
+                    properties=properties,
+                    inferred=True,
+                )
+            )
             got = receiver.receive()
             receiver.accept()
-            self.assertEqual((got.body, got.id, got.subject, got.durable, got.properties), (body, 7, "s", True, properties))
+            self.assertEqual(
+                (got.body, got.id, got.subject, got.durable, got.properties),
+                (body, 7, "s", True, properties),
+            )
 
     def test_outcomes(self) -> None:
         unroutable = self.connection.create_sender("/exchanges/amq.direct/nowhere")
-        self.assertEqual(unroutable.send(Message("x"), error_states=[]).remote_state, Delivery.RELEASED)
+        self.assertEqual(
+            unroutable.send(Message("x"), error_states=[]).remote_state, Delivery.RELEASED
+        )
         self.sender.send(Message("first"))
         receiver = self.connection.create_receiver(self.address)
         self.assertTrue(receiver.receive().first_acquirer)
@@ -76,7 +97,9 @@ class Scenarios(unittest.TestCase):
 
     def test_dynamic_source_and_anonymous_relay(self) -> None:
         replies = self.connection.create_receiver(None, dynamic=True, options=TemporaryQueue())
-        self.connection.create_sender(None).send(Message("reply", address=replies.link.remote_source.address))
+        self.connection.create_sender(None).send(
+            Message("reply", address=replies.link.remote_source.address)
+        )
         self.assertEqual(replies.receive().body, "reply")
 
     def test_missing_queue(self) -> None:
@@ -84,13 +107,17 @@ class Scenarios(unittest.TestCase):
             self.connection.create_receiver("/queues/missing")
 
     def test_transactions_are_refused(self) -> None:
-        link = self.connection.container.create_sender(self.connection.conn, None, options=Coordinator())
+        link = self.connection.container.create_sender(
+            self.connection.conn, None, options=Coordinator()
+        )
         session = link.session
         try:
             self.connection.wait(lambda: link.remote_condition or session.remote_condition)
         except ProtonException:
             pass  # the condition is checked below
-        self.assertEqual((link.remote_condition or session.remote_condition).name, "amqp:not-implemented")
+        self.assertEqual(
+            (link.remote_condition or session.remote_condition).name, "amqp:not-implemented"
+        )
 
 
 if __name__ == "__main__":

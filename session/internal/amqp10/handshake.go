@@ -43,7 +43,7 @@ func (c *Conn) protocolHeader(got string) bool {
 			break
 		}
 		var mechanisms wire.Array
-		for _, name := range c.d.Mechanisms() {
+		for _, name := range c.d.Mechanisms(c.info.Remote) {
 			mechanisms = append(mechanisms, wire.Symbol(name))
 		}
 		c.sendSASL(wire.DescSASLMechanisms, mechanisms)
