@@ -2,8 +2,8 @@ use serde_json::Value as Json;
 
 use super::*;
 
-const FRAMES: &str = include_str!("../../../../spec/test-vectors/frames.json");
-const ERRORS: &str = include_str!("../../../../spec/test-vectors/errors.json");
+const FRAMES: &str = include_str!("../../testdata/frames.json");
+const ERRORS: &str = include_str!("../../testdata/errors.json");
 
 fn vectors(text: &str) -> Vec<Json> {
     serde_json::from_str(text).unwrap()
