@@ -84,6 +84,14 @@ $(PYTHON): test/compat/python/requirements.txt
 	.cache/venv/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
 	touch $@
 
+# The .pth file makes this environment import the Python SDK from the checkout.
+deps examples-deps: .cache/python-sdk/.installed
+.cache/python-sdk/.installed: sdk/python/requirements-dev.txt
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
+	cd $(@D)/lib/python*/site-packages && echo "$(CURDIR)/sdk/python/src" >firemq.pth
+	touch $@
+
 %/node_modules/.installed: %/package.json %/package-lock.json
 	cd $* && npm ci --no-audit --no-fund --loglevel=error
 	touch $@

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs every example against a broker on localhost, or the one at AMQP_URL and FIREMQ_URL.
-# Needs Python 3, Node.js 20, Go and Rust; installs the clients into .cache/ and node_modules folders.
+# Needs Python 3.11, Node.js 20, Go and Rust; installs the clients into .cache/ and node_modules folders.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 make --silent examples-deps
@@ -11,6 +11,7 @@ run() {
 }
 for program in hello work_queues publish_subscribe routing topics rpc; do
   run .cache/venv/bin/python "examples/python/$program.py"
+  run .cache/python-sdk/bin/python "examples/python-sdk/$program.py"
   run node "examples/javascript/$program.mjs"
   run node "examples/typescript/dist/$program.js"
   run go run "./examples/go/$program"

@@ -98,6 +98,9 @@ func TestExamples(t *testing.T) {
 		t.Run("python/"+tutorial.name, func(t *testing.T) {
 			check(t, tutorial.lines, python(t), "examples/python/"+tutorial.name+".py")
 		})
+		t.Run("python-sdk/"+tutorial.name, func(t *testing.T) {
+			check(t, tutorial.lines, sdkPython(t), "-W", "error", "examples/python-sdk/"+tutorial.name+".py")
+		})
 		t.Run("javascript/"+tutorial.name, func(t *testing.T) {
 			check(t, tutorial.lines, node(t, "examples", "javascript"), "examples/javascript/"+tutorial.name+".mjs")
 		})
@@ -128,7 +131,7 @@ func TestEveryExampleRuns(t *testing.T) {
 	for _, tutorial := range tutorials {
 		known[tutorial.name] = true
 	}
-	for _, pattern := range []string{"python/*.py", "javascript/*.mjs", "typescript/*.ts", "rust/src/bin/*.rs", "go/*"} {
+	for _, pattern := range []string{"python/*.py", "python-sdk/*.py", "javascript/*.mjs", "typescript/*.ts", "rust/src/bin/*.rs", "go/*"} {
 		files, err := filepath.Glob(filepath.Join(brokertest.Root(), "examples", filepath.FromSlash(pattern)))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no examples match %s (%v)", pattern, err)

@@ -1,0 +1,79 @@
+"""The declarations to restore after a reconnection."""
+
+from dataclasses import dataclass
+
+from ._frames import Header
+
+
+@dataclass
+class QueueRecord:
+    declaration: Header  # its name is empty for a server-named queue
+    original_name: str
+    name: str
+
+
+class Queue:
+    """A declared queue, with its message and consumer counts at that time."""
+
+    def __init__(self, record: QueueRecord, messages: int, consumers: int) -> None:
+        self._record = record
+        self.messages = messages
+        self.consumers = consumers
+
+    @property
+    def name(self) -> str:
+        """The current name. A server-named queue gets a new one after a reconnection."""
+        return self._record.name
+
+    def __repr__(self) -> str:
+        return f"<Queue {self.name!r} messages={self.messages} consumers={self.consumers}>"
+
+
+class Topology:
+    def __init__(self) -> None:
+        self.exchanges: dict[str, Header] = {}
+        self.queues: dict[str, QueueRecord] = {}  # by original name
+        self._renamed: dict[str, QueueRecord] = {}  # by current name
+        self._bindings: dict[str, Header] = {}  # these refer to queues by original name
+
+    def find(self, name: str) -> QueueRecord:
+        """Return the queue's record, or a detached one if this client did not declare it."""
+        return self.queues.get(name) or self._renamed.get(name) or QueueRecord({}, name, name)
+
+    def add_queue(self, declaration: Header, name: str) -> None:
+        record = self.find(name)
+        if record.declaration.get("name") != "":
+            record.declaration = declaration
+        self.queues[record.original_name] = record
+
+    def rename_queue(self, record: QueueRecord, name: str) -> None:
+        self._renamed.pop(record.name, None)
+        record.name = name
+        self._renamed[name] = record
+
+    def remove_queue(self, record: QueueRecord) -> None:
+        self.queues.pop(record.original_name, None)
+        self._renamed.pop(record.name, None)
+        self._remove_bindings("queue", record.original_name)
+
+    def remove_exchange(self, name: str) -> None:
+        self.exchanges.pop(name, None)
+        self._remove_bindings("exchange", name)
+        self._remove_bindings("to_exchange", name)
+
+    def set_binding(self, binding: Header, bound: bool) -> None:
+        key = repr(binding | {"args": sorted(binding["args"].items())})
+        if bound:
+            self._bindings[key] = binding
+        else:
+            self._bindings.pop(key, None)
+
+    def resolve(self, binding: Header) -> Header:
+        return binding | {"queue": self.find(binding["queue"]).name}
+
+    def bindings(self) -> list[Header]:
+        return [self.resolve(binding) for binding in self._bindings.values()]
+
+    def _remove_bindings(self, field: str, name: str) -> None:
+        if name:
+            self._bindings = {key: b for key, b in self._bindings.items() if b[field] != name}
