@@ -36,7 +36,6 @@ func (b *Broker) Administer(vhost string) (*Conn, *Error) {
 		exclusive: make(map[*Queue]struct{}),
 		consumers: make(map[*Consumer]struct{}),
 	}
-	c.turn.b = b
 	c.account.Open(b.budget, (*flowClient)(c), false)
 	b.connMu.Lock()
 	defer b.connMu.Unlock()

@@ -28,7 +28,7 @@ type Channel struct {
 	settling settlements // scratch of Settle
 	failed   Verb
 	routes   *route.Cache[*Queue]
-	matched  matched
+	matched  *matched  // nil until it is needed, like routes
 	replies  *Consumer // of direct reply-to
 	active   bool      // in conn.active
 	confirms bool
@@ -89,7 +89,7 @@ func (c *Conn) Open(number uint16, s Sink) (*Channel, *Error) {
 		c.account.ReleaseObject(channelMemory, true)
 		return nil, e
 	}
-	ch := &Channel{conn: c, peer: c.peer, sink: s, number: number, first: len(c.channels) == 0, routes: c.b.routes.NewCache(c.vhost.name)}
+	ch := &Channel{conn: c, peer: c.peer, sink: s, number: number, first: len(c.channels) == 0}
 	c.channels = append(c.channels, ch)
 	c.b.census.open(ch)
 	if !c.info.Internal {
@@ -97,6 +97,14 @@ func (c *Conn) Open(number uint16, s Sink) (*Channel, *Error) {
 		c.event("channel.created")
 	}
 	return ch, nil
+}
+
+// router returns the route cache. A channel that only consumes never gets one.
+func (ch *Channel) router() *route.Cache[*Queue] {
+	if ch.routes == nil {
+		ch.routes = ch.conn.b.routes.NewCache(ch.conn.vhost.name)
+	}
+	return ch.routes
 }
 
 // Sink is the session's half of the channel.

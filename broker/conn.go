@@ -84,14 +84,16 @@ type Conn struct {
 	properties int64 // bytes that info.Properties take
 
 	// Owned by the connection's reader.
-	access   *auth.Access // what the user may do, as of epoch; nil: nothing
-	epoch    uint64
-	token    tokenState
-	turn     turn
-	channels []*Channel
-	active   []*Channel // have collected publishes or settlements
-	quiet    bool
-	closed   bool
+	access     *auth.Access // what the user may do, as of epoch; nil: nothing
+	epoch      uint64
+	token      tokenState
+	turn       *turn // borrowed until EndTurn, so that connections share warm scratch space
+	channels   []*Channel
+	active     []*Channel // have collected publishes or settlements
+	quiet      bool
+	closed     bool
+	hadUnacked bool  // caches flowClient.HasUnacked for one turn
+	unreported int64 // published bytes that the pager does not know of yet
 	// changed is the journal position of what the verbs changed whose answers were not given yet to
 	// Channel.Answer, 0 for nothing.
 	changed store.Position
@@ -136,7 +138,6 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 		exclusive: make(map[*Queue]struct{}),
 		consumers: make(map[*Consumer]struct{}),
 	}
-	c.turn.b = b
 	c.account.Open(b.budget, (*flowClient)(c), info.AlarmsAtOnce)
 	b.budget.Charge(PropertiesMemory(info.Properties))
 	if err := c.account.Hold(PropertiesMemory(info.Properties), 0); err != nil {
@@ -190,10 +191,20 @@ func (b *Broker) drop(c *Conn) {
 
 // begin is the connection's own turn, with its clock set.
 func (c *Conn) begin() *turn {
-	if c.turn.now == 0 {
+	if c.turn == nil {
+		c.turn = c.b.newTurn()
+	} else if c.turn.now == 0 {
 		c.turn.now = c.b.opt.Now()
 	}
-	return &c.turn
+	return c.turn
+}
+
+// returnTurn ends the borrowed turn, if there is one.
+func (c *Conn) returnTurn() {
+	if t := c.turn; t != nil {
+		c.turn = nil
+		t.free()
+	}
 }
 
 // EndTurn carries out what the turn collected and flushes every outbox it made dirty. If a collected
@@ -209,11 +220,9 @@ func (c *Conn) EndTurn() (*Channel, *Error) {
 		ch.active = false
 		c.active = c.active[:len(c.active)-1]
 	}
-	if c.turn.now != 0 {
-		c.turn.end()
-	}
+	c.returnTurn()
 	c.renewBudget()
-	c.turn.hadUnacked = false
+	c.hadUnacked = false
 	return nil, nil
 }
 
@@ -246,7 +255,7 @@ func (c *Conn) Quiesce() {
 	for _, q := range queues {
 		c.b.deleteQueue(q, t, nil)
 	}
-	t.end()
+	c.returnTurn()
 }
 
 // Close ends the connection for good, after Quiesce if that was not called: the broker no longer waits

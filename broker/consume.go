@@ -29,7 +29,7 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 	if n := conn.b.opt.tuning.maxConsumers; int64(ch.consumerCount()) >= n {
 		return nil, refuse(NotAllowed, "reached maximum (%d) of consumers per channel", n)
 	}
-	if e := CheckTable(a.Args, argumentsOf("a consumer of "+queueName(a.Queue, conn.vhost.name))); e != nil {
+	if e := checkArguments(a.Args, func() string { return "a consumer of " + queueName(a.Queue, conn.vhost.name) }); e != nil {
 		return nil, e
 	}
 	if a.Queue == ReplyTo {

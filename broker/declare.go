@@ -72,7 +72,7 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 		return fault // of an argument: no matter for an exchange that exists
 	}
 	name := exchangeName(d.Name, v.name)
-	if e := CheckTable(d.Args, argumentsOf(name)); e != nil {
+	if e := checkArguments(d.Args, func() string { return name }); e != nil {
 		return e
 	}
 	if most := b.opt.tuning.maxExchanges; b.topo.exchanges >= most {
@@ -193,7 +193,7 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 	if bad != nil {
 		return QueueStatus{}, refuse(PreconditionFailed, "%s", bad.Text)
 	}
-	if e := CheckTable(d.Args, argumentsOf(queueName(name, v.name))); e != nil {
+	if e := checkArguments(d.Args, func() string { return queueName(name, v.name) }); e != nil {
 		return QueueStatus{}, e
 	}
 	if settings.DeadLetterExchange != nil {
@@ -480,7 +480,7 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 		return e
 	}
 	size, own := bindingMemory+int64(r.Args.Memory()), !r.ToExchange && q.exclusive
-	e := CheckTable(r.Args, argumentsOf("a binding from "+exchangeName(r.Source, v.name)))
+	e := checkArguments(r.Args, func() string { return "a binding from " + exchangeName(r.Source, v.name) })
 	if e == nil {
 		e = c.reserve(size, own)
 	}
@@ -582,4 +582,10 @@ func CheckTable(t table.Table, what string) *Error {
 	return nil
 }
 
-func argumentsOf(name string) string { return "arguments of " + name }
+// checkArguments is CheckTable without formatting a name for the usual, empty table.
+func checkArguments(t table.Table, name func() string) *Error {
+	if len(t) == 0 {
+		return nil
+	}
+	return CheckTable(t, "arguments of "+name())
+}

@@ -131,7 +131,7 @@ func (ch *Channel) settleOnDelivery(t *turn, c *Consumer, entries []queue.Entry)
 		q.remove(t, &entries[i], RemovedAcknowledged)
 	}
 	q.stats.delivered(true, uint64(len(entries)), 0)
-	q.reopened = true
+	t.reopened = true
 	if ch.inflight.Add(-int64(len(entries))); ch.denials.Load() > 0 {
 		t.refunded = append(t.refunded, ch)
 	}

@@ -92,9 +92,8 @@ func (c *flowClient) Resume(r flow.Reason) { c.peer.Resume(Reason(r)) }
 func (c *flowClient) SmallReads(on bool)   { c.peer.Careful(on) }
 
 func (c *flowClient) HasUnacked() bool {
-	t := &c.turn
-	t.hadUnacked = t.hadUnacked || slices.ContainsFunc(c.channels, func(ch *Channel) bool { return ch.outstanding() > 0 })
-	return t.hadUnacked
+	c.hadUnacked = c.hadUnacked || slices.ContainsFunc(c.channels, func(ch *Channel) bool { return ch.outstanding() > 0 })
+	return c.hadUnacked
 }
 
 // Account returns the connection's share of the budget.
@@ -107,19 +106,19 @@ func (c *Conn) wait(r flow.Reason) {
 
 // pushBack charges what the channel has published, and decides whether its next publish waits.
 func (ch *Channel) pushBack() {
-	c, b, n := ch.conn, ch.conn.b, ch.grown
+	c, b, t, n := ch.conn, ch.conn.b, ch.conn.begin(), ch.grown
 	c.Publishing()
-	if c.turn.unreported += n; c.turn.unreported >= 8<<10 {
-		b.pager.grew(c.turn.unreported)
-		c.turn.unreported = 0
+	if c.unreported += n; c.unreported >= 8<<10 {
+		b.pager.grew(c.unreported)
+		c.unreported = 0
 	}
 	if !c.account.Spend(n) {
 		c.wait(flow.Growth)
 	}
-	if b.store.Full() || c.account.ExceedsBacklog(n, b.store.Pending(), b.highWater()) || b.pager.behind(c.turn.fedBacklog) {
+	if b.store.Full() || c.account.ExceedsBacklog(n, b.store.Pending(), b.highWater()) || b.pager.behind(t.fedBacklog) {
 		c.wait(flow.Journal)
 	}
-	ch.grown, c.turn.fedBacklog = 0, false
+	ch.grown, t.fedBacklog = 0, false
 }
 
 // Publishing marks the connection as a publisher, which an alarm blocks.

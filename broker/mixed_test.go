@@ -176,7 +176,7 @@ func TestAFanOutIsBounded(t *testing.T) {
 		want = append(want, strconv.Itoa(i))
 	}
 	c.ch.flush()
-	if n := cap(c.turn.targets); n > 2*maxTargets {
+	if n := cap(c.begin().targets); n > 2*maxTargets {
 		t.Errorf("there is room for %d places", n)
 	}
 	c.end()

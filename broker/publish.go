@@ -48,7 +48,7 @@ func (ch *Channel) Publish(p *Publish) *Error {
 	}
 	m := p.Msg
 	pub := publish{msg: m, seq: p.Seq, mandatory: p.Mandatory}
-	r, exists := ch.routes.Route(m.Exchange(), m.Key())
+	r, exists := ch.router().Route(m.Exchange(), m.Key())
 	// The tag remembers the epoch of the permissions that were checked, plus one: 0 is unchecked.
 	if epoch := ch.conn.b.users.Epoch() + ch.conn.token.refreshes + 1; !exists || r.Tag != epoch || p.Fault != "" || len(p.Keys) > 0 ||
 		p.UserID != "" && p.UserID != ch.conn.user.Name() {
@@ -153,7 +153,10 @@ const matchedKept = 1 << 14
 // match finds the queues of a message by more than its key. The result is valid until
 // the batch is carried out. Neighbours with the same queues share them, so that they are one run.
 func (ch *Channel) match(m *message.Message, more [][]byte) []*Queue {
-	x := &ch.matched
+	if ch.matched == nil {
+		ch.matched = new(matched)
+	}
+	x := ch.matched
 	if len(x.queues) > matchedKept {
 		ch.flush()
 	}
@@ -202,7 +205,7 @@ func (ch *Channel) flush() {
 	ch.publish(t, ch.pubs)
 	clear(ch.pubs)
 	ch.pubs = ch.pubs[:0]
-	if len(ch.matched.queues) > 0 {
+	if ch.matched != nil && len(ch.matched.queues) > 0 {
 		ch.matched.forget()
 	}
 	ch.settleConfirms(t)

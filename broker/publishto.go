@@ -8,7 +8,7 @@ func (ch *Channel) PublishTo(queue []byte, p *Publish) *Error {
 		p.Msg.Release()
 		return e
 	}
-	r, _ := ch.routes.Route(nil, queue) // the default exchange always exists
+	r, _ := ch.router().Route(nil, queue) // the default exchange always exists
 	ch.conn.chargePublish(len(r.Queues) + ch.routes.TakeSteps())
 	ch.pubs = append(ch.pubs, publish{msg: p.Msg, seq: p.Seq, mandatory: p.Mandatory, queues: r.Queues})
 	if ch.collect(); len(ch.pubs) >= maxPublishBatch {

@@ -29,18 +29,17 @@ type Queue struct {
 	kept  int64            // about what args take, in bytes
 
 	// What every message needs lies side by side, from here to the hot part of sm: see warm.
-	mu       sync.Mutex
-	b        *Broker     // immutable
-	id       uint64      // in the journal: from transientIDs on it does not survive, 0 has none; immutable
-	durable  bool        // survives a restart; an exclusive queue never does; immutable
-	replies  bool        // stands behind a direct reply-to token: unlisted; immutable
-	quorum   bool        // a quorum queue in a broker with a journal; immutable
-	deleted  bool        // guarded by mu
-	waiting  bool        // the completer will dispatch it after a commit; guarded by mu
-	paging   bool        // the pager has written some of its backlog; guarded by mu
-	twins    bool        // a channel has, or had, several of its consumers; guarded by mu
-	reopened bool        // a delivery was settled at once, so its consumer has room again; guarded by mu
-	dedups   atomic.Bool // it has a window: publishers make keys before they take mu
+	mu      sync.Mutex
+	b       *Broker     // immutable
+	id      uint64      // in the journal: from transientIDs on it does not survive, 0 has none; immutable
+	durable bool        // survives a restart; an exclusive queue never does; immutable
+	replies bool        // stands behind a direct reply-to token: unlisted; immutable
+	quorum  bool        // a quorum queue in a broker with a journal; immutable
+	deleted bool        // guarded by mu
+	waiting bool        // the completer will dispatch it after a commit; guarded by mu
+	paging  bool        // the pager has written some of its backlog; guarded by mu
+	twins   bool        // a channel has, or had, several of its consumers; guarded by mu
+	dedups  atomic.Bool // it has a window: publishers make keys before they take mu
 	// window knows repetitions; nil for a queue that does not de-duplicate. Guarded by mu.
 	window *dedup.Window
 	stream *streamState  // nil unless it is a stream; immutable
@@ -129,7 +128,7 @@ func (q *Queue) dispatch(t *turn) {
 	for round := 1; ; round++ {
 		more := q.sm.Dispatch(t.now, committed, dispatchBatch, &t.fx)
 		q.apply(t)
-		more, q.reopened = more || q.reopened && q.sm.Len() > 0, false
+		more, t.reopened = more || t.reopened && q.sm.Len() > 0, false
 		if !more || len(t.dead) >= deadBatch && q.overdue(t) {
 			break
 		}

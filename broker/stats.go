@@ -295,8 +295,8 @@ const (
 	queueMemory      = 1650
 	exchangeMemory   = 700
 	bindingMemory    = 570
-	connectionMemory = 3300 // without its session
-	channelMemory    = 2250 // without what the channels of a connection share
+	connectionMemory = 3100 // without its session
+	channelMemory    = 1500 // without what the channels of a connection share
 	consumerMemory   = 700
 )
 

@@ -47,9 +47,8 @@ type turn struct {
 	waits    []*Queue
 	waitFrom store.Position
 
-	unreported int64 // published bytes that the pager does not know of yet
-	fedBacklog bool  // it enqueued to a queue that is being paged
-	hadUnacked bool  // caches flowClient.HasUnacked
+	reopened   bool // a delivery was settled at once, so its consumer has room again
+	fedBacklog bool // it enqueued to a queue that is being paged
 
 	// Scratch of publish: journal targets and results, a row a message.
 	targets []store.Target
@@ -81,7 +80,7 @@ var turns = sync.Pool{New: func() any { return new(turn) }}
 // newTurn lends a turn to a goroutine that has none of its own.
 func (b *Broker) newTurn() *turn {
 	t := turns.Get().(*turn)
-	t.b, t.now = b, b.opt.Now()
+	t.b, t.now, t.fedBacklog = b, b.opt.Now(), false
 	return t
 }
 

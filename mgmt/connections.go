@@ -50,7 +50,10 @@ func (r *request) otherVHost(c *broker.ConnInfo) bool {
 }
 
 func providedName(c *broker.ConnInfo) string {
-	name, _ := c.Properties.Get("connection_name")
+	name, named := c.Properties.Get("connection_name")
+	if !named {
+		name, _ = c.Properties.Get("client_id") // MQTT
+	}
 	return name.Str
 }
 

@@ -6,6 +6,7 @@ package endpoint
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"log/slog"
 	"sync/atomic"
@@ -118,16 +119,20 @@ func (e *Endpoint) Start(o session.Outbox, b *broker.Broker, opt *Options, p Pro
 // MaxBody returns the size limit of a message's body.
 func (e *Endpoint) MaxBody() int { return min(cmp.Or(e.Options.MaxMessageSize, 16<<20), 128<<20) }
 
-// Log returns a logger that identifies the connection. It is not kept, to save memory.
-func (e *Endpoint) Log() *slog.Logger {
-	log := cmp.Or(e.Options.Log, slog.New(slog.DiscardHandler)).With("peer", e.peerName())
+// Log writes a line that identifies the connection. A logger per connection would cost memory.
+func (e *Endpoint) Log(level slog.Level, text string, args ...any) {
+	log, ctx := e.Options.Log, context.Background()
+	if log == nil || !log.Enabled(ctx, level) {
+		return
+	}
+	all := append(make([]any, 0, 16), "peer", e.peerName())
 	if e.Conn != nil {
-		log = log.With("user", e.Conn.User(), "vhost", e.Conn.VHost())
+		all = append(all, "user", e.Conn.User(), "vhost", e.Conn.VHost())
 	}
 	if e.client != "" {
-		log = log.With("connection_name", e.client)
+		all = append(all, "connection_name", e.client)
 	}
-	return log
+	log.Log(ctx, level, text, append(all, args...)...)
 }
 
 func (e *Endpoint) peerName() string {
@@ -147,7 +152,7 @@ func (e *Endpoint) Run(f func() error) {
 // check ends the connection if err is not nil, after the replies to earlier requests.
 func (e *Endpoint) check(err error) {
 	if err != nil && e.phase < closing {
-		e.Log().Warn("connection closed after an error", "error", err)
+		e.Log(slog.LevelWarn, "connection closed after an error", "error", err)
 		e.reason = err
 		e.Finish(nil)
 	}
@@ -169,7 +174,7 @@ func (e *Endpoint) Finish(goodbye []byte) {
 // Evict closes the connection without waiting for pending replies.
 func (e *Endpoint) Evict(reason error) {
 	if e.phase != ended {
-		e.Log().Info("connection closed by the broker", "reason", reason)
+		e.Log(slog.LevelInfo, "connection closed by the broker", "reason", reason)
 		e.reason = reason
 		e.end()
 	}
@@ -215,7 +220,7 @@ func (e *Endpoint) OnClose(err error) {
 		defer e.Conn.Close()
 	}
 	if e.runDeferred(); e.phase < closing && e.Channel != nil {
-		e.Log().Warn("connection lost", "error", err)
+		e.Log(slog.LevelWarn, "connection lost", "error", err)
 	}
 	e.leave()
 }

@@ -2,6 +2,7 @@ package endpoint
 
 import (
 	"cmp"
+	"log/slog"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/driver"
@@ -56,7 +57,7 @@ func (e *Endpoint) authenticate(l *Login) (user *broker.User, refusal *broker.Er
 
 func (e *Endpoint) connect(l *Login, user *broker.User, refusal *broker.Error, opened func() error) error {
 	if refusal != nil {
-		e.Log().Warn("login refused", "user", session.Clip(l.User), "reason", refusal.Cause)
+		e.Log(slog.LevelWarn, "login refused", "user", session.Clip(l.User), "reason", refusal.Cause)
 		if e.reason = refusal; refusal.Kind == broker.LoginLimited {
 			e.phase = closing
 			e.SetDeadline(&driver.Deadline{After: broker.LoginPause})
@@ -75,7 +76,7 @@ func (e *Endpoint) connect(l *Login, user *broker.User, refusal *broker.Error, o
 		return refusal
 	}
 	e.SetDeadline(nil)
-	e.Log().Info("connection open", "protocol", l.Info.Protocol)
+	e.Log(slog.LevelInfo, "connection open", "protocol", l.Info.Protocol)
 	if refusal = e.Channel.Confirms(); refusal != nil {
 		return refusal
 	}

@@ -1,6 +1,8 @@
 package mqtt
 
 import (
+	"log/slog"
+
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/internal/endpoint"
@@ -204,7 +206,7 @@ func (s *client) resend(id uint16) (int, error) {
 func (s *client) tooLarge(p *wire.Publish) bool {
 	size := p.Size(s.version)
 	if size > s.maxPacket {
-		s.Log().Warn("message skipped: it exceeds the client's maximum packet size", "topic", p.Topic, "size", size, "limit", s.maxPacket)
+		s.Log(slog.LevelWarn, "message skipped: it exceeds the client's maximum packet size", "topic", p.Topic, "size", size, "limit", s.maxPacket)
 	}
 	return size > s.maxPacket
 }

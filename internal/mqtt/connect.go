@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"errors"
+	"log/slog"
 	"math"
 	"slices"
 	"strings"
@@ -46,7 +47,7 @@ func (s *client) connect(packet []byte) error {
 		login.Info.VHost, login.User = strings.Clone(c.User[:i]), c.User[i+1:]
 	}
 	login.Info.ClientID, login.Info.Heartbeat = permissionVariable(id), c.KeepAlive
-	login.Info.Properties = table.Table{{Name: "client_id", Value: table.StringValue(id)}, {Name: "connection_name", Value: table.StringValue(id)}}
+	login.Info.Properties = table.Table{{Name: "client_id", Value: table.StringValue(id)}}
 	return s.Open(login, func() error {
 		if s.vhost = s.hub.vhost(s.Conn.VHost(), s.Conn.State()); c.Will != nil {
 			if err := s.mayPublish(c.Will.Topic); err != nil {
@@ -222,7 +223,7 @@ func (s *client) disconnect(packet []byte) error {
 	if reason == wire.Success {
 		s.session.will = nil
 	}
-	s.Log().Info("connection closed")
+	s.Log(slog.LevelInfo, "connection closed")
 	s.Finish(nil)
 	return nil
 }
@@ -233,7 +234,7 @@ func (s *client) Leaving() {
 		return
 	}
 	if err := s.mayPublish(state.will.Topic); err != nil {
-		s.Log().Warn("will not published", "error", err)
+		s.Log(slog.LevelWarn, "will not published", "error", err)
 		state.will = nil
 	} else if state.willDelay() == 0 {
 		s.vhost.publishWill(state, s.Channel)

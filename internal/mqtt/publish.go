@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"log/slog"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
@@ -89,7 +90,7 @@ func (s *client) refuse(p *wire.Publish, err error) error {
 	if s.version < wire.V5 || p.QoS == 0 || reasonOf(err) != wire.QuotaExceeded {
 		return err
 	}
-	s.Log().Warn("publish refused", "error", err)
+	s.Log(slog.LevelWarn, "publish refused", "error", err)
 	s.replyAck(ackFor(p.QoS), p.ID, wire.QuotaExceeded)
 	return nil
 }

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"cmp"
+	"log/slog"
 	"slices"
 	"strings"
 
@@ -35,7 +36,7 @@ func (s *client) subscribe(packet []byte) error {
 		if reasons[i] = reasonOf(err); reasons[i] == wire.ProtocolError {
 			return err
 		}
-		if s.Log().Warn("subscription refused", "filter", sub.filter[:min(len(filter), maxTopic)], "error", err); s.version < wire.V5 {
+		if s.Log(slog.LevelWarn, "subscription refused", "filter", sub.filter[:min(len(filter), maxTopic)], "error", err); s.version < wire.V5 {
 			reasons[i] = wire.Failure
 		}
 	}

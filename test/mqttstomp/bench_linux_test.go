@@ -3,6 +3,7 @@ package mqttstomp
 import (
 	"bufio"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/eclipse/paho.golang/packets"
 	paho3 "github.com/eclipse/paho.mqtt.golang"
 )
 
@@ -78,7 +80,7 @@ func windowed(publish func(), delivered <-chan struct{}) func() int {
 
 func BenchmarkMQTT(t *testing.B) {
 	for qos := range byte(2) {
-		t.Run(fmt.Sprint("QoS", qos), func(t *testing.B) {
+		t.Run(fmt.Sprint("Paho/QoS", qos), func(t *testing.B) {
 			compare(t, mosquitto(t), func(b *target) func() int {
 				connect := func() paho3.Client {
 					c := paho3.NewClient(paho3.NewClientOptions().AddBroker("tcp://" + b.mqtt))
@@ -91,6 +93,34 @@ func BenchmarkMQTT(t *testing.B) {
 				return windowed(func() { pub.Publish("bench/a", qos, false, payload) }, delivered)
 			})
 		})
+		t.Run(fmt.Sprint("batching/QoS", qos), func(t *testing.B) {
+			compare(t, mosquitto(t), func(b *target) func() int { return batching(t, b, qos) })
+		})
+	}
+}
+
+// batching is a client that writes 100 packets at once, like a gateway. Paho writes each separately.
+func batching(t *testing.B, b *target, qos byte) func() int {
+	pub, sub := b.device(t, "pub"), b.device(t, "sub").subscribe("bench/a", qos)
+	pub.in, sub.in = bufio.NewReader(pub.Conn), bufio.NewReaderSize(sub.Conn, 64<<10)
+	var batch []io.WriterTo
+	for id := range uint16(100) {
+		batch = append(batch, &publish{Topic: "bench/a", Payload: []byte(payload), QoS: qos, PacketID: id + 1})
+	}
+	want := fmt.Sprint("bench/a=", payload, " q", qos)
+	return func() (n int) {
+		for start := time.Now(); time.Since(start) < turn; n += len(batch) {
+			var acks []io.WriterTo
+			pub.send(batch...)
+			for range batch {
+				if sub.expect(want); qos > 0 {
+					pub.expect("PUBACK 0")
+					acks = append(acks, &packets.Puback{PacketID: sub.last.PacketID()})
+				}
+			}
+			sub.send(acks...)
+		}
+		return n
 	}
 }
 
@@ -114,7 +144,7 @@ func skipFrame(in *bufio.Reader) bool {
 
 // BenchmarkFanout also reports the memory of the idle subscribers.
 func BenchmarkFanout(t *testing.B) {
-	for _, start := range []func(testing.TB) *target{func(t testing.TB) *target { return fireMQ(t, "--log-level", "error") }, mosquitto} {
+	for _, start := range []func(testing.TB) *target{func(t testing.TB) *target { return fireMQ(t) }, mosquitto} {
 		b := start(t)
 		t.Run(b.name, func(t *testing.B) {
 			pub, before := b.device(t, "pub").subscribe("warm", 1), b.residentKiB()
