@@ -17,6 +17,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	amqp10 "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
+	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	wire "github.com/firemq/firemq/internal/streamwire"
@@ -221,4 +223,57 @@ func TestTLSAndAdvertisedAddress(t *testing.T) {
 	s := &scene{t, g, env, "s"}
 	s.send(nil, messages("secret"))
 	s.read(from(at.First()), "secret")
+}
+
+// The broker reuses the converted properties of a message for an equal neighbour.
+func TestNeighboursKeepTheirOwnProperties(t *testing.T) {
+	s := newScene(t, startFireMQ(t, ""), "s")
+	rng := rand.New(rand.NewPCG(2, 2))
+	var batch []message.StreamMessage
+	var want [][]any
+	for offset := range 2000 {
+		body, id, header, level := strings.Repeat("x", rng.IntN(400)), "ab"[rng.IntN(2):], rng.Int64N(2), uint8(1+rng.IntN(2))
+		m := amqp10.NewMessage([]byte(body))
+		m.Properties, m.ApplicationProperties = &amqp10.MessageProperties{MessageID: id}, map[string]any{"n": header}
+		m.Annotations = amqp10.Annotations{"x-level": int64(level)}
+		batch, want = append(batch, m), append(want, []any{offset, body, id, header, level})
+	}
+	s.send(nil, batch)
+	deliveries := s.consume(amqp.Table{"x-stream-offset": "first"})
+	for _, fields := range want {
+		d := next(t, deliveries)
+		equal(t, []any{d.Headers["x-stream-offset"], string(d.Body), d.MessageId, d.Headers["n"], d.Headers["x-level"]}, fields)
+		check(t, d.Ack(false))
+	}
+}
+
+// The consumer grants more credit than the socket holds, and reads only after the last confirm.
+func TestPipelinedPublisherAndSlowConsumer(t *testing.T) {
+	const frames, entries = 200, 100
+	s := newScene(t, startFireMQ(t, t.TempDir()), "s")
+	p, c := s.raw(t, "guest"), s.raw(t, "guest")
+	p.Call(publisher("s"), wire.OK)
+	c.Call(request(wire.Subscribe).U8(0).Text("s").U16(3).U16(1000), wire.OK)
+	for i := range uint64(frames) {
+		f := wire.Begin(nil, wire.Publish, 1).U8(0).U32(entries)
+		for j := range uint64(entries) {
+			f = append(f.U64(i*entries+j).U32(1500), make([]byte, 1500)...)
+		}
+		p.Send(f)
+	}
+	for id := uint64(0); id < frames*entries && p.Err == nil; {
+		d := p.Receive(wire.PublishConfirm)
+		for d.Take(5); d.More(); id++ {
+			p.Expect(d.U64() == id, "confirm %d is missing", id)
+		}
+	}
+	if strings.Contains(s.http(t, "GET", "/api/consumers", ""), `"offset_lag":0`) {
+		t.Error("the whole stream was staged for a consumer that does not read")
+	}
+	for offset := uint64(0); offset < frames*entries && c.Err == nil; {
+		d := c.Receive(wire.Deliver)
+		_, records, _, first := d.Take(5), d.U32(), d.Take(16), d.U64()
+		c.Expect(first == offset, "chunk at %d, want %d", first, offset)
+		offset += uint64(records)
+	}
 }
