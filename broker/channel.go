@@ -300,7 +300,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 	unsent, tapped := false, ch.conn.vhost.traced.Load() && !q.replies
 	traced := t.b.opt.Tracer != nil
 	d := &ch.out
-	d.Consumer, d.HasOffset = c, q.cursor != nil
+	d.Consumer, d.HasOffset = c, q.isCursor
 	for i := range c.pending {
 		e := &c.pending[i]
 		ch.nextTag++

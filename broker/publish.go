@@ -432,7 +432,7 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 	if q.deleted {
 		return
 	}
-	if q.stream != nil {
+	if q.isStream {
 		q.appendToStream(t, pubs)
 		return
 	}

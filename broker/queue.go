@@ -40,10 +40,10 @@ type Queue struct {
 	paging  bool        // the pager has written some of its backlog; guarded by mu
 	twins   bool        // a channel has, or had, several of its consumers; guarded by mu
 	dedups  atomic.Bool // it has a window: publishers make keys before they take mu
+	// These say whether stream and cursor are set, without another cache line. Immutable.
+	isStream, isCursor bool
 	// window knows repetitions; nil for a queue that does not de-duplicate. Guarded by mu.
 	window *dedup.Window
-	stream *streamState  // nil unless it is a stream; immutable
-	cursor *streamCursor // nil unless it is the buffer of a stream consumer; immutable
 	// serves is who got a message last, nil if that one is gone: any goroutine may ask for its memory. Changed under mu.
 	serves atomic.Pointer[Consumer]
 	// orphans left the queue before their publish was in the journal: purged, dropped by a limit or settled
@@ -56,6 +56,9 @@ type Queue struct {
 	persistentBytes int64
 	stats           QueueStats  // guarded by mu
 	sm              queue.Queue // guarded by mu
+
+	stream *streamState  // nil unless it is a stream; immutable
+	cursor *streamCursor // nil unless it is the buffer of a stream consumer; immutable
 
 	declared   bool // durable as declared, which an exclusive queue may be; immutable, like all up to noted
 	exclusive  bool

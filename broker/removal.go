@@ -61,7 +61,7 @@ func (r *removalTally) flush(to *Counters) {
 
 // remove permanently removes an entry that is no longer ready or unacked. q.mu must be held.
 func (q *Queue) remove(t *turn, e *queue.Entry, why Removal) {
-	if q.cursor == nil { // a stream keeps the message
+	if !q.isCursor { // a stream keeps the message
 		t.removed.used |= 1 << why
 		t.removed.counts[why]++
 	}

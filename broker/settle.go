@@ -275,7 +275,7 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 		t.changes.Acked = true
 		q.sm.Ack(s.c.state(), &s.e)
 		q.remove(t, &s.e, RemovedAcknowledged)
-	case q.cursor != nil: // a stream neither requeues nor dead-letters
+	case q.isCursor: // a stream neither requeues nor dead-letters
 		q.sm.Ack(s.c.state(), &s.e)
 		t.release(&s.e)
 	case requeue:

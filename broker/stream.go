@@ -73,7 +73,7 @@ func (b *Broker) stopFeeds() {
 func (q *Queue) IsStream() bool { return q.stream != nil }
 
 func (q *Queue) initStream() {
-	q.stream = &streamState{
+	q.isStream, q.stream = true, &streamState{
 		log: q.b.streams.Log(q.id), groups: map[string]*consumerGroup{}, publishers: map[*StreamPublisher]struct{}{},
 	}
 	q.configureStream()

@@ -53,7 +53,7 @@ func (ch *Channel) newCursor(q *Queue, a *ConsumeArgs) (*streamCursor, *Error) {
 	} else if key, want := k.parseArguments(a.Args, ch.conn.begin().now); key != "" {
 		return nil, refuse(PreconditionFailed, "invalid arg '%s' for %s: expected %s", key, resource, want)
 	}
-	k.buffer = &Queue{b: q.b, vhost: q.vhost, name: q.name, cursor: k}
+	k.buffer = &Queue{b: q.b, vhost: q.vhost, name: q.name, cursor: k, isCursor: true}
 	settings := &effective{Settings: policy.Settings{Type: policy.Classic, Config: queue.Plain, ConsumerTimeout: queue.None}}
 	k.buffer.settings.Store(settings)
 	k.buffer.own = &settings.Settings
