@@ -175,7 +175,7 @@ var testArrows = map[string][]string{
 	"test/compat/rabbitmqadmin": {"test/internal/brokertest"},
 	"test/compat/tools":         {"test/internal/brokertest"},
 	"internal/streamsession":    {"internal/vfs", "pool"},
-	"test/mqttstomp":            {"internal/ports", "test/internal/brokertest"},
+	"test/mqttstomp":            {"sdk/go", "internal/ports", "test/internal/brokertest"},
 	"internal/endpoint":         {"frames/amqp", "internal/mqtt", "internal/stomp", "internal/vfs", "pool"},
 	"test/stream":               {"internal/ports", "internal/streamwire", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/prometheus":           {"test/internal/brokertest"},
