@@ -155,12 +155,9 @@ func (c *Conn) TLS() (state tls.ConnectionState, ok bool) {
 func (t *tlsStream) writev(s []seg) (n int, full bool, err error) {
 	p := s[0].p
 	if len(s) > 1 && len(p) < largeRead {
-		room := pool.Get(largeRead, pool.Sending)
+		room := join(s)
 		defer room.Release()
-		for i := 0; i < len(s) && n < len(room.B); i++ {
-			n += copy(room.B[n:], s[i].p)
-		}
-		p = room.B[:n]
+		p, n = room.B, len(room.B)
 	} else {
 		p = p[:min(len(p), largeRead)]
 		n = len(p)

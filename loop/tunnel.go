@@ -26,16 +26,22 @@ type tunnelStream struct {
 	origin forwarded.Origin
 }
 
-// writev joins small pieces, because each Write to the tunnel becomes a TLS record.
 func (t *tunnelStream) writev(s []seg) (n int, full bool, err error) {
 	if len(s) == 1 || len(s[0].p) >= largeRead {
 		return t.stream.writev(s[:1])
 	}
-	joined := pool.Get(largeRead, pool.Sending)
+	joined := join(s)
 	defer joined.Release()
+	n, err = t.out.Write(joined.B)
+	return n, false, err
+}
+
+// join copies the first largeRead bytes of s together, because each Write becomes a TLS record.
+func join(s []seg) *pool.Buf {
+	joined, n := pool.Get(largeRead, pool.Sending), 0
 	for i := 0; i < len(s) && n < len(joined.B); i++ {
 		n += copy(joined.B[n:], s[i].p)
 	}
-	n, err = t.out.Write(joined.B[:n])
-	return n, false, err
+	joined.B = joined.B[:n]
+	return joined
 }
