@@ -158,6 +158,7 @@ func (s *Server) openMQTT(in *instance) (err error) {
 	in.mqtt, err = mqtt.Open(in.broker, mqtt.HubOptions{
 		Exchange: o.Exchange, MaxSessionExpiry: o.MaxSessionExpiry, MaxSessions: o.MaxSessions, Prefetch: o.Prefetch,
 		MaxSubscriptions: o.MaxSubscriptions, MaxRetainedBytes: int64(o.MaxRetainedBytes), Log: s.part("mqtt"),
+		MemoryLimit: func() int64 { return s.Resources().MemoryLimit },
 	})
 	return err
 }

@@ -27,6 +27,9 @@ func (e *Endpoint) Open(l *Login, opened func() error) error {
 	info.Name, info.Remote, info.Local = e.peerName(), e.RemoteAddr(), e.LocalAddr()
 	info.VHost, info.ChannelMax, info.Memory = cmp.Or(info.VHost, e.Options.VHost, "/"), 1, sessionMemory
 	info.Protocol, e.client = e.name+" "+l.Version, session.Clip(l.Client)
+	if e.socket != nil {
+		info.Remote = e.socket.remote
+	}
 	if !e.Broker.IsToken(l.Password) {
 		user, refusal := e.authenticate(l)
 		return e.connect(l, user, refusal, opened)

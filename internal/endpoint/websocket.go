@@ -3,8 +3,10 @@ package endpoint
 import (
 	"bytes"
 	"errors"
+	"net"
 	"unicode/utf8"
 
+	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/internal/websocket"
 )
 
@@ -16,6 +18,7 @@ const maxUpgradeRequest = 16 << 10
 type webSocket struct {
 	subprotocols []string
 	decoder      websocket.Decoder
+	remote       net.Addr // not a loopback client if a proxy forwarded the request
 	open         bool
 	text         bool // send frames that are valid UTF-8 as text
 	closeCode    uint16
@@ -44,9 +47,12 @@ func (e *Endpoint) readSocket(b []byte) int {
 			return 0
 		}
 		size := min(len(b), end+4)
-		response, err := websocket.Upgrade(b[:size], w.subprotocols, e.Options.Origins)
+		request := websocket.ParseRequest(b[:size])
+		response, err := request.Upgrade(w.subprotocols, e.Options.Origins)
 		e.stageRaw(response)
-		w.open, rest = err == nil, b[size:]
+		if w.open, rest = err == nil, b[size:]; w.open {
+			w.remote = forwarded.Remote(e.RemoteAddr(), request)
+		}
 		e.check(err)
 	}
 	for len(rest) > 0 && e.phase < closing {

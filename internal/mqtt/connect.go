@@ -14,6 +14,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/endpoint"
+	"github.com/firemq/firemq/internal/flow"
 	wire "github.com/firemq/firemq/internal/mqttwire"
 )
 
@@ -141,6 +142,9 @@ func (s *client) acquire(id string, clean bool, expiry uint32) (present bool, er
 	if present = v.sessions[id] != nil; !present {
 		if limit := s.hub.opt.MaxSessions; expiry > 0 && v.persistent >= limit {
 			return false, wire.Errorf(wire.QuotaExceeded, "the vhost has %d persistent sessions; raise mqtt.max_sessions", limit)
+		}
+		if expiry > 0 && s.Broker.Budget().Alarm()&flow.Memory != 0 {
+			return false, wire.Errorf(wire.QuotaExceeded, "cannot create a persistent session during a memory alarm; retry later")
 		}
 		state := &sessionState{id: id, persistent: expiry > 0, expiry: expiry, user: s.Conn.User()}
 		if err := v.save(state); err != nil {

@@ -16,6 +16,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -29,15 +30,17 @@ type HubOptions struct {
 	MaxSubscriptions int           // per session; 1,000
 	MaxRetainedBytes int64         // per vhost; 64 MiB
 	Prefetch         int           // unacknowledged messages per client; 128
+	MemoryLimit      func() int64  // of the broker, or 0; may be nil
 	Log              *slog.Logger
 }
 
 // Hub holds the sessions and retained messages of one broker. It is safe for concurrent use.
 type Hub struct {
-	broker   *broker.Broker
-	opt      HubOptions
-	exchange []byte
-	sweeping sync.Mutex // the outermost lock
+	broker        *broker.Broker
+	opt           HubOptions
+	exchange      []byte
+	retainedBytes atomic.Int64 // in all vhosts
+	sweeping      sync.Mutex   // the outermost lock
 
 	mu        sync.Mutex // a leaf that guards the remaining fields
 	vhosts    map[broker.State]*vhost
@@ -88,6 +91,7 @@ func (h *Hub) vhost(name string, state broker.State) *vhost {
 	defer h.mu.Unlock()
 	if h.vhosts[state] == nil {
 		h.vhosts[state] = &vhost{hub: h, name: name, state: state, sessions: map[string]*sessionState{}, shares: map[string]*share{}}
+		h.vhosts[state].retained.total = &h.retainedBytes
 		h.setTimer(now() + idleSweep)
 	}
 	return h.vhosts[state]
@@ -99,13 +103,14 @@ func (h *Hub) liveVHosts() []*vhost {
 	all := slices.Collect(maps.Values(h.vhosts))
 	h.mu.Unlock()
 	return slices.DeleteFunc(all, func(v *vhost) bool {
-		current, _ := h.broker.State(v.name)
+		if current, _ := h.broker.State(v.name); current == v.state {
+			return false
+		}
+		v.retained.clear()
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if current != v.state {
-			delete(h.vhosts, v.state)
-		}
-		return current != v.state
+		delete(h.vhosts, v.state)
+		return true
 	})
 }
 

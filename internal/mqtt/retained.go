@@ -38,12 +38,40 @@ type retainedStore struct {
 	count int
 	bytes int64
 
+	total   *atomic.Int64 // bytes of all vhosts
 	version atomic.Uint64 // counts the messages stored since the start
 }
 
 type topicNode struct {
 	children map[string]*topicNode
 	message  *retainedMessage
+}
+
+func (r *retainedStore) account(bytes int64) {
+	r.bytes += bytes
+	r.total.Add(bytes)
+}
+
+func (r *retainedStore) clear() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.account(-r.bytes)
+	r.root, r.count = topicNode{}, 0
+}
+
+// checkRetained applies the limits after a vhost has grown to size bytes. Retained messages must not
+// raise the memory alarm, because deleting one takes a publish.
+func (h *Hub) checkRetained(size int64) error {
+	if size > h.opt.MaxRetainedBytes {
+		return wire.Errorf(wire.QuotaExceeded, "retained messages would exceed %d bytes; delete some or raise mqtt.max_retained", h.opt.MaxRetainedBytes)
+	}
+	if h.opt.MemoryLimit == nil {
+		return nil
+	}
+	if limit := h.opt.MemoryLimit(); limit > 0 && h.retainedBytes.Load() > limit/8 {
+		return wire.Errorf(wire.QuotaExceeded, "retained messages would exceed an eighth of the memory limit; delete some or raise limits.memory")
+	}
+	return nil
 }
 
 // swap replaces the message of a topic below n, or removes it if m is nil. It returns the old one.
@@ -56,18 +84,18 @@ func (r *retainedStore) swap(n *topicNode, topic string, m *retainedMessage) (ol
 		}
 		child = new(topicNode)
 		n.children[strings.Clone(level)] = child
-		r.bytes += levelBytes
+		r.account(levelBytes)
 	}
 	if more {
 		old = r.swap(child, rest, m)
 	} else {
 		old, child.message = child.message, m
-		r.bytes += m.size() - old.size()
+		r.account(m.size() - old.size())
 		r.count += int(min(m.size(), 1) - min(old.size(), 1))
 	}
 	if child.message == nil && len(child.children) == 0 {
 		delete(n.children, level)
-		r.bytes -= levelBytes
+		r.account(-levelBytes)
 	}
 	return old
 }
@@ -100,14 +128,14 @@ func (v *vhost) retain(p *wire.Publish, origin string) error {
 		m = newRetained(p, origin)
 		encoded = record{Kind: kindRetained, Client: origin, Message: m.storedMessage}.encode()
 	}
-	r, limit := &v.retained, v.hub.opt.MaxRetainedBytes
+	r := &v.retained
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.bytes
 	old := r.swap(&r.root, p.Topic, m)
-	if r.bytes > max(limit, before) {
+	if err := v.hub.checkRetained(r.bytes); err != nil && r.bytes > before {
 		r.swap(&r.root, p.Topic, old)
-		return wire.Errorf(wire.QuotaExceeded, "retained messages would exceed %d bytes; delete some or raise mqtt.max_retained", limit)
+		return err
 	}
 	id, e := v.state.Update(encoded, cmp.Or(old, new(retainedMessage)).record)
 	if e != nil {

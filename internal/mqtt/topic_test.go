@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/firemq/firemq/internal/leak"
@@ -28,7 +29,7 @@ func randomTopic(r *rand.Rand, extra ...string) string {
 // Deliveries and retained messages must both agree with the standard, written as a regular expression.
 func TestFiltersMatchAsSpecified(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
-	var store retainedStore
+	store := retainedStore{total: new(atomic.Int64)}
 	var topics []string
 	for range 300 {
 		topic := randomTopic(r)

@@ -15,12 +15,24 @@ import (
 // AppendHeader appends the header of a server's frame that has size bytes of payload.
 func AppendHeader(dst []byte, op Op, size int) []byte { return appendHeader(dst, op, size, nil) }
 
-// Upgrade returns the response to an HTTP request for a WebSocket on any path. If it also returns
-// an error, the response is a refusal. subprotocols are in order of preference. Without origins,
+// Request is an HTTP request. The zero value is a malformed one.
+type Request struct{ parsed *http.Request }
+
+// ParseRequest reads a request without a body.
+func ParseRequest(b []byte) Request {
+	r, _ := http.ReadRequest(bufio.NewReader(bytes.NewReader(b)))
+	return Request{r}
+}
+
+// Peek returns a header of a request that Upgrade has accepted.
+func (q Request) Peek(name string) []byte { return []byte(q.parsed.Header.Get(name)) }
+
+// Upgrade returns the response to a request for a WebSocket on any path. If it also returns an
+// error, the response is a refusal. subprotocols are in order of preference. Without origins,
 // pages from any port of the requested host are allowed.
-func Upgrade(request []byte, subprotocols, origins []string) ([]byte, error) {
-	r, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(request)))
-	if err != nil || r.Method != http.MethodGet || !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") ||
+func (q Request) Upgrade(subprotocols, origins []string) ([]byte, error) {
+	r := q.parsed
+	if r == nil || r.Method != http.MethodGet || !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") ||
 		r.Header.Get("Sec-WebSocket-Version") != "13" {
 		return refusal(http.StatusUpgradeRequired, "this is a WebSocket listener; connect with a ws:// or wss:// URL")
 	}

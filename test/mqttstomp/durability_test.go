@@ -17,7 +17,7 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
-var kills = flag.Int("kills", 10, "random kills in TestExactlyOnce")
+var kills = flag.Int("kills", 10, "kills in TestExactlyOncePipelined")
 
 // pair is a publisher and a subscriber that keep the client's side of QoS 2 across crashes. They
 // exchange one message at a time and reuse one packet identifier.
@@ -54,37 +54,75 @@ func (p *pair) transfer(body string) {
 	p.call(message("once", body, 2), "PUBREC 0")
 	p.call(&packets.Pubrel{PacketID: 7}, "PUBCOMP")
 	for !slices.Contains(p.got, body) || len(p.held) > 0 {
-		text, packet := p.sub.read(), p.sub.last
-		if !p.step() {
-			continue
-		}
-		id := packet.PacketID()
-		var response io.WriterTo = &packets.Pubcomp{PacketID: id}
-		if text == "PUBREL" {
-			delete(p.held, id)
-		} else {
-			if contains(p.t, text, "q2"); !p.held[id] {
-				p.got = append(p.got, string(packet.Content.(*publish).Payload))
-			}
-			p.held[id], response = true, &packets.Pubrec{PacketID: id}
-		}
-		if p.step() {
-			p.sub.send(response)
-			p.step()
-		}
+		p.receive()
 	}
+}
+
+// receive handles one packet as the subscriber.
+func (p *pair) receive() {
+	text := p.sub.read()
+	packet := p.sub.last
+	if !p.step() {
+		return
+	}
+	id := packet.PacketID()
+	var response io.WriterTo = &packets.Pubcomp{PacketID: id}
+	if text == "PUBREL" {
+		delete(p.held, id)
+	} else {
+		if contains(p.t, text, "q2"); !p.held[id] {
+			p.got = append(p.got, string(packet.Content.(*publish).Payload))
+		}
+		p.held[id], response = true, &packets.Pubrec{PacketID: id}
+	}
+	if p.step() {
+		p.sub.send(response)
+		p.step()
+	}
+}
+
+func newPair(t *testing.T) *pair {
+	b := fireMQ(t)
+	return &pair{t: t, b: b, held: map[uint16]bool{}, pub: b.device(t, "pub", persistent), sub: b.device(t, "sub", persistent).subscribe("once", 2)}
+}
+
+// Both clients have many messages in flight, at different steps, when the broker is killed.
+func TestExactlyOncePipelined(t *testing.T) {
+	t.Parallel()
+	p, random := newPair(t), rand.New(rand.NewPCG(3, 4))
+	var want []string
+	var pending []io.WriterTo // requests without a response, in order
+	accepted := 0
+	for round := 0; round < *kills || len(pending) > 0; round++ {
+		for ; round < *kills && len(pending) < 200; want = append(want, fmt.Sprint(len(want))) {
+			pending = append(pending, &publish{Topic: "once", QoS: 2, PacketID: uint16(1 + len(want)%1000), Payload: fmt.Append(nil, len(want))})
+		}
+		p.pub.send(pending...)
+		for n := random.IntN(400); n > 0 && len(pending) > 0; n, pending = n-1, pending[1:] {
+			if m, ok := pending[0].(*publish); ok {
+				pending = append(pending, &packets.Pubrel{PacketID: m.PacketID})
+				p.pub.expect("PUBREC 0").send(pending[len(pending)-1])
+				accepted++
+			} else {
+				p.pub.expect("PUBCOMP")
+			}
+		}
+		for n := random.IntN(500); n > 0 && len(p.got) < accepted; n-- {
+			p.receive()
+		}
+		p.steps = 1
+		p.step()
+	}
+	p.transfer("last")
+	equal(t, fmt.Sprint(p.got), fmt.Sprint(append(want, "last")))
 }
 
 func TestExactlyOnce(t *testing.T) {
 	t.Parallel()
-	b, random := fireMQ(t), rand.New(rand.NewPCG(1, 2))
-	p := &pair{t: t, b: b, held: map[uint16]bool{}, pub: b.device(t, "pub", persistent), sub: b.device(t, "sub", persistent).subscribe("once", 2)}
 	const handshake = 12 // steps
-	var want []string
-	for i := range 2*handshake + *kills + 1 {
-		if p.steps = i % 2 * (i/2 + 1); i >= 2*handshake { // every other message has no kill, and clears retries
-			p.steps = 1 + random.IntN(handshake)
-		}
+	p, want := newPair(t), []string{}
+	for i := range 2*handshake + 1 {
+		p.steps = i % 2 * (i/2 + 1) // every other message has no kill, and clears the retries
 		want = append(want, fmt.Sprint(i))
 		p.transfer(want[i])
 	}

@@ -76,6 +76,9 @@ func TestWebSocketUpgrade(t *testing.T) {
 	} {
 		contains(t, exchange(t, b.webMQTT, request), want)
 	}
+	const anonymous = "\r\n\x82\x90\x00\x00\x00\x00\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00\xe0\x00"
+	contains(t, exchange(t, b.webMQTT, upgrade+anonymous), "\x20\x02\x00\x00")
+	contains(t, exchange(t, b.webMQTT, upgrade+"X-Forwarded-For: 192.0.2.1\r\n"+anonymous), "\x20\x02\x00\x04")
 }
 
 func TestMQTTLimits(t *testing.T) {
@@ -101,6 +104,16 @@ func TestMQTTLimits(t *testing.T) {
 	d = b.device(t, "only", persistent).subscribe("x", 0)
 	b.api(t, "DELETE", "/api/queues/%2F/mqtt-subscription-onlyqos1", "")
 	d.expect("DISCONNECT 98")
+}
+
+func TestRetainedMessagesCannotFillTheMemory(t *testing.T) {
+	t.Parallel()
+	b, body := fireMQ(t, "--memory-limit", "256MiB", "--fsync=false"), strings.Repeat("x", 1<<20)
+	pub := b.device(t, "")
+	for i := range 31 {
+		pub.deliver(retained(fmt.Sprint(i), body))
+	}
+	pub.send(retained("last", body)).expect("PUBACK 97").deliver(retained("0", ""), retained("last", body))
 }
 
 func TestPermissions(t *testing.T) {
@@ -152,6 +165,7 @@ func TestAlarmBlocksOnlyPublishers(t *testing.T) {
 	sender := b.session(t, "").send("SEND|destination:/topic/alarm|receipt:r", "x")
 	b.await(t, "/api/connections?columns=state&sort=state", `[{"state":"blocked"},{"state":"blocked"}`)
 	sub.idle()
+	b.open(t, "new", persistent).expect("CONNACK 97")
 	b.process.ForceMemoryAlarm(t, false)
 	pub.expect("PUBACK 0")
 	sender.expect("RECEIPT")
