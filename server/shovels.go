@@ -65,7 +65,7 @@ func (h *shovelHost) checkLoopbackUser(uri *shovel.URI, owner string) error {
 
 func (h *shovelHost) dialLocal(uri *shovel.URI, owner string) (net.Conn, error) {
 	o := h.s.limits.Load().amqp
-	o.OnlyQueue = []byte(uri.OnlyQueue)
+	o.OnlyQueue = uri.OnlyQueue
 	switch {
 	case h.s.member == nil && h.s.Suspended():
 		return nil, errors.New("client listeners are suspended")

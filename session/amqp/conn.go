@@ -56,7 +56,7 @@ type Options struct {
 	// User, if set, replaces the login. It is for connections within the process.
 	User *broker.User
 	// OnlyQueue, if not empty, receives every publish; see broker.Channel.PublishTo.
-	OnlyQueue []byte
+	OnlyQueue string
 
 	Pauses *session.Pauses // counts why connections were paused; nil: nobody asks
 

@@ -193,7 +193,7 @@ func (ch *channel) publish(m *message.Message, mandatory bool, l *letter) {
 	}
 	var e *broker.Error
 	if queue := ch.s.opt.OnlyQueue; len(queue) > 0 {
-		e = ch.bc.PublishTo(queue, &p)
+		e = ch.bc.PublishTo([]byte(queue), &p)
 	} else {
 		e = ch.bc.Publish(&p)
 	}
