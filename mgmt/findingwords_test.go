@@ -106,6 +106,8 @@ var findings = map[string]words{
 	"nothing-routed": {api.Note, "exchange", `No message published to this exchange reaches a queue\.`,
 		`3 messages were published in 61 seconds, and no binding matched\.`,
 		"Run \"firemq ctl list bindings\" and compare the publisher's routing keys. Publish with the mandatory flag to have unroutable messages returned."},
+	"shovel-failing": {api.Warning, "shovel", `The shovel cannot forward messages\.`, `Its state is .+`,
+		`Repair the endpoint or correct the definition. If the shovel is terminated, run "firemq ctl restart-shovel".`},
 	"policy-without-effect": {api.Note, "policy", `The policy has no effect\.`,
 		`No queue or exchange matches its pattern \^nothing\$, or higher-priority policies override it\.`,
 		"Correct the pattern, \"apply-to\" or priority, or delete the policy. Ignore this finding if matching objects will be declared later."},

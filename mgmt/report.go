@@ -36,6 +36,9 @@ func healthReport(r *request) error {
 	if !r.seesAll() {
 		d.onlyUser = r.user.Name
 	}
+	if r.seesAll() || r.user.HasTag(tagPolicymaker) {
+		d.shovels(r.vhosts())
+	}
 	return r.ok(d.report(r.vhosts()))
 }
 

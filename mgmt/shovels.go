@@ -67,7 +67,9 @@ func (r *request) putShovel(value map[string]any) error {
 			return notAuthorised("Only administrators may use the broker's files in a shovel URI")
 		case asOwner && r.user.FromToken():
 			return badRequest("a shovel outlives an access token; put a user and password in its local URI")
-		case asOwner && !r.s.opens(r.user, uri.VHost), uri.Local && admin && !r.s.opt.Broker.HasVHost(uri.VHost):
+		case uri.Local && admin && !r.s.opt.Broker.HasVHost(uri.VHost):
+			return badRequestf("Validation failed\n\nvhost \"%s\" does not exist; create it or correct the URI\n", uri.VHost)
+		case asOwner && !r.s.opens(r.user, uri.VHost):
 			return badRequestf("Validation failed\n\nuser \"%s\" may not connect to vhost \"%s\"\n", r.user.Name, uri.VHost)
 		}
 	}

@@ -297,7 +297,7 @@ var baseSettings = []Setting{
 
 	{
 		Flag: "log-level", Section: "log", Key: "level", Default: "info", Arg: "level", kind: text, Live: true,
-		Help:  "log level: trace, debug, info, warn, error or off; set a module (amqp, broker, cluster, fire, http, loop, tracing) as in info,amqp=debug",
+		Help:  "log level: trace, debug, info, warn, error or off; set a module (" + strings.Join(modules, ", ") + ") as in info,amqp=debug",
 		apply: field(func(c *Config) *LogLevels { return &c.LogLevels }, ParseLogLevels),
 	},
 	{
@@ -404,6 +404,7 @@ func Resolve(from Sources) (*Config, error) {
 		c.Options.AMQPS, c.Options.Fires = c.listener(c.at("amqps")), c.listener(c.at("fires"))
 		errs = c.combinations()
 		c.warnOfUnits()
+		c.warnOfCertificateLogin()
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)

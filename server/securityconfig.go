@@ -46,7 +46,7 @@ var securitySettings = []Setting{
 	},
 	{
 		Flag: "tls-client-auth", Section: "tls", Key: "client_auth", Default: "require", Arg: "mode", kind: text,
-		Help:  "client certificates on amqps and fires, if tls.client_ca is set: require, optional or off",
+		Help:  "client certificates on all messaging TLS listeners, if tls.client_ca is set: require, optional or off",
 		apply: field(func(c *Config) *string { return &c.Options.ClientTLS.Mode }, parseClientAuth),
 	},
 	{
@@ -254,4 +254,25 @@ func (o *Options) checkSecurity() error {
 		return fmt.Errorf("--oauth-issuer or --oauth-jwks-url: %w", err)
 	}
 	return nil
+}
+
+// warnOfCertificateLogin reports logins that cannot succeed, because no listener requests a
+// certificate.
+func (c *Config) warnOfCertificateLogin() {
+	o := &c.Options
+	fix := "set --tls-client-ca"
+	if o.ClientTLS.CAFile != "" {
+		if o.ClientTLS.Mode != "off" {
+			return
+		}
+		fix = "set --tls-client-auth to require or optional"
+	}
+	warn := func(flag string, used bool) {
+		if used {
+			c.Warnings = append(c.Warnings, c.place(c.at(flag))+": no client can log in with a certificate: "+fix)
+		}
+	}
+	warn("auth-mechanisms", slices.Equal(o.AuthMechanisms, []string{"EXTERNAL"}))
+	warn("mqtt-certificate-login", o.MQTT.CertificateLogin)
+	warn("stomp-certificate-login", o.STOMP.CertificateLogin)
 }

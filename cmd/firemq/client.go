@@ -75,19 +75,33 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 		at = u.Redacted()
 	}
 	if _, ok := errors.AsType[*fire.ServerError](err); ok {
+		if f.certLogin {
+			return nil, fmt.Errorf("log in at %s: %s: %s", at, plain(err), certLoginHint)
+		}
 		return nil, fmt.Errorf("log in at %s: %s: check user, password and vhost in --url", at, plain(err))
 	}
 	if _, ok := errors.AsType[*fire.InvalidError](err); ok {
 		return nil, usagef("--ca-file: %s", plain(err))
 	}
-	if errors.Is(err, io.EOF) {
+	if certificateRefused(err) {
+		return nil, fmt.Errorf("cannot connect to %s (%s): %s", at, cause(err), certificateHint)
+	}
+	if wasDisconnected(err) {
+		hint := "a TLS port needs " + cfg.Scheme + "s://"
+		if cfg.Scheme == "fires" || cfg.Scheme == "wss" {
+			hint = "the port may require --cert-file"
+		}
 		return nil, fmt.Errorf("cannot connect to %s (the server closed the connection): check --url and the broker's log; "+
-			"a cluster needs a leader", at)
+			"%s; a cluster needs a leader", at, hint)
 	}
 	if unverified(err) {
 		return nil, fmt.Errorf("the certificate at %s is not trusted (%s): specify its CA with --ca-file", at, cause(err))
 	}
 	return nil, fmt.Errorf("cannot connect to %s (%s): start a broker with \"firemq\", or check --url", at, cause(err))
+}
+
+func wasDisconnected(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 func unverified(err error) bool {

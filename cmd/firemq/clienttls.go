@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"net/http"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -44,4 +45,16 @@ func (f *clientTLS) httpClient() (*http.Client, error) {
 	config, err := f.tlsConfig()
 	t := &http.Transport{TLSClientConfig: config, Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
 	return &http.Client{Transport: t}, err
+}
+
+const (
+	certificateHint = "set --cert-file and --key-file to a valid client certificate from a CA that the broker trusts"
+	certLoginHint   = "--cert-login needs TLS, --cert-file and a user with the certificate's name and access to the vhost; " +
+		"the broker's log shows the name"
+)
+
+// certificateRefused recognises the server's TLS alert by its text, because the type is unexported.
+func certificateRefused(err error) bool {
+	_, alert, _ := strings.Cut(err.Error(), "remote error: tls: ")
+	return strings.Contains(alert, "certificate")
 }

@@ -89,7 +89,8 @@ func newConfigCheck(t terminal) *cobra.Command {
 		Short: "Validate a configuration file, by default " + server.DefaultFile,
 		Long: `Check validates a firemq.toml, rabbitmq.conf or Erlang-format .config file on its own, without
 flags or environment settings. It prints each error and warning with its file and line.
-The exit status is 1 if the file has errors.`,
+For RabbitMQ's formats it also reads RABBITMQ_ENABLED_PLUGINS_FILE, or else the enabled_plugins
+beside the file. The exit status is 1 if the file has errors.`,
 		Args: argsBetween(0, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			file := server.DefaultFile
@@ -121,11 +122,25 @@ func checkFile(t terminal, file string) (*server.Config, error) {
 		switch {
 		case name == "RABBITMQ_CONFIG_FILE":
 			return file, true
+		case name == "RABBITMQ_ENABLED_PLUGINS_FILE":
+			return pluginsFile(t, file)
 		case bytes.Contains(text, []byte("$("+name+")")):
 			return t.env(name)
 		}
 		return "", false
 	}})
+}
+
+// pluginsFile finds the list of plugins, which decides whether their keys in config apply.
+func pluginsFile(t terminal, config string) (string, bool) {
+	if file, _ := t.env("RABBITMQ_ENABLED_PLUGINS_FILE"); file != "" {
+		return file, true
+	}
+	file := filepath.Join(filepath.Dir(config), "enabled_plugins")
+	if _, err := os.Stat(file); err != nil {
+		return "", false
+	}
+	return file, true
 }
 
 func printWarnings(t terminal, config *server.Config) {

@@ -261,7 +261,11 @@ func (x *ctl) send(ctx context.Context, method, path string, body any, header ..
 	}
 	defer res.Body.Close()
 	reason, _ := io.ReadAll(res.Body) // the status alone also explains the refusal
-	return nil, refused(res.StatusCode, reason, path)
+	err = refused(res.StatusCode, reason, path)
+	if err.Error() == wrongPassword && strings.HasPrefix(pass, "ey") && strings.Count(pass, ".") == 2 {
+		err = &refusal{res.StatusCode, "the access token is expired or invalid: set --pass to a new token; the broker's log has the reason"}
+	}
+	return nil, err
 }
 
 // endpoint selects the admin socket of a data directory, or else the URL to send credentials to.
@@ -288,6 +292,10 @@ func unreached(base *url.URL, err error) error {
 	switch text := err.Error(); {
 	case errors.Is(err, http.ErrSchemeMismatch):
 		to = "the server does not use TLS: use http:// instead of https://"
+	case certificateRefused(err):
+		to = certificateHint
+	case base.Scheme == "https" && wasDisconnected(err): // a reset can overtake the TLS alert
+		to = "check --url and the broker's log; the port may require --cert-file"
 	case errors.As(err, &authority):
 		to = "set --ca-file or SSL_CERT_FILE to the CA certificate that signed the server's certificate"
 	case strings.Contains(text, "malformed HTTP response"):
@@ -306,6 +314,8 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.text }
 
+const wrongPassword = "wrong user or password: set --user and --pass, or use --data as the owner of the data directory"
+
 // refused is an answer to a request of path that is no success.
 func refused(status int, body []byte, path string) error {
 	var e api.Error
@@ -319,7 +329,7 @@ func refused(status int, body []byte, path string) error {
 	}
 	switch {
 	case status == http.StatusUnauthorized && e.Error == "not_authorized":
-		text = "wrong user or password: set --user and --pass, or use --data as the owner of the data directory"
+		text = wrongPassword
 	case text == "Not management user":
 		text = "the user needs the tag management, policymaker, monitoring or administrator"
 	case text == "Not monitor user":

@@ -21,6 +21,12 @@ type column struct{ head, field string }
 // retainedColumn is shown only if a queue retains dead letters.
 var retainedColumn = column{"RETAINED", "messages_dlx"}
 
+// These columns come last, and are shown only if a row has a value.
+var (
+	clientIDColumn = column{"CLIENT-ID", "client_properties.client_id"}
+	lagColumn      = column{"LAG", "offset_lag"}
+)
+
 // show prints a list as a table, or as it came.
 func (x *ctl) show(p []byte, columns []column) error {
 	if x.asJSON {
@@ -34,6 +40,10 @@ func (x *ctl) show(p []byte, columns []column) error {
 	if !slices.ContainsFunc(rows, retains) {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == retainedColumn })
 	}
+	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
+		return (c == clientIDColumn || c == lagColumn) &&
+			!slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, c.field) != "" })
+	})
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 	for i, c := range columns {
 		fmt.Fprint(w, separator(i), c.head)
@@ -110,11 +120,11 @@ var lists = map[string]struct {
 	"bindings": {"bindings", true, []column{{"SOURCE", "source"}, {"KIND", "destination_type"}, {"DESTINATION", "destination"},
 		{"KEY", "routing_key"}, {"ARGUMENTS", "arguments"}}},
 	"connections": {"connections", false, []column{{"NAME", "name"}, {"USER", "user"}, {"VHOST", "vhost"}, {"PROTOCOL", "protocol"},
-		{"STATE", "state"}, {"CHANNELS", "channels"}, {"CLIENT", "client_properties.product"}}},
+		{"STATE", "state"}, {"CHANNELS", "channels"}, {"CLIENT", "client_properties.product"}, clientIDColumn}},
 	"channels": {"channels", false, []column{{"NAME", "name"}, {"USER", "user"}, {"VHOST", "vhost"}, {"CONSUMERS", "consumer_count"},
 		{"UNACKED", "messages_unacknowledged"}, {"UNCONFIRMED", "messages_unconfirmed"}, {"PREFETCH", "prefetch_count"}}},
 	"consumers": {"consumers", true, []column{{"QUEUE", "queue.name"}, {"TAG", "consumer_tag"}, {"ACK", "ack_required"}, {"PREFETCH", "prefetch_count"},
-		{"ACTIVE", "active"}, {"CHANNEL", "channel_details.name"}}},
+		{"ACTIVE", "active"}, {"CHANNEL", "channel_details.name"}, lagColumn}},
 	"shovels": {"shovels", true, []column{{"NAME", "name"}, {"STATE", "state"}, {"SOURCE", "src_uri"}, {"FROM-QUEUE", "src_queue"},
 		{"DESTINATION", "dest_uri"}, {"TO-QUEUE", "dest_queue"}, {"FORWARDED", "forwarded"}, {"PROBLEM", "reason"}}},
 	"users":       {"users", false, []column{{"NAME", "name"}, {"TAGS", "tags"}, {"LIMITS", "limits"}}},
@@ -178,7 +188,7 @@ func sortQuery(heading, kind string, columns []column) (string, error) {
 	for _, c := range columns {
 		if strings.EqualFold(c.head, heading) {
 			isCount := strings.HasPrefix(c.field, "messages") || strings.HasSuffix(c.field, "_count") ||
-				c.field == "consumers" || c.field == "channels"
+				c.field == "consumers" || c.field == "channels" || c == lagColumn
 			return fmt.Sprintf("?sort=%s&sort_reverse=%t", c.field, isCount), nil
 		}
 		headings = append(headings, strings.ToLower(c.head))

@@ -89,6 +89,10 @@ func (m *migration) run() error {
 			return err
 		}
 	}
+	if err := m.checkDistinct(ctx); err != nil {
+		return err
+	}
+	m.checkMQTT()
 	if err := m.printReport(); err != nil || m.dryRun {
 		return err
 	}

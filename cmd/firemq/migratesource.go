@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -27,6 +28,7 @@ type migrationSource struct {
 	overview   brokerOverview
 	link       *shovel.Link // nil, or open in linkVHost
 	linkVHost  string
+	linkName   string // unique to the link
 }
 
 type brokerOverview struct {
@@ -160,7 +162,8 @@ func (s *migrationSource) connect(ctx context.Context, vhost string) error {
 	if err != nil {
 		return err
 	}
-	if s.link, err = uri.Open(ctx, nc, "firemq migrate"); err != nil {
+	s.linkName = "firemq migrate " + rand.Text()
+	if s.link, err = uri.Open(ctx, nc, s.linkName); err != nil {
 		return err
 	}
 	s.linkVHost = vhost

@@ -46,7 +46,13 @@ func (f *clientFlags) dialAMQP(url string, timeout time.Duration) (*amqp.Connect
 	}
 	conn, err := amqp.DialConfig(url, config)
 	if err != nil {
-		return nil, fmt.Errorf("cannot connect to %s port %d (%s): check --url", uri.Host, uri.Port, cause(err))
+		hint := "check --url"
+		if certificateRefused(err) {
+			hint = certificateHint
+		} else if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.AccessRefused && f.certLogin {
+			hint = certLoginHint
+		}
+		return nil, fmt.Errorf("cannot connect to %s port %d (%s): %s", uri.Host, uri.Port, cause(err), hint)
 	}
 	return conn, nil
 }

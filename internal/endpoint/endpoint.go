@@ -90,8 +90,9 @@ type Endpoint struct {
 	Channel *broker.Channel // likewise
 
 	proto   Protocol
-	name    string // of the protocol
-	client  string // the client's own identifier, for logs
+	name    string        // of the protocol
+	client  string        // the client's own identifier, for logs
+	opened  time.Duration // since epoch; a third of the size of a time.Time
 	phase   phase
 	goodbye []byte // the last frame, unless there is a reason
 	reason  error  // why the connection ends
@@ -134,6 +135,11 @@ func (e *Endpoint) Log(level slog.Level, text string, args ...any) {
 	}
 	log.Log(ctx, level, text, append(all, args...)...)
 }
+
+var epoch = time.Now()
+
+// Age returns the time since the connection was opened.
+func (e *Endpoint) Age() time.Duration { return (time.Since(epoch) - e.opened).Round(time.Millisecond) }
 
 func (e *Endpoint) peerName() string {
 	return e.RemoteAddr().String() + " -> " + e.LocalAddr().String()
@@ -220,7 +226,7 @@ func (e *Endpoint) OnClose(err error) {
 		defer e.Conn.Close()
 	}
 	if e.runDeferred(); e.phase < closing && e.Channel != nil {
-		e.Log(slog.LevelWarn, "connection lost", "error", err)
+		e.Log(slog.LevelWarn, "connection lost", "error", err, "duration", e.Age())
 	}
 	e.leave()
 }

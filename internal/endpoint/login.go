@@ -3,6 +3,7 @@ package endpoint
 import (
 	"cmp"
 	"log/slog"
+	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/driver"
@@ -79,6 +80,7 @@ func (e *Endpoint) connect(l *Login, user *broker.User, refusal *broker.Error, o
 		return refusal
 	}
 	e.SetDeadline(nil)
+	e.opened = time.Since(epoch)
 	e.Log(slog.LevelInfo, "connection open", "protocol", l.Info.Protocol)
 	if refusal = e.Channel.Confirms(); refusal != nil {
 		return refusal

@@ -227,7 +227,7 @@ func (s *client) disconnect(packet []byte) error {
 	if reason == wire.Success {
 		s.session.will = nil
 	}
-	s.Log(slog.LevelInfo, "connection closed")
+	s.Log(slog.LevelInfo, "connection closed", "duration", s.Age())
 	s.Finish(nil)
 	return nil
 }

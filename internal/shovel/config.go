@@ -17,6 +17,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/misspelt"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -174,8 +175,9 @@ func (f *fields) overrides() (all []func(*amqp.Publishing)) {
 
 // fields consumes the keys of a JSON object and keeps the first error.
 type fields struct {
-	rest map[string]any
-	err  error
+	rest  map[string]any
+	known []string
+	err   error
 }
 
 func (f *fields) fail(format string, args ...any) {
@@ -186,12 +188,18 @@ func (f *fields) fail(format string, args ...any) {
 
 func (f *fields) finish() error {
 	if len(f.rest) > 0 {
-		f.fail("unsupported keys %q", slices.Sorted(maps.Keys(f.rest)))
+		// This replaces an earlier error, which a misspelt key can have caused.
+		keys := slices.Sorted(maps.Keys(f.rest))
+		if meant, ok := misspelt.Meant(keys[0], f.known); ok {
+			f.err = fmt.Errorf("unsupported keys %q: did you mean %s?", keys, meant)
+		}
+		f.fail("unsupported keys %q", keys)
 	}
 	return f.err
 }
 
 func (f *fields) take(key string) any {
+	f.known = append(f.known, key)
 	defer delete(f.rest, key)
 	return f.rest[key]
 }

@@ -17,6 +17,7 @@ var definitions = map[string]string{
 	`"prefetch-count": 5, "src-queue-args": []`:    "",
 	`"dest-exchange": "", "src-delete-after": 0`:   "",
 	`"src-queue": null`:                            "src-queue or src-exchange",
+	`"src-queue": null, "src_queue": "q"`:          "did you mean src-queue?",
 	`"src-exchange": "x"`:                          "cannot be combined",
 	`"dest-uri": []`:                               "dest-uri",
 	`"dest-uri": "amqp://u:hunter2%@h"`:            "percent-encoded",

@@ -14,6 +14,7 @@ type message struct {
 	amqp.Publishing
 	exchange, key string
 	tag           uint64 // at the source
+	offset        int64  // in the source stream, or -1
 	size          int
 
 	attempt uint64                     // orders its last publish among those of the transfer
@@ -60,7 +61,7 @@ func (m *message) fingerprint() fingerprint {
 func (c *Config) prepare(d *amqp.Delivery, hop amqp.Table) *message {
 	m := &message{
 		exchange: valueOr(c.dest.exchange, d.Exchange), key: valueOr(c.dest.key, d.RoutingKey),
-		tag: d.DeliveryTag, size: len(d.Body) + sizeOf(d.Headers),
+		tag: d.DeliveryTag, offset: c.offsetOf(d), size: len(d.Body) + sizeOf(d.Headers),
 		Publishing: amqp.Publishing{
 			Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding,
 			DeliveryMode: d.DeliveryMode, Priority: d.Priority, CorrelationId: d.CorrelationId,

@@ -132,11 +132,14 @@ func (t *transfer) openSource(ctx context.Context) error {
 			return err
 		}
 	}
-	if c.deleteAfter == queueLength {
+	if c.deleteAfter == queueLength && t.position.known { // consuming does not shorten a stream
+		t.quota = t.position.length - t.forwarded.Load()
+	} else if c.deleteAfter == queueLength {
 		q, err := l.Inspect(t.queue)
 		if t.quota = int64(q.Messages); err != nil {
 			return err
 		}
+		t.position.length = t.quota + t.forwarded.Load()
 	} else if c.deleteAfter != never {
 		t.quota = c.deleteAfter - t.forwarded.Load()
 	}
@@ -149,7 +152,7 @@ func (t *transfer) openSource(ctx context.Context) error {
 	if err := l.Qos(prefetch, 0, false); err != nil {
 		return err
 	}
-	in, err := l.Consume(t.queue, c.consumerTag, false, false, false, false, c.consumerArgs)
+	in, err := l.Consume(t.queue, c.consumerTag, false, false, false, false, t.position.resume(c.consumerArgs))
 	if err != nil {
 		return err
 	}
@@ -229,6 +232,7 @@ func (t *transfer) publishAvailable(m *message) {
 		t.deliveries = nil
 		return
 	}
+	t.position.delivered(m)
 	t.dest.socket.cork(true)
 	for n := 1; ; n++ {
 		t.window = append(t.window, m)
@@ -269,6 +273,7 @@ func (t *transfer) settle(ctx context.Context) error {
 		if err := t.src.Ack(t.window[n-1].tag, true); err != nil {
 			return fmt.Errorf("source: %w", t.src.failure(err))
 		}
+		t.position.acknowledged(t.window[n-1])
 		clear(t.window[:n])
 		t.window = t.window[n:]
 		t.src.socket.budget.add(-size)

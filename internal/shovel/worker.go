@@ -31,6 +31,7 @@ type worker struct {
 	done   chan struct{}
 
 	forwarded, pending atomic.Int64
+	position           streamPosition
 
 	mu     sync.Mutex
 	status api.Shovel

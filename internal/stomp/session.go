@@ -112,7 +112,7 @@ func (s *client) dispatch(f *wire.Frame, encoded []byte) (err error) {
 		err = endpoint.Err(s.Channel.AwaitSettlements())
 	}
 	if err == nil && f.Command == "DISCONNECT" {
-		s.Log(slog.LevelInfo, "connection closed")
+		s.Log(slog.LevelInfo, "connection closed", "duration", s.Age())
 		s.Finish([]byte(string(receipt))) // a copy that keeps room on the stack
 	} else if err == nil && receipt != nil {
 		s.Reply(receipt)

@@ -178,7 +178,7 @@ func (s *Session) open(r *request) {
 		host = cmp.Or(state.ServerName, host)
 	}
 	s.opt.Host, s.opt.Port = cmp.Or(s.opt.Host, host), cmp.Or(s.opt.Port, port)
-	s.state = open
+	s.state, s.opened = open, time.Now()
 	s.peer.SetDeadline(nil)
 	s.log.Info("connection open")
 	s.send(s.result(wire.OK).Map("advertised_host", s.opt.Host, "advertised_port", strconv.Itoa(s.opt.Port)))

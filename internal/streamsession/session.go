@@ -64,6 +64,7 @@ type Session struct {
 	peer peer
 
 	// Owned by the reader.
+	opened        time.Time
 	state         state
 	inTurn        bool
 	incoming      int // announced size of the incomplete frame
@@ -331,10 +332,16 @@ func (s *Session) sendClose(code wire.Code, reason string) {
 
 // close responds once the connection's stored offsets are on disk.
 func (s *Session) close(r *request) {
-	if s.respond(s.result(wire.OK)); s.peer.Waiting() {
-		s.peer.Fatal(s.end)
-	} else {
+	end := func() {
+		if s.state == open {
+			s.log.Info("connection closed", "duration", time.Since(s.opened).Round(time.Millisecond))
+		}
 		s.end()
+	}
+	if s.respond(s.result(wire.OK)); s.peer.Waiting() {
+		s.peer.Fatal(end)
+	} else {
+		end()
 	}
 }
 
@@ -379,7 +386,7 @@ func (s *Session) OnDrained() { s.peer.Drained() }
 // OnClose releases the connection. Some clients close their socket without a Close frame.
 func (s *Session) OnClose(err error) {
 	if s.state == open {
-		s.log.Info("connection closed", "reason", err)
+		s.log.Info("connection closed", "reason", err, "duration", time.Since(s.opened).Round(time.Millisecond))
 	}
 	s.state = ended
 	s.peer.SetDeadline(nil)

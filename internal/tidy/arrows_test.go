@@ -82,7 +82,7 @@ var arrows = map[string][]string{
 	"internal/cluster/replica": {"internal/vfs"},
 	"internal/cluster":         {"internal/cluster/replica", "internal/cluster/status", "internal/forwarded", "internal/vfs"},
 
-	"internal/shovel": {"mgmt/api"},
+	"internal/shovel": {"internal/misspelt", "mgmt/api"},
 	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
 
 	// What joins and shows them.

@@ -12,7 +12,7 @@ function objectPage(f, user) {
   if (f.kind === "queue" || f.kind === "exchange") return link(`${f.kind}s`, f.vhost, f.name);
   if (f.kind === "connection") return link("connections", f.name);
   if (f.kind === "node") return user.monitors && (f.code.startsWith("cluster") ? link("cluster") : link("nodes", f.name));
-  return user.policies && link("admin", "policies");
+  return user.policies && link("admin", f.kind === "shovel" ? "shovels" : "policies");
 }
 
 // advice replaces the commands in a finding's action with links to the equivalent pages.

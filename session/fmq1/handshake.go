@@ -100,6 +100,7 @@ func (s *Session) finishLogin(m *wire.Hello, info *broker.ConnInfo, user *broker
 		s.refuseLogin(e)
 		return
 	}
+	s.user = user.Name() // a token names its own user
 	conn, e := s.peer.Connect(user, &s.peer, info)
 	if e != nil {
 		s.fatal(0, refused(e))
@@ -107,7 +108,7 @@ func (s *Session) finishLogin(m *wire.Hello, info *broker.ConnInfo, user *broker
 	}
 	s.conn.Store(conn)
 	s.opened = time.Now()
-	s.user, s.vhost = user.Name(), m.VHost
+	s.vhost = m.VHost
 	if s.ch, e = conn.Open(1, (*sink)(s)); e != nil {
 		s.fatal(0, refused(e))
 		return

@@ -41,9 +41,9 @@ def broker(ca, tmp_path_factory):
     folder = tmp_path_factory.mktemp("broker")
     ca.cert_pem.write_to_path(folder / "ca.pem")
     ca.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(folder / "tls.pem")
-    flags = """--ephemeral --log-format json --max-frame 1MiB --amqp off --amqps off --https off
+    flags = """--ephemeral --log-format json --max-frame 1MiB --amqps off --https off
         --fire 127.0.0.1:0 --fires 127.0.0.1:0 --http 127.0.0.1:0 --tls-cert tls.pem
-        --tls-key tls.pem --tls-client-ca ca.pem --tls-login-from common_name"""
+        --tls-key tls.pem --tls-client-ca ca.pem --tls-login-from common_name --amqp 127.0.0.1:0"""
     command = [os.path.abspath(os.environ["FIREMQ_BIN"]), *flags.split()]
     log = folder / "log"
     with log.open("w") as out, subprocess.Popen(command, cwd=folder, stdout=out, stderr=out) as p:

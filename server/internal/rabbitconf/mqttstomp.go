@@ -20,7 +20,7 @@ func (l *loader) applyMQTTAndSTOMP(e entry) (bool, error) {
 	case (family == "tcp" || family == "ssl") && (name == "port" || name == "ip"):
 		prefix := plugin + "." + family
 		port := cmp.Or(l.value(prefix+".port"), webPorts[prefix])
-		return l.applyPluginListener(entry{prefix + ".listener", l.value(prefix+".ip") + ":" + port, e.place}), nil
+		return l.applyPluginListener(prefix+".listener", entry{e.key, l.value(prefix+".ip") + ":" + port, e.place}), nil
 	case key == "ws_path": // every path is served
 		return true, nil
 	case key == "proxy_protocol" && e.value == "true":

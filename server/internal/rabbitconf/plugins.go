@@ -42,10 +42,10 @@ func (l *loader) enablePlugin(e entry) {
 	}
 }
 
-// applyPluginListener reports whether e is a key of a plugin's listener. As in RabbitMQ, the key
-// alone opens no port.
-func (l *loader) applyPluginListener(e entry) bool {
-	i := slices.IndexFunc(pluginListeners, func(p pluginListener) bool { return strings.HasPrefix(e.key+".", p.family+".") })
+// applyPluginListener reports whether key belongs to a plugin's listener. As in RabbitMQ, the key
+// alone opens no port. Messages use e.key, which is the key as written.
+func (l *loader) applyPluginListener(key string, e entry) bool {
+	i := slices.IndexFunc(pluginListeners, func(p pluginListener) bool { return strings.HasPrefix(key+".", p.family+".") })
 	if i < 0 {
 		return false
 	}

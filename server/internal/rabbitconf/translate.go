@@ -175,7 +175,7 @@ func (l *loader) apply(e entry) error {
 		return l.setMember("loopback-users", e)
 	case in("default_user_tags"):
 		return l.setMember("default-tags", e)
-	case l.applyPluginListener(e):
+	case l.applyPluginListener(e.key, e):
 	case l.satisfied(e):
 	case securityKey.MatchString(e.key) && e.key != "ssl_handshake_timeout":
 		return errors.New("unsupported security setting; remove it to run without this protection")

@@ -276,7 +276,7 @@ func (c *Conn) leave() {
 // OnClose implements loop.Session.
 func (c *Conn) OnClose(err error) {
 	if c.state == running {
-		c.logEvent(slog.LevelWarn, "connection lost", "error", err)
+		c.logEvent(slog.LevelWarn, "connection lost", "error", err, "duration", time.Since(c.opened).Round(time.Millisecond))
 	}
 	c.leave()
 }

@@ -158,6 +158,8 @@ def _read_fields(packed: bytes, schema: Header, header: Header) -> None:
 
 def check_length(length: int, limit: int) -> None:
     if not FIXED.size <= length <= limit:
+        if length == int.from_bytes(b"AMQP", "big"):
+            raise ProtocolError("this is an AMQP port; use port 5673, or 5674 for TLS")
         raise ProtocolError(f"invalid frame length {length}; the limit is {limit}")
 
 

@@ -67,6 +67,7 @@ class Session:
         self._available = asyncio.Event()  # ready or closed
         self._waiting_calls = 0
         self._last_error: FireError | None = None
+        self._loss: FireError | None = None  # why the last working connection ended
         self._reconnector: asyncio.Task[None] | None = None
         self.closed = asyncio.Event()
         self.failure: ClosedError | None = None  # stays None if the application closes the client
@@ -197,6 +198,14 @@ class Session:
             return ClosedError(str(self.failure), self.failure.__cause__)
         return ClosedError("the client is closed")
 
+    def timeout_error(self, message: str) -> TimeoutError:
+        """Describe a timeout, with the reason if the client is disconnected."""
+        if self.ready is None:
+            message += f"; the connection was lost: {self._loss}"
+            if self._last_error is not self._loss:
+                message += f"; cannot reconnect: {self._last_error}"
+        return TimeoutError(message)
+
     def _wait_expired(self) -> ClosedError:
         cause = self._last_error
         return ClosedError(f"no connection for {self._policy.wait} s: {cause}", cause)
@@ -269,7 +278,8 @@ class Session:
             return  # the attempt in progress handles the failure
         self.ready = None
         self._available.clear()
-        log.info("connection lost: %s", error)
+        self._loss = error
+        log.warning("connection lost: %s", error)
         self._notify(self.settings.on_disconnect, error)
         if self.settings.reconnect:
             self.publisher.detach()
@@ -279,7 +289,7 @@ class Session:
 
     async def _reconnect(self) -> None:
         policy, lost_at = self._policy, self.loop.time()
-        ceiling = policy.min_delay
+        ceiling, refusal = policy.min_delay, ""
         for _ in itertools.islice(itertools.count(), policy.max_attempts):
             await asyncio.sleep(random.uniform(policy.min_delay, ceiling))
             ceiling = max(policy.min_delay, min(2 * ceiling, policy.max_delay))
@@ -288,7 +298,11 @@ class Session:
                 await self._restore(connection, lost_at)
                 self._activate(connection)
             except FireError as error:
-                log.info("cannot reconnect: %s", error)
+                # A refusal, such as an expired token, rarely ends without intervention.
+                is_new = isinstance(error, ServerError) and str(error) != refusal
+                if is_new:
+                    refusal = str(error)
+                log.log(logging.WARNING if is_new else logging.INFO, "cannot reconnect: %s", error)
                 self._last_error = error
                 if self._connection:
                     self._connection.abort(error)

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Self, TypeAlias
 
-from ._errors import CancelledError, ClosedError, FireError, TimeoutError
+from ._errors import CancelledError, ClosedError, FireError
 from ._frames import Frame, Header, Op
 from ._message import Delivery
 from ._topology import QueueRecord
@@ -113,7 +113,8 @@ class AsyncSubscription:
                         consumer.changed.clear()
                         await consumer.changed.wait()
             except builtins.TimeoutError:
-                raise TimeoutError(f"no message from {self.queue!r} in {timeout} s") from None
+                message = f"no message from {self.queue!r} in {timeout} s"
+                raise self._session.timeout_error(message) from None
         if consumer.buffer:
             if consumer.no_ack:
                 consumer.replenish()

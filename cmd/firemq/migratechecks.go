@@ -1,0 +1,56 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net/url"
+	"strings"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+var errSameBroker = errors.New("the source and the destination are the same broker: " +
+	"set --from and --from-amqp to RabbitMQ, and --url to FireMQ")
+
+// checkDistinct refuses to migrate a broker into itself. Imports can copy a cluster's name and ID,
+// so it looks for the source's AMQP connection at the destination. That connection is open whenever
+// there is a queue to move.
+func (m *migration) checkDistinct(ctx context.Context) error {
+	socket, address := m.endpoint(ctx)
+	if u, err := url.Parse(address); err == nil && socket == "" && u.Host == m.source.base.Host &&
+		u.Scheme == m.source.base.Scheme && u.Path == m.source.base.Path {
+		return errSameBroker
+	}
+	if m.source.link == nil {
+		return nil
+	}
+	names, err := m.call("GET", api.Path("connections")+"?columns=user_provided_name", nil)
+	if bytes.Contains(names, []byte(m.source.linkName)) {
+		return errSameBroker
+	}
+	return err
+}
+
+// checkMQTT warns about the MQTT state that a migration cannot copy.
+func (m *migration) checkMQTT() {
+	const prefix = "mqtt-subscription-"
+	used := false
+	for _, l := range m.source.overview.Listeners {
+		used = used || strings.Contains(l.Protocol, "mqtt")
+	}
+	for _, q := range m.queues {
+		used = used || strings.HasPrefix(q.Name, prefix)
+	}
+	defined, _ := m.document["queues"].([]any)
+	for _, item := range defined {
+		queue, _ := item.(map[string]any)
+		name, _ := queue["name"].(string)
+		used = used || strings.HasPrefix(name, prefix)
+	}
+	if used {
+		m.warn("MQTT retained messages and sessions are not copied; publish the retained messages again, and let clients subscribe again")
+		m.warn("MQTT clients do not consume the %s...qos0 queues on FireMQ; delete these queues after the migration", prefix)
+		m.warn(`MQTT topics that contain "." have other routing keys on FireMQ (a/v1.2 is a.v1/2); check bindings and topic permissions`)
+	}
+}
