@@ -97,7 +97,7 @@ func TestStateIsHiddenAndEndsWithItsVHost(t *testing.T) {
 
 type upgradingDisk struct{ vfs.FS }
 
-func (upgradingDisk) HasOlderReaders() bool { return true }
+func (upgradingDisk) ReadableFormat() int { return 2 }
 
 func TestStateWaitsForARollingUpgrade(t *testing.T) {
 	b := smallBroker(t, upgradingDisk{vfs.NewMem()}, Snapshot{VHosts: []string{"/"}})

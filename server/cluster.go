@@ -4,19 +4,16 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster"
-	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/internal/datadir"
 	"github.com/firemq/firemq/journal"
 )
 
 const (
-	unknownSpace = 1 << 50 // never raises an alarm
-	clusterPoll  = 250 * time.Millisecond
+	clusterPoll = 250 * time.Millisecond
 	// Time for clients to receive their last confirms and the close reason. No leader serves during
 	// a handover, so it is short.
 	handoverGrace = time.Second
@@ -30,17 +27,15 @@ type member struct {
 	s       *Server
 	standby *instance // holds the replicated users, for requests that a follower answers itself
 
-	diskMargin atomic.Int64 // the least free space above a voter's limit, while this node leads
-	lowNode    string       // a voter below its limit; owned by watchDisks
-	quit       chan struct{}
-	running    sync.WaitGroup
+	diskWatch
+	quit    chan struct{}
+	running sync.WaitGroup
 }
 
 // openMember opens the cluster node, which stays passive until start.
 func (s *Server) openMember(ctx context.Context) error {
 	o := s.opt.Cluster
 	m := &member{s: s, quit: make(chan struct{})}
-	m.diskMargin.Store(unknownSpace)
 	peers, err := cluster.ParsePeers(o.Peers)
 	if err != nil {
 		return err
@@ -53,17 +48,13 @@ func (s *Server) openMember(ctx context.Context) error {
 	m.Node, err = cluster.Open(ctx, cluster.Config{
 		Name: s.opt.NodeName, Dir: s.opt.Data, Listen: listen, Peers: peers, SecretFile: o.SecretFile,
 		ElectionTimeout: o.ElectionTimeout, MemoryLimit: s.Resources().MemoryLimit, Log: s.part("cluster"),
-		Lead: m.lead, Resources: m.resources, OnFatal: s.fail,
+		Lead: m.lead, Resources: m.resources, FreeSpace: m.freeSpace, OnFatal: s.fail,
 	})
 	if err != nil {
 		return err
 	}
 	s.member = m
-	s.alarms.probe.diskFree = func(string) (int64, error) {
-		return min(m.diskFree(), max(0, m.diskMargin.Load()+s.Resources().DiskFreeLimit)), nil
-	}
-	s.alarms.minDiskLimit = 1 // a node stops when its disk is full, so the alarm cannot be disabled
-	s.alarms.setLimits(s.opt.MemoryLimit, s.opt.DiskFreeLimit)
+	m.connectAlarms()
 	if _, replicated := m.definitions(); replicated {
 		return nil
 	}
@@ -154,40 +145,4 @@ func (m *member) switchTo(in *instance) {
 	m.s.activate(in)
 	m.s.alarms.sample()
 	m.s.http.SetBroker(in.broker, in.term != nil)
-}
-
-func (m *member) diskFree() int64 {
-	free, err := systemProbe().diskFree(m.s.opt.Data)
-	if err != nil {
-		return unknownSpace
-	}
-	return max(0, free-cluster.DiskHeadroom)
-}
-
-func (m *member) resources() status.Resources {
-	r, free := m.s.Resources(), m.diskFree()
-	return status.Resources{
-		Version: m.s.opt.Version, Memory: r.Memory, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
-		DiskFree: free, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: free < r.DiskFreeLimit,
-	}
-}
-
-// watchDisks blocks publishers on the leader while any reachable voter is low on space.
-func (m *member) watchDisks() {
-	margin, low, view := int64(unknownSpace), "", m.Status()
-	for _, node := range view.Nodes {
-		if view.Leader != view.Self || !node.Voter() || !node.Reachable {
-			continue
-		}
-		if margin = min(margin, node.DiskFree-node.DiskFreeLimit); node.DiskAlarm {
-			low = node.Name
-		}
-	}
-	if m.diskMargin.Store(margin); low == m.lowNode {
-		return
-	}
-	if m.lowNode = low; low != "" {
-		m.s.log.Warn("a cluster node is low on disk space; publishers are blocked", "node", low)
-	}
-	m.s.alarms.poke()
 }

@@ -297,10 +297,7 @@ func ReadFormat(fsys vfs.FS, path string) (int, error) {
 // WriteFormat records the current format in node.json, after which older releases refuse the
 // directory.
 func WriteFormat(fsys vfs.FS, path string) error {
-	format := Format
-	if vfs.HasOlderReaders(fsys) {
-		format = 2
-	}
+	format := min(Format, vfs.ReadableFormat(fsys))
 	content := fmt.Appendf(nil, "{\"format\": %d}\n", format)
 	err := vfs.WriteFile(fsys, path, content)
 	if !vfs.Full(err) {

@@ -26,12 +26,16 @@ type Config struct {
 	ElectionTimeout time.Duration
 	MemoryLimit     int64 // a sixteenth of it, up to 64 MiB, holds log entries
 	Log             *slog.Logger
+	// AllowLag lets a slow node fall behind. Otherwise the leader throttles writes until it catches up.
+	AllowLag bool
 
 	// Lead runs a broker until the term is lost or retired. If it returns earlier, the node hands
 	// leadership to another one. Calls do not overlap.
 	Lead func(*Term) error
 	// Resources reports this node's current state. It must not block.
 	Resources func() status.Resources
+	// FreeSpace returns the bytes available on the file system of Dir.
+	FreeSpace func() int64
 	// OnFatal reports that the node has stopped participating. It must not block.
 	OnFatal func(error)
 }

@@ -37,13 +37,12 @@ type report struct {
 	Peers      []string          `json:"peers"`             // names in --cluster-peers, sorted
 	Membership membership        `json:"membership"`
 	MaxVersion int               `json:"max_version"`
-	Serving    bool              `json:"serving,omitempty"`
-	Stopping   bool              `json:"stopping,omitempty"`
 	Stalled    bool              `json:"stalled,omitempty"`
 	Lag        map[uint64]uint64 `json:"lag,omitempty"` // by member ID; from the leader
 	Log        status.Log        `json:"log"`
 	Damaged    int               `json:"damaged,omitempty"`
 	Resources  status.Resources  `json:"resources"`
+	availability
 }
 
 // hello is the first frame in each direction.
@@ -168,8 +167,8 @@ func (n *Node) serve(c *peerConn) error {
 	case h.Purpose == forRepair:
 		_, err := n.serveFiles(n.ctx, c)
 		return errors.Join(err, c.Close())
-	case h.Purpose == forClient:
-		return n.receiveClient(c, h.Report.Name)
+	default:
+		return n.serveClients(c, h)
 	}
 	return c.Close()
 }

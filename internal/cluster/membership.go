@@ -15,8 +15,10 @@ import (
 
 // maxVersion is the newest cluster version that this release supports. A release may write a new
 // format of entries, records or definitions only when membership.Version has reached it.
-// Version 2 allows data format 4.
-const maxVersion = 2
+const maxVersion = 3
+
+// dataFormats has the newest data format that each cluster version allows.
+var dataFormats = [maxVersion + 1]int{1: 2, 2: 4, 3: 5}
 
 // promotionLag is how many entries a learner may be behind when it becomes a voter.
 const promotionLag = 64
@@ -167,20 +169,4 @@ func (c *core) remove(name string, reachable map[string]report) (done bool, err 
 	}
 	c.change(pb.ConfChangeRemoveNode, x.ID, next)
 	return false, nil
-}
-
-// handOver asks the most current reachable voter to take over, and reports whether there is one.
-func (c *core) handOver(reachable map[string]report) bool {
-	progress := c.raw.Status().Progress // nil on a follower
-	var best uint64
-	for _, x := range c.applied.Membership.Members {
-		node := reachable[x.Name]
-		if x.Voter && x.ID != c.id && node.ID == x.ID && !node.Stopping && progress[x.ID].Match > progress[best].Match {
-			best = x.ID
-		}
-	}
-	if best != 0 {
-		c.raw.TransferLeader(best)
-	}
-	return best != 0
 }

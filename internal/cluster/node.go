@@ -54,19 +54,18 @@ type Node struct {
 	calls     chan func(*core)
 
 	// Set once, before identity.Cluster.
-	core *core // owned by the Raft goroutine, as is nextLead
+	core *core // owned by the Raft goroutine
 	disk *disk
 	wal  *etcdLog
 
-	nextLead      time.Time
+	leadership
+	forwarding
 	term          atomic.Pointer[Term]
-	stopping      atomic.Bool
 	stalled       atomic.Bool // see watchdog
 	writeLimit    atomic.Pointer[rate.Limiter]
 	transferLimit *rate.Limiter
 
 	fetched, repaired atomic.Uint64
-	tunnels           atomic.Int64
 	lastTick          atomic.Int64 // time since started at which the Raft goroutine last ran
 
 	mu       sync.Mutex
@@ -266,31 +265,6 @@ func (n *Node) call(ctx context.Context, f func(*core)) bool {
 	case <-n.ctx.Done():
 	}
 	return false
-}
-
-// Resign retires the broker and hands over leadership, unless ctx ends first. The node does not run
-// a broker again.
-func (n *Node) Resign(ctx context.Context) {
-	n.stopping.Store(true)
-	if t := n.term.Load(); t != nil {
-		t.retire()
-		select {
-		case <-t.ended:
-		case <-ctx.Done():
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.ElectionTimeout)
-	defer cancel()
-	v := n.currentView()
-	// The successor may need this node's vote, so wait until it is elected.
-	for handing := v.leader == n.cfg.Name; handing && (v.leader == n.cfg.Name || v.leader == ""); v = n.currentView() {
-		if v.leader != "" {
-			n.call(ctx, func(c *core) { handing = c.handOver(n.reachable()) || c.raw.BasicStatus().Lead != c.id })
-		}
-		if !sleep(ctx, leaderPoll) {
-			return
-		}
-	}
 }
 
 // Close stops the node and waits for Config.Lead. Everything committed is in the WAL already.

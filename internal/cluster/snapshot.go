@@ -60,7 +60,7 @@ func (n *Node) startSnapshot(l *link, m *pb.Message) {
 		defer cancel()
 		defer stop()
 		var limiter *rate.Limiter
-		if previous.writeRate > 0 {
+		if previous.writeRate > 0 && !n.cfg.AllowLag {
 			n.cfg.Log.Warn("throttling publishers until a node has caught up", "node", l.name, "bytes_per_second", int64(previous.writeRate))
 			limiter = rate.NewLimiter(previous.writeRate, replica.MaxOpSize)
 			n.writeLimit.Store(limiter)

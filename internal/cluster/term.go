@@ -64,8 +64,7 @@ func (n *Node) maybeLead(c *core) {
 	}
 	t := &Term{Lost: l.ctx, lose: l.cancel, ended: make(chan struct{})}
 	t.Retired, t.retire = context.WithCancel(l.ctx)
-	t.FS = replica.NewFS(n.disk.store, n.cfg.Dir, func(entry []byte) (uint64, error) { return n.commit(l, entry) })
-	t.FS.Upgrading = func() bool { return n.currentView().membership.Version < maxVersion }
+	t.FS = n.newFS(l)
 	if n.term.Store(t); n.stopping.Load() { // Close may not have seen t
 		t.retire()
 	}
@@ -84,22 +83,4 @@ func (n *Node) maybeLead(c *core) {
 			}
 		})
 	})
-}
-
-// commit implements replica.Commit.
-func (n *Node) commit(l *lease, entry []byte) (uint64, error) {
-	if limiter := n.writeLimit.Load(); limiter != nil {
-		limiter.WaitN(l.ctx, len(entry)) // the end of the lease is handled below
-	}
-	p := proposal{l, entry, make(chan outcome, 1)}
-	select {
-	case n.proposals <- p:
-	case <-l.ctx.Done():
-	}
-	select {
-	case o := <-p.done:
-		return o.index, o.err
-	case <-l.ctx.Done():
-		return 0, ErrNotLeader
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/internal/forwarded"
@@ -20,6 +21,11 @@ const (
 
 // ErrNoLeader reports that no leader accepted a client in time.
 var ErrNoLeader = errors.New("the cluster has no serving leader; check that a majority of the nodes is running")
+
+// forwarding is the part of a Node that relays clients to the leader.
+type forwarding struct {
+	tunnels atomic.Int64
+}
 
 // preamble is forwarded.Origin on the wire. An empty address is a Unix socket.
 type preamble struct {
@@ -137,6 +143,15 @@ type tunnel struct {
 func (t *tunnel) Close() error {
 	t.release()
 	return t.peerConn.Close()
+}
+
+// serveClients serves a peer connection whose purpose is to forward clients. If it returns nil, it
+// has closed c or handed it over.
+func (n *Node) serveClients(c *peerConn, h hello) error {
+	if h.Purpose != forClient {
+		return c.Close()
+	}
+	return n.receiveClient(c, h.Report.Name)
 }
 
 // receiveClient passes a tunnel to the broker, and waits for that while it recovers.

@@ -113,7 +113,7 @@ func (n *Node) address(name string) string {
 func (n *Node) report() report {
 	r := report{
 		Name: n.cfg.Name, Process: n.process, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)), MaxVersion: maxVersion,
-		Serving: n.acceptor() != nil, Stopping: n.stopping.Load(), Stalled: n.stalled.Load(), Resources: n.cfg.Resources(),
+		availability: n.availability(), Stalled: n.stalled.Load(), Resources: n.cfg.Resources(),
 	}
 	r.Resources.UptimeMillis = time.Since(n.started).Milliseconds()
 	if store := n.Store(); store != nil {
@@ -177,6 +177,7 @@ func (n *Node) Status() status.Cluster {
 			up, node.Error = false, "the node's disk does not respond"
 		}
 		node.Reachable, node.Damaged, node.Log, node.Resources = up, r.Damaged, r.Log, r.Resources
+		node.Drained = r.Drained
 		s.Nodes = append(s.Nodes, node)
 	}
 	return s

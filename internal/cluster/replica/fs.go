@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"math"
 	"path"
 	"path/filepath"
 	"slices"
@@ -21,8 +22,8 @@ type Commit func(entry []byte) (index uint64, err error)
 // FS presents a Store to the leader's broker as a vfs.Replicated. Reads are local. Each change is
 // committed before it becomes visible.
 type FS struct {
-	// Upgrading, if not nil, reports whether a member may still run an older release.
-	Upgrading func() bool
+	// Format, if not nil, returns the newest data format that all members can read.
+	Format func() int
 
 	store     *Store
 	root      string
@@ -37,8 +38,13 @@ func NewFS(store *Store, root string, commit Commit) *FS {
 	return &FS{store: store, root: root, commit: commit}
 }
 
-// HasOlderReaders is the method that vfs.HasOlderReaders calls.
-func (r *FS) HasOlderReaders() bool { return r.Upgrading != nil && r.Upgrading() }
+// ReadableFormat is the method that vfs.ReadableFormat calls.
+func (r *FS) ReadableFormat() int {
+	if r.Format == nil {
+		return math.MaxInt
+	}
+	return r.Format()
+}
 
 // Recovered ends the verification of whole files by File.Map. Recovery needs it, because it would
 // take local damage at the end of the journal for an incomplete commit and truncate every copy.

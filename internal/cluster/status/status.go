@@ -46,6 +46,14 @@ type Node struct {
 	Error     string `json:"error,omitempty"` // why it is not reachable
 	Damaged   int    `json:"damaged_files"`   // files that await repair from a peer
 	Log       Log    `json:"log"`
+	// Drained reports that an operator has taken the node out of service.
+	Drained bool `json:"drained"`
+	// Throttling reports that the leader limits writes until this node has caught up.
+	Throttling bool `json:"throttling"`
+	// Recovering reports that the node's Raft log was damaged. It does not vote until it has caught up.
+	Recovering bool `json:"recovering"`
+	// DiskFull reports that the node cannot store log entries, and waits for free space.
+	DiskFull bool `json:"disk_full"`
 	Resources
 }
 
