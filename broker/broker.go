@@ -45,6 +45,10 @@ type Options struct {
 	// must not block; see journal.Options.OnStall.
 	OnStall func(error)
 
+	// DiskSpace returns the free bytes that messages may use, which can be negative. It must leave
+	// room for settlements and topology changes. nil: unlimited.
+	DiskSpace func() int64
+
 	// OnGrowth is called when all that Allow or AllowLate granted is used up: publishers wait for more. It must not
 	// block.
 	OnGrowth func()
@@ -124,6 +128,7 @@ type Broker struct {
 	upkeep   *upkeep
 
 	budget      *flow.Budget
+	disk        *diskGate
 	pager       pager
 	pace        pace
 	withholding atomic.Bool // see flow.AlarmGrant.Withhold
@@ -301,6 +306,7 @@ func prepare(o Options) *Broker {
 		OnStall: o.OnStall, OnReplay: o.OnReplay, OnFatal: o.OnFatal,
 	}, storeIndex{b}, o.tuning.checkpointBytes)
 	b.prepareStreams()
+	b.disk = newDiskGate(b)
 	b.timers = newTimers(b)
 	b.upkeep = newUpkeep(b)
 	return b

@@ -93,8 +93,8 @@ func (c *Conn) goOn() {
 }
 
 // Rests reports that the session must not process another frame before Peer.Answered: the connection
-// is throttled, has spent its turn budget, or waits for a background commit. By the reader.
-func (c *Conn) Rests() bool { return c.paced.committing || c.paced.waits.Load() }
+// is throttled, has spent its turn budget, or waits for a background commit or for disk space. By the reader.
+func (c *Conn) Rests() bool { return c.paced.committing || c.paced.waits.Load() || c.AwaitsDisk() }
 
 // Control operations (channels, declarations, bindings, consumers), logins and TLS handshakes cost
 // far more than messages. While messages flow, each kind is throttled to a share of the CPU.

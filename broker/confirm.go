@@ -37,8 +37,8 @@ func (ch *Channel) Confirms() *Error {
 
 // pledge adds a run to the confirms to be sent. Peer locked.
 func (ch *Channel) pledge(p pledge) {
-	if s := ch.conn.b.store; p.pos == 0 && s.Replicated() && p.answer == nil {
-		p.pos = s.Barrier() // a deposed leader's routing may be stale, so it must not confirm
+	if p.answer == nil {
+		p.pos = ch.confirmAt(p.pos)
 	}
 	if n := len(ch.wait); n > ch.waitHead && p.run() {
 		if last := &ch.wait[n-1]; last.run() && p.pos <= last.pos {
@@ -54,8 +54,16 @@ func (ch *Channel) pledge(p pledge) {
 	ch.wait = append(ch.wait, p)
 }
 
+// confirmAt returns the position that the confirm of a publish at pos waits for.
+func (ch *Channel) confirmAt(pos store.Position) store.Position {
+	if s := ch.conn.b.store; pos == 0 && s.Replicated() {
+		return s.Barrier() // a deposed leader's routing may be stale, so it must not confirm
+	}
+	return pos
+}
+
 // run says that it is a run of publishes that were taken.
-func (p *pledge) run() bool { return p.err == nil && !p.tx && p.answer == nil }
+func (p *pledge) run() bool { return p.err == nil && !p.tx && p.answer == nil && p.pos != awaitsDisk }
 
 // answer sends the confirms and answers that are due and reports whether others still wait, and
 // whether the connection's last kept answer was among them. Peer locked.

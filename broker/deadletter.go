@@ -105,7 +105,10 @@ func (t *turn) burySome(g *burial, limit int) {
 	}
 }
 
-var errStopping = errors.New("the broker is stopping")
+var (
+	errStopping    = errors.New("the broker is stopping")
+	errNoDiskSpace = errors.New("not enough disk space; free disk space or purge the queue")
+)
 
 // finishDeadLetter removes a dead message from its queue, or retains it if err says that it was not
 // forwarded.
@@ -175,6 +178,9 @@ var reasons = [...]string{
 // queue must keep the message. Under the at-most-once strategy a missing or full target is not an error.
 func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	b, q := t.b, d.q
+	if q.deadLetterMustWait(&d.Entry) {
+		return errNoDiskSpace
+	}
 	if d.Entry.Msg == nil {
 		if d.Entry.Msg, err = b.store.Load(d.Entry.Pos); err != nil {
 			return err
@@ -224,11 +230,20 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	headers.SetOwnDeaths(&a, len(deaths))
 	out := message.NewBlind(a, []byte(exchange), keys[0], blind, props, len(m.Body()))
 	copy(out.Body(), m.Body())
+	pub := publish{msg: out, queues: kept, dead: true}
+	if !t.reservePublish(&pub) {
+		if d.Entry.Seq == 0 { // a refused publish has no queue to wait in
+			b.disk.addOwn(pub)
+			return nil
+		}
+		out.Release()
+		return errNoDiskSpace
+	}
 	var span Span
 	if b.opt.Tracer != nil {
 		span = t.beginDeadLetter(d)
 	}
-	b.enqueue(t, []publish{{msg: out, queues: kept, dead: true}})
+	b.enqueue(t, []publish{pub})
 	if b.opt.Tracer != nil {
 		t.endDeadLetter(&span, []byte(exchange), keys[0], len(m.Body()))
 	}

@@ -85,7 +85,7 @@ func (b *Broker) publishEvent(s *events, e *event) {
 	a := message.Attributes{Encoding: message.AMQP, HasHeaders: true, Expiration: -1}
 	m := message.New(a, []byte(EventExchange), []byte(e.key), b.codecs[message.AMQP].Append(nil, &e.props), 0)
 	t := b.newTurn()
-	b.enqueue(t, []publish{{msg: m, queues: queues, dead: true}})
+	t.enqueueOwn(publish{msg: m, queues: queues, dead: true})
 	t.free()
 }
 

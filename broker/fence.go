@@ -90,7 +90,7 @@ type txRecord struct {
 // Transact runs the publishes and settlements of verbs as one transaction, on a channel that is not
 // transactional. A record that is not nil is added to the State in the same transaction. If verbs
 // fails, nothing happens. Error: ResourceError if a queue refused a message; the other queues keep
-// it, and the record is not added.
+// it, and the record is not added. After ErrDiskWait nothing has happened.
 func (ch *Channel) Transact(record []byte, verbs func() *Error) (RecordID, *Error) {
 	e, tx := ch.settleAndFlush(), new(transaction)
 	if state := ch.conn.State(); e == nil && record != nil && state.Durable() {
@@ -106,10 +106,15 @@ func (ch *Channel) Transact(record []byte, verbs func() *Error) (RecordID, *Erro
 		ch.rollback()
 		return 0, e
 	}
-	if ch.TxCommit() != nil {
-		return 0, refuse(ResourceError, "a destination queue is full")
+	switch ch.TxCommit() {
+	case nil:
+		return tx.record.id, nil
+	case ErrNoSpace:
+		cost := costOf(tx.pubs...)
+		ch.rollback()
+		return 0, ch.conn.restForDisk(cost)
 	}
-	return tx.record.id, nil
+	return 0, refuse(ResourceError, "a destination queue is full")
 }
 
 // appendRecords writes the transaction's journal record.

@@ -98,7 +98,7 @@ func (t *turn) trace(ch *Channel, m *message.Message, key string, before, after 
 	copy(out.Body(), m.Body())
 	size := int64(cap(out.Buf().B)) + messageCost
 	b.counters.Traced.Add(1)
-	b.enqueue(t, []publish{{msg: out, queues: queues, dead: true}})
+	t.enqueueOwn(publish{msg: out, queues: queues, dead: true})
 	return size
 }
 

@@ -143,6 +143,8 @@ func (p *pager) pass() bool {
 	b := p.b
 	batch, committed := b.store.NewPageBatch(), b.store.Committed()
 	defer batch.Close()
+	var disk flow.Allowance
+	defer disk.Settle(b.disk.credit)
 	room, found, added := b.highWater()/2, 0, map[*Queue]int{}
 	for _, group := range p.candidates() {
 		// Equal quotas make the queues of a fanout contribute the same messages.
@@ -153,6 +155,14 @@ func (p *pager) pass() bool {
 			case room <= 0 && !shared || added[q] == quota:
 				return false
 			case !e.Journaled:
+				cost := int64(targetBytes)
+				if !shared {
+					cost += store.RecordSize(e.Msg, 0)
+				}
+				if !disk.Reserve(b.disk.credit, cost) {
+					return false
+				}
+				disk.Used += cost
 				batch.Add(q.id, e)
 				added[q]++
 			case !dropCommitted(e, committed):

@@ -71,10 +71,18 @@ func (ch *Channel) Publish(p *Publish) *Error {
 	if ch.tx != nil {
 		return ch.tx.addPublish(ch, pub)
 	}
-	if n := len(ch.pubs); len(pub.queues) == 1 && (n == 0 || !sameRoute(&ch.pubs[n-1], &pub)) {
+	return ch.add(&pub)
+}
+
+// add collects a routed message, unless it has to wait for disk space.
+func (ch *Channel) add(pub *publish) *Error {
+	if !ch.admit(pub) {
+		return ch.awaitDisk(pub)
+	}
+	if n := len(ch.pubs); len(pub.queues) == 1 && (n == 0 || !sameRoute(&ch.pubs[n-1], pub)) {
 		pub.queues[0].warm()
 	}
-	ch.pubs = append(ch.pubs, pub)
+	ch.pubs = append(ch.pubs, *pub)
 	ch.collect()
 	if len(ch.pubs) >= maxPublishBatch {
 		ch.flush()
@@ -205,11 +213,17 @@ func (ch *Channel) flush() {
 	ch.publish(t, ch.pubs)
 	clear(ch.pubs)
 	ch.pubs = ch.pubs[:0]
-	if ch.matched != nil && len(ch.matched.queues) > 0 {
-		ch.matched.forget()
-	}
+	ch.forgetRoutes(t)
 	ch.settleConfirms(t)
 	ch.pushBack()
+}
+
+// forgetRoutes frees the routes of match for reuse. No publish is collected.
+func (ch *Channel) forgetRoutes(t *turn) {
+	if ch.matched != nil && len(ch.matched.queues) > 0 {
+		ch.matched.forget()
+		t.route = nil
+	}
 }
 
 // publish enqueues a batch, run by run: neighbours with the same route share the locks, and so do those that go
@@ -433,6 +447,9 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 		return
 	}
 	if q.isStream {
+		for i := range pubs {
+			t.disk.Used += streamCost(store.RecordSize(pubs[i].msg, 0))
+		}
 		q.appendToStream(t, pubs)
 		return
 	}
@@ -502,14 +519,16 @@ func (b *Broker) endEnqueue(t *turn, pubs []publish, n int) store.Position {
 		records = &t.changes
 	}
 	for i := range pubs {
-		switch targets := t.targets[i*n:][:t.counts[i]]; {
-		case len(targets) == 0:
+		targets := t.targets[i*n:][:t.counts[i]]
+		if len(targets) == 0 {
 			pubs[i].msg.Release()
-		case t.batch != nil: // the next run reuses t.targets
-			records.Publish(pubs[i].msg, slices.Clone(targets))
-		default:
-			records.Publish(pubs[i].msg, targets)
+			continue
 		}
+		if t.batch != nil {
+			targets = slices.Clone(targets) // the next run reuses t.targets
+		}
+		t.disk.Used += store.RecordSize(pubs[i].msg, len(targets))
+		records.Publish(pubs[i].msg, targets)
 	}
 	if t.batch != nil {
 		t.batch.original = max(t.batch.original, t.original)
@@ -541,12 +560,8 @@ func (ch *Channel) promise(t *turn, pubs []publish, places []uint16, pos store.P
 		}
 		switch {
 		case pubs[i].seq == 0:
-		case t.refused[at].why == full:
-			q := t.refused[at].q
-			ch.pledge(pledge{to: pubs[i].seq, err: refuse(ResourceError, "%s is full", queueName(q.name, q.vhost))})
-		case t.refused[at].why == early:
-			q := t.refused[at].q
-			ch.pledge(pledge{to: pubs[i].seq, err: refuse(ResourceError, "the message is on its way to %s already", queueName(q.name, q.vhost))})
+		case t.refused[at].why != taken:
+			ch.pledge(pledge{to: pubs[i].seq, err: t.refused[at].err()})
 		default:
 			ch.pledge(pledge{to: pubs[i].seq, pos: due})
 		}

@@ -10,11 +10,7 @@ func (ch *Channel) PublishTo(queue []byte, p *Publish) *Error {
 	}
 	r, _ := ch.router().Route(nil, queue) // the default exchange always exists
 	ch.conn.chargePublish(len(r.Queues) + ch.routes.TakeSteps())
-	ch.pubs = append(ch.pubs, publish{msg: p.Msg, seq: p.Seq, mandatory: p.Mandatory, queues: r.Queues})
-	if ch.collect(); len(ch.pubs) >= maxPublishBatch {
-		ch.flush()
-	}
-	return nil
+	return ch.add(&publish{msg: p.Msg, seq: p.Seq, mandatory: p.Mandatory, queues: r.Queues})
 }
 
 func (ch *Channel) mayPublishTo(p *Publish) *Error {

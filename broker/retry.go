@@ -8,6 +8,7 @@ const (
 	readRetryMillis       = 200
 	deadLetterRetryMillis = 1000
 	deadLetterRetryBatch  = 1024
+	stateItemBytes        = 32 // upper estimate
 )
 
 // Faults describes a queue's storage and dead-lettering errors.
@@ -25,6 +26,7 @@ type Faults struct {
 type faultState struct {
 	Faults
 	readBackoff bool // deliveries are paused until the read retry timer fires
+	batchFull   bool // a dead letter of the current retry did not fit on the disk
 }
 
 func (q *Queue) fault() *faultState {
@@ -118,9 +120,14 @@ func (q *Queue) retryRead(t *turn) {
 func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	e := &d.Entry
 	dropCommitted(e, q.b.store.Committed())
-	state := q.sm.Retain(*d)
-	if e.Death == 0 {
-		t.logState(q, e, state)
+	if cause == errNoDiskSpace && e.Death != 0 {
+		q.sm.RetainFirst(*e)
+		q.fault().batchFull = true
+	} else if state := q.sm.Retain(*d); e.Death == 0 {
+		// Millions of these could fill the space for acks. Without one, a crash requeues the message.
+		if cause != errNoDiskSpace || q.b.spendDisk(stateItemBytes, recordOverdraft) {
+			t.logState(q, e, state)
+		}
 		if q.retained() == 1 {
 			q.b.log.Warn("cannot forward dead letter; it stays in its queue and is retried",
 				"queue", q.name, "vhost", q.vhost, "error", cause)
@@ -129,6 +136,20 @@ func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	q.fault().DeadLetterError = cause
 	q.page(t)
 	q.scheduleDeadLetterRetry(t.now + deadLetterRetryMillis)
+}
+
+// deadLetterMustWait reports whether e would overtake a dead letter that waits for disk space.
+func (q *Queue) deadLetterMustWait(e *queue.Entry) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch f := q.faults; {
+	case f == nil || e.Seq == 0:
+		return false
+	case e.Death != 0:
+		return f.batchFull
+	default:
+		return f.DeadLetterError == errNoDiskSpace && q.retained() > 0
+	}
 }
 
 // retained returns the number of dead letters that q holds. q.mu must be held.
@@ -145,9 +166,11 @@ func (q *Queue) scheduleDeadLetterRetry(at int64) {
 }
 
 // retryDeadLetters hands the oldest retained dead letters to the turn. Those that fail again go to
-// the back, so an unroutable one does not block the others. q.mu must be held.
+// the back, so an unroutable one does not block the others. Those that wait for disk space keep their
+// order. q.mu must be held.
 func (q *Queue) retryDeadLetters(t *turn) {
 	if q.retrying == 0 { // otherwise the previous batch still waits for the disk
+		q.fault().batchFull = false
 		q.sm.Retry(deadLetterRetryBatch, buryBytes, &t.fx)
 		q.retrying = len(t.fx.Dead)
 		q.apply(t)

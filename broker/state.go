@@ -141,6 +141,7 @@ func (q *Queue) findRecords(moves []queue.Move, relocate bool) {
 
 // Update adds a record unless value is nil, and deletes others. A crash keeps all of this or
 // nothing, and never keeps an update without the earlier ones. Conn.AwaitState makes a reply wait.
+// Error: ErrNoSpace, if value is larger than a session's state and does not fit on the disk.
 func (s State) Update(value []byte, drop ...RecordID) (RecordID, *Error) {
 	if !s.Durable() || value == nil && !slices.ContainsFunc(drop, func(id RecordID) bool { return id != 0 }) {
 		return 0, nil
@@ -149,6 +150,15 @@ func (s State) Update(value []byte, drop ...RecordID) (RecordID, *Error) {
 	if e != nil {
 		return 0, e
 	}
+	// Consumers need their small records to connect and to ack, also when the disk is full.
+	size, overdraft := int64(len(value)), int64(recordOverdraft)
+	if size <= smallRecord {
+		overdraft = Unlimited / 2
+	}
+	if !s.b.disk.credit.Reserve(size, overdraft) {
+		return 0, ErrNoSpace
+	}
+	defer s.b.disk.credit.Settle(size, size)
 	id, _ := q.appendRecord(&store.Batch{Atomic: true}, value, drop)
 	return id, nil
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -52,7 +53,7 @@ const (
 // Transfer treats messages until the limits of its Browse are reached, each for itself: what is done when it ends early is
 // done. Errors, before anything is done: AccessRefused (read permission on the queue; write permission on the target
 // and on the exchange), NotFound, ResourceLocked, PreconditionFailed (onto itself), ResourceError (an alarm). With an
-// InternalError, when the disk fails, what was done is told too.
+// InternalError or ErrNoSpace, when the disk fails or is full, what was done is told too.
 func (c *Conn) Transfer(a *Transfer) (Transferred, *Error) {
 	x := &transfer{Transfer: a, c: c, targets: make(map[string]*target)}
 	r := Transferred{Page: Page{Next: a.From}}
@@ -268,9 +269,10 @@ func (x *transfer) through(exchange string, keys [][]byte, p *table.Properties) 
 	return queues, nil
 }
 
-// carryOut treats the batch. Error: InternalError, the journal failed.
+// carryOut treats the batch. Errors: InternalError (the journal failed), ErrNoSpace.
 func (x *transfer) carryOut() *Error {
 	b, t := x.c.b, x.c.begin()
+	fits := x.Deed == Delete || x.reserve(t)
 	for i := 0; i < len(x.batch); {
 		j := i + 1
 		for j < len(x.batch) && slices.Equal(x.batch[i].to, x.batch[j].to) {
@@ -287,10 +289,26 @@ func (x *transfer) carryOut() *Error {
 	for b.pager.behind(false) {
 		<-time.After(roomRetry)
 	}
+	if !fits {
+		return cmp.Or(x.sync(), ErrNoSpace)
+	}
 	if b.store.Pending() < store.HighWater {
 		return nil
 	}
 	return x.sync()
+}
+
+// reserve cuts the batch to the messages that fit on the disk, and reports whether all do.
+func (x *transfer) reserve(t *turn) bool {
+	n := slices.IndexFunc(x.batch, func(p picked) bool { return !t.reservePublish(&publish{msg: p.copy, queues: p.to}) })
+	if n < 0 {
+		return true
+	}
+	for _, p := range x.batch[n:] {
+		p.copy.Release()
+	}
+	x.batch = x.batch[:n]
+	return false
 }
 
 // sync waits until what was put into queues is safe. Error: InternalError, the journal failed.

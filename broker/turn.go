@@ -8,6 +8,7 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dedup"
+	"github.com/firemq/firemq/internal/flow"
 )
 
 // A turn is one goroutine's stretch of work: it collects what is better done once at the end,
@@ -35,6 +36,10 @@ type turn struct {
 	lists  [][]queue.Entry
 
 	borrowed *deliveryScratch // holds the turn's own scratch space during a loan; else nil
+
+	disk   flow.Allowance
+	route  []*Queue // the last one that maxCost counted, or nil
+	fanout fanout   // of route
 
 	// enqueues is a running total; callers bound their work by its difference.
 	enqueues int
@@ -68,6 +73,17 @@ type turn struct {
 type refusal struct {
 	q   *Queue
 	why verdict
+}
+
+// err returns the reason for the publisher's nack, or nil if the message is confirmed.
+func (r refusal) err() *Error {
+	switch r.why {
+	case full:
+		return refuse(ResourceError, "%s is full", queueName(r.q.name, r.q.vhost))
+	case early:
+		return refuse(ResourceError, "the message is on its way to %s already", queueName(r.q.name, r.q.vhost))
+	}
+	return nil
 }
 
 type deadItem struct {
@@ -131,6 +147,8 @@ func (t *turn) end() {
 	}
 	t.returnScratch()
 	t.record()
+	t.disk.Settle(t.b.disk.credit)
+	t.route = nil
 	t.removed.flush(&t.b.counters)
 	t.await()
 	for i, m := range t.paged {

@@ -197,11 +197,17 @@ type backgroundCommits struct {
 
 // TxCommit applies the transaction: publishes, then settlements. They form one journal record, so a
 // crash keeps all of them or none; dead letters follow separately. Sink.Committed is called when the
-// record is on disk. Errors: PreconditionFailed (not transactional, or a queue refused a publish).
+// record is on disk. Errors: PreconditionFailed (not transactional, or a queue refused a publish),
+// ErrNoSpace (the transaction stays open).
 func (ch *Channel) TxCommit() *Error {
 	if ch.tx == nil {
 		return refuse(PreconditionFailed, "channel is not transactional")
 	}
+	reserved, ok := ch.reserveCommit()
+	if !ok {
+		return ErrNoSpace
+	}
+	defer ch.conn.b.releaseCommit(reserved)
 	ch.conn.b.store.Transactions.RLock()
 	return ch.commitInline()
 }
@@ -215,8 +221,14 @@ func (ch *Channel) StartTxCommit(resume func(finish func() *Error)) *Error {
 		return ch.TxCommit()
 	}
 	conn, b := ch.conn, ch.conn.b
+	reserved, ok := ch.reserveCommit()
+	if !ok {
+		ch.awaitCommit(resume)
+		return nil
+	}
 	// The lock is unavailable while a checkpoint waits for a background commit.
 	if ch.commitCost() <= turnBudget && b.store.Transactions.TryRLock() {
+		defer b.releaseCommit(reserved)
 		return ch.commitInline()
 	}
 	c, t := ch.beginCommit(), conn.begin()
@@ -232,6 +244,7 @@ func (ch *Channel) StartTxCommit(resume func(finish func() *Error)) *Error {
 	conn.kept.Add(1)
 	b.commits.pending.Go(func() {
 		c.runInBackground()
+		b.releaseCommit(reserved)
 		resume(c.resumeConnection)
 	})
 	return nil

@@ -63,6 +63,7 @@ func (u *upkeep) start() {
 	u.running.Go(u.run)
 	u.running.Go(u.lookOut)
 	u.running.Go(func() { u.b.pager.run(u.quit) })
+	u.running.Go(func() { u.b.disk.run(u.quit) })
 }
 
 // stop ends the goroutines when no backlog is left and waits for them: what was purged does not come
@@ -70,6 +71,7 @@ func (u *upkeep) start() {
 func (u *upkeep) stop() {
 	close(u.quit)
 	u.running.Wait()
+	u.b.disk.close()
 }
 
 func (u *upkeep) signal() {

@@ -91,6 +91,9 @@ func publish(r *request) error {
 		if e = ch.Publish(p); e == nil {
 			_, e = c.EndTurn()
 		}
+		if e == broker.ErrNoSpace {
+			return r.unavailable(e.Text)
+		}
 		if e != nil {
 			if e.Kind == broker.AccessRefused {
 				return refusal(e)

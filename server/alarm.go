@@ -20,7 +20,7 @@ type Resources struct {
 
 	DiskFree      int64 // of the data directory's file system, bytes
 	DiskFreeLimit int64 // the alarm's, bytes; 0: none
-	DiskAlarm     bool  // free space is short, or the journal cannot write
+	DiskAlarm     bool  // free space is short, or the journal cannot write; of this node only
 }
 
 // alarms samples memory and disk and passes the resulting grants to the broker; see flow.Plan.
@@ -36,10 +36,12 @@ type alarms struct {
 
 	minDiskLimit int64 // set before start
 
-	mu    sync.Mutex // guards the next three
-	stall error      // why the journal cannot write
-	last  flow.Sample
-	grant flow.Grant
+	mu         sync.Mutex // guards the next five
+	stall      error      // why the journal cannot write
+	peerMargin int64      // the least free space above another voter's limit
+	last       flow.Sample
+	local      flow.Grant // of this node's own readings
+	grant      flow.Grant // also covers the disks of the other voters
 
 	sampling               sync.Mutex // guards the rest; taken before mu
 	stopped                bool
@@ -60,6 +62,7 @@ const programPages = 12 << 20 // estimated resident bytes of the executable
 
 func newAlarms(log *slog.Logger, p probe, limit MemoryLimit, diskFree int64, dir string) *alarms {
 	a := &alarms{log: log, probe: p, dir: dir, total: p.total(), quit: make(chan struct{}), wake: make(chan struct{}, 1)}
+	a.peerMargin = unknownSpace
 	a.last.SizingLimit = limit.of(a.total)
 	a.setLimits(limit, diskFree)
 	return a
@@ -112,6 +115,13 @@ func (a *alarms) force(which flow.Reason, on bool) {
 // stalled is journal.Options.OnStall.
 func (a *alarms) stalled(err error) { a.update(func(*flow.Sample) { a.stall = err }) }
 
+// setPeerMargin changes the input of the next sample, without requesting one.
+func (a *alarms) setPeerMargin(margin int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.peerMargin = margin
+}
+
 func (a *alarms) poke() {
 	select {
 	case a.wake <- struct{}{}:
@@ -124,7 +134,7 @@ func (a *alarms) resources() Resources {
 	defer a.mu.Unlock()
 	return Resources{
 		Memory: a.last.Resident, MemoryTotal: a.total, MemoryLimit: a.last.MemoryLimit, MemoryAlarm: a.grant.Alarm&flow.Memory != 0,
-		DiskFree: a.last.DiskFree, DiskFreeLimit: a.last.DiskLimit, DiskAlarm: a.grant.Alarm&flow.Disk != 0,
+		DiskFree: a.last.DiskFree, DiskFreeLimit: a.last.DiskLimit, DiskAlarm: a.local.Alarm&flow.Disk != 0,
 	}
 }
 
@@ -179,6 +189,10 @@ func (a *alarms) sample() time.Duration {
 	disk := []any{"free", s.DiskFree, "limit", s.DiskLimit, "directory", a.dir}
 	if a.stall != nil {
 		s.Forced, disk = s.Forced|flow.Disk, append(disk, "journal", a.stall)
+	}
+	a.local = flow.Plan(s, a.local)
+	if peer := max(0, a.peerMargin+s.DiskLimit); peer < s.DiskFree {
+		s.DiskFree, disk = peer, append(disk, "free_on_peer", peer)
 	}
 	g := flow.Plan(s, a.grant)
 	a.grant = g

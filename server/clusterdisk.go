@@ -1,39 +1,52 @@
 package server
 
 import (
-	"sync/atomic"
-
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/cluster/status"
 )
 
-const unknownSpace = 1 << 50 // never raises an alarm
+const (
+	unknownSpace = 1 << 50 // never raises an alarm
+	// ackSpace is what messages leave free on a standalone broker, in addition to the journal's
+	// preallocated files. A cluster node has cluster.DiskHeadroom instead.
+	ackSpace = 8 << 20
+)
 
-// diskWatch is the part of a member that follows the free space of all nodes.
-type diskWatch struct {
-	diskMargin atomic.Int64 // the least free space above a voter's limit, while this node leads
-	lowNode    string       // a voter below its limit; owned by watchDisks
-}
-
-// connectAlarms makes the disk alarm cover the other nodes.
-func (m *member) connectAlarms() {
-	s := m.s
-	m.diskMargin.Store(unknownSpace)
-	s.alarms.probe.diskFree = func(string) (int64, error) {
-		return min(m.diskFree(), max(0, m.diskMargin.Load()+s.Resources().DiskFreeLimit)), nil
+// diskSpace implements broker.Options.DiskSpace. Every voter stores every message.
+func (s *Server) diskSpace() int64 {
+	if s.member == nil {
+		return s.freeSpace() - ackSpace
 	}
-	s.alarms.minDiskLimit = 1 // a full disk stalls a node, so the alarm cannot be disabled
-	s.alarms.setLimits(s.opt.MemoryLimit, s.opt.DiskFreeLimit)
+	free := s.freeSpace() - cluster.DiskHeadroom
+	for _, n := range s.member.ProjectedFree() {
+		free = min(free, n)
+	}
+	return free
 }
 
-// freeSpace implements cluster.Config.FreeSpace.
-func (m *member) freeSpace() int64 {
-	free, err := systemProbe().diskFree(m.s.opt.Data)
+func (s *Server) freeSpace() int64 {
+	free, err := systemProbe().diskFree(s.opt.Data)
 	if err != nil {
 		return unknownSpace
 	}
 	return free
 }
+
+// diskWatch is the part of a member that follows the free space of the other nodes.
+type diskWatch struct {
+	lowNode string // a voter below its limit; owned by watchDisks
+}
+
+// connectAlarms makes the disk alarm leave the headroom of a cluster node.
+func (m *member) connectAlarms() {
+	s := m.s
+	s.alarms.probe.diskFree = func(string) (int64, error) { return m.diskFree(), nil }
+	s.alarms.minDiskLimit = 1 // a full disk stalls a node, so the alarm cannot be disabled
+	s.alarms.setLimits(s.opt.MemoryLimit, s.opt.DiskFreeLimit)
+}
+
+// freeSpace implements cluster.Config.FreeSpace.
+func (m *member) freeSpace() int64 { return m.s.freeSpace() }
 
 // diskFree returns the space on this node that messages may use.
 func (m *member) diskFree() int64 { return max(0, m.freeSpace()-cluster.DiskHeadroom) }
@@ -46,21 +59,23 @@ func (m *member) resources() status.Resources {
 	}
 }
 
-// watchDisks blocks publishers on the leader while any reachable voter is low on space.
+// watchDisks blocks publishers on the leader while another reachable voter is low on space.
 func (m *member) watchDisks() {
 	margin, low, view := int64(unknownSpace), "", m.Status()
 	for _, node := range view.Nodes {
-		if view.Leader != view.Self || !node.Voter() || !node.Reachable {
+		if view.Leader != view.Self || node.Name == view.Self || !node.Voter() || !node.Reachable {
 			continue
 		}
 		if margin = min(margin, node.DiskFree-node.DiskFreeLimit); node.DiskAlarm {
 			low = node.Name
 		}
 	}
-	if m.diskMargin.Store(margin); low == m.lowNode {
+	m.s.alarms.setPeerMargin(margin)
+	if low == m.lowNode {
 		return
 	}
-	if m.lowNode = low; low != "" {
+	m.lowNode = low
+	if low != "" {
 		m.s.log.Warn("a cluster node is low on disk space; publishers are blocked", "node", low)
 	}
 	m.s.alarms.poke()

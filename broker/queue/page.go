@@ -232,6 +232,9 @@ func (q *Queue) Find(moves []Move, relocate bool) {
 		}
 	}
 	if q.retained != nil {
+		for i := range q.retained.plain.back {
+			Match(moves, &q.retained.plain.back[i], relocate)
+		}
 		q.retained.plain.ripe.findRipe(moves, relocate)
 	}
 	if q.delays != nil {
@@ -353,22 +356,29 @@ type Piece struct {
 func (q *Queue) Pieces() iter.Seq[Piece] {
 	return func(yield func(Piece) bool) {
 		for l := range q.ready.each() {
-			if len(l.back) > 0 && !yield(Piece{Entries: l.back}) {
+			if !l.pieces(yield) {
 				return
 			}
-			for f := range l.fifos() {
-				if !f.pieces(yield) {
-					return
-				}
-			}
 		}
-		if q.retained != nil && !q.retained.plain.ripe.pieces(yield) {
+		if q.retained != nil && !q.retained.plain.pieces(yield) {
 			return
 		}
 		if q.delays != nil {
 			q.delays.pieces(yield)
 		}
 	}
+}
+
+func (l *level) pieces(yield func(Piece) bool) bool {
+	if len(l.back) > 0 && !yield(Piece{Entries: l.back}) {
+		return false
+	}
+	for f := range l.fifos() {
+		if !f.pieces(yield) {
+			return false
+		}
+	}
+	return true
 }
 
 func (f *fifo) pieces(yield func(Piece) bool) bool {

@@ -71,6 +71,14 @@ func (q *Queue) retain(e *Entry) {
 	q.retained.ripen(e)
 }
 
+// RetainFirst puts a dead letter from Retry back in its place, before those that were not retried.
+func (q *Queue) RetainFirst(e Entry) {
+	if q.retained == nil {
+		q.retained, q.retains = &ready{plain: level{ripe: &fifo{ripe: true}}}, true
+	}
+	q.retained.requeue(&e)
+}
+
 // Retry moves the oldest retained dead letters to out.Dead, until it reaches either limit.
 func (q *Queue) Retry(maxCount int, maxBytes int64, out *Effects) {
 	for ; maxCount > 0 && maxBytes > 0 && q.retained != nil; maxCount-- {

@@ -96,9 +96,13 @@ func (d *Driver) Defer(c Class, frame []byte) bool {
 	return true
 }
 
-// blocks reports whether the publish gate stops n bytes of a frame.
+// blocks reports whether the publish gate stops n bytes of a frame. Behind a write that waits for
+// disk space, it stops every frame.
 func (d *Driver) blocks(c Class, n int) bool {
-	return (c == Publish || c == Content) && d.conn != nil && d.reading.PublishesWait() &&
+	if d.conn == nil {
+		return false
+	}
+	return d.conn.AwaitsDisk() || (c == Publish || c == Content) && d.reading.PublishesWait() &&
 		!d.conn.MayPublish() && (c == Publish || !d.conn.Account().MayFinish(n))
 }
 

@@ -2,7 +2,9 @@ package endpoint
 
 import (
 	"bytes"
+	"errors"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/driver"
 	"github.com/firemq/firemq/internal/flow"
 )
@@ -104,9 +106,7 @@ func (e *Endpoint) read(b []byte, seen int) (n, incomplete int) {
 			e.Incomplete(class, 0)
 			return n, size
 		default:
-			if frame := b[n : n+size]; !e.Gated() || !e.Defer(e.gate(class, size), frame) {
-				e.check(e.proto.Handle(frame))
-			}
+			e.execute(class, b[n:n+size])
 			n += size
 		}
 	}
@@ -114,6 +114,18 @@ func (e *Endpoint) read(b []byte, seen int) (n, incomplete int) {
 		return n, 0
 	}
 	return len(b), 0
+}
+
+// execute handles or defers a complete frame. A frame that needs more disk space is offered again,
+// and is then deferred because the connection rests.
+func (e *Endpoint) execute(class driver.Class, frame []byte) {
+	for !e.Gated() || !e.Defer(e.gate(class, len(frame)), frame) {
+		err := e.proto.Handle(frame)
+		if !errors.Is(err, broker.ErrDiskWait) {
+			e.check(err)
+			return
+		}
+	}
 }
 
 func (e *Endpoint) failLater(err error) func() { return func() { e.check(err) } }

@@ -34,9 +34,12 @@ type Account struct {
 	eager  bool   // is told of alarms before it publishes
 	born   uint64 // the epoch of the alarm during which it was opened, or 0
 
-	alarmMu sync.Mutex // orders alarm notifications
-	told    Reason
-	waiting atomic.Uint32 // reasons at the gate; changes under b.mu
+	alarmMu     sync.Mutex // orders alarm notifications, and guards the next two
+	told        Reason
+	diskBlocked bool          // see AnnounceDiskWait
+	waiting     atomic.Uint32 // reasons at the gate; changes under b.mu
+	diskWaits   atomic.Int32
+	closed      atomic.Bool
 
 	bulk, smallReads bool
 	backlogShare     int64 // published while the journal was behind
@@ -64,6 +67,7 @@ func (a *Account) Open(b *Budget, c Client, eager bool) {
 
 // Close releases everything that the account holds.
 func (a *Account) Close() {
+	a.closed.Store(true)
 	a.Hold(-a.held, 0)
 	a.Announce(-a.announced)
 	if a.bulk {
@@ -75,6 +79,9 @@ func (a *Account) Close() {
 		a.b.gate = without(a.b.gate, a)
 	}
 }
+
+// Closed reports whether Close was called. Any goroutine.
+func (a *Account) Closed() bool { return a.closed.Load() }
 
 func without(list []*Account, a *Account) []*Account {
 	return slices.DeleteFunc(list, func(o *Account) bool { return o == a })
@@ -91,6 +98,9 @@ func (a *Account) SyncAlarm(publishing bool) {
 		return
 	}
 	alarm := a.b.Alarm()
+	if a.diskBlocked {
+		alarm |= Disk
+	}
 	if more := alarm &^ a.told; more != 0 { // first, so that the client is not unblocked in between
 		a.client.Pause(more)
 	}

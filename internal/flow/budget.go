@@ -1,4 +1,4 @@
-// Package flow decides how much memory clients may use and which of them must wait.
+// Package flow decides how much memory and disk space clients may use and which of them must wait.
 //
 // The server samples resident memory and free disk space. Plan turns each sample into a Grant, and
 // the Budget hands that out until the next sample. Every connection spends through an Account:
@@ -8,6 +8,8 @@
 //   - Reserve: during an alarm, a connection with unacked deliveries may still publish, because the
 //     acks that would end the alarm can be queued behind its publishes.
 //   - Caps: incomplete input and declared objects cannot be paged, so each has a share of the limit.
+//
+// Disk space has a credit of its own, which writers reserve in advance; see DiskCredit.
 //
 // No method blocks. Budget is safe for concurrent use, except that alarms and grants must come from
 // one goroutine at a time. An Account belongs to its connection's reader unless noted otherwise.

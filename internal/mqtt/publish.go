@@ -77,6 +77,9 @@ func (s *client) retain(p *wire.Publish) error {
 	if err := s.mayPublish(p.Topic); err != nil {
 		return err
 	}
+	if e := s.Conn.CheckDisk(len(p.Topic) + len(p.Payload)); e != nil {
+		return e
+	}
 	err := s.vhost.retain(p, s.session.id)
 	if p.QoS > 0 {
 		s.Conn.AwaitState()
@@ -87,7 +90,7 @@ func (s *client) retain(p *wire.Publish) error {
 
 // refuse reports an exceeded limit in the acknowledgement if possible. Otherwise it returns err.
 func (s *client) refuse(p *wire.Publish, err error) error {
-	if s.version < wire.V5 || p.QoS == 0 || reasonOf(err) != wire.QuotaExceeded {
+	if s.version < wire.V5 || p.QoS == 0 || reasonOf(err) != wire.QuotaExceeded || err == broker.ErrDiskWait {
 		return err
 	}
 	s.Log(slog.LevelWarn, "publish refused", "error", err)

@@ -75,17 +75,27 @@ func (s *client) endTransaction(f *wire.Frame) error {
 	if err != nil {
 		return err
 	}
-	delete(s.transactions, f.Get("transaction"))
-	if s.Hold(-tx.held); f.Command == "ABORT" {
-		return nil
+	s.Hold(-tx.held)
+	if f.Command == "COMMIT" {
+		err = s.commit(tx)
 	}
+	if err == broker.ErrDiskWait { // the endpoint repeats the frame
+		if e := s.Hold(tx.held); e != nil {
+			return e
+		}
+		return err
+	}
+	delete(s.transactions, f.Get("transaction"))
+	return err
+}
+
+func (s *client) commit(tx *transaction) (err error) {
 	_, e := s.Channel.Transact(nil, func() *broker.Error {
 		var step wire.Frame
 		for i := range tx.frames {
 			if err = s.replay(&step, tx.frames[i]); err != nil {
 				return &broker.Error{Kind: broker.PreconditionFailed, Text: err.Error()}
 			}
-			tx.frames[i] = nil
 		}
 		return nil
 	})

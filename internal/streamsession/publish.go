@@ -75,8 +75,9 @@ func (s *Session) publish(r *request) {
 	case !r.Valid():
 	case s.publishers[id] == nil:
 		s.reject(id, entries, wire.NoPublisher)
-	case slices.ContainsFunc(entries, func(p chunk.Published) bool { return p.Entry.Compressed() }):
-		s.publishCompressed(id, r)
+	case slices.ContainsFunc(entries, func(p chunk.Published) bool { return p.Entry.Compressed() }),
+		!s.conn.ReserveStreamWrite(len(r.frame)):
+		s.publishCopy(id, r)
 	default:
 		s.store(id, s.validate(entries))
 	}
@@ -84,13 +85,30 @@ func (s *Session) publish(r *request) {
 	s.entries = reuse(entries)
 }
 
-// publishCompressed validates a copy of the frame off the event loop.
-func (s *Session) publishCompressed(id uint8, r *request) {
+// publishCopy validates a copy of the frame off the event loop, and stores it when it fits on the disk.
+func (s *Session) publishCopy(id uint8, r *request) {
 	const beforeEntries = 5 // key, version and publisher ID
 	d := wire.NewDecoder(bytes.Clone(r.frame[beforeEntries:]))
 	entries := d.Entries(nil, r.version)
+	size := len(r.frame)
 	var v validated
-	s.offload(func() { v = s.validate(entries) }, func() { s.store(id, v) })
+	s.offload(func() { v = s.validate(entries) }, func() { s.storeWhenFits(id, v, size) })
+}
+
+func (s *Session) storeWhenFits(id uint8, v validated, size int) {
+	if s.conn.ReserveStreamWrite(size) {
+		s.store(id, v)
+		return
+	}
+	s.conn.AwaitStreamWrite(size, func(end func()) {
+		s.peer.Do(func() {
+			defer end()
+			if !s.conn.Account().Closed() {
+				s.storeWhenFits(id, v, size)
+				s.peer.EndTurn()
+			}
+		})
+	})
 }
 
 type validated struct {

@@ -1,0 +1,155 @@
+package broker
+
+import (
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/store"
+)
+
+// Every writer of message bytes reserves them in a flow.DiskCredit first. A turn holds the
+// reservations until it ends, and enqueue counts what they really used. Settlements, topology changes
+// and stored offsets need no credit: Options.DiskSpace leaves room for them.
+//
+// Without credit, a client's write waits in diskwait.go, a dead letter stays in its queue, paging
+// pauses, and an operator's request fails.
+const (
+	// recordOverdraft is for records that keep clients working, such as MQTT sessions.
+	recordOverdraft = 4 << 20
+	// smallRecord is the size up to which a State record is stored without credit, like an ack.
+	smallRecord = 1 << 10
+	// targetBytes is the size of one queue's entry in a publish record.
+	targetBytes = 24
+	// maxJournaledWrite bounds the stream writes that are also in the journal for a while.
+	maxJournaledWrite = 1 << 20
+)
+
+var (
+	// ErrNoSpace refuses a request that does not fit on the disk and cannot wait.
+	ErrNoSpace = &Error{Kind: ResourceError, Text: "not enough disk space to store the message; free disk space and retry"}
+	// ErrDiskWait reports that a request had no effect because it does not fit on the disk yet. The
+	// session repeats it when the connection no longer Rests.
+	ErrDiskWait = &Error{Kind: ResourceError, Text: "the request waits for disk space"}
+)
+
+// fanout counts the destinations of a route by how they store a message.
+type fanout struct{ streams, quorum, durable int }
+
+func fanoutOf(queues []*Queue) (f fanout) {
+	for _, q := range queues {
+		switch {
+		case q.isStream:
+			f.streams++
+		case q.quorum:
+			f.quorum++
+		case q.durable:
+			f.durable++
+		}
+	}
+	return f
+}
+
+// cost returns the disk space of a message: one record for all queues, and a copy for each stream.
+func (f fanout) cost(size int64, persistent bool) int64 {
+	cost, targets := int64(f.streams)*streamCost(size), f.quorum
+	if persistent {
+		targets += f.durable
+	}
+	if targets > 0 {
+		cost += size + int64(targets)*targetBytes
+	}
+	return cost
+}
+
+func streamCost(size int64) int64 { return size + min(size, maxJournaledWrite) }
+
+// footprint is what decides the disk space of a routed message. It can outlive the message.
+type footprint struct {
+	queues     []*Queue
+	size       int64
+	persistent bool
+}
+
+func footprints(pubs ...publish) []footprint {
+	list := make([]footprint, len(pubs))
+	for i, p := range pubs {
+		list[i] = footprint{p.queues, store.RecordSize(p.msg, 0), p.msg.Persistent}
+	}
+	return list
+}
+
+// diskCost returns the disk space of messages. It locks their queues, to omit the deleted ones.
+func diskCost(messages []footprint) (cost int64) {
+	var f fanout
+	for i, m := range messages {
+		if i == 0 || !slices.Equal(m.queues, messages[i-1].queues) {
+			f = fanoutOf(slices.DeleteFunc(slices.Clone(m.queues), (*Queue).isDeleted))
+		}
+		cost += f.cost(m.size, m.persistent)
+	}
+	return cost
+}
+
+func (q *Queue) isDeleted() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.deleted
+}
+
+// maxCost is an upper bound of diskCost that takes no lock and does not allocate.
+func (t *turn) maxCost(p *publish) int64 {
+	switch n := len(p.queues); {
+	case n == 0:
+		return 0
+	case n == 1: // reading the queue now would wait for the memory that Queue.warm fetches ahead
+		return streamCost(store.RecordSize(p.msg, 1))
+	case n != len(t.route) || &p.queues[0] != &t.route[0]:
+		t.route, t.fanout = p.queues, fanoutOf(p.queues)
+	}
+	return t.fanout.cost(store.RecordSize(p.msg, 0), p.msg.Persistent)
+}
+
+// reserve takes credit for n bytes that are appended before the turn ends.
+func (t *turn) reserve(n int64) bool { return t.disk.Reserve(t.b.disk.credit, n) }
+
+// reservePublish takes credit for a message that is enqueued before the turn ends. No lock is held.
+func (t *turn) reservePublish(p *publish) bool {
+	return t.reserve(t.maxCost(p)) || t.reserve(diskCost(footprints(*p)))
+}
+
+// reserveCommit takes credit for the open transaction. The commit may outlast the turn, so the
+// caller passes the result to releaseCommit when the record is appended.
+func (ch *Channel) reserveCommit() (reserved int64, ok bool) {
+	t, credit := ch.conn.begin(), ch.conn.b.disk.credit
+	for i := range ch.tx.pubs {
+		reserved += t.maxCost(&ch.tx.pubs[i])
+	}
+	if credit.Reserve(reserved, 0) {
+		return reserved, true
+	}
+	reserved = diskCost(footprints(ch.tx.pubs...))
+	return reserved, credit.Reserve(reserved, 0)
+}
+
+// releaseCommit counts the whole reservation as used, because the turn that knows the exact amount
+// may not have ended. The next sample corrects that.
+func (b *Broker) releaseCommit(reserved int64) { b.disk.credit.Settle(reserved, reserved) }
+
+// ReserveStreamWrite takes disk credit for a StreamPublisher.Publish of size bytes in this turn. If
+// it fails, the session keeps the entries and calls AwaitStreamWrite.
+func (c *Conn) ReserveStreamWrite(size int) bool {
+	t, cost := c.begin(), streamCost(int64(size))
+	if !t.reserve(cost) {
+		return false
+	}
+	t.disk.Used += cost
+	return true
+}
+
+// spendDisk takes credit for n bytes that the caller appends at once.
+func (b *Broker) spendDisk(n, overdraft int64) bool {
+	if !b.disk.credit.Reserve(n, overdraft) {
+		return false
+	}
+	b.disk.credit.Settle(n, n)
+	return true
+}
