@@ -100,6 +100,7 @@ type Conn struct {
 	purged  *purges // likewise, for a purge
 
 	kept     atomic.Int64 // answers that wait on its channels, and one more while it Rests
+	excused  atomic.Bool  // a handover ends it; see handover.go
 	paced    paced
 	account  flow.Account
 	ackClock ackClock

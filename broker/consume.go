@@ -205,10 +205,13 @@ func (c *Consumer) remove(t *turn) {
 		}
 		q.sm.RemoveConsumer(&c.Consumer)
 		q.used.Store(t.now)
-		if q.autoDelete && len(q.members) == 0 {
-			t.doomed = append(t.doomed, q)
-		} else {
+		switch {
+		case !q.autoDelete || len(q.members) > 0:
 			q.dispatch(t)
+		case c.ch.conn.Excused() && !q.exclusive:
+			q.vacate(t.now)
+		default:
+			t.doomed = append(t.doomed, q)
 		}
 	}
 	q.mu.Unlock()
@@ -308,6 +311,7 @@ func (q *Queue) enrol(c *Consumer) {
 	}
 	q.twins = q.twins || q.consumersOf(c.ch) > 0
 	q.members[c] = struct{}{}
+	q.vacantUntil = 0
 	switch {
 	case q.channels != nil:
 		q.channels[c.ch]++

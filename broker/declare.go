@@ -377,7 +377,7 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	q.mu.Unlock()
 
 	if v := b.topo.vhosts[q.vhost]; v != nil && v.queues[q.name] == q {
-		b.topo.mustCommit(&change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name})
+		b.topo.deleteQueue(q, t.now)
 	}
 	b.topo.Unlock()
 

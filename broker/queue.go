@@ -88,6 +88,10 @@ type Queue struct {
 	// settings are what policies make of own. Any goroutine reads; changed under mu.
 	settings atomic.Pointer[effective]
 
+	// vacantUntil is when an auto-delete queue is deleted unless a consumer returns after a handover.
+	// Unix ms, or 0; guarded by mu.
+	vacantUntil int64
+
 	used atomic.Int64 // Unix ms of the last declare, get or consumer (x-expires)
 }
 

@@ -278,6 +278,8 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	case q.isCursor: // a stream neither requeues nor dead-letters
 		q.sm.Ack(s.c.state(), &s.e)
 		t.release(&s.e)
+	case verb == verbClose && ch.conn.Excused():
+		q.reclaim(s.c, &s.e)
 	case requeue:
 		q.requeue(t, s.c, &s.e, verb != verbClose)
 	default:

@@ -20,6 +20,8 @@ type timers struct {
 	mu    sync.Mutex // a leaf
 	heap  timerHeap  // guarded by mu
 	items map[timerKey]*timerItem
+
+	vacantExchanges map[vacantExchange]int64 // deadlines in Unix ms; guarded by Broker.topo
 }
 
 type timerKind uint8
@@ -30,6 +32,8 @@ const (
 	readRetry
 	deadLetterRetry
 	markIdle
+	queueVacancy
+	exchangeVacancy // has no queue
 	timerKinds
 )
 
@@ -47,7 +51,7 @@ type timerItem struct {
 func newTimers(b *Broker) *timers {
 	return &timers{
 		b: b, wake: make(chan struct{}, 1), quit: make(chan struct{}), over: make(chan struct{}),
-		items: make(map[timerKey]*timerItem),
+		items: make(map[timerKey]*timerItem), vacantExchanges: make(map[vacantExchange]int64),
 	}
 }
 
@@ -166,6 +170,10 @@ func (t *timers) fire() {
 			it.q.locked(turn, (*Queue).retryDeadLetters)
 		case markIdle:
 			it.q.locked(turn, (*Queue).checkMark)
+		case queueVacancy:
+			it.q.endVacancy(turn)
+		case exchangeVacancy:
+			t.b.endExchangeVacancies(turn.now)
 		}
 	}
 }

@@ -858,6 +858,18 @@ func (q *Queue) RequeueAs(c *Consumer, e Entry, nacked bool, now int64, out *Eff
 	return e.State()
 }
 
+// Reclaim is RequeueAs for a delivery that the broker itself interrupted, so it is not counted.
+func (q *Queue) Reclaim(c *Consumer, e Entry) {
+	if q.closed {
+		panic("BUG: queue: requeue to a closed queue")
+	}
+	q.settle(c, &e)
+	e.Redelivered, e.Priority = true, q.requeueLevel(&e, false)
+	q.transit = false
+	q.reinsert(&e)
+	q.checkNow()
+}
+
 // Requeued applies DropHead limits to what came back, all of it at once as in RabbitMQ: 1,024 messages at most
 // go, with OfferFirst none before Dispatch. Reject modes do not apply to it.
 func (q *Queue) Requeued(out *Effects) {

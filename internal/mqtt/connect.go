@@ -237,7 +237,9 @@ func (s *client) Leaving() {
 	if !s.accepted || state.will == nil {
 		return
 	}
-	if err := s.mayPublish(state.will.Topic); err != nil {
+	if s.Conn.Excused() { // the client has not failed
+		state.will = nil
+	} else if err := s.mayPublish(state.will.Topic); err != nil {
 		s.Log(slog.LevelWarn, "will not published", "error", err)
 		state.will = nil
 	} else if state.willDelay() == 0 {

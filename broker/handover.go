@@ -1,0 +1,92 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// This file closes connections for cluster maintenance. Their clients are not at fault and are
+// expected back, so such a connection is "excused": its unacked messages are requeued without a
+// delivery count, its MQTT will is discarded, and auto-deletion waits for it (see vacancy.go).
+
+// dismissPoll is how often Dismiss checks its connections. Polling keeps them free of bookkeeping.
+const dismissPoll = 5 * time.Millisecond
+
+// Excused reports whether cluster maintenance ends the connection. Any goroutine.
+func (c *Conn) Excused() bool { return c.excused.Load() }
+
+// BeginHandover refuses new connections and excuses the open ones. Stop must follow.
+func (b *Broker) BeginHandover() {
+	b.connMu.Lock()
+	defer b.connMu.Unlock()
+	b.closed = true
+	for c := range b.conns {
+		c.excused.Store(true)
+	}
+}
+
+// Dismiss is Stop for the connections that pick selects, and excuses them. The broker continues.
+func (b *Broker) Dismiss(ctx context.Context, e *Error, pick func(*ConnInfo) bool) {
+	conns := slices.DeleteFunc(b.allConns(), func(c *Conn) bool { return c.info.Internal || !pick(&c.info) })
+	for _, c := range conns {
+		c.excused.Store(true)
+		c.peer.Pause(PauseClosing)
+	}
+	confirming := ctx
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		confirming, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	// Unlike in Stop, the completer may never become idle, because other connections continue.
+	awaitEach(confirming, b.excusedChannels(), func(ch *Channel) bool {
+		ch.peer.Lock()
+		defer ch.peer.Unlock()
+		return ch.waitHead == len(ch.wait)
+	})
+	for _, c := range conns {
+		c.peer.Close(e)
+	}
+	awaitEach(ctx, conns, func(c *Conn) bool {
+		b.connMu.Lock()
+		defer b.connMu.Unlock()
+		_, open := b.conns[c]
+		return !open
+	})
+}
+
+func (b *Broker) excusedChannels() (list []*Channel) {
+	b.census.mu.Lock()
+	defer b.census.mu.Unlock()
+	for ch := range b.census.channels {
+		if ch.conn.Excused() {
+			list = append(list, ch)
+		}
+	}
+	return list
+}
+
+// awaitEach returns when done has been true for each item, or ctx ends. The first check is delayed,
+// so that reads which began before a pause have been processed.
+func awaitEach[T any](ctx context.Context, items []T, done func(T) bool) {
+	ticker := time.NewTicker(dismissPoll)
+	defer ticker.Stop()
+	for left := slices.Clone(items); len(left) > 0; left = slices.DeleteFunc(left, done) {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// reclaim requeues a delivery of an excused connection. q.mu must be held.
+func (q *Queue) reclaim(c *Consumer, e *queue.Entry) {
+	if e.Journaled && e.Msg != nil {
+		dropCommitted(e, q.b.store.Committed())
+	}
+	q.sm.Reclaim(c.state(), *e)
+}

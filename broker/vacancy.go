@@ -1,0 +1,182 @@
+package broker
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/route"
+)
+
+// An auto-delete queue or exchange is "vacant" when an excused connection was its last user. It is
+// deleted after vacancyMillis unless it is in use again. Vacancies are not stored: a leader passes
+// them to its successor with Bequest and Inherit, and after a crash the durable objects stay.
+const vacancyMillis = 30_000
+
+type vacantExchange struct {
+	vhost *VHost
+	*Exchange
+}
+
+// vacate starts the grace period of a queue without consumers. q.mu must be held.
+func (q *Queue) vacate(now int64) {
+	q.vacantUntil = now + vacancyMillis
+	q.b.timers.set(timerKey{q, queueVacancy}, q.vacantUntil)
+}
+
+func (q *Queue) endVacancy(t *turn) {
+	q.b.deleteQueue(q, t, func() bool { return q.vacantUntil != 0 && q.vacantUntil <= t.now })
+}
+
+// deleteQueue removes q from the topology. The exchanges that an excused connection's exclusive
+// queue leaves unbound become vacant, where commit would delete them.
+func (t *topology) deleteQueue(q *Queue, now int64) {
+	c := &change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name}
+	if q.owner == nil || !q.owner.Excused() {
+		t.mustCommit(c)
+		return
+	}
+	if err := t.apply(c); err != nil { // an exclusive queue is transient, so there is nothing to log
+		panic("BUG: broker: cannot delete an exclusive queue: " + err.Error())
+	}
+	t.announce(c)
+	for _, r := range c.unbound {
+		t.vacateExchange(t.vhosts[q.vhost], r.Source, now)
+	}
+}
+
+func (t *topology) vacateExchange(v *VHost, name string, now int64) {
+	if x := v.exchanges[name]; x != nil && x.AutoDelete {
+		t.b.timers.vacantExchanges[vacantExchange{v, x}] = now + vacancyMillis
+		t.b.timers.setEarlier(timerKey{kind: exchangeVacancy}, now+vacancyMillis)
+	}
+}
+
+// unused reports whether the exchange still exists and has no bindings.
+func (t *topology) unused(x vacantExchange) bool {
+	return x.vhost.exchanges[x.Name] == x.Exchange && t.b.routes.Sources(x.vhost.name, x.Name) == 0
+}
+
+func (b *Broker) endExchangeVacancies(now int64) {
+	b.topo.Lock()
+	defer b.topo.Unlock()
+	for x, until := range b.timers.vacantExchanges {
+		if until > now {
+			b.timers.setEarlier(timerKey{kind: exchangeVacancy}, until)
+			continue
+		}
+		delete(b.timers.vacantExchanges, x)
+		if b.topo.unused(x) {
+			b.topo.mustCommit(&change{Op: opDeleteExchange, VHost: x.vhost.name, Name: x.Name})
+		}
+	}
+}
+
+// vacancy is one step of Inherit.
+type vacancy struct {
+	Change json.RawMessage `json:"change"` // a declaration or a binding, as in a topology record
+	Vacant bool            `json:"vacant,omitempty"`
+}
+
+// Bequest describes the vacant queues and exchanges for Inherit, or returns nil if there are none.
+// It includes the bindings of the queues and their source exchanges, because a restart loses the
+// non-durable ones. The connections must have ended.
+func (b *Broker) Bequest() []byte {
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	var steps []vacancy
+	add := func(c change, vacant bool) {
+		if encoded, err := c.encode(); err == nil { // topology.log encodes the same values
+			steps = append(steps, vacancy{encoded, vacant})
+		}
+	}
+	for x := range b.timers.vacantExchanges {
+		if b.topo.unused(x) {
+			add(change{Op: opDeclareExchange, VHost: x.vhost.name, Exchange: x.Exchange}, true)
+		}
+	}
+	for _, v := range b.topo.vhosts {
+		for _, q := range v.queues {
+			if !q.vacant() {
+				continue
+			}
+			add(change{Op: opDeclareQueue, VHost: v.name, Queue: q.definition()}, true)
+			b.routes.BindingsTo(v.name, false, q.name, func(r route.Binding) bool {
+				if exist, durable := v.endsOf(&r); exist && !durable {
+					add(change{Op: opDeclareExchange, VHost: v.name, Exchange: v.exchanges[r.Source]}, false)
+					add(change{Op: opBind, VHost: v.name, Binding: &r}, false)
+				}
+				return true
+			})
+		}
+	}
+	if steps == nil {
+		return nil
+	}
+	bequest, _ := json.Marshal(steps) // the parts are valid JSON
+	return bequest
+}
+
+func (q *Queue) vacant() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.vacantUntil != 0
+}
+
+// Inherit restores the vacancies of the previous leader, with a new grace period. Non-durable
+// queues come back empty. It must precede the first connection.
+func (b *Broker) Inherit(bequest []byte) error {
+	if len(bequest) == 0 {
+		return nil
+	}
+	var steps []vacancy
+	if err := json.Unmarshal(bequest, &steps); err != nil {
+		return fmt.Errorf("decode the previous leader's state: %w", err)
+	}
+	b.topo.Lock()
+	defer b.topo.Unlock()
+	var errs []error
+	for _, step := range steps {
+		c, err := decodeChange(step.Change)
+		if err == nil {
+			err = b.topo.inherit(c, step.Vacant)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// inherit creates only transient objects. The journal alone decides which durable ones exist.
+func (t *topology) inherit(c *change, vacant bool) error {
+	v, now := t.vhosts[c.VHost], t.b.opt.Now()
+	if v == nil {
+		return errNoVHost
+	}
+	switch {
+	case c.Op == opDeclareExchange && !c.Exchange.Durable, c.Op == opBind:
+		if _, err := t.commit(c); err != nil {
+			return err
+		}
+	case c.Op == opDeclareQueue && c.Queue.ID >= transientIDs:
+		d := c.Queue
+		settings, invalid := policy.Parse(d.Args, policy.Properties{AutoDelete: true}, queueName(d.Name, d.VHost))
+		if invalid != nil {
+			return invalid
+		}
+		c.queue = &Queue{b: t.b, vhost: d.VHost, name: d.Name, autoDelete: true, args: d.Args, own: &settings}
+		t.mustCommit(c)
+	}
+	switch {
+	case !vacant:
+	case c.Op == opDeclareExchange:
+		t.vacateExchange(v, c.Exchange.Name, now)
+	case c.Op == opDeclareQueue:
+		if q := v.queues[c.Queue.Name]; q != nil && q.autoDelete {
+			q.mu.Lock()
+			defer q.mu.Unlock()
+			q.vacate(now)
+		}
+	}
+	return nil
+}
