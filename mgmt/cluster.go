@@ -60,16 +60,47 @@ func deleteMember(r *request) error {
 
 const membershipTimeout = 15 * time.Second
 
+var errStandalone = badRequest("this broker is not in a cluster; stop it and convert it with `firemq cluster init`")
+
 func (r *request) changeMembers(change func(ctx context.Context, name string) error) error {
 	if r.s.opt.Cluster == nil {
-		return badRequest("this broker is not in a cluster; stop it and convert it with `firemq cluster init`")
+		return errStandalone
 	}
 	ctx, cancel := context.WithTimeout(r.s.ctx, membershipTimeout)
 	defer cancel()
-	name := strings.TrimPrefix(r.vars["name"], nodePrefix)
-	switch err := change(ctx, name); {
-	case err == nil:
-		return r.done(false)
+	if err := change(ctx, strings.TrimPrefix(r.vars["name"], nodePrefix)); err != nil {
+		return r.clusterFailure(ctx, err)
+	}
+	return r.done(false)
+}
+
+// transferLeadership runs on the node that received the request. A forwarded request would be
+// disconnected by the handover, and a client that retried it would cause another one.
+func transferLeadership(r *request) error {
+	if r.s.opt.Transfer == nil {
+		return errStandalone
+	}
+	b, err := r.body()
+	if err != nil {
+		return err
+	}
+	if err := known(b, "node"); err != nil {
+		return err
+	}
+	name, err := b.Text("node")
+	if err != nil {
+		return err
+	}
+	ctx := r.leaveTenure()
+	leader, err := r.s.opt.Transfer(ctx, strings.TrimPrefix(name, nodePrefix))
+	if err != nil {
+		return r.clusterFailure(ctx, err)
+	}
+	return r.ok(map[string]string{"leader": leader})
+}
+
+func (r *request) clusterFailure(ctx context.Context, err error) error {
+	switch {
 	case errors.Is(err, status.ErrRetry):
 		return r.unavailable(err.Error())
 	case ctx.Err() != nil:

@@ -268,6 +268,20 @@ func TestClusterHealth(t *testing.T) {
 	m.responds("GET /health/report", nil, 200, `"findings":[]`)
 
 	c := &m.view.Nodes[2]
+	for code, flag := range map[string]*bool{
+		"recovering": &c.Recovering, "disk-full": &c.DiskFull, "throttling": &c.Throttling, "drained": &c.Drained,
+	} {
+		m.change(func() { *flag = true })
+		m.finding("cluster-node-"+code, "firemq@c")
+		m.responds("GET //metrics", nil, 200, "member_"+strings.ReplaceAll(code, "-", "_")+`{member="c"} 1`)
+		if c.Recovering || c.DiskFull {
+			m.responds(critical, nil, 503)
+		} else {
+			m.responds(critical, nil, 200)
+		}
+		m.change(func() { *flag = false })
+	}
+
 	m.change(func() { c.Lag, c.Damaged, c.DiskAlarm, c.Version = 5000, 1, true, "2" })
 	m.responds(critical, nil, 503)
 	m.responds("GET /health/checks/alarms", nil, 503, "firemq@c")

@@ -81,6 +81,7 @@ func nodeActions(r *request) error {
 	}
 	switch action, _ := b["action"].(string); action {
 	case "suspend_listeners", "suspend":
+		r.leaveTenure()
 		control.Suspend(action == "suspend")
 	case "resume":
 		if err := control.Resume(); err != nil {

@@ -14,6 +14,7 @@ func endpoints() []endpoint {
 		{path: "/login", local: true, write: public, post: postLogin, delete: logout},
 
 		{path: "/cluster", local: true, level: monitoring, get: getCluster},
+		{path: "/cluster/transfer", local: true, write: administrator, post: transferLeadership},
 		{path: "/cluster/nodes/{name}", write: administrator, put: putMember, delete: deleteMember},
 		{path: "/nodes", local: true, level: monitoring, get: listNodes},
 		{path: "/nodes/{node}", local: true, level: monitoring, get: getNode},

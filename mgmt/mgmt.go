@@ -50,6 +50,13 @@ type Options struct {
 	Storage   func() Storage    // the state of the data directory; nil: not known
 	Cluster   Cluster           // nil: standalone. Otherwise see SetBroker.
 
+	// Transfer moves the cluster's leadership to a node, or to the best one for "", and returns the
+	// new leader. It is called on any node. nil: standalone.
+	Transfer func(ctx context.Context, node string) (leader string, err error)
+	// Provisional reports that a cluster node has only its default user, not the replicated ones. That
+	// user may have been deleted from the cluster, so it may only read the cluster status. nil: never.
+	Provisional func() bool
+
 	// Backup returns an archive of b's data, and the size of the files in it; nil: there is no data.
 	Backup func(b *broker.Broker) (archive io.ReadCloser, size int64, err error)
 

@@ -53,6 +53,23 @@ func (d *doctor) cluster() {
 				"Start the node, and check its log and the network. If it is permanently lost, run \"firemq cluster remove\".")
 			continue
 		}
+		if n.Recovering {
+			found(api.Critical, "cluster-node-recovering", "The node's Raft log was damaged.",
+				"It does not vote until it has caught up from the leader.", "Check or replace the node's disk, and keep the other nodes running.")
+		}
+		if n.DiskFull {
+			found(api.Critical, "cluster-node-disk-full", "The node's disk is full.",
+				"It cannot store log entries and waits for free space.", "Free or add disk space on that node. It then continues without a restart.")
+		}
+		if n.Throttling {
+			found(api.Warning, "cluster-node-throttling", "The leader throttles publishers until the node has caught up.",
+				"The node copies data more slowly than publishers write it.",
+				"Check the node's disk and network, or set cluster.allow_lag to let it fall behind.")
+		}
+		if n.Drained {
+			found(api.Note, "cluster-node-drained", "The node is drained.",
+				"It stores data and votes, but accepts no clients.", "Run \"firemq rabbitmq-upgrade revive\" on that node after the maintenance.")
+		}
 		if n.Behind() {
 			found(api.Note, "cluster-node-behind", "The node is catching up.",
 				fmt.Sprintf("Its role is %s, and it lacks %s.", n.Role, count(int(n.Lag), "log entry", "log entries")),

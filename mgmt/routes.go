@@ -240,8 +240,14 @@ func (r *request) check(segments []string) error {
 		need = e.write
 	}
 	if need != public {
+		// Asked first, because the users may be replaced between the two calls.
+		provisional := !r.s.tenure.leading && r.s.opt.Provisional != nil && r.s.opt.Provisional()
 		if err := r.identify(); err != nil {
 			return err
+		}
+		// The UI needs /whoami to show the cluster status.
+		if provisional && r.user != owner && !r.user.FromToken() && e.path != "/cluster" && e.path != "/whoami" {
+			return notAuthorised("This node has not copied the cluster's users yet; use another node or the admin socket")
 		}
 		if err := r.authorise(need); err != nil {
 			return err

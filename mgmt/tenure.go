@@ -20,7 +20,8 @@ const responseGrace = 100 * time.Millisecond
 type tenure struct {
 	leading bool
 	handle  fasthttp.RequestHandler
-	users   sync.WaitGroup // requests and the sampler
+	users   sync.WaitGroup  // requests and the sampler
+	server  context.Context // outlives the tenure, and ends at Close
 
 	cancel     context.CancelFunc // ends the handlers' Server.ctx
 	overdue    context.Context    // ends responseGrace later
@@ -31,7 +32,7 @@ type tenure struct {
 // Requests that wait for a commit fail. Unless leading is set, b only authenticates users, and
 // requests that need the leader are forwarded.
 func (s *Server) SetBroker(b *broker.Broker, leading bool) {
-	t := &tenure{leading: leading}
+	t := &tenure{leading: leading, server: s.ctx}
 	next := &Server{
 		opt: s.opt, started: s.started, addr: s.addr, http: s.http, router: s.router,
 		sampler: stats.NewSampler(b), tenure: t,
@@ -66,6 +67,22 @@ func (s *Server) enter(c *fasthttp.RequestCtx, needsLeader bool) *Server {
 	}
 	t.users.Add(1)
 	stop := context.AfterFunc(t.overdue, func() { conn.NetConn().Close() })
-	conn.AfterRequest(func() { stop(); t.users.Done() })
+	leave := sync.OnceFunc(func() {
+		stop()
+		t.users.Done()
+	})
+	conn.AfterRequest(leave)
+	c.SetUserValue(leaveKey{}, leave)
 	return current
+}
+
+type leaveKey struct{}
+
+// leaveTenure lets a request wait for a change of leadership, which would otherwise wait for the
+// request and disconnect it. Afterwards the request may use its broker only for the audit log.
+func (r *request) leaveTenure() context.Context {
+	if leave, ok := r.UserValue(leaveKey{}).(func()); ok {
+		leave()
+	}
+	return r.s.tenure.server
 }

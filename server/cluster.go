@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"net"
 	"sync"
 	"time"
 
@@ -26,6 +27,7 @@ type member struct {
 	*cluster.Node
 	s       *Server
 	standby *instance // holds the replicated users, for requests that a follower answers itself
+	users   standbyUsers
 
 	diskWatch
 	quit    chan struct{}
@@ -48,6 +50,7 @@ func (s *Server) openMember(ctx context.Context) error {
 	m.Node, err = cluster.Open(ctx, cluster.Config{
 		Name: s.opt.NodeName, Dir: s.opt.Data, Listen: listen, Peers: peers, SecretFile: o.SecretFile,
 		ElectionTimeout: o.ElectionTimeout, MemoryLimit: s.Resources().MemoryLimit, Log: s.part("cluster"),
+		AllowLag: o.AllowLag, PreferredLeader: o.PreferredLeader,
 		Lead: m.lead, Resources: m.resources, FreeSpace: m.freeSpace, OnFatal: s.fail,
 	})
 	if err != nil {
@@ -62,7 +65,7 @@ func (s *Server) openMember(ctx context.Context) error {
 }
 
 func (m *member) start() {
-	loaded := m.syncStandby(0)
+	m.syncStandby()
 	m.Start()
 	m.running.Go(func() {
 		for ticker := time.NewTicker(clusterPoll); ; {
@@ -71,7 +74,7 @@ func (m *member) start() {
 				return
 			case <-ticker.C:
 				m.watchDisks()
-				loaded = m.syncStandby(loaded)
+				m.syncStandby()
 			}
 		}
 	})
@@ -112,16 +115,21 @@ func (m *member) lead(t *cluster.Term) error {
 		t.Abandon() // saving the definitions would mark the import as done
 		return errors.Join(err, in.close())
 	}
+	if err := in.broker.Inherit(t.Inherited); err != nil {
+		s.log.Warn("cannot take over auto-delete queues; clients must declare non-durable ones again", "error", err)
+	}
 	in.term = t
 	m.switchTo(in)
 	in.clients.open()
 	s.startShovels()
-	t.Serve(m.serveForwarded)
+	t.Serve(cluster.Clients{Accept: m.serveForwarded, Dismiss: in.dismiss})
 	s.log.Info("serving as cluster leader", "queues", in.recovery.Queues, "messages", in.recovery.Messages, "recovery", in.recovery.Took)
 
 	if <-running.Done(); t.Retired.Err() == nil {
 		err = context.Cause(running)
 	}
+	in.clients.refuse()
+	in.broker.BeginHandover()
 	// Stopping can wait for confirms, which must not delay the handover.
 	var shovels sync.WaitGroup
 	shovels.Go(s.shovels.Stop)
@@ -131,13 +139,35 @@ func (m *member) lead(t *cluster.Term) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
-	in.clients.refuse()
 	in.broker.Hurry()
 	in.broker.Stop(ctx, &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'cluster leader changed'"})
 	m.switchTo(m.standby)
 	in.clients.disconnect(ctx)
 	shovels.Wait()
+	t.Bequest = in.broker.Bequest()
 	return errors.Join(err, in.close())
+}
+
+// dismiss implements cluster.Clients.Dismiss.
+func (in *instance) dismiss(match func(local net.Addr) bool) {
+	ctx, cancel := context.WithTimeout(in.term.Retired, handoverGrace)
+	defer cancel()
+	in.broker.Dismiss(ctx, errShutdown, func(c *broker.ConnInfo) bool { return match(c.Local) })
+}
+
+// dismissClients closes the connections of this node's clients, and of no others.
+func (m *member) dismissClients(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 2*handoverGrace)
+	defer cancel()
+	m.DismissClients(ctx)
+}
+
+// drain moves leadership away and then closes the remaining clients, so that none is closed twice.
+func (m *member) drain() {
+	if err := m.Drain(context.Background()); err != nil {
+		m.s.log.Warn("this node is drained, but leads until another node can", "error", err)
+	}
+	m.dismissClients(context.Background())
 }
 
 // switchTo returns when neither the alarms nor the management API use the previous instance.

@@ -16,23 +16,20 @@ type Cluster struct {
 	Peers           []string      // NAME=HOST:PORT of every node, including this one
 	SecretFile      string        // shared by all nodes
 	ElectionTimeout time.Duration // 0: 500 ms
+	PreferredLeader string        // the node that should lead while it is healthy; "": none
+	AllowLag        bool          // let a slow node fall behind instead of throttling publishers
 }
 
 func (c Cluster) enabled() bool {
 	_, listens := address(c.Listen)
-	return listens || len(c.Peers) > 0 || c.SecretFile != ""
+	return listens || len(c.Peers) > 0 || c.SecretFile != "" || c.PreferredLeader != "" || c.AllowLag
 }
 
 var clusterSettings = []Setting{
 	{
 		Flag: "node-name", Section: "cluster", Key: "node_name", Default: "", Arg: "name", kind: text,
-		Help: "name of this node; required in a cluster, otherwise the host name by default",
-		apply: field(func(c *Config) *string { return &c.Options.NodeName }, func(s string) (string, error) {
-			if s == "" {
-				return "", nil
-			}
-			return s, cluster.CheckName(s)
-		}),
+		Help:  "name of this node; required in a cluster, otherwise the host name by default",
+		apply: field(func(c *Config) *string { return &c.Options.NodeName }, parseNodeName),
 	},
 	{
 		Flag: "cluster-listen", Section: "cluster", Key: "listen", Default: "off", Arg: "host:port", kind: listener,
@@ -58,6 +55,23 @@ var clusterSettings = []Setting{
 		Help:  "elect a new leader after one to two times this long without a heartbeat",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.Cluster.ElectionTimeout }, durationWithin(100*time.Millisecond, time.Minute)),
 	},
+	{
+		Flag: "cluster-preferred-leader", Section: "cluster", Key: "preferred_leader", Default: "", Arg: "name", kind: text,
+		Help:  "node that should lead while it is healthy; set the same name on every node",
+		apply: field(func(c *Config) *string { return &c.Options.Cluster.PreferredLeader }, parseNodeName),
+	},
+	{
+		Flag: "cluster-allow-lag", Section: "cluster", Key: "allow_lag", Default: "false", kind: boolean,
+		Help:  "let a slow node fall behind instead of throttling publishers until it has caught up",
+		apply: field(func(c *Config) *bool { return &c.Options.Cluster.AllowLag }, parseBool),
+	},
+}
+
+func parseNodeName(s string) (string, error) {
+	if s == "" {
+		return "", nil
+	}
+	return s, cluster.CheckName(s)
 }
 
 // checkCluster rejects incomplete or contradictory cluster settings.
@@ -77,6 +91,8 @@ func (o *Options) checkCluster() error {
 		return fmt.Errorf("incomplete cluster settings: also set %s", strings.Join(missing, ", "))
 	case peers[o.NodeName] == "":
 		return fmt.Errorf("--cluster-peers does not list this node: add %s=HOST:PORT, or correct --node-name", o.NodeName)
+	case c.PreferredLeader != "" && peers[c.PreferredLeader] == "":
+		return fmt.Errorf("--cluster-peers does not list the preferred leader: add %s=HOST:PORT, or correct --cluster-preferred-leader", c.PreferredLeader)
 	case o.Ephemeral || o.NoSync:
 		return errors.New("a cluster node must fsync its data: remove --ephemeral, --dev and --fsync=false")
 	}

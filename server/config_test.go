@@ -76,6 +76,8 @@ var samples = map[string]struct {
 	"cluster-peers": {good: []sample{{"a=h:1", ""}, {"a=h:1,b=[::1]:2", ""}},
 		bad: []sample{{"h:1", "NAME=HOST:PORT"}, {"a=h", "invalid address"}, {"a=h:1,a=h:2", "duplicate node name"}, {"a=h:1,b=h:1", "duplicate address"}}},
 	"cluster-secret-file":      {good: []sample{{testSecret, ""}, {"./" + testSecret, ""}}},
+	"cluster-preferred-leader": {good: []sample{{"a", ""}, {"firemq-0", ""}}},
+	"cluster-allow-lag":        {good: []sample{{"true", ""}, {"false", ""}}},
 	"cluster-election-timeout": {good: []sample{{"1s", ""}, {"250ms", ""}}},
 
 	"log-format": {good: []sample{{"json", ""}, {"text", ""}}, bad: []sample{{"xml", "expected text or json"}}},

@@ -8,9 +8,11 @@ import (
 	"github.com/firemq/firemq/internal/flow"
 )
 
-// Suspend closes the listeners of AMQP and of the FireMQ protocol, and with close the connections, whose clients
-// are told that the broker goes down. Queues, messages and the HTTP listener stay as they are. A client that is
-// logging in at that moment may stay. Any goroutine.
+var errShutdown = &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'shutdown'"}
+
+// Suspend closes the client listeners and, if close is set, this node's client connections. A cluster
+// node then also hands over leadership and is drained until Resume. Queues, messages and the HTTP
+// listener stay as they are. A client that is logging in at that moment may stay. Any goroutine.
 func (s *Server) Suspend(close bool) {
 	if !s.control.TryLock() {
 		return // it stops, or another does just that
@@ -20,12 +22,11 @@ func (s *Server) Suspend(close bool) {
 		s.loop.Unlisten()
 		s.log.Info("client listeners suspended by an administrator")
 	}
-	if close {
-		e := &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'shutdown'"}
-		s.Broker().CloseConnections(e, func(*broker.ConnInfo, string) bool { return true })
-		if s.member != nil {
-			s.member.CloseTunnels()
-		}
+	switch {
+	case close && s.member != nil:
+		s.member.drain()
+	case close:
+		s.Broker().CloseConnections(errShutdown, func(*broker.ConnInfo, string) bool { return true })
 	}
 }
 
@@ -52,6 +53,9 @@ func (s *Server) Resume() error {
 		}
 	}
 	s.suspended.Store(false)
+	if s.member != nil {
+		s.member.Revive()
+	}
 	s.log.Info("client listeners resumed")
 	return nil
 }

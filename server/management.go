@@ -14,7 +14,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 		o.Backup = s.backup
 	}
 	if s.member != nil {
-		o.Cluster = s.member
+		o.Cluster, o.Transfer, o.Provisional = s.member, s.member.Transfer, s.member.provisional
 	}
 	o.NoQueueMetrics, o.PathPrefix = s.opt.NoQueueMetrics, s.opt.Proxy.PathPrefix
 	o.MQTT = func() mgmt.MQTTStats { return s.current.Load().mqtt.Stats() }

@@ -555,15 +555,19 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) shutdown(ctx context.Context) error {
 	s.control.Lock() // for good: nothing resumes a broker that stops
 	s.loop.CloseListeners()
+	if s.member != nil {
+		s.Broker().BeginHandover() // before the shovels return their messages
+	}
 	s.shovels.Stop()
 	if s.member != nil {
 		s.member.Resign(ctx)
+		s.member.dismissClients(ctx)
 	}
 	s.Broker().Hurry() // requests over HTTP may wait for the disk
 	if s.http != nil {
 		s.http.Close()
 	}
-	s.Broker().Stop(ctx, &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'shutdown'"})
+	s.Broker().Stop(ctx, errShutdown)
 	left := s.loop.Len()
 	if err := s.loop.Shutdown(ctx); err != nil {
 		// Nothing is lost by it: what they were promised is written below.

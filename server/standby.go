@@ -2,6 +2,8 @@ package server
 
 import (
 	"bytes"
+	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/cluster/replica"
@@ -15,18 +17,35 @@ func (m *member) definitions() (replica.File, bool) {
 	return replica.File{}, false
 }
 
-// syncStandby copies users and global parameters to the standby broker, unless the definitions are
-// still the file with the ID loaded. It returns the ID of the file that is loaded now.
-func (m *member) syncStandby(loaded uint64) uint64 {
+// standbyUsers tracks which users the standby broker has.
+type standbyUsers struct {
+	mu         sync.Mutex
+	file       uint64      // the ID of the last definitions file that was read; guarded by mu
+	replicated atomic.Bool // the default user has been replaced
+}
+
+// provisional implements mgmt.Options.Provisional.
+func (m *member) provisional() bool {
+	if !m.users.replicated.Load() {
+		m.syncStandby() // a node that has just joined must not refuse requests until the next poll
+	}
+	return !m.users.replicated.Load()
+}
+
+// syncStandby copies users and global parameters to the standby broker if they have changed.
+func (m *member) syncStandby() {
+	m.users.mu.Lock()
+	defer m.users.mu.Unlock()
 	f, ok := m.definitions()
 	var document bytes.Buffer
-	if !ok || f.ID == loaded || m.Store().Send(f, 0, &document) != nil { // the node logs and repairs damage
-		return loaded
+	if !ok || f.ID == m.users.file || m.Store().Send(f, 0, &document) != nil { // the node logs and repairs damage
+		return
 	}
+	m.users.file = f.ID
 	snapshot, err := definitions.Decode(document.Bytes())
 	if err != nil {
 		m.s.log.Error("cannot load the replicated users; this node keeps the previous ones", "error", err)
-		return f.ID
+		return
 	}
 	b, current := m.standby.broker, map[string]bool{}
 	for _, u := range snapshot.Users.Users {
@@ -41,5 +60,5 @@ func (m *member) syncStandby(loaded uint64) uint64 {
 	for name, value := range snapshot.Globals {
 		b.SetGlobal(name, value)
 	}
-	return f.ID
+	m.users.replicated.Store(true)
 }

@@ -24,10 +24,11 @@ func newCluster(t terminal) *cobra.Command {
 		Short: "Try, inspect, change or recover a cluster",
 		Long: `A cluster replicates all durable state and stays available while a majority of its nodes runs.
 
-The commands status, add and remove connect to any running node, in the same way as "firemq ctl".
+The commands status, transfer, add and remove connect to any running node, like "firemq ctl".
 The commands init and recover work on the data directory of a stopped node.`,
 		Example: `  firemq cluster local
   firemq cluster status
+  firemq cluster transfer b
   firemq cluster add d mq-d.example.com:25672
   firemq cluster remove c`,
 		Args: noArgs,
@@ -38,6 +39,7 @@ The commands init and recover work on the data directory of a stopped node.`,
 	x := &ctl{t: t}
 	for _, c := range []*cobra.Command{
 		x.verb("status", "Show the leader and all nodes; exit with 1 if no leader accepts clients", x.clusterStatus),
+		x.verb("transfer [NODE]", "Move leadership to NODE or to the best follower; all clients reconnect", x.transferLeadership),
 		x.verb("add NAME HOST:PORT", "Add a node by its --node-name and peer address", x.addNode),
 		x.verb("remove NAME", "Remove a node permanently", x.removeNode),
 	} {
@@ -92,6 +94,18 @@ func nodeState(n status.Node) string {
 		return strings.TrimSuffix("unreachable: "+n.Error, ": ")
 	}
 	state := "running"
+	if n.Drained {
+		state = "drained"
+	}
+	if n.Recovering {
+		state += ", recovering from a damaged Raft log (not voting; check its disk)"
+	}
+	if n.DiskFull {
+		state += ", disk full (waiting for free space)"
+	}
+	if n.Throttling {
+		state += ", throttling publishers"
+	}
 	if n.MemoryAlarm {
 		state += ", memory alarm"
 	}
@@ -102,6 +116,26 @@ func nodeState(n status.Node) string {
 		state += ", " + count(n.Damaged, "corrupt file")
 	}
 	return state
+}
+
+// transferLeadership does not retry, because a second request could move leadership again.
+func (x *ctl) transferLeadership(args []string) error {
+	body := map[string]string{}
+	if len(args) > 0 {
+		body["node"] = args[0]
+	}
+	p, err := x.call("POST", api.Path("cluster", "transfer"), body)
+	if err != nil {
+		return err
+	}
+	if x.asJSON {
+		return x.raw(p)
+	}
+	var result struct{ Leader string }
+	if err := json.Unmarshal(p, &result); err != nil {
+		return fmt.Errorf("invalid response from the management API: %w", err)
+	}
+	return x.say("node %s is the leader", printable(result.Leader))
 }
 
 func (x *ctl) addNode(args []string) error {

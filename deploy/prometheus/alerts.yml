@@ -37,6 +37,25 @@ groups:
         annotations:
           summary: "Node {{ $labels.member }} cannot repair its corrupt files"
 
+      - alert: FireMQClusterMemberRecovering
+        expr: firemq_cluster_member_recovering == 1 and on (instance) firemq_cluster_is_leader == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.member }} does not vote because its Raft log was damaged: check its disk"
+
+      - alert: FireMQClusterMemberDiskFull
+        expr: firemq_cluster_member_disk_full == 1 and on (instance) firemq_cluster_is_leader == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.member }} cannot store log entries: free disk space"
+
+      - alert: FireMQClusterMemberThrottling
+        expr: firemq_cluster_member_throttling == 1 and on (instance) firemq_cluster_is_leader == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Publishers are throttled until node {{ $labels.member }} has caught up"
+
       - alert: FireMQClusterFilesRepaired
         expr: increase(firemq_cluster_repaired_files_total[1h]) > 0
         labels: {severity: warning}

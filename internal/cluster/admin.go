@@ -25,7 +25,7 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	return n.repeat(ctx, func(c *core) (bool, error) {
 		done, err := c.remove(name, n.reachable())
 		if t := n.term.Load(); err == status.ErrRetry && t != nil {
-			time.AfterFunc(retryInterval, t.retire) // after the response
+			time.AfterFunc(retryInterval, func() { n.leave(n.ctx, t) }) // after the response
 		}
 		return done, err
 	})

@@ -16,7 +16,7 @@ import (
 // DefaultElectionTimeout is the shortest silence of the leader after which a follower campaigns.
 const DefaultElectionTimeout = 500 * time.Millisecond
 
-// Config configures a Node. All fields but ElectionTimeout and MemoryLimit are required.
+// Config configures a Node. ElectionTimeout, MemoryLimit, AllowLag and PreferredLeader are optional.
 type Config struct {
 	Name            string
 	Dir             string            // the data directory, which the caller has locked
@@ -28,6 +28,8 @@ type Config struct {
 	Log             *slog.Logger
 	// AllowLag lets a slow node fall behind. Otherwise the leader throttles writes until it catches up.
 	AllowLag bool
+	// PreferredLeader names the node that should lead while it is healthy, or is empty.
+	PreferredLeader string
 
 	// Lead runs a broker until the term is lost or retired. If it returns earlier, the node hands
 	// leadership to another one. Calls do not overlap.

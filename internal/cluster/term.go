@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -20,15 +21,30 @@ type Term struct {
 	// Retired ends when the broker must stop: with Lost, or earlier for an orderly handover.
 	Retired context.Context
 
+	// Inherited is the Bequest of the previous term, if that ended with a planned handover.
+	Inherited []byte
+	// Bequest is transient state for the next leader. Config.Lead may set it before it returns.
+	Bequest []byte
+
+	number       uint64 // the Raft term
+	successor    member // of a planned handover; owned by the Raft goroutine
 	lose, retire context.CancelFunc
-	accept       atomic.Pointer[func(*forwarded.Conn)]
+	clients      atomic.Pointer[Clients]
 	ended        chan struct{} // closed when Config.Lead has returned
 }
 
-// Serve announces that the broker is ready. accept takes over the clients of other nodes.
-func (t *Term) Serve(accept func(*forwarded.Conn)) {
+// Clients is the broker's side of forwarding.
+type Clients struct {
+	// Accept takes over a client of another node.
+	Accept func(*forwarded.Conn)
+	// Dismiss closes, in an orderly way, the connections for whose LocalAddr match returns true.
+	Dismiss func(match func(local net.Addr) bool)
+}
+
+// Serve announces that the broker is ready.
+func (t *Term) Serve(c Clients) {
 	t.FS.Recovered()
-	t.accept.Store(&accept)
+	t.clients.Store(&c)
 }
 
 // Abandon ends Lost, so that the broker can be closed without saving anything.
@@ -46,26 +62,36 @@ func (t *Term) VerifyLocal(name string) error {
 }
 
 // acceptor returns nil unless this node is the serving leader.
-func (n *Node) acceptor() func(*forwarded.Conn) {
-	if t := n.term.Load(); t != nil && t.Retired.Err() == nil && t.accept.Load() != nil {
-		return *t.accept.Load()
+func (n *Node) acceptor() *Clients {
+	if t := n.term.Load(); t != nil && t.Retired.Err() == nil {
+		return t.clients.Load()
 	}
 	return nil
 }
 
 // maybeLead starts a broker if this node has become the leader. It runs on the Raft goroutine.
 func (n *Node) maybeLead(c *core) {
+	n.reviewPlacement(c)
 	if n.term.Load() != nil || n.stopping.Load() || c.applied.Membership.Converting || time.Now().Before(n.nextLead) {
+		return
+	}
+	if n.drained.Load() && n.passOn(c) {
 		return
 	}
 	l := c.acquire()
 	if l == nil {
 		return
 	}
-	t := &Term{Lost: l.ctx, lose: l.cancel, ended: make(chan struct{})}
+	t := &Term{Lost: l.ctx, number: l.term, lose: l.cancel, ended: make(chan struct{})}
 	t.Retired, t.retire = context.WithCancel(l.ctx)
 	t.FS = n.newFS(l)
-	if n.term.Store(t); n.stopping.Load() { // Close may not have seen t
+	// After a longer gap, another leader may have changed what the state describes.
+	if q := n.inherited.Swap(nil); q != nil && l.term <= q.Term+1 {
+		t.Inherited = q.State
+	}
+	n.yielded.Store(false)
+	n.term.Store(t)
+	if n.stopping.Load() { // Resign may not have seen t
 		t.retire()
 	}
 	n.running.Go(func() {
@@ -73,14 +99,43 @@ func (n *Node) maybeLead(c *core) {
 		if err := n.cfg.Lead(t); err != nil && t.Lost.Err() == nil {
 			n.cfg.Log.Error("cannot run the broker on this node; handing over leadership", "error", err)
 		}
-		n.call(n.ctx, func(c *core) {
-			if n.term.Store(nil); c.lease == l {
-				c.revoke()
-				c.handOver(n.reachable())
-				if t.accept.Load() == nil { // give a repair time before the next attempt
-					n.nextLead = time.Now().Add(DefaultElectionTimeout)
-				}
-			}
-		})
+		n.bequeath(t)
+		n.call(n.ctx, func(c *core) { n.endTerm(c, t, l) })
 	})
+}
+
+// bequeath sends t.Bequest to the successor. This node keeps a copy, in case the transfer fails.
+func (n *Node) bequeath(t *Term) {
+	if len(t.Bequest) == 0 {
+		return
+	}
+	q := request{Op: opInherit, Term: t.number, State: t.Bequest}
+	n.inherited.Store(&q)
+	ctx, cancel := context.WithTimeout(t.Lost, dialTimeout)
+	defer cancel()
+	var name string
+	n.call(ctx, func(*core) { name = t.successor.Name })
+	if name == "" {
+		return
+	}
+	if err := n.ask(ctx, name, q); err != nil {
+		n.cfg.Log.Warn("cannot hand over auto-delete queues; clients must declare non-durable ones again", "error", err)
+	}
+}
+
+// endTerm transfers leadership after the broker has stopped, unless it is lost already.
+func (n *Node) endTerm(c *core, t *Term, l *lease) {
+	n.term.Store(nil)
+	if c.lease != l {
+		return
+	}
+	c.revoke()
+	if t.successor.ID != 0 {
+		c.raw.TransferLeader(t.successor.ID)
+	} else {
+		c.handOver(n.reachable())
+	}
+	if t.clients.Load() == nil { // give a repair time before the next attempt
+		n.nextLead = time.Now().Add(DefaultElectionTimeout)
+	}
 }

@@ -25,6 +25,9 @@ var ErrNoLeader = errors.New("the cluster has no serving leader; check that a ma
 // forwarding is the part of a Node that relays clients to the leader.
 type forwarding struct {
 	tunnels atomic.Int64
+	// entries maps the Origin.Local of each open tunnel on the leader to the name of its entry node.
+	// The keys are pointers, so equal addresses on different machines are distinct.
+	entries sync.Map
 }
 
 // preamble is forwarded.Origin on the wire. An empty address is a Unix socket.
@@ -127,12 +130,28 @@ func (n *Node) openTunnel(ctx context.Context, v view, p preamble) (net.Conn, er
 	return &tunnel{c, sync.OnceFunc(func() { stop(); n.tunnels.Add(-1) })}, nil
 }
 
-// CloseTunnels disconnects the clients that this node forwards.
-func (n *Node) CloseTunnels() {
+// DismissClients closes the connections that clients made to this node. The leader first sends
+// their pending confirms and the protocol's close, if it responds before ctx ends.
+func (n *Node) DismissClients(ctx context.Context) {
+	if v := n.currentView(); v.leader == n.cfg.Name || v.leader != "" && n.tunnels.Load() > 0 {
+		if err := n.ask(ctx, v.leader, request{Op: opDismiss}); err != nil {
+			n.cfg.Log.Warn("disconnecting clients without a close reason", "error", err)
+		}
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.view.cancel()
 	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
+}
+
+// dismiss closes the clients of one node on the leader.
+func (n *Node) dismiss(node string) {
+	if clients := n.acceptor(); clients != nil {
+		clients.Dismiss(func(local net.Addr) bool {
+			entry, forwarded := n.entries.Load(local)
+			return entry == node || !forwarded && node == n.cfg.Name
+		})
+	}
 }
 
 type tunnel struct {
@@ -148,10 +167,13 @@ func (t *tunnel) Close() error {
 // serveClients serves a peer connection whose purpose is to forward clients. If it returns nil, it
 // has closed c or handed it over.
 func (n *Node) serveClients(c *peerConn, h hello) error {
-	if h.Purpose != forClient {
-		return c.Close()
+	switch h.Purpose {
+	case forClient:
+		return n.receiveClient(c, h.Report.Name)
+	case forRequest:
+		return n.receiveRequest(c, h.Report.Name)
 	}
-	return n.receiveClient(c, h.Report.Name)
+	return c.Close()
 }
 
 // receiveClient passes a tunnel to the broker, and waits for that while it recovers.
@@ -168,31 +190,36 @@ func (n *Node) receiveClient(c *peerConn, from string) error {
 	ctx, cancel := context.WithTimeout(v.ctx, leaderWait)
 	defer cancel()
 	for pause := time.Duration(0); v.leader == n.cfg.Name && sleep(ctx, pause); pause = leaderPoll {
-		if accept := n.acceptor(); accept != nil {
+		if clients := n.acceptor(); clients != nil {
 			if err := errors.Join(c.writeJSON(struct{}{}), c.SetDeadline(time.Time{})); err != nil {
 				return err
 			}
-			accept(&forwarded.Conn{Conn: n.tieToLink(c, from), Origin: origin})
+			clients.Accept(&forwarded.Conn{Conn: n.register(c, origin, from), Origin: origin})
 			return nil
 		}
 	}
 	return ErrNotLeader
 }
 
-// tieToLink closes a client's tunnel when its entry node becomes unreachable. Otherwise the client's
-// unacked messages and exclusive queues would stay locked until its heartbeat timeout.
-func (n *Node) tieToLink(c *peerConn, node string) net.Conn {
+// register records a tunnel's entry node, and closes the tunnel when that becomes unreachable.
+// Otherwise the client's unacked messages and exclusive queues would stay locked until its heartbeat
+// timeout.
+func (n *Node) register(c *peerConn, o forwarded.Origin, node string) net.Conn {
+	n.entries.Store(o.Local, node)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	l := n.links[node]
-	if l == nil || l.up == nil {
-		return c
+	up := n.ctx
+	if l := n.links[node]; l != nil && l.up != nil {
+		up = l.up
 	}
-	stop := context.AfterFunc(l.up, func() {
+	stop := context.AfterFunc(up, func() {
 		if _, isMember := n.currentView().membership.byName(node); !isMember {
 			sleep(n.ctx, removalGrace)
 		}
 		c.Close()
 	})
-	return &tunnel{c, func() { stop() }}
+	return &tunnel{c, func() {
+		stop()
+		n.entries.Delete(o.Local)
+	}}
 }

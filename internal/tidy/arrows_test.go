@@ -156,7 +156,7 @@ var testArrows = map[string][]string{
 	"sdk/go":                          {""}, // a whole broker
 	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"internal/cluster/replica":        {"journal"},
-	"test/cluster":                    {"test/internal/rawstream", "internal/cluster/status", "internal/ports", "test/internal/brokertest"},
+	"test/cluster":                    {"internal/mqttwire", "test/internal/rawstream", "internal/cluster/status", "internal/ports", "test/internal/brokertest"},
 	"internal/amqp10":                 {"frames/amqp", "frames/fmq1"},
 	"session/internal/amqp10":         {"internal/vfs"},
 	"test/amqp10":                     {"internal/ports", "sdk/go", "test/internal/brokertest"},

@@ -6,7 +6,8 @@ import { ask, formDialog } from "./form.js";
 /**
  * @typedef {{ name: string, address: string, role: string, reachable: boolean, lag: number,
  *   error?: string, damaged_files: number, version: string, uptime: number, mem_used: number,
- *   mem_alarm: boolean, disk_free: number, disk_free_alarm: boolean }} Member
+ *   mem_alarm: boolean, disk_free: number, disk_free_alarm: boolean, drained: boolean,
+ *   throttling: boolean, recovering: boolean, disk_full: boolean }} Member
  * @typedef {{ user: { admin: boolean }, refresh: () => void }} Context
  */
 
@@ -45,6 +46,10 @@ const member = (n, connected, remove) => card(n.name,
     badge(n.role, "Role", n.role === "leader" ? "good" : ""),
     connected && badge("this node", "Your browser is connected to this node"),
     !n.reachable && badge("unreachable", "The node does not respond", "warn"),
+    n.reachable && n.drained && badge("drained", "The node accepts no clients, and leads only if no other node can", "warn"),
+    n.reachable && n.recovering && badge("recovering", "The node's Raft log was damaged. It does not vote until it has caught up", "warn"),
+    n.reachable && n.disk_full && badge("disk full", "The node cannot store log entries", "warn"),
+    n.reachable && n.throttling && badge("throttling", "Publishers are throttled until the node has caught up", "warn"),
     n.reachable && n.mem_alarm && badge("memory alarm", "The node is at its memory limit", "warn"),
     n.reachable && n.disk_free_alarm && badge("disk alarm", "The node is low on disk space", "warn")),
   facts([
@@ -68,13 +73,14 @@ export function cluster(ctx) {
     const standalone = c.cluster_id === "" && c.nodes.length === 1;
     const voters = c.nodes.filter((n) => n.role === "leader" || n.role === "follower");
     const online = voters.filter((n) => n.reachable).length;
+    const healthy = voters.filter((n) => n.reachable && !n.recovering && !n.disk_full).length;
     const majority = Math.floor(voters.length / 2) + 1;
     const editable = ctx.user.admin && !standalone && c.serving;
-    let text = `The cluster can lose ${online - majority} of its nodes and stay available.`;
+    let text = `The cluster can lose ${healthy - majority} of its nodes and stay available.`;
     if (standalone) text = "This broker is standalone. To replicate its data, see firemq cluster init --help.";
     else if (!c.serving) text = "No leader accepts clients. Start the unreachable nodes and check the network.";
-    else if (online <= majority) text = "The cluster cannot survive the loss of another node.";
-    notice.className = standalone || (c.serving && online > majority) ? "quiet" : "problem";
+    else if (healthy <= majority) text = "The cluster cannot survive the loss of another node.";
+    notice.className = standalone || (c.serving && healthy > majority) ? "quiet" : "problem";
     fill(notice, text);
     fill(actions, editable && h("button", { type: "button", class: "primary", onclick: () => addNode(ctx) }, "Add node"));
     tiles.hidden = standalone;

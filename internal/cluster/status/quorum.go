@@ -9,6 +9,9 @@ const maxLag = 1000
 // Behind reports whether the node is still copying data.
 func (n Node) Behind() bool { return !n.Voter() || n.Lag > maxLag }
 
+// Healthy reports whether the node can vote and store new entries now.
+func (n Node) Healthy() bool { return n.Reachable && !n.Behind() && !n.Recovering && !n.DiskFull }
+
 // Voters returns the number of voting members, and how many of them are reachable.
 func (c Cluster) Voters() (all, reachable int) {
 	for _, n := range c.Nodes {
@@ -27,7 +30,7 @@ func (c Cluster) Critical(name string) bool {
 	for _, n := range c.Nodes {
 		if n.Name == name {
 			votes = n.Voter()
-		} else if n.Reachable && !n.Behind() {
+		} else if n.Healthy() {
 			others++
 		}
 	}

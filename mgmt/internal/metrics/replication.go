@@ -25,6 +25,10 @@ func (s *Source) writeReplication(e *exposition) {
 	perMember("member_reachable", "1 if the member is reachable", func(n status.Node) int64 { return bit(n.Reachable) })
 	perMember("member_lag_entries", "Committed log entries that the member lacks", func(n status.Node) int64 { return int64(n.Lag) })
 	perMember("member_damaged_files", "Corrupt files that await repair", func(n status.Node) int64 { return int64(n.Damaged) })
+	perMember("member_drained", "1 if the member is drained", func(n status.Node) int64 { return bit(n.Drained) })
+	perMember("member_throttling", "1 if the leader throttles publishers for the member", func(n status.Node) int64 { return bit(n.Throttling) })
+	perMember("member_recovering", "1 if the member does not vote after damage to its Raft log", func(n status.Node) int64 { return bit(n.Recovering) })
+	perMember("member_disk_full", "1 if the member waits for free disk space", func(n status.Node) int64 { return bit(n.DiskFull) })
 }
 
 func (s *Source) unreachablePeers() int64 {
