@@ -1,17 +1,20 @@
 package loop
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/firemq/firemq/pool"
 )
 
 const (
 	relayPause  = 1 << 31          // the relay's reason for Conn.Pause
 	relayBuffer = 128 << 10        // bytes from the client at which reading pauses
-	relayRead   = 16 << 10         // one TLS record
+	relayIdle   = 512              // bytes of the buffer in which an idle relay waits
 	relayLinger = 30 * time.Second // for the last bytes of a client that has disconnected
 )
 
@@ -20,9 +23,9 @@ const (
 type Route func(ctx context.Context) (upstream net.Conn, local Handler, err error)
 
 // Relay returns a session that copies bytes between c and its destination, with back-pressure in
-// both directions.
+// both directions. An idle one has a single goroutine, which waits for the destination.
 func Relay(c *Conn, route Route) Session {
-	r := &relay{conn: c, input: make(chan struct{}, 1), drained: make(chan struct{}, 1)}
+	r := &relay{conn: c, drained: make(chan struct{}, 1)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	c.srv.readers.Go(func() {
 		switch upstream, local, err := route(r.ctx); {
@@ -32,29 +35,26 @@ func Relay(c *Conn, route Route) Session {
 		case local != nil:
 			c.Do(func() { r.serveLocally(local) })
 		default:
-			r.forward(upstream)
+			c.srv.readers.Go(func() { r.forward(upstream) }) // without the stack that routing has grown
 		}
 	})
 	return r
 }
 
 type relay struct {
-	conn           *Conn
-	ctx            context.Context // ends with conn
-	cancel         context.CancelFunc
-	local          atomic.Pointer[Session]
-	input, drained chan struct{} // hold one token
+	conn    *Conn
+	ctx     context.Context // ends with conn
+	cancel  context.CancelFunc
+	local   atomic.Pointer[Session]
+	drained chan struct{} // holds one token
 
-	mu      sync.Mutex
-	pending []byte // from the client
+	mu      sync.Mutex    // guards the remaining fields
+	pending *bytes.Buffer // from the client; nil while there is nothing
+	upload  func()        // copyUp; nil before there is a destination, and after its end
+	busy    bool          // upload runs
 }
 
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+var relayBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 func (r *relay) OnData(b []byte) (n, want int) {
 	if s := r.local.Load(); s != nil {
@@ -62,18 +62,29 @@ func (r *relay) OnData(b []byte) (n, want int) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.pending = append(r.pending, b...)
-	if signal(r.input); len(r.pending) >= relayBuffer {
+	if r.pending == nil {
+		r.pending = relayBuffers.Get().(*bytes.Buffer)
+	}
+	r.pending.Write(b)
+	if r.pending.Len() >= relayBuffer {
 		r.conn.Pause(relayPause)
 	}
+	r.startUpload()
 	return len(b), 0
 }
 
-// take returns the pending input, and collects further input in spare.
-func (r *relay) take(spare []byte) (b []byte) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	b, r.pending = r.pending, spare[:0]
+// startUpload runs copyUp unless it is running. r.mu must be held, as for take.
+func (r *relay) startUpload() {
+	if r.upload != nil && !r.busy {
+		r.busy = true
+		r.conn.srv.readers.Add(1) // forward, counted as well, clears upload before it ends
+		go r.upload()
+	}
+}
+
+// take returns the pending input, or nil.
+func (r *relay) take() (b *bytes.Buffer) {
+	b, r.pending = r.pending, nil
 	r.conn.Resume(relayPause)
 	return b
 }
@@ -85,79 +96,107 @@ func (r *relay) OnTick(now int64) {
 }
 
 func (r *relay) OnDrained() {
-	if signal(r.drained); r.local.Load() != nil {
-		(*r.local.Load()).OnDrained()
+	select {
+	case r.drained <- struct{}{}:
+	default:
+	}
+	if s := r.local.Load(); s != nil {
+		(*s).OnDrained()
 	}
 }
 
 func (r *relay) OnClose(err error) {
-	if r.cancel(); r.local.Load() != nil {
-		(*r.local.Load()).OnClose(err)
+	r.cancel()
+	if s := r.local.Load(); s != nil {
+		(*s).OnClose(err)
 	}
 }
 
 // serveLocally runs on the connection's reader.
 func (r *relay) serveLocally(h Handler) {
-	received := r.take(nil)
-	if s := h(r.conn); s == nil {
+	s := h(r.conn)
+	if s == nil {
 		r.conn.Abort(nil)
-	} else {
-		r.local.Store(&s)
-		r.conn.feed(received)
+		return
+	}
+	r.local.Store(&s)
+	r.mu.Lock()
+	received := r.take()
+	r.mu.Unlock()
+	if received != nil {
+		r.conn.feed(received.Bytes())
 	}
 }
 
+// forward returns when both the client and upstream have ended.
 func (r *relay) forward(upstream net.Conn) {
 	defer upstream.Close()
-	ended := make(chan struct{})
-	r.conn.srv.readers.Go(func() { r.copyUp(upstream) })
-	r.conn.srv.readers.Go(func() {
-		defer close(ended)
-		r.copyDown(upstream)
+	r.setUpload(func() { r.copyUp(upstream) })
+	defer r.setUpload(nil)
+	ended, lingered := make(chan struct{}), make(chan struct{})
+	context.AfterFunc(r.ctx, func() {
+		defer close(lingered)
+		r.mu.Lock()
+		r.startUpload() // for the end of the stream
+		r.mu.Unlock()
+		select {
+		case <-ended:
+		case <-r.conn.srv.accepting:
+		case <-time.After(relayLinger):
+		}
+		upstream.Close()
 	})
-	<-r.ctx.Done()
-	select {
-	case <-ended:
-	case <-r.conn.srv.accepting:
-	case <-time.After(relayLinger):
-	}
+	r.copyDown(upstream)
+	close(ended)
+	<-lingered
 }
 
+func (r *relay) setUpload(f func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.upload = f
+	r.startUpload()
+}
+
+// copyUp writes the pending input. After an error or the client's end, the relay stays busy.
 func (r *relay) copyUp(upstream net.Conn) {
-	var b []byte
-	for last := false; !last; {
-		select {
-		case <-r.input:
-		case <-r.ctx.Done():
-			last = true
+	defer r.conn.srv.readers.Done()
+	for {
+		r.mu.Lock()
+		b, last := r.take(), r.ctx.Err() != nil
+		r.busy = b != nil || last
+		r.mu.Unlock()
+		if b == nil {
+			if half, ok := upstream.(interface{ CloseWrite() error }); ok && last {
+				half.CloseWrite()
+			}
+			return
 		}
-		b = r.take(b)
-		if _, err := upstream.Write(b); err != nil {
+		_, err := upstream.Write(b.Bytes())
+		b.Reset()
+		relayBuffers.Put(b)
+		if err != nil {
 			return // copyDown ends the connection, after the upstream's last bytes
 		}
-		if len(b) < smallRead && cap(b) > relayRead {
-			b = nil // a burst is over
-		}
-	}
-	if half, ok := upstream.(interface{ CloseWrite() error }); ok {
-		half.CloseWrite()
 	}
 }
 
 func (r *relay) copyDown(upstream net.Conn) {
-	c, buf := r.conn, make([]byte, relayRead)
+	c, buf := r.conn, pool.Get(relayIdle, pool.Receiving)
 	defer c.CloseAfterFlush()
+	defer func() { buf.Release() }()
 	for {
-		n, err := upstream.Read(buf)
+		n, err := upstream.Read(buf.B)
 		if n > 0 && r.ctx.Err() == nil {
 			c.Lock()
-			c.Put(append(c.Tail(n), buf[:n]...))
+			c.Put(append(c.Tail(n), buf.B[:n]...))
 			c.Unlock()
 			c.Flush()
 		}
 		if err != nil {
 			return
 		}
+		buf = fitBuffer(buf, n == len(buf.B), n, relayIdle)
 		for !c.Writable() && r.ctx.Err() == nil {
 			select {
 			case <-r.drained:

@@ -27,6 +27,9 @@ type stream struct {
 	resumed sync.Cond  // of ctl: not paused any more, or closing
 	closed  bool       // guarded by ctl
 
+	// park, if not nil, reports that nothing can be read and that read will be called again. Immutable.
+	park func() bool
+
 	// Made once, as a go statement with arguments allocates.
 	pumpAll, runAll func()
 
@@ -75,14 +78,22 @@ func (t *stream) received(b []byte) error {
 	return nil
 }
 
-// read reads until the connection ends. What comes is handed to receive in b[head:], by the reader.
-func (t *stream) read(ok bool, head int, receive func(b []byte) error) {
+// read reads until the connection ends or is parked. The reader passes the bytes to receive in b[head:].
+func (t *stream) read(ok bool, head int, receive func(b []byte) error) (parked bool) {
 	var err error
-	buf := pool.Get(smallRead, pool.Receiving)
+	size := smallRead
+	if t.park != nil { // it holds no buffer while idle
+		size = largeRead
+	}
+	buf := pool.Get(size, pool.Receiving)
 	for ok && err == nil {
 		most := t.waitResumed()
 		if most == 0 {
 			break
+		}
+		if t.park != nil && t.park() {
+			buf.Release()
+			return true
 		}
 		var n int
 		if n, err = t.in.Read(buf.B[head:min(head+most, len(buf.B))]); n > 0 {
@@ -92,18 +103,30 @@ func (t *stream) read(ok bool, head int, receive func(b []byte) error) {
 			}
 			t.turn.Unlock()
 		}
-		if size := len(buf.B); head+n == size && size < largeRead {
-			buf.Release()
-			buf = pool.Get(largeRead, pool.Receiving)
-		} else if n <= smallRead/2 && size > smallRead {
-			buf.Release()
-			buf = pool.Get(smallRead, pool.Receiving)
-		}
+		buf = fitBuffer(buf, head+n == len(buf.B), n, smallRead)
 	}
 	buf.Release()
 	t.turn.Lock()
 	t.end(err)
 	t.turn.Unlock()
+	return false
+}
+
+// fitBuffer returns the buffer for the read after one of n bytes: a large one if that was full, and
+// one of the idle size after a short read.
+func fitBuffer(buf *pool.Buf, full bool, n, idle int) *pool.Buf {
+	size := len(buf.B)
+	switch {
+	case full:
+		size = largeRead
+	case n <= idle/2:
+		size = idle
+	}
+	if size == len(buf.B) {
+		return buf
+	}
+	buf.Release()
+	return pool.Get(size, pool.Receiving)
 }
 
 // waitResumed waits until reading is not paused, and says how many bytes may be read at once; 0: the

@@ -14,11 +14,18 @@ func (s *Server) ServeForwarded(nc *forwarded.Conn, h Handler) {
 	}
 	t := &tunnelStream{stream{in: nc, out: nc, socket: nc}, nc.Origin}
 	t.prepare(s, t)
-	ok := t.openLocked(h)
-	go func() {
-		defer s.readers.Done()
-		t.read(ok, 0, t.received)
-	}()
+	var ok bool
+	receive := t.stream.received
+	read := func() {
+		if parked := t.read(ok, 0, receive); !parked {
+			s.readers.Done()
+		}
+	}
+	if nc.Stream != nil {
+		t.park = func() bool { return nc.Stream.Park(read) }
+	}
+	ok = t.openLocked(h)
+	go read()
 }
 
 type tunnelStream struct {

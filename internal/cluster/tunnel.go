@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"sync"
@@ -17,6 +19,8 @@ import (
 const (
 	leaderWait = 5 * time.Second
 	leaderPoll = 20 * time.Millisecond
+
+	forClients = "clients" // the purpose of a peer connection that carries a forwarded.Mux
 )
 
 // ErrNoLeader reports that no leader accepted a client in time.
@@ -28,6 +32,10 @@ type forwarding struct {
 	// entries maps the Origin.Local of each open tunnel on the leader to the name of its entry node.
 	// The keys are pointers, so equal addresses on different machines are distinct.
 	entries sync.Map
+
+	dialing sync.Mutex      // guards the remaining fields
+	mux     *forwarded.Mux  // to the leader; nil before the first client
+	muxView context.Context // the view.ctx that mux belongs to
 }
 
 // preamble is forwarded.Origin on the wire. An empty address is a Unix socket.
@@ -112,22 +120,63 @@ func (n *Node) openTunnel(ctx context.Context, v view, p preamble) (net.Conn, er
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(v.ctx, cancel)()
-	c, _, err := n.dial(ctx, v.leader, forClient)
+	t, err := n.connectTunnel(ctx, v)
 	if err != nil {
 		return nil, err
 	}
-	defer context.AfterFunc(ctx, c.closeOnDone)()
-	if err := errors.Join(c.writeJSON(p), c.readJSON(&struct{}{}), c.SetDeadline(time.Time{})); err != nil {
-		c.Close()
+	defer context.AfterFunc(ctx, func() { t.Close() })()
+	t.SetDeadline(time.Now().Add(handshakeTimeout))
+	if err := errors.Join(writeValue(t, p), readValue(t, &struct{}{}), t.SetDeadline(time.Time{})); err != nil {
+		t.Close()
+		return nil, err
+	}
+	n.tunnels.Add(1)
+	return &tunnel{halfCloser: t, release: func() { n.tunnels.Add(-1) }}, nil
+}
+
+// connectTunnel opens a stream on the shared connection to the leader. A leader of an older release
+// needs a connection for each client.
+func (n *Node) connectTunnel(ctx context.Context, v view) (halfCloser, error) {
+	if !n.supportsMux(v.leader) {
+		return n.dialLeader(ctx, v, forClient)
+	}
+	n.dialing.Lock()
+	defer n.dialing.Unlock()
+	if n.mux == nil || n.muxView != v.ctx || n.mux.Err() != nil {
+		c, err := n.dialLeader(ctx, v, forClients)
+		if err != nil {
+			return nil, err
+		}
+		mux := forwarded.NewMux(c, nil)
+		n.running.Go(func() { mux.Serve() })
+		n.mux, n.muxView = mux, v.ctx
+	}
+	return n.mux.Open()
+}
+
+func (n *Node) supportsMux(name string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l := n.links[name]
+	return l != nil && l.up != nil && l.report.MaxVersion >= handoverVersion
+}
+
+// dialLeader returns a connection that closes when the view ends.
+func (n *Node) dialLeader(ctx context.Context, v view, purpose string) (halfCloser, error) {
+	c, _, err := n.dial(ctx, v.leader, purpose)
+	if err != nil {
 		return nil, err
 	}
 	// Closing must discard unsent bytes. The kernel would otherwise deliver them when a partition
 	// heals, behind the messages that the client has published on its next connection.
 	c.socket.Conn.(*net.TCPConn).SetLinger(0)
-	n.tunnels.Add(1)
 	// The delay lets the last frames of a leader that stopped in an orderly way reach the client.
 	stop := context.AfterFunc(v.ctx, func() { time.AfterFunc(retryInterval, c.closeOnDone) })
-	return &tunnel{c, sync.OnceFunc(func() { stop(); n.tunnels.Add(-1) })}, nil
+	t := &tunnel{halfCloser: c, release: func() { stop() }}
+	if purpose == forClients {
+		t.halfCloser = newBulkConn(c)
+	}
+	return t, nil
 }
 
 // DismissClients closes the connections that clients made to this node. The leader first sends
@@ -154,14 +203,51 @@ func (n *Node) dismiss(node string) {
 	}
 }
 
+type halfCloser interface {
+	net.Conn
+	CloseWrite() error
+}
+
+// tunnel calls release when it is first closed.
 type tunnel struct {
-	*peerConn
+	halfCloser
 	release func()
+	once    sync.Once
 }
 
 func (t *tunnel) Close() error {
-	t.release()
-	return t.peerConn.Close()
+	t.once.Do(t.release)
+	return t.halfCloser.Close()
+}
+
+// bulkConn reads and writes many TLS records with one system call.
+type bulkConn struct{ *peerConn }
+
+func newBulkConn(c *peerConn) bulkConn {
+	c.SetDeadline(time.Time{})
+	c.socket.readAhead()
+	return bulkConn{c}
+}
+
+func (c bulkConn) Write(p []byte) (int, error) {
+	c.socket.hold()
+	n, err := c.Conn.Write(p)
+	return n, errors.Join(err, c.socket.release())
+}
+
+// writeValue and readValue exchange JSON frames without the buffers that a peerConn keeps.
+func writeValue(w io.Writer, v any) error {
+	payload := encodeJSON(v)
+	_, err := w.Write(append(appendHeader(nil, frameJSON, len(payload)), payload...))
+	return err
+}
+
+func readValue(r io.Reader, v any) error {
+	_, payload, err := readFrame(r, nil)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(payload, v)
 }
 
 // serveClients serves a peer connection whose purpose is to forward clients. If it returns nil, it
@@ -170,6 +256,14 @@ func (n *Node) serveClients(c *peerConn, h hello) error {
 	switch h.Purpose {
 	case forClient:
 		return n.receiveClient(c, h.Report.Name)
+	case forClients:
+		return forwarded.NewMux(newBulkConn(c), func(s *forwarded.Stream) {
+			n.running.Go(func() {
+				if err := n.receiveClient(s, h.Report.Name); err != nil {
+					s.Close()
+				}
+			})
+		}).Serve()
 	case forRequest:
 		return n.receiveRequest(c, h.Report.Name)
 	}
@@ -177,9 +271,10 @@ func (n *Node) serveClients(c *peerConn, h hello) error {
 }
 
 // receiveClient passes a tunnel to the broker, and waits for that while it recovers.
-func (n *Node) receiveClient(c *peerConn, from string) error {
+func (n *Node) receiveClient(c halfCloser, from string) error {
 	var p preamble
-	if err := c.readJSON(&p); err != nil {
+	c.SetDeadline(time.Now().Add(handshakeTimeout + leaderWait))
+	if err := readValue(c, &p); err != nil {
 		return err
 	}
 	origin, err := p.origin()
@@ -191,10 +286,11 @@ func (n *Node) receiveClient(c *peerConn, from string) error {
 	defer cancel()
 	for pause := time.Duration(0); v.leader == n.cfg.Name && sleep(ctx, pause); pause = leaderPoll {
 		if clients := n.acceptor(); clients != nil {
-			if err := errors.Join(c.writeJSON(struct{}{}), c.SetDeadline(time.Time{})); err != nil {
+			if err := errors.Join(writeValue(c, struct{}{}), c.SetDeadline(time.Time{})); err != nil {
 				return err
 			}
-			clients.Accept(&forwarded.Conn{Conn: n.register(c, origin, from), Origin: origin})
+			stream, _ := c.(*forwarded.Stream)
+			clients.Accept(&forwarded.Conn{Conn: n.register(c, origin, from), Origin: origin, Stream: stream})
 			return nil
 		}
 	}
@@ -204,7 +300,7 @@ func (n *Node) receiveClient(c *peerConn, from string) error {
 // register records a tunnel's entry node, and closes the tunnel when that becomes unreachable.
 // Otherwise the client's unacked messages and exclusive queues would stay locked until its heartbeat
 // timeout.
-func (n *Node) register(c *peerConn, o forwarded.Origin, node string) net.Conn {
+func (n *Node) register(c halfCloser, o forwarded.Origin, node string) net.Conn {
 	n.entries.Store(o.Local, node)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -218,7 +314,7 @@ func (n *Node) register(c *peerConn, o forwarded.Origin, node string) net.Conn {
 		}
 		c.Close()
 	})
-	return &tunnel{c, func() {
+	return &tunnel{halfCloser: c, release: func() {
 		stop()
 		n.entries.Delete(o.Local)
 	}}

@@ -22,6 +22,7 @@ type Origin struct {
 type Conn struct {
 	net.Conn
 	Origin Origin
+	Stream *Stream // that carries Conn; nil if the tunnel has a connection of its own
 }
 
 // LocalAddr returns the address that the client connected to.

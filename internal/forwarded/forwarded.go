@@ -1,4 +1,5 @@
-// Package forwarded recognizes HTTP requests that came through a proxy.
+// Package forwarded describes clients that another party relays: a cluster node, whose tunnels a Mux
+// carries, or an HTTP proxy.
 //
 // A proxy on the broker's host connects from a loopback address on behalf of remote clients. Header
 // values are never trusted as an address: their presence only removes the privileges of a local peer.

@@ -38,6 +38,7 @@ func (n *node) run(args ...string) string {
 type client struct {
 	*amqp.Channel
 	t      testing.TB
+	conn   *amqp.Connection
 	closed chan *amqp.Error
 }
 
@@ -48,7 +49,7 @@ func (n *node) connect() client {
 	n.c.t.Cleanup(func() { conn.Close() })
 	ch, err := conn.Channel()
 	noError(n.c.t, err)
-	return client{ch, n.c.t, conn.NotifyClose(make(chan *amqp.Error, 1))}
+	return client{ch, n.c.t, conn, conn.NotifyClose(make(chan *amqp.Error, 1))}
 }
 
 func (c client) isOpen() {

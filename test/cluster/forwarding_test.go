@@ -1,0 +1,104 @@
+//go:build linux
+
+package cluster
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+var baseline = flag.String("baseline", "", "binary of an earlier release, for BenchmarkForwarding")
+
+// runs makes the node start another binary with the same arguments.
+func (n *node) runs(binary string) { n.prefix = []string{"sh", "-c", `shift; exec "$0" "$@"`, binary} }
+
+func (n *node) residentKiB() (kib float64) {
+	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
+	_, value, _ := strings.Cut(string(content), "RssAnon:")
+	_, err := fmt.Sscan(value, &kib)
+	noError(n.c.t, err)
+	return kib
+}
+
+// idleCost returns the resident KiB that an idle connection to entry adds there and on the leader.
+func idleCost(b *testing.B, entry, leader *node) (onEntry, onLeader float64) {
+	const connections = 3000
+	onEntry, onLeader = entry.residentKiB(), leader.residentKiB()
+	for range connections {
+		conn, err := amqp.Dial(entry.url())
+		noError(b, err)
+		b.Cleanup(func() { conn.Close() })
+	}
+	return (entry.residentKiB() - onEntry) / connections, (leader.residentKiB() - onLeader) / connections
+}
+
+// BenchmarkForwarding measures clients of a follower. With -baseline it also reports each figure as
+// a ratio to that binary's.
+func BenchmarkForwarding(b *testing.B) {
+	measure := func(binary string) map[string]float64 {
+		c := newCluster(b, steady)
+		for _, n := range c.nodes {
+			n.runs(binary)
+		}
+		nodes, figures := c.start().healthy(), map[string]float64{}
+		figures["entry-KiB"], figures["leader-KiB"] = idleCost(b, nodes[1], nodes[0])
+		for name, args := range map[string][]string{
+			"small-s": {"--count=300000", "--size=256"},
+			"large-s": {"--count=3000", "--size=65536"},
+			"many-s":  {"--count=150000", "--size=256", "--publishers=50", "--consumers=50"},
+		} {
+			start := time.Now()
+			if r := brokertest.Run(b, "", nil, append([]string{"bench", "--quiet", "--url", nodes[2].url()}, args...)...); r.Code != 0 {
+				b.Fatalf("firemq bench: %+v", r)
+			}
+			figures[name] = time.Since(start).Seconds()
+		}
+		for _, n := range nodes {
+			n.kill()
+		}
+		return figures
+	}
+	current := measure(brokertest.Binary(b))
+	for unit, value := range current {
+		b.ReportMetric(value, unit)
+	}
+	if *baseline == "" {
+		return
+	}
+	for unit, value := range measure(*baseline) {
+		b.ReportMetric(current[unit]/value, unit+"/baseline")
+	}
+}
+
+func TestStalledForwardedClientDoesNotBlockOthers(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, steady).start()
+	follower := c.healthy()[1]
+	stalled, other := follower.connect(), follower.connect()
+	_, err := other.QueueDeclare("q", true, false, false, false, nil)
+	noError(t, err)
+	blocked := stalled.conn.NotifyBlocked(make(chan amqp.Blocking, 2))
+	leader := c.healthy()[0]
+	alarm := func(on bool) {
+		if got := leader.api("PUT", "/nodes/firemq@"+leader.name+"/limits", fmt.Sprintf(`{"memory_alarm":%t}`, on), nil); got != 204 {
+			t.Fatalf("alarm: status %d", got)
+		}
+	}
+	alarm(true)
+	published := make(chan error, 1)
+	go func() { published <- publish(stalled.Channel, "q", make([]byte, 15<<20)) }()
+	receive(t, blocked)
+	for range 100 {
+		other.isOpen()
+	}
+	alarm(false)
+	noError(t, receive(t, published))
+}
