@@ -2,7 +2,8 @@
 //
 // An archive is a tar file with the files of a standalone directory, followed by a manifest of their
 // sizes and checksums. It is written from the same list of files and the same replica.Source as a
-// cluster snapshot. Memory use does not depend on the size of the files.
+// cluster snapshot. Memory use is proportional to the number of files, which has no limit, and does
+// not depend on their size.
 package backup
 
 import (
@@ -23,8 +24,6 @@ const (
 	manifestName  = "firemq-backup.json"
 	formatFile    = "node.json"
 	archiveFormat = 1
-	maxManifest   = 64 << 20
-	maxFiles      = 500_000 // about 15 TiB of segments
 )
 
 type manifest struct {
@@ -92,7 +91,7 @@ func Verify(r io.Reader) error {
 // read passes each file to store. The files are valid only if it returns nil.
 func read(r io.Reader, store func(name string, content io.Reader) error) error {
 	var found []entry
-	for archive := tar.NewReader(r); len(found) <= maxFiles; {
+	for archive := tar.NewReader(r); ; {
 		h, err := archive.Next()
 		switch {
 		case err != nil:
@@ -110,14 +109,23 @@ func read(r io.Reader, store func(name string, content io.Reader) error) error {
 		}
 		found = append(found, entry{h.Name, seen.Size, seen.Sum})
 	}
-	return fmt.Errorf("%w: it has more than %d files", ErrInvalid, maxFiles)
+}
+
+// manifestLimit bounds the size of a valid manifest, so that a damaged header cannot exhaust memory.
+func manifestLimit(files []entry) int64 {
+	const fixed, perEntry, perNameByte = 1 << 20, 128, 6 // JSON escapes a byte as \u00XX at worst
+	limit := int64(fixed)
+	for _, e := range files {
+		limit += perEntry + perNameByte*int64(len(e.Name))
+	}
+	return limit
 }
 
 // checkManifest compares the manifest with the files found, and reads the rest of the archive.
 func checkManifest(archive io.Reader, rest io.Reader, found []entry) error {
 	const blockSize = 512
 	var m manifest
-	document, err := io.ReadAll(io.LimitReader(archive, maxManifest))
+	document, err := io.ReadAll(io.LimitReader(archive, manifestLimit(found)))
 	if err = errors.Join(err, json.Unmarshal(document, &m)); err != nil {
 		return fmt.Errorf("%w: invalid manifest", ErrInvalid)
 	}

@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"os"
@@ -75,6 +77,28 @@ func TestRestoreIsAllOrNothing(t *testing.T) {
 		if got, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(got) != want {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
+	}
+}
+
+// Streams with small segments leave very many files, and so a large manifest.
+func TestArchiveOfManyFiles(t *testing.T) {
+	verifyEmptyFiles(t, 510_000, "")
+	verifyEmptyFiles(t, 3_000, strings.Repeat("<", 4_000)) // 72 MB of escapes
+}
+
+func verifyEmptyFiles(t *testing.T, count int, prefix string) {
+	s := Snapshot{Files: []replica.File{{Name: formatFile}}, Send: func(replica.File, int64, io.Writer) error { return nil }}
+	for i := range count {
+		s.Files = append(s.Files, replica.File{Name: fmt.Sprint(prefix, i)})
+	}
+	r, w := io.Pipe()
+	go func() {
+		buffered := bufio.NewWriterSize(w, 1<<20)
+		w.CloseWithError(errors.Join(s.Write(buffered), buffered.Flush()))
+	}()
+	defer r.Close()
+	if err := Verify(bufio.NewReaderSize(r, 1<<20)); err != nil {
+		t.Fatal(err)
 	}
 }
 

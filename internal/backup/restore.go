@@ -47,6 +47,7 @@ func Restore(r io.Reader, dir string) (err error) {
 		return err
 	}
 	var format []byte
+	buffer := make([]byte, 256<<10)
 	err = read(r, func(name string, content io.Reader) (err error) {
 		top, _, _ := strings.Cut(name, "/")
 		switch top {
@@ -61,7 +62,7 @@ func Restore(r io.Reader, dir string) (err error) {
 			return err
 		}
 		return vfs.WriteFileFrom(vfs.OS{}, name, func(w io.Writer) error {
-			_, err := io.CopyBuffer(w, content, make([]byte, 256<<10))
+			_, err := io.CopyBuffer(w, content, buffer)
 			return err
 		})
 	})
