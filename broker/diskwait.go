@@ -12,6 +12,9 @@ import (
 const (
 	// diskRetry is the interval between samples while a write waits.
 	diskRetry = 50 * time.Millisecond
+	// largeWrite is the cost above which a publish always waits for a new sample. The last one can be
+	// a second old, and another program may have used the space.
+	largeWrite = 32 << 20
 	// maxUnownedBytes limits the memory of waiting messages that have no connection to block.
 	maxUnownedBytes = 32 << 20
 )
@@ -222,14 +225,30 @@ const awaitsDisk = math.MaxUint64
 
 // admit reserves disk credit for a routed message. It must not overtake one that waits.
 func (ch *Channel) admit(p *publish) bool {
-	return len(p.queues) == 0 || !ch.conn.AwaitsDisk() && ch.conn.begin().reservePublish(p)
+	c, t := ch.conn, ch.conn.begin()
+	switch {
+	case len(p.queues) == 0:
+		return true
+	case c.AwaitsDisk():
+		return false
+	}
+	cost := t.maxCost(p)
+	if cost > largeWrite && c.b.opt.DiskSpace != nil && !c.isAPI() {
+		return false
+	}
+	return t.reserve(cost) || t.reservePublish(p)
+}
+
+func (c *Conn) isAPI() bool {
+	_, ok := c.peer.(*silent)
+	return ok
 }
 
 // awaitDisk takes over a message that admit refused. Error: ErrNoSpace, for a request of the
 // management API, which cannot be blocked.
 func (ch *Channel) awaitDisk(p *publish) *Error {
 	c, t := ch.conn, ch.conn.begin()
-	if _, api := c.peer.(*silent); api && p.seq != 0 {
+	if c.isAPI() && p.seq != 0 {
 		p.msg.Release()
 		return ErrNoSpace
 	}
