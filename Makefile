@@ -34,7 +34,7 @@ RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 .PHONY: build deps examples-deps amqp-tools rabbitmq prometheus proxies chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
 .PHONY: lag compat bench scale bench-compare bench-growth bench-gate bench-allocs profile pressure soak clean
 .PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
-.PHONY: cluster-simulate cluster-faults cluster-scale iproute2
+.PHONY: cluster-simulate cluster-faults cluster-disk-faults cluster-upgrade cluster-scale iproute2
 .PHONY: release test-packaging packaging-deps
 .DELETE_ON_ERROR:
 
@@ -257,6 +257,21 @@ FAULTS ?= 200
 cluster-faults: test-binary iproute2
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -count=1 -timeout=0 -v -run='^TestPartitionsAsRoot$$' -faults=$(FAULTS)
 	go test ./server -count=1 -timeout=0 -run='^TestDemotionsLeakNothing$$' -demotions=1000
+
+cluster-disk-faults: test-binary iproute2
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -count=1 -timeout=0 -v -run='^TestDiskFaultsAsRoot$$' -faults=$(FAULTS)
+
+# The commit of the release from which cluster-upgrade starts.
+PREVIOUS ?= fe73210
+cluster-upgrade: test-binary .cache/bin/firemq-$(PREVIOUS)
+	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(CURDIR)/.cache/bin/firemq-$(PREVIOUS) \
+	go test ./test/cluster -count=1 -timeout=20m -v -run='^TestRollingUpgrade$$'
+
+.cache/bin/firemq-$(PREVIOUS):
+	rm -rf .cache/previous && mkdir -p .cache/previous
+	git archive --output=.cache/previous/source.tar $(PREVIOUS)
+	cd .cache/previous && tar -xf source.tar && go build -buildvcs=false -o $(CURDIR)/$@ ./cmd/firemq
+	rm -rf .cache/previous
 
 cluster-scale: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -timeout=0 -run='^$$' -bench=. -benchtime=1x

@@ -5,6 +5,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -50,6 +51,9 @@ type node struct {
 	name, data, log  string
 	host             string
 	peer, amqp, http int
+	mqtt, stream     int      // see listenForAll
+	binary           string   // "": that of this checkout
+	flags            []string // of each start
 	prefix           []string // runs a command in the node's network namespace
 	cmd              *exec.Cmd
 	exited           chan struct{}
@@ -127,10 +131,10 @@ func (n *node) start(flags ...string) {
 	noError(n.c.t, err)
 	defer log.Close()
 	cmd, exited := n.command(slices.Concat([]string{
-		brokertest.Binary(n.c.t), "--node-name", n.name, "--data", n.data, "--log-level=info,amqp=error",
+		cmp.Or(n.binary, brokertest.Binary(n.c.t)), "--node-name", n.name, "--data", n.data, "--log-level=info,amqp=error",
 		"--cluster-listen", n.address(n.peer), "--cluster-peers", strings.Join(peers, ","),
 		"--amqp", n.address(n.amqp), "--http", n.address(n.http),
-	}, n.c.flags, flags)...), make(chan struct{})
+	}, n.c.flags, n.flags, flags)...), make(chan struct{})
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, brokertest.DieWithParent(syscall.SIGKILL)
 	noError(n.c.t, cmd.Start())
 	n.cmd, n.exited = cmd, exited

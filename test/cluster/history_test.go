@@ -21,6 +21,7 @@ import (
 // end. A number is never sent twice.
 type history struct {
 	c       *cluster
+	ctx     context.Context // ends the clients
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
@@ -62,23 +63,31 @@ func (c *cluster) record() *history {
 		return errors.Join(ch.QueueBind("log", "", "amq.fanout", false, nil), ch.QueueBind("work", "", "amq.fanout", false, nil))
 	})
 	ctx, cancel := context.WithCancel(context.Background())
-	h := &history{c: c, cancel: cancel, sent: map[int]int{}, confirmed: map[messageID]bool{}, lastConfirm: time.Now()}
+	h := &history{c: c, ctx: ctx, cancel: cancel, sent: map[int]int{}, confirmed: map[messageID]bool{}, lastConfirm: time.Now()}
 	c.t.Cleanup(h.stop)
-	run := func(nodes []*node, f func(*amqp.Channel) error) {
-		h.running.Go(func() {
-			for i, ticker := 0, time.NewTicker(50*time.Millisecond); ctx.Err() == nil; i++ {
-				withChannel(ctx, nodes[i%len(nodes)].url(), f)
-				<-ticker.C
-			}
-		})
-	}
 	for i, n := range c.nodes {
-		run([]*node{n}, func(ch *amqp.Channel) error { return h.publish(ch, i) })
+		h.run([]*node{n}, func(ch *amqp.Channel) error { return h.publish(ch, i) })
 	}
-	run(slices.Clone(c.nodes), func(ch *amqp.Channel) error { return h.publish(ch, txPublisher) })
-	run(slices.Clone(c.nodes), h.consume)
+	h.run(c.nodes, func(ch *amqp.Channel) error { return h.publish(ch, txPublisher) })
+	h.run(c.nodes, h.consume)
 	h.progress()
 	return h
+}
+
+// run keeps an AMQP client running, which connects to the nodes in turn.
+func (h *history) run(nodes []*node, f func(*amqp.Channel) error) {
+	h.repeat(nodes, func(n *node) { withChannel(h.ctx, n.url(), f) })
+}
+
+// repeat calls f for the nodes in turn, until stop.
+func (h *history) repeat(nodes []*node, f func(*node)) {
+	nodes = slices.Clone(nodes)
+	h.running.Go(func() {
+		for i, ticker := 0, time.NewTicker(50*time.Millisecond); h.ctx.Err() == nil; i++ {
+			f(nodes[i%len(nodes)])
+			<-ticker.C
+		}
+	})
 }
 
 func (h *history) stop() {
