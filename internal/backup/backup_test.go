@@ -13,7 +13,10 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/leak"
 )
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 var sample = map[string]string{formatFile: `{"format": 2}`, "journal/1.seg": strings.Repeat("x", 700), "journal/empty": ""}
 
