@@ -19,8 +19,8 @@ const (
 	smallRecord = 1 << 10
 	// targetBytes is the size of one queue's entry in a publish record.
 	targetBytes = 24
-	// maxJournaledWrite bounds the stream writes that are also in the journal for a while.
-	maxJournaledWrite = 1 << 20
+	// spareCredit is the part of the journal's preallocated files that messages may use.
+	spareCredit = 24 << 20
 )
 
 var (
@@ -30,6 +30,19 @@ var (
 	// session repeats it when the connection no longer Rests.
 	ErrDiskWait = &Error{Kind: ResourceError, Text: "the request waits for disk space"}
 )
+
+// diskSpace returns the space for messages. A standalone journal that is not Full has a next segment
+// and a reserve, which it deletes if a write needs their space.
+func (b *Broker) diskSpace() int64 {
+	free := b.opt.DiskSpace()
+	if free >= spareCredit || b.opt.NoSync || b.store.Replicated() || b.store.Full() {
+		return free
+	}
+	if stats, _ := b.store.Stats(); stats.Segments > 1 && !stats.Stalled {
+		return spareCredit
+	}
+	return free
+}
 
 // fanout counts the destinations of a route by how they store a message.
 type fanout struct{ streams, quorum, durable int }
@@ -60,7 +73,8 @@ func (f fanout) cost(size int64, persistent bool) int64 {
 	return cost
 }
 
-func streamCost(size int64) int64 { return size + min(size, maxJournaledWrite) }
+// streamCost counts a write twice, because it may pass through the journal.
+func streamCost(size int64) int64 { return 2 * size }
 
 // footprint is what decides the disk space of a routed message. It can outlive the message.
 type footprint struct {

@@ -11,7 +11,8 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-// spaceBroker is a broker whose samples find a fixed amount of free space.
+// spaceBroker is a broker whose samples find a fixed amount of free space. NoSync keeps the journal
+// from adding preallocated files to it.
 type spaceBroker struct {
 	*client
 	free atomic.Int64
@@ -24,7 +25,7 @@ func newSpaceBroker(t *testing.T, fs vfs.FS, start Snapshot) *spaceBroker {
 	s.free.Store(ample)
 	start.VHosts = []string{"/"}
 	b, _, err := Open(Options{
-		FS: fs, JournalDir: testDir, Start: start, DiskSpace: s.free.Load,
+		FS: fs, JournalDir: testDir, Start: start, DiskSpace: s.free.Load, NoSync: true,
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 	})
 	if err != nil {

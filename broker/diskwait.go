@@ -14,7 +14,7 @@ const (
 	diskRetry = 50 * time.Millisecond
 	// largeWrite is the cost above which a publish always waits for a new sample. The last one can be
 	// a second old, and another program may have used the space.
-	largeWrite = 32 << 20
+	largeWrite = 64 << 20
 	// maxUnownedBytes limits the memory of waiting messages that have no connection to block.
 	maxUnownedBytes = 32 << 20
 )
@@ -68,7 +68,7 @@ func (g *diskGate) signal() {
 
 func (g *diskGate) renew() {
 	if b := g.b; b.opt.DiskSpace != nil && b.store.Durable() {
-		g.credit.Renew(b.store.Pending, b.opt.DiskSpace)
+		g.credit.Renew(b.store.Pending, b.diskSpace)
 	}
 }
 
@@ -171,7 +171,7 @@ func (g *diskGate) announce(w *diskWait) {
 	if !w.announced {
 		w.announced = true
 		w.conn.account.AnnounceDiskWait()
-		g.b.log.Warn("not enough disk space for a publish; its connection is blocked until space is free",
+		g.b.log.Warn("no space left for a publish; its connection is blocked until disk space is free",
 			"connection", w.conn.info.Name, "needed", w.cost(), "available", max(g.credit.Available(), 0))
 	}
 }

@@ -41,7 +41,7 @@ func TestDiskFaultsAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	const disk = 800
+	disk := 800 + 5**faultCount // MiB; the history grows until the end
 	c := &diskCampaign{cluster: newCluster(t).mountDisks(disk).start(), rng: rand.New(rand.NewPCG(*faultSeed, 0)), free: disk / 2}
 	n := c.nodes[0]
 	deadLetterTo := func(queue, limit string, value int) amqp.Table {

@@ -257,7 +257,7 @@ func TestEveryProtocolWaitsForDiskSpaceAsRoot(t *testing.T) {
 		}()
 	}
 	c.await("all writers are blocked", func() bool {
-		return len(results) > 0 || c.logged("not enough disk space for a publish") >= len(writers)
+		return len(results) > 0 || c.logged("no space left for a publish") >= len(writers)
 	})
 	if len(results) > 0 {
 		t.Fatalf("a writer finished without disk space: %v", <-results)
