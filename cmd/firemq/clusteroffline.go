@@ -82,16 +82,19 @@ Never start the other nodes with their old data directories.
 
 // checkMember is doctor for the data directory of a cluster node.
 func checkMember(t terminal, dir string) error {
-	files, problems, err := cluster.Check(dir)
+	found, err := cluster.Check(dir)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(t.out, "%s: cluster node; checked the Raft log and %s\n", printable(dir), count(files, "file"))
-	for _, p := range problems {
+	fmt.Fprintf(t.out, "%s: cluster node; checked the Raft log and %s\n", printable(dir), count(found.Files, "file"))
+	for _, note := range found.Notes {
+		fmt.Fprintln(t.out, "Note:", printable(note))
+	}
+	for _, p := range found.Problems {
 		fmt.Fprintln(t.out, "DAMAGE", printable(p))
 	}
-	if len(problems) > 0 {
-		return errors.New("the node's data is damaged: start it to copy damaged files from its peers. " +
+	if len(found.Problems) > 0 {
+		return errors.New("the node's data is damaged: start it to copy the damaged parts from its peers. " +
 			"If it cannot start and the other nodes are healthy, give it an empty data directory")
 	}
 	_, err = fmt.Fprintln(t.out, "No damage.")

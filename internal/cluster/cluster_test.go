@@ -4,85 +4,21 @@ import (
 	"bytes"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/server/v3/storage/wal"
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/firemq/firemq/internal/leak"
 )
 
-func TestMain(m *testing.M) {
-	wal.SegmentSizeBytes = 16 << 10
-	os.Exit(leak.Main(m.Run))
-}
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 func noError(t *testing.T, err error) {
 	if t.Helper(); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// saveEntries appends the entries from to to in a term, to a new or existing WAL.
-func saveEntries(t *testing.T, dir string, term, from, to uint64) {
-	if !wal.Exist(dir) {
-		noError(t, createWAL(dir))
-	}
-	log, _, err := openWAL(dir, &state{})
-	noError(t, err)
-	for i := from; i <= to; i++ {
-		e := &pb.Entry{Term: &term, Index: &i, Data: bytes.Repeat([]byte{byte(i)}, 2000)}
-		noError(t, log.Save(&pb.HardState{Term: &term, Vote: new(uint64(7))}, []*pb.Entry{e}))
-	}
-	noError(t, log.Close())
-}
-
-func TestWALForgetsOverwrittenEntries(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "wal")
-	saveEntries(t, dir, 1, 1, 5)
-	saveEntries(t, dir, 2, 2, 3)
-	if content, err := readWAL(dir, &state{Index: 3, Term: 2}); err != nil || len(content.entries) != 0 {
-		t.Fatalf("got %d entries, %v", len(content.entries), err)
-	}
-}
-
-func TestWALReleaseKeepsTheTailAndTheVote(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "wal")
-	saveEntries(t, dir, 1, 1, 40)
-	for index := uint64(1); index <= 40; index += 3 {
-		log, content, err := openWAL(dir, &state{Index: index, Term: 1})
-		noError(t, err)
-		noError(t, errors.Join(log.Release(index), log.Close()))
-		if len(content.entries) != int(40-index) || content.hard.GetVote() != 7 {
-			t.Fatalf("after index %d: %d entries, %v", index, len(content.entries), content.hard)
-		}
-	}
-	if files, _ := listWAL(dir); len(files) > 2 {
-		t.Errorf("files were not released: %v", files)
-	}
-}
-
-func TestWALRepairsOnlyATornTail(t *testing.T) {
-	for _, torn := range []bool{true, false} {
-		dir := filepath.Join(t.TempDir(), "wal")
-		saveEntries(t, dir, 1, 1, 3)
-		files, _ := listWAL(dir)
-		b, err := os.ReadFile(files[0].path)
-		noError(t, err)
-		if torn {
-			clear(b[5000:])
-		} else {
-			b[1000]++
-		}
-		noError(t, os.WriteFile(files[0].path, b, 0o600))
-		log, content, err := openWAL(dir, &state{})
-		if torn != (err == nil) || torn && (len(content.entries) != 2 || log.Close() != nil) {
-			t.Errorf("torn=%v: %v", torn, err)
-		}
 	}
 }
 

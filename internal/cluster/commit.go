@@ -6,6 +6,8 @@ import "github.com/firemq/firemq/internal/cluster/replica"
 func (n *Node) newFS(l *lease) *replica.FS {
 	fsys := replica.NewFS(n.disk.store, n.cfg.Dir, func(entry []byte) (uint64, error) { return n.commit(l, entry) })
 	fsys.Format = func() int { return dataFormats[n.currentView().membership.Version] }
+	n.capacity.Store(newCapacity(n.currentView().membership, n.reachable(), tailStep))
+	fsys.Admit = func(used, size int64) error { return n.capacity.Load().admit(used, size) }
 	return fsys
 }
 

@@ -12,8 +12,11 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-// Format is the number in node.json of a cluster member's data directory.
-const Format = 3
+// The numbers in node.json of a cluster member's data directory.
+const (
+	Format       = 6
+	legacyFormat = 3 // has the WAL and the state file of releases before cluster version 3
+)
 
 // standaloneFormat is the newest format of a directory that Init reads and Recover writes.
 const standaloneFormat = 4
@@ -35,6 +38,18 @@ type identity struct {
 	ID   uint64 `json:"id"`
 	// Cluster is written after the state and the WAL, and before the node's first Raft message.
 	Cluster string `json:"cluster"`
+	// Abandoned means that the state and the WAL must not be trusted, even if they look intact.
+	Abandoned bool `json:"abandoned,omitempty"`
+}
+
+func (h home) readIdentity() (id identity, err error) {
+	_, err = readChecked(h.fs, h.path(identityFile), &id, new([]struct{}))
+	return id, err
+}
+
+func (h home) writeIdentity(id identity) error {
+	_, err := writeChecked[struct{}](h.fs, h.path(identityFile), id, nil)
+	return err
 }
 
 // newMemberID avoids 0 and the highest values, which Raft reserves.
@@ -50,14 +65,17 @@ func readFormat(dir string) (int, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
 	}
-	if node.Format > standaloneFormat {
+	if node.Format > max(Format, standaloneFormat) {
 		return 0, fmt.Errorf("%w: %s has format %d", errTooNew, dir, node.Format)
 	}
 	return node.Format, nil
 }
 
-func writeFormat(dir string, format int) error {
-	return vfs.WriteFile(vfs.OS{}, filepath.Join(dir, formatFile), fmt.Appendf(nil, "{\"format\": %d}\n", format))
+func (h home) writeFormat(format int) error {
+	if current, _ := readFormat(h.dir); current == format {
+		return nil // a node must start on a full disk
+	}
+	return vfs.WriteFile(h.fs, h.path(formatFile), fmt.Appendf(nil, "{\"format\": %d}\n", format))
 }
 
 func exists(dir, name string) bool {
@@ -68,11 +86,11 @@ func exists(dir, name string) bool {
 // IsMember reports whether dir is the data directory of a cluster node.
 func IsMember(dir string) bool {
 	format, err := readFormat(dir)
-	return format == Format || format == 0 && err == nil && exists(dir, identityFile)
+	return format == Format || format == legacyFormat || format == 0 && err == nil && exists(dir, identityFile)
 }
 
-// readIdentity returns the directory's identity, or a new one. It changes nothing.
-func readIdentity(dir, name string) (id identity, err error) {
+// identify returns the directory's identity, or a new one. It changes nothing.
+func identify(dir, name string) (id identity, err error) {
 	format, err := readFormat(dir)
 	if err != nil {
 		return id, err
@@ -81,7 +99,7 @@ func readIdentity(dir, name string) (id identity, err error) {
 		return id, fmt.Errorf("data directory %s belongs to a standalone broker and was not changed; "+
 			"use an empty directory, or convert it with: firemq cluster init --data %s", dir, dir)
 	}
-	err = readChecked(vfs.OS{}, filepath.Join(dir, identityFile), &id)
+	id, err = osHome(dir).readIdentity()
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && !exists(dir, stateFile):
 		return identity{ID: newMemberID()}, nil
@@ -95,32 +113,25 @@ func readIdentity(dir, name string) (id identity, err error) {
 
 // claimDirectory stores the node's name and ID at its first start.
 func (n *Node) claimDirectory() error {
-	dir, id := n.cfg.Dir, &n.identity
+	h, id := n.home, &n.identity
 	if id.Name == n.cfg.Name {
 		return nil
 	}
-	if id.Name = n.cfg.Name; id.Cluster != "" { // converted: this node is the only voter so far
-		var s state
-		if err := readChecked(vfs.OS{}, filepath.Join(dir, stateFile), &s); err != nil {
+	id.Name = n.cfg.Name
+	if err := errors.Join(h.writeFormat(Format), h.fs.MakeDir(h.path(filesDir))); err != nil {
+		return err
+	}
+	if id.Cluster != "" { // converted: this node is the only voter so far
+		d, err := openDisk(h.fs, h.dir)
+		if err != nil {
 			return err
 		}
+		s := d.durable
 		s.Membership = n.configuredMembers().with(member{Name: id.Name, Address: n.cfg.Peers[id.Name], ID: id.ID, Voter: true})
 		s.Membership.Converting = true
-		if err := writeChecked(vfs.OS{}, filepath.Join(dir, stateFile), s); err != nil {
+		if _, err := writeState(h.fs, h.dir, s); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(writeFormat(dir, Format), vfs.OS{}.MakeDir(filepath.Join(dir, filesDir))); err != nil {
-		return err
-	}
-	return writeChecked(vfs.OS{}, filepath.Join(dir, identityFile), id)
-}
-
-// createMember writes the first state and an empty WAL, and then the identity that validates them.
-func createMember(dir string, id identity, first state) error {
-	err := errors.Join(writeChecked(vfs.OS{}, filepath.Join(dir, stateFile), first), createWAL(filepath.Join(dir, walDir)))
-	if err != nil {
-		return err
-	}
-	return writeChecked(vfs.OS{}, filepath.Join(dir, identityFile), id)
+	return h.writeIdentity(*id)
 }

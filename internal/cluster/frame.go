@@ -59,7 +59,7 @@ func appendHeader(dst []byte, kind frameKind, size int) []byte {
 type peerConn struct {
 	*tls.Conn
 	socket  *batchedConn
-	timeout time.Duration // of each frame
+	timeout time.Duration // of each frame; 0 for none
 	in, out []byte
 }
 
@@ -74,9 +74,16 @@ func (c *peerConn) Close() error { return c.socket.Close() }
 
 func (c *peerConn) closeOnDone() { c.Close() }
 
+func deadline(timeout time.Duration) time.Time {
+	if timeout == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(timeout)
+}
+
 // read returns the next frame. The payload is valid until the next call.
 func (c *peerConn) read() (kind frameKind, payload []byte, err error) {
-	c.SetReadDeadline(time.Now().Add(c.timeout))
+	c.SetReadDeadline(deadline(c.timeout))
 	kind, c.in, err = readFrame(c.Conn, c.in)
 	return kind, c.in, err
 }
@@ -111,7 +118,7 @@ func (c *peerConn) stage(m *pb.Message) (err error) {
 }
 
 func (c *peerConn) flush() error {
-	c.SetWriteDeadline(time.Now().Add(c.timeout))
+	c.SetWriteDeadline(deadline(c.timeout))
 	c.socket.hold()
 	_, err := c.Conn.Write(c.out)
 	c.out = c.out[:0]

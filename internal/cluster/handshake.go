@@ -23,6 +23,8 @@ const (
 const (
 	forProbe    = "probe"    // only the reports
 	forLink     = "link"     // Raft messages from the dialer, and reports in both directions
+	forAppends  = "appends"  // the dialer's log entries, since cluster version 3
+	forListing  = "listing"  // the dialer gets the list of files, since cluster version 3
 	forSnapshot = "snapshot" // a snapshot, then the dialer serves its files
 	forRepair   = "repair"   // the dialer fetches files
 	forClient   = "client"   // a tunnel to the leader
@@ -43,7 +45,17 @@ type report struct {
 	Damaged    int               `json:"damaged,omitempty"`
 	Resources  status.Resources  `json:"resources"`
 	availability
+
+	// Since cluster version 3.
+	Space      *space   `json:"space,omitempty"` // nil until the node is a member
+	DiskFull   bool     `json:"disk_full,omitempty"`
+	Recovering bool     `json:"recovering,omitempty"`
+	LogDamage  string   `json:"log_damage,omitempty"`
+	Throttling []string `json:"throttling,omitempty"` // the nodes for which the leader limits writes
 }
+
+// hasVersion3 reports whether the node knows the connections and messages of cluster version 3.
+func (r report) hasVersion3() bool { return r.MaxVersion >= 3 }
 
 // hello is the first frame in each direction.
 type hello struct {
@@ -162,8 +174,13 @@ func (n *Node) serve(c *peerConn) error {
 	case h.Purpose == forLink:
 		return n.receiveLink(c, h.Report)
 	case h.Report.Cluster == "" || h.Report.Cluster != reply.Report.Cluster:
+	case h.Purpose == forAppends:
+		return n.receiveAppends(c, h.Report)
+	case !n.loaded.Load():
+	case h.Purpose == forListing:
+		return errors.Join(n.sendListing(c), c.Close())
 	case h.Purpose == forSnapshot:
-		return errors.Join(n.receiveSnapshot(c, h.Report.Name), c.Close())
+		return errors.Join(n.receiveSnapshot(c, h.Report), c.Close())
 	case h.Purpose == forRepair:
 		_, err := n.serveFiles(n.ctx, c)
 		return errors.Join(err, c.Close())

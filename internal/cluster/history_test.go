@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/firemq/firemq/internal/cluster/replica"
-	"github.com/firemq/firemq/internal/vfs"
 )
 
 // history is the simulation's reference: the committed log, and the files after each entry.
@@ -22,38 +21,59 @@ type history struct {
 	files      []map[string]modelFile
 	membership membership
 	leaseTerms map[string]uint64 // by proposed entry
+	// copying selects Truncate in place of Cut, as during an upgrade. A node that has discarded the
+	// source of a copy needs a repair, so such runs have no full disks.
+	copying  bool
+	sampling int // costly checks run once in so many times
 }
 
 type modelFile struct {
 	id      uint64
-	content []byte
+	stored  []byte
+	content []byte // without the parts that were cut off
 }
 
 func newHistory(first state) *history {
 	return &history{
 		entries: make([]*pb.Entry, 2), files: []map[string]modelFile{{}, {}},
-		membership: first.Membership, leaseTerms: map[string]uint64{},
+		membership: first.Membership, leaseTerms: map[string]uint64{}, sampling: 8,
 	}
 }
 
-// randomOp returns a unique change that fits the files at index.
-func (h *history) randomOp(rng *rand.Rand, index, leaseTerm uint64) []byte {
+// randomOp returns a unique change that fits the files at index. A hoarder only adds data.
+func (h *history) randomOp(rng *rand.Rand, index uint64, hoarder bool) replica.Op {
 	name := func() string { return string(rune('p' + rng.IntN(4))) }
 	op := replica.Op{Kind: replica.Create, Name: name(), Sum: uint32(len(h.leaseTerms))}
 	op.Data = bytes.Repeat(fmt.Append(nil, op.Sum, ","), 1+rng.IntN(150))
-	switch f, exists := h.files[index][op.Name]; {
-	case !exists || rng.IntN(15) == 0:
-	case rng.IntN(12) == 0:
+	f, exists := h.files[index][op.Name]
+	switch r := rng.IntN(15); {
+	case !exists:
+	case hoarder:
+		op.Kind, op.ID, op.Offset, op.Data = replica.Append, f.id, int64(len(f.stored)), bytes.Repeat(op.Data, 16)
+	case r == 0:
+	case r == 1:
 		op.Kind, op.Data = replica.Rename, []byte(name())
-	case rng.IntN(12) == 0:
+	case r == 2:
 		op.Kind = replica.Remove
-	case rng.IntN(12) == 0:
+	case r == 3 && !h.copying:
+		op.Kind, op.ID, op.Offset = replica.Cut, f.id, int64(rng.IntN(len(f.content)+1))
+	case r == 3:
 		var prefix replica.File
-		prefix.Write(f.content[:rng.IntN(len(f.content)+1)])
+		prefix.Write(f.stored[:rng.IntN(len(f.stored)+1)])
 		op.Kind, op.ID, op.Offset, op.Sum = replica.Truncate, f.id, prefix.Size, prefix.Sum
 	default:
-		op.Kind, op.ID, op.Offset = replica.Append, f.id, int64(len(f.content))
+		op.Kind, op.ID, op.Offset = replica.Append, f.id, int64(len(f.stored))
 	}
+	return op
+}
+
+// newFile returns an entry that creates a file.
+func (h *history) newFile(size int, leaseTerm uint64) []byte {
+	return h.encode(replica.Op{Kind: replica.Create, Name: "large", Data: make([]byte, size)}, leaseTerm)
+}
+
+// encode returns the entry for an operation, and remembers who proposes it.
+func (h *history) encode(op replica.Op, leaseTerm uint64) []byte {
 	entry := op.Encode(nil)
 	h.leaseTerms[string(entry)] = leaseTerm
 	return entry
@@ -62,8 +82,8 @@ func (h *history) randomOp(rng *rand.Rand, index, leaseTerm uint64) []byte {
 // commit records an entry that a node has applied.
 func (h *history) commit(e *pb.Entry) error {
 	switch index := int(e.GetIndex()); {
-	case e == nil || index > len(h.entries):
-		return errors.New("an applied entry is not durable")
+	case index > len(h.entries):
+		return errors.New("a node skipped an entry")
 	case index < len(h.entries):
 		if known := h.entries[index]; known.GetTerm() != e.GetTerm() || !bytes.Equal(known.Data, e.Data) {
 			return fmt.Errorf("nodes applied different entries at index %d", index)
@@ -101,16 +121,19 @@ func applyToModel(files map[string]modelFile, index uint64, op replica.Op) {
 	}
 	switch f, exists := files[op.Name]; {
 	case op.Kind == replica.Create:
-		files[op.Name] = modelFile{index, op.Data}
+		files[op.Name] = modelFile{index, op.Data, op.Data}
 	case op.Kind == replica.Remove:
 		delete(files, op.Name)
 	case op.Kind == replica.Rename && exists:
 		delete(files, op.Name)
 		files[string(op.Data)] = f
-	case op.Kind == replica.Append && f.id == op.ID && int(op.Offset) == len(f.content):
-		files[op.Name] = modelFile{f.id, slices.Concat(f.content, op.Data)}
-	case op.Kind == replica.Truncate && f.id == op.ID:
-		files[op.Name] = modelFile{index, f.content[:op.Offset]}
+	case f.id != op.ID:
+	case op.Kind == replica.Append && int(op.Offset) == len(f.stored):
+		files[op.Name] = modelFile{f.id, slices.Concat(f.stored, op.Data), slices.Concat(f.content, op.Data)}
+	case op.Kind == replica.Cut && int(op.Offset) <= len(f.content):
+		files[op.Name] = modelFile{f.id, f.stored, f.content[:op.Offset]}
+	case op.Kind == replica.Truncate:
+		files[op.Name] = modelFile{index, f.stored[:op.Offset], f.stored[:op.Offset]}
 	}
 }
 
@@ -121,8 +144,9 @@ func (h *history) verify(index uint64, d *disk) error {
 		return fmt.Errorf("wrong files at index %d: %v", index, files)
 	}
 	for _, f := range files {
-		stored, err := vfs.ReadFile(d.fs, d.store.Path(f), maxFrame)
-		if want := h.files[index][f.Name].content; err != nil || int(f.Size) != len(want) || !bytes.HasPrefix(stored, want) {
+		var content bytes.Buffer
+		err := errors.Join(d.store.Verify(f), d.store.CopyContent(f, 0, &content))
+		if err != nil || !bytes.Equal(content.Bytes(), h.files[index][f.Name].content) {
 			return fmt.Errorf("file %v differs from the committed bytes at index %d (%v)", f, index, err)
 		}
 	}

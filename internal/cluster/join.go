@@ -4,18 +4,18 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/firemq/firemq/internal/vfs"
 )
 
-// join waits until an empty node has founded or joined a cluster, or the node is closed.
+// join waits until an empty or damaged node has founded or joined a cluster, or the node is closed.
 func (n *Node) join() error {
 	for logged := ""; n.core == nil && sleep(n.ctx, leaderPoll); {
 		id := n.identity
 		cluster, first, waiting := planJoin(id, n.configuredMembers(), n.reachable())
-		if id.Cluster = cluster; cluster != "" {
-			if err := createMember(n.cfg.Dir, id, first); err != nil {
-				return err
-			}
-			return n.load(id)
+		if cluster != "" {
+			id.Cluster, id.Abandoned = cluster, false
+			return n.becomeMember(id, first)
 		}
 		if waiting != logged && time.Since(n.started) > time.Second {
 			logged = waiting
@@ -25,7 +25,28 @@ func (n *Node) join() error {
 	return nil
 }
 
-// planJoin returns the cluster and first state of an empty node, or the reason to wait.
+// becomeMember waits for disk space if necessary, because the peers have admitted id already.
+func (n *Node) becomeMember(id identity, first state) error {
+	create := func() error {
+		if err := n.home.writeFormat(Format); err != nil {
+			return err
+		}
+		if n.damage != nil {
+			return n.home.replaceMember(id)
+		}
+		return n.home.createMember(id, first)
+	}
+	err := create()
+	if vfs.Full(err) {
+		err = n.retryWhileFull(err, create)
+	}
+	if err != nil {
+		return err
+	}
+	return n.load(id, nil)
+}
+
+// planJoin returns the cluster and first state of a node without a member, or the reason to wait.
 //
 // Founding needs every listed node to be present and empty. A majority would not be enough, because
 // two wiped nodes could then replace the data of the third.
@@ -36,6 +57,9 @@ func planJoin(id identity, listed membership, reachable map[string]report) (clus
 		peer, up := reachable[x.Name]
 		place, expected := peer.Membership.byName(id.Name)
 		switch {
+		case id.Cluster != "" && place.ID != id.ID: // a damaged node never founds a cluster
+			waiting = "this node's Raft data is damaged, and a majority of the other nodes must readmit it; " +
+				"start them, or if they are lost, see firemq cluster recover"
 		case !up:
 			missing = append(missing, x.Name)
 		case peer.Cluster == "":

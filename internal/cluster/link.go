@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -20,11 +21,12 @@ const (
 )
 
 // link is the outgoing connection to one peer. Each report is answered, so a link that is up
-// proves that both directions work.
+// proves that both directions work. Log entries have a second connection; see appends.go.
 type link struct {
-	name   string
-	queue  chan *pb.Message
-	cancel context.CancelFunc
+	name    string
+	queue   chan *pb.Message
+	appends chan *pb.Message
+	cancel  context.CancelFunc
 
 	// Guarded by Node.mu.
 	up      context.Context // ends with the connection; nil while disconnected
@@ -52,7 +54,7 @@ func (n *Node) syncLinks() {
 // openLink starts to connect to a node. n.mu must be held.
 func (n *Node) openLink(name string) {
 	ctx, cancel := context.WithCancel(n.ctx)
-	l := &link{name: name, queue: make(chan *pb.Message, 1024), cancel: cancel}
+	l := &link{name: name, queue: make(chan *pb.Message, 1024), appends: make(chan *pb.Message, 1024), cancel: cancel}
 	n.links[name] = l
 	n.running.Go(func() {
 		for pause := time.Duration(0); sleep(ctx, pause); {
@@ -72,9 +74,8 @@ func (n *Node) linkFailed(l *link, err error) (pause time.Duration) {
 	previous := l.problem
 	l.up, l.problem = nil, err
 	n.mu.Unlock()
-	for len(l.queue) > 0 {
-		<-l.queue // Raft retransmits
-	}
+	drain(l.queue)
+	drain(l.appends)
 	level, news, pause := slog.LevelWarn, previous == nil, retryInterval
 	if _, ok := errors.AsType[*mismatchError](err); ok || errors.Is(err, errDuplicate) {
 		level, news, pause = slog.LevelError, news || previous.Error() != err.Error(), time.Second
@@ -85,6 +86,13 @@ func (n *Node) linkFailed(l *link, err error) (pause time.Duration) {
 		n.cfg.Log.Log(n.ctx, level, "cannot connect to cluster node; retrying", "node", l.name, "address", n.address(l.name), "error", err)
 	}
 	return pause
+}
+
+// drain drops the messages in a queue that only the caller reads. Raft retransmits.
+func drain(queue chan *pb.Message) {
+	for len(queue) > 0 {
+		<-queue
+	}
 }
 
 // linkTimeout is short because a new connection recovers from a partition sooner than TCP does.
@@ -99,11 +107,11 @@ func (n *Node) runLink(ctx context.Context, l *link) error {
 	c.timeout = n.linkTimeout()
 	ctx, stop := context.WithCancelCause(ctx)
 	context.AfterFunc(ctx, c.closeOnDone)
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
-		stop(n.writeLink(ctx, l, c))
-	}()
+	var writers sync.WaitGroup
+	writers.Go(func() { stop(n.writeLink(ctx, l, c)) })
+	if peer.hasVersion3() {
+		writers.Go(func() { n.keepAppending(ctx, l) })
+	}
 	for err == nil {
 		n.mu.Lock()
 		l.up, l.report, l.problem = ctx, peer, nil
@@ -115,7 +123,7 @@ func (n *Node) runLink(ctx context.Context, l *link) error {
 		}
 	}
 	stop(err)
-	<-written
+	writers.Wait()
 	return context.Cause(ctx)
 }
 
@@ -129,15 +137,22 @@ func (n *Node) writeLink(ctx context.Context, l *link, c *peerConn) (err error) 
 		case <-ticker.C:
 			err = c.writeJSON(n.report())
 		case m := <-l.queue:
-			for err = c.stage(m); err == nil && len(l.queue) > 0 && len(c.out) < replica.ChunkSize; {
-				err = c.stage(<-l.queue)
-			}
-			if err == nil {
-				err = c.flush()
-			}
+			err = c.writeQueued(m, l.queue)
 		}
 	}
 	return err
+}
+
+// writeQueued sends m together with the messages that wait behind it.
+func (c *peerConn) writeQueued(m *pb.Message, queue chan *pb.Message) error {
+	err := c.stage(m)
+	for err == nil && len(queue) > 0 && len(c.out) < replica.ChunkSize {
+		err = c.stage(<-queue)
+	}
+	if err != nil {
+		return err
+	}
+	return c.flush()
 }
 
 // receiveLink serves the other end of a link until it fails.
@@ -156,18 +171,33 @@ func (n *Node) receiveLink(c *peerConn, peer report) error {
 				n.mu.Unlock()
 			}
 		case kind == frameRaft && own.Cluster != "" && peer.Cluster == own.Cluster:
-			m := &pb.Message{}
-			if err = proto.Unmarshal(payload, m); err == nil && m.GetFrom() == peer.ID && m.GetType() != pb.MsgSnap {
-				select {
-				case n.inbox <- m:
-				case <-n.ctx.Done():
-				}
-			}
+			err = n.deliver(n.ctx, payload, peer.ID)
 		}
 		if err != nil {
 			return err
 		}
 	}
+}
+
+// deliver passes a message of the member from to the Raft goroutine. While that is busy with the disk,
+// appends wait. Other messages are dropped, so that the link stays up and carries the node's reports.
+func (n *Node) deliver(ctx context.Context, payload []byte, from uint64) error {
+	m := &pb.Message{}
+	if err := proto.Unmarshal(payload, m); err != nil || m.GetFrom() != from || m.GetType() == pb.MsgSnap {
+		return err
+	}
+	if isBulk(m) {
+		select {
+		case n.appends <- m:
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	}
+	select {
+	case n.inbox <- m:
+	default:
+	}
+	return nil
 }
 
 // learn keeps a peer's membership if it is newer than any known. A node that was offline during
@@ -184,13 +214,17 @@ func (n *Node) send(m *pb.Message) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range n.links {
+		queue := l.queue
+		if isBulk(m) && l.report.hasVersion3() {
+			queue = l.appends
+		}
 		switch {
 		case l.up == nil || l.report.ID != m.GetTo():
 		case m.GetType() == pb.MsgSnap:
 			n.startSnapshot(l, m)
 			return true
-		case len(l.queue) < cap(l.queue):
-			l.queue <- m
+		case len(queue) < cap(queue):
+			queue <- m
 			return true
 		}
 	}

@@ -9,18 +9,23 @@ import (
 	"testing"
 )
 
-var mutations = flag.Bool("mutations", false, "check that the simulation fails without each sync and term check")
+var mutations = flag.Bool("mutations", false, "check that the simulation fails without each safeguard")
 
 // TestSimulationDetectsMutations recompiles the package with one safeguard removed at a time.
 func TestSimulationDetectsMutations(t *testing.T) {
 	for _, m := range []struct{ name, file, from, to string }{
-		{"file sync", "replica/store.go", "errors.Join(h.Sync(), h.Close())", "h.Close()"},
-		{"directory sync", "replica/store.go", "return s.fs.SyncDir(s.dir)", "return nil"},
-		{"vote sync", "core.go", "if rd.MustSync {", "if len(rd.Entries) > 0 {"},
-		{"sync before acknowledging", "core.go", "(isAppend || m.GetType() == pb.MsgHeartbeat)", "(isAppend || m.GetType() == pb.MsgAppResp)"},
-		{"snapshot sync", "core.go", "err := c.disk.persist(s)", "err := error(nil)"},
+		{"file sync", "replica/copies.go", "errors.Join(h.Sync(), h.Close())", "h.Close()"},
+		{"directory sync", "replica/copies.go", "return s.fs.SyncDir(s.dir)", "return nil"},
+		{"log sync", "wal/wal.go", "err := syncFile(l.file)", "err := error(nil)"},
+		{"vote sync", "ready.go", "if w.MustSync {", "if len(w.Entries) > 0 {"},
+		{"sync before acknowledging", "ready.go", "(isAppend || m.GetType() == pb.MsgHeartbeat)", "(isAppend || m.GetType() == pb.MsgAppResp)"},
+		{"snapshot sync", "ready.go", "err := c.disk.persist(s)", "err := error(nil)"},
 		{"term check when proposing", "core.go", "p.lease != c.lease", "c.lease == nil"},
-		{"term check when applying", "core.go", "for c.checkTerm(); c.raw.HasReady(); c.checkTerm() {", "for c.raw.HasReady() {"},
+		{"term check when applying", "ready.go", "for c.checkTerm(); c.work != nil || c.raw.HasReady(); c.checkTerm() {", "for c.work != nil || c.raw.HasReady() {"},
+		{"check of the log's end", "wal/read.go", "synced.segment == last && synced.end > c.end", "false"},
+		{"space check", "space.go", "able >= min(c.quorum, len(c.voters))", "able >= 0"},
+		{"connection for appends", "appends.go", "return m.GetType() == pb.MsgApp", "return false"},
+		{"empty probes", "ready.go", "m.Entries = nil", ""},
 	} {
 		source, err := os.ReadFile(m.file)
 		if err != nil || strings.Count(string(source), m.from) != 1 {

@@ -22,10 +22,6 @@ import (
 )
 
 const (
-	// A checkpoint bounds the WAL, and returns the space of removed files.
-	checkpointBytes    = 32 << 20
-	checkpointInterval = 5 * time.Second
-
 	// removalGrace lets a node relay the response to the request that removed it.
 	removalGrace = 1500 * time.Millisecond
 
@@ -44,24 +40,32 @@ type Node struct {
 	started  time.Time
 	listener net.Listener
 	reserve  *reserve
+	home     home // on reserve
 	ctx      context.Context
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
 
 	// Input of the Raft goroutine.
-	inbox     chan *pb.Message
+	appends   chan *pb.Message
+	inbox     chan *pb.Message // all other messages, which must not wait for a slot behind appends
 	proposals chan proposal
 	calls     chan func(*core)
 
-	// Set once, before identity.Cluster.
-	core *core // owned by the Raft goroutine
-	disk *disk
-	wal  *etcdLog
+	// Set once, before loaded.
+	core   *core // owned by the Raft goroutine
+	disk   *disk
+	loaded atomic.Bool
+
+	// damage is why the directory's member was given up at the start, or nil. It is set by Open.
+	damage error
 
 	leadership
 	forwarding
 	term          atomic.Pointer[Term]
 	stalled       atomic.Bool // see watchdog
+	diskFull      atomic.Bool // see awaitSpace
+	capacity      atomic.Pointer[capacity]
+	receiving     sync.Mutex // held while a snapshot is fetched
 	writeLimit    atomic.Pointer[rate.Limiter]
 	transferLimit *rate.Limiter
 
@@ -82,10 +86,12 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, DefaultElectionTimeout)
 	n := &Node{
 		cfg: cfg, process: rand.Text(), started: time.Now(), reserve: newReserve(filepath.Join(cfg.Dir, reserveFile)),
-		inbox: make(chan *pb.Message, 256), proposals: make(chan proposal, 8), calls: make(chan func(*core)),
+		appends: make(chan *pb.Message, 256), inbox: make(chan *pb.Message, 1024),
+		proposals: make(chan proposal, 8), calls: make(chan func(*core)),
 		transferLimit: rate.NewLimiter(transferRate, 4*replica.ChunkSize),
 		links:         map[string]*link{}, catchUps: map[string]catchUp{},
 	}
+	n.home = home{n.reserve, cfg.Dir, walSegmentBytes}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
 	defer func() {
@@ -96,8 +102,13 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.tls, err = loadTLS(cfg.SecretFile); err != nil {
 		return nil, err
 	}
-	if n.identity, err = readIdentity(cfg.Dir, cfg.Name); err != nil {
+	if n.identity, err = identify(cfg.Dir, cfg.Name); err != nil {
 		return nil, err
+	}
+	// This precedes the first contact, because the peers may have replaced a damaged member already.
+	found, err := n.inspect()
+	if err != nil {
+		return nil, n.explain(err)
 	}
 	if err := n.preflight(ctx); err != nil {
 		return nil, err
@@ -108,8 +119,8 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := n.claimDirectory(); err != nil {
 		return nil, err
 	}
-	if n.identity.Cluster != "" {
-		if err := n.load(n.identity); err != nil {
+	if n.identity.Cluster != "" && n.damage == nil {
+		if err := n.load(n.identity, found); err != nil {
 			return nil, n.explain(err)
 		}
 	}
@@ -130,7 +141,11 @@ func (n *Node) Start() {
 			n.running.Go(n.scrub)
 			n.running.Go(n.repair)
 			n.running.Go(n.keepReserve)
+			n.running.Go(n.discardWhenFull)
 			err = n.run(n.core)
+		}
+		if errors.Is(err, errLogLost) {
+			err = errors.Join(err, n.home.abandon(n.identity))
 		}
 		if err != nil {
 			n.fail(n.explain(err))
@@ -138,26 +153,53 @@ func (n *Node) Start() {
 	})
 }
 
-// load opens the state and the WAL of a member.
-func (n *Node) load(id identity) (err error) {
-	n.reserve.adjust(n.cfg.Resources().DiskFree, false)
-	if n.disk, err = openDisk(n.reserve, n.cfg.Dir); err != nil {
+// inspect reads the member of a directory that a node has used before. If it is damaged, the node
+// gets a new ID, under which it joins again.
+func (n *Node) inspect() (*stored, error) {
+	if n.identity.Cluster == "" || n.identity.Name == "" {
+		return nil, nil
+	}
+	found, err := n.home.read(n.identity)
+	voters := len(n.cfg.Peers)
+	if found.disk != nil && found.disk.durable.Index > 0 {
+		voters = len(found.disk.durable.Membership.Members)
+	}
+	if !isDamage(err) || voters < 3 { // the other members of a smaller cluster are no majority
+		return &found, err
+	}
+	n.cfg.Log.Error("this node may have lost Raft log entries or a vote; it does not vote until the other nodes have "+
+		"readmitted it and it has caught up; check the disk", "directory", n.cfg.Dir, "error", err)
+	n.damage, n.identity.ID = err, newMemberID()
+	return nil, nil
+}
+
+// load resumes the member id. found is the result of inspect, or nil.
+func (n *Node) load(id identity, found *stored) (err error) {
+	if found == nil {
+		found = new(stored)
+		if *found, err = n.home.read(id); err != nil {
+			return err
+		}
+	}
+	if err := n.home.writeFormat(Format); err != nil {
 		return err
 	}
-	var content *walContent
-	if n.wal, content, err = openWAL(filepath.Join(n.cfg.Dir, walDir), &n.disk.durable); err != nil {
-		return err
+	if torn := found.log.Torn; torn != "" {
+		n.cfg.Log.Warn("discarded an incomplete write at the end of the Raft log; it was never acknowledged", "position", torn)
 	}
-	n.core, err = newCore(coreConfig{
-		id: id.ID, disk: n.disk, log: n.wal, logger: newRaftLogger(n.cfg.Log), send: n.send,
+	n.core, err = n.home.resume(*found, coreConfig{
+		id: id.ID, logger: newRaftLogger(n.cfg.Log), send: n.send,
 		tailStep: tailStep, tailSteps: int(min(maxTail, cmp.Or(n.cfg.MemoryLimit/16, maxTail)) / tailStep),
-	}, content.hard, content.entries)
-	if err == nil {
-		n.mu.Lock()
-		n.identity = id
-		n.mu.Unlock()
+	})
+	if err != nil {
+		return err
 	}
-	return err
+	n.disk = found.disk
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.identity = id
+	n.loaded.Store(true)
+	return nil
 }
 
 // explain adds the remedy to an error of the node's storage.
@@ -165,6 +207,12 @@ func (n *Node) explain(err error) error {
 	switch {
 	case errors.Is(err, errRemoved) || errors.Is(err, errTooNew):
 		return err
+	case errors.Is(err, errLogLost):
+		return fmt.Errorf("cluster storage in %s is older than this node has reported: %w; "+
+			"restart this node to copy the data from the other nodes, and never restore a node from a copy", n.cfg.Dir, err)
+	case isDamage(err):
+		return fmt.Errorf("cluster storage in %s is damaged: %w; check the disk. The cluster has no majority without this node, "+
+			"so restore a backup, or run firemq cluster recover on the node with the most intact data", n.cfg.Dir, err)
 	case vfs.Full(err):
 		return fmt.Errorf("cluster storage in %s failed: %w; free disk space or file descriptors and restart this node", n.cfg.Dir, err)
 	}
@@ -197,6 +245,8 @@ func (n *Node) run(c *core) (err error) {
 			return nil
 		case m := <-n.inbox:
 			err = c.step(m)
+		case m := <-n.appends:
+			err = c.step(m)
 		case p := <-n.proposals:
 			c.propose(p)
 		case f := <-n.calls:
@@ -208,14 +258,21 @@ func (n *Node) run(c *core) (err error) {
 			if voters := c.applied.Membership.confState().Voters; c.lease == nil && slices.Equal(voters, []uint64{c.id}) {
 				c.raw.Campaign() // a sole voter need not wait for the election timeout
 			}
-			c.reconcile(n.reachable())
+			reachable := n.reachable()
+			c.reconcile(reachable)
+			n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
 			n.publishProgress(c)
 		}
-		for waiting := len(n.inbox); waiting > 0 && err == nil; waiting-- { // one fsync covers them all
-			err = c.step(<-n.inbox)
+		for _, queue := range []chan *pb.Message{n.inbox, n.appends} { // one fsync covers them all
+			for waiting := len(queue); waiting > 0 && err == nil; waiting-- {
+				err = c.step(<-queue)
+			}
 		}
 		if err == nil {
 			err = c.process()
+		}
+		if vfs.Full(err) {
+			err = n.awaitSpace(c, &checkpoints, err)
 		}
 		if err == nil && slices.Contains(c.applied.Membership.Removed, c.id) {
 			err = errRemoved
@@ -227,31 +284,6 @@ func (n *Node) run(c *core) (err error) {
 		}
 	}
 	return err
-}
-
-// checkpointer runs one checkpoint at a time. The fields describe the last one.
-type checkpointer struct {
-	busy  atomic.Bool
-	at    time.Time
-	index uint64
-	bytes int
-}
-
-func (k *checkpointer) startIfDue(n *Node, c *core) {
-	changed := c.applied.Index > k.index || n.disk.garbage.Load()
-	due := c.appliedBytes-k.bytes >= checkpointBytes || changed && time.Since(k.at) >= checkpointInterval
-	if !due || k.busy.Swap(true) {
-		return
-	}
-	s := c.state()
-	k.at, k.index, k.bytes = time.Now(), s.Index, c.appliedBytes
-	n.running.Go(func() {
-		if err := n.disk.checkpoint(s, n.wal); err != nil {
-			n.fail(n.explain(err)) // stays busy: a failed fsync must not be retried
-			return
-		}
-		k.busy.Store(false)
-	})
 }
 
 // call runs f on the Raft goroutine and reports whether it did.
@@ -274,11 +306,9 @@ func (n *Node) Close() error {
 		n.listener.Close()
 	}
 	n.running.Wait()
-	if n.disk != nil {
-		n.disk.store.Close()
+	if !n.loaded.Load() {
+		return nil
 	}
-	if n.wal != nil {
-		return n.wal.Close()
-	}
-	return nil
+	n.disk.store.Close()
+	return n.core.log.Close()
 }

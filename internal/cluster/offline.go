@@ -57,10 +57,10 @@ func Init(dir string) error {
 		first.Files = append(first.Files, f)
 	}
 	id := identity{ID: newMemberID(), Cluster: fmt.Sprintf("%016x", newMemberID())}
-	if err := errors.Join(store.Sync(first.Files, nil), createMember(dir, id, first)); err != nil {
+	if err := errors.Join(store.Sync(first.Files), osHome(dir).createMember(id, first)); err != nil {
 		return err
 	}
-	if err := writeFormat(dir, Format); err != nil {
+	if err := osHome(dir).writeFormat(Format); err != nil {
 		return err
 	}
 	return removeStandalone(dir)
@@ -111,26 +111,17 @@ func linkOrCopy(from, to string) error {
 	return vfs.WriteFileFrom(vfs.OS{}, to, func(w io.Writer) error { return copyFrom(from, w) })
 }
 
-// openOffline locks and opens a member's directory.
-func openOffline(dir string) (*disk, io.Closer, error) {
+// lockMember locks a member's directory.
+func lockMember(dir string) (io.Closer, error) {
 	if !IsMember(dir) {
-		return nil, nil, fmt.Errorf("%s is not the data directory of a cluster node; name one with --data", dir)
+		return nil, fmt.Errorf("%s is not the data directory of a cluster node; name one with --data", dir)
 	}
-	lock, err := lockDirectory(dir)
-	if err != nil {
-		return nil, nil, err
-	}
-	d, err := openDisk(vfs.OS{}, dir)
-	if err != nil {
-		lock.Close()
-		return nil, nil, fmt.Errorf("the node has not joined a cluster, or its state is damaged: %w", err)
-	}
-	return d, lock, nil
+	return lockDirectory(dir)
 }
 
 // verifyAll returns a description of each damaged file.
 func verifyAll(store *replica.Store) (problems []string) {
-	for _, f := range store.Files() {
+	for _, f := range replica.Sort(store.Files()) {
 		if err := store.Verify(f); err != nil {
 			problems = append(problems, err.Error())
 		}
@@ -138,34 +129,70 @@ func verifyAll(store *replica.Store) (problems []string) {
 	return problems
 }
 
-// Check verifies the files and the WAL of a stopped member. It changes nothing.
-func Check(dir string) (files int, problems []string, err error) {
-	d, lock, err := openOffline(dir)
+// Findings is the result of Check.
+type Findings struct {
+	Files    int
+	Problems []string // damage
+	Notes    []string // conditions that lose nothing
+}
+
+// Check verifies a stopped member as its next start would, and all its files. It changes nothing.
+func Check(dir string) (f Findings, err error) {
+	lock, err := lockMember(dir)
 	if err != nil {
-		return 0, nil, err
+		return f, err
 	}
 	defer lock.Close()
-	problems = verifyAll(d.store)
-	if _, err := readWAL(filepath.Join(dir, walDir), &d.durable); err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
-		problems = append(problems, err.Error())
+	h := osHome(dir)
+	id, err := h.readIdentity()
+	if err != nil {
+		f.Problems = append(f.Problems, "cannot read the node's identity: "+err.Error())
+	} else if id.Cluster == "" {
+		return f, fmt.Errorf("the node of data directory %s has not joined a cluster", dir)
 	}
-	return len(d.durable.Files), problems, nil
+	found, err := h.read(id)
+	switch {
+	case isDamage(err):
+		f.Problems = append(f.Problems, err.Error())
+	case err != nil:
+		return f, err
+	case found.log.Torn != "":
+		f.Notes = append(f.Notes, "the Raft log ends with an incomplete write, which was never acknowledged: "+found.log.Torn)
+	}
+	if found.disk == nil {
+		return f, nil
+	}
+	d := found.disk
+	f.Files = len(d.durable.Files)
+	if d.discarded.Load() > d.durable.Index {
+		f.Notes = append(f.Notes, "the files were not checked, because the node is catching up and has deleted outdated ones")
+		return f, nil
+	}
+	f.Problems = append(f.Problems, verifyAll(d.store)...)
+	return f, nil
 }
 
 // Recover converts a member's directory into a standalone one, after the majority is lost. It applies
 // all entries in the WAL, because the leader may have committed more than this node knows.
 func Recover(dir string) (warnings []string, err error) {
-	d, lock, err := openOffline(dir)
+	lock, err := lockMember(dir)
 	if err != nil {
 		return nil, err
 	}
 	defer lock.Close()
-	defer d.store.Close()
-	content, err := readWAL(filepath.Join(dir, walDir), &d.durable)
-	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
-		warnings = append(warnings, "the Raft log is damaged, and the changes after the damage are skipped: "+err.Error())
+	found, err := osHome(dir).read(identity{})
+	if found.disk == nil {
+		return nil, fmt.Errorf("the node has not joined a cluster, or its state is damaged: %w", err)
 	}
-	for _, e := range content.entries {
+	if err != nil && !isDamage(err) {
+		return nil, err
+	}
+	if err != nil {
+		warnings = append(warnings, "the changes after the damage are skipped: "+err.Error())
+	}
+	d := found.disk
+	defer d.store.Close()
+	for _, e := range found.log.Entries {
 		if e.GetType() != pb.EntryNormal || len(e.Data) == 0 {
 			continue
 		}
@@ -178,17 +205,22 @@ func Recover(dir string) (warnings []string, err error) {
 		return nil, fmt.Errorf("data directory %s has not received the cluster's data; recover another node", dir)
 	}
 	warnings = append(warnings, verifyAll(d.store)...)
-	if err := errors.Join(d.store.Sync(d.store.Files(), nil), removeStandalone(dir), vfs.OS{}.MakeDir(filepath.Join(dir, "journal"))); err != nil {
+	if err := errors.Join(d.store.Sync(d.store.Files()), removeStandalone(dir), vfs.OS{}.MakeDir(filepath.Join(dir, "journal"))); err != nil {
 		return nil, err
 	}
 	for _, f := range d.store.Files() {
-		if f != format && exists(d.store.Path(f), "") {
-			if err := export(d.store.Path(f), dir, f); err != nil {
+		if f.ID != format.ID && exists(d.store.Path(f), "") {
+			if err := export(d.store, dir, f); err != nil {
 				return nil, err
 			}
 		}
 	}
-	if err := writeFormat(dir, standaloneFormat); err != nil {
+	for _, sub := range []string{"", "journal", "streams"} {
+		if err := (vfs.OS{}).SyncDir(filepath.Join(dir, sub)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, err
+		}
+	}
+	if err := osHome(dir).writeFormat(standaloneFormat); err != nil {
 		return nil, err
 	}
 	if len(warnings) > 0 {
@@ -197,14 +229,18 @@ func Recover(dir string) (warnings []string, err error) {
 	return nil, os.RemoveAll(filepath.Join(dir, raftDir))
 }
 
-// export gives a stored file its standalone name. An interrupted snapshot may have made it longer.
-func export(stored, dir string, f replica.File) error {
+// export gives a stored file its standalone name.
+func export(store *replica.Store, dir string, f replica.File) error {
 	if !filepath.IsLocal(f.Name) {
 		return fmt.Errorf("invalid file name %q", f.Name)
 	}
-	target := filepath.Join(dir, f.Name)
+	stored, target := store.Path(f), filepath.Join(dir, f.Name)
+	// An interrupted snapshot may have made the file longer.
 	if err := errors.Join(os.Truncate(stored, f.Size), vfs.OS{}.MakeDir(filepath.Dir(target))); err != nil {
 		return err
 	}
-	return errors.Join(linkOrCopy(stored, target), vfs.OS{}.SyncDir(filepath.Dir(target)))
+	if len(f.Gaps) > 0 {
+		return vfs.WriteFileFrom(vfs.OS{}, target, func(w io.Writer) error { return store.CopyContent(f, 0, w) })
+	}
+	return linkOrCopy(stored, target)
 }

@@ -1,19 +1,19 @@
 package cluster
 
 import (
+	"errors"
 	"os"
 	"sync"
-
-	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+	"sync/atomic"
+	"time"
 
 	"github.com/firemq/firemq/internal/vfs"
 )
 
 const (
-	// DiskHeadroom is the free space that does not count as available to publishers. It covers the
-	// next WAL file and the writes between two reports.
-	DiskHeadroom = 128 << 20
-	reserveBytes = 96 << 20 // one WAL file and some acks
+	reserveBytes = 96 << 20
+	// The reserve is spent before a write fails, because some file systems fail only at the fsync.
+	spendBelow = 8 << 20
 )
 
 // reserve is the node's file system with a preallocated file. If another program fills the disk, the
@@ -21,33 +21,45 @@ const (
 type reserve struct {
 	vfs.OS
 	path string
-	mu   sync.Mutex // a caller of adjust must wait until a concurrent deletion has freed the space
+	mu   sync.Mutex   // a caller of adjust must wait until a concurrent deletion has freed the space
+	held atomic.Int64 // the file's size; changes under mu
 }
 
 func newReserve(path string) *reserve { return &reserve{path: path} }
 
-// adjust deletes the file when space runs out, and with create restores it when there is plenty.
-// free excludes DiskHeadroom.
-func (r *reserve) adjust(free int64, create bool) {
+// adjust deletes the file when the free space runs out, and restores it when there is plenty.
+func (r *reserve) adjust(free int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if free <= 0 {
+	if free < spendBelow {
 		os.Remove(r.path)
 	}
-	if !create || free < 4*reserveBytes {
-		return
+	var size int64
+	if info, err := os.Stat(r.path); err == nil {
+		size = info.Size()
 	}
-	if f, err := os.OpenFile(r.path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err == nil {
-		err = fileutil.Preallocate(f, reserveBytes, true)
-		if f.Close(); err != nil {
-			os.Remove(r.path)
-		}
+	if size < reserveBytes && free >= DiskHeadroom+4*reserveBytes {
+		size = r.create()
 	}
+	r.held.Store(size)
+}
+
+// create returns the size of the new file.
+func (r *reserve) create() int64 {
+	f, err := os.OpenFile(r.path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return 0
+	}
+	if errors.Join(vfs.Allocate(f, reserveBytes), f.Close()) != nil {
+		os.Remove(r.path)
+		return 0
+	}
+	return reserveBytes
 }
 
 func (n *Node) keepReserve() {
-	for sleep(n.ctx, reportInterval) {
-		n.reserve.adjust(n.cfg.Resources().DiskFree, true)
+	for pause := time.Duration(0); sleep(n.ctx, pause); pause = reportInterval {
+		n.reserve.adjust(n.cfg.FreeSpace())
 	}
 }
 
@@ -55,7 +67,7 @@ func (n *Node) keepReserve() {
 func retry[T any](r *reserve, do func() (T, error)) (T, error) {
 	result, err := do()
 	if vfs.Full(err) {
-		r.adjust(0, false)
+		r.adjust(0)
 		return do()
 	}
 	return result, err

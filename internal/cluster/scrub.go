@@ -18,7 +18,7 @@ const (
 func (n *Node) scrub() {
 	for pause := time.Duration(0); sleep(n.ctx, pause); {
 		began := time.Now()
-		for _, f := range n.disk.store.Files() {
+		for _, f := range replica.Sort(n.disk.store.Files()) {
 			n.disk.store.Verify(f) // records damage for repair
 			if !sleep(n.ctx, time.Duration(float64(f.Size)/scrubRate*float64(time.Second))) {
 				return
@@ -28,12 +28,20 @@ func (n *Node) scrub() {
 	}
 }
 
+// damagedFiles returns the files that need a repair.
+func (n *Node) damagedFiles() []replica.File {
+	if n.currentView().log.Applied < n.disk.discarded.Load() {
+		return nil
+	}
+	return n.disk.store.Damaged()
+}
+
 // repair replaces damaged files with a peer's copy.
 func (n *Node) repair() {
 	logged := map[uint64]bool{}
 	for pause := reportInterval; sleep(n.ctx, pause); {
 		pause = reportInterval
-		for _, f := range n.disk.store.Damaged() {
+		for _, f := range n.damagedFiles() {
 			if !logged[f.ID] {
 				logged[f.ID] = true
 				n.cfg.Log.Error("damaged file; fetching it from another node; check the disk", "file", f.Name, "error", n.disk.store.Damage(f))

@@ -1,52 +1,66 @@
 package cluster
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/cryptotest"
 
-	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
-	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/internal/vfs"
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 60, "number of simulation seeds")
+	seeds     = flag.Uint64("seeds", 100, "number of simulation seeds")
 	firstSeed = flag.Uint64("seed", 1, "first simulation seed")
 )
 
-// TestSimulation runs real cores and stores over a simulated network, WAL and disk. Messages are
-// dropped, duplicated and reordered, and power can fail at any write.
-func TestSimulation(t *testing.T) {
+// The simulation runs the production core, WAL, state file and store of each node on a simulated
+// network and disk. Messages are dropped, duplicated, reordered and slow. Power can fail at any write.
+// Disks have a capacity, and the files of one node at a time are damaged.
+
+// simulate runs a scenario for each seed, and requires that the events occurred.
+func simulate(t *testing.T, scenario func(*simulation), required ...string) {
 	events := map[string]int{}
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		s := newSimulation(t, seed, events)
-		for range 2500 {
-			s.randomStep()
-		}
-		s.settle()
+		scenario(newSimulation(t, seed, events))
 	}
 	t.Log(events)
-	for _, event := range []string{"confirm", "lease", "stale proposal", "power loss", "snapshot", "wipe", "add", "remove"} {
+	for _, event := range required {
 		if *seeds >= 50 && events[event] == 0 {
 			t.Errorf("no seed had the event %q", event)
 		}
 	}
 }
 
+// TestSimulation proposes random file operations, and compares every node with a model.
+func TestSimulation(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		s.workload = s.proposeRandomOp
+		if s.chance(3) {
+			s.hoarding = true
+			for _, n := range s.nodes {
+				n.capacity = 60<<10 + s.rng.Int64N(20<<10)
+			}
+		} else {
+			s.history.copying = s.chance(4)
+		}
+		for range 2500 {
+			s.randomStep()
+		}
+		s.settle()
+		s.confirmOverSlowLinks()
+	}, "confirm", "lease", "stale proposal", "power loss", "snapshot", "wipe", "add", "remove", "replace", "repair",
+		"flip", "zero", "truncate", "delete", "roll back", "refused", "disk full", "discard", "slow link", "torn write")
+}
+
 func TestClusterVersionWaitsForAllMembers(t *testing.T) {
 	s := newSimulation(t, 1, map[string]int{})
+	s.workload = s.proposeRandomOp
 	for i, want := range []int{1, 1, 2} {
 		s.nodes[i].maxVersion = 2
 		s.settle()
@@ -62,86 +76,22 @@ type simulation struct {
 	rng     *rand.Rand
 	events  map[string]int
 	nodes   []*simNode
-	network []*pb.Message
-	blocked map[[2]uint64]bool
 	history *history
 	nextID  uint64
-	admin   func(*core) (bool, error) // the membership command in progress
-	calm    bool                      // no further faults
-}
+	network
 
-type simNode struct {
-	name       string
-	id         uint64
-	maxVersion int
-	mem        *vfs.Mem
-	log        *simLog
-	fuse       int // writes until the power fails; 0 is never
-
-	// Lost with the power.
-	core       *core
-	checked    uint64 // index up to which the history has seen this node
-	checkpoint *state // begun but not written
-	leases     []*lease
-	proposals  []proposal
-	pins       map[uint64]func() // by snapshot receiver
-}
-
-var errPower = errors.New("power failure")
-
-func (n *simNode) write() error {
-	if n.fuse == 1 {
-		return errPower
-	}
-	n.fuse = max(0, n.fuse-1)
-	return nil
-}
-
-// simLog is a durableLog. A power failure keeps a prefix of the records being saved.
-type simLog struct {
-	node    *simNode
-	rng     *rand.Rand
-	hard    *pb.HardState
-	records []*pb.Entry // nil stands for Reset
-}
-
-func (l *simLog) Save(hard *pb.HardState, entries []*pb.Entry) error {
-	err := l.node.write()
-	if err != nil && l.rng.IntN(3) > 0 {
-		hard, entries = l.hard, entries[:l.rng.IntN(len(entries)+1)]
-	}
-	l.hard, l.records = hard, append(l.records, entries...)
-	return err
-}
-
-func (l *simLog) Reset(*pb.SnapshotMetadata) (err error) {
-	if err = l.node.write(); err == nil {
-		l.records = append(l.records, nil)
-	}
-	return err
-}
-
-func (l *simLog) Release(index uint64) error {
-	for len(l.records) > 0 && l.records[0].GetIndex() <= index {
-		l.records = l.records[1:]
-	}
-	return nil
-}
-
-func (l *simLog) entry(index uint64) *pb.Entry {
-	for _, e := range slices.Backward(l.records) {
-		if e.GetIndex() == index {
-			return e
-		} else if e.GetIndex() < index {
-			break
-		}
-	}
-	return nil
+	workload func(*simNode)            // proposes a change, if not nil
+	hoarding bool                      // the workload removes files only when a write is refused
+	admin    func(*core) (bool, error) // the membership command in progress
+	injured  *simNode                  // may have damaged files
+	spared   uint64                    // a bit for each kind of fault that this run omits
+	calm     bool                      // no further faults
 }
 
 func newSimulation(t *testing.T, seed uint64, events map[string]int) *simulation {
 	cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts
-	s := &simulation{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), events: events, blocked: map[[2]uint64]bool{}}
+	s := &simulation{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), events: events, network: newNetwork()}
+	s.spared = s.rng.Uint64()
 	first := state{Index: 1, Term: 1, Membership: membership{Revision: 1, Version: 1}}
 	for i, name := range []string{"a", "b", "c"} {
 		first.Membership = first.Membership.with(member{Name: name, Address: name, ID: uint64(i + 1), Voter: true})
@@ -154,204 +104,53 @@ func newSimulation(t *testing.T, seed uint64, events map[string]int) *simulation
 }
 
 func (s *simulation) must(err error) {
-	if s.t.Helper(); err != nil {
+	if err != nil {
+		s.t.Helper()
 		s.t.Fatalf("invariant violated with -seed=%d -seeds=1: %v", s.seed, err)
 	}
 }
 
-func (s *simulation) newNode(name string, first state) *simNode {
-	s.nextID++
-	n := &simNode{name: name, id: s.nextID, maxVersion: 1, mem: vfs.NewMem()}
-	n.log = &simLog{node: n, rng: s.rng}
-	s.must(errors.Join(n.mem.MakeDir("/"+raftDir), n.mem.MakeDir("/"+filesDir), writeChecked(n.mem, "/"+stateFile, first)))
-	s.boot(n)
-	return n
-}
+func (s *simulation) chance(n int) bool { return !s.calm && s.rng.IntN(n) == 0 }
 
-var silentLogger = newRaftLogger(slog.New(slog.DiscardHandler))
-
-func (s *simulation) boot(n *simNode) {
-	d, err := openDisk(&vfs.Faults{FS: n.mem, Check: func(op vfs.Op) error {
-		if op.Changes() {
-			return n.write()
-		}
-		return nil
-	}}, "/")
-	s.must(err)
-	content := walContent{durable: &d.durable}
-	for _, e := range n.log.records {
-		s.must(content.add(e))
-	}
-	n.checked, n.pins = 0, map[uint64]func(){}
-	n.core, err = newCore(coreConfig{
-		id: n.id, disk: d, log: n.log, logger: silentLogger, tailStep: 512, tailSteps: 8,
-		send: func(m *pb.Message) bool { return s.send(n, m) },
-	}, n.log.hard, content.entries)
-	s.must(err)
-	s.process(n)
-}
-
-// survives handles the result of a node's I/O.
-func (s *simulation) survives(n *simNode, err error) bool {
-	if errors.Is(err, errPower) {
-		s.events["power loss"]++
-		n.mem, n.fuse = n.mem.Crash(s.rng.Uint64()), 0
-		n.core, n.checkpoint, n.leases, n.proposals = nil, nil, nil, nil
-		return false
-	}
-	s.must(err)
-	return true
-}
-
+// node returns the member id if it takes input.
 func (s *simulation) node(id uint64) *simNode {
 	for _, n := range s.nodes {
-		if n.id == id && n.core != nil {
+		if n.id == id && n.working() {
 			return n
 		}
 	}
 	return nil
 }
 
-func (s *simulation) send(n *simNode, m *pb.Message) bool {
-	current := !m.GetReject() && m.GetTerm() >= n.log.hard.GetTerm()
-	switch kind := m.GetType(); {
-	case kind == pb.MsgVoteResp && current && (n.log.hard.GetVote() != m.GetTo() || n.log.hard.GetTerm() != m.GetTerm()):
-		s.must(errors.New("a vote was sent before it was durable"))
-	case kind == pb.MsgAppResp && current && m.GetIndex() > n.core.disk.durable.Index && n.log.entry(m.GetIndex()) == nil:
-		s.must(errors.New("an append was acknowledged before it was durable"))
-	case kind == pb.MsgSnap && n.pins[m.GetTo()] == nil:
-		_, n.pins[m.GetTo()] = n.core.disk.store.Pin()
-	}
-	s.network = append(s.network, proto.CloneOf(m))
-	return true
-}
-
-func (s *simulation) chance(n int) bool { return !s.calm && s.rng.IntN(n) == 0 }
-
-func (s *simulation) deliver() {
-	if len(s.network) == 0 {
-		return
-	}
-	i := 0
-	if s.chance(6) {
-		i = s.rng.IntN(len(s.network))
-	}
-	m := s.network[i]
-	if s.network = slices.Delete(s.network, i, i+1); s.chance(40) {
-		s.network = append(s.network, m)
-	}
-	to := s.node(m.GetTo())
-	arrives := to != nil && !s.blocked[[2]uint64{m.GetFrom(), m.GetTo()}] && !s.chance(40)
-	if m.GetType() == pb.MsgSnap {
-		arrives = s.transfer(m, to, arrives)
-	}
-	if arrives {
-		s.must(to.core.step(m))
-		if !s.chance(4) { // otherwise it is processed together with later input
-			s.process(to)
-		}
-	}
-}
-
-// transfer fetches the files of a snapshot, unless it is interrupted.
-func (s *simulation) transfer(m *pb.Message, to *simNode, ok bool) bool {
-	from := s.node(m.GetFrom())
-	if from == nil {
-		return false
-	}
-	var snapshot state
-	s.must(json.Unmarshal(m.Snapshot.Data, &snapshot))
-	for i := 0; ok && i < len(snapshot.Files); i++ {
-		err := to.core.disk.store.Fetch(snapshot.Files[i], from.core.disk.store.Send)
-		if ok = err == nil && !s.chance(10); errors.Is(err, errPower) || errors.Is(err, replica.ErrDamaged) {
-			s.survives(to, err)
-		}
-	}
-	if release := from.pins[m.GetTo()]; release != nil {
-		release()
-		delete(from.pins, m.GetTo())
-	}
-	result := raft.SnapshotFailure
-	if ok {
-		s.events["snapshot"]++
-		result = raft.SnapshotFinish
-	}
-	from.core.raw.ReportSnapshot(m.GetTo(), result)
-	return ok
-}
-
-// process lets a node work, and checks everything that it applied and confirmed.
-func (s *simulation) process(n *simNode) {
-	c := n.core
-	err := c.process()
-	for i := max(n.checked, c.disk.durable.Index) + 1; i <= c.applied.Index; i++ {
-		s.must(s.history.commit(n.log.entry(i)))
-	}
-	if c.applied.Index != n.checked {
-		s.must(s.history.verify(c.applied.Index, c.disk))
-	}
-	n.checked = c.applied.Index
-	n.proposals = slices.DeleteFunc(n.proposals, func(p proposal) bool {
-		if len(p.done) == 0 {
-			return false
-		}
-		if o := <-p.done; o.err == nil {
-			if s.events["confirm"]++; !bytes.Equal(s.history.entries[o.index].Data, p.entry) {
-				s.must(fmt.Errorf("confirmed change %d is not the committed one", o.index))
-			}
-		}
-		return true
-	})
-	if !s.survives(n, err) {
-		return
-	}
-	if l := c.acquire(); l != nil {
-		s.events["lease"]++
-		n.leases = append(n.leases, l)
-	}
-}
-
-// propose acts as the current broker of a node, or as one that has not noticed its demotion.
-func (s *simulation) propose(n *simNode) {
-	if len(n.leases) == 0 || len(n.proposals) > 2 {
-		return
-	}
-	l := n.leases[len(n.leases)-1]
-	if s.chance(8) {
-		l = n.leases[s.rng.IntN(len(n.leases))]
-	}
-	if l != n.core.lease {
-		s.events["stale proposal"]++
-	}
-	p := proposal{l, s.history.randomOp(s.rng, n.core.applied.Index, l.term), make(chan outcome, 1)}
-	n.proposals = append(n.proposals, p)
-	p.entry = bytes.Clone(p.entry)
-	n.core.propose(p)
-	clear(p.entry) // replica.FS reuses its buffer
-	s.process(n)
-}
-
 func (s *simulation) reachable(from *simNode) map[string]report {
 	reports := map[string]report{}
 	for _, n := range s.nodes {
-		if n.core != nil && !s.blocked[[2]uint64{from.id, n.id}] && !s.blocked[[2]uint64{n.id, from.id}] {
-			reports[n.name] = report{ID: n.id, MaxVersion: n.maxVersion}
+		if n.running && s.connected(from, n) {
+			reports[n.name] = n.report()
 		}
 	}
 	return reports
 }
 
 func (s *simulation) tick(n *simNode) {
+	s.transmit(n)
+	if !n.working() {
+		s.revive(n)
+		return
+	}
 	c := n.core
-	if c.raw.Tick(); c.lease != nil && s.rng.IntN(4) == 0 {
+	c.raw.Tick()
+	if c.lease != nil && s.rng.IntN(4) == 0 {
+		reachable := s.reachable(n)
+		n.limit = newCapacity(c.applied.Membership, reachable, simUnit)
 		if s.admin != nil {
 			if done, err := s.admin(c); done {
 				s.admin = nil
 			} else if err == status.ErrRetry {
-				c.handOver(s.reachable(n))
+				c.handOver(reachable)
 			}
 		}
-		c.reconcile(s.reachable(n))
+		c.reconcile(reachable)
 	}
 	s.process(n)
 }
@@ -367,14 +166,21 @@ func (s *simulation) complete() bool {
 
 // administer wipes, adds or removes one node at a time, as the manual requires.
 func (s *simulation) administer() {
-	if !s.complete() {
+	if !s.complete() || s.injured != nil {
 		return
 	}
-	s.nodes = slices.DeleteFunc(s.nodes, func(n *simNode) bool { return slices.Contains(s.history.membership.Removed, n.id) })
+	s.nodes = slices.DeleteFunc(s.nodes, func(n *simNode) bool {
+		if !slices.Contains(s.history.membership.Removed, n.id) {
+			return false
+		}
+		s.kill(n)
+		return true
+	})
 	i := s.rng.IntN(len(s.nodes))
 	switch name := s.nodes[i].name; {
 	case s.chance(2):
 		s.events["wipe"]++
+		s.kill(s.nodes[i])
 		s.nodes[i] = s.newNode(name, state{})
 	case len(s.nodes) == 3:
 		s.events["add"]++
@@ -387,77 +193,155 @@ func (s *simulation) administer() {
 	}
 }
 
-// checkpoint begins a checkpoint or finishes one, since nodes write them in the background.
-func (s *simulation) checkpoint(n *simNode) {
-	if begun := n.checkpoint; begun == nil {
-		n.checkpoint = new(n.core.state())
-	} else {
-		n.checkpoint = nil
-		s.survives(n, n.core.disk.checkpoint(*begun, n.log))
-	}
-}
-
 func (s *simulation) randomStep() {
-	n, other := s.nodes[s.rng.IntN(len(s.nodes))], s.nodes[s.rng.IntN(len(s.nodes))]
+	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	switch r := s.rng.IntN(1000); {
-	case r < 600 || len(s.network) > 40:
+	case r < 570 || len(s.inFlight) > 40:
 		s.deliver()
-	case n.core == nil:
+	case !n.running:
 		if s.chance(12) {
 			s.boot(n)
 		}
-	case r < 830:
+	case r < 800 || !n.working():
 		s.tick(n)
+	case r < 920:
+		if s.workload != nil {
+			s.workload(n)
+		}
 	case r < 950:
-		s.propose(n)
-	case r < 978:
 		s.checkpoint(n)
-	case r < 982:
+	case r < 958:
+		s.scrub(n)
+	case r < 966:
+		s.copyFiles(n)
+	case r < 972:
+		s.healNetwork()
+	case r < 975:
+		n.core.handOver(s.reachable(n))
+	case r < 979:
+		s.administer()
+	default:
+		s.randomFault(n, s.nodes[s.rng.IntN(len(s.nodes))])
+	}
+}
+
+// randomFault injects one of the faults of this run. With all of them at once, little would commit.
+func (s *simulation) randomFault(n, other *simNode) {
+	kind := s.rng.IntN(8)
+	switch link := [2]uint64{n.id, other.id}; {
+	case s.spared>>kind&1 != 0:
+	case kind == 0:
 		n.fuse = 1 + s.rng.IntN(12)
-	case r < 984 && n != other:
-		s.blocked[[2]uint64{n.id, other.id}] = true
-	case r < 986:
+	case kind == 1 && n != other:
+		s.blocked[link] = true
+	case kind == 2:
 		for _, other := range s.nodes {
 			s.blocked[[2]uint64{n.id, other.id}], s.blocked[[2]uint64{other.id, n.id}] = n != other, n != other
 		}
-	case r < 992:
-		clear(s.blocked)
-	case r < 995:
-		n.core.handOver(s.reachable(n))
-	case r < 999:
-		s.administer()
-	case s.chance(2):
+	case kind == 3 && n != other:
+		s.events["slow link"]++
+		s.slow[link] = 50 + s.rng.IntN(2000)
+	case kind == 4 && !s.history.copying:
+		s.fillOrFree(n)
+	case kind == 5 || kind == 6:
+		s.injure(n)
+	case kind == 7 && s.chance(4):
 		for _, n := range s.nodes {
 			s.survives(n, errPower)
 		}
+	case kind == 7:
+		s.kill(n)
 	}
+}
+
+// endFaults also removes what other programs have stored. It adds no capacity.
+func (s *simulation) endFaults() {
+	s.calm = true
+	s.healNetwork()
+	for _, n := range s.nodes {
+		n.fuse, n.filler = 0, 0
+	}
+}
+
+// round gives each node a turn without faults.
+func (s *simulation) round(turn func(*simNode)) {
+	for _, n := range s.nodes {
+		if !n.running {
+			s.boot(n)
+		}
+		s.tick(n)
+		if n.working() {
+			turn(n)
+		}
+		for len(s.inFlight) > 0 {
+			s.deliver()
+		}
+	}
+}
+
+// converged reports whether all members have the same, intact files.
+func (s *simulation) converged() bool {
+	return s.complete() && s.injured == nil && !slices.ContainsFunc(s.history.membership.Members, func(x member) bool {
+		return int(s.node(x.ID).core.applied.Index) != len(s.history.entries)-1
+	})
 }
 
 // settle ends the faults. The cluster must then confirm changes, and all members must converge.
 func (s *simulation) settle() {
-	s.calm = true
-	clear(s.blocked)
-	target := s.events["confirm"] + 20
+	s.endFaults()
+	target := s.events["confirm"]
+	if s.workload != nil {
+		target += 20
+	}
 	for range 1000 {
-		converged := s.complete() && s.events["confirm"] >= target
-		for _, n := range s.nodes {
-			if n.fuse = 0; n.core == nil {
-				s.boot(n)
+		s.round(func(n *simNode) {
+			if s.events["confirm"] < target {
+				s.workload(n)
 			}
-			if s.tick(n); s.events["confirm"] < target {
-				s.propose(n)
-			} else {
-				s.checkpoint(n)
+			s.checkpoint(n)
+			if n == s.injured && n.working() {
+				s.scrub(n)
 			}
-			for len(s.network) > 0 {
-				s.deliver()
+		})
+		if s.events["confirm"] >= target && s.converged() {
+			for _, x := range s.history.membership.Members {
+				c := s.node(x.ID).core
+				s.must(s.history.verify(c.applied.Index, c.disk))
 			}
-			_, isMember := s.history.membership.byID(n.id)
-			converged = converged && (!isMember || int(n.checked) == len(s.history.entries)-1)
-		}
-		if converged {
 			return
 		}
 	}
-	s.must(fmt.Errorf("the cluster does not recover: %+v", s.history.membership))
+	var nodes []string
+	for _, n := range s.nodes {
+		nodes = append(nodes, fmt.Sprintf("%s: member %d, disk full %v, %d bytes free", n.name, n.id, n.stalled, n.free()))
+	}
+	s.must(fmt.Errorf("the cluster does not recover: %+v; %q", s.history.membership, nodes))
+}
+
+// confirmOverSlowLinks checks that a write which takes several election timeouts to send causes no
+// election, and is not sent over and over.
+func (s *simulation) confirmOverSlowLinks() {
+	const size = 4000
+	i := slices.IndexFunc(s.nodes, func(n *simNode) bool { return n.working() && n.core.lease != nil })
+	if i < 0 || s.hoarding {
+		return
+	}
+	leader, target := s.nodes[i], s.events["confirm"]+1
+	for _, n := range s.nodes {
+		s.slow[[2]uint64{leader.id, n.id}] = size / (4 * electionTicks)
+		leader.core.raw.ReportUnreachable(n.id) // as after a new connection
+	}
+	l := leader.core.lease
+	s.propose(leader, l, s.history.newFile(size, l.term))
+	for range 6 * electionTicks {
+		s.round(func(*simNode) {})
+	}
+	if s.events["confirm"] < target || leader.core.lease != l {
+		s.must(errors.New("a slow link has ended the leadership, or the write is not confirmed"))
+	}
+	for _, l := range s.lanes {
+		if slices.ContainsFunc(l.queue, func(m *pb.Message) bool { return dataSize(m) >= size }) {
+			s.must(errors.New("copies of a confirmed write wait on a slow link"))
+		}
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // A snapshot lists files, and its receiver fetches the ranges that it lacks. If the leader's tail
@@ -20,6 +22,7 @@ import (
 const (
 	transferRate    = 256 << 20 // bytes per second, over all transfers of a node
 	transferTimeout = time.Minute
+	listingPiece    = 1024    // files per frame
 	minWriteRate    = 2 << 20 // bytes per second, while a catch-up throttles the broker
 )
 
@@ -31,9 +34,23 @@ type fetchRequest struct {
 
 // catchUp tracks consecutive snapshots to one node.
 type catchUp struct {
+	active    bool // a snapshot is being sent
 	ended     time.Time
 	bytes     int64
 	writeRate rate.Limit // for the broker during the next snapshot; 0 is unlimited
+}
+
+// continues reports whether a snapshot that begins now belongs to the same catch-up.
+func (c catchUp) continues(now time.Time) bool { return c.active || now.Sub(c.ended) <= time.Second }
+
+// throttling returns the nodes for which this one limits its broker's writes. n.mu must be held.
+func (n *Node) throttling() (names []string) {
+	for name, c := range n.catchUps {
+		if c.writeRate > 0 && c.continues(time.Now()) && !n.cfg.AllowLag {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // next accounts for a snapshot. If it was not clearly smaller than the previous one, publishers are
@@ -46,16 +63,17 @@ func (c catchUp) next(bytes int64, began, ended time.Time) catchUp {
 	return next
 }
 
-// startSnapshot sends a snapshot in the background. The core calls it before it applies further
-// entries, so the current files are the snapshot's. n.mu must be held.
+// startSnapshot sends a snapshot in the background. It runs on the Raft goroutine with n.mu held.
 func (n *Node) startSnapshot(l *link, m *pb.Message) {
-	_, release := n.disk.store.Pin()
+	s, release := n.core.pinSnapshot(m)
 	ctx, cancel := context.WithCancel(l.up)
 	stop := context.AfterFunc(n.view.ctx, cancel)
 	began, previous := time.Now(), n.catchUps[l.name]
-	if began.Sub(previous.ended) > time.Second {
+	if !previous.continues(began) {
 		previous = catchUp{}
 	}
+	previous.active = true
+	n.catchUps[l.name] = previous
 	n.running.Go(func() {
 		defer cancel()
 		defer stop()
@@ -65,7 +83,7 @@ func (n *Node) startSnapshot(l *link, m *pb.Message) {
 			limiter = rate.NewLimiter(previous.writeRate, replica.MaxOpSize)
 			n.writeLimit.Store(limiter)
 		}
-		bytes, err := n.sendSnapshot(ctx, l.name, m)
+		bytes, err := n.sendSnapshot(ctx, l.name, m, s)
 		n.writeLimit.CompareAndSwap(limiter, nil)
 		release()
 		result := raft.SnapshotFinish
@@ -81,17 +99,77 @@ func (n *Node) startSnapshot(l *link, m *pb.Message) {
 	})
 }
 
-func (n *Node) sendSnapshot(ctx context.Context, name string, m *pb.Message) (int64, error) {
-	c, _, err := n.dial(ctx, name, forSnapshot)
+func (n *Node) sendSnapshot(ctx context.Context, name string, m *pb.Message, s state) (int64, error) {
+	c, peer, err := n.dial(ctx, name, forSnapshot)
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, c.closeOnDone)()
+	c.timeout = transferTimeout
+	replica.Sort(s.Files)
+	if !peer.hasVersion3() {
+		m.Snapshot = s.snapshot()
+	}
 	if err := errors.Join(c.stage(m), c.flush()); err != nil {
 		return 0, err
 	}
+	if peer.hasVersion3() {
+		if err := c.writeFiles(s.Files); err != nil {
+			return 0, err
+		}
+	}
 	return n.serveFiles(ctx, c)
+}
+
+// writeFiles sends a list of any length in pieces. An empty piece ends it.
+func (c *peerConn) writeFiles(files []replica.File) error {
+	for piece := range slices.Chunk(files, listingPiece) {
+		if err := c.writeJSON(piece); err != nil {
+			return err
+		}
+	}
+	return c.writeJSON([]replica.File{})
+}
+
+func (c *peerConn) readFiles() (files []replica.File, err error) {
+	for {
+		var piece []replica.File
+		if err := c.readJSON(&piece); err != nil || len(piece) == 0 {
+			return files, err
+		}
+		files = append(files, piece...)
+	}
+}
+
+// sendListing sends the applied state, for a node that wants to know which files it can delete.
+func (n *Node) sendListing(c *peerConn) error {
+	ctx, cancel := context.WithTimeout(n.ctx, handshakeTimeout)
+	defer cancel()
+	var s state
+	if !n.call(ctx, func(c *core) { s = c.state() }) {
+		return errors.New("this node is busy")
+	}
+	c.timeout = transferTimeout
+	if err := c.writeJSON(s.head()); err != nil {
+		return err
+	}
+	return c.writeFiles(s.Files)
+}
+
+func (n *Node) fetchListing(from string) (s state, err error) {
+	c, _, err := n.dial(n.ctx, from, forListing)
+	if err != nil {
+		return s, err
+	}
+	defer c.Close()
+	defer context.AfterFunc(n.ctx, c.closeOnDone)()
+	c.timeout = transferTimeout
+	if err := c.readJSON(&s); err != nil {
+		return s, err
+	}
+	s.Files, err = c.readFiles()
+	return s, err
 }
 
 type writerFunc func([]byte) error
@@ -141,25 +219,51 @@ func (n *Node) source(c *peerConn) replica.Source {
 }
 
 // receiveSnapshot fetches a snapshot's files and then passes it to Raft.
-func (n *Node) receiveSnapshot(c *peerConn, from string) error {
-	m, s := &pb.Message{}, state{}
-	payload, err := c.expect(frameRaft)
+func (n *Node) receiveSnapshot(c *peerConn, from report) error {
+	// The previous transfer may still be verifying files after its sender has given up.
+	if !n.receiving.TryLock() {
+		return c.write(frameError, []byte("the node is busy with an earlier snapshot"))
+	}
+	defer n.receiving.Unlock()
+	src := n.source(c)
+	m, s, err := c.readSnapshot(from)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(proto.Unmarshal(payload, m), json.Unmarshal(m.GetSnapshot().GetData(), &s)); err != nil {
-		return err
-	}
-	n.cfg.Log.Info("receiving snapshot", "from", from, "index", s.Index, "files", len(s.Files))
-	src := n.source(c)
-	for _, f := range s.Files {
-		if err := n.disk.store.Fetch(f, src); err != nil {
-			n.cfg.Log.Warn("snapshot transfer failed; it will resume", "file", f.Name, "error", err)
-			return errors.Join(err, c.write(frameError, []byte(err.Error())))
-		}
+	n.cfg.Log.Info("receiving snapshot", "from", from.Name, "index", s.Index, "files", len(s.Files))
+	if err := n.fetchSnapshot(s, src); err != nil {
+		n.cfg.Log.Warn("snapshot transfer failed; it will resume", "error", err)
+		return errors.Join(err, c.write(frameError, []byte(err.Error())))
 	}
 	// The second call returns after the core has processed the first.
-	n.call(n.ctx, func(c *core) { c.step(m) })
+	n.call(n.ctx, func(c *core) { c.stepSnapshot(m, s) })
 	n.call(n.ctx, func(*core) {})
 	return c.writeJSON(fetchRequest{})
+}
+
+func (c *peerConn) readSnapshot(from report) (m *pb.Message, s state, err error) {
+	payload, err := c.expect(frameRaft)
+	if err != nil {
+		return nil, s, err
+	}
+	m = &pb.Message{}
+	if err := errors.Join(proto.Unmarshal(payload, m), json.Unmarshal(m.GetSnapshot().GetData(), &s)); err != nil {
+		return nil, s, err
+	}
+	if from.hasVersion3() {
+		s.Files, err = c.readFiles()
+	}
+	return m, s, err
+}
+
+// fetchSnapshot also syncs the files, which would otherwise hold up the Raft goroutine.
+func (n *Node) fetchSnapshot(s state, src replica.Source) error {
+	if err := n.disk.fetch(s, src, n.cfg.FreeSpace()-DiskHeadroom); err != nil {
+		return err
+	}
+	err := n.disk.store.Sync(s.Files)
+	if err != nil && !vfs.Full(err) {
+		n.fail(n.explain(err))
+	}
+	return err
 }

@@ -1,12 +1,103 @@
 package cluster
 
-// ProjectedFree returns, by name, the Resources.DiskFree of each reachable voter.
-func (n *Node) ProjectedFree() map[string]int64 {
-	free, members := map[string]int64{}, n.currentView().membership
-	for name, r := range n.reachable() {
-		if x, _ := members.byName(name); x.Voter && x.ID == r.ID {
-			free[name] = r.Resources.DiskFree
+import (
+	"fmt"
+	"syscall"
+)
+
+// Every node stores the same bytes, so a write that fills one disk fills all of them, and a log
+// entry that no node can apply stops the cluster. The leader therefore refuses a write that a
+// majority cannot store. Its broker handles that like a full local disk. Removals need no space and
+// are never refused.
+
+// DiskHeadroom is the free space that messages may not use. It covers the WAL, and leaves space for
+// the acks, purges and deletions that end a shortage.
+const DiskHeadroom = 128 << 20
+
+// space is a node's report of its disk, in bytes.
+type space struct {
+	Free    int64 `json:"free"`    // without the space for a second state file
+	Reserve int64 `json:"reserve"` // becomes free when the disk is full
+	Used    int64 `json:"used"`    // by replicated files
+}
+
+// growth returns what the node has yet to store when the leader's files take used bytes. It makes
+// the report current, however old it is and however far the node lags.
+func (s space) growth(used int64) int64 { return max(0, used-s.Used) }
+
+// canStore reports whether the node has room for a write of size bytes that brings the leader's
+// files to used bytes. unit is 1 MiB, except in the simulation.
+func (s space) canStore(used, size, unit int64) bool {
+	growth := max(size, s.growth(used))
+	inLog := min(growth, 96*unit) // the WAL holds a second copy until a checkpoint
+	// The margin grows with the write, so that large writes stop first and acks still fit.
+	margin := unit + min(64*size, 24*unit)
+	return growth+inLog+margin <= s.Free+s.Reserve
+}
+
+// capacity is the space of the voters that can take part in a commit.
+type capacity struct {
+	voters []space
+	quorum int
+	unit   int64
+}
+
+func newCapacity(m membership, reachable map[string]report, unit int64) *capacity {
+	c := &capacity{quorum: len(m.confState().Voters)/2 + 1, unit: unit}
+	for _, r := range workingVoters(m, reachable) {
+		c.voters = append(c.voters, r.space())
+	}
+	return c
+}
+
+// workingVoters returns the reports of the voters that are reachable and not stalled.
+func workingVoters(m membership, reachable map[string]report) (voters []report) {
+	for _, x := range m.Members {
+		if r, up := reachable[x.Name]; up && x.Voter && r.ID == x.ID && !r.Stalled {
+			voters = append(voters, r)
 		}
+	}
+	return voters
+}
+
+// admit implements replica.FS.Admit.
+func (c *capacity) admit(used, size int64) error {
+	able := 0
+	for _, s := range c.voters {
+		if s.canStore(used, size, c.unit) {
+			able++
+		}
+	}
+	// While a majority is not reachable, the write waits for one and must not raise a disk alarm.
+	if able >= min(c.quorum, len(c.voters)) {
+		return nil
+	}
+	return fmt.Errorf("a majority of the cluster nodes cannot store %d more bytes: %w", size, syscall.ENOSPC)
+}
+
+// space returns the node's disk figures. Releases before cluster version 3 report only the free space.
+func (r report) space() space {
+	if r.Space != nil {
+		return *r.Space
+	}
+	return space{Free: r.Resources.DiskFree + DiskHeadroom, Used: 1 << 62}
+}
+
+func (d *disk) space(free, reserve int64) *space {
+	return &space{Free: free - d.stateSize.Load(), Reserve: reserve, Used: d.store.Used()}
+}
+
+// ProjectedFree returns, by name, the free space beyond DiskHeadroom that each working voter has
+// when it has stored all that this node's broker has written. A value can be negative.
+func (n *Node) ProjectedFree() map[string]int64 {
+	var used int64
+	if t := n.term.Load(); t != nil {
+		used = t.FS.Used()
+	}
+	free := map[string]int64{}
+	for _, r := range workingVoters(n.currentView().membership, n.reachable()) {
+		s := r.space()
+		free[r.Name] = s.Free - s.growth(used) - DiskHeadroom
 	}
 	return free
 }

@@ -1,11 +1,9 @@
 package cluster
 
 import (
-	"bytes"
-	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -13,77 +11,85 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/cluster/wal"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
 // state is the result of applying the log up to Index. It is both the content of a Raft snapshot
 // and the point from which a restart replays the WAL.
 type state struct {
-	Index      uint64         `json:"index"`
-	Term       uint64         `json:"term"`
-	Membership membership     `json:"membership"`
-	Files      []replica.File `json:"files"`
+	Index      uint64     `json:"index"`
+	Term       uint64     `json:"term"`
+	Membership membership `json:"membership"`
+	// Files is part of the JSON only for releases before cluster version 3. The list can be of any
+	// length, so it otherwise follows in pieces.
+	Files []replica.File `json:"files,omitempty"`
 }
 
-func (s *state) snapshot() *pb.Snapshot {
+// head returns s without its files.
+func (s state) head() state {
+	s.Files = nil
+	return s
+}
+
+func (s state) base() wal.Base { return wal.Base{Index: s.Index, Term: s.Term} }
+
+func (s state) snapshot() *pb.Snapshot {
 	return &pb.Snapshot{
 		Data:     encodeJSON(s),
 		Metadata: &pb.SnapshotMetadata{Index: new(s.Index), Term: new(s.Term), ConfState: s.Membership.confState()},
 	}
 }
 
-func encodeJSON(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic("BUG: cluster: " + err.Error())
-	}
-	return b
+func writeState(fsys vfs.FS, dir string, s state) (size int64, err error) {
+	return writeChecked(fsys, filepath.Join(dir, stateFile), s.head(), s.Files)
 }
 
-// writeChecked atomically stores v as a line of JSON and a line with its SHA-256.
-func writeChecked(fsys vfs.FS, name string, v any) error {
-	b := encodeJSON(v)
-	return vfs.WriteFile(fsys, name, fmt.Appendf(b, "\n%x\n", sha256.Sum256(b)))
-}
-
-var errChecksum = errors.New("checksum mismatch")
-
-func readChecked(fsys vfs.FS, name string, v any) error {
-	b, err := vfs.ReadFile(fsys, name, maxFrame)
-	if err != nil {
-		return err
-	}
-	document, sum, _ := bytes.Cut(b, []byte("\n"))
-	if string(sum) != fmt.Sprintf("%x\n", sha256.Sum256(document)) {
-		return fmt.Errorf("%s: %w", name, errChecksum)
-	}
-	return json.Unmarshal(document, v)
-}
+const discardedName = "discarded-%d"
 
 // disk holds the replicated files and the last state that is fully synced.
 type disk struct {
-	fs      vfs.FS
-	dir     string
-	store   *replica.Store
-	garbage atomic.Bool // removed files are still on disk
+	fs        vfs.FS
+	dir       string
+	store     *replica.Store
+	garbage   atomic.Bool  // removed files are still on disk
+	stateSize atomic.Int64 // a checkpoint needs that much space for a second state file
+	// discarded is the index of a snapshot for which files were deleted ahead of the log. Until that
+	// entry is applied, a missing file is no damage.
+	discarded atomic.Uint64
 
 	mu      sync.Mutex // held while persisting
 	durable state
 }
 
+var (
+	errTooNew       = errors.New("the data directory requires a newer release of FireMQ")
+	errStateDamaged = errors.New("the Raft state is damaged")
+)
+
 func openDisk(fsys vfs.FS, dir string) (*disk, error) {
-	d := &disk{fs: fsys, dir: dir}
-	if err := readChecked(fsys, filepath.Join(dir, stateFile), &d.durable); err != nil {
+	var s state
+	size, err := readChecked(fsys, filepath.Join(dir, stateFile), &s, &s.Files)
+	if errors.Is(err, errChecksum) || errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w: %v", errStateDamaged, err)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if v := d.durable.Membership.Version; v > maxVersion {
+	if v := s.Membership.Version; v > maxVersion {
 		return nil, fmt.Errorf("%w: it has cluster version %d, and this release supports up to %d", errTooNew, v, maxVersion)
 	}
-	d.store = replica.NewStore(fsys, filepath.Join(dir, filesDir), d.durable.Files)
-	return d, nil
+	d := &disk{fs: fsys, dir: dir, durable: s, store: replica.NewStore(fsys, filepath.Join(dir, filesDir), s.Files)}
+	d.stateSize.Store(size)
+	names, err := fsys.List(filepath.Join(dir, raftDir))
+	for _, name := range names {
+		var index uint64
+		if _, err := fmt.Sscanf(name, discardedName, &index); err == nil {
+			d.discarded.Store(max(index, d.discarded.Load()))
+		}
+	}
+	return d, err
 }
-
-var errTooNew = errors.New("the data directory requires a newer release of FireMQ")
 
 // persist makes s the durable state, unless a later one is durable already.
 func (d *disk) persist(s state) error {
@@ -92,23 +98,81 @@ func (d *disk) persist(s state) error {
 	if s.Index < d.durable.Index {
 		return nil
 	}
-	if err := d.store.Sync(s.Files, d.durable.Files); err != nil {
+	if err := d.store.Sync(replica.Sort(s.Files)); err != nil {
 		return err
 	}
-	if err := writeChecked(d.fs, filepath.Join(d.dir, stateFile), s); err != nil {
-		return err
+	size, err := writeState(d.fs, d.dir, s)
+	if err == nil {
+		d.durable = s
+		d.stateSize.Store(size)
 	}
-	d.durable = s
-	return nil
+	return err
 }
 
 // checkpoint persists s and frees the log entries and files that a restart no longer needs. It may
-// run concurrently with the core.
-func (d *disk) checkpoint(s state, log durableLog) error {
-	if err := d.persist(s); err != nil {
+// run concurrently with the core. After an error of vfs.Full it may be repeated.
+func (d *disk) checkpoint(s state, log *wal.Log) error {
+	err := d.persist(s)
+	if vfs.Full(err) { // removed files may hold the space for the state file
+		if err = d.discard(s); err == nil {
+			err = d.persist(s)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	pinned, err := d.store.Collect(s.Index, s.Files)
 	d.garbage.Store(pinned || err != nil) // the next checkpoint tries again
 	return log.Release(s.Index)
+}
+
+// discard deletes the files that a committed state s no longer has, although the durable state or
+// the applied one still lists them.
+//
+// No broker can miss these files. Raft elects only a member whose log has all committed entries, and
+// that member gets a lease only after it has applied them, including the removals. Its vote depends
+// on its log alone, which is intact.
+func (d *disk) discard(s state) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if s.Index > d.discarded.Load() {
+		if err := d.noteDiscarded(s.Index); err != nil {
+			return err
+		}
+	}
+	_, err := d.store.Collect(s.Index, s.Files)
+	return err
+}
+
+// noteDiscarded stores the index in the name of an empty file, which needs no free space.
+func (d *disk) noteDiscarded(index uint64) error {
+	path := func(index uint64) string { return filepath.Join(d.dir, raftDir, fmt.Sprintf(discardedName, index)) }
+	err := d.fs.Rename(path(d.discarded.Load()), path(index))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = vfs.WriteFile(d.fs, path(index), nil)
+	}
+	if err == nil {
+		err = d.fs.SyncDir(filepath.Join(d.dir, raftDir))
+	}
+	if err == nil {
+		d.discarded.Store(index)
+	}
+	return err
+}
+
+// fetch copies the files of a snapshot from src. spare is the free space that it may use. It keeps
+// the files that the snapshot replaces if they leave plenty of that, because they are all that
+// remains if the other members are lost.
+func (d *disk) fetch(s state, src replica.Source, spare int64) error {
+	if d.store.Missing(s.Files) > spare/2 {
+		if err := d.discard(s); err != nil {
+			return err
+		}
+	}
+	for _, f := range s.Files {
+		if err := d.store.Fetch(f, src); err != nil {
+			return fmt.Errorf("%s: %w", f.Name, err)
+		}
+	}
+	return nil
 }

@@ -116,21 +116,24 @@ func (n *Node) report() report {
 		availability: n.availability(), Stalled: n.stalled.Load(), Resources: n.cfg.Resources(),
 	}
 	r.Resources.UptimeMillis = time.Since(n.started).Milliseconds()
-	if store := n.Store(); store != nil {
-		r.Damaged = len(store.Damaged())
+	if n.loaded.Load() {
+		r.Damaged = len(n.damagedFiles())
+		r.Space = n.disk.space(n.cfg.FreeSpace(), n.reserve.held.Load())
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
-	r.Log = n.view.log
+	r.Log, r.DiskFull, r.Throttling = n.view.log, n.diskFull.Load(), n.throttling()
+	if n.damage != nil {
+		own, _ := n.view.membership.byID(r.ID)
+		r.LogDamage, r.Recovering = n.damage.Error(), !own.Voter
+	}
 	return r
 }
 
 // Store returns this node's copy of the files, or nil before it has joined a cluster.
 func (n *Node) Store() *replica.Store {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.identity.Cluster == "" || n.disk == nil {
+	if !n.loaded.Load() {
 		return nil
 	}
 	return n.disk.store
@@ -169,22 +172,31 @@ func (n *Node) Status() status.Cluster {
 		if x.Name == v.leader {
 			node.Role = status.Leader
 		}
-		if l := n.links[x.Name]; l != nil && l.problem != nil {
+		switch l := n.links[x.Name]; {
+		case l != nil && l.problem != nil:
 			r, node.Error = l.report, l.problem.Error()
-		} else if up && x.ID != 0 && r.ID != x.ID {
-			up, node.Error = false, "the node has a new data directory and waits for the majority to readmit it"
-		} else if up && r.Stalled {
-			up, node.Error = false, "the node's disk does not respond"
+		case !up:
+		case x.ID != 0 && r.ID != x.ID && r.Recovering:
+			node.Error = "the node's Raft data is damaged, and it waits for the majority to readmit it"
+		case x.ID != 0 && r.ID != x.ID:
+			node.Error = "the node has a new data directory and waits for the majority to readmit it"
+		case r.Stalled && r.DiskFull:
+			node.Error = "the node's disk is full"
+		case r.Stalled:
+			node.Error = "the node's disk does not respond"
 		}
-		node.Reachable, node.Damaged, node.Log, node.Resources = up, r.Damaged, r.Log, r.Resources
-		node.Drained = r.Drained
+		node.Reachable = up && node.Error == ""
+		node.Damaged, node.Log, node.Resources = r.Damaged, r.Log, r.Resources
+		node.Drained, node.DiskFull = r.Drained, r.DiskFull
+		node.Recovering, node.LogDamage = r.Recovering, r.LogDamage
+		node.Throttling = slices.Contains(leader.Throttling, x.Name)
 		s.Nodes = append(s.Nodes, node)
 	}
 	return s
 }
 
-// watchdog disconnects the clients of a node whose Raft goroutine is stuck in disk I/O. That
-// goroutine cannot notice that the other nodes have elected a new leader.
+// watchdog disconnects the clients of a node whose Raft goroutine is stuck in disk I/O or waits for space.
+// That goroutine cannot notice that the other nodes have elected a new leader.
 func (n *Node) watchdog() {
 	for suspected := false; sleep(n.ctx, reportInterval); {
 		// Two readings distinguish a stuck goroutine from a process that was suspended.
@@ -193,7 +205,11 @@ func (n *Node) watchdog() {
 		if suspected = stuck; n.stalled.Swap(stalled) || !stalled {
 			continue
 		}
-		n.cfg.Log.Error("the disk does not respond; disconnecting clients so that they can use another node")
+		if n.diskFull.Load() {
+			n.cfg.Log.Error("the disk is still full; disconnecting clients so that they can use another node")
+		} else {
+			n.cfg.Log.Error("the disk does not respond; disconnecting clients so that they can use another node")
+		}
 		if t := n.term.Load(); t != nil {
 			t.lose()
 		}

@@ -351,3 +351,15 @@ func (f *memFile) Close() error {
 	f.closed = true
 	return nil
 }
+
+// Used returns the total size of all files.
+func (m *Mem) Used() (bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, d := range m.dirs {
+		for _, n := range d.now {
+			bytes += int64(len(n.data))
+		}
+	}
+	return bytes
+}

@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"math"
@@ -24,11 +23,15 @@ type Commit func(entry []byte) (index uint64, err error)
 type FS struct {
 	// Format, if not nil, returns the newest data format that all members can read.
 	Format func() int
+	// Admit, if not nil, returns an error unless the cluster can store a write of size bytes. used is
+	// the space that the store takes after this write and all earlier ones.
+	Admit func(used, size int64) error
 
 	store     *Store
 	root      string
 	commit    Commit
 	recovered atomic.Bool
+	admitted  atomic.Int64 // bytes that are written but not yet applied
 }
 
 var _ vfs.Replicated = (*FS)(nil)
@@ -44,6 +47,22 @@ func (r *FS) ReadableFormat() int {
 		return math.MaxInt
 	}
 	return r.Format()
+}
+
+// Used returns the space that the store takes after all writes so far.
+func (r *FS) Used() int64 { return r.admitted.Load() + r.store.Used() }
+
+// admit accounts for a write, unless the cluster lacks the space for it.
+func (r *FS) admit(size int64) error {
+	used := r.admitted.Add(size) + r.store.Used()
+	if r.Admit == nil {
+		return nil
+	}
+	err := r.Admit(used, size)
+	if err != nil {
+		r.admitted.Add(-size)
+	}
+	return err
 }
 
 // Recovered ends the verification of whole files by File.Map. Recovery needs it, because it would
@@ -77,7 +96,7 @@ func (r *FS) OpenWrite(name string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &handle{fs: r, file: f, end: f.Size}, nil
+	return &handle{fs: r, file: f, end: f.Length(), skipped: f.Size - f.Length()}, nil
 }
 
 // Open implements vfs.FS.
@@ -146,124 +165,28 @@ func (r *FS) Verify(name string) error {
 }
 
 // Snapshot pins the files, except those that are still being written under a temporary name. They
-// include every change that the cluster confirmed before the call.
+// include every change that the cluster confirmed before the call. Their sizes and send omit the gaps.
 func (r *FS) Snapshot() (files []File, send Source, release func(), err error) {
 	// Committing an operation without effect proves that no newer leader exists.
 	if _, err := r.commit(Op{Kind: Remove}.Encode(nil)); !errors.Is(err, ErrRejected) {
 		return nil, nil, nil, fmt.Errorf("confirm leadership: %w", err)
 	}
-	files, release = r.store.Pin()
-	return slices.DeleteFunc(files, func(f File) bool { return path.Ext(f.Name) == ".tmp" }), r.store.Send, release, nil
-}
-
-// handle is an open file, for reading or for writing. One goroutine at a time may write.
-type handle struct {
-	fs     *FS
-	file   File     // as of opening; ID is 0 until a created file is committed
-	stored vfs.File // nil if write-only
-
-	end     int64  // size including pending
-	pending []byte // the operation being collected
-	err     error  // of a failed commit; permanent
-}
-
-var errWriteOnly = errors.New("replicated file is open for writing only")
-
-func (h *handle) current() File {
-	if f, ok := h.fs.store.lookupID(h.file.ID); ok {
-		return f
-	}
-	return h.file
-}
-
-func (h *handle) Size() (int64, error) { return max(h.current().Size, h.end), nil }
-
-func (h *handle) ReadAt(p []byte, off int64) (int, error) {
-	if h.stored == nil {
-		return 0, errWriteOnly
-	}
-	f := h.current()
-	n := max(0, min(int64(len(p)), f.Size-off))
-	err := vfs.ReadFull(h.stored, p[:n], off)
-	if err == nil && n == f.Size && crc32.Checksum(p[:n], castagnoli) != f.Sum {
-		err = errChecksum
-	}
-	if err != nil {
-		return 0, h.fs.store.noteDamage(f, err)
-	}
-	if int(n) < len(p) {
-		err = io.EOF
-	}
-	return int(n), err
-}
-
-func (h *handle) Map(n int64) ([]byte, error) {
-	if h.stored == nil {
-		return nil, errWriteOnly
-	}
-	if !h.fs.recovered.Load() {
-		if err := h.fs.store.Verify(h.current()); err != nil {
-			return nil, err
+	pinned, release := r.store.Pin()
+	withGaps := map[uint64]File{}
+	files = slices.DeleteFunc(Sort(pinned), func(f File) bool { return path.Ext(f.Name) == ".tmp" })
+	for i, f := range files {
+		if len(f.Gaps) > 0 {
+			withGaps[f.ID] = f
+			files[i] = File{ID: f.ID, Name: f.Name, Size: f.Length()}
 		}
 	}
-	return h.stored.Map(n)
-}
-
-func (h *handle) WriteAt(p []byte, off int64) (written int, err error) {
-	if h.err == nil && (off != h.end || h.stored != nil) {
-		return 0, fmt.Errorf("write %s at %d: replicated files are append-only", h.file.Name, off)
-	}
-	for written < len(p) && h.err == nil {
-		if len(h.pending) == 0 {
-			h.pending = Op{Kind: Append, ID: h.file.ID, Offset: h.end}.Encode(h.pending)
+	return files, func(f File, from int64, w io.Writer) error {
+		if stored, ok := withGaps[f.ID]; ok {
+			f = stored
 		}
-		n := min(len(p)-written, MaxOpSize-len(h.pending))
-		h.pending = append(h.pending, p[written:written+n]...)
-		written, h.end = written+n, h.end+int64(n)
-		if len(h.pending) == MaxOpSize {
-			h.Sync()
+		if err := r.store.Verify(f); err != nil {
+			return err
 		}
-	}
-	return written, h.err
-}
-
-// Sync returns when a majority has fsynced everything written so far.
-func (h *handle) Sync() error {
-	if h.err == nil && len(h.pending) > 0 {
-		var index uint64
-		if index, h.err = h.fs.commit(h.pending); h.file.ID == 0 {
-			h.file.ID = index
-		}
-		h.pending = h.pending[:0]
-	}
-	return h.err
-}
-
-// Truncate only shortens. Every node copies the remaining bytes, so it is meant for recovery.
-func (h *handle) Truncate(size int64) error {
-	if err := h.Sync(); err != nil || size == h.end {
-		return err
-	}
-	f, store := h.current(), h.fs.store
-	if size < 0 || size > f.Size {
-		return fmt.Errorf("truncate %s to %d bytes: invalid size", f.Name, size)
-	}
-	if err := store.Verify(f); err != nil {
-		return err
-	}
-	var prefix File
-	f.Size = size
-	if err := store.copyRange(f, 0, &prefix); err != nil {
-		return store.noteDamage(f, err)
-	}
-	h.end = size
-	h.file.ID, h.err = h.fs.commit(Op{Kind: Truncate, ID: f.ID, Offset: size, Sum: prefix.Sum}.Encode(nil))
-	return h.err
-}
-
-func (h *handle) Close() error {
-	if h.stored != nil {
-		return h.stored.Close()
-	}
-	return h.Sync()
+		return r.store.CopyContent(f, from, w)
+	}, release, nil
 }

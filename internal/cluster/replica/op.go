@@ -16,6 +16,7 @@ const (
 	Rename   Kind = 3 // gives file Name the name in Data
 	Remove   Kind = 4 // removes file Name
 	Truncate Kind = 5 // replaces file ID by a copy of its first Offset bytes, with checksum Sum
+	Cut      Kind = 6 // shortens the content of file ID to Offset bytes; replaces Truncate since format 5
 )
 
 // Op is the content of one log entry. Its encoding is little-endian:
@@ -55,7 +56,7 @@ func DecodeOp(b []byte) (Op, error) {
 		return Op{}, errors.New("truncated log entry")
 	}
 	op := Op{Kind: Kind(b[1]), ID: order.Uint64(b[2:]), Offset: int64(order.Uint64(b[10:])), Sum: order.Uint32(b[18:])}
-	if b[0] != opVersion || op.Kind < Create || op.Kind > Truncate {
+	if b[0] != opVersion || op.Kind < Create || op.Kind > Cut {
 		return Op{}, fmt.Errorf("unknown log entry (version %d, operation %d); upgrade this node", b[0], b[1])
 	}
 	end := opHeaderSize + int(order.Uint16(b[22:]))

@@ -8,49 +8,21 @@
 //   - A byte of a file, once committed, is the same on every node and never changes. Replaying the
 //     log is therefore idempotent, and a transfer can write in place, resume, and overlap with Apply.
 //   - Only committed bytes are written.
-//   - A file leaves the disk only when a durable list omits it and no transfer has pinned it.
+//   - A file leaves the disk only when its removal is committed and no transfer has pinned it.
 //   - Local damage is reported as an error. It never looks like a missing or a shorter file.
 package replica
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
-	"path"
 	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/internal/vfs"
 )
-
-// File describes the committed content of a file.
-type File struct {
-	ID     uint64 `json:"id"`
-	Name   string `json:"name"`   // slash-separated, relative to the data directory
-	Stored string `json:"stored"` // the name on disk
-	Size   int64  `json:"size"`
-	Sum    uint32 `json:"crc32c"`
-}
-
-// NewFile describes an empty file. The name on disk hints at the content, for operators.
-func NewFile(id uint64, name string) File {
-	hint := strings.TrimSuffix(path.Base(name), ".tmp")
-	return File{ID: id, Name: name, Stored: fmt.Sprintf("%012d-%s", id, hint)}
-}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// Write extends the description by p.
-func (f *File) Write(p []byte) (int, error) {
-	f.Size, f.Sum = f.Size+int64(len(p)), crc32.Update(f.Sum, castagnoli, p)
-	return len(p), nil
-}
 
 // Store holds one node's copy of the files. One goroutine calls Apply and Reset. All other methods
 // are safe for concurrent use.
@@ -66,11 +38,19 @@ type Store struct {
 	byID    map[uint64]*File
 	pins    map[uint64]int
 	damaged map[uint64]error
+	copies  map[uint64]localCopy
+	used    atomic.Int64 // by copies; changes under mu
 }
 
-// NewStore returns the store in dir, which contains the given files.
+// NewStore returns the store in dir, which contains the given files in synced form.
 func NewStore(fsys vfs.FS, dir string, files []File) *Store {
-	s := &Store{fs: fsys, dir: dir, handles: map[uint64]vfs.File{}, pins: map[uint64]int{}, damaged: map[uint64]error{}}
+	s := &Store{
+		fs: fsys, dir: dir, handles: map[uint64]vfs.File{},
+		pins: map[uint64]int{}, damaged: map[uint64]error{}, copies: map[uint64]localCopy{},
+	}
+	for _, f := range files {
+		s.note(f.ID, f.Size, f.Size, f.Size)
+	}
 	s.Reset(files)
 	return s
 }
@@ -88,7 +68,7 @@ func (s *Store) Reset(files []File) {
 // Path returns the location of a file on disk.
 func (s *Store) Path(f File) string { return filepath.Join(s.dir, filepath.Base(f.Stored)) }
 
-// Files returns the current files, oldest first.
+// Files returns the current files in any order.
 func (s *Store) Files() []File {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,7 +76,6 @@ func (s *Store) Files() []File {
 	for _, f := range s.byID {
 		files = append(files, *f)
 	}
-	slices.SortFunc(files, func(a, b File) int { return cmp.Compare(a.ID, b.ID) })
 	return files
 }
 
@@ -156,7 +135,7 @@ func (s *Store) Apply(index uint64, entry []byte) error {
 	if !found {
 		return fmt.Errorf("%w: %w", ErrRejected, fs.ErrNotExist)
 	}
-	if op.Offset > f.Size || op.Kind == Append && op.Offset != f.Size {
+	if op.Offset > f.Size || op.Kind == Append && op.Offset != f.Size || op.Kind == Cut && op.Offset > f.Length() {
 		return fmt.Errorf("%w: offset %d is not the end of %s (%d)", ErrRejected, op.Offset, f.Name, f.Size)
 	}
 	old := f.Name
@@ -169,6 +148,8 @@ func (s *Store) Apply(index uint64, entry []byte) error {
 	case Remove:
 		s.replace(old, nil)
 		return nil
+	case Cut:
+		f.cut(op.Offset)
 	case Truncate:
 		source := f
 		f = NewFile(index, f.Name)
@@ -195,8 +176,12 @@ func (s *Store) write(f File, p []byte) (err error) {
 		}
 		s.handles[f.ID] = h
 	}
-	_, err = h.WriteAt(p, f.Size)
-	return err
+	if _, err := h.WriteAt(p, f.Size); err != nil {
+		return err
+	}
+	end := f.Size + int64(len(p))
+	s.note(f.ID, end, end, -1)
+	return nil
 }
 
 const maxHandles = 8
@@ -236,74 +221,4 @@ func (s *Store) Close() {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	s.closeHandles()
-}
-
-// Sync makes the content of files durable. It skips those that are unchanged since synced.
-func (s *Store) Sync(files, synced []File) error {
-	defer s.Close()
-	sizes := make(map[uint64]int64, len(synced))
-	for _, f := range synced {
-		sizes[f.ID] = f.Size
-	}
-	for _, f := range files {
-		if size, ok := sizes[f.ID]; ok && size == f.Size {
-			continue
-		}
-		h, err := s.fs.OpenWrite(s.Path(f))
-		if errors.Is(err, fs.ErrNotExist) {
-			s.noteDamage(f, err)
-			continue
-		}
-		if err == nil {
-			err = errors.Join(h.Sync(), h.Close())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return s.fs.SyncDir(s.dir)
-}
-
-// Collect deletes the files that were removed up to index. durable is the list as of that index,
-// and must be on disk. It reports whether pins kept any file.
-func (s *Store) Collect(index uint64, durable []File) (pinned bool, err error) {
-	keep := make(map[uint64]bool, len(durable))
-	for _, f := range durable {
-		keep[f.ID] = true
-	}
-	names, err := s.fs.List(s.dir)
-	for _, name := range names {
-		digits, _, _ := strings.Cut(name, "-")
-		id, invalid := strconv.ParseUint(digits, 10, 64)
-		if invalid != nil || id > index || keep[id] {
-			continue
-		}
-		s.mu.Lock()
-		used := s.pins[id] > 0
-		delete(s.damaged, id)
-		s.mu.Unlock()
-		if pinned = pinned || used; !used {
-			err = errors.Join(err, s.fs.Remove(filepath.Join(s.dir, name)))
-		}
-	}
-	return pinned, err
-}
-
-// Pin returns the current files and keeps them on disk until release is called.
-func (s *Store) Pin() (files []File, release func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for id, f := range s.byID {
-		files = append(files, *f)
-		s.pins[id]++
-	}
-	return files, sync.OnceFunc(func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for _, f := range files {
-			if s.pins[f.ID]--; s.pins[f.ID] == 0 {
-				delete(s.pins, f.ID)
-			}
-		}
-	})
 }

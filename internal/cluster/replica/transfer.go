@@ -104,9 +104,19 @@ func (s *Store) Send(f File, from int64, w io.Writer) error {
 	return s.copyRange(f, from, w)
 }
 
-// Fetch completes the stored copy of f from src. It resumes an earlier attempt.
+// CopyContent writes the content of f from an offset on, which skips the gaps.
+func (s *Store) CopyContent(f File, from int64, w io.Writer) error {
+	h, err := s.fs.Open(s.Path(f))
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	return CopyRange(w, content{&f, h}, from, f.Length())
+}
+
+// Fetch completes the stored copy of f from src, without syncing it. It resumes an earlier attempt.
 func (s *Store) Fetch(f File, src Source) error {
-	if own, ok := s.lookupID(f.ID); ok && own.Size >= f.Size {
+	if s.copyOf(f.ID).intact >= f.Size {
 		return nil
 	}
 	err := s.download(f, src, true)
@@ -124,7 +134,13 @@ func (s *Store) Repair(f File, src Source) error {
 	}
 	s.mu.Lock()
 	delete(s.damaged, f.ID)
+	c := s.copies[f.ID]
+	c.synced = -1
+	s.copies[f.ID] = c
 	s.mu.Unlock()
+	if err := s.Sync([]File{f}); err != nil {
+		return err
+	}
 	if grown, ok := s.lookupID(f.ID); ok && grown.Size > f.Size {
 		s.Verify(grown) // records any damage in the newer part
 	}
@@ -146,10 +162,14 @@ func (s *Store) download(f File, src Source, resume bool) error {
 	if err == nil && w.offset < f.Size {
 		err = src(f, w.offset, w)
 	}
-	if err != nil {
-		return err
+	s.note(f.ID, w.offset, -1, -1)
+	if err == nil {
+		err = s.compare(f)
 	}
-	return errors.Join(h.Sync(), s.fs.SyncDir(s.dir), s.compare(f))
+	if err == nil {
+		s.note(f.ID, f.Size, f.Size, -1)
+	}
+	return err
 }
 
 type syncingWriter struct {

@@ -52,6 +52,8 @@ type Node struct {
 	Throttling bool `json:"throttling"`
 	// Recovering reports that the node's Raft log was damaged. It does not vote until it has caught up.
 	Recovering bool `json:"recovering"`
+	// LogDamage describes the damage that the node found in its Raft data when it started.
+	LogDamage string `json:"log_damage,omitempty"`
 	// DiskFull reports that the node cannot store log entries, and waits for free space.
 	DiskFull bool `json:"disk_full"`
 	Resources

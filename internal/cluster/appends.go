@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+// Log entries have their own connection, so that heartbeats, votes and reports never wait behind
+// them. A frame may take any time. The receiver's keepalives, which travel in the idle direction,
+// show that the connection works.
+
+const keepAliveInterval = time.Second
+
+// isBulk reports whether m travels on the connection for appends. Empty appends do too, because a
+// follower rejects one that overtakes the entries before it.
+func isBulk(m *pb.Message) bool { return m.GetType() == pb.MsgApp }
+
+// keepAppending sends the appends of a link until ctx ends. It connects when there is one.
+func (n *Node) keepAppending(ctx context.Context, l *link) {
+	for pause := time.Duration(0); sleep(ctx, pause); pause = retryInterval {
+		select {
+		case <-ctx.Done():
+		case m := <-l.appends:
+			err := n.sendAppends(ctx, l, m)
+			n.cfg.Log.Debug("connection for log entries ended", "node", l.name, "error", err)
+			drain(l.appends)
+		}
+	}
+}
+
+func (n *Node) sendAppends(ctx context.Context, l *link, m *pb.Message) error {
+	c, _, err := n.dial(ctx, l.name, forAppends)
+	if err != nil {
+		return err
+	}
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	context.AfterFunc(ctx, c.closeOnDone)
+	c.timeout = 0
+	reader.Go(func() { stop(n.awaitKeepAlives(c)) })
+	for {
+		if err := c.writeQueued(m, l.appends); err != nil {
+			stop(err)
+			return context.Cause(ctx)
+		}
+		select {
+		case m = <-l.appends:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (n *Node) awaitKeepAlives(c *peerConn) (err error) {
+	for err == nil {
+		c.SetReadDeadline(deadline(keepAliveInterval + 2*n.linkTimeout()))
+		_, c.in, err = readFrame(c.Conn, c.in)
+	}
+	return err
+}
+
+// receiveAppends serves the other end of sendAppends until the connection fails.
+func (n *Node) receiveAppends(c *peerConn, peer report) error {
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	ctx, stop := context.WithCancel(n.ctx)
+	defer stop()
+	context.AfterFunc(ctx, c.closeOnDone)
+	c.timeout = 0
+	c.socket.readAhead()
+	writer.Go(func() {
+		defer stop() // TCP fails the write when the sender is gone
+		for err := error(nil); err == nil && sleep(ctx, keepAliveInterval); {
+			err = c.writeJSON(struct{}{})
+		}
+	})
+	for {
+		payload, err := c.expect(frameRaft)
+		if err == nil {
+			err = n.deliver(ctx, payload, peer.ID)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package cluster
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+const (
+	// A checkpoint bounds the WAL, and returns the space of removed files.
+	checkpointBytes    = 32 << 20
+	checkpointInterval = 5 * time.Second
+	// checkpointShare limits the time that checkpoints of very many files take on a quiet node.
+	checkpointShare = 10
+
+	fullDiskRetry = 100 * time.Millisecond
+)
+
+// checkpointer runs one checkpoint at a time. The fields describe the last one.
+type checkpointer struct {
+	busy   atomic.Bool // while set, the checkpoint's goroutine owns the next two fields
+	took   time.Duration
+	failed bool // for lack of space
+	at     time.Time
+	index  uint64
+	bytes  int
+}
+
+func (k *checkpointer) due(n *Node, c *core) bool {
+	since := time.Since(k.at)
+	switch {
+	case k.failed || n.diskFull.Load():
+		return since >= max(fullDiskRetry, k.took)
+	case c.appliedBytes-k.bytes >= checkpointBytes:
+		return true
+	}
+	changed := c.applied.Index > k.index || n.disk.garbage.Load()
+	return changed && since >= max(checkpointInterval, checkpointShare*k.took)
+}
+
+// startIfDue runs on the Raft goroutine.
+func (k *checkpointer) startIfDue(n *Node, c *core) {
+	if k.busy.Load() || !k.due(n, c) {
+		return
+	}
+	s := c.state()
+	k.at, k.index, k.bytes = time.Now(), s.Index, c.appliedBytes
+	k.busy.Store(true)
+	n.running.Go(func() {
+		err := n.disk.checkpoint(s, c.log)
+		if err != nil && !vfs.Full(err) {
+			n.fail(n.explain(err)) // stays busy: a failed fsync must not be retried
+			return
+		}
+		if err != nil && !k.failed {
+			n.cfg.Log.Warn("cannot save the Raft state; retrying, and the Raft log grows meanwhile; free disk space", "error", err)
+		}
+		k.took, k.failed = time.Since(k.at), err != nil
+		k.busy.Store(false)
+	})
+}
+
+// awaitSpace repeats the core's unfinished work, which failed with err, until the disk has space for
+// it. The member is silent meanwhile, as if its disk hung. It runs on the Raft goroutine.
+func (n *Node) awaitSpace(c *core, k *checkpointer, err error) error {
+	return n.retryWhileFull(err, func() error {
+		k.startIfDue(n, c)
+		return c.process()
+	})
+}
+
+// retryWhileFull repeats an operation that failed with err, until it no longer lacks space.
+func (n *Node) retryWhileFull(err error, retry func() error) error {
+	n.cfg.Log.Error("the disk is full; this node stores nothing until space is free", "directory", n.cfg.Dir, "error", err)
+	n.diskFull.Store(true)
+	defer n.diskFull.Store(false)
+	for vfs.Full(err) {
+		if !sleep(n.ctx, fullDiskRetry) {
+			return n.ctx.Err()
+		}
+		err = retry()
+	}
+	if err == nil {
+		n.cfg.Log.Info("disk space is available again; this node continues")
+	}
+	return err
+}
+
+// discardWhenFull deletes the files that the cluster has removed, while this node is too full to
+// reach the removals in its log.
+func (n *Node) discardWhenFull() {
+	for done := uint64(0); sleep(n.ctx, time.Second); {
+		if !n.diskFull.Load() {
+			continue
+		}
+		for name, r := range n.reachable() {
+			if name == n.cfg.Name || !r.Serving || !r.hasVersion3() || r.Log.Applied == done {
+				continue
+			}
+			s, err := n.fetchListing(name)
+			if err == nil {
+				err = n.disk.discard(s)
+			}
+			if err != nil {
+				n.cfg.Log.Debug("cannot delete the files that the cluster has removed", "error", err)
+				continue
+			}
+			done = r.Log.Applied
+		}
+	}
+}

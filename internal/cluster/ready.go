@@ -1,0 +1,199 @@
+package cluster
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/firemq/firemq/internal/cluster/replica"
+)
+
+// work is a batch of Raft's output, with the progress made on it.
+type work struct {
+	raft.Ready
+	saved  bool
+	unsent []*pb.Message
+}
+
+// process does all the work that Raft has ready. After an error of vfs.Full, the core takes no input
+// until a later call has succeeded. After any other error it must not be used again.
+func (c *core) process() error {
+	for c.checkTerm(); c.work != nil || c.raw.HasReady(); c.checkTerm() {
+		if c.work == nil {
+			c.work = &work{Ready: c.raw.Ready()}
+			// Followers may write in parallel with the leader, whose own copy counts only after Advance.
+			c.sendAll(c.work, true)
+		}
+		if err := c.finish(c.work); err != nil {
+			return err
+		}
+		c.work = nil
+	}
+	c.received = nil
+	return nil
+}
+
+func (c *core) finish(w *work) error {
+	if !w.saved {
+		if err := c.save(w); err != nil {
+			return fmt.Errorf("write Raft log: %w", err)
+		}
+		w.saved = true
+		c.sendAll(w, false)
+	}
+	for _, e := range w.CommittedEntries {
+		if e.GetIndex() <= c.applied.Index {
+			continue // before the disk was full
+		}
+		if err := c.apply(e); err != nil {
+			return fmt.Errorf("apply log entry %d: %w", e.GetIndex(), err)
+		}
+		if c.onApply != nil {
+			c.onApply(e)
+		}
+	}
+	c.raw.Advance(w.Ready)
+	for _, m := range w.unsent {
+		c.raw.ReportUnreachable(m.GetTo())
+		if m.GetType() == pb.MsgSnap {
+			c.raw.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
+		}
+	}
+	c.trimTail()
+	return nil
+}
+
+// sendAll sends either the leader's appends and heartbeats, or all other messages.
+func (c *core) sendAll(w *work, fromLeader bool) {
+	for _, m := range w.Messages {
+		isAppend := m.GetType() == pb.MsgApp
+		if fromLeader != (isAppend || m.GetType() == pb.MsgHeartbeat) {
+			continue
+		}
+		// The next append or heartbeat carries the commit index too. This halves the messages.
+		if isAppend && len(m.Entries) == 0 && len(w.CommittedEntries) > 0 && len(c.pending) > 0 {
+			continue
+		}
+		// Raft repeats a probe at every heartbeat, and large ones would pile up on a slow link. An empty
+		// one finds the end of the follower's log just as well.
+		if isAppend && dataSize(m) > c.tailStep/64 && c.isProbing(m.GetTo()) {
+			m.Entries = nil
+		}
+		if !c.send(m) {
+			w.unsent = append(w.unsent, m)
+		}
+	}
+}
+
+func dataSize(m *pb.Message) (n int) {
+	for _, e := range m.Entries {
+		n += len(e.Data)
+	}
+	return n
+}
+
+func (c *core) isProbing(follower uint64) (probing bool) {
+	c.raw.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		probing = probing || id == follower && p.State == tracker.StateProbe
+	})
+	return probing
+}
+
+func (c *core) save(w *work) error {
+	if !raft.IsEmptyHardState(w.HardState) {
+		c.hard = w.HardState
+	}
+	if index := w.Snapshot.GetMetadata().GetIndex(); index > c.applied.Index {
+		i := slices.IndexFunc(c.received, func(s state) bool { return s.Index == index })
+		if err := c.install(c.received[i]); err != nil {
+			return err
+		}
+	}
+	if w.MustSync {
+		if err := c.log.Save(c.hard, w.Entries); err != nil {
+			return err
+		}
+	}
+	return c.Append(w.Entries)
+}
+
+// install switches to a snapshot. Replacing the state file is the atomic step.
+func (c *core) install(s state) error {
+	// The term must be durable before the state, and the commit index must not be.
+	before := &pb.HardState{Term: c.hard.Term, Vote: c.hard.Vote, Commit: new(c.applied.Index)}
+	if err := c.log.Save(before, nil); err != nil {
+		return err
+	}
+	if err := c.disk.persist(s); err != nil {
+		return err
+	}
+	if err := c.log.Reset(s.Index); err != nil {
+		return err
+	}
+	c.disk.store.Reset(s.Files)
+	c.applied, c.marks = s.head(), nil
+	c.installed++
+	return c.ApplySnapshot(c.applied.snapshot())
+}
+
+func (c *core) apply(e *pb.Entry) error {
+	switch {
+	case e.GetType() == pb.EntryConfChange:
+		var change pb.ConfChange
+		var next membership
+		if err := proto.Unmarshal(e.Data, &change); err != nil {
+			return err
+		}
+		if err := json.Unmarshal(change.Context, &next); err != nil {
+			return err
+		}
+		c.applied.Membership = next
+		c.raw.ApplyConfChange(&change)
+	case len(e.Data) > 0:
+		err := c.disk.store.Apply(e.GetIndex(), e.Data)
+		if err != nil && !errors.Is(err, replica.ErrRejected) {
+			return err
+		}
+		// A lease starts on a fully applied log, so while it lasts every change is its own.
+		if len(c.pending) > 0 {
+			c.pending[0].done <- outcome{e.GetIndex(), err}
+			c.pending = append(c.pending[:0], c.pending[1:]...)
+		}
+	}
+	c.applied.Index, c.applied.Term = e.GetIndex(), e.GetTerm()
+	steps := c.appliedBytes / c.tailStep
+	if c.appliedBytes += len(e.Data) + entryOverhead; c.appliedBytes/c.tailStep > steps {
+		c.marks = append(c.marks, e.GetIndex())
+	}
+	return nil
+}
+
+// trimTail drops applied entries from memory. A follower that needs them gets a snapshot.
+func (c *core) trimTail() {
+	if len(c.marks) <= minTailSteps {
+		return
+	}
+	needed := uint64(math.MaxUint64)
+	if c.raw.BasicStatus().RaftState == raft.StateLeader {
+		c.raw.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
+			has := max(p.Match, p.PendingSnapshot)
+			if p.State == tracker.StateProbe {
+				has = p.Next - 1
+			}
+			if first, _ := c.FirstIndex(); has+1 >= first { // otherwise it needs a snapshot anyway
+				needed = min(needed, has)
+			}
+		})
+	}
+	for len(c.marks) > minTailSteps && (len(c.marks) > c.tailSteps || c.marks[0] <= needed) {
+		c.Compact(c.marks[0]) // fails only if the index is compacted already
+		c.marks = c.marks[1:]
+	}
+}

@@ -1,0 +1,142 @@
+package replica
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// This file tracks what is on this node's disk, which can be more than the current files: removed
+// ones, and those of a snapshot that is being fetched.
+
+// blockSize is the unit in which file systems are assumed to allocate space.
+const blockSize = 4096
+
+func footprint(size int64) int64 { return (size + blockSize - 1) &^ (blockSize - 1) }
+
+// localCopy has three prefix lengths of a file on disk. -1 means that not even the name qualifies.
+type localCopy struct {
+	written int64
+	intact  int64 // applied from the log, or fetched and verified
+	synced  int64
+}
+
+// note raises the known lengths of a file's copy.
+func (s *Store) note(id uint64, written, intact, synced int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c, known := s.copies[id]
+	if !known {
+		c = localCopy{intact: -1, synced: -1}
+	}
+	s.used.Add(footprint(max(c.written, written)) - footprint(c.written))
+	s.copies[id] = localCopy{max(c.written, written), max(c.intact, intact), max(c.synced, synced)}
+}
+
+func (s *Store) copyOf(id uint64) localCopy {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c, known := s.copies[id]; known {
+		return c
+	}
+	return localCopy{intact: -1, synced: -1}
+}
+
+// Used returns the disk space that the store takes, including removed files that are not collected.
+func (s *Store) Used() int64 { return s.used.Load() }
+
+// Missing returns the disk space that fetching the files would take.
+func (s *Store) Missing(files []File) (n int64) {
+	for _, f := range files {
+		n += max(0, footprint(f.Size)-footprint(s.copyOf(f.ID).written))
+	}
+	return n
+}
+
+// Sync makes the content of files durable. After an error that is not vfs.Full, it must not be
+// called again.
+func (s *Store) Sync(files []File) error {
+	defer s.Close()
+	for _, f := range files {
+		if s.copyOf(f.ID).synced >= f.Size {
+			continue
+		}
+		h, err := s.fs.OpenWrite(s.Path(f))
+		if errors.Is(err, fs.ErrNotExist) {
+			s.noteDamage(f, err)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(h.Sync(), h.Close()); err != nil {
+			return errors.New("fsync: " + err.Error()) // never vfs.Full, because it cannot be retried
+		}
+		s.note(f.ID, f.Size, -1, f.Size)
+	}
+	return s.fs.SyncDir(s.dir)
+}
+
+// Collect deletes the files that were removed up to index. current is the list as of that index. It
+// reports whether pins kept any file.
+func (s *Store) Collect(index uint64, current []File) (pinned bool, err error) {
+	defer s.Close() // an open file keeps its space
+	keep := make(map[uint64]bool, len(current))
+	for _, f := range current {
+		keep[f.ID] = true
+	}
+	names, err := s.fs.List(s.dir)
+	for _, name := range names {
+		digits, _, _ := strings.Cut(name, "-")
+		id, invalid := strconv.ParseUint(digits, 10, 64)
+		if invalid != nil || id > index || keep[id] {
+			continue
+		}
+		if s.isPinned(id) {
+			pinned = true
+		} else if e := s.fs.Remove(filepath.Join(s.dir, name)); e != nil && !errors.Is(e, fs.ErrNotExist) {
+			err = errors.Join(err, e)
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, c := range s.copies {
+		if id <= index && !keep[id] && s.pins[id] == 0 {
+			s.used.Add(-footprint(c.written))
+			delete(s.copies, id)
+			delete(s.damaged, id)
+		}
+	}
+	return pinned, err
+}
+
+func (s *Store) isPinned(id uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pins[id] > 0
+}
+
+// Pin returns the current files in any order, and keeps them on disk until release is called.
+func (s *Store) Pin() (files []File, release func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	files = make([]File, 0, len(s.byID))
+	ids := make([]uint64, 0, len(s.byID)) // the caller may change files
+	for id, f := range s.byID {
+		files, ids = append(files, *f), append(ids, id)
+		s.pins[id]++
+	}
+	return files, sync.OnceFunc(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, id := range ids {
+			s.pins[id]--
+			if s.pins[id] == 0 {
+				delete(s.pins, id)
+			}
+		}
+	})
+}

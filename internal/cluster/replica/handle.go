@@ -1,0 +1,160 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// cutFormat is the data format from which all members can apply Cut.
+const cutFormat = 5
+
+// handle is an open file, for reading or for writing. One goroutine at a time may write.
+type handle struct {
+	fs     *FS
+	file   File     // as of opening; ID is 0 until a created file is committed
+	stored vfs.File // nil if write-only
+
+	end     int64  // length of the content, including pending
+	skipped int64  // stored bytes in gaps
+	queued  int64  // bytes of content in pending
+	pending []byte // the operation being collected
+	err     error  // of a failed commit; permanent
+}
+
+var errWriteOnly = errors.New("replicated file is open for writing only")
+
+func (h *handle) current() File {
+	if f, ok := h.fs.store.lookupID(h.file.ID); ok {
+		return f
+	}
+	return h.file
+}
+
+func (h *handle) Size() (int64, error) {
+	f := h.current()
+	return max(f.Length(), h.end), nil
+}
+
+func (h *handle) ReadAt(p []byte, off int64) (int, error) {
+	if h.stored == nil {
+		return 0, errWriteOnly
+	}
+	f := h.current()
+	n := max(0, min(int64(len(p)), f.Length()-off))
+	_, err := content{&f, h.stored}.ReadAt(p[:n], off)
+	if err == nil && n == f.Size && crc32.Checksum(p[:n], castagnoli) != f.Sum {
+		err = errChecksum
+	}
+	if err != nil {
+		return 0, h.fs.store.noteDamage(f, err)
+	}
+	if int(n) < len(p) {
+		err = io.EOF
+	}
+	return int(n), err
+}
+
+func (h *handle) Map(n int64) ([]byte, error) {
+	if h.stored == nil {
+		return nil, errWriteOnly
+	}
+	if !h.fs.recovered.Load() {
+		if err := h.fs.store.Verify(h.current()); err != nil {
+			return nil, err
+		}
+	}
+	if len(h.current().Gaps) > 0 {
+		return nil, errors.ErrUnsupported
+	}
+	return h.stored.Map(n)
+}
+
+// WriteAt writes nothing if the cluster lacks the space for p, and may then be repeated.
+func (h *handle) WriteAt(p []byte, off int64) (written int, err error) {
+	if h.err != nil {
+		return 0, h.err
+	}
+	if off != h.end || h.stored != nil {
+		return 0, fmt.Errorf("write %s at %d: replicated files are append-only", h.file.Name, off)
+	}
+	if err := h.fs.admit(int64(len(p))); err != nil {
+		return 0, err
+	}
+	for written < len(p) && h.err == nil {
+		if len(h.pending) == 0 {
+			h.pending = Op{Kind: Append, ID: h.file.ID, Offset: h.end + h.skipped}.Encode(h.pending)
+		}
+		n := min(len(p)-written, MaxOpSize-len(h.pending))
+		h.pending = append(h.pending, p[written:written+n]...)
+		written += n
+		h.end += int64(n)
+		h.queued += int64(n)
+		if len(h.pending) == MaxOpSize {
+			h.Sync()
+		}
+	}
+	return written, h.err
+}
+
+// Sync returns when a majority has fsynced everything written so far.
+func (h *handle) Sync() error {
+	if h.err != nil || len(h.pending) == 0 {
+		return h.err
+	}
+	var index uint64
+	index, h.err = h.fs.commit(h.pending)
+	if h.file.ID == 0 {
+		h.file.ID = index
+	}
+	h.fs.admitted.Add(-h.queued)
+	h.pending, h.queued = h.pending[:0], 0
+	return h.err
+}
+
+// Truncate only shortens. It does not verify the file, and it invalidates mappings of the file.
+func (h *handle) Truncate(size int64) error {
+	if err := h.Sync(); err != nil || size == h.end {
+		return err
+	}
+	f := h.current()
+	if size < 0 || size > f.Length() {
+		return fmt.Errorf("truncate %s to %d bytes: invalid size", f.Name, size)
+	}
+	if h.fs.ReadableFormat() < cutFormat {
+		return h.replaceByPrefix(f, size)
+	}
+	h.end, h.skipped = size, f.Size-size
+	_, h.err = h.fs.commit(Op{Kind: Cut, ID: f.ID, Offset: size}.Encode(nil))
+	return h.err
+}
+
+// replaceByPrefix truncates during a rolling upgrade. Every node copies the remaining bytes.
+func (h *handle) replaceByPrefix(f File, size int64) error {
+	store := h.fs.store
+	if err := store.Verify(f); err != nil {
+		return err
+	}
+	var prefix File
+	f.Size = size
+	if err := store.copyRange(f, 0, &prefix); err != nil {
+		return store.noteDamage(f, err)
+	}
+	if err := h.fs.admit(size); err != nil {
+		return err
+	}
+	defer h.fs.admitted.Add(-size)
+	h.end = size
+	h.file.ID, h.err = h.fs.commit(Op{Kind: Truncate, ID: f.ID, Offset: size, Sum: prefix.Sum}.Encode(nil))
+	return h.err
+}
+
+func (h *handle) Close() error {
+	if h.stored != nil {
+		return h.stored.Close()
+	}
+	return h.Sync()
+}

@@ -1,0 +1,281 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"syscall"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// simUnit stands for 1 MiB.
+const simUnit = 512
+
+const simCluster = "simulation"
+
+type simNode struct {
+	name       string
+	id         uint64
+	maxVersion int
+	mem        *vfs.Mem
+	capacity   int64
+	filler     int64             // space that other programs use
+	fuse       int               // writes until the power fails; 0 is never
+	copies     map[string][]byte // earlier content of files
+
+	simProcess
+}
+
+// simProcess is lost when a node stops.
+type simProcess struct {
+	running    bool
+	core       *core // nil while a damaged node waits to be admitted
+	stalled    bool  // by a full disk
+	limit      *capacity
+	checked    uint64 // index up to which the history has seen this node
+	checkpoint *state // begun but not written
+	leases     []*lease
+	proposals  []proposal
+	pins       map[uint64]func() // by snapshot receiver
+}
+
+func (n *simNode) working() bool { return n.core != nil && !n.stalled }
+
+// intact reports whether all files of the applied state should be on disk.
+func (n *simNode) intact() bool { return n.core.applied.Index >= n.core.disk.discarded.Load() }
+
+func (n *simNode) free() int64 { return max(0, n.capacity-n.filler-n.mem.Used()) }
+
+func (n *simNode) report() report {
+	r := report{Name: n.name, ID: n.id, Cluster: simCluster, MaxVersion: n.maxVersion, Stalled: n.stalled}
+	if n.core != nil {
+		r.Membership, r.Space = n.core.applied.Membership, n.core.disk.space(n.free(), 0)
+	}
+	return r
+}
+
+var errPower = errors.New("power failure")
+
+// simHome has small WAL segments, so that they are often replaced and recycled.
+func simHome(fsys vfs.FS) home { return home{fs: fsys, dir: "/", segmentBytes: 8 * simUnit} }
+
+// home returns the node's directory on a disk that can fail.
+func (n *simNode) home() home {
+	mem := n.mem
+	return simHome(&vfs.Faults{FS: mem, Check: func(op vfs.Op) error {
+		if !op.Changes() {
+			return nil
+		}
+		if n.fuse == 1 {
+			return errPower
+		}
+		n.fuse = max(0, n.fuse-1)
+		if op.Kind != vfs.OpWrite || int64(op.Len) <= n.free() {
+			return nil
+		}
+		var size int64
+		if f, err := mem.Open(op.Name); err == nil {
+			size, _ = f.Size()
+		}
+		if fits := max(0, size+n.free()-op.Off); fits < int64(op.Len) {
+			return &vfs.Short{N: int(fits), Err: syscall.ENOSPC}
+		}
+		return nil
+	}})
+}
+
+func (s *simulation) newID() uint64 {
+	s.nextID++
+	return s.nextID
+}
+
+func (s *simulation) newNode(name string, first state) *simNode {
+	n := &simNode{name: name, id: s.newID(), maxVersion: 1, mem: vfs.NewMem(), capacity: 1 << 30}
+	if len(s.nodes) > 0 {
+		n.capacity, n.maxVersion = s.nodes[0].capacity, s.nodes[0].maxVersion
+	}
+	s.must(n.mem.MakeDir("/" + raftDir))
+	s.must(simHome(n.mem).createMember(identity{Name: name, ID: n.id, Cluster: simCluster}, first))
+	s.boot(n)
+	return n
+}
+
+var silentLogger = newRaftLogger(slog.New(slog.DiscardHandler))
+
+// boot starts a node as Open does.
+func (s *simulation) boot(n *simNode) {
+	h := n.home()
+	id, err := h.readIdentity()
+	s.must(err)
+	found, err := h.read(id)
+	if isDamage(err) && n == s.injured {
+		n.running, n.id = true, s.newID()
+		return
+	}
+	s.must(err)
+	if found.log.Torn != "" {
+		s.events["torn write"]++
+	}
+	n.id, n.running, n.pins = id.ID, true, map[uint64]func(){}
+	n.core, err = h.resume(found, coreConfig{
+		id: n.id, logger: silentLogger, tailStep: simUnit, tailSteps: 8,
+		send:    func(m *pb.Message) bool { return s.send(n, m) },
+		onApply: func(e *pb.Entry) { s.must(s.history.commit(e)) },
+	})
+	if s.survives(n, err) {
+		s.must(err) // a start needs no space
+		s.process(n)
+	}
+}
+
+// revive continues a node that waits for its admission or for disk space.
+func (s *simulation) revive(n *simNode) {
+	switch {
+	case n.core == nil:
+		id := identity{Name: n.name, ID: n.id, Cluster: simCluster}
+		if cluster, _, _ := planJoin(id, s.history.membership, s.reachable(n)); cluster == "" {
+			return
+		}
+		if err := n.home().replaceMember(id); s.survives(n, err) && err == nil {
+			s.events["replace"]++
+			s.boot(n)
+		}
+	case s.rng.IntN(3) == 0:
+		s.checkpoint(n)
+	case s.rng.IntN(3) == 0:
+		for _, peer := range s.nodes {
+			if n.core != nil && peer.working() && peer.core.lease != nil && s.connected(n, peer) {
+				s.survives(n, n.core.disk.discard(peer.core.state()))
+			}
+		}
+	default:
+		s.process(n)
+	}
+}
+
+// kill ends a node's process. The operating system still writes its files.
+func (s *simulation) kill(n *simNode) {
+	if n.core != nil {
+		n.core.revoke()
+	}
+	n.simProcess = simProcess{}
+}
+
+// survives handles the result of a node's I/O.
+func (s *simulation) survives(n *simNode, err error) bool {
+	// A failed fsync is reported without its cause.
+	if errors.Is(err, errPower) || err != nil && n.fuse == 1 && !vfs.Full(err) {
+		s.events["power loss"]++
+		n.mem, n.fuse = n.mem.Crash(s.rng.Uint64()), 0
+		s.kill(n)
+		return false
+	}
+	if !vfs.Full(err) {
+		s.must(err)
+	}
+	return true
+}
+
+// process lets a node work, and checks everything that it applied and confirmed.
+func (s *simulation) process(n *simNode) {
+	c := n.core
+	err := c.process()
+	if err == nil && c.applied.Index != n.checked && n != s.injured && n.intact() && s.rng.IntN(s.history.sampling) < 4 {
+		s.must(s.history.verify(c.applied.Index, c.disk))
+	}
+	n.checked = c.applied.Index
+	for len(n.proposals) > 0 && len(n.proposals[0].done) > 0 {
+		s.checkOutcome(n.proposals[0])
+		n.proposals = n.proposals[1:]
+	}
+	if !s.survives(n, err) {
+		return
+	}
+	if err != nil && !n.stalled {
+		s.events["disk full"]++
+	}
+	n.stalled = err != nil
+	if n.stalled {
+		return
+	}
+	if l := c.acquire(); l != nil {
+		s.events["lease"]++
+		n.leases = append(n.leases, l)
+		n.limit = newCapacity(c.applied.Membership, s.reachable(n), simUnit)
+	}
+}
+
+func (s *simulation) checkOutcome(p proposal) {
+	o := <-p.done
+	if o.err != nil {
+		return
+	}
+	s.events["confirm"]++
+	if !bytes.Equal(s.history.entries[o.index].Data, p.entry) {
+		s.must(fmt.Errorf("confirmed change %d is not the committed one", o.index))
+	}
+}
+
+func (s *simulation) propose(n *simNode, l *lease, entry []byte) {
+	p := proposal{l, entry, make(chan outcome, 1)}
+	n.proposals = append(n.proposals, p)
+	p.entry = bytes.Clone(entry)
+	n.core.propose(p)
+	clear(p.entry) // replica.FS reuses its buffer
+	s.process(n)
+}
+
+// proposeRandomOp acts as the current broker of a node, or as one that has not noticed its demotion.
+func (s *simulation) proposeRandomOp(n *simNode) {
+	if len(n.leases) == 0 || len(n.proposals) > 2 {
+		return
+	}
+	l := n.leases[len(n.leases)-1]
+	if s.chance(8) {
+		l = n.leases[s.rng.IntN(len(n.leases))]
+	}
+	if l != n.core.lease {
+		s.events["stale proposal"]++
+	}
+	op := s.history.randomOp(s.rng, n.core.applied.Index, s.hoarding)
+	size := int64(len(op.Data))
+	if op.Kind == replica.Truncate {
+		size = op.Offset
+	}
+	used := n.core.disk.store.Used() + size
+	for _, p := range n.proposals {
+		used += int64(len(p.entry))
+	}
+	if size > 0 && n.limit.admit(used, size) != nil {
+		s.events["refused"]++
+		op = replica.Op{Kind: replica.Remove, Name: op.Name, Sum: op.Sum}
+	}
+	s.propose(n, l, s.history.encode(op, l.term))
+}
+
+// checkpoint begins a checkpoint or finishes one, since nodes write them in the background.
+func (s *simulation) checkpoint(n *simNode) {
+	begun := n.checkpoint
+	if begun == nil {
+		n.checkpoint = new(n.core.state())
+		return
+	}
+	n.checkpoint = nil
+	s.survives(n, n.core.disk.checkpoint(*begun, n.core.log))
+}
+
+// source serves the files of a node over a connection that can break.
+func (s *simulation) source(from *simNode) replica.Source {
+	return func(f replica.File, offset int64, w io.Writer) error {
+		if s.chance(10) {
+			return errors.New("connection lost")
+		}
+		return from.core.disk.store.Send(f, offset, w)
+	}
+}
