@@ -13,8 +13,10 @@ import (
 	"testing"
 	"time"
 
+	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -214,9 +216,9 @@ func TestEveryProtocolWaitsForDiskSpaceAsRoot(t *testing.T) {
 		return
 	}
 	c := newSingle(t).mountDisks(500)
-	n, stomp := c.nodes[0], c.port()
+	n, stomp, fire := c.nodes[0], c.port(), c.port()
 	n.listenForAll()
-	n.start("--disk-free-limit=0", "--fsync=false", "--stomp", n.address(stomp))
+	n.start("--disk-free-limit=0", "--fsync=false", "--stomp", n.address(stomp), "--fire", n.address(fire))
 	n.declare("q", true, quorumQueue)
 	n.declare("events", false, streamQueue)
 	n.retry(func(ch *amqp.Channel) error { return ch.QueueBind("q", "once", "amq.topic", false, nil) })
@@ -235,6 +237,10 @@ func TestEveryProtocolWaitsForDiskSpaceAsRoot(t *testing.T) {
 			return withChannel(t.Context(), n.url(), func(ch *amqp.Channel) error {
 				return errors.Join(ch.Tx(), ch.Publish("", "q", false, false, amqp.Publishing{}), ch.TxCommit())
 			})
+		},
+		"AMQP 1.0": func() error { return n.sendAMQP10("/queues/q") },
+		"FireMQ protocol": func() error {
+			return n.command(brokertest.Binary(t), "pub", "--url", "fire://app:app@"+n.address(fire), "amq.fanout", "key", "body").Run()
 		},
 		"STOMP transaction": func() error {
 			return exchange(n.address(stomp), "CONNECT\nlogin:app\npasscode:app\n\n\x00BEGIN\ntransaction:t\n\n\x00"+
@@ -266,10 +272,28 @@ func TestEveryProtocolWaitsForDiskSpaceAsRoot(t *testing.T) {
 	for range writers {
 		noError(t, <-results)
 	}
-	if queued, streamed := n.length("q"), n.length("events")-before; queued != 4 || streamed != int(ledger.Confirmed) {
+	if queued, streamed := n.length("q"), n.length("events")-before; queued != 6 || streamed != int(ledger.Confirmed) {
 		t.Errorf("%d messages are in the queue and %d in the stream", queued, streamed)
 	}
 	noError(t, n.checkRetained([]string{"kept"}))
+}
+
+func (n *node) sendAMQP10(address string) error {
+	ctx := n.c.t.Context()
+	conn, err := amqp10.Dial(ctx, n.url(), nil)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	session, err := conn.NewSession(ctx, nil)
+	if err != nil {
+		return err
+	}
+	sender, err := session.NewSender(ctx, address, nil)
+	if err != nil {
+		return err
+	}
+	return sender.Send(ctx, amqp10.NewMessage([]byte("body")), nil)
 }
 
 // exchange sends raw bytes and reads until the response has contained each wanted text.
