@@ -105,10 +105,7 @@ func (t *turn) burySome(g *burial, limit int) {
 	}
 }
 
-var (
-	errStopping    = errors.New("the broker is stopping")
-	errNoDiskSpace = errors.New("not enough disk space; free disk space or purge the queue")
-)
+var errStopping = errors.New("the broker is stopping")
 
 // finishDeadLetter removes a dead message from its queue, or retains it if err says that it was not
 // forwarded.
@@ -179,7 +176,7 @@ var reasons = [...]string{
 func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	b, q := t.b, d.q
 	if q.deadLetterMustWait(&d.Entry) {
-		return errNoDiskSpace
+		return ErrNoSpace
 	}
 	if d.Entry.Msg == nil {
 		if d.Entry.Msg, err = b.store.Load(d.Entry.Pos); err != nil {
@@ -237,7 +234,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 			return nil
 		}
 		out.Release()
-		return errNoDiskSpace
+		return ErrNoSpace
 	}
 	var span Span
 	if b.opt.Tracer != nil {

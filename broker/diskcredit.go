@@ -24,8 +24,8 @@ const (
 )
 
 var (
-	// ErrNoSpace refuses a request that does not fit on the disk and cannot wait.
-	ErrNoSpace = &Error{Kind: ResourceError, Text: "not enough disk space to store the message; free disk space and retry"}
+	// ErrNoSpace refuses a message that does not fit on the disk.
+	ErrNoSpace = &Error{Kind: ResourceError, Text: "not enough disk space to store the message; free disk space"}
 	// ErrDiskWait reports that a request had no effect because it does not fit on the disk yet. The
 	// session repeats it when the connection no longer Rests.
 	ErrDiskWait = &Error{Kind: ResourceError, Text: "the request waits for disk space"}

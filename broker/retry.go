@@ -120,12 +120,12 @@ func (q *Queue) retryRead(t *turn) {
 func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	e := &d.Entry
 	dropCommitted(e, q.b.store.Committed())
-	if cause == errNoDiskSpace && e.Death != 0 {
+	if cause == ErrNoSpace && e.Death != 0 {
 		q.sm.RetainFirst(*e)
 		q.fault().batchFull = true
 	} else if state := q.sm.Retain(*d); e.Death == 0 {
 		// Millions of these could fill the space for acks. Without one, a crash requeues the message.
-		if cause != errNoDiskSpace || q.b.spendDisk(stateItemBytes, recordOverdraft) {
+		if cause != ErrNoSpace || q.b.spendDisk(stateItemBytes, recordOverdraft) {
 			t.logState(q, e, state)
 		}
 		if q.retained() == 1 {
@@ -148,7 +148,7 @@ func (q *Queue) deadLetterMustWait(e *queue.Entry) bool {
 	case e.Death != 0:
 		return f.batchFull
 	default:
-		return f.DeadLetterError == errNoDiskSpace && q.retained() > 0
+		return f.DeadLetterError == ErrNoSpace && q.retained() > 0
 	}
 }
 

@@ -24,8 +24,12 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 			"Check the disk. Stop the broker and run \"firemq doctor\" to verify the remaining data.")
 	}
 	if f.DeadLetterError != nil {
+		advice := "Bind a queue to the dead-letter exchange, or consume from the full target queue."
+		if f.DeadLetterError == broker.ErrNoSpace {
+			advice = "Free or add disk space, or consume or purge long queues."
+		}
 		found(api.Warning, "dead-letters-retained", "The queue cannot forward its dead letters.",
 			fmt.Sprintf("It retains %s for a retry. The last attempt failed: %v.", count(v.DeadLetters, "message", "messages"), f.DeadLetterError),
-			"Bind a queue to the dead-letter exchange, or consume from the full target queue.")
+			advice)
 	}
 }
