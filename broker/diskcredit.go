@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/message"
 )
 
 // Every writer of message bytes reserves them in a flow.DiskCredit first. A turn holds the
@@ -114,13 +115,17 @@ func (t *turn) maxCost(p *publish) int64 {
 	switch n := len(p.queues); {
 	case n == 0:
 		return 0
-	case n == 1: // reading the queue now would wait for the memory that Queue.warm fetches ahead
-		return streamCost(store.RecordSize(p.msg, 1))
+	case n == 1:
+		return singleCost(p.msg)
 	case n != len(t.route) || &p.queues[0] != &t.route[0]:
 		t.route, t.fanout = p.queues, fanoutOf(p.queues)
 	}
 	return t.fanout.cost(store.RecordSize(p.msg, 0), p.msg.Persistent)
 }
+
+// singleCost bounds the cost for any one destination. Reading the queue's type would wait for the
+// memory that Queue.warm fetches ahead.
+func singleCost(m *message.Message) int64 { return streamCost(store.RecordSize(m, 1)) }
 
 // reserve takes credit for n bytes that are appended before the turn ends.
 func (t *turn) reserve(n int64) bool { return t.disk.Reserve(t.b.disk.credit, n) }

@@ -76,7 +76,10 @@ func (ch *Channel) Publish(p *Publish) *Error {
 
 // add collects a routed message, unless it has to wait for disk space.
 func (ch *Channel) add(pub *publish) *Error {
-	if !ch.admit(pub) {
+	// The usual case of admit is repeated here, where it needs no call.
+	c := ch.conn
+	covered := c.turn != nil && len(pub.queues) == 1 && !c.AwaitsDisk() && c.turn.disk.Take(singleCost(pub.msg))
+	if !covered && !ch.admit(pub) {
 		return ch.awaitDisk(pub)
 	}
 	if n := len(ch.pubs); len(pub.queues) == 1 && (n == 0 || !sameRoute(&ch.pubs[n-1], pub)) {

@@ -78,7 +78,12 @@ type Allowance struct {
 
 // Reserve is DiskCredit.Reserve without an overdraft.
 func (a *Allowance) Reserve(c *DiskCredit, n int64) bool {
-	if n > a.left && !a.extend(c, n-a.left) {
+	return a.Take(n) || a.extend(c, n-a.left) && a.Take(n)
+}
+
+// Take is Reserve from what the allowance already has.
+func (a *Allowance) Take(n int64) bool {
+	if n > a.left {
 		return false
 	}
 	a.left -= n
