@@ -179,6 +179,10 @@ func (c *core) unfit(x member, r report) error {
 		return errors.New("it is stopping")
 	case r.Stalled:
 		return errors.New("its disk does not respond; check the disk")
+	case r.Recovering:
+		return errors.New("it is recovering from a damaged Raft log; wait until it has caught up")
+	case r.DiskFull:
+		return errors.New("its disk is full; free space first")
 	case r.Drained:
 		return errDrained
 	case match == 0 || match+promotionLag < c.applied.Index:
