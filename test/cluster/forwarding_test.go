@@ -28,6 +28,19 @@ func (n *node) residentKiB() (kib float64) {
 	return kib
 }
 
+// cpuSeconds returns the user and system time of all nodes.
+func (c *cluster) cpuSeconds() (sum float64) {
+	for _, n := range c.nodes {
+		content, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.cmd.Process.Pid))
+		noError(c.t, err)
+		var user, system float64
+		_, err = fmt.Sscan(strings.Join(strings.Fields(string(content))[13:15], " "), &user, &system)
+		noError(c.t, err)
+		sum += (user + system) / 100
+	}
+	return sum
+}
+
 // idleCost returns the resident KiB that an idle connection to entry adds there and on the leader.
 func idleCost(b *testing.B, entry, leader *node) (onEntry, onLeader float64) {
 	const connections = 3000
@@ -51,15 +64,15 @@ func BenchmarkForwarding(b *testing.B) {
 		nodes, figures := c.start().healthy(), map[string]float64{}
 		figures["entry-KiB"], figures["leader-KiB"] = idleCost(b, nodes[1], nodes[0])
 		for name, args := range map[string][]string{
-			"small-s": {"--count=300000", "--size=256"},
-			"large-s": {"--count=3000", "--size=65536"},
-			"many-s":  {"--count=150000", "--size=256", "--publishers=50", "--consumers=50"},
+			"small": {"--count=300000", "--size=256"},
+			"large": {"--count=3000", "--size=65536"},
+			"many":  {"--count=150000", "--size=256", "--publishers=50", "--consumers=50"},
 		} {
-			start := time.Now()
+			start, cpu := time.Now(), c.cpuSeconds()
 			if r := brokertest.Run(b, "", nil, append([]string{"bench", "--quiet", "--url", nodes[2].url()}, args...)...); r.Code != 0 {
 				b.Fatalf("firemq bench: %+v", r)
 			}
-			figures[name] = time.Since(start).Seconds()
+			figures[name+"-s"], figures[name+"-cpu-s"] = time.Since(start).Seconds(), c.cpuSeconds()-cpu
 		}
 		for _, n := range nodes {
 			n.kill()
