@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/route"
@@ -296,6 +297,10 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		}
 		return
 	}
+	var held *store.Batch
+	if q.quorum && !c.NoAck && len(c.pending) > 0 {
+		held = ch.logDeliveries(t, q, c.pending, false)
+	}
 	redelivered, settled := uint64(0), 0
 	unsent, tapped := false, ch.conn.vhost.traced.Load() && !q.replies
 	traced := t.b.opt.Tracer != nil
@@ -354,6 +359,9 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 	flush := ch.peer.Unlock()
 	if flush {
 		t.touch(ch.peer)
+	}
+	if q.quorum {
+		ch.commitDeliveries(t, q, held)
 	}
 	q.stats.delivered(c.NoAck, uint64(len(c.pending)-settled), redelivered)
 	if settled > 0 {
@@ -431,6 +439,10 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 	q.sm.Expire(t.now, &t.fx)
 	q.apply(t)
 	ch.peer.Lock()
+	var held *store.Batch
+	if q.quorum && !noAck {
+		held = ch.logDeliveries(t, q, []queue.Entry{entry}, true)
+	}
 	ch.nextTag++
 	d := &ch.out
 	d.Tag, d.Consumer, d.Redelivered, d.Count, d.Msg, d.Unsent = ch.nextTag, nil, entry.Redelivered, q.count(&entry), entry.Msg, false
@@ -454,6 +466,9 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 	ch.stats.got(noAck, entry.Redelivered)
 	if ch.peer.Unlock() {
 		t.touch(ch.peer)
+	}
+	if q.quorum {
+		ch.commitDeliveries(t, q, held)
 	}
 	q.stats.got(noAck, entry.Redelivered)
 	if strays {

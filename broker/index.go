@@ -54,7 +54,13 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 	for range captureTries {
 		var busy []*Queue
 		inLockedGroups(queues, false, func(_ int, group []*Queue) {
-			found := held(group, func(i int, s *slot) { states[group[i]].AddUnacked(s.e) })
+			found := held(group, func(i int, s *slot) {
+				e := s.e
+				if group[i].quorum { // see deliverylog.go
+					e.Deliveries = e.Interrupted().Deliveries
+				}
+				states[group[i]].AddUnacked(e)
+			})
 			for i, q := range group {
 				switch {
 				case q.deleted:

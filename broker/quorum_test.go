@@ -173,7 +173,32 @@ func TestQuorumDeliveryIsFlaggedAfterPowerCut(t *testing.T) {
 	n.syncs.Open()
 	n.receive(1)
 	n.powerCut()
-	n.expect("q", "a*")
+	if got := n.takeAll("q"); got != "a*" && got != "a*1" { // the count may not have been committed
+		t.Fatalf("queue q holds %q, want a redelivered message", got)
+	}
+}
+
+func TestCrashCountsOnlyUnackedDeliveries(t *testing.T) {
+	for name, before := range map[string]func(*testNode){
+		"replay":     func(*testNode) {},
+		"checkpoint": func(n *testNode) { n.save(); _, _, err := n.b.store.Checkpoint(false); n.must(err) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t)
+			n.quorum("q")
+			n.ok(n.ch.Qos(2, false))
+			n.consume(ConsumeArgs{Queue: "q"})
+			n.put("q", "first")
+			n.receive(1)
+			n.put("q", "acked postponed waiting")
+			n.ok(n.ch.Ack(n.receive(1)[0].tag, false))
+			n.receive(1)
+			n.elapse(deliveryLogMillis)
+			before(n)
+			n.crash()
+			n.expect("q", "first*1 postponed*1 waiting*")
+		})
+	}
 }
 
 // Every message is acked or dead-lettered exactly once, and keeps its delivery count, through

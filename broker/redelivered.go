@@ -25,6 +25,7 @@ type deliveryMark struct {
 	unsealed store.Position // of the record that consumers wait for; 0 for none
 	active   bool           // a message was delivered since the timer was set
 	timerSet bool
+	log      deliveryLog
 }
 
 // advance records the delivery of e.

@@ -267,6 +267,9 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	if t.b.tracedDeliveries.Load() > 0 {
 		ch.concluded(t, s, verb, requeue)
 	}
+	if q.quorum {
+		q.mark.log.cancel(s.e.Seq)
+	}
 	switch {
 	case q.deleted:
 		q.remove(t, &s.e, RemovedQueueDeleted)

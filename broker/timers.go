@@ -32,6 +32,7 @@ const (
 	readRetry
 	deadLetterRetry
 	markIdle
+	deliveryLogDue
 	queueVacancy
 	exchangeVacancy // has no queue
 	timerKinds
@@ -170,6 +171,8 @@ func (t *timers) fire() {
 			it.q.locked(turn, (*Queue).retryDeadLetters)
 		case markIdle:
 			it.q.locked(turn, (*Queue).checkMark)
+		case deliveryLogDue:
+			it.q.locked(turn, (*Queue).flushDeliveryLog)
 		case queueVacancy:
 			it.q.endVacancy(turn)
 		case exchangeVacancy:

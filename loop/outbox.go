@@ -102,6 +102,7 @@ type outbox struct {
 	junk     *pool.Buf   // takes what is staged while sealed, until Unlock
 	finish   bool        // shut the sending side down after the last byte
 	shut     bool        // that has been started; busy is never given back
+	held     bool        // see HoldOutput
 	dead     bool        // dropped; backlog stays 0
 	busy     bool        // somebody writes, or waits for a full socket
 	writable atomic.Bool // backlog < high and not sealed; written under mu, read by anybody
@@ -257,7 +258,7 @@ const (
 // next swaps the outbox for the holder of busy, who has nothing flying. mu held.
 func (o *outbox) next() step {
 	switch {
-	case o.dirty:
+	case o.dirty && (!o.held || o.finish):
 		o.flying = o.take()
 		return stepWrite
 	case o.finish && !o.shut && !o.dead:
@@ -266,6 +267,22 @@ func (o *outbox) next() step {
 	}
 	o.busy = false
 	return stepIdle
+}
+
+// HoldOutput keeps what is staged from being sent until ReleaseOutput or CloseAfterFlush. It returns
+// false if the output is held already. Lock held.
+func (c *Conn) HoldOutput() bool {
+	was := c.out.held
+	c.out.held = true
+	return !was
+}
+
+// ReleaseOutput ends a hold and flushes. Any goroutine, no lock held.
+func (c *Conn) ReleaseOutput() {
+	c.out.mu.Lock()
+	c.out.held = false
+	c.out.mu.Unlock()
+	c.Flush()
 }
 
 // Flush writes as much as the socket takes; the rest follows by itself. Any goroutine, no lock

@@ -599,6 +599,9 @@ func (q *Queue) Restore(e Entry) {
 		e.Priority = min(e.Priority, uint8(len(q.ready.levels.all)-1))
 	}
 	q.nextSeq = max(q.nextSeq, e.Seq+1)
+	if e.Death == 0 && q.cfg.Quorum && q.cfg.DeliveryLimit != None && int64(e.Deliveries) > q.cfg.DeliveryLimit {
+		e.Death = uint8(DeliveryLimit) + 1 // a crash was its last requeue
+	}
 	if e.Death != 0 {
 		q.retain(&e)
 		return

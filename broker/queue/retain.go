@@ -13,13 +13,18 @@ type State struct {
 // State returns the entry's current state.
 func (e *Entry) State() State { return State{e.Deliveries, e.Priority, e.Death} }
 
+// Interrupted returns the state of a quorum queue's unacked entry after a crash has requeued it.
+func (e *Entry) Interrupted() State {
+	return State{Deliveries: max(e.Deliveries, e.Deliveries+1), Priority: levelReturned} // saturates
+}
+
 // Changed reports whether the state differs from that of a newly published message.
 func (s State) Changed() bool { return s.Deliveries > 0 || s.Death != 0 }
 
 // Merge returns the newer of two states of one message. States only advance, so the order in which
 // they are merged does not matter.
 func (s State) Merge(o State) State {
-	if o.Deliveries > s.Deliveries || o.Death > s.Death {
+	if o.Death > s.Death || o.Death == s.Death && o.Deliveries > s.Deliveries {
 		return o
 	}
 	return s

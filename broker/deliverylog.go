@@ -1,0 +1,103 @@
+package broker
+
+import (
+	"slices"
+	"time"
+
+	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/flow"
+)
+
+// A crash requeues the unacked messages of a quorum queue, which counts toward the delivery limit.
+// The delivery mark cannot supply that count, because it also covers messages that were never
+// delivered. The queue therefore logs, for each unacked message, the state that a requeue would give
+// it. The final checkpoint of a clean stop supersedes these records.
+//
+// A get, a counted redelivery and a channel's first deliveries reach the client only after their
+// records have committed, so a message that crashes the broker reaches its limit. Other deliveries
+// do not wait. A crash before their commit leaves the count too low, which loses no message.
+
+// deliveryLogMillis is how long the records of those other deliveries are postponed. Most are acked
+// by then and need none, which saves a commit for each batch of deliveries.
+const deliveryLogMillis = 10
+
+// deliveryLog has the deliveries whose records are postponed. Guarded by Queue.mu.
+type deliveryLog struct {
+	seqs     []uint64 // ascending
+	settled  []bool   // for each of seqs
+	next     int      // where the next settlement probably is
+	timerSet bool
+}
+
+// outputHolder is a Peer that can postpone sending. HoldOutput needs the Peer's lock, and returns
+// false if a hold is in effect. Holds are not extended, so they cannot starve the connection.
+type outputHolder interface {
+	HoldOutput() bool
+	ReleaseOutput()
+}
+
+// logDeliveries records entries of a quorum queue that ch is about to stage and that need an ack.
+// q.mu and the Peer's lock must be held. The caller must call commitDeliveries with the result
+// after unlocking the Peer.
+func (ch *Channel) logDeliveries(t *turn, q *Queue, entries []queue.Entry, get bool) (held *store.Batch) {
+	urgent := get || ch.nextTag == 0 || entries[0].Deliveries > 0
+	batch := &t.changes
+	// Consumers must be able to drain a full disk at speed.
+	if p, ok := ch.peer.(outputHolder); ok && urgent && q.b.budget.Alarm()&flow.Disk == 0 && p.HoldOutput() {
+		held = new(store.Batch)
+		batch = held
+	}
+	l := &q.mark.log
+	for i := range entries {
+		e, n := &entries[i], len(l.seqs)
+		if urgent || e.Deliveries > 0 || n > 0 && e.Seq <= l.seqs[n-1] {
+			batch.SetState(q.id, e.Seq, e.Interrupted())
+			continue
+		}
+		l.seqs, l.settled = append(l.seqs, e.Seq), append(l.settled, false)
+	}
+	return held
+}
+
+// commitDeliveries schedules the postponed records. It releases held output when its batch has
+// committed, or after markMillis. q.mu must be held.
+func (ch *Channel) commitDeliveries(t *turn, q *Queue, held *store.Batch) {
+	if l := &q.mark.log; len(l.seqs) > 0 && !l.timerSet {
+		l.timerSet = true
+		q.b.timers.set(timerKey{q, deliveryLogDue}, t.now+deliveryLogMillis)
+	}
+	if held == nil {
+		return
+	}
+	b := ch.conn.b
+	pos := b.store.Append(held)
+	b.commits.pending.Go(func() {
+		defer ch.peer.(outputHolder).ReleaseOutput()
+		select {
+		case <-b.done.await(pos):
+		case <-time.After(markMillis * time.Millisecond):
+		}
+	})
+}
+
+// cancel drops the postponed record of a message, if there is one.
+func (l *deliveryLog) cancel(seq uint64) {
+	i, found := l.next, l.next < len(l.seqs) && l.seqs[l.next] == seq
+	if !found {
+		i, found = slices.BinarySearch(l.seqs, seq)
+	}
+	if found {
+		l.settled[i], l.next = true, i+1
+	}
+}
+
+func (q *Queue) flushDeliveryLog(t *turn) {
+	l := &q.mark.log
+	for i, seq := range l.seqs {
+		if !l.settled[i] {
+			t.changes.SetState(q.id, seq, new(queue.Entry).Interrupted())
+		}
+	}
+	*l = deliveryLog{seqs: l.seqs[:0], settled: l.settled[:0]}
+}
