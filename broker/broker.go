@@ -57,6 +57,10 @@ type Options struct {
 	// OnReplayed may reject the recovered data before any file changes; see journal.Options.Replayed.
 	OnReplayed func(complete bool, damage []journal.Damage) error
 
+	// UpgradeFormat is set if the directory has a data format below 5. The broker calls it before
+	// it writes the first record of that format, and again after an error.
+	UpgradeFormat func() error
+
 	// Codecs read and write message properties, one for each message.Encoding.
 	Codecs map[message.Encoding]message.Codec
 
@@ -246,6 +250,7 @@ func Open(o Options) (*Broker, Recovery, error) {
 	b := prepare(o)
 	rec, err := b.recover()
 	if err != nil {
+		b.streams.Close(false)
 		return nil, rec, err
 	}
 	b.done.start()
@@ -254,8 +259,8 @@ func Open(o Options) (*Broker, Recovery, error) {
 	}
 	b.timers.start()
 	b.upkeep.start()
-	b.store.Start()
 	b.streams.Start()
+	b.store.Start()
 	return b, rec, nil
 }
 
@@ -329,6 +334,7 @@ func (b *Broker) Close() error {
 	b.stopFeeds()
 	b.timers.stop()
 	b.upkeep.stop()
+	b.streams.Stop()
 	err := b.store.Close(quiescent)
 	b.streams.Close(err == nil)
 	b.done.stop()

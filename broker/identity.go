@@ -291,7 +291,7 @@ func (r *recovery) accept(complete bool) error {
 		return &UnknownQueuesError{unknown}
 	}
 	if r.b.opt.OnReplayed != nil {
-		if err := r.b.opt.OnReplayed(complete, r.replay.Damaged); err != nil {
+		if err := r.b.opt.OnReplayed(complete, slices.Concat(r.replay.Damaged, r.streamDamage)); err != nil {
 			return err
 		}
 	}

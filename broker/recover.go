@@ -257,6 +257,7 @@ type InspectedQueue struct {
 func Inspect(o Options) (Inspection, error) {
 	var in Inspection
 	b := prepare(o)
+	defer b.streams.Close(false)
 	r := newRecovery(b)
 	if err := r.restore(&o.Start); err != nil {
 		return in, fmt.Errorf("%w: %w", ErrDefinitions, err)

@@ -42,12 +42,14 @@ type streamState struct {
 }
 
 func (b *Broker) prepareStreams() {
-	o := stream.Options{FS: b.opt.FS, NoSync: b.opt.NoSync, Now: b.opt.Now, Committed: b.store.Committed, Log: b.log}
+	o := stream.Options{
+		FS: b.opt.FS, NoSync: b.opt.NoSync, Now: b.opt.Now, Log: b.log, Upgrade: b.opt.UpgradeFormat,
+		MemoryLimit: b.pager.softLimit.Load, OnFlush: b.done.signal,
+	}
 	if b.store.Durable() {
 		o.Dir = filepath.Join(filepath.Dir(b.opt.JournalDir), StreamDir)
 	}
-	b.streams.Set = stream.NewSet(o)
-	b.store.AttachStreams(b.streams.Set)
+	b.streams.Set = b.store.NewStreams(o)
 }
 
 // PinStreams keeps the stream segments in place for a backup. Call files after listing the journal,
@@ -93,10 +95,16 @@ func (q *Queue) configureStream() {
 
 // appendToStream is put for a stream. q.mu is held.
 func (q *Queue) appendToStream(t *turn, pubs []publish) {
+	q.stats.Publish += uint64(len(pubs))
+	if t.batch != nil && q.b.store.Durable() {
+		for i := range pubs {
+			t.changes.PublishToStream(q.stream.log, pubs[i].msg, t.filterValue(pubs[i].msg))
+		}
+		return
+	}
 	for i := range pubs {
 		store.AppendToStream(q.stream.log, pubs[i].msg, t.filterValue(pubs[i].msg), t.now)
 	}
-	q.stats.Publish += uint64(len(pubs))
 	t.original = max(t.original, q.b.store.CommitStream(q.stream.log))
 }
 
@@ -137,6 +145,5 @@ func (q *Queue) ready() int {
 	if q.stream == nil {
 		return q.sm.Len()
 	}
-	s := q.stream.log.Stats()
-	return int(s.Next - s.First)
+	return int(q.stream.log.Stats().Messages)
 }

@@ -139,6 +139,7 @@ func TestStreamReadErrorIsRetried(t *testing.T) {
 	n := newTestNode(t)
 	n.classic("s", streamType)
 	n.put("s", "a")
+	n.b.streams.FlushAll()
 	n.failReads.Store(true)
 	n.consume(ConsumeArgs{Queue: "s", Credited: true, Credit: 1, Args: table.Table{fromFirst}})
 	until(t, "the error", func() bool { return n.b.counters.ReadErrors.Load() > 0 })
@@ -199,9 +200,11 @@ func TestStreamOnAFullDisk(t *testing.T) {
 		}
 		return nil
 	}})
+	large := strings.Repeat("x", 100_000)
 	c.flushAndConfirm(c.publishKey("s", "a", false))
+	c.b.streams.FlushAll()
 	full.Store(true)
-	seq := c.publishKey("s", "b", false)
+	seq := c.publishKey("s", large, false) // written directly
 	c.end()
 	until(t, "the stall", func() bool { s, _ := c.b.JournalStats(); return s.Stalled })
 	if c.expectStream("s", "a"); c.b.Channels()[0].Unconfirmed != 1 {
@@ -209,7 +212,19 @@ func TestStreamOnAFullDisk(t *testing.T) {
 	}
 	full.Store(false)
 	c.flushAndConfirm(seq)
-	c.expectStream("s", "a b")
+
+	// A deferred write that fails holds up nothing, and later writes of any size use the journal.
+	full.Store(true)
+	c.flushAndConfirm(c.publishKey("s", "b", false))
+	c.b.streams.FlushAll()
+	c.flushAndConfirm(c.publishKey("s", large, false))
+	c.expectStream("s", "a "+large+" b "+large)
+	if n := c.b.store.Unwritten(); n < int64(len(large)) {
+		t.Errorf("%d bytes are unwritten", n)
+	}
+	_, e := c.DeleteQueue("s", false, false)
+	c.ok(e)
+	until(t, "the removal", func() bool { c.b.streams.Sweep(); return c.b.store.Unwritten() == 0 })
 }
 
 // The power fails at a random disk operation while messages reach a stream directly and as dead

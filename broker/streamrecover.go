@@ -14,6 +14,9 @@ func (r *recovery) recoverStreams(verifyAll bool) error {
 	if err := r.b.streams.Scan(); err != nil {
 		return err
 	}
+	for _, d := range r.replay.Damaged {
+		r.b.streams.JournalDamaged(d.Pos)
+	}
 	start := &r.b.opt.Start
 	for _, l := range r.b.streams.Logs() {
 		q := r.queues[l.ID]
@@ -27,11 +30,11 @@ func (r *recovery) recoverStreams(verifyAll bool) error {
 			return err
 		}
 		switch defined := q != nil && !r.unknown[l.ID]; {
+		case (!defined || q.stream == nil || r.omitted[l.ID]) && l.Stats().Next == found.Skipped:
+			l.Delete(0) // it never had a message
+			continue
 		case defined && q.stream == nil:
 			return fmt.Errorf("%w: %s has stream segments, but its x-queue-type is not stream", ErrDefinitions, queueName(q.name, q.vhost))
-		case (!defined || r.omitted[l.ID]) && l.Stats().Next == 0:
-			l.Delete(0)
-			continue
 		case !defined:
 			r.drop(q)
 			if err := r.restoreOmitted(streamDefinition(l.ID, found.Definition)); err != nil {
@@ -61,9 +64,12 @@ func (r *recovery) reportStream(q *Queue, found *stream.Recovery) {
 			" is missing from the definitions and was restored because it has stream segments")
 	}
 	for _, d := range found.Damaged {
-		r.streamDamage = append(r.streamDamage, journal.Damage{File: d.File, Offset: d.Offset, Bytes: d.Bytes, Reason: "corrupt stream chunk"})
+		r.b.log.Error("stream: damage", "queue", q.name, "vhost", q.vhost,
+			"file", d.File, "offset", d.Offset, "bytes", d.Bytes, "reason", d.Reason)
+		r.streamDamage = append(r.streamDamage, journal.Damage{File: d.File, Offset: d.Offset, Bytes: d.Bytes, Reason: d.Reason})
 	}
-	for _, file := range found.Missing {
-		r.streamDamage = append(r.streamDamage, journal.Damage{File: file, Reason: "the stream segment before this one is missing"})
+	if found.Skipped > 0 {
+		r.b.log.Warn("stream skips offsets, because the damaged part of the journal may have used them",
+			"queue", q.name, "vhost", q.vhost, "next_offset", q.stream.log.Stats().Next)
 	}
 }

@@ -27,13 +27,13 @@ func (k *streamCursor) lag(s *StreamStats, buffered int) uint64 {
 	if k.feed.Load() == nil {
 		return 0
 	}
-	return s.Next - min(max(k.loaded.Load(), s.First), s.Next) + uint64(buffered)
+	return min(s.Next-min(k.loaded.Load(), s.Next), s.Messages) + uint64(buffered)
 }
 
 // streamCounts is counts for a stream. As in RabbitMQ, all stored messages count as ready.
 func (q *Queue) streamCounts() QueueCounts {
 	s := &StreamCounts{StreamStats: q.stream.log.Stats()}
-	n := int(s.Next - s.First)
+	n := int(s.Messages)
 	c := QueueCounts{
 		Ready: n, ReadyBytes: s.Bytes, Persistent: n, PersistentBytes: s.Bytes, Stream: s,
 		Consumers: len(q.members), Stats: MessageStats{QueueStats: q.stats}, Memory: q.memory(),

@@ -13,6 +13,7 @@ type Batch struct {
 	parts    int
 	messages []int // offset of each message in buf
 	pos      Position
+	streams  bool // it has a stream record
 
 	live, weight, size int64 // of the messages, see segment.count
 }
@@ -84,6 +85,9 @@ func (j *Journal) Append(b *Batch) Position {
 		n := int64(order.Uint32(rec[at+8:]))
 		order.PutUint32(rec[at+12:], uint32(j.start/alignment))
 		at += int(padded(n))
+	}
+	if b.streams {
+		j.cur.stream.Store(pos)
 	}
 	j.cur.live.Add(b.live)
 	j.cur.weight.Add(b.weight)

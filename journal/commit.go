@@ -217,6 +217,7 @@ func (j *Journal) step(wait bool) bool {
 		j.mu.Unlock()
 		return false
 	}
+	streams := j.cutStreams()
 	j.writing, j.batch = j.batch, j.writing[:0]
 	j.tail, j.settle, j.start = nil, nil, 0
 	j.deferral.urgent, j.deferral.holding = false, false
@@ -233,7 +234,7 @@ func (j *Journal) step(wait bool) bool {
 		for n < len(chunks) && chunks[n].seg == chunks[0].seg {
 			n++
 		}
-		err = j.commit(chunks[0].seg, chunks[:n])
+		err = j.commit(chunks[0].seg, chunks[:n], streams, n == len(chunks))
 		chunks = chunks[n:]
 	}
 
@@ -265,8 +266,10 @@ func (j *Journal) step(wait bool) bool {
 	return err == nil
 }
 
-// commit writes and syncs the chunks, all of one segment.
-func (j *Journal) commit(s *segment, chunks []*chunk) error {
+// commit writes and syncs the chunks, all of one segment. last marks the end of the batch. In a
+// batch with changes of streams, Committed moves only there: any position in the batch may stand
+// for the stream records at its end.
+func (j *Journal) commit(s *segment, chunks []*chunk, streams, last bool) error {
 	start := time.Now()
 	var f vfs.File
 	if err := j.persist(s, func() (err error) { f, err = j.openForWrite(s); return err }); err != nil {
@@ -299,14 +302,19 @@ func (j *Journal) commit(s *segment, chunks []*chunk) error {
 	if chunks[0].off == headerBytes {
 		j.markCommitted(end)
 	}
-	j.committed.Store(end)
+	if streams && last {
+		j.o.Streams.Committed()
+	}
+	if !streams || last {
+		j.committed.Store(end)
+	}
 	j.safe.Add(bytes)
 	j.commits.Add(1)
 	observe(&j.commitTime, TimeBounds[:], time.Since(start))
 	observe(&j.commitBytes, ByteBounds[:], bytes)
 	observe(&j.commitRecords, RecordBounds[:], records)
 	if j.o.OnCommit != nil {
-		j.o.OnCommit(end)
+		j.o.OnCommit(j.committed.Load())
 	}
 	if err := j.retire(s, end); err != nil {
 		return fmt.Errorf("close segment %s: %w", s.name, err)
@@ -366,6 +374,9 @@ func (j *Journal) persist(s *segment, do func() error) error {
 func (j *Journal) close() error {
 	close(j.quit)
 	j.mu.Lock()
+	if j.o.Streams != nil && len(j.batch) > 0 {
+		j.o.Streams.Seal()
+	}
 	fresh := j.unused && j.recovered.Recovered.Clean
 	j.closed = true
 	j.dead.Store(true)

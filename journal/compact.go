@@ -47,6 +47,16 @@ func (j *Journal) Wasteful(segments int64) (number uint64, ok bool) {
 	return s.number, records+headroom > 2*live+segments*j.segSize
 }
 
+// LiveBytes returns the size of the live messages in a segment, which copying it would write.
+func (j *Journal) LiveBytes(number uint64) int64 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if s := j.log.Load().find(number); s != nil {
+		return s.liveBytes()
+	}
+	return 0
+}
+
 // usage gives the bytes that the log's segments take, those of the records in them, and those of its
 // live messages. What is not a record is a header, or the end of a segment that the next record did
 // not fit into: copying does not save it.

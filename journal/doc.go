@@ -67,6 +67,7 @@
 //	     6 moved     as publish: a message copied forward by compaction (see compact.go)
 //	     7 state     body: per-queue state (see AppendState)
 //	     8 batch     body: count records that hold together, each with its own head
+//	     9 stream    body: changes of streams (see AppendStream)
 //
 // A record lies in one segment. One that is larger than a segment has a file of its own, which
 // is longer than SegmentBytes and takes as many numbers as it would fill; it is not recycled.

@@ -49,6 +49,8 @@ type Options struct {
 	// BeforeCommit makes other files durable before the records appended so far are written. It runs
 	// on the writer's goroutine and may block. Its errors are treated like those of a segment write.
 	BeforeCommit func() error
+	// Streams, if not nil, adds stream records to each commit.
+	Streams Streams
 	// OnCommit says that Committed has moved to p. From the writer's goroutine: it must not block
 	// and must not take Journal.Lock.
 	OnCommit func(p Position)
@@ -58,7 +60,7 @@ type Options struct {
 	OnStall func(err error)
 	// OnRoom says that Low has changed. From the keeper's goroutine: it must not block.
 	OnRoom func()
-	// OnWaste says that Wasteful(2) found something. From the keeper's goroutine: it must not block.
+	// OnWaste says that Wasteful(2) or HeldByStreams found something. From the keeper's goroutine: it must not block.
 	OnWaste func()
 	// OnFatal says that a write or a sync failed for another reason. Nothing is committed after
 	// it, and appends have no effect. Called once, from the writer's goroutine: it must not call
@@ -167,6 +169,7 @@ type Journal struct {
 
 	log       atomic.Pointer[table]
 	floor     atomic.Uint64
+	released  atomic.Uint64 // see ReleaseStreams
 	covered   atomic.Uint64 // position of the last checkpoint since Open
 	committed atomic.Uint64
 	appended  atomic.Int64 // total, as of the last Unlock

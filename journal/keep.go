@@ -54,7 +54,7 @@ func (j *Journal) keepOnce() {
 			j.o.Log.Warn("prepare journal segment", "err", err)
 		}
 	}
-	if _, ok := j.Wasteful(2); ok && j.o.OnWaste != nil {
+	if _, ok := j.Wasteful(2); (ok || j.HeldByStreams()) && j.o.OnWaste != nil {
 		j.o.OnWaste()
 	}
 }
@@ -78,7 +78,7 @@ func (j *Journal) freeable() *segment {
 	if s == nil || !s.sealed || s.live.Load() > 0 {
 		return nil
 	}
-	if t := s.topology.Load(); t != 0 && t >= j.floor.Load() || !j.forgettable(s) {
+	if t := s.topology.Load(); t != 0 && t >= j.floor.Load() || !j.forgettable(s) || j.hasNeededStreams(s) {
 		return nil
 	}
 	if s.barrier == 0 {

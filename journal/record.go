@@ -33,6 +33,7 @@ const (
 	kindMoved    kind = 6 // a message copied forward: its place for these targets is here now
 	kindState    kind = 7 // per-queue state, since data format 2
 	kindBatch    kind = 8 // its body is records that hold together
+	kindStream   kind = 9 // changes of streams, since data format 5
 )
 
 var order = binary.LittleEndian
@@ -111,7 +112,7 @@ func (h head) wellFormed() bool {
 		return int64(h.count)*targetBytes <= body
 	case kindSettle:
 		return int64(h.count)*rangeBytes == body
-	case kindTopology, kindState:
+	case kindTopology, kindState, kindStream:
 		return h.count == 0
 	case kindBatch:
 		return h.count > 0 && body >= recordHead && body%alignment == 0

@@ -444,6 +444,11 @@ func (p *replayer) replay(data []byte, off int64) error {
 			if r, ok := p.r.(StateReplay); ok {
 				err = r.State(pos, b)
 			}
+		case kindStream:
+			p.s.stream.Store(pos)
+			if r, ok := p.r.(StreamReplay); ok {
+				err = r.Stream(pos, b)
+			}
 		case kindBatch:
 			if p.batch {
 				return fmt.Errorf("record at %d: %w", off, errVersion)

@@ -12,7 +12,7 @@ import (
 // Barrier returns a position that only a commit beginning after this call makes safe. In a cluster,
 // that commit proves that this node was still the leader. Lock is held.
 func (j *Journal) Barrier() Position {
-	if len(j.batch) == 0 {
+	if len(j.batch) == 0 || j.closed {
 		return j.Settle(0, 1, 1) // no queue has id 0
 	}
 	return j.batch[0].seg.base + uint64(j.batch[0].off)

@@ -22,7 +22,7 @@ import (
 )
 
 // Format is the version of the data directory's layout, in node.json.
-const Format = 4
+const Format = 5
 
 // clusterFormat marks the directory of a cluster node.
 const clusterFormat = 3

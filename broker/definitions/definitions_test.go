@@ -147,7 +147,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	}
 	for content, want := range map[string]string{
 		`{"format": 3}`: "belongs to a cluster node",
-		`{"format": 5}`: "has format 5 and this version reads up to 4",
+		`{"format": 6}`: "has format 6 and this version reads up to 5",
 		`{}`:            "has no format version",
 		`x`:             "has no format version",
 	} {

@@ -44,6 +44,8 @@ type Dir struct {
 
 	id string // tells this directory's definitions from those of another
 
+	upgrading sync.Mutex // held by UpgradeFormat
+
 	mu         sync.Mutex
 	unrecorded []Loss // losses that could not be written; guarded by mu
 }
@@ -88,7 +90,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	if err != nil {
 		return nil, broker.Recovery{}, err
 	}
-	d.configure(&o, src)
+	d.configure(&o, src, format)
 	accept := o.OnReplayed
 	o.OnReplayed = func(complete bool, damage []journal.Damage) error {
 		if src.absent && !complete {
@@ -136,7 +138,10 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	return b, rec, nil
 }
 
-func (d *Dir) configure(o *broker.Options, src *source) {
+func (d *Dir) configure(o *broker.Options, src *source, format int) {
+	if format < definitions.Format {
+		o.UpgradeFormat = d.UpgradeFormat
+	}
 	if o.FS == nil {
 		o.FS = d.FS
 	}
@@ -155,6 +160,8 @@ func AddDefaultVHost(s *broker.Snapshot) {
 
 // UpgradeFormat updates node.json of a cluster whose rolling upgrade has ended since Open.
 func (d *Dir) UpgradeFormat() error {
+	d.upgrading.Lock()
+	defer d.upgrading.Unlock()
 	format, err := definitions.ReadFormat(d.FS, d.path(nodeFile))
 	if err != nil {
 		return err

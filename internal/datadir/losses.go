@@ -2,7 +2,9 @@ package datadir
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"path/filepath"
@@ -10,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -17,8 +20,8 @@ import (
 // maxLosses bounds losses.json. The log has every report.
 const maxLosses = 1000
 
-// Loss is damage that a start found. It stays in losses.json until an operator deletes that file,
-// so a restart does not hide it.
+// Loss is damage that a start found. It stays in losses.json until an operator acknowledges it or
+// deletes that file, so a restart does not hide it.
 type Loss struct {
 	Time   time.Time `json:"time"`
 	File   string    `json:"file,omitempty"` // without directory; empty if Reason names a queue
@@ -58,9 +61,7 @@ func (d *Dir) recordLosses(damage []journal.Damage, log *slog.Logger) {
 	seen := d.readSeen()
 	seenBefore := len(seen)
 	for _, found := range damage {
-		// Damage without a position has no identity: the same report may be a new loss.
-		if found.Pos != 0 {
-			key := fmt.Sprintf("%d+%d", found.Pos, found.Bytes)
+		if key := identity(&found); key != "" {
 			if seen[key] {
 				continue
 			}
@@ -95,7 +96,37 @@ func (d *Dir) recordLosses(damage []journal.Damage, log *slog.Logger) {
 	}
 }
 
-// readSeen returns the journal ranges whose damage was already recorded. Every start finds such
+// identity returns the entry of losses.seen for damage. It is empty if the same report may be a
+// new loss.
+func identity(d *journal.Damage) string {
+	switch {
+	case d.Pos != 0:
+		return fmt.Sprintf("%d+%d", d.Pos, d.Bytes)
+	case filepath.Base(filepath.Dir(d.File)) == broker.StreamDir && filepath.Ext(d.File) == ".seg":
+		return fmt.Sprintf("%s@%d+%d", filepath.Base(d.File), d.Offset, d.Bytes)
+	}
+	return ""
+}
+
+// AcknowledgeLosses forgets the recorded losses and returns them. It needs no free disk space.
+func (d *Dir) AcknowledgeLosses() ([]Loss, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	losses, err := d.readLosses() // an unreadable file is removed too
+	if err != nil || losses != nil {
+		err = d.FS.Remove(d.path(lossFile))
+	}
+	if err == nil || errors.Is(err, fs.ErrNotExist) { // an operator may delete the file at any time
+		err = d.FS.SyncDir(d.Path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("remove %s: %w", d.path(lossFile), err)
+	}
+	losses, d.unrecorded = append(losses, d.unrecorded...), nil
+	return losses, nil
+}
+
+// readSeen returns the identities of the damage that was already recorded. A start can find such
 // damage again until its segment is freed.
 func (d *Dir) readSeen() map[string]bool {
 	p, _ := d.read(seenFile) // after an error, the damage is reported again

@@ -34,13 +34,14 @@ func (d *Dir) Inspect(o broker.Options) (Report, error) {
 }
 
 func (d *Dir) inspect(o broker.Options, skipFile bool) (r Report, src *source, err error) {
-	if _, err := definitions.ReadFormat(d.FS, d.path(nodeFile)); err != nil {
+	format, err := definitions.ReadFormat(d.FS, d.path(nodeFile))
+	if err != nil {
 		return r, nil, err
 	}
 	if src, err = d.load(skipFile); err != nil {
 		return r, nil, err
 	}
-	d.configure(&o, src)
+	d.configure(&o, src, format)
 	if r.Inspection, err = broker.Inspect(o); errors.Is(err, broker.ErrDefinitions) {
 		err = &InconsistentError{d.Path, err}
 	}

@@ -89,7 +89,7 @@ func TestKill(t *testing.T) {
 	equal(t, brokertest.Run(t, "", nil, "doctor", "--data", data, "--amqp=off", "--fire=127.0.0.1:0", "--http=off").Code, 0)
 	files, _ := filepath.Glob(filepath.Join(data, "streams", "*"))
 	check(t, os.Truncate(files[0], 1000))
-	if r := brokertest.Run(t, "", nil, "doctor", "--data", data, "--amqp=off", "--fire=127.0.0.1:0", "--http=off"); !strings.Contains(r.Stdout, "corrupt stream chunk") {
+	if r := brokertest.Run(t, "", nil, "doctor", "--data", data, "--amqp=off", "--fire=127.0.0.1:0", "--http=off"); !strings.Contains(r.Stdout, "the end of the stream segment is missing") {
 		t.Errorf("doctor misses the damage: %+v", r)
 	}
 }

@@ -10,8 +10,8 @@ import (
 type Target = journal.Target
 
 const (
-	// MaxAtomicBytes limits the publishes of an atomic batch. The rest of the record holds over ten
-	// million settled ranges; any further ones follow it and are not atomic.
+	// MaxAtomicBytes limits the publishes of an atomic batch. The rest of the record holds its stream
+	// data and over five million settled ranges; any further ones follow it and are not atomic.
 	MaxAtomicBytes = journal.MaxRecord / 2
 	// minSegmentShift: positions that agree above this bit are in the same segment.
 	minSegmentShift = 13
@@ -31,6 +31,7 @@ type Batch struct {
 	Acked bool
 
 	publishes []publish
+	streamed  []streamed
 	settled   []settledRange
 	states    []byte
 }
@@ -53,8 +54,8 @@ func (b *Batch) Publish(m *message.Message, targets []Target) {
 	b.publishes = append(b.publishes, publish{m, targets})
 }
 
-// HasPublishes reports whether Publish was called since the last Append.
-func (b *Batch) HasPublishes() bool { return len(b.publishes) > 0 }
+// HasPublishes reports whether Publish or PublishToStream was called since the last Append.
+func (b *Batch) HasPublishes() bool { return len(b.publishes)+len(b.streamed) > 0 }
 
 // Settle records that a journaled entry has left the queue with the given id.
 func (b *Batch) Settle(id uint64, e *queue.Entry) {
@@ -78,12 +79,12 @@ func (b *Batch) SetState(id, seq uint64, s queue.State) {
 func (s *Store) Append(b *Batch) (last Position) {
 	atomic, hasKeys, acked := b.Atomic, b.HasKeys, b.Acked
 	b.Atomic, b.HasKeys, b.Acked = false, false, false
-	if len(b.publishes)+len(b.settled)+len(b.states) == 0 {
+	if !b.HasPublishes() && len(b.settled)+len(b.states) == 0 {
 		return 0
 	}
 	j, publishes, settled := s.j, b.publishes, b.settled
-	if atomic && len(publishes)+len(settled) > 0 {
-		last, settled = s.appendAtomic(publishes, settled, hasKeys)
+	if len(b.streamed) > 0 || atomic && len(publishes)+len(settled) > 0 {
+		last, settled = s.appendAtomic(b, hasKeys)
 		publishes = nil
 	}
 	var head [maxHeadSize]byte
@@ -94,6 +95,11 @@ func (s *Store) Append(b *Batch) (last Position) {
 		if hasKeys {
 			j.Keep(last)
 		}
+	}
+	if len(b.states)+len(settled) > 0 && s.streams != nil {
+		// A crash keeps a prefix of the journal. A message that moves to a stream must be there
+		// before it leaves its queue.
+		streamJournal{s}.Seal()
 	}
 	if len(b.states) > 0 {
 		last = j.AppendState(b.states)
@@ -112,23 +118,39 @@ func (s *Store) Append(b *Batch) (last Position) {
 	for _, p := range b.publishes {
 		p.msg.Release()
 	}
+	for _, p := range b.streamed {
+		p.msg.Release()
+	}
+	clear(b.streamed)
+	b.streamed = reuse(b.streamed)
 	clear(b.publishes)
 	b.publishes, b.settled, b.states = reuse(b.publishes), reuse(b.settled), reuse(b.states)
 	return last
 }
 
 // appendAtomic writes one record and returns the ranges that did not fit into it.
-func (s *Store) appendAtomic(publishes []publish, settled []settledRange, hasKeys bool) (Position, []settledRange) {
+func (s *Store) appendAtomic(b *Batch, hasKeys bool) (Position, []settledRange) {
+	publishes, settled := b.publishes, b.settled
 	var record journal.Batch
 	var head [maxHeadSize]byte
 	for _, p := range publishes {
 		record.Publish(p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Bytes())
 	}
+	s.j.Lock()
+	defer s.j.Unlock()
+	// The journal's lock keeps the writer from sealing some of these messages without the rest.
+	for _, p := range b.streamed {
+		AppendToStream(p.log, p.msg, p.filter, p.msg.Taken)
+	}
+	if s.streams != nil {
+		s.streams.Seal(record.Stream)
+	}
 	for ; len(settled) > 0 && record.Len() < journal.MaxRecord-1<<10; settled = settled[1:] {
 		record.Settle(settled[0].queue, settled[0].first, settled[0].last)
 	}
-	s.j.Lock()
-	defer s.j.Unlock()
+	if record.Parts() == 0 { // streams that the journal does not record
+		return s.j.Barrier(), nil
+	}
 	pos := s.j.Append(&record)
 	for i, p := range publishes {
 		p.msg.SetPosition(record.Position(i))

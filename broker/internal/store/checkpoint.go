@@ -95,9 +95,14 @@ func (q *QueueState) pack(entries []queue.Entry) {
 // Checkpoint writes a checkpoint and returns its position and size. final means that no message
 // will be delivered afterwards. It must not run concurrently with compaction.
 func (s *Store) Checkpoint(final bool) (pos Position, size int64, err error) {
+	if final && s.streams != nil {
+		s.streams.FlushAll() // a stopped broker has all messages in the segment files
+	}
 	c := s.j.BeginCheckpoint()
 	pos = c.Position()
+	var described Position
 	err = c.Save(func(file io.Writer) error {
+		described, size = s.describeStreams() // earlier stream records will not be replayed
 		var queues []*QueueState
 		if err := s.index.Capture(func(id uint64) *QueueState {
 			queues = append(queues, &QueueState{s: s, id: id, before: pos, final: final})
@@ -128,6 +133,9 @@ func (s *Store) Checkpoint(final bool) (pos Position, size int64, err error) {
 		defer s.Transactions.Unlock()
 		return w.Flush()
 	})
+	if err == nil {
+		s.j.ReleaseStreams(described)
+	}
 	return pos, size, err
 }
 

@@ -87,6 +87,7 @@ func (s *Store) Compact(tick bool) {
 	for started := false; ; started = true {
 		copied := s.compactOldest(started)
 		s.checkpointWhenDue()
+		s.describeStreamsWhenDue()
 		if !copied || c.stopping() {
 			break
 		}
@@ -105,7 +106,7 @@ func (s *Store) compactOldest(started bool) bool {
 		number, ok = s.j.Wasteful(1)
 		ok = ok && (started || number == c.candidate)
 	}
-	if !ok {
+	if !ok || !s.affords(s.j.LiveBytes(number)) {
 		return false
 	}
 	if number != c.segment {
@@ -178,7 +179,11 @@ func (s *Store) copySegment(number uint64) (err error) {
 func (s *Store) checkpointWhenDue() {
 	c, j := &s.compactor, s.j
 	due := j.Tail(c.checkpoint) >= max(cmp.Or(s.checkpointBytes, defaultCheckpointBytes), checkpointRatio*c.size)
-	if !due && !(j.Low() && j.Kept()) {
+	frees := j.Low() && j.Kept()
+	if !frees && !(due && s.affords(c.size)) {
+		return
+	}
+	if _, ok := s.prepareDescription(); !ok {
 		return
 	}
 	pos, size, err := s.Checkpoint(false)
@@ -189,6 +194,6 @@ func (s *Store) checkpointWhenDue() {
 		s.options.Log.Debug("checkpoint postponed", "reason", err)
 	default:
 		s.options.Log.Warn("cannot write checkpoint; crash recovery will take longer", "error", err)
-		c.checkpoint = pos
+		c.checkpoint, c.size = pos, size
 	}
 }

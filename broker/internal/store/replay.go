@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dedup"
@@ -28,6 +29,7 @@ type Replay struct {
 	Damaged []journal.Damage
 
 	j        *journal.Journal
+	streams  *stream.Set
 	backlogs map[uint64]*Backlog
 	cache    blockCache
 	// checkpointAt is the position of the checkpoint in use. stoppedAt is that of the checkpoint
@@ -56,6 +58,7 @@ func NewReplay(c Catalog) *Replay { return &Replay{Catalog: c, backlogs: map[uin
 
 func (s *Store) replayOptions(r *Replay, replayed func(complete bool) error) journal.Options {
 	o := s.options
+	r.streams = s.streams
 	o.Opening, o.Replayed = func(j *journal.Journal) { r.j = j }, replayed
 	return o
 }

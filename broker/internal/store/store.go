@@ -19,6 +19,7 @@ package store
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/message"
@@ -53,7 +54,8 @@ type Store struct {
 	j               *journal.Journal // nil if ephemeral, and before Open
 	compactor       compactor
 	replicated      bool
-	streams         *stream.Set // see AttachStreams
+	streams         *stream.Set // see NewStreams
+	affordable      atomic.Pointer[func(bytes int64) bool]
 
 	// Transactions is read-locked while a transaction changes queues and appends its batch, so
 	// that a checkpoint contains all of it or nothing. Take it with no queue lock held.
@@ -142,7 +144,8 @@ func (s *Store) Sync(pos Position) error {
 	return s.j.Sync(pos)
 }
 
-// Pending returns the number of bytes that are appended but not committed.
+// Pending returns the number of bytes that are appended but not committed. It also counts what the
+// buffers of streams hold beyond their limit, so that producers wait for them too.
 func (s *Store) Pending() int64 {
 	if s.j == nil {
 		return 0
@@ -151,6 +154,28 @@ func (s *Store) Pending() int64 {
 		return s.j.Pending() + s.streams.Pending()
 	}
 	return s.j.Pending()
+}
+
+// Unwritten returns an upper bound of the accepted bytes that will still take disk space. Unlike
+// Pending, it includes committed stream data that is not in a segment file yet. It takes no lock.
+func (s *Store) Unwritten() int64 {
+	if s.j == nil {
+		return 0
+	}
+	if s.streams != nil {
+		return s.j.Pending() + s.streams.Unwritten()
+	}
+	return s.j.Pending()
+}
+
+// SetAffordable makes compaction and periodic checkpoints wait until f allows the bytes that they
+// would write. f should refuse the space that acks need. It is called with only Maintenance held.
+// nil allows everything.
+func (s *Store) SetAffordable(f func(bytes int64) bool) { s.affordable.Store(&f) }
+
+func (s *Store) affords(bytes int64) bool {
+	f := s.affordable.Load()
+	return f == nil || *f == nil || (*f)(bytes)
 }
 
 // Full reports whether the disk has no space for another segment. Settlements still succeed.

@@ -5,14 +5,24 @@ import (
 	"github.com/firemq/firemq/broker/message"
 )
 
-// AttachStreams makes every commit cover what was appended to the streams before it, and counts
-// their buffers as pending. Call it before Open.
-func (s *Store) AttachStreams(set *stream.Set) { s.streams, s.options.BeforeCommit = set, set.Flush }
+// streamed is a message of an atomic batch for one stream.
+type streamed struct {
+	log    *stream.Log
+	msg    *message.Message
+	filter string
+}
+
+// PublishToStream adds a message and makes the batch atomic. The stream gets the message in Append,
+// because an offset cannot be taken back. The store must be durable.
+func (b *Batch) PublishToStream(l *stream.Log, m *message.Message, filter string) {
+	m.Retain(1)
+	b.streamed = append(b.streamed, streamed{l, m, filter})
+}
 
 // CommitStream returns a position whose commit makes all appends to l so far durable.
 func (s *Store) CommitStream(l *stream.Log) Position {
 	if s.j == nil {
-		l.Flush() // to memory, which cannot fail
+		l.CommitInMemory()
 		return 0
 	}
 	return s.Barrier()

@@ -4,13 +4,15 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"strconv"
+	"strings"
 )
 
 // A segment is a sequence of chunks. A chunk is a little-endian header, data and a trailer.
 //
 //	0  magic "FMQS"     4 kind u8       6 entries u16    8 records u32   12 CRC-32 of the data
 //	16 timestamp i64   24 first offset u64              32 data size u32 36 trailer size u32
-//	40 file position at which the chunk's commit began, u64
+//	40 bytes of the file that were fsynced when the chunk was made, u64
 //	48 CRC-32 of the trailer                            52 CRC-32 of the bytes 0 to 51
 //
 // The last checksum starts from the segment's salt and the chunk's position, so bytes inside a
@@ -79,12 +81,16 @@ func parseHeader(b []byte, salt uint32, pos int64) (h Header, ok bool) {
 	if len(b) < headerSize || string(b[:4]) != magic || le.Uint32(b[52:]) != headerCRC(b, salt, pos) {
 		return h, false
 	}
+	return decodeHeader(b), true
+}
+
+func decodeHeader(b []byte) Header {
 	return Header{
 		Kind: Kind(b[4]), Entries: le.Uint16(b[6:]), Records: le.Uint32(b[8:]), CRC: le.Uint32(b[12:]),
 		Timestamp: int64(le.Uint64(b[16:])), First: le.Uint64(b[24:]),
 		dataSize: le.Uint32(b[32:]), trailerSize: le.Uint32(b[36:]),
 		commit: int64(le.Uint64(b[40:])), trailerCRC: le.Uint32(b[48:]),
-	}, true
+	}
 }
 
 // Tag is the type of a trailer field: tag u8, value uvarint, name length uvarint, name.
@@ -107,6 +113,13 @@ type Key struct {
 func appendField[T string | []byte](b []byte, tag Tag, name T, value uint64) []byte {
 	b = binary.AppendUvarint(append(b, byte(tag)), value)
 	return append(binary.AppendUvarint(b, uint64(len(name))), name...)
+}
+
+func appendTracked(b []byte, values map[Key]uint64) []byte {
+	for key, value := range values {
+		b = appendField(b, key.Tag, key.Name, value)
+	}
+	return b
 }
 
 // cutField returns the tag 0 at the end of a trailer.
@@ -135,21 +148,36 @@ func applyTrailer(to map[Key]uint64, trailer []byte) {
 	}
 }
 
-// segment describes a file. All but its size is in its name, so a start does not read old files.
+// segment describes a file. Its first four fields are in the file's name.
 type segment struct {
-	number uint64 // consecutive within the stream
-	first  uint64 // offset
-	after  int64  // Unix ms of the newest message before the segment
-	salt   uint32
-	size   int64 // committed bytes
-	path   string
+	number  uint64 // rises by one within the stream, except after damage
+	first   uint64 // offset
+	after   int64  // Unix ms of the newest message before the segment
+	salt    uint32
+	size    int64  // including the chunks that are not in the file yet
+	skipped uint64 // unused offsets just before first
+	base    int64  // address of its first byte; see Log
 }
 
 func (s *segment) name(id uint64) string {
 	return fmt.Sprintf("%d-%010d-%d-%d-%08x.seg", id, s.number, s.first, s.after, s.salt)
 }
 
+func (s *segment) sameFile(o *segment) bool {
+	return s.number == o.number && s.first == o.first && s.after == o.after && s.salt == o.salt
+}
+
+// below returns how many bytes of the segment precede an address.
+func (s *segment) below(address int64) int64 { return min(max(address-s.base, 0), s.size) }
+
 func parseName(name string) (id uint64, s segment, ok bool) {
-	_, err := fmt.Sscanf(name, "%d-%d-%d-%d-%x.seg", &id, &s.number, &s.first, &s.after, &s.salt)
-	return id, s, err == nil && s.name(id) == name
+	var fields [5]uint64
+	rest := strings.TrimSuffix(name, ".seg")
+	for i, base := range [...]int{10, 10, 10, 10, 16} {
+		var text string
+		text, rest, _ = strings.Cut(rest, "-")
+		fields[i], _ = strconv.ParseUint(text, base, 64) // an invalid field fails the comparison
+	}
+	s = segment{number: fields[1], first: fields[2], after: int64(fields[3]), salt: uint32(fields[4])}
+	return fields[0], s, s.name(fields[0]) == name
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"maps"
 	"math"
+	"path/filepath"
 	"sync"
 
 	"github.com/firemq/firemq/internal/chunk"
@@ -12,7 +13,7 @@ import (
 )
 
 const (
-	// DefaultSegmentBytes bounds what a start reads of each stream.
+	// DefaultSegmentBytes is the size at which a new segment starts.
 	DefaultSegmentBytes = 64 << 20
 	// MaxTracked limits the named publishers and consumers of one stream.
 	MaxTracked = 1 << 16
@@ -21,7 +22,6 @@ const (
 	// commit creates. The upper one leaves room for a short trailer in a 256 KiB buffer.
 	minChunkBytes = 32 << 10
 	maxChunkBytes = 255 << 10
-	firstBuffer   = 1 << 10
 )
 
 // Config is the part of a stream's settings that concerns its files.
@@ -35,69 +35,90 @@ type Config struct {
 func (c *Config) segmentBytes() int64 { return cmp.Or(c.SegmentBytes, DefaultSegmentBytes) }
 
 // Log is one stream. Its methods are safe for concurrent use.
+//
+// An address counts the bytes of all segments in order, from an origin that each start chooses.
+// Every chunk is appended, sealed and committed, in that order. It is stored in its file after the
+// commit, or just before it if it is written directly. All these addresses are chunk boundaries.
 type Log struct {
 	ID   uint64
 	set  *Set
 	salt uint32 // of new segments
 
-	mu           sync.Mutex
-	config       Config
-	pending      []pendingChunk
-	open         bool           // the last pending chunk takes more entries
-	trailer      []byte         // filter values of the open chunk
-	changed      map[Key]uint64 // tracked values of the open chunk
-	tracked      map[Key]uint64 // including pending ones
-	appended     end
-	committed    end
-	segments     []segment
-	bytes        int64  // of segments
-	stateSegment uint64 // number of the newest segment with an intact state chunk
-	waiting      map[*Reader]struct{}
-	dirty        bool // in Set.dirty
-	written      bool
-	closed       bool
-	deleted      bool
-	deletedAt    uint64 // journal position
+	mu        sync.Mutex
+	config    Config
+	appended  end   // its address excludes the open chunk
+	sealed    int64 // earlier bytes are covered by a journal record
+	committed end
+	stored    int64 // earlier bytes are fsynced in their files, or have expired
+	promised  int64 // what the journal's last record gives as stored
+	counted   int64 // earlier bytes are in Set.appended
 
-	writing   sync.Mutex // guards the next three fields
-	unwritten []pendingChunk
-	stored    map[Key]uint64 // tracked values on disk
-	stateSize int64          // of the last segment's state chunk
+	open      bool           // the last block ends with a chunk that takes more entries
+	chunk     Header         // of the open chunk
+	trailer   []byte         // filter values of the open chunk
+	changed   map[Key]uint64 // tracked values of the open chunk
+	unsealed  []byte         // tracked values of the other chunks after sealed, as trailer fields
+	tracked   map[Key]uint64 // including uncommitted ones
+	blocks    []block        // all bytes from stored on
+	chunkHint int            // expected size of the next chunk
+
+	segments     []segment
+	skipped      uint64 // sum over the segments after the first
+	lastNumber   uint64 // of the newest segment that ever existed
+	lastExpired  uint64 // number of the newest segment that retention has removed
+	created      uint64 // segments with higher numbers have no file
+	stateSegment uint64 // number of the newest segment with an intact state chunk
+	stateSize    int64  // of the last segment's state chunk
+
+	waiting   map[*Reader]struct{}
+	dirty     bool // in Set.dirty
+	described bool // the next journal record need not repeat the complete state
+	known     bool // the journal has committed a complete state
+	closed    bool // appends have no effect
+	deleted   bool
+	deletedAt uint64 // journal position
+
+	writing sync.Mutex // held while stored is advanced
 
 	expired      []string // files to remove; guarded by Set.sweeping, like removeFailed
 	removeFailed bool
+
+	replayed *replayed // until Recover
 }
 
 // end is the state after a chunk.
 type end struct {
+	at        int64  // address
 	next      uint64 // offset
 	timestamp int64  // of the newest message
 	lastChunk uint64 // first offset of the newest chunk with messages
 }
 
 func (e *end) pass(h *Header) {
-	if e.next, e.timestamp = h.End(), h.Timestamp; h.Records > 0 {
+	e.next, e.timestamp = h.End(), h.Timestamp
+	if h.Records > 0 {
 		e.lastChunk = h.First
 	}
 }
 
-type pendingChunk struct {
-	Header
-	buf *pool.Buf // space for the header, then data and trailer
-}
+func (l *Log) path(s *segment) string { return filepath.Join(l.set.o.Dir, s.name(l.ID)) }
 
 // Configure applies new settings.
 func (l *Log) Configure(c Config) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.config = c
+	if !l.described {
+		l.markDirty()
+	}
 }
 
-// Delete removes the files once the journal has committed pos. Nothing may be appended afterwards.
+// Delete removes the files once the journal has committed pos. Later appends have no effect.
 func (l *Log) Delete(pos uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.deleted, l.deletedAt = true, pos
+	l.closed, l.deleted, l.deletedAt = true, true, pos
+	l.markDirty()
 }
 
 // AppendRouted appends one message, given in two parts.
@@ -108,12 +129,13 @@ func (l *Log) AppendRouted(head, content []byte, filter string, now int64) {
 		return
 	}
 	size := len(head) + len(content)
-	c := l.reserve(Routed, chunk.MessageHeader+size)
-	c.buf.B = append(append(binary.BigEndian.AppendUint32(c.buf.B, uint32(size)), head...), content...)
+	buf := l.reserve(Routed, chunk.MessageHeader+size)
+	buf.B = append(append(binary.BigEndian.AppendUint32(buf.B, uint32(size)), head...), content...)
 	if filter != "" {
-		l.trailer = appendField(l.trailer, filterValue, filter, uint64(c.Entries))
+		l.trailer = appendField(l.trailer, filterValue, filter, uint64(l.chunk.Entries))
 	}
-	l.count(c, 1, now)
+	l.count(1, now)
+	l.account()
 }
 
 // AppendNative appends entries and returns the number of messages stored. With a publisher name it
@@ -140,15 +162,16 @@ func (l *Log) AppendNative(publisher string, entries []chunk.Published, now int6
 		if !l.fits(Native, len(e.Entry)) {
 			track()
 		}
-		c := l.reserve(Native, len(e.Entry))
-		c.buf.B = append(c.buf.B, e.Entry...)
+		buf := l.reserve(Native, len(e.Entry))
+		buf.B = append(buf.B, e.Entry...)
 		if len(e.Filter) > 0 {
-			l.trailer = appendField(l.trailer, filterValue, e.Filter, uint64(c.Entries))
+			l.trailer = appendField(l.trailer, filterValue, e.Filter, uint64(l.chunk.Entries))
 		}
-		l.count(c, e.Entry.Records(), now)
+		l.count(e.Entry.Records(), now)
 		sequence, known = e.ID, publisher != ""
 	}
 	track()
+	l.account()
 	return l.appended.next - before
 }
 
@@ -161,6 +184,7 @@ func (l *Log) Track(key Key, value uint64) {
 	}
 	if !l.open {
 		l.reserve(Native, 0)
+		l.account()
 	}
 	l.tracked[key], l.changed[key] = value, value
 }
@@ -180,87 +204,115 @@ func (l *Log) AllTracked() map[Key]uint64 {
 	return maps.Clone(l.tracked)
 }
 
+// The remaining methods require l.mu, except for Stats.
+
 // fits reports whether the open chunk takes an entry of n bytes.
 func (l *Log) fits(kind Kind, n int) bool {
 	if !l.open {
 		return false
 	}
-	c, limit := &l.pending[len(l.pending)-1], min(max(l.config.segmentBytes(), minChunkBytes), maxChunkBytes)
+	c, limit := &l.chunk, min(max(l.config.segmentBytes(), minChunkBytes), maxChunkBytes)
+	size := l.bufferedEnd() - l.appended.at + int64(len(l.trailer)+n)
 	// Some clients read the number of entries as a signed integer.
-	return c.Entries == 0 || c.Kind == kind && c.Entries < math.MaxInt16 && int64(len(c.buf.B)+len(l.trailer)+n) <= limit
+	return c.Entries == 0 || c.Kind == kind && c.Entries < math.MaxInt16 && size <= limit
 }
 
-// reserve returns an open chunk with capacity for n more bytes.
-func (l *Log) reserve(kind Kind, n int) *pendingChunk {
+// reserve returns a buffer that ends with an open chunk and has capacity for n more bytes.
+func (l *Log) reserve(kind Kind, n int) *pool.Buf {
 	if !l.fits(kind, n) {
-		size := firstBuffer
-		if l.open && l.pending[len(l.pending)-1].Kind == kind { // a burst: skip the growth steps
-			size = min(len(l.pending[len(l.pending)-1].buf.B), maxChunkBytes)
-		}
 		l.closeChunk()
-		buf := l.buffer(max(size, headerSize+n))
-		buf.B = buf.B[:headerSize]
-		l.pending = append(l.pending, pendingChunk{Header{First: l.appended.next, Timestamp: l.appended.timestamp}, buf})
-		l.open = true
-		l.markDirty()
+		last := len(l.segments) - 1
+		if last < 0 || l.segments[last].number != l.stateSegment ||
+			l.segments[last].size-l.stateSize >= l.config.segmentBytes() {
+			l.startSegment(0)
+		}
+		l.openChunk(kind, n)
 	}
-	c := &l.pending[len(l.pending)-1]
-	c.Kind = kind
-	l.grow(c, n)
-	return c
+	l.chunk.Kind = kind
+	return l.room(n)
 }
 
-func (l *Log) markDirty() {
-	if s := l.set; !l.dirty && s.o.Dir != "" {
-		l.dirty = true
-		s.mu.Lock()
-		s.dirty = append(s.dirty, l)
-		s.mu.Unlock()
+// startSegment appends a segment with its state chunk, after leaving skip offsets unused.
+func (l *Log) startSegment(skip uint64) {
+	l.lastNumber++
+	l.appended.next += skip
+	if len(l.segments) > 0 {
+		l.skipped += skip
 	}
+	l.segments = append(l.segments, segment{
+		number: l.lastNumber, first: l.appended.next, after: l.appended.timestamp, salt: l.salt,
+		skipped: skip, base: l.appended.at,
+	})
+	buf := l.openChunk(state, len(l.config.Definition))
+	buf.B = append(buf.B, l.config.Definition...)
+	l.trailer = appendTracked(l.trailer, l.tracked)
+	l.closeChunk()
+	l.stateSegment, l.stateSize = l.lastNumber, l.segments[len(l.segments)-1].size
 }
 
-func (l *Log) buffer(n int) *pool.Buf {
-	buf := pool.Get(n, pool.Messages)
-	l.set.pending.Add(int64(cap(buf.B)))
+func (l *Log) openChunk(kind Kind, n int) *pool.Buf {
+	buf := l.roomForChunk(headerSize + n)
+	buf.B = buf.B[:len(buf.B)+headerSize]
+	l.open, l.chunk = true, Header{Kind: kind, First: l.appended.next, Timestamp: l.appended.timestamp}
+	l.markDirty()
 	return buf
 }
 
-func (l *Log) free(buf *pool.Buf) {
-	l.set.pending.Add(-int64(cap(buf.B)))
-	buf.Release()
-}
-
-func (l *Log) grow(c *pendingChunk, n int) {
-	if old := c.buf; len(old.B)+n > cap(old.B) {
-		c.buf = l.buffer(max(len(old.B)+n, min(16*cap(old.B), maxChunkBytes)))
-		c.buf.B = append(c.buf.B[:0], old.B...)
-		l.free(old)
-	}
-}
-
-func (l *Log) count(c *pendingChunk, records int, now int64) {
+func (l *Log) count(records int, now int64) {
+	c := &l.chunk
 	c.Entries++
 	c.Records += uint32(records)
 	c.Timestamp = max(c.Timestamp, now)
-	l.appended.pass(&c.Header)
+	l.appended.pass(c)
 }
 
-// closeChunk gives the open chunk its trailer.
+// closeChunk gives the open chunk its trailer and its header.
 func (l *Log) closeChunk() {
 	if !l.open {
 		return
 	}
-	c := &l.pending[len(l.pending)-1]
-	for key, value := range l.changed {
-		l.trailer = appendField(l.trailer, key.Tag, key.Name, value)
+	if filters := len(l.trailer); len(l.changed) > 0 {
+		l.trailer = appendTracked(l.trailer, l.changed)
+		l.unsealed = append(l.unsealed, l.trailer[filters:]...)
+		clear(l.changed)
 	}
-	clear(l.changed)
-	c.dataSize = uint32(len(c.buf.B) - headerSize)
-	l.grow(c, len(l.trailer))
-	c.buf.B = append(c.buf.B, l.trailer...)
-	if l.open, l.trailer = false, l.trailer[:0]; cap(l.trailer) > minChunkBytes {
-		l.trailer = nil
+	l.chunk.dataSize = uint32(l.bufferedEnd() - l.appended.at - headerSize)
+	buf := l.room(len(l.trailer))
+	buf.B = append(buf.B, l.trailer...)
+	size, s := int(l.bufferedEnd()-l.appended.at), &l.segments[len(l.segments)-1]
+	l.chunk.seal(buf.B[len(buf.B)-size:], s.salt, s.size, s.below(l.stored))
+	s.size += int64(size)
+	l.appended.at += int64(size)
+	l.chunkHint = min(max(size, l.chunkHint/2), maxChunkBytes)
+	l.open, l.trailer = false, emptied(l.trailer)
+	l.account()
+}
+
+// emptied returns b for reuse, unless it is too large to keep for each stream.
+func emptied(b []byte) []byte {
+	if cap(b) > minChunkBytes {
+		return nil
 	}
+	return b[:0]
+}
+
+func (l *Log) markDirty() {
+	if s := l.set; !l.dirty && s.durable() {
+		l.dirty = true
+		s.mu.Lock()
+		s.dirty = append(s.dirty, l)
+		s.anyDirty.Store(true)
+		s.mu.Unlock()
+	}
+}
+
+// visible returns the segments that have committed bytes. The last may have other bytes too.
+func (l *Log) visible() []segment {
+	n := len(l.segments)
+	for n > 0 && l.segments[n-1].base >= l.committed.at {
+		n--
+	}
+	return l.segments[:n]
 }
 
 // Stats describe the committed part of a stream.
@@ -269,16 +321,19 @@ type Stats struct {
 	LastChunk   uint64 // first offset of the newest chunk
 	Segments    int
 	Bytes       int64
-	Tracked     int // named publishers and consumers
+	Tracked     int    // named publishers and consumers
+	Messages    uint64 // Next-First, without the offsets that were skipped after damage
 }
 
 // Stats returns the current figures.
 func (l *Log) Stats() Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := Stats{l.committed.next, l.committed.next, l.committed.lastChunk, len(l.segments), l.bytes, len(l.tracked)}
-	if len(l.segments) > 0 {
-		s.First = l.segments[0].first
+	e := &l.committed
+	s := Stats{First: e.next, Next: e.next, LastChunk: e.lastChunk, Tracked: len(l.tracked)}
+	if all := l.visible(); len(all) > 0 {
+		s.First, s.Segments, s.Bytes = all[0].first, len(all), e.at-all[0].base
+		s.Messages = s.Next - s.First - l.skipped
 	}
 	return s
 }

@@ -23,11 +23,17 @@ type Start struct {
 	Value  uint64
 }
 
-// Damage is a range of a segment that has no intact chunk.
+// Damage is a range of a segment that is missing or has no intact chunk.
 type Damage struct {
 	File          string
 	Offset, Bytes int64
+	Reason        string
 }
+
+const (
+	corruptChunk = "corrupt stream chunk"
+	shortSegment = "the end of the stream segment is missing"
+)
 
 func (d *Damage) Error() string {
 	return fmt.Sprintf("%d bytes at position %d of %s are corrupt", d.Bytes, d.Offset, d.File)
@@ -54,7 +60,7 @@ type Reader struct {
 func (l *Log) NewReader(start Start, wake func()) *Reader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &Reader{From: l.appended.next, log: l, wake: wake, file: scanner{set: l.set}}
+	r := &Reader{From: l.appended.next, log: l, wake: wake, file: scanner{log: l}}
 	switch start.Origin {
 	case FromFirst:
 		r.From = 0
@@ -70,8 +76,9 @@ func (l *Log) NewReader(start Start, wake func()) *Reader {
 	if r.From == l.appended.next {
 		l.closeChunk() // a client that asks for new messages does not skip older ones in a chunk
 	}
-	if n := len(l.segments); n > 0 && r.From >= l.committed.next {
-		r.file.segment, r.pos, r.located = l.segments[n-1], l.segments[n-1].size, true
+	if all := l.visible(); len(all) > 0 && r.From >= l.committed.next {
+		r.file.moveTo(all[len(all)-1], l.committed.at)
+		r.pos, r.located = r.file.size, true
 	}
 	return r
 }
@@ -111,7 +118,7 @@ func (r *Reader) advance() bool {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	all := l.segments
+	all := l.visible()
 	i := sort.Search(len(all), func(i int) bool {
 		return all[i].number >= r.file.number && (i == len(all)-1 || r.wants(all[i+1].first, all[i+1].after))
 	})
@@ -120,7 +127,8 @@ func (r *Reader) advance() bool {
 			r.file.release()
 			r.pos = 0
 		}
-		if r.file.segment = s; r.pos < s.size {
+		r.file.moveTo(s, l.committed.at)
+		if r.pos < r.file.size {
 			return true
 		}
 	}
@@ -161,7 +169,7 @@ func (r *Reader) step() (bool, error) {
 	}
 	if from := r.pos; at > from {
 		r.pos = at
-		return false, &Damage{r.file.path, from, at - from}
+		return false, &Damage{r.file.path(), from, at - from, corruptChunk}
 	}
 	r.pos += c.size()
 	return c.Records > 0 && r.wants(c.End(), c.Timestamp), nil

@@ -1,15 +1,35 @@
 package stream
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
+	"math"
 	"path/filepath"
+	"slices"
 )
 
-// The functions in this file run before Start, on one goroutine. Only Repair changes files.
+// The functions in this file and in salvage.go run before Start, on one goroutine. Only Repair
+// changes files.
+
+// recovery is the state of a Set before Start.
+type recovery struct {
+	damagedAt uint64 // the last journal position at which stream records may be lost
+	repairs   []repair
+}
+
+// repair cuts a file to a size and fsyncs it, or removes it.
+type repair struct {
+	path   string
+	size   int64
+	remove bool
+}
+
+// JournalDamaged reports that the journal has lost records at pos, or anywhere if pos is 0.
+func (s *Set) JournalDamaged(pos uint64) {
+	s.damagedAt = max(s.damagedAt, cmp.Or(pos, math.MaxUint64))
+}
 
 // Scan assigns the files in the directory to their streams.
 func (s *Set) Scan() error {
@@ -22,135 +42,212 @@ func (s *Set) Scan() error {
 		if !ok {
 			continue
 		}
-		g.path = filepath.Join(s.o.Dir, name)
-		f, err := s.o.FS.Open(g.path)
+		f, err := s.o.FS.Open(filepath.Join(s.o.Dir, name))
 		if err != nil {
 			return err
 		}
 		g.size, err = f.Size()
-		if f.Close(); err != nil {
+		f.Close()
+		if err != nil {
 			return err
 		}
 		l := s.Log(id)
-		if n := len(l.segments); n > 0 && (l.segments[n-1].number >= g.number || l.segments[n-1].first > g.first) {
-			return fmt.Errorf("stream segment %s overlaps %s; move away the file from another directory", g.path, l.segments[n-1].path)
-		}
-		l.segments, l.bytes = append(l.segments, g), l.bytes+g.size
+		l.segments, l.created = append(l.segments, g), max(l.created, g.number)
 	}
 	return nil
 }
 
 // Recovery is what Recover found.
 type Recovery struct {
-	Definition []byte // nil if no segment has one
+	Definition []byte // nil if neither the journal nor a segment has one
 	Damaged    []Damage
-	Missing    []string // segments whose predecessor is missing
+	Skipped    uint64 // offsets left unused because the journal is damaged
 }
 
-// Recover finds the end of the stream and its tracked values. It reads from the newest segment with
-// an intact state chunk, or with verifyAll from the oldest.
+// Recover restores the stream from the journal's records and the files that Scan found. It reads
+// no file if the two agree, unless verifyAll is set.
 func (l *Log) Recover(verifyAll bool) (r Recovery, err error) {
 	defer l.set.closeFiles()
-	from := len(l.segments) - 1
-	for ; from > 0; from-- {
-		var c Chunk
-		file := scanner{set: l.set, segment: l.segments[from]}
-		at, err := file.findChunk(0, &c)
-		if file.release(); err != nil {
+	j := l.replayed
+	l.replayed = nil
+	// Without lost records, the journal alone says what is committed.
+	exact := j != nil && j.completeAt > l.set.damagedAt && int64(len(j.tail)) == j.unstored
+	var expected []int64
+	if j == nil {
+		expected = make([]int64, len(l.segments))
+	} else {
+		r.Definition = j.definition
+		expected = l.compare(j, exact, &r)
+	}
+	if err := l.locate(); err != nil {
+		return r, err
+	}
+	intact := exact && len(r.Damaged) == 0
+	if !intact || verifyAll {
+		if err := l.scan(expected, j == nil, verifyAll, &r); err != nil {
 			return r, err
 		}
-		if at == 0 && c.Kind == state && !verifyAll {
-			break
-		}
 	}
-	for i, s := range l.segments {
-		if i > 0 && s.number != l.segments[i-1].number+1 {
-			r.Missing = append(r.Missing, s.path)
-		}
-		if i >= from {
-			if err := l.replay(i, &r); err != nil {
-				return r, err
-			}
-		}
+	if intact {
+		l.resume(j)
+	} else {
+		l.salvage(j, &r)
 	}
-	l.appended, l.tracked = l.committed, maps.Clone(l.stored)
+	l.account()
+	l.commit(l.appended)
+	l.sealed, l.promised = l.appended.at, l.stored
 	return r, nil
 }
 
-func (l *Log) replay(i int, r *Recovery) error {
-	s := &l.segments[i]
-	file := scanner{set: l.set, segment: *s}
-	defer file.release()
-	l.committed = end{next: s.first, timestamp: s.after, lastChunk: max(s.first, 1) - 1}
-	for pos := int64(0); pos < s.size; {
-		var c Chunk
-		at, err := file.findChunk(pos, &c)
-		if err != nil {
-			return err
-		}
-		if at == pos {
-			if c.Kind == state {
-				r.Definition, l.stateSegment, l.stateSize = bytes.Clone(c.Data), s.number, c.size()
-			}
-			applyTrailer(l.stored, c.trailer)
-			l.committed.pass(&c.Header)
-			pos += c.size()
-			continue
-		}
-		// Damage on one cluster node must not truncate every copy.
-		if err := file.verifyReplica(); err != nil {
-			return err
-		}
-		file.release() // the file may have been repaired since it was read
-		if at, err = file.findChunk(pos, &c); err != nil {
-			return err
-		} else if at == pos {
-			continue
-		}
-		synced, err := file.hasCommitAfter(pos)
-		if err != nil {
-			return err
-		}
-		if !synced && i == len(l.segments)-1 { // a torn tail, which was never confirmed
-			l.bytes, s.size = l.bytes-(s.size-pos), pos
-			break
-		}
-		r.Damaged, pos = append(r.Damaged, Damage{s.path, pos, at - pos}), at
+// compare reports the files that are missing or shorter than the journal expects. If the journal
+// is exact, it gives up what was written without being recorded. It returns the expected size of
+// each remaining file.
+func (l *Log) compare(j *replayed, exact bool, r *Recovery) (expected []int64) {
+	stored := layOut(j.segments) - j.unstored
+	found := make([]bool, len(j.segments))
+	files := l.segments
+	l.segments, l.described = files[:0], exact
+	l.lastExpired, l.lastNumber = j.lastExpired, j.lastExpired
+	if n := len(j.segments); n > 0 {
+		l.lastNumber = j.segments[n-1].number
 	}
+	for _, f := range files {
+		i, listed := slices.BinarySearchFunc(j.segments, f.number, func(s segment, n uint64) int {
+			return cmp.Compare(s.number, n)
+		})
+		want, unrecorded := int64(0), listed || f.number > l.lastNumber
+		if listed && j.segments[i].sameFile(&f) {
+			s := &j.segments[i]
+			found[i], want, f.skipped = true, s.below(stored), s.skipped
+			unrecorded = want < s.size || s.number == l.lastNumber
+		}
+		switch {
+		case f.number <= l.lastExpired:
+			l.expired = append(l.expired, l.path(&f))
+			continue
+		case f.size < want:
+			r.Damaged = append(r.Damaged, Damage{l.path(&f), f.size, want - f.size, shortSegment})
+		case !exact:
+		case unrecorded && want == 0:
+			l.set.repairs = append(l.set.repairs, repair{path: l.path(&f), remove: true})
+			continue
+		case unrecorded && f.size > want:
+			f.size = want
+			l.set.repairs = append(l.set.repairs, repair{path: l.path(&f), size: want})
+		case f.size > want: // put back by an operator
+			l.described = false
+		}
+		l.segments, expected = append(l.segments, f), append(expected, want)
+	}
+	l.reportMissing(j, found, stored, r)
+	return expected
+}
+
+// reportMissing reports each run of missing files once.
+func (l *Log) reportMissing(j *replayed, found []bool, stored int64, r *Recovery) {
+	for i := 0; i < len(j.segments); i++ {
+		from, bytes := i, int64(0)
+		for ; i < len(j.segments) && !found[i] && j.segments[i].base < stored; i++ {
+			bytes += j.segments[i].below(stored)
+		}
+		if bytes == 0 {
+			continue
+		}
+		first, reason := &j.segments[from], "the stream segment is missing"
+		if i-from > 1 {
+			reason = fmt.Sprintf("stream segments %d to %d are missing", first.number, j.segments[i-1].number)
+		}
+		r.Damaged = append(r.Damaged, Damage{l.path(first), 0, bytes, reason})
+	}
+}
+
+// layOut gives consecutive addresses to segments, and returns the address after them.
+func layOut(segments []segment) (end int64) {
+	for i := range segments {
+		segments[i].base = end
+		end += segments[i].size
+	}
+	return end
+}
+
+// locate makes the files in l.segments the whole content of the stream.
+func (l *Log) locate() error {
+	l.skipped = 0
+	for i := 1; i < len(l.segments); i++ {
+		s, before := &l.segments[i], &l.segments[i-1]
+		if before.number >= s.number || before.first > s.first {
+			return fmt.Errorf("stream segment %s overlaps %s; move away the file from another directory",
+				l.path(s), l.path(before))
+		}
+		l.skipped += s.skipped
+	}
+	if n := len(l.segments); n > 0 {
+		l.lastNumber = max(l.lastNumber, l.segments[n-1].number)
+	}
+	size := layOut(l.segments)
+	l.appended.at, l.committed.at, l.stored, l.counted = size, size, size, size
 	return nil
 }
 
-// hasCommitAfter reports whether a commit began after pos, which proves that pos was fsynced.
-func (s *scanner) hasCommitAfter(pos int64) (bool, error) {
-	for next := pos; ; {
-		at, h, err := s.findHeader(next)
-		if err != nil || at == s.size || h.commit > pos {
-			return h.commit > pos, err
+// resume adds what the journal has beyond the files.
+func (l *Log) resume(j *replayed) {
+	stored, tail := layOut(j.segments)-j.unstored, j.tail
+	for _, s := range j.segments {
+		inFile := s.below(stored)
+		if inFile == s.size {
+			continue
 		}
-		next = at + h.size()
+		b := l.newBlock(l.appended.at, int(s.size-inFile), inFile == 0)
+		b.buf.B, tail = append(b.buf.B, tail[:s.size-inFile]...), tail[s.size-inFile:]
+		l.blocks = append(l.blocks, b)
+		if inFile > 0 {
+			l.segments = l.segments[:len(l.segments)-1]
+		} else if len(l.segments) > 0 {
+			l.skipped += s.skipped
+		}
+		s.base = b.at - inFile
+		l.segments, l.appended.at = append(l.segments, s), b.end()
+	}
+	j.end.at = l.appended.at
+	l.appended, l.tracked, l.known = j.end, j.tracked, true
+	if n := len(l.segments); n > 0 {
+		l.stateSegment = l.segments[n-1].number
+	}
+	if !l.described {
+		l.markDirty()
 	}
 }
 
-// Repair cuts off torn tails. It also fsyncs what a killed process left in the page cache, because
-// consumers will see it and duplicates of it will be confirmed.
+// Repair removes what was written without being committed. For a stream that was recovered from
+// its files, it also fsyncs what a killed process left in the page cache, because consumers will
+// see it and duplicates of it will be confirmed.
 func (s *Set) Repair() error {
-	found := false
-	for _, l := range s.Logs() {
-		if l.deleted || len(l.segments) == 0 {
-			continue
-		}
-		last := l.segments[len(l.segments)-1]
-		f, err := s.o.FS.OpenWrite(last.path)
-		if err == nil {
-			err = finish(f, f.Truncate(last.size), true)
-		}
-		if err != nil {
-			return fmt.Errorf("recover stream segment %s: %w", last.path, err)
-		}
-		found = true
-	}
-	if !found {
+	if len(s.repairs) == 0 {
 		return nil
 	}
+	err := inParallel(len(s.repairs), func(i int) error {
+		if err := s.repair(s.repairs[i]); err != nil {
+			return fmt.Errorf("recover stream segment %s: %w", s.repairs[i].path, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
 	return s.o.FS.SyncDir(s.o.Dir)
+}
+
+func (s *Set) repair(r repair) error {
+	if r.remove {
+		return s.o.FS.Remove(r.path)
+	}
+	f, err := s.o.FS.OpenWrite(r.path)
+	if err != nil {
+		return err
+	}
+	size, err := f.Size()
+	if err == nil && size > r.size {
+		err = f.Truncate(r.size)
+	}
+	return cmp.Or(err, finish(f, err == nil))
 }

@@ -69,10 +69,27 @@ func (s *Set) closeFiles() {
 
 // scanner reads the chunks of one segment through a buffer.
 type scanner struct {
-	set *Set
+	log *Log
 	segment
 	buf   *pool.Buf
-	start int64 // file position of buf
+	start int64  // file position of buf
+	file  string // caches path
+}
+
+// moveTo selects the part of a segment that precedes the address limit.
+func (s *scanner) moveTo(g segment, limit int64) {
+	if g.number != s.number {
+		s.file = ""
+	}
+	s.segment = g
+	s.size = g.below(limit)
+}
+
+func (s *scanner) path() string {
+	if s.file == "" {
+		s.file = s.log.path(&s.segment)
+	}
+	return s.file
 }
 
 func (s *scanner) release() {
@@ -88,11 +105,16 @@ func (s *scanner) read(pos, n int64) ([]byte, error) {
 		return s.buf.B[pos-s.start:], nil
 	}
 	s.release()
-	slot := <-s.set.readers
-	defer func() { s.set.readers <- slot }()
+	set := s.log.set
+	slot := <-set.readers
+	defer func() { set.readers <- slot }()
 	// Including the next header lets the next read have the exact size of its chunk.
 	s.buf, s.start = pool.Get(int(min(max(n+headerSize, readAhead), s.size-pos)), pool.Messages), pos
-	if err := slot.read(s.set.o.FS, s.path, s.buf.B, pos); err != nil {
+	inFile, err := s.log.readBuffered(s.buf.B, s.base+pos)
+	if inFile > 0 && err == nil {
+		err = slot.read(set.o.FS, s.path(), s.buf.B[:inFile], pos)
+	}
+	if err != nil {
 		s.release()
 		return nil, err
 	}
@@ -138,8 +160,8 @@ func (s *scanner) findChunk(pos int64, c *Chunk) (_ int64, err error) {
 
 // verifyReplica fails if a bad chunk is local to this cluster node, which will repair the file.
 func (s *scanner) verifyReplica() error {
-	if r, ok := s.set.o.FS.(vfs.Replicated); ok {
-		return r.Verify(s.path)
+	if r, ok := s.log.set.o.FS.(vfs.Replicated); ok {
+		return r.Verify(s.path())
 	}
 	return nil
 }

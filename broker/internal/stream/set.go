@@ -1,27 +1,31 @@
 // Package stream stores stream queues. Each stream is a Log: a series of append-only segment files
 // in one shared directory. docs/storage.md describes the files.
 //
-// Appending only copies into memory. The journal's writer calls Set.Flush before each commit, so a
-// journal position taken after an append covers that append. Confirms, dead-lettering and backups
-// need no second notion of durability.
+// The journal is the write-ahead log of all streams. Appending only copies into memory. Each
+// journal commit records the new end of the streams that changed, so a journal position taken
+// after an append covers that append. Small writes are copied into that record and reach their
+// files later. Large writes go to their files just before the commit.
+//
+// The journal therefore knows which bytes must exist. Recovery compares that with the names and
+// sizes of the files, and reads a file only if they differ.
 //
 // Invariants:
-//   - Readers see only chunks that are fsynced.
+//   - Readers see only committed chunks, from the files or from memory.
+//   - The journal has every committed chunk that is not fsynced in its file.
 //   - A segment is complete before its successor exists, so only the last one can be torn.
 //   - The newest segment that starts with the tracked values is never removed by retention.
-//   - Files of a deleted stream are removed only after the deletion is committed.
+//   - A file is removed only after the journal has committed its expiry or its stream's deletion.
+//     The exception is retention while the journal is stalled.
 //
-// Lock order: Set.removing, Log.writing, Log.mu, Set.mu. No I/O happens under the last two.
+// Lock order: Set.sweeping, Set.removing, Log.writing, the journal's lock, Log.mu, Set.mu. No I/O
+// happens under the last three.
 package stream
 
 import (
 	"cmp"
-	"errors"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -37,45 +41,86 @@ const (
 	MaxOpenFiles = maxWriters + maxReaders + 1 // retention opens the directory
 )
 
-const retentionInterval = time.Second
+const tickInterval = time.Second
+
+// Journal is what a Set needs from its write-ahead log, which in turn calls Seal, Cut,
+// BeforeCommit and Committed.
+type Journal interface {
+	// Position returns the position below which every record is committed.
+	Position() uint64
+	// Full reports whether disk space is short. It takes no lock.
+	Full() bool
+	// CommitSoon starts a commit within a few milliseconds.
+	CommitSoon()
+	// Commit starts a commit and waits for it, unless the journal is stalled.
+	Commit() error
+}
 
 // Options configure a Set.
 type Options struct {
-	FS        vfs.FS
-	Dir       string // empty: streams are kept in memory
-	NoSync    bool
-	Now       func() int64  // Unix ms
-	Committed func() uint64 // the journal's commit position
-	Log       *slog.Logger
+	FS          vfs.FS
+	Dir         string // empty: streams are kept in memory
+	NoSync      bool
+	Journal     Journal
+	Now         func() int64 // Unix ms
+	MemoryLimit func() int64 // bytes that the buffers may take at most
+	OnFlush     func()       // Pending may have fallen; it must not block
+	Log         *slog.Logger
+	// Upgrade is set if the directory's format has no stream records, and raises that format.
+	Upgrade func() error
 }
 
 // Set is all streams of a broker. Its methods are safe for concurrent use.
 type Set struct {
 	o       Options
-	pending atomic.Int64 // bytes
 	readers chan readSlot
+	writers chan struct{} // holds a token for each file that is open for writing
 
-	mu      sync.Mutex
-	logs    map[uint64]*Log
-	dirty   []*Log
-	started bool
-	timer   *time.Timer // runs only while there are streams
+	appended, committed, stored atomic.Int64 // running totals, in bytes
+	buffered                    atomic.Int64 // the cost of all blocks
+	journaled                   atomic.Bool  // see useJournal; never reset
+	full                        atomic.Bool  // the last deferred write found no space
+	failure                     atomic.Pointer[error]
+
+	mu       sync.Mutex
+	logs     map[uint64]*Log
+	dirty    []*Log // changed since the last Seal
+	anyDirty atomic.Bool
+
+	// Guarded by the journal's lock.
+	sealing    commit
+	spareDirty []*Log
+	record     []byte
+
+	committing commit // owned by the journal's writer
+
+	wake        chan struct{} // holds one token
+	quit        chan struct{}
+	stop        func()
+	running     sync.WaitGroup
+	lastFlushed uint64 // id; owned by run
 
 	removing sync.RWMutex // read-locked by Pin
 	sweeping sync.Mutex
+
+	recovery // until Start
 }
 
-// NewSet returns an empty set. Call Scan and Log.Recover to load it, and then Start.
+// NewSet returns an empty set. To load it, call Replay, Scan, Log.Recover and Repair. Then call Start.
 func NewSet(o Options) *Set {
-	if o.Dir == "" {
-		o.FS = new(memoryFS)
+	s := &Set{
+		o: o, logs: map[uint64]*Log{}, readers: make(chan readSlot, maxReaders),
+		writers: make(chan struct{}, maxWriters), wake: make(chan struct{}, 1), quit: make(chan struct{}),
 	}
-	s := &Set{o: o, logs: map[uint64]*Log{}, readers: make(chan readSlot, maxReaders)}
+	s.stop = sync.OnceFunc(func() { close(s.quit) })
 	for range maxReaders {
 		s.readers <- readSlot{}
 	}
+	s.journaled.Store(s.durable() && o.Upgrade == nil && vfs.ReadableFormat(o.FS) >= journalFormat)
 	return s
 }
+
+func (s *Set) durable() bool { return s.o.Dir != "" }
 
 // Log returns the stream with the given queue id, and creates it in memory if necessary.
 func (s *Set) Log(id uint64) *Log {
@@ -84,9 +129,8 @@ func (s *Set) Log(id uint64) *Log {
 	if s.logs[id] == nil {
 		s.logs[id] = &Log{
 			ID: id, set: s, salt: rand.Uint32(), config: Config{MaxBytes: -1},
-			tracked: map[Key]uint64{}, changed: map[Key]uint64{}, stored: map[Key]uint64{}, waiting: map[*Reader]struct{}{},
+			tracked: map[Key]uint64{}, changed: map[Key]uint64{}, waiting: map[*Reader]struct{}{},
 		}
-		s.schedule()
 	}
 	return s.logs[id]
 }
@@ -94,173 +138,101 @@ func (s *Set) Log(id uint64) *Log {
 // Logs returns all streams by id, including deleted ones that still have files.
 func (s *Set) Logs() []*Log {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.SortedFunc(maps.Values(s.logs), func(a, b *Log) int { return cmp.Compare(a.ID, b.ID) })
-}
-
-// Pending returns the memory that appended but unwritten chunks take.
-func (s *Set) Pending() int64 { return s.pending.Load() }
-
-// Flush makes everything durable that was appended before the call. Calls must not overlap. After
-// an error that satisfies vfs.Full it may be called again. Any other error is final.
-func (s *Set) Flush() error {
-	if s.pending.Load() == 0 {
-		return nil
-	}
-	s.mu.Lock()
-	dirty := s.dirty
-	s.dirty = nil
+	logs := slices.Collect(maps.Values(s.logs))
 	s.mu.Unlock()
-	errs := make([]error, len(dirty))
-	var next atomic.Int64
-	work := func() {
-		for i := next.Add(1) - 1; i < int64(len(dirty)); i = next.Add(1) - 1 {
-			errs[i] = dirty[i].Flush()
-		}
-	}
-	var helpers sync.WaitGroup
-	for range min(len(dirty), maxWriters) - 1 {
-		helpers.Go(work)
-	}
-	work()
-	helpers.Wait()
-	var full error
-	for _, err := range errs {
-		if err != nil && !vfs.Full(err) {
-			return err
-		}
-		full = cmp.Or(full, err)
-	}
-	return full
+	slices.SortFunc(logs, func(a, b *Log) int { return cmp.Compare(a.ID, b.ID) })
+	return logs
 }
 
-// Start begins retention.
+// Pending returns the bytes that producers have to wait for: those that are not committed, and
+// those that the buffers hold beyond their limit.
+func (s *Set) Pending() int64 {
+	pending := s.uncommitted()
+	if buffered := s.buffered.Load(); buffered > 0 {
+		return max(pending, buffered-2*s.flushThreshold())
+	}
+	return pending
+}
+
+// Unwritten returns an upper bound of the bytes that the streams will still write. A chunk that is
+// not committed counts twice, for the journal and for its file.
+func (s *Set) Unwritten() int64 { return s.uncommitted() + s.unstored() }
+
+func (s *Set) uncommitted() int64 {
+	committed := s.committed.Load() // first, so that it does not exceed appended
+	return s.appended.Load() - committed
+}
+
+func (s *Set) unstored() int64 {
+	stored := s.stored.Load()
+	return s.appended.Load() - stored
+}
+
+// Start begins deferred writes and retention.
 func (s *Set) Start() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.started = true
-	s.schedule()
+	s.recovery = recovery{}
+	s.upgrade()
+	s.running.Go(s.run)
 }
 
-// schedule arms the retention timer. s.mu is held.
-func (s *Set) schedule() {
-	if !s.started || s.timer != nil || len(s.logs) == 0 {
-		return
+// upgrade also commits the state of the streams that the journal does not know yet.
+func (s *Set) upgrade() {
+	if err := s.useJournal(); err != nil {
+		s.o.Log.Warn("cannot upgrade the data format of streams; retrying", "error", err)
 	}
-	s.timer = time.AfterFunc(retentionInterval, func() {
-		s.Sweep()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.timer = nil
-		s.schedule()
-	})
+	if s.anyDirty.Load() {
+		s.o.Journal.CommitSoon()
+	}
 }
 
-// Sweep removes expired segments and the files of deleted streams, unless a backup is running.
-func (s *Set) Sweep() {
+func (s *Set) run() {
+	tick := time.NewTicker(tickInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-s.quit:
+			return
+		case <-s.wake:
+			s.flushDue()
+		case <-tick.C:
+			s.upgrade()
+			s.Sweep()
+			if s.durable() {
+				s.flushSome()
+				s.flushDue()
+			}
+		}
+	}
+}
+
+// Stop ends what Start began.
+func (s *Set) Stop() {
+	s.stop()
+	s.running.Wait()
+}
+
+// Close frees the buffers, after the journal has closed. If it closed cleanly, Close also removes
+// the files of deleted streams.
+func (s *Set) Close(clean bool) {
+	s.Stop()
+	if clean {
+		s.Sweep()
+	}
 	s.sweeping.Lock()
 	defer s.sweeping.Unlock()
-	if !s.started || !s.removing.TryLock() {
-		return
-	}
-	defer s.removing.Unlock()
-	defer s.closeFiles() // an open file keeps its disk space
-	for _, l := range s.Logs() {
-		gone := l.expire(s.o.Now(), s.o.Committed())
-		err := l.removeExpired()
-		if err != nil && !l.removeFailed {
-			s.o.Log.Error("cannot remove stream segment; retrying", "error", err)
-		}
-		if l.removeFailed = err != nil; gone && err == nil {
-			s.mu.Lock()
-			delete(s.logs, l.ID)
-			s.mu.Unlock()
-		}
-	}
-}
-
-// expire moves segments to l.expired. It reports whether the stream's deletion is committed.
-func (l *Log) expire(now int64, committed uint64) (gone bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	gone = l.deleted && (l.deletedAt == 0 || l.deletedAt < committed)
-	for c := &l.config; len(l.segments) > 0; l.segments = l.segments[1:] {
-		oldest := l.segments[0]
-		expired := oldest.number < l.stateSegment &&
-			(c.MaxBytes >= 0 && l.bytes-oldest.size >= c.MaxBytes || c.MaxAge > 0 && now-l.segments[1].after > c.MaxAge)
-		if !gone && !expired {
-			break
-		}
-		l.expired, l.bytes = append(l.expired, oldest.path), l.bytes-oldest.size
-	}
-	return gone
-}
-
-// removeExpired syncs each removal, so that a crash leaves no gap in the series.
-func (l *Log) removeExpired() error {
-	for o := &l.set.o; len(l.expired) > 0; l.expired = l.expired[1:] {
-		if err := o.FS.Remove(l.expired[0]); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		if err := o.FS.SyncDir(o.Dir); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// File is the committed part of a segment.
-type File struct {
-	Name string
-	Size int64
-}
-
-// Pin keeps all segments in place until release is called. files lists them as of its call.
-func (s *Set) Pin() (files func() []File, release func()) {
-	s.removing.RLock()
-	return func() (list []File) {
-		for _, l := range s.Logs() {
-			l.mu.Lock()
-			for _, g := range l.segments {
-				list = append(list, File{filepath.Base(g.path), g.size})
-			}
-			l.mu.Unlock()
-		}
-		return list
-	}, s.removing.RUnlock
-}
-
-// Close ends retention and frees the buffers. If the journal closed cleanly, each stream that was
-// written gets a last, empty commit. It proves that a bad chunk before it is damage, not a torn tail.
-func (s *Set) Close(clean bool) {
-	if clean {
-		s.Sweep()
-	}
-	s.sweeping.Lock()
-	s.mu.Lock()
-	if s.started = false; s.timer != nil {
-		s.timer.Stop()
-	}
-	s.mu.Unlock()
 	s.closeFiles()
-	s.sweeping.Unlock()
 	for _, l := range s.Logs() {
 		l.mu.Lock()
-		if clean && l.written && !l.deleted {
-			l.reserve(Native, 0)
-		}
-		l.closed = true
+		l.discard()
 		l.mu.Unlock()
 	}
-	if clean {
-		if err := s.Flush(); err != nil {
-			s.o.Log.Info("cannot mark the streams as closed; no message is affected", "reason", err)
-		}
-	}
-	for _, l := range s.Logs() {
-		l.writing.Lock()
-		l.takePending()
-		l.release(len(l.unwritten))
-		l.writing.Unlock()
-	}
+}
+
+// discard ends appending and frees the buffers. l.mu is held.
+func (l *Log) discard() {
+	l.closed = true
+	l.closeChunk()
+	l.set.committed.Add(l.appended.at - l.committed.at)
+	l.committed.at = l.appended.at
+	l.dropBefore(l.appended.at)
 }

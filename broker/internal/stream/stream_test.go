@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -24,25 +25,71 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func open(t testing.TB, fs vfs.FS, c Config) (*Log, Recovery) {
+// rig is a stream with a journal that is a list of records.
+type rig struct {
+	*Log
+	found   Recovery
+	records [][]byte // committed
+}
+
+func (*rig) Position() uint64 { return 10 }
+func (*rig) Full() bool       { return false }
+func (*rig) CommitSoon()      {}
+
+func (r *rig) Commit() error {
+	var sealed [][]byte
+	r.set.Seal(func(body []byte) { sealed = append(sealed, slices.Clone(body)) })
+	r.set.Cut()
+	err := r.set.BeforeCommit()
+	for vfs.Full(err) {
+		err = r.set.BeforeCommit()
+	}
+	if err == nil {
+		r.records = append(r.records, sealed...)
+		r.set.Committed()
+	}
+	return err
+}
+
+// oldCluster is the disk of a cluster with a node that cannot read stream records.
+type oldCluster struct{ vfs.FS }
+
+func (oldCluster) ReadableFormat() int { return 4 }
+
+func newRig(t testing.TB, fs vfs.FS, c Config) *rig {
+	r := new(rig)
 	s := NewSet(Options{
-		FS: fs, Dir: "streams", Log: slog.New(slog.DiscardHandler),
-		Now: func() int64 { return 0 }, Committed: func() uint64 { return 10 },
+		FS: fs, Dir: "streams", Log: slog.New(slog.DiscardHandler), Journal: r, OnFlush: func() {},
+		Now: func() int64 { return 0 }, MemoryLimit: func() int64 { return 1 << 20 },
 	})
-	must(t, s.Scan())
-	l := s.Log(1)
-	l.Configure(c)
-	found, err := l.Recover(false)
-	must(t, errors.Join(err, s.Repair()))
-	s.started = true // without the timer
-	t.Cleanup(func() { s.Close(false) })
-	return l, found
+	t.Cleanup(func() {
+		s.Close(false)
+		if s.buffered.Load() != 0 || s.Unwritten() != 0 {
+			t.Errorf("%d bytes are buffered and %d unwritten after Close", s.buffered.Load(), s.Unwritten())
+		}
+	})
+	r.Log = s.Log(1)
+	r.Configure(c)
+	return r
+}
+
+func open(t testing.TB, fs vfs.FS, c Config, records ...[]byte) *rig {
+	r := newRig(t, fs, c)
+	r.records = slices.Clone(records)
+	for i, body := range records {
+		must(t, r.set.Replay(uint64(i+1), body))
+	}
+	must(t, r.set.Scan())
+	var err error
+	r.found, err = r.Recover(false)
+	must(t, errors.Join(err, r.set.Repair(), r.Commit()))
+	return r
 }
 
 var unlimited = Config{MaxBytes: -1}
 
 // publish appends the IDs in [from, to). The ID is also the message's content and timestamp.
-func publish(l *Log, from, to uint64, padding int) {
+func publish(l *rig, from, to uint64, padding int) {
 	var entries []chunk.Published
 	for id := from; id < to; id++ {
 		e := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(nil, uint32(8+padding)), id)
@@ -72,50 +119,59 @@ func readAll(t testing.TB, r *Reader) (ids []uint64, damaged int) {
 	}
 }
 
-func fromFirst(l *Log) *Reader { return l.NewReader(Start{Origin: FromFirst}, func() {}) }
+func fromFirst(l *rig) *Reader { return l.NewReader(Start{Origin: FromFirst}, func() {}) }
 
 // The power fails at a random operation, and the disk is sometimes full. The publisher resends what
-// was not confirmed, so every ID must be stored exactly once.
+// was not confirmed, so every ID must be stored exactly once. The first runs of some seeds belong
+// to a rolling upgrade.
 func TestPowerFailures(t *testing.T) {
 	for seed := range uint64(150) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng, disk := rand.New(rand.NewPCG(seed, 0)), vfs.NewMem()
-			config := Config{SegmentBytes: 1 + rng.Int64N(60_000), MaxBytes: []int64{-1, 0, 50_000}[seed%3]}
+			config := Config{SegmentBytes: 1 + rng.Int64N(200_000), MaxBytes: []int64{-1, 0, 150_000}[seed%3]}
 			var confirmed uint64
-			for range 5 {
+			var records [][]byte
+			for run := range uint64(5) {
 				var image *vfs.Mem
-				countdown, running := rng.IntN(40), false
-				l, found := open(t, &vfs.Faults{FS: disk, Check: func(op vfs.Op) error {
-					if op.Changes() {
-						if countdown--; countdown == -1 {
-							image = disk.Crash(rng.Uint64())
-						}
+				var l *rig
+				countdown := rng.IntN(40)
+				var fs vfs.FS = &vfs.Faults{FS: disk, Check: func(op vfs.Op) error {
+					if op.Changes() && l != nil {
+						countdown--
 					}
-					if running && op.Kind == vfs.OpWrite && rng.IntN(8) == 0 {
+					if countdown < 0 && image == nil {
+						image, records = disk.Crash(rng.Uint64()), slices.Clone(l.records)
+					}
+					if op.Kind == vfs.OpWrite && rng.IntN(8) == 0 {
 						return &vfs.Short{N: rng.IntN(op.Len), Err: syscall.ENOSPC}
 					}
 					return nil
-				}}, config)
+				}}
+				if run < seed%4 {
+					fs = oldCluster{fs}
+				}
+				l = open(t, fs, config, records...)
 				ids, damaged := readAll(t, fromFirst(l))
 				stats := l.Stats()
 				offset, _ := l.Tracked(Key{Offset, "c"})
 				_, early := l.Tracked(Key{Offset, "early"})
-				if damaged+len(found.Damaged)+len(found.Missing) > 0 || stats.Next < confirmed || offset < confirmed ||
-					uint64(len(ids)) != stats.Next-stats.First || config.MaxBytes < 0 && stats.First > 0 || confirmed > 0 && !early {
-					t.Fatalf("%d confirmed; read %d, stored offset %d, %+v, %+v", confirmed, len(ids), offset, stats, found)
+				if damaged+len(l.found.Damaged) > 0 || stats.Next < confirmed || offset < confirmed ||
+					uint64(len(ids)) != stats.Messages || config.MaxBytes < 0 && stats.First > 0 || confirmed > 0 && !early {
+					t.Fatalf("%d confirmed; read %d, stored offset %d, %+v, %+v", confirmed, len(ids), offset, stats, l.found)
 				}
 				l.Track(Key{Offset, "early"}, 1)
-				for running = true; image == nil; l.set.Sweep() {
-					to := confirmed + 1 + rng.Uint64N(30)
+				for image == nil {
+					to := confirmed + 1 + rng.Uint64N(40)
 					publish(l, confirmed, to, rng.IntN(3000))
 					l.Track(Key{Offset, "c"}, to)
-					err := l.set.Flush()
-					for vfs.Full(err) {
-						err = l.set.Flush()
-					}
-					if must(t, err); image == nil {
+					must(t, l.Commit())
+					if image == nil {
 						confirmed = to
 					}
+					[]func(){l.set.Sweep, l.set.FlushAll, l.set.flushDue, l.set.DescribeAll}[rng.IntN(4)]()
+				}
+				if run < seed%4 && len(records) > 0 {
+					t.Fatal("the journal has a record that an old node cannot read")
 				}
 				disk = image
 			}
@@ -123,9 +179,90 @@ func TestPowerFailures(t *testing.T) {
 	}
 }
 
+// countOps returns a disk that counts operations by kind.
+func countOps(disk vfs.FS) (vfs.FS, *[vfs.OpList + 1]atomic.Int64) {
+	ops := new([vfs.OpList + 1]atomic.Int64)
+	return &vfs.Faults{FS: disk, Check: func(op vfs.Op) error {
+		ops[op.Kind].Add(1)
+		return nil
+	}}, ops
+}
+
+func TestFileOperationsDoNotGrowWithStreams(t *testing.T) {
+	const streams = 50
+	disk := vfs.NewMem()
+	fs, ops := countOps(disk)
+	r := open(t, fs, unlimited)
+	commitToAll := func(size int) (syncs int64) {
+		before := ops[vfs.OpSync].Load()
+		for id := range uint64(streams) {
+			r.set.Log(id+1).AppendRouted(nil, make([]byte, size), "", 0)
+		}
+		must(t, r.Commit())
+		return ops[vfs.OpSync].Load() - before
+	}
+	if small, large := commitToAll(100), commitToAll(directBytes); small != 0 || large != maxWriters {
+		t.Errorf("commits took %d and %d fsyncs of segments", small, large)
+	}
+	if r.set.Pending() == 0 {
+		t.Error("producers need not wait for buffers above the limit")
+	}
+	r.set.flushDue()
+	if r.set.Pending() != 0 || r.set.buffered.Load() > r.set.flushThreshold() {
+		t.Errorf("%d bytes are still buffered", r.set.buffered.Load())
+	}
+	commitToAll(100)
+
+	fs, ops = countOps(disk.Crash(1))
+	restarted := open(t, fs, unlimited, r.records...)
+	for _, l := range restarted.set.Logs()[1:] {
+		found, err := l.Recover(false)
+		if err != nil || len(found.Damaged) > 0 || l.Stats().Next != 3 {
+			t.Fatalf("stream %d: %+v, %+v, %v", l.ID, l.Stats(), found, err)
+		}
+	}
+	must(t, restarted.set.Repair())
+	if n := ops[vfs.OpRead].Load() + ops[vfs.OpSync].Load() + ops[vfs.OpTruncate].Load(); n > 0 {
+		t.Errorf("recovery read, synced or truncated %d times", n)
+	}
+}
+
+func TestDamagedJournalSkipsOffsets(t *testing.T) {
+	disk := vfs.NewMem()
+	l := open(t, disk, unlimited)
+	for id := range uint64(4) {
+		publish(l, id, id+1, 0)
+		must(t, l.Commit())
+		if id == 0 {
+			l.set.FlushAll()
+		}
+	}
+	for lost := 1; lost <= len(l.records); lost++ {
+		r := newRig(t, disk.Crash(1), unlimited)
+		for i, body := range l.records {
+			if i+1 != lost {
+				must(t, r.set.Replay(uint64(i+1), body))
+			}
+		}
+		r.set.JournalDamaged(uint64(lost))
+		must(t, r.set.Scan())
+		_, err := r.Recover(false)
+		must(t, errors.Join(err, r.set.Repair(), r.Commit()))
+		want := slices.DeleteFunc([]uint64{0, 1, 2, 3}, func(id uint64) bool { return id > 0 && int(id) == lost-2 })
+		next := uint64(4)
+		if lost == len(l.records) {
+			next = 3 + offsetGap
+		}
+		ids, damaged := readAll(t, fromFirst(r))
+		if stats := r.Stats(); !slices.Equal(ids, want) || damaged > 0 || stats.Next != next || stats.Messages > 4 {
+			t.Errorf("without record %d: read %v with %d errors, want %v; %+v", lost, ids, damaged, want, stats)
+		}
+	}
+}
+
 func TestSeekReadsLittle(t *testing.T) {
 	read := 0
-	l, _ := open(t, &vfs.Faults{FS: vfs.NewMem(), Check: func(op vfs.Op) error {
+	l := open(t, &vfs.Faults{FS: vfs.NewMem(), Check: func(op vfs.Op) error {
 		if op.Kind == vfs.OpRead {
 			read += op.Len
 		}
@@ -133,9 +270,11 @@ func TestSeekReadsLittle(t *testing.T) {
 	}}, Config{SegmentBytes: 3 << 20, MaxBytes: -1})
 	for id := uint64(0); id < 8000; id += 10 {
 		publish(l, id, id+10, 1000)
-		l.closeChunk()
+		must(t, l.Commit())
+		if id == 5000 { // the rest is read from memory
+			l.set.FlushAll()
+		}
 	}
-	must(t, l.Flush())
 	for want := uint64(0); want < 8000; want += 37 {
 		for _, origin := range []Origin{FromOffset, FromTime} {
 			r := l.NewReader(Start{origin, want}, func() {})
@@ -152,30 +291,32 @@ func TestCorruptionLosesOneChunk(t *testing.T) {
 	const chunkSize = headerSize + 12 + 4
 	for pos := int64(0); pos < headerSize+3*chunkSize; pos++ {
 		disk := vfs.NewMem()
-		l, _ := open(t, disk, unlimited)
+		l := open(t, disk, unlimited)
 		for id := range uint64(3) {
 			publish(l, id, id+1, 0)
-			must(t, l.set.Flush())
+			must(t, l.Commit())
 		}
-		l.set.Close(true)
-		content, err := vfs.ReadFile(disk, l.segments[0].path, 1<<20)
+		l.set.FlushAll()
+		must(t, l.Commit())
+		content, err := vfs.ReadFile(disk, l.path(&l.segments[0]), 1<<20)
 		content[pos] ^= 0x10
-		must(t, errors.Join(err, vfs.WriteFile(disk, l.segments[0].path, content)))
-		l, found := open(t, disk, unlimited)
+		must(t, errors.Join(err, vfs.WriteFile(disk, l.path(&l.segments[0]), content)))
+		l = open(t, disk, unlimited, l.records...)
 		publish(l, 3, 4, 0)
-		must(t, l.set.Flush())
+		must(t, l.Commit())
 		want := slices.DeleteFunc([]uint64{0, 1, 2, 3}, func(id uint64) bool { return pos >= headerSize && int64(id) == (pos-headerSize)/chunkSize })
-		if ids, damaged := readAll(t, fromFirst(l)); !slices.Equal(ids, want) || damaged != 1 || len(found.Damaged) != 1 {
-			t.Fatalf("byte %d: read %v with %d errors, want %v; recovery: %+v", pos, ids, damaged, want, found)
+		if ids, damaged := readAll(t, fromFirst(l)); !slices.Equal(ids, want) || damaged != 1 {
+			t.Fatalf("byte %d: read %v with %d errors, want %v", pos, ids, damaged, want)
 		}
 	}
 }
 
 func TestRemovalWaitsForBackupsAndCommits(t *testing.T) {
 	disk := vfs.NewMem()
-	l, _ := open(t, disk, Config{SegmentBytes: 150_000})
+	l := open(t, disk, Config{SegmentBytes: 150_000})
 	publish(l, 0, 5, 100_000)
-	must(t, l.Flush())
+	must(t, l.Commit())
+	l.set.FlushAll()
 	expect := func(files int) {
 		t.Helper()
 		l.set.Sweep()
@@ -199,10 +340,13 @@ func TestRemovalWaitsForBackupsAndCommits(t *testing.T) {
 }
 
 func TestFailedSyncIsFinal(t *testing.T) {
-	l, _ := open(t, &vfs.Faults{FS: vfs.NewMem(), Check: vfs.Fail(vfs.OpSync, 2, syscall.ENOSPC)}, unlimited)
+	l := open(t, &vfs.Faults{FS: vfs.NewMem(), Check: vfs.Fail(vfs.OpSync, 1, syscall.ENOSPC)}, unlimited)
 	publish(l, 0, 1, 0)
-	if err := l.set.Flush(); err == nil || vfs.Full(err) || l.Stats().Next != 0 {
-		t.Fatalf("Flush: %v, %+v", err, l.Stats())
+	must(t, l.Commit())
+	l.set.FlushAll()
+	publish(l, 1, 2, 0)
+	if err := l.Commit(); err == nil || vfs.Full(err) || l.Stats().Next != 1 {
+		t.Fatalf("Commit: %v, %+v", err, l.Stats())
 	}
 }
 
@@ -214,8 +358,66 @@ func FuzzSegment(f *testing.F) {
 		content := append(make([]byte, headerSize), trailer...)
 		(&Header{Kind: state}).seal(content, 0, 0, 0)
 		must(t, errors.Join(disk.MakeDir("streams"), vfs.WriteFile(disk, "streams/"+s.name(1), append(content, tail...))))
-		if l, _ := open(t, disk, unlimited); l.Stats().Bytes != int64(len(content)) {
+		if l := open(t, disk, unlimited); l.Stats().Bytes != int64(len(content)) {
 			t.Fatalf("kept %d bytes, want %d", l.Stats().Bytes, len(content))
 		}
 	})
+}
+
+// FuzzRecord recovers a stream from any journal record.
+func FuzzRecord(f *testing.F) {
+	seed := open(f, vfs.NewMem(), Config{SegmentBytes: 1})
+	for id := range uint64(2) {
+		publish(seed, id, id+1, 0)
+		must(f, seed.Commit())
+	}
+	f.Add(slices.Concat(seed.records...))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		r := newRig(t, vfs.NewMem(), unlimited)
+		if r.set.Replay(1, body) != nil {
+			return
+		}
+		if _, err := r.Recover(false); err != nil {
+			return
+		}
+		must(t, r.Commit())
+		want := r.Stats()
+		if got := open(t, vfs.NewMem(), unlimited, append([][]byte{body}, r.records...)...).Stats(); got.Next != want.Next {
+			t.Fatalf("a second recovery gives %+v, want %+v", got, want)
+		}
+	})
+}
+
+func FuzzName(f *testing.F) {
+	f.Add("7-0000000002-19-1700000000000-00c0ffee.seg")
+	f.Fuzz(func(t *testing.T, name string) {
+		var want segment
+		var wantID uint64
+		_, err := fmt.Sscanf(name, "%d-%d-%d-%d-%x.seg", &wantID, &want.number, &want.first, &want.after, &want.salt)
+		valid := err == nil && want.after >= 0 && want.name(wantID) == name
+		if id, s, ok := parseName(name); ok != valid || ok && (id != wantID || s != want) {
+			t.Fatalf("got %d, %+v, %t", id, s, ok)
+		}
+	})
+}
+
+// BenchmarkRecoverManySegments recovers a stream from a directory with 400,000 files.
+func BenchmarkRecoverManySegments(b *testing.B) {
+	b.Chdir(b.TempDir())
+	l := open(b, vfs.OS{}, Config{SegmentBytes: 1, MaxBytes: -1})
+	l.set.o.NoSync = true
+	for id := range uint64(400_000) {
+		publish(l, id, id+1, 0)
+		must(b, l.Commit())
+		l.set.flushDue()
+	}
+	l.set.FlushAll()
+	l.records = nil
+	l.set.DescribeAll()
+	must(b, l.Commit())
+	for b.Loop() {
+		if r := open(b, vfs.OS{}, unlimited, l.records...); r.Stats() != l.Stats() {
+			b.Fatalf("recovered %+v, want %+v", r.Stats(), l.Stats())
+		}
+	}
 }

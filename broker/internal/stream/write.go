@@ -1,137 +1,252 @@
 package stream
 
 import (
+	"cmp"
 	"fmt"
-	"path/filepath"
 	"slices"
+	"sort"
+	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/pool"
 )
 
-// Flush is Set.Flush for one stream. A broker without a journal calls it after each append.
-func (l *Log) Flush() error {
+const (
+	// maxFlushThreshold bounds the buffers that may wait for more data. The more a stream has
+	// collected, the less its fsync costs per message.
+	maxFlushThreshold = 32 << 20
+	// flushesPerTick is how many streams are written each second without another reason.
+	flushesPerTick = 16
+)
+
+// flushThreshold returns the size of all buffers from which the largest are written. Producers wait
+// at twice this size.
+func (s *Set) flushThreshold() int64 { return min(maxFlushThreshold, s.o.MemoryLimit()/2) }
+
+func (s *Set) wakeFlusher() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// completedSegment reports whether a segment that takes no more chunks is not stored completely.
+// l.mu is held.
+func (l *Log) completedSegment() bool {
+	n := len(l.segments)
+	return n > 1 && l.stored < min(l.segments[n-1].base, l.committed.at)
+}
+
+// backlog is a stream with committed chunks that are not in its files.
+type backlog struct {
+	log       *Log
+	to        int64 // address
+	cost      int64
+	completed bool
+}
+
+func (s *Set) backlogs() (list []backlog) {
+	for _, l := range s.Logs() {
+		l.mu.Lock()
+		if l.stored < l.committed.at && !l.deleted {
+			b := backlog{log: l, to: l.committed.at, completed: l.completedSegment()}
+			for i := range l.blocks {
+				b.cost += l.blocks[i].cost
+			}
+			list = append(list, b)
+		}
+		l.mu.Unlock()
+	}
+	return list
+}
+
+// FlushAll writes all committed chunks to their files, as far as the disk has space.
+func (s *Set) FlushAll() { s.flushBacklogs(s.backlogs()) }
+
+// flushDue writes completed segments, and the largest buffers while memory is above the threshold.
+func (s *Set) flushDue() {
+	excess := s.buffered.Load() - s.flushThreshold()
+	if excess > 0 {
+		excess += s.flushThreshold() / 4 // so that the next commit does not start another round
+	}
+	all := s.backlogs()
+	slices.SortFunc(all, func(a, b backlog) int { return cmp.Compare(b.cost, a.cost) })
+	due := all[:0]
+	for _, b := range all {
+		if excess > 0 || b.completed {
+			due, excess = append(due, b), excess-b.cost
+		}
+	}
+	s.flushBacklogs(due)
+}
+
+// flushSome writes the next few streams in turn, so that idle streams give up their memory.
+func (s *Set) flushSome() {
+	all := s.backlogs()
+	i := sort.Search(len(all), func(i int) bool { return all[i].log.ID > s.lastFlushed })
+	next := slices.Concat(all[i:], all[:i])[:min(len(all), flushesPerTick)]
+	if len(next) > 0 {
+		s.lastFlushed = next[len(next)-1].log.ID
+	} else {
+		s.full.Store(false) // nothing is waiting for space
+	}
+	s.flushBacklogs(next)
+}
+
+// flushBacklogs keeps the chunks in memory if the disk is full. The journal has them too. Any other
+// error fails the next commit, which stops the broker.
+func (s *Set) flushBacklogs(list []backlog) {
+	if len(list) == 0 || s.failure.Load() != nil {
+		return
+	}
+	err := inParallel(len(list), func(i int) error {
+		err := list[i].log.flush(list[i].to)
+		s.o.Journal.CommitSoon() // records the progress, so that recovery has few files to repair
+		s.o.OnFlush()
+		return err
+	})
+	wasFull := s.full.Swap(vfs.Full(err))
+	if vfs.Full(err) && !wasFull {
+		s.o.Log.Warn("cannot write stream segments; the journal keeps their messages until space is free", "error", err)
+	}
+}
+
+// inParallel calls do for each index on up to maxWriters goroutines. It stops at the first error,
+// and prefers a final error to one that satisfies vfs.Full.
+func inParallel(n int, do func(i int) error) (err error) {
+	var next atomic.Int64
+	var errs [maxWriters]error
+	var workers sync.WaitGroup
+	for w := range min(n, maxWriters) {
+		workers.Go(func() {
+			for i := int(next.Add(1) - 1); i < n; i = int(next.Add(1) - 1) {
+				errs[w] = do(i)
+				if errs[w] != nil {
+					next.Store(int64(n))
+				}
+			}
+		})
+	}
+	workers.Wait()
+	for _, e := range errs {
+		if e != nil && (err == nil || vfs.Full(err)) {
+			err = e
+		}
+	}
+	return err
+}
+
+// piece is a part of a block that is being written.
+type piece struct {
+	buf  *pool.Buf
+	data []byte
+}
+
+// flush stores the chunks before an address. A segment is complete and fsynced before its successor
+// exists. A retry after an error writes the same bytes to the same positions.
+func (l *Log) flush(to int64) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
-	for l.takePending(); len(l.unwritten) > 0; {
-		if err := l.commit(); err != nil {
-			l.mu.Lock()
+	var scratch [8]piece
+	for {
+		s, pos, pieces := l.nextWrite(to, scratch[:0])
+		if len(pieces) == 0 {
+			return nil
+		}
+		if err := l.set.failure.Load(); err != nil {
+			release(pieces)
+			return *err
+		}
+		n, err := l.set.write(l.path(&s), pos, pieces)
+		release(pieces)
+		l.mu.Lock()
+		l.dropBefore(s.base + pos + n)
+		if l.stored > l.promised {
 			l.markDirty()
-			l.mu.Unlock()
-			return fmt.Errorf("write stream segment: %w", err)
 		}
-	}
-	return nil
-}
-
-func (l *Log) takePending() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.closeChunk()
-	l.unwritten = append(l.unwritten, l.pending...)
-	clear(l.pending)
-	l.pending, l.dirty = l.pending[:0], false
-}
-
-func (l *Log) release(n int) {
-	for _, c := range l.unwritten[:n] {
-		l.free(c.buf)
-	}
-	l.unwritten = slices.Delete(l.unwritten, 0, n)
-}
-
-// commit writes the unwritten chunks that belong in the last segment, or starts a new segment. A
-// retry after an error writes the same bytes to the same positions.
-func (l *Log) commit() error {
-	var last segment
-	l.mu.Lock()
-	if n := len(l.segments); n > 0 {
-		last = l.segments[n-1]
-	}
-	config, at, closing := l.config, l.committed, l.closed
-	hasState := last.number != 0 && last.number == l.stateSegment
-	l.mu.Unlock()
-	if !hasState || last.size-l.stateSize >= config.segmentBytes() && !closing {
-		return l.startSegment(segment{number: last.number + 1, first: at.next, after: at.timestamp, salt: l.salt}, config.Definition)
-	}
-	f, err := l.set.o.FS.OpenWrite(last.path)
-	if err != nil {
-		return err
-	}
-	n, size := 0, last.size
-	for ; err == nil && n < len(l.unwritten) && (n == 0 || size-l.stateSize < config.segmentBytes()); n++ {
-		c := &l.unwritten[n]
-		c.seal(c.buf.B, last.salt, size, last.size)
-		_, err = f.WriteAt(c.buf.B, size)
-		size += int64(len(c.buf.B))
-	}
-	if err := finish(f, err, !l.set.o.NoSync); err != nil {
-		return err
-	}
-	for i := range n {
-		c := &l.unwritten[i]
-		applyTrailer(l.stored, c.buf.B[headerSize+c.dataSize:])
-		at.pass(&c.Header)
-	}
-	l.release(n)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if at.next > l.committed.next {
-		for r := range l.waiting {
-			r.wake()
-		}
-		clear(l.waiting)
-	}
-	l.segments[len(l.segments)-1].size = size
-	l.committed, l.bytes, l.written = at, l.bytes+size-last.size, true
-	return nil
-}
-
-// finish syncs and closes a file whose writes ended with err.
-func finish(f vfs.File, err error, sync bool) error {
-	if err != nil {
-		f.Close()
-		return err
-	}
-	if sync {
-		err = f.Sync()
-	}
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
-	if err != nil {
-		return fmt.Errorf("fsync: %v", err) // not wrapped: a failed fsync must never be retried
-	}
-	return nil
-}
-
-func (l *Log) startSegment(s segment, definition []byte) error {
-	o := &l.set.o
-	b := append(make([]byte, headerSize), definition...)
-	for key, value := range l.stored {
-		b = appendField(b, key.Tag, key.Name, value)
-	}
-	h := Header{Kind: state, First: s.first, Timestamp: s.after, dataSize: uint32(len(definition))}
-	h.seal(b, s.salt, 0, 0)
-	s.path, s.size = filepath.Join(o.Dir, s.name(l.ID)), int64(len(b))
-	if s.number == 1 {
-		if err := o.FS.MakeDir(o.Dir); err != nil {
+		l.mu.Unlock()
+		if err != nil {
+			err := fmt.Errorf("write stream segment: %w", err)
+			if !vfs.Full(err) {
+				l.set.failure.Store(&err)
+			}
 			return err
 		}
 	}
-	f, err := o.FS.Create(s.path)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteAt(b, 0)
-	if err := finish(f, err, true); err != nil {
-		return err
-	}
-	if err := o.FS.SyncDir(o.Dir); err != nil {
-		return err
-	}
+}
+
+// nextWrite returns the unstored chunks before an address that belong to the oldest such segment.
+func (l *Log) nextWrite(to int64, pieces []piece) (s segment, pos int64, _ []piece) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.segments, l.bytes = append(l.segments, s), l.bytes+s.size
-	l.stateSegment, l.stateSize = s.number, s.size
+	if l.stored >= to {
+		return s, 0, nil
+	}
+	all := l.segments
+	s = all[sort.Search(len(all), func(i int) bool { return all[i].base+all[i].size > l.stored })]
+	l.created = max(l.created, s.number)
+	to = min(to, s.base+s.size)
+	for i := 0; i < len(l.blocks) && l.blocks[i].at < to; i++ {
+		b := &l.blocks[i]
+		b.buf.Retain()
+		pieces = append(pieces, piece{b.buf, b.buf.B[:min(to, b.end())-b.at]})
+	}
+	return s, l.stored - s.base, pieces
+}
+
+func release(pieces []piece) {
+	for _, p := range pieces {
+		p.buf.Release()
+	}
+}
+
+// write appends to a file, or creates it if pos is 0. It returns how many bytes are durable. That
+// includes the pieces before a failed one, because a replicated file cannot take them again.
+func (s *Set) write(path string, pos int64, pieces []piece) (n int64, err error) {
+	s.writers <- struct{}{}
+	defer func() { <-s.writers }()
+	var f vfs.File
+	if pos > 0 {
+		f, err = s.o.FS.OpenWrite(path)
+	} else {
+		f, err = s.create(path)
+	}
+	if err != nil {
+		return 0, err
+	}
+	for _, p := range pieces {
+		_, err = f.WriteAt(p.data, pos+n)
+		if err != nil {
+			break
+		}
+		n += int64(len(p.data))
+	}
+	if err := finish(f, n > 0 && !s.o.NoSync); err != nil {
+		return 0, err
+	}
+	if pos == 0 && n > 0 && !s.o.NoSync {
+		if err := s.o.FS.SyncDir(s.o.Dir); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
+}
+
+func (s *Set) create(path string) (vfs.File, error) {
+	if err := s.o.FS.MakeDir(s.o.Dir); err != nil {
+		return nil, err
+	}
+	return s.o.FS.Create(path)
+}
+
+// finish syncs and closes a file.
+func finish(f vfs.File, sync bool) (err error) {
+	if sync {
+		err = f.Sync()
+	}
+	if err := cmp.Or(err, f.Close()); err != nil {
+		return fmt.Errorf("fsync: %v", err) // not wrapped: a failed fsync must never be retried
+	}
 	return nil
 }

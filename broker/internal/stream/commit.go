@@ -1,0 +1,203 @@
+package stream
+
+import "github.com/firemq/firemq/internal/vfs"
+
+const (
+	// journalFormat is the first data format whose journal has stream records.
+	journalFormat = 5
+
+	// directBytes is the size from which an fsync costs less than writing the data twice.
+	directBytes = 64 << 10
+	// One Seal copies at most maxInline bytes of new data into the journal. For streams that must
+	// not be written directly, the limit is what a journal record holds beside a transaction.
+	maxInline       = 32 << 20
+	maxInlineForced = 256 << 20
+	// recordBytes is the size at which Seal starts another record.
+	recordBytes = 64 << 10
+)
+
+// commit is the part of a journal commit that concerns the streams.
+type commit struct {
+	ends   []sealedEnd // become visible with it
+	direct []sealedEnd // must be stored before it
+}
+
+type sealedEnd struct {
+	log *Log
+	end
+	recorded bool // a journal record has it
+}
+
+// Seal closes the open chunks and passes the records for all changes to emit. The journal's lock is
+// held, so the order of the records is that of the changes.
+func (s *Set) Seal(emit func(body []byte)) {
+	if !s.anyDirty.Load() {
+		return
+	}
+	s.mu.Lock()
+	dirty := s.dirty
+	s.dirty = s.spareDirty
+	s.anyDirty.Store(false)
+	s.mu.Unlock()
+	body, inline := s.record[:0], int64(0)
+	for i, l := range dirty {
+		body = l.seal(body, &inline)
+		if len(body) >= recordBytes || i == len(dirty)-1 && len(body) > 0 {
+			emit(body)
+			body = body[:0]
+		}
+	}
+	if cap(body) <= 4*recordBytes {
+		s.record = body
+	}
+	clear(dirty)
+	s.spareDirty = dirty[:0]
+}
+
+// seal appends the stream's item to body, and adds the new bytes in it to inline.
+func (l *Log) seal(body []byte, inline *int64) []byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.set
+	l.closeChunk()
+	e := sealedEnd{l, l.appended, s.journaled.Load()}
+	l.promised = max(l.promised, l.stored)
+	switch size := e.at - l.sealed; {
+	case size == 0 || l.deleted:
+	case !e.recorded || l.writesDirectly(size, *inline):
+		l.promised = e.at
+		s.sealing.direct = append(s.sealing.direct, e)
+	default:
+		*inline += size
+	}
+	if e.recorded {
+		body = l.appendItem(body)
+		l.described = true
+	}
+	l.sealed, l.unsealed, l.dirty = e.at, emptied(l.unsealed), false
+	s.sealing.ends = append(s.sealing.ends, e)
+	return body
+}
+
+// writesDirectly decides whether size new bytes bypass the journal. Up to maxWriters streams do so
+// for speed, because their fsyncs run in parallel.
+func (l *Log) writesDirectly(size, inline int64) bool {
+	s := l.set
+	if !l.known || s.full.Load() || s.o.Journal.Full() {
+		// Recovery takes all files of an unknown stream for committed, and a direct write that
+		// finds no space holds up the journal.
+		return inline+size > maxInlineForced
+	}
+	return size >= directBytes && len(s.sealing.direct) < maxWriters || inline+size > maxInline
+}
+
+// Cut assigns everything sealed so far to the commit that begins, and reports whether there is
+// anything. The journal's lock is held.
+func (s *Set) Cut() bool {
+	s.committing, s.sealing = s.sealing, s.committing
+	return len(s.committing.ends) > 0
+}
+
+// BeforeCommit stores the chunks that the commit's records only refer to. After an error that
+// satisfies vfs.Full it may be called again. Any other error is final.
+func (s *Set) BeforeCommit() error {
+	if err := s.failure.Load(); err != nil {
+		return *err
+	}
+	switch direct := s.committing.direct; len(direct) {
+	case 0:
+		return nil
+	case 1: // without goroutines and allocations
+		return direct[0].log.flush(direct[0].at)
+	default:
+		return inParallel(len(direct), func(i int) error { return direct[i].log.flush(direct[i].at) })
+	}
+}
+
+// Committed shows the commit's chunks to readers.
+func (s *Set) Committed() {
+	c, due := &s.committing, s.buffered.Load() > s.flushThreshold()
+	for i := range c.ends {
+		e := &c.ends[i]
+		e.log.mu.Lock()
+		e.log.known = e.log.known || e.recorded
+		e.log.commit(e.end)
+		due = due || e.log.completedSegment()
+		e.log.mu.Unlock()
+	}
+	clear(c.ends)
+	clear(c.direct)
+	c.ends, c.direct = c.ends[:0], c.direct[:0]
+	if due && !s.full.Load() {
+		s.wakeFlusher()
+	}
+}
+
+// commit requires l.mu.
+func (l *Log) commit(e end) {
+	if e.at < l.committed.at { // discarded meanwhile
+		return
+	}
+	if e.next > l.committed.next && len(l.waiting) > 0 {
+		for r := range l.waiting {
+			r.wake()
+		}
+		clear(l.waiting)
+	}
+	l.set.committed.Add(e.at - l.committed.at)
+	l.committed = e
+}
+
+// CommitInMemory shows all appends to readers. A broker without a journal calls it after each.
+func (l *Log) CommitInMemory() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.closeChunk()
+	l.unsealed = emptied(l.unsealed)
+	l.commit(l.appended)
+}
+
+// DescribeAll makes the next Seal record the complete state of every stream.
+func (s *Set) DescribeAll() {
+	if !s.journaled.Load() {
+		return
+	}
+	for _, l := range s.Logs() {
+		l.mu.Lock()
+		l.described = false
+		l.markDirty()
+		l.mu.Unlock()
+	}
+}
+
+// DescriptionSize estimates the bytes that DescribeAll adds to the journal.
+func (s *Set) DescriptionSize() int64 { return s.stateSize() + s.unstored() }
+
+// DescriptionCost estimates the work of FlushAll and DescribeAll, as bytes written to the journal.
+func (s *Set) DescriptionCost() int64 { return s.stateSize() + int64(len(s.backlogs()))*directBytes }
+
+func (s *Set) stateSize() (size int64) {
+	const perSegment, perName = 32, 64
+	for _, l := range s.Logs() {
+		l.mu.Lock()
+		size += int64(len(l.config.Definition) + perSegment*(len(l.segments)+1) + perName*len(l.tracked))
+		l.mu.Unlock()
+	}
+	return size
+}
+
+// useJournal begins to write stream records, as soon as every node of a cluster can read them.
+// Until then, all chunks are written directly, and the files alone define each stream.
+func (s *Set) useJournal() error {
+	if s.journaled.Load() || !s.durable() || vfs.ReadableFormat(s.o.FS) < journalFormat {
+		return nil
+	}
+	if s.o.Upgrade != nil {
+		if err := s.o.Upgrade(); err != nil {
+			return err
+		}
+	}
+	s.journaled.Store(true)
+	s.DescribeAll()
+	return nil
+}

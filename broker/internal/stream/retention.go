@@ -1,0 +1,112 @@
+package stream
+
+import (
+	"errors"
+	"io/fs"
+	"sync"
+)
+
+// Sweep removes expired segments and the files of deleted streams, unless a backup is running.
+func (s *Set) Sweep() {
+	s.sweeping.Lock()
+	defer s.sweeping.Unlock()
+	if !s.removing.TryLock() {
+		return
+	}
+	defer s.removing.Unlock()
+	defer s.closeFiles() // an open file keeps its disk space
+	logs := s.Logs()
+	gone := make([]bool, len(logs))
+	for i, l := range logs {
+		gone[i] = l.expire(s.o.Now(), s.o.Journal.Position())
+	}
+	// Recovery would report a file that is removed before the journal knows of its expiry.
+	recorded := sync.OnceValue(func() bool { return !s.journaled.Load() || s.o.Journal.Commit() == nil })
+	for i, l := range logs {
+		if !gone[i] && (len(l.expired) == 0 || !recorded()) {
+			continue
+		}
+		err := l.removeExpired()
+		if err != nil && !l.removeFailed {
+			s.o.Log.Error("cannot remove stream segment; retrying", "error", err)
+		}
+		l.removeFailed = err != nil
+		if gone[i] && err == nil {
+			s.mu.Lock()
+			delete(s.logs, l.ID)
+			s.mu.Unlock()
+		}
+	}
+}
+
+// expire moves segments to l.expired. It reports whether the stream's deletion is committed.
+func (l *Log) expire(now int64, committed uint64) (gone bool) {
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	gone = l.deleted && (l.deletedAt == 0 || l.deletedAt < committed)
+	if gone {
+		l.discard()
+		l.set.o.OnFlush()
+	}
+	for len(l.segments) > 0 && (gone || l.oldestExpired(now)) {
+		oldest := &l.segments[0]
+		if oldest.number <= l.created {
+			l.expired = append(l.expired, l.path(oldest))
+		}
+		l.lastExpired, l.segments = oldest.number, l.segments[1:]
+		if !gone {
+			l.dropBefore(l.segments[0].base)
+			l.skipped -= l.segments[0].skipped
+			l.markDirty()
+		}
+	}
+	return gone
+}
+
+func (l *Log) oldestExpired(now int64) bool {
+	if len(l.segments) < 2 || l.segments[0].number >= l.stateSegment {
+		return false
+	}
+	c, second := &l.config, &l.segments[1]
+	rest := l.committed.at - second.base
+	return rest > 0 && (c.MaxBytes >= 0 && rest >= c.MaxBytes || c.MaxAge > 0 && now-second.after > c.MaxAge)
+}
+
+// removeExpired syncs each removal, so that a crash leaves no gap in the series.
+func (l *Log) removeExpired() error {
+	for o := &l.set.o; len(l.expired) > 0; l.expired = l.expired[1:] {
+		if err := o.FS.Remove(l.expired[0]); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if err := o.FS.SyncDir(o.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// File is the stored part of a segment.
+type File struct {
+	Name string
+	Size int64
+}
+
+// Pin keeps all segments in place until release is called. files lists them as of its call. They
+// have at least the bytes that an earlier listing of the journal expects.
+func (s *Set) Pin() (files func() []File, release func()) {
+	s.removing.RLock()
+	return func() (list []File) {
+		for _, l := range s.Logs() {
+			l.mu.Lock()
+			for _, g := range l.segments {
+				if size := g.below(l.stored); size > 0 {
+					list = append(list, File{g.name(l.ID), size})
+				}
+			}
+			l.mu.Unlock()
+		}
+		return list
+	}, s.removing.RUnlock
+}
