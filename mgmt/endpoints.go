@@ -111,6 +111,7 @@ func endpoints() []endpoint {
 		{path: "/cluster-name", level: member, write: administrator, get: getClusterName, put: putClusterName},
 
 		{path: "/backup", write: administrator, post: postBackup},
+		{path: "/losses", write: administrator, delete: deleteLosses},
 		{path: "/definitions", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll},
 		{path: "/check-definitions", level: administrator, write: administrator, definitions: true, post: importAll},
 		{path: "/check-definitions/{vhost}", level: administrator, write: administrator, definitions: true, post: importVHost},

@@ -14,9 +14,12 @@ type Storage struct {
 	SaveError error    // of the last attempt to save the definitions
 	Notices   []string // corrections made at startup; they name no vhost or queue
 	Losses    []Loss   // not yet acknowledged, oldest first
+
+	// Acknowledge clears Losses for good and returns their number. It may be nil.
+	Acknowledge func() (int, error)
 }
 
-// Loss is journal damage that a start found.
+// Loss is damage to the journal or a stream that a start found.
 type Loss struct {
 	Time   time.Time
 	File   string // empty if Reason names a queue, which not every user may see
@@ -44,9 +47,9 @@ func (d *doctor) dataDirectory() {
 				break
 			}
 		}
-		d.node(api.Critical, "journal-damaged", "Part of the journal was missing or damaged, so messages may be lost.",
-			cause, "See losses.json in the data directory. Restore a backup or republish the messages, "+
-				"then delete that file to clear this finding.")
+		d.node(api.Critical, "journal-damaged", "Part of the journal or of a stream was missing or damaged, so messages may be lost.",
+			cause, "The log of that start lists each loss, as does losses.json on a standalone broker. Restore a backup "+
+				"or republish the messages, then run \"firemq ctl acknowledge-losses\" to clear this finding.")
 	}
 	if len(s.Notices) > 0 {
 		d.node(api.Warning, "definitions-restored", "The broker corrected its definitions at startup.",

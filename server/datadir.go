@@ -80,6 +80,13 @@ func (s *Server) storage() (st mgmt.Storage) {
 		st.SaveError = *err
 	}
 	st.Notices = dir.Notices
+	st.Acknowledge = func() (int, error) {
+		losses, err := dir.AcknowledgeLosses()
+		for _, l := range losses {
+			s.log.Info("loss acknowledged", "found", l.Time, "file", l.File, "offset", l.Offset, "reason", l.Reason)
+		}
+		return len(losses), err
+	}
 	for _, l := range dir.Losses() {
 		st.Losses = append(st.Losses, mgmt.Loss{Time: l.Time, File: l.File, Reason: l.Reason})
 	}

@@ -66,7 +66,7 @@ Use --json for machine-readable output.`,
 		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.brokerVerbs())...)
-	root.AddCommand(x.backupVerb())
+	root.AddCommand(x.backupVerb(), x.acknowledgeLossesVerb())
 	return root
 }
 

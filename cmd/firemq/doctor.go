@@ -185,7 +185,7 @@ func reportData(t terminal, dir string, in *server.Diagnosis) error {
 		}
 	}
 	if lost {
-		fmt.Fprintf(t.out, "Delete %s to acknowledge these losses.\n", filepath.Join(dir, "losses.json"))
+		fmt.Fprintf(t.out, "Delete %s to acknowledge these losses, or start the broker and run: firemq ctl acknowledge-losses\n", filepath.Join(dir, "losses.json"))
 	}
 	if len(in.Damaged) == 0 && !lost && in.Refusal == nil {
 		fmt.Fprintln(t.out, "No damage.")

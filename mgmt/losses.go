@@ -1,0 +1,21 @@
+package mgmt
+
+// deleteLosses acknowledges the losses behind the finding journal-damaged.
+func deleteLosses(r *request) error {
+	n := 0
+	if r.s.opt.Storage != nil {
+		var err error
+		n, err = r.s.opt.Storage().acknowledge()
+		if err != nil {
+			return r.unavailable("cannot acknowledge the losses: " + err.Error())
+		}
+	}
+	return r.ok(map[string]int{"acknowledged": n})
+}
+
+func (s Storage) acknowledge() (int, error) {
+	if s.Acknowledge == nil {
+		return 0, nil
+	}
+	return s.Acknowledge()
+}
