@@ -30,7 +30,7 @@ func openMember(t *testing.T, data string) *session {
 func newMember(t *testing.T) *session { return openMember(t, t.TempDir()) }
 
 func TestFixturesOpenWholeInACluster(t *testing.T) {
-	for _, name := range []string{"1-clean", "1-killed", "2-killed", "3-killed"} {
+	for _, name := range []string{"1-clean", "1-killed", "2-killed", "3-killed", "5-killed"} {
 		t.Run(name, func(t *testing.T) {
 			data, format := fixture(t, "format"+name), name[:1]
 			if format != "3" {

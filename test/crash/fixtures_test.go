@@ -25,7 +25,7 @@ func TestFixturesOpenWhole(t *testing.T) {
 	if format := os.Getenv("FIREMQ_WRITE_FIXTURES"); format != "" {
 		writeFixtures(t, format)
 	}
-	for _, format := range []string{"1", "2", "4"} {
+	for _, format := range []string{"1", "2", "4", "5"} {
 		for _, end := range []string{"clean", "killed"} {
 			name := fmt.Sprintf("format%s-%s", format, end)
 			t.Run(name, func(t *testing.T) {
@@ -113,6 +113,9 @@ func (s *session) populateFixture(format string) {
 	}
 	s.declare("unsaved", nil) // after a kill, only the journal has it
 	s.publish("unsaved", "u1")
+	if format == "5" {
+		s.populateStreams()
+	}
 }
 
 func (s *session) verifyFixture(format string) {
@@ -140,6 +143,9 @@ func (s *session) verifyFixture(format string) {
 	mentions(t, s.get("/queues/%2F/audit"), `"policy":"cap"`)
 	mentions(t, s.get("/permissions/tenant/app"), `"^app"`)
 	dial(t, "amqp://app:app@"+brokertest.Address(t, s.AMQPURL)+"/tenant")
+	if format == "5" {
+		s.verifyStreams()
+	}
 	if format != "1" {
 		d, _, err := s.ch.Get("retried", true)
 		if string(d.Body) != "retried" || fmt.Sprint(d.Headers["x-delivery-count"]) != "2" {
