@@ -2,8 +2,14 @@ package cluster
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"crypto/tls"
 	"errors"
+	"fmt"
+	"net"
 	"os"
+	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +17,9 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
@@ -88,6 +96,53 @@ func FuzzFrame(f *testing.F) {
 		kind, payload, err := readFrame(bytes.NewReader(b), nil)
 		if err == nil && !bytes.HasPrefix(b, append(appendHeader(nil, kind, len(payload)), payload...)) {
 			t.Errorf("kind %d and %q do not encode as the input", kind, payload)
+		}
+	})
+}
+
+// A list of files that exceeds a peer frame is stored, read and sent.
+func TestStateOfAnySize(t *testing.T) {
+	s := state{Index: 9, Term: 1}
+	for id := range uint64(3 * listingPiece) {
+		s.Files = append(s.Files, replica.NewFile(id, strings.Repeat("n", maxFrame/(6*listingPiece))))
+	}
+	h := osHome(t.TempDir())
+	noError(t, h.createMember(identity{}, s))
+	found, err := h.read(identity{})
+	noError(t, err)
+	if !reflect.DeepEqual(found.disk.durable, s) || found.disk.stateSize.Load() <= maxFrame {
+		t.Errorf("read %d files from %d bytes", len(found.disk.durable.Files), found.disk.stateSize.Load())
+	}
+
+	secretFile := filepath.Join(h.dir, "secret")
+	noError(t, os.WriteFile(secretFile, bytes.Repeat([]byte("s"), minSecret), 0o600))
+	config, err := loadTLS(secretFile)
+	noError(t, err)
+	a, b := net.Pipe()
+	sender, receiver := newPeerConn(a, tls.Client, config), newPeerConn(b, tls.Server, config)
+	sender.timeout, receiver.timeout = 0, 0
+	noError(t, errors.Join(a.SetDeadline(time.Time{}), b.SetDeadline(time.Time{})))
+	defer receiver.Close()
+	go func() {
+		defer sender.Close()
+		if sender.Handshake() == nil {
+			sender.writeFiles(s.Files)
+		}
+	}()
+	if files, err := receiver.readFiles(); err != nil || !reflect.DeepEqual(files, s.Files) {
+		t.Errorf("received %d files, %v", len(files), err)
+	}
+}
+
+func FuzzCheckedFile(f *testing.F) {
+	f.Add([]byte(`{"index":1}` + "\n" + `{"id":2,"gaps":[{"from":1,"to":2}]}`))
+	f.Fuzz(func(t *testing.T, document []byte) {
+		mem := vfs.NewMem()
+		noError(t, mem.MakeDir("/"))
+		noError(t, vfs.WriteFile(mem, "/state", fmt.Appendf(nil, "%s\n%x\n", document, sha256.Sum256(document))))
+		var s state
+		if _, err := readChecked(mem, "/state", &s, &s.Files); errors.Is(err, errChecksum) {
+			t.Error(err)
 		}
 	})
 }

@@ -198,7 +198,7 @@ var homes = map[string][]string{
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},
 	"github.com/pelletier/go-toml/v2":         {"server"},
-	"golang.org/x/time":                       {"internal/cluster", "internal/flow"},
+	"golang.org/x/time":                       {"test/cluster", "internal/cluster", "internal/flow"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
 	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure"},

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/firemq/firemq/internal/leak"
@@ -148,4 +149,55 @@ func FuzzOp(f *testing.F) {
 			t.Errorf("%+v does not encode as the input", op)
 		}
 	})
+}
+
+func TestTruncateCopiesNothing(t *testing.T) {
+	p := newPair(t)
+	files, want := p.fs(0), []byte("0123456789")
+	if err := vfs.WriteFile(files, "data/x", want); err != nil {
+		t.Fatal(err)
+	}
+	for _, size := range []int{8, 9, 4, 6, 0, 2} {
+		f, err := files.OpenWrite("data/x")
+		if err == nil {
+			err = f.Truncate(int64(size))
+		}
+		if err == nil {
+			_, err = f.WriteAt([]byte("abc"), int64(size))
+		}
+		if err := errors.Join(err, f.Close()); err != nil {
+			t.Fatal(err)
+		}
+		want = append(want[:size], "abc"...)
+		var backup bytes.Buffer
+		list, send, release, _ := p.fs(1).Snapshot()
+		got, err := vfs.ReadFile(p.fs(1), "data/x", 100)
+		err = errors.Join(err, send(list[0], 0, &backup))
+		release()
+		if err != nil || !bytes.Equal(got, want) || backup.String() != string(want) || list[0].Size != int64(len(want)) {
+			t.Fatalf("read %q, backed up %q, want %q (%v)", got, backup.String(), want, err)
+		}
+	}
+	if names, _ := os.ReadDir(p.stores[1].dir); len(names) != 1 {
+		t.Errorf("files on disk: %v", names)
+	}
+}
+
+func TestRefusedWriteCanBeRepeated(t *testing.T) {
+	files, limit := newPair(t).fs(0), int64(3)
+	files.Admit = func(used, _ int64) error {
+		if used > limit {
+			return syscall.ENOSPC
+		}
+		return nil
+	}
+	f, _ := files.Create("data/x")
+	if n, err := f.WriteAt([]byte("data"), 0); n != 0 || !vfs.Full(err) {
+		t.Fatal(n, err)
+	}
+	limit++
+	_, err := f.WriteAt([]byte("data"), 0)
+	if err := errors.Join(err, f.Close()); err != nil || files.Used() != blockSize {
+		t.Fatal(files.Used(), err)
+	}
 }
