@@ -30,7 +30,7 @@ func encodeJSON(v any) []byte {
 func writeChecked[T any](fsys vfs.FS, name string, head any, items []T) (size int64, err error) {
 	err = vfs.WriteFileFrom(fsys, name, func(file io.Writer) error {
 		sum := sha256.New()
-		w := bufio.NewWriterSize(io.MultiWriter(file, sum), 64<<10)
+		w := bufio.NewWriterSize(io.MultiWriter(file, sum), 16<<10)
 		n, _ := w.Write(encodeJSON(head)) // Flush returns any error
 		size = int64(n) + trailerSize
 		for i := range items {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -20,11 +21,16 @@ type history struct {
 	entries    []*pb.Entry // by index, as is files
 	files      []map[string]modelFile
 	membership membership
-	leaseTerms map[string]uint64 // by proposed entry
+	proposed   map[proposedEntry]bool
 	// copying selects Truncate in place of Cut, as during an upgrade. A node that has discarded the
 	// source of a copy needs a repair, so such runs have no full disks.
 	copying  bool
 	sampling int // costly checks run once in so many times
+}
+
+type proposedEntry struct {
+	leaseTerm uint64
+	sum       uint32
 }
 
 type modelFile struct {
@@ -36,14 +42,14 @@ type modelFile struct {
 func newHistory(first state) *history {
 	return &history{
 		entries: make([]*pb.Entry, 2), files: []map[string]modelFile{{}, {}},
-		membership: first.Membership, leaseTerms: map[string]uint64{}, sampling: 8,
+		membership: first.Membership, proposed: map[proposedEntry]bool{}, sampling: 8,
 	}
 }
 
 // randomOp returns a unique change that fits the files at index. A hoarder only adds data.
 func (h *history) randomOp(rng *rand.Rand, index uint64, hoarder bool) replica.Op {
 	name := func() string { return string(rune('p' + rng.IntN(4))) }
-	op := replica.Op{Kind: replica.Create, Name: name(), Sum: uint32(len(h.leaseTerms))}
+	op := replica.Op{Kind: replica.Create, Name: name(), Sum: uint32(len(h.proposed))}
 	op.Data = bytes.Repeat(fmt.Append(nil, op.Sum, ","), 1+rng.IntN(150))
 	f, exists := h.files[index][op.Name]
 	switch r := rng.IntN(15); {
@@ -75,7 +81,7 @@ func (h *history) newFile(size int, leaseTerm uint64) []byte {
 // encode returns the entry for an operation, and remembers who proposes it.
 func (h *history) encode(op replica.Op, leaseTerm uint64) []byte {
 	entry := op.Encode(nil)
-	h.leaseTerms[string(entry)] = leaseTerm
+	h.proposed[proposedEntry{leaseTerm, crc32.ChecksumIEEE(entry)}] = true
 	return entry
 }
 
@@ -105,8 +111,8 @@ func (h *history) commit(e *pb.Entry) error {
 	if len(e.Data) == 0 {
 		return nil
 	}
-	if term := h.leaseTerms[string(e.Data)]; term != e.GetTerm() {
-		return fmt.Errorf("a broker of term %d wrote in term %d", term, e.GetTerm())
+	if !h.proposed[proposedEntry{e.GetTerm(), crc32.ChecksumIEEE(e.Data)}] {
+		return fmt.Errorf("a broker of another term wrote in term %d", e.GetTerm())
 	}
 	op, err := replica.DecodeOp(e.Data)
 	applyToModel(files, e.GetIndex(), op)

@@ -142,7 +142,7 @@ func (s *simulation) tick(n *simNode) {
 	c.raw.Tick()
 	if c.lease != nil && s.rng.IntN(4) == 0 {
 		reachable := s.reachable(n)
-		n.limit = newCapacity(c.applied.Membership, reachable, simUnit)
+		n.limit.Store(newCapacity(c.applied.Membership, reachable, simUnit))
 		if s.admin != nil {
 			if done, err := s.admin(c); done {
 				s.admin = nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync/atomic"
 	"syscall"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -28,6 +29,7 @@ type simNode struct {
 	filler     int64             // space that other programs use
 	fuse       int               // writes until the power fails; 0 is never
 	copies     map[string][]byte // earlier content of files
+	limit      atomic.Pointer[capacity]
 
 	simProcess
 }
@@ -35,11 +37,11 @@ type simNode struct {
 // simProcess is lost when a node stops.
 type simProcess struct {
 	running    bool
-	core       *core // nil while a damaged node waits to be admitted
-	stalled    bool  // by a full disk
-	limit      *capacity
-	checked    uint64 // index up to which the history has seen this node
-	checkpoint *state // begun but not written
+	core       *core         // nil while a damaged node waits to be admitted
+	stalled    bool          // by a full disk
+	onOutcome  func(outcome) // of the newest lease's proposals; may be nil
+	checked    uint64        // index up to which the history has seen this node
+	checkpoint *state        // begun but not written
 	leases     []*lease
 	proposals  []proposal
 	pins       map[uint64]func() // by snapshot receiver
@@ -191,7 +193,7 @@ func (s *simulation) process(n *simNode) {
 	}
 	n.checked = c.applied.Index
 	for len(n.proposals) > 0 && len(n.proposals[0].done) > 0 {
-		s.checkOutcome(n.proposals[0])
+		s.checkOutcome(n, n.proposals[0])
 		n.proposals = n.proposals[1:]
 	}
 	if !s.survives(n, err) {
@@ -207,12 +209,15 @@ func (s *simulation) process(n *simNode) {
 	if l := c.acquire(); l != nil {
 		s.events["lease"]++
 		n.leases = append(n.leases, l)
-		n.limit = newCapacity(c.applied.Membership, s.reachable(n), simUnit)
+		n.limit.Store(newCapacity(c.applied.Membership, s.reachable(n), simUnit))
 	}
 }
 
-func (s *simulation) checkOutcome(p proposal) {
+func (s *simulation) checkOutcome(n *simNode, p proposal) {
 	o := <-p.done
+	if n.onOutcome != nil && p.lease == n.leases[len(n.leases)-1] {
+		n.onOutcome(o)
+	}
 	if o.err != nil {
 		return
 	}
@@ -252,7 +257,7 @@ func (s *simulation) proposeRandomOp(n *simNode) {
 	for _, p := range n.proposals {
 		used += int64(len(p.entry))
 	}
-	if size > 0 && n.limit.admit(used, size) != nil {
+	if size > 0 && n.limit.Load().admit(used, size) != nil {
 		s.events["refused"]++
 		op = replica.Op{Kind: replica.Remove, Name: op.Name, Sum: op.Sum}
 	}

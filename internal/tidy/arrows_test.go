@@ -157,6 +157,7 @@ var testArrows = map[string][]string{
 	"sdk/go":                          {""}, // a whole broker
 	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"internal/cluster/replica":        {"journal"},
+	"internal/cluster":                {"broker", "broker/message", "frames/amqp", "frames/table", "internal/datadir", "journal"}, // the simulation runs brokers
 	"test/cluster":                    {"internal/mqttwire", "test/internal/rawstream", "internal/cluster/status", "internal/ports", "test/internal/brokertest"},
 	"internal/amqp10":                 {"frames/amqp", "frames/fmq1"},
 	"session/internal/amqp10":         {"internal/vfs"},

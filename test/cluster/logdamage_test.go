@@ -15,8 +15,8 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
-// fill publishes count messages with confirms. A retry after an election can add more.
-func (n *node) fill(queue string, count, size int) {
+// publishMany publishes count messages with confirms. A retry after an election can add more.
+func (n *node) publishMany(queue string, count, size int) {
 	body := []byte(strings.Repeat("m", size))
 	n.retry(func(ch *amqp.Channel) (err error) {
 		for err == nil && count > 0 {
@@ -74,14 +74,14 @@ func checkDamagedNode(t *testing.T, damage func(*node)) {
 	nodes := c.healthy()
 	intact, damaged, behind := nodes[0], nodes[1], nodes[2]
 	intact.declare("q", false, quorumQueue)
-	intact.fill("q", 10, 1000)
+	intact.publishMany("q", 10, 1000)
 	c.await("the follower has the users", func() bool { return len(damaged.files("files/*-definitions.json")) > 0 })
 	behind.stop()
-	intact.fill("q", 30, 10_000)
+	intact.publishMany("q", 30, 10_000)
 	intact.kill()
 	damaged.kill()
 	damage(damaged)
-	if r := brokertest.Run(t, "", nil, "doctor", "--data", damaged.data); r.Code != 1 || !strings.Contains(r.Out, "DAMAGE the Raft") {
+	if r := brokertest.Run(t, "", nil, "doctor", "--data", damaged.data); r.Code != 1 || !strings.Contains(r.Stdout, "DAMAGE the Raft") {
 		t.Fatalf("doctor: %+v", r)
 	}
 

@@ -30,7 +30,7 @@ func TestFailoverCopiesNoSegmentAsRoot(t *testing.T) {
 	nodes := c.start().healthy()
 	leader, survivor := nodes[0], nodes[1]
 	leader.declare("s", false, amqp.Table{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 500_000_000})
-	leader.fill("s", 80, 4<<20)
+	leader.publishMany("s", 80, 4<<20)
 	c.setFree(170)
 	before := survivor.storedBytes()
 	for _, limit := range limits {
@@ -41,7 +41,7 @@ func TestFailoverCopiesNoSegmentAsRoot(t *testing.T) {
 	leader.kill()
 	c.nodes = nodes[1:]
 	c.awaitRunning("a new leader serves", func() bool { s := survivor.status(); return s.Serving && s.Leader != leader.name })
-	survivor.fill("s", 1, 10)
+	survivor.publishMany("s", 1, 10)
 	if got, grown := survivor.length("s"), survivor.storedBytes()-before; got != 81 || grown > 16<<20 {
 		t.Errorf("the stream has %d messages, and the files grew by %d bytes", got, grown)
 	}
@@ -55,11 +55,11 @@ func TestCatchUpNeedsSpaceOnlyForCurrentDataAsRoot(t *testing.T) {
 	nodes := c.healthy()
 	leader, behind := nodes[0], nodes[1]
 	leader.declare("s", false, amqp.Table{"x-queue-type": "stream", "x-max-length-bytes": 300 << 20, "x-stream-max-segment-size-bytes": 16 << 20})
-	leader.fill("s", 75, 4<<20)
+	leader.publishMany("s", 75, 4<<20)
 	c.healthy()
 	behind.stop()
 	behind.setFree(100)
-	leader.fill("s", 85, 4<<20)
+	leader.publishMany("s", 85, 4<<20)
 	behind.start()
 	c.awaitRunning("the node has caught up", func() bool { return behind.status().SnapshotsInstalled > 0 })
 	c.healthy()
@@ -90,7 +90,7 @@ func TestNodeForgetsThatItsDiskWasFullAsRoot(t *testing.T) {
 		return follower.own().DiskFull
 	})
 	follower.setFree(800)
-	leader.fill("q", 20, 4<<20)
+	leader.publishMany("q", 20, 4<<20)
 	c.awaitRunning("the node has all messages", func() bool { return follower.storedBytes() > 80<<20 })
 	c.healthy()
 }
@@ -104,7 +104,7 @@ func TestDeletionFreesSpaceOnAFullNodeAsRoot(t *testing.T) {
 	nodes := c.healthy()
 	leader, full := nodes[0], nodes[1]
 	leader.declare("s", false, streamQueue)
-	leader.fill("s", 5, 4<<20)
+	leader.publishMany("s", 5, 4<<20)
 	full.setFree(0)
 	declared := 0
 	c.awaitRunning("the node waits for space", func() bool {

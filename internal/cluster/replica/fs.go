@@ -26,10 +26,13 @@ type FS struct {
 	// Admit, if not nil, returns an error unless the cluster can store a write of size bytes. used is
 	// the space that the store takes after this write and all earlier ones.
 	Admit func(used, size int64) error
+	// OpSize is the size at which a write is split. NewFS sets it to MaxOpSize.
+	OpSize int
 
 	store     *Store
 	root      string
 	commit    Commit
+	repairs   uint64 // of the store, when the FS was created
 	recovered atomic.Bool
 	admitted  atomic.Int64 // bytes that are written but not yet applied
 }
@@ -38,7 +41,7 @@ var _ vfs.Replicated = (*FS)(nil)
 
 // NewFS returns a file system in which the store's files appear below root.
 func NewFS(store *Store, root string, commit Commit) *FS {
-	return &FS{store: store, root: root, commit: commit}
+	return &FS{OpSize: MaxOpSize, store: store, root: root, commit: commit, repairs: store.repairs.Load()}
 }
 
 // ReadableFormat is the method that vfs.ReadableFormat calls.
@@ -158,10 +161,17 @@ func (r *FS) Verify(name string) error {
 	if err != nil {
 		return err
 	}
+	if err := r.store.Verify(f); err != nil {
+		return err
+	}
 	if err := r.store.Damage(f); err != nil {
 		return err
 	}
-	return r.store.Verify(f)
+	// Recovery may have read the damage before the repair, and would take it for that of all copies.
+	if !r.recovered.Load() && r.store.repairs.Load() != r.repairs {
+		return errors.New("a file was repaired during recovery, which must be repeated")
+	}
+	return nil
 }
 
 // Snapshot pins the files, except those that are still being written under a temporary name. They

@@ -22,6 +22,7 @@ type handle struct {
 	skipped int64  // stored bytes in gaps
 	queued  int64  // bytes of content in pending
 	pending []byte // the operation being collected
+	refused bool   // the last write, for lack of space
 	err     error  // of a failed commit; permanent
 }
 
@@ -81,19 +82,21 @@ func (h *handle) WriteAt(p []byte, off int64) (written int, err error) {
 	if off != h.end || h.stored != nil {
 		return 0, fmt.Errorf("write %s at %d: replicated files are append-only", h.file.Name, off)
 	}
-	if err := h.fs.admit(int64(len(p))); err != nil {
+	err = h.fs.admit(int64(len(p)))
+	h.refused = err != nil
+	if h.refused {
 		return 0, err
 	}
 	for written < len(p) && h.err == nil {
 		if len(h.pending) == 0 {
 			h.pending = Op{Kind: Append, ID: h.file.ID, Offset: h.end + h.skipped}.Encode(h.pending)
 		}
-		n := min(len(p)-written, MaxOpSize-len(h.pending))
+		n := min(len(p)-written, h.fs.OpSize-len(h.pending))
 		h.pending = append(h.pending, p[written:written+n]...)
 		written += n
 		h.end += int64(n)
 		h.queued += int64(n)
-		if len(h.pending) == MaxOpSize {
+		if len(h.pending) == h.fs.OpSize {
 			h.Sync()
 		}
 	}
@@ -155,6 +158,9 @@ func (h *handle) replaceByPrefix(f File, size int64) error {
 func (h *handle) Close() error {
 	if h.stored != nil {
 		return h.stored.Close()
+	}
+	if h.refused && h.file.ID == 0 && h.end == 0 {
+		return nil // a new file appears only together with its first write
 	}
 	return h.Sync()
 }

@@ -119,8 +119,12 @@ func TestLocalDamageIsRepairedAndNeverReplicated(t *testing.T) {
 				t.Errorf("%s: got %v and %d changes", name, err, p.index-before)
 			}
 		}
+		recovering := p.fs(0)
 		if err := errors.Join(p.stores[0].Repair(f, p.stores[1].Send), read(), j.Close()); err != nil || len(p.stores[0].Damaged()) > 0 {
 			t.Errorf("%s: after the repair: %v", name, err)
+		}
+		if recovering.Verify("data/"+f.Name) == nil || p.fs(0).Verify("data/"+f.Name) != nil {
+			t.Errorf("%s: only a recovery that began before the repair must distrust the file", name)
 		}
 	}
 }
@@ -194,6 +198,11 @@ func TestRefusedWriteCanBeRepeated(t *testing.T) {
 	f, _ := files.Create("data/x")
 	if n, err := f.WriteAt([]byte("data"), 0); n != 0 || !vfs.Full(err) {
 		t.Fatal(n, err)
+	}
+	empty, _ := files.Create("data/y")
+	empty.WriteAt([]byte("data"), 0)
+	if err := empty.Close(); err != nil || len(files.store.Files()) > 0 {
+		t.Fatal("a file appeared without its first write", err)
 	}
 	limit++
 	_, err := f.WriteAt([]byte("data"), 0)

@@ -39,7 +39,8 @@ type Store struct {
 	pins    map[uint64]int
 	damaged map[uint64]error
 	copies  map[uint64]localCopy
-	used    atomic.Int64 // by copies; changes under mu
+	repairs atomic.Uint64 // that are complete; changes under mu
+	used    atomic.Int64  // by copies; changes under mu
 }
 
 // NewStore returns the store in dir, which contains the given files in synced form.

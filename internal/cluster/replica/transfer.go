@@ -133,6 +133,7 @@ func (s *Store) Repair(f File, src Source) error {
 		return err
 	}
 	s.mu.Lock()
+	s.repairs.Add(1)
 	delete(s.damaged, f.ID)
 	c := s.copies[f.ID]
 	c.synced = -1
