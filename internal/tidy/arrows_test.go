@@ -158,7 +158,7 @@ var testArrows = map[string][]string{
 	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"internal/cluster/replica":        {"journal"},
 	"internal/cluster":                {"broker", "broker/message", "frames/amqp", "frames/table", "internal/datadir", "journal"}, // the simulation runs brokers
-	"test/cluster":                    {"internal/mqttwire", "test/internal/rawstream", "internal/cluster/status", "internal/ports", "test/internal/brokertest"},
+	"test/cluster":                    {"internal/mqttwire", "internal/streamwire", "sdk/go", "test/internal/rawstream", "internal/cluster/status", "internal/ports", "test/internal/brokertest"},
 	"internal/amqp10":                 {"frames/amqp", "frames/fmq1"},
 	"session/internal/amqp10":         {"internal/vfs"},
 	"test/amqp10":                     {"internal/ports", "sdk/go", "test/internal/brokertest"},

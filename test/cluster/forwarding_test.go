@@ -17,9 +17,6 @@ import (
 
 var baseline = flag.String("baseline", "", "binary of an earlier release, for BenchmarkForwarding")
 
-// runs makes the node start another binary with the same arguments.
-func (n *node) runs(binary string) { n.prefix = []string{"sh", "-c", `shift; exec "$0" "$@"`, binary} }
-
 func (n *node) residentKiB() (kib float64) {
 	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
 	_, value, _ := strings.Cut(string(content), "RssAnon:")
@@ -59,7 +56,7 @@ func BenchmarkForwarding(b *testing.B) {
 	measure := func(binary string) map[string]float64 {
 		c := newCluster(b, steady)
 		for _, n := range c.nodes {
-			n.runs(binary)
+			n.binary = binary
 		}
 		nodes, figures := c.start().healthy(), map[string]float64{}
 		figures["entry-KiB"], figures["leader-KiB"] = idleCost(b, nodes[1], nodes[0])
