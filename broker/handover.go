@@ -21,10 +21,20 @@ func (c *Conn) Excused() bool { return c.excused.Load() }
 // BeginHandover refuses new connections and excuses the open ones. Stop must follow.
 func (b *Broker) BeginHandover() {
 	b.connMu.Lock()
-	defer b.connMu.Unlock()
 	b.closed = true
-	for c := range b.conns {
-		c.excused.Store(true)
+	b.connMu.Unlock()
+	for _, c := range b.allConns() {
+		c.excuse()
+	}
+}
+
+// excuse also stops deliveries, or the connection would receive what the other excused ones return.
+func (c *Conn) excuse() {
+	c.excused.Store(true)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for k := range c.consumers {
+		k.started.Store(false)
 	}
 }
 
@@ -32,7 +42,7 @@ func (b *Broker) BeginHandover() {
 func (b *Broker) Dismiss(ctx context.Context, e *Error, pick func(*ConnInfo) bool) {
 	conns := slices.DeleteFunc(b.allConns(), func(c *Conn) bool { return c.info.Internal || !pick(&c.info) })
 	for _, c := range conns {
-		c.excused.Store(true)
+		c.excuse()
 		c.peer.Pause(PauseClosing)
 	}
 	confirming := ctx
