@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 )
 
@@ -258,4 +259,24 @@ func TestQuorumConservesMessages(t *testing.T) {
 			eq(t, "dead letters", got, dead)
 		})
 	}
+}
+
+// The unacked messages fill whole blocks, so the normal level is empty when packed blocks follow.
+func TestCrashWithUnackedMessagesKeepsALongBacklogInOrder(t *testing.T) {
+	const unacked, total = 2 * queue.BlockEntries, 6 * queue.BlockEntries
+	n := newTestNode(t)
+	n.quorum("q")
+	var bodies, want []string
+	for i := range total {
+		bodies, want = append(bodies, fmt.Sprint(i)), append(want, fmt.Sprint(i, "*"))
+	}
+	n.put("q", strings.Join(bodies, " "))
+	n.restart()
+	for i := range unacked {
+		n.fetch("q")
+		want[i] += "1"
+	}
+	n.end()
+	n.crash()
+	n.expect("q", strings.Join(want, " "))
 }

@@ -266,12 +266,17 @@ func (r *Replay) Restore(q *Backlog) (lost int, mark Mark) {
 		e.Apply(q.states[e.Seq])
 		q.queue.Restore(e)
 	}
-	if len(q.runs) == 1 && !q.mixed && len(q.states) == 0 {
-		// The common case: complete blocks stay packed, except for the first and the last.
+	if len(q.runs) == 1 && !q.mixed {
+		// The common case: complete blocks stay packed, except for the first, the last, and those up
+		// to the last message with a state. Such messages were delivered, so they are near the head.
+		var lastState uint64
+		for seq := range q.states {
+			lastState = max(lastState, seq)
+		}
 		blocks := slices.DeleteFunc(q.runs[0].blocks, func(b *block) bool { return b.live == 0 })
 		for i, b := range blocks {
 			flagged := b.last <= delivered[0]
-			if b.packed != nil && b.live == queue.BlockEntries && !b.lost && i < len(blocks)-1 &&
+			if b.packed != nil && b.live == queue.BlockEntries && !b.lost && i < len(blocks)-1 && b.first > lastState &&
 				(flagged || b.first > delivered[0]) && q.queue.RestorePacked(b.packed, b.first, b.last, b.bytes, flagged) {
 				continue
 			}
