@@ -37,7 +37,8 @@ func (j *Journal) truncate(s *segment, end int64) error {
 	if err != nil {
 		return err
 	}
-	return syncAndClose(f, f.Truncate(end))
+	// Replay may have mapped the file, and a mapping does not follow the cut.
+	return errors.Join(syncAndClose(f, f.Truncate(end)), s.close(false))
 }
 
 func syncAndClose(f vfs.File, err error) error {

@@ -283,10 +283,11 @@ func TestClusterHealth(t *testing.T) {
 	}
 
 	m.change(func() { c.Lag, c.Damaged, c.DiskAlarm, c.Version = 5000, 1, true, "2" })
+	m.change(func() { c.LogDamage = "a wrong checksum" })
 	m.responds(critical, nil, 503)
 	m.responds("GET /health/checks/alarms", nil, 503, "firemq@c")
 	m.responds("GET /health/checks/local-alarms", nil, 200)
-	for _, code := range []string{"node-behind", "node-damaged", "disk-alarm", "mixed-versions"} {
+	for _, code := range []string{"node-behind", "node-damaged", "node-recovered", "disk-alarm", "mixed-versions"} {
 		m.finding("cluster-"+code, "firemq@c")
 	}
 

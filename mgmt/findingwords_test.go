@@ -51,6 +51,8 @@ var findings = map[string]words{
 	"cluster-node-damaged": {api.Warning, "node", `The node has corrupt files\.`, `It must copy 1 file .+`, "Check or replace the node's disk."},
 	"cluster-node-recovering": {api.Critical, "node", `The node's Raft log was damaged\.`, `It does not vote .+`,
 		"Check or replace the node's disk, and keep the other nodes running."},
+	"cluster-node-recovered": {api.Warning, "node", `The node has replaced its damaged Raft log\.`, `a wrong checksum`,
+		"Check or replace the node's disk. This finding ends when the node restarts."},
 	"cluster-node-disk-full": {api.Critical, "node", `The node's disk is full\.`, `It cannot store log entries .+`,
 		"Free or add disk space on that node. It then continues without a restart."},
 	"cluster-node-throttling": {api.Warning, "node", `The leader throttles publishers .+`, `The node copies data more slowly .+`,

@@ -48,18 +48,22 @@ func (d *doctor) cluster() {
 				Summary: summary, Cause: cause, Action: action,
 			})
 		}
-		if !n.Reachable {
-			found(api.Warning, "cluster-node-unreachable", "The leader cannot reach the node at "+n.Address+".", n.Error,
-				"Start the node, and check its log and the network. If it is permanently lost, run \"firemq cluster remove\".")
-			continue
-		}
 		if n.Recovering {
 			found(api.Critical, "cluster-node-recovering", "The node's Raft log was damaged.",
-				"It does not vote until it has caught up from the leader.", "Check or replace the node's disk, and keep the other nodes running.")
+				"It does not vote until it has caught up from the leader. "+n.LogDamage,
+				"Check or replace the node's disk, and keep the other nodes running.")
+		} else if n.LogDamage != "" {
+			found(api.Warning, "cluster-node-recovered", "The node has replaced its damaged Raft log.", n.LogDamage,
+				"Check or replace the node's disk. This finding ends when the node restarts.")
 		}
 		if n.DiskFull {
 			found(api.Critical, "cluster-node-disk-full", "The node's disk is full.",
 				"It cannot store log entries and waits for free space.", "Free or add disk space on that node. It then continues without a restart.")
+		}
+		if !n.Reachable {
+			found(api.Warning, "cluster-node-unreachable", "The leader cannot reach the node at "+n.Address+".", n.Error,
+				"Start the node, and check its log and the network. If it is permanently lost, run \"firemq cluster remove\".")
+			continue
 		}
 		if n.Throttling {
 			found(api.Warning, "cluster-node-throttling", "The leader throttles publishers until the node has caught up.",

@@ -24,8 +24,11 @@ import (
 // Format is the version of the data directory's layout, in node.json.
 const Format = 5
 
-// clusterFormat marks the directory of a cluster node.
-const clusterFormat = 3
+// These formats mark the directory of a cluster node.
+const (
+	firstClusterFormat = 3
+	clusterFormat      = 6
+)
 
 // level is the RabbitMQ version whose definitions format this is.
 const level = broker.RabbitMQVersion
@@ -285,7 +288,7 @@ func ReadFormat(fsys vfs.FS, path string) (int, error) {
 	if err := json.Unmarshal(p, &n); err != nil || n.Format < 1 {
 		return 0, fmt.Errorf("%s has no format version: this is not a FireMQ data directory, or the file is damaged; choose another with --data", path)
 	}
-	if n.Format == clusterFormat {
+	if n.Format == clusterFormat || n.Format == firstClusterFormat {
 		return 0, errors.New("the data directory belongs to a cluster node; start it with its cluster settings")
 	}
 	if n.Format > Format {

@@ -11,7 +11,9 @@
 //   - A change returns only after a majority has fsynced it.
 //   - Votes and append acknowledgements are sent only after the WAL is synced.
 //   - A broker changes files only under its lease, which ends with the term or a dropped proposal.
-//   - The WAL is truncated, and removed files are deleted, only up to the durable state's index.
+//   - The WAL is truncated only up to the durable state's index.
+//   - A file is deleted only after its removal is committed.
+//   - A member that may have lost a synced entry or vote never takes part again.
 //   - A member ID belongs to one data directory and is never reused.
 //
 // docs/storage.md describes the files, and docs/cluster.md the operation.

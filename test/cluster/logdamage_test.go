@@ -5,6 +5,7 @@ package cluster
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -98,15 +99,39 @@ func checkDamagedNode(t *testing.T, damage func(*node)) {
 
 	intact.start()
 	c.healthy()
-	if own := damaged.own(); own.Recovering || own.LogDamage == "" {
-		t.Errorf("after the repair: %+v", own)
-	}
+	c.await("the health report names the node", func() bool {
+		var report struct{ Findings []struct{ Code, Name string } }
+		intact.api("GET", "/health/report", "", &report)
+		return slices.Contains(report.Findings, struct{ Code, Name string }{"cluster-node-recovered", status.NodePrefix + damaged.name})
+	})
 	intact.kill()
 	if got := damaged.length("q"); got < 40 {
 		t.Errorf("%d of 40 messages are left", got)
 	}
 	damaged.stop()
 	c.firemq("doctor", "--data", damaged.data)
+}
+
+func TestNodeRestoredFromACopyRejoins(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "--cluster-election-timeout=2s").start()
+	nodes := c.healthy()
+	n, old := nodes[1], t.TempDir()
+	n.stop()
+	os.Remove(filepath.Join(n.data, "raft", "reserve"))
+	noError(t, os.CopyFS(old, os.DirFS(n.data)))
+	n.start()
+	nodes[2].stop() // so that n stores the message
+	check := nodes[0].store("q", 100)
+	n.kill()
+	nodes[2].start()
+	n.data = old
+	n.start()
+	n.exits(1, "never restore a node from a copy")
+	n.start()
+	n.logs("may have lost Raft log entries")
+	c.healthy()
+	check(n)
 }
 
 func TestDamagedNodeWithoutPeersExits(t *testing.T) {

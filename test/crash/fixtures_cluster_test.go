@@ -27,22 +27,26 @@ func openMember(t *testing.T, data string) *session {
 	return s
 }
 
+func isMemberFormat(format string) bool { return format == "3" || format == "6" }
+
 func newMember(t *testing.T) *session { return openMember(t, t.TempDir()) }
 
 func TestFixturesOpenWholeInACluster(t *testing.T) {
-	for _, name := range []string{"1-clean", "1-killed", "2-killed", "3-killed", "5-killed"} {
+	for _, name := range []string{"1-clean", "1-killed", "2-killed", "3-killed", "4-killed", "5-killed", "6-killed"} {
 		t.Run(name, func(t *testing.T) {
 			data, format := fixture(t, "format"+name), name[:1]
-			if format != "3" {
+			if !isMemberFormat(format) {
 				command(t, 0, data, "cluster", "init")
 			}
 			command(t, 0, data, "doctor")
 			openMember(t, data).verifyFixture(format)
 		})
 	}
-	t.Run("recover", func(t *testing.T) {
-		data := fixture(t, "format3-killed")
-		command(t, 0, data, "cluster", "recover")
-		openSession(t, data).verifyFixture("3")
-	})
+	for _, format := range []string{"3", "6"} {
+		t.Run("recover "+format, func(t *testing.T) {
+			data := fixture(t, "format"+format+"-killed")
+			command(t, 0, data, "cluster", "recover")
+			openSession(t, data).verifyFixture(format)
+		})
+	}
 }

@@ -113,7 +113,7 @@ func (s *session) populateFixture(format string) {
 	}
 	s.declare("unsaved", nil) // after a kill, only the journal has it
 	s.publish("unsaved", "u1")
-	if format == "5" {
+	if format >= "5" {
 		s.populateStreams()
 	}
 }
@@ -143,7 +143,7 @@ func (s *session) verifyFixture(format string) {
 	mentions(t, s.get("/queues/%2F/audit"), `"policy":"cap"`)
 	mentions(t, s.get("/permissions/tenant/app"), `"^app"`)
 	dial(t, "amqp://app:app@"+brokertest.Address(t, s.AMQPURL)+"/tenant")
-	if format == "5" {
+	if format >= "5" {
 		s.verifyStreams()
 	}
 	if format != "1" {
@@ -207,7 +207,7 @@ func writeFixtures(t *testing.T, format string) {
 		ends = append(ends, "invalid")
 	}
 	open := newSession
-	if format == "3" { // a cluster node has no separate clean state
+	if isMemberFormat(format) { // a cluster node has no separate clean state
 		ends, open = ends[1:], newMember
 	}
 	for _, end := range ends {
