@@ -63,8 +63,9 @@ func TestDiskFaultsAsRoot(t *testing.T) {
 	})
 
 	faults := map[string]func(nodes []*node){
-		"fill one disk":  func(nodes []*node) { c.fill(nodes[:1]) },
-		"fill all disks": c.fill,
+		"fill one disk":  func(nodes []*node) { c.fill(nodes[:1], false) },
+		"fill all disks": func(nodes []*node) { c.fill(nodes, false) },
+		"fill and kill":  func(nodes []*node) { c.fill(nodes[:1+c.rng.IntN(len(nodes))], true) },
 	}
 	for name, inject := range processFaults {
 		faults[name] = func(nodes []*node) {
@@ -109,11 +110,10 @@ func (c *diskCampaign) healed() []*node {
 	return c.healthy()
 }
 
-// fill leaves little or no space for a random time. It restarts a node meanwhile in one of three cases.
-func (c *diskCampaign) fill(nodes []*node) {
+// fill leaves little or no space for a random time. With restart, the first node starts on its full disk.
+func (c *diskCampaign) fill(nodes []*node, restart bool) {
 	free := []int{0, 10, 100, 150}[c.rng.IntN(4)]
-	restart := c.rng.IntN(3) == 0
-	c.t.Logf("%d MiB free, restart: %t", free, restart)
+	c.t.Logf("%d MiB free on %d disks", free, len(nodes))
 	for _, n := range nodes {
 		n.setFree(free)
 	}

@@ -24,7 +24,7 @@ import (
 )
 
 var (
-	faultCount = flag.Int("faults", 9, "number of faults in TestPartitionsAsRoot and TestDiskFaultsAsRoot")
+	faultCount = flag.Int("faults", 10, "number of faults in TestPartitionsAsRoot and TestDiskFaultsAsRoot")
 	faultSeed  = flag.Uint64("seed", 1, "seed for the order and targets of the faults")
 )
 
