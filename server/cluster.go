@@ -92,6 +92,7 @@ func (m *member) lead(t *cluster.Term) error {
 	s, o := m.s, m.s.brokerOptions()
 	running, fail := context.WithCancelCause(t.Retired)
 	defer fail(nil)
+	defer s.alarms.stalled(nil) // a journal that ends during a stall does not report its end
 	o.OnFatal = fail
 	o.OnReplayed = func(_ bool, damage []journal.Damage) error {
 		for _, d := range damage { // skipping damage that only this copy has would lose data everywhere
