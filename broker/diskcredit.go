@@ -18,6 +18,11 @@ const (
 	recordOverdraft = 4 << 20
 	// smallRecord is the size up to which a State record is stored without credit, like an ack.
 	smallRecord = 1 << 10
+	// maintenanceOverdraft exceeds a journal segment. Otherwise, when messages have used all credit,
+	// one live segment could keep compaction from freeing all that was purged behind it.
+	maintenanceOverdraft = 40 << 20
+	// smallMaintenance is a step that always runs, because it frees several times its size.
+	smallMaintenance = 8 << 20
 	// targetBytes is the size of one queue's entry in a publish record.
 	targetBytes = 24
 	// spareCredit is the part of the journal's preallocated files that messages may use.

@@ -55,6 +55,7 @@ func newDiskGate(b *Broker) *diskGate {
 	g := &diskGate{b: b, wake: make(chan struct{}, 1)}
 	g.credit = flow.NewDiskCredit(g.signal)
 	g.renew()
+	b.store.SetAffordable(g.affordsMaintenance)
 	return g
 }
 
@@ -68,8 +69,14 @@ func (g *diskGate) signal() {
 
 func (g *diskGate) renew() {
 	if b := g.b; b.opt.DiskSpace != nil && b.store.Durable() {
-		g.credit.Renew(b.store.Pending, b.diskSpace)
+		g.credit.Renew(b.store.Unwritten, b.diskSpace)
 	}
+}
+
+// affordsMaintenance reports whether compaction or a checkpoint may write n bytes. They run one step
+// at a time and the next sample counts it, so the overdraft replaces a reservation.
+func (g *diskGate) affordsMaintenance(n int64) bool {
+	return n <= smallMaintenance || n <= g.credit.Available()+maintenanceOverdraft
 }
 
 // add begins a wait. If it has a connection, only the reader may call it.

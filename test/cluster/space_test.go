@@ -177,6 +177,35 @@ func TestDeadLettersWaitForDiskSpaceAsRoot(t *testing.T) {
 	})
 }
 
+// The oldest segments are full of live messages, so a purge frees space only through compaction.
+func TestPurgeFreesAFullDiskAsRoot(t *testing.T) {
+	forClusterAndStandalone(t, func(t *testing.T, c *cluster) {
+		n := c.nodes[0]
+		fill := func(queue string, mib int) {
+			n.declare(queue, false, nil)
+			noError(t, withChannel(t.Context(), n.url(), func(ch *amqp.Channel) (err error) {
+				for i := 0; i < mib && err == nil; i++ {
+					err = publish(ch, queue, make([]byte, 1<<20))
+				}
+				return err
+			}))
+		}
+		fill("kept", 40)
+		fill("purged", 200)
+		if len(c.nodes) > 1 {
+			c.setFree(128) // all of it is headroom
+		} else {
+			c.setFree(8)
+		}
+		c.await("the alarm begins", func() bool { return c.logged("disk alarm:") > 0 })
+		n.checkOperable("purged")
+		n.store("next", 10<<20)(n)
+		if got := n.length("kept"); got != 40 {
+			t.Errorf("%d of 40 messages are left", got)
+		}
+	})
+}
+
 func TestWideFanoutBlocksOnlyItsPublisherAsRoot(t *testing.T) {
 	forClusterAndStandalone(t, func(t *testing.T, c *cluster) {
 		const streams = 20
