@@ -25,7 +25,7 @@ const (
 	smallMaintenance = 8 << 20
 	// targetBytes is the size of one queue's entry in a publish record.
 	targetBytes = 24
-	// spareCredit is the part of the journal's preallocated files that messages may use.
+	// spareCredit is the part of the journal's reserve file that messages may use.
 	spareCredit = 24 << 20
 )
 
@@ -37,17 +37,12 @@ var (
 	ErrDiskWait = &Error{Kind: ResourceError, Text: "the request waits for disk space"}
 )
 
-// diskSpace returns the space for messages. A standalone journal that is not Full has a next segment
-// and a reserve, which it deletes if a write needs their space.
+// diskSpace returns the space for messages.
 func (b *Broker) diskSpace() int64 {
-	free := b.opt.DiskSpace()
-	if free >= spareCredit || b.opt.NoSync || b.store.Replicated() || b.store.Full() {
-		return free
+	if b.store.HasReserve() {
+		return max(b.opt.DiskSpace(), spareCredit)
 	}
-	if stats, _ := b.store.Stats(); stats.Segments > 1 && !stats.Stalled {
-		return spareCredit
-	}
-	return free
+	return b.opt.DiskSpace()
 }
 
 // fanout counts the destinations of a route by how they store a message.

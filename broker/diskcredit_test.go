@@ -12,7 +12,7 @@ import (
 )
 
 // spaceBroker is a broker whose samples find a fixed amount of free space. NoSync keeps the journal
-// from adding preallocated files to it.
+// from adding its reserve to it.
 type spaceBroker struct {
 	*client
 	free atomic.Int64
