@@ -65,11 +65,11 @@ func (l *Log) account() {
 // roomForChunk returns the buffer for a new chunk that begins with n bytes.
 func (l *Log) roomForChunk(n int) *pool.Buf {
 	startsFile := l.segments[len(l.segments)-1].size == 0
-	expected := max(n, l.chunkHint)
+	expected := n
+	if !startsFile && l.chunkHint > n && l.set.buffered.Load() < l.set.flushThreshold() {
+		expected = l.chunkHint
+	}
 	if len(l.blocks) == 0 || startsFile || len(l.blocks[len(l.blocks)-1].buf.B)+expected > sharedBlockBytes {
-		if startsFile {
-			expected = n
-		}
 		l.blocks = append(l.blocks, l.newBlock(l.appended.at, expected, startsFile))
 	}
 	return l.room(n)

@@ -283,7 +283,10 @@ func (l *Log) closeChunk() {
 	l.chunk.seal(buf.B[len(buf.B)-size:], s.salt, s.size, s.below(l.stored))
 	s.size += int64(size)
 	l.appended.at += int64(size)
-	l.chunkHint = min(max(size, l.chunkHint/2), maxChunkBytes)
+	l.chunkHint = max(size, l.chunkHint/2)
+	if size > sharedBlockBytes { // a burst: skip the growth steps, which copy
+		l.chunkHint = maxChunkBytes
+	}
 	l.open, l.trailer = false, emptied(l.trailer)
 	l.account()
 }

@@ -421,3 +421,35 @@ func BenchmarkRecoverManySegments(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkAppend commits 1,000 messages at a time to one stream or to 1,000, without a disk.
+func BenchmarkAppend(b *testing.B) {
+	for _, streams := range []int{1, 1000} {
+		b.Run(fmt.Sprint("streams=", streams), func(b *testing.B) {
+			s := newRig(b, vfs.Frozen{}, unlimited).set
+			s.o.MemoryLimit = func() int64 { return 1 << 30 }
+			var logs []*Log
+			for id := range streams {
+				logs = append(logs, s.Log(uint64(id+1)))
+			}
+			body, n := make([]byte, 256), 0
+			commit := func() {
+				s.Seal(func([]byte) {})
+				s.Cut()
+				must(b, s.BeforeCommit())
+				s.Committed()
+				if s.buffered.Load() > s.flushThreshold() {
+					s.flushDue()
+				}
+			}
+			b.ReportAllocs()
+			for b.Loop() {
+				logs[n%streams].AppendRouted(nil, body, "", 0)
+				n++
+				if n%1000 == 0 {
+					commit()
+				}
+			}
+		})
+	}
+}
