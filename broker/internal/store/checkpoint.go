@@ -27,6 +27,8 @@ const checkpointVersion = 2
 // ErrBusy is returned by Index.Capture if a queue always had a message that it could not find.
 var ErrBusy = errors.New("a queue was too busy to capture")
 
+var errNoSpace = errors.New("the disk has no space for the state of the streams")
+
 // QueueState collects one queue's part of a checkpoint. The queue is locked during each call.
 type QueueState struct {
 	s       *Store
@@ -95,8 +97,8 @@ func (q *QueueState) pack(entries []queue.Entry) {
 // Checkpoint writes a checkpoint and returns its position and size. final means that no message
 // will be delivered afterwards. It must not run concurrently with compaction.
 func (s *Store) Checkpoint(final bool) (pos Position, size int64, err error) {
-	if final && s.streams != nil {
-		s.streams.FlushAll() // a stopped broker has all messages in the segment files
+	if _, ok := s.prepareDescription(); !ok {
+		return 0, 0, errNoSpace
 	}
 	c := s.j.BeginCheckpoint()
 	pos = c.Position()

@@ -183,14 +183,11 @@ func (s *Store) checkpointWhenDue() {
 	if !frees && !(due && s.affords(c.size)) {
 		return
 	}
-	if _, ok := s.prepareDescription(); !ok {
-		return
-	}
 	pos, size, err := s.Checkpoint(false)
 	switch {
 	case err == nil:
 		c.checkpoint, c.size = pos, size
-	case errors.Is(err, journal.ErrTopology), errors.Is(err, ErrBusy):
+	case errors.Is(err, journal.ErrTopology), errors.Is(err, ErrBusy), errors.Is(err, errNoSpace):
 		s.options.Log.Debug("checkpoint postponed", "reason", err)
 	default:
 		s.options.Log.Warn("cannot write checkpoint; crash recovery will take longer", "error", err)

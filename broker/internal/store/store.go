@@ -169,7 +169,7 @@ func (s *Store) Unwritten() int64 {
 }
 
 // SetAffordable makes compaction and periodic checkpoints wait until f allows the bytes that they
-// would write. f should refuse the space that acks need. It is called with only Maintenance held.
+// would write. f should refuse the space that acks need. No lock but Maintenance is held.
 // nil allows everything.
 func (s *Store) SetAffordable(f func(bytes int64) bool) { s.affordable.Store(&f) }
 
