@@ -128,10 +128,10 @@ func BenchmarkStreamFailover(b *testing.B) {
 	c.healthy()[0].retry(func(ch *amqp.Channel) error {
 		err := ch.Confirm(false)
 		for i := 0; i < streams && err == nil; i++ {
-			err = errors.Join(declareStream(ch, fmt.Sprint("s", i)), ch.QueueBind(fmt.Sprint("s", i), "", "amq.fanout", false, nil))
+			err = errors.Join(declareStream(ch, fmt.Sprint("s", i)), ch.QueueBind(fmt.Sprint("s", i), "", "amq.direct", false, nil))
 		}
 		for ; filled < rounds && err == nil; filled++ {
-			confirm, err := ch.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp.Publishing{Body: make([]byte, size)})
+			confirm, err := ch.PublishWithDeferredConfirm("amq.direct", "", false, false, amqp.Publishing{Body: make([]byte, size)})
 			if err != nil || !acknowledged(ch, confirm) {
 				return amqp.ErrClosed
 			}
