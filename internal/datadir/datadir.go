@@ -45,6 +45,7 @@ type Dir struct {
 	id string // tells this directory's definitions from those of another
 
 	upgrading sync.Mutex // held by UpgradeFormat
+	format    int        // in node.json; guarded by upgrading
 
 	mu         sync.Mutex
 	unrecorded []Loss // losses that could not be written; guarded by mu
@@ -101,7 +102,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 				return err
 			}
 		}
-		if err := d.upgrade(format); err != nil {
+		if err := d.UpgradeFormat(); err != nil {
 			return err
 		}
 		// Recovery is about to remove the evidence.
@@ -139,6 +140,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 }
 
 func (d *Dir) configure(o *broker.Options, src *source, format int) {
+	d.format = format
 	if format < definitions.Format {
 		o.UpgradeFormat = d.UpgradeFormat
 	}
@@ -158,22 +160,20 @@ func AddDefaultVHost(s *broker.Snapshot) {
 	}
 }
 
-// UpgradeFormat updates node.json of a cluster whose rolling upgrade has ended since Open.
+// UpgradeFormat raises the format in node.json as far as all readers allow. In a cluster, that limit
+// can rise after Open.
 func (d *Dir) UpgradeFormat() error {
 	d.upgrading.Lock()
 	defer d.upgrading.Unlock()
-	format, err := definitions.ReadFormat(d.FS, d.path(nodeFile))
-	if err != nil {
-		return err
-	}
-	return d.upgrade(format)
-}
-
-func (d *Dir) upgrade(format int) error {
-	if format == definitions.Format {
+	format := min(definitions.Format, vfs.ReadableFormat(d.FS))
+	if d.format >= format {
 		return nil
 	}
-	return definitions.WriteFormat(d.FS, d.path(nodeFile))
+	if err := definitions.WriteFormat(d.FS, d.path(nodeFile)); err != nil {
+		return err
+	}
+	d.format = format
+	return nil
 }
 
 // keepReplaced keeps a definitions.json that is not used, because the next save overwrites it.
