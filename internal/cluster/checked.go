@@ -29,21 +29,26 @@ func encodeJSON(v any) []byte {
 // writeChecked atomically stores a head line and a line for each item. It returns the file's size.
 func writeChecked[T any](fsys vfs.FS, name string, head any, items []T) (size int64, err error) {
 	err = vfs.WriteFileFrom(fsys, name, func(file io.Writer) error {
-		sum := sha256.New()
-		w := bufio.NewWriterSize(io.MultiWriter(file, sum), 16<<10)
-		n, _ := w.Write(encodeJSON(head)) // Flush returns any error
-		size = int64(n) + trailerSize
-		for i := range items {
-			w.WriteByte('\n')
-			n, _ = w.Write(encodeJSON(&items[i]))
-			size += int64(n) + 1
-		}
-		if err := w.Flush(); err != nil {
-			return err
-		}
-		_, err := fmt.Fprintf(file, "\n%x\n", sum.Sum(nil))
+		size, err = encodeChecked(file, head, items)
 		return err
 	})
+	return size, err
+}
+
+func encodeChecked[T any](file io.Writer, head any, items []T) (size int64, err error) {
+	sum := sha256.New()
+	w := bufio.NewWriterSize(io.MultiWriter(file, sum), 16<<10)
+	n, _ := w.Write(encodeJSON(head)) // Flush returns any error
+	size = int64(n) + trailerSize
+	for i := range items {
+		w.WriteByte('\n')
+		n, _ = w.Write(encodeJSON(&items[i]))
+		size += int64(n) + 1
+	}
+	if err := w.Flush(); err != nil {
+		return 0, err
+	}
+	_, err = fmt.Fprintf(file, "\n%x\n", sum.Sum(nil))
 	return size, err
 }
 

@@ -66,7 +66,7 @@ func (k *checkpointer) startIfDue(n *Node, c *core) {
 func (n *Node) awaitSpace(c *core, k *checkpointer, err error) error {
 	return n.retryWhileFull(err, func() error {
 		k.startIfDue(n, c)
-		return c.process()
+		return c.retry()
 	})
 }
 

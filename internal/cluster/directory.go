@@ -122,7 +122,7 @@ func (n *Node) claimDirectory() error {
 		return err
 	}
 	if id.Cluster != "" { // converted: this node is the only voter so far
-		d, err := openDisk(h.fs, h.dir)
+		d, err := openDisk(h)
 		if err != nil {
 			return err
 		}

@@ -47,7 +47,7 @@ func isDamage(err error) bool {
 // read loads and verifies the state and the log of the member id. It changes nothing. With an error,
 // it returns the parts that precede the damage.
 func (h home) read(id identity) (s stored, err error) {
-	if s.disk, err = openDisk(h.fs, h.dir); err != nil {
+	if s.disk, err = openDisk(h); err != nil {
 		return s, err
 	}
 	s.log, err = wal.Read(h.walOptions(), s.disk.durable.base())
@@ -97,6 +97,7 @@ func (h home) resume(s stored, cfg coreConfig) (*core, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.disk.keepSpare()
 	cfg.disk, cfg.log = s.disk, log
 	c, err := newCore(cfg, s.log.Hard, s.log.Entries)
 	if err != nil {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // work is a batch of Raft's output, with the progress made on it.
@@ -38,6 +40,15 @@ func (c *core) process() error {
 	}
 	c.received = nil
 	return nil
+}
+
+// retry is process after an error of vfs.Full. If the WAL's spare segments do not help, their space may.
+func (c *core) retry() error {
+	err := c.process()
+	if vfs.Full(err) {
+		return cmp.Or(c.log.TrimSpares(0), err)
+	}
+	return err
 }
 
 func (c *core) finish(w *work) error {

@@ -187,7 +187,11 @@ func (s *simulation) survives(n *simNode, err error) bool {
 // process lets a node work, and checks everything that it applied and confirmed.
 func (s *simulation) process(n *simNode) {
 	c := n.core
-	err := c.process()
+	work := c.process
+	if n.stalled {
+		work = c.retry
+	}
+	err := work()
 	if err == nil && c.applied.Index != n.checked && n != s.injured && n.intact() && s.rng.IntN(s.history.sampling) < 4 {
 		s.must(s.history.verify(c.applied.Index, c.disk))
 	}

@@ -49,8 +49,7 @@ const discardedName = "discarded-%d"
 
 // disk holds the replicated files and the last state that is fully synced.
 type disk struct {
-	fs        vfs.FS
-	dir       string
+	home
 	store     *replica.Store
 	garbage   atomic.Bool  // removed files are still on disk
 	stateSize atomic.Int64 // a checkpoint needs that much space for a second state file
@@ -67,9 +66,9 @@ var (
 	errStateDamaged = errors.New("the Raft state is damaged")
 )
 
-func openDisk(fsys vfs.FS, dir string) (*disk, error) {
+func openDisk(h home) (*disk, error) {
 	var s state
-	size, err := readChecked(fsys, filepath.Join(dir, stateFile), &s, &s.Files)
+	size, err := readChecked(h.fs, h.path(stateFile), &s, &s.Files)
 	if errors.Is(err, errChecksum) || errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %v", errStateDamaged, err)
 	}
@@ -79,9 +78,9 @@ func openDisk(fsys vfs.FS, dir string) (*disk, error) {
 	if v := s.Membership.Version; v > maxVersion {
 		return nil, fmt.Errorf("%w: it has cluster version %d, and this release supports up to %d", errTooNew, v, maxVersion)
 	}
-	d := &disk{fs: fsys, dir: dir, durable: s, store: replica.NewStore(fsys, filepath.Join(dir, filesDir), s.Files)}
+	d := &disk{home: h, durable: s, store: replica.NewStore(h.fs, h.path(filesDir), s.Files)}
 	d.stateSize.Store(size)
-	names, err := fsys.List(filepath.Join(dir, raftDir))
+	names, err := h.fs.List(h.path(raftDir))
 	for _, name := range names {
 		var index uint64
 		if _, err := fmt.Sscanf(name, discardedName, &index); err == nil {
@@ -102,11 +101,17 @@ func (d *disk) persist(s state) error {
 		return err
 	}
 	size, err := writeState(d.fs, d.dir, s)
-	if err == nil {
-		d.durable = s
-		d.stateSize.Store(size)
+	if vfs.Full(err) {
+		if n, spareErr := d.writeToSpare(s); !errors.Is(spareErr, fs.ErrNotExist) {
+			size, err = n, spareErr
+		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	d.durable = s
+	d.stateSize.Store(size)
+	return nil
 }
 
 // checkpoint persists s and frees the log entries and files that a restart no longer needs. It may
@@ -123,7 +128,11 @@ func (d *disk) checkpoint(s state, log *wal.Log) error {
 	}
 	pinned, err := d.store.Collect(s.Index, s.Files)
 	d.garbage.Store(pinned || err != nil) // the next checkpoint tries again
-	return log.Release(s.Index)
+	if err := log.Release(s.Index); err != nil {
+		return err
+	}
+	d.keepSpare()
+	return nil
 }
 
 // discard deletes the files that a committed state s no longer has, although the durable state or

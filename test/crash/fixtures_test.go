@@ -223,7 +223,7 @@ func writeFixtures(t *testing.T, format string) {
 			s.Kill()
 		}
 		os.Remove(filepath.Join(s.data, "journal", "reserve")) // 32 MiB of zeros
-		for _, unused := range []string{"raft/reserve", "raft/wal/0.tmp", "raft/wal/1.tmp", "run/admin.sock"} {
+		for _, unused := range []string{"raft/reserve", "raft/state.spare", "raft/wal/0.tmp", "raft/wal/1.tmp", "run/admin.sock"} {
 			os.Remove(filepath.Join(s.data, unused))
 		}
 		name := filepath.Join("testdata", fmt.Sprintf("format%s-%s.zip", format, end))

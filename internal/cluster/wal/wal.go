@@ -257,13 +257,18 @@ func (l *Log) Release(index uint64) error {
 		l.spares = append(l.spares, h.number)
 	}
 	l.segments = l.segments[start:]
-	kept := min(len(l.spares), maxSpares)
-	excess := slices.Clone(l.spares[kept:])
-	l.spares = l.spares[:kept]
 	l.mu.Unlock()
-
 	// Syncing bounds how far a power failure can set the mark back.
-	err := syncFile(l.mark)
+	return errors.Join(syncFile(l.mark), l.TrimSpares(maxSpares))
+}
+
+// TrimSpares deletes released segments until at most keep are left.
+func (l *Log) TrimSpares(keep int) (err error) {
+	l.mu.Lock()
+	keep = min(len(l.spares), keep)
+	excess := slices.Clone(l.spares[keep:])
+	l.spares = l.spares[:keep]
+	l.mu.Unlock()
 	for _, number := range excess {
 		if e := l.o.FS.Remove(l.o.segmentPath(number)); !errors.Is(e, fs.ErrNotExist) {
 			err = errors.Join(err, e)
