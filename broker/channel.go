@@ -142,7 +142,7 @@ func (ch *Channel) Close() {
 	// An auto-delete queue that has no other consumers goes first: what it would get back is dropped with
 	// it, and not dead-lettered by a limit.
 	consumers = slices.DeleteFunc(consumers, func(c *Consumer) bool {
-		doomed := c.q.autoDelete && !ch.conn.Excused() && ch.alone(c.q)
+		doomed := c.q.autoDelete && !ch.conn.InHandover() && ch.alone(c.q)
 		if doomed {
 			c.remove(t)
 		}

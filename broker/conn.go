@@ -99,11 +99,11 @@ type Conn struct {
 	changed store.Position
 	purged  *purges // likewise, for a purge
 
-	kept     atomic.Int64 // answers that wait on its channels, and one more while it Rests
-	excused  atomic.Bool  // a handover ends it; see handover.go
-	paced    paced
-	account  flow.Account
-	ackClock ackClock
+	kept       atomic.Int64 // answers that wait on its channels, and one more while it Rests
+	inHandover atomic.Bool  // a handover ends it; see handover.go
+	paced      paced
+	account    flow.Account
+	ackClock   ackClock
 
 	since int64 // Unix ms of the login; immutable
 	all   bool  // every permission (see Administer); immutable

@@ -208,7 +208,7 @@ func (c *Consumer) remove(t *turn) {
 		switch {
 		case !q.autoDelete || len(q.members) > 0:
 			q.dispatch(t)
-		case c.ch.conn.Excused() && !q.exclusive:
+		case c.ch.conn.InHandover() && !q.exclusive:
 			q.vacate(t.now)
 		default:
 			t.doomed = append(t.doomed, q)

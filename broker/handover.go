@@ -9,28 +9,28 @@ import (
 )
 
 // This file closes connections for cluster maintenance. Their clients are not at fault and are
-// expected back, so such a connection is "excused": its unacked messages are requeued without a
+// expected back, so such a connection is "in handover": its unacked messages are requeued without a
 // delivery count, its MQTT will is discarded, and auto-deletion waits for it (see vacancy.go).
 
-// dismissPoll is how often Dismiss checks its connections. Polling keeps them free of bookkeeping.
-const dismissPoll = 5 * time.Millisecond
+// closePoll is how often CloseForHandover checks its connections, which then need no bookkeeping.
+const closePoll = 5 * time.Millisecond
 
-// Excused reports whether cluster maintenance ends the connection. Any goroutine.
-func (c *Conn) Excused() bool { return c.excused.Load() }
+// InHandover reports whether cluster maintenance ends the connection. Any goroutine.
+func (c *Conn) InHandover() bool { return c.inHandover.Load() }
 
-// BeginHandover refuses new connections and excuses the open ones. Stop must follow.
+// BeginHandover refuses new connections and puts the open ones in handover. Stop must follow.
 func (b *Broker) BeginHandover() {
 	b.connMu.Lock()
 	b.closed = true
 	b.connMu.Unlock()
 	for _, c := range b.allConns() {
-		c.excuse()
+		c.beginHandover()
 	}
 }
 
-// excuse also stops deliveries, or the connection would receive what the other excused ones return.
-func (c *Conn) excuse() {
-	c.excused.Store(true)
+// beginHandover also stops deliveries, or the connection would receive what the others return.
+func (c *Conn) beginHandover() {
+	c.inHandover.Store(true)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for k := range c.consumers {
@@ -38,11 +38,12 @@ func (c *Conn) excuse() {
 	}
 }
 
-// Dismiss is Stop for the connections that pick selects, and excuses them. The broker continues.
-func (b *Broker) Dismiss(ctx context.Context, e *Error, pick func(*ConnInfo) bool) {
+// CloseForHandover is BeginHandover and Stop for the connections that pick selects. The broker
+// continues.
+func (b *Broker) CloseForHandover(ctx context.Context, e *Error, pick func(*ConnInfo) bool) {
 	conns := slices.DeleteFunc(b.allConns(), func(c *Conn) bool { return c.info.Internal || !pick(&c.info) })
 	for _, c := range conns {
-		c.excuse()
+		c.beginHandover()
 		c.peer.Pause(PauseClosing)
 	}
 	confirming := ctx
@@ -52,7 +53,7 @@ func (b *Broker) Dismiss(ctx context.Context, e *Error, pick func(*ConnInfo) boo
 		defer cancel()
 	}
 	// Unlike in Stop, the completer may never become idle, because other connections continue.
-	awaitEach(confirming, b.excusedChannels(), func(ch *Channel) bool {
+	awaitEach(confirming, b.channelsInHandover(), func(ch *Channel) bool {
 		ch.peer.Lock()
 		defer ch.peer.Unlock()
 		return ch.waitHead == len(ch.wait)
@@ -68,11 +69,11 @@ func (b *Broker) Dismiss(ctx context.Context, e *Error, pick func(*ConnInfo) boo
 	})
 }
 
-func (b *Broker) excusedChannels() (list []*Channel) {
+func (b *Broker) channelsInHandover() (list []*Channel) {
 	b.census.mu.Lock()
 	defer b.census.mu.Unlock()
 	for ch := range b.census.channels {
-		if ch.conn.Excused() {
+		if ch.conn.InHandover() {
 			list = append(list, ch)
 		}
 	}
@@ -82,7 +83,7 @@ func (b *Broker) excusedChannels() (list []*Channel) {
 // awaitEach returns when done has been true for each item, or ctx ends. The first check is delayed,
 // so that reads which began before a pause have been processed.
 func awaitEach[T any](ctx context.Context, items []T, done func(T) bool) {
-	ticker := time.NewTicker(dismissPoll)
+	ticker := time.NewTicker(closePoll)
 	defer ticker.Stop()
 	for left := slices.Clone(items); len(left) > 0; left = slices.DeleteFunc(left, done) {
 		select {
@@ -93,7 +94,7 @@ func awaitEach[T any](ctx context.Context, items []T, done func(T) bool) {
 	}
 }
 
-// reclaim requeues a delivery of an excused connection. q.mu must be held.
+// reclaim requeues a delivery of a connection in handover. q.mu must be held.
 func (q *Queue) reclaim(c *Consumer, e *queue.Entry) {
 	if e.Journaled && e.Msg != nil {
 		dropCommitted(e, q.b.store.Committed())

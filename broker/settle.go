@@ -281,7 +281,7 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	case q.isCursor: // a stream neither requeues nor dead-letters
 		q.sm.Ack(s.c.state(), &s.e)
 		t.release(&s.e)
-	case verb == verbClose && ch.conn.Excused():
+	case verb == verbClose && ch.conn.InHandover():
 		q.reclaim(s.c, &s.e)
 	case requeue:
 		q.requeue(t, s.c, &s.e, verb != verbClose)

@@ -9,9 +9,10 @@ import (
 	"github.com/firemq/firemq/route"
 )
 
-// An auto-delete queue or exchange is "vacant" when an excused connection was its last user. It is
+// An auto-delete queue or exchange is "vacant" when a connection in handover was its last user. It is
 // deleted after vacancyMillis unless it is in use again. Vacancies are not stored: a leader passes
-// them to its successor with Bequest and Inherit, and after a crash the durable objects stay.
+// them to its successor with HandoverState and RestoreHandoverState. After a crash the durable
+// objects stay.
 const vacancyMillis = 30_000
 
 type vacantExchange struct {
@@ -29,11 +30,11 @@ func (q *Queue) endVacancy(t *turn) {
 	q.b.deleteQueue(q, t, func() bool { return q.vacantUntil != 0 && q.vacantUntil <= t.now })
 }
 
-// deleteQueue removes q from the topology. The exchanges that an excused connection's exclusive
-// queue leaves unbound become vacant, where commit would delete them.
+// deleteQueue removes q from the topology. The exchanges that an exclusive queue of a connection
+// in handover leaves unbound become vacant, where commit would delete them.
 func (t *topology) deleteQueue(q *Queue, now int64) {
 	c := &change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name}
-	if q.owner == nil || !q.owner.Excused() {
+	if q.owner == nil || !q.owner.InHandover() {
 		t.mustCommit(c)
 		return
 	}
@@ -73,16 +74,16 @@ func (b *Broker) endExchangeVacancies(now int64) {
 	}
 }
 
-// vacancy is one step of Inherit.
+// vacancy is one step of RestoreHandoverState.
 type vacancy struct {
 	Change json.RawMessage `json:"change"` // a declaration or a binding, as in a topology record
 	Vacant bool            `json:"vacant,omitempty"`
 }
 
-// Bequest describes the vacant queues and exchanges for Inherit, or returns nil if there are none.
+// HandoverState describes the vacant queues and exchanges, or returns nil if there are none.
 // It includes the bindings of the queues and their source exchanges, because a restart loses the
 // non-durable ones. The connections must have ended.
-func (b *Broker) Bequest() []byte {
+func (b *Broker) HandoverState() []byte {
 	b.topo.RLock()
 	defer b.topo.RUnlock()
 	var steps []vacancy
@@ -114,8 +115,8 @@ func (b *Broker) Bequest() []byte {
 	if steps == nil {
 		return nil
 	}
-	bequest, _ := json.Marshal(steps) // the parts are valid JSON
-	return bequest
+	state, _ := json.Marshal(steps) // the parts are valid JSON
+	return state
 }
 
 func (q *Queue) vacant() bool {
@@ -124,14 +125,14 @@ func (q *Queue) vacant() bool {
 	return q.vacantUntil != 0
 }
 
-// Inherit restores the vacancies of the previous leader, with a new grace period. Non-durable
-// queues come back empty. It must precede the first connection.
-func (b *Broker) Inherit(bequest []byte) error {
-	if len(bequest) == 0 {
+// RestoreHandoverState restores the vacancies of the previous leader, with a new grace period.
+// Non-durable queues come back empty. It must precede the first connection.
+func (b *Broker) RestoreHandoverState(state []byte) error {
+	if len(state) == 0 {
 		return nil
 	}
 	var steps []vacancy
-	if err := json.Unmarshal(bequest, &steps); err != nil {
+	if err := json.Unmarshal(state, &steps); err != nil {
 		return fmt.Errorf("decode the previous leader's state: %w", err)
 	}
 	b.topo.Lock()
@@ -140,15 +141,15 @@ func (b *Broker) Inherit(bequest []byte) error {
 	for _, step := range steps {
 		c, err := decodeChange(step.Change)
 		if err == nil {
-			err = b.topo.inherit(c, step.Vacant)
+			err = b.topo.restoreVacancy(c, step.Vacant)
 		}
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
 
-// inherit creates only transient objects. The journal alone decides which durable ones exist.
-func (t *topology) inherit(c *change, vacant bool) error {
+// restoreVacancy creates only transient objects. The journal alone decides which durable ones exist.
+func (t *topology) restoreVacancy(c *change, vacant bool) error {
 	v, now := t.vhosts[c.VHost], t.b.opt.Now()
 	if v == nil {
 		return errNoVHost

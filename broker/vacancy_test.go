@@ -7,8 +7,8 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-// excusedOwner leaves vacant queues and exchanges behind. Those named "back" get a user again.
-func excusedOwner(t *testing.T, b *Broker) {
+// closeOwner leaves vacant queues and exchanges behind. Those named "back" get a user again.
+func closeOwner(t *testing.T, b *Broker) {
 	c := connect(t, b)
 	for _, name := range []string{"back", "gone"} {
 		for _, durable := range []bool{true, false} {
@@ -23,7 +23,7 @@ func excusedOwner(t *testing.T, b *Broker) {
 	}
 	c.declare(QueueDeclare{Name: "never consumed", Durable: true, AutoDelete: true})
 	c.peer.onClose = c.Close
-	b.Dismiss(t.Context(), &Error{Kind: ConnectionForced}, func(*ConnInfo) bool { return true })
+	b.CloseForHandover(t.Context(), &Error{Kind: ConnectionForced}, func(*ConnInfo) bool { return true })
 }
 
 func vacancyName(name string, durable bool) string {
@@ -50,12 +50,12 @@ func TestVacanciesEndAfterTheGracePeriod(t *testing.T) {
 		if err := b.AddFirstUser("guest", "guest"); err != nil {
 			t.Fatal(err)
 		}
-		excusedOwner(t, b)
+		closeOwner(t, b)
 		if newLeader {
-			bequest, start := b.Bequest(), b.Snapshot()
+			state, start := b.HandoverState(), b.Snapshot()
 			b.Close()
 			b = open(start)
-			if err := b.Inherit(bequest); err != nil {
+			if err := b.RestoreHandoverState(state); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -116,14 +116,14 @@ func (m *member) lead(t *cluster.Term) error {
 		t.Abandon() // saving the definitions would mark the import as done
 		return errors.Join(err, in.close())
 	}
-	if err := in.broker.Inherit(t.Inherited); err != nil {
+	if err := in.broker.RestoreHandoverState(t.PreviousState); err != nil {
 		s.log.Warn("cannot take over auto-delete queues; clients must declare non-durable ones again", "error", err)
 	}
 	in.term = t
 	m.switchTo(in)
 	in.clients.open()
 	s.startShovels()
-	t.Serve(cluster.Clients{Accept: m.serveForwarded, Dismiss: in.dismiss})
+	t.Serve(cluster.Clients{Accept: m.serveForwarded, CloseForHandover: in.closeForHandover})
 	s.log.Info("serving as cluster leader", "queues", in.recovery.Queues, "messages", in.recovery.Messages, "recovery", in.recovery.Took)
 
 	if <-running.Done(); t.Retired.Err() == nil {
@@ -145,22 +145,22 @@ func (m *member) lead(t *cluster.Term) error {
 	m.switchTo(m.standby)
 	in.clients.disconnect(ctx)
 	shovels.Wait()
-	t.Bequest = in.broker.Bequest()
+	t.HandoverState = in.broker.HandoverState()
 	return errors.Join(err, in.close())
 }
 
-// dismiss implements cluster.Clients.Dismiss.
-func (in *instance) dismiss(match func(local net.Addr) bool) {
+// closeForHandover implements cluster.Clients.CloseForHandover.
+func (in *instance) closeForHandover(match func(local net.Addr) bool) {
 	ctx, cancel := context.WithTimeout(in.term.Retired, handoverGrace)
 	defer cancel()
-	in.broker.Dismiss(ctx, errShutdown, func(c *broker.ConnInfo) bool { return match(c.Local) })
+	in.broker.CloseForHandover(ctx, errShutdown, func(c *broker.ConnInfo) bool { return match(c.Local) })
 }
 
-// dismissClients closes the connections of this node's clients, and of no others.
-func (m *member) dismissClients(ctx context.Context) {
+// closeOwnClients closes the connections of this node's clients, and of no others.
+func (m *member) closeOwnClients(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*handoverGrace)
 	defer cancel()
-	m.DismissClients(ctx)
+	m.CloseClients(ctx)
 }
 
 // drain moves leadership away and then closes the remaining clients, so that none is closed twice.
@@ -168,7 +168,7 @@ func (m *member) drain() {
 	if err := m.Drain(context.Background()); err != nil {
 		m.s.log.Warn("this node is drained, but leads until another node can", "error", err)
 	}
-	m.dismissClients(context.Background())
+	m.closeOwnClients(context.Background())
 }
 
 // switchTo returns when neither the alarms nor the management API use the previous instance.

@@ -561,7 +561,7 @@ func (s *Server) shutdown(ctx context.Context) error {
 	s.shovels.Stop()
 	if s.member != nil {
 		s.member.Resign(ctx)
-		s.member.dismissClients(ctx)
+		s.member.closeOwnClients(ctx)
 	}
 	s.Broker().Hurry() // requests over HTTP may wait for the disk
 	if s.http != nil {

@@ -18,7 +18,7 @@ import (
 type leadership struct {
 	stopping, drained atomic.Bool
 	yielded           atomic.Bool             // an operator moved leadership away from this node
-	inherited         atomic.Pointer[request] // the last opInherit
+	handoverState     atomic.Pointer[request] // the last opHandoverState
 
 	// Owned by the Raft goroutine.
 	nextLead time.Time

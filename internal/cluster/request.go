@@ -17,9 +17,9 @@ const (
 
 // The operations of a request.
 const (
-	opTransfer = "transfer" // hand over Term to Node, or to the best node
-	opDismiss  = "dismiss"  // close the clients that the sender forwards
-	opInherit  = "inherit"  // keep State for the term after Term
+	opTransfer      = "transfer"       // hand over Term to Node, or to the best node
+	opCloseClients  = "close_clients"  // close the clients that the sender forwards
+	opHandoverState = "handover_state" // keep State for the term after Term
 )
 
 type request struct {
@@ -87,10 +87,10 @@ func (n *Node) execute(ctx context.Context, q request, from string) error {
 			n.yielded.Store(true)
 		}
 		return err
-	case opDismiss:
-		n.dismiss(from)
-	case opInherit:
-		n.inherited.Store(&q)
+	case opCloseClients:
+		n.closeClientsOf(from)
+	case opHandoverState:
+		n.handoverState.Store(&q)
 	default:
 		return fmt.Errorf("unknown peer request %q; upgrade node %s", q.Op, n.cfg.Name)
 	}

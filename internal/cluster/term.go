@@ -21,10 +21,10 @@ type Term struct {
 	// Retired ends when the broker must stop: with Lost, or earlier for an orderly handover.
 	Retired context.Context
 
-	// Inherited is the Bequest of the previous term, if that ended with a planned handover.
-	Inherited []byte
-	// Bequest is transient state for the next leader. Config.Lead may set it before it returns.
-	Bequest []byte
+	// PreviousState is the HandoverState of the previous term, if that ended with a planned handover.
+	PreviousState []byte
+	// HandoverState is transient state for the next leader. Config.Lead may set it before it returns.
+	HandoverState []byte
 
 	number       uint64 // the Raft term
 	successor    member // of a planned handover; owned by the Raft goroutine
@@ -37,8 +37,8 @@ type Term struct {
 type Clients struct {
 	// Accept takes over a client of another node.
 	Accept func(*forwarded.Conn)
-	// Dismiss closes, in an orderly way, the connections for whose LocalAddr match returns true.
-	Dismiss func(match func(local net.Addr) bool)
+	// CloseForHandover closes, in an orderly way, the connections for whose LocalAddr match returns true.
+	CloseForHandover func(match func(local net.Addr) bool)
 }
 
 // Serve announces that the broker is ready.
@@ -86,8 +86,8 @@ func (n *Node) maybeLead(c *core) {
 	t.Retired, t.retire = context.WithCancel(l.ctx)
 	t.FS = n.newFS(l)
 	// After a longer gap, another leader may have changed what the state describes.
-	if q := n.inherited.Swap(nil); q != nil && l.term <= q.Term+1 {
-		t.Inherited = q.State
+	if q := n.handoverState.Swap(nil); q != nil && l.term <= q.Term+1 {
+		t.PreviousState = q.State
 	}
 	n.yielded.Store(false)
 	n.term.Store(t)
@@ -99,18 +99,18 @@ func (n *Node) maybeLead(c *core) {
 		if err := n.cfg.Lead(t); err != nil && t.Lost.Err() == nil {
 			n.cfg.Log.Error("cannot run the broker on this node; handing over leadership", "error", err)
 		}
-		n.bequeath(t)
+		n.sendHandoverState(t)
 		n.call(n.ctx, func(c *core) { n.endTerm(c, t, l) })
 	})
 }
 
-// bequeath sends t.Bequest to the successor. This node keeps a copy, in case the transfer fails.
-func (n *Node) bequeath(t *Term) {
-	if len(t.Bequest) == 0 {
+// sendHandoverState sends t.HandoverState to the successor. This node keeps a copy, in case the transfer fails.
+func (n *Node) sendHandoverState(t *Term) {
+	if len(t.HandoverState) == 0 {
 		return
 	}
-	q := request{Op: opInherit, Term: t.number, State: t.Bequest}
-	n.inherited.Store(&q)
+	q := request{Op: opHandoverState, Term: t.number, State: t.HandoverState}
+	n.handoverState.Store(&q)
 	ctx, cancel := context.WithTimeout(t.Lost, dialTimeout)
 	defer cancel()
 	var name string

@@ -179,11 +179,11 @@ func (n *Node) dialLeader(ctx context.Context, v view, purpose string) (halfClos
 	return t, nil
 }
 
-// DismissClients closes the connections that clients made to this node. The leader first sends
+// CloseClients closes the connections that clients made to this node. The leader first sends
 // their pending confirms and the protocol's close, if it responds before ctx ends.
-func (n *Node) DismissClients(ctx context.Context) {
+func (n *Node) CloseClients(ctx context.Context) {
 	if v := n.currentView(); v.leader == n.cfg.Name || v.leader != "" && n.tunnels.Load() > 0 {
-		if err := n.ask(ctx, v.leader, request{Op: opDismiss}); err != nil {
+		if err := n.ask(ctx, v.leader, request{Op: opCloseClients}); err != nil {
 			n.cfg.Log.Warn("disconnecting clients without a close reason", "error", err)
 		}
 	}
@@ -193,10 +193,10 @@ func (n *Node) DismissClients(ctx context.Context) {
 	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
 }
 
-// dismiss closes the clients of one node on the leader.
-func (n *Node) dismiss(node string) {
+// closeClientsOf closes the clients of one node on the leader.
+func (n *Node) closeClientsOf(node string) {
 	if clients := n.acceptor(); clients != nil {
-		clients.Dismiss(func(local net.Addr) bool {
+		clients.CloseForHandover(func(local net.Addr) bool {
 			entry, forwarded := n.entries.Load(local)
 			return entry == node || !forwarded && node == n.cfg.Name
 		})

@@ -237,7 +237,7 @@ func (s *client) Leaving() {
 	if !s.accepted || state.will == nil {
 		return
 	}
-	if s.Conn.Excused() { // the client has not failed
+	if s.Conn.InHandover() { // the client has not failed
 		state.will = nil
 	} else if err := s.mayPublish(state.will.Topic); err != nil {
 		s.Log(slog.LevelWarn, "will not published", "error", err)
