@@ -408,10 +408,12 @@ func BenchmarkRecoverManySegments(b *testing.B) {
 	l.set.o.NoSync = true
 	for id := range uint64(400_000) {
 		publish(l, id, id+1, 0)
-		must(b, l.Commit())
-		l.set.flushDue()
+		l.closeChunk()
+		if id%1000 == 999 {
+			must(b, l.Commit())
+			l.set.FlushAll()
+		}
 	}
-	l.set.FlushAll()
 	l.records = nil
 	l.set.DescribeAll()
 	must(b, l.Commit())
