@@ -130,3 +130,29 @@ func BenchmarkStream(b *testing.B) {
 		io.ReadFull(far, message)
 	}
 }
+
+// FuzzMux feeds any bytes to the accepting side, which must end all its streams.
+func FuzzMux(f *testing.F) {
+	seed := NewMux(nil, nil)
+	seed.queue(frameOpen, 1, 0)
+	seed.queue(frameData, 1, 2)
+	seed.out = append(seed.out, "ok"...)
+	seed.queue(frameCredit, 1, 100)
+	seed.queue(frameFinish, 1, 0)
+	seed.queue(frameClose, 1, 0)
+	f.Add(seed.out)
+	f.Fuzz(func(t *testing.T, input []byte) {
+		near, far := net.Pipe()
+		var running sync.WaitGroup
+		defer running.Wait()
+		running.Go(func() { io.Copy(io.Discard, near) })
+		running.Go(func() {
+			near.Write(input)
+			near.Close()
+		})
+		m := NewMux(far, func(s *Stream) { running.Go(func() { io.Copy(s, s) }) })
+		if m.Serve() == nil || len(m.streams) > 0 {
+			t.Errorf("%d streams are left", len(m.streams))
+		}
+	})
+}

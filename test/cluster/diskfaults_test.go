@@ -169,7 +169,7 @@ func (c *diskCampaign) damage(n *node, corrupt func([]byte, int) []byte) {
 func (c *diskCampaign) pickFile(n *node) string {
 	groups := map[string][]string{}
 	noError(c.t, fs.WalkDir(os.DirFS(filepath.Join(n.data, "raft")), ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || name == "identity" || name == "reserve" || strings.HasSuffix(name, ".tmp") {
+		if err != nil || d.IsDir() || name == "identity" || name == "reserve" || name == "state.spare" || strings.HasSuffix(name, ".tmp") {
 			return err
 		}
 		info, err := d.Info()
