@@ -105,7 +105,7 @@ func TestTransactionsWithStreamsSurviveLeaderKills(t *testing.T) {
 // BenchmarkStreamFailover reports the longest time without a confirm over three leader kills, first
 // without streams and then with 1,000.
 func BenchmarkStreamFailover(b *testing.B) {
-	const streams, size = 1000, 16 << 10
+	const streams, size = 1000, 100_000
 	patience = 30 * time.Minute
 	c := newCluster(b).start()
 	h := c.record()
