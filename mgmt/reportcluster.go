@@ -60,6 +60,9 @@ func (d *doctor) cluster() {
 			found(api.Critical, "cluster-node-disk-full", "The node's disk is full.",
 				"It cannot store log entries and waits for free space.", "Free or add disk space on that node. It then continues without a restart.")
 		}
+		if !n.Reachable && (n.DiskFull || n.Recovering) {
+			continue // the finding above has the cause
+		}
 		if !n.Reachable {
 			found(api.Warning, "cluster-node-unreachable", "The leader cannot reach the node at "+n.Address+".", n.Error,
 				"Start the node, and check its log and the network. If it is permanently lost, run \"firemq cluster remove\".")
@@ -84,8 +87,8 @@ func (d *doctor) cluster() {
 				"It must copy "+count(n.Damaged, "file", "files")+" from another node.", "Check or replace the node's disk.")
 		}
 		if n.DiskAlarm && n.Name != c.Self {
-			found(api.Critical, "cluster-disk-alarm", "The node is low on disk space. Publishers are blocked while any voter is.",
-				fmt.Sprintf("%s is free, and the minimum is %s.", bytesText(uint64(max(n.DiskFree, 0))), bytesText(uint64(n.DiskFreeLimit))),
+			found(api.Critical, "cluster-disk-alarm", "The node is low on disk space. Publishers are blocked on all nodes.",
+				fmt.Sprintf("%s is free beyond the 128 MiB that a cluster node keeps for itself, and the minimum is %s.", bytesText(uint64(max(n.DiskFree, 0))), bytesText(uint64(n.DiskFreeLimit))),
 				"Free or add disk space on that node, or consume or purge long queues.")
 		}
 		if n.Version != "" && n.Version != d.s.opt.Version {

@@ -17,7 +17,7 @@ import (
 )
 
 // errDamage ends doctor with status 1 when a directory is not whole.
-var errDamage = errors.New("the journal is damaged")
+var errDamage = errors.New("the journal or a stream is damaged; restore a backup, or start the broker to continue with what is intact")
 
 func newDoctor(t terminal) *cobra.Command {
 	c := &cobra.Command{

@@ -177,12 +177,12 @@ func (c *core) unfit(x member, r report) error {
 		return errors.New("it is unreachable; start it and check the network")
 	case r.Stopping:
 		return errors.New("it is stopping")
+	case r.DiskFull || r.Space != nil && r.Space.Free+r.Space.Reserve < c.minLeaderSpace():
+		return errors.New("its disk is full or nearly full; free space first")
 	case r.Stalled:
 		return errors.New("its disk does not respond; check the disk")
 	case r.Recovering:
 		return errors.New("it is recovering from a damaged Raft log; wait until it has caught up")
-	case r.DiskFull:
-		return errors.New("its disk is full; free space first")
 	case r.Drained:
 		return errDrained
 	case match == 0 || match+promotionLag < c.applied.Index:
@@ -190,6 +190,9 @@ func (c *core) unfit(x member, r report) error {
 	}
 	return nil
 }
+
+// minLeaderSpace is the free space that a successor needs to recover and to store acks.
+func (c *core) minLeaderSpace() int64 { return 16 * int64(c.tailStep) }
 
 // best returns the most current other voter for which unfit returns the given reason.
 func (c *core) best(reports map[string]report, reason error) (best member, found bool) {

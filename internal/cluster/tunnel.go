@@ -113,6 +113,9 @@ func (n *Node) Forward(ctx context.Context, o forwarded.Origin) (net.Conn, error
 			pause = retryInterval
 		}
 	}
+	if n.diskFull.Load() {
+		return nil, errors.New("this node's disk is full; free space, or use another node")
+	}
 	return nil, ErrNoLeader
 }
 

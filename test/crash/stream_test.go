@@ -105,7 +105,7 @@ func TestMissingPartsOfAStreamAreReported(t *testing.T) {
 			t.Run(end+"/"+name, func(t *testing.T) {
 				data := copyOf(t, source)
 				noError(t, damage(streamSegments(data)))
-				mentions(t, command(t, 1, data, "doctor"), "DAMAGE", "missing")
+				mentions(t, command(t, 1, data, "doctor"), "DAMAGE", "missing", "may be lost")
 				s := openSession(t, data)
 				s.logs("stream: damage")
 				bodies, next := s.replay("events")

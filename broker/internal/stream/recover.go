@@ -126,7 +126,7 @@ func (l *Log) compare(j *replayed, exact bool, r *Recovery) (expected []int64) {
 			l.expired = append(l.expired, l.path(&f))
 			continue
 		case f.size < want:
-			r.Damaged = append(r.Damaged, Damage{l.path(&f), f.size, want - f.size, shortSegment})
+			r.Damaged = append(r.Damaged, Damage{l.path(&f), f.size, want - f.size, shortSegment + j.offsets(i, i+1)})
 		case !exact:
 		case unrecorded && want == 0:
 			l.set.repairs = append(l.set.repairs, repair{path: l.path(&f), remove: true})
@@ -157,8 +157,20 @@ func (l *Log) reportMissing(j *replayed, found []bool, stored int64, r *Recovery
 		if i-from > 1 {
 			reason = fmt.Sprintf("stream segments %d to %d are missing", first.number, j.segments[i-1].number)
 		}
-		r.Damaged = append(r.Damaged, Damage{l.path(first), 0, bytes, reason})
+		r.Damaged = append(r.Damaged, Damage{l.path(first), 0, bytes, reason + j.offsets(from, i)})
 	}
+}
+
+// offsets describes the stream offsets in j.segments[from:to], for a report.
+func (j *replayed) offsets(from, to int) string {
+	first, next := j.segments[from].first, j.end.next
+	if to < len(j.segments) {
+		next = j.segments[to].first - j.segments[to].skipped
+	}
+	if next <= first {
+		return ""
+	}
+	return fmt.Sprintf("; stream offsets %d to %d may be lost", first, next-1)
 }
 
 // layOut gives consecutive addresses to segments, and returns the address after them.

@@ -211,7 +211,7 @@ func (c *Content) checkTail(h *header, file []byte, path string) error {
 			continue
 		}
 		if r, ok := h.recordAt(file, pos); ok && r.batch > c.end {
-			return damaged("%s has an invalid write at offset %d, before a later one at offset %d", path, c.end, r.batch)
+			return damaged("%s has an invalid record after offset %d, and intact records from offset %d on", path, c.end, r.batch)
 		}
 		if c.Torn == "" {
 			c.Torn = fmt.Sprintf("%s at offset %d", path, c.end)
