@@ -147,7 +147,8 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	}
 	for content, want := range map[string]string{
 		`{"format": 3}`: "belongs to a cluster node",
-		`{"format": 6}`: "has format 6 and this version reads up to 5",
+		`{"format": 6}`: "belongs to a cluster node",
+		`{"format": 7}`: "has format 7 and this version reads up to 5",
 		`{}`:            "has no format version",
 		`x`:             "has no format version",
 	} {
