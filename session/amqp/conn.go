@@ -75,7 +75,7 @@ const (
 	// sessionMemory is about what a session takes, channelsMemory what its channels share, in bytes; see
 	// broker.ConnInfo.
 	sessionMemory  = 1600
-	channelsMemory = 1550
+	channelsMemory = 900
 
 	// preTuneFrameMax bounds what a peer that has not logged in makes us keep. RabbitMQ accepts
 	// 4096; client properties of some frameworks come close to it.
