@@ -20,6 +20,16 @@ func (n *node) storedBytes() (total int64) {
 	return total
 }
 
+// largestFile returns the largest of the node's replicated files.
+func (n *node) largestFile() (largest os.FileInfo) {
+	for _, name := range n.files("files/*") {
+		if info, err := os.Stat(name); err == nil && (largest == nil || info.Size() > largest.Size()) {
+			largest = info
+		}
+	}
+	return largest
+}
+
 // The leader dies within a write to a segment that is larger than the free space.
 func TestFailoverCopiesNoSegmentAsRoot(t *testing.T) {
 	if !isolate(t) {
@@ -31,19 +41,24 @@ func TestFailoverCopiesNoSegmentAsRoot(t *testing.T) {
 	leader, survivor := nodes[0], nodes[1]
 	leader.declare("s", false, amqp.Table{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 500_000_000})
 	leader.publishMany("s", 80, 4<<20)
+	c.await("the survivor has stored the stream", func() bool { return survivor.largestFile().Size() > 80*4<<20 })
 	c.setFree(170)
-	before := survivor.storedBytes()
+	before, segment := survivor.storedBytes(), survivor.largestFile()
 	for _, limit := range limits {
 		limit.SetLimit(2 << 20)
 	}
 	go withChannel(t.Context(), leader.url(), func(ch *amqp.Channel) error { return publish(ch, "s", make([]byte, 8<<20)) })
-	c.await("the write has begun", func() bool { return survivor.storedBytes() > before+1<<20 })
+	c.await("the write has begun", func() bool { return survivor.largestFile().Size() > segment.Size()+1<<20 })
 	leader.kill()
 	c.nodes = nodes[1:]
 	c.awaitRunning("a new leader serves", func() bool { s := survivor.status(); return s.Serving && s.Leader != leader.name })
 	survivor.publishMany("s", 1, 10)
 	if got, grown := survivor.length("s"), survivor.storedBytes()-before; got != 81 || grown > 16<<20 {
 		t.Errorf("the stream has %d messages, and the files grew by %d bytes", got, grown)
+	}
+	// Compaction of the Raft log can free enough space for a copy, so success alone does not rule one out.
+	if !os.SameFile(segment, survivor.largestFile()) {
+		t.Error("the segment was replaced by a copy")
 	}
 }
 
