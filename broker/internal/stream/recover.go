@@ -162,10 +162,10 @@ func (l *Log) reportMissing(j *replayed, found []bool, stored int64, r *Recovery
 }
 
 // offsets describes the stream offsets in j.segments[from:to], for a report.
-func (j *replayed) offsets(from, to int) string {
-	first, next := j.segments[from].first, j.end.next
-	if to < len(j.segments) {
-		next = j.segments[to].first - j.segments[to].skipped
+func (r *replayed) offsets(from, to int) string {
+	first, next := r.segments[from].first, r.end.next
+	if to < len(r.segments) {
+		next = r.segments[to].first - r.segments[to].skipped
 	}
 	if next <= first {
 		return ""
