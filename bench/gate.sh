@@ -23,7 +23,7 @@ hot='
 ./broker          PublishDeliverAck
 ./session/amqp    .
 ./session/fmq1    .
-./session/internal/amqp10 .
+./session/amqp10 .
 ./loop            Stage
 ./bench           .
 '

@@ -3,7 +3,7 @@ package broker
 import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/amqp10"
+	"github.com/firemq/firemq/internal/frames/amqp10"
 )
 
 // Codec returns the codec of a message's properties.

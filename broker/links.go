@@ -6,7 +6,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/amqp10"
+	"github.com/firemq/firemq/internal/frames/amqp10"
 )
 
 // This file has the operations that AMQP 1.0 links need. Unless stated otherwise, methods of Conn,

@@ -8,7 +8,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/amqp10"
+	"github.com/firemq/firemq/internal/frames/amqp10"
 )
 
 // decode converts the entry at f.offset to a message.

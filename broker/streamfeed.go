@@ -8,8 +8,8 @@ import (
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/amqp10"
-	"github.com/firemq/firemq/internal/chunk"
+	"github.com/firemq/firemq/internal/frames/amqp10"
+	"github.com/firemq/firemq/internal/frames/chunk"
 )
 
 // A feed passes messages on in batches of this size. A buffer holds less than two batches.

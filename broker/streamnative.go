@@ -8,7 +8,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/chunk"
+	"github.com/firemq/firemq/internal/frames/chunk"
 )
 
 // This file serves the stream protocol, which publishes and delivers encoded entries in bulk.

@@ -9,7 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/datadir"
-	"github.com/firemq/firemq/internal/mqtt"
+	"github.com/firemq/firemq/session/mqtt"
 )
 
 // instance is a broker and what shares its lifetime. A standalone server has one. A cluster node

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/firemq/firemq/internal/endpoint"
-	"github.com/firemq/firemq/internal/mqtt"
-	"github.com/firemq/firemq/internal/stomp"
 	"github.com/firemq/firemq/loop"
+	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/mqtt"
+	"github.com/firemq/firemq/session/stomp"
 )
 
 // ProtocolListeners configures the listeners of MQTT or STOMP. The zero value is off.
@@ -119,9 +119,9 @@ func listenerSettings(name string, ports [4]string, of func(*Config) *ProtocolLi
 }
 
 // endpointOptions returns the session options of each transport. o has the reloadable ones.
-func (s *Server) endpointOptions(name string, l *ProtocolListeners, o *Options) (all [4]endpoint.Options) {
+func (s *Server) endpointOptions(name string, l *ProtocolListeners, o *Options) (all [4]session.Options) {
 	for i, t := range transports {
-		all[i] = endpoint.Options{
+		all[i] = session.Options{
 			MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout, VHost: cmp.Or(l.VHost, s.opt.DefaultVHost),
 			NoAnonymous: l.NoAnonymous, CertificateLogin: l.CertificateLogin, WebSocket: t.web, Origins: s.opt.Origins,
 			Pauses: &s.pauses, Log: s.part(name),

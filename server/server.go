@@ -22,16 +22,15 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/internal/endpoint"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/shovel"
-	"github.com/firemq/firemq/internal/streamsession"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/amqp"
 	"github.com/firemq/firemq/session/fmq1"
+	"github.com/firemq/firemq/session/stream"
 	"github.com/firemq/firemq/tracing"
 )
 
@@ -377,9 +376,9 @@ func (s *Server) resources() mgmt.Resources {
 type limits struct {
 	amqp   amqp.Options
 	fmq1   fmq1.Options
-	stream streamsession.Options
+	stream stream.Options
 
-	mqtt, stomp [len(transports)]endpoint.Options
+	mqtt, stomp [len(transports)]session.Options
 
 	loginThrottle   bool
 	consumerTimeout time.Duration
@@ -397,7 +396,7 @@ func (s *Server) limitsOf(o *Options) *limits {
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("fire"),
 		},
 		mqtt: s.endpointOptions("mqtt", &s.opt.MQTT.ProtocolListeners, o), stomp: s.endpointOptions("stomp", &s.opt.STOMP, o),
-		stream: streamsession.Options{
+		stream: stream.Options{
 			FrameMax: s.opt.Stream.FrameMax, MaxMessageSize: o.MaxMessageSize, Heartbeat: o.Heartbeat, HandshakeTimeout: o.HandshakeTimeout,
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("stream"),
 		},

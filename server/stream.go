@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/firemq/firemq/internal/streamsession"
 	"github.com/firemq/firemq/loop"
+	"github.com/firemq/firemq/session/stream"
 )
 
 // Stream configures RabbitMQ's stream protocol. The zero value is off.
@@ -87,6 +87,6 @@ func (s *Server) streamSessions(l StreamListener) sessionFactory {
 			_, port, _ := net.SplitHostPort(addr)
 			o.Port, _ = strconv.Atoi(port)
 		}
-		return streamsession.New(c, in.broker, o)
+		return stream.New(c, in.broker, o)
 	}
 }

@@ -28,7 +28,7 @@ const (
 	AMQP Encoding = 1
 	// FMQ1: the MessagePack maps "props" and "headers" of a publish, one after the other.
 	FMQ1 Encoding = 2
-	// AMQP10 holds the sections of an AMQP 1.0 message except its body; see internal/amqp10.
+	// AMQP10 holds the sections of an AMQP 1.0 message except its body; see internal/frames/amqp10.
 	AMQP10 Encoding = 3
 )
 

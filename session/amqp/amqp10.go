@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/firemq/firemq/frames/amqp"
-	"github.com/firemq/firemq/session/internal/amqp10"
+	"github.com/firemq/firemq/session/amqp10"
 )
 
 // selectVersion hands the connection over to AMQP 1.0 if b starts with its protocol header. It

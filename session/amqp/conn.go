@@ -24,9 +24,9 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
-	"github.com/firemq/firemq/internal/driver"
 	"github.com/firemq/firemq/session"
-	"github.com/firemq/firemq/session/internal/amqp10"
+	"github.com/firemq/firemq/session/amqp10"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // Options configure sessions. The zero value of a field is its documented default.

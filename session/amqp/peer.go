@@ -5,7 +5,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
-	"github.com/firemq/firemq/internal/driver"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // peer is the connection's driver together with its driver.Protocol.

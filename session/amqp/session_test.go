@@ -17,7 +17,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/amqp/text"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/driver"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // Wherever the input is cut, the answers are the same, but for how confirms are gathered and how

@@ -10,7 +10,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
-	"github.com/firemq/firemq/internal/driver"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // half begins a message of size bytes on channel 1 and sends so many of them.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/internal/driver"
 	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // capabilities are what version 1 servers support.

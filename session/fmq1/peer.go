@@ -5,8 +5,8 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/driver"
 	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // peer is the connection's driver together with its driver.Protocol.

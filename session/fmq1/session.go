@@ -17,9 +17,9 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/internal/driver"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // Options configure a Session; the zero value is a server with the documented defaults.

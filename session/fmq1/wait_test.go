@@ -9,10 +9,10 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/internal/driver"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // onHeldDisk runs a test with a broker on a disk that syncs when the gate is open.

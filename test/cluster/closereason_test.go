@@ -14,7 +14,7 @@ import (
 	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/streamwire"
+	streamwire "github.com/firemq/firemq/internal/frames/stream"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )

@@ -16,7 +16,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/internal/mqttwire"
+	mqttwire "github.com/firemq/firemq/internal/frames/mqtt"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 

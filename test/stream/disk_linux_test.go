@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	wire "github.com/firemq/firemq/internal/streamwire"
+	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )

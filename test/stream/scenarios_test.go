@@ -12,7 +12,7 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
-	wire "github.com/firemq/firemq/internal/streamwire"
+	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )

@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"testing"
 
-	wire "github.com/firemq/firemq/internal/streamwire"
+	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/firemq/firemq/internal/chunk"
+	"github.com/firemq/firemq/internal/frames/chunk"
 	"github.com/firemq/firemq/pool"
 )
 

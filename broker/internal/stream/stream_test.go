@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/firemq/firemq/internal/chunk"
+	"github.com/firemq/firemq/internal/frames/chunk"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/vfs"
 )

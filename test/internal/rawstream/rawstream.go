@@ -10,8 +10,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/firemq/firemq/internal/chunk"
-	wire "github.com/firemq/firemq/internal/streamwire"
+	"github.com/firemq/firemq/internal/frames/chunk"
+	wire "github.com/firemq/firemq/internal/frames/stream"
 )
 
 // Client is one connection. After the first error, which Err holds, its methods do nothing.

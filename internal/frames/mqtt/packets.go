@@ -1,0 +1,197 @@
+package mqtt
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"strings"
+)
+
+// Connect is a CONNECT packet.
+type Connect struct {
+	Version                  byte // also set after most errors, to choose the format of the response
+	CleanStart               bool
+	KeepAlive                uint16 // seconds
+	Properties               Properties
+	ClientID, User, Password string
+	HasCredentials           bool
+	Will                     *Publish
+}
+
+// Decode reads a complete packet, as do the other Decode methods.
+func (c *Connect) Decode(packet []byte) error {
+	r := newReader(packet)
+	name, level := r.text(), byte(r.number(1))
+	r.require(name == "MQTT" || name == "MQIsdp", MalformedPacket, "the protocol name is not MQTT")
+	r.require(level >= V31 && level <= V5 && (level == V31) == (name == "MQIsdp"),
+		UnsupportedVersion, "unsupported protocol version; use MQTT 3.1, 3.1.1 or 5.0")
+	if r.err != nil {
+		return r.err
+	}
+	flags := byte(r.number(1))
+	hasWill, hasPassword, hasUser := flags&0x04 != 0, flags&0x40 != 0, flags&0x80 != 0
+	r.require(flags&1 == 0 && flags>>3&3 != 3 && (hasWill || flags&0x38 == 0) && (hasUser || !hasPassword || level == V5),
+		MalformedPacket, "invalid connect flags")
+	c.Version, c.CleanStart, c.HasCredentials = level, flags&0x02 != 0, hasUser || hasPassword
+	c.KeepAlive, c.Properties, c.ClientID = uint16(r.number(2)), r.properties(level, inConnect), r.text()
+	if hasWill {
+		c.Will = &Publish{QoS: flags >> 3 & 3, Retain: flags&0x20 != 0, Properties: r.properties(level, inMessage|1<<WillDelay)}
+		c.Will.Topic, c.Will.Payload = r.topic(), r.take(int(r.number(2)))
+		r.require(c.Will.Topic != "", InvalidTopicName, "the will topic is empty")
+	}
+	if hasUser {
+		c.User = r.text()
+	}
+	if hasPassword {
+		c.Password = r.binary()
+	}
+	return r.end()
+}
+
+func (r *reader) topic() string {
+	topic := r.text()
+	r.require(strings.IndexByte(topic, '+') < 0 && strings.IndexByte(topic, '#') < 0,
+		InvalidTopicName, "a topic name cannot contain + or #")
+	return topic
+}
+
+// Publish is a PUBLISH packet or a will.
+type Publish struct {
+	QoS               byte
+	Retain, Duplicate bool
+	ID                uint16
+	Topic             string
+	Properties        Properties
+	Payload           []byte
+}
+
+// Decode reads a client's packet.
+func (p *Publish) Decode(version byte, packet []byte) error {
+	r := newReader(packet)
+	p.QoS, p.Retain, p.Duplicate = packet[0]>>1&3, packet[0]&1 != 0, packet[0]&8 != 0
+	r.require(p.QoS != 3 && (p.QoS > 0 || !p.Duplicate), MalformedPacket, "invalid publish flags")
+	if p.Topic = r.topic(); p.QoS > 0 {
+		p.ID = r.packetID()
+	}
+	p.Properties = r.properties(version, inMessage|1<<TopicAlias)
+	p.Payload = r.rest
+	return r.err
+}
+
+func varintSize(n int) int { return (bits.Len(uint(n)|1) + 6) / 7 }
+
+func (p *Publish) remaining(version byte) int {
+	n := 2 + len(p.Topic) + 2*int(min(p.QoS, 1)) + len(p.Payload)
+	if version == V5 {
+		n += varintSize(len(p.Properties)) + len(p.Properties)
+	}
+	return n
+}
+
+// Size returns the size of the encoded packet.
+func (p *Publish) Size(version byte) int {
+	n := p.remaining(version)
+	return 1 + varintSize(n) + n
+}
+
+// AppendHead appends the packet up to its payload.
+func (p *Publish) AppendHead(dst []byte, version byte) []byte {
+	first := TypePublish | p.QoS<<1
+	if p.Retain {
+		first |= 1
+	}
+	if p.Duplicate && p.QoS > 0 {
+		first |= 8
+	}
+	if dst = AppendString(AppendHeader(dst, first, p.remaining(version)), p.Topic); p.QoS > 0 {
+		dst = binary.BigEndian.AppendUint16(dst, p.ID)
+	}
+	if version == V5 {
+		dst = append(binary.AppendUvarint(dst, uint64(len(p.Properties))), p.Properties...)
+	}
+	return dst
+}
+
+// outcome reads the optional reason code and properties at the end of a packet.
+func (r *reader) outcome(version byte, allowed uint64) (reason byte, p Properties) {
+	if version == V5 && len(r.rest) > 0 {
+		reason = byte(r.number(1))
+	}
+	if len(r.rest) > 0 {
+		p = r.properties(version, allowed)
+	}
+	return reason, p
+}
+
+// DecodeAck reads a PUBACK, PUBREC, PUBREL or PUBCOMP.
+func DecodeAck(version byte, packet []byte) (id uint16, reason byte, err error) {
+	r := newReader(packet)
+	id = r.packetID()
+	reason, _ = r.outcome(version, 1<<ReasonString)
+	return id, reason, r.end()
+}
+
+// DecodeDisconnect reads a DISCONNECT.
+func DecodeDisconnect(version byte, packet []byte) (reason byte, p Properties, err error) {
+	r := newReader(packet)
+	reason, p = r.outcome(version, inDisconnect)
+	return reason, p, r.end()
+}
+
+// SubscribeOptions is the byte that follows a topic filter.
+type SubscribeOptions byte
+
+// QoS returns the maximum QoS.
+func (o SubscribeOptions) QoS() byte { return byte(o & 3) }
+
+// NoLocal reports whether the client's own messages are excluded.
+func (o SubscribeOptions) NoLocal() bool { return o&4 != 0 }
+
+// RetainAsPublished reports whether forwarded messages keep their RETAIN flag.
+func (o SubscribeOptions) RetainAsPublished() bool { return o&8 != 0 }
+
+// SendRetained reports whether subscribing sends the retained messages.
+func (o SubscribeOptions) SendRetained(isNew bool) bool { return o>>4 == 0 || o>>4 == 1 && isNew }
+
+// MaxFilters is the limit of topic filters in one packet.
+const MaxFilters = 1000
+
+// Subscribe is a SUBSCRIBE packet, or an UNSUBSCRIBE packet without Options.
+type Subscribe struct {
+	ID         uint16
+	Properties Properties
+	Filters    []string
+	Options    []SubscribeOptions
+}
+
+// Decode reads either packet.
+func (s *Subscribe) Decode(version byte, packet []byte) error {
+	r, subscribes, allowed := newReader(packet), packet[0]>>4 == TypeSubscribe>>4, uint64(0)
+	if subscribes {
+		allowed = 1 << SubscriptionID
+	}
+	s.ID, s.Properties = r.packetID(), r.properties(version, allowed)
+	for r.require(len(r.rest) > 0, ProtocolError, "the packet has no topic filter"); len(r.rest) > 0; {
+		filter := r.text()
+		r.require(ValidFilter(filter), MalformedPacket, "invalid topic filter: + and # must fill a level, and # must be last")
+		r.require(len(s.Filters) < MaxFilters, QuotaExceeded, "the packet has more than 1000 topic filters")
+		if s.Filters = append(s.Filters, filter); subscribes {
+			o := SubscribeOptions(r.number(1))
+			r.require(o < 0x40 && (version == V5 || o < 3), MalformedPacket, "reserved subscription options are set")
+			r.require(o.QoS() != 3 && o>>4 != 3, ProtocolError, "invalid subscription options")
+			s.Options = append(s.Options, o)
+		}
+	}
+	return r.err
+}
+
+// ValidFilter reports whether the wildcards of a topic filter are placed correctly.
+func ValidFilter(filter string) bool {
+	for rest, more := filter, true; more; {
+		var level string
+		level, rest, more = strings.Cut(rest, "/")
+		if level == "#" && more || len(level) > 1 && strings.ContainsAny(level, "+#") {
+			return false
+		}
+	}
+	return filter != ""
+}

@@ -1,0 +1,150 @@
+package amqp10
+
+import (
+	"bytes"
+	"cmp"
+	"log/slog"
+	"strconv"
+	"strings"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/amqp10"
+	transport "github.com/firemq/firemq/session"
+)
+
+// The /management node takes HTTP-style requests on one link and responds on the link of the same
+// name in the other direction.
+const (
+	maxRequest   = 64 << 10 // bytes
+	maxResponses = 256      // per connection, waiting for credit or for the session window
+)
+
+func (l *incomingLink) pair() *outgoingLink {
+	for _, other := range l.s.links {
+		if out, ok := other.(*outgoingLink); ok && out.management && out.name == l.name {
+			return out
+		}
+	}
+	return nil
+}
+
+func (l *incomingLink) onRequest(m wire.Message) *fault {
+	c, out := l.s.c, l.pair()
+	c.d.Lock()
+	waiting := c.responses
+	c.d.Unlock()
+	body, err := m.BodyValue()
+	switch {
+	case err != nil:
+		return faultf(decodeError, "cannot decode the request body: %v", err)
+	case out == nil:
+		return faultf(preconditionFailed, "attach a receiving link named '%s' to %s before sending requests", l.name, managementAddress)
+	case !m.Property(wire.PropReplyTo).Is("$me"):
+		return faultf(invalidField, "the reply-to of a management request must be '$me'")
+	case waiting >= maxResponses:
+		return faultf(resourceLimitExceeded, "%d management responses wait to be sent; grant link credit", waiting)
+	}
+	if !l.settled {
+		l.settle(accepted)
+	}
+	// The broker keeps names and arguments, so nothing may alias the input.
+	id, body := wire.Value(bytes.Clone(m.Property(wire.PropMessageID))), bytes.Clone(body)
+	method, path := string(m.Property(wire.PropSubject).Data()), string(m.Property(wire.PropTo).Data())
+	if method == "PUT" && path == "/auth/tokens" {
+		c.refreshToken(string(body.Data()), func(r response) { out.respond(id, r) })
+		return nil
+	}
+	for _, s := range c.sessions { // message counts include what the client has already settled
+		if s.ch != nil {
+			mustSettle(s.ch.Flush())
+		}
+	}
+	r := c.serve(method, path, body)
+	if r.status == statusUnauthorized { // RabbitMQ's clients expect the session to end
+		l.s.fail(faultf(unauthorizedAccess, "%s", r.body))
+		return nil
+	}
+	if r.status >= statusBadRequest && r.status != statusNotFound {
+		c.logEvent(slog.LevelWarn, "management request refused", "request", transport.Clip(method+" "+path), "status", r.status, "reason", r.body)
+	}
+	out.respond(id, r)
+	return nil
+}
+
+// respond sends a response once the request's changes are durable.
+func (l *outgoingLink) respond(id wire.Value, r response) {
+	s := l.s
+	if s.ch == nil {
+		return
+	}
+	if text, ok := r.body.(string); ok {
+		r.body = strings.ToValidUTF8(text, "?")
+	}
+	b := wire.Append(nil, wire.Composite(wire.DescProperties, nil, nil, nil, strconv.Itoa(r.status), nil, id))
+	b = wire.Append(b, wire.Described{Descriptor: wire.DescApplicationProperties, Value: wire.Map{"http:response", "1.1"}})
+	b = wire.Append(b, wire.Described{Descriptor: wire.DescValue, Value: r.body})
+	s.c.d.Replied()
+	s.c.d.Lock()
+	s.answers.push(l)
+	s.c.responses++
+	s.c.d.Unlock()
+	if !s.ch.Answer(b) {
+		s.c.d.Lock()
+		s.Answer(b)
+		s.c.d.Unlock()
+	}
+}
+
+// Answer implements broker.Sink.
+func (s *session) Answer(response []byte) {
+	l := s.answers.pop()
+	if uint64(len(response)) > l.maxSize {
+		l.detachLater(faultf(messageSizeExceeded, "the response (%d bytes) exceeds the link's max-message-size", len(response)))
+	}
+	if l.ended {
+		s.c.responses--
+		return
+	}
+	l.responses.push(response)
+	l.sendResponses()
+}
+
+// sendResponses uses the credit of a management link. The outbox is locked.
+func (l *outgoingLink) sendResponses() {
+	for l.responses.len() > 0 && l.count != l.limit {
+		l.s.c.responses--
+		l.s.send(&outgoing{link: l, parts: [3][]byte{partHead: l.responses.pop()}})
+	}
+}
+
+// refreshToken closes the connection if the token is refused, as AMQP 0-9-1's update-secret does.
+func (c *Conn) refreshToken(token string, respond func(response)) {
+	accept := func() {
+		respond(response{status: statusNoContent})
+		c.conn.Recheck()
+	}
+	if !c.conn.UsesToken() {
+		accept()
+		return
+	}
+	if c.refreshing {
+		respond(response{statusConflict, "the previous token is still being verified"})
+		return
+	}
+	var user *auth.User
+	var e *broker.Error
+	c.refreshing = true
+	c.d.Offload(func() { user, e = c.b.VerifyToken(token) }, func() {
+		if c.refreshing = false; e == nil {
+			e = c.conn.Refresh(user)
+		}
+		if e != nil {
+			c.logEvent(slog.LevelWarn, "new token refused", "reason", cmp.Or(e.Cause, e.Text))
+			c.sendClose(faultf(unauthorizedAccess, "the new token was refused; see the broker's log"))
+			return
+		}
+		accept()
+		c.EndTurn()
+	})
+}

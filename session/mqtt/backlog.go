@@ -1,0 +1,218 @@
+package mqtt
+
+import (
+	"log/slog"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/message"
+	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/session/internal/endpoint"
+)
+
+// The backlog has the messages that the reader must send, because they wait for a reply, for the
+// Receive Maximum or for the disk. They go out as replies. Deliveries are withheld meanwhile, which
+// keeps the order and bounds the backlog.
+
+// One turn sends at most this much from the backlog.
+const (
+	batchMessages = 256
+	batchBytes    = 256 << 10
+)
+
+// outgoing is one of three things: a delivery, a request for retained messages, or a retry.
+type outgoing struct {
+	packet *wire.Publish
+	source *message.Message // holds the payload
+	flight flight
+
+	retainedFor string // a topic filter
+	resend      uint16 // a packet identifier
+}
+
+func (s *client) enqueue(o outgoing) {
+	s.Lock()
+	defer s.Unlock()
+	s.backlog = append(s.backlog, o)
+}
+
+func (s *client) dequeue() {
+	s.Lock()
+	defer s.Unlock()
+	if m := s.backlog[0].source; m != nil {
+		m.Release()
+	}
+	s.backlog[0], s.backlog = outgoing{}, s.backlog[1:]
+}
+
+// dropBacklog is called after the channel has closed.
+func (s *client) dropBacklog() {
+	for len(s.backlog) > 0 {
+		s.dequeue()
+	}
+}
+
+// Continue sends a batch from the backlog, or restarts deliveries if everything has been sent.
+func (s *client) Continue() error {
+	count := 0
+	for size := 0; count < batchMessages && size < batchBytes && s.Withheld() && s.Outbox.Writable(); count++ {
+		next, room, ok := s.peek(count == 0)
+		if !ok {
+			break
+		}
+		n, err := s.sendNext(&next, room)
+		if err != nil {
+			return err
+		}
+		if n == blocked {
+			break
+		}
+		size += n
+	}
+	if count > 0 {
+		s.Notify()
+	} else if !s.Withheld() {
+		s.Conn.Drained()
+	}
+	return nil
+}
+
+// peek returns the first element and whether the client accepts another unacknowledged message. If
+// there is none and idle is set, deliveries restart.
+func (s *client) peek(idle bool) (next outgoing, room, ok bool) {
+	s.Lock()
+	defer s.Unlock()
+	if len(s.backlog) > 0 {
+		return s.backlog[0], s.session.flights.sent < s.window, true
+	}
+	s.backlog = nil
+	s.Withhold(!idle)
+	return next, false, false
+}
+
+// blocked is returned instead of a size for a message that waits for the Receive Maximum.
+const blocked = -1
+
+func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
+	if next.retainedFor != "" {
+		return s.sendRetained(s.session.subscriptions[s.session.find(next.retainedFor)], room)
+	}
+	if !room && (next.packet == nil || next.packet.QoS > 0) {
+		return blocked, nil
+	}
+	defer s.dequeue()
+	if next.packet == nil {
+		return s.resend(next.resend)
+	}
+	return s.send(next.packet, next.flight)
+}
+
+// sendRetained sends the next retained message of a subscription.
+func (s *client) sendRetained(sub *subscription, room bool) (int, error) {
+	if s.retained == nil {
+		s.retained = s.vhost.retained.match(sub.filter)
+	}
+	if len(s.retained) == 0 {
+		s.retained, sub.wantsRetained = nil, false
+		s.dequeue()
+		return 0, nil
+	}
+	m := s.retained[0]
+	p := m.publish()
+	if p.QoS = min(p.QoS, sub.options.QoS()); p.QoS > 0 && !room {
+		return blocked, nil
+	}
+	if s.retained = s.retained[1:]; m.version > sub.since || m.expired(now()) || sub.options.NoLocal() && m.origin == s.session.id {
+		return 0, nil
+	}
+	if p.Properties = appendExpiry(p.Properties, m.Expires); sub.id != 0 {
+		p.Properties = wire.AppendNumber(p.Properties, wire.SubscriptionID, sub.id)
+	}
+	return s.send(p, flight{awaits: ackFor(p.QoS)})
+}
+
+// send sends a message for the first time. f.tag is 0 if it does not come from a queue.
+func (s *client) send(p *wire.Publish, f flight) (int, error) {
+	if s.tooLarge(p) {
+		return 0, s.settle(0, &f, false, true)
+	}
+	var err error
+	if p.QoS == 0 {
+		err = s.settle(0, &f, false, false)
+	} else {
+		s.Lock()
+		p.ID = s.session.flights.add(f)
+		s.Unlock()
+		if s.session.persistent && (p.QoS == 2 || f.tag == 0) {
+			p.Duplicate, err = false, s.store(p, f.tag)
+		}
+	}
+	if err != nil {
+		return 0, err
+	}
+	return s.replyPublish(p), nil
+}
+
+// store moves a message from its queue into the session, so that a retry has the same packet
+// identifier after any crash.
+func (s *client) store(p *wire.Publish, tag uint64) error {
+	m := copyMessage(p)
+	id, e := s.Channel.Transact(record{Kind: kindSent, Client: s.session.id, ID: uint32(p.ID), Message: m}.encode(), func() *broker.Error {
+		if tag == 0 {
+			return nil
+		}
+		return s.Channel.Ack(tag, false)
+	})
+	if e == nil {
+		s.Lock()
+		defer s.Unlock()
+		f := s.session.flights.get(p.ID)
+		if f.stored, f.record, f.tag = true, id, 0; id == 0 {
+			f.message = m
+		}
+	}
+	return endpoint.Err(e)
+}
+
+// resend repeats the PUBLISH or PUBREL of a stored message. Only the reader changes flights while
+// deliveries are withheld.
+func (s *client) resend(id uint16) (int, error) {
+	table := &s.session.flights
+	f := table.get(id)
+	if f == nil || f.sent {
+		return 0, nil
+	}
+	if table.markSent(f); f.awaits == wire.TypePubcomp {
+		s.replyAck(wire.TypePubrel, id, wire.Success)
+		return 0, nil
+	}
+	m := f.message
+	if m == nil {
+		r, err := readRecord(s.vhost.state, f.record)
+		if m = r.Message; err != nil {
+			return 0, err
+		}
+	}
+	if m == nil || s.tooLarge(m.publish()) {
+		s.vhost.forget(f.record)
+		table.remove(f)
+		return 0, nil
+	}
+	p := m.publish()
+	p.ID, p.Duplicate = id, true
+	return s.replyPublish(p), nil
+}
+
+// tooLarge reports whether the standard requires the message to be skipped.
+func (s *client) tooLarge(p *wire.Publish) bool {
+	size := p.Size(s.version)
+	if size > s.maxPacket {
+		s.Log(slog.LevelWarn, "message skipped: it exceeds the client's maximum packet size", "topic", p.Topic, "size", size, "limit", s.maxPacket)
+	}
+	return size > s.maxPacket
+}
+
+func (s *client) replyPublish(p *wire.Publish) int {
+	packet := append(p.AppendHead(make([]byte, 0, p.Size(s.version)), s.version), p.Payload...)
+	s.Reply(packet)
+	return len(packet)
+}

@@ -1,0 +1,273 @@
+package mqtt
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/flow"
+	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/session/internal/endpoint"
+)
+
+// versionNames are spelled as in RabbitMQ's API.
+var versionNames = [...]string{wire.V31: "3-1-0", wire.V311: "3-1-1", wire.V5: "5-0"}
+
+var errTakenOver = wire.Errorf(wire.SessionTakenOver, "another connection uses the same client ID")
+
+func (s *client) connect(packet []byte) error {
+	c := new(wire.Connect)
+	err := c.Decode(bytes.Clone(packet))
+	s.version, s.request = c.Version, c
+	limit := func(id byte, most int) int {
+		if n, ok := c.Properties.Number(id); ok {
+			return int(min(n, uint32(most)))
+		}
+		return most
+	}
+	s.window, s.maxPacket = limit(wire.ReceiveMaximum, s.hub.opt.Prefetch), limit(wire.MaximumPacketSize, wire.MaxPacket)
+	aliases, _ := c.Properties.Number(wire.TopicAliasMaximum)
+	s.aliasLimit = min(int(aliases), maxAliases)
+	if err = cmp.Or(err, s.validateConnect(c)); err != nil {
+		return err
+	}
+	id := strings.Clone(c.ClientID)
+	if id == "" {
+		id = "auto" + rand.Text()[:19]
+	}
+	login := &endpoint.Login{User: c.User, Password: c.Password, Anonymous: !c.HasCredentials, Version: versionNames[c.Version], Client: id}
+	if i := strings.LastIndexByte(c.User, ':'); i >= 0 {
+		login.Info.VHost, login.User = strings.Clone(c.User[:i]), c.User[i+1:]
+	}
+	login.Info.ClientID, login.Info.Heartbeat = permissionVariable(id), c.KeepAlive
+	login.Info.Properties = table.Table{{Name: "client_id", Value: table.StringValue(id)}}
+	return s.Open(login, func() error {
+		if s.vhost = s.hub.vhost(s.Conn.VHost(), s.Conn.State()); c.Will != nil {
+			if err := s.mayPublish(c.Will.Topic); err != nil {
+				return err
+			}
+		}
+		return s.attach(id)
+	})
+}
+
+func (s *client) validateConnect(c *wire.Connect) error {
+	_, hasMethod := c.Properties.Number(wire.AuthMethod)
+	_, hasData := c.Properties.Number(wire.AuthData)
+	switch {
+	case hasMethod:
+		return wire.Errorf(wire.BadAuthMethod, "enhanced authentication is not supported; send a password or token")
+	case hasData:
+		return wire.Errorf(wire.ProtocolError, "authentication data requires an authentication method")
+	case len(c.ClientID) > maxClientID:
+		return wire.Errorf(wire.InvalidClientID, "the client ID exceeds %d bytes", maxClientID)
+	case c.ClientID == "" && !c.CleanStart && c.Version < wire.V5:
+		return wire.Errorf(wire.InvalidClientID, "a persistent session needs a client ID")
+	case c.Will != nil:
+		return s.checkSize(c.Will)
+	}
+	return nil
+}
+
+// attach takes the session over and responds. If another connection has it, attach runs again when
+// that connection has returned its messages.
+func (s *client) attach(id string) error {
+	c := s.request
+	requested, _ := c.Properties.Number(wire.SessionExpiry)
+	if c.Version < wire.V5 && !c.CleanStart {
+		requested = math.MaxUint32
+	}
+	expiry := min(requested, s.hub.maxExpiry())
+	present, err := s.acquire(id, c.CleanStart, expiry)
+	if err != nil || s.session == nil {
+		return err
+	}
+	s.Withhold(true)
+	if err := s.resume(present); err != nil {
+		return err
+	}
+	state := s.session
+	if state.expiry, state.disconnected, state.will = expiry, 0, nil; c.Will != nil {
+		state.will = copyMessage(c.Will)
+	}
+	if err := s.vhost.save(state); err != nil {
+		return err
+	}
+	if state.persistent {
+		s.Conn.AwaitState()
+	}
+	s.Reply(s.connack(present, expiry != requested))
+	s.accepted, s.request = true, nil
+	s.SetHeartbeat(math.MaxInt64, time.Duration(c.KeepAlive)*1500*time.Millisecond)
+	s.Notify()
+	return nil
+}
+
+// acquire sets s.session, or suspends the connection until the session's owner has left.
+func (s *client) acquire(id string, clean bool, expiry uint32) (present bool, err error) {
+	v := s.vhost
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	old := v.sessions[id]
+	if _, hasQueue := s.Broker.Queue(v.name, queueOf(id)); old == nil && hasQueue || old != nil && old.user != s.Conn.User() {
+		if e := s.Conn.CheckQueueControl(queueOf(id)); e != nil {
+			return false, e
+		}
+	}
+	switch {
+	case old == nil:
+	case old.owner != nil:
+		owner := old.owner
+		old.waiting = append(old.waiting, s)
+		s.Suspend()
+		owner.Do(func() { owner.Evict(errTakenOver) })
+		return false, nil
+	case clean || s.queueDeleted(old):
+		err = v.discard(old)
+		s.Conn.AwaitState()
+	default:
+		err = v.expire(old)
+	}
+	if err != nil {
+		return false, err
+	}
+	if present = v.sessions[id] != nil; !present {
+		if limit := s.hub.opt.MaxSessions; expiry > 0 && v.persistent >= limit {
+			return false, wire.Errorf(wire.QuotaExceeded, "the vhost has %d persistent sessions; raise mqtt.max_sessions", limit)
+		}
+		if expiry > 0 && s.Broker.Budget().Alarm()&flow.Memory != 0 {
+			return false, wire.Errorf(wire.QuotaExceeded, "cannot create a persistent session during a memory alarm; retry later")
+		}
+		state := &sessionState{id: id, persistent: expiry > 0, expiry: expiry, user: s.Conn.User()}
+		if err := v.save(state); err != nil {
+			return false, err
+		}
+		v.add(state)
+	}
+	s.session = v.sessions[id]
+	s.session.owner = s
+	v.online++
+	return present, nil
+}
+
+// queueDeleted reports whether an operator has ended a session by deleting its queue.
+func (s *client) queueDeleted(state *sessionState) bool {
+	_, exists := s.Broker.Queue(s.vhost.name, state.queue())
+	return !exists && slices.ContainsFunc(state.subscriptions, func(sub *subscription) bool { return sub.sharedQueue == "" })
+}
+
+// resume restarts the subscriptions, which checks the user's current permissions.
+func (s *client) resume(present bool) error {
+	state := s.session
+	if e := s.Channel.Qos(uint16(s.window), true); e != nil {
+		return e
+	}
+	if _, exists := s.Broker.Queue(s.vhost.name, state.queue()); exists && present {
+		if err := s.consumeOwnQueue(); err != nil {
+			return err
+		}
+	} else if exists && (s.request.CleanStart || !state.persistent) { // imported without its session
+		if _, e := s.Conn.DeleteQueue(state.queue(), false, false); e != nil {
+			return e
+		}
+	}
+	for _, id := range state.flights.ordered() {
+		s.enqueue(outgoing{resend: id})
+	}
+	for _, sub := range state.subscriptions {
+		if err := s.bind(sub); err != nil {
+			return err
+		}
+		if sub.wantsRetained {
+			s.enqueue(outgoing{retainedFor: sub.filter})
+		}
+	}
+	s.vhost.mu.Lock()
+	defer s.vhost.mu.Unlock()
+	state.user = s.Conn.User()
+	return nil
+}
+
+func (s *client) connack(present, expiryChanged bool) []byte {
+	head := []byte{0, wire.Success}
+	if present && s.version > wire.V31 {
+		head[0] = 1
+	}
+	var properties []byte
+	if expiryChanged {
+		properties = wire.AppendNumber(properties, wire.SessionExpiry, s.session.expiry)
+	}
+	if s.request.ClientID == "" {
+		properties = wire.AppendText(properties, wire.AssignedClientID, s.session.id)
+	}
+	properties = wire.AppendNumber(properties, wire.ReceiveMaximum, receiveMaximum)
+	properties = wire.AppendNumber(properties, wire.TopicAliasMaximum, maxAliases)
+	properties = wire.AppendNumber(properties, wire.MaximumPacketSize, uint32(s.MaxBody()))
+	return wire.Packet(s.version, wire.TypeConnack, head, properties, nil)
+}
+
+func (s *client) disconnect(packet []byte) error {
+	reason, properties, err := wire.DecodeDisconnect(s.version, packet)
+	if err != nil {
+		return err
+	}
+	if expiry, ok := properties.Number(wire.SessionExpiry); ok && expiry > 0 && s.session.expiry == 0 {
+		return wire.Errorf(wire.ProtocolError, "DISCONNECT cannot set a session expiry if that of CONNECT was 0")
+	} else if ok {
+		s.session.expiry = min(expiry, s.hub.maxExpiry())
+	}
+	if reason == wire.Success {
+		s.session.will = nil
+	}
+	s.Log(slog.LevelInfo, "connection closed", "duration", s.Age())
+	s.Finish(nil)
+	return nil
+}
+
+func (s *client) Leaving() {
+	state := s.session
+	if !s.accepted || state.will == nil {
+		return
+	}
+	if s.Conn.InHandover() { // the client has not failed
+		state.will = nil
+	} else if err := s.mayPublish(state.will.Topic); err != nil {
+		s.Log(slog.LevelWarn, "will not published", "error", err)
+		state.will = nil
+	} else if state.willDelay() == 0 {
+		s.vhost.publishWill(state, s.Channel)
+	}
+}
+
+func (s *client) Left() {
+	state, v := s.session, s.vhost
+	if state == nil {
+		return
+	}
+	s.dropBacklog()
+	state.flights.disconnect()
+	state.disconnected = cmp.Or(state.disconnected, now())
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	state.owner = nil
+	v.online--
+	v.logPostponed(state, errors.Join(v.save(state), v.expire(state)))
+	for _, next := range state.waiting {
+		next.Unsuspend(func() error { return next.attach(state.id) })
+	}
+	state.waiting = nil
+}
+
+func (s *client) mayPublish(topic string) error {
+	m := newMessage(s.hub.exchange, &wire.Publish{Topic: topic}, "")
+	defer m.Release()
+	return endpoint.Err(s.Channel.CheckPublish(&broker.Publish{Msg: m}))
+}

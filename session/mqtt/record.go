@@ -1,0 +1,134 @@
+package mqtt
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/firemq/firemq/broker"
+	wire "github.com/firemq/firemq/internal/frames/mqtt"
+)
+
+// The kinds of records in a vhost's broker.State. They are part of data format 4.
+const (
+	kindSession      = "mqtt.session"
+	kindSubscription = "mqtt.subscription"
+	kindShare        = "mqtt.share"    // the queue of a shared subscription exists
+	kindReceived     = "mqtt.received" // a client's QoS 2 message was routed and awaits PUBREL
+	kindSent         = "mqtt.sent"     // a message has its packet identifier and awaits PUBREC or PUBACK
+	kindReleased     = "mqtt.released" // PUBREL awaits PUBCOMP
+	kindRetained     = "mqtt.retained"
+)
+
+// record is stored as one line of JSON followed by the payload of its message.
+type record struct {
+	Kind   string `json:"kind"`
+	Client string `json:"client,omitempty"`
+
+	User         string `json:"user,omitempty"`
+	Expiry       uint32 `json:"expiry,omitempty"`       // seconds
+	Disconnected int64  `json:"disconnected,omitempty"` // Unix ms
+
+	Filter  string                `json:"filter,omitempty"`
+	Options wire.SubscribeOptions `json:"options,omitempty"`
+	Queue   string                `json:"queue,omitempty"`
+
+	ID      uint32         `json:"id,omitempty"` // packet or subscription identifier
+	Message *storedMessage `json:"message,omitempty"`
+}
+
+// storedMessage is a will, a retained message or a message in flight. It is immutable.
+type storedMessage struct {
+	Topic      string          `json:"topic"`
+	QoS        byte            `json:"qos,omitempty"`
+	Retain     bool            `json:"retain,omitempty"`
+	Properties wire.Properties `json:"properties,omitempty"`
+	Expires    int64           `json:"expires,omitempty"` // Unix ms
+	Payload    []byte          `json:"-"`
+}
+
+func copyMessage(p *wire.Publish) *storedMessage {
+	return &storedMessage{
+		Topic: strings.Clone(p.Topic), QoS: p.QoS, Retain: p.Retain,
+		Properties: bytes.Clone(p.Properties), Payload: bytes.Clone(p.Payload),
+	}
+}
+
+// publish returns a packet to whose properties the caller may append.
+func (m *storedMessage) publish() *wire.Publish {
+	return &wire.Publish{Topic: m.Topic, QoS: m.QoS, Retain: m.Retain, Properties: bytes.Clone(m.Properties), Payload: m.Payload}
+}
+
+func (r record) encode() []byte {
+	line, err := json.Marshal(r)
+	if err != nil {
+		panic("BUG: mqtt: " + err.Error())
+	}
+	if line = append(line, '\n'); r.Message != nil {
+		line = append(line, r.Message.Payload...)
+	}
+	return line
+}
+
+// readRecord returns a record without a kind if it is lost.
+func readRecord(state broker.State, id broker.RecordID) (r record, err error) {
+	encoded, err := state.Read(id)
+	line, payload, _ := bytes.Cut(encoded, []byte{'\n'})
+	if encoded != nil {
+		err = json.Unmarshal(line, &r)
+	}
+	if err != nil {
+		return r, fmt.Errorf("read MQTT state record %d: %w", id, err)
+	}
+	if r.Message != nil {
+		r.Message.Payload = payload
+	}
+	return r, nil
+}
+
+// load restores the vhost's sessions and retained messages.
+func (v *vhost) load() error {
+	for _, id := range v.state.Records() {
+		r, err := readRecord(v.state, id)
+		if err != nil {
+			return err
+		}
+		switch r.Kind {
+		case kindRetained:
+			v.retained.restore(r.Message, r.Client, id)
+		case kindShare:
+			v.shareOf(r.Queue).record = id
+		case kindSession, kindSubscription, kindReceived, kindSent, kindReleased:
+			v.restoreSession(&r, id)
+		}
+	}
+	return nil
+}
+
+func (v *vhost) restoreSession(r *record, id broker.RecordID) {
+	s := v.sessions[r.Client]
+	if s == nil { // if its own record is damaged, it gets the longest expiry
+		s = &sessionState{id: r.Client, persistent: true, disconnected: now(), expiry: v.hub.maxExpiry()}
+		v.add(s)
+	}
+	switch r.Kind {
+	case kindSession:
+		if s.record, s.user, s.expiry, s.will = id, r.User, r.Expiry, r.Message; r.Disconnected != 0 {
+			s.disconnected = r.Disconnected
+		}
+	case kindSubscription:
+		sub := &subscription{filter: r.Filter, options: r.Options, id: r.ID, record: id}
+		if sub.pattern, sub.sharedQueue, _ = parseFilter(r.Filter); sub.sharedQueue != "" {
+			v.shareOf(sub.sharedQueue).members++
+		}
+		s.subscriptions = append(s.subscriptions, sub)
+		s.summarize()
+	case kindReceived:
+		s.markReceived(uint16(r.ID), id)
+	case kindSent:
+		s.flights.restore(uint16(r.ID), flight{awaits: ackFor(r.Message.QoS), stored: true, record: id})
+	case kindReleased:
+		s.flights.restore(uint16(r.ID), flight{awaits: wire.TypePubcomp, stored: true, record: id})
+	}
+}

@@ -1,0 +1,85 @@
+package stomp
+
+import (
+	"strconv"
+	"strings"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/frames/table"
+	wire "github.com/firemq/firemq/internal/frames/stomp"
+	"github.com/firemq/firemq/session/internal/endpoint"
+)
+
+// queueArguments and consumerArguments are the headers that become arguments, with their types.
+var (
+	queueArguments = map[string]table.Kind{
+		"x-dead-letter-exchange": table.String, "x-dead-letter-routing-key": table.String,
+		"x-overflow": table.String, "x-queue-type": table.String, "x-max-age": table.String,
+		"x-expires": table.Int64, "x-message-ttl": table.Int64, "x-max-priority": table.Int64,
+		"x-max-length": table.Int64, "x-max-length-bytes": table.Int64, "x-delivery-limit": table.Int64,
+		"x-stream-max-segment-size-bytes": table.Int64, "x-stream-filter-size-bytes": table.Int64,
+		"x-single-active-consumer": table.Bool,
+	}
+	consumerArguments = map[string]table.Kind{
+		"x-priority": table.Int64, "x-stream-offset": table.String,
+		"x-stream-filter": table.Array, "x-stream-match-unfiltered": table.Bool,
+	}
+)
+
+func arguments(f *wire.Frame, kinds map[string]table.Kind) (args table.Table, err error) {
+	for _, h := range f.Headers {
+		kind, known := kinds[h.Name]
+		if !known {
+			continue
+		}
+		text := h.Value
+		if unit, number, found := strings.Cut(text, "="); found && h.Name == "x-stream-offset" {
+			kind, text = map[string]table.Kind{"offset": table.Int64, "timestamp": table.Time}[unit], number
+		}
+		value, ok := typed(kind, text)
+		if !ok {
+			return nil, wire.Errorf("Invalid header", "%s has the invalid value %.64q", h.Name, h.Value)
+		}
+		args = append(args, table.Field{Name: h.Name, Value: value})
+	}
+	return args.Clone(), nil
+}
+
+func typed(kind table.Kind, text string) (table.Value, bool) {
+	switch kind {
+	case table.Int64, table.Time:
+		n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+		return table.Value{Kind: kind, Num: uint64(n)}, err == nil
+	case table.Bool:
+		on, err := strconv.ParseBool(strings.TrimSpace(text))
+		return table.BoolValue(on), err == nil
+	case table.Array:
+		var list []table.Value
+		for item := range strings.SplitSeq(text, ",") {
+			list = append(list, table.StringValue(item))
+		}
+		return table.ArrayValue(list...), true
+	}
+	return table.StringValue(text), kind == table.String
+}
+
+// declare declares a queue. The frame's headers override the flags in d and supply the arguments.
+func (s *client) declare(f *wire.Frame, d *broker.QueueDeclare) (err error) {
+	for name, flag := range map[string]*bool{"auto-delete": &d.AutoDelete, "exclusive": &d.Exclusive} {
+		if text, ok := f.Lookup(name); ok {
+			*flag = isTrue(text)
+		}
+	}
+	if d.Args, err = arguments(f, queueArguments); err != nil {
+		return err
+	}
+	if _, known := s.declared[d.Name]; known && len(d.Args) == 0 { // later frames need not repeat them
+		_, d.Passive = s.Broker.Queue(s.Conn.VHost(), d.Name)
+	}
+	if s.declared == nil || len(s.declared) == maxDeclared {
+		s.declared = map[string]struct{}{}
+	}
+	s.declared[d.Name] = struct{}{}
+	_, e := s.Conn.DeclareQueue(d)
+	return endpoint.Err(e)
+}
