@@ -40,7 +40,7 @@ func (b *Broker) Administer(vhost string) (*Conn, *Error) {
 	b.connMu.Lock()
 	defer b.connMu.Unlock()
 	if b.closed {
-		return nil, refuse(ConnectionForced, "broker forced connection closure with reason 'shutdown'")
+		return nil, ErrShutdown
 	}
 	b.conns[c] = struct{}{}
 	return c, nil

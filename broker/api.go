@@ -272,6 +272,18 @@ type Error struct {
 	Text string
 	// Cause is for the log alone, "" where the text says it all.
 	Cause string
+
+	permission bool
+}
+
+// ErrShutdown is the reason with which connections are closed when the broker stops.
+var ErrShutdown = &Error{Kind: ConnectionForced, Text: "broker forced connection closure with reason 'shutdown'"}
+
+// IsPermission reports whether the user lacks a permission, as opposed to using a reserved name.
+func (e *Error) IsPermission() bool { return e.permission }
+
+func refusePermission(format string, args ...any) *Error {
+	return &Error{Kind: AccessRefused, Text: fmt.Sprintf(format, args...), permission: true}
 }
 
 func (e *Error) Error() string { return e.Text }

@@ -11,7 +11,6 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/flow"
-	"github.com/firemq/firemq/route"
 )
 
 // User is a login that passed.
@@ -155,7 +154,7 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	// What is checked here cannot go away unseen: a deletion first happens, then looks for connections.
 	switch {
 	case b.closed:
-		return nil, refuse(ConnectionForced, "broker forced connection closure with reason 'shutdown'")
+		return nil, ErrShutdown
 	case v.gone:
 		return nil, refuse(NotAllowed, "vhost %s not found", v.name)
 	}
@@ -164,7 +163,7 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	}
 	c.epoch = b.users.Epoch()
 	if c.access, ok = b.users.AccessOf(u.user, v.name); !ok {
-		return nil, refuse(NotAllowed, "access to vhost '%s' refused for user '%s'", v.name, u.user.Name)
+		return nil, c.vhostRefused()
 	}
 	if u.user.FromToken() {
 		c.setToken(u.user)
@@ -316,59 +315,6 @@ func (b *Broker) properties(m *message.Message) (table.Properties, error) {
 // User is the login's name, VHost the vhost's.
 func (c *Conn) User() string  { return c.user.Name() }
 func (c *Conn) VHost() string { return c.vhost.name }
-
-// rights are the user's permissions as they are now, nil when they were taken away.
-func (c *Conn) rights() *auth.Access {
-	if epoch := c.b.users.Epoch(); epoch != c.epoch && !c.UsesToken() {
-		c.access, _ = c.b.users.Access(c.user.Name(), c.vhost.name)
-		c.access, c.epoch = c.access.ForClient(c.info.ClientID), epoch
-	}
-	return c.access
-}
-
-// allowTopic checks the permission of a routing key on a topic exchange.
-func (c *Conn) allowTopic(r auth.Right, x *Exchange, key []byte) *Error {
-	if c.all {
-		return nil
-	}
-	if a := c.rights(); x.kind != route.Topic || a != nil && a.TopicAllowed(r, []byte(x.Name), key) {
-		return nil
-	}
-	return refuse(AccessRefused, "%s access to topic '%s' in %s refused for user '%s'",
-		r, key, exchangeName(x.Name, c.vhost.name), c.user.Name())
-}
-
-// allow checks one permission; resource names what it is about in the refusal.
-func (c *Conn) allow(r auth.Right, name string, resource func(name, vhost string) string) *Error {
-	if a := c.rights(); c.all || a != nil && a.Allowed(r, name) {
-		return nil
-	}
-	return refuse(AccessRefused, "%s access to %s refused for user '%s'", r, resource(name, c.vhost.name), c.user.Name())
-}
-
-func (c *Conn) allowQueue(r auth.Right, name string) *Error { return c.allow(r, name, queueName) }
-
-func (c *Conn) allowExchange(r auth.Right, name string) *Error {
-	if name == "" {
-		name = defaultExchange
-	}
-	return c.allow(r, name, exchangeName)
-}
-
-// defaultExchange is the name of the exchange "" in permissions and texts.
-const defaultExchange = "amq.default"
-
-// mayWrite is allowExchange for a publish, which allocates nothing when it may.
-func (c *Conn) mayWrite(exchange []byte) bool {
-	a := c.rights()
-	switch {
-	case a == nil:
-		return false
-	case len(exchange) == 0:
-		return a.Allowed(auth.Write, defaultExchange)
-	}
-	return a.AllowedBytes(auth.Write, exchange)
-}
 
 // queue finds a queue that this connection may touch (0-9-1 exclusive queues: 405).
 func (c *Conn) queue(name string) (*Queue, *Error) {

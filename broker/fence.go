@@ -69,14 +69,6 @@ func (ch *Channel) SettleUpTo(tag uint64, verb Verb, requeue bool) *Error {
 // CheckPublish returns the error that Publish would. It does not take the message.
 func (ch *Channel) CheckPublish(p *Publish) *Error { return ch.mayPublish(p) }
 
-// CheckQueueControl reports whether the user may both read and delete a queue.
-func (c *Conn) CheckQueueControl(name string) *Error {
-	if e := c.allowQueue(rightConfigure, name); e != nil {
-		return e
-	}
-	return c.allowQueue(rightRead, name)
-}
-
 // PropertyCodec returns the codec of a message's properties. Any goroutine may call it.
 func (b *Broker) PropertyCodec(m *message.Message) message.Codec { return b.codecs[m.Encoding] }
 

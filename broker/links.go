@@ -2,7 +2,6 @@ package broker
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
@@ -17,26 +16,6 @@ import (
 func (b *Broker) EnableAMQP10Messages() *Error {
 	if err := b.requireExtendedFormat(); err != nil {
 		return refuse(PreconditionFailed, "cannot accept AMQP 1.0 messages: %v", err)
-	}
-	return nil
-}
-
-// IsPermission reports whether the user lacks a permission, as opposed to using a reserved name.
-func (e *Error) IsPermission() bool {
-	return e.Kind == AccessRefused && strings.Contains(e.Text, " refused for user '")
-}
-
-// CheckPublish returns the error that any publish to the exchange would get now.
-func (c *Conn) CheckPublish(exchange string) *Error {
-	c.costly()
-	if e := c.allowExchange(rightWrite, exchange); e != nil || exchange == "" {
-		return e
-	}
-	switch x, ok := c.b.Exchange(c.vhost.name, exchange); {
-	case !ok:
-		return refuse(NotFound, "no %s", exchangeName(exchange, c.vhost.name))
-	case x.Internal:
-		return refuse(AccessRefused, "cannot publish to internal %s", exchangeName(exchange, c.vhost.name))
 	}
 	return nil
 }

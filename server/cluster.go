@@ -153,7 +153,7 @@ func (m *member) lead(t *cluster.Term) error {
 func (in *instance) closeForHandover(match func(local net.Addr) bool) {
 	ctx, cancel := context.WithTimeout(in.term.Retired, handoverGrace)
 	defer cancel()
-	in.broker.CloseForHandover(ctx, errShutdown, func(c *broker.ConnInfo) bool { return match(c.Local) })
+	in.broker.CloseForHandover(ctx, broker.ErrShutdown, func(c *broker.ConnInfo) bool { return match(c.Local) })
 }
 
 // closeOwnClients closes the connections of this node's clients, and of no others.

@@ -8,8 +8,6 @@ import (
 	"github.com/firemq/firemq/internal/flow"
 )
 
-var errShutdown = &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'shutdown'"}
-
 // Suspend closes the client listeners and, if close is set, this node's client connections. A cluster
 // node then also hands over leadership and is drained until Resume. Queues, messages and the HTTP
 // listener stay as they are. A client that is logging in at that moment may stay. Any goroutine.
@@ -26,7 +24,7 @@ func (s *Server) Suspend(close bool) {
 	case close && s.member != nil:
 		s.member.drain()
 	case close:
-		s.Broker().CloseConnections(errShutdown, func(*broker.ConnInfo, string) bool { return true })
+		s.Broker().CloseConnections(broker.ErrShutdown, func(*broker.ConnInfo, string) bool { return true })
 	}
 }
 

@@ -566,7 +566,7 @@ func (s *Server) shutdown(ctx context.Context) error {
 	if s.http != nil {
 		s.http.Close()
 	}
-	s.Broker().Stop(ctx, errShutdown)
+	s.Broker().Stop(ctx, broker.ErrShutdown)
 	left := s.loop.Len()
 	if err := s.loop.Shutdown(ctx); err != nil {
 		// Nothing is lost by it: what they were promised is written below.

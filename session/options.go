@@ -5,10 +5,26 @@ import (
 	"time"
 )
 
-// Options configure a connection. The zero value of a field selects its default.
+// Defaults that all protocols share.
+const (
+	DefaultMaxMessageSize   = 128 << 20 // bytes of a body
+	DefaultHandshakeTimeout = 10 * time.Second
+	DefaultHeartbeat        = time.Minute
+	DefaultCloseTimeout     = 5 * time.Second // for the client's response to a close frame
+)
+
+// Session is the protocol state of one connection, as a transport drives it; see loop.Session.
+type Session interface {
+	OnData(b []byte) (n, want int)
+	OnTick(now int64)
+	OnDrained()
+	OnClose(err error)
+}
+
+// Options configure an MQTT or STOMP connection. The zero value of a field selects its default.
 type Options struct {
-	MaxMessageSize   int           // 16 MiB
-	HandshakeTimeout time.Duration // 10 s
+	MaxMessageSize   int           // DefaultMaxMessageSize
+	HandshakeTimeout time.Duration // DefaultHandshakeTimeout
 	VHost            string        // of clients that name none; "/"
 	NoAnonymous      bool          // refuse clients without credentials, also from loopback
 	CertificateLogin bool          // a client without credentials logs in with its certificate
@@ -19,4 +35,3 @@ type Options struct {
 	Pauses *Pauses
 	Log    *slog.Logger
 }
-

@@ -64,7 +64,7 @@ var arrows = map[string][]string{
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
 	"session":                   {"pool"},
-	"session/internal/driver":   {"internal/flow", "broker", "frames/table", "session"},
+	"session/internal/driver":   {"internal/flow", "broker", "broker/auth", "frames/table", "session"},
 	"session/amqp":              {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
 	"session/amqp10":            {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},
 	"session/fmq1":              {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},

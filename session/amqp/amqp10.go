@@ -18,7 +18,7 @@ func (s *Session) selectVersion(b []byte) (decided bool) {
 		return false
 	}
 	o := &s.opt
-	s.state = closed
+	s.state = closing
 	s.amqp10.Store(amqp10.New(s.out, s.b, amqp10.Options{
 		FrameMax: o.FrameMax, ChannelMax: o.ChannelMax, Heartbeat: o.Heartbeat, MaxMessageSize: o.MaxMessageSize,
 		HandshakeTimeout: o.HandshakeTimeout, CloseTimeout: o.CloseTimeout, ClusterName: o.ClusterName,

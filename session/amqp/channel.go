@@ -3,6 +3,7 @@ package amqp
 import (
 	"bytes"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
@@ -125,8 +126,8 @@ func (s *Session) openChannel(id uint16, args []byte) {
 	if !s.decode(&m, args) {
 		return
 	}
-	if s.open >= int(s.channelMax) {
-		s.fail(amqp.CodeNotAllowed, fmt.Sprintf("number of channels opened (%d) has reached the negotiated channel_max (%d)", s.open, s.channelMax), 0)
+	if s.open >= int(s.peer.Info.ChannelMax) {
+		s.fail(amqp.CodeNotAllowed, fmt.Sprintf("number of channels opened (%d) has reached the negotiated channel_max (%d)", s.open, s.peer.Info.ChannelMax), 0)
 		return
 	}
 	ch := &channel{s: s, id: id, conn: s.conn}
@@ -288,7 +289,7 @@ func (ch *channel) raise(code uint16, text string, id amqp.MethodID) {
 		})
 		return
 	}
-	ch.s.log.Warn("channel error", "peer", ch.s.info.Name, "user", ch.s.login(), "vhost", ch.s.info.VHost, "channel", ch.id, "code", code, "reason", text, "method", id)
+	ch.s.peer.Log(slog.LevelWarn, "channel error", "channel", ch.id, "code", code, "reason", text, "method", id)
 	ch.detach()
 	ch.reply(&amqp.ChannelClose{
 		ReplyCode: code, ReplyText: replyText(code, text), ClassID: id.Class(), MethodID: id.Method(),
@@ -319,7 +320,7 @@ func (ch *channel) answer(m amqp.Method) {
 		s.peer.Replied()
 		return
 	}
-	s.stage(s.scratch)
+	s.peer.Write(s.scratch)
 }
 
 // Answer implements broker.Sink. The outbox is locked.

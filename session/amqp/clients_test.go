@@ -96,7 +96,7 @@ func TestAnonymousLogin(t *testing.T) {
 			}
 		}
 		c := newClient(t, b, Options{})
-		c.s.info.Remote = &net.TCPAddr{IP: net.ParseIP(test.ip)}
+		c.s.peer.Info.Remote = &net.TCPAddr{IP: net.ParseIP(test.ip)}
 		c.send(hello)
 		offered := strings.Contains(list(c.got()), "ANONYMOUS")
 		c.send(`0 connection.start-ok mechanism="ANONYMOUS" locale="en_US"`, login[2], login[3])

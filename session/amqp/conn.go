@@ -13,10 +13,11 @@
 //
 // A common publish (method, header and body complete in the bytes received) is decoded in place
 // and copied once, into its message. A delivery is encoded once, into the outbox; bodies of
-// refBytes and more go out by reference.
+// driver.ByReference and more go out by reference.
 package amqp
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"sync/atomic"
@@ -66,8 +67,6 @@ type Options struct {
 const (
 	defaultFrameMax   = 131072
 	defaultChannelMax = 2047
-	defaultHeartbeat  = 60 * time.Second
-	defaultMaxMessage = 128 << 20
 
 	// maxContent is the largest body that content headers may announce at all.
 	maxContent = 512 << 20
@@ -76,15 +75,6 @@ const (
 	// broker.ConnInfo.
 	sessionMemory  = 1600
 	channelsMemory = 900
-
-	// preTuneFrameMax bounds what a peer that has not logged in makes us keep. RabbitMQ accepts
-	// 4096; client properties of some frameworks come close to it.
-	preTuneFrameMax = 64 << 10
-
-	// refBytes is the body size from which a delivery refers to the message's buffer instead
-	// of copying it into the outbox.
-	// Thresholds of 1 KiB and 16 KiB were not measurably cheaper.
-	refBytes = 4 << 10
 )
 
 func (o Options) withDefaults() Options {
@@ -96,21 +86,13 @@ func (o Options) withDefaults() Options {
 		o.ChannelMax = defaultChannelMax
 	}
 	if o.Heartbeat == 0 {
-		o.Heartbeat = defaultHeartbeat
+		o.Heartbeat = session.DefaultHeartbeat
 	}
 	if o.MaxMessageSize == 0 {
-		o.MaxMessageSize = defaultMaxMessage
+		o.MaxMessageSize = session.DefaultMaxMessageSize
 	}
 	o.MaxMessageSize = min(o.MaxMessageSize, maxContent)
-	if o.HandshakeTimeout == 0 {
-		o.HandshakeTimeout = 10 * time.Second
-	}
-	if o.CloseTimeout == 0 {
-		o.CloseTimeout = 5 * time.Second
-	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.CloseTimeout = cmp.Or(o.CloseTimeout, session.DefaultCloseTimeout)
 	return o
 }
 
@@ -123,12 +105,11 @@ const (
 	tuning                    // sent connection.tune
 	opening                   // got tune-ok
 	running                   // got open
-	closing                   // sent connection.close
-	closed                    // nothing is read any more
+	closing                   // detached: only the close handshake is left
 )
 
 func (s state) String() string {
-	return [...]string{"expecting a header", "starting", "tuning", "opening", "running", "closing", "closed"}[s]
+	return [...]string{"expecting a header", "starting", "tuning", "opening", "running", "closing"}[s]
 }
 
 // Session is one AMQP 0-9-1 connection. It has the methods that package loop asks of a session.
@@ -136,19 +117,12 @@ type Session struct {
 	out session.Outbox // immutable, like all up to the next group
 	b   *broker.Broker
 	opt Options
-	log *slog.Logger
 
 	// Owned by the connection's reader. Those marked * are immutable from the running state on, and
 	// read by Sink methods too.
 	state         state
-	frameMax      uint32 // *
-	channelMax    uint16
-	heartbeat     uint16 // seconds, negotiated
-	mechanism     string // of the login
-	user          *broker.User
-	info          broker.ConnInfo
+	frameMax      uint32       // *
 	conn          *broker.Conn // * nil before connection.open and from the end on
-	leaving       *broker.Conn // what conn was, until the goodbye is over
 	wantsCancel   bool         // * capability consumer_cancel_notify
 	wantsBlocked  bool         // * capability connection.blocked
 	wantsAuthFail bool         // capability authentication_failure_close
@@ -163,9 +137,6 @@ type Session struct {
 	peer  peer   // the broker's view of this connection
 
 	amqp10 atomic.Pointer[amqp10.Conn] // takes over all calls if the client speaks AMQP 1.0
-
-	opened    time.Time
-	verifying bool // a token is being verified; owned by the reader
 }
 
 // directChannels is below which number channels are found by index instead of in a map.
@@ -174,20 +145,13 @@ const directChannels = 256
 // New makes the session of an accepted connection. Nothing is sent before the client's
 // protocol header came.
 func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
-	s := &Session{out: o, b: b, opt: opt.withDefaults(), frameMax: preTuneFrameMax}
-	s.log = s.opt.Log
+	s := &Session{out: o, b: b, opt: opt.withDefaults(), frameMax: driver.MaxBeforeLogin}
 	s.peer.s = s
-	s.peer.Init(o, b, &s.peer, false, s.opt.Pauses)
-	s.info = broker.ConnInfo{
-		Protocol: "AMQP 0-9-1",
-		Name:     o.RemoteAddr().String() + " -> " + o.LocalAddr().String(),
-		Remote:   o.RemoteAddr(),
-		Local:    o.LocalAddr(),
-		Memory:   sessionMemory,
-
-		ChannelsMemory: channelsMemory,
-	}
-	s.peer.SetDeadline(&driver.Deadline{After: s.opt.HandshakeTimeout})
+	s.peer.Init(o, b, &s.peer, driver.Config{
+		Protocol: "AMQP 0-9-1", Memory: sessionMemory, AnnouncesMessages: true,
+		HandshakeTimeout: opt.HandshakeTimeout, Pauses: opt.Pauses, Log: opt.Log,
+	})
+	s.peer.Info.ChannelsMemory = channelsMemory
 	return s
 }
 
@@ -200,9 +164,11 @@ func (s *Session) OnData(b []byte) (n, want int) {
 	if c := s.amqp10.Load(); c != nil {
 		return c.OnData(b)
 	}
-	if s.peer.Discarding() {
-		return len(b), 0
-	}
+	return s.peer.OnData(b)
+}
+
+// read implements driver.Protocol.Read.
+func (s *Session) read(b []byte) (n, want int) {
 	if s.state == expectHeader {
 		if n = s.header(b); n == 0 {
 			return 0, len(amqp.ProtocolHeader)
@@ -212,31 +178,16 @@ func (s *Session) OnData(b []byte) (n, want int) {
 		whole := false
 		if n, whole = s.moreBody(b); !whole {
 			s.peer.Incomplete(driver.Content, n)
-			s.peer.EndRead(maxContent)
 			return n, lastOfBody
 		}
 	}
-	s.peer.BeginRead()
 	k, want := s.frames(b[n:])
-	n += k
-	s.endTurn()
-	if e := s.peer.Buffer(len(b)-n, want); e != nil {
-		s.fail(codeOf(e.Kind), e.Text, 0)
-	}
-	if s.body.left > 0 {
-		s.peer.EndRead(maxContent) // a streamed frame cannot be deferred
-	} else {
-		s.peer.EndRead(want)
-	}
-	if s.state == closed {
-		return len(b), 0
-	}
-	return n, want
+	return n + k, want
 }
 
 // frames carries out the whole frames of b and reports as OnData does.
 func (s *Session) frames(b []byte) (n, want int) {
-	for s.state != closed {
+	for !s.peer.Stopped() {
 		f, k, err := amqp.Next(b[n:], s.frameMax)
 		if k == 0 && err == nil {
 			if k = s.partialBody(b[n:]); k > 0 {
@@ -254,9 +205,6 @@ func (s *Session) frames(b []byte) (n, want int) {
 		n += k
 		if err != nil {
 			s.frameError(err)
-			if s.peer.Discarding() {
-				return len(b), 0
-			}
 			continue
 		}
 		n += s.frame(f, b[n:])
@@ -311,23 +259,14 @@ func (s *Session) unknownFrame(f amqp.Frame) {
 // is closed: nothing more is read. What came before it comes first.
 func (s *Session) frameError(err error) {
 	var e *amqp.FrameError
-	fatal := !errors.As(err, &e) || e.Fatal()
-	if fatal && s.peer.Waiting() {
-		s.peer.Fatal(func() { s.frameError(err) })
-		return
-	}
-	if s.state == closing {
-		if fatal {
-			s.finish()
-		}
-		return
-	}
-	if !fatal {
+	if errors.As(err, &e) && !e.Fatal() {
 		s.fail(amqp.CodeFrameError, err.Error(), 0)
 		return
 	}
-	s.failNow(amqp.CodeFrameError, err.Error(), 0)
-	s.finish()
+	s.peer.Fatal(func() {
+		s.failNow(amqp.CodeFrameError, err.Error(), 0)
+		s.peer.End()
+	})
 }
 
 // whileClosing ignores everything but the end of the closing handshake (2.2.4).
@@ -339,7 +278,7 @@ func (s *Session) whileClosing(f amqp.Frame) {
 	case amqp.IDConnectionClose:
 		s.send(0, &amqp.ConnectionCloseOk{})
 	case amqp.IDConnectionCloseOk:
-		s.finish()
+		s.peer.End()
 	}
 }
 
@@ -367,39 +306,27 @@ func (s *Session) fail(code uint16, text string, id amqp.MethodID) {
 }
 
 func (s *Session) failNow(code uint16, text string, id amqp.MethodID) {
-	if s.state == closing || s.state == closed {
+	if s.state == closing {
 		return
 	}
-	s.log.Warn("connection error", "peer", s.info.Name, "user", s.login(), "vhost", s.info.VHost, "state", s.state, "code", code, "reason", text, "method", id)
+	s.peer.LogEnd(slog.LevelWarn, "connection error", "state", s.state, "code", code, "reason", text, "method", id)
 	if s.state < tuning {
-		s.finish()
+		s.peer.End()
 		return
 	}
 	s.sendClose(code, text, id)
 }
 
-// login is the user's name, "" before there is one.
-func (s *Session) login() string {
-	if s.user == nil {
-		return ""
-	}
-	return s.user.Name()
-}
-
 // sendClose stops everything the connection did, tells the client why, and waits for its close-ok.
 func (s *Session) sendClose(code uint16, text string, id amqp.MethodID) {
-	s.detach()
-	s.state = closing
-	s.peer.SetDeadline(&driver.Deadline{After: s.opt.CloseTimeout, Max: 6 * s.opt.CloseTimeout})
+	s.peer.AwaitClose(s.opt.CloseTimeout)
 	s.send(0, &amqp.ConnectionClose{
 		ReplyCode: code, ReplyText: replyText(code, text), ClassID: id.Class(), MethodID: id.Method(),
 	})
 }
 
-// detach ends the broker's side: what the turn collected is carried out, channels are closed, unacked
-// deliveries requeued, exclusive queues deleted. No Sink method is called afterwards.
-func (s *Session) detach() {
-	s.peer.Detach()
+// release executes what the turn collected and drops unfinished messages, before the channels close.
+func (s *Session) release() {
 	for _, ch := range s.channels {
 		if ch != nil {
 			ch.dropContent()
@@ -408,34 +335,12 @@ func (s *Session) detach() {
 	for _, ch := range s.others {
 		ch.dropContent()
 	}
-	if s.conn != nil {
-		for {
-			bch, e := s.conn.EndTurn()
-			if e == nil {
-				break
-			}
-			bch.Close() // a wrong ack: what came behind it does not count
+	for s.conn != nil {
+		bch, e := s.conn.EndTurn()
+		if e == nil {
+			break
 		}
-		s.conn.Quiesce()
-		s.conn, s.leaving = nil, s.conn
-	}
-	s.channels, s.others, s.open = nil, nil, 0
-}
-
-// finish sends what is staged and closes. Nothing is read any more.
-func (s *Session) finish() {
-	s.leave()
-	s.out.CloseAfterFlush()
-}
-
-// leave ends the session: the broker forgets the connection.
-func (s *Session) leave() {
-	s.detach()
-	s.state = closed
-	s.peer.SetDeadline(nil)
-	if s.leaving != nil {
-		s.leaving.Close()
-		s.leaving = nil
+		bch.Close() // a wrong ack: what came behind it does not count
 	}
 }
 
@@ -446,7 +351,7 @@ func (s *Session) OnTick(now int64) {
 		c.OnTick(now)
 		return
 	}
-	s.peer.Tick(now)
+	s.peer.OnTick(now)
 }
 
 // OnDrained goes on reading a client that was behind with its answers, and lets the broker serve the consumers
@@ -456,7 +361,7 @@ func (s *Session) OnDrained() {
 		c.OnDrained()
 		return
 	}
-	s.peer.Drained()
+	s.peer.OnDrained()
 }
 
 // OnClose is the connection's end, whoever caused it. Called once, by the connection's reader.
@@ -465,22 +370,11 @@ func (s *Session) OnClose(err error) {
 		c.OnClose(err)
 		return
 	}
-	if s.state == running {
-		s.log.Warn("connection lost", "peer", s.info.Name, "user", s.login(), "vhost", s.info.VHost, "error", err, "duration", time.Since(s.opened).Round(time.Millisecond))
-	}
-	s.leave()
+	s.peer.OnClose(err)
 }
 
 // send stages one method frame. By the reader.
 func (s *Session) send(channel uint16, m amqp.Method) {
 	s.scratch = m.AppendFrame(s.scratch[:0], channel)
-	s.stage(s.scratch)
-}
-
-// stage copies whole frames into the outbox. By the reader, whose caller flushes.
-func (s *Session) stage(frames []byte) {
-	s.peer.Replied()
-	s.out.Lock()
-	s.out.Put(append(s.out.Tail(len(frames)), frames...))
-	s.out.Unlock()
+	s.peer.Write(s.scratch)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // qos is basic.qos in RabbitMQ's meaning (see broker.Channel.Qos).
@@ -110,7 +111,7 @@ func (ch *channel) Deliver(d *broker.Delivery) {
 	m := d.Msg
 	out := ch.s.out
 	exchange, key, props, body := m.Exchange(), m.Key(), m.Props(), m.Body()
-	if m.Encoding != message.AMQP || len(body) >= refBytes || d.Count != 0 {
+	if m.Encoding != message.AMQP || len(body) >= driver.ByReference || d.Count != 0 {
 		out.Put(amqp.AppendDeliver(out.Tail(amqp.DeliverLen(d.Consumer.Prefix, exchange, key)),
 			d.Consumer.Prefix, d.Tag, d.Redelivered, exchange, key))
 		ch.sendContent(m, d.Count)
@@ -130,7 +131,7 @@ func (ch *channel) sendContent(m *message.Message, count int64) {
 	if m.Encoding != message.AMQP || count != 0 {
 		props = ch.convert(m, count)
 	}
-	if len(body) < refBytes {
+	if len(body) < driver.ByReference {
 		b := out.Tail(amqp.HeaderLen(len(props)) + amqp.BodyLen(len(body), frameMax))
 		b = amqp.AppendContentHeader(b, ch.id, len(body), props)
 		out.Put(amqp.AppendBody(b, ch.id, body, frameMax))

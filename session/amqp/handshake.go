@@ -10,7 +10,6 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -18,7 +17,7 @@ func (s *Session) mechanisms() string {
 	if s.opt.User != nil {
 		return "PLAIN"
 	}
-	return strings.Join(s.peer.Mechanisms(s.info.Remote), " ")
+	return strings.Join(s.peer.Mechanisms(), " ")
 }
 
 // otherHeader is how clients of 0-9 announce what is the same protocol.
@@ -30,8 +29,8 @@ func (s *Session) header(b []byte) (n int) {
 	n = len(amqp.ProtocolHeader)
 	got := string(b[:min(len(b), n)])
 	if !strings.HasPrefix(amqp.ProtocolHeader, got) && !strings.HasPrefix(otherHeader, got) {
-		s.stage([]byte(amqp.ProtocolHeader))
-		s.finish()
+		s.peer.Write([]byte(amqp.ProtocolHeader))
+		s.peer.End()
 		return len(b)
 	}
 	if len(got) < n {
@@ -74,7 +73,7 @@ func (s *Session) connectionMethod(id amqp.MethodID, args []byte) {
 	switch {
 	case !id.Known():
 		s.fail(amqp.CodeCommandInvalid, "unimplemented method", id)
-	case id == amqp.IDConnectionStartOk && s.state == starting && !s.verifying:
+	case id == amqp.IDConnectionStartOk && s.state == starting:
 		s.startOk(args)
 	case id == amqp.IDConnectionTuneOk && s.state == tuning:
 		s.tuneOk(args)
@@ -83,14 +82,12 @@ func (s *Session) connectionMethod(id amqp.MethodID, args []byte) {
 	case id == amqp.IDConnectionClose:
 		var m amqp.ConnectionClose
 		if s.decode(&m, args) {
-			if s.state == running {
-				s.log.Info("connection closed", "peer", s.info.Name, "user", s.login(), "vhost", s.info.VHost, "duration", time.Since(s.opened).Round(time.Millisecond))
-			}
-			s.detach() // exclusive queues are gone before the close-ok
+			s.peer.LogClose()
+			s.peer.Detach() // exclusive queues are gone before the close-ok
 			s.send(0, &amqp.ConnectionCloseOk{})
-			s.finish()
+			s.peer.End()
 		}
-	case id == amqp.IDConnectionUpdateSecret && s.state == running && !s.verifying:
+	case id == amqp.IDConnectionUpdateSecret && s.state == running:
 		var m amqp.ConnectionUpdateSecret
 		if s.decode(&m, args) {
 			s.updateSecret(string(m.NewSecret))
@@ -133,81 +130,53 @@ func (s *Session) startOk(args []byte) {
 		s.fail(codeOf(e.Kind), e.Text, m.ID())
 		return
 	}
-	s.info.Properties = props
+	s.peer.Info.Properties = props
 	s.wantsCancel = capable(props, "consumer_cancel_notify")
 	s.wantsBlocked = capable(props, "connection.blocked")
 	s.wantsAuthFail = capable(props, "authentication_failure_close")
-	s.mechanism = string(m.Mechanism)
-	s.info.Mechanism, s.log = s.mechanism, driver.NamedLog(s.log, props)
-	if s.opt.User != nil {
-		s.finishLogin("", s.opt.User, nil)
-		return
-	}
-	if cert := s.peer.Certificate(); cert != nil && s.mechanism == "EXTERNAL" {
-		s.finishLogin(s.b.LoginExternal(cert, &s.info))
-		return
-	}
-
-	var name, password string
-	switch s.mechanism {
-	case "PLAIN":
-		name, password, ok = driver.ParsePlain(m.Response)
-	case "ANONYMOUS": // the response is optional trace information (RFC 4505)
-		user, e := s.b.LoginAnonymous(&s.info)
-		s.finishLogin(broker.AnonymousUser, user, e)
-		return
-	case "AMQPLAIN":
-		name, password, ok = driver.ParseAMQPlain(m.Response)
-	default:
+	c, ok := driver.ParseSASL(string(m.Mechanism), m.Response)
+	switch {
+	case s.opt.User != nil:
+		s.peer.Info.Mechanism = c.Mechanism
+		s.peer.SetUser(s.opt.User)
+		s.finishLogin(nil)
+	case !ok && c.Mechanism != driver.Plain && c.Mechanism != driver.AMQPlain:
 		s.fail(amqp.CodeCommandInvalid, fmt.Sprintf("unknown authentication mechanism '%s'", m.Mechanism), m.ID())
-		return
-	}
-	if !ok {
+	case !ok || c.Mechanism == driver.Plain && m.Response[0] != 0: // RabbitMQ refuses any authorization identity
 		s.fail(amqp.CodeSyntaxError, fmt.Sprintf("response of authentication mechanism %s is malformed", m.Mechanism), m.ID())
-		return
+	default:
+		s.peer.Login(c, s.finishLogin)
 	}
-	if s.b.IsToken(password) {
-		s.loginWithToken(name, password)
-		return
-	}
-	user, e := s.b.Login(name, password, &s.info)
-	s.finishLogin(name, user, e)
 }
 
 // finishLogin responds to connection.start-ok.
-func (s *Session) finishLogin(name string, user *broker.User, e *broker.Error) {
-	if e != nil {
-		s.refuseLogin(name, e)
-		return
-	}
-	s.user = user
-	s.state = tuning
-	s.send(0, &amqp.ConnectionTune{
-		ChannelMax: s.opt.ChannelMax, FrameMax: s.opt.FrameMax, Heartbeat: offeredHeartbeat(s.opt.Heartbeat),
-	})
-}
-
-// refuseLogin ends the connection, one that may not even try after a pause. What it sends meanwhile is ignored.
-func (s *Session) refuseLogin(name string, e *broker.Error) {
-	s.log.Warn("login refused", "peer", s.info.Name, "user", session.Clip(name), "vhost", s.info.VHost, "code", codeOf(e.Kind), "reason", e.Cause)
-	s.state = closing
-	if e.Kind == broker.LoginLimited {
-		time.AfterFunc(broker.LoginPause, func() { s.out.Do(s.sayRefused) })
-		return
-	}
-	s.sayRefused()
-}
-
-// sayRefused tells a client of a refused login about it, if it wants to know.
-func (s *Session) sayRefused() {
+func (s *Session) finishLogin(e *broker.Error) {
 	switch {
-	case s.state != closing: // it has left
-	case !s.wantsAuthFail:
-		s.finish()
-	default:
-		s.sendClose(amqp.CodeAccessRefused, "Login was refused using authentication mechanism "+s.mechanism+
+	case e == nil:
+		s.state = tuning
+		s.send(0, &amqp.ConnectionTune{
+			ChannelMax: s.opt.ChannelMax, FrameMax: s.opt.FrameMax, Heartbeat: offeredHeartbeat(s.opt.Heartbeat),
+		})
+	case s.wantsAuthFail:
+		s.sendClose(amqp.CodeAccessRefused, "Login was refused using authentication mechanism "+s.peer.Info.Mechanism+
 			". For details see the broker logfile.", 0)
+	default:
+		s.peer.End()
 	}
+}
+
+// updateSecret is connection.update-secret.
+func (s *Session) updateSecret(secret string) {
+	s.peer.Refresh(driver.Credentials{Password: secret}, func(e *broker.Error) {
+		switch e {
+		case nil:
+			s.send(0, &amqp.ConnectionUpdateSecretOk{})
+		case driver.ErrRefreshing:
+			s.fail(amqp.CodeChannelError, e.Text, amqp.IDConnectionUpdateSecret)
+		default:
+			s.fail(amqp.CodeNotAllowed, "New secret was refused by one of the backends", amqp.IDConnectionUpdateSecret)
+		}
+	})
 }
 
 func offeredHeartbeat(d time.Duration) uint16 {
@@ -245,7 +214,8 @@ func (s *Session) tuneOk(args []byte) {
 		refuse("negotiated channel_max = %d is higher than the maximum allowed value (%d)", m.ChannelMax, s.opt.ChannelMax)
 		return
 	}
-	s.frameMax, s.channelMax, s.heartbeat = m.FrameMax, m.ChannelMax, m.Heartbeat
+	info := &s.peer.Info
+	s.frameMax, info.FrameMax, info.ChannelMax, info.Heartbeat = m.FrameMax, m.FrameMax, m.ChannelMax, m.Heartbeat
 	s.state = opening
 }
 
@@ -255,19 +225,15 @@ func (s *Session) openVHost(args []byte) {
 	if !s.decode(&m, args) {
 		return
 	}
-	s.info.VHost = string(m.VirtualHost)
-	s.info.Mechanism, s.info.FrameMax, s.info.ChannelMax, s.info.Heartbeat = s.mechanism, s.frameMax, s.channelMax, s.heartbeat
-	conn, e := s.peer.Connect(s.user, &s.peer, &s.info)
+	s.peer.Info.VHost = string(m.VirtualHost)
+	conn, e := s.peer.Connect(&s.peer)
 	if e != nil {
 		s.fail(codeOf(e.Kind), e.Text, m.ID())
 		return
 	}
-	s.conn, s.opened = conn, time.Now()
-	s.state = running
-	s.peer.SetDeadline(nil)
+	s.conn, s.state = conn, running
 	// Ticks are coarse, so heartbeats are sent slightly early and expected slightly late.
-	beat := time.Duration(s.heartbeat) * time.Second
+	beat := time.Duration(s.peer.Info.Heartbeat) * time.Second
 	s.peer.SetHeartbeat(beat/2-100*time.Millisecond, 2*beat+min(beat/4, time.Second))
-	s.log.Info("connection open", "peer", s.info.Name, "user", s.user.Name(), "vhost", s.info.VHost)
 	s.send(0, &amqp.ConnectionOpenOk{})
 }

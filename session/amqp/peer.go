@@ -1,8 +1,6 @@
 package amqp
 
 import (
-	"errors"
-
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/session/internal/driver"
@@ -14,13 +12,25 @@ type peer struct {
 	s *Session
 }
 
-var errTimeout = errors.New("timed out waiting for the peer")
-
-func (p *peer) Replay(frames []byte)          { p.s.frames(frames) }
 func (p *peer) EndTurn()                      { p.s.endTurn() }
 func (p *peer) AckTimeout(ch *broker.Channel) { ch.Sink().(*channel).late(ch) }
-func (p *peer) Expired()                      { p.Abort(errTimeout) }
-func (p *peer) Heartbeat()                    { p.write(heartbeatFrame) }
+func (p *peer) Fail(e *broker.Error)          { p.s.fail(codeOf(e.Kind), e.Text, 0) }
+func (p *peer) Shutdown(e *broker.Error)      { p.s.sendClose(codeOf(e.Kind), e.Text, 0) }
+func (p *peer) Code(e *broker.Error) uint16   { return codeOf(e.Kind) }
+func (p *peer) Leaving()                      { p.s.release() }
+func (p *peer) Heartbeat()                    { p.Send(heartbeatFrame) }
+
+func (p *peer) Read(b []byte, _ int) (n, incomplete int) {
+	n, incomplete = p.s.read(b)
+	p.Streaming = p.s.body.left > 0
+	return n, incomplete
+}
+
+func (p *peer) Left() {
+	s := p.s
+	s.state, s.conn = closing, nil
+	s.channels, s.others, s.open = nil, nil, 0
+}
 
 var heartbeatFrame = amqp.AppendHeartbeat(nil)
 
@@ -33,24 +43,9 @@ func (p *peer) Blocked(r broker.Reason) {
 	switch {
 	case !p.s.wantsBlocked:
 	case r == 0:
-		p.write((&amqp.ConnectionUnblocked{}).AppendFrame(nil, 0))
+		p.Send((&amqp.ConnectionUnblocked{}).AppendFrame(nil, 0))
 	default:
-		p.write((&amqp.ConnectionBlocked{Reason: []byte(blockedReasons[r])}).AppendFrame(nil, 0))
-	}
-}
-
-func (p *peer) write(frame []byte) {
-	p.Lock()
-	p.Put(append(p.Tail(len(frame)), frame...))
-	if p.Unlock() {
-		p.Flush()
-	}
-}
-
-func (p *peer) Shutdown(e *broker.Error) {
-	if s := p.s; s.state < closing {
-		s.log.Info("connection closed by the broker", "peer", s.info.Name, "user", s.login(), "vhost", s.info.VHost, "code", codeOf(e.Kind), "reason", e.Text)
-		s.sendClose(codeOf(e.Kind), e.Text, 0)
+		p.Send((&amqp.ConnectionBlocked{Reason: []byte(blockedReasons[r])}).AppendFrame(nil, 0))
 	}
 }
 

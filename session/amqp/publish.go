@@ -3,6 +3,7 @@ package amqp
 import (
 	"bytes"
 	"fmt"
+	"log/slog"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
@@ -98,7 +99,7 @@ type letter struct {
 func (ch *channel) examine(exchange, props []byte, l *letter) (stored []byte, ok bool) {
 	scan, err := amqp.ScanProps(props)
 	if err != nil {
-		ch.s.log.Warn("malformed message properties", "peer", ch.s.info.Name, "user", ch.s.login(), "vhost", ch.s.info.VHost, "channel", ch.id, "error", err)
+		ch.s.peer.Log(slog.LevelWarn, "malformed message properties", "channel", ch.id, "error", err)
 		ch.fail(amqp.CodeInternalError, "", 0)
 		return nil, false
 	}

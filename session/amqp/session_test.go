@@ -117,7 +117,7 @@ func TestLargeBodiesAreSentByReferenceWithinFrameMax(t *testing.T) {
 	c := newClient(t, b, Options{})
 	c.send(hello, login[1], `0 connection.tune-ok channel-max=10 frame-max=4096`, login[3], "1 channel.open", `1 queue.declare queue="q"`)
 	c.got()
-	for _, n := range []int{0, 1, refBytes - 9, refBytes - 8, refBytes - 7, refBytes - 1, refBytes, refBytes + 1, 100000} {
+	for _, n := range []int{0, 1, driver.ByReference - 9, driver.ByReference - 8, driver.ByReference - 7, driver.ByReference - 1, driver.ByReference, driver.ByReference + 1, 100000} {
 		body := bytes.Repeat([]byte("b"), n)
 		in := (&amqp.BasicPublish{RoutingKey: []byte("q")}).AppendFrame(nil, 1)
 		in = amqp.AppendContentHeader(in, 1, n, []byte{0, 0})
@@ -143,7 +143,7 @@ func TestLargeBodiesAreSentByReferenceWithinFrameMax(t *testing.T) {
 		if !bytes.Equal(got, body) {
 			t.Errorf("%d bytes came back as %d", len(body), len(got))
 		}
-		if byRef := c.out.refs > refs; byRef != (n >= refBytes) {
+		if byRef := c.out.refs > refs; byRef != (n >= driver.ByReference) {
 			t.Errorf("%d bytes: by reference: %v", n, byRef)
 		}
 	}

@@ -168,7 +168,7 @@ func (ch *channel) queueDelete(args []byte) {
 		ch.answer(&amqp.QueueDeleteOk{MessageCount: uint32(n)})
 	}
 	if len(cancels) > 0 && !ch.bc.Answer(cancels) {
-		ch.s.stage(cancels)
+		ch.s.peer.Write(cancels)
 	}
 }
 

@@ -416,7 +416,7 @@ func TestClosingEndsInTime(t *testing.T) {
 			}
 			c.tick(1)
 		}
-		if want := map[bool]int{false: 3, true: 13}[reads]; seconds != want || c.out.aborted != errTimeout {
+		if want := map[bool]int{false: 3, true: 13}[reads]; seconds != want || c.out.aborted != driver.ErrTimeout {
 			t.Errorf("reads %t: %v after %d s, want %d", reads, c.out.aborted, seconds, want)
 		}
 	}

@@ -9,7 +9,6 @@
 package amqp10
 
 import (
-	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -36,12 +35,11 @@ type Options struct {
 }
 
 const (
-	maxLoginFrame = 64 << 10  // bytes; access tokens can be long
-	maxMetadata   = 128 << 10 // bytes of a message's annotations, properties and footer
-	maxHandle     = 1023
-	maxLinks      = 16384   // per connection
-	maxScratch    = 4 << 10 // bytes kept between messages
-	connMemory    = 3200    // estimate in bytes, including the idle 0-9-1 session
+	maxMetadata = 128 << 10 // bytes of a message's annotations, properties and footer
+	maxHandle   = 1023
+	maxLinks    = 16384   // per connection
+	maxScratch  = 4 << 10 // bytes kept between messages
+	connMemory  = 3200    // estimate in bytes, including the idle 0-9-1 session
 )
 
 type state uint8
@@ -50,12 +48,10 @@ const (
 	expectSASLHeader state = iota
 	expectSASLInit
 	expectSASLResponse
-	verifying // the login runs in the background
 	expectHeader
 	expectOpen
 	running
-	closing // the broker has sent close
-	closed
+	closing // detached: only the client's close is expected
 )
 
 // Conn is one AMQP 1.0 connection. It implements loop.Session and driver.Protocol.
@@ -63,23 +59,18 @@ type Conn struct {
 	d   driver.Driver
 	b   *broker.Broker
 	opt Options
-	log *slog.Logger
 
 	state       state
-	info        broker.ConnInfo
-	user        *broker.User
-	userName    string
-	conn        *broker.Conn // nil before open
-	opened      time.Time
+	sentOpen    bool
+	info        *broker.ConnInfo // the driver's
+	conn        *broker.Conn     // nil before open
 	maxFrameIn  uint32
-	maxFrameOut int    // immutable once running
-	pipelined   []byte // input that arrived while verifying
+	maxFrameOut int // immutable once running
 	sessions    map[uint16]*session
 	recent      *session // cache for sessions
 	links       int
 	keepAlive   *time.Timer
-	refreshing  bool // a new token is being verified
-	alarmBytes  int  // published since the alarm began
+	alarmBytes  int // published since the alarm began
 
 	// Scratch space for publishes.
 	inbound wire.Converter
@@ -97,34 +88,24 @@ type Conn struct {
 
 // New returns the state machine for a connection whose protocol header has not been consumed yet.
 func New(o transport.Outbox, b *broker.Broker, opt Options) *Conn {
-	c := &Conn{b: b, opt: opt, log: opt.Log, maxFrameIn: maxLoginFrame, maxFrameOut: wire.MinMaxFrameSize}
-	c.d.Init(o, b, c, true, opt.Pauses)
-	c.d.SetDeadline(&driver.Deadline{After: opt.HandshakeTimeout})
-	c.info = broker.ConnInfo{
-		Protocol: broker.ProtocolAMQP10, Name: o.RemoteAddr().String() + " -> " + o.LocalAddr().String(),
-		Remote: o.RemoteAddr(), Local: o.LocalAddr(), Memory: connMemory,
-	}
+	c := &Conn{b: b, opt: opt, maxFrameIn: driver.MaxBeforeLogin, maxFrameOut: wire.MinMaxFrameSize}
+	c.info = &c.d.Info
+	c.d.Init(o, b, c, driver.Config{
+		Protocol: broker.ProtocolAMQP10, Memory: connMemory, Advisory: true, AnnouncesMessages: true,
+		HandshakeTimeout: opt.HandshakeTimeout, Pauses: opt.Pauses, Log: opt.Log,
+	})
 	return c
 }
 
 // OnData implements loop.Session.
-func (c *Conn) OnData(b []byte) (n, want int) {
-	if c.d.Discarding() {
-		return len(b), 0
-	}
-	c.d.BeginRead()
-	n, want = c.frames(b)
-	c.EndTurn()
-	if e := c.d.Buffer(len(b)-n, want); e != nil {
-		c.fail(refusal(e))
-	}
-	c.d.EndRead(want)
-	return n, want
-}
+func (c *Conn) OnData(b []byte) (n, want int) { return c.d.OnData(b) }
 
-// frames executes the complete frames of b.
-func (c *Conn) frames(b []byte) (n, want int) {
-	for c.state != closed {
+// Read implements driver.Protocol.
+func (c *Conn) Read(b []byte, _ int) (n, want int) {
+	for !c.d.Stopped() {
+		if c.state == closing && !c.sentOpen { // a throttled login waits for its outcome
+			return len(b), 0
+		}
 		rest := b[n:]
 		if len(rest) < wire.FrameHeaderSize {
 			return n, wire.FrameHeaderSize
@@ -140,14 +121,12 @@ func (c *Conn) frames(b []byte) (n, want int) {
 			return len(b), 0
 		case size > len(rest):
 			return n, size
-		case c.state == verifying:
-			c.keepPipelined(rest[:size])
 		case len(f.Body) > 0:
 			c.frame(&f, rest[:size])
 		}
 		n += size
 	}
-	return len(b), 0
+	return n, 0
 }
 
 func (c *Conn) frame(f *wire.Frame, raw []byte) {
@@ -159,7 +138,7 @@ func (c *Conn) frame(f *wire.Frame, raw []byte) {
 	switch {
 	case c.state == closing:
 		if d == wire.DescClose {
-			c.finish()
+			c.d.End()
 		}
 	case err != nil:
 		e = faultf(decodeError, "cannot decode frame: %v", err)
@@ -172,10 +151,10 @@ func (c *Conn) frame(f *wire.Frame, raw []byte) {
 	case d == wire.DescOpen:
 		e = c.open(&fields)
 	case d == wire.DescClose:
-		c.logEvent(slog.LevelInfo, "connection closed", "duration", time.Since(c.opened).Round(time.Millisecond))
-		c.quiesce()
+		c.d.LogClose()
+		c.d.Detach()
 		c.send(0, wire.Composite(wire.DescClose))
-		c.finish()
+		c.d.End()
 	case d == wire.DescBegin:
 		e = c.begin(f.Channel, &fields)
 	case c.session(f.Channel) == nil:
@@ -213,80 +192,62 @@ func (c *Conn) classify(channel uint16, d wire.Descriptor, fields wire.Fields) d
 
 // framingError closes the connection after the frames that preceded the error.
 func (c *Conn) framingError(err error) {
-	if c.d.Waiting() {
-		c.d.Fatal(func() { c.framingError(err) })
-		return
-	}
-	c.fail(faultf(framingError, "%v", err))
-	c.finish()
+	c.d.Fatal(func() {
+		c.fail(faultf(framingError, "%v", err))
+		c.d.End()
+	})
 }
+
+// Fail implements driver.Protocol.
+func (c *Conn) Fail(e *broker.Error) { c.fail(refusal(e)) }
 
 // fail closes the connection because of the client's error.
 func (c *Conn) fail(e *fault) {
 	if c.state < closing {
-		c.logFault("connection error", e)
+		c.d.LogEnd(slog.LevelWarn, "connection error", "condition", string(e.condition), "reason", e.description)
 		c.sendClose(e)
 	}
 }
 
 func (c *Conn) sendClose(e *fault) {
 	if c.state < expectOpen {
-		c.finish()
+		c.d.End()
 		return
 	}
 	if c.state == expectOpen { // close is only valid after open
 		c.sendOpen(wire.Symbol("amqp:connection-establishment-failed"), true)
 	}
-	c.quiesce()
-	c.d.SetDeadline(&driver.Deadline{After: c.opt.CloseTimeout, Max: 6 * c.opt.CloseTimeout})
+	c.d.AwaitClose(c.opt.CloseTimeout)
 	c.send(0, wire.Composite(wire.DescClose, e.value()))
 }
 
-// quiesce ends all sessions. The broker calls no Sink method afterwards.
-func (c *Conn) quiesce() {
-	c.d.Detach()
+// Leaving implements driver.Protocol.
+func (c *Conn) Leaving() {
 	if c.keepAlive != nil {
 		c.keepAlive.Stop()
 	}
 	if c.state == running {
 		c.endBrokerTurn()
-		c.conn.Quiesce()
-		for _, s := range c.sessions {
-			s.release()
-		}
-		c.sessions, c.recent = nil, nil
 	}
-	c.state = max(c.state, closing)
 }
 
-func (c *Conn) finish() {
-	c.leave()
-	c.d.CloseAfterFlush()
-}
-
-func (c *Conn) leave() {
-	c.quiesce()
-	c.state = closed
-	c.d.SetDeadline(nil)
-	if c.conn != nil {
-		c.conn.Close()
+// Left implements driver.Protocol.
+func (c *Conn) Left() {
+	for _, s := range c.sessions {
+		s.release()
 	}
+	c.state, c.sessions, c.recent = closing, nil, nil
 }
 
 // OnClose implements loop.Session.
-func (c *Conn) OnClose(err error) {
-	if c.state == running {
-		c.logEvent(slog.LevelWarn, "connection lost", "error", err, "duration", time.Since(c.opened).Round(time.Millisecond))
-	}
-	c.leave()
-}
+func (c *Conn) OnClose(err error) { c.d.OnClose(err) }
 
 // OnDrained implements loop.Session.
-func (c *Conn) OnDrained() { c.d.Drained() }
+func (c *Conn) OnDrained() { c.d.OnDrained() }
 
 // OnTick implements loop.Session.
 func (c *Conn) OnTick(now int64) {
-	c.d.Tick(now)
+	c.d.OnTick(now)
 	if c.d.Alarmed() { // a delivery may have entitled the connection to the publishing reserve
 		c.post(c.updateCredit)
 	}
@@ -296,18 +257,8 @@ func (c *Conn) OnTick(now int64) {
 	}
 }
 
-// post runs f as a turn of the reader, unless the connection closes first. The outbox is unlocked.
-func (c *Conn) post(f func()) {
-	c.d.Do(func() {
-		if c.state == running {
-			f()
-			c.EndTurn()
-		}
-	})
-}
-
-// Replay implements driver.Protocol.
-func (c *Conn) Replay(frames []byte) { c.frames(frames) }
+// post is driver.Post.
+func (c *Conn) post(f func()) { c.d.Post(f) }
 
 // EndTurn implements driver.Protocol.
 func (c *Conn) EndTurn() {
@@ -332,16 +283,16 @@ func (c *Conn) AckTimeout(ch *broker.Channel) {
 	}
 	if late, e := ch.Late(); e != nil && late.Consumer != nil {
 		s.detach(s.links[late.Consumer.Handle], refusal(e))
-		c.EndTurn()
 	}
 }
 
 // Shutdown implements driver.Protocol.
 func (c *Conn) Shutdown(e *broker.Error) {
-	if c.state < closing {
-		c.logEvent(slog.LevelInfo, "connection closed by the broker", "reason", e.Text)
-		c.sendClose(refusal(e))
+	reason := refusal(e)
+	if e.Kind == broker.ConnectionForced { // RabbitMQ's text
+		reason = faultf(connectionForced, `Connection forced: "%s"`, e.Text)
 	}
+	c.sendClose(reason)
 }
 
 // Blocked implements driver.Protocol. An alarm withdraws the credit of publishers, which leaves
@@ -354,13 +305,7 @@ func (c *Conn) Blocked(broker.Reason) {
 }
 
 // Heartbeat implements driver.Protocol.
-func (c *Conn) Heartbeat() {
-	c.d.Lock()
-	c.d.Put(append(c.d.Tail(len(wire.EmptyFrame)), wire.EmptyFrame...))
-	if c.d.Unlock() {
-		c.d.Flush()
-	}
-}
+func (c *Conn) Heartbeat() { c.d.Send([]byte(wire.EmptyFrame)) }
 
 // IdleTimeout implements driver.IdleCloser.
 func (c *Conn) IdleTimeout() {
@@ -369,19 +314,12 @@ func (c *Conn) IdleTimeout() {
 	})
 }
 
-var errTimeout = errors.New("timed out waiting for the peer")
-
 // Expired implements driver.Protocol.
-func (c *Conn) Expired() { c.d.Abort(errTimeout) }
+func (c *Conn) Expired() { c.d.Expired() }
 
 func (c *Conn) send(channel uint16, performative wire.Described) {
 	c.write(wire.AppendFrame(nil, wire.FrameAMQP, channel, performative, nil))
 }
 
-// write stages bytes. The transport flushes after each call on the reader.
-func (c *Conn) write(b []byte) {
-	c.d.Replied()
-	c.d.Lock()
-	c.d.Put(append(c.d.Tail(len(b)), b...))
-	c.d.Unlock()
-}
+// write is driver.Write.
+func (c *Conn) write(b []byte) { c.d.Write(b) }

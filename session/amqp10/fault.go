@@ -1,7 +1,6 @@
 package amqp10
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -84,11 +83,6 @@ func mustSettle(e *broker.Error) {
 	}
 }
 
-func (c *Conn) logEvent(level slog.Level, msg string, args ...any) {
-	common := []any{"peer", c.info.Name, "user", c.userName, "vhost", c.info.VHost, "protocol", c.info.Protocol}
-	c.log.Log(context.Background(), level, msg, append(common, args...)...)
-}
-
 func (c *Conn) logFault(msg string, e *fault, args ...any) {
-	c.logEvent(slog.LevelWarn, msg, append(args, "condition", string(e.condition), "reason", e.description)...)
+	c.d.Log(slog.LevelWarn, msg, append(args, "condition", string(e.condition), "reason", e.description)...)
 }

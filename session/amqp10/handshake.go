@@ -1,9 +1,7 @@
 package amqp10
 
 import (
-	"bytes"
 	"cmp"
-	"log/slog"
 	"math"
 	"runtime"
 	"strings"
@@ -43,7 +41,7 @@ func (c *Conn) protocolHeader(got string) bool {
 			break
 		}
 		var mechanisms wire.Array
-		for _, name := range c.d.Mechanisms(c.info.Remote) {
+		for _, name := range c.d.Mechanisms() {
 			mechanisms = append(mechanisms, wire.Symbol(name))
 		}
 		c.sendSASL(wire.DescSASLMechanisms, mechanisms)
@@ -54,8 +52,6 @@ func (c *Conn) protocolHeader(got string) bool {
 			break
 		}
 		c.state = expectOpen
-	case c.state == verifying && got == wire.HeaderAMQP:
-		c.keepPipelined([]byte(got))
 	default:
 		return false
 	}
@@ -66,16 +62,6 @@ func (c *Conn) sendSASL(d wire.Descriptor, field any) {
 	c.write(wire.AppendFrame(nil, wire.FrameSASL, 0, wire.Composite(d, field), nil))
 }
 
-// keepPipelined buffers input that the client sent without waiting for the SASL outcome. Reading is
-// paused, so this is at most one read.
-func (c *Conn) keepPipelined(b []byte) {
-	if e := c.d.Hold(int64(len(b))); e != nil {
-		c.fail(refusal(e))
-		return
-	}
-	c.pipelined = append(c.pipelined, b...)
-}
-
 func (c *Conn) sasl(d wire.Descriptor, f *wire.Fields) *fault {
 	first := c.state == expectSASLInit
 	if first && d == wire.DescSASLInit {
@@ -84,73 +70,30 @@ func (c *Conn) sasl(d wire.Descriptor, f *wire.Fields) *fault {
 		return faultf(illegalState, "unexpected SASL frame 0x%x", uint64(d))
 	}
 	response := f.Text()
-	switch mechanism := c.info.Mechanism; {
+	credentials, ok := driver.ParseSASL(c.info.Mechanism, []byte(response))
+	switch {
 	case f.Invalid:
 		return malformed("the SASL frame")
-	case mechanism == "ANONYMOUS":
-		user, e := c.b.LoginAnonymous(&c.info)
-		c.finishLogin(broker.AnonymousUser, user, e)
-	case mechanism == "EXTERNAL":
-		c.finishLogin(c.b.LoginExternal(c.d.Certificate(), &c.info))
+	case ok:
+		c.d.Login(credentials, c.finishLogin)
 	case first && response == "":
 		c.sendSASL(wire.DescSASLChallenge, []byte{})
 		c.state = expectSASLResponse
 	default:
-		c.loginWithPassword([]byte(response))
+		e := &broker.Error{Kind: broker.LoginRefused, Cause: "unknown SASL mechanism or malformed response"}
+		c.d.RefuseLogin("", e, c.finishLogin)
 	}
 	return nil
 }
 
-func (c *Conn) loginWithPassword(response []byte) {
-	var name, password string
-	var ok bool
-	switch c.info.Mechanism {
-	case "PLAIN": // some clients repeat the user name as the authorization identity
-		identity, _, _ := bytes.Cut(response, []byte{0})
-		name, password, ok = driver.ParsePlain(response[len(identity):])
-		ok = ok && (len(identity) == 0 || string(identity) == name)
-	case "AMQPLAIN":
-		name, password, ok = driver.ParseAMQPlain(response)
-	}
-	var user *broker.User
-	var e *broker.Error
-	login := func() { user, e = c.b.Login(name, password, &c.info) }
-	switch {
-	case !ok:
-		e = &broker.Error{Kind: broker.LoginRefused, Cause: "unknown SASL mechanism or malformed response"}
-	case c.b.IsToken(password):
-		c.state = verifying
-		c.d.Offload(login, func() {
-			c.finishLogin(name, user, e)
-			c.frames(c.pipelined)
-			c.pipelined = nil
-			c.EndTurn()
-			c.d.EndRead(0)
-		})
-		return
-	default:
-		login()
-	}
-	c.finishLogin(name, user, e)
-}
-
-func (c *Conn) finishLogin(name string, user *broker.User, e *broker.Error) {
-	if e == nil {
-		c.user, c.userName, c.state = user, user.Name(), expectHeader
-		c.sendSASL(wire.DescSASLOutcome, saslOK)
-		return
-	}
-	c.userName, c.state = transport.Clip(name), closed
-	c.logEvent(slog.LevelWarn, "login refused", "reason", e.Cause)
-	refuse := func() {
+func (c *Conn) finishLogin(e *broker.Error) {
+	if e != nil {
 		c.sendSASL(wire.DescSASLOutcome, saslRefused)
-		c.finish()
-	}
-	if e.Kind == broker.LoginLimited {
-		time.AfterFunc(broker.LoginPause, func() { c.d.Do(refuse) })
+		c.d.End()
 		return
 	}
-	refuse()
+	c.state = expectHeader
+	c.sendSASL(wire.DescSASLOutcome, saslOK)
 }
 
 func (c *Conn) open(f *wire.Fields) *fault {
@@ -172,27 +115,27 @@ func (c *Conn) open(f *wire.Fields) *fault {
 		c.info.VHost = transport.Clip(name)
 	}
 	properties.Set(broker.ContainerID, table.StringValue(transport.Clip(container)))
-	c.info.Properties, c.log = properties, driver.NamedLog(c.log, properties)
+	c.info.Properties = properties
 	c.info.FrameMax, c.info.ChannelMax = c.maxFrameIn, uint16(min(channelMax, uint32(c.opt.ChannelMax)-1))
 	c.info.Heartbeat = uint16(min(max(c.opt.Heartbeat/time.Second, 0), math.MaxUint16))
-	conn, e := c.d.Connect(c.user, peer{&c.d, c}, &c.info)
+	conn, e := c.d.Connect(peer{&c.d, c})
 	if e != nil {
 		return refusal(e)
 	}
-	c.conn, c.state, c.opened, c.sessions = conn, running, time.Now(), make(map[uint16]*session)
-	c.d.SetDeadline(nil)
-	c.logEvent(slog.LevelInfo, "connection open")
-	// RabbitMQ's clients select features by "version".
-	c.sendOpen(
-		wire.Symbol("product"), c.b.Product(), wire.Symbol("version"), broker.RabbitMQVersion,
-		wire.Symbol("firemq_version"), c.opt.Version, wire.Symbol("platform"), "Go "+runtime.Version(),
-		wire.Symbol("cluster_name"), cmp.Or(c.opt.ClusterName, c.b.ClusterName()), wire.Symbol("node"), c.b.NodeName(),
-	)
+	c.conn, c.state, c.sessions = conn, running, make(map[uint16]*session)
+	c.sendOpen()
 	c.startHeartbeats(idle)
 	return nil
 }
 
 func (c *Conn) sendOpen(properties ...any) {
+	c.sentOpen = true
+	// RabbitMQ's clients select features by "version", and fail without it.
+	properties = append(properties,
+		wire.Symbol("product"), c.b.Product(), wire.Symbol("version"), broker.RabbitMQVersion,
+		wire.Symbol("firemq_version"), c.opt.Version, wire.Symbol("platform"), "Go "+runtime.Version(),
+		wire.Symbol("cluster_name"), cmp.Or(c.opt.ClusterName, c.b.ClusterName()), wire.Symbol("node"), c.b.NodeName(),
+	)
 	// The specification recommends advertising half of the actual timeout.
 	idle := uint32(max(c.opt.Heartbeat.Milliseconds()/2, 0))
 	capabilities := wire.Array{wire.Symbol("LINK_PAIR_V1_0"), wire.Symbol("ANONYMOUS-RELAY")}

@@ -2,15 +2,14 @@ package amqp10
 
 import (
 	"bytes"
-	"cmp"
 	"log/slog"
 	"strconv"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
 	transport "github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // The /management node takes HTTP-style requests on one link and responds on the link of the same
@@ -66,7 +65,7 @@ func (l *incomingLink) onRequest(m wire.Message) *fault {
 		return nil
 	}
 	if r.status >= statusBadRequest && r.status != statusNotFound {
-		c.logEvent(slog.LevelWarn, "management request refused", "request", transport.Clip(method+" "+path), "status", r.status, "reason", r.body)
+		c.d.Log(slog.LevelWarn, "management request refused", "request", transport.Clip(method+" "+path), "status", r.status, "reason", r.body)
 	}
 	out.respond(id, r)
 	return nil
@@ -120,31 +119,29 @@ func (l *outgoingLink) sendResponses() {
 
 // refreshToken closes the connection if the token is refused, as AMQP 0-9-1's update-secret does.
 func (c *Conn) refreshToken(token string, respond func(response)) {
-	accept := func() {
-		respond(response{status: statusNoContent})
-		c.conn.Recheck()
-	}
-	if !c.conn.UsesToken() {
-		accept()
-		return
-	}
-	if c.refreshing {
-		respond(response{statusConflict, "the previous token is still being verified"})
-		return
-	}
-	var user *auth.User
-	var e *broker.Error
-	c.refreshing = true
-	c.d.Offload(func() { user, e = c.b.VerifyToken(token) }, func() {
-		if c.refreshing = false; e == nil {
-			e = c.conn.Refresh(user)
-		}
-		if e != nil {
-			c.logEvent(slog.LevelWarn, "new token refused", "reason", cmp.Or(e.Cause, e.Text))
+	c.d.Refresh(driver.Credentials{Password: token}, func(e *broker.Error) {
+		switch {
+		case e == driver.ErrRefreshing:
+			respond(response{statusConflict, e.Text})
+		case e != nil:
 			c.sendClose(faultf(unauthorizedAccess, "the new token was refused; see the broker's log"))
-			return
+		case c.conn.CheckVHost() != nil:
+			c.fail(faultf(unauthorizedAccess, "%s", c.conn.CheckVHost().Text))
+		default:
+			respond(response{status: statusNoContent})
+			c.recheckSenders()
 		}
-		accept()
-		c.EndTurn()
 	})
+}
+
+// recheckSenders ends the sessions with a link whose target the user may no longer publish to.
+func (c *Conn) recheckSenders() {
+	for l := range c.incomingLinks {
+		if l.management || l.anonymous || l.s.ch == nil {
+			continue
+		}
+		if e := c.conn.CheckPublish(string(l.target.exchange)); e != nil && e.IsPermission() {
+			l.s.fail(refusal(e))
+		}
+	}
 }

@@ -25,7 +25,7 @@ func (s *Session) subscribe(f wire.Frame) {
 		m.Tag = "fire-" + strconv.FormatUint(m.Sub, 10)
 	}
 	if s.streams && (len(m.Offset) > 0 || m.Name != "") {
-		if _, e := s.conn.Load().StreamStats(m.Queue); s.failed(m.RID, e) {
+		if _, e := s.conn.StreamStats(m.Queue); s.failed(m.RID, e) {
 			return
 		}
 	}

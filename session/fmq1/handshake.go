@@ -1,13 +1,11 @@
 package fmq1
 
 import (
-	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -62,61 +60,27 @@ func (s *Session) hello(f wire.Frame) {
 	if m.VHost == "" {
 		m.VHost = s.opt.VHost
 	}
-	s.user, s.vhost = session.Clip(m.Auth.User), session.Clip(m.VHost) // who is refused is named, too
-	info := &broker.ConnInfo{
-		Protocol: "FMQ1", Name: name(s.o), VHost: m.VHost, Remote: s.o.RemoteAddr(), Local: s.o.LocalAddr(), Properties: client,
-		Memory: sessionMemory,
-	}
-	info.Mechanism, info.FrameMax, info.ChannelMax = "PLAIN", s.opt.MaxFrame, 1
+	info := &s.peer.Info
+	info.VHost, info.Properties, info.FrameMax, info.ChannelMax = m.VHost, client, s.opt.MaxFrame, 1
 	info.Heartbeat = uint16(min(negotiate(m.Heartbeat, s.opt.Heartbeat), 1<<16-1))
-	s.opt.Log = driver.NamedLog(s.opt.Log, client)
-	var user *broker.User
-	var e *broker.Error
+	// Decoding has copied every field of m, so the read buffer may be reused during the login.
+	c := driver.Credentials{Mechanism: driver.Plain, User: m.Auth.User, Password: m.Auth.Pass}
 	if external {
-		info.Mechanism = "EXTERNAL"
-		s.user, user, e = s.b.LoginExternal(cert, info)
-		s.finishLogin(&m, info, user, e)
-		return
+		c.Mechanism = driver.External
 	}
-	login := func() { user, e = s.b.Login(m.Auth.User, m.Auth.Pass, info) }
-	if s.verifying = s.b.IsToken(m.Auth.Pass); !s.verifying {
-		login()
-		s.finishLogin(&m, info, user, e)
-		return
-	}
-	// Decoding has copied every field of m, so the read buffer may be reused meanwhile.
-	s.peer.Offload(login, func() {
-		frames := s.pipelined
-		if s.verifying, s.pipelined = false, nil; s.state == atHello {
-			s.finishLogin(&m, info, user, e)
-			s.OnData(frames)
-		}
-	})
+	s.peer.Login(c, func(e *broker.Error) { s.finishLogin(&m, e) })
 }
 
 // finishLogin responds to hello.
-func (s *Session) finishLogin(m *wire.Hello, info *broker.ConnInfo, user *broker.User, e *broker.Error) {
+func (s *Session) finishLogin(m *wire.Hello, e *broker.Error) {
 	if e != nil {
-		s.refuseLogin(e)
+		s.endFor(0, refused(e))
 		return
 	}
-	s.user = user.Name() // a token names its own user
-	conn, e := s.peer.Connect(user, &s.peer, info)
-	if e != nil {
+	if s.conn, s.ch, e = s.peer.OpenChannel(&s.peer, (*sink)(s)); e != nil {
 		s.fatal(0, refused(e))
 		return
 	}
-	s.conn.Store(conn)
-	s.opened = time.Now()
-	s.vhost = m.VHost
-	if s.ch, e = conn.Open(1, (*sink)(s)); e != nil {
-		s.fatal(0, refused(e))
-		return
-	}
-	if e := s.ch.Confirms(); e != nil {
-		panic("BUG: fmq1: a new channel refuses confirms: " + e.Text)
-	}
-	s.opt.Log.Info("connection open", "peer", info.Name, "user", s.user, "vhost", s.vhost)
 	caps := capabilities
 	if slices.Contains(m.Caps, wire.CapPeek) {
 		caps = append(slices.Clip(caps), wire.CapPeek)
@@ -124,19 +88,7 @@ func (s *Session) finishLogin(m *wire.Hello, info *broker.ConnInfo, user *broker
 	if s.streams = slices.Contains(m.Caps, wire.CapStreams); s.streams {
 		caps = append(slices.Clip(caps), wire.CapStreams)
 	}
-	s.welcome(info.Name, negotiate(m.Heartbeat, s.opt.Heartbeat), caps)
-}
-
-// refuseLogin ends the connection, one that may not even try after a pause.
-func (s *Session) refuseLogin(e *broker.Error) {
-	f := refused(e)
-	s.log(slog.LevelWarn, "login refused", fault{f.code, e.Cause})
-	if e.Kind != broker.LoginLimited {
-		s.endFor(0, f)
-		return
-	}
-	s.state = atRefusal
-	s.setDeadline(broker.LoginPause)
+	s.welcome(s.peer.Info.Name, negotiate(m.Heartbeat, s.opt.Heartbeat), caps)
 }
 
 // negotiate gives the heartbeat interval in seconds: the smaller of the two, none when the client
@@ -149,7 +101,6 @@ func negotiate(client uint32, server time.Duration) uint32 {
 }
 
 func (s *Session) welcome(id string, heartbeat uint32, caps []string) {
-	s.peer.SetDeadline(nil)
 	beat := time.Duration(heartbeat) * time.Second
 	s.peer.SetHeartbeat(beat/2, 2*beat)
 	s.state = open
@@ -163,5 +114,5 @@ func (s *Session) welcome(id string, heartbeat uint32, caps []string) {
 	if s.peer.Alarmed() {
 		s.stageFlow(true)
 	}
-	s.unlock()
+	s.o.Unlock()
 }

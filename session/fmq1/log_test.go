@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -35,7 +36,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 		return append([]byte(wire.Preface), wire.Append(nil, wire.OpHello, &m)...)
 	}
 	l := newLink(t, b, opt)
-	addr := `peer="` + name(l.o) + `" `
+	addr := `peer="` + l.s.peer.Info.Name + `" `
 	l.feed(hello("guest", ""))
 	lines(`level=INFO msg="connection open" ` + addr + "user=guest vhost=/")
 	l.feed(wire.Append(nil, wire.OpGet, &wire.Get{RID: 1, Queue: "absent"}))
@@ -47,7 +48,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 	l.feed(wire.End(p.AppendTo(wire.Begin(nil, wire.OpPublish)), 0, 0))
 	l.s.peer.Close(&broker.Error{Kind: broker.ConnectionForced, Text: "enough"})
 	l.o.run()
-	lines(`level=INFO msg="connection closed by the broker" ` + addr + `user=guest vhost=/ code=320 reason="CONNECTION_FORCED - enough"`)
+	lines(`level=INFO msg="connection closed by the broker" ` + addr + `user=guest vhost=/ code=320 reason=enough`)
 
 	l = newLink(t, b, opt)
 	l.feed(hello("guest", "other"))
@@ -57,49 +58,50 @@ func TestRefusalsAreLogged(t *testing.T) {
 	if n := out.Len(); n > 1000 {
 		t.Errorf("%d bytes are logged about a user with a long name", n)
 	}
-	lines(`level=WARN msg="login refused" ` + `peer="` + name(l.o) + `" user=` + strings.Repeat("x", 255) + ` vhost=/ code=403 reason="user '`)
+	lines(`level=WARN msg="login refused" ` + `peer="` + l.s.peer.Info.Name + `" user=` + strings.Repeat("x", 255) + ` vhost=/ code=403 reason="user '`)
 }
 
 // Where too many passwords were wrong the next one is refused unseen, and told so after a pause in which what it
 // sends is ignored and no large frame is taken.
 func TestLoginAfterTooManyIsRefusedLater(t *testing.T) {
-	b := memoryBroker(t)
-	hello := func(password string) []byte {
-		m := wire.Hello{Ver: wire.Version, Auth: wire.Auth{Mech: "plain", User: "guest", Pass: password}}
-		return append([]byte(wire.Preface), wire.Append(nil, wire.OpHello, &m)...)
-	}
-	for i := range 20 {
-		l := newLink(t, b, Options{})
-		l.feed(hello(strings.Repeat("x", i+1)))
-		if l.s.state != ended {
-			t.Fatal("a wrong password is not refused at once")
+	synctest.Test(t, func(t *testing.T) {
+		b := memoryBroker(t)
+		hello := func(password string) []byte {
+			m := wire.Hello{Ver: wire.Version, Auth: wire.Auth{Mech: "plain", User: "guest", Pass: password}}
+			return append([]byte(wire.Preface), wire.Append(nil, wire.OpHello, &m)...)
 		}
-	}
-	l := newLink(t, b, Options{})
-	l.feed(hello("guest"))
-	l.feed(wire.Append(nil, wire.OpGet, &wire.Get{RID: 1, Queue: "q"}))
-	if n := l.s.MaxMessage(); n != wire.MaxBeforeWelcome {
-		t.Errorf("frames of %d bytes are taken", n)
-	}
-	pass := func(d time.Duration) {
-		l.now += int64(d)
-		l.o.clock = l.now
-		l.s.OnTick(l.now)
-		l.o.run()
-	}
-	pass(broker.LoginPause)
-	if n := len(l.o.take()); l.s.state != atRefusal || n > 0 {
-		t.Fatalf("state %d and %d bytes before the pause is over", l.s.state, n)
-	}
-	pass(1)
-	if got := string(l.o.take()); l.s.state != ended || !strings.Contains(got, "ACCESS_REFUSED - login refused") {
-		t.Errorf("state %d after the pause, %q", l.s.state, got)
-	}
-	// One that leaves before hears nothing.
-	l = newLink(t, b, Options{})
-	l.feed(hello("guest"))
-	l.feed(wire.Append(nil, wire.OpClose, &wire.Close{}))
-	if pass(2 * broker.LoginPause); l.s.state != ended || len(l.o.take()) > 0 {
-		t.Errorf("state %d of a client that left", l.s.state)
-	}
+		for i := range 20 {
+			l := newLink(t, b, Options{})
+			l.feed(hello(strings.Repeat("x", i+1)))
+			if !l.s.peer.Ended() {
+				t.Fatal("a wrong password is not refused at once")
+			}
+		}
+		l := newLink(t, b, Options{})
+		l.feed(hello("guest"))
+		l.feed(wire.Append(nil, wire.OpGet, &wire.Get{RID: 1, Queue: "q"}))
+		if n := l.s.MaxMessage(); n != wire.MaxBeforeWelcome {
+			t.Errorf("frames of %d bytes are taken", n)
+		}
+		pass := func(d time.Duration) {
+			time.Sleep(d)
+			synctest.Wait()
+			l.o.run()
+		}
+		pass(broker.LoginPause - 1)
+		if n := len(l.o.take()); l.s.peer.Ended() || n > 0 {
+			t.Fatalf("state %d and %d bytes before the pause is over", l.s.state, n)
+		}
+		pass(1)
+		if got := string(l.o.take()); !l.s.peer.Ended() || !strings.Contains(got, "ACCESS_REFUSED - login refused") {
+			t.Errorf("state %d after the pause, %q", l.s.state, got)
+		}
+		// One that leaves before hears nothing.
+		l = newLink(t, b, Options{})
+		l.feed(hello("guest"))
+		l.feed(wire.Append(nil, wire.OpClose, &wire.Close{}))
+		if pass(2 * broker.LoginPause); !l.s.peer.Ended() || len(l.o.take()) > 0 {
+			t.Errorf("state %d of a client that left", l.s.state)
+		}
+	})
 }

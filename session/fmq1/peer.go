@@ -21,33 +21,31 @@ func (p *peer) Unlock() bool {
 	if !s.quiet {
 		s.stageUpto()
 	}
-	if len(s.after) == 0 {
-		return s.o.Unlock()
-	}
-	after := s.after
-	s.after = nil
-	flush := s.o.Unlock()
-	for _, f := range after {
-		s.o.Do(f)
-	}
-	return flush
+	return p.Driver.Unlock()
 }
 
-func (p *peer) AckTimeout(*broker.Channel) { p.s.late() }
-func (p *peer) Shutdown(e *broker.Error)   { p.s.shut(e) }
-func (p *peer) Blocked(r broker.Reason)    { p.s.flow(r != 0) }
-func (p *peer) Expired()                   { p.Do(p.s.overdue) }
+func (p *peer) Read(b []byte, _ int) (int, int) { return p.s.read(b) }
+func (p *peer) AckTimeout(*broker.Channel)      { p.s.late() }
+func (p *peer) Fail(e *broker.Error)            { p.s.fatal(0, refused(e)) }
+func (p *peer) Shutdown(e *broker.Error)        { p.s.shut(e) }
+func (p *peer) Code(e *broker.Error) uint16     { return refused(e).code }
+func (p *peer) Blocked(r broker.Reason)         { p.s.flow(r != 0) }
+func (p *peer) Expired()                        { p.Do(p.s.overdue) }
+func (p *peer) Leaving()                        { p.s.endTurn() }
 
-func (p *peer) Replay(frames []byte) {
-	p.s.inTurn = true
-	p.s.read(frames)
+func (p *peer) Left() {
+	p.s.state = closing
+	p.s.o.Lock()
+	p.s.quiet = true
+	p.s.o.Unlock()
 }
 
 func (p *peer) EndTurn() {
-	if p.s.endTurn(); p.s.throttle {
+	p.s.endTurn()
+	if p.s.throttle {
 		p.Throttle()
 	}
-	p.s.inTurn, p.s.throttle = false, false
+	p.s.throttle = false
 }
 
 func (p *peer) Heartbeat() {
@@ -105,7 +103,7 @@ func (s *Session) stageFlow(pause bool) {
 type sink Session
 
 // Deliver stages one message. Its properties are copied as they are when they came over this protocol,
-// and a body from byReference bytes on is not copied at all.
+// and a body from driver.ByReference bytes on is not copied at all.
 func (k *sink) Deliver(d *broker.Delivery) {
 	s := (*Session)(k)
 	m := d.Msg
@@ -118,7 +116,7 @@ func (k *sink) Deliver(d *broker.Delivery) {
 	if size := len(m.Body()); room+size > int(s.opt.MaxFrame) {
 		c, tag := d.Consumer, d.Tag
 		d.Unsent = true
-		s.after = append(s.after, func() { s.dropSubscription(c, tag, size) })
+		s.peer.After(func() { s.dropSubscription(c, tag, size) })
 		return
 	}
 	b := s.begin(room, m, wire.OpDeliver)
@@ -128,7 +126,7 @@ func (k *sink) Deliver(d *broker.Delivery) {
 
 // begin starts a frame of op in a block with room for header bytes and, when it is copied, m's body.
 func (s *Session) begin(header int, m *message.Message, op wire.Op) []byte {
-	if n := len(m.Body()); n < byReference {
+	if n := len(m.Body()); n < driver.ByReference {
 		header += n
 	}
 	return wire.Begin(s.o.Tail(header), op)
@@ -138,7 +136,7 @@ func (s *Session) begin(header int, m *message.Message, op wire.Op) []byte {
 func (s *Session) finish(b []byte, start int, m *message.Message) {
 	body := m.Body()
 	b = wire.End(b, start, len(body))
-	if len(body) < byReference {
+	if len(body) < driver.ByReference {
 		s.o.Put(append(b, body...))
 		return
 	}
@@ -152,7 +150,7 @@ func (s *Session) stored(m *message.Message, count int64) []byte {
 	if m.Encoding == message.FMQ1 && count == 0 {
 		return m.Props()
 	}
-	p, err := s.conn.Load().Properties(m)
+	p, err := s.conn.Properties(m)
 	if err != nil {
 		panic("BUG: fmq1: a message in a queue has malformed properties: " + err.Error())
 	}
@@ -203,7 +201,7 @@ func (k *sink) Cancelled(c *broker.Consumer, e *broker.Error) {
 	f := refused(e)
 	m := wire.Cancelled{Sub: c.Handle, Code: f.code, Msg: f.text}
 	s.o.Put(wire.Append(s.o.Tail(wire.Overhead+m.Msgsize()), wire.OpCancelled, &m))
-	s.after = append(s.after, func() { s.forget(c) })
+	s.peer.After(func() { s.forget(c) })
 }
 
 func (k *sink) Committed() { panic("BUG: fmq1: the protocol has no transactions") }

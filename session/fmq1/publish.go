@@ -83,7 +83,7 @@ func (s *Session) publish(f wire.Frame) {
 	copy(m.Body(), f.Payload)
 	s.args.Msg = m
 	if len(p.UserID) > 0 {
-		if s.args.UserID = s.user; string(p.UserID) != s.user {
+		if s.args.UserID = s.peer.UserName(); string(p.UserID) != s.args.UserID {
 			s.args.UserID = string(p.UserID)
 		}
 	}
@@ -123,7 +123,7 @@ func (s *Session) rewrite(exchange []byte, attr *message.Attributes, maps []byte
 	if selected.BCC {
 		props.Headers = broker.WithoutBCC(props.Headers)
 	}
-	props.Headers, _ = s.conn.Load().Delay(exchange, attr, props.Headers)
+	props.Headers, _ = s.conn.Delay(exchange, attr, props.Headers)
 	return wire.Codec{}.Append(nil, &props), selected.Blind
 }
 
@@ -159,5 +159,5 @@ func (s *Session) refuse(seq uint64, f fault) {
 	s.peer.Replied()
 	s.o.Lock()
 	s.stageNack(seq, f)
-	s.unlock()
+	s.o.Unlock()
 }

@@ -1,7 +1,6 @@
 package fmq1
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 
@@ -57,14 +56,7 @@ func malformed(err error) fault {
 func (s *Session) stage(op wire.Op, m wire.Header) {
 	s.o.Lock()
 	s.o.Put(wire.Append(s.o.Tail(wire.Overhead+m.Msgsize()), op, m))
-	s.unlock()
-}
-
-// unlock gives the outbox back after the reader staged something.
-func (s *Session) unlock() {
-	if s.o.Unlock() && !s.inTurn {
-		s.o.Flush() // after a turn the transport does it
-	}
+	s.o.Unlock()
 }
 
 // reply answers a request.
@@ -78,7 +70,7 @@ func (s *Session) answer(ok wire.OK) { s.inOrder(wire.OpOK, &ok) }
 
 // log says what was refused, and whom.
 func (s *Session) log(level slog.Level, what string, f fault) {
-	s.opt.Log.Log(context.Background(), level, what, "peer", name(s.o), "user", s.user, "vhost", s.vhost, "code", f.code, "reason", f.text)
+	s.peer.Log(level, what, "code", f.code, "reason", f.text)
 }
 
 // fail refuses a request, or with rid 0 something that has none. The connection goes on.
@@ -99,9 +91,7 @@ func (s *Session) inOrder(op wire.Op, m wire.Header) {
 	s.peer.Replied()
 	s.frameBuf = wire.Append(s.frameBuf[:0], op, m)
 	if !s.ch.Answer(s.frameBuf) {
-		s.o.Lock()
-		s.o.Put(append(s.o.Tail(len(s.frameBuf)), s.frameBuf...))
-		s.unlock()
+		s.peer.Write(s.frameBuf)
 	}
 	if cap(s.frameBuf) > keptScratch {
 		s.frameBuf = nil
@@ -111,7 +101,7 @@ func (s *Session) inOrder(op wire.Op, m wire.Header) {
 // Answer: see broker.Sink.
 func (k *sink) Answer(frame []byte) {
 	if s := (*Session)(k); !s.quiet {
-		s.o.Put(append(s.o.Tail(len(frame)), frame...))
+		s.peer.Append(frame)
 	}
 }
 
@@ -127,21 +117,15 @@ func (s *Session) failed(rid uint64, e *broker.Error) bool {
 // fatal tells the client why and ends the connection, after the answers that are kept and the frames that are
 // held. What comes behind it is dropped.
 func (s *Session) fatal(rid uint64, f fault) {
-	if s.state == ended || s.peer.Discarding() {
-		return
-	}
-	if s.peer.Waiting() {
-		s.peer.Fatal(func() { s.fatal(rid, f) })
-		return
-	}
-	s.log(slog.LevelWarn, "connection error", f)
-	s.endFor(rid, f)
+	s.peer.Fatal(func() {
+		s.peer.LogEnd(slog.LevelWarn, "connection error", "code", f.code, "reason", f.text)
+		s.endFor(rid, f)
+	})
 }
 
 // endFor is fatal for what is logged already.
 func (s *Session) endFor(rid uint64, f fault) {
-	s.endTurn()
-	s.leave()
+	s.peer.Detach()
 	s.stage(wire.OpError, &wire.ServerError{RID: rid, Code: f.code, Msg: f.text, Fatal: true})
-	s.end()
+	s.peer.End()
 }

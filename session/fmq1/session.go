@@ -8,16 +8,12 @@
 package fmq1
 
 import (
-	"errors"
 	"log/slog"
 	"math"
-	"net"
-	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
@@ -46,14 +42,6 @@ type Options struct {
 }
 
 const (
-	defaultHeartbeat = 60 * time.Second
-
-	defaultHandshake = 10 * time.Second
-
-	// closeTimeout is how long a client may take to answer close before the socket is closed anyway.
-	closeTimeout = 5 * time.Second
-	// byReference is the body size from which deliveries send the message's own bytes.
-	byReference = 4096
 	// keptScratch is how large a scratch buffer an idle connection may keep.
 	keptScratch = 4096
 	// sessionMemory is about what a session takes, in bytes; see broker.ConnInfo.
@@ -68,10 +56,8 @@ type state uint8
 const (
 	atPreface state = iota
 	atHello
-	atRefusal // the hello is refused, which is said later; what comes meanwhile is ignored
 	open
-	closing // close sent, waiting for the client's
-	ended   // nothing is read any more
+	closing // detached: only the client's close is expected
 )
 
 // Session is the protocol state of one connection.
@@ -82,14 +68,11 @@ type Session struct {
 
 	// Owned by the connection's reader.
 	state    state
-	inTurn   bool // OnData is running: the transport flushes after it
-	settling bool // acks or nacks may be collected in the channel
-	throttle bool // this turn published during an alarm
-	streams  bool // the client listed wire.CapStreams
+	settling bool         // acks or nacks may be collected in the channel
+	throttle bool         // this turn published during an alarm
+	streams  bool         // the client listed wire.CapStreams
+	conn     *broker.Conn // immutable from the welcome on
 	ch       *broker.Channel
-	user     string
-	vhost    string
-	incoming int // announced size of the incomplete frame
 	lastSeq  uint64
 	subs     map[uint64]*broker.Consumer
 	pub      wire.Publish
@@ -102,20 +85,14 @@ type Session struct {
 	frameBuf []byte // an answer
 
 	// Guarded by the outbox.
-	upto      uint64   // every publish up to this one is confirmed or refused
-	told      uint64   // the last upto staged
-	converted []byte   // properties of a message that came over another protocol
-	after     []func() // for the reader; passed on when the broker gives the outbox back
-	welcomed  bool     // welcome is staged: frames of the broker may follow
-	quiet     bool     // the connection is ending: no pings and flows any more
+	upto      uint64 // every publish up to this one is confirmed or refused
+	told      uint64 // the last upto staged
+	converted []byte // properties of a message that came over another protocol
+	welcomed  bool   // welcome is staged: frames of the broker may follow
+	quiet     bool   // the connection is ending: no pings and flows any more
 
 	// Any goroutine.
-	conn atomic.Pointer[broker.Conn]
 	peer peer
-
-	opened    time.Time
-	verifying bool   // the token in hello is being verified; owned by the reader
-	pipelined []byte // frames that arrived meanwhile
 }
 
 // New makes the session of a connection whose sending side is o. The transport then calls OnData and
@@ -125,26 +102,23 @@ func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 		opt.MaxFrame = wire.DefaultMaxFrame
 	}
 	if opt.Heartbeat == 0 {
-		opt.Heartbeat = defaultHeartbeat
+		opt.Heartbeat = session.DefaultHeartbeat
 	}
 	if opt.MaxMessageSize == 0 {
 		opt.MaxMessageSize = math.MaxInt
 	}
 	if opt.HandshakeTimeout == 0 {
-		opt.HandshakeTimeout = defaultHandshake
+		opt.HandshakeTimeout = session.DefaultHandshakeTimeout
 	}
 	if opt.VHost == "" {
 		opt.VHost = "/"
-	}
-	if opt.Log == nil {
-		opt.Log = slog.New(slog.DiscardHandler)
 	}
 	if opt.Now == nil {
 		opt.Now = func() int64 { return time.Now().UnixNano() }
 	}
 	s := &Session{o: o, b: b, opt: opt, subs: map[uint64]*broker.Consumer{}}
 	s.peer.s = s
-	s.peer.Init(o, b, &s.peer, true, opt.Pauses)
+	s.peer.Init(o, b, &s.peer, driver.Config{Protocol: "FMQ1", Memory: sessionMemory, Advisory: true, Pauses: opt.Pauses, Log: opt.Log})
 	if opt.Framed {
 		s.state = atHello
 	}
@@ -154,28 +128,7 @@ func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 }
 
 // OnData takes received bytes; see loop.Session.
-func (s *Session) OnData(b []byte) (n, want int) {
-	s.inTurn = true
-	s.peer.BeginRead()
-	n, size := s.read(b)
-	// A large frame is revisited whenever its buffer doubles, so that the memory is accounted for.
-	want = min(size, max(2*(len(b)-n), largeFrame))
-	s.throttle = s.throttle || want > 2*largeFrame && s.peer.Alarmed()
-	s.peer.EndTurn()
-	if max(size, s.incoming) > flow.LargeMessage && (n > 0 || size != s.incoming) {
-		s.peer.Buffer(0, 0)
-		s.peer.Announce(-s.incoming)
-		s.peer.Announce(size)
-		s.incoming = size
-	}
-	if e := s.peer.Buffer(len(b)-n, want); e != nil {
-		s.fatal(0, refused(e))
-	}
-	if s.peer.EndRead(want); s.state == ended {
-		return len(b), 0
-	}
-	return n, want
-}
+func (s *Session) OnData(b []byte) (n, want int) { return s.peer.OnData(b) }
 
 // setDeadline calls overdue when more than d has passed.
 func (s *Session) setDeadline(d time.Duration) {
@@ -184,7 +137,7 @@ func (s *Session) setDeadline(d time.Duration) {
 
 // MaxMessage is the largest frame accepted now, in bytes as counted by len. By the reader.
 func (s *Session) MaxMessage() int {
-	if s.state < open {
+	if s.ch == nil {
 		return wire.MaxBeforeWelcome
 	}
 	return int(s.opt.MaxFrame)
@@ -204,28 +157,17 @@ func (s *Session) read(b []byte) (n, want int) {
 		n = have
 		s.state = atHello
 	}
-	for s.state != ended && n < len(b) {
-		if s.peer.Discarding() {
-			return len(b), 0
-		}
+	for n < len(b) && !s.peer.Stopped() {
 		f, taken, more, err := wire.Next(b[n:], uint32(s.MaxMessage()))
 		if err != nil {
 			s.fatal(0, malformed(err))
 			return len(b), 0
 		}
-		if s.verifying && taken > 0 {
-			if e := s.peer.Hold(int64(taken)); e != nil { // released by Connect or Detach
-				s.fatal(0, refused(e))
-				return len(b), 0
-			}
-			s.pipelined = append(s.pipelined, b[n:n+taken]...)
-			n += taken
-			continue
-		}
 		if taken == 0 {
 			if op := n + 4; op < len(b) { // the op follows the length
 				s.peer.Incomplete(s.classify(wire.Op(b[op])), 0)
 			}
+			s.throttle = s.throttle || len(b)-n > largeFrame && more > 2*largeFrame && s.peer.Alarmed()
 			return n, more
 		}
 		if !s.peer.Gated() || !s.peer.Defer(s.classifyComplete(f.Op, taken), b[n:n+taken]) {
@@ -242,9 +184,9 @@ func (s *Session) frame(f wire.Frame) {
 	case atHello:
 		s.beforeWelcome(f)
 		return
-	case atRefusal, closing:
+	case closing:
 		if f.Op == wire.OpClose {
-			s.end()
+			s.peer.End()
 		}
 		return
 	}
@@ -312,7 +254,7 @@ func (s *Session) pong() {
 	s.peer.Replied()
 	s.o.Lock()
 	s.o.Put(wire.AppendEmpty(s.o.Tail(wire.Overhead), wire.OpPong))
-	s.unlock()
+	s.o.Unlock()
 }
 
 // decode reads the header of a request. When it is malformed the client is told, with the request's
@@ -339,48 +281,22 @@ func tooLarge(f wire.Frame) error {
 
 // closed answers the client's close.
 func (s *Session) closed() {
-	if s.state == open {
-		s.opt.Log.Info("connection closed", "peer", name(s.o), "user", s.user, "vhost", s.vhost, "duration", time.Since(s.opened).Round(time.Millisecond))
-	}
-	s.endTurn()
-	s.leave()
-	s.stage(wire.OpClose, &wire.Close{Code: wire.ReplySuccess, Msg: "bye"})
-	s.end()
-}
-
-// leave gives everything back to the broker: no frame comes from it afterwards. The broker still waits
-// for the connection to be gone, so that a goodbye is sent before it stops.
-func (s *Session) leave() {
-	if c := s.conn.Load(); c != nil {
-		c.Quiesce()
-	}
+	s.peer.LogClose()
 	s.peer.Detach()
-	s.o.Lock()
-	s.quiet = true
-	s.o.Unlock()
-}
-
-// end closes the connection after what is staged.
-func (s *Session) end() {
-	s.state = ended
-	s.peer.SetDeadline(nil)
-	s.o.CloseAfterFlush()
+	s.stage(wire.OpClose, &wire.Close{Code: wire.ReplySuccess, Msg: "bye"})
+	s.peer.End()
 }
 
 // shut is the broker ending the connection: the client hears why and may answer. Reader's goroutine.
 func (s *Session) shut(e *broker.Error) {
 	f := refused(e)
-	switch s.state {
-	case open:
-		s.log(slog.LevelInfo, "connection closed by the broker", f)
-		s.endTurn()
-		s.leave()
-		s.stage(wire.OpClose, &wire.Close{Code: f.code, Msg: f.text})
-		s.state = closing
-		s.setDeadline(closeTimeout)
-	case atPreface, atHello, atRefusal:
-		s.fatal(0, f)
+	if s.state != open {
+		s.endFor(0, f)
+		return
 	}
+	s.peer.Detach()
+	s.stage(wire.OpClose, &wire.Close{Code: f.code, Msg: f.text})
+	s.setDeadline(session.DefaultCloseTimeout)
 }
 
 // carryOut settles what acks and nacks collected, each unknown tag answered with its own error.
@@ -400,13 +316,12 @@ func (s *Session) carryOut() {
 
 // endTurn has the broker carry out what the turn collected.
 func (s *Session) endTurn() {
-	c := s.conn.Load()
-	if c == nil || s.state != open {
+	if s.state != open {
 		return
 	}
 	s.settling = false
 	for {
-		_, e := c.EndTurn()
+		_, e := s.conn.EndTurn()
 		if e == nil {
 			return
 		}
@@ -415,47 +330,19 @@ func (s *Session) endTurn() {
 }
 
 // OnTick is the clock: heartbeats and the deadlines of handshake and close; see loop.Session.
-func (s *Session) OnTick(now int64) { s.peer.Tick(now) }
-
-var errClose = errors.New("timed out waiting for the client's close response")
+func (s *Session) OnTick(now int64) { s.peer.OnTick(now) }
 
 // overdue ends a connection whose deadline passed. Reader's goroutine.
 func (s *Session) overdue() {
-	switch s.state {
-	case atPreface, atHello:
+	if s.state < open {
 		s.fatal(0, faultOf(wire.CommandInvalid, "no hello within %s", s.opt.HandshakeTimeout))
-	case atRefusal:
-		s.endFor(0, faultOf(wire.AccessRefused, "login refused"))
-	case closing:
-		s.state = ended
-		s.o.Abort(errClose)
+	} else if s.state == closing && !s.peer.Ended() {
+		s.peer.Driver.Expired()
 	}
 }
 
 // OnDrained lets deliveries go on after a backlog; see loop.Session.
-func (s *Session) OnDrained() { s.peer.Drained() }
+func (s *Session) OnDrained() { s.peer.OnDrained() }
 
 // OnClose gives everything back; see loop.Session.
-func (s *Session) OnClose(err error) {
-	if s.state == open {
-		s.opt.Log.Warn("connection lost", "peer", name(s.o), "user", s.user, "vhost", s.vhost, "error", err, "duration", time.Since(s.opened).Round(time.Millisecond))
-	}
-	s.state = ended
-	s.peer.SetDeadline(nil)
-	s.leave()
-	if c := s.conn.Load(); c != nil {
-		c.Close()
-	}
-}
-
-// name is how operators see the connection.
-func name(o session.Outbox) string {
-	return addr(o.RemoteAddr()) + " -> " + addr(o.LocalAddr())
-}
-
-func addr(a net.Addr) string {
-	if a == nil {
-		return "unknown"
-	}
-	return a.String()
-}
+func (s *Session) OnClose(err error) { s.peer.OnClose(err) }

@@ -23,7 +23,7 @@ func (s *Session) streamArguments(m *wire.Subscribe, args *table.Table) (ok bool
 
 func (s *Session) commitOffset(f wire.Frame) {
 	var m wire.CommitOffset
-	if s.decode(f, &m) && s.names(m.RID, m.Queue) && !s.failed(m.RID, s.conn.Load().StoreOffset(m.Queue, m.Name, m.Offset)) {
+	if s.decode(f, &m) && s.names(m.RID, m.Queue) && !s.failed(m.RID, s.conn.StoreOffset(m.Queue, m.Name, m.Offset)) {
 		s.answer(wire.OK{RID: m.RID})
 	}
 }

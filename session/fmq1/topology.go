@@ -36,7 +36,7 @@ func (s *Session) declareExchange(f wire.Frame) {
 	if !ok {
 		return
 	}
-	e := s.conn.Load().DeclareExchange(&broker.ExchangeDeclare{
+	e := s.conn.DeclareExchange(&broker.ExchangeDeclare{
 		Name: m.Name, Type: m.Type, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal, Passive: m.Passive, Args: args,
 	})
 	if !s.failed(m.RID, e) {
@@ -49,7 +49,7 @@ func (s *Session) deleteExchange(f wire.Frame) {
 	if !s.decode(f, &m) || !s.names(m.RID, m.Name) {
 		return
 	}
-	if !s.failed(m.RID, s.conn.Load().DeleteExchange(m.Name, m.IfUnused)) {
+	if !s.failed(m.RID, s.conn.DeleteExchange(m.Name, m.IfUnused)) {
 		s.answer(wire.OK{RID: m.RID})
 	}
 }
@@ -63,7 +63,7 @@ func (s *Session) declareQueue(f wire.Frame) {
 	if !ok {
 		return
 	}
-	q, e := s.conn.Load().DeclareQueue(&broker.QueueDeclare{
+	q, e := s.conn.DeclareQueue(&broker.QueueDeclare{
 		Name: m.Name, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Passive: m.Passive, Args: args,
 	})
 	if !s.failed(m.RID, e) {
@@ -76,7 +76,7 @@ func (s *Session) deleteQueue(f wire.Frame) {
 	if !s.decode(f, &m) || !s.names(m.RID, m.Name) {
 		return
 	}
-	n, e := s.conn.Load().DeleteQueue(m.Name, m.IfUnused, m.IfEmpty)
+	n, e := s.conn.DeleteQueue(m.Name, m.IfUnused, m.IfEmpty)
 	if !s.failed(m.RID, e) {
 		s.answer(wire.OK{RID: m.RID, Messages: uint64(n)})
 	}
@@ -87,7 +87,7 @@ func (s *Session) purgeQueue(f wire.Frame) {
 	if !s.decode(f, &m) || !s.names(m.RID, m.Name) {
 		return
 	}
-	n, e := s.conn.Load().PurgeQueue(m.Name)
+	n, e := s.conn.PurgeQueue(m.Name)
 	if !s.failed(m.RID, e) {
 		s.answer(wire.OK{RID: m.RID, Messages: uint64(n)})
 	}
@@ -107,7 +107,7 @@ func (s *Session) bind(f wire.Frame) {
 		s.fail(m.RID, faultOf(wire.SyntaxError, "exactly one of 'queue' and 'to_exchange' must be set"))
 		return
 	}
-	c := s.conn.Load()
+	c := s.conn
 	var e *broker.Error
 	switch {
 	case f.Op == wire.OpBind && m.Queue != "":

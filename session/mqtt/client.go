@@ -2,7 +2,6 @@ package mqtt
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
@@ -45,7 +44,7 @@ type client struct {
 }
 
 // New returns the session of a connection whose sending side is o. opt must not change afterwards.
-func (h *Hub) New(o session.Outbox, opt *session.Options) endpoint.Session {
+func (h *Hub) New(o session.Outbox, opt *session.Options) session.Session {
 	s := &client{hub: h, maxPacket: wire.MaxPacket}
 	s.Start(o, h.broker, opt, s, "MQTT", subprotocols)
 	return &s.Endpoint
@@ -58,7 +57,7 @@ func (s *client) Measure(b []byte, _ int) (int, driver.Class, error) {
 	case !s.accepted && b[0] != wire.TypeConnect:
 		return 0, class, wire.Errorf(wire.ProtocolError, "the first packet must be an MQTT CONNECT")
 	case !s.accepted:
-		limit = endpoint.MaxBeforeLogin
+		limit = driver.MaxBeforeLogin
 	case b[0]&0xF0 == wire.TypePublish:
 		class = driver.Publish
 	case b[0] == wire.TypePingreq:
@@ -121,6 +120,11 @@ func (s *client) ping(packet []byte) error {
 // KeepAlive is never due, because only MQTT clients send keep-alives.
 func (*client) KeepAlive() {}
 
+// Cancelled ends the connection, because MQTT cannot tell a client that a subscription has ended.
+func (*client) Cancelled(_ *broker.Consumer, cause *broker.Error) error {
+	return &endpoint.CancelledError{Cause: cause}
+}
+
 // reasonOf returns the reason code of an error.
 func reasonOf(err error) byte {
 	if e, ok := errors.AsType[*wire.Error](err); ok {
@@ -137,7 +141,7 @@ func reasonOf(err error) byte {
 		return wire.NotAuthorized
 	case e.Kind == broker.ResourceError:
 		return wire.QuotaExceeded
-	case e.Kind == broker.ConnectionForced && strings.Contains(e.Text, "shutdown"):
+	case e == broker.ErrShutdown:
 		return wire.ServerShuttingDown
 	case e.Kind == broker.ConnectionForced:
 		return wire.AdministrativeAction

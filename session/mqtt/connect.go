@@ -43,13 +43,13 @@ func (s *client) connect(packet []byte) error {
 	if id == "" {
 		id = "auto" + rand.Text()[:19]
 	}
-	login := &endpoint.Login{User: c.User, Password: c.Password, Anonymous: !c.HasCredentials, Version: versionNames[c.Version], Client: id}
+	login := &endpoint.Login{User: c.User, Password: c.Password, Anonymous: !c.HasCredentials, Version: versionNames[c.Version]}
 	if i := strings.LastIndexByte(c.User, ':'); i >= 0 {
-		login.Info.VHost, login.User = strings.Clone(c.User[:i]), c.User[i+1:]
+		s.Info.VHost, login.User = strings.Clone(c.User[:i]), c.User[i+1:]
 	}
-	login.Info.ClientID, login.Info.Heartbeat = permissionVariable(id), c.KeepAlive
-	login.Info.Properties = table.Table{{Name: "client_id", Value: table.StringValue(id)}}
-	return s.Open(login, func() error {
+	s.Info.ClientID, s.Info.Heartbeat = permissionVariable(id), c.KeepAlive
+	s.Info.Properties = table.Table{{Name: "client_id", Value: table.StringValue(id)}}
+	s.Open(login, func() error {
 		if s.vhost = s.hub.vhost(s.Conn.VHost(), s.Conn.State()); c.Will != nil {
 			if err := s.mayPublish(c.Will.Topic); err != nil {
 				return err
@@ -57,6 +57,7 @@ func (s *client) connect(packet []byte) error {
 		}
 		return s.attach(id)
 	})
+	return nil
 }
 
 func (s *client) validateConnect(c *wire.Connect) error {
@@ -227,7 +228,6 @@ func (s *client) disconnect(packet []byte) error {
 	if reason == wire.Success {
 		s.session.will = nil
 	}
-	s.Log(slog.LevelInfo, "connection closed", "duration", s.Age())
 	s.Finish(nil)
 	return nil
 }

@@ -29,8 +29,8 @@ func (s *client) connect(f *wire.Frame) error {
 	}
 	login := &endpoint.Login{User: strings.Clone(f.Get("login")), Password: strings.Clone(f.Get("passcode")), Version: s.version.String()}
 	login.Anonymous = login.User == "" && login.Password == ""
-	login.Info.VHost, login.Info.Heartbeat = strings.Clone(f.Get("host")), uint16(min(receive/time.Second, math.MaxUint16))
-	return s.Open(login, func() error {
+	s.Info.VHost, s.Info.Heartbeat = strings.Clone(f.Get("host")), uint16(min(receive/time.Second, math.MaxUint16))
+	s.Open(login, func() error {
 		s.id = "session-" + rand.Text()[:16]
 		s.Lock()
 		s.Stage(wire.AppendFrame(nil, wire.V10, "CONNECTED", "",
@@ -40,6 +40,7 @@ func (s *client) connect(f *wire.Frame) error {
 		s.SetHeartbeat(cmp.Or(send/2, math.MaxInt64), cmp.Or(receive*5/2, math.MaxInt64))
 		return nil
 	})
+	return nil
 }
 
 // heartbeat converts an offer to whole seconds, at least one. 0 is none.

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"log/slog"
 	"strconv"
 	"strings"
 	"sync"
@@ -37,7 +36,7 @@ type client struct {
 }
 
 // New returns the session of a connection whose sending side is o. opt must not change afterwards.
-func New(o session.Outbox, b *broker.Broker, opt *session.Options, release string) endpoint.Session {
+func New(o session.Outbox, b *broker.Broker, opt *session.Options, release string) session.Session {
 	s := &client{release: release, replyQueues: map[string]string{}, ownQueues: map[string]string{}, transactions: map[string]*transaction{}}
 	s.Start(o, b, opt, s, "STOMP", subprotocols)
 	s.PreferText()
@@ -51,7 +50,7 @@ func (s *client) Measure(b []byte, seen int) (int, driver.Class, error) {
 	case wire.IsHeartbeat(b):
 		class = driver.Heartbeat
 	case s.Channel == nil:
-		limit = endpoint.MaxBeforeLogin
+		limit = driver.MaxBeforeLogin
 	case bytes.HasPrefix(b, []byte("SEND")):
 		class = driver.Publish
 	}
@@ -112,7 +111,6 @@ func (s *client) dispatch(f *wire.Frame, encoded []byte) (err error) {
 		err = endpoint.Err(s.Channel.AwaitSettlements())
 	}
 	if err == nil && f.Command == "DISCONNECT" {
-		s.Log(slog.LevelInfo, "connection closed", "duration", s.Age())
 		s.Finish([]byte(string(receipt))) // a copy that keeps room on the stack
 	} else if err == nil && receipt != nil {
 		s.Reply(receipt)
@@ -164,6 +162,11 @@ func (s *client) Refused(reply []byte, cause *broker.Error) error {
 		return &receiptError{cause, strings.Clone(f.Get("receipt-id"))}
 	}
 	return cause
+}
+
+// Cancelled ends the connection.
+func (*client) Cancelled(_ *broker.Consumer, cause *broker.Error) error {
+	return &endpoint.CancelledError{Cause: cause}
 }
 
 // Continue restarts deliveries after the receipt of a SUBSCRIBE.

@@ -2,15 +2,13 @@ package stream
 
 import (
 	"cmp"
-	"crypto/tls"
+	"log/slog"
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/session"
@@ -37,14 +35,7 @@ func (s *Session) peerProperties(r *request) {
 }
 
 func (s *Session) mechanisms() []string {
-	list := []string{"PLAIN"}
-	if s.peer.Certificate() != nil {
-		list = append(list, "EXTERNAL")
-	}
-	if s.b.AllowsAnonymous(s.info.Remote) {
-		list = append(list, "ANONYMOUS")
-	}
-	return slices.DeleteFunc(list, func(name string) bool { return !s.b.AllowsMechanism(name) })
+	return slices.DeleteFunc(s.peer.Mechanisms(), func(name string) bool { return name == driver.AMQPlain })
 }
 
 func (s *Session) saslHandshake(r *request) {
@@ -54,7 +45,8 @@ func (s *Session) saslHandshake(r *request) {
 }
 
 func (s *Session) authenticate(r *request) {
-	mechanism, plain := r.Text(), strings.SplitN(string(r.Bytes()), "\x00", 3)
+	mechanism := r.Text()
+	credentials, ok := driver.ParseSASL(mechanism, r.Bytes())
 	switch {
 	case !r.Valid() || s.state == opening:
 		r.Fail()
@@ -62,67 +54,46 @@ func (s *Session) authenticate(r *request) {
 		s.refuse(wire.CannotChangeMechanism)
 	case !slices.Contains(s.mechanisms(), mechanism):
 		s.refuse(wire.UnsupportedMechanism)
-	case mechanism == "PLAIN" && len(plain) != 3:
+	case !ok:
 		s.refuse(wire.SASLError)
-	case s.state == open && s.conn.UsesToken():
-		s.refreshToken(plain[2])
-	default:
-		s.info.Mechanism = mechanism
-		s.login(plain)
-	}
-}
-
-func (s *Session) login(plain []string) {
-	var user *broker.User
-	var e *broker.Error
-	switch info := s.info; {
-	case info.Mechanism == "EXTERNAL":
-		s.loggedIn(s.b.LoginExternal(s.peer.Certificate(), &info))
-	case info.Mechanism == "ANONYMOUS":
-		user, e = s.b.LoginAnonymous(&info)
-		s.loggedIn(broker.AnonymousUser, user, e)
-	case !s.b.IsToken(plain[2]):
-		user, e = s.b.Login(plain[1], plain[2], &info)
-		s.loggedIn(plain[1], user, e)
 	case s.state == open:
-		s.refuse(wire.CannotChangeUser)
+		s.renew(credentials)
 	default:
-		s.state = verifying
-		s.peer.Offload(func() { user, e = s.b.Login(plain[1], plain[2], &info) }, func() { s.loggedIn(plain[1], user, e) })
+		s.peer.Login(credentials, s.finishLogin)
 	}
 }
 
-// loggedIn completes the first login, or a later one that renews the secret.
-func (s *Session) loggedIn(name string, user *broker.User, e *broker.Error) {
-	switch {
-	case e != nil:
-		s.log.Warn("login refused", "user", session.Clip(name), "reason", cmp.Or(e.Cause, e.Text))
-		if e.Kind != broker.LoginLimited || s.state == open {
+func (s *Session) finishLogin(e *broker.Error) {
+	if e != nil {
+		s.refuse(wire.AuthenticationFailure)
+		return
+	}
+	s.state = opening
+	s.send(s.result(wire.OK))
+	s.send(wire.Begin(s.response, wire.Tune, 1).U32(uint32(s.opt.FrameMax)).U32(uint32(s.opt.Heartbeat / time.Second)))
+}
+
+// renew replaces the secret and ends the publishers that have lost their permission. Later frames
+// wait, because the response refers to the current request.
+func (s *Session) renew(c driver.Credentials) {
+	resume := s.conn.Rest()
+	s.peer.Refresh(c, func(e *broker.Error) {
+		resume()
+		switch {
+		case e == driver.ErrOtherUser:
+			s.refuse(wire.CannotChangeUser)
+		case e != nil:
 			s.refuse(wire.AuthenticationFailure)
-			return
+		case s.conn.CheckVHost() != nil:
+			s.refuseVHost(s.conn.CheckVHost())
+		default:
+			s.send(s.result(wire.OK))
+			for _, p := range s.publishers {
+				if s.conn.CheckQueueWrite(p.Stream) != nil {
+					s.dropStream(p.Stream)
+				}
+			}
 		}
-		s.state = refusing
-		s.setDeadline(broker.LoginPause)
-	case s.state != open:
-		s.user, s.state = user, opening
-		s.send(s.result(wire.OK))
-		s.send(wire.Begin(s.response, wire.Tune, 1).U32(uint32(s.opt.FrameMax)).U32(uint32(s.opt.Heartbeat / time.Second)))
-	case user.Name() != s.user.Name():
-		s.refuse(wire.CannotChangeUser)
-	default:
-		s.send(s.result(wire.OK))
-		s.conn.Recheck()
-	}
-}
-
-func (s *Session) refreshToken(token string) {
-	var user *auth.User
-	var e *broker.Error
-	s.offload(func() { user, e = s.b.VerifyToken(token) }, func() {
-		if e == nil {
-			e = s.conn.Refresh(user)
-		}
-		s.loggedIn(s.user.Name(), s.user, e)
 	})
 }
 
@@ -132,14 +103,18 @@ func (s *Session) offload(work, finish func()) {
 	s.peer.Offload(work, func() {
 		finish()
 		resume()
-		s.peer.EndTurn()
 	})
+}
+
+func (s *Session) refuseVHost(e *broker.Error) {
+	s.peer.LogEnd(slog.LevelWarn, "connection refused", "reason", session.Clip(e.Text))
+	s.refuse(wire.VHostAccessFailure)
 }
 
 // refuse responds to a step of the handshake and ends the connection.
 func (s *Session) refuse(code wire.Code) {
 	s.send(s.result(code))
-	s.end()
+	s.peer.End()
 }
 
 // tune keeps the broker's frame limit for input. The client's own applies to confirms.
@@ -157,30 +132,15 @@ func (s *Session) open(r *request) {
 	if s.info.VHost = r.Text(); !r.Valid() {
 		return
 	}
-	s.log = driver.NamedLog(s.log, s.info.Properties).With("user", s.user.Name(), "vhost", session.Clip(s.info.VHost))
 	var e *broker.Error
-	if s.conn, e = s.peer.Connect(s.user, &s.peer, &s.info); e == nil {
-		s.ch, e = s.conn.Open(1, sink{s})
-	}
-	if e == nil {
-		e = s.ch.Confirms()
-	}
-	if e != nil {
-		s.log.Warn("connection refused", "reason", session.Clip(e.Text))
-		s.refuse(wire.VHostAccessFailure)
+	if s.conn, s.ch, e = s.peer.OpenChannel(&s.peer, sink{s}); e != nil {
+		s.refuseVHost(e)
 		return
 	}
 	host, port := s.info.LocalHost()
-	if c, ok := s.o.(interface {
-		TLS() (tls.ConnectionState, bool)
-	}); ok { // the certificate is valid for the name that the client asked for
-		state, _ := c.TLS()
-		host = cmp.Or(state.ServerName, host)
-	}
-	s.opt.Host, s.opt.Port = cmp.Or(s.opt.Host, host), cmp.Or(s.opt.Port, port)
-	s.state, s.opened = open, time.Now()
-	s.peer.SetDeadline(nil)
-	s.log.Info("connection open")
+	// The certificate is valid for the name that the client asked for.
+	s.opt.Host, s.opt.Port = cmp.Or(s.opt.Host, s.peer.TLS().ServerName, host), cmp.Or(s.opt.Port, port)
+	s.state = open
 	s.send(s.result(wire.OK).Map("advertised_host", s.opt.Host, "advertised_port", strconv.Itoa(s.opt.Port)))
 }
 

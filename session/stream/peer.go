@@ -4,6 +4,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/stream"
+	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -13,45 +14,48 @@ type peer struct {
 	s *Session
 }
 
-func (p *peer) Unlock() bool {
-	after := p.s.after
-	p.s.after = nil
-	flush := p.s.o.Unlock()
-	for _, f := range after {
-		p.Do(f)
-	}
-	return flush
-}
-
-func (p *peer) Replay(frames []byte) {
-	p.s.inTurn = true
-	p.s.read(frames)
-}
+func (p *peer) Read(b []byte, _ int) (int, int) { return p.s.read(b) }
+func (p *peer) Heartbeat()                      { p.Send(wire.Begin(nil, wire.Heartbeat, 1).End(0)) }
+func (p *peer) Left()                           { p.s.state = closing }
 
 func (p *peer) EndTurn() {
-	if p.s.inTurn = false; p.s.state == open {
+	if p.s.state == open {
 		p.s.conn.EndTurn() // its errors come from acks, which this protocol lacks
 	}
 }
 
-func (p *peer) Shutdown(e *broker.Error) {
-	if s := p.s; s.state < closing {
-		s.log.Info("connection closed by the broker", "reason", e.Text)
-		s.sendClose(wire.OK, e.Text)
-		s.state = closing
-		s.setDeadline(closeTimeout)
+func (p *peer) Leaving() {
+	for _, publisher := range p.s.publishers {
+		publisher.Close()
 	}
+	clear(p.s.publishers)
 }
 
-func (p *peer) Heartbeat() {
-	p.Lock()
-	p.s.put(wire.Begin(nil, wire.Heartbeat, 1).End(0))
-	if p.Unlock() {
-		p.Flush()
-	}
+func (p *peer) Fail(e *broker.Error) { p.s.fail(wire.InternalError, e.Text) }
+
+// Shutdown sends the pending confirms and closes the socket without a Close frame, as RabbitMQ does.
+// The Java client takes that frame for a planned end and never reconnects, and the Node.js client
+// cannot decode it.
+func (p *peer) Shutdown(*broker.Error) {
+	p.DropDeferred()
+	p.s.forced = true
+	p.s.setDeadline(session.DefaultCloseTimeout)
+	p.s.ch.AwaitConfirms()
+	p.Fatal(p.End)
 }
 
-func (p *peer) Expired() { p.Do(p.s.deadlinePassed) }
+func (p *peer) Expired() {
+	p.Post(func() {
+		switch s := p.s; {
+		case s.forced:
+			p.End()
+		case s.state == open:
+			s.fail(wire.InternalError, "no response to a consumer update within "+updateTimeout.String())
+		default:
+			p.Driver.Expired()
+		}
+	})
+}
 
 // The protocol has no acks and no notice of an alarm.
 func (*peer) AckTimeout(*broker.Channel) {}
@@ -65,7 +69,7 @@ var _ broker.StreamSink = sink{}
 func (s sink) Answer(frame []byte) { s.put(frame) }
 
 func (s sink) Cancelled(c *broker.Consumer, _ *broker.Error) {
-	s.after = append(s.after, func() {
+	s.peer.After(func() {
 		if s.subscriptions[uint8(c.Handle)] == c {
 			s.dropStream(c.Queue)
 		}
@@ -73,7 +77,7 @@ func (s sink) Cancelled(c *broker.Consumer, _ *broker.Error) {
 }
 
 func (s sink) StreamDeleted(name string) {
-	s.after = append(s.after, func() {
+	s.peer.After(func() {
 		for _, p := range s.publishers {
 			if p.Stream == name && p.Orphaned() {
 				s.dropStream(name)
@@ -98,10 +102,9 @@ func (s *Session) dropStream(name string) {
 		}
 	}
 	s.send(wire.Begin(s.response, wire.MetadataUpdate, 1).Code(wire.StreamUnavailable).Text(name))
-	s.conn.EndTurn()
 }
 
-func notRouted() { panic("BUG: streamsession: the channel has no routed messages or transactions") }
+func notRouted() { panic("BUG: stream: the channel has no routed messages or transactions") }
 
 func (sink) Deliver(*broker.Delivery)        { notRouted() }
 func (sink) Nack(uint64, *broker.Error)      { notRouted() }

@@ -7,7 +7,6 @@ package stream
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -37,23 +36,21 @@ type Options struct {
 }
 
 const (
-	maxHandshakeFrame = 64 << 10
-	closeTimeout      = 5 * time.Second
-	updateTimeout     = time.Minute // for the response to a ConsumerUpdate
-	sessionMemory     = 1 << 10
-	keptItems         = 2 << 10 // capacity of scratch slices that outlasts a burst
+	// maxPublishFrame is the limit for Publish frames if FrameMax is lower. Some clients ignore
+	// FrameMax and send everything that they have buffered in one frame.
+	maxPublishFrame = 128 << 20
+	updateTimeout   = time.Minute // for the response to a ConsumerUpdate
+	sessionMemory   = 1 << 10
+	keptItems       = 2 << 10 // capacity of scratch slices that outlasts a burst
 )
 
 type state uint8
 
 const (
 	authenticating state = iota
-	verifying            // a token is being checked
-	refusing             // a throttled login waits for its refusal
 	opening
 	open
-	closing // Close is sent
-	ended
+	closing // detached: only the client's Close is expected
 )
 
 // Session is the protocol state of one connection.
@@ -64,13 +61,9 @@ type Session struct {
 	peer peer
 
 	// Owned by the reader.
-	opened        time.Time
 	state         state
-	inTurn        bool
-	incoming      int // announced size of the incomplete frame
-	log           *slog.Logger
-	info          broker.ConnInfo
-	user          *broker.User
+	forced        bool             // the broker closes the connection
+	info          *broker.ConnInfo // the driver's
 	conn          *broker.Conn
 	ch            *broker.Channel
 	request       request
@@ -86,7 +79,6 @@ type Session struct {
 	deliverVersion uint16
 	updates        map[uint32]update // by correlation ID
 	lastUpdate     uint32
-	after          []func() // for the reader; posted when the outbox is unlocked
 }
 
 // request is the frame being handled.
@@ -102,19 +94,17 @@ type request struct {
 func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 	opt.FrameMax = cmp.Or(opt.FrameMax, 1<<20)
 	opt.MaxMessageSize = cmp.Or(opt.MaxMessageSize, math.MaxInt32)
-	opt.Heartbeat = max(cmp.Or(opt.Heartbeat, time.Minute), 0)
+	opt.Heartbeat = max(cmp.Or(opt.Heartbeat, session.DefaultHeartbeat), 0)
 	s := &Session{
 		o: o, b: b, opt: opt, deliverVersion: 1, updates: map[uint32]update{},
 		publishers: map[uint8]*broker.StreamPublisher{}, subscriptions: map[uint8]*broker.Consumer{},
 	}
-	s.info = broker.ConnInfo{
-		Protocol: "stream", Name: fmt.Sprint(o.RemoteAddr(), " -> ", o.LocalAddr()), Remote: o.RemoteAddr(), Local: o.LocalAddr(),
-		FrameMax: uint32(opt.FrameMax), ChannelMax: 1, Memory: sessionMemory,
-	}
-	s.log = cmp.Or(opt.Log, slog.New(slog.DiscardHandler)).With("peer", s.info.Name)
 	s.peer.s = s
-	s.peer.Init(o, b, &s.peer, false, opt.Pauses)
-	s.setDeadline(cmp.Or(opt.HandshakeTimeout, 10*time.Second))
+	s.peer.Init(o, b, &s.peer, driver.Config{
+		Protocol: "stream", Memory: sessionMemory, HandshakeTimeout: opt.HandshakeTimeout, Pauses: opt.Pauses, Log: opt.Log,
+	})
+	s.info = &s.peer.Info
+	s.info.FrameMax, s.info.ChannelMax = uint32(opt.FrameMax), 1
 	return s
 }
 
@@ -123,49 +113,28 @@ func (s *Session) setDeadline(d time.Duration) {
 }
 
 // OnData handles the complete frames in b.
-func (s *Session) OnData(b []byte) (n, want int) {
-	s.inTurn = true
-	s.peer.BeginRead()
-	n, size := s.read(b)
-	// A large frame is revisited whenever its buffer doubles, so that the memory is accounted for.
-	want = min(size, max(2*(len(b)-n), flow.LargeMessage))
-	s.peer.EndTurn()
-	if max(size, s.incoming) > flow.LargeMessage && (n > 0 || size != s.incoming) {
-		s.peer.Buffer(0, 0)
-		s.peer.Announce(-s.incoming)
-		s.peer.Announce(size)
-		s.incoming = size
-	}
-	if e := s.peer.Buffer(len(b)-n, want); e != nil {
-		s.fail(wire.InternalError, e.Text)
-	}
-	if s.peer.EndRead(want); s.state == ended {
-		return len(b), 0
-	}
-	return n, want
-}
+func (s *Session) OnData(b []byte) (n, want int) { return s.peer.OnData(b) }
 
 // read returns the bytes consumed and the size of the incomplete frame after them.
 func (s *Session) read(b []byte) (n, size int) {
-	for ; n < len(b); n += size {
-		rest, limit := b[n:], maxHandshakeFrame
-		switch {
-		case s.state == ended || s.peer.Discarding():
-			return len(b), 0
-		case len(rest) < 4:
+	for ; n < len(b) && !s.peer.Stopped(); n += size {
+		rest := b[n:]
+		if len(rest) < 4 {
 			return n, 4
-		case s.state >= open:
-			limit = s.opt.FrameMax
 		}
-		declared := binary.BigEndian.Uint32(rest)
-		if declared > uint32(limit) {
-			s.fail(wire.FrameTooLarge, fmt.Sprintf("frame of %d bytes exceeds the limit of %d", declared, limit))
+		declared, key := binary.BigEndian.Uint32(rest), wire.Publish // the key with the highest limit
+		if len(rest) >= 6 {
+			key = wire.Key(binary.BigEndian.Uint16(rest[4:]))
+		}
+		if limit := s.frameLimit(key); declared > uint32(limit) {
+			s.fail(wire.FrameTooLarge, fmt.Sprintf("frame of %d bytes exceeds the limit of %d; see --stream-frame-max", declared, limit))
 			return len(b), 0
 		}
 		size = 4 + int(declared)
-		head := wire.NewDecoder(rest[4:])
-		class := classify(wire.Key(head.U16()))
-		if size > len(rest) {
+		class := classify(key)
+		if size > len(rest) && len(rest) < 6 {
+			return n, min(size, 6)
+		} else if size > len(rest) {
 			s.peer.Incomplete(class, 0)
 			return n, size
 		}
@@ -177,6 +146,16 @@ func (s *Session) read(b []byte) (n, size int) {
 		}
 	}
 	return n, 0
+}
+
+func (s *Session) frameLimit(key wire.Key) int {
+	switch {
+	case s.state != open:
+		return driver.MaxBeforeLogin
+	case key == wire.Publish:
+		return max(s.opt.FrameMax, maxPublishFrame)
+	}
+	return s.opt.FrameMax
 }
 
 func classify(key wire.Key) driver.Class {
@@ -241,9 +220,9 @@ func (s *Session) handle(frame []byte) {
 	key, version := wire.Key(d.U16()), d.U16()
 	switch c, known := commands[key]; {
 	case s.state == closing && key&^wire.Response == wire.Close:
-		s.end()
-	case key == wire.Heartbeat || s.state == closing || s.state == refusing:
-	case !known || version == 0 || version > maxVersion(key) || s.state < c.from || s.state > c.to || s.state == verifying:
+		s.peer.End()
+	case key == wire.Heartbeat || s.state == closing:
+	case !known || version == 0 || version > maxVersion(key) || s.state < c.from || s.state > c.to:
 		s.fail(wire.UnknownFrame, fmt.Sprintf("unexpected frame with key %#04x and version %d", key, version))
 	default:
 		r := &s.request
@@ -271,17 +250,12 @@ func (s *Session) respond(f wire.Frame) {
 
 // send sends a frame now.
 func (s *Session) send(f wire.Frame) {
-	s.peer.Replied()
-	s.o.Lock()
-	s.put(f.End(0))
-	if s.o.Unlock() && !s.inTurn {
-		s.o.Flush()
-	}
+	s.peer.Write(f.End(0))
 	s.response = reuse(f)
 }
 
 // put copies b into the locked outbox.
-func (s *Session) put(b []byte) { s.o.Put(append(s.o.Tail(len(b)), b...)) }
+func (s *Session) put(b []byte) { s.peer.Append(b) }
 
 func reuse[T any](list []T) []T {
 	if cap(list) > keptItems {
@@ -298,7 +272,7 @@ func (s *Session) code(e *broker.Error) wire.Code {
 	case e.Kind == broker.NotFound:
 		return wire.NoStream
 	}
-	s.log.Warn("request refused", "reason", e.Text)
+	s.peer.Log(slog.LevelWarn, "request refused", "reason", e.Text)
 	switch e.Kind {
 	case broker.AccessRefused, broker.ResourceLocked:
 		return wire.AccessRefused
@@ -314,83 +288,29 @@ func invalid(format string, args ...any) *broker.Error {
 
 // fail ends the connection for a protocol error, after the pending responses.
 func (s *Session) fail(code wire.Code, reason string) {
-	switch {
-	case s.state == ended || s.peer.Discarding():
-	case s.peer.Waiting():
-		s.peer.Fatal(func() { s.fail(code, reason) })
-	default:
-		s.log.Warn("connection error", "code", code, "reason", reason)
-		s.sendClose(code, reason)
-		s.end()
-	}
-}
-
-func (s *Session) sendClose(code wire.Code, reason string) {
-	s.leave()
-	s.send(wire.Begin(s.response, wire.Close, 1).U32(1).Code(code).Text(reason))
+	s.peer.Fatal(func() {
+		s.peer.LogEnd(slog.LevelWarn, "connection error", "code", code, "reason", reason)
+		s.peer.Detach()
+		s.send(wire.Begin(s.response, wire.Close, 1).U32(1).Code(code).Text(reason))
+		s.peer.End()
+	})
 }
 
 // close responds once the connection's stored offsets are on disk.
-func (s *Session) close(r *request) {
-	end := func() {
-		if s.state == open {
-			s.log.Info("connection closed", "duration", time.Since(s.opened).Round(time.Millisecond))
-		}
-		s.end()
-	}
-	if s.respond(s.result(wire.OK)); s.peer.Waiting() {
-		s.peer.Fatal(end)
-	} else {
-		end()
-	}
-}
-
-// leave releases everything in the broker. No Sink method is called afterwards.
-func (s *Session) leave() {
-	for _, p := range s.publishers {
-		p.Close()
-	}
-	if clear(s.publishers); s.conn != nil {
-		s.conn.Quiesce()
-	}
-	s.peer.Detach()
-}
-
-func (s *Session) end() {
-	s.leave()
-	s.state = ended
-	s.peer.SetDeadline(nil)
-	s.o.CloseAfterFlush()
-}
-
-var errTimeout = errors.New("timed out waiting for the client")
-
-func (s *Session) deadlinePassed() {
-	switch s.state {
-	case refusing:
-		s.refuse(wire.AuthenticationFailure)
-	case open:
-		s.fail(wire.InternalError, "no response to a consumer update within "+updateTimeout.String())
-	case ended:
-	default:
-		s.o.Abort(errTimeout)
-	}
+func (s *Session) close(*request) {
+	s.peer.LogClose()
+	s.respond(s.result(wire.OK))
+	s.peer.Fatal(s.peer.End)
 }
 
 // OnTick drives heartbeats and deadlines.
-func (s *Session) OnTick(now int64) { s.peer.Tick(now) }
+func (s *Session) OnTick(now int64) { s.peer.OnTick(now) }
 
 // OnDrained resumes deliveries.
-func (s *Session) OnDrained() { s.peer.Drained() }
+func (s *Session) OnDrained() { s.peer.OnDrained() }
 
 // OnClose releases the connection. Some clients close their socket without a Close frame.
 func (s *Session) OnClose(err error) {
-	if s.state == open {
-		s.log.Info("connection closed", "reason", err, "duration", time.Since(s.opened).Round(time.Millisecond))
-	}
-	s.state = ended
-	s.peer.SetDeadline(nil)
-	if s.leave(); s.conn != nil {
-		s.conn.Close()
-	}
+	s.peer.LogClose("reason", err)
+	s.peer.OnClose(err)
 }

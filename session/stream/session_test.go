@@ -220,7 +220,7 @@ func TestTokenRenewal(t *testing.T) {
 	c.expect(wire.Subscribe, wire.ConsumerUpdate, wire.SASLAuthenticate, wire.MetadataUpdate)
 	c.send(plain("ey.forged."))
 	d := c.expect(wire.SASLAuthenticate)
-	if _, code := d.U32(), wire.Code(d.U16()); code != wire.AuthenticationFailure || c.s.state != ended {
+	if _, code := d.U32(), wire.Code(d.U16()); code != wire.AuthenticationFailure || !c.s.peer.Ended() {
 		t.Errorf("code %#x, state %d", code, c.s.state)
 	}
 }

@@ -41,14 +41,13 @@ func (w *deferral) reset() {
 	w.armed.Store(false)
 }
 
-// BeginRead starts a turn.
-func (d *Driver) BeginRead() { d.checkAlarm = d.checkAlarm || d.b.Budget().GraceOver() }
-
-// EndRead pauses or resumes reading after a turn. incoming is the size of the incomplete frame at
+// endRead pauses or resumes reading after a turn. incoming is the size of the incomplete frame at
 // the end of the input, or 0.
-func (d *Driver) EndRead(incoming int) {
-	if d.incoming = incoming; d.replied.Load() && d.replied.Swap(false) && !d.detached && !d.Writable() {
-		if d.reading.Pause(session.PauseBacklog); d.Writable() { // drained in between
+func (d *Driver) endRead(incoming int) {
+	d.incoming = incoming
+	if d.replied.Load() && d.replied.Swap(false) && !d.Detached() && !d.Writable() {
+		d.reading.Pause(session.PauseBacklog)
+		if d.Writable() { // drained in between
 			d.reading.Resume(session.PauseBacklog)
 		}
 	}
@@ -74,7 +73,7 @@ func (d *Driver) Gated() bool {
 // through Later or Fatal.
 func (d *Driver) Waiting() bool { return d.active || d.conn != nil && d.conn.Kept() }
 
-// Defer copies a frame for Protocol.Replay if it cannot run now, and reports whether it did.
+// Defer copies a frame for a later Protocol.Read if it cannot run now, and reports whether it did.
 func (d *Driver) Defer(c Class, frame []byte) bool {
 	if c == Heartbeat {
 		return false
@@ -123,7 +122,8 @@ func (d *Driver) Later(fail func()) {
 		d.fail, d.failAt = fail, len(d.frames)
 	} else {
 		d.fail = func() {
-			if first(); !d.detached {
+			first()
+			if !d.Detached() {
 				fail()
 			}
 		}
@@ -132,15 +132,25 @@ func (d *Driver) Later(fail func()) {
 	d.syncReading()
 }
 
-// Fatal is Later for an error after which the session must discard all input; see Discarding.
+// Fatal calls fail, which must end the connection, after the pending replies and deferred frames.
+// Further input is discarded. It does nothing if the connection has already failed.
 func (d *Driver) Fatal(fail func()) {
-	d.fatal = fail
-	d.begin()
-	d.syncReading()
+	switch {
+	case d.phase == ended || d.fatal != nil:
+	case d.Waiting():
+		d.fatal = func() { d.Fatal(fail) }
+		d.begin()
+		d.syncReading()
+	default:
+		fail()
+	}
 }
 
-// Discarding reports whether an error passed to Fatal is pending.
-func (d *Driver) Discarding() bool { return d.fatal != nil }
+// Deferred returns the frames that wait for a replay.
+func (d *Driver) Deferred() []byte { return d.frames }
+
+// DropDeferred discards the frames and errors that wait for a replay.
+func (d *Driver) DropDeferred() { d.reset() }
 
 func (d *Driver) begin() {
 	if !d.active {
@@ -175,19 +185,28 @@ func (d *Driver) replay() {
 	}
 	d.reset()
 	d.frames = frames[:0] // frames that are deferred again move to the front
-	d.proto.Replay(frames[:at])
+	d.replayFrames(frames[:at])
 	if fail != nil && d.Waiting() {
 		d.Later(fail)
 	} else if fail != nil {
 		fail()
 	}
-	if d.proto.Replay(frames[at:]); fatal != nil {
+	d.replayFrames(frames[at:])
+	if fatal != nil {
 		fatal()
 	}
-	if d.proto.EndTurn(); !d.active {
-		if d.frames = nil; d.conn != nil {
+	d.proto.EndTurn()
+	if !d.active {
+		d.frames = nil
+		if d.conn != nil {
 			d.conn.Holds(false)
 		}
 	}
-	d.EndRead(d.incoming)
+	d.endRead(d.incoming)
+}
+
+func (d *Driver) replayFrames(frames []byte) {
+	if len(frames) > 0 {
+		d.proto.Read(frames, 0)
+	}
 }

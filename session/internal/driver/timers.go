@@ -42,8 +42,8 @@ func (d *Driver) SetHeartbeat(sendAfter, timeout time.Duration) {
 	d.timeout.Store(int64(timeout))
 }
 
-// Tick checks the timers. now is in Unix ns. Calls must not overlap.
-func (d *Driver) Tick(now int64) {
+// OnTick checks the timers. now is in Unix ns. Calls must not overlap.
+func (d *Driver) OnTick(now int64) {
 	if t := d.deadline.Load(); t != nil {
 		if t.From == 0 {
 			t.From = now
@@ -81,7 +81,7 @@ const (
 	minUpload    = 512 << 10
 )
 
-// upload measures that rate. Tick owns all fields but completed.
+// upload measures that rate. OnTick owns all fields but completed.
 type upload struct {
 	completed atomic.Bool // a large message ended since the last tick
 	start     int64       // of the window; 0 if no other connection waits

@@ -18,7 +18,6 @@ import (
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/pool"
-	"github.com/firemq/firemq/session/internal/endpoint"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/mqtt"
 	"github.com/firemq/firemq/session/stomp"
@@ -29,7 +28,7 @@ func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 // pipe is a transport in memory. The test's goroutine is its reader.
 type pipe struct {
 	sync.Mutex
-	session   endpoint.Session
+	session   session.Session
 	in, out   []byte
 	tasks     chan func()
 	closed    bool

@@ -2,11 +2,8 @@ package endpoint
 
 import (
 	"cmp"
-	"log/slog"
-	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -18,71 +15,40 @@ type Login struct {
 	User, Password string
 	Anonymous      bool   // the client sent no credentials
 	Version        string // of the protocol
-	Client         string // the client's own identifier
-	Info           broker.ConnInfo
 }
 
-// Open authenticates the client, opens the channel and calls opened, possibly in a later turn.
-func (e *Endpoint) Open(l *Login, opened func() error) error {
-	info := &l.Info
-	info.Name, info.Remote, info.Local = e.peerName(), e.RemoteAddr(), e.LocalAddr()
-	info.VHost, info.ChannelMax, info.Memory = cmp.Or(info.VHost, e.Options.VHost, "/"), 1, sessionMemory
-	info.Protocol, e.client = e.name+" "+l.Version, session.Clip(l.Client)
-	if e.socket != nil {
-		info.Remote = e.socket.remote
+// Open authenticates the client, opens the channel and calls opened, possibly in a later turn. The
+// caller has filled in what the client sent of Info.
+func (e *Endpoint) Open(l *Login, opened func() error) {
+	info := &e.Info
+	info.VHost, info.ChannelMax = cmp.Or(info.VHost, e.Options.VHost, "/"), 1
+	info.Protocol += " " + l.Version
+	done := func(refusal *broker.Error) {
+		if refusal != nil {
+			e.reason = refusal
+			e.end()
+			return
+		}
+		e.check(e.connect(opened))
 	}
-	if !e.Broker.IsToken(l.Password) {
-		user, refusal := e.authenticate(l)
-		return e.connect(l, user, refusal, opened)
-	}
-	e.Suspend()
-	go func() { // verification may wait for the issuer
-		user, refusal := e.authenticate(l)
-		e.Unsuspend(func() error { return e.connect(l, user, refusal, opened) })
-	}()
-	return nil
-}
-
-func (e *Endpoint) authenticate(l *Login) (user *broker.User, refusal *broker.Error) {
 	switch {
 	case !l.Anonymous:
-		l.Info.Mechanism = "PLAIN"
-		return e.Broker.Login(l.User, l.Password, &l.Info)
+		e.Login(driver.Credentials{Mechanism: driver.Plain, User: l.User, Password: l.Password}, done)
 	case e.Options.CertificateLogin && e.Certificate() != nil:
-		l.User, user, refusal = e.Broker.LoginExternal(e.Certificate(), &l.Info)
-		l.Info.Mechanism = "EXTERNAL" // afterwards, because the option enables it by itself
-		return user, refusal
+		e.Login(driver.Credentials{Mechanism: driver.External, Implied: true}, done)
 	case e.Options.NoAnonymous:
-		return nil, &broker.Error{Kind: broker.LoginRefused, Text: "login refused", Cause: "anonymous login is disabled"}
+		e.RefuseLogin("", &broker.Error{Kind: broker.LoginRefused, Text: "login refused", Cause: "anonymous login is disabled"}, done)
+	default:
+		e.Login(driver.Credentials{Mechanism: driver.Anonymous}, done)
 	}
-	l.Info.Mechanism = "ANONYMOUS"
-	return e.Broker.LoginAnonymous(&l.Info)
 }
 
-func (e *Endpoint) connect(l *Login, user *broker.User, refusal *broker.Error, opened func() error) error {
-	if refusal != nil {
-		e.Log(slog.LevelWarn, "login refused", "user", session.Clip(l.User), "reason", refusal.Cause)
-		if e.reason = refusal; refusal.Kind == broker.LoginLimited {
-			e.phase = closing
-			e.SetDeadline(&driver.Deadline{After: broker.LoginPause})
-		} else {
-			e.Finish(nil)
-		}
-		return nil
-	}
+func (e *Endpoint) connect(opened func() error) error {
 	if e.socket != nil {
-		l.Info.Protocol = "Web " + l.Info.Protocol
+		e.Info.Protocol = "Web " + e.Info.Protocol
 	}
-	if e.Conn, refusal = e.Connect(user, e, &l.Info); refusal != nil {
-		return refusal
-	}
-	if e.Channel, refusal = e.Conn.Open(1, (*sink)(e)); refusal != nil {
-		return refusal
-	}
-	e.SetDeadline(nil)
-	e.opened = time.Since(epoch)
-	e.Log(slog.LevelInfo, "connection open", "protocol", l.Info.Protocol)
-	if refusal = e.Channel.Confirms(); refusal != nil {
+	var refusal *broker.Error
+	if e.Conn, e.Channel, refusal = e.OpenChannel(e, (*sink)(e)); refusal != nil {
 		return refusal
 	}
 	return opened()

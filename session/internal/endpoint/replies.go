@@ -4,6 +4,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/internal/websocket"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 const (
@@ -11,7 +12,6 @@ const (
 	maxReplies    = 16 << 10
 	maxReplyBytes = 1 << 20
 	keptBytes     = 64 << 10 // capacity that outlasts a burst
-	byReference   = 4 << 10  // bodies of this size are sent without a copy
 )
 
 // replies is a FIFO of encoded frames. Each has a number in the channel's sequence of confirms and
@@ -120,7 +120,7 @@ func (e *Endpoint) Stage(frame []byte) {
 // StageMessage sends one frame that consists of head, the body of m, and tail.
 func (e *Endpoint) StageMessage(head []byte, m *message.Message, tail string) {
 	body, room := m.Body(), websocket.MaxOverhead+len(head)+len(tail)
-	if len(body) < byReference {
+	if len(body) < driver.ByReference {
 		b := e.appendPrefix(e.Tail(room+len(body)), head, body, tail)
 		e.Put(append(append(append(b, head...), body...), tail...))
 		return
@@ -138,9 +138,11 @@ func (s *sink) Deliver(d *broker.Delivery) { s.proto.Deliver(d) }
 
 func (s *sink) Confirm(seq uint64, _ bool) {
 	if due := s.encoded[s.endOf(s.sent):s.endOf(seq)]; len(due) > 0 && s.failure == nil {
-		s.Put(append(s.Tail(len(due)), due...))
+		s.Append(due)
 	}
-	s.wake = s.wake || s.sent < s.notifyAt && s.notifyAt <= seq
+	if s.sent < s.notifyAt && s.notifyAt <= seq {
+		(*Endpoint)(s).Wake()
+	}
 	s.sent = seq
 	s.compact()
 }
@@ -158,7 +160,9 @@ func (s *sink) Return(seq uint64, _ *message.Message) {
 	}
 }
 
-func (s *sink) Cancelled(_ *broker.Consumer, cause *broker.Error) { s.fail(&CancelledError{cause}) }
+func (s *sink) Cancelled(c *broker.Consumer, cause *broker.Error) {
+	s.fail(s.proto.Cancelled(c, cause))
+}
 
 // Committed and Answer have nothing to send. Later replies wait behind them.
 func (*sink) Committed()    {}
@@ -166,7 +170,8 @@ func (*sink) Answer([]byte) {}
 
 func (s *sink) fail(err error) {
 	if err != nil && s.failure == nil {
-		s.failure, s.wake = err, true
+		s.failure = err
+		(*Endpoint)(s).Wake()
 	}
 }
 

@@ -3,7 +3,6 @@ package endpoint
 import (
 	"bytes"
 	"errors"
-	"net"
 	"unicode/utf8"
 
 	"github.com/firemq/firemq/internal/forwarded"
@@ -18,7 +17,6 @@ const maxUpgradeRequest = 16 << 10
 type webSocket struct {
 	subprotocols []string
 	decoder      websocket.Decoder
-	remote       net.Addr // not a loopback client if a proxy forwarded the request
 	open         bool
 	text         bool // send frames that are valid UTF-8 as text
 	closeCode    uint16
@@ -49,34 +47,28 @@ func (e *Endpoint) readSocket(b []byte) int {
 		size := min(len(b), end+4)
 		request := websocket.ParseRequest(b[:size])
 		response, err := request.Upgrade(w.subprotocols, e.Options.Origins)
-		e.stageRaw(response)
+		e.Write(response)
 		if w.open, rest = err == nil, b[size:]; w.open {
-			w.remote = forwarded.Remote(e.RemoteAddr(), request)
+			e.Info.Remote = forwarded.Remote(e.RemoteAddr(), request) // not loopback behind a proxy
 		}
 		e.check(err)
 	}
-	for len(rest) > 0 && e.phase < closing {
+	for len(rest) > 0 && !e.closing {
 		n, taken, event, err := w.decoder.Decode(rest, rest)
-		e.feed(rest[:n])
+		e.Feed(rest[:n])
 		rest = rest[taken:]
 		if invalid, ok := errors.AsType[*websocket.Error](err); ok {
 			w.closeCode = invalid.Code
 			e.check(err)
 		} else if event == websocket.Ping && e.Outbox.Writable() {
-			e.stageRaw(websocket.AppendControl(nil, websocket.OpPong, w.decoder.Control()))
+			e.Write(websocket.AppendControl(nil, websocket.OpPong, w.decoder.Control()))
 		} else if event == websocket.Closed {
-			if e.runDeferred(); e.phase < closing {
+			if e.runDeferred(); !e.closing {
 				e.Finish(nil)
 			}
 		}
 	}
 	return len(b)
-}
-
-func (e *Endpoint) stageRaw(b []byte) {
-	e.Lock()
-	e.Put(append(e.Tail(len(b)), b...))
-	e.Unlock()
 }
 
 // appendPrefix appends the transport's header, if any, for a frame of three parts.
