@@ -88,10 +88,12 @@ const (
 )
 
 // Parse validates an encoded message and makes m its view. The content of the body is opaque to
-// the broker and is not validated.
+// the broker and is not validated. Sections may come in any order, because published clients do not
+// keep the standard's. The sections of the body must be adjacent.
 func (m *Message) Parse(b []byte) error {
 	*m = Message{form: bodyEncoded}
 	last := Unknown
+	var seen [DescFooter - DescHeader + 1]bool
 	for len(b) > 0 {
 		section, rest := Cut(b)
 		if section == nil {
@@ -103,9 +105,10 @@ func (m *Message) Parse(b []byte) error {
 		case d < DescHeader || d > DescFooter:
 			return errors.New("a value is not a message section")
 		case d == last && (d == DescData || d == DescSequence):
-		case d <= last, isBody && m.body != nil:
-			return fmt.Errorf("section 0x%x is repeated or out of order", uint64(d))
+		case seen[d-DescHeader], isBody && m.body != nil:
+			return fmt.Errorf("section 0x%x is repeated or starts a second body", uint64(d))
 		}
+		seen[d-DescHeader] = true
 		if !validSection(d, v.Type()) {
 			return fmt.Errorf("section 0x%x has the wrong type", uint64(d))
 		}

@@ -3,6 +3,7 @@ package amqp10
 import (
 	"bytes"
 	"reflect"
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -20,15 +21,16 @@ func encode(sections ...any) (b []byte) {
 	return b
 }
 
-// barePart returns an encoded message from its bare message on.
-func barePart(b []byte) []byte {
-	for {
-		section, rest := Cut(b)
-		if d, _ := section.Described(); section == nil || d >= DescProperties {
-			return b
+// barePart returns the bare message and the footer of an encoded message, in the standard's order.
+func barePart(b []byte) (bare []byte) {
+	for want := DescProperties; want <= DescFooter; want++ {
+		for section, rest := Cut(b); section != nil; section, rest = Cut(rest) {
+			if d, _ := section.Described(); d == want {
+				bare = append(bare, section...)
+			}
 		}
-		b = rest
 	}
+	return bare
 }
 
 // FuzzMessage checks that any accepted message converts for the other protocols, and keeps its bare
@@ -48,7 +50,8 @@ func FuzzMessage(f *testing.F) {
 		unhex("005375 a00161 005375 a000 005375 b0000000026263"), unhex("005377 40"), unhex("005376 45 005376 c0020141"),
 		encode(Described{Symbol("amqp:data:binary"), make([]byte, 300)}), encode(Described{DescData, make([]byte, 300)}),
 	} {
-		for _, b := range [][]byte{body, encode(Value(append(bytes.Clone(front), body...)), Described{DescFooter, Map{Symbol("x-sum"), "1"}})} {
+		footer := encode(Described{DescFooter, Map{Symbol("x-sum"), "1"}})
+		for _, b := range [][]byte{body, slices.Concat(front, body, footer), slices.Concat(footer, body, front)} {
 			if err := new(Message).Parse(b); err != nil {
 				f.Fatalf("%x: %v", b, err)
 			}
@@ -95,13 +98,29 @@ func FuzzMessage(f *testing.F) {
 func TestInvalidMessages(t *testing.T) {
 	for name, text := range map[string]string{
 		"not a section": "a10161", "unknown section": "005379 40", "truncated": "005375 a005 61",
-		"out of order": "005375 a000 005373 45", "two values": "005377 40 005377 40", "mixed body": "005375 a000 005376 45",
+		"repeated section": "005373 45 005375 a000 005373 45", "interrupted body": "005375 a000 005373 45 005375 a000",
+		"two values": "005377 40 005377 40", "mixed body": "005375 a000 005376 45",
 		"data that is not binary": "005375 40", "durable that is not boolean": "005370 c00201 43", "odd map": "005374 c10201 40",
 	} {
 		if new(Message).Parse(unhex(text)) == nil {
 			t.Errorf("accepted: %s", name)
 		}
 	}
+}
+
+func TestSectionsInAnyOrder(t *testing.T) {
+	sections := []any{
+		Composite(DescHeader, true), Described{DescMessageAnnotations, Map{Symbol("x-a"), true}}, Composite(DescProperties, "id"),
+		Described{DescApplicationProperties, Map{"a", true}}, Described{DescData, []byte("hello")},
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		m := new(Converter).FromEntry(encode(rapid.Permutation(sections).Draw(t, "sections")...), "stream", -1)
+		defer m.Release()
+		p, err := Codec{}.Decode(m.Props())
+		if err != nil || string(m.Body()) != "hello" || !m.Persistent || p.MessageID != "id" || len(p.Headers) != 2 {
+			t.Fatalf("body %q, properties %+v, %v", m.Body(), p, err)
+		}
+	})
 }
 
 func drawValue(t *rapid.T, depth int) table.Value {
