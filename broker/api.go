@@ -104,7 +104,10 @@ type Delivery struct {
 	// Count is how often it came back before, for the header x-delivery-count; 0 where that has none:
 	// on a first delivery, and in classic queues without a delivery limit.
 	Count int64
-	Msg   *message.Message
+	// Failures is the part of Count that was caused by Reject or by a closed channel. It is set for
+	// deliveries to consumers.
+	Failures uint32
+	Msg      *message.Message
 	// Unsent is for the session to set when its protocol cannot carry the message: the tag then waits for
 	// its settlement, although the consumer or the get is no-ack.
 	Unsent bool

@@ -310,6 +310,10 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		e := &c.pending[i]
 		ch.nextTag++
 		d.Tag, d.Redelivered, d.Count, d.Msg, d.Unsent = ch.nextTag, e.Redelivered, q.count(e), e.Msg, false
+		d.Failures = 0
+		if d.Count > 0 {
+			d.Failures = uint32(q.failures.of(e))
+		}
 		if e.Redelivered {
 			redelivered++
 		}

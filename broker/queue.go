@@ -73,6 +73,8 @@ type Queue struct {
 	// guarded by mu.
 	limbo int
 	mark  *deliveryMark // nil unless quorum; guarded by mu
+	// failures is empty unless the queue countsDeliveries; guarded by mu.
+	failures failureCounts
 	// retrying is how many of those are retained dead letters on another attempt; guarded by mu.
 	retrying int
 	faults   *faultState // nil before the first error; guarded by mu

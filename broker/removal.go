@@ -68,6 +68,9 @@ func (q *Queue) remove(t *turn, e *queue.Entry, why Removal) {
 	if q.window != nil {
 		q.window.Forget(e.Seq)
 	}
+	if e.Deliveries > 0 {
+		q.failures.forget(e)
+	}
 	q.free(t, e)
 }
 

@@ -61,7 +61,7 @@ func (ch *Channel) Nack(tag uint64, multiple, requeue bool) *Error {
 	return ch.addOp(op{tag: tag, verb: VerbNack, multiple: multiple, requeue: requeue})
 }
 
-// Reject is Nack of one; kept apart only so that FailedVerb can name it.
+// Reject is Nack of one, except that its requeue counts in Delivery.Failures.
 func (ch *Channel) Reject(tag uint64, requeue bool) *Error {
 	return ch.addOp(op{tag: tag, verb: VerbReject, requeue: requeue})
 }
@@ -284,6 +284,9 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	case verb == verbClose && ch.conn.InHandover():
 		q.reclaim(s.c, &s.e)
 	case requeue:
+		if q.countsDeliveries() {
+			q.failures.requeue(&s.e, verb != VerbNack)
+		}
 		q.requeue(t, s.c, &s.e, verb != verbClose)
 	default:
 		q.sm.Ack(s.c.state(), &s.e)

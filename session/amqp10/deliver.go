@@ -36,10 +36,14 @@ func (s *session) Deliver(d *broker.Delivery) {
 	c, l := s.c, s.links[d.Consumer.Handle].(*outgoingLink)
 	var m wire.Message
 	c.outbound.View(&m, d.Msg, c.b.Codec(d.Msg))
-	head, body := m.AppendHead(c.head[:0], &wire.Envelope{
-		Exchange: d.Msg.Exchange(), Key: d.Msg.Key(), FirstAcquirer: !d.Redelivered, DeliveryCount: uint32(d.Count),
-		HasOffset: d.HasOffset, Offset: d.Offset,
-	})
+	envelope := wire.Envelope{
+		Exchange: d.Msg.Exchange(), Key: d.Msg.Key(), FirstAcquirer: !d.Redelivered,
+		DeliveryCount: d.Failures, Returns: d.Count, HasOffset: d.HasOffset, Offset: d.Offset,
+	}
+	if l.quorum && m.WasRejected() {
+		envelope.DeliveryCount++
+	}
+	head, body := m.AppendHead(c.head[:0], &envelope)
 	if cap(head) <= maxScratch {
 		c.head = head
 	}

@@ -60,6 +60,7 @@ func (u *unsettledList) dropLink(handle uint32) {
 // verdict is what an outcome asks of the broker.
 type verdict struct {
 	ack, requeue bool
+	failed       bool // a requeue counts as a failed delivery attempt
 	annotations  wire.Entries
 }
 
@@ -77,8 +78,7 @@ func parseOutcome(d wire.Descriptor, state wire.Value) (verdict, *fault) {
 		return verdict{}, faultf(invalidField, "unknown delivery state 0x%x", uint64(d))
 	}
 	f := state.Fields()
-	f.Skip(1) // delivery-failed: every requeue counts as an attempt
-	v := verdict{requeue: !f.Bool(), annotations: f.Next().Entries()}
+	v := verdict{failed: f.Bool(), requeue: !f.Bool(), annotations: f.Next().Entries()}
 	if f.Invalid {
 		return v, malformed("the modified outcome")
 	}
@@ -156,6 +156,10 @@ func (s *session) settle(tag uint64, v *verdict) *fault {
 			return refusal(e)
 		}
 	}
-	mustSettle(s.ch.Reject(tag, v.requeue))
+	if v.failed {
+		mustSettle(s.ch.Reject(tag, v.requeue))
+	} else {
+		mustSettle(s.ch.Nack(tag, false, v.requeue))
+	}
 	return nil
 }

@@ -12,7 +12,7 @@ var goScenarios = map[string]func(*scene){
 	"logins": logins, "permissions": permissions, "idle connection": idleConnection,
 	"v2 addresses": addressesV2, "v1 addresses": addressesV1, "anonymous relay": anonymousRelay,
 	"dynamic nodes": dynamicNodes, "direct reply-to": directReplyTo, "deleted queue": deletedQueue,
-	"publisher outcomes": publisherOutcomes, "consumer outcomes": consumerOutcomes,
+	"publisher outcomes": publisherOutcomes, "consumer outcomes": consumerOutcomes, "delivery counts": deliveryCounts,
 	"credit and drain": creditAndDrain, "consumer priority": consumerPriority, "pre-settled": presettled,
 	"bare message": bareMessage, "large message": largeMessage, "routing by content": routingByContent,
 	"expiry": expiry, "sessions in the API": sessionsAPI,

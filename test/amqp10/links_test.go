@@ -220,6 +220,31 @@ func consumerOutcomes(s *scene) {
 	}
 }
 
+func deliveryCounts(s *scene) {
+	dead := s.queue(amqp091.Table{"x-queue-type": "quorum"})
+	queue := s.queue(deadLetterTo(dead, "quorum"))
+	s.fill(queue, "a")
+	r := s.receiver(queue, nil)
+	receive := func(after string, failures uint32, returns any) *amqp.Message {
+		m := s.receive(r, "a")
+		s.equal("counts after "+after, []any{m.Header.DeliveryCount, m.Annotations["x-delivery-count"]}, []any{failures, returns})
+		return m
+	}
+	failed := &amqp.ModifyMessageOptions{DeliveryFailed: true}
+	check(r.ReleaseMessage(s.ctx, receive("the publish", 0, nil)))
+	check(r.ModifyMessage(s.ctx, receive("a release", 0, int64(1)), nil))
+	check(r.ModifyMessage(s.ctx, receive("a modification", 0, int64(2)), failed))
+	check(r.ModifyMessage(s.ctx, receive("a failure", 1, int64(3)), failed))
+	receive("another failure", 2, int64(4))
+	check(r.Close(s.ctx))
+	r = s.receiver(queue, nil)
+	check(r.AcceptMessage(s.ctx, receive("a detach", 2, int64(5))))
+
+	s.fill(queue, "a")
+	check(r.RejectMessage(s.ctx, s.receive(r, "a"), nil))
+	s.equal("count of a dead letter", s.accept(s.receiver(dead, nil), "a").Header.DeliveryCount, uint32(1))
+}
+
 func creditAndDrain(s *scene) {
 	queue := s.queue(nil)
 	s.fill(queue, "1", "2", "3")

@@ -78,6 +78,7 @@ const (
 	annotationExchange   = "x-exchange"
 	annotationRoutingKey = "x-routing-key"
 	annotationOffset     = "x-stream-offset"
+	annotationReturns    = "x-delivery-count"
 	annotationDeaths     = "x-opt-deaths"
 	annotationType       = "x-basic-type"
 	annotationClusterID  = "x-basic-cluster-id"
@@ -201,6 +202,9 @@ func (m *Message) Property(index int) Value {
 // Annotation returns a message annotation, or nil.
 func (m *Message) Annotation(name string) Value { return m.Annotations.Get(name) }
 
+// WasRejected reports whether m is a dead letter whose latest death was a rejection.
+func (m *Message) WasRejected() bool { return m.Annotation("x-last-death-reason").Is("rejected") }
+
 // MetadataSize returns the size of everything except the header and the body.
 func (m *Message) MetadataSize() int {
 	return len(m.Annotations) + len(m.Properties) + len(m.Application) + len(m.Footer)
@@ -255,9 +259,16 @@ func (m *Message) AppendBody(dst []byte) []byte {
 type Envelope struct {
 	Exchange, Key []byte
 	FirstAcquirer bool
-	DeliveryCount uint32
+	DeliveryCount uint32 // failed attempts
+	Returns       int64  // all requeues
 	HasOffset     bool
 	Offset        uint64 // in a stream
+}
+
+// replaces reports whether the envelope has its own value for an annotation.
+func (e *Envelope) replaces(key Value) bool {
+	return key.Is(annotationExchange) || key.Is(annotationRoutingKey) ||
+		e.HasOffset && key.Is(annotationOffset) || e.Returns > 0 && key.Is(annotationReturns)
 }
 
 // AppendHead writes the start of the message. The complete encoding is head, body and m.Footer,
@@ -273,8 +284,12 @@ func (m *Message) AppendHead(dst []byte, e *Envelope) (head, body []byte) {
 		dst = appendLong(appendSymbol(dst, annotationOffset), int64(e.Offset))
 		count += 2
 	}
+	if e.Returns > 0 {
+		dst = appendLong(appendSymbol(dst, annotationReturns), e.Returns)
+		count += 2
+	}
 	for key, value := range m.Annotations.All {
-		if !key.Is(annotationExchange) && !key.Is(annotationRoutingKey) && !(e.HasOffset && key.Is(annotationOffset)) {
+		if !e.replaces(key) {
 			dst = append(append(dst, key...), value...)
 			count += 2
 		}
