@@ -132,10 +132,11 @@ func conversionTo091(s *scene) {
 		return d
 	}
 	d := convert(&amqp.Message{
-		Annotations: amqp.Annotations{"x-list": []any{"a", true}, "x-map": map[string]any{"k": "v"}},
+		Annotations: amqp.Annotations{"x-list": []any{"a", true}, "x-map": map[string]any{"k": "v"}, "x-binary": []byte("a")},
 		Properties:  &amqp.MessageProperties{MessageID: uuid, CorrelationID: uint64(42), ReplyTo: new("/queues/a%2Fb")},
 		ApplicationProperties: map[string]any{
 			"ulong": uint64(5), "byte": int8(-1), "short": int16(-2), "int": int32(-3), "float": float32(1.5), "null": nil, "time": created,
+			"binary": []byte("ü"),
 		},
 		Data: [][]byte{[]byte("one"), []byte("two")},
 	})
@@ -144,10 +145,11 @@ func conversionTo091(s *scene) {
 	s.equal("headers", d.Headers, amqp091.Table{
 		"x-list": []any{"a", true}, "x-map": amqp091.Table{"k": "v"},
 		"ulong": int64(5), "byte": int8(-1), "short": int16(-2), "int": int32(-3), "float": float32(1.5), "null": nil, "time": created,
+		"binary": "ü", "x-binary": "a",
 	})
 
-	d = convert(&amqp.Message{Properties: &amqp.MessageProperties{MessageID: long, CorrelationID: []byte{0, 255}}, Value: "text"})
-	s.equal("identifiers", d.Headers, amqp091.Table{"x-message-id": long, "x-correlation-id": []byte{0, 255}})
+	d = convert(&amqp.Message{Properties: &amqp.MessageProperties{MessageID: long, CorrelationID: []byte{0, 1}}, Value: "text"})
+	s.equal("identifiers", d.Headers, amqp091.Table{"x-message-id": long, "x-correlation-id": []byte{0, 1}})
 	s.equal("encoded body", []string{d.Type, string(d.Body)}, []string{"amqp-1.0", "\x00\x53\x77\xa1\x04text"})
 	s.publish091(queue, amqp091.Publishing{Type: d.Type, Body: d.Body})
 	s.equal("republished body", must(s.receiver(queue, nil).Receive(s.ctx, nil)).Value, "text")

@@ -178,7 +178,11 @@ func appendLongIdentifier(dst table.Table, name string, id Value) table.Table {
 	if _, fits := shortText(id); !isText || fits && id.Type() != TypeBinary {
 		return dst
 	}
-	return append(dst, table.Field{Name: name, Value: id.Field()})
+	value := id.Field()
+	if id.Type() == TypeBinary { // an identifier is not text, even if it is valid UTF-8
+		value.Kind = table.Bytes
+	}
+	return append(dst, table.Field{Name: name, Value: value})
 }
 
 // restoreHeaders replaces converted headers in dst[first:] by the originals in annotationHeaders.

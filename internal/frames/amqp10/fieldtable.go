@@ -43,6 +43,10 @@ func (v Value) field(depth int) table.Value {
 	case TypeString, TypeSymbol:
 		return table.StringValue(alias(v.Data()))
 	case TypeBinary, TypeDecimal:
+		// Some clients send text as a binary, and RabbitMQ delivers it as a string.
+		if t == TypeBinary && utf8.Valid(v.Data()) {
+			return table.StringValue(alias(v.Data()))
+		}
 		return table.Value{Kind: table.Bytes, Str: alias(v.Data())}
 	case TypeList, TypeArray:
 		return v.arrayField(depth + 1)
@@ -135,6 +139,8 @@ func convertsExactly(v *table.Value) bool {
 		return v.Num <= maxSeconds
 	case table.String:
 		return utf8.ValidString(v.Str)
+	case table.Bytes:
+		return !utf8.ValidString(v.Str)
 	}
 	return true
 }

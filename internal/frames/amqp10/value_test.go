@@ -33,7 +33,7 @@ var encodings = map[string]string{
 	"74 61626364": "binary abcd", "84 6162636461626364": "binary abcdabcd", "94" + strings.Repeat("61", 16): "binary aaaaaaaaaaaaaaaa",
 	"73 000000fc": "longstr ü", "83 00000000000007d1": "timestamp 2",
 	"98 000102030405060708090a0b0c0d0e0f": "longstr urn:uuid:00010203-0405-0607-0809-0a0b0c0d0e0f",
-	"a0 01 61":                            "binary a", "b0 00000001 61": "binary a", "a1 01 61": "longstr a", "b1 00000001 61": "longstr a",
+	"a0 01 ff":                            "binary \xff", "b0 00000001 61": "longstr a", "a1 01 61": "longstr a", "b1 00000001 61": "longstr a",
 	"a3 01 61": "longstr a", "b3 00000001 61": "longstr a",
 	"45": "array []", "c0 03 02 41 43": "array [true,0]", "d0 00000005 00000001 45": "array [[]]",
 	"c1 05 02 a10161 41": "table {a=true}", "d1 00000004 00000000": "table {}",
