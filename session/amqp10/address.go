@@ -1,6 +1,7 @@
 package amqp10
 
 import (
+	"crypto/rand"
 	"strconv"
 	"strings"
 
@@ -12,6 +13,8 @@ import (
 const (
 	managementAddress = "/management"
 	exchangePrefix    = "/exchanges/"
+	// A temporary topic is only a routing key, to which each receiver binds its own queue.
+	temporaryTopicPrefix = exchangePrefix + "amq.direct/amq.dyn-"
 	// maxAddress fits an exchange name and a routing key with every byte escaped.
 	maxAddress = len(exchangePrefix) + 6*message.MaxName + 1
 )
@@ -92,7 +95,9 @@ func parseV1(address string) (n node, ok bool) {
 // resolve returns the node of a terminus, after creating its queue if the terminus asks for that.
 func (p *endpoint) resolve(t *wire.Terminus) (node, *fault) {
 	conn := p.s.c.conn
-	if t.Dynamic {
+	if t.Dynamic && t.Capabilities.Contains("temporary-topic") {
+		p.address = temporaryTopicPrefix + rand.Text()
+	} else if t.Dynamic {
 		name, e := conn.DeclareTemporaryQueue("amq.dyn-")
 		p.temporary, p.address = name, queueAddress(name)
 		return node{key: []byte(name), queue: true}, refusal(e)

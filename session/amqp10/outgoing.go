@@ -112,7 +112,8 @@ func (l *outgoingLink) openSource(a *wire.Attach, t *wire.Terminus, reply *wire.
 	return refusal(refused)
 }
 
-// sourceQueue returns the queue to consume from. A v1 exchange address gets a new, bound queue.
+// sourceQueue returns the queue to consume from. A v1 exchange address or a temporary topic gets
+// a new, bound queue.
 func (l *outgoingLink) sourceQueue(t *wire.Terminus) (string, *fault) {
 	conn := l.s.c.conn
 	n, e := l.resolve(t)
@@ -121,7 +122,7 @@ func (l *outgoingLink) sourceQueue(t *wire.Terminus) (string, *fault) {
 		return "", e
 	case n.queue:
 		return string(n.key), refusal(conn.FindQueue(string(n.key)))
-	case len(n.exchange) == 0 || strings.HasPrefix(l.address, exchangePrefix):
+	case len(n.exchange) == 0 || strings.HasPrefix(l.address, exchangePrefix) && !strings.HasPrefix(l.address, temporaryTopicPrefix):
 		return "", faultf(invalidField, "invalid source address '%s'; use /queues/NAME", l.address)
 	}
 	var refused *broker.Error

@@ -3,7 +3,10 @@ package amqp10
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -32,8 +35,8 @@ var foreignScenarios = map[string]func(*scene){
 	},
 }
 
-func (s *scene) run(program, script string) {
-	cmd := exec.CommandContext(s.ctx, program, script)
+func (s *scene) run(program string, args ...string) {
+	cmd := exec.CommandContext(s.ctx, program, args...)
 	cmd.Env = append(os.Environ(), "AMQP_URL="+s.url)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		s.Fatalf("%v\n%s", err, out)
@@ -43,6 +46,15 @@ func (s *scene) run(program, script string) {
 func TestGoClients(t *testing.T) { startFireMQ(t, t.TempDir()).playAll(t, goScenarios) }
 
 func TestInteropFireMQ(t *testing.T) { startFireMQ(t, t.TempDir()).playAll(t, foreignScenarios) }
+
+func TestInteropQpidJMS(t *testing.T) {
+	t.Parallel()
+	jars := filepath.Dir(brokertest.Need(t, ".cache", "java-jms", ".installed"))
+	startFireMQ(t, t.TempDir()).play(t, func(s *scene) {
+		must(s.channel.QueueDeclare("jobs", true, false, false, false, amqp091.Table{"x-queue-type": "quorum"}))
+		s.run("java", "-XX:TieredStopAtLevel=1", "-cp", jars+"/*", "java/Scenarios.java")
+	})
+}
 
 func TestInteropRabbitMQ(t *testing.T) {
 	rabbit := startRabbitMQ(t)

@@ -15,6 +15,17 @@ import (
 	rmq "github.com/rabbitmq/rabbitmq-amqp-go-client/pkg/rabbitmqamqp"
 )
 
+func TestTemporaryTopic(t *testing.T) {
+	t.Parallel()
+	startFireMQ(t, "").play(t, func(s *scene) {
+		first := must(s.session.NewReceiver(s.ctx, "", dynamicSource("temporary-topic")))
+		other := must(s.session.NewReceiver(s.ctx, first.Address(), nil))
+		s.send(first.Address(), durable("x"))
+		s.accept(first, "x")
+		s.accept(other, "x")
+	})
+}
+
 // Each round is killed while publishes are in flight. Every accepted message must survive.
 func TestKill(t *testing.T) {
 	t.Parallel()
