@@ -178,6 +178,18 @@ var stompScenarios = []scenario{
 			b.session(t, "").send("SUBSCRIBE|id:s|destination:/amq/queue/log|ack:client|prefetch-count:1|x-stream-offset:"+offset, "").expect(want)
 		}
 	}},
+	{"NUL between frames", "", func(t *testing.T, b *target) {
+		b.session(t, "").call("\x00SUBSCRIBE|id:s|destination:/queue/nul", "").send("|\x00|SEND|destination:/queue/nul", "x").expect("x")
+	}},
+	{"content-length in an ACK", "", func(t *testing.T, b *target) {
+		s := b.session(t, "").fill("/queue/echo", "one", "two").send("SUBSCRIBE|id:s|destination:/queue/echo|ack:client|prefetch-count:1", "").expect("one")
+		s.send("ACK|content-length:3|id:"+s.header("ack"), "").expect("two")
+	}},
+	{"spaces after the colon", "", func(t *testing.T, b *target) {
+		s := b.socket(t).send("CONNECT|login: guest|passcode: guest", "").expect("CONNECTED").call("SUBSCRIBE|destination: /queue/padded", "")
+		s.send("SEND|destination: /queue/padded|k:  v ", "").expect("k:v ")
+		b.socket(t).send("CONNECT|accept-version:1.0,1.1|login:guest|passcode: guest", "").expect("ERROR")
+	}},
 	{"heartbeats", "", func(t *testing.T, b *target) {
 		s := b.session(t, "heart-beat:500,1000")
 		equal(t, s.header("heart-beat"), "1000,1000")

@@ -50,15 +50,16 @@ func cutLine(s string) (line, rest string, ok bool) {
 	return strings.TrimSuffix(s[:i], "\r"), s[i+1:], true
 }
 
-// IsHeartbeat reports whether b starts with line ends, which count as a frame of their own.
-func IsHeartbeat(b []byte) bool { return b[0] == '\n' || b[0] == '\r' }
+// IsHeartbeat reports whether b starts with line ends, which count as a frame of their own. So do
+// NUL bytes, because some clients terminate a frame twice.
+func IsHeartbeat(b []byte) bool { return b[0] == '\n' || b[0] == '\r' || b[0] == 0 }
 
 // Measure returns the size of the frame that b starts with, or 0 if it is not known yet. An earlier
 // call returned 0 for the first seen bytes.
 func Measure(b []byte, seen, maxBody int) (int, error) {
 	all := borrow(b)
 	if IsHeartbeat(b) {
-		return len(all) - len(strings.TrimLeft(all, "\r\n")), nil
+		return len(all) - len(strings.TrimLeft(all, "\r\n\x00")), nil
 	}
 	head, length, err := measureHead(all)
 	if head == 0 {
@@ -82,18 +83,20 @@ func Measure(b []byte, seen, maxBody int) (int, error) {
 	return head + length + 1, nil
 }
 
-// measureHead returns the offset of the body, or 0, and the content-length, or -1.
+// measureHead returns the offset of the body, or 0, and the content-length, or -1. Only that of a
+// SEND counts: some clients repeat all headers of a MESSAGE in its ACK.
 func measureHead(all string) (head, length int, err error) {
 	window := all[:min(len(all), MaxHeadBytes)]
 	line, rest, ok := cutLine(window)
 	if length = -1; len(line) > maxCommand {
 		return 0, 0, Errorf("Bad command", "the frame does not start with a STOMP command")
 	}
+	hasBody := line == "SEND"
 	for count := 0; ok && line != ""; count++ {
 		if count > MaxHeaders {
 			return 0, 0, Errorf("Frame too large", "the frame has more than %d headers", MaxHeaders)
 		}
-		if text, found := strings.CutPrefix(line, "content-length:"); found && length < 0 {
+		if text, found := strings.CutPrefix(line, "content-length:"); found && hasBody && length < 0 {
 			if length, err = strconv.Atoi(strings.TrimSpace(text)); err != nil || length < 0 {
 				return 0, 0, Errorf("Invalid header", "content-length must be a number of bytes")
 			}
@@ -147,11 +150,26 @@ func (f *Frame) Decode(b []byte, v Version) error {
 			f.Headers = append(f.Headers, Header{name, value})
 		}
 	}
+	if v == V10 {
+		f.trimValues()
+	}
 	if b[len(b)-1] != 0 {
 		return Errorf("Bad frame", "no NUL follows the body; content-length must count bytes")
 	}
 	f.Body = b[len(b)-len(rest) : len(b)-1]
 	return nil
+}
+
+// trimValues removes the padding after the colon that STOMP 1.0 clients send. A CONNECT that offers
+// a later version has none, so its passcode can start with a space.
+func (f *Frame) trimValues() {
+	offered := f.Get("accept-version")
+	if strings.Contains(offered, V11.String()) || strings.Contains(offered, V12.String()) {
+		return
+	}
+	for i := range f.Headers {
+		f.Headers[i].Value = strings.TrimLeft(f.Headers[i].Value, " ")
+	}
 }
 
 const (
