@@ -1,13 +1,10 @@
 package broker
 
 import (
-	"fmt"
 	"net"
 	"sync"
 
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/frames/table"
 )
 
 // ActFor opens a vhost for a user of the management API: the verbs of the Conn are limited by that
@@ -80,44 +77,4 @@ func (b *Broker) LoginHTTP(name, password string, remote net.Addr) (*auth.User, 
 		return nil, e
 	}
 	return u, nil
-}
-
-// NewPublish makes a message as an AMQP client would publish it, ready for Channel.Publish but for Seq and Mandatory.
-// What the properties ask for counts as it does there: expiration, delay, CC and BCC, user_id; a reply_to that names the
-// pseudo-queue is a fault, for nobody could answer. Exchange and key hold at most message.MaxName bytes. Any goroutine.
-func (b *Broker) NewPublish(p *table.Properties, exchange, key string, body []byte) *Publish {
-	return b.newPublish(p, exchange, key, body, true)
-}
-
-func (b *Broker) newPublish(p *table.Properties, exchange, key string, body []byte, delays bool) *Publish {
-	a := message.Attributes{
-		Encoding: message.AMQP, Persistent: p.DeliveryMode == 2, Priority: p.Priority,
-		HasHeaders: p.Has&table.HasHeaders != 0, Expiration: -1,
-	}
-	out := &Publish{UserID: p.UserID}
-	if p.ReplyTo == ReplyTo {
-		out.Fault = NoReplyConsumer
-	}
-	if p.Has&table.HasExpiration != 0 {
-		ms, why := ParseExpiration([]byte(p.Expiration))
-		if why != "" && out.Fault == "" {
-			out.Fault = fmt.Sprintf("invalid expiration '%s': %s", p.Expiration, why)
-		}
-		a.Expiration = ms
-	}
-	selected, fault := Select(p.Headers)
-	if out.Fault == "" {
-		out.Fault = fault
-	}
-	out.Keys = selected.Keys
-	own := *p
-	if selected.BCC {
-		own.Headers = WithoutBCC(own.Headers)
-	}
-	if delays {
-		own.Headers, _ = b.Delay(&a, own.Headers)
-	}
-	out.Msg = message.NewBlind(a, []byte(exchange), []byte(key), selected.Blind, b.codecs[message.AMQP].Append(nil, &own), len(body))
-	copy(out.Msg.Body(), body)
-	return out
 }

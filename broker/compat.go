@@ -32,6 +32,9 @@ func (b *Broker) Delay(a *message.Attributes, h table.Table) (passed table.Table
 	return headers.Delay(a, h, b.opt.Now())
 }
 
+// PropertyCodec is Codec.
+func (b *Broker) PropertyCodec(m *message.Message) message.Codec { return b.Codec(m) }
+
 // The remaining declarations set or query single parts of the flow budget. Apply sets all of them.
 
 // Unlimited is an amount of bytes that is never used up.

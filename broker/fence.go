@@ -2,7 +2,6 @@ package broker
 
 import (
 	"github.com/firemq/firemq/broker/internal/store"
-	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -68,9 +67,6 @@ func (ch *Channel) SettleUpTo(tag uint64, verb Verb, requeue bool) *Error {
 
 // CheckPublish returns the error that Publish would. It does not take the message.
 func (ch *Channel) CheckPublish(p *Publish) *Error { return ch.mayPublish(p) }
-
-// PropertyCodec returns the codec of a message's properties. Any goroutine may call it.
-func (b *Broker) PropertyCodec(m *message.Message) message.Codec { return b.codecs[m.Encoding] }
 
 // txRecord is a State record that commits with a transaction.
 type txRecord struct {

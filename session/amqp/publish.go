@@ -1,7 +1,6 @@
 package amqp
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
 
@@ -86,11 +85,9 @@ func wholeContent(src []byte, channel uint16, frameMax uint32) (props, body []by
 
 // letter is what property bytes say to the broker.
 type letter struct {
-	attr   message.Attributes
-	userID string
-	fault  string   // see broker.Publish
-	keys   [][]byte // of CC and BCC
-	blind  []byte   // of BCC
+	attr  message.Attributes
+	rules broker.Publish // as Prepare leaves it
+	blind []byte         // of BCC
 }
 
 // examine reads from property bytes what the broker must know. It gives the bytes to store: others than
@@ -110,72 +107,20 @@ func (ch *channel) examine(exchange, props []byte, l *letter) (stored []byte, ok
 		HasHeaders: len(scan.Headers) > 0,
 		Expiration: -1,
 	}
-	token := ""
-	if string(scan.ReplyTo) == broker.ReplyTo {
-		if token = ch.bc.ReplyTo(); token == "" {
-			l.fault = broker.NoReplyConsumer
-		}
-	}
-	if scan.Has&table.HasExpiration != 0 {
-		ms, why := broker.ParseExpiration(scan.Expiration)
-		if why != "" {
-			l.complain(fmt.Sprintf("invalid expiration '%s': %s", scan.Expiration, why))
-		}
-		l.attr.Expiration = ms
-	}
-	bcc := false
-	if bytes.Contains(scan.Headers, headerCC) {
-		h := amqp.PropertyCodec{}.Headers(nil, props)
-		selected, fault := broker.Select(h)
-		l.complain(fault)
-		l.keys, l.blind, bcc = selected.Keys, selected.Blind, selected.BCC
-	}
-	if scan.Has&table.HasUserID != 0 {
-		own := ch.conn.User()
-		if l.userID = own; string(scan.UserID) != own {
-			l.userID = string(scan.UserID)
-		}
-		if l.userID == "" {
-			// To the broker an empty one is none; it is never a login's name.
-			l.complain(fmt.Sprintf("user_id property set to '' but authenticated user was '%s'", own))
-		}
-	}
-	delayed := bytes.Contains(scan.Headers, headerDelay)
-	if token == "" && !bcc && !delayed {
+	needed := broker.NeedsPrepare(scan.ReplyTo, scan.Headers)
+	if !needed && scan.Has&(table.HasExpiration|table.HasUserID) == 0 {
 		return props, true
 	}
-	p, err := amqp.PropertyCodec{}.Decode(props)
-	if err != nil {
-		panic("BUG: amqp: properties that were scanned do not decode: " + err.Error())
+	p, changed := amqp.PropertyCodec{}.Properties(props), false
+	if needed {
+		p.Headers = amqp.PropertyCodec{}.Headers(nil, props)
 	}
-	if delayed {
-		headers, differ := ch.conn.Delay(exchange, &l.attr, p.Headers)
-		if p.Headers = headers; !differ && token == "" && !bcc {
-			return props, true
-		}
+	if l.blind, changed = ch.bc.Prepare(exchange, &p, &l.attr, &l.rules); !changed {
+		return props, true
 	}
-	if bcc {
-		p.Headers = broker.WithoutBCC(p.Headers)
-	}
-	if token != "" {
-		p.ReplyTo = token
-	}
+	p.Has |= scan.Has & table.HasHeaders
 	ch.s.rewritten = amqp.PropertyCodec{}.Append(ch.s.rewritten[:0], &p)
 	return ch.s.rewritten, true
-}
-
-// headerCC is in the header bytes of every message that has a CC or a BCC header, headerDelay in
-// those of one that may ask for a delay.
-var (
-	headerCC    = []byte("CC")
-	headerDelay = []byte("x-delay")
-)
-
-// complain notes the first fault.
-func (l *letter) complain(fault string) {
-	if l.fault == "" {
-		l.fault = fault
-	}
 }
 
 // publish gives a complete message to the broker, and the reference with it. l is nil for one without
@@ -183,7 +128,7 @@ func (l *letter) complain(fault string) {
 func (ch *channel) publish(m *message.Message, mandatory bool, l *letter) {
 	p := broker.Publish{Msg: m, Mandatory: mandatory}
 	if l != nil {
-		p.UserID, p.Fault, p.Keys = l.userID, l.fault, l.keys
+		p.UserID, p.Fault, p.Keys = l.rules.UserID, l.rules.Fault, l.rules.Keys
 	}
 	if mandatory || ch.confirms {
 		ch.s.peer.Replied()

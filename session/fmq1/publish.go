@@ -7,6 +7,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/frames/table"
 )
 
 // maxExpiration is the longest time to live of a message in ms, ten years, as RabbitMQ has it.
@@ -50,12 +51,11 @@ func (s *Session) publish(f wire.Frame) {
 		return
 	}
 	size := len(p.Exchange) + len(p.Key) + len(p.Props) + len(p.Headers) + len(f.Payload)
-	replies := string(p.ReplyTo) == broker.ReplyTo
-	if replies {
+	if string(p.ReplyTo) == broker.ReplyTo {
 		size += replyToGrowth
 	}
-	delays := bytes.Contains(p.Headers, headerDelay)
-	if delays {
+	needed := broker.NeedsPrepare(p.ReplyTo, p.Headers)
+	if needed && bytes.Contains(p.Headers, []byte("x-delay")) {
 		size += delayGrowth
 	}
 	if size > int(s.opt.MaxFrame)-frameReserve {
@@ -75,18 +75,15 @@ func (s *Session) publish(f wire.Frame) {
 	if len(p.Props) > 0 || len(p.Headers) > 0 {
 		s.props = appendMap(appendMap(s.props[:0], p.Props), p.Headers)
 		maps = s.props
-		if replies || bytes.Contains(p.Headers, headerCC) || delays {
-			maps, blind = s.rewrite(p.Exchange, &attr, maps)
+		if needed {
+			maps, blind = s.prepare(p.Exchange, &attr, maps)
+		} else if len(p.UserID) > 0 { // decoding all properties would allocate
+			s.ch.Prepare(p.Exchange, &table.Properties{UserID: string(p.UserID)}, &attr, &s.args)
 		}
 	}
 	m := message.NewBlind(attr, p.Exchange, p.Key, blind, maps, len(f.Payload))
 	copy(m.Body(), f.Payload)
 	s.args.Msg = m
-	if len(p.UserID) > 0 {
-		if s.args.UserID = s.peer.UserName(); string(p.UserID) != s.args.UserID {
-			s.args.UserID = string(p.UserID)
-		}
-	}
 	if cap(s.props) > keptScratch {
 		s.props = nil
 	}
@@ -95,36 +92,20 @@ func (s *Session) publish(f wire.Frame) {
 	}
 }
 
-// headerCC is in the header bytes of every message that has a CC or a BCC header, headerDelay in
-// those of one that may ask for a delay.
-var (
-	headerCC    = []byte("CC")
-	headerDelay = []byte("x-delay")
-)
-
-// rewrite carries out direct reply-to, sender-selected distribution and delays, for messages that may
-// ask for one of them: it notes further keys and faults in s.args and the delay in attr, and gives the
-// property bytes to store.
-func (s *Session) rewrite(exchange []byte, attr *message.Attributes, maps []byte) (stored, blind []byte) {
+// prepare applies the broker's publish rules, and returns the property bytes to store.
+func (s *Session) prepare(exchange []byte, attr *message.Attributes, maps []byte) (stored, blind []byte) {
 	props, err := wire.Codec{}.Decode(maps)
 	if err != nil {
 		panic("BUG: fmq1: properties that were checked do not decode: " + err.Error())
 	}
-	if props.ReplyTo == broker.ReplyTo {
-		if props.ReplyTo = s.ch.ReplyTo(); props.ReplyTo == "" {
-			s.args.Fault = broker.NoReplyConsumer
-		}
+	if props.UserID == "" { // this protocol has always read an empty user ID as none
+		props.Has &^= table.HasUserID
 	}
-	selected, fault := broker.Select(props.Headers)
-	if s.args.Fault == "" {
-		s.args.Fault = fault
+	blind, changed := s.ch.Prepare(exchange, &props, attr, &s.args)
+	if !changed {
+		return maps, blind
 	}
-	s.args.Keys = selected.Keys
-	if selected.BCC {
-		props.Headers = broker.WithoutBCC(props.Headers)
-	}
-	props.Headers, _ = s.conn.Delay(exchange, attr, props.Headers)
-	return wire.Codec{}.Append(nil, &props), selected.Blind
+	return wire.Codec{}.Append(nil, &props), blind
 }
 
 func appendMap(dst, m []byte) []byte {

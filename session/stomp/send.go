@@ -50,30 +50,23 @@ func (s *client) convert(f *wire.Frame, out *broker.Publish) error {
 	}
 	scratch := endpoint.NewScratch()
 	defer scratch.Release()
-	p, directive := &scratch.Properties, replyTo == broker.ReplyTo
+	p := &scratch.Properties
 	for _, h := range f.Headers {
 		if err := setHeader(scratch, h); err != nil {
 			return err
 		}
-		directive = directive || h.Name == "CC" || h.Name == "BCC" || strings.HasPrefix(h.Name, "x-delay")
 	}
 	a := message.Attributes{
 		Encoding: message.AMQP, Persistent: p.DeliveryMode == 2, Priority: p.Priority,
 		HasHeaders: len(scratch.Headers) > 0, Expiration: -1,
 	}
-	if p.ReplyTo = replyTo; a.HasHeaders {
+	p.ReplyTo = replyTo
+	if a.HasHeaders {
 		p.Headers, p.Has = scratch.Headers, p.Has|table.HasHeaders
 	}
-	invalid := ""
-	if p.Has&table.HasExpiration != 0 {
-		a.Expiration, invalid = broker.ParseExpiration([]byte(p.Expiration))
-	}
-	if directive || invalid != "" { // the general conversion allocates
-		*out = *s.Conn.NewPublish(p, d.exchange, d.key, f.Body)
-		return nil
-	}
+	blind, _ := s.Channel.Prepare([]byte(d.exchange), p, &a, out)
 	scratch.Encoded = amqp.PropertyCodec{}.Append(scratch.Encoded, p)
-	out.Msg, out.UserID = message.New(a, []byte(d.exchange), []byte(d.key), scratch.Encoded, len(f.Body)), p.UserID
+	out.Msg = message.NewBlind(a, []byte(d.exchange), []byte(d.key), blind, scratch.Encoded, len(f.Body))
 	copy(out.Msg.Body(), f.Body)
 	return nil
 }

@@ -33,7 +33,7 @@ func (s *Scratch) Release() {
 
 // Decode reads the properties of a message of any protocol. They alias s and m.
 func (s *Scratch) Decode(b *broker.Broker, m *message.Message) *table.Properties {
-	codec, p := b.PropertyCodec(m), &s.Properties
+	codec, p := b.Codec(m), &s.Properties
 	if *p = codec.Properties(m.Props()); m.HasHeaders {
 		s.Headers = codec.Headers(s.Headers[:0], m.Props())
 		p.Headers = s.Headers
