@@ -22,8 +22,16 @@ var BuiltIn = []string{
 	"rabbitmq_stomp",
 	"rabbitmq_stream",
 	"rabbitmq_stream_management",
+	"rabbitmq_web_dispatch",
 	"rabbitmq_web_mqtt",
 	"rabbitmq_web_stomp",
+}
+
+// Libraries are dependencies of the built-in plugins that have no feature of their own. RabbitMQ
+// accepts them in enabled_plugins.
+var Libraries = []string{
+	"accept", "amqp10_client", "amqp10_common", "amqp_client", "base64url", "cowboy", "cowlib", "ddskerl", "gun", "jose",
+	"oauth2_client", "prometheus", "rabbitmq_stream_common",
 }
 
 // ListenerFlag names the flag that opens the port of a protocol plugin.
@@ -35,6 +43,6 @@ var ListenerFlag = map[string]string{
 // Optional reports whether "rabbitmq-plugins disable" accepts a built-in plugin. Scripts that
 // disabled these before they were built in must keep working.
 func Optional(plugin string) bool {
-	return ListenerFlag[plugin] != "" || plugin == "rabbitmq_amqp1_0" ||
+	return ListenerFlag[plugin] != "" || plugin == "rabbitmq_amqp1_0" || plugin == "rabbitmq_web_dispatch" ||
 		strings.HasPrefix(plugin, "rabbitmq_shovel") || strings.HasPrefix(plugin, "rabbitmq_auth_")
 }

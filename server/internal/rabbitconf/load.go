@@ -174,7 +174,7 @@ func (l *loader) readPlugins(file string) {
 		l.enablePlugin(entry{key: p.text, place: p.place})
 		if p.text == "rabbitmq_event_exchange" {
 			l.set("event-exchange", "true", entry{key: p.text, place: p.place})
-		} else if !slices.Contains(plugins.BuiltIn, p.text) {
+		} else if !slices.Contains(plugins.BuiltIn, p.text) && !slices.Contains(plugins.Libraries, p.text) {
 			l.warn("%s: plugin %s is not supported", p.place, p.text)
 		}
 	}
