@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -27,6 +28,8 @@ type MQTT struct {
 	ProtocolListeners
 	Exchange         string
 	MaxSessionExpiry time.Duration // negative for no limit
+	RabbitMQTopics   bool          // topic_mapping is "rabbitmq"
+	SystemInterval   time.Duration // negative for no $SYS topics
 
 	MaxSessions, MaxSubscriptions, MaxRetainedBytes, Prefetch int
 }
@@ -44,6 +47,16 @@ var mqttSettings = []Setting{
 		apply: field(func(c *Config) *string { return &c.Options.MQTT.Exchange }, parseVHost),
 	},
 	{
+		Flag: "mqtt-topic-mapping", Section: "mqtt", Key: "topic_mapping", Default: "lossless", Arg: "name", kind: text,
+		Help:  "conversion of topics to routing keys: lossless, or rabbitmq, where a dot separates levels like a slash",
+		apply: field(func(c *Config) *bool { return &c.Options.MQTT.RabbitMQTopics }, parseTopicMapping),
+	},
+	{
+		Flag: "mqtt-sys-interval", Section: "mqtt", Key: "sys_interval", Default: "10s", Arg: "duration", kind: duration,
+		Help:  "time between updates of the $SYS/broker topics; 0 disables them",
+		apply: field(func(c *Config) *time.Duration { return &c.Options.MQTT.SystemInterval }, parseSystemInterval),
+	},
+	{
 		Flag: "mqtt-max-session-expiry", Section: "mqtt", Key: "max_session_expiry", Default: "24h", Arg: "duration", kind: duration,
 		Help:  "maximum time for which an offline session is kept; 0 for no limit",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.MQTT.MaxSessionExpiry }, parseSessionExpiry),
@@ -54,9 +67,9 @@ var mqttSettings = []Setting{
 		apply: field(func(c *Config) *int { return &c.Options.MQTT.MaxSessions }, countWithin(1, 10_000_000)),
 	},
 	{
-		Flag: "mqtt-max-subscriptions", Section: "mqtt", Key: "max_subscriptions", Default: "1000", Arg: "count", kind: count,
-		Help:  "maximum number of subscriptions per session",
-		apply: field(func(c *Config) *int { return &c.Options.MQTT.MaxSubscriptions }, countWithin(1, 10_000)),
+		Flag: "mqtt-max-subscriptions", Section: "mqtt", Key: "max_subscriptions", Default: "0", Arg: "count", kind: count,
+		Help:  "maximum number of subscriptions per session; 0 limits them only by memory",
+		apply: field(func(c *Config) *int { return &c.Options.MQTT.MaxSubscriptions }, countWithin(0, 10_000_000)),
 	},
 	{
 		Flag: "mqtt-max-retained", Section: "mqtt", Key: "max_retained", Default: "64MiB", Arg: "size", kind: size,
@@ -73,6 +86,18 @@ var mqttSettings = []Setting{
 func parseSessionExpiry(text string) (time.Duration, error) {
 	d, err := durationWithin(0, math.MaxUint32*time.Second)(text)
 	return cmp.Or(d, -1), err
+}
+
+func parseSystemInterval(text string) (time.Duration, error) {
+	d, err := durationWithin(0, 24*time.Hour)(text)
+	return cmp.Or(d, -1), err
+}
+
+func parseTopicMapping(text string) (rabbitMQ bool, err error) {
+	if text != "lossless" && text != "rabbitmq" {
+		return false, errors.New("must be lossless or rabbitmq")
+	}
+	return text == "rabbitmq", nil
 }
 
 // transports are those of ProtocolListeners, in the order of addresses. % stands for the protocol.
@@ -158,6 +183,7 @@ func (s *Server) openMQTT(in *instance) (err error) {
 	in.mqtt, err = mqtt.Open(in.broker, mqtt.HubOptions{
 		Exchange: o.Exchange, MaxSessionExpiry: o.MaxSessionExpiry, MaxSessions: o.MaxSessions, Prefetch: o.Prefetch,
 		MaxSubscriptions: o.MaxSubscriptions, MaxRetainedBytes: int64(o.MaxRetainedBytes), Log: s.part("mqtt"),
+		RabbitMQTopics: o.RabbitMQTopics, SystemInterval: o.SystemInterval, Version: s.opt.Version,
 		MemoryLimit: func() int64 { return s.Resources().MemoryLimit },
 	})
 	return err

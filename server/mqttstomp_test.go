@@ -19,7 +19,10 @@ func init() {
 		companions[p+"s"], companions["web-"+p+"s"] = companions["amqps"], companions["amqps"]
 	}
 	maps.Copy(samples, map[string]sampleSet{
-		"mqtt-exchange": names, "mqtt-max-sessions": counts, "mqtt-max-subscriptions": counts, "mqtt-prefetch": counts,
+		"mqtt-exchange": names, "mqtt-max-sessions": counts, "mqtt-prefetch": counts,
+		"mqtt-max-subscriptions":  {good: []sample{{"1", ""}, {"50000", ""}}, bad: []sample{{"-1", "between 0 and"}}},
+		"mqtt-topic-mapping":      {good: []sample{{"rabbitmq", ""}, {"lossless", ""}}, bad: []sample{{"exact", "lossless or rabbitmq"}}},
+		"mqtt-sys-interval":       {good: []sample{{"0", ""}, {"1m", ""}}, bad: []sample{{"-1s", "between"}}},
 		"mqtt-max-retained":       {good: []sample{{"1MiB", ""}, {"2GiB", ""}}, bad: []sample{{"1", "between"}}},
 		"mqtt-max-session-expiry": {good: []sample{{"0", ""}, {"720h", ""}}, bad: []sample{{"-1s", "between"}}},
 	})
@@ -37,7 +40,7 @@ func TestRabbitMQConfigurationOfMQTTAndSTOMP(t *testing.T) {
 		}
 		return Resolve(Sources{Env: environment(files...)})
 	}
-	c, err := resolve("[rabbitmq_web_mqtt,rabbitmq_stomp].", "web_mqtt.tcp.ip = 127.0.0.1\nweb_mqtt.tcp.port = 8080\n"+
+	c, err := resolve("[rabbitmq_web_mqtt,rabbitmq_stomp,rabbitmq_web_dispatch,cowboy].", "web_mqtt.tcp.ip = 127.0.0.1\nweb_mqtt.tcp.port = 8080\n"+
 		"mqtt.allow_anonymous = false\nmqtt.vhost = fleet\nmqtt.max_session_expiry_interval_seconds = infinity\n"+
 		"stomp.listeners.tcp.1 = 127.0.0.1:61000\nweb_stomp.tcp.port = 8081\n")
 	if err != nil {

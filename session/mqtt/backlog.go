@@ -6,6 +6,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
 
@@ -46,6 +47,9 @@ func (s *client) dequeue() {
 
 // dropBacklog is called after the channel has closed.
 func (s *client) dropBacklog() {
+	if s.system != nil {
+		s.system.timer.Stop()
+	}
 	for len(s.backlog) > 0 {
 		s.dequeue()
 	}
@@ -94,7 +98,7 @@ const blocked = -1
 
 func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
 	if next.retainedFor != "" {
-		return s.sendRetained(s.session.subscriptions[s.session.find(next.retainedFor)], room)
+		return s.sendRetained(s.session.subscriptions.byFilter[next.retainedFor], room)
 	}
 	if !room && (next.packet == nil || next.packet.QoS > 0) {
 		return blocked, nil
@@ -109,15 +113,19 @@ func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
 // sendRetained sends the next retained message of a subscription.
 func (s *client) sendRetained(sub *subscription, room bool) (int, error) {
 	if s.retained == nil {
-		s.retained = s.vhost.retained.match(sub.filter)
+		s.retained = append(s.vhost.retained.match(sub.pattern), s.systemRetained(sub)...)
 	}
 	if len(s.retained) == 0 {
-		s.retained, sub.wantsRetained = nil, false
-		s.dequeue()
+		s.retained = nil
+		sub.retainedDue--
+		if sub.retainedDue == 0 {
+			s.dequeue()
+		}
 		return 0, nil
 	}
 	m := s.retained[0]
 	p := m.publish()
+	p.Topic = s.hub.mapping.delivered(p.Topic)
 	if p.QoS = min(p.QoS, sub.options.QoS()); p.QoS > 0 && !room {
 		return blocked, nil
 	}
@@ -206,7 +214,7 @@ func (s *client) resend(id uint16) (int, error) {
 func (s *client) tooLarge(p *wire.Publish) bool {
 	size := p.Size(s.version)
 	if size > s.maxPacket {
-		s.Log(slog.LevelWarn, "message skipped: it exceeds the client's maximum packet size", "topic", p.Topic, "size", size, "limit", s.maxPacket)
+		s.Log(slog.LevelWarn, "message skipped: it exceeds the client's maximum packet size", "topic", session.Clip(p.Topic), "size", size, "limit", s.maxPacket)
 	}
 	return size > s.maxPacket
 }

@@ -13,7 +13,8 @@ import (
 const (
 	maxAliases     = 16   // in each direction
 	receiveMaximum = 1024 // announced to version 5 clients
-	packetOverhead = wire.MaxProperties + 1<<10
+	packetOverhead = wire.MaxProperties + wire.MaxString + 1<<10
+	maxConnect     = 512 << 10 // five strings of full length, and the properties of CONNECT and will
 )
 
 var subprotocols = []string{"mqtt", "mqttv3.1"}
@@ -25,6 +26,7 @@ type client struct {
 
 	// Set during CONNECT and immutable afterwards.
 	version    byte
+	bridge     bool
 	window     int // unacknowledged messages that the client accepts
 	maxPacket  int
 	aliasLimit int // of the client
@@ -34,9 +36,10 @@ type client struct {
 	// Owned by the reader.
 	request    *wire.Connect // until the session is attached
 	accepted   bool          // CONNACK is sent or pending
-	unroutable bool          // the last QoS 2 message had no subscribers
+	unroutable bool          // the message of the last transaction had no subscribers
 	aliases    *[maxAliases]string
 	retained   []*retainedMessage // still to be sent for the first element of backlog
+	system     *systemWatch       // nil without a $SYS subscription
 
 	// Guarded by the outbox.
 	backlog     []outgoing
@@ -57,10 +60,10 @@ func (s *client) Measure(b []byte, _ int) (int, driver.Class, error) {
 	case !s.accepted && b[0] != wire.TypeConnect:
 		return 0, class, wire.Errorf(wire.ProtocolError, "the first packet must be an MQTT CONNECT")
 	case !s.accepted:
-		limit = driver.MaxBeforeLogin
+		limit = maxConnect
 	case b[0]&0xF0 == wire.TypePublish:
 		class = driver.Publish
-	case b[0] == wire.TypePingreq:
+	case b[0]&0xF0 == wire.TypePingreq:
 		class = driver.Heartbeat
 	}
 	_, size, err := wire.Measure(b)
@@ -71,10 +74,7 @@ func (s *client) Measure(b []byte, _ int) (int, driver.Class, error) {
 }
 
 func (s *client) Handle(packet []byte) error {
-	first := packet[0]
-	if s.version == wire.V31 {
-		first &^= 8 // DUP is allowed on any packet that is retried
-	}
+	first := wire.Type(s.version, packet[0])
 	switch {
 	case !s.accepted:
 		return s.connect(packet)

@@ -7,11 +7,9 @@ import (
 	"errors"
 	"log/slog"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/flow"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
@@ -26,7 +24,7 @@ var errTakenOver = wire.Errorf(wire.SessionTakenOver, "another connection uses t
 func (s *client) connect(packet []byte) error {
 	c := new(wire.Connect)
 	err := c.Decode(bytes.Clone(packet))
-	s.version, s.request = c.Version, c
+	s.version, s.bridge, s.request = c.Version, c.Bridge, c
 	limit := func(id byte, most int) int {
 		if n, ok := c.Properties.Number(id); ok {
 			return int(min(n, uint32(most)))
@@ -47,7 +45,7 @@ func (s *client) connect(packet []byte) error {
 	if i := strings.LastIndexByte(c.User, ':'); i >= 0 {
 		s.Info.VHost, login.User = strings.Clone(c.User[:i]), c.User[i+1:]
 	}
-	s.Info.ClientID, s.Info.Heartbeat = permissionVariable(id), c.KeepAlive
+	s.Info.ClientID, s.Info.Heartbeat = s.hub.mapping.permissionVariable(id), c.KeepAlive
 	s.Info.Properties = table.Table{{Name: "client_id", Value: table.StringValue(id)}}
 	s.Open(login, func() error {
 		if s.vhost = s.hub.vhost(s.Conn.VHost(), s.Conn.State()); c.Will != nil {
@@ -68,8 +66,6 @@ func (s *client) validateConnect(c *wire.Connect) error {
 		return wire.Errorf(wire.BadAuthMethod, "enhanced authentication is not supported; send a password or token")
 	case hasData:
 		return wire.Errorf(wire.ProtocolError, "authentication data requires an authentication method")
-	case len(c.ClientID) > maxClientID:
-		return wire.Errorf(wire.InvalidClientID, "the client ID exceeds %d bytes", maxClientID)
 	case c.ClientID == "" && !c.CleanStart && c.Version < wire.V5:
 		return wire.Errorf(wire.InvalidClientID, "a persistent session needs a client ID")
 	case c.Will != nil:
@@ -117,9 +113,11 @@ func (s *client) acquire(id string, clean bool, expiry uint32) (present bool, er
 	v := s.vhost
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	old := v.sessions[id]
-	if _, hasQueue := s.Broker.Queue(v.name, queueOf(id)); old == nil && hasQueue || old != nil && old.user != s.Conn.User() {
-		if e := s.Conn.CheckQueueControl(queueOf(id)); e != nil {
+	old, state := v.sessions[id], newSession(id, expiry > 0, expiry)
+	s.chooseQueue(state)
+	queue := cmp.Or(old, state).queue
+	if old == nil && v.hasQueue(queue) || old != nil && old.user != s.Conn.User() {
+		if e := s.Conn.CheckQueueControl(queue); e != nil {
 			return false, e
 		}
 	}
@@ -147,7 +145,7 @@ func (s *client) acquire(id string, clean bool, expiry uint32) (present bool, er
 		if expiry > 0 && s.Broker.Budget().Alarm()&flow.Memory != 0 {
 			return false, wire.Errorf(wire.QuotaExceeded, "cannot create a persistent session during a memory alarm; retry later")
 		}
-		state := &sessionState{id: id, persistent: expiry > 0, expiry: expiry, user: s.Conn.User()}
+		state.user = s.Conn.User()
 		if err := v.save(state); err != nil {
 			return false, err
 		}
@@ -155,14 +153,17 @@ func (s *client) acquire(id string, clean bool, expiry uint32) (present bool, er
 	}
 	s.session = v.sessions[id]
 	s.session.owner = s
+	if !v.hasQueue(s.session.queue) {
+		s.session.queue = state.queue
+	}
 	v.online++
+	v.peakOnline = max(v.peakOnline, v.online)
 	return present, nil
 }
 
 // queueDeleted reports whether an operator has ended a session by deleting its queue.
 func (s *client) queueDeleted(state *sessionState) bool {
-	_, exists := s.Broker.Queue(s.vhost.name, state.queue())
-	return !exists && slices.ContainsFunc(state.subscriptions, func(sub *subscription) bool { return sub.sharedQueue == "" })
+	return state.subscriptions.usesOwnQueue() && !s.vhost.hasQueue(state.queue)
 }
 
 // resume restarts the subscriptions, which checks the user's current permissions.
@@ -171,23 +172,23 @@ func (s *client) resume(present bool) error {
 	if e := s.Channel.Qos(uint16(s.window), true); e != nil {
 		return e
 	}
-	if _, exists := s.Broker.Queue(s.vhost.name, state.queue()); exists && present {
-		if err := s.consumeOwnQueue(); err != nil {
+	if exists := s.vhost.hasQueue(state.queue); exists && present {
+		if err := s.consumeOwnQueue(0); err != nil {
 			return err
 		}
 	} else if exists && (s.request.CleanStart || !state.persistent) { // imported without its session
-		if _, e := s.Conn.DeleteQueue(state.queue(), false, false); e != nil {
+		if _, e := s.Conn.DeleteQueue(state.queue, false, false); e != nil {
 			return e
 		}
 	}
 	for _, id := range state.flights.ordered() {
 		s.enqueue(outgoing{resend: id})
 	}
-	for _, sub := range state.subscriptions {
+	for _, sub := range state.subscriptions.byFilter {
 		if err := s.bind(sub); err != nil {
 			return err
 		}
-		if sub.wantsRetained {
+		if sub.retainedDue > 0 {
 			s.enqueue(outgoing{retainedFor: sub.filter})
 		}
 	}
@@ -259,6 +260,7 @@ func (s *client) Left() {
 	defer v.mu.Unlock()
 	state.owner = nil
 	v.online--
+	v.closedBytes.add(s)
 	v.logPostponed(state, errors.Join(v.save(state), v.expire(state)))
 	for _, next := range state.waiting {
 		next.Unsuspend(func() error { return next.attach(state.id) })
@@ -267,7 +269,5 @@ func (s *client) Left() {
 }
 
 func (s *client) mayPublish(topic string) error {
-	m := newMessage(s.hub.exchange, &wire.Publish{Topic: topic}, "")
-	defer m.Release()
-	return endpoint.Err(s.Channel.CheckPublish(&broker.Publish{Msg: m}))
+	return endpoint.Err(s.Conn.CheckKeys(s.hub.opt.Exchange, s.hub.mapping.appendKey(nil, topic)))
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/amqp"
@@ -34,22 +35,35 @@ func reservedHeader(name string) bool {
 		name == "CC" || name == "BCC"
 }
 
-// newMessage converts a PUBLISH. origin is the publisher's client ID, or empty.
-func newMessage(exchange []byte, p *wire.Publish, origin string) *message.Message {
-	var key [maxTopic]byte
+// newPublish converts a PUBLISH. origin identifies the publisher, or is empty. The result has Keys
+// if the topic is too long for a routing key.
+func (h *Hub) newPublish(p *wire.Publish, origin string) (out broker.Publish) {
 	attributes := message.Attributes{Encoding: message.AMQP, Persistent: p.QoS > 0, Expiration: -1}
 	encoded := plainProperties[min(p.QoS, 1)]
 	if len(p.Properties) > 0 || p.QoS == 2 || p.Retain || origin != "" {
 		scratch := endpoint.NewScratch()
 		defer scratch.Release()
-		encoded = encodeProperties(scratch, p, origin, &attributes)
+		encoded = encodeProperties(scratch, h.mapping, p, origin, &attributes)
 	}
-	m := message.New(attributes, exchange, appendKey(key[:0], p.Topic), encoded, len(p.Payload))
-	copy(m.Body(), p.Payload)
-	return m
+	var buffer [3*message.MaxName + 4]byte
+	key, blind := h.mapping.messageKeys(buffer[:], p.Topic)
+	out.Msg = message.NewBlind(attributes, h.exchange, key, blind, encoded, len(p.Payload))
+	copy(out.Msg.Body(), p.Payload)
+	if len(p.Topic) > message.MaxName {
+		out.Keys = [][]byte{h.mapping.appendKey(nil, p.Topic)}
+	}
+	return out
 }
 
-func encodeProperties(s *endpoint.Scratch, p *wire.Publish, origin string, a *message.Attributes) []byte {
+// submit routes the result of newPublish without a confirm.
+func submit(ch *broker.Channel, p *broker.Publish) *broker.Error {
+	if p.Keys != nil {
+		return ch.PublishByKeys(p)
+	}
+	return ch.Publish(p)
+}
+
+func encodeProperties(s *endpoint.Scratch, topics mapping, p *wire.Publish, origin string, a *message.Attributes) []byte {
 	out := table.Properties{Has: table.HasDeliveryMode, DeliveryMode: 1 + min(p.QoS, 1)}
 	add := func(name string, v table.Value) { s.Headers = append(s.Headers, table.Field{Name: name, Value: v}) }
 	for rest := p.Properties; len(rest) > 0; {
@@ -66,7 +80,7 @@ func encodeProperties(s *endpoint.Scratch, p *wire.Publish, origin string, a *me
 		case in.ID == wire.ContentType:
 			add(headerContentType, table.StringValue(in.Text))
 		case in.ID == wire.ResponseTopic:
-			s.Key = appendKey(s.Key, in.Text)
+			s.Key = topics.appendKey(s.Key, in.Text)
 			add(headerReplyTo, table.StringValue(endpoint.Borrow(s.Key)))
 		case in.ID == wire.CorrelationData && len(in.Text) <= table.MaxName && wire.ValidString(in.Text):
 			out.CorrelationID, out.Has = in.Text, out.Has|table.HasCorrelationID
@@ -97,7 +111,7 @@ func encodeProperties(s *endpoint.Scratch, p *wire.Publish, origin string, a *me
 // toPublish converts a message of any protocol, without its expiry, and returns the client ID in
 // its headers. The results alias scratch and m.
 func (s *client) toPublish(scratch *endpoint.Scratch, m *message.Message, p *wire.Publish) (origin string) {
-	scratch.Key = appendTopic(scratch.Key, endpoint.Borrow(m.Key()))
+	scratch.Key = s.hub.mapping.appendTopic(scratch.Key, wholeKey(m))
 	if p.Topic, p.Payload = endpoint.Borrow(scratch.Key), m.Body(); m.Persistent {
 		p.QoS = 1
 	}
@@ -121,7 +135,7 @@ func (s *client) toPublish(scratch *endpoint.Scratch, m *message.Message, p *wir
 		case headerOrigin:
 			origin = h.Value.Str
 		case headerReplyTo:
-			scratch.Frame = appendTopic(scratch.Frame[:0], h.Value.Str)
+			scratch.Frame = s.hub.mapping.appendTopic(scratch.Frame[:0], h.Value.Str)
 			out.addOnce(wire.ResponseTopic, endpoint.Borrow(scratch.Frame))
 		default:
 			out.addHeader(h)
@@ -145,7 +159,7 @@ func (l *propertyList) first(id byte) bool {
 }
 
 func (l *propertyList) addOnce(id byte, text string) {
-	if (wire.ValidString(text) || id == wire.CorrelationData && len(text) <= 0xFFFF) && l.first(id) {
+	if (wire.ValidString(text) || id == wire.CorrelationData && len(text) <= wire.MaxString) && l.first(id) {
 		l.encoded = wire.AppendText(l.encoded, id, text)
 	}
 }

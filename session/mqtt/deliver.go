@@ -15,13 +15,18 @@ func (s *client) Deliver(d *broker.Delivery) {
 	defer scratch.Release()
 	p := wire.Publish{Duplicate: d.Redelivered}
 	origin := s.toPublish(scratch, d.Msg, &p)
-	if !s.applySubscriptions(scratch, d, &p, origin) {
+	state, sharedQueue := s.session, ""
+	if d.Consumer.Tag != ownConsumer {
+		sharedQueue = d.Consumer.Queue
+	}
+	p.Properties = appendExpiry(scratch.Encoded, expiryOf(d.Msg))
+	matched, excluded := state.applySubscriptions(&p, sharedQueue, origin)
+	scratch.Encoded = p.Properties
+	if excluded && !matched {
 		d.Settled = true
 		return
 	}
-	scratch.Encoded = appendExpiry(scratch.Encoded, expiryOf(d.Msg))
-	p.Properties = scratch.Encoded
-	state, size, f := s.session, p.Size(s.version), flight{awaits: ackFor(p.QoS), tag: d.Tag}
+	size, f := p.Size(s.version), flight{awaits: ackFor(p.QoS), tag: d.Tag}
 	if d.Consumer.Tag == ownConsumer {
 		f.seq = d.Seq
 	}
@@ -41,7 +46,7 @@ func (s *client) Deliver(d *broker.Delivery) {
 		p.ID = state.flights.add(f)
 	}
 	const aliasSize = 5 // the property, and the growth of two lengths
-	if s.aliasLimit > 0 && size+aliasSize <= s.maxPacket {
+	if s.aliasLimit > 0 && len(p.Topic) <= maxAliasedTopic && size+aliasSize <= s.maxPacket {
 		s.applyAlias(scratch, &p)
 	}
 	scratch.Frame = p.AppendHead(scratch.Frame[:0], s.version)
@@ -49,31 +54,31 @@ func (s *client) Deliver(d *broker.Delivery) {
 }
 
 // applySubscriptions sets the QoS, RETAIN flag and subscription identifiers that the matching
-// subscriptions ask for. It reports false if they exclude the message.
-func (s *client) applySubscriptions(scratch *endpoint.Scratch, d *broker.Delivery, p *wire.Publish, origin string) bool {
-	state, sharedQueue := s.session, ""
-	if d.Consumer.Tag != ownConsumer {
-		sharedQueue = d.Consumer.Queue
-	}
-	qos, matched, keepRetain, excluded := byte(0), false, false, p.Topic[0] == '$'
-	for _, sub := range state.subscriptions {
-		switch {
-		case sub.sharedQueue != sharedQueue || !matches(sub.pattern, d.Msg.Key()):
-		case sub.options.NoLocal() && origin == state.id:
+// subscriptions ask for. A message that none matches is still delivered, unless it is excluded.
+func (s *sessionState) applySubscriptions(p *wire.Publish, sharedQueue, origin string) (matched, excluded bool) {
+	qos, keepRetain := byte(0), false
+	excluded = p.Topic[0] == '$'
+	s.subscriptions.match(sharedQueue, p.Topic, func(sub *subscription) {
+		if sub.options.NoLocal() && origin == s.shortID {
 			excluded = true
-		default:
-			qos, matched = max(qos, sub.options.QoS()), true
-			if keepRetain = keepRetain || sub.options.RetainAsPublished(); sub.id != 0 {
-				scratch.Encoded = wire.AppendNumber(scratch.Encoded, wire.SubscriptionID, sub.id)
-			}
+			return
 		}
-	}
+		matched = true
+		qos = max(qos, sub.options.QoS())
+		keepRetain = keepRetain || sub.options.RetainAsPublished()
+		if sub.id != 0 {
+			p.Properties = wire.AppendNumber(p.Properties, wire.SubscriptionID, sub.id)
+		}
+	})
 	if !matched { // queued before an UNSUBSCRIBE, or routed by an operator's binding
-		qos = state.highestQoS
+		qos = s.highestQoS
 	}
 	p.QoS, p.Retain = min(p.QoS, qos), p.Retain && keepRetain
-	return matched || !excluded
+	return matched, excluded
 }
+
+// maxAliasedTopic bounds the memory that a subscriber's aliases hold, in bytes for each.
+const maxAliasedTopic = 1024
 
 // applyAlias gives the first topics an alias. Aliases are never reassigned.
 func (s *client) applyAlias(scratch *endpoint.Scratch, p *wire.Publish) {

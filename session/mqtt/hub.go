@@ -27,10 +27,13 @@ type HubOptions struct {
 	Exchange         string        // a topic exchange; "amq.topic"
 	MaxSessionExpiry time.Duration // 24 h; negative for no limit
 	MaxSessions      int           // persistent sessions per vhost; 100,000
-	MaxSubscriptions int           // per session; 1,000
+	MaxSubscriptions int           // per session; limited only by memory
 	MaxRetainedBytes int64         // per vhost; 64 MiB
 	Prefetch         int           // unacknowledged messages per client; 128
 	MemoryLimit      func() int64  // of the broker, or 0; may be nil
+	RabbitMQTopics   bool          // map topics to routing keys as RabbitMQ does
+	SystemInterval   time.Duration // between updates of the $SYS topics; 10 s; negative for none
+	Version          string        // of the broker
 	Log              *slog.Logger
 }
 
@@ -39,6 +42,8 @@ type Hub struct {
 	broker        *broker.Broker
 	opt           HubOptions
 	exchange      []byte
+	mapping       mapping
+	started       time.Time
 	retainedBytes atomic.Int64 // in all vhosts
 	sweeping      sync.Mutex   // the outermost lock
 
@@ -53,10 +58,13 @@ type Hub struct {
 // Open restores the MQTT state of a broker. Close the hub before the broker.
 func Open(b *broker.Broker, o HubOptions) (*Hub, error) {
 	o.Exchange, o.MaxSessionExpiry = cmp.Or(o.Exchange, "amq.topic"), cmp.Or(o.MaxSessionExpiry, 24*time.Hour)
-	o.MaxSessions, o.MaxSubscriptions = cmp.Or(o.MaxSessions, 100_000), cmp.Or(o.MaxSubscriptions, 1000)
+	o.MaxSessions, o.SystemInterval = cmp.Or(o.MaxSessions, 100_000), cmp.Or(o.SystemInterval, 10*time.Second)
 	o.MaxRetainedBytes, o.Prefetch = cmp.Or(o.MaxRetainedBytes, 64<<20), min(cmp.Or(o.Prefetch, 128), math.MaxUint16)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	h := &Hub{broker: b, opt: o, exchange: []byte(o.Exchange), vhosts: map[broker.State]*vhost{}}
+	h := &Hub{broker: b, opt: o, exchange: []byte(o.Exchange), started: time.Now(), vhosts: map[broker.State]*vhost{}}
+	if o.RabbitMQTopics {
+		h.mapping = rabbitMQ
+	}
 	for _, name := range b.VHosts() {
 		if state, _ := b.State(name); len(state.Records()) > 0 {
 			if err := h.vhost(name, state).load(); err != nil {
@@ -84,6 +92,14 @@ func (h *Hub) maxExpiry() uint32 {
 		return math.MaxUint32
 	}
 	return uint32(min(h.opt.MaxSessionExpiry/time.Second, math.MaxUint32))
+}
+
+// memoryLimit returns 0 if there is no limit.
+func (h *Hub) memoryLimit() int64 {
+	if h.opt.MemoryLimit == nil {
+		return 0
+	}
+	return max(h.opt.MemoryLimit(), 0)
 }
 
 func (h *Hub) vhost(name string, state broker.State) *vhost {
@@ -169,14 +185,11 @@ type Stats struct {
 // Stats returns the current totals.
 func (h *Hub) Stats() (s Stats) {
 	for _, v := range h.liveVHosts() {
-		v.mu.Lock()
-		s.Sessions += len(v.sessions)
-		s.OfflineSessions += len(v.sessions) - v.online
-		v.mu.Unlock()
-		v.retained.mu.Lock()
-		s.RetainedMessages += v.retained.count
-		s.RetainedBytes += v.retained.bytes
-		v.retained.mu.Unlock()
+		one := v.stats()
+		s.Sessions += one.Sessions
+		s.OfflineSessions += one.OfflineSessions
+		s.RetainedMessages += one.RetainedMessages
+		s.RetainedBytes += one.RetainedBytes
 	}
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
@@ -23,19 +24,24 @@ func (s *client) publish(packet []byte) error {
 	if p.QoS == 2 {
 		return s.publishOnce(&p)
 	}
+	if p.QoS == 1 && len(p.Topic) > message.MaxName { // Endpoint.Publish cannot route its key
+		return s.publishInTransaction(&p, nil)
+	}
 	if err := s.retain(&p); err != nil {
 		return s.refuse(&p, err)
 	}
 	request := s.route(&p)
 	if p.QoS == 0 {
-		return endpoint.Err(s.Channel.Publish(&request))
+		return endpoint.Err(submit(s.Channel, &request))
 	}
 	var ack [5]byte
 	return endpoint.Err(s.Publish(&request, wire.AppendAck(ack[:0], s.version, wire.TypePuback, p.ID, wire.Success)))
 }
 
 func (s *client) route(p *wire.Publish) broker.Publish {
-	return broker.Publish{Msg: newMessage(s.hub.exchange, p, s.session.origin()), Mandatory: p.QoS > 0 && s.version == wire.V5}
+	request := s.hub.newPublish(p, s.session.origin())
+	request.Mandatory = p.QoS > 0 && s.version == wire.V5
+	return request
 }
 
 func (s *client) resolveAlias(p *wire.Publish) error {
@@ -59,9 +65,6 @@ func (s *client) resolveAlias(p *wire.Publish) error {
 }
 
 func (s *client) checkSize(p *wire.Publish) error {
-	if len(p.Topic) > maxTopic {
-		return wire.Errorf(wire.InvalidTopicName, "a topic name of %d bytes exceeds the limit of %d", len(p.Topic), maxTopic)
-	}
 	if len(p.Payload) > s.MaxBody() {
 		return wire.Errorf(wire.PacketTooLarge, "a payload of %d bytes exceeds the limit of %d; raise --max-message-size", len(p.Payload), s.MaxBody())
 	}
@@ -117,15 +120,20 @@ func (s *client) publishOnce(p *wire.Publish) error {
 	if s.version == wire.V5 && len(state.received) >= receiveMaximum {
 		return wire.Errorf(wire.ReceiveMaximumExceeded, "more than %d QoS 2 messages await PUBREL", receiveMaximum)
 	}
-	if err := s.retain(p); err != nil {
-		return s.refuse(p, err)
-	}
 	var marker []byte
 	if state.persistent {
 		marker = record{Kind: kindReceived, Client: state.id, ID: uint32(p.ID)}.encode()
 	}
+	return s.publishInTransaction(p, marker)
+}
+
+// publishInTransaction routes and acknowledges a message. The record marker commits with it.
+func (s *client) publishInTransaction(p *wire.Publish, marker []byte) error {
+	if err := s.retain(p); err != nil {
+		return s.refuse(p, err)
+	}
 	s.unroutable = false
-	id, e := s.Channel.Transact(marker, func() *broker.Error { return s.Channel.Publish(new(s.route(p))) })
+	id, e := s.Channel.Transact(marker, func() *broker.Error { return submit(s.Channel, new(s.route(p))) })
 	if e != nil {
 		return s.refuse(p, e)
 	}
@@ -133,8 +141,10 @@ func (s *client) publishOnce(p *wire.Publish) error {
 	if s.unroutable {
 		reason = wire.NoMatchingSubscribers
 	}
-	state.markReceived(p.ID, id)
-	s.replyAck(wire.TypePubrec, p.ID, reason)
+	if p.QoS == 2 {
+		s.session.markReceived(p.ID, id)
+	}
+	s.replyAck(ackFor(p.QoS), p.ID, reason)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -32,7 +33,8 @@ type record struct {
 
 	Filter  string                `json:"filter,omitempty"`
 	Options wire.SubscribeOptions `json:"options,omitempty"`
-	Queue   string                `json:"queue,omitempty"`
+	Mapping mapping               `json:"mapping,omitempty"` // of the subscription's binding
+	Queue   string                `json:"queue,omitempty"`   // of a share, or of a session unless it ends in qos1
 
 	ID      uint32         `json:"id,omitempty"` // packet or subscription identifier
 	Message *storedMessage `json:"message,omitempty"`
@@ -89,6 +91,7 @@ func readRecord(state broker.State, id broker.RecordID) (r record, err error) {
 
 // load restores the vhost's sessions and retained messages.
 func (v *vhost) load() error {
+	var remapped []staleBinding
 	for _, id := range v.state.Records() {
 		r, err := readRecord(v.state, id)
 		if err != nil {
@@ -96,34 +99,77 @@ func (v *vhost) load() error {
 		}
 		switch r.Kind {
 		case kindRetained:
-			v.retained.restore(r.Message, r.Client, id)
+			v.retained.restore(v.hub.mapping.delivered(r.Message.Topic), &retainedMessage{storedMessage: r.Message, origin: r.Client, record: id})
 		case kindShare:
 			v.shareOf(r.Queue).record = id
 		case kindSession, kindSubscription, kindReceived, kindSent, kindReleased:
 			v.restoreSession(&r, id)
 		}
+		if r.Kind == kindSubscription && r.Mapping != v.hub.mapping {
+			s := v.sessions[r.Client]
+			sub := s.subscriptions.byFilter[r.Filter]
+			if key := sub.bindingKey(r.Mapping); key != sub.bindingKey(v.hub.mapping) {
+				remapped = append(remapped, staleBinding{s, sub, key})
+			}
+		}
 	}
-	return nil
+	if len(remapped) == 0 {
+		return nil
+	}
+	return v.administer(func(c *broker.Conn) {
+		for _, b := range remapped {
+			if err := v.rebind(c, b); err != nil {
+				v.hub.opt.Log.Warn("cannot apply mqtt.topic_mapping to a stored subscription until its client connects",
+					"client_id", b.session.shortID, "vhost", v.name, "error", err)
+			}
+		}
+	})
+}
+
+// staleBinding is that of a subscription that was stored under the other mapping.
+type staleBinding struct {
+	session *sessionState
+	sub     *subscription
+	key     string
+}
+
+// rebind updates the record last, so that the next start repeats an interrupted change.
+func (v *vhost) rebind(c *broker.Conn, b staleBinding) error {
+	h, queue := v.hub, b.session.queueOf(b.sub)
+	if e := c.BindQueue(queue, h.opt.Exchange, b.sub.bindingKey(h.mapping), nil); e != nil {
+		return e
+	}
+	// After a return to the lossless mapping, the old key of "a.b" is the key of "a/b".
+	filter := string(appendSwapped(nil, b.key, '.'))
+	inUse := h.mapping == lossless && b.sub.sharedQueue == "" && b.session.subscriptions.byFilter[filter] != nil
+	if !inUse {
+		if e := c.UnbindQueue(queue, h.opt.Exchange, b.key, nil); e != nil {
+			return e
+		}
+	}
+	return v.saveSubscription(b.session, b.sub)
 }
 
 func (v *vhost) restoreSession(r *record, id broker.RecordID) {
 	s := v.sessions[r.Client]
 	if s == nil { // if its own record is damaged, it gets the longest expiry
-		s = &sessionState{id: r.Client, persistent: true, disconnected: now(), expiry: v.hub.maxExpiry()}
+		s = newSession(r.Client, true, v.hub.maxExpiry())
+		s.disconnected = now()
 		v.add(s)
 	}
 	switch r.Kind {
 	case kindSession:
+		s.queue = cmp.Or(r.Queue, s.queue)
 		if s.record, s.user, s.expiry, s.will = id, r.User, r.Expiry, r.Message; r.Disconnected != 0 {
 			s.disconnected = r.Disconnected
 		}
 	case kindSubscription:
-		sub := &subscription{filter: r.Filter, options: r.Options, id: r.ID, record: id}
-		if sub.pattern, sub.sharedQueue, _ = parseFilter(r.Filter); sub.sharedQueue != "" {
+		sub, _ := v.hub.newSubscription(r.Filter, r.Options, r.ID)
+		sub.record = id
+		if sub.sharedQueue != "" {
 			v.shareOf(sub.sharedQueue).members++
 		}
-		s.subscriptions = append(s.subscriptions, sub)
-		s.summarize()
+		v.addSubscription(s, sub)
 	case kindReceived:
 		s.markReceived(uint16(r.ID), id)
 	case kindSent:

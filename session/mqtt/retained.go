@@ -1,7 +1,6 @@
 package mqtt
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +19,18 @@ type retainedMessage struct {
 	origin  string // the publisher's client ID
 	record  broker.RecordID
 	version uint64 // of the store when it was added
+
+	// hidden is an older message whose topic RabbitMQ's mapping does not tell apart from this one.
+	// It is kept for a return to the lossless mapping, until the topic is published again.
+	hidden *retainedMessage
+}
+
+// records accepts nil, as does size.
+func (m *retainedMessage) records() (ids []broker.RecordID) {
+	for ; m != nil; m = m.hidden {
+		ids = append(ids, m.record)
+	}
+	return ids
 }
 
 func (m *retainedMessage) size() int64 {
@@ -31,7 +42,7 @@ func (m *retainedMessage) size() int64 {
 
 func (m *retainedMessage) expired(at int64) bool { return m.Expires != 0 && m.Expires <= at }
 
-// retainedStore holds a vhost's retained messages in a tree of topic levels.
+// retainedStore holds a vhost's retained messages in a tree of the levels of their delivered topics.
 type retainedStore struct {
 	mu    sync.Mutex // taken after vhost.mu and before the broker's locks
 	root  topicNode
@@ -65,10 +76,7 @@ func (h *Hub) checkRetained(size int64) error {
 	if size > h.opt.MaxRetainedBytes {
 		return wire.Errorf(wire.QuotaExceeded, "retained messages would exceed %d bytes; delete some or raise mqtt.max_retained", h.opt.MaxRetainedBytes)
 	}
-	if h.opt.MemoryLimit == nil {
-		return nil
-	}
-	if limit := h.opt.MemoryLimit(); limit > 0 && h.retainedBytes.Load() > limit/8 {
+	if limit := h.memoryLimit(); limit > 0 && h.retainedBytes.Load() > limit/8 {
 		return wire.Errorf(wire.QuotaExceeded, "retained messages would exceed an eighth of the memory limit; delete some or raise limits.memory")
 	}
 	return nil
@@ -100,8 +108,8 @@ func (r *retainedStore) swap(n *topicNode, topic string, m *retainedMessage) (ol
 	return old
 }
 
-func (r *retainedStore) restore(m *storedMessage, origin string, id broker.RecordID) {
-	r.swap(&r.root, m.Topic, &retainedMessage{storedMessage: m, origin: origin, record: id})
+func (r *retainedStore) restore(topic string, m *retainedMessage) {
+	m.hidden = r.swap(&r.root, topic, m)
 }
 
 // newRetained copies a message without the properties that are not forwarded as they are.
@@ -128,18 +136,18 @@ func (v *vhost) retain(p *wire.Publish, origin string) error {
 		m = newRetained(p, origin)
 		encoded = record{Kind: kindRetained, Client: origin, Message: m.storedMessage}.encode()
 	}
-	r := &v.retained
+	r, topic := &v.retained, v.hub.mapping.delivered(p.Topic)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.bytes
-	old := r.swap(&r.root, p.Topic, m)
+	old := r.swap(&r.root, topic, m)
 	if err := v.hub.checkRetained(r.bytes); err != nil && r.bytes > before {
-		r.swap(&r.root, p.Topic, old)
+		r.swap(&r.root, topic, old)
 		return err
 	}
-	id, e := v.state.Update(encoded, cmp.Or(old, new(retainedMessage)).record)
+	id, e := v.state.Update(encoded, old.records()...)
 	if e != nil {
-		r.swap(&r.root, p.Topic, old)
+		r.swap(&r.root, topic, old)
 		return e
 	}
 	if m != nil {
@@ -192,8 +200,8 @@ func (v *vhost) expireRetained() {
 	defer r.mu.Unlock()
 	for _, m := range r.root.collect(nil, "#", false) {
 		if m.expired(at) {
-			r.swap(&r.root, m.Topic, nil)
-			v.forget(m.record)
+			r.swap(&r.root, v.hub.mapping.delivered(m.Topic), nil)
+			v.forget(m.records()...)
 		} else {
 			v.hub.schedule(m.Expires)
 		}

@@ -1,60 +1,58 @@
 package mqtt
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
 )
 
 // The name of a session's queue is RabbitMQ's, so that its permissions and policies apply.
 const (
 	queuePrefix = "mqtt-subscription-"
-	queueSuffix = "qos1"
-	maxClientID = maxTopic - len(queuePrefix) - len(queueSuffix)
+	qos0Suffix  = "qos0"
+	qos1Suffix  = "qos1"
+	maxQueueID  = message.MaxName - len(queuePrefix) - len(qos1Suffix)
 )
 
 // sessionState is what outlives a connection. It belongs to its owner's reader, or to the holder of
 // vhost.mu while it has no owner.
 type sessionState struct {
-	id         string // immutable, like persistent
+	id         string // immutable, like shortID and persistent
+	shortID    string // in the queue's name and in headers
 	persistent bool
 
 	// Guarded by vhost.mu.
 	owner   *client
 	user    string
+	queue   string    // the owner may read it without the lock
 	waiting []*client // to take the session over
 
 	expiry       uint32 // seconds
 	disconnected int64  // Unix ms; 0 while connected
 	will         *storedMessage
 	record       broker.RecordID
+	memory       int64                      // of the subscriptions
 	received     map[uint16]broker.RecordID // QoS 2 messages that await PUBREL
 
 	// Deliveries use these, so the owner changes them with its outbox locked.
-	subscriptions []*subscription
-	noLocal       bool // some subscription has that option
+	subscriptions subscriptionSet
 	highestQoS    byte // ever granted
 	flights       flights
 }
 
-// subscription is immutable, except for wantsRetained.
-type subscription struct {
-	filter      string
-	pattern     string // the binding key
-	sharedQueue string // empty unless it is shared
-	options     wire.SubscribeOptions
-	id          uint32
-	record      broker.RecordID
-
-	since         uint64 // retained messages of a later version arrive through the binding
-	wantsRetained bool   // not all retained messages have been sent
+func newSession(id string, persistent bool, expiry uint32) *sessionState {
+	s := &sessionState{id: id, shortID: abbreviate(id, maxQueueID), persistent: persistent, expiry: expiry}
+	s.queue = s.queueName(qos1Suffix)
+	return s
 }
 
-func queueOf(clientID string) string { return queuePrefix + clientID + queueSuffix }
+func (s *sessionState) queueName(suffix string) string { return queuePrefix + s.shortID + suffix }
 
-func (s *sessionState) queue() string { return queueOf(s.id) }
+func (s *sessionState) queueOf(sub *subscription) string { return cmp.Or(sub.sharedQueue, s.queue) }
 
 func (s *sessionState) expiresAt() int64 { return s.disconnected + 1000*int64(s.expiry) }
 
@@ -73,22 +71,10 @@ func (s *sessionState) dueAt() int64 {
 
 // origin returns the client ID that the session's messages carry, if they need one.
 func (s *sessionState) origin() string {
-	if s.noLocal {
-		return s.id
+	if s.subscriptions.noLocal > 0 {
+		return s.shortID
 	}
 	return ""
-}
-
-func (s *sessionState) find(filter string) int {
-	return slices.IndexFunc(s.subscriptions, func(sub *subscription) bool { return sub.filter == filter })
-}
-
-// summarize updates the fields that derive from the subscriptions.
-func (s *sessionState) summarize() {
-	s.noLocal = false
-	for _, sub := range s.subscriptions {
-		s.noLocal, s.highestQoS = s.noLocal || sub.options.NoLocal(), max(s.highestQoS, sub.options.QoS())
-	}
 }
 
 func (s *sessionState) markReceived(id uint16, record broker.RecordID) {
@@ -100,7 +86,7 @@ func (s *sessionState) markReceived(id uint16, record broker.RecordID) {
 
 func (s *sessionState) records() []broker.RecordID {
 	ids := slices.AppendSeq([]broker.RecordID{s.record}, maps.Values(s.received))
-	for _, sub := range s.subscriptions {
+	for _, sub := range s.subscriptions.byFilter {
 		ids = append(ids, sub.record)
 	}
 	for _, f := range s.flights.slots {

@@ -1,14 +1,15 @@
 package mqtt
 
 import (
-	"cmp"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
 
@@ -19,30 +20,75 @@ const ownConsumer = "mqtt"
 // redeliveries, and each reconnection counts as one.
 var classic = table.Table{{Name: "x-queue-type", Value: table.StringValue("classic")}}
 
+// maxSubscribeMemory bounds the subscriptions of one packet, including those that it repeats or that
+// fail, because the event loop serves no other client meanwhile.
+const maxSubscribeMemory = 64 << 20
+
 func (s *client) subscribe(packet []byte) error {
 	var request wire.Subscribe
 	if err := request.Decode(s.version, packet); err != nil {
 		return err
 	}
 	id, _ := request.Properties.Number(wire.SubscriptionID)
-	reasons := make([]byte, len(request.Filters))
+	limit, requested := s.hub.subscriptionLimit(s.session), int64(0)
+	var reasons []byte
+	logged := false
 	s.Withhold(true) // SUBACK and retained messages go first
-	for i, filter := range request.Filters {
-		sub := &subscription{filter: strings.Clone(filter), options: request.Options[i], id: id}
-		err := s.addSubscription(sub)
-		if reasons[i] = sub.options.QoS(); err == nil {
+	for filter, options := range request.Filters() {
+		err := errPacketSubscriptions
+		if requested < maxSubscribeMemory {
+			sub, valid := s.hub.newSubscription(strings.Clone(filter), options, id)
+			requested += sub.memory(s.session.id)
+			err = errInvalidShare
+			if valid {
+				err = s.addSubscription(sub, limit)
+			}
+		}
+		if err == nil {
+			reasons = append(reasons, options.QoS())
 			continue
 		}
-		if reasons[i] = reasonOf(err); reasons[i] == wire.ProtocolError {
+		reason := reasonOf(err)
+		if reason == wire.ProtocolError {
 			return err
 		}
-		if s.Log(slog.LevelWarn, "subscription refused", "filter", sub.filter[:min(len(filter), maxTopic)], "error", err); s.version < wire.V5 {
-			reasons[i] = wire.Failure
+		if s.version < wire.V5 {
+			reason = wire.Failure
+		}
+		reasons = append(reasons, reason)
+		if !logged {
+			logged = true
+			s.Log(slog.LevelWarn, "subscription refused", "filter", session.Clip(filter), "error", err)
 		}
 	}
 	s.replySubscribe(wire.TypeSuback, request.ID, reasons)
 	s.Notify()
 	return nil
+}
+
+var (
+	errPacketSubscriptions = wire.Errorf(wire.QuotaExceeded, "the packet has too many topic filters; send them in several packets")
+	errInvalidShare        = wire.Errorf(wire.InvalidTopicFilter, "the topic filter is not of the form $share/GROUP/FILTER")
+)
+
+func (h *Hub) newSubscription(filter string, options wire.SubscribeOptions, id uint32) (sub *subscription, valid bool) {
+	plain, sharedQueue, valid := parseFilter(filter)
+	return &subscription{filter: filter, pattern: h.mapping.pattern(plain), sharedQueue: sharedQueue, options: options, id: id}, valid
+}
+
+// subscriptionLimit returns the memory that the subscriptions of a session may reach now.
+func (h *Hub) subscriptionLimit(s *sessionState) int64 {
+	limit := h.memoryLimit()
+	if limit == 0 {
+		return math.MaxInt64
+	}
+	free := limit / 2
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, v := range h.vhosts {
+		free -= v.subscriptionMemory.Load()
+	}
+	return min(limit/8, s.memory+free)
 }
 
 func (s *client) replySubscribe(first byte, id uint16, reasons []byte) {
@@ -52,46 +98,45 @@ func (s *client) replySubscribe(first byte, id uint16, reasons []byte) {
 	s.Reply(wire.Packet(s.version, first, []byte{byte(id >> 8), byte(id)}, nil, reasons))
 }
 
-func (s *client) addSubscription(sub *subscription) error {
-	state, valid := s.session, false
-	sub.pattern, sub.sharedQueue, valid = parseFilter(sub.filter)
-	at, old := state.find(sub.filter), new(subscription)
+func (s *client) addSubscription(sub *subscription, memoryLimit int64) error {
+	state, v := s.session, s.vhost
+	old, exists := state.subscriptions.byFilter[sub.filter]
 	switch limit := s.hub.opt.MaxSubscriptions; {
-	case !valid:
-		return wire.Errorf(wire.InvalidTopicFilter, "the topic filter is too long, or is not of the form $share/GROUP/FILTER")
 	case sub.sharedQueue != "" && sub.options.NoLocal():
 		return wire.Errorf(wire.ProtocolError, "a shared subscription cannot set No Local")
-	case at >= 0:
-		old = state.subscriptions[at]
-	case len(state.subscriptions) >= limit:
+	case exists:
+		sub.record, sub.retainedDue = old.record, old.retainedDue
+	case limit > 0 && len(state.subscriptions.byFilter) >= limit:
 		return wire.Errorf(wire.QuotaExceeded, "the session has %d subscriptions; raise mqtt.max_subscriptions", limit)
+	case state.memory+sub.memory(state.id) > memoryLimit:
+		return wire.Errorf(wire.QuotaExceeded, "subscriptions would exceed their share of the memory limit; unsubscribe or raise limits.memory")
+	}
+	if s.bridge && sub.sharedQueue == "" {
+		sub.options = sub.options.ForBridge()
 	}
 	bind := s.bind
-	if at < 0 && sub.sharedQueue != "" {
+	if !exists && sub.sharedQueue != "" {
 		bind = s.joinShare
 	}
 	if err := bind(sub); err != nil {
 		return err
 	}
-	if state.persistent {
-		r := record{Kind: kindSubscription, Client: state.id, Filter: sub.filter, Options: sub.options, ID: sub.id}
-		var e *broker.Error
-		if sub.record, e = s.vhost.state.Update(r.encode(), old.record); e != nil {
-			return e
+	if err := v.saveSubscription(state, sub); err != nil {
+		return err
+	}
+	sub.since = v.retained.version.Load()
+	if sub.sharedQueue == "" && sub.options.SendRetained(!exists) {
+		sub.retainedDue++
+		if sub.retainedDue == 1 { // one element serves all requests, which bounds the backlog
+			s.enqueue(outgoing{retainedFor: sub.filter})
 		}
 	}
-	sub.since = s.vhost.retained.version.Load()
-	sub.wantsRetained = old.wantsRetained || sub.sharedQueue == "" && sub.options.SendRetained(at < 0)
-	if s.Lock(); at < 0 {
-		state.subscriptions = append(state.subscriptions, sub)
-	} else {
-		state.subscriptions[at] = sub
+	s.Lock()
+	defer s.Unlock()
+	if exists {
+		v.removeSubscription(state, old)
 	}
-	state.summarize()
-	s.Unlock()
-	if sub.wantsRetained && !old.wantsRetained {
-		s.enqueue(outgoing{retainedFor: sub.filter})
-	}
+	v.addSubscription(state, sub)
 	return nil
 }
 
@@ -122,18 +167,37 @@ func (s *client) joinShare(sub *subscription) error {
 // bind creates what a subscription lacks of its queue, consumer and binding.
 func (s *client) bind(sub *subscription) (err error) {
 	if sub.sharedQueue == "" {
-		err = s.consumeOwnQueue()
+		err = s.consumeOwnQueue(sub.options.QoS())
 	} else {
 		err = s.consume(sub.sharedQueue, sub.sharedQueue, true)
 	}
 	if err != nil {
 		return err
 	}
-	return endpoint.Err(s.Conn.BindQueue(cmp.Or(sub.sharedQueue, s.session.queue()), s.hub.opt.Exchange, sub.pattern, nil))
+	if e := s.Conn.BindQueue(s.session.queueOf(sub), s.hub.opt.Exchange, sub.bindingKey(s.hub.mapping), nil); e != nil {
+		return e
+	}
+	s.watchSystem(sub)
+	return nil
 }
 
-func (s *client) consumeOwnQueue() error {
-	return s.consume(s.session.queue(), ownConsumer, s.session.persistent)
+// chooseQueue names the queue of a new session. RabbitMQ has another queue for QoS 0, so
+// a user may have permissions for that name only.
+func (s *client) chooseQueue(state *sessionState) {
+	qos0 := state.queueName(qos0Suffix)
+	if s.Conn.CheckQueueControl(state.queue) != nil && s.Conn.CheckQueueControl(qos0) == nil {
+		state.queue = qos0
+	}
+}
+
+func (s *client) consumeOwnQueue(qos byte) error {
+	state := s.session
+	if qos > 0 && strings.HasSuffix(state.queue, qos0Suffix) {
+		if e := s.Conn.CheckQueueControl(state.queueName(qos1Suffix)); e != nil {
+			return e
+		}
+	}
+	return s.consume(state.queue, ownConsumer, state.persistent)
 }
 
 func (s *client) consume(queue, tag string, durable bool) error {
@@ -142,7 +206,7 @@ func (s *client) consume(queue, tag string, durable bool) error {
 	}
 	declare := broker.QueueDeclare{Name: queue, Durable: durable, Exclusive: !durable}
 	if durable { // an existing queue keeps its arguments
-		_, declare.Passive = s.Broker.Queue(s.vhost.name, queue)
+		declare.Passive = s.vhost.hasQueue(queue)
 		declare.Args = classic
 	}
 	if _, e := s.Conn.DeclareQueue(&declare); e != nil {
@@ -161,10 +225,12 @@ func (s *client) unsubscribe(packet []byte) error {
 		return err
 	}
 	var reasons []byte
-	for _, filter := range request.Filters {
+	cancelsRetained := false
+	for filter := range request.Filters() {
 		reason := byte(wire.NoSubscriptionExisted)
-		if at := s.session.find(filter); at >= 0 {
-			if err := s.removeSubscription(at); err != nil {
+		if sub := s.session.subscriptions.byFilter[filter]; sub != nil {
+			cancelsRetained = cancelsRetained || sub.retainedDue > 0
+			if err := s.removeSubscription(sub); err != nil {
 				return err
 			}
 			reason = wire.Success
@@ -173,29 +239,41 @@ func (s *client) unsubscribe(packet []byte) error {
 			reasons = append(reasons, reason)
 		}
 	}
+	if cancelsRetained {
+		s.cancelRetained()
+	}
 	s.replySubscribe(wire.TypeUnsuback, request.ID, reasons)
 	return nil
 }
 
-func (s *client) removeSubscription(at int) error {
+func (s *client) removeSubscription(sub *subscription) error {
 	state, v := s.session, s.vhost
-	sub := state.subscriptions[at]
 	if sub.sharedQueue != "" {
 		s.Channel.Cancel(sub.sharedQueue)
 		v.mu.Lock()
 		v.leaveShare(sub.sharedQueue, 1)
 		v.mu.Unlock()
-	} else if e := s.Conn.UnbindQueue(state.queue(), s.hub.opt.Exchange, sub.pattern, nil); e != nil {
-		return e
+	} else if !state.subscriptions.sharesBinding(sub) {
+		if e := s.Conn.UnbindQueue(state.queue, s.hub.opt.Exchange, sub.bindingKey(s.hub.mapping), nil); e != nil {
+			return e
+		}
 	}
 	v.forget(sub.record)
 	s.Lock()
 	defer s.Unlock()
-	state.subscriptions = slices.Delete(state.subscriptions, at, at+1)
-	state.summarize()
-	if len(s.backlog) > 0 && s.backlog[0].retainedFor == sub.filter {
+	v.removeSubscription(state, sub)
+	return nil
+}
+
+// cancelRetained removes the requests of ended subscriptions from the backlog.
+func (s *client) cancelRetained() {
+	ended := func(o outgoing) bool {
+		return o.retainedFor != "" && s.session.subscriptions.byFilter[o.retainedFor] == nil
+	}
+	s.Lock()
+	defer s.Unlock()
+	if len(s.backlog) > 0 && ended(s.backlog[0]) {
 		s.retained = nil
 	}
-	s.backlog = slices.DeleteFunc(s.backlog, func(o outgoing) bool { return o.retainedFor == sub.filter })
-	return nil
+	s.backlog = slices.DeleteFunc(s.backlog, ended)
 }

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"unicode/utf8"
 
+	wire "github.com/firemq/firemq/internal/frames/mqtt"
 	"github.com/firemq/firemq/internal/leak"
 )
 
@@ -30,28 +32,32 @@ func randomTopic(r *rand.Rand, extra ...string) string {
 func TestFiltersMatchAsSpecified(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	store := retainedStore{total: new(atomic.Int64)}
+	var set subscriptionSet
 	var topics []string
 	for range 300 {
-		topic := randomTopic(r)
-		if back := appendTopic(nil, string(appendKey(nil, topic))); string(back) != topic {
-			t.Fatalf("%q came back as %q", topic, back)
-		}
-		store.restore(&storedMessage{Topic: topic}, "", 0)
+		topic, filter := randomTopic(r), randomTopic(r, "+", "+", "+")
+		store.restore(topic, &retainedMessage{storedMessage: &storedMessage{Topic: topic}})
 		topics = append(topics, topic)
-	}
-	slices.Sort(topics)
-	topics = slices.Compact(topics)
-	for range 300 {
-		filter := randomTopic(r, "+", "+", "+")
 		filter = []string{filter, filter, filter + "/#", "#"}[r.IntN(4)]
+		if set.byFilter[filter] == nil {
+			set.add(&subscription{filter: filter, pattern: filter})
+		}
+	}
+	for filter, sub := range set.byFilter {
 		model := regexp.MustCompile("^" + strings.NewReplacer(`\+`, "[^/]*", "/#", "(/.*)?", "#", ".*").Replace(regexp.QuoteMeta(filter)) + "$")
 		found := store.match(filter)
 		for _, topic := range topics {
 			want := model.MatchString(topic) && (topic[0] != '$' || filter[0] == '$')
-			live := matches(string(appendKey(nil, filter)), appendKey(nil, topic))
-			if kept := slices.ContainsFunc(found, func(m *retainedMessage) bool { return m.Topic == topic }); live != want || kept != want {
+			kept := slices.ContainsFunc(found, func(m *retainedMessage) bool { return m.Topic == topic })
+			live := false
+			set.match("", topic, func(match *subscription) { live = live != (match == sub) })
+			if live != want || kept != want {
 				t.Fatalf("filter %q, topic %q: live %t, retained %t, want %t", filter, topic, live, kept, want)
 			}
+		}
+		set.remove(sub)
+		if len(set.byFilter) == 1 && len(set.nodes) > 5 {
+			t.Errorf("%d nodes remain for one filter", len(set.nodes))
 		}
 	}
 	for _, topic := range topics {
@@ -60,4 +66,28 @@ func TestFiltersMatchAsSpecified(t *testing.T) {
 	if store.count != 0 || store.bytes != 0 {
 		t.Errorf("%d messages and %d bytes remain", store.count, store.bytes)
 	}
+}
+
+// A message that was stored under either mapping has the right topic under both.
+func FuzzTopicMapping(f *testing.F) {
+	for _, topic := range []string{"a", "a.b/*/c*", strings.Repeat("a", 253) + "/*b", "*.", "/", strings.Repeat("ü", 128), strings.Repeat("a./", 21845)} {
+		f.Add(topic)
+	}
+	f.Fuzz(func(t *testing.T, topic string) {
+		if topic == "" || !wire.ValidString(topic) || strings.ContainsAny(topic, "+#") {
+			return
+		}
+		for _, stored := range []mapping{lossless, rabbitMQ} {
+			m := (&Hub{mapping: stored}).newPublish(&wire.Publish{Topic: topic}, "").Msg
+			defer m.Release()
+			if key := m.Key(); len(key) > 255 || !utf8.Valid(key) || !strings.HasPrefix(stored.key(topic), string(key)) {
+				t.Errorf("mapping %q: key %q", stored, key)
+			}
+			for _, read := range []mapping{lossless, rabbitMQ} {
+				if got := read.appendTopic(nil, wholeKey(m)); string(got) != read.delivered(topic) {
+					t.Errorf("stored with %q and read with %q: %q", stored, read, got)
+				}
+			}
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
@@ -17,12 +18,17 @@ type vhost struct {
 	name     string
 	state    broker.State
 	retained retainedStore
+	system   systemTopics
 
-	mu         sync.Mutex // guards the remaining fields, and sessions that have no owner
-	sessions   map[string]*sessionState
-	shares     map[string]*share // by queue
-	online     int
-	persistent int
+	subscriptions, subscriptionMemory atomic.Int64
+
+	mu          sync.Mutex // guards the remaining fields, and sessions that have no owner
+	sessions    map[string]*sessionState
+	shares      map[string]*share // by queue
+	online      int
+	persistent  int
+	peakOnline  int
+	closedBytes socketBytes // of the connections that have ended
 }
 
 // share is a shared subscription. Its queue is deleted when the last member leaves.
@@ -53,11 +59,45 @@ func (v *vhost) save(s *sessionState) error {
 		return nil
 	}
 	r := record{Kind: kindSession, Client: s.id, User: s.user, Expiry: s.expiry, Disconnected: s.disconnected, Message: s.will}
-	id, e := v.state.Update(r.encode(), s.record)
+	if s.queue != s.queueName(qos1Suffix) {
+		r.Queue = s.queue
+	}
+	return v.replace(&s.record, r)
+}
+
+func (v *vhost) saveSubscription(s *sessionState, sub *subscription) error {
+	if !s.persistent {
+		return nil
+	}
+	r := record{Kind: kindSubscription, Client: s.id, Filter: sub.filter, Options: sub.options, ID: sub.id, Mapping: v.hub.mapping}
+	return v.replace(&sub.record, r)
+}
+
+// replace stores r instead of the record *id, if there is one.
+func (v *vhost) replace(id *broker.RecordID, r record) error {
+	next, e := v.state.Update(r.encode(), *id)
 	if e == nil {
-		s.record = id
+		*id = next
 	}
 	return endpoint.Err(e)
+}
+
+func (v *vhost) addSubscription(s *sessionState, sub *subscription) {
+	s.subscriptions.add(sub)
+	s.highestQoS = max(s.highestQoS, sub.options.QoS())
+	v.countSubscription(s, sub, 1)
+}
+
+func (v *vhost) removeSubscription(s *sessionState, sub *subscription) {
+	s.subscriptions.remove(sub)
+	v.countSubscription(s, sub, -1)
+}
+
+func (v *vhost) countSubscription(s *sessionState, sub *subscription, n int64) {
+	memory := n * sub.memory(s.id)
+	s.memory += memory
+	v.subscriptionMemory.Add(memory)
+	v.subscriptions.Add(n)
 }
 
 // administer runs f without permission checks, for sessions that have no client. It fails when the
@@ -73,6 +113,11 @@ func (v *vhost) administer(f func(*broker.Conn)) error {
 	}
 	f(c)
 	return nil
+}
+
+func (v *vhost) hasQueue(name string) bool {
+	_, exists := v.hub.broker.Queue(v.name, name)
+	return exists
 }
 
 func (v *vhost) deleteQueue(name string) error {
@@ -98,13 +143,14 @@ func (v *vhost) discard(s *sessionState) error {
 		return err
 	}
 	if s.persistent {
-		if err := v.deleteQueue(s.queue()); err != nil {
+		if err := v.deleteQueue(s.queue); err != nil {
 			return err
 		}
 		v.forget(s.records()...)
 		v.persistent--
 	}
-	for _, sub := range s.subscriptions {
+	for _, sub := range s.subscriptions.byFilter {
+		v.countSubscription(s, sub, -1)
 		if sub.sharedQueue != "" {
 			v.leaveShare(sub.sharedQueue, 1)
 		}
@@ -154,10 +200,20 @@ func (v *vhost) publishWill(s *sessionState, ch *broker.Channel) {
 	if p.Retain {
 		err = v.retain(p, s.id)
 	}
-	e := ch.Publish(&broker.Publish{Msg: newMessage(v.hub.exchange, p, s.origin())})
+	e := submit(ch, new(v.hub.newPublish(p, s.origin())))
 	if err = errors.Join(err, endpoint.Err(e)); err != nil {
-		v.hub.opt.Log.Warn("cannot publish or retain a will", "client_id", s.id, "vhost", v.name, "error", err)
+		v.hub.opt.Log.Warn("cannot publish or retain a will", "client_id", s.shortID, "vhost", v.name, "error", err)
 	}
+}
+
+func (v *vhost) stats() (s Stats) {
+	v.mu.Lock()
+	s.Sessions, s.OfflineSessions = len(v.sessions), len(v.sessions)-v.online
+	v.mu.Unlock()
+	v.retained.mu.Lock()
+	defer v.retained.mu.Unlock()
+	s.RetainedMessages, s.RetainedBytes = v.retained.count, v.retained.bytes
+	return s
 }
 
 func (v *vhost) sweep() {
@@ -178,7 +234,7 @@ func (v *vhost) sweep() {
 
 func (v *vhost) logPostponed(s *sessionState, err error) {
 	if err != nil {
-		v.hub.opt.Log.Debug("MQTT session cleanup postponed", "client_id", s.id, "vhost", v.name, "reason", err)
+		v.hub.opt.Log.Debug("MQTT session cleanup postponed", "client_id", s.shortID, "vhost", v.name, "reason", err)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"os/exec"
+	"slices"
 	"testing"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -16,14 +17,33 @@ func TestInteropFireMQ(t *testing.T) {
 
 func TestInteropMosquitto(t *testing.T) {
 	t.Parallel()
-	runScenarios(t, mosquitto(t), append(mqttScenarios, clientScenarios...))
+	runScenarios(t, mosquitto(t), slices.Concat(mqttScenarios, deviceScenarios, clientScenarios))
 }
 
 func TestInteropRabbitMQ(t *testing.T) {
 	t.Parallel()
 	b := rabbitMQ(t)
-	for _, scenarios := range [][]scenario{mqttScenarios, stompScenarios, clientScenarios} {
+	for _, scenarios := range [][]scenario{mqttScenarios, deviceScenarios, stompScenarios, clientScenarios} {
 		runScenarios(t, b, scenarios)
+	}
+	t.Run("topic mapping", func(t *testing.T) { rabbitMQMapping(t, b) })
+}
+
+func TestInteropMosquittoBridge(t *testing.T) {
+	t.Parallel()
+	for _, version := range []string{"mqttv31", "mqttv311", "mqttv50"} {
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			hub := fireMQ(t)
+			remote := hub.device(t, "").subscribe("site/up", 0).deliver(retained("site/ready", "1"))
+			site := mosquittoWith(t, "connection hub", "address "+hub.mqtt, "topic site/# both 1", "bridge_protocol_version "+version)
+			local := site.device(t, "").subscribe("site/#", 0)
+			contains(t, local.read(), "site/ready=1")
+			local.send(message("site/up", "2", 0)).expect("site/up=2 q0")
+			remote.expect("site/up=2 q0").deliver(retained("site/down", "3"))
+			local.expect("site/down=3 q0") // an echo would precede it
+			site.device(t, "").subscribe("site/down", 0).expect("site/down=3 q0 retained")
+		})
 	}
 }
 

@@ -21,7 +21,6 @@ func TestInvalidMQTTPackets(t *testing.T) {
 		{"QoS 3", "\x36\x06\x00\x01a\x00\x01\x00", "81"},
 		{"identifier 0", "\x32\x06\x00\x01a\x00\x00\x00", "82"},
 		{"wildcard in a topic", "\x30\x04\x00\x01+\x00", "90"},
-		{"long topic", "\x30\x83\x02\x01\x00" + strings.Repeat("a", 256) + "\x00", "90"},
 		{"invalid UTF-8", "\x30\x04\x00\x01\xff\x00", "81"},
 		{"alias 17", "\x30\x07\x00\x01a\x03\x23\x00\x11", "94"},
 		{"unknown alias", "\x30\x06\x00\x00\x03\x23\x00\x01", "82"},

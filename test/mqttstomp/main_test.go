@@ -110,10 +110,12 @@ func rabbitMQ(t testing.TB) *target {
 	return b
 }
 
-func mosquitto(t testing.TB) *target {
+func mosquitto(t testing.TB) *target { return mosquittoWith(t) }
+
+func mosquittoWith(t testing.TB, settings ...string) *target {
 	b, conf := newTarget(t, "mosquitto"), filepath.Join(t.TempDir(), "mosquitto.conf")
 	check(t, os.WriteFile(conf, fmt.Appendf(nil, "listener %s 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n"+
-		"max_inflight_messages 128\nlog_dest none\nuser root\n", portOf(b.mqtt)), 0o644))
+		"max_inflight_messages 128\nlog_dest none\nuser root\n%s\n", portOf(b.mqtt), strings.Join(settings, "\n")), 0o644))
 	cmd := exec.Command("sh", "-c", `ulimit -n "$(ulimit -Hn)"; exec "$0" -c "$1"`, brokertest.Need(t, "/usr/sbin/mosquitto"), conf)
 	cmd.SysProcAttr = brokertest.DieWithParent(syscall.SIGKILL)
 	check(t, cmd.Start())

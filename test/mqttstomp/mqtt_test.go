@@ -14,12 +14,12 @@ import (
 
 func TestMQTT(t *testing.T) {
 	t.Parallel()
-	runScenarios(t, fireMQ(t), mqttScenarios)
+	runScenarios(t, fireMQ(t), slices.Concat(mqttScenarios, deviceScenarios))
 }
 
 func TestMQTTInMemory(t *testing.T) {
 	t.Parallel()
-	runScenarios(t, fireMQIn(t, ""), mqttScenarios)
+	runScenarios(t, fireMQIn(t, ""), slices.Concat(mqttScenarios, deviceScenarios))
 }
 
 var mqttScenarios = []scenario{

@@ -171,5 +171,5 @@ func (d *device) idle() *device {
 
 func (d *device) leave() {
 	d.t.Helper()
-	d.send(&packets.Disconnect{}).expect("closed")
+	d.send(&packets.Disconnect{}).expect("closed").Close()
 }

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"encoding/binary"
+	"iter"
 	"math/bits"
 	"strings"
 )
@@ -9,6 +10,7 @@ import (
 // Connect is a CONNECT packet.
 type Connect struct {
 	Version                  byte // also set after most errors, to choose the format of the response
+	Bridge                   bool // the client is another broker
 	CleanStart               bool
 	KeepAlive                uint16 // seconds
 	Properties               Properties
@@ -17,10 +19,15 @@ type Connect struct {
 	Will                     *Publish
 }
 
+// bridgeFlag is mosquitto's extension of the protocol level.
+const bridgeFlag = 0x80
+
 // Decode reads a complete packet, as do the other Decode methods.
 func (c *Connect) Decode(packet []byte) error {
 	r := newReader(packet)
 	name, level := r.text(), byte(r.number(1))
+	c.Bridge = level&bridgeFlag != 0
+	level &^= bridgeFlag
 	r.require(name == "MQTT" || name == "MQIsdp", MalformedPacket, "the protocol name is not MQTT")
 	r.require(level >= V31 && level <= V5 && (level == V31) == (name == "MQIsdp"),
 		UnsupportedVersion, "unsupported protocol version; use MQTT 3.1, 3.1.1 or 5.0")
@@ -29,7 +36,8 @@ func (c *Connect) Decode(packet []byte) error {
 	}
 	flags := byte(r.number(1))
 	hasWill, hasPassword, hasUser := flags&0x04 != 0, flags&0x40 != 0, flags&0x80 != 0
-	r.require(flags&1 == 0 && flags>>3&3 != 3 && (hasWill || flags&0x38 == 0) && (hasUser || !hasPassword || level == V5),
+	unusedClear := flags&1 == 0 && (hasWill || flags&0x38 == 0) // version 3.1 does not require this
+	r.require((unusedClear || level == V31) && flags>>3&3 != 3 && (hasUser || !hasPassword || level == V5),
 		MalformedPacket, "invalid connect flags")
 	c.Version, c.CleanStart, c.HasCredentials = level, flags&0x02 != 0, hasUser || hasPassword
 	c.KeepAlive, c.Properties, c.ClientID = uint16(r.number(2)), r.properties(level, inConnect), r.text()
@@ -68,7 +76,7 @@ type Publish struct {
 func (p *Publish) Decode(version byte, packet []byte) error {
 	r := newReader(packet)
 	p.QoS, p.Retain, p.Duplicate = packet[0]>>1&3, packet[0]&1 != 0, packet[0]&8 != 0
-	r.require(p.QoS != 3 && (p.QoS > 0 || !p.Duplicate), MalformedPacket, "invalid publish flags")
+	r.require(p.QoS != 3, MalformedPacket, "invalid publish flags")
 	if p.Topic = r.topic(); p.QoS > 0 {
 		p.ID = r.packetID()
 	}
@@ -152,36 +160,54 @@ func (o SubscribeOptions) RetainAsPublished() bool { return o&8 != 0 }
 // SendRetained reports whether subscribing sends the retained messages.
 func (o SubscribeOptions) SendRetained(isNew bool) bool { return o>>4 == 0 || o>>4 == 1 && isNew }
 
-// MaxFilters is the limit of topic filters in one packet.
-const MaxFilters = 1000
+// ForBridge adds No Local and Retain As Published, which a bridge cannot request before version 5.
+func (o SubscribeOptions) ForBridge() SubscribeOptions { return o | 4 | 8 }
 
-// Subscribe is a SUBSCRIBE packet, or an UNSUBSCRIBE packet without Options.
+// Subscribe is a SUBSCRIBE packet, or an UNSUBSCRIBE packet, whose options are 0.
 type Subscribe struct {
 	ID         uint16
 	Properties Properties
-	Filters    []string
-	Options    []SubscribeOptions
+
+	filters    []byte // not decoded into a slice, which would be larger than the packet
+	hasOptions bool
 }
 
 // Decode reads either packet.
 func (s *Subscribe) Decode(version byte, packet []byte) error {
-	r, subscribes, allowed := newReader(packet), packet[0]>>4 == TypeSubscribe>>4, uint64(0)
-	if subscribes {
+	r, allowed := newReader(packet), uint64(0)
+	s.hasOptions = packet[0]>>4 == TypeSubscribe>>4
+	if s.hasOptions {
 		allowed = 1 << SubscriptionID
 	}
 	s.ID, s.Properties = r.packetID(), r.properties(version, allowed)
-	for r.require(len(r.rest) > 0, ProtocolError, "the packet has no topic filter"); len(r.rest) > 0; {
-		filter := r.text()
-		r.require(ValidFilter(filter), MalformedPacket, "invalid topic filter: + and # must fill a level, and # must be last")
-		r.require(len(s.Filters) < MaxFilters, QuotaExceeded, "the packet has more than 1000 topic filters")
-		if s.Filters = append(s.Filters, filter); subscribes {
-			o := SubscribeOptions(r.number(1))
-			r.require(o < 0x40 && (version == V5 || o < 3), MalformedPacket, "reserved subscription options are set")
-			r.require(o.QoS() != 3 && o>>4 != 3, ProtocolError, "invalid subscription options")
-			s.Options = append(s.Options, o)
-		}
+	r.require(len(r.rest) > 0, ProtocolError, "the packet has no topic filter")
+	s.filters = r.rest
+	for len(r.rest) > 0 {
+		r.require(ValidFilter(r.text()), MalformedPacket, "invalid topic filter: + and # must fill a level, and # must be last")
+		o := s.options(&r)
+		r.require(o < 0x40 && (version == V5 || o < 3), MalformedPacket, "reserved subscription options are set")
+		r.require(o.QoS() != 3 && o>>4 != 3, ProtocolError, "invalid subscription options")
 	}
 	return r.err
+}
+
+func (s *Subscribe) options(r *reader) SubscribeOptions {
+	if !s.hasOptions {
+		return 0
+	}
+	return SubscribeOptions(r.number(1))
+}
+
+// Filters yields the topic filters of a packet that Decode has accepted.
+func (s *Subscribe) Filters() iter.Seq2[string, SubscribeOptions] {
+	return func(yield func(string, SubscribeOptions) bool) {
+		r := reader{rest: s.filters}
+		for len(r.rest) > 0 {
+			if !yield(r.binary(), s.options(&r)) {
+				return
+			}
+		}
+	}
 }
 
 // ValidFilter reports whether the wildcards of a topic filter are placed correctly.

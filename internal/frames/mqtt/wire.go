@@ -64,6 +64,9 @@ const (
 // MaxPacket is the largest remaining length that the protocol can express.
 const MaxPacket = 1<<28 - 1
 
+// MaxString is the size limit of a string or of binary data, in bytes.
+const MaxString = 0xFFFF
+
 // Error is a failure with its reason code.
 type Error struct {
 	Reason byte
@@ -91,9 +94,27 @@ func Measure(b []byte) (header, size int, err error) {
 	return 0, 0, nil
 }
 
+// Type returns a packet's first byte with the flags corrected where other brokers ignore them,
+// because devices in the field depend on that.
+func Type(version, first byte) byte {
+	switch kind := first & 0xF0; kind {
+	case TypePuback, TypePubrec, TypePubcomp, TypePingreq:
+		return kind
+	case TypePubrel &^ 2, TypeSubscribe &^ 2, TypeUnsubscribe &^ 2:
+		if version == V31 {
+			return kind | 2
+		}
+	case TypeDisconnect:
+		if version == V31 {
+			return kind
+		}
+	}
+	return first
+}
+
 // ValidString reports whether s can be sent as a UTF-8 Encoded String.
 func ValidString(s string) bool {
-	return len(s) <= 0xFFFF && utf8.ValidString(s) && strings.IndexByte(s, 0) < 0
+	return len(s) <= MaxString && utf8.ValidString(s) && strings.IndexByte(s, 0) < 0
 }
 
 // reader consumes a packet. After the first error it returns zero values.
