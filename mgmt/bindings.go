@@ -163,14 +163,27 @@ func (r *request) bindingOf() (*route.Binding, error) {
 	if err != nil {
 		return nil, err
 	}
-	props := r.vars["props"]
-	plainKey, err := url.QueryUnescape(props)
-	for _, b := range r.s.opt.Broker.Bindings(r.vars["vhost"], f) {
-		if pk := propertiesKey(b.Key, b.Args); pk == props || len(b.Args) == 0 && (b.Key == props || err == nil && b.Key != "" && b.Key == plainKey) {
-			return &b, nil
-		}
+	props, all := r.vars["props"], r.s.opt.Broker.Bindings(r.vars["vhost"], f)
+	i := slices.IndexFunc(all, func(b route.Binding) bool { return propertiesKey(b.Key, b.Args) == props })
+	if i < 0 { // second, because the decoded key of one binding can be the exact key of another
+		i = slices.IndexFunc(all, func(b route.Binding) bool { return matchesDecoded(&b, props) })
 	}
-	return nil, missing
+	if i < 0 {
+		return nil, missing
+	}
+	return &all[i], nil
+}
+
+// matchesDecoded reports whether props names b with other escapes than propertiesKey. Many clients
+// put the listed key into the path unchanged, so that it arrives decoded.
+func matchesDecoded(b *route.Binding, props string) bool {
+	key, found := props, true
+	if len(b.Args) > 0 {
+		key, found = strings.CutSuffix(props, propertiesKey("", b.Args))
+	}
+	listed, _ := url.PathUnescape(formEscape(b.Key)) // keeps the "+" of a space
+	unescaped, err := url.QueryUnescape(key)
+	return found && (key == b.Key || key == listed || err == nil && unescaped == b.Key)
 }
 
 func getBinding(r *request) error {
