@@ -82,19 +82,35 @@ func (b *Broker) closeConns(e *Error, which func(*Conn) bool) {
 // SetVHostLimit sets one limit of a vhost, or clears it with a negative n. It counts from the next
 // connection or queue on. Error: NotFound.
 func (b *Broker) SetVHostLimit(vhost, limit string, n int) *Error {
+	return b.ChangeVHostLimits(vhost, func(limits Limits) {
+		limits[limit] = n
+		if n < 0 {
+			delete(limits, limit)
+		}
+	})
+}
+
+// ReplaceVHostLimits sets all limits of a vhost. Error: NotFound.
+func (b *Broker) ReplaceVHostLimits(vhost string, with Limits) *Error {
+	return b.ChangeVHostLimits(vhost, func(limits Limits) {
+		clear(limits)
+		maps.Copy(limits, with)
+	})
+}
+
+// ChangeVHostLimits edits the limits of a vhost atomically. alter must not call the broker. Negative
+// limits are kept, because configuration tools compare what they wrote with what they read.
+// Error: NotFound.
+func (b *Broker) ChangeVHostLimits(vhost string, alter func(Limits)) *Error {
 	b.topo.Lock()
 	defer b.topo.Unlock()
 	v := b.topo.vhosts[vhost]
 	if v == nil {
 		return refuse(NotFound, "vhost %s not found", vhost)
 	}
-	limits := maps.Clone(v.limits)
-	if limits == nil {
-		limits = make(Limits, 1)
-	}
-	if limits[limit] = n; n < 0 {
-		delete(limits, limit)
-	}
+	limits := Limits{}
+	maps.Copy(limits, v.limits)
+	alter(limits)
 	b.topo.mustCommit(&change{Op: opVHostLimits, VHost: vhost, Limits: limits})
 	return nil
 }

@@ -151,14 +151,8 @@ func putParameter(r *request) error {
 		return err
 	}
 	existed := len(r.s.opt.Broker.VHostLimits(r.vars["vhost"])) > 0
-	for _, name := range vhostLimitNames {
-		n, ok := limits[name]
-		if !ok {
-			n = -1
-		}
-		if e := r.s.opt.Broker.SetVHostLimit(r.vars["vhost"], name, n); e != nil {
-			return errVHostMissing
-		}
+	if e := r.s.opt.Broker.ReplaceVHostLimits(r.vars["vhost"], limits); e != nil {
+		return errVHostMissing
 	}
 	return r.done(!existed)
 }
@@ -178,9 +172,7 @@ func deleteParameter(r *request) error {
 		}
 		return deletePolicy(true)(r)
 	}
-	for _, name := range vhostLimitNames {
-		r.s.opt.Broker.SetVHostLimit(r.vars["vhost"], name, -1)
-	}
+	r.s.opt.Broker.ReplaceVHostLimits(r.vars["vhost"], nil)
 	return r.done(false)
 }
 

@@ -170,7 +170,8 @@ func putVHostLimit(r *request) error {
 	if err != nil {
 		return err
 	}
-	if e := r.s.opt.Broker.SetVHostLimit(r.vars["vhost"], r.vars["limit"], n); e != nil {
+	set := func(limits broker.Limits) { limits[r.vars["limit"]] = n }
+	if e := r.s.opt.Broker.ChangeVHostLimits(r.vars["vhost"], set); e != nil {
 		return errVHostMissing
 	}
 	return r.done(false)

@@ -55,13 +55,7 @@ func (m *importer) apply() error {
 		refused(m.b.PutPolicy(p))
 	}
 	for _, v := range slices.Sorted(maps.Keys(m.limits)) {
-		for _, name := range vhostLimitNames {
-			n, ok := m.limits[v][name]
-			if !ok {
-				n = -1
-			}
-			refused(m.b.SetVHostLimit(v, name, n))
-		}
+		refused(m.b.ReplaceVHostLimits(v, m.limits[v]))
 	}
 	for _, v := range m.touched() {
 		note(m.declare(v))
