@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"maps"
-	"math"
 	"path/filepath"
 	"sync"
 
@@ -22,6 +21,9 @@ const (
 	// commit creates. The upper one leaves room for a short trailer in a 256 KiB buffer.
 	minChunkBytes = 32 << 10
 	maxChunkBytes = 255 << 10
+	// maxChunkEntries is RabbitMQ's bound. It limits what a consumer that starts at the last chunk
+	// replays, and what one credit delivers.
+	maxChunkEntries = 8192
 )
 
 // Config is the part of a stream's settings that concerns its files.
@@ -213,8 +215,7 @@ func (l *Log) fits(kind Kind, n int) bool {
 	}
 	c, limit := &l.chunk, min(max(l.config.segmentBytes(), minChunkBytes), maxChunkBytes)
 	size := l.bufferedEnd() - l.appended.at + int64(len(l.trailer)+n)
-	// Some clients read the number of entries as a signed integer.
-	return c.Entries == 0 || c.Kind == kind && c.Entries < math.MaxInt16 && size <= limit
+	return c.Entries == 0 || c.Kind == kind && c.Entries < maxChunkEntries && size <= limit
 }
 
 // reserve returns a buffer that ends with an open chunk and has capacity for n more bytes.
@@ -310,12 +311,17 @@ func (l *Log) markDirty() {
 }
 
 // visible returns the segments that have committed bytes. The last may have other bytes too.
+// Segments beyond the size limit are hidden at once, although only the next Sweep removes them.
 func (l *Log) visible() []segment {
 	n := len(l.segments)
 	for n > 0 && l.segments[n-1].base >= l.committed.at {
 		n--
 	}
-	return l.segments[:n]
+	first := 0
+	for l.isExpired(first, 0) {
+		first++
+	}
+	return l.segments[first:n]
 }
 
 // Stats describe the committed part of a stream.
@@ -337,6 +343,9 @@ func (l *Log) Stats() Stats {
 	if all := l.visible(); len(all) > 0 {
 		s.First, s.Segments, s.Bytes = all[0].first, len(all), e.at-all[0].base
 		s.Messages = s.Next - s.First - l.skipped
+		for i := 0; l.segments[i].number < all[0].number; i++ {
+			s.Messages += l.segments[i+1].skipped // lies before First
+		}
 	}
 	return s
 }

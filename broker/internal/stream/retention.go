@@ -50,7 +50,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 		l.discard()
 		l.set.o.OnFlush()
 	}
-	for len(l.segments) > 0 && (gone || l.oldestExpired(now)) {
+	for len(l.segments) > 0 && (gone || l.isExpired(0, now)) {
 		oldest := &l.segments[0]
 		if oldest.number <= l.created {
 			l.expired = append(l.expired, l.path(oldest))
@@ -65,13 +65,14 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 	return gone
 }
 
-func (l *Log) oldestExpired(now int64) bool {
-	if len(l.segments) < 2 || l.segments[0].number >= l.stateSegment {
+// isExpired applies the limits to a segment. With now 0, only the size limit applies.
+func (l *Log) isExpired(i int, now int64) bool {
+	if i+1 >= len(l.segments) || l.segments[i].number >= l.stateSegment {
 		return false
 	}
-	c, second := &l.config, &l.segments[1]
-	rest := l.committed.at - second.base
-	return rest > 0 && (c.MaxBytes >= 0 && rest >= c.MaxBytes || c.MaxAge > 0 && now-second.after > c.MaxAge)
+	c, next := &l.config, &l.segments[i+1]
+	rest := l.committed.at - next.base
+	return rest > 0 && (c.MaxBytes >= 0 && rest >= c.MaxBytes || c.MaxAge > 0 && now-next.after > c.MaxAge)
 }
 
 // removeExpired syncs each removal, so that a crash leaves no gap in the series.

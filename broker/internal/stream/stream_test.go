@@ -313,7 +313,7 @@ func TestCorruptionLosesOneChunk(t *testing.T) {
 
 func TestRemovalWaitsForBackupsAndCommits(t *testing.T) {
 	disk := vfs.NewMem()
-	l := open(t, disk, Config{SegmentBytes: 150_000})
+	l := open(t, disk, Config{SegmentBytes: 150_000, MaxBytes: -1})
 	publish(l, 0, 5, 100_000)
 	must(t, l.Commit())
 	l.set.FlushAll()
@@ -326,6 +326,7 @@ func TestRemovalWaitsForBackupsAndCommits(t *testing.T) {
 	}
 	slow := fromFirst(l)
 	slow.Next()
+	l.Configure(Config{SegmentBytes: 150_000})
 	_, release := l.set.Pin()
 	expect(3)
 	release()
@@ -453,5 +454,24 @@ func BenchmarkAppend(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestSizeLimitAppliesBeforeSweep(t *testing.T) {
+	l := open(t, vfs.NewMem(), Config{SegmentBytes: 150_000})
+	publish(l, 0, 5, 100_000)
+	must(t, l.Commit())
+	ids, _ := readAll(t, fromFirst(l))
+	if stats := l.Stats(); !slices.Equal(ids, []uint64{4}) || stats.First != 4 || stats.Messages != 1 {
+		t.Errorf("read %v, with %+v", ids, stats)
+	}
+}
+
+func TestLastChunkOfLargePublish(t *testing.T) {
+	l := open(t, vfs.NewMem(), unlimited)
+	publish(l, 0, 12_000, 0)
+	must(t, l.Commit())
+	if ids, _ := readAll(t, l.NewReader(Start{Origin: FromLast}, func() {})); len(ids) != 12_000-maxChunkEntries {
+		t.Errorf("the last chunk has %d entries", len(ids))
 	}
 }
