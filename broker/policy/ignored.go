@@ -63,6 +63,7 @@ func (s *Settings) Ignored(args, definition table.Table) (list []string) {
 	for _, f := range args {
 		switch key, reserved := strings.CutPrefix(f.Name, "x-"); {
 		case !reserved: // the application's own metadata
+		case key == "queue-leader-locator" && s.Type == Stream: // stream clients add it by default
 		case argumentOf(f.Name) == nil:
 			add(f.Name, "unknown argument")
 		case alwaysIgnored[key] != "":
