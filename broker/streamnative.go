@@ -4,10 +4,12 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/frames/chunk"
 )
 
@@ -82,10 +84,11 @@ type StreamPublisher struct {
 	ID           uint8
 	Stream, Name string
 
-	ch        *Channel
-	q         *Queue
-	published uint64 // guarded by q.mu
-	window    uint64 // recent maximum of unconfirmed entries; see pipelines
+	ch     *Channel
+	q      *Queue
+	window uint64 // recent maximum of unconfirmed entries; see pipelines
+
+	accepted, confirmed, errored atomic.Uint64 // entries, so a batch counts once
 }
 
 // OpenPublisher returns a publisher, which de-duplicates if it has a name. The caller must close it.
@@ -93,6 +96,9 @@ type StreamPublisher struct {
 func (ch *Channel) OpenPublisher(id uint8, queue, name string) (*StreamPublisher, *Error) {
 	ch.conn.costly()
 	q, e := ch.conn.findStream(rightWrite, queue)
+	if e == nil && q.b.budget.Alarm()&flow.Disk != 0 {
+		e = refuse(PreconditionFailed, "cannot declare a publisher during a disk alarm; free disk space and retry")
+	}
 	if e == nil && name != "" {
 		e = ch.conn.admitName(q, stream.Key{Tag: stream.Sequence, Name: name})
 	}
@@ -115,6 +121,12 @@ func (p *StreamPublisher) Close() {
 	defer p.q.mu.Unlock()
 	delete(p.q.stream.publishers, p)
 }
+
+// CountConfirmed records that n entries were confirmed to the client. Any goroutine may call it.
+func (p *StreamPublisher) CountConfirmed(n int) { p.confirmed.Add(uint64(n)) }
+
+// CountErrored records that n entries were rejected.
+func (p *StreamPublisher) CountErrored(n int) { p.errored.Add(uint64(n)) }
 
 // Orphaned reports whether the publisher's stream has been deleted.
 func (p *StreamPublisher) Orphaned() bool { return allGone([]*Queue{p.q}) }
@@ -150,7 +162,7 @@ func (p *StreamPublisher) Publish(entries []chunk.Published, seq uint64) *Error 
 	pos := commit(q.stream.log)
 	q.stats.Publish += stored
 	q.stats.Duplicate += stats.Publish - stored
-	p.published += stats.Publish
+	p.accepted.Add(uint64(len(entries)))
 	q.mu.Unlock()
 
 	stats.PublishConfirm, stats.Routed = stats.Publish, stats.Publish
@@ -216,17 +228,14 @@ func (c *Consumer) GrantChunks(n uint16) {
 	c.q.cursor.wake()
 }
 
-// sendChunk delivers a chunk if any of its entries passes the filter.
+// sendChunk delivers the entries of a chunk from the first to the last one that passes the filter.
 func (f *streamFeed) sendChunk(c *stream.Chunk) {
-	wanted := false
-	for i := 0; i < int(c.Entries) && !wanted; i++ {
-		wanted = f.passes(c.FilterValue(i))
-	}
-	if !wanted || c.Kind == stream.Routed && !f.convertChunk(c) {
-		f.loaded.Store(c.End())
+	end := c.End()
+	from, to := f.passingEntries(c)
+	if to == 0 || c.Kind == stream.Routed && !f.convertChunk(c) || !trimChunk(c, from, to, f.reader.From) {
+		f.loaded.Store(end)
 		return
 	}
-	trimChunk(c, f.reader.From)
 	ch := f.consumer.ch
 	f.await(func() bool { return f.credit.Load() > 0 && f.consumer.started.Load() && ch.peer.Writable() })
 	lastChunk := f.source.stream.log.Stats().LastChunk
@@ -234,7 +243,7 @@ func (f *streamFeed) sendChunk(c *stream.Chunk) {
 	if ch.peer.Lock(); f.running() && !ch.gone {
 		ch.sink.(StreamSink).DeliverChunk(f.consumer, c, lastChunk)
 		f.credit.Add(-1)
-		f.loaded.Store(c.End())
+		f.loaded.Store(end)
 		f.delivered.Store(c.End() - 1)
 		ch.stats.DeliverNoAck += uint64(c.Records)
 		f.buffer.stats.DeliverNoAck += uint64(c.Records)
@@ -243,6 +252,22 @@ func (f *streamFeed) sendChunk(c *stream.Chunk) {
 	if f.buffer.mu.Unlock(); flush {
 		ch.peer.Flush()
 	}
+}
+
+// passingEntries returns the shortest range of indices [from, to) with all entries that pass.
+func (f *streamFeed) passingEntries(c *stream.Chunk) (from, to int) {
+	if f.filters == nil {
+		return 0, int(c.Entries)
+	}
+	for i := range int(c.Entries) {
+		if f.passes(c.FilterValue(i)) {
+			if to == 0 {
+				from = i
+			}
+			to = i + 1
+		}
+	}
+	return from, to
 }
 
 // convertChunk replaces the data of a routed chunk with AMQP 1.0 messages.
@@ -263,15 +288,27 @@ func (f *streamFeed) convertChunk(c *stream.Chunk) bool {
 	return true
 }
 
-// trimChunk drops the entries that end before the offset from, which is before c.End. Clients are
-// meant to skip them, but the Java client does not when a single active consumer takes over.
-func trimChunk(c *stream.Chunk, from uint64) {
-	if c.First >= from {
-		return
+// trimChunk keeps the entries [from, to), except those that end before offset. Clients are meant to
+// skip the latter, but the Java client does not when a single active consumer takes over. It
+// reports whether any entries are left.
+func trimChunk(c *stream.Chunk, from, to int, offset uint64) bool {
+	if from == 0 && to == int(c.Entries) && c.First >= offset {
+		return true
 	}
-	for e, rest := chunk.Cut(c.Data); e != nil && c.First+uint64(e.Records()) <= from; e, rest = chunk.Cut(rest) {
-		c.Data, c.Entries = rest, c.Entries-1
-		c.First, c.Records = c.First+uint64(e.Records()), c.Records-uint32(e.Records())
+	rest, size := c.Data, 0
+	c.Entries, c.Records = 0, 0
+	for i := range to {
+		var e chunk.Entry
+		e, rest = chunk.Cut(rest)
+		if next := c.First + uint64(e.Records()); c.Entries == 0 && (i < from || next <= offset) {
+			c.First, c.Data = next, rest
+			continue
+		}
+		c.Entries++
+		c.Records += uint32(e.Records())
+		size += len(e)
 	}
+	c.Data = c.Data[:size]
 	c.CRC = crc32.ChecksumIEEE(c.Data)
+	return c.Entries > 0
 }

@@ -77,13 +77,19 @@ type StreamPublisherView struct {
 	Name, User string
 	Published  uint64
 	Connection *ConnInfo
+
+	Confirmed, Errored uint64 // the other published entries await their confirms
 }
 
 // StreamPublishers lists a stream's publishers by connection.
 func (q *Queue) StreamPublishers() (list []StreamPublisherView) {
 	q.mu.Lock()
 	for p := range q.stream.publishers {
-		list = append(list, StreamPublisherView{p.ID, p.Name, p.ch.conn.User(), p.published, &p.ch.conn.info})
+		c, confirmed, errored := p.ch.conn, p.confirmed.Load(), p.errored.Load()
+		list = append(list, StreamPublisherView{
+			ID: p.ID, Name: p.Name, User: c.User(), Connection: &c.info,
+			Published: p.accepted.Load() + errored, Confirmed: confirmed, Errored: errored,
+		})
 	}
 	q.mu.Unlock()
 	slices.SortFunc(list, func(a, b StreamPublisherView) int {

@@ -1,7 +1,10 @@
 package mgmt
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/mgmt/api"
@@ -35,6 +38,8 @@ type streamPublisher struct {
 	PublisherID int              `json:"publisher_id"`
 	Reference   string           `json:"reference"`
 	Published   uint64           `json:"published"`
+	Confirmed   uint64           `json:"confirmed"`
+	Errored     uint64           `json:"errored"`
 }
 
 // showStream adds the figures of a stream, whose messages are not in memory.
@@ -91,7 +96,9 @@ func listStreamPublishers(r *request) error {
 	for _, q := range r.streams() {
 		for _, p := range q.StreamPublishers() {
 			if conn, visible := r.streamClient(p.Connection, p.User); visible {
-				items = append(items, streamPublisher{api.QueueName{Name: q.Name(), VHost: q.VHost()}, conn, int(p.ID), p.Name, p.Published})
+				items = append(items, streamPublisher{
+					api.QueueName{Name: q.Name(), VHost: q.VHost()}, conn, int(p.ID), p.Name, p.Published, p.Confirmed, p.Errored,
+				})
 			}
 		}
 	}
@@ -109,5 +116,99 @@ func getStreamTracking(r *request) error {
 		}
 		offsets, sequences := q.StreamTracking()
 		return r.ok(map[string]any{"offsets": offsets, "writers": sequences})
+	})
+}
+
+// putStreamOffset is an extension, for "rabbitmq-streams reset_offset".
+func putStreamOffset(r *request) error {
+	b, err := r.body()
+	if err != nil {
+		return err
+	}
+	offset, err := strconv.ParseUint(fmt.Sprint(b["offset"]), 10, 64)
+	if err != nil {
+		return badRequest("offset must be a non-negative integer")
+	}
+	return r.act(func(c *broker.Conn) error {
+		if e := c.StoreOffset(r.vars["queue"], r.vars["name"], offset); e != nil {
+			return refusal(e)
+		}
+		return r.done(false)
+	})
+}
+
+func putSuperStream(r *request) error {
+	b, err := r.body()
+	if err != nil {
+		return err
+	}
+	node, _ := b.Text("node") // only validated, because every node stores all streams
+	if node != "" && !r.s.isMember(node) {
+		return badRequestf("Node %s is not a cluster member", node)
+	}
+	keys, err := bindingKeys(b)
+	if err != nil {
+		return err
+	}
+	args, err := b.Table("arguments")
+	if err != nil {
+		return err
+	}
+	arguments := map[string]string{}
+	for _, f := range args {
+		arguments[f.Name] = f.Value.String()
+	}
+	name, partitions := r.vars["name"], make([]string, len(keys))
+	for i, key := range keys {
+		partitions[i] = name + "-" + key
+	}
+	return r.act(func(c *broker.Conn) error {
+		existed, e := c.CreateSuperStream(name, partitions, keys, arguments)
+		if e != nil {
+			return refusal(e)
+		}
+		if existed {
+			return badRequestf("reference_already_exists: the exchange '%s' or one of its partitions already exists", name)
+		}
+		return r.done(false)
+	})
+}
+
+// bindingKeys returns one key for each partition of a new super stream.
+func bindingKeys(b body) (keys []string, err error) {
+	switch {
+	case b["partitions"] == nil && b["binding-keys"] == nil:
+		return nil, badRequest("Must specify partitions or binding keys")
+	case b["partitions"] != nil && b["binding-keys"] != nil:
+		return nil, badRequest("Specify partitions or binding keys, not both")
+	case b["partitions"] == nil:
+		list, err := b.NonNullText("binding-keys")
+		for key := range strings.SplitSeq(list, ",") {
+			keys = append(keys, strings.TrimSpace(key))
+		}
+		return slices.DeleteFunc(keys, func(key string) bool { return key == "" }), err
+	}
+	n, err := b.Int("partitions", 0)
+	switch {
+	case err != nil:
+		return nil, badRequest("The partitions must be a number")
+	case n < 1:
+		return nil, badRequest("The partition number must be greater than 0")
+	case n > broker.MaxPartitions:
+		return nil, badRequestf("The partition number must not exceed %d", broker.MaxPartitions)
+	}
+	for i := range n {
+		keys = append(keys, strconv.Itoa(i))
+	}
+	return keys, nil
+}
+
+// deleteSuperStream is an extension, for "rabbitmq-streams delete_super_stream".
+func deleteSuperStream(r *request) error {
+	return r.act(func(c *broker.Conn) error {
+		if e := c.DeleteSuperStream(r.vars["name"]); e != nil {
+			return refusal(e)
+		}
+		return r.done(false)
 	})
 }

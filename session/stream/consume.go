@@ -80,7 +80,7 @@ func (s *Session) applyProperties(sub *broker.Subscription, properties map[strin
 		return invalid("a single active consumer needs a name")
 	}
 	if super := properties["super-stream"]; super != "" && sub.SingleActive {
-		partitions, _ := s.partitions(super, nil)
+		partitions, _ := s.conn.Partitions(super)
 		sub.Partition = max(slices.Index(partitions, sub.Stream), 0)
 	}
 	return nil

@@ -17,7 +17,7 @@ const maxExpandedFrame = 256 << 20
 // pendingID is an entry that awaits its confirm.
 type pendingID struct {
 	id        uint64
-	publisher int16 // -1 once it is closed, because the client may reuse its ID
+	publisher *broker.StreamPublisher // nil once it is closed, because the client may reuse its ID
 }
 
 func (s *Session) declarePublisher(r *request) {
@@ -55,8 +55,8 @@ func (s *Session) closePublisher(p *broker.StreamPublisher) {
 	s.o.Lock()
 	defer s.o.Unlock()
 	for i := range s.unconfirmed {
-		if u := &s.unconfirmed[i]; u.publisher == int16(p.ID) {
-			u.publisher = -1
+		if u := &s.unconfirmed[i]; u.publisher == p {
+			u.publisher = nil
 		}
 	}
 }
@@ -168,7 +168,7 @@ func (s *Session) store(id uint8, v validated) {
 	}
 	s.o.Lock()
 	for i := range v.accepted {
-		s.unconfirmed = append(s.unconfirmed, pendingID{v.accepted[i].ID, int16(id)})
+		s.unconfirmed = append(s.unconfirmed, pendingID{v.accepted[i].ID, p})
 	}
 	s.o.Unlock()
 	e := p.Publish(v.accepted, s.published+uint64(len(v.accepted)))
@@ -186,6 +186,9 @@ func (s *Session) store(id uint8, v validated) {
 func (s *Session) idsPerFrame() int { return max(1, int(min(s.info.FrameMax, 32<<10))/16) }
 
 func (s *Session) reject(id uint8, entries []chunk.Published, code wire.Code) {
+	if p := s.publishers[id]; p != nil {
+		p.CountErrored(len(entries))
+	}
 	for part := range slices.Chunk(entries, s.idsPerFrame()) {
 		f := wire.Begin(s.response, wire.PublishError, 1).U8(id).U32(uint32(len(part)))
 		for _, p := range part {
@@ -203,9 +206,10 @@ func (s sink) Confirm(seq uint64, _ bool) {
 		for n < min(len(due), limit) && due[n].publisher == due[0].publisher {
 			n++
 		}
-		if due[0].publisher >= 0 {
+		if p := due[0].publisher; p != nil {
+			p.CountConfirmed(n)
 			b := s.o.Tail(16 + 8*n)
-			f := wire.Begin(b[len(b):], wire.PublishConfirm, 1).U8(uint8(due[0].publisher)).U32(uint32(n))
+			f := wire.Begin(b[len(b):], wire.PublishConfirm, 1).U8(p.ID).U32(uint32(n))
 			for _, u := range due[:n] {
 				f = f.U64(u.id)
 			}

@@ -35,7 +35,7 @@ func runScenarios(t *testing.T, g *target) {
 	for name, run := range map[string]func(*scene){
 		"offsets": offsets, "deduplication": deduplication, "compression": compression, "filters": filters,
 		"single-active": singleActive, "super": superStream, "deletion": deletion, "retention": retention,
-		"protocols": acrossProtocols, "codes": responseCodes, "login": refusedLogins,
+		"protocols": acrossProtocols, "codes": responseCodes, "login": refusedLogins, "route": routing,
 	} {
 		t.Run(name, func(t *testing.T) { run(newScene(t, g, name)) })
 	}
@@ -198,6 +198,22 @@ func superStream(s *scene) {
 	check(s, c.Close())
 	check(s, s.env.DeleteSuperStream("orders"))
 	equal(s, fmt.Sprint(s.env.StreamExists("orders-eu")), "false <nil>")
+}
+
+func routing(s *scene) {
+	ch := s.channel(s)
+	_, err := ch.QueueDeclare("not-a-stream", true, false, false, false, nil)
+	check(s, err)
+	check(s, ch.QueueBind("not-a-stream", "#", "amq.topic", false, nil))
+	check(s, ch.QueueBind(s.stream, "eu.*", "amq.topic", false, nil))
+	check(s, ch.ExchangeBind("amq.topic", "", "amq.fanout", false, nil))
+	c := s.raw(s.T, "guest")
+	for _, exchange := range []string{"amq.topic", "amq.fanout"} {
+		equal(s, c.Call(request(wire.Route).Text("eu.fr").Text(exchange), wire.OK).Texts(), []string{s.stream})
+		equal(s, c.Call(request(wire.Route).Text("us.ny").Text(exchange), wire.OK).Texts(), "[]")
+	}
+	equal(s, c.Call(request(wire.Route).Text(s.stream).Text(""), wire.OK).Texts(), []string{s.stream})
+	c.Call(request(wire.Route).Text("eu.fr").Text("missing"), wire.NoStream)
 }
 
 func deletion(s *scene) {
