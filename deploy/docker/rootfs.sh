@@ -9,7 +9,7 @@ install -d -m 1777 "$out/common/tmp"
 install -d "$out/empty" "$out/rabbitmq/etc/rabbitmq/conf.d"
 
 install -D -m 755 "$here/docker-entrypoint.sh" "$out/rabbitmq/usr/local/bin/docker-entrypoint.sh"
-for name in rabbitmq-server rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-upgrade; do
+for name in rabbitmq-server rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-streams rabbitmq-upgrade; do
 	ln -s firemq "$out/rabbitmq/usr/local/bin/$name"
 done
 # As in RabbitMQ's image, guest may connect through the container network, and metrics have a port.

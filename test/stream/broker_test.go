@@ -144,6 +144,11 @@ func TestPermissions(t *testing.T) {
 	} {
 		c.Call(f, wire.AccessRefused)
 	}
+	s.http(t, "PUT", "/api/users/app", `{"password": "app", "tags": "management"}`)
+	for _, line := range []string{"add_super_stream own", "delete_super_stream super", "list_stream_tracking s"} {
+		env := []string{"FIREMQ_HTTP_URL=" + s.fire.HTTPURL, "FIREMQ_USER=app", "FIREMQ_PASS=app"}
+		equal(t, brokertest.Run(t, "", env, strings.Fields("rabbitmq-streams "+line)...).Stderr, "Error:\nAccess refused.\n")
+	}
 	s.awaitHTTP(t, "/api/stream/%2F/s/tracking", `"offsets":{}`)
 	s.awaitHTTP(t, "/api/queues/%2F/own-0", "404")
 	s.awaitHTTP(t, "/api/exchanges/%2F/own", "404")
@@ -158,10 +163,11 @@ func TestAlarmBlocksOnlyPublishers(t *testing.T) {
 			t.Fatal(r)
 		}
 	}
-	limit("900000GB")
-	s.awaitHTTP(t, "/api/health/checks/alarms", "503")
 	c := s.raw(t, "guest")
 	c.Call(publisher("s"), wire.OK)
+	limit("900000GB")
+	s.awaitHTTP(t, "/api/health/checks/alarms", "503")
+	s.raw(t, "guest").Call(publisher("s"), wire.PreconditionFailed)
 	c.Send(publishOne().U32(0))
 	s.awaitHTTP(t, "/api/stream/connections", `"blocked"`)
 	s.read(from(at.First()), "a")
@@ -276,4 +282,14 @@ func TestPipelinedPublisherAndSlowConsumer(t *testing.T) {
 		c.Expect(first == offset, "chunk at %d, want %d", first, offset)
 		offset += uint64(records)
 	}
+}
+
+// A group commit puts unrelated messages into one chunk, which a filter would otherwise let through.
+func TestFilterTrimsChunks(t *testing.T) {
+	s := newScene(t, startFireMQ(t, t.TempDir()), "s")
+	s.send(client.NewProducerOptions().SetFilter(client.NewProducerFilter(body)), messages("a b c b d"), messages("b"))
+	onlyB := client.NewConsumerFilter([]string{"b"}, false, func(*amqp10.Message) bool { return true })
+	s.read(from(at.First()).SetFilter(onlyB), "b c b b")
+	s.read(from(at.Offset(3)).SetFilter(onlyB), "b b")
+	s.read(from(at.Offset(4)).SetFilter(onlyB), "b")
 }

@@ -179,6 +179,7 @@ func init() {
 		{name: "set", form: "[<plugin> ...]", most: -1, run: enablePlugins, tool: Plugins},
 		{name: "disable", form: "<plugin> [...] | --all", most: -1, run: disablePlugins, tool: Plugins},
 	}
+	commands = append(commands, streamCommands()...)
 }
 
 // absent is a command that there is nothing for here; instead says what there is.
@@ -385,17 +386,20 @@ func listUserLimits(c *call) error {
 			return err
 		}
 		list, err := c.limitsOf("user-limits", name)
-		return c.oneLimit(list, err)
+		return c.oneLimit(list, "{}", err)
 	}
 	c.announce("Listing limits for all users ...")
 	list, err := c.limitsOf("user-limits")
 	return c.allLimits("user", list, err)
 }
 
-// oneLimit prints the limits of one owner as JSON, an empty line if there are none.
-func (c *call) oneLimit(list []object, err error) error {
-	if err != nil || len(list) == 0 {
-		return cmp.Or(err, c.say(""))
+// oneLimit prints the limits of one owner as JSON, or the text none if it has no limits.
+func (c *call) oneLimit(list []object, none string, err error) error {
+	if err != nil {
+		return err
+	}
+	if len(list) == 0 {
+		return c.say("%s", none)
 	}
 	return c.say("%s", compact(list[0]["value"]))
 }
@@ -589,17 +593,26 @@ func (c *call) trace(on bool) error {
 
 func setVHostLimits(c *call) error {
 	c.announce(`Setting vhost limits to "%s" for vhost "%s" ...`, c.args[0], c.vhost())
-	return c.setLimits("vhost-limits", c.vhost(), c.args[0], noVHost(c.vhost()))
+	if err := c.setLimits("vhost-limits", c.vhost(), c.args[0], noVHost(c.vhost())); err != nil {
+		return err
+	}
+	given, _ := limitsFrom(c.args[0])
+	return c.clearVHostLimitsExcept(given) // unlike set_user_limits, the definition replaces all limits
 }
 
 func clearVHostLimits(c *call) error {
 	c.announce(`Clearing vhost "%s" limits ...`, c.vhost())
+	return c.clearVHostLimitsExcept(nil)
+}
+
+func (c *call) clearVHostLimitsExcept(keep map[string]json.Number) error {
 	list, err := c.limitsOf("vhost-limits", c.vhost())
 	if err != nil {
 		return otherwise(err, noVHost(c.vhost()))
 	}
 	for _, o := range list {
 		limits, _ := o["value"].(map[string]any)
+		maps.DeleteFunc(limits, func(name string, _ any) bool { return keep[name] != "" })
 		for _, name := range slices.Sorted(maps.Keys(limits)) {
 			if err := c.do("DELETE", api.Path("vhost-limits", c.vhost(), name), nil); err != nil && status(err) != 404 {
 				return err
@@ -617,7 +630,7 @@ func listVHostLimits(c *call) error {
 	}
 	c.announce(`Listing limits for vhost "%s" ...`, c.vhost())
 	list, err := c.limitsOf("vhost-limits", c.vhost())
-	return c.oneLimit(list, otherwise(err, noVHost(c.vhost())))
+	return c.oneLimit(list, "", otherwise(err, noVHost(c.vhost())))
 }
 
 // Queues and connections.
@@ -656,13 +669,18 @@ func purgeQueue(c *call) error {
 // closeConnection takes the pid that list_connections shows, or the connection's name.
 func closeConnection(c *call) error {
 	c.announce("Closing connection %s, reason: %s...", c.args[0], c.args[1])
-	c.options["reason"] = c.args[1]
+	return c.closeConnection(c.args[0], c.args[1])
+}
+
+// closeConnection takes the name or the pid of a connection.
+func (c *call) closeConnection(id, reason string) error {
+	c.options["reason"] = reason
 	all, err := c.connections()
 	if err != nil {
 		return err
 	}
 	for _, k := range all {
-		if k.Name == c.args[0] || pid(k.Name, nil) == c.args[0] {
+		if k.Name == id || pid(k.Name, nil) == id {
 			if err := c.do("DELETE", api.Path("connections", k.Name), nil); status(err) != 404 {
 				return err
 			}

@@ -21,6 +21,22 @@ var expressions = []struct {
 	}},
 	{regexp.MustCompile(`^rabbit_alarm:set_alarm\(\{\{resource_limit,(memory|disk),node\(\)\},\[\]\}\)$`), forceAlarm(true)},
 	{regexp.MustCompile(`^rabbit_alarm:clear_alarm\(\{resource_limit,(memory|disk),node\(\)\}\)$`), forceAlarm(false)},
+	{regexp.MustCompile(`^nodes\(\)$`), runningPeers},
+	{regexp.MustCompile(`^exit\(rabbit_misc:string_to_pid\("(<.+>)"\),kill\)$`), func(c *call, _ string, match []string) (string, error) {
+		return "true", c.closeConnection(match[1], "killed")
+	}},
+}
+
+func runningPeers(c *call, node string, _ []string) (string, error) {
+	view, err := c.members()
+	_, running := view.Names()
+	var peers []string
+	for _, name := range running {
+		if name != node {
+			peers = append(peers, quoted(name))
+		}
+	}
+	return "[" + strings.Join(peers, ",") + "]", err
 }
 
 // quoted spells an atom.
@@ -70,5 +86,6 @@ func eval(c *call) error {
 			return c.result(term, f)
 		}
 	}
-	return failed(exitUnavailable, "FireMQ has no Erlang runtime: eval supports only node(), rabbit:is_running(), and rabbit_alarm:set_alarm and clear_alarm for memory and disk")
+	return failed(exitUnavailable, "FireMQ has no Erlang runtime: eval supports only node(), nodes(), rabbit:is_running(), "+
+		"rabbit_alarm:set_alarm and clear_alarm for memory and disk, and exit(PID, kill) of a connection")
 }

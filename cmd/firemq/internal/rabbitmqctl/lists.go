@@ -34,6 +34,7 @@ type list struct {
 	// path is where the API has it, and first what is announced, with the vhost in it.
 	path  func(c *call) string
 	first func(c *call) string
+	load  func(c *call) ([]object, error) // replaces path for a list that is computed
 	// value gives the columns that the API has under another name or in another form; ok is false for the others.
 	value func(o object, column string) (v any, ok bool)
 	keep  func(c *call, o object) bool // nil: every object
@@ -66,8 +67,8 @@ func (l *list) command(name, form string, least, most int) command {
 			}
 		}
 		c.announce("%s", l.first(c))
-		var all []object
-		if err := c.get(l.path(c), &all); err != nil {
+		all, err := l.objects(c)
+		if err != nil {
 			switch {
 			case status(err) == 404 && strings.HasPrefix(name, "list_user_"):
 				return noUser(c.args[0])
@@ -100,6 +101,14 @@ func (l *list) command(name, form string, least, most int) command {
 		}
 		return c.rows(columns, rows)
 	}}
+}
+
+func (l *list) objects(c *call) (all []object, err error) {
+	if l.load != nil {
+		return l.load(c)
+	}
+	err = c.get(l.path(c), &all)
+	return all, err
 }
 
 // shown is a value of the API as a column has it.

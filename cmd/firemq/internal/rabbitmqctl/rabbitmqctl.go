@@ -36,11 +36,12 @@ const (
 	Diagnostics = "rabbitmq-diagnostics"
 	Plugins     = "rabbitmq-plugins"
 	Queues      = "rabbitmq-queues"
+	Streams     = "rabbitmq-streams"
 	Upgrade     = "rabbitmq-upgrade"
 )
 
 // Tools are the tools' names.
-var Tools = []string{Ctl, Diagnostics, Plugins, Queues, Upgrade}
+var Tools = []string{Ctl, Diagnostics, Plugins, Queues, Streams, Upgrade}
 
 // Exit statuses, of sysexits.h as RabbitMQ's tools use it.
 const (
@@ -185,7 +186,8 @@ var options = func() map[string]struct {
 	for _, name := range []string{
 		"formatter", "priority", "apply-to", "description", "tags", "default-queue-type", "user", "per-connection-delay", "limit",
 		"format", "erlang-cookie", "script-name", "address", "mnesia-dir", "quorum-dir", "data-dir", "rabbitmq-home", "unit", "printer", "pid",
-		"within", "queue-timeout", "vhost-pattern", "queue-pattern",
+		"within", "queue-timeout", "vhost-pattern", "queue-pattern", "stream", "reference", "partitions", "binding-keys",
+		"max-length-bytes", "max-age", "stream-max-segment-size-bytes", "leader-locator", "initial-cluster-size",
 	} {
 		add(true, name)
 	}
@@ -198,7 +200,7 @@ var options = func() map[string]struct {
 	add(false, "minimal", "m")
 	for _, name := range []string{
 		"no-table-headers", "table-headers", "global", "online", "offline", "local", "dry-run", "verbose", "print-stacktrace", "opt-in",
-		"skip-if-unchanged", "pre-hashed-password", "hide-stdout", "all", "help", "used", "list-commands",
+		"skip-if-unchanged", "pre-hashed-password", "hide-stdout", "all", "help", "used", "list-commands", "offset", "writer",
 	} {
 		add(false, name)
 	}
