@@ -40,7 +40,7 @@ func (s *session) Deliver(d *broker.Delivery) {
 		Exchange: d.Msg.Exchange(), Key: d.Msg.Key(), FirstAcquirer: !d.Redelivered,
 		DeliveryCount: d.Failures, Returns: d.Count, HasOffset: d.HasOffset, Offset: d.Offset,
 	}
-	if l.quorum && m.WasRejected() {
+	if m.WasRejected() { // section 3.4.3
 		envelope.DeliveryCount++
 	}
 	head, body := m.AppendHead(c.head[:0], &envelope)

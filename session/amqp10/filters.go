@@ -5,12 +5,18 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
 	"github.com/firemq/firemq/internal/frames/amqp10/filter"
 )
 
 const maxFilterSet = 16 << 10 // bytes
+
+func (c *Conn) isStream(queue string) bool {
+	q, ok := c.b.Queue(c.info.VHost, queue)
+	return ok && q.View().Type == policy.Stream
+}
 
 // applyFilters turns a source's filter set into consumer arguments and returns the filters that are
 // in effect. Omitting a filter from that set is how the protocol declines it. Clients rarely check,

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
 )
@@ -24,7 +23,6 @@ type outgoingLink struct {
 	*endpoint
 	consumer *broker.Consumer // nil for a management link
 	queue    string
-	quorum   bool
 	settled  bool
 	maxSize  uint64
 
@@ -77,11 +75,7 @@ func (l *outgoingLink) openSource(a *wire.Attach, t *wire.Terminus, reply *wire.
 			return e
 		}
 	}
-	stream, distribution := false, wire.Symbol("move")
-	if q, ok := s.c.b.Queue(s.c.info.VHost, l.queue); ok {
-		kind := q.View().Type
-		stream, l.quorum = kind == policy.Stream, kind == policy.Quorum
-	}
+	stream, distribution := s.c.isStream(l.queue), wire.Symbol("move")
 	if stream {
 		reply.Capabilities, distribution = streamCapabilities, "copy"
 	} else if t.Distribution == "copy" {

@@ -221,7 +221,7 @@ func consumerOutcomes(s *scene) {
 }
 
 func deliveryCounts(s *scene) {
-	dead := s.queue(amqp091.Table{"x-queue-type": "quorum"})
+	dead := s.queue(nil)
 	queue := s.queue(deadLetterTo(dead, "quorum"))
 	s.fill(queue, "a")
 	r := s.receiver(queue, nil)
