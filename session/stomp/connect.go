@@ -31,7 +31,7 @@ func (s *client) connect(f *wire.Frame) error {
 	login.Anonymous = login.User == "" && login.Password == ""
 	s.Info.VHost, s.Info.Heartbeat = strings.Clone(f.Get("host")), uint16(min(receive/time.Second, math.MaxUint16))
 	s.Open(login, func() error {
-		s.id = "session-" + rand.Text()[:16]
+		s.id = "session-" + rand.Text()[:22]
 		s.Lock()
 		s.Stage(wire.AppendFrame(nil, wire.V10, "CONNECTED", "",
 			"server", s.Broker.Product()+"/"+s.Broker.ProductVersion(s.release), "session", s.id,

@@ -1,10 +1,10 @@
 // Package stomp serves STOMP 1.0, 1.1 and 1.2 with RabbitMQ's destinations. Messages get AMQP 0-9-1
-// properties on arrival. Every error ends the connection, as the standard requires.
+// properties on arrival. An error ends the connection, as the standard requires, unless it only
+// reports that a subscription is gone.
 package stomp
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"strconv"
 	"strings"
@@ -31,13 +31,12 @@ type client struct {
 	// Owned by the reader.
 	declared     map[string]struct{} // queues that SEND has declared
 	replyQueues  map[string]string   // by /temp-queue/ destination
-	ownQueues    map[string]string   // of subscriptions to exchanges, by consumer tag
 	transactions map[string]*transaction
 }
 
 // New returns the session of a connection whose sending side is o. opt must not change afterwards.
 func New(o session.Outbox, b *broker.Broker, opt *session.Options, release string) session.Session {
-	s := &client{release: release, replyQueues: map[string]string{}, ownQueues: map[string]string{}, transactions: map[string]*transaction{}}
+	s := &client{release: release, replyQueues: map[string]string{}, transactions: map[string]*transaction{}}
 	s.Start(o, b, opt, s, "STOMP", subprotocols)
 	s.PreferText()
 	return &s.Endpoint
@@ -72,6 +71,10 @@ func (s *client) Handle(b []byte) error {
 	if err != nil && f.Get("receipt") != "" {
 		err = &receiptError{err, strings.Clone(f.Get("receipt"))}
 	}
+	if _, ok := errors.AsType[harmlessError](err); ok {
+		s.Reply(s.Goodbye(err))
+		err = nil
+	}
 	f.Reset()
 	frames.Put(f)
 	return err
@@ -90,8 +93,10 @@ func (s *client) dispatch(f *wire.Frame, encoded []byte) (err error) {
 	}
 	_, deferred := f.Lookup("transaction")
 	switch command := f.Command; {
-	case deferred && (command == "SEND" || command == "ACK" || command == "NACK"):
-		err = s.addToTransaction(f, encoded)
+	case deferred && command == "SEND":
+		return s.addToTransaction(f, encoded, receipt)
+	case deferred && (command == "ACK" || command == "NACK"):
+		err = s.addToTransaction(f, encoded, nil)
 	case command == "SEND":
 		return s.send(f, receipt)
 	case command == "ACK" || command == "NACK":
@@ -126,6 +131,11 @@ type receiptError struct {
 
 func (e *receiptError) Unwrap() error { return e.error }
 
+// harmlessError is reported without ending the connection.
+type harmlessError struct{ error }
+
+func (e harmlessError) Unwrap() error { return e.error }
+
 // errorNames are the message headers that RabbitMQ gives the broker's errors.
 var errorNames = map[broker.Kind]string{
 	broker.NotFound: "not_found", broker.AccessRefused: "access_refused", broker.ExclusiveUse: "access_refused",
@@ -138,21 +148,25 @@ func (s *client) Goodbye(err error) []byte {
 	message, detail := "Processing error", err.Error()
 	if e, ok := errors.AsType[*wire.Error](err); ok {
 		message, detail = e.Message, e.Detail
-	} else if _, ok := errors.AsType[*endpoint.CancelledError](err); ok {
-		message = "Server cancelled subscription"
 	} else if e, ok := errors.AsType[*broker.Error](err); ok && s.Channel != nil {
-		message = cmp.Or(errorNames[e.Kind], message)
+		if name, named := errorNames[e.Kind]; named {
+			message, detail = name, strings.ToUpper(name)+" - "+detail
+		}
 	} else if ok {
 		if message = "Bad CONNECT"; e.Kind == broker.NotAllowed {
 			detail += "; the host header names the vhost"
 		}
 	}
+	if e, ok := errors.AsType[*receiptError](err); ok {
+		return s.errorFrame(message, detail, "receipt-id", e.receipt)
+	}
+	return s.errorFrame(message, detail)
+}
+
+func (s *client) errorFrame(message, detail string, extra ...string) []byte {
 	detail += "\n"
 	headers := []string{"message", message, "content-type", "text/plain", "version", "1.0,1.1,1.2", "content-length", strconv.Itoa(len(detail))}
-	if e, ok := errors.AsType[*receiptError](err); ok {
-		headers = append(headers, "receipt-id", e.receipt)
-	}
-	return wire.AppendFrame(nil, s.version, "ERROR", detail, headers...)
+	return wire.AppendFrame(nil, s.version, "ERROR", detail, append(headers, extra...)...)
 }
 
 // Refused reports a full queue to a sender that waits for a receipt or sent a persistent message.
@@ -164,9 +178,10 @@ func (s *client) Refused(reply []byte, cause *broker.Error) error {
 	return cause
 }
 
-// Cancelled ends the connection.
-func (*client) Cancelled(_ *broker.Consumer, cause *broker.Error) error {
-	return &endpoint.CancelledError{Cause: cause}
+// Cancelled keeps the connection, which often carries the subscriptions of many users.
+func (s *client) Cancelled(c *broker.Consumer, cause *broker.Error) error {
+	s.Stage(s.errorFrame("Server cancelled subscription", cause.Text, "subscription", c.Tag[len(tagByID):]))
+	return nil
 }
 
 // Continue restarts deliveries after the receipt of a SUBSCRIBE.

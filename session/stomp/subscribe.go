@@ -11,12 +11,16 @@ import (
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
 
-// The ack modes. One is a consumer's Handle, and a letter in the message-id of its deliveries.
+// The ack modes. One is the low byte of a consumer's Handle, and a letter in the message-id of its
+// deliveries.
 const (
 	ackAuto       = 'a'
 	ackCumulative = 'c'
 	ackIndividual = 'i'
 )
+
+// ownsQueue is set in the Handle of a subscription to an exchange, which has its own queue.
+const ownsQueue = 1 << 8
 
 var ackModes = map[string]uint64{"": ackAuto, "auto": ackAuto, "client": ackCumulative, "client-individual": ackIndividual}
 
@@ -83,7 +87,7 @@ func (s *client) attach(f *wire.Frame, d destination, args *broker.ConsumeArgs) 
 		return wire.Errorf("Missing Header", "a durable subscription needs an id header")
 	case bound:
 		args.Queue = queueOf(f, d)
-		s.ownQueues[args.Tag] = args.Queue
+		args.Handle |= ownsQueue
 		private := !isDurable(f) && f.Get("x-queue-name") == ""
 		err = s.declare(f, &broker.QueueDeclare{Name: args.Queue, Durable: isDurable(f), AutoDelete: true, Exclusive: private})
 	case d.prefix == prefixQueue:
@@ -124,16 +128,17 @@ func (s *client) unsubscribe(f *wire.Frame) error {
 	if tag == tagByDestination {
 		return wire.Errorf("Missing destination or id", "UNSUBSCRIBE needs the id of the subscription")
 	}
-	// Only a subscription to an exchange owns its queue.
-	queue, owns := s.ownQueues[tag]
-	if d, err := parseDestination(f.Get("destination")); !s.Channel.Cancel(tag) {
-		if err != nil || d.exchange == "" || !isDurable(f) {
-			return wire.Errorf("No subscription found", "the connection has no subscription %.255q", tag[len(tagByID):])
-		}
-		queue, owns = queueOf(f, d), true
-	}
-	delete(s.ownQueues, tag)
 	delete(s.replyQueues, f.Get("id"))
+	var queue string
+	var owns bool
+	if c := s.Channel.Consumer(tag); c != nil {
+		s.Channel.Cancel(tag)
+		queue, owns = c.Queue, c.Handle&ownsQueue != 0
+	} else if d, err := parseDestination(f.Get("destination")); err == nil && d.exchange != "" && isDurable(f) {
+		queue, owns = queueOf(f, d), true
+	} else { // the broker may just have cancelled it
+		return harmlessError{wire.Errorf("No subscription found", "the connection has no subscription %.255q", tag[len(tagByID):])}
+	}
 	if owns && isDurable(f) {
 		_, e := s.Conn.DeleteQueue(queue, false, false)
 		return endpoint.Err(e)
@@ -142,8 +147,13 @@ func (s *client) unsubscribe(f *wire.Frame) error {
 	return endpoint.Err(e)
 }
 
+// idSeparator divides a message-id into RabbitMQ's three parts: consumer tag, session and delivery.
+const idSeparator = "@@"
+
 func (s *client) appendMessageID(dst []byte, d *broker.Delivery) []byte {
-	return strconv.AppendUint(append(append(dst, s.id...), '@', byte(d.Consumer.Handle)), d.Tag, 10)
+	dst = append(wire.AppendValue(dst, s.version, d.Consumer.Tag), idSeparator...)
+	dst = append(append(dst, s.id...), idSeparator...)
+	return strconv.AppendUint(append(dst, byte(d.Consumer.Handle)), d.Tag, 10)
 }
 
 // acknowledge handles ACK and NACK.
@@ -156,9 +166,10 @@ func (s *client) acknowledge(f *wire.Frame) error {
 	if !ok {
 		return wire.Errorf("Missing header", "%s needs the header %s", f.Command, header)
 	}
-	session, delivery, _ := strings.Cut(id, "@")
+	_, delivery, _ := strings.Cut(id, s.id)
+	delivery = strings.TrimPrefix(delivery, idSeparator)
 	tag, err := strconv.ParseUint(delivery[min(1, len(delivery)):], 10, 64)
-	if session != s.id || err != nil {
+	if err != nil {
 		return wire.Errorf("Invalid header", "%s must identify a message of this connection", header)
 	}
 	verb, requeue := broker.VerbAck, false

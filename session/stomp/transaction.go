@@ -18,8 +18,9 @@ const (
 
 // transaction holds encoded SEND, ACK and NACK frames until COMMIT.
 type transaction struct {
-	frames [][]byte
-	held   int64 // accounted bytes
+	frames   [][]byte
+	receipts [][]byte // of SEND frames; sent only if the transaction commits
+	held     int64    // accounted bytes
 }
 
 func (s *client) begin(f *wire.Frame) error {
@@ -47,7 +48,7 @@ func (s *client) transactionOf(f *wire.Frame) (*transaction, error) {
 	return s.transactions[name], nil
 }
 
-func (s *client) addToTransaction(f *wire.Frame, encoded []byte) error {
+func (s *client) addToTransaction(f *wire.Frame, encoded, receipt []byte) error {
 	tx, err := s.transactionOf(f)
 	if err != nil {
 		return err
@@ -61,11 +62,14 @@ func (s *client) addToTransaction(f *wire.Frame, encoded []byte) error {
 			return err
 		}
 	}
-	size := int64(len(encoded)) + frameOverhead
+	size := int64(len(encoded)+len(receipt)) + frameOverhead
 	if e := s.Hold(size); e != nil {
 		return e
 	}
 	tx.frames, tx.held = append(tx.frames, bytes.Clone(encoded)), tx.held+size
+	if receipt != nil {
+		tx.receipts = append(tx.receipts, bytes.Clone(receipt))
+	}
 	return nil
 }
 
@@ -99,7 +103,13 @@ func (s *client) commit(tx *transaction) (err error) {
 		}
 		return nil
 	})
-	return cmp.Or(err, endpoint.Err(e))
+	if err != nil || e != nil {
+		return cmp.Or(err, endpoint.Err(e))
+	}
+	for _, receipt := range tx.receipts {
+		s.Reply(receipt)
+	}
+	return nil
 }
 
 func (s *client) replay(f *wire.Frame, encoded []byte) error {

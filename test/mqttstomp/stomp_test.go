@@ -190,6 +190,29 @@ var stompScenarios = []scenario{
 		s.send("SEND|destination: /queue/padded|k:  v ", "").expect("k:v ")
 		b.socket(t).send("CONNECT|accept-version:1.0,1.1|login:guest|passcode: guest", "").expect("ERROR")
 	}},
+	{"receipts in a transaction", "", func(t *testing.T, b *target) {
+		s := b.session(t, "")
+		for _, name := range []string{"aborted", "committed"} {
+			s.send("BEGIN|transaction:"+name, "").send("SEND|destination:/queue/receipts|transaction:"+name+"|receipt:"+name, "")
+		}
+		s.call("ABORT|transaction:aborted", "").send("COMMIT|transaction:committed", "").expect("RECEIPT|receipt-id:committed")
+	}},
+	{"a deleted queue ends only its subscription", "", func(t *testing.T, b *target) {
+		s := b.session(t, "").call("SUBSCRIBE|id:1|destination:/queue/deleted", "").call("SUBSCRIBE|id:2|destination:/queue/kept", "")
+		_, err := b.channel(t).QueueDelete("deleted", false, false, false)
+		check(t, err)
+		s.expect("ERROR|message:Server cancelled subscription|subscription:1")
+		s.send("UNSUBSCRIBE|id:1", "").expect("ERROR|message:No subscription found")
+		s.send("SEND|destination:/queue/kept", "").expect("MESSAGE|subscription:2")
+		s.call("SUBSCRIBE|id:1|destination:/queue/deleted", "").send("SEND|destination:/queue/deleted", "").expect("MESSAGE|subscription:1")
+	}},
+	{"message IDs", "", func(t *testing.T, b *target) {
+		s := b.session(t, "")
+		session := s.header("session")
+		s.fill("/queue/ids", "x").send(`SUBSCRIBE|id:a\cb|destination:/queue/ids|ack:client`, "").expect("x")
+		contains(t, s.header("message-id"), `T_a\cb@@`+session+"@@")
+		s.call("ACK|id:"+s.header("ack"), "")
+	}},
 	{"heartbeats", "", func(t *testing.T, b *target) {
 		s := b.session(t, "heart-beat:500,1000")
 		equal(t, s.header("heart-beat"), "1000,1000")
@@ -207,6 +230,7 @@ var stompScenarios = []scenario{
 		} {
 			b.session(t, "").call("SUBSCRIBE|id:1|destination:/queue/e", "").send(frame, "").expect("ERROR|message:" + want)
 		}
+		contains(t, b.session(t, "").send("SEND|destination:/exchange/none", "").expect("ERROR").last, "\n\nNOT_FOUND - ")
 		b.socket(t).send("CONNECT|login:x|passcode:y", "").expect("message:Bad CONNECT")
 		b.socket(t).send("CONNECT|accept-version:2.0", "").expect("message:Version mismatch")
 	}},
