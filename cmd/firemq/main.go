@@ -18,7 +18,6 @@ import (
 
 	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
 	"github.com/firemq/firemq/internal/misspelt"
-	"github.com/firemq/firemq/server"
 )
 
 // started is the zero of "ready in N ms".
@@ -111,8 +110,7 @@ func run(ctx context.Context, t terminal, args []string) int {
 
 func newRoot(t terminal) *cobra.Command {
 	root := newServe(t)
-	root.Version = server.Version
-	root.SetVersionTemplate(versionText())
+	addVersionFlag(root, t)
 	root.SetIn(t.in)
 	root.SetOut(t.out)
 	root.SetErr(t.err)

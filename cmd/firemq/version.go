@@ -43,3 +43,17 @@ func newVersion(t terminal) *cobra.Command {
 		},
 	}
 }
+
+// addVersionFlag replaces cobra's own flag, which needs text/template for another text. That package
+// makes the linker keep every exported method of the binary.
+func addVersionFlag(root *cobra.Command, t terminal) {
+	show := root.Flags().BoolP("version", "v", false, "version for firemq")
+	serve := root.RunE
+	root.RunE = func(c *cobra.Command, args []string) error {
+		if !*show {
+			return serve(c, args)
+		}
+		_, err := fmt.Fprint(t.out, versionText())
+		return err
+	}
+}

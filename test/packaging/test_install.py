@@ -28,6 +28,15 @@ def test_release_names_its_commit(shell):
     assert f"g{commit[:7]}" in shell('dpkg-deb --field "$REPO/dist/firemq_linux_amd64.deb" Version')
 
 
+def test_linker_removes_dead_code(shell, tmp_path):
+    """One reachable reflective method call, as in text/template, keeps every exported method."""
+    build = ["go", "build", "-trimpath", "-ldflags=-dumpdep", "-o", tmp_path / "deps", "./cmd/firemq"]
+    edges = subprocess.run(build, cwd=REPO, check=True, capture_output=True, text=True).stderr
+    assert "main.main" in edges
+    assert [line for line in edges.splitlines() if "<ReflectMethod>" in line][:3] == []
+    assert int(shell('stat --dereference --format=%s "$(command -v firemq)"')) <= 28_000_000
+
+
 def test_deb(shell):
     # Overlays keep dpkg and the maintainer scripts from changing this machine.
     output = shell(f"""
