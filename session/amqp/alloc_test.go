@@ -7,11 +7,12 @@ import (
 
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/pool"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 )
 
 // nullOutbox stages into one buffer that is forgotten at each flush.
 type nullOutbox struct {
-	memOutbox
+	sessiontest.Outbox
 	buf []byte
 	n   int // bytes flushed
 }

@@ -38,22 +38,22 @@ func emptyMessages(n int, exchange, key string, deliveryMode byte) []byte {
 func (c *client) expectBoundedTurns(input []byte, total int, work func() int) {
 	c.t.Helper()
 	c.s.OnData(input)
-	for done := 0; done < total; c.runTasks() {
+	for done := 0; done < total; c.out.Step() {
 		now := work()
 		if now == done || now-done > maxTurnWork {
 			c.t.Fatalf("a turn did %d units of work, want 1 to %d", now-done, maxTurnWork)
 		}
 		if done = now; done < total {
-			if c.tick(200); c.out.closed {
-				c.t.Fatalf("the throttled client was closed: %v", c.out.aborted)
+			if c.tick(200); c.out.Closed {
+				c.t.Fatalf("the throttled client was closed: %v", c.out.Aborted)
 			}
-			if c.out.lastSent < c.out.now-60e9 {
+			if c.out.SentAt < c.out.Now-60e9 {
 				c.t.Fatal("the throttled client received no heartbeat")
 			}
 		}
 	}
-	if c.out.paused != 0 {
-		c.t.Fatalf("reading is still paused: %b", c.out.paused)
+	if c.out.Paused != 0 {
+		c.t.Fatalf("reading is still paused: %b", c.out.Paused)
 	}
 }
 
@@ -84,11 +84,11 @@ func TestTurnIsBoundedByRequeues(t *testing.T) {
 	c := openChannel(t, newBroker(t), Options{})
 	c.send(`1 queue.declare queue="q"`, `1 basic.consume queue="q" consumer-tag="marker"`)
 	c.feed(emptyMessages(unacked, "", "q", 1))
-	c.out.take()
+	c.out.Take()
 	input := bytes.Repeat((&amqp.BasicRecover{Requeue: true}).AppendFrame(nil, 1), recovers)
 	delivered := 0
 	c.expectBoundedTurns(input, unacked*recovers, func() int {
-		delivered += bytes.Count(c.out.take(), []byte("marker"))
+		delivered += bytes.Count(c.out.Take(), []byte("marker"))
 		return delivered
 	})
 }
@@ -137,7 +137,7 @@ func TestLargeCommitReportsRefusedMessages(t *testing.T) {
 		c := wideTransaction(t, newBroker(t), `arguments={x-max-length=I5 x-overflow=S"reject-publish"}`, 1)
 		c.send("1 tx.commit")
 		c.settle()
-		if got := c.out.take(); !bytes.Contains(got, []byte("partial tx completion")) {
+		if got := c.out.Take(); !bytes.Contains(got, []byte("partial tx completion")) {
 			t.Fatalf("got %q", got)
 		}
 	})

@@ -57,10 +57,10 @@ func TestAlarmAdmitsInFlightPublishesOnlyBriefly(t *testing.T) {
 func TestShortHeartbeatTimesOutOnTime(t *testing.T) {
 	c := newClient(t, newBroker(t), Options{})
 	c.send(login[0], login[1], strings.Replace(login[2], "=60", "=1", 1), login[3])
-	if c.s.OnTick(c.out.now + 2e9); c.out.closed {
+	if c.s.OnTick(c.out.Now + 2e9); c.out.Closed {
 		t.Fatal("closed before two intervals had passed")
 	}
-	if c.s.OnTick(c.out.now + 2.3e9); !c.out.closed {
+	if c.s.OnTick(c.out.Now + 2.3e9); !c.out.Closed {
 		t.Fatal("still open after 2.3 s of silence")
 	}
 }

@@ -53,7 +53,7 @@ func FuzzSession(f *testing.F) {
 		if loggedIn {
 			c.send(append(login, "1 channel.open")...)
 		}
-		for n := max(int(piece), 1); len(data) > 0 && !c.out.closed; {
+		for n := max(int(piece), 1); len(data) > 0 && !c.out.Closed; {
 			n = min(n, len(data))
 			c.feed(data[:n])
 			data = data[n:]
@@ -61,11 +61,11 @@ func FuzzSession(f *testing.F) {
 				t.Fatalf("%d bytes are left untaken", len(c.carry))
 			}
 		}
-		if n := peakFrame(c.out.take()); n > 131072-8 {
+		if n := peakFrame(c.out.Take()); n > 131072-8 {
 			t.Fatalf("a frame of %d bytes was sent", n)
 		}
 		c.tick(400)
-		if !c.out.closed && c.s.state != running {
+		if !c.out.Closed && c.s.state != running {
 			t.Fatalf("state %s after %d bytes is left for ever", c.s.state, len(c.carry))
 		}
 	})

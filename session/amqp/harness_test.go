@@ -6,7 +6,6 @@ import (
 	"math"
 	"net"
 	"slices"
-	"sync"
 	"testing"
 
 	"github.com/firemq/firemq/broker"
@@ -14,131 +13,8 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/amqp/text"
 	"github.com/firemq/firemq/pool"
-	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 )
-
-// memOutbox is an outbox in memory. Every block it lends has just the room asked for, so that a
-// session that appends more is caught.
-type memOutbox struct {
-	t testing.TB
-
-	mu       sync.Mutex
-	block    []byte // lent by Tail
-	staged   []byte
-	sent     []byte
-	dirty    bool
-	full     bool
-	sealed   bool
-	closed   bool
-	aborted  error
-	paused   uint32
-	little   bool
-	tasks    []func()
-	lastRead int64
-	lastSent int64
-	now      int64
-	refs     int
-}
-
-func (o *memOutbox) Lock() { o.mu.Lock() }
-
-func (o *memOutbox) Unlock() (flush bool) {
-	flush = len(o.staged) > 0 && !o.dirty
-	o.dirty = len(o.staged) > 0
-	o.mu.Unlock()
-	return flush
-}
-
-func (o *memOutbox) Tail(n int) []byte {
-	o.block = make([]byte, 0, n)
-	return o.block
-}
-
-func (o *memOutbox) Put(b []byte) {
-	if cap(b) != cap(o.block) {
-		panic(fmt.Sprintf("BUG: %d bytes put where %d were asked for", len(b), cap(o.block)))
-	}
-	if !o.sealed {
-		o.staged = append(o.staged, b...)
-	}
-	o.block = nil
-}
-
-func (o *memOutbox) Ref(b *pool.Buf, p []byte) {
-	if !o.sealed {
-		o.staged = append(o.staged, p...)
-	}
-	o.refs++
-	b.Release()
-}
-
-func (o *memOutbox) Flush() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if len(o.staged) > 0 {
-		o.lastSent = o.now
-	}
-	o.sent = append(o.sent, o.staged...)
-	o.staged, o.dirty = nil, false
-}
-
-func (o *memOutbox) Writable() bool { return !o.full }
-
-func (o *memOutbox) Pause(r uint32) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.paused |= r
-}
-
-func (o *memOutbox) Resume(r uint32) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.paused &^= r
-}
-
-func (o *memOutbox) ReadLittle(on bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.little = on
-}
-
-func (o *memOutbox) Do(f func()) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.tasks = append(o.tasks, f)
-}
-
-func (o *memOutbox) CloseAfterFlush() {
-	o.Flush()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.closed, o.sealed = true, true
-}
-
-func (o *memOutbox) Abort(err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.closed, o.sealed, o.aborted = true, true, err
-}
-
-func (o *memOutbox) LocalAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5672} }
-func (o *memOutbox) RemoteAddr() net.Addr {
-	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 50000}
-}
-func (o *memOutbox) LastRead() int64  { return o.lastRead }
-func (o *memOutbox) LastWrite() int64 { return o.lastSent }
-
-// take gives what was sent since the last call.
-func (o *memOutbox) take() []byte {
-	o.Flush()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	b := o.sent
-	o.sent = nil
-	return b
-}
-
-var _ session.Outbox = (*memOutbox)(nil)
 
 // newBroker is a broker in memory with the user guest. When the test ends nothing may be lent.
 func newBroker(t testing.TB) *broker.Broker {
@@ -174,7 +50,7 @@ func openBroker(t testing.TB, o broker.Options) *broker.Broker {
 // client is the other side of a session.
 type client struct {
 	t     testing.TB
-	out   *memOutbox
+	out   *sessiontest.Outbox
 	s     *Session
 	carry []byte
 	want  int // bytes the session waits for
@@ -183,7 +59,7 @@ type client struct {
 
 func newClient(t testing.TB, b *broker.Broker, opt Options) *client {
 	t.Helper()
-	c := &client{t: t, out: &memOutbox{t: t, now: 1, lastRead: 1, lastSent: 1}}
+	c := &client{t: t, out: &sessiontest.Outbox{Now: 1, ReadAt: 1, SentAt: 1}}
 	c.s = New(c.out, b, opt)
 	t.Cleanup(c.lose)
 	return c
@@ -192,9 +68,9 @@ func newClient(t testing.TB, b *broker.Broker, opt Options) *client {
 // feed is one read: whole frames are taken, the rest is kept, as package loop does.
 func (c *client) feed(b []byte) {
 	c.t.Helper()
-	c.out.lastRead = c.out.now
+	c.out.ReadAt = c.out.Now
 	c.carry = append(c.carry, b...)
-	for len(c.carry) > 0 && len(c.carry) >= c.want && !c.out.closed {
+	for len(c.carry) > 0 && len(c.carry) >= c.want && !c.out.Closed {
 		// The session must keep nothing of what it is given.
 		lent := bytes.Clone(c.carry)
 		n, want := c.s.OnData(lent)
@@ -205,25 +81,15 @@ func (c *client) feed(b []byte) {
 			c.t.Fatalf("OnData of %d bytes: n=%d want=%d", len(c.carry), n, want)
 		}
 		c.carry, c.want = c.carry[n:], want
-		c.runTasks()
+		c.out.Step()
 		if n == 0 {
-			if want > 0 && want <= len(c.carry) && !c.out.closed {
+			if want > 0 && want <= len(c.carry) && !c.out.Closed {
 				c.t.Fatalf("OnData of %d bytes wants %d and took none", len(c.carry), want)
 			}
 			break
 		}
 	}
 	c.out.Flush()
-}
-
-func (c *client) runTasks() {
-	c.out.mu.Lock()
-	tasks := c.out.tasks
-	c.out.tasks = nil
-	c.out.mu.Unlock()
-	for _, f := range tasks {
-		f()
-	}
 }
 
 // send feeds the frames of text lines in one read.
@@ -245,11 +111,11 @@ func encode(t testing.TB, lines ...string) (b []byte) {
 
 // got gives the frames sent since the last call, as lines, and the end of the connection.
 func (c *client) got() []string {
-	lines := text.FormatAll(c.out.take())
-	if c.out.closed && !c.gone {
+	lines := text.FormatAll(c.out.Take())
+	if c.out.Closed && !c.gone {
 		c.gone = true
-		if c.out.aborted != nil {
-			lines = append(lines, "aborted: "+c.out.aborted.Error())
+		if c.out.Aborted != nil {
+			lines = append(lines, "aborted: "+c.out.Aborted.Error())
 		} else {
 			lines = append(lines, "closed")
 		}
@@ -286,9 +152,9 @@ func (c *client) lose() {
 // tick lets the time pass, second by second.
 func (c *client) tick(seconds int) {
 	for range seconds {
-		c.out.now += 1e9
-		if !c.out.closed {
-			c.s.OnTick(c.out.now)
+		c.out.Now += 1e9
+		if !c.out.Closed {
+			c.s.OnTick(c.out.Now)
 		}
 	}
 }

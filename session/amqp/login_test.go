@@ -56,11 +56,11 @@ func TestRefusedLogins(t *testing.T) {
 		c.expect()
 		c.send(login[2:]...)
 		time.Sleep(broker.LoginPause - time.Millisecond)
-		c.runTasks()
+		c.out.Step()
 		c.expect()
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
-		c.runTasks()
+		c.out.Step()
 		c.expect(refusal)
 		c.send("0 connection.close-ok")
 		c.expect("closed")
@@ -68,14 +68,14 @@ func TestRefusedLogins(t *testing.T) {
 		// A client that leaves before is not told any more.
 		c = attempt("guest")
 		c.send(`0 connection.close reply-code=200 reply-text="bye"`)
-		if c = attempt("guest"); c.out.closed {
+		if c = attempt("guest"); c.out.Closed {
 			t.Error("the connection is closed at once")
 		}
 		c.send("0 connection.close-ok")
 		c.expect("closed")
 		time.Sleep(broker.LoginPause)
 		synctest.Wait()
-		c.runTasks()
+		c.out.Step()
 		c.expect()
 	})
 }

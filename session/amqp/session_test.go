@@ -35,7 +35,7 @@ func TestInputMayBeCutAnywhere(t *testing.T) {
 				if len(b) > 10000 {
 					n *= 997
 				}
-				for len(b) > 0 && !c.out.closed {
+				for len(b) > 0 && !c.out.Closed {
 					c.feed(b[:min(n, len(b))])
 					b = b[min(n, len(b)):]
 				}
@@ -123,9 +123,9 @@ func TestLargeBodiesAreSentByReferenceWithinFrameMax(t *testing.T) {
 		in = amqp.AppendContentHeader(in, 1, n, []byte{0, 0})
 		in = amqp.AppendBody(in, 1, body, amqp.MinFrameMax)
 		in = (&amqp.BasicGet{Queue: []byte("q"), NoAck: true}).AppendFrame(in, 1)
-		refs := c.out.refs
+		refs := c.out.Refs
 		c.feed(in)
-		out := c.out.take()
+		out := c.out.Take()
 		if n := peakFrame(out); n > amqp.MinFrameMax-amqp.FrameOverhead {
 			t.Errorf("%d bytes: a frame carries %d", len(body), n)
 		}
@@ -143,7 +143,7 @@ func TestLargeBodiesAreSentByReferenceWithinFrameMax(t *testing.T) {
 		if !bytes.Equal(got, body) {
 			t.Errorf("%d bytes came back as %d", len(body), len(got))
 		}
-		if byRef := c.out.refs > refs; byRef != (n >= driver.ByReference) {
+		if byRef := c.out.Refs > refs; byRef != (n >= driver.ByReference) {
 			t.Errorf("%d bytes: by reference: %v", n, byRef)
 		}
 	}
@@ -179,7 +179,7 @@ func TestABodyInManyFramesArrivesWhole(t *testing.T) {
 	c.feed(in)
 	c.feed((&amqp.BasicGet{Queue: []byte("q"), NoAck: true}).AppendFrame(nil, 1))
 	var got []byte
-	for out := c.out.take(); len(out) > 0; {
+	for out := c.out.Take(); len(out) > 0; {
 		f, n, err := amqp.Next(out, 131072)
 		if n == 0 || err != nil {
 			t.Fatal(n, err)
@@ -290,14 +290,14 @@ func TestAnswersAreBounded(t *testing.T) {
 			if c.confirm {
 				k.send("1 confirm.select")
 			}
-			k.out.full = true
+			k.out.Full = true
 			k.send(c.ask...)
-			if paused := k.out.paused != 0; paused != c.want {
+			if paused := k.out.Paused != 0; paused != c.want {
 				t.Fatalf("paused: %t, want %t", paused, c.want)
 			}
-			k.out.full = false
+			k.out.Full = false
 			k.s.OnDrained()
-			if k.out.paused != 0 {
+			if k.out.Paused != 0 {
 				t.Fatal("still paused after the outbox drained")
 			}
 		})
@@ -309,41 +309,41 @@ func TestPausedConnectionsAreNotDroppedForSilence(t *testing.T) {
 	c.s.peer.Pause(broker.PauseJournal)
 	c.send("1 basic.publish", fmt.Sprint("1 header size=", driver.MaxDeferred), fmt.Sprintf("1 body %q", strings.Repeat("x", driver.MaxDeferred)))
 	c.tick(1000)
-	if c.out.closed || c.out.paused == 0 {
+	if c.out.Closed || c.out.Paused == 0 {
 		t.Fatal("dropped while it was not read")
 	}
 	c.s.peer.Resume(broker.PauseJournal)
-	c.runTasks()
+	c.out.Step()
 	c.tick(120)
-	if c.out.closed {
+	if c.out.Closed {
 		t.Fatal("dropped before it could say something")
 	}
 	c.tick(2)
-	if !errors.Is(c.out.aborted, driver.ErrHeartbeat) {
-		t.Fatalf("after two intervals of silence: %v", c.out.aborted)
+	if !errors.Is(c.out.Aborted, driver.ErrHeartbeat) {
+		t.Fatalf("after two intervals of silence: %v", c.out.Aborted)
 	}
 }
 
 // Of a client that is not read because it does not take its answers, taking them is the sign of life.
 func TestClientThatTakesNoAnswersIsDropped(t *testing.T) {
 	c := openChannel(t, newBroker(t), Options{})
-	c.out.full = true
+	c.out.Full = true
 	c.send(`1 queue.declare queue="q"`)
-	if c.out.paused == 0 {
+	if c.out.Paused == 0 {
 		t.Fatal("still read")
 	}
 	for range 5 {
-		c.out.lastSent = c.out.now
+		c.out.SentAt = c.out.Now
 		c.tick(100)
-		if c.out.closed {
+		if c.out.Closed {
 			t.Fatal("dropped although it takes its answers")
 		}
 	}
 	for range 4 {
 		c.tick(100)
 	}
-	if !errors.Is(c.out.aborted, driver.ErrHeartbeat) {
-		t.Fatalf("after a long time without a sign of life: %v", c.out.aborted)
+	if !errors.Is(c.out.Aborted, driver.ErrHeartbeat) {
+		t.Fatalf("after a long time without a sign of life: %v", c.out.Aborted)
 	}
 }
 
@@ -386,7 +386,7 @@ func TestTheEndInTheMiddleOfALongBody(t *testing.T) {
 	c := openChannel(t, newBroker(t), Options{})
 	c.feed(in[:9000])
 	c.s.peer.Close(&broker.Error{Kind: broker.ConnectionForced, Text: "bye"})
-	c.runTasks()
+	c.out.Step()
 	c.expect(`0 connection.close reply-code=320 reply-text="CONNECTION_FORCED - bye"`)
 	c.feed(in[9000:])
 	c.expect()

@@ -151,17 +151,17 @@ func (p *player) command(name string, words []string) {
 		n, _ := strconv.Atoi(words[1])
 		c.tick(n)
 	case "full":
-		c.out.full = true
+		c.out.Full = true
 	case "drained":
-		c.out.full = false
+		c.out.Full = false
 		c.s.OnDrained()
 	case "forced":
 		c.s.peer.Close(&broker.Error{Kind: broker.ConnectionForced, Text: strings.Join(words[1:], " ")})
-		c.runTasks()
+		c.out.Step()
 	case "alarm":
 		p.b.SetAlarm(slices.Contains(words, "memory"), slices.Contains(words, "disk"))
 		for _, c := range p.clients {
-			c.runTasks()
+			c.out.Step()
 		}
 	default:
 		p.t.Fatalf("unknown command %q", words[0])

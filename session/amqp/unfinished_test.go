@@ -18,7 +18,7 @@ func (c *client) half(size, sent int) {
 	c.t.Helper()
 	b := (&amqp.BasicPublish{RoutingKey: []byte("q")}).AppendFrame(nil, 1)
 	c.feed(amqp.AppendContentHeader(b, 1, size, []byte{0, 0}))
-	for sent > 0 && !c.out.closed {
+	for sent > 0 && !c.out.Closed {
 		n := min(sent, 60_000)
 		c.feed(amqp.AppendBody(nil, 1, make([]byte, n), 131072))
 		sent -= n
@@ -33,11 +33,11 @@ func TestHalfSentMessagesAreBounded(t *testing.T) {
 	first, second := openChannel(t, b, Options{}), openChannel(t, b, Options{})
 	first.half(size, size-1)
 	second.half(size, 1000)
-	if second.expect(); second.out.paused == 0 {
+	if second.expect(); second.out.Paused == 0 {
 		t.Fatal("the second message is read beyond the limit")
 	}
 	first.feed(amqp.AppendBody(nil, 1, make([]byte, 1), 131072))
-	if second.out.paused != 0 {
+	if second.out.Paused != 0 {
 		t.Fatal("the second message still waits")
 	}
 	second.lose()
@@ -77,14 +77,14 @@ func TestAlarmStopsHalfSentMessages(t *testing.T) {
 			before, during := openChannel(t, b, Options{}), openChannel(t, b, Options{})
 			before.half(1<<20, 100_000)
 			b.SetAlarm(true, false)
-			if before.out.little || during.out.little {
+			if before.out.Little || during.out.Little {
 				t.Fatal("told before they published")
 			}
 			feed(before, 8*littleRead)
 			during.half(1<<20, 0)
 			for _, c := range []*client{before, during} {
-				if !c.out.little || c.out.paused != 0 {
-					t.Fatalf("reads little %t, paused for %b", c.out.little, c.out.paused)
+				if !c.out.Little || c.out.Paused != 0 {
+					t.Fatalf("reads little %t, paused for %b", c.out.Little, c.out.Paused)
 				}
 				c.expect(`0 connection.blocked reason="low on memory"`)
 			}
@@ -94,20 +94,20 @@ func TestAlarmStopsHalfSentMessages(t *testing.T) {
 				}
 			}
 			rest := 0
-			for ; before.out.paused == 0 && rest < 1<<20; rest += littleRead {
+			for ; before.out.Paused == 0 && rest < 1<<20; rest += littleRead {
 				feed(before, littleRead)
 			}
 			if rest < 64<<10 || rest > 160<<10 {
 				t.Errorf("%d bytes of a message are read", rest)
 			}
 			during.send("1 body " + strconv.Quote(strings.Repeat("x", 1000)))
-			if during.out.paused != 0 {
-				t.Errorf("paused for %b", during.out.paused)
+			if during.out.Paused != 0 {
+				t.Errorf("paused for %b", during.out.Paused)
 			}
 			b.SetAlarm(false, false)
 			for _, c := range []*client{before, during} {
-				if c.runTasks(); c.out.paused != 0 || c.out.little {
-					t.Fatalf("after the alarm reads little %t, paused for %b", c.out.little, c.out.paused)
+				if c.out.Step(); c.out.Paused != 0 || c.out.Little {
+					t.Fatalf("after the alarm reads little %t, paused for %b", c.out.Little, c.out.Paused)
 				}
 			}
 		})
@@ -135,15 +135,15 @@ func TestPublishesWait(t *testing.T) {
 			c.got() // connection.blocked
 			c.send(`1 queue.purge queue="q"`, `0 heartbeat`)
 			c.expect(`1 queue.purge-ok`)
-			if !c.out.little || c.out.paused != 0 {
-				t.Fatalf("reads little %t, paused for %b", c.out.little, c.out.paused)
+			if !c.out.Little || c.out.Paused != 0 {
+				t.Fatalf("reads little %t, paused for %b", c.out.Little, c.out.Paused)
 			}
 			c.send(append(append(publish("q"), `1 queue.purge queue="q"`), publish("q")...)...)
 			c.send(`1 basic.get queue="q"`)
 			c.expect()
 			for range 3 { // somebody says that it should look again
 				c.s.peer.Answered()
-				c.runTasks()
+				c.out.Step()
 			}
 			c.expect()
 			for bit := broker.Reason(1); bit <= reason; bit <<= 1 {
@@ -151,14 +151,14 @@ func TestPublishesWait(t *testing.T) {
 					t.Fatalf("too early: %s", list(got))
 				}
 				c.s.peer.Resume(bit & reason)
-				c.runTasks()
+				c.out.Step()
 			}
 			got := slices.DeleteFunc(c.got(), func(line string) bool { return line == "0 connection.unblocked" })
 			if want := []string{`1 queue.purge-ok message-count=1`, `1 basic.ack delivery-tag=1`, `1 basic.ack delivery-tag=2`, `1 basic.get-ok delivery-tag=1 routing-key="q"`, `1 header size=0`}; !same(got, want) {
 				t.Fatalf("got %s", list(got))
 			}
-			if c.out.paused != 0 || c.out.little || c.deferred() != 0 {
-				t.Errorf("reads little %t, paused for %b, %d bytes are held", c.out.little, c.out.paused, c.deferred())
+			if c.out.Paused != 0 || c.out.Little || c.deferred() != 0 {
+				t.Errorf("reads little %t, paused for %b, %d bytes are held", c.out.Little, c.out.Paused, c.deferred())
 			}
 		})
 	}
@@ -170,7 +170,7 @@ func TestHeldFramesAreBounded(t *testing.T) {
 	others := encode(t, slices.Repeat([]string{`1 basic.qos`}, 800)...) // than publishes
 	for name, more := range map[string]func(c *client){
 		"frames": func(c *client) {
-			for b := others; c.out.paused == 0 && len(b) > 0; {
+			for b := others; c.out.Paused == 0 && len(b) > 0; {
 				n := min(littleRead, len(b))
 				c.feed(b[:n])
 				b = b[n:]
@@ -188,25 +188,25 @@ func TestHeldFramesAreBounded(t *testing.T) {
 			for range 4 * driver.MaxDeferred / amqp.FrameOverhead {
 				c.send(`0 heartbeat`)
 			}
-			if c.out.paused != 0 {
-				t.Fatalf("paused for %x, %d bytes are held", c.out.paused, c.deferred())
+			if c.out.Paused != 0 {
+				t.Fatalf("paused for %x, %d bytes are held", c.out.Paused, c.deferred())
 			}
 			more(c)
-			if n := c.deferred() + len(c.carry); c.out.paused == 0 || n > driver.MaxDeferred+littleRead {
-				t.Fatalf("paused for %x, %d bytes are held", c.out.paused, n)
+			if n := c.deferred() + len(c.carry); c.out.Paused == 0 || n > driver.MaxDeferred+littleRead {
+				t.Fatalf("paused for %x, %d bytes are held", c.out.Paused, n)
 			}
 			for range 3 { // somebody says that it should look again
 				c.s.peer.Answered()
-				c.runTasks()
+				c.out.Step()
 			}
-			if c.out.paused == 0 {
+			if c.out.Paused == 0 {
 				t.Fatal("it is read")
 			}
 			c.got()
 			c.s.peer.Resume(broker.PauseJournal)
-			c.runTasks()
-			if c.out.paused != 0 || c.deferred() != 0 {
-				t.Errorf("paused for %x, %d bytes are held", c.out.paused, c.deferred())
+			c.out.Step()
+			if c.out.Paused != 0 || c.deferred() != 0 {
+				t.Errorf("paused for %x, %d bytes are held", c.out.Paused, c.deferred())
 			}
 			switch got := c.got(); {
 			case name == "frames" && (len(got) < 200 || got[0] != `1 basic.qos-ok`):
@@ -247,23 +247,23 @@ func TestSilenceBehindAHeldPublish(t *testing.T) {
 			x.feed(m) // the one that meets the alarm is taken
 			for range 10 {
 				x.tick(30)
-				if c.beats && !x.out.closed {
+				if c.beats && !x.out.Closed {
 					x.send(`0 heartbeat`)
 				}
 			}
-			if dead := x.out.aborted == driver.ErrHeartbeat; dead != c.dead || !c.dead && x.out.closed {
-				t.Fatalf("dead %t, ended by %v", dead, x.out.aborted)
+			if dead := x.out.Aborted == driver.ErrHeartbeat; dead != c.dead || !c.dead && x.out.Closed {
+				t.Fatalf("dead %t, ended by %v", dead, x.out.Aborted)
 			}
 			if c.dead {
 				return
 			}
 			b.SetAlarm(false, false)
-			x.runTasks()
-			if n := b.Totals().Ready; n != 2 || x.out.paused != 0 {
-				t.Errorf("%d messages after the alarm, paused for %x", n, x.out.paused)
+			x.out.Step()
+			if n := b.Totals().Ready; n != 2 || x.out.Paused != 0 {
+				t.Errorf("%d messages after the alarm, paused for %x", n, x.out.Paused)
 			}
 			x.tick(100)
-			if x.out.closed {
+			if x.out.Closed {
 				t.Error("the time in which nothing was read counts")
 			}
 		})
@@ -291,7 +291,7 @@ func TestLatePublishesAreTaken(t *testing.T) {
 		c.feed(amqp.AppendBody(amqp.AppendContentHeader((&amqp.BasicPublish{RoutingKey: []byte("q")}).AppendFrame(nil, 1), 1, 100_000, []byte{0, 0}), 1, make([]byte, 100_000), 131072))
 	}
 	n := 0
-	for ; c.out.paused == 0 && n < 100; n++ {
+	for ; c.out.Paused == 0 && n < 100; n++ {
 		message()
 	}
 	if n != 11 { // a buffer takes 112 KiB
@@ -299,11 +299,11 @@ func TestLatePublishesAreTaken(t *testing.T) {
 	}
 	c.got()
 	b.AllowLate(300_000, 0, 0)
-	c.runTasks()
-	if c.out.paused != 0 {
+	c.out.Step()
+	if c.out.Paused != 0 {
 		t.Error("it still waits")
 	}
-	for ; c.out.paused == 0 && n < 100; n++ {
+	for ; c.out.Paused == 0 && n < 100; n++ {
 		message()
 	}
 	if n != 14 { // the one that waited, two more, and one that waits
@@ -311,27 +311,27 @@ func TestLatePublishesAreTaken(t *testing.T) {
 	}
 	// One connection has a bound of its own, for each alarm.
 	b.AllowLate(1<<30, 0, 0)
-	c.runTasks()
-	for ; c.out.paused == 0 && n < 200; n++ {
+	c.out.Step()
+	for ; c.out.Paused == 0 && n < 200; n++ {
 		message()
 	}
 	if n < 77 || n > 81 { // 8 MiB in flight, and 512 KiB to reach an ack
 		t.Errorf("stopped at message %d", n)
 	}
 	b.SetAlarm(false, false)
-	c.runTasks()
-	if c.out.paused != 0 || c.out.little {
-		t.Fatalf("after the alarm reads little %t, paused for %b", c.out.little, c.out.paused)
+	c.out.Step()
+	if c.out.Paused != 0 || c.out.Little {
+		t.Fatalf("after the alarm reads little %t, paused for %b", c.out.Little, c.out.Paused)
 	}
 	b.SetAlarm(false, true)
 	message()
 	message()
-	if c.out.paused != 0 {
-		t.Errorf("paused for %b in the next alarm", c.out.paused)
+	if c.out.Paused != 0 {
+		t.Errorf("paused for %b in the next alarm", c.out.Paused)
 	}
 	b.AllowLate(0, 0, 0)
 	message()
-	if c.out.paused == 0 {
+	if c.out.Paused == 0 {
 		t.Error("it is read although nothing is allowed")
 	}
 }
@@ -351,16 +351,16 @@ func TestWhoOwesAcksGetsThroughToThem(t *testing.T) {
 	b.AllowLate(0, 1<<20, 0)
 	publish(1) // is told
 	publish(100_000)
-	if c.out.paused == 0 {
+	if c.out.Paused == 0 {
 		t.Fatal("it is read although it has nothing to settle")
 	}
 	b.AllowLate(100<<10, 1<<20, 0)
-	c.runTasks()
+	c.out.Step()
 	c.send(`1 basic.consume queue="q" consumer-tag="t"`)
 	c.got()
 	b.AllowLate(0, 1<<20, 0)
 	n := 0
-	for ; c.out.paused == 0 && n < 100; n++ {
+	for ; c.out.Paused == 0 && n < 100; n++ {
 		publish(100_000)
 	}
 	if n != 6 { // 512 KiB
@@ -368,21 +368,21 @@ func TestWhoOwesAcksGetsThroughToThem(t *testing.T) {
 	}
 	// All of them together have a bound, too, for each alarm.
 	b.SetAlarm(false, false)
-	c.runTasks()
+	c.out.Step()
 	c.got()
 	b.SetAlarm(true, false)
 	b.AllowLate(0, 150<<10, 0)
-	c.runTasks()
+	c.out.Step()
 	publish(1)
-	for n = 0; c.out.paused == 0 && n < 100; n++ {
+	for n = 0; c.out.Paused == 0 && n < 100; n++ {
 		publish(100_000)
 	}
 	if n != 3 {
 		t.Errorf("with less for all, stopped at message %d", n)
 	}
 	b.AllowLate(0, 150<<10, 0) // the same alarm
-	c.runTasks()
-	if c.out.paused == 0 {
+	c.out.Step()
+	if c.out.Paused == 0 {
 		t.Error("a reading of memory gives it more")
 	}
 }
@@ -391,13 +391,13 @@ func TestWhoOwesAcksGetsThroughToThem(t *testing.T) {
 func TestGoodbyeIsReadWhateverPauses(t *testing.T) {
 	c := open(t, newBroker(t), Options{})
 	c.s.peer.Close(&broker.Error{Kind: broker.ConnectionForced, Text: "enough"})
-	c.runTasks()
+	c.out.Step()
 	c.s.peer.Pause(broker.PauseClosing)
-	if c.out.paused != 0 {
+	if c.out.Paused != 0 {
 		t.Fatal("the close-ok is not read")
 	}
 	c.send("0 connection.close-ok")
-	if !c.out.closed {
+	if !c.out.Closed {
 		t.Fatal("still open")
 	}
 }
@@ -408,16 +408,16 @@ func TestClosingEndsInTime(t *testing.T) {
 	for _, reads := range []bool{false, true} {
 		c := open(t, newBroker(t), Options{CloseTimeout: 2 * time.Second})
 		c.s.peer.Close(&broker.Error{Kind: broker.ConnectionForced, Text: "enough"})
-		c.runTasks()
+		c.out.Step()
 		seconds := 0
-		for ; !c.out.closed && seconds < 100; seconds++ {
+		for ; !c.out.Closed && seconds < 100; seconds++ {
 			if reads {
-				c.out.lastSent = c.out.now
+				c.out.SentAt = c.out.Now
 			}
 			c.tick(1)
 		}
-		if want := map[bool]int{false: 3, true: 13}[reads]; seconds != want || c.out.aborted != driver.ErrTimeout {
-			t.Errorf("reads %t: %v after %d s, want %d", reads, c.out.aborted, seconds, want)
+		if want := map[bool]int{false: 3, true: 13}[reads]; seconds != want || c.out.Aborted != driver.ErrTimeout {
+			t.Errorf("reads %t: %v after %d s, want %d", reads, c.out.Aborted, seconds, want)
 		}
 	}
 }

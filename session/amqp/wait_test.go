@@ -42,13 +42,11 @@ func onHeldDisk(t *testing.T, test func(t *testing.T, b *broker.Broker, gate *vf
 func (c *client) settle() {
 	for {
 		synctest.Wait()
-		c.out.mu.Lock()
-		n := len(c.out.tasks)
-		c.out.mu.Unlock()
+		n := c.out.Tasks()
 		if n == 0 {
 			return
 		}
-		c.runTasks()
+		c.out.Step()
 	}
 }
 
@@ -107,7 +105,7 @@ func TestAnswersKeepTheirOrder(t *testing.T) {
 			if step.what != "another channel" && len(early) > 0 {
 				t.Fatalf("%s: answered before the disk has it: %q", step.what, early)
 			}
-			if c.out.paused == 0 {
+			if c.out.Paused == 0 {
 				t.Errorf("%s: reading goes on", step.what)
 			}
 			gate.Open()
@@ -115,7 +113,7 @@ func TestAnswersKeepTheirOrder(t *testing.T) {
 			if got := append(early, c.got()...); !slices.Equal(got, step.want) {
 				t.Fatalf("%s: got\n%s\nwant\n%s", step.what, list(got), list(step.want))
 			}
-			if c.out.paused != 0 && !c.gone {
+			if c.out.Paused != 0 && !c.gone {
 				t.Errorf("%s: reading is still paused", step.what)
 			}
 		}
@@ -184,7 +182,7 @@ func TestMalformedFrameBehindHeldOnes(t *testing.T) {
 				client.send(lines...)
 			}
 			client.expect()
-			if client.out.paused == 0 {
+			if client.out.Paused == 0 {
 				t.Errorf("%s: reading goes on", q)
 			}
 			gate.Open()
@@ -234,7 +232,7 @@ func TestDeclaresArePipelined(t *testing.T) {
 		}
 		c.send(lines...)
 		synctest.Wait()
-		if c.out.paused != 0 {
+		if c.out.Paused != 0 {
 			t.Error("reading is paused")
 		}
 		if got := b.Totals(); got.Queues != 500 || got.Ready != 500 {
@@ -260,7 +258,7 @@ func TestLostWhileAnswersAreKept(t *testing.T) {
 		c.lose()
 		gate.Open()
 		synctest.Wait()
-		c.runTasks()
+		c.out.Step()
 		c = openChannel(t, b, Options{})
 		c.send(`1 queue.declare queue="q" passive`)
 		c.settle()
@@ -291,13 +289,13 @@ func TestManyVerbsComeInSlices(t *testing.T) {
 			lines = append(lines, `1 basic.publish routing-key="q999"`, `1 header size=0`, `1 queue.purge queue="q999"`, `1 queue.purge queue="missing"`)
 			want = append(want, `1 queue.purge-ok message-count=1`, `1 channel.close reply-code=404 reply-text="NOT_FOUND - no queue 'missing' in vhost '/'" class-id=50 method-id=30`)
 			c.send(lines...)
-			if n := b.Totals().Queues; n > 600 || c.out.paused == 0 {
-				t.Errorf("%d queues after two slices, paused for %x", n, c.out.paused)
+			if n := b.Totals().Queues; n > 600 || c.out.Paused == 0 {
+				t.Errorf("%d queues after two slices, paused for %x", n, c.out.Paused)
 			}
 			c.settle()
 			c.expect(want...)
-			if c.out.paused != 0 {
-				t.Errorf("still paused for %x", c.out.paused)
+			if c.out.Paused != 0 {
+				t.Errorf("still paused for %x", c.out.Paused)
 			}
 			for i := range 1000 {
 				sender.send(fmt.Sprintf(`1 queue.delete queue="q%d" no-wait`, i))

@@ -33,7 +33,7 @@ func BenchmarkMessage(b *testing.B) {
 			id := uint32(0)
 			b.ReportAllocs()
 			for b.Loop() {
-				in, c.out.staged = in[:0], c.out.staged[:0]
+				in, c.out.Staged = in[:0], c.out.Staged[:0]
 				for i, part := range load.frames {
 					t := wire.Transfer{Handle: load.handle, DeliveryID: id, More: i < len(load.frames)-1}
 					in = append(t.AppendFrame(in, 0, len(part)), part...)

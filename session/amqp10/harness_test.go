@@ -5,7 +5,6 @@ import (
 	"net"
 	"os"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -13,53 +12,16 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/pool"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
-
-// outbox is a session.Outbox in memory.
-type outbox struct {
-	mu     sync.Mutex
-	staged []byte
-	room   int // the length that Tail has reserved
-	tasks  chan func()
-	closed bool
-	remote net.IP
-}
-
-func (o *outbox) Lock()        { o.mu.Lock() }
-func (o *outbox) Unlock() bool { o.mu.Unlock(); return false }
-
-func (o *outbox) Tail(n int) []byte {
-	o.room = len(o.staged) + n
-	return o.staged
-}
-
-func (o *outbox) Put(b []byte) {
-	if o.staged = b; len(b) > o.room {
-		panic("wrote more than Tail reserved")
-	}
-}
-
-func (o *outbox) Ref(b *pool.Buf, p []byte) { o.staged = append(o.staged, p...); b.Release() }
-func (o *outbox) Flush()                    {}
-func (o *outbox) Writable() bool            { return true }
-func (o *outbox) Pause(uint32)              {}
-func (o *outbox) Resume(uint32)             {}
-func (o *outbox) ReadLittle(bool)           {}
-func (o *outbox) Do(f func())               { o.tasks <- f }
-func (o *outbox) CloseAfterFlush()          { o.closed = true }
-func (o *outbox) Abort(error)               { o.closed = true }
-func (o *outbox) LocalAddr() net.Addr       { return &net.TCPAddr{IP: net.IPv6loopback} }
-func (o *outbox) RemoteAddr() net.Addr      { return &net.TCPAddr{IP: o.remote} }
-func (o *outbox) LastRead() int64           { return 0 }
-func (o *outbox) LastWrite() int64          { return 0 }
 
 // client drives a Conn with frames that client libraries do not send.
 type client struct {
 	testing.TB
 	*Conn
-	out    *outbox
+	out    *sessiontest.Outbox
 	unread []byte
 }
 
@@ -73,7 +35,7 @@ func newClient(t testing.TB, o broker.Options, remote net.IP) *client {
 		t.Fatal(err)
 	}
 	lent := pool.Live()
-	c := &client{TB: t, out: &outbox{tasks: make(chan func(), 4096), remote: remote}}
+	c := &client{TB: t, out: &sessiontest.Outbox{Remote: remote}}
 	c.Conn = New(c.out, b, Options{
 		FrameMax: 128 << 10, ChannelMax: 8, Heartbeat: time.Minute, MaxMessageSize: 1 << 20, DefaultVHost: "/",
 		HandshakeTimeout: time.Second, Log: slog.New(slog.DiscardHandler),
@@ -152,9 +114,7 @@ func (c *client) feed(input string) {
 	if c.unread = c.unread[n:]; want > 0 && len(c.unread) >= want {
 		c.Fatalf("OnData wants %d bytes and has left %d", want, len(c.unread))
 	}
-	for len(c.out.tasks) > 0 {
-		(<-c.out.tasks)()
-	}
+	c.out.Run()
 }
 
 var performatives = map[wire.Descriptor]string{
@@ -167,7 +127,7 @@ var performatives = map[wire.Descriptor]string{
 func (c *client) output() (frames []string) {
 	c.out.Lock()
 	defer c.out.Unlock()
-	for b := &c.out.staged; len(*b) > 0; {
+	for b := &c.out.Staged; len(*b) > 0; {
 		if strings.HasPrefix(string(*b), "AMQP") {
 			frames, *b = append(frames, "header"), (*b)[8:]
 			continue

@@ -33,8 +33,8 @@ func TestSASL(t *testing.T) {
 		{"::1", wire.HeaderSASL + frame(wire.DescOpen, "", "c"), true, []string{"mechanisms"}},
 	} {
 		client := newClient(t, broker.Options{}, net.ParseIP(c.remote))
-		if client.expect(c.input, append([]string{"header"}, c.want...)...); client.out.closed != c.closed {
-			t.Errorf("%q: closed is %t", c.input, client.out.closed)
+		if client.expect(c.input, append([]string{"header"}, c.want...)...); client.out.Closed != c.closed {
+			t.Errorf("%q: closed is %t", c.input, client.out.Closed)
 		}
 	}
 }
@@ -48,7 +48,7 @@ func TestTimeouts(t *testing.T) {
 
 	c = newClient(t, broker.Options{}, net.IPv6loopback)
 	c.OnTick(1)
-	if c.OnTick(int64(2 * time.Second)); !c.out.closed {
+	if c.OnTick(int64(2 * time.Second)); !c.out.Closed {
 		t.Error("an unfinished handshake has no deadline")
 	}
 }

@@ -21,13 +21,9 @@ func TestTurnIsBoundedByEnqueues(t *testing.T) {
 			t.Fatalf("a turn enqueued %d messages, want 1 to %d", now-done, maxTurnWork)
 		}
 		done = now
-		tasks := l.o.tasks
-		l.o.tasks = nil
-		for _, f := range tasks {
-			f()
-		}
+		l.o.Step()
 	}
-	if l.o.paused != 0 {
-		t.Fatalf("reading is still paused: %b", l.o.paused)
+	if l.o.Paused != 0 {
+		t.Fatalf("reading is still paused: %b", l.o.Paused)
 	}
 }

@@ -47,7 +47,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 	p = wire.Publish{Seq: 2, Key: []byte("nowhere")}
 	l.feed(wire.End(p.AppendTo(wire.Begin(nil, wire.OpPublish)), 0, 0))
 	l.s.peer.Close(&broker.Error{Kind: broker.ConnectionForced, Text: "enough"})
-	l.o.run()
+	l.o.Run()
 	lines(`level=INFO msg="connection closed by the broker" ` + addr + `user=guest vhost=/ code=320 reason=enough`)
 
 	l = newLink(t, b, opt)
@@ -86,21 +86,21 @@ func TestLoginAfterTooManyIsRefusedLater(t *testing.T) {
 		pass := func(d time.Duration) {
 			time.Sleep(d)
 			synctest.Wait()
-			l.o.run()
+			l.o.Run()
 		}
 		pass(broker.LoginPause - 1)
-		if n := len(l.o.take()); l.s.peer.Ended() || n > 0 {
+		if n := len(l.o.Take()); l.s.peer.Ended() || n > 0 {
 			t.Fatalf("state %d and %d bytes before the pause is over", l.s.state, n)
 		}
 		pass(1)
-		if got := string(l.o.take()); !l.s.peer.Ended() || !strings.Contains(got, "ACCESS_REFUSED - login refused") {
+		if got := string(l.o.Take()); !l.s.peer.Ended() || !strings.Contains(got, "ACCESS_REFUSED - login refused") {
 			t.Errorf("state %d after the pause, %q", l.s.state, got)
 		}
 		// One that leaves before hears nothing.
 		l = newLink(t, b, Options{})
 		l.feed(hello("guest"))
 		l.feed(wire.Append(nil, wire.OpClose, &wire.Close{}))
-		if pass(2 * broker.LoginPause); !l.s.peer.Ended() || len(l.o.take()) > 0 {
+		if pass(2 * broker.LoginPause); !l.s.peer.Ended() || len(l.o.Take()) > 0 {
 			t.Errorf("state %d of a client that left", l.s.state)
 		}
 	})

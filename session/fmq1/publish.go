@@ -77,8 +77,10 @@ func (s *Session) publish(f wire.Frame) {
 		maps = s.props
 		if needed {
 			maps, blind = s.prepare(p.Exchange, &attr, maps)
-		} else if len(p.UserID) > 0 { // decoding all properties would allocate
-			s.ch.Prepare(p.Exchange, &table.Properties{UserID: string(p.UserID)}, &attr, &s.args)
+		} else if own := s.peer.UserName(); string(p.UserID) == own { // decoding would allocate
+			s.args.UserID = own
+		} else {
+			s.args.UserID = string(p.UserID)
 		}
 	}
 	m := message.NewBlind(attr, p.Exchange, p.Key, blind, maps, len(f.Payload))

@@ -80,7 +80,7 @@ func TestWrongTypes(t *testing.T) {
 				if f.Op != wire.OpHello {
 					l.feed(parse(t, helloJSON))
 				}
-				l.o.take()
+				l.o.Take()
 				if f.Op == wire.OpPublish && h[j].Name != "seq" { // in sequence
 					for k := range h {
 						if h[k].Name == "seq" {
@@ -92,7 +92,7 @@ func TestWrongTypes(t *testing.T) {
 				}
 				l.feed(bad)
 				l.feed(parse(t, "ping"))
-				got := show(t, l.o.take())
+				got := show(t, l.o.Take())
 				what := fmt.Sprintf("%s with %s as kind %q", f.Op, field.Name, w.Kind)
 				if len(got) == 0 || !strings.Contains(got[0], `"code":502`) {
 					t.Errorf("%s is answered by %q", what, got)
@@ -117,7 +117,7 @@ func TestBeforeHello(t *testing.T) {
 		op := wire.Op(op)
 		l := newLink(t, b, Options{})
 		l.feed(append([]byte(wire.Preface), frame(op, nil, nil)...))
-		got := strings.Join(show(t, l.o.take()), "\n")
+		got := strings.Join(show(t, l.o.Take()), "\n")
 		want := `"code":503`
 		switch {
 		case op == wire.OpHello: // an empty one: no version
@@ -134,8 +134,8 @@ func TestBeforeHello(t *testing.T) {
 		if !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s before hello is answered by %q, want %q", op, got, want)
 		}
-		if open := op == wire.OpPing || op == wire.OpPong || !op.Known(); open == l.o.closed {
-			t.Errorf("%s before hello: closed is %t", op, l.o.closed)
+		if open := op == wire.OpPing || op == wire.OpPong || !op.Known(); open == l.o.Closed {
+			t.Errorf("%s before hello: closed is %t", op, l.o.Closed)
 		}
 	}
 }
@@ -292,7 +292,7 @@ func (c *rules) later(b []byte) []byte {
 // read gives bytes as one read and checks what comes because of them.
 func (c *rules) read(in []byte) {
 	c.l.feed(in)
-	out := c.l.o.take()
+	out := c.l.o.Take()
 	uptos := 0
 	for len(out) > 0 {
 		f, n, _, err := wire.Next(out, wire.DefaultMaxFrame)
@@ -370,8 +370,8 @@ func (c *rules) read(in []byte) {
 	if uptos > rows {
 		c.t.Errorf("%d confirms for %d rows of publishes", uptos, rows)
 	}
-	if c.l.o.closed || c.l.o.err != nil {
-		c.t.Errorf("the connection ended: %v", c.l.o.err)
+	if c.l.o.Closed || c.l.o.Aborted != nil {
+		c.t.Errorf("the connection ended: %v", c.l.o.Aborted)
 	}
 }
 

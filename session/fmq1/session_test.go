@@ -27,6 +27,7 @@ import (
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/pool"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the answers in testdata again")
@@ -80,15 +81,15 @@ func (amqpCodec) Headers(dst table.Table, p []byte) table.Table {
 // link is one connection of a test.
 type link struct {
 	t    testing.TB
-	o    *memory
+	o    *sessiontest.Outbox
 	s    *Session
 	now  int64
 	left []byte // given to OnData and not taken
 }
 
 func newLink(t testing.TB, b *broker.Broker, opt Options) *link {
-	l := &link{t: t, o: &memory{}, now: int64(time.Hour)}
-	l.o.clock = l.now
+	l := &link{t: t, o: &sessiontest.Outbox{Port: 5673}, now: int64(time.Hour)}
+	l.o.Now, l.o.ReadAt, l.o.SentAt = l.now, l.now, l.now
 	opt.Now = func() int64 { return l.now }
 	if opt.Version == "" {
 		opt.Version = "test"
@@ -102,7 +103,7 @@ func newLink(t testing.TB, b *broker.Broker, opt Options) *link {
 func (l *link) feed(b []byte) {
 	l.t.Helper()
 	l.left = append(l.left, b...)
-	for len(l.left) > 0 && !l.o.closed && l.o.err == nil {
+	for len(l.left) > 0 && !l.o.Closed && l.o.Aborted == nil {
 		n, want := l.s.OnData(l.left)
 		l.left = l.left[n:]
 		if want > 0 && want <= len(l.left) {
@@ -112,7 +113,7 @@ func (l *link) feed(b []byte) {
 			break
 		}
 	}
-	l.o.run()
+	l.o.Run()
 }
 
 func frame(op wire.Op, header, payload []byte) []byte {
@@ -328,15 +329,15 @@ func play(t *testing.T, b *broker.Broker, text string, feed func(l *link, p []by
 		}
 		for _, name := range order {
 			l := links[name]
-			l.o.run()
-			for _, line := range show(t, l.o.take()) {
+			l.o.Run()
+			for _, line := range show(t, l.o.Take()) {
 				if s := madeUp.FindString(line); s != "" {
 					token = s
 					line = strings.ReplaceAll(line, s, broker.ReplyTo+".?")
 				}
 				fmt.Fprintf(&out, "%c< %s\n", name, line)
 			}
-			if s := l.o.state(); s != state[name] {
+			if s := stateOf(l.o); s != state[name] {
 				fmt.Fprintf(&out, "%c= %s\n", name, s)
 				state[name] = s
 			}
@@ -362,7 +363,7 @@ func play(t *testing.T, b *broker.Broker, text string, feed func(l *link, p []by
 			}
 			links[name] = newLink(t, b, opt)
 			order = append(order, name)
-			state[name] = links[name].o.state()
+			state[name] = stateOf(links[name].o)
 		}
 		l := links[name]
 		if kind == '!' || name != sender {
@@ -384,7 +385,7 @@ func play(t *testing.T, b *broker.Broker, text string, feed func(l *link, p []by
 			}
 			l.now += int64(d)
 			if strings.HasSuffix(arg, " traffic") {
-				l.o.clock = l.now
+				l.o.Now, l.o.ReadAt, l.o.SentAt = l.now, l.now, l.now
 			}
 			l.s.OnTick(l.now)
 		case "alarm":
@@ -396,9 +397,9 @@ func play(t *testing.T, b *broker.Broker, text string, feed func(l *link, p []by
 		case "resume":
 			l.s.peer.Resume(broker.PauseJournal)
 		case "full":
-			l.o.full = true
+			l.o.Full = true
 		case "drained":
-			l.o.full = false
+			l.o.Full = false
 			l.s.OnDrained()
 		case "shutdown":
 			l.s.peer.Close(&broker.Error{Kind: broker.ConnectionForced, Text: arg})
@@ -415,22 +416,22 @@ func play(t *testing.T, b *broker.Broker, text string, feed func(l *link, p []by
 		default:
 			t.Fatalf("unknown event %q", rest)
 		}
-		l.o.run()
+		l.o.Run()
 	}
 	report()
 	return out.String()
 }
 
 // state says what the session asked of its transport.
-func (m *memory) state() string {
+func stateOf(m *sessiontest.Outbox) string {
 	switch {
-	case m.err != nil:
-		return "aborted: " + m.err.Error()
-	case m.closed:
+	case m.Aborted != nil:
+		return "aborted: " + m.Aborted.Error()
+	case m.Closed:
 		return "closed"
-	case m.paused != 0:
-		return fmt.Sprintf("paused %#x", m.paused)
-	case m.little:
+	case m.Paused != 0:
+		return fmt.Sprintf("paused %#x", m.Paused)
+	case m.Little:
 		return "read little by little"
 	}
 	return "open"
@@ -443,7 +444,7 @@ func welcomed(t testing.TB, b *broker.Broker) *link {
 	t.Helper()
 	l := newLink(t, b, Options{})
 	l.feed(append([]byte(wire.Preface), parse(t, helloJSON)...))
-	if got := show(t, l.o.take()); len(got) != 1 || !strings.HasPrefix(got[0], "welcome ") {
+	if got := show(t, l.o.Take()); len(got) != 1 || !strings.HasPrefix(got[0], "welcome ") {
 		t.Fatalf("hello answered by %q", got)
 	}
 	return l
@@ -468,14 +469,14 @@ func TestSplit(t *testing.T) {
 			l.feed(in[at:cut])
 			at = cut
 		}
-		lines := show(t, l.o.take())
+		lines := show(t, l.o.Take())
 		kept := lines[:0]
 		for _, line := range lines {
 			if !strings.HasPrefix(line, "confirm ") {
 				kept = append(kept, line)
 			}
 		}
-		if !l.o.closed {
+		if !l.o.Closed {
 			t.Errorf("cut at %v: not closed", cuts)
 		}
 		sort.Strings(kept)
@@ -496,7 +497,7 @@ func TestServerNamed(t *testing.T) {
 	l.feed(parse(t, `declare_queue {"rid":1}`))
 	l.feed(parse(t, `declare_queue {"rid":2}`))
 	var names [2]string
-	for i, line := range show(t, l.o.take()) {
+	for i, line := range show(t, l.o.Take()) {
 		var h struct {
 			RID  int
 			Name string
@@ -516,7 +517,7 @@ func TestOtherProtocol(t *testing.T) {
 	b := memoryBroker(t)
 	l := welcomed(t, b)
 	l.feed(append(parse(t, `declare_queue {"rid":1,"name":"q"}`), parse(t, `subscribe {"rid":2,"sub":1,"queue":"q","credit":10}`)...))
-	l.o.take()
+	l.o.Take()
 	props := table.Append(nil, table.Table{{Name: "n", Value: table.Value{Kind: table.Int32, Num: 7}}, {Name: "d", Value: table.Value{Kind: table.Decimal, Scale: 1, Num: 15}}})
 	m := message.New(message.Attributes{Encoding: message.AMQP, HasHeaders: true, Expiration: -1}, nil, []byte("q"), props, 2)
 	copy(m.Body(), "hi")
@@ -542,7 +543,7 @@ func TestOtherProtocol(t *testing.T) {
 		t.Fatal(e)
 	}
 	want := `deliver {"sub":1,"tag":1,"key":"q","headers":{"n":7,"d":1.5}} "hi"`
-	if got := show(t, l.o.take()); len(got) != 1 || got[0] != want {
+	if got := show(t, l.o.Take()); len(got) != 1 || got[0] != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -604,15 +605,15 @@ func TestBodiesByReference(t *testing.T) {
 	l := welcomed(t, b)
 	l.feed(append(parse(t, `declare_queue {"rid":1,"name":"q"}`), parse(t, `subscribe {"rid":2,"sub":1,"queue":"q","credit":10,"no_ack":true}`)...))
 	l.feed(parse(t, `publish {"key":"q"} *4095`))
-	if l.o.refs != 0 {
-		t.Errorf("%d references for a small body", l.o.refs)
+	if l.o.Refs != 0 {
+		t.Errorf("%d references for a small body", l.o.Refs)
 	}
 	l.feed(parse(t, `publish {"key":"q"} *4096`))
-	if l.o.refs != 1 {
-		t.Errorf("%d references for a large body, want 1", l.o.refs)
+	if l.o.Refs != 1 {
+		t.Errorf("%d references for a large body, want 1", l.o.Refs)
 	}
 	l.feed(parse(t, `publish {"key":"q"} *3000000`))
-	if got := show(t, l.o.take()); len(got) != 5 || !strings.HasSuffix(got[4], "*3000000") {
+	if got := show(t, l.o.Take()); len(got) != 5 || !strings.HasSuffix(got[4], "*3000000") {
 		t.Errorf("got %.200q", got)
 	}
 }
@@ -622,7 +623,7 @@ func cycle(tb testing.TB, size int) (step func(), done func()) {
 	b := memoryBroker(tb)
 	l := welcomed(tb, b)
 	l.feed(append(parse(tb, `declare_queue {"rid":1,"name":"q"}`), parse(tb, `subscribe {"rid":2,"sub":1,"queue":"q","credit":1000000000}`)...))
-	l.o.take()
+	l.o.Take()
 	body := make([]byte, size)
 	buf := make([]byte, 0, 1024+size)
 	seq, tag := uint64(0), uint64(0)
@@ -641,9 +642,9 @@ func cycle(tb testing.TB, size int) (step func(), done func()) {
 			a := wire.Settle{Tag: tag}
 			buf = wire.End(a.AppendTo(wire.Begin(buf[:0], wire.OpAck)), 0, 0)
 			turn(buf)
-			l.o.tail = l.o.tail[:0]
+			l.o.Staged = l.o.Staged[:0]
 		}, func() {
-			if seq != tag || l.o.closed {
+			if seq != tag || l.o.Closed {
 				tb.Error("the connection ended")
 			}
 		}
@@ -674,7 +675,7 @@ func BenchmarkBatch(b *testing.B) {
 	br := memoryBroker(b)
 	l := welcomed(b, br)
 	l.feed(append(parse(b, `declare_queue {"rid":1,"name":"q"}`), parse(b, `subscribe {"rid":2,"sub":1,"queue":"q","credit":1000000000000}`)...))
-	l.o.take()
+	l.o.Take()
 	body, buf, seq := make([]byte, 256), make([]byte, 0, 1<<16), uint64(0)
 	b.ReportAllocs()
 	for n := 0; b.Loop(); n++ {
@@ -691,7 +692,7 @@ func BenchmarkBatch(b *testing.B) {
 		l.s.OnData(buf)
 		a := wire.Settle{Tag: seq, Multiple: true}
 		l.s.OnData(wire.End(a.AppendTo(wire.Begin(buf[:0], wire.OpAck)), 0, 0))
-		l.o.tail = l.o.tail[:0]
+		l.o.Staged = l.o.Staged[:0]
 	}
 }
 
@@ -743,9 +744,9 @@ func FuzzSession(f *testing.F) {
 			in = in[n:]
 			l.s.OnTick(l.now)
 		}
-		show(t, l.o.take())
-		if l.o.err != nil {
-			t.Errorf("aborted: %v", l.o.err)
+		show(t, l.o.Take())
+		if l.o.Aborted != nil {
+			t.Errorf("aborted: %v", l.o.Aborted)
 		}
 		l.s.OnClose(nil)
 		if err := b.Close(); err != nil {

@@ -42,8 +42,8 @@ func onHeldDisk(t *testing.T, test func(t *testing.T, b *broker.Broker, gate *vf
 // settle has everything done that goes on.
 func (l *link) settle() {
 	synctest.Wait()
-	for len(l.o.tasks) > 0 {
-		l.o.run()
+	for l.o.Tasks() > 0 {
+		l.o.Run()
 		synctest.Wait()
 	}
 }
@@ -93,7 +93,7 @@ func TestRequestsWaitBehindKeptAnswers(t *testing.T) {
 		l.feed([]byte(wire.Preface))
 		l.feed(parse(t, `hello {"ver":1,"auth":{"mech":"plain","user":"guest","pass":"guest"}}`))
 		l.settle()
-		l.o.take()
+		l.o.Take()
 		gate.Shut()
 		var send []byte
 		var want []string
@@ -104,24 +104,24 @@ func TestRequestsWaitBehindKeptAnswers(t *testing.T) {
 		send = append(send, parse(t, `declare_queue {"rid": 301, "name": "q1", "durable": false}`)...)
 		l.feed(send)
 		l.settle()
-		if got := b.Totals(); got.Queues != 300 || l.o.paused != 0 {
-			t.Errorf("%+v while the disk is held, paused for %x", got, l.o.paused)
+		if got := b.Totals(); got.Queues != 300 || l.o.Paused != 0 {
+			t.Errorf("%+v while the disk is held, paused for %x", got, l.o.Paused)
 		}
 		l.feed(append(parse(t, `subscribe {"rid": 302, "sub": 1, "queue": "q1", "credit": 1}`), parse(t, `close {}`)...))
 		l.settle()
-		if got := show(t, l.o.take()); len(got) != 0 || l.o.paused != session.PauseHeld {
-			t.Errorf("got %q before the disk has anything, paused for %x", got, l.o.paused)
+		if got := show(t, l.o.Take()); len(got) != 0 || l.o.Paused != session.PauseHeld {
+			t.Errorf("got %q before the disk has anything, paused for %x", got, l.o.Paused)
 		}
 		gate.Open()
 		l.settle()
-		got := show(t, l.o.take())
+		got := show(t, l.o.Take())
 		want = append(want,
 			`error {"rid":301,"code":406,"msg":"PRECONDITION_FAILED - inequivalent arg 'durable' for queue 'q1' in vhost '/': received 'false' but current is 'true'"}`,
 			`ok {"rid":302}`, `close {"code":200,"msg":"bye"}`)
 		if strings.Join(got, "\n") != strings.Join(want, "\n") {
 			t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
-		if !l.o.closed {
+		if !l.o.Closed {
 			t.Error("the connection is still there")
 		}
 	})
@@ -144,7 +144,7 @@ func TestFatalFaultBehindHeldFrames(t *testing.T) {
 				l.feed([]byte(wire.Preface))
 				l.feed(parse(t, `hello {"ver":1,"auth":{"mech":"plain","user":"guest","pass":"guest"}}`))
 				l.settle()
-				l.o.take()
+				l.o.Take()
 				gate.Shut()
 				send := parse(t, `declare_queue {"rid": 1, "name": "`+q+`", "durable": true}`)
 				want := []string{`ok {"rid":1,"name":"` + q + `"}`}
@@ -157,13 +157,13 @@ func TestFatalFaultBehindHeldFrames(t *testing.T) {
 				l.feed(append(append(send, c.bad...), never...))
 				l.feed(never)
 				l.settle()
-				if got := show(t, l.o.take()); len(got) > 0 || l.o.paused != session.PauseHeld {
-					t.Errorf("%s: got %q before the disk has anything, paused for %x", q, got, l.o.paused)
+				if got := show(t, l.o.Take()); len(got) > 0 || l.o.Paused != session.PauseHeld {
+					t.Errorf("%s: got %q before the disk has anything, paused for %x", q, got, l.o.Paused)
 				}
 				gate.Open()
 				l.settle()
-				got := show(t, l.o.take())
-				ok := len(got) == len(want)+1 && l.o.closed
+				got := show(t, l.o.Take())
+				ok := len(got) == len(want)+1 && l.o.Closed
 				for i := range want {
 					ok = ok && strings.HasPrefix(got[i], want[i])
 				}
@@ -214,41 +214,41 @@ func TestHalfSentMessageWaits(t *testing.T) {
 	l.feed([]byte(wire.Preface))
 	l.feed(parse(t, `hello {"ver":1,"auth":{"mech":"plain","user":"guest","pass":"guest"}}`))
 	l.feed(parse(t, `declare_queue {"rid": 1, "name": "q"}`))
-	l.o.take()
+	l.o.Take()
 	b.SetAlarm(true, false)
-	if got := show(t, l.o.take()); len(got) != 1 || l.o.little {
-		t.Fatalf("got %q, reads little %t", got, l.o.little)
+	if got := show(t, l.o.Take()); len(got) != 1 || l.o.Little {
+		t.Fatalf("got %q, reads little %t", got, l.o.Little)
 	}
 	const size = 1 << 20
 	frame := parse(t, `publish {"seq":1,"key":"q"} "`+strings.Repeat("x", size)+`"`)
 	feed := func() (n int) {
-		for l.o.paused == 0 && len(frame) > 0 {
+		for l.o.Paused == 0 && len(frame) > 0 {
 			k := min(4096, len(frame))
 			l.feed(frame[:k])
 			frame, n = frame[k:], n+k
 		}
 		return n
 	}
-	if n := feed(); n < 64<<10 || n > 300_000 || !l.o.little {
+	if n := feed(); n < 64<<10 || n > 300_000 || !l.o.Little {
 		t.Fatalf("%d bytes are read", n)
 	}
 	for range 3 {
 		l.s.peer.Answered()
-		l.o.run()
+		l.o.Run()
 	}
 	if n := feed(); n != 0 {
 		t.Fatalf("%d bytes more are read", n)
 	}
 	b.AllowLate(100_000, 0, 0)
-	l.o.run()
-	if n := feed(); n == 0 || len(frame) == 0 || l.o.paused == 0 {
-		t.Fatalf("%d bytes more are read of what is allowed, paused for %x", n, l.o.paused)
+	l.o.Run()
+	if n := feed(); n == 0 || len(frame) == 0 || l.o.Paused == 0 {
+		t.Fatalf("%d bytes more are read of what is allowed, paused for %x", n, l.o.Paused)
 	}
 	b.SetAlarm(false, false)
-	l.o.run()
+	l.o.Run()
 	feed()
-	if got := show(t, l.o.take()); len(got) != 2 || got[0] != "flow {}" || got[1] != `confirm {"upto":1}` || l.o.paused != 0 || l.o.little || len(frame) > 0 {
-		t.Fatalf("got %q, paused for %x, %d bytes are left", got, l.o.paused, len(frame))
+	if got := show(t, l.o.Take()); len(got) != 2 || got[0] != "flow {}" || got[1] != `confirm {"upto":1}` || l.o.Paused != 0 || l.o.Little || len(frame) > 0 {
+		t.Fatalf("got %q, paused for %x, %d bytes are left", got, l.o.Paused, len(frame))
 	}
 }
 
@@ -278,31 +278,31 @@ func TestSilenceBehindAHeldPublish(t *testing.T) {
 			if n := b.Totals().Ready; n != 1 {
 				t.Fatalf("%d messages during the alarm", n)
 			}
-			l.o.take()
+			l.o.Take()
 			for range 10 {
 				for range 5 {
 					l.now += 1e9
 					l.s.OnTick(l.now)
 				}
 				if c.sends != "" {
-					l.o.clock = l.now
+					l.o.Now, l.o.ReadAt, l.o.SentAt = l.now, l.now, l.now
 					l.feed(parse(t, c.sends))
 				}
 			}
-			if dead := l.o.err == driver.ErrHeartbeat; dead != c.dead || !c.dead && l.o.closed {
-				t.Fatalf("dead %t, ended by %v", dead, l.o.err)
+			if dead := l.o.Aborted == driver.ErrHeartbeat; dead != c.dead || !c.dead && l.o.Closed {
+				t.Fatalf("dead %t, ended by %v", dead, l.o.Aborted)
 			}
 			if c.dead {
 				return
 			}
-			pongs := strings.Count(strings.Join(show(t, l.o.take()), "\n"), "pong")
+			pongs := strings.Count(strings.Join(show(t, l.o.Take()), "\n"), "pong")
 			if want := map[string]int{"ping": 10}[c.sends]; pongs != want {
 				t.Errorf("%d pongs, want %d", pongs, want)
 			}
 			b.SetAlarm(false, false)
-			l.o.run()
-			if n := b.Totals().Ready; n != 2 || l.o.paused != 0 {
-				t.Errorf("%d messages after the alarm, paused for %x", n, l.o.paused)
+			l.o.Run()
+			if n := b.Totals().Ready; n != 2 || l.o.Paused != 0 {
+				t.Errorf("%d messages after the alarm, paused for %x", n, l.o.Paused)
 			}
 		})
 	}

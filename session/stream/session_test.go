@@ -5,10 +5,9 @@ import (
 	"compress/gzip"
 	"encoding/binary"
 	"errors"
-	"net"
 	"os"
+	"runtime"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,38 +16,17 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/vfs"
-	"github.com/firemq/firemq/pool"
-	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 // client is a Session with an outbox in memory.
 type client struct {
-	session.Outbox
-	t      testing.TB
-	s      *Session
-	mu     sync.Mutex
-	staged []byte
-	tasks  chan func()
+	sessiontest.Outbox
+	t testing.TB
+	s *Session
 }
-
-func (c *client) Lock()        { c.mu.Lock() }
-func (c *client) Unlock() bool { c.mu.Unlock(); return false }
-func (c *client) Tail(n int) []byte {
-	return slices.Grow(c.staged, n)[: len(c.staged) : len(c.staged)+n]
-}
-func (c *client) Put(b []byte)              { c.staged = b }
-func (c *client) Ref(b *pool.Buf, p []byte) { c.staged = append(c.staged, p...); b.Release() }
-func (c *client) Do(f func())               { c.tasks <- f }
-func (*client) Writable() bool              { return true }
-func (*client) Pause(uint32)                {}
-func (*client) Resume(uint32)               {}
-func (*client) ReadLittle(bool)             {}
-func (*client) CloseAfterFlush()            {}
-func (*client) LastWrite() int64            { return 0 }
-func (*client) LocalAddr() net.Addr         { return &net.TCPAddr{IP: net.IPv6loopback} }
-func (*client) RemoteAddr() net.Addr        { return &net.TCPAddr{IP: net.IPv6loopback} }
 
 func newBroker(t testing.TB, o broker.Options) *broker.Broker {
 	o.Start.VHosts = []string{"/"}
@@ -68,7 +46,7 @@ func newBroker(t testing.TB, o broker.Options) *broker.Broker {
 }
 
 func newClient(t testing.TB, b *broker.Broker) *client {
-	c := &client{t: t, tasks: make(chan func(), 4096)}
+	c := &client{t: t}
 	c.s = New(c, b, Options{})
 	t.Cleanup(func() { c.s.OnClose(nil) })
 	return c
@@ -90,17 +68,16 @@ func (c *client) expect(keys ...wire.Key) *wire.Decoder {
 	for _, want := range keys {
 		for timeout := time.After(30 * time.Second); c.silent(); {
 			select {
-			case f := <-c.tasks:
-				f()
 			case <-time.After(time.Millisecond):
+				c.Run()
 			case <-timeout:
 				c.t.Fatalf("no frame %#x", want)
 			}
 		}
-		c.mu.Lock()
-		end := 4 + binary.BigEndian.Uint32(c.staged)
-		d, c.staged = wire.NewDecoder(c.staged[4:end]), c.staged[end:]
-		c.mu.Unlock()
+		c.Lock()
+		end := 4 + binary.BigEndian.Uint32(c.Staged)
+		d, c.Staged = wire.NewDecoder(c.Staged[4:end]), c.Staged[end:]
+		c.Unlock()
 		if key, _ := wire.Key(d.U16())&^wire.Response, d.U16(); key != want {
 			c.t.Fatalf("got frame %#x, want %#x", key, want)
 		}
@@ -109,9 +86,9 @@ func (c *client) expect(keys ...wire.Key) *wire.Decoder {
 }
 
 func (c *client) silent() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.staged) == 0
+	c.Lock()
+	defer c.Unlock()
+	return len(c.Staged) == 0
 }
 
 func call(key wire.Key) wire.Frame { return wire.Begin(nil, key, 1).U32(1) }
@@ -239,8 +216,9 @@ func FuzzSession(f *testing.F) {
 			if n, want := c.s.OnData(input); n < len(input) && want <= len(input)-n {
 				t.Fatalf("consumed %d of %d bytes and wants %d", n, len(input), want)
 			}
-			for c.s.peer.Waiting() || len(c.tasks) > 0 {
-				(<-c.tasks)()
+			for c.s.peer.Waiting() || c.Tasks() > 0 {
+				c.Run()
+				runtime.Gosched()
 			}
 		}
 	})

@@ -3,12 +3,10 @@ package endpoint_test
 import (
 	"bytes"
 	"io"
-	"net"
 	"os"
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -17,8 +15,8 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/vfs"
-	"github.com/firemq/firemq/pool"
 	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 	"github.com/firemq/firemq/session/mqtt"
 	"github.com/firemq/firemq/session/stomp"
 )
@@ -27,52 +25,24 @@ func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 // pipe is a transport in memory. The test's goroutine is its reader.
 type pipe struct {
-	sync.Mutex
-	session   session.Session
-	in, out   []byte
-	tasks     chan func()
-	closed    bool
-	want, cap int
+	sessiontest.Outbox
+	session session.Session
+	in      []byte
+	want    int
 }
-
-func (p *pipe) Unlock() bool { p.Mutex.Unlock(); return false }
-func (p *pipe) Tail(n int) []byte {
-	p.cap = len(p.out) + n
-	return slices.Grow(p.out, n)
-}
-func (p *pipe) Put(b []byte) {
-	if p.out = b; len(b) > p.cap {
-		panic("staged more than was reserved")
-	}
-}
-func (p *pipe) Ref(b *pool.Buf, part []byte) { p.out = append(p.out, part...); b.Release() }
-func (p *pipe) Do(f func())                  { p.tasks <- f }
-func (p *pipe) CloseAfterFlush()             { p.closed = true }
-func (p *pipe) Abort(error)                  { p.closed = true }
-func (p *pipe) RemoteAddr() net.Addr         { return p.LocalAddr() }
-func (*pipe) LocalAddr() net.Addr            { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)} }
-func (*pipe) Flush()                         {}
-func (*pipe) Writable() bool                 { return true }
-func (*pipe) Pause(uint32)                   {}
-func (*pipe) Resume(uint32)                  {}
-func (*pipe) ReadLittle(bool)                {}
-func (*pipe) LastRead() int64                { return 0 }
-func (*pipe) LastWrite() int64               { return 0 }
 
 // feed passes input to the session and returns its output, which the next call overwrites.
 func (p *pipe) feed(input string) []byte {
-	if p.in = append(p.in, input...); input != "" && len(p.in) >= p.want && !p.closed {
+	if p.in = append(p.in, input...); input != "" && len(p.in) >= p.want && !p.Closed {
 		var n int
 		n, p.want = p.session.OnData(p.in)
 		p.in = p.in[:copy(p.in, p.in[n:])]
 	}
-	for len(p.tasks) > 0 {
-		(<-p.tasks)()
-	}
+	p.Run()
 	p.Lock()
 	defer p.Unlock()
-	out := p.out
-	p.out = out[:0]
+	out := p.Staged
+	p.Staged = out[:0]
 	return out
 }
 
@@ -92,7 +62,7 @@ func open(t testing.TB, protocol string, disk vfs.FS) *pipe {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, options := &pipe{tasks: make(chan func(), 1<<14)}, &session.Options{WebSocket: protocol == "web"}
+	p, options := new(pipe), &session.Options{WebSocket: protocol == "web"}
 	if p.session = hub.New(p, options); protocol == "stomp" {
 		p.session = stomp.New(p, b, options, "test")
 	}
