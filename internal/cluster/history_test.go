@@ -24,8 +24,10 @@ type history struct {
 	proposed   map[proposedEntry]bool
 	// copying selects Truncate in place of Cut, as during an upgrade. A node that has discarded the
 	// source of a copy needs a repair, so such runs have no full disks.
-	copying  bool
-	sampling int // costly checks run once in so many times
+	copying bool
+	// sampling makes costly checks rarer: an append response is checked with a probability of
+	// 1/sampling, and a node's files with 4/sampling.
+	sampling int
 }
 
 type proposedEntry struct {

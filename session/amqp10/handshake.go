@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"cmp"
+	"log/slog"
 	"math"
 	"runtime"
 	"strings"
@@ -120,12 +121,26 @@ func (c *Conn) open(f *wire.Fields) *fault {
 	c.info.Heartbeat = uint16(min(max(c.opt.Heartbeat/time.Second, 0), math.MaxUint16))
 	conn, e := c.d.Connect(peer{&c.d, c})
 	if e != nil {
-		return refusal(e)
+		c.refuseOpen(refusal(e))
+		return nil
 	}
 	c.conn, c.state, c.sessions = conn, running, make(map[uint16]*session)
 	c.sendOpen()
 	c.startHeartbeats(idle)
 	return nil
+}
+
+// refuseOpen sends the reason, except to RabbitMQ's own clients. Those expect the socket to close,
+// and take a close frame for the loss of an established connection. The Python client does not name
+// itself, but it works only if the broker's product is RabbitMQ.
+func (c *Conn) refuseOpen(e *fault) {
+	client, _ := c.info.Properties.Get("product")
+	if !strings.Contains(strings.ToLower(cmp.Or(client.Str, c.b.Product())), "rabbitmq") {
+		c.fail(e)
+		return
+	}
+	c.d.LogEnd(slog.LevelWarn, "connection error", "condition", string(e.condition), "reason", e.description)
+	c.d.End()
 }
 
 func (c *Conn) sendOpen(properties ...any) {
