@@ -18,6 +18,10 @@ const (
 	feedBatch = 64
 	feedBytes = 256 << 10
 	feedRetry = time.Second // after a read error
+
+	// subscribeDelay separates the first chunk from the response to Subscribe. If both arrive in one
+	// read, the Node.js client calls the message handler before the application has its consumer.
+	subscribeDelay = 10 * time.Millisecond
 )
 
 // streamFeed is the goroutine that reads a stream for one consumer. It owns all but its first
@@ -78,6 +82,9 @@ func (f *streamFeed) run() {
 	defer f.reader.Close()
 	defer f.flush()
 	defer f.push()
+	if f.native != nil {
+		time.Sleep(subscribeDelay)
+	}
 	for failing := false; f.running(); {
 		f.flush()
 		c, err := f.reader.Next()

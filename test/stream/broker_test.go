@@ -293,3 +293,14 @@ func TestFilterTrimsChunks(t *testing.T) {
 	s.read(from(at.Offset(3)).SetFilter(onlyB), "b b")
 	s.read(from(at.Offset(4)).SetFilter(onlyB), "b")
 }
+
+func TestFirstChunkDoesNotArriveWithTheResponse(t *testing.T) {
+	s := newScene(t, startFireMQ(t, ""), "s")
+	s.send(nil, messages("a"))
+	c, start := s.raw(t, "guest"), time.Now()
+	c.Call(request(wire.Subscribe).U8(0).Text("s").U16(1).U16(1), wire.OK)
+	c.Receive(wire.Deliver)
+	if d := time.Since(start); d < 10*time.Millisecond {
+		t.Errorf("the first chunk arrived after %v", d)
+	}
+}
