@@ -289,7 +289,9 @@ func restartStream(c *call) error {
 		return err
 	}
 	c.options["reason"] = "stream restarted"
-	for _, o := range slices.Concat(publishers, consumers) {
+	// Waiting consumers go first, so that they do not take over just before they are closed.
+	waiting := slices.DeleteFunc(slices.Clone(consumers), func(o object) bool { return o["active"] == true })
+	for _, o := range slices.Concat(waiting, consumers, publishers) {
 		if o.text("queue.name") != c.args[0] {
 			continue
 		}
