@@ -75,7 +75,7 @@ func TestInteropClientsReconnect(t *testing.T) {
 type cluster struct {
 	t      *testing.T
 	nodes  [3]*target
-	starts [3]func()
+	starts [3]func() *target
 }
 
 func startCluster(t *testing.T) *cluster {
@@ -88,13 +88,13 @@ func startCluster(t *testing.T) *cluster {
 	var started sync.WaitGroup
 	for i := range c.nodes {
 		name, addr := fmt.Sprint("n", i), fmt.Sprint("127.0.0.1:", port[3+i])
-		c.starts[i] = func() {
-			c.nodes[i] = &target{addr: addr, fire: brokertest.Start(t, brokertest.Options{Data: filepath.Join(dir, name), Flags: []string{
+		c.starts[i] = func() *target {
+			return &target{addr: addr, fire: brokertest.Start(t, brokertest.Options{Data: filepath.Join(dir, name), Flags: []string{
 				"--node-name", name, "--cluster-listen", fmt.Sprint("127.0.0.1:", port[i]), "--cluster-peers", peers,
 				"--cluster-secret-file", secret, "--stream", addr,
 			}})}
 		}
-		started.Go(c.starts[i])
+		started.Go(func() { c.nodes[i] = c.starts[i]() })
 	}
 	started.Wait()
 	if t.Failed() {
@@ -131,7 +131,7 @@ func (g *target) get(t *testing.T, path string, v any) {
 
 func (c *cluster) restart(i int) {
 	c.nodes[i].fire.Stop(c.t)
-	c.starts[i]()
+	c.nodes[i] = c.starts[i]()
 }
 
 func (c *cluster) closeConnections() {
