@@ -105,7 +105,7 @@ const comparisonsPerStep = 32
 // takeMatching takes the destinations of those bindings whose rule the headers meet.
 func (w *walk[Q]) takeMatching(bindings []*binding[Q]) (matched bool) {
 	for _, b := range bindings {
-		w.steps += 1 + len(b.rule.criteria)*len(w.headers)/comparisonsPerStep
+		w.steps += 1 + (len(b.rule.criteria)+b.rule.terms)*len(w.headers)/comparisonsPerStep
 		if b.rule.match(w.headers) {
 			w.takeNode(b.id.dst)
 			matched = true
@@ -118,6 +118,8 @@ func (w *walk[Q]) takeMatching(bindings []*binding[Q]) (matched bool) {
 type rule struct {
 	any      bool        // immutable; one criterion is enough
 	criteria table.Table // immutable
+	selector *selector   // immutable; replaces the criteria in an x-jms-topic exchange
+	terms    int         // immutable; nodes of the selector
 
 	under []text // guarded by the exchange's shard; where the binding is filed
 }
@@ -154,6 +156,9 @@ func newRule(args table.Table) (*rule, error) {
 // match reports whether the headers meet the rule. A criterion without a value (void) asks only
 // that the header is there.
 func (r *rule) match(headers table.Table) bool {
+	if r.selector != nil {
+		return r.selector.evaluate(headers) == scalarTrue
+	}
 	for i := range r.criteria {
 		c := &r.criteria[i]
 		v, ok := headers.Get(c.Name)

@@ -44,11 +44,12 @@ const (
 	Random
 	Deduplication
 	LocalRandom
+	JMSTopic
 )
 
 var kindNames = [...]string{
 	Direct: "direct", Fanout: "fanout", Topic: "topic", Headers: "headers", ConsistentHash: "x-consistent-hash", Random: "x-random",
-	Deduplication: "x-message-deduplication", LocalRandom: "x-local-random",
+	Deduplication: "x-message-deduplication", LocalRandom: "x-local-random", JMSTopic: "x-jms-topic",
 }
 
 // String is the type's name as exchange.declare spells it.
@@ -90,7 +91,7 @@ func newIndex[Q comparable](k Kind, args table.Table) (x index[Q], r reads, err 
 		return &fanoutIndex[Q]{}, 0, nil
 	case Topic:
 		return &topicIndex[Q]{}, 0, nil
-	case Headers:
+	case Headers, JMSTopic:
 		return &headersIndex[Q]{}, readsHeaders, nil
 	case ConsistentHash:
 		on, err := newHashOn(args)
@@ -146,6 +147,8 @@ func readBinding(k Kind, def *Binding, args table.Table) (r *rule, weight float6
 	switch k {
 	case Headers:
 		r, err = newRule(args)
+	case JMSTopic:
+		r, err = newSelectorRule(args)
 	case ConsistentHash:
 		weight, err = weightOf(def.Key)
 	case LocalRandom:

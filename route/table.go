@@ -393,6 +393,9 @@ func (t *Table[Q]) Bind(def Binding) (added bool, err error) {
 	if b.rule, b.weight, err = readBinding(src.kind, &def, b.args); err != nil {
 		return false, err
 	}
+	if b.rule != nil {
+		b.bytes += int32(b.rule.terms * selectorBytes)
+	}
 	if !b.announce() {
 		return false, ErrNoDestination
 	}
