@@ -191,36 +191,50 @@ func TestStateSurvives(t *testing.T) {
 
 func TestStateSurvivesFailover(t *testing.T) {
 	t.Parallel()
+	nodes := startCluster(t)
+	leader, follower := nodes.await(t)
+	storeState(t, follower)
+	nodes[leader].process.Kill()
+	delete(nodes, leader)
+	_, follower = nodes.await(t)
+	verifyState(t, follower)
+}
+
+// cluster has the running nodes by name.
+type cluster map[string]*target
+
+func startCluster(t *testing.T) cluster {
 	secret := filepath.Join(t.TempDir(), "secret")
 	check(t, os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600))
-	peers, nodes := []string{"a=" + freeAddress(t), "b=" + freeAddress(t), "c=" + freeAddress(t)}, map[string]*target{}
+	peers, nodes := []string{"a=" + freeAddress(t), "b=" + freeAddress(t), "c=" + freeAddress(t)}, cluster{}
 	for _, peer := range peers {
 		name, address, _ := strings.Cut(peer, "=")
 		nodes[name] = fireMQ(t, "--node-name", name, "--cluster-listen", address, "--cluster-peers", strings.Join(peers, ","),
 			"--cluster-secret-file", secret, "--cluster-election-timeout", "3s")
 	}
+	t.Cleanup(func() {
+		for _, node := range nodes {
+			node.process.Kill()
+		}
+	})
+	return nodes
+}
+
+// await returns when all nodes serve clients.
+func (nodes cluster) await(t *testing.T) (leader string, follower *target) {
 	var status struct {
 		Leader  string
 		Serving bool
 	}
-	follower := func() (b *target) {
-		brokertest.Eventually(t, patience, "a leader", func() bool {
-			for name, node := range nodes {
-				if json.Unmarshal([]byte(node.api(t, "GET", "/api/cluster", "")), &status) != nil || !status.Serving || nodes[status.Leader] == nil {
-					return false
-				} else if name != status.Leader {
-					b = node
-				}
+	brokertest.Eventually(t, patience, "a leader", func() bool {
+		for name, node := range nodes {
+			if json.Unmarshal([]byte(node.api(t, "GET", "/api/cluster", "")), &status) != nil || !status.Serving || nodes[status.Leader] == nil {
+				return false
+			} else if name != status.Leader {
+				follower = node
 			}
-			return true
-		})
-		return b
-	}
-	storeState(t, follower())
-	nodes[status.Leader].process.Kill()
-	delete(nodes, status.Leader)
-	verifyState(t, follower())
-	for _, node := range nodes {
-		node.process.Kill()
-	}
+		}
+		return true
+	})
+	return status.Leader, follower
 }

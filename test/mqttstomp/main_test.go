@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -117,12 +116,7 @@ func mosquittoWith(t testing.TB, settings ...string) *target {
 	check(t, os.WriteFile(conf, fmt.Appendf(nil, "listener %s 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n"+
 		"max_inflight_messages 128\nlog_dest none\nuser root\n%s\n", portOf(b.mqtt), strings.Join(settings, "\n")), 0o644))
 	cmd := exec.Command("sh", "-c", `ulimit -n "$(ulimit -Hn)"; exec "$0" -c "$1"`, brokertest.Need(t, "/usr/sbin/mosquitto"), conf)
-	cmd.SysProcAttr = brokertest.DieWithParent(syscall.SIGKILL)
-	check(t, cmd.Start())
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-	})
+	background(t, cmd)
 	brokertest.Eventually(t, patience, "mosquitto listens", func() bool {
 		c, err := net.Dial("tcp", b.mqtt)
 		return err == nil && c.Close() == nil
