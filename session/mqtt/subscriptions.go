@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -45,39 +46,77 @@ func (sub *subscription) memory(clientID string) int64 {
 // subscriptionSet finds a session's subscriptions by filter and by topic. The zero value is empty.
 type subscriptionSet struct {
 	byFilter map[string]*subscription
-	nodes    map[filterEdge]*filterNode // a tree of patterns for each queue
-	noLocal  int                        // subscriptions with that option
+	queues   *filterNode // has a child for each subscription.sharedQueue, with its tree of patterns
+	noLocal  int         // subscriptions with that option
 }
 
-// filterEdge leads to a node. A root has no parent, and its level is subscription.sharedQueue.
-type filterEdge struct {
-	parent *filterNode
-	level  string
-}
-
+// filterNode is one level of a pattern. Most nodes have one child, which needs no map.
 type filterNode struct {
-	edge          filterEdge
-	children      int
+	parent        *filterNode
+	level         string
+	plus, hash    *filterNode
+	first         *filterNode
+	others        map[string]*filterNode
 	subscriptions []*subscription // several if the mapping gives their filters one pattern
+}
+
+func (n *filterNode) child(level string) *filterNode {
+	switch {
+	case n == nil:
+		return nil
+	case level == "+":
+		return n.plus
+	case level == "#":
+		return n.hash
+	case n.first != nil && n.first.level == level:
+		return n.first
+	}
+	return n.others[level]
+}
+
+// grow finds or creates a child.
+func (n *filterNode) grow(level string) *filterNode {
+	c := n.child(level)
+	if c != nil {
+		return c
+	}
+	c = &filterNode{parent: n, level: strings.Clone(level)} // it can outlive the filter
+	switch {
+	case level == "+":
+		n.plus = c
+	case level == "#":
+		n.hash = c
+	case n.first == nil:
+		n.first = c
+	case n.others == nil:
+		n.others = map[string]*filterNode{c.level: c}
+	default:
+		n.others[c.level] = c
+	}
+	return c
+}
+
+// prune removes n and its ancestors while they are unused.
+func (n *filterNode) prune() {
+	for ; n.parent != nil && len(n.subscriptions)+len(n.others) == 0 && cmp.Or(n.plus, n.hash, n.first) == nil; n = n.parent {
+		switch p := n.parent; n {
+		case p.plus:
+			p.plus = nil
+		case p.hash:
+			p.hash = nil
+		case p.first:
+			p.first = nil
+		default:
+			delete(p.others, n.level)
+		}
+	}
 }
 
 // node finds or creates the node of a subscription.
 func (t *subscriptionSet) node(sub *subscription) *filterNode {
-	n := t.child(nil, sub.sharedQueue)
+	n := t.queues.grow(sub.sharedQueue)
 	for level := range strings.SplitSeq(sub.pattern, "/") {
-		n = t.child(n, level)
-	}
-	return n
-}
-
-func (t *subscriptionSet) child(parent *filterNode, level string) *filterNode {
-	n := t.nodes[filterEdge{parent, level}]
-	if n == nil {
-		n = &filterNode{edge: filterEdge{parent, strings.Clone(level)}} // it can outlive the filter
-		t.nodes[n.edge] = n
-		if parent != nil {
-			parent.children++
-		}
+		n = n.grow(level)
 	}
 	return n
 }
@@ -86,7 +125,7 @@ func (t *subscriptionSet) child(parent *filterNode, level string) *filterNode {
 func (t *subscriptionSet) add(sub *subscription) {
 	if t.byFilter == nil {
 		t.byFilter = map[string]*subscription{}
-		t.nodes = map[filterEdge]*filterNode{}
+		t.queues = new(filterNode)
 	}
 	t.byFilter[sub.filter] = sub
 	n := t.node(sub)
@@ -100,12 +139,7 @@ func (t *subscriptionSet) remove(sub *subscription) {
 	delete(t.byFilter, sub.filter)
 	n := t.node(sub)
 	n.subscriptions = slices.DeleteFunc(n.subscriptions, func(other *subscription) bool { return other == sub })
-	for ; n != nil && n.children == 0 && len(n.subscriptions) == 0; n = n.edge.parent {
-		delete(t.nodes, n.edge)
-		if n.edge.parent != nil {
-			n.edge.parent.children--
-		}
-	}
+	n.prune()
 	if sub.options.NoLocal() {
 		t.noLocal--
 	}
@@ -115,7 +149,7 @@ func (t *subscriptionSet) remove(sub *subscription) {
 }
 
 // usesOwnQueue reports whether a subscription is not shared.
-func (t *subscriptionSet) usesOwnQueue() bool { return t.nodes[filterEdge{}] != nil }
+func (t *subscriptionSet) usesOwnQueue() bool { return t.queues.child("") != nil }
 
 // sharesBinding reports whether another subscription of the set needs the binding of sub.
 func (t *subscriptionSet) sharesBinding(sub *subscription) bool {
@@ -125,30 +159,34 @@ func (t *subscriptionSet) sharesBinding(sub *subscription) bool {
 // match visits the subscriptions of one queue that match a topic. Unlike the exchange, it keeps a
 // leading wildcard from matching topics that start with "$".
 func (t *subscriptionSet) match(sharedQueue, topic string, visit func(*subscription)) {
-	t.matchBelow(t.nodes[filterEdge{nil, sharedQueue}], topic, true, topic[0] != '$', visit)
+	t.queues.child(sharedQueue).match(topic, topic[0] != '$', visit)
 }
 
-// matchBelow matches the rest of a topic, which has another level if more is set.
-func (t *subscriptionSet) matchBelow(n *filterNode, topic string, more, wildcards bool, visit func(*subscription)) {
+// match visits the subscriptions below n, which may be nil, that match the rest of a topic.
+func (n *filterNode) match(topic string, wildcards bool, visit func(*subscription)) {
 	if n == nil {
 		return
 	}
-	if !more {
-		for _, sub := range n.subscriptions {
-			visit(sub)
+	level, rest, more := strings.Cut(topic, "/")
+	children := [2]*filterNode{n.child(level)}
+	if wildcards {
+		children[1] = n.plus
+		n.hash.each(visit)
+	}
+	for _, c := range children {
+		if more {
+			c.match(rest, true, visit)
+		} else if c != nil {
+			c.each(visit)
+			c.hash.each(visit) // "#" also matches its parent
 		}
 	}
-	if n.children == 0 {
-		return
-	}
-	if wildcards {
-		t.matchBelow(t.nodes[filterEdge{n, "#"}], "", false, true, visit)
-	}
-	if more {
-		level, rest, more := strings.Cut(topic, "/")
-		t.matchBelow(t.nodes[filterEdge{n, level}], rest, more, true, visit)
-		if wildcards {
-			t.matchBelow(t.nodes[filterEdge{n, "+"}], rest, more, true, visit)
+}
+
+func (n *filterNode) each(visit func(*subscription)) {
+	if n != nil {
+		for _, sub := range n.subscriptions {
+			visit(sub)
 		}
 	}
 }

@@ -43,6 +43,7 @@ func TestFiltersMatchAsSpecified(t *testing.T) {
 			set.add(&subscription{filter: filter, pattern: filter})
 		}
 	}
+	root := set.queues
 	for filter, sub := range set.byFilter {
 		model := regexp.MustCompile("^" + strings.NewReplacer(`\+`, "[^/]*", "/#", "(/.*)?", "#", ".*").Replace(regexp.QuoteMeta(filter)) + "$")
 		found := store.match(filter)
@@ -56,12 +57,12 @@ func TestFiltersMatchAsSpecified(t *testing.T) {
 			}
 		}
 		set.remove(sub)
-		if len(set.byFilter) == 1 && len(set.nodes) > 5 {
-			t.Errorf("%d nodes remain for one filter", len(set.nodes))
-		}
 	}
 	for _, topic := range topics {
 		store.swap(&store.root, topic, nil)
+	}
+	if root.first != nil {
+		t.Error("nodes remain without subscriptions")
 	}
 	if store.count != 0 || store.bytes != 0 {
 		t.Errorf("%d messages and %d bytes remain", store.count, store.bytes)
