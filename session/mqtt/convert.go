@@ -37,13 +37,18 @@ func reservedHeader(name string) bool {
 
 // newPublish converts a PUBLISH. origin identifies the publisher, or is empty. The result has Keys
 // if the topic is too long for a routing key.
-func (h *Hub) newPublish(p *wire.Publish, origin string) (out broker.Publish) {
+func (h *Hub) newPublish(ch *broker.Channel, p *wire.Publish, origin string) (out broker.Publish) {
 	attributes := message.Attributes{Encoding: message.AMQP, Persistent: p.QoS > 0, Expiration: -1}
 	encoded := plainProperties[min(p.QoS, 1)]
 	if len(p.Properties) > 0 || p.QoS == 2 || p.Retain || origin != "" {
 		scratch := endpoint.NewScratch()
 		defer scratch.Release()
-		encoded = encodeProperties(scratch, h.mapping, p, origin, &attributes)
+		properties := convertProperties(scratch, h.mapping, p, origin, &attributes)
+		if broker.NeedsPrepare(nil, p.Properties) {
+			ch.Prepare(h.exchange, &properties, &attributes, &out) // CC and BCC are reserved, so it adds no keys
+		}
+		scratch.Encoded = amqp.PropertyCodec{}.Append(scratch.Encoded, &properties)
+		encoded = scratch.Encoded
 	}
 	var buffer [3*message.MaxName + 4]byte
 	key, blind := h.mapping.messageKeys(buffer[:], p.Topic)
@@ -63,7 +68,7 @@ func submit(ch *broker.Channel, p *broker.Publish) *broker.Error {
 	return ch.Publish(p)
 }
 
-func encodeProperties(s *endpoint.Scratch, topics mapping, p *wire.Publish, origin string, a *message.Attributes) []byte {
+func convertProperties(s *endpoint.Scratch, topics mapping, p *wire.Publish, origin string, a *message.Attributes) table.Properties {
 	out := table.Properties{Has: table.HasDeliveryMode, DeliveryMode: 1 + min(p.QoS, 1)}
 	add := func(name string, v table.Value) { s.Headers = append(s.Headers, table.Field{Name: name, Value: v}) }
 	for rest := p.Properties; len(rest) > 0; {
@@ -104,8 +109,7 @@ func encodeProperties(s *endpoint.Scratch, topics mapping, p *wire.Publish, orig
 	if a.HasHeaders = len(s.Headers) > 0; a.HasHeaders {
 		out.Headers, out.Has = s.Headers, out.Has|table.HasHeaders
 	}
-	s.Encoded = amqp.PropertyCodec{}.Append(s.Encoded, &out)
-	return s.Encoded
+	return out
 }
 
 // toPublish converts a message of any protocol, without its expiry, and returns the client ID in
@@ -195,7 +199,7 @@ func expiryOf(m *message.Message) int64 {
 	case m.Taken == 0:
 		return now() + m.Expiration
 	}
-	return m.Taken + m.Expiration
+	return m.Due(m.Taken) + m.Expiration
 }
 
 // appendExpiry appends the time that is left until expires, rounded up.

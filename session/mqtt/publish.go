@@ -39,7 +39,7 @@ func (s *client) publish(packet []byte) error {
 }
 
 func (s *client) route(p *wire.Publish) broker.Publish {
-	request := s.hub.newPublish(p, s.session.origin())
+	request := s.hub.newPublish(s.Channel, p, s.session.origin())
 	request.Mandatory = p.QoS > 0 && s.version == wire.V5
 	return request
 }

@@ -79,7 +79,7 @@ func FuzzTopicMapping(f *testing.F) {
 			return
 		}
 		for _, stored := range []mapping{lossless, rabbitMQ} {
-			m := (&Hub{mapping: stored}).newPublish(&wire.Publish{Topic: topic}, "").Msg
+			m := (&Hub{mapping: stored}).newPublish(nil, &wire.Publish{Topic: topic}, "").Msg
 			defer m.Release()
 			if key := m.Key(); len(key) > 255 || !utf8.Valid(key) || !strings.HasPrefix(stored.key(topic), string(key)) {
 				t.Errorf("mapping %q: key %q", stored, key)

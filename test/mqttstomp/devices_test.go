@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/eclipse/paho.golang/packets"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -238,6 +239,24 @@ func TestUserWithQoS0Queues(t *testing.T) {
 	b.device(t, "").publish("q", "2")
 	b.resume(t, "kept", sensor).expect("q=2 q0").leave()
 	b.device(t, "kept", sensor).send(message("q", "", 1)).expect("PUBACK 10")
+}
+
+func TestDelayProperty(t *testing.T) {
+	t.Parallel()
+	b, delay := fireMQ(t), []packets.User{{Key: "x-delay", Value: "2000"}}
+	sub, start := b.device(t, "").subscribe("later", 0), time.Now()
+	pub := b.device(t, "", will("later", 0), func(c *packets.Connect) { c.WillProperties.User = delay })
+	for qos := range byte(3) {
+		p := message("later", fmt.Sprint(qos), qos)
+		p.Properties.User = delay
+		pub.send(p)
+	}
+	pub.expect("PUBACK 0", "PUBREC 0").Close()
+	for _, payload := range []string{"0", "1", "2", "gone"} {
+		sub.expect("later=" + payload + " q0")
+		equal(t, time.Since(start) > 1900*time.Millisecond, true)
+		equal(t, fmt.Sprint(sub.message().Properties.User), "[{x-delay -2000}]")
+	}
 }
 
 func TestSystemTopics(t *testing.T) {
