@@ -140,8 +140,8 @@ func (v *vhost) rebind(c *broker.Conn, b staleBinding) error {
 		return e
 	}
 	// After a return to the lossless mapping, the old key of "a.b" is the key of "a/b".
-	filter := string(appendSwapped(nil, b.key, '.'))
-	inUse := h.mapping == lossless && b.sub.sharedQueue == "" && b.session.subscriptions.byFilter[filter] != nil
+	inUse := h.mapping == lossless && b.sub.sharedQueue == "" &&
+		b.session.subscriptions.byFilter[string(appendSwapped(nil, b.key, '.'))] != nil
 	if !inUse {
 		if e := c.UnbindQueue(queue, h.opt.Exchange, b.key, nil); e != nil {
 			return e
