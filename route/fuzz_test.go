@@ -30,7 +30,7 @@ func FuzzTopic(f *testing.F) {
 			t.Errorf("key %q, pattern %q: got %q, want %q", key, pattern, got, want)
 		}
 		for _, b := range bindings {
-			if !tab.Unbind(b) {
+			if !tab.Has(b) || !tab.Unbind(b) || tab.Has(b) {
 				t.Errorf("%v: not unbound", b)
 			}
 		}

@@ -464,6 +464,19 @@ func (t *Table[Q]) Unbind(def Binding) (removed bool) {
 	return true
 }
 
+// Has reports whether a binding exists. Its cost does not depend on the number of bindings.
+func (t *Table[Q]) Has(def Binding) bool {
+	src := t.exchange(def.VHost, def.Source)
+	dst := t.destination(def.VHost, def.Dest, def.ToExchange)
+	if src == nil || dst == nil {
+		return false
+	}
+	id := identity[Q]{dst: dst, key: def.Key, args: identify(def.Args)}
+	src.sh.mu.RLock()
+	defer src.sh.mu.RUnlock()
+	return src.out[id] != nil
+}
+
 // Sources counts the bindings that have the exchange as their source.
 func (t *Table[Q]) Sources(vhost, exchange string) int {
 	sh := t.shard(vhost, exchange)
