@@ -135,10 +135,13 @@ func (s *client) ensureQueue(f *wire.Frame, name string) error {
 	return s.declare(f, &broker.QueueDeclare{Name: strings.Clone(name), Durable: true})
 }
 
-// replyQueue returns the queue of a /temp-queue/ destination, and subscribes at its first use.
+// replyQueue returns the queue of a /temp-queue/ destination, and subscribes at its first use
+// or if the queue has been deleted.
 func (s *client) replyQueue(destination string) (string, error) {
-	if name, ok := s.replyQueues[destination]; ok {
-		return name, nil
+	if name, known := s.replyQueues[destination]; known {
+		if _, exists := s.Broker.Queue(s.Conn.VHost(), name); exists {
+			return name, nil
+		}
 	}
 	if len(destination) > maxID {
 		return "", wire.Errorf("Invalid header", "reply-to exceeds %d bytes", maxID)

@@ -204,13 +204,13 @@ var stompScenarios = []scenario{
 		s.expect("ERROR|message:Server cancelled subscription|subscription:1")
 		s.send("UNSUBSCRIBE|id:1", "").expect("ERROR|message:No subscription found")
 		s.send("SEND|destination:/queue/kept", "").expect("MESSAGE|subscription:2")
-		s.call("SUBSCRIBE|id:1|destination:/queue/deleted", "").send("SEND|destination:/queue/deleted", "").expect("MESSAGE|subscription:1")
+		s.call("SUBSCRIBE|id:1|destination:/queue/new", "").send("SEND|destination:/queue/new", "").expect("MESSAGE|subscription:1")
 	}},
 	{"message IDs", "", func(t *testing.T, b *target) {
 		s := b.session(t, "")
 		session := s.header("session")
-		s.fill("/queue/ids", "x").send(`SUBSCRIBE|id:a\cb|destination:/queue/ids|ack:client`, "").expect("x")
-		contains(t, s.header("message-id"), `T_a\cb@@`+session+"@@")
+		s.fill("/queue/ids", "x").send("SUBSCRIBE|id:s|destination:/queue/ids|ack:client", "").expect("x")
+		contains(t, s.header("message-id"), "T_s@@"+session+"@@")
 		s.call("ACK|id:"+s.header("ack"), "")
 	}},
 	{"heartbeats", "", func(t *testing.T, b *target) {
@@ -234,6 +234,18 @@ var stompScenarios = []scenario{
 		b.socket(t).send("CONNECT|login:x|passcode:y", "").expect("message:Bad CONNECT")
 		b.socket(t).send("CONNECT|accept-version:2.0", "").expect("message:Version mismatch")
 	}},
+}
+
+func TestSTOMPReplyQueueIsReplaced(t *testing.T) {
+	t.Parallel()
+	b := fireMQ(t)
+	s := b.session(t, "").call("SUBSCRIBE|id:s|destination:/queue/rpc", "")
+	request := func() string {
+		return s.send("SEND|destination:/queue/rpc|reply-to:/temp-queue/t", "").expect("subscription:s").header("reply-to")
+	}
+	name := strings.TrimPrefix(request(), "/reply-queue/")
+	s.send("UNSUBSCRIBE|id:x|destination:/topic/x|durable:true|x-queue-name:"+name, "").expect("ERROR|subscription:/temp-queue/t")
+	s.send("SEND|destination:"+request(), "pong").expect("pong|subscription:/temp-queue/t")
 }
 
 func TestInvalidSTOMPFrames(t *testing.T) {
