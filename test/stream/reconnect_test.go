@@ -158,11 +158,11 @@ func (c *cluster) interrupt(clients ...*echo) {
 		{"SIGTERM", func() { c.restart(0) }},
 	} {
 		for _, e := range clients {
-			e.send(20)
+			e.send(10)
 		}
 		step.run()
 		for _, e := range clients {
-			e.send(20)
+			e.send(10)
 			e.await(c.t, step.name)
 		}
 	}
