@@ -97,6 +97,9 @@ func nodeState(n status.Node) string {
 	if n.Drained {
 		state = "drained"
 	}
+	if n.Preferred {
+		state += ", preferred leader"
+	}
 	if n.Recovering {
 		state += ", recovering from a damaged Raft log (not voting; check its disk)"
 	}

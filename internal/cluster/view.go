@@ -187,7 +187,7 @@ func (n *Node) Status() status.Cluster {
 		}
 		node.Reachable = up && node.Error == ""
 		node.Damaged, node.Log, node.Resources = r.Damaged, r.Log, r.Resources
-		node.Drained, node.DiskFull = r.Drained, r.DiskFull
+		node.Drained, node.DiskFull, node.Preferred = r.Drained, r.DiskFull, r.Preferred
 		node.Recovering, node.LogDamage = r.Recovering, r.LogDamage
 		node.Throttling = slices.Contains(leader.Throttling, x.Name)
 		s.Nodes = append(s.Nodes, node)

@@ -196,6 +196,9 @@ func TestPreferredLeader(t *testing.T) {
 	preferred := c.nodes[2]
 	leads := func() bool { return c.healthy()[0] == preferred }
 	c.await("the preferred node leads", leads)
+	if !preferred.own().Preferred || c.nodes[0].own().Preferred {
+		t.Error("the status does not identify the preferred leader")
+	}
 	starts := c.brokerStarts()
 	preferred.stop()
 	preferred.start()

@@ -48,6 +48,8 @@ type Node struct {
 	Log       Log    `json:"log"`
 	// Drained reports that an operator has taken the node out of service.
 	Drained bool `json:"drained"`
+	// Preferred reports that the node is configured as the preferred leader and has not yielded.
+	Preferred bool `json:"preferred_leader"`
 	// Throttling reports that the leader limits writes until this node has caught up.
 	Throttling bool `json:"throttling"`
 	// Recovering reports that the node's Raft log was damaged. It does not vote until it has caught up.
