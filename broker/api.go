@@ -183,6 +183,13 @@ type ConnInfo struct {
 	Internal bool
 }
 
+const (
+	// ProtocolAMQP10 is the ConnInfo.Protocol of AMQP 1.0, as RabbitMQ's API spells it.
+	ProtocolAMQP10 = "AMQP 1-0"
+	// ContainerID is the field of ConnInfo.Properties that has an AMQP 1.0 client's container ID.
+	ContainerID = "container_id"
+)
+
 // Octets are the bytes received and sent, and the reads and writes that took.
 type Octets struct{ Received, Sent, Reads, Writes uint64 }
 
@@ -247,6 +254,9 @@ type Publish struct {
 	Fault string
 	// Keys are further routing keys (see Select), used during the call only.
 	Keys [][]byte
+	// OnlyKeys authorizes and routes Keys instead of the message's own key, which consumers merely see.
+	// It is for addresses that exceed message.MaxName.
+	OnlyKeys bool
 }
 
 // Kind is what went wrong, in the broker's own words; each protocol has one table from Kind to

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -445,3 +446,24 @@ func exchangeName(x, vhost string) string {
 	}
 	return fmt.Sprintf("exchange '%s' in vhost '%s'", x, vhost)
 }
+
+// NodeName returns Options.Node.
+func (b *Broker) NodeName() string { return b.opt.Node }
+
+// RabbitMQVersion is the RabbitMQ release whose behaviour the broker follows. Tools and frameworks
+// select features by it.
+const RabbitMQVersion = "4.2.0"
+
+// Product is the product name that clients see.
+func (b *Broker) Product() string { return cmp.Or(b.opt.Product, "FireMQ") }
+
+// ProductVersion is the version that goes with Product, given FireMQ's own version.
+func (b *Broker) ProductVersion(own string) string {
+	if b.Product() == "RabbitMQ" {
+		return RabbitMQVersion
+	}
+	return own
+}
+
+// Extensions reports whether the extensions are on; see Options.NoExtensions.
+func (b *Broker) Extensions() bool { return !b.opt.NoExtensions }

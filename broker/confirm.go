@@ -385,3 +385,26 @@ func (c *completer) idle() <-chan struct{} {
 	}
 	return i
 }
+
+// Fence takes a place in the sequence of confirms without publishing. Sink.Confirm covers seq when
+// all earlier publishes, and the connection's changes of topology, are on disk.
+func (ch *Channel) Fence(seq uint64) {
+	ch.flush()
+	c := ch.conn
+	ch.peer.Lock()
+	ch.pledge(pledge{to: seq, pos: c.changed})
+	ch.peer.Unlock()
+	c.changed = 0
+	ch.settleConfirms(c.begin())
+}
+
+// AwaitConfirms makes Conn.Kept true until the confirms that are pending now have been sent.
+func (ch *Channel) AwaitConfirms() {
+	ch.flush()
+	ch.conn.kept.Add(1)
+	ch.kept.Add(1)
+	ch.peer.Lock()
+	ch.pledge(pledge{answer: []byte{}})
+	ch.peer.Unlock()
+	ch.settleConfirms(ch.conn.begin())
+}

@@ -8,8 +8,6 @@ import (
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/internal/store"
-	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/flow"
 )
 
@@ -298,20 +296,6 @@ func (c *Conn) wake(t *turn) {
 	}
 }
 
-// Properties decodes a message's properties whatever protocol published it, for a delivery that
-// crosses protocols. Strings may alias the message.
-func (c *Conn) Properties(m *message.Message) (table.Properties, error) { return c.b.properties(m) }
-
-// properties also gives a persistent message its delivery mode, which is no property of every protocol.
-func (b *Broker) properties(m *message.Message) (table.Properties, error) {
-	p, err := b.codecs[m.Encoding].Decode(m.Props())
-	if m.Persistent && p.Has&table.HasDeliveryMode == 0 {
-		p.Has |= table.HasDeliveryMode
-		p.DeliveryMode = 2
-	}
-	return p, err
-}
-
 // User is the login's name, VHost the vhost's.
 func (c *Conn) User() string  { return c.user.Name() }
 func (c *Conn) VHost() string { return c.vhost.name }
@@ -336,4 +320,12 @@ func (c *Conn) unlocked(q *Queue) *Error {
 
 func lockedError(name, vhost string) *Error {
 	return refuse(ResourceLocked, "cannot obtain exclusive access to locked %s. It could be originally declared on another connection or the exclusive property value does not match that of the original declaration.", queueName(name, vhost))
+}
+
+// FindQueue checks that a queue or a direct reply-to address exists. Error: NotFound.
+func (c *Conn) FindQueue(name string) *Error {
+	if q, e := c.queue(name); q == nil && !c.b.replies(c.vhost.name, name) {
+		return e
+	}
+	return nil
 }

@@ -458,3 +458,64 @@ func (ch *Channel) roomier(t *turn) {
 		c.wake(t)
 	}
 }
+
+// SetCredit replaces the credit of a Credited consumer and returns the number of messages that
+// remain ready. No delivery happens while credit runs, which may take the Peer's lock.
+func (c *Consumer) SetCredit(credit func() uint64) (ready int) {
+	t := c.ch.conn.begin()
+	c.q.mu.Lock()
+	defer c.q.mu.Unlock()
+	n := credit()
+	if _, ok := c.q.members[c]; !ok {
+		return 0
+	}
+	c.q.sm.SetCredit(&c.Consumer, n)
+	c.q.dispatch(t)
+	return c.q.sm.Len()
+}
+
+// Expects reports whether the consumer has credit for messages that its queue already holds.
+func (c *Consumer) Expects() bool {
+	loading := !c.StreamCaughtUp() // first, because loading adds to the queue
+	c.q.mu.Lock()
+	defer c.q.mu.Unlock()
+	_, member := c.q.members[c]
+	return member && !c.q.sm.Spent(&c.Consumer) && c.q.sm.Serves(&c.Consumer) && (loading || c.q.sm.Len() > 0)
+}
+
+// Suspend stops deliveries after the current batch, until Start is called again. Sink.Deliver may
+// call it.
+func (c *Consumer) Suspend() { c.started.Store(false) }
+
+// Close ends the consumer and requeues its unacked deliveries. No Sink method is called for it
+// afterwards. The channel must have no batched settlements.
+func (c *Consumer) Close() {
+	c.ch.conn.costly()
+	c.q.mu.Lock() // waits for a dispatch in progress
+	c.Suspend()
+	c.q.mu.Unlock()
+	c.ch.Withdraw(Late{Consumer: c})
+}
+
+// updateRunningConsumers applies the channel's per-consumer prefetch to the existing consumers of a
+// py-amqp client. Celery raises the prefetch for each task that it holds for later. Unless the
+// product is RabbitMQ, it expects that to take effect immediately, as AMQP 0-9-1 specifies.
+func (ch *Channel) updateRunningConsumers() {
+	if product, _ := ch.conn.info.Properties.Get("product"); product.Str != "py-amqp" {
+		return
+	}
+	for _, c := range ch.consumers() {
+		if c.q == nil || c.NoAck || c.Credited || c.IsStream() {
+			continue
+		}
+		t := ch.conn.begin()
+		c.q.mu.Lock()
+		if _, ok := c.q.members[c]; ok {
+			ch.peer.Lock() // HoldingSince reads the prefetch under this lock
+			c.q.sm.SetPrefetch(&c.Consumer, ch.prefetch)
+			ch.peer.Unlock()
+			c.q.dispatch(t)
+		}
+		c.q.mu.Unlock()
+	}
+}

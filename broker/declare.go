@@ -39,9 +39,12 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if e := checkUTF8("exchange name", d.Name); e != nil {
 		return e
 	}
-	_, fault := ExchangeKind(d.Type, d.Args)
+	kind, fault := ExchangeKind(d.Type, d.Args)
 	if !IsExchangeType(d.Type) {
 		return fault
+	}
+	if err := b.requireFormat(5); err != nil && kind == route.JMSTopic && d.Durable {
+		return refuse(PreconditionFailed, "cannot declare %s: %v", exchangeName(d.Name, v.name), err)
 	}
 	alternate, bad := policy.AlternateExchange(d.Args, exchangeName(d.Name, v.name))
 	if bad != nil {
@@ -205,7 +208,7 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 		}
 	}
 	if settings.Type == policy.Stream {
-		if err := b.requireExtendedFormat(); err != nil {
+		if err := b.requireFormat(4); err != nil {
 			return QueueStatus{}, refuse(PreconditionFailed, "cannot declare stream %s: %s", queueName(name, v.name), err)
 		}
 	}
@@ -466,7 +469,7 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 	}
 	// To unbind what is not bound is no error, not even where the queue is another connection's.
 	if !r.ToExchange && q != nil {
-		if e := c.unlocked(q); e != nil && (add || b.bound(&r)) {
+		if e := c.unlocked(q); e != nil && (add || b.routes.Has(r)) {
 			return e
 		}
 	}
@@ -484,7 +487,7 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 	if e == nil {
 		e = c.reserve(size, own)
 	}
-	if e != nil && !b.bound(&r) {
+	if e != nil && !b.routes.Has(r) {
 		return e
 	}
 	bind := &change{Op: opBind, VHost: v.name, Binding: &r}
@@ -497,25 +500,6 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 	}
 	c.promise(pos)
 	return nil
-}
-
-// bound says whether a binding exists.
-func (b *Broker) bound(r *route.Binding) (found bool) {
-	b.routes.BindingsTo(r.VHost, r.ToExchange, r.Dest, func(have route.Binding) bool {
-		found = have.Source == r.Source && have.Key == r.Key && sameArgs(have.Args, r.Args)
-		return !found
-	})
-	return found
-}
-
-// sameArgs compares arguments as sets sorted by name.
-func sameArgs(a, b table.Table) bool {
-	byName := func(t table.Table) table.Value {
-		t = slices.Clone(t)
-		slices.SortStableFunc(t, func(a, b table.Field) int { return strings.Compare(a.Name, b.Name) })
-		return table.TableValue(t)
-	}
-	return table.Equal(byName(a), byName(b))
 }
 
 func (c *Conn) allowDest(r *route.Binding) *Error {

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"fmt"
+	"net"
 	"strings"
 	"sync/atomic"
 
@@ -185,5 +187,19 @@ func (b *Broker) announceAlarms(before, now flow.Reason) {
 		if (before^now)&alarm != 0 {
 			b.Event(key, textField("source", source), textField("node", b.opt.Node))
 		}
+	}
+}
+
+// Audit logs an administrative action. details are slog key-value pairs that describe its object.
+func (b *Broker) Audit(user string, peer net.Addr, action string, details ...any) {
+	if b.opt.Audit != nil {
+		b.opt.Audit.Info("audit", append([]any{"user", user, "peer", fmt.Sprint(peer), "action", action}, details...)...)
+	}
+}
+
+// audit logs a client's destructive action. The HTTP API audits its own requests.
+func (c *Conn) audit(action, kind, name string) {
+	if !c.info.Internal {
+		c.b.Audit(c.user.Name(), c.info.Remote, action, "vhost", c.vhost.name, kind, name)
 	}
 }

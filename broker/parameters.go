@@ -50,7 +50,7 @@ func (b *Broker) PutParameter(p Parameter) error { return b.changeParameter(opPu
 func (b *Broker) DeleteParameter(p Parameter) error { return b.changeParameter(opDeleteParameter, p) }
 
 func (b *Broker) changeParameter(op string, p Parameter) error {
-	if err := b.requireExtendedFormat(); err != nil {
+	if err := b.requireFormat(4); err != nil {
 		return err
 	}
 	b.topo.Lock()

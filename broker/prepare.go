@@ -112,3 +112,44 @@ func (c *Conn) Delay(exchange []byte, a *message.Attributes, h table.Table) (tab
 	}
 	return c.b.Delay(a, h)
 }
+
+// CheckPublish returns the error that Publish would. It does not take the message.
+func (ch *Channel) CheckPublish(p *Publish) *Error { return ch.mayPublish(p) }
+
+// mayPublish checks what must hold before a message is routed.
+func (ch *Channel) mayPublish(p *Publish) *Error {
+	c, m := ch.conn, p.Msg
+	name := m.Exchange()
+	if !c.mayWrite(name) {
+		if e := c.allowExchange(rightWrite, string(name)); e != nil {
+			return e
+		}
+	}
+	if len(name) > 0 {
+		c.b.topo.RLock()
+		x := c.vhost.exchanges[string(name)]
+		c.b.topo.RUnlock()
+		switch {
+		case x == nil:
+			return refuse(NotFound, "no %s", exchangeName(string(name), c.vhost.name))
+		case x.Internal:
+			return refuse(AccessRefused, "cannot publish to internal %s", exchangeName(string(name), c.vhost.name))
+		case p.Fault != "":
+			return refuse(PreconditionFailed, "%s", p.Fault)
+		}
+		if e := c.allowTopic(rightWrite, x, m.Key()); e != nil && !p.OnlyKeys {
+			return e
+		}
+		for _, key := range p.Keys {
+			if e := c.allowTopic(rightWrite, x, key); e != nil {
+				return e
+			}
+		}
+	} else if p.Fault != "" {
+		return refuse(PreconditionFailed, "%s", p.Fault)
+	}
+	if own := c.user.Name(); p.UserID != "" && p.UserID != own && !cmp.Or(c.token.user, c.user.user).HasTag("impersonator") {
+		return refuse(PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, own)
+	}
+	return nil
+}

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"sync"
 	"unsafe"
@@ -12,7 +11,6 @@ import (
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dedup"
 )
 
@@ -45,6 +43,9 @@ func (ch *Channel) Publish(p *Publish) *Error {
 			p.Msg.Release()
 			return e
 		}
+	}
+	if p.OnlyKeys {
+		return ch.publishByKeys(p)
 	}
 	m := p.Msg
 	pub := publish{msg: m, seq: p.Seq, mandatory: p.Mandatory}
@@ -93,108 +94,9 @@ func (ch *Channel) add(pub *publish) *Error {
 	return nil
 }
 
-// mayPublish checks what must hold before a message is routed.
-func (ch *Channel) mayPublish(p *Publish) *Error {
-	c, m := ch.conn, p.Msg
-	name := m.Exchange()
-	if !c.mayWrite(name) {
-		if e := c.allowExchange(rightWrite, string(name)); e != nil {
-			return e
-		}
-	}
-	if len(name) > 0 {
-		c.b.topo.RLock()
-		x := c.vhost.exchanges[string(name)]
-		c.b.topo.RUnlock()
-		switch {
-		case x == nil:
-			return refuse(NotFound, "no %s", exchangeName(string(name), c.vhost.name))
-		case x.Internal:
-			return refuse(AccessRefused, "cannot publish to internal %s", exchangeName(string(name), c.vhost.name))
-		case p.Fault != "":
-			return refuse(PreconditionFailed, "%s", p.Fault)
-		}
-		if e := c.allowTopic(rightWrite, x, m.Key()); e != nil {
-			return e
-		}
-		for _, key := range p.Keys {
-			if e := c.allowTopic(rightWrite, x, key); e != nil {
-				return e
-			}
-		}
-	} else if p.Fault != "" {
-		return refuse(PreconditionFailed, "%s", p.Fault)
-	}
-	if own := c.user.Name(); p.UserID != "" && p.UserID != own && !cmp.Or(c.token.user, c.user.user).HasTag("impersonator") {
-		return refuse(PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, own)
-	}
-	return nil
-}
-
-// matched is where a channel keeps the routes that no cache can: of messages whose headers or properties
-// decide, or that have several keys. Owned by the connection's reader.
-type matched struct {
-	queues []*Queue // of the messages collected, one route behind the other
-	keys   [][]byte
-	msg    content // that is routed
-}
-
-// content is a message as route.Message.
-type content struct {
-	b       *Broker
-	m       *message.Message
-	headers table.Table // scratch
-}
-
-func (c *content) Headers() table.Table {
-	if c.m.HasHeaders {
-		c.headers = c.b.codecs[c.m.Encoding].Headers(c.headers[:0], c.m.Props())
-	}
-	return c.headers
-}
-
-func (c *content) Properties() table.Properties {
-	return c.b.codecs[c.m.Encoding].Properties(c.m.Props())
-}
-
 // matchedKept is how many queues and keys a channel keeps room for between batches, and how many
 // queues the routes of a batch may have together before it is carried out.
 const matchedKept = 1 << 14
-
-// match finds the queues of a message by more than its key. The result is valid until
-// the batch is carried out. Neighbours with the same queues share them, so that they are one run.
-func (ch *Channel) match(m *message.Message, more [][]byte) []*Queue {
-	if ch.matched == nil {
-		ch.matched = new(matched)
-	}
-	x := ch.matched
-	if len(x.queues) > matchedKept {
-		ch.flush()
-	}
-	at := len(x.queues)
-	x.msg.b, x.msg.m, x.keys = ch.conn.b, m, append(append(x.keys[:0], m.Key()), more...)
-	x.queues, _ = ch.routes.RouteKeys(x.queues, m.Exchange(), x.keys, &x.msg)
-	clear(x.keys)
-	clear(x.msg.headers)
-	x.msg.m, x.msg.headers = nil, kept(x.msg.headers)
-	found := x.queues[at:len(x.queues):len(x.queues)]
-	if ch.tx != nil {
-		x.queues = x.queues[:at]
-		return slices.Clone(found)
-	}
-	if n := len(ch.pubs); n > 0 && slices.Equal(ch.pubs[n-1].queues, found) {
-		x.queues = x.queues[:at]
-		return ch.pubs[n-1].queues
-	}
-	return found
-}
-
-// forget drops the routes of a batch that was carried out.
-func (x *matched) forget() {
-	clear(x.queues)
-	x.queues = kept(x.queues)
-	x.keys = kept(x.keys)
-}
 
 func kept[T any](s []T) []T {
 	if cap(s) > matchedKept {

@@ -295,3 +295,16 @@ func (q *Queue) discard() {
 	}
 	q.orphans = nil
 }
+
+// DeclareTemporaryQueue creates an exclusive queue whose name starts with prefix.
+func (c *Conn) DeclareTemporaryQueue(prefix string) (string, *Error) {
+	status, e := c.declareQueue(&QueueDeclare{Exclusive: true}, prefix)
+	return status.Name, e
+}
+
+// DeleteTemporaryQueue deletes one of the connection's exclusive queues, if it still exists.
+func (c *Conn) DeleteTemporaryQueue(name string) {
+	if q, _ := c.queue(name); q != nil && q.owner == c {
+		c.b.deleteQueue(q, c.begin(), nil)
+	}
+}

@@ -108,3 +108,14 @@ func (b *Broker) replies(vhost, token string) bool {
 	queues, _ := b.routes.Route(nil, vhost, "", []byte(token), nil)
 	return len(queues) > 0
 }
+
+// ConsumeVolatile consumes from a new direct reply-to queue and returns its name. The client puts
+// that name into its requests, so a channel can have several.
+func (ch *Channel) ConsumeVolatile(a *ConsumeArgs) (*Consumer, string, *Error) {
+	args := *a
+	args.Queue = ReplyTo
+	c, e := ch.Consume(&args)
+	name := ch.ReplyTo()
+	ch.replies = nil
+	return c, name, e
+}

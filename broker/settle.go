@@ -358,3 +358,55 @@ func (ch *Channel) settleSome(t *turn, s *settleAll, limit int) {
 	}
 	ch.roomier(t)
 }
+
+// Flush executes the channel's batched publishes and settlements. Errors: those of Settle.
+func (ch *Channel) Flush() *Error { return ch.settleAndFlush() }
+
+// AwaitSettlements applies the collected acks and makes the next Fence wait for them.
+func (ch *Channel) AwaitSettlements() *Error {
+	e := ch.Settle()
+	ch.conn.changed = max(ch.conn.changed, ch.conn.begin().record())
+	return e
+}
+
+// SettleUpTo acks or rejects a delivery, and the earlier ones of the same consumer.
+func (ch *Channel) SettleUpTo(tag uint64, verb Verb, requeue bool) *Error {
+	if e := ch.Settle(); e != nil {
+		return e
+	}
+	ch.peer.Lock()
+	last := ch.unacked.find(tag)
+	sole := true // no other consumer has an earlier delivery
+	for i := range last {
+		if s := ch.unacked.at(i); s.q != nil && s.c != ch.unacked.at(last).c {
+			sole = false
+		} else if s.q != nil {
+			ch.ops = append(ch.ops, op{tag: s.tag, verb: verb, requeue: requeue})
+		}
+	}
+	ch.peer.Unlock()
+	ch.conn.charge(last / 8)
+	earlier := ch.ops
+	ch.ops = kept(ch.ops)
+	for i := 0; i < len(earlier) && !sole; i++ { // addOp never writes ahead of i
+		if e := ch.addOp(earlier[i]); e != nil {
+			return e
+		}
+	}
+	return ch.addOp(op{tag: tag, verb: verb, multiple: sole && last > 0, requeue: requeue})
+}
+
+// settleOnDelivery acks the entries for which the session set Delivery.Settled. The lock of the
+// consumer's queue must be held.
+func (ch *Channel) settleOnDelivery(t *turn, c *Consumer, entries []queue.Entry) {
+	q := c.q
+	for i := range entries {
+		q.sm.Ack(c.state(), &entries[i])
+		q.remove(t, &entries[i], RemovedAcknowledged)
+	}
+	q.stats.delivered(true, uint64(len(entries)), 0)
+	t.reopened = true
+	if ch.inflight.Add(-int64(len(entries))); ch.denials.Load() > 0 {
+		t.refunded = append(t.refunded, ch)
+	}
+}

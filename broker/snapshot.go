@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/route"
 )
 
@@ -133,3 +134,22 @@ func (b *Broker) Saved(s *Snapshot) {
 
 // PinJournal keeps the segments in place for a backup. The broker must have a journal.
 func (b *Broker) PinJournal() (files func() []store.PinnedFile, release func()) { return b.store.Pin() }
+
+// requireFormat refuses to store data of format 4 or 5 while a cluster node cannot read it. It does
+// not block on I/O.
+func (b *Broker) requireFormat(format int) error {
+	if vfs.ReadableFormat(b.opt.FS) < format {
+		version := format - 2 // the cluster version that introduced the format
+		return refuse(PreconditionFailed, "this feature needs cluster version %d; upgrade and start all cluster nodes", version)
+	}
+	return nil
+}
+
+// EnableAMQP10Messages must succeed before a message with the encoding AMQP10 is published, because
+// earlier releases cannot read it from the journal. Error: PreconditionFailed.
+func (b *Broker) EnableAMQP10Messages() *Error {
+	if err := b.requireFormat(4); err != nil {
+		return refuse(PreconditionFailed, "cannot accept AMQP 1.0 messages: %v", err)
+	}
+	return nil
+}

@@ -59,7 +59,7 @@ func (s State) ensureQueue() (*Queue, *Error) {
 	if q := s.queue(); q != nil {
 		return q, nil
 	}
-	if err := s.b.requireExtendedFormat(); err != nil {
+	if err := s.b.requireFormat(4); err != nil {
 		return nil, refuse(PreconditionFailed, "%s", err)
 	}
 	t := &s.b.topo

@@ -107,3 +107,13 @@ func TestStateWaitsForARollingUpgrade(t *testing.T) {
 		t.Errorf("got %v", e)
 	}
 }
+
+func TestNewExchangeTypeWaitsForARollingUpgrade(t *testing.T) {
+	b := smallBroker(t, upgradingDisk{vfs.NewMem()}, Snapshot{VHosts: []string{"/"}})
+	c, _ := b.Administer("/")
+	defer c.Close()
+	e := c.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "x-jms-topic", Durable: true})
+	if e == nil || !strings.Contains(e.Text, "needs cluster version 3") {
+		t.Errorf("got %v", e)
+	}
+}

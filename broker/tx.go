@@ -390,3 +390,50 @@ func (c *txCommit) respond() *Error {
 	ch.pushBack()
 	return nil
 }
+
+// txRecord is a State record that commits with a transaction.
+type txRecord struct {
+	queue *Queue
+	value []byte
+	id    RecordID
+}
+
+// Transact runs the publishes and settlements of verbs as one transaction, on a channel that is not
+// transactional. A record that is not nil is added to the State in the same transaction. If verbs
+// fails, nothing happens. Error: ResourceError if a queue refused a message; the other queues keep
+// it, and the record is not added. After ErrDiskWait nothing has happened.
+func (ch *Channel) Transact(record []byte, verbs func() *Error) (RecordID, *Error) {
+	e, tx := ch.settleAndFlush(), new(transaction)
+	if state := ch.conn.State(); e == nil && record != nil && state.Durable() {
+		tx.record.value = record
+		tx.record.queue, e = state.ensureQueue()
+	}
+	if e != nil {
+		return 0, e
+	}
+	ch.tx = tx
+	defer func() { ch.tx = nil }()
+	if e := verbs(); e != nil {
+		ch.rollback()
+		return 0, e
+	}
+	switch ch.TxCommit() {
+	case nil:
+		return tx.record.id, nil
+	case ErrNoSpace:
+		cost := costOf(tx.pubs...)
+		ch.rollback()
+		return 0, ch.conn.restForDisk(cost)
+	}
+	return 0, refuse(ResourceError, "a destination queue is full")
+}
+
+// appendRecords writes the transaction's journal record.
+func (c *txCommit) appendRecords(t *turn) (pos store.Position) {
+	r := &c.ch.tx.record
+	if r.queue == nil || c.partial {
+		return t.record()
+	}
+	r.id, pos = r.queue.appendRecord(&t.changes, r.value, nil)
+	return pos
+}

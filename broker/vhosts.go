@@ -270,3 +270,6 @@ func (b *Broker) DeleteGlobal(name string) bool {
 	b.topo.mustCommit(c)
 	return c.changed
 }
+
+// IsBuiltInExchange reports whether every vhost has this named exchange.
+func IsBuiltInExchange(name string) bool { return isPredeclared(name) }

@@ -518,3 +518,38 @@ func hostPort(a net.Addr) (host string, port int) {
 // RemoteHost and LocalHost are the two ends of the connection.
 func (i *ConnInfo) RemoteHost() (host string, port int) { return hostPort(i.Remote) }
 func (i *ConnInfo) LocalHost() (host string, port int)  { return hostPort(i.Local) }
+
+// SessionView is one AMQP 1.0 session.
+type SessionView struct {
+	Channel                              uint16
+	HandleMax                            uint32
+	NextIncomingID, IncomingWindow       uint32
+	NextOutgoingID, RemoteIncomingWindow uint32
+	Unsettled                            int        // deliveries to the client
+	Incoming, Outgoing                   []LinkView // as seen from the broker
+}
+
+// LinkView is one AMQP 1.0 link.
+type LinkView struct {
+	Name, Address                 string
+	Queue                         string // of an outgoing link
+	SettleMode                    string // the sender's: "settled", "unsettled" or "mixed"
+	MaxMessageSize                uint64 // 0: no limit
+	Handle, DeliveryCount, Credit uint32
+}
+
+// SessionLister is implemented by the Peer of an AMQP 1.0 connection.
+type SessionLister interface {
+	// Sessions waits for the connection's reader, and must not be called on it.
+	Sessions() []SessionView
+}
+
+// Sessions lists the AMQP 1.0 sessions of a connection from Connections.
+func (b *Broker) Sessions(info *ConnInfo) []SessionView {
+	for _, c := range b.connections() {
+		if lister, ok := c.peer.(SessionLister); ok && &c.info == info {
+			return lister.Sessions()
+		}
+	}
+	return nil
+}

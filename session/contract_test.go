@@ -44,7 +44,6 @@ type scene struct {
 	broker *broker.Broker
 	hub    *mqtt.Hub
 	log    bytes.Buffer
-	disk   *vfs.Gate
 }
 
 // forEachProtocol runs test on a fake clock.
@@ -56,23 +55,26 @@ func forEachProtocol(t *testing.T, test func(*scene)) {
 	}
 }
 
-func newScene(t *testing.T, p protocol) *scene {
-	disk := new(vfs.Gate)
-	b, _, err := broker.Open(broker.Options{
-		FS: &vfs.Faults{FS: vfs.NewMem(), Check: disk.Check}, JournalDir: "/journal", Start: broker.Snapshot{VHosts: []string{"/"}},
+func newScene(t *testing.T, p protocol, configure ...func(*broker.Options)) *scene {
+	o := broker.Options{
+		Start:  broker.Snapshot{VHosts: []string{"/"}},
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: amqpwire.PropertyCodec{}, message.FMQ1: fmq1wire.Codec{}},
 		Login: broker.LoginOptions{VerifyToken: func(token string) (*auth.User, error) {
 			<-time.After(verifyTime)
 			if token != validToken {
 				return nil, errors.New("invalid signature")
 			}
-			return auth.TokenUser("guest", []string{"configure:*/*", "write:*/*", "read:*/*"}, time.Now().Add(time.Hour)), nil
+			return auth.TokenUser("guest", []string{"configure:*/*", "write:*/*", "read:*/*"}, time.Now().Add(time.Minute)), nil
 		}},
-	})
+	}
+	for _, f := range configure {
+		f(&o)
+	}
+	b, _, err := broker.Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &scene{T: t, protocol: p, broker: b, disk: disk}
+	s := &scene{T: t, protocol: p, broker: b}
 	if s.hub, err = mqtt.Open(b, mqtt.HubOptions{}); err != nil || b.AddFirstUser("guest", "guest") != nil {
 		t.Fatal(err)
 	}
@@ -254,10 +256,10 @@ func TestTokenRenewal(t *testing.T) {
 			}
 			c := s.dial(s.connect(validToken))
 			c.wait(verifyTime)
-			c.wait(50 * time.Minute)
+			c.wait(40 * time.Second)
 			c.send(s.renew(token))
 			c.wait(verifyTime)
-			c.wait(20 * time.Minute) // the first token has expired
+			c.wait(20 * time.Second) // the first token has expired
 			c.wait(session.DefaultCloseTimeout)
 			if c.Closed == accepted {
 				s.Errorf("after renewing with %s, closed is %t", token, c.Closed)
@@ -327,18 +329,38 @@ func TestBrokerClosesTheConnection(t *testing.T) {
 
 func TestStreamConfirmsPrecedeTheClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newScene(t, protocols["stream"])
+		var disk vfs.Gate
+		s := newScene(t, protocols["stream"], func(o *broker.Options) {
+			o.FS, o.JournalDir = &vfs.Faults{FS: vfs.NewMem(), Check: disk.Check}, "/journal"
+		})
 		c := s.dial(s.connect("guest"))
-		s.disk.Shut()
+		disk.Shut()
 		c.send(s.message())
 		s.broker.CloseConnections(broker.ErrShutdown, func(*broker.ConnInfo, string) bool { return true })
 		c.wait(time.Second)
 		c.Take()
-		s.disk.Open()
+		disk.Open()
 		c.wait(time.Second)
 		const publishConfirm = "\x00\x03\x00\x01"
 		if !c.received(publishConfirm) || !c.Closed {
 			t.Errorf("no confirm, or closed is %t", c.Closed)
+		}
+	})
+}
+
+func TestMQTTShutdownAsRabbitMQ(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, protocols["MQTT"], func(o *broker.Options) { o.Product = "RabbitMQ" })
+		// An operator's reason is text, whatever it says.
+		operator := &broker.Error{Kind: broker.ConnectionForced, Text: broker.ErrShutdown.Text}
+		for reason, want := range map[*broker.Error]string{broker.ErrShutdown: "", operator: "\x98"} {
+			c := s.dial(s.connect("guest"))
+			c.Take()
+			s.broker.CloseConnections(reason, func(*broker.ConnInfo, string) bool { return true })
+			c.wait(0)
+			if got := string(c.Take()); !c.Closed || (got == "") != (want == "") || !strings.Contains(got, want) {
+				t.Errorf("received %q, want %q; closed is %t", got, want, c.Closed)
+			}
 		}
 	})
 }

@@ -50,7 +50,7 @@ func (m *migration) checkMQTT() {
 	}
 	if used {
 		m.warn("MQTT retained messages and sessions are not copied; publish the retained messages again, and let clients subscribe again")
-		m.warn("MQTT clients do not consume the %s...qos0 queues on FireMQ; delete these queues after the migration", prefix)
-		m.warn(`MQTT topics that contain "." have other routing keys on FireMQ (a/v1.2 is a.v1/2); check bindings and topic permissions`)
+		m.warn("on FireMQ, only users who are limited to the %s...qos0 queues consume them; delete the others after the migration", prefix)
+		m.warn(`MQTT topics that contain "." have other routing keys on FireMQ (a/v1.2 is a.v1/2); start FireMQ with --mqtt-topic-mapping rabbitmq to keep them`)
 	}
 }

@@ -10,6 +10,7 @@ var BuiltIn = []string{
 	"rabbitmq_auth_mechanism_ssl",
 	"rabbitmq_consistent_hash_exchange",
 	"rabbitmq_delayed_message_exchange",
+	"rabbitmq_jms_topic_exchange",
 	"rabbitmq_management",
 	"rabbitmq_management_agent",
 	"rabbitmq_message_deduplication",
@@ -44,5 +45,5 @@ var ListenerFlag = map[string]string{
 // disabled these before they were built in must keep working.
 func Optional(plugin string) bool {
 	return ListenerFlag[plugin] != "" || plugin == "rabbitmq_amqp1_0" || plugin == "rabbitmq_web_dispatch" ||
-		strings.HasPrefix(plugin, "rabbitmq_shovel") || strings.HasPrefix(plugin, "rabbitmq_auth_")
+		plugin == "rabbitmq_jms_topic_exchange" || strings.HasPrefix(plugin, "rabbitmq_shovel") || strings.HasPrefix(plugin, "rabbitmq_auth_")
 }

@@ -7,7 +7,7 @@ import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
 import { binder, bindingList, exchangeLink, publisher, tabs } from "./messages.js";
 
-const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-random", "x-local-random", "x-message-deduplication", "x-delayed-message"];
+const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-random", "x-local-random", "x-jms-topic", "x-message-deduplication", "x-delayed-message"];
 
 const features = (x) => [
   x.durable && badge("D", "Durable: survives a restart"),

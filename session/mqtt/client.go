@@ -157,6 +157,10 @@ var returnCodes = map[byte]byte{
 
 func (s *client) Goodbye(err error) []byte {
 	reason := reasonOf(err)
+	// RabbitMQ sends no DISCONNECT when it stops, and libmosquitto 2.0.11 never reconnects after one.
+	if s.accepted && s.Broker.Product() == "RabbitMQ" && (reason == wire.ServerShuttingDown || s.Conn.InHandover()) {
+		return nil
+	}
 	first, head := byte(wire.TypeDisconnect), []byte{reason}
 	if !s.accepted || !s.HasReplied() {
 		if reason == wire.ServerShuttingDown || reason == wire.AdministrativeAction || reason == wire.SessionTakenOver {

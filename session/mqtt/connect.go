@@ -269,5 +269,7 @@ func (s *client) Left() {
 }
 
 func (s *client) mayPublish(topic string) error {
-	return endpoint.Err(s.Conn.CheckKeys(s.hub.opt.Exchange, s.hub.mapping.appendKey(nil, topic)))
+	p := s.hub.newPublish(s.Channel, &wire.Publish{Topic: topic}, "")
+	defer p.Msg.Release()
+	return endpoint.Err(s.Channel.CheckPublish(&p))
 }

@@ -55,17 +55,9 @@ func (h *Hub) newPublish(ch *broker.Channel, p *wire.Publish, origin string) (ou
 	out.Msg = message.NewBlind(attributes, h.exchange, key, blind, encoded, len(p.Payload))
 	copy(out.Msg.Body(), p.Payload)
 	if len(p.Topic) > message.MaxName {
-		out.Keys = [][]byte{h.mapping.appendKey(nil, p.Topic)}
+		out.Keys, out.OnlyKeys = [][]byte{h.mapping.appendKey(nil, p.Topic)}, true
 	}
 	return out
-}
-
-// submit routes the result of newPublish without a confirm.
-func submit(ch *broker.Channel, p *broker.Publish) *broker.Error {
-	if p.Keys != nil {
-		return ch.PublishByKeys(p)
-	}
-	return ch.Publish(p)
 }
 
 func convertProperties(s *endpoint.Scratch, topics mapping, p *wire.Publish, origin string, a *message.Attributes) table.Properties {

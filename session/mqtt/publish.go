@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
@@ -24,15 +23,12 @@ func (s *client) publish(packet []byte) error {
 	if p.QoS == 2 {
 		return s.publishOnce(&p)
 	}
-	if p.QoS == 1 && len(p.Topic) > message.MaxName { // Endpoint.Publish cannot route its key
-		return s.publishInTransaction(&p, nil)
-	}
 	if err := s.retain(&p); err != nil {
 		return s.refuse(&p, err)
 	}
 	request := s.route(&p)
 	if p.QoS == 0 {
-		return endpoint.Err(submit(s.Channel, &request))
+		return endpoint.Err(s.Channel.Publish(&request))
 	}
 	var ack [5]byte
 	return endpoint.Err(s.Publish(&request, wire.AppendAck(ack[:0], s.version, wire.TypePuback, p.ID, wire.Success)))
@@ -124,16 +120,11 @@ func (s *client) publishOnce(p *wire.Publish) error {
 	if state.persistent {
 		marker = record{Kind: kindReceived, Client: state.id, ID: uint32(p.ID)}.encode()
 	}
-	return s.publishInTransaction(p, marker)
-}
-
-// publishInTransaction routes and acknowledges a message. The record marker commits with it.
-func (s *client) publishInTransaction(p *wire.Publish, marker []byte) error {
 	if err := s.retain(p); err != nil {
 		return s.refuse(p, err)
 	}
 	s.unroutable = false
-	id, e := s.Channel.Transact(marker, func() *broker.Error { return submit(s.Channel, new(s.route(p))) })
+	id, e := s.Channel.Transact(marker, func() *broker.Error { return s.Channel.Publish(new(s.route(p))) })
 	if e != nil {
 		return s.refuse(p, e)
 	}
@@ -141,10 +132,8 @@ func (s *client) publishInTransaction(p *wire.Publish, marker []byte) error {
 	if s.unroutable {
 		reason = wire.NoMatchingSubscribers
 	}
-	if p.QoS == 2 {
-		s.session.markReceived(p.ID, id)
-	}
-	s.replyAck(ackFor(p.QoS), p.ID, reason)
+	state.markReceived(p.ID, id)
+	s.replyAck(wire.TypePubrec, p.ID, reason)
 	return nil
 }
 

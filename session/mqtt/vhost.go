@@ -200,7 +200,7 @@ func (v *vhost) publishWill(s *sessionState, ch *broker.Channel) {
 	if p.Retain {
 		err = v.retain(p, s.id)
 	}
-	e := submit(ch, new(v.hub.newPublish(ch, p, s.origin())))
+	e := ch.Publish(new(v.hub.newPublish(ch, p, s.origin())))
 	if err = errors.Join(err, endpoint.Err(e)); err != nil {
 		v.hub.opt.Log.Warn("cannot publish or retain a will", "client_id", s.shortID, "vhost", v.name, "error", err)
 	}
