@@ -25,7 +25,7 @@ RUNS         = 3
 
 GO_FILES     = $(shell git ls-files --cached --others --exclude-standard '*.go')
 PYTHON       = .cache/venv/.installed
-NODE         = $(addsuffix /node_modules/.installed,examples/javascript examples/typescript sdk/ts test/amqp10 test/compat/node test/mqttstomp test/ui)
+NODE         = $(addsuffix /node_modules/.installed,examples/javascript examples/typescript sdk/ts test/amqp10 test/compat/node test/mqttstomp test/stream/node test/ui)
 TYPESCRIPT   = sdk/ts/dist/.built examples/typescript/dist/.built
 JAVA         = .cache/java/.installed
 NATS         = .cache/bin/nats-server-$(NATS_SERVER)
@@ -108,10 +108,19 @@ $(JAVA): test/compat/java/pom.xml
 	mvn -q -B --file $< test -Dtest=None
 	touch $@
 
-deps: .cache/java-stream/.installed
+# Class paths of Java programs that the tests run from source.
+deps: .cache/java-stream/.installed .cache/java-jms/.installed
 .cache/java-stream/.installed: test/stream/java/pom.xml
+.cache/java-jms/.installed: test/amqp10/java/pom.xml
+.cache/java-stream/.installed .cache/java-jms/.installed:
 	rm -rf $(@D)
 	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	touch $@
+
+deps: .cache/python-stream/.installed
+.cache/python-stream/.installed: test/stream/python/requirements.txt
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
 	touch $@
 
 .cache/cargo/.installed: test/compat/lapin/Cargo.lock

@@ -110,6 +110,7 @@ func TestStateWaitsForARollingUpgrade(t *testing.T) {
 
 func TestNewExchangeTypeWaitsForARollingUpgrade(t *testing.T) {
 	b := smallBroker(t, upgradingDisk{vfs.NewMem()}, Snapshot{VHosts: []string{"/"}})
+	defer b.Close()
 	c, _ := b.Administer("/")
 	defer c.Close()
 	e := c.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "x-jms-topic", Durable: true})

@@ -19,8 +19,9 @@ const (
 	feedBytes = 256 << 10
 	feedRetry = time.Second // after a read error
 
-	// subscribeDelay separates the first chunk from the response to Subscribe. If both arrive in one
-	// read, the Node.js client calls the message handler before the application has its consumer.
+	// subscribeDelay separates the first delivery from the response to the subscription, as RabbitMQ's
+	// slower start does. If both arrive in one read, its Node.js stream client and its Python AMQP 1.0
+	// client process the message before the application has its consumer.
 	subscribeDelay = 10 * time.Millisecond
 )
 
@@ -82,7 +83,7 @@ func (f *streamFeed) run() {
 	defer f.reader.Close()
 	defer f.flush()
 	defer f.push()
-	if f.native != nil {
+	if f.native != nil || f.consumer.ch.conn.info.Protocol == ProtocolAMQP10 {
 		time.Sleep(subscribeDelay)
 	}
 	for failing := false; f.running(); {

@@ -170,6 +170,14 @@ func (t *tlsStream) writev(s []seg) (n int, full bool, err error) {
 	return n, false, err
 }
 
+// closeWrite also ends the TCP stream, because Netty does not report close_notify as a disconnect.
+func (t *tlsStream) closeWrite() {
+	t.stream.closeWrite()
+	if w, ok := t.socket.(interface{ CloseWrite() error }); ok {
+		w.CloseWrite() // fails only if the connection is broken, which the reader sees
+	}
+}
+
 // corked is a socket that can collect what is written to it.
 type corked struct {
 	net.Conn

@@ -57,7 +57,7 @@ var streamSettings = []Setting{
 	},
 	{
 		Flag: "stream-frame-max", Section: "stream", Key: "frame_max", Default: "1MiB", Arg: "size", kind: size,
-		Help:  "maximum frame size that stream clients may send",
+		Help:  "maximum frame size advertised to stream clients",
 		apply: field(func(c *Config) *int { return &c.Options.Stream.FrameMax }, sizeWithin(minFrame, maxFrame)),
 	},
 }

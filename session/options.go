@@ -5,12 +5,15 @@ import (
 	"time"
 )
 
-// Defaults that all protocols share.
+// Defaults that several protocols share.
 const (
 	DefaultMaxMessageSize   = 128 << 20 // bytes of a body
 	DefaultHandshakeTimeout = 10 * time.Second
 	DefaultHeartbeat        = time.Minute
 	DefaultCloseTimeout     = 5 * time.Second // for the client's response to a close frame
+
+	DefaultFrameMax   = 131072 // bytes, in both versions of AMQP
+	DefaultChannelMax = 2047
 )
 
 // Session is the protocol state of one connection, as a transport drives it; see loop.Session.

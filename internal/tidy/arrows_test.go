@@ -47,12 +47,13 @@ var arrows = map[string][]string{
 	"journal":                       {"internal/vfs", "pool"},
 	"internal/flow":                 {},
 	"broker/dedup":                  {"frames/table", "internal/dedup"},
+	"broker/internal/uvarint":       {},
 	"broker/internal/headers":       {"broker/message", "broker/policy", "frames/table"},
 	"internal/frames/chunk":         {"pool"},
 	"internal/frames/amqp10":        {"broker/message", "frames/table"},
 	"internal/frames/amqp10/filter": {"internal/frames/amqp10"},
-	"broker/internal/stream":        {"internal/frames/chunk", "internal/vfs", "pool"},
-	"broker/internal/store":         {"broker/internal/stream", "broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
+	"broker/internal/stream":        {"broker/internal/uvarint", "internal/frames/chunk", "internal/vfs", "pool"},
+	"broker/internal/store":         {"broker/internal/uvarint", "broker/internal/stream", "broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
 
 	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
 	"broker": {
@@ -221,7 +222,7 @@ var homes = map[string][]string{
 	"go.uber.org/goleak":                      {"internal/leak"},
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/stream"},
-	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10"},
+	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster"},
 	"github.com/eclipse/paho.golang":                {"test/mqttstomp"},
 	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security"},
 	"github.com/Azure/go-amqp":                      {"examples/go/amqp10_hello"},

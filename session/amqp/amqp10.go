@@ -1,8 +1,6 @@
 package amqp
 
 import (
-	"cmp"
-
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/session/amqp10"
 )
@@ -19,10 +17,10 @@ func (s *Session) selectVersion(b []byte) (decided bool) {
 	}
 	o := &s.opt
 	s.state = closing
-	s.amqp10.Store(amqp10.New(s.out, s.b, amqp10.Options{
+	s.amqp10.Store(new(amqp10.New(s.out, s.b, amqp10.Options{
 		FrameMax: o.FrameMax, ChannelMax: o.ChannelMax, Heartbeat: o.Heartbeat, MaxMessageSize: o.MaxMessageSize,
 		HandshakeTimeout: o.HandshakeTimeout, CloseTimeout: o.CloseTimeout, ClusterName: o.ClusterName,
-		Version: o.Version, DefaultVHost: cmp.Or(o.DefaultVHost, "/"), Pauses: o.Pauses, Log: o.Log,
-	}))
+		Version: o.Version, DefaultVHost: o.DefaultVHost, Pauses: o.Pauses, Log: o.Log,
+	})))
 	return true
 }

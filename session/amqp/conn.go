@@ -26,7 +26,6 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/session"
-	"github.com/firemq/firemq/session/amqp10"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -65,9 +64,6 @@ type Options struct {
 }
 
 const (
-	defaultFrameMax   = 131072
-	defaultChannelMax = 2047
-
 	// maxContent is the largest body that content headers may announce at all.
 	maxContent = 512 << 20
 
@@ -79,11 +75,11 @@ const (
 
 func (o Options) withDefaults() Options {
 	if o.FrameMax == 0 {
-		o.FrameMax = defaultFrameMax
+		o.FrameMax = session.DefaultFrameMax
 	}
 	o.FrameMax = max(o.FrameMax, amqp.MinFrameMax)
 	if o.ChannelMax == 0 {
-		o.ChannelMax = defaultChannelMax
+		o.ChannelMax = session.DefaultChannelMax
 	}
 	if o.Heartbeat == 0 {
 		o.Heartbeat = session.DefaultHeartbeat
@@ -136,7 +132,7 @@ type Session struct {
 	props []byte // scratch of a delivery that crosses protocols; guarded by the outbox's lock
 	peer  peer   // the broker's view of this connection
 
-	amqp10 atomic.Pointer[amqp10.Conn] // takes over all calls if the client speaks AMQP 1.0
+	amqp10 atomic.Pointer[session.Session] // takes over all calls if the client speaks AMQP 1.0
 }
 
 // directChannels is below which number channels are found by index instead of in a map.
@@ -162,7 +158,7 @@ func (s *Session) OnData(b []byte) (n, want int) {
 		return 0, len(amqp.ProtocolHeader)
 	}
 	if c := s.amqp10.Load(); c != nil {
-		return c.OnData(b)
+		return (*c).OnData(b)
 	}
 	return s.peer.OnData(b)
 }
@@ -348,7 +344,7 @@ func (s *Session) release() {
 // handshake or for its close-ok. Any goroutine, about once a second.
 func (s *Session) OnTick(now int64) {
 	if c := s.amqp10.Load(); c != nil {
-		c.OnTick(now)
+		(*c).OnTick(now)
 		return
 	}
 	s.peer.OnTick(now)
@@ -358,7 +354,7 @@ func (s *Session) OnTick(now int64) {
 // again that were passed over. Any goroutine.
 func (s *Session) OnDrained() {
 	if c := s.amqp10.Load(); c != nil {
-		c.OnDrained()
+		(*c).OnDrained()
 		return
 	}
 	s.peer.OnDrained()
@@ -367,7 +363,7 @@ func (s *Session) OnDrained() {
 // OnClose is the connection's end, whoever caused it. Called once, by the connection's reader.
 func (s *Session) OnClose(err error) {
 	if c := s.amqp10.Load(); c != nil {
-		c.OnClose(err)
+		(*c).OnClose(err)
 		return
 	}
 	s.peer.OnClose(err)

@@ -15,7 +15,7 @@ import (
 	"github.com/firemq/firemq/route"
 )
 
-func (c *Conn) bind(body wire.Value) response {
+func (c *connection) bind(body wire.Value) response {
 	var source, queue, exchange, key string
 	var args table.Table
 	e := decodeBody(body, map[string]any{
@@ -37,7 +37,7 @@ func (c *Conn) bind(body wire.Value) response {
 }
 
 // selectBindings returns the bindings that match the parameters src, key, and dstq or dste.
-func (c *Conn) selectBindings(query string) (url.Values, []route.Binding, *broker.Error) {
+func (c *connection) selectBindings(query string) (url.Values, []route.Binding, *broker.Error) {
 	q, err := url.ParseQuery(query)
 	if err != nil || !q.Has("src") || !q.Has("key") || q.Has("dstq") == q.Has("dste") {
 		return nil, nil, badRequest("a binding is selected by src, key, and either dstq or dste")
@@ -51,7 +51,7 @@ func (c *Conn) selectBindings(query string) (url.Values, []route.Binding, *broke
 	return q, slices.DeleteFunc(all, func(b route.Binding) bool { return b.Key != q.Get("key") }), nil
 }
 
-func (c *Conn) listBindings(query string) response {
+func (c *connection) listBindings(query string) response {
 	_, bindings, e := c.selectBindings(query)
 	if e != nil {
 		return result(e)
@@ -83,7 +83,7 @@ func argumentsHash(args table.Table) string {
 var segmentToQuery = strings.NewReplacer(";", "&", "&", "%26", "+", "%2B")
 
 // unbind takes the last segment of a binding's location.
-func (c *Conn) unbind(segment string) response {
+func (c *connection) unbind(segment string) response {
 	q, bindings, e := c.selectBindings(segmentToQuery.Replace(segment))
 	if e != nil {
 		return result(e)

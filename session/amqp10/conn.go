@@ -9,6 +9,7 @@
 package amqp10
 
 import (
+	"cmp"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -19,7 +20,7 @@ import (
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
-// Options are taken from amqp.Options, with the defaults applied.
+// Options have the meanings and defaults of the same fields in amqp.Options.
 type Options struct {
 	FrameMax         uint32
 	ChannelMax       uint16
@@ -54,8 +55,8 @@ const (
 	closing // detached: only the client's close is expected
 )
 
-// Conn is one AMQP 1.0 connection. It implements loop.Session and driver.Protocol.
-type Conn struct {
+// connection is one AMQP 1.0 connection. It implements session.Session and driver.Protocol.
+type connection struct {
 	d   driver.Driver
 	b   *broker.Broker
 	opt Options
@@ -87,8 +88,11 @@ type Conn struct {
 }
 
 // New returns the state machine for a connection whose protocol header has not been consumed yet.
-func New(o transport.Outbox, b *broker.Broker, opt Options) *Conn {
-	c := &Conn{b: b, opt: opt, maxFrameIn: driver.MaxBeforeLogin, maxFrameOut: wire.MinMaxFrameSize}
+func New(o transport.Outbox, b *broker.Broker, opt Options) transport.Session {
+	opt.FrameMax, opt.ChannelMax = cmp.Or(opt.FrameMax, transport.DefaultFrameMax), cmp.Or(opt.ChannelMax, transport.DefaultChannelMax)
+	opt.Heartbeat, opt.CloseTimeout = cmp.Or(opt.Heartbeat, transport.DefaultHeartbeat), cmp.Or(opt.CloseTimeout, transport.DefaultCloseTimeout)
+	opt.MaxMessageSize, opt.DefaultVHost = cmp.Or(opt.MaxMessageSize, transport.DefaultMaxMessageSize), cmp.Or(opt.DefaultVHost, "/")
+	c := &connection{b: b, opt: opt, maxFrameIn: driver.MaxBeforeLogin, maxFrameOut: wire.MinMaxFrameSize}
 	c.info = &c.d.Info
 	c.d.Init(o, b, c, driver.Config{
 		Protocol: broker.ProtocolAMQP10, Memory: connMemory, Advisory: true, AnnouncesMessages: true,
@@ -98,10 +102,10 @@ func New(o transport.Outbox, b *broker.Broker, opt Options) *Conn {
 }
 
 // OnData implements loop.Session.
-func (c *Conn) OnData(b []byte) (n, want int) { return c.d.OnData(b) }
+func (c *connection) OnData(b []byte) (n, want int) { return c.d.OnData(b) }
 
 // Read implements driver.Protocol.
-func (c *Conn) Read(b []byte, _ int) (n, want int) {
+func (c *connection) Read(b []byte, _ int) (n, want int) {
 	for !c.d.Stopped() {
 		if c.state == closing && !c.sentOpen { // a throttled login waits for its outcome
 			return len(b), 0
@@ -129,7 +133,7 @@ func (c *Conn) Read(b []byte, _ int) (n, want int) {
 	return n, 0
 }
 
-func (c *Conn) frame(f *wire.Frame, raw []byte) {
+func (c *connection) frame(f *wire.Frame, raw []byte) {
 	d, fields, payload, err := f.Performative()
 	if c.d.Gated() && c.d.Defer(c.classify(f.Channel, d, fields), raw) {
 		return
@@ -167,14 +171,14 @@ func (c *Conn) frame(f *wire.Frame, raw []byte) {
 	}
 }
 
-func (c *Conn) session(channel uint16) *session {
+func (c *connection) session(channel uint16) *session {
 	if c.recent == nil || c.recent.channel != channel {
 		c.recent = c.sessions[channel]
 	}
 	return c.recent
 }
 
-func (c *Conn) classify(channel uint16, d wire.Descriptor, fields wire.Fields) driver.Class {
+func (c *connection) classify(channel uint16, d wire.Descriptor, fields wire.Fields) driver.Class {
 	if d == wire.DescFlow || d == wire.DescDisposition {
 		return driver.Pipelined
 	}
@@ -191,7 +195,7 @@ func (c *Conn) classify(channel uint16, d wire.Descriptor, fields wire.Fields) d
 }
 
 // framingError closes the connection after the frames that preceded the error.
-func (c *Conn) framingError(err error) {
+func (c *connection) framingError(err error) {
 	c.d.Fatal(func() {
 		c.fail(faultf(framingError, "%v", err))
 		c.d.End()
@@ -199,17 +203,17 @@ func (c *Conn) framingError(err error) {
 }
 
 // Fail implements driver.Protocol.
-func (c *Conn) Fail(e *broker.Error) { c.fail(refusal(e)) }
+func (c *connection) Fail(e *broker.Error) { c.fail(refusal(e)) }
 
 // fail closes the connection because of the client's error.
-func (c *Conn) fail(e *fault) {
+func (c *connection) fail(e *fault) {
 	if c.state < closing {
 		c.d.LogEnd(slog.LevelWarn, "connection error", "condition", string(e.condition), "reason", e.description)
 		c.sendClose(e)
 	}
 }
 
-func (c *Conn) sendClose(e *fault) {
+func (c *connection) sendClose(e *fault) {
 	if c.state < expectOpen {
 		c.d.End()
 		return
@@ -222,7 +226,7 @@ func (c *Conn) sendClose(e *fault) {
 }
 
 // Leaving implements driver.Protocol.
-func (c *Conn) Leaving() {
+func (c *connection) Leaving() {
 	if c.keepAlive != nil {
 		c.keepAlive.Stop()
 	}
@@ -232,7 +236,7 @@ func (c *Conn) Leaving() {
 }
 
 // Left implements driver.Protocol.
-func (c *Conn) Left() {
+func (c *connection) Left() {
 	for _, s := range c.sessions {
 		s.release()
 	}
@@ -240,43 +244,41 @@ func (c *Conn) Left() {
 }
 
 // OnClose implements loop.Session.
-func (c *Conn) OnClose(err error) { c.d.OnClose(err) }
+func (c *connection) OnClose(err error) { c.d.OnClose(err) }
 
 // OnDrained implements loop.Session.
-func (c *Conn) OnDrained() { c.d.OnDrained() }
+func (c *connection) OnDrained() { c.d.OnDrained() }
 
 // OnTick implements loop.Session.
-func (c *Conn) OnTick(now int64) {
+func (c *connection) OnTick(now int64) {
 	c.d.OnTick(now)
 	if c.d.Alarmed() { // a delivery may have entitled the connection to the publishing reserve
-		c.post(c.updateCredit)
+		c.d.Post(c.updateCredit)
 	}
 	if n := c.b.Counters().QueuesDeleted.Load(); n != c.queuesDeleted && c.hasQueueTargets.Load() {
 		c.queuesDeleted = n
-		c.post(c.checkTargets)
+		c.d.Post(c.checkTargets)
 	}
 }
 
-// post is driver.Post.
-func (c *Conn) post(f func()) { c.d.Post(f) }
-
 // EndTurn implements driver.Protocol.
-func (c *Conn) EndTurn() {
+func (c *connection) EndTurn() {
 	if c.state != running {
 		return
 	}
-	if c.endBrokerTurn(); c.d.Alarmed() {
+	c.endBrokerTurn()
+	if c.d.Alarmed() {
 		c.updateCredit()
 	}
 }
 
-func (c *Conn) endBrokerTurn() {
+func (c *connection) endBrokerTurn() {
 	_, e := c.conn.EndTurn()
 	mustSettle(e)
 }
 
 // AckTimeout implements driver.Protocol.
-func (c *Conn) AckTimeout(ch *broker.Channel) {
+func (c *connection) AckTimeout(ch *broker.Channel) {
 	s := ch.Sink().(*session)
 	if s.ch == nil {
 		return
@@ -287,7 +289,7 @@ func (c *Conn) AckTimeout(ch *broker.Channel) {
 }
 
 // Shutdown implements driver.Protocol.
-func (c *Conn) Shutdown(e *broker.Error) {
+func (c *connection) Shutdown(e *broker.Error) {
 	reason := refusal(e)
 	if e.Kind == broker.ConnectionForced { // RabbitMQ's text
 		reason = faultf(connectionForced, `Connection forced: "%s"`, e.Text)
@@ -297,29 +299,26 @@ func (c *Conn) Shutdown(e *broker.Error) {
 
 // Blocked implements driver.Protocol. An alarm withdraws the credit of publishers, which leaves
 // consumers and management requests on the same connection running.
-func (c *Conn) Blocked(broker.Reason) {
-	c.post(func() {
+func (c *connection) Blocked(broker.Reason) {
+	c.d.Post(func() {
 		c.alarmBytes = 0
 		c.updateCredit()
 	})
 }
 
 // Heartbeat implements driver.Protocol.
-func (c *Conn) Heartbeat() { c.d.Send([]byte(wire.EmptyFrame)) }
+func (c *connection) Heartbeat() { c.d.Send([]byte(wire.EmptyFrame)) }
 
 // IdleTimeout implements driver.IdleCloser.
-func (c *Conn) IdleTimeout() {
-	c.post(func() {
+func (c *connection) IdleTimeout() {
+	c.d.Post(func() {
 		c.fail(faultf(resourceLimitExceeded, "no frame received from the client within the idle timeout"))
 	})
 }
 
 // Expired implements driver.Protocol.
-func (c *Conn) Expired() { c.d.Expired() }
+func (c *connection) Expired() { c.d.Expired() }
 
-func (c *Conn) send(channel uint16, performative wire.Described) {
-	c.write(wire.AppendFrame(nil, wire.FrameAMQP, channel, performative, nil))
+func (c *connection) send(channel uint16, performative wire.Described) {
+	c.d.Write(wire.AppendFrame(nil, wire.FrameAMQP, channel, performative, nil))
 }
-
-// write is driver.Write.
-func (c *Conn) write(b []byte) { c.d.Write(b) }

@@ -6,10 +6,8 @@ import (
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
 	"github.com/firemq/firemq/pool"
+	"github.com/firemq/firemq/session/internal/driver"
 )
-
-// refBytes is the size from which body bytes are sent by reference instead of being copied.
-const refBytes = 4 << 10
 
 // The parts of an encoded message.
 const (
@@ -111,7 +109,7 @@ func (s *session) writeTransfers(o *outgoing) bool {
 		}
 		t := wire.Transfer{Handle: l.handle, DeliveryID: uint32(s.nextDelivery - 1), Settled: l.settled, More: o.size() > 0}
 		head, body, footer := parts[partHead], parts[partBody], parts[partFooter]
-		if len(body) < refBytes {
+		if len(body) < driver.ByReference {
 			b := t.AppendFrame(out.Tail(wire.MaxControlSize+size), s.channel, size)
 			out.Put(append(append(append(b, head...), body...), footer...))
 		} else {

@@ -83,6 +83,6 @@ func mustSettle(e *broker.Error) {
 	}
 }
 
-func (c *Conn) logFault(msg string, e *fault, args ...any) {
+func (c *connection) logFault(msg string, e *fault, args ...any) {
 	c.d.Log(slog.LevelWarn, msg, append(args, "condition", string(e.condition), "reason", e.description)...)
 }

@@ -13,7 +13,7 @@ import (
 
 const maxFilterSet = 16 << 10 // bytes
 
-func (c *Conn) isStream(queue string) bool {
+func (c *connection) isStream(queue string) bool {
 	q, ok := c.b.Queue(c.info.VHost, queue)
 	return ok && q.View().Type == policy.Stream
 }
@@ -21,7 +21,7 @@ func (c *Conn) isStream(queue string) bool {
 // applyFilters turns a source's filter set into consumer arguments and returns the filters that are
 // in effect. Omitting a filter from that set is how the protocol declines it. Clients rarely check,
 // so a link is refused instead if it would consume messages that an expression excludes.
-func (c *Conn) applyFilters(set wire.Entries, stream bool, args *broker.ConsumeArgs) (wire.Value, *fault) {
+func (c *connection) applyFilters(set wire.Entries, stream bool, args *broker.ConsumeArgs) (wire.Value, *fault) {
 	if len(set) > maxFilterSet {
 		return nil, faultf(resourceLimitExceeded, "the source's filters exceed %d bytes", maxFilterSet)
 	}

@@ -34,10 +34,11 @@ func HasHeaderPrefix(start string) bool {
 }
 
 // protocolHeader handles the next 8 bytes if a protocol header is due, and reports whether it did.
-func (c *Conn) protocolHeader(got string) bool {
+func (c *connection) protocolHeader(got string) bool {
 	switch {
 	case c.state == expectSASLHeader:
-		if c.write([]byte(wire.HeaderSASL)); got != wire.HeaderSASL {
+		c.d.Write([]byte(wire.HeaderSASL))
+		if got != wire.HeaderSASL {
 			c.fail(faultf(notAllowed, "the client skipped SASL; configure credentials or SASL ANONYMOUS"))
 			break
 		}
@@ -48,7 +49,8 @@ func (c *Conn) protocolHeader(got string) bool {
 		c.sendSASL(wire.DescSASLMechanisms, mechanisms)
 		c.state = expectSASLInit
 	case c.state == expectHeader:
-		if c.write([]byte(wire.HeaderAMQP)); got != wire.HeaderAMQP {
+		c.d.Write([]byte(wire.HeaderAMQP))
+		if got != wire.HeaderAMQP {
 			c.fail(faultf(framingError, "the AMQP header must follow the SASL exchange"))
 			break
 		}
@@ -59,11 +61,11 @@ func (c *Conn) protocolHeader(got string) bool {
 	return true
 }
 
-func (c *Conn) sendSASL(d wire.Descriptor, field any) {
-	c.write(wire.AppendFrame(nil, wire.FrameSASL, 0, wire.Composite(d, field), nil))
+func (c *connection) sendSASL(d wire.Descriptor, field any) {
+	c.d.Write(wire.AppendFrame(nil, wire.FrameSASL, 0, wire.Composite(d, field), nil))
 }
 
-func (c *Conn) sasl(d wire.Descriptor, f *wire.Fields) *fault {
+func (c *connection) sasl(d wire.Descriptor, f *wire.Fields) *fault {
 	first := c.state == expectSASLInit
 	if first && d == wire.DescSASLInit {
 		c.info.Mechanism = transport.Clip(f.Required().Text())
@@ -87,7 +89,7 @@ func (c *Conn) sasl(d wire.Descriptor, f *wire.Fields) *fault {
 	return nil
 }
 
-func (c *Conn) finishLogin(e *broker.Error) {
+func (c *connection) finishLogin(e *broker.Error) {
 	if e != nil {
 		c.sendSASL(wire.DescSASLOutcome, saslRefused)
 		c.d.End()
@@ -97,7 +99,7 @@ func (c *Conn) finishLogin(e *broker.Error) {
 	c.sendSASL(wire.DescSASLOutcome, saslOK)
 }
 
-func (c *Conn) open(f *wire.Fields) *fault {
+func (c *connection) open(f *wire.Fields) *fault {
 	container, hostname, maxFrame := f.Text(), f.Text(), f.Uint(math.MaxUint32)
 	channelMax, idle := f.Uint(math.MaxUint16), time.Duration(f.Uint(0))*time.Millisecond
 	f.Skip(4) // locales and capabilities
@@ -133,7 +135,7 @@ func (c *Conn) open(f *wire.Fields) *fault {
 // refuseOpen sends the reason, except to RabbitMQ's own clients. Those expect the socket to close,
 // and take a close frame for the loss of an established connection. The Python client does not name
 // itself, but it works only if the broker's product is RabbitMQ.
-func (c *Conn) refuseOpen(e *fault) {
+func (c *connection) refuseOpen(e *fault) {
 	client, _ := c.info.Properties.Get("product")
 	if !strings.Contains(strings.ToLower(cmp.Or(client.Str, c.b.Product())), "rabbitmq") {
 		c.fail(e)
@@ -143,7 +145,7 @@ func (c *Conn) refuseOpen(e *fault) {
 	c.d.End()
 }
 
-func (c *Conn) sendOpen(properties ...any) {
+func (c *connection) sendOpen(properties ...any) {
 	c.sentOpen = true
 	// RabbitMQ's clients select features by "version", and fail without it.
 	properties = append(properties,
@@ -159,7 +161,7 @@ func (c *Conn) sendOpen(properties ...any) {
 }
 
 // startHeartbeats takes the client's idle timeout, which is 0 for none.
-func (c *Conn) startHeartbeats(idle time.Duration) {
+func (c *connection) startHeartbeats(idle time.Duration) {
 	const never = time.Duration(math.MaxInt64)
 	sendAfter, timeout := never, never
 	if c.opt.Heartbeat > 0 {
@@ -169,7 +171,7 @@ func (c *Conn) startHeartbeats(idle time.Duration) {
 		sendAfter = idle / 2
 	} else if idle > 0 {
 		c.keepAlive = time.AfterFunc(idle/2, func() {
-			c.post(func() {
+			c.d.Post(func() {
 				if c.keepAlive.Reset(idle / 2); c.d.Writable() {
 					c.Heartbeat()
 				}

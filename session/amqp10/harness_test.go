@@ -17,10 +17,10 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
-// client drives a Conn with frames that client libraries do not send.
+// client drives a connection with frames that client libraries do not send.
 type client struct {
 	testing.TB
-	*Conn
+	*connection
 	out    *sessiontest.Outbox
 	unread []byte
 }
@@ -36,10 +36,10 @@ func newClient(t testing.TB, o broker.Options, remote net.IP) *client {
 	}
 	lent := pool.Live()
 	c := &client{TB: t, out: &sessiontest.Outbox{Remote: remote}}
-	c.Conn = New(c.out, b, Options{
+	c.connection = New(c.out, b, Options{
 		FrameMax: 128 << 10, ChannelMax: 8, Heartbeat: time.Minute, MaxMessageSize: 1 << 20, DefaultVHost: "/",
 		HandshakeTimeout: time.Second, Log: slog.New(slog.DiscardHandler),
-	})
+	}).(*connection)
 	t.Cleanup(func() {
 		c.OnClose(nil)
 		if err := b.Close(); err != nil || pool.Live() != lent || b.Budget().Held() != 0 || c.responses != 0 || c.links != 0 {

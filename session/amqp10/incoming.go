@@ -67,7 +67,7 @@ func (l *incomingLink) openTarget(t *wire.Terminus) (e *fault) {
 	return refusal(c.b.EnableAMQP10Messages())
 }
 
-func (c *Conn) incomingLinks(yield func(*incomingLink) bool) {
+func (c *connection) incomingLinks(yield func(*incomingLink) bool) {
 	for _, s := range c.sessions {
 		for _, l := range s.links {
 			if in, ok := l.(*incomingLink); ok && !yield(in) {
@@ -78,7 +78,7 @@ func (c *Conn) incomingLinks(yield func(*incomingLink) bool) {
 }
 
 // checkTargets detaches the links whose queue has been deleted.
-func (c *Conn) checkTargets() {
+func (c *connection) checkTargets() {
 	for l := range c.incomingLinks {
 		if l.target.queue && c.conn.FindQueue(string(l.target.key)) != nil {
 			l.s.detach(l, faultf(resourceDeleted, "queue '%s' in vhost '%s' is deleted", l.target.key, c.info.VHost))
@@ -86,7 +86,7 @@ func (c *Conn) checkTargets() {
 	}
 }
 
-func (c *Conn) updateCredit() {
+func (c *connection) updateCredit() {
 	for l := range c.incomingLinks {
 		l.updateCredit()
 	}

@@ -16,7 +16,7 @@ const inspectTimeout = 2 * time.Second
 // peer is the connection's broker.Peer.
 type peer struct {
 	*driver.Driver
-	c *Conn
+	c *connection
 }
 
 // Sessions implements broker.SessionLister.

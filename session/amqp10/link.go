@@ -83,7 +83,7 @@ func (s *session) onAttach(f *wire.Fields) *fault {
 	if len(frame) > s.c.maxFrameOut {
 		return faultf(frameSizeTooSmall, "the attach response needs a max-frame-size of %d", len(frame))
 	}
-	s.c.write(frame)
+	s.c.d.Write(frame)
 	switch l := s.links[a.Handle].(type) {
 	case *incomingLink:
 		l.grant(l.wantedCredit())

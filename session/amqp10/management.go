@@ -118,7 +118,7 @@ func (l *outgoingLink) sendResponses() {
 }
 
 // refreshToken closes the connection if the token is refused, as AMQP 0-9-1's update-secret does.
-func (c *Conn) refreshToken(token string, respond func(response)) {
+func (c *connection) refreshToken(token string, respond func(response)) {
 	c.d.Refresh(driver.Credentials{Password: token}, func(e *broker.Error) {
 		switch {
 		case e == driver.ErrRefreshing:
@@ -135,7 +135,7 @@ func (c *Conn) refreshToken(token string, respond func(response)) {
 }
 
 // recheckSenders ends the sessions with a link whose target the user may no longer publish to.
-func (c *Conn) recheckSenders() {
+func (c *connection) recheckSenders() {
 	for l := range c.incomingLinks {
 		if l.management || l.anonymous || l.s.ch == nil {
 			continue

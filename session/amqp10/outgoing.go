@@ -176,7 +176,7 @@ func (l *outgoingLink) continueDrain() {
 		return
 	}
 	l.drainTimer = time.AfterFunc(min(max(waited, minDrainPoll), maxDrainPoll), func() {
-		c.post(func() {
+		c.d.Post(func() {
 			if l.drainTimer != nil {
 				l.stopDrain()
 				l.continueDrain()
@@ -219,7 +219,7 @@ func (s *session) Cancelled(consumer *broker.Consumer, e *broker.Error) {
 func (l *outgoingLink) detachLater(e *fault) {
 	if !l.ended {
 		l.ended = true
-		go l.s.c.post(func() { l.s.detach(l, e) }) // the outbox lock is a leaf
+		l.s.c.d.After(func() { l.s.detach(l, e) })
 	}
 }
 

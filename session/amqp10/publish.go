@@ -113,7 +113,7 @@ func ccKeys(cc wire.Value) ([][]byte, *fault) {
 var delayPrefix = []byte("x-delay")
 
 // applyDelay honours x-delay and x-delay-until, as annotations or as application properties.
-func (c *Conn) applyDelay(m *wire.Message, exchange []byte, a *message.Attributes) {
+func (c *connection) applyDelay(m *wire.Message, exchange []byte, a *message.Attributes) {
 	if !bytes.Contains(m.Annotations, delayPrefix) && !bytes.Contains(m.Application, delayPrefix) {
 		return
 	}

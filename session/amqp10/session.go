@@ -13,7 +13,7 @@ const incomingWindow = 1 << 16
 
 // session is one AMQP 1.0 session and the broker.Sink of its channel.
 type session struct {
-	c       *Conn
+	c       *connection
 	channel uint16
 	ch      *broker.Channel // nil once the session has ended
 	links   []link          // by handle; written under the outbox lock
@@ -35,7 +35,7 @@ type session struct {
 	answers      fifo[*outgoingLink] // the links of the responses that broker.Channel.Answer keeps
 }
 
-func (c *Conn) begin(channel uint16, f *wire.Fields) *fault {
+func (c *connection) begin(channel uint16, f *wire.Fields) *fault {
 	remote, nextOutgoing, window := f.Next(), f.Required().Uint(0), f.Required().Uint(0)
 	switch {
 	case f.Invalid:

@@ -64,7 +64,7 @@ func checkName(name string) *broker.Error {
 }
 
 // serve executes a management request.
-func (c *Conn) serve(method, target string, body wire.Value) response {
+func (c *connection) serve(method, target string, body wire.Value) response {
 	path, query, _ := strings.Cut(target, "?")
 	segments := strings.Split(path, "/")
 	var escaped string
@@ -143,7 +143,7 @@ func encodeArguments(args table.Table) wire.Map {
 	return m
 }
 
-func (c *Conn) declareQueue(name string, body wire.Value) response {
+func (c *connection) declareQueue(name string, body wire.Value) response {
 	d := broker.QueueDeclare{Name: name, Durable: true}
 	e := decodeBody(body, map[string]any{
 		"durable": &d.Durable, "exclusive": &d.Exclusive, "auto_delete": &d.AutoDelete, "arguments": &d.Args,
@@ -164,7 +164,7 @@ func (c *Conn) declareQueue(name string, body wire.Value) response {
 	return c.describeQueue(status, name)
 }
 
-func (c *Conn) describeQueue(status int, name string) response {
+func (c *connection) describeQueue(status int, name string) response {
 	var v broker.QueueView
 	kind := "rabbit_volatile_queue"
 	if q, ok := c.b.Queue(c.info.VHost, name); ok {
@@ -185,7 +185,7 @@ func (c *Conn) describeQueue(status int, name string) response {
 	}}
 }
 
-func (c *Conn) declareExchange(name string, body wire.Value) response {
+func (c *connection) declareExchange(name string, body wire.Value) response {
 	d := broker.ExchangeDeclare{Name: name, Type: "direct", Durable: true}
 	e := decodeBody(body, map[string]any{
 		"type": &d.Type, "durable": &d.Durable, "auto_delete": &d.AutoDelete, "internal": &d.Internal, "arguments": &d.Args,

@@ -7,11 +7,11 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/stream"
+	"github.com/firemq/firemq/session/internal/driver"
 )
 
 const (
-	byReference  = 4 << 10 // larger chunks are not copied into the outbox
-	chunkVersion = 0x50    // magic number and version of a delivered chunk
+	chunkVersion = 0x50 // magic number and version of a delivered chunk
 )
 
 // update is a ConsumerUpdate that awaits its response.
@@ -142,7 +142,7 @@ func (s sink) DeliverChunk(c *broker.Consumer, k *broker.StreamChunk, lastChunk 
 	const userChunk, epoch, noTrailerOrFilter = 0, 1, 0
 	f = f.U8(chunkVersion).U8(userChunk).U16(k.Entries).U32(k.Records).U64(uint64(k.Timestamp)).U64(epoch).
 		U64(k.First).U32(k.CRC).U32(uint32(len(k.Data))).U64(noTrailerOrFilter)
-	if s.put(f.End(len(k.Data))); k.Buf == nil || len(k.Data) < byReference {
+	if s.put(f.End(len(k.Data))); k.Buf == nil || len(k.Data) < driver.ByReference {
 		s.put(k.Data)
 		return
 	}

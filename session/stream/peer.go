@@ -45,9 +45,10 @@ func (p *peer) Shutdown(*broker.Error) {
 }
 
 func (p *peer) Expired() {
-	p.Post(func() {
+	p.Do(func() {
 		switch s := p.s; {
-		case s.forced:
+		case p.Ended():
+		case s.forced || s.state == failed:
 			p.End()
 		case s.state == open:
 			s.fail(wire.InternalError, "no response to a consumer update within "+updateTimeout.String())

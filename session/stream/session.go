@@ -51,6 +51,7 @@ const (
 	opening
 	open
 	closing // detached: only the client's Close is expected
+	failed  // Close is sent. Frames cannot be delimited any more, so any input counts as the response.
 )
 
 // Session is the protocol state of one connection.
@@ -119,6 +120,10 @@ func (s *Session) OnData(b []byte) (n, want int) { return s.peer.OnData(b) }
 func (s *Session) read(b []byte) (n, size int) {
 	for ; n < len(b) && !s.peer.Stopped(); n += size {
 		rest := b[n:]
+		if s.state == failed {
+			s.peer.End()
+			break
+		}
 		if len(rest) < 4 {
 			return n, 4
 		}
@@ -290,9 +295,10 @@ func invalid(format string, args ...any) *broker.Error {
 func (s *Session) fail(code wire.Code, reason string) {
 	s.peer.Fatal(func() {
 		s.peer.LogEnd(slog.LevelWarn, "connection error", "code", code, "reason", reason)
-		s.peer.Detach()
+		// The Java client misses the Close frame if the socket closes right behind it.
+		s.peer.AwaitClose(session.DefaultCloseTimeout)
+		s.state = failed
 		s.send(wire.Begin(s.response, wire.Close, 1).U32(1).Code(code).Text(reason))
-		s.peer.End()
 	})
 }
 

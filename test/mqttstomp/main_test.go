@@ -89,7 +89,7 @@ func (b *target) start(t testing.TB) {
 	process := brokertest.Start(t, b.options)
 	b.process, b.amqpURL, b.pid = process, process.AMQPURL, process.Pid()
 	t.Cleanup(func() {
-		if log := process.Output(); strings.Contains(log, "panic") || strings.Contains(log, "BUG") {
+		if log := process.Output(); strings.Contains(log, "panic") || strings.Contains(log, "BUG:") {
 			t.Errorf("the broker panicked:\n%s", log)
 		}
 	})

@@ -304,3 +304,25 @@ func TestFirstChunkDoesNotArriveWithTheResponse(t *testing.T) {
 		t.Errorf("the first chunk arrived after %v", d)
 	}
 }
+
+// rstream sends everything that it has buffered in one frame, whatever limit the broker advertises.
+func TestPublishFrameAboveTheAdvertisedLimit(t *testing.T) {
+	const count = 200_000
+	s := newScene(t, startFireMQ(t, t.TempDir()), "s")
+	c := s.raw(t, "guest")
+	c.Call(publisher("s"), wire.OK)
+	f := wire.Begin(nil, wire.Publish, 1).U8(0).U32(count)
+	for id := range uint64(count) {
+		f = f.U64(id).U32(8).U64(id)
+	}
+	c.Send(f)
+	for confirmed := uint32(0); confirmed < count; {
+		d := c.Receive(wire.PublishConfirm)
+		d.U8()
+		confirmed += d.U32()
+	}
+	io.WriteString(c, "\x00\x10\x00\x01\x00\x0f") // the start of a Metadata request above the limit
+	d := c.Receive(wire.Close)
+	d.U32()
+	equal(t, d.U16(), wire.FrameTooLarge)
+}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dedup"
 )
@@ -120,16 +121,16 @@ func (s *Store) Checkpoint(final bool) (pos Position, size int64, err error) {
 			}
 		}
 		var keys [][]byte
-		write(appendUvarints(nil, checkpointVersion, pos, uint64(len(queues))))
+		write(uvarint.Append(nil, checkpointVersion, pos, uint64(len(queues))))
 		for _, q := range queues {
-			write(appendUvarints(nil, q.id, q.nextSeq))
+			write(uvarint.Append(nil, q.id, q.nextSeq))
 			write(append(q.blocks, queue.AppendBlock(nil, nil))...)
 			if q.keys != nil {
 				keys = append(keys, q.keys)
 				s.j.Keep(pos) // a checkpoint is unusable without its segment
 			}
 		}
-		write(appendUvarints(nil, uint64(len(keys))))
+		write(uvarint.Append(nil, uint64(len(keys))))
 		write(keys...)
 		s.Transactions.Lock()
 		defer s.Transactions.Unlock()
@@ -143,25 +144,25 @@ func (s *Store) Checkpoint(final bool) (pos Position, size int64, err error) {
 
 // Checkpoint implements journal.Replay.
 func (r *Replay) Checkpoint(state []byte) (err error) {
-	in := uvarints{rest: state}
-	version := in.next()
+	in := uvarint.Reader{Rest: state}
+	version := in.Next()
 	if version < 1 || version > checkpointVersion {
 		return fmt.Errorf("its state has version %d, but this release reads up to %d", version, checkpointVersion)
 	}
-	r.checkpointAt = in.next()
+	r.checkpointAt = in.Next()
 	var entries []queue.Entry
-	for left := in.next(); left > 0 && !in.malformed; left-- {
-		q, nextSeq := r.backlog(in.next()), in.next()
-		for !in.malformed {
-			start := in.rest
-			if entries, in.rest, err = queue.DecodeBlock(entries[:0], start); err != nil {
+	for left := in.Next(); left > 0 && !in.Malformed; left-- {
+		q, nextSeq := r.backlog(in.Next()), in.Next()
+		for !in.Malformed {
+			start := in.Rest
+			if entries, in.Rest, err = queue.DecodeBlock(entries[:0], start); err != nil {
 				return err
 			}
 			if len(entries) == 0 {
 				break
 			}
 			if q != nil {
-				r.adopt(q, start[:len(start)-len(in.rest)], entries)
+				r.adopt(q, start[:len(start)-len(in.Rest)], entries)
 			}
 		}
 		if q != nil {
@@ -170,9 +171,9 @@ func (r *Replay) Checkpoint(state []byte) (err error) {
 		}
 	}
 	if version > 1 {
-		for left := in.next(); left > 0 && !in.malformed && err == nil; left-- {
-			q := r.backlogs[in.next()]
-			in.rest, err = dedup.Read(in.rest, func(s dedup.Saved) {
+		for left := in.Next(); left > 0 && !in.Malformed && err == nil; left-- {
+			q := r.backlogs[in.Next()]
+			in.Rest, err = dedup.Read(in.Rest, func(s dedup.Saved) {
 				if q != nil && q.dedup.On {
 					q.addKey(s)
 					r.j.Keep(r.checkpointAt)
@@ -180,7 +181,7 @@ func (r *Replay) Checkpoint(state []byte) (err error) {
 			})
 		}
 	}
-	if in.malformed {
+	if in.Malformed {
 		return queue.ErrBlock
 	}
 	return err

@@ -1,10 +1,10 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"math"
 
+	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -28,9 +28,9 @@ type Mark struct {
 
 func (m Mark) append(dst []byte, id uint64) []byte {
 	if !m.Sealed {
-		return appendUvarints(dst, stateDelivering, id)
+		return uvarint.Append(dst, stateDelivering, id)
 	}
-	return appendUvarints(dst, stateDelivered, id, m.Highest[0], m.Highest[1])
+	return uvarint.Append(dst, stateDelivered, id, m.Highest[0], m.Highest[1])
 }
 
 // AppendMark appends a queue's mark. The queue's lock must order the calls.
@@ -47,22 +47,22 @@ func (s *Store) appendState(body []byte) Position {
 }
 
 func appendMessageState(dst []byte, id, seq uint64, s queue.State) []byte {
-	return appendUvarints(dst, stateMessage, id, seq, uint64(s.Deliveries), uint64(s.Priority), uint64(s.Death))
+	return uvarint.Append(dst, stateMessage, id, seq, uint64(s.Deliveries), uint64(s.Priority), uint64(s.Death))
 }
 
 // State implements journal.StateReplay.
 func (r *Replay) State(_ Position, body []byte) error {
-	in := uvarints{rest: body}
+	in := uvarint.Reader{Rest: body}
 	nextQueue := func() *Backlog {
-		if q := r.backlogs[in.next()]; q != nil {
+		if q := r.backlogs[in.Next()]; q != nil {
 			return q
 		}
 		return new(Backlog) // deleted
 	}
-	for len(in.rest) > 0 && !in.malformed {
-		switch in.next() {
+	for len(in.Rest) > 0 && !in.Malformed {
+		switch in.Next() {
 		case stateMessage:
-			q, seq, deliveries, priority, death := nextQueue(), in.next(), in.next(), in.next(), in.next()
+			q, seq, deliveries, priority, death := nextQueue(), in.Next(), in.Next(), in.Next(), in.Next()
 			if deliveries > math.MaxUint16 || priority > math.MaxUint8 || death > uint64(queue.Reasons) {
 				return errStateRecord
 			}
@@ -71,16 +71,16 @@ func (r *Replay) State(_ Position, body []byte) error {
 			nextQueue().mark = Mark{}
 		case stateDelivered:
 			q := nextQueue()
-			q.mark = Mark{[2]uint64{in.next(), in.next()}, true}
+			q.mark = Mark{[2]uint64{in.Next(), in.Next()}, true}
 		case stateStopped:
-			r.stoppedAt = in.next()
+			r.stoppedAt = in.Next()
 		case stateStarted:
 			r.stoppedAt = 0
 		default:
-			in.malformed = true
+			in.Malformed = true
 		}
 	}
-	if in.malformed {
+	if in.Malformed {
 		return errStateRecord
 	}
 	return nil
@@ -96,23 +96,4 @@ func (q *Backlog) setState(seq uint64, s queue.State) {
 	}
 	q.states[seq] = q.states[seq].Merge(s)
 	q.maxSeq = max(q.maxSeq, seq) // the publish may be lost; its number must not be reused
-}
-
-func appendUvarints(dst []byte, values ...uint64) []byte {
-	for _, v := range values {
-		dst = binary.AppendUvarint(dst, v)
-	}
-	return dst
-}
-
-// uvarints reads a sequence of integers and remembers whether one was malformed.
-type uvarints struct {
-	rest      []byte
-	malformed bool
-}
-
-func (u *uvarints) next() uint64 {
-	v, n := binary.Uvarint(u.rest)
-	u.rest, u.malformed = u.rest[max(n, 0):], u.malformed || n <= 0
-	return v
 }

@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/vfs"
@@ -122,7 +123,7 @@ func (s *Store) Close(quiescent bool) error {
 		if pos, _, err := s.Checkpoint(quiescent); err != nil {
 			s.options.Log.Info("cannot write the final checkpoint; the next start replays the journal", "reason", err)
 		} else if quiescent {
-			s.appendState(appendUvarints(nil, stateStopped, pos))
+			s.appendState(uvarint.Append(nil, stateStopped, pos))
 		}
 	}
 	return s.j.Close()

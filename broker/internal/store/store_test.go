@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/leak"
@@ -65,7 +66,7 @@ func FuzzPublishRecord(f *testing.F) {
 
 func FuzzStateRecord(f *testing.F) {
 	f.Add(appendMessageState([]byte{stateStarted}, 1, 7, queue.State{Deliveries: 3, Priority: 2, Death: 1}))
-	f.Add(appendUvarints(nil, stateDelivered, 1, 5, 6))
+	f.Add(uvarint.Append(nil, stateDelivered, 1, 5, 6))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		q := new(Backlog)
 		r := &Replay{backlogs: map[uint64]*Backlog{1: q}}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math"
 	"slices"
+
+	"github.com/firemq/firemq/broker/internal/uvarint"
 )
 
 // A stream record in the journal is a sequence of items, each about one stream. Integers are
@@ -29,13 +31,6 @@ const (
 
 var errRecord = errors.New("malformed stream record")
 
-func appendUvarints(b []byte, values ...uint64) []byte {
-	for _, v := range values {
-		b = binary.AppendUvarint(b, v)
-	}
-	return b
-}
-
 func appendBytes(b, value []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(value))), value...)
 }
@@ -45,25 +40,25 @@ func (l *Log) appendItem(b []byte) []byte {
 	segments, tracked, from := l.segments, l.unsealed, l.promised
 	switch {
 	case l.deleted:
-		return appendUvarints(b, l.ID, itemDeleted)
+		return uvarint.Append(b, l.ID, itemDeleted)
 	case l.described:
-		b = appendUvarints(b, l.ID, itemChange)
+		b = uvarint.Append(b, l.ID, itemChange)
 		n := len(segments)
 		for n > 0 && segments[n-1].base+segments[n-1].size > l.sealed {
 			n--
 		}
 		segments, from = segments[n:], max(from, l.sealed)
 	default:
-		b = appendBytes(appendUvarints(b, l.ID, itemComplete), l.config.Definition)
+		b = appendBytes(uvarint.Append(b, l.ID, itemComplete), l.config.Definition)
 		tracked = appendTracked(nil, l.tracked)
 	}
 	e := &l.appended
-	b = appendUvarints(b, e.next, uint64(e.timestamp), e.lastChunk, l.lastExpired, uint64(len(segments)))
+	b = uvarint.Append(b, e.next, uint64(e.timestamp), e.lastChunk, l.lastExpired, uint64(len(segments)))
 	for i := range segments {
 		s := &segments[i]
-		b = appendUvarints(b, s.number, s.first, uint64(s.after), uint64(s.salt), uint64(s.size), s.skipped)
+		b = uvarint.Append(b, s.number, s.first, uint64(s.after), uint64(s.salt), uint64(s.size), s.skipped)
 	}
-	b = appendUvarints(appendBytes(b, tracked), uint64(e.at-l.promised), uint64(e.at-from))
+	b = uvarint.Append(appendBytes(b, tracked), uint64(e.at-l.promised), uint64(e.at-from))
 	return l.appendBuffered(b, from, e.at)
 }
 
@@ -83,9 +78,9 @@ type replayed struct {
 // Replay applies the stream record at a journal position. It must precede Scan.
 func (s *Set) Replay(pos uint64, body []byte) error {
 	s.journaled.Store(true)
-	in := decoder{rest: body}
-	for len(in.rest) > 0 && !in.malformed {
-		l, kind := s.Log(in.uint()), in.uint()
+	in := decoder{uvarint.Reader{Rest: body}}
+	for len(in.Rest) > 0 && !in.Malformed {
+		l, kind := s.Log(in.Next()), in.Next()
 		switch kind {
 		case itemDeleted:
 			l.replayed = nil
@@ -102,19 +97,19 @@ func (s *Set) Replay(pos uint64, body []byte) error {
 		l.replayed.changedAt = pos
 		l.replayed.apply(&in)
 	}
-	if in.malformed {
+	if in.Malformed {
 		return errRecord
 	}
 	return nil
 }
 
 func (r *replayed) apply(in *decoder) {
-	r.end = end{next: in.uint(), timestamp: int64(in.uint()), lastChunk: in.uint()}
-	r.lastExpired = in.uint()
-	for n := in.uint(); n > 0 && !in.malformed; n-- {
+	r.end = end{next: in.Next(), timestamp: int64(in.Next()), lastChunk: in.Next()}
+	r.lastExpired = in.Next()
+	for n := in.Next(); n > 0 && !in.Malformed; n-- {
 		s := segment{
-			number: in.uint(), first: in.uint(), after: int64(in.uint()), salt: uint32(in.uint()),
-			size: in.size(), skipped: in.uint(),
+			number: in.Next(), first: in.Next(), after: int64(in.Next()), salt: uint32(in.Next()),
+			size: in.size(), skipped: in.Next(),
 		}
 		for len(r.segments) > 0 && r.segments[len(r.segments)-1].number >= s.number {
 			r.segments = r.segments[:len(r.segments)-1]
@@ -137,31 +132,22 @@ func (r *replayed) apply(in *decoder) {
 	r.tail = nil
 }
 
-// decoder reads the fields of a record and remembers whether one was malformed.
-type decoder struct {
-	rest      []byte
-	malformed bool
-}
-
-func (d *decoder) uint() uint64 {
-	v, n := binary.Uvarint(d.rest)
-	d.rest, d.malformed = d.rest[max(n, 0):], d.malformed || n <= 0
-	return v
-}
+// decoder reads the fields of a record.
+type decoder struct{ uvarint.Reader }
 
 func (d *decoder) size() int64 {
-	v := d.uint()
-	d.malformed = d.malformed || v > math.MaxInt64>>8
+	v := d.Next()
+	d.Malformed = d.Malformed || v > math.MaxInt64>>8
 	return int64(v)
 }
 
 func (d *decoder) bytes() (b []byte) {
-	n := d.uint()
-	if n > uint64(len(d.rest)) {
-		d.malformed = true
+	n := d.Next()
+	if n > uint64(len(d.Rest)) {
+		d.Malformed = true
 		return nil
 	}
-	b, d.rest = d.rest[:n], d.rest[n:]
+	b, d.Rest = d.Rest[:n], d.Rest[n:]
 	return b
 }
 
@@ -175,7 +161,7 @@ func (d *decoder) chunks() []byte {
 			size = h.size()
 		}
 		if size > int64(len(b)) {
-			d.malformed = true
+			d.Malformed = true
 			return nil
 		}
 		b = b[size:]

@@ -169,8 +169,9 @@ func (d *Decoder) Map() map[string]string {
 	return m
 }
 
-// MaxEntries limits the entries of one publish frame. No frame of the default size has more.
-const MaxEntries = 1 << 17
+// MaxEntries limits the entries of one publish frame, whose decoded form takes more memory than
+// the frame if they are small.
+const MaxEntries = 1 << 20
 
 // Entries appends the entries of a publish frame to dst. They alias the frame.
 func (d *Decoder) Entries(dst []chunk.Published, version uint16) []chunk.Published {
