@@ -123,7 +123,7 @@ deps: .cache/python-stream/.installed
 	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
 	touch $@
 
-.cache/cargo/.installed: test/compat/lapin/Cargo.lock
+.cache/cargo/.installed: test/compat/lapin/Cargo.lock $(wildcard test/compat/lapin/examples/*.rs)
 	cargo test --quiet --locked --no-run --manifest-path test/compat/lapin/Cargo.toml --target-dir .cache/cargo
 	touch $@
 

@@ -69,7 +69,7 @@ func (s *client) validateConnect(c *wire.Connect) error {
 	case c.ClientID == "" && !c.CleanStart && c.Version < wire.V5:
 		return wire.Errorf(wire.InvalidClientID, "a persistent session needs a client ID")
 	case c.Will != nil:
-		return s.checkSize(c.Will)
+		return s.validate(c.Will)
 	}
 	return nil
 }

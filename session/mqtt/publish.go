@@ -17,7 +17,7 @@ func (s *client) publish(packet []byte) error {
 	if err := s.resolveAlias(&p); err != nil {
 		return err
 	}
-	if err := s.checkSize(&p); err != nil {
+	if err := s.validate(&p); err != nil {
 		return err
 	}
 	if p.QoS == 2 {
@@ -60,7 +60,11 @@ func (s *client) resolveAlias(p *wire.Publish) error {
 	return nil
 }
 
-func (s *client) checkSize(p *wire.Publish) error {
+// validate checks a message or will before the permissions apply.
+func (s *client) validate(p *wire.Publish) error {
+	if s.hub.isSystemTopic(p.Topic) {
+		return wire.Errorf(wire.NotAuthorized, "only the broker publishes below %sbroker/; use another topic, or set mqtt.sys_interval to 0", systemPrefix)
+	}
 	if len(p.Payload) > s.MaxBody() {
 		return wire.Errorf(wire.PacketTooLarge, "a payload of %d bytes exceeds the limit of %d; raise --max-message-size", len(p.Payload), s.MaxBody())
 	}

@@ -18,6 +18,16 @@ import (
 
 const systemPrefix = "$SYS/"
 
+// isSystemTopic reports whether a topic is the broker's own. Bridges report their state below
+// "connection".
+func (h *Hub) isSystemTopic(topic string) bool {
+	if !strings.HasPrefix(topic, "$SYS") || h.opt.SystemInterval <= 0 {
+		return false
+	}
+	rest, ok := strings.CutPrefix(h.mapping.delivered(topic), systemPrefix+"broker/")
+	return ok && !strings.HasPrefix(rest, "connection/")
+}
+
 // systemTopics caches the statistics of a vhost, because counting messages visits every channel.
 type systemTopics struct {
 	mu       sync.Mutex // taken before vhost.mu

@@ -14,7 +14,6 @@ import (
 	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	streamwire "github.com/firemq/firemq/internal/frames/stream"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
@@ -80,18 +79,15 @@ func TestStoppingFollowerClosesEveryProtocol(t *testing.T) {
 	stream := rawstream.Dial(n.address(n.stream), "app")
 	noError(t, stream.Err)
 	defer stream.Close()
-	reasons["stream"] = func() string {
-		fields := stream.Receive(streamwire.Close)
-		fields.U32()
-		fields.U16()
-		return fields.Text()
-	}
 
 	n.stop()
 	for protocol, reason := range reasons {
 		if got := reason(); !strings.Contains(got, "broker forced connection closure") {
 			t.Errorf("%s ended with %q", protocol, got)
 		}
+	}
+	if rest, err := io.ReadAll(stream); len(rest) > 0 || err != nil { // its clients do not reconnect after a Close frame
+		t.Errorf("the stream protocol ended with %q, %v", rest, err)
 	}
 	c.await("all four messages are back", func() bool {
 		q, err := other.QueueDeclarePassive("q", true, false, false, false, nil)

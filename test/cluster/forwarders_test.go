@@ -21,7 +21,7 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
-// Each AMQP 1.0 and STOMP client runs a forwarder, which moves messages from its own queue to the
+// Each AMQP and STOMP client runs a forwarder, which moves messages from its own queue to the
 // queue "forwarded". It leaves the first delivery of a message with the header "hold" unsettled, so
 // that message arrives only if the client resumes both consuming and publishing.
 func TestInteropForwardersReconnect(t *testing.T) {
@@ -30,7 +30,15 @@ func TestInteropForwardersReconnect(t *testing.T) {
 	jars := filepath.Dir(brokertest.Need(t, ".cache", "java-jms", ".installed"))
 	brokertest.Need(t, "test", "amqp10", "node_modules", "rhea")
 	brokertest.Need(t, "test", "mqttstomp", "node_modules", ".installed")
+	brokertest.Need(t, "test", "compat", "node", "node_modules", ".installed")
+	rabbitJars := filepath.Dir(brokertest.Need(t, ".cache", "java-stream", ".installed"))
 	programs := map[string][]string{
+		"pika":     {python, "../compat/forward/forward.py", "pika"},
+		"aio-pika": {python, "../compat/forward/forward.py", "aio-pika"},
+		"kombu":    {python, "../compat/forward/forward.py", "kombu"},
+		"amqplib":  {"node", "../compat/node/forward.mjs"},
+		"java":     {"java", "-XX:TieredStopAtLevel=1", "-cp", rabbitJars + "/*", "../compat/forward/Forward.java"},
+		"lapin":    {brokertest.Need(t, ".cache", "cargo", "debug", "examples", "forward")},
 		"proton":   {python, "../amqp10/proton_forward.py"},
 		"rhea":     {"node", "../amqp10/rhea_forward.mjs"},
 		"jms":      {"java", "-XX:TieredStopAtLevel=1", "-cp", jars + "/*", "../amqp10/java/Forward.java"},

@@ -269,6 +269,7 @@ func TestSystemTopics(t *testing.T) {
 	contains(t, pub.subscribe("$SYS/broker/uptime", 1).read(), "$SYS/broker/uptime=", " seconds q0 retained")
 	all.send(message("first", "", 0)).expect("first= q0")
 	equal(t, receive(t, tap).RoutingKey, "first")
+	b.device(t, "").publish("$SYS/broker/connection/site/state", "1").send(message("$SYS/broker/uptime", "0", 1)).expect("DISCONNECT 87")
 
 	b.addUser(t, "sensor", ".*")
 	b.api(t, "PUT", "/api/topic-permissions/%2F/sensor", `{"exchange":"amq.topic","write":"","read":"^\\$SYS\\.broker\\.version$"}`)

@@ -11,5 +11,10 @@
       <artifactId>stream-client</artifactId>
       <version>1.13.1</version>
     </dependency>
+    <dependency> <!-- for test/compat/forward -->
+      <groupId>com.rabbitmq</groupId>
+      <artifactId>amqp-client</artifactId>
+      <version>5.37.1</version>
+    </dependency>
   </dependencies>
 </project>

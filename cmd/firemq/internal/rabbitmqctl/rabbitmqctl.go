@@ -239,9 +239,9 @@ func (c *call) parse() error {
 	}
 	if c.has("help") || len(words) == 0 || words[0] == "help" {
 		c.command = &command{name: "help", run: help}
-		if len(words) > 1 {
-			if f := c.find(words[1]); f != nil {
-				c.args = words[1:2]
+		for _, word := range words[:min(len(words), 2)] { // "help COMMAND" or "COMMAND --help"
+			if word != "help" && c.find(word) != nil && c.args == nil {
+				c.args = []string{word}
 			}
 		}
 		if len(words) == 0 && !c.has("help") {

@@ -136,6 +136,7 @@ func TestCommands(t *testing.T) {
 		{"rabbitmq-plugins list -E -m", "", "rabbitmq_management\nrabbitmq_prometheus\n"},
 		{"rabbitmqctl eval 1+1.", "", "69 FireMQ has no Erlang runtime: eval supports only node()"},
 		{"rabbitmqctl eval nodes().", "", "[]\n"},
+		{"rabbitmq-streams add_super_stream --help", "", "[--quiet] add_super_stream <name>"},
 		{"rabbitmq-streams add_super_stream s --max-age 1h", "", "64 Invalid value for --max-age"},
 		{"rabbitmq-streams add_super_stream s --max-length-bytes 99999999tb", "", "64 Invalid value for --max-length-bytes"},
 		{"rabbitmq-streams add_super_stream s --partitions 1 --binding-keys a", "", "70 not both"},
