@@ -2,6 +2,7 @@ package session_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -361,6 +362,23 @@ func TestMQTTShutdownAsRabbitMQ(t *testing.T) {
 			if got := string(c.Take()); !c.Closed || (got == "") != (want == "") || !strings.Contains(got, want) {
 				t.Errorf("received %q, want %q; closed is %t", got, want, c.Closed)
 			}
+		}
+	})
+}
+
+// A large frame before the login must not count as a large message that has ended after it.
+func TestLargeLoginFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, protocols["MQTT"])
+		long := "\xff\xff" + strings.Repeat("x", 0xffff)
+		rest := counted("MQTT") + "\x04\x06\x00\x00" + long + long + long // client ID, will topic and will
+		connect := string(binary.AppendUvarint([]byte{0x10}, uint64(len(rest)))) + rest
+		c := s.dial(connect[:len(connect)-1])
+		c.send(connect[len(connect)-1:])
+		s.want("after the login", 1, 0)
+		s.broker.LimitUnfinished(1 << 20) // only the oldest sender of a large message may exceed this
+		if sender := s.dial(s.connect("guest") + "\x30\x80\x80\x80\x02"); sender.Paused != 0 {
+			t.Error("a message of 4 MiB waits for the first client")
 		}
 	})
 }

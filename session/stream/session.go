@@ -293,6 +293,9 @@ func invalid(format string, args ...any) *broker.Error {
 
 // fail ends the connection for a protocol error, after the pending responses.
 func (s *Session) fail(code wire.Code, reason string) {
+	if s.state == failed {
+		return
+	}
 	s.peer.Fatal(func() {
 		s.peer.LogEnd(slog.LevelWarn, "connection error", "code", code, "reason", reason)
 		// The Java client misses the Close frame if the socket closes right behind it.

@@ -120,8 +120,9 @@ func (d *Driver) check(e *broker.Error) {
 }
 
 // announceFrame replaces the announcement of the previous incomplete frame, unless it is the same.
+// Before Connect there is no account, so a large frame is neither announced nor withdrawn.
 func (d *Driver) announceFrame(size int, advanced bool) {
-	if max(size, d.announced) > flow.LargeMessage && (advanced || size != d.announced) {
+	if d.conn != nil && max(size, d.announced) > flow.LargeMessage && (advanced || size != d.announced) {
 		d.buffer(0, 0)
 		d.Announce(-d.announced)
 		d.Announce(size)
