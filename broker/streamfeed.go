@@ -83,9 +83,7 @@ func (f *streamFeed) run() {
 	defer f.reader.Close()
 	defer f.flush()
 	defer f.push()
-	if f.native != nil || f.consumer.ch.conn.info.Protocol == ProtocolAMQP10 {
-		time.Sleep(subscribeDelay)
-	}
+	time.Sleep(subscribeDelay)
 	for failing := false; f.running(); {
 		f.flush()
 		c, err := f.reader.Next()
