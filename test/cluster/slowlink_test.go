@@ -64,15 +64,15 @@ func relay(ctx context.Context, in net.Conn, target string, limit *rate.Limiter)
 }
 
 // Each log entry of the message takes longer to send than an election timeout, and than the timeout
-// of a link.
+// of a link. The nodes share one disk, so the election timeout must outlast its slowest fsync.
 func TestLargeWriteOverSlowLinksDisconnectsNobody(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, "--cluster-election-timeout=1500ms")
+	c := newCluster(t, "--cluster-election-timeout=3s")
 	limits := c.throttleInput()
 	nodes := c.start().healthy()
 	nodes[0].declare("q", false, quorumQueue)
 	for _, limit := range limits {
-		limit.SetLimit(250_000)
+		limit.SetLimit(125_000)
 	}
 	noError(t, withChannel(t.Context(), nodes[1].url(), func(bystander *amqp.Channel) error {
 		noError(t, withChannel(t.Context(), nodes[0].url(), func(ch *amqp.Channel) error { return publish(ch, "q", make([]byte, 3<<19)) }))

@@ -30,7 +30,8 @@ def test_release_names_its_commit(shell):
 
 def test_linker_removes_dead_code(shell, tmp_path):
     """One reachable reflective method call, as in text/template, keeps every exported method."""
-    build = ["go", "build", "-trimpath", "-ldflags=-dumpdep", "-o", tmp_path / "deps", "./cmd/firemq"]
+    binary = tmp_path / "deps"
+    build = ["go", "build", "-trimpath", "-ldflags=-dumpdep", "-o", binary, "./cmd/firemq"]
     edges = subprocess.run(build, cwd=REPO, check=True, capture_output=True, text=True).stderr
     assert "main.main" in edges
     assert [line for line in edges.splitlines() if "<ReflectMethod>" in line][:3] == []
