@@ -1,12 +1,13 @@
 //! A forwarder for test/cluster/forwarders_test.go. It reconnects when lapin reports an error.
 
-use std::{env, time::Duration};
+use std::{env, error::Error, time::Duration};
 
 use futures_lite::StreamExt;
 use lapin::Connection;
 
-async fn run(url: &str, queue: &str) -> lapin::Result<()> {
-    let connection = Connection::connect(url, Default::default()).await?;
+async fn run(url: &str, queue: &str) -> Result<(), Box<dyn Error>> {
+    let attempt = Connection::connect(url, Default::default());
+    let connection = tokio::time::timeout(Duration::from_secs(5), attempt).await??;
     let channel = connection.create_channel().await?;
     let mut consumer = channel.basic_consume(queue.into(), "".into(), Default::default(), Default::default()).await?;
     while let Some(delivery) = consumer.next().await {
