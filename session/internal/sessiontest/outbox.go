@@ -99,8 +99,12 @@ func (o *Outbox) RemoteAddr() net.Addr {
 	return &net.TCPAddr{IP: loopback, Port: 50000}
 }
 
-func (o *Outbox) LastRead() int64  { return o.ReadAt }
-func (o *Outbox) LastWrite() int64 { return o.SentAt }
+func (o *Outbox) LastRead() int64 { return o.ReadAt }
+
+func (o *Outbox) LastWrite() (at int64) {
+	o.locked(func() { at = o.SentAt })
+	return at
+}
 
 var loopback = net.IPv4(127, 0, 0, 1)
 
