@@ -73,6 +73,8 @@ type Options struct {
 	PathPrefix  string                          // removed from paths that start with it
 	SetLogLevel func(levels string) error       // nil: the level is fixed
 
+	SSO SSO
+
 	Shovels *shovel.Manager  // nil: none run
 	MQTT    func() MQTTStats // may be nil
 

@@ -63,7 +63,10 @@ const (
 )
 
 // table has the settings in the order in which they are shown; a section's stand together.
-var table = bySection(slices.Concat(baseSettings, securitySettings, streamSettings, mqttStompSettings, clusterSettings))
+var table = bySection(slices.Concat(
+	baseSettings, tlsSettings, exposureSettings, authSettings, oauthSettings, proxySettings,
+	streamSettings, mqttStompSettings, clusterSettings, networkSettings,
+))
 
 var baseSettings = []Setting{
 	{

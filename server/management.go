@@ -19,6 +19,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.NoQueueMetrics, o.PathPrefix = s.opt.NoQueueMetrics, s.opt.Proxy.PathPrefix
 	o.MQTT = func() mgmt.MQTTStats { return s.current.Load().mqtt.Stats() }
 	o.Shovels = &s.shovels
+	o.SSO = s.sso()
 	o.WrapHTTP = func(l net.Listener) net.Listener { return s.behindProxy("--http", l) }
 	if h, ok := s.log.Handler().(*moduleHandler); ok {
 		o.SetLogLevel = h.setLevels

@@ -1,158 +1,16 @@
 package server
 
-import (
-	"cmp"
-	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/asn1"
-	"fmt"
-	"net"
-	"slices"
-	"strings"
-	"sync"
-
-	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/server/internal/oauth"
-	"github.com/firemq/firemq/server/internal/proxied"
-)
-
 // openSecurity prepares authentication. Its state outlives the brokers of a cluster node.
-func (s *Server) openSecurity() (err error) {
+func (s *Server) openSecurity() error {
 	if err := s.opt.checkSecurity(); err != nil {
 		return err
 	}
-	s.login = broker.LoginOptions{
-		Mechanisms: s.opt.AuthMechanisms, NoStoredUsers: !s.opt.usesBackend("internal"),
-		CertificateUser: s.opt.ClientTLS.userOf,
-	}
-	o := s.opt.OAuth
-	if file := s.opt.ClientTLS.CAFile; file != "" {
-		s.clientCAs = &caFile{name: file}
-		if _, err := s.clientCAs.current(); err != nil {
-			return err
-		}
-	}
-	if o.Audience == "" {
-		return nil
-	}
-	roots, err := loadCAs(o.CAFile, "--oauth-ca")
-	if err != nil {
+	if err := s.openClientCAs(); err != nil {
 		return err
 	}
-	v := &oauth.Verifier{
-		Keys:     oauth.NewKeys(o.Issuer, o.JWKSURL, &tls.Config{RootCAs: roots}, s.log),
-		Audience: o.Audience, Issuer: o.Issuer, ScopePrefix: cmp.Or(o.ScopePrefix, o.Audience+"."),
-		ScopeClaims: o.ScopeClaims, UserClaims: o.UserClaims, Algorithms: o.Algorithms,
+	s.login.CertificateUser = s.opt.ClientTLS.userOf
+	if err := s.openOAuth(); err != nil {
+		return err
 	}
-	if o.ScopePrefix == "none" {
-		v.ScopePrefix = ""
-	}
-	v.ScopeAliases = o.ScopeAliases
-	for _, file := range o.KeyFiles {
-		text, err := readFile(file, maxSettings)
-		if err == nil {
-			err = v.AddKeys(text)
-		}
-		if err != nil {
-			return fmt.Errorf("cannot load the signing keys in %s: %w; check --oauth-keys", file, err)
-		}
-	}
-	s.login.VerifyToken = v.Verify
-	return nil
+	return s.openBackends()
 }
-
-// loadCAs returns nil if file is empty.
-func loadCAs(file, flag string) (*x509.CertPool, error) {
-	if file == "" {
-		return nil, nil
-	}
-	pem, err := readPEM(file, "CA file", flag)
-	if err != nil {
-		return nil, err
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("TLS file %s has no CERTIFICATE in PEM format: check %s", file, flag)
-	}
-	return pool, nil
-}
-
-// caFile holds the CAs of client certificates.
-type caFile struct {
-	name string
-
-	mu     sync.Mutex
-	loaded version
-	pool   *x509.CertPool
-}
-
-// current reads the file again if it has changed. With an error it returns the previous CAs.
-func (f *caFile) current() (*x509.CertPool, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if v := versionOf(f.name); f.pool == nil || !v.same(f.loaded) {
-		pool, err := loadCAs(f.name, "--tls-client-ca")
-		if err != nil {
-			return f.pool, err
-		}
-		f.pool, f.loaded = pool, v
-	}
-	return f.pool, nil
-}
-
-// tlsConfig returns a listener's configuration for a ClientTLS mode.
-func (s *Server) tlsConfig(mode string) *tls.Config {
-	c := s.tls.Clone()
-	if s.clientCAs == nil || mode == "off" {
-		return c
-	}
-	if c.ClientAuth = tls.RequireAndVerifyClientCert; mode == "optional" {
-		c.ClientAuth = tls.VerifyClientCertIfGiven
-	}
-	c.SessionTicketsDisabled = true // a resumed session must not outlive its CA
-	c.DynamicRecordSizingDisabled = true
-	c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		pool, err := s.clientCAs.current()
-		if err != nil {
-			s.log.Error("cannot load the new client CAs; keeping the current ones", "error", err)
-		}
-		own := c.Clone()
-		own.ClientCAs = pool
-		return own, nil
-	}
-	return c
-}
-
-// userOf returns the user that a certificate names, or "".
-func (c ClientTLS) userOf(cert *x509.Certificate) string {
-	switch c.LoginFrom {
-	case "", "distinguished_name":
-		var subject pkix.RDNSequence // cert.Subject would reorder the attributes
-		if _, err := asn1.Unmarshal(cert.RawSubject, &subject); err == nil {
-			return subject.String()
-		}
-	case "common_name":
-		return cert.Subject.CommonName
-	case "dns":
-		return cmp.Or(cert.DNSNames...)
-	case "email":
-		return cmp.Or(cert.EmailAddresses...)
-	case "uri":
-		if len(cert.URIs) > 0 {
-			return cert.URIs[0].String()
-		}
-	}
-	return ""
-}
-
-// behindProxy adds the PROXY protocol to the listener of a flag, if it is configured there.
-func (s *Server) behindProxy(flag string, l net.Listener) net.Listener {
-	if !slices.Contains(s.opt.Proxy.Listeners, strings.TrimPrefix(flag, "--")) {
-		return l
-	}
-	return proxied.Listener(l, s.opt.Proxy.Trusted, s.part("loop"))
-}
-
-// HTTPSAddr returns the address of the HTTPS listener, or nil if it is off.
-func (s *Server) HTTPSAddr() net.Addr { return s.httpsAddr }

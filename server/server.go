@@ -10,9 +10,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
-	"runtime"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -22,9 +19,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/shovel"
-	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/session"
@@ -33,116 +28,6 @@ import (
 	"github.com/firemq/firemq/session/stream"
 	"github.com/firemq/firemq/tracing"
 )
-
-// Options configure a Server. The zero value of a field is its documented default, except the
-// listeners, whose defaults are the command's.
-type Options struct {
-	// AMQP, Fire and HTTP are listener addresses: "host:port", a bare port (all interfaces) or
-	// "off" ("" too).
-	// Port 0 is any free one, which AMQPAddr, FireAddr and HTTPAddr tell.
-	AMQP, Fire, HTTP string
-	// Metrics is an additional listener that serves only /metrics and /healthz.
-	Metrics string
-	// MetricsPerObject serves the series of /metrics/per-object at /metrics.
-	MetricsPerObject bool
-	// AdminSocket serves the management API without a password on a Unix socket in Data.
-	AdminSocket bool
-
-	// AMQPS and Fires are the listeners inside TLS; they need TLSCert and TLSKey.
-	AMQPS, Fires string
-	Stream       Stream
-	MQTT         MQTT
-	STOMP        ProtocolListeners
-	// TLSCert and TLSKey are PEM files: the certificate with its chain, and its key. They are read again
-	// when they change, and by ReloadTLS.
-	TLSCert, TLSKey string
-	// HTTPS serves the same as HTTP, over TLS.
-	HTTPS     string
-	ClientTLS ClientTLS
-	OAuth     OAuth
-	Proxy     Proxy
-	// AuthBackends and AuthMechanisms restrict logins, like the auth settings; nil: all.
-	AuthBackends, AuthMechanisms []string
-
-	NoQueueMetrics bool // serve no series that name an object
-	EventExchange  bool // publish to amq.rabbitmq.event in DefaultVHost
-
-	// Origins are the origins of web pages that may connect over WebSocket, "https://app.example.com",
-	// or "*" for all; nil: those of the host that they connect to.
-	Origins []string
-
-	Data      string // data directory; not used with Ephemeral
-	Ephemeral bool   // keep everything in memory
-	NoSync    bool   // confirm after the write to the OS, without waiting for the disk
-	// Import is a file or directory of definitions that the start loads before it listens; "": none. If anything in it is
-	// wrong the start fails and nothing is changed.
-	Import string
-	// NoExtensions restricts delays to x-delayed-message exchanges, and policies with delivery-limit
-	// to quorum queues, as in RabbitMQ.
-	NoExtensions bool
-	// Product is the product name that AMQP clients and the HTTP API see; "": FireMQ.
-	Product string
-
-	// DefaultUser and DefaultPass are the first user, made when there are no users; "": guest.
-	DefaultUser, DefaultPass string
-	// DefaultTags are that user's tags; nil: administrator.
-	DefaultTags []string
-	// DefaultConfigure, DefaultWrite and DefaultRead are that user's permissions; "": ".*".
-	DefaultConfigure, DefaultWrite, DefaultRead string
-	// DefaultVHost is created at the first start; "": "/".
-	DefaultVHost string
-	// LoopbackUsers may log in from this machine only; nil: guest, empty but not nil: nobody.
-	LoopbackUsers []string
-	// NoLoginThrottle turns off the throttling of logins after repeated wrong passwords.
-	NoLoginThrottle bool
-
-	// MemoryLimit is the resident memory of this process from which on publishers are paused; the Go
-	// runtime's own limit is set from it, unless GOMEMLIMIT did. The zero value is no limit: a program
-	// that runs a broker inside has memory of its own.
-	MemoryLimit MemoryLimit
-	// DiskFreeLimit is the free space in bytes of the data directory's file system below which
-	// publishers are paused; 0: no limit.
-	DiskFreeLimit int64
-
-	// Limits of a connection, and of their number. Zero values are the defaults of the settings.
-	MaxConnections   int // 0: no limit
-	MaxMessageSize   int // bytes of a body
-	MaxFrame         int // bytes of a FireMQ protocol frame
-	AMQPFrameMax     int // frame_max offered to AMQP clients; 0: derived from MaxFrame
-	ChannelMax       uint16
-	Heartbeat        time.Duration // whole seconds; negative: none is offered
-	HandshakeTimeout time.Duration
-	// ConsumerTimeout is how long a message may wait for its acknowledgement where neither the consumer nor the
-	// queue says otherwise; 0: 30 minutes, negative: for ever.
-	ConsumerTimeout time.Duration
-
-	NodeName string // "": the host name
-	Cluster  Cluster
-
-	Tracing Tracing // the export of spans
-
-	// OnStop is called when an administrator stops the broker over the API; whoever has started it shuts it down.
-	// nil: that is refused. It must not wait.
-	OnStop func()
-
-	// Log gets the log, with the part it comes from as "module": amqp, broker, cluster, fire, http, loop, tracing; nil: discarded.
-	Log     *slog.Logger
-	Version string // shown to clients and operators
-	// OnReplay is told how far the recovery is, some times a second: the bytes of the journal that are
-	// read, of those that are to be, and the records in them.
-	OnReplay func(read, of, records int64)
-
-	fs vfs.FS // of the journal, a seam for tests; nil: the system's
-}
-
-// Tracing says where the spans of messages go. The zero value is nowhere.
-type Tracing struct {
-	Endpoint    string        // of an OpenTelemetry collector, http://localhost:4318/v1/traces; "": nothing is traced
-	SampleRatio float64       // of the messages that bring no context of their own
-	Service     string        // service.name; "": firemq
-	Timeout     time.Duration // of a request; 0: 10 s
-	Headers     http.Header   // of every request
-}
 
 // Recovery says what the start found on disk.
 type Recovery struct {
@@ -258,63 +143,15 @@ func (s *Server) spanStats() mgmt.SpanStats {
 	return mgmt.SpanStats(s.spans.Stats())
 }
 
-// pauseReasons name why publishes wait, or connections are not read at all.
-var pauseReasons = [...]struct {
-	name string
-	bit  uint32
-}{
-	{"memory", uint32(broker.PauseMemory)},
-	{"disk", uint32(broker.PauseDisk)},
-	{"growth", uint32(broker.PauseGrowth)},
-	{"journal", uint32(broker.PauseJournal)},
-	{"throttle", session.PauseThrottle},
-	{"room", uint32(broker.PauseRoom)},
-	{"large_message", uint32(flow.Large)},
-	{"backlog", session.PauseBacklog},
-	{"held", session.PauseHeld},
-	{"closing", uint32(broker.PauseClosing)},
-}
-
-// network is what the metrics show of the event loops.
-func (s *Server) network() (n mgmt.Network) {
-	st := s.loop.Stats()
-	for i, l := range st.Loops {
-		name := "goroutines"
-		if i < len(st.Loops)-1 {
-			name = strconv.Itoa(i)
-		}
-		n.Loops = append(n.Loops, mgmt.Loop{Name: name, Turns: l.Turns, Busy: l.Busy})
-	}
-	n.Received, n.Sent, n.Writes = st.Received, st.Sent, st.Writes
-	for _, r := range pauseReasons {
-		n.Pauses = append(n.Pauses, mgmt.Pauses{Reason: r.name, Count: s.pauses.Count(r.bit)})
-	}
-	return n
-}
-
 // part is the log of one part of the broker, which --log-level addresses by this name.
 func (s *Server) part(name string) *slog.Logger { return s.log.With("module", name) }
 
-// tick is how often sessions look at their clocks. The shortest heartbeat interval is a second, and half
-// of it without a frame calls for one.
-const tick = 250 * time.Millisecond
-
 // listen binds every listener.
 func (s *Server) listen() error {
-	s.sockets = divideFiles(openFileLimit(), runtime.GOMAXPROCS(0))
-	if s.member != nil {
-		s.sockets = s.sockets.forCluster()
-	}
-	l, err := loop.New(loop.Options{
-		Log: s.part("loop"), Tick: tick, MaxConns: s.opt.MaxConnections, MaxSockets: s.sockets.clients,
-		Admitted:  func() time.Duration { return s.Broker().Admitted() },
-		Handshake: func(took time.Duration) time.Duration { return s.Broker().Handshake(took) },
-		MaxWant:   maxFrame + fmq1frames.Overhead, // whatever a reload makes of MaxFrame
-	})
+	err := s.startLoops()
 	if err != nil {
-		return fmt.Errorf("start the event loops: %w", err)
+		return err
 	}
-	s.loop = l
 	s.listeners = s.protocols()
 	if s.tls, err = s.secure(); err != nil {
 		return err
@@ -327,7 +164,7 @@ func (s *Server) listen() error {
 			}
 		}
 	}
-	ws := l.WebSocket(loop.WebSocketOptions{Origins: s.opt.Origins}, func(query func(string) string) loop.Handler {
+	ws := s.loop.WebSocket(loop.WebSocketOptions{Origins: s.opt.Origins}, func(query func(string) string) loop.Handler {
 		o := s.limits.Load().fmq1
 		o.Framed, o.VHost = true, query("vhost")
 		return s.localHandler(func(c *loop.Conn, in *instance) loop.Session { return fmq1.New(c, in.broker, o) })
@@ -438,36 +275,6 @@ func consumerTimeout(d time.Duration) time.Duration {
 
 // Resources are the latest readings of memory and disk, their limits and the alarms. Any goroutine.
 func (s *Server) Resources() Resources { return s.alarms.resources() }
-
-// secure loads the certificate, if there is a listener that needs one or files that should be one.
-func (s *Server) secure() (*tls.Config, error) {
-	cert, key := s.opt.TLSCert, s.opt.TLSKey
-	if cert == "" && key == "" {
-		for _, l := range s.listeners {
-			if _, on := address(l.value); on && l.secure {
-				return nil, fmt.Errorf("%s requires a certificate: set --tls-cert and --tls-key", l.flag)
-			}
-		}
-		return nil, nil
-	}
-	if cert == "" || key == "" {
-		return nil, errors.New("TLS requires both a certificate and a key: set --tls-cert and --tls-key")
-	}
-	var err error
-	if s.certs, err = openCertificates(cert, key, certPoll, s.log); err != nil {
-		return nil, err
-	}
-	return s.certs.config(), nil
-}
-
-// ReloadTLS reads the files of the certificate again, for new connections. When they cannot be used the old
-// certificate stays. Any goroutine.
-func (s *Server) ReloadTLS() error {
-	if s.certs == nil {
-		return errors.New("no TLS certificate to reload: set --tls-cert and --tls-key")
-	}
-	return s.certs.reload()
-}
 
 // address makes "host:port" of a listener value; ok is false when it is off.
 func address(value string) (addr string, ok bool) {
@@ -614,6 +421,7 @@ func (s *Server) finish(ctx context.Context) error {
 	if in := s.current.Load(); in != nil {
 		errs = append(errs, in.close())
 	}
+	s.closeBackends()
 	if s.spans != nil {
 		s.spans.Shutdown(ctx)
 	}

@@ -188,3 +188,33 @@ func (c *certificates) leaf() *x509.Certificate {
 	}
 	return nil
 }
+
+// secure loads the certificate, if there is a listener that needs one or files that should be one.
+func (s *Server) secure() (*tls.Config, error) {
+	cert, key := s.opt.TLSCert, s.opt.TLSKey
+	if cert == "" && key == "" {
+		for _, l := range s.listeners {
+			if _, on := address(l.value); on && l.secure {
+				return nil, fmt.Errorf("%s requires a certificate: set --tls-cert and --tls-key", l.flag)
+			}
+		}
+		return nil, nil
+	}
+	if cert == "" || key == "" {
+		return nil, errors.New("TLS requires both a certificate and a key: set --tls-cert and --tls-key")
+	}
+	var err error
+	if s.certs, err = openCertificates(cert, key, certPoll, s.log); err != nil {
+		return nil, err
+	}
+	return s.certs.config(), nil
+}
+
+// ReloadTLS reads the files of the certificate again, for new connections. When they cannot be used the old
+// certificate stays. Any goroutine.
+func (s *Server) ReloadTLS() error {
+	if s.certs == nil {
+		return errors.New("no TLS certificate to reload: set --tls-cert and --tls-key")
+	}
+	return s.certs.reload()
+}

@@ -192,6 +192,15 @@ func (s *Store) Access(user, vhost string) (*Access, bool) {
 	return g.access, true
 }
 
+// AccessOf is Access for a user that has logged in. A token's user never gets the permissions of a
+// stored user with the same name.
+func (s *Store) AccessOf(u *User, vhost string) (*Access, bool) {
+	if u.token == nil {
+		return s.Access(u.Name, vhost)
+	}
+	return u.token.access(vhost)
+}
+
 // Access is a snapshot of a user's rights in a vhost. Any goroutine; a repeated question takes
 // no lock and allocates nothing.
 type Access struct {

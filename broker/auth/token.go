@@ -82,15 +82,11 @@ func (u *User) FromToken() bool { return u.token != nil }
 // Expires returns the expiry time of a user for which FromToken is true.
 func (u *User) Expires() time.Time { return u.token.expires }
 
-// AccessOf is Access for a user that has logged in. A token's user never gets the permissions of a
-// stored user with the same name.
-func (s *Store) AccessOf(u *User, vhost string) (*Access, bool) {
-	if u.token == nil {
-		return s.Access(u.Name, vhost)
-	}
+// access returns the token's rights in a vhost, or false if no scope applies to it.
+func (t *token) access(vhost string) (*Access, bool) {
 	a := new(Access)
 	var names [3][]string
-	for _, sc := range u.token.scopes {
+	for _, sc := range t.scopes {
 		if anyOf(sc.vhost).match(vhost) {
 			names[sc.right] = append(names[sc.right], sc.name)
 			a.scopes = append(a.scopes, topicScope{sc.right, anyOf(sc.name), anyOf(sc.key)})

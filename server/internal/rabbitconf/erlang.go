@@ -3,16 +3,18 @@ package rabbitconf
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // term is an Erlang term. Atoms, numbers, strings and binaries are all scalars.
 type term struct {
-	kind  byte // '[' list, '{' tuple, '#' map, 0 scalar
-	text  string
-	items []term
-	place string
+	kind   byte // '[' list, '{' tuple, '#' map, 0 scalar
+	text   string
+	items  []term
+	place  string
+	source string // the term as written, with any space and comments after it
 }
 
 func (t term) isPair() bool { return t.kind == '{' && len(t.items) == 2 && t.items[0].kind == 0 }
@@ -66,6 +68,13 @@ func (p *erlangParser) accept(token string) bool {
 }
 
 func (p *erlangParser) term(depth int) term {
+	start := p.rest
+	t := p.value(depth)
+	t.source = start[:len(start)-len(p.rest)]
+	return t
+}
+
+func (p *erlangParser) value(depth int) term {
 	t := term{place: p.place()}
 	if depth > maxDepth {
 		p.fail("less nesting")
@@ -172,6 +181,8 @@ func confKey(app, key string) string {
 func flatten(key string, t term) (entries []entry) {
 	add := func(suffix, value string) { entries = append(entries, entry{key + suffix, value, t.place}) }
 	switch {
+	case slices.Contains(termKeys, key):
+		add("", t.source)
 	case key == "vm_memory_high_watermark" && t.kind == 0:
 		add(".relative", t.text)
 	case key == "disk_free_limit" && t.kind == 0:

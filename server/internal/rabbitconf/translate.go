@@ -125,15 +125,17 @@ func (l *loader) translate() {
 }
 
 func (l *loader) apply(e entry) error {
-	if m, ok := mappings[e.key]; ok {
-		if strings.HasPrefix(e.value, "encrypted:") {
-			return errors.New("encrypted values are not supported; use the plain value")
+	act := ruleFor(e.key)
+	if m, ok := mappings[e.key]; ok && act == nil {
+		act = m.apply
+	}
+	if act != nil {
+		switch v := act(l, e); v.class {
+		case Refused:
+			return errors.New(v.note)
+		case Irrelevant:
+			l.warn("%s: %s is ignored: %s", e.place, e.key, v.note)
 		}
-		text := e.value
-		if _, err := strconv.ParseUint(text, 10, 64); err == nil {
-			text += m.unit
-		}
-		l.set(m.flag, cmp.Or(m.aliases[e.value], text), e)
 		return nil
 	}
 	if known, err := l.applyLogin(e); known {
