@@ -17,6 +17,7 @@
 package broker
 
 import (
+	"crypto/tls"
 	"fmt"
 	"net"
 	"sync/atomic"
@@ -160,6 +161,9 @@ type ConnInfo struct {
 	// AlarmsAtOnce: Peer.Pause for an alarm comes when it fires, for a protocol that asks its clients
 	// to stop before it stops reading them. Else it comes with the next publish.
 	AlarmsAtOnce bool
+
+	// TLS is the state of the client's TLS connection after the handshake, or nil.
+	TLS *tls.ConnectionState
 
 	// ClientID replaces {client_id} in topic permissions, unless it is empty.
 	ClientID string

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -20,6 +21,9 @@ type LoginOptions struct {
 	VerifyToken func(token string) (*auth.User, error)
 	// CertificateUser returns the user name of a verified client certificate.
 	CertificateUser func(*x509.Certificate) string
+	// CertificateUsers replaces CertificateUser if it is set. The first name is the user's. The
+	// others are earlier spellings of it, which apply only to stored users.
+	CertificateUsers func(*x509.Certificate) []string
 }
 
 var errStoredUsers = errors.New("internal users are disabled by auth.backends; log in with a token")
@@ -65,9 +69,7 @@ func (b *Broker) LoginExternal(cert *x509.Certificate, info *ConnInfo) (name str
 	if e := b.checkMechanism(info); e != nil {
 		return "", nil, e
 	}
-	if cert != nil && b.opt.Login.CertificateUser != nil {
-		name = b.opt.Login.CertificateUser(cert)
-	}
+	name = b.certificateUser(cert)
 	u, exists := b.users.User(name)
 	err := b.users.LoopbackOnly(name, info.Remote)
 	if b.opt.Login.NoStoredUsers {
@@ -79,6 +81,24 @@ func (b *Broker) LoginExternal(cert *x509.Certificate, info *ConnInfo) (name str
 		return name, nil, refuseLogin(LoginRefused, err)
 	}
 	return name, &User{u}, nil
+}
+
+// certificateUser returns the first name of a certificate that is a stored user, or else its first.
+func (b *Broker) certificateUser(cert *x509.Certificate) string {
+	var names []string
+	switch o := &b.opt.Login; {
+	case cert == nil:
+	case o.CertificateUsers != nil:
+		names = o.CertificateUsers(cert)
+	case o.CertificateUser != nil:
+		return o.CertificateUser(cert)
+	}
+	for _, name := range names {
+		if _, stored := b.users.User(name); stored {
+			return name
+		}
+	}
+	return cmp.Or(names...)
 }
 
 // AnonymousUser is the user of a SASL ANONYMOUS login, and that user's default password.

@@ -22,6 +22,9 @@ const (
 // Connect opens Info.VHost for the user of Login. peer is the driver, or a type that embeds it.
 func (d *Driver) Connect(peer broker.Peer) (*broker.Conn, *broker.Error) {
 	d.Info.Paused, d.Info.AlarmsAtOnce = d.paused, d.advisory
+	if state := d.TLS(); state.Version != 0 {
+		d.Info.TLS = new(state)
+	}
 	if o, ok := d.Outbox.(session.Counting); ok {
 		d.Info.Octets = func() (n broker.Octets) {
 			n.Received, n.Sent, n.Reads, n.Writes = o.Octets()
