@@ -17,7 +17,7 @@ func TestBulkSendersTakeTurns(t *testing.T) {
 		opened <- c
 		return &funcs{closed: func(error) { closed.Add(1) }, data: func(b []byte) (int, int) {
 			received.Add(int64(len(b)))
-			waited.Add(int64(len(c.tr.(*gnetTCP).runQueue.bulk.waiting)))
+			waited.Add(int64(len(c.tr.(*gnetTCP).loop.Load().bulk.waiting)))
 			if len(b) == shortRead {
 				shortReads.Add(1)
 			}

@@ -47,6 +47,9 @@ type transport interface {
 	// sever makes every later system call of ours on the socket fail. True passes busy to the
 	// caller, from the write poller. By the reader.
 	sever() (holder bool)
+	// allowWait and wait implement AllowWait and Wait. By the reader.
+	allowWait()
+	wait(work func())
 }
 
 // Conn is one connection. It satisfies the Outbox of package session.
@@ -62,8 +65,9 @@ type Conn struct {
 	index         int       // in srv.conns, -1 when not in it; guarded by srv.mu
 
 	// Owned by the reader.
-	carry *pool.Buf // received bytes that the session left; nil when there are none
-	want  int       // the length of carry at which the session can go on, 0: any more
+	carry  *pool.Buf     // received bytes that the session left; nil when there are none
+	want   int           // the length of carry at which the session can go on, 0: any more
+	waited time.Duration // in Wait, during the current turn
 
 	got, wrote          atomic.Bool  // since the last tick
 	lastRead, lastWrite atomic.Int64 // Unix ns, written by the ticker
@@ -83,6 +87,7 @@ type Conn struct {
 	paused  uint32   // reasons
 	queued  bool     // waits for its turn among bulk senders
 	little  bool     // see ReadLittle
+	blocked bool     // its turn is suspended in Wait
 	tasks   []func() // for the reader; what Do is called with before they run is bounded by the callers
 	linger  int64    // when CloseAfterFlush was called, Unix ns; 0: it was not
 	aborted bool     // err is the reason
@@ -179,8 +184,15 @@ func (c *Conn) feed(b []byte) {
 			break
 		}
 	}
+	c.endTurn(began)
+}
+
+// endTurn flushes, and returns the time that the turn has spent in Wait. It is not busy time.
+func (c *Conn) endTurn(began time.Time) (waited time.Duration) {
 	c.Flush()
-	c.meter.end(began)
+	waited, c.waited = c.waited, 0
+	c.meter.end(began, waited)
+	return waited
 }
 
 // fill appends to the carry what the session wants of b, or a good part of b if it cannot say,
@@ -257,9 +269,8 @@ func (c *Conn) runTasks() time.Duration {
 	for _, f := range tasks {
 		c.runTask(f)
 	}
-	c.Flush()
-	c.meter.end(began)
-	took := time.Since(start)
+	waited := c.endTurn(began)
+	took := time.Since(start) - waited
 	c.slow.Store(took >= slowTurn)
 	return took
 }
@@ -325,7 +336,7 @@ func (c *Conn) setRate() {
 	r := readMost
 	switch {
 	case c.linger != 0: // all is read, and dropped
-	case c.paused != 0 || c.queued:
+	case c.paused != 0 || c.queued || c.blocked:
 		r = readNone
 	case c.little:
 		r = readLittle
@@ -377,7 +388,10 @@ func (c *Conn) abort(err error) {
 }
 
 // end is the reader's last act on the connection; after it the transport closes the socket.
-func (c *Conn) end(err error) {
+func (c *Conn) end(err error) { c.finish(c.disconnect(err)) }
+
+// disconnect ends all use of the socket, and returns the error for finish.
+func (c *Conn) disconnect(err error) error {
 	c.closing.Store(true)
 	c.ctl.Lock()
 	c.gone = true
@@ -388,10 +402,15 @@ func (c *Conn) end(err error) {
 	}
 	c.ctl.Unlock()
 	c.dropOutbox(c.tr.sever())
-	c.dropCarry()
 	if lingering && !aborted && errors.Is(err, io.EOF) && c.finished() {
-		err = nil
+		return nil
 	}
+	return err
+}
+
+// finish ends the session of a disconnected connection.
+func (c *Conn) finish(err error) {
+	c.dropCarry()
 	c.callbacksDone = make(chan struct{}, 1)
 	if was := c.callbacks.Add(ended) - ended; 0 < was && was < notOpen {
 		<-c.callbacksDone // they do not block

@@ -65,6 +65,10 @@ func (f *fake) wake()       {}
 func (f *fake) close()      {}
 func (f *fake) sever() bool { holder := f.armed; f.armed = false; return holder }
 
+func (f *fake) allowWait() {}
+
+func (f *fake) wait(work func()) { work() }
+
 // TestFramesSplitAnywhere gives three frames to a session in three reads, cut at every two places.
 func TestFramesSplitAnywhere(t *testing.T) {
 	var stream []byte

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/panjf2000/gnet/v2"
 	"golang.org/x/sys/unix"
 )
 
@@ -21,9 +20,8 @@ import (
 // the loop from ever polling again. A runQueue signals the loop through a socket pair instead. The
 // loop treats it as one more readable connection and serves all others between two calls of run.
 type runQueue struct {
-	loop   gnet.EventLoop // set by OnOpen, then immutable
-	signal int            // write end of the socket pair; immutable
-	bulk   admission      // owned by the loop
+	loop   *eventLoop // immutable
+	signal int        // write end of the socket pair; immutable
 
 	mu sync.Mutex // a leaf, taken under Conn.ctl
 	// Guarded by mu.
@@ -44,31 +42,19 @@ func (l *connList) push(t *gnetTCP) {
 	l.tail = t
 }
 
-// startRunQueues gives every event loop a run queue. It relies on gnet assigning each new socket to
-// the loop with the fewest connections, and verifies that.
-func (e *gnetEngine) startRunQueues() error {
-	e.runQueues = make(map[gnet.EventLoop]*runQueue)
-	for range min(e.srv.opt.Loops, maxEventLoops) {
-		nc, fd, err := socketPair()
-		if err != nil {
-			return err
-		}
-		q := &runQueue{signal: fd}
-		_, err = e.client.EnrollContext(nc, q)
-		if err == nil && (q.loop == nil || e.runQueues[q.loop] != nil) {
-			err = errors.New("gnet did not assign one run queue to each event loop")
-		}
-		if err != nil {
-			unix.Close(fd)
-			return err
-		}
-		e.runQueues[q.loop] = q
+// start adds the run queue to its event loop.
+func (q *runQueue) start() error {
+	nc, fd, err := socketPair()
+	if err != nil {
+		return err
 	}
-	return nil
+	q.signal = fd
+	_, err = q.loop.client.EnrollContext(nc, q)
+	if err == nil && q.loop.gnet == nil {
+		return errors.New("the event loop refused its run queue")
+	}
+	return err
 }
-
-// maxEventLoops is gnet's limit.
-const maxEventLoops = 256
 
 // socketPair returns both ends of a local stream socket.
 func socketPair() (net.Conn, int, error) {
@@ -131,7 +117,7 @@ func (q *runQueue) run() {
 	q.mu.Unlock()
 	q.serve(&q.quick, lastQuick)
 	q.serve(&q.slow, lastSlow)
-	more := q.bulk.admit()
+	more := q.loop.bulk.admit()
 	q.mu.Lock()
 	more = more || q.quick.head != nil || q.slow.head != nil
 	q.signalled = more
@@ -146,7 +132,7 @@ func (q *runQueue) run() {
 
 func (q *runQueue) serve(l *connList, last *gnetTCP) {
 	var t *gnetTCP
-	for spent := time.Duration(0); t != last && spent < slowTurn; spent += t.runTasks() {
+	for spent := time.Duration(0); t != last && spent < slowTurn; spent += t.serveTasks() {
 		q.mu.Lock()
 		t = l.head
 		if l.head, t.next = t.next, nil; l.head == nil {

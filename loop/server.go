@@ -62,7 +62,7 @@ type Server struct {
 	engine   engine  // immutable; nil: goroutines alone
 	rejected atomic.Uint64
 
-	loops   []meter  // a meter for each event loop, in the order of their first connections
+	loops   []meter  // a meter for each event loop
 	streams [8]meter // of goroutine connections, which share them
 
 	mu sync.Mutex
@@ -74,7 +74,6 @@ type Server struct {
 	conns      []*Conn       // open ones, in no order
 	live       int           // all, also those being opened
 	past       octets        // of connections that have ended
-	sets       []int         // the epoll sets that loops are the meters of
 	empty      chan struct{} // closed when live falls to 0; nil when nobody waits
 	logged     time.Time     // when an accept problem was last logged
 

@@ -9,7 +9,7 @@ import (
 
 // Stats are figures of a Server since it started. None goes back.
 type Stats struct {
-	// Loops are the event loops, in the order of their first connections, and at the end those connections
+	// Loops are the event loops, and at the end those connections
 	// together that have a goroutine each.
 	Loops []LoopStats
 	// Received, Sent and Writes are of all connections, closed ones too: bytes, and calls that sent them.
@@ -77,25 +77,13 @@ func (m *meter) begin() (began time.Time) {
 	return began
 }
 
-func (m *meter) end(began time.Time) {
+func (m *meter) end(began time.Time, waited time.Duration) {
 	if !began.IsZero() {
-		m.busy.Add(timed * int64(time.Since(began)))
+		m.busy.Add(timed * int64(time.Since(began)-waited))
 	}
 }
 
 func (m *meter) stats() LoopStats { return LoopStats{m.turns.Load(), time.Duration(m.busy.Load())} }
-
-// meterOf is the meter of the event loop with that epoll set.
-func (s *Server) meterOf(set int) *meter {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	i := slices.Index(s.sets, set)
-	if i < 0 {
-		i = len(s.sets)
-		s.sets = append(s.sets, set)
-	}
-	return &s.loops[i]
-}
 
 // forget sets the figures back to 0. No connection is open, and nobody knows the server.
 func (s *Server) forget() {

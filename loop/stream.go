@@ -27,6 +27,8 @@ type stream struct {
 	resumed sync.Cond  // of ctl: not paused any more, or closing
 	closed  bool       // guarded by ctl
 
+	slowTurn bool // holds a place in Server.slowTurns; owned by the reader
+
 	// park, if not nil, reports that nothing can be read and that read will be called again. Immutable.
 	park func() bool
 
@@ -51,12 +53,32 @@ func (t *stream) prepare(s *Server, tr transport) {
 		t.turn.Lock()
 		defer t.turn.Unlock()
 		if t.slow.Load() {
-			s.slowTurns <- struct{}{}
-			defer func() { <-s.slowTurns }()
+			t.takeSlowTurn()
+			defer t.endSlowTurn()
 			runtime.Gosched() // the handoff would put this goroutine ahead of all runnable ones
 		}
 		t.runTasks()
 	}
+}
+
+func (t *stream) takeSlowTurn() {
+	t.srv.slowTurns <- struct{}{}
+	t.slowTurn = true
+}
+
+func (t *stream) endSlowTurn() {
+	t.slowTurn = false
+	<-t.srv.slowTurns
+}
+
+func (t *stream) allowWait() {}
+
+func (t *stream) wait(work func()) {
+	if t.slowTurn {
+		t.endSlowTurn()
+		defer t.takeSlowTurn()
+	}
+	work()
 }
 
 // serveGo makes nc a connection, which it owns from now on.

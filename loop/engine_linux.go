@@ -1,0 +1,104 @@
+//go:build linux && !poll_opt
+
+package loop
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"reflect"
+	"slices"
+
+	"github.com/panjf2000/gnet/v2"
+	"golang.org/x/sys/unix"
+)
+
+// gnetEngine reads connections with gnet's event loops. Of gnet.Conn only Next(-1), Fd, Context,
+// EventLoop and Close are used: its writing would undo Pause, and buffers without a bound.
+type gnetEngine struct {
+	// All immutable once the engine has started.
+	srv     *Server
+	loops   []*eventLoop
+	writes  *poller
+	reads   *poller                           // for connections that are read in small pieces
+	epollOf func(gnet.EventLoop) (int, error) // epollOf, except in tests
+}
+
+func newEngine(s *Server) (engine, error) { return newGnetEngine(s, epollOf) }
+
+func newGnetEngine(s *Server, epollOf func(gnet.EventLoop) (int, error)) (engine, error) {
+	e := &gnetEngine{srv: s, epollOf: epollOf}
+	var err error
+	if e.writes, err = newPoller(unix.EPOLLOUT, (*gnetTCP).writable); err != nil {
+		return nil, err
+	}
+	if e.reads, err = newPoller(unix.EPOLLIN, (*gnetTCP).readable); err != nil {
+		e.writes.stop()
+		return nil, err
+	}
+	for i := range s.loops {
+		l, err := startEventLoop(e, &s.loops[i])
+		if err != nil {
+			e.stop()
+			return nil, fmt.Errorf("start event loops: %w", err)
+		}
+		e.loops = append(e.loops, l)
+	}
+	if err := e.check(); err != nil {
+		e.stop()
+		return nil, fmt.Errorf("check event loops: %w", err)
+	}
+	s.forget() // the check's connection
+	return e, nil
+}
+
+func (e *gnetEngine) stop() {
+	for _, l := range e.loops {
+		l.stop()
+	}
+	e.writes.stop()
+	e.reads.stop()
+}
+
+func (e *gnetEngine) enroll(nc net.Conn, h Handler) error {
+	t := &gnetTCP{engine: e, handler: h}
+	t.init(e.srv, t, nc)
+	if _, err := e.place().client.EnrollContext(socketOf(nc), t); err != nil {
+		e.srv.release(nil)
+		return fmt.Errorf("register connection: %w", err)
+	}
+	if t.handler != nil { // the loop could not add it to its epoll set, and has closed it
+		e.srv.release(nil)
+		return errors.New("register connection: the event loop refused it")
+	}
+	return nil
+}
+
+// place returns the event loop for a new connection.
+func (e *gnetEngine) place() *eventLoop {
+	return slices.MinFunc(e.loops, func(a, b *eventLoop) int { return int(a.conns.Load() - b.conns.Load()) })
+}
+
+// epollOf finds the epoll set of an event loop in two unexported fields of gnet, by their names.
+func epollOf(el gnet.EventLoop) (fd int, err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("unsupported gnet version: %v", v)
+		}
+	}()
+	return int(reflect.ValueOf(el).Elem().FieldByName("poller").Elem().FieldByName("fd").Int()), nil
+}
+
+// gnetLog passes on what gnet logs, but not what it says when it starts and stops.
+type gnetLog struct{ log *slog.Logger }
+
+func (l gnetLog) Debugf(string, ...any) {}
+func (l gnetLog) Infof(string, ...any)  {}
+func (l gnetLog) Warnf(format string, args ...any) {
+	l.log.Warn("gnet", "msg", fmt.Sprintf(format, args...))
+}
+func (l gnetLog) Errorf(format string, args ...any) {
+	l.log.Error("gnet", "msg", fmt.Sprintf(format, args...))
+}
+func (l gnetLog) Fatalf(format string, args ...any) { l.Errorf(format, args...) }
