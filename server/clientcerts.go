@@ -50,6 +50,17 @@ func (f *caFile) current() (*x509.CertPool, error) {
 	return f.pool, nil
 }
 
+// listenerTLS returns the configuration of the TLS listener that flag, such as "--amqps", enables.
+func (s *Server) listenerTLS(flag string) *tls.Config {
+	if flag == "--https" || flag == "--metrics-tls" {
+		return s.tlsConfig(s.opt.ClientTLS.HTTPSMode)
+	}
+	return s.tlsConfig(s.opt.ClientTLS.Mode)
+}
+
+// certificateOf returns a function that reports the current certificate of a TLS listener.
+func (s *Server) certificateOf(flag string) func() *x509.Certificate { return s.certs.leaf }
+
 // tlsConfig returns a listener's configuration for a ClientTLS mode.
 func (s *Server) tlsConfig(mode string) *tls.Config {
 	c := s.tls.Clone()

@@ -12,6 +12,11 @@ type ClientTLS struct {
 	LoginFrom       string // as the setting tls.login_from
 }
 
+// TLS configures the TLS listeners beyond Options.TLSCert and Options.ClientTLS.
+type TLS struct {
+	Metrics string // address of a listener like Options.Metrics, over TLS
+}
+
 var tlsSettings = []Setting{
 	{
 		Flag: "https", Section: "listeners", Key: "https", Default: "off", Arg: "host:port", kind: listener,
