@@ -49,6 +49,7 @@ func (s *Server) dispatch(c *fasthttp.RequestCtx) {
 	}
 	if d.local != nil {
 		d.local.tenure.handle(c)
+		s.addHeaders(c)
 	} else if d.leader != nil && d.leader.Finish() != nil {
 		s.refuse(c, "the connection to the cluster leader was lost; the request may have taken effect")
 	}
@@ -68,9 +69,11 @@ func (s *Server) dispatchExpect(c *fasthttp.RequestCtx) (proceed bool) {
 }
 
 func (s *Server) destinationOf(c *fasthttp.RequestCtx) destination {
-	if !s.stripPrefix(c) {
+	s.identifyClient(c)
+	if !s.stripPrefix(c) || !s.admitsFire(c) {
 		return destination{}
 	}
+	s.acceptOrigin(c)
 	if s.opt.Cluster == nil {
 		return destination{local: s.current.Load()}
 	}
@@ -91,7 +94,8 @@ func (s *Server) findLeader(c *fasthttp.RequestCtx) (d destination, err error) {
 	if tunnelOf(c) != nil {
 		return d, errLeaderChanged // forwarding again could loop
 	}
-	origin := forwarded.Origin{Protocol: forwarded.HTTP, Local: c.LocalAddr(), Remote: c.RemoteAddr()}
+	// The leader reads the forwarding headers itself, so it gets the address of the peer.
+	origin := forwarded.Origin{Protocol: forwarded.HTTP, Local: c.LocalAddr(), Remote: c.Conn().RemoteAddr()}
 	if s.onAdminSocket(c) {
 		origin.Protocol = forwarded.Admin
 	}

@@ -23,10 +23,15 @@ func (s *Server) onAdminSocket(c *fasthttp.RequestCtx) bool {
 
 func (s *Server) onMetricsListener(c *fasthttp.RequestCtx) bool {
 	local, tcp := c.LocalAddr().(*net.TCPAddr)
-	if s.opt.Metrics == nil || !tcp || tunnelOf(c) != nil {
+	return tcp && tunnelOf(c) == nil && (accepts(s.opt.Metrics, local) || accepts(s.opt.MetricsTLS, local))
+}
+
+// accepts reports whether a connection to local arrives at l, which may be nil.
+func accepts(l net.Listener, local *net.TCPAddr) bool {
+	if l == nil {
 		return false
 	}
-	bound := s.opt.Metrics.Addr().(*net.TCPAddr)
+	bound := l.Addr().(*net.TCPAddr)
 	return local.Port == bound.Port && (bound.IP.IsUnspecified() || bound.IP.Equal(local.IP))
 }
 

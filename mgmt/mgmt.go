@@ -66,6 +66,12 @@ type Options struct {
 	MetricsPerObject bool // serve /metrics/per-object at /metrics
 	NoQueueMetrics   bool // serve no series that name an object
 
+	// MetricsTLS is Metrics with TLS, which MetricsTLSConfig configures.
+	MetricsTLS       net.Listener
+	MetricsTLSConfig *tls.Config
+
+	Exposure
+
 	// HTTPS, if not nil, is a TCP listener that is served with TLS. Close closes it.
 	HTTPS       net.Listener
 	TLS         *tls.Config
@@ -163,7 +169,7 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 	s.http = httpd.New(httpd.Options{
 		Timeouts: timeouts, Log: o.Log, MaxSockets: o.MaxSockets, MemoryLimit: s.memoryLimit,
 		Charge: func(n int64) { s.current.Load().opt.Broker.Budget().Charge(n) },
-		Handle: s.dispatch, Expect: s.dispatchExpect, Malformed: unreadable,
+		Handle: s.dispatch, Expect: s.dispatchExpect, Malformed: unreadable, IsProxy: o.Proxies.Trusts,
 	})
 	s.SetBroker(o.Broker, o.Cluster == nil)
 	for _, l := range []net.Listener{l, o.Admin, o.Metrics} {
@@ -173,6 +179,9 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 	}
 	if o.HTTPS != nil {
 		s.http.ServeTLS(o.HTTPS, o.TLS)
+	}
+	if o.MetricsTLS != nil {
+		s.http.ServeTLS(o.MetricsTLS, o.MetricsTLSConfig)
 	}
 	return s, nil
 }
@@ -256,6 +265,9 @@ func (s *Server) handler() fasthttp.RequestHandler {
 func (s *Server) serve(c *fasthttp.RequestCtx) {
 	if segments, isAPI := apiPath(c); isAPI {
 		s.serveAPI(c, segments)
+		return
+	}
+	if s.serveSSO(c) {
 		return
 	}
 	if !c.IsGet() && !c.IsHead() {

@@ -57,7 +57,7 @@ func overview(r *request) error {
 		RatesMode: "basic", SampleRetention: retention, ExchangeTypes: exchangeTypes,
 		ClusterName: r.s.clusterName(), ClusterTags: map[string]any{}, NodeTags: map[string]any{},
 		ErlangVersion: runtime.Version(), ErlangFullVersion: platform(), CryptoLibVersion: cryptoVersion(),
-		ReleaseSupport: "supported", DefaultQueueType: "classic", OpPolicyUpdating: true, Node: r.s.opt.Node,
+		ReleaseSupport: "supported", DefaultQueueType: "classic", OpPolicyUpdating: !r.s.opt.LockOperatorPolicies, Node: r.s.opt.Node,
 	}
 	var sum stats.Lengths
 	for _, v := range r.vhosts() {
@@ -137,8 +137,11 @@ func (s *Server) listeners() []api.Listener {
 	}
 	if s.opt.Metrics != nil {
 		add("http/prometheus", s.opt.Metrics.Addr(), false)
-	} else if s.addr != nil {
+	} else if s.addr != nil && s.opt.MetricsTLS == nil {
 		add("http/prometheus", s.addr, false)
+	}
+	if s.opt.MetricsTLS != nil {
+		add("https/prometheus", s.opt.MetricsTLS.Addr(), true)
 	}
 	return list
 }

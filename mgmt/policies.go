@@ -59,6 +59,10 @@ func putPolicy(operator bool) handler {
 }
 
 func (r *request) putPolicyAs(b body, operator bool) error {
+	err := r.checkPolicyChange(operator)
+	if err != nil {
+		return err
+	}
 	p, err := definitions.ParsePolicy(r.vars["name"], b, operator)
 	if err != nil {
 		return err
@@ -72,6 +76,10 @@ func (r *request) putPolicyAs(b body, operator bool) error {
 
 func deletePolicy(operator bool) handler {
 	return func(r *request) error {
+		err := r.checkPolicyChange(operator)
+		if err != nil {
+			return err
+		}
 		if e := r.s.opt.Broker.DeletePolicy(r.vars["vhost"], r.vars["name"], operator); e != nil {
 			return missing
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
@@ -277,5 +276,5 @@ func (r *request) rates() (*stats.View, error) {
 	return v, nil
 }
 
-// client returns the address of the client that sent the request.
-func (r *request) client() net.Addr { return forwarded.Remote(r.RemoteAddr(), &r.Request.Header) }
+// client returns the address of the client that sent the request; see identifyClient.
+func (r *request) client() net.Addr { return r.RemoteAddr() }

@@ -13,6 +13,9 @@ import (
 
 // serveMetrics answers a scrape; path is what follows /metrics.
 func (s *Server) serveMetrics(c *fasthttp.RequestCtx, path string) {
+	if !s.admitsScrape(c) {
+		return
+	}
 	g := &metrics.Registry{Prefix: "rabbitmq_"}
 	if path == "" && s.opt.MetricsPerObject {
 		path = "/per-object"

@@ -65,7 +65,7 @@ const (
 // table has the settings in the order in which they are shown; a section's stand together.
 var table = bySection(slices.Concat(
 	baseSettings, tlsSettings, exposureSettings, authSettings, oauthSettings, proxySettings,
-	streamSettings, mqttStompSettings, clusterSettings, networkSettings,
+	streamSettings, mqttStompSettings, clusterSettings, networkSettings, httpSettings,
 ))
 
 var baseSettings = []Setting{
@@ -407,6 +407,7 @@ func Resolve(from Sources) (*Config, error) {
 		c.Options.AMQPS, c.Options.Fires = c.listener(c.at("amqps")), c.listener(c.at("fires"))
 		errs = c.combinations()
 		c.warnOfUnits()
+		c.warnOfWebSockets()
 		c.warnOfCertificateLogin()
 	}
 	if len(errs) > 0 {

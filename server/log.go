@@ -99,6 +99,22 @@ func NewLog(w io.Writer, json bool, levels LogLevels) *Log {
 	return l
 }
 
+// WarnAlways logs a warning at every log level. It is for warnings about the configuration, which
+// must not be able to hide them.
+func (l *Log) WarnAlways(msg string, args ...any) { warnAlways(l.Logger, msg, args...) }
+
+// warnAlways respects the level of a logger that NewLog did not create.
+func warnAlways(log *slog.Logger, msg string, args ...any) {
+	h, own := log.Handler().(*moduleHandler)
+	if !own {
+		log.Warn(msg, args...)
+		return
+	}
+	r := slog.NewRecord(time.Now(), slog.LevelWarn, msg, 0)
+	r.Add(args...)
+	h.Handle(context.Background(), r)
+}
+
 // Flush waits for a moment until what is logged is written.
 func (l *Log) Flush() { l.out.flush() }
 

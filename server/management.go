@@ -20,12 +20,13 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MQTT = func() mgmt.MQTTStats { return s.current.Load().mqtt.Stats() }
 	o.Shovels = &s.shovels
 	o.SSO = s.sso()
+	o.Exposure = s.exposure()
 	o.WrapHTTP = func(l net.Listener) net.Listener { return s.behindProxy("--http", l) }
 	if h, ok := s.log.Handler().(*moduleHandler); ok {
 		o.SetLogLevel = h.setLevels
 	}
 	defer func() {
-		for _, l := range []net.Listener{o.HTTPS, o.Metrics, o.Admin} {
+		for _, l := range []net.Listener{o.HTTPS, o.Metrics, o.MetricsTLS, o.Admin} {
 			if err != nil && l != nil {
 				l.Close()
 			}
@@ -36,12 +37,20 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 		if err != nil {
 			return bindError("HTTPS", "--https", addr, err)
 		}
-		o.HTTPS, o.TLS, s.httpsAddr = s.behindProxy("--https", l), s.tlsConfig(s.opt.ClientTLS.HTTPSMode), l.Addr()
+		o.HTTPS, o.TLS, s.httpsAddr = s.behindProxy("--https", l), s.listenerTLS("--https"), l.Addr()
 	}
 	if addr, on := address(s.opt.Metrics); on {
 		if o.Metrics, err = net.Listen("tcp", addr); err != nil {
 			return bindError("metrics", "--metrics", addr, err)
 		}
+		s.metricsAddr = o.Metrics.Addr()
+	}
+	if addr, on := address(s.opt.TLS.Metrics); on {
+		o.MetricsTLS, err = net.Listen("tcp", addr)
+		if err != nil {
+			return bindError("metrics", "--metrics-tls", addr, err)
+		}
+		o.MetricsTLSConfig, s.metricsTLSAddr = s.listenerTLS("--metrics-tls"), o.MetricsTLS.Addr()
 	}
 	if s.opt.AdminSocket && !s.opt.Ephemeral && adminsock.Supported {
 		// Not fatal: the disk may be full, or the file system may not support sockets.
@@ -51,7 +60,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	}
 	addr, on := address(s.opt.HTTP)
 	if !on {
-		if o.HTTPS == nil && o.Metrics == nil && o.Admin == nil && s.member == nil {
+		if o.HTTPS == nil && o.Metrics == nil && o.MetricsTLS == nil && o.Admin == nil && s.member == nil {
 			return nil
 		}
 		addr = "off"
@@ -62,3 +71,6 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	s.httpAddr = s.http.Addr()
 	return nil
 }
+
+// MetricsAddrs returns the addresses of the metrics listeners. One that is off is nil.
+func (s *Server) MetricsAddrs() (plain, secure net.Addr) { return s.metricsAddr, s.metricsTLSAddr }

@@ -40,7 +40,7 @@ func TestRabbitMQConfigurationOfMQTTAndSTOMP(t *testing.T) {
 		}
 		return Resolve(Sources{Env: environment(files...)})
 	}
-	c, err := resolve("[rabbitmq_web_mqtt,rabbitmq_stomp,rabbitmq_web_dispatch,cowboy].", "web_mqtt.tcp.ip = 127.0.0.1\nweb_mqtt.tcp.port = 8080\n"+
+	c, err := resolve("[rabbitmq_web_mqtt,rabbitmq_stomp,rabbitmq_management,rabbitmq_web_dispatch,cowboy].", "web_mqtt.tcp.ip = 127.0.0.1\nweb_mqtt.tcp.port = 8080\n"+
 		"mqtt.allow_anonymous = false\nmqtt.vhost = fleet\nmqtt.max_session_expiry_interval_seconds = infinity\n"+
 		"stomp.listeners.tcp.1 = 127.0.0.1:61000\nweb_stomp.tcp.port = 8081\n")
 	if err != nil {
@@ -50,7 +50,7 @@ func TestRabbitMQConfigurationOfMQTTAndSTOMP(t *testing.T) {
 	if o := c.Options; o.MQTT.ProtocolListeners != want || o.MQTT.MaxSessionExpiry >= 0 || o.STOMP.TCP != "127.0.0.1:61000" || o.STOMP.WebSocket != "off" {
 		t.Errorf("got %+v and %+v", o.MQTT, o.STOMP)
 	}
-	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "add rabbitmq_web_stomp") {
+	if len(c.Warnings) != 2 || !strings.Contains(c.Warnings[0], "add rabbitmq_web_stomp") || !strings.Contains(c.Warnings[1], "--ws-origins") {
 		t.Errorf("warnings %q", c.Warnings)
 	}
 	if _, err := resolve("[rabbitmq_web_mqtt].", "web_mqtt.ssl.verify = verify_peer\n"); err == nil {

@@ -27,12 +27,16 @@ type Options struct {
 	Stream       Stream
 	MQTT         MQTT
 	STOMP        ProtocolListeners
+	// MoreListeners are further addresses of the messaging listeners, such as "amqp=[::1]:5672".
+	MoreListeners []string
 	// TLSCert and TLSKey are PEM files: the certificate with its chain, and its key. They are read again
 	// when they change, and by ReloadTLS.
 	TLSCert, TLSKey string
 	// HTTPS serves the same as HTTP, over TLS.
 	HTTPS     string
 	ClientTLS ClientTLS
+	TLS       TLS
+	Exposure  Exposure
 	OAuth     OAuth
 	Proxy     Proxy
 	// AuthBackends and AuthMechanisms restrict logins, like the auth settings; nil: all.

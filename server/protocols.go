@@ -3,6 +3,7 @@ package server
 import (
 	"crypto/tls"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/loop"
@@ -21,23 +22,56 @@ type clientPort struct {
 	secure      bool
 	session     sessionFactory
 	bound       net.Addr // nil if the listener is off
+	additional  bool     // it comes from Options.MoreListeners
 }
 
 // protocols is the table of client listeners. Binding, TLS, suspending and listing derive from it.
 func (s *Server) protocols() []clientPort {
 	newAMQP := func(c *loop.Conn, in *instance) loop.Session { return amqp.New(c, in.broker, s.limits.Load().amqp) }
 	newFire := func(c *loop.Conn, in *instance) loop.Session { return fmq1.New(c, in.broker, s.limits.Load().fmq1) }
-	return append([]clientPort{
-		{"amqp", "AMQP", "--amqp", s.opt.AMQP, false, newAMQP, nil},
-		{"amqp/ssl", "AMQP over TLS", "--amqps", s.opt.AMQPS, true, newAMQP, nil},
-		{"fire", "FireMQ protocol", "--fire", s.opt.Fire, false, newFire, nil},
-		{"fire/ssl", "FireMQ protocol over TLS", "--fires", s.opt.Fires, true, newFire, nil},
-		{"stream", "Stream", "--stream", s.opt.Stream.Plain.Address, false, s.streamSessions(s.opt.Stream.Plain), nil},
-		{"stream/ssl", "Stream over TLS", "--stream-tls", s.opt.Stream.TLS.Address, true, s.streamSessions(s.opt.Stream.TLS), nil},
+	ports := append([]clientPort{
+		{"amqp", "AMQP", "--amqp", s.opt.AMQP, false, newAMQP, nil, false},
+		{"amqp/ssl", "AMQP over TLS", "--amqps", s.opt.AMQPS, true, newAMQP, nil, false},
+		{"fire", "FireMQ protocol", "--fire", s.opt.Fire, false, newFire, nil, false},
+		{"fire/ssl", "FireMQ protocol over TLS", "--fires", s.opt.Fires, true, newFire, nil, false},
+		{"stream", "Stream", "--stream", s.opt.Stream.Plain.Address, false, s.streamSessions(s.opt.Stream.Plain), nil, false},
+		{"stream/ssl", "Stream over TLS", "--stream-tls", s.opt.Stream.TLS.Address, true, s.streamSessions(s.opt.Stream.TLS), nil, false},
 	}, s.mqttStompPorts()...)
+	for _, item := range s.opt.MoreListeners {
+		name, addr, _ := strings.Cut(item, "=")
+		if i := slices.IndexFunc(ports, func(p clientPort) bool { return p.flag == "--"+name }); i >= 0 {
+			more := ports[i]
+			more.value, more.additional = addr, true
+			ports = append(ports, more)
+		}
+	}
+	return ports
 }
 
-// ExtraListener is a client listener for a protocol other than AMQP and FireMQ's own.
+// clientListenerNames returns the flags of the client listeners, without dashes.
+func clientListenerNames() (names []string) {
+	for _, p := range new(Server).protocols() {
+		names = append(names, strings.TrimPrefix(p.flag, "--"))
+	}
+	return names
+}
+
+// native reports whether p serves AMQP or the FireMQ protocol.
+func (p *clientPort) native() bool {
+	base, _, _ := strings.Cut(p.protocol, "/")
+	return base == "amqp" || base == "fire"
+}
+
+// setting returns the flag that sets p's address.
+func (p *clientPort) setting() string {
+	if p.additional {
+		return "--extra-listeners"
+	}
+	return p.flag
+}
+
+// ExtraListener is a client listener for a protocol other than AMQP and FireMQ's own, or one of
+// Options.MoreListeners.
 type ExtraListener struct {
 	Name, Flag string
 	Address    string   // as configured
@@ -52,7 +86,7 @@ func (s *Server) ExtraListeners() []ExtraListener { return extra(s.listeners) }
 
 func extra(ports []clientPort) (list []ExtraListener) {
 	for _, p := range ports {
-		if base, _, _ := strings.Cut(p.protocol, "/"); base != "amqp" && base != "fire" {
+		if !p.native() || p.additional {
 			list = append(list, ExtraListener{p.name, strings.TrimPrefix(p.flag, "--"), p.value, p.bound})
 		}
 	}
@@ -77,7 +111,7 @@ func (s *Server) bind(l *clientPort, addr string) (net.Addr, error) {
 	}
 	var config *tls.Config
 	if l.secure {
-		config = s.tlsConfig(s.opt.ClientTLS.Mode)
+		config = s.listenerTLS(l.flag)
 	}
 	return s.loop.Serve(s.behindProxy(l.flag, ln), config, s.handler(l))
 }

@@ -26,7 +26,7 @@ var proxySettings = []Setting{
 	},
 	{
 		Flag: "trusted-proxies", Section: "proxy", Key: "trusted", Default: "", Arg: "addresses", kind: list,
-		Help:  "comma-separated IP addresses or CIDR ranges of proxies that send the PROXY protocol",
+		Help:  "comma-separated IP addresses or CIDR ranges of proxies that name the client with the PROXY protocol or X-Forwarded-For",
 		apply: field(func(c *Config) *[]netip.Prefix { return &c.Options.Proxy.Trusted }, parseNetworks),
 	},
 	{
@@ -37,11 +37,7 @@ var proxySettings = []Setting{
 }
 
 func parseProxiedListeners(s string) ([]string, error) {
-	names := []string{"http", "https"}
-	for _, p := range new(Server).protocols() {
-		names = append(names, strings.TrimPrefix(p.flag, "--"))
-	}
-	return listOf(names...)(s)
+	return listOf(append([]string{"http", "https"}, clientListenerNames()...)...)(s)
 }
 
 func parseNetworks(s string) (networks []netip.Prefix, _ error) {
@@ -72,16 +68,24 @@ func parsePathPrefix(s string) (string, error) {
 
 // checkProxy rejects incomplete proxy settings.
 func (o *Options) checkProxy() error {
-	if (len(o.Proxy.Listeners) == 0) != (len(o.Proxy.Trusted) == 0) {
+	if len(o.Proxy.Listeners) > 0 && len(o.Proxy.Trusted) == 0 {
 		return errors.New("the PROXY protocol requires both --proxy-protocol (or proxy_protocol) and --trusted-proxies")
 	}
 	return nil
 }
+
+// Connections per listener that may wait for their PROXY protocol header.
+const minPendingHeaders, maxPendingHeaders = 32, 1024
 
 // behindProxy adds the PROXY protocol to the listener of a flag, if it is configured there.
 func (s *Server) behindProxy(flag string, l net.Listener) net.Listener {
 	if !slices.Contains(s.opt.Proxy.Listeners, strings.TrimPrefix(flag, "--")) {
 		return l
 	}
-	return proxied.Listener(l, s.opt.Proxy.Trusted, s.part("loop"))
+	// Sockets that wait for their header are not counted as clients, so they get a small share.
+	pending := maxPendingHeaders
+	if s.sockets.clients > 0 {
+		pending = min(max(s.sockets.clients/32, minPendingHeaders), maxPendingHeaders)
+	}
+	return proxied.Listener(l, s.opt.Proxy.Trusted, pending, s.part("loop"))
 }

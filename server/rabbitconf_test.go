@@ -101,17 +101,16 @@ func TestRabbitMQErlangFormat(t *testing.T) {
 func TestRabbitMQErrorsNameFileAndLine(t *testing.T) {
 	for file, texts := range map[string][]string{
 		"rabbitmq.conf": {
-			"ssl_options.verify = verify_peer", "ssl_options.cacertfile = ca", "auth_mechanisms.1 = GSSAPI",
+			"ssl_options.verify = verify_peer", "auth_mechanisms.1 = GSSAPI",
 			"ssl_options.fail_if_no_peer_cert = true", "ssl_cert_login_from = serial",
-			"auth_backends.1 = ldap", "auth_oauth2.verify_aud = false", "ssl_options.versions.1 = tlsv1.3",
-			"ssl_options.password = hunter2", "proxy_protocol = yes", "default_password = hunter2",
+			"auth_backends.1 = kerberos", "proxy_protocol = yes", "default_password = hunter2",
 			"default_pass hunter2", "default_pass = 'hunter2", `default_pass = "hunter2"`,
 			"default_pass = encrypted:hunter2", "default_pass = $(UNSET)", "default_pass = #hunter2",
 			"heartbeat = soon", "loopback_users.guest = no", "definitions.import_backend = https", "h\x00e\x00",
 		},
 		"advanced.config": {
 			"[{rabbit, [{ssl_options, [{verify, verify_peer}]}]}].",
-			"[{rabbit, [{auth_backends, [{rabbit_auth_backend_ldap, rabbit_auth_backend_internal}]}]}].",
+			"[{rabbit, [{auth_backends, [{rabbit_auth_backend_kerberos, rabbit_auth_backend_internal}]}]}].",
 			`[{rabbit, [{default_pass, {encrypted, <<"hunter2">>}}]}].`,
 			"[{rabbit, [{x, fun a:b/1}]}].", "[{rabbit, []}]", `["other.config"].`,
 		},

@@ -17,9 +17,9 @@ func init() {
 		"tls-client-auth":     choices("optional", "off", "yes"),
 		"https-client-auth":   choices("optional", "off", "yes"),
 		"tls-login-from":      choices("common_name", "uri", "serial"),
-		"auth-backends":       choices("internal", "oauth2,internal", "ldap"),
+		"auth-backends":       choices("internal", "oauth2,internal", "kerberos"),
 		"auth-mechanisms":     choices("PLAIN", "EXTERNAL,PLAIN", "GSSAPI"),
-		"oauth-algorithms":    choices("RS256", "ES256,EdDSA", "HS256"),
+		"oauth-algorithms":    choices("RS256", "ES256,EdDSA", "none"),
 		"oauth-scope-aliases": choices("a=b c", "a=b,c=d", "a"),
 		"proxy-protocol":      choices("amqp", "fires,https", "true"),
 		"trusted-proxies":     choices("192.0.2.1", "192.0.2.0/24,::1", "proxy"),
@@ -30,8 +30,7 @@ func init() {
 		"https": companions["amqps"], "tls-client-ca": companions["amqps"],
 		"oauth-issuer": audience, "oauth-jwks-url": audience, "oauth-keys": audience,
 
-		"oauth-audience":  {"oauth-keys": "key.pem"},
-		"proxy-protocol":  {"trusted-proxies": "::1"},
-		"trusted-proxies": {"proxy-protocol": "amqp"},
+		"oauth-audience": {"oauth-keys": "key.pem"},
+		"proxy-protocol": {"trusted-proxies": "::1"},
 	})
 }

@@ -58,7 +58,8 @@ type Server struct {
 	control   sync.Mutex   // one change by Suspend, Resume or Shutdown at a time; a leaf
 	suspended atomic.Bool  // the listeners of clients are closed
 
-	httpAddr, httpsAddr net.Addr
+	httpAddr, httpsAddr         net.Addr
+	metricsAddr, metricsTLSAddr net.Addr
 
 	shovels   shovel.Manager
 	login     broker.LoginOptions
@@ -160,7 +161,7 @@ func (s *Server) listen() error {
 		p := &s.listeners[i]
 		if addr, on := address(p.value); on {
 			if p.bound, err = s.bind(p, addr); err != nil {
-				return bindError(p.name, p.flag, addr, err)
+				return bindError(p.name, p.setting(), addr, err)
 			}
 		}
 	}
@@ -190,12 +191,12 @@ func (s *Server) ports() (list []mgmt.Listener) {
 		}
 		m := mgmt.Listener{Protocol: l.protocol, Addr: l.bound, TLS: l.secure}
 		if l.secure {
-			m.Certificate = s.certs.leaf
+			m.Certificate = s.certificateOf(l.flag)
 		}
 		list = append(list, m)
 	}
 	if s.httpsAddr != nil {
-		list = append(list, mgmt.Listener{Protocol: "https", Addr: s.httpsAddr, TLS: true, Certificate: s.certs.leaf})
+		list = append(list, mgmt.Listener{Protocol: "https", Addr: s.httpsAddr, TLS: true, Certificate: s.certificateOf("--https")})
 	}
 	return list
 }

@@ -6,6 +6,10 @@ import "strings"
 // BuiltIn is shared by rabbitmq-plugins and the check of enabled_plugins. It is sorted.
 var BuiltIn = []string{
 	"rabbitmq_amqp1_0",
+	"rabbitmq_auth_backend_cache",
+	"rabbitmq_auth_backend_http",
+	"rabbitmq_auth_backend_internal_loopback",
+	"rabbitmq_auth_backend_ldap",
 	"rabbitmq_auth_backend_oauth2",
 	"rabbitmq_auth_mechanism_ssl",
 	"rabbitmq_consistent_hash_exchange",
@@ -31,8 +35,8 @@ var BuiltIn = []string{
 // Libraries are dependencies of the built-in plugins that have no feature of their own. RabbitMQ
 // accepts them in enabled_plugins.
 var Libraries = []string{
-	"accept", "amqp10_client", "amqp10_common", "amqp_client", "base64url", "cowboy", "cowlib", "ddskerl", "gun", "jose",
-	"oauth2_client", "prometheus", "rabbitmq_stream_common",
+	"accept", "amqp10_client", "amqp10_common", "amqp_client", "base64url", "cowboy", "cowlib", "ddskerl", "eldap", "gun",
+	"jose", "oauth2_client", "prometheus", "rabbitmq_stream_common",
 }
 
 // ListenerFlag names the flag that opens the port of a protocol plugin.

@@ -27,6 +27,14 @@ func ParseRequest(b []byte) Request {
 // Peek returns a header of a request that Upgrade has accepted.
 func (q Request) Peek(name string) []byte { return []byte(q.parsed.Header.Get(name)) }
 
+// PeekAll returns every line of such a header.
+func (q Request) PeekAll(name string) (lines [][]byte) {
+	for _, line := range q.parsed.Header.Values(name) {
+		lines = append(lines, []byte(line))
+	}
+	return lines
+}
+
 // Upgrade returns the response to a request for a WebSocket on any path. If it also returns an
 // error, the response is a refusal. subprotocols are in order of preference. Without origins,
 // pages from any port of the requested host are allowed.

@@ -1,6 +1,7 @@
 package httpd
 
 import (
+	"net"
 	"net/netip"
 	"sync"
 )
@@ -36,9 +37,15 @@ func newBudget(limit func() int64) budget {
 	return budget{limit: limit, byUser: make(map[string]int64), byAddress: make(map[netip.Prefix]int64)}
 }
 
+// SetClient attributes the request's reservations to an address. Call it before SetUser.
+func (c *Conn) SetClient(a net.Addr) {
+	c.client = addressOf(a)
+	c.SetUser("")
+}
+
 // SetUser attributes the request's reservations to a user. Call it before making any.
 func (c *Conn) SetUser(name string) {
-	c.body = reservation{user: name, address: c.address}
+	c.body = reservation{user: name, address: c.client}
 	c.response = c.body
 }
 

@@ -46,6 +46,7 @@ type Conn struct {
 	stage      stage
 	since      time.Time
 
+	client         netip.Prefix // of the current request; differs from address behind a proxy
 	afterRequest   func()
 	body, response reservation
 	linger         bool // the client may still be sending a body that nobody reads
@@ -110,8 +111,9 @@ func (c *Conn) enter(next stage) {
 }
 
 func addressOf(a net.Addr) (p netip.Prefix) {
-	if tcp, ok := a.(*net.TCPAddr); ok {
-		ip := tcp.AddrPort().Addr().Unmap()
+	tcp, err := netip.ParseAddrPort(a.String())
+	if err == nil {
+		ip := tcp.Addr().Unmap()
 		p, _ = ip.Prefix(min(ip.BitLen(), 64))
 	}
 	return p
@@ -120,6 +122,7 @@ func addressOf(a net.Addr) (p netip.Prefix) {
 // ServeConn serves a connection in the background, or refuses it if no other can be evicted.
 func (s *Server) ServeConn(socket net.Conn) {
 	c := &Conn{Conn: socket, s: s, address: addressOf(socket.RemoteAddr())}
+	proxy := s.options.IsProxy != nil && s.options.IsProxy(socket.RemoteAddr())
 	stale := func(o *Conn) bool { return time.Since(o.since) >= evictAfter }
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,7 +135,7 @@ func (s *Server) ServeConn(socket net.Conn) {
 		socket.Close()
 		return
 	}
-	if s.byAddress[c.address] >= MaxConnsPerAddress && !s.evict(func(o *Conn) bool { return o.address == c.address }) ||
+	if !proxy && s.byAddress[c.address] >= MaxConnsPerAddress && !s.evict(func(o *Conn) bool { return o.address == c.address }) ||
 		len(s.conns) >= MaxConns && !s.evict(func(*Conn) bool { return true }) {
 		s.options.Log.Warn("too many HTTP connections: a client was refused", "peer", socket.RemoteAddr())
 		if _, secure := socket.(*tlsConn); !secure { // a handshake would block

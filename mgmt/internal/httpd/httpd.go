@@ -41,13 +41,15 @@ type Timeouts struct {
 // DefaultTimeouts are the timeouts outside tests.
 var DefaultTimeouts = Timeouts{10 * time.Second, 10 * time.Second, 30 * time.Second, time.Minute}
 
-// Options configure a Server. All fields but MaxSockets and Charge are required.
+// Options configure a Server. All fields but MaxSockets, Charge and IsProxy are required.
 type Options struct {
 	Timeouts
 	Log         *slog.Logger
 	MaxSockets  int               // further clients wait; 0 is no limit
 	MemoryLimit func() int64      // from which the budgets derive
 	Charge      func(bytes int64) // reports reservations to the broker's flow budget
+	// IsProxy exempts a peer from the connection limit per address.
+	IsProxy func(net.Addr) bool
 
 	Handle fasthttp.RequestHandler
 	// Expect decides whether a client that sent "Expect: 100-continue" may send its body. If not,

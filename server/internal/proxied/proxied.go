@@ -4,35 +4,41 @@ package proxied
 import (
 	"bufio"
 	"bytes"
+	"container/list"
 	"context"
 	"encoding/binary"
 	"errors"
 	"io"
 	"log/slog"
 	"net"
-	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
 	proxyproto "github.com/pires/go-proxyproto"
+
+	"github.com/firemq/firemq/internal/forwarded"
 )
 
 const (
 	headerTimeout = 5 * time.Second
-	maxPending    = 32 // further connections wait in the listen queue
-	maxV1Header   = 107
-	v2FixedPart   = 16
+	// evictAfter is the least time that a connection gets for its header when all slots are taken.
+	evictAfter  = 100 * time.Millisecond
+	maxV1Header = 107
+	v2FixedPart = 16
 )
 
 type listener struct {
 	net.Listener
-	trusted []netip.Prefix
+	trusted forwarded.Proxies
 	log     *slog.Logger
+	slots   chan struct{} // one for each connection that Accept has not returned yet
 	ready   chan accepted
 	ctx     context.Context
 	cancel  context.CancelFunc
 	workers sync.WaitGroup
+
+	mu      sync.Mutex
+	waiting list.List // of waiter, oldest first; guarded by mu
 }
 
 type accepted struct {
@@ -40,31 +46,74 @@ type accepted struct {
 	err  error
 }
 
+// waiter is a connection whose header has not arrived.
+type waiter struct {
+	conn  net.Conn
+	since time.Time
+}
+
 // Listener wraps a TCP listener. A trusted peer must send a header. Any other peer is a direct
-// client, so a header from it fails as invalid input of the application protocol.
-func Listener(tcp net.Listener, trusted []netip.Prefix, log *slog.Logger) net.Listener {
-	l := &listener{Listener: tcp, trusted: trusted, log: log, ready: make(chan accepted)}
+// client, so a header from it fails as invalid input of the application protocol. If maxPending
+// connections wait for their header, a new one evicts the oldest.
+func Listener(tcp net.Listener, trusted forwarded.Proxies, maxPending int, log *slog.Logger) net.Listener {
+	l := &listener{Listener: tcp, trusted: trusted, log: log, slots: make(chan struct{}, maxPending), ready: make(chan accepted)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	for range maxPending {
-		l.workers.Go(l.work)
-	}
+	l.workers.Go(l.accept)
 	return l
 }
 
-func (l *listener) work() {
+func (l *listener) accept() {
 	for l.ctx.Err() == nil {
 		c, err := l.Listener.Accept()
-		if err == nil {
-			if c = l.identify(c.(*net.TCPConn)); c == nil {
-				continue
+		if err != nil {
+			l.offer(accepted{err: err}) // the caller's pause after an error also paces this loop
+			continue
+		}
+		if !l.takeSlot() {
+			c.Close()
+			return
+		}
+		l.workers.Go(func() {
+			identified := l.identify(c.(*net.TCPConn))
+			if identified != nil {
+				l.offer(accepted{conn: identified})
 			}
+			<-l.slots
+		})
+	}
+}
+
+// takeSlot returns false if the listener closes first.
+func (l *listener) takeSlot() bool {
+	for {
+		if len(l.slots) == cap(l.slots) {
+			l.evictOldest()
 		}
 		select {
-		case l.ready <- accepted{c, err}:
+		case l.slots <- struct{}{}:
+			return true
 		case <-l.ctx.Done():
-			if err == nil {
-				c.Close()
-			}
+			return false
+		case <-time.After(evictAfter / 4):
+		}
+	}
+}
+
+func (l *listener) evictOldest() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	oldest := l.waiting.Front()
+	if oldest != nil && time.Since(oldest.Value.(waiter).since) >= evictAfter {
+		l.waiting.Remove(oldest).(waiter).conn.SetReadDeadline(time.Now())
+	}
+}
+
+func (l *listener) offer(a accepted) {
+	select {
+	case l.ready <- a:
+	case <-l.ctx.Done():
+		if a.conn != nil {
+			a.conn.Close()
 		}
 	}
 }
@@ -84,15 +133,27 @@ func (l *listener) Close() error {
 	return l.Listener.Close()
 }
 
-// identify returns c with the client's address, or closes it and returns nil.
-func (l *listener) identify(c *net.TCPConn) net.Conn {
-	peer := c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap().WithZone("")
-	if !slices.ContainsFunc(l.trusted, func(p netip.Prefix) bool { return p.Contains(peer) }) {
-		return c
-	}
+// awaitHeader lets evictOldest and Close interrupt the read.
+func (l *listener) awaitHeader(c net.Conn) (*proxyproto.Header, error) {
 	defer context.AfterFunc(l.ctx, func() { c.Close() })()
 	c.SetReadDeadline(time.Now().Add(headerTimeout))
+	l.mu.Lock()
+	place := l.waiting.PushBack(waiter{c, time.Now()})
+	l.mu.Unlock()
 	header, err := readHeader(c)
+	l.mu.Lock()
+	l.waiting.Remove(place)
+	l.mu.Unlock()
+	c.SetReadDeadline(time.Time{})
+	return header, err
+}
+
+// identify returns c with the client's address, or closes it and returns nil.
+func (l *listener) identify(c *net.TCPConn) net.Conn {
+	if !l.trusted.Trusts(c.RemoteAddr()) {
+		return c
+	}
+	header, err := l.awaitHeader(c)
 	if err != nil {
 		if err != io.EOF && l.ctx.Err() == nil { // TCP health checks send nothing
 			l.log.Warn("connection refused: invalid PROXY protocol header", "peer", c.RemoteAddr().String(), "error", err)
@@ -100,7 +161,7 @@ func (l *listener) identify(c *net.TCPConn) net.Conn {
 		c.Close()
 		return nil
 	}
-	c.SetReadDeadline(time.Time{})
+	peer := c.RemoteAddr().(*net.TCPAddr).IP
 	source, ok := header.SourceAddr.(*net.TCPAddr)
 	// Loopback-only users are admitted only if both the proxy and its client are known to be local.
 	switch unknown := !ok || header.Command.IsLocal(); {

@@ -22,11 +22,11 @@ func (t term) isPair() bool { return t.kind == '{' && len(t.items) == 2 && t.ite
 const maxDepth = 32
 
 var (
-	blank  = regexp.MustCompile(`^(?:\s|%.*)*`)
-	scalar = regexp.MustCompile(`^(?:<<\s*(?:"((?:\\.|[^"\\])*)"(?:/utf8)?)?\s*>>|` +
-		`"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|(-?[\w@]+(?:\.\d+)?))`)
-	escape      = regexp.MustCompile(`\\.`)
-	application = regexp.MustCompile(`(?:^|\s)-(rabbit\w*|ssl)\s`)
+	blank         = regexp.MustCompile(`^(?:\s|%.*)*`)
+	stringLiteral = regexp.MustCompile(`(?s)^"((?:\\.|[^"\\])*)"`)
+	atomOrNumber  = regexp.MustCompile(`^(?:'((?:\\.|[^'\\])*)'|(-?[\w@]+(?:\.\d+)?))`)
+	escape        = regexp.MustCompile(`(?s)\\.`)
+	application   = regexp.MustCompile(`(?:^|\s)-(rabbit\w*|ssl)\s`)
 )
 
 // erlangParser stops at its first error.
@@ -97,22 +97,49 @@ func (p *erlangParser) value(depth int) term {
 		}
 		return t
 	}
-	m := scalar.FindStringSubmatch(p.rest)
+	switch {
+	case p.accept("<<"):
+		for more := true; more; more = p.accept(",") {
+			t.text += p.strings()
+			p.accept("/utf8")
+		}
+		if !p.accept(">>") {
+			p.fail("a string followed by >>")
+		}
+	case strings.HasPrefix(p.rest, `"`):
+		t.text = p.strings()
+	default:
+		t.text = p.token(atomOrNumber)
+	}
+	return t
+}
+
+// strings joins adjacent string literals.
+func (p *erlangParser) strings() (text string) {
+	for p.err == nil && strings.HasPrefix(p.rest, `"`) {
+		text += p.token(stringLiteral)
+	}
+	return text
+}
+
+// token consumes a match of form and returns its groups, without escapes.
+func (p *erlangParser) token(form *regexp.Regexp) string {
+	m := form.FindStringSubmatch(p.rest)
 	if m == nil {
 		p.fail("a value")
-		return t
+		return ""
 	}
-	t.text = escape.ReplaceAllStringFunc(strings.Join(m[1:], ""), func(s string) string {
-		if s == `\n` {
-			return "\n"
+	text := escape.ReplaceAllStringFunc(strings.Join(m[1:], ""), func(s string) string {
+		if i := strings.Index("nrts", s[1:]); i >= 0 {
+			return "\n\r\t "[i : i+1]
 		}
-		if strings.ContainsAny(s, "01234567bdefrstvx^") {
+		if strings.ContainsAny(s, "01234567bdefvx^") {
 			p.fail("a string without control character escapes")
 		}
 		return s[1:]
 	})
 	p.advance(len(m[0]))
-	return t
+	return text
 }
 
 // parseList reads a file that holds one list, followed by a period.

@@ -25,6 +25,12 @@ type RabbitMQ struct {
 // conf has further lines of rabbitmq.conf. Like Need, it skips the test if RabbitMQ is missing.
 func StartRabbitMQ(t testing.TB, plugins, conf string) *RabbitMQ {
 	t.Helper()
+	return StartRabbitMQWith(t, plugins, conf, "[].")
+}
+
+// StartRabbitMQWith is StartRabbitMQ with the content of an advanced.config.
+func StartRabbitMQWith(t testing.TB, plugins, conf, advanced string) *RabbitMQ {
+	t.Helper()
 	check := func(err error) {
 		if t.Helper(); err != nil {
 			t.Fatal(err)
@@ -37,6 +43,7 @@ func StartRabbitMQ(t testing.TB, plugins, conf string) *RabbitMQ {
 	conf = fmt.Sprintf("listeners.tcp.default = 127.0.0.1:%d\ndistribution.listener.interface = 127.0.0.1\n%s\n", port[0], conf)
 	check(os.WriteFile(file("rabbitmq.conf"), []byte(conf), 0o600))
 	check(os.WriteFile(file("plugins"), []byte("["+plugins+"]."), 0o600))
+	check(os.WriteFile(file("advanced.config"), []byte(advanced), 0o600))
 	log, err := os.Create(file("output"))
 	check(err)
 	defer log.Close()
@@ -50,6 +57,7 @@ func StartRabbitMQ(t testing.TB, plugins, conf string) *RabbitMQ {
 			"ERL_EPMD_ADDRESS=127.0.0.1", fmt.Sprint("ERL_EPMD_PORT=", port[2]),
 			"RABBITMQ_MNESIA_BASE=" + file("data"), "RABBITMQ_LOG_BASE=" + file("log"), "RABBITMQ_PID_FILE=" + file("pid"),
 			"RABBITMQ_CONFIG_FILE=" + file("rabbitmq.conf"), "RABBITMQ_ENABLED_PLUGINS_FILE=" + file("plugins"),
+			"RABBITMQ_ADVANCED_CONFIG_FILE=" + file("advanced.config"),
 			"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+sbwt none +sbwtdcpu none +sbwtdio none",
 		}
 		procgroup.Isolate(cmd)
