@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/firemq/firemq/internal/pemfile"
 	"github.com/firemq/firemq/internal/transport"
 )
 
@@ -29,7 +30,7 @@ func (f *clientTLS) tlsConfig() (*tls.Config, error) {
 		return nil, usagef("--ca-file: %s", err)
 	}
 	if f.certFile != "" || f.keyFile != "" {
-		pair, err := tls.LoadX509KeyPair(f.certFile, cmp.Or(f.keyFile, f.certFile))
+		pair, err := pemfile.LoadPair(f.certFile, cmp.Or(f.keyFile, f.certFile))
 		if err != nil {
 			return nil, usagef("cannot load the client certificate: %s; check --cert-file and --key-file", err)
 		}

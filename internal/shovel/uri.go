@@ -7,12 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/pemfile"
 )
 
 // URI is the address of an endpoint.
@@ -93,16 +94,14 @@ func (u *URI) tlsConfig() (*tls.Config, error) {
 	p := u.parsed
 	c := &tls.Config{ServerName: cmp.Or(p.ServerName, p.Host), InsecureSkipVerify: u.query.Get("verify") == "verify_none"}
 	if p.CACertFile != "" {
-		text, err := os.ReadFile(p.CACertFile)
+		c.RootCAs = x509.NewCertPool()
+		err := pemfile.AddCAs(c.RootCAs, p.CACertFile)
 		if err != nil {
 			return nil, fmt.Errorf("cacertfile: %w", err)
 		}
-		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(text) {
-			return nil, errors.New("cacertfile has no certificate in PEM format")
-		}
 	}
 	if p.CertFile+p.KeyFile != "" {
-		pair, err := tls.LoadX509KeyPair(p.CertFile, cmp.Or(p.KeyFile, p.CertFile))
+		pair, err := pemfile.LoadPair(p.CertFile, cmp.Or(p.KeyFile, p.CertFile))
 		if err != nil {
 			return nil, fmt.Errorf("certfile or keyfile: %w", err)
 		}

@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 
+	"github.com/firemq/firemq/internal/pemfile"
 	"github.com/firemq/firemq/internal/websocket"
 )
 
@@ -32,15 +32,13 @@ func TLS(caFile string, insecure bool) (*tls.Config, error) {
 	if caFile == "" {
 		return c, nil
 	}
-	pem, err := os.ReadFile(caFile)
-	if err != nil {
-		return nil, fmt.Errorf("read the CA file: %w", err)
-	}
+	var err error
 	if c.RootCAs, err = x509.SystemCertPool(); err != nil {
 		c.RootCAs = x509.NewCertPool()
 	}
-	if !c.RootCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("the CA file %s has no certificate in PEM form", caFile)
+	err = pemfile.AddCAs(c.RootCAs, caFile)
+	if err != nil {
+		return nil, fmt.Errorf("read the CA file: %w", err)
 	}
 	return c, nil
 }
