@@ -1,12 +1,16 @@
 package mgmt
 
 import (
+	"crypto/tls"
+	"fmt"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/tlsnames"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -68,6 +72,20 @@ func (s *Server) secure(port int) bool {
 	})
 }
 
+// describeTLS fills the TLS fields as RabbitMQ does. Those of the certificate stay null without one.
+func describeTLS(c *api.Connection, state *tls.ConnectionState) {
+	protocol, keyExchange, cipher, mac := tlsnames.Parameters(state)
+	c.SSLProtocol, c.SSLKeyExchange, c.SSLCipher, c.SSLHash = &protocol, &keyExchange, &cipher, &mac
+	if len(state.PeerCertificates) == 0 {
+		return
+	}
+	cert := state.PeerCertificates[0]
+	c.PeerCertSubject = new(tlsnames.DistinguishedName(cert.RawSubject))
+	c.PeerCertIssuer = new(tlsnames.DistinguishedName(cert.RawIssuer))
+	c.PeerCertValidity = new(cert.NotBefore.UTC().Format(time.RFC3339) + " - " + cert.NotAfter.UTC().Format(time.RFC3339))
+	c.PeerCertSerial = new(fmt.Sprintf("%X", cert.SerialNumber))
+}
+
 // protocolName is the protocol as operators know it.
 func protocolName(p string) string {
 	if p == "FMQ1" {
@@ -92,7 +110,10 @@ func (r *request) connection(w *stats.View, c *broker.ConnView, need jsonview.Pa
 	if need&jsonview.PartAddresses != 0 {
 		shown.Host, shown.Port = c.LocalHost()
 		shown.PeerHost, shown.PeerPort = c.RemoteHost()
-		shown.SSL = r.s.secure(shown.Port)
+		shown.SSL = c.TLS != nil || r.s.secure(shown.Port) // a follower forwards /fire without its TLS state
+	}
+	if need&jsonview.PartAddresses != 0 && c.TLS != nil {
+		describeTLS(&shown, c.TLS)
 	}
 	if need&jsonview.PartProperties != 0 {
 		shown.ClientProperties = argumentMap(c.Properties)

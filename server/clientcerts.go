@@ -1,14 +1,17 @@
 package server
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
+
+	"github.com/firemq/firemq/internal/pemfile"
+	"github.com/firemq/firemq/internal/tlsnames"
 )
 
 // loadCAs returns nil if file is empty.
@@ -16,13 +19,10 @@ func loadCAs(file, flag string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
-	pem, err := readPEM(file, "CA file", flag)
-	if err != nil {
-		return nil, err
-	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("TLS file %s has no CERTIFICATE in PEM format: check %s", file, flag)
+	err := pemfile.AddCAs(pool, file)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load the CA file: %w; check %s", err, flag)
 	}
 	return pool, nil
 }
@@ -50,24 +50,10 @@ func (f *caFile) current() (*x509.CertPool, error) {
 	return f.pool, nil
 }
 
-// listenerTLS returns the configuration of the TLS listener that flag, such as "--amqps", enables.
-func (s *Server) listenerTLS(flag string) *tls.Config {
-	if flag == "--https" || flag == "--metrics-tls" {
-		return s.tlsConfig(s.opt.ClientTLS.HTTPSMode)
-	}
-	return s.tlsConfig(s.opt.ClientTLS.Mode)
-}
-
-// certificateOf returns a function that reports the current certificate of a TLS listener.
-func (s *Server) certificateOf(flag string) func() *x509.Certificate { return s.certs.leaf }
-
-// tlsConfig returns a listener's configuration for a ClientTLS mode.
-func (s *Server) tlsConfig(mode string) *tls.Config {
-	c := s.tls.Clone()
-	if s.clientCAs == nil || mode == "off" {
-		return c
-	}
-	if c.ClientAuth = tls.RequireAndVerifyClientCert; mode == "optional" {
+// requestCertificates enables mutual TLS in c, for a ClientTLS mode other than off.
+func (s *Server) requestCertificates(c *tls.Config, mode string) {
+	c.ClientAuth = tls.RequireAndVerifyClientCert
+	if mode == "optional" {
 		c.ClientAuth = tls.VerifyClientCertIfGiven
 	}
 	c.SessionTicketsDisabled = true // a resumed session must not outlive its CA
@@ -81,29 +67,48 @@ func (s *Server) tlsConfig(mode string) *tls.Config {
 		own.ClientCAs = pool
 		return own, nil
 	}
-	return c
 }
 
-// userOf returns the user that a certificate names, or "".
-func (c ClientTLS) userOf(cert *x509.Certificate) string {
-	switch c.LoginFrom {
+// certificateUsers returns the user names that a certificate can log in as. RabbitMQ's name is
+// first, followed by the name that earlier FireMQ releases derived, if that differs.
+func (o *Options) certificateUsers(cert *x509.Certificate) []string {
+	var names []string
+	switch o.ClientTLS.LoginFrom {
 	case "", "distinguished_name":
+		names = []string{tlsnames.DistinguishedName(cert.RawSubject)}
 		var subject pkix.RDNSequence // cert.Subject would reorder the attributes
-		if _, err := asn1.Unmarshal(cert.RawSubject, &subject); err == nil {
-			return subject.String()
+		_, err := asn1.Unmarshal(cert.RawSubject, &subject)
+		if err == nil {
+			names = append(names, subject.String())
 		}
 	case "common_name":
-		return cert.Subject.CommonName
-	case "dns":
-		return cmp.Or(cert.DNSNames...)
-	case "email":
-		return cmp.Or(cert.EmailAddresses...)
-	case "uri":
-		if len(cert.URIs) > 0 {
-			return cert.URIs[0].String()
+		names = []string{tlsnames.CommonName(cert), cert.Subject.CommonName}
+	default:
+		if all, i := alternativeNames(cert, o.ClientTLS.LoginFrom), o.TLS.LoginIndex; i >= 0 && i < len(all) {
+			names = []string{all[i]}
 		}
 	}
-	return ""
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
+}
+
+func alternativeNames(cert *x509.Certificate, kind string) (names []string) {
+	switch kind {
+	case "dns":
+		return cert.DNSNames
+	case "email":
+		return cert.EmailAddresses
+	case "other_name":
+		return tlsnames.OtherNames(cert)
+	case "uri":
+		for _, uri := range cert.URIs {
+			names = append(names, uri.String())
+		}
+	case "ip":
+		for _, ip := range cert.IPAddresses {
+			names = append(names, ip.String())
+		}
+	}
+	return names
 }
 
 // HTTPSAddr returns the address of the HTTPS listener, or nil if it is off.

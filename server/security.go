@@ -8,7 +8,7 @@ func (s *Server) openSecurity() error {
 	if err := s.openClientCAs(); err != nil {
 		return err
 	}
-	s.login.CertificateUser = s.opt.ClientTLS.userOf
+	s.login.CertificateUsers = s.opt.certificateUsers
 	if err := s.openOAuth(); err != nil {
 		return err
 	}

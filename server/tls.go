@@ -3,13 +3,9 @@ package server
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
-	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,8 +19,12 @@ const certPoll = 5 * time.Second
 // connections; those that are open go on.
 type certificates struct {
 	cert, key string // files
+	password  string // of the key
 	log       *slog.Logger
 	current   atomic.Pointer[tls.Certificate]
+
+	// overrides are the certificates of listeners that have their own. Immutable once those are bound.
+	overrides map[string]*certificates
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -55,21 +55,16 @@ func (v version) same(w version) bool {
 }
 
 // openCertificates loads the pair and watches its files every poll until stop.
-func openCertificates(cert, key string, poll time.Duration, log *slog.Logger) (*certificates, error) {
-	c := &certificates{cert: cert, key: key, log: log, quit: make(chan struct{}), over: make(chan struct{})}
+func openCertificates(cert, key, password string, poll time.Duration, log *slog.Logger) (*certificates, error) {
+	c := &certificates{
+		cert: cert, key: key, password: password, log: log, overrides: map[string]*certificates{},
+		quit: make(chan struct{}), over: make(chan struct{}),
+	}
 	if err := c.reload(); err != nil {
 		return nil, err
 	}
 	go c.watch(poll)
 	return c, nil
-}
-
-// config is what TLS listeners use.
-func (c *certificates) config() *tls.Config {
-	return &tls.Config{
-		MinVersion:     tls.VersionTLS12,
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.current.Load(), nil },
-	}
 }
 
 // reload reads the files now. On an error the certificate stays as it was.
@@ -82,7 +77,7 @@ func (c *certificates) reload() error {
 // read: mu held.
 func (c *certificates) read() error {
 	c.loaded = [2]version{versionOf(c.cert), versionOf(c.key)}
-	pair, err := loadPair(c.cert, c.key)
+	pair, err := loadPair(c.cert, c.key, c.password, "--tls")
 	if err != nil {
 		c.failed = err.Error()
 		return err
@@ -128,56 +123,8 @@ func (c *certificates) look() {
 func (c *certificates) stop() {
 	close(c.quit)
 	<-c.over
-}
-
-// loadPair reads a certificate with its chain, and its key. An error is one line that names the cause and
-// the cure.
-func loadPair(certFile, keyFile string) (*tls.Certificate, error) {
-	cert, err := readPEM(certFile, "certificate", "--tls-cert")
-	if err != nil {
-		return nil, err
-	}
-	key, err := readPEM(keyFile, "key", "--tls-key")
-	if err != nil {
-		return nil, err
-	}
-	for _, f := range []struct {
-		text             []byte
-		file, want, flag string
-	}{{cert, certFile, "CERTIFICATE", "--tls-cert"}, {key, keyFile, "PRIVATE KEY", "--tls-key"}} {
-		if !hasBlock(f.text, f.want) {
-			return nil, fmt.Errorf("TLS file %s has no %s in PEM format: check %s", f.file, f.want, f.flag)
-		}
-	}
-	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
-		return nil, fmt.Errorf("TLS certificate %s and key %s cannot be used: %w; the key must match and be unencrypted, and the certificate must precede its chain", certFile, keyFile, err)
-	}
-	return &pair, nil // with its Leaf parsed
-}
-
-func readPEM(file, what, flag string) ([]byte, error) {
-	b, err := readFile(file, maxSettings)
-	if err != nil {
-		if p, ok := errors.AsType[*fs.PathError](err); ok {
-			err = p.Err
-		}
-		return nil, fmt.Errorf("TLS %s %s cannot be read: %w; check the file's permissions and %s", what, file, err, flag)
-	}
-	return b, nil
-}
-
-// hasBlock looks for a PEM block whose type ends in kind: "EC PRIVATE KEY" is one of "PRIVATE KEY".
-func hasBlock(text []byte, kind string) bool {
-	for {
-		block, rest := pem.Decode(text)
-		if block == nil {
-			return false
-		}
-		if strings.HasSuffix(block.Type, kind) {
-			return true
-		}
-		text = rest
+	for _, own := range c.overrides {
+		own.stop()
 	}
 }
 
@@ -187,34 +134,4 @@ func (c *certificates) leaf() *x509.Certificate {
 		return current.Leaf
 	}
 	return nil
-}
-
-// secure loads the certificate, if there is a listener that needs one or files that should be one.
-func (s *Server) secure() (*tls.Config, error) {
-	cert, key := s.opt.TLSCert, s.opt.TLSKey
-	if cert == "" && key == "" {
-		for _, l := range s.listeners {
-			if _, on := address(l.value); on && l.secure {
-				return nil, fmt.Errorf("%s requires a certificate: set --tls-cert and --tls-key", l.flag)
-			}
-		}
-		return nil, nil
-	}
-	if cert == "" || key == "" {
-		return nil, errors.New("TLS requires both a certificate and a key: set --tls-cert and --tls-key")
-	}
-	var err error
-	if s.certs, err = openCertificates(cert, key, certPoll, s.log); err != nil {
-		return nil, err
-	}
-	return s.certs.config(), nil
-}
-
-// ReloadTLS reads the files of the certificate again, for new connections. When they cannot be used the old
-// certificate stays. Any goroutine.
-func (s *Server) ReloadTLS() error {
-	if s.certs == nil {
-		return errors.New("no TLS certificate to reload: set --tls-cert and --tls-key")
-	}
-	return s.certs.reload()
 }

@@ -299,7 +299,7 @@ func TestCertificateFilesAreWatched(t *testing.T) {
 	a, dir, next := newAuthority(t), t.TempDir(), t.TempDir()
 	cert, key := a.issue(dir, 20)
 	logged := make(chan string, 100)
-	c, err := openCertificates(cert, key, time.Millisecond, slog.New(lines(logged)))
+	c, err := openCertificates(cert, key, "", time.Millisecond, slog.New(lines(logged)))
 	if err != nil {
 		t.Fatal(err)
 	}

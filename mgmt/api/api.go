@@ -265,14 +265,14 @@ type Connection struct {
 	FrameMax          uint32            `json:"frame_max"`
 	Timeout           uint16            `json:"timeout"` // heartbeat, s
 	SSL               bool              `json:"ssl" part:"addresses"`
-	SSLProtocol       *string           `json:"ssl_protocol"`
-	SSLCipher         *string           `json:"ssl_cipher"`
-	SSLKeyExchange    *string           `json:"ssl_key_exchange"`
-	SSLHash           *string           `json:"ssl_hash"`
-	PeerCertSubject   *string           `json:"peer_cert_subject"`
-	PeerCertIssuer    *string           `json:"peer_cert_issuer"`
-	PeerCertValidity  *string           `json:"peer_cert_validity"`
-	PeerCertSerial    *string           `json:"peer_cert_serial_number"`
+	SSLProtocol       *string           `json:"ssl_protocol" part:"addresses"`
+	SSLCipher         *string           `json:"ssl_cipher" part:"addresses"`
+	SSLKeyExchange    *string           `json:"ssl_key_exchange" part:"addresses"`
+	SSLHash           *string           `json:"ssl_hash" part:"addresses"`
+	PeerCertSubject   *string           `json:"peer_cert_subject" part:"addresses"`
+	PeerCertIssuer    *string           `json:"peer_cert_issuer" part:"addresses"`
+	PeerCertValidity  *string           `json:"peer_cert_validity" part:"addresses"`
+	PeerCertSerial    *string           `json:"peer_cert_serial_number" part:"addresses"`
 	AuthMechanism     string            `json:"auth_mechanism"`
 	ClientProperties  map[string]any    `json:"client_properties" part:"properties"`
 	UserProvidedName  string            `json:"user_provided_name,omitempty"`

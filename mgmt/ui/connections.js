@@ -75,6 +75,8 @@ function connection(ctx, name) {
     fill(details, facts([
       ["User", c.user], ["Vhost", c.vhost], ["Client", `${c.peer_host}:${c.peer_port}`], ["Connected", `${date(c.connected_at)}, ${duration(Date.now() - c.connected_at)} ago`],
       ["Login", c.auth_mechanism], ["Heartbeat", c.timeout ? `${c.timeout} s` : "off"], ["Max frame size", bytes(c.frame_max)], ["Channels", `${num(c.channels)} of ${num(c.channel_max)}`],
+      ["TLS", c.ssl_protocol && `${c.ssl_protocol.replace("tlsv", "")}, ${c.ssl_cipher}`],
+      ["Certificate", c.peer_cert_subject], ["Issuer", c.peer_cert_issuer], ["Validity", c.peer_cert_validity],
       ["Received", bytes(c.recv_oct)], ["Sent", bytes(c.send_oct)],
     ]));
     fill(client, objectFacts(Object.fromEntries(Object.entries(c.client_properties).map(([k, v]) => [k, show(v)])), "No client properties."));
