@@ -25,10 +25,6 @@ func emptyList(r *request) error { return r.ok([]any{}) }
 
 func nothing(r *request) error { return r.done(false) }
 
-func oauth(r *request) error {
-	return r.ok(map[string]any{"oauth_enabled": r.s.opt.Broker.AcceptsTokens()})
-}
-
 // login of the UI: a cookie with the credentials.
 func postLogin(r *request) error {
 	name, password := string(r.FormValue("username")), string(r.FormValue("password"))

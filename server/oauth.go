@@ -4,42 +4,102 @@ import (
 	"cmp"
 	"crypto/tls"
 	"fmt"
+	"log/slog"
+	"slices"
 
+	"github.com/firemq/firemq/internal/pemfile"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server/internal/oauth"
 )
 
 // openOAuth prepares the verification of access tokens.
 func (s *Server) openOAuth() error {
-	o := s.opt.OAuth
-	if !o.enabled() {
-		return nil
+	v := &oauth.Verifier{Log: s.log}
+	if s.opt.AuthBackends != nil && !slices.Contains(s.opt.AuthBackends, "oauth2") {
+		v.Log = slog.New(slog.DiscardHandler) // another backend authorizes, so tokens need no scopes
 	}
-	roots, err := loadCAs(o.CAFile, "--oauth-ca")
-	if err != nil {
-		return err
-	}
-	v := &oauth.Verifier{
-		Keys:     oauth.NewKeys(o.Issuer, o.JWKSURL, &tls.Config{RootCAs: roots}, s.log),
-		Audience: o.Audience, Issuer: o.Issuer, ScopePrefix: cmp.Or(o.ScopePrefix, o.Audience+"."),
-		ScopeClaims: o.ScopeClaims, UserClaims: o.UserClaims, Algorithms: o.Algorithms,
-	}
-	if o.ScopePrefix == "none" {
-		v.ScopePrefix = ""
-	}
-	v.ScopeAliases = o.ScopeAliases
-	for _, file := range o.KeyFiles {
-		text, err := readFile(file, maxSettings)
-		if err == nil {
-			err = v.AddKeys(text)
-		}
+	sso := mgmt.SSO{PasswordForm: s.opt.OAuth.UIPasswords, NoPasswords: s.opt.OAuth.NoHTTPPasswords}
+	for _, o := range s.opt.OAuth.servers() {
+		r, err := o.resourceServer(s.log)
 		if err != nil {
-			return fmt.Errorf("cannot load the signing keys in %s: %w; check --oauth-keys", file, err)
+			return err
+		}
+		v.Servers = append(v.Servers, r)
+		if o.UI.ClientID != "" || o.UI.PortalURL != "" {
+			sso.Providers = append(sso.Providers, o.uiProvider(r.Provider))
 		}
 	}
-	s.login.VerifyToken = v.Verify
+	if v.Servers != nil {
+		s.login.VerifyToken = v.Verify
+	}
+	s.opt.OAuth.sso = &sso
 	return nil
 }
 
 // sso returns the UI's single sign-on settings.
-func (s *Server) sso() mgmt.SSO { return mgmt.SSO{} }
+func (s *Server) sso() mgmt.SSO { return *s.opt.OAuth.sso }
+
+func (o *OAuth) resourceServer(log *slog.Logger) (*oauth.ResourceServer, error) {
+	roots, err := loadCAs(o.CAFile, "--oauth-ca")
+	if err != nil {
+		return nil, err
+	}
+	client := oauth.NewClient(&tls.Config{RootCAs: roots, VerifyConnection: func(state tls.ConnectionState) error {
+		return checkDepth(state.VerifiedChains, o.CADepth, "oauth.ca_depth")
+	}})
+	p := &oauth.Provider{Issuer: o.Issuer, Accepted: o.AcceptedIssuers, DiscoveryURL: o.DiscoveryURL, Client: client}
+	r := &oauth.ResourceServer{
+		Audience: o.Audience, AnyAudience: o.AnyAudience, Provider: p, Keys: oauth.NewKeys(p, o.JWKSURL, log),
+		Algorithms: o.Algorithms, UserClaims: o.UserClaims, DetailsType: o.DetailsType,
+		ScopePrefix: cmp.Or(o.ScopePrefix, o.Audience+"."), ScopeClaims: o.ScopeClaims, ScopeAliases: o.ScopeAliases,
+	}
+	if o.ScopePrefix == "none" {
+		r.ScopePrefix = ""
+	}
+	r.Static, err = oauth.ParseKeys(o.InlineKeys)
+	if err != nil {
+		return nil, fmt.Errorf("--oauth-inline-keys: %w", err)
+	}
+	for _, file := range o.KeyFiles {
+		keys, err := readSigningKeys(file)
+		if err != nil {
+			return nil, fmt.Errorf("cannot load the signing keys: %w; check --oauth-keys", err)
+		}
+		r.Static = append(r.Static, keys...)
+	}
+	if slices.ContainsFunc(r.Static, oauth.Key.Weak) {
+		log.Warn("an HMAC signing key is shorter than 32 bytes and can be guessed from a token; replace it", "audience", o.Audience)
+	}
+	return r, nil
+}
+
+func readSigningKeys(name string) ([]oauth.Key, error) {
+	file, err := pemfile.Read(name)
+	if err != nil {
+		return nil, err
+	}
+	return oauth.PublicKeys(file)
+}
+
+func (o *OAuth) uiProvider(issuer *oauth.Provider) mgmt.SSOProvider {
+	ui := &o.UI
+	p := mgmt.SSOProvider{ID: o.Audience, Label: ui.Label, PortalURL: ui.PortalURL, LogoutURL: ui.LogoutURL}
+	if ui.PortalURL != "" {
+		return p
+	}
+	login := &oauth.Login{
+		ClientID: ui.ClientID, ClientSecret: ui.ClientSecret, Scopes: cmp.Or(ui.Scopes, defaultUIScopes), LogoutURL: ui.LogoutURL,
+		AuthorizeParams: ui.AuthorizeParams, TokenParams: ui.TokenParams,
+	}
+	if ui.Issuer != "" || ui.DiscoveryURL != "" {
+		login.Providers = append(login.Providers, &oauth.Provider{
+			Issuer: cmp.Or(ui.Issuer, o.Issuer), DiscoveryURL: ui.DiscoveryURL, Client: issuer.Client,
+			Accepted: slices.DeleteFunc(append([]string{o.Issuer}, o.AcceptedIssuers...), func(s string) bool { return s == "" }),
+		})
+	}
+	if o.Issuer != "" || o.DiscoveryURL != "" {
+		login.Providers = append(login.Providers, issuer)
+	}
+	p.Client = login
+	return p
+}

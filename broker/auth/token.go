@@ -11,7 +11,7 @@ import (
 // token is what an access token grants. It replaces the Store's permissions for its user.
 type token struct {
 	expires time.Time
-	scopes  []scope
+	scopes  []string // parsed for each vhost, which {vhost} stands for
 }
 
 // scope is "RIGHT:VHOST/NAME[/KEY]", with each part as a regular expression.
@@ -33,8 +33,8 @@ func TokenUser(name string, scopes []string, expires time.Time) *User {
 	for _, text := range scopes {
 		if tag, ok := strings.CutPrefix(text, "tag:"); ok {
 			u.Tags = append(u.Tags, tag)
-		} else if s, ok := parseScope(text); ok {
-			u.token.scopes = append(u.token.scopes, s)
+		} else {
+			u.token.scopes = append(u.token.scopes, text)
 		}
 	}
 	return u
@@ -86,8 +86,9 @@ func (u *User) Expires() time.Time { return u.token.expires }
 func (t *token) access(vhost string) (*Access, bool) {
 	a := new(Access)
 	var names [3][]string
-	for _, sc := range t.scopes {
-		if anyOf(sc.vhost).match(vhost) {
+	for _, text := range t.scopes {
+		sc, ok := parseScope(strings.ReplaceAll(text, "{vhost}", url.PathEscape(vhost)))
+		if ok && anyOf(sc.vhost).match(vhost) {
 			names[sc.right] = append(names[sc.right], sc.name)
 			a.scopes = append(a.scopes, topicScope{sc.right, anyOf(sc.name), anyOf(sc.key)})
 		}

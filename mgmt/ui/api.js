@@ -20,11 +20,22 @@ let onLogout = () => {};
 // watchLogout sets what is called when the broker no longer knows the user.
 export const watchLogout = (f) => (onLogout = f);
 
-export const loggedIn = () => sessionStorage.getItem(KEY) !== null;
+// A session has the Authorization header, and after single sign-on what renews and ends it.
+export function session() {
+  try {
+    return JSON.parse(sessionStorage.getItem(KEY));
+  } catch {
+    return null; // stored by an earlier version
+  }
+}
+
+export const loggedIn = () => session() !== null;
+
+export const setSession = (s) => sessionStorage.setItem(KEY, JSON.stringify(s));
 
 export function login(name, password) {
   const utf8 = new TextEncoder().encode(`${name}:${password}`);
-  sessionStorage.setItem(KEY, btoa(String.fromCharCode(...utf8)));
+  setSession({ header: `Basic ${btoa(String.fromCharCode(...utf8))}` });
 }
 
 export const logout = () => sessionStorage.removeItem(KEY);
@@ -34,17 +45,30 @@ const otherTabs = new BroadcastChannel(KEY + location.pathname);
 
 export const logoutOtherTabs = () => otherTabs.postMessage({ logout: true });
 
+// renewSession also tells the tabs that share the session, because a refresh token may work only once.
+export function renewSession(old, renewed) {
+  if (session()?.header !== old.header) return;
+  setSession(renewed);
+  otherTabs.postMessage({ old: old.header, renewed });
+}
+
 export function shareLogin({ verified, received, ended }) {
   otherTabs.onmessage = ({ data }) => {
-    if (data.request && verified()) otherTabs.postMessage({ login: sessionStorage.getItem(KEY) });
+    if (data.request && verified()) otherTabs.postMessage({ session: session() });
     if (data.logout && loggedIn()) ended();
-    if (data.login && !loggedIn()) {
-      sessionStorage.setItem(KEY, data.login);
+    if (data.renewed && session()?.header === data.old) setSession(data.renewed);
+    if (data.session && !loggedIn()) {
+      setSession(data.session);
       received();
     }
   };
   if (!loggedIn()) otherTabs.postMessage({ request: true });
 }
+
+let renew = async () => {};
+
+// watchExpiry sets the function that calls wait for when the session's token is about to expire.
+export const watchExpiry = (f) => (renew = f);
 
 // readable removes the HTML entities and Erlang binaries of RabbitMQ's validation errors.
 const readable = (reason) => (reason?.includes?.("Validation failed")
@@ -58,17 +82,19 @@ export const exchangeName = (name) => (name === "" ? "amq.default" : name);
 // call sends one request and gives the decoded answer. Errors: ApiError, Unreachable, AbortError.
 export async function call(method, where, { query, body, headers, signal, raw } = {}) {
   const search = query ? `?${new URLSearchParams(Object.entries(query).filter(([, v]) => v !== undefined && v !== ""))}` : "";
+  if (Date.now() > session()?.renewAt) await renew();
+  return send(method, `api${where}${search}`, { body, signal, raw, headers: { Authorization: session()?.header, ...headers }, cookies: session()?.proxy });
+}
+
+// send is call for any URL, without the session. Only an authenticating proxy needs cookies.
+export async function send(method, url, { body, headers, signal, raw, cookies }) {
   let answer;
   try {
-    answer = await fetch(`api${where}${search}`, {
+    answer = await fetch(url, {
       method, signal,
-      headers: {
-        Authorization: `Basic ${sessionStorage.getItem(KEY)}`,
-        ...(body !== undefined && { "Content-Type": "application/json" }),
-        ...headers,
-      },
+      headers: { ...(body !== undefined && { "Content-Type": "application/json" }), ...headers },
       body: body instanceof Blob ? body : JSON.stringify(body),
-      credentials: "omit", // and so no login window of the browser's either
+      credentials: cookies ? "same-origin" : "omit", // "omit" also suppresses the browser's login window
       cache: "no-store",
     });
   } catch (e) {

@@ -3,7 +3,7 @@
 // A page is an object: title, content (nodes, made once), refresh(signal) (fetches and fills what changes) and
 // every (ms). Only the page that is shown asks the broker for anything, and only while its tab is visible.
 import { admin } from "./admin.js";
-import { Unreachable, call, get, login, loggedIn, logout, logoutOtherTabs, shareLogin, watchLogout } from "./api.js";
+import { Unreachable, call, get, login, loggedIn, logout, logoutOtherTabs, send, shareLogin, watchLogout } from "./api.js";
 import { cluster } from "./cluster.js";
 import { channels, connections } from "./connections.js";
 import { badge, fill, h, link } from "./dom.js";
@@ -13,6 +13,7 @@ import { health, leaveHealth, pollHealth } from "./health.js";
 import { nodes } from "./nodes.js";
 import { overview } from "./overview.js";
 import { queues } from "./queues.js";
+import { finishSSO, logoutURL, startSSO } from "./sso.js";
 
 const PAGES = { overview, connections, channels, exchanges, queues, health, nodes, cluster, admin };
 const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", health: "Health", nodes: "Nodes", cluster: "Cluster", admin: "Admin" };
@@ -26,7 +27,10 @@ let user = null; // who is logged in
 let vhosts = [], vhostsPending = false;
 let shown = null; // the page that is shown
 let frame = null; // its parts: main, banner, nav, select
+let methods = {}; // of logging in, from /api/auth
 let timer, calls = new AbortController();
+
+const explain = (e) => (e.message === "Not management user" ? "This user has none of the tags administrator, monitoring, policymaker and management." : e.message);
 
 async function tryLogin(name, secret, invalid) {
   login(name, secret);
@@ -35,23 +39,24 @@ async function tryLogin(name, secret, invalid) {
   } catch (e) {
     logout();
     if (e.error === "not_authorized") throw new Error(invalid);
-    if (e.message === "Not management user") throw new Error("This user has none of the tags administrator, monitoring, policymaker and management.");
-    throw e;
+    throw new Error(explain(e), { cause: e });
   }
 }
 
 function loginPage(why) {
-  const panel = form([
+  const passwords = form([
     { name: "name", label: "Username", required: true, autocomplete: "username" },
     { name: "password", label: "Password", type: "password", autocomplete: "current-password" },
-  ], [{ text: "Log in", run: (v) => tryLogin(v.name, v.password, "Invalid username or password.") }], { label: "Log in" });
-  get("/auth").then((a) => a.oauth_enabled && panel.after(h("br", {}), form(
+  ], [{ text: "Log in", kind: methods.sso && "", run: (v) => tryLogin(v.name, v.password, "Invalid username or password.") }], { label: "Log in" });
+  const token = form(
     [{ name: "token", label: "Access token", type: "password", required: true }],
     [{ text: "Use token", kind: "", run: (v) => tryLogin("", v.token.trim(), "Invalid or expired token.") }],
-  )), () => {});
+  );
+  const providers = methods.sso?.map((p) => form([], [{ text: `Log in with ${p.label}`, run: () => startSSO(p) }]));
   document.title = "Log in – FireMQ";
-  app.replaceChildren(h("main", { class: "login" }, h("div", { class: "card" }, brand(), h("h1", {}, "Log in"), why && h("p", { class: "problem", role: "alert" }, why), panel)));
-  panel.elements[0].focus();
+  app.replaceChildren(h("main", { class: "login" }, h("div", { class: "card" }, brand(), h("h1", {}, "Log in"), why && h("p", { class: "problem", role: "alert" }, why),
+    providers, !methods.no_passwords && passwords, methods.oauth_enabled && !providers && token)));
+  app.querySelector("input, button").focus();
 }
 
 const brand = () => h("div", { class: "brand" }, h("img", { src: "ui/icon.svg", alt: "", width: 28, height: 28 }), h("span", {}, "FireMQ"));
@@ -85,6 +90,13 @@ function leaveSession(why) {
   loginPage(why);
 }
 
+function logOut() {
+  const provider = logoutURL();
+  logoutOtherTabs();
+  leaveSession();
+  if (provider) location.assign(provider);
+}
+
 watchLogout((e) => user && leaveSession(e.error === "not_authorized" ? "The broker no longer accepts this login." : "This user no longer has management access."));
 
 function build(o) {
@@ -109,7 +121,7 @@ function build(o) {
         h("footer", {}, frame.docs, h("p", { title: "Cluster name" }, o.cluster_name), h("p", { class: "quiet" }, `FireMQ ${o.product_version}`))),
       h("div", { class: "page" },
         h("header", { class: "top" }, frame.scope, frame.interval,
-          h("div", { class: "who" }, h("span", { class: "name" }, user.name), user.tags.map((t) => badge(t, "Tag")), h("button", { type: "button", class: "small", onclick: () => (logoutOtherTabs(), leaveSession()) }, "Log out"))),
+          h("div", { class: "who" }, h("span", { class: "name" }, user.name), user.tags.map((t) => badge(t, "Tag")), h("button", { type: "button", class: "small", onclick: logOut }, "Log out"))),
         frame.alarm, frame.trouble, frame.main)));
   fillVHosts();
 }
@@ -236,7 +248,20 @@ async function alarms(signal) {
 window.addEventListener("hashchange", route);
 document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(timer) : interval() && tick()));
 
-const resume = () => enter().catch((e) => (e instanceof Unreachable ? loginPage(e.message) : leaveSession(e.error === "not_authorized" ? "Please log in again." : e.message)));
-shareLogin({ verified: () => user !== null, received: resume, ended: leaveSession });
-if (loggedIn()) resume();
-else loginPage();
+const resume = (refused = "Please log in again.") =>
+  enter().catch((e) => (e instanceof Unreachable ? loginPage(e.message) : leaveSession(e.error === "not_authorized" ? refused : explain(e))));
+
+async function start() {
+  let fresh, problem;
+  try {
+    methods = await send("GET", "api/auth", {}).catch(() => send("GET", "api/auth", { cookies: true }));
+    fresh = await finishSSO(methods.sso ?? []);
+  } catch (e) {
+    problem = e.message;
+  }
+  shareLogin({ verified: () => user !== null, received: resume, ended: leaveSession });
+  if (loggedIn()) resume(fresh ? "The broker refused the identity provider's token. Its log has the reason." : undefined);
+  else loginPage(problem);
+}
+
+start();

@@ -1,85 +1,67 @@
 package oauth
 
 import (
-	"crypto/tls"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"net"
-	"net/http"
-	"net/url"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/go-jose/go-jose/v4"
 )
 
 const (
 	maxKeyAge     = 5 * time.Minute
 	fetchInterval = time.Second // limits the requests that unknown key IDs cause
-	fetchTimeout  = 4 * time.Second
-	maxDocument   = 1 << 20
 )
 
-// Keys caches an issuer's signing keys. They stay in use while the issuer is unreachable.
+// Keys caches a provider's signing keys. They stay in use while the provider is unreachable.
 type Keys struct {
-	issuer, url string
-	client      *http.Client
-	log         *slog.Logger
-	fetching    sync.Mutex
-	current     atomic.Pointer[keySet]
+	provider   *Provider
+	url        string
+	log        *slog.Logger
+	fetching   sync.Mutex
+	refreshing atomic.Bool // a goroutine replaces keys that are too old
+	current    atomic.Pointer[keySet]
 }
 
 // keySet is the immutable result of a fetch.
 type keySet struct {
-	keys []jose.JSONWebKey
+	keys []Key
 	at   time.Time
 	err  error
 }
 
 // NewKeys fetches keys on demand from jwksURL or, if that is empty, by OpenID Connect discovery.
-func NewKeys(issuer, jwksURL string, config *tls.Config, log *slog.Logger) *Keys {
-	k := &Keys{issuer: issuer, url: jwksURL, log: log, client: &http.Client{
-		Timeout:       fetchTimeout,
-		Transport:     &http.Transport{TLSClientConfig: config, Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+func NewKeys(provider *Provider, jwksURL string, log *slog.Logger) *Keys {
+	k := &Keys{provider: provider, url: jwksURL, log: log}
 	k.current.Store(new(keySet))
 	return k
 }
 
-// CheckURL rejects a source of keys that could be modified in transit.
-func CheckURL(text string) error {
-	u, err := url.Parse(text)
-	if err == nil && u.Host != "" && u.User == nil {
-		local := u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
-		if u.Scheme == "https" || u.Scheme == "http" && local {
-			return nil
-		}
-	}
-	return errors.New("expected an https URL without credentials; http is allowed only on loopback")
-}
-
-func (s *keySet) match(id string) (keys []any) {
+func (s *keySet) match(id string) (keys []Key) {
 	for _, k := range s.keys {
-		if id == "" || k.KeyID == id {
-			keys = append(keys, k.Key)
+		if id == "" || k.id == id {
+			keys = append(keys, k)
 		}
 	}
 	return keys
 }
 
-func (k *Keys) find(id string) ([]any, error) {
-	if k.issuer == "" && k.url == "" {
+// find waits for the provider only if the key is unknown.
+func (k *Keys) find(id string) ([]Key, error) {
+	if k.url == "" && k.provider.Issuer == "" && k.provider.DiscoveryURL == "" {
 		return nil, nil
 	}
 	set := k.current.Load()
-	if set.match(id) == nil || time.Since(set.at) > maxKeyAge {
+	if set.match(id) == nil {
 		set = k.refresh(set)
+	} else if time.Since(set.at) > maxKeyAge && k.refreshing.CompareAndSwap(false, true) {
+		go func() {
+			defer k.refreshing.Store(false)
+			k.refresh(set)
+		}()
 	}
 	if keys := set.match(id); keys != nil {
 		return keys, nil
@@ -98,7 +80,7 @@ func (k *Keys) refresh(old *keySet) *keySet {
 		return set
 	}
 	time.Sleep(time.Until(old.at.Add(fetchInterval)))
-	keys, err := k.fetch()
+	keys, err := k.fetch(context.Background())
 	if err != nil {
 		k.log.Warn("cannot fetch OAuth signing keys; keeping the current ones", "error", err)
 		keys = old.keys
@@ -108,42 +90,29 @@ func (k *Keys) refresh(old *keySet) *keySet {
 	return set
 }
 
-func (k *Keys) fetch() (keys []jose.JSONWebKey, err error) {
-	discovery := struct {
-		URL string `json:"jwks_uri"`
-	}{k.url}
-	if k.url == "" {
-		if err := k.get(strings.TrimSuffix(k.issuer, "/")+"/.well-known/openid-configuration", &discovery); err != nil {
+func (k *Keys) fetch(ctx context.Context) (keys []Key, err error) {
+	address := k.url
+	if address == "" {
+		m, err := k.provider.discover(ctx)
+		if err != nil {
 			return nil, err
 		}
+		address = m.Keys
 	}
 	var document struct{ Keys []json.RawMessage }
-	if err := k.get(discovery.URL, &document); err != nil {
+	err = k.provider.get(ctx, address, &document)
+	if err != nil {
 		return nil, err
 	}
 	if document.Keys == nil {
 		return nil, errors.New("the response is not a JSON Web Key Set")
 	}
-	for _, raw := range document.Keys { // a key of an unknown type must not hide the others
-		var key jose.JSONWebKey
-		if key.UnmarshalJSON(raw) == nil && key.IsPublic() && key.Use != "enc" {
+	for _, raw := range document.Keys {
+		// A key of an unknown type must not hide the others. A published secret is known to everyone.
+		key, err := parseJWK(raw)
+		if err == nil && key.public {
 			keys = append(keys, key)
 		}
 	}
 	return keys, nil
-}
-
-func (k *Keys) get(address string, into any) error {
-	if err := CheckURL(address); err != nil {
-		return err
-	}
-	response, err := k.client.Get(address)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s: %s", address, response.Status)
-	}
-	return json.NewDecoder(io.LimitReader(response.Body, maxDocument)).Decode(into)
 }

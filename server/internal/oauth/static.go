@@ -1,42 +1,133 @@
 package oauth
 
 import (
+	"cmp"
+	"crypto/sha256"
 	"crypto/x509"
-	"encoding/pem"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/firemq/firemq/internal/pemfile"
 )
 
-// AddKeys trusts the public keys and certificates in a PEM file, for any key ID. Call it before Verify.
-func (v *Verifier) AddKeys(text []byte) error {
-	block, rest := pem.Decode(text)
-	if block == nil {
-		return errors.New("the file is not in PEM format")
-	}
-	for ; block != nil; block, rest = pem.Decode(rest) {
-		key, err := publicKey(block)
-		if err != nil {
-			return err
-		}
-		if v.static = append(v.static, key); block.Type == "CERTIFICATE" {
-			break // the CAs of its chain do not sign tokens
-		}
-	}
-	return nil
+// Key verifies signatures.
+type Key struct {
+	id        string
+	algorithm string // the only one that the key is for; "": any that fits its type
+	value     any    // a public key, or an HMAC secret as []byte
+	public    bool   // the source had no private or secret part
 }
 
-func publicKey(block *pem.Block) (any, error) {
-	switch block.Type {
-	case "PUBLIC KEY":
-		return x509.ParsePKIXPublicKey(block.Bytes)
-	case "RSA PUBLIC KEY":
-		return x509.ParsePKCS1PublicKey(block.Bytes)
-	case "CERTIFICATE":
-		cert, err := x509.ParseCertificate(block.Bytes)
+func (k Key) isSecret() bool {
+	_, ok := k.value.([]byte)
+	return ok
+}
+
+// Weak reports whether the key is an HMAC secret that is shorter than RFC 7518 requires.
+func (k Key) Weak() bool { return k.isSecret() && len(k.value.([]byte)) < sha256.Size }
+
+// verifier returns the key for go-jose, which refuses short secrets. HMAC pads its key with zeros to
+// a block, so padding it here changes no signature.
+func (k Key) verifier() any {
+	if secret, ok := k.value.([]byte); ok {
+		return slices.Concat(secret, make([]byte, max(0, sha256.BlockSize-len(secret))))
+	}
+	return k.value
+}
+
+// uaaAlgorithms are the Java names that UAA uses in its keys.
+var uaaAlgorithms = map[string]string{
+	"HMACSHA256": "HS256", "HMACSHA384": "HS384", "HMACSHA512": "HS512", "SHA256withRSA": "RS256", "SHA512withRSA": "RS512",
+}
+
+// parseJWK reads a JSON Web Key, or UAA's {"kty": "MAC", "value": SECRET}. No error quotes the key.
+func parseJWK(raw []byte) (Key, error) {
+	var fields struct {
+		Kty, Kid, Alg, Use, Value string
+		Operations                []string `json:"key_ops"`
+	}
+	var jwk jose.JSONWebKey
+	err := json.Unmarshal(raw, &fields)
+	if fields.Kty == "MAC" {
+		jwk.Key = []byte(fields.Value)
+	} else if err == nil {
+		err = jwk.UnmarshalJSON(raw)
+	}
+	key := Key{id: fields.Kid, algorithm: cmp.Or(uaaAlgorithms[fields.Alg], fields.Alg), value: jwk.Key, public: jwk.IsPublic()}
+	switch secret, isSecret := jwk.Key.([]byte); {
+	case err != nil || isSecret && len(secret) == 0:
+		return key, errors.New("expected a complete JSON Web Key of the type RSA, EC, OKP, oct or MAC")
+	case fields.Use == "enc" || fields.Operations != nil && !slices.Contains(fields.Operations, "verify"):
+		return key, errors.New("its use or key_ops does not allow verifying signatures")
+	case !isSecret:
+		key.value = jwk.Public().Key
+	}
+	return key, nil
+}
+
+// ParseKeys reads a JSON array of JSON Web Keys and PEM strings. It is the only source of secrets.
+func ParseKeys(text string) (keys []Key, err error) {
+	var items []json.RawMessage
+	err = json.Unmarshal([]byte(cmp.Or(text, "[]")), &items)
+	if err != nil {
+		return nil, errors.New("expected a JSON array of JSON Web Keys or PEM strings")
+	}
+	for i, item := range items {
+		name := fmt.Sprint("key ", i+1)
+		var pem string
+		if json.Unmarshal(item, &pem) != nil {
+			key, err := parseJWK(item)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", name, err)
+			}
+			keys = append(keys, key)
+			continue
+		}
+		file, err := pemfile.Parse(name, pem)
 		if err != nil {
 			return nil, err
 		}
-		return cert.PublicKey, nil
+		public, err := PublicKeys(file)
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, public...)
 	}
-	return nil, fmt.Errorf("expected a public key or a certificate, found %s", block.Type)
+	return keys, nil
+}
+
+// PublicKeys returns the public keys and certificates in a PEM file. It skips the CAs and the
+// private key that follow a certificate, because a CA does not sign tokens.
+func PublicKeys(file *pemfile.File) (keys []Key, err error) {
+	inChain := false
+	for _, b := range file.Blocks {
+		key := Key{public: true}
+		switch {
+		case b.Type == "PUBLIC KEY":
+			key.value, err = x509.ParsePKIXPublicKey(b.Bytes)
+		case b.Type == "RSA PUBLIC KEY":
+			key.value, err = x509.ParsePKCS1PublicKey(b.Bytes)
+		case inChain && b.Certificate != nil && !b.Certificate.IsCA:
+			err = errors.New("only CAs may follow a certificate; put each signing certificate in a file of its own")
+		case inChain && (b.Certificate != nil || strings.HasSuffix(b.Type, "PRIVATE KEY")):
+			continue
+		case b.Certificate != nil:
+			key.value, inChain = b.Certificate.PublicKey, true
+		default:
+			err = fmt.Errorf("expected a public key or a certificate, found %s", b.Type)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", b.Place, err)
+		}
+		keys = append(keys, key)
+	}
+	if keys == nil {
+		return nil, fmt.Errorf("%s is not in PEM format", file.Name)
+	}
+	return keys, nil
 }

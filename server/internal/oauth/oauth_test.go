@@ -1,0 +1,242 @@
+package oauth
+
+import (
+	"crypto/ed25519"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/broker/auth"
+)
+
+type object = map[string]any
+
+var (
+	signer = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	encode = base64.RawURLEncoding.EncodeToString
+)
+
+func toJSON(v any) []byte {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return text
+}
+
+func publicJWK(extra object) object {
+	key := object{"kty": "OKP", "crv": "Ed25519", "kid": "k", "x": encode(signer.Public().(ed25519.PublicKey))}
+	maps.Copy(key, extra)
+	return key
+}
+
+// token is signed with HS256 if there is a secret, and otherwise by signer.
+func token(secret []byte, extra object) string {
+	claims := object{"aud": "mq", "sub": "alice", "exp": time.Now().Unix() + 600}
+	maps.Copy(claims, extra)
+	if secret == nil {
+		text := encode([]byte(`{"alg":"EdDSA","kid":"k"}`)) + "." + encode(toJSON(claims))
+		return text + "." + encode(ed25519.Sign(signer, []byte(text)))
+	}
+	text, mac := encode([]byte(`{"alg":"HS256","kid":"k"}`))+"."+encode(toJSON(claims)), hmac.New(sha256.New, secret)
+	mac.Write([]byte(text))
+	return text + "." + encode(mac.Sum(nil))
+}
+
+// verifier has the audience mq, the static keys, and a provider if serve is not nil.
+func verifier(t testing.TB, serve http.HandlerFunc, static ...any) *Verifier {
+	p, log := &Provider{Client: NewClient(nil)}, slog.New(slog.DiscardHandler)
+	if serve != nil {
+		issuer := httptest.NewServer(serve)
+		t.Cleanup(issuer.Close)
+		p.DiscoveryURL = issuer.URL
+	}
+	keys, err := ParseKeys(string(toJSON(static)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &Verifier{Log: log, Servers: []*ResourceServer{{Audience: "mq", ScopePrefix: "mq.", Provider: p, Keys: NewKeys(p, "", log), Static: keys}}}
+}
+
+// publish serves one document that is both the discovery document and the key set.
+func publish(issuer string, key object) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Write(toJSON(object{"issuer": issuer, "jwks_uri": "http://" + r.Host, "keys": []any{key}}))
+	}
+}
+
+func wantResult(t *testing.T, v *Verifier, raw, refusal string) {
+	t.Helper()
+	_, err := v.Verify(raw)
+	if (err == nil) != (refusal == "") || !strings.Contains(fmt.Sprint(err), refusal) {
+		t.Errorf("got %v, want %q", err, refusal)
+	}
+}
+
+func TestPublishedKeysAreUsedAsDeclared(t *testing.T) {
+	for refusal, key := range map[string]object{
+		"":                 {"alg": "EdDSA", "key_ops": []string{"verify"}},
+		"key is for ES256": {"alg": "ES256"},
+		"does not publish": {"key_ops": []string{"encrypt"}},
+		"not publish":      {"d": encode(signer.Seed())},
+	} {
+		wantResult(t, verifier(t, publish("", publicJWK(key))), token(nil, nil), refusal)
+	}
+}
+
+func TestOnlyConfiguredSecretsSign(t *testing.T) {
+	secret, public := []byte("short"), []byte(signer.Public().(ed25519.PublicKey))
+	published := publish("", object{"kty": "oct", "kid": "k", "k": encode(public)})
+	wantResult(t, verifier(t, published, publicJWK(nil)), token(public, nil), "algorithm is not allowed")
+	for _, key := range []object{{"kty": "MAC", "value": "short", "alg": "HMACSHA256"}, {"kty": "oct", "k": encode(secret)}} {
+		v := verifier(t, published, key, publicJWK(nil))
+		wantResult(t, v, token(secret, nil), "")
+		wantResult(t, v, token(nil, nil), "")
+		wantResult(t, v, token(public, nil), "invalid signature")
+		wantResult(t, v, token([]byte{}, nil), "invalid signature")
+	}
+}
+
+func TestIssuers(t *testing.T) {
+	v := verifier(t, publish("https://v2.example/", publicJWK(nil)))
+	p := v.Servers[0].Provider
+	p.Issuer = "https://v2.example"
+	wantResult(t, v, token(nil, object{"iss": "https://v2.example/"}), "")
+	wantResult(t, v, token(nil, nil), "oauth.accepted_issuers")
+	wantResult(t, v, token(nil, object{"iss": "https://v1.example/"}), "oauth.accepted_issuers")
+	p.Accepted = []string{"https://v1.example"}
+	wantResult(t, v, token(nil, object{"iss": "https://v1.example/"}), "")
+
+	v = verifier(t, publish("https://other.example", publicJWK(nil)))
+	v.Servers[0].Provider.Issuer = "https://v2.example"
+	wantResult(t, v, token(nil, object{"iss": "https://v2.example"}), "discovery document's issuer")
+}
+
+func TestEachAudienceHasItsOwnKeys(t *testing.T) {
+	v := verifier(t, nil, publicJWK(nil))
+	dev := verifier(t, nil, object{"kty": "MAC", "value": "dev"}).Servers[0]
+	dev.Audience, v.Servers = "dev", append(v.Servers, dev)
+	wantResult(t, v, token([]byte("dev"), object{"aud": "other dev"}), "")
+	wantResult(t, v, token([]byte("dev"), nil), "algorithm is not allowed")
+	wantResult(t, v, token(nil, object{"aud": "dev"}), "invalid signature")
+	wantResult(t, v, token(nil, object{"aud": []string{"dev", "mq"}}), "more than one")
+	wantResult(t, v, token(nil, object{"aud": "other"}), "does not include mq or dev")
+	v.Servers[0].AnyAudience = true
+	wantResult(t, v, token(nil, object{"aud": "other"}), "")
+}
+
+func TestOldKeysAreRefreshedInTheBackground(t *testing.T) {
+	var stalled atomic.Bool
+	release := make(chan struct{})
+	v := verifier(t, func(w http.ResponseWriter, r *http.Request) {
+		key := publicJWK(nil)
+		if stalled.Load() {
+			<-release
+			key["kid"] = "next"
+		}
+		publish("", key)(w, r)
+	})
+	wantResult(t, v, token(nil, nil), "")
+	keys := v.Servers[0].Keys
+	old := &keySet{keys: keys.current.Load().keys, at: time.Now().Add(-2 * maxKeyAge)}
+	keys.current.Store(old)
+	stalled.Store(true)
+	wantResult(t, v, token(nil, nil), "")
+	if keys.current.Load() != old {
+		t.Error("the login waited for the provider")
+	}
+	close(release)
+	if keys.refresh(old).match("k") != nil {
+		t.Error("the withdrawn key is still cached")
+	}
+}
+
+func TestScopeSources(t *testing.T) {
+	v := verifier(t, nil, publicJWK(nil))
+	var log strings.Builder
+	v.Log = slog.New(slog.NewTextHandler(&log, nil))
+	v.Servers[0].ScopeClaims, v.Servers[0].DetailsType = []string{"a.b.c", "extra", "https://x.example/claims.roles"}, "broker"
+	const detail = `{"authorization_details": [{"type": %q, "locations": %q, "actions": ["read"]}]}`
+	for claims, allowed := range map[string]bool{
+		`{"a": [{"b": [[{"c": "x mq.read:*/q"}]]}]}`:                        true,
+		`{"authorization": {"permissions": [{"scopes": ["mq.read:*/q"]}]}}`: true,
+		`{"https://x.example/claims": {"roles": ["mq.read:*/q"]}}`:          true,
+		`{"extra": {"mq": "write:*/q read:*/q"}}`:                           true,
+		`{"extra": {"other": ["read:*/q"]}}`:                                false,
+		`{"scope": "mq.read:{vhost}/{team}", "team": "q"}`:                  true,
+		`{"scope": "mq.read:*/{team}*", "team": ""}`:                        false,
+		`{"scope": "mq.read:*/{team}*"}`:                                    false,
+
+		fmt.Sprintf(detail, "broker", "cluster:m*/queue:q"):            true,
+		fmt.Sprintf(detail, "other", "cluster:mq"):                     false,
+		fmt.Sprintf(detail, "broker", "cluster:m"):                     false,
+		fmt.Sprintf(detail, "broker", "vhost:*"):                       false,
+		fmt.Sprintf(detail, "broker", "cluster:mq/queue:q/exchange:x"): false,
+	} {
+		var extra object
+		err := json.Unmarshal([]byte(claims), &extra)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := mayRead(t, v, extra, "q"); got != allowed {
+			t.Errorf("%s: allowed is %t", claims, got)
+		}
+	}
+	if !strings.Contains(log.String(), "no applicable scope") {
+		t.Errorf("log: %s", &log)
+	}
+}
+
+func mayRead(t *testing.T, v *Verifier, claims object, name string) bool {
+	u, err := v.Verify(token(nil, claims))
+	if err != nil {
+		t.Fatal(err)
+	}
+	access, ok := auth.NewStore().AccessOf(u, "/")
+	return ok && access.Allowed(auth.Read, name)
+}
+
+// FuzzScopeVariable checks that a claim's value grants exactly one name.
+func FuzzScopeVariable(f *testing.F) {
+	for _, value := range []string{"alice", "*", "a/b", "%2A", "{vhost}", "{sub}", "a b", ".+", "a:b"} {
+		f.Add(value)
+	}
+	v := verifier(f, nil, publicJWK(nil))
+	f.Fuzz(func(t *testing.T, value string) {
+		if value == "" || len(value) > 200 || strings.ToValidUTF8(value, "") != value {
+			return
+		}
+		claims := object{"scope": "mq.read:*/u-{team}", "team": value}
+		if !mayRead(t, v, claims, "u-"+value) || mayRead(t, v, claims, "u-"+value+"x") || value != "/" && mayRead(t, v, claims, "u-/") {
+			t.Errorf("%q is not literal", value)
+		}
+	})
+}
+
+func FuzzKeysAndClaims(f *testing.F) {
+	f.Add(string(toJSON([]any{publicJWK(nil), object{"kty": "MAC", "value": "a"}, "-----BEGIN PUBLIC KEY-----"})))
+	f.Add(`{"a": [{"b": {"mq": "read:*/{a}"}}], "authorization_details": [{"type": "t", "locations": "cluster:*", "actions": "read"}]}`)
+	s := ResourceServer{Audience: "mq", ScopeClaims: []string{"a.b"}, DetailsType: "t"}
+	f.Fuzz(func(t *testing.T, text string) {
+		keys, _ := ParseKeys(text)
+		for _, k := range keys {
+			if k.isSecret() && (k.public || len(k.value.([]byte)) == 0) {
+				t.Error("accepted an empty or public secret")
+			}
+		}
+		var claims object
+		if json.Unmarshal([]byte(text), &claims) == nil {
+			auth.NewStore().AccessOf(auth.TokenUser("u", s.scopes(claims), time.Time{}), "/")
+		}
+	})
+}
