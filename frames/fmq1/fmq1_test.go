@@ -92,6 +92,8 @@ func again(op Op, header []byte) ([]byte, error) {
 		return rare(&Cancelled{})
 	case OpGet:
 		return rare(&Get{})
+	case OpUpdateSecret:
+		return rare(&UpdateSecret{})
 	case OpCommitOffset:
 		return rare(&CommitOffset{})
 	case OpPublish:
@@ -126,7 +128,8 @@ var known = map[Op]string{
 	OpSubscribe: "rid sub queue credit no_ack exclusive tag args", OpUnsubscribe: "rid sub", OpCredit: "sub credit",
 	OpDeliver: "sub tag redelivered exchange key props headers", OpCancelled: "sub code msg",
 	OpAck: "tag multiple", OpNack: "tag multiple requeue", OpGet: "rid queue no_ack", OpCommitOffset: "rid queue name offset",
-	OpGetOK: "rid tag redelivered exchange key remaining props headers",
+	OpUpdateSecret: "rid secret",
+	OpGetOK:        "rid tag redelivered exchange key remaining props headers",
 }
 
 // plain makes a JSON value of a MessagePack one: bin is {"$bin": hex} and an integer that JSON numbers

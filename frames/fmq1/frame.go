@@ -51,6 +51,7 @@ const (
 	OpOK              Op = 0x06
 	OpError           Op = 0x07
 	OpFlow            Op = 0x08
+	OpUpdateSecret    Op = 0x09
 	OpDeclareExchange Op = 0x10
 	OpDeleteExchange  Op = 0x11
 	OpDeclareQueue    Op = 0x12
@@ -75,7 +76,7 @@ const (
 
 var opNames = [256]string{
 	OpHello: "hello", OpWelcome: "welcome", OpPing: "ping", OpPong: "pong", OpClose: "close",
-	OpOK: "ok", OpError: "error", OpFlow: "flow",
+	OpOK: "ok", OpError: "error", OpFlow: "flow", OpUpdateSecret: "update_secret",
 	OpDeclareExchange: "declare_exchange", OpDeleteExchange: "delete_exchange",
 	OpDeclareQueue: "declare_queue", OpDeleteQueue: "delete_queue", OpPurgeQueue: "purge_queue",
 	OpBind: "bind", OpUnbind: "unbind",

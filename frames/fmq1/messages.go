@@ -76,6 +76,15 @@ type Flow struct {
 	Pause bool `msg:"pause,omitempty"`
 }
 
+// UpdateSecret replaces the connection's access token or password (op 0x09).
+type UpdateSecret struct {
+	RID    uint64 `msg:"rid,omitempty"`
+	Secret string `msg:"secret,omitempty"`
+}
+
+// CapUpdateSecret is the capability of UpdateSecret. A server lists it if the client does.
+const CapUpdateSecret = "update-secret"
+
 // DeclareExchange is op 0x10.
 type DeclareExchange struct {
 	RID        uint64 `msg:"rid,omitempty"`

@@ -108,6 +108,7 @@ func samples() []sample {
 		f("nack", OpNack, enc("tag", 3, "multiple", true, "requeue", true), ""),
 		f("get", OpGet, enc("rid", 16, "queue", "jobs", "no_ack", true), ""),
 		f("commit_offset", OpCommitOffset, enc("rid", 17, "queue", "events", "name", "billing", "offset", 41), ""),
+		f("update_secret", OpUpdateSecret, enc("rid", 18, "secret", "new token"), ""),
 		f("get_ok", OpGetOK, enc("rid", 16, "tag", 301, "redelivered", true, "exchange", "orders", "key", "order.created", "remaining", 12,
 			"props", allProps, "headers", allHeaders), "hello"),
 	}

@@ -45,6 +45,7 @@ type Client struct {
 	last     *link         // the one now or before
 	up       chan struct{} // closed when there is a connection again; nil while there is one
 	lost     error         // why there is none
+	secret   string        // for the next login
 	locked   int           // attempts to reconnect that found something exclusive in use
 	closing  bool          // close is sent: nothing is staged any more
 	peerDone bool          // the broker's close came: nothing is read any more
@@ -94,6 +95,7 @@ func (c Config) Dial(ctx context.Context) (*Client, error) {
 	cl := &Client{
 		cfg: c, done: make(chan struct{}), ended: make(chan struct{}), wake: make(chan struct{}, 1), last: l,
 		calls: map[uint64]*call{}, subs: map[uint64]*Subscription{}, topology: newTopology(), next: next,
+		secret: c.Password,
 	}
 	cl.ctx, cl.cancel = context.WithCancel(context.Background())
 	cl.gets = Subscription{c: cl, part: math.MaxInt} // grants no credit

@@ -153,7 +153,11 @@ func (c *Client) giveUp(up chan struct{}) {
 
 // attempt tries once to make a link that is as the one before was.
 func (c *Client) attempt(ctx context.Context) (*link, error) {
-	l, err := c.cfg.openAny(ctx, &c.next)
+	cfg := c.cfg
+	c.mu.Lock()
+	cfg.Password = c.secret
+	c.mu.Unlock()
+	l, err := cfg.openAny(ctx, &c.next)
 	if err != nil {
 		return nil, err
 	}

@@ -82,13 +82,27 @@ func (s *Session) finishLogin(m *wire.Hello, e *broker.Error) {
 		return
 	}
 	caps := capabilities
-	if slices.Contains(m.Caps, wire.CapPeek) {
-		caps = append(slices.Clip(caps), wire.CapPeek)
+	for _, optional := range []string{wire.CapPeek, wire.CapStreams, wire.CapUpdateSecret} {
+		if slices.Contains(m.Caps, optional) {
+			caps = append(slices.Clip(caps), optional)
+		}
 	}
-	if s.streams = slices.Contains(m.Caps, wire.CapStreams); s.streams {
-		caps = append(slices.Clip(caps), wire.CapStreams)
-	}
+	s.streams = slices.Contains(m.Caps, wire.CapStreams)
 	s.welcome(s.peer.Info.Name, negotiate(m.Heartbeat, s.opt.Heartbeat), caps)
+}
+
+// updateSecret verifies a new token or password while input continues, so its reply is not ordered.
+// A refusal leaves the connection with its current secret.
+func (s *Session) updateSecret(f wire.Frame) {
+	var m wire.UpdateSecret
+	if !s.decode(f, &m) {
+		return
+	}
+	s.peer.Refresh(driver.Credentials{Mechanism: driver.Plain, User: s.peer.UserName(), Password: m.Secret}, func(e *broker.Error) {
+		if !s.failed(m.RID, e) {
+			s.answer(wire.OK{RID: m.RID})
+		}
+	})
 }
 
 // negotiate gives the heartbeat interval in seconds: the smaller of the two, none when the client

@@ -234,6 +234,8 @@ func (s *Session) request(f wire.Frame) {
 		s.unsubscribe(f)
 	case wire.OpGet:
 		s.getOne(f)
+	case wire.OpUpdateSecret:
+		s.updateSecret(f)
 	case wire.OpCommitOffset:
 		s.commitOffset(f)
 	default:

@@ -1,8 +1,10 @@
 """Behaviour that the conformance suite does not cover, against a real broker."""
 
 import asyncio
+import json
 import ssl
 import sys
+from urllib.request import Request, urlopen
 from datetime import date
 
 import pytest
@@ -181,3 +183,22 @@ async def test_handle_runs_concurrently_and_raises(url, queue):
         client.nack(0, multiple=True)
         state = await client.declare_queue(queue)
         assert (state.messages, state.consumers) == (0, 0)
+
+
+async def test_a_reconnection_uses_the_last_secret_that_was_not_refused(broker, proxy):
+    def put(path, **body):
+        headers = {"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q=", "Content-Type": "application/json"}
+        url = f"http://{broker['http']}/api/{path}"
+        urlopen(Request(url, json.dumps(body).encode(), headers, method="PUT")).close()
+
+    put("users/rotating", password="first", tags="")
+    put("permissions/%2F/rotating", configure=".*", write=".*", read=".*")
+    reconnected = asyncio.Event()
+    url = "fire://rotating:first@" + proxy.address
+    async with await connect_async(url, on_reconnect=reconnected.set) as client:
+        put("users/rotating", password="second", tags="")
+        await client.update_secret("second")
+        with pytest.raises(firemq.ServerError, match="ACCESS_REFUSED"):
+            await client.update_secret("wrong")
+        proxy.cut()
+        await asyncio.wait_for(reconnected.wait(), 30)

@@ -266,6 +266,19 @@ impl Client {
         self.request(&[stream, name], request).await.map(drop)
     }
 
+    /// Replaces the access token or password with another one of the same user. Reconnections use the new secret,
+    /// even if the client is disconnected now. If the broker refuses it (403 or 530), the client keeps the previous
+    /// one.
+    pub async fn update_secret(&self, secret: &str) -> Result<(), Error> {
+        let previous = self.shared().lock().secret.replace(secret.into());
+        let result = self.request(&[], Request::UpdateSecret(secret.into())).await.map(drop);
+        let mut state = self.shared().lock();
+        if matches!(result, Err(Error::Server { code: 403 | 530, .. })) && state.secret.as_deref() == Some(secret) {
+            state.secret = previous;
+        }
+        result
+    }
+
     async fn require_streams(&self) -> Result<(), Error> {
         if self.shared().connected(|st| st.link.as_ref().map(|link| link.has_streams)).await? {
             return Ok(());

@@ -210,7 +210,11 @@ fn shortened(d: Duration) -> Duration {
 
 /// Tries once to make a connection that is as the one before was.
 async fn attempt(sh: &Arc<Shared>) -> Result<Connection, Error> {
-    let mut c = transport::open(&sh.options, &sh.next_node).await?;
+    let mut options = sh.options.clone();
+    if let Some(secret) = &sh.lock().secret {
+        options.password.clone_from(secret);
+    }
+    let mut c = transport::open(&options, &sh.next_node).await?;
     match timeout(sh.options.timeout, redeclare(sh, &mut c)).await {
         Ok(result) => result?,
         Err(_) => return Err(io::Error::new(io::ErrorKind::TimedOut, "the broker does not answer declarations").into()),

@@ -62,6 +62,7 @@ pub(crate) enum Request {
     Unsubscribe { sub: u64 },
     Get { queue: String, no_ack: bool },
     CommitOffset { stream: String, name: String, offset: u64 },
+    UpdateSecret(String),
 }
 
 /// The answer to a request.
@@ -171,6 +172,8 @@ pub(crate) struct State {
     pub(crate) link: Option<Link>,
     pub(crate) conn_id: String,
     pub(crate) server: String,
+    /// Replaces the password of the options in the next login.
+    pub(crate) secret: Option<String>,
     /// Why there is no connection.
     pub(crate) lost: Option<Error>,
     lost_at: Option<Instant>,
@@ -368,6 +371,9 @@ impl State {
                 .str("name", name)
                 .uint("offset", *offset)
                 .end(&[]),
+            Request::UpdateSecret(secret) => {
+                Encoder::new(out, op::UPDATE_SECRET).uint("rid", rid).str("secret", secret).end(&[])
+            }
             Request::Unsubscribe { sub } => {
                 Encoder::new(out, op::UNSUBSCRIBE).uint("rid", rid).uint("sub", *sub).end(&[])
             }
@@ -489,7 +495,7 @@ impl State {
                     }
                 }
             }
-            Request::PurgeQueue { .. } | Request::CommitOffset { .. } => {}
+            Request::PurgeQueue { .. } | Request::CommitOffset { .. } | Request::UpdateSecret(_) => {}
         }
         call.finish(Ok(reply));
         Ok(())

@@ -25,6 +25,7 @@ struct Broker(TcpListener);
 struct Peer {
     io: TcpStream,
     buf: BytesMut,
+    hello: Vec<u8>,
 }
 
 impl Broker {
@@ -45,8 +46,8 @@ impl Broker {
         let mut preface = [0; 4];
         soon(io.read_exact(&mut preface)).await.unwrap();
         assert_eq!(preface, PREFACE);
-        let mut peer = Peer { io, buf: BytesMut::new() };
-        peer.expect(op::HELLO).await;
+        let mut peer = Peer { io, buf: BytesMut::new(), hello: Vec::new() };
+        peer.hello = peer.expect(op::HELLO).await.1.header.to_vec();
         peer.send(op::WELCOME, |e| {
             e.uint("ver", 1).str("conn_id", "it").uint("heartbeat", heartbeat).uint("max_frame", 1 << 20)
         })
@@ -477,4 +478,24 @@ async fn streams_need_the_capability() {
     let subscribe = client.subscribe_stream("log", crate::Offset::At(0), SubscribeOptions::default());
     assert!(matches!(soon(subscribe).await, Err(Error::Invalid(_))));
     assert!(matches!(soon(client.commit_offset("log", "name", 0)).await, Err(Error::Invalid(_))));
+}
+
+#[tokio::test]
+async fn a_reconnection_uses_the_last_secret_that_was_not_refused() {
+    let has = |header: &[u8], text: &str| String::from_utf8_lossy(header).contains(text);
+    let broker = Broker::new().await;
+    let (client, mut peer) = broker.client(broker.options()).await;
+    let (accepted, ()) = tokio::join!(client.update_secret("second"), async {
+        let (h, f) = peer.expect(op::UPDATE_SECRET).await;
+        assert!(has(&f.header, "second"));
+        peer.ok(h.rid).await;
+    });
+    accepted.unwrap();
+    let (refused, ()) = tokio::join!(client.update_secret("wrong"), async {
+        let rid = peer.expect(op::UPDATE_SECRET).await.0.rid;
+        peer.send(op::ERROR, |e| e.uint("rid", rid).uint("code", 403)).await;
+    });
+    assert!(matches!(refused, Err(Error::Server { code: 403, .. })));
+    drop(peer);
+    assert!(has(&broker.accept().await.hello, "second"));
 }

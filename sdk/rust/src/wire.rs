@@ -34,6 +34,7 @@ pub(crate) mod op {
     pub(crate) const OK: u8 = 0x06;
     pub(crate) const ERROR: u8 = 0x07;
     pub(crate) const FLOW: u8 = 0x08;
+    pub(crate) const UPDATE_SECRET: u8 = 0x09;
     pub(crate) const DECLARE_EXCHANGE: u8 = 0x10;
     pub(crate) const DELETE_EXCHANGE: u8 = 0x11;
     pub(crate) const DECLARE_QUEUE: u8 = 0x12;

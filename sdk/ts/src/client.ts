@@ -123,6 +123,7 @@ export class Client {
   readonly #dial: Dial;
   readonly #addresses: readonly Address[];
   #nextAddress = 0;
+  #secret: string; // for the next login
   readonly #options: ConnectOptions;
   readonly #reconnect: Required<{ [K in keyof ReconnectOptions]: number }> | undefined;
 
@@ -163,6 +164,7 @@ export class Client {
   private constructor(dial: Dial, addresses: readonly Address[], options: ConnectOptions) {
     this.#dial = dial;
     this.#addresses = addresses;
+    this.#secret = addresses[0]!.password;
     this.#options = options;
     const heartbeat = options.heartbeat ?? 0;
     if (!Number.isSafeInteger(heartbeat) || heartbeat < 0) throw new InvalidError("the heartbeat must be a whole number of seconds");
@@ -482,6 +484,22 @@ export class Client {
     await this.#call("commit_offset", request, o.signal);
   }
 
+  /**
+   * Replaces the access token or password with another one of the same user. Reconnections use the new secret,
+   * even if the client is disconnected now. If the broker refuses it (403 or 530), the client keeps the previous one.
+   */
+  async updateSecret(secret: string, o: Call = {}): Promise<void> {
+    if (typeof secret !== "string") throw new InvalidError("the secret must be a string");
+    const previous = this.#secret;
+    this.#secret = secret;
+    try {
+      await this.#call("update_secret", () => ({ secret }), o.signal);
+    } catch (e) {
+      if (e instanceof ServerError && (e.code === 403 || e.code === 530) && this.#secret === secret) this.#secret = previous;
+      throw e;
+    }
+  }
+
   #requireStreams(): void {
     if (this.#ready?.hasStreams === false) throw new InvalidError("this broker version does not support streams; upgrade the broker");
   }
@@ -695,7 +713,7 @@ export class Client {
     const { name = "", heartbeat = 30, timeout = 10_000 } = this.#options;
     connection = await Connection.open(
       this.#dial,
-      address,
+      { ...address, password: this.#secret },
       { name, heartbeat, timeout: Math.ceil(timeout / this.#addresses.length) },
       {
         frame: (f) => this.#frame(f),

@@ -19,6 +19,7 @@ export type Request =
   | "bind"
   | "unbind"
   | "commit_offset"
+  | "update_secret"
   | "subscribe"
   | "unsubscribe"
   | "get";

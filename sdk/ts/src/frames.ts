@@ -11,6 +11,7 @@ export const Op = {
   ok: 0x06,
   error: 0x07,
   flow: 0x08,
+  update_secret: 0x09,
   declare_exchange: 0x10,
   delete_exchange: 0x11,
   declare_queue: 0x12,
@@ -71,6 +72,7 @@ const fields = {
   nack: { tag: "uint", multiple: "bool", requeue: "bool" },
   get: { rid: "uint", queue: "str", no_ack: "bool" },
   get_ok: { rid: "uint", tag: "uint", redelivered: "bool", remaining: "uint", ...message },
+  update_secret: { rid: "uint", secret: "str" },
   commit_offset: { rid: "uint", queue: "str", name: "str", offset: "uint" },
 } as const satisfies Record<OpName, Record<string, Kind>>;
 

@@ -683,3 +683,15 @@ test("stream calls are refused if the broker lacks the capability", async (t) =>
   await assert.rejects(c.commitOffset("log", "name", 0), /does not support streams/);
   await assert.rejects(c.subscribe("log", { offset: -1 }), /non-negative integer/);
 });
+
+test("a reconnection uses the last secret that the broker has not refused", async (t) => {
+  const { b, c, p } = await connected(t);
+  const accepted = c.updateSecret("second");
+  assert.equal((await p.grant("update_secret")).secret, "second");
+  await accepted;
+  const refused = c.updateSecret("wrong");
+  p.send("error", { rid: (await p.expect("update_secret")).header.rid, code: 403, msg: "ACCESS_REFUSED" });
+  await assert.rejects(refused, ServerError);
+  p.drop();
+  assert.equal((await b.accept()).hello?.auth["pass"], "second");
+});

@@ -155,6 +155,7 @@ class Client(BaseClient):
     subscribe = _blocking_subscription(_blocking(AsyncClient.subscribe))
     get = _blocking(AsyncClient.get)
     commit_offset = _blocking(AsyncClient.commit_offset)
+    update_secret = _blocking(AsyncClient.update_secret)
 
     def publish_nowait(self, message: Message) -> Future[None]:
         """Queue a message and return the future of its confirm. Messages keep their order."""

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterable, Iterable
 from contextlib import suppress
 from typing import Self, Unpack
 
-from ._errors import ClosedError, FireError
+from ._errors import ClosedError, FireError, InvalidError, ServerError
 from ._frames import Frame, Op
 from ._message import Body, Delivery, Message, Properties, encode_publish
 from ._options import ConnectOptions, Settings
@@ -306,6 +306,23 @@ class AsyncClient(BaseClient):
             "offset": check_int(offset, "offset"),
         }
         await self._session.call(Op.COMMIT_OFFSET, lambda: header)
+
+    async def update_secret(self, secret: str) -> None:
+        """Replace the access token or password with another one of the same user.
+
+        Reconnections use the new secret, even if the client is disconnected now. If the broker
+        refuses it (403 or 530), the client keeps the previous one.
+        """
+        if not isinstance(secret, str):
+            raise InvalidError("the secret must be a str")
+        session = self._session
+        previous, session.secret = session.secret, secret
+        try:
+            await session.call(Op.UPDATE_SECRET, lambda: {"secret": secret})
+        except ServerError as error:
+            if error.code in (403, 530) and session.secret == secret:
+                session.secret = previous
+            raise
 
     async def close(self) -> None:
         """Send pending acks and disconnect. Unfinished calls and publishes raise ClosedError."""

@@ -25,6 +25,7 @@ class Op(IntEnum):
     OK = 0x06
     ERROR = 0x07
     FLOW = 0x08
+    UPDATE_SECRET = 0x09
     DECLARE_EXCHANGE = 0x10
     DELETE_EXCHANGE = 0x11
     DECLARE_QUEUE = 0x12
@@ -85,6 +86,7 @@ _SCHEMAS: dict[int, Header] = {
     Op.NACK: _fields("tag", bools="multiple requeue"),
     Op.GET: _fields("rid", "queue", "no_ack"),
     Op.GET_OK: _fields("rid tag remaining", bools="redelivered") | _MESSAGE,
+    Op.UPDATE_SECRET: _fields("rid", "secret"),
     Op.COMMIT_OFFSET: _fields("rid offset", "queue name"),
 }
 _HAS_PAYLOAD = frozenset((Op.PUBLISH, Op.RETURN, Op.DELIVER, Op.GET_OK))

@@ -10,6 +10,7 @@ import ssl
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from functools import partial
 from typing import TypeAlias
 
@@ -51,6 +52,7 @@ class Session:
         policy = settings.reconnect
         self._policy = policy if isinstance(policy, Reconnect) else Reconnect()
         self.settings = settings
+        self.secret = first.password  # for the next login
         self.loop = asyncio.get_running_loop()
         self._thread = threading.get_ident()
         self.pid = os.getpid()
@@ -240,7 +242,7 @@ class Session:
             async with asyncio.timeout(timeout):
                 transport = await dial(address, self._tls)
                 connection = Connection(transport, self._on_frame, self.publisher.flush, self._lost)
-                await connection.login(address, self.settings)
+                await connection.login(replace(address, password=self.secret), self.settings)
         except (ServerError, InvalidError):
             raise
         except builtins.TimeoutError:

@@ -66,7 +66,7 @@ fn every_vector_decodes_to_its_header() {
         assert_eq!(generic(&encode_map(&got).unwrap()).unwrap(), got, "{name} encoded again");
         ops.insert(f.op);
     }
-    assert_eq!(ops.len(), 28, "ops with a vector");
+    assert_eq!(ops.len(), 29, "ops with a vector");
 }
 
 #[test]
