@@ -91,6 +91,7 @@ type Options struct {
 
 	Login LoginOptions
 	Audit *slog.Logger // receives administrative actions; nil: discarded
+	Rules Rules
 }
 
 // tuning is for tests, which are too small for the real bounds; zero values stand for those.
@@ -283,6 +284,7 @@ func prepare(o Options) *Broker {
 		o.OnGrowth = func() {}
 	}
 	o.tuning.fill()
+	o.Rules.limit(&o.tuning)
 	b := &Broker{
 		opt: o, log: o.Log,
 		routes: route.New[*Queue](),

@@ -182,7 +182,7 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 	d = &typed
 	b.topo.RLock()
 	q := v.queues[name]
-	room := v.roomForQueue(name)
+	room := b.roomForQueue(v, name)
 	b.topo.RUnlock()
 	if q != nil {
 		return c.redeclare(q, d)
@@ -225,7 +225,7 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 		q.owner = c
 	}
 	b.topo.Lock()
-	other, full := v.queues[name], v.roomForQueue(name)
+	other, full := v.queues[name], b.roomForQueue(v, name)
 	if gone := b.topo.vhosts[v.name] != v; gone || other != nil || full != nil {
 		b.topo.Unlock()
 		c.account.ReleaseObject(size, d.Exclusive)
@@ -260,22 +260,34 @@ func (c *Conn) redeclare(q *Queue, d *QueueDeclare) (QueueStatus, *Error) {
 	if q.exclusive != d.Exclusive || q.exclusive && q.owner != c {
 		return QueueStatus{}, lockedError(q.name, q.vhost)
 	}
+	compare := compareQueue
+	if c.b.opt.Rules.relaxes(q, d) {
+		compare = compareRelaxed
+	}
+	if e := compare(q, d); e != nil {
+		return QueueStatus{}, e
+	}
+	c.promise(q.noted)
+	c.b.counters.QueuesDeclared.Add(1)
+	return q.status(c.begin()), nil
+}
+
+// compareQueue returns the first difference between q and a declare.
+func compareQueue(q *Queue, d *QueueDeclare) *Error {
 	differ := func(key string, received, current bool) *Error {
 		return refuse(PreconditionFailed, "inequivalent arg '%s' for %s: received '%t' but current is '%t'",
 			key, queueName(q.name, q.vhost), received, current)
 	}
 	switch {
 	case q.declared != d.Durable && !q.exclusive:
-		return QueueStatus{}, differ("durable", d.Durable, q.declared)
+		return differ("durable", d.Durable, q.declared)
 	case q.autoDelete != d.AutoDelete:
-		return QueueStatus{}, differ("auto_delete", d.AutoDelete, q.autoDelete)
+		return differ("auto_delete", d.AutoDelete, q.autoDelete)
 	}
 	if text, ok := policy.Equivalent(q.args, d.Args, queueName(q.name, q.vhost)); !ok {
-		return QueueStatus{}, refuse(PreconditionFailed, "%s", text)
+		return refuse(PreconditionFailed, "%s", text)
 	}
-	c.promise(q.noted)
-	c.b.counters.QueuesDeclared.Add(1)
-	return q.status(c.begin()), nil
+	return nil
 }
 
 // promise notes that the answer to a verb waits until the journal has committed pos. What the broker

@@ -26,13 +26,29 @@ func (l Limits) limit(name string) (n int, limited bool) {
 }
 
 // AddVHost makes a vhost with its pre-declared exchanges; created is false if it exists. Permissions
-// are given apart.
+// are given apart, except those of Rules.NewVHosts. It ignores Rules.MaxVHosts.
 func (b *Broker) AddVHost(name string) (created bool) {
-	b.topo.Lock()
-	defer b.topo.Unlock()
+	created, _ = b.addVHost(name, false)
+	return created
+}
+
+// CreateVHost is AddVHost within Rules.MaxVHosts. Error: PreconditionFailed.
+func (b *Broker) CreateVHost(name string) (created bool, e *Error) { return b.addVHost(name, true) }
+
+func (b *Broker) addVHost(name string, limited bool) (created bool, e *Error) {
 	c := &change{Op: opAddVHost, VHost: name}
-	b.topo.mustCommit(c)
-	return c.changed
+	b.topo.Lock()
+	if limited && b.topo.vhosts[name] == nil {
+		e = b.CheckVHostLimit(name, len(b.topo.vhosts)+1)
+	}
+	if e == nil {
+		b.topo.mustCommit(c)
+	}
+	b.topo.Unlock()
+	if c.changed {
+		b.ApplyVHostDefaults(name)
+	}
+	return c.changed, e
 }
 
 // DeleteVHost deletes a vhost with all that is in it, permissions included, and closes its connections.
@@ -126,9 +142,18 @@ func (b *Broker) VHostLimits(vhost string) Limits {
 }
 
 // roomForQueue says whether one more queue may be declared. topo locked.
-func (v *VHost) roomForQueue(name string) *Error {
+func (b *Broker) roomForQueue(v *VHost, name string) *Error {
 	if n, limited := v.limits.limit(MaxQueues); limited && len(v.queues) >= n {
 		return refuse(PreconditionFailed, "cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", name, v.name, n)
+	}
+	if limit := b.opt.Rules.MaxQueues; limit > 0 {
+		total := 0
+		for _, other := range b.topo.vhosts {
+			total += len(other.queues)
+		}
+		if total >= limit {
+			return refuse(PreconditionFailed, "cannot declare queue '%s': queue limit in cluster (%d) is reached", name, limit)
+		}
 	}
 	return nil
 }
@@ -188,6 +213,15 @@ func (c *Conn) countChannel() *Error {
 	if limited && b.usage[user].channels >= n {
 		return refuse(NotAllowed, "number of channels opened for user '%s' has reached the maximum allowed user limit of %d", user, n)
 	}
+	if limit := b.opt.Rules.MaxChannels; limit > 0 {
+		total := 0
+		for _, u := range b.usage {
+			total += u.channels
+		}
+		if total >= limit {
+			return refuse(NotAllowed, "number of channels opened on node '%s' has reached the maximum allowed limit of %d", b.opt.Node, limit)
+		}
+	}
 	b.count(user, 0, 1)
 	return nil
 }
@@ -196,7 +230,7 @@ func (c *Conn) countChannel() *Error {
 type VHostMeta struct {
 	Description      string   `json:"description,omitempty"`
 	Tags             []string `json:"tags,omitempty"`
-	DefaultQueueType string   `json:"default_queue_type,omitempty"` // "": classic
+	DefaultQueueType string   `json:"default_queue_type,omitempty"` // "": that of Rules
 	Tracing          bool     `json:"tracing,omitempty"`
 	Protected        bool     `json:"protected_from_deletion,omitempty"` // DeleteVHost refuses
 }
@@ -232,10 +266,14 @@ func (b *Broker) ChangeVHostMeta(vhost string, alter func(*VHostMeta)) *Error {
 }
 
 // withDefaultType adds the vhost's default queue type to the arguments of a queue that names none and
-// can be of that type.
+// can be of that type. The broker's default applies only to new queues, so that clients can still
+// declare the queues from before it was set.
 func (c *Conn) withDefaultType(d *QueueDeclare) table.Table {
 	c.b.topo.RLock()
 	kind := c.vhost.meta.DefaultQueueType
+	if kind == "" && c.vhost.queues[d.Name] == nil {
+		kind = c.b.opt.Rules.DefaultQueueType
+	}
 	c.b.topo.RUnlock()
 	if kind != policy.Quorum.String() && kind != policy.Stream.String() || !d.Durable || d.Exclusive || d.AutoDelete || d.Name == "" {
 		return d.Args

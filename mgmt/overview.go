@@ -57,7 +57,7 @@ func overview(r *request) error {
 		RatesMode: "basic", SampleRetention: retention, ExchangeTypes: exchangeTypes,
 		ClusterName: r.s.clusterName(), ClusterTags: map[string]any{}, NodeTags: map[string]any{},
 		ErlangVersion: runtime.Version(), ErlangFullVersion: platform(), CryptoLibVersion: cryptoVersion(),
-		ReleaseSupport: "supported", DefaultQueueType: "classic", OpPolicyUpdating: !r.s.opt.LockOperatorPolicies, Node: r.s.opt.Node,
+		ReleaseSupport: "supported", DefaultQueueType: r.s.opt.Broker.DefaultQueueType(), OpPolicyUpdating: !r.s.opt.LockOperatorPolicies, Node: r.s.opt.Node,
 	}
 	var sum stats.Lengths
 	for _, v := range r.vhosts() {

@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -26,6 +27,7 @@ func listVHosts(r *request) error {
 func (r *request) vhost(w *stats.View, traffic *broker.Traffic, octets broker.Octets, name string) api.VHost {
 	b := r.s.opt.Broker
 	m := b.VHostMeta(name)
+	m.DefaultQueueType = cmp.Or(m.DefaultQueueType, b.DefaultQueueType())
 	metadata := definitions.MetadataOf(m)
 	sum := b.VHostTotals(name)
 	s := w.VHosts[name]
@@ -89,7 +91,10 @@ func putVHost(r *request) error {
 	if m.Tracing, err = b.Bool("tracing", false); err != nil {
 		return err
 	}
-	created := r.s.opt.Broker.AddVHost(name)
+	created, e := r.s.opt.Broker.CreateVHost(name)
+	if e != nil {
+		return refusal(e)
+	}
 	if e := r.s.opt.Broker.ChangeVHostMeta(name, func(old *broker.VHostMeta) {
 		if m.Protected = old.Protected; b["tracing"] == nil {
 			m.Tracing = old.Tracing

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,7 +20,11 @@ import (
 // createDefaultVHost replaces the empty "/" of a new broker with Options.DefaultVHost.
 func (s *Server) createDefaultVHost(b *broker.Broker) error {
 	name := cmp.Or(s.opt.DefaultVHost, "/")
-	if name == "/" || !b.HasVHost("/") {
+	if !b.HasVHost("/") {
+		return nil
+	}
+	if name == "/" {
+		b.ApplyVHostDefaults(name)
 		return nil
 	}
 	b.AddVHost(name)
@@ -26,6 +32,12 @@ func (s *Server) createDefaultVHost(b *broker.Broker) error {
 		return fmt.Errorf("create default vhost %q: %s", name, e.Text)
 	}
 	return nil
+}
+
+func (s *Server) setClusterName(b *broker.Broker) {
+	if name := s.opt.ClusterName; name != "" && name != b.ClusterName() {
+		b.SetGlobal("cluster_name", jsonobject.Encode(name))
+	}
 }
 
 func (s *Server) createDefaultUser(b *broker.Broker) error {
@@ -40,6 +52,9 @@ func (s *Server) createDefaultUser(b *broker.Broker) error {
 	}
 	if err := p.Validate(); err != nil {
 		return err
+	}
+	if e := b.CheckPassword(o.DefaultPass); e != nil {
+		return fmt.Errorf("%s; set another with --default-pass", e.Text)
 	}
 	if err := users.AddUser(o.DefaultUser, o.DefaultPass, tags...); err != nil {
 		return err
@@ -78,6 +93,9 @@ func (s *Server) warnOfRabbitMQData(data string) {
 	}
 }
 
+// importHash is the global parameter that identifies the last import, named as in RabbitMQ.
+const importHash = "imported_definition_hash_value"
+
 // importFile loads the definitions of Options.Import and waits until they are on disk. It comes before the first
 // user is made: definitions with users need no other.
 func (s *Server) importFile(b *broker.Broker, failed <-chan struct{}) error {
@@ -94,12 +112,22 @@ func (s *Server) importFile(b *broker.Broker, failed <-chan struct{}) error {
 		}
 		return fmt.Errorf("definitions file %s cannot be read: %w; name another with --import", name, err)
 	}
+	hash := jsonobject.Encode(fmt.Sprintf("%x", sha256.Sum256(document)))
+	if s.opt.ImportIfChanged && bytes.Equal(b.Globals()[importHash], hash) {
+		s.log.Info("definitions not imported: they have not changed", "file", name)
+		return nil
+	}
 	warnings, err := mgmt.Import(b, document, "")
 	if err != nil {
 		return fmt.Errorf("definitions file %s was not imported: %w; correct it, or start without --import", name, err)
 	}
 	for _, w := range warnings {
-		s.log.Warn("definitions: "+w, "file", name)
+		warnAlways(s.log, "definitions: "+w, "file", name)
+	}
+	if s.opt.ImportIfChanged {
+		b.SetGlobal(importHash, hash)
+	} else if b.Globals()[importHash] != nil {
+		b.DeleteGlobal(importHash)
 	}
 	select {
 	case <-b.Settled():

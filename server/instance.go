@@ -33,7 +33,7 @@ func (s *Server) brokerOptions() broker.Options {
 		Node: s.nodeName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
 		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,
 		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke, Login: s.login, Audit: s.part(auditModule),
-		OnParameter: s.shovels.Notify, DiskSpace: s.diskSpace,
+		OnParameter: s.shovels.Notify, DiskSpace: s.diskSpace, Rules: s.opt.Rules,
 	}
 	if s.spans != nil {
 		o.Tracer = s.spans
@@ -71,11 +71,13 @@ func (s *Server) activate(in *instance) {
 // closed if the broker can commit nothing more.
 func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) error {
 	b, dir := in.broker, in.dir
-	if (dir == nil || dir.New) && in.recovery.Queues == 0 && len(b.Users().Users()) == 0 {
+	fresh := (dir == nil || dir.New) && in.recovery.Queues == 0 && len(b.Users().Users()) == 0
+	if fresh {
 		if err := s.createDefaultVHost(b); err != nil {
 			return err
 		}
 	}
+	s.setClusterName(b)
 	if s.opt.EventExchange {
 		b.EnableEvents(cmp.Or(s.opt.DefaultVHost, "/"))
 	}
@@ -84,7 +86,9 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 			return err
 		}
 	}
-	if len(b.Users().Users()) == 0 {
+	// The users of Rules.NewVHosts do not replace the default user, but imported ones do.
+	_, exists := b.Users().User(s.opt.DefaultUser)
+	if len(b.Users().Users()) == 0 || fresh && !exists && (!imports || s.opt.Import == "") {
 		if dir != nil && in.recovery.Queues > 0 {
 			const notice = "the definitions have no user, so the default user was created"
 			s.log.Warn(notice, "user", s.opt.DefaultUser)

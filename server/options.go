@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -57,6 +58,12 @@ type Options struct {
 	// Import is a file or directory of definitions that the start loads before it listens; "": none. If anything in it is
 	// wrong the start fails and nothing is changed.
 	Import string
+	// ImportIfChanged skips Import if the definitions are those of the last import.
+	ImportIfChanged bool
+	// Rules are the defaults and limits that hold across vhosts.
+	Rules broker.Rules
+	// ClusterName replaces the stored cluster name at every start; "": it is kept.
+	ClusterName string
 	// NoExtensions restricts delays to x-delayed-message exchanges, and policies with delivery-limit
 	// to quorum queues, as in RabbitMQ.
 	NoExtensions bool

@@ -18,7 +18,7 @@ func Export(b *broker.Broker, version, cluster string) api.Definitions {
 		Permissions:      convert(users.Permissions(), func(p auth.Permission) api.Permission { return api.Permission(p) }),
 		TopicPermissions: convert(users.TopicPermissions(), func(p auth.TopicPermission) api.TopicPermission { return api.TopicPermission(p) }),
 		VHosts: convert(b.VHosts(), func(name string) api.VHostDefinition {
-			m := b.VHostMeta(name)
+			m := exportedMeta(b, name)
 			return api.VHostDefinition{
 				Name: name, Description: m.Description, Tags: orEmpty(m.Tags), Tracing: m.Tracing,
 				Limits: limitsOf(b.VHostLimits(name)), Metadata: MetadataOf(m),
@@ -30,13 +30,22 @@ func Export(b *broker.Broker, version, cluster string) api.Definitions {
 
 // ExportVHost returns one vhost's definitions. Its queues, exchanges and bindings name no vhost.
 func ExportVHost(b *broker.Broker, version, name string) api.VHostDefinitions {
-	m := b.VHostMeta(name)
+	m := exportedMeta(b, name)
 	return api.VHostDefinitions{
 		RabbitVersion: level, RabbitMQVersion: level, ProductName: "FireMQ", ProductVersion: version,
 		Format: "single_virtual_host", OriginalVHost: name, Limits: limitsOf(b.VHostLimits(name)),
 		Explanation: "Definitions of virtual host '" + name + "'", Description: m.Description,
 		Metadata: MetadataOf(m), VHostParts: exportParts(b, []string{name}, false),
 	}
+}
+
+// exportedMeta names the effective default queue type, because an import takes the type literally.
+func exportedMeta(b *broker.Broker, vhost string) broker.VHostMeta {
+	m := b.VHostMeta(vhost)
+	if m.DefaultQueueType == "" {
+		m.DefaultQueueType = b.DefaultQueueType()
+	}
+	return m
 }
 
 func exportParts(b *broker.Broker, vhosts []string, named bool) (d api.VHostParts) {

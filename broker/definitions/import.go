@@ -224,6 +224,9 @@ func (m *importer) readUsers(doc jsonobject.Object) {
 			m.fault("user '%s': %s", name, err)
 			return
 		}
+		if password, ok := b["password"].(string); ok && m.b.CheckPassword(password) != nil {
+			m.fault("user '%s': %s", name, m.b.CheckPassword(password).Text)
+		}
 		if u.Algorithm == "" {
 			u.Algorithm = algorithm
 		}
@@ -280,8 +283,10 @@ func (m *importer) readVHost(b jsonobject.Object) {
 	}
 	if kind, ok := pick("default_queue_type").(string); ok {
 		switch kind {
-		case "", "undefined", "classic", "rabbit_classic_queue":
+		case "", "undefined":
 			kind = ""
+		case "classic", "rabbit_classic_queue":
+			kind = "classic"
 		case "quorum", "rabbit_quorum_queue":
 			kind = "quorum"
 		case "stream", "rabbit_stream_queue":
@@ -302,6 +307,9 @@ func (m *importer) readVHost(b jsonobject.Object) {
 		m.newVHosts = make(map[string]newVHost)
 	}
 	m.newVHosts[name] = append(m.newVHosts[name], says...)
+	if e := m.b.CheckVHostLimit(name, len(m.vhosts)+1); e != nil && !m.vhosts[name] {
+		m.fault("%s", e.Text)
+	}
 	m.vhosts[name] = true
 }
 

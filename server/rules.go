@@ -1,0 +1,83 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/broker/pattern"
+)
+
+var ruleSettings = []Setting{
+	{
+		Flag: "default-queue-type", Section: "queues", Key: "default_type", Default: "classic", Arg: "type", kind: text,
+		Help:  "type of new durable queues, unless the client or the vhost names one: classic, quorum or stream",
+		apply: field(func(c *Config) *string { return &c.Options.Rules.DefaultQueueType }, choiceOf("classic", "quorum", "stream")),
+	},
+	{
+		Flag: "relaxed-redeclare", Section: "queues", Key: "relaxed_redeclare", Default: "false", kind: boolean,
+		Help:  "let clients declare an existing quorum queue as a classic queue",
+		apply: field(func(c *Config) *bool { return &c.Options.Rules.RelaxedRedeclare }, parseBool),
+	},
+	countLimit("vhosts", "vhosts", func(c *Config) *int { return &c.Options.Rules.MaxVHosts }),
+	countLimit("queues", "queues in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxQueues }),
+	countLimit("exchanges", "exchanges in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxExchanges }),
+	countLimit("channels", "channels on all connections", func(c *Config) *int { return &c.Options.Rules.MaxChannels }),
+	countLimit("consumers", "consumers per channel", func(c *Config) *int { return &c.Options.Rules.MaxConsumers }),
+	{
+		Flag: "password-pattern", Section: "users", Key: "password_pattern", Default: "", Arg: "pattern", kind: text,
+		Help:  "regular expression that new passwords must match, such as ^.{12,}",
+		apply: field(func(c *Config) **pattern.Regexp { return &c.Options.Rules.Passwords }, parsePasswordPattern),
+	},
+	{
+		Flag: "cluster-name", Section: "compat", Key: "cluster_name", Default: "", Arg: "name", kind: text,
+		Help:  "cluster name that clients and metrics see, set at every start",
+		apply: field(func(c *Config) *string { return &c.Options.ClusterName }, parseText),
+	},
+	{
+		Flag: "import-if-changed", Section: "storage", Key: "import_if_changed", Default: "false", kind: boolean,
+		Help:  "skip the import if the definitions are the same as at the last one",
+		apply: field(func(c *Config) *bool { return &c.Options.ImportIfChanged }, parseBool),
+	},
+	{
+		Flag: "extra-listeners", Section: "listeners", Key: "extra", Default: "", Arg: "listeners", kind: list,
+		Help:  "comma-separated further addresses of messaging listeners, such as amqp=[::1]:5672,mqtt=1884",
+		apply: field(func(c *Config) *[]string { return &c.Options.MoreListeners }, parseMoreListeners),
+	},
+	{
+		Flag: "ignore-rabbitmq-keys", Section: "compat", Key: "ignore_rabbitmq_keys", Default: "", Arg: "keys", kind: list,
+		Help:  "comma-separated RabbitMQ keys or key prefixes to ignore, such as cluster_formation",
+		apply: func(*Config, string) error { return nil }, // readRabbitMQ has used it
+	},
+}
+
+func countLimit(name, what string, at func(*Config) *int) Setting {
+	return Setting{
+		Flag: "max-" + name, Section: "limits", Key: name, Default: "0", Arg: "count", kind: count,
+		Help: "maximum number of " + what + "; 0 for no limit", apply: field(at, countWithin(0, 1<<31-1)),
+	}
+}
+
+func parsePasswordPattern(s string) (*pattern.Regexp, error) {
+	if s == "" {
+		return nil, nil
+	}
+	return pattern.Compile(s)
+}
+
+func parseMoreListeners(s string) (items []string, _ error) {
+	all, _ := parseList(s)
+	for _, item := range all {
+		name, addr, _ := strings.Cut(item, "=")
+		if !slices.Contains(clientListenerNames(), name) {
+			return nil, errors.New("expected NAME=ADDRESS, where NAME is one of " + strings.Join(clientListenerNames(), ", "))
+		}
+		_, err := parseListener(addr)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", item, err)
+		}
+		items = append(items, item)
+	}
+	return items, nil
+}
