@@ -48,7 +48,7 @@ func (s *Server) openMember(ctx context.Context) error {
 	s.activate(m.standby)
 	listen, _ := address(o.Listen)
 	m.Node, err = cluster.Open(ctx, cluster.Config{
-		Name: s.opt.NodeName, Dir: s.opt.Data, Listen: listen, Peers: peers, SecretFile: o.SecretFile,
+		Name: s.opt.NodeName, Dir: s.opt.Data, Listen: listen, Peers: peers, SecretFile: o.SecretFile, Secret: o.Cookie,
 		ElectionTimeout: o.ElectionTimeout, MemoryLimit: s.Resources().MemoryLimit, Log: s.part("cluster"),
 		AllowLag: o.AllowLag, PreferredLeader: o.PreferredLeader,
 		Lead: m.lead, Resources: m.resources, FreeSpace: m.freeSpace, OnFatal: s.fail,

@@ -3,11 +3,14 @@ package server
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/mgmt"
+	"github.com/firemq/firemq/server/internal/rabbitconf"
 )
 
 // Cluster makes the server a node of a cluster. The zero value is a standalone broker.
@@ -15,6 +18,7 @@ type Cluster struct {
 	Listen          string        // listener for the other nodes
 	Peers           []string      // NAME=HOST:PORT of every node, including this one
 	SecretFile      string        // shared by all nodes
+	Cookie          string        // the secret itself, if SecretFile is empty
 	ElectionTimeout time.Duration // 0: 500 ms
 	PreferredLeader string        // the node that should lead while it is healthy; "": none
 	AllowLag        bool          // let a slow node fall behind instead of throttling publishers
@@ -22,7 +26,7 @@ type Cluster struct {
 
 func (c Cluster) enabled() bool {
 	_, listens := address(c.Listen)
-	return listens || len(c.Peers) > 0 || c.SecretFile != "" || c.PreferredLeader != "" || c.AllowLag
+	return listens || len(c.Peers) > 0 || c.SecretFile+c.Cookie != "" || c.PreferredLeader != "" || c.AllowLag
 }
 
 var clusterSettings = []Setting{
@@ -49,6 +53,11 @@ var clusterSettings = []Setting{
 		Flag: "cluster-secret-file", Section: "cluster", Key: "secret_file", Default: "", Arg: "file", kind: text,
 		Help:  "file with the secret that all cluster nodes share, at least 32 bytes",
 		apply: field(func(c *Config) *string { return &c.Options.Cluster.SecretFile }, parseText),
+	},
+	{
+		Flag: "cluster-cookie", Section: "cluster", Key: "cookie", Default: "", Arg: "secret", kind: text, Secret: true,
+		Help:  "the shared secret itself, if cluster.secret_file is not set",
+		apply: field(func(c *Config) *string { return &c.Options.Cluster.Cookie }, parseText),
 	},
 	{
 		Flag: "cluster-election-timeout", Section: "cluster", Key: "election_timeout", Default: "500ms", Arg: "duration", kind: duration,
@@ -79,7 +88,7 @@ func (o *Options) checkCluster() error {
 	c := o.Cluster
 	_, listens := address(c.Listen)
 	var missing []string
-	for i, set := range []bool{o.NodeName != "", listens, len(c.Peers) > 0, c.SecretFile != ""} {
+	for i, set := range []bool{o.NodeName != "", listens, len(c.Peers) > 0, c.SecretFile+c.Cookie != ""} {
 		if !set {
 			missing = append(missing, "--"+clusterSettings[i].Flag)
 		}
@@ -96,7 +105,26 @@ func (o *Options) checkCluster() error {
 	case o.Ephemeral || o.NoSync:
 		return errors.New("a cluster node must fsync its data: remove --ephemeral, --dev and --fsync=false")
 	}
-	return cluster.CheckSecretFile(c.SecretFile)
+	return cluster.CheckSecret(c.SecretFile, c.Cookie)
+}
+
+// checkFormation is checkCluster. If RabbitMQ's node list configures the cluster, its errors also say
+// how to stay standalone, because earlier releases ignored that list.
+func (c *Config) checkFormation() error {
+	o, peers := &c.Options, c.values[c.at("cluster-peers")]
+	err := o.checkCluster()
+	if peers.source != byRabbitMQ {
+		return err
+	}
+	_, missing := os.Stat(filepath.Join(o.Data, "journal"))
+	if err == nil && missing == nil && !cluster.IsMember(o.Data) {
+		err = fmt.Errorf("data directory %s belongs to a standalone broker and was not changed; to form the cluster, "+
+			"run firemq cluster init --data %[1]s on the one node whose data it should keep, and give the others empty directories", o.Data)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w; %s", peers.name, err, rabbitconf.Standalone)
+	}
+	return nil
 }
 
 func (s *Server) nodeName() string {

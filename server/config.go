@@ -324,6 +324,7 @@ type Config struct {
 	ShutdownTimeout time.Duration
 	File            string   // the settings file that was read, "" for none
 	RabbitMQFiles   []string // RabbitMQ configuration files that were read
+	RabbitMQKeys    []RabbitMQKey
 	Warnings        []string // ignored or suspicious settings, each with its place
 
 	values []given // by position in the table
@@ -366,13 +367,22 @@ type Sources struct {
 // Resolve reads all sources and checks them. The error has everything that is wrong, each with its
 // place and the cure, joined by errors.Join.
 func Resolve(from Sources) (*Config, error) {
+	c, err := Review(from)
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// Review is Resolve, but returns the Config also with an error. Only its files, keys and warnings
+// are then valid.
+func Review(from Sources) (*Config, error) {
 	c := &Config{values: make([]given, len(table))}
 	var errs []error
 	bad := func(err error) { errs = append(errs, err) }
 	for i := range table {
 		c.values[i].text = table[i].Default
 	}
-	errs = c.readRabbitMQ(&from)
 	if text, err := c.openFile(from.File); err != nil {
 		bad(err)
 	} else if c.File != "" {
@@ -399,7 +409,10 @@ func Resolve(from Sources) (*Config, error) {
 		if text, ok := from.Flags[s.Flag]; ok {
 			*v = given{text: text, source: byFlag}
 		}
-		if err := s.apply(c, v.text); err != nil {
+	}
+	errs = append(c.readRabbitMQ(&from), errs...)
+	for i := range table {
+		if err := table[i].apply(c, c.values[i].text); err != nil {
 			bad(fmt.Errorf("%s: %w", c.place(i), err))
 		}
 	}
@@ -410,10 +423,7 @@ func Resolve(from Sources) (*Config, error) {
 		c.warnOfWebSockets()
 		c.warnOfCertificateLogin()
 	}
-	if len(errs) > 0 {
-		return nil, errors.Join(errs...)
-	}
-	return c, nil
+	return c, errors.Join(errs...)
 }
 
 const samplerArg = "OTEL_TRACES_SAMPLER_ARG"
@@ -557,7 +567,7 @@ func (c *Config) combinations() (errs []error) {
 	if err := c.Options.checkSecurity(); err != nil {
 		errs = append(errs, err)
 	}
-	if err := c.Options.checkCluster(); err != nil {
+	if err := c.checkFormation(); err != nil {
 		errs = append(errs, err)
 	}
 	// The default message size is for large and small brokers.

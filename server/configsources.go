@@ -2,10 +2,13 @@ package server
 
 import (
 	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/internal/secretfile"
 	"github.com/firemq/firemq/server/internal/rabbitconf"
 )
 
@@ -16,18 +19,38 @@ func (from *Sources) getenv(name string) (value string) {
 	return value
 }
 
-// readRabbitMQ takes values from RabbitMQ's configuration. Every other source overwrites them.
+// RabbitMQKey says what FireMQ does with one key of RabbitMQ's configuration.
+type RabbitMQKey struct {
+	Name, Place string
+	Class       string // "applied", "satisfied", "irrelevant" or "refused"
+	Note        string // the settings that it sets, the reason, or the alternative
+}
+
+// readRabbitMQ takes values from RabbitMQ's configuration, for the settings that no other source gives.
 func (c *Config) readRabbitMQ(from *Sources) []error {
+	hostname, _ := os.Hostname() // only a node list needs it, and then fails without it
 	r := rabbitconf.Load(rabbitconf.Sources{
 		Env:         from.getenv,
 		Dir:         from.RabbitMQDir,
 		ReadFile:    func(name string) ([]byte, error) { return readFile(name, maxSettings) },
 		TotalMemory: func() int64 { return systemProbe().total() },
+		ParseSize:   parseSize,
+		Hostname:    hostname,
+		Own: func(flag string) (string, bool) {
+			v := &c.values[c.at(flag)]
+			return v.text, v.source != byDefault
+		},
 	})
 	for flag, v := range r.Settings {
-		c.values[c.at(flag)] = given{text: v.Text, source: byRabbitMQ, name: v.Place + ": " + v.Key}
+		if i := c.at(flag); c.values[i].source == byDefault {
+			c.values[i] = given{text: v.Text, source: byRabbitMQ, name: v.Place + ": " + v.Key}
+		}
 	}
-	c.RabbitMQFiles, c.Warnings = r.Files, r.Warnings
+	for _, k := range r.Keys {
+		c.RabbitMQKeys = append(c.RabbitMQKeys, RabbitMQKey{k.Name, k.Place, k.Class.String(), k.Note})
+	}
+	c.Options.Rules.NewVHosts = r.NewVHosts
+	c.RabbitMQFiles, c.Warnings = r.Files, append(r.Warnings, c.Warnings...)
 	return r.Errors
 }
 
@@ -38,6 +61,9 @@ func (s *Setting) fileVariable() string {
 	}
 	return ""
 }
+
+// listBreak matches the space around a comma, where a list may continue on the next line.
+var listBreak = regexp.MustCompile(`\s*,\s*`)
 
 // readSecret applies a *_FILE variable, as used for Docker and Kubernetes secrets.
 func (c *Config) readSecret(i int, from *Sources) error {
@@ -53,7 +79,13 @@ func (c *Config) readSecret(i int, from *Sources) error {
 	if err != nil {
 		return fmt.Errorf("cannot read the file named by %s: %w", name, err)
 	}
-	text := strings.TrimRight(strings.TrimPrefix(string(b), "\uFEFF"), "\r\n")
+	if table[i].kind == list {
+		b = listBreak.ReplaceAll(b, []byte(","))
+	}
+	text, err := secretfile.Value(from.getenv(name), b)
+	if err != nil {
+		return fmt.Errorf("%w, or give the exact value in %s", err, table[i].Env())
+	}
 	c.values[i] = given{text: text, source: bySecretFile, name: name}
 	return nil
 }

@@ -66,7 +66,8 @@ func (s *Server) exposure() mgmt.Exposure {
 }
 
 func (o *Options) requiresClientCertificate() bool {
-	return o.ClientTLS.CAFile != "" && o.ClientTLS.Mode != "optional" && o.ClientTLS.Mode != "off"
+	mode := o.tlsOf("amqps").ClientAuth
+	return o.ClientTLS.CAFile != "" && mode != "optional" && mode != "off"
 }
 
 // fireMode returns "on", "off" or "strict".
@@ -133,10 +134,9 @@ func (g *fireGate) admit(local, client net.Addr, state *tls.ConnectionState) err
 	return errFireAddress
 }
 
-// ServesWebSocket reports whether /fire is open on plain HTTP, at least to local clients.
+// ServesWebSocket reports whether /fire is open on a plain HTTP listener, at least to local clients.
 func (o *Options) ServesWebSocket() bool {
-	_, http := address(o.HTTP)
-	return http && (o.fireMode() == "on" || o.fireMode() == "strict" && o.hasPlaintextListener())
+	return o.fireMode() == "on" || o.fireMode() == "strict" && o.hasPlaintextListener()
 }
 
 func (o *Options) hasPlaintextListener() bool {
@@ -148,7 +148,8 @@ func (o *Options) hasPlaintextListener() bool {
 // warnOfWebSockets reports WebSocket endpoints that are more or less open than they appear.
 func (c *Config) warnOfWebSockets() {
 	o := &c.Options
-	if o.Exposure.FireWebSocket == auto && o.ServesWebSocket() && !o.hasPlaintextListener() {
+	_, http := address(o.HTTP)
+	if http && o.Exposure.FireWebSocket == auto && o.ServesWebSocket() && !o.hasPlaintextListener() {
 		c.Warnings = append(c.Warnings, "the AMQP and FireMQ listeners are off, but /fire on the HTTP listener accepts "+
 			"plaintext messaging: set --fire-websocket to strict or off, or to on behind a TLS proxy")
 	}

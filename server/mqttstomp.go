@@ -134,7 +134,7 @@ func listenerSettings(name string, ports [4]string, of func(*Config) *ProtocolLi
 		apply: field(func(c *Config) *string { return &of(c).VHost }, parseText),
 	}, Setting{
 		Flag: name + "-anonymous", Section: name, Key: "anonymous", Default: "true", kind: boolean,
-		Help:  "log loopback " + title + " clients without credentials in as guest, while guest has its default password",
+		Help:  "accept " + title + " clients without credentials; see auth.anonymous_user",
 		apply: field(func(c *Config) *bool { return &of(c).NoAnonymous }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
 	}, Setting{
 		Flag: name + "-certificate-login", Section: name, Key: "certificate_login", Default: "false", kind: boolean,

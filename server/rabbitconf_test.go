@@ -103,14 +103,14 @@ func TestRabbitMQErrorsNameFileAndLine(t *testing.T) {
 		"rabbitmq.conf": {
 			"ssl_options.verify = verify_peer", "auth_mechanisms.1 = GSSAPI",
 			"ssl_options.fail_if_no_peer_cert = true", "ssl_cert_login_from = serial",
-			"auth_backends.1 = kerberos", "proxy_protocol = yes", "default_password = hunter2",
+			"auth_backends.1 = dummy", "proxy_protocol = yes", "default_password = hunter2",
 			"default_pass hunter2", "default_pass = 'hunter2", `default_pass = "hunter2"`,
 			"default_pass = encrypted:hunter2", "default_pass = $(UNSET)", "default_pass = #hunter2",
 			"heartbeat = soon", "loopback_users.guest = no", "definitions.import_backend = https", "h\x00e\x00",
 		},
 		"advanced.config": {
 			"[{rabbit, [{ssl_options, [{verify, verify_peer}]}]}].",
-			"[{rabbit, [{auth_backends, [{rabbit_auth_backend_kerberos, rabbit_auth_backend_internal}]}]}].",
+			"[{rabbit, [{auth_backends, [{rabbit_auth_backend_dummy, rabbit_auth_backend_internal}]}]}].",
 			`[{rabbit, [{default_pass, {encrypted, <<"hunter2">>}}]}].`,
 			"[{rabbit, [{x, fun a:b/1}]}].", "[{rabbit, []}]", `["other.config"].`,
 		},
@@ -144,7 +144,7 @@ func TestConfigurationWarnings(t *testing.T) {
 		File: settingsFile(t, "limits.consumer_timeout = 1800000"),
 		Env:  environment("RABBITMQ_ERLANG_COOKIE", "x"),
 	})
-	want := []string{"custom_plugin", "ERLANG_COOKIE", "did you mean heartbeat?", "conf:3: log.file", "1800000ms"}
+	want := []string{"custom_plugin", "did you mean heartbeat?", "conf:3: log.file", "ERLANG_COOKIE", "1800000ms"}
 	if !slices.EqualFunc(c.Warnings, want, strings.Contains) {
 		t.Errorf("%q, want %q", c.Warnings, want)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker/pattern"
+	"github.com/firemq/firemq/server/internal/rabbitconf"
 )
 
 var ruleSettings = []Setting{
@@ -46,7 +47,7 @@ var ruleSettings = []Setting{
 		apply: field(func(c *Config) *[]string { return &c.Options.MoreListeners }, parseMoreListeners),
 	},
 	{
-		Flag: "ignore-rabbitmq-keys", Section: "compat", Key: "ignore_rabbitmq_keys", Default: "", Arg: "keys", kind: list,
+		Flag: rabbitconf.Ignore, Section: "compat", Key: "ignore_rabbitmq_keys", Default: "", Arg: "keys", kind: list,
 		Help:  "comma-separated RabbitMQ keys or key prefixes to ignore, such as cluster_formation",
 		apply: func(*Config, string) error { return nil }, // readRabbitMQ has used it
 	},

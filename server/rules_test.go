@@ -16,6 +16,7 @@ func init() {
 		"fire-websocket":       values("strict", "off", sample{"true", "expected one of"}),
 		"metrics-auth":         values("management", "all", sample{"true", "expected one of"}),
 		"hsts":                 values("max-age=1", "max-age=2; preload", sample{"a\nb", "printable"}),
+		"cluster-cookie":       values("a", "b"),
 		"cluster-name":         values("shop", "a b"),
 		"ignore-rabbitmq-keys": values("cluster_formation", "a.b,c"),
 		"extra-listeners":      values("amqp=[::1]:1", "mqtt=1,mqtt=2", sample{"http=1", "NAME=ADDRESS"}, sample{"amqp=x", "host:port"}),

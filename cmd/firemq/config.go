@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"text/tabwriter"
 
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
@@ -50,10 +52,10 @@ func (f *settingFlag) Type() string {
 	return f.kind
 }
 
-// resolveSettings reads flags, environment and file.
-func resolveSettings(t terminal, flags *pflag.FlagSet) (*server.Config, error) {
+// settingSources returns the sources of a broker that has these flags.
+func settingSources(t terminal, flags *pflag.FlagSet) (server.Sources, error) {
 	if err := fromEnv(t, flags); err != nil {
-		return nil, err
+		return server.Sources{}, err
 	}
 	from := server.Sources{Flags: make(map[string]string), Env: t.env, RabbitMQDir: t.rabbitMQDir}
 	from.File, _ = flags.GetString("config")
@@ -63,6 +65,15 @@ func resolveSettings(t terminal, flags *pflag.FlagSet) (*server.Config, error) {
 			from.Flags[f.Name] = v.text
 		}
 	})
+	return from, nil
+}
+
+// resolveSettings reads flags, environment and file.
+func resolveSettings(t terminal, flags *pflag.FlagSet) (*server.Config, error) {
+	from, err := settingSources(t, flags)
+	if err != nil {
+		return nil, err
+	}
 	c, err := server.Resolve(from)
 	if err != nil {
 		return nil, usagef("%s", oneLine(err))
@@ -73,7 +84,7 @@ func resolveSettings(t terminal, flags *pflag.FlagSet) (*server.Config, error) {
 func newConfig(t terminal) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "config",
-		Short: "Validate a configuration file or print the effective configuration",
+		Short: "Validate or print the effective configuration",
 		Args:  noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return usagef("specify check or show: see %s --help", c.CommandPath())
@@ -84,51 +95,82 @@ func newConfig(t terminal) *cobra.Command {
 }
 
 func newConfigCheck(t terminal) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use:   "check [FILE]",
-		Short: "Validate a configuration file, by default " + server.DefaultFile,
-		Long: `Check validates a firemq.toml, rabbitmq.conf or Erlang-format .config file on its own, without
-flags or environment settings. It prints each error and warning with its file and line.
-For RabbitMQ's formats it also reads RABBITMQ_ENABLED_PLUGINS_FILE, or else the enabled_plugins
-beside the file. The exit status is 1 if the file has errors.`,
+		Short: "Validate the configuration that the broker would load, or one file",
+		Long: `Check validates what a broker would load with the same flags, environment and working directory.
+For each key of RabbitMQ's configuration it prints the class (applied, satisfied, irrelevant or
+refused) and the reason, without the value. The exit status is 1 if there are errors.
+
+With FILE it reads only that firemq.toml, rabbitmq.conf or Erlang-format .config file, and the flags.
+For RabbitMQ's formats it also reads the node name, the Erlang cookie, and the plugins in
+RABBITMQ_ENABLED_PLUGINS_FILE or else in the enabled_plugins beside the file.`,
 		Args: argsBetween(0, 1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			file := server.DefaultFile
-			if len(args) > 0 {
-				file = args[0]
+		RunE: func(c *cobra.Command, args []string) error {
+			from, err := settingSources(t, c.Flags())
+			if err != nil {
+				return err
 			}
-			config, err := checkFile(t, file)
+			if len(args) > 0 {
+				from = fileSources(t, args[0], from.Flags)
+			}
+			config, err := server.Review(from)
+			printReport(t, config.RabbitMQKeys)
+			printWarnings(t, config)
 			if err != nil {
 				return &problems{err}
 			}
-			printWarnings(t, config)
-			_, err = fmt.Fprintf(t.out, "%s is valid\n", file)
+			subject := "The configuration"
+			if len(args) > 0 {
+				subject = args[0]
+			} else if config.File != "" && config.RabbitMQFiles == nil {
+				subject = config.File
+			}
+			_, err = fmt.Fprintf(t.out, "%s is valid\n", subject)
 			return err
 		},
 	}
+	addHiddenSettings(c.Flags())
+	return c
 }
 
-// checkFile reads one file. A .conf or .config file is RabbitMQ's, unless it is FireMQ's TOML.
-func checkFile(t terminal, file string) (*server.Config, error) {
-	config, err := server.Resolve(server.Sources{File: file})
+// nodeVariables identify a node within the node list of a rabbitmq.conf.
+var nodeVariables = []string{"RABBITMQ_NODENAME", "RABBITMQ_ERLANG_COOKIE", "RABBITMQ_DIST_PORT", "HOME"}
+
+// fileSources reads one file. A .conf or .config file is RabbitMQ's, unless it is FireMQ's TOML.
+func fileSources(t terminal, file string, flags map[string]string) server.Sources {
+	own := server.Sources{File: file, Flags: flags}
+	_, err := server.Resolve(own)
 	if ext := filepath.Ext(file); err == nil || errors.Is(err, fs.ErrNotExist) || ext != ".conf" && ext != ".config" {
-		return config, err
+		return own
 	}
 	text, _ := os.ReadFile(file)
 	if toml, _ := regexp.Match(`(?m)^\s*(\[\w+\]\s*$|(limits|storage|users|tls)\.)`, text); toml && filepath.Ext(file) == ".conf" {
-		return nil, err
+		return own
 	}
-	return server.Resolve(server.Sources{File: os.DevNull, Env: func(name string) (string, bool) {
+	return server.Sources{File: os.DevNull, Flags: flags, Env: func(name string) (string, bool) {
 		switch {
 		case name == "RABBITMQ_CONFIG_FILE":
 			return file, true
 		case name == "RABBITMQ_ENABLED_PLUGINS_FILE":
 			return pluginsFile(t, file)
-		case bytes.Contains(text, []byte("$("+name+")")):
+		case bytes.Contains(text, []byte("$("+name+")")), slices.Contains(nodeVariables, name) && bytes.Contains(text, []byte("nodes")):
 			return t.env(name)
 		}
 		return "", false
-	}})
+	}}
+}
+
+func printReport(t terminal, keys []server.RabbitMQKey) {
+	if len(keys) == 0 {
+		return
+	}
+	w := tabwriter.NewWriter(t.out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "SOURCE\tKEY\tCLASS\tREASON")
+	for _, k := range keys {
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", printable(k.Place), printable(k.Name), k.Class, printable(k.Note))
+	}
+	w.Flush()
 }
 
 // pluginsFile finds the list of plugins, which decides whether their keys in config apply.

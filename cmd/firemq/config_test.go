@@ -48,7 +48,7 @@ func TestConfigCheck(t *testing.T) {
 	if err := os.WriteFile("firemq.toml", []byte("[limits]\nmemroy = 1\n[log]\nlevel = 'loud'\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	got := runWith(t.Context(), map[string]string{"FIREMQ_AMQP": "not read"}, "", "config", "check")
+	got := runWith(t.Context(), map[string]string{"FIREMQ_AMQP": "not read"}, "", "config", "check", "firemq.toml")
 	want := "firemq.toml:2: unknown key limits.memroy: did you mean limits.memory?\n" +
 		`firemq.toml:4: log.level = "loud": invalid log level "loud": expected trace, debug, info, warn, error, off or MODULE=LEVEL` + "\n"
 	if got.status != exitFailure || got.out != "" || got.err != want {

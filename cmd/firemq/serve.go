@@ -91,7 +91,7 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 			if meant[name] != "" {
 				attrs = append(attrs, "meant", meant[name])
 			}
-			log.Warn("ignoring unknown environment variable", attrs...)
+			log.WarnAlways("ignoring unknown environment variable", attrs...)
 		}
 	}
 	if filesErr != nil {
@@ -138,7 +138,7 @@ func logConfiguration(log *server.Log, config *server.Config) {
 		log.Info("RabbitMQ configuration loaded", "file", file)
 	}
 	for _, warning := range config.Warnings {
-		log.Warn("configuration warning", "detail", warning)
+		log.WarnAlways("configuration warning", "detail", warning)
 	}
 }
 
@@ -151,10 +151,26 @@ func startupAttrs(s broker) []any {
 			attrs = append(attrs, names[i], a.String())
 		}
 	}
+	https, metrics, metricsTLS := otherHTTPAddrs(s)
+	names = []string{"https", "metrics", "metrics-tls"}
+	for i, a := range []net.Addr{https, metrics, metricsTLS} {
+		if a != nil {
+			attrs = append(attrs, names[i], a.String())
+		}
+	}
 	for _, l := range extraListeners(s) {
 		attrs = append(attrs, l.Flag, l.Bound.String())
 	}
 	return attrs
+}
+
+// otherHTTPAddrs returns nil for a listener that is off.
+func otherHTTPAddrs(s broker) (https, metrics, metricsTLS net.Addr) {
+	if s, ok := s.(*server.Server); ok {
+		https = s.HTTPSAddr()
+		metrics, metricsTLS = s.MetricsAddrs()
+	}
+	return https, metrics, metricsTLS
 }
 
 // extraListeners returns those that are listening.
@@ -264,13 +280,24 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 	for _, l := range extraListeners(s) {
 		line(strings.Replace(l.Name, " over ", ", ", 1), "%s", reachable(l.Bound))
 	}
+	https, metrics, metricsTLS := otherHTTPAddrs(s)
 	if a := s.HTTPAddr(); a != nil {
-		line("WebSocket", "ws://%s/fire", reachable(a))
+		if o.ServesWebSocket() {
+			line("WebSocket", "ws://%s/fire", reachable(a))
+		}
 		line("Management", "http://%s", reachable(a))
-		line("Metrics", "http://%s/metrics", reachable(a))
+		if metrics == nil && metricsTLS == nil {
+			metrics = a
+		}
 	}
-	if secure, ok := s.(interface{ HTTPSAddr() net.Addr }); ok && secure.HTTPSAddr() != nil {
-		line("HTTPS", "https://%s", reachable(secure.HTTPSAddr()))
+	if metrics != nil {
+		line("Metrics", "http://%s/metrics", reachable(metrics))
+	}
+	if metricsTLS != nil {
+		line("Metrics, TLS", "https://%s/metrics", reachable(metricsTLS))
+	}
+	if https != nil {
+		line("HTTPS", "https://%s", reachable(https))
 	}
 	if o.Ephemeral {
 		line("Data", "in memory, discarded when the broker stops")

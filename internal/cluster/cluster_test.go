@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,29 +55,6 @@ func TestCatchUpThrottlesOnlyWithoutProgress(t *testing.T) {
 	}
 }
 
-func TestSecretFileVariants(t *testing.T) {
-	secret := strings.Repeat("s", minSecret)
-	for _, content := range []string{secret, secret + "\n", "\uFEFF" + secret + " \r\n\r\n", secret + "\nx" + secret} {
-		if got, err := parseSecrets([]byte(content)); err != nil || string(got[0]) != secret {
-			t.Errorf("%q: got %q, %v", content, got, err)
-		}
-	}
-	binary := []byte("\xff\n" + secret[2:])
-	if got, err := parseSecrets(binary); err != nil || !bytes.Equal(got[0], binary) {
-		t.Errorf("binary secret: got %q, %v", got, err)
-	}
-}
-
-func FuzzSecrets(f *testing.F) {
-	f.Add([]byte("short\n" + strings.Repeat("s", minSecret)))
-	f.Fuzz(func(t *testing.T, content []byte) {
-		secrets, err := parseSecrets(content)
-		if err == nil && (len(secrets) == 0 || slices.ContainsFunc(secrets, func(s []byte) bool { return len(s) < minSecret })) {
-			t.Errorf("accepted %q", secrets)
-		}
-	})
-}
-
 func FuzzPeers(f *testing.F) {
 	f.Add("a=h:1, b = [::1]:2")
 	f.Fuzz(func(t *testing.T, list string) {
@@ -115,8 +91,8 @@ func TestStateOfAnySize(t *testing.T) {
 	}
 
 	secretFile := filepath.Join(h.dir, "secret")
-	noError(t, os.WriteFile(secretFile, bytes.Repeat([]byte("s"), minSecret), 0o600))
-	config, err := loadTLS(secretFile)
+	noError(t, os.WriteFile(secretFile, bytes.Repeat([]byte("s"), 32), 0o600))
+	config, err := loadTLS(secretFile, "")
 	noError(t, err)
 	a, b := net.Pipe()
 	sender, receiver := newPeerConn(a, tls.Client, config), newPeerConn(b, tls.Server, config)

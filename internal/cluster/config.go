@@ -23,6 +23,7 @@ type Config struct {
 	Listen          string            // host:port for peers
 	Peers           map[string]string // addresses by node name, including this node
 	SecretFile      string
+	Secret          string // used if SecretFile is empty
 	ElectionTimeout time.Duration
 	MemoryLimit     int64 // a sixteenth of it, up to 64 MiB, holds log entries
 	Log             *slog.Logger

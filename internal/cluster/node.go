@@ -99,7 +99,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 			n.Close()
 		}
 	}()
-	if n.tls, err = loadTLS(cfg.SecretFile); err != nil {
+	if n.tls, err = loadTLS(cfg.SecretFile, cfg.Secret); err != nil {
 		return nil, err
 	}
 	if n.identity, err = identify(cfg.Dir, cfg.Name); err != nil {

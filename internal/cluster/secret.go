@@ -1,58 +1,51 @@
 package cluster
 
 import (
-	"bytes"
 	"crypto/ed25519"
 	"crypto/hkdf"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
-	"unicode/utf8"
 
+	"github.com/firemq/firemq/internal/secretfile"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-const minSecret = 32 // bytes
+var errWrongSecret = &mismatchError{"the cluster secrets differ; use the same --cluster-secret-file content or Erlang cookie on every node"}
 
-var errWrongSecret = &mismatchError{"the cluster secrets differ; use the same --cluster-secret-file content on every node"}
+// CheckSecret validates the secret in a file, or the given one if file is empty.
+func CheckSecret(file, secret string) error {
+	_, err := loadTLS(file, secret)
+	return err
+}
 
-// parseSecrets returns the secret in use and, during a rotation, a second accepted one. A binary
-// file is a single secret.
-func parseSecrets(content []byte) ([][]byte, error) {
-	secrets := [][]byte{content}
-	if utf8.Valid(content) {
-		secrets = nil
-		for line := range bytes.Lines(bytes.TrimPrefix(content, []byte("\uFEFF"))) {
-			if line = bytes.TrimSpace(line); len(line) > 0 {
-				secrets = append(secrets, line)
-			}
+// readSecrets returns the secret in use and, during a rotation, a second accepted one.
+func readSecrets(file, secret string) ([][]byte, error) {
+	if file == "" {
+		if len(secret) < secretfile.MinKey {
+			return nil, fmt.Errorf("the cluster cookie is shorter than %d bytes", secretfile.MinKey)
 		}
+		return [][]byte{[]byte(secret)}, nil
 	}
-	if n := len(secrets); n == 0 || n > 2 || min(len(secrets[0]), len(secrets[n-1])) < minSecret {
-		return nil, errors.New("it must have one or two lines of at least 32 bytes")
+	content, err := vfs.ReadFile(vfs.OS{}, file, 64<<10)
+	if err != nil {
+		return nil, fmt.Errorf("cannot use cluster secret file %s: %w", file, err)
+	}
+	secrets, err := secretfile.Keys(file, content)
+	if err != nil {
+		return nil, fmt.Errorf("cannot use cluster secret file %w", err)
 	}
 	return secrets, nil
 }
 
-// CheckSecretFile validates a secret file.
-func CheckSecretFile(file string) error {
-	_, err := loadTLS(file)
-	return err
-}
-
 // loadTLS returns the configuration for both ends of a peer connection. Every node derives the same
 // key from the secret, and accepts only peers that prove possession of it.
-func loadTLS(file string) (*tls.Config, error) {
-	var secrets [][]byte
-	content, err := vfs.ReadFile(vfs.OS{}, file, 64<<10)
-	if err == nil {
-		secrets, err = parseSecrets(content)
-	}
+func loadTLS(file, secret string) (*tls.Config, error) {
+	secrets, err := readSecrets(file, secret)
 	if err != nil {
-		return nil, fmt.Errorf("cannot use cluster secret file %s: %w; generate a secret with: openssl rand -hex 32", file, err)
+		return nil, fmt.Errorf("%w; generate a secret with: openssl rand -hex 32", err)
 	}
 	var keys []ed25519.PrivateKey
 	for _, secret := range secrets {

@@ -43,9 +43,9 @@ func TestDiagnosticsOfConfiguration(t *testing.T) {
 	conf, plugins := filepath.Join(t.TempDir(), "r.conf"), writeFile(t, "[rabbitmq_web_mqtt].")
 	check(os.WriteFile(conf, []byte("mqtt.listeners.tcp.1 = 1884\nweb_mqtt.tcp.port = 8080\n"), 0o600))
 	wantOutput(t, "config check "+conf, "web_mqtt.tcp.port is ignored")
-	wantOutput(t, "config check "+conf, `^\S+ is valid`, "RABBITMQ_ENABLED_PLUGINS_FILE="+plugins)
+	wantOutput(t, "config check "+conf, `web_mqtt.tcp.port +applied`, "RABBITMQ_ENABLED_PLUGINS_FILE="+plugins)
 	check(os.Rename(plugins, filepath.Join(filepath.Dir(conf), "enabled_plugins")))
-	wantOutput(t, "config check "+conf, `^\S+ is valid`)
+	wantOutput(t, "config check "+conf, `web_mqtt.tcp.port +applied`)
 }
 
 func TestDiagnosticsOfConnections(t *testing.T) {

@@ -109,7 +109,7 @@ http {
 }`
 
 func TestInteropNginx(t *testing.T) {
-	s, port := start(t, 1, flags{"path-prefix": "/mq"}), must(ports.Free(1))[0]
+	s, port := start(t, 1, flags{"path-prefix": "/mq", "fire-websocket": "on"}), must(ports.Free(1))[0]
 	runProxy(t, port, "nginx", "-e", "stderr", "-p", t.TempDir(), "-c", writeFile(t, fmt.Sprintf(nginxConfig, port, s.HTTPAddr())))
 	for _, path := range []string{"mq/", "mq/ui/app.js", "mq/api/queues/%2F", "stripped/", "stripped/ui/app.js", "stripped/api/overview"} {
 		status, body := send(new(http.Transport), s.token(nil), "GET", fmt.Sprintf("http://127.0.0.1:%d/%s", port, path), "")

@@ -3,7 +3,6 @@ package rabbitconf
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -26,7 +25,6 @@ var (
 	stringLiteral = regexp.MustCompile(`(?s)^"((?:\\.|[^"\\])*)"`)
 	atomOrNumber  = regexp.MustCompile(`^(?:'((?:\\.|[^'\\])*)'|(-?[\w@]+(?:\.\d+)?))`)
 	escape        = regexp.MustCompile(`(?s)\\.`)
-	application   = regexp.MustCompile(`(?:^|\s)-(rabbit\w*|ssl)\s`)
 )
 
 // erlangParser stops at its first error.
@@ -153,98 +151,4 @@ func parseList(file, text string) ([]term, error) {
 		p.fail("one list followed by a period")
 	}
 	return t.items, p.err
-}
-
-// parseErlang reads rabbitmq.config or advanced.config.
-func parseErlang(file, text string) (entries []entry, err error) {
-	apps, err := parseList(file, text)
-	if err != nil {
-		return nil, err
-	}
-	for _, app := range apps {
-		if !app.isPair() || app.items[1].kind != '[' {
-			return nil, fmt.Errorf("%s: expected {application, [settings]}", app.place)
-		}
-		for _, s := range app.items[1].items {
-			if !s.isPair() {
-				return nil, fmt.Errorf("%s: expected {key, value}", s.place)
-			}
-			entries = append(entries, flatten(confKey(app.items[0].text, s.items[0].text), s.items[1])...)
-		}
-	}
-	return entries, nil
-}
-
-// parseArguments reads the "-rabbit key value" groups among the arguments of the Erlang VM.
-func parseArguments(name, text string) (entries []entry, err error) {
-	for _, m := range application.FindAllStringSubmatchIndex(text, -1) {
-		p := erlangParser{name: name, rest: text[m[1]:]}
-		for p.advance(0); p.rest != "" && p.rest[0] != '-' && p.rest[0] != '+'; {
-			key, value := p.term(0), p.term(0)
-			if p.err != nil {
-				return nil, p.err
-			}
-			entries = append(entries, flatten(confKey(text[m[2]:m[3]], key.text), value)...)
-		}
-	}
-	return entries, nil
-}
-
-// confKey returns the rabbitmq.conf name of an application's parameter.
-func confKey(app, key string) string {
-	switch key {
-	case "tcp_listeners", "ssl_listeners":
-		key = "listeners." + key[:3]
-	case "tcp_config", "ssl_config":
-		key = key[:3]
-	}
-	if app == "rabbit" {
-		return key
-	}
-	return strings.TrimPrefix(app, "rabbitmq_") + "." + key
-}
-
-// flatten converts a term to the entries that rabbitmq.conf would have for it.
-func flatten(key string, t term) (entries []entry) {
-	add := func(suffix, value string) { entries = append(entries, entry{key + suffix, value, t.place}) }
-	switch {
-	case slices.Contains(termKeys, key):
-		add("", t.source)
-	case key == "vm_memory_high_watermark" && t.kind == 0:
-		add(".relative", t.text)
-	case key == "disk_free_limit" && t.kind == 0:
-		add(".absolute", t.text)
-	case t.kind == 0:
-		add("", t.text)
-	case t.isPair() && t.items[0].text == "encrypted":
-		add("", "encrypted:")
-	case t.isPair():
-		return flatten(key+"."+strings.TrimPrefix(t.items[0].text, "mem_"), t.items[1])
-	case key == "default_permissions" && len(t.items) == 3:
-		for i, right := range []string{".configure", ".write", ".read"} {
-			add(right, t.items[i].text)
-		}
-	case key == "loopback_users" || key == "default_user_tags":
-		add("", "none")
-		for _, item := range t.items {
-			add("."+item.text, "true")
-		}
-	case key == "listeners.tcp" || key == "listeners.ssl":
-		add("", "none")
-		for i, item := range t.items {
-			if len(item.items) >= 2 && item.items[0].kind == 0 {
-				item.text = item.items[0].text + ":" + item.items[1].text
-			}
-			add("."+strconv.Itoa(i+1), item.text)
-		}
-	default:
-		for i, item := range t.items {
-			if item.isPair() {
-				entries = append(entries, flatten(key, item)...)
-			} else {
-				entries = append(entries, flatten(key+"."+strconv.Itoa(i+1), item)...)
-			}
-		}
-	}
-	return entries
 }

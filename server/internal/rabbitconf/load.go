@@ -1,5 +1,6 @@
 // Package rabbitconf translates RabbitMQ's configuration files and environment variables to FireMQ
-// settings. A key without an equivalent is a warning, unless ignoring it would weaken security.
+// settings. One table, in rules.go and the keys_*.go files, classifies every key. The Erlang format,
+// variables and enabled plugins are first converted to keys of rabbitmq.conf.
 package rabbitconf
 
 import (
@@ -12,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/internal/plugins"
+	"github.com/firemq/firemq/broker"
 )
 
 // Sources tells Load where to look.
@@ -21,38 +22,70 @@ type Sources struct {
 	Dir         string // searched for files that no variable names; "" for none
 	ReadFile    func(name string) ([]byte, error)
 	TotalMemory func() int64 // bytes, or 0 if unknown
+	ParseSize   func(text string) (int64, error)
+	Hostname    string
+	// Own returns a setting that a flag, a FIREMQ_* variable or firemq.toml gives.
+	Own func(flag string) (value string, ok bool)
 }
 
 // Value is the value of a FireMQ setting, with the RabbitMQ key and the place that it came from.
 type Value struct{ Text, Key, Place string }
 
+func (v Value) entry() entry { return entry{v.Key, v.Text, v.Place} }
+
+// Key is one line of the report. It has no value, which could be a secret.
+type Key struct {
+	Name, Place string
+	Class       Class
+	Note        string
+}
+
 // Result is the translated configuration. The broker must not start if it has Errors.
 type Result struct {
-	Settings map[string]Value // by flag name
-	Files    []string
-	Warnings []string
-	Errors   []error
+	Settings  map[string]Value // by flag name
+	NewVHosts []broker.VHostDefault
+	Keys      []Key
+	Files     []string
+	Warnings  []string
+	Errors    []error
 }
 
 type loader struct {
 	Sources
 	Result
-	entries []entry // in increasing precedence, one for each key
-	plugins []string
+	entries []entry               // in increasing precedence, one for each key
+	script  map[string]assignment // the variables of rabbitmq-env.conf
+
+	pluginList string   // the file or variable that lists the plugins; "" if there is none
+	plugins    []string // with their dependencies
+
+	changed   []string          // the flags that the current entry has set
+	listening map[string]string // the first address of each listener, by flag
+	templates []*template
+	formed    *verdict // of the node list, once it is applied
+}
+
+func newLoader(from Sources) *loader {
+	return &loader{
+		Sources: from, Result: Result{Settings: map[string]Value{}},
+		script: map[string]assignment{}, listening: map[string]string{},
+	}
 }
 
 // Load reads the files in RabbitMQ's order, then the variables.
 func Load(from Sources) Result {
-	l := &loader{Sources: from, Result: Result{Settings: map[string]Value{}}}
+	l := newLoader(from)
+	script := l.find("RABBITMQ_CONF_ENV_FILE", "rabbitmq-env.conf")
+	if text, ok := l.read(script); ok {
+		l.Files = append(l.Files, script)
+		l.readScript(script, text)
+	}
+	l.readPlugins()
 	l.readConfig(l.find("RABBITMQ_CONFIG_FILE", "rabbitmq", ".conf", ".config"))
 	for _, file := range l.fragments() {
 		l.readConfig(file)
 	}
 	l.readConfig(l.find("RABBITMQ_ADVANCED_CONFIG_FILE", "advanced", ".config"))
-	l.readPlugins(l.find("RABBITMQ_ENABLED_PLUGINS_FILE", "enabled_plugins"))
-	if file := l.find("RABBITMQ_CONF_ENV_FILE", "rabbitmq-env.conf"); file != "" {
-		l.warn("%s: this shell script is not run; set its variables in the environment", file)
-	}
 	l.readVariables()
 	l.translate()
 	return l.Result
@@ -78,12 +111,27 @@ func (l *loader) add(entries ...entry) {
 	}
 }
 
+// replace adds Erlang parameters. As in RabbitMQ, each replaces all earlier keys below it.
+func (l *loader) replace(parameters []parameter) {
+	for _, p := range parameters {
+		l.entries = slices.DeleteFunc(l.entries, func(old entry) bool {
+			// In the Erlang format, the node list is not part of cluster_formation.
+			replaced := within(old.key, p.key) && (p.key == nodesKey || !within(old.key, nodesKey))
+			if replaced && !slices.ContainsFunc(p.entries, func(e entry) bool { return e.key == old.key }) {
+				l.record(old, verdict{Irrelevant, p.place + " replaces all of " + p.key + ", as in RabbitMQ"})
+			}
+			return replaced
+		})
+		l.add(p.entries...)
+	}
+}
+
 // path returns the value of a variable, or else the default location.
 func (l *loader) path(variable, name string) string {
 	if l.Dir == "" {
-		return l.Env(variable)
+		return l.env(variable)
 	}
-	return cmp.Or(l.Env(variable), filepath.Join(l.Dir, name))
+	return cmp.Or(l.env(variable), filepath.Join(l.Dir, name))
 }
 
 // find returns "" for a missing file. RabbitMQ starts without it, even if a variable names it.
@@ -102,7 +150,7 @@ func (l *loader) find(variable, name string, extensions ...string) (found string
 			l.check(fmt.Errorf("both %s and %s exist; name one in %s", found, path+extension, variable))
 		}
 	}
-	if found == "" && l.Env(variable) != "" {
+	if found == "" && l.env(variable) != "" {
 		l.warn("%s: %s does not exist", variable, path)
 	}
 	return found
@@ -129,7 +177,7 @@ func (l *loader) fragments() (files []string) {
 			files = append(files, filepath.Join(dir, f.Name()))
 		}
 	}
-	if files == nil && l.Env(variable) != "" {
+	if files == nil && l.env(variable) != "" {
 		l.warn("%s: no configuration file matches %s", variable, path)
 	}
 	return files
@@ -153,9 +201,9 @@ func (l *loader) readConfig(file string) {
 	}
 	l.Files = append(l.Files, file)
 	if filepath.Ext(file) == ".config" {
-		entries, err := parseErlang(file, text)
+		parameters, err := parseErlang(file, text)
 		l.check(err)
-		l.add(entries...)
+		l.replace(parameters)
 		return
 	}
 	entries, errs := parseConf(file, text, l.Env)
@@ -163,64 +211,32 @@ func (l *loader) readConfig(file string) {
 	l.add(entries...)
 }
 
-// readPlugins only warns: a security plugin has no effect without keys, and those are fatal.
-func (l *loader) readPlugins(file string) {
-	text, _ := l.read(file)
+func (l *loader) readPlugins() {
+	const variable = "RABBITMQ_ENABLED_PLUGINS"
+	if list := l.env(variable); list != "" && list != "ALL" {
+		l.pluginList = variable
+		for name := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
+			l.add(entry{pluginKey + name, "true", variable})
+		}
+		return
+	} else if list != "" {
+		l.warn("%s: ALL is ignored: list the plugins by name", variable)
+	}
+	file := l.find(variable+"_FILE", "enabled_plugins")
+	text, ok := l.read(file)
+	if !ok {
+		return
+	}
+	l.pluginList, l.Files = file, append(l.Files, file)
 	list, err := parseList(file, text)
 	if !l.check(err) {
 		return
 	}
 	for _, p := range list {
-		l.enablePlugin(entry{key: p.text, place: p.place})
-		if p.text == "rabbitmq_event_exchange" {
-			l.set("event-exchange", "true", entry{key: p.text, place: p.place})
-		} else if !slices.Contains(plugins.BuiltIn, p.text) && !slices.Contains(plugins.Libraries, p.text) {
-			l.warn("%s: plugin %s is not supported", p.place, p.text)
+		if p.kind != 0 {
+			l.check(fmt.Errorf("%s: expected the name of a plugin", p.place))
+			return
 		}
-	}
-}
-
-// variables maps RABBITMQ_* variables to keys. The SSL ones are those of older container images.
-var variables = [][2]string{
-	{"DEFAULT_USER", "default_user"},
-	{"DEFAULT_PASS", "default_pass"},
-	{"DEFAULT_VHOST", "default_vhost"},
-	{"DEFINITIONS_FILE", "load_definitions"},
-	{"SSL_CACERTFILE", "ssl_options.cacertfile"},
-	{"SSL_VERIFY", "ssl_options.verify"},
-	{"SSL_FAIL_IF_NO_PEER_CERT", "ssl_options.fail_if_no_peer_cert"},
-}
-
-var ignoredVariables = []string{
-	"ERLANG_COOKIE", "NODENAME", "MNESIA_BASE", "MNESIA_DIR", "LOG_BASE", "ENABLED_PLUGINS",
-	"VM_MEMORY_HIGH_WATERMARK", "SSL_CERTFILE", "SSL_KEYFILE",
-}
-
-func (l *loader) readVariables() {
-	for _, name := range []string{"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "RABBITMQ_SERVER_START_ARGS"} {
-		if text := l.Env(name); text != "" {
-			entries, err := parseArguments(name, text)
-			if l.check(err) && entries == nil {
-				l.warn("%s: Erlang VM arguments are ignored", name)
-			}
-			l.add(entries...)
-		}
-	}
-	for _, v := range variables {
-		name := "RABBITMQ_" + v[0]
-		if value := l.Env(name); value != "" {
-			l.add(entry{v[1], value, name})
-		} else if value, ok := l.read(l.Env(name + "_FILE")); ok {
-			l.add(entry{v[1], strings.TrimRight(normalize(value), "\n"), name + "_FILE"})
-		}
-	}
-	if ip, port := l.Env("RABBITMQ_NODE_IP_ADDRESS"), l.Env("RABBITMQ_NODE_PORT"); ip+port != "" {
-		// As in RabbitMQ, the files take precedence over these two.
-		l.setClientListener("amqp", entry{"listeners.tcp", ip + ":" + cmp.Or(port, "5672"), "RABBITMQ_NODE_PORT"})
-	}
-	for _, name := range ignoredVariables {
-		if l.Env("RABBITMQ_"+name) != "" {
-			l.warn("RABBITMQ_%s has no FireMQ equivalent and is ignored", name)
-		}
+		l.add(entry{pluginKey + p.text, "true", p.place})
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -79,32 +78,6 @@ func (l *loader) applyLogin(e entry) (bool, error) {
 		return false, nil
 	}
 	return true, nil
-}
-
-func (l *loader) addItem(flag, item string, e entry) error {
-	if strings.Contains(item, ",") {
-		return errors.New("the value cannot contain a comma")
-	}
-	l.set(flag, strings.TrimPrefix(l.Settings[flag].Text+","+item, ","), e)
-	return nil
-}
-
-// numbered joins the values of family.1, family.2 and so on, in numeric order.
-func (l *loader) numbered(family string) string {
-	var values []string
-	byNumber := func(a, b entry) int { return cmp.Or(len(a.key)-len(b.key), cmp.Compare(a.key, b.key)) }
-	for _, e := range slices.SortedFunc(slices.Values(l.entries), byNumber) {
-		if strings.HasPrefix(e.key+".", family+".") {
-			values = append(values, strings.TrimPrefix(e.value, "rabbit_auth_backend_"))
-		}
-	}
-	return strings.Join(values, ",")
-}
-
-func (l *loader) setDefault(flag, text string, e entry) {
-	if _, ok := l.Settings[flag]; !ok {
-		l.set(flag, text, e)
-	}
 }
 
 // setShared sets a file that RabbitMQ configures per listener and FireMQ for all listeners.

@@ -2,6 +2,7 @@ package rabbitconf
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,10 @@ const (
 	Irrelevant              // it has no effect on FireMQ
 	Refused                 // the broker does not start
 )
+
+func (c Class) String() string {
+	return [...]string{"applied", "satisfied", "irrelevant", "refused"}[c]
+}
 
 // verdict is the class of one entry. The note gives the reason, or the alternative if it is Refused.
 type verdict struct {
@@ -35,7 +40,9 @@ type rule struct {
 type action func(l *loader, e entry) verdict
 
 // rules is the table of all keys. The first matching rule counts.
-var rules = slices.Concat(tlsRules, oauthRules, authRules)
+var rules = slices.Concat(
+	tlsRules, oauthRules, authRules, listenerRules, clusterRules, brokerRules, vhostRules, pluginRules, runtimeRules,
+)
 
 // ruleFor returns the action for a key, or nil.
 func ruleFor(key string) action {
@@ -47,6 +54,18 @@ func ruleFor(key string) action {
 		}
 	}
 	return nil
+}
+
+// plainKeys returns the keys without wildcards, as candidates for a misspelled key.
+func plainKeys() (keys []string) {
+	for _, r := range rules {
+		for key := range strings.FieldsSeq(r.keys) {
+			if !strings.ContainsAny(key, "$*") {
+				keys = append(keys, key)
+			}
+		}
+	}
+	return keys
 }
 
 // segments splits a key at its dots, except those that are escaped with a backslash.
@@ -84,12 +103,23 @@ func appliedUnless(err error) verdict {
 	return applied
 }
 
+// mapping describes a key that corresponds to one setting, which validates the value.
+type mapping struct {
+	flag    string
+	unit    string    // of a bare number
+	aliases spellings // values that FireMQ spells differently
+}
+
+type spellings = map[string]string
+
+var errEncrypted = errors.New("encrypted values are not supported; use the plain value")
+
 // setting copies the value to a setting, which validates it.
 func setting(flag string) action { return mapping{flag: flag}.apply }
 
 func (m mapping) apply(l *loader, e entry) verdict {
 	if strings.HasPrefix(e.value, "encrypted:") {
-		return refuse("encrypted values are not supported; use the plain value")
+		return appliedUnless(errEncrypted)
 	}
 	text := e.value
 	if text != "" && strings.Trim(text, "0123456789") == "" {
@@ -111,5 +141,35 @@ func only(value, alternative string) action {
 			return verdict{Refused, alternative}
 		}
 		return verdict{Satisfied, "FireMQ always behaves in this way"}
+	}
+}
+
+// matching is only for a key that cannot affect access, storage or topology: other values are ignored.
+func matching(value, behavior string) action {
+	return func(_ *loader, e entry) verdict {
+		if e.value != value {
+			return verdict{Irrelevant, behavior}
+		}
+		return verdict{Satisfied, behavior}
+	}
+}
+
+// unless lets another key take precedence, wherever it appears.
+func unless(other string, act action) action {
+	return func(l *loader, e entry) verdict {
+		if l.value(other) != "" {
+			return verdict{Satisfied, other + " takes precedence"}
+		}
+		return act(l, e)
+	}
+}
+
+// usedBy is for a key that the rule of another key reads.
+func usedBy(other string) action {
+	return func(l *loader, _ entry) verdict {
+		if l.value(other) == "" {
+			return verdict{Irrelevant, "it has no effect without " + other}
+		}
+		return verdict{Applied, "it takes effect with " + other}
 	}
 }

@@ -1,17 +1,9 @@
 package rabbitconf
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 )
-
-// securityKey matches keys that authenticate, authorize or encrypt. It matches whole families, so
-// a key from a later RabbitMQ version is refused too.
-var securityKey = regexp.MustCompile(`(?i)^(auth_|ssl[_.]|trust_store|credential_validator|` +
-	`proxy_protocol|default_(user|pass|permissions)|loopback_user|listeners|` +
-	`(management|prometheus)\.(ssl|oauth|enable_uaa|disable_basic_auth|restrictions|authentication|` +
-	`listener\.ssl$|(tcp|listener)\.ip))`)
 
 // satisfied reports whether FireMQ already behaves as a security key requires.
 func (l *loader) satisfied(e entry) bool {

@@ -4,100 +4,127 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"math"
-	"net"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/firemq/firemq/internal/misspelt"
 )
 
-// mapping describes a key that corresponds to one setting, which validates the value.
-type mapping struct {
-	flag    string
-	unit    string            // of a bare number
-	aliases map[string]string // values that FireMQ spells differently
+// Ignore is the flag that drops keys. Errors name it for keys that earlier releases ignored.
+const Ignore = "ignore-rabbitmq-keys"
+
+var (
+	// securityKey matches whole families, so it includes the keys of later RabbitMQ versions. Errors
+	// do not advise to ignore these keys.
+	securityKey = regexp.MustCompile(`(?i)^(auth_|ssl[_.]|trust_store|credential_validator|` +
+		`proxy_protocol|default_(user|pass|permissions)|loopback_user|listeners|` +
+		`(management|prometheus)\.(ssl|oauth|enable_uaa|disable_basic_auth|restrictions|authentication|` +
+		`listener\.ssl$|(tcp|listener)\.ip))`)
+	// criticalKey matches the other families that affect access, storage or topology.
+	criticalKey = regexp.MustCompile(`(?i)^(default_|cluster|autocluster|definitions|shovel\.|raft\.|metadata_store|` +
+		`(quorum|classic)_queue|(queue|exchange)_types|runtime_parameters)|` +
+		`(^|[._])(auth[nz]?|anonymous|ssl|tls|password|listeners?|data_dir|vhosts?|cors|limits?)($|[._])`)
+	numberedKey = regexp.MustCompile(`\.\d+$`)
+)
+
+// translate classifies and applies every entry.
+func (l *loader) translate() {
+	for _, e := range slices.Clone(l.entries) {
+		if l.ignores(e.key) {
+			l.record(e, verdict{Irrelevant, "it is listed in --" + Ignore})
+		}
+	}
+	l.entries = slices.DeleteFunc(l.entries, func(e entry) bool { return l.ignores(e.key) })
+	l.findPlugins()
+	for _, e := range l.entries {
+		l.changed = nil
+		l.record(e, l.classify(e))
+	}
+	l.finishListeners()
+	l.finishVHostDefaults()
 }
 
-var logLevel = mapping{
-	flag: "log-level", aliases: map[string]string{"notice": "info", "critical": "error", "none": "off"},
+func (l *loader) ignores(key string) bool {
+	list, _ := l.Own(Ignore)
+	return slices.ContainsFunc(strings.Split(list, ","), func(family string) bool { return within(key, strings.TrimSpace(family)) })
 }
 
-var mappings = map[string]mapping{
-	"default_user":                         {flag: "default-user"},
-	"default_pass":                         {flag: "default-pass"},
-	"default_vhost":                        {flag: "default-vhost"},
-	"default_permissions.configure":        {flag: "default-configure"},
-	"default_permissions.write":            {flag: "default-write"},
-	"default_permissions.read":             {flag: "default-read"},
-	"load_definitions":                     {flag: "import"},
-	"management.load_definitions":          {flag: "import"},
-	"definitions.local.path":               {flag: "import"},
-	"ssl_options.certfile":                 {flag: "tls-cert"},
-	"ssl_options.keyfile":                  {flag: "tls-key"},
-	"heartbeat":                            {flag: "heartbeat"},
-	"frame_max":                            {flag: "amqp-frame-max"},
-	"max_message_size":                     {flag: "max-message-size"},
-	"disk_free_limit.absolute":             {flag: "disk-free-limit"},
-	"prometheus.return_per_object_metrics": {flag: "metrics-per-object"},
-	"handshake_timeout":                    {flag: "handshake-timeout", unit: "ms"},
-	"vm_memory_high_watermark.absolute":    {flag: "memory-limit"},
-	"log.console.level":                    logLevel,
-	"log.default.level":                    logLevel,
-	"log.file.level":                       logLevel,
+// within reports whether key is family or a key below it.
+func within(key, family string) bool { return strings.HasPrefix(key+".", family+".") }
 
-	"mqtt.vhost":           {flag: "mqtt-vhost"},
-	"mqtt.exchange":        {flag: "mqtt-exchange"},
-	"mqtt.prefetch":        {flag: "mqtt-prefetch"},
-	"mqtt.allow_anonymous": {flag: "mqtt-anonymous"},
-	"mqtt.ssl_cert_login":  {flag: "mqtt-certificate-login"},
-	"stomp.default_vhost":  {flag: "stomp-vhost"},
-	"stomp.ssl_cert_login": {flag: "stomp-certificate-login"},
-
-	"stream.advertised_host":     {flag: "stream-host"},
-	"stream.advertised_port":     {flag: "stream-port"},
-	"stream.advertised_tls_host": {flag: "stream-tls-host"},
-	"stream.advertised_tls_port": {flag: "stream-tls-port"},
-	"stream.frame_max":           {flag: "stream-frame-max", aliases: map[string]string{"0": "512MiB"}},
-
-	"management.path_prefix":         {flag: "path-prefix"},
-	"auth_oauth2.resource_server_id": {flag: "oauth-audience"},
-	"auth_oauth2.issuer":             {flag: "oauth-issuer"},
-	"auth_oauth2.jwks_uri":           {flag: "oauth-jwks-url"},
-	"auth_oauth2.jwks_url":           {flag: "oauth-jwks-url"},
-	"auth_oauth2.https.cacertfile":   {flag: "oauth-ca"},
-	"auth_oauth2.scope_prefix":       {flag: "oauth-scope-prefix", aliases: map[string]string{"": "none", "''": "none"}},
-
-	"log.console.formatter": {flag: "log-format", aliases: map[string]string{"plaintext": "text"}},
-	"channel_max":           {flag: "channel-max", aliases: map[string]string{"0": "65535"}},
-	"connection_max":        {flag: "max-connections", aliases: map[string]string{"infinity": "0"}},
-	"consumer_timeout": {
-		flag: "consumer-timeout", unit: "ms", aliases: map[string]string{"undefined": "0"},
-	},
+func (l *loader) classify(e entry) verdict {
+	if act := ruleFor(e.key); act != nil {
+		return act(l, e)
+	}
+	if known, err := l.applyLogin(e); known || l.satisfied(e) {
+		return appliedUnless(err)
+	}
+	hint := ""
+	if meant, ok := misspelt.Meant(strings.ToLower(e.key), plainKeys()); ok {
+		hint = "; did you mean " + meant + "?"
+	}
+	if securityKey.MatchString(e.key) || criticalKey.MatchString(e.key) {
+		return refuse("unknown key that may affect access, storage or topology%s", cmp.Or(hint, "; correct or remove it"))
+	}
+	return verdict{Irrelevant, "RabbitMQ 4.2 has no such key" + hint}
 }
 
-// overriddenBy names the key that takes precedence wherever it appears.
-var overriddenBy = map[string]string{
-	"vm_memory_high_watermark.relative": "vm_memory_high_watermark.absolute",
-	"disk_free_limit.relative":          "disk_free_limit.absolute",
-	"log.file.level":                    "log.console.level",
-	"log.default.level":                 "log.console.level",
+// record adds an entry to the report, and to the warnings or errors.
+func (l *loader) record(e entry, v verdict) {
+	if v.class == Applied && v.note == "" {
+		v.note = l.describeChanges()
+	}
+	family := numberedKey.ReplaceAllString(e.key, "")
+	repeated := slices.ContainsFunc(l.Keys, func(k Key) bool { return k.Note == v.note && within(k.Name, family) })
+	l.Keys = append(l.Keys, Key{e.key, e.place, v.class, v.note})
+	switch {
+	case repeated:
+	case v.class == Irrelevant:
+		l.warn("%s: %s is ignored: %s", e.place, e.key, v.note)
+	case v.class == Refused && (securityKey.MatchString(e.key) || strings.Contains(v.note, Ignore)):
+		l.check(fmt.Errorf("%s: %s: %s", e.place, e.key, v.note))
+	case v.class == Refused:
+		l.check(fmt.Errorf("%s: %s: %s (to start without this key, set --%s %s)", e.place, e.key, v.note, Ignore, family))
+	}
 }
 
-// fixed lists keys for which FireMQ has one behavior: the matching value and an explanation.
-var fixed = map[string][2]string{
-	"log.console":                   {"true", "FireMQ always logs to standard error"},
-	"log.file":                      {"false", "FireMQ always logs to standard error"},
-	"definitions.skip_if_unchanged": {"false", "definitions are imported at every start"},
-	"anonymous_login_user":          {"guest", anonymous},
-	"anonymous_login_pass":          {"guest", anonymous},
+// describeChanges names the settings that the current entry has set.
+func (l *loader) describeChanges() string {
+	var flags []string
+	for _, flag := range l.changed {
+		if _, own := l.Own(flag); own {
+			flag += " (overridden)"
+		}
+		flags = append(flags, "--"+flag)
+	}
+	if flags == nil {
+		return "it takes effect with the related keys"
+	}
+	return "sets " + strings.Join(flags, ", ")
 }
 
-const anonymous = "ANONYMOUS works only over loopback, and only while guest has its default password"
+func (l *loader) set(flag, text string, e entry) {
+	l.Settings[flag] = Value{text, e.key, e.place}
+	if !slices.Contains(l.changed, flag) {
+		l.changed = append(l.changed, flag)
+	}
+}
 
-func (l *loader) set(flag, text string, e entry) { l.Settings[flag] = Value{text, e.key, e.place} }
+func (l *loader) setDefault(flag, text string, e entry) {
+	if _, ok := l.Settings[flag]; !ok {
+		l.set(flag, text, e)
+	}
+}
+
+// addItem appends to a list setting.
+func (l *loader) addItem(flag, item string, e entry) error {
+	if strings.Contains(item, ",") {
+		return errors.New("the value cannot contain a comma")
+	}
+	l.set(flag, strings.TrimPrefix(l.Settings[flag].Text+","+item, ","), e)
+	return nil
+}
 
 // value returns the value of the first of the keys that is set.
 func (l *loader) value(keys ...string) string {
@@ -109,148 +136,14 @@ func (l *loader) value(keys ...string) string {
 	return ""
 }
 
-func (l *loader) translate() {
-	for _, e := range l.entries {
-		if other, ok := overriddenBy[e.key]; ok && l.value(other) != "" {
-			continue
+// numbered joins the values of family.1, family.2 and so on, in numeric order.
+func (l *loader) numbered(family string) string {
+	var values []string
+	byNumber := func(a, b entry) int { return cmp.Or(len(a.key)-len(b.key), cmp.Compare(a.key, b.key)) }
+	for _, e := range slices.SortedFunc(slices.Values(l.entries), byNumber) {
+		if within(e.key, family) {
+			values = append(values, strings.TrimPrefix(e.value, "rabbit_auth_backend_"))
 		}
-		if err := l.apply(e); err != nil {
-			l.check(fmt.Errorf("%s: %s: %w", e.place, e.key, err))
-		}
 	}
-	// In RabbitMQ a certificate alone opens no port.
-	if cert, ok := l.Settings["tls-cert"]; ok && l.Settings["amqps"].Text == "" {
-		l.setClientListener("amqps", entry{cert.Key, "none", cert.Place})
-	}
-}
-
-func (l *loader) apply(e entry) error {
-	act := ruleFor(e.key)
-	if m, ok := mappings[e.key]; ok && act == nil {
-		act = m.apply
-	}
-	if act != nil {
-		switch v := act(l, e); v.class {
-		case Refused:
-			return errors.New(v.note)
-		case Irrelevant:
-			l.warn("%s: %s is ignored: %s", e.place, e.key, v.note)
-		}
-		return nil
-	}
-	if known, err := l.applyLogin(e); known {
-		return err
-	}
-	if known, err := l.applyMQTTAndSTOMP(e); known {
-		return err
-	}
-	if f, ok := fixed[e.key]; ok {
-		if e.value != f[0] {
-			l.warn("%s: %s is ignored: %s", e.place, e.key, f[1])
-		}
-		return nil
-	}
-	switch e.key {
-	case "vm_memory_high_watermark.relative", "disk_free_limit.relative":
-		return l.setRelative(e)
-	case "management.tcp.port", "management.tcp.ip", "management.listener.port", "management.listener.ip":
-		port := cmp.Or(l.value("management.tcp.port", "management.listener.port"), "15672")
-		l.set("http", address(l.value("management.tcp.ip", "management.listener.ip"), port), e)
-		return nil
-	case "prometheus.tcp.port", "prometheus.tcp.ip":
-		port := cmp.Or(l.value("prometheus.tcp.port"), "15692")
-		l.set("metrics", address(l.value("prometheus.tcp.ip"), port), e)
-		return nil
-	case "definitions.import_backend":
-		if e.value != "local_filesystem" && e.value != "local" {
-			// Without the definitions' users, the broker would create guest.
-			return errors.New("only local_filesystem is supported; download the definitions first")
-		}
-		return nil
-	}
-	switch in := func(family string) bool { return strings.HasPrefix(e.key+".", family+".") }; {
-	case in("listeners.tcp"):
-		l.setClientListener("amqp", e)
-	case in("listeners.ssl"):
-		l.setClientListener("amqps", e)
-	case in("loopback_users"):
-		return l.setMember("loopback-users", e)
-	case in("default_user_tags"):
-		return l.setMember("default-tags", e)
-	case l.applyPluginListener(e.key, e):
-	case l.satisfied(e):
-	case securityKey.MatchString(e.key) && e.key != "ssl_handshake_timeout":
-		return errors.New("unsupported security setting; remove it to run without this protection")
-	default:
-		hint := ""
-		if meant, ok := misspelt.Meant(strings.ToLower(e.key), slices.Sorted(maps.Keys(mappings))); ok {
-			hint = "; did you mean " + meant + "?"
-		}
-		l.warn("%s: %s has no FireMQ equivalent and is ignored%s", e.place, e.key, hint)
-	}
-	return nil
-}
-
-func (l *loader) setRelative(e entry) error {
-	f, err := strconv.ParseFloat(e.value, 64)
-	switch {
-	case err != nil || !(f >= 0 && f <= 1000):
-		return errors.New("expected a fraction such as 0.6")
-	case e.key == "vm_memory_high_watermark.relative":
-		l.set("memory-limit", fmt.Sprintf("%.0f%%", math.Round(100*f)), e)
-	case l.TotalMemory() == 0:
-		return errors.New("total memory is unknown; use disk_free_limit.absolute")
-	default:
-		l.set("disk-free-limit", fmt.Sprintf("%.0f", f*float64(l.TotalMemory())), e)
-	}
-	return nil
-}
-
-// setMember applies "family.NAME = true". As in RabbitMQ, the first key replaces the default list.
-func (l *loader) setMember(flag string, e entry) error {
-	_, name, _ := strings.Cut(e.key, ".")
-	list := l.Settings[flag].Text
-	switch {
-	case name == "" && e.value == "none":
-		list = ""
-	case name == "" || strings.Contains(name, ",") || e.value != "true" && e.value != "false":
-		return errors.New(`expected "KEY.NAME = true", "KEY.NAME = false" or "KEY = none"`)
-	case e.value == "true":
-		list = strings.TrimPrefix(list+","+strings.ReplaceAll(name, `\.`, "."), ",")
-	}
-	l.set(flag, list, e)
-	return nil
-}
-
-// setClientListener also restricts the matching FireMQ protocol listener. Otherwise a broker
-// configured for loopback or TLS only would be reachable through a port unknown to its operator.
-func (l *loader) setClientListener(flag string, e entry) {
-	native, nativePort := "fire", "5673"
-	if flag == "amqps" {
-		native, nativePort = "fires", "5674"
-	}
-	if first := l.Settings[flag]; strings.Count(first.Key, ".") > 1 {
-		l.warn("%s: %s is ignored: a listener has one address, and %s sets it", e.place, e.key, first.Key)
-		return
-	}
-	if e.value == "none" {
-		l.set(flag, "off", e)
-		l.set(native, "off", e)
-		return
-	}
-	colon := strings.LastIndexByte(e.value, ':')
-	host, port := e.value[:max(colon, 0)], e.value[colon+1:]
-	l.set(flag, address(host, port), e)
-	l.set(native, address(host, nativePort), e)
-	if port == nativePort {
-		l.set(native, "off", e)
-		l.warn("%s: AMQP uses port %s, so listeners.%s is off unless it is set", e.place, port, native)
-	}
-}
-
-func address(host, port string) string {
-	if host == "" {
-		return port
-	}
-	return net.JoinHostPort(strings.Trim(host, "[]"), port)
+	return strings.Join(values, ",")
 }

@@ -1,0 +1,28 @@
+package main
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestConfigCheckReportsWhatTheBrokerWouldLoad(t *testing.T) {
+	t.Chdir(t.TempDir())
+	conf := "default_pass = hunter2\nheartbeat = 5\nlog.console = true\nhipe_compile = true\nqueue_types.stream.enabled = false\n"
+	err := os.WriteFile("r.conf", []byte(conf), 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	env := map[string]string{"RABBITMQ_CONFIG_FILE": "r.conf", "FIREMQ_HEARTBEAT": "9"}
+	got := runWith(t.Context(), env, "", "config", "check")
+	report := regexp.MustCompile(`^SOURCE.*\nr.conf:1 +default_pass +applied +sets --default-pass\n.*heartbeat \(overridden\)\n` +
+		`.* satisfied .*\n.* irrelevant .*\nr.conf:5 +queue_types.stream.enabled +refused .*\n$`)
+	if got.status != exitFailure || !report.MatchString(got.out) || strings.Contains(got.out+got.err, "hunter2") {
+		t.Errorf("%+v", got)
+	}
+	got = runWith(t.Context(), env, "", "config", "check", "--ignore-rabbitmq-keys", "queue_types")
+	if got.status != exitOK || !strings.HasSuffix(got.out, "The configuration is valid\n") {
+		t.Errorf("%+v", got)
+	}
+}

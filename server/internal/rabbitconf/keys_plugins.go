@@ -1,0 +1,199 @@
+package rabbitconf
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/internal/plugins"
+)
+
+// pluginKey starts the key of each enabled plugin.
+const pluginKey = "enabled_plugins."
+
+// pluginRules are the enabled plugins, and the keys of plugins apart from listeners and logins.
+var pluginRules = []rule{
+	{enabled("rabbitmq_event_exchange"), setting("event-exchange")},
+	{enabled("rabbitmq_trust_store"), always(Refused, "FireMQ has no list of trusted client certificates; "+
+		"issue them from a CA and name it in ssl_options.cacertfile")},
+	{enabled("autocluster", "rabbitmq_clusterer"), requireStaticNodes},
+	{enabled("rabbitmq_peer_discovery_aws", "rabbitmq_peer_discovery_common", "rabbitmq_peer_discovery_consul",
+		"rabbitmq_peer_discovery_etcd", "rabbitmq_peer_discovery_k8s", "rabbitmq_aws"), always(Satisfied, "it has no effect without "+backendKey)},
+	{enabled("rabbitmq_federation", "rabbitmq_federation_common", "rabbitmq_federation_management", "rabbitmq_federation_prometheus",
+		"rabbitmq_exchange_federation", "rabbitmq_queue_federation") + " federation.* exchange_federation.* queue_federation.* federation_common.*",
+		always(Irrelevant, "FireMQ runs no federation links and accepts no upstreams; use shovels")},
+	{enabled("rabbitmq_recent_history_exchange", "rabbitmq_sharding"),
+		always(Irrelevant, "FireMQ refuses to declare this plugin's exchanges; use a stream or x-consistent-hash")},
+	{enabled("rabbitmq_tracing") + " tracing.*", always(Irrelevant, "FireMQ writes no trace files; consume amq.rabbitmq.trace")},
+	{enabled("rabbitmq_top", "rabbitmq_web_mqtt_examples", "rabbitmq_web_stomp_examples") + " web_mqtt_examples.* web_stomp_examples.*",
+		always(Irrelevant, "FireMQ does not have this plugin's pages")},
+	{enabled(slices.Concat(plugins.BuiltIn, plugins.Libraries)...), describeBuiltIn},
+	// An authentication plugin has no effect until a key selects it, and that key is refused.
+	{pluginKey + "*", func(*loader, entry) verdict { return unsupportedPlugin }},
+
+	{"management.path_prefix", setting("path-prefix")},
+	{"management.cors.allow_origins.* management.cors_allow_origins.*", addCORSOrigin},
+	{"management.cors.max_age management.cors_max_age", matching("1800", "browsers keep a CORS preflight for 30 minutes")},
+	{"management.hsts.policy management.strict_transport_security", setting("hsts")},
+	{`management.csp.policy management.content_security_policy management.headers.content_type_options
+		management.headers.frame_options management.headers.xss_protection`, always(Irrelevant, "the UI sends its own strict security headers")},
+	{"management.restrictions.operator_policy_changes.disabled", setting("lock-operator-policies")},
+	{"management.restrictions.quorum_queue_replica_operations.disabled", always(Satisfied, "queues have no replicas of their own to change")},
+	{"management.require_auth_for_api_reference", always(Satisfied, "FireMQ serves no API reference")},
+	{"management.login_session_timeout", always(Irrelevant, "the UI sets no cookie, and its login ends when the tab closes")},
+	{"management.http_log_dir", always(Irrelevant, "FireMQ logs changes and refused requests to standard error")},
+	{`management.disable_stats management.disable_management_stats management.enable_queue_totals management.rates_mode
+		management.sample_retention_policies.* management.db_cache_multiplier management.management_db_cache_multiplier
+		management.delegate_count management.process_stats_gc_timeout management.stats_event_max_backlog management_agent.*
+		collect_statistics collect_statistics_interval track_auth_attempt_source`, always(Irrelevant, "FireMQ always collects its own statistics")},
+	{httpOptions("management.tcp", "management.listener.server", "prometheus.tcp") + ` management.listener.cowboy_opts.*
+		management.http.max_body_size management.max_http_body_size management.publish_timeout`, always(Irrelevant, ownHTTP)},
+
+	{"prometheus.return_per_object_metrics", setting("metrics-per-object")},
+	{"prometheus.authentication.enabled", mapping{flag: "metrics-auth", aliases: spellings{"true": "all", "false": "management"}}.apply},
+	{"prometheus.path", matching("/metrics", "FireMQ serves metrics at /metrics")},
+	{"prometheus.filter_aggregated_queue_metrics_pattern", always(Irrelevant, "the totals include all queues")},
+
+	{"mqtt.vhost", setting("mqtt-vhost")},
+	{"mqtt.exchange", setting("mqtt-exchange")},
+	{"mqtt.prefetch", setting("mqtt-prefetch")},
+	{"mqtt.allow_anonymous", setting("mqtt-anonymous")},
+	{"mqtt.ssl_cert_login", setting("mqtt-certificate-login")},
+	// FireMQ's 0 is no limit, and less than a second keeps no session.
+	{mqttExpiry, mapping{flag: "mqtt-max-session-expiry", aliases: spellings{"infinity": "0", "0": "1ms"}}.apply},
+	{"mqtt.subscription_ttl", unless(mqttExpiry,
+		mapping{flag: "mqtt-max-session-expiry", unit: "ms", aliases: spellings{"infinity": "0", "undefined": "0", "0": "1ms"}}.apply)},
+	{"mqtt.durable_queue_type", always(Satisfied, "FireMQ stores the QoS 1 messages of persistent sessions, and a cluster replicates them")},
+	{"mqtt.retained_message_store", checkRetainedStore},
+	{"mqtt.sparkplug", only("false", "FireMQ keeps Sparkplug topics intact, but their routing keys do not start with spBv1___0; change the AMQP bindings")},
+	{"mqtt.ignore_colons_in_username", only("false", "FireMQ reads the text before the last colon as the vhost; prefix such names with it")},
+	{"mqtt.ssl_cert_client_id_from", always(Refused, "FireMQ does not compare client IDs with certificates; use {username} in topic permissions")},
+	{"mqtt.ssl_cert_login_san_type mqtt.ssl_cert_login_san_index", usedBy("mqtt.ssl_cert_client_id_from")},
+	{"mqtt.message_interceptors.*", only("false", "FireMQ does not add the client ID to messages; put it in the topic, and use {client_id} in topic permissions")},
+	{"mqtt.disconnect_on_unauthorized", matching("true", "FireMQ disconnects a client that publishes without permission")},
+	{"mqtt.topic_alias_maximum", matching("16", "FireMQ allows 16 topic aliases")},
+	{"mqtt.retained_message_store_dets_sync_interval mqtt.mailbox_soft_limit", always(Irrelevant, ownEngine)},
+
+	{"stomp.default_vhost", setting("stomp-vhost")},
+	{"stomp.ssl_cert_login", setting("stomp-certificate-login")},
+	{"stomp.default_topic_exchange", only("amq.topic", "/topic always uses amq.topic; use the destination /exchange/NAME/KEY")},
+	{"stomp.default_nack_requeue", only("true", "a NACK requeues by default; send requeue:false with it")},
+	{"stomp.hide_server_info", matching("false", "CONNECTED always has a server header")},
+	{"stomp.trailing_lf", always(Irrelevant, "STOMP clients must accept frames with and without a final newline")},
+
+	{"mqtt.login_timeout stomp.login_timeout", always(Irrelevant, "handshake_timeout applies to all protocols")},
+	{`mqtt.max_packet_size_authenticated mqtt.max_packet_size_unauthenticated stomp.max_frame_size
+		web_mqtt.ws_opts.max_frame_size web_stomp.ws_opts.max_frame_size`, always(Irrelevant, "max_message_size applies to all protocols")},
+	{"web_mqtt.max_connections web_stomp.max_connections", only("infinity", "FireMQ has no limit per listener; use connection_max or a vhost limit")},
+	{"web_mqtt.ws_path web_stomp.ws_path", always(Satisfied, "FireMQ accepts WebSockets on every path")},
+	{"web_stomp.ws_frame", matching("text", "FireMQ sends valid UTF-8 as text and other frames as binary")},
+	{"web_stomp.use_http_auth", only("false", "send the login and passcode in the CONNECT frame")},
+	{`web_mqtt.cowboy_opts.* web_mqtt.ws_opts.* web_mqtt.cowboy_ws_opts.* web_mqtt.use_file_handle_cache
+		web_stomp.cowboy_opts.* web_stomp.ws_opts.* web_stomp.cowboy_ws_opts.*`, always(Irrelevant, ownHTTP)},
+
+	{"stream.advertised_host", unlessUndefined(setting("stream-host"))},
+	{"stream.advertised_port", unlessUndefined(setting("stream-port"))},
+	{"stream.advertised_tls_host", unlessUndefined(setting("stream-tls-host"))},
+	{"stream.advertised_tls_port", unlessUndefined(setting("stream-tls-port"))},
+	{"stream.frame_max", mapping{flag: "stream-frame-max", aliases: spellings{"0": "512MiB"}}.apply},
+	{"stream.heartbeat", always(Irrelevant, "heartbeat applies to all protocols")},
+	{"stream.ssl_cert_login", always(Satisfied, "stream clients log in with a certificate if auth_mechanisms lists EXTERNAL")},
+	{"stream.initial_credits stream.credits_required_for_unblocking", always(Irrelevant, ownEngine)},
+
+	{"event_exchange.vhost", checkEventVHost},
+	{"event_exchange.protocol", only("amqp_0_9_1", "FireMQ publishes events with AMQP 0-9-1 headers")},
+	{"shovel.shovels.*", always(Refused, "FireMQ has no static shovels; define them as parameters in the file of load_definitions, "+
+		"or start without them with --"+Ignore+" shovel.shovels")},
+	{"shovel.operating_mode", only("standard", "FireMQ runs all shovels on the leader")},
+	{"shovel.topology.predeclared", only("false", "set src-predeclared and dest-predeclared on each shovel")},
+	{"shovel.defaults.* shovel.max_local_shovel_credit", always(Irrelevant, "each shovel has its own settings")},
+}
+
+const (
+	mqttExpiry = "mqtt.max_session_expiry_interval_seconds"
+	ownHTTP    = "FireMQ has fixed HTTP limits and timeouts"
+)
+
+var unsupportedPlugin = verdict{Irrelevant, "the plugin is not supported"}
+
+func enabled(names ...string) string { return pluginKey + strings.Join(names, " "+pluginKey) }
+
+// httpOptions returns the tuning keys of HTTP listeners.
+func httpOptions(families ...string) (keys string) {
+	for _, family := range families {
+		for name := range strings.FieldsSeq("compress idle_timeout inactivity_timeout request_timeout shutdown_timeout max_keepalive cowboy_opts.*") {
+			keys += " " + family + "." + name
+		}
+	}
+	return keys
+}
+
+// dependencies lists the plugins with a port that a plugin also enables.
+var dependencies = map[string][]string{
+	"rabbitmq_federation_management": {"rabbitmq_management"},
+	"rabbitmq_shovel_management":     {"rabbitmq_management"},
+	"rabbitmq_stream_management":     {"rabbitmq_management", "rabbitmq_stream"},
+	"rabbitmq_top":                   {"rabbitmq_management"},
+	"rabbitmq_tracing":               {"rabbitmq_management"},
+	"rabbitmq_federation_prometheus": {"rabbitmq_prometheus"},
+	"rabbitmq_shovel_prometheus":     {"rabbitmq_prometheus"},
+	"rabbitmq_web_mqtt":              {"rabbitmq_mqtt"},
+	"rabbitmq_web_mqtt_examples":     {"rabbitmq_mqtt", "rabbitmq_web_mqtt"},
+	"rabbitmq_web_stomp":             {"rabbitmq_stomp"},
+	"rabbitmq_web_stomp_examples":    {"rabbitmq_stomp", "rabbitmq_web_stomp"},
+}
+
+// findPlugins runs before the rules, because keys depend on their plugin.
+func (l *loader) findPlugins() {
+	for _, e := range l.entries {
+		if name, ok := strings.CutPrefix(e.key, pluginKey); ok {
+			l.plugins = slices.Concat(l.plugins, dependencies[name], []string{name})
+		}
+	}
+	if l.ignores("enabled_plugins") {
+		l.pluginList = ""
+	}
+}
+
+func describeBuiltIn(_ *loader, e entry) verdict {
+	name := strings.TrimPrefix(e.key, pluginKey)
+	var flags []string
+	for flag, p := range pluginPorts {
+		if p.port != "" && (p.plugin == name || slices.Contains(dependencies[name], p.plugin)) {
+			flags = append(flags, "--"+flag)
+		}
+	}
+	if flags == nil {
+		return verdict{Satisfied, "it is built in"}
+	}
+	slices.Sort(flags)
+	return verdict{Applied, "opens " + strings.Join(flags, ", ")}
+}
+
+func unlessUndefined(act action) action {
+	return func(l *loader, e entry) verdict {
+		if e.value == "undefined" {
+			return verdict{Satisfied, "it is FireMQ's default"}
+		}
+		return act(l, e)
+	}
+}
+
+func addCORSOrigin(l *loader, e entry) verdict {
+	if e.value == "none" {
+		return verdict{Satisfied, "FireMQ allows no other origin by default"}
+	}
+	return appliedUnless(l.addItem("cors-origins", e.value, e))
+}
+
+func checkRetainedStore(_ *loader, e entry) verdict {
+	if e.value != "rabbit_mqtt_retained_msg_store_dets" && e.value != "rabbit_mqtt_retained_msg_store_ets" {
+		return refuse("FireMQ always stores retained messages in its journal; limit them with --mqtt-max-retained")
+	}
+	return verdict{Satisfied, "FireMQ stores retained messages in its journal"}
+}
+
+func checkEventVHost(l *loader, e entry) verdict {
+	own, _ := l.Own("default-vhost")
+	return only(cmp.Or(own, l.value("default_vhost"), "/"), "FireMQ publishes events in the default vhost; move them with a shovel")(l, e)
+}
