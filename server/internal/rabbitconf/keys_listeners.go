@@ -29,7 +29,7 @@ var listenerRules = []rule{
 	{"web_mqtt.proxy_protocol", proxyProtocol("web-mqtt")},
 	{"web_stomp.proxy_protocol", proxyProtocol("web-stomp")},
 
-	{"tcp_listen_options.* $plugin.tcp_listen_options.* stream.ssl_listen_options.*", checkSocketOption},
+	{"tcp_listen_options.* $plugin.tcp_listen_options.* mqtt.rabbit.tcp_listen_options stream.ssl_listen_options.*", checkSocketOption},
 	{`num_acceptors.$kind $plugin.num_acceptors.$kind num_tcp_acceptors num_ssl_acceptors num_conns_sups $plugin.num_tcp_acceptors
 		$plugin.num_ssl_acceptors $plugin.num_conns_sups web_mqtt.tcp.backlog web_stomp.tcp.backlog`, always(Irrelevant, ownSockets)},
 	{"reverse_dns_lookups", matching("false", "FireMQ shows IP addresses")},

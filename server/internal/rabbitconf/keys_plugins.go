@@ -89,7 +89,9 @@ var pluginRules = []rule{
 	{"web_stomp.ws_frame", matching("text", "FireMQ sends valid UTF-8 as text and other frames as binary")},
 	{"web_stomp.use_http_auth", only("false", "send the login and passcode in the CONNECT frame")},
 	{`web_mqtt.cowboy_opts.* web_mqtt.ws_opts.* web_mqtt.cowboy_ws_opts.* web_mqtt.use_file_handle_cache
-		web_stomp.cowboy_opts.* web_stomp.ws_opts.* web_stomp.cowboy_ws_opts.*`, always(Irrelevant, ownHTTP)},
+		web_stomp.cowboy_opts.* web_stomp.ws_opts.* web_stomp.cowboy_ws_opts.* web_stomp.use_file_handle_cache`, always(Irrelevant, ownHTTP)},
+
+	{"auth_mechanism_ssl.name_from", always(Irrelevant, "RabbitMQ does not read it either; use ssl_cert_login_from")},
 
 	{"stream.advertised_host", unlessUndefined(setting("stream-host"))},
 	{"stream.advertised_port", unlessUndefined(setting("stream-port"))},
@@ -106,7 +108,7 @@ var pluginRules = []rule{
 		"or start without them with --"+Ignore+" shovel.shovels")},
 	{"shovel.operating_mode", only("standard", "FireMQ runs all shovels on the leader")},
 	{"shovel.topology.predeclared", only("false", "set src-predeclared and dest-predeclared on each shovel")},
-	{"shovel.defaults.* shovel.max_local_shovel_credit", always(Irrelevant, "each shovel has its own settings")},
+	{"shovel.defaults.* shovel.local.max_credit shovel.max_local_shovel_credit", always(Irrelevant, "each shovel has its own settings")},
 }
 
 const (
