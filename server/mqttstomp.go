@@ -149,7 +149,7 @@ func (s *Server) endpointOptions(name string, l *ProtocolListeners, o *Options) 
 		all[i] = session.Options{
 			MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout, VHost: cmp.Or(l.VHost, s.opt.DefaultVHost),
 			NoAnonymous: l.NoAnonymous, CertificateLogin: l.CertificateLogin, WebSocket: t.web, Origins: s.opt.Origins,
-			Pauses: &s.pauses, Log: s.part(name),
+			Proxies: s.opt.Proxy.Trusted, Pauses: &s.pauses, Log: s.part(name),
 		}
 	}
 	return all

@@ -3,6 +3,8 @@ package session
 import (
 	"log/slog"
 	"time"
+
+	"github.com/firemq/firemq/internal/forwarded"
 )
 
 // Defaults that several protocols share.
@@ -34,6 +36,8 @@ type Options struct {
 
 	WebSocket bool     // the connection starts with an HTTP upgrade
 	Origins   []string // allowed web origins; nil: those with the broker's host name
+
+	Proxies forwarded.Proxies // may name a WebSocket's client in X-Forwarded-For
 
 	Pauses *Pauses
 	Log    *slog.Logger

@@ -3,9 +3,9 @@ package endpoint
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"unicode/utf8"
 
-	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/internal/websocket"
 )
 
@@ -49,7 +49,8 @@ func (e *Endpoint) readSocket(b []byte) int {
 		response, err := request.Upgrade(w.subprotocols, e.Options.Origins)
 		e.Write(response)
 		if w.open, rest = err == nil, b[size:]; w.open {
-			e.Info.Remote = forwarded.Remote(e.RemoteAddr(), request) // not loopback behind a proxy
+			e.Info.Remote = e.Options.Proxies.Client(e.RemoteAddr(), request) // not loopback behind a proxy
+			e.Info.Name = fmt.Sprint(e.Info.Remote, " -> ", e.Info.Local)
 		}
 		e.check(err)
 	}
