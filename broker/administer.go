@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"net"
 	"sync"
 
 	"github.com/firemq/firemq/broker/auth"
@@ -62,19 +61,3 @@ func (*silent) Careful(bool)   {}
 func (*silent) Close(*Error)   {}
 func (*silent) Answered()      {}
 func (*silent) Late(*Channel)  {}
-
-// LoginHTTP checks the name and password of a request to the management API. Errors: those of Authenticate;
-// NotAllowed for a loopback user from elsewhere.
-func (b *Broker) LoginHTTP(name, password string, remote net.Addr) (*auth.User, *Error) {
-	u, e := b.Authenticate(name, password, remote)
-	if e == nil && !u.FromToken() {
-		if err := b.users.LoopbackOnly(name, remote); err != nil {
-			e = refuseLogin(NotAllowed, err)
-		}
-	}
-	b.loginAttempt("http", e == nil)
-	if e != nil {
-		return nil, e
-	}
-	return u, nil
-}

@@ -19,6 +19,7 @@ package broker
 import (
 	"crypto/tls"
 	"fmt"
+	"iter"
 	"net"
 	"sync/atomic"
 
@@ -148,6 +149,10 @@ type Consumer struct {
 
 	order uint64 // among those of its connection, by age; immutable once it is known
 	ended *Error // the broker ended it before Start, which then says so; guarded by the Peer's lock
+
+	// Subscriptions is for a session that binds the queue on the client's behalf. It lists each
+	// exchange and binding key, whose permissions Conn.Recheck then requires. The reader owns it.
+	Subscriptions iter.Seq2[string, string]
 }
 
 // ConnInfo describes a connection that logs in.

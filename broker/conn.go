@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,56 +18,11 @@ type User struct {
 // Name is the login's name.
 func (u *User) Name() string { return u.user.Name }
 
+// FromBackend reports whether permission checks may have to wait for an auth.Backend.
+func (u *User) FromBackend() bool { return u.user.FromBackend() }
+
 // LoginPause is how long a session waits with the answer to a login that is LoginLimited.
 const LoginPause = time.Second
-
-// Login checks name and password in constant time, and that a loopback user comes from this
-// machine. Any goroutine. The error's text is what a client may see; its cause is for the session to log.
-// Errors: LoginRefused, LoginLimited.
-func (b *Broker) Login(name, password string, info *ConnInfo) (*User, *Error) {
-	b.throttle(b.pace.logins, loginCost)
-	if e := b.checkMechanism(info); e != nil {
-		return nil, e
-	}
-	u, e := b.Authenticate(name, password, info.Remote)
-	if e == nil && !u.FromToken() {
-		if err := b.users.LoopbackOnly(name, info.Remote); err != nil {
-			e = refuseLogin(LoginRefused, err)
-		}
-	}
-	b.loginAttempt(info.Protocol, e == nil)
-	if e != nil {
-		return nil, e
-	}
-	return &User{u}, nil
-}
-
-// Authenticate checks a password that came from remote, nil for one whose origin is not known. After too many
-// wrong ones from there nobody looks at it, so that a right one is not told from them. Any goroutine. Errors:
-// LoginRefused, LoginLimited.
-func (b *Broker) Authenticate(name, password string, remote net.Addr) (*auth.User, *Error) {
-	if b.IsToken(password) {
-		return b.VerifyToken(password)
-	}
-	if b.opt.Login.NoStoredUsers {
-		return nil, refuseLogin(LoginRefused, errStoredUsers)
-	}
-	now := b.opt.Now()
-	if b.attempts.Blocked(name, remote, now) {
-		return nil, &Error{Kind: LoginLimited, Text: "login refused", Cause: "too many failed logins from this address"}
-	}
-	u, err := b.users.Authenticate(name, password)
-	if err != nil {
-		b.attempts.FailedWith(name, password, remote, now)
-		return nil, refuseLogin(LoginRefused, err)
-	}
-	return u, nil
-}
-
-// refuseLogin keeps the reason from the client.
-func refuseLogin(k Kind, reason error) *Error {
-	return &Error{Kind: k, Text: "login refused", Cause: reason.Error()}
-}
 
 // Conn is one login to one vhost. Its methods belong to the connection's reader, except Drained.
 type Conn struct {
@@ -78,11 +32,14 @@ type Conn struct {
 	vhost *VHost
 	info  ConnInfo
 
+	backend *backendRights // nil unless an auth.Backend decides the permissions
+
 	properties int64 // bytes that info.Properties take
 
 	// Owned by the connection's reader.
 	access     *auth.Access // what the user may do, as of epoch; nil: nothing
 	epoch      uint64
+	renewals   uint64 // of the token or the backend's decisions; invalidates the tags of routes
 	token      tokenState
 	turn       *turn // borrowed until EndTurn, so that connections share warm scratch space
 	channels   []*Channel
@@ -145,8 +102,15 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	defer func() {
 		if !ok {
 			c.account.Close()
+			c.backend.stop()
 		}
 	}()
+	if u.FromBackend() {
+		c.backend = newBackendRights(u.user)
+		if e := c.CheckVHost(); e != nil {
+			return nil, e
+		}
+	}
 	b.connMu.Lock()
 	defer b.connMu.Unlock()
 	// What is checked here cannot go away unseen: a deletion first happens, then looks for connections.
@@ -160,8 +124,10 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 		return nil, e
 	}
 	c.epoch = b.users.Epoch()
-	if c.access, ok = b.users.AccessOf(u.user, v.name); !ok {
-		return nil, c.vhostRefused()
+	c.access, ok = b.users.AccessOf(u.user, v.name)
+	ok = ok || c.backend != nil
+	if !ok {
+		return nil, c.refusal(auth.Operation{})
 	}
 	if u.user.FromToken() {
 		c.setToken(u.user)
@@ -235,6 +201,7 @@ func (c *Conn) Quiesce() {
 	defer c.account.Close()
 	c.stopThrottle()
 	c.token.stop()
+	c.backend.stop()
 	t := c.begin()
 	c.mu.Lock()
 	for k := range c.consumers {

@@ -218,28 +218,6 @@ func (c *Consumer) remove(t *turn) {
 	c.forget()
 }
 
-// Recheck ends the consumers whose queues the user may not read any more. By the connection's reader,
-// when a new secret came.
-func (c *Conn) Recheck() {
-	c.mu.Lock()
-	list := make([]*Consumer, 0, len(c.consumers))
-	for k := range c.consumers {
-		list = append(list, k)
-	}
-	c.mu.Unlock()
-	c.charge(len(list))
-	t := c.begin()
-	for _, k := range list {
-		if k.q.replies {
-			continue
-		}
-		if e := c.allowQueue(rightRead, k.Queue); e != nil {
-			k.remove(t)
-			k.cancelled(t, e)
-		}
-	}
-}
-
 // cancelled tells a consumer's session that the broker ended it; Start does for one that has not begun.
 func (c *Consumer) cancelled(t *turn, e *Error) {
 	p := c.ch.peer

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,6 +51,10 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if bad != nil {
 		return refuse(PreconditionFailed, "%s", bad.Text)
 	}
+	var noAlternate *Error // applies only to a new exchange, but cannot be checked under the lock
+	if alternate != "" {
+		noAlternate = cmp.Or(c.allowExchange(rightRead, d.Name), c.allowExchange(rightWrite, alternate))
+	}
 	c.finishCollected()
 	b.topo.Lock()
 	defer b.topo.Unlock()
@@ -63,13 +68,8 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if strings.HasPrefix(d.Name, "amq.") {
 		return refuse(AccessRefused, "exchange name '%s' contains reserved prefix 'amq.*'", d.Name)
 	}
-	if alternate != "" {
-		if e := c.allowExchange(rightRead, d.Name); e != nil {
-			return e
-		}
-		if e := c.allowExchange(rightWrite, alternate); e != nil {
-			return e
-		}
+	if noAlternate != nil {
+		return noAlternate
 	}
 	if fault != nil {
 		return fault // of an argument: no matter for an exchange that exists
@@ -461,10 +461,22 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 	if !r.ToExchange && strings.HasPrefix(r.Dest, ReplyTo) {
 		return refuse(AccessRefused, "cannot bind or unbind to a volatile (direct reply-to) queue")
 	}
+	var noTopic *Error // reported after the errors below, but cannot be checked under the lock
+	isTopic := c.isTopic(r.Source)
+	if isTopic {
+		noTopic = c.allow(onTopic(rightRead, r.Source, r.Key))
+	}
 	c.finishCollected()
 	b.topo.Lock()
 	defer b.topo.Unlock()
 	x := v.exchanges[r.Source]
+	if x != nil && x.kind == route.Topic && !isTopic {
+		// The exchange was declared after the check, so the request counts as having come earlier.
+		if !add {
+			return nil
+		}
+		x = nil
+	}
 	q, dx := v.queues[r.Dest], v.exchanges[r.Dest]
 	switch {
 	case x == nil && add:
@@ -474,10 +486,8 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 	case add && !r.ToExchange && q == nil:
 		return refuse(NotFound, "no %s", queueName(r.Dest, v.name))
 	}
-	if x != nil {
-		if e := c.allowTopic(rightRead, x, []byte(r.Key)); e != nil {
-			return e
-		}
+	if x != nil && noTopic != nil {
+		return noTopic
 	}
 	// To unbind what is not bound is no error, not even where the queue is another connection's.
 	if !r.ToExchange && q != nil {

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -15,39 +16,81 @@ import (
 
 // LoginOptions select how clients authenticate. The zero value allows passwords only.
 type LoginOptions struct {
-	Mechanisms    []string // SASL mechanisms; nil: all
-	NoStoredUsers bool     // accept tokens only
+	Mechanisms []string // SASL mechanisms; nil: all
+	// MechanismsForSASLOnly exempts MQTT and STOMP, which do not use SASL, from Mechanisms.
+	MechanismsForSASLOnly bool
+
+	// Chain lists the sources of users. nil selects stored users, and then tokens.
+	Chain         []auth.Link
+	APIChain      []auth.Link // for the HTTP API; nil: Chain
+	NoStoredUsers bool        // accept tokens only, if Chain is nil
 	// VerifyToken checks an access token. It may block. Its errors must not contain the token.
 	VerifyToken func(token string) (*auth.User, error)
+	// PermissionTTL is how long a connection relies on the decisions of an auth.Backend; 0: forever.
+	PermissionTTL time.Duration
+
 	// CertificateUser returns the user name of a verified client certificate.
 	CertificateUser func(*x509.Certificate) string
 	// CertificateUsers replaces CertificateUser if it is set. The first name is the user's. The
 	// others are earlier spellings of it, which apply only to stored users.
 	CertificateUsers func(*x509.Certificate) []string
+
+	// Anonymous applies to clients without credentials, unless their protocol has its own value.
+	Anonymous, AnonymousMQTT, AnonymousSTOMP Anonymous
 }
 
-var errStoredUsers = errors.New("internal users are disabled by auth.backends; log in with a token")
+// Anonymous has the credentials of clients that send none. With the zero value, a local client is
+// AnonymousUser while that user has its default password.
+type Anonymous struct {
+	Off            bool
+	User, Password string
+}
+
+// AnonymousUser is the default user of a SASL ANONYMOUS login, and that user's default password.
+const AnonymousUser = "guest"
+
+var defaultChain = []auth.Link{
+	{Authn: auth.Source{Name: auth.Internal}, Authz: auth.Source{Name: auth.Internal}},
+	{Authn: auth.Source{Name: auth.OAuth2}, Authz: auth.Source{Name: auth.OAuth2}},
+}
+
+func (b *Broker) chain() *auth.Chain {
+	o := &b.opt.Login
+	c := &auth.Chain{Links: o.Chain, Store: b.users, VerifyToken: o.VerifyToken}
+	if c.Links == nil && o.NoStoredUsers {
+		c.Links = defaultChain[1:]
+	} else if c.Links == nil {
+		c.Links = defaultChain
+	}
+	return c
+}
 
 // AllowsMechanism reports whether a SASL mechanism is enabled.
 func (b *Broker) AllowsMechanism(name string) bool {
 	return b.opt.Login.Mechanisms == nil || slices.Contains(b.opt.Login.Mechanisms, name)
 }
 
+func (info *ConnInfo) isMQTT() bool  { return strings.HasPrefix(info.Protocol, "MQTT") }
+func (info *ConnInfo) isSTOMP() bool { return strings.HasPrefix(info.Protocol, "STOMP") }
+
 func (b *Broker) checkMechanism(info *ConnInfo) *Error {
-	if info.Mechanism == "" || b.AllowsMechanism(info.Mechanism) {
+	exempt := b.opt.Login.MechanismsForSASLOnly && (info.isMQTT() || info.isSTOMP())
+	if info.Mechanism == "" || exempt || b.AllowsMechanism(info.Mechanism) {
 		return nil
 	}
-	b.loginAttempt(info.Protocol, false)
 	return refuseLogin(LoginRefused, fmt.Errorf("%s is not listed in auth.mechanisms", info.Mechanism))
 }
 
 // AcceptsTokens reports whether OAuth 2 is configured.
 func (b *Broker) AcceptsTokens() bool { return b.opt.Login.VerifyToken != nil }
 
-// IsToken reports whether a password is treated as a JWT. Login may then wait for the issuer, so
-// it must not be called on an event loop.
-func (b *Broker) IsToken(password string) bool {
-	return b.AcceptsTokens() && strings.HasPrefix(password, "ey") && strings.Count(password, ".") == 2
+// IsToken reports whether a password is treated as a JWT.
+func (b *Broker) IsToken(password string) bool { return b.chain().IsToken(password) }
+
+// LoginMayBlock reports whether a login with this password, or without one, may wait for a token's
+// issuer or a backend. It must then not run on an event loop.
+func (b *Broker) LoginMayBlock(password string) bool {
+	return b.IsToken(password) || b.chain().HasBackend()
 }
 
 // VerifyToken returns the user of an access token. It may block. Errors: LoginRefused.
@@ -62,75 +105,165 @@ func (b *Broker) VerifyToken(token string) (*auth.User, *Error) {
 	return u, nil
 }
 
+// Login checks a name and password, and that a loopback user is local. Backends also learn
+// info.VHost and info.ClientID. Any goroutine may call it; see LoginMayBlock. A client may see the
+// error's text, and its cause is for the log. Errors: LoginRefused, LoginLimited.
+func (b *Broker) Login(name, password string, info *ConnInfo) (*User, *Error) {
+	return b.login(auth.Login{User: name, Password: password}, info)
+}
+
+func (b *Broker) login(l auth.Login, info *ConnInfo) (*User, *Error) {
+	b.throttle(b.pace.logins, loginCost)
+	l.Remote, l.VHost, l.ClientID = info.Remote, info.VHost, info.ClientID
+	var u *auth.User
+	e := b.checkMechanism(info)
+	if e == nil {
+		u, e = b.authenticateFrom(b.chain(), l, LoginRefused)
+	}
+	b.loginAttempt(info.Protocol, e == nil)
+	if e != nil {
+		return nil, e
+	}
+	return &User{u}, nil
+}
+
+// authenticateFrom is authenticate with an error of the given kind for a remote loopback user.
+func (b *Broker) authenticateFrom(chain *auth.Chain, l auth.Login, notLocal Kind) (*auth.User, *Error) {
+	u, e := b.authenticate(chain, l)
+	if e != nil || u.FromToken() {
+		return u, e
+	}
+	if err := b.users.LoopbackOnly(u.Name, l.Remote); err != nil {
+		return nil, refuseLogin(notLocal, err)
+	}
+	return u, nil
+}
+
+// Authenticate checks a password that came from remote, which is nil if the origin is unknown. After
+// too many wrong passwords from there, a right one is refused too. Any goroutine may call it; see
+// LoginMayBlock. Errors: LoginRefused, LoginLimited.
+func (b *Broker) Authenticate(name, password string, remote net.Addr) (*auth.User, *Error) {
+	return b.authenticate(b.chain(), auth.Login{User: name, Password: password, Remote: remote})
+}
+
+var errLoginLimited = &Error{Kind: LoginLimited, Text: "login refused", Cause: "too many failed logins from this address"}
+
+func (b *Broker) authenticate(chain *auth.Chain, l auth.Login) (*auth.User, *Error) {
+	throttled := func() bool { return !l.Certified && b.attempts.Blocked(l.User, l.Remote, b.opt.Now()) }
+	token, blocked := chain.IsToken(l.Password), throttled()
+	if blocked && !token {
+		return nil, errLoginLimited
+	}
+	u, refusal := chain.Login(context.Background(), l, blocked)
+	// Guesses that wait for a backend together have all passed the first check.
+	if !token && chain.HasBackend() && throttled() {
+		return nil, errLoginLimited
+	}
+	if refusal == nil {
+		return u, nil
+	}
+	if refusal.Guess {
+		b.attempts.FailedWith(l.User, l.Password, l.Remote, b.opt.Now())
+	}
+	return nil, refuseLogin(LoginRefused, refusal)
+}
+
+// refuseLogin keeps the reason from the client.
+func refuseLogin(k Kind, reason error) *Error {
+	return &Error{Kind: k, Text: "login refused", Cause: reason.Error()}
+}
+
+// LoginHTTP checks the name and password of a request to the management API. Errors: those of
+// Authenticate, and NotAllowed for a remote loopback user.
+func (b *Broker) LoginHTTP(name, password string, remote net.Addr) (*auth.User, *Error) {
+	return b.LoginAPI(auth.Login{User: name, Password: password, Remote: remote})
+}
+
+// LoginAPI is LoginHTTP with further details for backends.
+func (b *Broker) LoginAPI(l auth.Login) (*auth.User, *Error) {
+	chain := b.chain()
+	if b.opt.Login.APIChain != nil {
+		chain.Links = b.opt.Login.APIChain
+	}
+	u, e := b.authenticateFrom(chain, l, NotAllowed)
+	b.loginAttempt("http", e == nil)
+	return u, e
+}
+
 // LoginExternal is Login for SASL EXTERNAL. cert is the client's verified certificate, or nil. The
 // name is returned for the log even if the login is refused.
 func (b *Broker) LoginExternal(cert *x509.Certificate, info *ConnInfo) (name string, _ *User, _ *Error) {
-	b.throttle(b.pace.logins, loginCost)
-	if e := b.checkMechanism(info); e != nil {
-		return "", nil, e
-	}
-	name = b.certificateUser(cert)
-	u, exists := b.users.User(name)
-	err := b.users.LoopbackOnly(name, info.Remote)
-	if b.opt.Login.NoStoredUsers {
-		err = errStoredUsers
-	} else if !exists {
-		err = errors.New("no user matches the client certificate; create the user or check tls.login_from")
-	}
-	if b.loginAttempt(info.Protocol, err == nil); err != nil {
-		return name, nil, refuseLogin(LoginRefused, err)
-	}
-	return name, &User{u}, nil
-}
-
-// certificateUser returns the first name of a certificate that is a stored user, or else its first.
-func (b *Broker) certificateUser(cert *x509.Certificate) string {
 	var names []string
 	switch o := &b.opt.Login; {
 	case cert == nil:
 	case o.CertificateUsers != nil:
 		names = o.CertificateUsers(cert)
 	case o.CertificateUser != nil:
-		return o.CertificateUser(cert)
+		names = []string{o.CertificateUser(cert)}
 	}
-	for _, name := range names {
-		if _, stored := b.users.User(name); stored {
-			return name
-		}
+	if cmp.Or(names...) == "" {
+		b.loginAttempt(info.Protocol, false)
+		return "", nil, cmp.Or(b.checkMechanism(info), errNoCertificateName)
 	}
-	return cmp.Or(names...)
+	u, e := b.login(auth.Login{User: names[0], Aliases: names[1:], Certified: true}, info)
+	if e != nil {
+		return names[0], nil, e
+	}
+	return u.Name(), u, nil
 }
 
-// AnonymousUser is the user of a SASL ANONYMOUS login, and that user's default password.
-const AnonymousUser = "guest"
+var errNoCertificateName = refuseLogin(LoginRefused,
+	errors.New("no user matches the client certificate, which is missing or has no name; check tls.login_from"))
 
-// AllowsAnonymous reports whether a client may log in without credentials. That grants nothing new:
-// the client is local and could log in with the well-known default credentials.
+// AllowsAnonymous reports whether a SASL client may try to log in without credentials.
 func (b *Broker) AllowsAnonymous(remote net.Addr) bool {
-	if !auth.IsLocal(remote) || b.opt.Login.NoStoredUsers {
-		return false
-	}
-	_, err := b.users.Authenticate(AnonymousUser, AnonymousUser)
+	_, err := b.AnonymousLogin(&ConnInfo{Remote: remote})
 	return err == nil
 }
 
-var errAnonymous = errors.New("ANONYMOUS requires a loopback connection and the user guest with its " +
-	"default password; log in with PLAIN instead")
+var (
+	errAnonymousOff = errors.New("anonymous login is disabled by auth.anonymous_user; log in with credentials")
+	errAnonymous    = errors.New("ANONYMOUS requires a loopback connection and the user guest with its " +
+		"default password; log in with PLAIN instead, or set auth.anonymous_user")
+)
 
-// LoginAnonymous is Login for a client without credentials, in any protocol. It never blocks.
-func (b *Broker) LoginAnonymous(info *ConnInfo) (*User, *Error) {
-	if !b.AllowsAnonymous(info.Remote) {
-		b.loginAttempt(info.Protocol, false)
-		return nil, refuseLogin(LoginRefused, errAnonymous)
+// AnonymousLogin returns the credentials of a client that sent none, or why it has none.
+func (b *Broker) AnonymousLogin(info *ConnInfo) (Anonymous, error) {
+	a := b.opt.Login.Anonymous
+	if info.isMQTT() {
+		a = cmp.Or(b.opt.Login.AnonymousMQTT, a)
+	} else if info.isSTOMP() {
+		a = cmp.Or(b.opt.Login.AnonymousSTOMP, a)
 	}
-	return b.Login(AnonymousUser, AnonymousUser, info)
+	switch {
+	case a.Off:
+		return Anonymous{}, errAnonymousOff
+	case a.User != "":
+		return a, nil
+	case !auth.IsLocal(info.Remote) || !b.chain().HasStore():
+		return Anonymous{}, errAnonymous
+	}
+	// This grants nothing new, because the client could log in with the well-known credentials.
+	if _, err := b.users.Authenticate(AnonymousUser, AnonymousUser); err != nil {
+		return Anonymous{}, errAnonymous
+	}
+	return Anonymous{User: AnonymousUser, Password: AnonymousUser}, nil
+}
+
+// LoginAnonymous is Login for a client without credentials, in any protocol.
+func (b *Broker) LoginAnonymous(info *ConnInfo) (*User, *Error) {
+	a, err := b.AnonymousLogin(info)
+	if err != nil {
+		b.loginAttempt(info.Protocol, false)
+		return nil, refuseLogin(LoginRefused, err)
+	}
+	return b.Login(a.User, a.Password, info)
 }
 
 // tokenState is the current token of a connection. It belongs to the connection's reader.
 type tokenState struct {
-	user      *auth.User // nil: the connection belongs to a stored user
-	expiry    *time.Timer
-	refreshes uint64 // invalidates cached publish permissions
+	user   *auth.User // nil: the connection has no token
+	expiry *time.Timer
 }
 
 func (t *tokenState) stop() {
@@ -159,8 +292,29 @@ func (c *Conn) Refresh(u *auth.User) *Error {
 	if !ok {
 		return refuse(NotAllowed, "the new token has no scope for vhost '%s'", c.vhost.name)
 	}
-	c.access = access
-	c.token.refreshes++
+	c.access = access.ForClient(c.info.ClientID)
+	c.renewals++
 	c.setToken(u)
 	return nil
+}
+
+// Relogin continues the connection with a later login that needed no token. It reports false if
+// that is of another user, or has its permissions from another kind of source.
+func (c *Conn) Relogin(u *User) bool {
+	if u.Name() != c.user.Name() || u.user.FromToken() || u.FromBackend() != c.user.FromBackend() {
+		return false
+	}
+	if c.backend != nil {
+		c.backend.user = u.user
+		c.forgetDecisions()
+	}
+	return true
+}
+
+// hasTag looks at the user of the connection's latest secret.
+func (c *Conn) hasTag(tag string) bool {
+	if c.backend != nil {
+		return c.backend.user.HasTag(tag)
+	}
+	return cmp.Or(c.token.user, c.user.user).HasTag(tag)
 }

@@ -1,63 +1,100 @@
 package broker
 
 import (
+	"cmp"
+	"unsafe"
+
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/route"
 )
 
-// The permission checks of a connection. All belong to its reader.
-
-// rights are the user's permissions as they are now, nil when they were taken away.
-func (c *Conn) rights() *auth.Access {
-	if epoch := c.b.users.Epoch(); epoch != c.epoch && !c.UsesToken() {
-		c.access, _ = c.b.users.Access(c.user.Name(), c.vhost.name)
-		c.access, c.epoch = c.access.ForClient(c.info.ClientID), epoch
-	}
-	return c.access
-}
-
-// allowTopic checks the permission of a routing key on a topic exchange.
-func (c *Conn) allowTopic(r auth.Right, x *Exchange, key []byte) *Error {
-	if c.all {
-		return nil
-	}
-	if a := c.rights(); x.kind != route.Topic || a != nil && a.TopicAllowed(r, []byte(x.Name), key) {
-		return nil
-	}
-	return refusePermission("%s access to topic '%s' in %s refused for user '%s'",
-		r, key, exchangeName(x.Name, c.vhost.name), c.user.Name())
-}
-
-// allow checks one permission; resource names what it is about in the refusal.
-func (c *Conn) allow(r auth.Right, name string, resource func(name, vhost string) string) *Error {
-	if a := c.rights(); c.all || a != nil && a.Allowed(r, name) {
-		return nil
-	}
-	return refusePermission("%s access to %s refused for user '%s'", r, resource(name, c.vhost.name), c.user.Name())
-}
-
-func (c *Conn) allowQueue(r auth.Right, name string) *Error { return c.allow(r, name, queueName) }
-
-func (c *Conn) allowExchange(r auth.Right, name string) *Error {
-	if name == "" {
-		name = defaultExchange
-	}
-	return c.allow(r, name, exchangeName)
-}
+// The permission checks of a connection. All belong to its reader, and all may wait for a backend,
+// so the caller must hold no lock; see backend.go. A check that passes allocates nothing.
 
 // defaultExchange is the name of the exchange "" in permissions and texts.
 const defaultExchange = "amq.default"
 
-// mayWrite is allowExchange for a publish, which allocates nothing when it may.
-func (c *Conn) mayWrite(exchange []byte) bool {
-	a := c.rights()
+func onQueue(r auth.Right, name string) auth.Operation {
+	return auth.Operation{Resource: auth.Queue, Right: r, Name: name}
+}
+
+func onExchange(r auth.Right, name string) auth.Operation {
+	return auth.Operation{Resource: auth.Exchange, Right: r, Name: cmp.Or(name, defaultExchange)}
+}
+
+func onTopic(r auth.Right, exchange, key string) auth.Operation {
+	return auth.Operation{Resource: auth.Topic, Right: r, Name: exchange, Key: key}
+}
+
+// borrowed views b as a string for the duration of a check.
+func borrowed(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+func (c *Conn) permits(op auth.Operation) bool {
 	switch {
-	case a == nil:
-		return false
-	case len(exchange) == 0:
-		return a.Allowed(auth.Write, defaultExchange)
+	case c.all:
+		return true
+	case c.backend != nil:
+		return c.backendAllows(op)
 	}
-	return a.AllowedBytes(auth.Write, exchange)
+	if epoch := c.b.users.Epoch(); epoch != c.epoch && !c.UsesToken() {
+		c.access, _ = c.b.users.Access(c.user.Name(), c.vhost.name)
+		c.access, c.epoch = c.access.ForClient(c.info.ClientID), epoch
+	}
+	return c.access.Permits(op)
+}
+
+func (c *Conn) allow(op auth.Operation) *Error {
+	if c.permits(op) {
+		return nil
+	}
+	return c.refusal(op)
+}
+
+// refusal has RabbitMQ's text for an operation that is not permitted.
+func (c *Conn) refusal(op auth.Operation) *Error {
+	vhost, user := c.vhost.name, c.user.Name()
+	resource := exchangeName(op.Name, vhost)
+	switch op.Resource {
+	case auth.VHost:
+		return refuse(NotAllowed, "access to vhost '%s' refused for user '%s'", vhost, user)
+	case auth.Queue:
+		resource = queueName(op.Name, vhost)
+	case auth.Topic:
+		resource = "topic '" + op.Key + "' in " + resource
+	}
+	return refusePermission("%s access to %s refused for user '%s'", op.Right, resource, user)
+}
+
+func (c *Conn) allowQueue(r auth.Right, name string) *Error    { return c.allow(onQueue(r, name)) }
+func (c *Conn) allowExchange(r auth.Right, name string) *Error { return c.allow(onExchange(r, name)) }
+
+// allowTopic checks the permission of a routing key, if x is a topic exchange.
+func (c *Conn) allowTopic(r auth.Right, x *Exchange, key []byte) *Error {
+	if x.kind != route.Topic {
+		return nil
+	}
+	return c.allow(onTopic(r, x.Name, borrowed(key)))
+}
+
+func (c *Conn) isTopic(exchange string) bool {
+	c.b.topo.RLock()
+	defer c.b.topo.RUnlock()
+	x := c.vhost.exchanges[exchange]
+	return x != nil && x.kind == route.Topic
+}
+
+// CheckSubscription checks the permissions to consume from a queue and to bind it to an exchange.
+func (c *Conn) CheckSubscription(queue, exchange, key string) *Error {
+	needs := []auth.Operation{onQueue(rightRead, queue), onQueue(rightWrite, queue), onExchange(rightRead, exchange)}
+	if c.isTopic(exchange) {
+		needs = append(needs, onTopic(rightRead, exchange, key))
+	}
+	for _, op := range needs {
+		if e := c.allow(op); e != nil {
+			return e
+		}
+	}
+	return nil
 }
 
 // CheckPublish returns the error that any publish to the exchange would get now.
@@ -87,13 +124,4 @@ func (c *Conn) CheckQueueControl(name string) *Error {
 func (c *Conn) CheckQueueWrite(name string) *Error { return c.allowQueue(rightWrite, name) }
 
 // CheckVHost checks that the user still has permissions in the vhost. Error: NotAllowed.
-func (c *Conn) CheckVHost() *Error {
-	if c.rights() == nil && !c.all {
-		return c.vhostRefused()
-	}
-	return nil
-}
-
-func (c *Conn) vhostRefused() *Error {
-	return refuse(NotAllowed, "access to vhost '%s' refused for user '%s'", c.vhost.name, c.user.Name())
-}
+func (c *Conn) CheckVHost() *Error { return c.allow(auth.Operation{Resource: auth.VHost}) }

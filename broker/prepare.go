@@ -120,10 +120,8 @@ func (ch *Channel) CheckPublish(p *Publish) *Error { return ch.mayPublish(p) }
 func (ch *Channel) mayPublish(p *Publish) *Error {
 	c, m := ch.conn, p.Msg
 	name := m.Exchange()
-	if !c.mayWrite(name) {
-		if e := c.allowExchange(rightWrite, string(name)); e != nil {
-			return e
-		}
+	if e := c.allowExchange(rightWrite, borrowed(name)); e != nil {
+		return e
 	}
 	if len(name) > 0 {
 		c.b.topo.RLock()
@@ -137,8 +135,10 @@ func (ch *Channel) mayPublish(p *Publish) *Error {
 		case p.Fault != "":
 			return refuse(PreconditionFailed, "%s", p.Fault)
 		}
-		if e := c.allowTopic(rightWrite, x, m.Key()); e != nil && !p.OnlyKeys {
-			return e
+		if !p.OnlyKeys {
+			if e := c.allowTopic(rightWrite, x, m.Key()); e != nil {
+				return e
+			}
 		}
 		for _, key := range p.Keys {
 			if e := c.allowTopic(rightWrite, x, key); e != nil {
@@ -148,7 +148,7 @@ func (ch *Channel) mayPublish(p *Publish) *Error {
 	} else if p.Fault != "" {
 		return refuse(PreconditionFailed, "%s", p.Fault)
 	}
-	if own := c.user.Name(); p.UserID != "" && p.UserID != own && !cmp.Or(c.token.user, c.user.user).HasTag("impersonator") {
+	if own := c.user.Name(); p.UserID != "" && p.UserID != own && !c.hasTag("impersonator") {
 		return refuse(PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", p.UserID, own)
 	}
 	return nil

@@ -51,7 +51,7 @@ func (ch *Channel) Publish(p *Publish) *Error {
 	pub := publish{msg: m, seq: p.Seq, mandatory: p.Mandatory}
 	r, exists := ch.router().Route(m.Exchange(), m.Key())
 	// The tag remembers the epoch of the permissions that were checked, plus one: 0 is unchecked.
-	if epoch := ch.conn.b.users.Epoch() + ch.conn.token.refreshes + 1; !exists || r.Tag != epoch || p.Fault != "" || len(p.Keys) > 0 ||
+	if epoch := ch.conn.b.users.Epoch() + ch.conn.renewals + 1; !exists || r.Tag != epoch || p.Fault != "" || len(p.Keys) > 0 ||
 		p.UserID != "" && p.UserID != ch.conn.user.Name() {
 		if e := ch.mayPublish(p); e != nil {
 			m.Release()

@@ -24,7 +24,7 @@ func (ch *Channel) PublishTo(queue []byte, p *Publish) *Error {
 
 func (ch *Channel) mayPublishTo(p *Publish) *Error {
 	switch c := ch.conn; {
-	case !c.mayWrite(nil) || !c.user.user.HasTag("impersonator"):
+	case !c.hasTag("impersonator") || !c.permits(onExchange(rightWrite, "")):
 		return refuse(AccessRefused, "to keep a message's routing, user '%s' needs the impersonator tag and write access to amq.default", c.user.Name())
 	case p.Fault != "":
 		return refuse(PreconditionFailed, "%s", p.Fault)

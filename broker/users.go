@@ -11,8 +11,9 @@ import (
 func (b *Broker) Users() *auth.Store { return b.users }
 
 // UsersChanged has what these users are now written to the journal, and saved: the change is safe as
-// soon as Settled says so.
+// soon as Settled says so. Consumers that have lost a permission are cancelled.
 func (b *Broker) UsersChanged(names ...string) {
+	b.recheckUsers(names)
 	b.topo.Lock()
 	defer b.topo.Unlock()
 	// What is looked up under topo is at least as new as the change; of two changes at once the record

@@ -46,7 +46,7 @@ func (r *request) connect() (*broker.Conn, *broker.Error) {
 // creator names the user who gets all permissions in a new vhost, or "" for nobody. The commands
 // log in as guest where there is no admin socket, so an unchanged guest gets them in both cases.
 func (r *request) creator() string {
-	if r.user.FromToken() {
+	if !r.user.FromStore() {
 		return ""
 	}
 	if r.user != owner {

@@ -33,7 +33,10 @@ func credentials(header []byte) (name, password string, present bool, err error)
 
 // login finds out who asks.
 func (r *request) login(name, password string) (*auth.User, *failure) {
-	u, e := r.s.opt.Broker.LoginHTTP(name, password, r.client())
+	if f := r.refusePassword(name); f != nil {
+		return nil, f
+	}
+	u, e := r.s.opt.Broker.LoginAPI(auth.Login{User: name, Password: password, Remote: r.client(), VHost: r.vars["vhost"]})
 	if e == nil {
 		return u, nil
 	}

@@ -246,7 +246,7 @@ func (r *request) check(segments []string) error {
 			return err
 		}
 		// The UI needs /whoami to show the cluster status.
-		if provisional && r.user != owner && !r.user.FromToken() && e.path != "/cluster" && e.path != "/whoami" {
+		if provisional && r.user != owner && r.user.FromStore() && e.path != "/cluster" && e.path != "/whoami" {
 			return notAuthorised("This node has not copied the cluster's users yet; use another node or the admin socket")
 		}
 		if err := r.authorise(need); err != nil {
@@ -399,10 +399,7 @@ func opensAPI(u *auth.User) bool {
 }
 
 // opens says whether the user may open the vhost.
-func (s *Server) opens(u *auth.User, vhost string) bool {
-	_, ok := s.opt.Broker.Users().AccessOf(u, vhost)
-	return ok
-}
+func (s *Server) opens(u *auth.User, vhost string) bool { return s.opt.Broker.Opens(u, vhost) }
 
 // seesAll says whether the user sees all vhosts, connections, channels and consumers.
 func (r *request) seesAll() bool {

@@ -67,6 +67,8 @@ func (r *request) putShovel(value map[string]any) error {
 			return notAuthorised("Only administrators may use the broker's files in a shovel URI")
 		case asOwner && r.user.FromToken():
 			return badRequest("a shovel outlives an access token; put a user and password in its local URI")
+		case asOwner && r.user.FromBackend():
+			return badRequest("a shovel outlives your login; put a user and password in its local URI")
 		case uri.Local && admin && !r.s.opt.Broker.HasVHost(uri.VHost):
 			return badRequestf("Validation failed\n\nvhost \"%s\" does not exist; create it or correct the URI\n", uri.VHost)
 		case asOwner && !r.s.opens(r.user, uri.VHost):

@@ -16,7 +16,7 @@ func whoami(r *request) error {
 		Name     string   `json:"name"`
 		Tags     []string `json:"tags"`
 		Internal bool     `json:"is_internal_user"`
-	}{r.user.Name, slices.Concat([]string{}, r.user.Tags), !r.user.FromToken()})
+	}{r.user.Name, slices.Concat([]string{}, r.user.Tags), r.user.FromStore()})
 }
 
 func listUsers(r *request) error {

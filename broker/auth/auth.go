@@ -55,7 +55,8 @@ type User struct {
 	Tags      []string
 	Limits    map[string]int // "max-connections", "max-channels"; negative: no limit
 
-	token *token // nil for a stored user
+	token    *token    // nil unless an access token gives the permissions
+	external *external // nil unless a Backend does
 }
 
 // HasTag reports whether the user has that tag, such as "administrator".

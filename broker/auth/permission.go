@@ -192,9 +192,12 @@ func (s *Store) Access(user, vhost string) (*Access, bool) {
 	return g.access, true
 }
 
-// AccessOf is Access for a user that has logged in. A token's user never gets the permissions of a
-// stored user with the same name.
+// AccessOf is Access for a user that has logged in. The user of a token or a Backend never gets the
+// permissions of a stored user with the same name.
 func (s *Store) AccessOf(u *User, vhost string) (*Access, bool) {
+	if u.FromBackend() {
+		return nil, false
+	}
 	if u.token == nil {
 		return s.Access(u.Name, vhost)
 	}

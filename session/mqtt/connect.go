@@ -41,7 +41,7 @@ func (s *client) connect(packet []byte) error {
 	if id == "" {
 		id = "auto" + rand.Text()[:19]
 	}
-	login := &endpoint.Login{User: c.User, Password: c.Password, Anonymous: !c.HasCredentials, Version: versionNames[c.Version]}
+	login := &endpoint.Login{User: c.User, Password: c.Password, Anonymous: !c.HasCredentials, ClientID: id, Version: versionNames[c.Version]}
 	if i := strings.LastIndexByte(c.User, ':'); i >= 0 {
 		s.Info.VHost, login.User = strings.Clone(c.User[:i]), c.User[i+1:]
 	}
@@ -110,17 +110,13 @@ func (s *client) attach(id string) error {
 
 // acquire sets s.session, or suspends the connection until the session's owner has left.
 func (s *client) acquire(id string, clean bool, expiry uint32) (present bool, err error) {
-	v := s.vhost
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	old, state := v.sessions[id], newSession(id, expiry > 0, expiry)
+	v, state := s.vhost, newSession(id, expiry > 0, expiry)
 	s.chooseQueue(state)
-	queue := cmp.Or(old, state).queue
-	if old == nil && v.hasQueue(queue) || old != nil && old.user != s.Conn.User() {
-		if e := s.Conn.CheckQueueControl(queue); e != nil {
-			return false, e
-		}
+	if err := s.lockPermitted(state, clean); err != nil {
+		return false, err
 	}
+	defer v.mu.Unlock()
+	old := v.sessions[id]
 	switch {
 	case old == nil:
 	case old.owner != nil:

@@ -146,22 +146,31 @@ func (s *client) joinShare(sub *subscription) error {
 		return e
 	}
 	v := s.vhost
+	if err := v.addMember(sub.sharedQueue); err != nil {
+		return err
+	}
+	err := s.bind(sub) // may wait for a backend; the membership keeps the queue meanwhile
+	if err != nil {
+		s.Channel.Cancel(sub.sharedQueue)
+		v.mu.Lock()
+		v.leaveShare(sub.sharedQueue, 1)
+		v.mu.Unlock()
+	}
+	return err
+}
+
+func (v *vhost) addMember(sharedQueue string) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.shares[sub.sharedQueue] == nil {
-		id, e := v.state.Update(record{Kind: kindShare, Queue: sub.sharedQueue}.encode())
+	if v.shares[sharedQueue] == nil {
+		id, e := v.state.Update(record{Kind: kindShare, Queue: sharedQueue}.encode())
 		if e != nil {
 			return e
 		}
-		v.shareOf(sub.sharedQueue).record = id
+		v.shareOf(sharedQueue).record = id
 	}
-	v.shares[sub.sharedQueue].members++
-	err := s.bind(sub)
-	if err != nil {
-		s.Channel.Cancel(sub.sharedQueue)
-		v.leaveShare(sub.sharedQueue, 1)
-	}
-	return err
+	v.shares[sharedQueue].members++
+	return nil
 }
 
 // bind creates what a subscription lacks of its queue, consumer and binding.
@@ -192,10 +201,8 @@ func (s *client) chooseQueue(state *sessionState) {
 
 func (s *client) consumeOwnQueue(qos byte) error {
 	state := s.session
-	if qos > 0 && strings.HasSuffix(state.queue, qos0Suffix) {
-		if e := s.Conn.CheckQueueControl(state.queueName(qos1Suffix)); e != nil {
-			return e
-		}
+	if err := s.maySubscribeWith(qos, state.queue, state); err != nil {
+		return err
 	}
 	return s.consume(state.queue, ownConsumer, state.persistent)
 }
@@ -214,6 +221,7 @@ func (s *client) consume(queue, tag string, durable bool) error {
 	}
 	consumer, e := s.Channel.Consume(&broker.ConsumeArgs{Queue: queue, Tag: tag})
 	if e == nil {
+		consumer.Subscriptions = s.bindingsOf(queue)
 		consumer.Start()
 	}
 	return endpoint.Err(e)

@@ -98,6 +98,8 @@ func (s *client) attach(f *wire.Frame, d destination, args *broker.ConsumeArgs) 
 	}
 	consumer, e := s.Channel.Consume(args)
 	if e == nil && bound {
+		exchange, key := d.exchange, d.key
+		consumer.Subscriptions = func(yield func(string, string) bool) { yield(exchange, key) }
 		e = s.Conn.BindQueue(args.Queue, d.exchange, d.key, nil)
 	}
 	if e == nil {

@@ -71,6 +71,9 @@ func (d *Driver) Post(f func()) {
 
 // Close implements broker.Peer.
 func (d *Driver) Close(e *broker.Error) {
+	if c := d.shared.Load(); c != nil {
+		c.Interrupt()
+	}
 	d.Post(func() {
 		d.forced = true
 		d.LogEnd(slog.LevelInfo, "connection closed by the broker", d.describe(e, e.Text)...)

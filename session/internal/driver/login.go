@@ -26,6 +26,7 @@ const (
 // Credentials are a client's proof of identity. The strings must not alias the input.
 type Credentials struct {
 	Mechanism, User, Password string
+	VHost, ClientID           string // for backends, if the protocol has them before the login
 	// Implied says that a listener's setting chose the mechanism, so auth.mechanisms does not apply.
 	Implied bool
 }
@@ -126,23 +127,54 @@ func (d *Driver) RefuseLogin(name string, e *broker.Error, done func(*broker.Err
 
 // authenticate calls done with the user, or with the refusal and the name that the client gave.
 func (d *Driver) authenticate(c Credentials, done func(name string, u *broker.User, e *broker.Error)) {
-	info := &broker.ConnInfo{Protocol: d.Info.Protocol, Remote: d.Info.Remote}
+	info := &broker.ConnInfo{Protocol: d.Info.Protocol, Remote: d.Info.Remote, VHost: c.VHost, ClientID: c.ClientID}
 	if !c.Implied {
 		info.Mechanism = c.Mechanism
 	}
 	var user *broker.User
 	var e *broker.Error
-	switch {
-	case c.Mechanism == External:
-		done(d.b.LoginExternal(d.Certificate(), info))
-	case c.Mechanism == Anonymous:
-		user, e = d.b.LoginAnonymous(info)
-		done(broker.AnonymousUser, user, e)
-	case d.b.IsToken(c.Password): // the verifier may wait for the issuer
-		d.Offload(func() { user, e = d.b.Login(c.User, c.Password, info) }, func() { done(c.User, user, e) })
-	default:
-		user, e = d.b.Login(c.User, c.Password, info)
+	login := func() { user, e = d.b.Login(c.User, c.Password, info) }
+	switch c.Mechanism {
+	case External:
+		cert := d.Certificate()
+		login = func() { c.User, user, e = d.b.LoginExternal(cert, info) }
+	case Anonymous:
+		a, _ := d.b.AnonymousLogin(info)
+		c.User, c.Password = a.User, a.Password
+		login = func() { user, e = d.b.LoginAnonymous(info) }
+	}
+	if !d.b.LoginMayBlock(c.Password) {
+		login()
 		done(c.User, user, e)
+		return
+	}
+	d.Offload(login, func() {
+		w, ok := d.Outbox.(waiter)
+		if !ok || d.phase != handshake || e != nil || !user.FromBackend() {
+			done(c.User, user, e)
+			return
+		}
+		w.AllowWait() // takes effect in the next turn
+		d.Suspend()
+		d.Unsuspend(func() { done(c.User, user, e) })
+	})
+}
+
+// waiter is an outbox whose reader can wait without blocking its event loop; see loop.Conn.Wait.
+type waiter interface {
+	AllowWait()
+	Wait(work func())
+}
+
+// Wait runs work, which asks the user's backend. The connection is not read meanwhile, and the
+// client is not timed out for that. No lock may be held.
+func (d *Driver) Wait(work func()) {
+	d.waiting.Store(true)
+	defer d.waiting.Store(false)
+	if w, ok := d.Outbox.(waiter); ok {
+		w.Wait(work)
+	} else {
+		work()
 	}
 }
 
@@ -153,8 +185,8 @@ var (
 )
 
 // Refresh replaces the secret of an open connection and calls done, unless the connection detaches
-// first. Input continues meanwhile. A token is always verified. A password is checked only if c
-// has a mechanism, as in RabbitMQ. After done has accepted the secret, consumers that have lost
+// first. Input continues meanwhile. A token is always verified. A wrong password is refused only if
+// c has a mechanism, as in RabbitMQ. After done has accepted the secret, consumers that have lost
 // their permission are cancelled. Publishers exist only in sessions, so done checks those.
 func (d *Driver) Refresh(c Credentials, done func(*broker.Error)) {
 	if d.refreshing {
@@ -182,17 +214,26 @@ func (d *Driver) Refresh(c Credentials, done func(*broker.Error)) {
 			}
 			finish(e)
 		})
-	case c.Mechanism == "":
-		finish(nil)
-	case d.b.IsToken(c.Password):
-		finish(ErrOtherUser)
-	default:
+	case c.Mechanism != "":
 		d.authenticate(c, func(_ string, user *broker.User, e *broker.Error) {
-			if e == nil && user.Name() != d.userName {
+			if e == nil && !d.conn.Relogin(user) {
 				e = ErrOtherUser
 			}
 			finish(e)
 		})
+	case d.user.FromBackend(): // its later checks may need the new password
+		c.User = d.userName
+		d.authenticate(c, func(_ string, user *broker.User, e *broker.Error) {
+			if e == nil && !d.conn.Relogin(user) {
+				e = ErrOtherUser
+			}
+			if e != nil {
+				d.Log(slog.LevelWarn, "new secret ignored", "reason", cmp.Or(e.Cause, e.Text))
+			}
+			finish(nil)
+		})
+	default:
+		finish(nil)
 	}
 }
 

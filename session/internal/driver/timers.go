@@ -20,6 +20,7 @@ type IdleCloser interface{ IdleTimeout() }
 type timers struct {
 	sendAfter, timeout atomic.Int64
 	excused            atomic.Int64 // silence before this time does not count
+	waiting            atomic.Bool  // the reader is in Wait
 	deadline           atomic.Pointer[Deadline]
 	upload             upload
 }
@@ -54,6 +55,9 @@ func (d *Driver) OnTick(now int64) {
 		}
 	}
 	paused := d.reading.Stops()
+	if d.waiting.Load() {
+		paused |= pauseSuspended
+	}
 	d.checkUpload(now, paused)
 	timeout := d.timeout.Load()
 	switch {

@@ -14,6 +14,7 @@ const sessionMemory = 1000
 type Login struct {
 	User, Password string
 	Anonymous      bool   // the client sent no credentials
+	ClientID       string // of MQTT
 	Version        string // of the protocol
 }
 
@@ -31,16 +32,18 @@ func (e *Endpoint) Open(l *Login, opened func() error) {
 		}
 		e.check(e.connect(opened))
 	}
+	c := driver.Credentials{Mechanism: driver.Plain, User: l.User, Password: l.Password, VHost: info.VHost, ClientID: l.ClientID}
 	switch {
 	case !l.Anonymous:
-		e.Login(driver.Credentials{Mechanism: driver.Plain, User: l.User, Password: l.Password}, done)
 	case e.Options.CertificateLogin && e.Certificate() != nil:
-		e.Login(driver.Credentials{Mechanism: driver.External, Implied: true}, done)
+		c.Mechanism, c.Implied = driver.External, true
 	case e.Options.NoAnonymous:
 		e.RefuseLogin("", &broker.Error{Kind: broker.LoginRefused, Text: "login refused", Cause: "anonymous login is disabled"}, done)
+		return
 	default:
-		e.Login(driver.Credentials{Mechanism: driver.Anonymous}, done)
+		c.Mechanism = driver.Anonymous
 	}
+	e.Login(c, done)
 }
 
 func (e *Endpoint) connect(opened func() error) error {

@@ -1,0 +1,50 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/message"
+)
+
+// countingBackend allows everything.
+type countingBackend struct{ calls int }
+
+func (b *countingBackend) Login(context.Context, auth.Login) (auth.Account, error) {
+	return auth.Account{Authorizer: b}, nil
+}
+
+func (b *countingBackend) Allows(context.Context, auth.Request) (bool, error) {
+	b.calls++
+	return true, nil
+}
+
+func TestBackendDecisionsAreRememberedWithinBounds(t *testing.T) {
+	backend := new(countingBackend)
+	source := auth.Source{Name: "test", Backend: backend}
+	c := connect(t, memoryBroker(t, Options{Login: LoginOptions{Chain: []auth.Link{{Authn: source, Authz: source}}}}))
+	m := message.New(message.Attributes{Encoding: message.AMQP, Expiration: -1}, []byte("amq.topic"), []byte("key"), nil, 0)
+	defer m.Release()
+	p := &Publish{Msg: m}
+	check := func() {
+		c.ok(c.ch.CheckPublish(p))
+		c.ok(c.CheckQueueWrite("stream"))
+	}
+	if allocs := testing.AllocsPerRun(100, check); allocs != 0 || backend.calls != 4 {
+		t.Errorf("%v allocations per check and %d calls, want 0 and 4", allocs, backend.calls)
+	}
+	c.expireDecisions()
+	check()
+	if backend.calls != 8 {
+		t.Errorf("%d calls after the expiry, want 8", backend.calls)
+	}
+	for i := range 10_000 {
+		c.ok(c.CheckQueueWrite(fmt.Sprint(i)))
+	}
+	if n := len(c.backend.allowed); n > maxDecisionMemory/decisionMemory {
+		t.Errorf("the connection remembers %d decisions", n)
+	}
+	c.end()
+}
