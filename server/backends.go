@@ -1,11 +1,115 @@
 package server
 
-// openBackends prepares the authentication backends.
+import (
+	"cmp"
+	"crypto/tls"
+	"fmt"
+	"slices"
+
+	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/server/internal/authbackend"
+	"github.com/firemq/firemq/server/internal/httpauth"
+	"github.com/firemq/firemq/server/internal/ldapauth"
+)
+
+// openBackends prepares the authentication backends. They connect when the first client logs in.
 func (s *Server) openBackends() error {
-	s.login.Mechanisms = s.opt.AuthMechanisms
-	s.login.NoStoredUsers = !s.opt.usesBackend("internal")
+	a := &s.opt.Auth
+	s.login.Mechanisms, s.login.MechanismsForSASLOnly = s.opt.AuthMechanisms, a.MechanismsForSASLOnly
+	s.login.PermissionTTL = max(cmp.Or(a.PermissionTTL, defaultPermissionTTL), 0)
+	s.login.Anonymous = a.Anonymous.forBroker()
+	s.login.AnonymousMQTT = a.MQTTAnonymous.forBroker()
+	s.login.AnonymousSTOMP = a.STOMPAnonymous.forBroker()
+
+	backends := map[plannedSource]auth.Backend{}
+	for _, b := range []struct {
+		name       string
+		configured bool
+		client     *BackendClient
+		open       func() (authbackend.Backend, error)
+	}{
+		{backendLDAP, len(a.LDAP.Servers) > 0, &a.LDAP.BackendClient, a.LDAP.open},
+		{backendHTTP, a.HTTP.UserURL != "", &a.HTTP.BackendClient, a.HTTP.open},
+	} {
+		if !s.opt.usesBackend(b.name) {
+			if b.configured {
+				s.log.Warn("a backend is configured but unused; add it to --auth-backends (or auth_backends)", "backend", b.name)
+			}
+			continue
+		}
+		backend, err := b.open()
+		if err != nil {
+			return err
+		}
+		if b.client.NoVerify {
+			s.log.Warn("the certificate of an authentication backend is not verified", "backend", b.name)
+		}
+		limited := authbackend.Limit(backend, b.name, b.client.connections(), cmp.Or(b.client.Timeout, defaultBackendTimeout), s.log)
+		backends[plannedSource{b.name, false}] = limited
+		backends[plannedSource{b.name, true}] = authbackend.Cache(limited, cmp.Or(a.CacheTTL, defaultCacheTTL), a.CacheRefusals)
+	}
+	// Stored users and tokens have no Backend, so the cache does not apply to them.
+	chain := func(names []string) (links []auth.Link) {
+		for _, l := range a.plan(names) {
+			links = append(links, auth.Link{
+				Authn: auth.Source{Name: l.authn.name, Backend: backends[l.authn]},
+				Authz: auth.Source{Name: l.authz.name, Backend: backends[l.authz]},
+			})
+		}
+		return links
+	}
+	s.login.Chain, s.login.APIChain = chain(s.opt.backends()), chain(a.APIBackends)
 	return nil
 }
 
 // closeBackends closes the connections to the authentication backends.
-func (s *Server) closeBackends() {}
+func (s *Server) closeBackends() {
+	for _, l := range slices.Concat(s.login.Chain, s.login.APIChain) {
+		for _, source := range []auth.Source{l.Authn, l.Authz} {
+			if b, ok := source.Backend.(authbackend.Backend); ok {
+				b.Close()
+			}
+		}
+	}
+}
+
+func (l *LDAP) open() (authbackend.Backend, error) {
+	o, err := l.options()
+	if err == nil && cmp.Or(l.Security, "off") != "off" {
+		o.TLS, err = l.tlsConfig("--ldap-tls")
+	}
+	return ldapauth.New(o), err
+}
+
+func (h *HTTPAuth) open() (authbackend.Backend, error) {
+	config, err := h.tlsConfig("--auth-http-tls")
+	return httpauth.New(httpauth.Options{
+		UserURL: h.UserURL, VHostURL: h.VHostURL, ResourceURL: h.ResourceURL, TopicURL: h.TopicURL, Post: h.Method != "get",
+		TLS: config, ConnectTimeout: cmp.Or(h.Timeout, defaultBackendTimeout), Connections: h.connections(),
+	}), err
+}
+
+func (c *BackendClient) connections() int { return cmp.Or(c.Connections, defaultBackendConnections) }
+
+// tlsConfig loads the files once. flag is the prefix of the settings, for errors.
+func (c *BackendClient) tlsConfig(flag string) (*tls.Config, error) {
+	roots, err := loadCAs(c.CAFile, flag+"-ca")
+	if err != nil {
+		return nil, err
+	}
+	config := &tls.Config{
+		RootCAs: roots, ServerName: c.ServerName, InsecureSkipVerify: c.NoVerify, MinVersion: tlsVersions[cmp.Or(c.MinVersion, "1.2")],
+		VerifyConnection: func(state tls.ConnectionState) error { return checkDepth(state.VerifiedChains, c.Depth, flag+"-depth") },
+	}
+	if c.CertFile == "" && c.KeyFile != "" {
+		return nil, fmt.Errorf("%s-key needs a certificate: also set %[1]s-cert", flag)
+	}
+	if c.CertFile != "" {
+		pair, err := loadPair(c.CertFile, cmp.Or(c.KeyFile, c.CertFile), c.KeyPassword, flag)
+		if err != nil {
+			return nil, err
+		}
+		config.Certificates = []tls.Certificate{*pair}
+	}
+	return config, nil
+}

@@ -1,0 +1,181 @@
+package ldapauth
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/go-ldap/ldap/v3"
+
+	"github.com/firemq/firemq/broker/pattern"
+)
+
+const (
+	maxGroups    = 1000  // that a search for a nested group visits
+	noAttributes = "1.1" // RFC 4511, section 4.5.1.8
+)
+
+var (
+	// errUndefined is the result of a query on a missing entry or variable. It does not hold, and
+	// neither does its negation. Unlike a failure, it lets "or" try its other queries.
+	errUndefined  = errors.New("the query has no result")
+	errTooComplex = errors.New("the query is too expensive")
+)
+
+// variables are the values for ${name} in patterns.
+type variables map[string]string
+
+func userVariables(user string) variables {
+	v := variables{"username": user}
+	if domain, name, _ := strings.Cut(user, `\`); name != "" {
+		v["ad_domain"], v["ad_user"] = domain, name
+	}
+	return v
+}
+
+var placeholder = regexp.MustCompile(`\$\{[\w.]+\}`)
+
+// fill replaces the known variables in one pass, so that a value cannot name another variable.
+// escape may be nil.
+func (v variables) fill(text string, escape func(name, value string) string) string {
+	return placeholder.ReplaceAllStringFunc(text, func(match string) string {
+		name := match[2 : len(match)-1]
+		value, known := v[name]
+		switch {
+		case !known:
+			return match
+		case escape == nil:
+			return value
+		}
+		return escape(name, value)
+	})
+}
+
+// fillDN escapes the values. A pattern without "=" is not a DN but a complete name, such as
+// ${username}@example.com, or a variable that holds a DN.
+func (v variables) fillDN(text string) string {
+	if !strings.Contains(text, "=") {
+		return v.fill(text, nil)
+	}
+	return v.fill(text, func(name, value string) string {
+		if name == "user_dn" {
+			return value
+		}
+		return ldap.EscapeDN(value)
+	})
+}
+
+func quoteRegexp(_, value string) string { return regexp.QuoteMeta(value) }
+
+func equalityFilter(attribute, value string) string {
+	return "(" + attribute + "=" + ldap.EscapeFilter(value) + ")"
+}
+
+func search(c *ldap.Conn, base string, scope int, filter, attribute string) ([]*ldap.Entry, error) {
+	result, err := c.Search(&ldap.SearchRequest{
+		BaseDN: base, Scope: scope, DerefAliases: ldap.DerefAlways, Filter: filter, Attributes: []string{attribute},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return result.Entries, nil
+}
+
+// evaluation is the context of one query.
+type evaluation struct {
+	conn      *ldap.Conn
+	vars      variables
+	groupBase string
+}
+
+func (e *evaluation) search(base string, scope int, filter, attribute string) ([]*ldap.Entry, error) {
+	entries, err := search(e.conn, base, scope, filter, attribute)
+	if ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInvalidDNSyntax,
+		ldap.LDAPResultInsufficientAccessRights, ldap.LDAPResultReferral) {
+		return nil, errUndefined
+	}
+	return entries, err
+}
+
+// matchesEntry reports whether the entry that a pattern names passes a filter.
+func (e *evaluation) matchesEntry(dnPattern, filter string) (bool, error) {
+	dn := e.vars.fillDN(dnPattern)
+	if dn == "" { // the root DSE always exists
+		return false, errUndefined
+	}
+	entries, err := e.search(dn, ldap.ScopeBaseObject, filter, noAttributes)
+	return len(entries) > 0, err
+}
+
+// inNestedGroup searches upwards from the user, and visits each group once.
+func (e *evaluation) inNestedGroup(groupPattern, attribute string, scope int) (bool, error) {
+	target := e.vars.fillDN(groupPattern)
+	members := []string{e.vars["user_dn"]}
+	for i := 0; i < len(members); i++ {
+		groups, err := e.search(e.groupBase, scope, equalityFilter(attribute, members[i]), noAttributes)
+		if err != nil {
+			return false, err
+		}
+		for _, g := range groups {
+			if sameDN(g.DN, target) {
+				return true, nil
+			}
+			if !slices.Contains(members, g.DN) {
+				members = append(members, g.DN)
+			}
+			if len(members) > maxGroups {
+				return false, fmt.Errorf("%w: the user is in more than %d groups; narrow ldap.group_base", errTooComplex, maxGroups)
+			}
+		}
+	}
+	return false, nil
+}
+
+// sameDN ignores case and the spelling of escapes, in which servers differ.
+func sameDN(a, b string) bool {
+	x, errA := ldap.ParseDN(a)
+	y, errB := ldap.ParseDN(b)
+	return errA == nil && errB == nil && x.EqualFold(y)
+}
+
+// attribute returns the values of the first entry at or below the DN that has any, as RabbitMQ does.
+func (e *evaluation) attribute(dnPattern, name string) ([]string, error) {
+	entries, err := e.search(e.vars.fillDN(dnPattern), ldap.ScopeWholeSubtree, "("+name+"=*)", name)
+	if err != nil {
+		return nil, err
+	}
+	for _, entry := range entries {
+		if values := entry.GetEqualFoldAttributeValues(name); len(values) > 0 {
+			return values, nil
+		}
+	}
+	return nil, errUndefined
+}
+
+// equalValues compares two values, or looks for a value in a multi-valued attribute.
+func equalValues(a, b []string) (bool, error) {
+	return slices.Equal(a, b) || len(a) == 1 && slices.Contains(b, a[0]) || len(b) == 1 && slices.Contains(a, b[0]), nil
+}
+
+// matchValues reports whether a text matches an expression. Only one side may have several values.
+func matchValues(texts, expressions []string) (bool, error) {
+	if len(texts) > 1 && len(expressions) > 1 {
+		return false, nil
+	}
+	for _, expression := range expressions {
+		re, err := pattern.Compile(expression)
+		if err != nil {
+			return false, errUndefined
+		}
+		for _, text := range texts {
+			if matches, err := re.Match(text); err != nil {
+				return false, fmt.Errorf("%w: %w", errTooComplex, err)
+			} else if matches {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
+}
