@@ -1,0 +1,291 @@
+// Package backends_test tests the chain of authentication backends with real clients.
+package backends_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/server"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+const (
+	anyPort = "127.0.0.1:0"
+	timeout = 30 * time.Second
+)
+
+type flags = map[string]string
+
+func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
+
+func want[T comparable](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}
+
+func receive[T any](t testing.TB, c <-chan T) (v T) {
+	t.Helper()
+	select {
+	case v = <-c:
+	case <-time.After(timeout):
+		t.Fatal("nothing received")
+	}
+	return v
+}
+
+func writeFile(dir, name, text string) string {
+	name = filepath.Join(dir, name)
+	check(os.WriteFile(name, []byte(text), 0o600))
+	return name
+}
+
+// node has the addresses of a broker, by the names of FireMQ's flags.
+type node map[string]string
+
+// site is FireMQ in this process. In a cluster, its addresses are a follower's.
+type site struct {
+	node
+	server *server.Server
+
+	mu  sync.Mutex
+	log bytes.Buffer
+}
+
+// start runs FireMQ with flags and with RabbitMQ's files, which are pairs of name and content.
+func start(t testing.TB, f flags, files ...string) *site {
+	s := new(site)
+	s.server, s.node = s.run(t, f, files)
+	return s
+}
+
+func (s *site) run(t testing.TB, f flags, files []string) (*server.Server, node) {
+	dir := t.TempDir()
+	for pair := range slices.Chunk(files, 2) {
+		writeFile(dir, pair[0], pair[1])
+	}
+	all := flags{"data": t.TempDir(), "fsync": "false", "memory-limit": "0", "disk-free-limit": "0"}
+	for _, listener := range []string{"amqp", "fire", "http", "mqtt", "stomp", "stream"} {
+		all[listener] = anyPort
+	}
+	maps.Copy(all, f)
+	config, err := server.Resolve(server.Sources{Flags: all, RabbitMQDir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.Options.Log = config.NewLog(s).Logger
+	srv := must(server.Start(t.Context(), config.Options))
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		srv.Shutdown(ctx)
+	})
+	n := node{
+		"amqp": fmt.Sprint(srv.AMQPAddr()), "amqps": fmt.Sprint(srv.AMQPSAddr()),
+		"fire": fmt.Sprint(srv.FireAddr()), "http": fmt.Sprint(srv.HTTPAddr()),
+	}
+	for _, l := range srv.ExtraListeners() {
+		n[l.Flag] = fmt.Sprint(l.Bound)
+	}
+	return srv, n
+}
+
+func startFollower(t testing.TB, f flags) *site {
+	var peers []string
+	for i, port := range must(ports.Free(3)) {
+		peers = append(peers, fmt.Sprintf("n%d=127.0.0.1:%d", i, port))
+	}
+	f = maps.Clone(f)
+	f["cluster-peers"], f["cluster-election-timeout"], f["fsync"] = strings.Join(peers, ","), "3s", "true"
+	f["cluster-secret-file"] = writeFile(t.TempDir(), "secret", rand.Text()+rand.Text())
+	s := new(site)
+	var nodes []node
+	for _, peer := range peers {
+		f["node-name"], f["cluster-listen"], _ = strings.Cut(peer, "=")
+		_, n := s.run(t, f, nil)
+		nodes = append(nodes, n)
+	}
+	var overview string
+	brokertest.Eventually(t, timeout, "a leader", func() bool {
+		overview = nodes[0].api("guest", "GET", "/overview?columns=node", "")
+		return strings.HasPrefix(overview, "200")
+	})
+	if s.node = nodes[0]; regexp.MustCompile(`"node":"[^"]*n0"`).MatchString(overview) {
+		s.node = nodes[1]
+	}
+	return s
+}
+
+func (s *site) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.log.Write(p)
+}
+
+func (s *site) logged(pattern string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return regexp.MustCompile(pattern).Match(s.log.Bytes())
+}
+
+func (s *site) wantLog(t *testing.T, pattern string) {
+	t.Helper()
+	brokertest.Eventually(t, timeout, "the log line "+pattern, func() bool { return s.logged(pattern) })
+}
+
+func (n node) admin(t testing.TB, method, path, body string) {
+	t.Helper()
+	if result := n.api("guest", method, path, body); result[0] != '2' {
+		t.Fatalf("%s %s: %s", method, path, result)
+	}
+}
+
+const everything = `{"configure":".*","write":".*","read":".*"}`
+
+// addUser stores a user with all permissions, whose password is its name.
+func (n node) addUser(t testing.TB, name string) {
+	n.admin(t, "PUT", "/users/"+name, fmt.Sprintf(`{"password":%q,"tags":""}`, name))
+	n.admin(t, "PUT", "/permissions/%2F/"+name, everything)
+}
+
+// service is an HTTP backend. It accepts the users whose names start with "web", with their names as
+// passwords, and denies each vhost, resource and routing key whose name contains "secret".
+type service struct {
+	*httptest.Server
+
+	mu       sync.Mutex
+	requests []string
+	override func(w http.ResponseWriter, r *http.Request) (handled bool)
+}
+
+// startService serves HTTPS if config is not nil.
+func startService(t testing.TB, config *tls.Config) *service {
+	s := new(service)
+	s.Server = httptest.NewUnstartedServer(s)
+	if s.TLS = config; config != nil {
+		s.StartTLS()
+	} else {
+		s.Start()
+	}
+	t.Cleanup(s.Close)
+	return s
+}
+
+func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	r.ParseForm()
+	s.mu.Lock()
+	s.requests = append(s.requests, r.Method+" "+r.URL.Path+" "+r.Form.Encode())
+	override := s.override
+	s.mu.Unlock()
+	if override != nil && override(w, r) {
+		return
+	}
+	user, answer := r.Form.Get("username"), "allow"
+	switch {
+	case r.URL.Path != "/user":
+		if strings.Contains(r.Form.Get("vhost")+r.Form.Get("name")+r.Form.Get("routing_key"), "secret") {
+			answer = "deny"
+		}
+	case !strings.HasPrefix(user, "web") || r.Form.Has("password") && r.Form.Get("password") != user:
+		answer = "deny"
+	case user == "webui":
+		answer = "allow management Policymaker"
+	}
+	io.WriteString(w, answer)
+}
+
+// intercept lets f respond instead of the service. nil ends that.
+func (s *service) intercept(f func(http.ResponseWriter, *http.Request) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.override = f
+}
+
+// take returns and forgets the requests of a user.
+func (s *service) take(user string) (requests []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.requests = slices.DeleteFunc(s.requests, func(r string) bool {
+		own := must(url.ParseQuery(strings.Fields(r)[2])).Get("username") == user
+		if own {
+			requests = append(requests, r)
+		}
+		return own
+	})
+	return requests
+}
+
+// flags selects stored users and then the service, unless extra says otherwise.
+func (s *service) flags(extra flags) flags {
+	f := flags{"auth-backends": "internal,http"}
+	for _, path := range []string{"user", "vhost", "resource", "topic"} {
+		f["auth-http-"+path+"-url"] = s.URL + "/" + path
+	}
+	maps.Copy(f, extra)
+	return f
+}
+
+// identity is a certificate for localhost, with PEM files of it and of its key.
+type identity struct {
+	tls.Certificate
+	cert, key string
+}
+
+// issue returns a certificate signed by ca, or a new CA if ca is nil.
+func issue(t testing.TB, ca *identity, name string) *identity {
+	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	cert := &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, DNSNames: []string{"localhost"}, IPAddresses: []net.IP{{127, 0, 0, 1}},
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), BasicConstraintsValid: true,
+	}
+	if ca == nil {
+		cert.IsCA, cert.KeyUsage = true, x509.KeyUsageCertSign
+		ca = &identity{Certificate: tls.Certificate{Leaf: cert, PrivateKey: key}}
+	}
+	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: must(x509.CreateCertificate(rand.Reader, cert, ca.Leaf, key.Public(), ca.PrivateKey))})
+	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})
+	dir := t.TempDir()
+	return &identity{must(tls.X509KeyPair(certPEM, keyPEM)), writeFile(dir, "cert.pem", string(certPEM)), writeFile(dir, "key.pem", string(keyPEM))}
+}
+
+// config is for a client or server that presents id, and requires a certificate from ca.
+func (id *identity) config(ca *identity) *tls.Config {
+	pool := x509.NewCertPool()
+	pool.AddCert(ca.Leaf)
+	return &tls.Config{Certificates: []tls.Certificate{id.Certificate}, RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}
+}

@@ -1,0 +1,143 @@
+package backends_test
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"sync"
+	"testing"
+
+	"github.com/go-ldap/ldap/v3"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+// relay forwards to target, or accepts and never responds if target is empty. drop closes its connections.
+func relay(t *testing.T, target string) (address string, drop func()) {
+	listener := must(net.Listen("tcp", anyPort))
+	var mu sync.Mutex
+	var open []net.Conn
+	drop = func() {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, c := range open {
+			c.Close()
+		}
+	}
+	t.Cleanup(func() {
+		listener.Close()
+		drop()
+	})
+	go func() {
+		for c, err := listener.Accept(); err == nil; c, err = listener.Accept() {
+			mu.Lock()
+			if open = append(open, c); target != "" {
+				server := must(net.Dial("tcp", target))
+				open = append(open, server)
+				go io.Copy(c, server)
+				go io.Copy(server, c)
+			}
+			mu.Unlock()
+		}
+	}()
+	return listener.Addr().String(), drop
+}
+
+func TestHungDirectoryIsBounded(t *testing.T) {
+	t.Parallel()
+	hung, _ := relay(t, "")
+	for _, mode := range []string{"off", "ldaps", "starttls"} {
+		s := start(t, flags{"auth-backends": "ldap,internal", "ldap-servers": hung, "ldap-tls": mode, "ldap-timeout": "100ms"})
+		want(t, mode, s.amqp("reader", "/", nothing), noLogin)
+		s.wantLog(t, `login refused.*backend ldap failed: no response within 100ms`)
+		want(t, "the next backend", s.amqp("guest", "/", nothing), ok)
+	}
+}
+
+func TestInteropLDAP(t *testing.T) {
+	t.Parallel()
+	ca := issue(t, nil, "ca")
+	d := startDirectory(t, ca)
+	with := func(extra flags) *site {
+		f := flags{"auth-backends": "ldap", "ldap-servers": d.address(), "ldap-user-dn-pattern": "uid=${username}," + people}
+		maps.Copy(f, extra)
+		return start(t, f)
+	}
+	const special = "last, first (x)*"
+	lookup := flags{"ldap-user-dn-pattern": "", "ldap-lookup-attribute": "uid", "ldap-lookup-base": people, "ldap-lookup-bind": "anonymous"}
+	writers := `{in_group_nested, "` + group("writers") + `"}`
+
+	t.Run("names are escaped", func(t *testing.T) {
+		s := with(flags{"ldap-vhost-query": writers, "ldap-group-base": groups})
+		want(t, "special characters", s.amqp(special, "/", nothing), ok)
+		s = with(flags{"ldap-resource-query": `{match, "${name}", "^${username}$"}`})
+		want(t, "DN", s.amqp("former,ou=retired:former", "/", nothing), noLogin)
+		want(t, "own name", s.amqp("a.c", "/", declare("a.c")), ok)
+		want(t, "regular expression", s.amqp("a.c", "/", declare("abc")), denied)
+		s = with(lookup)
+		want(t, "lookup", s.amqp("former", "/", nothing), ok)
+		want(t, "lookup with special characters", s.amqp(special, "/", nothing), ok)
+		want(t, "filter", s.amqp("form*:former", "/", nothing), noLogin)
+		want(t, "a DN as the name", with(flags{"ldap-user-dn-pattern": ""}).amqp(person("reader")+":reader", "/", nothing), ok)
+	})
+	t.Run("an empty password never binds", func(t *testing.T) {
+		c := must(ldap.DialURL("ldap://" + d.address()))
+		defer c.Close()
+		want(t, "the directory's own response", c.UnauthenticatedBind(person("admin")), nil)
+		for _, s := range []*site{with(nil), with(lookup)} {
+			want(t, "AMQP", s.amqp("admin:", "/", nothing), noLogin)
+			for _, login := range []string{"admin:", "admin:\x00", ":admin"} {
+				want(t, login, s.api(login, "GET", "/whoami", ""), `401 {"error":"not_authorized","reason":"Not_Authorized"}`)
+			}
+		}
+	})
+	t.Run("servers fail over", func(t *testing.T) {
+		hung, _ := relay(t, "")
+		working, drop := relay(t, d.address())
+		s := with(flags{"ldap-servers": hung + "," + working, "ldap-timeout": "3s"})
+		want(t, "second server", s.amqp("reader", "/", declare("q")), ok)
+		drop()
+		want(t, "after the server closed its connections", s.amqp("reader", "/", declare("q")), ok)
+		want(t, "failures", s.logged("backend failed"), false)
+	})
+	t.Run("certificates are verified", func(t *testing.T) {
+		for mode, port := range map[string]int{"ldaps": d.tlsPort, "starttls": d.port} {
+			f := flags{"ldap-tls": mode, "ldap-servers": "127.0.0.1", "ldap-port": fmt.Sprint(port), "ldap-tls-ca": ca.cert}
+			want(t, mode, with(f).amqp("reader", "/", nothing), ok)
+			f["ldap-tls-ca"] = issue(t, nil, "other").cert
+			s := with(f)
+			want(t, mode+" with another CA", s.amqp("reader", "/", nothing), noLogin)
+			s.wantLog(t, "backend failed.*unknown authority")
+		}
+	})
+	t.Run("a wrong service password is named", func(t *testing.T) {
+		s := with(flags{"ldap-other-bind": rootDN, "ldap-other-password": "hunter2"})
+		want(t, "vhost", s.amqp("reader", "/", nothing), noVHost)
+		s.wantLog(t, "backend failed.*check ldap.other_bind")
+		want(t, "password in the log", s.logged("hunter2"), false)
+	})
+	t.Run("a new password replaces the old one", func(t *testing.T) {
+		c := must(with(nil).dial("mixed", "/"))
+		defer c.Close()
+		change := ldap.NewModifyRequest(person("mixed"), nil)
+		change.Replace("userPassword", []string{"new"})
+		check(d.root.Modify(change))
+		want(t, "old password", outcome(declare("a")(must(c.Channel())), "ACCESS_REFUSED"), denied)
+		check(c.UpdateSecret("new", ""))
+		check(c.UpdateSecret("wrong", ""))
+		want(t, "new password", declare("a")(must(c.Channel())), nil)
+	})
+	t.Run("leaving a group cancels consumers", func(t *testing.T) {
+		s := with(flags{"ldap-vhost-query": writers, "ldap-group-base": groups, "auth-permission-ttl": "50ms"})
+		ch := must(must(s.dial("writer", "/")).Channel())
+		check(declare("q")(ch))
+		cancelled := ch.NotifyCancel(make(chan string, 1))
+		must(ch.Consume("q", "tag", true, false, false, false, nil))
+		change := ldap.NewModifyRequest(group("team"), nil)
+		change.Delete("member", []string{person("writer")})
+		check(d.root.Modify(change))
+		want(t, "cancelled consumer", receive(t, cancelled), "tag")
+		brokertest.Eventually(t, timeout, "a refused declaration", func() bool { return declare("q")(ch) != nil })
+	})
+}
