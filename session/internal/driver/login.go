@@ -200,7 +200,11 @@ func (d *Driver) Refresh(c Credentials, done func(*broker.Error)) {
 			d.LogEnd(slog.LevelWarn, "new token refused", d.describe(e, cmp.Or(e.Cause, e.Text))...)
 		}
 		done(e)
-		if e == nil && d.phase == open {
+		if d.phase != open {
+			return
+		}
+		d.endLogged = false // a refusal does not end every protocol's connection
+		if e == nil {
 			d.conn.Recheck()
 		}
 	}
