@@ -266,6 +266,7 @@ func TestWillOfAnExternalUser(t *testing.T) {
 	})
 	want(t, "publish", c.await(c.Publish("open", 1, false, "")), ok)
 	socket.Close()
+	defer c.Disconnect(0)
 	want(t, "will", string(receive(t, wills).Payload()), "gone")
 }
 
