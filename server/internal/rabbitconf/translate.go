@@ -57,9 +57,6 @@ func (l *loader) classify(e entry) verdict {
 	if act := ruleFor(e.key); act != nil {
 		return act(l, e)
 	}
-	if known, err := l.applyLogin(e); known || l.satisfied(e) {
-		return appliedUnless(err)
-	}
 	hint := ""
 	if meant, ok := misspelt.Meant(strings.ToLower(e.key), plainKeys()); ok {
 		hint = "; did you mean " + meant + "?"
