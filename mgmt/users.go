@@ -75,6 +75,12 @@ func putUser(r *request) error {
 	if err != nil {
 		return err
 	}
+	if password, ok := b["password"].(string); ok {
+		e := r.s.opt.Broker.CheckPassword(password)
+		if e != nil {
+			return refusal(e)
+		}
+	}
 	var grants []auth.Permission
 	if in, ok := b["permissions"].(map[string]any); ok {
 		for vhost, v := range in {
