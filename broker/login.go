@@ -190,17 +190,22 @@ func (b *Broker) LoginAPI(l auth.Login) (*auth.User, *Error) {
 	return u, e
 }
 
-// LoginExternal is Login for SASL EXTERNAL. cert is the client's verified certificate, or nil. The
-// name is returned for the log even if the login is refused.
-func (b *Broker) LoginExternal(cert *x509.Certificate, info *ConnInfo) (name string, _ *User, _ *Error) {
-	var names []string
+// CertificateUsers returns the names of a certificate, which may be nil; see LoginOptions.
+func (b *Broker) CertificateUsers(cert *x509.Certificate) []string {
 	switch o := &b.opt.Login; {
 	case cert == nil:
 	case o.CertificateUsers != nil:
-		names = o.CertificateUsers(cert)
+		return o.CertificateUsers(cert)
 	case o.CertificateUser != nil:
-		names = []string{o.CertificateUser(cert)}
+		return []string{o.CertificateUser(cert)}
 	}
+	return nil
+}
+
+// LoginExternal is Login for SASL EXTERNAL. cert is the client's verified certificate, or nil. The
+// name is returned for the log even if the login is refused.
+func (b *Broker) LoginExternal(cert *x509.Certificate, info *ConnInfo) (name string, _ *User, _ *Error) {
+	names := b.CertificateUsers(cert)
 	if cmp.Or(names...) == "" {
 		b.loginAttempt(info.Protocol, false)
 		return "", nil, cmp.Or(b.checkMechanism(info), errNoCertificateName)

@@ -5,11 +5,15 @@ import (
 	"cmp"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
+	"net"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/flow"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
@@ -42,9 +46,7 @@ func (s *client) connect(packet []byte) error {
 		id = "auto" + rand.Text()[:19]
 	}
 	login := &endpoint.Login{User: c.User, Password: c.Password, Anonymous: !c.HasCredentials, ClientID: id, Version: versionNames[c.Version]}
-	if i := strings.LastIndexByte(c.User, ':'); i >= 0 {
-		s.Info.VHost, login.User = strings.Clone(c.User[:i]), c.User[i+1:]
-	}
+	s.Info.VHost, login.User = s.chooseVHost(c.User)
 	s.Info.ClientID, s.Info.Heartbeat = s.hub.mapping.permissionVariable(id), c.KeepAlive
 	s.Info.Properties = table.Table{{Name: "client_id", Value: table.StringValue(id)}}
 	s.Open(login, func() error {
@@ -56,6 +58,22 @@ func (s *client) connect(packet []byte) error {
 		return s.attach(id)
 	})
 	return nil
+}
+
+// chooseVHost returns the vhost, or "" for the default, and the user name without a "VHOST:" that
+// selects it. As in RabbitMQ, the mappings precede that prefix only for a client with a certificate.
+func (s *client) chooseVHost(login string) (vhost, user string) {
+	if _, port, err := net.SplitHostPort(fmt.Sprint(s.Info.Local)); err == nil {
+		vhost = s.Broker.MappedVHost(broker.VHostByPort, port)
+	}
+	names := s.Broker.CertificateUsers(s.Certificate())
+	for _, name := range slices.Backward(names) {
+		vhost = cmp.Or(s.Broker.MappedVHost(broker.VHostByCertificate, name), vhost)
+	}
+	if i := strings.LastIndexByte(login, ':'); i >= 0 && (vhost == "" || cmp.Or(names...) == "") {
+		return strings.Clone(login[:i]), login[i+1:]
+	}
+	return vhost, login
 }
 
 func (s *client) validateConnect(c *wire.Connect) error {
