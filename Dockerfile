@@ -15,7 +15,7 @@ COPY --from=build /out/common/ /
 COPY --from=build /out/rabbitmq/ /
 COPY --from=build --chown=999:999 /out/empty/ /var/lib/rabbitmq/
 RUN groupadd --system --gid 999 rabbitmq && useradd --system --uid 999 --gid 999 --home-dir /var/lib/rabbitmq rabbitmq
-ENV FIREMQ_DATA=/var/lib/rabbitmq/firemq FIREMQ_EXTENSIONS=false
+ENV HOME=/var/lib/rabbitmq FIREMQ_DATA=/var/lib/rabbitmq/firemq FIREMQ_EXTENSIONS=false
 VOLUME /var/lib/rabbitmq
 EXPOSE 5672 5673 15672 15692
 HEALTHCHECK --interval=10s --start-period=5m CMD ["rabbitmq-diagnostics", "-q", "ping"]

@@ -13,4 +13,5 @@ for name in rabbitmq-server rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins ra
 	ln -s firemq "$out/rabbitmq/usr/local/bin/$name"
 done
 # As in RabbitMQ's image, guest may connect through the container network, and metrics have a port.
-printf '%s\n' "loopback_users.guest = false" "prometheus.tcp.port = 15692" >"$out/rabbitmq/etc/rabbitmq/conf.d/10-defaults.conf"
+echo "loopback_users.guest = false" >"$out/rabbitmq/etc/rabbitmq/conf.d/10-defaults.conf"
+echo "[rabbitmq_management,rabbitmq_prometheus]." >"$out/rabbitmq/etc/rabbitmq/enabled_plugins"

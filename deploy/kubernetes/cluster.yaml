@@ -69,6 +69,11 @@ spec:
           image: firemq
           imagePullPolicy: IfNotPresent
           env:
+            # These four variables replace RabbitMQ's peer discovery:
+            #   RABBITMQ_NODENAME                  FIREMQ_NODE_NAME
+            #   the distribution port              FIREMQ_CLUSTER_LISTEN
+            #   the Erlang cookie                  FIREMQ_CLUSTER_SECRET_FILE
+            #   cluster_formation.k8s.* and .dns.* FIREMQ_CLUSTER_PEERS, with each pod of the headless service
             - name: FIREMQ_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: FIREMQ_CLUSTER_LISTEN, value: ":25672"}

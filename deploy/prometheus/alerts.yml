@@ -81,7 +81,10 @@ groups:
           summary: "{{ $labels.instance }} has too little free disk: publishers are paused"
 
       - alert: FireMQMemoryHigh
-        expr: rabbitmq_process_resident_memory_bytes / rabbitmq_resident_memory_limit_bytes > 0.8
+        # The memory alarm excludes mapped journal pages, because the kernel can reclaim them.
+        expr: >-
+          (rabbitmq_process_resident_memory_bytes - ignoring (kind) firemq_memory_bytes{kind="mapped"})
+          / (rabbitmq_resident_memory_limit_bytes > 0) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:

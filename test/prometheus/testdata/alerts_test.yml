@@ -39,8 +39,12 @@ tests:
   - name: FireMQMemoryHigh
     interval: 1m
     input_series:
-      - {series: 'rabbitmq_process_resident_memory_bytes{instance="b"}', values: '90x10'}
+      - {series: 'rabbitmq_process_resident_memory_bytes{instance="b"}', values: '95x10'}
+      - {series: 'firemq_memory_bytes{instance="b", kind="mapped"}', values: '5x10'}
       - {series: 'rabbitmq_resident_memory_limit_bytes{instance="b"}', values: '100x10'}
+      - {series: 'rabbitmq_process_resident_memory_bytes{instance="unlimited"}', values: '95x10'}
+      - {series: 'firemq_memory_bytes{instance="unlimited", kind="mapped"}', values: '5x10'}
+      - {series: 'rabbitmq_resident_memory_limit_bytes{instance="unlimited"}', values: '0x10'}
     alert_rule_test:
       - alertname: FireMQMemoryHigh
         eval_time: 6m
@@ -135,7 +139,8 @@ tests:
       - {series: 'up{job="firemq", instance="b"}', values: '1x60'}
       - {series: 'rabbitmq_alarms_memory_used_watermark{instance="b"}', values: '0x60'}
       - {series: 'rabbitmq_alarms_free_disk_space_watermark{instance="b"}', values: '0x60'}
-      - {series: 'rabbitmq_process_resident_memory_bytes{instance="b"}', values: '10x60'}
+      - {series: 'rabbitmq_process_resident_memory_bytes{instance="b"}', values: '150x60'}
+      - {series: 'firemq_memory_bytes{instance="b", kind="mapped"}', values: '140x60'}
       - {series: 'rabbitmq_resident_memory_limit_bytes{instance="b"}', values: '100x60'}
       - {series: 'rabbitmq_disk_space_available_bytes{instance="b"}', values: '1000x60'}
       - {series: 'rabbitmq_disk_space_available_limit_bytes{instance="b"}', values: '50x60'}
