@@ -219,7 +219,7 @@ func (c *Conn) countChannel() *Error {
 			total += u.channels
 		}
 		if total >= limit {
-			return refuse(NotAllowed, "number of channels opened on node '%s' has reached the maximum allowed limit of %d", b.opt.Node, limit)
+			return refuse(NotAllowed, "number of channels opened on node '%s' has reached the maximum allowed limit of (%d)", b.opt.Node, limit)
 		}
 	}
 	b.count(user, 0, 1)

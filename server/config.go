@@ -374,8 +374,8 @@ func Resolve(from Sources) (*Config, error) {
 	return c, nil
 }
 
-// Review is Resolve, but returns the Config also with an error. Only its files, keys and warnings
-// are then valid.
+// Review is Resolve, but returns the Config also with an error. A setting with an invalid value is
+// then zero, and the broker must not be started.
 func Review(from Sources) (*Config, error) {
 	c := &Config{values: make([]given, len(table))}
 	var errs []error

@@ -4,7 +4,6 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -47,7 +46,6 @@ type Server struct {
 	lock    io.Closer
 	spans   *tracing.Exporter // nil: nothing is traced
 	certs   *certificates     // nil: no TLS
-	tls     *tls.Config       // of certs
 	sockets socketBudget
 	alarms  *alarms // nil before the broker is open
 
@@ -63,6 +61,7 @@ type Server struct {
 
 	shovels   shovel.Manager
 	login     broker.LoginOptions
+	signOn    mgmt.SSO
 	clientCAs *caFile // nil: no mutual TLS
 
 	fatal     chan struct{} // closed when nothing can be confirmed any more
@@ -154,7 +153,7 @@ func (s *Server) listen() error {
 		return err
 	}
 	s.listeners = s.protocols()
-	if s.tls, err = s.secure(); err != nil {
+	if _, err = s.secure(); err != nil {
 		return err
 	}
 	for i := range s.listeners {

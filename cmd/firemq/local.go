@@ -3,6 +3,7 @@ package main
 import (
 	"net"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/server"
@@ -16,8 +17,10 @@ const packageData = "/var/lib/firemq"
 func localBroker(t terminal) (data, url string) {
 	file, _ := t.env("FIREMQ_CONFIG")
 	data, _ = t.env("FIREMQ_DATA")
-	config, err := server.Resolve(server.Sources{Env: t.env, File: file})
-	if err != nil {
+	config, err := server.Review(server.Sources{Env: t.env, File: file})
+	// The broker's flags, which are unknown here, can lift the refusal of a RabbitMQ key.
+	refused := slices.ContainsFunc(config.RabbitMQKeys, func(k server.RabbitMQKey) bool { return k.Class == "refused" })
+	if err != nil && !refused {
 		return data, "" // a broken file must not lock the operator out of a running broker
 	}
 	o := &config.Options

@@ -57,7 +57,6 @@ var pluginRules = []rule{
 	{"mqtt.vhost", setting("mqtt-vhost")},
 	{"mqtt.exchange", setting("mqtt-exchange")},
 	{"mqtt.prefetch", setting("mqtt-prefetch")},
-	{"mqtt.allow_anonymous", setting("mqtt-anonymous")},
 	{"mqtt.ssl_cert_login", setting("mqtt-certificate-login")},
 	// FireMQ's 0 is no limit, and less than a second keeps no session.
 	{mqttExpiry, mapping{flag: "mqtt-max-session-expiry", aliases: spellings{"infinity": "0", "0": "1ms"}}.apply},
@@ -87,7 +86,6 @@ var pluginRules = []rule{
 	{"web_mqtt.max_connections web_stomp.max_connections", only("infinity", "FireMQ has no limit per listener; use connection_max or a vhost limit")},
 	{"web_mqtt.ws_path web_stomp.ws_path", always(Satisfied, "FireMQ accepts WebSockets on every path")},
 	{"web_stomp.ws_frame", matching("text", "FireMQ sends valid UTF-8 as text and other frames as binary")},
-	{"web_stomp.use_http_auth", only("false", "send the login and passcode in the CONNECT frame")},
 	{`web_mqtt.cowboy_opts.* web_mqtt.ws_opts.* web_mqtt.cowboy_ws_opts.* web_mqtt.use_file_handle_cache
 		web_stomp.cowboy_opts.* web_stomp.ws_opts.* web_stomp.cowboy_ws_opts.* web_stomp.use_file_handle_cache`, always(Irrelevant, ownHTTP)},
 

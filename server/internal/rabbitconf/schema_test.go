@@ -100,3 +100,15 @@ func TestInteropEveryPluginAndDefaultIsClassified(t *testing.T) {
 		}
 	}
 }
+
+func TestNoKeyHasTwoRules(t *testing.T) {
+	seen := map[string]bool{}
+	for _, r := range rules {
+		for key := range strings.FieldsSeq(r.keys) {
+			if seen[key] {
+				t.Errorf("the second rule for %s is never used", key)
+			}
+			seen[key] = true
+		}
+	}
+}
