@@ -64,7 +64,11 @@ func oauth(r *request) error {
 	if sso.NoPasswords || len(providers) > 0 && !sso.PasswordForm {
 		methods["no_passwords"] = true
 	}
-	return r.private(methods)
+	body, err := json.Marshal(methods)
+	if err != nil {
+		return err
+	}
+	return r.send(fasthttp.StatusOK, body)
 }
 
 // refusePassword refuses a login with a user name if only tokens are accepted.

@@ -179,3 +179,24 @@ func TestRabbitMQTermsReplaceWholeMaps(t *testing.T) {
 		t.Errorf("warnings: %q", c.Warnings)
 	}
 }
+
+func TestRabbitMQSingleSignOnKeys(t *testing.T) {
+	const common = "auth_backends.1 = oauth2\nauth_oauth2.resource_server_id = mq\nauth_oauth2.jwks_url = https://id.example/keys\n" +
+		"management.oauth_provider_url = https://login.example\nmanagement.oauth_client_id = ui\n"
+	for _, c := range [][2]string{
+		{"management.oauth_enabled = false", "oauth-ui-client-id= oauth-jwks-url=https://id.example/keys"},
+		{"management.oauth_enabled = true\nmanagement.oauth_metadata_url = https://login.example/meta\nmanagement.oauth_client_secret = s\n" +
+			"management.oauth_token_endpoint_params.audience = a&b\nauth_oauth2.verify_aud = false",
+			"oauth-ui-client-id=ui oauth-ui-client-secret=s oauth-ui-issuer=https://login.example oauth-ui-passwords=false " +
+				"oauth-ui-discovery-url=https://login.example/meta oauth-ui-token-params=audience=a%26b oauth-verify-audience=false"},
+		{"management.oauth_enabled = true\nmanagement.oauth_initiated_logon_type = idp_initiated\nmanagement.disable_basic_auth = true\n" +
+			"auth_oauth2.end_session_endpoint = https://login.example/out",
+			"oauth-ui-client-id= oauth-ui-portal-url=https://login.example oauth-ui-logout-url=https://login.example/out oauth-http-passwords=false"},
+	} {
+		config, err := resolveRabbitMQ(t, common+c[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantSettings(t, config, c[1])
+	}
+}

@@ -43,7 +43,8 @@ async function tryLogin(name, secret, invalid) {
   }
 }
 
-function loginPage(why) {
+// loginPage shows why the last login ended. switchUser ends that login at its identity provider.
+function loginPage(why, switchUser) {
   const passwords = form([
     { name: "name", label: "Username", required: true, autocomplete: "username" },
     { name: "password", label: "Password", type: "password", autocomplete: "current-password" },
@@ -55,7 +56,8 @@ function loginPage(why) {
   const providers = methods.sso?.map((p) => form([], [{ text: `Log in with ${p.label}`, run: () => startSSO(p) }]));
   document.title = "Log in – FireMQ";
   app.replaceChildren(h("main", { class: "login" }, h("div", { class: "card" }, brand(), h("h1", {}, "Log in"), why && h("p", { class: "problem", role: "alert" }, why),
-    providers, !methods.no_passwords && passwords, methods.oauth_enabled && !providers && token)));
+    providers, !methods.no_passwords && passwords, methods.oauth_enabled && !providers && token,
+    why && switchUser && h("a", { href: switchUser }, "Log out at the identity provider"))));
   app.querySelector("input, button").focus();
 }
 
@@ -82,12 +84,13 @@ async function loadVHosts() {
 }
 
 function leaveSession(why) {
+  const switchUser = logoutURL();
   stop();
   logout();
   sessionStorage.removeItem(VHOST);
   user = shown = frame = null;
   for (const d of document.querySelectorAll("dialog")) d.remove();
-  loginPage(why);
+  loginPage(why, switchUser);
 }
 
 function logOut() {

@@ -79,6 +79,9 @@ func translatingOAuth(rules []rule) []rule {
 			if first >= 0 && l.entries[first].key == e.key {
 				l.translateOAuth()
 			}
+			if l.replacedByTerm(e) {
+				return verdict{Satisfied, "advanced.config replaces the whole parameter, as in RabbitMQ"}
+			}
 			if strings.HasPrefix(e.value, "encrypted:") {
 				return refuse("encrypted values are not supported; use the plain value")
 			}

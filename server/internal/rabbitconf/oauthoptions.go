@@ -22,19 +22,28 @@ type options []option
 // oauthOptions returns the OAuth 2 options of both formats.
 func (l *loader) oauthOptions() (all options) {
 	for _, e := range l.entries {
-		if !isOAuthEntry(e) {
-			continue
+		if isOAuthEntry(e) && !l.replacedByTerm(e) {
+			all = append(all, optionsOf(e)...)
 		}
-		own := optionsOf(e)
-		if slices.Contains(oauthTerms, e.key) { // a term replaces a whole map or list
-			all = slices.DeleteFunc(all, func(old option) bool {
-				return len(old.path) > 2 && old.path[1] != "https" && own.under(old.path[:2]...) != nil ||
-					len(old.path) > 2 && old.path[1] == "signing_keys" && own.under("auth_oauth2", "inline_keys") != nil
-			})
-		}
-		all = append(all, own...)
 	}
 	return all
+}
+
+// replacedByTerm reports whether advanced.config replaces the whole parameter that a key is part of.
+func (l *loader) replacedByTerm(e entry) bool {
+	path := segments(e.key)
+	if slices.Contains(oauthTerms, e.key) || len(path) < 2 {
+		return false
+	}
+	parameter := path[1]
+	switch parameter {
+	case "default_key", "signing_keys", "jwks_url", "https", "algorithms":
+		parameter = "key_config"
+	case "additional_scopes_key":
+		parameter = "extra_scopes_source"
+	}
+	key := strings.Replace(path[0], "auth_oauth2", "auth_backend_oauth2", 1) + "." + parameter
+	return slices.Contains(oauthTerms, key) && l.value(key) != ""
 }
 
 func optionsOf(e entry) options {
