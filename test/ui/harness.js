@@ -78,7 +78,7 @@ async function open(t, { url = base, user = "guest", password = "guest", hash = 
 async function login(page, user, password) {
   await page.getByLabel("Username").fill(user);
   await page.getByLabel("Password").fill(password);
-  await page.getByRole("button", { name: "Log in" }).click();
+  await page.getByRole("button", { name: "Log in", exact: true }).click();
 }
 
 const button = (page, name) => page.getByRole("button", { name, exact: true });

@@ -1,0 +1,205 @@
+package security_test
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/ports"
+	fire "github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/server"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+func TestTokenRenewalOverFMQ1(t *testing.T) {
+	everywhere(t, nil, func(t *testing.T, s *site) {
+		ctx, reconnected := t.Context(), make(chan struct{}, 1)
+		config := must(fire.ParseURL(fmt.Sprintf("fire://token:%s@%s", s.token(nil), s.FireAddr())))
+		config.OnReconnect = func() { reconnected <- struct{}{} }
+		c := must(config.Dial(ctx))
+		defer c.Close()
+		wantCode := func(err error, code int) {
+			t.Helper()
+			if e, ok := errors.AsType[*fire.ServerError](err); !ok || e.Code != code {
+				t.Errorf("got %v, want %d", err, code)
+			}
+		}
+		wantNewScopes := func() {
+			t.Helper()
+			must(c.DeclareQueue(ctx, "new.1", fire.QueueOptions{}))
+			_, err := c.DeclareQueue(ctx, "old", fire.QueueOptions{})
+			wantCode(err, 403)
+		}
+		check(c.UpdateSecret(ctx, s.token(claims{"scope": "mq.configure:*/new.*"})))
+		wantCode(c.UpdateSecret(ctx, s.token(claims{"exp": 1})), 403)
+		wantCode(c.UpdateSecret(ctx, s.token(claims{"sub": "other"})), 530)
+		wantNewScopes()
+		s.admin(t, "DELETE", "/api/connections/"+url.PathEscape(c.ConnID()), "")
+		receive(t, reconnected)
+		wantNewScopes()
+	})
+}
+
+// startProvider runs npm's oidc-provider, and returns its URL and a source of its tokens.
+func startProvider(t *testing.T, own *identity, roots *x509.CertPool) (issuer string, token func(claims) string) {
+	brokertest.Need(t, "test", "ui", "node_modules", "oidc-provider")
+	cmd := exec.Command("node", brokertest.Need(t, "test", "ui", "provider.js"), own.file)
+	in, out := must(cmd.StdinPipe()), bufio.NewScanner(must(cmd.StdoutPipe()))
+	check(cmd.Start())
+	t.Cleanup(func() {
+		in.Close()
+		cmd.Wait()
+	})
+	for found := false; !found; issuer, found = strings.CutPrefix(out.Text(), "issuer ") {
+		if !out.Scan() {
+			t.Fatal("the provider did not start")
+		}
+	}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
+	return issuer, func(extra claims) string {
+		response := must(client.PostForm(issuer+"/token", url.Values{
+			"grant_type": {"client_credentials"}, "client_id": {"service"}, "client_secret": {"service"},
+			"extra_claims": {string(must(json.Marshal(extra)))},
+		}))
+		defer response.Body.Close()
+		var body claims
+		check(json.NewDecoder(response.Body).Decode(&body))
+		return body["access_token"].(string)
+	}
+}
+
+// TestInteropTokensAndCertificates gives RabbitMQ and FireMQ the same file, apart from its ports.
+func TestInteropTokensAndCertificates(t *testing.T) {
+	const plugins = "rabbitmq_management,rabbitmq_auth_backend_oauth2,rabbitmq_auth_mechanism_ssl"
+	ca, roots := issue(t, nil, "ca", time.Hour), x509.NewCertPool()
+	roots.AddCert(ca.Leaf)
+	own := issueFrom(t, ca, &x509.Certificate{
+		Subject: pkix.Name{CommonName: "localhost"}, DNSNames: []string{"localhost"}, IPAddresses: []net.IP{{127, 0, 0, 1}},
+	})
+	issuer, token := startProvider(t, own, roots)
+	for _, name := range []string{"RabbitMQ", "FireMQ"} {
+		t.Run(name, func(t *testing.T) {
+			port := must(ports.Free(3))
+			at := func(i int) string { return fmt.Sprint("127.0.0.1:", port[i]) }
+			b := target{at(0), at(1), at(2), token(claims{"scope": "mq.tag:administrator"}), roots}
+			conf := strings.NewReplacer("CERT", own.file, "CA_FILE", ca.file, "ISSUER", issuer, "AMQPS", b.amqps, "HTTP", fmt.Sprint(port[2])).Replace(sharedConf)
+			if name == "RabbitMQ" {
+				b.amqp = must(url.Parse(brokertest.StartRabbitMQ(t, plugins, conf).AMQPURL)).Host
+			} else {
+				startFromConf(t, plugins, "listeners.tcp.default = "+b.amqp+"\n"+conf)
+			}
+			b.testTokens(t, token)
+			b.testCertificateUsers(t, ca)
+			b.testHandshakes(t, ca)
+			response := must((&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get("http://guest:guest@" + b.http + "/api/whoami"))
+			if response.Body.Close(); response.StatusCode != 401 {
+				t.Errorf("a password with disable_basic_auth: %s", response.Status)
+			}
+		})
+	}
+}
+
+const sharedConf = `collect_statistics_interval = 500
+listeners.ssl.default = AMQPS
+ssl_options.certfile = CERT
+ssl_options.keyfile = CERT
+ssl_options.cacertfile = CA_FILE
+ssl_options.verify = verify_peer
+ssl_options.depth = 1
+ssl_options.versions.1 = tlsv1.3
+ssl_options.versions.2 = tlsv1.2
+ssl_options.ciphers.1 = TLS_AES_128_GCM_SHA256
+ssl_options.ciphers.2 = TLS_CHACHA20_POLY1305_SHA256
+ssl_options.ciphers.3 = ECDHE-ECDSA-AES256-GCM-SHA384
+ssl_options.ciphers.4 = DHE-RSA-AES256-GCM-SHA384
+auth_mechanisms.1 = PLAIN
+auth_mechanisms.2 = EXTERNAL
+auth_backends.1 = internal
+auth_backends.2 = oauth2
+auth_oauth2.resource_server_id = mq
+auth_oauth2.resource_server_type = broker
+auth_oauth2.issuer = ISSUER
+auth_oauth2.https.cacertfile = CA_FILE
+auth_oauth2.https.hostname_verification = wildcard
+auth_oauth2.additional_scopes_key = realm.groups.roles extra
+auth_oauth2.scope_aliases.dev = mq.configure:*/*
+auth_oauth2.resource_servers.1.id = second
+auth_oauth2.resource_servers.1.scope_prefix = app/
+management.tcp.ip = 127.0.0.1
+management.tcp.port = HTTP
+management.oauth_enabled = true
+management.oauth_client_id = public
+management.disable_basic_auth = true
+`
+
+func startFromConf(t *testing.T, plugins, conf string) {
+	dir := t.TempDir()
+	check(os.WriteFile(filepath.Join(dir, "rabbitmq.conf"), []byte(conf), 0o600))
+	check(os.WriteFile(filepath.Join(dir, "enabled_plugins"), []byte("["+plugins+"]."), 0o600))
+	config := must(server.Resolve(server.Sources{RabbitMQDir: dir, Flags: flags{"ephemeral": "true", "fire": "off", "fires": "off", "memory-limit": "0"}}))
+	s := must(server.Start(t.Context(), config.Options))
+	t.Cleanup(func() { s.Shutdown(context.Background()) })
+}
+
+// testTokens compares the code with which a login and two declarations end, 200 for none.
+func (b target) testTokens(t *testing.T, token func(claims) string) {
+	for text, want := range map[string]string{
+		`{"scope": "mq.configure:*/*"}`:                                                                                   "200 200",
+		`{"scope": "mq.read:*/*"}`:                                                                                        "403 403",
+		`{"scope": "mq.configure:other/*"}`:                                                                               "login",
+		`{"scope": "configure:*/*"}`:                                                                                      "login",
+		`{"scope": "mq.configure:*/*", "exp": 1}`:                                                                         "login",
+		`{"scope": "mq.configure:*/*", "aud": "other"}`:                                                                   "login",
+		`{"scope": "mq.configure:*/*", "aud": "other mq"}`:                                                                "200 200",
+		`{"scope": "mq.configure:*/*", "aud": ["mq", "second"]}`:                                                          "login",
+		`{"scope": "mq.configure:*/*", "sub": "", "client_id": ""}`:                                                       "200 200",
+		`{"scope": "app/configure:*/*", "aud": "second"}`:                                                                 "200 200",
+		`{"scope": "mq.configure:*/*", "aud": "second"}`:                                                                  "login",
+		`{"scope": "mq.configure:*/u-{sub}-*", "sub": "alice"}`:                                                           "200 403",
+		`{"scope": "mq.configure:*/u-{team}-1", "team": "bob"}`:                                                           "403 200",
+		`{"scope": "mq.configure:*/u-{team}-1"}`:                                                                          "403 403",
+		`{"realm": {"groups": [{"roles": ["x"]}, {"roles": "dev"}]}}`:                                                     "200 200",
+		`{"extra": {"mq": ["configure:*/u-bob-*"], "second": "read:*/*"}}`:                                                "403 200",
+		`{"extra": {"second": "configure:*/*"}}`:                                                                          "login",
+		`{"authorization": {"permissions": [{"scopes": ["mq.read:*/*"]}, {"scopes": ["mq.configure:*/*"]}]}}`:             "200 200",
+		`{"authorization_details": [{"type": "broker", "locations": ["cluster:mq/queue:u-a*"], "actions": "configure"}]}`: "200 403",
+	} {
+		var extra claims
+		check(json.Unmarshal([]byte(text), &extra))
+		if got := b.declare(token(extra), "u-alice-1", "u-bob-1"); got != want {
+			t.Errorf("%s: got %s, want %s", text, got, want)
+		}
+	}
+}
+
+func (b target) declare(token string, queues ...string) string {
+	c, err := amqp.Dial("amqp://:" + token + "@" + b.amqp)
+	if err != nil {
+		return "login"
+	}
+	defer c.Close()
+	var codes []string
+	for _, name := range queues {
+		_, err := must(c.Channel()).QueueDeclare(name, true, false, false, false, nil)
+		e, _ := errors.AsType[*amqp.Error](err)
+		codes = append(codes, fmt.Sprint(cmp.Or(e, &amqp.Error{Code: 200}).Code))
+	}
+	return strings.Join(codes, " ")
+}
