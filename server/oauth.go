@@ -7,18 +7,20 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/internal/pemfile"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server/internal/oauth"
 )
 
-// openOAuth prepares the verification of access tokens.
+// openOAuth prepares the verification of access tokens, and the UI's single sign-on.
 func (s *Server) openOAuth() error {
 	v := &oauth.Verifier{Log: s.log}
-	if s.opt.AuthBackends != nil && !slices.Contains(s.opt.AuthBackends, "oauth2") {
+	authorizes := func(l plannedLink) bool { return l.authz.name == auth.OAuth2 }
+	if !slices.ContainsFunc(s.opt.Auth.plan(slices.Concat(s.opt.backends(), s.opt.Auth.APIBackends)), authorizes) {
 		v.Log = slog.New(slog.DiscardHandler) // another backend authorizes, so tokens need no scopes
 	}
-	sso := mgmt.SSO{PasswordForm: s.opt.OAuth.UIPasswords, NoPasswords: s.opt.OAuth.NoHTTPPasswords}
+	s.signOn = mgmt.SSO{PasswordForm: s.opt.OAuth.UIPasswords, NoPasswords: s.opt.OAuth.NoHTTPPasswords}
 	for _, o := range s.opt.OAuth.servers() {
 		r, err := o.resourceServer(s.log)
 		if err != nil {
@@ -26,18 +28,17 @@ func (s *Server) openOAuth() error {
 		}
 		v.Servers = append(v.Servers, r)
 		if o.UI.ClientID != "" || o.UI.PortalURL != "" {
-			sso.Providers = append(sso.Providers, o.uiProvider(r.Provider))
+			s.signOn.Providers = append(s.signOn.Providers, o.uiProvider(r.Provider))
 		}
 	}
 	if v.Servers != nil {
 		s.login.VerifyToken = v.Verify
 	}
-	s.opt.OAuth.sso = &sso
 	return nil
 }
 
 // sso returns the UI's single sign-on settings.
-func (s *Server) sso() mgmt.SSO { return *s.opt.OAuth.sso }
+func (s *Server) sso() mgmt.SSO { return s.signOn }
 
 func (o *OAuth) resourceServer(log *slog.Logger) (*oauth.ResourceServer, error) {
 	roots, err := loadCAs(o.CAFile, "--oauth-ca")

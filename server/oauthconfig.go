@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server/internal/oauth"
 )
 
@@ -28,8 +27,6 @@ type OAuth struct {
 	// These apply to the whole broker, and are not read in the elements of ResourceServers.
 	ResourceServers              []OAuth
 	UIPasswords, NoHTTPPasswords bool
-
-	sso *mgmt.SSO // set by Start, in its own copy of the options
 }
 
 // OAuthUI configures single sign-on for one resource server, like the oauth.ui_ settings.

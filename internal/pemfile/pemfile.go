@@ -20,6 +20,9 @@ import (
 // maxSize bounds a file, which may be a device without an end. A system's CA bundle has 200 kB.
 const maxSize = 16 << 20
 
+// ErrNoCertificate reports a valid file without a certificate.
+var ErrNoCertificate = errors.New("no CERTIFICATE in PEM format")
+
 // Block is one object of a file.
 type Block struct {
 	pem.Block
@@ -186,7 +189,7 @@ func (f *File) Certificates() (list []*x509.Certificate, err error) {
 		}
 	}
 	if list == nil {
-		return nil, fmt.Errorf("%s has no CERTIFICATE in PEM format", f.Name)
+		return nil, fmt.Errorf("%s has %w", f.Name, ErrNoCertificate)
 	}
 	return list, nil
 }

@@ -37,6 +37,9 @@ func TLS(caFile string, insecure bool) (*tls.Config, error) {
 		c.RootCAs = x509.NewCertPool()
 	}
 	err = pemfile.AddCAs(c.RootCAs, caFile)
+	if errors.Is(err, pemfile.ErrNoCertificate) {
+		return nil, fmt.Errorf("the CA file %s has no certificate in PEM form", caFile)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the CA file: %w", err)
 	}

@@ -109,7 +109,8 @@ func TestInteropTokensAndCertificates(t *testing.T) {
 			b.testCertificateUsers(t, ca)
 			b.testHandshakes(t, ca)
 			response := must((&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get("http://guest:guest@" + b.http + "/api/whoami"))
-			if response.Body.Close(); response.StatusCode != 401 {
+			response.Body.Close()
+			if response.StatusCode != 401 {
 				t.Errorf("a password with disable_basic_auth: %s", response.Status)
 			}
 		})
@@ -158,7 +159,7 @@ func startFromConf(t *testing.T, plugins, conf string) {
 	t.Cleanup(func() { s.Shutdown(context.Background()) })
 }
 
-// testTokens compares the code with which a login and two declarations end, 200 for none.
+// testTokens expects a refused login, or the reply codes of two declarations.
 func (b target) testTokens(t *testing.T, token func(claims) string) {
 	for text, want := range map[string]string{
 		`{"scope": "mq.configure:*/*"}`:                                                                                   "200 200",

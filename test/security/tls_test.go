@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	paho "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/youmark/pkcs8"
 
@@ -148,12 +149,32 @@ func TestCertificateUserNames(t *testing.T) {
 	b.testCertificateUsers(t, s.ca)
 	b.addUser(t, "CN=earlier,O=Müller")
 	roundTrip(t, must(s.external(issueFrom(t, s.ca, &x509.Certificate{Subject: pkix.Name{CommonName: "earlier", Organization: []string{"Müller"}}}))))
+}
 
-	config := must(fire.ParseURL(fmt.Sprintf("fires://token:%s@%s", s.token(nil), s.FiresAddr())))
+func TestTLSFieldsOfOtherProtocols(t *testing.T) {
+	t.Parallel()
+	s := start(t, 1, flags{"mqtts": anyPort, "stomps": anyPort})
+	login := func(user string) string { return s.token(claims{"sub": user}) }
+	config := must(fire.ParseURL(fmt.Sprintf("fires://token:%s@%s", login("fires"), s.FiresAddr())))
 	config.TLS = s.tls(s.client)
 	defer must(config.Dial(t.Context())).Close()
-	if c := b.connectionOf(t, "service"); c["peer_cert_subject"] != "CN=app,O=Example" || c["ssl_protocol"] != "tlsv1.3" {
-		t.Errorf("FMQ1: %v", c)
+	for _, l := range s.ExtraListeners() {
+		switch l.Flag {
+		case "stomps":
+			c := must(tls.Dial("tcp", l.Bound.String(), s.tls(s.client)))
+			defer c.Close()
+			must(fmt.Fprintf(c, "CONNECT\naccept-version:1.2\nlogin:token\npasscode:%s\n\n\x00", login(l.Flag)))
+		case "mqtts":
+			options := paho.NewClientOptions().AddBroker("ssl://" + l.Bound.String()).SetTLSConfig(s.tls(s.client))
+			c := paho.NewClient(options.SetClientID("c").SetUsername("token").SetPassword(login(l.Flag)))
+			receive(t, c.Connect().Done())
+			defer c.Disconnect(1000)
+		}
+	}
+	for _, user := range []string{"fires", "stomps", "mqtts"} {
+		if c := s.target().connectionOf(t, user); c["peer_cert_subject"] != "CN=app,O=Example" || c["ssl_protocol"] != "tlsv1.3" {
+			t.Errorf("%s: %v", user, c)
+		}
 	}
 }
 

@@ -11,13 +11,17 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/leak"
 )
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 type object = map[string]any
 
