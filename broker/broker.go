@@ -310,7 +310,7 @@ func prepare(o Options) *Broker {
 	b.done = newCompleter(b)
 	b.store = store.New(journal.Options{
 		FS: o.FS, Dir: o.JournalDir, NoSync: o.NoSync, SegmentBytes: o.tuning.segmentBytes, After: o.Start.Position, Log: o.Log,
-		OnCommit: func(store.Position) { b.done.signal() }, OnRoom: b.done.signal,
+		OnCommit: func(store.Position) { b.done.signal() }, AfterCommit: b.done.committed, OnRoom: b.done.signal,
 		OnStall: o.OnStall, OnReplay: o.OnReplay, OnFatal: o.OnFatal,
 	}, storeIndex{b}, o.tuning.checkpointBytes)
 	b.prepareStreams()

@@ -1,11 +1,11 @@
 package broker
 
 import (
-	"runtime"
 	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/internal/procs"
 )
 
 // A frame of a few bytes can cause thousands of enqueues, so the size of a read does not bound a
@@ -139,7 +139,7 @@ func (p *pace) busy(now int64) bool { return now-p.lastMessage.Load() < paceFlow
 
 // wallCost converts CPU time to the time in which one share earns it.
 func wallCost(cpu time.Duration) time.Duration {
-	return cpu * paceShare / time.Duration(runtime.GOMAXPROCS(0))
+	return cpu * paceShare / time.Duration(procs.Cores())
 }
 
 func (b *Broker) throttle(t *flow.Throttle, cpu time.Duration) time.Duration {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/store"
 )
@@ -186,8 +187,9 @@ func (ch *Channel) settleConfirms(t *turn) {
 }
 
 // completer carries out what waits for the journal: after each commit it dispatches the queues
-// whose head waited, sends the confirms that are due and resumes paused publishers. It has
-// one goroutine, woken at most once a commit.
+// whose head waited, sends the confirms that are due and resumes paused publishers. The
+// journal's goroutine runs that pass itself. The completer's goroutine runs those that have another
+// cause, or that become due during a pass.
 type completer struct {
 	b    *Broker
 	wake chan struct{} // holds one token: a commit happened, or something was registered
@@ -201,7 +203,10 @@ type completer struct {
 	passing  bool              // a pass is running; guarded by mu
 	idlers   []chan<- struct{} // wait until no channel waits; guarded by mu
 
-	// Owned by the goroutine.
+	started atomic.Bool // the recovery has ended
+
+	passMu sync.Mutex // held during a pass, outside all other locks
+	// Guarded by passMu.
 	turn        turn
 	oldQueues   []*Queue
 	oldChannels []*Channel
@@ -220,7 +225,20 @@ func newCompleter(b *Broker) *completer {
 	return c
 }
 
-func (c *completer) start() { go c.run() }
+func (c *completer) start() {
+	c.started.Store(true)
+	go c.run()
+}
+
+// committed runs a pass on the journal's goroutine, unless one is running already.
+func (c *completer) committed() {
+	if !c.started.Load() || !c.passMu.TryLock() {
+		c.signal()
+		return
+	}
+	defer c.passMu.Unlock()
+	c.pass()
+}
 
 // stop ends the goroutine and waits for it.
 func (c *completer) stop() {
@@ -275,7 +293,9 @@ func (c *completer) run() {
 		case <-c.quit:
 			return
 		case <-c.wake:
+			c.passMu.Lock()
 			c.pass()
+			c.passMu.Unlock()
 		}
 	}
 }

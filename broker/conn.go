@@ -184,6 +184,7 @@ func (c *Conn) EndTurn() (*Channel, *Error) {
 		ch.active = false
 		c.active = c.active[:len(c.active)-1]
 	}
+	c.reportGroup()
 	c.returnTurn()
 	c.renewBudget()
 	c.hadUnacked = false

@@ -118,6 +118,7 @@ func (q *Queue) journaled() bool { return q.durable && q.b.store.Durable() }
 
 // dispatch hands ready messages to consumers until none can be handed out. Lock held.
 func (q *Queue) dispatch(t *turn) {
+	t.lastQueue = q.id
 	if len(q.orphans) > 0 {
 		q.adopt(t)
 	}

@@ -44,6 +44,8 @@ type turn struct {
 	// enqueues is a running total; callers bound their work by its difference.
 	enqueues int
 
+	lastQueue uint64 // the ID of a queue that the turn has used, or 0; see Conn.reportGroup
+
 	// batch collects the records of the transaction that is being committed, nil else.
 	batch *txBatch
 
@@ -164,7 +166,7 @@ func (t *turn) end() {
 	if cap(t.targets) > 2*maxTargets {
 		t.targets = nil // of one message to very many queues
 	}
-	t.now = 0
+	t.now, t.lastQueue = 0, 0
 }
 
 // appended notes that what queues in waits wait for is in the journal, at pos.

@@ -197,22 +197,9 @@ func (j *Journal) roll() {
 	j.log.Store(j.log.Load().add(j.cur, 1))
 }
 
-// write is the writer's goroutine: it commits what was appended while the last commit ran.
-func (j *Journal) write() {
-	defer j.running.Done()
-	for j.step(true) {
-	}
-}
-
-// step commits the batch. With wait it waits for one first. It reports false when the journal
-// has ended.
-func (j *Journal) step(wait bool) bool {
+// step commits the batch. It reports false if there was none, or the journal has failed.
+func (j *Journal) step() bool {
 	j.mu.Lock()
-	for wait && (len(j.batch) == 0 || j.deferral.holding && !j.closed) && !j.ending && j.failed == nil {
-		j.idle = true
-		j.wake.Wait()
-		j.idle = false
-	}
 	if len(j.batch) == 0 || j.failed != nil {
 		j.mu.Unlock()
 		return false
@@ -313,7 +300,7 @@ func (j *Journal) commit(s *segment, chunks []*chunk, streams, last bool) error 
 	observe(&j.commitTime, TimeBounds[:], time.Since(start))
 	observe(&j.commitBytes, ByteBounds[:], bytes)
 	observe(&j.commitRecords, RecordBounds[:], records)
-	if j.o.OnCommit != nil {
+	if j.o.OnCommit != nil && (!last || j.o.AfterCommit == nil) {
 		j.o.OnCommit(j.committed.Load())
 	}
 	if err := j.retire(s, end); err != nil {
@@ -383,10 +370,11 @@ func (j *Journal) close() error {
 	j.appended.Store(j.total)
 	if j.o.manual {
 		j.mu.Unlock()
-		j.step(false)
+		j.step()
 		j.mu.Lock()
 	}
-	j.wake.Signal()
+	j.unlockAndWake()
+	j.mu.Lock()
 	j.waits++
 	for j.safe.Load() < j.total && j.failed == nil {
 		j.done.Wait()
@@ -400,10 +388,9 @@ func (j *Journal) close() error {
 		j.appended.Store(j.total)
 	}
 	j.ending = true
-	j.wake.Signal()
-	j.mu.Unlock()
+	j.unlockAndWake()
 	if j.o.manual {
-		j.step(false)
+		j.step()
 	}
 	j.running.Wait()
 	j.markCommitted(end)

@@ -71,7 +71,7 @@ func TestMovedMessagesFreeTheOldestSegment(t *testing.T) {
 	fs := vfs.NewMem()
 	j, _ := mustOpen(t, Options{FS: fs, Dir: "j", SegmentBytes: 8192, manual: true})
 	step := func() {
-		for j.step(false) {
+		for j.step() {
 		}
 		j.keepOnce()
 	}

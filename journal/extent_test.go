@@ -109,7 +109,7 @@ func TestSettleAfterCheckpointIsReplayed(t *testing.T) {
 	settle(j, 1, 1, 1)
 	c := j.BeginCheckpoint()
 	want := settle(j, 1, 2, 2)
-	j.step(false)
+	j.step()
 	if err := c.Save(func(io.Writer) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestOnlyRepeatedMismatchIsCorruption(t *testing.T) {
 	fs := &watchedFS{FS: vfs.NewMem()}
 	j, _ := mustOpen(t, Options{FS: fs, SegmentBytes: 8 << 10, manual: true})
 	e := publish(j, "body", Target{1, 1, 0})
-	j.step(false)
+	j.step()
 	for flips, want := range map[int64]error{1: nil, 2: ErrCorrupt} {
 		fs.flips.Store(flips)
 		if err := j.Read(e.pos, func([]byte) error { return nil }); !errors.Is(err, want) {
@@ -171,7 +171,7 @@ func TestOpenFilesAreBounded(t *testing.T) {
 	var readers sync.WaitGroup
 	for i := range uint64(10 * MaxOpenFiles) {
 		e := publish(j, fmt.Sprintf("%3000d", i), Target{1, i + 1, 0})
-		j.step(false)
+		j.step()
 		readers.Go(func() {
 			var got string
 			if err := j.Read(e.pos, func(p []byte) error { got = string(p); return nil }); got != e.payload {

@@ -55,7 +55,7 @@ func TestNothingIsCommittedAfterAnError(t *testing.T) {
 				var failed error
 				for i := range 5 {
 					all = append(all, publish(j, fmt.Sprint(i), Target{1, uint64(i + 1), 0}))
-					j.step(false)
+					j.step()
 					if failed = j.Sync(all[i].pos); failed != nil {
 						break
 					}
@@ -69,7 +69,7 @@ func TestNothingIsCommittedAfterAnError(t *testing.T) {
 					settle(j, 1, 100, 100)
 					topology(j, "lost")
 					j.Free(e.pos, 1, 1)
-					if j.step(false) || j.Committed() != safe || e.pos < safe || j.Pending() != pending {
+					if j.step() || j.Committed() != safe || e.pos < safe || j.Pending() != pending {
 						t.Fatalf("after the error: committed %d, was %d; appended at %d; pending %d, was %d", j.Committed(), safe, e.pos, j.Pending(), pending)
 					}
 				}
@@ -220,7 +220,7 @@ func TestKeeperErrors(t *testing.T) {
 	var all []entry
 	for i := range uint64(60) {
 		all = append(all, publish(j, strings.Repeat("y", 500), Target{1, i + 1, 0}))
-		j.step(false)
+		j.step()
 		sick = true
 		j.keepOnce()
 		sick = false
@@ -234,7 +234,7 @@ func TestKeeperErrors(t *testing.T) {
 	if before.Segments < 4 {
 		t.Fatalf("%d segments although none could be freed", before.Segments)
 	}
-	j.step(false)
+	j.step()
 	j.keepOnce()
 	if s := j.Stats(); s.Segments != 1 || s.Spare > 1 {
 		t.Fatalf("%d segments and %d spare when the disk is well again", s.Segments, s.Spare)

@@ -65,7 +65,7 @@ func movedFolder(t *testing.T, fs vfs.FS) {
 	for i := range uint64(30) {
 		publish(j, strings.Repeat("m", 300), Target{7, i + 1, int64(i)})
 	}
-	j.step(false)
+	j.step()
 	if err := j.BeginCheckpoint().Save(func(w io.Writer) error { _, err := io.WriteString(w, "30 messages"); return err }); err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func tornFolder(t *testing.T, fs vfs.FS) {
 	for i := range uint64(50) {
 		all = append(all, publish(j, strings.Repeat("z", 300), Target{7, i + 1, int64(i)}))
 		if i%5 == 4 {
-			j.step(false)
+			j.step()
 			j.keepOnce()
 		}
 		if i < 30 {
@@ -97,11 +97,11 @@ func tornFolder(t *testing.T, fs vfs.FS) {
 			j.Free(all[i].pos, 1, 1)
 		}
 	}
-	j.step(false)
+	j.step()
 	j.keepOnce()
 	publish(j, "torn 1", Target{7, 51, 0})
 	last := publish(j, "torn 2", Target{7, 52, 0})
-	j.step(false)
+	j.step()
 	content := files(t, mem, "journal")
 	hit := func(pos Position) {
 		content[segmentName(pos/(8<<10))][pos%(8<<10)+recordHead] ^= 0x10

@@ -30,10 +30,10 @@ func TestCommitsAreMeasured(t *testing.T) {
 			for range 20 {
 				publish(j, strings.Repeat("x", 1000), Target{Queue: 1, Seq: 1})
 			}
-			j.step(false)
+			j.step()
 		}
 		publish(j, "one", Target{Queue: 1, Seq: 1})
-		j.step(false)
+		j.step()
 
 		s := j.Stats()
 		check := func(what string, h Histogram, bucket int, in, commits, sum int64) {

@@ -54,6 +54,10 @@ type Options struct {
 	// OnCommit says that Committed has moved to p. From the writer's goroutine: it must not block
 	// and must not take Journal.Lock.
 	OnCommit func(p Position)
+	// AfterCommit, if not nil, replaces the OnCommit that ends a batch. It runs on the goroutine that
+	// wrote the batch, which saves a handoff. It may block and append, because a second goroutine
+	// writes the next batch meanwhile. Two calls may therefore overlap.
+	AfterCommit func()
 	// OnStall says that the journal cannot write now for want of room or of file descriptors
 	// (vfs.Full), and with nil that it goes on. Meanwhile nothing is committed, Pending grows with
 	// every append, and the writer tries again every 200 ms. From the writer's goroutine.
@@ -146,26 +150,25 @@ type Journal struct {
 	replica vfs.Replicated // o.FS if it is replicated, else nil; immutable
 
 	mu     sync.Mutex
-	cur    *segment // where records go; guarded by mu, as is all up to kept
-	next   *segment // its successor, nil until cur has a record
-	batch  []*chunk // appended, not yet taken by the writer
-	tail   *chunk   // the last of batch, when cur's next record may go into it
-	start  int64    // file offset in cur of the batch's first record, 0 when it has none there
-	settle []byte   // the last record when it is a Settle in batch that may still grow, else nil
-	total  int64    // bytes appended since Open
-	count  int64    // records appended since Open
-	unused bool     // no record since Open: a folder that was clean needs no second mark
-	idle   bool     // the writer waits for wake
-	ending bool     // Close has begun: the writer ends when batch is empty
-	closed bool     // appends have no effect
-	failed error    // set once by the writer; appends have no effect
-	hasty  bool     // see Hurry
-	waits  int      // callers of Sync
-	wake   sync.Cond
+	cur    *segment  // where records go; guarded by mu, as is all up to kept
+	next   *segment  // its successor, nil until cur has a record
+	batch  []*chunk  // appended, not yet taken by the writer
+	tail   *chunk    // the last of batch, when cur's next record may go into it
+	start  int64     // file offset in cur of the batch's first record, 0 when it has none there
+	settle []byte    // the last record when it is a Settle in batch that may still grow, else nil
+	total  int64     // bytes appended since Open
+	count  int64     // records appended since Open
+	unused bool      // no record since Open: a folder that was clean needs no second mark
+	ending bool      // Close has begun: the writer ends when batch is empty
+	closed bool      // appends have no effect
+	failed error     // set once by the writer; appends have no effect
+	hasty  bool      // see Hurry
+	waits  int       // callers of Sync
 	done   sync.Cond // committed moved, failed, or nobody may wait for it any more
 	spares []*chunk  // for reuse, at most keptChunks
 
 	deferral deferral
+	writers  writers
 
 	log       atomic.Pointer[table]
 	floor     atomic.Uint64
@@ -213,11 +216,7 @@ func (j *Journal) Lock() { j.mu.Lock() }
 func (j *Journal) Unlock() {
 	j.appended.Store(j.total)
 	j.deferral.urgent, j.deferral.holding = len(j.batch) > 0, false
-	if j.idle && len(j.batch) > 0 {
-		j.idle = false
-		j.wake.Signal()
-	}
-	j.mu.Unlock()
+	j.unlockAndWake()
 }
 
 // Committed is the position up to which everything is safe: the end of the last record that was
@@ -398,7 +397,7 @@ func (j *Journal) init(o Options, segSize int64) {
 	j.replica, _ = o.FS.(vfs.Replicated)
 	j.shift = uint(bits.TrailingZeros64(uint64(segSize)))
 	j.limit = segSize - sealBytes
-	j.wake.L, j.done.L = &j.mu, &j.mu
+	j.done.L = &j.mu
 	j.unused = true
 	j.log.Store(&table{})
 	j.quit, j.kick = make(chan struct{}), make(chan struct{}, 1)

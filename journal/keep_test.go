@@ -29,7 +29,7 @@ func TestSegmentsAreRecycled(t *testing.T) {
 	j, _ := mustOpen(t, o)
 	for i := range uint64(2000) {
 		e := publish(j, strings.Repeat("r", 400), Target{1, i + 1, 0})
-		j.step(false)
+		j.step()
 		settle(j, 1, i+1, i+1)
 		j.Free(e.pos, 1, 1)
 		j.keepOnce()
@@ -82,7 +82,7 @@ func TestCommitsGoOnBesideTheKeeper(t *testing.T) {
 	second := publish(j, strings.Repeat("2", 3000), Target{1, 2, 0})
 	publish(j, strings.Repeat("3", 3000), Target{1, 3, 0}) // the next segment
 	settle(j, 1, 1, 2)
-	j.step(false)
+	j.step()
 	j.Free(first.pos, 1, 1)
 	j.Free(second.pos, 1, 1)
 	held.Store(true)
@@ -97,7 +97,7 @@ func TestCommitsGoOnBesideTheKeeper(t *testing.T) {
 	committed := make(chan struct{})
 	go func() {
 		defer close(committed)
-		j.step(false)
+		j.step()
 	}()
 	select {
 	case <-committed:
@@ -118,7 +118,7 @@ func TestOldestSegmentWaits(t *testing.T) {
 	top := topology(j, "declare")
 	first := publish(j, strings.Repeat("1", 3000), Target{1, 1, 0}, Target{2, 1, 0})
 	publish(j, strings.Repeat("2", 3000), Target{1, 2, 0}) // the next segment
-	j.step(false)
+	j.step()
 	held := func(why string) {
 		t.Helper()
 		j.keepOnce()
@@ -129,7 +129,7 @@ func TestOldestSegmentWaits(t *testing.T) {
 	held("it has live targets")
 	settle(j, 1, 1, 1)
 	j.Free(first.pos, 1, 1)
-	j.step(false)
+	j.step()
 	held("one target is live")
 	settle(j, 2, 1, 1)
 	j.Free(first.pos, 1, 1)
@@ -138,7 +138,7 @@ func TestOldestSegmentWaits(t *testing.T) {
 	held("the floor is at its topology record")
 	j.Floor(top.pos + 8)
 	held("the settle is not committed")
-	j.step(false)
+	j.step()
 	j.Keep(first.pos)
 	held("what is kept is in no checkpoint")
 	if !j.Kept() {
@@ -177,7 +177,7 @@ func TestGrowingSegmentEndsEarly(t *testing.T) {
 	mem := vfs.NewMem()
 	j, _ := mustOpen(t, Options{FS: mem, manual: true})
 	publish(j, "1", Target{1, 1, 0})
-	j.step(false)
+	j.step()
 	if names, _ := mem.List("journal"); len(names) != 2 { // the segment and the extent file
 		t.Fatalf("the first commit made %v", names)
 	}
@@ -186,7 +186,7 @@ func TestGrowingSegmentEndsEarly(t *testing.T) {
 	if got := e.pos >> j.shift; got != 2 {
 		t.Fatalf("the second record is in segment %d", got)
 	}
-	j.step(false)
+	j.step()
 	f, err := mem.Open("journal/0000000002.seg")
 	if err != nil {
 		t.Fatal(err)
@@ -204,7 +204,7 @@ func TestSettlesThatContinueShareARecord(t *testing.T) {
 	settle(j, 1, 4, 4)
 	settle(j, 2, 5, 5)
 	settle(j, 1, 5, 6)
-	j.step(false)
+	j.step()
 	settle(j, 1, 7, 7) // the record before is written already
 	mustClose(t, j)
 	_, r := mustOpen(t, o)
@@ -226,7 +226,7 @@ func TestNoAllocations(t *testing.T) {
 		seq += 2
 		j.Settle(1, seq, seq)
 		j.Unlock()
-		j.step(false)
+		j.step()
 		if err := j.Read(pos, read); err != nil {
 			t.Fatal(err)
 		}
@@ -245,7 +245,7 @@ func TestBuffersShrink(t *testing.T) {
 		publish(j, strings.Repeat("b", 200<<10))
 	}
 	publish(j, strings.Repeat("B", 2<<20))
-	j.step(false)
+	j.step()
 	kept := 0
 	for _, c := range j.spares {
 		kept += cap(c.buf)
@@ -312,7 +312,7 @@ func TestOnCommit(t *testing.T) {
 			for range 10 {
 				publish(j, strings.Repeat("x", 700))
 			}
-			j.step(false)
+			j.step()
 		}
 		s := j.Stats()
 		if written == 0 || len(said) <= 5 || s.Commits != int64(len(said)) || (s.Syncs == 0) != noSync {
@@ -328,10 +328,10 @@ func TestOversizeFilesAreRemoved(t *testing.T) {
 	for i := range uint64(4) {
 		e := publish(j, strings.Repeat("x", 50<<10), Target{1, i + 1, 0})
 		publish(j, "small")
-		j.step(false)
+		j.step()
 		settle(j, 1, i+1, i+1)
 		j.Free(e.pos, 1, 1)
-		j.step(false)
+		j.step()
 		j.keepOnce()
 		for name, b := range files(t, mem, "journal") {
 			if len(b) > 8<<10 {
@@ -346,9 +346,9 @@ func TestPaddingIsZero(t *testing.T) {
 	mem := vfs.NewMem()
 	j, _ := mustOpen(t, Options{FS: mem, manual: true})
 	publish(j, strings.Repeat("\xff", 4000))
-	j.step(false)
+	j.step()
 	e := publish(j, "odd")
-	j.step(false)
+	j.step()
 	b := files(t, mem, "journal")["0000000001.seg"][e.pos%DefaultSegmentBytes:]
 	if got := string(b[recordHead:]); got != "odd\x00\x00\x00\x00\x00" {
 		t.Fatalf("the record ends in %q", got)
@@ -370,7 +370,7 @@ func TestReserveBecomesTheNextSegment(t *testing.T) {
 	settled := 0
 	add := func(size int) {
 		all = append(all, publish(j, strings.Repeat("x", size), Target{1, uint64(len(all) + 1), 0}))
-		j.step(false)
+		j.step()
 		j.keepOnce()
 	}
 	settleAll := func() {
@@ -379,7 +379,7 @@ func TestReserveBecomesTheNextSegment(t *testing.T) {
 			j.Free(e.pos, 1, 1)
 		}
 		settled = len(all)
-		j.step(false)
+		j.step()
 		j.keepOnce()
 	}
 	for !j.hasReserve.Load() {
@@ -427,7 +427,7 @@ func TestNextSegmentGivesRoom(t *testing.T) {
 		o.Dir = fmt.Sprint("journal", rolled)
 		j, _ := mustOpen(t, o)
 		all := []entry{publish(j, "first", Target{1, 1, 0})}
-		j.step(false)
+		j.step()
 		if !rolled {
 			all = append(all, publish(j, "before the next file is there", Target{1, 2, 0}))
 		}
@@ -438,7 +438,7 @@ func TestNextSegmentGivesRoom(t *testing.T) {
 			}
 		}
 		full, tries = true, 0
-		j.step(false)
+		j.step()
 		full = false
 		j.keepOnce()
 		all = append(all, publish(j, "last", Target{1, 100, 0}))
@@ -474,10 +474,10 @@ func TestFileMadeInAStallGivesRoom(t *testing.T) {
 	}}
 	j, _ = mustOpen(t, o)
 	all := []entry{publish(j, "first", Target{1, 1, 0})}
-	j.step(false)
+	j.step()
 	all = append(all, publish(j, "waits", Target{1, 2, 0}))
 	full = true
-	j.step(false)
+	j.step()
 	if stalls != 1 || tries < 2 {
 		t.Fatalf("%d stalls, %d writes that failed", stalls, tries)
 	}

@@ -137,7 +137,7 @@ func (m *model) act() {
 		m.append(e)
 	case p < 80:
 		m.note("step")
-		j.step(false)
+		j.step()
 	case p < 90:
 		m.note("keep")
 		j.keepOnce()

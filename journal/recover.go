@@ -34,8 +34,8 @@ func Open(o Options, r Replay) (*Journal, Stats, error) {
 	}
 	j.recovered.Recovered.Took = time.Since(began)
 	if !o.manual {
-		j.running.Add(2)
-		go j.write()
+		j.startWriters()
+		j.running.Add(1)
 		go j.keep()
 	}
 	j.kickKeeper()

@@ -27,7 +27,7 @@ func written(t testing.TB, fs vfs.FS) []entry {
 			all = append(all, settle(j, 1, i+1, i+1), topology(j, fmt.Sprint("topology ", i)))
 		}
 		if i%3 == 0 {
-			j.step(false)
+			j.step()
 		}
 	}
 	mustClose(t, j)
@@ -181,9 +181,9 @@ func TestCloseAfterACrash(t *testing.T) {
 		o := Options{FS: mem, SegmentBytes: 16 << 10, manual: true}
 		j, _ := mustOpen(t, o)
 		want := []entry{publish(j, "first", Target{1, 1, 0})}
-		j.step(false)
+		j.step()
 		second := []entry{publish(j, "a", Target{1, 2, 0}), publish(j, "b", Target{1, 3, 0})}
-		j.step(false)
+		j.step()
 		all := files(t, mem, "journal")
 		if tear {
 			all["0000000001.seg"][int(second[0].pos%(16<<10))] ^= 1
@@ -215,9 +215,9 @@ func TestTornCommit(t *testing.T) {
 	o := Options{FS: mem, SegmentBytes: 16 << 10, manual: true}
 	j, _ := mustOpen(t, o)
 	want := []entry{publish(j, "first", Target{1, 1, 0})}
-	j.step(false)
+	j.step()
 	torn := []entry{publish(j, "a", Target{1, 2, 0}), publish(j, "b", Target{1, 3, 0}), publish(j, "c", Target{1, 4, 0})}
-	j.step(false)
+	j.step()
 	all := files(t, mem, "journal")
 	off := int(torn[0].pos % (16 << 10))
 	all["0000000001.seg"][off] ^= 1
@@ -232,7 +232,7 @@ func TestTornCommit(t *testing.T) {
 	if again.pos != torn[0].pos {
 		t.Fatalf("the log goes on at %d, want %d", again.pos, torn[0].pos)
 	}
-	j.step(false)
+	j.step()
 	o.FS = o.FS.(*vfs.Mem).Crash(1)
 	_, r = mustOpen(t, o)
 	r.expect(t, append(want, again))

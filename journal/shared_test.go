@@ -48,7 +48,7 @@ func TestFailedCommitReleasesSharedBodies(t *testing.T) {
 		publishShared(j, chunkBytes+2) // arrives during the commit
 		return syscall.EIO
 	}
-	j.step(false)
+	j.step()
 	publishShared(j, chunkBytes+3)
 	if n := pool.Buffers(pool.Sending) - lent; n != 0 || j.Committed() > first.pos {
 		t.Errorf("%d bodies were not released; committed %d, record at %d", n, j.Committed(), first.pos)

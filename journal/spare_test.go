@@ -21,7 +21,7 @@ func TestSpareSurvivesALateKeeper(t *testing.T) {
 	previous := publish(j, segment, Target{1, 1, 0})
 	for i := range uint64(40) {
 		next := publish(j, segment, Target{1, i + 2, 0})
-		j.step(false)
+		j.step()
 		if i%2 == 0 {
 			j.keepOnce()
 		}

@@ -58,7 +58,7 @@ type transport interface {
 // transport for system calls of the sending side. None is taken under another of them.
 type Conn struct {
 	srv           *Server   // immutable
-	meter         *meter    // of who reads; immutable after open
+	meter         *meter    // of who reads; the reader's
 	tr            transport // immutable
 	local, remote net.Addr  // immutable
 	session       Session   // written by open, then immutable; nil when refused
@@ -68,6 +68,7 @@ type Conn struct {
 	carry  *pool.Buf     // received bytes that the session left; nil when there are none
 	want   int           // the length of carry at which the session can go on, 0: any more
 	waited time.Duration // in Wait, during the current turn
+	group  uint64        // see SetGroup
 
 	got, wrote          atomic.Bool  // since the last tick
 	lastRead, lastWrite atomic.Int64 // Unix ns, written by the ticker
@@ -258,8 +259,8 @@ func (c *Conn) Do(f func()) {
 // connections queue for their next turn among themselves, so that they do not delay the others.
 const slowTurn = 500 * time.Microsecond
 
-// runTasks runs the tasks posted so far and returns how long they took. By the reader.
-func (c *Conn) runTasks() time.Duration {
+// runTasks runs the tasks posted so far. By the reader.
+func (c *Conn) runTasks() {
 	start := time.Now()
 	began := c.meter.begin()
 	c.ctl.Lock()
@@ -270,9 +271,7 @@ func (c *Conn) runTasks() time.Duration {
 		c.runTask(f)
 	}
 	waited := c.endTurn(began)
-	took := time.Since(start) - waited
-	c.slow.Store(took >= slowTurn)
-	return took
+	c.slow.Store(time.Since(start)-waited >= slowTurn)
 }
 
 func (c *Conn) runTask(f func()) {

@@ -3,12 +3,13 @@
 package loop
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"reflect"
-	"slices"
+	"sync"
 
 	"github.com/panjf2000/gnet/v2"
 	"golang.org/x/sys/unix"
@@ -23,6 +24,8 @@ type gnetEngine struct {
 	writes  *poller
 	reads   *poller                           // for connections that are read in small pieces
 	epollOf func(gnet.EventLoop) (int, error) // epollOf, except in tests
+
+	movers sync.WaitGroup // goroutines that move connections between loops
 }
 
 func newEngine(s *Server) (engine, error) { return newGnetEngine(s, epollOf) }
@@ -38,7 +41,7 @@ func newGnetEngine(s *Server, epollOf func(gnet.EventLoop) (int, error)) (engine
 		return nil, err
 	}
 	for i := range s.loops {
-		l, err := startEventLoop(e, &s.loops[i])
+		l, err := startEventLoop(e, i)
 		if err != nil {
 			e.stop()
 			return nil, fmt.Errorf("start event loops: %w", err)
@@ -54,6 +57,16 @@ func newGnetEngine(s *Server, epollOf func(gnet.EventLoop) (int, error)) (engine
 }
 
 func (e *gnetEngine) stop() {
+	// A mover needs both of its loops. No loop starts one any more, because no connection is left.
+	for _, l := range e.loops {
+		drained := make(chan struct{})
+		l.post(func() {
+			l.balancer.active, l.balancer.spill = nil, nil
+			close(drained)
+		})
+		<-drained
+	}
+	e.movers.Wait()
 	for _, l := range e.loops {
 		l.stop()
 	}
@@ -62,7 +75,17 @@ func (e *gnetEngine) stop() {
 }
 
 func (e *gnetEngine) enroll(nc net.Conn, h Handler) error {
-	t := &gnetTCP{engine: e, handler: h}
+	return e.register(&gnetTCP{engine: e, handler: h}, nc)
+}
+
+func (e *gnetEngine) enrollTLS(secure *tls.Conn, socket *corked, h Handler) error {
+	t, nc := &gnetTCP{engine: e, handler: h}, socket.Conn
+	t.tls = &tlsLayer{Conn: nc, secure: secure, conn: t}
+	socket.Conn = t.tls
+	return e.register(t, nc)
+}
+
+func (e *gnetEngine) register(t *gnetTCP, nc net.Conn) error {
 	t.init(e.srv, t, nc)
 	if _, err := e.place().client.EnrollContext(socketOf(nc), t); err != nil {
 		e.srv.release(nil)
@@ -73,11 +96,6 @@ func (e *gnetEngine) enroll(nc net.Conn, h Handler) error {
 		return errors.New("register connection: the event loop refused it")
 	}
 	return nil
-}
-
-// place returns the event loop for a new connection.
-func (e *gnetEngine) place() *eventLoop {
-	return slices.MinFunc(e.loops, func(a, b *eventLoop) int { return int(a.conns.Load() - b.conns.Load()) })
 }
 
 // epollOf finds the epoll set of an event loop in two unexported fields of gnet, by their names.

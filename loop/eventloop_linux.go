@@ -8,11 +8,13 @@ import (
 	"io"
 	"net"
 	"os"
-	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/panjf2000/gnet/v2"
 	"golang.org/x/sys/unix"
+
+	"github.com/firemq/firemq/internal/procs"
 )
 
 // eventLoop is one of gnet's event loops. Each has a gnet.Client of its own, because a Client does
@@ -26,17 +28,20 @@ type eventLoop struct {
 	gnet   gnet.EventLoop
 	epoll  int
 	meter  *meter
+	index  int
 
-	conns atomic.Int64
-	tasks runQueue
+	balancer balancer
+	tasks    runQueue
 
 	// Owned by the loop's goroutine.
-	bulk  admission
-	spare *coroutine // for the next turn that may wait; nil if there is none
+	bulk      admission
+	coalescer coalescer
+	idler     idler
+	spare     *coroutine // for the next turn that may wait; nil if there is none
 }
 
-func startEventLoop(e *gnetEngine, m *meter) (_ *eventLoop, err error) {
-	l := &eventLoop{engine: e, meter: m}
+func startEventLoop(e *gnetEngine, index int) (_ *eventLoop, err error) {
+	l := &eventLoop{engine: e, meter: &e.srv.loops[index], index: index}
 	l.tasks.loop, l.tasks.signal = l, -1
 	// Pinning loops to threads or cores had no measurable benefit. Spinning before sleep raised
 	// latency on a busy machine, because the loop uses up its time slice before a message arrives.
@@ -49,6 +54,9 @@ func startEventLoop(e *gnetEngine, m *meter) (_ *eventLoop, err error) {
 	}
 	if err = l.tasks.start(); err == nil {
 		l.epoll, err = e.epollOf(l.gnet)
+	}
+	if err == nil {
+		err = l.coalescer.start(l)
 	}
 	if err != nil {
 		l.stop()
@@ -82,13 +90,22 @@ func (l *eventLoop) OnOpen(gc gnet.Conn) ([]byte, gnet.Action) {
 	switch t := gc.Context().(type) {
 	case *runQueue:
 		l.gnet, l.bulk = gc.EventLoop(), newAdmission(gc.EventLoop())
+	case *coalescer:
+		t.err = t.open(l, gc.Fd())
+		l.idler = newIdler(l)
+	case *arrival:
+		if !t.open(l, gc) {
+			return nil, gnet.Close
+		}
 	case *gnetTCP:
 		h := t.handler
 		t.gc, t.fd, t.handler, t.meter = gc, gc.Fd(), nil, l.meter
 		t.loop.Store(l)
-		l.conns.Add(1)
 		if !t.open(h) {
 			return nil, gnet.Close
+		}
+		if t.tls != nil { // the handshake may have read beyond its end
+			t.tls.decrypt(nil, (*gnetTCP).receive)
 		}
 	}
 	return nil, gnet.None
@@ -96,21 +113,47 @@ func (l *eventLoop) OnOpen(gc gnet.Conn) ([]byte, gnet.Action) {
 
 func (l *eventLoop) OnTraffic(gc gnet.Conn) gnet.Action {
 	b, _ := gc.Next(-1) // all of it, so that nothing gets into gnet's own buffers
+	now := procs.Now()
 	switch t := gc.Context().(type) {
 	case *gnetTCP:
-		t.receive(b)
-		if l.bulk.observe(t, len(b)) {
-			l.tasks.schedule()
-		}
+		now = l.receive(t, b, now)
+	case *arrival:
+		t.conn.loop.Load() // it is read only after the move; this orders the two for the race detector
+		gc.SetContext(t.conn)
+		now = l.receive(t.conn, b, now)
+	case *coalescer:
+		now = t.tick(l, now)
 	case *runQueue:
 		t.run()
+		now = procs.Now()
 	}
+	l.rebalance(now)
+	l.idler.wait(now)
 	return gnet.None
 }
 
+// receive gives a connection its input, and returns the time after that.
+func (l *eventLoop) receive(t *gnetTCP, b []byte, now time.Duration) (end time.Duration) {
+	if t.tls != nil {
+		t.tls.decrypt(b, (*gnetTCP).receive)
+	} else {
+		t.receive(b)
+	}
+	if l.bulk.observe(t, len(b)) {
+		l.tasks.schedule()
+	}
+	l.coalescer.observe(t, len(b), now)
+	end = procs.Now()
+	l.balancer.charge(t, len(b), now, end)
+	return end
+}
+
 func (l *eventLoop) OnClose(gc gnet.Conn, err error) gnet.Action {
-	t, ok := gc.Context().(*gnetTCP)
-	if !ok {
+	t, _ := gc.Context().(*gnetTCP)
+	if a, ok := gc.Context().(*arrival); ok {
+		t = a.close()
+	}
+	if t == nil {
 		return gnet.None
 	}
 	switch {
@@ -123,7 +166,7 @@ func (l *eventLoop) OnClose(gc gnet.Conn, err error) gnet.Action {
 	case err == nil:
 		err = net.ErrClosed
 	}
-	l.conns.Add(-1)
+	l.coalescer.remove(t)
 	t.closed(err)
 	return gnet.None
 }

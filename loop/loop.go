@@ -18,7 +18,7 @@
 //     without a bound, and cannot pause reading.
 //   - stream.go: a goroutine for each connection, for the other systems, and for Linux when the
 //     check at start finds that gnet cannot be paused.
-//   - tls.go: a stream inside TLS.
+//   - tls.go: a stream inside TLS. Event loops take TLS connections over after the handshake (tls_linux.go).
 //   - websocket.go: a stream of messages in WebSocket frames, upgraded by an HTTP server of others.
 package loop
 

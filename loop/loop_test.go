@@ -65,7 +65,7 @@ var quiet = slog.New(slog.DiscardHandler)
 // both runs a test over the event loops and over goroutines.
 func both(t *testing.T, test func(t *testing.T, opt Options)) {
 	if runtime.GOOS == "linux" {
-		t.Run("gnet", func(t *testing.T) { test(t, Options{Log: quiet}) })
+		t.Run("gnet", func(t *testing.T) { test(t, Options{Log: quiet, Coalescing: interval}) })
 	}
 	t.Run("goroutines", func(t *testing.T) { test(t, Options{Log: quiet, Goroutines: true}) })
 }

@@ -9,9 +9,10 @@ import (
 	"os"
 	"runtime"
 	"sync"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/firemq/firemq/internal/procs"
 )
 
 // runQueue schedules the tasks (Conn.Do) of one event loop's connections.
@@ -132,12 +133,20 @@ func (q *runQueue) run() {
 
 func (q *runQueue) serve(l *connList, last *gnetTCP) {
 	var t *gnetTCP
-	for spent := time.Duration(0); t != last && spent < slowTurn; spent += t.serveTasks() {
+	for began, now := procs.Now(), procs.Now(); t != last && now-began < slowTurn; {
 		q.mu.Lock()
 		t = l.head
 		if l.head, t.next = t.next, nil; l.head == nil {
 			l.tail = nil
 		}
 		q.mu.Unlock()
+		if owner := t.loop.Load(); owner != q.loop { // it has moved since it was queued
+			owner.tasks.add(t)
+			continue
+		}
+		t.serveTasks()
+		start := now
+		now = procs.Now()
+		q.loop.balancer.charge(t, 0, start, now)
 	}
 }

@@ -9,17 +9,22 @@ import (
 	"iter"
 	"log/slog"
 	"net"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/firemq/firemq/internal/procs"
 )
 
 // Options of a Server. The zero value of a field is its default.
 type Options struct {
-	// Loops is the number of event loops; default GOMAXPROCS.
+	// Loops is the number of event loops; default: one per core. Connections fill one loop before
+	// they use the next, and move as the load changes.
 	Loops int
+	// Coalescing is the interval at which an event loop reads clients that send many small writes
+	// without waiting for responses. Default: every write is read at once.
+	Coalescing time.Duration
 	// MaxConns bounds the connections; one more is closed at once and counted. Default: no bound.
 	MaxConns int
 	// MaxSockets bounds connections and TLS handshakes together. Further TCP clients wait, and
@@ -44,7 +49,7 @@ type Options struct {
 	// Handshake is called with the time that TLS handshakes took of a processor, 0 for none, and says how long a
 	// TLS listener rests before it takes the next connection; nil: not at all. Any goroutine.
 	Handshake func(took time.Duration) time.Duration
-	// Goroutines makes plain TCP use a goroutine for each connection where event loops would do.
+	// Goroutines makes TCP and TLS use a goroutine for each connection where event loops would do.
 	Goroutines bool
 	// Log gets what operators must know; default slog.Default.
 	Log *slog.Logger
@@ -93,16 +98,18 @@ type Server struct {
 type engine interface {
 	// enroll makes nc a connection, which it owns from now on, and returns when its Handler has.
 	enroll(nc net.Conn, h Handler) error
+	// enrollTLS is enroll for a connection whose handshake is done. socket is what secure is built on.
+	enrollTLS(secure *tls.Conn, socket *corked, h Handler) error
 	// stop ends the loops and waits for them. No connection may be left.
 	stop()
 }
 
 // New starts the event loops; Shutdown stops them.
 func New(opt Options) (*Server, error) {
-	if opt.Loops < 0 || opt.MaxConns < 0 || opt.High < 0 || opt.Low < 0 || opt.MaxWant < 0 || opt.Linger < 0 || opt.Tick < 0 {
+	if opt.Loops < 0 || opt.MaxConns < 0 || opt.High < 0 || opt.Low < 0 || opt.MaxWant < 0 || opt.Linger < 0 || opt.Tick < 0 || opt.Coalescing < 0 {
 		return nil, errors.New("loop: an option is negative")
 	}
-	opt.Loops = cmp.Or(opt.Loops, runtime.GOMAXPROCS(0))
+	opt.Loops = cmp.Or(opt.Loops, procs.Cores())
 	opt.High = cmp.Or(opt.High, 1<<20)
 	opt.Low = cmp.Or(opt.Low, opt.High/2)
 	opt.MaxWant = cmp.Or(opt.MaxWant, 64<<20)
@@ -114,7 +121,7 @@ func New(opt Options) (*Server, error) {
 	if opt.Low > opt.High {
 		return nil, fmt.Errorf("loop: low-water mark %d is above the high-water mark %d", opt.Low, opt.High)
 	}
-	s := &Server{opt: opt, maxConns: opt.MaxConns, loops: make([]meter, opt.Loops), accepting: make(chan struct{}), upgrading: make(chan struct{}, 1), computing: make(chan struct{}, runtime.GOMAXPROCS(0)), stopTick: make(chan struct{})}
+	s := &Server{opt: opt, maxConns: opt.MaxConns, loops: make([]meter, opt.Loops), accepting: make(chan struct{}), upgrading: make(chan struct{}, 1), computing: make(chan struct{}, procs.Cores()), stopTick: make(chan struct{})}
 	s.slowTurns = make(chan struct{}, opt.Loops)
 	if !opt.Goroutines {
 		var err error
@@ -205,11 +212,15 @@ func (s *Server) serve(nc net.Conn, h Handler) error {
 	}
 	s.live++
 	s.mu.Unlock()
-	if s.engine == nil || zoned(nc.LocalAddr()) || zoned(nc.RemoteAddr()) {
+	if !s.suitsEngine(nc) {
 		s.serveGo(nc, h)
 		return nil
 	}
 	return s.engine.enroll(nc, h)
+}
+
+func (s *Server) suitsEngine(nc net.Conn) bool {
+	return s.engine != nil && !zoned(nc.LocalAddr()) && !zoned(nc.RemoteAddr())
 }
 
 // full says that there are as many connections as may be. mu held.

@@ -3,6 +3,7 @@
 package loop
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"github.com/panjf2000/gnet/v2"
@@ -24,8 +26,9 @@ type gnetTCP struct {
 	Conn
 	engine  *gnetEngine // immutable
 	handler Handler     // until open
+	tls     *tlsLayer   // nil for plain TCP; immutable
 
-	// Written by OnOpen, then immutable.
+	// Written by OnOpen, and by a move with ctl and wmu held. The reader needs no lock.
 	gc   gnet.Conn
 	fd   int
 	loop atomic.Pointer[eventLoop]
@@ -33,8 +36,11 @@ type gnetTCP struct {
 	next *gnetTCP // guarded by runQueue.mu
 
 	// Owned by the reader.
-	mayWait bool       // see AllowWait
-	turn    *coroutine // of the turn that runs or waits; nil between turns
+	pattern   readPattern
+	coalesced bool          // it is in the coalescer's list
+	busy      time.Duration // in the balancer's current window
+	mayWait   bool          // see AllowWait
+	turn      *coroutine    // of the turn that runs or waits; nil between turns
 
 	lastBulkRead uint64 // admission.bulkReads at its last one; owned by the reader
 
@@ -47,21 +53,36 @@ type gnetTCP struct {
 	polledIn bool // fd is in the read poller's set; guarded by ctl, and the reader's once the connection is gone
 }
 
+func (t *gnetTCP) tlsState() (tls.ConnectionState, bool) {
+	if t.tls == nil {
+		return tls.ConnectionState{}, false
+	}
+	return t.tls.secure.ConnectionState(), true
+}
+
 func (t *gnetTCP) begin(step) bool { return true }
 
 var iovecPool = sync.Pool{New: func() any { return new([maxIov]unix.Iovec) }}
 
 func (t *gnetTCP) writev(s []seg) (n int, full bool, err error) {
+	if t.tls != nil {
+		return t.tls.writev(s)
+	}
 	t.wmu.Lock()
 	defer t.wmu.Unlock()
 	if t.severed {
 		return 0, false, net.ErrClosed
 	}
+	return t.write(s)
+}
+
+// write makes one system call. wmu is held.
+func (t *gnetTCP) write(s []seg) (n int, full bool, err error) {
 	total := 0
 	for {
 		if len(s) == 1 {
 			total = len(s[0].p)
-			n, err = unix.Write(t.fd, s[0].p)
+			n, err = rawIO(unix.SYS_WRITE, t.fd, s[0].p)
 		} else {
 			n, total, err = rawWritev(t.fd, s)
 		}
@@ -78,6 +99,16 @@ func (t *gnetTCP) writev(s []seg) (n int, full bool, err error) {
 	return 0, false, os.NewSyscallError("write", err)
 }
 
+// rawIO reads or writes a non-blocking socket without telling the scheduler, which would otherwise
+// wake its monitor thread. Disk calls must never be raw: garbage collection would wait for the disk.
+func rawIO(call uintptr, fd int, b []byte) (int, error) {
+	n, _, errno := syscall.RawSyscall(call, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
+}
+
 // rawWritev is writev without the allocations of unix.Writev. Of s it takes no more segments than
 // one turn may write; total is their size.
 func rawWritev(fd int, s []seg) (n, total int, err error) {
@@ -88,7 +119,7 @@ func rawWritev(fd int, s []seg) (n, total int, err error) {
 		iov[k].SetLen(len(s[k].p))
 		total += len(s[k].p)
 	}
-	r, _, errno := syscall.Syscall(syscall.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(iov)), uintptr(k))
+	r, _, errno := syscall.RawSyscall(syscall.SYS_WRITEV, uintptr(fd), uintptr(unsafe.Pointer(iov)), uintptr(k))
 	clear(iov[:k])
 	iovecPool.Put(iov)
 	if errno != 0 {
@@ -119,6 +150,11 @@ func (t *gnetTCP) writable() {
 }
 
 func (t *gnetTCP) closeWrite() {
+	if t.tls != nil {
+		// A full socket loses close_notify. The data before it and the end of the stream still arrive.
+		t.tls.secure.CloseWrite()
+		t.tls.send()
+	}
 	t.wmu.Lock()
 	defer t.wmu.Unlock()
 	if !t.severed {
@@ -154,6 +190,8 @@ func (t *gnetTCP) readLittle() {
 	b := pool.Get(littleRead, pool.Receiving)
 	defer b.Release()
 	switch n, err := unix.Read(t.fd, b.B[:littleRead]); {
+	case n > 0 && t.tls != nil:
+		t.tls.decrypt(b.B[:n], (*gnetTCP).feed)
 	case n > 0:
 		t.feed(b.B[:n])
 	case err == nil:
@@ -187,11 +225,19 @@ func (t *gnetTCP) sever() (holder bool) {
 	t.severed = true
 	holder = t.waiting
 	t.waiting = false
+	t.leavePollers()
+	if t.tls != nil {
+		t.tls.dropOutput()
+	}
+	return holder
+}
+
+func (t *gnetTCP) leavePollers() {
 	if t.polled {
 		t.engine.writes.remove(t)
 	}
 	if t.polledIn {
 		t.engine.reads.remove(t)
 	}
-	return holder
+	t.polled, t.polledIn = false, false
 }

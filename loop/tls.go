@@ -91,6 +91,13 @@ func (s *Server) handshake(nc net.Conn, config *tls.Config, h Handler) {
 		nc.Close()
 		return
 	}
+	if s.suitsEngine(nc) {
+		defer s.readers.Done()
+		if err := s.engine.enrollTLS(secure, cork, h); err != nil {
+			s.logAccept("cannot accept connection", "remote", nc.RemoteAddr(), "err", err)
+		}
+		return
+	}
 	t := &tlsStream{stream: stream{in: secure, out: secure, socket: nc}, secure: secure, cork: cork}
 	t.prepare(s, t)
 	ok := t.openLocked(h)
@@ -144,11 +151,26 @@ func (c *Conn) TLS() (state tls.ConnectionState, ok bool) {
 	if t, ok := c.tr.(*tunnelStream); ok && t.origin.TLS != nil {
 		return *t.origin.TLS, true
 	}
-	t, ok := c.tr.(*tlsStream)
-	if ok {
-		state = t.secure.ConnectionState()
+	if t, ok := c.tr.(interface {
+		tlsState() (tls.ConnectionState, bool)
+	}); ok {
+		return t.tlsState()
 	}
-	return state, ok
+	return state, false
+}
+
+func (t *tlsStream) tlsState() (tls.ConnectionState, bool) { return t.secure.ConnectionState(), true }
+
+// tlsState omits the verified chains, because a client of the HTTPS listener cannot log in by certificate.
+func (t *webSocket) tlsState() (state tls.ConnectionState, ok bool) {
+	for _, socket := range []net.Conn{t.socket, t.out} { // out is the socket without its wrapper
+		if secure, ok := socket.(interface{ ConnectionState() tls.ConnectionState }); ok {
+			state = secure.ConnectionState()
+			state.VerifiedChains = nil
+			return state, true
+		}
+	}
+	return state, false
 }
 
 // writev fills records: pieces are copied together, and the records go out in one system call.

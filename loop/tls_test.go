@@ -53,8 +53,10 @@ func encrypt(t testing.TB, nc net.Conn) *tls.Conn {
 	return c
 }
 
-func TestTLSEcho(t *testing.T) {
-	s := start(t, Options{Log: quiet})
+func TestTLSEcho(t *testing.T) { both(t, testTLSEcho) }
+
+func testTLSEcho(t *testing.T, opt Options) {
+	s := start(t, opt)
 	conns, closed := make(chan *Conn, 1), make(chan error, 1)
 	addr := listenTLS(t, s, func(c *Conn) Session {
 		conns <- c
@@ -90,8 +92,10 @@ func TestTLSEcho(t *testing.T) {
 }
 
 // Segments of all kinds arrive in order.
-func TestTLSSendsSegments(t *testing.T) {
-	s := start(t, Options{Log: quiet})
+func TestTLSSendsSegments(t *testing.T) { both(t, testTLSSendsSegments) }
+
+func testTLSSendsSegments(t *testing.T, opt Options) {
+	s := start(t, opt)
 	conns := make(chan *Conn, 1)
 	nc := encrypt(t, dial(t, listenTLS(t, s, func(c *Conn) Session { conns <- c; return &funcs{} })))
 	c := wait(t, conns, "connection")
@@ -272,8 +276,10 @@ func TestTLSListenerRests(t *testing.T) {
 }
 
 // A client that takes nothing for a while is neither a leak nor a block for others.
-func TestTLSAbortWhileWriting(t *testing.T) {
-	s := start(t, Options{Log: quiet})
+func TestTLSAbortWhileWriting(t *testing.T) { both(t, testTLSAbortWhileWriting) }
+
+func testTLSAbortWhileWriting(t *testing.T, opt Options) {
+	s := start(t, opt)
 	conns, closed := make(chan *Conn, 1), make(chan error, 1)
 	encrypt(t, dial(t, listenTLS(t, s, func(c *Conn) Session {
 		conns <- c

@@ -45,7 +45,11 @@ func (t *tunnelStream) writev(s []seg) (n int, full bool, err error) {
 
 // join copies the first largeRead bytes of s together, because each Write becomes a TLS record.
 func join(s []seg) *pool.Buf {
-	joined, n := pool.Get(largeRead, pool.Sending), 0
+	size := 0
+	for i := 0; i < len(s) && size < largeRead; i++ {
+		size += len(s[i].p)
+	}
+	joined, n := pool.Get(min(size, largeRead), pool.Sending), 0
 	for i := 0; i < len(s) && n < len(joined.B); i++ {
 		n += copy(joined.B[n:], s[i].p)
 	}

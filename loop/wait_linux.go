@@ -4,7 +4,6 @@ package loop
 
 import (
 	"iter"
-	"time"
 
 	"github.com/firemq/firemq/pool"
 )
@@ -21,7 +20,6 @@ type coroutine struct {
 	conn  *gnetTCP
 	input *pool.Buf // a copy, because gnet reuses its buffer
 	tasks bool
-	took  time.Duration // by the tasks
 	ended bool
 
 	// What reached the connection while the turn waited.
@@ -48,7 +46,7 @@ func (co *coroutine) runTurn() {
 		co.conn.feed(co.input.B)
 		co.input.Release()
 	case co.tasks:
-		co.took = co.conn.runTasks()
+		co.conn.runTasks()
 	case co.ended:
 		co.conn.finish(co.err)
 	}
@@ -89,18 +87,16 @@ func (t *gnetTCP) receive(b []byte) {
 	}
 }
 
-func (t *gnetTCP) serveTasks() time.Duration {
+func (t *gnetTCP) serveTasks() {
 	switch {
 	case !t.mayWait:
-		return t.runTasks()
+		t.runTasks()
 	case t.turn != nil:
 		t.turn.laterTasks = true
-		return 0
+	default:
+		t.beginTurn().tasks = true
+		t.continueTurn()
 	}
-	co := t.beginTurn()
-	co.tasks, co.took = true, 0
-	t.continueTurn()
-	return co.took
 }
 
 func (t *gnetTCP) closed(err error) {

@@ -63,9 +63,7 @@ func TestWaitSuspendsOneConnection(t *testing.T) {
 func echoInOrder(t *testing.T, nc net.Conn, seed uint64, size, piece int) {
 	rnd := rand.New(rand.NewPCG(1, seed))
 	sent := make([]byte, size)
-	for i := range sent {
-		sent[i] = byte(rnd.Uint32())
-	}
+	rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)}).Read(sent)
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	writer.Go(func() {

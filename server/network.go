@@ -1,23 +1,58 @@
 package server
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
-	"runtime"
 	"strconv"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/session"
 )
 
 // Network tunes the event loops.
-type Network struct{}
+type Network struct {
+	// ReadCoalescing is the setting network.read_coalescing; 0: 500 µs, negative: off.
+	ReadCoalescing time.Duration
+}
 
-var networkSettings []Setting
+const defaultCoalescing = 500 * time.Microsecond
+
+var networkSettings = []Setting{
+	{
+		Flag: "read-coalescing", Section: "network", Key: "read_coalescing", Default: "500us", Arg: "duration", kind: duration,
+		Help:  "interval at which clients that pipeline many small writes are read, which saves CPU time; 0 to read every write at once",
+		apply: field(func(c *Config) *time.Duration { return &c.Options.Network.ReadCoalescing }, parseCoalescing),
+	},
+}
+
+func parseCoalescing(s string) (time.Duration, error) {
+	d, err := parseDuration(s)
+	switch {
+	case err == nil && d == 0:
+		return -1, nil
+	case err != nil || d < 100*time.Microsecond || d > 10*time.Millisecond:
+		return 0, errors.New("expected 0, or a duration between 100us and 10ms")
+	}
+	return d, nil
+}
+
+// ReserveProcs raises GOMAXPROCS above the number of cores until release is called, which lowers the
+// CPU cost of small windows. Call it before Start, and only in a program that runs nothing else.
+// It does nothing for a cluster node, whose commits pass through several goroutines that one thread
+// runs more cheaply.
+func ReserveProcs(o Options) (release func()) {
+	if o.Cluster.enabled() {
+		return func() {}
+	}
+	return procs.Reserve()
+}
 
 // pauseReasons name why publishes wait, or connections are not read at all.
 var pauseReasons = [...]struct {
@@ -55,15 +90,16 @@ func (s *Server) network() (n mgmt.Network) {
 
 // startLoops starts the event loops.
 func (s *Server) startLoops() error {
-	s.sockets = divideFiles(openFileLimit(), runtime.GOMAXPROCS(0))
+	s.sockets = divideFiles(openFileLimit(), procs.Cores())
 	if s.member != nil {
 		s.sockets = s.sockets.forCluster()
 	}
 	l, err := loop.New(loop.Options{
 		Log: s.part("loop"), Tick: tick, MaxConns: s.opt.MaxConnections, MaxSockets: s.sockets.clients,
-		Admitted:  func() time.Duration { return s.Broker().Admitted() },
-		Handshake: func(took time.Duration) time.Duration { return s.Broker().Handshake(took) },
-		MaxWant:   maxFrame + fmq1frames.Overhead, // whatever a reload makes of MaxFrame
+		Coalescing: max(0, cmp.Or(s.opt.Network.ReadCoalescing, defaultCoalescing)),
+		Admitted:   func() time.Duration { return s.Broker().Admitted() },
+		Handshake:  func(took time.Duration) time.Duration { return s.Broker().Handshake(took) },
+		MaxWant:    maxFrame + fmq1frames.Overhead, // whatever a reload makes of MaxFrame
 	})
 	if err != nil {
 		return fmt.Errorf("start the event loops: %w", err)

@@ -70,6 +70,7 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 		}
 	}()
 	logConfiguration(log, config)
+	defer server.ReserveProcs(config.Options)()
 	files, filesErr := server.RaiseFileLimit()
 	o := config.Options
 	o.Log, o.Version = log.Logger, server.Version

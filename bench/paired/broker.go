@@ -1,0 +1,195 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/firemq/firemq/bench"
+	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/procgroup"
+)
+
+// port is the index of one of a node's ports.
+type port int
+
+const (
+	amqpPort port = iota
+	tlsPort
+	firePort
+	mqttPort
+	stompPort
+	streamPort
+	httpPort
+	peerPort
+	epmdPort
+	portsPerNode
+)
+
+const (
+	clusterSize = 3
+	patience    = 2 * time.Minute
+)
+
+// broker is a running broker or cluster.
+type broker struct {
+	name                               string
+	quorum, cluster, unpinned, scraped bool
+
+	dir       string
+	ports     []int
+	listeners []port // that clients can use
+	shovel    bool   // it runs the shovel of the definitions file
+	leader    int    // the node that clients connect to
+	cores     string
+	processes []*exec.Cmd
+	pids      []int // of the processes and their descendants
+
+	perfTest *perfTestProcess // kept between the turns of that load
+}
+
+func (s *settings) start(ctx context.Context, name string) (*broker, error) {
+	b := &broker{name: name, cores: s.brokerCores}
+	parts := strings.Split(name, "-")
+	options := map[string]*bool{"quorum": &b.quorum, "cluster": &b.cluster, "unpinned": &b.unpinned, "scraped": &b.scraped}
+	for _, suffix := range parts[1:] {
+		if options[suffix] == nil {
+			return nil, fmt.Errorf("unknown suffix %q: use quorum, cluster, unpinned or scraped", suffix)
+		}
+		*options[suffix] = true
+	}
+	b.quorum = b.quorum || b.cluster
+	if b.unpinned {
+		b.cores = allCores
+	}
+	launch, ok := peers[parts[0]]
+	if command := s.builds[parts[0]]; command != nil {
+		launch = fireMQ(command)
+	} else if !ok {
+		return nil, fmt.Errorf("unknown broker: add -build %s=BINARY, or set BASE to a commit for base", parts[0])
+	} else if b.scraped || b.quorum && parts[0] != "rabbitmq" {
+		return nil, errors.New("this broker does not support the suffix")
+	}
+	var err error
+	if b.ports, err = ports.Free(clusterSize * int(portsPerNode)); err != nil {
+		return nil, err
+	}
+	if b.dir, err = os.MkdirTemp("", "paired-"); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if err = writeCertificate(b.dir); err == nil {
+		err = launch(ctx, s, b)
+	}
+	for _, p := range b.processes {
+		pids, _ := bench.Descendants(p.Process.Pid)
+		b.pids = append(b.pids, pids...)
+	}
+	if err != nil {
+		log := readText(b.path("log"))
+		b.stop()
+		return nil, fmt.Errorf("%w\n%s", err, log[max(0, len(log)-2000):])
+	}
+	return b, nil
+}
+
+func (b *broker) nodes() int {
+	if b.cluster {
+		return clusterSize
+	}
+	return 1
+}
+
+func (b *broker) path(name ...string) string { return filepath.Join(b.dir, filepath.Join(name...)) }
+
+func (b *broker) port(node int, p port) string {
+	return strconv.Itoa(b.ports[node*int(portsPerNode)+int(p)])
+}
+
+func (b *broker) nodeAddress(node int, p port) string { return "127.0.0.1:" + b.port(node, p) }
+
+func (b *broker) address(p port) string { return b.nodeAddress(b.leader, p) }
+
+func (b *broker) supports(l load) bool {
+	return slices.Contains(b.listeners, l.port) && (l.durable || !b.quorum) && (b.shovel || l.name != shovelLoad)
+}
+
+// spawn starts a process of the broker on its cores.
+func (b *broker) spawn(env []string, command ...string) error {
+	if _, err := exec.LookPath(command[0]); err != nil {
+		return err
+	}
+	log, err := os.OpenFile(b.path("log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	cmd := exec.Command("taskset", append([]string{"--cpu-list", b.cores}, command...)...)
+	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + b.dir}, env...)
+	cmd.Stdout, cmd.Stderr = log, log
+	procgroup.Isolate(cmd)
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	b.processes = append(b.processes, cmd)
+	return nil
+}
+
+// await repeats ready until it succeeds or a process of the broker exits.
+func (b *broker) await(ctx context.Context, ready func() error) error {
+	for {
+		err := ready()
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		for _, p := range b.processes {
+			if strings.Contains(readText(fmt.Sprintf("/proc/%d/status", p.Process.Pid)), "zombie") {
+				return errors.New("the broker exited")
+			}
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// awaitPorts waits until every node accepts connections on these ports.
+func (b *broker) awaitPorts(ctx context.Context, list ...port) error {
+	return b.await(ctx, func() error {
+		for node := range b.nodes() {
+			for _, p := range list {
+				c, err := net.Dial("tcp", b.nodeAddress(node, p))
+				if err != nil {
+					return err
+				}
+				c.Close()
+			}
+		}
+		return nil
+	})
+}
+
+func (b *broker) endLoad() {
+	if b.perfTest != nil {
+		b.perfTest.stop()
+		b.perfTest = nil
+	}
+}
+
+func (b *broker) stop() {
+	for _, p := range b.processes {
+		procgroup.Signal(p, syscall.SIGKILL)
+		p.Wait()
+	}
+	os.RemoveAll(b.dir)
+}

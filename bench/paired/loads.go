@@ -1,0 +1,165 @@
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/firemq/firemq/bench"
+)
+
+// load is one way of using a broker.
+type load struct {
+	name, group string
+	title       string // in the published tables
+	port        port
+	durable     bool // it also runs on quorum queues and clusters
+	run         func(ctx context.Context, t *turn) error
+}
+
+const bodySize = 256
+
+// loads have one publisher, one consumer and bodies of bodySize, unless they say otherwise.
+var loads = []load{
+	persistent("window-1", "amqp", "Window 1", bench.Options{Window: 1, Prefetch: 1}),
+	persistent("window-10", "amqp", "Window 10", bench.Options{Window: 10, Prefetch: 10}),
+	persistent("window-1000", "amqp", "Window 1,000", bench.Options{}),
+	persistent("paced", "amqp", "Paced at 5,000/s", bench.Options{Rate: 5000}),
+	persistent("pairs-50", "amqp", "50 publishers and 50 consumers, window 1",
+		bench.Options{Publishers: 50, Consumers: 50, Window: 1, Prefetch: 1}),
+	{"amqp091-go", "amqp", "amqp091-go, window 1,000", amqpPort, true, windowed(1000, amqp091("", ""))},
+	{"perftest", "amqp", "PerfTest, window 1,000", amqpPort, true, perfTest},
+	persistent("fanout", "amqp", "Fanout to 10 queues", bench.Options{ExchangeType: "fanout", Queues: 10, Consumers: 10}),
+	persistent("16k", "amqp", "16 KiB, window 100", bench.Options{Size: 16 << 10, Window: 100}),
+	persistent("1m", "amqp", "1 MiB, window 8", bench.Options{Size: 1 << 20, Window: 8}),
+	{"tls", "amqp", "TLS, window 1,000", tlsPort, true, generate(tlsPort, bench.Options{Persistent: true})},
+	transient("transient", "amqp", "Transient, window 1,000", bench.Options{}),
+	transient("rpc", "amqp", "Transient RPC, one call at a time", bench.Options{RPC: true, Window: 1}),
+
+	{"go-amqp", "amqp10", "Durable and accepted", amqpPort, true, windowed(200, goAMQP(true))},
+	{"go-amqp-settled", "amqp10", "Transient and pre-settled", amqpPort, false, windowed(200, goAMQP(false))},
+	{"paho-qos0", "mqtt", "QoS 0", mqttPort, false, windowed(200, pahoMQTT(0))},
+	{"paho-qos1", "mqtt", "QoS 1", mqttPort, false, windowed(200, pahoMQTT(1))},
+	{"stomp", "stomp", "Transient, automatic acks", stompPort, false, windowed(200, stomp)},
+	{"stream-write", "streams", "Confirmed batches of 500", streamPort, false, streamWrite},
+	{"stream-replay", "streams", "Replay from the page cache", streamPort, false, streamReplay},
+	{shovelLoad, "shovels", "Publisher, shovel and consumer on one broker", amqpPort, false,
+		windowed(1000, amqp091(shovelSource, shovelDestination))},
+
+	persistent("paced-20", "other", "Paced at 20/s", bench.Options{Rate: 20}),
+	persistent("paced-200", "other", "Paced at 200/s", bench.Options{Rate: 200}),
+	persistent("reconnect", "other", "A connection per publish", bench.Options{Reconnect: true, Window: 1}),
+	persistent("topic", "other", "10,000 topic bindings",
+		bench.Options{ExchangeType: "topic", Queues: 10, Keys: 1000, BindKeys: true}),
+	transient("transient-10", "other", "Transient, window 10", bench.Options{Window: 10, Prefetch: 10}),
+	{"tls-window-1", "other", "TLS, window 1", tlsPort, true, generate(tlsPort, bench.Options{Persistent: true, Window: 1, Prefetch: 1})},
+	{"tls-rpc", "other", "TLS, transient RPC", tlsPort, false, generate(tlsPort, bench.Options{RPC: true, Window: 1})},
+	{"rpc-beside-paced", "other", "Transient RPC beside a paced publisher", amqpPort, false, rpcBesidePaced},
+	{"fmq1", "other", "FMQ1, window 1,000", firePort, true, generate(firePort, bench.Options{Persistent: true})},
+
+	transient("queues-1", "growth", "4 pairs on one queue", bench.Options{Publishers: 4, Consumers: 4}),
+	transient("queues-100", "growth", "4 pairs on 100 queues", bench.Options{Publishers: 4, Consumers: 4, Queues: 100}),
+	transient("queues-10000", "growth", "4 pairs on 10,000 queues", bench.Options{Publishers: 4, Consumers: 4, Queues: 10_000}),
+	transient("topic-4", "growth", "4 pairs, 10,000 topic bindings",
+		bench.Options{Publishers: 4, Consumers: 4, ExchangeType: "topic", Queues: 4, Keys: 2500, BindKeys: true}),
+	transient("pairs-1000", "growth", "1,000 pairs", bench.Options{Publishers: 1000, Consumers: 1000, Queues: 1000}),
+}
+
+const shovelLoad, shovelSource, shovelDestination = "shovel", "shovel-source", "shovel-destination"
+
+// findLoads returns the loads with these names or in these groups. The default group is amqp.
+func findLoads(names []string) (found []load, err error) {
+	if len(names) == 0 {
+		names = []string{"amqp"}
+	}
+	for _, name := range names {
+		before := len(found)
+		for _, l := range loads {
+			if l.name == name || l.group == name {
+				found = append(found, l)
+			}
+		}
+		if len(found) == before {
+			return nil, fmt.Errorf("unknown load %q; -help lists the loads", name)
+		}
+	}
+	return found, nil
+}
+
+func describeLoads() string {
+	var text strings.Builder
+	text.WriteString("Groups and their loads:\n")
+	for _, l := range loads {
+		fmt.Fprintf(&text, "  %-8s %-17s %s\n", l.group, l.name, l.title)
+	}
+	return text.String()
+}
+
+func titleOf(name string) string {
+	return loads[slices.IndexFunc(loads, func(l load) bool { return l.name == name })].title
+}
+
+func persistent(name, group, title string, o bench.Options) load {
+	o.Persistent = true
+	return load{name, group, title, amqpPort, true, generate(amqpPort, o)}
+}
+
+func transient(name, group, title string, o bench.Options) load {
+	return load{name, group, title, amqpPort, false, generate(amqpPort, o)}
+}
+
+// generate uses the load generator of firemq bench, which verifies every delivery.
+func generate(p port, o bench.Options) func(context.Context, *turn) error {
+	return func(ctx context.Context, t *turn) error {
+		o := o
+		o.URL = map[port]string{amqpPort: "amqp://", tlsPort: "amqps://", firePort: "fire://"}[p] + t.broker.address(p)
+		o.Consumers = cmp.Or(o.Consumers, 1)
+		o.Warmup, o.Duration = warmup, t.turn
+		o.OnBegin, o.OnEnd = t.begin, t.end
+		if p == tlsPort {
+			o.CAFile = t.broker.path(certificateFile)
+		}
+		if t.broker.quorum {
+			o.QueueArguments = map[string]any{"x-queue-type": "quorum"}
+		}
+		report, err := bench.Run(ctx, o)
+		if err != nil {
+			return err
+		}
+		t.messages = report.ConsumeRate * report.Measured
+		t.p50 = time.Duration(report.Latency.P50 * float64(time.Microsecond))
+		t.p99 = time.Duration(report.Latency.P99 * float64(time.Microsecond))
+		return report.Err()
+	}
+}
+
+// rpcBesidePaced counts only the calls, but the CPU time of both.
+func rpcBesidePaced(ctx context.Context, t *turn) error {
+	background, cancel := context.WithCancel(ctx)
+	started, result := make(chan struct{}), make(chan error, 1)
+	go func() {
+		report, err := bench.Run(background, bench.Options{
+			URL: "amqp://" + t.broker.address(amqpPort), Consumers: 1, Persistent: true, Rate: 5000,
+			Duration: patience, OnBegin: func() { close(started) },
+		})
+		if err == nil {
+			err = report.Err()
+		}
+		result <- err
+	}()
+	defer cancel()
+	select {
+	case err := <-result:
+		return err
+	case <-started:
+	}
+	err := generate(amqpPort, bench.Options{RPC: true, Window: 1})(ctx, t)
+	cancel()
+	return errors.Join(err, <-result)
+}

@@ -1,0 +1,164 @@
+//go:build linux
+
+// Paired compares the CPU cost of brokers, or of builds of FireMQ, on a machine whose speed drifts.
+// All brokers keep running. In each round every broker takes one short turn at a load, in random
+// order, and ratios are formed within the round. bench/run.sh builds the binaries and calls it.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+type settings struct {
+	builds      map[string][]string // commands that start FireMQ, by broker name
+	brokers     []string
+	loads       []load
+	rounds      int
+	turn        time.Duration
+	limit       float64
+	brokerCores string
+	clientCores string
+	rabbitDir   string
+	perfTest    string // class path
+	out         io.Writer
+}
+
+const usage = `Usage: bench/run.sh [flags] [load or group ...]
+
+A broker is firemq, base, rabbitmq, mosquitto, lavinmq or the name of a -build. It may have the
+suffixes -quorum (quorum queues), -cluster (three nodes), -unpinned (the broker and the clients
+share all cores) and -scraped (metrics and the queue list are read every second). Ratios are
+relative to the first broker.
+
+`
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := run(ctx, os.Args[1:], os.Stdout); err != nil && !errors.Is(err, flag.ErrHelp) {
+		fmt.Fprintln(os.Stderr, "paired:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, args []string, out io.Writer) error {
+	s := &settings{builds: map[string][]string{}, out: out}
+	f := flag.NewFlagSet("paired", flag.ContinueOnError)
+	f.Func("build", "a FireMQ binary and its flags, as `NAME=COMMAND`; repeatable", func(text string) error {
+		name, command, _ := strings.Cut(text, "=")
+		if strings.Contains(name, "-") || strings.TrimSpace(command) == "" {
+			return errors.New("expected NAME=COMMAND, without a hyphen in the name")
+		}
+		s.builds[name] = strings.Fields(command)
+		return nil
+	})
+	brokers := f.String("brokers", "firemq,rabbitmq", "comma-separated `names`")
+	f.IntVar(&s.rounds, "rounds", 12, "rounds of each load")
+	f.DurationVar(&s.turn, "turn", 400*time.Millisecond, "measured time of a turn")
+	f.Float64Var(&s.limit, "limit", 0, "fail if the first broker costs more than this multiple of another, beyond the error")
+	f.StringVar(&s.brokerCores, "broker-cores", "0", "`cores` of the brokers, as for taskset")
+	f.StringVar(&s.clientCores, "client-cores", "1", "`cores` of the clients")
+	f.StringVar(&s.rabbitDir, "rabbitmq", ".cache/rabbitmq", "conda environment with RabbitMQ")
+	f.StringVar(&s.perfTest, "perftest", "", "Java class path of RabbitMQ PerfTest")
+	publish := f.Bool("publish", false, "run the published comparison and rewrite its tables")
+	tables := f.Bool("tables", false, "only rewrite the published tables from "+resultsDir)
+	f.Usage = func() {
+		fmt.Fprint(f.Output(), usage)
+		f.PrintDefaults()
+		fmt.Fprint(f.Output(), "\n", describeLoads())
+	}
+	if err := f.Parse(args); err != nil {
+		return err
+	}
+	if s.rounds < 2 || s.turn <= 0 {
+		return errors.New("an error estimate needs at least 2 rounds and a positive turn")
+	}
+	var err error
+	if s.loads, err = findLoads(f.Args()); err != nil {
+		return err
+	}
+	s.brokers = strings.Split(*brokers, ",")
+	switch {
+	case *tables:
+		return rewriteDocuments(".")
+	case *publish:
+		return s.publish(ctx)
+	}
+	samples, err := s.compare(ctx)
+	return errors.Join(err, s.checkLimit(samples))
+}
+
+// compare runs every load on the brokers that support it, and prints a table for each.
+func (s *settings) compare(ctx context.Context) (all []sample, err error) {
+	var brokers []*broker
+	defer func() {
+		for _, b := range brokers {
+			b.stop()
+		}
+	}()
+	for _, name := range s.brokers {
+		b, err := s.start(ctx, name)
+		if err != nil {
+			return nil, fmt.Errorf("start %s: %w", name, err)
+		}
+		brokers = append(brokers, b)
+	}
+	fmt.Fprintln(s.out, heading)
+	for _, l := range s.loads {
+		able := slices.DeleteFunc(slices.Clone(brokers), func(b *broker) bool { return !b.supports(l) })
+		samples, err := s.takeTurns(ctx, l, able)
+		if err != nil {
+			return all, err
+		}
+		for _, b := range able {
+			fmt.Fprintln(s.out, summarize(samples, l.name, b.name, able[0].name))
+		}
+		all = append(all, samples...)
+	}
+	return all, nil
+}
+
+// takeTurns runs the rounds of one load. Round 0 warms up the brokers and is not recorded.
+func (s *settings) takeTurns(ctx context.Context, l load, brokers []*broker) (samples []sample, err error) {
+	defer func() {
+		for _, b := range brokers {
+			b.endLoad()
+		}
+	}()
+	for round := range s.rounds + 1 {
+		for _, i := range rand.Perm(len(brokers)) {
+			t := &turn{settings: s, broker: brokers[i]}
+			if err := t.take(ctx, l); err != nil {
+				return nil, fmt.Errorf("%s on %s: %w", l.name, t.broker.name, err)
+			}
+			if round > 0 {
+				samples = append(samples, t.sample(l.name, round))
+			}
+		}
+	}
+	return samples, nil
+}
+
+func (s *settings) checkLimit(samples []sample) error {
+	var errs []error
+	for _, l := range s.loads {
+		for _, other := range s.brokers[1:] {
+			r := ratio(samples, l.name, s.brokers[0], other, cpu)
+			if s.limit > 0 && r.value/(1+r.err) > s.limit {
+				errs = append(errs, fmt.Errorf("%s: %s costs %s times as much as %s", l.name, s.brokers[0], r, other))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,123 @@
+//go:build linux
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/firemq/firemq/internal/procgroup"
+)
+
+// perfTestProcess is RabbitMQ's load generator. The JVM needs seconds to compile its hot paths, so
+// each broker keeps one, which is suspended between its turns.
+type perfTestProcess struct {
+	cmd   *exec.Cmd
+	lines *bufio.Scanner
+	pair  *pair // deletes the queue
+}
+
+const perfTestWarmup = 3 * time.Second
+
+var perfTestLine = regexp.MustCompile(`time:? ([\d.]+) ?s,.* received: ([\d.]+) msg/s.* consumer latency: \d+/(\d+)/\d+/\d+/(\d+)`)
+
+// perfTestSample is the line that PerfTest prints every second.
+type perfTestSample struct {
+	elapsed, rate float64
+	p50, p99      time.Duration
+}
+
+func parsePerfTest(line string) (s perfTestSample, ok bool) {
+	m := perfTestLine.FindStringSubmatch(line)
+	if m == nil {
+		return s, false
+	}
+	var numbers [4]float64
+	for i := range numbers {
+		n, err := strconv.ParseFloat(m[i+1], 64)
+		if err != nil {
+			return s, false
+		}
+		numbers[i] = n
+	}
+	return perfTestSample{numbers[0], numbers[1], time.Duration(numbers[2]) * time.Microsecond, time.Duration(numbers[3]) * time.Microsecond}, true
+}
+
+// perfTest measures from one of PerfTest's samples to the next, so its turns last one second.
+func perfTest(ctx context.Context, t *turn) (err error) {
+	b, settle := t.broker, warmup
+	if b.perfTest == nil {
+		if b.perfTest, err = startPerfTest(ctx, t); err != nil {
+			return err
+		}
+		settle = perfTestWarmup
+	}
+	p := b.perfTest
+	if err := procgroup.Suspend(p.cmd, false); err != nil {
+		return err
+	}
+	var first perfTestSample
+	for until := time.Now().Add(settle); err == nil && time.Now().Before(until); {
+		first, err = p.next()
+	}
+	if err != nil {
+		return err
+	}
+	t.begin()
+	last, err := p.next()
+	t.end()
+	t.messages, t.p50, t.p99 = last.rate*(last.elapsed-first.elapsed), last.p50, last.p99
+	return errors.Join(err, procgroup.Suspend(p.cmd, true))
+}
+
+func startPerfTest(ctx context.Context, t *turn) (*perfTestProcess, error) {
+	if t.settings.perfTest == "" {
+		return nil, errors.New("PerfTest is not installed: install Java and Maven, or pass -perftest")
+	}
+	p := &perfTestProcess{pair: &pair{broker: t.broker}}
+	queue, err := p.pair.queue()
+	if err != nil {
+		return nil, err
+	}
+	// The JVM inherits the cores of this process.
+	p.cmd = exec.CommandContext(ctx, "java", "-Duser.language=en", "-XX:TieredStopAtLevel=1", "-cp", t.settings.perfTest,
+		"com.rabbitmq.perf.PerfTest", "--uri", "amqp://"+t.broker.address(amqpPort), "--predeclared", "--queue", queue,
+		"--exchange", "", "--routing-key", queue, "--flag", "persistent", "--size", fmt.Sprint(bodySize),
+		"--confirm", "1000", "--qos", "1000")
+	procgroup.Isolate(p.cmd)
+	out, err := p.cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	p.cmd.Stderr, p.lines = p.cmd.Stdout, bufio.NewScanner(out)
+	if err := p.cmd.Start(); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+func (p *perfTestProcess) next() (perfTestSample, error) {
+	var last string
+	for p.lines.Scan() {
+		last = p.lines.Text()
+		if s, ok := parsePerfTest(last); ok {
+			return s, nil
+		}
+	}
+	return perfTestSample{}, fmt.Errorf("PerfTest exited: %s", last)
+}
+
+func (p *perfTestProcess) stop() {
+	procgroup.Signal(p.cmd, syscall.SIGKILL)
+	p.cmd.Wait()
+	for _, closeClient := range p.pair.closers {
+		closeClient()
+	}
+}

@@ -1,0 +1,18 @@
+package procs
+
+import (
+	"sync/atomic"
+	"syscall"
+	"unsafe"
+)
+
+const futexWaitPrivate, futexWakePrivate = 128, 129
+
+// futexWait sleeps while the word is 0. It may return early.
+func futexWait(word *atomic.Uint32) {
+	syscall.Syscall6(syscall.SYS_FUTEX, uintptr(unsafe.Pointer(word)), futexWaitPrivate, 0, 0, 0, 0)
+}
+
+func futexWake(word *atomic.Uint32) {
+	syscall.RawSyscall(syscall.SYS_FUTEX, uintptr(unsafe.Pointer(word)), futexWakePrivate, 1)
+}

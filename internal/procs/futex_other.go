@@ -1,0 +1,11 @@
+//go:build !linux
+
+package procs
+
+import "sync/atomic"
+
+// Reserve does nothing on this platform, so no Event uses a futex.
+
+func futexWait(*atomic.Uint32) { panic("BUG: procs: no futex on this platform") }
+
+func futexWake(*atomic.Uint32) { panic("BUG: procs: no futex on this platform") }

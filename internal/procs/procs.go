@@ -1,0 +1,94 @@
+// Package procs gives the Go scheduler more Ps (GOMAXPROCS) than the process has cores.
+//
+// An event loop or the journal's writer holds its P while it waits in a system call. If no P is
+// idle, the runtime's monitor thread takes the P away after 20 µs, wakes another thread for it, and
+// goes on polling at that rate. With small windows that costs a quarter of the broker's CPU time.
+// With spare Ps the waiting threads keep theirs, and the kernel alone schedules them. The extra Ps
+// use no CPU time beyond what the affinity mask and the cgroup allow.
+package procs
+
+import (
+	"os"
+	"runtime"
+	"sync/atomic"
+	"time"
+)
+
+// spare Ps are for the journal's two goroutines, and one that stays idle.
+const spare = 3
+
+// refreshInterval is how often the CPU limit is read again. Each time stops the world briefly.
+const refreshInterval = time.Minute
+
+var cores atomic.Int64 // 0 while no Ps are reserved
+
+// Reserve adds the spare Ps until release is called. It does nothing if the operator has set
+// GOMAXPROCS. Only a program that owns its process may call it, so an embedded broker does not.
+func Reserve() (release func()) {
+	if runtime.GOOS != "linux" || os.Getenv("GOMAXPROCS") != "" {
+		return func() {}
+	}
+	return reserve(refreshInterval)
+}
+
+func reserve(interval time.Duration) (release func()) {
+	refresh()
+	stop := make(chan struct{})
+	go func() {
+		ticker := time.NewTicker(interval)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ticker.C:
+				refresh()
+			case <-stop:
+				return
+			}
+		}
+	}()
+	return func() {
+		stop <- struct{}{}
+		cores.Store(0)
+		runtime.SetDefaultGOMAXPROCS()
+	}
+}
+
+// refresh follows the affinity mask and the cgroup's CPU limit. The runtime stops doing that once
+// GOMAXPROCS has been set.
+func refresh() {
+	runtime.SetDefaultGOMAXPROCS()
+	n := runtime.GOMAXPROCS(0)
+	cores.Store(int64(n))
+	runtime.GOMAXPROCS(n + spare)
+}
+
+// Reserved reports whether there are spare Ps.
+func Reserved() bool { return cores.Load() != 0 }
+
+// Cores returns the number of cores that the process may use.
+func Cores() int {
+	if n := cores.Load(); n != 0 {
+		return int(n)
+	}
+	return runtime.GOMAXPROCS(0)
+}
+
+var epoch = time.Now()
+
+// Now reads the monotonic clock, which costs half as much as time.Now.
+func Now() time.Duration { return time.Since(epoch) }
+
+// yieldInterval is half the time after which the runtime takes the P from a goroutine that has not
+// passed through the scheduler.
+const yieldInterval = 5 * time.Millisecond
+
+// Yielder lets a goroutine that waits only in system calls keep its P.
+type Yielder struct{ last time.Duration }
+
+// Yield passes through the scheduler if the last time was yieldInterval ago.
+func (y *Yielder) Yield(now time.Duration) {
+	if now-y.last >= yieldInterval && Reserved() {
+		y.last = now
+		runtime.Gosched()
+	}
+}

@@ -1,0 +1,205 @@
+//go:build linux && !poll_opt
+
+package loop
+
+import (
+	"cmp"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/internal/procs"
+)
+
+// balancer measures the load of an event loop, and decides when its connections move. It has no
+// timer: a loop without events has nothing to move.
+type balancer struct {
+	// Read by all loops and acceptors.
+	load     atomic.Int64
+	measured atomic.Int64 // procs.Now of load
+	received atomic.Int64 // bytes
+	moving   atomic.Bool
+
+	// Owned by the loop.
+	began, lastEnd, busy time.Duration
+	active               []*gnetTCP // have worked in this window
+	mergeable            int        // consecutive windows
+
+	spill              *spill // nil unless the loop is saturated, or reviews a move
+	backoff, nextSpill time.Duration
+}
+
+// spill follows one attempt to hand connections of a saturated loop to another.
+type spill struct {
+	to       *eventLoop
+	conns    []*gnetTCP // nil until they move
+	since    time.Duration
+	received int64   // by both loops, at since
+	before   float64 // their rate before the move
+}
+
+// rate returns the input rate of both loops, and starts the next measurement.
+func (s *spill) rate(from *eventLoop, now time.Duration) float64 {
+	received := from.balancer.received.Load() + s.to.balancer.received.Load()
+	rate := float64(received-s.received) / float64(now-s.since)
+	s.since, s.received = now, received
+	return rate
+}
+
+// currentLoad is 0 for a loop that has had no events lately.
+func (b *balancer) currentLoad(now time.Duration) int64 {
+	if now-time.Duration(b.measured.Load()) > 3*loadWindow {
+		return 0
+	}
+	return b.load.Load()
+}
+
+// charge records that t worked from start to end, on n bytes of input.
+func (b *balancer) charge(t *gnetTCP, n int, start, end time.Duration) {
+	// The time since the last turn includes sleep. At most this much of it was gnet's poll and read.
+	const pollCost, bytesPerNanosecond = 6 * time.Microsecond, 2
+	busy := end - start + max(0, min(start-b.lastEnd, pollCost+time.Duration(n/bytesPerNanosecond)))
+	b.lastEnd = end
+	b.received.Add(int64(n))
+	b.busy += busy
+	if t.busy == 0 {
+		b.active = append(b.active, t)
+	}
+	t.busy += max(busy, 1)
+}
+
+// forget must be called before t leaves the loop alive.
+func (b *balancer) forget(t *gnetTCP) {
+	if t.busy != 0 {
+		t.busy = 0
+		b.active = slices.DeleteFunc(b.active, func(other *gnetTCP) bool { return other == t })
+	}
+}
+
+// rebalance ends the window when it is due.
+func (l *eventLoop) rebalance(now time.Duration) {
+	b := &l.balancer
+	elapsed := now - b.began
+	if elapsed < loadWindow {
+		return
+	}
+	load := int64(100 * b.busy / elapsed)
+	b.load.Store(load)
+	b.measured.Store(int64(now))
+	earlier := l.engine.firstWithRoom(load, now)
+	b.mergeable += int(elapsed / loadWindow)
+	if earlier == nil || earlier.index >= l.index {
+		b.mergeable = 0
+	}
+	switch {
+	case b.moving.Load():
+		if b.spill != nil {
+			b.spill.rate(l, now) // the review starts when the move has ended
+		}
+	case b.spill != nil && b.spill.conns != nil:
+		l.reviewSpill(now)
+	case load >= saturatedLoad && now >= b.nextSpill:
+		l.considerSpill(load, now)
+	case b.mergeable >= mergeWindows:
+		l.handOver(slices.Clone(b.active), earlier, now)
+	default:
+		b.spill = nil
+	}
+	for _, t := range b.active {
+		t.busy = 0
+	}
+	clear(b.active)
+	b.began, b.busy, b.active = now, 0, b.active[:0]
+}
+
+func (l *eventLoop) considerSpill(load int64, now time.Duration) {
+	b := &l.balancer
+	if b.spill == nil {
+		b.spill = &spill{to: l.engine.leastLoaded(now)}
+		b.spill.rate(l, now)
+	}
+	s := b.spill
+	if now-s.since < (spillWindows-1)*loadWindow {
+		return
+	}
+	if other := s.to.balancer.currentLoad(now); other <= roomyLoad {
+		work := make([]workload[*gnetTCP], len(b.active))
+		for i, t := range b.active {
+			work[i] = workload[*gnetTCP]{t, t.group, t.busy}
+		}
+		s.before = s.rate(l, now)
+		s.conns = l.handOver(chooseMoves(work, float64(load-other)/float64(2*load)), s.to, now)
+	}
+	if s.conns == nil {
+		b.spill = nil
+	}
+}
+
+func (l *eventLoop) reviewSpill(now time.Duration) {
+	b := &l.balancer
+	s := b.spill
+	if now-s.since < reviewWindows*loadWindow {
+		return
+	}
+	b.spill = nil
+	if s.rate(l, now) >= minGain*s.before {
+		b.backoff = 0
+		return
+	}
+	b.backoff = min(max(2*b.backoff, time.Second), maxSpillBackoff)
+	b.nextSpill = now + b.backoff
+	l.startMoves(s.conns, s.to, l)
+}
+
+// handOver starts to move connections that were active in this window, and returns those it moves.
+func (l *eventLoop) handOver(conns []*gnetTCP, to *eventLoop, now time.Duration) []*gnetTCP {
+	if len(conns) == 0 {
+		return nil
+	}
+	conns = conns[:min(len(conns), maxMoves)]
+	var busy time.Duration
+	for _, t := range conns {
+		busy += t.busy
+	}
+	// Other loops must not count on the same room before the target has measured its new load.
+	target := &to.balancer
+	target.load.Store(target.currentLoad(now) + int64(100*busy/(now-l.balancer.began)))
+	target.measured.Store(int64(now))
+	l.startMoves(conns, l, to)
+	return conns
+}
+
+func (l *eventLoop) startMoves(conns []*gnetTCP, from, to *eventLoop) {
+	l.balancer.moving.Store(true)
+	l.engine.movers.Go(func() {
+		defer l.balancer.moving.Store(false)
+		for _, t := range conns {
+			t.move(from, to)
+		}
+	})
+}
+
+// firstWithRoom returns the first loop that can take more load, or nil.
+func (e *gnetEngine) firstWithRoom(more int64, now time.Duration) *eventLoop {
+	for _, l := range e.loops {
+		if l.balancer.currentLoad(now)+more <= roomyLoad {
+			return l
+		}
+	}
+	return nil
+}
+
+func (e *gnetEngine) leastLoaded(now time.Duration) *eventLoop {
+	return slices.MinFunc(e.loops, func(a, b *eventLoop) int {
+		return cmp.Compare(a.balancer.currentLoad(now), b.balancer.currentLoad(now))
+	})
+}
+
+// place returns the event loop for a new connection.
+func (e *gnetEngine) place() *eventLoop {
+	now := procs.Now()
+	if l := e.firstWithRoom(0, now); l != nil {
+		return l
+	}
+	return e.leastLoaded(now)
+}

@@ -1,0 +1,102 @@
+package loop
+
+import "time"
+
+// Read coalescing serves a client that writes each message separately. The event loop then reads
+// its socket once per interval, instead of waking up for each write. That is useful only for a client
+// that does not wait for the responses, which the broker cannot see in advance. So it measures the
+// connection, tries coalescing, and keeps it if reads grow and the client is no slower.
+//
+// Times are in intervals.
+const (
+	minReads     = 2  // per interval, for a trial
+	maxGap       = 2  // of a silence, in the time that rates are based on
+	sampleTime   = 16 // before a trial
+	probeReads   = 3  // after which reads must have grown
+	reviewTime   = 32 // between comparisons of the rate
+	maxTrialTime = 1024
+	maxBackoff   = 4096
+
+	minGrowth = 1.5 // of the bytes per read
+	minRate   = 0.9 // relative to the sample
+
+	// coalescedBytes is the amount of input that wakes the loop before the interval has passed.
+	coalescedBytes = 32 << 10
+)
+
+// readPattern decides whether the reads of one connection are coalesced. The reader owns it.
+type readPattern struct {
+	last time.Duration // of the previous read; in the future during a backoff
+	readSample
+	backoff int32
+	trial   *trial // nil while the connection is read at once
+}
+
+type readSample struct {
+	active       time.Duration // without the long silences, which make the rate of bursts meaningless
+	reads, bytes uint32
+}
+
+func (s readSample) rate() float64 { return float64(s.bytes) / float64(s.active) }
+func (s readSample) size() float64 { return float64(s.bytes) / float64(s.reads) }
+
+type trial struct {
+	before  readSample
+	reviews int // passed
+}
+
+// observe records a read of n bytes, and reports whether the next one should be coalesced.
+func (p *readPattern) observe(n int, now, interval time.Duration) bool {
+	if now < p.last {
+		return false
+	}
+	longest := maxGap * interval
+	if p.trial != nil {
+		longest += interval // a silence may be that much longer because a response was late
+	}
+	p.active += min(now-p.last, longest)
+	p.last = now
+	p.reads++
+	p.bytes += uint32(n)
+	if p.trial == nil {
+		p.considerTrial(interval)
+	} else {
+		p.reviewTrial(interval)
+	}
+	return p.trial != nil
+}
+
+func (p *readPattern) considerTrial(interval time.Duration) {
+	if p.active < sampleTime*interval {
+		return
+	}
+	intervals := float64(p.active) / float64(interval)
+	if float64(p.reads) >= minReads*intervals && float64(p.bytes) < coalescedBytes*intervals {
+		p.trial = &trial{before: p.readSample}
+	}
+	p.readSample = readSample{}
+}
+
+func (p *readPattern) reviewTrial(interval time.Duration) {
+	t := p.trial
+	review := p.active >= time.Duration(t.reviews+1)*reviewTime*interval
+	if !review && p.reads != probeReads {
+		return
+	}
+	useful := p.size() >= minGrowth*t.before.size()
+	harmless := !review || p.rate() >= minRate*t.before.rate()
+	switch {
+	case (!useful || !harmless) && t.reviews == 0:
+		// A client that waits for responses pays only for rare trials.
+		p.last += time.Duration(p.backoff) * interval
+		p.backoff = min(max(4*p.backoff, reviewTime), maxBackoff)
+	case useful && harmless && p.active < maxTrialTime*interval:
+		if review {
+			t.reviews++
+			p.backoff = 0
+		}
+		return
+	}
+	// Even a successful trial ends, because the client may have become faster since the sample.
+	p.trial, p.readSample = nil, readSample{}
+}
