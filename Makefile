@@ -19,9 +19,9 @@ NATS_SERVER  = v2.15.3
 FUZZTIME     = 20000x
 SEEDS        = 10000
 SOAK         = 2m
-SECONDS_EACH = 10
+SECONDS_EACH = 0.5
 UNRACED      = ^Test(DeclarationsStayUnderTheLimit|MisbehavingPeers|NoAllocations|ConsumersThatLag|ManyIdleConnections|Unfinished|UnfinishedHandshakes|WhoNeverAcknowledgesIsStopped|MemoryStaysUnderItsLimit|SeveralWindowsAtOnce|SmallPublisherBesideAFlood|MillionUnacked|AcksBehindTinyMessagesEndTheAlarm|FullDiskInAnAlarm)$$
-RUNS         = 3
+RUNS         = 12
 
 GO_FILES     = $(shell git ls-files --cached --others --exclude-standard '*.go')
 PYTHON       = .cache/venv/.installed
@@ -31,7 +31,7 @@ JAVA         = .cache/java/.installed
 NATS         = .cache/bin/nats-server-$(NATS_SERVER)
 RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 
-.PHONY: build deps examples-deps amqp-tools rabbitmq prometheus proxies chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
+.PHONY: build deps examples-deps amqp-tools rabbitmq prometheus proxies slapd chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
 .PHONY: lag compat bench scale bench-compare bench-growth bench-gate bench-allocs profile pressure soak clean
 .PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
 .PHONY: cluster-simulate cluster-faults cluster-disk-faults cluster-upgrade cluster-scale iproute2
@@ -74,7 +74,7 @@ packaging-deps: .cache/packaging/.installed
 	touch $@
 
 # The clients for the examples and test/compat, as their lock files pin them, and the TypeScript SDK.
-deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq mosquitto prometheus proxies chromium nats iproute2
+deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq mosquitto prometheus proxies slapd chromium nats iproute2
 
 # What examples/run.sh takes of them: nothing that is installed on the machine.
 examples-deps: $(PYTHON) examples/javascript/node_modules/.installed $(TYPESCRIPT) .cache/cargo/.sdk
@@ -112,7 +112,8 @@ $(JAVA): test/compat/java/pom.xml
 deps: .cache/java-stream/.installed .cache/java-jms/.installed
 .cache/java-stream/.installed: test/stream/java/pom.xml
 .cache/java-jms/.installed: test/amqp10/java/pom.xml
-.cache/java-stream/.installed .cache/java-jms/.installed:
+.cache/perftest/.installed: bench/perftest/pom.xml
+.cache/java-stream/.installed .cache/java-jms/.installed .cache/perftest/.installed:
 	rm -rf $(@D)
 	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
 	touch $@
@@ -136,7 +137,7 @@ deps: .cache/python-stream/.installed
 amqp-tools:
 	@$(call debian,amqp-publish,amqp-tools)
 
-.PHONY: mosquitto bench-mqtt-stomp
+.PHONY: mosquitto
 mosquitto:
 	@$(call debian,/usr/sbin/mosquitto,mosquitto)
 	@$(call debian,mosquitto_pub,mosquitto-clients)
@@ -166,10 +167,19 @@ proxies:
 	apt-get -o APT::Sandbox::User=root download -qq haproxy nginx $$libs && for p in *.deb; do dpkg-deb -x $$p .; done || { \
 		echo "cannot download the proxies: put haproxy and nginx into .cache/proxies/usr/sbin"; exit 1; }
 
-# The browser for the tests of the UI, and of the TypeScript SDK in a page.
+# OpenLDAP for test/backends, unpacked with its libraries so that no service starts.
+slapd:
+	@if [ -x .cache/slapd/usr/sbin/slapd ]; then exit; fi; \
+	if [ "$$(id -u)" = 0 ]; then apt-get update -qq; fi; \
+	libs=$$(apt-cache depends slapd | awk '/Depends: lib(ldap|ltdl|odbc|sasl|wrap|argon)/ {print $$2}'); \
+	rm -rf .cache/slapd && mkdir -p .cache/slapd && cd .cache/slapd && \
+	apt-get -o APT::Sandbox::User=root download -qq slapd $$libs && for p in *.deb; do dpkg-deb -x $$p .; done || { \
+		echo "cannot download slapd: unpack Debian's package into .cache/slapd"; exit 1; }
+
 iproute2:
 	@$(call debian,ip,iproute2)
 
+# The browser for the tests of the UI, and of the TypeScript SDK in a page.
 chromium:
 	@$(call debian,/usr/bin/chromium,chromium)
 
@@ -285,12 +295,9 @@ cluster-upgrade: test-binary .cache/bin/firemq-$(PREVIOUS)
 cluster-scale: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -timeout=0 -run='^$$' -bench=. -benchtime=1x
 
-.PHONY: migrate-million bench-shovel
+.PHONY: migrate-million
 migrate-million: test-binary rabbitmq
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -v -run='^TestInteropMigrate$$' -messages=1000000
-
-bench-shovel: test-binary rabbitmq
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -run='^$$' -bench=. -benchtime=2x
 
 kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)
@@ -300,7 +307,7 @@ kills: test-binary
 # without them, in turns and in one run; docs/memory.md says how.
 pressure: build
 	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -v -run='^TestConnectionsLeaveNothing$$' -bench=. -benchtime=1x
-	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./mgmt ./bench ./bench/compare -run='^$$' -bench='^Benchmark(ManyAreCheap|AlarmPrecision|BesideBase)$$' -benchtime=1x
+	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./mgmt ./bench -run='^$$' -bench='^Benchmark(ManyAreCheap|AlarmPrecision)$$' -benchtime=1x
 
 # Memory, disk and throughput over time while consumers lag or are gone: the figures and tables of docs/memory.md.
 lag: build
@@ -326,36 +333,32 @@ fuzz:
 bench:
 	go test -run='^$$' -bench=. -benchmem $$(go list ./... | grep -v /test/)
 
-# FireMQ beside every broker that is found, into BENCHMARKS.md: see bench/run.sh.
-bench-compare:
+# The paired benchmark, bench/run.sh. bench-compare rewrites the tables of BENCHMARKS.md.
+bench-compare: rabbitmq mosquitto perftest
 	bench/run.sh $(SECONDS_EACH) $(RUNS)
 
-# AMQP 1.0 beside RabbitMQ, with the same client.
-.PHONY: bench-amqp10
-bench-amqp10: rabbitmq test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/amqp10 -run='^$$' -bench=. -benchtime=1x
+.PHONY: bench-amqp10 bench-streams bench-mqtt-stomp bench-shovel perftest
+bench-amqp10 bench-streams bench-shovel: rabbitmq
+	bench/run.sh -brokers firemq,rabbitmq $(@:bench-%=%)
 
-.PHONY: bench-streams
-bench-streams: rabbitmq test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/stream -run='^$$' -bench=. -benchtime=1x -timeout=20m
-
-bench-mqtt-stomp: rabbitmq mosquitto test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/mqttstomp -run='^$$' -bench=. -benchtime=1x
+bench-mqtt-stomp: rabbitmq mosquitto
+	bench/run.sh -brokers firemq,rabbitmq,mosquitto mqtt stomp
 
 bench-growth:
-	bench/run.sh growth $(SECONDS_EACH) $(RUNS)
+	bench/run.sh growth
 
-# Very many bindings, queues, channels and messages in the real broker, and who waits for them.
-scale: build
-	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/scale -run='^$$' -bench=. -benchtime=1x -timeout=30m
+perftest: .cache/perftest/.installed
 
-# The benchmarks and the broker's CPU per message beside the commit BASE, in one run; and, the same on every
-# machine, that no benchmark of a message's path allocates.
-bench-gate: bench-allocs
+# Very many bindings, queues, channels, messages, MQTT clients and streams in the real broker.
+scale: build mosquitto
+	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./test/scale ./test/mqttstomp ./test/stream -run='^$$' -bench=. -benchtime=1x -timeout=30m
+
+# The broker's CPU per message beside the commit BASE, and that no benchmark of a message's path allocates.
+bench-gate: bench-allocs perftest
 	bench/gate.sh compare $(BASE)
 
 bench-allocs:
-	bench/gate.sh allocs
+	bench/allocs.sh
 
 # Where the broker's time goes under all loads, what it waits for, and what it allocates. With the first file
 # "go build -pgo" optimises by what really runs. Releases do not use it: the gain over the network was

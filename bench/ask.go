@@ -49,6 +49,6 @@ func dial(ctx context.Context, url string, patience time.Duration) (wire, error)
 
 // RSS is the resident memory of a process and all its descendants, in bytes. Linux only.
 func RSS(pid int) (int64, error) {
-	u, err := usageOf(pid)
-	return u.rss, err
+	u, err := ReadProcessUsage(pid)
+	return u.RSS, err
 }

@@ -112,12 +112,14 @@ type Options struct {
 	// Reconnect opens a new connection for each publish. It requires AMQP and a Window of 1.
 	Reconnect bool
 
-	// BrokerPID is the broker's process, whose CPU time and memory are measured with those of all its
-	// descendants; 0: not measured. Linux only.
+	// BrokerPID is the broker's process, whose CPU time and memory are measured with those of the
+	// descendants that it has at the start; 0: not measured. Linux only.
 	BrokerPID int
 
 	// Live is called about once a second from one goroutine; nil: not called.
 	Live func(Second)
+	// OnBegin and OnEnd are called just before and just after the measured time; nil: not called.
+	OnBegin, OnEnd func()
 
 	Version string // of the program, for the report
 

@@ -30,39 +30,48 @@ func ownCPU() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// usageOf adds up the process tree below pid. It fails when pid itself is gone.
-func usageOf(pid int) (usage, error) {
-	root, err := readStat(pid)
-	if err != nil {
-		return usage{}, fmt.Errorf("read the usage of process %d: %w", pid, err)
+// descendants returns pid and all processes below it. It reads every process of the system, which
+// takes milliseconds, so it must not run while latency is measured.
+func descendants(pid int) ([]int, error) {
+	if _, err := readStat(pid); err != nil {
+		return nil, fmt.Errorf("read the usage of process %d: %w", pid, err)
 	}
-	sum := root.usage
-	dir, err := os.Open("/proc")
+	entries, err := os.ReadDir("/proc")
 	if err != nil {
-		return usage{}, fmt.Errorf("read the usage of process %d: %w", pid, err)
+		return nil, fmt.Errorf("read the usage of process %d: %w", pid, err)
 	}
-	defer dir.Close()
-	names, err := dir.Readdirnames(-1)
-	if err != nil {
-		return usage{}, fmt.Errorf("read the usage of process %d: %w", pid, err)
-	}
-	children := make(map[int][]stat)
-	for _, name := range names {
-		if n, err := strconv.Atoi(name); err == nil {
+	children := make(map[int][]int)
+	for _, e := range entries {
+		if n, err := strconv.Atoi(e.Name()); err == nil {
 			if s, err := readStat(n); err == nil { // else it ended meanwhile
-				children[s.parent] = append(children[s.parent], s)
+				children[s.parent] = append(children[s.parent], n)
 			}
 		}
 	}
-	for todo := []int{pid}; len(todo) > 0; {
-		next := children[todo[0]]
-		sum.anonymous += anonymousBytes(todo[0])
-		todo = todo[1:]
-		for _, s := range next {
-			sum.cpu += s.cpu
-			sum.rss += s.rss
-			todo = append(todo, s.pid)
+	tree := []int{pid}
+	for i := 0; i < len(tree); i++ {
+		tree = append(tree, children[tree[i]]...)
+	}
+	return tree, nil
+}
+
+// usageOfAll adds up processes. It fails when the first is gone. The time of another one that has
+// exited is counted by its parent.
+func usageOfAll(pids []int) (sum usage, _ error) {
+	for i, pid := range pids {
+		s, err := readStat(pid)
+		// The process CPU clock counts nanoseconds, and /proc only steps of 10 ms.
+		const schedulerClock = 2
+		var clock unix.Timespec
+		if err == nil {
+			err = unix.ClockGettime(int32(^pid<<3|schedulerClock), &clock)
 		}
+		if err != nil && i == 0 {
+			return usage{}, fmt.Errorf("read the usage of process %d: %w", pid, err)
+		}
+		sum.cpu += time.Duration(clock.Nano()) + s.cpu
+		sum.rss += s.rss
+		sum.anonymous += anonymousBytes(pid)
 	}
 	return sum, nil
 }
@@ -77,8 +86,8 @@ func anonymousBytes(pid int) int64 {
 
 // stat is one process as /proc/PID/stat shows it.
 type stat struct {
-	usage
-	pid, parent int
+	usage  // cpu is that of the children that have exited
+	parent int
 }
 
 func readStat(pid int) (stat, error) {
@@ -100,11 +109,9 @@ func readStat(pid int) (stat, error) {
 		n, _ := strconv.ParseInt(string(f[field-3]), 10, 64)
 		return n
 	}
-	const parent, utime, cstime, rss = 4, 14, 17, 24
-	s := stat{pid: pid, parent: int(num(parent))}
-	for field := utime; field <= cstime; field++ {
-		s.cpu += time.Duration(num(field)) * (time.Second / userHZ)
-	}
+	const parent, cutime, cstime, rss = 4, 16, 17, 24
+	s := stat{parent: int(num(parent))}
+	s.cpu = time.Duration(num(cutime)+num(cstime)) * (time.Second / userHZ)
 	s.rss = num(rss) * int64(os.Getpagesize())
 	return s, nil
 }

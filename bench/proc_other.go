@@ -15,9 +15,11 @@ type usage struct {
 	anonymous int64
 }
 
-func usageOf(int) (usage, error) {
-	return usage{}, errors.New("broker CPU time can be measured only on Linux; omit the process ID")
-}
+var errNoUsage = errors.New("broker CPU time can be measured only on Linux; omit the process ID")
+
+func descendants(int) ([]int, error) { return nil, errNoUsage }
+
+func usageOfAll([]int) (usage, error) { return usage{}, errNoUsage }
 
 // ownCPU is not known here.
 func ownCPU() time.Duration { return 0 }

@@ -11,6 +11,18 @@ type ProcessUsage struct {
 
 // ReadProcessUsage measures a process tree. It works only on Linux.
 func ReadProcessUsage(pid int) (ProcessUsage, error) {
-	u, err := usageOf(pid)
+	pids, err := descendants(pid)
+	if err != nil {
+		return ProcessUsage{}, err
+	}
+	return ReadProcesses(pids)
+}
+
+// Descendants returns pid and all processes below it. It takes milliseconds.
+func Descendants(pid int) ([]int, error) { return descendants(pid) }
+
+// ReadProcesses is ReadProcessUsage for a result of Descendants. It takes microseconds.
+func ReadProcesses(pids []int) (ProcessUsage, error) {
+	u, err := usageOfAll(pids)
 	return ProcessUsage{CPU: u.cpu, RSS: u.rss, Anonymous: u.anonymous}, err
 }

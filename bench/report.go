@@ -184,7 +184,7 @@ func (rep *Report) sample(r *run) usage {
 	if r.o.BrokerPID == 0 {
 		return usage{}
 	}
-	u, err := usageOf(r.o.BrokerPID)
+	u, err := usageOfAll(r.brokerPIDs)
 	if err != nil {
 		rep.usageErr = err
 	}
@@ -194,6 +194,9 @@ func (rep *Report) sample(r *run) usage {
 
 // begin and end bound the measured time.
 func (rep *Report) begin(r *run) {
+	if r.o.OnBegin != nil {
+		r.o.OnBegin()
+	}
 	rep.usageFrom = rep.sample(r)
 	rep.before = r.snapshot()
 	rep.begun = r.failure() == nil
@@ -202,6 +205,9 @@ func (rep *Report) begin(r *run) {
 func (rep *Report) end(r *run) {
 	rep.usageTo = rep.sample(r)
 	rep.after = r.snapshot()
+	if r.o.OnEnd != nil {
+		defer r.o.OnEnd()
+	}
 	if r.o.paced() && r.o.Count == 0 {
 		for _, p := range r.publishers {
 			if due, sent := p.paceFrom+p.pace.due(r.now()-int64(lateness)), p.sent.Load(); due > sent {

@@ -23,6 +23,8 @@ type run struct {
 	addr   string    // the broker's
 	base   time.Time // zero of the run's clock
 
+	brokerPIDs []int // Options.BrokerPID and its descendants
+
 	name     string // of the exchange, and the beginning of the queues' names
 	exchange string // empty: the default exchange
 	spread   spread
@@ -88,12 +90,12 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 			spoken += ", consumed over " + from.name
 		}
 	}
+	r := &run{o: o, proto: proto, spoken: spoken, addr: to.Addr, base: time.Now(), latest: newHistogram()}
 	if o.BrokerPID != 0 {
-		if _, err := usageOf(o.BrokerPID); err != nil {
+		if r.brokerPIDs, err = descendants(o.BrokerPID); err != nil {
 			return nil, err
 		}
 	}
-	r := &run{o: o, proto: proto, spoken: spoken, addr: to.Addr, base: time.Now(), latest: newHistogram()}
 	r.ctx, r.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	defer r.cancel(nil)
 
@@ -466,12 +468,12 @@ func (r *run) phases(ctx context.Context) (*Report, error) {
 			written = r.startWriters(&c)
 			r.watch(ctx, Warmup, r.o.Warmup, nil, rep)
 		}
+		rep.begin(r) // first, so that the time it takes is not measured as latency
 		from, to := r.now(), never
 		if r.o.Duration > 0 {
 			to = from + int64(r.o.Duration)
 		}
 		r.measure(from, to)
-		rep.begin(r)
 		if written == nil {
 			written = r.startWriters(&c)
 		}

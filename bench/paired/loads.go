@@ -49,7 +49,7 @@ var loads = []load{
 	{"stomp", "stomp", "Transient, automatic acks", stompPort, false, windowed(200, stomp)},
 	{"stream-write", "streams", "Confirmed batches of 500", streamPort, false, streamWrite},
 	{"stream-replay", "streams", "Replay from the page cache", streamPort, false, streamReplay},
-	{shovelLoad, "shovels", "Publisher, shovel and consumer on one broker", amqpPort, false,
+	{shovelLoad, "shovel", "Publisher, shovel and consumer on one broker", amqpPort, false,
 		windowed(1000, amqp091(shovelSource, shovelDestination))},
 
 	persistent("paced-20", "other", "Paced at 20/s", bench.Options{Rate: 20}),

@@ -30,7 +30,7 @@ type settings struct {
 	brokerCores string
 	clientCores string
 	rabbitDir   string
-	perfTest    string // class path
+	perfTest    string
 	out         io.Writer
 }
 
@@ -70,7 +70,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&s.brokerCores, "broker-cores", "0", "`cores` of the brokers, as for taskset")
 	f.StringVar(&s.clientCores, "client-cores", "1", "`cores` of the clients")
 	f.StringVar(&s.rabbitDir, "rabbitmq", ".cache/rabbitmq", "conda environment with RabbitMQ")
-	f.StringVar(&s.perfTest, "perftest", "", "Java class path of RabbitMQ PerfTest")
+	f.StringVar(&s.perfTest, "perftest", ".cache/perftest", "directory with the JAR files of RabbitMQ PerfTest")
 	publish := f.Bool("publish", false, "run the published comparison and rewrite its tables")
 	tables := f.Bool("tables", false, "only rewrite the published tables from "+resultsDir)
 	f.Usage = func() {

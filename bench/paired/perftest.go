@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"regexp"
 	"strconv"
@@ -78,8 +79,8 @@ func perfTest(ctx context.Context, t *turn) (err error) {
 }
 
 func startPerfTest(ctx context.Context, t *turn) (*perfTestProcess, error) {
-	if t.settings.perfTest == "" {
-		return nil, errors.New("PerfTest is not installed: install Java and Maven, or pass -perftest")
+	if _, err := os.Stat(t.perfTest); err != nil {
+		return nil, fmt.Errorf("%w; run make perftest", err)
 	}
 	p := &perfTestProcess{pair: &pair{broker: t.broker}}
 	queue, err := p.pair.queue()
@@ -87,9 +88,9 @@ func startPerfTest(ctx context.Context, t *turn) (*perfTestProcess, error) {
 		return nil, err
 	}
 	// The JVM inherits the cores of this process.
-	p.cmd = exec.CommandContext(ctx, "java", "-Duser.language=en", "-XX:TieredStopAtLevel=1", "-cp", t.settings.perfTest,
+	p.cmd = exec.CommandContext(ctx, "java", "-Duser.language=en", "-XX:TieredStopAtLevel=1", "-cp", t.perfTest+"/*",
 		"com.rabbitmq.perf.PerfTest", "--uri", "amqp://"+t.broker.address(amqpPort), "--predeclared", "--queue", queue,
-		"--exchange", "", "--routing-key", queue, "--flag", "persistent", "--size", fmt.Sprint(bodySize),
+		"--exchange", "amq.default", "--routing-key", queue, "--flag", "persistent", "--size", fmt.Sprint(bodySize),
 		"--confirm", "1000", "--qos", "1000")
 	procgroup.Isolate(p.cmd)
 	out, err := p.cmd.StdoutPipe()

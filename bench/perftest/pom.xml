@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- bench/run.sh resolves the class path of RabbitMQ PerfTest from this file. -->
+<!-- make perftest installs RabbitMQ PerfTest from this file. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>firemq</groupId>

@@ -3,18 +3,14 @@
 package shovel_test
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/procgroup"
@@ -113,59 +109,5 @@ func TestInteropMigrate(t *testing.T) {
 	for _, q := range queues {
 		equal(t, q+" on RabbitMQ", src.depth(q), 0)
 		t.Logf("%s: all %d messages arrived, with %d duplicates", q, each, dest.drain(q, each))
-	}
-}
-
-// cpuSeconds reads a process's user and system time, which Linux counts in hundredths.
-func cpuSeconds(pid string) float64 {
-	fields := strings.Fields(string(must(os.ReadFile("/proc/" + strings.TrimSpace(pid) + "/stat"))))
-	return float64(must(strconv.Atoi(fields[13]))+must(strconv.Atoi(fields[14]))) / 100
-}
-
-// BenchmarkShovel lets a FireMQ and a RabbitMQ take turns at running the same definition.
-func BenchmarkShovel(b *testing.B) {
-	const count = 100_000
-	rabbit, pidFile := startRabbitMQ(b)
-	fire, third := startFireMQ(b), startFireMQ(b)
-	pids := []string{fmt.Sprint(fire.process.Pid()), string(must(os.ReadFile(pidFile)))}
-	for _, c := range []struct {
-		name, protocol string
-		src, dest      *node // nil: the shovel's own broker
-	}{
-		{"remote", "amqp091", third, third}, {"migration", "amqp091", rabbit, fire},
-		{"internal", "amqp091", nil, nil}, {"local-protocol", "local", nil, nil},
-	} {
-		b.Run(c.name, func(b *testing.B) {
-			var seconds, cpu [2]float64
-			for b.Loop() {
-				for i, host := range []*node{fire, rabbit} {
-					src, dest, keys := cmp.Or(c.src, host), cmp.Or(c.dest, host), object{"src-protocol": c.protocol, "dest-protocol": c.protocol}
-					for key, n := range map[string]*node{"src-uri": src, "dest-uri": dest} {
-						if n != host {
-							keys[key] = n.amqp
-						}
-					}
-					src.declare("a", nil)
-					dest.declare("b", nil)
-					src.fill("a", count, 256)
-					ch, start, before := dest.channel(), time.Now(), cpuSeconds(pids[i])
-					host.setShovel(keys)
-					brokertest.Eventually(b, 5*timeout, "the transfer", func() bool {
-						return must(ch.QueueDeclarePassive("b", false, false, false, false, nil)).Messages >= count
-					})
-					seconds[i] += time.Since(start).Seconds()
-					cpu[i] += cpuSeconds(pids[i]) - before
-					host.call("DELETE", parameter, nil)
-					src.call("DELETE", "/api/queues/%2F/a", nil)
-					dest.call("DELETE", "/api/queues/%2F/b", nil)
-				}
-			}
-			for i, name := range []string{"firemq", "rabbitmq"} {
-				b.ReportMetric(float64(count*b.N)/seconds[i], name+"-msg/s")
-				b.ReportMetric(cpu[i]*1e6/float64(count*b.N), name+"-µs-CPU/msg")
-			}
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(seconds[1]/seconds[0], "ratio")
-		})
 	}
 }

@@ -3,12 +3,10 @@ package stream
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	amqp "github.com/rabbitmq/amqp091-go"
 	amqp10 "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
@@ -59,18 +57,6 @@ func replay(b *testing.B, env *client.Environment, stream string, count int) {
 	check(b, c.Close())
 }
 
-func replayAMQP(b *testing.B, g *target, stream string, count, ackEvery int) {
-	ch := g.channel(b)
-	defer ch.Close()
-	deliveries, err := ch.Consume(stream, "", false, false, false, false, amqp.Table{"x-stream-offset": "first"})
-	check(b, err)
-	for n := 1; n <= count; n++ {
-		if d := <-deliveries; n%ackEvery == 0 {
-			check(b, d.Ack(ackEvery > 1))
-		}
-	}
-}
-
 // cpu returns the user and system time of a process in microseconds.
 func cpu(b *testing.B, pid int) float64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -80,37 +66,6 @@ func cpu(b *testing.B, pid int) float64 {
 	_, err = fmt.Sscan(strings.Join(strings.Fields(fields)[11:13], " "), &user, &system)
 	check(b, err)
 	return (user + system) * 10_000
-}
-
-// BenchmarkBesideRabbitMQ reports broker CPU per 256-byte message. The brokers take turns, and each
-// figure is the median of three rounds.
-func BenchmarkBesideRabbitMQ(b *testing.B) {
-	const count = 1_000_000
-	brokers := []*target{startFireMQ(b, b.TempDir()), startRabbitMQ(b)}
-	costs := map[string][2][]float64{}
-	for range 3 {
-		for i, g := range brokers {
-			measure := func(load string, n int, run func(n int)) {
-				before, c := cpu(b, g.pid), costs[load]
-				run(n)
-				c[i] = append(c[i], (cpu(b, g.pid)-before)/float64(n))
-				costs[load] = c
-			}
-			env := g.connect(b)
-			check(b, env.DeclareStream("s", client.NewStreamOptions()))
-			measure("write", count, func(n int) { write(b, env, "s", n, 256) })
-			measure("replay", count, func(n int) { replay(b, env, "s", n) })
-			measure("amqp-ack-500", count/4, func(n int) { replayAMQP(b, g, "s", n, 500) })
-			measure("amqp-ack-each", count/10, func(n int) { replayAMQP(b, g, "s", n, 1) })
-			check(b, env.DeleteStream("s"))
-		}
-	}
-	for load, c := range costs {
-		slices.Sort(c[0])
-		slices.Sort(c[1])
-		b.Logf("%s: FireMQ %.2f µs, RabbitMQ %.2f µs", load, c[0], c[1])
-		b.ReportMetric(c[1][1]/c[0][1], load+"-ratio")
-	}
 }
 
 // BenchmarkMemory reports the peak anonymous memory while 10 GB are written, and while they are

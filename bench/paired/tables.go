@@ -1,0 +1,164 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var brokerTitles = map[string]string{
+	"firemq": "FireMQ", "firemq-cluster": "FireMQ", "mosquitto": "mosquitto",
+	"rabbitmq": "RabbitMQ", "rabbitmq-quorum": "RabbitMQ quorum", "rabbitmq-cluster": "RabbitMQ cluster",
+}
+
+// results are the samples of the published comparison.
+type results []sample
+
+var generated = regexp.MustCompile(`(?s)<!-- begin (\w+) -->\n.*?<!-- end `)
+
+// rewriteDocuments replaces the marked sections of the documents in root.
+func rewriteDocuments(root string) error {
+	samples, err := readSamples(filepath.Join(root, resultsDir, turnsFile))
+	if err != nil {
+		return err
+	}
+	r := results(samples)
+	sections := map[string]string{
+		"machine":  readText(filepath.Join(root, resultsDir, machineFile)),
+		"headline": r.headline(), "wins": r.wins(), "memory": r.memory(),
+		"amqp":    r.table("amqp", "firemq", "rabbitmq", "rabbitmq-quorum"),
+		"mqtt":    r.table("mqtt", "firemq", "rabbitmq", "mosquitto"),
+		"cluster": r.table("", "firemq-cluster", "rabbitmq-cluster"),
+	}
+	for _, group := range []string{"amqp10", "stomp", "streams", "shovel"} {
+		sections[group] = r.table(group, "firemq", "rabbitmq")
+	}
+	for _, name := range []string{"BENCHMARKS.md", "README.md"} {
+		file := filepath.Join(root, name)
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		text = generated.ReplaceAllFunc(text, func(old []byte) []byte {
+			name := generated.FindSubmatch(old)[1]
+			return fmt.Appendf(nil, "<!-- begin %s -->\n%s<!-- end ", name, sections[string(name)])
+		})
+		if err := os.WriteFile(file, text, 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func markdown(rows [][]string) string {
+	var text strings.Builder
+	rule := slices.Repeat([]string{"---"}, len(rows[0]))
+	for _, row := range slices.Insert(rows, 1, rule) {
+		text.WriteString("| " + strings.Join(row, " | ") + " |\n")
+	}
+	return text.String()
+}
+
+// lead returns the CPU time of a peer divided by FireMQ's, or "" if the peer was not measured.
+func (r results) lead(load, peer, own string) string {
+	e := ratio(r, load, peer, own, cpu)
+	if e.value == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s× ±%.0f%%", number(e.value, 2), 100*e.err)
+}
+
+// medians lists one metric of the brokers that have it.
+func (r results) medians(load string, brokers []string, m metric) string {
+	var list []string
+	for _, b := range brokers {
+		if v := values(r, load, b, m); len(v) > 0 && (m == kernel || median(v) > 0) {
+			list = append(list, number(median(v), 2))
+		}
+	}
+	return strings.Join(list, " / ")
+}
+
+// table has the loads of a group, or all loads, that the first broker has run.
+func (r results) table(group string, brokers ...string) string {
+	own, peers := brokers[0], brokers[1:]
+	header := []string{"Load", "FireMQ, µs"}
+	for _, peer := range peers {
+		header = append(header, brokerTitles[peer])
+	}
+	rows := [][]string{append(header, "Kernel, µs", "Messages per second", "p50, ms")}
+	for _, l := range loads {
+		cost := geometricMean(values(r, l.name, own, cpu))
+		if cost.value == 0 || group != "" && l.group != group {
+			continue
+		}
+		row := []string{l.title, fmt.Sprintf("%s ±%.0f%%", number(cost.value, 2), 100*cost.err)}
+		for _, peer := range peers {
+			row = append(row, r.lead(l.name, peer, own))
+		}
+		for _, m := range []metric{kernel, rate, p50} {
+			row = append(row, r.medians(l.name, brokers, m))
+		}
+		rows = append(rows, row)
+	}
+	return markdown(rows)
+}
+
+func (r results) headline() string {
+	rows := [][]string{{"Load", "Classic queue", "Quorum queue"}}
+	for _, load := range []string{"window-1000", "perftest", "window-1", "paced", "1m"} {
+		rows = append(rows, []string{titleOf(load), r.lead(load, "rabbitmq", "firemq"), r.lead(load, "rabbitmq-quorum", "firemq")})
+	}
+	return markdown(rows)
+}
+
+// wins lists every figure in which a peer is better by more than the error.
+func (r results) wins() string {
+	titles := map[metric]string{cpu: "CPU, µs", rate: "Messages per second", p50: "p50, ms", p99: "p99, ms"}
+	rows := [][]string{{"Load", "Peer", "Figure", "FireMQ / peer"}}
+	for _, l := range loads {
+		for _, peer := range []string{"rabbitmq", "rabbitmq-quorum", "mosquitto", "rabbitmq-cluster"} {
+			own := "firemq"
+			if peer == "rabbitmq-cluster" {
+				own = "firemq-cluster"
+			}
+			for _, m := range []metric{cpu, rate, p50, p99} {
+				worse, better := own, peer
+				if m == rate {
+					worse, better = peer, own
+				}
+				if e := ratio(r, l.name, worse, better, m); e.value > 1+max(e.err, minWin) {
+					rows = append(rows, []string{groupTitles[l.group] + l.title, brokerTitles[peer], titles[m], r.medians(l.name, []string{own, peer}, m)})
+				}
+			}
+		}
+	}
+	return markdown(rows)
+}
+
+// minWin keeps differences out of the list that are significant but too small to matter.
+const minWin = 0.05
+
+var groupTitles = map[string]string{"amqp10": "AMQP 1.0: ", "mqtt": "MQTT: ", "stomp": "STOMP: ", "streams": "Streams: "}
+
+// memory has the range over all loads of each broker's median.
+func (r results) memory() string {
+	rows := [][]string{{"Broker", "Resident memory, MiB"}}
+	for _, b := range []string{"firemq", "rabbitmq", "rabbitmq-quorum", "mosquitto"} {
+		var sizes []float64
+		for _, l := range loads {
+			if size := median(values(r, l.name, b, memory)); size > 0 {
+				sizes = append(sizes, size)
+			}
+		}
+		if sizes != nil {
+			rows = append(rows, []string{brokerTitles[b], number(slices.Min(sizes), 2) + " to " + number(slices.Max(sizes), 2)})
+		}
+	}
+	return markdown(rows)
+}
