@@ -131,9 +131,9 @@ func (d *doctor) resources() {
 			fmt.Sprintf("There are %s, the maximum that limits.connections allows.", count(n, "connection", "connections")),
 			"Run \"firemq ctl list connections\" to find connection leaks, or raise limits.connections.")
 	}
-	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.Resident-m.Mapped > m.MemoryLimit/20*19 {
+	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.Resident > m.MemoryLimit/20*19 {
 		d.node(api.Warning, "memory-low", "The broker is close to its memory limit.",
-			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.Resident-m.Mapped), bytesText(m.MemoryLimit)),
+			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.Resident), bytesText(m.MemoryLimit)),
 			"Run \"firemq ctl memory\" for a breakdown, or raise limits.memory.")
 	}
 }

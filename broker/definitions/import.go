@@ -543,6 +543,9 @@ func (m *importer) readQueue(b jsonobject.Object) {
 	if kind := declared; kind != "" && kind != "classic" && kind != "default" && d.Args == nil {
 		d.Args = table.Table{{Name: "x-queue-type", Value: table.StringValue(kind)}}
 	}
+	if _, named := d.Args.Get("x-queue-type"); declared == "classic" && !named && m.defaultQueueType(vhost) != declared {
+		d.Args = append(d.Args, table.Field{Name: "x-queue-type", Value: table.StringValue(declared)})
+	}
 	if kind := stringArgument(b, "x-queue-type"); (kind == "quorum" || kind == "stream") && (!d.Durable || d.AutoDelete) {
 		m.warn("queue '%s' in vhost '%s' was skipped, as in RabbitMQ: a %s queue must be durable and not auto-delete", name, vhost, kind)
 		return
@@ -553,6 +556,15 @@ func (m *importer) readQueue(b jsonobject.Object) {
 		return
 	}
 	m.queues = append(m.queues, inVHost[broker.QueueDeclare]{vhost, d})
+}
+
+// defaultQueueType returns the default that a vhost will have when the queues are declared.
+func (m *importer) defaultQueueType(vhost string) string {
+	meta := m.b.VHostMeta(vhost)
+	for _, change := range m.newVHosts[vhost] {
+		change(&meta)
+	}
+	return cmp.Or(meta.DefaultQueueType, m.b.DefaultQueueType())
 }
 
 func (m *importer) readBinding(b jsonobject.Object) {

@@ -244,6 +244,9 @@ func TestDefaultQueueTypeStoresTransientMessages(t *testing.T) {
 
 	defer n.start(dir, conf)()
 	n.api("GET", "/queues/%2F/q", "", `"type":"quorum"`, `"messages":4`)
+	export := strings.TrimPrefix(n.request("guest:guest@", n.http, "GET", "/api/definitions", ""), "200 ")
+	n.api("DELETE", "/queues/%2F/earlier", "", "204")
+	n.api("POST", "/definitions", export, "20")
 	n.api("GET", "/queues/%2F/earlier", "", `"type":"classic"`)
 }
 

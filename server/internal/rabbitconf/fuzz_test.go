@@ -2,12 +2,17 @@ package rabbitconf
 
 import (
 	"io/fs"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/firemq/firemq/internal/leak"
 )
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 func testLoader() *loader {
 	return newLoader(Sources{
