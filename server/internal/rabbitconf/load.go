@@ -200,7 +200,7 @@ func (l *loader) readConfig(file string) {
 		return
 	}
 	l.Files = append(l.Files, file)
-	if filepath.Ext(file) == ".config" {
+	if strings.EqualFold(filepath.Ext(file), ".config") {
 		parameters, err := parseErlang(file, text)
 		l.check(err)
 		l.replace(parameters)

@@ -73,13 +73,15 @@ func (l *loader) record(e entry, v verdict) {
 		v.note = l.describeChanges()
 	}
 	family := numberedKey.ReplaceAllString(e.key, "")
-	repeated := slices.ContainsFunc(l.Keys, func(k Key) bool { return k.Note == v.note && within(k.Name, family) })
+	// The items of a list share one message, and so do keys whose note names what to ignore.
+	hasRemedy := v.class == Refused && strings.Contains(v.note, Ignore)
+	repeated := slices.ContainsFunc(l.Keys, func(k Key) bool { return k.Note == v.note && (hasRemedy || within(k.Name, family)) })
 	l.Keys = append(l.Keys, Key{e.key, e.place, v.class, v.note})
 	switch {
 	case repeated:
 	case v.class == Irrelevant:
 		l.warn("%s: %s is ignored: %s", e.place, e.key, v.note)
-	case v.class == Refused && (securityKey.MatchString(e.key) || strings.Contains(v.note, Ignore)):
+	case v.class == Refused && (hasRemedy || securityKey.MatchString(e.key)):
 		l.check(fmt.Errorf("%s: %s: %s", e.place, e.key, v.note))
 	case v.class == Refused:
 		l.check(fmt.Errorf("%s: %s: %s (to start without this key, set --%s %s)", e.place, e.key, v.note, Ignore, family))

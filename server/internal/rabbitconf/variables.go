@@ -109,6 +109,10 @@ func (l *loader) readScript(file, text string) {
 	for i, line := range strings.Split(normalize(text), "\n") {
 		line = strings.TrimSpace(line)
 		a := assignment{place: fmt.Sprintf("%s:%d", file, i+1)}
+		if strings.ContainsRune(line, 0) {
+			l.check(fmt.Errorf("%s: invalid encoding; save the file as UTF-8", a.place))
+			return
+		}
 		m := assignmentLine.FindStringSubmatch(line)
 		if m == nil {
 			if line != "" && line[0] != '#' {
