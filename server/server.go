@@ -373,6 +373,7 @@ func (s *Server) shutdown(ctx context.Context) error {
 	if s.http != nil {
 		s.http.Close()
 	}
+	defer time.AfterFunc(time.Second, s.closeBackends).Stop() // a hung backend must not delay the shutdown
 	s.Broker().Stop(ctx, broker.ErrShutdown)
 	left := s.loop.Len()
 	if err := s.loop.Shutdown(ctx); err != nil {
