@@ -49,12 +49,15 @@ func (s *Server) openBackends() error {
 		backends[plannedSource{b.name, true}] = authbackend.Cache(limited, cmp.Or(a.CacheTTL, defaultCacheTTL), a.CacheRefusals)
 	}
 	// Stored users and tokens have no Backend, so the cache does not apply to them.
+	source := func(p plannedSource) auth.Source {
+		if p.cached && backends[p] != nil {
+			return auth.Source{Name: "cached " + p.name, Backend: backends[p]}
+		}
+		return auth.Source{Name: p.name, Backend: backends[p]}
+	}
 	chain := func(names []string) (links []auth.Link) {
 		for _, l := range a.plan(names) {
-			links = append(links, auth.Link{
-				Authn: auth.Source{Name: l.authn.name, Backend: backends[l.authn]},
-				Authz: auth.Source{Name: l.authz.name, Backend: backends[l.authz]},
-			})
+			links = append(links, auth.Link{Authn: source(l.authn), Authz: source(l.authz)})
 		}
 		return links
 	}

@@ -57,7 +57,9 @@ func (h *shovelHost) Dial(ctx context.Context, uri *shovel.URI, owner string) (n
 
 // checkLoopbackUser keeps a remote policymaker from using guest through the broker's own address.
 func (h *shovelHost) checkLoopbackUser(uri *shovel.URI, owner string) error {
-	if owner != "" && h.b.Users().LoopbackOnly(uri.User, nil) != nil {
+	_, stored := h.b.Users().User(uri.User)
+	localOnly := stored && h.s.opt.usesBackend(auth.InternalLoopback) || h.b.Users().LoopbackOnly(uri.User, nil) != nil
+	if owner != "" && localOnly {
 		return fmt.Errorf("only an administrator's shovel may log in as the loopback user '%s'", uri.User)
 	}
 	return nil

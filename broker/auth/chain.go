@@ -14,7 +14,7 @@ const (
 	OAuth2           = "oauth2"            // the password is an access token
 )
 
-// Source is one of the names above, or a Backend with its name.
+// Source is one of the names above, or a Backend with a name of its own.
 type Source struct {
 	Name    string
 	Backend Backend
