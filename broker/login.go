@@ -70,8 +70,8 @@ func (b *Broker) AllowsMechanism(name string) bool {
 	return b.opt.Login.Mechanisms == nil || slices.Contains(b.opt.Login.Mechanisms, name)
 }
 
-func (info *ConnInfo) isMQTT() bool  { return strings.HasPrefix(info.Protocol, "MQTT") }
-func (info *ConnInfo) isSTOMP() bool { return strings.HasPrefix(info.Protocol, "STOMP") }
+func (i *ConnInfo) isMQTT() bool  { return strings.HasPrefix(i.Protocol, "MQTT") }
+func (i *ConnInfo) isSTOMP() bool { return strings.HasPrefix(i.Protocol, "STOMP") }
 
 func (b *Broker) checkMechanism(info *ConnInfo) *Error {
 	exempt := b.opt.Login.MechanismsForSASLOnly && (info.isMQTT() || info.isSTOMP())
@@ -139,9 +139,9 @@ func (b *Broker) authenticateFrom(chain *auth.Chain, l auth.Login, notLocal Kind
 	return u, nil
 }
 
-// Authenticate checks a password that came from remote, which is nil if the origin is unknown. After
-// too many wrong passwords from there, a right one is refused too. Any goroutine may call it; see
-// LoginMayBlock. Errors: LoginRefused, LoginLimited.
+// Authenticate checks a password that came from remote, which is nil if the origin is unknown.
+// After too many wrong passwords from there, a right one is refused too. Any goroutine may call it;
+// see LoginMayBlock. Errors: LoginRefused, LoginLimited.
 func (b *Broker) Authenticate(name, password string, remote net.Addr) (*auth.User, *Error) {
 	return b.authenticate(b.chain(), auth.Login{User: name, Password: password, Remote: remote})
 }

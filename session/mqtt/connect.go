@@ -61,7 +61,8 @@ func (s *client) connect(packet []byte) error {
 }
 
 // chooseVHost returns the vhost, or "" for the default, and the user name without a "VHOST:" that
-// selects it. As in RabbitMQ, the mappings precede that prefix only for a client with a certificate.
+// selects it. As in RabbitMQ, the mappings precede that prefix only for a client with a
+// certificate.
 func (s *client) chooseVHost(login string) (vhost, user string) {
 	if _, port, err := net.SplitHostPort(fmt.Sprint(s.Info.Local)); err == nil {
 		vhost = s.Broker.MappedVHost(broker.VHostByPort, port)

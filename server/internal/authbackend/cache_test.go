@@ -47,9 +47,9 @@ func TestCacheExpiresAndKeepsNoFailure(t *testing.T) {
 		ask(false, 1)
 		b.err = nil
 		ask(true, 2)
-		time.Sleep(time.Minute - 1)
+		time.Sleep(time.Minute - time.Second)
 		ask(true, 2)
-		time.Sleep(1)
+		time.Sleep(time.Second)
 		ask(true, 3)
 	})
 }

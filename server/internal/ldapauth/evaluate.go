@@ -140,7 +140,8 @@ func sameDN(a, b string) bool {
 	return errA == nil && errB == nil && x.EqualFold(y)
 }
 
-// attribute returns the values of the first entry at or below the DN that has any, as RabbitMQ does.
+// attribute returns the values of the first entry at or below the DN that has any, as RabbitMQ
+// does.
 func (e *evaluation) attribute(dnPattern, name string) ([]string, error) {
 	entries, err := e.search(e.vars.fillDN(dnPattern), ldap.ScopeWholeSubtree, "("+name+"=*)", name)
 	if err != nil {

@@ -83,7 +83,8 @@ func (b *Backend) Login(ctx context.Context, l auth.Login) (auth.Account, error)
 		return auth.Account{}, err
 	}
 	a := &account{b, dn, cmp.Or(b.opt.OtherBind, Bind{dn, l.Password})}
-	if vars["user_dn"] = dn; l.VHost != "" {
+	vars["user_dn"] = dn
+	if l.VHost != "" {
 		vars["vhost"] = l.VHost
 	}
 	result := auth.Account{Authorizer: a}

@@ -88,7 +88,7 @@ func (p *pool) attempt(ctx context.Context, shares int, c *connection, as Bind, 
 	if fresh {
 		err = p.start(c)
 	}
-	if usable = err == nil; usable {
+	if err == nil {
 		err = c.run(as, f)
 		usable = !isConnectionError(err)
 	}

@@ -80,7 +80,8 @@ func ldapSecurity(l *loader, e entry) verdict {
 	return applied
 }
 
-// ldapBind applies as_user, anon or {DN, Password} under name, or else its user_dn and password keys.
+// ldapBind applies as_user, anon or {DN, Password} under name, or else its user_dn and password
+// keys.
 func ldapBind(name, flag string) action {
 	keys := ldapKeys.all(name)
 	return func(l *loader, e entry) verdict {
