@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // Class says what FireMQ does with a key.
@@ -44,13 +45,27 @@ var rules = slices.Concat(
 	tlsRules, oauthRules, authRules, listenerRules, clusterRules, brokerRules, vhostRules, pluginRules, runtimeRules,
 )
 
+// keyRule is one key of a rule, in segments.
+type keyRule struct {
+	path  []string
+	apply action
+}
+
+var keyRules = sync.OnceValue(func() (all []keyRule) {
+	for _, r := range rules {
+		for key := range strings.FieldsSeq(r.keys) {
+			all = append(all, keyRule{segments(key), r.apply})
+		}
+	}
+	return all
+})
+
 // ruleFor returns the action for a key, or nil.
 func ruleFor(key string) action {
-	for _, r := range rules {
-		for pattern := range strings.FieldsSeq(r.keys) {
-			if matches(segments(pattern), segments(key)) {
-				return r.apply
-			}
+	path := segments(key)
+	for _, r := range keyRules() {
+		if matches(r.path, path) {
+			return r.apply
 		}
 	}
 	return nil

@@ -42,15 +42,9 @@ func classifiesTerm(key string) bool {
 			break
 		}
 	}
-	for _, r := range rules {
-		for pattern := range strings.FieldsSeq(r.keys) {
-			p := segments(pattern)
-			if matches(p, path) || len(p) > len(path) && p[0] == path[0] && matches(p[:len(path)], path) {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(keyRules(), func(r keyRule) bool {
+		return matches(r.path, path) || len(r.path) > len(path) && r.path[0] == path[0] && matches(r.path[:len(path)], path)
+	})
 }
 
 func TestInteropEverySchemaKeyIsClassified(t *testing.T) {
