@@ -60,7 +60,9 @@ func TestMovesLoseNothing(t *testing.T) {
 		var done atomic.Bool
 		var moves atomic.Int64
 		mover.Go(func() {
-			for !done.Load() {
+			pace := time.NewTicker(100 * time.Microsecond)
+			defer pace.Stop()
+			for ; !done.Load(); <-pace.C {
 				for c := range s.Conns() {
 					conn, to := c.tr.(*gnetTCP), loops[rand.IntN(len(loops))]
 					if from := conn.loop.Load(); from != to {
@@ -69,7 +71,6 @@ func TestMovesLoseNothing(t *testing.T) {
 						}
 					}
 				}
-				time.Sleep(100 * time.Microsecond)
 			}
 		})
 		for i := range uint64(6) {
@@ -96,7 +97,7 @@ func TestMovesLoseNothing(t *testing.T) {
 	})
 }
 
-// The sessions sleep instead of computing, so that a second loop helps on a busy machine too.
+// The sessions block on a timer instead of computing, so that a second loop helps on a busy machine too.
 func TestLoadSpillsToASecondLoopAndReturns(t *testing.T) {
 	s := start(t, Options{Log: quiet, Loops: 2})
 	first := s.engine.(*gnetEngine).loops[0]
@@ -107,7 +108,7 @@ func TestLoadSpillsToASecondLoopAndReturns(t *testing.T) {
 		opened <- c
 		return &funcs{data: func(b []byte) (int, int) {
 			c.SetGroup(uint64(b[0]))
-			time.Sleep(time.Duration(work.Load()))
+			<-time.After(time.Duration(work.Load()))
 			stage(c, b)
 			return len(b), 0
 		}}
@@ -131,10 +132,12 @@ func TestLoadSpillsToASecondLoopAndReturns(t *testing.T) {
 	for i, nc := range sockets {
 		defer nc.Close()
 		clients.Go(func() {
+			pace := time.NewTicker(10 * time.Millisecond)
+			defer pace.Stop()
 			b := []byte{byte(1 + i%2)}
 			for err := error(nil); err == nil; _, err = nc.Read(b) {
 				if work.Load() == 0 {
-					time.Sleep(10 * time.Millisecond)
+					<-pace.C
 				}
 				nc.Write(b)
 			}

@@ -91,7 +91,7 @@ func TestWaitKeepsInputInOrder(t *testing.T) {
 					t.Error("two turns overlap")
 				}
 				if rand.IntN(2) == 0 {
-					c.Wait(func() { time.Sleep(20 * time.Microsecond) })
+					c.Wait(func() { <-time.After(20 * time.Microsecond) }) // a backend's latency
 				}
 				inside.Store(false)
 			}

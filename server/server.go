@@ -153,7 +153,7 @@ func (s *Server) listen() error {
 		return err
 	}
 	s.listeners = s.protocols()
-	if _, err = s.secure(); err != nil {
+	if err = s.secure(); err != nil {
 		return err
 	}
 	for i := range s.listeners {

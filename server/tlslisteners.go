@@ -97,24 +97,24 @@ func (o *Options) checkTLSListeners() error {
 	return nil
 }
 
-// secure loads the certificates. It returns nil if TLS is not configured.
-func (s *Server) secure() (*tls.Config, error) {
+// secure loads the certificates, if TLS is configured.
+func (s *Server) secure() error {
 	cert, key := s.opt.TLSCert, s.opt.TLSKey
 	if cert == "" && key == "" {
 		for _, l := range s.listeners {
 			if _, on := address(l.value); on && l.secure {
-				return nil, fmt.Errorf("%s requires a certificate: set --tls-cert and --tls-key", l.flag)
+				return fmt.Errorf("%s requires a certificate: set --tls-cert and --tls-key", l.flag)
 			}
 		}
-		return nil, nil
+		return nil
 	}
 	if cert == "" || key == "" {
-		return nil, errors.New("TLS requires both a certificate and a key: set --tls-cert and --tls-key")
+		return errors.New("TLS requires both a certificate and a key: set --tls-cert and --tls-key")
 	}
 	var err error
 	s.certs, err = openCertificates(cert, key, s.opt.TLS.KeyPassword, certPoll, s.log)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for name := range s.opt.TLS.Overrides {
 		l := s.opt.tlsOf(name)
@@ -123,11 +123,11 @@ func (s *Server) secure() (*tls.Config, error) {
 		}
 		own, err := openCertificates(l.Cert, l.Key, s.opt.TLS.KeyPassword, certPoll, s.log)
 		if err != nil {
-			return nil, fmt.Errorf("--tls-overrides for %s: %w", name, err)
+			return fmt.Errorf("--tls-overrides for %s: %w", name, err)
 		}
 		s.certs.overrides[name] = own
 	}
-	return s.listenerTLS("--amqps"), nil
+	return nil
 }
 
 func (s *Server) certificatesOf(flag string) *certificates {

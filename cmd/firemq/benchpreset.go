@@ -13,7 +13,7 @@ type preset struct {
 	flags      map[string]string
 }
 
-// presets are the loads that BENCHMARKS.md compares brokers with, too.
+// presets are the values of --preset.
 var presets = []preset{
 	{"transient", "1 publisher, 1 consumer, 256 bytes, transient", nil},
 	{"transient-4x4", "4 publishers, 4 consumers, 1 queue, transient", map[string]string{"publishers": "4", "consumers": "4"}},

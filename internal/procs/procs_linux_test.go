@@ -29,11 +29,12 @@ func TestReservationFollowsTheCPULimit(t *testing.T) {
 	release := reserve(time.Millisecond)
 	expect := func(cores int) {
 		t.Helper()
-		for until := time.Now().Add(20 * time.Second); Cores() != cores || runtime.GOMAXPROCS(0) != cores+spare; {
+		poll := time.NewTicker(time.Millisecond)
+		defer poll.Stop()
+		for until := time.Now().Add(20 * time.Second); Cores() != cores || runtime.GOMAXPROCS(0) != cores+spare; <-poll.C {
 			if time.Now().After(until) {
 				t.Fatalf("%d cores and %d Ps, want %d cores", Cores(), runtime.GOMAXPROCS(0), cores)
 			}
-			time.Sleep(time.Millisecond)
 		}
 	}
 	expect(before)

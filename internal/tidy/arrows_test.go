@@ -4,35 +4,42 @@ package tidy
 // stands below those that import it.
 var arrows = map[string][]string{
 	// Bytes and values, without state.
-	"pool":              {},
-	"frames/table":      {},
-	"frames/amqp":       {"frames/table"},
-	"frames/amqp/text":  {"frames/amqp", "frames/table"},
-	"frames/amqp/gen":   {},
-	"frames/fmq1":       {"frames/table"},
-	"internal/prefetch": {},
-	"internal/vfs":      {},
-	"internal/leak":     {"pool"},
-	"internal/tidy":     {},
-	"internal/misspelt": {},
-	"internal/ports":    {},
+	"pool":                {},
+	"frames/table":        {},
+	"frames/amqp":         {"frames/table"},
+	"frames/amqp/text":    {"frames/amqp", "frames/table"},
+	"frames/amqp/gen":     {},
+	"frames/fmq1":         {"frames/table"},
+	"internal/prefetch":   {},
+	"internal/vfs":        {},
+	"internal/leak":       {"pool"},
+	"internal/tidy":       {},
+	"internal/misspelt":   {},
+	"internal/ports":      {},
+	"internal/procs":      {},
+	"internal/pemfile":    {},
+	"internal/secretfile": {},
+	"internal/tlsnames":   {},
 
 	// RabbitMQ's command lines.
 	"cmd/firemq/internal/rabbitmqctl": {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
 
 	"internal/adminsock":         {},
 	"internal/plugins":           {},
-	"server/internal/rabbitconf": {"internal/misspelt", "internal/plugins"},
+	"server/internal/rabbitconf": {"internal/misspelt", "internal/plugins", "broker", "broker/auth", "broker/pattern", "broker/policy", "frames/table", "internal/secretfile", "internal/tlsnames"},
 
-	"server/internal/oauth":   {"broker/auth"},
-	"server/internal/proxied": {},
+	"server/internal/oauth":       {"broker/auth", "internal/pemfile"},
+	"server/internal/proxied":     {"internal/forwarded"},
+	"server/internal/authbackend": {"broker/auth"},
+	"server/internal/httpauth":    {"broker/auth"},
+	"server/internal/ldapauth":    {"broker/auth", "broker/pattern", "server/internal/rabbitconf"}, // queries are Erlang terms
 
 	"internal/procgroup": {},
 
 	// What clients and the broker have in common of transports.
 	"internal/forwarded": {},
 	"internal/websocket": {},
-	"internal/transport": {"internal/websocket"},
+	"internal/transport": {"internal/websocket", "internal/pemfile"},
 
 	// The broker: decides, without sockets or wire frames.
 	"broker/message":                {"frames/table", "internal/prefetch", "pool"},
@@ -44,7 +51,7 @@ var arrows = map[string][]string{
 	"internal/jsonobject":           {"frames/table", "mgmt/api"},
 	"broker/definitions":            {"internal/shovel", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                         {"internal/dedup", "frames/table", "internal/prefetch"},
-	"journal":                       {"internal/vfs", "pool"},
+	"journal":                       {"internal/vfs", "pool", "internal/procs"},
 	"internal/flow":                 {},
 	"broker/dedup":                  {"frames/table", "internal/dedup"},
 	"broker/internal/uvarint":       {},
@@ -60,11 +67,11 @@ var arrows = map[string][]string{
 		"broker/internal/stream", "internal/frames/chunk", "internal/frames/amqp10",
 		"internal/flow", "broker/internal/headers", "broker/internal/store",
 		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
-		"internal/prefetch", "internal/vfs", "journal", "pool", "route",
+		"internal/prefetch", "internal/vfs", "journal", "pool", "route", "broker/pattern", "internal/procs",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
-	"session":                      {"pool"},
+	"session":                      {"pool", "internal/forwarded"},
 	"session/internal/sessiontest": {"pool"},
 	"session/internal/driver":      {"internal/flow", "broker", "broker/auth", "frames/table", "session"},
 	"session/amqp":                 {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
@@ -77,15 +84,15 @@ var arrows = map[string][]string{
 	"internal/frames/stomp":        {},
 	"internal/frames/stream":       {"internal/frames/chunk"},
 	"session/stream":               {"broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
-	"loop":                         {"internal/forwarded", "internal/websocket", "pool"},
+	"loop":                         {"internal/forwarded", "internal/websocket", "pool", "internal/procs"},
 
 	// Replication, below the journal.
 	"internal/cluster/status":  {},
 	"internal/cluster/replica": {"internal/vfs"},
 	"internal/cluster/wal":     {"internal/vfs"},
-	"internal/cluster":         {"internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs"},
+	"internal/cluster":         {"internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},
 
-	"internal/shovel": {"internal/misspelt", "mgmt/api"},
+	"internal/shovel": {"internal/misspelt", "mgmt/api", "internal/pemfile"},
 	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
 
 	// What joins and shows them.
@@ -97,7 +104,7 @@ var arrows = map[string][]string{
 		"internal/shovel", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
-		"internal/cluster/status", "internal/forwarded", "route",
+		"internal/cluster/status", "internal/forwarded", "route", "internal/tlsnames",
 	},
 	"internal/datadir": {"internal/backup", "internal/cluster/replica", "broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
 	"mgmt/api":         {},
@@ -108,7 +115,7 @@ var arrows = map[string][]string{
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
-		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing",
+		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing", "broker/pattern", "internal/pemfile", "internal/procs", "internal/secretfile", "internal/tlsnames", "server/internal/authbackend", "server/internal/httpauth", "server/internal/ldapauth",
 	},
 	"": {"server"}, // package firemq
 
@@ -116,10 +123,9 @@ var arrows = map[string][]string{
 	"sdk/go":        {"frames/fmq1", "frames/table", "internal/transport"},
 	"bench":         {"frames/amqp", "frames/fmq1", "frames/table", "internal/transport", "server"},
 	"bench/plot":    {},
-	"bench/floor":   {"frames/amqp"},
-	"bench/compare": {"bench", "bench/plot", "internal/ports", "internal/procgroup"},
+	"bench/paired":  {"bench", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/shovel", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server"},
+	"cmd/firemq":    {"internal/shovel", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	// What checks clients.
 	"conformance":            {"internal/ports", "frames/fmq1", "internal/websocket"},
@@ -176,7 +182,7 @@ var testArrows = map[string][]string{
 	"test/pressure":     {"bench/plot", "frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go", "test/internal/brokertest"},
 	"test/clustertools": {"test/internal/brokertest"},
 	"test/scale":        {"test/internal/brokertest"},
-	"test/ui":           {"internal/frames/stream", "test/internal/rawstream", "test/internal/brokertest"},
+	"test/ui":           {"internal/frames/stream", "test/internal/rawstream", "test/internal/brokertest", "internal/ports"},
 	"mgmt":              {"frames/amqp", "internal/vfs", "server"}, // properties of messages, a broken disk, a whole broker
 	"tracing":           {"sdk/go", "server"},
 
@@ -190,11 +196,15 @@ var testArrows = map[string][]string{
 	"test/prometheus":           {"test/internal/brokertest"},
 	"test/shovel":               {"internal/ports", "internal/procgroup", "mgmt/api", "test/internal/brokertest"},
 	"test/security":             {"frames/fmq1", "internal/ports", "sdk/go", "server", "test/internal/brokertest"},
+	"test/backends":             {"internal/frames/stream", "internal/ports", "sdk/go", "server", "test/internal/brokertest", "test/internal/rawstream"},
+	"test/rabbitconf":           {"internal/ports", "server", "test/internal/brokertest"},
 }
 
 // homes says which packages may import a module of others. Most have one home, so that replacing
 // one touches one package.
 var homes = map[string][]string{
+	"github.com/go-ldap/ldap/v3":              {"server/internal/ldapauth", "test/backends"},
+	"github.com/youmark/pkcs8":                {"server", "test/security"},
 	"github.com/panjf2000/gnet/v2":            {"loop"},
 	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
@@ -202,30 +212,30 @@ var homes = map[string][]string{
 	"github.com/cespare/xxhash/v2":            {"internal/cluster/wal", "internal/dedup", "journal", "route", "session/amqp10"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
 	"github.com/klauspost/compress":           {"internal/frames/chunk", "mgmt/internal/metrics"},
-	"github.com/HdrHistogram/hdrhistogram-go": {"bench"},
+	"github.com/HdrHistogram/hdrhistogram-go": {"bench", "bench/paired"},
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},
 	"github.com/pelletier/go-toml/v2":         {"server"},
 	"golang.org/x/time":                       {"test/cluster", "internal/cluster", "internal/flow"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
-	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure"},
+	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure", "bench/paired", "internal/procs"},
 	"go.opentelemetry.io/otel":                {"tracing"},
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},
 	"google.golang.org/protobuf":              {"internal/cluster/wal", "internal/cluster", "tracing"},
-	"github.com/rabbitmq/amqp091-go":          {"internal/shovel", "cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay"},
+	"github.com/rabbitmq/amqp091-go":          {"internal/shovel", "cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
 	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 
-	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/stream"},
+	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/stream", "bench/paired"},
 	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster"},
 	"github.com/eclipse/paho.golang":                {"test/mqttstomp"},
-	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security"},
-	"github.com/Azure/go-amqp":                      {"examples/go/amqp10_hello"},
+	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends"},
+	"github.com/Azure/go-amqp":                      {"examples/go/amqp10_hello", "bench/paired"},
 }
 
 // testModules are for tests only, of any package.
