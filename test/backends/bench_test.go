@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// BenchmarkCachedPublish compares a user of the cached HTTP backend with a stored user on one broker.
-// They send the same batches in turns, and the ratio is the median over all pairs of batches.
-// STOMP needs no client library, whose cost would hide the broker's.
+// BenchmarkCachedPublish compares a user of the cached HTTP backend with a stored user on one
+// broker. They send the same batches in turns, and the ratio is the median over all pairs of
+// batches. STOMP needs no client library, whose cost would hide the broker's.
 func BenchmarkCachedPublish(b *testing.B) {
 	const batchSize = 2000
 	for _, keys := range []int{1, 1000} {

@@ -198,7 +198,8 @@ func (n node) dialMQTT(login, id string, edit func(*paho.ClientOptions)) mqttCli
 	return c
 }
 
-// await treats a closed connection as a denial, because MQTT 3 has no other way to refuse a publish.
+// await treats a closed connection as a denial, because MQTT 3 has no other way to refuse a
+// publish.
 func (c mqttClient) await(token paho.Token) string {
 	select {
 	case <-token.Done():
@@ -279,7 +280,8 @@ func (n node) sendSTOMP(login, key string) string {
 	return ok
 }
 
-// createStream logs in with the user's name as its password, so a wrong password becomes a wrong name.
+// createStream logs in with the user's name as its password, so a wrong password becomes a wrong
+// name.
 func (n node) createStream(login, name string) string {
 	_, password := credentials(login)
 	c := rawstream.Dial(n["stream"], password)

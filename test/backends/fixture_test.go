@@ -145,7 +145,8 @@ func startFollower(t testing.TB, f flags) *site {
 		overview = nodes[0].api("guest", "GET", "/overview?columns=node", "")
 		return strings.HasPrefix(overview, "200")
 	})
-	if s.node = nodes[0]; regexp.MustCompile(`"node":"[^"]*n0"`).MatchString(overview) {
+	s.node = nodes[0]
+	if regexp.MustCompile(`"node":"[^"]*n0"`).MatchString(overview) {
 		s.node = nodes[1]
 	}
 	return s
@@ -183,8 +184,8 @@ func (n node) addUser(t testing.TB, name string) {
 	n.admin(t, "PUT", "/permissions/%2F/"+name, everything)
 }
 
-// service is an HTTP backend. It accepts the users whose names start with "web", with their names as
-// passwords, and denies each vhost, resource and routing key whose name contains "secret".
+// service is an HTTP backend. It accepts the users whose names start with "web", with their names
+// as passwords, and denies each vhost, resource and routing key whose name contains "secret".
 type service struct {
 	*httptest.Server
 
@@ -197,7 +198,8 @@ type service struct {
 func startService(t testing.TB, config *tls.Config) *service {
 	s := new(service)
 	s.Server = httptest.NewUnstartedServer(s)
-	if s.TLS = config; config != nil {
+	s.TLS = config
+	if config != nil {
 		s.StartTLS()
 	} else {
 		s.Start()

@@ -133,15 +133,49 @@ func TestSlowBackendDelaysOnlyItsClients(t *testing.T) {
 	waiting.Wait()
 }
 
+func TestHungBackendDoesNotDelayShutdown(t *testing.T) {
+	t.Parallel()
+	service := startService(t, nil)
+	s := start(t, service.flags(flags{"auth-http-timeout": "1h", "handshake-timeout": "1m"}))
+	stalled := make(chan struct{})
+	service.intercept(func(_ http.ResponseWriter, r *http.Request) bool {
+		if "/"+strings.TrimPrefix(r.Form.Get("username"), "web-") == r.URL.Path {
+			stalled <- struct{}{}
+			<-r.Context().Done()
+		}
+		return false
+	})
+	var clients sync.WaitGroup
+	for _, user := range []string{"web-user", "web-vhost", "web-resource"} {
+		clients.Go(func() { s.sendSTOMP(user, "open") })
+		receive(t, stalled)
+	}
+	stopped := make(chan error)
+	go func() { stopped <- s.server.Shutdown(t.Context()) }()
+	want(t, "shutdown", receive(t, stopped), nil)
+	clients.Wait()
+}
+
+func TestShovelOfAPolicymakerIsNotLocal(t *testing.T) {
+	t.Parallel()
+	s := start(t, startService(t, nil).flags(flags{"auth-backends": "internal_loopback,http"}))
+	s.addUser(t, "app")
+	shovel := `{"value":{"src-uri":"amqp://app:app@","src-queue":"secret","dest-uri":"amqp://app:app@","dest-queue":"open"}}`
+	want(t, "shovel", s.api("webui", "PUT", "/parameters/shovel/%2F/s", shovel)[:3], "201")
+	s.wantLog(t, "only an administrator's shovel may log in as the loopback user 'app'")
+}
+
 func TestFailuresDenyWithAReason(t *testing.T) {
 	t.Parallel()
 	service, elsewhere := startService(t, nil), startService(t, nil)
 	s := start(t, service.flags(flags{"auth-http-timeout": "1s", "auth-http-method": "get"}))
 	for reason, respond := range map[string]http.HandlerFunc{
-		"status 500":             func(w http.ResponseWriter, r *http.Request) { http.Error(w, "allow "+r.URL.RawQuery, 500) },
-		"starts with neither":    func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "allowed "+r.URL.RawQuery) },
-		"exceeds 8192 bytes":     func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "allow"+strings.Repeat(" ", 9000)) },
-		"status 307":             func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, elsewhere.URL+r.RequestURI, 307) },
+		"status 500":          func(w http.ResponseWriter, r *http.Request) { http.Error(w, "allow "+r.URL.RawQuery, 500) },
+		"starts with neither": func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "allowed "+r.URL.RawQuery) },
+		"exceeds 8192 bytes":  func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "allow"+strings.Repeat(" ", 9000)) },
+		"status 307": func(w http.ResponseWriter, r *http.Request) {
+			http.Redirect(w, r, elsewhere.URL+r.RequestURI, http.StatusTemporaryRedirect)
+		},
 		"no response within 1s:": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
 	} {
 		service.intercept(nil)
@@ -196,6 +230,7 @@ func TestCaches(t *testing.T) {
 		{flags{"auth-backends": "cache", "auth-cache-backend": "http", "auth-cache-ttl": "0"}, 4, 4},
 		{flags{"auth-backends": "cache", "auth-cache-backend": "http", "auth-cache-ttl": "1h"}, 0, 1},
 		{flags{"auth-backends": "cache", "auth-cache-backend": "http", "auth-cache-ttl": "1h", "auth-cache-refusals": "true"}, 0, 0},
+		{flags{"auth-backends": "http+cache", "auth-cache-backend": "http", "auth-cache-ttl": "1h"}, 1, 2},
 	} {
 		service := startService(t, nil)
 		s := start(t, service.flags(c.flags))

@@ -13,7 +13,8 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
-// relay forwards to target, or accepts and never responds if target is empty. drop closes its connections.
+// relay forwards to target, or accepts and never responds if target is empty. drop closes its
+// connections.
 func relay(t *testing.T, target string) (address string, drop func()) {
 	listener := must(net.Listen("tcp", anyPort))
 	var mu sync.Mutex
@@ -32,7 +33,8 @@ func relay(t *testing.T, target string) (address string, drop func()) {
 	go func() {
 		for c, err := listener.Accept(); err == nil; c, err = listener.Accept() {
 			mu.Lock()
-			if open = append(open, c); target != "" {
+			open = append(open, c)
+			if target != "" {
 				server := must(net.Dial("tcp", target))
 				open = append(open, server)
 				go io.Copy(c, server)

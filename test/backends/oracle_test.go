@@ -50,7 +50,8 @@ func sees(login, want string) probe {
 	}}
 }
 
-// definitions has users whose stored password is "stored", with permissions on names that start with "own".
+// definitions has users whose stored password is "stored", with permissions on names that start
+// with "own".
 func definitions(t *testing.T) string {
 	digest := sha256.Sum256([]byte("saltstored"))
 	hash := base64.StdEncoding.EncodeToString(append([]byte("salt"), digest[:]...))
@@ -63,8 +64,8 @@ func definitions(t *testing.T) string {
 		strings.Join(users, ","), strings.Join(permissions, ",")))
 }
 
-// compare runs the probes against RabbitMQ and FireMQ, which read the same files apart from their ports.
-// The service must get the same requests from both for the user web-trace.
+// compare runs the probes against RabbitMQ and FireMQ, which read the same files apart from their
+// ports. The service must get the same requests from both for the user web-trace.
 func compare(t *testing.T, service *service, conf, advanced string, probes []probe) {
 	conf += "load_definitions = " + definitions(t) + "\n"
 	rabbit, f, listeners := node{}, flags{}, ""

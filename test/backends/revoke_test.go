@@ -17,8 +17,8 @@ import (
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
-// consumeEverywhere starts consumers on the queue q, on a stream and on the topic "news". Each of the
-// returned functions waits for the end of one, as its protocol reports it.
+// consumeEverywhere starts consumers on the queue q, on a stream and on the topic "news". Each of
+// the returned functions waits for the end of one, as its protocol reports it.
 func consumeEverywhere(t *testing.T, s *site, user string) (onQueue, onTopic []func()) {
 	ch := must(must(s.dial(user, "/")).Channel())
 	check(declare("q")(ch))
