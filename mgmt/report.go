@@ -108,7 +108,7 @@ func (d *doctor) resources() {
 			limit = "and no limit is set"
 		}
 		d.node(api.Critical, "memory-alarm", "The memory alarm is active, so publishers are blocked.",
-			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.Resident), limit, publishers(m.MemoryLimit > 0 && m.Resident >= m.MemoryLimit)),
+			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.Used()), limit, publishers(m.MemoryLimit > 0 && m.Used() >= m.MemoryLimit)),
 			"Run \"firemq ctl memory\" for a breakdown. Consume or purge long queues, close idle connections, or raise limits.memory.")
 	}
 	switch {
@@ -131,9 +131,9 @@ func (d *doctor) resources() {
 			fmt.Sprintf("There are %s, the maximum that limits.connections allows.", count(n, "connection", "connections")),
 			"Run \"firemq ctl list connections\" to find connection leaks, or raise limits.connections.")
 	}
-	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.Resident > m.MemoryLimit/20*19 {
+	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.Used() > m.MemoryLimit/20*19 {
 		d.node(api.Warning, "memory-low", "The broker is close to its memory limit.",
-			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.Resident), bytesText(m.MemoryLimit)),
+			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.Used()), bytesText(m.MemoryLimit)),
 			"Run \"firemq ctl memory\" for a breakdown, or raise limits.memory.")
 	}
 }

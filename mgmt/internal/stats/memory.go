@@ -44,7 +44,7 @@ func ReadMemory(own broker.Memory, process Machine) Memory {
 	m.Runtime = taken - objects - idle - stacks
 	// Objects that are none of the broker's are garbage, but for some tens of kilobytes.
 	m.Unused = idle + max(0, objects-m.Sum())
-	m.Mapped = max(0, int64(process.Mapped)-programPages)
+	m.Mapped = int64(process.Resident - process.Used())
 	m.Program = max(0, m.Resident-m.Mapped-taken)
 	return m
 }
@@ -155,3 +155,7 @@ func QueueMemory(c *broker.QueueCounts) int64 {
 	}
 	return queueOverhead + int64(c.Ready+c.Unacked)*entryOverhead + c.ReadyBytes + c.UnackedBytes
 }
+
+// Used is the memory that the alarm compares with the limit. It excludes mapped journal pages,
+// because the kernel can reclaim them.
+func (m Machine) Used() uint64 { return m.Resident - (max(m.Mapped, programPages) - programPages) }
