@@ -105,7 +105,7 @@ func TestFindingsOfLimits(t *testing.T) {
 	c.finding("memory-alarm", node)
 	// What is used changes from one moment to the next: the limit follows until it is near and not reached.
 	waitFor(t, func() bool {
-		limit(c.s.SetMemoryLimit, c.s.Resources().Memory*41/40)
+		limit(c.s.SetMemoryLimit, c.s.Resources().Memory*108/100)
 		return found(get[api.Report](c, "/health/report"), "memory-low", node) != nil
 	})
 	c.finding("memory-low", node)

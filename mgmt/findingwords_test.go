@@ -34,6 +34,8 @@ var findings = map[string]words{
 	"memory-low": {api.Warning, "node", `The broker is close to its memory limit\.`,
 		`It uses ` + size + ` of ` + size + `\. The broker blocks publishers at the limit\.`,
 		"Run \"firemq ctl memory\" for a breakdown, or raise limits.memory."},
+	"auth-backend-failing": {api.Warning, "node", `An authentication backend is failing, so its users are refused\.`,
+		`The last request failed for: (http|ldap|http, ldap)\.`, `Search the broker log for "backend failed", which names the cause.`},
 	"listeners-suspended": {api.Warning, "node", `No clients can connect\.`,
 		`Client listeners were suspended, for example by rabbitmqctl stop_app or rabbitmq-upgrade drain\.`,
 		"After maintenance, run rabbitmqctl start_app or rabbitmq-upgrade revive."},

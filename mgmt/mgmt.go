@@ -86,6 +86,9 @@ type Options struct {
 
 	// MaxSockets is the listener's share of the open-file limit; further clients wait. 0: no limit.
 	MaxSockets int
+
+	// FailingBackends names the authentication backends whose last request failed. nil: none.
+	FailingBackends func() []string
 }
 
 // Control changes how the broker runs, until its next start. Any goroutine.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -59,6 +60,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 	d.resources()
 	d.cluster()
 	d.sockets()
+	d.backends()
 	d.journal()
 	d.dataDirectory()
 	applied := make(map[*policy.Policy]bool)
@@ -84,6 +86,17 @@ func (d *doctor) find(f api.Finding) { d.list = append(d.list, f) }
 
 func (d *doctor) node(severity, code, summary, cause, action string) {
 	d.find(api.Finding{Severity: severity, Code: code, Kind: "node", Name: d.s.opt.Node, Summary: summary, Cause: cause, Action: action})
+}
+
+func (d *doctor) backends() {
+	if d.s.opt.FailingBackends == nil {
+		return
+	}
+	if names := d.s.opt.FailingBackends(); names != nil {
+		d.node(api.Warning, "auth-backend-failing", "An authentication backend is failing, so its users are refused.",
+			fmt.Sprintf("The last request failed for: %s.", strings.Join(names, ", ")),
+			"Search the broker log for \"backend failed\", which names the cause.")
+	}
 }
 
 // resources looks at memory and disk.
@@ -131,7 +144,7 @@ func (d *doctor) resources() {
 			fmt.Sprintf("There are %s, the maximum that limits.connections allows.", count(n, "connection", "connections")),
 			"Run \"firemq ctl list connections\" to find connection leaks, or raise limits.connections.")
 	}
-	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.Used() > m.MemoryLimit/20*19 {
+	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.Used() > m.MemoryLimit/10*9 {
 		d.node(api.Warning, "memory-low", "The broker is close to its memory limit.",
 			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.Used()), bytesText(m.MemoryLimit)),
 			"Run \"firemq ctl memory\" for a breakdown, or raise limits.memory.")

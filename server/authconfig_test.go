@@ -119,3 +119,18 @@ func TestIncompleteBackendsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestBackendWarnings(t *testing.T) {
+	for _, c := range [][3]string{
+		{"internal,cache", "", "configured but not used"},
+		{"ldap", "", "has all permissions"},
+		{"ldap", "{constant, true}", ""},
+		{"ldap+internal", "", ""},
+	} {
+		flags := map[string]string{"ldap-servers": "a", "auth-backends": c[0], "ldap-vhost-query": c[1]}
+		got := strings.Join(mustResolve(t, Sources{Flags: flags}).Warnings, "\n")
+		if (got == "") != (c[2] == "") || !strings.Contains(got, c[2]) {
+			t.Errorf("%v: warnings %q", c, got)
+		}
+	}
+}

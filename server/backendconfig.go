@@ -172,7 +172,7 @@ func parseLDAPServers(s string) ([]string, error) {
 
 func checkBackendURL(s string) error {
 	if u, err := url.Parse(s); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Contains(s, "#") {
-		return errors.New("expected a URL such as https://auth.example.com/user")
+		return errors.New("expected a URL such as https://auth.example.com/path")
 	}
 	return nil
 }

@@ -21,20 +21,17 @@ func (s *Server) openBackends() error {
 	s.login.AnonymousMQTT = a.MQTTAnonymous.forBroker()
 	s.login.AnonymousSTOMP = a.STOMPAnonymous.forBroker()
 
+	s.backends = map[string]*authbackend.Limited{}
 	backends := map[plannedSource]auth.Backend{}
 	for _, b := range []struct {
-		name       string
-		configured bool
-		client     *BackendClient
-		open       func() (authbackend.Backend, error)
+		name   string
+		client *BackendClient
+		open   func() (authbackend.Backend, error)
 	}{
-		{backendLDAP, len(a.LDAP.Servers) > 0, &a.LDAP.BackendClient, a.LDAP.open},
-		{backendHTTP, a.HTTP.UserURL != "", &a.HTTP.BackendClient, a.HTTP.open},
+		{backendLDAP, &a.LDAP.BackendClient, a.LDAP.open},
+		{backendHTTP, &a.HTTP.BackendClient, a.HTTP.open},
 	} {
 		if !s.opt.usesBackend(b.name) {
-			if b.configured {
-				s.log.Warn("a backend is configured but unused; add it to --auth-backends (or auth_backends)", "backend", b.name)
-			}
 			continue
 		}
 		backend, err := b.open()
@@ -45,6 +42,7 @@ func (s *Server) openBackends() error {
 			s.log.Warn("the certificate of an authentication backend is not verified", "backend", b.name)
 		}
 		limited := authbackend.Limit(backend, b.name, b.client.connections(), cmp.Or(b.client.Timeout, defaultBackendTimeout), s.log)
+		s.backends[b.name] = limited
 		backends[plannedSource{b.name, false}] = limited
 		backends[plannedSource{b.name, true}] = authbackend.Cache(limited, cmp.Or(a.CacheTTL, defaultCacheTTL), a.CacheRefusals)
 	}
@@ -67,11 +65,38 @@ func (s *Server) openBackends() error {
 
 // closeBackends closes the connections to the authentication backends.
 func (s *Server) closeBackends() {
-	for _, l := range slices.Concat(s.login.Chain, s.login.APIChain) {
-		for _, source := range []auth.Source{l.Authn, l.Authz} {
-			if b, ok := source.Backend.(authbackend.Backend); ok {
-				b.Close()
-			}
+	for _, b := range s.backends {
+		b.Close()
+	}
+}
+
+// failingBackends returns the names of the backends whose last call failed.
+func (s *Server) failingBackends() (names []string) {
+	for name, b := range s.backends {
+		if b.Failing() {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// warnOfBackends reports backends that check less than their settings suggest.
+func (c *Config) warnOfBackends() {
+	o := &c.Options
+	ldap := &o.Auth.LDAP
+	const unused = "the %s backend is configured but not used: add it to --auth-backends (auth_backends), or name it in --auth-cache-backend"
+	if len(ldap.Servers) > 0 && !o.usesBackend(backendLDAP) {
+		c.Warnings = append(c.Warnings, fmt.Sprintf(unused, backendLDAP))
+	}
+	if o.Auth.HTTP.UserURL != "" && !o.usesBackend(backendHTTP) {
+		c.Warnings = append(c.Warnings, fmt.Sprintf(unused, backendHTTP))
+	}
+	links := slices.Concat(o.Auth.plan(o.backends()), o.Auth.plan(o.Auth.APIBackends))
+	for _, l := range links {
+		if l.authz.name == backendLDAP && ldap.VHostQuery+ldap.ResourceQuery == "" {
+			c.Warnings = append(c.Warnings, "every LDAP user has all permissions in all vhosts: set --ldap-vhost-query or --ldap-resource-query")
+			return
 		}
 	}
 }

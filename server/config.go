@@ -422,6 +422,7 @@ func Review(from Sources) (*Config, error) {
 		c.warnOfUnits()
 		c.warnOfWebSockets()
 		c.warnOfCertificateLogin()
+		c.warnOfBackends()
 	}
 	return c, errors.Join(errs...)
 }

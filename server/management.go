@@ -20,6 +20,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MQTT = func() mgmt.MQTTStats { return s.current.Load().mqtt.Stats() }
 	o.Shovels = &s.shovels
 	o.SSO = s.sso()
+	o.FailingBackends = s.failingBackends
 	o.Exposure = s.exposure()
 	o.WrapHTTP = func(l net.Listener) net.Listener { return s.behindProxy("--http", l) }
 	if h, ok := s.log.Handler().(*moduleHandler); ok {

@@ -204,3 +204,27 @@ func TestWarningsIgnoreTheLogLevel(t *testing.T) {
 		t.Errorf("%q", out.String())
 	}
 }
+
+func TestFilesBesideANamedFileAreNotSkippedSilently(t *testing.T) {
+	for _, c := range []struct{ file, variable, path, critical, harmless string }{
+		{"advanced.config", "RABBITMQ_ADVANCED_CONFIG_FILE", "advanced.config", "[{rabbit, [{default_queue_type, quorum}]}].", "[{rabbit, [{heartbeat, 5}]}]."},
+		{"conf.d/a.conf", "RABBITMQ_CONFIG_FILES", "conf.d", "default_queue_type = quorum", "heartbeat = 5"},
+	} {
+		sources := func(text string, named bool) Sources {
+			dir := etc(t, "rabbitmq.conf", "", c.file, text)
+			env := []string{"RABBITMQ_CONFIG_FILE", filepath.Join(dir, "rabbitmq.conf")}
+			if named {
+				env = append(env, c.variable, filepath.Join(dir, c.path))
+			}
+			return Sources{Env: environment(env...)}
+		}
+		from := sources(c.critical, false)
+		wantError(t, from, filepath.FromSlash(c.file)+":1: ", "--ignore-rabbitmq-keys "+c.variable)
+		from.Flags = map[string]string{"ignore-rabbitmq-keys": c.variable}
+		wantSettings(t, mustResolve(t, from), "default-queue-type=classic")
+		wantSettings(t, mustResolve(t, sources(c.critical, true)), "default-queue-type=quorum")
+		if got := mustResolve(t, sources(c.harmless, false)).Warnings; len(got) != 1 || !strings.Contains(got[0], "set "+c.variable) {
+			t.Errorf("%s: warnings %q", c.file, got)
+		}
+	}
+}

@@ -21,6 +21,7 @@ import (
 	"github.com/firemq/firemq/internal/shovel"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
+	"github.com/firemq/firemq/server/internal/authbackend"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/amqp"
 	"github.com/firemq/firemq/session/fmq1"
@@ -61,6 +62,7 @@ type Server struct {
 
 	shovels   shovel.Manager
 	login     broker.LoginOptions
+	backends  map[string]*authbackend.Limited // LDAP and HTTP, by name
 	signOn    mgmt.SSO
 	clientCAs *caFile // nil: no mutual TLS
 

@@ -190,6 +190,13 @@ func TestFailuresDenyWithAReason(t *testing.T) {
 		s.wantLog(t, `login refused.*backend http failed.*`+reason)
 	}
 	want(t, "redirected requests", len(elsewhere.take("web")), 0)
+	failing := func() bool {
+		return strings.Contains(s.api("guest", "GET", "/health/report", ""), "auth-backend-failing")
+	}
+	want(t, "finding", failing(), true)
+	service.intercept(nil)
+	want(t, "wrong password", s.amqp("web:wrong", "/", nothing), noLogin)
+	want(t, "finding after a response", failing(), false)
 	service.Close()
 	want(t, "dead backend", s.amqp("web:hunter2", "/", nothing), noLogin)
 	s.wantLog(t, `authentication backend failed.*refused`)

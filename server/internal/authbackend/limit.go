@@ -23,8 +23,8 @@ type Backend interface {
 	Close()
 }
 
-// limited bounds the calls of a backend in time and number, and logs their failures.
-type limited struct {
+// Limited bounds the calls of a backend in time and number, and logs their failures.
+type Limited struct {
 	backend Backend
 	name    string
 	timeout time.Duration
@@ -32,30 +32,38 @@ type limited struct {
 
 	slots   chan struct{}
 	waiting atomic.Int64
+	failing atomic.Bool
 	closed  context.Context
 	close   context.CancelFunc
 }
 
 // Limit allows b that many concurrent calls. timeout includes the wait for a free slot.
-func Limit(b Backend, name string, calls int, timeout time.Duration, log *slog.Logger) Backend {
-	l := &limited{backend: b, name: name, timeout: timeout, log: log, slots: make(chan struct{}, calls)}
+func Limit(b Backend, name string, calls int, timeout time.Duration, log *slog.Logger) *Limited {
+	l := &Limited{backend: b, name: name, timeout: timeout, log: log, slots: make(chan struct{}, calls)}
 	l.closed, l.close = context.WithCancel(context.Background())
 	return l
 }
 
 // Close fails all current and later calls.
-func (l *limited) Close() {
+func (l *Limited) Close() {
 	l.close()
 	l.backend.Close()
 }
 
+// Failing reports whether the last call failed. A refusal is no failure.
+func (l *Limited) Failing() bool { return l.failing.Load() }
+
 // Login implements auth.Backend.
-func (l *limited) Login(ctx context.Context, login auth.Login) (a auth.Account, err error) {
+func (l *Limited) Login(ctx context.Context, login auth.Login) (a auth.Account, err error) {
 	err = l.call(ctx, func(ctx context.Context) error {
 		a, err = l.backend.Login(ctx, login)
 		return err
 	})
-	if _, refused := errors.AsType[*auth.LoginError](err); refused {
+	_, refused := errors.AsType[*auth.LoginError](err)
+	if ctx.Err() == nil {
+		l.failing.Store(err != nil && !refused)
+	}
+	if refused {
 		return auth.Account{}, err
 	}
 	if err != nil {
@@ -67,7 +75,7 @@ func (l *limited) Login(ctx context.Context, login auth.Login) (a auth.Account, 
 }
 
 type limitedAuthorizer struct {
-	*limited
+	*Limited
 	authorizer auth.Authorizer
 }
 
@@ -82,14 +90,16 @@ func (l limitedAuthorizer) Allows(ctx context.Context, r auth.Request) (allowed 
 	}
 	switch {
 	case err == nil:
+		l.failing.Store(false)
 		l.log.Debug("backend decided", append(details, "routing_key", clip(r.Key), "allowed", allowed)...)
 	case ctx.Err() == nil: // otherwise the connection has ended
+		l.failing.Store(true)
 		l.log.Error("authorization backend failed", append(details, "error", err)...)
 	}
 	return allowed && err == nil, err
 }
 
-func (l *limited) call(ctx context.Context, f func(context.Context) error) error {
+func (l *Limited) call(ctx context.Context, f func(context.Context) error) error {
 	defer l.waiting.Add(-1)
 	if l.waiting.Add(1) > maxWaiting {
 		return fmt.Errorf("%d requests are waiting already", maxWaiting)

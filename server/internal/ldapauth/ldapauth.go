@@ -73,7 +73,7 @@ func (b *Backend) Login(ctx context.Context, l auth.Login) (auth.Account, error)
 	case l.User == "" || !utf8.ValidString(l.User) || strings.ContainsRune(l.User, 0):
 		return auth.Account{}, auth.Refuse(l.User, "the name is not valid for LDAP")
 	case !l.Certified && (l.Password == "" || strings.ContainsRune(l.Password, 0)):
-		return auth.Account{}, auth.Refuse(l.User, "LDAP needs a password that is not empty and has no NUL")
+		return auth.Account{}, auth.Refuse(l.User, "the password is empty or contains NUL")
 	case l.Certified && b.opt.OtherBind == (Bind{}):
 		return auth.Account{}, auth.Refuse(l.User, "LDAP cannot bind as a user without a password; set ldap.other_bind")
 	}
@@ -118,6 +118,7 @@ func (b *Backend) looksUpFirst() bool {
 // authenticate checks the password, if there is one, and returns the user's DN.
 func (b *Backend) authenticate(ctx context.Context, l auth.Login, vars variables) (dn string, err error) {
 	dn = vars.fillDN(b.opt.UserDNPattern)
+	reason := "LDAP bind failed: invalid credentials"
 	lookUp := func(c *ldap.Conn) error {
 		filter := equalityFilter(b.opt.LookupAttribute, vars.fill(b.opt.UserDNPattern, nil))
 		found, err := search(c, b.opt.LookupBase, ldap.ScopeWholeSubtree, filter, noAttributes)
@@ -126,6 +127,8 @@ func (b *Backend) authenticate(ctx context.Context, l auth.Login, vars variables
 		}
 		if len(found) == 1 {
 			dn = found[0].DN
+		} else {
+			reason = fmt.Sprintf("LDAP bind failed: %d entries below ldap.lookup_base match the user", len(found))
 		}
 		return nil
 	}
@@ -147,7 +150,7 @@ func (b *Backend) authenticate(ctx context.Context, l auth.Login, vars variables
 	}
 	err = b.pool.with(ctx, user, then)
 	if errors.Is(err, errCredentials) {
-		return "", auth.Refuse(l.User, "LDAP bind failed: invalid credentials")
+		return "", auth.Refuse(l.User, reason)
 	}
 	return dn, err
 }

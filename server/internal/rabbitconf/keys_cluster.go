@@ -94,7 +94,7 @@ func checkSize(l *loader, e entry) verdict {
 }
 
 func describeNodeKey(l *loader, _ entry) verdict {
-	if l.formation().class == Applied {
+	if class := l.formation().class; class == Applied || class == Refused {
 		return verdict{Applied, "it takes effect with " + nodesKey}
 	}
 	return verdict{Irrelevant, "it applies only to a cluster that " + nodesKey + " lists"}

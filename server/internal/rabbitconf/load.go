@@ -81,14 +81,51 @@ func Load(from Sources) Result {
 		l.readScript(script, text)
 	}
 	l.readPlugins()
-	l.readConfig(l.find("RABBITMQ_CONFIG_FILE", "rabbitmq", ".conf", ".config"))
-	for _, file := range l.fragments() {
-		l.readConfig(file)
+	main := l.find("RABBITMQ_CONFIG_FILE", "rabbitmq", ".conf", ".config")
+	l.readConfig(main)
+	l.readFragments()
+	l.readAdvanced()
+	if main != "" && l.Dir == "" {
+		l.reportUnread(filepath.Dir(main), fragmentsVariable, (*loader).readFragments)
+		l.reportUnread(filepath.Dir(main), advancedVariable, (*loader).readAdvanced)
 	}
-	l.readConfig(l.find("RABBITMQ_ADVANCED_CONFIG_FILE", "advanced", ".config"))
 	l.readVariables()
 	l.translate()
 	return l.Result
+}
+
+const (
+	fragmentsVariable = "RABBITMQ_CONFIG_FILES"
+	advancedVariable  = "RABBITMQ_ADVANCED_CONFIG_FILE"
+)
+
+func (l *loader) readFragments() {
+	for _, file := range l.fragments() {
+		l.readConfig(file)
+	}
+}
+
+func (l *loader) readAdvanced() { l.readConfig(l.find(advancedVariable, "advanced", ".config")) }
+
+// reportUnread looks for files beside rabbitmq.conf that RabbitMQ usually reads, but that variable
+// does not name. Without the LDAP queries of advanced.config, for example, everything is allowed.
+func (l *loader) reportUnread(dir, variable string, read func(*loader)) {
+	if l.env(variable) != "" || l.ignores(variable) {
+		return
+	}
+	beside := newLoader(l.Sources)
+	beside.Dir = dir
+	read(beside)
+	for _, e := range beside.entries {
+		if isCritical(e.key) {
+			l.check(fmt.Errorf("%s: %s would be ignored, because the file is not read; set %s to read it, or set --%s %s",
+				e.place, e.key, variable, Ignore, variable))
+			return
+		}
+	}
+	if beside.entries != nil {
+		l.warn("%s is not read: set %s", strings.Join(beside.Files, ", "), variable)
+	}
 }
 
 func (l *loader) warn(format string, args ...any) {
@@ -158,7 +195,7 @@ func (l *loader) find(variable, name string, extensions ...string) (found string
 
 // fragments lists conf.d, or the directory or pattern in RABBITMQ_CONFIG_FILES, in name order.
 func (l *loader) fragments() (files []string) {
-	const variable = "RABBITMQ_CONFIG_FILES"
+	const variable = fragmentsVariable
 	path := l.path(variable, "conf.d")
 	if path == "" {
 		return nil

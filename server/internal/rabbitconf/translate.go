@@ -28,6 +28,9 @@ var (
 	numberedKey = regexp.MustCompile(`\.\d+$`)
 )
 
+// isCritical reports whether a key may affect access, storage or topology.
+func isCritical(key string) bool { return securityKey.MatchString(key) || criticalKey.MatchString(key) }
+
 // translate classifies and applies every entry.
 func (l *loader) translate() {
 	for _, e := range slices.Clone(l.entries) {
@@ -61,7 +64,7 @@ func (l *loader) classify(e entry) verdict {
 	if meant, ok := misspelt.Meant(strings.ToLower(e.key), plainKeys()); ok {
 		hint = "; did you mean " + meant + "?"
 	}
-	if securityKey.MatchString(e.key) || criticalKey.MatchString(e.key) {
+	if isCritical(e.key) {
 		return refuse("unknown key that may affect access, storage or topology%s", cmp.Or(hint, "; correct or remove it"))
 	}
 	return verdict{Irrelevant, "RabbitMQ 4.2 has no such key" + hint}
