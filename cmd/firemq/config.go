@@ -5,15 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"text/tabwriter"
 
-	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/firemq/firemq/server"
 )
 
 // addSettings adds a flag for every setting of the broker, --config and --dev.
@@ -148,7 +151,11 @@ func fileSources(t terminal, file string, flags map[string]string) server.Source
 	if toml, _ := regexp.Match(`(?m)^\s*(\[\w+\]\s*$|(limits|storage|users|tls)\.)`, text); toml && filepath.Ext(file) == ".conf" {
 		return own
 	}
-	return server.Sources{File: os.DevNull, Flags: flags, Env: func(name string) (string, bool) {
+	// The files beside it are left out on purpose.
+	withIgnored := map[string]string{}
+	maps.Copy(withIgnored, flags)
+	withIgnored["ignore-rabbitmq-keys"] = strings.TrimPrefix(flags["ignore-rabbitmq-keys"]+",RABBITMQ_CONFIG_FILES,RABBITMQ_ADVANCED_CONFIG_FILE", ",")
+	return server.Sources{File: os.DevNull, Flags: withIgnored, Env: func(name string) (string, bool) {
 		switch {
 		case name == "RABBITMQ_CONFIG_FILE":
 			return file, true

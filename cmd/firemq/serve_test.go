@@ -488,7 +488,7 @@ func TestStartErrors(t *testing.T) {
 	}{
 		"AMQP port in use":        {[]string{"--ephemeral", "--amqp", port, "--fire", "off", "--http", "off"}, "--amqp"},
 		"FireMQ port in use":      {[]string{"--ephemeral", "--amqp", "off", "--fire", port, "--http", "off"}, "--fire"},
-		"HTTP port in use":        {[]string{"--ephemeral", "--amqp", "off", "--fire", "off", "--http", port}, "--http"},
+		"HTTP port in use":        {[]string{"--ephemeral", "--amqp", "off", "--fire", "off", "--fire-websocket", "off", "--http", port}, "--http"},
 		"directory is a file":     {append([]string{"--data", file}, anyPorts...), "--data"},
 		"directory in a file":     {append([]string{"--data", filepath.Join(file, "data")}, anyPorts...), "--data"},
 		"directory of another":    {append([]string{"--data", used}, anyPorts...), "--data"},

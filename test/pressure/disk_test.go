@@ -89,5 +89,9 @@ func TestDiskAlarm(t *testing.T) {
 		}
 		<-deliveries
 		<-deliveries
+		// The log is written later, and the next round must not see this round's alarm in it.
+		brokertest.Eventually(t, within, "the end of the alarm", func() bool {
+			return lastOf(b.Output(), "disk alarm is over", "disk alarm: publishers are paused")
+		})
 	}
 }

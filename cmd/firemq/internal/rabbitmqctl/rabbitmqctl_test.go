@@ -163,7 +163,7 @@ func TestCommands(t *testing.T) {
 		{"rabbitmq-diagnostics listeners", "", "protocol: amqp, purpose: AMQP 0-9-1\n"},
 		{"rabbitmq-diagnostics -q server_version", "", "4.2.0\n"},
 		{"rabbitmq-plugins list -m", "", "rabbitmq_management\n"},
-		{"rabbitmq-plugins list prometheus", "", "[E*] rabbitmq_prometheus               4.2.0\n"},
+		{"rabbitmq-plugins list prometheus", "", "[E*] rabbitmq_prometheus                     4.2.0\n"},
 		{"rabbitmq-plugins is_enabled rabbitmq_management", "", "is enabled on node"},
 		{"rabbitmq-plugins is_enabled rabbitmq_federation", "", "69 Plugin rabbitmq_federation is not enabled"},
 		{"rabbitmq-plugins enable rabbitmq_management", "", "unchanged"},
