@@ -138,8 +138,8 @@ func (s *settings) takeTurns(ctx context.Context, l load, brokers []*broker) (sa
 	}()
 	for round := range s.rounds + 1 {
 		for _, i := range rand.Perm(len(brokers)) {
-			t := &turn{settings: s, broker: brokers[i]}
-			if err := t.take(ctx, l); err != nil {
+			t, err := s.takeTurn(ctx, l, brokers[i])
+			if err != nil {
 				return nil, fmt.Errorf("%s on %s: %w", l.name, t.broker.name, err)
 			}
 			if round > 0 {
@@ -161,4 +161,17 @@ func (s *settings) checkLimit(samples []sample) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// takeTurn repeats a stalled turn, and says so.
+func (s *settings) takeTurn(ctx context.Context, l load, b *broker) (*turn, error) {
+	const maxAttempts = 3
+	for attempt := 1; ; attempt++ {
+		t := &turn{settings: s, broker: b}
+		err := t.take(ctx, l)
+		if !errors.Is(err, errStalled) || attempt == maxAttempts {
+			return t, err
+		}
+		fmt.Fprintf(s.out, "%s on %s: %v, so the turn is repeated\n", l.name, b.name, err)
+	}
 }

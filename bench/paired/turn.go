@@ -45,6 +45,9 @@ type reading struct {
 	switches float64       // context switches of the broker's threads
 }
 
+// errStalled marks a turn without a cost per message. A shared disk can stall for that long.
+var errStalled = errors.New("no message was delivered")
+
 func (t *turn) take(ctx context.Context, l load) error {
 	cores := t.clientCores
 	if t.broker.unpinned {
@@ -59,7 +62,7 @@ func (t *turn) take(ctx context.Context, l load) error {
 	}
 	err := l.run(ctx, t)
 	if err == nil && t.messages == 0 {
-		err = errors.New("no message was delivered")
+		err = errStalled
 	}
 	return errors.Join(err, stopScraping(), t.err, ctx.Err())
 }
