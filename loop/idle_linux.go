@@ -5,7 +5,6 @@ package loop
 import (
 	"reflect"
 	"sync/atomic"
-	"syscall"
 	"time"
 	"unsafe"
 
@@ -25,6 +24,7 @@ type idler struct {
 	// so the epoll set no longer shows it once gnet has polled it.
 	tasks   *int32
 	yielder procs.Yielder
+	sleeper procs.Sleeper
 }
 
 func newIdler(l *eventLoop) idler {
@@ -43,5 +43,5 @@ func (i *idler) wait(now time.Duration) {
 	}
 	i.yielder.Yield(now)
 	// After an error, such as EINTR, gnet waits itself. unix.Ppoll would allocate.
-	syscall.Syscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&i.epoll)), 1, 0, 0, 0, 0)
+	i.sleeper.Sleep(unix.SYS_PPOLL, unsafe.Pointer(&i.epoll), 1, 0)
 }

@@ -5,8 +5,9 @@ import "sync/atomic"
 // Event wakes one goroutine. With spare Ps the goroutine sleeps in the kernel and keeps its thread.
 // Waking it through the scheduler would start two threads: one for it, and one that looks for work.
 type Event struct {
-	tokens chan struct{} // nil if the futex is used
-	futex  atomic.Uint32 // 1 after Signal
+	tokens  chan struct{} // nil if the futex is used
+	futex   atomic.Uint32 // 1 after Signal
+	sleeper Sleeper
 }
 
 // NewEvent returns an event that has not been signalled.
@@ -24,7 +25,7 @@ func (e *Event) Wait() {
 		return
 	}
 	for e.futex.Swap(0) == 0 {
-		futexWait(&e.futex)
+		e.sleeper.futexWait(&e.futex)
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 const futexWaitPrivate, futexWakePrivate = 128, 129
 
 // futexWait sleeps while the word is 0. It may return early.
-func futexWait(word *atomic.Uint32) {
-	syscall.Syscall6(syscall.SYS_FUTEX, uintptr(unsafe.Pointer(word)), futexWaitPrivate, 0, 0, 0, 0)
+func (s *Sleeper) futexWait(word *atomic.Uint32) {
+	s.Sleep(syscall.SYS_FUTEX, unsafe.Pointer(word), futexWaitPrivate, 0)
 }
 
 func futexWake(word *atomic.Uint32) {

@@ -6,6 +6,9 @@ import "sync/atomic"
 
 // Reserve does nothing on this platform, so no Event uses a futex.
 
-func futexWait(*atomic.Uint32) { panic("BUG: procs: no futex on this platform") }
+func (*Sleeper) futexWait(*atomic.Uint32) { panic("BUG: procs: no futex on this platform") }
 
 func futexWake(*atomic.Uint32) { panic("BUG: procs: no futex on this platform") }
+
+// Sleeper has state only on Linux.
+type Sleeper struct{}
