@@ -9,7 +9,13 @@ import (
 )
 
 // recheckUsers has the connections of stored users cancel the consumers that lost a permission.
+// A deleted user's connections close instead, so its clients restore their consumers if they can
+// log in again.
 func (b *Broker) recheckUsers(names []string) {
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		_, exists := b.users.User(name)
+		return !exists
+	})
 	connected := map[string]bool{}
 	var conns []*Conn
 	b.connMu.Lock()

@@ -82,6 +82,16 @@ func TestChangedPermissionsCancelConsumers(t *testing.T) {
 	}
 }
 
+func TestDeletedUserIsDisconnectedWithoutCancels(t *testing.T) {
+	t.Parallel()
+	s := start(t, nil)
+	s.addUser(t, "app")
+	consumeEverywhere(t, s, "app")
+	s.admin(t, "DELETE", "/users/app", "")
+	s.wantConsumers(t, 0, nil)
+	want(t, "cancels", s.logged("consumer cancelled"), false)
+}
+
 func TestBackendRevocationTakesEffect(t *testing.T) {
 	t.Parallel()
 	service := startService(t, nil)
