@@ -63,17 +63,23 @@ func (b *balancer) charge(t *gnetTCP, n int, start, end time.Duration) {
 	b.received.Add(int64(n))
 	b.busy += busy
 	if t.busy == 0 {
+		t.activeAt = int32(len(b.active))
 		b.active = append(b.active, t)
 	}
 	t.busy += max(busy, 1)
 }
 
-// forget must be called before t leaves the loop alive.
+// forget must be called before t leaves the loop.
 func (b *balancer) forget(t *gnetTCP) {
-	if t.busy != 0 {
-		t.busy = 0
-		b.active = slices.DeleteFunc(b.active, func(other *gnetTCP) bool { return other == t })
+	if t.busy == 0 || len(b.active) == 0 { // the engine empties the list when it stops
+		return
 	}
+	t.busy = 0
+	last := len(b.active) - 1
+	b.active[last].activeAt = t.activeAt
+	b.active[t.activeAt] = b.active[last]
+	b.active[last] = nil
+	b.active = b.active[:last]
 }
 
 // rebalance ends the window when it is due.

@@ -167,6 +167,9 @@ func (l *eventLoop) OnClose(gc gnet.Conn, err error) gnet.Action {
 		err = net.ErrClosed
 	}
 	l.coalescer.remove(t)
+	if t.loop.Load() == l {
+		l.balancer.forget(t) // an idle loop would keep it in memory
+	}
 	t.closed(err)
 	return gnet.None
 }

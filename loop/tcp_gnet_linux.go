@@ -38,6 +38,7 @@ type gnetTCP struct {
 	// Owned by the reader.
 	pattern   readPattern
 	coalesced bool          // it is in the coalescer's list
+	activeAt  int32         // index in the balancer's list, unless busy is 0
 	busy      time.Duration // in the balancer's current window
 	mayWait   bool          // see AllowWait
 	turn      *coroutine    // of the turn that runs or waits; nil between turns
