@@ -338,6 +338,7 @@ func (b *Broker) Close() error {
 	b.timers.stop()
 	b.upkeep.stop()
 	b.streams.Stop()
+	b.done.finishPass()
 	err := b.store.Close(quiescent)
 	b.streams.Close(err == nil)
 	b.done.stop()

@@ -240,6 +240,13 @@ func (c *completer) committed() {
 	c.pass()
 }
 
+// finishPass waits for a running pass, which appends its settlements only at its end.
+func (c *completer) finishPass() {
+	c.passMu.Lock()
+	//lint:ignore SA2001 the lock is a barrier
+	c.passMu.Unlock()
+}
+
 // stop ends the goroutine and waits for it.
 func (c *completer) stop() {
 	close(c.quit)

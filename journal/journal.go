@@ -39,6 +39,8 @@ type Options struct {
 	// Opening is called by Open before the first call of Replay, with the journal that Open will
 	// return. Only Free, Keep, Adopt and Holds may be used until then.
 	Opening func(j *Journal)
+	// Opened is called after a successful recovery, before the first commit can call back. May be nil.
+	Opened func(*Journal)
 	// OnReplay tells Open's caller how far it is: after each segment, the bytes read of those that are
 	// to be read, and the records found in them. From Open's goroutine.
 	OnReplay func(read, of, records int64)

@@ -33,6 +33,9 @@ func Open(o Options, r Replay) (*Journal, Stats, error) {
 		return nil, Stats{}, fmt.Errorf("open journal %s: %w", o.Dir, err)
 	}
 	j.recovered.Recovered.Took = time.Since(began)
+	if o.Opened != nil {
+		o.Opened(j)
+	}
 	if !o.manual {
 		j.startWriters()
 		j.running.Add(1)

@@ -307,8 +307,11 @@ func TestSlowHeaders(t *testing.T) {
 		t.Fatal(a.status)
 	}
 	var slow []*rawClient
-	for range mgmt.MaxOfOne - 1 {
+	for i := range mgmt.MaxOfOne - 1 {
 		slow = append(slow, g.dial("127.0.0.1").send("GET /api/overview HTTP/1.1\r\nHost"))
+		if i < 20 {
+			g.probe("127.0.0.2") // gives the server time to read the oldest headers in order
+		}
 	}
 	waitFor(t, func() bool { return g.s.Connections() == mgmt.MaxOfOne })
 	for range 10 {

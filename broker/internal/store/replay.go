@@ -69,7 +69,10 @@ func (s *Store) Open(r *Replay, accept func(complete bool) error, opened func() 
 	if !s.Durable() {
 		return stats, nil
 	}
-	if s.j, stats, err = journal.Open(s.replayOptions(r, accept), r); err != nil {
+	o := s.replayOptions(r, accept)
+	o.Opened = func(j *journal.Journal) { s.j = j } // a commit may use it before Open returns
+	_, stats, err = journal.Open(o, r)
+	if err != nil {
 		return stats, err
 	}
 	s.TopologySaved(s.options.After)
