@@ -310,7 +310,8 @@ func TestSlowHeaders(t *testing.T) {
 	for i := range mgmt.MaxOfOne - 1 {
 		slow = append(slow, g.dial("127.0.0.1").send("GET /api/overview HTTP/1.1\r\nHost"))
 		if i < 20 {
-			g.probe("127.0.0.2") // gives the server time to read the oldest headers in order
+			// A header's age counts from its first read. The round trip keeps those reads in order.
+			idle.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").answer()
 		}
 	}
 	waitFor(t, func() bool { return g.s.Connections() == mgmt.MaxOfOne })
