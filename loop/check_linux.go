@@ -55,7 +55,7 @@ func (e *gnetEngine) check() error {
 	return nil
 }
 
-// checkTimeout bounds each step of the check, if gnet does not go on.
+// checkTimeout bounds each step of the check, in case gnet stalls.
 const checkTimeout = 5 * time.Second
 
 // probe is the session of the check: it counts. Owned by the reader.

@@ -46,7 +46,8 @@ func TestMovesLoseNothing(t *testing.T) {
 					turns += 16 // the race detector checks that tasks run in the reader context
 					tasks.Add(1)
 				})
-				if stage(c, b); c.Backlog() > 1<<20 {
+				stage(c, b)
+				if c.Backlog() > 1<<20 {
 					c.Pause(1)
 					if c.Writable() {
 						c.Resume(1)
@@ -66,7 +67,8 @@ func TestMovesLoseNothing(t *testing.T) {
 				for c := range s.Conns() {
 					conn, to := c.tr.(*gnetTCP), loops[rand.IntN(len(loops))]
 					if from := conn.loop.Load(); from != to {
-						if conn.move(from, to); conn.loop.Load() == to {
+						conn.move(from, to)
+						if conn.loop.Load() == to {
 							moves.Add(1)
 						}
 					}
@@ -201,7 +203,8 @@ func TestCoalescedConnection(t *testing.T) {
 		c.Pause(1)
 		before := c.received.Load()
 		nc.Write([]byte("paused"))
-		if eventually(t, "the end of the timer", idle); c.received.Load() != before {
+		eventually(t, "the end of the timer", idle)
+		if c.received.Load() != before {
 			t.Error("a paused connection was read")
 		}
 		c.Resume(1)

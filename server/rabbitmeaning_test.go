@@ -41,7 +41,8 @@ func TestBothFormatsGiveTheSameSettings(t *testing.T) {
 		for file, text := range map[string]string{"rabbitmq.conf": c.conf, "advanced.config": "[" + c.erlang + "]."} {
 			dir := etc(t, file, text, "enabled_plugins", "[rabbitmq_management, rabbitmq_prometheus, rabbitmq_mqtt].")
 			config := mustResolve(t, Sources{RabbitMQDir: dir})
-			if wantSettings(t, config, c.want); config.Warnings != nil {
+			wantSettings(t, config, c.want)
+			if config.Warnings != nil {
 				t.Errorf("%s: %q", text, config.Warnings)
 			}
 		}
@@ -62,7 +63,8 @@ func TestVHostDefaultsInTheErlangFormat(t *testing.T) {
 func TestErlangParameterReplacesItsKeys(t *testing.T) {
 	c := mustResolve(t, Sources{RabbitMQDir: etc(t, "rabbitmq.conf", "management.tcp.ip = 127.0.0.1",
 		"advanced.config", "[{rabbitmq_management, [{tcp_config, [{port, 80}]}]}].")})
-	if wantSettings(t, c, "http=80"); len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "advanced.config:1 replaces") {
+	wantSettings(t, c, "http=80")
+	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "advanced.config:1 replaces") {
 		t.Errorf("%q", c.Warnings)
 	}
 }
@@ -131,7 +133,8 @@ func TestNodeListConfiguresACluster(t *testing.T) {
 	} {
 		env := environment("RABBITMQ_NODENAME", c.self, "RABBITMQ_ERLANG_COOKIE", testCookie)
 		config := mustResolve(t, Sources{RabbitMQDir: etc(t, "rabbitmq.conf", c.conf), Env: env})
-		if wantSettings(t, config, c.want); strings.Contains(config.Text(), testCookie) {
+		wantSettings(t, config, c.want)
+		if strings.Contains(config.Text(), testCookie) {
 			t.Error("the cookie is shown")
 		}
 	}
@@ -200,7 +203,8 @@ func TestWarningsIgnoreTheLogLevel(t *testing.T) {
 	log := mustResolve(t, Sources{Flags: map[string]string{"log-level": "off"}}).NewLog(&out)
 	log.Warn("hidden")
 	log.WarnAlways("shown", "a", 1)
-	if log.Flush(); !strings.HasSuffix(out.String(), "level=WARN msg=shown a=1\n") || strings.Contains(out.String(), "hidden") {
+	log.Flush()
+	if !strings.HasSuffix(out.String(), "level=WARN msg=shown a=1\n") || strings.Contains(out.String(), "hidden") {
 		t.Errorf("%q", out.String())
 	}
 }

@@ -2,7 +2,7 @@
 //
 // An event loop or the journal's writer holds its P while it waits in a system call. If no P is
 // idle, the runtime's monitor thread takes the P away after 20 µs, wakes another thread for it, and
-// goes on polling at that rate. With small windows that costs a quarter of the broker's CPU time.
+// keeps polling at that rate. With small windows that costs a quarter of the broker's CPU time.
 // With spare Ps the waiting threads keep theirs, and the kernel alone schedules them. The extra Ps
 // use no CPU time beyond what the affinity mask and the cgroup allow.
 package procs

@@ -51,7 +51,8 @@ func TestReservationFollowsTheCPULimit(t *testing.T) {
 	expect(1)
 	pin(t, &all)
 	expect(before)
-	if release(); Reserved() || runtime.GOMAXPROCS(0) != before {
+	release()
+	if Reserved() || runtime.GOMAXPROCS(0) != before {
 		t.Errorf("GOMAXPROCS is %d after the release, want %d", runtime.GOMAXPROCS(0), before)
 	}
 }
@@ -84,7 +85,8 @@ func TestEventLosesNoSignal(t *testing.T) {
 		}()
 		for i := range rounds {
 			ping.Signal()
-			if pong.Wait(); count != i+1 {
+			pong.Wait()
+			if count != i+1 {
 				t.Fatalf("round %d: woken after %d", i, count)
 			}
 		}
