@@ -1,5 +1,5 @@
 // Package metrics writes Prometheus metrics under the names of RabbitMQ's plugin, so that its dashboards work, and
-// some of FireMQ's own. docs/metrics.md lists them.
+// some of FireMQ's own. docs/monitoring.md lists them.
 //
 //	/metrics                   sums over all objects; firemq_queue_* a queue
 //	/metrics/per-object        the same families with a series for each queue, channel, connection and exchange
