@@ -12,7 +12,7 @@ var rewrite = flag.Bool("rewrite", false, "write the scenarios to the document a
 
 // The document lists every scenario.
 func TestDocument(t *testing.T) {
-	const file, begin = "../docs/conformance.md", "<!-- written by: go test ./conformance -rewrite -->\n"
+	const file, begin = "../spec/conformance.md", "<!-- written by: go test ./conformance -rewrite -->\n"
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

@@ -1,5 +1,5 @@
 // Package conformance checks an SDK of the FireMQ protocol: it starts a broker, commands the SDK through
-// a driver, and plays scenarios. docs/conformance.md is what authors of drivers read.
+// a driver, and plays scenarios. spec/conformance.md is what authors of drivers read.
 //
 //	Run ---- a scenario at a time ---> scene ---> driver: a process, JSON lines
 //	                                     |           | FireMQ protocol, any transport

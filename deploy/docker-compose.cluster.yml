@@ -1,4 +1,4 @@
-# A three-node cluster. See docs/containers.md.
+# A three-node cluster. See docs/install.md.
 # Ports are published on loopback only. Set a user and a password before you change that.
 name: firemq-cluster
 

@@ -27,7 +27,7 @@
 //
 // A segment is a file named by its number, 0000000001.seg on, and holds SegmentBytes of the log:
 // the position of its byte at offset o is number x SegmentBytes + o. All integers are
-// little-endian. docs/storage.md says what each kind of damage does.
+// little-endian. spec/storage.md says what each kind of damage does.
 //
 //	offset                                           segment
 //	0     +-------------------------------------------------+

@@ -8,7 +8,7 @@ import (
 
 // A block is a run of journaled entries without their messages, in a form that a long backlog can
 // afford: a byte or two for each instead of 56, and no pointers for the garbage collector to follow.
-// Blocks are also what a checkpoint holds: the format is part of the disk format (docs/storage.md).
+// Blocks are also what a checkpoint holds: the format is part of the disk format (spec/storage.md).
 //
 //	uvarint  number of entries
 //	uvarint  first Seq, in the block's order

@@ -1,4 +1,4 @@
-// Command firemq-conformance checks an SDK of the FireMQ protocol: see docs/conformance.md.
+// Command firemq-conformance checks an SDK of the FireMQ protocol: see spec/conformance.md.
 package main
 
 import (

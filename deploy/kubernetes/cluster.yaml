@@ -1,4 +1,4 @@
-# A three-node FireMQ cluster. See docs/containers.md for the image and the Secret that it needs.
+# A three-node FireMQ cluster. See docs/install.md for the image and the Secret that it needs.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-# One FireMQ node. See docs/containers.md for the image and the Secret that it needs.
+# One FireMQ node. See docs/install.md for the image and the Secret that it needs.
 apiVersion: v1
 kind: Service
 metadata:

@@ -16,5 +16,5 @@
 //   - A member that may have lost a synced entry or vote never takes part again.
 //   - A member ID belongs to one data directory and is never reused.
 //
-// docs/storage.md describes the files, and docs/cluster.md the operation.
+// spec/storage.md describes the files, and docs/cluster.md the operation.
 package cluster

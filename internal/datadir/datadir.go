@@ -1,6 +1,6 @@
 // Package datadir keeps the files of a data directory consistent with each other. It decides which
 // definitions a broker starts with, saves them, records losses, and repairs a directory that a
-// broker refuses. docs/storage.md describes the rules.
+// broker refuses. spec/storage.md describes the rules.
 package datadir
 
 import (

@@ -286,7 +286,7 @@ type Saved struct {
 }
 
 // Append writes the keys whose messages' records are before that position after dst. It is part of the
-// disk format (docs/storage.md):
+// disk format (spec/storage.md):
 //
 //	uvarint  number of keys
 //	for each, in order of Seq:

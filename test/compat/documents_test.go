@@ -17,8 +17,8 @@ var documented = regexp.MustCompile("(?s)```(go|python)\n((?:package main|\"\"\"
 // Programs in the documents run as they are.
 func TestDocuments(t *testing.T) {
 	broker := brokertest.Shared(t)
-	for page, programs := range map[string]int{"sdk-go.md": 4, "write-a-client.md": 1} {
-		text, err := os.ReadFile(filepath.Join(brokertest.Root(), "docs", page))
+	for page, programs := range map[string]int{"docs/sdk-go.md": 4, "spec/write-a-client.md": 1} {
+		text, err := os.ReadFile(filepath.Join(brokertest.Root(), page))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -27,7 +27,7 @@ func TestDocuments(t *testing.T) {
 			t.Errorf("%s has %d programs with their output, want %d", page, len(found), programs)
 		}
 		for i, m := range found {
-			t.Run(fmt.Sprintf("%s/%d", page, i+1), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s/%d", filepath.Base(page), i+1), func(t *testing.T) {
 				program := filepath.Join(t.TempDir(), "program")
 				source := program + map[string]string{"go": ".go", "python": ".py"}[m[1]]
 				if err := os.WriteFile(source, []byte(m[2]), 0o600); err != nil {

@@ -1,5 +1,5 @@
 // Package stream stores stream queues. Each stream is a Log: a series of append-only segment files
-// in one shared directory. docs/storage.md describes the files.
+// in one shared directory. spec/storage.md describes the files.
 //
 // The journal is the write-ahead log of all streams. Appending only copies into memory. Each
 // journal commit records the new end of the streams that changed, so a journal position taken

@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// docs/storage.md describes the layouts in this file.
+// spec/storage.md describes the layouts in this file.
 
 const (
 	magic       = "FireMQ-R"

@@ -1,5 +1,5 @@
 // Command conformance is the driver of the Go SDK for the conformance suite: it reads commands on stdin and
-// writes replies on stdout, as docs/conformance.md says.
+// writes replies on stdout, as spec/conformance.md says.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// The driver of the TypeScript SDK for the conformance suite (docs/conformance.md), without its stdin and
+// The driver of the TypeScript SDK for the conformance suite (spec/conformance.md), without its stdin and
 // stdout: it runs in Node.js and in a page alike.
 import type { Client, ConnectOptions, Delivery, Properties, PublishOptions, Subscription, Value, ValueMap } from "../src/shared.js";
 import { CancelledError, ClosedError, FireError, InvalidError, version } from "../src/shared.js";

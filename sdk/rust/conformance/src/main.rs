@@ -1,5 +1,5 @@
 //! The driver of the Rust SDK for the conformance suite: it reads commands on stdin and writes replies on stdout, as
-//! docs/conformance.md says.
+//! spec/conformance.md says.
 
 use std::collections::HashMap;
 use std::env;
