@@ -29,7 +29,8 @@ func TestSilentConnectionsDoNotDelayOthers(t *testing.T) {
 			defer c.Close()
 			conns = append(conns, c)
 		}
-		for i, c := range []net.Conn{conns[40], conns[39]} {
+		// Each new connection evicts only the oldest, so the newest 8 are all still open.
+		for i, c := range []net.Conn{conns[40], conns[39], conns[33]} {
 			io.WriteString(c, "PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n")
 			stop := time.AfterFunc(headerTimeout, func() { l.Close() })
 			client, err := l.Accept()
@@ -39,7 +40,11 @@ func TestSilentConnectionsDoNotDelayOthers(t *testing.T) {
 			}
 			client.Close()
 		}
-		conns[0].SetReadDeadline(time.Now().Add(evictAfter))
+		patience := evictAfter
+		if maxPending < len(conns) {
+			patience = time.Minute
+		}
+		conns[0].SetReadDeadline(time.Now().Add(patience))
 		_, err = conns[0].Read(make([]byte, 1))
 		if evicted := err == io.EOF; evicted != (maxPending < len(conns)) {
 			t.Errorf("the oldest connection with %d slots: %v", maxPending, err)

@@ -73,8 +73,12 @@ func (l *listener) accept() {
 			c.Close()
 			return
 		}
+		place := l.enlist(c)
 		l.workers.Go(func() {
-			identified := l.identify(c.(*net.TCPConn))
+			identified := c
+			if place != nil {
+				identified = l.identify(c.(*net.TCPConn), place)
+			}
 			if identified != nil {
 				l.offer(accepted{conn: identified})
 			}
@@ -83,11 +87,13 @@ func (l *listener) accept() {
 	}
 }
 
-// takeSlot returns false if the listener closes first.
+// takeSlot returns false if the listener closes first. It evicts at most one connection, because
+// the evicted one frees its slot only when its goroutine runs, which can take long on a busy machine.
 func (l *listener) takeSlot() bool {
+	evicted := false
 	for {
-		if len(l.slots) == cap(l.slots) {
-			l.evictOldest()
+		if !evicted && len(l.slots) == cap(l.slots) {
+			evicted = l.evictOldest()
 		}
 		select {
 		case l.slots <- struct{}{}:
@@ -99,13 +105,27 @@ func (l *listener) takeSlot() bool {
 	}
 }
 
-func (l *listener) evictOldest() {
+// enlist starts the wait for a trusted proxy's header, and returns nil for any other peer. It runs
+// on the accepting goroutine, because new goroutines do not start in the order of their creation.
+func (l *listener) enlist(c net.Conn) *list.Element {
+	if !l.trusted.Trusts(c.RemoteAddr()) {
+		return nil
+	}
+	c.SetReadDeadline(time.Now().Add(headerTimeout))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.waiting.PushBack(waiter{c, time.Now()})
+}
+
+func (l *listener) evictOldest() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	oldest := l.waiting.Front()
-	if oldest != nil && time.Since(oldest.Value.(waiter).since) >= evictAfter {
-		l.waiting.Remove(oldest).(waiter).conn.SetReadDeadline(time.Now())
+	if oldest == nil || time.Since(oldest.Value.(waiter).since) < evictAfter {
+		return false
 	}
+	l.waiting.Remove(oldest).(waiter).conn.SetReadDeadline(time.Now())
+	return true
 }
 
 func (l *listener) offer(a accepted) {
@@ -134,12 +154,8 @@ func (l *listener) Close() error {
 }
 
 // awaitHeader lets evictOldest and Close interrupt the read.
-func (l *listener) awaitHeader(c net.Conn) (*proxyproto.Header, error) {
+func (l *listener) awaitHeader(c net.Conn, place *list.Element) (*proxyproto.Header, error) {
 	defer context.AfterFunc(l.ctx, func() { c.Close() })()
-	c.SetReadDeadline(time.Now().Add(headerTimeout))
-	l.mu.Lock()
-	place := l.waiting.PushBack(waiter{c, time.Now()})
-	l.mu.Unlock()
 	header, err := readHeader(c)
 	l.mu.Lock()
 	l.waiting.Remove(place)
@@ -149,11 +165,8 @@ func (l *listener) awaitHeader(c net.Conn) (*proxyproto.Header, error) {
 }
 
 // identify returns c with the client's address, or closes it and returns nil.
-func (l *listener) identify(c *net.TCPConn) net.Conn {
-	if !l.trusted.Trusts(c.RemoteAddr()) {
-		return c
-	}
-	header, err := l.awaitHeader(c)
+func (l *listener) identify(c *net.TCPConn, place *list.Element) net.Conn {
+	header, err := l.awaitHeader(c, place)
 	if err != nil {
 		if err != io.EOF && l.ctx.Err() == nil { // TCP health checks send nothing
 			l.log.Warn("connection refused: invalid PROXY protocol header", "peer", c.RemoteAddr().String(), "error", err)
