@@ -32,7 +32,7 @@ NATS         = .cache/bin/nats-server-$(NATS_SERVER)
 RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 
 .PHONY: build deps examples-deps amqp-tools rabbitmq prometheus proxies slapd chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
-.PHONY: lag compat bench scale bench-compare bench-growth bench-gate bench-allocs profile pressure soak clean
+.PHONY: compat bench scale bench-compare bench-growth bench-gate bench-allocs profile pressure soak clean
 .PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
 .PHONY: cluster-simulate cluster-faults cluster-disk-faults cluster-upgrade cluster-scale iproute2
 .PHONY: release test-packaging packaging-deps
@@ -304,14 +304,10 @@ kills: test-binary
 
 # Speed and memory targets, for an idle machine.
 # The rate of a pair of clients beside 500 that misbehave is given in percent of what another pair has at a broker
-# without them, in turns and in one run; docs/memory.md says how.
+# without them, in turns and in one run.
 pressure: build
 	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -v -run='^TestConnectionsLeaveNothing$$' -bench=. -benchtime=1x
 	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./mgmt ./bench -run='^$$' -bench='^Benchmark(ManyAreCheap|AlarmPrecision)$$' -benchtime=1x
-
-# Memory, disk and throughput over time while consumers lag or are gone: the figures and tables of docs/memory.md.
-lag: build
-	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -v -run='^TestConsumersThatLag$$' -figures=$(CURDIR)/docs/images
 
 # Generates again and compares.
 generated:

@@ -179,7 +179,7 @@ var testArrows = map[string][]string{
 	"test/conformance":  {"test/internal/brokertest"},
 	"test/crash":        {"sdk/go", "test/internal/brokertest"},
 	"test/oracle":       {"broker", "broker/auth", "broker/policy", "frames/amqp", "frames/amqp/text", "frames/table", "internal/ports", "internal/procgroup", "internal/rawamqp", "server", "test/internal/brokertest"},
-	"test/pressure":     {"bench/plot", "frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go", "test/internal/brokertest"},
+	"test/pressure":     {"frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go", "test/internal/brokertest"},
 	"test/clustertools": {"test/internal/brokertest"},
 	"test/scale":        {"test/internal/brokertest"},
 	"test/ui":           {"internal/frames/stream", "test/internal/rawstream", "test/internal/brokertest", "internal/ports"},

@@ -4,11 +4,7 @@ package pressure
 
 import (
 	"context"
-	"encoding/csv"
-	"flag"
-	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -16,12 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/bench/plot"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
-
-var figures = flag.String("figures", "", "a folder: TestConsumersThatLag takes its time, and writes tables and figures there")
 
 // lag is what one queue's consumer, or its absence, does to memory, disk and the others, over time.
 type lag struct {
@@ -48,11 +41,12 @@ const lagBody, lagRate = 1 << 10, 4000 // bytes, messages a second
 // above the soft limit.
 func TestConsumersThatLag(t *testing.T) {
 	for _, c := range []struct {
-		name, title string
-		transient   bool
-		run         func(*lag)
+		name      string
+		transient bool
+		run       func(*lag)
 	}{
-		{"slow", "a fast consumer and one ten times slower, which then catches up", false, func(l *lag) {
+		// A fast consumer and one ten times slower, which then catches up.
+		{"slow", false, func(l *lag) {
 			l.consume("fast", &l.fast, 0)
 			stop := l.consume("slow", &l.slow, lagRate/10)
 			l.watch(8)
@@ -62,7 +56,8 @@ func TestConsumersThatLag(t *testing.T) {
 			l.drained()
 			l.watch(2)
 		}},
-		{"removed", "consumers removed, persistent messages", false, func(l *lag) {
+		// Consumers removed, persistent messages.
+		{"removed", false, func(l *lag) {
 			l.consume("slow", &l.slow, 0)
 			stop := l.consume("fast", &l.fast, 0)
 			l.watch(2)
@@ -73,7 +68,8 @@ func TestConsumersThatLag(t *testing.T) {
 			l.drained()
 			l.watch(2)
 		}},
-		{"transient", "consumers removed, transient messages, a memory limit of 128 MiB", true, func(l *lag) {
+		// Consumers removed, transient messages, a memory limit of 128 MiB.
+		{"transient", true, func(l *lag) {
 			l.consume("slow", &l.slow, 0)
 			stop := l.consume("fast", &l.fast, 0)
 			l.watch(2)
@@ -95,18 +91,12 @@ func TestConsumersThatLag(t *testing.T) {
 				t.Fatal(err)
 			}
 			l.bounded()
-			if *figures != "" {
-				l.draw(c.name, c.title)
-			}
 		})
 	}
 }
 
 func newLag(t *testing.T, transient bool) *lag {
 	l := &lag{t: t, data: t.TempDir(), unit: max(time.Second, *soak/10), transient: transient, begin: time.Now()}
-	if *figures != "" {
-		l.unit = 6 * time.Second
-	}
 	l.b = brokertest.Start(t, brokertest.Options{Data: l.data, Flags: []string{"--memory-limit", strconv.Itoa(memoryLimit)}})
 	l.client = l.dial()
 	if err := l.client.DeclareExchange(t.Context(), "lag", "fanout", fire.ExchangeOptions{}); err != nil {
@@ -262,52 +252,5 @@ func (l *lag) bounded() {
 	l.t.Logf("at most %.0f MiB resident and %.0f on disk, %d messages", most.memory/(1<<20), disk.disk/(1<<20), l.published.Load())
 	if most.memory > memoryLimit+memoryLimit/20 {
 		l.t.Errorf("%.0f bytes resident at %.0f s, want %d at most", most.memory, most.at, memoryLimit)
-	}
-}
-
-// draw writes a table and two figures.
-func (l *lag) draw(name, title string) {
-	l.t.Helper()
-	file := func(suffix string) *os.File {
-		f, err := os.Create(filepath.Join(*figures, "lag-"+name+suffix))
-		if err != nil {
-			l.t.Fatal(err)
-		}
-		return f
-	}
-	out := file(".csv")
-	defer out.Close()
-	w := csv.NewWriter(out)
-	w.Write([]string{"seconds", "memory_mib", "disk_mib", "published_s", "fast_s", "slow_s"})
-	series := make([]plot.Line, 5)
-	for i, of := range []string{"memory", "disk", "published", "first queue", "second queue"} {
-		series[i].Name = of
-	}
-	for i := 1; i < len(l.samples); i++ {
-		a, b := l.samples[i-1], l.samples[i]
-		took := b.at - a.at
-		if took < l.unit.Seconds()/24 {
-			continue // two that came together
-		}
-		row := []string{strconv.FormatFloat(b.at, 'f', 1, 64)}
-		for k, v := range []float64{b.memory / (1 << 20), b.disk / (1 << 20), (b.published - a.published) / took, (b.fast - a.fast) / took, (b.slow - a.slow) / took} {
-			row = append(row, strconv.FormatFloat(v, 'f', 0, 64))
-			series[k].X, series[k].Y = append(series[k].X, b.at), append(series[k].Y, v)
-		}
-		w.Write(row)
-	}
-	w.Flush()
-	if err := w.Error(); err != nil {
-		l.t.Fatal(err)
-	}
-	for suffix, lines := range map[string]plot.Lines{
-		"-memory.svg": {Title: "Memory and disk: " + title, X: "seconds", Y: "MiB", Series: series[:2]},
-		"-rate.svg":   {Title: "Messages a second: " + title, X: "seconds", Y: "a second", Series: series[2:]},
-	} {
-		f := file(suffix)
-		fmt.Fprint(f, lines.SVG())
-		if err := f.Close(); err != nil {
-			l.t.Fatal(err)
-		}
 	}
 }
