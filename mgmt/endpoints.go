@@ -2,7 +2,7 @@ package mgmt
 
 import "github.com/firemq/firemq/broker"
 
-// endpoints is the API: each path, who may use it, and what carries it out. docs/http-api.md describes them.
+// endpoints is the API: each path, who may use it, and what carries it out. GET /api lists them.
 func endpoints() []endpoint {
 	return []endpoint{
 		{path: "/index.html", local: true, level: public, get: index},

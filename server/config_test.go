@@ -537,13 +537,18 @@ func settingsTable() string {
 		s := &table[i]
 		if s.Section != section {
 			section = s.Section
-			fmt.Fprintf(&b, "\n### [%s]\n\n| Flag | Variable | Key | Default | Reload | Description |\n| --- | --- | --- | --- | --- | --- |\n", section)
+			fmt.Fprintf(&b, "\n### [%s]\n\n| Key and flag | Default | Description |\n| --- | --- | --- |\n", section)
 		}
-		live := ""
+		value := " `" + s.kind.toml(s.Default) + "`"
+		if s.Default == "" {
+			value = ""
+		}
+		// The page states these formats once, under "Values".
+		help := strings.TrimPrefix(strings.TrimSuffix(s.Help, ": host:port, port or off"), "comma-separated ")
 		if s.Live {
-			live = "live"
+			help += " (*live*)"
 		}
-		fmt.Fprintf(&b, "| `--%s` | `%s` | `%s` | `%s` | %s | %s |\n", s.Flag, s.Env(), s.Key, s.kind.toml(s.Default), live, s.Help)
+		fmt.Fprintf(&b, "| `%s`, `--%s` |%s | %s |\n", s.Key, s.Flag, value, help)
 	}
 	return b.String() + "\n"
 }

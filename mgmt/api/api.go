@@ -1,5 +1,5 @@
 // Package api holds the JSON types of the management API, which the broker writes and "firemq ctl" and tests
-// read. Fields have RabbitMQ's names and meaning; docs/http-api.md says what each endpoint gives. The tag "part" of a field
+// read. Fields have RabbitMQ's names and meaning (see docs/http-api.md). The tag "part" of a field
 // is the broker's: what it need not find out for those who do not ask for the field.
 package api
 

@@ -26,7 +26,7 @@ const cratesLimit = 40 * time.Minute
 var crates = []struct {
 	name   string
 	args   []string // for cargo
-	passed int      // how many of the tests FireMQ passes; docs/http-api.md has the numbers, too
+	passed int      // how many of the tests FireMQ passes
 }{
 	{"rabbitmq_http_client", []string{"--all-features"}, 208},
 	{"rabbitmqadmin", nil, 210},
@@ -73,7 +73,7 @@ func TestCrates(t *testing.T) {
 				}
 			}
 			if passed != c.passed {
-				t.Errorf("%d tests passed, want %d: correct the number here and in docs/http-api.md", passed, c.passed)
+				t.Errorf("%d tests passed, want %d: correct the number here", passed, c.passed)
 			}
 			if t.Failed() {
 				t.Log(b.Output())

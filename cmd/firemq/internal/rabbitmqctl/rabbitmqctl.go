@@ -3,7 +3,7 @@
 // Scripts and client test suites call rabbitmqctl, rabbitmq-diagnostics and the others, read what they
 // print and look at the exit status. Both are RabbitMQ's here: the line that says what is done, tab separated
 // columns in their order, terms spelt as Erlang does, the statuses of sysexits.h. commands.go has the table of
-// commands, lists.go those that print columns, format.go the formatters. docs/rabbitmqctl.md says what differs.
+// commands, lists.go those that print columns, format.go the formatters. docs/differences.md says what differs.
 package rabbitmqctl
 
 import (
