@@ -332,24 +332,55 @@ func nothingOfThisMachine(files []*source, found report) {
 	}
 }
 
-var markdownLink = regexp.MustCompile(`\]\(([^)\s#]+)(?:#[^)]*)?\)`)
+var (
+	markdownLink    = regexp.MustCompile(`\]\(([^)\s#]*)(?:#([^)]*))?\)`)
+	markdownHeading = regexp.MustCompile(`(?m)^#{1,6} +(.*)$`)
+	markdownFence   = regexp.MustCompile("(?ms)^```.*?^```")
+	notInAnchor     = regexp.MustCompile(`[^\pL\pN _-]`)
+)
 
-// linksLeadSomewhere follows the relative links of Markdown files.
+// anchors returns the anchors that GitHub generates for the headings of a Markdown file.
+func anchors(text []byte) map[string]bool {
+	all, count := make(map[string]bool), make(map[string]int)
+	for _, m := range markdownHeading.FindAllSubmatch(markdownFence.ReplaceAll(text, nil), -1) {
+		title := strings.ToLower(strings.TrimSpace(markdownLink.ReplaceAllString(string(m[1]), "")))
+		anchor := strings.ReplaceAll(notInAnchor.ReplaceAllString(title, ""), " ", "-")
+		if n := count[anchor]; n > 0 {
+			all[anchor+"-"+strconv.Itoa(n)] = true
+		}
+		all[anchor] = true
+		count[anchor]++
+	}
+	return all
+}
+
+// linksLeadSomewhere follows the relative links of Markdown files, including their anchors.
 func linksLeadSomewhere(files []*source, found report) {
 	there := map[string]bool{".": true}
+	pages := make(map[string]map[string]bool)
 	for _, s := range files {
 		for p := s.path; p != "."; p = path.Dir(p) {
 			there[p] = true
 		}
+		if path.Ext(s.path) == ".md" {
+			pages[s.path] = anchors(s.text)
+		}
 	}
 	for _, s := range files {
-		if path.Ext(s.path) != ".md" {
+		if pages[s.path] == nil {
 			continue
 		}
 		for _, m := range markdownLink.FindAllSubmatch(s.text, -1) {
-			target := string(m[1])
-			if !strings.Contains(target, "://") && !there[path.Join(path.Dir(s.path), target)] {
+			target, anchor, file := string(m[1]), string(m[2]), s.path
+			if target != "" {
+				file = path.Join(path.Dir(s.path), target)
+			}
+			switch {
+			case strings.Contains(target, "://"):
+			case !there[file]:
 				found(s, nil, "the link to %s leads nowhere", target)
+			case anchor != "" && pages[file] != nil && !pages[file][anchor]:
+				found(s, nil, "%s has no heading for the link to #%s", file, anchor)
 			}
 		}
 	}

@@ -201,7 +201,10 @@ func TestRulesCanFail(t *testing.T) {
 		{"nothing of this machine", "docs/a.bin", "\x00/wor" + "k/x", ""},
 
 		{"links lead somewhere", "docs/a.md", "[b](../b.md)", "../b.md leads nowhere"},
-		{"links lead somewhere", "docs/a.md", "[itself](a.md#part) [the folder](../docs) [elsewhere](https://example.org)", ""},
+		{"links lead somewhere", "docs/a.md", "# Part\n[itself](a.md#part) [the folder](../docs) [elsewhere](https://example.org#x)", ""},
+		{"links lead somewhere", "docs/a.md", "# Part\n[b](a.md#other)", "no heading for the link to #other"},
+		{"links lead somewhere", "docs/a.md", "```\n# comment\n```\n[b](#comment)", "no heading for the link to #comment"},
+		{"links lead somewhere", "docs/a.md", "## 1. `a_b`, C\n## 1. `a_b`, C\n[b](#1-a_b-c) [c](#1-a_b-c-1)", ""},
 
 		{"tests leave nothing behind", "route/a_test.go", `package route; func f() { go f() }`, "no TestMain calls leak.Main"},
 		{"tests leave nothing behind", "route/a_test.go", `package route; func f() { wg.Go(f) }`, "no TestMain calls leak.Main"},
