@@ -25,9 +25,12 @@ const (
 	StageUnacked
 	StageDelayed
 	StageRetained // dead letters that wait for a retry
+	StageStored   // the messages of a stream
 )
 
-var stageNames = [...]string{StageReady: "ready", StageUnacked: "unacked", StageDelayed: "delayed", StageRetained: "retained"}
+var stageNames = [...]string{
+	StageReady: "ready", StageUnacked: "unacked", StageDelayed: "delayed", StageRetained: "retained", StageStored: "stored",
+}
 
 func (s Stage) String() string { return stageNames[s] }
 
@@ -40,12 +43,12 @@ func ParseStage(name string) (Stage, bool) {
 // Cursor is where a browser stands in one stage of a queue: behind one message.
 type Cursor struct {
 	Stage Stage
-	place queue.Place // of unacked messages Seq alone
+	place queue.Place // of unacked messages Seq alone; in a stream, Seq is the next offset
 }
 
 // Before is the cursor before all messages of a stage.
 func Before(s Stage) Cursor {
-	if s == StageUnacked {
+	if s == StageUnacked || s == StageStored {
 		return Cursor{Stage: s}
 	}
 	return Cursor{Stage: s, place: queue.Before(s == StageDelayed)}
@@ -84,7 +87,7 @@ func ParseCursor(s string) (c Cursor, err error) {
 // cannot be read.
 type Browsed struct {
 	Stage       Stage
-	Seq         uint64 // the queue's own number of it
+	Seq         uint64 // the queue's own number of it, or its offset in a stream
 	Msg         *message.Message
 	Size        int   // body bytes
 	Since       int64 // Unix ms: in the queue, or due, since then; 0: not known
@@ -122,6 +125,9 @@ type Browse struct {
 	Time time.Duration
 	// Sequences are those wanted, by Browsed.Seq; nil: all.
 	Sequences map[uint64]struct{}
+	// Start replaces Skip in a stream, unless From continues an earlier page. FromLast selects the
+	// newest Limit messages. nil: the oldest message.
+	Start *StreamStart
 
 	unread bool // bodies are read only if Match asks for them
 }
@@ -132,6 +138,7 @@ type Page struct {
 	More    bool   // there may be others behind it
 	Scanned int    // messages looked at
 	Shown   int
+	Stream  *StreamPage // nil for other queue types
 }
 
 const (
@@ -143,11 +150,20 @@ const (
 
 // Browse shows the messages behind a cursor, one by one, until each says that it has enough or a limit is reached.
 // A message that leaves the queue meanwhile is not shown. Errors: AccessRefused (read permission), NotFound,
-// ResourceLocked.
+// ResourceLocked, PreconditionFailed (the queue has no such stage), ResourceError (a stream cannot be read).
 func (c *Conn) Browse(a *Browse, each func(m *Browsed) (more bool)) (Page, *Error) {
-	q, err := c.readable(a.Queue)
-	if err != nil {
-		return Page{Next: a.From}, err
+	if e := c.allowQueue(rightRead, a.Queue); e != nil {
+		return Page{Next: a.From}, e
+	}
+	q, e := c.queue(a.Queue)
+	switch {
+	case e != nil:
+		return Page{Next: a.From}, e
+	case q.stream != nil:
+		return q.browseStream(a, each)
+	case a.From.Stage == StageStored:
+		return Page{Next: a.From}, refuse(PreconditionFailed,
+			"%s is not a stream and has no stored messages; use the state ready", queueName(q.name, q.vhost))
 	}
 	return q.browse(a, each), nil
 }
@@ -211,14 +227,14 @@ func (q *Queue) matches(m *Browsed, at Cursor, a *Browse) bool {
 	return a.Match == nil || a.Match.matches(q.b, m)
 }
 
-// readable finds a queue that the user may read.
+// readable finds a queue that the user may read, and refuses a stream.
 func (c *Conn) readable(name string) (*Queue, *Error) {
 	if e := c.allowQueue(rightRead, name); e != nil {
 		return nil, e
 	}
 	q, e := c.queue(name)
 	if e == nil && q.stream != nil {
-		return nil, refuse(NotImplemented, "cannot browse or move the messages of stream %s; consume from an offset instead", queueName(name, q.vhost))
+		return nil, refuse(NotImplemented, "operation not supported by stream %s; browse it or consume from an offset instead", queueName(name, q.vhost))
 	}
 	return q, e
 }

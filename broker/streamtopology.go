@@ -9,7 +9,6 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/route"
 )
 
 // A super stream is an exchange and the streams that are bound to it, which are its partitions.
@@ -17,7 +16,10 @@ import (
 // MaxPartitions limits the partitions of a new super stream.
 const MaxPartitions = 1024
 
-const partitionOrder = "x-stream-partition-order"
+const (
+	partitionOrder    = "x-stream-partition-order"
+	superStreamMarker = "x-super-stream"
+)
 
 var numericStreamArguments = []string{
 	"max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes", "initial-cluster-size",
@@ -81,7 +83,7 @@ func (c *Conn) CreateSuperStream(name string, partitions, keys []string, argumen
 }
 
 func (c *Conn) declareSuperStream(name string, partitions, keys []string, arguments map[string]string) *Error {
-	marker := table.Table{{Name: "x-super-stream", Value: table.BoolValue(true)}}
+	marker := table.Table{{Name: superStreamMarker, Value: table.BoolValue(true)}}
 	if e := c.DeclareExchange(&ExchangeDeclare{Name: name, Type: "direct", Durable: true, Args: marker}); e != nil {
 		return e
 	}
@@ -126,13 +128,7 @@ func (c *Conn) Partitions(exchange string) (names []string, e *Error) {
 	if !exists || exchange == "" {
 		return nil, refuse(NotFound, "no %s", exchangeName(exchange, c.vhost.name))
 	}
-	order := func(b route.Binding) int64 {
-		v, _ := b.Args.Get(partitionOrder)
-		n, _ := strconv.ParseInt(v.String(), 10, 64) // a number or its text
-		return n
-	}
-	bindings := c.b.Bindings(c.vhost.name, BindingFilter{Source: &exchange})
-	slices.SortStableFunc(bindings, func(a, b route.Binding) int { return cmp.Compare(order(a), order(b)) })
+	bindings := c.b.partitionBindings(c.vhost.name, exchange)
 	for _, b := range bindings {
 		if !b.ToExchange && c.HasStream(b.Dest) {
 			names = append(names, b.Dest)

@@ -18,9 +18,10 @@ type StreamPosition struct {
 	Offset    uint64 // of its last delivery
 	Lag       uint64 // stored messages that it has not been sent; 0 while it is inactive
 	Delivered uint64
-	Native    bool // it uses the stream protocol, and the next fields are set
+	Name      string // under which it stores its offset; may be empty
+	Native    bool   // it uses the stream protocol, and ID is set
 	ID        uint8
-	Credit    int64
+	Credit    int64 // chunks if Native, otherwise the messages that its credit or prefetch still allows
 }
 
 func (k *streamCursor) lag(s *StreamStats, buffered int) uint64 {
@@ -52,10 +53,14 @@ func (k *streamCursor) describe(v *ConsumerView) {
 	s := k.source.stream.log.Stats()
 	lag := k.lag(&s, k.addCounts(&sum))
 	v.Active, v.Single = k.feed.Load() != nil, k.grouped()
-	v.Stream = &StreamPosition{Offset: k.delivered.Load(), Lag: lag, Delivered: sum.Delivered()}
+	v.Stream = &StreamPosition{Offset: k.delivered.Load(), Lag: lag, Delivered: sum.Delivered(), Name: k.name}
 	if k.native != nil {
 		v.Stream.Native, v.Stream.ID, v.Stream.Credit = true, k.native.ID, k.credit.Load()
+		return
 	}
+	k.buffer.mu.Lock()
+	defer k.buffer.mu.Unlock()
+	v.Stream.Credit = int64(k.buffer.sm.Credit(&k.consumer.Consumer))
 }
 
 // StreamTracking returns a stream's stored offsets and publisher sequences by name.

@@ -169,6 +169,7 @@ type VHostTotals struct {
 	Exchanges, Queues, Consumers int
 	Ready, Unacked               int
 	DeadLetters                  int // retained for a retry
+	Streams, Stored              int // the part of Queues and Ready that is streams
 }
 
 // VHostTotals counts them now. It locks each queue for a moment.
@@ -182,7 +183,12 @@ func (b *Broker) VHostTotals(vhost string) (t VHostTotals) {
 		t.Queues++
 		q.mu.Lock()
 		t.Consumers += len(q.members)
-		t.Ready += q.ready()
+		ready := q.ready()
+		t.Ready += ready
+		if q.IsStream() {
+			t.Streams++
+			t.Stored += ready
+		}
 		t.Unacked += q.sm.Unacked()
 		t.DeadLetters += q.retained()
 		q.mu.Unlock()

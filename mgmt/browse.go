@@ -28,10 +28,11 @@ const (
 
 // browseMessages shows a page of a queue's messages. Nothing changes by it.
 func browseMessages(r *request) error {
-	if _, err := r.queueOf(); err != nil {
+	q, err := r.queueOf()
+	if err != nil {
 		return err
 	}
-	a, g, err := r.browse()
+	a, g, err := r.browse(q.IsStream())
 	if err != nil {
 		return err
 	}
@@ -50,6 +51,8 @@ func browseMessages(r *request) error {
 			return size < maxGetBytes && r.room(taken)
 		})
 		switch {
+		case e != nil && e.Kind == broker.ResourceError:
+			return failed(500, "internal_server_error", e.Text)
 		case e != nil:
 			return refusal(e)
 		case bad != nil:
@@ -57,19 +60,23 @@ func browseMessages(r *request) error {
 		}
 		page.Scanned, page.More = p.Scanned, p.More
 		page.Cursor = p.Next.String()
+		page.Stream = streamPageOf(p.Stream)
 		return r.ok(page)
 	})
 }
 
 // browse reads the query.
-func (r *request) browse() (*broker.Browse, *getter, error) {
+func (r *request) browse(stream bool) (*broker.Browse, *getter, error) {
 	a := &broker.Browse{Queue: r.vars["queue"], Time: scanTime}
 	stage := broker.StageReady
 	if s := r.query("state"); s != "" {
 		var ok bool
 		if stage, ok = broker.ParseStage(s); !ok {
-			return nil, nil, badRequest("state must be ready, unacked, delayed or retained")
+			return nil, nil, badRequest("state must be ready, unacked, delayed or retained, or stored for a stream")
 		}
+	}
+	if stream && stage == broker.StageReady { // as in messages_ready
+		stage = broker.StageStored
 	}
 	a.From = broker.Before(stage)
 	if s := r.query("cursor"); s != "" {
@@ -82,11 +89,17 @@ func (r *request) browse() (*broker.Browse, *getter, error) {
 		}
 		a.From = c
 	}
-	offset, err := r.number("offset", 0, 0, 1<<40)
+	var skip int
+	var err error
+	if stream {
+		a.Start, err = parseStreamStart(r.query("offset"), time.Now())
+	} else {
+		skip, err = r.number("offset", 0, 0, 1<<40)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
-	a.Skip = uint64(offset)
+	a.Skip = uint64(skip)
 	if a.Limit, err = r.number("count", browseDefault, 1, maxGetMessages); err != nil {
 		return nil, nil, err
 	}
@@ -268,6 +281,9 @@ func (g *getter) browsed(c *broker.Conn, m *broker.Browsed, now int64) (api.Brow
 	v.ExpiresAt, v.DueAt = m.Expiry, m.Due
 	if m.Stage != broker.StageDelayed {
 		v.DueAt = 0
+	}
+	if m.Stage == broker.StageStored {
+		v.StoredAt = m.Since
 	}
 	if h := m.Holder; h != nil {
 		v.Unacked = holderOf(h, now)

@@ -78,9 +78,11 @@ func endpoints() []endpoint {
 		{path: "/stream/publishers", level: member, get: listStreamPublishers},
 		{path: "/stream/publishers/{vhost}", level: vhostUser, get: listStreamPublishers},
 		{path: "/stream/publishers/{vhost}/{queue}", level: vhostUser, get: listStreamPublishers},
+		{path: "/stream/super-streams", level: member, get: listSuperStreams},
+		{path: "/stream/super-streams/{vhost}", level: vhostUser, get: listSuperStreams},
+		{path: "/stream/super-streams/{vhost}/{name}", level: vhostUser, write: vhostUser, get: getSuperStream, put: putSuperStream, delete: deleteSuperStream},
 		{path: "/stream/{vhost}/{queue}/tracking", level: vhostUser, get: getStreamTracking},
 		{path: "/stream/{vhost}/{queue}/offsets/{name}", write: vhostUser, put: putStreamOffset},
-		{path: "/stream/super-streams/{vhost}/{name}", write: vhostUser, put: putSuperStream, delete: deleteSuperStream},
 
 		{path: "/bindings", level: member, get: listBindings},
 		{path: "/bindings/{vhost}", level: vhostUser, get: listBindings},

@@ -65,6 +65,8 @@ func overview(r *request) error {
 		sum.Ready += t.Ready
 		sum.Unacked += t.Unacked
 		o.MessagesDLX += t.DeadLetters
+		o.Streams += t.Streams
+		o.MessagesStored += t.Stored
 		o.ObjectTotals.Queues += t.Queues
 		o.ObjectTotals.Consumers += t.Consumers
 		o.ObjectTotals.Exchanges += t.Exchanges
@@ -94,6 +96,10 @@ func overview(r *request) error {
 		}
 	}
 	o.QueueTotals = w.LengthsOf(s, sum)
+	stored := s.Details(stats.StoredField, int64(o.MessagesStored), w.Now, w.Lengths)
+	if o.Streams > 0 || slices.ContainsFunc(stored.Samples, func(s api.Sample) bool { return s.Sample > 0 }) {
+		o.MessagesStoredDetails = &stored
+	}
 	o.MessageStats = w.Stats(s, stats.LengthFields, &total, false)
 	if len(o.MessageStats) > 0 {
 		never := (*stats.Series)(nil).Details(0, 0, w.Now, w.Messages)

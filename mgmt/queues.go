@@ -23,10 +23,27 @@ func (r *request) queues() []*broker.Queue {
 
 func queueNameOf(q **broker.Queue) string { return (*q).Name() }
 
+// ofType applies ?type=, an extension, to a list of queues.
+func (r *request) ofType(all []*broker.Queue) ([]*broker.Queue, error) {
+	switch name := r.query("type"); name {
+	case "":
+		return all, nil
+	case "stream":
+		return slices.DeleteFunc(all, func(q *broker.Queue) bool { return !q.IsStream() }), nil
+	case "classic", "quorum":
+		return slices.DeleteFunc(all, func(q *broker.Queue) bool { return q.View().Type.String() != name }), nil
+	}
+	return nil, badRequest("type must be classic, quorum or stream")
+}
+
 func listQueues(r *request) error {
+	queues, err := r.ofType(r.queues())
+	if err != nil {
+		return err
+	}
 	if r.query("disable_stats") == "true" {
 		totals := r.query("enable_queue_totals") == "true"
-		return list(r, r.queues(), queueNameOf, func(q **broker.Queue, _ jsonview.Parts) api.QueueBasics { return r.queueBasics(*q, totals) })
+		return list(r, queues, queueNameOf, func(q **broker.Queue, _ jsonview.Parts) api.QueueBasics { return r.queueBasics(*q, totals) })
 	}
 	v, err := r.rates()
 	if err != nil {
@@ -35,7 +52,7 @@ func listQueues(r *request) error {
 	v.RLock()
 	defer v.RUnlock()
 	nodes := r.s.replicas()
-	return list(r, r.queues(), queueNameOf, func(q **broker.Queue, need jsonview.Parts) listedQueue {
+	return list(r, queues, queueNameOf, func(q **broker.Queue, need jsonview.Parts) listedQueue {
 		shown := listedQueue{Queue: r.queue(v, *q, need)}
 		if shown.Type == "quorum" || (*q).IsStream() {
 			shown.replicas = nodes
@@ -267,7 +284,11 @@ func queueActions(r *request) error {
 func listConsumers(r *request) error {
 	var all []broker.ConsumerView
 	for _, v := range r.visible() {
-		for _, q := range r.s.opt.Broker.Queues(v) {
+		queues, err := r.ofType(r.s.opt.Broker.Queues(v))
+		if err != nil {
+			return err
+		}
+		for _, q := range queues {
 			all = append(all, q.Consumers()...)
 		}
 	}
@@ -299,7 +320,7 @@ func (r *request) consumers(views []broker.ConsumerView) []api.Consumer {
 			},
 		}
 		if s := v.Stream; s != nil {
-			list[i].Offset, list[i].OffsetLag = &s.Offset, &s.Lag
+			showStreamConsumer(&list[i], s)
 		}
 	}
 	return list

@@ -51,6 +51,16 @@ func showStream(q *api.Queue, s *broker.StreamCounts) {
 	}
 }
 
+// showStreamConsumer adds the progress of a stream's consumer.
+func showStreamConsumer(c *api.Consumer, s *broker.StreamPosition) {
+	c.Offset, c.OffsetLag = &s.Offset, &s.Lag
+	c.ConsumerName, c.Consumed = s.Name, &s.Delivered
+	c.Credits, c.CreditUnit = &s.Credit, "message"
+	if s.Native {
+		c.CreditUnit = "chunk"
+	}
+}
+
 // streams returns the streams that the path selects.
 func (r *request) streams() []*broker.Queue {
 	name, one := r.vars["queue"]

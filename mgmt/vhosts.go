@@ -36,7 +36,7 @@ func (r *request) vhost(w *stats.View, traffic *broker.Traffic, octets broker.Oc
 		Name: name, Description: m.Description, Tags: metadata.Tags, DefaultQueueType: metadata.DefaultQueueType,
 		Metadata: metadata, Protected: m.Protected,
 		Tracing: m.Tracing, ClusterState: r.s.vhostStates(),
-		Lengths: w.LengthsOf(s, stats.Lengths{Ready: sum.Ready, Unacked: sum.Unacked}),
+		Lengths: w.LengthsOf(s, stats.Lengths{Ready: sum.Ready, Unacked: sum.Unacked}), MessagesStored: sum.Stored,
 		RecvOct: octets.Received, RecvOctDetails: s.Details(first, int64(octets.Received), w.Now, w.Bytes),
 		SendOct: octets.Sent, SendOctDetails: s.Details(first+1, int64(octets.Sent), w.Now, w.Bytes),
 	}

@@ -12,3 +12,6 @@ func (q *Queue) SetCredit(c *Consumer, n uint64) {
 	c.room = n
 	q.checkNow()
 }
+
+// Credit returns the deliveries that a consumer's credit or prefetch still allows.
+func (q *Queue) Credit(c *Consumer) uint64 { return c.room }

@@ -345,6 +345,12 @@ type Consumer struct {
 	ChannelDetails  ChannelName    `json:"channel_details"`
 	Offset          *uint64        `json:"offset,omitempty"` // of the last delivery from a stream
 	OffsetLag       *uint64        `json:"offset_lag,omitempty"`
+
+	// Only a consumer of a stream has the next fields.
+	ConsumerName string  `json:"consumer_name,omitempty"`
+	Consumed     *uint64 `json:"consumed,omitempty"`
+	Credits      *int64  `json:"credits,omitempty"`
+	CreditUnit   string  `json:"credit_unit,omitempty"` // chunk or message
 }
 
 // QueueName names a queue.
@@ -375,6 +381,7 @@ type VHost struct {
 	ClusterState     map[string]string `json:"cluster_state"`
 	Protected        bool              `json:"protected_from_deletion"`
 	Lengths
+	MessagesStored int     `json:"messages_stored,omitempty"` // in streams; included in Ready
 	RecvOct        uint64  `json:"recv_oct"`
 	RecvOctDetails Details `json:"recv_oct_details"`
 	SendOct        uint64  `json:"send_oct"`
@@ -555,7 +562,10 @@ type Overview struct {
 	MessageStats           Stats            `json:"message_stats"`
 	ChurnRates             Stats            `json:"churn_rates"`
 	QueueTotals            Lengths          `json:"queue_totals"`
-	MessagesDLX            int              `json:"messages_dlx,omitempty"` // retained dead letters
+	MessagesDLX            int              `json:"messages_dlx,omitempty"`    // retained dead letters
+	Streams                int              `json:"streams,omitempty"`         // included in ObjectTotals.Queues
+	MessagesStored         int              `json:"messages_stored,omitempty"` // in streams; included in QueueTotals.Ready
+	MessagesStoredDetails  *Details         `json:"messages_stored_details,omitempty"`
 	ObjectTotals           ObjectTotals     `json:"object_totals"`
 	StatisticsDBEventQueue int              `json:"statistics_db_event_queue"`
 	Node                   string           `json:"node"`

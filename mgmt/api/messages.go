@@ -6,13 +6,15 @@ type Browse struct {
 	Cursor   string    `json:"cursor"` // where the next page begins
 	More     bool      `json:"more"`   // there may be messages behind this page
 	Scanned  int       `json:"scanned"`
+
+	Stream *StreamPage `json:"stream,omitempty"`
 }
 
 // Browsed is one message as it is in its queue. Ages are in ms, times in Unix ms.
 type Browsed struct {
-	Sequence        uint64         `json:"sequence"`
-	State           string         `json:"state"` // ready, unacked, delayed, retained
-	Age             *int64         `json:"age"`   // null: not known
+	Sequence        uint64         `json:"sequence"` // in a stream, the offset
+	State           string         `json:"state"`    // ready, unacked, delayed, retained, stored
+	Age             *int64         `json:"age"`      // null: not known
 	Exchange        string         `json:"exchange"`
 	RoutingKey      string         `json:"routing_key"`
 	Redelivered     bool           `json:"redelivered"`
@@ -23,6 +25,7 @@ type Browsed struct {
 	PayloadEncoding string         `json:"payload_encoding"`
 	ExpiresAt       int64          `json:"expires_at,omitempty"`
 	DueAt           int64          `json:"due_at,omitempty"`
+	StoredAt        int64          `json:"stored_at,omitempty"` // in a stream, the time of its chunk
 	Unacked         *Unacked       `json:"unacked,omitempty"`
 	Unreadable      bool           `json:"unreadable,omitempty"` // its record on disk is damaged
 }

@@ -187,7 +187,7 @@ func TestMonitoring(t *testing.T) {
 	for path, want := range map[string]string{
 		"/api/queues": `"max_offset_lag":3`, "/api/consumers": `"offset_lag":3`, "/api/stream/consumers/%2F": `"consumed":2`,
 		"/api/stream/publishers/%2F/s": `"publisher_id":0`, "/api/stream/%2F/s/tracking": `"billing":1`,
-		"/api/overview": `"protocol":"stream"`, "/api/queues/%2F/s/messages": "consume from an offset",
+		"/api/overview": `"protocol":"stream"`, "/api/queues/%2F/s/unacked": "consume from an offset",
 		"/metrics":            `rabbitmq_global_messages_received_total{protocol="stream"} 5`,
 		"/metrics/per-object": `rabbitmq_stream_consumer_max_offset_lag{vhost="/",queue="s"} 3`,
 	} {

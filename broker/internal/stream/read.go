@@ -45,6 +45,8 @@ type Reader struct {
 	From uint64
 	// Reached is the end of the stream as of the last Next that returned nil.
 	Reached uint64
+	// Passed is the end of the messages that the reader has skipped as being before its start.
+	Passed uint64
 
 	log     *Log
 	wake    func()
@@ -172,11 +174,16 @@ func (r *Reader) step() (bool, error) {
 		return false, &Damage{r.file.path(), from, at - from, corruptChunk}
 	}
 	r.pos += c.size()
-	return c.Records > 0 && r.wants(c.End(), c.Timestamp), nil
+	wanted := r.wants(c.End(), c.Timestamp)
+	if c.Records > 0 && !wanted {
+		r.Passed = c.End()
+	}
+	return c.Records > 0 && wanted, nil
 }
 
 // locate bisects the segment until the first wanted chunk is near.
 func (r *Reader) locate() error {
+	r.Passed = max(r.Passed, r.file.first)
 	for high := r.file.size; high-r.pos > readAhead && (r.From > r.file.first || r.since > r.file.after); {
 		middle := r.pos + (high-r.pos)/2
 		at, h, err := r.file.findHeader(middle)
@@ -187,6 +194,7 @@ func (r *Reader) locate() error {
 			high = middle
 		} else {
 			r.pos = at + h.size()
+			r.Passed = h.End()
 		}
 	}
 	r.located = true

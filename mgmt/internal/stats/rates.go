@@ -199,11 +199,15 @@ func (l Lengths) row(dst []int64) []int64 {
 
 const LengthFields = 3
 
+// StoredField is the position of the messages in streams, in a row of Sampler.Total.
+const StoredField = LengthFields + len(StatNames) + len(ChurnNames)
+
 // Sample writes everything down once.
 func (s *Sampler) Sample(now int64) {
 	traffic := s.b.Traffic()
 	sizes := make(map[string]Lengths)
 	var all Lengths
+	var stored int64
 	row := make([]int64, 0, 64)
 	s.Lock()
 	defer s.Unlock()
@@ -214,6 +218,9 @@ func (s *Sampler) Sample(now int64) {
 			c := q.Counts()
 			in.Ready += c.Ready
 			in.Unacked += c.Unacked
+			if c.Stream != nil {
+				stored += int64(c.Ready)
+			}
 			row = Lengths{c.Ready, c.Unacked}.row(row[:0])
 			series := s.Queues.add(s.tick, q, now, statsRow(row, &c.Stats))
 			if series.history == nil || s.tick%historyTicks == 0 {
@@ -241,7 +248,8 @@ func (s *Sampler) Sample(now int64) {
 		s.Channels.add(s.tick, ChannelKey{ch.Connection, ch.Number}, now, statsRow(row[:0], &ch.Stats))
 	}
 	total := traffic.Total()
-	s.Total.add(now, ChurnRow(statsRow(all.row(row[:0]), &total), s.b.Counters()), keepTotal)
+	row = ChurnRow(statsRow(all.row(row[:0]), &total), s.b.Counters())
+	s.Total.add(now, append(row, stored), keepTotal)
 
 	s.Queues.sweep(s.tick)
 	s.Exchanges.sweep(s.tick)

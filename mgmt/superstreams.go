@@ -1,0 +1,65 @@
+package mgmt
+
+import (
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
+)
+
+// RabbitMQ has no routes that read super streams. Like the stream protocol's Partitions request,
+// these need access to the vhost and no further permission.
+
+type superStream struct {
+	vhost, name string
+	partitions  []broker.Partition
+}
+
+func listSuperStreams(r *request) error {
+	b := r.s.opt.Broker
+	var all []superStream
+	for _, vhost := range r.scope() {
+		for _, x := range b.Exchanges(vhost) {
+			partitions, ok := b.SuperStream(&x)
+			if ok {
+				all = append(all, superStream{vhost, x.Name, partitions})
+			}
+		}
+	}
+	return list(r, all, func(s *superStream) string { return s.name },
+		func(s *superStream, _ jsonview.Parts) api.SuperStream { return s.view() })
+}
+
+func getSuperStream(r *request) error {
+	x, ok := r.s.opt.Broker.Exchange(r.vars["vhost"], r.vars["name"])
+	if !ok {
+		return missing
+	}
+	partitions, ok := r.s.opt.Broker.SuperStream(&x)
+	if !ok {
+		return missing
+	}
+	s := superStream{x.VHost, x.Name, partitions}
+	return r.ok(s.view())
+}
+
+func (s *superStream) view() api.SuperStream {
+	v := api.SuperStream{Name: s.name, VHost: s.vhost, Partitions: []api.Partition{}}
+	counted := make(map[*broker.Queue]bool) // a stream can be bound with several keys
+	for _, p := range s.partitions {
+		c := p.Stream.Counts()
+		v.Partitions = append(v.Partitions, api.Partition{
+			Name: p.Stream.Name(), BindingKey: p.Key, Messages: c.Ready, MessageBytes: c.ReadyBytes,
+			Consumers: c.Consumers, MaxOffsetLag: c.Stream.MaxLag,
+		})
+		if counted[p.Stream] {
+			continue
+		}
+		counted[p.Stream] = true
+		v.PartitionCount++
+		v.Messages += c.Ready
+		v.MessageBytes += c.ReadyBytes
+		v.Consumers += c.Consumers
+		v.MaxOffsetLag = max(v.MaxOffsetLag, c.Stream.MaxLag)
+	}
+	return v
+}
