@@ -66,6 +66,7 @@ Use --json for machine-readable output.`,
 		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.brokerVerbs())...)
+	root.AddCommand(x.superStreamVerbs()...)
 	root.AddCommand(x.backupVerb(), x.acknowledgeLossesVerb())
 	return root
 }
@@ -142,6 +143,8 @@ func (x *ctl) complete(words []string) cobra.CompletionFunc {
 			path = api.Path("vhosts")
 		case "SHOVEL":
 			path = api.Path("shovels", x.vhost)
+		case "SUPER-STREAM":
+			path = api.Path(superStreamsPath, x.vhost)
 		case "POLICY":
 			path = api.Path("policies", x.vhost)
 		}
@@ -361,6 +364,8 @@ func absent(path, reason string) string {
 	}
 	switch {
 	case len(names) == 0:
+	case kind == "stream" && len(names) > 1:
+		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
 	case kind == "shovels" && len(names) > 2:
 		return fmt.Sprintf("shovel %s not found in vhost %s: see firemq ctl list shovels", names[2], names[1])
 	case kind == "parameters" && len(names) > 1:

@@ -90,13 +90,17 @@ func (p *pick) query(c *cobra.Command) url.Values {
 // browseVerbs look at messages and change nothing.
 func (x *ctl) browseVerbs() []*cobra.Command {
 	var (
-		count, offset, truncate int
-		state, cursor           string
-		p                       pick
+		count, truncate       int
+		state, cursor, offset string
+		p                     pick
 	)
 	// page gets one page; n is how many messages are still wanted.
 	page := func(queue string, q url.Values, n int) (*api.Browse, error) {
-		q.Set("count", strconv.Itoa(min(n, 1000)))
+		size := 1000
+		if q.Get("offset") == "last" { // the count also determines the start
+			size = maxPeek
+		}
+		q.Set("count", strconv.Itoa(min(n, size)))
 		answer, err := x.call("GET", api.Path("queues", x.vhost, queue, "messages")+"?"+q.Encode(), nil)
 		if err != nil {
 			return nil, err
@@ -113,8 +117,8 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		if cursor != "" {
 			q.Set("cursor", cursor)
 		}
-		if offset > 0 {
-			q.Set("offset", strconv.Itoa(offset))
+		if offset != "" {
+			q.Set("offset", offset)
 		}
 		var all api.Browse
 		for {
@@ -125,6 +129,10 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 			all.Messages = append(all.Messages, b.Messages...)
 			all.Scanned += b.Scanned
 			all.Cursor, all.More = b.Cursor, b.More
+			if all.Stream != nil && b.Stream != nil {
+				b.Stream.Gaps = append(all.Stream.Gaps, b.Stream.Gaps...)
+			}
+			all.Stream = b.Stream
 			if !b.More || len(all.Messages) >= count {
 				break
 			}
@@ -139,7 +147,10 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 			if err != nil {
 				return err
 			}
-			return x.raw(out)
+			return errors.Join(x.raw(out), x.reportGaps(all.Stream))
+		}
+		if all.Stream != nil {
+			return errors.Join(x.browsedStream(&all), x.reportGaps(all.Stream))
 		}
 		if err := x.browsed(all.Messages); err != nil {
 			return err
@@ -157,14 +168,17 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		f.IntVar(&count, "count", 20, "maximum number of messages")
 		f.StringVar(&state, "state", "ready", "message state: ready, unacked, delayed or retained")
 		f.StringVar(&cursor, "cursor", "", "resume from the cursor that a previous call printed")
+		f.StringVar(&offset, "offset", "", "`start` of a stream: first, last, an offset, an age such as 1h or an RFC 3339 time; in a queue, the number of messages to skip")
 		f.IntVar(&truncate, "truncate", 200, "maximum payload bytes to show; -1 for all")
 		return c
 	}
-	browse := common(x.verb("browse QUEUE", "List a queue's messages without consuming them", func(a []string) error {
+	browse := common(x.verb("browse QUEUE", "List the messages of a queue or stream without consuming them", func(a []string) error {
 		return look(a[0], make(url.Values))
 	}))
-	browse.Flags().IntVar(&offset, "offset", 0, "number of messages to skip")
-	search := common(x.verb("search QUEUE", "Search a queue's messages without consuming them", func(a []string) error {
+	browse.Example = `  firemq ctl browse orders --count 5
+  firemq ctl browse events --offset last
+  firemq ctl browse events --offset 2025-01-31T08:00:00Z`
+	search := common(x.verb("search QUEUE", "Search the messages of a queue or stream without consuming them", func(a []string) error {
 		q := p.query(x.c)
 		if len(q) == 0 {
 			return usagef("specify a filter such as --body, --key or --header: see %s --help", x.c.CommandPath())

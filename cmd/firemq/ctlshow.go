@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -36,12 +37,15 @@ func (x *ctl) show(p []byte, columns []column) error {
 	if err := api.Decode(p, &rows); err != nil {
 		return fmt.Errorf("invalid response from the management API: %w", err)
 	}
+	for _, row := range rows {
+		showAsStream(row)
+	}
 	retains := func(row map[string]any) bool { return cmp.Or(cell(row, retainedColumn.field), "0") != "0" }
 	if !slices.ContainsFunc(rows, retains) {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == retainedColumn })
 	}
 	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		return (c == clientIDColumn || c == lagColumn) &&
+		return (c == clientIDColumn || c == lagColumn || c == storedColumn) &&
 			!slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, c.field) != "" })
 	})
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
@@ -114,7 +118,11 @@ var lists = map[string]struct {
 	columns []column
 }{
 	"queues": {"queues", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"READY", "messages_ready"},
-		{"UNACKED", "messages_unacknowledged"}, {"DELAYED", "messages_delayed"}, retainedColumn, {"CONSUMERS", "consumers"}, {"POLICY", "policy"}, {"ARGUMENTS", "arguments"}}},
+		{"UNACKED", "messages_unacknowledged"}, {"DELAYED", "messages_delayed"}, retainedColumn, {"CONSUMERS", "consumers"}, {"POLICY", "policy"}, {"ARGUMENTS", "arguments"}, storedColumn}},
+	"streams":           {"queues", true, streamColumns},
+	"stream-consumers":  {"consumers", true, streamConsumerColumns},
+	"stream-publishers": {"stream/publishers", true, streamPublisherColumns},
+	"super-streams":     {superStreamsPath, true, superStreamColumns},
 	"exchanges": {"exchanges", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"AUTO-DELETE", "auto_delete"},
 		{"INTERNAL", "internal"}, {"ARGUMENTS", "arguments"}}},
 	"bindings": {"bindings", true, []column{{"SOURCE", "source"}, {"KIND", "destination_type"}, {"DESTINATION", "destination"},
@@ -134,7 +142,8 @@ var lists = map[string]struct {
 }
 
 // listNames are the kinds of objects in the order of the manual.
-var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions", "shovels"}
+var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions", "shovels",
+	"streams", "stream-consumers", "stream-publishers", "super-streams"}
 
 func (x *ctl) showVerbs() []*cobra.Command {
 	var allVHosts bool
@@ -150,21 +159,22 @@ func (x *ctl) showVerbs() []*cobra.Command {
 		path := api.Path(l.path)
 		if l.scoped && allVHosts {
 			vhost := column{"VHOST", "vhost"}
-			if l.path == "consumers" {
+			if l.path == "consumers" || l.path == "stream/publishers" {
 				vhost.field = "queue.vhost"
 			}
 			l.columns = append([]column{vhost}, l.columns...)
 		} else if l.scoped {
 			path = api.Path(l.path, x.vhost)
 		}
+		var query string
 		if sort != "" {
-			query, err := sortQuery(sort, l.path, l.columns)
+			var err error
+			query, err = sortQuery(sort, args[0], l.columns)
 			if err != nil {
 				return err
 			}
-			path += query
 		}
-		p, err := x.call("GET", path, nil)
+		p, err := x.call("GET", path+streamListQuery(args[0], query), nil)
 		if err != nil {
 			return err
 		}
@@ -182,13 +192,16 @@ func (x *ctl) showVerbs() []*cobra.Command {
 // sortQuery returns the query string that makes the API sort a list by a column heading.
 func sortQuery(heading, kind string, columns []column) (string, error) {
 	if kind == "queues" {
+		// The API has no field for storedColumn, which is computed here.
+		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == storedColumn })
 		columns = append([]column{{"DEPTH", "messages"}, {"MESSAGES", "messages"}}, columns...)
 	}
 	var headings []string
 	for _, c := range columns {
 		if strings.EqualFold(c.head, heading) {
 			isCount := strings.HasPrefix(c.field, "messages") || strings.HasSuffix(c.field, "_count") ||
-				c.field == "consumers" || c.field == "channels" || c == lagColumn
+				c.field == "consumers" || c.field == "channels" || c == lagColumn || c == maxLagColumn ||
+				c.field == "message_bytes"
 			return fmt.Sprintf("?sort=%s&sort_reverse=%t", c.field, isCount), nil
 		}
 		headings = append(headings, strings.ToLower(c.head))
@@ -273,7 +286,12 @@ func (x *ctl) overview() error {
 	}
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 	n := o.ObjectTotals
-	messages := fmt.Sprintf("%d ready, %d unacknowledged", o.QueueTotals.Ready, o.QueueTotals.Unacknowledged)
+	messages := fmt.Sprintf("%d ready, %d unacknowledged", o.QueueTotals.Ready-o.MessagesStored, o.QueueTotals.Unacknowledged)
+	queues := count(n.Queues-o.Streams, "queue")
+	if o.Streams > 0 {
+		messages += fmt.Sprintf(", %d stored in streams", o.MessagesStored)
+		queues += ", " + count(o.Streams, "stream")
+	}
 	if o.MessagesDLX > 0 {
 		messages += ", " + count(o.MessagesDLX, "retained dead letter")
 	}
@@ -282,11 +300,12 @@ func (x *ctl) overview() error {
 		{"Messages", messages},
 		{"Rates", fmt.Sprintf("%.1f/s published, %.1f/s delivered, %.1f/s acknowledged",
 			o.MessageStats.Rate("publish"), o.MessageStats.Rate("deliver_get"), o.MessageStats.Rate("ack"))},
-		{"Objects", strings.Join([]string{count(n.Queues, "queue"), count(n.Exchanges, "exchange"), count(n.Connections, "connection"),
+		{"Objects", strings.Join([]string{queues, count(n.Exchanges, "exchange"), count(n.Connections, "connection"),
 			count(n.Channels, "channel"), count(n.Consumers, "consumer")}, ", ")},
 	} {
 		fmt.Fprintf(w, "%s\t%s\n", l[0], l[1])
 	}
+	x.printNodes(w)
 	for i, l := range o.Listeners {
 		head := ""
 		if i == 0 {
@@ -295,4 +314,26 @@ func (x *ctl) overview() error {
 		fmt.Fprintf(w, "%s\t%s on %s port %d\n", head, l.Protocol, l.IPAddress, l.Port)
 	}
 	return w.Flush()
+}
+
+// printNodes lists the members of a cluster. It prints nothing for a standalone broker, or if the
+// user may not see nodes.
+func (x *ctl) printNodes(w io.Writer) {
+	var nodes []struct {
+		Name    string
+		Running bool
+	}
+	err := x.getJSON(api.Path("nodes")+"?columns=name,running", &nodes)
+	if err != nil || len(nodes) < 2 {
+		return
+	}
+	head := "Nodes"
+	for _, n := range nodes {
+		state := "unreachable"
+		if n.Running {
+			state = "running"
+		}
+		fmt.Fprintf(w, "%s\t%s %s\n", head, printable(n.Name), state)
+		head = ""
+	}
 }

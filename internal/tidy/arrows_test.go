@@ -192,7 +192,7 @@ var testArrows = map[string][]string{
 	"session/stream":            {"session/internal/sessiontest", "internal/vfs", "pool"},
 	"test/mqttstomp":            {"sdk/go", "internal/ports", "test/internal/brokertest"},
 	"session/internal/endpoint": {"session/internal/sessiontest", "frames/amqp", "session/mqtt", "session/stomp", "internal/vfs", "pool"},
-	"test/stream":               {"internal/ports", "internal/frames/stream", "test/internal/brokertest", "test/internal/rawstream"},
+	"test/stream":               {"mgmt/api", "internal/ports", "internal/frames/stream", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/prometheus":           {"test/internal/brokertest"},
 	"test/shovel":               {"internal/ports", "internal/procgroup", "mgmt/api", "test/internal/brokertest"},
 	"test/security":             {"frames/fmq1", "internal/ports", "sdk/go", "server", "test/internal/brokertest"},
