@@ -169,13 +169,13 @@ function vhosts(ctx, name) {
   });
   return listPage(ctx, {
     title: "Vhosts", what: "vhosts", sort: "name", where: () => "/vhosts", empty: "There are no vhosts.",
-    fields: "name,description,tags,messages_ready,messages_unacknowledged,message_stats.publish_details.rate,message_stats.deliver_get_details.rate",
+    fields: "name,description,tags,messages_ready,messages_stored,messages_unacknowledged,message_stats.publish_details.rate,message_stats.deliver_get_details.rate",
     actions: h("button", { type: "button", class: "primary", onclick: create }, "New vhost"),
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (v) => h("a", { href: link("admin", "vhosts", v.name) }, v.name) },
       { title: "Description", cell: (v) => v.description },
       { title: "Tags", cell: (v) => h("span", { class: "badges" }, v.tags.map((t) => badge(t, "Tag"))) },
-      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (v) => num(v.messages_ready) },
+      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (v) => num(v.messages_ready - (v.messages_stored ?? 0)) },
       { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (v) => num(v.messages_unacknowledged) },
       { title: "In", num: true, sort: "message_stats.publish_details.rate", cell: (v) => rate(v.message_stats?.publish_details?.rate) },
       { title: "Out", num: true, sort: "message_stats.deliver_get_details.rate", cell: (v) => rate(v.message_stats?.deliver_get_details?.rate) },
@@ -196,7 +196,7 @@ function vhost(ctx, name) {
     const [v, list, bounds] = await Promise.all([get(where, {}, signal), get(`${where}/permissions`, {}, signal), get(`/vhost-limits${path(name)}`, {}, signal)]);
     current = v;
     fill(details, facts([
-      ["Description", v.description], ["Tags", v.tags.join(", ")], ["Default queue type", v.default_queue_type || "classic"], ["Ready", num(v.messages_ready)], ["Unacked", num(v.messages_unacknowledged)],
+      ["Description", v.description], ["Tags", v.tags.join(", ")], ["Default queue type", v.default_queue_type || "classic"], ["Ready", num(v.messages_ready - (v.messages_stored ?? 0))], ["Stored in streams", v.messages_stored && num(v.messages_stored)], ["Unacked", num(v.messages_unacknowledged)],
       ["Received", bytes(v.recv_oct)], ["Sent", bytes(v.send_oct)],
     ]));
     fill(permissions, table("Permissions", permissionColumns("user", "users", clear), list, "No user has access to this vhost."));

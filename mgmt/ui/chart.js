@@ -109,12 +109,14 @@ export class Chart {
 }
 
 // drawLengths and drawRates show what the API gives of a queue, a channel or all.
-export function drawLengths(chart, o, seconds) {
-  chart.draw([
-    { name: "Ready", points: levels(o.messages_ready_details), text: num(o.messages_ready) },
-    { name: "Unacked", points: levels(o.messages_unacknowledged_details), text: num(o.messages_unacknowledged) },
-    { name: "Total", points: levels(o.messages_details), text: num(o.messages) },
-  ], seconds);
+// The API counts the messages of streams as ready, so those of an overview are subtracted.
+export function drawLengths(chart, o, seconds, overview) {
+  const line = (name, field, streams) => {
+    const stored = new Map(levels(streams?.messages_stored_details));
+    return { name, points: levels(o[`${field}_details`]).map(([t, n]) => [t, n - (stored.get(t) ?? 0)]), text: num(o[field] - (streams?.messages_stored ?? 0)) };
+  };
+  chart.draw(o.type === "stream" ? [line("Stored", "messages")]
+    : [line("Ready", "messages_ready", overview), line("Unacked", "messages_unacknowledged"), line("Total", "messages", overview)], seconds);
 }
 
 export function drawRates(chart, stats, names, seconds) {

@@ -1,7 +1,7 @@
 // Connections and channels: their lists, and the page of one.
 import { del, get, path } from "./api.js";
 import { Chart, drawRates, rates, window } from "./chart.js";
-import { badge, bytes, card, date, duration, facts, fill, h, link, num, objectFacts, rate, show, table, tile } from "./dom.js";
+import { badge, bytes, card, date, duration, facts, fill, h, link, num, plural, objectFacts, rate, show, table, tile } from "./dom.js";
 import { formDialog } from "./form.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
@@ -118,7 +118,7 @@ function channel(ctx, name) {
     fill(details, facts([
       ["Connection", h("a", { href: link("connections", c.connection_details.name) }, c.connection_details.name)], ["Number", String(c.number)], ["User", c.user], ["Vhost", c.vhost],
       ["Mode", c.transactional ? "transactional" : c.confirm ? "publisher confirms" : "no confirms"],
-      ["Uncommitted", c.transactional ? `${num(c.messages_uncommitted)} publishes, ${num(c.acks_uncommitted)} acks` : null],
+      ["Uncommitted", c.transactional ? `${plural(c.messages_uncommitted, "publish", "publishes")}, ${plural(c.acks_uncommitted, "ack")}` : null],
     ]));
     fill(consumers, consumerTable(c.consumer_details, true));
   };

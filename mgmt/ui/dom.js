@@ -60,6 +60,7 @@ const short = new Intl.NumberFormat("en", { notation: "compact", maximumFraction
 const tenth = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 
 export const num = (n) => (n === undefined || n === null ? "–" : whole.format(n instanceof LargeInt ? BigInt(n.digits) : n));
+export const plural = (n, noun, nouns = `${noun}s`) => `${num(n)} ${n === 1 ? noun : nouns}`;
 export const compact = (n) => (n < 10_000 ? (Number.isInteger(n) ? whole : tenth).format(n) : short.format(n));
 export const rate = (r) => (r ? `${compact(Math.abs(r) < 10 ? r : Math.round(r))}/s` : "0/s");
 
@@ -107,11 +108,12 @@ export const tile = (label, value, detail, href) =>
 
 // table shows rows: columns are { title, cell, num }. empty is said when there are none.
 export function table(label, columns, rows, empty) {
+  const kind = (c) => (c.num ? `num ${c.class ?? ""}` : c.class);
   if (rows.length === 0) return h("p", { class: "empty" }, empty);
   return h("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": label },
     h("table", {},
-      h("thead", {}, h("tr", {}, columns.map((c) => h("th", { class: c.num ? "num" : c.class, scope: "col" }, c.title)))),
-      h("tbody", {}, rows.map((r) => h("tr", {}, columns.map((c) => h("td", { class: c.num ? "num" : c.class }, c.cell(r))))))));
+      h("thead", {}, h("tr", {}, columns.map((c) => h("th", { class: kind(c), scope: "col" }, c.title)))),
+      h("tbody", {}, rows.map((r) => h("tr", {}, columns.map((c) => h("td", { class: kind(c) }, c.cell(r))))))));
 }
 
 // toast says what was done.

@@ -14,6 +14,7 @@ const features = (x) => [
   x.auto_delete && badge("AD", "Auto-delete: deleted when its last binding is removed"),
   x.internal && badge("I", "Internal: clients can't publish to it"),
   x.arguments?.["alternate-exchange"] && badge("AE", `Alternate exchange: ${x.arguments["alternate-exchange"]}`),
+  x.arguments?.["x-super-stream"] && badge("Super stream", "Its partitions are listed under Streams"),
   x.policy && badge(x.policy, "Policy", "policy"),
 ];
 

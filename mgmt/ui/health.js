@@ -81,7 +81,7 @@ export async function pollHealth(counter, force) {
 export function health(ctx) {
   const list = reportPanel((r) => [
     r.findings.length === 0 ? card(null, h("p", {}, "No problems found.")) : r.findings.map((f) => finding(f, ctx.user)),
-    r.left_out > 0 && card(null, h("p", {}, `${num(r.left_out)} more are not shown.`)),
+    r.left_out > 0 && card(null, h("p", {}, `${num(r.left_out)} more not shown.`)),
   ]);
   return {
     title: "Health", every: 5000, refresh: () => pollHealth(ctx.healthCount, true),

@@ -6,7 +6,7 @@ import { fill, h, num } from "./dom.js";
 const SIZES = ["25", "50", "100", "500"];
 
 // listPage makes a page of a list. o: title, what ("queues"), where() (the path), fields (the columns asked for), columns
-// { title, sort, cell, num }, actions (buttons), sort (the first one). Its state is in the address, so that a link shows the same.
+// { title, sort, cell, num }, actions (buttons), sort and desc (the first order). Its state is in the address, so that a link shows the same.
 export function listPage(ctx, o) {
   const { refresh, content } = pagedList(ctx, o, columnChooser(o.what, o.columns, ctx.refresh));
   return {
@@ -23,7 +23,7 @@ export function pagedList(ctx, o, chooser) {
   const body = h("div", {});
   const foot = h("nav", { class: "pager", "aria-label": `Pages of ${o.what}` });
   const problem = h("p", { class: "problem", role: "alert" });
-  const state = () => ({ page: Number(q.get("page") ?? 1), size: q.get("size") ?? "50", sort: q.get("sort") ?? o.sort, desc: q.get("desc") === "1", name: q.get("name") ?? "", regex: q.get("regex") === "1" });
+  const state = () => ({ page: Number(q.get("page") ?? 1), size: q.get("size") ?? "50", sort: q.get("sort") ?? o.sort, desc: q.get("desc") === "1" || (!q.has("sort") && o.desc), name: q.get("name") ?? "", regex: q.get("regex") === "1" });
 
   const set = (changes) => {
     for (const [k, v] of Object.entries({ page: null, ...changes })) v === null || v === "" || v === false ? q.delete(k) : q.set(k, v === true ? "1" : v);
@@ -62,7 +62,7 @@ export function pagedList(ctx, o, chooser) {
     const rows = answer.items, columns = chooser?.visible() ?? o.columns;
     if (rows.length === 0 && s.page > 1) return set({ page: s.page - 1 });
     fill(body, rows.length === 0
-      ? h("p", { class: "empty" }, answer.total_count > 0 && s.name ? `None of ${num(answer.total_count)} ${o.what} matches the filter.` : o.empty)
+      ? h("p", { class: "empty" }, answer.total_count > 0 && s.name ? (answer.total_count > 1 ? `None of ${num(answer.total_count)} ${o.what} matches the filter.` : "Nothing matches the filter.") : o.empty)
       : h("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": o.title },
         h("table", { class: chooser && "list" }, h("thead", {}, h("tr", {}, columns.map(head))),
           h("tbody", {}, rows.map((r) => h("tr", {}, columns.map((c) => h("td", { class: cellClass(c) }, c.cell(r)))))))));

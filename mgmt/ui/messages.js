@@ -1,6 +1,6 @@
 // What the pages of queues and exchanges have in common: publishing, reading and binding.
 import { del, exchangeName, get, path, post } from "./api.js";
-import { badge, bytes, card, duration, fill, h, link, num, objectFacts, table } from "./dom.js";
+import { badge, bytes, card, duration, fill, h, link, num, objectFacts, plural, table } from "./dom.js";
 import { ask, dialog, form, without } from "./form.js";
 import { pagedList } from "./list.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
@@ -30,9 +30,10 @@ export function publisher(ctx, vhost, exchange, key) {
 }
 
 // fetchFull repeats a browse request to get the message at index without truncation.
-async function fetchFull(where, query, index, { sequence }) {
-  const { cursor } = index === 0 ? query : await get(where, { ...query, count: index, truncate: 0 });
-  const [m] = (await get(where, { ...query, cursor, count: 1, truncate: undefined })).messages;
+async function fetchFull(where, query, index, { sequence, state }) {
+  const from = state === "stored" ? { offset: sequence } : index === 0 ? query
+    : { ...query, cursor: (await get(where, { ...query, count: index, truncate: 0 })).cursor };
+  const [m] = (await get(where, { ...from, encoding: query.encoding, count: 1, truncate: undefined })).messages;
   if (m?.sequence !== sequence) throw new Error("Cannot fetch the payload because the queue has changed. Browse again.");
   return m;
 }
@@ -74,7 +75,7 @@ function treat(vhost, queue, name, picked, filter, then) {
       if (done > 0) then();
     }
     const gone = picked.length > 0 && el.isConnected ? picked.length - done - failed : 0;
-    const told = [`${num(done)} ${deed.done}.`, failed > 0 && `${num(failed)} failed and remain in the queue.`, reason, gone > 0 && `${num(gone)} are no longer in the queue.`].filter(Boolean).join(" ");
+    const told = [`${num(done)} ${deed.done}.`, failed > 0 && `${num(failed)} failed and ${failed === 1 ? "remains" : "remain"} in the queue.`, reason, gone > 0 && `${plural(gone, "is", "are")} no longer in the queue.`].filter(Boolean).join(" ");
     if (failed > 0 || reason || gone > 0) {
       if (el.isConnected) throw new Error(told);
       return told;
@@ -104,15 +105,19 @@ function filterOf(v) {
   return Object.keys(filter).length > 0 ? { ...filter, use_regex: v.use_regex } : undefined;
 }
 
+// startOf converts a local time, because the broker does not know the user's time zone.
+const startOf = (text) => (/^\d{4}-/.test(text) && new Date(text).toJSON()) || text;
+
 // browser pages through a queue and searches it, without disturbing it, and treats what is selected or found.
-function browser(ctx, vhost, queue) {
+function browser(ctx, vhost, queue, stream) {
   const out = h("div", { class: "messages" });
   const more = h("div", { class: "buttons" });
   const said = h("p", { class: "quiet", "aria-live": "polite" });
+  const gaps = h("div", { role: "status" });
   const tools = h("div", { class: "tools", role: "group", "aria-label": "Message actions", hidden: true });
   const all = h("input", { type: "checkbox", onchange: () => (boxes.forEach((b) => (b.checked = all.checked)), count()) });
   const target = h("span", { class: "quiet", "aria-live": "polite" });
-  let shown, looked, boxes, filter, last;
+  let shown, looked, boxes, filter, last, requests = 0;
   const picked = () => boxes.filter((b) => b.checked).map((b) => Number(b.value));
   const count = () => {
     const n = picked().length;
@@ -124,7 +129,10 @@ function browser(ctx, vhost, queue) {
     h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, picked(), filter, () => (browse(last).catch((e) => fill(said, e.message)), ctx.refresh())) }, `${deed.title}…`))));
   const page = async (query, cursor) => {
     const where = `/queues${path(vhost, queue)}/messages`;
+    const request = ++requests;
     const b = await get(where, { ...query, cursor });
+    if (request !== requests) return; // a later request has replaced it
+    gaps.append(...(b.stream?.gaps ?? []).map((g) => h("p", { class: g.reason === "damaged" ? "problem" : "note" }, g.description)));
     looked += b.scanned;
     shown += b.messages.length;
     out.firstChild.append(...b.messages.map((m, index) => {
@@ -138,15 +146,18 @@ function browser(ctx, vhost, queue) {
     count();
   };
   const browse = async (v) => {
-    out.replaceChildren(messageTable());
+    out.replaceChildren(messageTable(stream));
+    fill(gaps);
+    fill(more);
     shown = looked = 0;
     boxes = [];
     filter = filterOf(v);
     last = v;
-    await page({ ...without(v), use_regex: v.use_regex ? "true" : undefined, truncate: SHOWN });
+    await page({ ...without(v), offset: startOf(v.offset?.trim()), use_regex: v.use_regex ? "true" : undefined, truncate: SHOWN });
   };
   const el = form([
-    { name: "state", label: "Message state", type: "select", options: ["ready", "unacked", "delayed", "retained"] },
+    stream ? { name: "offset", label: "Start at", value: "first", hint: "first, last, an offset, an age such as 1h, or a time such as 2025-01-31 08:00" }
+      : { name: "state", label: "Message state", type: "select", options: ["ready", "unacked", "delayed", "retained"] },
     { name: "body", label: "Body contains" },
     { name: "routing_key", label: "Routing key" },
     { name: "header", label: "Header", hint: "name, or name=value" },
@@ -162,7 +173,10 @@ function browser(ctx, vhost, queue) {
       ],
     },
   });
-  return [h("p", { class: "note" }, "Browsing does not change message order, delivery counts or redelivered flags. You can move, copy, replay or delete ready messages."), el, said, tools, out, more];
+  browse({ count: 20, state: stream ? "stored" : "ready" }).catch((e) => fill(said, e.message));
+  const note = stream ? "Browsing does not affect consumers or stored offsets."
+    : "Browsing does not change message order, delivery counts or redelivered flags. You can move, copy, replay or delete ready messages.";
+  return [h("p", { class: "note" }, note), el, said, gaps, !stream && tools, out, more];
 }
 
 // holders lists who has the messages that are not acknowledged, those first that were delivered first.
@@ -188,7 +202,8 @@ function holders(vhost, queue) {
 }
 
 // messagesOf are the ways to see the messages of a queue.
-export const messagesOf = (ctx, vhost, queue) => [card("Browse and search", browser(ctx, vhost, queue)), card("Unacknowledged messages", holders(vhost, queue)), card("Peek or take", reader(ctx, vhost, queue))];
+export const messagesOf = (ctx, vhost, queue, stream) => [card("Browse and search", browser(ctx, vhost, queue, stream)),
+  !stream && [card("Unacknowledged messages", holders(vhost, queue)), card("Peek or take", reader(ctx, vhost, queue))]];
 
 // reader shows or takes the first messages of a queue. A peek browses, because a requeue would count
 // towards the delivery limit.
@@ -211,7 +226,7 @@ function reader(ctx, vhost, queue) {
   ], [
     { text: "Peek", run: async (v) => void (await fetchThem(v, false)) },
     {
-      text: "Take", kind: "danger", run: async (v) => void ask("Take messages", `Up to ${num(v.count)} messages will be shown here and removed from the queue.`, "Take", async () => `${num(await fetchThem(v, true))} taken.`),
+      text: "Take", kind: "danger", run: async (v) => void ask("Take messages", `Up to ${plural(v.count, "message")} will be shown here and removed from the queue.`, "Take", async () => `${num(await fetchThem(v, true))} taken.`),
     },
   ], { label: "Read messages" });
   return [h("p", { class: "note" }, "Peek shows the messages and changes nothing. Take removes them."), el, out];
@@ -260,11 +275,17 @@ export function binder(ctx, vhost, { from, to }) {
   }], { label: "Bind" });
 }
 
-// tabs is a row of panels, one shown; which one is in the address.
+// tabs is a row of panels, one shown; which one is in the address. A tab's load makes its content when it is first shown.
 export function tabs(ctx, list) {
   const shown = list.find((t) => t.id === ctx.query.get("tab")) ?? list[0];
   const panels = list.map((t) => h("div", { role: "tabpanel", id: `panel-${t.id}`, "aria-labelledby": `tab-${t.id}`, hidden: t !== shown }, t.content));
+  const load = (i) => {
+    list[i].load?.().then((content) => fill(panels[i], content));
+    list[i].load = null;
+  };
+  load(list.indexOf(shown));
   const pick = (i, focus) => {
+    load(i);
     buttons.forEach((b, j) => {
       b.setAttribute("aria-selected", i === j);
       b.tabIndex = i === j ? 0 : -1;

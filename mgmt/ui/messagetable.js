@@ -1,5 +1,5 @@
 // Messages as a table with one expandable row each.
-import { badge, bytes, date, download, duration, fill, h, link, num, objectFacts, show, table, toast } from "./dom.js";
+import { badge, bytes, date, download, duration, fill, h, link, objectFacts, plural, show, table, toast } from "./dom.js";
 import { indent } from "./json.js";
 
 /** @typedef {Record<string, any>} Message A message from the browse or get endpoint. */
@@ -56,8 +56,8 @@ function metadata(m) {
   if (properties.timestamp < 1e11) properties.timestamp += ` (${time(properties.timestamp)})`;
   return [
     h("p", { class: "quiet" }, [
-      bytes(m.payload_bytes), m.age > 0 && `queued for ${duration(m.age)}`, m.due_at && `due ${date(m.due_at)}`,
-      m.expires_at && `expires ${date(m.expires_at)}`, m.redelivered && (m.delivery_count > 0 ? `redelivered ${num(m.delivery_count)} times` : "redelivered"),
+      bytes(m.payload_bytes), m.stored_at ? `stored ${date(m.stored_at)}` : m.age > 0 && `queued for ${duration(m.age)}`, m.due_at && `due ${date(m.due_at)}`,
+      m.expires_at && `expires ${date(m.expires_at)}`, m.redelivered && (m.delivery_count > 0 ? `redelivered ${plural(m.delivery_count, "time")}` : "redelivered"),
     ].filter(Boolean).join(", ")),
     holder && h("p", {}, `Delivered ${duration(holder.unacked_age)} ago to ${holder.user}, ${holder.consumer_tag ? `consumer ${holder.consumer_tag}` : "by basic.get"}, on `,
       h("a", { href: link("connections", holder.connection) }, holder.connection)),
@@ -69,15 +69,15 @@ function metadata(m) {
   ];
 }
 
-// The style sheet shows the "death" columns only if the table has a dead letter.
+// The style sheet shows the "death" columns only if the table has a dead letter, and "stored" only for a stream.
 const COLUMNS = [
-  ["Message", "nowrap"], ["Reason", "death"], ["Source queue", "death source"], ["Dead-lettered", "death optional nowrap"],
+  ["Message", "nowrap"], ["Stored", "stored optional nowrap"], ["Reason", "death"], ["Source queue", "death source"], ["Dead-lettered", "death optional nowrap"],
   ["Routing key", "optional source"], ["Payload", "preview"], ["Size", "num optional"],
 ];
 
 /** Returns an empty table for messageRow's elements. */
-export const messageTable = () => h("table", { class: "message-table" },
-  h("thead", {}, h("tr", {}, COLUMNS.map(([title, kind]) => h("th", { scope: "col", class: kind }, title)))));
+export const messageTable = (stream) => h("table", { class: `message-table ${stream ? "stream" : ""}` },
+  h("thead", {}, h("tr", {}, COLUMNS.map(([title, kind], i) => h("th", { scope: "col", class: kind }, stream && i === 0 ? "Offset" : title)))));
 
 /**
  * @param {string} vhost @param {Message} m
@@ -93,7 +93,7 @@ export function messageRow(vhost, m, { index, open, checkbox, fetchFull }) {
   };
   const button = h("button", { type: "button", class: "small plain", "aria-expanded": "false", onclick: toggle }, `#${m.sequence ?? index + 1}`);
   const cells = [
-    h("span", { class: "inline" }, checkbox, button), show(death?.reason),
+    h("span", { class: "inline" }, checkbox, button), m.stored_at && date(m.stored_at), show(death?.reason),
     death && h("a", { href: link("queues", vhost, death.queue) }, death.queue), time(death?.time), m.routing_key,
     [m.unreadable && badge("damaged", "The message cannot be read from disk", "warn"),
       m.payload_encoding === "base64" && badge("base64", "Payload encoding"), h("code", {}, m.payload.slice(0, 200))],

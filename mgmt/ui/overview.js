@@ -1,7 +1,7 @@
 // The state of the whole broker.
 import { get } from "./api.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
-import { bytes, card, compact, duration, facts, fill, h, link, num, rate, table, tile } from "./dom.js";
+import { badge, bytes, card, compact, duration, facts, fill, h, link, num, plural, rate, table, tile } from "./dom.js";
 import { topFindings } from "./health.js";
 
 const meter = (label, value, limit, text, high) =>
@@ -22,12 +22,23 @@ export function node(n) {
   ];
 }
 
+const NODES = [
+  { title: "Name", cell: (n) => h("a", { href: link("nodes", n.name) }, n.name) },
+  { title: "State", cell: (n) => {
+    const problem = !n.running ? "unreachable" : n.mem_alarm ? "memory alarm" : n.disk_free_alarm && "disk alarm";
+    return badge(problem || "running", "State", problem ? "warn" : "good");
+  } },
+  { title: "Memory", num: true, cell: (n) => bytes(n.mem_used) },
+  { title: "Disk free", num: true, class: "optional", cell: (n) => bytes(n.disk_free) },
+  { title: "Uptime", num: true, class: "optional", cell: (n) => n.running && duration(n.uptime) },
+];
+
 export function overview(ctx) {
   const tiles = h("div", { class: "tiles" });
   const counts = h("div", { class: "tiles small" });
   const lengths = new Chart("Queued messages");
   const flow = new Chart("Message rates");
-  const machine = h("div", {});
+  const machine = card();
   const ports = h("div", {});
   const range = rangeSelect(ctx);
   const churnCharts = [
@@ -39,13 +50,13 @@ export function overview(ctx) {
   const refresh = async (signal) => {
     const seconds = Number(range.value);
     const [o, nodes] = await Promise.all([
-      get("/overview", { ...window(seconds), columns: "node,cluster_name,product_version,queue_totals,message_stats,object_totals,listeners,churn_rates" }, signal),
-      ctx.user.monitors ? get("/nodes", { columns: "name,running,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,fd_used,fd_total,uptime,db_dir,processors" }, signal) : [],
+      get("/overview", { ...window(seconds), columns: "node,cluster_name,product_version,queue_totals,streams,messages_stored,messages_stored_details,message_stats,object_totals,listeners,churn_rates" }, signal),
+      ctx.user.monitors ? get("/nodes", { columns: "name,running,mem_used,mem_limit,mem_alarm,disk_free_alarm,disk_free,disk_free_limit,fd_used,fd_total,uptime,db_dir,processors" }, signal) : [],
     ]);
     const q = o.queue_totals, m = o.message_stats ?? {}, n = o.object_totals, churn = o.churn_rates ?? {};
     const r = (name) => rate(m[`${name}_details`]?.rate);
     fill(tiles,
-      tile("Ready", num(q.messages_ready), "awaiting delivery"),
+      tile("Ready", num(q.messages_ready - (o.messages_stored ?? 0)), "awaiting delivery"),
       tile("Unacked", num(q.messages_unacknowledged), "awaiting ack"),
       tile("Published", r("publish"), `${compact(m.publish ?? 0)} total`),
       tile("Delivered", r("deliver_get"), `${compact(m.deliver_get ?? 0)} total`),
@@ -55,12 +66,13 @@ export function overview(ctx) {
       tile("Connections", num(n.connections), `${compact(churn.connection_created ?? 0)} opened`, link("connections")),
       tile("Channels", num(n.channels), `${compact(churn.channel_created ?? 0)} opened`, link("channels")),
       tile("Queues", num(n.queues), `${compact(churn.queue_created ?? 0)} created`, link("queues")),
+      o.streams && tile("Stored", num(o.messages_stored ?? 0), `in ${plural(o.streams, "stream")}`, link("streams")),
       tile("Exchanges", num(n.exchanges), null, link("exchanges")),
       tile("Consumers", num(n.consumers)));
-    drawLengths(lengths, q, seconds);
+    drawLengths(lengths, q, seconds, o);
     drawRates(flow, m, { publish: "Publish", confirm: "Confirm", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, seconds);
     for (const [chart, names] of churnCharts) drawRates(chart, churn, names, seconds);
-    fill(machine, nodes.filter((n) => n.name === o.node && n.running).map(node));
+    fill(machine, h("h2", {}, nodes.length > 1 ? "Nodes" : "Node"), nodes.length > 1 ? table("Nodes", NODES, nodes) : nodes.map(node));
     fill(ports, table("Ports", [
       { title: "Protocol", cell: (l) => l.protocol },
       { title: "Address", cell: (l) => l.ip_address },
@@ -74,7 +86,7 @@ export function overview(ctx) {
     content: [
       h("header", { class: "head" }, h("h1", {}, "Overview"), h("div", { class: "buttons" }, range)),
       topFindings(ctx), tiles, h("div", { class: "grid two" }, lengths.el, flow.el), counts,
-      ctx.user.monitors && h("div", { class: "grid two" }, card("Node", machine), card("Ports", ports)),
+      ctx.user.monitors && h("div", { class: "grid two" }, machine, card("Ports", ports)),
       h("div", { class: "grid three" }, churnCharts.map(([chart]) => chart.el)),
     ],
   };

@@ -1,7 +1,7 @@
 // Queues: the list, and the page of one.
 import { del, get, path, put } from "./api.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
-import { badge, bytes, card, date, duration, facts, fill, h, link, num, objectFacts, rate, table, tile, toast } from "./dom.js";
+import { badge, bytes, card, date, duration, facts, fill, h, link, num, objectFacts, plural, rate, table, tile, toast } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
@@ -24,6 +24,8 @@ export const features = (q) => [
 ];
 
 const r = (q, name) => rate(q.message_stats?.[`${name}_details`]?.rate);
+
+export const queueLink = (q) => h("a", { href: link("queues", q.vhost, q.name) }, q.name);
 
 function create(ctx) {
   formDialog("New queue", [
@@ -60,11 +62,11 @@ export function queues(ctx) {
     actions: h("button", { type: "button", class: "primary", onclick: () => create(ctx) }, "New queue"),
     empty: "There are no queues here yet.",
     columns: [
-      { title: "Name", sort: "name", class: "name", cell: (q) => h("a", { href: link("queues", q.vhost, q.name) }, q.name) },
+      { title: "Name", sort: "name", class: "name", cell: queueLink },
       { title: "Vhost", sort: "vhost", cell: (q) => q.vhost },
       { title: "Type", sort: "type", cell: (q) => q.type },
       { title: "Features", cell: (q) => h("span", { class: "badges" }, features(q)) },
-      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (q) => num(q.messages_ready) },
+      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (q) => (q.type === "stream" ? h("span", { class: "quiet nowrap" }, `${num(q.messages)} stored`) : num(q.messages_ready)) },
       { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (q) => num(q.messages_unacknowledged) },
       { title: "Delayed", sort: "messages_delayed", num: true, cell: (q) => num(q.messages_delayed) },
       { title: "Total", extra: true, sort: "messages", num: true, cell: (q) => num(q.messages) },
@@ -77,21 +79,52 @@ export function queues(ctx) {
   });
 }
 
-// consumerTable lists consumers; of a channel with their queues.
-export const consumerTable = (list, ofChannel) => table("Consumers", [
+const connectionLink = (name) => h("a", { href: link("connections", name), class: "nowrap" }, name);
+
+const PROGRESS = [
+  { title: "Offset", num: true, cell: (c) => num(c.consumed ? c.offset : null) },
+  { title: "Lag", num: true, cell: (c) => num(c.offset_lag) },
+  { title: "Credit", num: true, cell: (c) => c.credit_unit && plural(c.credits, c.credit_unit) },
+];
+
+// The tag of a stream protocol consumer only has its subscription ID.
+const streamConsumers = (ofChannel) => [
+  { title: "Name", cell: (c) => c.consumer_name ?? c.consumer_tag.replace(/^stream\.subid-(\d+)$/, "unnamed ($1)") },
+  ...PROGRESS,
+  { title: "State", cell: (c) => c.activity_status.replace("_", " ") },
+  ofChannel ? { title: "Stream", cell: (c) => queueLink(c.queue) } : { title: "Connection", cell: (c) => connectionLink(c.channel_details.connection_name) },
+  { title: "User", cell: (c) => c.channel_details.user },
+];
+
+// consumerTable lists consumers, the largest lag first; of a channel with their queues.
+export const consumerTable = (list, ofChannel) => table("Consumers", list.every((c) => c.credit_unit) ? streamConsumers(ofChannel) : [
   { title: "Consumer tag", cell: (c) => h("code", {}, c.consumer_tag) },
   ofChannel
-    ? { title: "Queue", cell: (c) => h("a", { href: link("queues", c.queue.vhost, c.queue.name) }, c.queue.name) }
+    ? { title: "Queue", cell: (c) => queueLink(c.queue) }
     : { title: "Channel", cell: (c) => h("a", { href: link("channels", c.channel_details.name) }, c.channel_details.name) },
   { title: "User", cell: (c) => c.channel_details.user },
   { title: "Acks", cell: (c) => (c.ack_required ? "manual" : "automatic") },
   { title: "Prefetch", num: true, cell: (c) => (c.prefetch_count ? num(c.prefetch_count) : "unlimited") },
   { title: "State", cell: (c) => (c.exclusive ? "exclusive" : c.activity_status.replace("_", " ")) },
-  ...(list.some((c) => "offset" in c) ? [
-    { title: "Offset", num: true, cell: (c) => num(c.offset) },
-    { title: "Lag", num: true, cell: (c) => num(c.offset_lag) },
-  ] : []),
-], list, "No consumers.");
+  ...(list.some((c) => c.credit_unit) ? PROGRESS : []),
+], list.toSorted((a, b) => (b.offset_lag ?? 0) - (a.offset_lag ?? 0)), "No consumers.");
+
+// streamClients lists what only a stream has. A user without the read permission sees no offsets.
+async function streamClients(q, signal) {
+  const where = path(q.vhost, q.name);
+  const [publishers, { offsets = {} }] = await Promise.all([get(`/stream/publishers${where}`, {}, signal), get(`/stream${where}/tracking`, {}, signal).catch(() => ({}))]);
+  const counter = (title, kind) => ({ title, num: true, class: kind, cell: (p) => num(p[title.toLowerCase()]) });
+  return [card("Publishers", table("Publishers", [
+    { title: "Name", cell: (p) => p.reference || `unnamed (${p.publisher_id})` },
+    counter("Published"), counter("Confirmed", "optional"), counter("Errored"),
+    { title: "Connection", cell: (p) => connectionLink(p.connection_details.name) },
+    { title: "User", cell: (p) => p.connection_details.user },
+  ], publishers, "No publishers use the stream protocol.")), card("Stored offsets", table("Stored offsets", [
+    { title: "Name", cell: ([n]) => n },
+    { title: "Offset", num: true, cell: ([, o]) => num(o) },
+    { title: "Lag", num: true, cell: ([, o]) => num(Math.min(Math.max(q.committed_offset - o, 0) || 0, q.messages)) },
+  ], Object.entries(offsets).sort((a, b) => a[1] - b[1]).slice(0, 500), "None visible."))];
+}
 
 function queue(ctx, vhost, name) {
   const where = `/queues${path(vhost, name)}`;
@@ -99,7 +132,9 @@ function queue(ctx, vhost, name) {
   const tiles = h("div", { class: "tiles" });
   const lengths = new Chart("Messages");
   const flow = new Chart("Rates");
-  const details = h("div", {}), policies = h("div", {}), consumers = h("div", {}), stored = h("div", {});
+  const details = h("div", {}), policies = h("div", {}), consumers = card(), clients = h("div", { class: "grid", hidden: true });
+  let setStream;
+  const isStream = new Promise((resolve) => (setStream = resolve));
   const bindings = bindingList(ctx, `${where}/bindings`, "source", "The queue is bound only to the default exchange, with its name as the routing key.");
   const range = rangeSelect(ctx);
 
@@ -108,29 +143,24 @@ function queue(ctx, vhost, name) {
     const [q] = await Promise.all([get(where, window(seconds), signal), bindings.refresh(signal)]);
     fill(badges, badge(q.type, "Type"), features(q));
     const stream = q.type === "stream";
-    if (stream) {
-      purgeButton.remove();
-      const { offsets = {} } = await get(`/stream${path(vhost, name)}/tracking`, {}, signal).catch(() => ({}));
-      fill(stored, h("h3", {}, "Stored offsets"), table("Stored offsets", [
-        { title: "Name", cell: ([n]) => n },
-        { title: "Offset", num: true, cell: ([, o]) => num(o) },
-        { title: "Lag", num: true, cell: ([, o]) => num(Math.max(q.committed_offset - o, 0) || 0) },
-      ], Object.entries(offsets).slice(0, 500), "None visible."));
-    }
+    setStream(stream);
+    purgeButton.hidden = stream;
+    clients.hidden = !stream;
+    if (stream) fill(clients, card("Consumers", consumerTable(q.consumer_details)), await streamClients(q, signal));
     fill(tiles,
       tile(stream ? "Stored" : "Ready", num(q.messages_ready), q.oldest_message_age > 0 ? `${bytes(q.message_bytes_ready)}, oldest ${duration(q.oldest_message_age)}` : bytes(q.message_bytes_ready)),
-      stream ? tile("Max lag", num(q.max_offset_lag), "messages") : tile("Unacked", num(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
+      stream ? tile("Max lag", num(q.max_offset_lag), q.max_offset_lag === 1 ? "message" : "messages") : tile("Unacked", num(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
       q.messages_delayed > 0 && tile("Delayed", num(q.messages_delayed), bytes(q.message_bytes_delayed)),
-      q.messages_dlx > 0 && tile("Retained", num(q.messages_dlx), "dead letters awaiting a retry"),
+      q.messages_dlx > 0 && tile("Retained", num(q.messages_dlx), "awaiting a dead-letter retry"),
       tile("In", r(q, "publish"), `${num(q.message_stats?.publish ?? 0)} published`),
       tile("Out", r(q, "deliver_get"), `${num(q.message_stats?.deliver_get ?? 0)} delivered`),
-      tile("Consumers", num(q.consumers), q.consumers ? (q.consumer_capacity > 0 ? "capacity available" : "at capacity") : "no consumers"));
+      tile("Consumers", num(q.consumers), q.consumers ? (stream ? `${num(q.consumer_details.filter((c) => c.offset_lag).length)} with lag` : q.consumer_capacity > 0 ? "capacity available" : "at capacity") : "no consumers"));
     drawLengths(lengths, q, seconds);
     drawRates(flow, q.message_stats, { publish: "Publish", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, seconds);
     fill(details, facts([
       ["Vhost", q.vhost], ["Type", q.type], ["Durable", q.durable ? "yes" : "no"], ["Auto-delete", q.auto_delete ? "yes" : "no"],
       ["Owner", q.owner_pid_details && h("a", { href: link("connections", q.owner_pid_details.name) }, q.owner_pid_details.name)],
-      ["Persistent", `${num(q.messages_persistent)} messages, ${bytes(q.message_bytes_persistent)}`],
+      ["Persistent", stream ? null : `${plural(q.messages_persistent, "message")}, ${bytes(q.message_bytes_persistent)}`],
       ["Oldest ready message", q.oldest_message_age > 0 ? `since ${date(Date.now() - q.oldest_message_age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
       ["Offsets", stream && q.messages ? `${num(q.first_offset)} to ${num(q.committed_offset)}` : null], ["Segments", q.segments],
@@ -140,7 +170,8 @@ function queue(ctx, vhost, name) {
       ["Active consumer", q.single_active_consumer_tag],
     ]), h("h3", {}, "Arguments"), objectFacts(q.arguments));
     fill(policies, facts([["Policy", q.policy ?? "none"], ["Operator policy", q.operator_policy ?? "none"]]), h("h3", {}, "Effective definition"), objectFacts(q.effective_policy_definition));
-    fill(consumers, consumerTable(q.consumer_details));
+    consumers.hidden = stream;
+    if (!stream) fill(consumers, h("h2", {}, "Consumers"), consumerTable(q.consumer_details));
   };
 
   const purge = () => ask("Purge queue", `All ready messages in ${name} will be deleted. This cannot be undone.`, "Purge", async () => {
@@ -148,7 +179,7 @@ function queue(ctx, vhost, name) {
     ctx.refresh();
     return "Purged.";
   });
-  const purgeButton = h("button", { type: "button", onclick: purge }, "Purge");
+  const purgeButton = h("button", { type: "button", hidden: true, onclick: purge }, "Purge");
   const remove = () => ask("Delete queue", `The queue ${name}, its messages and its bindings will be deleted.`, "Delete", async () => {
     await del(where);
     ctx.leave(link("queues"));
@@ -163,10 +194,10 @@ function queue(ctx, vhost, name) {
         h("div", { class: "buttons" }, purgeButton, h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
       findingsFor(ctx, "queue", name, vhost), tiles,
       tabs(ctx, [
-        { id: "state", title: "State", content: [range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), card("Consumers", consumers, stored)] },
+        { id: "state", title: "State", content: [clients, range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), consumers] },
         { id: "bindings", title: "Bindings", content: [bindings.content, card("Bind to an exchange", binder(ctx, vhost, { to: { kind: "q", name } }))] },
         { id: "publish", title: "Publish", content: card("Publish a message to this queue", publisher(ctx, vhost, "", name)) },
-        { id: "messages", title: "Messages", content: messagesOf(ctx, vhost, name) },
+        { id: "messages", title: "Messages", load: async () => messagesOf(ctx, vhost, name, await isStream) },
       ]),
     ],
   };

@@ -47,7 +47,8 @@ test("the cluster page changes members and works without a leader", async (t) =>
 
   await page.goto(a.url);
   await logIn();
-  await page.getByText("Uptime").waitFor(); // of the leader only
+  for (const { name } of [a, b, c]) await page.getByRole("row", { name: `firemq@${name} running` }).waitFor();
+  await checkPage(page, "cluster-overview");
   await page.getByRole("link", { name: "Cluster" }).click();
   await page.getByText("can lose 1 of its nodes").waitFor();
   await checkPage(page, "healthy");

@@ -439,7 +439,7 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
   dialog = await treat("Copy");
   await dialog.getByLabel("Destination queue").fill("small-parking");
   await dialog.getByRole("button", { name: "Copy" }).click();
-  await dialog.getByRole("alert").filter({ hasText: /1 copied\. 2 failed and remain in the queue\..* 1 are no longer in the queue\./ }).waitFor();
+  await dialog.getByRole("alert").filter({ hasText: /1 copied\. 2 failed and remain in the queue\..* 1 is no longer in the queue\./ }).waitFor();
   await dialog.getByRole("button", { name: "Cancel" }).click();
   assert.deepEqual(await bodies("small-parking"), ["b 3"]);
 
@@ -504,7 +504,7 @@ test("a dead letter is replayed to where it came from", async (t) => {
   await button(page, "Browse").click();
   await button(page, "Replay…").click();
   await page.getByRole("dialog").getByRole("button", { name: "Replay" }).click();
-  await page.getByRole("dialog").getByRole("alert").filter({ hasText: /1 replayed\. 1 failed and remain in the queue\./ }).waitFor();
+  await page.getByRole("dialog").getByRole("alert").filter({ hasText: /1 replayed\. 1 failed and remains in the queue\./ }).waitFor();
   await page.keyboard.press("Escape");
   assert.deepEqual(await bodies("alive"), ["a 0"]);
   assert.deepEqual(await bodies("dead"), ["a 0"]);

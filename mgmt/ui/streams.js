@@ -1,0 +1,80 @@
+// The lists of streams and super streams, and the page of a super stream.
+import { del, get, path, put } from "./api.js";
+import { bytes, card, fill, h, link, num, plural, table } from "./dom.js";
+import { ask, formDialog, without } from "./form.js";
+import { listPage } from "./list.js";
+import { exchangeLink } from "./messages.js";
+import { queueLink } from "./queues.js";
+
+const SUPER = "/stream/super-streams";
+
+const FIGURES = [
+  { title: "Stored", phone: true, sort: "messages", num: true, cell: (s) => num(s.messages) },
+  { title: "Size", sort: "message_bytes", num: true, cell: (s) => bytes(s.message_bytes) },
+  { title: "Consumers", sort: "consumers", num: true, cell: (s) => num(s.consumers) },
+  { title: "Max lag", phone: true, sort: "max_offset_lag", num: true, cell: (s) => num(s.max_offset_lag) },
+];
+
+function create(ctx, isSuper) {
+  formDialog(isSuper ? "New super stream" : "New stream", [
+    { name: "name", label: "Name", required: true },
+    { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
+    isSuper && { name: "partitions", label: "Partitions", type: "number", min: 1, max: 1024, placeholder: "3" },
+    isSuper && { name: "keys", label: "Binding keys", hint: "Instead of a count, such as eu,us" },
+    { name: "arguments", label: "Arguments", type: "json", wide: true, hint: 'A JSON object, such as {"x-max-age": "7D"}' },
+  ].filter(Boolean), "Create", async (v) => {
+    const where = path(v.vhost, v.name), bare = Object.fromEntries(Object.entries(v.arguments).map(([k, value]) => [k.replace(/^x-/, ""), value]));
+    if (isSuper) await put(SUPER + where, without({ partitions: v.partitions ?? (v.keys ? "" : 3), "binding-keys": v.keys, arguments: bare }));
+    else await put(`/queues${where}`, { durable: true, arguments: { ...v.arguments, "x-queue-type": "stream" } });
+    ctx.refresh();
+    return `${isSuper ? "Super stream" : "Stream"} ${v.name} created.`;
+  });
+}
+
+export function streams(ctx) {
+  if (ctx.rest.length === 3) return superStream(ctx, ctx.rest[1], ctx.rest[2]);
+  const isSuper = ctx.rest[0] === "super", what = isSuper ? "super stream" : "stream";
+  const page = listPage(ctx, {
+    title: isSuper ? "Super streams" : "Streams", what: `${what}s`, vhosts: true, sort: "max_offset_lag", desc: true,
+    where: () => (isSuper ? SUPER : "/queues") + (ctx.vhost && path(ctx.vhost)), query: { type: "stream" },
+    fields: `name,vhost,partition_count,${FIGURES.map((c) => c.sort)}`, empty: `There are no ${what}s here yet.`,
+    actions: h("button", { type: "button", class: "primary", onclick: () => create(ctx, isSuper) }, `New ${what}`),
+    columns: [
+      { title: "Name", sort: "name", class: "name", cell: (s) => (isSuper ? h("a", { href: link("streams", "super", s.vhost, s.name) }, s.name) : queueLink(s)) },
+      { title: "Vhost", sort: "vhost", cell: (s) => s.vhost },
+      ...(isSuper ? [{ title: "Partitions", sort: "partition_count", num: true, cell: (s) => num(s.partition_count) }] : []),
+      ...FIGURES,
+    ],
+  });
+  page.content.unshift(h("nav", { class: "tabs", "aria-label": "Kinds of streams" },
+    h("a", { href: link("streams"), "aria-current": !isSuper && "page" }, "Streams"),
+    h("a", { href: link("streams", "super"), "aria-current": isSuper && "page" }, "Super streams")));
+  return page;
+}
+
+function superStream(ctx, vhost, name) {
+  const where = SUPER + path(vhost, name), back = link("streams", "super"), partitions = h("div", { class: "grid" });
+  const refresh = async (signal) => {
+    const s = await get(where, {}, signal);
+    fill(partitions, h("p", { class: "note" }, "The exchange ", exchangeLink(vhost, name), ` routes to ${plural(s.partition_count, "stream")} with ${plural(s.messages, "message")}.`),
+      card("Partitions", table("Partitions", [
+        { title: "Stream", cell: (p) => queueLink({ vhost, name: p.name }) },
+        { title: "Key", cell: (p) => p.binding_key },
+        ...FIGURES.map((c) => ({ ...c, class: c.phone ? "" : "optional" })),
+      ], s.partitions, "No partitions.")));
+  };
+  const remove = () => ask("Delete super stream", `The exchange ${name}, its partitions and their messages will be deleted.`, "Delete", async () => {
+    await del(where);
+    ctx.leave(back);
+    return `Super stream ${name} deleted.`;
+  }, name.length < 60 ? name : undefined);
+  return {
+    title: name, every: 3000, refresh, missing: `There is no super stream ${name} in the vhost ${vhost}.`, back: ["streams/super", "All super streams"],
+    content: [
+      h("header", { class: "head" },
+        h("div", {}, h("p", { class: "crumbs" }, h("a", { href: back }, "Super streams"), " in vhost ", vhost), h("h1", {}, name)),
+        h("button", { type: "button", class: "danger", onclick: remove }, "Delete")),
+      partitions,
+    ],
+  };
+}
