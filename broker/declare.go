@@ -580,10 +580,10 @@ func CheckTable(t table.Table, what string) *Error {
 		return nil
 	}
 	if n := t.Size(); n > maxTable {
-		return refuse(PreconditionFailed, "%s take %d bytes, %d at most", what, n, maxTable)
+		return refuse(PreconditionFailed, "%s have %d bytes, which exceeds the limit of %d", what, n, maxTable)
 	}
 	if n := t.Values(); n > maxValues {
-		return refuse(PreconditionFailed, "%s are %d values, %d at most", what, n, maxValues)
+		return refuse(PreconditionFailed, "%s have %d values, which exceeds the limit of %d", what, n, maxValues)
 	}
 	return nil
 }

@@ -50,8 +50,8 @@ func TestArgumentsAreBounded(t *testing.T) {
 	} {
 		c.declare(QueueDeclare{Name: "small"})
 		what := strings.Replace(try.what, "NAME", "n", 1)
-		c.refused(try.do("n", large), PreconditionFailed, fmt.Sprintf("arguments of %s take %d bytes, %d at most", what, large.Size(), maxTable))
-		c.refused(try.do("n", values), PreconditionFailed, fmt.Sprintf("arguments of %s are %d values, %d at most", what, maxValues+1, maxValues))
+		c.refused(try.do("n", large), PreconditionFailed, fmt.Sprintf("arguments of %s have %d bytes, which exceeds the limit of %d", what, large.Size(), maxTable))
+		c.refused(try.do("n", values), PreconditionFailed, fmt.Sprintf("arguments of %s have %d values, which exceeds the limit of %d", what, maxValues+1, maxValues))
 		c.ok(try.do("n", fits))
 	}
 	// What exists, perhaps since before there was this bound, may be asked for as it was.
@@ -147,7 +147,7 @@ func TestDeclarationsHaveAShare(t *testing.T) {
 	for i := range n {
 		c.ok(declare(fmt.Sprint("n", i), false))
 	}
-	full := fmt.Sprintf("low on memory: what is declared may take %d bytes in all", most)
+	full := fmt.Sprintf("low on memory: definitions exceed their memory limit of %d bytes; delete unused queues or bindings, or raise limits.memory", most)
 	for range 2 {
 		c.refused(declare("more", false), ResourceError, full)
 		c.refused(c.DeclareExchange(&ExchangeDeclare{Name: "more", Type: "fanout"}), ResourceError, full)

@@ -33,7 +33,7 @@ func TestKeptObjectsAreBounded(t *testing.T) {
 		{"/global-parameters/g", object{"value": object{"k": long}}, "global parameter takes", "global_parameters", object{"name": "g", "value": long}},
 		{"/cluster-name", object{"name": long}, "name takes", "", nil},
 	} {
-		if a := c.do("PUT", r.path, r.body); a.status != 400 || !strings.Contains(a.body, r.what) || !strings.Contains(a.body, "16384 at most") {
+		if a := c.do("PUT", r.path, r.body); a.status != 400 || !strings.Contains(a.body, r.what) || !strings.Contains(a.body, "exceeds the limit of 16384 bytes") {
 			t.Errorf("PUT %s: %d %.200s, want 400 and %q", r.path, a.status, a.body, r.what)
 		}
 		if r.section == "" {
@@ -46,7 +46,7 @@ func TestKeptObjectsAreBounded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a := c.do("POST", "/definitions", string(document)); a.status != 400 || !strings.Contains(a.body, "16384 at most") {
+		if a := c.do("POST", "/definitions", string(document)); a.status != 400 || !strings.Contains(a.body, "exceeds the limit of 16384 bytes") {
 			t.Errorf("import of %s: %d %.200s", r.section, a.status, a.body)
 		}
 		if c.s.Broker().HasVHost("imported") {
@@ -57,7 +57,7 @@ func TestKeptObjectsAreBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := c.do("POST", "/definitions", string(document)); a.status != 400 || !strings.Contains(a.body, "16384 at most") {
+	if a := c.do("POST", "/definitions", string(document)); a.status != 400 || !strings.Contains(a.body, "exceeds the limit of 16384 bytes") {
 		t.Errorf("import of bindings: %d %.200s", a.status, a.body)
 	}
 }

@@ -32,7 +32,7 @@ func sizeOf(list []string) (n int) {
 // CheckSize refuses an object that takes more.
 func CheckSize(what string, bytes int) error {
 	if bytes > maxKept {
-		return jsonobject.Invalidf("%s takes %d bytes, %d at most", what, bytes, maxKept)
+		return jsonobject.Invalidf("%s size %d exceeds the limit of %d bytes", what, bytes, maxKept)
 	}
 	return nil
 }

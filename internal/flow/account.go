@@ -218,7 +218,7 @@ func (a *Account) ReserveObject(n int64, owned bool) error {
 	left := b.objects.Add(-n)
 	if !owned && b.declared.Add(-n) < 0 {
 		a.ReleaseObject(n, false)
-		return fmt.Errorf("low on memory: what is declared may take %d bytes in all", b.declaredCap.Load())
+		return fmt.Errorf("low on memory: definitions exceed their memory limit of %d bytes; delete unused queues or bindings, or raise limits.memory", b.declaredCap.Load())
 	}
 	if left >= 0 {
 		return nil
