@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,8 +25,8 @@ func newServe(t terminal) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "firemq",
 		Short: "FireMQ is a RabbitMQ-compatible message broker",
-		Long: `FireMQ is a message broker. RabbitMQ clients connect to it unchanged over AMQP 0-9-1.
-The FireMQ SDKs use the FireMQ protocol.
+		Long: `FireMQ is a message broker. RabbitMQ clients connect to it unchanged over AMQP 0-9-1,
+AMQP 1.0, MQTT, STOMP and the stream protocol. The FireMQ SDKs use the FireMQ protocol.
 
 Without a command, firemq runs the broker. In order of precedence, settings come from flags,
 FIREMQ_* variables, the configuration file, and RabbitMQ's variables and configuration files.`,
@@ -40,6 +41,7 @@ FIREMQ_* variables, the configuration file, and RabbitMQ's variables and configu
 		},
 	}
 	addSettings(c.Flags())
+	groupSettingFlags(c)
 	return c
 }
 
@@ -262,8 +264,9 @@ type broker interface {
 func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "FireMQ %s is ready in %d ms\n\n", o.Version, max(1, took.Milliseconds()))
+	columns := tabwriter.NewWriter(&b, 15, 0, 1, ' ', 0)
 	line := func(what, format string, args ...any) {
-		fmt.Fprintf(&b, "  %-12s %s\n", what, fmt.Sprintf(format, args...))
+		fmt.Fprintf(columns, "  %s\t%s\n", what, fmt.Sprintf(format, args...))
 	}
 	login := loginOf(s, o)
 	if a := s.AMQPAddr(); a != nil {
@@ -279,7 +282,7 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 		line("FireMQ, TLS", "fires://%s%s", login, reachable(a))
 	}
 	for _, l := range extraListeners(s) {
-		line(strings.Replace(l.Name, " over ", ", ", 1), "%s", reachable(l.Bound))
+		line(strings.Replace(l.Name, " over ", ", ", 1), "%s", listenerAddress(l))
 	}
 	https, metrics, metricsTLS := otherHTTPAddrs(s)
 	if a := s.HTTPAddr(); a != nil {
@@ -313,8 +316,20 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 		}
 		line("Data", "%s (%s)", o.Data, text)
 	}
+	columns.Flush()
 	b.WriteByte('\n')
 	io.WriteString(w, b.String())
+}
+
+// listenerAddress returns a URL for a WebSocket listener, because its clients need one.
+func listenerAddress(l server.ExtraListener) string {
+	switch l.Flag {
+	case "web-mqtt", "web-stomp":
+		return "ws://" + reachable(l.Bound) + "/ws"
+	case "web-mqtts", "web-stomps":
+		return "wss://" + reachable(l.Bound) + "/ws"
+	}
+	return reachable(l.Bound)
 }
 
 // loginOf is the user part of the banner's URLs, nothing if that user is not there. A password of one's own is not printed.
