@@ -97,6 +97,25 @@ func (c *Conn) CheckSubscription(queue, exchange, key string) *Error {
 	return nil
 }
 
+// CheckTopicRead checks the permissions to receive an exchange's messages with a binding key.
+func (c *Conn) CheckTopicRead(exchange, key string) *Error {
+	return c.allowKey(rightRead, exchange, key)
+}
+
+// CheckTopicWrite checks the permissions to publish to an exchange with a routing key.
+func (c *Conn) CheckTopicWrite(exchange, key string) *Error {
+	return c.allowKey(rightWrite, exchange, key)
+}
+
+// allowKey applies topic permissions even if the exchange is missing, because retained messages
+// outlive it.
+func (c *Conn) allowKey(r auth.Right, exchange, key string) *Error {
+	if e := c.allowExchange(r, exchange); e != nil {
+		return e
+	}
+	return c.allow(onTopic(r, exchange, key))
+}
+
 // CheckPublish returns the error that any publish to the exchange would get now.
 func (c *Conn) CheckPublish(exchange string) *Error {
 	c.costly()

@@ -119,6 +119,11 @@ func (b *Broker) Settled() <-chan struct{} {
 	b.topo.RLock()
 	pos := b.topo.pos
 	b.topo.RUnlock()
+	return b.committed(pos)
+}
+
+// committed returns a chan that is closed when the journal has committed pos.
+func (b *Broker) committed(pos store.Position) <-chan struct{} {
 	if pos <= b.opt.Start.Position {
 		done := make(chan struct{})
 		close(done)

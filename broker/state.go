@@ -242,3 +242,14 @@ func (c *Conn) AwaitState() {
 		c.changed = max(c.changed, q.records.last)
 	}
 }
+
+// Settled returns a chan that is closed when all updates so far are committed.
+func (s State) Settled() <-chan struct{} {
+	var last store.Position
+	if q := s.queue(); q != nil {
+		q.mu.Lock()
+		last = q.records.last
+		q.mu.Unlock()
+	}
+	return s.b.committed(last)
+}

@@ -45,6 +45,7 @@ var accessBodies = map[string]object{
 	"PUT /global-parameters/{name}":                            {"value": 1},
 	"PUT /vhost-limits/{vhost}/{limit}":                        {"value": 100},
 	"PUT /user-limits/{user}/{limit}":                          {"value": 100},
+	"POST /mqtt/retained/{vhost}/delete":                       {"topic_filter": "#"},
 	"PUT /cluster-name":                                        {"name": "c"},
 	"PUT /nodes/{node}/limits":                                 {"disk_free": "1"},
 	"PUT /log-level":                                           {"level": "info"},
@@ -133,7 +134,7 @@ func TestAccess(t *testing.T) {
 			fill := strings.NewReplacer(
 				"{vhost}", vhost, "{queue}", "q", "{exchange}", "x", "{destination}", "q", "{type}", "q", "{props}", "k",
 				"{user}", user, "{node}", node, "{profile}", "heap", "{connection}", esc(connection), "{channel}", esc(connection+" (1)"), "{limit}", limit, "{name}", name,
-				"{component}", "vhost-limits", "{password}", "x", "{within}", "1", "{unit}", "days", "{port}", "1", "{protocol}", "amqp", "{flag}", "f", "{pattern}", ".*",
+				"{component}", "vhost-limits", "{password}", "x", "{within}", "1", "{unit}", "days", "{port}", "1", "{protocol}", "amqp", "{flag}", "f", "{client_id}", "c", "{pattern}", ".*",
 			)
 			path := fill.Replace(e.Path)
 			if strings.HasPrefix(e.Path, "/topic-permissions/") {

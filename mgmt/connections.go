@@ -44,7 +44,8 @@ func listConnections(r *request) error {
 	return list(r, conns, func(c *broker.ConnView) string { return c.Name },
 		func(c *broker.ConnView, need jsonview.Parts) api.Connection { return r.connection(w, c, need) },
 		func(c *broker.ConnView) string { return c.User },
-		func(c *broker.ConnView) string { return providedName(c.ConnInfo) })
+		func(c *broker.ConnView) string { return providedName(c.ConnInfo) },
+		func(c *broker.ConnView) string { return containerID(c.ConnInfo) })
 }
 
 // otherVHost reports whether ?vhost= excludes the connection.
@@ -59,6 +60,26 @@ func providedName(c *broker.ConnInfo) string {
 		name, _ = c.Properties.Get("client_id") // MQTT
 	}
 	return name.Str
+}
+
+// containerID returns "" for a protocol other than AMQP 1.0.
+func containerID(c *broker.ConnInfo) string {
+	if c.Protocol != broker.ProtocolAMQP10 {
+		return ""
+	}
+	id, _ := c.Properties.Get(broker.ContainerID)
+	return id.Str
+}
+
+// nodeOf returns the node that a client connected to, which need not be the leader.
+func (s *Server) nodeOf(c *broker.ConnInfo) string {
+	if s.opt.EntryNode == nil {
+		return s.opt.Node
+	}
+	if entry := s.opt.EntryNode(c.Local); entry != "" {
+		return nodePrefix + entry
+	}
+	return s.opt.Node
 }
 
 // secure says whether that port is one of TLS.
@@ -97,15 +118,11 @@ func protocolName(p string) string {
 func (r *request) connection(w *stats.View, c *broker.ConnView, need jsonview.Parts) api.Connection {
 	n := stats.OctetsOf(c.ConnInfo)
 	shown := api.Connection{
-		Name: c.Name, Node: r.s.opt.Node, State: string(c.State), Type: "network", Protocol: protocolName(c.Protocol),
+		Name: c.Name, Node: r.s.nodeOf(c.ConnInfo), State: string(c.State), Type: "network", Protocol: protocolName(c.Protocol),
 		User: c.User, PerformedBy: c.User, VHost: c.VHost, ConnectedAt: c.Since,
 		Channels: c.Channels, ChannelMax: c.ChannelMax, FrameMax: c.FrameMax, Timeout: c.Heartbeat,
-		AuthMechanism: c.Mechanism, UserProvidedName: providedName(c.ConnInfo),
+		AuthMechanism: c.Mechanism, UserProvidedName: providedName(c.ConnInfo), ContainerID: containerID(c.ConnInfo),
 		RecvOct: n.Received, RecvCnt: n.Reads, SendOct: n.Sent, SendCnt: n.Writes,
-	}
-	if c.Protocol == broker.ProtocolAMQP10 {
-		id, _ := c.Properties.Get(broker.ContainerID)
-		shown.ContainerID = id.Str
 	}
 	if need&jsonview.PartAddresses != 0 {
 		shown.Host, shown.Port = c.LocalHost()
@@ -197,7 +214,7 @@ func listUserConnections(r *request) error {
 	items := []api.UserConnection{}
 	for _, c := range r.s.opt.Broker.Connections() {
 		if c.User == r.vars["user"] {
-			items = append(items, api.UserConnection{Name: c.Name, VHost: c.VHost, User: c.User, Node: r.s.opt.Node})
+			items = append(items, api.UserConnection{Name: c.Name, VHost: c.VHost, User: c.User, Node: r.s.nodeOf(c.ConnInfo)})
 		}
 	}
 	return plain(r, items)
@@ -233,7 +250,8 @@ func listChannels(r *request) error {
 	return list(r, channels, func(c *broker.ChannelView) string { return stats.ChannelName(c.Connection, c.Number) },
 		func(c *broker.ChannelView, need jsonview.Parts) api.Channel { return r.channel(w, c, need) },
 		func(c *broker.ChannelView) string { return c.User },
-		func(c *broker.ChannelView) string { return providedName(c.Connection) })
+		func(c *broker.ChannelView) string { return providedName(c.Connection) },
+		func(c *broker.ChannelView) string { return containerID(c.Connection) })
 }
 
 func (r *request) channelList(w *stats.View, channels []broker.ChannelView) []api.Channel {
@@ -247,7 +265,7 @@ func (r *request) channelList(w *stats.View, channels []broker.ChannelView) []ap
 func (r *request) channel(w *stats.View, c *broker.ChannelView, need jsonview.Parts) api.Channel {
 	shown := api.Channel{
 		Number: c.Number, VHost: c.Connection.VHost, User: c.User, PerformedBy: c.User,
-		Node: r.s.opt.Node, State: "running", ConsumerCount: c.Consumers,
+		Node: r.s.nodeOf(c.Connection), State: "running", ConsumerCount: c.Consumers,
 		Confirm: c.Mode == broker.ModeConfirm, Transactional: c.Mode == broker.ModeTx,
 		PrefetchCount: c.Prefetch, GlobalPrefetchCount: c.Limit, Unacknowledged: c.Unacked, Unconfirmed: c.Unconfirmed,
 		Uncommitted: c.TxPublishes, AcksUncommitted: c.TxOps,

@@ -84,6 +84,12 @@ func endpoints() []endpoint {
 		{path: "/stream/{vhost}/{queue}/tracking", level: vhostUser, get: getStreamTracking},
 		{path: "/stream/{vhost}/{queue}/offsets/{name}", write: vhostUser, put: putStreamOffset},
 
+		{path: "/mqtt/sessions", level: member, get: listMQTTSessions},
+		{path: "/mqtt/sessions/{vhost}", level: vhostReader, get: listMQTTSessions},
+		{path: "/mqtt/sessions/{vhost}/{client_id}", level: vhostReader, get: getMQTTSession},
+		{path: "/mqtt/retained/{vhost}", level: vhostUser, get: listRetained},
+		{path: "/mqtt/retained/{vhost}/delete", write: vhostUser, large: true, post: deleteRetained},
+
 		{path: "/bindings", level: member, get: listBindings},
 		{path: "/bindings/{vhost}", level: vhostUser, get: listBindings},
 		{path: "/bindings/{vhost}/e/{exchange}/{type}/{destination}", level: vhostUser, write: vhostUser, get: listBindingsBetween, post: postBinding},

@@ -29,6 +29,7 @@ import (
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
+	"github.com/firemq/firemq/session/mqtt"
 )
 
 // Options configure the listener.
@@ -83,6 +84,11 @@ type Options struct {
 
 	Shovels *shovel.Manager  // nil: none run
 	MQTT    func() MQTTStats // may be nil
+
+	// MQTTHub returns the MQTT state of a broker, or nil if that broker has been replaced.
+	MQTTHub func(*broker.Broker) *mqtt.Hub // may be nil
+	// EntryNode returns the cluster node that forwards the client with this local address, or "".
+	EntryNode func(local net.Addr) string // may be nil
 
 	// MaxSockets is the listener's share of the open-file limit; further clients wait. 0: no limit.
 	MaxSockets int

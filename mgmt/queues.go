@@ -315,7 +315,7 @@ func (r *request) consumers(views []broker.ConsumerView) []api.Consumer {
 			Exclusive: v.Exclusive, PrefetchCount: v.Prefetch, Active: v.Active, ActivityStatus: status,
 			Arguments: argumentMap(v.Args), ConsumerTimeout: v.Timeout,
 			ChannelDetails: api.ChannelName{
-				Name: stats.ChannelName(v.Connection, v.Channel), Number: v.Channel, Node: r.s.opt.Node, User: v.User,
+				Name: stats.ChannelName(v.Connection, v.Channel), Number: v.Channel, Node: r.s.nodeOf(v.Connection), User: v.User,
 				ConnectionName: v.Connection.Name, PeerHost: host, PeerPort: port,
 			},
 		}

@@ -70,7 +70,7 @@ func (r *request) streams() []*broker.Queue {
 // streamClient describes a connection, if the path selects it and the user may see it.
 func (r *request) streamClient(c *broker.ConnInfo, user string) (streamConnection, bool) {
 	name, one := r.vars["connection"]
-	return streamConnection{peerOf(c), user, r.s.opt.Node}, (!one || c.Name == name) && (r.seesAll() || user == r.user.Name)
+	return streamConnection{peerOf(c), user, r.s.nodeOf(c)}, (!one || c.Name == name) && (r.seesAll() || user == r.user.Name)
 }
 
 func listStreamConnections(r *request) error {

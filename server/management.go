@@ -15,9 +15,11 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	}
 	if s.member != nil {
 		o.Cluster, o.Transfer, o.Provisional = s.member, s.member.Transfer, s.member.provisional
+		o.EntryNode = s.member.EntryNode
 	}
 	o.NoQueueMetrics, o.PathPrefix = s.opt.NoQueueMetrics, s.opt.Proxy.PathPrefix
 	o.MQTT = func() mgmt.MQTTStats { return s.current.Load().mqtt.Stats() }
+	o.MQTTHub = s.mqttHubOf
 	o.Shovels = &s.shovels
 	o.SSO = s.sso()
 	o.FailingBackends = s.failingBackends

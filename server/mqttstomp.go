@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/mqtt"
@@ -187,4 +188,12 @@ func (s *Server) openMQTT(in *instance) (err error) {
 		MemoryLimit: func() int64 { return s.Resources().MemoryLimit },
 	})
 	return err
+}
+
+// mqttHubOf returns nil unless b is the current broker.
+func (s *Server) mqttHubOf(b *broker.Broker) *mqtt.Hub {
+	if in := s.current.Load(); in.broker == b {
+		return in.mqtt
+	}
+	return nil
 }

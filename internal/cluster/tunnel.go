@@ -196,6 +196,14 @@ func (n *Node) CloseClients(ctx context.Context) {
 	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
 }
 
+// EntryNode returns the node that forwards the client with this local address, or "" for a client
+// of this node.
+func (n *Node) EntryNode(local net.Addr) string {
+	entry, _ := n.entries.Load(local)
+	name, _ := entry.(string)
+	return name
+}
+
 // closeClientsOf closes the clients of one node on the leader.
 func (n *Node) closeClientsOf(node string) {
 	if clients := n.acceptor(); clients != nil {

@@ -101,6 +101,7 @@ var arrows = map[string][]string{
 	"mgmt/internal/stats":    {"broker", "mgmt/api"},
 	"mgmt/internal/metrics":  {"mgmt/api", "broker", "broker/queue", "internal/cluster/status", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
+		"session/mqtt",
 		"internal/shovel", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
@@ -166,7 +167,7 @@ var testArrows = map[string][]string{
 	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"internal/cluster/replica":        {"journal"},
 	"internal/cluster":                {"broker", "broker/message", "frames/amqp", "frames/table", "internal/datadir", "journal"}, // the simulation runs brokers
-	"test/cluster":                    {"internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status", "internal/ports", "test/internal/brokertest"},
+	"test/cluster":                    {"mgmt/api", "internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status", "internal/ports", "test/internal/brokertest"},
 	"internal/frames/amqp10":          {"frames/amqp", "frames/fmq1"},
 	"session/amqp10":                  {"session/internal/sessiontest", "internal/vfs"},
 	"session": { // the contract test drives all protocols
@@ -190,7 +191,7 @@ var testArrows = map[string][]string{
 	"test/compat/rabbitmqadmin": {"test/internal/brokertest"},
 	"test/compat/tools":         {"test/internal/brokertest"},
 	"session/stream":            {"session/internal/sessiontest", "internal/vfs", "pool"},
-	"test/mqttstomp":            {"sdk/go", "internal/ports", "test/internal/brokertest"},
+	"test/mqttstomp":            {"mgmt/api", "sdk/go", "internal/ports", "test/internal/brokertest"},
 	"session/internal/endpoint": {"session/internal/sessiontest", "frames/amqp", "session/mqtt", "session/stomp", "internal/vfs", "pool"},
 	"test/stream":               {"mgmt/api", "internal/ports", "internal/frames/stream", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/prometheus":           {"test/internal/brokertest"},
@@ -233,9 +234,9 @@ var homes = map[string][]string{
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/stream", "bench/paired"},
 	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster"},
-	"github.com/eclipse/paho.golang":                {"test/mqttstomp"},
+	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui"},
 	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends"},
-	"github.com/Azure/go-amqp":                      {"examples/go/amqp10_hello", "bench/paired"},
+	"github.com/Azure/go-amqp":                      {"test/ui", "examples/go/amqp10_hello", "bench/paired"},
 }
 
 // testModules are for tests only, of any package.

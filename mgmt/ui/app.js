@@ -10,18 +10,19 @@ import { badge, fill, h, link } from "./dom.js";
 import { exchanges } from "./exchanges.js";
 import { form } from "./form.js";
 import { health, leaveHealth, pollHealth } from "./health.js";
+import { mqtt } from "./mqtt.js";
 import { nodes } from "./nodes.js";
 import { overview } from "./overview.js";
 import { queues } from "./queues.js";
 import { finishSSO, logoutURL, startSSO } from "./sso.js";
 import { streams } from "./streams.js";
 
-const PAGES = { overview, connections, channels, exchanges, queues, streams, health, nodes, cluster, admin };
-const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", streams: "Streams", health: "Health", nodes: "Nodes", cluster: "Cluster", admin: "Admin" };
+const PAGES = { overview, connections, channels, exchanges, queues, streams, mqtt, health, nodes, cluster, admin };
+const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", streams: "Streams", mqtt: "MQTT", health: "Health", nodes: "Nodes", cluster: "Cluster", admin: "Admin" };
 const VHOST = "firemq.vhost", REFRESH = "firemq.refresh";
 const INTERVALS = [["", "Auto refresh"], ["10000", "Every 10 s"], ["30000", "Every 30 s"], ["300000", "Every 5 min"], ["0", "Paused"]];
 const DOCS = "https://github.com/firemq/firemq/blob/main/docs";
-const TOPICS = { exchanges: "exchanges", queues: "queues", streams: "streams", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", policies: "policies", shovels: "shovels" };
+const TOPICS = { exchanges: "exchanges", queues: "queues", streams: "streams", mqtt: "mqtt", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", policies: "policies", shovels: "shovels" };
 
 const app = document.getElementById("app");
 let user = null; // who is logged in

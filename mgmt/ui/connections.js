@@ -5,9 +5,12 @@ import { badge, bytes, card, date, duration, facts, fill, h, link, num, plural, 
 import { formDialog } from "./form.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
+import { sessionCards } from "./mqtt.js";
 import { consumerTable } from "./queues.js";
 
 const state = (s) => badge(s, "State", s === "running" ? "good" : "warn");
+const alias = (c) => c.user_provided_name || c.container_id;
+const prefetch = (c) => (c.prefetch_count || c.global_prefetch_count ? num(c.prefetch_count || c.global_prefetch_count) : "unlimited");
 const octets = (d) => `${bytes(Math.round(d?.rate ?? 0))}/s`;
 
 export function connections(ctx) {
@@ -15,14 +18,16 @@ export function connections(ctx) {
   return listPage(ctx, {
     title: "Connections", what: "connections", sort: "name", where: () => "/connections",
     vhosts: true, query: { vhost: ctx.vhost }, by: "name, user or address",
-    fields: "name,user_provided_name,user,vhost,state,protocol,ssl,channels,connected_at,recv_oct_details.rate,send_oct_details.rate",
+    fields: "name,user_provided_name,container_id,node,user,vhost,state,protocol,ssl,channels,connected_at,recv_oct_details.rate,send_oct_details.rate",
     empty: "No connections.",
     columns: [
-      { title: "Name", sort: "name", class: "name", cell: (c) => [h("a", { href: link("connections", c.name) }, c.user_provided_name || c.name), c.user_provided_name && h("small", {}, c.name)] },
+      { title: "Name", sort: "name", class: "name", cell: (c) => [h("a", { href: link("connections", c.name) }, alias(c) || c.name), alias(c) && h("small", {}, c.name)] },
       { title: "Vhost", sort: "vhost", cell: (c) => c.vhost },
       { title: "User", phone: true, sort: "user", cell: (c) => c.user },
       { title: "State", phone: true, sort: "state", cell: (c) => state(c.state) },
       { title: "Protocol", sort: "protocol", cell: (c) => [c.protocol, c.ssl && [" ", badge("TLS", "Encrypted")]] },
+      { title: "Container ID", extra: true, sort: "container_id", cell: (c) => c.container_id },
+      { title: "Node", extra: true, sort: "node", cell: (c) => c.node },
       { title: "Channels", sort: "channels", num: true, cell: (c) => num(c.channels) },
       { title: "From client", sort: "recv_oct_details.rate", num: true, cell: (c) => octets(c.recv_oct_details) },
       { title: "To client", sort: "send_oct_details.rate", num: true, cell: (c) => octets(c.send_oct_details) },
@@ -36,7 +41,7 @@ const channelColumns = [
   { title: "User", sort: "user", cell: (c) => c.user },
   { title: "Mode", cell: (c) => h("span", { class: "badges" }, c.confirm && badge("confirms", "Publisher confirms enabled"), c.transactional && badge("tx", "Transactional")) },
   { title: "Consumers", sort: "consumer_count", num: true, cell: (c) => num(c.consumer_count) },
-  { title: "Prefetch", sort: "prefetch_count", num: true, cell: (c) => (c.prefetch_count ? num(c.prefetch_count) : "unlimited") },
+  { title: "Prefetch", sort: "prefetch_count", num: true, cell: prefetch },
   { title: "Unacked", phone: true, sort: "messages_unacknowledged", num: true, cell: (c) => num(c.messages_unacknowledged) },
   { title: "Unconfirmed", sort: "messages_unconfirmed", num: true, cell: (c) => num(c.messages_unconfirmed) },
   { title: "Publish", sort: "message_stats.publish_details.rate", num: true, cell: (c) => rate(c.message_stats?.publish_details?.rate) },
@@ -56,17 +61,32 @@ export function channels(ctx) {
   return listPage(ctx, {
     title: "Channels", what: "channels", sort: "name", where: () => "/channels",
     vhosts: true, query: { vhost: ctx.vhost }, by: "name, user or address",
-    fields: "name,user,confirm,transactional,consumer_count,prefetch_count,messages_unacknowledged,messages_unconfirmed,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
+    fields: "name,user,confirm,transactional,consumer_count,prefetch_count,global_prefetch_count,messages_unacknowledged,messages_unconfirmed,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
     empty: "There are no channels.", columns: channelColumns,
   });
 }
 
+// protocolCards shows a connection's session, links or channels.
+async function protocolCards(c, where, signal) {
+  if (c.protocol.includes("MQTT")) {
+    // A client ID such as ".." cannot be part of a URL.
+    const session = await get(path("mqtt", "sessions", c.vhost, c.user_provided_name), {}, signal).catch(() => null);
+    if (session?.connection === c.name) return sessionCards(session);
+  }
+  const channels = card("Channels", table("Channels", channelColumns, await get(`${where}/channels`, {}, signal), "No channels."));
+  if (c.protocol !== "AMQP 1-0") return channels;
+  const links = (await get(`${where}/sessions`, {}, signal)).flatMap((s) => [...s.incoming_links, ...s.outgoing_links]);
+  return [channels, card("Links", table("Links", linkColumns, links, "No links."))];
+}
+
 function connection(ctx, name) {
   const where = `/connections${path(name)}`;
-  const badges = h("span", { class: "badges" }), details = h("div", {}), client = h("div", {}), list = h("div", {}), links = h("div", { hidden: true });
+  const badges = h("span", { class: "badges" }), details = h("div", {}), client = h("div", {}), title = h("h1", {}, name), parts = h("div", { class: "grid" });
   const flow = new Chart("Bytes per second");
   const refresh = async (signal) => {
-    const [c, channels] = await Promise.all([get(where, window(60), signal), get(`${where}/channels`, {}, signal)]);
+    const c = await get(where, window(60), signal);
+    const cards = await protocolCards(c, where, signal);
+    fill(title, c.protocol.includes("MQTT") ? c.user_provided_name : name);
     fill(badges, state(c.state), badge(c.protocol, "Protocol"), c.ssl && badge("TLS", "Encrypted"));
     flow.draw([
       { name: "From client", points: rates(c.recv_oct_details), text: octets(c.recv_oct_details) },
@@ -74,17 +94,14 @@ function connection(ctx, name) {
     ], 60, (n) => bytes(Math.round(n)));
     fill(details, facts([
       ["User", c.user], ["Vhost", c.vhost], ["Client", `${c.peer_host}:${c.peer_port}`], ["Connected", `${date(c.connected_at)}, ${duration(Date.now() - c.connected_at)} ago`],
-      ["Login", c.auth_mechanism], ["Heartbeat", c.timeout ? `${c.timeout} s` : "off"], ["Max frame size", bytes(c.frame_max)], ["Channels", `${num(c.channels)} of ${num(c.channel_max)}`],
+      ["Login", c.auth_mechanism], ["Heartbeat", c.timeout ? `${c.timeout} s` : "off"], ["Node", c.node], ["Container ID", c.container_id],
+      ["Max frame size", c.frame_max ? bytes(c.frame_max) : null], ["Channels", c.channel_max > 1 ? `${num(c.channels)} of ${num(c.channel_max)}` : null],
       ["TLS", c.ssl_protocol && `${c.ssl_protocol.replace("tlsv", "")}, ${c.ssl_cipher}`],
       ["Certificate", c.peer_cert_subject], ["Issuer", c.peer_cert_issuer], ["Validity", c.peer_cert_validity],
       ["Received", bytes(c.recv_oct)], ["Sent", bytes(c.send_oct)],
     ]));
     fill(client, objectFacts(Object.fromEntries(Object.entries(c.client_properties).map(([k, v]) => [k, show(v)])), "No client properties."));
-    fill(list, table("Channels", channelColumns, channels, "No channels."));
-    if (c.protocol !== "AMQP 1-0") return;
-    const rows = (await get(`${where}/sessions`, {}, signal)).flatMap((s) => [...s.incoming_links, ...s.outgoing_links]);
-    links.hidden = false;
-    fill(links, card("Links", table("Links", linkColumns, rows, "No links.")));
+    fill(parts, cards);
   };
   const close = () => formDialog("Close connection", [{ name: "reason", label: "Reason (sent to the client)", value: "Closed by an operator", wide: true }], "Disconnect", async (v) => {
     await del(where, {}, { "X-Reason": v.reason.replace(/[^\x20-\x7e]/g, "?") });
@@ -95,10 +112,10 @@ function connection(ctx, name) {
     title: name, every: 3000, refresh, missing: "This connection is closed.", back: ["connections", "All connections"],
     content: [
       h("header", { class: "head" },
-        h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("connections") }, "Connections")), h("h1", {}, name), badges),
+        h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("connections") }, "Connections")), title, badges),
         h("div", { class: "buttons" }, h("button", { type: "button", class: "danger", onclick: close }, "Close"))),
       findingsFor(ctx, "connection", name),
-      h("div", { class: "grid two" }, flow.el, card("Details", details)), card("Channels", list), links, card("Client properties", client),
+      h("div", { class: "grid two" }, flow.el, card("Details", details)), parts, card("Client properties", client),
     ],
   };
 }
@@ -112,7 +129,7 @@ function channel(ctx, name) {
     fill(tiles,
       tile("Unacked", num(c.messages_unacknowledged), "awaiting acknowledgement"),
       tile("Unconfirmed", num(c.messages_unconfirmed), c.confirm ? "awaiting confirmation" : "confirms are off"),
-      tile("Prefetch", c.prefetch_count ? num(c.prefetch_count) : "unlimited", c.global_prefetch_count ? `${num(c.global_prefetch_count)} for the channel` : "per consumer"),
+      tile("Prefetch", prefetch(c), c.global_prefetch_count ? `${num(c.global_prefetch_count)} for the channel` : "per consumer"),
       tile("Consumers", num(c.consumer_count)));
     drawRates(flow, c.message_stats, { publish: "Publish", confirm: "Confirm", deliver_get: "Deliver", ack: "Ack" }, 60);
     fill(details, facts([

@@ -41,6 +41,10 @@ type client struct {
 	retained   []*retainedMessage // still to be sent for the first element of backlog
 	system     *systemWatch       // nil without a $SYS subscription
 
+	// The session's terms at CONNECT, for operators. Guarded by vhost.mu.
+	expiry uint32
+	will   *storedMessage
+
 	// Guarded by the outbox.
 	backlog     []outgoing
 	sentAliases map[string]uint16

@@ -114,6 +114,9 @@ func (s *client) attach(id string) error {
 	if state.expiry, state.disconnected, state.will = expiry, 0, nil; c.Will != nil {
 		state.will = copyMessage(c.Will)
 	}
+	s.vhost.mu.Lock()
+	s.expiry, s.will = expiry, state.will
+	s.vhost.mu.Unlock()
 	if err := s.vhost.save(state); err != nil {
 		return err
 	}

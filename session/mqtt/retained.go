@@ -160,37 +160,49 @@ func (v *vhost) retain(p *wire.Publish, origin string) error {
 // match returns the messages whose topics match a filter, ordered by topic.
 func (r *retainedStore) match(filter string) []*retainedMessage {
 	r.mu.Lock()
-	found := r.root.collect(nil, filter, true)
+	found := r.root.collect(filter, true)
 	r.mu.Unlock()
 	slices.SortFunc(found, func(a, b *retainedMessage) int { return strings.Compare(a.Topic, b.Topic) })
 	return found
 }
 
-// collect appends the matches below n. With hideReserved, a wildcard skips levels that start with "$".
-func (n *topicNode) collect(found []*retainedMessage, filter string, hideReserved bool) []*retainedMessage {
-	level, rest, more := strings.Cut(filter, "/")
-	if level == "#" {
-		if rest, more = "#", true; n.message != nil {
-			found = append(found, n.message)
+// collect returns the messages of walk.
+func (n *topicNode) collect(filter string, hideReserved bool) (found []*retainedMessage) {
+	n.walk(filter, hideReserved, func(m *retainedMessage) {
+		if m != nil {
+			found = append(found, m)
 		}
+	})
+	return found
+}
+
+// walk calls visit for each level below n that it looks at, with the level's message if that
+// matches, and otherwise with nil. The tree may change during the calls. With hideReserved, a
+// leading wildcard skips levels that start with "$".
+func (n *topicNode) walk(filter string, hideReserved bool, visit func(*retainedMessage)) {
+	level, rest, more := strings.Cut(filter, "/")
+	if level == "#" { // it also matches its parent
+		rest, more = "#", true
+		visit(n.message)
+	} else {
+		visit(nil)
 	}
-	visit := func(child *topicNode) {
+	descend := func(child *topicNode) {
 		if more {
-			found = child.collect(found, rest, false)
-		} else if child.message != nil {
-			found = append(found, child.message)
+			child.walk(rest, false, visit)
+		} else {
+			visit(child.message)
 		}
 	}
 	if level == "+" || level == "#" {
 		for name, child := range n.children {
 			if !hideReserved || !strings.HasPrefix(name, "$") {
-				visit(child)
+				descend(child)
 			}
 		}
 	} else if child := n.children[level]; child != nil {
-		visit(child)
+		descend(child)
 	}
-	return found
 }
 
 // expireRetained deletes the expired messages and schedules the next expiry.
@@ -198,7 +210,7 @@ func (v *vhost) expireRetained() {
 	r, at := &v.retained, now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, m := range r.root.collect(nil, "#", false) {
+	for _, m := range r.root.collect("#", false) {
 		if m.expired(at) {
 			r.swap(&r.root, v.hub.mapping.delivered(m.Topic), nil)
 			v.forget(m.records()...)

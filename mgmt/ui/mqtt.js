@@ -1,0 +1,132 @@
+// MQTT sessions and retained messages.
+import { get, path, post } from "./api.js";
+import { badge, bytes, card, date, duration, facts, fill, h, link, num, table } from "./dom.js";
+import { ask, form } from "./form.js";
+import { listPage, pagedList } from "./list.js";
+
+/** @typedef {Record<string, any>} Session */
+
+const NEVER = 2 ** 32 - 1;
+
+/** @param {Record<string, any>} ctx */
+export function mqtt(ctx) {
+  const [tab, vhost, id] = ctx.rest;
+  if (id !== undefined) return session(vhost, id);
+  const shown = tab === "retained" ? tab : "sessions";
+  const page = (shown === "retained" ? retained : sessions)(ctx);
+  const tabs = [["sessions", "Sessions"], ["retained", "Retained messages"]]
+    .map(([name, title]) => h("a", { href: link("mqtt", name), "aria-current": name === shown && "page" }, title));
+  return { ...page, content: [h("nav", { class: "tabs", "aria-label": "MQTT" }, tabs), page.content] };
+}
+
+/** @param {Session} s */
+const state = (s) => badge(s.state, "State", s.connection ? "good" : "");
+
+/** @param {Session} s */
+function expiry(s) {
+  if (s.expires_at) return date(s.expires_at);
+  if (s.expiry_interval === NEVER) return "never";
+  return s.expiry_interval ? `${duration(s.expiry_interval * 1000)} after a disconnect` : "on disconnect";
+}
+
+/** @param {Record<string, any>} ctx */
+const sessions = (ctx) => listPage(ctx, {
+  title: "MQTT sessions", what: "sessions", by: "client ID", vhosts: true, empty: "No MQTT sessions.",
+  where: () => `/mqtt/sessions${ctx.vhost && path(ctx.vhost)}`,
+  columns: [
+    { title: "Client ID", sort: "client_id", class: "name", cell: (s) => h("a", { href: link("mqtt", "sessions", s.vhost, s.client_id) }, s.client_id) },
+    { title: "Vhost", sort: "vhost", cell: (s) => s.vhost },
+    { title: "User", sort: "user", cell: (s) => s.user },
+    { title: "State", phone: true, sort: "state", cell: state },
+    { title: "Subscriptions", sort: "subscription_count", num: true, cell: (s) => num(s.subscription_count) },
+    { title: "Queued", phone: true, sort: "messages", num: true, cell: (s) => num(s.messages) },
+    { title: "Expires", cell: expiry },
+  ],
+});
+
+/** The state of a session, for its own page and that of its connection. @param {Session} s */
+export function sessionCards(s) {
+  /** @param {string} name */
+  const queue = (name) => h("a", { href: link("queues", s.vhost, name) }, name);
+  const w = s.will, hidden = s.subscription_count - s.subscriptions.length;
+  return [
+    h("div", { class: "grid two" },
+      card("Session", facts([
+        ["State", state(s)], ["Connection", s.connection && h("a", { href: link("connections", s.connection) }, s.connection)],
+        ["Disconnected", s.disconnected_at && date(s.disconnected_at)], ["Expires", expiry(s)],
+        ["Prefetch", s.prefetch_count && num(s.prefetch_count)], ["Queue", s.queue && queue(s.queue)], ["Queued", num(s.messages)],
+      ])),
+      card("Will", w ? facts([
+        ["Topic", w.topic], ["QoS", w.qos], ["Retain", w.retain ? "yes" : "no"], ["Delay", duration(w.delay_interval * 1000)], ["Size", bytes(w.payload_bytes)],
+      ]) : h("p", { class: "empty" }, "No will."))),
+    card("Subscriptions", table("Subscriptions", [
+      { title: "Topic filter", class: "name", cell: (sub) => sub.filter },
+      { title: "QoS", num: true, cell: (sub) => sub.qos },
+      { title: "Options", cell: (sub) => [sub.no_local && "no local", sub.retain_as_published && "retain as published"].filter(Boolean).join(", ") },
+      { title: "Queue", class: "optional", cell: (sub) => queue(sub.queue) },
+    ], s.subscriptions, "No subscriptions."), hidden > 0 && h("p", { class: "quiet" }, `${num(hidden)} more are not shown.`)),
+  ];
+}
+
+/** @param {string} vhost @param {string} id */
+function session(vhost, id) {
+  const owner = h("p", { class: "quiet" }), body = h("div", { class: "grid" });
+  /** @param {AbortSignal} signal */
+  const refresh = async (signal) => {
+    const s = await get(path("mqtt", "sessions", vhost, id), {}, signal);
+    fill(owner, `User ${s.user}, vhost ${vhost}`);
+    fill(body, sessionCards(s));
+  };
+  return {
+    title: id, every: 3000, refresh, missing: "This session has ended.", back: ["mqtt", "All MQTT sessions"],
+    content: [h("header", { class: "head" }, h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("mqtt") }, "MQTT sessions")), h("h1", {}, id), owner)), body],
+  };
+}
+
+/** @param {Record<string, any>} ctx */
+function retained(ctx) {
+  const vhost = ctx.vhost || (ctx.vhosts.includes("/") ? "/" : ctx.vhosts[0]), where = path("mqtt", "retained", vhost);
+  const query = { topic_filter: ctx.query.get("filter") ?? "#" };
+  const denied = h("p", { class: "problem", role: "alert" });
+  /** @param {string} filter @param {string} [typed] */
+  const remove = (filter, typed) => ask("Delete retained messages", `New subscribers to ${filter} will get no retained message.`, "Delete", async () => {
+    const { deleted, refused } = await post(`${where}/delete`, { topic_filter: filter });
+    ctx.refresh();
+    return `${num(deleted)} deleted${refused ? `, ${num(refused)} kept for lack of permission` : ""}.`;
+  }, typed);
+  const list = pagedList(ctx, {
+    title: "Topics", what: "retained messages", by: "text in the topic", where: () => where, query, empty: "No retained messages.",
+    columns: [
+      { title: "Topic", sort: "topic", class: "name", cell: (m) => m.topic },
+      { title: "Payload", class: "preview", optional: true, cell: (m) => [m.payload_encoding === "base64" && badge("base64", "Payload encoding"), h("code", {}, m.payload)] },
+      { title: "Size", sort: "payload_bytes", num: true, cell: (m) => bytes(m.payload_bytes) },
+      { title: "QoS", num: true, optional: true, cell: (m) => m.qos },
+      { title: "Publisher", sort: "client_id", optional: true, cell: (m) => m.client_id },
+      { title: "Expires", optional: true, cell: (m) => (m.expires_at ? date(m.expires_at) : "never") },
+      { title: "Actions", class: "act", cell: (m) => h("button", { type: "button", class: "small", "aria-label": `Delete ${m.topic}`, onclick: () => remove(m.topic) }, "Delete") },
+    ],
+  });
+  /** @param {{ filter: string }} values */
+  const apply = ({ filter }) => {
+    query.topic_filter = filter;
+    ctx.query.set("filter", filter);
+    ctx.query.delete("page");
+    ctx.remember(ctx.query);
+    ctx.refresh();
+  };
+  /** @param {AbortSignal} signal */
+  const refresh = (signal) => list.refresh(signal).then(() => fill(denied), (e) => {
+    if (e.error !== "not_authorised") throw e;
+    fill(denied, `This user may not subscribe to ${query.topic_filter}. Try a narrower topic filter.`);
+  });
+  return {
+    title: "Retained messages", vhosts: true, every: 10_000, refresh,
+    content: [
+      h("header", { class: "head" }, h("div", {}, h("h1", {}, "Retained messages"), h("p", { class: "quiet" }, `Vhost ${vhost}`))),
+      card(null, form([{ name: "filter", label: "Topic filter", value: query.topic_filter, required: true, wide: true, hint: "Such as home/+/temperature or home/#" }], [
+        { text: "Show", run: apply }, { text: "Delete all matching", kind: "danger", run: (v) => remove(v.filter, v.filter) },
+      ], { label: "Topic filter" })),
+      denied, list.content,
+    ],
+  };
+}

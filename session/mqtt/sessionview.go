@@ -1,0 +1,138 @@
+package mqtt
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/broker"
+	wire "github.com/firemq/firemq/internal/frames/mqtt"
+)
+
+// SessionView describes a session for operators.
+type SessionView struct {
+	User          string
+	Connection    *broker.ConnInfo // nil while the client is offline
+	Queue         string           // exists only after a subscription that is not shared
+	Persistent    bool
+	Expiry        uint32 // seconds after a disconnect
+	Disconnected  int64  // Unix ms; 0 while the client is connected
+	Prefetch      int    // 0 while the client is offline
+	Will          *WillView
+	Subscriptions int
+}
+
+// WillView describes a will without its payload, which only subscribers may read.
+type WillView struct {
+	Topic  string
+	QoS    byte
+	Retain bool
+	Delay  uint32 // seconds
+	Size   int
+}
+
+// SubscriptionView describes a subscription for operators.
+type SubscriptionView struct {
+	Filter, Queue              string
+	QoS                        byte
+	NoLocal, RetainAsPublished bool
+	ID                         uint32
+}
+
+// findVHost returns nil if MQTT has not been used in the vhost.
+func (h *Hub) findVHost(state broker.State) *vhost {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.vhosts[state]
+}
+
+// ClientIDs returns the sorted client IDs of a vhost's sessions whose user passes keep.
+func (h *Hub) ClientIDs(vhost string, keep func(user string) bool) []string {
+	state, _ := h.broker.State(vhost)
+	v := h.findVHost(state)
+	if v == nil {
+		return nil
+	}
+	v.mu.Lock()
+	ids := make([]string, 0, len(v.sessions))
+	for id, s := range v.sessions {
+		if keep(s.user) {
+			ids = append(ids, id)
+		}
+	}
+	v.mu.Unlock()
+	slices.Sort(ids)
+	return ids
+}
+
+// inspect calls f with a session whose subscriptions cannot change, and reports whether it exists.
+func (h *Hub) inspect(vhost, clientID string, f func(*sessionState)) bool {
+	state, _ := h.broker.State(vhost)
+	v := h.findVHost(state)
+	if v == nil {
+		return false
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	s := v.sessions[clientID]
+	if s == nil {
+		return false
+	}
+	if s.owner != nil {
+		s.owner.Lock()
+		defer s.owner.Outbox.Unlock()
+	}
+	f(s)
+	return true
+}
+
+// Session describes the session of a client ID.
+func (h *Hub) Session(vhost, clientID string) (view SessionView, exists bool) {
+	exists = h.inspect(vhost, clientID, func(s *sessionState) {
+		view = SessionView{User: s.user, Queue: s.queue, Persistent: s.persistent}
+		view.Subscriptions = len(s.subscriptions.byFilter)
+		// The session's own expiry and will belong to the reader of a connected client.
+		if c := s.owner; c != nil {
+			view.Connection = &c.Info
+			view.Prefetch = c.window
+			view.Expiry = c.expiry
+			view.Will = describeWill(c.will, c.expiry)
+			return
+		}
+		view.Expiry = s.expiry
+		view.Disconnected = s.disconnected
+		view.Will = describeWill(s.will, s.expiry)
+	})
+	return view, exists
+}
+
+func describeWill(m *storedMessage, sessionExpiry uint32) *WillView {
+	if m == nil {
+		return nil
+	}
+	delay, _ := m.Properties.Number(wire.WillDelay)
+	return &WillView{Topic: m.Topic, QoS: m.QoS, Retain: m.Retain, Delay: min(delay, sessionExpiry), Size: len(m.Payload)}
+}
+
+// Subscriptions returns the first limit subscriptions of a session, ordered by filter.
+func (h *Hub) Subscriptions(vhost, clientID string, limit int) []SubscriptionView {
+	var all []*subscription
+	var queue string
+	h.inspect(vhost, clientID, func(s *sessionState) {
+		all = slices.Collect(maps.Values(s.subscriptions.byFilter))
+		queue = s.queue
+	})
+	slices.SortFunc(all, func(a, b *subscription) int { return strings.Compare(a.filter, b.filter) })
+	views := make([]SubscriptionView, min(limit, len(all)))
+	for i := range views {
+		sub := all[i]
+		views[i] = SubscriptionView{
+			Filter: sub.filter, Queue: queue, QoS: sub.options.QoS(), ID: sub.id,
+			NoLocal: sub.options.NoLocal(), RetainAsPublished: sub.options.RetainAsPublished(),
+		}
+		if sub.sharedQueue != "" {
+			views[i].Queue = sub.sharedQueue
+		}
+	}
+	return views
+}
