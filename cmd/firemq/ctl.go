@@ -66,7 +66,7 @@ Use --json for machine-readable output.`,
 		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.brokerVerbs())...)
-	root.AddCommand(x.superStreamVerbs()...)
+	root.AddCommand(slices.Concat(x.superStreamVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
 	root.AddCommand(x.backupVerb(), x.acknowledgeLossesVerb())
 	return root
 }
@@ -326,6 +326,8 @@ func refused(status int, body []byte, path string) error {
 	if json.Unmarshal(body, &e) == nil && e.Reason != nil {
 		if s, ok := e.Reason.(string); ok {
 			text = strings.Join(strings.Fields(html.UnescapeString(s)), " ") // the API escapes its reasons, as RabbitMQ does
+		} else if missing := missingObject(e.Reason); missing != "" {
+			text = missing
 		} else if p, err := json.Marshal(e.Reason); err == nil {
 			text = string(p)
 		}
@@ -346,6 +348,19 @@ func refused(status int, body []byte, path string) error {
 		text += ": wait a second, then retry with the correct --user and --pass"
 	}
 	return &refusal{status, text}
+}
+
+// missingObject translates a reason such as ["no_such_user", NAME], and returns "" for any other.
+func missingObject(reason any) string {
+	term, _ := reason.([]any)
+	if len(term) != 2 {
+		return ""
+	}
+	kind, found := strings.CutPrefix(fmt.Sprint(term[0]), "no_such_")
+	if !found {
+		return ""
+	}
+	return fmt.Sprintf("%s %s not found: see firemq ctl list %ss", kind, printable(fmt.Sprint(term[1])), kind)
 }
 
 // absent says what is not there, by the path of the request and the API's reason: "firemq ctl list" shows what is.
@@ -370,11 +385,17 @@ func absent(path, reason string) string {
 		return fmt.Sprintf("shovel %s not found in vhost %s: see firemq ctl list shovels", names[2], names[1])
 	case kind == "parameters" && len(names) > 1:
 		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
-	case kind == "permissions" && len(names) > 1:
-		return fmt.Sprintf("user %s, vhost %s or their permissions not found: see firemq ctl list permissions", names[1], names[0])
+	case kind == "mqtt" && len(names) > 2 && names[0] == "sessions":
+		return fmt.Sprintf("MQTT session %s not found in vhost %s: see firemq ctl list mqtt-sessions", names[2], names[1])
+	case kind == "mqtt" && len(names) > 1:
+		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
+	case (kind == "permissions" || kind == "topic-permissions") && len(names) > 1:
+		return fmt.Sprintf("user %s, vhost %s or their permissions not found: see firemq ctl list %s", names[1], names[0], kind)
+	case kind == "user-limits":
+		return fmt.Sprintf("user %s not found: see firemq ctl list users", names[0])
 	case kind == "users" || kind == "connections":
 		return fmt.Sprintf("%s %s not found: see firemq ctl list %s", what, names[0], kind)
-	case kind == "vhosts" || len(names) == 1 || reason == "vhost_not_found":
+	case kind == "vhosts" || kind == "vhost-limits" || len(names) == 1 || reason == "vhost_not_found":
 		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[0])
 	case kind == "queues" || kind == "exchanges" || kind == "policies":
 		return fmt.Sprintf("%s %s not found in vhost %s: see firemq ctl list %s", what, names[1], names[0], kind)

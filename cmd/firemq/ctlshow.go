@@ -24,8 +24,9 @@ var retainedColumn = column{"RETAINED", "messages_dlx"}
 
 // These columns come last, and are shown only if a row has a value.
 var (
-	clientIDColumn = column{"CLIENT-ID", "client_properties.client_id"}
-	lagColumn      = column{"LAG", "offset_lag"}
+	clientIDColumn  = column{"CLIENT-ID", "client_properties.client_id"}
+	containerColumn = column{"CONTAINER-ID", "container_id"}
+	lagColumn       = column{"LAG", "offset_lag"}
 )
 
 // show prints a list as a table, or as it came.
@@ -45,7 +46,7 @@ func (x *ctl) show(p []byte, columns []column) error {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == retainedColumn })
 	}
 	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		return (c == clientIDColumn || c == lagColumn || c == storedColumn) &&
+		return slices.Contains([]column{clientIDColumn, containerColumn, lagColumn, storedColumn}, c) &&
 			!slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, c.field) != "" })
 	})
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
@@ -128,7 +129,7 @@ var lists = map[string]struct {
 	"bindings": {"bindings", true, []column{{"SOURCE", "source"}, {"KIND", "destination_type"}, {"DESTINATION", "destination"},
 		{"KEY", "routing_key"}, {"ARGUMENTS", "arguments"}}},
 	"connections": {"connections", false, []column{{"NAME", "name"}, {"USER", "user"}, {"VHOST", "vhost"}, {"PROTOCOL", "protocol"},
-		{"STATE", "state"}, {"CHANNELS", "channels"}, {"CLIENT", "client_properties.product"}, clientIDColumn}},
+		{"STATE", "state"}, {"CHANNELS", "channels"}, {"CLIENT", "client_properties.product"}, clientIDColumn, containerColumn}},
 	"channels": {"channels", false, []column{{"NAME", "name"}, {"USER", "user"}, {"VHOST", "vhost"}, {"CONSUMERS", "consumer_count"},
 		{"UNACKED", "messages_unacknowledged"}, {"UNCONFIRMED", "messages_unconfirmed"}, {"PREFETCH", "prefetch_count"}}},
 	"consumers": {"consumers", true, []column{{"QUEUE", "queue.name"}, {"TAG", "consumer_tag"}, {"ACK", "ack_required"}, {"PREFETCH", "prefetch_count"},
@@ -139,11 +140,18 @@ var lists = map[string]struct {
 	"vhosts":      {"vhosts", false, []column{{"NAME", "name"}, {"DESCRIPTION", "description"}, {"MESSAGES", "messages"}, {"QUEUE TYPE", "default_queue_type"}}},
 	"policies":    {"policies", true, []column{{"NAME", "name"}, {"PATTERN", "pattern"}, {"APPLIES TO", "apply-to"}, {"PRIORITY", "priority"}, {"DEFINITION", "definition"}}},
 	"permissions": {"permissions", false, []column{{"USER", "user"}, {"VHOST", "vhost"}, {"CONFIGURE", "configure"}, {"WRITE", "write"}, {"READ", "read"}}},
+
+	"topic-permissions": {"topic-permissions", false, []column{{"USER", "user"}, {"VHOST", "vhost"}, {"EXCHANGE", "exchange"}, {"WRITE", "write"}, {"READ", "read"}}},
+	"user-limits":       {"user-limits", false, []column{{"USER", "user"}, {"MAX-CONNECTIONS", "value.max-connections"}, {"MAX-CHANNELS", "value.max-channels"}}},
+	"vhost-limits":      {"vhost-limits", false, []column{{"VHOST", "vhost"}, {"MAX-CONNECTIONS", "value.max-connections"}, {"MAX-QUEUES", "value.max-queues"}}},
+	"mqtt-sessions": {"mqtt/sessions", true, []column{{"CLIENT-ID", "client_id"}, {"USER", "user"}, {"STATE", "state"},
+		{"SUBSCRIPTIONS", "subscription_count"}, {"MESSAGES", "messages"}, {"EXPIRY-SECONDS", "expiry_interval"}, {"WILL", "will.topic"}}},
 }
 
 // listNames are the kinds of objects in the order of the manual.
 var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions", "shovels",
-	"streams", "stream-consumers", "stream-publishers", "super-streams"}
+	"streams", "stream-consumers", "stream-publishers", "super-streams",
+	"topic-permissions", "user-limits", "vhost-limits", "mqtt-sessions"}
 
 func (x *ctl) showVerbs() []*cobra.Command {
 	var allVHosts bool

@@ -82,6 +82,26 @@ func (x *ctl) userVerbs() []*cobra.Command {
 	return []*cobra.Command{addUser, changePassword, setTags, deleteUser, setPermissions, clearPermissions}
 }
 
+func (x *ctl) topicPermissionVerbs() []*cobra.Command {
+	var write, read string
+	set := x.verb("set-topic-permissions USER EXCHANGE", "Limit a user's routing keys on a topic exchange; omitted patterns allow everything", func(a []string) error {
+		body := map[string]any{"exchange": a[1], "write": write, "read": read}
+		return x.change("PUT", api.Path("topic-permissions", x.vhost, a[0]), body,
+			"topic permissions of %s on %s in %s set", printable(a[0]), printable(a[1]), printable(x.vhost))
+	})
+	set.Example = `  firemq ctl set-topic-permissions device amq.topic --write '^devices\.{client_id}\.' --read '^commands\.'`
+	set.Flags().StringVar(&write, "write", ".*", "pattern of routing keys that the user may publish with")
+	set.Flags().StringVar(&read, "read", ".*", "pattern of binding keys that the user may bind or subscribe with")
+	remove := x.verb("clear-topic-permissions USER [EXCHANGE]", "Let a user use any routing key on one exchange, or on all", func(a []string) error {
+		if len(a) > 1 && a[1] == "" { // the API would take it for all exchanges
+			return usagef("EXCHANGE is empty: see %s --help", x.c.CommandPath())
+		}
+		path := api.Path("topic-permissions", append([]string{x.vhost}, a...)...)
+		return x.change("DELETE", path, nil, "topic permissions of %s in %s cleared", printable(a[0]), printable(x.vhost))
+	})
+	return []*cobra.Command{set, remove}
+}
+
 // knownTags are those that mean something.
 var knownTags = []string{"administrator", "monitoring", "policymaker", "management", "impersonator"}
 

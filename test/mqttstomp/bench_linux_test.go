@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/mgmt/api"
 )
 
 const crowd = 10_000
@@ -56,4 +59,51 @@ func BenchmarkFanout(t *testing.B) {
 			t.ReportMetric(0, "ns/op")
 		})
 	}
+}
+
+// BenchmarkListRetained pages through 100,000 retained messages beside a client that publishes
+// retained messages one at a time. Quiet and busy periods alternate, and the publisher's figures
+// are their ratios. The lister pauses as long as each page takes, which leaves the publisher a core.
+func BenchmarkListRetained(t *testing.B) {
+	b := fireMQ(t)
+	pub := b.device(t, "pub")
+	pub.SetDeadline(time.Time{})
+	retainMany(pub, "devices", 100_000)
+	equal(t, fetch[api.Page[api.RetainedMessage]](t, b, "/api/mqtt/retained/%2F").TotalCount, 100_000)
+	before, peak := b.residentKiB(), 0.0
+	var pages []time.Duration
+	var latencies [2][]time.Duration
+	for period := range 20 {
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for end := time.Now().Add(time.Second / 2); time.Now().Before(end); {
+				start := time.Now()
+				pub.deliver(retained("live", "1"))
+				latencies[period%2] = append(latencies[period%2], time.Since(start))
+			}
+		}()
+		for busy := period%2 == 1; busy; {
+			start := time.Now()
+			b.api(t, "GET", fmt.Sprint("/api/mqtt/retained/%2F?page_size=500&page=", 1+len(pages)%200), "")
+			pages = append(pages, time.Since(start))
+			peak = max(peak, b.residentKiB())
+			select {
+			case <-done:
+				busy = false
+			case <-time.After(time.Since(start)):
+			}
+		}
+		<-done
+	}
+	quantile := func(all []time.Duration, q float64) float64 {
+		slices.Sort(all)
+		return all[int(q*float64(len(all)-1))].Seconds()
+	}
+	t.ReportMetric(1000*quantile(pages, 0.5), "ms/page")
+	t.ReportMetric((peak-before)/1024, "MiB-growth")
+	t.ReportMetric(float64(len(latencies[1]))/float64(len(latencies[0])), "publish-rate-ratio")
+	t.ReportMetric(quantile(latencies[1], 0.99)/quantile(latencies[0], 0.99), "publish-p99-ratio")
+	t.ReportMetric(1000*quantile(latencies[1], 0.99), "ms-publish-p99")
+	t.ReportMetric(0, "ns/op")
 }
