@@ -466,7 +466,7 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		return x.change("PUT", api.Path("vhosts", a[0]), body, "vhost %s added", printable(a[0]))
 	})
 	addVHost.Flags().StringVar(&description, "description", "", "description of the vhost")
-	addVHost.Flags().StringVar(&queueType, "default-queue-type", "", "type of queues declared without x-queue-type: classic or quorum")
+	addVHost.Flags().StringVar(&queueType, "default-queue-type", "", "type of queues declared without x-queue-type: classic, quorum or stream")
 	deleteVHost := x.verb("delete-vhost VHOST", "Delete a vhost and all its queues, exchanges and messages", func(a []string) error {
 		return x.change("DELETE", api.Path("vhosts", a[0]), nil, "vhost %s deleted", printable(a[0]))
 	})
