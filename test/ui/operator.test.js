@@ -47,7 +47,7 @@ test("a truncated binary payload downloads in full, despite a malformed x-death"
   }
   const page = await open(t, { hash: "#/queues/%2F/large?tab=messages" });
   await button(page, "Peek").click();
-  await button(page, "#2").click();
+  await button(page.locator(".card", { hasText: "Peek or take" }), "#2").click();
   assert.ok(bodies[1].equals(await download(page, "Download")));
   await api("DELETE", "/queues/%2F/large/contents");
   await button(page, "Download").click();
@@ -78,7 +78,7 @@ test("connections and channels filter by client name and vhost", async (t) => {
   const page = await open(t);
   for (const list of ["connections", "channels"]) {
     await page.goto(`${base}/#/${list}?name=absent`);
-    await see(page, `None of 1 ${list}`);
+    await see(page, "Nothing matches the filter.");
     await page.getByRole("searchbox").fill("orders-worker");
     await see(page, "1–1 of 1");
     await checkPage(page, list);

@@ -288,7 +288,8 @@ test("hostile names and payloads are only text", async (t) => {
   await page.getByRole("cell", { name: evil }).first().waitFor();
   await page.getByRole("tab", { name: "Messages" }).click();
   await button(page, "Peek").click();
-  assert.equal(await page.locator(".message pre").innerText(), evil);
+  await page.locator(".message pre").nth(1).waitFor();
+  assert.deepEqual(await page.locator(".message pre").allInnerTexts(), [evil, evil]); // browsed and peeked
   assert.equal(await elements(), 0);
   await page.getByRole("tab", { name: "Bindings" }).click();
   await button(page, "Unbind").click();
