@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	amqp1 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
@@ -107,6 +109,36 @@ func TestBrowseShowsRoutedAndLargeMessages(t *testing.T) {
 	equal(t, []any{m.State, m.Exchange, m.RoutingKey, m.PayloadBytes, m.Properties["headers"]}, "[stored amq.direct key 5000000 map[n:7]]")
 	equal(t, s.browse("offset=1&count=1").Messages[0].Payload == large, true)
 	equal(t, payloads(s.browse("header=n%3D7&truncate=1")), "[1:0]")
+}
+
+func TestBrowseShowsOtherProtocols(t *testing.T) {
+	s := newScene(t, startFireMQ(t, t.TempDir(), "--stomp=127.0.0.1:0", "--mqtt=127.0.0.1:0"), "s")
+	check(t, s.channel(t).QueueBind("s", "t", "amq.topic", false, nil))
+	for offset, p := range [][2]string{
+		{"STOMP", "CONNECT\nlogin:guest\npasscode:guest\n\n\x00SEND\ndestination:/topic/t\ncolour:red\n\nstomp\x00"},
+		{"MQTT", "\x10\x1c\x00\x04MQTT\x04\xc2\x00\x00\x00\x02id\x00\x05guest\x00\x05guest\x30\x07\x00\x01tmqtt"},
+	} {
+		c, err := net.Dial("tcp", bannerAddress(s.fire, p[0]))
+		check(t, err)
+		defer c.Close()
+		_, err = c.Write([]byte(p[1]))
+		check(t, err)
+		s.awaitHTTP(t, "/api/queues/%2F/s", fmt.Sprint(`"committed_offset":`, offset))
+	}
+	login := &amqp1.ConnOptions{SASLType: amqp1.SASLTypePlain("guest", "guest")}
+	conn, err := amqp1.Dial(t.Context(), "amqp://"+brokertest.Address(t, s.amqpURL), login)
+	check(t, err)
+	defer conn.Close()
+	session, err := conn.NewSession(t.Context(), nil)
+	check(t, err)
+	sender, err := session.NewSender(t.Context(), "/queues/s", nil)
+	check(t, err)
+	m := amqp1.NewMessage([]byte("amqp10"))
+	m.ApplicationProperties = map[string]any{"colour": "red"}
+	check(t, sender.Send(t.Context(), m, nil))
+
+	equal(t, payloads(s.browse("")), "[0:stomp 1:mqtt 2:amqp10]")
+	equal(t, payloads(s.browse("header=colour%3Dred")), "[0:stomp 2:amqp10]")
 }
 
 func TestBrowseReportsRetention(t *testing.T) {

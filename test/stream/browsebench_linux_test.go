@@ -1,9 +1,10 @@
 package stream
 
 import (
-	"encoding/json"
+	"bytes"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -13,8 +14,6 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
-
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 var (
@@ -26,37 +25,36 @@ var (
 // writes to the same stream as fast as it can. Rounds with and without browsing alternate, so that
 // other load on the machine affects both alike.
 func BenchmarkBrowse(b *testing.B) {
-	const size, rounds, perRound = 1000, 20, 100_000
+	const size, rounds, perRound = 1000, 40, 50_000
 	count := max(int(*browseBytes/size)/batchSize, 1) * batchSize
 	g := startFireMQ(b, b.TempDir())
 	env := g.connect(b)
 	check(b, env.DeclareStream("s", client.NewStreamOptions()))
 	r := randomBrowser{url: g.fire.HTTPURL, messages: count, first: time.Now()}
-	write(b, env, "s", count, size)
-	r.span = time.Since(r.first)
 	defer http.DefaultClient.CloseIdleConnections()
 
-	var elapsed [2]time.Duration
-	var peak [2]float64
-	publish := func(mode int) {
-		stop, result := make(chan struct{}), make(chan float64)
+	var fill, alone, browsed struct {
+		elapsed time.Duration
+		peakMiB float64
+	}
+	publish := func(messages int, elapsed *time.Duration, peakMiB *float64) {
+		stop, result := make(chan struct{}), make(chan float64, 1)
 		go func() { result <- peakMemory(g.pid, stop) }()
 		began := time.Now()
-		write(b, env, "s", perRound, size)
-		elapsed[mode] += time.Since(began)
+		write(b, env, "s", messages, size)
+		*elapsed += time.Since(began)
 		close(stop)
-		peak[mode] = max(peak[mode], <-result)
+		*peakMiB = max(*peakMiB, <-result)
 	}
-	publish(0)
-	before := peak[0]
-	elapsed[0] = 0
+	publish(count, &fill.elapsed, &fill.peakMiB)
+	r.span = fill.elapsed
 	for range rounds {
 		stop, result := make(chan struct{}), make(chan error, 1)
 		go func() { result <- r.run(stop) }()
-		publish(1)
+		publish(perRound, &browsed.elapsed, &browsed.peakMiB)
 		close(stop)
 		check(b, <-result)
-		publish(0)
+		publish(perRound, &alone.elapsed, &alone.peakMiB)
 	}
 
 	slices.Sort(r.latencies)
@@ -64,10 +62,10 @@ func BenchmarkBrowse(b *testing.B) {
 	b.ReportMetric(float64(pages), "pages")
 	b.ReportMetric(r.latencies[pages/2].Seconds()*1000, "page-p50-ms")
 	b.ReportMetric(r.latencies[pages*99/100].Seconds()*1000, "page-p99-ms")
-	b.ReportMetric(before, "before-MiB")
-	b.ReportMetric(peak[1]-before, "growth-MiB")
-	b.ReportMetric(rounds*perRound/elapsed[0].Seconds(), "publish-alone-msg/s")
-	b.ReportMetric(elapsed[0].Seconds()/elapsed[1].Seconds(), "publish-rate-ratio")
+	b.ReportMetric(fill.peakMiB, "fill-peak-MiB")
+	b.ReportMetric(browsed.peakMiB-fill.peakMiB, "growth-MiB")
+	b.ReportMetric(rounds*perRound/alone.elapsed.Seconds(), "publish-alone-msg/s")
+	b.ReportMetric(alone.elapsed.Seconds()/browsed.elapsed.Seconds(), "publish-rate-ratio")
 }
 
 // peakMemory samples the anonymous resident memory of a process until stop, in MiB.
@@ -119,7 +117,7 @@ func (r *randomBrowser) run(stop <-chan struct{}) error {
 }
 
 func (r *randomBrowser) page(start string) error {
-	request, err := http.NewRequest("GET", r.url+"/api/queues/%2F/s/messages?count=100&truncate=200&offset="+start, nil)
+	request, err := http.NewRequest("GET", r.url+"/api/queues/%2F/s/messages?count=100&truncate=200&encoding=base64&offset="+start, nil)
 	if err != nil {
 		return err
 	}
@@ -130,10 +128,10 @@ func (r *randomBrowser) page(start string) error {
 		return err
 	}
 	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
 	r.latencies = append(r.latencies, time.Since(began))
-	var page api.Browse
-	err = json.NewDecoder(response.Body).Decode(&page)
-	if err == nil && len(page.Messages) == 0 {
+	// Decoding the JSON would take CPU time from the publisher, which runs in this process.
+	if err == nil && !bytes.HasPrefix(body, []byte(`{"messages":[{`)) {
 		err = fmt.Errorf("no messages at %s: %s", start, response.Status)
 	}
 	return err
