@@ -165,7 +165,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 	}
 	common := func(c *cobra.Command) *cobra.Command {
 		f := c.Flags()
-		f.IntVar(&count, "count", 20, "maximum number of messages")
+		f.IntVar(&count, "count", 100, "maximum number of messages")
 		f.StringVar(&state, "state", "ready", "message state: ready, unacked, delayed or retained")
 		f.StringVar(&cursor, "cursor", "", "resume from the cursor that a previous call printed")
 		f.StringVar(&offset, "offset", "", "`start` of a stream: first, last, an offset, an age such as 1h or an RFC 3339 time; in a queue, the number of messages to skip")

@@ -119,7 +119,7 @@ async function streamClients(q, signal) {
     counter("Published"), counter("Confirmed", "optional"), counter("Errored"),
     { title: "Connection", cell: (p) => connectionLink(p.connection_details.name) },
     { title: "User", cell: (p) => p.connection_details.user },
-  ], publishers, "No publishers use the stream protocol.")), card("Stored offsets", table("Stored offsets", [
+  ], publishers, "No stream protocol publishers are visible.")), card("Stored offsets", table("Stored offsets", [
     { title: "Name", cell: ([n]) => n },
     { title: "Offset", num: true, cell: ([, o]) => num(o) },
     { title: "Lag", num: true, cell: ([, o]) => num(Math.min(Math.max(q.committed_offset - o, 0) || 0, q.messages)) },
