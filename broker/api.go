@@ -116,6 +116,9 @@ type Delivery struct {
 	// Settled is for the session to set when it expects no ack for this one delivery to a consumer
 	// that is not no-ack.
 	Settled bool
+	// MQTTQoS0 is for the session to set with Settled if RabbitMQ would use its MQTT QoS 0 queue type.
+	// It only selects the counter.
+	MQTTQoS0 bool
 	// Seq identifies the message in its queue. It is set for deliveries to consumers.
 	Seq uint64
 	// Offset is the position in a stream, if HasOffset is set.

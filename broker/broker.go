@@ -224,6 +224,8 @@ type Counters struct {
 	// Dead counts the messages that left queues unsettled, by reason (queue.Reason); [1] those of
 	// queues with a dead-letter exchange, [0] those that were dropped.
 	Dead [2][queue.Reasons]atomic.Uint64
+	// DeadQuorum counts, instead of Dead, the messages of quorum queues.
+	DeadQuorum [2][queue.Reasons]atomic.Uint64
 	// DeadAtLeastOnce counts, instead of Dead[1], those forwarded under the at-least-once strategy.
 	DeadAtLeastOnce [queue.Reasons]atomic.Uint64
 	// ReadErrors counts the deliveries postponed because a message could not be read.
@@ -290,7 +292,7 @@ func prepare(o Options) *Broker {
 		routes: route.New[*Queue](),
 		users:  auth.NewStore(),
 		budget: flow.NewBudget(o.Now, o.OnGrowth),
-		census: census{channels: make(map[*Channel]struct{}), past: make(map[string]*MessageStats)},
+		census: census{channels: make(map[*Channel]struct{}), past: make(map[string]*protocolStats)},
 	}
 	b.topo = topology{b: b, nextID: 1, vhosts: map[string]*VHost{}, byID: map[uint64]*Queue{}, globals: map[string]json.RawMessage{}}
 	b.routes.Now = o.Now

@@ -48,6 +48,7 @@ type Channel struct {
 	told     uint64 // the last sequence number confirmed or refused
 	awaiting bool   // the completer will look at wait after a commit
 	gone     bool   // closed: nothing may be sent any more
+	typed    bool   // it has used a quorum queue or a stream, so byType counts
 	out      Delivery
 	stats    MessageStats
 	mode     Mode
@@ -55,6 +56,8 @@ type Channel struct {
 	traced   map[uint64]tracedDelivery // by tag; nil while there are none
 	lateFrom int64                     // Unix ms before which no delivery is late, as long as no timeout changes
 	denied   denied                    // wait for room in limit, or below maxUnacked
+	byType   TypeStats
+	fences   uint64 // pending sequence numbers that are not publishes
 
 	byTag map[string]*Consumer // its consumers; guarded by conn.mu
 
@@ -320,7 +323,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		if d.HasOffset {
 			d.Offset = q.cursor.take(e.Msg)
 		}
-		d.Seq, d.Settled = e.Seq, false
+		d.Seq, d.Settled, d.MQTTQoS0 = e.Seq, false, false
 		ch.sink.Deliver(d)
 		if tapped && !d.Unsent {
 			t.tapOut(ch, q, e.Msg, e.Redelivered)
@@ -332,6 +335,9 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 			ch.nextTag-- // like RabbitMQ: over AMQP a reply takes no tag, it shows the next one
 		}
 		if d.Settled {
+			if d.MQTTQoS0 && !q.isQuorum && !q.isCursor {
+				ch.byType.MQTTQoS0++
+			}
 			c.pending[settled] = *e // the entries before e are no longer needed
 			settled++
 			continue
@@ -360,6 +366,12 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 	ch.conn.flows(t.now)
 	ch.stats.delivered(c.NoAck, uint64(len(c.pending)-settled), redelivered)
 	ch.stats.delivered(true, uint64(settled), 0)
+	if s := ch.typeStats(q); s != nil {
+		s.delivered(c.NoAck, uint64(len(c.pending)-settled), redelivered)
+		s.delivered(true, uint64(settled), 0)
+	} else if q.replies && c.NoAck {
+		ch.byType.DirectReplies += uint64(len(c.pending))
+	}
 	flush := ch.peer.Unlock()
 	if flush {
 		t.touch(ch.peer)
@@ -428,6 +440,9 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		q.stats.GetEmpty++
 		ch.peer.Lock()
 		ch.stats.GetEmpty++
+		if s := ch.typeStats(q); s != nil {
+			s.GetEmpty++
+		}
 		ch.peer.Unlock()
 		return false, nil
 	}
@@ -468,6 +483,9 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		strays = q.id != 0
 	}
 	ch.stats.got(noAck, entry.Redelivered)
+	if s := ch.typeStats(q); s != nil {
+		s.got(noAck, entry.Redelivered)
+	}
 	if ch.peer.Unlock() {
 		t.touch(ch.peer)
 	}

@@ -103,6 +103,11 @@ func (ch *Channel) answer(committed store.Position) (waiting, answered bool) {
 	if ch.waitHead == len(ch.wait) {
 		ch.wait, ch.waitHead = ch.wait[:0], 0
 	}
+	if ch.fences > 0 { // the counter may lag until the last of them is confirmed
+		fences := min(ch.fences, confirmed)
+		ch.fences -= fences
+		confirmed -= fences
+	}
 	ch.stats.Confirm += confirmed
 	return len(ch.wait) > 0, answers > 0 && ch.answered(answers)
 }
@@ -420,6 +425,7 @@ func (ch *Channel) Fence(seq uint64) {
 	c := ch.conn
 	ch.peer.Lock()
 	ch.pledge(pledge{to: seq, pos: c.changed})
+	ch.fences++
 	ch.peer.Unlock()
 	c.changed = 0
 	ch.settleConfirms(c.begin())

@@ -138,13 +138,17 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 }
 
 func (c *Counters) countDead(s *policy.Settings, reason queue.Reason) {
+	dead := &c.Dead
+	if s.Type == policy.Quorum {
+		dead = &c.DeadQuorum
+	}
 	switch {
 	case s.DeadLetterExchange == nil:
-		c.Dead[0][reason].Add(1)
+		dead[0][reason].Add(1)
 	case s.AtLeastOnce():
 		c.DeadAtLeastOnce[reason].Add(1)
 	default:
-		c.Dead[1][reason].Add(1)
+		dead[1][reason].Add(1)
 	}
 }
 

@@ -42,6 +42,7 @@ type Queue struct {
 	dedups  atomic.Bool // it has a window: publishers make keys before they take mu
 	// These say whether stream and cursor are set, without another cache line. Immutable.
 	isStream, isCursor bool
+	isQuorum           bool // declared as a quorum queue, with or without a journal; immutable
 	// window knows repetitions; nil for a queue that does not de-duplicate. Guarded by mu.
 	window *dedup.Window
 	// serves is who got a message last, nil if that one is gone: any goroutine may ask for its memory. Changed under mu.

@@ -43,7 +43,7 @@ type settling struct {
 type settlements struct {
 	list  []settling
 	whole []settleAll
-	acks  uint64 // not counted yet
+	acks  ackTally // not counted yet
 }
 
 // Ack settles the delivery tag, with multiple every outstanding one up to it (tag 0: all of them).
@@ -95,7 +95,7 @@ func (ch *Channel) Settle() *Error {
 	}
 	ch.peer.Lock()
 	done, err := ch.resolve(ch.ops, &ch.settling)
-	ch.countAcks()
+	ch.countAcks(&ch.settling.acks)
 	ch.peer.Unlock()
 	ch.ops = ch.ops[:copy(ch.ops, ch.ops[done:])]
 	ch.finish(settleNow)
@@ -107,12 +107,6 @@ func (s *slot) warm() {
 	if m := s.e.Msg; m != nil {
 		m.Warm()
 	}
-}
-
-// countAcks counts the acks that are about to be carried out. Peer locked.
-func (ch *Channel) countAcks() {
-	ch.stats.Ack += ch.settling.acks
-	ch.settling.acks = 0
 }
 
 // resolve takes the deliveries that ops name off the ring. It stops at the first unknown tag with the
@@ -134,7 +128,7 @@ func (ch *Channel) resolve(ops []op, to *settlements) (done int, err *Error) {
 			s.warm()
 			to.list = append(to.list, settling{s, o.verb, o.requeue, o.requeue})
 			if o.verb == VerbAck {
-				to.acks++
+				ch.tallyAck(&to.acks, s.q)
 			}
 			continue
 		}
@@ -147,7 +141,7 @@ func (ch *Channel) resolve(ops []op, to *settlements) (done int, err *Error) {
 		if upto > settleNow {
 			whole := settleAll{ch.unacked.cut(upto), o.verb, o.requeue}
 			if o.verb == VerbAck {
-				to.acks += uint64(whole.left.live)
+				ch.tallyAcks(&to.acks, &whole.left)
 			}
 			to.whole = append(to.whole, whole)
 			continue
@@ -160,11 +154,11 @@ func (ch *Channel) resolve(ops []op, to *settlements) (done int, err *Error) {
 			}
 			s.warm()
 			to.list = append(to.list, settling{*s, o.verb, o.requeue, false})
+			if o.verb == VerbAck {
+				ch.tallyAck(&to.acks, s.q)
+			}
 			*s = slot{tag: s.tag}
 			ch.unacked.live--
-			if o.verb == VerbAck {
-				to.acks++
-			}
 		}
 		ch.unacked.trim()
 		arrange(to.list[from:])

@@ -41,14 +41,8 @@ var SizeBounds = [...]int{100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_
 // Delivered is every message that was handed to a client.
 func (s *QueueStats) Delivered() uint64 { return s.Get + s.GetNoAck + s.Deliver + s.DeliverNoAck }
 
-// Add adds o to s.
-func (s *MessageStats) Add(o *MessageStats) {
+func (s *QueueStats) add(o *QueueStats) {
 	s.Publish += o.Publish
-	s.PublishConfirm += o.PublishConfirm
-	s.Routed += o.Routed
-	s.Confirm += o.Confirm
-	s.ReturnUnroutable += o.ReturnUnroutable
-	s.DropUnroutable += o.DropUnroutable
 	s.Duplicate += o.Duplicate
 	s.Get += o.Get
 	s.GetNoAck += o.GetNoAck
@@ -57,6 +51,16 @@ func (s *MessageStats) Add(o *MessageStats) {
 	s.DeliverNoAck += o.DeliverNoAck
 	s.Redeliver += o.Redeliver
 	s.Ack += o.Ack
+}
+
+// Add adds o to s.
+func (s *MessageStats) Add(o *MessageStats) {
+	s.QueueStats.add(&o.QueueStats)
+	s.PublishConfirm += o.PublishConfirm
+	s.Routed += o.Routed
+	s.Confirm += o.Confirm
+	s.ReturnUnroutable += o.ReturnUnroutable
+	s.DropUnroutable += o.DropUnroutable
 	s.Bytes += o.Bytes
 	for i := range s.Sizes {
 		s.Sizes[i] += o.Sizes[i]
@@ -155,8 +159,14 @@ func (c *Conn) exchangeStats(name string) *ExchangeStats {
 // the Peers' and after none.
 type census struct {
 	mu       sync.Mutex
-	channels map[*Channel]struct{}    // guarded by mu
-	past     map[string]*MessageStats // by protocol; guarded by mu
+	channels map[*Channel]struct{}     // guarded by mu
+	past     map[string]*protocolStats // by protocol; guarded by mu
+}
+
+// protocolStats are the counters of the closed channels of one protocol.
+type protocolStats struct {
+	total  MessageStats
+	byType TypeStats
 }
 
 func (s *census) open(ch *Channel) {
@@ -171,13 +181,14 @@ func (s *census) close(ch *Channel) {
 	defer s.mu.Unlock()
 	delete(s.channels, ch)
 	ch.peer.Lock()
-	did := ch.stats
+	did, byType := ch.stats, ch.byType
 	ch.peer.Unlock()
 	p := ch.conn.info.countedProtocol()
 	if s.past[p] == nil {
-		s.past[p] = new(MessageStats)
+		s.past[p] = new(protocolStats)
 	}
-	s.past[p].Add(&did)
+	s.past[p].total.Add(&did)
+	s.past[p].byType.add(&byType)
 	ch.conn.vhost.past.Add(&did)
 }
 
@@ -186,6 +197,8 @@ func (s *census) close(ch *Channel) {
 type Traffic struct {
 	Protocols map[string]*MessageStats
 	VHosts    map[string]*MessageStats
+	// Types divides each entry of Protocols by queue type.
+	Types map[string]*TypeStats
 	// Publishers are the open channels that published, Consumers the consumers; by protocol.
 	Publishers, Consumers map[string]int
 }
@@ -194,7 +207,7 @@ type Traffic struct {
 func (b *Broker) Traffic() Traffic {
 	t := Traffic{
 		Protocols: make(map[string]*MessageStats), VHosts: make(map[string]*MessageStats),
-		Publishers: make(map[string]int), Consumers: make(map[string]int),
+		Publishers: make(map[string]int), Consumers: make(map[string]int), Types: make(map[string]*TypeStats),
 	}
 	b.topo.RLock()
 	vhosts := make([]*VHost, 0, len(b.topo.vhosts))
@@ -205,7 +218,7 @@ func (b *Broker) Traffic() Traffic {
 	b.census.mu.Lock()
 	for p, s := range b.census.past {
 		copied := *s
-		t.Protocols[p] = &copied
+		t.Protocols[p], t.Types[p] = &copied.total, &copied.byType
 	}
 	for _, v := range vhosts {
 		copied := v.past
@@ -213,13 +226,14 @@ func (b *Broker) Traffic() Traffic {
 	}
 	for ch := range b.census.channels {
 		ch.peer.Lock()
-		s := ch.stats
+		s, byType := ch.stats, ch.byType
 		ch.peer.Unlock()
 		p := ch.conn.info.countedProtocol()
 		if t.Protocols[p] == nil {
-			t.Protocols[p] = new(MessageStats)
+			t.Protocols[p], t.Types[p] = new(MessageStats), new(TypeStats)
 		}
 		t.Protocols[p].Add(&s)
+		t.Types[p].add(&byType)
 		if v := t.VHosts[ch.conn.vhost.name]; v != nil {
 			v.Add(&s)
 		}
@@ -296,7 +310,7 @@ const (
 	exchangeMemory   = 700
 	bindingMemory    = 570
 	connectionMemory = 3100 // without its session
-	channelMemory    = 1500 // without what the channels of a connection share
+	channelMemory    = 1650 // without what the channels of a connection share
 	consumerMemory   = 700
 )
 

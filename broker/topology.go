@@ -265,6 +265,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	if s.Type == policy.Stream {
 		q.initStream()
 	}
+	q.isQuorum = s.Type == policy.Quorum
 	if s.Config.Quorum && b.store.Durable() {
 		q.quorum, q.mark = true, new(deliveryMark)
 	}

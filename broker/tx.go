@@ -346,7 +346,7 @@ func (c *txCommit) takeSettlements() (s settlements, ok bool) {
 	}
 	s, ch.inTx = ch.inTx, settlements{}
 	ch.txOps.Store(0)
-	ch.stats.Ack += s.acks
+	ch.countAcks(&s.acks)
 	return s, true
 }
 

@@ -45,6 +45,7 @@ func (s *client) Deliver(d *broker.Delivery) {
 	if d.Settled = p.QoS == 0; !d.Settled {
 		p.ID = state.flights.add(f)
 	}
+	d.MQTTQoS0 = !state.persistent && state.highestQoS == 0 && sharedQueue == ""
 	const aliasSize = 5 // the property, and the growth of two lengths
 	if s.aliasLimit > 0 && len(p.Topic) <= maxAliasedTopic && size+aliasSize <= s.maxPacket {
 		s.applyAlias(scratch, &p)

@@ -1,0 +1,94 @@
+package broker
+
+import "github.com/firemq/firemq/broker/policy"
+
+// TypeStats are the parts of a MessageStats that RabbitMQ attributes to queue types other than
+// classic. The remainder belongs to classic queues, whose deliveries therefore update no second
+// counter. Only deliveries, gets and acks are counted.
+type TypeStats struct {
+	Quorum, Stream QueueStats
+	// Deliveries without an ack: of direct replies, and those marked with Delivery.MQTTQoS0.
+	DirectReplies, MQTTQoS0 uint64
+}
+
+// Classic returns the remainder. total must have been read together with s.
+func (s *TypeStats) Classic(total *QueueStats) QueueStats {
+	q, r := &s.Quorum, &s.Stream
+	return QueueStats{
+		Deliver:      total.Deliver - q.Deliver - r.Deliver,
+		DeliverNoAck: total.DeliverNoAck - q.DeliverNoAck - r.DeliverNoAck - s.DirectReplies - s.MQTTQoS0,
+		Redeliver:    total.Redeliver - q.Redeliver - r.Redeliver,
+		Ack:          total.Ack - q.Ack - r.Ack,
+		Get:          total.Get - q.Get - r.Get,
+		GetNoAck:     total.GetNoAck - q.GetNoAck - r.GetNoAck,
+		GetEmpty:     total.GetEmpty - q.GetEmpty - r.GetEmpty,
+	}
+}
+
+func (s *TypeStats) add(o *TypeStats) {
+	s.Quorum.add(&o.Quorum)
+	s.Stream.add(&o.Stream)
+	s.DirectReplies += o.DirectReplies
+	s.MQTTQoS0 += o.MQTTQoS0
+}
+
+// typeStats returns the channel's counters for the type of q, or nil for a classic queue. The Peer
+// is locked.
+func (ch *Channel) typeStats(q *Queue) *QueueStats {
+	switch {
+	case q.isCursor:
+		ch.typed = true
+		return &ch.byType.Stream
+	case q.isQuorum:
+		ch.typed = true
+		return &ch.byType.Quorum
+	}
+	return nil
+}
+
+// ackTally counts acks between their resolution and their commit.
+type ackTally struct{ all, quorum, stream uint64 }
+
+// tallyAck counts the ack of a delivery from q. A channel that has used only classic queues does
+// not read q, which is still being prefetched. The Peer is locked.
+func (ch *Channel) tallyAck(to *ackTally, q *Queue) {
+	to.all++
+	if ch.typed {
+		to.attribute(q)
+	}
+}
+
+// tallyAcks is tallyAck for every outstanding delivery of a ring.
+func (ch *Channel) tallyAcks(to *ackTally, ring *unacked) {
+	to.all += uint64(ring.live)
+	if !ch.typed {
+		return
+	}
+	for i := range ring.n {
+		if q := ring.at(i).q; q != nil {
+			to.attribute(q)
+		}
+	}
+}
+
+func (a *ackTally) attribute(q *Queue) {
+	switch {
+	case q.isCursor:
+		a.stream++
+	case q.isQuorum:
+		a.quorum++
+	}
+}
+
+// countAcks moves a tally to the channel's counters. The Peer is locked.
+func (ch *Channel) countAcks(a *ackTally) {
+	ch.stats.Ack += a.all
+	if ch.typed {
+		ch.byType.Quorum.Ack += a.quorum
+		ch.byType.Stream.Ack += a.stream
+	}
+	*a = ackTally{}
+}
+
+// Type is the type with which the queue was declared. Any goroutine may call it.
+func (q *Queue) Type() policy.Type { return q.own.Type }
