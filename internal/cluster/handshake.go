@@ -52,6 +52,9 @@ type report struct {
 	Recovering bool     `json:"recovering,omitempty"`
 	LogDamage  string   `json:"log_damage,omitempty"`
 	Throttling []string `json:"throttling,omitempty"` // the nodes for which the leader limits writes
+
+	// CommitDelays are by member ID, from the leader. Only monitoring reads them, so they need no version.
+	CommitDelays map[uint64]time.Duration `json:"commit_delays,omitempty"`
 }
 
 // hasVersion3 reports whether the node knows the connections and messages of cluster version 3.

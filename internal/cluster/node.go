@@ -56,6 +56,8 @@ type Node struct {
 	disk   *disk
 	loaded atomic.Bool
 
+	commitProbe commitProbe // owned by the Raft goroutine
+
 	// damage is why the directory's member was given up at the start, or nil. It is set by Open.
 	damage error
 

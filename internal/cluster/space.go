@@ -83,6 +83,15 @@ func (r report) space() space {
 	return space{Free: r.Resources.DiskFree + DiskHeadroom, Used: 1 << 62}
 }
 
+// blocksPublishers reports whether a working voter's disk keeps the leader from accepting messages.
+// A lagging node can do so before its own alarm, because it has yet to store what it lacks.
+func (r report) blocksPublishers(leader report) bool {
+	if r.Resources.DiskAlarm {
+		return true
+	}
+	return r.Space != nil && leader.Space != nil && r.Space.Free-r.Space.growth(leader.Space.Used) <= DiskHeadroom
+}
+
 func (d *disk) space(free, reserve int64) *space {
 	return &space{Free: free - d.stateSize.Load(), Reserve: reserve, Used: d.store.Used()}
 }

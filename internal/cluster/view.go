@@ -22,6 +22,7 @@ type view struct {
 	membership               membership // as applied here
 	log                      status.Log
 	lag                      map[uint64]uint64
+	commitDelays             map[uint64]time.Duration
 	leaderChanges, installed uint64
 }
 
@@ -69,9 +70,10 @@ func (n *Node) publishProgress(c *core) {
 	for id, p := range s.Progress {
 		lag[id] = s.GetCommit() - min(p.Match, s.GetCommit())
 	}
+	delays := n.commitProbe.observe(time.Now(), c.lastIndex(), s.GetCommit(), s.Progress)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.view.lag = lag
+	n.view.lag, n.view.commitDelays = lag, delays
 	first, _ := c.FirstIndex()
 	n.view.log = status.Log{Last: c.lastIndex(), Commit: s.GetCommit(), Applied: c.applied.Index, Snapshot: first - 1}
 }
@@ -124,6 +126,7 @@ func (n *Node) report() report {
 	defer n.mu.Unlock()
 	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
 	r.Log, r.DiskFull, r.Throttling = n.view.log, n.diskFull.Load(), n.throttling()
+	r.CommitDelays = n.view.commitDelays
 	if n.damage != nil {
 		own, _ := n.view.membership.byID(r.ID)
 		r.LogDamage, r.Recovering = n.damage.Error(), !own.Voter
@@ -190,6 +193,9 @@ func (n *Node) Status() status.Cluster {
 		node.Drained, node.DiskFull, node.Preferred = r.Drained, r.DiskFull, r.Preferred
 		node.Recovering, node.LogDamage = r.Recovering, r.LogDamage
 		node.Throttling = slices.Contains(leader.Throttling, x.Name)
+		if node.Reachable && x.Voter {
+			node.CommitDelayMillis, node.BlocksPublishers = leader.CommitDelays[x.ID].Milliseconds(), r.blocksPublishers(leader)
+		}
 		s.Nodes = append(s.Nodes, node)
 	}
 	return s

@@ -58,6 +58,11 @@ type Node struct {
 	LogDamage string `json:"log_damage,omitempty"`
 	// DiskFull reports that the node cannot store log entries, and waits for free space.
 	DiskFull bool `json:"disk_full"`
+	// CommitDelayMillis is how long a recent commit waited for this node. It is 0 while a majority
+	// commits promptly, with or without the node.
+	CommitDelayMillis int64 `json:"commit_delay"`
+	// BlocksPublishers reports that this voter lacks the disk space for further messages.
+	BlocksPublishers bool `json:"blocks_publishers"`
 	Resources
 }
 
@@ -82,4 +87,8 @@ type Resources struct {
 	DiskFree      int64  `json:"disk_free"` // without the space reserved for the Raft log
 	DiskFreeLimit int64  `json:"disk_free_limit"`
 	DiskAlarm     bool   `json:"disk_free_alarm"`
+
+	// The validity of the node's TLS certificate that expires first, in Unix seconds; 0 without one.
+	CertificateStart  int64 `json:"certificate_start,omitempty"`
+	CertificateExpiry int64 `json:"certificate_expiry,omitempty"`
 }
