@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"hash/maphash"
 	"sync"
 	"time"
@@ -61,7 +60,7 @@ func (t *transfer) run(ctx context.Context) error {
 		return err
 	}
 	if err := t.openSource(ctx); err != nil {
-		return fmt.Errorf("source: %w", err)
+		return &endpointError{"source", err}
 	}
 	t.report(running, nil)
 	idle := time.NewTicker(idleCheck)
@@ -78,7 +77,7 @@ func (t *transfer) run(ctx context.Context) error {
 		case t.quota == 0 || t.exhausted && t.deliveries == nil:
 			return nil
 		case t.deliveries == nil:
-			return fmt.Errorf("source: %w", t.src.failure(errors.New("the consumer was cancelled")))
+			return &endpointError{"source", t.src.failure(errors.New("the consumer was cancelled"))}
 		}
 		var err error
 		select {
@@ -177,7 +176,7 @@ func (t *transfer) openDestination(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("destination: %w", err)
+		return &endpointError{"destination", err}
 	}
 	t.update(func(s *api.Shovel) { s.DestURI = uri.String() })
 	t.dest, t.destDelays = l, uri.Local && t.host.Delays()
@@ -197,7 +196,7 @@ func (t *transfer) openDestination(ctx context.Context) error {
 }
 
 func (t *transfer) reopenDestination(ctx context.Context, cause error) error {
-	err := fmt.Errorf("destination: %w", t.dest.failure(cause))
+	var err error = &endpointError{"destination", t.dest.failure(cause)}
 	t.dest.Close()
 	t.collectReturns()
 	for err != nil && t.awaitReconnect(ctx, err) {
@@ -271,7 +270,7 @@ func (t *transfer) settle(ctx context.Context) error {
 	}
 	if n > 0 {
 		if err := t.src.Ack(t.window[n-1].tag, true); err != nil {
-			return fmt.Errorf("source: %w", t.src.failure(err))
+			return &endpointError{"source", t.src.failure(err)}
 		}
 		t.position.acknowledged(t.window[n-1])
 		clear(t.window[:n])

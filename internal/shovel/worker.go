@@ -2,7 +2,6 @@ package shovel
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -106,7 +105,7 @@ func (w *worker) connect(ctx context.Context, e *endpoint) (l *Link, uri *URI, e
 			return l, uri, nil
 		}
 	}
-	return nil, nil, fmt.Errorf("cannot use %s: %w", uri, err)
+	return nil, nil, &unreachable{uri, err}
 }
 
 func (w *worker) connectTo(ctx context.Context, e *endpoint, uri *URI) (*Link, error) {

@@ -127,7 +127,7 @@ func TestBackPressureAndReconnection(t *testing.T) {
 	src.setShovel(object{"dest-uri": dest.amqp})
 	src.awaitReason("low on disk")
 	dest.kill() // the limit ends with the process
-	src.awaitReason("cannot use")
+	src.awaitReason("cannot connect to the destination")
 	if left := src.depth("a"); left < 16 {
 		t.Errorf("the blocked shovel holds %d MiB", 48-left)
 	}
