@@ -282,6 +282,12 @@ func TestClusterHealth(t *testing.T) {
 		m.change(func() { *flag = false })
 	}
 
+	m.change(func() { c.CommitDelayMillis, c.BlocksPublishers, c.CertificateExpiry = 2500, true, 1 })
+	for _, key := range []string{"cluster-node-delays-commits", "cluster-disk-alarm 2", "certificate-expired"} {
+		m.finding(key, "firemq@c")
+	}
+	m.responds("GET //metrics", nil, 200, `member_commit_delay_seconds{member="c"} 2.5`, `member_blocks_publishers{member="c"} 1`)
+
 	m.change(func() { c.Lag, c.Damaged, c.DiskAlarm, c.Version = 5000, 1, true, "2" })
 	m.change(func() { c.LogDamage = "a wrong checksum" })
 	m.responds(critical, nil, 503)

@@ -28,6 +28,7 @@ func TestFindingsAreListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, table, _ := strings.Cut(string(page), "| Code | Severity | Meaning |")
+	table, _, _ = strings.Cut(table, "\n\n")
 	told := map[string]string{}
 	for line := range strings.Lines(table) {
 		cells := strings.Split(line, "|")
@@ -68,14 +69,15 @@ func TestFindingsAreListed(t *testing.T) {
 }
 
 // report waits for a finding about an object and checks its words; patience is that of the request.
-func (c *client) finding(code, name string) {
+func (c *client) finding(key, name string) {
 	c.t.Helper()
+	code, _, _ := strings.Cut(key, " ")
 	var r api.Report
 	waitFor(c.t, func() bool {
 		r = get[api.Report](c, "/health/report?patience=0")
 		return found(r, code, name) != nil
 	})
-	mgmt.CheckFinding(c.t, r, code, name)
+	mgmt.CheckFinding(c.t, r, key, name)
 }
 
 func (c *client) node() string { return get[api.Overview](c, "/overview").Node }

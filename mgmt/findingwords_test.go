@@ -20,6 +20,10 @@ const (
 	unbound  = "Bind a queue to the exchange, or declare the queue that the routing key names."
 	holder   = "Check the client, and list its messages with \"firemq ctl unacked\". Closing its connection with \"firemq ctl close-connection\" requeues them."
 	slowDisk = "Check the journal and disk metrics. Use a faster disk, or publish fewer, larger messages."
+
+	refusedBy    = `Cannot connect to the destination 127\.0\.0\.1:\d+: connection refused\.`
+	boundBacklog = "Reconnect the client. To bound such backlogs, set max-length or message-ttl in a policy for ^mqtt-, or lower mqtt.max_session_expiry."
+	renew        = "Replace the certificate and key files. Listeners and shovels load them automatically. An authentication backend needs a restart."
 )
 
 // findings are all there are, by code and, where a code has several causes, with a number.
@@ -119,8 +123,34 @@ var findings = map[string]words{
 	"nothing-routed": {api.Note, "exchange", `No message published to this exchange reaches a queue\.`,
 		`3 messages were published in 61 seconds, and no binding matched\.`,
 		"Run \"firemq ctl list bindings\" and compare the publisher's routing keys. Publish with the mandatory flag to have unroutable messages returned."},
-	"shovel-failing": {api.Warning, "shovel", `The shovel cannot forward messages\.`, `Its state is .+`,
-		`Repair the endpoint or correct the definition. If the shovel is terminated, run "firemq ctl restart-shovel".`},
+	"shovel-failing": {api.Warning, "shovel", `The shovel cannot forward messages\.`, refusedBy,
+		"Repair the endpoint or correct the definition. The shovel retries automatically."},
+	"shovel-failing 2": {api.Warning, "shovel", `The shovel cannot forward messages\.`, refusedBy,
+		`Repair the endpoint or correct the definition. The shovel does not retry, so then run "firemq ctl restart-shovel".`},
+	"stream-consumer-stalled": {api.Warning, "queue", `A stream consumer has not advanced for .+`,
+		`Consumer 'analytics', user guest, on connection .+, is at offset 1 and lags by 499 messages\. It has reached its prefetch limit, .+`,
+		"Check whether the client is hung. It must acknowledge messages or grant credit to receive more."},
+	"stream-consumer-lagging": {api.Warning, "queue", `A stream consumer is slower than the stream's publishers\.`,
+		`Consumer 'analytics', .+ is at offset 2 and lags by 998 messages\. Its lag grew by 499 in .+`,
+		"Speed up the consumer, raise its prefetch or credit, or partition the stream. Retention also deletes unread messages."},
+	"mqtt-offline-backlog": {api.Warning, "queue", `An offline MQTT session has a large backlog\.`,
+		`Client 'sensor' has been offline for 3 hours\. 10000 messages are waiting \(` + size + `\)\. The session expires in 21 hours, at \S+Z\.`, boundBacklog},
+	"mqtt-offline-backlog 2": {api.Warning, "queue", `A shared MQTT subscription has a large backlog and no online member\.`,
+		`10000 messages are waiting .+ its last member expires\.`, boundBacklog},
+	"mqtt-offline-backlog 3": {api.Warning, "queue", `An offline MQTT session has a large backlog\.`, `.+ The session never expires\.`, boundBacklog},
+	"mqtt-retained-near-limit": {api.Warning, "vhost", `Retained MQTT messages are close to the vhost's quota\.`,
+		`They use 80 percent of 10\.0 MiB\. .+`, "Delete retained messages, or raise mqtt.max_retained."},
+	"mqtt-retained-near-limit 2": {api.Warning, "node", `Retained MQTT messages are close to an eighth of the memory limit\.`,
+		`They use 80 percent of 20\.0 MiB\. .+`, "Delete retained messages, or raise limits.memory."},
+	"mqtt-sessions-near-limit": {api.Warning, "vhost", `Persistent MQTT sessions are close to the vhost's limit\.`, `The vhost has 8 of 10\. .+`,
+		"Check for clients that use a new client ID for each connection. Lower mqtt.max_session_expiry, or raise mqtt.max_sessions."},
+	"certificate-expiring": {api.Warning, "node", `A TLS certificate expires in 10 days\.`,
+		`The certificate 'CN=broker' in server\.pem is valid until \S+Z\. It is used by the amqps listener, shovel 'move' in vhost '/'\.`, renew},
+	"certificate-expired": {api.Critical, "node", `A TLS certificate has expired, .+`, `.+ is valid until \S+Z\. .+`, renew},
+	"cluster-node-delays-commits": {api.Warning, "node", `The node is slow, and publisher confirms wait for it\.`, `A commit waited 2 seconds for it, .+`,
+		"Check the node's disk and network, and restore any node that is down."},
+	"cluster-disk-alarm 2": {api.Critical, "node", `The node is low on disk space\. .+`, `It lacks the space for the data that it has yet to copy\.`,
+		"Free or add disk space on that node, or consume or purge long queues."},
 	"policy-without-effect": {api.Note, "policy", `The policy has no effect\.`,
 		`No queue or exchange matches its pattern \^nothing\$, or higher-priority policies override it\.`,
 		"Correct the pattern, \"apply-to\" or priority, or delete the policy. Ignore this finding if matching objects will be declared later."},

@@ -21,6 +21,7 @@ func (s *Server) machine() stats.Machine {
 		r := s.opt.Resources()
 		m.MemoryLimit, m.DiskLimit = uint64(r.MemoryLimit), uint64(r.DiskFreeLimit)
 		m.MemoryAlarm, m.DiskAlarm = r.MemoryAlarm, r.DiskAlarm
+		m.AlarmMemory, m.DiskReserved = uint64(r.MemoryUsed), uint64(r.DiskReserved)
 	}
 	return m
 }
@@ -211,6 +212,15 @@ func checkCertificates(r *request) error {
 			}
 			if c := l.Certificate(); c != nil && c.NotAfter.Before(until) {
 				expired = append(expired, r.s.expiring(&l, c))
+			}
+		}
+	}
+	// The metrics listener is not among Listeners, which serve clients.
+	if r.s.opt.MetricsTLS != nil && r.s.opt.Certificates != nil {
+		for _, c := range r.s.opt.Certificates() {
+			if c.Use == UseListener && c.Name == "metrics-tls" && c.NotAfter.Before(until) {
+				l := Listener{Protocol: "https/prometheus", Addr: r.s.opt.MetricsTLS.Addr()}
+				expired = append(expired, r.s.expiring(&l, c.Certificate))
 			}
 		}
 	}

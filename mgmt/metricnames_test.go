@@ -15,17 +15,23 @@ var leftOut = []struct {
 }{
 	{"Queues have no Raft logs of their own.", regexp.MustCompile(`^rabbitmq_(detailed_)?raft_`)},
 	{"`go_*` and `process_*` describe the Go runtime.", regexp.MustCompile(`^erlang_vm_`)},
-	{"Specific to Erlang. `erlang_uptime_seconds` exists, and `erlang_processes_used` counts goroutines.",
+	{"Specific to Erlang.",
 		regexp.MustCompile(`^rabbitmq_(detailed_)?(erlang_(gc|scheduler|processes_limit|net_ticktime)|\w+_process_reductions_total$)`)},
 	{"Use `firemq_journal_*`.",
 		regexp.MustCompile(`^rabbitmq_(detailed_)?(io_(read|seek|reopen|write_ops|write_time|sync_time)|schema_db_|msg_store_|queue_index_|queue_disk_(reads|writes)_)`)},
-	{"Exchanges count only input and output. Use `rabbitmq_global_messages_*`.",
+	{"Use `rabbitmq_global_messages_*`.",
 		regexp.MustCompile(`^rabbitmq_(detailed_)?exchange_messages_(confirmed|unroutable_(returned|dropped))_total$`)},
 	{"There are no counters per exchange and queue pair.", regexp.MustCompile(`^rabbitmq_(detailed_)?queue_exchange_messages_published_total$`)},
 	{"Use Prometheus's `scrape_duration_seconds`.", regexp.MustCompile(`^telemetry_scrape_`)},
 }
 
-// TestNamesOfMetrics compares names, types and help with testdata/rabbitmq-metrics.tsv: what a RabbitMQ 4.3.6 with
+// A help text is a phrase that names the quantity, and describes FireMQ instead of Erlang.
+var (
+	helpStart = regexp.MustCompile(`^[A-Z0-9]`)
+	poorHelp  = regexp.MustCompile(`^(How|When|Whether) |\b(Erlang|ETS|what|who)\b|, too|\.$`)
+)
+
+// TestNamesOfMetrics compares names and types with testdata/rabbitmq-metrics.tsv: what a RabbitMQ 4.3.6 with
 // one queue answers, with all families in /metrics/detailed.
 func TestNamesOfMetrics(t *testing.T) {
 	content, err := os.ReadFile("testdata/rabbitmq-metrics.tsv")
@@ -34,7 +40,7 @@ func TestNamesOfMetrics(t *testing.T) {
 	}
 	c := start(t)
 	c.want(201, "PUT", "/queues/%2F/q", object{})
-	ours := make(map[string]map[string]string) // by path and name: "type help"
+	ours := make(map[string]map[string]string) // types by path and name
 	for _, path := range []string{"/metrics", "/metrics/per-object", "/metrics/detailed", "/metrics/memory-breakdown"} {
 		query := ""
 		if path == "/metrics/detailed" {
@@ -47,8 +53,11 @@ func TestNamesOfMetrics(t *testing.T) {
 			l = strings.TrimSuffix(l, "\n")
 			if rest, ok := strings.CutPrefix(l, "# TYPE "); ok {
 				name, kind, _ = strings.Cut(rest, " ")
-			} else if rest, ok := strings.CutPrefix(l, "# HELP "+name+" "); ok {
-				ours[path][name] = kind + " " + rest
+			} else if help, ok := strings.CutPrefix(l, "# HELP "+name+" "); ok {
+				ours[path][name] = kind
+				if !helpStart.MatchString(help) || poorHelp.MatchString(help) {
+					t.Errorf("%s has the help text %q", name, help)
+				}
 			}
 		}
 	}
@@ -64,12 +73,12 @@ func TestNamesOfMetrics(t *testing.T) {
 			t.Fatalf("%q", l)
 		}
 		lines++
-		path, name, want := f[0], f[1], f[2]+" "+f[3]
+		path, name, want := f[0], f[1], f[2]
 		if strings.HasSuffix(name, "_count") { // as a part of a histogram: linters dislike RabbitMQ's type, gauge
-			want = "untyped " + f[3]
+			want = "untyped"
 		}
 		if strings.HasSuffix(name, "_stream_segments") { // a counter in RabbitMQ, although retention lowers it
-			want = "gauge " + f[3]
+			want = "gauge"
 		}
 		got, ok := ours[path][name]
 		reason := -1

@@ -72,6 +72,7 @@ type Options struct {
 	MetricsTLSConfig *tls.Config
 
 	Exposure
+	Monitoring
 
 	// HTTPS, if not nil, is a TCP listener that is served with TLS. Close closes it.
 	HTTPS       net.Listener
@@ -120,6 +121,9 @@ type Resources struct {
 	MemoryAlarm, DiskAlarm      bool
 	Connections, MaxConnections int // MaxConnections 0: no limit
 	MaxSockets                  int // connections that the open-file limit allows, 0: no limit
+
+	MemoryUsed   int64 // bytes that the memory alarm compares with its limit
+	DiskReserved int64 // free bytes that the disk alarm does not count
 }
 
 // The statistics that Options supplies for /metrics.

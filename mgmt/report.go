@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
@@ -51,6 +53,10 @@ type doctor struct {
 	list     []api.Finding
 
 	onlyUser string // the reader sees only this user's connections; empty: all connections
+
+	// The offline MQTT sessions of the vhost that is being checked, by queue; nil until needed.
+	offline      map[string]MQTTOfflineQueue
+	offlineVHost string
 }
 
 // sees applies the visibility rule of /api/connections and /api/consumers.
@@ -61,6 +67,8 @@ func (d *doctor) report(vhosts []string) api.Report {
 	d.cluster()
 	d.sockets()
 	d.backends()
+	d.certificates()
+	d.mqttQuotas(vhosts)
 	d.journal()
 	d.dataDirectory()
 	applied := make(map[*policy.Policy]bool)
@@ -121,17 +129,17 @@ func (d *doctor) resources() {
 			limit = "and no limit is set"
 		}
 		d.node(api.Critical, "memory-alarm", "The memory alarm is active, so publishers are blocked.",
-			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.Used()), limit, publishers(m.MemoryLimit > 0 && m.Used() >= m.MemoryLimit)),
+			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.AlarmUsed()), limit, publishers(m.MemoryLimit > 0 && m.AlarmUsed() >= m.MemoryLimit)),
 			"Run \"firemq ctl memory\" for a breakdown. Consume or purge long queues, close idle connections, or raise limits.memory.")
 	}
 	switch {
 	case m.DiskAlarm:
 		d.node(api.Critical, "disk-alarm", "The disk alarm is active, so publishers are blocked.",
-			fmt.Sprintf("%s is free on the data disk, and the minimum is %s. %s", bytesText(m.DiskFree), bytesText(m.DiskLimit), publishers(m.DiskFree <= m.DiskLimit)),
+			fmt.Sprintf("%s is free on the data disk, and the minimum is %s. %s", bytesText(m.DiskUsable()), bytesText(m.DiskLimit), publishers(m.DiskUsable() <= m.DiskLimit)),
 			"Free or add disk space, or consume or purge long queues.")
-	case m.DiskLimit > 0 && m.DiskFree < m.DiskLimit+m.DiskLimit/4:
+	case m.DiskLimit > 0 && m.DiskUsable() < m.DiskLimit+m.DiskLimit/4:
 		d.node(api.Warning, "disk-low", "The disk is nearly full.",
-			fmt.Sprintf("%s is free on the data disk. Below %s the broker blocks publishers.", bytesText(m.DiskFree), bytesText(m.DiskLimit)),
+			fmt.Sprintf("%s is free on the data disk. Below %s the broker blocks publishers.", bytesText(m.DiskUsable()), bytesText(m.DiskLimit)),
 			"Free or add disk space, or consume or purge long queues.")
 	}
 	if d.s.suspended() {
@@ -144,9 +152,9 @@ func (d *doctor) resources() {
 			fmt.Sprintf("There are %s, the maximum that limits.connections allows.", count(n, "connection", "connections")),
 			"Run \"firemq ctl list connections\" to find connection leaks, or raise limits.connections.")
 	}
-	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.Used() > m.MemoryLimit/10*9 {
+	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.AlarmUsed() > m.MemoryLimit/10*9 {
 		d.node(api.Warning, "memory-low", "The broker is close to its memory limit.",
-			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.Used()), bytesText(m.MemoryLimit)),
+			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.AlarmUsed()), bytesText(m.MemoryLimit)),
 			"Run \"firemq ctl memory\" for a breakdown, or raise limits.memory.")
 	}
 }
@@ -213,8 +221,12 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	found := func(severity, code, summary, cause, action string) {
 		d.find(api.Finding{Severity: severity, Code: code, Kind: "queue", VHost: v.VHost, Name: v.Name, Summary: summary, Cause: cause, Action: action})
 	}
-	c, exchange := q.Condition()
 	reportQueueFaults(q.Faults(), v, found)
+	if v.Stream != nil { // a stream keeps its messages, and drops the oldest, by design
+		d.streamConsumers(q, found)
+		return
+	}
+	c, exchange := q.Condition()
 	if c.AtLeastOnce {
 		c.DeadLetters = broker.DeadLettersArrive // or they are retained, which is reported above
 	}
@@ -244,7 +256,11 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 			fmt.Sprintf("In %s, %d redeliveries occurred and no message was settled. Consumers requeue the messages or disconnect before acknowledging.", lasted(window), by.Redelivered),
 			"Check the consumers for errors. Set x-delivery-limit and a dead-letter exchange to remove poison messages.")
 	}
-	if v.Ready == 0 || v.Stream != nil { // a stream keeps its messages by design
+	if v.Ready == 0 {
+		return
+	}
+	if session, offline := d.offlineSession(v); offline {
+		d.offlineBacklog(&session, v, found)
 		return
 	}
 	oldest := q.Head().Oldest
@@ -326,14 +342,10 @@ func (d *doctor) consumers(vhosts []string) {
 		if h.Consumer == "" {
 			who = "a basic.get client"
 		}
-		connection := h.Connection.Name
-		if own, _ := h.Connection.Properties.Get("connection_name"); own.Str != "" {
-			connection += " ('" + own.Str + "')"
-		}
 		f := api.Finding{
 			Kind: "queue", VHost: h.VHost, Name: h.Queue,
 			Cause: fmt.Sprintf("%s, user %s, channel %d of connection %s, has %s unacknowledged; the oldest was delivered %s ago (delivery tag %d).",
-				capital(who), h.User, h.Channel, connection, count(h.Unacked, "message", "messages"), lasted(held), h.Tag),
+				capital(who), h.User, h.Channel, connectionName(h.Connection), count(h.Unacked, "message", "messages"), lasted(held), h.Tag),
 			Action: "Check the client, and list its messages with \"firemq ctl unacked\". Closing its connection with \"firemq ctl close-connection\" requeues them.",
 		}
 		if !d.sees(h.User) {
@@ -342,7 +354,7 @@ func (d *doctor) consumers(vhosts []string) {
 			f.Action = "Ask a user with the monitoring or administrator tag to identify the client."
 		}
 		switch {
-		case h.Full && ready > 0:
+		case h.Full && ready > 0 && !q.IsStream(): // streamConsumers judges those by their lag
 			f.Severity, f.Code = api.Warning, "consumer-stuck"
 			v := q.View()
 			switch others := count(v.QueueCounts.Consumers-1, "other consumer waits", "other consumers wait"); {
@@ -417,4 +429,7 @@ func bytesText(n uint64) string {
 	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
 }
 
-func capital(s string) string { return string(s[0]-'a'+'A') + s[1:] }
+func capital(s string) string {
+	first, size := utf8.DecodeRuneInString(s)
+	return string(unicode.ToUpper(first)) + s[size:]
+}

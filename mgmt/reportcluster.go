@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -29,6 +30,9 @@ func checkClusterSize(r *request) error {
 	}
 	return r.health("", nil)
 }
+
+// slowCommit is the commit delay from which a follower is reported.
+const slowCommit = time.Second
 
 // cluster reports the problems of members. It runs on the leader.
 func (d *doctor) cluster() {
@@ -73,6 +77,16 @@ func (d *doctor) cluster() {
 				"The node copies data more slowly than publishers write it.",
 				"Check the node's disk and network, or set cluster.allow_lag to let it fall behind.")
 		}
+		if delay := time.Duration(n.CommitDelayMillis) * time.Millisecond; delay >= slowCommit {
+			found(api.Warning, "cluster-node-delays-commits", "The node is slow, and publisher confirms wait for it.",
+				fmt.Sprintf("A commit waited %s for it, because the other nodes that have the data are not a majority.", lasted(delay)),
+				"Check the node's disk and network, and restore any node that is down.")
+		}
+		if n.CertificateExpiry != 0 && n.Name != c.Self {
+			end := time.Unix(n.CertificateExpiry, 0)
+			d.certificate(nodePrefix+n.Name, time.Unix(n.CertificateStart, 0), end,
+				fmt.Sprintf("A certificate of that node is valid until %s. The node's metrics name it.", end.UTC().Format(time.RFC3339)))
+		}
 		if n.Drained {
 			found(api.Note, "cluster-node-drained", "The node is drained.",
 				"It stores data and votes, but accepts no clients.", "Run \"firemq rabbitmq-upgrade revive\" on that node after the maintenance.")
@@ -89,6 +103,11 @@ func (d *doctor) cluster() {
 		if n.DiskAlarm && n.Name != c.Self {
 			found(api.Critical, "cluster-disk-alarm", "The node is low on disk space. Publishers are blocked on all nodes.",
 				fmt.Sprintf("%s is free beyond the 128 MiB that a cluster node keeps for itself, and the minimum is %s.", bytesText(uint64(max(n.DiskFree, 0))), bytesText(uint64(n.DiskFreeLimit))),
+				"Free or add disk space on that node, or consume or purge long queues.")
+		}
+		if n.BlocksPublishers && !n.DiskAlarm && n.Name != c.Self {
+			found(api.Critical, "cluster-disk-alarm", "The node is low on disk space. Publishers are blocked on all nodes.",
+				"It lacks the space for the data that it has yet to copy.",
 				"Free or add disk space on that node, or consume or purge long queues.")
 		}
 		if n.Version != "" && n.Version != d.s.opt.Version {

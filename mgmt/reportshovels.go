@@ -13,9 +13,16 @@ func (d *doctor) shovels(vhosts []string) {
 			d.find(api.Finding{
 				Severity: api.Warning, Code: "shovel-failing", Kind: "shovel", VHost: s.VHost, Name: s.Name,
 				Summary: "The shovel cannot forward messages.",
-				Cause:   "Its state is " + s.State + ": " + s.Reason + ".",
-				Action:  `Repair the endpoint or correct the definition. If the shovel is terminated, run "firemq ctl restart-shovel".`,
+				Cause:   capital(s.Reason) + ".",
+				Action:  shovelAction(s.State),
 			})
 		}
 	}
+}
+
+func shovelAction(state string) string {
+	if state == "terminated" {
+		return `Repair the endpoint or correct the definition. The shovel does not retry, so then run "firemq ctl restart-shovel".`
+	}
+	return "Repair the endpoint or correct the definition. The shovel retries automatically."
 }

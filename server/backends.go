@@ -38,6 +38,7 @@ func (s *Server) openBackends() error {
 		if err != nil {
 			return err
 		}
+		s.recordBackendCertificate(b.name, b.client)
 		if b.client.NoVerify {
 			s.log.Warn("the certificate of an authentication backend is not verified", "backend", b.name)
 		}

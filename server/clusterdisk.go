@@ -24,6 +24,14 @@ func (s *Server) diskSpace() int64 {
 	return free
 }
 
+// diskReserved returns the free space that the disk alarm does not count.
+func (s *Server) diskReserved() int64 {
+	if s.member == nil {
+		return 0
+	}
+	return cluster.DiskHeadroom
+}
+
 func (s *Server) freeSpace() int64 {
 	free, err := systemProbe().diskFree(s.opt.Data)
 	if err != nil {
@@ -53,10 +61,16 @@ func (m *member) diskFree() int64 { return max(0, m.freeSpace()-cluster.DiskHead
 
 func (m *member) resources() status.Resources {
 	r, free := m.s.Resources(), m.diskFree()
-	return status.Resources{
+	own := status.Resources{
 		Version: m.s.opt.Version, Memory: r.Memory, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
 		DiskFree: free, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: free < r.DiskFreeLimit,
 	}
+	for _, c := range m.s.nodeCertificates() {
+		if end := c.NotAfter.Unix(); own.CertificateExpiry == 0 || end < own.CertificateExpiry {
+			own.CertificateStart, own.CertificateExpiry = c.NotBefore.Unix(), end
+		}
+	}
+	return own
 }
 
 // watchDisks blocks publishers on the leader while another reachable voter is low on space.

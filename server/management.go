@@ -23,6 +23,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.Shovels = &s.shovels
 	o.SSO = s.sso()
 	o.FailingBackends = s.failingBackends
+	o.Monitoring = s.monitoring()
 	o.Exposure = s.exposure()
 	o.WrapHTTP = func(l net.Listener) net.Listener { return s.behindProxy("--http", l) }
 	if h, ok := s.log.Handler().(*moduleHandler); ok {

@@ -60,11 +60,12 @@ type Server struct {
 	httpAddr, httpsAddr         net.Addr
 	metricsAddr, metricsTLSAddr net.Addr
 
-	shovels   shovel.Manager
-	login     broker.LoginOptions
-	backends  map[string]*authbackend.Limited // LDAP and HTTP, by name
-	signOn    mgmt.SSO
-	clientCAs *caFile // nil: no mutual TLS
+	shovels      shovel.Manager
+	login        broker.LoginOptions
+	backends     map[string]*authbackend.Limited // LDAP and HTTP, by name
+	backendCerts []mgmt.Certificate              // the backends' client certificates; immutable once those are open
+	signOn       mgmt.SSO
+	clientCAs    *caFile // nil: no mutual TLS
 
 	fatal     chan struct{} // closed when nothing can be confirmed any more
 	fatalOnce sync.Once
@@ -208,6 +209,7 @@ func (s *Server) resources() mgmt.Resources {
 	m := mgmt.Resources{MemoryLimit: r.MemoryLimit, DiskFreeLimit: r.DiskFreeLimit, MemoryAlarm: r.MemoryAlarm, DiskAlarm: r.DiskAlarm}
 	m.Connections, m.MaxConnections = s.loop.Connections()
 	m.MaxSockets = s.sockets.clients
+	m.MemoryUsed, m.DiskReserved = r.Memory, s.diskReserved()
 	return m
 }
 

@@ -22,6 +22,7 @@ type certificates struct {
 	password  string // of the key
 	log       *slog.Logger
 	current   atomic.Pointer[tls.Certificate]
+	expiring  atomic.Pointer[x509.Certificate] // the member of the current chain that expires first
 
 	// overrides are the certificates of listeners that have their own. Immutable once those are bound.
 	overrides map[string]*certificates
@@ -84,6 +85,7 @@ func (c *certificates) read() error {
 	}
 	c.failed = ""
 	c.current.Store(pair)
+	c.expiring.Store(firstToExpire(chainOf(pair)))
 	leaf := pair.Leaf
 	c.log.Info("TLS certificate loaded", "file", c.cert, "subject", leaf.Subject.String(), "expires", leaf.NotAfter.Format(time.RFC3339))
 	if time.Now().After(leaf.NotAfter) {
@@ -126,12 +128,4 @@ func (c *certificates) stop() {
 	for _, own := range c.overrides {
 		own.stop()
 	}
-}
-
-// leaf is the certificate that clients are shown now. Any goroutine.
-func (c *certificates) leaf() *x509.Certificate {
-	if current := c.current.Load(); current != nil {
-		return current.Leaf
-	}
-	return nil
 }

@@ -134,9 +134,10 @@ func (s *Server) certificatesOf(flag string) *certificates {
 	return cmp.Or(s.certs.overrides[strings.TrimPrefix(flag, "--")], s.certs)
 }
 
-// certificateOf returns a function that reports the current certificate of a TLS listener.
+// certificateOf returns a function that reports the certificate that expires first in the current
+// chain of a TLS listener.
 func (s *Server) certificateOf(flag string) func() *x509.Certificate {
-	return s.certificatesOf(flag).leaf
+	return s.certificatesOf(flag).expiring.Load
 }
 
 // listenerTLS returns the configuration of the TLS listener that flag, such as "--amqps", enables.

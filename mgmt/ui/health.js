@@ -11,6 +11,7 @@ let requested = 0;
 function objectPage(f, user) {
   if (f.kind === "queue" || f.kind === "exchange") return link(`${f.kind}s`, f.vhost, f.name);
   if (f.kind === "connection") return link("connections", f.name);
+  if (f.kind === "vhost") return user.admin && link("admin", "vhosts", f.name);
   if (f.kind === "node") return user.monitors && (f.code.startsWith("cluster") ? link("cluster") : link("nodes", f.name));
   return user.policies && link("admin", f.kind === "shovel" ? "shovels" : "policies");
 }
@@ -31,7 +32,7 @@ function advice(f, page, user) {
   return [text, [
     /exchange-missing|unroutable/.test(f.code) && ["Manage exchanges", link("exchanges")],
     /long queues/.test(f.action) && ["Show the longest queues", `${link("queues")}?sort=messages_ready&desc=1`],
-    user.policies && f.kind !== "node" && /policy|limit|max-length/.test(f.action) && ["Edit policies", link("admin", "policies")],
+    user.policies && f.kind !== "node" && f.kind !== "vhost" && /policy|limit|max-length/.test(f.action) && ["Edit policies", link("admin", "policies")],
   ].map((target) => target && [" ", anchor(target), "."])];
 }
 

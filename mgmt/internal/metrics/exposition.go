@@ -107,6 +107,17 @@ func (e *exposition) float(name string, labels []byte, v float64) {
 	e.buf = append(jsonview.AppendFloat(e.buf, v), '\n')
 }
 
+// info writes a series with the value 1. Its labels are those in braces, followed by the joined
+// pieces of more, which need no escaping.
+func (e *exposition) info(name string, labels []byte, more ...string) {
+	e.series(name, labels[:len(labels)-1])
+	e.buf[len(e.buf)-1] = ','
+	for _, piece := range more {
+		e.buf = append(e.buf, piece...)
+	}
+	e.buf = append(e.buf, "} 1\n"...)
+}
+
 // one is a family of one series.
 func (e *exposition) one(name, kind, help string, v int64) {
 	e.family(name, kind, help)

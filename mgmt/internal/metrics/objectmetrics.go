@@ -19,6 +19,7 @@ type queueRow struct {
 	age                                                 time.Duration // since when the oldest ready message waits
 	head                                                float64       // property timestamp of the first ready message, NaN without one
 	stream                                              *broker.StreamCounts
+	queue                                               *broker.Queue
 }
 
 // rowOf reads a queue, at a time in Unix ms, and what it takes.
@@ -30,7 +31,7 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 		publish: c.Stats.Publish, duplicate: c.Stats.Duplicate, get: c.Stats.Get, getNoAck: c.Stats.GetNoAck, getEmpty: c.Stats.GetEmpty,
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
 	}
-	r.head, r.stream = math.NaN(), c.Stream
+	r.head, r.stream, r.queue = math.NaN(), c.Stream, q
 	if c.Ready > 0 {
 		h := q.Head()
 		if h.Oldest != 0 {
@@ -65,9 +66,9 @@ type queueFamily struct {
 }
 
 var queueFamilies = []queueFamily{
-	{"queue_coarse_metrics", "queue_messages_ready", "gauge", "Messages ready to be delivered to consumers", func(q *queueRow) int64 { return int64(q.ready) }},
+	{"queue_coarse_metrics", "queue_messages_ready", "gauge", "Messages ready for delivery, including all stored messages of streams", func(q *queueRow) int64 { return int64(q.ready) }},
 	{"queue_coarse_metrics", "queue_messages_unacked", "gauge", "Messages delivered to consumers but not yet acknowledged", func(q *queueRow) int64 { return int64(q.unacked) }},
-	{"queue_coarse_metrics", "queue_messages", "gauge", "Sum of ready and unacknowledged messages - total queue depth", func(q *queueRow) int64 { return int64(q.ready + q.unacked + q.dlx) }},
+	{"queue_coarse_metrics", "queue_messages", "gauge", "Ready and unacknowledged messages, and retained dead letters", func(q *queueRow) int64 { return int64(q.ready + q.unacked + q.dlx) }},
 	{"queue_consumer_count", "queue_consumers", "gauge", "Consumers on a queue", func(q *queueRow) int64 { return int64(q.consumers) }},
 	{"queue_metrics", "queue_messages_ram", "gauge", "Ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(int64(q.ready + q.unacked)) }},
 	{"queue_metrics", "queue_messages_ram_bytes", "gauge", "Size of ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(q.readyBytes + q.unackedBytes) }},
@@ -78,7 +79,7 @@ var queueFamilies = []queueFamily{
 	{"queue_metrics", "queue_messages_bytes", "gauge", "Size in bytes of ready and unacknowledged messages", func(q *queueRow) int64 { return q.readyBytes + q.unackedBytes }},
 	{"queue_metrics", "queue_messages_ready_bytes", "gauge", "Size in bytes of ready messages", func(q *queueRow) int64 { return q.readyBytes }},
 	{"queue_metrics", "queue_messages_unacked_bytes", "gauge", "Size in bytes of all unacknowledged messages", func(q *queueRow) int64 { return q.unackedBytes }},
-	{"queue_metrics", "queue_process_memory_bytes", "gauge", "Memory in bytes used by the Erlang queue process", func(q *queueRow) int64 { return q.memory }},
+	{"queue_metrics", "queue_process_memory_bytes", "gauge", "Estimated memory of a queue and its messages", func(q *queueRow) int64 { return q.memory }},
 	{"queue_delivery_metrics", "queue_messages_published_total", "counter", "Total number of messages published into a queue through an exchange on a channel", func(q *queueRow) int64 { return int64(q.publish) }},
 	{"queue_delivery_metrics", "queue_get_ack_total", "counter", "Total number of messages fetched from a queue with basic.get in manual acknowledgement mode", func(q *queueRow) int64 { return int64(q.get) }},
 	{"queue_delivery_metrics", "queue_get_total", "counter", "Total number of messages fetched from a queue with basic.get in automatic acknowledgement mode", func(q *queueRow) int64 { return int64(q.getNoAck) }},
@@ -91,14 +92,14 @@ var queueFamilies = []queueFamily{
 
 // ownQueueFamilies are there for each queue in the aggregated registry too.
 var ownQueueFamilies = []queueFamily{
-	{"", "firemq_queue_messages_ready", "gauge", "Messages ready in a queue", func(q *queueRow) int64 { return int64(q.ready) }},
-	{"", "firemq_queue_messages_unacked", "gauge", "Messages of a queue that are delivered and not acknowledged", func(q *queueRow) int64 { return int64(q.unacked) }},
-	{"", "firemq_queue_messages_delayed", "gauge", "Messages of a queue that are not due yet", func(q *queueRow) int64 { return int64(q.delayed) }},
-	{"", "firemq_queue_consumers", "gauge", "Consumers of a queue", func(q *queueRow) int64 { return int64(q.consumers) }},
-	{"", "firemq_queue_messages_published_total", "counter", "Messages published into a queue", func(q *queueRow) int64 { return int64(q.publish) }},
-	{"", "firemq_queue_messages_delivered_total", "counter", "Messages delivered or got from a queue", func(q *queueRow) int64 { return int64(q.get + q.getNoAck + q.deliver + q.deliverNoAck) }},
-	{"", "firemq_queue_messages_acked_total", "counter", "Messages of a queue that were acknowledged", func(q *queueRow) int64 { return int64(q.ack) }},
-	{"", "firemq_queue_messages_deduplicated_total", "counter", "Repetitions that a queue did not take again", func(q *queueRow) int64 { return int64(q.duplicate) }},
+	{"", "firemq_queue_messages_ready", "gauge", "Messages ready for delivery, or stored in a stream", func(q *queueRow) int64 { return int64(q.ready) }},
+	{"", "firemq_queue_messages_unacked", "gauge", "Messages delivered but not yet acknowledged", func(q *queueRow) int64 { return int64(q.unacked) }},
+	{"", "firemq_queue_messages_delayed", "gauge", "Delayed messages that are not yet due", func(q *queueRow) int64 { return int64(q.delayed) }},
+	{"", "firemq_queue_consumers", "gauge", "Consumers on a queue", func(q *queueRow) int64 { return int64(q.consumers) }},
+	{"", "firemq_queue_messages_published_total", "counter", "Messages published to a queue", func(q *queueRow) int64 { return int64(q.publish) }},
+	{"", "firemq_queue_messages_delivered_total", "counter", "Messages delivered to consumers or fetched with basic.get", func(q *queueRow) int64 { return int64(q.get + q.getNoAck + q.deliver + q.deliverNoAck) }},
+	{"", "firemq_queue_messages_acked_total", "counter", "Messages acknowledged by consumers", func(q *queueRow) int64 { return int64(q.ack) }},
+	{"", "firemq_queue_messages_deduplicated_total", "counter", "Duplicate messages dropped", func(q *queueRow) int64 { return int64(q.duplicate) }},
 }
 
 // queueSums are those of the queues that a scrape does not show one by one.
@@ -160,7 +161,7 @@ func (s *Source) writeQueues(e *exposition, g *Registry) {
 	}
 	writeStreams(e, g)
 	if g.has("queue_metrics") {
-		for _, f := range [...][2]string{{"queue_consumer_capacity", "Consumer capacity"}, {"queue_consumer_utilisation", "Same as consumer capacity"}} {
+		for _, f := range [...][2]string{{"queue_consumer_capacity", "1 if a queue has consumers and no backlog"}, {"queue_consumer_utilisation", "Alias of queue_consumer_capacity"}} {
 			name := g.Prefix + f[0]
 			e.family(name, "gauge", f[1])
 			if !g.Objects {
@@ -172,7 +173,7 @@ func (s *Source) writeQueues(e *exposition, g *Registry) {
 			}
 		}
 		name := g.Prefix + "queue_head_message_timestamp"
-		e.family(name, "gauge", "Timestamp of the first message in the queue, if any")
+		e.family(name, "gauge", "Timestamp property of the first ready message, or NaN without one")
 		for i := range rows {
 			if g.Objects {
 				e.float(name, e.labels.of(i), rows[i].head)
@@ -181,19 +182,14 @@ func (s *Source) writeQueues(e *exposition, g *Registry) {
 	}
 	if g.Objects && (g.has("queue_coarse_metrics") || g.has("queue_consumer_count") || g.has("queue_metrics")) {
 		name := g.Prefix + "queue_info"
-		e.family(name, "gauge", "A metric with a constant '1' value and labels that provide some queue details")
+		e.family(name, "gauge", "Always 1, with the queue's type as a label")
 		for i := range rows {
-			more := `,queue_type="rabbit_classic_queue",membership="leader"} 1` + "\n"
-			if rows[i].stream != nil {
-				more = `,queue_type="rabbit_stream_queue",membership="leader"} 1` + "\n"
-			}
-			l := e.labels.of(i)
-			e.series(name, l[:len(l)-1]) // without the brace, and then without the space
-			e.buf = append(e.buf[:len(e.buf)-1], more...)
+			e.info(name, e.labels.of(i), `queue_type="rabbit_`, rows[i].queue.Type().String(), `_queue",membership="leader"`)
 		}
 	}
 	if g.Families == nil {
-		writeQueueSeries(e, g)
+		s.writeQueueSeries(e, g)
+		writeStreamConsumers(e, g)
 	}
 }
 
@@ -218,7 +214,7 @@ var channelFamilies = []rowFamily[broker.ChannelView]{
 	{"channel_metrics", "channel_messages_uncommitted", "gauge", "Messages received in a transaction but not yet committed", func(c *broker.ChannelView) int64 { return int64(c.TxPublishes) }},
 	{"channel_metrics", "channel_acks_uncommitted", "gauge", "Message acknowledgements in a transaction not yet committed", func(c *broker.ChannelView) int64 { return int64(c.TxOps) }},
 	{"channel_metrics", "consumer_prefetch", "gauge", "Limit of unacknowledged messages for each consumer", func(c *broker.ChannelView) int64 { return int64(c.Prefetch) }},
-	{"channel_metrics", "channel_prefetch", "gauge", "Deprecated and will be removed in a future version", func(c *broker.ChannelView) int64 { return c.Limit }},
+	{"channel_metrics", "channel_prefetch", "gauge", "Prefetch limit shared by all consumers of a channel, or 0 for none", func(c *broker.ChannelView) int64 { return c.Limit }},
 	{"channel_exchange_metrics", "channel_messages_published_total", "counter", "Total number of messages published into an exchange on a channel", func(c *broker.ChannelView) int64 { return int64(c.Stats.Publish) }},
 	{"channel_exchange_metrics", "channel_messages_confirmed_total", "counter", "Total number of messages published into an exchange and confirmed on the channel", func(c *broker.ChannelView) int64 { return int64(c.Stats.Confirm) }},
 	{"channel_exchange_metrics", "channel_messages_unroutable_returned_total", "counter", "Total number of messages published as mandatory into an exchange and returned to the publisher as unroutable", func(c *broker.ChannelView) int64 { return int64(c.Stats.ReturnUnroutable) }},
@@ -277,9 +273,9 @@ type connRow struct {
 var connectionFamilies = []rowFamily[connRow]{
 	{"connection_coarse_metrics", "connection_incoming_bytes_total", "counter", "Total number of bytes received on a connection", func(c *connRow) int64 { return int64(c.octets.Received) }},
 	{"connection_coarse_metrics", "connection_outgoing_bytes_total", "counter", "Total number of bytes sent on a connection", func(c *connRow) int64 { return int64(c.octets.Sent) }},
-	{"connection_metrics", "connection_incoming_packets_total", "counter", "Total number of packets received on a connection", func(c *connRow) int64 { return int64(c.octets.Reads) }},
-	{"connection_metrics", "connection_outgoing_packets_total", "counter", "Total number of packets sent on a connection", func(c *connRow) int64 { return int64(c.octets.Writes) }},
-	{"connection_metrics", "connection_pending_packets", "gauge", "Number of packets waiting to be sent on a connection", func(*connRow) int64 { return 0 }},
+	{"connection_metrics", "connection_incoming_packets_total", "counter", "Total number of socket reads on a connection", func(c *connRow) int64 { return int64(c.octets.Reads) }},
+	{"connection_metrics", "connection_outgoing_packets_total", "counter", "Total number of socket writes on a connection", func(c *connRow) int64 { return int64(c.octets.Writes) }},
+	{"connection_metrics", "connection_pending_packets", "gauge", "Always 0, for compatibility with RabbitMQ", func(*connRow) int64 { return 0 }},
 	{"connection_metrics", "connection_channels", "gauge", "Channels on a connection", func(c *connRow) int64 { return int64(c.Channels) }},
 }
 
@@ -314,7 +310,7 @@ func (s *Source) writeConnections(e *exposition, g *Registry) {
 
 var exchangeFamilies = []rowFamily[broker.ExchangeView]{
 	{"exchange_metrics", "exchange_messages_published_total", "counter", "Total number of messages published into an exchange", func(x *broker.ExchangeView) int64 { return int64(x.Stats.In.Load()) }},
-	{"exchange_metrics", "exchange_messages_routed_total", "counter", "Total number of messages that an exchange gave to queues", func(x *broker.ExchangeView) int64 { return int64(x.Stats.Out.Load()) }},
+	{"exchange_metrics", "exchange_messages_routed_total", "counter", "Total number of messages routed from an exchange to queues", func(x *broker.ExchangeView) int64 { return int64(x.Stats.Out.Load()) }},
 }
 
 func (s *Source) writeExchanges(e *exposition, g *Registry) {

@@ -6,11 +6,11 @@ import (
 )
 
 // maxQueueSeries is the number of queues that /metrics lists individually. It keeps a scrape below
-// about 6 MB. /metrics/per-object has no limit.
+// about 7 MB. /metrics/per-object has no limit.
 const maxQueueSeries = 10_000
 
 // writeQueueSeries writes the firemq_queue_* families for the queues in e.
-func writeQueueSeries(e *exposition, g *Registry) {
+func (s *Source) writeQueueSeries(e *exposition, g *Registry) {
 	rows := e.queues
 	shown := make([]int, len(rows))
 	for i := range shown {
@@ -35,8 +35,14 @@ func writeQueueSeries(e *exposition, g *Registry) {
 		}
 	}
 	const age = "firemq_queue_oldest_message_age_seconds"
-	e.family(age, "gauge", "Age of the oldest ready message of a queue, 0 if there is none")
+	e.family(age, "gauge", "Age of the oldest ready message, or 0 for an empty queue")
 	for _, i := range shown {
 		e.float(age, e.labels.of(i), rows[i].age.Seconds())
 	}
+	const info = "firemq_queue_info"
+	e.family(info, "gauge", "Always 1, with the queue's type as a label for joins")
+	for _, i := range shown {
+		e.info(info, e.labels.of(i), `type="`, rows[i].queue.Type().String(), `"`)
+	}
+	s.writeOfflineQueues(e, shown)
 }

@@ -24,11 +24,18 @@ func (s *Source) writeReplication(e *exposition) {
 	}
 	perMember("member_reachable", "1 if the member is reachable", func(n status.Node) int64 { return bit(n.Reachable) })
 	perMember("member_lag_entries", "Committed log entries that the member lacks", func(n status.Node) int64 { return int64(n.Lag) })
-	perMember("member_damaged_files", "Corrupt files that await repair", func(n status.Node) int64 { return int64(n.Damaged) })
+	perMember("member_damaged_files", "Corrupt files awaiting repair", func(n status.Node) int64 { return int64(n.Damaged) })
 	perMember("member_drained", "1 if the member is drained", func(n status.Node) int64 { return bit(n.Drained) })
 	perMember("member_throttling", "1 if the leader throttles publishers for the member", func(n status.Node) int64 { return bit(n.Throttling) })
 	perMember("member_recovering", "1 if the member does not vote after damage to its Raft log", func(n status.Node) int64 { return bit(n.Recovering) })
-	perMember("member_disk_full", "1 if the member waits for free disk space", func(n status.Node) int64 { return bit(n.DiskFull) })
+	perMember("member_disk_full", "1 if the member cannot store log entries because its disk is full", func(n status.Node) int64 { return bit(n.DiskFull) })
+	perMember("member_blocks_publishers", "1 if publishers are blocked because the member is low on disk space",
+		func(n status.Node) int64 { return bit(n.BlocksPublishers) })
+	const delay = p + "member_commit_delay_seconds"
+	e.family(delay, "gauge", "Time that a recent commit waited for the member, or 0 if a majority commits promptly")
+	for _, n := range c.Nodes {
+		e.float(delay, labels("member", n.Name), float64(n.CommitDelayMillis)/1000)
+	}
 }
 
 func (s *Source) unreachablePeers() int64 {

@@ -1,5 +1,5 @@
 // Package metrics writes Prometheus metrics under the names of RabbitMQ's plugin, so that its dashboards work, and
-// some of FireMQ's own. docs/monitoring.md lists them.
+// some of FireMQ's own. docs/monitoring.md explains them.
 //
 //	/metrics                   sums over all objects; firemq_queue_* a queue
 //	/metrics/per-object        the same families with a series for each queue, channel, connection and exchange
@@ -45,6 +45,15 @@ type Source struct {
 	Machine                      stats.Machine
 	Spans                        func() SpanStats // may be nil, like Network
 	Network                      func() Network
+	Monitoring
+}
+
+// Monitoring supplies the state of the parts outside the broker. Any field may be nil.
+type Monitoring struct {
+	Certificates      func() []Certificate
+	AuthBackends      func() []AuthBackend
+	MQTTUsage         func() []MQTTUsage
+	MQTTOfflineQueues func(vhost string) []MQTTOfflineQueue
 }
 
 // Write streams the metrics of g to w and returns their uncompressed size.

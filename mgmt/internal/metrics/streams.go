@@ -3,11 +3,15 @@ package metrics
 // writeStreams writes the families of the streams among the queues in e.
 func writeStreams(e *exposition, g *Registry) {
 	var streams []int
-	var segments, lag int64
+	var segments, lag, stored int64
 	for i := range e.queues {
 		if s := e.queues[i].stream; s != nil {
 			streams, segments, lag = append(streams, i), segments+int64(s.Segments), max(lag, int64(s.MaxLag))
+			stored += int64(e.queues[i].ready)
 		}
+	}
+	if g.Families == nil {
+		e.one("firemq_stream_messages", "gauge", "Messages stored in all streams", stored)
 	}
 	write := func(f queueFamily, total int64) {
 		switch name := g.Prefix + f.name; {

@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"cmp"
 	"runtime/metrics"
 
 	"github.com/firemq/firemq/broker"
@@ -61,37 +62,40 @@ type MemoryKind struct {
 	Metric, Help string // of /metrics/memory-breakdown; "": it is not there
 }
 
+// unusedKind is the help text of a kind that only RabbitMQ has.
+const unusedKind = "Always 0, for compatibility with RabbitMQ"
+
 // Kinds are RabbitMQ's names, in its order, and what they are for here. Those that have no meaning are there for
 // its tools.
 func (m *Memory) Kinds() []MemoryKind {
 	return []MemoryKind{
-		{Named{"connection_readers", m.Receiving}, "client_connection_reader", "Client connection reader processes footprint in bytes"},
-		{Named{"connection_writers", m.Sending}, "client_connection_writer", "Client connection writer processes footprint in bytes"},
-		{Named{"connection_channels", m.Channels}, "client_connection_channel", "Client connection channel processes footprint in bytes"},
-		{Named{"connection_other", m.Connections}, "client_connection_other", "Client connection other processes footprint in bytes"},
-		{Named{"queue_procs", m.Queues}, "classic_queue_erlang_process", "Classic queue processes footprint in bytes"},
+		{Named{"connection_readers", m.Receiving}, "client_connection_reader", "Memory of partly received frames"},
+		{Named{"connection_writers", m.Sending}, "client_connection_writer", "Memory of connections' output buffers"},
+		{Named{"connection_channels", m.Channels}, "client_connection_channel", "Memory of channels and consumers"},
+		{Named{"connection_other", m.Connections}, "client_connection_other", "Other memory of connections"},
+		{Named{"queue_procs", m.Queues}, "classic_queue_erlang_process", "Memory of queues of all types, without their messages"},
 		{Named{"queue_slave_procs", 0}, "", ""},
-		{Named{"quorum_queue_procs", 0}, "quorum_queue_erlang_process", "Quorum queue processes footprint in bytes"},
-		{Named{"quorum_queue_dlx_procs", 0}, "quorum_queue_dlx_erlang_process", "Quorum queue DLX worker processes footprint in bytes"},
-		{Named{"stream_queue_procs", 0}, "stream_erlang_process", "Stream processes footprint in bytes"},
-		{Named{"stream_queue_replica_reader_procs", 0}, "stream_replica_reader_erlang_process", "Stream replica reader processes footprint in bytes"},
-		{Named{"stream_queue_coordinator_procs", 0}, "stream_coordinator_erlang_process", "Stream coordinator processes footprint in bytes"},
-		{Named{"plugins", 0}, "plugin", "Total plugin footprint in bytes"},
-		{Named{"other_proc", m.Stacks}, "other_erlang_process", "Other processes footprint in bytes"},
-		{Named{"metrics", 0}, "metrics", "Metric table footprint in bytes"},
-		{Named{"mgmt_db", 0}, "management_stats_db", "Management stats database footprint in bytes"},
-		{Named{"mnesia", m.Topology}, "classic_metadata_store", "Classic metadata store footprint in bytes"},
-		{Named{"metadata_store", 0}, "modern_metadata_store", "Modern metadata store footprint in bytes"},
-		{Named{"metadata_store_ets", 0}, "modern_metadata_store_ets_table", "Modern metadata store ETS tables footprint in bytes"},
-		{Named{"quorum_ets", 0}, "quorum_queue_ets_table", "Quorum queue ETS tables footprint in bytes"},
-		{Named{"other_ets", m.Journal}, "other_ets_table", "Other ETS tables footprint in bytes"},
-		{Named{"binary", m.Messages}, "binary_heap", "Binary heap size in bytes"},
-		{Named{"msg_index", m.Index}, "message_index", "Message index footprint in bytes"},
-		{Named{"code", m.Program}, "code_module", "Code module memory footprint"},
-		{Named{"atom", 0}, "atom_table", "Atom table size in bytes"},
-		{Named{"other_system", m.Runtime}, "other_system", "Other runtime footprint in bytes"},
-		{Named{"allocated_unused", m.Unused}, "runtime_allocated_unused", "Runtime allocated but unused blocks size in bytes"},
-		{Named{"reserved_unallocated", m.reserved()}, "runtime_reserved_unallocated", "Runtime reserved but unallocated blocks size in bytes"},
+		{Named{"quorum_queue_procs", 0}, "quorum_queue_erlang_process", unusedKind},
+		{Named{"quorum_queue_dlx_procs", 0}, "quorum_queue_dlx_erlang_process", unusedKind},
+		{Named{"stream_queue_procs", 0}, "stream_erlang_process", unusedKind},
+		{Named{"stream_queue_replica_reader_procs", 0}, "stream_replica_reader_erlang_process", unusedKind},
+		{Named{"stream_queue_coordinator_procs", 0}, "stream_coordinator_erlang_process", unusedKind},
+		{Named{"plugins", 0}, "plugin", unusedKind},
+		{Named{"other_proc", m.Stacks}, "other_erlang_process", "Memory of goroutine stacks"},
+		{Named{"metrics", 0}, "metrics", unusedKind},
+		{Named{"mgmt_db", 0}, "management_stats_db", unusedKind},
+		{Named{"mnesia", m.Topology}, "classic_metadata_store", "Memory of exchanges and bindings"},
+		{Named{"metadata_store", 0}, "modern_metadata_store", unusedKind},
+		{Named{"metadata_store_ets", 0}, "modern_metadata_store_ets_table", unusedKind},
+		{Named{"quorum_ets", 0}, "quorum_queue_ets_table", unusedKind},
+		{Named{"other_ets", m.Journal}, "other_ets_table", "Memory of the journal's commit buffers"},
+		{Named{"binary", m.Messages}, "binary_heap", "Memory of message bodies and properties"},
+		{Named{"msg_index", m.Index}, "message_index", "Memory of the queues' message indexes"},
+		{Named{"code", m.Program}, "code_module", "Memory of the executable"},
+		{Named{"atom", 0}, "atom_table", unusedKind},
+		{Named{"other_system", m.Runtime}, "other_system", "Memory of the Go runtime"},
+		{Named{"allocated_unused", m.Unused}, "runtime_allocated_unused", "Heap memory that is free or awaits garbage collection"},
+		{Named{"reserved_unallocated", m.reserved()}, "runtime_reserved_unallocated", "Other resident memory, mainly mapped journal pages"},
 	}
 }
 
@@ -140,6 +144,8 @@ type Machine struct {
 
 	MemoryLimit, DiskLimit uint64 // of the alarms; 0: none
 	MemoryAlarm, DiskAlarm bool
+	AlarmMemory            uint64 // the memory alarm's last sample; 0: none
+	DiskReserved           uint64 // of DiskFree, for a cluster node's Raft log
 }
 
 // queueOverhead is about the memory of a queue without messages, in bytes.
@@ -159,3 +165,9 @@ func QueueMemory(c *broker.QueueCounts) int64 {
 // Used is the memory that the alarm compares with the limit. It excludes mapped journal pages,
 // because the kernel can reclaim them.
 func (m Machine) Used() uint64 { return m.Resident - (max(m.Mapped, programPages) - programPages) }
+
+// AlarmUsed is the memory alarm's own figure. Unlike Used, it is known on every platform.
+func (m Machine) AlarmUsed() uint64 { return cmp.Or(m.AlarmMemory, m.Used()) }
+
+// DiskUsable is the free space that the disk alarm compares with its limit.
+func (m Machine) DiskUsable() uint64 { return m.DiskFree - min(m.DiskReserved, m.DiskFree) }

@@ -167,12 +167,13 @@ type Sampler struct {
 	Exchanges kind[*broker.ExchangeStats]
 	Channels  kind[ChannelKey]
 	Conns     kind[*broker.ConnInfo]
+	lagging   map[*broker.Consumer]*lagHistory
 }
 
 func NewSampler(b *broker.Broker) *Sampler {
 	return &Sampler{
 		b: b, VHosts: make(kind[string]), Queues: make(kind[*broker.Queue]), Exchanges: make(kind[*broker.ExchangeStats]),
-		Channels: make(kind[ChannelKey]), Conns: make(kind[*broker.ConnInfo]),
+		Channels: make(kind[ChannelKey]), Conns: make(kind[*broker.ConnInfo]), lagging: make(map[*broker.Consumer]*lagHistory),
 	}
 }
 
@@ -226,6 +227,9 @@ func (s *Sampler) Sample(now int64) {
 			if series.history == nil || s.tick%historyTicks == 0 {
 				series.archive()
 			}
+			if c.Stream != nil && c.Stream.MaxLag > 0 {
+				s.sampleLag(q, now)
+			}
 		}
 		for _, x := range s.b.Exchanges(v) {
 			s.Exchanges.add(s.tick, x.Stats, now, append(row[:0], int64(x.Stats.In.Load()), int64(x.Stats.Out.Load())))
@@ -256,6 +260,7 @@ func (s *Sampler) Sample(now int64) {
 	s.VHosts.sweep(s.tick)
 	s.Conns.sweep(s.tick)
 	s.Channels.sweep(s.tick)
+	s.sweepLag()
 }
 
 // Reset forgets all samples.
@@ -268,6 +273,7 @@ func (s *Sampler) Reset() {
 	clear(s.Exchanges)
 	clear(s.Channels)
 	clear(s.Conns)
+	clear(s.lagging)
 }
 
 func OctetsOf(c *broker.ConnInfo) broker.Octets {

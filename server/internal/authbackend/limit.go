@@ -30,11 +30,12 @@ type Limited struct {
 	timeout time.Duration
 	log     *slog.Logger
 
-	slots   chan struct{}
-	waiting atomic.Int64
-	failing atomic.Bool
-	closed  context.Context
-	close   context.CancelFunc
+	slots    chan struct{}
+	waiting  atomic.Int64
+	failing  atomic.Bool
+	failures atomic.Uint64
+	closed   context.Context
+	close    context.CancelFunc
 }
 
 // Limit allows b that many concurrent calls. timeout includes the wait for a free slot.
@@ -53,6 +54,17 @@ func (l *Limited) Close() {
 // Failing reports whether the last call failed. A refusal is no failure.
 func (l *Limited) Failing() bool { return l.failing.Load() }
 
+// Failures returns the number of calls that have failed.
+func (l *Limited) Failures() uint64 { return l.failures.Load() }
+
+// record notes the outcome of a call whose connection still waits for it.
+func (l *Limited) record(failed bool) {
+	l.failing.Store(failed)
+	if failed {
+		l.failures.Add(1)
+	}
+}
+
 // Login implements auth.Backend.
 func (l *Limited) Login(ctx context.Context, login auth.Login) (a auth.Account, err error) {
 	err = l.call(ctx, func(ctx context.Context) error {
@@ -61,7 +73,7 @@ func (l *Limited) Login(ctx context.Context, login auth.Login) (a auth.Account, 
 	})
 	_, refused := errors.AsType[*auth.LoginError](err)
 	if ctx.Err() == nil {
-		l.failing.Store(err != nil && !refused)
+		l.record(err != nil && !refused)
 	}
 	if refused {
 		return auth.Account{}, err
@@ -90,10 +102,10 @@ func (l limitedAuthorizer) Allows(ctx context.Context, r auth.Request) (allowed 
 	}
 	switch {
 	case err == nil:
-		l.failing.Store(false)
+		l.record(false)
 		l.log.Debug("backend decided", append(details, "routing_key", clip(r.Key), "allowed", allowed)...)
 	case ctx.Err() == nil: // otherwise the connection has ended
-		l.failing.Store(true)
+		l.record(true)
 		l.log.Error("authorization backend failed", append(details, "error", err)...)
 	}
 	return allowed && err == nil, err

@@ -1,0 +1,69 @@
+package mgmt
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// expiryNotice is how early an expiry is reported. A short-lived certificate is reported only in
+// the last quarter of its validity, because its issuer renews it before that.
+// FireMQCertificateExpiring in alerts.yml has the same thresholds.
+const expiryNotice = 14 * 24 * time.Hour
+
+// certificates reports each file once, however many listeners and shovels use it.
+func (d *doctor) certificates() {
+	if d.s.opt.Certificates == nil || d.onlyUser != "" { // the findings name files and shovels
+		return
+	}
+	type chain struct {
+		file    string
+		expires int64 // a backend keeps its old certificate when a listener reloads the same file
+	}
+	var distinct []Certificate
+	users := map[chain][]string{}
+	for _, c := range d.s.opt.Certificates() {
+		key := chain{c.File, c.NotAfter.Unix()}
+		if users[key] == nil {
+			distinct = append(distinct, c)
+		}
+		if user := certificateUser(&c); !slices.Contains(users[key], user) {
+			users[key] = append(users[key], user)
+		}
+	}
+	for _, c := range distinct {
+		names := users[chain{c.File, c.NotAfter.Unix()}]
+		cause := fmt.Sprintf("The certificate '%s' in %s is valid until %s. It is used by %s.",
+			c.Subject, c.File, c.NotAfter.UTC().Format(time.RFC3339), strings.Join(names, ", "))
+		d.certificate(d.s.opt.Node, c.NotBefore, c.NotAfter, cause)
+	}
+}
+
+// certificate reports a node's certificate if it has expired or will soon.
+func (d *doctor) certificate(node string, start, end time.Time, cause string) {
+	found := func(severity, code, summary string) {
+		d.find(api.Finding{
+			Severity: severity, Code: code, Kind: "node", Name: node, Summary: summary, Cause: cause,
+			Action: "Replace the certificate and key files. Listeners and shovels load them automatically. An authentication backend needs a restart.",
+		})
+	}
+	switch left := end.Sub(d.now); {
+	case left <= 0:
+		found(api.Critical, "certificate-expired", "A TLS certificate has expired, so peers reject new connections.")
+	case left < min(expiryNotice, end.Sub(start)/4):
+		found(api.Warning, "certificate-expiring", fmt.Sprintf("A TLS certificate expires in %s.", lasted(left)))
+	}
+}
+
+func certificateUser(c *Certificate) string {
+	switch c.Use {
+	case UseShovel:
+		return fmt.Sprintf("shovel '%s' in vhost '%s'", c.Name, c.VHost)
+	case UseAuthBackend:
+		return "the " + c.Name + " authentication backend"
+	}
+	return "the " + c.Name + " listener"
+}

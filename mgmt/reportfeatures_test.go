@@ -1,0 +1,181 @@
+package mgmt
+
+import (
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/frames/table"
+)
+
+func (s *Server) wantHealthy(t *testing.T, when string, now time.Time) {
+	t.Helper()
+	if r := s.report([]string{"/"}, patience, now); len(r.Findings) > 0 {
+		t.Fatalf("%s: %+v", when, r.Findings)
+	}
+}
+
+// await polls until done is true.
+func await(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !done(); <-time.After(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("timed out until " + what)
+		}
+	}
+}
+
+func TestFindingsOfStreamConsumers(t *testing.T) {
+	o, _ := disk(t)
+	s, b := watchedBroker(t, o)
+	p := newClient(t, b)
+	args := table.Table{{Name: "x-queue-type", Value: table.StringValue("stream")}}
+	if _, e := p.c.DeclareQueue(&broker.QueueDeclare{Name: "events", Durable: true, Args: args}); e != nil {
+		t.Fatal(e)
+	}
+	stream, _ := b.Queue("/", "events")
+	publish := func(total int) {
+		for range 500 {
+			p.publish("events", 1)
+		}
+		await(t, "the messages are stored", func() bool { return stream.Counts().Ready == total })
+	}
+	now := time.Now()
+	minute := func() {
+		s.sampler.Sample(now.UnixMilli())
+		now = now.Add(61 * time.Second)
+	}
+	minute()
+	publish(500)
+	s.wantHealthy(t, "a growing stream without consumers", now)
+
+	if e := p.ch.Qos(1, false); e != nil {
+		t.Fatal(e)
+	}
+	consumer, e := p.ch.Consume(&broker.ConsumeArgs{Queue: "events", Tag: "t", Args: table.Table{
+		{Name: "x-stream-offset", Value: table.StringValue("first")},
+		{Name: "x-stream-consumer-name", Value: table.StringValue("analytics")},
+	}})
+	if e != nil {
+		t.Fatal(e)
+	}
+	consumer.Start()
+	reaches := func(position uint64) {
+		await(t, "the consumer has its message", func() bool {
+			at := stream.StreamProgress()[0]
+			return at.Position == position && at.Lag == at.End-position && stream.Counts().Stats.Deliver == position
+		})
+	}
+	advance := func(tag uint64) {
+		if e := p.ch.Ack(tag, false); e != nil {
+			t.Fatal(e)
+		}
+		if _, e := p.c.EndTurn(); e != nil {
+			t.Fatal(e)
+		}
+		reaches(tag + 1)
+	}
+	reaches(1)
+	minute()
+	s.wantHealthy(t, "a pause within the patience", now.Add(-2*time.Second))
+	r := s.report([]string{"/"}, patience, now)
+	CheckFinding(t, r, "stream-consumer-stalled", "events")
+	if len(r.Findings) != 1 {
+		t.Errorf("one stalled consumer has the findings %+v", r.Findings)
+	}
+	hidden := (&doctor{s: s, patience: patience, now: now, onlyUser: "other"}).report([]string{"/"})
+	if cause := hidden.Findings[0].Cause; strings.Contains(cause, "analytics") || strings.Contains(cause, "guest") {
+		t.Errorf("another user reads %q", cause)
+	}
+
+	publish(1000)
+	advance(1)
+	CheckFinding(t, s.report([]string{"/"}, patience, now), "stream-consumer-lagging", "events")
+
+	s.sampler.Reset()
+	minute()
+	advance(2)
+	s.wantHealthy(t, "a consumer that is catching up", now)
+}
+
+func TestFindingsOfOfflineMQTTSessions(t *testing.T) {
+	s, b := watchedBroker(t, broker.Options{})
+	now := time.Now().Add(time.Hour)
+	const queue = "mqtt-subscription-sensorqos1"
+	session := MQTTOfflineQueue{
+		Queue: queue, ClientID: "sensor",
+		Disconnected: now.Add(-3 * time.Hour).UnixMilli(), Expires: now.Add(21*time.Hour + time.Minute).UnixMilli(),
+	}
+	s.opt.MQTTOfflineQueues = func(string) []MQTTOfflineQueue { return []MQTTOfflineQueue{session} }
+	p := newClient(t, b)
+	p.declare(queue)
+	s.sampler.Sample(now.Add(-time.Minute).UnixMilli())
+	for range largeBacklog - 1 {
+		p.publish(queue, 1)
+	}
+	s.wantHealthy(t, "a growing backlog below the threshold", now)
+	p.publish(queue, 1)
+	check := func(key string) { CheckFinding(t, s.report([]string{"/"}, patience, now), key, queue) }
+	check("mqtt-offline-backlog")
+	session.Expires = 0
+	check("mqtt-offline-backlog 3")
+	session = MQTTOfflineQueue{Queue: queue}
+	check("mqtt-offline-backlog 2")
+
+	// A queue that only has such a name is an ordinary one.
+	session.Queue = "mqtt-subscription-otherqos1"
+	if r := s.report([]string{"/"}, patience, now); len(r.Findings) != 1 || r.Findings[0].Code != "queue-without-consumer" {
+		t.Errorf("a queue without a session has the findings %+v", r.Findings)
+	}
+}
+
+func TestFindingsOfMQTTQuotas(t *testing.T) {
+	s, _ := watchedBroker(t, broker.Options{})
+	usage := MQTTUsage{
+		VHost: "/", PersistentSessions: 7, MaxSessions: 10,
+		RetainedBytes: 8<<20 - 1, MaxRetainedBytes: 10 << 20, MaxTotalRetainedBytes: 20 << 20,
+	}
+	s.opt.MQTTUsage = func() []MQTTUsage {
+		invisible := usage
+		invisible.VHost = "invisible"
+		return []MQTTUsage{usage, invisible}
+	}
+	s.wantHealthy(t, "below 80 percent", time.Now())
+	usage.PersistentSessions++
+	usage.RetainedBytes++
+	r := s.report([]string{"/"}, patience, time.Now())
+	CheckFinding(t, r, "mqtt-sessions-near-limit", "/")
+	CheckFinding(t, r, "mqtt-retained-near-limit", "/")
+	CheckFinding(t, r, "mqtt-retained-near-limit 2", "n")
+	if len(r.Findings) != 3 {
+		t.Errorf("the report covers another vhost: %+v", r.Findings)
+	}
+}
+
+func TestFindingsOfCertificates(t *testing.T) {
+	s, _ := watchedBroker(t, broker.Options{})
+	const day = 24 * time.Hour
+	end := time.Now()
+	c := &x509.Certificate{Subject: pkix.Name{CommonName: "broker"}, NotBefore: end.Add(-90 * day), NotAfter: end}
+	s.opt.Certificates = func() []Certificate {
+		return []Certificate{
+			{Use: UseListener, Name: "amqps", File: "server.pem", Certificate: c},
+			{Use: UseShovel, VHost: "/", Name: "move", File: "server.pem", Certificate: c},
+		}
+	}
+	s.wantHealthy(t, "15 days before the expiry", end.Add(-15*day))
+	r := s.report(nil, patience, end.Add(-10*day))
+	CheckFinding(t, r, "certificate-expiring", "n")
+	if len(r.Findings) != 1 {
+		t.Errorf("one file has the findings %+v", r.Findings)
+	}
+	CheckFinding(t, s.report(nil, patience, end), "certificate-expired", "n")
+	if r := (&doctor{s: s, now: end, onlyUser: "app"}).report(nil); len(r.Findings) > 0 {
+		t.Errorf("a user without the monitoring tag reads %+v", r.Findings)
+	}
+	c.NotBefore = end.Add(-day)
+	s.wantHealthy(t, "a short-lived certificate that is due for renewal", end.Add(-day/3))
+}

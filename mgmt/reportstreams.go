@@ -1,0 +1,63 @@
+package mgmt
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+const (
+	// A consumer that keeps up still lags by the messages in flight. Growing lag is therefore
+	// reported only from minStreamLag messages, and only if it exceeds 1/lagShare of the messages
+	// published in the window, which is 10 seconds' worth.
+	minStreamLag = 100
+	lagShare     = 6
+)
+
+// streamConsumers reports the consumers of a stream that have stopped or are falling behind. A
+// consumer that replays old messages and gains on the publishers is healthy.
+func (d *doctor) streamConsumers(stream *broker.Queue, found func(severity, code, summary, cause, action string)) {
+	list := stream.StreamProgress()
+	slices.SortFunc(list, func(a, b broker.StreamProgress) int {
+		return cmp.Or(cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Name, b.Name))
+	})
+	for _, p := range list {
+		trend, behind := d.s.sampler.LagTrend(&p, d.now.UnixMilli())
+		if !behind {
+			continue
+		}
+		who := "Another user's consumer"
+		if d.sees(p.User) {
+			who = fmt.Sprintf("Consumer '%s', user %s, on connection %s,", p.Name, p.User, connectionName(p.Connection))
+		}
+		cause := fmt.Sprintf("%s is at offset %d and lags by %s.", who, p.Position, count(int(p.Lag), "message", "messages"))
+		switch {
+		case trend.Stalled && trend.Idle >= d.patience:
+			reason := " It has reached its prefetch limit, has granted no credit, or is not reading its socket."
+			if p.NoCredit {
+				reason = " It has no credit left."
+			}
+			found(api.Warning, "stream-consumer-stalled",
+				fmt.Sprintf("A stream consumer has not advanced for %s.", lasted(trend.Idle)), cause+reason,
+				"Check whether the client is hung. It must acknowledge messages or grant credit to receive more.")
+		case trend.Window >= d.patience/2 && trend.Grown > 0 && p.Lag >= minStreamLag && int64(p.Lag)*lagShare > trend.Published &&
+			trend.Grown < trend.Published:
+			found(api.Warning, "stream-consumer-lagging", "A stream consumer is slower than the stream's publishers.",
+				fmt.Sprintf("%s Its lag grew by %d in %s.", cause, trend.Grown, lasted(trend.Window)),
+				"Speed up the consumer, raise its prefetch or credit, or partition the stream. Retention also deletes unread messages.")
+		}
+	}
+}
+
+// connectionName adds the name that the client gave itself, if any.
+func connectionName(c *broker.ConnInfo) string {
+	own, _ := c.Properties.Get("connection_name")
+	if own.Str == "" {
+		return c.Name
+	}
+	return c.Name + " ('" + own.Str + "')"
+}
