@@ -1,6 +1,6 @@
-// Command grafana writes firemq.json, a dashboard for Grafana, from the table of panels below: run
-// "go generate ./deploy/grafana" after a change of it. test/prometheus asks a Prometheus server that scrapes
-// a broker every query of it.
+// Command grafana generates the dashboard firemq.json from the table of panels below. Run
+// "go generate ./deploy/grafana" after changing the table. test/prometheus checks that every query
+// returns data.
 package main
 
 //go:generate go run . firemq.json
@@ -19,8 +19,8 @@ type row struct {
 	panels []panel
 }
 
-// panel is one diagram, or a number if its kind is "stat". A query's {i} stands for the instances chosen, {q}
-// for those and the vhosts chosen.
+// panel is a graph, or a single number if its kind is "stat". In a query, {i} selects the chosen
+// instances and {q} also the chosen vhosts. {noStreams} removes streams from per-queue series.
 type panel struct {
 	kind, title, unit string
 	help              string
@@ -44,9 +44,12 @@ const (
 	percent = "percentunit"
 )
 
+// ready excludes streams, whose stored messages RabbitMQ's metric counts as ready.
+const ready = `sum(rabbitmq_queue_messages_ready{i}) - sum(firemq_stream_messages{i})`
+
 var rows = []row{
 	{"Overview", []panel{
-		{stat, "Ready", count, "Messages that wait for a consumer", one("", `sum(rabbitmq_queue_messages_ready{i})`)},
+		{stat, "Ready", count, "Messages waiting for a consumer, excluding streams", one("", ready)},
 		{stat, "Unacknowledged", count, "Messages delivered but not yet acknowledged", one("", `sum(rabbitmq_queue_messages_unacked{i})`)},
 		{stat, "Published", rate, "", one("", `sum(rate(rabbitmq_global_messages_received_total{i}[$__rate_interval]))`)},
 		{stat, "Delivered", rate, "", one("", `sum(rate(rabbitmq_global_messages_delivered_total{i}[$__rate_interval]))`)},
@@ -67,16 +70,19 @@ var rows = []row{
 			{"basic.get, manual ack", `sum(rate(rabbitmq_global_messages_delivered_get_manual_ack_total{i}[$__rate_interval]))`},
 			{"basic.get, no ack", `sum(rate(rabbitmq_global_messages_delivered_get_auto_ack_total{i}[$__rate_interval]))`},
 		}},
+		{line, "Delivered by protocol and queue type", rate, "", one("{{protocol}} {{queue_type}}",
+			`sum by (protocol, queue_type) (rate(rabbitmq_global_messages_delivered_total{i}[$__rate_interval])) > 0`)},
 		{line, "Settled", rate, "Redelivered counts deliveries of requeued messages", []query{
 			{"acknowledged", `sum(rate(rabbitmq_global_messages_acknowledged_total{i}[$__rate_interval]))`},
 			{"redelivered", `sum(rate(rabbitmq_global_messages_redelivered_total{i}[$__rate_interval]))`},
 		}},
 		{line, "In queues", count, "", []query{
-			{"ready", `sum(rabbitmq_queue_messages_ready{i})`},
+			{"ready", ready},
+			{"stored in streams", `sum(firemq_stream_messages{i})`},
 			{"unacknowledged", `sum(rabbitmq_queue_messages_unacked{i})`},
 			{"delayed", `sum(firemq_queue_messages_delayed{q})`},
 		}},
-		{line, "Unroutable", rate, "No binding matched: dropped, or returned to the publisher if mandatory", []query{
+		{line, "Unroutable", rate, "Messages that matched no binding. Mandatory messages are returned, and others are dropped.", []query{
 			{"dropped", `sum(rate(rabbitmq_global_messages_unroutable_dropped_total{i}[$__rate_interval]))`},
 			{"returned", `sum(rate(rabbitmq_global_messages_unroutable_returned_total{i}[$__rate_interval]))`},
 		}},
@@ -92,22 +98,54 @@ var rows = []row{
 			`topk(10, rate(firemq_queue_messages_deduplicated_total{q}[$__rate_interval]))`)},
 	}},
 	{"Top ten queues", []panel{
-		{line, "Ready", count, "Steady growth means that consumers are too slow", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_messages_ready{q})`)},
+		{line, "Ready", count, "Excludes streams. Steady growth means that consumers are too slow.", one("{{vhost}} {{queue}}",
+			`topk(10, firemq_queue_messages_ready{q} {noStreams})`)},
 		{line, "Unacknowledged", count, "", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_messages_unacked{q})`)},
 		{line, "Published", rate, "", one("{{vhost}} {{queue}}", `topk(10, rate(firemq_queue_messages_published_total{q}[$__rate_interval]))`)},
 		{line, "Delivered", rate, "", one("{{vhost}} {{queue}}", `topk(10, rate(firemq_queue_messages_delivered_total{q}[$__rate_interval]))`)},
 		{line, "Acknowledged", rate, "", one("{{vhost}} {{queue}}", `topk(10, rate(firemq_queue_messages_acked_total{q}[$__rate_interval]))`)},
 		{line, "Consumers", count, "", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_consumers{q})`)},
 	}},
+	{"Streams", []panel{
+		{line, "Consumer lag", count, "Stored messages not yet sent to a consumer, for the ten slowest consumers",
+			one("{{vhost}} {{queue}} {{consumer}}", `topk(10, firemq_stream_consumer_lag{q})`)},
+		{line, "Stored messages", count, "The ten longest streams", one("{{vhost}} {{queue}}",
+			`topk(10, firemq_queue_messages_ready{q} and on (instance, vhost, queue) firemq_queue_info{type="stream"})`)},
+	}},
+	{"Shovels", []panel{
+		{line, "Running", count, "0 while a shovel is disconnected or blocked", one("{{vhost}} {{shovel}}", `firemq_shovel_up{q}`)},
+		{line, "Forwarded", rate, "", one("{{vhost}} {{shovel}}", `rate(firemq_shovel_forwarded_total{q}[$__rate_interval])`)},
+		{line, "Unconfirmed", count, "Messages not yet confirmed by the destination", one("{{vhost}} {{shovel}}", `firemq_shovel_pending{q}`)},
+	}},
+	{"MQTT", []panel{
+		{line, "Sessions", count, "", []query{
+			{"online", `sum(firemq_mqtt_sessions{i}) - sum(firemq_mqtt_offline_sessions{i})`},
+			{"offline", `sum(firemq_mqtt_offline_sessions{i})`},
+		}},
+		{line, "Offline backlog", count, "The ten offline sessions with the most queued messages", one("{{vhost}} {{queue}}",
+			`topk(10, firemq_mqtt_offline_session_messages{q})`)},
+		{line, "Retained messages", count, "", one("{{instance}}", `firemq_mqtt_retained_messages{i}`)},
+		{line, "Quota use", percent, "The broker refuses further retained messages or persistent sessions at 100%", []query{
+			{"retained {{vhost}}", `firemq_mqtt_vhost_retained_bytes{q} / firemq_mqtt_vhost_retained_limit_bytes{q}`},
+			{"retained, all vhosts", `firemq_mqtt_retained_bytes{i} / (firemq_mqtt_retained_limit_bytes{i} > 0)`},
+			{"sessions {{vhost}}", `firemq_mqtt_vhost_persistent_sessions{q} / firemq_mqtt_vhost_persistent_sessions_limit{q}`},
+		}},
+	}},
+	{"Security", []panel{
+		{line, "Certificate expiry", seconds, "Time until the first certificate of each chain expires", one("{{instance}} {{use}} {{subject}}",
+			`min by (instance, use, subject) (firemq_certificate_expiry_timestamp_seconds{i}) - time()`)},
+		{line, "Authentication backend failures", rate, "Failed LDAP and HTTP requests, excluding refused logins", one("{{instance}} {{backend}}",
+			`rate(firemq_auth_backend_failures_total{i}[$__rate_interval])`)},
+	}},
 	{"Clients", []panel{
-		{line, "Connections", count, "Flow: briefly throttled; blocked: paused by an alarm", one("{{state}}", `sum by (state) (firemq_connections{i})`)},
+		{line, "Connections", count, "A connection in flow is briefly throttled. A blocked connection is paused by an alarm.", one("{{state}}", `sum by (state) (firemq_connections{i})`)},
 		{line, "Connections opened and closed", rate, "", []query{
 			{"opened", `sum(rate(rabbitmq_connections_opened_total{i}[$__rate_interval]))`},
 			{"closed", `sum(rate(rabbitmq_connections_closed_total{i}[$__rate_interval]))`},
 		}},
 		{line, "Channels", count, "", []query{
 			{"open", `sum(rabbitmq_channels{i})`},
-			{"that publish", `sum(rabbitmq_global_publishers{i})`},
+			{"publishing", `sum(rabbitmq_global_publishers{i})`},
 		}},
 		{line, "Logins", rate, "", []query{
 			{"succeeded", `sum(rate(rabbitmq_auth_attempts_succeeded_total{i}[$__rate_interval]))`},
@@ -132,17 +170,17 @@ var rows = []row{
 	}},
 	{"Journal", []panel{
 		{line, "Written", bytesPS, "", one("{{instance}}", `rate(firemq_journal_appended_bytes_total{i}[$__rate_interval])`)},
-		{line, "Commits and syncs", rate, "Confirms wait for an fsync, which covers a whole group commit", []query{
+		{line, "Commits and fsyncs", rate, "Confirms wait for an fsync, which covers a whole group commit", []query{
 			{"commits {{instance}}", `rate(firemq_journal_commits_total{i}[$__rate_interval])`},
-			{"syncs {{instance}}", `rate(firemq_journal_syncs_total{i}[$__rate_interval])`},
+			{"fsyncs {{instance}}", `rate(firemq_journal_syncs_total{i}[$__rate_interval])`},
 		}},
 		{line, "Records per commit", count, "Average batch size of group commits", one("{{instance}}",
 			`rate(firemq_journal_records_total{i}[$__rate_interval]) / rate(firemq_journal_commits_total{i}[$__rate_interval])`)},
 		{line, "Last fsync duration", seconds, "", one("{{instance}}", `firemq_journal_last_sync_seconds{i}`)},
-		{line, "Commit latency", seconds, "Until a confirm can be sent", []query{
+		{line, "Commit latency", seconds, "Group commit latency, including fsync", []query{
 			{"p50 {{instance}}", `histogram_quantile(0.5, rate(firemq_journal_commit_seconds_bucket{i}[$__rate_interval]))`},
 			{"p99 {{instance}}", `histogram_quantile(0.99, rate(firemq_journal_commit_seconds_bucket{i}[$__rate_interval]))`},
-			{"99 % of the syncs {{instance}}", `histogram_quantile(0.99, rate(firemq_journal_sync_seconds_bucket{i}[$__rate_interval]))`},
+			{"fsync p99 {{instance}}", `histogram_quantile(0.99, rate(firemq_journal_sync_seconds_bucket{i}[$__rate_interval]))`},
 		}},
 		{line, "Commit size", bytesIn, "", []query{
 			{"p50 {{instance}}", `histogram_quantile(0.5, rate(firemq_journal_commit_bytes_bucket{i}[$__rate_interval]))`},
@@ -150,8 +188,8 @@ var rows = []row{
 		}},
 		{line, "On disk", bytesIn, "", one("{{instance}}", `firemq_journal_bytes{i}`)},
 		{line, "Live messages", count, "", []query{
-			{"not settled {{instance}}", `firemq_journal_live_records{i}`},
-			{"files {{instance}}", `firemq_journal_segments{i}`},
+			{"unsettled {{instance}}", `firemq_journal_live_records{i}`},
+			{"segments {{instance}}", `firemq_journal_segments{i}`},
 		}},
 	}},
 	{"Cluster", []panel{
@@ -161,6 +199,13 @@ var rows = []row{
 			`firemq_cluster_reachable_voters{i}`)},
 		{line, "Replication lag", count, "Committed log entries that a member lacks", one("{{member}}",
 			`max by (member) (firemq_cluster_member_lag_entries{i})`)},
+		{line, "Commit delay", seconds, "Time that a recent commit waited for a slow member", one("{{member}}",
+			`max by (member) (firemq_cluster_member_commit_delay_seconds{i})`)},
+		{line, "Members that hold back publishers", count, "1 while a member slows or blocks the publishers of all nodes", []query{
+			{"{{member}} catching up", `max by (member) (firemq_cluster_member_throttling{i})`},
+			{"{{member}} low on disk space", `max by (member) (firemq_cluster_member_blocks_publishers{i})`},
+			{"{{member}} disk full", `max by (member) (firemq_cluster_member_disk_full{i})`},
+		}},
 		{line, "Leader changes", count, "Each change disconnects all clients", one("{{instance}}",
 			`increase(firemq_cluster_leader_changes_total{i}[$__rate_interval])`)},
 		{line, "Catch-up traffic", bytesPS, "Snapshots and repairs", one("{{instance}}",
@@ -169,16 +214,17 @@ var rows = []row{
 			`firemq_cluster_forwarded_connections{i}`)},
 	}},
 	{"Resources", []panel{
-		{line, "Memory", bytesIn, "At the limit publishers are paused", []query{
+		{line, "Memory", bytesIn, "Publishers are blocked when used memory reaches the limit. Resident memory also includes mapped journal pages.", []query{
+			{"used {{instance}}", `firemq_memory_used_bytes{i}`},
 			{"resident {{instance}}", `rabbitmq_process_resident_memory_bytes{i}`},
 			{"limit {{instance}}", `rabbitmq_resident_memory_limit_bytes{i}`},
 		}},
 		{line, "Memory by use", bytesIn, "", one("{{kind}}", `sum by (kind) (firemq_memory_bytes{i})`)},
-		{line, "Disk", bytesIn, "At the limit publishers are paused", []query{
-			{"free {{instance}}", `rabbitmq_disk_space_available_bytes{i}`},
+		{line, "Disk", bytesIn, "Publishers are blocked when free space falls to the limit", []query{
+			{"free {{instance}}", `firemq_disk_free_bytes{i}`},
 			{"limit {{instance}}", `rabbitmq_disk_space_available_limit_bytes{i}`},
 		}},
-		{line, "Open files", percent, "Compared with the limit", one("{{instance}}", `rabbitmq_process_open_fds{i} / rabbitmq_process_max_fds{i}`)},
+		{line, "Open files", percent, "Share of the open-file limit", one("{{instance}}", `rabbitmq_process_open_fds{i} / rabbitmq_process_max_fds{i}`)},
 		{line, "CPU", count, "Cores in use", one("{{instance}}", `rate(process_cpu_seconds_total{i}[$__rate_interval])`)},
 		{line, "Event loops", percent, "CPU utilization per event loop", one("{{instance}} {{loop}}",
 			`rate(firemq_loop_busy_seconds_total{i}[$__rate_interval])`)},
@@ -189,9 +235,9 @@ var rows = []row{
 		{line, "Garbage collection", percent, "Share of CPU time", one("{{instance}}",
 			`rate(go_gc_cpu_seconds_total{i}[$__rate_interval]) / rate(process_cpu_seconds_total{i}[$__rate_interval])`)},
 		{line, "Goroutines", count, "", one("{{instance}}", `go_goroutines{i}`)},
-		{line, "Firehose", rate, "Copies of messages of traced vhosts", []query{
+		{line, "Firehose", rate, "Messages copied to amq.rabbitmq.trace", []query{
 			{"copied", `sum(rate(firemq_firehose_messages_total{i}[$__rate_interval]))`},
-			{"not copied", `sum(rate(firemq_firehose_messages_dropped_total{i}[$__rate_interval]))`},
+			{"dropped", `sum(rate(firemq_firehose_messages_dropped_total{i}[$__rate_interval]))`},
 		}},
 		{line, "Spans", rate, "Message spans exported to the OpenTelemetry collector", []query{
 			{"exported", `sum(rate(firemq_trace_spans_exported_total{i}[$__rate_interval]))`},
@@ -200,7 +246,7 @@ var rows = []row{
 	}},
 }
 
-// Places in Grafana's grid, which is 24 wide.
+// Panel sizes in Grafana's grid of 24 columns.
 const (
 	width      = 24
 	statWidth  = 3
@@ -213,7 +259,11 @@ type object = map[string]any
 
 var source = object{"type": "prometheus", "uid": "${datasource}"}
 
-var labels = strings.NewReplacer("{i}", `{instance=~"$instance"}`, "{q}", `{instance=~"$instance", vhost=~"$vhost"}`)
+var labels = strings.NewReplacer(
+	"{i}", `{instance=~"$instance"}`,
+	"{q}", `{instance=~"$instance", vhost=~"$vhost"}`,
+	"{noStreams}", `unless on (instance, vhost, queue) firemq_queue_info{type="stream"}`,
+)
 
 // dashboard lays the rows out.
 func dashboard(rows []row) object {

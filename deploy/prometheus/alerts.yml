@@ -1,101 +1,48 @@
-# Alerts for FireMQ: a sample to start from. The thresholds that depend on your load are those of queues.
+# Sample alert rules for FireMQ. Adjust the queue, stream and MQTT backlog thresholds to your load.
 groups:
   - name: firemq
     rules:
+      # Availability and resources
+
       - alert: FireMQDown
         expr: up{job="firemq"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-
-      - alert: FireMQClusterNoLeader
-        expr: firemq_cluster_has_leader == 0
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} has no cluster leader and cannot serve clients"
-
-      - alert: FireMQClusterMemberUnreachable
-        expr: firemq_cluster_member_reachable == 0 and on (instance) firemq_cluster_is_leader == 1
-        for: 2m
-        labels: {severity: warning}
-        annotations:
-          summary: "The leader cannot reach node {{ $labels.member }}"
-
-      - alert: FireMQClusterMemberLagging
-        expr: firemq_cluster_member_lag_entries > 1000 and on (instance) firemq_cluster_is_leader == 1
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "Node {{ $labels.member }} is {{ $value }} log entries behind the leader"
-
-      - alert: FireMQClusterMemberDamaged
-        expr: firemq_cluster_member_damaged_files > 0 and on (instance) firemq_cluster_is_leader == 1
-        for: 5m
-        labels: {severity: critical}
-        annotations:
-          summary: "Node {{ $labels.member }} cannot repair its corrupt files"
-
-      - alert: FireMQClusterMemberRecovering
-        expr: firemq_cluster_member_recovering == 1 and on (instance) firemq_cluster_is_leader == 1
-        labels: {severity: critical}
-        annotations:
-          summary: "Node {{ $labels.member }} does not vote because its Raft log was damaged: check its disk"
-
-      - alert: FireMQClusterMemberDiskFull
-        expr: firemq_cluster_member_disk_full == 1 and on (instance) firemq_cluster_is_leader == 1
-        labels: {severity: critical}
-        annotations:
-          summary: "Node {{ $labels.member }} cannot store log entries: free disk space"
-
-      - alert: FireMQClusterMemberThrottling
-        expr: firemq_cluster_member_throttling == 1 and on (instance) firemq_cluster_is_leader == 1
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "Publishers are throttled until node {{ $labels.member }} has caught up"
-
-      - alert: FireMQClusterFilesRepaired
-        expr: increase(firemq_cluster_repaired_files_total[1h]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} replaced corrupt files: check its disk"
-
-      - alert: FireMQClusterLeaderUnstable
-        expr: increase(firemq_cluster_leader_changes_total[15m]) > 4
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} sees frequent leader changes, which disconnect all clients"
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#the-broker-does-not-start
 
       - alert: FireMQMemoryAlarm
         expr: rabbitmq_alarms_memory_used_watermark == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is over its memory limit: publishers are paused"
+          summary: "{{ $labels.instance }} has reached its memory limit and blocks publishers"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/memory.md#flow-control
 
       - alert: FireMQDiskAlarm
         expr: rabbitmq_alarms_free_disk_space_watermark == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has too little free disk: publishers are paused"
+          summary: "{{ $labels.instance }} is low on disk space and blocks publishers"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/memory.md#flow-control
 
       - alert: FireMQMemoryHigh
-        # The memory alarm excludes mapped journal pages, because the kernel can reclaim them.
-        expr: >-
-          (rabbitmq_process_resident_memory_bytes - ignoring (kind) firemq_memory_bytes{kind="mapped"})
-          / (rabbitmq_resident_memory_limit_bytes > 0) > 0.8
+        # Like the alarm, this excludes mapped journal pages, which the kernel can reclaim.
+        expr: firemq_memory_used_bytes / (rabbitmq_resident_memory_limit_bytes > 0) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/memory.md#memory-use
 
       - alert: FireMQDiskLow
-        expr: rabbitmq_disk_space_available_bytes < 2 * rabbitmq_disk_space_available_limit_bytes
+        # Like the alarm, this excludes the space that a cluster node reserves for its Raft log.
+        expr: firemq_disk_free_bytes < 2 * rabbitmq_disk_space_available_limit_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk left"
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/memory.md#disk-budget
 
       - alert: FireMQOpenFilesHigh
         expr: rabbitmq_process_open_fds / rabbitmq_process_max_fds > 0.8
@@ -103,38 +50,229 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open-file limit"
-
-      - alert: FireMQQueueGrows
-        expr: deriv(firemq_queue_messages_ready[15m]) > 1 and firemq_queue_messages_ready > 10000
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.queue }} in {{ $labels.vhost }} grows by {{ $value | humanize }} messages per second: its consumers do not keep up"
-
-      - alert: FireMQQueueWithoutConsumers
-        expr: firemq_queue_consumers == 0 and firemq_queue_messages_ready > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.queue }} in {{ $labels.vhost }} has messages but no consumers"
-
-      - alert: FireMQMessagesUnroutable
-        expr: sum by (instance) (rate(rabbitmq_global_messages_unroutable_dropped_total[5m])) > 0
-        for: 15m
-        labels: {severity: info}
-        annotations:
-          summary: "{{ $labels.instance }} drops {{ $value | humanize }} messages per second that no binding matches"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/operations.md#open-files
 
       - alert: FireMQSyncSlow
         expr: firemq_journal_last_sync_seconds > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a sync: confirms are late"
+          summary: "An fsync on {{ $labels.instance }} takes {{ $value | humanizeDuration }}, which delays confirms"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#publishers-hang
+
+      # Queues. Streams and offline MQTT sessions keep messages by design and have their own alerts.
+
+      - alert: FireMQQueueGrows
+        expr: >-
+          deriv(firemq_queue_messages_ready[15m]) > 1 and firemq_queue_messages_ready > 10000
+          unless on (instance, vhost, queue) firemq_queue_info{type="stream"}
+          unless on (instance, vhost, queue) firemq_mqtt_offline_session_messages
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} grows by {{ $value | humanize }} messages per second"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
+
+      - alert: FireMQQueueWithoutConsumers
+        expr: >-
+          firemq_queue_consumers == 0 and firemq_queue_messages_ready > 0
+          unless on (instance, vhost, queue) firemq_queue_info{type="stream"}
+          unless on (instance, vhost, queue) firemq_mqtt_offline_session_messages
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} has messages but no consumers"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
+
+      - alert: FireMQMessagesUnroutable
+        # Publishing to a topic without subscribers is normal in MQTT.
+        expr: sum by (instance) (rate(rabbitmq_global_messages_unroutable_dropped_total{protocol!~"mqtt.*"}[5m])) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} drops {{ $value | humanize }} unroutable messages per second"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#messages-are-missing
+
+      # Streams
+
+      - alert: FireMQStreamConsumerStalled
+        expr: >-
+          firemq_stream_consumer_lag > 0
+          and firemq_stream_consumer_lag offset 5m > 0
+          and firemq_stream_consumer_position == firemq_stream_consumer_position offset 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.queue }} in vhost {{ $labels.vhost }} has stopped, {{ $value }} messages behind"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/monitoring.md#find-a-lagging-stream-consumer
+
+      - alert: FireMQStreamConsumerLagging
+        # A consumer that replays old messages does not match while its lag shrinks.
+        expr: firemq_stream_consumer_lag > 10000 and deriv(firemq_stream_consumer_lag[15m]) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.queue }} in vhost {{ $labels.vhost }} is {{ $value }} messages behind, and its lag is growing"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/monitoring.md#find-a-lagging-stream-consumer
+
+      # Shovels
+
+      - alert: FireMQShovelDown
+        expr: firemq_shovel_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Shovel {{ $labels.shovel }} in vhost {{ $labels.vhost }} cannot forward messages"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/shovels.md#status
+
+      # MQTT
+
+      - alert: FireMQMQTTOfflineBacklog
+        # A shared subscription has no client_id.
+        expr: firemq_mqtt_offline_session_messages >= 10000
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Offline MQTT client {{ or $labels.client_id $labels.queue }} in vhost {{ $labels.vhost }} has {{ $value }} queued messages"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/mqtt.md#sessions
+
+      - alert: FireMQMQTTSessionsHigh
+        expr: firemq_mqtt_vhost_persistent_sessions / firemq_mqtt_vhost_persistent_sessions_limit >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Vhost {{ $labels.vhost }} uses {{ $value | humanizePercentage }} of its limit of persistent MQTT sessions"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/mqtt.md#limits
+
+      - alert: FireMQMQTTRetainedHigh
+        # Each vhost has a quota, and all vhosts together may use an eighth of the memory limit.
+        expr: >-
+          firemq_mqtt_vhost_retained_bytes / firemq_mqtt_vhost_retained_limit_bytes >= 0.8
+          or firemq_mqtt_retained_bytes / (firemq_mqtt_retained_limit_bytes > 0) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Retained MQTT messages {{ with $labels.vhost }}in vhost {{ . }} {{ end }}on {{ $labels.instance }} use {{ $value | humanizePercentage }} of their quota"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/mqtt.md#limits
+
+      # Security
+
+      - alert: FireMQCertificateExpiring
+        # A short-lived certificate matches only in the last quarter of its validity.
+        expr: >-
+          min by (instance, use, subject) (
+            0 < firemq_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+            < (firemq_certificate_expiry_timestamp_seconds - firemq_certificate_start_timestamp_seconds) / 4
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.use }} certificate {{ $labels.subject }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/tls.md
+
+      - alert: FireMQCertificateExpired
+        expr: min by (instance, use, subject) (firemq_certificate_expiry_timestamp_seconds) <= time()
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.use }} certificate {{ $labels.subject }} on {{ $labels.instance }} has expired"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/tls.md
+
+      - alert: FireMQAuthBackendFailing
+        # A single failure leaves the window before the alert fires.
+        expr: increase(firemq_auth_backend_failures_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests from {{ $labels.instance }} to its {{ $labels.backend }} authentication backend are failing"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/security.md#caching-and-failures
 
       - alert: FireMQLoginsFail
         expr: sum by (instance) (rate(rabbitmq_auth_attempts_failed_total[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanize }} logins per second fail at {{ $labels.instance }}"
+          summary: "{{ $value | humanize }} logins per second fail on {{ $labels.instance }}"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-client-cannot-connect
+
+      # Cluster. Every node reports all members, so the rules for members use only the leader's view.
+
+      - alert: FireMQClusterNoLeader
+        expr: firemq_cluster_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no cluster leader and cannot serve clients"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#monitor
+
+      - alert: FireMQClusterLeaderUnstable
+        expr: increase(firemq_cluster_leader_changes_total[15m]) > 4
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sees frequent leader changes, which disconnect all clients"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#monitor
+
+      - alert: FireMQClusterMemberUnreachable
+        expr: firemq_cluster_member_reachable == 0 and on (instance) firemq_cluster_is_leader == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader cannot reach node {{ $labels.member }}"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#monitor
+
+      - alert: FireMQClusterMemberLagging
+        expr: firemq_cluster_member_lag_entries > 1000 and on (instance) firemq_cluster_is_leader == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.member }} is {{ $value }} log entries behind the leader"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#monitor
+
+      - alert: FireMQClusterMemberThrottling
+        expr: firemq_cluster_member_throttling == 1 and on (instance) firemq_cluster_is_leader == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Publishers are throttled until node {{ $labels.member }} has caught up"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#monitor
+
+      - alert: FireMQClusterMemberDelaysCommits
+        expr: firemq_cluster_member_commit_delay_seconds >= 1 and on (instance) firemq_cluster_is_leader == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.member }} delays commits and confirms by {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/monitoring.md#cluster
+
+      - alert: FireMQClusterMemberBlocksPublishers
+        expr: firemq_cluster_member_blocks_publishers == 1 and on (instance) firemq_cluster_is_leader == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.member }} is low on disk space, which blocks publishers on all nodes"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#disk-faults
+
+      - alert: FireMQClusterMemberDiskFull
+        expr: firemq_cluster_member_disk_full == 1 and on (instance) firemq_cluster_is_leader == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.member }} cannot store log entries because its disk is full"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#disk-faults
+
+      - alert: FireMQClusterMemberDamaged
+        expr: firemq_cluster_member_damaged_files > 0 and on (instance) firemq_cluster_is_leader == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.member }} cannot repair its corrupt files"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#disk-faults
+
+      - alert: FireMQClusterMemberRecovering
+        expr: firemq_cluster_member_recovering == 1 and on (instance) firemq_cluster_is_leader == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.member }} does not vote because its Raft log was damaged"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#a-damaged-raft-log
+
+      - alert: FireMQClusterFilesRepaired
+        expr: increase(firemq_cluster_repaired_files_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} replaced corrupt files, so its disk may be failing"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#disk-faults

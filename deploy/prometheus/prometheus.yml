@@ -1,4 +1,4 @@
-# A sample for Prometheus: scrapes a broker on this machine and watches it with alerts.yml.
+# Sample Prometheus configuration that scrapes a local broker and evaluates alerts.yml.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -194,7 +194,7 @@ var testArrows = map[string][]string{
 	"test/mqttstomp":            {"mgmt/api", "sdk/go", "internal/ports", "test/internal/brokertest"},
 	"session/internal/endpoint": {"session/internal/sessiontest", "frames/amqp", "session/mqtt", "session/stomp", "internal/vfs", "pool"},
 	"test/stream":               {"mgmt/api", "internal/ports", "internal/frames/stream", "test/internal/brokertest", "test/internal/rawstream"},
-	"test/prometheus":           {"test/internal/brokertest"},
+	"test/prometheus":           {"internal/frames/stream", "internal/ports", "mgmt/api", "sdk/go", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/shovel":               {"internal/ports", "internal/procgroup", "mgmt/api", "test/internal/brokertest"},
 	"test/security":             {"frames/fmq1", "internal/ports", "sdk/go", "server", "test/internal/brokertest"},
 	"test/backends":             {"internal/frames/stream", "internal/ports", "sdk/go", "server", "test/internal/brokertest", "test/internal/rawstream"},
@@ -217,7 +217,7 @@ var homes = map[string][]string{
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},
 	"github.com/pelletier/go-toml/v2":         {"server"},
-	"golang.org/x/time":                       {"test/cluster", "internal/cluster", "internal/flow"},
+	"golang.org/x/time":                       {"test/cluster", "internal/cluster", "internal/flow", "test/prometheus"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
 	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure", "bench/paired", "internal/procs"},
@@ -235,7 +235,7 @@ var homes = map[string][]string{
 	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/stream", "bench/paired"},
 	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster"},
 	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui"},
-	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends"},
+	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends", "test/prometheus"},
 	"github.com/Azure/go-amqp":                      {"test/ui", "examples/go/amqp10_hello", "bench/paired"},
 }
 

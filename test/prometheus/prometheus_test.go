@@ -1,5 +1,5 @@
-// Package prometheus has a real Prometheus server scrape the firemq binary under load, and asks it what dashboards
-// ask. Where it is not installed the tests are skipped, or fail when FIREMQ_REQUIRE_CLIENTS is set.
+// Package prometheus checks the dashboards and alerts with a real Prometheus server that scrapes the
+// firemq binary. Without Prometheus the tests are skipped, or fail if FIREMQ_REQUIRE_CLIENTS is set.
 package prometheus
 
 import (
@@ -38,8 +38,9 @@ const (
 
 // TestDashboards has every query of RabbitMQ's overview dashboard and of our own answered with data.
 func TestDashboards(t *testing.T) {
-	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir()})
-	p := startPrometheus(t, b)
+	t.Parallel()
+	b := startHealthy(t)
+	p := startPrometheus(t, b.Broker)
 	stop := startLoad(t, b.AMQPURL)
 	defer stop()
 
@@ -85,11 +86,7 @@ func TestAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir()})
-	ch := channel(t, dial(t, b.AMQPURL))
-	if _, err := ch.QueueDeclare("q", true, false, false, false, nil); err != nil {
-		t.Fatal(err)
-	}
+	b := startHealthy(t)
 	metrics := string(get(t, b.HTTPURL+"/metrics"))
 	names := regexp.MustCompile(`\b(?:firemq|rabbitmq)_\w+`).FindAllString(string(rules), -1)
 	if len(names) < 10 {
@@ -104,7 +101,7 @@ func TestAlerts(t *testing.T) {
 
 // TestLint has promtool read every exposition: it is valid, and promtool has no remarks about its style.
 func TestLint(t *testing.T) {
-	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir()})
+	b := startHealthy(t)
 	stop := startLoad(t, b.AMQPURL)
 	defer stop()
 	detailed := ""
@@ -194,8 +191,9 @@ func own(t *testing.T) (all []expectation) {
 // prometheus is a running server.
 type prometheus struct{ url string }
 
-// startPrometheus runs a server that scrapes the broker, with the sample configuration but for address and time.
-func startPrometheus(t *testing.T, b *brokertest.Broker) *prometheus {
+// startPrometheus runs a server with the sample configuration and rules. Only the targets and the
+// durations differ.
+func startPrometheus(t *testing.T, brokers ...*brokertest.Broker) *prometheus {
 	t.Helper()
 	program := brokertest.Need(t, bin+"prometheus")
 	sample, err := os.ReadFile(filepath.Join(brokertest.Root(), "deploy", "prometheus", "prometheus.yml"))
@@ -203,8 +201,12 @@ func startPrometheus(t *testing.T, b *brokertest.Broker) *prometheus {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	config := strings.NewReplacer("localhost:15672", strings.TrimPrefix(b.HTTPURL, "http://"), "15s", every.String(),
-		"alerts.yml", filepath.Join(brokertest.Root(), "deploy", "prometheus", "alerts.yml")).Replace(string(sample))
+	var targets []string
+	for _, b := range brokers {
+		targets = append(targets, strings.TrimPrefix(b.HTTPURL, "http://"))
+	}
+	config := strings.NewReplacer("localhost:15672", strings.Join(targets, `", "`), "15s", every.String()).Replace(string(sample))
+	must(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(shortened(rulesText(t))), 0o644))
 	file := filepath.Join(dir, "prometheus.yml")
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		t.Fatal(err)

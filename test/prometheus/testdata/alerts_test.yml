@@ -1,5 +1,4 @@
-# Unit tests of deploy/prometheus/alerts.yml for "promtool test rules": each alert fires when it should, and none
-# does for a broker that is well.
+# Unit tests of deploy/prometheus/alerts.yml for "promtool test rules", with the real durations.
 rule_files: [../../../deploy/prometheus/alerts.yml]
 evaluation_interval: 1m
 tests:
@@ -13,7 +12,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: firemq, instance: b}
             exp_annotations:
-              summary: "b does not answer"
+              summary: "Prometheus cannot scrape b"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#the-broker-does-not-start
   - name: FireMQMemoryAlarm
     interval: 1m
     input_series:
@@ -24,7 +24,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: b}
             exp_annotations:
-              summary: "b is over its memory limit: publishers are paused"
+              summary: "b has reached its memory limit and blocks publishers"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/memory.md#flow-control
   - name: FireMQDiskAlarm
     interval: 1m
     input_series:
@@ -35,15 +36,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: b}
             exp_annotations:
-              summary: "b has too little free disk: publishers are paused"
+              summary: "b is low on disk space and blocks publishers"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/memory.md#flow-control
   - name: FireMQMemoryHigh
     interval: 1m
     input_series:
-      - {series: 'rabbitmq_process_resident_memory_bytes{instance="b"}', values: '95x10'}
-      - {series: 'firemq_memory_bytes{instance="b", kind="mapped"}', values: '5x10'}
+      - {series: 'firemq_memory_used_bytes{instance="b"}', values: '90x10'}
       - {series: 'rabbitmq_resident_memory_limit_bytes{instance="b"}', values: '100x10'}
-      - {series: 'rabbitmq_process_resident_memory_bytes{instance="unlimited"}', values: '95x10'}
-      - {series: 'firemq_memory_bytes{instance="unlimited", kind="mapped"}', values: '5x10'}
+      - {series: 'firemq_memory_used_bytes{instance="unlimited"}', values: '95x10'}
       - {series: 'rabbitmq_resident_memory_limit_bytes{instance="unlimited"}', values: '0x10'}
     alert_rule_test:
       - alertname: FireMQMemoryHigh
@@ -52,10 +52,11 @@ tests:
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
               summary: "b uses 90% of its memory limit"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/memory.md#memory-use
   - name: FireMQDiskLow
     interval: 1m
     input_series:
-      - {series: 'rabbitmq_disk_space_available_bytes{instance="b"}', values: '1048576x10'}
+      - {series: 'firemq_disk_free_bytes{instance="b"}', values: '1048576x10'}
       - {series: 'rabbitmq_disk_space_available_limit_bytes{instance="b"}', values: '1000000x10'}
     alert_rule_test:
       - alertname: FireMQDiskLow
@@ -63,7 +64,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
-              summary: "b has 1MiB of free disk left"
+              summary: "b has 1MiB of free disk space"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/memory.md#disk-budget
   - name: FireMQOpenFilesHigh
     interval: 1m
     input_series:
@@ -76,6 +78,7 @@ tests:
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
               summary: "b uses 95% of its open-file limit"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/operations.md#open-files
   - name: FireMQQueueGrows
     interval: 1m
     input_series:
@@ -86,7 +89,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vhost: /, queue: orders, instance: b}
             exp_annotations:
-              summary: "orders in / grows by 2 messages per second: its consumers do not keep up"
+              summary: "Queue orders in vhost / grows by 2 messages per second"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
   - name: FireMQQueueWithoutConsumers
     interval: 1m
     input_series:
@@ -98,7 +102,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, vhost: /, queue: orders, instance: b}
             exp_annotations:
-              summary: "orders in / has messages but no consumers"
+              summary: "Queue orders in vhost / has messages but no consumers"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
   - name: FireMQMessagesUnroutable
     interval: 1m
     input_series:
@@ -110,7 +115,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, instance: b}
             exp_annotations:
-              summary: "b drops 2 messages per second that no binding matches"
+              summary: "b drops 2 unroutable messages per second"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#messages-are-missing
   - name: FireMQSyncSlow
     interval: 1m
     input_series:
@@ -121,7 +127,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
-              summary: "the disk of b takes 2s for a sync: confirms are late"
+              summary: "An fsync on b takes 2s, which delays confirms"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#publishers-hang
   - name: FireMQLoginsFail
     interval: 1m
     input_series:
@@ -132,17 +139,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
-              summary: "3 logins per second fail at b"
-  - name: a broker that is well
+              summary: "3 logins per second fail on b"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-client-cannot-connect
+  - name: a healthy broker
     interval: 1m
     input_series:
       - {series: 'up{job="firemq", instance="b"}', values: '1x60'}
       - {series: 'rabbitmq_alarms_memory_used_watermark{instance="b"}', values: '0x60'}
       - {series: 'rabbitmq_alarms_free_disk_space_watermark{instance="b"}', values: '0x60'}
-      - {series: 'rabbitmq_process_resident_memory_bytes{instance="b"}', values: '150x60'}
-      - {series: 'firemq_memory_bytes{instance="b", kind="mapped"}', values: '140x60'}
+      - {series: 'firemq_memory_used_bytes{instance="b"}', values: '10x60'}
       - {series: 'rabbitmq_resident_memory_limit_bytes{instance="b"}', values: '100x60'}
-      - {series: 'rabbitmq_disk_space_available_bytes{instance="b"}', values: '1000x60'}
+      - {series: 'firemq_disk_free_bytes{instance="b"}', values: '1000x60'}
       - {series: 'rabbitmq_disk_space_available_limit_bytes{instance="b"}', values: '50x60'}
       - {series: 'rabbitmq_process_open_fds{instance="b"}', values: '5x60'}
       - {series: 'rabbitmq_process_max_fds{instance="b"}', values: '100x60'}
@@ -163,3 +170,35 @@ tests:
       - {alertname: FireMQMessagesUnroutable, eval_time: 50m, exp_alerts: []}
       - {alertname: FireMQSyncSlow, eval_time: 50m, exp_alerts: []}
       - {alertname: FireMQLoginsFail, eval_time: 50m, exp_alerts: []}
+  - name: large but healthy backlogs, and short-lived certificates
+    interval: 1m
+    input_series:
+      # A stream without consumers, and an offline MQTT session.
+      - {series: 'firemq_queue_messages_ready{instance="b", vhost="/", queue="events"}', values: '20000+6000x60'}
+      - {series: 'firemq_queue_consumers{instance="b", vhost="/", queue="events"}', values: '0x60'}
+      - {series: 'firemq_queue_info{instance="b", vhost="/", queue="events", type="stream"}', values: '1x60'}
+      - {series: 'firemq_queue_messages_ready{instance="b", vhost="/", queue="mqtt"}', values: '5x60'}
+      - {series: 'firemq_queue_consumers{instance="b", vhost="/", queue="mqtt"}', values: '0x60'}
+      - {series: 'firemq_mqtt_offline_session_messages{instance="b", vhost="/", queue="mqtt", client_id="c"}', values: '5x60'}
+      # A replay, and an idle consumer that one scrape finds with a message in flight.
+      - {series: 'firemq_stream_consumer_lag{instance="b", consumer="replay"}', values: '900000-6000x60'}
+      - {series: 'firemq_stream_consumer_position{instance="b", consumer="replay"}', values: '0+9000x60'}
+      - {series: 'firemq_stream_consumer_lag{instance="b", consumer="idle"}', values: '0x49 1'}
+      - {series: 'firemq_stream_consumer_position{instance="b", consumer="idle"}', values: '7x60'}
+      - {series: 'firemq_certificate_start_timestamp_seconds{instance="b", use="listener"}', values: '0x60'}
+      - {series: 'firemq_certificate_expiry_timestamp_seconds{instance="b", use="listener"}', values: '86400x60'}
+      - {series: 'firemq_mqtt_retained_bytes{instance="b"}', values: '1000x60'}
+      - {series: 'firemq_mqtt_retained_limit_bytes{instance="b"}', values: '0x60'}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 50m, exp_samples: []}
+  - name: one failed backend request, and retained messages of all vhosts
+    interval: 1m
+    input_series:
+      - {series: 'firemq_auth_backend_failures_total{instance="b", backend="ldap"}', values: '0x10 1x30'}
+      - {series: 'firemq_mqtt_retained_bytes{instance="b"}', values: '90x40'}
+      - {series: 'firemq_mqtt_retained_limit_bytes{instance="b"}', values: '100x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="FireMQMQTTRetainedHigh"}', value: 1}

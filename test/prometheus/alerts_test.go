@@ -1,0 +1,286 @@
+package prometheus
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+func rulesText(t *testing.T) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(brokertest.Root(), "deploy", "prometheus", "alerts.yml"))
+	must(t, err)
+	return string(text)
+}
+
+// shortened replaces every window, offset and "for" of the rules with two seconds. The thresholds
+// stay, and TestAlerts covers the real durations.
+func shortened(rules string) string {
+	return regexp.MustCompile(`(\[|offset |for: )\d+[mh]\b`).ReplaceAllString(rules, "${1}2s")
+}
+
+// series returns the label sets of a query's result.
+func (p *prometheus) series(expr string) (list []map[string]string, err error) {
+	var data struct {
+		Result []struct{ Metric map[string]string }
+	}
+	err = p.ask("/api/v1/query?query="+url.QueryEscape(expr), &data)
+	for _, r := range data.Result {
+		list = append(list, r.Metric)
+	}
+	return list, err
+}
+
+// await waits until a query has a result.
+func (p *prometheus) await(t *testing.T, expr string) {
+	t.Helper()
+	for deadline := time.Now().Add(limit); ; <-time.After(every) {
+		why := p.check(expectation{expr: expr})
+		if why == "" {
+			return
+		}
+		if time.Now().After(deadline) {
+			alerts, _ := p.series("ALERTS")
+			t.Fatalf("%s: %s; alerts: %v", expr, why, alerts)
+		}
+	}
+}
+
+// fires waits until an alert with the given labels fires, and its summary matches a pattern.
+func (p *prometheus) fires(t *testing.T, name, labels, summary string) {
+	t.Helper()
+	p.await(t, fmt.Sprintf(`ALERTS{alertname=%q, alertstate="firing", %s}`, name, labels))
+	want := regexp.MustCompile("^" + summary + "$")
+	brokertest.Eventually(t, limit, name+" says "+summary, func() bool {
+		var data struct {
+			Alerts []struct{ Annotations map[string]string }
+		}
+		must(t, p.ask("/api/v1/alerts", &data))
+		for _, a := range data.Alerts {
+			if want.MatchString(a.Annotations["summary"]) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+func findings(t *testing.T, b *brokertest.Broker, patience int) []api.Finding {
+	t.Helper()
+	var r api.Report
+	must(t, json.Unmarshal(callAPI(t, b, "GET", fmt.Sprint("/health/report?patience=", patience), nil), &r))
+	return r.Findings
+}
+
+// reports waits for a health finding whose cause matches a pattern.
+func reports(t *testing.T, b *brokertest.Broker, code, cause string) {
+	t.Helper()
+	want := regexp.MustCompile(cause)
+	for deadline := time.Now().Add(limit); ; <-time.After(every) {
+		all := findings(t, b, 1)
+		if slices.ContainsFunc(all, func(f api.Finding) bool { return f.Code == code && want.MatchString(f.Cause) }) {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("no finding %s with %q in %+v", code, cause, all)
+		}
+	}
+}
+
+// startHealthy starts a broker on which clients use every protocol until the test ends.
+func startHealthy(t *testing.T) *site {
+	t.Helper()
+	s := startSite(t, 90*day)
+	secure, err := amqp.DialTLS("amqps://guest:guest@"+s.amqps, &tls.Config{InsecureSkipVerify: true})
+	must(t, err)
+	t.Cleanup(func() { secure.Close() })
+	ch := channel(t, dial(t, strings.Replace(s.AMQPURL, "guest:guest", "external:secret", 1)))
+
+	// These keep growing by design: streams without consumers, and sessions that are offline.
+	declare(t, ch, "archive", "stream")
+	declare(t, ch, "shovelled", "stream")
+	must(t, fill(ch, "", "archive", 10_001))
+	offlineSession(t, s.addresses, "sleeper", "news")
+	offlineSession(t, s.addresses, "member", "$share/group/news")
+	device := dialMQTT(t, s.addresses, "device", true)
+	declare(t, ch, "move", "classic")
+	s.tlsShovel(t, "move", 90*day)
+
+	trips := []roundTrip{
+		amqpClient(t, secure, "classic"), amqpClient(t, secure, "quorum"), amqpClient(t, secure, "stream"),
+		amqp10Client(t, s.addresses, "quorum"), mqttClient(t, s.addresses), stompClient(t, s.addresses, "classic"),
+		streamClient(t, s.addresses), fireClient(t, s, "classic"),
+	}
+	repeat(t, func() error {
+		err := errors.Join(fill(ch, "", "archive", 10), fill(ch, "", "move", 1), done(device.Publish("nobody/listens", 1, true, "x")))
+		for _, trip := range trips {
+			err = errors.Join(err, trip())
+		}
+		return err
+	})
+	brokertest.Eventually(t, limit, "the shovel runs and the sessions are offline", func() bool {
+		metrics := string(get(t, s.HTTPURL+"/metrics"))
+		return strings.Contains(metrics, `firemq_shovel_up{vhost="/",shovel="move"} 1`) &&
+			strings.Contains(metrics, "firemq_mqtt_offline_sessions 2")
+	})
+	return s
+}
+
+func TestHealthyBrokerRaisesNoAlert(t *testing.T) {
+	t.Parallel()
+	s := startHealthy(t)
+	p := startPrometheus(t, s.Broker)
+	for _, protocol := range []string{"amqp091", "amqp10", "mqtt311", "stomp12", "stream", "fire1"} {
+		p.await(t, fmt.Sprintf(`sum(rate(rabbitmq_global_messages_delivered_total{protocol=%q}[%s])) > 0`, protocol, span))
+	}
+	for _, expr := range []string{
+		`firemq_mqtt_offline_session_messages{client_id="sleeper"} > 0`,
+		`firemq_mqtt_offline_session_messages{client_id=""} > 0`,
+		`firemq_mqtt_retained_messages == 1`,
+		`rate(firemq_shovel_forwarded_total[2s]) > 0`,
+		`count(firemq_certificate_expiry_timestamp_seconds) == 3`,
+		`firemq_auth_backend_up == 1`,
+		`firemq_queue_messages_ready{queue="archive"} offset 6s > 10000`, // three of the rules' windows have passed
+	} {
+		p.await(t, expr)
+	}
+	// The two exceptions depend on the speed of the machine: a scrape times out after 250 ms here.
+	alerts, err := p.series(`count_over_time(ALERTS{alertname!~"FireMQDown|FireMQSyncSlow"}[1h])`)
+	if err != nil || len(alerts) > 0 {
+		t.Errorf("pending or firing alerts: %v, %v", alerts, err)
+	}
+	var rules struct {
+		Groups []struct {
+			Rules []struct{ Name, Health, LastError string }
+		}
+	}
+	must(t, p.ask("/api/v1/rules", &rules))
+	for _, r := range rules.Groups[0].Rules {
+		if r.Health != "ok" {
+			t.Errorf("rule %s is %s: %s", r.Name, r.Health, r.LastError)
+		}
+	}
+	if list := findings(t, s.Broker, 5); len(list) > 0 {
+		t.Errorf("health findings: %+v", list)
+	}
+}
+
+func TestAlertsFireOnFaults(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 3*day, "--mqtt-max-sessions", "2", "--mqtt-max-retained", "100KiB")
+	p := startPrometheus(t, s.Broker)
+	ch := channel(t, dial(t, s.AMQPURL))
+
+	// One stream consumer runs out of credit, and the other is slower than the publisher.
+	declare(t, ch, "events", "stream")
+	must(t, fill(ch, "", "events", 11_000))
+	subscribeStream(t, s.addresses, "events", "analytics", 1)
+	must(t, ch.Qos(1, 0, false))
+	slow, err := ch.Consume("events", "slow", false, false, false, false, fromStart("stream"))
+	must(t, err)
+
+	declare(t, ch, "orders", "classic")
+	must(t, fill(ch, "", "orders", 10_001))
+	offlineSession(t, s.addresses, "sleeper", "news")
+	offlineSession(t, s.addresses, "idle", "other")
+	must(t, fill(ch, "amq.topic", "news", 10_000))
+	must(t, done(dialMQTT(t, s.addresses, "device", true).Publish("image", 1, true, make([]byte, 90<<10))))
+
+	declare(t, ch, "shovelled", "stream")
+	refuses := freeAddresses(t, 1)[0]
+	s.shovel(t, "broken", "amqp://app:secret@"+refuses)
+	s.tlsShovel(t, "expired", -day)
+	s.certificate(t, "server", 90*day, 5*day) // the listener reloads a chain whose CA expires first
+	s.backendDown.Store(true)
+	repeat(t, func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), every)
+		defer cancel()
+		if c, err := brokertest.DialFire(ctx, strings.Replace(s.FireURL, "guest:guest", "external:secret", 1)); err == nil {
+			c.Close()
+			return errors.New("a user logged in while the backend was down")
+		}
+		d, err := receive(slow)
+		if err != nil {
+			return err
+		}
+		return errors.Join(d.Ack(false), fill(ch, "", "events", 50), fill(ch, "", "orders", 50))
+	})
+
+	for _, c := range []struct{ alert, labels, summary, code, cause string }{
+		{"StreamConsumerStalled", `consumer="analytics"`, `Consumer analytics of stream events in vhost / has stopped, \d+ messages behind`,
+			"stream-consumer-stalled", `'analytics'.* no credit left`},
+		{"StreamConsumerLagging", `consumer="slow"`, `Consumer slow of stream events .* its lag is growing`,
+			"stream-consumer-lagging", `'slow'`},
+		{"QueueGrows", `queue="orders"`, `Queue orders in vhost / grows .*`, "queue-without-consumer", `messages are waiting`},
+		{"QueueWithoutConsumers", `queue="orders"`, `Queue orders in vhost / has messages but no consumers`, "queue-without-consumer", ``},
+		{"ShovelDown", `shovel="broken"`, `Shovel broken in vhost / cannot forward messages`,
+			"shovel-failing", `^Cannot connect to the destination ` + refuses + `: connection refused\.$`},
+		{"MQTTOfflineBacklog", `client_id="sleeper"`, `Offline MQTT client sleeper in vhost / has 10000 queued messages`,
+			"mqtt-offline-backlog", `^Client 'sleeper' .* expires in 23 hours`},
+		{"MQTTSessionsHigh", `vhost="/"`, `Vhost / uses 100% of its limit of persistent MQTT sessions`, "mqtt-sessions-near-limit", `2 of 2`},
+		{"MQTTRetainedHigh", `vhost="/"`, `Retained MQTT messages in vhost / on \S+ use 90\.\d+% of their quota`,
+			"mqtt-retained-near-limit", `90 percent`},
+		{"CertificateExpiring", `use="listener"`, `The listener certificate CN=server-ca on \S+ expires in 4d 23h .*`,
+			"certificate-expiring", `'CN=server-ca' .* the amqps listener`},
+		{"CertificateExpiring", `use="auth_backend"`, `The auth_backend certificate CN=backend on \S+ expires in 2d 23h .*`,
+			"certificate-expiring", `the http authentication backend`},
+		{"CertificateExpired", `use="shovel"`, `The shovel certificate CN=expired on \S+ has expired`,
+			"certificate-expired", `shovel 'expired' in vhost '/'`},
+		{"AuthBackendFailing", `backend="http"`, `Requests from \S+ to its http authentication backend are failing`, "auth-backend-failing", `http`},
+	} {
+		p.fires(t, "FireMQ"+c.alert, c.labels, c.summary)
+		reports(t, s.Broker, c.code, c.cause)
+	}
+	p.await(t, `firemq_auth_backend_up == 0`)
+	wrong, err := p.series(`ALERTS{alertname=~"FireMQQueue.*", queue!="orders"}`)
+	if err != nil || len(wrong) > 0 {
+		t.Errorf("queue alerts match streams or MQTT sessions: %v, %v", wrong, err)
+	}
+
+	s.certificate(t, "server", 90*day)
+	s.certificate(t, "expired", 90*day)
+	p.await(t, `count(firemq_certificate_expiry_timestamp_seconds > time() + 80 * 86400) == 2
+		and absent(ALERTS{alertname=~"FireMQCertificate.*", use!="auth_backend"})`)
+
+	// FireMQMemoryHigh divides the alarm's own figure by the alarm's limit.
+	setLimit(t, s.Broker, "", "memory", "1MB")
+	defer setLimit(t, s.Broker, "", "memory", "1GB") // a blocked connection cannot close
+	p.fires(t, "FireMQMemoryAlarm", "", `\S+ has reached its memory limit and blocks publishers`)
+	p.fires(t, "FireMQMemoryHigh", "", `\S+ uses \S+ of its memory limit`)
+}
+
+// TestRunbookLinks checks that every alert links to an existing page and heading of the manual.
+func TestRunbookLinks(t *testing.T) {
+	rules := rulesText(t)
+	links := regexp.MustCompile(`runbook_url: https://github.com/firemq/firemq/blob/main/(docs/[a-z-]+\.md)(?:#(\S+))?\n`).FindAllStringSubmatch(rules, -1)
+	if alerts := strings.Count(rules, "- alert:"); len(links) != alerts {
+		t.Errorf("%d alerts have %d links", alerts, len(links))
+	}
+	heading, punctuation := regexp.MustCompile(`(?m)^#+ (.+)$`), regexp.MustCompile(`[^a-z0-9 _-]`)
+	for _, link := range links {
+		page, err := os.ReadFile(filepath.Join(brokertest.Root(), link[1]))
+		must(t, err)
+		anchors := []string{""}
+		for _, h := range heading.FindAllStringSubmatch(string(page), -1) {
+			anchors = append(anchors, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-"))
+		}
+		if !slices.Contains(anchors, link[2]) {
+			t.Errorf("%s has no heading #%s", link[1], link[2])
+		}
+	}
+}
