@@ -48,7 +48,7 @@ type Channel struct {
 	told     uint64 // the last sequence number confirmed or refused
 	awaiting bool   // the completer will look at wait after a commit
 	gone     bool   // closed: nothing may be sent any more
-	typed    bool   // it has used a quorum queue or a stream, so byType counts
+	fences   uint32 // pending sequence numbers that are not publishes
 	out      Delivery
 	stats    MessageStats
 	mode     Mode
@@ -56,8 +56,7 @@ type Channel struct {
 	traced   map[uint64]tracedDelivery // by tag; nil while there are none
 	lateFrom int64                     // Unix ms before which no delivery is late, as long as no timeout changes
 	denied   denied                    // wait for room in limit, or below maxUnacked
-	byType   TypeStats
-	fences   uint64 // pending sequence numbers that are not publishes
+	byType   *TypeStats                // nil while it has used only classic queues; see types
 
 	byTag map[string]*Consumer // its consumers; guarded by conn.mu
 
@@ -336,7 +335,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		}
 		if d.Settled {
 			if d.MQTTQoS0 && !q.isQuorum && !q.isCursor {
-				ch.byType.MQTTQoS0++
+				ch.types().MQTTQoS0++
 			}
 			c.pending[settled] = *e // the entries before e are no longer needed
 			settled++
@@ -370,7 +369,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		s.delivered(c.NoAck, uint64(len(c.pending)-settled), redelivered)
 		s.delivered(true, uint64(settled), 0)
 	} else if q.replies && c.NoAck {
-		ch.byType.DirectReplies += uint64(len(c.pending))
+		ch.types().DirectReplies += uint64(len(c.pending))
 	}
 	flush := ch.peer.Unlock()
 	if flush {

@@ -104,8 +104,8 @@ func (ch *Channel) answer(committed store.Position) (waiting, answered bool) {
 		ch.wait, ch.waitHead = ch.wait[:0], 0
 	}
 	if ch.fences > 0 { // the counter may lag until the last of them is confirmed
-		fences := min(ch.fences, confirmed)
-		ch.fences -= fences
+		fences := min(uint64(ch.fences), confirmed)
+		ch.fences -= uint32(fences)
 		confirmed -= fences
 	}
 	ch.stats.Confirm += confirmed

@@ -181,7 +181,7 @@ func (s *census) close(ch *Channel) {
 	defer s.mu.Unlock()
 	delete(s.channels, ch)
 	ch.peer.Lock()
-	did, byType := ch.stats, ch.byType
+	did, byType := ch.stats, ch.copyTypes()
 	ch.peer.Unlock()
 	p := ch.conn.info.countedProtocol()
 	if s.past[p] == nil {
@@ -226,7 +226,7 @@ func (b *Broker) Traffic() Traffic {
 	}
 	for ch := range b.census.channels {
 		ch.peer.Lock()
-		s, byType := ch.stats, ch.byType
+		s, byType := ch.stats, ch.copyTypes()
 		ch.peer.Unlock()
 		p := ch.conn.info.countedProtocol()
 		if t.Protocols[p] == nil {
@@ -310,7 +310,7 @@ const (
 	exchangeMemory   = 700
 	bindingMemory    = 570
 	connectionMemory = 3100 // without its session
-	channelMemory    = 1650 // without what the channels of a connection share
+	channelMemory    = 1500 // without what the channels of a connection share
 	consumerMemory   = 700
 )
 

@@ -246,7 +246,7 @@ func (f *streamFeed) sendChunk(c *stream.Chunk) {
 		f.loaded.Store(end)
 		f.delivered.Store(c.End() - 1)
 		ch.stats.DeliverNoAck += uint64(c.Records)
-		ch.byType.Stream.DeliverNoAck += uint64(c.Records)
+		ch.types().Stream.DeliverNoAck += uint64(c.Records)
 		f.buffer.stats.DeliverNoAck += uint64(c.Records)
 	}
 	flush := ch.peer.Unlock()

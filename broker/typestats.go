@@ -32,16 +32,31 @@ func (s *TypeStats) add(o *TypeStats) {
 	s.MQTTQoS0 += o.MQTTQoS0
 }
 
+// types allocates the counters once, at their first use, so that idle channels and those of classic
+// queues do not pay for them. The Peer is locked.
+func (ch *Channel) types() *TypeStats {
+	if ch.byType == nil {
+		ch.byType = new(TypeStats)
+	}
+	return ch.byType
+}
+
+// copyTypes is for readers of the counters. The Peer is locked.
+func (ch *Channel) copyTypes() TypeStats {
+	if ch.byType == nil {
+		return TypeStats{}
+	}
+	return *ch.byType
+}
+
 // typeStats returns the channel's counters for the type of q, or nil for a classic queue. The Peer
 // is locked.
 func (ch *Channel) typeStats(q *Queue) *QueueStats {
 	switch {
 	case q.isCursor:
-		ch.typed = true
-		return &ch.byType.Stream
+		return &ch.types().Stream
 	case q.isQuorum:
-		ch.typed = true
-		return &ch.byType.Quorum
+		return &ch.types().Quorum
 	}
 	return nil
 }
@@ -53,7 +68,7 @@ type ackTally struct{ all, quorum, stream uint64 }
 // not read q, which is still being prefetched. The Peer is locked.
 func (ch *Channel) tallyAck(to *ackTally, q *Queue) {
 	to.all++
-	if ch.typed {
+	if ch.byType != nil {
 		to.attribute(q)
 	}
 }
@@ -61,7 +76,7 @@ func (ch *Channel) tallyAck(to *ackTally, q *Queue) {
 // tallyAcks is tallyAck for every outstanding delivery of a ring.
 func (ch *Channel) tallyAcks(to *ackTally, ring *unacked) {
 	to.all += uint64(ring.live)
-	if !ch.typed {
+	if ch.byType == nil {
 		return
 	}
 	for i := range ring.n {
@@ -83,7 +98,7 @@ func (a *ackTally) attribute(q *Queue) {
 // countAcks moves a tally to the channel's counters. The Peer is locked.
 func (ch *Channel) countAcks(a *ackTally) {
 	ch.stats.Ack += a.all
-	if ch.typed {
+	if ch.byType != nil {
 		ch.byType.Quorum.Ack += a.quorum
 		ch.byType.Stream.Ack += a.stream
 	}
