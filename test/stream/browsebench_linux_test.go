@@ -66,6 +66,14 @@ func BenchmarkBrowse(b *testing.B) {
 	b.ReportMetric(browsed.peakMiB-fill.peakMiB, "growth-MiB")
 	b.ReportMetric(rounds*perRound/alone.elapsed.Seconds(), "publish-alone-msg/s")
 	b.ReportMetric(alone.elapsed.Seconds()/browsed.elapsed.Seconds(), "publish-rate-ratio")
+
+	// The CPU cost of a page tells contention for cores apart from waiting in the broker.
+	const idlePages = 500
+	before := cpu(b, g.pid)
+	for range idlePages {
+		check(b, r.page(fmt.Sprint(rand.IntN(count))))
+	}
+	b.ReportMetric((cpu(b, g.pid)-before)/1000/idlePages, "page-cpu-ms")
 }
 
 // peakMemory samples the anonymous resident memory of a process until stop, in MiB.
