@@ -65,6 +65,7 @@ var rules = []rule{
 	{"generated files", onGo(generatedFiles)},
 	{"nothing of this machine", nothingOfThisMachine},
 	{"links lead somewhere", linksLeadSomewhere},
+	{"one spelling", oneSpelling},
 	{"tests leave nothing behind", testsLeaveNothing},
 }
 
@@ -336,6 +337,7 @@ var (
 	markdownLink    = regexp.MustCompile(`\]\(([^)\s#]*)(?:#([^)]*))?\)`)
 	markdownHeading = regexp.MustCompile(`(?m)^#{1,6} +(.*)$`)
 	markdownFence   = regexp.MustCompile("(?ms)^```.*?^```")
+	markdownCode    = regexp.MustCompile("`[^`\n]*`")
 	notInAnchor     = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
@@ -381,6 +383,24 @@ func linksLeadSomewhere(files []*source, found report) {
 				found(s, nil, "the link to %s leads nowhere", target)
 			case anchor != "" && pages[file] != nil && !pages[file][anchor]:
 				found(s, nil, "%s has no heading for the link to #%s", file, anchor)
+			}
+		}
+	}
+}
+
+// spellings maps a rejected spelling to the one that the documents use.
+var spellings = map[string]string{"de-duplicat": "deduplicat", "behavior": "behaviour"}
+
+// oneSpelling lets a search of the documents find every mention of a term. Code is exempt.
+func oneSpelling(files []*source, found report) {
+	for _, s := range files {
+		if path.Ext(s.path) != ".md" {
+			continue
+		}
+		prose := bytes.ToLower(markdownCode.ReplaceAll(markdownFence.ReplaceAll(s.text, nil), nil))
+		for rejected, used := range spellings {
+			if bytes.Contains(prose, []byte(rejected)) {
+				found(s, nil, "write %q instead of %q", used, rejected)
 			}
 		}
 	}

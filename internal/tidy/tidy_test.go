@@ -206,6 +206,10 @@ func TestRulesCanFail(t *testing.T) {
 		{"links lead somewhere", "docs/a.md", "```\n# comment\n```\n[b](#comment)", "no heading for the link to #comment"},
 		{"links lead somewhere", "docs/a.md", "## 1. `a_b`, C\n## 1. `a_b`, C\n[b](#1-a_b-c) [c](#1-a_b-c-1)", ""},
 
+		{"one spelling", "docs/a.md", "De-duplication", `write "deduplicat"`},
+		{"one spelling", "docs/a.md", "The behavior", `write "behaviour"`},
+		{"one spelling", "docs/a.md", "Deduplication, behaviour and `scroll-behavior`", ""},
+
 		{"tests leave nothing behind", "route/a_test.go", `package route; func f() { go f() }`, "no TestMain calls leak.Main"},
 		{"tests leave nothing behind", "route/a_test.go", `package route; func f() { wg.Go(f) }`, "no TestMain calls leak.Main"},
 		{"tests leave nothing behind", "route/a_test.go", `package route; func f() { go f() }; func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }`, ""},
