@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Usage and OfflineQueue are aliases of unnamed types, so that the management API can declare the
+// Usage and OfflineQueue are aliases of unnamed types, so that the metrics package can declare the
 // same types without importing this package.
 
 // Usage is what one vhost uses of the MQTT quotas.
@@ -46,9 +46,7 @@ func (h *Hub) Usage() (list []Usage) {
 // shared subscriptions. A shared subscription is offline if its queue has no consumer.
 func (h *Hub) OfflineQueues(name string) []OfflineQueue {
 	state, _ := h.broker.State(name)
-	h.mu.Lock()
-	v := h.vhosts[state]
-	h.mu.Unlock()
+	v := h.findVHost(state)
 	if v == nil {
 		return nil
 	}
