@@ -224,8 +224,8 @@ type Counters struct {
 	// Dead counts the messages that left queues unsettled, by reason (queue.Reason); [1] those of
 	// queues with a dead-letter exchange, [0] those that were dropped.
 	Dead [2][queue.Reasons]atomic.Uint64
-	// DeadQuorum counts, instead of Dead, the messages of quorum queues.
-	DeadQuorum [2][queue.Reasons]atomic.Uint64
+	// DeadClassic and DeadQuorum divide Dead by queue type.
+	DeadClassic, DeadQuorum [2][queue.Reasons]atomic.Uint64
 	// DeadAtLeastOnce counts, instead of Dead[1], those forwarded under the at-least-once strategy.
 	DeadAtLeastOnce [queue.Reasons]atomic.Uint64
 	// ReadErrors counts the deliveries postponed because a message could not be read.

@@ -138,18 +138,20 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 }
 
 func (c *Counters) countDead(s *policy.Settings, reason queue.Reason) {
-	dead := &c.Dead
-	if s.Type == policy.Quorum {
-		dead = &c.DeadQuorum
-	}
-	switch {
-	case s.DeadLetterExchange == nil:
-		dead[0][reason].Add(1)
-	case s.AtLeastOnce():
+	if s.DeadLetterExchange != nil && s.AtLeastOnce() {
 		c.DeadAtLeastOnce[reason].Add(1)
-	default:
-		dead[1][reason].Add(1)
+		return
 	}
+	forwarded := 0
+	if s.DeadLetterExchange != nil {
+		forwarded = 1
+	}
+	byType := &c.DeadClassic
+	if s.Type == policy.Quorum {
+		byType = &c.DeadQuorum
+	}
+	c.Dead[forwarded][reason].Add(1)
+	byType[forwarded][reason].Add(1)
 }
 
 // checkTargets returns an error unless all queues would accept a body of size bytes. Checking

@@ -580,7 +580,7 @@ func CheckTable(t table.Table, what string) *Error {
 		return nil
 	}
 	if n := t.Size(); n > maxTable {
-		return refuse(PreconditionFailed, "%s have %d bytes, which exceeds the limit of %d", what, n, maxTable)
+		return refuse(PreconditionFailed, "%s have %d bytes, which exceeds the limit of %d bytes", what, n, maxTable)
 	}
 	if n := t.Values(); n > maxValues {
 		return refuse(PreconditionFailed, "%s have %d values, which exceeds the limit of %d", what, n, maxValues)

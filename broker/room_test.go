@@ -50,7 +50,7 @@ func TestArgumentsAreBounded(t *testing.T) {
 	} {
 		c.declare(QueueDeclare{Name: "small"})
 		what := strings.Replace(try.what, "NAME", "n", 1)
-		c.refused(try.do("n", large), PreconditionFailed, fmt.Sprintf("arguments of %s have %d bytes, which exceeds the limit of %d", what, large.Size(), maxTable))
+		c.refused(try.do("n", large), PreconditionFailed, fmt.Sprintf("arguments of %s have %d bytes, which exceeds the limit of %d bytes", what, large.Size(), maxTable))
 		c.refused(try.do("n", values), PreconditionFailed, fmt.Sprintf("arguments of %s have %d values, which exceeds the limit of %d", what, maxValues+1, maxValues))
 		c.ok(try.do("n", fits))
 	}

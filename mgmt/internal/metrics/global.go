@@ -152,7 +152,7 @@ func writeDeadLetters(e *exposition, c *broker.Counters) {
 		name := p + f.name + "_total"
 		e.family(name, "counter", f.help)
 		for i, strategy := range [...]string{"disabled", "at_most_once"} {
-			e.int(name, labels("queue_type", classicType, "dead_letter_strategy", strategy), int64(c.Dead[i][f.reason].Load()))
+			e.int(name, labels("queue_type", classicType, "dead_letter_strategy", strategy), int64(c.DeadClassic[i][f.reason].Load()))
 			e.int(name, labels("queue_type", quorumType, "dead_letter_strategy", strategy), int64(c.DeadQuorum[i][f.reason].Load()))
 		}
 		if f.reason == queue.MaxLen {
