@@ -31,6 +31,7 @@ type ctl struct {
 	data                   string
 	tls                    clientTLS
 	asJSON                 bool
+	fallbackChecked        bool
 	c                      *cobra.Command // the verb; set before it runs
 }
 
@@ -224,6 +225,12 @@ func (x *ctl) send(ctx context.Context, method, path string, body any, header ..
 		r = bytes.NewReader(p)
 	}
 	socket, address := x.endpoint(ctx)
+	if socket == "" && !x.explicitTarget() && !x.fallbackChecked {
+		if err := adminsock.CheckFallback(ctx, address); err != nil {
+			return nil, err
+		}
+		x.fallbackChecked = true
+	}
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
 		return nil, usagef("invalid --url %s: use http://HOST:15672", x.url)
@@ -271,12 +278,17 @@ func (x *ctl) send(ctx context.Context, method, path string, body any, header ..
 	return nil, err
 }
 
+// explicitTarget reports whether a flag or its variable selects HTTP.
+func (x *ctl) explicitTarget() bool {
+	return slices.ContainsFunc([]string{"url", "user", "pass"}, x.c.Flags().Changed)
+}
+
 // endpoint selects the admin socket of a data directory, or else the URL to send credentials to.
 func (x *ctl) endpoint(ctx context.Context) (data, address string) {
 	if x.data != "" {
 		return x.data, "http://localhost"
 	}
-	if slices.ContainsFunc([]string{"url", "user", "pass"}, x.c.Flags().Changed) {
+	if x.explicitTarget() {
 		return "", x.url
 	}
 	if data, address = localBroker(x.t); !adminsock.Reachable(ctx, data) {

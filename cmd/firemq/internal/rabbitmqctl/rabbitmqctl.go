@@ -98,6 +98,7 @@ type call struct {
 	pass     string
 	data     string // directory of the admin socket to try first
 	implicit bool   // the environment names no credentials
+	fallback bool   // url is a guess that has not been checked yet
 	said     bool   // something was printed, but for what announces it
 }
 
@@ -121,6 +122,7 @@ func Run(ctx context.Context, t Terminal, tool string, line []string) int {
 	c.implicit = env("FIREMQ_USER", "") == "" && env("FIREMQ_PASS", "") == ""
 	if c.implicit && env("FIREMQ_HTTP_URL", "") == "" {
 		c.data, c.url = t.Data, cmp.Or(t.URL, c.url)
+		c.fallback = true
 	}
 	if err == nil {
 		limit := defaultTimeout
@@ -379,6 +381,11 @@ func (c *call) request(user, pass, method, path string, body any) ([]byte, error
 		if c.command.name != "authenticate_user" {
 			req.Header.Del("Authorization")
 		}
+	} else if c.fallback {
+		if err := adminsock.CheckFallback(c.ctx, c.url); err != nil {
+			return nil, failed(exitUnavailable, "%s", err)
+		}
+		c.fallback = false
 	}
 	res, err := client.Do(req)
 	if err != nil {
