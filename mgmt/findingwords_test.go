@@ -51,7 +51,7 @@ var findings = map[string]words{
 	"cluster-quorum-critical": {api.Warning, "node", `The cluster cannot survive .+`, `2 of 3 voters are reachable\. Confirms need 2 .+`,
 		`Restore or add nodes before you stop any. Run "firemq cluster status" for details.`},
 	"cluster-node-unreachable": {api.Warning, "node", `The leader cannot reach the node at c:1\.`, `refused`,
-		`Start the node, and check its log and the network. If it is permanently lost, run "firemq cluster remove".`},
+		`Start the node, and check its log and the network. If its data is lost, start it with an empty data directory. To drop it for good, run "firemq cluster remove".`},
 	"cluster-node-behind": {api.Note, "node", `The node is catching up\.`, `.+ lacks 5,?000 log entries\.`,
 		"If the lag does not shrink, check the node's disk and network."},
 	"cluster-node-damaged": {api.Warning, "node", `The node has corrupt files\.`, `It must copy 1 file .+`, "Check or replace the node's disk."},

@@ -69,7 +69,7 @@ func (d *doctor) cluster() {
 		}
 		if !n.Reachable {
 			found(api.Warning, "cluster-node-unreachable", "The leader cannot reach the node at "+n.Address+".", n.Error,
-				"Start the node, and check its log and the network. If it is permanently lost, run \"firemq cluster remove\".")
+				"Start the node, and check its log and the network. If its data is lost, start it with an empty data directory. To drop it for good, run \"firemq cluster remove\".")
 			continue
 		}
 		if n.Throttling {

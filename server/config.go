@@ -513,6 +513,9 @@ func (c *Config) place(i int) string {
 	case byEnv:
 		return fmt.Sprintf("environment variable %s=%q", s.Env(), text)
 	case byRabbitMQ:
+		if s.Flag == "fire" || s.Flag == "fires" { // RabbitMQ has no key for them
+			return fmt.Sprintf("--%s %q, whose host is that of %s", s.Flag, text, v.name)
+		}
 		return fmt.Sprintf("%s = %q", v.name, text)
 	case byStandard, bySecretFile:
 		return fmt.Sprintf("environment variable %s=%q", v.name, text)

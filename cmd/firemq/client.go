@@ -75,6 +75,9 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 		at = u.Redacted()
 	}
 	if _, ok := errors.AsType[*fire.ServerError](err); ok {
+		if strings.Contains(err.Error(), "connection limit") { // the same code also means a refused vhost
+			return nil, fmt.Errorf("log in at %s: %s: close other connections, or raise the limit", at, plain(err))
+		}
 		if f.certLogin {
 			return nil, fmt.Errorf("log in at %s: %s: %s", at, plain(err), certLoginHint)
 		}

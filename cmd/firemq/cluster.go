@@ -109,10 +109,13 @@ func nodeState(n status.Node) string {
 	if n.Throttling {
 		state += ", throttling publishers"
 	}
+	if n.CommitDelayMillis >= 1000 {
+		state += fmt.Sprintf(", delaying commits by %d s", n.CommitDelayMillis/1000)
+	}
 	if n.MemoryAlarm {
 		state += ", memory alarm"
 	}
-	if n.DiskAlarm {
+	if n.DiskAlarm || n.BlocksPublishers {
 		state += ", disk alarm"
 	}
 	if n.Damaged > 0 {

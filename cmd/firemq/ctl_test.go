@@ -422,3 +422,13 @@ func TestCtlShowsRetainedDeadLetters(t *testing.T) {
 		}
 	}
 }
+
+func TestTopicPermissionsWarnOnOtherExchanges(t *testing.T) {
+	ctl := ctlFor(t)
+	for exchange, warns := range map[string]bool{"amq.topic": false, "amq.fanout": true} {
+		got := ctl("", "set-topic-permissions", "guest", exchange)
+		if got.status != 0 || strings.Contains(got.err, "have no effect") != warns {
+			t.Errorf("%s: %+v", exchange, got)
+		}
+	}
+}

@@ -22,9 +22,13 @@ type column struct{ head, field string }
 // retainedColumn is shown only if a queue retains dead letters.
 var retainedColumn = column{"RETAINED", "messages_dlx"}
 
+// nodeColumn is shown only if the rows have different nodes.
+var nodeColumn = column{"NODE", "node"}
+
 // These columns come last, and are shown only if a row has a value.
 var (
 	clientIDColumn  = column{"CLIENT-ID", "client_properties.client_id"}
+	givenNameColumn = column{"CONNECTION-NAME", "client_properties.connection_name"}
 	containerColumn = column{"CONTAINER-ID", "container_id"}
 	lagColumn       = column{"LAG", "offset_lag"}
 )
@@ -45,8 +49,11 @@ func (x *ctl) show(p []byte, columns []column) error {
 	if !slices.ContainsFunc(rows, retains) {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == retainedColumn })
 	}
+	if !slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, "node") != cell(rows[0], "node") }) {
+		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == nodeColumn })
+	}
 	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		return slices.Contains([]column{clientIDColumn, containerColumn, lagColumn, storedColumn}, c) &&
+		return slices.Contains([]column{clientIDColumn, containerColumn, givenNameColumn, lagColumn, storedColumn}, c) &&
 			!slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, c.field) != "" })
 	})
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
@@ -129,7 +136,7 @@ var lists = map[string]struct {
 	"bindings": {"bindings", true, []column{{"SOURCE", "source"}, {"KIND", "destination_type"}, {"DESTINATION", "destination"},
 		{"KEY", "routing_key"}, {"ARGUMENTS", "arguments"}}},
 	"connections": {"connections", false, []column{{"NAME", "name"}, {"USER", "user"}, {"VHOST", "vhost"}, {"PROTOCOL", "protocol"},
-		{"STATE", "state"}, {"CHANNELS", "channels"}, {"CLIENT", "client_properties.product"}, clientIDColumn, containerColumn}},
+		{"STATE", "state"}, {"CHANNELS", "channels"}, {"CLIENT", "client_properties.product"}, clientIDColumn, containerColumn, givenNameColumn, nodeColumn}},
 	"channels": {"channels", false, []column{{"NAME", "name"}, {"USER", "user"}, {"VHOST", "vhost"}, {"CONSUMERS", "consumer_count"},
 		{"UNACKED", "messages_unacknowledged"}, {"UNCONFIRMED", "messages_unconfirmed"}, {"PREFETCH", "prefetch_count"}}},
 	"consumers": {"consumers", true, []column{{"QUEUE", "queue.name"}, {"TAG", "consumer_tag"}, {"ACK", "ack_required"}, {"PREFETCH", "prefetch_count"},
@@ -241,9 +248,9 @@ func (x *ctl) memory() error {
 	if err != nil {
 		return err
 	}
-	var o api.Overview
-	if err := json.Unmarshal(p, &o); err != nil {
-		return fmt.Errorf("invalid response from the management API: %w", err)
+	o, err := decodeOverview(p)
+	if err != nil {
+		return err
 	}
 	if p, err = x.call("GET", api.Path("nodes", o.Node, "memory"), nil); err != nil {
 		return err
@@ -280,6 +287,15 @@ func (x *ctl) memory() error {
 	return w.Flush()
 }
 
+// decodeOverview accepts RabbitMQ's response too, which has [] for some empty objects.
+func decodeOverview(p []byte) (o api.Overview, err error) {
+	err = json.Unmarshal(p, &o)
+	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); err != nil && !(ok && mismatch.Field != "" && mismatch.Value == "array") {
+		return o, fmt.Errorf("invalid response from the management API: %w", err)
+	}
+	return o, nil
+}
+
 func (x *ctl) overview() error {
 	p, err := x.call("GET", api.Path("overview"), nil)
 	if err != nil {
@@ -288,9 +304,9 @@ func (x *ctl) overview() error {
 	if x.asJSON {
 		return x.raw(p)
 	}
-	var o api.Overview
-	if err := json.Unmarshal(p, &o); err != nil {
-		return fmt.Errorf("invalid response from the management API: %w", err)
+	o, err := decodeOverview(p)
+	if err != nil {
+		return err
 	}
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 	n := o.ObjectTotals
@@ -313,27 +329,31 @@ func (x *ctl) overview() error {
 	} {
 		fmt.Fprintf(w, "%s\t%s\n", l[0], l[1])
 	}
-	x.printNodes(w)
+	clustered := x.printNodes(w, o.Node)
 	for i, l := range o.Listeners {
 		head := ""
 		if i == 0 {
 			head = "Listeners"
 		}
-		fmt.Fprintf(w, "%s\t%s on %s port %d\n", head, l.Protocol, l.IPAddress, l.Port)
+		fmt.Fprintf(w, "%s\t%s on %s port %d", head, l.Protocol, l.IPAddress, l.Port)
+		if clustered {
+			fmt.Fprint(w, " of ", printable(l.Node))
+		}
+		fmt.Fprintln(w)
 	}
 	return w.Flush()
 }
 
 // printNodes lists the members of a cluster. It prints nothing for a standalone broker, or if the
 // user may not see nodes.
-func (x *ctl) printNodes(w io.Writer) {
+func (x *ctl) printNodes(w io.Writer, leader string) (printed bool) {
 	var nodes []struct {
 		Name    string
 		Running bool
 	}
 	err := x.getJSON(api.Path("nodes")+"?columns=name,running", &nodes)
 	if err != nil || len(nodes) < 2 {
-		return
+		return false
 	}
 	head := "Nodes"
 	for _, n := range nodes {
@@ -341,7 +361,11 @@ func (x *ctl) printNodes(w io.Writer) {
 		if n.Running {
 			state = "running"
 		}
+		if n.Name == leader {
+			state += ", leader"
+		}
 		fmt.Fprintf(w, "%s\t%s %s\n", head, printable(n.Name), state)
 		head = ""
 	}
+	return true
 }

@@ -85,6 +85,7 @@ func (x *ctl) userVerbs() []*cobra.Command {
 func (x *ctl) topicPermissionVerbs() []*cobra.Command {
 	var write, read string
 	set := x.verb("set-topic-permissions USER EXCHANGE", "Limit a user's routing keys on a topic exchange; omitted patterns allow everything", func(a []string) error {
+		x.warnUnlessTopic(a[1])
 		body := map[string]any{"exchange": a[1], "write": write, "read": read}
 		return x.change("PUT", api.Path("topic-permissions", x.vhost, a[0]), body,
 			"topic permissions of %s on %s in %s set", printable(a[0]), printable(a[1]), printable(x.vhost))
@@ -100,6 +101,15 @@ func (x *ctl) topicPermissionVerbs() []*cobra.Command {
 		return x.change("DELETE", path, nil, "topic permissions of %s in %s cleared", printable(a[0]), printable(x.vhost))
 	})
 	return []*cobra.Command{set, remove}
+}
+
+// warnUnlessTopic leaves any other problem to the request that sets the permissions.
+func (x *ctl) warnUnlessTopic(exchange string) {
+	var found api.Exchange
+	err := x.getJSON(api.Path("exchanges", x.vhost, exchangePath(exchange))+"?columns=type,arguments", &found)
+	if err == nil && found.Type != "topic" && found.Arguments["x-delayed-type"] != "topic" {
+		fmt.Fprintf(x.t.err, "warning: %s is a %s exchange, on which topic permissions have no effect\n", printable(exchange), printable(found.Type))
+	}
 }
 
 // knownTags are those that mean something.

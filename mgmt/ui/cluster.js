@@ -7,7 +7,7 @@ import { ask, formDialog } from "./form.js";
  * @typedef {{ name: string, address: string, role: string, reachable: boolean, lag: number,
  *   error?: string, damaged_files: number, version: string, uptime: number, mem_used: number,
  *   mem_alarm: boolean, disk_free: number, disk_free_alarm: boolean, drained: boolean,
- *   throttling: boolean, recovering: boolean, disk_full: boolean }} Member
+ *   commit_delay: number, throttling: boolean, recovering: boolean, disk_full: boolean }} Member
  * @typedef {{ user: { admin: boolean }, refresh: () => void }} Context
  */
 
@@ -49,6 +49,7 @@ const member = (n, connected, remove) => card(n.name,
     n.reachable && n.drained && badge("drained", "The node accepts no clients, and leads only if no other node can", "warn"),
     n.reachable && n.recovering && badge("recovering", "The node's Raft log was damaged. It does not vote until it has caught up", "warn"),
     n.reachable && n.disk_full && badge("disk full", "The node cannot store log entries", "warn"),
+    n.commit_delay >= 1000 && badge("delaying commits", "Confirms wait for this node", "warn"),
     n.reachable && n.throttling && badge("throttling", "Publishers are throttled until the node has caught up", "warn"),
     n.reachable && n.mem_alarm && badge("memory alarm", "The node is at its memory limit", "warn"),
     n.reachable && n.disk_free_alarm && badge("disk alarm", "The node is low on disk space", "warn")),

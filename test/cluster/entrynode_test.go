@@ -2,11 +2,13 @@ package cluster
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 func TestConnectionsShowTheNodeThatTheClientUses(t *testing.T) {
@@ -37,5 +39,10 @@ func TestConnectionsShowTheNodeThatTheClientUses(t *testing.T) {
 			}
 			return nil
 		})
+	}
+	leader := c.healthy()[0]
+	out, err := leader.command(brokertest.Binary(t), "ctl", "overview", "--data", leader.data).CombinedOutput()
+	if err != nil || strings.Count(string(out), " running") != 3 || !strings.Contains(string(out), " running, leader\n") {
+		t.Errorf("ctl overview: %v\n%s", err, out)
 	}
 }
