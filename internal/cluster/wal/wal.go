@@ -28,6 +28,9 @@ const (
 	maxSpares = 3
 	// writeBytes is the size at which a part of a batch is written, which bounds the buffer.
 	writeBytes = 256 << 10
+	// A batch below smallBatch that extends its file also appends up to growBytes of zeros. The next
+	// batches then overwrite, so their fsyncs need not write the file's length.
+	smallBatch, growBytes = 16 << 10, 256 << 10
 )
 
 // Options locate a log.
@@ -46,6 +49,7 @@ type Log struct {
 	spares   []uint64   // segment numbers
 	file     vfs.File   // the last segment; nil if it takes no more batches
 	end      int        // of the batches in the last segment
+	size     int        // of the last segment's file, at least
 	mark     vfs.File
 	hard     *pb.HardState
 	base     uint64
@@ -173,8 +177,24 @@ func (l *Log) writeBatch(hard *pb.HardState, entries []*pb.Entry) (end int, err 
 		l.buf = h.appendRecord(l.buf, pos+len(l.buf), l.end, kindEntry, appendEntryHead(head[:0], e), e.Data)
 	}
 	l.buf = h.appendRecord(l.buf, pos+len(l.buf), l.end, kindHard, appendHard(head[:0], hard), nil)
+	end = pos + len(l.buf)
 	_, err = l.file.WriteAt(l.buf, int64(pos))
-	return pos + len(l.buf), err
+	if err == nil && l.size < end && end < l.o.SegmentBytes && end-l.end < smallBatch {
+		err = l.grow(end)
+	}
+	return end, err
+}
+
+// grow appends zeros after end. The batch is complete without them, so a full disk is no error.
+func (l *Log) grow(end int) error {
+	l.size = min(end+growBytes, l.o.SegmentBytes)
+	l.buf = slices.Grow(l.buf[:0], l.size-end)[:l.size-end]
+	clear(l.buf)
+	_, err := l.file.WriteAt(l.buf, int64(end))
+	if vfs.Full(err) {
+		return nil
+	}
+	return err
 }
 
 func (l *Log) synced() mark {
@@ -215,7 +235,11 @@ func (l *Log) startSegment() error {
 	if err != nil {
 		return err
 	}
-	if _, err = f.WriteAt(h.encode(), 0); err == nil {
+	size, err := f.Size()
+	if err == nil {
+		_, err = f.WriteAt(h.encode(), 0)
+	}
+	if err == nil {
 		err = syncFile(f)
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -225,7 +249,7 @@ func (l *Log) startSegment() error {
 		return err
 	}
 	l.spares = l.spares[min(1, len(l.spares)):]
-	l.segments, l.end = append(l.segments, h), headerSize
+	l.segments, l.end, l.size = append(l.segments, h), headerSize, int(size)
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		return err
 	}

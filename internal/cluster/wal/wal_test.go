@@ -138,10 +138,27 @@ func TestLaterWriteProvesDamageWithoutTheMark(t *testing.T) {
 	save(t, l, 1, 2, 4)
 	name := l.segments[len(l.segments)-1].name()
 	b := readAll(t, mem, name)
-	clear(b[len(b)-1000 : len(b)-700])
+	clear(b[l.end-1000 : l.end-700])
 	noError(t, errors.Join(vfs.WriteFile(mem, "/wal/"+name, b), vfs.WriteFile(mem, "/wal/"+markFile, oldMark)))
 	if _, err := Read(options(mem), Base{}); !errors.Is(err, ErrDamaged) {
 		t.Fatal(err)
+	}
+}
+
+func TestSmallBatchesRarelyChangeTheFileLength(t *testing.T) {
+	l, mem := newLog(t)
+	l.o.SegmentBytes = 4 * growBytes
+	lengths := map[int]bool{}
+	last := uint64(0)
+	for l.end < 2*growBytes+growBytes/2 {
+		last++
+		save(t, l, 1, last, last)
+		lengths[len(readAll(t, mem, l.segments[len(l.segments)-1].name()))] = true
+	}
+	c, err := Read(options(mem.Crash(1)), Base{})
+	noError(t, err)
+	if len(lengths) != 3 || c.lastIndex() != last || c.Torn != "" {
+		t.Errorf("%d batches gave %d file lengths, and recover up to %d with the torn write %q", last, len(lengths), c.lastIndex(), c.Torn)
 	}
 }
 
