@@ -12,6 +12,8 @@ const (
 	slowCallback = time.Millisecond
 	// maxCallbackWait bounds the wait for a call that is unexpectedly slow, or blocks.
 	maxCallbackWait = 10 * time.Millisecond
+	// A batch of largeBatch bytes shows that the appenders are busy and do not wait for each commit.
+	largeBatch = 16 << 10
 )
 
 // writers is the state of the goroutines that commit. One of them at a time is the writer. The
@@ -39,9 +41,17 @@ func (j *Journal) startWriters() {
 func (j *Journal) write() {
 	w, wake := &j.writers, procs.NewEvent()
 	var yielder procs.Yielder
+	busy := false
 	j.mu.Lock()
 	for j.becomeWriter(wake) {
+		if busy {
+			// The kernel lets a woken thread preempt the one that woke it. A busy appender on the
+			// same core should finish its turn, or each commit takes only a fraction of its work.
+			procs.YieldCore()
+		}
+		before := j.safe.Load()
 		j.step()
+		busy = j.safe.Load()-before >= largeBatch
 		j.mu.Lock()
 		w.committing = false
 		w.callbacks++

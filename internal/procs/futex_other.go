@@ -12,3 +12,6 @@ func futexWake(*atomic.Uint32) { panic("BUG: procs: no futex on this platform") 
 
 // Sleeper has state only on Linux.
 type Sleeper struct{}
+
+// YieldCore does nothing on this platform.
+func YieldCore() {}

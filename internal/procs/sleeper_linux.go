@@ -34,6 +34,14 @@ func (s *Sleeper) Sleep(trap uintptr, p unsafe.Pointer, a, b uintptr) {
 	}
 }
 
+// YieldCore lets the threads that are waiting for this core run first. It returns at once if there
+// are none. Without spare Ps it does nothing, because those threads may be waiting for the P.
+func YieldCore() {
+	if Reserved() {
+		syscall.RawSyscall(syscall.SYS_SCHED_YIELD, 0, 0, 0)
+	}
+}
+
 // The stack must not grow between the two calls into the runtime.
 //
 //go:nosplit
