@@ -12,8 +12,9 @@ const (
 	slowCallback = time.Millisecond
 	// maxCallbackWait bounds the wait for a call that is unexpectedly slow, or blocks.
 	maxCallbackWait = 10 * time.Millisecond
-	// A batch of largeBatch bytes shows that the appenders are busy and do not wait for each commit.
-	largeBatch = 16 << 10
+	// A batch of busyBatch bytes shows that the appenders are busy and do not wait for each commit.
+	// From fullBatch bytes on, a larger batch saves nothing, and a later commit leaves the disk idle.
+	busyBatch, fullBatch = 16 << 10, 256 << 10
 )
 
 // writers is the state of the goroutines that commit. One of them at a time is the writer. The
@@ -41,17 +42,18 @@ func (j *Journal) startWriters() {
 func (j *Journal) write() {
 	w, wake := &j.writers, procs.NewEvent()
 	var yielder procs.Yielder
-	busy := false
+	fill := false // the next batch should be allowed to grow
 	j.mu.Lock()
 	for j.becomeWriter(wake) {
-		if busy {
+		if fill {
 			// The kernel lets a woken thread preempt the one that woke it. A busy appender on the
 			// same core should finish its turn, or each commit takes only a fraction of its work.
 			procs.YieldCore()
 		}
 		before := j.safe.Load()
 		j.step()
-		busy = j.safe.Load()-before >= largeBatch
+		size := j.safe.Load() - before
+		fill = busyBatch <= size && size < fullBatch
 		j.mu.Lock()
 		w.committing = false
 		w.callbacks++
