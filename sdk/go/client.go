@@ -199,9 +199,7 @@ func (c *Client) fail(err error) {
 	c.cancel()
 	close(c.done)
 	c.mu.Unlock()
-	for i := range results {
-		results[i].tell()
-	}
+	c.reportResults(results)
 }
 
 // unlink gives the link up: its loops end. mu held.

@@ -242,7 +242,7 @@ func TestPublishErrors(t *testing.T) {
 		t.Error("Flush reports nothing")
 	}
 	must(t, p.Flush(ctx))
-	c.Close() // the last callbacks may come after Flush
+	c.Close()
 	if len(got) != 5 || got[1] != nil || !errors.As(got[2], &nack) || nack.Code != 404 || !errors.Is(got[3], ErrUnroutable) ||
 		!errors.As(got[4], &nack) || nack.Code != 506 || got[5] != nil {
 		t.Errorf("results %v", got)
@@ -256,6 +256,25 @@ func TestPublishErrors(t *testing.T) {
 	if _, err := c.DeclareQueue(ctx, "", QueueOptions{}); !errors.Is(err, ErrClosed) {
 		t.Errorf("after Close: %v", err)
 	}
+}
+
+func TestFlushWaitsForOnResult(t *testing.T) {
+	url, _ := startServer(t)
+	entered, release := make(chan struct{}), make(chan struct{})
+	p := dial(t, url).NewPublisher(PublisherOptions{OnResult: func(uint64, error) {
+		close(entered)
+		<-release
+	}})
+	must(t, p.Publish(t.Context(), Message{Key: "nobody"}))
+	<-entered
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := p.Flush(cancelled)
+	close(release)
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("Flush returned %v while OnResult was running", err)
+	}
+	must(t, p.Flush(t.Context()))
 }
 
 func TestPipeline(t *testing.T) {

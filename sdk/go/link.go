@@ -317,9 +317,7 @@ func (c *Client) handle(in *input, limit uint32) error {
 	results, events := c.results, c.events
 	c.results, c.events = nil, nil
 	c.mu.Unlock()
-	for i := range results {
-		results[i].tell()
-	}
+	c.reportResults(results)
 	for _, f := range events {
 		f()
 	}

@@ -135,7 +135,21 @@ type result struct {
 	err       error
 }
 
-func (r *result) tell() { r.publisher.onResult(r.n, r.err) }
+// reportResults calls OnResult for each result, and only then lets Flush return. mu is not held.
+func (c *Client) reportResults(results []result) {
+	if len(results) == 0 {
+		return
+	}
+	for _, r := range results {
+		r.publisher.onResult(r.n, r.err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range results {
+		r.publisher.unreported--
+		r.publisher.wakeFlush()
+	}
+}
 
 // PublisherOptions configure a Publisher.
 type PublisherOptions struct {
@@ -159,7 +173,9 @@ type Publisher struct {
 	inflight int
 	err      error         // the first failure since the last Flush
 	room     chan struct{} // closed when the window is half empty again; nil: nobody waits
-	flushed  chan struct{} // closed when nothing is in flight; nil: nobody waits
+	flushed  chan struct{} // closed when nothing is in flight or unreported; nil: nobody waits
+
+	unreported int // results for which OnResult has not returned yet
 }
 
 // NewPublisher makes a Publisher.
@@ -180,11 +196,11 @@ func (p *Publisher) Publish(ctx context.Context, m Message) error {
 	return err
 }
 
-// Flush waits until every message that was sent is confirmed or refused. It returns the first of their
-// errors since the last Flush (see Client.Publish), or ctx's.
+// Flush waits until every message that was sent is confirmed or refused, and OnResult has returned for
+// it. It returns the first of their errors since the last Flush (see Client.Publish), or ctx's.
 func (p *Publisher) Flush(ctx context.Context) error {
 	p.c.mu.Lock()
-	for p.inflight > 0 {
+	for p.inflight > 0 || p.unreported > 0 {
 		wait := waitFor(&p.flushed)
 		p.c.mu.Unlock()
 		select {
@@ -216,7 +232,12 @@ func (p *Publisher) finished(err error) {
 	if p.room != nil && p.inflight <= p.window/2 {
 		happened(&p.room)
 	}
-	if p.flushed != nil && p.inflight == 0 {
+	p.wakeFlush()
+}
+
+// wakeFlush needs c.mu.
+func (p *Publisher) wakeFlush() {
+	if p.flushed != nil && p.inflight == 0 && p.unreported == 0 {
 		happened(&p.flushed)
 	}
 }
@@ -400,10 +421,11 @@ func (c *Client) finish(e *entry, err error) {
 	case e.waiter != nil:
 		e.waiter.done <- err
 	case e.publisher != nil:
-		e.publisher.finished(err)
 		if e.publisher.onResult != nil {
+			e.publisher.unreported++
 			c.results = append(c.results, result{e.publisher, e.n, err})
 		}
+		e.publisher.finished(err)
 	}
 }
 

@@ -146,9 +146,7 @@ func (c *Client) giveUp(up chan struct{}) {
 	results := c.results
 	c.results = nil
 	c.mu.Unlock()
-	for i := range results {
-		results[i].tell()
-	}
+	c.reportResults(results)
 }
 
 // attempt tries once to make a link that is as the one before was.
@@ -175,9 +173,7 @@ func (c *Client) attempt(ctx context.Context) (*link, error) {
 	events, results := c.events, c.results
 	c.events, c.results = nil, nil
 	c.mu.Unlock()
-	for i := range results {
-		results[i].tell()
-	}
+	c.reportResults(results)
 	for _, f := range events {
 		f()
 	}
