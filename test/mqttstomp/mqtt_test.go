@@ -22,6 +22,8 @@ func TestMQTTInMemory(t *testing.T) {
 	runScenarios(t, fireMQIn(t, ""), slices.Concat(mqttScenarios, deviceScenarios))
 }
 
+// Each scenario has its own topics. RabbitMQ refuses a publish that reaches a queue which it is
+// deleting for a client of the previous scenario.
 var mqttScenarios = []scenario{
 	{"wildcards and QoS", "", func(t *testing.T, b *target) {
 		one, many := b.device(t, "").subscribe("w/+/c", 0), b.device(t, "").subscribe("w/#", 1)
@@ -170,9 +172,9 @@ var mqttScenarios = []scenario{
 		sub.expect("alias/a=1 q1", "=2 q1", "alias/b=3 q1")
 	}},
 	{"Maximum Packet Size", "mosquitto 2.0.11 counts the skipped message as in flight", func(t *testing.T, b *target) {
-		sub := b.device(t, "limits", window(1), func(c *packets.Connect) { c.Properties.MaximumPacketSize = new(uint32(100)) }).subscribe("few", 1)
-		b.device(t, "").publish("few", strings.Repeat("x", 100), "1")
-		sub.expect("few=1 q1").leave()
+		sub := b.device(t, "limits", window(1), func(c *packets.Connect) { c.Properties.MaximumPacketSize = new(uint32(100)) }).subscribe("small", 1)
+		b.device(t, "").publish("small", strings.Repeat("x", 100), "1")
+		sub.expect("small=1 q1").leave()
 	}},
 	{"Receive Maximum", "", func(t *testing.T, b *target) {
 		sub := b.device(t, "", window(1)).subscribe("few", 1)
