@@ -88,6 +88,11 @@ type Options struct {
 
 	// OnParameter is called under the topology lock when a Parameter changes. It may be nil.
 	OnParameter func()
+	// OnFederation is called when the result of Federated may have changed. Any lock may be held.
+	// It may be nil.
+	OnFederation func()
+	// ClusterName applies while the global parameter cluster_name is not set; "": Node.
+	ClusterName string
 
 	Login LoginOptions
 	Audit *slog.Logger // receives administrative actions; nil: discarded
@@ -215,6 +220,8 @@ type Exchange struct {
 	kind      route.Kind     // how it routes; immutable
 	governing Governing      // guarded by Broker.topo
 	stats     *ExchangeStats // immutable
+
+	watchers []*bindingWatcher // of its federation links; guarded by Broker.topo
 }
 
 // Counters are what happened since the start, messages excepted (see Traffic). Any goroutine.

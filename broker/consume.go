@@ -210,6 +210,7 @@ func (c *Consumer) remove(t *turn) {
 			q.dispatch(t)
 		case c.ch.conn.InHandover() && !q.exclusive:
 			q.vacate(t.now)
+			q.updateDemand()
 		default:
 			t.doomed = append(t.doomed, q)
 		}

@@ -44,7 +44,7 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if !IsExchangeType(d.Type) {
 		return fault
 	}
-	if err := b.requireFormat(5); err != nil && kind == route.JMSTopic && d.Durable {
+	if err := b.requireFormat(5); err != nil && (kind == route.JMSTopic || kind == route.FederationUpstream) && d.Durable {
 		return refuse(PreconditionFailed, "cannot declare %s: %v", exchangeName(d.Name, v.name), err)
 	}
 	alternate, bad := policy.AlternateExchange(d.Args, exchangeName(d.Name, v.name))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 )
 
 const (
@@ -50,7 +51,11 @@ func (b *Broker) PutParameter(p Parameter) error { return b.changeParameter(opPu
 func (b *Broker) DeleteParameter(p Parameter) error { return b.changeParameter(opDeleteParameter, p) }
 
 func (b *Broker) changeParameter(op string, p Parameter) error {
-	if err := b.requireFormat(4); err != nil {
+	format := 4
+	if strings.HasPrefix(p.Component, "federation") { // an older leader would drop it from its snapshot
+		format = 5
+	}
+	if err := b.requireFormat(format); err != nil {
 		return err
 	}
 	b.topo.Lock()

@@ -75,8 +75,12 @@ func (q *Queue) Ignored() []string {
 
 // PutPolicy makes or replaces the policy of that name in its vhost and applies it at once to what
 // exists: queues over a new limit shrink, leases and expiries start. Any goroutine, no lock held.
-// Error: NotFound (the vhost).
+// Errors: NotFound (the vhost), PreconditionFailed (a cluster node is too old for a federation key).
 func (b *Broker) PutPolicy(d PolicyDef) *Error {
+	err := b.requireFormat(5)
+	if err != nil && federates(d.Policy) {
+		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
+	}
 	if !b.changePolicy(&change{Op: opPutPolicy, VHost: d.VHost, Policy: describe(d)}) {
 		return refuse(NotFound, "vhost %s not found", d.VHost)
 	}
@@ -107,6 +111,7 @@ func (b *Broker) changePolicy(c *change) bool {
 	for _, q := range queues {
 		q.applyPolicies(v)
 	}
+	b.federationChanged()
 	return true
 }
 

@@ -43,6 +43,7 @@ type Queue struct {
 	// These say whether stream and cursor are set, without another cache line. Immutable.
 	isStream, isCursor bool
 	isQuorum           bool // declared as a quorum queue, with or without a journal; immutable
+	watched            bool // a federation link watches demand; guarded by mu
 	// window knows repetitions; nil for a queue that does not de-duplicate. Guarded by mu.
 	window *dedup.Window
 	// serves is who got a message last, nil if that one is gone: any goroutine may ask for its memory. Changed under mu.
@@ -79,6 +80,7 @@ type Queue struct {
 	// retrying is how many of those are retained dead letters on another attempt; guarded by mu.
 	retrying int
 	faults   *faultState // nil before the first error; guarded by mu
+	demand   *demand     // valid while watched; guarded by mu
 	purges   purges
 	records  *stateRecords // nil unless it is a state queue
 	// strays are the channels that may hold unacked messages without a consumer; guarded by mu, as
@@ -127,6 +129,7 @@ func (q *Queue) dispatch(t *turn) {
 		if q.resident != 0 {
 			q.page(t)
 		}
+		q.updateDemand()
 		return
 	}
 	committed := q.b.store.Committed()
@@ -160,6 +163,7 @@ func (q *Queue) dispatch(t *turn) {
 	if held := q.sm.Resident(); held > accountStep || held > q.b.opt.tuning.queueResident || q.resident != 0 {
 		q.page(t)
 	}
+	q.updateDemand()
 }
 
 // await has the completer dispatch q, and let go of its orphans, after the next commit beyond committed. Lock held.

@@ -65,6 +65,7 @@ func (t *topology) commit(c *change) (store.Position, error) {
 		t.log(c)
 	}
 	t.announce(c)
+	t.notifyFederation(c)
 	// Auto-delete is logged as a change of its own, so replay does not repeat this decision.
 	for _, r := range c.unbound {
 		if x := t.vhosts[c.VHost].exchanges[r.Source]; x != nil && x.AutoDelete && t.b.routes.Sources(c.VHost, x.Name) == 0 {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 
@@ -101,14 +102,14 @@ func (b *Broker) importUsers(d *UserDefs) error {
 // SetLoginThrottle turns the throttling of password guesses on (the default) or off.
 func (b *Broker) SetLoginThrottle(on bool) { b.attempts.SetEnabled(on) }
 
-// ClusterName returns the global parameter cluster_name, or the node's name if it is not set.
+// ClusterName returns the global parameter cluster_name, or Options.ClusterName if it is not set.
 func (b *Broker) ClusterName() string {
 	b.topo.RLock()
 	value := b.topo.globals["cluster_name"]
 	b.topo.RUnlock()
 	var name string
 	if value == nil || json.Unmarshal(value, &name) != nil {
-		return b.opt.Node
+		return cmp.Or(b.opt.ClusterName, b.opt.Node)
 	}
 	return name
 }

@@ -112,6 +112,7 @@ func endpoints() []endpoint {
 		{path: "/parameters/{component}", level: policymaker, get: listParameters},
 		{path: "/parameters/{component}/{vhost}", level: vhostPolicy, get: listParameters},
 		{path: "/parameters/{component}/{vhost}/{name}", level: vhostPolicy, write: vhostPolicy, get: getParameter, put: putParameter, delete: deleteParameter},
+		{path: "/federation-links", level: member, get: listFederationLinks},
 		{path: "/shovels", level: member, get: listShovels},
 		{path: "/shovels/{vhost}", level: vhostReader, get: listShovels},
 		{path: "/shovels/vhost/{vhost}/{name}", level: vhostReader, write: vhostPolicy, get: getShovel, delete: deleteShovel},

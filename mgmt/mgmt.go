@@ -25,7 +25,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/shovel"
+	"github.com/firemq/firemq/internal/link"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -83,7 +83,7 @@ type Options struct {
 
 	SSO SSO
 
-	Shovels *shovel.Manager  // nil: none run
+	Shovels *link.Manager    // runs shovels and federation links; nil: none run
 	MQTT    func() MQTTStats // may be nil
 
 	// MQTTHub returns the MQTT state of a broker, or nil if that broker has been replaced.
@@ -169,7 +169,7 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 			l = o.WrapHTTP(l)
 		}
 	}
-	o.Shovels = cmp.Or(o.Shovels, new(shovel.Manager))
+	o.Shovels = cmp.Or(o.Shovels, new(link.Manager))
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
-	"github.com/firemq/firemq/internal/shovel"
+	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
@@ -123,12 +123,15 @@ func putParameter(r *request) error {
 	switch component {
 	case componentPolicy:
 		return badRequest("policies may not be set using this method")
-	case componentOperatorPolicy, componentLimits, shovel.Component:
+	case componentOperatorPolicy, componentLimits, linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
 	default:
 		return badRequestf("Validation failed\n\ncomponent %s not found\n", component)
 	}
 	if err := b.Require("value"); err != nil {
 		return err
+	}
+	if component == linkdef.ComponentUpstreamSet {
+		return r.putLink(component, b["value"])
 	}
 	value, ok := b["value"].(map[string]any)
 	if list, isList := b["value"].([]any); isList && len(list) == 0 {
@@ -137,8 +140,8 @@ func putParameter(r *request) error {
 	if !ok {
 		return badRequest([]string{"not_json_object", "value"})
 	}
-	if component == shovel.Component {
-		return r.putShovel(value)
+	if linkdef.IsComponent(component) {
+		return r.putLink(component, value)
 	}
 	if component == componentOperatorPolicy {
 		if !r.user.HasTag(tagAdministrator) {
@@ -170,8 +173,8 @@ func deleteParameter(r *request) error {
 		return err
 	}
 	switch r.vars["component"] {
-	case shovel.Component:
-		return deleteShovel(r)
+	case linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
+		return r.deleteLink(r.vars["component"])
 	case componentPolicy:
 		return badRequest("policies may not be cleared using this method")
 	case componentOperatorPolicy:

@@ -45,11 +45,13 @@ const (
 	Deduplication
 	LocalRandom
 	JMSTopic
+	FederationUpstream
 )
 
 var kindNames = [...]string{
 	Direct: "direct", Fanout: "fanout", Topic: "topic", Headers: "headers", ConsistentHash: "x-consistent-hash", Random: "x-random",
 	Deduplication: "x-message-deduplication", LocalRandom: "x-local-random", JMSTopic: "x-jms-topic",
+	FederationUpstream: "x-federation-upstream",
 }
 
 // String is the type's name as exchange.declare spells it.
@@ -101,6 +103,9 @@ func newIndex[Q comparable](k Kind, args table.Table) (x index[Q], r reads, err 
 	case Deduplication:
 		window, err := newWindow(args)
 		return &dedupIndex[Q]{window: window}, readsHeaders, err
+	case FederationUpstream:
+		x, err := newFederationIndex[Q](args)
+		return x, readsHeaders, err
 	}
 	panic("BUG: route: unknown exchange type")
 }
@@ -115,6 +120,9 @@ type Binding struct {
 	Key        string
 	Args       table.Table
 }
+
+// EncodedArgs returns the arguments as a field table in which equal arguments have equal bytes.
+func (b *Binding) EncodedArgs() string { return identify(b.Args) }
 
 // ErrNoSource and ErrNoDestination say which end of a Bind is missing; the source comes first.
 var (

@@ -94,6 +94,7 @@ func (m *member) lead(t *cluster.Term) error {
 	defer fail(nil)
 	defer s.alarms.stalled(nil) // a journal that ends during a stall does not report its end
 	o.OnFatal = fail
+	o.ClusterName = m.defaultClusterName()
 	o.OnReplayed = func(_ bool, damage []journal.Damage) error {
 		for _, d := range damage { // skipping damage that only this copy has would lose data everywhere
 			if err := t.VerifyLocal(d.File); err != nil {
@@ -122,7 +123,7 @@ func (m *member) lead(t *cluster.Term) error {
 	in.term = t
 	m.switchTo(in)
 	in.clients.open()
-	s.startShovels()
+	s.startLinks()
 	t.Serve(cluster.Clients{Accept: m.serveForwarded, CloseForHandover: in.closeForHandover})
 	s.log.Info("serving as cluster leader", "queues", in.recovery.Queues, "messages", in.recovery.Messages, "recovery", in.recovery.Took)
 
@@ -132,8 +133,8 @@ func (m *member) lead(t *cluster.Term) error {
 	in.clients.refuse()
 	in.broker.BeginHandover()
 	// Stopping can wait for confirms, which must not delay the handover.
-	var shovels sync.WaitGroup
-	shovels.Go(s.shovels.Stop)
+	var links sync.WaitGroup
+	links.Go(s.links.Stop)
 	grace := handoverGrace
 	if t.Lost.Err() != nil {
 		grace = demotionGrace
@@ -144,7 +145,7 @@ func (m *member) lead(t *cluster.Term) error {
 	in.broker.Stop(ctx, &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'cluster leader changed'"})
 	m.switchTo(m.standby)
 	in.clients.disconnect(ctx)
-	shovels.Wait()
+	links.Wait()
 	t.HandoverState = in.broker.HandoverState()
 	return errors.Join(err, in.close())
 }
@@ -176,4 +177,13 @@ func (m *member) switchTo(in *instance) {
 	m.s.activate(in)
 	m.s.alarms.sample()
 	m.s.http.SetBroker(in.broker, in.term != nil)
+}
+
+// defaultClusterName is the same on every member, so that it survives a change of leader.
+func (m *member) defaultClusterName() string {
+	name := m.s.nodeName()
+	for _, n := range m.Status().Nodes {
+		name = min(name, "firemq@"+n.Name)
+	}
+	return name
 }

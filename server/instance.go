@@ -33,7 +33,7 @@ func (s *Server) brokerOptions() broker.Options {
 		Node: s.nodeName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
 		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,
 		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke, Login: s.login, Audit: s.part(auditModule),
-		OnParameter: s.shovels.Notify, DiskSpace: s.diskSpace, Rules: s.opt.Rules,
+		OnParameter: s.links.Notify, OnFederation: s.links.Notify, DiskSpace: s.diskSpace, Rules: s.opt.Rules,
 	}
 	if s.spans != nil {
 		o.Tracer = s.spans

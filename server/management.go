@@ -20,7 +20,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.NoQueueMetrics, o.PathPrefix = s.opt.NoQueueMetrics, s.opt.Proxy.PathPrefix
 	o.MQTT = func() mgmt.MQTTStats { return s.current.Load().mqtt.Stats() }
 	o.MQTTHub = s.mqttHubOf
-	o.Shovels = &s.shovels
+	o.Shovels = &s.links
 	o.SSO = s.sso()
 	o.FailingBackends = s.failingBackends
 	o.Monitoring = s.monitoring()

@@ -60,7 +60,7 @@ func (s *Server) nodeCertificates() (list []mgmt.Certificate) {
 // connects. A shovel reports an unreadable file itself.
 func (s *Server) shovelCertificates() (list []mgmt.Certificate) {
 	read := map[string]*x509.Certificate{}
-	for _, f := range s.shovels.CertificateFiles() {
+	for _, f := range s.links.CertificateFiles() {
 		c, known := read[f.File]
 		if !known {
 			chain, _ := pemfile.ReadCertificates(f.File)
@@ -68,7 +68,7 @@ func (s *Server) shovelCertificates() (list []mgmt.Certificate) {
 			read[f.File] = c
 		}
 		if c != nil {
-			list = append(list, mgmt.Certificate{Use: mgmt.UseShovel, VHost: f.VHost, Name: f.Shovel, File: f.File, Certificate: c})
+			list = append(list, mgmt.Certificate{Use: mgmt.UseShovel, VHost: f.VHost, Name: f.Name, File: f.File, Certificate: c})
 		}
 	}
 	return list

@@ -18,7 +18,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/internal/shovel"
+	"github.com/firemq/firemq/internal/link"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server/internal/authbackend"
@@ -60,7 +60,7 @@ type Server struct {
 	httpAddr, httpsAddr         net.Addr
 	metricsAddr, metricsTLSAddr net.Addr
 
-	shovels      shovel.Manager
+	links        link.Manager
 	login        broker.LoginOptions
 	backends     map[string]*authbackend.Limited // LDAP and HTTP, by name
 	backendCerts []mgmt.Certificate              // the backends' client certificates; immutable once those are open
@@ -109,7 +109,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if s.member != nil {
 		s.member.start()
 	} else {
-		s.startShovels()
+		s.startLinks()
 	}
 	return s, nil
 }
@@ -366,9 +366,9 @@ func (s *Server) shutdown(ctx context.Context) error {
 	s.control.Lock() // for good: nothing resumes a broker that stops
 	s.loop.CloseListeners()
 	if s.member != nil {
-		s.Broker().BeginHandover() // before the shovels return their messages
+		s.Broker().BeginHandover() // before the links return their messages
 	}
-	s.shovels.Stop()
+	s.links.Stop()
 	if s.member != nil {
 		s.member.Resign(ctx)
 		s.member.closeOwnClients(ctx)

@@ -60,7 +60,7 @@ func (m *importer) apply() error {
 	for _, v := range m.touched() {
 		note(m.declare(v))
 	}
-	for _, p := range m.shovels { // last, or they would declare their queues without arguments
+	for _, p := range m.links { // last, or they would declare their queues without arguments
 		note(m.b.PutParameter(p))
 	}
 	return errors.Join(errs...)

@@ -9,7 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/internal/jsonobject"
-	"github.com/firemq/firemq/internal/shovel"
+	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/route"
 )
@@ -69,7 +69,8 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 		"users": len(m.newUsers), "vhosts": len(m.newVHosts), "permissions": len(m.permissions),
 		"topic_permissions": len(m.topics), "global_parameters": len(m.globals), "policies": len(m.policies),
 		"vhost_limits": len(m.limits), "exchanges": len(m.exchanges), "queues": len(m.queues), "bindings": len(m.bindings),
-		"shovels": len(m.shovels),
+		"shovels": m.countLinks(linkdef.ComponentShovel), "federation_upstreams": m.countLinks(linkdef.ComponentUpstream),
+		"federation_upstream_sets": m.countLinks(linkdef.ComponentUpstreamSet),
 	}}, err
 }
 
@@ -96,7 +97,7 @@ type importer struct {
 	topics      []auth.TopicPermission
 	globals     []api.GlobalParameter
 	policies    []broker.PolicyDef
-	shovels     []broker.Parameter
+	links       []broker.Parameter
 	limits      map[string]broker.Limits
 	exchanges   []inVHost[broker.ExchangeDeclare]
 	queues      []inVHost[broker.QueueDeclare]
@@ -425,8 +426,8 @@ func (m *importer) readParameter(b jsonobject.Object) {
 	switch component {
 	case operatorPolicy:
 		m.readPolicy(b, value, true)
-	case shovel.Component:
-		m.readShovel(vhost, name, b, value)
+	case linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
+		m.readLink(vhost, component, name, b)
 	case vhostLimits:
 		if list, ok := b["value"].([]any); ok && len(list) == 0 {
 			isObject = true

@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/route"
 )
 
@@ -21,11 +22,8 @@ func stringArgument(object jsonobject.Object, name string) string {
 // keyConsequences describes the effect of ignoring the sorted policy keys.
 func keyConsequences(keys []string) string {
 	return strings.Join(slices.Compact(convert(keys, func(key string) string {
-		switch {
-		case strings.HasPrefix(key, "ha-"):
+		if strings.HasPrefix(key, "ha-") {
 			return "queues will not be mirrored"
-		case strings.HasPrefix(key, "federation-"):
-			return "no messages will arrive from upstream brokers"
 		}
 		return key + " has no effect"
 	})), ", ")
@@ -45,7 +43,7 @@ func parameterConsequence(component string, value jsonobject.Object) string {
 	switch {
 	case component == "shovel":
 		return "messages will not be forwarded from " + endpoint("src", "its source") + " to " + endpoint("dest", "its destination")
-	case strings.HasPrefix(component, "federation"):
+	case linkdef.IsComponent(component):
 		return "no messages will arrive from upstream brokers"
 	}
 	return "the component is not supported, so the parameter has no effect"

@@ -64,6 +64,7 @@ func (s *Settings) Ignored(args, definition table.Table) (list []string) {
 		switch key, reserved := strings.CutPrefix(f.Name, "x-"); {
 		case !reserved: // the application's own metadata
 		case key == "queue-leader-locator" && s.Type == Stream: // stream clients add it by default
+		case f.Name == InternalPurpose:
 		case argumentOf(f.Name) == nil:
 			add(f.Name, "unknown argument")
 		case alwaysIgnored[key] != "":
@@ -95,6 +96,10 @@ func (s *Settings) missingPrerequisite(key string, v table.Value) string {
 	case "overflow":
 		if v.Str == "reject-publish-dlx" && s.Type == Quorum {
 			return "a quorum queue uses drop-head instead of reject-publish-dlx"
+		}
+	case FederationUpstream, FederationSet, FederationPattern:
+		if s.Type == Stream {
+			return "a stream cannot be federated; federate its exchange"
 		}
 	case "cache-size", "cache-ttl", "deduplication-by":
 		if !s.Dedup.On {

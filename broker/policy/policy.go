@@ -89,6 +89,9 @@ var settings = []setting{
 	{"stream-filter-size-bytes", streams | Exchanges, false, atLeast(0), "filter size"},
 	{"initial-cluster-size", streams | Exchanges, false, atLeast(1), "cluster size"},
 	{"alternate-exchange", everything, false, isString, "alternate exchange name"},
+	{FederationUpstream, everything, false, anyValue, ""}, // see checkFederation
+	{FederationSet, everything, false, anyValue, ""},
+	{FederationPattern, everything, false, anyValue, ""},
 }
 
 func atLeast(least int64) func(table.Value) bool {
@@ -104,6 +107,8 @@ func between(least, most int64) func(table.Value) bool {
 		return ok && n >= least && n <= most
 	}
 }
+
+func anyValue(table.Value) bool { return true }
 
 func isBool(v table.Value) bool { return v.Kind == table.Bool }
 
@@ -121,7 +126,18 @@ func oneOrTwo(v table.Value) bool { return v.IsInt() && (v.Num == 1 || v.Num == 
 // fraction is cut. The error has one line for each complaint, as RabbitMQ prints them after
 // "Validation failed".
 func New(name string, patternField, definition, priority, applyTo table.Value, operator bool) (*Policy, error) {
-	return build(name, patternField, definition, priority, applyTo, operator, false)
+	return validated(build(name, patternField, definition, priority, applyTo, operator, false))
+}
+
+// validated adds the checks that a stored policy need not pass.
+func validated(p *Policy, err error) (*Policy, error) {
+	if err == nil {
+		err = checkFederation(p.Definition)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
 }
 
 func build(name string, patternField, definition, priority, applyTo table.Value, operator, imported bool) (*Policy, error) {

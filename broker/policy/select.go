@@ -10,7 +10,7 @@ import (
 // apply to classic queues. Unknown keys are kept without effect, so that the policy still takes
 // precedence over policies of lower priority.
 func FromRabbitMQ(name string, pattern, definition, priority, applyTo table.Value, operator bool) (*Policy, error) {
-	return build(name, pattern, definition, priority, applyTo, operator, true)
+	return validated(build(name, pattern, definition, priority, applyTo, operator, true))
 }
 
 // Restore is Make for a stored policy. rabbitMQ is the stored result of RabbitMQSemantics.

@@ -337,3 +337,23 @@ func (q *Queue) Serves(c *Consumer) bool { return !q.consumers.single || q.consu
 
 // Spent says whether c has used up its prefetch or its credit.
 func (q *Queue) Spent(c *Consumer) bool { return c.room == 0 }
+
+// HasTaker reports whether a consumer of at least the given priority can take a message.
+func (q *Queue) HasTaker(priority int64) bool {
+	cs := &q.consumers
+	for _, r := range cs.ranks {
+		if cs.takers == 0 || r.priority < priority {
+			break
+		}
+		for c := r.next; c != nil; {
+			if c.room > 0 {
+				return true
+			}
+			c = c.ringNext
+			if c == r.next {
+				break
+			}
+		}
+	}
+	return false
+}

@@ -15,7 +15,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/shovel"
+	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -26,7 +26,7 @@ type migrationSource struct {
 	http       *http.Client
 	base, amqp *url.URL
 	overview   brokerOverview
-	link       *shovel.Link // nil, or open in linkVHost
+	link       *sourceLink // nil, or open in linkVHost
 	linkVHost  string
 	linkName   string // unique to the link
 }
@@ -56,7 +56,7 @@ func (s *migrationSource) open(ctx context.Context, secure *clientTLS) (err erro
 		return usagef("set --from to http://USER:PASSWORD@HOST:15672 or https://..., with special characters percent-encoded")
 	}
 	if s.amqpURL != "" {
-		if uri, err := shovel.ParseURI(s.amqpURL); err != nil {
+		if uri, err := linkdef.ParseURI(s.amqpURL); err != nil {
 			return usagef("--from-amqp: %s", err)
 		} else if uri.Local || uri.VHost != "/" {
 			return usagef("--from-amqp needs a host and no vhost; select a vhost with --vhost")
@@ -126,7 +126,7 @@ func (s *migrationSource) inspect(ctx context.Context, q *migratedQueue) (counts
 		err = s.connect(ctx, q.VHost)
 	}
 	if err == nil {
-		counts, err = s.link.Inspect(q.Name)
+		counts, err = s.link.QueueDeclarePassive(q.Name, false, false, false, false, nil)
 	}
 	if err != nil {
 		s.close()
@@ -154,16 +154,13 @@ func (s *migrationSource) recount(ctx context.Context, q *migratedQueue) (amqp.Q
 
 func (s *migrationSource) connect(ctx context.Context, vhost string) error {
 	s.close()
-	uri, err := shovel.ParseURI(s.uri(vhost))
-	if err != nil {
-		return err
-	}
-	nc, err := uri.DialTCP(ctx)
+	uri, err := linkdef.ParseURI(s.uri(vhost))
 	if err != nil {
 		return err
 	}
 	s.linkName = "firemq migrate " + rand.Text()
-	if s.link, err = uri.Open(ctx, nc, s.linkName); err != nil {
+	s.link, err = dialSource(ctx, uri, s.linkName)
+	if err != nil {
 		return err
 	}
 	s.linkVHost = vhost
@@ -176,7 +173,7 @@ func (s *migrationSource) connect(ctx context.Context, vhost string) error {
 
 func (s *migrationSource) close() {
 	if s.link != nil {
-		s.link.Close()
+		s.link.close()
 		s.link = nil
 	}
 }

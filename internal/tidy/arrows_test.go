@@ -49,7 +49,7 @@ var arrows = map[string][]string{
 	"broker/policy":                 {"internal/dedup", "broker/pattern", "broker/queue", "frames/table"},
 	"broker/auth":                   {"broker/pattern", "internal/forwarded"},
 	"internal/jsonobject":           {"frames/table", "mgmt/api"},
-	"broker/definitions":            {"internal/shovel", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
+	"broker/definitions":            {"internal/linkdef", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                         {"internal/dedup", "frames/table", "internal/prefetch"},
 	"journal":                       {"internal/vfs", "pool", "internal/procs"},
 	"internal/flow":                 {},
@@ -92,7 +92,14 @@ var arrows = map[string][]string{
 	"internal/cluster/wal":     {"internal/vfs"},
 	"internal/cluster":         {"internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},
 
-	"internal/shovel": {"internal/misspelt", "mgmt/api", "internal/pemfile"},
+	// Shovels and federation. Their definitions are validated without a client.
+	"internal/linkdef":     {"frames/amqp", "frames/table", "internal/misspelt", "internal/pemfile", "mgmt/api"},
+	"internal/link/client": {"frames/amqp", "frames/table", "internal/frames/amqp10", "internal/linkdef"},
+	"internal/link": {
+		"broker", "broker/pattern", "broker/policy", "frames/amqp", "frames/table", "internal/frames/amqp10",
+		"internal/link/client", "internal/linkdef", "mgmt/api", "route",
+	},
+
 	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
 
 	// What joins and shows them.
@@ -102,7 +109,7 @@ var arrows = map[string][]string{
 	"mgmt/internal/metrics":  {"mgmt/api", "broker", "broker/queue", "internal/cluster/status", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
 		"session/mqtt",
-		"internal/shovel", "broker/definitions", "broker/pattern", "internal/jsonobject",
+		"internal/link", "internal/linkdef", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/cluster/status", "internal/forwarded", "route", "internal/tlsnames",
@@ -112,7 +119,7 @@ var arrows = map[string][]string{
 	"tracing":          {"broker"},
 	"server": {
 		"session/stream", "session/mqtt", "session/stomp",
-		"internal/shovel", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
+		"internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
@@ -126,7 +133,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/paired":  {"bench", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/shovel", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	// What checks clients.
 	"conformance":            {"internal/ports", "frames/fmq1", "internal/websocket"},
@@ -205,7 +212,7 @@ var testArrows = map[string][]string{
 // one touches one package.
 var homes = map[string][]string{
 	"github.com/go-ldap/ldap/v3":              {"server/internal/ldapauth", "test/backends"},
-	"github.com/youmark/pkcs8":                {"server", "test/security"},
+	"github.com/youmark/pkcs8":                {"internal/pemfile", "test/security"},
 	"github.com/panjf2000/gnet/v2":            {"loop"},
 	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
@@ -225,7 +232,7 @@ var homes = map[string][]string{
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},
 	"google.golang.org/protobuf":              {"internal/cluster/wal", "internal/cluster", "tracing"},
-	"github.com/rabbitmq/amqp091-go":          {"internal/shovel", "cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
+	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
 	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security"},

@@ -1,11 +1,11 @@
 package api
 
-// Shovel is the status of a dynamic shovel. Its URIs have no credentials.
+// Shovel is the status of a shovel. Its URIs have no credentials.
 type Shovel struct {
 	Node          string `json:"node"`
-	VHost         string `json:"vhost"`
+	VHost         string `json:"vhost,omitempty"` // a static shovel has none
 	Name          string `json:"name"`
-	Type          string `json:"type"`
+	Type          string `json:"type"`           // dynamic or static
 	State         string `json:"state"`          // starting, running or terminated
 	BlockedStatus string `json:"blocked_status"` // running or blocked
 	Reason        string `json:"reason,omitempty"`
@@ -23,4 +23,8 @@ type Shovel struct {
 	DestQueue       string  `json:"dest_queue,omitempty"`
 	DestExchange    *string `json:"dest_exchange,omitempty"`
 	DestExchangeKey *string `json:"dest_exchange_key,omitempty"`
+
+	// Of AMQP 1.0 endpoints.
+	SrcAddress  string `json:"src_address,omitempty"`
+	DestAddress string `json:"dest_address,omitempty"`
 }

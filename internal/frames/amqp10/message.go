@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+
+	"github.com/firemq/firemq/frames/table"
 )
 
 // Header is the part of the header section that the broker keeps.
@@ -202,6 +204,14 @@ func (m *Message) Property(index int) Value {
 // Annotation returns a message annotation, or nil.
 func (m *Message) Annotation(name string) Value { return m.Annotations.Get(name) }
 
+// Routing returns the exchange and routing key that the previous broker annotated, as far as they fit
+// AMQP 0-9-1. The strings alias the message.
+func (m *Message) Routing() (exchange, key string) {
+	exchange, _ = shortText(m.Annotation(annotationExchange))
+	key, _ = shortText(m.Annotation(annotationRoutingKey))
+	return exchange, key
+}
+
 // WasRejected reports whether m is a dead letter whose latest death was a rejection.
 func (m *Message) WasRejected() bool { return m.Annotation("x-last-death-reason").Is("rejected") }
 
@@ -294,8 +304,35 @@ func (m *Message) AppendHead(dst []byte, e *Envelope) (head, body []byte) {
 			count += 2
 		}
 	}
-	dst = closeCompound(dst, at, count)
+	return m.appendBare(closeCompound(dst, at, count))
+}
 
+// AppendForwarded writes the whole message for another broker. The bare message is unchanged. The
+// annotations in set replace those of the same name, and a null value removes one.
+func (m *Message) AppendForwarded(dst []byte, set table.Table) []byte {
+	dst = m.appendHeader(dst, &Envelope{})
+	dst, at := openCompound(appendDescriptor(dst, DescMessageAnnotations), codeMap)
+	count := 0
+	for key, value := range m.Annotations.All {
+		name, _ := key.Text()
+		_, replaced := set.Get(name)
+		if !replaced {
+			dst = append(append(dst, key...), value...)
+			count += 2
+		}
+	}
+	for i := range set {
+		if set[i].Value.Kind != table.Void {
+			dst = AppendField(appendSymbol(dst, set[i].Name), &set[i].Value)
+			count += 2
+		}
+	}
+	dst, body := m.appendBare(closeCompound(dst, at, count))
+	return append(append(dst, body...), m.Footer...)
+}
+
+// appendBare writes the bare message up to the rest of its body, which it returns.
+func (m *Message) appendBare(dst []byte) (head, body []byte) {
 	dst = append(append(dst, m.Properties...), m.Application...)
 	body = m.body
 	switch m.form {

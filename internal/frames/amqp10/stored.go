@@ -210,19 +210,29 @@ func (c *Converter) view(m *Message, stored *message.Message, codec message.Code
 	if stored.HasHeaders {
 		p.Headers = codec.Headers(c.headers, stored.Props())
 	}
-	// A consumer of another protocol may have republished a body that it received still encoded.
-	if p.Type == typeEncoded && m.Parse(stored.Body()) == nil && m.form == bodyEncoded &&
-		len(m.body) > 0 && len(m.body)+len(m.Footer) == len(stored.Body()) {
-		p.Has &^= table.HasType
-	} else {
-		*m = Message{body: stored.Body()}
-	}
-	c.sections = reusable(m.convert(c.sections, &p, lossless))
+	c.convert(m, &p, stored.Body(), lossless)
 	m.Durable = stored.Persistent
 	if n := cap(p.Headers); n > 0 && n <= maxScratch/int(unsafe.Sizeof(table.Field{})) {
 		clear(p.Headers)
 		c.headers = p.Headers[:0]
 	}
+}
+
+// Convert makes m the view of another protocol's message, valid until the next use of c.
+func (c *Converter) Convert(m *Message, p table.Properties, body []byte) {
+	c.convert(m, &p, body, false)
+	m.Durable = p.DeliveryMode == 2
+}
+
+func (c *Converter) convert(m *Message, p *table.Properties, body []byte, lossless bool) {
+	// A consumer of another protocol may have republished a body that it received still encoded.
+	if p.Type == typeEncoded && m.Parse(body) == nil && m.form == bodyEncoded &&
+		len(m.body) > 0 && len(m.body)+len(m.Footer) == len(body) {
+		p.Has &^= table.HasType
+	} else {
+		*m = Message{body: body}
+	}
+	c.sections = reusable(m.convert(c.sections, p, lossless))
 }
 
 // AppendEntry writes a message in any encoding as a stream entry, which is a complete AMQP 1.0

@@ -1,26 +1,24 @@
-package shovel
+package link
 
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
-	"strconv"
 
-	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/firemq/firemq/internal/linkdef"
 )
 
 // unreachable is a failure to connect and log in to an endpoint.
 type unreachable struct {
-	uri *URI
+	uri *linkdef.URI
 	err error
 }
 
-func (u *unreachable) Error() string { return u.uri.address() + ": " + cause(u.err) }
+func (u *unreachable) Error() string { return address(u.uri) + ": " + cause(u.err) }
 func (u *unreachable) Unwrap() error { return u.err }
 
-// endpointError names the side, "source" or "destination", on which a shovel failed. Operators read
+// endpointError names the side, "source" or "destination", on which a link failed. Operators read
 // its text in the status, the log and the health report.
 type endpointError struct {
 	side string
@@ -36,22 +34,17 @@ func (e *endpointError) Error() string {
 	return fmt.Sprintf("the %s failed: %s", e.side, cause(e.err))
 }
 
-// address is HOST:PORT, or the URI itself for the shovel's own broker.
-func (u *URI) address() string {
+// address is HOST:PORT, or the URI itself for the link's own broker.
+func address(u *linkdef.URI) string {
 	if u.Local {
-		return u.public
+		return u.String()
 	}
-	return net.JoinHostPort(u.parsed.Host, strconv.Itoa(u.parsed.Port))
+	return u.Address()
 }
 
-// cause strips the layers in which Go and the AMQP library repeat the operation and the address.
+// cause strips the layers in which Go repeats the operation and the address.
 func cause(err error) string {
 	switch e := err.(type) {
-	case *amqp.Error:
-		if e.Reason == io.EOF.Error() {
-			return "connection closed"
-		}
-		return e.Reason
 	case *net.OpError:
 		if e.Timeout() {
 			return "timeout"

@@ -1,4 +1,4 @@
-package shovel
+package linkdef
 
 import (
 	"os"
@@ -23,8 +23,8 @@ var definitions = map[string]string{
 	`"dest-uri": "amqp://u:hunter2%@h"`:            "percent-encoded",
 	`"dest-uri": "amqp://u:1/hunter2@h"`:           "percent-encoded",
 	`"dest-uri": "amqp://u:?hunter2@h"`:            "percent-encoded",
-	`"dest-uri": "amqps://h?password=hunter2"`:     `"password"`,
-	`"dest-protocol": "amqp10"`:                    "dest-protocol",
+	`"dest-uri": "amqps://h?password=hunter2"`:     "",
+	`"dest-protocol": "amqp10"`:                    "needs a host",
 	`"dest-keep-routing": true`:                    "requires dest-queue",
 	`"ack-mode": "later"`:                          "on-confirm",
 	`"src-delete-after": -2`:                       "between 0",
@@ -35,7 +35,7 @@ var definitions = map[string]string{
 
 func TestParse(t *testing.T) {
 	for keys, want := range definitions {
-		_, err := Parse([]byte(minimal + keys + "}"))
+		_, err := ParseShovel([]byte(minimal + keys + "}"))
 		if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2")) {
 			t.Errorf("%s: got %v, want %q", keys, err, want)
 		}
@@ -47,11 +47,11 @@ func FuzzParse(f *testing.F) {
 		f.Add(minimal + keys + "}")
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		c, err := Parse([]byte(text))
+		c, err := ParseShovel([]byte(text))
 		if err != nil {
 			return
 		}
-		if len(c.src.uris) == 0 || len(c.dest.uris) == 0 || c.prefetch < 1 || c.consumerArgs.Validate() != nil {
+		if len(c.Source.URIs) == 0 || len(c.Dest.URIs) == 0 || c.Prefetch < 1 || c.ConsumerArgs.Validate() != nil {
 			t.Fatalf("unusable configuration: %+v", c)
 		}
 		for _, u := range c.URIs() {

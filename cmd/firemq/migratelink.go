@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/linkdef"
+)
+
+// sourceLink is an AMQP 0-9-1 connection with one channel.
+type sourceLink struct {
+	Conn *amqp.Connection
+	*amqp.Channel
+	unwatch func() bool
+}
+
+// dialSource connects as a shovel with the same URI would. The connection ends with ctx.
+func dialSource(ctx context.Context, uri *linkdef.URI, name string) (*sourceLink, error) {
+	secure, err := uri.TLSConfig()
+	if err != nil {
+		return nil, err
+	}
+	nc, err := (&net.Dialer{Timeout: uri.Timeout()}).DialContext(ctx, "tcp", uri.Address())
+	if err != nil {
+		return nil, err
+	}
+	l := &sourceLink{unwatch: context.AfterFunc(ctx, func() { nc.Close() })}
+	nc.SetDeadline(time.Now().Add(uri.Timeout())) // the library clears it after the handshake
+	stream := nc
+	if secure != nil {
+		stream = tls.Client(nc, secure)
+	}
+	l.Conn, err = amqp.Open(stream, amqp.Config{
+		SASL: []amqp.Authentication{mechanismOf(uri)}, Vhost: uri.VHost, Locale: "en_US",
+		Heartbeat:  time.Duration(uri.Number("heartbeat", 10)) * time.Second,
+		Properties: amqp.Table{"product": "FireMQ", "connection_name": name},
+	})
+	if err == nil {
+		l.Channel, err = l.Conn.Channel()
+	}
+	if err != nil {
+		l.unwatch()
+		nc.Close()
+		return nil, err
+	}
+	return l, nil
+}
+
+func mechanismOf(uri *linkdef.URI) amqp.Authentication {
+	switch uri.Mechanism() {
+	case "EXTERNAL":
+		return new(amqp.ExternalAuth)
+	case "AMQPLAIN":
+		return &amqp.AMQPlainAuth{Username: uri.User, Password: uri.Password()}
+	}
+	return &amqp.PlainAuth{Username: uri.User, Password: uri.Password()}
+}
+
+func (l *sourceLink) close() {
+	l.unwatch()
+	l.Conn.CloseDeadline(time.Now().Add(2 * time.Second))
+}

@@ -1,0 +1,289 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"time"
+
+	wire "github.com/firemq/firemq/internal/frames/amqp10"
+	"github.com/firemq/firemq/internal/linkdef"
+)
+
+const (
+	// sessionWindow sets no limit, because link credit and maxHeld bound the input.
+	sessionWindow uint32 = math.MaxInt32
+	// durableTerminus makes a peer that creates a queue for an address create a durable one.
+	durableTerminus uint32 = 1
+	// stallTimeout is how long a sender may wait for credit before it counts as blocked.
+	stallTimeout = time.Second
+)
+
+var (
+	stateAccepted = wire.Value(wire.Append(nil, wire.Composite(wire.DescAccepted)))
+	closeFrame    = wire.AppendFrame(nil, wire.FrameAMQP, 0, wire.Composite(wire.DescClose), nil)
+)
+
+// Terminus describes the link of an AMQP 1.0 connection.
+type Terminus struct {
+	Address  string
+	Prefetch int   // makes the link a receiver; 0 makes it a sender
+	Limit    int64 // messages that a receiver takes in total; negative: any number
+	Confirm  bool  // a sender waits for outcomes
+}
+
+// AMQP10 is an AMQP 1.0 connection with one session and one link. All counters wrap around.
+type AMQP10 struct {
+	socket
+	tracker
+	receiver bool   // immutable
+	frameMax uint32 // of input; immutable
+
+	// Owned by the reader, which is the opening goroutine until the link is attached.
+	peerFrameMax uint32
+	peerIdle     time.Duration
+	incoming     *Message // nil between deliveries
+
+	// Guarded by mu.
+	nextIncoming, nextOutgoing uint32 // transfer IDs
+	windowEnd                  uint32 // the first transfer ID that the peer does not accept
+	deliveryCount, creditEnd   uint32
+	limit                      int64  // credit that a receiver may still grant; negative: any amount
+	completed                  uint32 // the ID of the first delivery that is not completely encoded
+
+	// Owned by the owner.
+	unsent  int // messages at the end of tracker.sent that are not completely encoded
+	partial int // encoded bytes of the first of them
+	stalled time.Time
+	stall   *time.Timer // wakes the owner when Blocked changes
+}
+
+// OpenAMQP10 logs in over nc, which it owns from now on, and attaches a link. name is the container
+// ID and the link's name. wake must not block.
+func OpenAMQP10(ctx context.Context, nc net.Conn, uri *linkdef.URI, name string, t Terminus, wake func()) (*AMQP10, error) {
+	c := &AMQP10{receiver: t.Prefetch > 0, limit: t.Limit, frameMax: uint32(max(uri.Number("max_frame_size", 128<<10), wire.MinMaxFrameSize))}
+	err := c.init(nc, uri, wake)
+	if err != nil {
+		return nil, err
+	}
+	c.confirm = t.Confirm
+	c.wakeOnWrite = !c.receiver && !t.Confirm
+	err = c.login(ctx, uri, func() error { return c.handshake(uri, name, t) })
+	if err != nil {
+		return nil, err
+	}
+	c.running.Go(func() { c.abort(c.read()) })
+	return c, nil
+}
+
+func (c *AMQP10) handshake(uri *linkdef.URI, name string, t Terminus) error {
+	err := c.authenticate(uri)
+	if err != nil {
+		return err
+	}
+	idle := time.Duration(uri.Number("idle_time_out", 15_000)) * time.Millisecond
+	c.send([]byte(wire.HeaderAMQP))
+	c.sendFrame(wire.FrameAMQP, wire.Composite(wire.DescOpen, name, uri.Hostname(), c.frameMax, nil, uint32(idle.Milliseconds()),
+		nil, nil, nil, nil, wire.Map{wire.Symbol("product"), product, wire.Symbol("connection_name"), name}))
+	err = c.expectHeader(wire.HeaderAMQP)
+	if err == nil {
+		_, err = c.readUntil(wire.DescOpen)
+	}
+	if err != nil {
+		return err
+	}
+	// The standard advises to announce half of the real timeout.
+	interval := idle
+	if c.peerIdle > 0 {
+		interval = max(min(interval, c.peerIdle/2), closeReplyTimeout)
+	}
+	c.keepAlive([]byte(wire.EmptyFrame), interval, 2*idle)
+
+	c.sendFrame(wire.FrameAMQP, wire.Composite(wire.DescBegin, nil, uint32(0), sessionWindow, wire.OutgoingWindow))
+	_, err = c.readUntil(wire.DescBegin)
+	if err != nil {
+		return err
+	}
+	return c.attach(name, t)
+}
+
+func (c *AMQP10) authenticate(uri *linkdef.URI) error {
+	mechanism := uri.Mechanism()
+	if mechanism == "" {
+		return nil
+	}
+	c.send([]byte(wire.HeaderSASL))
+	err := c.expectHeader(wire.HeaderSASL)
+	if err != nil {
+		return err
+	}
+	offer, err := c.readUntil(wire.DescSASLMechanisms)
+	if err != nil {
+		return err
+	}
+	if !offer.Next().Contains(mechanism) {
+		return fmt.Errorf("the peer does not offer the SASL mechanism %s; check the URI's user and its sasl parameter", mechanism)
+	}
+	response := []byte{}
+	if mechanism == "PLAIN" {
+		response = plainResponse(uri)
+	}
+	c.sendFrame(wire.FrameSASL, wire.Composite(wire.DescSASLInit, wire.Symbol(mechanism), response))
+	result, err := c.readUntil(wire.DescSASLOutcome)
+	if err == nil && result.Uint(1) != 0 {
+		err = errors.New("login refused; check the URI's user and password")
+	}
+	return err
+}
+
+func (c *AMQP10) attach(name string, t Terminus) error {
+	terminus := func(kind wire.Descriptor, fields ...any) wire.Value {
+		return wire.Append(nil, wire.Composite(kind, fields...))
+	}
+	a := wire.Attach{Name: name, Receiver: c.receiver, Source: terminus(wire.DescSource), Target: terminus(wire.DescTarget)}
+	if a.Receiver {
+		a.Source = terminus(wire.DescSource, t.Address, durableTerminus)
+	} else {
+		a.Target = terminus(wire.DescTarget, t.Address, durableTerminus)
+	}
+	if !a.Receiver && !t.Confirm {
+		a.SenderMode = wire.SenderSettled
+	}
+	c.sendFrame(wire.FrameAMQP, a.Performative())
+	fields, err := c.readUntil(wire.DescAttach)
+	if err != nil {
+		return err
+	}
+	var peer wire.Attach
+	peer.Decode(&fields)
+	if a.Receiver && peer.Source == nil || !a.Receiver && peer.Target == nil {
+		_, err = c.readUntil(wire.DescDetach) // which has the reason, and is always an error
+		return err
+	}
+	if a.Receiver {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.deliveryCount = peer.DeliveryCount
+		c.creditEnd = c.deliveryCount
+		c.grant(int64(t.Prefetch))
+	}
+	return nil
+}
+
+// grant adds credit for n messages, as far as the limit allows. mu is held.
+func (c *AMQP10) grant(n int64) {
+	if c.limit >= 0 {
+		n = min(n, c.limit)
+		c.limit -= n
+	}
+	c.creditEnd += uint32(n)
+	c.sendFlow()
+}
+
+func (c *AMQP10) sendFrame(frameType byte, performative wire.Described) {
+	c.send(wire.AppendFrame(nil, frameType, 0, performative, nil))
+}
+
+// sendFlow writes the state of the session and the link. mu is held.
+func (c *AMQP10) sendFlow() {
+	flow := wire.Flow{
+		NextIncomingID: c.nextIncoming, IncomingWindow: sessionWindow, NextOutgoingID: c.nextOutgoing,
+		HasHandle: true, DeliveryCount: c.deliveryCount, Credit: uint32(max(0, int32(c.creditEnd-c.deliveryCount))),
+	}
+	out := c.output()
+	*out = flow.AppendFrame(*out, 0)
+	c.flush()
+}
+
+// Ack accepts the oldest unsettled deliveries, which are given in order, and frees them.
+func (c *AMQP10) Ack(deliveries []*Message) {
+	accept := wire.Disposition{
+		Receiver: true, Settled: true, State: stateAccepted,
+		First: uint32(deliveries[0].tag), Last: uint32(deliveries[len(deliveries)-1].tag),
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	out := c.output()
+	*out = accept.AppendFrame(*out, 0)
+	c.grant(int64(len(deliveries)))
+	c.release(deliveries)
+}
+
+// Publish queues a message until Flush. The connection uses m until m.Done is set.
+func (c *AMQP10) Publish(m *Message) {
+	c.track(m)
+	c.unsent++
+}
+
+// Flush writes as many of the published messages as the peer's credit and window allow.
+func (c *AMQP10) Flush() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.nextOutgoing
+	for c.unsent > 0 && c.err == nil && c.mayTransfer() {
+		c.transfer()
+	}
+	c.flush()
+	if c.unsent == 0 || c.nextOutgoing != before {
+		c.stalled = time.Time{}
+	}
+	if c.unsent > 0 && c.stalled.IsZero() {
+		c.stalled = time.Now()
+		if c.stall == nil {
+			c.stall = time.AfterFunc(stallTimeout, c.wake)
+		}
+		c.stall.Reset(stallTimeout)
+	}
+}
+
+func (c *AMQP10) mayTransfer() bool {
+	hasCredit := c.partial > 0 || int32(c.creditEnd-c.deliveryCount) > 0
+	return hasCredit && int32(c.windowEnd-c.nextOutgoing) > 0
+}
+
+// transfer encodes the next frame of the first unsent message. mu is held.
+func (c *AMQP10) transfer() {
+	m := c.sent[len(c.sent)-c.unsent]
+	if c.partial == 0 {
+		c.deliveryCount++
+	}
+	rest := m.Body[c.partial:]
+	payload := rest[:min(len(rest), int(c.peerFrameMax-wire.MaxControlSize))]
+	t := wire.Transfer{DeliveryID: c.completed, Settled: !c.confirm, More: len(payload) < len(rest)}
+	out := c.output()
+	*out = append(t.AppendFrame(*out, 0, len(payload)), payload...)
+	c.nextOutgoing++
+	c.partial += len(payload)
+	if !t.More {
+		c.markEnd(m)
+		c.partial = 0
+		c.unsent--
+		c.completed++
+	}
+}
+
+// Collect sets Done and Err of the published messages whose result is known.
+func (c *AMQP10) Collect() { c.collect(&c.socket) }
+
+// Blocked returns the reason why the peer accepts no messages, or "".
+func (c *AMQP10) Blocked() string {
+	if c.stalled.IsZero() || time.Since(c.stalled) < stallTimeout {
+		return ""
+	}
+	return "the destination grants no credit; check its alarms"
+}
+
+// Close ends the connection. The peer requeues the unsettled deliveries.
+func (c *AMQP10) Close() {
+	if c.stall != nil {
+		c.stall.Stop()
+	}
+	c.shutdown(func() {
+		// RabbitMQ processes the last dispositions only if their session is ended first. The reader
+		// closes the connection when the peer has answered.
+		c.sendFrame(wire.FrameAMQP, wire.Composite(wire.DescEnd))
+		<-c.done
+	})
+}

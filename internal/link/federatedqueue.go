@@ -1,0 +1,117 @@
+package link
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"github.com/firemq/firemq/frames/amqp"
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/link/client"
+	"github.com/firemq/firemq/route"
+)
+
+const visitCount = "visit-count"
+
+// lowPriority makes the upstream prefer its own consumers. It also keeps the link from counting as
+// demand on a queue that is federated in turn.
+var lowPriority = table.Table{{Name: "x-priority", Value: table.IntValue(-1)}}
+
+// federatedQueue is the role that moves messages to a queue while its consumers wait for more.
+type federatedQueue struct{ *federation }
+
+// demandSource consumes the upstream's queue only while the federated queue has demand.
+type demandSource struct {
+	consumer
+	wanted    atomic.Bool // set by the broker
+	unwatch   func()
+	consuming bool
+}
+
+func (f *federatedQueue) openSource(ctx context.Context, t *transfer) (source, error) {
+	s := &demandSource{consumer: consumer{queue: f.remoteName, tag: f.consumerTag()}}
+	own := f.object.Queue()
+	_, uri, err := f.w.connect091(ctx, f.w.uris, func(c *client.AMQP091) error {
+		s.AMQP091 = c
+		_, err := ensure(ctx, c, passiveQueue(s.queue), &amqp.QueueDeclare{
+			Queue: []byte(s.queue), Durable: own.Durable, AutoDelete: own.AutoDelete, Arguments: table.Append(nil, own.Args),
+		})
+		if err != nil {
+			return err
+		}
+		return s.setPrefetch(ctx, f.options.Prefetch)
+	})
+	if err != nil {
+		return nil, err
+	}
+	f.connected(uri, table.Field{Name: visitCount, Value: table.IntValue(1)})
+	s.unwatch = f.object.WatchDemand(func(wanted bool) {
+		s.wanted.Store(wanted)
+		t.notify()
+	})
+	return s, nil
+}
+
+// step does not wait for the upstream's replies, which may be behind a window of deliveries.
+func (s *demandSource) step(_ context.Context, t *transfer, _ bool) error {
+	wanted := s.wanted.Load()
+	switch {
+	case s.consuming && !wanted:
+		s.consuming = false
+		s.Send(client.MainChannel, &amqp.BasicCancel{ConsumerTag: []byte(s.tag), NoWait: true})
+	case !s.consuming && wanted && t.idle(): // each new consumer has a prefetch count of its own
+		s.consuming = true
+		request := s.request(lowPriority)
+		request.NoWait = true
+		s.Send(client.MainChannel, request)
+	}
+	return nil
+}
+
+func (s *demandSource) close(context.Context, bool) {
+	s.unwatch()
+	s.Close()
+}
+
+func (f *federatedQueue) prepare(m *client.Message) {
+	if f.load(m) {
+		f.recordVisit(m)
+		f.confineToQueue("x-original-cc")
+		if f.w.host.Broker.Extensions() {
+			f.markDue()
+		}
+		f.storeProperties(m)
+	}
+	setRouting(m, "", f.object.Name)
+	m.Mandatory = f.options.Confirm
+}
+
+// recordVisit adds the link to x-received-from. A message may move back and forth without limit, so
+// the header has one entry for each link, with a count.
+func (f *federatedQueue) recordVisit(m *client.Message) {
+	hop := f.hop(m)
+	path, _ := f.Headers.Get(route.ReceivedFrom)
+	if path.Kind != table.Array {
+		f.Headers.Set("x-original-exchange", table.StringValue(borrow(m.Exchange)))
+		f.Headers.Set("x-original-routing-key", table.StringValue(borrow(m.Key)))
+	}
+	i := slices.IndexFunc(path.List, func(earlier table.Value) bool { return sameQueue(earlier.Table, hop[0].Table) })
+	if i >= 0 {
+		value, _ := path.List[i].Table.Get(visitCount)
+		visits, _ := value.AsInt()
+		entry := slices.Clone(hop[0].Table)
+		entry.Set(visitCount, table.IntValue(visits+1))
+		hop = []table.Value{table.TableValue(entry)}
+		f.Headers.Set(route.ReceivedFrom, table.ArrayValue(slices.Delete(path.List, i, i+1)...))
+	}
+	f.prepend(route.ReceivedFrom, hop)
+}
+
+func sameQueue(a, b table.Table) bool {
+	same := func(name string) bool {
+		x, _ := a.Get(name)
+		y, _ := b.Get(name)
+		return x.Kind == y.Kind && x.Str == y.Str
+	}
+	return same("uri") && same("queue")
+}

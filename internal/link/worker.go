@@ -1,0 +1,212 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/link/client"
+	"github.com/firemq/firemq/internal/linkdef"
+)
+
+// States, as RabbitMQ names them.
+const (
+	starting   = "starting"
+	running    = "running"
+	terminated = "terminated"
+)
+
+// role is what distinguishes the kinds of link. Only the worker's goroutine uses it.
+type role interface {
+	openSource(ctx context.Context, t *transfer) (source, error)
+	openDestination(ctx context.Context) (destination, error)
+	// prepare changes a delivery into the message to publish, or sets Dropped.
+	prepare(m *client.Message)
+	// acknowledged is called with the last message of each acknowledgement, before it is freed.
+	acknowledged(m *client.Message)
+	// finished is called when a transfer has ended without an error. It reports whether the link
+	// continues with a new transfer.
+	finished() (again bool)
+}
+
+// worker runs one link and keeps its status.
+type worker struct {
+	host      *Host
+	parameter broker.Parameter // the shovel or the upstream
+	uris      []*linkdef.URI
+	flow      linkdef.Flow
+	role      role
+	// declaresQueue: connecting to the destination declares the queue that receives all messages.
+	declaresQueue bool
+	noun          string // "shovel" or "federation link"
+	name          string // of its connections
+	log           *slog.Logger
+
+	wake   chan struct{}
+	cancel context.CancelCauseFunc
+	done   chan struct{}
+
+	forwarded, pending atomic.Int64
+
+	mu     sync.Mutex
+	status status
+}
+
+type status struct {
+	state, reason   string
+	since           time.Time // of state
+	source, dest    string    // the URIs that were used last
+	localConnection string    // the name of the last in-memory connection
+}
+
+// launch starts the worker, unless its definition is invalid.
+func (w *worker) launch(invalid error) *worker {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	w.cancel = cancel
+	w.wake = make(chan struct{}, 1)
+	w.done = make(chan struct{})
+	if invalid != nil {
+		w.report(terminated, invalid)
+		close(w.done)
+		return w
+	}
+	w.report(starting, nil)
+	go w.supervise(ctx)
+	return w
+}
+
+func (w *worker) supervise(ctx context.Context) {
+	defer close(w.done)
+	for {
+		err := (&transfer{worker: w, quota: unlimited}).run(ctx)
+		if err == nil && !w.role.finished() || err != nil && !w.awaitReconnect(ctx, err) {
+			return
+		}
+	}
+}
+
+// notify makes the transfer look for changes. It never blocks, and any goroutine may call it.
+func (w *worker) notify() {
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+// awaitReconnect records a failure and reports whether to connect again.
+func (w *worker) awaitReconnect(ctx context.Context, err error) bool {
+	if ctx.Err() != nil {
+		return false
+	}
+	if w.flow.ReconnectDelay == 0 {
+		w.report(terminated, err)
+		return false
+	}
+	w.report(starting, err)
+	sleep(ctx, w.flow.ReconnectDelay)
+	return ctx.Err() == nil
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// connect tries the URIs in random order. open owns the socket that it is given.
+func connect[T any](ctx context.Context, w *worker, uris []*linkdef.URI, open func(net.Conn, *linkdef.URI) (T, error)) (conn T, uri *linkdef.URI, err error) {
+	for _, i := range rand.Perm(len(uris)) {
+		uri = uris[i]
+		var nc net.Conn
+		nc, err = w.host.Dial(ctx, uri, w.parameter.Owner)
+		if err != nil {
+			continue
+		}
+		conn, err = open(nc, uri)
+		if err != nil {
+			continue
+		}
+		if uri.Local {
+			w.update(func(s *status) { s.localConnection = nc.LocalAddr().String() + " -> " + nc.RemoteAddr().String() })
+		}
+		return conn, uri, nil
+	}
+	return conn, nil, &unreachable{uri, err}
+}
+
+// connect091 is connect for AMQP 0-9-1. If setup fails, the next URI is tried.
+func (w *worker) connect091(ctx context.Context, uris []*linkdef.URI, setup func(*client.AMQP091) error) (*client.AMQP091, *linkdef.URI, error) {
+	return connect(ctx, w, uris, func(nc net.Conn, uri *linkdef.URI) (*client.AMQP091, error) {
+		c, err := client.OpenAMQP091(ctx, nc, uri, w.name, w.notify)
+		if err != nil {
+			return nil, err
+		}
+		err = setup(c)
+		if err != nil {
+			c.Close()
+		}
+		return c, err
+	})
+}
+
+func (w *worker) update(change func(*status)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change(&w.status)
+}
+
+func (w *worker) snapshot() status {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.status
+}
+
+// report sets the state, and logs it if it has changed. A running link with a problem is blocked.
+func (w *worker) report(state string, problem error) {
+	reason := ""
+	if problem != nil {
+		reason = problem.Error()
+	}
+	w.update(func(s *status) {
+		if s.state != state {
+			s.since = time.Now()
+		}
+		if problem != nil && s.reason != reason {
+			w.log.Warn(w.noun+" cannot forward messages", "state", state, "reason", reason)
+		} else if state == running && s.state != running {
+			w.log.Info(w.noun+" running", "source", s.source, "destination", s.dest)
+		}
+		s.state, s.reason = state, reason
+	})
+}
+
+// reportBlocked sets the state to running, with the destination's reason for blocking if it has one.
+func (w *worker) reportBlocked(reason string) {
+	if reason == "" {
+		w.report(running, nil)
+	} else {
+		w.report(running, errors.New(reason))
+	}
+}
+
+func (w *worker) warnIgnored(keys []string) {
+	if len(keys) > 0 {
+		w.log.Warn(w.noun+" has keys without effect", "ignored", keys)
+	}
+}
+
+func (s *status) timestamp() string { return s.since.UTC().Format(time.DateTime) }
+
+func (s *status) blockedStatus() string {
+	if s.state == running && s.reason != "" {
+		return "blocked"
+	}
+	return running
+}

@@ -1,0 +1,95 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/forwarded"
+	"github.com/firemq/firemq/internal/link"
+	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/loop"
+	"github.com/firemq/firemq/session/amqp"
+)
+
+// linkDialer connects shovels and federation links to the broker that stores them, and to others.
+type linkDialer struct {
+	s           *Server
+	b           *broker.Broker
+	connections atomic.Uint64
+}
+
+// startLinks runs the links of the current broker, which must accept clients.
+func (s *Server) startLinks() {
+	d := &linkDialer{s: s, b: s.Broker()}
+	s.links.Start(&link.Host{Broker: d.b, Dial: d.dial, ShovelLog: s.part("shovel"), FederationLog: s.part("federation")})
+}
+
+func (d *linkDialer) dial(ctx context.Context, uri *linkdef.URI, owner string) (net.Conn, error) {
+	if uri.Local {
+		return d.dialLocal(uri, owner)
+	}
+	nc, err := (&net.Dialer{Timeout: uri.Timeout()}).DialContext(ctx, "tcp", uri.Address())
+	if err != nil || !auth.IsLocal(nc.RemoteAddr()) {
+		return nc, err
+	}
+	err = d.checkLoopbackUser(uri, owner)
+	if err != nil {
+		nc.Close()
+	}
+	return nc, err
+}
+
+// checkLoopbackUser keeps a remote policymaker from using guest through the broker's own address.
+func (d *linkDialer) checkLoopbackUser(uri *linkdef.URI, owner string) error {
+	if owner == "" {
+		return nil
+	}
+	if mechanism := uri.Mechanism(); mechanism == "ANONYMOUS" || mechanism == "" {
+		return errors.New("only an administrator's link may log in anonymously on this host; put a user and password in the URI")
+	}
+	_, stored := d.b.Users().User(uri.User)
+	if stored && d.s.opt.usesBackend(auth.InternalLoopback) || d.b.Users().LoopbackOnly(uri.User, nil) != nil {
+		return fmt.Errorf("only an administrator's link may log in as the loopback user '%s'", uri.User)
+	}
+	return nil
+}
+
+func (d *linkDialer) dialLocal(uri *linkdef.URI, owner string) (net.Conn, error) {
+	o := d.s.limits.Load().amqp
+	o.OnlyQueue = uri.OnlyQueue
+	switch {
+	case d.s.member == nil && d.s.Suspended():
+		return nil, errors.New("client listeners are suspended")
+	case uri.HasLogin:
+		err := d.checkLoopbackUser(uri, owner)
+		if err != nil {
+			return nil, err
+		}
+	case owner == "":
+		everything := []string{"configure:*/*", "write:*/*", "read:*/*", "tag:impersonator"}
+		o.User = broker.UserOf(auth.TokenUser("(shovel)", everything, time.Now().AddDate(100, 0, 0)))
+	default:
+		u, ok := d.b.Users().User(owner)
+		if !ok {
+			return nil, fmt.Errorf("the link's owner '%s' does not exist; set the shovel or upstream again", owner)
+		}
+		o.User = broker.UserOf(u)
+	}
+	client, server := net.Pipe()
+	origin := forwarded.Origin{Local: pipeAddr("local:0"), Remote: pipeAddr(fmt.Sprint("shovel:", d.connections.Add(1)))}
+	d.s.loop.ServeForwarded(&forwarded.Conn{Conn: server, Origin: origin},
+		d.s.localHandler(func(c *loop.Conn, in *instance) loop.Session { return amqp.New(c, in.broker, o) }))
+	return &forwarded.Conn{Conn: client, Origin: forwarded.Origin{Local: origin.Remote, Remote: origin.Local}}, nil
+}
+
+// pipeAddr gives an in-memory connection a unique name.
+type pipeAddr string
+
+func (pipeAddr) Network() string  { return "pipe" }
+func (a pipeAddr) String() string { return string(a) }
