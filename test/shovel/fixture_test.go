@@ -1,4 +1,4 @@
-// Package shovel_test tests shovels and migrations between broker processes.
+// Package shovel_test tests shovels, federation and migrations between broker processes.
 package shovel_test
 
 import (
@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -59,6 +60,30 @@ func startFireMQ(t testing.TB, flags ...string) *node {
 	n.kill = func() { n.process.Kill() }
 	n.launch()
 	return n
+}
+
+// startCluster returns three nodes once they have a leader.
+func startCluster(t testing.TB) (nodes []*node) {
+	p, secret := must(ports.Free(3)), filepath.Join(t.TempDir(), "secret")
+	check(os.WriteFile(secret, []byte(strings.Repeat("s", 40)), 0o600))
+	peers := fmt.Sprintf("n0=%s,n1=%s,n2=%s", local(p[0]), local(p[1]), local(p[2]))
+	for i := range p {
+		nodes = append(nodes, startFireMQ(t, "--node-name", fmt.Sprint("n", i), "--cluster-listen", local(p[i]),
+			"--cluster-peers", peers, "--cluster-secret-file", secret, "--cluster-election-timeout", "2s"))
+	}
+	leaderOf(nodes)
+	return nodes
+}
+
+// leaderOf waits for a leader that accepts changes.
+func leaderOf(nodes []*node) *node {
+	var overview struct{ Node string }
+	brokertest.Eventually(nodes[0].t, timeout, "a leader", func() bool {
+		status, _ := nodes[0].request("PUT", "/api/vhosts/%2F", object{})
+		_, text := nodes[0].request("GET", "/api/overview", nil)
+		return status/100 == 2 && json.Unmarshal(text, &overview) == nil && overview.Node != ""
+	})
+	return nodes[overview.Node[len(overview.Node)-1]-'0']
 }
 
 // request returns the status 0 if there is no response.
@@ -158,13 +183,15 @@ func (n *node) depth(queue string) int {
 }
 
 // fill publishes numbered persistent messages and waits for their confirms.
-func (n *node) fill(queue string, count, size int) {
+func (n *node) fill(queue string, count, size int) { n.fillExchange("", queue, count, size) }
+
+func (n *node) fillExchange(exchange, key string, count, size int) {
 	ch, body := n.channel(), make([]byte, size)
 	check(ch.Confirm(false))
 	var window []*amqp.DeferredConfirmation
 	for i := range count {
 		binary.BigEndian.PutUint32(body, uint32(i))
-		window = append(window, must(ch.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{DeliveryMode: 2, Body: body})))
+		window = append(window, must(ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{DeliveryMode: 2, Body: body})))
 		for ; len(window) > min(2000, count-1-i); window = window[1:] {
 			if !window[0].Wait() {
 				n.t.Fatal("a publish was refused")

@@ -40,7 +40,7 @@ func startRabbitMQ(t testing.TB) (n *node, pidFile string) {
 	config := fmt.Sprintf("listeners.tcp.default = %s\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n"+
 		"distribution.listener.interface = 127.0.0.1\n", local(p[0]), p[1])
 	check(os.WriteFile(dir+"/rabbitmq.conf", []byte(config), 0o600))
-	check(os.WriteFile(dir+"/plugins", []byte("[rabbitmq_shovel_management]."), 0o600))
+	check(os.WriteFile(dir+"/plugins", []byte("[rabbitmq_shovel_management, rabbitmq_federation_management]."), 0o600))
 	spawn(t, exec.Command(bin+"/epmd", "-address", "127.0.0.1", "-port", fmt.Sprint(p[3])))
 	n = newNode(t, p)
 	n.launch = func() {

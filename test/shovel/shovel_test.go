@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -14,7 +12,6 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -202,22 +199,12 @@ func TestCommands(t *testing.T) {
 
 func TestShovelFollowsTheLeader(t *testing.T) {
 	t.Parallel()
-	p, secret := must(ports.Free(3)), filepath.Join(t.TempDir(), "secret")
-	check(os.WriteFile(secret, []byte(strings.Repeat("s", 40)), 0o600))
-	peers := fmt.Sprintf("n0=%s,n1=%s,n2=%s", local(p[0]), local(p[1]), local(p[2]))
-	var nodes []*node
-	for i := range p {
-		nodes = append(nodes, startFireMQ(t, "--node-name", fmt.Sprint("n", i), "--cluster-listen", local(p[i]),
-			"--cluster-peers", peers, "--cluster-secret-file", secret, "--cluster-election-timeout", "2s"))
-	}
+	nodes := startCluster(t)
 	const count = 5000
 	src, leader := startFireMQ(t), 0
 	src.declare("a", nil)
 	src.fill("a", count, 16)
-	brokertest.Eventually(t, timeout, "a leader", func() bool {
-		status, _ := nodes[0].request("PUT", parameter, definition(object{"src-uri": src.amqp, "src-prefetch-count": 50}))
-		return status/100 == 2
-	})
+	nodes[0].setShovel(object{"src-uri": src.amqp, "src-prefetch-count": 50})
 	nodes[0].await("progress", func(s api.Shovel) bool {
 		leader = int(s.Node[len(s.Node)-1] - '0')
 		return s.Forwarded > 0
