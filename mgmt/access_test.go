@@ -24,8 +24,12 @@ var accessObjects = object{
 	"exchanges":         []any{object{"name": "x", "vhost": "/", "type": "direct"}},
 	"queues":            []any{object{"name": "q", "vhost": "/"}, object{"name": "other", "vhost": "/"}},
 	"bindings":          []any{object{"source": "x", "vhost": "/", "destination": "q", "destination_type": "queue", "routing_key": "k", "arguments": object{}}},
-	"policies":          []any{object{"name": "p", "vhost": "/", "pattern": "^z", "definition": object{"max-length": 1}}},
+	"policies": []any{
+		object{"name": "p", "vhost": "/", "pattern": "^z", "definition": object{"max-length": 1}},
+		object{"name": "f", "vhost": "/", "pattern": "^amq.match$", "definition": object{"federation-upstream": "u"}},
+	},
 	"parameters": []any{
+		object{"name": "u", "vhost": "/", "component": "federation-upstream", "value": object{"uri": "amqp:///absent"}},
 		object{"name": "p", "vhost": "/", "component": "shovel", "value": object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp:///absent"}},
 		object{"name": "limits", "vhost": "/", "component": "vhost-limits", "value": object{"max-queues": 100}},
 		object{"name": "p", "vhost": "/", "component": "operator_policy", "value": object{"pattern": "^z", "definition": object{"max-length": 1}}},
@@ -107,6 +111,7 @@ func TestAccess(t *testing.T) {
 	prepare()
 	defer func() { conn.Close() }()
 	node := get[object](guest, "/overview")["node"].(string)
+	link := get[[]object](guest, "/federation-links")[0]["id"].(string)
 	for _, e := range mgmt.AllEndpoints() {
 		row := e.Method + " " + e.Path
 		body := any(nil)
@@ -134,7 +139,7 @@ func TestAccess(t *testing.T) {
 			fill := strings.NewReplacer(
 				"{vhost}", vhost, "{queue}", "q", "{exchange}", "x", "{destination}", "q", "{type}", "q", "{props}", "k",
 				"{user}", user, "{node}", node, "{profile}", "heap", "{connection}", esc(connection), "{channel}", esc(connection+" (1)"), "{limit}", limit, "{name}", name,
-				"{component}", "vhost-limits", "{password}", "x", "{within}", "1", "{unit}", "days", "{port}", "1", "{protocol}", "amqp", "{flag}", "f", "{client_id}", "c", "{pattern}", ".*",
+				"{component}", "vhost-limits", "{password}", "x", "{within}", "1", "{unit}", "days", "{port}", "1", "{protocol}", "amqp", "{flag}", "f", "{client_id}", "c", "{pattern}", ".*", "{id}", link,
 			)
 			path := fill.Replace(e.Path)
 			if strings.HasPrefix(e.Path, "/topic-permissions/") {

@@ -19,10 +19,8 @@ import (
 func TestImportExports(t *testing.T) {
 	plugins := []string{
 		"policy 'quorum' in vhost 'sales' has delivery-limit and, as in RabbitMQ, does not apply to classic queues",
-		"policy 'federated' in vhost 'plain' has unsupported keys (federation-upstream-set): no messages will arrive from upstream brokers; it still overrides policies of lower priority",
 		"shovel 'move' in vhost 'sales' starts to move messages when it is imported",
-		"parameter 'upstream' of component 'federation-upstream' in vhost 'plain' was skipped: no messages will arrive from upstream brokers",
-		"parameter 'both' of component 'federation-upstream-set' in vhost 'plain' was skipped: no messages will arrive from upstream brokers",
+		"federation upstream 'upstream' in vhost 'plain' is connected when it is imported, if a policy selects it",
 	}
 	mirrors := []string{
 		"policy 'mirrored' in vhost 'plain' has unsupported keys (ha-mode, ha-params, ha-sync-mode): queues will not be mirrored; it still overrides policies of lower priority",
@@ -67,7 +65,7 @@ func TestImportExports(t *testing.T) {
 				"permissions":       {[]string{"user", "vhost", "configure", "write", "read"}, nil},
 				"topic_permissions": {[]string{"user", "vhost", "exchange", "write", "read"}, nil},
 				"parameters": {[]string{"component", "vhost", "name", "value"}, func(o object) bool {
-					return o["component"] != "vhost-limits" && o["component"] != "operator_policy" && o["component"] != "shovel"
+					return !slices.Contains([]any{"vhost-limits", "operator_policy", "shovel", "federation-upstream", "federation-upstream-set"}, o["component"])
 				}},
 				"global_parameters": {[]string{"name", "value"}, func(o object) bool {
 					return o["name"] == "internal_cluster_id" || o["name"] == "cluster_name"

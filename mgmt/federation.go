@@ -3,18 +3,72 @@ package mgmt
 import (
 	"slices"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
-func listFederationLinks(r *request) error {
-	if !r.seesAll() && !r.user.HasTag(tagPolicymaker) {
-		return notAuthorised("Not monitor user")
+// federationLinks returns the status of the federation links that the user may see.
+func (r *request) federationLinks() ([]api.FederationLink, error) {
+	if !r.seesLinks() {
+		return nil, notAuthorised("Not monitor user")
 	}
 	r.s.opt.Shovels.Sync()
 	visible := r.visible()
-	all := slices.DeleteFunc(r.s.opt.Shovels.FederationLinks(), func(l api.FederationLink) bool { return !slices.Contains(visible, l.VHost) })
-	for i := range all {
-		all[i].Node = r.s.opt.Node
+	return slices.DeleteFunc(r.s.opt.Shovels.FederationLinks(), func(l api.FederationLink) bool { return !slices.Contains(visible, l.VHost) }), nil
+}
+
+func listFederationLinks(onlyDown bool) handler {
+	return func(r *request) error {
+		links, err := r.federationLinks()
+		if err != nil {
+			return err
+		}
+		links = slices.DeleteFunc(links, func(l api.FederationLink) bool { return onlyDown && l.Status != "error" })
+		w, err := r.rates()
+		if err != nil {
+			return err
+		}
+		w.RLock()
+		defer w.RUnlock()
+		channels := r.channelsOfLinks(links)
+		for i := range links {
+			l := &links[i]
+			l.Node = r.s.opt.Node
+			if c := channels[l.LocalConnection]; c != nil {
+				l.LocalChannel = new(r.channel(w, c, jsonview.AllParts))
+			}
+		}
+		return plain(r, links)
 	}
-	return plain(r, all)
+}
+
+// channelsOfLinks indexes the channels that the user may see by the name of their connection.
+func (r *request) channelsOfLinks(links []api.FederationLink) map[string]*broker.ChannelView {
+	if len(links) == 0 {
+		return nil
+	}
+	channels := r.channels()
+	byConnection := make(map[string]*broker.ChannelView, len(channels))
+	for i := range channels {
+		byConnection[channels[i].Connection.Name] = &channels[i]
+	}
+	return byConnection
+}
+
+// restartFederationLink ignores the node in the path, because every link runs on the leader.
+func restartFederationLink(r *request) error {
+	links, err := r.federationLinks()
+	if err != nil {
+		return err
+	}
+	id := r.vars["id"]
+	if !slices.ContainsFunc(links, func(l api.FederationLink) bool { return l.ID == id }) {
+		return missing
+	}
+	restarted := r.s.opt.Shovels.RestartFederationLink(id)
+	if !restarted {
+		return missing
+	}
+	return r.done(false)
 }

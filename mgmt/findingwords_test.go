@@ -23,7 +23,8 @@ const (
 
 	refusedBy    = `Cannot connect to the destination 127\.0\.0\.1:\d+: connection refused\.`
 	boundBacklog = "Reconnect the client. To bound such backlogs, set max-length or message-ttl in a policy for ^mqtt-, or lower mqtt.max_session_expiry."
-	renew        = "Replace the certificate and key files. Listeners and shovels load them automatically. An authentication backend needs a restart."
+	setUpstream  = `Create the upstream with "firemq ctl set-upstream", or correct the policy or its upstream set.`
+	renew        = "Replace the certificate and key files. Listeners, shovels and federation links load them automatically. An authentication backend needs a restart."
 )
 
 // findings are all there are, by code and, where a code has several causes, with a number.
@@ -127,6 +128,14 @@ var findings = map[string]words{
 		"Repair the endpoint or correct the definition. The shovel retries automatically."},
 	"shovel-failing 2": {api.Warning, "shovel", `The shovel cannot forward messages\.`, refusedBy,
 		`Repair the endpoint or correct the definition. The shovel does not retry, so then run "firemq ctl restart-shovel".`},
+	"shovel-failing 3": {api.Warning, "shovel", `The shovel cannot forward messages\.`, `.+`,
+		"Repair the endpoint or correct the configuration. The shovel does not retry, so then restart the broker."},
+	"federation-link-failing": {api.Warning, "exchange", `The federation link from upstream 'east' cannot forward messages\.`,
+		`Cannot connect to the source amqp:///east: ACCESS_REFUSED .+\w\.`, "Remove the cause or correct the upstream's definition. The link retries automatically."},
+	"federation-upstream-missing": {api.Warning, "policy", `The policy federates from an upstream that is not defined\.`,
+		`Its federation-upstream 'east' matches no upstream in the vhost\.`, setUpstream},
+	"federation-upstream-missing 2": {api.Warning, "policy", `The policy federates from an upstream that is not defined\.`,
+		`Its upstream set 'regions' lists the upstream 'east', which does not exist\.`, setUpstream},
 	"stream-consumer-stalled": {api.Warning, "queue", `A stream consumer has not advanced for .+`,
 		`Consumer 'analytics', user guest, on connection .+, is at offset 1 and lags by 499 messages\. It has reached its prefetch limit, .+`,
 		"Check whether the client is hung. It must acknowledge messages or grant credit to receive more."},
@@ -145,7 +154,7 @@ var findings = map[string]words{
 	"mqtt-sessions-near-limit": {api.Warning, "vhost", `Persistent MQTT sessions are close to the vhost's limit\.`, `The vhost has 8 of 10\. .+`,
 		"Check for clients that use a new client ID for each connection. Lower mqtt.max_session_expiry, or raise mqtt.max_sessions."},
 	"certificate-expiring": {api.Warning, "node", `A TLS certificate expires in 10 days\.`,
-		`The certificate 'CN=broker' in server\.pem is valid until \S+Z\. It is used by the amqps listener, shovel 'move' in vhost '/'\.`, renew},
+		`The certificate 'CN=broker' in server\.pem is valid until \S+Z\. It is used by the amqps listener, shovel 'move' in vhost '/', upstream 'east' in vhost '/', static shovel 'edge'\.`, renew},
 	"certificate-expired": {api.Critical, "node", `A TLS certificate has expired, .+`, `.+ is valid until \S+Z\. .+`, renew},
 	"cluster-node-delays-commits": {api.Warning, "node", `The node is slow, and publisher confirms wait for it\.`, `A commit waited 2 seconds for it, .+`,
 		"Check the node's disk and network, and restore any node that is down."},

@@ -92,7 +92,7 @@ func TestMigrationKeepsPolicyMeaning(t *testing.T) {
 
 func TestMigrationSkipsUnsupportedObjects(t *testing.T) {
 	const document = `{"vhosts": [{"name": "v"}],
-"exchanges": [{"vhost": "v", "name": ""}, {"vhost": "v", "name": "link", "type": "x-federation-upstream"}],
+"exchanges": [{"vhost": "v", "name": ""}, {"vhost": "v", "name": "link", "type": "x-recent-history"}],
 "queues": [{"vhost": "v", "name": "q"}, {"vhost": "v", "name": "log", "arguments": {"x-queue-type": "rabbit_mqtt_qos0_queue"}}],
 "bindings": [{"vhost": "v", "source": "amq.topic", "destination": "q"}, {"vhost": "v", "source": "amq.topic", "destination": "log"}],
 "parameters": [{"vhost": "v", "component": "shovel", "name": "s", "value": {"src-uri": "amqp://u:hidden@h", "src-queue": "q", "dest-exchange": "x"}}]}`

@@ -19,4 +19,5 @@ const (
 	UseListener    = metrics.UseListener
 	UseAuthBackend = metrics.UseAuthBackend
 	UseShovel      = metrics.UseShovel
+	UseUpstream    = metrics.UseUpstream
 )

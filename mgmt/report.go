@@ -39,8 +39,9 @@ func healthReport(r *request) error {
 	if !r.seesAll() {
 		d.onlyUser = r.user.Name
 	}
-	if r.seesAll() || r.user.HasTag(tagPolicymaker) {
-		d.shovels(r.vhosts())
+	if r.seesLinks() {
+		d.shovels(r.shovelVHosts())
+		d.federation(r.vhosts())
 	}
 	return r.ok(d.report(r.vhosts()))
 }

@@ -14,9 +14,9 @@ import (
 // FireMQCertificateExpiring in alerts.yml has the same thresholds.
 const expiryNotice = 14 * 24 * time.Hour
 
-// certificates reports each file once, however many listeners and shovels use it.
+// certificates reports each file once, however many listeners and links use it.
 func (d *doctor) certificates() {
-	if d.s.opt.Certificates == nil || d.onlyUser != "" { // the findings name files and shovels
+	if d.s.opt.Certificates == nil || d.onlyUser != "" { // the findings name files and links
 		return
 	}
 	type chain struct {
@@ -47,7 +47,7 @@ func (d *doctor) certificate(node string, start, end time.Time, cause string) {
 	found := func(severity, code, summary string) {
 		d.find(api.Finding{
 			Severity: severity, Code: code, Kind: "node", Name: node, Summary: summary, Cause: cause,
-			Action: "Replace the certificate and key files. Listeners and shovels load them automatically. An authentication backend needs a restart.",
+			Action: "Replace the certificate and key files. Listeners, shovels and federation links load them automatically. An authentication backend needs a restart.",
 		})
 	}
 	switch left := end.Sub(d.now); {
@@ -60,8 +60,11 @@ func (d *doctor) certificate(node string, start, end time.Time, cause string) {
 
 func certificateUser(c *Certificate) string {
 	switch c.Use {
-	case UseShovel:
-		return fmt.Sprintf("shovel '%s' in vhost '%s'", c.Name, c.VHost)
+	case UseShovel, UseUpstream:
+		if c.VHost == "" {
+			return fmt.Sprintf("static shovel '%s'", c.Name)
+		}
+		return fmt.Sprintf("%s '%s' in vhost '%s'", c.Use, c.Name, c.VHost)
 	case UseAuthBackend:
 		return "the " + c.Name + " authentication backend"
 	}

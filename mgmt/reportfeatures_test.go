@@ -164,6 +164,8 @@ func TestFindingsOfCertificates(t *testing.T) {
 		return []Certificate{
 			{Use: UseListener, Name: "amqps", File: "server.pem", Certificate: c},
 			{Use: UseShovel, VHost: "/", Name: "move", File: "server.pem", Certificate: c},
+			{Use: UseUpstream, VHost: "/", Name: "east", File: "server.pem", Certificate: c},
+			{Use: UseShovel, Name: "edge", File: "server.pem", Certificate: c},
 		}
 	}
 	s.wantHealthy(t, "15 days before the expiry", end.Add(-15*day))

@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -13,15 +14,18 @@ func (d *doctor) shovels(vhosts []string) {
 			d.find(api.Finding{
 				Severity: api.Warning, Code: "shovel-failing", Kind: "shovel", VHost: s.VHost, Name: s.Name,
 				Summary: "The shovel cannot forward messages.",
-				Cause:   capital(s.Reason) + ".",
-				Action:  shovelAction(s.State),
+				Cause:   capital(strings.TrimSuffix(s.Reason, ".")) + ".",
+				Action:  shovelAction(&s),
 			})
 		}
 	}
 }
 
-func shovelAction(state string) string {
-	if state == "terminated" {
+func shovelAction(s *api.Shovel) string {
+	switch {
+	case s.State == "terminated" && s.Type == "static":
+		return "Repair the endpoint or correct the configuration. The shovel does not retry, so then restart the broker."
+	case s.State == "terminated":
 		return `Repair the endpoint or correct the definition. The shovel does not retry, so then run "firemq ctl restart-shovel".`
 	}
 	return "Repair the endpoint or correct the definition. The shovel retries automatically."

@@ -7,13 +7,24 @@ import (
 	"github.com/firemq/firemq/mgmt/api"
 )
 
+// seesLinks reports whether the user may see shovels and federation links.
+func (r *request) seesLinks() bool { return r.seesAll() || r.user.HasTag(tagPolicymaker) }
+
+// shovelVHosts adds the empty vhost of static shovels if the request covers the whole broker.
+func (r *request) shovelVHosts() []string {
+	if _, scoped := r.vars["vhost"]; scoped || !r.seesAll() {
+		return r.visible()
+	}
+	return append(r.visible(), "")
+}
+
 // shovels returns the status of the shovels that the user may see.
 func (r *request) shovels() ([]api.Shovel, error) {
-	if !r.seesAll() && !r.user.HasTag(tagPolicymaker) {
+	if !r.seesLinks() {
 		return nil, notAuthorised("Not monitor user")
 	}
 	r.s.opt.Shovels.Sync()
-	visible := r.visible()
+	visible := r.shovelVHosts()
 	all := slices.DeleteFunc(r.s.opt.Shovels.Status(), func(s api.Shovel) bool { return !slices.Contains(visible, s.VHost) })
 	for i := range all {
 		all[i].Node = r.s.opt.Node

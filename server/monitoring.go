@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/pemfile"
 	"github.com/firemq/firemq/mgmt"
 )
@@ -15,7 +16,7 @@ import (
 // monitoring connects the metrics and the health report to the parts outside the broker.
 func (s *Server) monitoring() mgmt.Monitoring {
 	return mgmt.Monitoring{
-		Certificates: func() []mgmt.Certificate { return append(s.nodeCertificates(), s.shovelCertificates()...) },
+		Certificates: func() []mgmt.Certificate { return append(s.nodeCertificates(), s.linkCertificates()...) },
 		AuthBackends: s.authBackends,
 		MQTTUsage:    func() []mgmt.MQTTUsage { return s.current.Load().mqtt.Usage() },
 		MQTTOfflineQueues: func(vhost string) []mgmt.MQTTOfflineQueue {
@@ -56,9 +57,9 @@ func (s *Server) nodeCertificates() (list []mgmt.Certificate) {
 	return append(list, s.backendCerts...)
 }
 
-// shovelCertificates reads the files, because a shovel presents their current content when it next
-// connects. A shovel reports an unreadable file itself.
-func (s *Server) shovelCertificates() (list []mgmt.Certificate) {
+// linkCertificates reads the files, because a link presents their current content when it next
+// connects. A link reports an unreadable file itself.
+func (s *Server) linkCertificates() (list []mgmt.Certificate) {
 	read := map[string]*x509.Certificate{}
 	for _, f := range s.links.CertificateFiles() {
 		c, known := read[f.File]
@@ -67,8 +68,12 @@ func (s *Server) shovelCertificates() (list []mgmt.Certificate) {
 			c = firstToExpire(chain)
 			read[f.File] = c
 		}
+		use := mgmt.UseShovel
+		if f.Component == linkdef.ComponentUpstream {
+			use = mgmt.UseUpstream
+		}
 		if c != nil {
-			list = append(list, mgmt.Certificate{Use: mgmt.UseShovel, VHost: f.VHost, Name: f.Name, File: f.File, Certificate: c})
+			list = append(list, mgmt.Certificate{Use: use, VHost: f.VHost, Name: f.Name, File: f.File, Certificate: c})
 		}
 	}
 	return list

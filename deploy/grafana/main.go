@@ -117,6 +117,13 @@ var rows = []row{
 		{line, "Forwarded", rate, "", one("{{vhost}} {{shovel}}", `rate(firemq_shovel_forwarded_total{q}[$__rate_interval])`)},
 		{line, "Unconfirmed", count, "Messages not yet confirmed by the destination", one("{{vhost}} {{shovel}}", `firemq_shovel_pending{q}`)},
 	}},
+	{"Federation", []panel{
+		{line, "Links up", count, "0 while a link is disconnected or blocked", one("{{vhost}} {{name}} from {{upstream}}", `firemq_federation_link_up{q}`)},
+		{line, "Forwarded from upstreams", rate, "", one("{{vhost}} {{upstream}}",
+			`sum by (vhost, upstream) (rate(firemq_federation_link_forwarded_total{q}[$__rate_interval]))`)},
+		{line, "Unconfirmed link messages", count, "Messages that links have published and this broker has not yet confirmed",
+			one("{{vhost}} {{upstream}}", `sum by (vhost, upstream) (firemq_federation_link_pending{q})`)},
+	}},
 	{"MQTT", []panel{
 		{line, "Sessions", count, "", []query{
 			{"online", `sum(firemq_mqtt_sessions{i}) - sum(firemq_mqtt_offline_sessions{i})`},

@@ -114,15 +114,24 @@ groups:
           summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.queue }} in vhost {{ $labels.vhost }} is {{ $value }} messages behind, and its lag is growing"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/monitoring.md#find-a-lagging-stream-consumer
 
-      # Shovels
+      # Shovels and federation
 
       - alert: FireMQShovelDown
+        # A static shovel has no vhost.
         expr: firemq_shovel_up == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Shovel {{ $labels.shovel }} in vhost {{ $labels.vhost }} cannot forward messages"
+          summary: "Shovel {{ $labels.shovel }}{{ with $labels.vhost }} in vhost {{ . }}{{ end }} cannot forward messages"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/shovels.md#status
+
+      - alert: FireMQFederationLinkDown
+        expr: firemq_federation_link_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Federated {{ $labels.type }} {{ $labels.name }} in vhost {{ $labels.vhost }} cannot receive messages from upstream {{ $labels.upstream }}"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/monitoring.md#health-findings
 
       # MQTT
 

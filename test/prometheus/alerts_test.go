@@ -120,6 +120,8 @@ func startHealthy(t *testing.T) *site {
 	device := dialMQTT(t, s.addresses, "device", true)
 	declare(t, ch, "move", "classic")
 	s.tlsShovel(t, "move", 90*day)
+	s.federate(t, "east", "amqp://")
+	must(t, ch.QueueBind("archive", "federated", "amq.fanout", false, nil))
 
 	trips := []roundTrip{
 		amqpClient(t, secure, "classic"), amqpClient(t, secure, "quorum"), amqpClient(t, secure, "stream"),
@@ -127,15 +129,17 @@ func startHealthy(t *testing.T) *site {
 		streamClient(t, s.addresses), fireClient(t, s, "classic"),
 	}
 	repeat(t, func() error {
-		err := errors.Join(fill(ch, "", "archive", 10), fill(ch, "", "move", 1), done(device.Publish("nobody/listens", 1, true, "x")))
+		err := errors.Join(fill(ch, "", "archive", 10), fill(ch, "", "move", 1), fill(ch, "amq.direct", "federated", 1),
+			done(device.Publish("nobody/listens", 1, true, "x")))
 		for _, trip := range trips {
 			err = errors.Join(err, trip())
 		}
 		return err
 	})
-	brokertest.Eventually(t, limit, "the shovel runs and the sessions are offline", func() bool {
+	brokertest.Eventually(t, limit, "the links run and the sessions are offline", func() bool {
 		metrics := string(get(t, s.HTTPURL+"/metrics"))
 		return strings.Contains(metrics, `firemq_shovel_up{vhost="/",shovel="move"} 1`) &&
+			strings.Contains(metrics, `rabbitmq_federation_links{status="running"} 1`) &&
 			strings.Contains(metrics, "firemq_mqtt_offline_sessions 2")
 	})
 	return s
@@ -153,6 +157,7 @@ func TestHealthyBrokerRaisesNoAlert(t *testing.T) {
 		`firemq_mqtt_offline_session_messages{client_id=""} > 0`,
 		`firemq_mqtt_retained_messages == 1`,
 		`rate(firemq_shovel_forwarded_total[2s]) > 0`,
+		`rate(firemq_federation_link_forwarded_total[2s]) > 0`,
 		`count(firemq_certificate_expiry_timestamp_seconds) == 3`,
 		`firemq_auth_backend_up == 1`,
 		`firemq_queue_messages_ready{queue="archive"} offset 6s > 10000`, // three of the rules' windows have passed
@@ -205,6 +210,7 @@ func TestAlertsFireOnFaults(t *testing.T) {
 	refuses := freeAddresses(t, 1)[0]
 	s.shovel(t, "broken", "amqp://app:secret@"+refuses)
 	s.tlsShovel(t, "expired", -day)
+	s.federate(t, "east", "amqps://app:secret@"+refuses+"?certfile="+s.certificate(t, "east", -day))
 	s.certificate(t, "server", 90*day, 5*day) // the listener reloads a chain whose CA expires first
 	s.backendDown.Store(true)
 	repeat(t, func() error {
@@ -230,6 +236,8 @@ func TestAlertsFireOnFaults(t *testing.T) {
 		{"QueueWithoutConsumers", `queue="orders"`, `Queue orders in vhost / has messages but no consumers`, "queue-without-consumer", ``},
 		{"ShovelDown", `shovel="broken"`, `Shovel broken in vhost / cannot forward messages`,
 			"shovel-failing", `^Cannot connect to the destination ` + refuses + `: connection refused\.$`},
+		{"FederationLinkDown", `upstream="east"`, `Federated exchange amq.fanout in vhost / cannot receive messages from upstream east`,
+			"federation-link-failing", refuses + `: connection refused\.$`},
 		{"MQTTOfflineBacklog", `client_id="sleeper"`, `Offline MQTT client sleeper in vhost / has 10000 queued messages`,
 			"mqtt-offline-backlog", `^Client 'sleeper' .* expires in 23 hours`},
 		{"MQTTSessionsHigh", `vhost="/"`, `Vhost / uses 100% of its limit of persistent MQTT sessions`, "mqtt-sessions-near-limit", `2 of 2`},
@@ -241,6 +249,8 @@ func TestAlertsFireOnFaults(t *testing.T) {
 			"certificate-expiring", `the http authentication backend`},
 		{"CertificateExpired", `use="shovel"`, `The shovel certificate CN=expired on \S+ has expired`,
 			"certificate-expired", `shovel 'expired' in vhost '/'`},
+		{"CertificateExpired", `use="upstream"`, `The upstream certificate CN=east on \S+ has expired`,
+			"certificate-expired", `upstream 'east' in vhost '/'`},
 		{"AuthBackendFailing", `backend="http"`, `Requests from \S+ to its http authentication backend are failing`, "auth-backend-failing", `http`},
 	} {
 		p.fires(t, "FireMQ"+c.alert, c.labels, c.summary)
@@ -254,7 +264,8 @@ func TestAlertsFireOnFaults(t *testing.T) {
 
 	s.certificate(t, "server", 90*day)
 	s.certificate(t, "expired", 90*day)
-	p.await(t, `count(firemq_certificate_expiry_timestamp_seconds > time() + 80 * 86400) == 2
+	s.certificate(t, "east", 90*day)
+	p.await(t, `count(firemq_certificate_expiry_timestamp_seconds > time() + 80 * 86400) == 3
 		and absent(ALERTS{alertname=~"FireMQCertificate.*", use!="auth_backend"})`)
 
 	// FireMQMemoryHigh divides the alarm's own figure by the alarm's limit.

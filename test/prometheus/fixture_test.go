@@ -128,6 +128,15 @@ func (s *site) tlsShovel(t *testing.T, name string, validity time.Duration) {
 	s.shovel(t, name, "amqps://guest:guest@"+s.amqps+"?verify=verify_none&certfile="+s.certificate(t, name, validity))
 }
 
+// federate links the exchange amq.fanout to the exchange amq.direct of a new upstream.
+func (s *site) federate(t *testing.T, upstream, uri string) {
+	t.Helper()
+	callAPI(t, s.Broker, "PUT", "/parameters/federation-upstream/%2F/"+upstream, map[string]any{"value": map[string]any{"uri": uri, "exchange": "amq.direct"}})
+	callAPI(t, s.Broker, "PUT", "/policies/%2F/federate", map[string]any{
+		"pattern": `^amq\.fanout$`, "definition": map[string]any{"federation-upstream-set": "all"},
+	})
+}
+
 // callAPI calls the HTTP API as guest, and returns the body of a successful response.
 func callAPI(t *testing.T, b *brokertest.Broker, method, path string, body any) []byte {
 	t.Helper()

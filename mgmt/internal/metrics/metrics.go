@@ -43,6 +43,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeOwn(e)
 		s.writeReplication(e)
 		s.writeShovels(e, g)
+		s.writeFederation(e, g)
 		s.writeMQTT(e)
 		s.writeMQTTQuotas(e, g)
 		s.writeCertificates(e, g)

@@ -7,7 +7,7 @@ import (
 // Certificate is a chain that the broker serves or presents.
 type Certificate struct {
 	Use         string
-	VHost, Name string // of the listener, backend or shovel; only a shovel has a vhost
+	VHost, Name string // of the listener, backend, shovel or upstream; only the last two have a vhost
 	File        string
 	// Certificate is the member of the chain that expires first.
 	*x509.Certificate
@@ -18,6 +18,7 @@ const (
 	UseListener    = "listener"
 	UseAuthBackend = "auth_backend"
 	UseShovel      = "shovel"
+	UseUpstream    = "upstream" // of federation
 )
 
 // AuthBackend is the state of an LDAP or HTTP authentication backend.
@@ -32,11 +33,11 @@ func (s *Source) writeCertificates(e *exposition, g *Registry) {
 	if s.Certificates == nil {
 		return
 	}
-	// A shovel can have a certificate for each URI. Equal labels would make the scrape invalid.
+	// A link can have a certificate for each URI. Equal labels would make the scrape invalid.
 	first := map[string]Certificate{}
 	var order []string
 	for _, c := range s.Certificates() {
-		if g.NoQueues && c.Use == UseShovel {
+		if g.NoQueues && (c.Use == UseShovel || c.Use == UseUpstream) {
 			c.VHost, c.Name = "", ""
 		}
 		l := string(labels("use", c.Use, "vhost", c.VHost, "name", c.Name, "subject", c.Subject.String()))

@@ -20,13 +20,15 @@ func (s *Source) writeShovels(e *exposition, g *Registry) {
 	if len(s.Shovels) == 0 {
 		return
 	}
-	counts := map[string]int64{}
+	counts := map[[2]string]int64{}
 	for i := range s.Shovels {
-		counts[s.Shovels[i].State]++
+		counts[[2]string{s.Shovels[i].Type, s.Shovels[i].State}]++
 	}
-	e.family("rabbitmq_shovel_dynamic", "gauge", "Dynamic shovels by state")
-	for _, state := range []string{"starting", "running", "terminated"} {
-		e.int("rabbitmq_shovel_dynamic", labels("status", state), counts[state])
+	for _, kind := range []string{"dynamic", "static"} {
+		e.family("rabbitmq_shovel_"+kind, "gauge", "Number of "+kind+" shovels by state")
+		for _, state := range []string{"starting", "running", "terminated"} {
+			e.int("rabbitmq_shovel_"+kind, labels("status", state), counts[[2]string{kind, state}])
+		}
 	}
 	if g.NoQueues {
 		return

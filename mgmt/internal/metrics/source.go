@@ -40,6 +40,7 @@ type Source struct {
 	Version, RabbitMQVersion     string
 	Cluster                      status.Cluster
 	Shovels                      []api.Shovel
+	FederationLinks              []api.FederationLink
 	MQTT                         func() MQTTStats // may be nil
 	Started                      time.Time
 	Machine                      stats.Machine

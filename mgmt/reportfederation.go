@@ -1,0 +1,39 @@
+package mgmt
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// federation reports the links that cannot forward messages, and the policies that lack an upstream.
+func (d *doctor) federation(vhosts []string) {
+	for _, l := range d.s.opt.Shovels.FederationLinks() {
+		if l.Error != "" && slices.Contains(vhosts, l.VHost) {
+			d.find(api.Finding{
+				Severity: api.Warning, Code: "federation-link-failing", Kind: l.Type, VHost: l.VHost, Name: cmp.Or(l.Exchange, l.Queue),
+				Summary: fmt.Sprintf("The federation link from upstream '%s' cannot forward messages.", l.Upstream),
+				Cause:   capital(strings.TrimSuffix(l.Error, ".")) + ".",
+				Action:  "Remove the cause or correct the upstream's definition. The link retries automatically.",
+			})
+		}
+	}
+	for _, m := range d.s.opt.Shovels.MissingUpstreams() {
+		if !slices.Contains(vhosts, m.VHost) {
+			continue
+		}
+		cause := fmt.Sprintf("Its %s '%s' matches no upstream in the vhost.", m.Key, m.Value)
+		if m.Upstream != "" {
+			cause = fmt.Sprintf("Its upstream set '%s' lists the upstream '%s', which does not exist.", m.Value, m.Upstream)
+		}
+		d.find(api.Finding{
+			Severity: api.Warning, Code: "federation-upstream-missing", Kind: "policy", VHost: m.VHost, Name: m.Policy,
+			Summary: "The policy federates from an upstream that is not defined.",
+			Cause:   cause,
+			Action:  `Create the upstream with "firemq ctl set-upstream", or correct the policy or its upstream set.`,
+		})
+	}
+}
