@@ -1,6 +1,7 @@
 // Users, vhosts, policies and definitions.
 import { call, del, get, path, put } from "./api.js";
 import { badge, bytes, card, download, facts, fill, h, link, num, objectFacts, rate, table, toast } from "./dom.js";
+import { federation } from "./federation.js";
 import { ask, form, formDialog, without } from "./form.js";
 import { listPage } from "./list.js";
 import { checkPolicyKeys, policyKeys } from "./policykeys.js";
@@ -15,7 +16,8 @@ const TAGS = [
 export function admin(ctx) {
   const sections = [
     ctx.user.admin && ["users", "Users", users], ctx.user.admin && ["vhosts", "Vhosts", vhosts],
-    ["policies", "Policies", policies], ["shovels", "Shovels", shovels], ctx.user.admin && ["definitions", "Definitions", definitions],
+    ["policies", "Policies", policies], ["shovels", "Shovels", shovels], ["federation", "Federation", federation],
+    ctx.user.admin && ["definitions", "Definitions", definitions],
   ].filter(Boolean);
   const [id, , page] = sections.find(([s]) => s === ctx.rest[0]) ?? sections[0];
   const p = page(ctx, ctx.rest[1]);

@@ -9,6 +9,7 @@ let panel = null; // draws a report on the current page
 let requested = 0;
 
 function objectPage(f, user) {
+  if (f.code.startsWith("federation") && user.policies) return link("admin", "federation");
   if (f.kind === "queue" || f.kind === "exchange") return link(`${f.kind}s`, f.vhost, f.name);
   if (f.kind === "connection") return link("connections", f.name);
   if (f.kind === "vhost") return user.admin && link("admin", "vhosts", f.name);

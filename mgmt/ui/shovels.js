@@ -1,45 +1,70 @@
-// Dynamic shovels.
+// Shovels, and the parts that the federation page shares with them.
 import { call, del, get, path } from "./api.js";
 import { badge, card, facts, fill, h, num } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
 
-/** @param {{ vhost: string, vhosts: string[], refresh: () => void }} ctx */
+/** @typedef {{ vhost: string, vhosts: string[], refresh: () => void }} Context */
+
+/** createButton opens a form for a new parameter. `value` turns the fields into its value.
+ * @param {Context} ctx @param {string} noun @param {string} component @param {object[]} fields
+ * @param {(values: object, vhost: string) => object} value */
+export function createButton(ctx, noun, component, fields, value) {
+  const title = `New ${noun.toLowerCase()}`;
+  const onclick = () => formDialog(title, [
+    { name: "name", label: "Name", required: true },
+    { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
+    ...fields,
+  ], "Create", async ({ name, vhost, more, ...v }) => {
+    const body = { value: { ...value(without(v), vhost), ...more } };
+    await call("PUT", path("parameters", component, vhost, name), { body, headers: { "If-None-Match": "*" } })
+      .catch((e) => Promise.reject(e.status === 412 ? new Error(`${noun} ${name} already exists.`) : e));
+    ctx.refresh();
+    return `${noun} created.`;
+  });
+  return h("button", { type: "button", class: "primary", onclick }, title);
+}
+
+/** action is a button that sends DELETE after a confirmation.
+ * @param {Context} ctx @param {string} verb @param {string} name @param {string} effect @param {string} where */
+export const action = (ctx, verb, name, effect, where) => h("button", {
+  type: "button", class: "small", "aria-label": `${verb} ${name}`,
+  onclick: () => ask(`${verb} ${name}`, effect, verb, async () => {
+    await del(where);
+    ctx.refresh();
+    return "Done.";
+  }),
+}, verb);
+
+/** @param {string} title @param {Record<string, any>} s @param {any[][]} endpoints @param {any} buttons */
+export function linkCard(title, s, endpoints, buttons) {
+  const problem = s.reason ?? s.error;
+  return card(title,
+    problem && h("p", { class: "problem" }, problem),
+    facts([
+      ["State", badge(s.blocked_status === "blocked" ? "blocked" : s.state ?? s.status, "State", problem ? "warn" : "good")],
+      ["Vhost", s.vhost], ...endpoints, ["Forwarded", num(s.forwarded)], ["Unconfirmed", num(s.pending)],
+    ]),
+    h("p", { class: "buttons" }, buttons));
+}
+
+/** @param {Context} ctx */
 export function shovels(ctx) {
   const list = h("div", { class: "grid two" });
   const sides = [["src", "Source"], ["dest", "Destination"]];
-  const create = () => formDialog("New shovel", [
-    { name: "name", label: "Name", required: true },
-    { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
+  const create = createButton(ctx, "Shovel", "shovel", [
     ...sides.flatMap(([side, title]) => [
       { name: `${side}-uri`, label: `${title} URI`, placeholder: "amqp://user:pass@host", hint: "Leave empty for this vhost" },
       { name: `${side}-queue`, label: `${title} queue` },
     ]),
     { name: "src-delete-after", label: "Delete shovel", type: "select", options: ["never", ["queue-length", "after the backlog"]] },
     { name: "more", label: "Other keys", type: "json", wide: true, placeholder: '{"dest-exchange": "events"}' },
-  ], "Create", async ({ name, vhost, more, ...v }) => {
-    const local = `amqp://${path(vhost)}`, value = { "src-uri": local, "dest-uri": local, ...without(v), ...more };
-    await call("PUT", path("parameters", "shovel", vhost, name), { body: { value }, headers: { "If-None-Match": "*" } })
-      .catch((e) => Promise.reject(e.status === 412 ? new Error(`Shovel ${name} already exists.`) : e));
-    ctx.refresh();
-    return "Shovel created.";
-  });
+  ], (v, vhost) => ({ "src-uri": `amqp://${path(vhost)}`, "dest-uri": `amqp://${path(vhost)}`, ...v }));
   /** @param {Record<string, any>} s */
-  const item = (s) => card(s.name,
-    s.reason && h("p", { class: "problem" }, s.reason),
-    facts([
-      ["State", badge(s.blocked_status === "blocked" ? "blocked" : s.state, "State", s.reason ? "warn" : "good")],
-      ["Vhost", s.vhost],
-      ...sides.map(([side, title]) => [title, `${s[`${side}_queue`] ?? `exchange ${s[`${side}_exchange`] ?? "(unchanged)"}`} at ${s[`${side}_uri`]}`]),
-      ["Forwarded", num(s.forwarded)], ["Unconfirmed", num(s.pending)],
-    ]),
-    h("p", { class: "buttons" }, [["Restart", "/restart"], ["Delete", ""]].map(([verb, suffix]) => h("button", {
-      type: "button", class: "small", "aria-label": `${verb} ${s.name}`,
-      onclick: () => ask(`${verb} ${s.name}`, s.src_queue ? "Unconfirmed messages return to the source queue." : "Messages in its temporary queue are lost.", verb, async () => {
-        await del(path("shovels", "vhost", s.vhost, s.name) + suffix);
-        ctx.refresh();
-        return "Done.";
-      }),
-    }, verb))));
+  const item = (s) => linkCard(s.name, s,
+    sides.map(([side, title]) => [title, `${s[`${side}_address`] ?? s[`${side}_queue`] ?? `exchange ${s[`${side}_exchange`] ?? "(unchanged)"}`} at ${s[`${side}_uri`]}`]),
+    s.type === "static" ? "Static: defined in the broker's configuration." : [["Restart", "/restart"], ["Delete", ""]].map(([verb, suffix]) => action(ctx, verb, s.name,
+      s.src_queue || s.src_address ? "Unconfirmed messages return to the source queue." : "Messages in its temporary queue are lost.",
+      path("shovels", "vhost", s.vhost, s.name) + suffix)));
   /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     const all = await get(`/shovels${ctx.vhost && path(ctx.vhost)}`, {}, signal);
@@ -47,6 +72,6 @@ export function shovels(ctx) {
   };
   return {
     title: "Shovels", vhosts: true, every: 2000, refresh,
-    content: [h("header", { class: "head" }, h("h1", {}, "Shovels"), h("button", { type: "button", class: "primary", onclick: create }, "New shovel")), list],
+    content: [h("header", { class: "head" }, h("h1", {}, "Shovels"), create), list],
   };
 }

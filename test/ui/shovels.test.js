@@ -35,7 +35,7 @@ test("shovels are created, diagnosed, restarted and deleted", async (t) => {
   await button(page, "Create").click();
   await page.locator(".card", { hasText: /running.*Forwarded1/ }).waitFor();
   assert.equal((await queue("archive")).messages, 1);
-  await page.getByText("username or password not allowed").waitFor();
+  await page.getByText("ACCESS_REFUSED").waitFor();
   assert.doesNotMatch(await page.content(), /hunter2/);
   await checkPage(page, "shovels");
   await button(page, "Restart archive").click();
