@@ -66,7 +66,7 @@ Use --json for machine-readable output.`,
 	root.RegisterFlagCompletionFunc("vhost", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
 	})
-	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.brokerVerbs())...)
+	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.federationVerbs(), x.brokerVerbs())...)
 	root.AddCommand(slices.Concat(x.superStreamVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
 	root.AddCommand(x.backupVerb(), x.acknowledgeLossesVerb())
 	return root
@@ -144,6 +144,10 @@ func (x *ctl) complete(words []string) cobra.CompletionFunc {
 			path = api.Path("vhosts")
 		case "SHOVEL":
 			path = api.Path("shovels", x.vhost)
+		case "UPSTREAM":
+			path = api.Path(upstreamsPath, x.vhost)
+		case "UPSTREAM-SET":
+			path = api.Path(upstreamSetsPath, x.vhost)
 		case "SUPER-STREAM":
 			path = api.Path(superStreamsPath, x.vhost)
 		case "POLICY":
@@ -395,6 +399,8 @@ func absent(path, reason string) string {
 		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
 	case kind == "shovels" && len(names) > 2:
 		return fmt.Sprintf("shovel %s not found in vhost %s: see firemq ctl list shovels", names[2], names[1])
+	case kind == "parameters" && len(names) > 2 && linkNouns[names[0]] != "" && reason != "vhost_not_found":
+		return fmt.Sprintf("%s %s not found in vhost %s: see firemq ctl list %[1]ss", linkNouns[names[0]], names[2], names[1])
 	case kind == "parameters" && len(names) > 1:
 		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
 	case kind == "mqtt" && len(names) > 2 && names[0] == "sessions":

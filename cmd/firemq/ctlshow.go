@@ -33,6 +33,12 @@ var (
 	lagColumn       = column{"LAG", "offset_lag"}
 )
 
+// These columns are shown only if a shovel has an AMQP 1.0 endpoint.
+var (
+	fromAddressColumn = column{"FROM-ADDRESS", "src_address"}
+	toAddressColumn   = column{"TO-ADDRESS", "dest_address"}
+)
+
 // show prints a list as a table, or as it came.
 func (x *ctl) show(p []byte, columns []column) error {
 	if x.asJSON {
@@ -44,6 +50,7 @@ func (x *ctl) show(p []byte, columns []column) error {
 	}
 	for _, row := range rows {
 		showAsStream(row)
+		hideUpstreamCredentials(row)
 	}
 	retains := func(row map[string]any) bool { return cmp.Or(cell(row, retainedColumn.field), "0") != "0" }
 	if !slices.ContainsFunc(rows, retains) {
@@ -53,7 +60,7 @@ func (x *ctl) show(p []byte, columns []column) error {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == nodeColumn })
 	}
 	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		return slices.Contains([]column{clientIDColumn, containerColumn, givenNameColumn, lagColumn, storedColumn}, c) &&
+		return slices.Contains([]column{clientIDColumn, containerColumn, givenNameColumn, lagColumn, storedColumn, fromAddressColumn, toAddressColumn}, c) &&
 			!slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, c.field) != "" })
 	})
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
@@ -141,8 +148,13 @@ var lists = map[string]struct {
 		{"UNACKED", "messages_unacknowledged"}, {"UNCONFIRMED", "messages_unconfirmed"}, {"PREFETCH", "prefetch_count"}}},
 	"consumers": {"consumers", true, []column{{"QUEUE", "queue.name"}, {"TAG", "consumer_tag"}, {"ACK", "ack_required"}, {"PREFETCH", "prefetch_count"},
 		{"ACTIVE", "active"}, {"CHANNEL", "channel_details.name"}, lagColumn}},
-	"shovels": {"shovels", true, []column{{"NAME", "name"}, {"STATE", "state"}, {"SOURCE", "src_uri"}, {"FROM-QUEUE", "src_queue"},
-		{"DESTINATION", "dest_uri"}, {"TO-QUEUE", "dest_queue"}, {"FORWARDED", "forwarded"}, {"PROBLEM", "reason"}}},
+	"shovels": {"shovels", true, []column{{"NAME", "name"}, {"STATE", "state"}, {"SOURCE", "src_uri"}, {"FROM-QUEUE", "src_queue"}, fromAddressColumn,
+		{"DESTINATION", "dest_uri"}, {"TO-QUEUE", "dest_queue"}, toAddressColumn, {"FORWARDED", "forwarded"}, {"PROBLEM", "reason"}}},
+	"federation-links": {"federation-links", true, []column{{"ID", "id"}, {"EXCHANGE", "exchange"}, {"QUEUE", "queue"}, {"UPSTREAM", "upstream"},
+		{"URI", "uri"}, {"STATUS", "status"}, {"FORWARDED", "forwarded"}, {"PROBLEM", "error"}}},
+	"upstream-sets": {upstreamSetsPath, true, []column{{"NAME", "name"}, {"MEMBERS", "value"}}},
+	"upstreams": {upstreamsPath, true, []column{{"NAME", "name"}, {"URI", "value.uri"}, {"EXCHANGE", "value.exchange"}, {"QUEUE", "value.queue"},
+		{"ACK-MODE", "value.ack-mode"}, {"MAX-HOPS", "value.max-hops"}}},
 	"users":       {"users", false, []column{{"NAME", "name"}, {"TAGS", "tags"}, {"LIMITS", "limits"}}},
 	"vhosts":      {"vhosts", false, []column{{"NAME", "name"}, {"DESCRIPTION", "description"}, {"MESSAGES", "messages"}, {"QUEUE TYPE", "default_queue_type"}}},
 	"policies":    {"policies", true, []column{{"NAME", "name"}, {"PATTERN", "pattern"}, {"APPLIES TO", "apply-to"}, {"PRIORITY", "priority"}, {"DEFINITION", "definition"}}},
@@ -157,6 +169,7 @@ var lists = map[string]struct {
 
 // listNames are the kinds of objects in the order of the manual.
 var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions", "shovels",
+	"federation-links", "upstreams", "upstream-sets",
 	"streams", "stream-consumers", "stream-publishers", "super-streams",
 	"topic-permissions", "user-limits", "vhost-limits", "mqtt-sessions"}
 

@@ -127,6 +127,8 @@ func init() {
 		shovelList.command("shovel_status", "[--vhost <vhost>]", 0, 0),
 		{name: "restart_shovel", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: changeShovel("Restarting", "/restart")},
 		{name: "delete_shovel", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: changeShovel("Deleting", "")},
+		federationList.command("federation_status", "[--only-down]", 0, 0),
+		{name: "restart_federation_link", form: "<link_id>", least: 1, most: 1, run: restartFederationLink},
 		{name: "set_global_parameter", form: "<name> <value>", least: 2, most: 2, run: setGlobal},
 		{name: "clear_global_parameter", form: "<name>", least: 1, most: 1, run: clearGlobal},
 		globalParameterList.command("list_global_parameters", "", 0, 0),

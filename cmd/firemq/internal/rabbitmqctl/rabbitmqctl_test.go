@@ -84,7 +84,7 @@ func TestCommands(t *testing.T) {
 		{"rabbitmqctl -s list_user_limits", "", "piped\t{\"max-channels\":3}\n"},
 		{"rabbitmqctl clear_user_limits piped all", "", "Clearing"},
 		{"rabbitmqctl set_user_limits piped 3", "", "69 JSON decoding error"},
-		{"rabbitmqctl set_parameter federation-upstream u {}", "", "69 component federation-upstream not found"},
+		{"rabbitmqctl set_parameter federation-upstream u {}", "", "69 uri: expected amqp://"},
 		{"rabbitmqctl set_cluster_name second", "", "Setting cluster name to second ..."},
 		{"rabbitmqctl cluster_status", "", "Cluster name: second\n"},
 		{"rabbitmqctl cluster_status --formatter json", "", `"cluster_name":"second"`},
@@ -165,9 +165,9 @@ func TestCommands(t *testing.T) {
 		{"rabbitmq-plugins list -m", "", "rabbitmq_management\n"},
 		{"rabbitmq-plugins list prometheus", "", "[E*] rabbitmq_prometheus                     4.2.0\n"},
 		{"rabbitmq-plugins is_enabled rabbitmq_management", "", "is enabled on node"},
-		{"rabbitmq-plugins is_enabled rabbitmq_federation", "", "69 Plugin rabbitmq_federation is not enabled"},
+		{"rabbitmq-plugins is_enabled rabbitmq_sharding", "", "69 Plugin rabbitmq_sharding is not enabled"},
 		{"rabbitmq-plugins enable rabbitmq_management", "", "unchanged"},
-		{"rabbitmq-plugins enable rabbitmq_federation", "", "69 does not support the plugin rabbitmq_federation"},
+		{"rabbitmq-plugins enable rabbitmq_sharding", "", "69 does not support the plugin rabbitmq_sharding"},
 		{"rabbitmq-plugins list_users", "", "64 Command 'list_users' not found."},
 	} {
 		args := strings.Fields(step.line)

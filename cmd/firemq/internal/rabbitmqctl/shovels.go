@@ -7,7 +7,7 @@ import (
 var shovelList = list{
 	columns: []string{
 		"name", "vhost", "type", "state", "source", "source_queue", "destination", "destination_queue",
-		"forwarded", "termination_reason", "last_changed",
+		"forwarded", "termination_reason", "last_changed", "source_address", "destination_address",
 	},
 	path:  func(*call) string { return api.Path("shovels") },
 	first: func(*call) string { return "Shovel status ..." },
@@ -21,7 +21,7 @@ var shovelList = list{
 
 var shovelFields = map[string]string{
 	"source": "src_uri", "source_queue": "src_queue", "destination": "dest_uri", "destination_queue": "dest_queue",
-	"termination_reason": "reason", "last_changed": "timestamp",
+	"termination_reason": "reason", "last_changed": "timestamp", "source_address": "src_address", "destination_address": "dest_address",
 }
 
 func changeShovel(verb, suffix string) func(*call) error {
