@@ -14,12 +14,18 @@ var BuiltIn = []string{
 	"rabbitmq_auth_mechanism_ssl",
 	"rabbitmq_consistent_hash_exchange",
 	"rabbitmq_delayed_message_exchange",
+	"rabbitmq_exchange_federation",
+	"rabbitmq_federation",
+	"rabbitmq_federation_common",
+	"rabbitmq_federation_management",
+	"rabbitmq_federation_prometheus",
 	"rabbitmq_jms_topic_exchange",
 	"rabbitmq_management",
 	"rabbitmq_management_agent",
 	"rabbitmq_message_deduplication",
 	"rabbitmq_mqtt",
 	"rabbitmq_prometheus",
+	"rabbitmq_queue_federation",
 	"rabbitmq_random_exchange",
 	"rabbitmq_shovel",
 	"rabbitmq_shovel_management",
@@ -49,5 +55,6 @@ var ListenerFlag = map[string]string{
 // disabled these before they were built in must keep working.
 func Optional(plugin string) bool {
 	return ListenerFlag[plugin] != "" || plugin == "rabbitmq_amqp1_0" || plugin == "rabbitmq_web_dispatch" ||
-		plugin == "rabbitmq_jms_topic_exchange" || strings.HasPrefix(plugin, "rabbitmq_shovel") || strings.HasPrefix(plugin, "rabbitmq_auth_")
+		plugin == "rabbitmq_jms_topic_exchange" || strings.HasPrefix(plugin, "rabbitmq_shovel") || strings.HasPrefix(plugin, "rabbitmq_auth_") ||
+		strings.Contains(plugin, "_federation")
 }

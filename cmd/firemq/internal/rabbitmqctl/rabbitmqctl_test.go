@@ -168,6 +168,8 @@ func TestCommands(t *testing.T) {
 		{"rabbitmq-plugins is_enabled rabbitmq_sharding", "", "69 Plugin rabbitmq_sharding is not enabled"},
 		{"rabbitmq-plugins enable rabbitmq_management", "", "unchanged"},
 		{"rabbitmq-plugins enable rabbitmq_sharding", "", "69 does not support the plugin rabbitmq_sharding"},
+		{"rabbitmq-plugins enable rabbitmq_federation rabbitmq_federation_management", "", "unchanged"},
+		{"rabbitmq-plugins disable rabbitmq_federation rabbitmq_queue_federation", "", "unchanged"},
 		{"rabbitmq-plugins list_users", "", "64 Command 'list_users' not found."},
 	} {
 		args := strings.Fields(step.line)
