@@ -13,7 +13,7 @@ const exported = `{
   {"vhost": "v", "component": "vhost-limits", "name": "limits", "value": {"max-connections": 100, "max-queues": -1}},
   {"vhost": "v", "component": "operator_policy", "name": "op", "value":
     {"pattern": "^audit", "definition": {"max-length": 7}, "priority": 1, "apply-to": "queues"}},
-  {"vhost": "/", "component": "federation-upstream", "name": "s", "value": {"uri": "amqp://"}}
+  {"vhost": "/", "component": "other", "name": "s", "value": {"uri": "amqp://"}}
  ],
  "policies": [
   {"vhost": "/", "name": "ha", "pattern": ".*", "apply-to": "all", "definition": {"ha-mode": "all", "ha-sync-mode": "automatic"}, "priority": 0},
@@ -52,7 +52,7 @@ func TestPoliciesOfAnExport(t *testing.T) {
 	for _, want := range []string{
 		"policy 'ha' in vhost '/': ha-mode, ha-sync-mode was skipped",
 		"policy 'mixed' in vhost '/': ha-mode was skipped",
-		"parameter 's' of component 'federation-upstream' in vhost '/' was skipped",
+		"parameter 's' of component 'other' in vhost '/' was skipped",
 	} {
 		if !strings.Contains(warned, want) {
 			t.Errorf("no warning %q in\n%s", want, warned)

@@ -255,6 +255,10 @@ func (s *exchangeSource) checkExchange(name string) {
 func (s *exchangeSource) close(ctx context.Context, finished bool) {
 	defer s.Close()
 	s.bindings.unwatch()
+	if context.Cause(ctx) == errMoved { // the new address may be an alias, so the queue is kept
+		s.link.w.log.Warn("the link has a new cluster name or address; unless it still uses this queue, delete the queue on the "+
+			"previous upstream", "queue", s.current, "uri", s.link.w.snapshot().source)
+	}
 	var obsolete []string
 	if context.Cause(ctx) == errRemoved && s.link.options.CleanupMode != "never" {
 		obsolete = []string{s.current, s.replaced} // the internal exchange is deleted with its last queue

@@ -3,6 +3,7 @@ package link
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 
@@ -157,12 +158,26 @@ func selects(object broker.Federated, upstream string) bool {
 	return err == nil && compiled.MatchString(upstream)
 }
 
-// continues reports whether a planned link may use the same queue on the upstream as old. That is
-// so if it has the same upstream, or a renamed one with one of the same addresses.
-func (p *federationPlan) continues(old federationDefinition) bool {
-	return slices.ContainsFunc(p.byObject[old.key().objectKey], func(d federationDefinition) bool {
-		return d.upstream.Name == old.upstream.Name || shareAddress(d.upstream, old.upstream)
-	})
+// The causes with which a federation link is stopped when no link will use its queue on the upstream.
+var (
+	errRemoved = errors.New("the link was removed")
+	errMoved   = errors.New("the link has a new cluster name or address")
+)
+
+// stopCause returns nil if a planned link continues with old's queue, perhaps under another
+// upstream name.
+func (p *federationPlan) stopCause(old federationDefinition) error {
+	cause := errRemoved
+	for _, d := range p.byObject[old.key().objectKey] {
+		sameBroker := shareAddress(d.upstream, old.upstream)
+		if sameBroker && d.clusterName == old.clusterName {
+			return nil
+		}
+		if sameBroker || d.upstream.Name == old.upstream.Name {
+			cause = errMoved
+		}
+	}
+	return cause
 }
 
 func shareAddress(a, b broker.Parameter) bool {

@@ -10,7 +10,6 @@ package link
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"sync"
@@ -36,9 +35,6 @@ type Host struct {
 type definition interface {
 	start(h *Host) *worker
 }
-
-// errRemoved is the cause with which a worker is stopped if no link continues its work.
-var errRemoved = errors.New("the link was removed")
 
 // Manager keeps one worker for each link of its host. It is safe for concurrent use. The zero value
 // has no host and runs nothing.
@@ -127,8 +123,8 @@ func (m *Manager) reconcile(restart definition) {
 			continue
 		}
 		var cause error
-		if f, ok := d.(federationDefinition); ok && m.host != nil && !plan.continues(f) {
-			cause = errRemoved
+		if f, ok := d.(federationDefinition); ok && m.host != nil {
+			cause = plan.stopCause(f)
 		}
 		w.cancel(cause)
 		stopping = append(stopping, w)

@@ -126,6 +126,11 @@ func (f *fields) endpoint(side string) Endpoint {
 	e := Endpoint{Protocol: f.choice(side+"-protocol", AMQP091, AMQP091, AMQP10, Local)}
 	if e.Protocol == AMQP10 {
 		e.URIs = f.uris(side+"-uri", parseAMQP10URI)
+		for _, key := range []string{"-queue", "-queue-args", "-exchange", "-exchange-key", "-predeclared"} {
+			if f.take(side+key) != nil {
+				f.fail("%s%s does not apply to AMQP 1.0; use %[1]s-address", side, key)
+			}
+		}
 		e.Address, _ = f.take(side + "-address").(string)
 		if e.Address == "" {
 			f.fail("%s-address must be a string such as /queues/NAME", side)

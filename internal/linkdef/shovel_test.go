@@ -14,31 +14,31 @@ const minimal = `{"src-uri": "amqp://", "dest-uri": ["amqp:///v"], "src-queue": 
 
 // definitions maps additional keys to a part of the error, or to "".
 var definitions = map[string]string{
-	`"prefetch-count": 5, "src-queue-args": []`:    "",
-	`"dest-exchange": "", "src-delete-after": 0`:   "",
-	`"src-queue": null`:                            "src-queue or src-exchange",
-	`"src-queue": null, "src_queue": "q"`:          "did you mean src-queue?",
-	`"src-exchange": "x"`:                          "cannot be combined",
-	`"dest-uri": []`:                               "dest-uri",
-	`"dest-uri": "amqp://u:hunter2%@h"`:            "percent-encoded",
-	`"dest-uri": "amqp://u:1/hunter2@h"`:           "percent-encoded",
-	`"dest-uri": "amqp://u:?hunter2@h"`:            "percent-encoded",
-	`"dest-uri": "amqps://h?password=hunter2"`:     "",
-	`"dest-protocol": "amqp10"`:                    "needs a host",
-	`"dest-keep-routing": true`:                    "requires dest-queue",
-	`"ack-mode": "later"`:                          "on-confirm",
-	`"src-delete-after": -2`:                       "between 0",
-	`"src-prefetch-count": 65536`:                  "65535",
-	`"dest-queeu": "q"`:                            "dest-queeu",
-	`"dest-publish-properties": {"colour": "red"}`: "colour",
+	`"prefetch-count": 5, "src-queue-args": []`:                   "",
+	`"dest-exchange": "", "src-delete-after": 0`:                  "",
+	`"src-queue": null`:                                           "src-queue or src-exchange",
+	`"src-queue": null, "src_queue": "q"`:                         "did you mean src-queue?",
+	`"src-exchange": "x"`:                                         "cannot be combined",
+	`"dest-uri": []`:                                              "dest-uri",
+	`"dest-uri": "amqp://u:hunter2%@h"`:                           "percent-encoded",
+	`"dest-uri": "amqp://u:1/hunter2@h"`:                          "percent-encoded",
+	`"dest-uri": "amqp://u:?hunter2@h"`:                           "percent-encoded",
+	`"dest-uri": "amqps://h?password=hunter2"`:                    "",
+	`"dest-protocol": "amqp10"`:                                   "needs a host",
+	`"src-protocol": "amqp10", "src-uri": "amqp://h"`:             "use src-address",
+	`"dest-protocol": "amqp10", "dest-uri": "amqp://h?sasl=anon"`: "dest-address must be",
+	`"dest-keep-routing": true`:                                   "requires dest-queue",
+	`"ack-mode": "later"`:                                         "on-confirm",
+	`"src-delete-after": -2`:                                      "between 0",
+	`"src-prefetch-count": 65536`:                                 "65535",
+	`"dest-queeu": "q"`:                                           "dest-queeu",
+	`"dest-publish-properties": {"colour": "red"}`:                "colour",
 }
 
 func TestParse(t *testing.T) {
 	for keys, want := range definitions {
 		_, err := ParseShovel([]byte(minimal + keys + "}"))
-		if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2")) {
-			t.Errorf("%s: got %v, want %q", keys, err, want)
-		}
+		wantError(t, keys, err, want)
 	}
 }
 

@@ -212,7 +212,7 @@ var testArrows = map[string][]string{
 // one touches one package.
 var homes = map[string][]string{
 	"github.com/go-ldap/ldap/v3":              {"server/internal/ldapauth", "test/backends"},
-	"github.com/youmark/pkcs8":                {"internal/pemfile", "test/security"},
+	"github.com/youmark/pkcs8":                {"internal/pemfile", "test/security", "test/shovel"},
 	"github.com/panjf2000/gnet/v2":            {"loop"},
 	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},

@@ -1,0 +1,245 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math"
+	"math/rand/v2"
+	"net"
+	"os"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/firemq/firemq/frames/amqp"
+	wire "github.com/firemq/firemq/internal/frames/amqp10"
+	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/linkdef"
+)
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
+
+var anyURI, _ = linkdef.ParseURI("amqp://peer")
+
+// recording is a peer that sends fixed bytes and discards its input.
+type recording struct {
+	net.Conn
+	io.Reader
+}
+
+func (r recording) Read(p []byte) (int, error)     { return r.Reader.Read(p) }
+func (recording) Write(p []byte) (int, error)      { return len(p), nil }
+func (recording) Close() error                     { return nil }
+func (recording) SetWriteDeadline(time.Time) error { return nil }
+
+// play091 returns a connection without a reader goroutine, as after a handshake.
+func play091(input io.Reader) *AMQP091 {
+	c := &AMQP091{replies: make(chan reply, 2), frameMax: 4096}
+	c.init(recording{Reader: input}, anyURI, func() {})
+	c.confirm, c.first = true, 1
+	return c
+}
+
+func play10(input io.Reader, receiver bool) *AMQP10 {
+	c := &AMQP10{receiver: receiver, limit: -1, frameMax: 1 << 16, peerFrameMax: 512, creditEnd: 100, windowEnd: 100}
+	c.init(recording{Reader: input}, anyURI, func() {})
+	c.confirm = true
+	return c
+}
+
+var noProperties = []byte{0, 0}
+
+func appendContent(dst []byte, method amqp.Method, body []byte, frameMax uint32) []byte {
+	dst = method.AppendFrame(dst, MainChannel)
+	dst = amqp.AppendContentHeader(dst, MainChannel, len(body), noProperties)
+	return amqp.AppendBody(dst, MainChannel, body, frameMax)
+}
+
+func TestDeliveriesSurviveAnySplit(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	var stream []byte
+	var bodies [][]byte
+	for i := range 60 {
+		body := bytes.Repeat([]byte{byte(i)}, random.IntN(1<<random.IntN(19)))
+		bodies = append(bodies, body)
+		stream = appendContent(stream, &amqp.BasicDeliver{DeliveryTag: uint64(i + 1)}, body, 200<<10)
+		stream = amqp.AppendHeartbeat(stream)
+	}
+	for _, input := range []io.Reader{bytes.NewReader(stream), iotest.HalfReader(bytes.NewReader(stream)), iotest.DataErrReader(bytes.NewReader(stream))} {
+		c := play091(input)
+		err := c.read(200 << 10)
+		got := c.Receive(nil)
+		if err != io.EOF || len(got) != len(bodies) {
+			t.Fatalf("got %d messages and %v", len(got), err)
+		}
+		for i, m := range got {
+			if !bytes.Equal(m.Body, bodies[i]) || m.tag != uint64(i+1) {
+				t.Fatalf("message %d has tag %d and %d bytes", i, m.tag, len(m.Body))
+			}
+		}
+	}
+}
+
+func TestConfirms(t *testing.T) {
+	stream := (&amqp.BasicNack{DeliveryTag: 2}).AppendFrame(nil, MainChannel)
+	stream = appendContent(stream, new(amqp.BasicReturn), []byte("c"), 4096)
+	stream = (&amqp.BasicAck{DeliveryTag: 4, Multiple: true}).AppendFrame(stream, MainChannel)
+	stream = (&amqp.BasicAck{DeliveryTag: 99}).AppendFrame(stream, MainChannel)
+	c := play091(bytes.NewReader(stream))
+	var sent []*Message
+	for _, body := range "abcde" {
+		sent = append(sent, &Message{Props: noProperties, Body: []byte{byte(body)}})
+		c.Publish(sent[len(sent)-1])
+	}
+	ended := c.read(4096)
+	c.Collect()
+	if sent[4].Done {
+		t.Error("an unconfirmed message is done")
+	}
+	c.abort(ended)
+	c.Collect()
+	// The multiple flag must not turn the earlier nack into an ack.
+	for i, want := range []error{nil, ErrRejected, ErrUnroutable, nil, errClosed} {
+		if !sent[i].Done || sent[i].Err != want {
+			t.Errorf("message %d: got %v, want %v", i+1, sent[i].Err, want)
+		}
+	}
+}
+
+func disposition(first, last uint32, state wire.Descriptor) []byte {
+	d := wire.Disposition{Receiver: true, First: first, Last: last, Settled: true, State: wire.Append(nil, wire.Composite(state))}
+	return d.AppendFrame(nil, 0)
+}
+
+func TestOutcomesAcrossTheWrap(t *testing.T) {
+	const first = math.MaxUint32 - 1
+	stream := append(disposition(0, 0, wire.DescReleased), disposition(first, 1, wire.DescAccepted)...)
+	c := play10(bytes.NewReader(stream), false)
+	c.first, c.completed, c.creditEnd = first, first, 4
+	sent := make([]Message, 5)
+	for i := range sent {
+		sent[i].Body = make([]byte, 1000)
+		c.Publish(&sent[i])
+	}
+	c.Flush()
+	c.read()
+	c.Collect()
+	c.running.Wait()
+	c.stall.Stop()
+	for i, want := range []error{nil, nil, ErrUnroutable, nil} {
+		if !sent[i].Done || sent[i].Err != want {
+			t.Errorf("message %d: got %v, want %v", i, sent[i].Err, want)
+		}
+	}
+	if sent[4].Done || c.unsent != 1 {
+		t.Error("a message was sent without credit")
+	}
+}
+
+// handshake091 is what a server sends until the main channel is open.
+var handshake091 = []struct {
+	channel uint16
+	amqp.Method
+}{
+	{0, &amqp.ConnectionStart{Mechanisms: []byte("PLAIN")}}, {0, &amqp.ConnectionTune{Heartbeat: 60}},
+	{0, new(amqp.ConnectionOpenOk)}, {MainChannel, new(amqp.ChannelOpenOk)},
+}
+
+func TestSilentPeer(t *testing.T) {
+	for answers, want := range map[int]error{0: errTimeout, 2: errTimeout, 4: errHeartbeats} {
+		synctest.Test(t, func(t *testing.T) {
+			own, peer := net.Pipe()
+			go io.Copy(io.Discard, peer)
+			go func() {
+				for _, m := range handshake091[:answers] {
+					time.Sleep(time.Second)
+					peer.Write(m.AppendFrame(nil, m.channel))
+				}
+			}()
+			c, err := OpenAMQP091(context.Background(), own, anyURI, "name", func() {})
+			if err == nil {
+				<-c.done
+				err = c.Err()
+				c.Close()
+			}
+			if err != want {
+				t.Errorf("after %d answers: got %v, want %v", answers, err, want)
+			}
+		})
+	}
+}
+
+func TestOtherProtocol(t *testing.T) {
+	const response = "HTTP/1.1 400 Bad Request\r\n"
+	_, err091 := OpenAMQP091(t.Context(), recording{Reader: strings.NewReader(response)}, anyURI, "", func() {})
+	_, err10 := OpenAMQP10(t.Context(), recording{Reader: strings.NewReader(response)}, anyURI, "", Terminus{}, func() {})
+	if text := errors.Join(err091, err10).Error(); strings.Count(text, "check the URI's scheme") != 2 {
+		t.Error(text)
+	}
+}
+
+// finish checks that a connection's failure leaves no publish without a result.
+func finish(t *testing.T, s *socket, c interface{ Collect() }, m *Message, err error) {
+	s.abort(err)
+	s.running.Wait()
+	c.Collect()
+	if err == nil || !m.Done {
+		t.Fatalf("the input ended with %v; the publish is done: %t", err, m.Done)
+	}
+}
+
+func FuzzAMQP091Peer(f *testing.F) {
+	f.Add(appendContent(nil, new(amqp.BasicDeliver), []byte("body"), 4096))
+	f.Add((&amqp.BasicAck{DeliveryTag: 1}).AppendFrame(appendContent(nil, new(amqp.BasicReturn), nil, 4096), 1))
+	f.Add(new(amqp.ConnectionClose).AppendFrame(new(amqp.ChannelClose).AppendFrame(nil, 1), 0))
+	f.Fuzz(func(t *testing.T, input []byte) {
+		c, m := play091(bytes.NewReader(input)), &Message{Props: noProperties}
+		c.Publish(m)
+		finish(t, &c.socket, c, m, c.read(4096))
+	})
+}
+
+func FuzzAMQP10Peer(f *testing.F) {
+	f.Add(append((&wire.Transfer{More: true}).AppendFrame(nil, 0, 1), 0), true)
+	f.Add((&wire.Flow{HasHandle: true, Credit: 1, Drain: true}).AppendFrame(disposition(0, 0, wire.DescRejected), 0), false)
+	f.Add(closeFrame, false)
+	f.Fuzz(func(t *testing.T, input []byte, receiver bool) {
+		c, m := play10(bytes.NewReader(input), receiver), new(Message)
+		c.Publish(m)
+		c.Flush()
+		finish(t, &c.socket, c, m, c.read())
+	})
+}
+
+// BenchmarkForward passes messages from a consuming connection to a publishing one.
+func BenchmarkForward(b *testing.B) {
+	const batch = 100
+	var deliveries []byte
+	for range batch {
+		deliveries = appendContent(deliveries, new(amqp.BasicDeliver), make([]byte, 100), 4096)
+	}
+	input := new(bytes.Reader)
+	src, dest := play091(input), play091(nil)
+	var window []*Message
+	for i := 0; i < b.N; i += batch {
+		input.Reset(deliveries)
+		src.read(4096)
+		window = src.Receive(window[:0])
+		for _, m := range window {
+			dest.Publish(m)
+		}
+		dest.Flush()
+		dest.reportConfirm(uint64(i+batch), true, nil)
+		dest.Collect()
+		if !window[batch-1].Done {
+			b.Fatal("not confirmed")
+		}
+		src.Ack(window)
+		dest.running.Wait()
+	}
+	src.running.Wait()
+}
