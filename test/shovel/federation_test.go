@@ -2,6 +2,8 @@ package shovel_test
 
 import (
 	"fmt"
+	"maps"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -37,6 +39,44 @@ var scenarios = map[string]func(t *testing.T, a, b, c *site){
 		b.awaitRunning(0)
 		a.awaitLinkQueues(0)
 		a.awaitBindings()
+	},
+
+	"random bindings": func(t *testing.T, a, b, _ *site) {
+		b.follow(a, "exchanges", nil)
+		random, queues := rand.New(rand.NewPCG(1, 2)), []string{"0", "1", "2"}
+		for _, q := range queues {
+			must(b.ch.QueueDeclare(q, true, false, false, false, nil))
+		}
+		bound := map[[2]string]bool{}
+		for range 5 {
+			for range 30 {
+				k := [2]string{queues[random.IntN(len(queues))], fmt.Sprint("k", random.IntN(10))}
+				if bound[k] {
+					check(b.ch.QueueUnbind(k[0], k[1], "x", nil))
+					delete(bound, k)
+				} else {
+					check(b.ch.QueueBind(k[0], k[1], "x", false, nil))
+					bound[k] = true
+				}
+			}
+			keys := map[string]bool{}
+			for k := range bound {
+				keys[k[1]] = true
+			}
+			a.awaitBindings(slices.Sorted(maps.Keys(keys))...)
+		}
+	},
+
+	"policies that match everything": func(t *testing.T, a, b, _ *site) {
+		for s, other := range map[*site]*site{a: b, b: a} {
+			s.setUpstream("up", other.amqp, nil)
+			s.call("PUT", s.path("policies", "all"), object{"pattern": "", "definition": object{"federation-upstream-set": "all"}})
+		}
+		const exchanges = 6 // x and the predeclared ones, but none of the links' own objects
+		for _, s := range []*site{a, b} {
+			s.awaitLinkQueues(exchanges)
+			s.awaitRunning(exchanges)
+		}
 	},
 
 	"message": func(t *testing.T, a, b, _ *site) {
