@@ -50,6 +50,7 @@ func (c *Config) readRabbitMQ(from *Sources) []error {
 		c.RabbitMQKeys = append(c.RabbitMQKeys, RabbitMQKey{k.Name, k.Place, k.Class.String(), k.Note})
 	}
 	c.Options.Rules.NewVHosts = r.NewVHosts
+	c.Options.staticShovels = r.Shovels
 	c.RabbitMQFiles, c.Warnings = r.Files, append(r.Warnings, c.Warnings...)
 	return r.Errors
 }

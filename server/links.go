@@ -27,7 +27,7 @@ type linkDialer struct {
 // startLinks runs the links of the current broker, which must accept clients.
 func (s *Server) startLinks() {
 	d := &linkDialer{s: s, b: s.Broker()}
-	s.links.Start(&link.Host{Broker: d.b, Dial: d.dial, ShovelLog: s.part("shovel"), FederationLog: s.part("federation")})
+	s.links.Start(&link.Host{Broker: d.b, Dial: d.dial, Static: s.opt.staticShovels, ShovelLog: s.part("shovel"), FederationLog: s.part("federation")})
 }
 
 func (d *linkDialer) dial(ctx context.Context, uri *linkdef.URI, owner string) (net.Conn, error) {

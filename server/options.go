@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -118,6 +119,8 @@ type Options struct {
 	// OnReplay is told how far the recovery is, some times a second: the bytes of the journal that are
 	// read, of those that are to be, and the records in them.
 	OnReplay func(read, of, records int64)
+
+	staticShovels map[string]*linkdef.Shovel // of RabbitMQ's configuration, by name
 
 	fs vfs.FS // of the journal, a seam for tests; nil: the system's
 }

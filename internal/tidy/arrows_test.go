@@ -26,7 +26,7 @@ var arrows = map[string][]string{
 
 	"internal/adminsock":         {},
 	"internal/plugins":           {},
-	"server/internal/rabbitconf": {"internal/misspelt", "internal/plugins", "broker", "broker/auth", "broker/pattern", "broker/policy", "frames/table", "internal/secretfile", "internal/tlsnames"},
+	"server/internal/rabbitconf": {"internal/linkdef", "frames/amqp", "internal/misspelt", "internal/plugins", "broker", "broker/auth", "broker/pattern", "broker/policy", "frames/table", "internal/secretfile", "internal/tlsnames"},
 
 	"server/internal/oauth":       {"broker/auth", "internal/pemfile"},
 	"server/internal/proxied":     {"internal/forwarded"},

@@ -84,6 +84,8 @@ func flatten(key string, t term) (entries []entry) {
 	switch {
 	case slices.Contains(termKeys, key):
 		add("", t.source)
+	case key == shovelsKey:
+		return flattenShovels(t)
 	case key == "vm_memory_high_watermark" && t.kind == 0:
 		add(".relative", t.text)
 	case key == "disk_free_limit" && t.kind == 0:

@@ -39,7 +39,8 @@ var brokerRules = []rule{
 	{"channel_max_per_node", limit("max-channels")},
 	{"consumer_max_per_channel", limit("max-consumers")},
 	{"runtime_parameters.limits.shovel", always(Refused, "FireMQ does not limit the number of shovels; restrict the policymaker tag")},
-	{"runtime_parameters.limits.$category", always(Irrelevant, "FireMQ has no federation or other plugin parameters")},
+	// Released versions start with these limits, so a refusal would stop an upgrade.
+	{"runtime_parameters.limits.$category", always(Irrelevant, "FireMQ does not limit federation upstreams or other parameters; restrict the policymaker tag")},
 	{"session_max_per_connection link_max_per_session", always(Irrelevant, "--channel-max limits sessions, and each has up to 1,024 links")},
 
 	{"vm_memory_high_watermark.absolute", setting("memory-limit")},

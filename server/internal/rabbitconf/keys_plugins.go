@@ -19,9 +19,6 @@ var pluginRules = []rule{
 	{enabled("autocluster", "rabbitmq_clusterer"), requireStaticNodes},
 	{enabled("rabbitmq_peer_discovery_aws", "rabbitmq_peer_discovery_common", "rabbitmq_peer_discovery_consul",
 		"rabbitmq_peer_discovery_etcd", "rabbitmq_peer_discovery_k8s", "rabbitmq_aws"), always(Satisfied, "it has no effect without "+backendKey)},
-	{enabled("rabbitmq_federation", "rabbitmq_federation_common", "rabbitmq_federation_management", "rabbitmq_federation_prometheus",
-		"rabbitmq_exchange_federation", "rabbitmq_queue_federation") + " federation.* exchange_federation.* queue_federation.* federation_common.*",
-		always(Irrelevant, "FireMQ runs no federation links and accepts no upstreams; use shovels")},
 	{enabled("rabbitmq_recent_history_exchange", "rabbitmq_sharding"),
 		always(Irrelevant, "FireMQ refuses to declare this plugin's exchanges; use a stream or x-consistent-hash")},
 	{enabled("rabbitmq_tracing") + " tracing.*", always(Irrelevant, "FireMQ writes no trace files; consume amq.rabbitmq.trace")},
@@ -102,11 +99,13 @@ var pluginRules = []rule{
 
 	{"event_exchange.vhost", checkEventVHost},
 	{"event_exchange.protocol", only("amqp_0_9_1", "FireMQ publishes events with AMQP 0-9-1 headers")},
-	{"shovel.shovels.*", always(Refused, "FireMQ has no static shovels; define them as parameters in the file of load_definitions, "+
-		"or start without them with --"+Ignore+" shovel.shovels")},
+	{shovelsKey + ".*", addShovel},
 	{"shovel.operating_mode", only("standard", "FireMQ runs all shovels on the leader")},
-	{"shovel.topology.predeclared", only("false", "set src-predeclared and dest-predeclared on each shovel")},
-	{"shovel.defaults.* shovel.local.max_credit shovel.max_local_shovel_credit", always(Irrelevant, "each shovel has its own settings")},
+	{"shovel.topology.predeclared", only("false", "static shovels do not need it; set src-predeclared and dest-predeclared on each dynamic shovel")},
+	{"shovel.defaults.*", always(Irrelevant, "RabbitMQ 4.2 does not apply it either; set the key in each shovel")},
+	{"shovel.local.max_credit shovel.max_local_shovel_credit", always(Irrelevant, "each shovel has its own prefetch count")},
+	{"federation.* exchange_federation.* queue_federation.* federation_common.*",
+		always(Irrelevant, "FireMQ's federation links have fixed timeouts and no process groups")},
 }
 
 const (
@@ -128,15 +127,15 @@ func httpOptions(families ...string) (keys string) {
 	return keys
 }
 
-// dependencies lists the plugins with a port that a plugin also enables.
+// dependencies lists the plugins with a port or with static shovels that a plugin also enables.
 var dependencies = map[string][]string{
 	"rabbitmq_federation_management": {"rabbitmq_management"},
-	"rabbitmq_shovel_management":     {"rabbitmq_management"},
+	"rabbitmq_shovel_management":     {"rabbitmq_management", "rabbitmq_shovel"},
 	"rabbitmq_stream_management":     {"rabbitmq_management", "rabbitmq_stream"},
 	"rabbitmq_top":                   {"rabbitmq_management"},
 	"rabbitmq_tracing":               {"rabbitmq_management"},
 	"rabbitmq_federation_prometheus": {"rabbitmq_prometheus"},
-	"rabbitmq_shovel_prometheus":     {"rabbitmq_prometheus"},
+	"rabbitmq_shovel_prometheus":     {"rabbitmq_prometheus", "rabbitmq_shovel"},
 	"rabbitmq_web_mqtt":              {"rabbitmq_mqtt"},
 	"rabbitmq_web_mqtt_examples":     {"rabbitmq_mqtt", "rabbitmq_web_mqtt"},
 	"rabbitmq_web_stomp":             {"rabbitmq_stomp"},

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/linkdef"
 )
 
 // Sources tells Load where to look.
@@ -44,6 +45,7 @@ type Key struct {
 type Result struct {
 	Settings  map[string]Value // by flag name
 	NewVHosts []broker.VHostDefault
+	Shovels   map[string]*linkdef.Shovel // by name
 	Keys      []Key
 	Files     []string
 	Warnings  []string
