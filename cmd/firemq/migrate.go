@@ -24,8 +24,12 @@ type migration struct {
 	pattern string
 	timeout time.Duration
 
+	fromStream, toStream streamEndpoint
+	filterProperty       string
+
 	yes, dryRun, definitionsOnly, messagesOnly, withShovels bool
 
+	self     string         // the FireMQ user
 	document map[string]any // the definitions to import
 	queues   []*migratedQueue
 	report   migrationReport
@@ -33,14 +37,15 @@ type migration struct {
 
 type migrationReport struct {
 	api.ImportReport
-	Queues []*migratedQueue `json:"queues"` // those with messages
+	Queues  []*migratedQueue `json:"queues"` // those with messages
+	Streams []*migratedQueue `json:"streams,omitempty"`
 }
 
 func newMigrate(t terminal) *cobra.Command {
 	m := &migration{ctl: &ctl{t: t}}
 	c := m.verb("migrate", "Copy the definitions of a running RabbitMQ and move its messages", func([]string) error { return m.run() })
 	c.Long = `Migrate prints a compatibility report for a running RabbitMQ broker and asks for confirmation.
-It then copies the definitions to FireMQ and moves the queued messages with shovels.
+It then copies the definitions to FireMQ, moves the queued messages with shovels, and copies streams.
 
 RabbitMQ removes a message only after FireMQ has confirmed it. To resume after an interruption,
 run the command again. Both users need the administrator tag.`
@@ -51,6 +56,9 @@ run the command again. Both users need the administrator tag.`
 	f.StringVar(&m.source.url, "from", "", "RabbitMQ's management `URL`, with user and password")
 	withEnv(f, "from")
 	f.StringVar(&m.source.amqpURL, "from-amqp", "", "RabbitMQ's AMQP `URI` (default: its listener on the host of --from)")
+	f.StringVar(&m.fromStream.flag, "from-stream", "", "RabbitMQ's stream protocol `URI` (default: its listener on the AMQP host)")
+	f.StringVar(&m.toStream.flag, "to-stream", "", "FireMQ's stream protocol `URI` (default: its listener, as RabbitMQ's user)")
+	f.StringVar(&m.filterProperty, "stream-filter-property", "", "the application `property` with the filter value of stream protocol messages, or none")
 	f.BoolVar(&m.dryRun, "dry-run", false, "print the report and change nothing")
 	f.BoolVarP(&m.yes, "yes", "y", false, "do not ask for confirmation")
 	f.BoolVar(&m.definitionsOnly, "definitions-only", false, "move no messages")
@@ -81,7 +89,7 @@ func (m *migration) run() error {
 	if err := m.planDefinitions(ctx); err != nil {
 		return err
 	}
-	if err := m.checkListeners(); err != nil {
+	if err := m.checkListeners(ctx); err != nil {
 		return err
 	}
 	if !m.definitionsOnly {
@@ -107,7 +115,11 @@ func (m *migration) run() error {
 			return err
 		}
 	}
-	return m.moveMessages(ctx)
+	err = m.moveMessages(ctx)
+	if errors.Is(err, errInterrupted) {
+		return err
+	}
+	return errors.Join(err, m.copyStreams(ctx))
 }
 
 // request calls FireMQ's API and decodes the response.
@@ -123,6 +135,10 @@ func (m *migration) warn(format string, args ...any) {
 	m.report.Warnings = append(m.report.Warnings, fmt.Sprintf(format, args...))
 }
 
+func (m *migration) note(format string, args ...any) {
+	m.report.Notes = append(m.report.Notes, fmt.Sprintf(format, args...))
+}
+
 // planDefinitions lets the destination judge the definitions, so the report matches its version.
 func (m *migration) planDefinitions(ctx context.Context) error {
 	var self struct {
@@ -135,12 +151,18 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 	if !slices.Contains(self.Tags, "administrator") {
 		return errors.New("the FireMQ user needs the tag administrator")
 	}
+	m.self = self.Name
 	if m.messagesOnly {
 		return nil
 	}
 	if err := m.source.get(ctx, api.Path("definitions"), &m.document); err != nil {
 		return err
 	}
+	err := m.addInternalExchanges(ctx)
+	if err != nil {
+		return err
+	}
+	m.keepClusterName()
 	m.omit("global_parameters", "name", "internal_cluster_id")
 	keptUser, shovels := m.omit("users", "name", self.Name) > 0, 0
 	if !m.withShovels {
@@ -149,6 +171,7 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 	if err := m.request("POST", api.Path("check-definitions"), m.document, &m.report.ImportReport); err != nil {
 		return fmt.Errorf("check the definitions: %w", err)
 	}
+	m.explainUpstreams()
 	if keptUser {
 		m.report.Notes = append(m.report.Notes, "user '"+self.Name+"' runs the migration and keeps its FireMQ password and tags")
 	}
@@ -171,7 +194,7 @@ func (m *migration) omit(section, key, value string) int {
 	return len(all) - len(kept)
 }
 
-func (m *migration) checkListeners() error {
+func (m *migration) checkListeners(ctx context.Context) error {
 	var own brokerOverview
 	if err := m.request("GET", api.Path("overview"), nil, &own); err != nil {
 		return err
@@ -183,7 +206,7 @@ func (m *migration) checkListeners() error {
 		}
 		seen[l.Protocol] = true
 	}
-	return nil
+	return m.findStreamListeners(ctx, &own)
 }
 
 func (m *migration) planMessages(ctx context.Context, selected *regexp.Regexp) error {
@@ -208,7 +231,10 @@ func (m *migration) planMessages(ctx context.Context, selected *regexp.Regexp) e
 		case found.AutoDelete:
 			m.warn("%s is not moved: it is auto-delete, so an interruption would delete its messages", q)
 		case found.Type == "stream":
-			m.warn("%s is not moved: a stream's offsets cannot be kept; copy it with a shovel", q)
+			err := m.planStream(ctx, q)
+			if err != nil {
+				return err
+			}
 		default:
 			counts, err := m.source.inspect(ctx, q)
 			if err != nil {
@@ -218,6 +244,7 @@ func (m *migration) planMessages(ctx context.Context, selected *regexp.Regexp) e
 			if counts.Consumers > 0 && !resumed {
 				m.warn("%s has consumers; its migration finishes only after they have stopped", q)
 			}
+			m.explainDownstream(q)
 			m.queues = append(m.queues, q)
 			if q.Messages, q.left = counts.Messages, counts.Messages; q.Messages > 0 {
 				m.report.Queues = append(m.report.Queues, q)
@@ -247,6 +274,12 @@ func (m *migration) printReport() error {
 	for _, q := range r.Queues {
 		p = fmt.Appendf(p, "%10d  %s\n", q.Messages, q)
 	}
+	if r.Streams != nil {
+		p = append(p, "Streams to copy, with their approximate lengths:\n"...)
+	}
+	for _, q := range r.Streams {
+		p = fmt.Appendf(p, "%10d  %s\n", q.Messages, q)
+	}
 	for _, text := range r.Warnings {
 		p = fmt.Appendln(p, "warning:", printable(text))
 	}
@@ -261,7 +294,7 @@ func (m *migration) confirmed() bool {
 		fmt.Fprintln(m.t.err, "FireMQ's users, permissions and policies with the same names will be replaced.")
 	}
 	if !m.definitionsOnly {
-		fmt.Fprintln(m.t.err, "The messages will be removed from RabbitMQ.")
+		fmt.Fprintln(m.t.err, "The messages of queues will be removed from RabbitMQ.")
 	}
 	fmt.Fprint(m.t.err, "Continue? [y/N] ")
 	answer, _ := bufio.NewReader(m.t.in).ReadString('\n') // no answer declines

@@ -18,23 +18,32 @@ type sourceLink struct {
 	unwatch func() bool
 }
 
-// dialSource connects as a shovel with the same URI would. The connection ends with ctx.
-func dialSource(ctx context.Context, uri *linkdef.URI, name string) (*sourceLink, error) {
+// dialURI opens a connection that ends with ctx, until unwatch is called.
+func dialURI(ctx context.Context, uri *linkdef.URI) (_ net.Conn, unwatch func() bool, _ error) {
 	secure, err := uri.TLSConfig()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	nc, err := (&net.Dialer{Timeout: uri.Timeout()}).DialContext(ctx, "tcp", uri.Address())
 	if err != nil {
+		return nil, nil, err
+	}
+	unwatch = context.AfterFunc(ctx, func() { nc.Close() })
+	if secure != nil {
+		return tls.Client(nc, secure), unwatch, nil
+	}
+	return nc, unwatch, nil
+}
+
+// dialSource connects as a shovel with the same URI would. The connection ends with ctx.
+func dialSource(ctx context.Context, uri *linkdef.URI, name string) (*sourceLink, error) {
+	nc, unwatch, err := dialURI(ctx, uri)
+	if err != nil {
 		return nil, err
 	}
-	l := &sourceLink{unwatch: context.AfterFunc(ctx, func() { nc.Close() })}
+	l := &sourceLink{unwatch: unwatch}
 	nc.SetDeadline(time.Now().Add(uri.Timeout())) // the library clears it after the handshake
-	stream := nc
-	if secure != nil {
-		stream = tls.Client(nc, secure)
-	}
-	l.Conn, err = amqp.Open(stream, amqp.Config{
+	l.Conn, err = amqp.Open(nc, amqp.Config{
 		SASL: []amqp.Authentication{mechanismOf(uri)}, Vhost: uri.VHost, Locale: "en_US",
 		Heartbeat:  time.Duration(uri.Number("heartbeat", 10)) * time.Second,
 		Properties: amqp.Table{"product": "FireMQ", "connection_name": name},

@@ -19,6 +19,8 @@ const (
 	maxPasses = 5
 )
 
+var errInterrupted = errors.New("interrupted: run the command again to resume")
+
 // migratedQueue is the progress of one queue. The durable state is the source queue and the shovel,
 // so a later run needs nothing from this one.
 type migratedQueue struct {
@@ -26,6 +28,7 @@ type migratedQueue struct {
 	Name     string `json:"name"`
 	Messages int    `json:"messages"` // at the start
 
+	stream       bool
 	left, passes int
 	forwarded    int64
 	progressed   time.Time
@@ -33,7 +36,11 @@ type migratedQueue struct {
 }
 
 func (q *migratedQueue) String() string {
-	return fmt.Sprintf("queue '%s' in vhost '%s'", printable(q.Name), printable(q.VHost))
+	kind := "queue"
+	if q.stream {
+		kind = "stream"
+	}
+	return fmt.Sprintf("%s '%s' in vhost '%s'", kind, printable(q.Name), printable(q.VHost))
 }
 
 func (q *migratedQueue) shovel() string {
@@ -95,7 +102,7 @@ func (m *migration) moveMessages(ctx context.Context) error {
 	}
 	fmt.Fprint(m.t.err, erase)
 	if len(open) > 0 {
-		err := errors.New("interrupted: run the command again to resume")
+		err := errInterrupted
 		m.c.SetContext(context.WithoutCancel(ctx))
 		for _, q := range open[:min(len(open), parallelQueues)] {
 			err = errors.Join(err, m.stopShovel(q))

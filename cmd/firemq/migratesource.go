@@ -114,8 +114,9 @@ func vhostPath(vhost string) string {
 }
 
 // uri includes the password.
-func (s *migrationSource) uri(vhost string) string {
-	u := *s.amqp
+func (s *migrationSource) uri(vhost string) string { return withVHost(*s.amqp, vhost) }
+
+func withVHost(u url.URL, vhost string) string {
 	u.Path, u.RawPath = "/"+vhost, vhostPath(vhost)
 	return u.String()
 }

@@ -133,7 +133,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/paired":  {"bench", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	// What checks clients.
 	"conformance":            {"internal/ports", "frames/fmq1", "internal/websocket"},
@@ -239,7 +239,7 @@ var homes = map[string][]string{
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 
-	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/stream", "bench/paired"},
+	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/shovel", "test/stream", "bench/paired"},
 	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster"},
 	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui"},
 	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends", "test/prometheus"},

@@ -35,12 +35,17 @@ func spawn(t testing.TB, cmd *exec.Cmd) (kill func()) {
 }
 
 func startRabbitMQ(t testing.TB) (n *node, pidFile string) {
+	return startRabbitMQWith(t, "rabbitmq_shovel_management, rabbitmq_federation_management", "")
+}
+
+// startRabbitMQWith takes a list of plugins that includes management, and further lines of rabbitmq.conf.
+func startRabbitMQWith(t testing.TB, plugins, conf string) (n *node, pidFile string) {
 	server := brokertest.Need(t, filepath.Join(brokertest.RabbitMQDir(), "lib", "rabbitmq", "sbin", "rabbitmq-server"))
 	dir, p, bin := t.TempDir(), must(ports.Free(4)), filepath.Join(brokertest.RabbitMQDir(), "bin")
 	config := fmt.Sprintf("listeners.tcp.default = %s\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\n"+
-		"distribution.listener.interface = 127.0.0.1\n", local(p[0]), p[1])
+		"distribution.listener.interface = 127.0.0.1\n%s\n", local(p[0]), p[1], conf)
 	check(os.WriteFile(dir+"/rabbitmq.conf", []byte(config), 0o600))
-	check(os.WriteFile(dir+"/plugins", []byte("[rabbitmq_shovel_management, rabbitmq_federation_management]."), 0o600))
+	check(os.WriteFile(dir+"/plugins", []byte("["+plugins+"]."), 0o600))
 	spawn(t, exec.Command(bin+"/epmd", "-address", "127.0.0.1", "-port", fmt.Sprint(p[3])))
 	n = newNode(t, p)
 	n.launch = func() {

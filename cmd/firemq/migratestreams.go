@@ -1,0 +1,194 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	wire "github.com/firemq/firemq/internal/frames/stream"
+	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// streamEndpoint is a stream protocol listener. Its URL has the scheme amqp or amqps, so that linkdef
+// reads its credentials and TLS parameters.
+type streamEndpoint struct {
+	flag string
+	url  *url.URL // nil: there is no listener
+}
+
+var streamSchemes = map[string]string{"rabbitmq-stream": "amqp", "rabbitmq-stream+tls": "amqps"}
+
+// resolve applies the flag, or else finds the broker's listener on the host of base.
+func (e *streamEndpoint) resolve(flagName string, base url.URL, broker *brokerOverview) error {
+	if e.flag == "" {
+		port := broker.port(map[string]string{"amqp": "stream", "amqps": "stream/ssl"}[base.Scheme])
+		if port != 0 {
+			base.Host = net.JoinHostPort(base.Hostname(), strconv.Itoa(port))
+			e.url = &base
+		}
+		return nil
+	}
+	scheme, rest, _ := strings.Cut(e.flag, ":")
+	text := streamSchemes[scheme] + ":" + rest
+	u, err := url.Parse(text)
+	if err != nil || u.Port() == "" || u.Path != "" {
+		return usagef("set %s to rabbitmq-stream://USER:PASSWORD@HOST:PORT or rabbitmq-stream+tls://..., without a vhost", flagName)
+	}
+	_, err = linkdef.ParseURI(text)
+	if err != nil {
+		return usagef("%s: %s", flagName, err)
+	}
+	u.User = cmp.Or(u.User, base.User)
+	e.url = u
+	return nil
+}
+
+// findStreamListeners logs in to FireMQ as RabbitMQ's user, which is copied with its permissions.
+func (m *migration) findStreamListeners(ctx context.Context, own *brokerOverview) error {
+	socket, address := m.endpoint(ctx)
+	management, err := url.Parse(address)
+	if err != nil {
+		return err
+	}
+	dest := url.URL{Scheme: "amqp", Host: management.Host, User: m.source.amqp.User}
+	if management.Scheme == "https" {
+		dest.Scheme = "amqps"
+	}
+	if socket == "" && dest.User.Username() == m.self { // that user keeps its FireMQ password
+		dest.User = cmp.Or(management.User, url.UserPassword(m.user, m.pass))
+	}
+	return cmp.Or(m.fromStream.resolve("--from-stream", *m.source.amqp, &m.source.overview), m.toStream.resolve("--to-stream", dest, own))
+}
+
+func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
+	q.stream = true
+	if m.fromStream.url == nil {
+		m.warn("%s is not copied: enable RabbitMQ's plugin rabbitmq_stream, or set --from-stream", q)
+		return nil
+	}
+	if m.toStream.url == nil {
+		m.warn("%s is not copied: start FireMQ with --stream 5552, or set --to-stream", q)
+		return nil
+	}
+	occupied, err := m.hasOtherContent(q)
+	if err != nil {
+		return fmt.Errorf("%s: %w", q, err)
+	}
+	if occupied {
+		m.warn("%s is not copied: FireMQ's stream already has other messages; delete it there to copy RabbitMQ's", q)
+		return nil
+	}
+	counts, err := m.source.inspect(ctx, q)
+	if err != nil {
+		return fmt.Errorf("%s: %w; check --from-amqp and the user's permissions in that vhost", q, err)
+	}
+	q.Messages = counts.Messages
+	if m.report.Streams == nil {
+		m.note("streams stay on RabbitMQ; their copies get new offsets from 0 and the time of the copy, " +
+			"and stored consumer offsets and publisher sequences are not copied")
+	}
+	m.report.Streams = append(m.report.Streams, q)
+	return nil
+}
+
+// hasOtherContent reports whether FireMQ's stream has messages and no migration has written to it.
+func (m *migration) hasOtherContent(q *migratedQueue) (bool, error) {
+	var existing struct{ Messages int }
+	err := m.request("GET", api.Path("queues", q.VHost, q.Name)+"?columns=messages", nil, &existing)
+	if isNotFound(err) || err == nil && existing.Messages == 0 {
+		return false, nil
+	}
+	tracking, err := m.call("GET", api.Path("stream", q.VHost, q.Name, "tracking"), nil)
+	return !bytes.Contains(tracking, []byte(strconv.Quote(streamPublisher))), err
+}
+
+func (m *migration) copyStreams(ctx context.Context) error {
+	if m.report.Streams == nil {
+		return nil
+	}
+	ctx, stop := interruptible(ctx)
+	defer stop()
+	copied, failed := int64(0), 0
+	for _, q := range m.report.Streams {
+		n, err := m.copyStream(ctx, q)
+		copied += n
+		if ctx.Err() != nil {
+			return errInterrupted
+		}
+		if err != nil {
+			m.printProblem(q, err)
+			failed++
+		}
+	}
+	if failed > 0 {
+		return fmt.Errorf("%d of %d streams were not copied completely: fix the problems above and run the command again", failed, len(m.report.Streams))
+	}
+	return m.say("%d stream messages copied", copied)
+}
+
+// copyStream retries until the stream has made no progress for the timeout.
+func (m *migration) copyStream(ctx context.Context, q *migratedQueue) (copied int64, err error) {
+	s := &streamCopy{migratedQueue: q, filterProperty: m.filterProperty, last: -1}
+	s.from, err = linkdef.ParseURI(withVHost(*m.fromStream.url, q.VHost))
+	if err != nil {
+		return 0, err
+	}
+	s.to, err = linkdef.ParseURI(withVHost(*m.toStream.url, q.VHost))
+	if err != nil {
+		return 0, err
+	}
+	if m.fromStream.flag == "" {
+		s.clusterName = m.source.overview.ClusterName
+	}
+	q.progressed = time.Now()
+	shown := q.progressed
+	s.progress = func() {
+		if time.Since(shown) >= logEvery {
+			fmt.Fprintf(m.t.err, "%s: copied %d messages\n", q, s.copied)
+			shown = time.Now()
+		}
+	}
+	for {
+		err = s.attempt(ctx)
+		if err == nil || isFinal(err) || ctx.Err() != nil {
+			break
+		}
+		m.printProblem(q, err)
+		if time.Since(q.progressed) > m.timeout {
+			err = fmt.Errorf("no progress for %s", m.timeout)
+			break
+		}
+		time.Sleep(migrationPoll)
+	}
+	if s.hasGap {
+		fmt.Fprintf(m.t.err, "warning: %s: RabbitMQ's retention removed messages before they were copied, so the copy has a gap\n", q)
+	}
+	return s.copied, err
+}
+
+func isFinal(err error) bool {
+	for _, final := range []error{
+		errOtherContent, errFilterValues, errOtherBroker,
+		streamCode(wire.NoStream), streamCode(wire.AuthenticationFailure), streamCode(wire.AccessRefused),
+	} {
+		if errors.Is(err, final) {
+			return true
+		}
+	}
+	return false
+}
+
+func (m *migration) printProblem(q *migratedQueue, err error) {
+	if err.Error() != q.problem {
+		q.problem = err.Error()
+		fmt.Fprintf(m.t.err, "%s: %s\n", q, printable(oneLine(err)))
+	}
+}
