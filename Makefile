@@ -340,6 +340,13 @@ bench-amqp10 bench-streams bench-shovel: rabbitmq
 bench-mqtt-stomp: rabbitmq mosquitto
 	bench/run.sh -brokers firemq,rabbitmq,mosquitto mqtt stomp
 
+# The rate of links beside RabbitMQ's, and the memory of 1,000 links.
+FEDERATION_ROUNDS = 5
+.PHONY: bench-federation
+bench-federation: rabbitmq test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/federationbench -run='^$$' -bench=Rate -benchtime=$(FEDERATION_ROUNDS)x
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/federationbench -run='^$$' -bench=Memory -benchtime=1x
+
 bench-growth:
 	bench/run.sh growth
 

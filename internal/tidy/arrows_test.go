@@ -206,6 +206,8 @@ var testArrows = map[string][]string{
 	"test/security":             {"frames/fmq1", "internal/ports", "sdk/go", "server", "test/internal/brokertest"},
 	"test/backends":             {"internal/frames/stream", "internal/ports", "sdk/go", "server", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/rabbitconf":           {"internal/ports", "server", "test/internal/brokertest"},
+
+	"test/federationbench": {"frames/amqp", "internal/ports", "internal/rawamqp", "test/internal/brokertest"},
 }
 
 // homes says which packages may import a module of others. Most have one home, so that replacing
