@@ -111,7 +111,7 @@ func startRabbit(environment string) (r *rabbit, skip string, err error) {
 	for name, content := range map[string]string{
 		"rabbitmq.conf":   config + "distribution.listener.interface = 127.0.0.1\n",
 		"advanced.config": "[{rabbit, [" + strings.TrimSuffix(rabbitSettings+environment, ",") + "]}].",
-		"plugins":         "[rabbitmq_management,rabbitmq_consistent_hash_exchange,rabbitmq_random_exchange].",
+		"plugins":         "[rabbitmq_management,rabbitmq_consistent_hash_exchange,rabbitmq_random_exchange,rabbitmq_federation,rabbitmq_federation_management].",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
 			return nil, "", err
