@@ -131,7 +131,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Federated {{ $labels.type }} {{ $labels.name }} in vhost {{ $labels.vhost }} cannot receive messages from upstream {{ $labels.upstream }}"
-          runbook_url: https://github.com/firemq/firemq/blob/main/docs/monitoring.md#health-findings
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/federation.md#status
 
       # MQTT
 
