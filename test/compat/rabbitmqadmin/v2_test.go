@@ -53,7 +53,7 @@ func TestRoundV2(t *testing.T) {
 		}
 		return args
 	}
-	const absent, noPlugin = "!404 Not Found", "!not found"
+	const absent = "!404 Not Found"
 	for _, step := range []struct{ line, want string }{ // "!": it fails
 		{"show overview", "FireMQ"},
 		{"show churn", "Client connections opened"},
@@ -178,8 +178,8 @@ func TestRoundV2(t *testing.T) {
 		{"parameters list_in --component vhost-limits --vhost second", "limits"},
 		{"list parameters", "op"},
 		{`parameters set --component shovel --name sh --value {"a":1}`, "!src-uri"},
-		{`declare parameter --component federation-upstream --name up --value {"uri":"amqp://localhost"}`, noPlugin},
-		{"parameters clear --component federation-upstream --name up", absent},
+		{`declare parameter --component federation-upstream --name up --value {"uri":"amqp://"}`, ""},
+		{"parameters clear --component federation-upstream --name up", ""},
 		{"delete parameter --component federation-upstream --name up", absent},
 		{`global_parameters set --name g --value {"a":1}`, ""},
 		{"global_parameters list", `{"a":1}`},
@@ -189,18 +189,18 @@ func TestRoundV2(t *testing.T) {
 		{"shovels declare_amqp091 --name sh --source-uri amqp:// --destination-uri amqp:// --source-queue inbox --destination-queue copy", ""},
 		{"shovels list_all", "inbox"},
 		{"shovels list", "inbox"},
-		{"shovels declare_amqp10 --name sh --source-uri amqp:// --destination-uri amqp:// --source-address /queues/orders --destination-address /queues/copy", "!src-protocol"},
+		{"shovels declare_amqp10 --name sh --source-uri amqp:// --destination-uri amqp:// --source-address /queues/orders --destination-address /queues/copy", "!needs a host"},
 		{"shovels delete --name sh", ""},
 		{"shovels delete --name sh", absent},
 		{"delete shovel --name sh --idempotently", ""},
 		{"shovels disable_tls_peer_verification_for_all_source_uris", "0 items"},
 		{"shovels disable_tls_peer_verification_for_all_destination_uris", "0 items"},
 		{"federation list_all_upstreams", "trust_user_id"},
-		{"federation list_all_links", absent},
-		{"federation declare_upstream --name up --uri amqp://localhost", noPlugin},
-		{"federation declare_upstream_for_queues --name up --uri amqp://localhost", noPlugin},
-		{"federation declare_upstream_for_exchanges --name up --uri amqp://localhost", noPlugin},
-		{"federation delete_upstream --name up", absent},
+		{"federation list_all_links", ""},
+		{"federation declare_upstream --name up --uri amqp://", ""},
+		{"federation declare_upstream_for_queues --name up --uri amqp://", ""},
+		{"federation declare_upstream_for_exchanges --name up --uri amqp://", ""},
+		{"federation delete_upstream --name up", ""},
 		{"federation disable_tls_peer_verification_for_all_upstreams", "0 items"},
 
 		{"feature_flags list", "stability"},
