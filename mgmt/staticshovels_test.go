@@ -7,6 +7,7 @@ import (
 	"net"
 	"testing"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/link"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt"
@@ -23,7 +24,9 @@ func TestStaticShovels(t *testing.T) {
 	links := new(link.Manager)
 	links.Start(&link.Host{
 		Broker: c.s.Broker(), Static: map[string]*linkdef.Shovel{"edge": shovel}, ShovelLog: log,
-		Dial: func(context.Context, *linkdef.URI, string) (net.Conn, error) { return nil, errors.New("no route") },
+		Dial: func(context.Context, *linkdef.URI, broker.Parameter) (net.Conn, error) {
+			return nil, errors.New("no route")
+		},
 	})
 	defer links.Stop()
 	s, err := mgmt.Listen("127.0.0.1:0", mgmt.Options{Broker: c.s.Broker(), Log: log, Shovels: links})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -30,15 +31,15 @@ func (s *Server) startLinks() {
 	s.links.Start(&link.Host{Broker: d.b, Dial: d.dial, Static: s.opt.staticShovels, ShovelLog: s.part("shovel"), FederationLog: s.part("federation")})
 }
 
-func (d *linkDialer) dial(ctx context.Context, uri *linkdef.URI, owner string) (net.Conn, error) {
+func (d *linkDialer) dial(ctx context.Context, uri *linkdef.URI, p broker.Parameter) (net.Conn, error) {
 	if uri.Local {
-		return d.dialLocal(uri, owner)
+		return d.dialLocal(uri, p)
 	}
 	nc, err := (&net.Dialer{Timeout: uri.Timeout()}).DialContext(ctx, "tcp", uri.Address())
 	if err != nil || !auth.IsLocal(nc.RemoteAddr()) {
 		return nc, err
 	}
-	err = d.checkLoopbackUser(uri, owner)
+	err = d.checkLoopbackUser(uri, p.Owner)
 	if err != nil {
 		nc.Close()
 	}
@@ -60,7 +61,9 @@ func (d *linkDialer) checkLoopbackUser(uri *linkdef.URI, owner string) error {
 	return nil
 }
 
-func (d *linkDialer) dialLocal(uri *linkdef.URI, owner string) (net.Conn, error) {
+func (d *linkDialer) dialLocal(uri *linkdef.URI, p broker.Parameter) (net.Conn, error) {
+	owner := p.Owner
+	kind := strings.TrimSuffix(p.Component, "-upstream") // shovel or federation
 	o := d.s.limits.Load().amqp
 	o.OnlyQueue = uri.OnlyQueue
 	switch {
@@ -73,7 +76,7 @@ func (d *linkDialer) dialLocal(uri *linkdef.URI, owner string) (net.Conn, error)
 		}
 	case owner == "":
 		everything := []string{"configure:*/*", "write:*/*", "read:*/*", "tag:impersonator"}
-		o.User = broker.UserOf(auth.TokenUser("(shovel)", everything, time.Now().AddDate(100, 0, 0)))
+		o.User = broker.UserOf(auth.TokenUser("("+kind+")", everything, time.Now().AddDate(100, 0, 0)))
 	default:
 		u, ok := d.b.Users().User(owner)
 		if !ok {
@@ -82,7 +85,7 @@ func (d *linkDialer) dialLocal(uri *linkdef.URI, owner string) (net.Conn, error)
 		o.User = broker.UserOf(u)
 	}
 	client, server := net.Pipe()
-	origin := forwarded.Origin{Local: pipeAddr("local:0"), Remote: pipeAddr(fmt.Sprint("shovel:", d.connections.Add(1)))}
+	origin := forwarded.Origin{Local: pipeAddr("local:0"), Remote: pipeAddr(fmt.Sprint(kind, ":", d.connections.Add(1)))}
 	d.s.loop.ServeForwarded(&forwarded.Conn{Conn: server, Origin: origin},
 		d.s.localHandler(func(c *loop.Conn, in *instance) loop.Session { return amqp.New(c, in.broker, o) }))
 	return &forwarded.Conn{Conn: client, Origin: forwarded.Origin{Local: origin.Remote, Remote: origin.Local}}, nil

@@ -79,6 +79,7 @@ func (f *federation) openDestination(ctx context.Context) (destination, error) {
 	if err != nil {
 		return nil, err
 	}
+	f.w.update(func(s *status) { s.localConnection = c.Name() })
 	return c, nil
 }
 

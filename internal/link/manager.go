@@ -22,9 +22,8 @@ import (
 // Host is the broker that runs the links.
 type Host struct {
 	Broker *broker.Broker
-	// Dial connects to an endpoint. owner is the user whose permissions apply, or "" for a link that
-	// an administrator defined.
-	Dial   func(ctx context.Context, uri *linkdef.URI, owner string) (net.Conn, error)
+	// Dial connects to an endpoint of a shovel or an upstream, with the permissions of its owner.
+	Dial   func(ctx context.Context, uri *linkdef.URI, link broker.Parameter) (net.Conn, error)
 	Static map[string]*linkdef.Shovel // the shovels of the configuration, by name
 
 	ShovelLog, FederationLog *slog.Logger

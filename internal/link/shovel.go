@@ -3,9 +3,9 @@ package link
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net"
 	"slices"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
@@ -38,6 +38,8 @@ type shovel struct {
 	w      *worker
 	config *linkdef.Shovel // immutable; empty if the definition is invalid
 	kind   string          // dynamic or static; immutable
+
+	complete atomic.Bool // a static shovel has reached delete_after
 
 	position streamPosition
 	rewriter
@@ -115,7 +117,7 @@ func (s *shovel) openDestination(ctx context.Context) (destination, error) {
 
 func (s *shovel) connect10(ctx context.Context, e *linkdef.Endpoint, t client.Terminus) (*client.AMQP10, *linkdef.URI, error) {
 	return connect(ctx, s.w, e.URIs, func(nc net.Conn, uri *linkdef.URI) (*client.AMQP10, error) {
-		return client.OpenAMQP10(ctx, nc, uri, s.w.name, t, s.w.notify)
+		return client.OpenAMQP10(ctx, nc, uri, s.w.identity(), t, s.w.notify)
 	})
 }
 
@@ -216,7 +218,7 @@ func (s *shovel) finished() bool {
 	w := s.w
 	w.log.Info("shovel finished", "forwarded", w.forwarded.Load())
 	if s.kind == "static" {
-		w.report(terminated, errors.New("the shovel has reached delete_after; it runs again at the next start"))
+		s.complete.Store(true)
 		return false
 	}
 	err := w.host.Broker.DeleteParameter(w.parameter) // unless it has been replaced
@@ -240,11 +242,12 @@ func (s *shovel) describe() api.Shovel {
 	}
 }
 
-// Status lists the shovels by vhost and name. Static shovels have no vhost.
+// Status lists the shovels by vhost and name. Static shovels have no vhost. A finished one is omitted,
+// like a dynamic shovel that has deleted itself.
 func (m *Manager) Status() []api.Shovel {
 	all := []api.Shovel{}
 	for _, w := range m.current().workers {
-		if s, ok := w.role.(*shovel); ok {
+		if s, ok := w.role.(*shovel); ok && !s.complete.Load() {
 			all = append(all, s.describe())
 		}
 	}

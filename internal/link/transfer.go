@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -19,7 +18,7 @@ const (
 
 // source is a connection that consumes; see package client.
 type source interface {
-	Receive(dst []*client.Message) []*client.Message
+	Receive(dst *client.List)
 	Ack(deliveries []*client.Message)
 	Err() error
 	// step runs at each wake-up, before any acknowledgement. tick reports that transfer.ticker fired.
@@ -54,9 +53,9 @@ type transfer struct {
 	exhausted bool         // no delivery will follow those that have arrived
 	ticker    *time.Ticker // nil: the source has no periodic work
 
-	inbox  []*client.Message // received and not published yet
-	window []*client.Message // published and unacknowledged, in delivery order
-	taken  uint64            // messages that have entered the window
+	inbox  client.List // received and not published yet
+	window client.List // published and unacknowledged, in delivery order
+	taken  uint64      // messages that have entered the window
 
 	// recovering retries one message at a time until the window is empty. A message that keeps
 	// failing then cannot duplicate its neighbours again.
@@ -118,7 +117,7 @@ func (t *transfer) advance(ctx context.Context, tick bool) (done bool, err error
 	if failure != nil && failure != client.ErrCancelled {
 		return false, &endpointError{"source", failure}
 	}
-	t.inbox = t.src.Receive(t.inbox)
+	t.src.Receive(&t.inbox)
 	err = t.settle(ctx)
 	if err != nil {
 		return false, err
@@ -127,19 +126,19 @@ func (t *transfer) advance(ctx context.Context, tick bool) (done bool, err error
 		t.forward()
 	}
 	t.dest.Flush()
-	t.pending.Store(int64(len(t.window)))
+	t.pending.Store(int64(t.window.Len()))
 	if blocked := t.dest.Blocked(); blocked != t.blocked {
 		t.blocked = blocked
 		t.reportBlocked(blocked)
 	}
 
 	switch {
-	case len(t.window) > 0:
-		if t.window[0].Done || t.dest.Err() != nil { // no connection will wake the worker for it
+	case t.window.Len() > 0:
+		if t.window.All()[0].Done || t.dest.Err() != nil { // no connection will wake the worker for it
 			t.notify()
 		}
 		return false, nil
-	case t.quota == 0, t.exhausted && len(t.inbox) == 0:
+	case t.quota == 0, t.exhausted && t.inbox.Len() == 0:
 		return true, nil
 	case stopping:
 		return false, ctx.Err()
@@ -150,7 +149,7 @@ func (t *transfer) advance(ctx context.Context, tick bool) (done bool, err error
 }
 
 // idle reports whether the transfer holds no message.
-func (t *transfer) idle() bool { return len(t.window)+len(t.inbox) == 0 }
+func (t *transfer) idle() bool { return t.window.Len()+t.inbox.Len() == 0 }
 
 func (t *transfer) close(ctx context.Context, finished bool) {
 	if t.ticker != nil {
@@ -189,12 +188,13 @@ func (t *transfer) reopenDestination(ctx context.Context, cause error) error {
 
 // forward publishes the messages of the inbox.
 func (t *transfer) forward() {
-	n := len(t.inbox)
+	n := t.inbox.Len()
 	if t.quota != unlimited {
 		n = int(min(int64(n), t.quota))
 		t.quota -= int64(n)
 	}
-	for _, m := range t.inbox[:n] {
+	batch := t.inbox.All()[:n]
+	for _, m := range batch {
 		t.role.prepare(m)
 		if m.Dropped {
 			m.Done = true
@@ -202,8 +202,8 @@ func (t *transfer) forward() {
 			t.dest.Publish(m)
 		}
 	}
-	t.window = append(t.window, t.inbox[:n]...)
-	t.inbox = slices.Delete(t.inbox, 0, n)
+	t.window.Append(batch...)
+	t.inbox.Remove(n)
 	t.taken += uint64(n)
 }
 
@@ -211,25 +211,26 @@ func (t *transfer) forward() {
 // it has failed.
 func (t *transfer) settle(ctx context.Context) error {
 	t.dest.Collect()
+	window := t.window.All()
 	n, forwarded := 0, 0
-	for ; n < len(t.window) && t.window[n].Done && t.window[n].Err == nil; n++ {
-		if !t.window[n].Dropped {
+	for ; n < len(window) && window[n].Done && window[n].Err == nil; n++ {
+		if !window[n].Dropped {
 			forwarded++
 		}
 	}
 	if n > 0 {
-		t.role.acknowledged(t.window[n-1])
-		t.src.Ack(t.window[:n])
-		t.window = slices.Delete(t.window, 0, n)
+		t.role.acknowledged(window[n-1])
+		t.src.Ack(window[:n])
+		t.window.Remove(n)
 		t.forwarded.Add(int64(forwarded))
 		t.backoff = 0
 		if t.idle() {
 			t.notify() // the source may have waited for this
 		}
 	}
-	if len(t.window) > 0 {
-		if t.window[0].Done {
-			return t.retry(ctx, t.window[0])
+	if t.window.Len() > 0 {
+		if t.window.All()[0].Done {
+			return t.retry(ctx, t.window.All()[0])
 		}
 		return nil
 	}

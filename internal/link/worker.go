@@ -62,7 +62,7 @@ type status struct {
 	state, reason   string
 	since           time.Time // of state
 	source, dest    string    // the URIs that were used last
-	localConnection string    // the name of the last in-memory connection
+	localConnection string    // the name of a federation link's connection to its own broker
 }
 
 // launch starts the worker, unless its definition is invalid.
@@ -125,16 +125,13 @@ func connect[T any](ctx context.Context, w *worker, uris []*linkdef.URI, open fu
 	for _, i := range rand.Perm(len(uris)) {
 		uri = uris[i]
 		var nc net.Conn
-		nc, err = w.host.Dial(ctx, uri, w.parameter.Owner)
+		nc, err = w.host.Dial(ctx, uri, w.parameter)
 		if err != nil {
 			continue
 		}
 		conn, err = open(nc, uri)
 		if err != nil {
 			continue
-		}
-		if uri.Local {
-			w.update(func(s *status) { s.localConnection = nc.LocalAddr().String() + " -> " + nc.RemoteAddr().String() })
 		}
 		return conn, uri, nil
 	}
@@ -144,7 +141,7 @@ func connect[T any](ctx context.Context, w *worker, uris []*linkdef.URI, open fu
 // connect091 is connect for AMQP 0-9-1. If setup fails, the next URI is tried.
 func (w *worker) connect091(ctx context.Context, uris []*linkdef.URI, setup func(*client.AMQP091) error) (*client.AMQP091, *linkdef.URI, error) {
 	return connect(ctx, w, uris, func(nc net.Conn, uri *linkdef.URI) (*client.AMQP091, error) {
-		c, err := client.OpenAMQP091(ctx, nc, uri, w.name, w.notify)
+		c, err := client.OpenAMQP091(ctx, nc, uri, w.identity(), w.notify)
 		if err != nil {
 			return nil, err
 		}
@@ -154,6 +151,10 @@ func (w *worker) connect091(ctx context.Context, uris []*linkdef.URI, setup func
 		}
 		return c, err
 	})
+}
+
+func (w *worker) identity() client.Identity {
+	return client.Identity{Product: "FireMQ " + w.noun, Name: w.name}
 }
 
 func (w *worker) update(change func(*status)) {

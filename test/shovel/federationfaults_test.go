@@ -209,6 +209,7 @@ func TestFederationBetweenVHosts(t *testing.T) {
 	b.awaitRunning(1)
 	a.send(long, "k", amqp.Publishing{Body: []byte("1")})
 	b.expect("1")
+	equal(t, "the local channel's vhost", b.awaitRunning(1)[0].LocalChannel.VHost, b.vhost)
 	contains(t, n.call("GET", "/api/global-parameters/cluster_name", nil), "firemq@")
 
 	must(b.ch.QueueDeclare("q", true, false, false, false, nil))

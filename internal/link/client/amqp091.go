@@ -60,9 +60,9 @@ type reply struct {
 	args []byte
 }
 
-// OpenAMQP091 logs in over nc, which it owns from now on, and opens MainChannel. name is the
-// connection name. wake must not block.
-func OpenAMQP091(ctx context.Context, nc net.Conn, uri *linkdef.URI, name string, wake func()) (*AMQP091, error) {
+// OpenAMQP091 logs in over nc, which it owns from now on, and opens MainChannel. wake must
+// not block.
+func OpenAMQP091(ctx context.Context, nc net.Conn, uri *linkdef.URI, id Identity, wake func()) (*AMQP091, error) {
 	c := &AMQP091{replies: make(chan reply, 2)}
 	err := c.init(nc, uri, wake)
 	if err != nil {
@@ -70,7 +70,7 @@ func OpenAMQP091(ctx context.Context, nc net.Conn, uri *linkdef.URI, name string
 	}
 	frameMax := uint32(max(uri.Number("frame_max", 128<<10), amqp.MinFrameMax))
 	c.running.Go(func() { c.abort(c.read(frameMax)) })
-	err = c.login(ctx, uri, func() error { return c.handshake(uri, name, frameMax) })
+	err = c.login(ctx, uri, func() error { return c.handshake(uri, id, frameMax) })
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func OpenAMQP091(ctx context.Context, nc net.Conn, uri *linkdef.URI, name string
 }
 
 // handshake needs no context, because login aborts the socket.
-func (c *AMQP091) handshake(uri *linkdef.URI, name string, frameMax uint32) error {
+func (c *AMQP091) handshake(uri *linkdef.URI, id Identity, frameMax uint32) error {
 	ctx := context.Background()
 	c.send([]byte(amqp.ProtocolHeader))
 	var start amqp.ConnectionStart
@@ -95,7 +95,7 @@ func (c *AMQP091) handshake(uri *linkdef.URI, name string, frameMax uint32) erro
 		return fmt.Errorf("the peer offers the mechanisms %q; set auth_mechanism to one of them", start.Mechanisms)
 	}
 
-	c.Send(0, startOk(uri, name))
+	c.Send(0, startOk(uri, id))
 	var tune amqp.ConnectionTune
 	err = c.await(ctx, &tune)
 	if err != nil {
@@ -119,15 +119,15 @@ func (c *AMQP091) handshake(uri *linkdef.URI, name string, frameMax uint32) erro
 // negotiate returns the lower limit. The peer's is 0 if it has none.
 func negotiate[T uint16 | uint32](own, peer T) T { return min(own, cmp.Or(peer, own)) }
 
-func startOk(uri *linkdef.URI, name string) *amqp.ConnectionStartOk {
+func startOk(uri *linkdef.URI, id Identity) *amqp.ConnectionStartOk {
 	var capabilities table.Table
 	for _, c := range []string{"authentication_failure_close", "basic.nack", "connection.blocked", "consumer_cancel_notify", "publisher_confirms"} {
 		capabilities.Set(c, table.BoolValue(true))
 	}
 	m := &amqp.ConnectionStartOk{Mechanism: []byte(uri.Mechanism()), Locale: []byte("en_US")}
 	m.ClientProperties = table.Append(nil, table.Table{
-		{Name: "product", Value: table.StringValue(product)},
-		{Name: "connection_name", Value: table.StringValue(name)},
+		{Name: "product", Value: table.StringValue(id.Product)},
+		{Name: "connection_name", Value: table.StringValue(id.Name)},
 		{Name: "capabilities", Value: table.TableValue(capabilities)},
 	})
 	switch uri.Mechanism() {
@@ -141,9 +141,6 @@ func startOk(uri *linkdef.URI, name string) *amqp.ConnectionStartOk {
 	}
 	return m
 }
-
-// product is the client property of all links.
-const product = "FireMQ shovel"
 
 func plainResponse(uri *linkdef.URI) []byte {
 	return []byte("\x00" + uri.User + "\x00" + uri.Password())

@@ -60,9 +60,9 @@ type AMQP10 struct {
 	stall   *time.Timer // wakes the owner when Blocked changes
 }
 
-// OpenAMQP10 logs in over nc, which it owns from now on, and attaches a link. name is the container
-// ID and the link's name. wake must not block.
-func OpenAMQP10(ctx context.Context, nc net.Conn, uri *linkdef.URI, name string, t Terminus, wake func()) (*AMQP10, error) {
+// OpenAMQP10 logs in over nc, which it owns from now on, and attaches a link. id.Name is also the
+// container ID and the link's name. wake must not block.
+func OpenAMQP10(ctx context.Context, nc net.Conn, uri *linkdef.URI, id Identity, t Terminus, wake func()) (*AMQP10, error) {
 	c := &AMQP10{receiver: t.Prefetch > 0, limit: t.Limit, frameMax: uint32(max(uri.Number("max_frame_size", 128<<10), wire.MinMaxFrameSize))}
 	err := c.init(nc, uri, wake)
 	if err != nil {
@@ -70,7 +70,7 @@ func OpenAMQP10(ctx context.Context, nc net.Conn, uri *linkdef.URI, name string,
 	}
 	c.confirm = t.Confirm
 	c.wakeOnWrite = !c.receiver && !t.Confirm
-	err = c.login(ctx, uri, func() error { return c.handshake(uri, name, t) })
+	err = c.login(ctx, uri, func() error { return c.handshake(uri, id, t) })
 	if err != nil {
 		return nil, err
 	}
@@ -78,15 +78,15 @@ func OpenAMQP10(ctx context.Context, nc net.Conn, uri *linkdef.URI, name string,
 	return c, nil
 }
 
-func (c *AMQP10) handshake(uri *linkdef.URI, name string, t Terminus) error {
+func (c *AMQP10) handshake(uri *linkdef.URI, id Identity, t Terminus) error {
 	err := c.authenticate(uri)
 	if err != nil {
 		return err
 	}
 	idle := time.Duration(uri.Number("idle_time_out", 15_000)) * time.Millisecond
 	c.send([]byte(wire.HeaderAMQP))
-	c.sendFrame(wire.FrameAMQP, wire.Composite(wire.DescOpen, name, uri.Hostname(), c.frameMax, nil, uint32(idle.Milliseconds()),
-		nil, nil, nil, nil, wire.Map{wire.Symbol("product"), product, wire.Symbol("connection_name"), name}))
+	c.sendFrame(wire.FrameAMQP, wire.Composite(wire.DescOpen, id.Name, uri.Hostname(), c.frameMax, nil, uint32(idle.Milliseconds()),
+		nil, nil, nil, nil, wire.Map{wire.Symbol("product"), id.Product, wire.Symbol("connection_name"), id.Name}))
 	err = c.expectHeader(wire.HeaderAMQP)
 	if err == nil {
 		_, err = c.readUntil(wire.DescOpen)
@@ -106,7 +106,7 @@ func (c *AMQP10) handshake(uri *linkdef.URI, name string, t Terminus) error {
 	if err != nil {
 		return err
 	}
-	return c.attach(name, t)
+	return c.attach(id.Name, t)
 }
 
 func (c *AMQP10) authenticate(uri *linkdef.URI) error {
@@ -245,7 +245,7 @@ func (c *AMQP10) mayTransfer() bool {
 
 // transfer encodes the next frame of the first unsent message. mu is held.
 func (c *AMQP10) transfer() {
-	m := c.sent[len(c.sent)-c.unsent]
+	m := c.sent.All()[c.sent.Len()-c.unsent]
 	if c.partial == 0 {
 		c.deliveryCount++
 	}

@@ -72,7 +72,7 @@ func TestDeliveriesSurviveAnySplit(t *testing.T) {
 	for _, input := range []io.Reader{bytes.NewReader(stream), iotest.HalfReader(bytes.NewReader(stream)), iotest.DataErrReader(bytes.NewReader(stream))} {
 		c := play091(input)
 		err := c.read(200 << 10)
-		got := c.Receive(nil)
+		got := c.inbox.All()
 		if err != io.EOF || len(got) != len(bodies) {
 			t.Fatalf("got %d messages and %v", len(got), err)
 		}
@@ -160,7 +160,7 @@ func TestSilentPeer(t *testing.T) {
 					peer.Write(m.AppendFrame(nil, m.channel))
 				}
 			}()
-			c, err := OpenAMQP091(context.Background(), own, anyURI, "name", func() {})
+			c, err := OpenAMQP091(context.Background(), own, anyURI, Identity{}, func() {})
 			if err == nil {
 				<-c.done
 				err = c.Err()
@@ -175,8 +175,8 @@ func TestSilentPeer(t *testing.T) {
 
 func TestOtherProtocol(t *testing.T) {
 	const response = "HTTP/1.1 400 Bad Request\r\n"
-	_, err091 := OpenAMQP091(t.Context(), recording{Reader: strings.NewReader(response)}, anyURI, "", func() {})
-	_, err10 := OpenAMQP10(t.Context(), recording{Reader: strings.NewReader(response)}, anyURI, "", Terminus{}, func() {})
+	_, err091 := OpenAMQP091(t.Context(), recording{Reader: strings.NewReader(response)}, anyURI, Identity{}, func() {})
+	_, err10 := OpenAMQP10(t.Context(), recording{Reader: strings.NewReader(response)}, anyURI, Identity{}, Terminus{}, func() {})
 	if text := errors.Join(err091, err10).Error(); strings.Count(text, "check the URI's scheme") != 2 {
 		t.Error(text)
 	}
@@ -224,21 +224,22 @@ func BenchmarkForward(b *testing.B) {
 	}
 	input := new(bytes.Reader)
 	src, dest := play091(input), play091(nil)
-	var window []*Message
+	var window List
 	for i := 0; i < b.N; i += batch {
 		input.Reset(deliveries)
 		src.read(4096)
-		window = src.Receive(window[:0])
-		for _, m := range window {
+		src.Receive(&window)
+		for _, m := range window.All() {
 			dest.Publish(m)
 		}
 		dest.Flush()
 		dest.reportConfirm(uint64(i+batch), true, nil)
 		dest.Collect()
-		if !window[batch-1].Done {
+		if !window.All()[batch-1].Done {
 			b.Fatal("not confirmed")
 		}
-		src.Ack(window)
+		src.Ack(window.All())
+		window.Remove(batch)
 		dest.running.Wait()
 	}
 	src.running.Wait()

@@ -3,7 +3,6 @@ package client
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 )
 
@@ -67,19 +66,17 @@ func (s *socket) deliver(m *Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closing {
-		s.inbox = append(s.inbox, m)
+		s.inbox.Append(m)
 		s.held += m.size
 	}
 }
 
 // Receive appends the deliveries that have arrived since the last call.
-func (s *socket) Receive(dst []*Message) []*Message {
+func (s *socket) Receive(dst *List) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	dst = append(dst, s.inbox...)
-	clear(s.inbox)
-	s.inbox = s.inbox[:0]
-	return dst
+	dst.Append(s.inbox.All()...)
+	s.inbox.Remove(s.inbox.Len())
 }
 
 // release frees acknowledged messages. mu is held.
@@ -107,16 +104,16 @@ type tracker struct {
 
 	// Owned by the owner.
 	spare    []outcome
-	sent     []*Message             // from the first unfinished one on; finished ones are nil
+	sent     List                   // from the first unfinished one on; finished ones are nil
 	first    uint32                 // the sequence number of sent[0]
 	returned map[fingerprint]uint32 // the sequence number after the last one that each can belong to
 }
 
-func (t *tracker) next() uint32 { return t.first + uint32(len(t.sent)) }
+func (t *tracker) next() uint32 { return t.first + uint32(t.sent.Len()) }
 
 func (t *tracker) track(m *Message) {
 	m.Done, m.Err, m.end = false, nil, 0
-	t.sent = append(t.sent, m)
+	t.sent.Append(m)
 }
 
 // markEnd notes that the output buffer ends with m. mu is held.
@@ -140,19 +137,20 @@ func (t *tracker) collect(s *socket) {
 	for _, o := range t.spare {
 		t.apply(o)
 	}
-	for i := 0; !t.confirm && i < len(t.sent) && t.sent[i].end != 0 && t.sent[i].end <= written; i++ {
+	sent := t.sent.All()
+	for i := 0; !t.confirm && i < len(sent) && sent[i].end != 0 && sent[i].end <= written; i++ {
 		t.finish(i, nil)
 	}
-	for i := 0; failure != nil && i < len(t.sent); i++ {
+	for i := 0; failure != nil && i < len(sent); i++ {
 		t.finish(i, failure)
 	}
 	n := 0
-	for n < len(t.sent) && t.sent[n] == nil {
+	for n < len(sent) && sent[n] == nil {
 		n++
 	}
-	t.sent = slices.Delete(t.sent, 0, n)
+	t.sent.Remove(n)
 	t.first += uint32(n)
-	if len(t.sent) == 0 {
+	if t.sent.Len() == 0 {
 		t.returned = nil
 	}
 }
@@ -167,14 +165,14 @@ func (t *tracker) apply(o outcome) {
 		t.returned[o.returned] = t.next()
 	default:
 		last := int64(int32(o.last - t.first))
-		for i := max(0, last-int64(o.count)+1); i <= last && i < int64(len(t.sent)); i++ {
+		for i := max(0, last-int64(o.count)+1); i <= last && i < int64(t.sent.Len()); i++ {
 			t.finish(int(i), o.err)
 		}
 	}
 }
 
 func (t *tracker) finish(i int, err error) {
-	m := t.sent[i]
+	m := t.sent.All()[i]
 	if m == nil {
 		return
 	}
@@ -186,5 +184,5 @@ func (t *tracker) finish(i int, err error) {
 		}
 	}
 	m.Done, m.Err = true, err
-	t.sent[i] = nil
+	t.sent.All()[i] = nil
 }

@@ -44,6 +44,9 @@ var (
 	outputBuffers = sync.Pool{New: func() any { return new([]byte) }}
 )
 
+// Identity is how a connection describes itself to the peer.
+type Identity struct{ Product, Name string }
+
 // socket is the part of a connection that both protocols share.
 type socket struct {
 	raw     net.Conn // closing it never waits
@@ -66,7 +69,7 @@ type socket struct {
 	closed   bool
 	closing  bool // see DiscardDeliveries
 	awaiting bool // the owner waits for a reply, which may be behind any amount of deliveries
-	inbox    []*Message
+	inbox    List
 	held     int // bytes of the messages that are not acknowledged yet
 
 	out             *[]byte // nil if nothing is pending
@@ -110,6 +113,11 @@ func (s *socket) login(ctx context.Context, uri *linkdef.URI, handshake func() e
 	s.abort(err)
 	s.running.Wait()
 	return s.Err()
+}
+
+// Name returns the name that the peer gives the connection.
+func (s *socket) Name() string {
+	return s.raw.LocalAddr().String() + " -> " + s.raw.RemoteAddr().String()
 }
 
 // Err returns the reason why the connection no longer moves messages, or nil.
