@@ -86,6 +86,9 @@ func (ch *Channel) add(pub *publish) *Error {
 	if n := len(ch.pubs); len(pub.queues) == 1 && (n == 0 || !sameRoute(&ch.pubs[n-1], pub)) {
 		pub.queues[0].warm()
 	}
+	if ch.pubs == nil {
+		ch.pubs = c.begin().lendBatch()
+	}
 	ch.pubs = append(ch.pubs, *pub)
 	ch.collect()
 	if len(ch.pubs) >= maxPublishBatch {
@@ -117,7 +120,7 @@ func (ch *Channel) flush() {
 	}
 	ch.publish(t, ch.pubs)
 	clear(ch.pubs)
-	ch.pubs = ch.pubs[:0]
+	ch.pubs = t.takeBackBatch(ch.pubs)
 	ch.forgetRoutes(t)
 	ch.settleConfirms(t)
 	ch.pushBack()

@@ -35,6 +35,8 @@ type turn struct {
 	served []*Consumer
 	lists  [][]queue.Entry
 
+	batches [][]publish // see lendBatch
+
 	borrowed *deliveryScratch // holds the turn's own scratch space during a loan; else nil
 
 	disk   flow.Allowance
@@ -128,6 +130,30 @@ func (t *turn) takeBack(l []queue.Entry) {
 
 // listsKept is how many lists a turn keeps for later, each of at most dispatchBatch entries, 7 KiB.
 const listsKept = 8
+
+// lendBatch returns room for a channel's publishes until takeBackBatch. A channel that once
+// published a burst would otherwise keep 14 KiB.
+func (t *turn) lendBatch() []publish {
+	n := len(t.batches)
+	if n == 0 {
+		return nil
+	}
+	batch := t.batches[n-1]
+	t.batches[n-1] = nil
+	t.batches = t.batches[:n-1]
+	return batch
+}
+
+// takeBackBatch returns what the channel keeps of a cleared batch. That is all of a small one, and
+// of any for which the turn has no room, so that the channel does not allocate it again.
+func (t *turn) takeBackBatch(batch []publish) []publish {
+	const small = 16
+	if cap(batch) <= small || len(t.batches) == listsKept {
+		return batch[:0]
+	}
+	t.batches = append(t.batches, batch[:0])
+	return nil
+}
 
 // touch notes that p was staged into by this turn and must be flushed by it.
 func (t *turn) touch(p Peer) { t.dirty = append(t.dirty, p) }

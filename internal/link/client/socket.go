@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	smallBuffer = 2 << 10
+	smallBuffer = 512
 	largeBuffer = 132 << 10 // holds a frame of the default size
 	maxPooled   = 1 << 20   // larger output buffers are left to the garbage collector
 
