@@ -299,6 +299,10 @@ cluster-scale: test-binary
 migrate-million: test-binary rabbitmq
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -v -run='^TestInteropMigrate$$' -messages=1000000
 
+.PHONY: federate-million
+federate-million: test-binary rabbitmq
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -v -run='FederationSurvives' -federated=1000000
+
 kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)
 

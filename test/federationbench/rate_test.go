@@ -26,6 +26,7 @@ func BenchmarkRate(b *testing.B) {
 	b.Run("exchange/from-firemq", func(b *testing.B) { compare(b, exchangeTurn, fire, hosts) })
 	b.Run("queue/from-rabbitmq", func(b *testing.B) { compare(b, queueTurn, rabbit, hosts) })
 	b.Run("queue/from-firemq", func(b *testing.B) { compare(b, queueTurn, fire, hosts) })
+	b.Run("limit/rabbitmq", func(b *testing.B) { measureLimit(b, rabbit) })
 	b.Run("shovel/same-endpoints", func(b *testing.B) { compare(b, shovelTurn, fire, hosts) })
 }
 
@@ -47,6 +48,24 @@ func compare(b *testing.B, run turn, upstream *node, hosts [2]*node) {
 	b.ReportMetric(fire, "firemq-msg/s")
 	b.ReportMetric(rabbit, "rabbitmq-msg/s")
 	b.ReportMetric(ratio, "ratio")
+	b.ReportMetric(100*relativeError, "±%")
+}
+
+// measureLimit reports how fast an upstream delivers a backlog to a consumer that does nothing else.
+func measureLimit(b *testing.B, upstream *node) {
+	up := upstream.connect(b)
+	defer up.close()
+	var rates []float64
+	for b.Loop() {
+		name := rand.Text()[:8]
+		up.declareQueue(name, nil)
+		up.publish("", name, *backlog)
+		rates = append(rates, upstream.consume(b, name, *backlog))
+		up.deleteQueue(name)
+	}
+	rate, relativeError := geometricMean(rates)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(rate, "msg/s")
 	b.ReportMetric(100*relativeError, "±%")
 }
 
