@@ -113,7 +113,7 @@ type Options struct {
 	// nil: that is refused. It must not wait.
 	OnStop func()
 
-	// Log gets the log, with the part it comes from as "module": amqp, broker, cluster, fire, http, loop, tracing; nil: discarded.
+	// Log gets the log, with the part it comes from as "module": amqp, broker, cluster, federation, fire, http, loop, tracing; nil: discarded.
 	Log     *slog.Logger
 	Version string // shown to clients and operators
 	// OnReplay is told how far the recovery is, some times a second: the bytes of the journal that are

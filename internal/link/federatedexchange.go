@@ -256,8 +256,8 @@ func (s *exchangeSource) close(ctx context.Context, finished bool) {
 	defer s.Close()
 	s.bindings.unwatch()
 	if context.Cause(ctx) == errMoved { // the new address may be an alias, so the queue is kept
-		s.link.w.log.Warn("the link has a new cluster name or address; unless it still uses this queue, delete the queue on the "+
-			"previous upstream", "queue", s.current, "uri", s.link.w.snapshot().source)
+		s.link.w.log.Warn("the link has a new cluster name or address; if this queue stays without a consumer and no other "+
+			"downstream has the old name, delete it on the upstream", "queue", s.current, "uri", s.link.w.snapshot().source)
 	}
 	var obsolete []string
 	if context.Cause(ctx) == errRemoved && s.link.options.CleanupMode != "never" {

@@ -15,6 +15,7 @@ func TestInteropFederation(t *testing.T) {
 
 func TestInteropFederationSurvivesCrashes(t *testing.T) {
 	rabbit, _ := startRabbitMQ(t)
+	rabbit.call("PUT", "/api/cluster-name", object{"name": "rabbit"}) // otherwise its link resolves the host name per message
 	fire := startNamed(t, "fire")
 	crossWithFaults(t, rabbit, fire, crash(rabbit), crash(fire))
 	crossWithFaults(t, fire, rabbit, crash(fire), crash(rabbit))

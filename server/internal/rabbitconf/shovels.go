@@ -3,6 +3,7 @@ package rabbitconf
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/misspelt"
 )
 
 // shovelsKey has one key below it for each static shovel, whose value is the shovel's Erlang term.
@@ -105,6 +107,12 @@ func (d *dynamicForm) parse() (*linkdef.Shovel, error) {
 	return shovel, nil
 }
 
+// shovelKeys are the optional keys of both formats.
+var shovelKeys = []string{
+	"ack_mode", "reconnect_delay", "protocol", "declarations", "prefetch_count", "delete_after", "consumer_args",
+	"publish_fields", "publish_properties", "dest_exchange", "dest_routing_key", "add_forward_headers", "add_timestamp_header",
+}
+
 // parseShovel also returns the keys that it has not read. RabbitMQ ignores such keys too.
 func parseShovel(t Term) (shovel *linkdef.Shovel, ignored []string, err error) {
 	top := newProplist("", t, &err)
@@ -143,6 +151,11 @@ func parseShovel(t Term) (shovel *linkdef.Shovel, ignored []string, err error) {
 	shovel.ReconnectDelay = delay
 	for _, p := range []*proplist{top, src, dest} {
 		for _, key := range p.unread() {
+			// A default instead of the intended value can lose or misroute messages.
+			meant, similar := misspelt.Meant(key, shovelKeys)
+			if similar && meant != key {
+				return nil, nil, fmt.Errorf("%s%s: unsupported key; did you mean %s?", p.path, key, meant)
+			}
 			ignored = append(ignored, p.path+key)
 		}
 	}

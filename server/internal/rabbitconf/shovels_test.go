@@ -84,6 +84,7 @@ func TestInvalidShovels(t *testing.T) {
 		{legacyShovel, `<<"q">>`, "<<>>", "queue: an empty name needs"},
 		{legacyShovel, "{queue,", "{ack_mode, never}, {queue,", "ack_mode must be one of"},
 		{legacyShovel, "{queue,", "{queue, <<>>}, {queue,", "queue: duplicate key"},
+		{amqp10Shovel, "ack_mode", "ack_mod", "ack_mod: unsupported key; did you mean ack_mode?"},
 		{legacyShovel, "{broker, ", "{", "sources: expected a list of {key, value}"},
 		{legacyShovel, "delivery_mode", "mode", `publish_properties: unsupported keys ["mode"]`},
 		{amqp10Shovel, "target_address", "address", "destination.target_address must be a string"},
