@@ -14,9 +14,10 @@ import (
 
 // fields consumes the keys of a JSON object and keeps the first error.
 type fields struct {
-	rest  map[string]any
-	known []string
-	err   error
+	rest    map[string]any
+	known   []string
+	ignored []string // "key (reason)" for each key without effect
+	err     error
 }
 
 func decodeFields(value []byte) (*fields, error) {
@@ -159,6 +160,9 @@ func (f *fields) uris(key string, parse func(string) (*URI, error)) (all []*URI)
 		if err != nil {
 			f.fail("%s: %w", key, err)
 			return nil
+		}
+		if len(u.unknown) > 0 {
+			f.ignored = append(f.ignored, fmt.Sprintf("%s (unknown URI parameters %q)", key, u.unknown))
 		}
 		all = append(all, u)
 	}

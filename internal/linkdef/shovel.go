@@ -100,6 +100,7 @@ func ParseShovel(value []byte) (*Shovel, error) {
 	}
 	c.readSource(f)
 	c.readDestination(f)
+	c.Ignored = f.ignored
 	err = f.finish()
 	if err != nil {
 		return nil, err
@@ -137,7 +138,7 @@ func (f *fields) endpoint(side string) Endpoint {
 		}
 		return e
 	}
-	e.URIs = f.uris(side+"-uri", ParseURI)
+	e.URIs = f.uris(side+"-uri", parseAMQP091URI)
 	for _, u := range e.URIs {
 		u.Local = u.Local || e.Protocol == Local // RabbitMQ also ignores the host
 	}
@@ -179,7 +180,7 @@ func (c *Shovel) readDestination(f *fields) {
 	if c.Dest.Protocol == AMQP10 {
 		for _, key := range []string{"dest-properties", "dest-application-properties", "dest-message-annotations"} {
 			if len(f.object(key)) > 0 {
-				c.Ignored = append(c.Ignored, key+" (as in RabbitMQ 4.2, AMQP 1.0 messages are forwarded unchanged)")
+				f.ignored = append(f.ignored, key+" (as in RabbitMQ 4.2, AMQP 1.0 messages are forwarded unchanged)")
 			}
 		}
 		return

@@ -58,8 +58,9 @@ func ParseUpstream(value []byte, vhost string) (*Upstream, error) {
 		Options: f.options(defaultOptions),
 	}
 	if f.text("ha-policy", "") != "" {
-		u.Ignored = append(u.Ignored, "ha-policy (RabbitMQ 4 has no mirrored queues; set queue-type to quorum)")
+		f.ignored = append(f.ignored, "ha-policy (RabbitMQ 4 has no mirrored queues; set queue-type to quorum)")
 	}
+	u.Ignored = f.ignored
 	err = f.finish()
 	if err != nil {
 		return nil, err

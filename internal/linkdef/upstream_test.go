@@ -17,7 +17,7 @@ var upstreams = map[string]string{
 	`{"uri": "amqp://u:hunter2/@h"}`: "percent-encoded",
 	`{"uri": "amqps://h?password=a&hunter2"}`: "percent-encode",
 	`{"uri": "amqps://h?versions=tlsv1.1"}`:   "tlsv1.2 or tlsv1.3",
-	`{"uri": "amqp://h?sasl=anon"}`:           `"sasl" is unsupported`,
+	`{"uri": "amqps://h?cacertfil=f"}`:        "did you mean cacertfile?",
 	`{"uri": "amqp://", "max_hops": 2}`:       "did you mean max-hops?",
 	`{"uri": "amqp://", "max-hops": -1}`:      "max-hops must be an integer",
 	`{"uri": "amqp://", "expires": "1h"}`:     "expires must be an integer",
@@ -49,6 +49,15 @@ func wantError(t *testing.T, input string, err error, want string) {
 	if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2")) {
 		t.Errorf("%s: got %v, want %q", input, err, want)
 	}
+}
+
+func TestUnknownURIParameterIsReported(t *testing.T) {
+	summary, err := Check(ComponentUpstream, "/", "name", []byte(`{"uri": "amqp://h?locale=hunter2"}`))
+	if want := `uri (unknown URI parameters ["locale"])`; err != nil || strings.Join(summary.Ignored, "") != want {
+		t.Errorf("got %q and %v", summary.Ignored, err)
+	}
+	_, err = ParseURI("amqp://h?locale=en")
+	wantError(t, "ParseURI", err, "unsupported")
 }
 
 func TestSetOverridesItsUpstream(t *testing.T) {

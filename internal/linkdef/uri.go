@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/misspelt"
 )
 
 // URI is the address of an endpoint.
@@ -30,6 +31,7 @@ type URI struct {
 	password   string
 	query      url.Values
 	public     string
+	unknown    []string // the parameters that have no effect, here and in RabbitMQ
 }
 
 // parameterRules maps the URI parameters of a protocol to their valid values.
@@ -63,8 +65,16 @@ var (
 	errURI = errors.New("expected amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://..., with special characters percent-encoded")
 )
 
-// ParseURI parses an AMQP 0-9-1 URI. Its errors never quote the text.
-func ParseURI(text string) (*URI, error) { return parseURI(text, "/", amqp091Parameters) }
+// ParseURI parses an AMQP 0-9-1 URI without unknown parameters. Its errors never quote the text.
+func ParseURI(text string) (*URI, error) {
+	u, err := parseAMQP091URI(text)
+	if err == nil && len(u.unknown) > 0 {
+		return nil, fmt.Errorf("the URI parameter %q is unsupported", u.unknown[0])
+	}
+	return u, err
+}
+
+func parseAMQP091URI(text string) (*URI, error) { return parseURI(text, "/", amqp091Parameters) }
 
 // LocalURI returns the address of a vhost of the link's own broker.
 func LocalURI(vhost string) *URI {
@@ -114,7 +124,7 @@ func parseURI(text, defaultVHost string, rules parameterRules) (*URI, error) {
 	if len(u.VHost) > table.MaxName {
 		return nil, errURI
 	}
-	u.query, err = parseQuery(p.RawQuery, rules)
+	err = u.parseQuery(p.RawQuery, rules)
 	if err != nil {
 		return nil, err
 	}
@@ -124,24 +134,38 @@ func parseURI(text, defaultVHost string, rules parameterRules) (*URI, error) {
 // keyPassword matches the one parameter in which RabbitMQ's literal plus sign matters.
 var keyPassword = regexp.MustCompile(`(^|&)password=[^&]*`)
 
-func parseQuery(raw string, rules parameterRules) (url.Values, error) {
+func (u *URI) parseQuery(raw string, rules parameterRules) (err error) {
 	raw = keyPassword.ReplaceAllStringFunc(raw, func(s string) string { return strings.ReplaceAll(s, "+", "%2B") })
-	query, err := url.ParseQuery(raw)
+	u.query, err = url.ParseQuery(raw)
 	if err != nil {
-		return nil, errURI
+		return errURI
 	}
-	for _, key := range slices.Sorted(maps.Keys(query)) {
+	for _, key := range slices.Sorted(maps.Keys(u.query)) {
 		valid := cmp.Or(rules[key], commonParameters[key])
-		switch {
-		case valid == nil && query.Has("password"): // the key may be part of a password with an &
-			return nil, errors.New("a URI parameter is unsupported; percent-encode special characters in password")
-		case valid == nil:
-			return nil, fmt.Errorf("the URI parameter %q is unsupported", key)
-		case !valid.MatchString(query.Get(key)):
-			return nil, fmt.Errorf("the URI parameter %q has an invalid value; expected %s", key, expected(key, valid))
+		if valid == nil {
+			err = u.noteUnknown(key, rules)
+		} else if !valid.MatchString(u.query.Get(key)) {
+			err = fmt.Errorf("the URI parameter %q has an invalid value; expected %s", key, expected(key, valid))
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return query, nil
+	return nil
+}
+
+// noteUnknown accepts a parameter as RabbitMQ does, unless it looks like a mistake.
+func (u *URI) noteUnknown(key string, rules parameterRules) error {
+	if u.query.Has("password") { // the key may be a part of a password with an &
+		return errors.New("a URI parameter is unsupported; percent-encode special characters in password")
+	}
+	known := slices.Concat(slices.Sorted(maps.Keys(rules)), slices.Sorted(maps.Keys(commonParameters)))
+	meant, similar := misspelt.Meant(key, known)
+	if similar {
+		return fmt.Errorf("the URI parameter %q is unsupported; did you mean %s?", key, meant)
+	}
+	u.unknown = append(u.unknown, key)
+	return nil
 }
 
 func expected(key string, valid *regexp.Regexp) string {

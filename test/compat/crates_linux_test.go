@@ -28,8 +28,8 @@ var crates = []struct {
 	args   []string // for cargo
 	passed int      // how many of the tests FireMQ passes
 }{
-	{"rabbitmq_http_client", []string{"--all-features"}, 208},
-	{"rabbitmqadmin", nil, 210},
+	{"rabbitmq_http_client", []string{"--all-features"}, 230},
+	{"rabbitmqadmin", nil, 267},
 }
 
 // TestCrates runs the integration tests that RabbitMQ's own management tools come with, but for those that

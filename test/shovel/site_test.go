@@ -86,7 +86,9 @@ func (s *site) awaitRunning(count int) []api.FederationLink {
 
 func (s *site) awaitError(part string) {
 	s.t.Helper()
-	s.awaitLinks(part, func(links []api.FederationLink) bool { return len(links) == 1 && strings.Contains(links[0].Error, part) })
+	s.awaitLinks(part, func(links []api.FederationLink) bool {
+		return len(links) == 1 && strings.Contains(links[0].Error, part)
+	})
 }
 
 // subscribe binds the queue "in" to x.
