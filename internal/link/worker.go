@@ -42,11 +42,11 @@ type worker struct {
 	uris      []*linkdef.URI
 	flow      linkdef.Flow
 	role      role
-	// declaresQueue: connecting to the destination declares the queue that receives all messages.
-	declaresQueue bool
-	noun          string // "shovel" or "federation link"
-	name          string // of its connections
-	log           *slog.Logger
+	noun      string // "shovel" or "federation link"
+	name      string // of its connections
+	log       *slog.Logger
+
+	declaresQueue bool // connecting to the destination declares the queue that receives all messages
 
 	wake   chan struct{}
 	cancel context.CancelCauseFunc

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// sessionWindow sets no limit, because link credit and maxHeld bound the input.
+	// sessionWindow sets no limit, because link credit and the budget bound the input.
 	sessionWindow uint32 = math.MaxInt32
 	// durableTerminus makes a peer that creates a queue for an address create a durable one.
 	durableTerminus uint32 = 1

@@ -73,6 +73,7 @@ func TestDeliveriesSurviveAnySplit(t *testing.T) {
 		c := play091(input)
 		err := c.read(200 << 10)
 		got := c.inbox.All()
+		c.awaitEnd()
 		if err != io.EOF || len(got) != len(bodies) {
 			t.Fatalf("got %d messages and %v", len(got), err)
 		}
@@ -82,6 +83,39 @@ func TestDeliveriesSurviveAnySplit(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestConsumersShareABudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const consumers, size = 40, 100 << 10
+		stream := bytes.Repeat(appendContent(nil, new(amqp.BasicDeliver), make([]byte, size), 4096), 2*maxHeld/size)
+		var all []*AMQP091
+		for range consumers {
+			c := play091(bytes.NewReader(stream))
+			c.running.Go(func() { c.read(4096) })
+			all = append(all, c)
+			synctest.Wait()
+		}
+		first, last := all[0], all[consumers-1]
+		if first.held < maxHeld || first.held > maxHeld+2*largeBuffer || last.held < minHeld || last.held > minHeld+2*largeBuffer {
+			t.Errorf("the first consumer holds %d bytes and the last %d", first.held, last.held)
+		}
+		var window List
+		last.Receive(&window)
+		last.Ack(window.All())
+		synctest.Wait()
+		if last.inbox.Len() == 0 {
+			t.Error("the other consumers stop the last one")
+		}
+		for _, c := range all {
+			c.DiscardDeliveries()
+			c.abort(errClosed)
+			c.awaitEnd()
+		}
+		if n := heldInProcess.Load(); n != 0 {
+			t.Errorf("%d bytes are held after the end", n)
+		}
+	})
 }
 
 func TestConfirms(t *testing.T) {
@@ -185,7 +219,7 @@ func TestOtherProtocol(t *testing.T) {
 // finish checks that a connection's failure leaves no publish without a result.
 func finish(t *testing.T, s *socket, c interface{ Collect() }, m *Message, err error) {
 	s.abort(err)
-	s.running.Wait()
+	s.awaitEnd()
 	c.Collect()
 	if err == nil || !m.Done {
 		t.Fatalf("the input ended with %v; the publish is done: %t", err, m.Done)

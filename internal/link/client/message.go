@@ -85,6 +85,7 @@ func (s *socket) release(acknowledged []*Message) {
 		s.held -= m.size
 		m.free()
 	}
+	s.publish()
 	s.room.Signal()
 }
 

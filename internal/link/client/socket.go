@@ -25,11 +25,6 @@ const (
 	largeBuffer = 132 << 10 // holds a frame of the default size
 	maxPooled   = 1 << 20   // larger output buffers are left to the garbage collector
 
-	// maxHeld is the size of unacknowledged messages at which a consumer stops reading. Otherwise a
-	// window of large messages could raise the memory alarm that blocks their destination. Only
-	// complete messages count, so a larger message still passes.
-	maxHeld = 8 << 20
-
 	// CloseTimeout is how long Close waits for the peer to process what was sent.
 	CloseTimeout      = 2 * time.Second
 	closeReplyTimeout = 100 * time.Millisecond
@@ -70,7 +65,7 @@ type socket struct {
 	closing  bool // see DiscardDeliveries
 	awaiting bool // the owner waits for a reply, which may be behind any amount of deliveries
 	inbox    List
-	held     int // bytes of the messages that are not acknowledged yet
+	budget
 
 	out             *[]byte // nil if nothing is pending
 	writing         bool
@@ -111,7 +106,7 @@ func (s *socket) login(ctx context.Context, uri *linkdef.URI, handshake func() e
 		return nil
 	}
 	s.abort(err)
-	s.running.Wait()
+	s.awaitEnd()
 	return s.Err()
 }
 
@@ -164,7 +159,16 @@ func (s *socket) shutdown(handshake func()) {
 	s.DiscardDeliveries()
 	handshake()
 	s.abort(errClosed)
+	s.awaitEnd()
+}
+
+// awaitEnd follows abort. It waits for the goroutines and returns the budget.
+func (s *socket) awaitEnd() {
 	s.running.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.held = 0
+	s.publish()
 }
 
 // DiscardDeliveries prepares for Close. Further deliveries stay unacknowledged and use no memory.
@@ -237,7 +241,7 @@ func (s *socket) pause() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.held >= maxHeld && !s.awaiting && !s.closing && !s.closed {
+	for s.full() && !s.awaiting && !s.closing && !s.closed {
 		s.paused = true
 		s.room.Wait()
 	}
