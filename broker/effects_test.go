@@ -33,6 +33,12 @@ func keyEffects() []keyEffect {
 		}
 		return n.takeAll("q")
 	}
+	federated := func(n *testNode) (names string) {
+		for _, f := range n.b.Federated() {
+			names += f.Name + " from " + f.Value
+		}
+		return names
+	}
 	dedup := needs(enabled("x-message-deduplication"))
 	return []keyEffect{
 		{number("message-ttl", 10), nil, contents, ""},
@@ -82,6 +88,9 @@ func keyEffects() []keyEffect {
 			n.publish("q", "", "a")
 			return n.takeAll("other")
 		}, "a"},
+		{word("federation-upstream", "u"), nil, federated, "q from u"},
+		{word("federation-upstream-set", "u"), nil, federated, "q from u"},
+		{word("federation-upstream-pattern", "u"), nil, federated, "q from u"},
 		{key: number("max-in-memory-length", 1)},
 		{key: number("max-in-memory-bytes", 1)},
 		{key: word("queue-mode", "lazy")},

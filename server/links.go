@@ -39,7 +39,7 @@ func (d *linkDialer) dial(ctx context.Context, uri *linkdef.URI, p broker.Parame
 	if err != nil || !auth.IsLocal(nc.RemoteAddr()) {
 		return nc, err
 	}
-	err = d.checkLoopbackUser(uri, p.Owner)
+	err = d.checkLoopbackUser(uri, p)
 	if err != nil {
 		nc.Close()
 	}
@@ -47,22 +47,21 @@ func (d *linkDialer) dial(ctx context.Context, uri *linkdef.URI, p broker.Parame
 }
 
 // checkLoopbackUser keeps a remote policymaker from using guest through the broker's own address.
-func (d *linkDialer) checkLoopbackUser(uri *linkdef.URI, owner string) error {
-	if owner == "" {
+func (d *linkDialer) checkLoopbackUser(uri *linkdef.URI, p broker.Parameter) error {
+	if p.Owner == "" {
 		return nil
 	}
 	if mechanism := uri.Mechanism(); mechanism == "ANONYMOUS" || mechanism == "" {
-		return errors.New("only an administrator's link may log in anonymously on this host; put a user and password in the URI")
+		return errors.New("only an administrator's shovel may log in anonymously on this host; put a user and password in the URI")
 	}
 	_, stored := d.b.Users().User(uri.User)
 	if stored && d.s.opt.usesBackend(auth.InternalLoopback) || d.b.Users().LoopbackOnly(uri.User, nil) != nil {
-		return fmt.Errorf("only an administrator's link may log in as the loopback user '%s'", uri.User)
+		return fmt.Errorf("only an administrator's %s may log in as the loopback user '%s'", p.Component, uri.User)
 	}
 	return nil
 }
 
 func (d *linkDialer) dialLocal(uri *linkdef.URI, p broker.Parameter) (net.Conn, error) {
-	owner := p.Owner
 	kind := strings.TrimSuffix(p.Component, "-upstream") // shovel or federation
 	o := d.s.limits.Load().amqp
 	o.OnlyQueue = uri.OnlyQueue
@@ -70,17 +69,17 @@ func (d *linkDialer) dialLocal(uri *linkdef.URI, p broker.Parameter) (net.Conn, 
 	case d.s.member == nil && d.s.Suspended():
 		return nil, errors.New("client listeners are suspended")
 	case uri.HasLogin:
-		err := d.checkLoopbackUser(uri, owner)
+		err := d.checkLoopbackUser(uri, p)
 		if err != nil {
 			return nil, err
 		}
-	case owner == "":
+	case p.Owner == "":
 		everything := []string{"configure:*/*", "write:*/*", "read:*/*", "tag:impersonator"}
 		o.User = broker.UserOf(auth.TokenUser("("+kind+")", everything, time.Now().AddDate(100, 0, 0)))
 	default:
-		u, ok := d.b.Users().User(owner)
+		u, ok := d.b.Users().User(p.Owner)
 		if !ok {
-			return nil, fmt.Errorf("the link's owner '%s' does not exist; set the shovel or upstream again", owner)
+			return nil, fmt.Errorf("the link's owner '%s' does not exist; set the %s again", p.Owner, p.Component)
 		}
 		o.User = broker.UserOf(u)
 	}

@@ -153,6 +153,8 @@ func TestPermissions(t *testing.T) {
 		maker.setShovel(object{"src-uri": uri})
 		n.awaitReason("loopback user")
 	}
+	maker.setShovel(over10("src", n, "a", object{"src-uri": withoutCredentials(n.amqp)}))
+	n.awaitReason("anonymously")
 	maker.setShovel(object{"src-uri": "amqp://maker:wrong@", "reconnect-delay": 0})
 	n.await("termination", func(s api.Shovel) bool { return s.State == "terminated" })
 
