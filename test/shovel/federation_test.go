@@ -261,7 +261,9 @@ func runScenarios(t *testing.T, upstream, downstream *node) {
 		t.Run(name, func(t *testing.T) {
 			at := func(n node) *site {
 				n.t = t
-				return newSite(n)
+				s := newSite(n)
+				t.Cleanup(func() { s.call("DELETE", "/api/vhosts/"+s.vhost, nil) }) // ends its links
+				return s
 			}
 			scenario(t, at(*upstream), at(*downstream), at(*upstream))
 		})

@@ -2,6 +2,7 @@ package shovel_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -71,6 +72,9 @@ func (s *site) awaitLinks(what string, ok func([]api.FederationLink) bool) (link
 		_, text := s.request("GET", "/api/federation-links", nil)
 		links = nil
 		err := json.Unmarshal(text, &links)
+		if _, mismatch := errors.AsType[*json.UnmarshalTypeError](err); mismatch && text[0] == '[' {
+			err = nil // RabbitMQ has other types in local_channel, and the remaining fields are decoded
+		}
 		links = slices.DeleteFunc(links, func(l api.FederationLink) bool { return l.VHost != s.vhost })
 		return err == nil && ok(links)
 	})
