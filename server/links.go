@@ -35,7 +35,7 @@ func (d *linkDialer) dial(ctx context.Context, uri *linkdef.URI, p broker.Parame
 	if uri.Local {
 		return d.dialLocal(uri, p)
 	}
-	nc, err := (&net.Dialer{Timeout: uri.Timeout()}).DialContext(ctx, "tcp", uri.Address())
+	nc, err := uri.DialTCP(ctx)
 	if err != nil || !auth.IsLocal(nc.RemoteAddr()) {
 		return nc, err
 	}

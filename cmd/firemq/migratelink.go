@@ -24,7 +24,7 @@ func dialURI(ctx context.Context, uri *linkdef.URI) (_ net.Conn, unwatch func() 
 	if err != nil {
 		return nil, nil, err
 	}
-	nc, err := (&net.Dialer{Timeout: uri.Timeout()}).DialContext(ctx, "tcp", uri.Address())
+	nc, err := uri.DialTCP(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

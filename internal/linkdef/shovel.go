@@ -1,5 +1,5 @@
-// Package linkdef parses and validates the definitions of shovels and federation upstreams. It opens
-// no connection and imports no AMQP client. No error contains a password.
+// Package linkdef parses and validates the definitions of shovels and federation upstreams. Validation
+// opens no file or connection, and the package imports no AMQP client. No error contains a password.
 package linkdef
 
 import (

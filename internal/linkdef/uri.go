@@ -2,6 +2,7 @@ package linkdef
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -183,6 +184,11 @@ func (u *URI) String() string { return u.public }
 
 // Address returns HOST:PORT.
 func (u *URI) Address() string { return net.JoinHostPort(u.host, u.port) }
+
+// DialTCP connects to the URI's host.
+func (u *URI) DialTCP(ctx context.Context) (net.Conn, error) {
+	return (&net.Dialer{Timeout: u.Timeout()}).DialContext(ctx, "tcp", u.Address())
+}
 
 // Password returns the user's password.
 func (u *URI) Password() string { return u.password }
