@@ -105,7 +105,9 @@ func TestAlarm(t *testing.T) {
 			}
 			return false
 		})
-		s.sender("/queues/" + queue) // a round trip, which follows the withdrawal of credit
+		// The turn that answers the first attach can withdraw the credit after that answer.
+		s.sender("/queues/" + queue)
+		s.sender("/queues/" + queue)
 		brief, cancel := context.WithTimeout(s.ctx, 300*time.Millisecond)
 		defer cancel()
 		if sender.Send(brief, durable("blocked"), nil) == nil {
