@@ -104,7 +104,9 @@ pub struct ConnectOptions {
     /// A PEM file with certificates that the broker's is verified with, besides the system's: its own if it signed
     /// itself.
     pub ca_file: Option<PathBuf>,
-    /// Replaces the default configuration of TLS, and `ca_file` with it.
+    /// PEM files with a certificate chain and its private key, for mutual TLS. They are read on every reconnection.
+    pub client_cert: Option<(PathBuf, PathBuf)>,
+    /// Replaces the default configuration of TLS, and `ca_file` and `client_cert` with it.
     pub tls: Option<Arc<rustls::ClientConfig>>,
     /// Is told of what belongs to no call.
     pub on_event: Option<EventHandler>,
@@ -126,6 +128,7 @@ impl fmt::Debug for ConnectOptions {
             .field("timeout", &self.timeout)
             .field("reconnect", &self.reconnect)
             .field("ca_file", &self.ca_file)
+            .field("client_cert", &self.client_cert)
             .finish_non_exhaustive()
     }
 }
@@ -220,6 +223,7 @@ impl ConnectOptions {
             timeout: Duration::from_secs(10),
             reconnect: Some(Reconnect::default()),
             ca_file: None,
+            client_cert: None,
             tls: None,
             on_event: None,
         };

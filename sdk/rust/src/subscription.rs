@@ -1,5 +1,5 @@
 use std::fmt;
-use std::future::poll_fn;
+use std::future::{poll_fn, Future};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -48,8 +48,11 @@ impl Subscription {
 
     /// Ends the subscription. Messages that were received but not handed out go back to the queue; with `no_ack`,
     /// [`next`](Subscription::next) gives them still. Those that were handed out may still be settled.
-    pub async fn unsubscribe(&mut self) -> Result<(), Error> {
-        self.client.request(&[], Request::Unsubscribe { sub: self.id }).await.map(drop)
+    ///
+    /// The future does not borrow the subscription, so `next` can wait at the same time.
+    pub fn unsubscribe(&mut self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
+        let (client, sub) = (self.client.clone(), self.id);
+        async move { client.request(&[], Request::Unsubscribe { sub }).await.map(drop) }
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Message>> {

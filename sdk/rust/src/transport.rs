@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::client::{verify_server_name, WebPkiServerVerifier};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{self, crypto, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_rustls::TlsConnector;
@@ -343,9 +343,25 @@ async fn tls(o: &ConnectOptions) -> Result<Arc<ClientConfig>, Error> {
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .dangerous() // what is added to the usual verification is in Verifier
-        .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_no_client_auth();
-    Ok(Arc::new(config))
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let Some((cert, key)) = o.client_cert.clone() else {
+        return Ok(Arc::new(config.with_no_client_auth()));
+    };
+    let (chain, key) = tokio::task::spawn_blocking(move || identity(&cert, &key)).await.map_err(io::Error::other)??;
+    match config.with_client_auth_cert(chain, key) {
+        Ok(config) => Ok(Arc::new(config)),
+        Err(e) => Err(Error::Invalid(format!("cannot use the client certificate: {e}; check that it matches the key"))),
+    }
+}
+
+/// Omits the parser's error for the key, because it can quote a line of the file.
+fn identity(cert: &Path, key: &Path) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {
+    let unreadable = |what: &str, path: &Path| {
+        Error::Invalid(format!("cannot load the client {what}: {} must be a readable PEM file", path.display()))
+    };
+    let chain = CertificateDer::pem_file_iter(cert).and_then(Iterator::collect);
+    let chain = chain.map_err(|_| unreadable("certificate", cert))?;
+    Ok((chain, PrivateKeyDer::from_pem_file(key).map_err(|_| unreadable("key", key))?))
 }
 
 /// Verifies the broker's certificate in the usual way, and besides accepts one that is itself in the file of those
