@@ -375,3 +375,5 @@ profile: build
 
 clean:
 	rm -rf firemq dist .cache $(addsuffix /node_modules,.ci/lint examples/javascript examples/typescript sdk/ts test/amqp10 test/compat/node test/ui) $(addsuffix /dist,examples/typescript sdk/ts)
+
+include $(wildcard sdk/*/sdk.mk)

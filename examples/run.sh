@@ -17,6 +17,9 @@ for program in hello work_queues publish_subscribe routing topics rpc; do
   run go run "./examples/go/$program"
   run ".cache/cargo/debug/$program"
 done
+for program in hello work_queues; do
+  run ".cache/c/bin/$program"
+done
 run go run ./examples/go/amqp_hello
 run go run ./examples/go/amqp10_hello
 run go run ./examples/go/stream_replay

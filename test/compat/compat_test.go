@@ -116,6 +116,11 @@ func TestExamples(t *testing.T) {
 			check(t, tutorial.lines, filepath.Join(cargoTarget(), "debug", tutorial.name))
 		})
 	}
+	for _, tutorial := range tutorials[:2] {
+		t.Run("c/"+tutorial.name, func(t *testing.T) {
+			check(t, tutorial.lines, brokertest.Need(t, ".cache", "c", "bin", tutorial.name))
+		})
+	}
 	t.Run("go/amqp10_hello", func(t *testing.T) {
 		check(t, tutorials[0].lines, filepath.Join(programs, "amqp10_hello"))
 	})
@@ -131,7 +136,7 @@ func TestEveryExampleRuns(t *testing.T) {
 	for _, tutorial := range tutorials {
 		known[tutorial.name] = true
 	}
-	for _, pattern := range []string{"python/*.py", "python-sdk/*.py", "javascript/*.mjs", "typescript/*.ts", "rust/src/bin/*.rs", "go/*"} {
+	for _, pattern := range []string{"python/*.py", "python-sdk/*.py", "javascript/*.mjs", "typescript/*.ts", "rust/src/bin/*.rs", "go/*", "c/*.c"} {
 		files, err := filepath.Glob(filepath.Join(brokertest.Root(), "examples", filepath.FromSlash(pattern)))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no examples match %s (%v)", pattern, err)

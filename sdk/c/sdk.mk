@@ -1,0 +1,44 @@
+# The C SDK. Its crate belongs to the workspace in sdk/rust, so that dependencies compile once.
+# $(C_SDK) is a debug build installed under .cache/c, for the tests of C and of the bindings.
+# $(C_SDK_RELEASE) is an optimised build under .cache/c-release, for benchmarks.
+C_SDK         = .cache/c/.installed
+C_SDK_RELEASE = .cache/c-release/.installed
+C_CRATE       = sdk/c/Cargo.toml $(wildcard sdk/c/src/*.rs)
+C_PACKAGE     = sdk/c/install.sh sdk/c/include/firemq.h $(wildcard sdk/c/*.in)
+C_EXAMPLES    = $(patsubst examples/c/%.c,.cache/c/bin/%,$(wildcard examples/c/*.c))
+C_FLAGS       = -std=c11 -O2 -g -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Werror
+CBINDGEN      = cbindgen --quiet --config sdk/c/cbindgen.toml sdk/c/src/lib.rs
+
+.PHONY: c-header c-lint c-lint-deps
+
+deps examples-deps: $(C_EXAMPLES)
+lint-deps: c-lint-deps
+lint: c-lint
+
+.cache/cargo/.sdk: $(C_CRATE)
+
+$(C_SDK): .cache/cargo/.sdk $(C_PACKAGE)
+	FIREMQ_BUILD_DIR=.cache/cargo/debug sdk/c/install.sh $(@D)
+	touch $@
+
+$(C_SDK_RELEASE): $(C_CRATE) $(C_PACKAGE) $(shell git ls-files sdk/rust 2>/dev/null || :)
+	CARGO_TARGET_DIR=.cache/cargo sdk/c/install.sh $(@D)
+	touch $@
+
+# $(call c-link,PREFIX) builds $@ from the C prerequisites and the library under PREFIX.
+c-link = mkdir -p $(@D) && $(CC) $(C_FLAGS) -I$(1)/include -o $@ $(filter %.c,$^) \
+	-L$(1)/lib -Wl,-rpath,$(CURDIR)/$(1)/lib -lfiremq
+
+$(C_EXAMPLES): .cache/c/bin/%: examples/c/%.c $(C_SDK)
+	$(call c-link,.cache/c)
+
+c-header: c-lint-deps
+	$(CBINDGEN) --output sdk/c/include/firemq.h
+
+c-lint-deps:
+	@$(call debian,cbindgen,cbindgen)
+
+# .ci/lint/run runs clippy.
+c-lint: c-lint-deps
+	cargo fmt --check --manifest-path sdk/c/Cargo.toml
+	@$(CBINDGEN) | diff -u sdk/c/include/firemq.h - || { echo "firemq.h is out of date: run make c-header"; exit 1; }
