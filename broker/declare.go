@@ -284,7 +284,7 @@ func compareQueue(q *Queue, d *QueueDeclare) *Error {
 	case q.autoDelete != d.AutoDelete:
 		return differ("auto_delete", d.AutoDelete, q.autoDelete)
 	}
-	if text, ok := policy.Equivalent(q.args, d.Args, queueName(q.name, q.vhost)); !ok {
+	if text, ok := policy.Equivalent(q.arguments(), d.Args, queueName(q.name, q.vhost)); !ok {
 		return refuse(PreconditionFailed, "%s", text)
 	}
 	return nil

@@ -70,7 +70,7 @@ func (q *Queue) federatingPolicy() *policy.Policy {
 	if s == nil || !federates(s.User) || q.isStream {
 		return nil
 	}
-	_, internal := q.args.Get(policy.InternalPurpose)
+	_, internal := q.arguments().Get(policy.InternalPurpose)
 	if internal {
 		return nil
 	}
@@ -89,7 +89,7 @@ func (f Federated) Exchange() ExchangeDeclare {
 // Queue returns the declaration of a federated queue.
 func (f Federated) Queue() QueueDeclare {
 	q := f.queue
-	return QueueDeclare{Name: q.name, Durable: q.declared, AutoDelete: q.autoDelete, Args: q.args}
+	return QueueDeclare{Name: q.name, Durable: q.declared, AutoDelete: q.autoDelete, Args: q.arguments()}
 }
 
 // bindingWatcher is called under the topology lock.

@@ -36,7 +36,7 @@ type LoginOptions struct {
 	CertificateUsers func(*x509.Certificate) []string
 
 	// Anonymous applies to clients without credentials, unless their protocol has its own value.
-	Anonymous, AnonymousMQTT, AnonymousSTOMP Anonymous
+	Anonymous, AnonymousMQTT, AnonymousSTOMP, AnonymousKafka Anonymous
 }
 
 // Anonymous has the credentials of clients that send none. With the zero value, a local client is
@@ -239,6 +239,8 @@ func (b *Broker) AnonymousLogin(info *ConnInfo) (Anonymous, error) {
 		a = cmp.Or(b.opt.Login.AnonymousMQTT, a)
 	} else if info.isSTOMP() {
 		a = cmp.Or(b.opt.Login.AnonymousSTOMP, a)
+	} else if info.Protocol == ProtocolKafka {
+		a = cmp.Or(b.opt.Login.AnonymousKafka, a)
 	}
 	switch {
 	case a.Off:
@@ -287,6 +289,9 @@ func (c *Conn) setToken(u *auth.User) {
 
 // UsesToken reports whether the connection logged in with an access token.
 func (c *Conn) UsesToken() bool { return c.token.user != nil }
+
+// TokenExpiry returns when the connection's access token expires. UsesToken must be true.
+func (c *Conn) TokenExpiry() time.Time { return c.token.user.Expires() }
 
 // Refresh replaces the connection's token with one from VerifyToken. Errors: NotAllowed.
 func (c *Conn) Refresh(u *auth.User) *Error {

@@ -57,9 +57,10 @@ type effective struct {
 }
 
 func (p *policies) settle(q *Queue) *effective {
-	e := &effective{Settings: *q.own, Governing: p.governing(q.b, q.vhost, policy.Target(q.own.Type), q.name)}
+	own := q.ownSettings()
+	e := &effective{Settings: *own, Governing: p.governing(q.b, q.vhost, policy.Target(own.Type), q.name)}
 	if len(e.Definition) > 0 {
-		e.Settings = q.own.With(e.Definition)
+		e.Settings = own.With(e.Definition)
 	}
 	return e
 }
@@ -70,7 +71,7 @@ func (q *Queue) DeliveryLimit() int64 { return q.settings.Load().Config.Delivery
 // Ignored describes the queue's arguments and policy keys that have no effect.
 func (q *Queue) Ignored() []string {
 	s := q.settings.Load()
-	return s.Ignored(q.args, s.Definition)
+	return s.Ignored(q.arguments(), s.Definition)
 }
 
 // PutPolicy makes or replaces the policy of that name in its vhost and applies it at once to what

@@ -57,7 +57,7 @@ type QueueDef struct {
 }
 
 func (q *Queue) definition() *QueueDef {
-	return &QueueDef{VHost: q.vhost, Name: q.name, ID: q.id, AutoDelete: q.autoDelete, Args: q.args}
+	return &QueueDef{VHost: q.vhost, Name: q.name, ID: q.id, AutoDelete: q.autoDelete, Args: q.arguments()}
 }
 
 // Snapshot gives the durable state now. Before it is written where a start would find it, the caller

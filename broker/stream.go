@@ -3,6 +3,7 @@ package broker
 import (
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
@@ -23,7 +24,8 @@ const (
 	filterHeader = "x-stream-filter-value"
 	offsetHeader = "x-stream-offset"
 
-	trackedMemory = 512 // estimated bytes of a stored offset or sequence
+	trackedMemory  = 512 // estimated bytes of a stored offset or sequence
+	producerMemory = 160 // likewise, of an idempotent Kafka producer
 )
 
 // streams is the state that all streams of a broker share.
@@ -32,9 +34,11 @@ type streams struct {
 	feeds sync.WaitGroup
 }
 
-// streamState is the part of a Queue that only a stream has. Queue.mu guards all but log.
+// streamState is the part of a Queue that only a stream has. Queue.mu guards all but the first
+// two fields.
 type streamState struct {
 	log        *stream.Log
+	altered    atomic.Pointer[alteredArguments]
 	groups     map[string]*consumerGroup
 	publishers map[*StreamPublisher]struct{}
 	exclusive  bool // it has an exclusive consumer
@@ -89,7 +93,7 @@ func (q *Queue) configureStream() {
 	}
 	s := q.settings.Load()
 	c := stream.Config{Definition: definition, MaxBytes: s.Config.MaxBytes}
-	c.MaxAge, c.SegmentBytes = policy.StreamLimits(q.args, s.Definition)
+	c.MaxAge, c.SegmentBytes = policy.StreamLimits(q.arguments(), s.Definition)
 	q.stream.log.Configure(c)
 }
 

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
-	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/frames/amqp10"
 	"github.com/firemq/firemq/internal/frames/chunk"
@@ -89,7 +87,7 @@ func (b *streamBrowser) read(start StreamStart) error {
 		b.next = end
 		return nil
 	}
-	reader := b.q.stream.log.NewReader(start, func() {})
+	reader := b.q.newEntryReader(start, func() {})
 	defer reader.Close()
 	b.next = min(reader.From, end)
 	for located := start.Origin == FromOffset; !b.full && b.next < end; {
@@ -172,7 +170,7 @@ func (b *streamBrowser) showBatch(c *stream.Chunk, batch chunk.Entry, offset uin
 
 // show examines the message at b.next.
 func (b *streamBrowser) show(c *stream.Chunk, entry []byte) {
-	msg, err := b.decode(c.Kind, entry)
+	msg, err := b.q.decodeEntry(&b.converter, c.Kind, entry)
 	if err != nil {
 		b.logDamage(err)
 		b.addGap(b.next+1, true)
@@ -188,11 +186,4 @@ func (b *streamBrowser) show(c *stream.Chunk, entry []byte) {
 		b.full = !b.each(&m) || p.Shown == a.Limit
 	}
 	b.full = b.full || p.Scanned == a.Scan || a.Time > 0 && time.Since(b.began) > a.Time
-}
-
-func (b *streamBrowser) decode(kind stream.Kind, entry []byte) (*message.Message, error) {
-	if kind == stream.Routed {
-		return store.FromStream(entry, nil)
-	}
-	return b.converter.FromEntry(entry, b.q.name, -1), nil
 }

@@ -11,16 +11,22 @@ import (
 	"github.com/firemq/firemq/internal/frames/amqp10"
 )
 
+// decodeEntry converts an entry of the stream q to a message without adding its offset.
+func (q *Queue) decodeEntry(converter *amqp10.Converter, kind stream.Kind, entry []byte) (*message.Message, error) {
+	if kind == stream.Routed {
+		return store.FromStream(entry, nil)
+	}
+	return converter.FromEntry(entry, q.name, -1), nil
+}
+
 // decode converts the entry at f.offset to a message.
 func (f *streamFeed) decode(kind stream.Kind, entry []byte) (*message.Message, error) {
 	switch {
-	case kind == stream.Routed && f.ownOffsets:
-		return store.FromStream(entry, nil)
+	case f.ownOffsets:
+		return f.source.decodeEntry(&f.converter, kind, entry)
 	case kind == stream.Routed:
 		f.template.native = false
 		return store.FromStream(entry, f.addOffset)
-	case f.ownOffsets:
-		return f.converter.FromEntry(entry, f.source.name, -1), nil
 	}
 	var view amqp10.Message
 	t, valid := &f.template, view.Parse(entry) == nil

@@ -32,7 +32,7 @@ type streamFeed struct {
 	signal  chan struct{}
 	blocked atomic.Bool // it waits for the consumer, not for new messages
 
-	reader    *stream.Reader
+	reader    *entryReader
 	turn      *turn  // spans the batches of a chunk, so that they share a write
 	offset    uint64 // of the message being loaded
 	batch     []*message.Message
@@ -49,7 +49,7 @@ func (k *streamCursor) startFeed(start stream.Start) {
 		return
 	}
 	f := &streamFeed{streamCursor: k, signal: make(chan struct{}, 1)}
-	f.reader = k.source.stream.log.NewReader(start, f.wake)
+	f.reader = k.source.newEntryReader(start, f.wake)
 	k.loaded.Store(f.reader.From)
 	k.feed.Store(f)
 	k.source.b.streams.feeds.Go(f.run)
@@ -109,7 +109,7 @@ func (f *streamFeed) run() {
 
 func (f *streamFeed) readFailed(err error, repeated bool) {
 	if _, damaged := errors.AsType[*stream.Damage](err); damaged {
-		f.reportCorrupt(err)
+		f.source.reportCorruptChunk(err)
 		return
 	}
 	q := f.source
@@ -122,8 +122,7 @@ func (f *streamFeed) readFailed(err error, repeated bool) {
 	}
 }
 
-func (f *streamFeed) reportCorrupt(err error) {
-	q := f.source
+func (q *Queue) reportCorruptChunk(err error) {
 	q.b.log.Error("stream consumer skipped a corrupt chunk; check the disk and run firemq doctor",
 		"queue", q.name, "vhost", q.vhost, "error", err)
 	q.mu.Lock()
@@ -162,7 +161,7 @@ func (f *streamFeed) loadBatch(c *stream.Chunk, batch chunk.Entry) {
 	}
 	buf, err := batch.Expand()
 	if err != nil {
-		f.reportCorrupt(err)
+		f.source.reportCorruptChunk(err)
 		return
 	}
 	defer buf.Release()
@@ -180,7 +179,7 @@ func (f *streamFeed) load(c *stream.Chunk, e chunk.Entry) {
 	}
 	m, err := f.decode(c.Kind, e.Message())
 	if err != nil {
-		f.reportCorrupt(err)
+		f.source.reportCorruptChunk(err)
 		return
 	}
 	if f.match != nil && !f.match(m) {

@@ -140,14 +140,7 @@ func (p *StreamPublisher) Publish(entries []chunk.Published, seq uint64) *Error 
 	}
 	var stats MessageStats
 	for i := range entries {
-		e := entries[i].Entry
-		bucket, records := 0, e.Records()
-		for bucket < len(SizeBounds) && len(e) > SizeBounds[bucket]*records {
-			bucket++
-		}
-		stats.Publish += uint64(records)
-		stats.Sizes[bucket] += uint64(records)
-		stats.Bytes += uint64(len(e))
+		stats.countBatch(entries[i].Entry.Records(), len(entries[i].Entry))
 	}
 	t, commit := ch.conn.begin(), q.b.store.CommitStream
 	if p.pipelines(len(entries), seq) {
@@ -175,6 +168,17 @@ func (p *StreamPublisher) Publish(entries []chunk.Published, seq uint64) *Error 
 	ch.settleConfirms(t)
 	ch.pushBack()
 	return nil
+}
+
+// countBatch counts published messages of which only the total size is known.
+func (s *MessageStats) countBatch(records, size int) {
+	bucket := 0
+	for bucket < len(SizeBounds) && size > SizeBounds[bucket]*records {
+		bucket++
+	}
+	s.Publish += uint64(records)
+	s.Sizes[bucket] += uint64(records)
+	s.Bytes += uint64(size)
 }
 
 // bulkEntries is the size from which a publish counts as bulk traffic.
@@ -277,7 +281,7 @@ func (f *streamFeed) convertChunk(c *stream.Chunk) bool {
 	for e, rest := chunk.Cut(c.Data); e != nil; e, rest = chunk.Cut(rest) {
 		m, err := store.FromStream(e.Message(), nil)
 		if err != nil {
-			f.reportCorrupt(err)
+			f.source.reportCorruptChunk(err)
 			return false
 		}
 		at := len(b)

@@ -38,6 +38,16 @@ func checkStreamName(name string) *Error {
 	return nil
 }
 
+// streamArgument converts an argument in the form of the stream protocol.
+func streamArgument(key, text string) table.Field {
+	value := table.StringValue(text)
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err == nil && slices.Contains(numericStreamArguments, key) {
+		value = table.IntValue(n)
+	}
+	return table.Field{Name: "x-" + key[:min(len(key), message.MaxName-2)], Value: value}
+}
+
 // CreateStream declares a stream. As in the stream protocol, the arguments lack the prefix "x-".
 // Errors: those of DeclareQueue.
 func (c *Conn) CreateStream(name string, arguments map[string]string) (existed bool, e *Error) {
@@ -46,12 +56,7 @@ func (c *Conn) CreateStream(name string, arguments map[string]string) (existed b
 	}
 	var args table.Table
 	for _, key := range slices.Sorted(maps.Keys(arguments)) {
-		value := table.StringValue(arguments[key])
-		n, err := strconv.ParseInt(value.Str, 10, 64)
-		if err == nil && slices.Contains(numericStreamArguments, key) {
-			value = table.IntValue(n)
-		}
-		args = append(args, table.Field{Name: "x-" + key[:min(len(key), message.MaxName-2)], Value: value})
+		args = append(args, streamArgument(key, arguments[key]))
 	}
 	args.Set("x-queue-type", table.StringValue("stream"))
 	existed = c.HasStream(name)
@@ -83,8 +88,7 @@ func (c *Conn) CreateSuperStream(name string, partitions, keys []string, argumen
 }
 
 func (c *Conn) declareSuperStream(name string, partitions, keys []string, arguments map[string]string) *Error {
-	marker := table.Table{{Name: superStreamMarker, Value: table.BoolValue(true)}}
-	if e := c.DeclareExchange(&ExchangeDeclare{Name: name, Type: "direct", Durable: true, Args: marker}); e != nil {
+	if e := c.declareSuperStreamExchange(name); e != nil {
 		return e
 	}
 	var created []string
@@ -94,7 +98,7 @@ func (c *Conn) declareSuperStream(name string, partitions, keys []string, argume
 			created = append(created, partition)
 		}
 		if e == nil {
-			e = c.BindQueue(partition, name, keys[i], table.Table{{Name: partitionOrder, Value: table.IntValue(int64(i))}})
+			e = c.bindPartition(partition, name, keys[i], i)
 		}
 		if e != nil {
 			for _, partition := range created {
@@ -105,6 +109,15 @@ func (c *Conn) declareSuperStream(name string, partitions, keys []string, argume
 		}
 	}
 	return nil
+}
+
+func (c *Conn) declareSuperStreamExchange(name string) *Error {
+	marker := table.Table{{Name: superStreamMarker, Value: table.BoolValue(true)}}
+	return c.DeclareExchange(&ExchangeDeclare{Name: name, Type: "direct", Durable: true, Args: marker})
+}
+
+func (c *Conn) bindPartition(partition, exchange, key string, order int) *Error {
+	return c.BindQueue(partition, exchange, key, table.Table{{Name: partitionOrder, Value: table.IntValue(int64(order))}})
 }
 
 // DeleteSuperStream deletes the exchange and its partitions. Errors: AccessRefused, NotFound.

@@ -39,7 +39,7 @@ func (q *Queue) streamCounts() QueueCounts {
 		Ready: n, ReadyBytes: s.Bytes, Persistent: n, PersistentBytes: s.Bytes, Stream: s,
 		Consumers: len(q.members), Stats: MessageStats{QueueStats: q.stats}, Memory: q.memory(),
 	}
-	c.Memory.Queues += int64(s.Tracked*trackedMemory + len(q.members)*cursorMemory)
+	c.Memory.Queues += int64(s.Tracked*trackedMemory + s.Producers*producerMemory + len(q.members)*cursorMemory)
 	for member := range q.members {
 		k := member.q.cursor
 		s.MaxLag = max(s.MaxLag, k.lag(&s.StreamStats, k.addCounts(&c.Stats.QueueStats)))
@@ -67,9 +67,10 @@ func (k *streamCursor) describe(v *ConsumerView) {
 func (q *Queue) StreamTracking() (offsets, sequences map[string]uint64) {
 	offsets, sequences = map[string]uint64{}, map[string]uint64{}
 	for key, value := range q.stream.log.AllTracked() {
-		if key.Tag == stream.Offset {
+		switch key.Tag {
+		case stream.Offset:
 			offsets[key.Name] = value
-		} else {
+		case stream.Sequence:
 			sequences[key.Name] = value
 		}
 	}

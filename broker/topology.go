@@ -31,6 +31,8 @@ type topology struct {
 	exchanges int64             // in all vhosts, predeclared ones included
 	arguments atomic.Int64      // estimated bytes of queue and exchange arguments; needs no lock
 
+	version atomic.Uint64 // counts durable changes; needs no lock
+
 	parameters parameters
 
 	stateQueues map[*VHost]*Queue // see State
@@ -38,6 +40,8 @@ type topology struct {
 	nextID          uint64         // of the next durable queue
 	transientQueues uint64         // ids assigned from transientIDs on
 	pos             store.Position // of the last topology record
+
+	creating sync.Map // queueKey of the Kafka topics whose partitions are being declared
 }
 
 // transientIDs is the first id of queues that do not survive a restart. Replay frees their records.
@@ -62,6 +66,7 @@ func (t *topology) commit(c *change) (store.Position, error) {
 		return 0, err
 	}
 	if c.changed && !c.transient {
+		t.version.Add(1)
 		t.log(c)
 	}
 	t.announce(c)
@@ -155,6 +160,8 @@ func (t *topology) apply(c *change) (err error) {
 		if c.changed = q != nil; c.changed {
 			c.transient, c.removed, c.unbound = !q.durable, []*Queue{q}, t.removeQueue(v, q)
 		}
+	case opAlterStream:
+		c.changed, err = t.alterStream(v, c.Queue)
 	case opBind:
 		exist, durable := v.endsOf(c.Binding)
 		if c.transient = !durable; !exist {
@@ -312,6 +319,7 @@ const (
 	opDeleteExchange  = "exchange.delete"
 	opDeclareQueue    = "queue.declare"
 	opDeleteQueue     = "queue.delete"
+	opAlterStream     = "stream.alter" // since format 5
 	opBind            = "bind"
 	opUnbind          = "unbind"
 	opAddVHost        = "vhost.add"

@@ -282,7 +282,7 @@ func (q *Queue) View() QueueView {
 	e := q.settings.Load()
 	v := QueueView{
 		VHost: q.vhost, Name: q.name, Durable: q.declared, AutoDelete: q.autoDelete, Exclusive: q.exclusive,
-		Args: q.args, Type: e.Type, MaxPriority: e.Config.MaxPriority, Governing: e.Governing,
+		Args: q.arguments(), Type: e.Type, MaxPriority: e.Config.MaxPriority, Governing: e.Governing,
 	}
 	if q.owner != nil {
 		v.Owner = &q.owner.info

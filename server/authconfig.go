@@ -23,7 +23,7 @@ type Auth struct {
 	CacheTTL      time.Duration
 	CacheRefusals bool
 
-	Anonymous, MQTTAnonymous, STOMPAnonymous AnonymousLogin
+	Anonymous, MQTTAnonymous, STOMPAnonymous, KafkaAnonymous AnonymousLogin
 
 	LDAP LDAP
 	HTTP HTTPAuth
@@ -93,17 +93,18 @@ var authSettings = slices.Concat([]Setting{
 	},
 },
 	anonymousSettings("", "leave empty for guest on loopback while it has its default password", func(a *Auth) *AnonymousLogin { return &a.Anonymous }),
-	anonymousSettings("mqtt", "leave empty for auth.anonymous_user", func(a *Auth) *AnonymousLogin { return &a.MQTTAnonymous }),
-	anonymousSettings("stomp", "leave empty for auth.anonymous_user", func(a *Auth) *AnonymousLogin { return &a.STOMPAnonymous }),
+	anonymousSettings("MQTT", "leave empty for auth.anonymous_user", func(a *Auth) *AnonymousLogin { return &a.MQTTAnonymous }),
+	anonymousSettings("STOMP", "leave empty for auth.anonymous_user", func(a *Auth) *AnonymousLogin { return &a.STOMPAnonymous }),
+	anonymousSettings("Kafka", "leave empty for auth.anonymous_user", func(a *Auth) *AnonymousLogin { return &a.KafkaAnonymous }),
 	ldapSettings, httpAuthSettings,
 )
 
 func anonymousSettings(protocol, ifEmpty string, of func(*Auth) *AnonymousLogin) []Setting {
-	flag := strings.TrimPrefix(protocol+"-anonymous", "-")
+	flag := strings.TrimPrefix(strings.ToLower(protocol)+"-anonymous", "-")
 	key := strings.ReplaceAll(flag, "-", "_")
 	return []Setting{{
 		Flag: flag + "-user", Section: "auth", Key: key + "_user", Default: "", Arg: "name", kind: text,
-		Help:  "user of " + strings.TrimSpace(strings.ToUpper(protocol)+" clients") + " without credentials, or none; " + ifEmpty,
+		Help:  "user of " + strings.TrimSpace(protocol+" clients") + " without credentials, or none; " + ifEmpty,
 		apply: field(func(c *Config) *string { return &of(&c.Options.Auth).User }, parseText),
 	}, {
 		Flag: flag + "-pass", Section: "auth", Key: key + "_pass", Default: "guest", Arg: "password", kind: text, Secret: true,

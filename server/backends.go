@@ -20,6 +20,7 @@ func (s *Server) openBackends() error {
 	s.login.Anonymous = a.Anonymous.forBroker()
 	s.login.AnonymousMQTT = a.MQTTAnonymous.forBroker()
 	s.login.AnonymousSTOMP = a.STOMPAnonymous.forBroker()
+	s.login.AnonymousKafka = a.KafkaAnonymous.forBroker()
 
 	s.backends = map[string]*authbackend.Limited{}
 	backends := map[plannedSource]auth.Backend{}

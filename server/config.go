@@ -65,7 +65,7 @@ const (
 // table has the settings in the order in which they are shown; a section's stand together.
 var table = bySection(slices.Concat(
 	baseSettings, tlsSettings, exposureSettings, authSettings, oauthSettings, proxySettings,
-	streamSettings, mqttStompSettings, clusterSettings, networkSettings, httpSettings, ruleSettings,
+	streamSettings, kafkaSettings, mqttStompSettings, clusterSettings, networkSettings, httpSettings, ruleSettings,
 ))
 
 var baseSettings = []Setting{

@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/datadir"
+	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/session/mqtt"
 )
 
@@ -19,6 +20,7 @@ type instance struct {
 	dir      *datadir.Dir // nil if the broker is in memory
 	saver    *saver
 	mqtt     *mqtt.Hub
+	groups   *kafkagroup.Hub
 	recovery Recovery
 
 	backingUp sync.Mutex
@@ -54,6 +56,11 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 	}
 	in.broker = b
 	if err := s.openMQTT(in); err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	in.groups, err = kafkagroup.Open(b, s.part("kafka"))
+	if err != nil {
+		in.mqtt.Close()
 		return nil, errors.Join(err, b.Close())
 	}
 	in.recovery = Recovery{Queues: rec.Queues, Messages: rec.Messages, Damaged: len(rec.Damaged), Took: rec.Took}
@@ -112,6 +119,7 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 // close saves the definitions and closes the broker, whose sessions must have ended.
 func (in *instance) close() error {
 	in.mqtt.Close()
+	in.groups.Close()
 	in.broker.Hurry() // the saver must not wait for a full disk
 	return errors.Join(in.saver.stop(), in.broker.Close())
 }

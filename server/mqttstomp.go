@@ -136,7 +136,7 @@ func listenerSettings(name string, ports [4]string, of func(*Config) *ProtocolLi
 	}, Setting{
 		Flag: name + "-anonymous", Section: name, Key: "anonymous", Default: "true", kind: boolean,
 		Help:  "accept " + title + " clients without credentials; see auth.anonymous_user",
-		apply: field(func(c *Config) *bool { return &of(c).NoAnonymous }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
+		apply: field(func(c *Config) *bool { return &of(c).NoAnonymous }, parseNegated),
 	}, Setting{
 		Flag: name + "-certificate-login", Section: name, Key: "certificate_login", Default: "false", kind: boolean,
 		Help:  "log " + title + " clients without credentials in with their TLS certificate",

@@ -29,6 +29,7 @@ type Options struct {
 	Stream       Stream
 	MQTT         MQTT
 	STOMP        ProtocolListeners
+	Kafka        Kafka
 	// MoreListeners are further addresses of the messaging listeners, such as "amqp=[::1]:5672".
 	MoreListeners []string
 	// TLSCert and TLSKey are PEM files: the certificate with its chain, and its key. They are read again

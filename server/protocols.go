@@ -36,6 +36,8 @@ func (s *Server) protocols() []clientPort {
 		{"fire/ssl", "FireMQ protocol over TLS", "--fires", s.opt.Fires, true, newFire, nil, false},
 		{"stream", "Stream", "--stream", s.opt.Stream.Plain.Address, false, s.streamSessions(s.opt.Stream.Plain), nil, false},
 		{"stream/ssl", "Stream over TLS", "--stream-tls", s.opt.Stream.TLS.Address, true, s.streamSessions(s.opt.Stream.TLS), nil, false},
+		{"kafka", "Kafka", "--kafka", s.opt.Kafka.Plain.Address, false, s.kafkaSessions(s.opt.Kafka.Plain), nil, false},
+		{"kafka/ssl", "Kafka over TLS", "--kafka-tls", s.opt.Kafka.TLS.Address, true, s.kafkaSessions(s.opt.Kafka.TLS), nil, false},
 	}, s.mqttStompPorts()...)
 	for _, item := range s.opt.MoreListeners {
 		name, addr, _ := strings.Cut(item, "=")

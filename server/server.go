@@ -25,6 +25,7 @@ import (
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/amqp"
 	"github.com/firemq/firemq/session/fmq1"
+	"github.com/firemq/firemq/session/kafka"
 	"github.com/firemq/firemq/session/stream"
 	"github.com/firemq/firemq/tracing"
 )
@@ -218,6 +219,7 @@ type limits struct {
 	amqp   amqp.Options
 	fmq1   fmq1.Options
 	stream stream.Options
+	kafka  kafka.Options
 
 	mqtt, stomp [len(transports)]session.Options
 
@@ -237,6 +239,7 @@ func (s *Server) limitsOf(o *Options) *limits {
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("fire"),
 		},
 		mqtt: s.endpointOptions("mqtt", &s.opt.MQTT.ProtocolListeners, o), stomp: s.endpointOptions("stomp", &s.opt.STOMP, o),
+		kafka: s.kafkaOptions(o),
 		stream: stream.Options{
 			FrameMax: s.opt.Stream.FrameMax, MaxMessageSize: o.MaxMessageSize, Heartbeat: o.Heartbeat, HandshakeTimeout: o.HandshakeTimeout,
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("stream"),

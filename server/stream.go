@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"errors"
 	"net"
 	"strconv"
@@ -17,7 +16,7 @@ type Stream struct {
 	FrameMax   int // 0: 1 MiB
 }
 
-// StreamListener is one listener of the stream protocol.
+// StreamListener is one listener of the stream protocol or the Kafka protocol.
 type StreamListener struct {
 	Address        string // as Options.AMQP
 	AdvertisedHost string // empty: the address that the client reached
@@ -80,13 +79,7 @@ func parsePort(text string) (int, error) {
 func (s *Server) streamSessions(l StreamListener) sessionFactory {
 	return func(c *loop.Conn, in *instance) loop.Session {
 		o := s.limits.Load().stream
-		o.Host, o.Port = cmp.Or(l.AdvertisedHost, s.opt.Stream.Plain.AdvertisedHost), l.AdvertisedPort
-		// A relayed client reached another node, whose port may not go with this node's host.
-		if o.Host != "" && o.Port == 0 && s.member != nil {
-			addr, _ := address(l.Address)
-			_, port, _ := net.SplitHostPort(addr)
-			o.Port, _ = strconv.Atoi(port)
-		}
+		o.Host, o.Port = s.advertised(l, s.opt.Stream.Plain)
 		return stream.New(c, in.broker, o)
 	}
 }

@@ -132,5 +132,6 @@ func (c *Config) warnOfCertificateLogin() {
 	}
 	warn("auth-mechanisms", slices.Equal(o.AuthMechanisms, []string{"EXTERNAL"}))
 	warn("mqtt-certificate-login", o.MQTT.CertificateLogin)
+	warn("kafka-certificate-login", o.Kafka.CertificateLogin)
 	warn("stomp-certificate-login", o.STOMP.CertificateLogin)
 }

@@ -19,7 +19,7 @@ type ListenerTLS struct {
 	ClientAuth string // like ClientTLS.Mode
 }
 
-var tlsListeners = []string{"amqps", "fires", "mqtts", "stomps", "stream-tls", "web-mqtts", "web-stomps", "https", "metrics-tls"}
+var tlsListeners = []string{"amqps", "fires", "kafka-tls", "mqtts", "stomps", "stream-tls", "web-mqtts", "web-stomps", "https", "metrics-tls"}
 
 // parseTLSOverrides reads LISTENER.OPTION=VALUE pairs.
 func parseTLSOverrides(s string) (map[string]ListenerTLS, error) {

@@ -16,7 +16,7 @@ var sectionTitles = map[string]string{
 	"listeners": "Listeners", "tls": "TLS", "storage": "Storage", "limits": "Limits", "users": "Default user and logins",
 	"metrics": "Metrics", "compat": "RabbitMQ compatibility", "tracing": "Tracing", "log": "Logging",
 	"auth": "Authentication", "ldap": "LDAP backend", "auth_http": "HTTP backend", "oauth": "OAuth 2",
-	"proxy": "Proxies", "stream": "Stream protocol", "mqtt": "MQTT", "stomp": "STOMP", "cluster": "Cluster",
+	"proxy": "Proxies", "stream": "Stream protocol", "kafka": "Kafka", "mqtt": "MQTT", "stomp": "STOMP", "cluster": "Cluster",
 	"network": "Network", "management": "Management API and UI", "queues": "Queues",
 }
 

@@ -59,12 +59,13 @@ var arrows = map[string][]string{
 	"internal/frames/chunk":         {"pool"},
 	"internal/frames/amqp10":        {"broker/message", "frames/table"},
 	"internal/frames/amqp10/filter": {"internal/frames/amqp10"},
-	"broker/internal/stream":        {"broker/internal/uvarint", "internal/frames/chunk", "internal/vfs", "pool"},
+	"internal/frames/kafka":         {"internal/frames/chunk", "pool"},
+	"broker/internal/stream":        {"broker/internal/uvarint", "internal/frames/chunk", "internal/frames/kafka", "internal/vfs", "pool"},
 	"broker/internal/store":         {"broker/internal/uvarint", "broker/internal/stream", "broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
 
 	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
 	"broker": {
-		"broker/internal/stream", "internal/frames/chunk", "internal/frames/amqp10",
+		"broker/internal/stream", "internal/frames/chunk", "internal/frames/amqp10", "internal/frames/kafka",
 		"internal/flow", "broker/internal/headers", "broker/internal/store",
 		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
 		"internal/prefetch", "internal/vfs", "journal", "pool", "route", "broker/pattern", "internal/procs",
@@ -82,6 +83,8 @@ var arrows = map[string][]string{
 	"internal/frames/mqtt":         {},
 	"session/stomp":                {"broker", "broker/message", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/stomp", "session"},
 	"internal/frames/stomp":        {},
+	"internal/kafkagroup":          {"broker", "internal/frames/kafka"},
+	"session/kafka":                {"broker", "broker/auth", "broker/message", "frames/table", "internal/flow", "internal/frames/kafka", "internal/kafkagroup", "pool", "session", "session/internal/driver"},
 	"internal/frames/stream":       {"internal/frames/chunk"},
 	"session/stream":               {"broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
 	"loop":                         {"internal/forwarded", "internal/websocket", "pool", "internal/procs"},
@@ -118,7 +121,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
-		"session/stream", "session/mqtt", "session/stomp",
+		"session/stream", "session/mqtt", "session/stomp", "session/kafka", "internal/kafkagroup",
 		"internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",

@@ -34,6 +34,12 @@ func AppendToStream(l *stream.Log, m *message.Message, filter string, now int64)
 	l.AppendRouted(encodeHead(&head, m), m.Bytes(), filter, now)
 }
 
+// AppendToChunk is AppendToStream for a chunk in memory.
+func AppendToChunk(c *stream.Chunk, m *message.Message, filter string) {
+	var head [maxHeadSize]byte
+	c.AppendRouted(encodeHead(&head, m), m.Bytes(), filter)
+}
+
 // FromStream reverses AppendToStream. If rewrite is not nil, its result replaces the properties.
 func FromStream(entry []byte, rewrite func(message.Attributes, []byte) (message.Attributes, []byte)) (*message.Message, error) {
 	r, err := parseRecord(entry)

@@ -177,10 +177,11 @@ func (s *Set) DescriptionSize() int64 { return s.stateSize() + s.unstored() }
 func (s *Set) DescriptionCost() int64 { return s.stateSize() + int64(len(s.backlogs()))*directBytes }
 
 func (s *Set) stateSize() (size int64) {
-	const perSegment, perName = 32, 64
+	const perSegment, perName, perProducer = 32, 64, 32 * recentBatches
 	for _, l := range s.Logs() {
 		l.mu.Lock()
 		size += int64(len(l.config.Definition) + perSegment*(len(l.segments)+1) + perName*len(l.tracked))
+		size += int64(perProducer * len(l.producers))
 		l.mu.Unlock()
 	}
 	return size

@@ -35,6 +35,8 @@ const (
 	Routed
 	// state starts a segment. It has the stream's definition as data, and all tracked values.
 	state
+	// Kafka chunks have record batches as their producers sent them, except for the offsets.
+	Kafka
 )
 
 // Header describes a chunk. First and Timestamp never decrease within a stream.
@@ -102,6 +104,8 @@ const (
 	Sequence
 	// Offset is the offset that a named consumer stored.
 	Offset
+	produced   // a batch of an idempotent Kafka producer; see appendProduced
+	recordTime // see recordTimeKey
 )
 
 // Key identifies a tracked value.
@@ -139,11 +143,28 @@ func cutField(b []byte) (tag Tag, name []byte, value uint64, rest []byte) {
 	return Tag(b[0]), rest[:size], value, rest[size:]
 }
 
-// applyTrailer copies the tracked values of a trailer.
-func applyTrailer(to map[Key]uint64, trailer []byte) {
+// tracking is what a stream remembers beside its messages.
+type tracking struct {
+	tracked   map[Key]uint64
+	producers producers
+}
+
+func newTracking() tracking { return tracking{map[Key]uint64{}, producers{}} }
+
+// appendTracking encodes everything as trailer fields.
+func (t *tracking) appendTracking(b []byte) []byte {
+	return t.producers.appendTo(appendTracked(b, t.tracked))
+}
+
+// applyTrailer copies the tracked values and the producers of a trailer.
+func (t *tracking) applyTrailer(trailer []byte) {
 	for tag, name, value, rest := cutField(trailer); tag != 0; tag, name, value, rest = cutField(rest) {
-		if tag != filterValue {
-			to[Key{tag, string(name)}] = value
+		switch tag {
+		case filterValue:
+		case produced:
+			t.producers.apply(name, value)
+		default:
+			t.tracked[Key{tag, string(name)}] = value
 		}
 	}
 }

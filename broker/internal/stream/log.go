@@ -57,10 +57,11 @@ type Log struct {
 
 	open      bool           // the last block ends with a chunk that takes more entries
 	chunk     Header         // of the open chunk
-	trailer   []byte         // filter values of the open chunk
+	trailer   []byte         // filter values or producers of the open chunk
 	changed   map[Key]uint64 // tracked values of the open chunk
 	unsealed  []byte         // tracked values of the other chunks after sealed, as trailer fields
-	tracked   map[Key]uint64 // including uncommitted ones
+	tracking                 // including uncommitted changes
+	pruneAt   int64          // Unix ms of the next expiry of producers
 	blocks    []block        // all bytes from stored on
 	chunkHint int            // expected size of the next chunk
 
@@ -246,7 +247,7 @@ func (l *Log) startSegment(skip uint64) {
 	})
 	buf := l.openChunk(state, len(l.config.Definition))
 	buf.B = append(buf.B, l.config.Definition...)
-	l.trailer = appendTracked(l.trailer, l.tracked)
+	l.trailer = l.appendTracking(l.trailer)
 	l.closeChunk()
 	l.stateSegment, l.stateSize = l.lastNumber, l.segments[len(l.segments)-1].size
 }
@@ -271,6 +272,9 @@ func (l *Log) count(records int, now int64) {
 func (l *Log) closeChunk() {
 	if !l.open {
 		return
+	}
+	if _, tracked := l.tracked[recordTimeKey]; tracked && l.chunk.Records > 0 && l.chunk.Kind != Kafka {
+		l.raiseRecordTime(l.chunk.Timestamp)
 	}
 	if filters := len(l.trailer); len(l.changed) > 0 {
 		l.trailer = appendTracked(l.trailer, l.changed)
@@ -331,6 +335,7 @@ type Stats struct {
 	Segments    int
 	Bytes       int64
 	Tracked     int    // named publishers and consumers
+	Producers   int    // idempotent Kafka producers
 	Messages    uint64 // Next-First, without the offsets that were skipped after damage
 }
 
@@ -339,7 +344,7 @@ func (l *Log) Stats() Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := &l.committed
-	s := Stats{First: e.next, Next: e.next, LastChunk: e.lastChunk, Tracked: len(l.tracked)}
+	s := Stats{First: e.next, Next: e.next, LastChunk: e.lastChunk, Tracked: len(l.tracked), Producers: len(l.producers)}
 	if all := l.visible(); len(all) > 0 {
 		s.First, s.Segments, s.Bytes = all[0].first, len(all), e.at-all[0].base
 		s.Messages = s.Next - s.First - l.skipped

@@ -93,6 +93,12 @@ func (r *Reader) Close() {
 	delete(r.log.waiting, r)
 }
 
+// Idle frees the reader's buffer until the next read.
+func (r *Reader) Idle() { r.file.release() }
+
+// Unread makes Next return its last chunk again.
+func (r *Reader) Unread() { r.pos -= r.chunk.size() }
+
 func (r *Reader) wants(end uint64, timestamp int64) bool { return end > r.From && timestamp >= r.since }
 
 // Next returns the next chunk with messages, or nil at the end of the stream. It reads from disk. A

@@ -50,7 +50,7 @@ func (l *Log) appendItem(b []byte) []byte {
 		segments, from = segments[n:], max(from, l.sealed)
 	default:
 		b = appendBytes(uvarint.Append(b, l.ID, itemComplete), l.config.Definition)
-		tracked = appendTracked(nil, l.tracked)
+		tracked = l.appendTracking(nil)
 	}
 	e := &l.appended
 	b = uvarint.Append(b, e.next, uint64(e.timestamp), e.lastChunk, l.lastExpired, uint64(len(segments)))
@@ -68,9 +68,9 @@ type replayed struct {
 	definition  []byte
 	segments    []segment
 	lastExpired uint64
-	tracked     map[Key]uint64
-	unstored    int64
-	tail        []byte // whole chunks; the last unstored bytes of the stream, unless a record is lost
+	tracking
+	unstored int64
+	tail     []byte // whole chunks; the last unstored bytes of the stream, unless a record is lost
 
 	completeAt, changedAt uint64 // journal positions of the last such item, and of the last item
 }
@@ -86,10 +86,10 @@ func (s *Set) Replay(pos uint64, body []byte) error {
 			l.replayed = nil
 			continue
 		case itemComplete:
-			l.replayed = &replayed{definition: slices.Clone(in.bytes()), tracked: map[Key]uint64{}, completeAt: pos}
+			l.replayed = &replayed{definition: slices.Clone(in.bytes()), tracking: newTracking(), completeAt: pos}
 		case itemChange:
 			if l.replayed == nil {
-				l.replayed = &replayed{tracked: map[Key]uint64{}}
+				l.replayed = &replayed{tracking: newTracking()}
 			}
 		default:
 			return errRecord
@@ -119,7 +119,7 @@ func (r *replayed) apply(in *decoder) {
 	for len(r.segments) > 0 && r.segments[0].number <= r.lastExpired {
 		r.segments = r.segments[1:]
 	}
-	applyTrailer(r.tracked, in.bytes())
+	r.applyTrailer(in.bytes())
 	r.unstored = in.size()
 	r.tail = append(r.tail, in.chunks()...)
 	for len(r.tail) > 0 {

@@ -221,7 +221,7 @@ func (l *Log) resume(j *replayed) {
 		l.segments, l.appended.at = append(l.segments, s), b.end()
 	}
 	j.end.at = l.appended.at
-	l.appended, l.tracked, l.known = j.end, j.tracked, true
+	l.appended, l.tracking, l.known = j.end, j.tracking, true
 	if n := len(l.segments); n > 0 {
 		l.stateSegment = l.segments[n-1].number
 	}

@@ -45,6 +45,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 	defer l.writing.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.expireProducers(now)
 	gone = l.deleted && (l.deletedAt == 0 || l.deletedAt < committed)
 	if gone {
 		l.discard()

@@ -66,7 +66,7 @@ func (l *Log) scanSegment(s *segment, expected int64, last bool, r *Recovery) er
 			if c.Kind == state {
 				r.Definition, l.stateSegment, l.stateSize = bytes.Clone(c.Data), s.number, c.size()
 			}
-			applyTrailer(l.tracked, c.trailer)
+			l.applyTrailer(c.trailer)
 			l.appended.pass(&c.Header)
 			pos += c.size()
 			continue
@@ -131,6 +131,7 @@ func (l *Log) salvage(j *replayed, r *Recovery) {
 			maps.Copy(j.tracked, l.tracked)
 		}
 		maps.Copy(l.tracked, j.tracked)
+		l.applyTrailer(j.producers.appendTo(nil))
 		l.stateSegment = 0 // a damaged file never grows again
 		l.appendTail(j.tail)
 		if j.end.next > l.appended.next {

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"bytes"
+	"encoding/binary"
 	"hash/crc32"
 
 	"github.com/firemq/firemq/internal/vfs"
@@ -17,6 +18,7 @@ type Chunk struct {
 	Data    []byte
 	Buf     *pool.Buf // holds Data
 	trailer []byte
+	filters []byte // the whole trailer of a chunk in memory
 }
 
 // FilterValue returns the filter value of an entry, or nil. Ask for each entry once, in order.
@@ -27,6 +29,27 @@ func (c *Chunk) FilterValue(entry int) []byte {
 	}
 	return nil
 }
+
+// Reset empties a chunk that exists only in memory, and keeps its capacity.
+func (c *Chunk) Reset(h Header) {
+	c.Header, c.Data, c.filters = h, c.Data[:0], c.filters[:0]
+	c.trailer = nil
+}
+
+// AppendRouted is Log.AppendRouted for a chunk after Reset. It does not update the checksum.
+func (c *Chunk) AppendRouted(head, content []byte, filter string) {
+	c.Data = binary.BigEndian.AppendUint32(c.Data, uint32(len(head)+len(content)))
+	c.Data = append(append(c.Data, head...), content...)
+	if filter != "" {
+		c.filters = appendField(c.filters, filterValue, filter, uint64(c.Entries))
+		c.trailer = c.filters
+	}
+	c.Entries++
+	c.Records++
+}
+
+// Full reports whether a chunk in memory has reached the limits of a stored one.
+func (c *Chunk) Full() bool { return c.Entries >= maxChunkEntries || len(c.Data) >= maxChunkBytes }
 
 // readSlot permits one read at a time, and keeps its last file open until the next sweep.
 type readSlot struct {

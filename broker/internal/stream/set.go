@@ -129,7 +129,7 @@ func (s *Set) Log(id uint64) *Log {
 	if s.logs[id] == nil {
 		s.logs[id] = &Log{
 			ID: id, set: s, salt: rand.Uint32(), config: Config{MaxBytes: -1},
-			tracked: map[Key]uint64{}, changed: map[Key]uint64{}, waiting: map[*Reader]struct{}{},
+			tracking: newTracking(), changed: map[Key]uint64{}, waiting: map[*Reader]struct{}{},
 		}
 	}
 	return s.logs[id]

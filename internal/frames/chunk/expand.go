@@ -130,3 +130,51 @@ func decompress(dst, src []byte, compression byte) error {
 	decoderPool.Put(d)
 	return nil
 }
+
+// ErrTooLarge reports that data expands beyond the limit of Decompress.
+var ErrTooLarge = errors.New("the uncompressed data exceeds the limit")
+
+// Decompress expands data of an unknown size, up to limit bytes. The caller releases the buffer. It
+// may block, so it must not run on an event loop.
+func Decompress(src []byte, compression byte, limit int) (*pool.Buf, error) {
+	slots <- struct{}{}
+	defer func() { <-slots }()
+	d := decoderPool.Get().(*decoders)
+	d.source.Reset(src)
+	r, err := d.open(compression)
+	if err != nil {
+		return nil, err
+	}
+	const usualRatio = 4
+	buf := pool.Get(min(usualRatio*len(src), limit)+1, pool.Messages)
+	buf.B = buf.B[:0]
+	for err == nil && len(buf.B) <= limit {
+		if len(buf.B) == cap(buf.B) {
+			buf = Grow(buf, min(usualRatio*len(buf.B), limit+1))
+		}
+		var n int
+		n, err = r.Read(buf.B[len(buf.B):cap(buf.B)])
+		buf.B = buf.B[:len(buf.B)+n]
+	}
+	if len(buf.B) > limit {
+		err = ErrTooLarge
+	}
+	if err != io.EOF {
+		buf.Release()
+		return nil, err
+	}
+	d.source.Reset(nil)
+	decoderPool.Put(d)
+	return buf, nil
+}
+
+// Grow moves the content of old, which may be nil, to a buffer of at least the given capacity.
+func Grow(old *pool.Buf, capacity int) *pool.Buf {
+	buf := pool.Get(capacity, pool.Messages)
+	buf.B = buf.B[:0]
+	if old != nil {
+		buf.B = append(buf.B, old.B...)
+		old.Release()
+	}
+	return buf
+}

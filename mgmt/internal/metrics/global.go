@@ -65,7 +65,7 @@ func deliveriesOf(t *broker.Traffic, wire string) (list []deliveries) {
 	add(streamType, types.Stream)
 	if strings.HasPrefix(protocol, "mqtt") {
 		add(mqttQoS0Type, broker.QueueStats{DeliverNoAck: types.MQTTQoS0})
-	} else if wire != "stream" {
+	} else if wire != "stream" && wire != broker.ProtocolKafka {
 		add(volatileType, broker.QueueStats{DeliverNoAck: types.DirectReplies})
 	}
 	return list

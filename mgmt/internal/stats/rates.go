@@ -420,7 +420,7 @@ func ProtocolLabel(protocol string) string {
 
 // protocolLabels are the protocols as metrics and the API's attempts name them.
 var protocolLabels = map[string]string{
-	"AMQP 0-9-1": "amqp091", broker.ProtocolAMQP10: "amqp10", "FMQ1": "fire1", "http": "http",
+	"AMQP 0-9-1": "amqp091", broker.ProtocolAMQP10: "amqp10", "FMQ1": "fire1", broker.ProtocolKafka: "kafka", "http": "http",
 	"MQTT 3-1-0": "mqtt310", "MQTT 3-1-1": "mqtt311", "MQTT 5-0": "mqtt50",
 	"STOMP 1.0": "stomp10", "STOMP 1.1": "stomp11", "STOMP 1.2": "stomp12",
 }

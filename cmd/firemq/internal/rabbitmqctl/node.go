@@ -196,6 +196,7 @@ var purposes = map[string]string{
 	"amqp": "AMQP 0-9-1", "amqp/ssl": "AMQP 0-9-1 over TLS", "http": "HTTP API",
 	"http/prometheus": "Prometheus exporter API over HTTP", "fire": "FireMQ protocol", "fire/ssl": "FireMQ protocol over TLS",
 	"https": "HTTP API over TLS (HTTPS)", "stream": "Stream protocol", "stream/ssl": "Stream protocol over TLS",
+	"kafka": "Kafka", "kafka/ssl": "Kafka over TLS",
 	"mqtt": "MQTT", "mqtt/ssl": "MQTT over TLS", "stomp": "STOMP", "stomp/ssl": "STOMP over TLS",
 	"http/web-mqtt": "MQTT over WebSockets", "https/web-mqtt": "MQTT over WebSockets with TLS",
 	"http/web-stomp": "STOMP over WebSockets", "https/web-stomp": "STOMP over WebSockets with TLS",

@@ -1,0 +1,156 @@
+package stream
+
+import (
+	"encoding/binary"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/uvarint"
+	"github.com/firemq/firemq/internal/frames/kafka"
+)
+
+const (
+	// recentBatches is the number of requests that an idempotent producer may have in flight.
+	recentBatches = 5
+	// A stream forgets a producer that has been idle for producerExpiry, as Kafka does. At
+	// maxProducers it forgets the half that has been idle longest.
+	producerExpiry = 24 * 3600e3 // ms
+	maxProducers   = 10_000
+	pruneInterval  = 600e3 // ms
+)
+
+// producers has the last batches of a stream's idempotent Kafka producers, by producer ID.
+type producers map[int64]*producer
+
+type producer struct {
+	epoch    int16
+	lastUsed int64 // Unix ms
+	count    int
+	batches  [recentBatches]producedBatch // oldest first
+}
+
+type producedBatch struct {
+	offset            uint64
+	sequence, records int32
+}
+
+func (p *producer) newest() *producedBatch { return &p.batches[p.count-1] }
+
+// check returns the offset of a batch that is stored already, or why a new one is out of order.
+func (all producers) check(b kafka.Batch) (offset uint64, duplicate bool, e *kafka.Error) {
+	id, epoch, sequence := b.Producer()
+	p, expected := all[id], int32(0)
+	switch {
+	case p == nil: // it may have expired, so any sequence number can be next
+		return 0, false, nil
+	case epoch < p.epoch:
+		return 0, false, kafka.Errorf(kafka.InvalidProducerEpoch, "producer %d has used epoch %d after epoch %d", id, epoch, p.epoch)
+	case epoch == p.epoch:
+		for _, old := range p.batches[:p.count] {
+			if old.sequence == sequence && int(old.records) == b.Count() {
+				return old.offset, true, nil
+			}
+		}
+		expected = (p.newest().sequence + p.newest().records) & math.MaxInt32 // it wraps to 0
+	}
+	if sequence != expected {
+		return 0, false, kafka.Errorf(kafka.OutOfOrderSequenceNumber, "producer %d sent sequence number %d instead of %d", id, sequence, expected)
+	}
+	return 0, false, nil
+}
+
+// add ignores a batch that precedes the producer's newest, so recovery may repeat and merge fields.
+func (all producers) add(id int64, epoch int16, b producedBatch, now int64) {
+	p := all[id]
+	switch {
+	case p == nil:
+		if len(all) >= maxProducers {
+			all.forgetHalf()
+		}
+		p = new(producer)
+		all[id] = p
+	case b.offset <= p.newest().offset:
+		return
+	case epoch != p.epoch:
+		p.count = 0
+	case p.count == recentBatches:
+		p.count = copy(p.batches[:], p.batches[1:])
+	}
+	p.epoch, p.lastUsed, p.batches[p.count] = epoch, now, b
+	p.count++
+}
+
+func (all producers) forgetHalf() {
+	offsets := make([]uint64, 0, len(all))
+	for _, p := range all {
+		offsets = append(offsets, p.newest().offset)
+	}
+	slices.Sort(offsets)
+	median := offsets[len(offsets)/2]
+	maps.DeleteFunc(all, func(_ int64, p *producer) bool { return p.newest().offset < median })
+}
+
+// appendProduced encodes a trailer field whose value is the offset. Its name has the other numbers.
+func appendProduced(dst []byte, id int64, epoch int16, b producedBatch, now int64) []byte {
+	var scratch [5 * binary.MaxVarintLen64]byte
+	name := uvarint.Append(scratch[:0], uint64(id), uint64(epoch), uint64(b.sequence), uint64(b.records), uint64(now))
+	return appendField(dst, produced, name, b.offset)
+}
+
+// apply reverses appendProduced.
+func (all producers) apply(name []byte, offset uint64) {
+	in := uvarint.Reader{Rest: name}
+	id, epoch := int64(in.Next()), int16(in.Next())
+	b := producedBatch{offset: offset, sequence: int32(in.Next()), records: int32(in.Next())}
+	if now := int64(in.Next()); !in.Malformed {
+		all.add(id, epoch, b, now)
+	}
+}
+
+func (all producers) appendTo(dst []byte) []byte {
+	for id, p := range all {
+		for _, b := range p.batches[:p.count] {
+			dst = appendProduced(dst, id, p.epoch, b, p.lastUsed)
+		}
+	}
+	return dst
+}
+
+// expireProducers requires l.mu.
+func (l *Log) expireProducers(now int64) {
+	if now >= l.pruneAt {
+		l.pruneAt = now + pruneInterval
+		maps.DeleteFunc(l.producers, func(_ int64, p *producer) bool { return now-p.lastUsed > producerExpiry })
+	}
+}
+
+// AppendKafka appends a batch and returns its offset. For a batch that an idempotent producer has
+// sent before, it returns the earlier offset. The producer's sequence number is stored in the same
+// chunk as the batch, so a crash keeps both or neither.
+func (l *Log) AppendKafka(b *kafka.Checked, now int64) (offset uint64, duplicate bool, e *kafka.Error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return 0, false, kafka.Errorf(kafka.UnknownTopicOrPartition, "the stream is deleted")
+	}
+	offset, duplicate, e = l.producers.check(b.Batch)
+	if duplicate || e != nil {
+		return offset, duplicate, e
+	}
+	buf := l.reserve(Kafka, len(b.Batch))
+	offset = l.appended.next
+	buf.B = append(buf.B, b.Batch...)
+	kafka.Batch(buf.B[len(buf.B)-len(b.Batch):]).Place(offset)
+	l.raiseRecordTime(b.Newest)
+	l.count(b.Count(), now)
+	if id, epoch, sequence := b.Producer(); id >= 0 {
+		stored := producedBatch{offset, sequence, int32(b.Count())}
+		l.producers.add(id, epoch, stored, now)
+		before := len(l.trailer)
+		l.trailer = appendProduced(l.trailer, id, epoch, stored, now)
+		l.unsealed = append(l.unsealed, l.trailer[before:]...)
+	}
+	l.account()
+	return offset, false, nil
+}

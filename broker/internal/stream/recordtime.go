@@ -1,0 +1,72 @@
+package stream
+
+import "errors"
+
+// Kafka records have their producer's timestamps, which need not rise. From its first Kafka batch
+// on, a stream therefore stores the highest timestamp so far in every chunk, which allows bisection.
+// Other messages have the time of their chunk.
+var recordTimeKey = Key{Tag: recordTime}
+
+// raiseRecordTime sets the field of the open chunk. l.mu is held.
+func (l *Log) raiseRecordTime(timestamp int64) {
+	highest, tracked := l.tracked[recordTimeKey]
+	if !tracked {
+		highest = uint64(l.appended.timestamp)
+	}
+	highest = max(highest, uint64(max(timestamp, 0)))
+	l.tracked[recordTimeKey], l.changed[recordTimeKey] = highest, highest
+}
+
+// recordTime returns the highest timestamp of the records in and before the chunk.
+func (c *Chunk) recordTime() int64 {
+	highest := c.Timestamp
+	for tag, _, value, rest := cutField(c.trailer); tag != 0; tag, _, value, rest = cutField(rest) {
+		if tag == recordTime {
+			highest = int64(value)
+		}
+	}
+	return highest
+}
+
+// BisectRecordTime returns an offset before which no record has a timestamp at or after the given
+// one. It reads from disk.
+func (l *Log) BisectRecordTime(timestamp int64) (uint64, error) {
+	stats := l.Stats()
+	low, high := stats.First, stats.Next
+	for low < high {
+		middle := low + (high-low)/2
+		end, highest, err := l.probe(middle)
+		if err != nil {
+			return 0, err
+		}
+		if end > middle && highest < timestamp {
+			low = end
+		} else {
+			high = middle
+		}
+	}
+	return low, nil
+}
+
+// HighestRecordTime returns the highest timestamp of the committed records, including expired ones.
+// It reads from disk.
+func (l *Log) HighestRecordTime() (int64, error) {
+	_, highest, err := l.probe(l.Stats().LastChunk)
+	return highest, err
+}
+
+// probe examines the first intact chunk that ends after an offset. Without one, end is 0.
+func (l *Log) probe(offset uint64) (end uint64, highest int64, err error) {
+	r := l.NewReader(Start{FromOffset, offset}, func() {})
+	defer r.Close()
+	for {
+		c, err := r.Next()
+		if _, damaged := errors.AsType[*Damage](err); damaged {
+			continue
+		}
+		if c == nil {
+			return 0, 0, err
+		}
+		return c.End(), c.recordTime(), nil
+	}
+}

@@ -1,0 +1,198 @@
+// Package kafkagroup coordinates Kafka consumer groups with the classic protocol, and keeps their
+// committed offsets. The clients assign the partitions, so eager and cooperative rebalancing are the
+// same here.
+//
+// Offsets and the members of each completed rebalance are records of the vhost's broker.State. A
+// group therefore continues without a rebalance after a restart or a failover. The caller checks
+// permissions, and holds each response back with broker.Conn.AwaitState.
+//
+// All methods are safe for any goroutine. One mutex guards each vhost's groups. Callbacks run with it
+// held, and must not block.
+package kafkagroup
+
+import (
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/frames/kafka"
+)
+
+const (
+	// retention is how long a group without members keeps its offsets, as in Kafka.
+	retention     = 7 * 24 * time.Hour
+	sweepInterval = 10 * time.Minute
+
+	// These limits, in bytes, count the estimated memory of members and offsets.
+	maxGroupMemory = 32 << 20
+	maxMemory      = 256 << 20
+	objectMemory   = 256 // of a group, a member or an offset, without its strings
+)
+
+// Hub has the coordinators of one broker.
+type Hub struct {
+	broker *broker.Broker
+	log    *slog.Logger
+
+	mu     sync.Mutex // taken before a coordinator's
+	vhosts map[broker.State]*Coordinator
+	timer  *time.Timer
+	closed bool
+}
+
+// Open restores the groups of all vhosts. Their members have one session timeout to reconnect.
+func Open(b *broker.Broker, log *slog.Logger) (*Hub, error) {
+	h := &Hub{broker: b, log: log, vhosts: map[broker.State]*Coordinator{}}
+	for _, name := range b.VHosts() {
+		if state, _ := b.State(name); len(state.Records()) > 0 {
+			if err := h.Coordinator(name, state).load(); err != nil {
+				h.Close()
+				return nil, fmt.Errorf("vhost '%s': %w", name, err)
+			}
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.timer = time.AfterFunc(sweepInterval, h.sweep)
+	return h, nil
+}
+
+// Close stops all timers. The records remain for the next start.
+func (h *Hub) Close() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.closed = true
+	if h.timer != nil {
+		h.timer.Stop()
+	}
+	for _, c := range h.vhosts {
+		c.close()
+	}
+}
+
+// Coordinator returns the coordinator of a vhost.
+func (h *Hub) Coordinator(vhost string, state broker.State) *Coordinator {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.vhosts[state] == nil {
+		h.vhosts[state] = &Coordinator{hub: h, vhost: vhost, state: state, groups: map[string]*group{}}
+	}
+	return h.vhosts[state]
+}
+
+func (h *Hub) sweep() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.closed {
+		return
+	}
+	for state, c := range h.vhosts {
+		if current, _ := h.broker.State(c.vhost); current != state {
+			c.close()
+			delete(h.vhosts, state)
+			continue
+		}
+		c.sweep(time.Now())
+	}
+	h.timer.Reset(sweepInterval)
+}
+
+// Coordinator has the groups of one vhost.
+type Coordinator struct {
+	hub   *Hub
+	vhost string
+	state broker.State
+
+	mu     sync.Mutex
+	groups map[string]*group
+	memory int
+	closed bool
+}
+
+func (c *Coordinator) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = true
+	for _, g := range c.groups {
+		g.stopTimer()
+	}
+}
+
+// sweep removes the offsets of deleted streams, and the groups that have nothing left to keep.
+func (c *Coordinator) sweep(now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, g := range c.groups {
+		for p, o := range g.offsets {
+			if c.streamOf(o) == nil {
+				g.deleteOffset(p)
+			}
+		}
+		if g.state != Empty || len(g.invited) > 0 {
+			continue
+		}
+		if len(g.offsets) == 0 {
+			c.remove(g)
+		} else if now.Sub(g.lastUsed) > retention {
+			c.hub.log.Info("offsets of an unused consumer group expired", "group", g.id, "vhost", c.vhost)
+			c.remove(g)
+		}
+	}
+}
+
+// validID requires UTF-8, because names are stored as JSON.
+func validID(id string) bool { return id != "" && utf8.ValidString(id) }
+
+// The remaining methods require c.mu, unless they are exported.
+
+func (c *Coordinator) create(id string) *group {
+	if c.groups[id] == nil {
+		g := &group{c: c, id: id, state: Empty, lastUsed: time.Now()}
+		g.invited, g.offsets = map[string]time.Time{}, map[Partition]*offset{}
+		c.groups[id] = g
+		g.account(objectMemory + len(id))
+	}
+	return c.groups[id]
+}
+
+// fits reports whether a group, which may not exist yet, can grow by n bytes.
+func (c *Coordinator) fits(id string, n int) bool {
+	own := 0
+	if g := c.groups[id]; g != nil {
+		own = g.memory
+	}
+	if n <= 0 || own+n <= maxGroupMemory && c.memory+n <= maxMemory {
+		return true
+	}
+	c.hub.log.Warn("consumer groups have reached their memory limit; delete unused groups", "group", id, "vhost", c.vhost)
+	return false
+}
+
+func (c *Coordinator) remove(g *group) {
+	records := []broker.RecordID{g.record}
+	for _, o := range g.offsets {
+		records = append(records, o.record)
+	}
+	c.forget(records...)
+	g.stopTimer()
+	g.account(-g.memory)
+	delete(c.groups, g.id)
+}
+
+// Delete removes a group without members, and its offsets.
+func (c *Coordinator) Delete(id string) (code int16) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch g := c.groups[id]; {
+	case g == nil:
+		return kafka.GroupIDNotFound
+	case g.state != Empty:
+		return kafka.NonEmptyGroup
+	default:
+		c.remove(g)
+		return 0
+	}
+}

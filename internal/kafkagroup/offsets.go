@@ -1,0 +1,185 @@
+package kafkagroup
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/frames/kafka"
+)
+
+// maxMetadata limits the text that a client stores with an offset. It is Kafka's default.
+const maxMetadata = 4096
+
+// Partition identifies a partition of a topic.
+type Partition struct {
+	Topic string
+	Index int32
+}
+
+// Offset is a committed offset.
+type Offset struct {
+	Partition
+	Stream   *broker.Queue
+	Next     int64 // the offset that the group reads next
+	Metadata string
+}
+
+// offset belongs to one incarnation of a stream. It is void once that is deleted.
+type offset struct {
+	stream   string
+	streamID uint64
+	next     int64
+	metadata string
+	record   broker.RecordID
+}
+
+func (o *offset) memory() int { return objectMemory + len(o.stream) + len(o.metadata) }
+
+// streamOf returns nil for a void offset.
+func (c *Coordinator) streamOf(o *offset) *broker.Queue {
+	q, exists := c.hub.broker.Queue(c.vhost, o.stream)
+	if !exists || q.StreamID() != o.streamID {
+		return nil
+	}
+	return q
+}
+
+func (g *group) setOffset(p Partition, o *offset) {
+	if old := g.offsets[p]; old != nil {
+		g.account(-old.memory())
+	}
+	g.offsets[p] = o
+	g.account(o.memory())
+}
+
+func (g *group) deleteOffset(p Partition) {
+	if o := g.offsets[p]; o != nil {
+		g.c.forget(o.record)
+		g.account(-o.memory())
+		delete(g.offsets, p)
+	}
+}
+
+// Commit stores the offsets on behalf of the sender of r, and returns an error code for each.
+func (c *Coordinator) Commit(r *kmsg.OffsetCommitRequest, offsets []Offset) (codes []int16) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	refusal := c.checkCommit(r)
+	for i := range offsets {
+		code := refusal
+		if code == 0 {
+			code = c.commit(r.Group, &offsets[i])
+		}
+		codes = append(codes, code)
+	}
+	return codes
+}
+
+func (c *Coordinator) checkCommit(r *kmsg.OffsetCommitRequest) (code int16) {
+	g := c.groups[r.Group]
+	switch {
+	case !validID(r.Group):
+		return kafka.InvalidGroupID
+	case r.Generation < 0 && (g == nil || g.state == Empty): // a tool, or a manual assignment
+		return 0
+	case g == nil:
+		return kafka.IllegalGeneration
+	}
+	m, code := g.current(r.MemberID, r.InstanceID, r.Generation)
+	switch {
+	case code != 0:
+		return code
+	case g.state == Completing: // the member does not know its new partitions yet
+		return kafka.RebalanceInProgress
+	}
+	m.keepAlive()
+	return 0
+}
+
+func (c *Coordinator) commit(id string, o *Offset) (code int16) {
+	if len(o.Metadata) > maxMetadata {
+		return kafka.OffsetMetadataTooLarge
+	}
+	stored := &offset{stream: o.Stream.Name(), streamID: o.Stream.StreamID(), next: o.Next, metadata: o.Metadata}
+	growth := stored.memory() + len(id)
+	if g := c.groups[id]; g != nil && g.offsets[o.Partition] != nil {
+		old := g.offsets[o.Partition]
+		stored.record, growth = old.record, stored.memory()-old.memory()
+		if *stored == *old && g.state != Empty { // idle consumers repeat their commits
+			return 0
+		}
+	}
+	if !c.fits(id, growth) {
+		return kafka.InvalidCommitOffsetSize
+	}
+	g := c.create(id)
+	g.lastUsed = time.Now()
+	if !g.saveOffset(o.Partition, stored) {
+		return kafka.CoordinatorNotAvailable
+	}
+	g.setOffset(o.Partition, stored)
+	return 0
+}
+
+// Offsets returns the committed offsets of a group in order.
+func (c *Coordinator) Offsets(id string) []Offset {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if g := c.groups[id]; g != nil {
+		return g.listOffsets()
+	}
+	return nil
+}
+
+func (g *group) listOffsets() (list []Offset) {
+	for p, o := range g.offsets {
+		if q := g.c.streamOf(o); q != nil {
+			list = append(list, Offset{p, q, o.next, o.metadata})
+		}
+	}
+	slices.SortFunc(list, func(a, b Offset) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index)) })
+	return list
+}
+
+// DeleteOffsets deletes the offsets of topics that no member subscribes to. It returns an error code
+// for the group, or else one for each partition.
+func (c *Coordinator) DeleteOffsets(id string, partitions []Partition) (code int16, codes []int16) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g := c.groups[id]
+	if g == nil {
+		return kafka.GroupIDNotFound, nil
+	}
+	subscribed, known := g.subscriptions()
+	if !known {
+		return kafka.NonEmptyGroup, nil
+	}
+	codes = make([]int16, len(partitions))
+	for i, p := range partitions {
+		if subscribed[p.Topic] {
+			codes[i] = kafka.GroupSubscribedToTopic
+		} else {
+			g.deleteOffset(p)
+		}
+	}
+	return 0, codes
+}
+
+// subscriptions returns the topics of all members, if they are consumers.
+func (g *group) subscriptions() (topics map[string]bool, known bool) {
+	topics = map[string]bool{}
+	for _, m := range g.members {
+		var subscription kmsg.ConsumerMemberMetadata
+		if g.protocolType != consumerProtocol || subscription.ReadFrom(m.Protocols[0].Metadata) != nil {
+			return nil, false
+		}
+		for _, topic := range subscription.Topics {
+			topics[topic] = true
+		}
+	}
+	return topics, true
+}

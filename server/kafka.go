@@ -1,0 +1,122 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"strconv"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/loop"
+	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/kafka"
+)
+
+// Kafka configures the Kafka protocol. The zero value is off.
+type Kafka struct {
+	Plain, TLS StreamListener
+
+	VHost            string // empty: the default vhost
+	NoAnonymous      bool
+	CertificateLogin bool
+	NoAutoCreate     bool
+	Partitions       int // of a new topic that names no number; 0: 1
+}
+
+var kafkaSettings = []Setting{
+	{
+		Flag: "kafka", Section: "listeners", Key: "kafka", Default: "off", Arg: "host:port", kind: listener,
+		Help:  "Kafka protocol listener, usually 9092: host:port, port or off",
+		apply: field(func(c *Config) *string { return &c.Options.Kafka.Plain.Address }, parseListener),
+	},
+	{
+		Flag: "kafka-tls", Section: "listeners", Key: "kafka_tls", Default: "off", Arg: "host:port", kind: listener, auto: "9093",
+		Help:  "Kafka protocol over TLS, usually 9093: host:port, port or off",
+		apply: field(func(c *Config) *string { return &c.Options.Kafka.TLS.Address }, parseListener),
+	},
+	{
+		Flag: "kafka-advertised", Section: "kafka", Key: "advertised", Default: "", Arg: "host:port", kind: text,
+		Help:  "address that Kafka clients are told to connect to; leave empty for the address that each client reached",
+		apply: func(c *Config, text string) error { return c.Options.Kafka.Plain.parseAdvertised(text) },
+	},
+	{
+		Flag: "kafka-tls-advertised", Section: "kafka", Key: "tls_advertised", Default: "", Arg: "host:port", kind: text,
+		Help:  "advertised address for TLS clients; leave empty for the host of kafka.advertised and the TLS listener's port",
+		apply: func(c *Config, text string) error { return c.Options.Kafka.TLS.parseAdvertised(text) },
+	},
+	{
+		Flag: "kafka-vhost", Section: "kafka", Key: "vhost", Default: "", Arg: "name", kind: text,
+		Help:  "vhost of Kafka clients; leave empty for the default vhost",
+		apply: field(func(c *Config) *string { return &c.Options.Kafka.VHost }, parseText),
+	},
+	{
+		Flag: "kafka-anonymous", Section: "kafka", Key: "anonymous", Default: "true", kind: boolean,
+		Help:  "accept Kafka clients without credentials; see auth.anonymous_user",
+		apply: field(func(c *Config) *bool { return &c.Options.Kafka.NoAnonymous }, parseNegated),
+	},
+	{
+		Flag: "kafka-certificate-login", Section: "kafka", Key: "certificate_login", Default: "false", kind: boolean,
+		Help:  "log Kafka clients without credentials in with their TLS certificate",
+		apply: field(func(c *Config) *bool { return &c.Options.Kafka.CertificateLogin }, parseBool),
+	},
+	{
+		Flag: "kafka-auto-create", Section: "kafka", Key: "auto_create", Default: "true", kind: boolean,
+		Help:  "create a missing topic when a client with the configure permission asks for it",
+		apply: field(func(c *Config) *bool { return &c.Options.Kafka.NoAutoCreate }, parseNegated),
+	},
+	{
+		Flag: "kafka-partitions", Section: "kafka", Key: "partitions", Default: "1", Arg: "count", kind: count,
+		Help:  "number of partitions of a new topic, unless the client specifies it",
+		apply: field(func(c *Config) *int { return &c.Options.Kafka.Partitions }, countWithin(1, broker.MaxPartitions)),
+	},
+}
+
+// parseAdvertised reads a host with an optional port.
+func (l *StreamListener) parseAdvertised(text string) error {
+	host, port, err := net.SplitHostPort(text)
+	if err != nil {
+		host, port = text, "0"
+	}
+	l.AdvertisedHost, err = parseHost(host)
+	if err != nil || net.ParseIP(host).IsUnspecified() {
+		return errors.New("expected a host that clients can reach and an optional port, such as broker.example.com:9092")
+	}
+	l.AdvertisedPort, err = parsePort(port)
+	return err
+}
+
+// advertised returns the address for the clients of a listener. Without a host or a port, the session
+// uses that of the address that the client reached.
+func (s *Server) advertised(l, plain StreamListener) (host string, port int) {
+	host, port = cmp.Or(l.AdvertisedHost, plain.AdvertisedHost), l.AdvertisedPort
+	// A relayed client reached another node, whose port may not go with this node's host.
+	if host != "" && port == 0 && s.member != nil {
+		addr, _ := address(l.Address)
+		_, text, _ := net.SplitHostPort(addr)
+		port, _ = strconv.Atoi(text)
+	}
+	return host, port
+}
+
+// kafkaOptions returns the session options. o has the reloadable ones.
+func (s *Server) kafkaOptions(o *Options) kafka.Options {
+	k := &s.opt.Kafka
+	return kafka.Options{
+		NoAutoCreate: k.NoAutoCreate, Partitions: k.Partitions,
+		Options: session.Options{
+			MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout, VHost: cmp.Or(k.VHost, s.opt.DefaultVHost),
+			NoAnonymous: k.NoAnonymous, CertificateLogin: k.CertificateLogin, Pauses: &s.pauses, Log: s.part("kafka"),
+		},
+	}
+}
+
+func (s *Server) kafkaSessions(l StreamListener) sessionFactory {
+	return func(c *loop.Conn, in *instance) loop.Session {
+		o := s.limits.Load().kafka
+		o.Host, o.Port = s.advertised(l, s.opt.Kafka.Plain)
+		if s.member != nil {
+			o.Nodes = func() int { return len(s.member.Status().Nodes) }
+		}
+		return kafka.New(c, in.broker, in.groups, o)
+	}
+}

@@ -1,0 +1,132 @@
+package kafka
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/frames/table"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/session"
+)
+
+// api is a request type with its implemented versions.
+type api struct {
+	min, max int16
+	handle   func(*Session)
+}
+
+// apis is both the dispatch table and the response to ApiVersions.
+var apis map[kmsg.Key]*api
+
+func init() { // the handlers refer to the table
+	apis = map[kmsg.Key]*api{
+		// librdkafka compresses only if Produce begins at version 0, and needs the other low minimums
+		// to enable its features. Later versions of Produce and Fetch only add transactions and IDs.
+		kmsg.Produce:                 {0, 11, (*Session).produce},
+		kmsg.Fetch:                   {4, 12, decoded((*Session).fetch)},
+		kmsg.ListOffsets:             {1, 7, decoded((*Session).listOffsets)},
+		kmsg.Metadata:                {0, 12, decoded((*Session).metadata)},
+		kmsg.OffsetCommit:            {2, 8, decoded((*Session).commitOffsets)},
+		kmsg.OffsetFetch:             {1, 7, decoded((*Session).fetchOffsets)},
+		kmsg.FindCoordinator:         {0, 4, decoded((*Session).findCoordinator)},
+		kmsg.JoinGroup:               {0, 9, decoded((*Session).joinGroup)},
+		kmsg.Heartbeat:               {0, 4, decoded((*Session).heartbeat)},
+		kmsg.LeaveGroup:              {0, 5, decoded((*Session).leaveGroup)},
+		kmsg.SyncGroup:               {0, 5, decoded((*Session).syncGroup)},
+		kmsg.DescribeGroups:          {0, 6, decoded((*Session).describeGroups)},
+		kmsg.ListGroups:              {0, 5, decoded((*Session).listGroups)},
+		kmsg.SASLHandshake:           {0, 1, decoded((*Session).saslHandshake)},
+		kmsg.ApiVersions:             {0, 4, decoded((*Session).apiVersions)},
+		kmsg.CreateTopics:            {0, 7, decoded((*Session).createTopics)},
+		kmsg.DeleteTopics:            {0, 6, decoded((*Session).deleteTopics)},
+		kmsg.InitProducerID:          {0, 4, decoded((*Session).initProducer)},
+		kmsg.DescribeConfigs:         {0, 4, decoded((*Session).describeConfigs)},
+		kmsg.AlterConfigs:            {0, 2, decoded((*Session).replaceConfigs)},
+		kmsg.SASLAuthenticate:        {0, 2, decoded((*Session).saslAuthenticate)},
+		kmsg.CreatePartitions:        {0, 3, decoded((*Session).createPartitions)},
+		kmsg.DeleteGroups:            {0, 2, decoded((*Session).deleteGroups)},
+		kmsg.IncrementalAlterConfigs: {0, 1, decoded((*Session).alterConfigs)},
+		kmsg.OffsetDelete:            {0, 0, decoded((*Session).deleteOffsets)},
+	}
+}
+
+// request is the part of kmsg.Request that is needed.
+type request interface {
+	SetVersion(int16)
+	IsFlexible() bool
+	ReadFrom([]byte) error
+}
+
+// decoded passes the current request to a handler. Its strings are copies, but its bytes alias the
+// input.
+func decoded[T any, P interface {
+	*T
+	request
+}](handle func(*Session, P)) func(*Session) {
+	return func(s *Session) {
+		r := P(new(T))
+		if s.decode(r) {
+			handle(s, r)
+		}
+	}
+}
+
+func (s *Session) decode(r request) bool {
+	r.SetVersion(s.request.Version)
+	body, ok := s.request.Body(r.IsFlexible())
+	if !ok || r.ReadFrom(body) != nil {
+		s.malformed()
+		return false
+	}
+	if s.state == open {
+		const bytesPerUnit = 8 // about one item of a request
+		s.conn.Charge(1 + len(body)/bytesPerUnit)
+	}
+	return true
+}
+
+func versions(code int16) *kmsg.ApiVersionsResponse {
+	r := &kmsg.ApiVersionsResponse{ErrorCode: code, FinalizedFeaturesEpoch: -1}
+	for _, key := range slices.Sorted(maps.Keys(apis)) {
+		r.ApiKeys = append(r.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: int16(key), MinVersion: apis[key].min, MaxVersion: apis[key].max})
+	}
+	return r
+}
+
+func (s *Session) apiVersions(r *kmsg.ApiVersionsRequest) {
+	if s.state == connected {
+		s.login.idleAllowed = true
+		s.describeClient("client_id", s.request.ClientID)
+		s.describeClient("product", r.ClientSoftwareName)
+		s.describeClient("version", r.ClientSoftwareVersion)
+	}
+	s.respond(versions(0))
+}
+
+// describeClient sets a client property. They are immutable after the login.
+func (s *Session) describeClient(name, value string) {
+	if value != "" {
+		s.peer.Info.Properties.Set(name, table.StringValue(session.Clip(value)))
+	}
+}
+
+// refuseVersion tells a newer client which version of ApiVersions to use, in the format of the first.
+func (s *Session) refuseVersion() {
+	s.request.Version = 0
+	s.respond(versions(wire.UnsupportedVersion))
+}
+
+// distinct removes the items whose key has occurred before. Otherwise a short request could repeat a
+// name until its response fills the memory.
+func distinct[T any, K comparable](items []T, key func(T) K) []T {
+	seen := make(map[K]bool, len(items))
+	return slices.DeleteFunc(items, func(item T) bool {
+		repeated := seen[key(item)]
+		seen[key(item)] = true
+		return repeated
+	})
+}
+
+func itself[T any](item T) T { return item }

@@ -1,0 +1,221 @@
+package kafka
+
+import (
+	"log/slog"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+)
+
+// retentionConfig is a topic setting that is stored as an argument of each stream.
+type retentionConfig struct {
+	name, argument string
+	min, max       int64 // -1 stands for no limit
+}
+
+var retentionConfigs = []retentionConfig{
+	{"retention.bytes", "max-length-bytes", -1, math.MaxInt64},
+	{"retention.ms", "max-age", -1, math.MaxInt64},
+	{"segment.bytes", "stream-max-segment-size-bytes", 1, math.MaxInt32},
+}
+
+// format returns the argument for a value. An empty one is absent.
+func (c *retentionConfig) format(n int64) string {
+	switch {
+	case n < 0:
+		return ""
+	case c.argument == "max-age": // rounded up, so that nothing is deleted early
+		return strconv.FormatInt(max(n-1, 0)/1000+1, 10) + "s"
+	}
+	return strconv.FormatInt(n, 10)
+}
+
+// fixedConfig is a setting that describes how the broker works, and cannot be changed.
+type fixedConfig struct {
+	name, value string
+	kind        kmsg.ConfigType
+}
+
+func (s *Session) fixedConfigs() []fixedConfig {
+	return []fixedConfig{
+		{"cleanup.policy", "delete", kmsg.ConfigTypeList},
+		{"compression.type", "producer", kmsg.ConfigTypeString},
+		{"flush.messages", "1", kmsg.ConfigTypeLong},
+		{"max.message.bytes", strconv.Itoa(s.opt.MaxMessageSize), kmsg.ConfigTypeInt},
+		{"message.timestamp.type", "CreateTime", kmsg.ConfigTypeString},
+		{"min.insync.replicas", strconv.Itoa(s.nodes()/2 + 1), kmsg.ConfigTypeInt},
+		{"unclean.leader.election.enable", "false", kmsg.ConfigTypeBoolean},
+	}
+}
+
+// applyConfig validates a setting and notes its stream argument, if it has one. A nil value selects
+// the default.
+func (s *Session) applyConfig(arguments map[string]string, name string, value *string) *wire.Error {
+	if i := slices.IndexFunc(retentionConfigs, func(c retentionConfig) bool { return c.name == name }); i >= 0 {
+		c := &retentionConfigs[i]
+		arguments[c.argument] = ""
+		if value == nil {
+			return nil
+		}
+		n, err := strconv.ParseInt(*value, 10, 64)
+		if err != nil || n < c.min || n > c.max {
+			return wire.Errorf(wire.InvalidConfig, "invalid value %.64q for %s: expected a number between %d and %d", *value, name, c.min, c.max)
+		}
+		arguments[c.argument] = c.format(n)
+		return nil
+	}
+	fixed := s.fixedConfigs()
+	i := slices.IndexFunc(fixed, func(c fixedConfig) bool { return c.name == name })
+	switch {
+	case i < 0:
+		return wire.Errorf(wire.InvalidConfig, "FireMQ does not support the topic setting %.64q; it can change retention.ms, retention.bytes and segment.bytes", name)
+	case value == nil || *value == fixed[i].value:
+		return nil
+	case name == "cleanup.policy":
+		return wire.Errorf(wire.InvalidConfig, "FireMQ does not support log compaction; use cleanup.policy=delete")
+	}
+	// Whoever asks for smaller messages or fewer copies loses no data by getting more.
+	n, err := strconv.Atoi(*value)
+	limit, _ := strconv.Atoi(fixed[i].value)
+	if fixed[i].kind == kmsg.ConfigTypeInt && err == nil && 0 < n && n < limit {
+		s.peer.Log(slog.LevelWarn, "topic setting has no effect; the broker's higher value applies", "setting", name, "value", n, "applies", limit)
+		return nil
+	}
+	return wire.Errorf(wire.InvalidConfig, "cannot set %s to %.64q: it is %s for all topics", name, *value, fixed[i].value)
+}
+
+type config = kmsg.DescribeConfigsResponseResourceConfig
+
+func newConfig(name, value string, kind kmsg.ConfigType) config {
+	return config{Name: name, Value: &value, ConfigType: kind, ReadOnly: true, IsDefault: true, Source: kmsg.ConfigSourceDefaultConfig}
+}
+
+// topicConfigs returns the settings that are in effect, including those from policies.
+func (s *Session) topicConfigs(t *broker.KafkaTopic) (list []config) {
+	limits := t.Partitions[0].StreamLimits()
+	for _, r := range retentionConfigs {
+		limit := limits[r.argument]
+		c := newConfig(r.name, strconv.FormatInt(limit.Value, 10), kmsg.ConfigTypeLong)
+		c.ReadOnly = false
+		if limit.Argument {
+			c.IsDefault, c.Source = false, kmsg.ConfigSourceDynamicTopicConfig
+		}
+		list = append(list, c)
+	}
+	for _, f := range s.fixedConfigs() {
+		list = append(list, newConfig(f.name, f.value, f.kind))
+	}
+	return list
+}
+
+func (s *Session) brokerConfigs() []config {
+	return []config{
+		newConfig("auto.create.topics.enable", strconv.FormatBool(!s.opt.NoAutoCreate), kmsg.ConfigTypeBoolean),
+		newConfig("message.max.bytes", strconv.Itoa(s.opt.MaxMessageSize), kmsg.ConfigTypeInt),
+		newConfig("num.partitions", strconv.Itoa(s.opt.Partitions), kmsg.ConfigTypeInt),
+	}
+}
+
+var errResource = wire.Errorf(wire.InvalidRequest, "only topics have settings here; configure the broker in firemq.toml")
+
+func (s *Session) describeConfigs(r *kmsg.DescribeConfigsRequest) {
+	result := new(kmsg.DescribeConfigsResponse)
+	key := func(r kmsg.DescribeConfigsRequestResource) string {
+		return string(rune(r.ResourceType)) + r.ResourceName
+	}
+	for _, wanted := range distinct(r.Resources, key) {
+		described := kmsg.DescribeConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
+		e := errResource
+		switch wanted.ResourceType {
+		case kmsg.ConfigResourceTypeBroker:
+			described.Configs, e = s.brokerConfigs(), nil
+		case kmsg.ConfigResourceTypeTopic:
+			var t *broker.KafkaTopic
+			t, e = s.topic(wanted.ResourceName, anyRight...)
+			if e == nil {
+				described.Configs = s.topicConfigs(t)
+			}
+		}
+		described.Configs = slices.DeleteFunc(described.Configs, func(c config) bool {
+			return len(wanted.ConfigNames) > 0 && !slices.Contains(wanted.ConfigNames, c.Name)
+		})
+		for i := 0; r.IncludeSynonyms && i < len(described.Configs); i++ {
+			c := &described.Configs[i]
+			c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{{Name: c.Name, Value: c.Value, Source: c.Source}}
+		}
+		described.ErrorCode, described.ErrorMessage = e.Fields()
+		result.Resources = append(result.Resources, described)
+	}
+	s.respond(result)
+}
+
+// configChange sets a value, or selects the default with nil.
+type configChange struct {
+	name  string
+	value *string
+}
+
+// alter applies all changes of a resource or none.
+func (s *Session) alter(kind kmsg.ConfigResourceType, name string, changes []configChange, validateOnly bool) *wire.Error {
+	if kind != kmsg.ConfigResourceTypeTopic {
+		return errResource
+	}
+	t, e := s.topic(name, auth.Configure)
+	arguments := map[string]string{}
+	for i := 0; i < len(changes) && e == nil; i++ {
+		e = s.applyConfig(arguments, changes[i].name, changes[i].value)
+	}
+	if e != nil || validateOnly || len(arguments) == 0 {
+		return e
+	}
+	return s.topicError(s.conn.AlterKafkaTopic(t, arguments))
+}
+
+// replaceConfigs resets the settings that the request omits.
+func (s *Session) replaceConfigs(r *kmsg.AlterConfigsRequest) {
+	result := new(kmsg.AlterConfigsResponse)
+	for _, wanted := range distinct(r.Resources, func(r kmsg.AlterConfigsRequestResource) string { return r.ResourceName }) {
+		var changes []configChange
+		for _, c := range retentionConfigs {
+			changes = append(changes, configChange{c.name, nil})
+		}
+		for _, c := range wanted.Configs {
+			changes = append(changes, configChange{c.Name, c.Value})
+		}
+		altered := kmsg.AlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
+		altered.ErrorCode, altered.ErrorMessage = s.alter(wanted.ResourceType, wanted.ResourceName, changes, r.ValidateOnly).Fields()
+		result.Resources = append(result.Resources, altered)
+	}
+	s.respond(result)
+}
+
+func (s *Session) alterConfigs(r *kmsg.IncrementalAlterConfigsRequest) {
+	result := new(kmsg.IncrementalAlterConfigsResponse)
+	for _, wanted := range distinct(r.Resources, func(r kmsg.IncrementalAlterConfigsRequestResource) string { return r.ResourceName }) {
+		var changes []configChange
+		var e *wire.Error
+		for _, c := range wanted.Configs {
+			switch c.Op {
+			case kmsg.IncrementalAlterConfigOpSet:
+				changes = append(changes, configChange{c.Name, c.Value})
+			case kmsg.IncrementalAlterConfigOpDelete:
+				changes = append(changes, configChange{c.Name, nil})
+			default:
+				e = wire.Errorf(wire.InvalidConfig, "cannot append to or subtract from %.64q: no list setting can be changed", c.Name)
+			}
+		}
+		if e == nil {
+			e = s.alter(wanted.ResourceType, wanted.ResourceName, changes, r.ValidateOnly)
+		}
+		altered := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
+		altered.ErrorCode, altered.ErrorMessage = e.Fields()
+		result.Resources = append(result.Resources, altered)
+	}
+	s.respond(result)
+}

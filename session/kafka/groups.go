@@ -1,0 +1,147 @@
+package kafka
+
+import (
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/message"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/kafkagroup"
+)
+
+const classicGroup = "classic"
+
+// checkGroup applies the permissions for queue names to the name of a group. Otherwise any user could
+// join another's group, and take its partitions.
+func (s *Session) checkGroup(id string, rights ...auth.Right) (code int16) {
+	switch {
+	case len(id) > message.MaxName:
+		return s.refused(wire.Errorf(wire.InvalidGroupID, "a group name can have at most %d bytes", message.MaxName)).Code
+	case !s.mayUse(id, rights):
+		return s.refused(wire.Errorf(wire.GroupAuthorizationFailed, "%s access to group '%s' in vhost '%s' refused for user '%s'",
+			rights[0], id, s.conn.VHost(), s.conn.User())).Code
+	}
+	return 0
+}
+
+// respondStored is respond for what the coordinator has said, which must survive a crash.
+func (s *Session) respondStored(r response) {
+	s.conn.AwaitState()
+	s.respond(r)
+}
+
+func (s *Session) joinGroup(r *kmsg.JoinGroupRequest) {
+	if code := s.checkGroup(r.Group, auth.Read); code != 0 {
+		s.respond(&kmsg.JoinGroupResponse{ErrorCode: code, Generation: -1, Protocol: new("")})
+		return
+	}
+	host, _, _ := net.SplitHostPort(s.peer.Info.Remote.String())
+	end := s.wait()
+	s.groups.Join(r, kafkagroup.Client{ID: s.request.ClientID, Host: host}, func(result *kmsg.JoinGroupResponse) {
+		end(func() { s.respondStored(result) })
+	})
+}
+
+func (s *Session) syncGroup(r *kmsg.SyncGroupRequest) {
+	if code := s.checkGroup(r.Group, auth.Read); code != 0 {
+		s.respond(&kmsg.SyncGroupResponse{ErrorCode: code})
+		return
+	}
+	end := s.wait()
+	s.groups.Sync(r, func(result *kmsg.SyncGroupResponse) {
+		end(func() { s.respondStored(result) })
+	})
+}
+
+// heartbeat does not wait for the disk, so that a slow disk causes no rebalance.
+func (s *Session) heartbeat(r *kmsg.HeartbeatRequest) {
+	code := s.checkGroup(r.Group, auth.Read)
+	if code == 0 {
+		code = s.groups.Heartbeat(r)
+	}
+	s.respond(&kmsg.HeartbeatResponse{ErrorCode: code})
+}
+
+func (s *Session) leaveGroup(r *kmsg.LeaveGroupRequest) {
+	const firstWithList = 3
+	result := &kmsg.LeaveGroupResponse{ErrorCode: s.checkGroup(r.Group, auth.Read)}
+	if result.ErrorCode == 0 && r.Version < firstWithList {
+		result.ErrorCode = s.groups.Leave(r.Group, r.MemberID, nil)
+	}
+	for i := 0; result.ErrorCode == 0 && i < len(r.Members); i++ {
+		m := &r.Members[i]
+		result.Members = append(result.Members, kmsg.LeaveGroupResponseMember{
+			MemberID: m.MemberID, InstanceID: m.InstanceID, ErrorCode: s.groups.Leave(r.Group, m.MemberID, m.InstanceID),
+		})
+	}
+	s.respondStored(result)
+}
+
+func (s *Session) listGroups(r *kmsg.ListGroupsRequest) {
+	matches := func(filter []string, value string) bool {
+		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, value) })
+	}
+	result := new(kmsg.ListGroupsResponse)
+	states := map[string]bool{}
+	for _, state := range []string{kafkagroup.Empty, kafkagroup.Preparing, kafkagroup.Completing, kafkagroup.Stable} {
+		states[state] = matches(r.StatesFilter, state) && matches(r.TypesFilter, classicGroup)
+	}
+	for _, g := range s.groups.Groups() {
+		s.conn.Charge(1)
+		if states[g.State] && s.mayUse(g.ID, anyRight) {
+			result.Groups = append(result.Groups, kmsg.ListGroupsResponseGroup{
+				Group: g.ID, ProtocolType: g.ProtocolType, GroupState: g.State, GroupType: classicGroup,
+			})
+		}
+	}
+	s.respond(result)
+}
+
+func (s *Session) describeGroups(r *kmsg.DescribeGroupsRequest) {
+	const firstWithNotFound = 6
+	result := new(kmsg.DescribeGroupsResponse)
+	for _, id := range distinct(r.Groups, itself) {
+		described := kmsg.NewDescribeGroupsResponseGroup()
+		described.Group, described.ErrorCode = id, s.checkGroup(id, anyRight...)
+		if described.ErrorCode == 0 {
+			describeGroup(&described, s.groups.Group(id))
+		}
+		if described.State == kafkagroup.Dead && r.Version >= firstWithNotFound {
+			described.ErrorCode, described.ErrorMessage = wire.Errorf(wire.GroupIDNotFound, "Group %s not found.", id).Fields()
+		}
+		result.Groups = append(result.Groups, described)
+	}
+	s.respond(result)
+}
+
+// describeGroup omits subscriptions and assignments during a rebalance, as Kafka does.
+func describeGroup(described *kmsg.DescribeGroupsResponseGroup, g kafkagroup.Group) {
+	described.State, described.ProtocolType = g.State, g.ProtocolType
+	for _, m := range g.Members {
+		member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, ClientHost: "/" + m.Host}
+		if g.State == kafkagroup.Stable {
+			described.Protocol, member.MemberAssignment = g.Protocol, m.Assignment
+			member.ProtocolMetadata, _ = m.Metadata(g.Protocol)
+		}
+		described.Members = append(described.Members, member)
+	}
+}
+
+func (s *Session) deleteGroups(r *kmsg.DeleteGroupsRequest) {
+	result := new(kmsg.DeleteGroupsResponse)
+	for _, id := range distinct(r.Groups, itself) {
+		code := s.checkGroup(id, auth.Configure)
+		if code == 0 {
+			code = s.groups.Delete(id)
+		}
+		if code == 0 {
+			s.b.Audit(s.conn.User(), s.peer.Info.Remote, "group.delete", "vhost", s.conn.VHost(), "group", id)
+		}
+		result.Groups = append(result.Groups, kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: code})
+	}
+	s.respondStored(result)
+}

@@ -1,0 +1,167 @@
+package kafka
+
+import (
+	"bytes"
+	"cmp"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/driver"
+)
+
+const oauthBearer = "OAUTHBEARER"
+
+// login is the state of the SASL exchange.
+type login struct {
+	mechanism    string // of the handshake that awaits its credentials
+	expectsToken bool   // after version 0 of the handshake, they come in a frame without a header
+	idleAllowed  bool   // the client has shown that it speaks Kafka
+}
+
+func beforeLogin(key kmsg.Key) bool {
+	return key == kmsg.ApiVersions || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate
+}
+
+// loginWithoutSASL logs in a client whose first request needs a user, by the same rule as in MQTT.
+func (s *Session) loginWithoutSASL() {
+	done := func(e *broker.Error) {
+		if e != nil || s.connect() != nil {
+			s.peer.End()
+		}
+	}
+	c := driver.Credentials{Mechanism: driver.Anonymous, VHost: s.peer.Info.VHost}
+	if s.opt.CertificateLogin && s.peer.Certificate() != nil {
+		c.Mechanism, c.Implied = driver.External, true
+	} else if s.opt.NoAnonymous {
+		s.peer.RefuseLogin("", &broker.Error{Kind: broker.LoginRefused, Cause: "anonymous login is disabled; configure SASL in the client"}, done)
+		return
+	}
+	s.peer.Login(c, done)
+}
+
+// connect opens the vhost for the user that has logged in.
+func (s *Session) connect() *broker.Error {
+	e := s.b.EnableKafka()
+	if e == nil {
+		s.conn, s.ch, e = s.peer.OpenChannel(&s.peer, sink{s})
+	}
+	if e != nil {
+		s.peer.LogEnd(slog.LevelWarn, "connection refused", "reason", session.Clip(e.Text))
+		return e
+	}
+	host, port := s.peer.Info.LocalHost()
+	// The certificate is valid for the name that the client asked for.
+	s.opt.Host, s.opt.Port = cmp.Or(s.opt.Host, s.peer.TLS().ServerName, host), cmp.Or(s.opt.Port, port)
+	s.groups = s.hub.Coordinator(s.conn.VHost(), s.conn.State())
+	s.state = open
+	return nil
+}
+
+func (s *Session) mechanisms() (names []string) {
+	if s.b.AllowsMechanism(driver.Plain) {
+		names = append(names, driver.Plain)
+	}
+	if s.b.AcceptsTokens() {
+		names = append(names, oauthBearer)
+	}
+	return names
+}
+
+// saslHandshake begins a login, or on an open connection the renewal of its secret.
+func (s *Session) saslHandshake(r *kmsg.SASLHandshakeRequest) {
+	result := &kmsg.SASLHandshakeResponse{SupportedMechanisms: s.mechanisms()}
+	switch {
+	case !slices.Contains(result.SupportedMechanisms, r.Mechanism):
+		result.ErrorCode = wire.UnsupportedSASLMechanism
+	case s.state == open && (r.Mechanism != s.peer.Info.Mechanism || r.Version == 0):
+		result.ErrorCode = wire.IllegalSASLState
+	case s.state == connected:
+		s.state = authenticating
+		s.describeClient("client_id", s.request.ClientID)
+	}
+	s.respond(result)
+	if result.ErrorCode != 0 {
+		s.fail("cannot use the SASL mechanism '" + session.Clip(r.Mechanism) + "' here; the listener offers " + strings.Join(s.mechanisms(), " and "))
+		return
+	}
+	s.login = login{mechanism: r.Mechanism, expectsToken: r.Version == 0}
+}
+
+func (s *Session) saslAuthenticate(r *kmsg.SASLAuthenticateRequest) {
+	if s.login.mechanism == "" {
+		s.respond(&kmsg.SASLAuthenticateResponse{ErrorCode: wire.IllegalSASLState})
+		s.fail("SaslAuthenticate without SaslHandshake")
+		return
+	}
+	s.authenticate(r.SASLAuthBytes, func(e *broker.Error) {
+		result := new(kmsg.SASLAuthenticateResponse)
+		if e != nil {
+			result.ErrorCode, result.ErrorMessage = wire.Errorf(wire.SASLAuthenticationFailed, "Authentication failed: %s", e.Text).Fields()
+		} else if s.conn.UsesToken() { // the client renews the token in time
+			result.SessionLifetimeMillis = max(time.Until(s.conn.TokenExpiry()).Milliseconds(), 1)
+		}
+		s.respond(result)
+	})
+}
+
+// authenticateToken has no way to report a refusal, except by closing the connection.
+func (s *Session) authenticateToken(token []byte) {
+	s.authenticate(token, func(e *broker.Error) {
+		if e == nil {
+			s.peer.Write(make([]byte, 4)) // an empty frame
+		}
+	})
+}
+
+// authenticate calls respond with the result, and ends the connection after a refusal.
+func (s *Session) authenticate(proof []byte, respond func(*broker.Error)) {
+	mechanism := s.login.mechanism
+	s.login = login{}
+	done := func(e *broker.Error) {
+		respond(e)
+		if e != nil {
+			s.peer.End()
+		}
+	}
+	c, ok := s.parseCredentials(mechanism, proof)
+	switch {
+	case !ok:
+		const text = "the SASL response is malformed, or its bearer token is not a JWT"
+		s.peer.RefuseLogin("", &broker.Error{Kind: broker.LoginRefused, Text: text, Cause: text}, done)
+	case s.state == open:
+		s.wait()
+		s.peer.Refresh(c, func(e *broker.Error) {
+			s.endWait()
+			done(e)
+		})
+	default:
+		s.peer.Login(c, func(e *broker.Error) {
+			if e == nil {
+				e = s.connect()
+			}
+			done(e)
+		})
+	}
+}
+
+func (s *Session) parseCredentials(mechanism string, proof []byte) (c driver.Credentials, ok bool) {
+	if mechanism == oauthBearer { // RFC 7628: a GS2 header, then key-value pairs between 0x01 bytes
+		_, rest, _ := bytes.Cut(proof, []byte("\x01auth="))
+		value, _, _ := bytes.Cut(rest, []byte{1})
+		scheme, token, _ := strings.Cut(string(value), " ")
+		// auth.mechanisms has RabbitMQ's names, which lack this one.
+		c = driver.Credentials{Mechanism: mechanism, Password: strings.TrimSpace(token), Implied: true}
+		ok = strings.EqualFold(scheme, "Bearer") && s.b.IsToken(c.Password)
+	} else {
+		c, ok = driver.ParseSASL(mechanism, proof)
+	}
+	c.VHost = s.peer.Info.VHost
+	return c, ok
+}

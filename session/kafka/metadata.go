@@ -1,0 +1,234 @@
+package kafka
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+)
+
+// nodeID is that of the only broker that clients see. Every node of a cluster serves all partitions.
+const nodeID = 1
+
+const maxTopicName = 249
+
+var anyRight = []auth.Right{auth.Read, auth.Write, auth.Configure}
+
+// topicCache has the existing topics that the connection has used since the topology last changed.
+type topicCache struct {
+	version uint64
+	byName  map[string]*broker.KafkaTopic
+}
+
+func validTopicName(name string) bool {
+	invalid := func(c rune) bool {
+		return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-')
+	}
+	return name != "" && name != "." && name != ".." && len(name) <= maxTopicName && !strings.ContainsFunc(name, invalid)
+}
+
+func invalidTopicName(name string) *wire.Error {
+	return wire.Errorf(wire.InvalidTopic, "invalid topic name %.255q: use 1 to %d letters, digits, dots, underscores and hyphens", name, maxTopicName)
+}
+
+// findTopic returns nil if there is no such topic. It checks no permission.
+func (s *Session) findTopic(name string) *broker.KafkaTopic {
+	c := &s.topics
+	if version := s.b.TopologyVersion(); version != c.version || c.byName == nil {
+		c.version, c.byName = version, map[string]*broker.KafkaTopic{}
+	}
+	t := c.byName[name]
+	if t == nil && validTopicName(name) {
+		t = s.b.KafkaTopic(s.conn.VHost(), name)
+		if t != nil {
+			c.byName[t.Name] = t
+			s.conn.Charge(len(t.Partitions))
+		}
+	}
+	return t
+}
+
+// allTopics lists the topics that the user may see.
+func (s *Session) allTopics() (list []*broker.KafkaTopic) {
+	for _, t := range s.b.KafkaTopics(s.conn.VHost()) {
+		s.conn.Charge(len(t.Partitions))
+		if validTopicName(t.Name) && s.mayUse(t.Partitions[0].Name(), anyRight) {
+			list = append(list, t)
+		}
+	}
+	return list
+}
+
+// mayUse reports whether the user has one of the rights on a stream or a group.
+func (s *Session) mayUse(name string, rights []auth.Right) bool {
+	for _, right := range rights {
+		if s.conn.MayUseQueue(right, name) {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *Session) unauthorized(stream string, rights []auth.Right) *wire.Error {
+	return s.refused(wire.Errorf(wire.TopicAuthorizationFailed, "%s access to stream '%.255s' in vhost '%s' refused for user '%s'",
+		rights[0], stream, s.conn.VHost(), s.conn.User()))
+}
+
+var errNoTopic = &wire.Error{Code: wire.UnknownTopicOrPartition, Text: "the topic or the partition does not exist"}
+
+// topic returns a topic on whose first stream the user has one of the rights. Without them, the user
+// does not learn whether it exists.
+func (s *Session) topic(name string, rights ...auth.Right) (*broker.KafkaTopic, *wire.Error) {
+	t, stream := s.findTopic(name), name
+	if t != nil {
+		stream = t.Partitions[0].Name()
+	}
+	switch {
+	case t != nil && s.mayUse(stream, rights):
+		return t, nil
+	case t == nil && (s.mayUse(name, rights) || s.mayUse(name+"-0", rights)):
+		return nil, errNoTopic
+	}
+	return nil, s.unauthorized(stream, rights)
+}
+
+// partition is topic for one partition.
+func (s *Session) partition(topic string, index int32, rights ...auth.Right) (*broker.Queue, *wire.Error) {
+	t := s.findTopic(topic)
+	if t == nil || index < 0 || int(index) >= len(t.Partitions) {
+		if _, e := s.topic(topic, rights...); e != nil {
+			return nil, e
+		}
+		return nil, errNoTopic
+	}
+	q := t.Partitions[index]
+	if !s.mayUse(q.Name(), rights) {
+		return nil, s.unauthorized(q.Name(), rights)
+	}
+	return q, nil
+}
+
+// topicID changes when a topic is deleted and created again.
+func topicID(t *broker.KafkaTopic) (id [16]byte) {
+	binary.BigEndian.PutUint64(id[:], xxhash.Sum64String(t.Name)>>1) // tools reject a leading hyphen
+	binary.BigEndian.PutUint64(id[8:], t.Partitions[0].StreamID())
+	return id
+}
+
+// topicsByID returns a function that looks up topics, and lists them at its first call.
+func (s *Session) topicsByID() func([16]byte) *broker.KafkaTopic {
+	var index map[[16]byte]*broker.KafkaTopic
+	return func(id [16]byte) *broker.KafkaTopic {
+		if index == nil {
+			index = map[[16]byte]*broker.KafkaTopic{}
+			for _, t := range s.allTopics() {
+				index[topicID(t)] = t
+			}
+		}
+		return index[id]
+	}
+}
+
+// clusterID has the form of Kafka's, which is a UUID in base64.
+func (s *Session) clusterID() string {
+	id := binary.BigEndian.AppendUint64([]byte("firemq.."), xxhash.Sum64String(s.b.ClusterName()))
+	return base64.RawURLEncoding.EncodeToString(id)
+}
+
+func (s *Session) metadata(r *kmsg.MetadataRequest) {
+	result := kmsg.NewMetadataResponse()
+	result.Brokers = []kmsg.MetadataResponseBroker{{NodeID: nodeID, Host: s.opt.Host, Port: int32(s.opt.Port)}}
+	result.ClusterID, result.ControllerID = new(s.clusterID()), nodeID
+	if r.Topics == nil || r.Version == 0 && len(r.Topics) == 0 {
+		for _, t := range s.allTopics() {
+			result.Topics = append(result.Topics, describeTopic(t))
+		}
+	}
+	const firstWithChoice = 4
+	create := !s.opt.NoAutoCreate && (r.AllowAutoTopicCreation || r.Version < firstWithChoice)
+	byID, budget := s.topicsByID(), maxNewPartitions
+	key := func(t kmsg.MetadataRequestTopic) string {
+		if t.Topic == nil || *t.Topic == "" {
+			return "\x00" + string(t.TopicID[:])
+		}
+		return *t.Topic
+	}
+	for _, wanted := range distinct(r.Topics, key) {
+		var t *broker.KafkaTopic
+		code := int16(wire.UnknownTopicID)
+		if wanted.Topic == nil || *wanted.Topic == "" && wanted.TopicID != [16]byte{} {
+			t = byID(wanted.TopicID)
+		} else {
+			t, code = s.findOrCreateTopic(*wanted.Topic, create, &budget)
+		}
+		described := kmsg.NewMetadataResponseTopic()
+		described.ErrorCode, described.Topic, described.TopicID = code, wanted.Topic, wanted.TopicID
+		if t != nil {
+			described = describeTopic(t)
+		}
+		result.Topics = append(result.Topics, described)
+	}
+	s.conn.AwaitTopology()
+	s.respond(&result)
+}
+
+// findOrCreateTopic creates a missing topic if the user has the configure permission.
+func (s *Session) findOrCreateTopic(name string, create bool, budget *int) (*broker.KafkaTopic, int16) {
+	if !validTopicName(name) {
+		return nil, wire.InvalidTopic
+	}
+	t, e := s.topic(name, anyRight...)
+	if e == errNoTopic && create {
+		if *budget < s.opt.Partitions {
+			return nil, wire.LeaderNotAvailable // the client asks again
+		}
+		*budget -= s.opt.Partitions
+		e = s.createTopic(name, s.opt.Partitions, nil)
+		if e == nil || e.Code == wire.TopicAlreadyExists {
+			t, e = s.topic(name, anyRight...)
+		}
+	}
+	code, _ := e.Fields()
+	return t, code
+}
+
+var onlyNode = []int32{nodeID}
+
+// describeTopic leaves the leader epoch unknown; see kafka.Batch.Place.
+func describeTopic(t *broker.KafkaTopic) kmsg.MetadataResponseTopic {
+	described := kmsg.NewMetadataResponseTopic()
+	described.Topic, described.TopicID = &t.Name, topicID(t)
+	for i := range t.Partitions {
+		described.Partitions = append(described.Partitions, kmsg.MetadataResponseTopicPartition{
+			Partition: int32(i), Leader: nodeID, LeaderEpoch: -1, Replicas: onlyNode, ISR: onlyNode,
+		})
+	}
+	return described
+}
+
+func (s *Session) findCoordinator(r *kmsg.FindCoordinatorRequest) {
+	const groupType, transactionType = 0, 1
+	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: nodeID, Host: s.opt.Host, Port: int32(s.opt.Port)}
+	if r.CoordinatorType != groupType {
+		e := wire.ErrTransactions
+		if r.CoordinatorType != transactionType {
+			e = wire.Errorf(wire.InvalidRequest, "FireMQ does not support share groups; use a consumer group")
+		}
+		found = kmsg.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1}
+		found.ErrorCode, found.ErrorMessage = s.refused(e).Fields()
+	}
+	result := &kmsg.FindCoordinatorResponse{
+		ErrorCode: found.ErrorCode, ErrorMessage: found.ErrorMessage, NodeID: found.NodeID, Host: found.Host, Port: found.Port,
+	}
+	for _, key := range distinct(r.CoordinatorKeys, itself) {
+		found.Key = key
+		result.Coordinators = append(result.Coordinators, found)
+	}
+	s.respond(result)
+}

@@ -1,0 +1,232 @@
+package kafka
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+)
+
+const (
+	// maxExpandedRequest limits the uncompressed size of all batches in one request.
+	maxExpandedRequest = 256 << 20
+	keptPartitions     = 256 // capacity of scratch slices that outlasts a burst
+)
+
+// producer is the state of a connection's Produce requests.
+type producer struct {
+	// Owned by the reader, or by the goroutine for which it waits.
+	request     wire.Produce
+	batches     []batch // of request.Partitions
+	response    kmsg.ProduceResponse
+	partitions  []kmsg.ProduceResponseTopicPartition
+	commits     uint64 // so far
+	uncommitted bool   // the turn has handled a request
+	unawaited   bool   // responses may be pending, of which Conn.Kept does not know
+
+	// Guarded by the outbox.
+	pending   []byte // the responses that wait for a commit
+	ends      []int  // of each unconfirmed commit's responses in pending
+	confirmed uint64
+}
+
+// batch is one partition of a request.
+type batch struct {
+	wire.Checked
+	stream *broker.Queue
+	err    *wire.Error
+}
+
+func (s *Session) produce() {
+	p := &s.producer
+	if !p.request.Parse(&s.request) {
+		s.malformed()
+		return
+	}
+	size, compressed := 0, false
+	p.batches = p.batches[:0]
+	for _, part := range p.request.Partitions {
+		p.batches = append(p.batches, s.admitBatch(&part))
+		b, _ := wire.CutBatch(part.Records)
+		size += len(part.Records)
+		compressed = compressed || b != nil && b.Compressed()
+	}
+	if !compressed && s.conn.ReserveStreamWrite(size) {
+		p.check()
+		s.store()
+		return
+	}
+	// Decompression is too slow for an event loop, and the input is gone when the disk has space.
+	s.request = s.request.Clone()
+	p.request.Parse(&s.request)
+	end := s.wait()
+	go func() {
+		p.check()
+		end(func() { s.storeWhenFits(size) })
+	}()
+}
+
+// admitBatch applies the checks that need no look at the records.
+func (s *Session) admitBatch(part *wire.ProducePartition) (b batch) {
+	switch acks := s.producer.request.Acks; {
+	case acks < -1 || acks > 1:
+		b.err = wire.Errorf(wire.InvalidRequiredAcks, "acks must be 0, 1 or all")
+	case s.producer.request.Transactional:
+		b.err = wire.ErrTransactions
+	case len(part.Records) > s.opt.MaxMessageSize:
+		b.err = wire.Errorf(wire.MessageTooLarge, "the record batch of %d bytes exceeds the limit of %d; see --max-message-size",
+			len(part.Records), s.opt.MaxMessageSize)
+	default:
+		b.stream, b.err = s.partition(part.Topic, part.Index, auth.Write)
+	}
+	return b
+}
+
+// check validates the admitted batches. A stored batch that is invalid or a decompression bomb would
+// otherwise stop every consumer of the partition.
+func (p *producer) check() {
+	expanded := 0
+	for i := range p.batches {
+		switch b := &p.batches[i]; {
+		case b.err != nil:
+		case expanded > maxExpandedRequest:
+			b.err = wire.Errorf(wire.MessageTooLarge, "the batches of one request expand to more than %d bytes; lower max.request.size", maxExpandedRequest)
+		default:
+			b.Checked, b.err = wire.Check(p.request.Partitions[i].Records)
+			expanded += b.Expanded
+		}
+	}
+}
+
+func (s *Session) storeWhenFits(size int) {
+	if s.conn.ReserveStreamWrite(size) {
+		s.store()
+		return
+	}
+	s.conn.AwaitStreamWrite(size, func(end func()) {
+		s.peer.Do(func() {
+			defer end()
+			if !s.conn.Account().Closed() {
+				s.storeWhenFits(size)
+				s.peer.EndTurn()
+			}
+		})
+	})
+}
+
+// store appends the valid batches, and queues the response for the commit at the end of the turn.
+func (s *Session) store() {
+	p := &s.producer
+	topics := p.response.Topics[:0]
+	p.partitions = slices.Grow(p.partitions[:0], len(p.batches)) // the topics refer to it
+	var failure *wire.Error
+	for i, part := range p.request.Partitions {
+		p.partitions = append(p.partitions, s.storeBatch(part.Index, &p.batches[i]))
+		if e := p.batches[i].err; e != nil {
+			failure = e
+		}
+		if len(topics) == 0 || topics[len(topics)-1].Topic != part.Topic {
+			topics = append(topics, kmsg.ProduceResponseTopic{Topic: part.Topic, Partitions: p.partitions[i:i]})
+		}
+		t := &topics[len(topics)-1]
+		t.Partitions = t.Partitions[:len(t.Partitions)+1]
+	}
+	p.response.Topics, p.uncommitted = topics, true
+	s.conn.Charge(len(p.batches))
+	if p.request.Acks != 0 {
+		s.peer.Lock()
+		p.pending = appendResponse(p.pending, &s.request, &p.response)
+		s.peer.Outbox.Unlock() // nothing is staged
+	}
+	if failure != nil && p.request.Acks == 0 {
+		s.fail("a request with acks=0 failed: " + failure.Text) // the client then refreshes its metadata
+	} else if failure != nil {
+		s.refused(failure)
+	}
+	s.request = wire.Request{}
+	p.release()
+}
+
+func (s *Session) storeBatch(index int32, b *batch) (r kmsg.ProduceResponseTopicPartition) {
+	r.Default()
+	r.Partition, r.BaseOffset = index, -1
+	if b.err == nil {
+		var offset uint64
+		offset, b.err = s.ch.Produce(b.stream, &b.Checked)
+		first, _ := b.stream.StreamRange()
+		if b.err == nil {
+			r.BaseOffset = int64(offset)
+		}
+		r.LogStartOffset = int64(first)
+	}
+	r.ErrorCode, r.ErrorMessage = b.err.Fields()
+	return r
+}
+
+// release drops the references to the input.
+func (p *producer) release() {
+	clear(p.request.Partitions)
+	clear(p.batches)
+	clear(p.response.Topics)
+	if len(p.batches) > keptPartitions {
+		p.request.Partitions, p.batches, p.partitions, p.response.Topics = nil, nil, nil, nil
+	}
+}
+
+// commitProduced starts the commit of the turn's requests.
+func (s *Session) commitProduced() {
+	p := &s.producer
+	if !p.uncommitted {
+		return
+	}
+	p.uncommitted, p.unawaited = false, true
+	p.commits++
+	s.peer.Lock()
+	p.ends = append(p.ends, len(p.pending))
+	s.peer.Outbox.Unlock()
+	s.ch.CommitProduced(p.commits)
+}
+
+// awaitProduced makes the next barrier wait for the responses to all Produce requests.
+func (s *Session) awaitProduced() {
+	if s.state != open {
+		return
+	}
+	s.commitProduced()
+	if s.producer.unawaited {
+		s.producer.unawaited = false
+		s.ch.AwaitConfirms()
+	}
+}
+
+func (s sink) Confirm(commits uint64, _ bool) {
+	p := &s.producer
+	n := int(commits - p.confirmed)
+	size := p.ends[n-1]
+	if size > 0 {
+		s.peer.Replied()
+		s.peer.Append(p.pending[:size])
+	}
+	p.confirmed, p.ends = commits, slices.Delete(p.ends, 0, n)
+	for i := range p.ends {
+		p.ends[i] -= size
+	}
+	p.pending = slices.Delete(p.pending, 0, size)
+	if len(p.pending) == 0 {
+		p.pending = reuse(p.pending)
+	}
+}
+
+// initProducer chooses the ID at random, so that it is unique across restarts, failovers and restored
+// backups without being stored.
+func (s *Session) initProducer(r *kmsg.InitProducerIDRequest) {
+	result := &kmsg.InitProducerIDResponse{ProducerID: rand.Int64()}
+	if r.TransactionalID != nil {
+		result = &kmsg.InitProducerIDResponse{ErrorCode: s.refused(wire.ErrTransactions).Code, ProducerID: -1, ProducerEpoch: -1}
+	}
+	s.respond(result)
+}

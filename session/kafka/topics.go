@@ -1,0 +1,181 @@
+package kafka
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+)
+
+// maxNewPartitions limits what one request creates, because that holds up its event loop.
+const maxNewPartitions = 4 * broker.MaxPartitions
+
+// topicError converts a broker error, which may be nil.
+func (s *Session) topicError(e *broker.Error) *wire.Error {
+	if e == nil {
+		return nil
+	}
+	code := int16(wire.PolicyViolation) // such as the vhost's queue limit
+	switch e.Kind {
+	case broker.AccessRefused:
+		code = wire.TopicAuthorizationFailed
+	case broker.ResourceLocked:
+		code = wire.InvalidTopic
+	case broker.NotFound:
+		code = wire.UnknownTopicOrPartition
+	}
+	return s.refused(&wire.Error{Code: code, Text: e.Text})
+}
+
+func topicExists(name string) *wire.Error {
+	return wire.Errorf(wire.TopicAlreadyExists, "Topic '%s' already exists.", name) // tools match this text
+}
+
+func (s *Session) createTopic(name string, partitions int, arguments map[string]string) *wire.Error {
+	existed, e := s.conn.CreateKafkaTopic(name, partitions, arguments)
+	if existed && e == nil {
+		return topicExists(name)
+	}
+	return s.topicError(e)
+}
+
+func (s *Session) nodes() int {
+	if s.opt.Nodes == nil {
+		return 1
+	}
+	return s.opt.Nodes()
+}
+
+// checkPartitions charges the new partitions of a topic to the request's budget.
+func checkPartitions(have, want int, budget *int) *wire.Error {
+	switch {
+	case want <= have || want > broker.MaxPartitions:
+		return wire.Errorf(wire.InvalidPartitions, "the number of partitions must be between %d and %d", have+1, broker.MaxPartitions)
+	case want-have > *budget:
+		return wire.Errorf(wire.PolicyViolation, "one request can create at most %d partitions; send several requests", maxNewPartitions)
+	}
+	*budget -= want - have
+	return nil
+}
+
+var errAssignment = wire.Errorf(wire.InvalidReplicaAssignment,
+	"every node of a FireMQ cluster stores every partition; omit the replica assignment, or assign each partition to broker %d", nodeID)
+
+func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
+	result, budget := new(kmsg.CreateTopicsResponse), maxNewPartitions
+	for _, t := range distinct(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
+		created := kmsg.NewCreateTopicsResponseTopic()
+		created.Topic = t.Topic
+		partitions, arguments, e := s.planTopic(&t, &budget)
+		if e == nil && !r.ValidateOnly {
+			e = s.createTopic(t.Topic, partitions, arguments)
+		}
+		created.ErrorCode, created.ErrorMessage = e.Fields()
+		if e == nil {
+			created.NumPartitions, created.ReplicationFactor = int32(partitions), 1 // as in Metadata
+			created.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
+		}
+		if topic := s.findTopic(t.Topic); e == nil && topic != nil {
+			created.TopicID = topicID(topic)
+			for _, c := range s.topicConfigs(topic) {
+				created.Configs = append(created.Configs, kmsg.CreateTopicsResponseTopicConfig{
+					Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source),
+				})
+			}
+		}
+		result.Topics = append(result.Topics, created)
+	}
+	s.conn.AwaitTopology()
+	s.respond(result)
+}
+
+// planTopic validates a new topic.
+func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, budget *int) (partitions int, arguments map[string]string, e *wire.Error) {
+	partitions = int(t.NumPartitions)
+	if len(t.ReplicaAssignment) > 0 {
+		partitions = len(t.ReplicaAssignment)
+	} else if partitions == -1 {
+		partitions = s.opt.Partitions
+	}
+	elsewhere := func(a kmsg.CreateTopicsRequestTopicReplicaAssignment) bool {
+		return !slices.Equal(a.Replicas, onlyNode)
+	}
+	if !validTopicName(t.Topic) {
+		return 0, nil, invalidTopicName(t.Topic)
+	}
+	switch _, e = s.topic(t.Topic, auth.Configure); {
+	case e == nil:
+		e = topicExists(t.Topic)
+	case e != errNoTopic:
+	case slices.ContainsFunc(t.ReplicaAssignment, elsewhere):
+		e = errAssignment
+	case t.ReplicationFactor == 0 || t.ReplicationFactor < -1 || int(t.ReplicationFactor) > s.nodes():
+		e = wire.Errorf(wire.InvalidReplicationFactor, "the replication factor must be between 1 and the number of nodes, which is %d", s.nodes())
+	default:
+		e = checkPartitions(0, partitions, budget)
+	}
+	arguments = map[string]string{}
+	for i := 0; i < len(t.Configs) && e == nil; i++ {
+		e = s.applyConfig(arguments, t.Configs[i].Name, t.Configs[i].Value)
+	}
+	maps.DeleteFunc(arguments, func(_, value string) bool { return value == "" })
+	if e == nil && !s.b.CreatingKafkaTopic(s.conn.VHost(), t.Topic) {
+		e = s.topicError(s.conn.CheckKafkaTopic(t.Topic, 0, partitions))
+	}
+	return partitions, arguments, e
+}
+
+func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
+	result, budget := new(kmsg.CreatePartitionsResponse), maxNewPartitions
+	elsewhere := func(a kmsg.CreatePartitionsRequestTopicAssignment) bool { return !slices.Equal(a.Replicas, onlyNode) }
+	for _, wanted := range distinct(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
+		t, e := s.topic(wanted.Topic, auth.Configure)
+		if e == nil {
+			e = checkPartitions(len(t.Partitions), int(wanted.Count), &budget)
+		}
+		switch {
+		case e != nil:
+		case slices.ContainsFunc(wanted.Assignment, elsewhere):
+			e = errAssignment
+		case r.ValidateOnly:
+			e = s.topicError(s.conn.CheckKafkaTopic(t.Name, len(t.Partitions), int(wanted.Count)))
+		default:
+			e = s.topicError(s.conn.AddKafkaPartitions(t, int(wanted.Count)))
+		}
+		grown := kmsg.CreatePartitionsResponseTopic{Topic: wanted.Topic}
+		grown.ErrorCode, grown.ErrorMessage = e.Fields()
+		result.Topics = append(result.Topics, grown)
+	}
+	s.respond(result)
+}
+
+func (s *Session) deleteTopics(r *kmsg.DeleteTopicsRequest) {
+	result, byID := new(kmsg.DeleteTopicsResponse), s.topicsByID()
+	for _, name := range r.TopicNames {
+		r.Topics = append(r.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
+	}
+	for _, wanted := range r.Topics {
+		deleted := kmsg.DeleteTopicsResponseTopic{Topic: wanted.Topic, TopicID: wanted.TopicID}
+		var t *broker.KafkaTopic
+		var e *wire.Error
+		if wanted.Topic != nil {
+			t, e = s.topic(*wanted.Topic, auth.Configure)
+		} else {
+			t = byID(wanted.TopicID)
+		}
+		// The index by ID may be older than a deletion, and the name may be in use again.
+		if t != nil && s.findTopic(t.Name) != nil && topicID(s.findTopic(t.Name)) == topicID(t) {
+			deleted.Topic, deleted.TopicID = &t.Name, topicID(t)
+			e = s.topicError(s.conn.DeleteKafkaTopic(t))
+		} else if e == nil {
+			e = wire.Errorf(wire.UnknownTopicID, "no topic has this ID")
+		}
+		deleted.ErrorCode, deleted.ErrorMessage = e.Fields()
+		result.Topics = append(result.Topics, deleted)
+	}
+	s.respond(result)
+}
