@@ -373,6 +373,8 @@ bench-allocs:
 profile: build
 	go run ./bench/profile -firemq ./firemq -cpu .cache/cpu.pprof -mutex .cache/mutex.pprof -count 1000000
 
+include test/kafka/kafka.mk
+
 clean:
 	rm -rf firemq dist .cache $(addsuffix /node_modules,.ci/lint examples/javascript examples/typescript sdk/ts test/amqp10 test/compat/node test/ui) $(addsuffix /dist,examples/typescript sdk/ts)
 

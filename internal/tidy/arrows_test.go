@@ -210,6 +210,9 @@ var testArrows = map[string][]string{
 	"test/backends":             {"internal/frames/stream", "internal/ports", "sdk/go", "server", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/rabbitconf":           {"internal/ports", "server", "test/internal/brokertest"},
 
+	"test/kafka":      {"internal/cluster/status", "internal/ports", "test/internal/brokertest"},
+	"test/kafkabench": {"internal/ports", "test/internal/brokertest"},
+
 	"test/federationbench": {"frames/amqp", "internal/ports", "internal/rawamqp", "test/internal/brokertest"},
 }
 
@@ -232,7 +235,7 @@ var homes = map[string][]string{
 	"golang.org/x/time":                       {"test/cluster", "internal/cluster", "internal/flow", "test/prometheus"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
-	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure", "bench/paired", "internal/procs"},
+	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure", "bench/paired", "internal/procs", "test/kafkabench"},
 	"go.opentelemetry.io/otel":                {"tracing"},
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},
@@ -240,14 +243,14 @@ var homes = map[string][]string{
 	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
 	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
-	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security"},
+	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security", "test/kafka"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 
-	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/shovel", "test/stream", "bench/paired"},
+	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/shovel", "test/stream", "bench/paired", "test/kafka"},
 	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster"},
 	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui"},
-	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends", "test/prometheus"},
+	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends", "test/prometheus", "test/kafka"},
 	"github.com/Azure/go-amqp":                      {"test/ui", "examples/go/amqp10_hello", "bench/paired"},
 }
 
@@ -255,6 +258,9 @@ var homes = map[string][]string{
 var testModules = []string{
 	"github.com/Azure/go-amqp",
 	"github.com/rabbitmq/amqp091-go",
+	"github.com/IBM/sarama",
+	"github.com/rcrowley/go-metrics",
 	"github.com/tinylib/msgp",
+	"github.com/twmb/franz-go",
 	"pgregory.net/rapid",
 }

@@ -1,0 +1,56 @@
+package kafka
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func TestAlarmsBlockOnlyProducers(t *testing.T) {
+	t.Parallel()
+	defer reportFailure(t)
+	config := writeFile(t, nil)
+	n := startFireMQ(t, "--config", config)
+	for name, raise := range map[string]func(on bool){
+		"memory": func(on bool) { n.ForceMemoryAlarm(t, on) },
+		"disk": func(on bool) {
+			free := map[bool]string{true: "1000TB", false: "0"}[on]
+			check(os.WriteFile(config, fmt.Appendf(nil, "[limits]\ndisk_free = %q\n", free), 0o600))
+			process := must(os.FindProcess(n.Pid()))
+			defer process.Release()
+			check(process.Signal(syscall.SIGHUP))
+		},
+	} {
+		s := newScene(t, n.addr, name)
+		s.create(1)
+		producer := s.client()
+		check(producer.ProduceSync(s.ctx, kgo.StringRecord("a")).FirstErr())
+		raise(true)
+		s.await(name+" alarm", true, func() any {
+			nodes := must(n.api("GET", "nodes", ""))
+			return strings.Contains(nodes, `"mem_alarm":true`) || strings.Contains(nodes, `"disk_free_alarm":true`)
+		})
+		acked := make(chan error, 1)
+		producer.Produce(s.ctx, kgo.StringRecord("b"), func(_ *kgo.Record, err error) { acked <- err })
+
+		member := s.join()
+		records := s.poll(member, 1)
+		s.equal("values during the "+name+" alarm", values(records), "a")
+		check(member.CommitRecords(s.ctx, records...))
+		select {
+		case err := <-acked:
+			t.Fatalf("produce returned %v during the %s alarm", err, name)
+		case <-time.After(300 * time.Millisecond): // a slow machine can only hide a fault
+		}
+		s.awaitEnds(1)
+
+		raise(false)
+		check(receive(s, "the blocked record", acked))
+		s.equal("values after the "+name+" alarm", values(s.poll(member, 1)), "b")
+	}
+}

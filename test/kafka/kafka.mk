@@ -1,0 +1,28 @@
+# Rules for test/kafka and test/kafkabench.
+
+.PHONY: kafka kcat kafka-kills bench-kafka
+deps: kafka kcat .cache/python-kafka/.installed
+
+# Apache Kafka's broker, tools and Java client.
+kafka: .cache/java-kafka/.installed
+.cache/java-kafka/.installed: test/kafka/java/pom.xml
+	rm -rf $(@D)
+	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	touch $@
+
+.cache/python-kafka/.installed: test/kafka/python/requirements.txt
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
+	touch $@
+
+kcat:
+	@$(call debian,kcat,kcat)
+
+# KILLS kills of a standalone broker, then as many of a cluster's leader.
+kafka-kills: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafka -count=1 -timeout=0 -v -run='^Test(Kill|Failover)$$' -kills=$(KILLS)
+
+# A larger KAFKA_SCALE multiplies the number of records in each load.
+KAFKA_SCALE = 1
+bench-kafka: kafka test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafkabench -timeout=0 -run='^$$' -bench=. -benchtime=1x -scale=$(KAFKA_SCALE)

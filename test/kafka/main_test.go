@@ -1,0 +1,106 @@
+// Package kafka tests the Kafka protocol of a broker process with Kafka's clients and tools. The
+// shared scenarios also run against Apache Kafka, which shows that their expectations are right.
+package kafka
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
+
+// timeout bounds every wait. It is reached only by a failing test.
+const timeout = 2 * time.Minute
+
+// quickJVM trades peak speed for a fast start and a small heap.
+var quickJVM = []string{"-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"}
+
+type scenarios map[string]func(*scene)
+
+var goScenarios = scenarios{
+	"topics": topicLifecycle, "configs": topicConfigs, "retention": retention,
+	"add-partitions": addPartitions, "auto-create": autoCreate,
+	"codecs": codecs, "acks": acks, "nulls": nulls, "timestamps": timestamps,
+	"long-poll": longPoll, "fetch-limits": fetchLimits, "idempotence": idempotence,
+	"eager": eagerRebalance, "cooperative": cooperativeRebalance, "static": staticMembership,
+	"session-timeout": sessionTimeout, "commits": commits, "group-admin": groupAdmin,
+	"topic-errors": topicErrors, "record-errors": recordErrors, "group-errors": groupErrors,
+	"sarama": saramaClient,
+}
+
+var interopScenarios = scenarios{
+	"java": javaClient, "tools": tools, "kcat": kcat,
+	"confluent-kafka": pythonClient, "kafka-python": pythonClient,
+}
+
+func TestGoClients(t *testing.T) { goScenarios.run(t, startFireMQ(t).addr) }
+
+func TestInteropClients(t *testing.T) { interopScenarios.run(t, startFireMQ(t).addr) }
+
+func TestInteropApacheKafka(t *testing.T) {
+	defer reportFailure(t)
+	k := brokertest.StartKafka(t, quickJVM, "log.cleaner.enable=false",
+		"log.retention.check.interval.ms=500", "log.initial.task.delay.ms=0")
+	// Kafka starts its group coordinator at the first request for it.
+	s := newScene(t, k.Addr, "first")
+	s.await("error of the group coordinator", nil, func() any {
+		_, err := s.admin.FetchOffsets(s.ctx, s.name)
+		return err
+	})
+	goScenarios.run(t, k.Addr)
+	interopScenarios.run(t, k.Addr)
+}
+
+// run starts all scenarios at once. They mostly wait for the clients' default intervals, and
+// t.Parallel would run only one per core.
+func (all scenarios) run(t *testing.T, addr string) {
+	var wg sync.WaitGroup
+	for name, scenario := range all {
+		wg.Go(func() {
+			t.Run(name, func(t *testing.T) {
+				defer reportFailure(t)
+				scenario(newScene(t, addr, name))
+			})
+		})
+	}
+	wg.Wait()
+}
+
+// failure is the panic value of check and must, which have no testing.T.
+type failure string
+
+// reportFailure must be deferred by every test that calls check or must.
+func reportFailure(t *testing.T) {
+	switch r := recover().(type) {
+	case nil:
+	case failure:
+		t.Error(r)
+	default:
+		panic(r)
+	}
+}
+
+func fail(err error) {
+	_, file, line, _ := runtime.Caller(2)
+	panic(failure(fmt.Sprintf("%s:%d: %v", filepath.Base(file), line, err)))
+}
+
+func check(err error) {
+	if err != nil {
+		fail(err)
+	}
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		fail(err)
+	}
+	return v
+}

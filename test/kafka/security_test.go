@@ -1,0 +1,182 @@
+package kafka
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"net"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+// identity is a self-signed certificate for loopback, with PEM files of it and of its key.
+type identity struct {
+	tls.Certificate
+	certFile, keyFile string
+}
+
+func newIdentity(t *testing.T, name string) identity {
+	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{{127, 0, 0, 1}},
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+	}
+	der := must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))
+	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})
+	return identity{must(tls.X509KeyPair(certPEM, keyPEM)), writeFile(t, certPEM), writeFile(t, keyPEM)}
+}
+
+// bearer logs in with a token that the identity has signed.
+func (id identity) bearer(audience string, life time.Duration) kgo.Opt {
+	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: id.PrivateKey}, nil))
+	token := must(jwt.Signed(signer).Claims(map[string]any{
+		"sub": "service", "aud": audience, "exp": time.Now().Add(life).Unix(),
+		"scope": "mq.configure:*/* mq.write:*/* mq.read:*/*",
+	}).Serialize())
+	return kgo.SASL(oauth.Auth{Token: token}.AsMechanism())
+}
+
+func password(user, pass string) kgo.Opt {
+	return kgo.SASL(plain.Auth{User: user, Pass: pass}.AsMechanism())
+}
+
+// addUser creates a user whose password is "secret".
+func (n *node) addUser(name, permissions string) {
+	must(n.api("PUT", "users/"+name, `{"password": "secret", "tags": ""}`))
+	if permissions != "" {
+		must(n.api("PUT", "permissions/%2F/"+name, permissions))
+	}
+}
+
+const allPermissions = `{"configure": ".*", "write": ".*", "read": ".*"}`
+
+// roundTrip creates a topic, produces and consumes. It returns the error of the first step only.
+func (s *scene) roundTrip(options ...kgo.Opt) error {
+	c := s.client(append(options, kgo.RequestRetries(0))...)
+	_, err := kadm.NewClient(c).CreateTopic(s.ctx, 1, -1, nil, s.name)
+	if err != nil {
+		return err
+	}
+	s.produce(0, "a", options...)
+	s.equal("values", values(s.read(0, 0, 1, options...)), "a")
+	return nil
+}
+
+func TestLogins(t *testing.T) {
+	t.Parallel()
+	defer reportFailure(t)
+	broker := newIdentity(t, "broker")
+	app := newIdentity(t, "app")
+	issuer := newIdentity(t, "issuer")
+	forger := newIdentity(t, "app")
+	tlsAddr := freeAddress(t)
+	n := startFireMQ(t, "--anonymous-user=none", "--kafka-tls", tlsAddr, "--kafka-certificate-login",
+		"--tls-cert", broker.certFile, "--tls-key", broker.keyFile, "--tls-client-ca", app.certFile,
+		"--oauth-audience=mq", "--oauth-keys", issuer.certFile)
+	n.addUser("app", allPermissions)
+	n.addUser("CN=app", allPermissions)
+	n.addUser("outsider", "")
+	overTLS := func(client identity, options ...kgo.Opt) []kgo.Opt {
+		config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{client.Certificate}}
+		config.RootCAs.AddCert(broker.Leaf)
+		return append(options, kgo.SeedBrokers(tlsAddr), kgo.DialTLSConfig(config))
+	}
+	scramLogin := kgo.SASL(scram.Auth{User: "app", Pass: "secret"}.AsSha256Mechanism())
+	refused := kerr.SaslAuthenticationFailed
+	root := newScene(t, n.addr, "login")
+	for name, test := range map[string]struct {
+		options []kgo.Opt
+		want    error
+	}{
+		"plain":          {[]kgo.Opt{password("app", "secret")}, nil},
+		"token":          {[]kgo.Opt{issuer.bearer("mq", time.Hour)}, nil},
+		"certificate":    {overTLS(app), nil},
+		"tls-plain":      {overTLS(app, password("app", "secret")), nil},
+		"tls-token":      {overTLS(app, issuer.bearer("mq", time.Hour)), nil},
+		"wrong-password": {[]kgo.Opt{password("app", "wrong")}, refused},
+		"unknown-user":   {[]kgo.Opt{password("nobody", "secret")}, refused},
+		"no-vhost":       {[]kgo.Opt{password("outsider", "secret")}, refused},
+		"scram":          {[]kgo.Opt{scramLogin}, kerr.UnsupportedSaslMechanism},
+	} {
+		root.wantError(name, root.named(name).roundTrip(test.options...), test.want)
+	}
+	// These end with a closed connection, a TLS alert or OAUTHBEARER's own error message.
+	for name, options := range map[string][]kgo.Opt{
+		"anonymous":          nil,
+		"forged-certificate": overTLS(forger),
+		"forged-token":       {forger.bearer("mq", time.Hour)},
+		"expired-token":      {issuer.bearer("mq", -time.Hour)},
+		"wrong-audience":     {issuer.bearer("other", time.Hour)},
+	} {
+		root.equal(name+" is refused", root.named(name).roundTrip(options...) != nil, true)
+	}
+	topics := must(kadm.NewClient(root.client(password("app", "secret"))).ListTopics(root.ctx))
+	root.equal("topics of accepted logins", len(topics), 5)
+}
+
+func TestPermissions(t *testing.T) {
+	t.Parallel()
+	defer reportFailure(t)
+	n := startFireMQ(t)
+	n.addUser("writer", `{"configure": "", "write": ".*", "read": ""}`)
+	n.addUser("reader", `{"configure": "", "write": "", "read": ".*"}`)
+	denied := kerr.TopicAuthorizationFailed
+	for name, partitions := range map[string]int{"stream": 1, "super-stream": 2} {
+		s := newScene(t, n.addr, name)
+		s.create(partitions)
+		batch := produceRequest(s.name, 0, encode(newBatch("a")))
+		writer := s.dial().login("writer")
+		reader := s.dial().login("reader")
+		s.wantCode("produce as writer", writer.produce(batch).ErrorCode, nil)
+		s.wantCode("produce as reader", reader.produce(batch).ErrorCode, denied)
+		s.wantCode("fetch as writer", writer.fetch(fetchRequest(s.name, 0, 0)).ErrorCode, denied)
+		s.equal("fetch as reader", fetchedValues(reader.fetch(fetchRequest(s.name, 0, 0)), 0), "a")
+		s.wantCode("commit as writer", writer.commit("", -1, 0, ""), denied)
+		s.wantCode("commit as reader", reader.commit("", -1, 0, ""), nil)
+		s.produce(0, "b", password("writer", "secret"))
+		s.equal("values", values(s.poll(s.join(password("reader", "secret")), 1)), "b")
+
+		limited := s.named("new")
+		client := limited.client(password("writer", "secret"), kgo.AllowAutoTopicCreation())
+		admin := kadm.NewClient(client)
+		changes := []kadm.AlterConfig{set("retention.ms", "1000")}
+		for operation, err := range map[string]error{
+			"create":         must(admin.CreateTopics(s.ctx, 1, -1, nil, limited.name))[limited.name].Err,
+			"auto-create":    client.ProduceSync(s.ctx, kgo.StringRecord("a")).FirstErr(),
+			"alter":          must(admin.AlterTopicConfigs(s.ctx, changes, s.name))[0].Err,
+			"add partitions": must(admin.UpdatePartitions(s.ctx, 3, s.name))[s.name].Err,
+			"delete":         must(admin.DeleteTopics(s.ctx, s.name))[s.name].Err,
+		} {
+			s.wantError(operation+" without the configure permission", err, denied)
+		}
+
+		n.addUser("writer", `{"configure": "", "write": "", "read": ""}`)
+		s.wantCode("produce after revocation", writer.produce(batch).ErrorCode, denied)
+		n.addUser("writer", `{"configure": "", "write": ".*", "read": ""}`)
+		s.awaitEnds(slices.Concat([]int64{2}, make([]int64, partitions-1))...)
+	}
+}
+
+func (c *rawConn) login(user string) *rawConn {
+	handshake := call[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})
+	check(kerr.ErrorForCode(handshake.ErrorCode))
+	request := &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + user + "\x00secret")}
+	check(kerr.ErrorForCode(call[*kmsg.SASLAuthenticateResponse](c, request).ErrorCode))
+	return c
+}
