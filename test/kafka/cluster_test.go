@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -106,25 +108,17 @@ func TestGroupAfterFailover(t *testing.T) {
 	s := newScene(t, c.without(leader)[0].addr, "events")
 	s.create(1)
 	s.produce(0, "a")
-	member := s.join(quickRetries...)
+	member := s.join(append(quickRetries, kgo.AutoCommitInterval(time.Second))...)
 	check(member.CommitRecords(s.ctx, s.poll(member, 1)...))
 	leader.Kill()
 	s.produce(0, "b", quickRetries...)
-	s.await("commit as a member", "[b]", func() any {
-		// Errors are expected, because the member loses its session with the coordinator.
-		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+	s.await("offsets that the member commits automatically", "map[0:2]", func() any {
+		// Poll errors are expected, because the member loses its coordinator.
+		ctx, cancel := context.WithTimeout(s.ctx, 100*time.Millisecond)
 		defer cancel()
-		var committed []string
 		for _, r := range member.PollFetches(ctx).Records() {
-			if string(r.Value) != "b" {
-				s.Errorf("the member received %q again after committing it", r.Value)
-			}
-			err := member.CommitRecords(s.ctx, r)
-			if err == nil {
-				committed = append(committed, string(r.Value))
-			}
+			s.equal("value after the failover", string(r.Value), "b")
 		}
-		return committed
+		return s.committed(s.name)
 	})
-	s.equal("committed offsets", s.committed(s.name), "map[0:2]")
 }

@@ -12,8 +12,8 @@ func topicErrors(s *scene) {
 	s.create(2)
 	missing := s.named("missing")
 	create := func(name string, partitions int32, replicas int16, settings ...string) error {
-		created := s.admin.CreateTopics
-		return must(created(s.ctx, partitions, replicas, configMap(settings...), name))[name].Err
+		configs := configMap(settings...)
+		return must(s.admin.CreateTopics(s.ctx, partitions, replicas, configs, name))[name].Err
 	}
 	grow := func(name string, partitions int) error {
 		return must(s.admin.UpdatePartitions(s.ctx, partitions, name))[name].Err

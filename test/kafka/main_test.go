@@ -40,7 +40,10 @@ var interopScenarios = scenarios{
 	"confluent-kafka": pythonClient, "kafka-python": pythonClient,
 }
 
-func TestGoClients(t *testing.T) { goScenarios.run(t, startFireMQ(t).addr) }
+func TestGoClients(t *testing.T) {
+	t.Parallel()
+	goScenarios.run(t, startFireMQ(t).addr)
+}
 
 func TestInteropClients(t *testing.T) { interopScenarios.run(t, startFireMQ(t).addr) }
 

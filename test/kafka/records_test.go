@@ -160,6 +160,7 @@ func fetchLimits(s *scene) {
 	s.equal("read_committed", values(s.read(0, 1, 2, committed)), "a b")
 }
 
+// newProducerID retries, because Kafka allocates its first IDs on demand.
 func (c *rawConn) newProducerID() (id int64) {
 	c.s.await("InitProducerID", nil, func() any {
 		r := call[*kmsg.InitProducerIDResponse](c, kmsg.NewPtrInitProducerIDRequest())

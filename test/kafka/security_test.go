@@ -9,7 +9,6 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"net"
-	"slices"
 	"testing"
 	"time"
 
@@ -169,7 +168,7 @@ func TestPermissions(t *testing.T) {
 		n.addUser("writer", `{"configure": "", "write": "", "read": ""}`)
 		s.wantCode("produce after revocation", writer.produce(batch).ErrorCode, denied)
 		n.addUser("writer", `{"configure": "", "write": ".*", "read": ""}`)
-		s.awaitEnds(slices.Concat([]int64{2}, make([]int64, partitions-1))...)
+		s.awaitEnds([]int64{2, 0}[:partitions]...)
 	}
 }
 

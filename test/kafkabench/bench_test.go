@@ -46,10 +46,10 @@ const (
 )
 
 var loads = []load{
-	{"single records, 1 partition", 1, 10_000, single},
-	{"single records, 100 partitions", 100, 10_000, single},
-	{"large batches, 1 partition", 1, 2_000_000, batched},
-	{"large batches, 100 partitions", 100, 2_000_000, batched},
+	{"single records, 1 partition", 1, 25_000, single},
+	{"single records, 100 partitions", 100, 25_000, single},
+	{"large batches, 1 partition", 1, 3_000_000, batched},
+	{"large batches, 100 partitions", 100, 3_000_000, batched},
 }
 
 // result is one run of a tool.
@@ -148,13 +148,14 @@ func number(b *testing.B, pattern, text string) float64 {
 }
 
 func printTable(fire, synced, defaults []result) {
-	fmt.Println("\nEach cell has FireMQ / Kafka with fsync / Kafka's defaults. A ratio is FireMQ's share.")
+	fmt.Println("\nFigures are for FireMQ / Kafka with fsync / Kafka's defaults.")
+	fmt.Println("Ratios divide FireMQ's figure by that of Kafka with fsync / Kafka's defaults.")
 	fmt.Println("\n| Load | CPU, µs per record | CPU ratios | Resident MiB | Memory ratios | Records per second |")
 	fmt.Println(strings.Repeat("| --- ", 6) + "|")
 	for i, f := range fire {
 		s := synced[i]
 		d := defaults[i]
-		fmt.Printf("| %s | %.3g / %.3g / %.3g | %.2f / %.2f | %.0f / %.0f / %.0f | %.2f / %.2f | %.0f / %.0f / %.0f |\n",
+		fmt.Printf("| %s | %.2f / %.2f / %.2f | %.2f / %.2f | %.0f / %.0f / %.0f | %.2f / %.2f | %.0f / %.0f / %.0f |\n",
 			f.name, f.cpu, s.cpu, d.cpu, f.cpu/s.cpu, f.cpu/d.cpu,
 			f.memory, s.memory, d.memory, f.memory/s.memory, f.memory/d.memory, f.rate, s.rate, d.rate)
 	}
