@@ -2,7 +2,8 @@
 //
 // Calls
 //   A function that may wait starts its operation and returns a firemq_call, which is never NULL.
-//   Pass each call exactly once to firemq_wait, which blocks, or to firemq_then, which calls back:
+//   Pass each call to exactly one of firemq_wait (blocking), firemq_then (callback) and
+//   firemq_call_free:
 //
 //     firemq_client *client = NULL;
 //     firemq_error *error = firemq_wait(firemq_connect(firemq_cstr(url), NULL, &client), 5000);
@@ -26,7 +27,7 @@
 //   A firemq_call is used by one thread at a time.
 //   One library thread runs all connections and callbacks. It blocks all signals. A callback may
 //   start calls, but must not block, throw or longjmp. Do not unload the library after a call.
-//   After fork, the parent's handles return FIREMQ_ERROR_INVALID in the child. Connect again there.
+//   After fork, the parent's handles return FIREMQ_ERROR_INVALID in the child. Connect again.
 
 #ifndef FIREMQ_H
 #define FIREMQ_H
@@ -132,7 +133,8 @@ typedef struct firemq_aborter firemq_aborter;
 // An operation that has started. firemq_wait or firemq_then completes and frees it.
 typedef struct firemq_call firemq_call;
 
-// A connection that recovers its topology, subscriptions and unconfirmed publishes when it is lost.
+// A connection that recovers its topology, subscriptions and unconfirmed publishes when it is
+// lost.
 typedef struct firemq_client firemq_client;
 
 // A delivery. Freeing it does not settle it: it stays unacknowledged until the connection closes.
@@ -329,12 +331,12 @@ extern "C" {
 // Returns the library's version as a static string.
 const char *firemq_version(void);
 
-// Blocks until the call completes or `timeout_ms` expires, and frees the call. A timeout aborts the
-// operation. In a callback it fails unless the call is ready.
+// Blocks until the call completes or `timeout_ms` expires, and frees the call. A timeout aborts
+// the operation. In a callback it fails unless the call is ready.
 struct firemq_error *firemq_wait(struct firemq_call *call, int64_t timeout_ms);
 
-// Frees the call and runs `callback` exactly once, when the call completes or `timeout_ms` expires.
-// If this function returns an error, the callback never runs.
+// Frees the call and runs `callback` exactly once, when the call completes or `timeout_ms`
+// expires. If this function returns an error, the callback never runs.
 struct firemq_error *firemq_then(struct firemq_call *call,
                                  int64_t timeout_ms,
                                  firemq_callback callback,
@@ -343,6 +345,10 @@ struct firemq_error *firemq_then(struct firemq_call *call,
 // Waits up to `timeout_ms` and reports whether firemq_wait would return without blocking. The call
 // continues in either case. With 0 it never blocks, so an event loop can skip the callback.
 bool firemq_ready(struct firemq_call *call, int64_t timeout_ms);
+
+// Aborts and frees a call instead of completing it, without blocking. Its results are discarded,
+// and a discarded delivery stays unacknowledged.
+void firemq_call_free(struct firemq_call *call);
 
 // Returns an owned aborter. Get it before passing the call to firemq_wait or firemq_then.
 // Returns NULL if the call is ready or invalid, as there is nothing to abort.
@@ -353,8 +359,8 @@ void firemq_abort(const struct firemq_aborter *aborter);
 
 void firemq_aborter_free(struct firemq_aborter *aborter);
 
-// Connects to a fire://, fires://, ws:// or wss:// URL. The host can be a list of cluster nodes, as
-// in fire://user:password@a,b:5683/vhost. A failed first connection is not retried.
+// Connects to a fire://, fires://, ws:// or wss:// URL. The host can be a list of cluster nodes,
+// as in fire://user:password@a,b:5683/vhost. A failed first connection is not retried.
 struct firemq_call *firemq_connect(struct firemq_str url,
                                    const struct firemq_connect_options *options,
                                    struct firemq_client **client);
@@ -439,8 +445,8 @@ struct firemq_error *firemq_message_nack(const struct firemq_message *message, b
 
 void firemq_message_free(struct firemq_message *message);
 
-// Acknowledges by tag. Tag 0 with `multiple` means all deliveries. An unknown or settled tag causes
-// FIREMQ_EVENT_ERROR. A tag from a lost connection is ignored.
+// Acknowledges by tag. Tag 0 with `multiple` means all deliveries. An unknown or settled tag
+// causes FIREMQ_EVENT_ERROR. A tag from a lost connection is ignored.
 struct firemq_error *firemq_ack(const struct firemq_client *client, uint64_t tag, bool multiple);
 
 // Rejects by tag, with the rules of firemq_ack.
@@ -449,8 +455,9 @@ struct firemq_error *firemq_nack(const struct firemq_client *client,
                                  bool multiple,
                                  bool requeue);
 
-// Publishes a message and completes with the broker's confirm. Messages are sent in call order, and
-// sent again after a reconnection if unconfirmed. The exchange "" routes to the queue named `key`.
+// Publishes a message and completes with the broker's confirm. Messages are sent in call order,
+// and sent again after a reconnection if unconfirmed. The exchange "" routes to the queue named
+// `key`.
 struct firemq_call *firemq_publish(const struct firemq_client *client,
                                    struct firemq_str exchange,
                                    struct firemq_str key,
@@ -463,8 +470,8 @@ struct firemq_error *firemq_publisher_new(const struct firemq_client *client,
                                           struct firemq_publisher **publisher);
 
 // Completes when the message is in the window, without waiting for its confirm. It waits while the
-// window or the output buffer is full, or the broker blocks publishers. Unless `confirm` is NULL, it
-// receives a second call, which completes with this message's confirm.
+// window or the output buffer is full, or the broker blocks publishers. Unless `confirm` is NULL,
+// it receives a second call, which completes with this message's confirm.
 struct firemq_call *firemq_publisher_publish(const struct firemq_publisher *publisher,
                                              struct firemq_str exchange,
                                              struct firemq_str key,
@@ -493,7 +500,8 @@ struct firemq_call *firemq_declare_queue(const struct firemq_client *client,
                                          const struct firemq_queue_options *options,
                                          struct firemq_queue *queue);
 
-// Deletes a queue and counts its messages. A missing queue is not an error. `messages` can be NULL.
+// Deletes a queue and counts its messages. A missing queue is not an error. `messages` can be
+// NULL.
 struct firemq_call *firemq_delete_queue(const struct firemq_client *client,
                                         struct firemq_str name,
                                         bool if_unused,

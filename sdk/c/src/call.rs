@@ -36,8 +36,8 @@ enum State {
     Running(JoinHandle<Outcome>, Arc<Notify>),
 }
 
-/// Blocks until the call completes or `timeout_ms` expires, and frees the call. A timeout aborts the
-/// operation. In a callback it fails unless the call is ready.
+/// Blocks until the call completes or `timeout_ms` expires, and frees the call. A timeout aborts
+/// the operation. In a callback it fails unless the call is ready.
 #[no_mangle]
 pub unsafe extern "C" fn firemq_wait(call: *mut firemq_call, timeout_ms: i64) -> *mut firemq_error {
     guard(|| {
@@ -52,8 +52,8 @@ pub unsafe extern "C" fn firemq_wait(call: *mut firemq_call, timeout_ms: i64) ->
     })
 }
 
-/// Frees the call and runs `callback` exactly once, when the call completes or `timeout_ms` expires.
-/// If this function returns an error, the callback never runs.
+/// Frees the call and runs `callback` exactly once, when the call completes or `timeout_ms`
+/// expires. If this function returns an error, the callback never runs.
 #[no_mangle]
 pub unsafe extern "C" fn firemq_then(
     call: *mut firemq_call,
@@ -64,9 +64,7 @@ pub unsafe extern "C" fn firemq_then(
     guard(|| {
         let state = handle::take(call)?.0;
         let Some(callback) = callback else {
-            if let State::Running(task, _) = state {
-                task.abort();
-            }
+            state.discard();
             return Err(Failure::null("callback"));
         };
         let context = context as usize; // a raw pointer is not Send
@@ -100,6 +98,13 @@ pub unsafe extern "C" fn firemq_ready(call: *mut firemq_call, timeout_ms: i64) -
     ready.unwrap_or(true) // firemq_wait reports the same error at once
 }
 
+/// Aborts and frees a call instead of completing it, without blocking. Its results are discarded,
+/// and a discarded delivery stays unacknowledged.
+#[no_mangle]
+pub unsafe extern "C" fn firemq_call_free(call: *mut firemq_call) {
+    drop(catch(|| handle::take(call).map(|call| call.0.discard())));
+}
+
 /// Returns an owned aborter. Get it before passing the call to firemq_wait or firemq_then.
 /// Returns NULL if the call is ready or invalid, as there is nothing to abort.
 #[no_mangle]
@@ -122,6 +127,12 @@ pub unsafe extern "C" fn firemq_aborter_free(aborter: *mut firemq_aborter) {
 }
 
 impl State {
+    fn discard(self) {
+        if let State::Running(task, _) = self {
+            task.abort();
+        }
+    }
+
     /// Joins the task even after the timeout, so that a result that races with it is not lost.
     async fn finish(self, timeout_ms: i64) -> Outcome {
         let (mut task, abort) = match self {
@@ -141,6 +152,7 @@ impl State {
 
 async fn within<F: Future>(timeout_ms: i64, future: F) -> Option<F::Output> {
     match u64::try_from(timeout_ms) {
+        Ok(0) => future.now_or_never(), // a timer would wait for its next tick
         Ok(ms) => tokio::time::timeout(Duration::from_millis(ms), future).await.ok(),
         Err(_) => Some(future.await),
     }

@@ -23,7 +23,8 @@ pub const FIREMQ_EVENT_UNBLOCKED: i32 = 5;
 
 const MAX_EVENTS: usize = 256;
 
-/// A connection that recovers its topology, subscriptions and unconfirmed publishes when it is lost.
+/// A connection that recovers its topology, subscriptions and unconfirmed publishes when it is
+/// lost.
 pub struct firemq_client {
     pub(crate) client: Client,
     pub(crate) pipeline: Arc<Pipeline>,
@@ -71,8 +72,8 @@ pub struct firemq_event {
     pub error: *mut firemq_error,
 }
 
-/// Connects to a fire://, fires://, ws:// or wss:// URL. The host can be a list of cluster nodes, as
-/// in fire://user:password@a,b:5683/vhost. A failed first connection is not retried.
+/// Connects to a fire://, fires://, ws:// or wss:// URL. The host can be a list of cluster nodes,
+/// as in fire://user:password@a,b:5683/vhost. A failed first connection is not retried.
 #[no_mangle]
 pub unsafe extern "C" fn firemq_connect(
     url: firemq_str,

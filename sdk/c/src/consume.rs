@@ -2,16 +2,16 @@
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{ready, Context, Poll};
+use std::task::{ready, Context, Poll, Waker};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::StreamExt;
-use sdk::{Message, Offset, StreamOptions, SubscribeOptions, Subscription};
+use sdk::{Offset, StreamOptions, SubscribeOptions, Subscription};
 
-use crate::call::{firemq_call, output, run, start, unit};
+use crate::call::{done, firemq_call, output, run, start, unit};
 use crate::client::{firemq_client, share};
 use crate::error::{firemq_error, guard, Failure, Result};
-use crate::handle::{self, Out};
+use crate::handle::{self, Out, Tagged};
 use crate::message::{self, firemq_message};
 use crate::text::{firemq_str, or_zeroed};
 use crate::value::firemq_table;
@@ -101,11 +101,17 @@ pub unsafe extern "C" fn firemq_next(
     message: *mut *mut firemq_message,
 ) -> *mut firemq_call {
     start(|| {
-        let (consumer, out) = (handle::get(subscription)?.0.clone(), Out::required(message)?);
+        let (consumer, out) = (&handle::get(subscription)?.0, Out::required(message)?);
+        if let Ok(_turn) = consumer.turn.try_lock() {
+            if let Poll::Ready(outcome) = consumer.poll(&mut Context::from_waker(Waker::noop())) {
+                return outcome.map(|message| done(output(out, || message.export())));
+            }
+        }
+        let consumer = consumer.clone();
         run(async move {
             let _turn = consumer.turn.lock().await;
             let message = poll_fn(|context| consumer.poll(context)).await?;
-            output(out, || message::export(message))
+            output(out, || message.export())
         })
     })
 }
@@ -150,7 +156,7 @@ pub unsafe extern "C" fn firemq_get(
         let (client, queue, out) = (share(client)?, queue.string("queue")?, Out::required(message)?);
         run(async move {
             let message = client.get(&queue, no_ack).await?;
-            output(out, || message.map_or(std::ptr::null_mut(), message::export))
+            output(out, || message.map_or(std::ptr::null_mut(), |message| message::boxed(message).export()))
         })
     })
 }
@@ -185,9 +191,9 @@ impl Consumer {
         self.subscription.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn poll(&self, context: &mut Context<'_>) -> Poll<Result<Message>> {
+    fn poll(&self, context: &mut Context<'_>) -> Poll<Result<Box<Tagged<firemq_message>>>> {
         let mut subscription = self.lock();
-        let message = ready!(subscription.poll_next_unpin(context));
+        let message = ready!(subscription.poll_next_unpin(context)).map(message::boxed);
         Poll::Ready(message.ok_or_else(|| subscription.error().cloned().unwrap_or(sdk::Error::Unsubscribed).into()))
     }
 }

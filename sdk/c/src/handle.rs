@@ -7,14 +7,24 @@ use crate::runtime;
 
 /// The layout of the first two fields is the same for every `T`.
 #[repr(C)]
-struct Tagged<T> {
+pub(crate) struct Tagged<T> {
     kind: TypeId,
     generation: u32,
     value: T,
 }
 
+impl<T: 'static> Tagged<T> {
+    pub(crate) fn new(value: T) -> Box<Self> {
+        Box::new(Tagged { kind: TypeId::of::<T>(), generation: runtime::generation(), value })
+    }
+
+    pub(crate) fn export(self: Box<Self>) -> *mut T {
+        Box::into_raw(self).cast()
+    }
+}
+
 pub(crate) fn new<T: 'static>(value: T) -> *mut T {
-    Box::into_raw(Box::new(Tagged { kind: TypeId::of::<T>(), generation: runtime::generation(), value })).cast()
+    Tagged::new(value).export()
 }
 
 /// Checks the type too, because bindings pass handles as untyped pointers.
@@ -44,7 +54,7 @@ pub(crate) unsafe fn take<T: 'static>(handle: *mut T) -> Result<T> {
 
 /// Leaks a handle from before a fork, because a thread of the parent may have held its locks.
 pub(crate) unsafe fn free<T: 'static>(handle: *mut T) {
-    drop(catch(|| take(handle).map(drop)));
+    drop(catch(|| check(handle).map(|tagged| drop(Box::from_raw(tagged)))));
 }
 
 /// An output pointer, which the caller keeps valid until the call completes.

@@ -7,9 +7,9 @@ use sdk::{Message, Properties};
 
 use crate::client::firemq_client;
 use crate::error::{firemq_error, guard, Result};
-use crate::handle::{self, Out};
+use crate::handle::{self, Out, Tagged};
 use crate::text::firemq_str;
-use crate::value::{firemq_table, TableView, EMPTY};
+use crate::value::{firemq_table, TableView};
 
 /// A delivery. Freeing it does not settle it: it stays unacknowledged until the connection closes.
 pub struct firemq_message {
@@ -65,10 +65,7 @@ pub unsafe extern "C" fn firemq_message_read(
 ) -> *mut firemq_error {
     guard(|| {
         let firemq_message { message, headers } = handle::get(message)?;
-        let headers = match message.headers.len() {
-            0 => EMPTY,
-            _ => headers.get_or_init(|| TableView::new(&message.headers)).table(),
-        };
+        let headers = headers.get_or_init(|| TableView::new(&message.headers)).table();
         Out::required(view)?.set(|| firemq_message_view {
             body: firemq_str::borrowed(&message.body),
             exchange: firemq_str::borrowed(&message.exchange),
@@ -106,8 +103,8 @@ pub unsafe extern "C" fn firemq_message_free(message: *mut firemq_message) {
     handle::free(message);
 }
 
-/// Acknowledges by tag. Tag 0 with `multiple` means all deliveries. An unknown or settled tag causes
-/// FIREMQ_EVENT_ERROR. A tag from a lost connection is ignored.
+/// Acknowledges by tag. Tag 0 with `multiple` means all deliveries. An unknown or settled tag
+/// causes FIREMQ_EVENT_ERROR. A tag from a lost connection is ignored.
 #[no_mangle]
 pub unsafe extern "C" fn firemq_ack(client: *const firemq_client, tag: u64, multiple: bool) -> *mut firemq_error {
     guard(|| Ok(handle::get(client)?.client.ack(tag, multiple)?))
@@ -124,25 +121,26 @@ pub unsafe extern "C" fn firemq_nack(
     guard(|| Ok(handle::get(client)?.client.nack(tag, multiple, requeue)?))
 }
 
-pub(crate) fn export(message: Message) -> *mut firemq_message {
-    handle::new(firemq_message { message, headers: OnceLock::new() })
+/// A message is large, so it moves to its final place as early as possible.
+pub(crate) fn boxed(message: Message) -> Box<Tagged<firemq_message>> {
+    Tagged::new(firemq_message { message, headers: OnceLock::new() })
 }
 
 impl firemq_properties {
-    pub(crate) unsafe fn import(&self) -> Result<Properties> {
-        Ok(Properties {
-            content_type: self.content_type.optional("content_type")?,
-            content_encoding: self.content_encoding.optional("content_encoding")?,
-            correlation_id: self.correlation_id.optional("correlation_id")?,
-            reply_to: self.reply_to.optional("reply_to")?,
-            message_id: self.message_id.optional("message_id")?,
-            kind: self.kind.optional("kind")?,
-            user_id: self.user_id.optional("user_id")?,
-            app_id: self.app_id.optional("app_id")?,
-            expiration: self.has_expiration.then(|| Duration::from_millis(self.expiration_ms)),
-            timestamp: self.has_timestamp.then_some(self.timestamp),
-            priority: self.has_priority.then_some(self.priority),
-        })
+    /// Overwrites all of `to`.
+    pub(crate) unsafe fn store(&self, to: &mut Properties) -> Result<()> {
+        self.content_type.store("content_type", &mut to.content_type)?;
+        self.content_encoding.store("content_encoding", &mut to.content_encoding)?;
+        self.correlation_id.store("correlation_id", &mut to.correlation_id)?;
+        self.reply_to.store("reply_to", &mut to.reply_to)?;
+        self.message_id.store("message_id", &mut to.message_id)?;
+        self.kind.store("kind", &mut to.kind)?;
+        self.user_id.store("user_id", &mut to.user_id)?;
+        self.app_id.store("app_id", &mut to.app_id)?;
+        to.expiration = self.has_expiration.then(|| Duration::from_millis(self.expiration_ms));
+        to.timestamp = self.has_timestamp.then_some(self.timestamp);
+        to.priority = self.has_priority.then_some(self.priority);
+        Ok(())
     }
 
     fn borrowed(properties: &Properties) -> Self {

@@ -1,6 +1,7 @@
 //! Publishing with one confirm at a time, or with a window of messages in flight.
 
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
@@ -12,7 +13,7 @@ use crate::client::firemq_client;
 use crate::error::{firemq_error, guard, Failure, Result};
 use crate::handle::{self, Out};
 use crate::message::firemq_properties;
-use crate::text::firemq_str;
+use crate::text::{firemq_str, or_zeroed};
 use crate::value::firemq_table;
 
 /// Keeps a window of unconfirmed messages in flight, in call order.
@@ -29,8 +30,9 @@ pub struct firemq_publish_options {
     pub mandatory: bool,
 }
 
-/// Publishes a message and completes with the broker's confirm. Messages are sent in call order, and
-/// sent again after a reconnection if unconfirmed. The exchange "" routes to the queue named `key`.
+/// Publishes a message and completes with the broker's confirm. Messages are sent in call order,
+/// and sent again after a reconnection if unconfirmed. The exchange "" routes to the queue named
+/// `key`.
 #[no_mangle]
 pub unsafe extern "C" fn firemq_publish(
     client: *const firemq_client,
@@ -65,8 +67,8 @@ pub unsafe extern "C" fn firemq_publisher_new(
 }
 
 /// Completes when the message is in the window, without waiting for its confirm. It waits while the
-/// window or the output buffer is full, or the broker blocks publishers. Unless `confirm` is NULL, it
-/// receives a second call, which completes with this message's confirm.
+/// window or the output buffer is full, or the broker blocks publishers. Unless `confirm` is NULL,
+/// it receives a second call, which completes with this message's confirm.
 #[no_mangle]
 pub unsafe extern "C" fn firemq_publisher_publish(
     publisher: *const firemq_publisher,
@@ -125,7 +127,8 @@ pub unsafe extern "C" fn firemq_publisher_free(publisher: *mut firemq_publisher)
 pub(crate) struct Pipeline {
     publisher: Publisher,
     /// A FIFO lock, held while a message waits for room, so that a later one cannot overtake it.
-    turn: Mutex<()>,
+    /// It holds the previous message's options, whose allocations the next message reuses.
+    turn: Mutex<PublishOptions>,
 }
 
 enum Sending<F> {
@@ -135,7 +138,7 @@ enum Sending<F> {
 
 impl Pipeline {
     pub(crate) fn new(client: &Client, window: u32) -> Arc<Self> {
-        Arc::new(Pipeline { publisher: client.publisher(window), turn: Mutex::new(()) })
+        Arc::new(Pipeline { publisher: client.publisher(window), turn: Mutex::default() })
     }
 
     /// Copies the arguments only if the message has to wait. An unfinished publish sends nothing.
@@ -147,24 +150,27 @@ impl Pipeline {
         options: *const firemq_publish_options,
     ) -> Result<Sending<impl Future<Output = Result<Confirm>>>> {
         let (exchange, key, body) = (exchange.str("exchange")?, key.str("key")?, body.bytes("body")?);
-        let options = match options.as_ref() {
-            None => PublishOptions::default(),
-            Some(options) => PublishOptions {
-                persistent: !options.transient,
-                mandatory: options.mandatory,
-                properties: options.properties.import()?,
-                headers: options.headers.map()?,
-            },
-        };
-        if let Ok(_turn) = self.turn.try_lock() {
-            if let Some(sent) = self.publisher.publish_with(exchange, key, body, &options).now_or_never() {
+        if let Ok(mut reused) = self.turn.try_lock() {
+            or_zeroed(options).store(&mut reused)?;
+            if let Some(sent) = pin!(self.publisher.publish_with(exchange, key, body, &reused)).now_or_never() {
                 return Ok(Sending::Sent(sent?));
             }
         }
+        let mut copy = PublishOptions::default();
+        or_zeroed(options).store(&mut copy)?;
         let (pipeline, exchange, key, body) = (self.clone(), exchange.to_owned(), key.to_owned(), body.to_vec());
         Ok(Sending::Waiting(async move {
             let _turn = pipeline.turn.lock().await;
-            Ok(pipeline.publisher.publish_with(&exchange, &key, body, &options).await?)
+            Ok(pipeline.publisher.publish_with(&exchange, &key, body, &copy).await?)
         }))
+    }
+}
+
+impl firemq_publish_options {
+    unsafe fn store(&self, to: &mut PublishOptions) -> Result<()> {
+        to.persistent = !self.transient;
+        to.mandatory = self.mandatory;
+        self.properties.store(&mut to.properties)?;
+        self.headers.store(&mut to.headers)
     }
 }

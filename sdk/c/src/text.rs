@@ -24,7 +24,7 @@ impl firemq_str {
     /// An empty value points to a real byte, because C forbids a dangling pointer even in memcpy.
     pub(crate) fn borrowed(bytes: &(impl AsRef<[u8]> + ?Sized)) -> Self {
         let bytes = bytes.as_ref();
-        let data = if bytes.is_empty() { b"\0".as_ptr() } else { bytes.as_ptr() };
+        let data = if bytes.is_empty() { std::ptr::from_ref(&0) } else { bytes.as_ptr() };
         firemq_str { data: data.cast(), len: bytes.len() }
     }
 
@@ -47,6 +47,17 @@ impl firemq_str {
 
     pub(crate) unsafe fn optional(self, name: &str) -> Result<Option<String>> {
         (self.len > 0).then(|| self.string(name)).transpose()
+    }
+
+    /// Like `optional`, but reuses the allocation of `to`.
+    #[inline]
+    pub(crate) unsafe fn store(self, name: &str, to: &mut Option<String>) -> Result<()> {
+        if self.len == 0 {
+            *to = None;
+        } else {
+            self.str(name)?.clone_into(to.get_or_insert_default());
+        }
+        Ok(())
     }
 }
 

@@ -66,7 +66,8 @@ pub unsafe extern "C" fn firemq_declare_queue(
     })
 }
 
-/// Deletes a queue and counts its messages. A missing queue is not an error. `messages` can be NULL.
+/// Deletes a queue and counts its messages. A missing queue is not an error. `messages` can be
+/// NULL.
 #[no_mangle]
 pub unsafe extern "C" fn firemq_delete_queue(
     client: *const firemq_client,

@@ -49,8 +49,26 @@ impl firemq_table {
         self.map_at(1)
     }
 
+    /// Like `map`, but reuses the allocations of `to` if the keys are the same and sorted.
+    pub(crate) unsafe fn store(self, to: &mut Map) -> Result<()> {
+        let fields = self.fields()?;
+        let same_key = |(field, key): (&firemq_field, &String)| field.key.bytes("a key").ok() == Some(key.as_bytes());
+        if fields.len() != to.len() || !fields.iter().zip(to.keys()).all(same_key) {
+            *to = self.map()?;
+            return Ok(());
+        }
+        for (field, value) in fields.iter().zip(to.values_mut()) {
+            *value = field.value(1)?;
+        }
+        Ok(())
+    }
+
     unsafe fn map_at(self, depth: usize) -> Result<Map> {
-        self.fields()?.iter().map(|field| Ok((field.key.string("a key")?, field.value(depth)?))).collect()
+        let mut map = Map::new();
+        for field in self.fields()? {
+            map.insert(field.key.string("a key")?, field.value(depth)?);
+        }
+        Ok(map)
     }
 
     unsafe fn fields<'a>(self) -> Result<&'a [firemq_field]> {
@@ -82,36 +100,36 @@ impl firemq_field {
 
 /// The C form of a map. Its strings point into the map, which must outlive it unchanged.
 pub(crate) struct TableView {
-    /// The root table is last.
-    tables: Vec<Vec<firemq_field>>,
+    root: Vec<firemq_field>,
+    nested: Vec<Vec<firemq_field>>,
 }
+
+// SAFETY: its pointers are only read, and point to heap data that does not move.
+unsafe impl Send for TableView {}
 
 impl TableView {
     pub(crate) fn new(map: &Map) -> Self {
-        let mut view = TableView { tables: Vec::new() };
-        view.add(map.iter().map(|(key, value)| (key.as_str(), value)));
+        let mut view = TableView { root: Vec::new(), nested: Vec::new() };
+        view.root = map.iter().map(|(key, value)| view.field(key, value)).collect();
         view
     }
 
-    /// Returns the table that was added last.
     pub(crate) fn table(&self) -> firemq_table {
-        match self.tables.last() {
-            Some(fields) if !fields.is_empty() => firemq_table { fields: fields.as_ptr(), len: fields.len() },
-            _ => EMPTY,
-        }
+        borrowed(&self.root)
     }
 
     fn add<'a>(&mut self, entries: impl Iterator<Item = (&'a str, &'a Value)>) -> firemq_table {
-        let fields = entries.map(|(key, value)| self.field(key, value)).collect();
-        self.tables.push(fields);
-        self.table()
+        let fields: Vec<_> = entries.map(|(key, value)| self.field(key, value)).collect();
+        let table = borrowed(&fields);
+        self.nested.push(fields);
+        table
     }
 
     fn field(&mut self, key: &str, value: &Value) -> firemq_field {
         let items = match value {
             Value::Array(v) => self.add(v.iter().map(|item| ("", item))),
             Value::Map(v) => self.add(v.iter().map(|(key, item)| (key.as_str(), item))),
-            _ => EMPTY,
+            _ => borrowed(&[]),
         };
         let base = firemq_field {
             key: firemq_str::borrowed(key),
@@ -135,4 +153,6 @@ impl TableView {
     }
 }
 
-pub(crate) const EMPTY: firemq_table = firemq_table { fields: std::ptr::null(), len: 0 };
+fn borrowed(fields: &[firemq_field]) -> firemq_table {
+    firemq_table { fields: fields.first().map_or(std::ptr::null(), |_| fields.as_ptr()), len: fields.len() }
+}
