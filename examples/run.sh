@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs every example against a broker on localhost, or the one at AMQP_URL and FIREMQ_URL.
-# Needs Python 3.11, Node.js 20, Go and Rust; installs the clients into .cache/ and node_modules folders.
+# Needs Python 3.11, Node.js 20, Go, Rust, a C compiler and Ruby; installs the clients into .cache/ and node_modules folders.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 make --silent examples-deps
@@ -19,6 +19,7 @@ for program in hello work_queues publish_subscribe routing topics rpc; do
 done
 for program in hello work_queues; do
   run ".cache/c/bin/$program"
+  LD_LIBRARY_PATH=.cache/c/lib run ruby -Isdk/ruby/lib "examples/ruby/$program.rb"
 done
 run go run ./examples/go/amqp_hello
 run go run ./examples/go/amqp10_hello

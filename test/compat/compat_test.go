@@ -120,6 +120,10 @@ func TestExamples(t *testing.T) {
 		t.Run("c/"+tutorial.name, func(t *testing.T) {
 			check(t, tutorial.lines, brokertest.Need(t, ".cache", "c", "bin", tutorial.name))
 		})
+		t.Run("ruby/"+tutorial.name, func(t *testing.T) {
+			library := "FIREMQ_LIBRARY=" + brokertest.Need(t, ".cache", "c", "lib", "libfiremq.so")
+			check(t, tutorial.lines, "env", library, "ruby", "-w", "-Isdk/ruby/lib", "examples/ruby/"+tutorial.name+".rb")
+		})
 	}
 	t.Run("go/amqp10_hello", func(t *testing.T) {
 		check(t, tutorials[0].lines, filepath.Join(programs, "amqp10_hello"))
@@ -136,7 +140,7 @@ func TestEveryExampleRuns(t *testing.T) {
 	for _, tutorial := range tutorials {
 		known[tutorial.name] = true
 	}
-	for _, pattern := range []string{"python/*.py", "python-sdk/*.py", "javascript/*.mjs", "typescript/*.ts", "rust/src/bin/*.rs", "go/*", "c/*.c"} {
+	for _, pattern := range []string{"python/*.py", "python-sdk/*.py", "javascript/*.mjs", "typescript/*.ts", "rust/src/bin/*.rs", "go/*", "c/*.c", "ruby/*.rb"} {
 		files, err := filepath.Glob(filepath.Join(brokertest.Root(), "examples", filepath.FromSlash(pattern)))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no examples match %s (%v)", pattern, err)
