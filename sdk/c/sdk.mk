@@ -3,17 +3,29 @@
 # $(C_SDK_RELEASE) is an optimised build under .cache/c-release, for benchmarks.
 C_SDK         = .cache/c/.installed
 C_SDK_RELEASE = .cache/c-release/.installed
-C_CRATE       = sdk/c/Cargo.toml $(wildcard sdk/c/src/*.rs)
+C_CRATE       = sdk/c/Cargo.toml $(wildcard sdk/c/src/*.rs sdk/c/bench/*.rs)
 C_PACKAGE     = sdk/c/install.sh sdk/c/include/firemq.h $(wildcard sdk/c/*.in)
 C_EXAMPLES    = $(patsubst examples/c/%.c,.cache/c/bin/%,$(wildcard examples/c/*.c))
-C_FLAGS       = -std=c11 -O2 -g -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Werror
+C_FLAGS       = -std=c11 -D_POSIX_C_SOURCE=200809L -O2 -g -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Werror
 CBINDGEN      = cbindgen --quiet --config sdk/c/cbindgen.toml sdk/c/src/lib.rs
 
-.PHONY: c-header c-lint c-lint-deps
+.PHONY: c-deps c-tools jansson c-header c-lint c-lint-deps bench-c
 
-deps examples-deps: $(C_EXAMPLES)
+deps: c-deps
+examples-deps: $(C_EXAMPLES)
 lint-deps: c-lint-deps
 lint: c-lint
+
+c-deps: c-tools $(C_EXAMPLES) .cache/c/bin/driver .cache/c/bin/test
+
+c-tools:
+	@$(call debian,valgrind,valgrind)
+	@$(call debian,cmake,cmake)
+	@$(call debian,pkg-config,pkg-config)
+
+# The JSON library of the conformance driver.
+jansson:
+	@echo '#include <jansson.h>' | $(CC) -E - >/dev/null 2>&1 || $(call debian,libjansson-dev,libjansson-dev)
 
 .cache/cargo/.sdk: $(C_CRATE)
 
@@ -32,13 +44,30 @@ c-link = mkdir -p $(@D) && $(CC) $(C_FLAGS) -I$(1)/include -o $@ $(filter %.c,$^
 $(C_EXAMPLES): .cache/c/bin/%: examples/c/%.c $(C_SDK)
 	$(call c-link,.cache/c)
 
+.cache/c/bin/driver: $(wildcard sdk/c/conformance/*) $(C_SDK) | jansson
+	$(call c-link,.cache/c) -ljansson
+
+.cache/c/bin/test: $(wildcard sdk/c/test/*) $(C_SDK)
+	$(call c-link,.cache/c) -pthread
+
+.cache/c-release/bin/bench: sdk/c/bench/bench.c sdk/c/test/check.h $(C_SDK_RELEASE)
+	$(call c-link,.cache/c-release)
+
+# The rate relative to the Rust SDK, and the memory over 1,000,000 messages.
+bench-c: .cache/c-release/bin/bench test-binary
+	cargo build --quiet --release --locked --example baseline --manifest-path sdk/c/Cargo.toml --target-dir .cache/cargo
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/conformance -run='^$$' -bench='^BenchmarkC$$' -benchtime=1x
+
 c-header: c-lint-deps
 	$(CBINDGEN) --output sdk/c/include/firemq.h
 
-c-lint-deps:
+c-lint-deps: jansson
 	@$(call debian,cbindgen,cbindgen)
+	@$(call debian,cppcheck,cppcheck)
 
 # .ci/lint/run runs clippy.
 c-lint: c-lint-deps
 	cargo fmt --check --manifest-path sdk/c/Cargo.toml
 	@$(CBINDGEN) | diff -u sdk/c/include/firemq.h - || { echo "firemq.h is out of date: run make c-header"; exit 1; }
+	$(CC) $(C_FLAGS) -fsyntax-only -Isdk/c/include sdk/c/*/*.c examples/c/*.c
+	cppcheck --quiet --error-exitcode=1 --enable=warning,style,performance,portability -Isdk/c/include sdk/c/*/*.c examples/c/*.c
