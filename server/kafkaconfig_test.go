@@ -1,0 +1,22 @@
+package server
+
+import "maps"
+
+func init() {
+	names := sampleSet{good: []sample{{"a", ""}, {"b", ""}}}
+	addresses := sampleSet{
+		good: []sample{{"mq.example:9092", ""}, {"mq.example", ""}, {"[::1]:9093", ""}},
+		bad:  []sample{{"0.0.0.0:9092", "a host that clients can reach"}, {"mq:65536", "between 0 and 65535"}},
+	}
+	maps.Copy(samples, map[string]sampleSet{
+		"kafka": listenerSamples, "kafka-tls": listenerSamples,
+		"kafka-advertised": addresses, "kafka-tls-advertised": addresses,
+		"kafka-vhost": names, "kafka-anonymous-user": names, "kafka-anonymous-pass": names,
+		"kafka-anonymous": boolSamples, "kafka-certificate-login": boolSamples, "kafka-auto-create": boolSamples,
+		"kafka-partitions": {
+			good: []sample{{"3", ""}, {"1024", ""}},
+			bad:  []sample{{"0", "between 1 and 1024"}, {"1025", "between 1 and 1024"}},
+		},
+	})
+	companions["kafka-tls"] = companions["amqps"]
+}
