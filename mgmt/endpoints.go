@@ -84,6 +84,10 @@ func endpoints() []endpoint {
 		{path: "/stream/{vhost}/{queue}/tracking", level: vhostUser, get: getStreamTracking},
 		{path: "/stream/{vhost}/{queue}/offsets/{name}", write: vhostUser, put: putStreamOffset},
 
+		{path: "/kafka/groups", level: member, get: listKafkaGroups},
+		{path: "/kafka/groups/{vhost}", level: vhostReader, get: listKafkaGroups},
+		{path: "/kafka/groups/{vhost}/{name}", level: vhostReader, get: getKafkaGroup},
+
 		{path: "/mqtt/sessions", level: member, get: listMQTTSessions},
 		{path: "/mqtt/sessions/{vhost}", level: vhostReader, get: listMQTTSessions},
 		{path: "/mqtt/sessions/{vhost}/{client_id}", level: vhostReader, get: getMQTTSession},

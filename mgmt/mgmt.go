@@ -25,6 +25,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/internal/link"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
@@ -88,6 +89,8 @@ type Options struct {
 
 	// MQTTHub returns the MQTT state of a broker, or nil if that broker has been replaced.
 	MQTTHub func(*broker.Broker) *mqtt.Hub // may be nil
+	// KafkaHub does the same for Kafka consumer groups.
+	KafkaHub func(*broker.Broker) *kafkagroup.Hub
 	// EntryNode returns the cluster node that forwards the client with this local address, or "".
 	EntryNode func(local net.Addr) string // may be nil
 

@@ -129,6 +129,7 @@ func (a *scrape) WriteTo(w io.Writer) (int64, error) {
 		Broker: o.Broker, Node: o.Node, Version: o.Version, RabbitMQVersion: compatibleVersion, Started: s.started,
 		ClusterName: s.clusterName(), ClusterID: s.clusterID(), Machine: s.machine(), Spans: o.Spans, Network: o.Network,
 		Cluster: s.cluster(), Shovels: o.Shovels.Status(), FederationLinks: o.Shovels.FederationLinks(), MQTT: o.MQTT, Monitoring: o.Monitoring,
+		KafkaHub: s.kafkaHub(),
 	}
 	return source.Write(w, a.g, a.packed)
 }

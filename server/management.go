@@ -3,7 +3,9 @@ package server
 import (
 	"net"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/adminsock"
+	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/mgmt"
 )
 
@@ -20,6 +22,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.NoQueueMetrics, o.PathPrefix = s.opt.NoQueueMetrics, s.opt.Proxy.PathPrefix
 	o.MQTT = func() mgmt.MQTTStats { return s.current.Load().mqtt.Stats() }
 	o.MQTTHub = s.mqttHubOf
+	o.KafkaHub = s.kafkaHubOf
 	o.Shovels = &s.links
 	o.SSO = s.sso()
 	o.FailingBackends = s.failingBackends
@@ -74,6 +77,15 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	}
 	s.httpAddr = s.http.Addr()
 	return nil
+}
+
+// kafkaHubOf returns nil unless b is the current broker.
+func (s *Server) kafkaHubOf(b *broker.Broker) *kafkagroup.Hub {
+	in := s.current.Load()
+	if in.broker != b {
+		return nil
+	}
+	return in.groups
 }
 
 // MetricsAddrs returns the addresses of the metrics listeners. One that is off is nil.

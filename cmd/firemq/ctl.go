@@ -395,7 +395,7 @@ func absent(path, reason string) string {
 	}
 	switch {
 	case len(names) == 0:
-	case kind == "stream" && len(names) > 1:
+	case (kind == "stream" || kind == "kafka") && len(names) > 1:
 		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
 	case kind == "shovels" && len(names) > 2:
 		return fmt.Sprintf("shovel %s not found in vhost %s: see firemq ctl list shovels", names[2], names[1])

@@ -138,6 +138,7 @@ var lists = map[string]struct {
 	"stream-consumers":  {"consumers", true, streamConsumerColumns},
 	"stream-publishers": {"stream/publishers", true, streamPublisherColumns},
 	"super-streams":     {superStreamsPath, true, superStreamColumns},
+	"kafka-groups":      {"kafka/groups", true, kafkaGroupColumns},
 	"exchanges": {"exchanges", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"AUTO-DELETE", "auto_delete"},
 		{"INTERNAL", "internal"}, {"ARGUMENTS", "arguments"}}},
 	"bindings": {"bindings", true, []column{{"SOURCE", "source"}, {"KIND", "destination_type"}, {"DESTINATION", "destination"},
@@ -170,7 +171,7 @@ var lists = map[string]struct {
 // listNames are the kinds of objects in the order of the manual.
 var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions", "shovels",
 	"federation-links", "upstreams", "upstream-sets",
-	"streams", "stream-consumers", "stream-publishers", "super-streams",
+	"streams", "stream-consumers", "stream-publishers", "super-streams", "kafka-groups",
 	"topic-permissions", "user-limits", "vhost-limits", "mqtt-sessions"}
 
 func (x *ctl) showVerbs() []*cobra.Command {
@@ -229,7 +230,7 @@ func sortQuery(heading, kind string, columns []column) (string, error) {
 		if strings.EqualFold(c.head, heading) {
 			isCount := strings.HasPrefix(c.field, "messages") || strings.HasSuffix(c.field, "_count") ||
 				c.field == "consumers" || c.field == "channels" || c == lagColumn || c == maxLagColumn ||
-				c.field == "message_bytes"
+				c.field == "message_bytes" || c.field == "lag"
 			return fmt.Sprintf("?sort=%s&sort_reverse=%t", c.field, isCount), nil
 		}
 		headings = append(headings, strings.ToLower(c.head))

@@ -34,6 +34,8 @@ var (
 		{"CONSUMERS", "consumers"}, maxLagColumn}
 	partitionColumns = []column{{"PARTITION", "name"}, {"KEY", "binding_key"}, {"STORED", "messages"}, {"BYTES", "message_bytes"},
 		{"CONSUMERS", "consumers"}, maxLagColumn}
+	kafkaGroupColumns = []column{{"NAME", "name"}, {"STATE", "state"}, {"MEMBERS", "member_count"},
+		{"PARTITIONS", "partition_count"}, {"LAG", "lag"}}
 )
 
 // streamListQuery narrows a general list to streams. Without --sort, the largest lag comes first.
@@ -43,6 +45,8 @@ func streamListQuery(kind, sorted string) string {
 		return cmp.Or(sorted, "?sort=max_offset_lag&sort_reverse=true") + "&type=stream"
 	case "stream-consumers":
 		return cmp.Or(sorted, "?sort=offset_lag&sort_reverse=true") + "&type=stream"
+	case "kafka-groups":
+		return cmp.Or(sorted, "?sort=lag&sort_reverse=true")
 	}
 	return sorted
 }

@@ -46,6 +46,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeFederation(e, g)
 		s.writeMQTT(e)
 		s.writeMQTTQuotas(e, g)
+		s.writeKafkaGroups(e, g)
 		s.writeCertificates(e, g)
 		s.writeAuthBackends(e)
 	}

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"context"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/firemq/firemq/server"
+)
+
+func TestCtlListsKafkaGroups(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	s, err := server.Start(ctx, server.Options{
+		AMQP: "127.0.0.1:0", Fire: "127.0.0.1:0", HTTP: "127.0.0.1:0", Data: t.TempDir(),
+		Kafka: server.Kafka{Plain: server.StreamListener{Address: "127.0.0.1:0"}},
+	})
+	must(err)
+	defer s.Shutdown(ctx)
+	env := map[string]string{"FIREMQ_HTTP_URL": "http://" + s.HTTPAddr().String()}
+	expect := func(line, want string) []string {
+		t.Helper()
+		got := runWith(ctx, env, "", strings.Fields("ctl "+line)...)
+		match := regexp.MustCompile(want).FindStringSubmatch(got.out + got.err)
+		if match == nil {
+			t.Fatalf("ctl %s: want %s\n%s%s", line, want, got.out, got.err)
+		}
+		return match
+	}
+	port := expect("overview", `kafka on 127.0.0.1 port (\d+)`)[1]
+	k, err := kgo.NewClient(kgo.SeedBrokers("127.0.0.1:"+port), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("orders"))
+	must(err)
+	defer k.Close()
+	must(k.ProduceSync(ctx, kgo.StringRecord("a"), kgo.StringRecord("b")).FirstErr())
+	for group, offset := range map[string]int64{"audit": 2, "billing\x1b": 1} {
+		must(kadm.NewClient(k).CommitAllOffsets(ctx, group, kadm.Offsets{"orders": {0: {At: offset}}}))
+	}
+	expect("list kafka-groups", `^NAME +STATE +MEMBERS +PARTITIONS +LAG\nbilling\? +Empty +0 +1 +1\naudit +Empty +0 +1 +0\n$`)
+	expect("list kafka-groups -A --sort name", `LAG\n/ +audit `)
+	expect("list kafka-groups --sort lag", `LAG\nbilling`)
+	expect("list kafka-groups --vhost absent", "vhost absent not found")
+}

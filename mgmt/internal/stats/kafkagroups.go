@@ -1,0 +1,103 @@
+package stats
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/kafkagroup"
+)
+
+// KafkaGroup is a consumer group with its progress.
+type KafkaGroup struct {
+	VHost, Name, State string
+	Members            []*KafkaMember
+	Partitions         []KafkaPartition // by topic and index
+	Lag                uint64           // the sum over Partitions
+}
+
+// KafkaMember is a consumer in a group.
+type KafkaMember struct {
+	ID       string `json:"id"`
+	ClientID string `json:"client_id"`
+	Host     string `json:"host"`
+}
+
+// KafkaPartition is a partition that a group has committed or that is assigned to a member.
+type KafkaPartition struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	Stream    string       `json:"stream"`
+	Committed *int64       `json:"committed_offset"` // nil before the first commit
+	End       uint64       `json:"end_offset"`
+	Lag       uint64       `json:"lag"`
+	Owner     *KafkaMember `json:"owner"`
+}
+
+// KafkaGroups reads the groups of a vhost. It omits the groups and streams that are not wanted.
+func KafkaGroups(b *broker.Broker, hub *kafkagroup.Hub, vhost string, wantGroup, wantStream func(string) bool) (list []*KafkaGroup) {
+	state, exists := b.State(vhost)
+	if !exists {
+		return nil
+	}
+	coordinator := hub.Coordinator(vhost, state)
+	for _, g := range coordinator.Groups() {
+		if !wantGroup(g.ID) {
+			continue
+		}
+		group := &KafkaGroup{VHost: vhost, Name: g.ID, State: g.State, Members: []*KafkaMember{}, Partitions: []KafkaPartition{}}
+		for i := range g.Members {
+			group.Members = append(group.Members, kafkaMember(&g.Members[i]))
+		}
+		owners := g.Owners()
+		for _, o := range withAssigned(b, vhost, coordinator.Offsets(g.ID), owners) {
+			if wantStream(o.Stream.Name()) {
+				group.add(&o, owners[o.Partition])
+			}
+		}
+		list = append(list, group)
+	}
+	return list
+}
+
+func kafkaMember(m *kafkagroup.Member) *KafkaMember { return &KafkaMember{m.ID, m.ClientID, m.Host} }
+
+func (g *KafkaGroup) add(o *kafkagroup.Offset, owner *kafkagroup.Member) {
+	p := KafkaPartition{Topic: o.Topic, Partition: o.Index, Stream: o.Stream.Name()}
+	p.End, p.Lag = o.Lag()
+	if o.Next >= 0 {
+		p.Committed = new(o.Next)
+	}
+	if owner != nil {
+		p.Owner = kafkaMember(owner)
+	}
+	g.Partitions = append(g.Partitions, p)
+	g.Lag += p.Lag
+}
+
+// withAssigned adds the offset -1 for each assigned partition without a commit. Clients write the
+// assignments, so they can name partitions that do not exist.
+func withAssigned(b *broker.Broker, vhost string, offsets []kafkagroup.Offset, owners map[kafkagroup.Partition]*kafkagroup.Member) []kafkagroup.Offset {
+	committed := map[kafkagroup.Partition]bool{}
+	for _, o := range offsets {
+		committed[o.Partition] = true
+	}
+	topics := map[string]*broker.KafkaTopic{} // a lookup reads all bindings of a super stream
+	for p := range owners {
+		if committed[p] {
+			continue
+		}
+		t, known := topics[p.Topic]
+		if !known {
+			t = b.KafkaTopic(vhost, p.Topic)
+			topics[p.Topic] = t
+		}
+		if t != nil && p.Index >= 0 && int(p.Index) < len(t.Partitions) {
+			offsets = append(offsets, kafkagroup.Offset{Partition: p, Stream: t.Partitions[p.Index], Next: -1})
+		}
+	}
+	slices.SortFunc(offsets, func(a, b kafkagroup.Offset) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
+	})
+	return offsets
+}

@@ -1,0 +1,126 @@
+package mgmt_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/server"
+)
+
+// startKafkaGroups returns a broker whose topic "orders" has 5 and 3 records in two partitions. The
+// group "billing" has committed offset 2 of the first, and its member owns both. The group "audit"
+// has no member, and has committed offset 1 of the second.
+func startKafkaGroups(t *testing.T, noQueueMetrics bool) *client {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	s, err := server.Start(context.Background(), server.Options{
+		AMQP: "127.0.0.1:0", Fire: "127.0.0.1:0", HTTP: "127.0.0.1:0", Data: t.TempDir(), NoQueueMetrics: noQueueMetrics,
+		Kafka: server.Kafka{Plain: server.StreamListener{Address: "127.0.0.1:0"}},
+	})
+	must(err)
+	t.Cleanup(func() { must(s.Shutdown(context.Background())) })
+	c := &client{t: t, s: s, base: "http://" + s.HTTPAddr().String(), user: "guest", password: "guest"}
+	c.want(204, "PUT", "/stream/super-streams/%2F/orders", object{"partitions": 2})
+	var addr string
+	for _, l := range get[api.Overview](c, "/overview").Listeners {
+		if l.Protocol == "kafka" {
+			addr = fmt.Sprint("127.0.0.1:", l.Port)
+		}
+	}
+	k, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ClientID("worker"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	must(err)
+	defer k.Close()
+	for i := range int32(8) {
+		must(k.ProduceSync(ctx, &kgo.Record{Topic: "orders", Partition: i / 5}).FirstErr())
+	}
+	for group, o := range map[string]kadm.Offset{"billing": {At: 2}, "audit": {Partition: 1, At: 1}} {
+		must(kadm.NewClient(k).CommitAllOffsets(ctx, group, kadm.Offsets{"orders": {o.Partition: o}}))
+	}
+
+	// The member outlives its connection, because its session timeout is 30 minutes.
+	join := &kmsg.JoinGroupRequest{
+		Group: "billing", SessionTimeoutMillis: 1800e3, RebalanceTimeoutMillis: 60e3, InstanceID: new("static"),
+		ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
+	}
+	joined, err := join.RequestWith(ctx, k)
+	must(err)
+	assignment := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{
+		{Topic: "orders", Partitions: []int32{1, 0, -1, 2}}, {Topic: "absent", Partitions: []int32{0}},
+	}}
+	sync := &kmsg.SyncGroupRequest{
+		Group: "billing", Generation: joined.Generation, MemberID: joined.MemberID, InstanceID: join.InstanceID,
+		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)}},
+	}
+	_, err = sync.RequestWith(ctx, k)
+	must(err)
+	return c
+}
+
+func TestKafkaGroups(t *testing.T) {
+	c := startKafkaGroups(t, false)
+	const (
+		groups = "/kafka/groups"
+		owner  = `"owner":{"client_id":"worker","host":"127.0.0.1"}`
+		fields = "?columns=state,lag,members.client_id,partitions.stream,partitions.committed_offset," +
+			"partitions.end_offset,partitions.lag,partitions.owner.client_id,partitions.owner.host"
+		lags = "?columns=name,lag"
+	)
+	monitor := c.addUser("monitor", "monitoring")
+	writer := c.addUser("writer", "management").grant("/", "^$", "^(billing|orders-1)$", "^$")
+	reader := c.addUser("reader", "management").grant("/", "^audit$", "^$", "^orders-0$")
+	for _, test := range []struct {
+		user       *client
+		path, want string
+	}{
+		{c, groups + "/%2F/billing" + fields, `{"lag":6,"members":[{"client_id":"worker"}],"partitions":[` +
+			`{"stream":"orders-0","committed_offset":2,"end_offset":5,"lag":3,` + owner + `},` +
+			`{"stream":"orders-1","committed_offset":null,"end_offset":3,"lag":3,` + owner + `}],"state":"Stable"}`},
+		{c, groups + "/%2F/audit" + fields, `{"lag":2,"members":[],"partitions":[` +
+			`{"stream":"orders-1","committed_offset":1,"end_offset":3,"lag":2,"owner":null}],"state":"Empty"}`},
+		{c, groups + "/%2F" + lags + "&stream=orders-0", `[{"lag":3,"name":"billing"}]`},
+		{monitor, groups + lags + "&sort=lag&sort_reverse=true", `[{"lag":6,"name":"billing"},{"lag":2,"name":"audit"}]`},
+		{writer, groups + lags + ",partitions.stream", `[{"lag":3,"name":"billing","partitions":[{"stream":"orders-1"}]}]`},
+		{writer, groups + "?stream=orders-0", `[]`},
+		{reader, groups + lags + ",partitions", `[{"lag":0,"name":"audit","partitions":[]}]`},
+		{c.addUser("stranger", "management"), groups, `[]`},
+	} {
+		got := strings.TrimSpace(test.user.want(200, "GET", test.path, nil).body)
+		if got != test.want {
+			t.Errorf("%s as %s:\n got %s\nwant %s", test.path, test.user.user, got, test.want)
+		}
+	}
+	c.want(404, "GET", groups+"/%2F/absent", nil)
+	writer.want(404, "GET", groups+"/%2F/audit", nil)
+
+	samples, _ := scrape(t, c, "/metrics")
+	for series, want := range map[string]string{
+		`lag{vhost="/",group="billing",topic="orders"}`: "6", `members{vhost="/",group="billing"}`: "1",
+		`lag{vhost="/",group="audit",topic="orders"}`: "2", `members{vhost="/",group="audit"}`: "0",
+	} {
+		got := samples["firemq_kafka_group_"+series]
+		if got != want {
+			t.Errorf("%s is %q, want %s", series, got, want)
+		}
+	}
+}
+
+func TestKafkaGroupsHaveNoSeriesWithoutPerQueueMetrics(t *testing.T) {
+	c := startKafkaGroups(t, true)
+	if strings.Contains(c.want(200, "GET", "//metrics", nil).body, "firemq_kafka_group") {
+		t.Error("/metrics lists consumer groups")
+	}
+}
