@@ -1,6 +1,6 @@
 // Users, vhosts, policies and definitions.
 import { call, del, get, path, put } from "./api.js";
-import { badge, bytes, card, download, facts, fill, h, link, num, objectFacts, rate, table, toast } from "./dom.js";
+import { anchor, badge, button, bytes, card, download, facts, fill, h, heading, link, num, objectFacts, rate, table, toast, withTabs } from "./dom.js";
 import { federation } from "./federation.js";
 import { ask, form, formDialog, without } from "./form.js";
 import { listPage } from "./list.js";
@@ -20,9 +20,7 @@ export function admin(ctx) {
     ctx.user.admin && ["definitions", "Definitions", definitions],
   ].filter(Boolean);
   const [id, , page] = sections.find(([s]) => s === ctx.rest[0]) ?? sections[0];
-  const p = page(ctx, ctx.rest[1]);
-  const nav = h("nav", { class: "tabs", "aria-label": "Administration" }, sections.map(([s, title]) => h("a", { href: link("admin", s), "aria-current": s === id && "page" }, title)));
-  return { ...p, content: [nav, p.content] };
+  return withTabs(page(ctx, ctx.rest[1]), "Administration", "admin", sections, id);
 }
 
 const tagFields = (tags) => TAGS.map(([t, what]) => ({ name: `tag-${t}`, label: t, type: "checkbox", value: tags.includes(t), hint: what }));
@@ -47,9 +45,9 @@ function users(ctx, name) {
   });
   return listPage(ctx, {
     title: "Users", what: "users", sort: "name", where: () => "/users", fields: "name,tags,limits", empty: "There are no users.",
-    actions: h("button", { type: "button", class: "primary", onclick: create }, "New user"),
+    actions: button("New user", create, "primary"),
     columns: [
-      { title: "Name", sort: "name", class: "name", cell: (u) => h("a", { href: link("admin", "users", u.name) }, u.name) },
+      { title: "Name", sort: "name", class: "name", cell: (u) => anchor(u.name, "admin", "users", u.name) },
       { title: "Tags", phone: true, cell: (u) => h("span", { class: "badges" }, u.tags.length === 0 ? h("span", { class: "quiet" }, "none (no management access)") : u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : ""))) },
       { title: "Limits", cell: (u) => objectFacts(u.limits, "") },
     ],
@@ -60,7 +58,7 @@ function users(ctx, name) {
 const permissionColumns = (other, where, forget) => [
   { title: other === "vhost" ? "Vhost" : "User", cell: (p) => h("a", { href: link("admin", where, p[other]) }, p[other]) },
   ...["configure", "write", "read"].map((k) => ({ title: k[0].toUpperCase() + k.slice(1), cell: (p) => h("code", {}, p[k] === "" ? "nothing" : p[k]) })),
-  { title: "Actions", class: "act", cell: (p) => h("button", { type: "button", class: "small", onclick: () => forget(p) }, "Clear") },
+  { title: "Actions", class: "act", cell: (p) => button("Clear", () => forget(p), "small") },
 ];
 
 // permissionForm gives a user permissions in a vhost; one of both is known.
@@ -122,7 +120,7 @@ function user(ctx, name) {
     fill(permissions, table("Permissions", permissionColumns("vhost", "vhosts", clear), list, "This user can't use any vhost."));
     fill(topics, table("Topic permissions", [
       { title: "Vhost", cell: (p) => p.vhost }, { title: "Exchange", cell: (p) => p.exchange }, { title: "Write", cell: (p) => h("code", {}, p.write) }, { title: "Read", cell: (p) => h("code", {}, p.read) },
-      { title: "Actions", class: "act", cell: (p) => [h("button", { type: "button", class: "small", onclick: () => editTopic(p) }, "Edit"), " ", h("button", { type: "button", class: "small", onclick: () => removeTopic(p) }, "Remove")] },
+      { title: "Actions", class: "act", cell: (p) => [button("Edit", () => editTopic(p), "small"), " ", button("Remove", () => removeTopic(p), "small")] },
     ], topicList, "No topic permissions. Routing keys are not restricted."));
   };
   const edit = () => formDialog(`Tags of ${name}`, [...tagFields(current.tags), { name: "others", label: "Other tags", value: otherTags(current.tags), hint: "Separated by commas" }], "Save", async (v) => {
@@ -143,11 +141,11 @@ function user(ctx, name) {
   return {
     title: name, every: 5000, refresh, missing: `There is no user ${name}.`, back: ["admin/users", "All users"],
     content: [
-      h("header", { class: "head" },
+      heading(
         h("div", {}, h("h1", {}, name), badges),
-        h("div", { class: "buttons" }, h("button", { type: "button", onclick: edit }, "Tags"), h("button", { type: "button", onclick: password }, "Password"), h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
+        h("div", { class: "buttons" }, button("Tags", edit), button("Password", password), button("Delete", remove, "danger"))),
       card("Permissions", permissions, permissionForm(ctx, { user: name }, "Set permissions")),
-      card("Topic permissions", topics, h("button", { type: "button", onclick: () => editTopic() }, "Add topic permission")),
+      card("Topic permissions", topics, button("Add topic permission", () => editTopic())),
       card("Limits", limits, limitForm(ctx, "user-limits", name, ["connections", "channels"])),
     ],
   };
@@ -172,9 +170,9 @@ function vhosts(ctx, name) {
   return listPage(ctx, {
     title: "Vhosts", what: "vhosts", sort: "name", where: () => "/vhosts", empty: "There are no vhosts.",
     fields: "name,description,tags,messages_ready,messages_stored,messages_unacknowledged,message_stats.publish_details.rate,message_stats.deliver_get_details.rate",
-    actions: h("button", { type: "button", class: "primary", onclick: create }, "New vhost"),
+    actions: button("New vhost", create, "primary"),
     columns: [
-      { title: "Name", sort: "name", class: "name", cell: (v) => h("a", { href: link("admin", "vhosts", v.name) }, v.name) },
+      { title: "Name", sort: "name", class: "name", cell: (v) => anchor(v.name, "admin", "vhosts", v.name) },
       { title: "Description", cell: (v) => v.description },
       { title: "Tags", cell: (v) => h("span", { class: "badges" }, v.tags.map((t) => badge(t, "Tag"))) },
       { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (v) => num(v.messages_ready - (v.messages_stored ?? 0)) },
@@ -219,8 +217,8 @@ function vhost(ctx, name) {
   return {
     title: name, every: 5000, refresh, missing: `There is no vhost ${name}.`, back: ["admin/vhosts", "All vhosts"],
     content: [
-      h("header", { class: "head" }, h("h1", {}, name),
-        h("div", { class: "buttons" }, h("button", { type: "button", onclick: edit }, "Edit"), h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
+      heading(h("h1", {}, name),
+        h("div", { class: "buttons" }, button("Edit", edit), button("Delete", remove, "danger"))),
       h("div", { class: "grid two" }, card("Details", details), card("Limits", limits, limit)),
       card("Permissions", permissions, permissionForm(ctx, { vhost: name }, "Set permissions")),
     ],
@@ -252,7 +250,7 @@ function policies(ctx) {
   const list = (kind, rows, mayChange) => table(kind === "policies" ? "Policies" : "Operator policies", [
     { title: "Name", class: "name", cell: (p) => p.name }, { title: "Vhost", cell: (p) => p.vhost }, { title: "Pattern", cell: (p) => h("code", {}, p.pattern) },
     { title: "Applies to", cell: (p) => p["apply-to"] }, { title: "Priority", num: true, cell: (p) => String(p.priority) }, { title: "Definition", cell: (p) => objectFacts(p.definition) },
-    { title: "Actions", class: "act", cell: (p) => mayChange && [h("button", { type: "button", class: "small", onclick: () => edit(kind, p) }, "Edit"), " ", h("button", { type: "button", class: "small", onclick: () => remove(kind, p) }, "Delete")] },
+    { title: "Actions", class: "act", cell: (p) => mayChange && [button("Edit", () => edit(kind, p), "small"), " ", button("Delete", () => remove(kind, p), "small")] },
   ], rows, "No policies.");
   const refresh = async (signal) => {
     const scope = ctx.vhost ? path(ctx.vhost) : "";
@@ -263,9 +261,9 @@ function policies(ctx) {
   return {
     title: "Policies", vhosts: true, every: 5000, refresh,
     content: [
-      h("header", { class: "head" }, h("h1", {}, "Policies"), h("div", { class: "buttons" }, h("button", { type: "button", class: "primary", onclick: () => edit("policies") }, "New policy"))),
+      heading(h("h1", {}, "Policies"), h("div", { class: "buttons" }, button("New policy", () => edit("policies"), "primary"))),
       h("section", { class: "card flush" }, body),
-      h("header", { class: "head" }, h("h2", {}, "Operator policies"), h("div", { class: "buttons" }, ctx.user.admin && h("button", { type: "button", onclick: () => edit("operator-policies") }, "New operator policy"))),
+      heading(h("h2", {}, "Operator policies"), h("div", { class: "buttons" }, ctx.user.admin && button("New operator policy", () => edit("operator-policies")))),
       h("p", { class: "note" }, "Operator policies set limits that policies and arguments cannot exceed."),
       h("section", { class: "card flush" }, operator),
     ],
@@ -300,7 +298,7 @@ function definitions(ctx) {
   return {
     title: "Definitions", every: 0, refresh: async () => {},
     content: [
-      h("header", { class: "head" }, h("h1", {}, "Definitions")),
+      heading(h("h1", {}, "Definitions")),
       h("p", { class: "note" }, "Users, vhosts, permissions, queues, exchanges, bindings and policies as one JSON file, in RabbitMQ's format. The file contains password hashes but no messages."),
       h("div", { class: "grid two" },
         card("Export", save),

@@ -1,6 +1,6 @@
 // The cluster as the connected node sees it. This page works without a leader.
 import { del, get, path, put } from "./api.js";
-import { badge, bytes, card, duration, facts, fill, h, num, tile } from "./dom.js";
+import { badge, button, bytes, card, duration, facts, fill, h, heading, num, tile } from "./dom.js";
 import { ask, formDialog } from "./form.js";
 
 /**
@@ -83,7 +83,7 @@ export function cluster(ctx) {
     else if (healthy <= majority) text = "The cluster cannot survive the loss of another node.";
     notice.className = standalone || (c.serving && healthy > majority) ? "quiet" : "problem";
     fill(notice, text);
-    fill(actions, editable && h("button", { type: "button", class: "primary", onclick: () => addNode(ctx) }, "Add node"));
+    fill(actions, editable && button("Add node", () => addNode(ctx), "primary"));
     tiles.hidden = standalone;
     fill(tiles,
       tile("Leader", c.leader || "none", `term ${num(c.term)}`),
@@ -94,6 +94,6 @@ export function cluster(ctx) {
   };
   return {
     title: "Cluster", every: 2000, refresh,
-    content: [h("header", { class: "head" }, h("h1", {}, "Cluster"), actions), notice, tiles, members],
+    content: [heading(h("h1", {}, "Cluster"), actions), notice, tiles, members],
   };
 }

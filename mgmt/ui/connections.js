@@ -1,7 +1,7 @@
 // Connections and channels: their lists, and the page of one.
 import { del, get, path } from "./api.js";
 import { Chart, drawRates, rates, window } from "./chart.js";
-import { badge, bytes, card, date, duration, facts, fill, h, link, num, plural, objectFacts, rate, show, table, tile } from "./dom.js";
+import { anchor, badge, button, bytes, card, date, duration, facts, fill, h, heading, link, num, plural, objectFacts, rate, show, table, tile } from "./dom.js";
 import { formDialog } from "./form.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
@@ -37,7 +37,7 @@ export function connections(ctx) {
 }
 
 const channelColumns = [
-  { title: "Channel", sort: "name", class: "name", cell: (c) => h("a", { href: link("channels", c.name) }, c.name) },
+  { title: "Channel", sort: "name", class: "name", cell: (c) => anchor(c.name, "channels", c.name) },
   { title: "User", sort: "user", cell: (c) => c.user },
   { title: "Mode", cell: (c) => h("span", { class: "badges" }, c.confirm && badge("confirms", "Publisher confirms enabled"), c.transactional && badge("tx", "Transactional")) },
   { title: "Consumers", sort: "consumer_count", num: true, cell: (c) => num(c.consumer_count) },
@@ -111,9 +111,9 @@ function connection(ctx, name) {
   return {
     title: name, every: 3000, refresh, missing: "This connection is closed.", back: ["connections", "All connections"],
     content: [
-      h("header", { class: "head" },
-        h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("connections") }, "Connections")), title, badges),
-        h("div", { class: "buttons" }, h("button", { type: "button", class: "danger", onclick: close }, "Close"))),
+      heading(
+        h("div", {}, h("p", { class: "crumbs" }, anchor("Connections", "connections")), title, badges),
+        h("div", { class: "buttons" }, button("Close", close, "danger"))),
       findingsFor(ctx, "connection", name),
       h("div", { class: "grid two" }, flow.el, card("Details", details)), parts, card("Client properties", client),
     ],
@@ -133,7 +133,7 @@ function channel(ctx, name) {
       tile("Consumers", num(c.consumer_count)));
     drawRates(flow, c.message_stats, { publish: "Publish", confirm: "Confirm", deliver_get: "Deliver", ack: "Ack" }, 60);
     fill(details, facts([
-      ["Connection", h("a", { href: link("connections", c.connection_details.name) }, c.connection_details.name)], ["Number", String(c.number)], ["User", c.user], ["Vhost", c.vhost],
+      ["Connection", anchor(c.connection_details.name, "connections", c.connection_details.name)], ["Number", String(c.number)], ["User", c.user], ["Vhost", c.vhost],
       ["Mode", c.transactional ? "transactional" : c.confirm ? "publisher confirms" : "no confirms"],
       ["Uncommitted", c.transactional ? `${plural(c.messages_uncommitted, "publish", "publishes")}, ${plural(c.acks_uncommitted, "ack")}` : null],
     ]));
@@ -142,7 +142,7 @@ function channel(ctx, name) {
   return {
     title: name, every: 3000, refresh, missing: "This channel is closed.", back: ["channels", "All channels"],
     content: [
-      h("header", { class: "head" }, h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("channels") }, "Channels")), h("h1", {}, name))),
+      heading(h("div", {}, h("p", { class: "crumbs" }, anchor("Channels", "channels")), h("h1", {}, name))),
       tiles, h("div", { class: "grid two" }, flow.el, card("Details", details)), card("Consumers", consumers),
     ],
   };

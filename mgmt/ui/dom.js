@@ -89,7 +89,19 @@ export const show = (v) => (typeof v === "string" ? v : JSON.stringify(v));
 // link is the address of a page: link("queues", vhost, name).
 export const link = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
 
+export const anchor = (text, ...parts) => h("a", { href: link(...parts) }, text);
+
+// withTabs puts links to the sibling pages above a page. A tab is [id, title].
+export const withTabs = (page, label, section, tabs, shown) => ({ ...page, content: [
+  h("nav", { class: "tabs", "aria-label": label }, tabs.map(([id, title]) => h("a", { href: link(section, id), "aria-current": id === shown && "page" }, title))),
+  page.content,
+] });
+
 export const badge = (text, title, kind = "") => h("span", { class: `badge ${kind}`, title }, text);
+
+export const button = (text, onclick, kind) => h("button", { type: "button", class: kind, onclick }, text);
+
+export const heading = (...children) => h("header", { class: "head" }, children);
 
 export const card = (title, ...children) => h("section", { class: "card" }, title && h("h2", {}, title), ...children);
 

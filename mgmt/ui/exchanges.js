@@ -1,7 +1,7 @@
 // Exchanges: the list, and the page of one.
 import { del, exchangeName, get, path, put } from "./api.js";
 import { Chart, drawRates, window } from "./chart.js";
-import { badge, card, facts, fill, h, link, objectFacts, rate, toast } from "./dom.js";
+import { anchor, badge, button, card, facts, fill, h, heading, link, objectFacts, rate, toast } from "./dom.js";
 import { ask, formDialog } from "./form.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
@@ -42,7 +42,7 @@ export function exchanges(ctx) {
     title: "Exchanges", what: "exchanges", vhosts: true, sort: "name",
     where: () => (ctx.vhost ? `/exchanges${path(ctx.vhost)}` : "/exchanges"),
     fields: "name,vhost,type,durable,auto_delete,internal,arguments,policy,message_stats.publish_in_details.rate,message_stats.publish_out_details.rate",
-    actions: h("button", { type: "button", class: "primary", onclick: () => create(ctx) }, "New exchange"),
+    actions: button("New exchange", () => create(ctx), "primary"),
     empty: "There are no exchanges here.",
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (x) => exchangeLink(x.vhost, x.name) },
@@ -83,9 +83,9 @@ function exchange(ctx, vhost, name) {
   return {
     title: shown, every: 3000, refresh, missing: `There is no exchange ${shown} in the vhost ${vhost}.`, back: ["exchanges", "All exchanges"],
     content: [
-      h("header", { class: "head" },
-        h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("exchanges") }, "Exchanges"), " in vhost ", vhost), h("h1", {}, shown), badges),
-        h("div", { class: "buttons" }, !builtIn && h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
+      heading(
+        h("div", {}, h("p", { class: "crumbs" }, anchor("Exchanges", "exchanges"), " in vhost ", vhost), h("h1", {}, shown), badges),
+        h("div", { class: "buttons" }, !builtIn && button("Delete", remove, "danger"))),
       findingsFor(ctx, "exchange", exchangeName(name), vhost),
       tabs(ctx, [
         { id: "state", title: "State", content: h("div", { class: "grid two" }, flow.el, card("Details", details)) },

@@ -1,6 +1,6 @@
 // Federation links and upstreams.
 import { get, path } from "./api.js";
-import { card, fill, h, table } from "./dom.js";
+import { card, fill, h, heading, table } from "./dom.js";
 import { action, createButton, linkCard } from "./shovels.js";
 
 const UPSTREAM = "federation-upstream";
@@ -38,6 +38,6 @@ export function federation(ctx) {
   };
   return {
     title: "Federation", vhosts: true, every: 2000, refresh,
-    content: [h("header", { class: "head" }, h("h1", {}, "Federation"), create), h("div", { class: "grid" }, card("Upstreams", upstreams), links)],
+    content: [heading(h("h1", {}, "Federation"), create), h("div", { class: "grid" }, card("Upstreams", upstreams), links)],
   };
 }

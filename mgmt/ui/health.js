@@ -1,6 +1,6 @@
 // The broker's health report: its page, the count in the navigation, and panels on other pages.
 import { get } from "./api.js";
-import { badge, card, fill, h, link, num } from "./dom.js";
+import { badge, card, fill, h, heading, link, num } from "./dom.js";
 
 const COLOURS = { critical: "critical", warning: "warn", note: "" };
 const INTERVAL = 15_000; // ms; a report visits every queue
@@ -87,6 +87,6 @@ export function health(ctx) {
   ]);
   return {
     title: "Health", every: 5000, refresh: () => pollHealth(ctx.healthCount, true),
-    content: [h("header", { class: "head" }, h("h1", {}, "Health"), h("p", { class: "quiet" }, "Problems with their causes and fixes")), list],
+    content: [heading(h("h1", {}, "Health"), h("p", { class: "quiet" }, "Problems with their causes and fixes")), list],
   };
 }

@@ -1,7 +1,7 @@
 // Lists that the broker filters, sorts and cuts into pages, so that ten thousand rows cost as much as fifty.
 import { get } from "./api.js";
 import { columnChooser } from "./columns.js";
-import { fill, h, num } from "./dom.js";
+import { fill, h, heading, num } from "./dom.js";
 
 const SIZES = ["25", "50", "100", "500"];
 
@@ -11,7 +11,7 @@ export function listPage(ctx, o) {
   const { refresh, content } = pagedList(ctx, o, columnChooser(o.what, o.columns, ctx.refresh));
   return {
     title: o.title, vhosts: o.vhosts, every: 5000, refresh,
-    content: [h("header", { class: "head" }, h("h1", {}, o.title), h("div", { class: "buttons" }, o.actions)), content],
+    content: [heading(h("h1", {}, o.title), h("div", { class: "buttons" }, o.actions)), content],
   };
 }
 

@@ -1,6 +1,6 @@
 // What the pages of queues and exchanges have in common: publishing, reading and binding.
 import { del, exchangeName, get, path, post } from "./api.js";
-import { badge, bytes, card, duration, fill, h, link, num, objectFacts, plural, table } from "./dom.js";
+import { badge, button, bytes, card, duration, fill, h, link, num, objectFacts, plural, table } from "./dom.js";
 import { ask, dialog, form, without } from "./form.js";
 import { pagedList } from "./list.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
@@ -141,7 +141,7 @@ function browser(ctx, vhost, queue, stream) {
       return messageRow(vhost, m, { index, checkbox, open: shown === 1, fetchFull: () => fetchFull(where, { ...query, cursor }, index, m) });
     }));
     fill(said, shown === 0 && !b.more ? "No matching messages." : `${num(shown)} shown, ${num(looked)} scanned${b.more ? "; more available" : ""}.`);
-    fill(more, b.more && h("button", { type: "button", onclick: () => page(query, b.cursor).catch((e) => fill(said, e.message)) }, "More"));
+    fill(more, b.more && button("More", () => page(query, b.cursor).catch((e) => fill(said, e.message))));
     tools.hidden = query.state !== "ready" || shown === 0;
     count();
   };
@@ -248,7 +248,7 @@ export function bindingList(ctx, where, other, empty) {
     other === "source" ? { title: "From exchange", cell: (b) => exchangeLink(b.vhost, b.source) } : { title: "To", cell: (b) => [end(b), " ", badge(b.destination_type, "")] },
     { title: "Routing key", cell: (b) => h("code", {}, b.routing_key) },
     { title: "Arguments", cell: (b) => objectFacts(b.arguments, "") },
-    { title: "Actions", class: "act", cell: (b) => h("button", { type: "button", class: "small", onclick: () => unbind(b) }, "Unbind") },
+    { title: "Actions", class: "act", cell: (b) => button("Unbind", () => unbind(b), "small") },
   ];
   const what = other === "source" ? "incoming bindings" : "outgoing bindings";
   // A page can have two such lists, so their state stays out of the URL.

@@ -1,5 +1,5 @@
 // Messages as a table with one expandable row each.
-import { badge, bytes, date, download, duration, fill, h, link, objectFacts, plural, show, table, toast } from "./dom.js";
+import { anchor, badge, bytes, date, download, duration, fill, h, objectFacts, plural, show, table, toast } from "./dom.js";
 import { indent } from "./json.js";
 
 /** @typedef {Record<string, any>} Message A message from the browse or get endpoint. */
@@ -60,7 +60,7 @@ function metadata(m) {
       m.expires_at && `expires ${date(m.expires_at)}`, m.redelivered && (m.delivery_count > 0 ? `redelivered ${plural(m.delivery_count, "time")}` : "redelivered"),
     ].filter(Boolean).join(", ")),
     holder && h("p", {}, `Delivered ${duration(holder.unacked_age)} ago to ${holder.user}, ${holder.consumer_tag ? `consumer ${holder.consumer_tag}` : "by basic.get"}, on `,
-      h("a", { href: link("connections", holder.connection) }, holder.connection)),
+      anchor(holder.connection, "connections", holder.connection)),
     objectFacts({ exchange: m.exchange || "(default)", routing_key: m.routing_key, ...properties }),
     Object.keys(headers).length > 0 && [h("h3", {}, "Headers"), objectFacts(headers)],
     history.length > 0 && [h("h3", {}, "Dead-letter history (x-death)"), table(`Dead-letter history ${++histories}`,
@@ -94,7 +94,7 @@ export function messageRow(vhost, m, { index, open, checkbox, fetchFull }) {
   const button = h("button", { type: "button", class: "small plain", "aria-expanded": "false", onclick: toggle }, `#${m.sequence ?? index + 1}`);
   const cells = [
     h("span", { class: "inline" }, checkbox, button), m.stored_at && date(m.stored_at), show(death?.reason),
-    death && h("a", { href: link("queues", vhost, death.queue) }, death.queue), time(death?.time), m.routing_key,
+    death && anchor(death.queue, "queues", vhost, death.queue), time(death?.time), m.routing_key,
     [m.unreadable && badge("damaged", "The message cannot be read from disk", "warn"),
       m.payload_encoding === "base64" && badge("base64", "Payload encoding"), h("code", {}, m.payload.slice(0, 200))],
     bytes(m.payload_bytes),

@@ -1,6 +1,6 @@
 // MQTT sessions and retained messages.
 import { get, path, post } from "./api.js";
-import { badge, bytes, card, date, duration, facts, fill, h, link, num, table } from "./dom.js";
+import { anchor, badge, bytes, card, date, duration, facts, fill, h, heading, num, table, withTabs } from "./dom.js";
 import { ask, form } from "./form.js";
 import { listPage, pagedList } from "./list.js";
 
@@ -14,9 +14,7 @@ export function mqtt(ctx) {
   if (id !== undefined) return session(vhost, id);
   const shown = tab === "retained" ? tab : "sessions";
   const page = (shown === "retained" ? retained : sessions)(ctx);
-  const tabs = [["sessions", "Sessions"], ["retained", "Retained messages"]]
-    .map(([name, title]) => h("a", { href: link("mqtt", name), "aria-current": name === shown && "page" }, title));
-  return { ...page, content: [h("nav", { class: "tabs", "aria-label": "MQTT" }, tabs), page.content] };
+  return withTabs(page, "MQTT", "mqtt", [["sessions", "Sessions"], ["retained", "Retained messages"]], shown);
 }
 
 /** @param {Session} s */
@@ -34,7 +32,7 @@ const sessions = (ctx) => listPage(ctx, {
   title: "MQTT sessions", what: "sessions", by: "client ID", vhosts: true, empty: "No MQTT sessions.",
   where: () => `/mqtt/sessions${ctx.vhost && path(ctx.vhost)}`,
   columns: [
-    { title: "Client ID", sort: "client_id", class: "name", cell: (s) => h("a", { href: link("mqtt", "sessions", s.vhost, s.client_id) }, s.client_id) },
+    { title: "Client ID", sort: "client_id", class: "name", cell: (s) => anchor(s.client_id, "mqtt", "sessions", s.vhost, s.client_id) },
     { title: "Vhost", sort: "vhost", cell: (s) => s.vhost },
     { title: "User", sort: "user", cell: (s) => s.user },
     { title: "State", phone: true, sort: "state", cell: state },
@@ -47,12 +45,12 @@ const sessions = (ctx) => listPage(ctx, {
 /** The state of a session, for its own page and that of its connection. @param {Session} s */
 export function sessionCards(s) {
   /** @param {string} name */
-  const queue = (name) => h("a", { href: link("queues", s.vhost, name) }, name);
+  const queue = (name) => anchor(name, "queues", s.vhost, name);
   const w = s.will, hidden = s.subscription_count - s.subscriptions.length;
   return [
     h("div", { class: "grid two" },
       card("Session", facts([
-        ["State", state(s)], ["Connection", s.connection && h("a", { href: link("connections", s.connection) }, s.connection)],
+        ["State", state(s)], ["Connection", s.connection && anchor(s.connection, "connections", s.connection)],
         ["Disconnected", s.disconnected_at && date(s.disconnected_at)], ["Expires", expiry(s)],
         ["Prefetch", s.prefetch_count && num(s.prefetch_count)], ["Queue", s.queue && queue(s.queue)], ["Queued", num(s.messages)],
       ])),
@@ -79,7 +77,7 @@ function session(vhost, id) {
   };
   return {
     title: id, every: 3000, refresh, missing: "This session has ended.", back: ["mqtt", "All MQTT sessions"],
-    content: [h("header", { class: "head" }, h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("mqtt") }, "MQTT sessions")), h("h1", {}, id), owner)), body],
+    content: [heading(h("div", {}, h("p", { class: "crumbs" }, anchor("MQTT sessions", "mqtt")), h("h1", {}, id), owner)), body],
   };
 }
 
@@ -122,7 +120,7 @@ function retained(ctx) {
   return {
     title: "Retained messages", vhosts: true, every: 10_000, refresh,
     content: [
-      h("header", { class: "head" }, h("div", {}, h("h1", {}, "Retained messages"), h("p", { class: "quiet" }, `Vhost ${vhost}`))),
+      heading(h("div", {}, h("h1", {}, "Retained messages"), h("p", { class: "quiet" }, `Vhost ${vhost}`))),
       card(null, form([{ name: "filter", label: "Topic filter", value: query.topic_filter, required: true, wide: true, hint: "Such as home/+/temperature or home/#" }], [
         { text: "Show", run: apply }, { text: "Delete all matching", kind: "danger", run: (v) => remove(v.filter, v.filter) },
       ], { label: "Topic filter" })),

@@ -1,7 +1,7 @@
 // The state of the whole broker.
 import { get } from "./api.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
-import { badge, bytes, card, compact, duration, facts, fill, h, link, num, plural, rate, table, tile } from "./dom.js";
+import { anchor, badge, bytes, card, compact, duration, facts, fill, h, heading, link, num, plural, rate, table, tile } from "./dom.js";
 import { topFindings } from "./health.js";
 
 const meter = (label, value, limit, text, high) =>
@@ -23,7 +23,7 @@ export function node(n) {
 }
 
 const NODES = [
-  { title: "Name", cell: (n) => h("a", { href: link("nodes", n.name) }, n.name) },
+  { title: "Name", cell: (n) => anchor(n.name, "nodes", n.name) },
   { title: "State", cell: (n) => {
     const problem = !n.running ? "unreachable" : n.mem_alarm ? "memory alarm" : n.disk_free_alarm && "disk alarm";
     return badge(problem || "running", "State", problem ? "warn" : "good");
@@ -84,7 +84,7 @@ export function overview(ctx) {
   return {
     title: "Overview", every: 5000, refresh,
     content: [
-      h("header", { class: "head" }, h("h1", {}, "Overview"), h("div", { class: "buttons" }, range)),
+      heading(h("h1", {}, "Overview"), h("div", { class: "buttons" }, range)),
       topFindings(ctx), tiles, h("div", { class: "grid two" }, lengths.el, flow.el), counts,
       ctx.user.monitors && h("div", { class: "grid two" }, machine, card("Ports", ports)),
       h("div", { class: "grid three" }, churnCharts.map(([chart]) => chart.el)),

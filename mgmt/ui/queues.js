@@ -1,9 +1,10 @@
 // Queues: the list, and the page of one.
 import { del, get, path, put } from "./api.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
-import { badge, bytes, card, date, duration, facts, fill, h, link, num, objectFacts, plural, rate, table, tile, toast } from "./dom.js";
+import { anchor, badge, button, bytes, card, date, duration, facts, fill, h, heading, link, num, objectFacts, plural, rate, table, tile, toast } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
 import { findingsFor } from "./health.js";
+import { groupsOfStream } from "./kafka.js";
 import { listPage } from "./list.js";
 import { binder, bindingList, messagesOf, publisher, tabs } from "./messages.js";
 
@@ -25,7 +26,7 @@ export const features = (q) => [
 
 const r = (q, name) => rate(q.message_stats?.[`${name}_details`]?.rate);
 
-export const queueLink = (q) => h("a", { href: link("queues", q.vhost, q.name) }, q.name);
+export const queueLink = (q) => anchor(q.name, "queues", q.vhost, q.name);
 
 function create(ctx) {
   formDialog("New queue", [
@@ -59,7 +60,7 @@ export function queues(ctx) {
     title: "Queues", what: "queues", vhosts: true, sort: "name",
     where: () => (ctx.vhost ? `/queues${path(ctx.vhost)}` : "/queues"),
     fields: "name,vhost,type,durable,auto_delete,exclusive,arguments,policy,operator_policy,messages,messages_ready,messages_unacknowledged,messages_delayed,oldest_message_age,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
-    actions: h("button", { type: "button", class: "primary", onclick: () => create(ctx) }, "New queue"),
+    actions: button("New queue", () => create(ctx), "primary"),
     empty: "There are no queues here yet.",
     columns: [
       { title: "Name", sort: "name", class: "name", cell: queueLink },
@@ -101,7 +102,7 @@ export const consumerTable = (list, ofChannel) => table("Consumers", list.every(
   { title: "Consumer tag", cell: (c) => h("code", {}, c.consumer_tag) },
   ofChannel
     ? { title: "Queue", cell: (c) => queueLink(c.queue) }
-    : { title: "Channel", cell: (c) => h("a", { href: link("channels", c.channel_details.name) }, c.channel_details.name) },
+    : { title: "Channel", cell: (c) => anchor(c.channel_details.name, "channels", c.channel_details.name) },
   { title: "User", cell: (c) => c.channel_details.user },
   { title: "Acks", cell: (c) => (c.ack_required ? "manual" : "automatic") },
   { title: "Prefetch", num: true, cell: (c) => (c.prefetch_count ? num(c.prefetch_count) : "unlimited") },
@@ -112,9 +113,9 @@ export const consumerTable = (list, ofChannel) => table("Consumers", list.every(
 // streamClients lists what only a stream has. A user without the read permission sees no offsets.
 async function streamClients(q, signal) {
   const where = path(q.vhost, q.name);
-  const [publishers, { offsets = {} }] = await Promise.all([get(`/stream/publishers${where}`, {}, signal), get(`/stream${where}/tracking`, {}, signal).catch(() => ({}))]);
+  const [groups, publishers, { offsets = {} }] = await Promise.all([groupsOfStream(q, signal), get(`/stream/publishers${where}`, {}, signal), get(`/stream${where}/tracking`, {}, signal).catch(() => ({}))]);
   const counter = (title, kind) => ({ title, num: true, class: kind, cell: (p) => num(p[title.toLowerCase()]) });
-  return [card("Publishers", table("Publishers", [
+  return [groups, card("Publishers", table("Publishers", [
     { title: "Name", cell: (p) => p.reference || `unnamed (${p.publisher_id})` },
     counter("Published"), counter("Confirmed", "optional"), counter("Errored"),
     { title: "Connection", cell: (p) => connectionLink(p.connection_details.name) },
@@ -159,7 +160,7 @@ function queue(ctx, vhost, name) {
     drawRates(flow, q.message_stats, { publish: "Publish", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, seconds);
     fill(details, facts([
       ["Vhost", q.vhost], ["Type", q.type], ["Durable", q.durable ? "yes" : "no"], ["Auto-delete", q.auto_delete ? "yes" : "no"],
-      ["Owner", q.owner_pid_details && h("a", { href: link("connections", q.owner_pid_details.name) }, q.owner_pid_details.name)],
+      ["Owner", q.owner_pid_details && anchor(q.owner_pid_details.name, "connections", q.owner_pid_details.name)],
       ["Persistent", stream ? null : `${plural(q.messages_persistent, "message")}, ${bytes(q.message_bytes_persistent)}`],
       ["Oldest ready message", q.oldest_message_age > 0 ? `since ${date(Date.now() - q.oldest_message_age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
@@ -189,9 +190,9 @@ function queue(ctx, vhost, name) {
   return {
     title: name, every: 3000, refresh, missing: `There is no queue ${name} in the vhost ${vhost}.`, back: ["queues", "All queues"],
     content: [
-      h("header", { class: "head" },
-        h("div", {}, h("p", { class: "crumbs" }, h("a", { href: link("queues") }, "Queues"), " in vhost ", vhost), h("h1", {}, name), badges),
-        h("div", { class: "buttons" }, purgeButton, h("button", { type: "button", class: "danger", onclick: remove }, "Delete"))),
+      heading(
+        h("div", {}, h("p", { class: "crumbs" }, anchor("Queues", "queues"), " in vhost ", vhost), h("h1", {}, name), badges),
+        h("div", { class: "buttons" }, purgeButton, button("Delete", remove, "danger"))),
       findingsFor(ctx, "queue", name, vhost), tiles,
       tabs(ctx, [
         { id: "state", title: "State", content: [clients, range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), consumers] },

@@ -1,6 +1,6 @@
 // Shovels, and the parts that the federation page shares with them.
 import { call, del, get, path } from "./api.js";
-import { badge, card, facts, fill, h, num } from "./dom.js";
+import { badge, card, facts, fill, h, heading, num } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
 
 /** @typedef {{ vhost: string, vhosts: string[], refresh: () => void }} Context */
@@ -72,6 +72,6 @@ export function shovels(ctx) {
   };
   return {
     title: "Shovels", vhosts: true, every: 2000, refresh,
-    content: [h("header", { class: "head" }, h("h1", {}, "Shovels"), create), list],
+    content: [heading(h("h1", {}, "Shovels"), create), list],
   };
 }

@@ -1,7 +1,8 @@
 // The lists of streams and super streams, and the page of a super stream.
 import { del, get, path, put } from "./api.js";
-import { bytes, card, fill, h, link, num, plural, table } from "./dom.js";
+import { anchor, button, bytes, card, fill, h, heading, link, num, plural, table, withTabs } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
+import { kafkaGroups } from "./kafka.js";
 import { listPage } from "./list.js";
 import { exchangeLink } from "./messages.js";
 import { queueLink } from "./queues.js";
@@ -32,24 +33,26 @@ function create(ctx, isSuper) {
 }
 
 export function streams(ctx) {
-  if (ctx.rest.length === 3) return superStream(ctx, ctx.rest[1], ctx.rest[2]);
-  const isSuper = ctx.rest[0] === "super", what = isSuper ? "super stream" : "stream";
-  const page = listPage(ctx, {
+  const [tab = "", vhost, name] = ctx.rest;
+  if (tab === "super" && name) return superStream(ctx, vhost, name);
+  const page = tab === "kafka" ? kafkaGroups(ctx, vhost, name) : list(ctx, tab === "super");
+  return withTabs(page, "Kinds of streams", "streams", [["", "Streams"], ["super", "Super streams"], ["kafka", "Kafka groups"]], tab);
+}
+
+function list(ctx, isSuper) {
+  const what = isSuper ? "super stream" : "stream";
+  return listPage(ctx, {
     title: isSuper ? "Super streams" : "Streams", what: `${what}s`, vhosts: true, sort: "max_offset_lag", desc: true,
     where: () => (isSuper ? SUPER : "/queues") + (ctx.vhost && path(ctx.vhost)), query: { type: "stream" },
     fields: `name,vhost,partition_count,${FIGURES.map((c) => c.sort)}`, empty: `There are no ${what}s here yet.`,
-    actions: h("button", { type: "button", class: "primary", onclick: () => create(ctx, isSuper) }, `New ${what}`),
+    actions: button(`New ${what}`, () => create(ctx, isSuper), "primary"),
     columns: [
-      { title: "Name", sort: "name", class: "name", cell: (s) => (isSuper ? h("a", { href: link("streams", "super", s.vhost, s.name) }, s.name) : queueLink(s)) },
+      { title: "Name", sort: "name", class: "name", cell: (s) => (isSuper ? anchor(s.name, "streams", "super", s.vhost, s.name) : queueLink(s)) },
       { title: "Vhost", sort: "vhost", cell: (s) => s.vhost },
       ...(isSuper ? [{ title: "Partitions", sort: "partition_count", num: true, cell: (s) => num(s.partition_count) }] : []),
       ...FIGURES,
     ],
   });
-  page.content.unshift(h("nav", { class: "tabs", "aria-label": "Kinds of streams" },
-    h("a", { href: link("streams"), "aria-current": !isSuper && "page" }, "Streams"),
-    h("a", { href: link("streams", "super"), "aria-current": isSuper && "page" }, "Super streams")));
-  return page;
 }
 
 function superStream(ctx, vhost, name) {
@@ -71,9 +74,9 @@ function superStream(ctx, vhost, name) {
   return {
     title: name, every: 3000, refresh, missing: `There is no super stream ${name} in the vhost ${vhost}.`, back: ["streams/super", "All super streams"],
     content: [
-      h("header", { class: "head" },
+      heading(
         h("div", {}, h("p", { class: "crumbs" }, h("a", { href: back }, "Super streams"), " in vhost ", vhost), h("h1", {}, name)),
-        h("button", { type: "button", class: "danger", onclick: remove }, "Delete")),
+        button("Delete", remove, "danger")),
       partitions,
     ],
   };
