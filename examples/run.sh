@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs every example against a broker on localhost, or the one at AMQP_URL and FIREMQ_URL.
-# Needs Python 3.11, Node.js 20, Go, Rust, a C compiler and Ruby; installs the clients into .cache/ and node_modules folders.
+# Needs Python 3.11, Node.js 20, Go, Rust, a C compiler, Ruby and micromamba; installs the clients into .cache/ and node_modules folders.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 make --silent examples-deps
@@ -20,6 +20,7 @@ done
 for program in hello work_queues; do
   run ".cache/c/bin/$program"
   LD_LIBRARY_PATH=.cache/c/lib run ruby -Isdk/ruby/lib "examples/ruby/$program.rb"
+  LD_LIBRARY_PATH=.cache/c/lib run .cache/dart/bin/dart "examples/dart/$program.dart"
 done
 run go run ./examples/go/amqp_hello
 run go run ./examples/go/amqp10_hello

@@ -1,0 +1,11 @@
+name: firemq
+description: The Dart client for FireMQ, a message broker.
+version: 0.1.0
+publish_to: none
+
+environment:
+  sdk: ^3.12.0
+
+platforms:
+  linux:
+  macos:
