@@ -1,0 +1,2 @@
+// A module map cannot search the include path that pkg-config provides.
+#include <firemq.h>
