@@ -66,5 +66,7 @@ func TestInteropDartReadme(t *testing.T) {
 func BenchmarkDartMemory(b *testing.B) {
 	library := brokertest.Need(b, ".cache", "c-release", "lib", "libfiremq.so")
 	program := brokertest.Need(b, ".cache", "bin", "dart-memory")
-	dartToolchain(b).measureMemory(b, "FIREMQ_LIBRARY="+library, program)
+	// By default, about 30 MB of garbage accumulates before the first major collection.
+	const smallHeap = "DART_VM_OPTIONS=--old_gen_heap_size=12"
+	dartToolchain(b).measureMemory(b, smallHeap, "FIREMQ_LIBRARY="+library, program)
 }

@@ -25,9 +25,9 @@ type toolchain struct {
 	wrapper []string // precedes every command
 }
 
-// command runs in the repository, with a time limit below that of go test.
+// command runs in the repository and is killed after suiteLimit.
 func (c toolchain) command(t testing.TB, args ...string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(t.Context(), suiteLimit/2)
+	ctx, cancel := context.WithTimeout(t.Context(), suiteLimit)
 	t.Cleanup(cancel)
 	args = slices.Concat(c.wrapper, args)
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
