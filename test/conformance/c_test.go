@@ -144,10 +144,10 @@ func checkHostListFailover(t *testing.T, driver ...string) {
 	}
 	hosts := brokertest.Address(t, first.FireURL) + "," + brokertest.Address(t, second.FireURL)
 	send(`"op":"connect","reconnect":true,"url":"fire://` + hosts + `"`)
-	send(`"op":"declare_queue","name":"q","durable":true`)
-	send(`"op":"subscribe","sub":"s","queue":"q","prefetch":1`)
+	send(`"op":"declare_queue","name":"q","durable":true,"exclusive":false,"auto_delete":false,"passive":false,"args":{}`)
+	send(`"op":"subscribe","sub":"s","queue":"q","prefetch":1,"no_ack":false,"exclusive":false,"tag":"","args":{}`)
 	first.Kill()
-	send(`"op":"publish","exchange":"","key":"q","body":"moved","mandatory":true,"properties":{}`)
+	send(`"op":"publish","exchange":"","key":"q","body":"moved","persistent":true,"mandatory":true,"properties":{},"headers":{}`)
 	if body := send(`"op":"next","sub":"s","timeout_ms":60000`); body != "moved" {
 		t.Errorf("received %q after the failover, want moved", body)
 	}

@@ -9,17 +9,20 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
-const dartDriver = ".cache/bin/dart-driver"
+const (
+	dartDriver  = ".cache/bin/dart-driver"
+	dartLibrary = "FIREMQ_LIBRARY=.cache/c/lib/libfiremq.so"
+)
 
 func dartToolchain(t testing.TB) toolchain {
 	t.Helper()
 	brokertest.Need(t, dartDriver)
 	bin := filepath.Dir(brokertest.Need(t, ".cache", "dart", "bin", "dart"))
-	library := brokertest.Need(t, ".cache", "c", "lib", "libfiremq.so")
+	brokertest.Need(t, ".cache", "c", "lib", "libfiremq.so")
 	// env looks commands up in the new PATH, which exec.Command would not.
 	return toolchain{sdk: "dart", wrapper: []string{"env"}, env: []string{
 		"PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH"),
-		"FIREMQ_LIBRARY=" + library,
+		dartLibrary,
 		"BOT=true", // disables telemetry
 	}}
 }
@@ -28,11 +31,12 @@ func dartToolchain(t testing.TB) toolchain {
 func TestInteropDartConformance(t *testing.T) {
 	t.Parallel()
 	dartToolchain(t)
-	suite(t, `FIREMQ_LIBRARY="$PWD/.cache/c/lib/libfiremq.so" exec `+dartDriver, "fires")
+	suite(t, dartLibrary+" exec "+dartDriver, "fires")
 }
 
 func TestInteropDartFailover(t *testing.T) {
-	dartToolchain(t).checkFailover(t, dartDriver)
+	dartToolchain(t)
+	checkHostListFailover(t, "env", dartLibrary, dartDriver)
 }
 
 func TestInteropDartClient(t *testing.T) {

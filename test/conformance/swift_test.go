@@ -31,7 +31,8 @@ func TestInteropSwiftConformance(t *testing.T) {
 }
 
 func TestInteropSwiftFailover(t *testing.T) {
-	swiftToolchain(t).checkFailover(t, swiftBuilt+"driver")
+	swiftToolchain(t)
+	checkHostListFailover(t, swiftWrapper, swiftBuilt+"driver")
 }
 
 func TestInteropSwiftClient(t *testing.T) {

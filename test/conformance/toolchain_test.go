@@ -1,10 +1,7 @@
 package conformance
 
 import (
-	"bufio"
 	"bytes"
-	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -25,16 +21,8 @@ type toolchain struct {
 	wrapper []string // precedes every command
 }
 
-// command runs in the repository and is killed after suiteLimit.
 func (c toolchain) command(t testing.TB, args ...string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(t.Context(), suiteLimit)
-	t.Cleanup(cancel)
-	args = slices.Concat(c.wrapper, args)
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir = brokertest.Root()
-	cmd.Env = append(os.Environ(), c.env...)
-	cmd.WaitDelay = 10 * time.Second
-	return cmd
+	return bindingCommand(t, c.env, slices.Concat(c.wrapper, args)...)
 }
 
 // output runs a command against a new broker and returns its stdout.
@@ -103,51 +91,6 @@ func (c toolchain) checkReadme(t *testing.T, files ...string) {
 	if want := blocks[len(files)+1][1]; !strings.HasSuffix("\n"+out, "\n"+want) {
 		t.Errorf("the README's commands printed\n%s\nwant\n%s", out, want)
 	}
-}
-
-// checkFailover kills the first broker of a host list. The driver's queue and subscription must
-// move to the second.
-func (c toolchain) checkFailover(t *testing.T, driver string) {
-	first := brokertest.Start(t, brokertest.Options{})
-	second := brokertest.Start(t, brokertest.Options{})
-	cmd := c.command(t, driver)
-	cmd.Stderr = t.Output()
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		in.Close()
-		if err := cmd.Wait(); err != nil {
-			t.Errorf("the driver failed: %v", err)
-		}
-	}()
-	replies := bufio.NewReader(out)
-	do := func(op, fields, want string) {
-		t.Helper()
-		fmt.Fprintf(in, `{"id": 1, "op": %q, %s}`+"\n", op, fields)
-		if reply, err := replies.ReadString('\n'); !strings.Contains(reply, want) {
-			t.Fatalf("%s: got %q (%v), want %s", op, reply, err, want)
-		}
-	}
-	const ok = `"ok":true`
-	url := first.FireURL + "," + brokertest.Address(t, second.FireURL)
-	do("connect", `"reconnect": true, "url": "`+url+`"`, ok)
-	do("declare_queue", `"name": "q", "durable": true, "exclusive": false, "auto_delete": false, `+
-		`"passive": false, "args": {}`, ok)
-	do("subscribe", `"sub": "s", "queue": "q", "prefetch": 1, "no_ack": false, "exclusive": false, `+
-		`"tag": "", "args": {}`, ok)
-	first.Kill()
-	do("publish", `"exchange": "", "key": "q", "body": "moved", "persistent": true, `+
-		`"mandatory": true, "properties": {}, "headers": {}`, ok)
-	do("next", `"sub": "s", "timeout_ms": 60000`, `"body":"moved"`)
 }
 
 // measureMemory runs a program that prints its resident bytes after each 100,000 messages. A leak
