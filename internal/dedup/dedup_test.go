@@ -211,6 +211,7 @@ func TestMemory(t *testing.T) {
 	for _, n := range []int{1000, 50_000, 150_000, 250_000} {
 		var before, after runtime.MemStats
 		runtime.GC()
+		runtime.GC() // the first only moves what earlier tests left in pools to their victim caches
 		runtime.ReadMemStats(&before)
 		w := New(Config{On: true, Size: n})
 		for i := range n {
