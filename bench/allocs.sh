@@ -16,6 +16,7 @@ hot='
 ./session/amqp    .
 ./session/fmq1    .
 ./session/amqp10 .
+./session/kafka   .
 ./internal/link/... .
 ./loop            Stage
 ./bench           .

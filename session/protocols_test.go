@@ -6,16 +6,21 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/firemq/firemq/broker"
 	amqpwire "github.com/firemq/firemq/frames/amqp"
 	fmq1wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
 	amqp10wire "github.com/firemq/firemq/internal/frames/amqp10"
+	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	mqttwire "github.com/firemq/firemq/internal/frames/mqtt"
 	streamwire "github.com/firemq/firemq/internal/frames/stream"
+	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/amqp"
 	"github.com/firemq/firemq/session/fmq1"
+	"github.com/firemq/firemq/session/kafka"
 	"github.com/firemq/firemq/session/mqtt"
 	"github.com/firemq/firemq/session/stomp"
 	"github.com/firemq/firemq/session/stream"
@@ -166,6 +171,21 @@ var protocols = map[string]protocol{
 		renew:   streamLogin,
 		refusal: "\x80\x13\x00\x01\x00\x00\x00\x01\x00\x08",
 	},
+	"Kafka": {
+		start: func(o session.Outbox, b *broker.Broker, _ *mqtt.Hub, log *slog.Logger) session.Session {
+			groups, _ := kafkagroup.Open(b, log) // without records, it cannot fail
+			groups.Close()
+			return kafka.New(o, b, groups, kafka.Options{Options: session.Options{Log: log}})
+		},
+		connect: kafkaLogin,
+		publish: func(*table.Properties) string {
+			partition := kmsg.ProduceRequestTopicPartition{Records: kafkatest.Batch(0, kafkatest.Values("m")...)}
+			topic := kmsg.ProduceRequestTopic{Topic: "s", Partitions: []kmsg.ProduceRequestTopicPartition{partition}}
+			return string(kafkatest.Request(&kmsg.ProduceRequest{Version: 9, Acks: 1, Topics: []kmsg.ProduceRequestTopic{topic}}))
+		},
+		renew:   kafkaLogin,
+		refusal: "Authentication failed",
+	},
 }
 
 func startAMQP(o session.Outbox, b *broker.Broker, _ *mqtt.Hub, log *slog.Logger) session.Session {
@@ -205,4 +225,9 @@ func streamRequest(key streamwire.Key) streamwire.Frame { return streamwire.Begi
 func streamLogin(password string) string {
 	response := plain(password)
 	return string(append(streamRequest(streamwire.SASLAuthenticate).Text("PLAIN").U32(uint32(len(response))), response...).End(0))
+}
+
+func kafkaLogin(password string) string {
+	return string(kafkatest.Request(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})) +
+		string(kafkatest.Request(&kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: []byte(plain(password))}))
 }

@@ -31,10 +31,11 @@ func TestAlarmsBlockOnlyProducers(t *testing.T) {
 		producer := s.client()
 		check(producer.ProduceSync(s.ctx, kgo.StringRecord("a")).FirstErr())
 		raise(true)
+		field := map[string]string{"memory": "mem_alarm", "disk": "disk_free_alarm"}[name]
 		s.await(name+" alarm", true, func() any {
-			nodes := must(n.api("GET", "nodes", ""))
-			return strings.Contains(nodes, `"mem_alarm":true`) || strings.Contains(nodes, `"disk_free_alarm":true`)
+			return strings.Contains(must(n.api("GET", "nodes", "")), `"`+field+`":true`)
 		})
+		<-time.After(1100 * time.Millisecond) // for one second, a publish counts as having been in flight
 		acked := make(chan error, 1)
 		producer.Produce(s.ctx, kgo.StringRecord("b"), func(_ *kgo.Record, err error) { acked <- err })
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/firemq/firemq/internal/cluster/status"
@@ -112,6 +113,7 @@ func TestGroupAfterFailover(t *testing.T) {
 	check(member.CommitRecords(s.ctx, s.poll(member, 1)...))
 	leader.Kill()
 	s.produce(0, "b", quickRetries...)
+	s.admin = kadm.NewClient(s.client()) // the connections of the first were relayed to the old leader
 	s.await("offsets that the member commits automatically", "map[0:2]", func() any {
 		// Poll errors are expected, because the member loses its coordinator.
 		ctx, cancel := context.WithTimeout(s.ctx, 100*time.Millisecond)

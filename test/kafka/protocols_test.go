@@ -28,9 +28,9 @@ func text(v any) string {
 
 // peer is a client of another protocol for the scene's stream.
 type peer struct {
-	publish   func([]event)
-	subscribe func(chan<- event) // from the first offset
-	bodyOnly  bool
+	publish    func([]event)
+	subscribe  func(chan<- event) // from the first offset
+	routingKey string             // set if the protocol can send only a body, and has this key instead
 }
 
 func TestOtherProtocols(t *testing.T) {
@@ -61,8 +61,8 @@ func exchangeEvents(s *scene, p peer) {
 	next := func() []event {
 		for range 3 {
 			e := event{fmt.Sprint("k", len(want)), fmt.Sprint("h", len(want)), compressible(len(want))}
-			if p.bodyOnly {
-				e = event{body: e.body}
+			if p.routingKey != "" {
+				e = event{key: p.routingKey, body: e.body}
 			}
 			want = append(want, e)
 		}
@@ -158,7 +158,10 @@ func streamPeer(s *scene, addr string, subEntrySize int, codec stream.Compressio
 	uri := "rabbitmq-stream://guest:guest@" + addr + "/%2f"
 	env := must(stream.NewEnvironment(stream.NewEnvironmentOptions().SetUri(uri)))
 	s.Cleanup(func() { env.Close() })
-	options := stream.NewProducerOptions().SetSubEntrySize(subEntrySize).SetCompression(codec)
+	options := stream.NewProducerOptions()
+	if subEntrySize > 1 {
+		options.SetSubEntrySize(subEntrySize).SetCompression(codec)
+	}
 	producer := must(env.NewProducer(s.name, options))
 	return peer{
 		publish: func(events []event) {
@@ -191,7 +194,7 @@ func mqttPeer(s *scene, n *node, addr string) peer {
 	s.Cleanup(func() { c.Disconnect(uint(timeout.Milliseconds())) })
 	must(n.api("POST", "bindings/%2F/e/amq.topic/q/"+s.name, `{"routing_key": "sensors.#"}`))
 	return peer{
-		bodyOnly: true,
+		routingKey: "sensors.1",
 		publish: func(events []event) {
 			for _, e := range events {
 				wait(c.Publish("sensors/1", 1, false, e.body))
@@ -199,7 +202,7 @@ func mqttPeer(s *scene, n *node, addr string) peer {
 		},
 		subscribe: func(to chan<- event) {
 			wait(c.Subscribe("replay", 1, func(_ paho.Client, m paho.Message) {
-				to <- event{body: string(m.Payload())}
+				to <- event{key: "sensors.1", body: string(m.Payload())}
 			}))
 			must(n.api("PUT", "parameters/shovel/%2F/replay", `{"value": {
 				"src-uri": "amqp://", "src-queue": "`+s.name+`",

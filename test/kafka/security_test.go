@@ -135,6 +135,7 @@ func TestPermissions(t *testing.T) {
 	n := startFireMQ(t)
 	n.addUser("writer", `{"configure": "", "write": ".*", "read": ""}`)
 	n.addUser("reader", `{"configure": "", "write": "", "read": ".*"}`)
+	n.addUser("member", `{"configure": "", "write": "", "read": "^mine$"}`)
 	denied := kerr.TopicAuthorizationFailed
 	for name, partitions := range map[string]int{"stream": 1, "super-stream": 2} {
 		s := newScene(t, n.addr, name)
@@ -146,8 +147,11 @@ func TestPermissions(t *testing.T) {
 		s.wantCode("produce as reader", reader.produce(batch).ErrorCode, denied)
 		s.wantCode("fetch as writer", writer.fetch(fetchRequest(s.name, 0, 0)).ErrorCode, denied)
 		s.equal("fetch as reader", fetchedValues(reader.fetch(fetchRequest(s.name, 0, 0)), 0), "a")
-		s.wantCode("commit as writer", writer.commit("", -1, 0, ""), denied)
+		s.wantCode("commit as writer", writer.commit("", -1, 0, ""), kerr.GroupAuthorizationFailed)
 		s.wantCode("commit as reader", reader.commit("", -1, 0, ""), nil)
+		other := s.named("group")
+		other.create(1)
+		s.wantCode("commit in a topic without access", other.dial().login("member").commitIn("mine"), denied)
 		s.produce(0, "b", password("writer", "secret"))
 		s.equal("values", values(s.poll(s.join(password("reader", "secret")), 1)), "b")
 
@@ -170,6 +174,14 @@ func TestPermissions(t *testing.T) {
 		n.addUser("writer", `{"configure": "", "write": ".*", "read": ""}`)
 		s.awaitEnds([]int64{2, 0}[:partitions]...)
 	}
+}
+
+// commitIn commits an offset of the scene's topic for another group.
+func (c *rawConn) commitIn(group string) int16 {
+	return call[*kmsg.OffsetCommitResponse](c, &kmsg.OffsetCommitRequest{
+		Group: group, Generation: -1,
+		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: c.s.name, Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 1)}},
+	}).Topics[0].Partitions[0].ErrorCode
 }
 
 func (c *rawConn) login(user string) *rawConn {

@@ -1,0 +1,369 @@
+package kafka
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
+	"github.com/firemq/firemq/internal/kafkagroup"
+	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/session"
+	"github.com/firemq/firemq/session/internal/sessiontest"
+)
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
+
+// scene is a broker with the stream "t".
+type scene struct {
+	testing.TB
+	broker *broker.Broker
+	hub    *kafkagroup.Hub
+	disk   vfs.Gate
+	log    bytes.Buffer
+}
+
+func newScene(t testing.TB, journal string) *scene {
+	s := &scene{TB: t}
+	var err error
+	s.broker, _, err = broker.Open(broker.Options{
+		Start: broker.Snapshot{VHosts: []string{"/"}}, JournalDir: journal, FS: &vfs.Faults{FS: vfs.NewMem(), Check: s.disk.Check},
+	})
+	if err != nil || s.broker.AddFirstUser("guest", "guest") != nil {
+		t.Fatal(err)
+	}
+	s.hub, _ = kafkagroup.Open(s.broker, slog.New(slog.DiscardHandler))
+	t.Cleanup(func() {
+		s.hub.Close()
+		if err := s.broker.Close(); err != nil || s.broker.Budget().Held() != 0 {
+			t.Errorf("close: %v; %d bytes of input are still accounted for", err, s.broker.Budget().Held())
+		}
+	})
+	admin, _ := s.broker.Administer("/")
+	defer admin.Close()
+	admin.CreateStream("t", nil)
+	return s
+}
+
+// play runs test on a fake clock, without a journal.
+func play(t *testing.T, test func(*scene)) {
+	// Two collections empty the pool of Zstandard decoders, whose channels belong to one bubble.
+	runtime.GC()
+	runtime.GC()
+	synctest.Test(t, func(t *testing.T) { test(newScene(t, "")) })
+}
+
+func (s *scene) equal(what string, got, want any) {
+	s.Helper()
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		s.Errorf("%s: got %v, want %v; log:\n%s", what, got, want, &s.log)
+	}
+}
+
+// client is the transport of one connection.
+type client struct {
+	sessiontest.Outbox
+	s       *scene
+	session *Session
+	unread  []byte
+}
+
+func (s *scene) dial() *client {
+	c := &client{s: s}
+	log := slog.New(slog.NewTextHandler(&s.log, nil))
+	c.session = New(c, s.broker, s.hub, Options{Options: session.Options{Log: log, MaxMessageSize: 1 << 20}})
+	s.Cleanup(func() { c.session.OnClose(io.EOF) })
+	return c
+}
+
+func (c *client) write(input []byte) {
+	c.unread = append(c.unread, input...)
+	lent := bytes.Clone(c.unread)
+	n, _ := c.session.OnData(lent)
+	clear(lent) // the transport reuses its buffer
+	c.unread = c.unread[n:]
+	c.wait(0)
+}
+
+// wait lets time pass, and runs the connection until it is idle.
+func (c *client) wait(d time.Duration) {
+	<-time.After(d)
+	c.session.OnTick(time.Now().UnixNano())
+	for synctest.Wait(); c.Tasks() > 0; synctest.Wait() {
+		c.Run()
+	}
+}
+
+// send pipelines the requests in one read. Their correlation IDs count from 0.
+func (c *client) send(requests ...kmsg.Request) {
+	var frames []byte
+	for i, r := range requests {
+		frames = append(frames, new(kmsg.RequestFormatter).AppendRequest(nil, r, int32(i))...)
+	}
+	c.write(frames)
+}
+
+// responses returns the frames received so far, without their sizes.
+func (c *client) responses() (frames [][]byte) {
+	for rest := c.Take(); len(rest) > 0; {
+		size := 4 + binary.BigEndian.Uint32(rest)
+		frames, rest = append(frames, rest[4:size]), rest[size:]
+	}
+	return frames
+}
+
+func (c *client) answered() (ids []uint32) {
+	for _, frame := range c.responses() {
+		ids = append(ids, binary.BigEndian.Uint32(frame))
+	}
+	return ids
+}
+
+func (c *client) call(r kmsg.Request) kmsg.Response {
+	c.s.Helper()
+	c.send(r)
+	c.wait(time.Second)
+	frames, response := c.responses(), r.ResponseKind()
+	if len(frames) != 1 {
+		c.s.Fatalf("%T version %d has %d responses; log:\n%s", r, r.GetVersion(), len(frames), &c.s.log)
+	}
+	body := frames[0][4:]
+	if r.IsFlexible() && r.Key() != int16(kmsg.ApiVersions) {
+		body = body[1:]
+	}
+	if err := response.ReadFrom(body); err != nil || !bytes.Equal(response.AppendTo(nil), body) {
+		c.s.Fatalf("the response to %T version %d is malformed: %v", r, r.GetVersion(), err)
+	}
+	return response
+}
+
+func produce(batches ...[]byte) *kmsg.ProduceRequest {
+	topic := kmsg.ProduceRequestTopic{Topic: "t"}
+	for _, b := range batches {
+		topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{Records: b})
+	}
+	return &kmsg.ProduceRequest{Version: 9, Acks: 1, Topics: []kmsg.ProduceRequestTopic{topic}}
+}
+
+func one(compression int16) []byte { return kafkatest.Batch(compression, kafkatest.Values("v")...) }
+
+func fetchFrom(offset int64, wait time.Duration) *kmsg.FetchRequest {
+	partitions := []kmsg.FetchRequestTopicPartition{{FetchOffset: offset, PartitionMaxBytes: 1 << 20}}
+	return &kmsg.FetchRequest{
+		Version: 11, MinBytes: 1, MaxBytes: 1 << 20, MaxWaitMillis: int32(wait.Milliseconds()),
+		Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: partitions}},
+	}
+}
+
+func commit() *kmsg.OffsetCommitRequest {
+	topic := kmsg.OffsetCommitRequestTopic{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}}
+	return &kmsg.OffsetCommitRequest{Version: 8, Group: "g", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{topic}}
+}
+
+// samples has a request with content for every API.
+func samples() []kmsg.Request {
+	const topic = kmsg.ConfigResourceTypeTopic
+	return []kmsg.Request{
+		&kmsg.ApiVersionsRequest{ClientSoftwareName: "test"},
+		&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"},
+		&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00guest\x00guest")},
+		produce(one(0), one(4)), fetchFrom(0, 0), commit(),
+		&kmsg.ListOffsetsRequest{Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: make([]kmsg.ListOffsetsRequestTopicPartition, 1)}}},
+		&kmsg.MetadataRequest{AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("auto")}, {Topic: new("?")}}},
+		&kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "t", Partitions: []int32{0, 1}}}},
+		&kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{"g"}},
+		&kmsg.JoinGroupRequest{Group: "j", SessionTimeoutMillis: 9000, ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p"}}},
+		&kmsg.SyncGroupRequest{Group: "j"}, &kmsg.HeartbeatRequest{Group: "j"},
+		&kmsg.DescribeGroupsRequest{Groups: []string{"j", "none"}}, &kmsg.ListGroupsRequest{},
+		&kmsg.LeaveGroupRequest{Group: "j", Members: make([]kmsg.LeaveGroupRequestMember, 1)},
+		&kmsg.InitProducerIDRequest{},
+		&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "new", NumPartitions: 2, ReplicationFactor: -1}}},
+		&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: 2}}},
+		&kmsg.DescribeConfigsRequest{IncludeSynonyms: true, Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: topic, ResourceName: "t"}}},
+		&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: topic, ResourceName: "t"}}},
+		&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: topic, ResourceName: "t", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "retention.ms", Value: new("5")}},
+		}}},
+		&kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: "t", Partitions: make([]kmsg.OffsetDeleteRequestTopicPartition, 1)}}},
+		&kmsg.DeleteGroupsRequest{Groups: []string{"g"}},
+		&kmsg.DeleteTopicsRequest{TopicNames: []string{"new"}, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("new")}, {}}},
+	}
+}
+
+func TestEveryAdvertisedVersionIsAnswered(t *testing.T) {
+	if len(samples()) != len(apis) {
+		t.Errorf("%d samples for %d APIs", len(samples()), len(apis))
+	}
+	for version := range int16(14) {
+		play(t, func(s *scene) {
+			for _, r := range samples() {
+				a, c := apis[kmsg.Key(r.Key())], s.dial()
+				r.SetVersion(version)
+				if a.min <= version && version <= a.max {
+					c.call(r)
+				} else if r.Key() != int16(kmsg.ApiVersions) {
+					c.send(r)
+					s.equal(fmt.Sprintf("closed after %T version %d", r, version), c.Closed, true)
+				}
+			}
+		})
+	}
+}
+
+func TestResponsesKeepTheirOrderAndFollowTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, "/journal")
+		c := s.dial()
+		c.call(&kmsg.MetadataRequest{})
+		for _, first := range []kmsg.Request{produce(one(0)), produce(one(1)), commit()} {
+			s.disk.Shut()
+			c.send(first, produce(one(2)), produce(one(0)), fetchFrom(0, 0), produce(one(0)), &kmsg.HeartbeatRequest{}, produce(one(0)))
+			c.wait(time.Second)
+			s.equal("responses before the fsync", c.answered(), "[]")
+			s.disk.Open()
+			c.wait(time.Second)
+			s.equal("responses", c.answered(), "[0 1 2 3 4 5 6]")
+		}
+	})
+}
+
+func TestLongPollEndsWithTheConnection(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.dial()
+		c.send(fetchFrom(0, time.Minute), &kmsg.MetadataRequest{})
+		c.wait(time.Second)
+		s.equal("responses during the wait", c.answered(), "[]")
+		s.broker.CloseConnections(broker.ErrShutdown, func(*broker.ConnInfo, string) bool { return true })
+		c.wait(0)
+		s.equal("closed", c.Closed, true)
+	})
+}
+
+func TestFullOutboxHoldsUpRequests(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.dial()
+		c.call(produce(one(0)))
+		c.Full = true
+		c.send(fetchFrom(0, 0), fetchFrom(0, 0))
+		s.equal("responses", c.answered(), "[]")
+		c.Full = false
+		c.session.OnDrained()
+		c.wait(0)
+		s.equal("responses after the outbox has drained", c.answered(), "[0 1]")
+	})
+}
+
+func TestBadRequestsEndOnlyTheirConnection(t *testing.T) {
+	header := func(size uint32, key kmsg.Key) []byte {
+		return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint32(nil, size), uint16(key))
+	}
+	truncated := kafkatest.Request(commit())
+	binary.BigEndian.PutUint32(truncated, uint32(len(truncated)-9))
+	for reason, input := range map[string][]byte{
+		"exceeds the limit of 104857600": header(maxProduce+1, kmsg.Produce),
+		"exceeds the limit of 2097152":   header(maxRequest+1, kmsg.Metadata),
+		"exceeds the limit of 65536":     header(1<<16+1, kmsg.SASLHandshake),
+		"check that the client speaks":   []byte("GET / HTTP/1.1\r\n"),
+		"unsupported request":            kafkatest.Request(&kmsg.ShareGroupHeartbeatRequest{}),
+		"malformed request":              truncated,
+		"expected SaslAuthenticate":      slices.Concat(kafkatest.Request(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}), header(9, kmsg.Metadata)),
+	} {
+		play(t, func(s *scene) {
+			bad, good := s.dial(), s.dial()
+			bad.write(input)
+			s.equal("closed and logged: "+reason, []bool{bad.Closed, strings.Contains(s.log.String(), reason)}, "[true true]")
+			good.call(produce(one(0)))
+		})
+	}
+}
+
+func TestProduceLimits(t *testing.T) {
+	play(t, func(s *scene) {
+		large := kafkatest.Batch(4, kmsg.Record{Value: make([]byte, wire.MaxExpanded-100)})
+		oversized := kafkatest.Batch(0, kmsg.Record{Value: make([]byte, 1<<20)})
+		var codes []int16
+		for _, p := range s.dial().call(produce(oversized, large, large, large, large, large, large)).(*kmsg.ProduceResponse).Topics[0].Partitions {
+			codes = append(codes, p.ErrorCode)
+		}
+		s.equal("codes", codes, []int{wire.MessageTooLarge, 0, 0, 0, 0, 0, wire.MessageTooLarge})
+	})
+}
+
+func TestLoginWithoutRequestHeaders(t *testing.T) {
+	for password, want := range map[string]string{"guest": "[[]] false", "wrong": "[] true"} {
+		play(t, func(s *scene) {
+			c := s.dial()
+			c.call(&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})
+			c.write([]byte("\x00\x00\x00\x0c\x00guest\x00" + password))
+			s.equal("responses and closed", fmt.Sprint(c.responses(), c.Closed), want)
+		})
+	}
+}
+
+func TestIdleClientsOutlastTheHandshakeTimeout(t *testing.T) {
+	play(t, func(s *scene) {
+		local, remote := s.dial(), s.dial()
+		remote.Remote = []byte{192, 0, 2, 1}
+		remote.session.peer.Info.Remote = remote.RemoteAddr()
+		for _, c := range []*client{local, remote} {
+			c.call(&kmsg.ApiVersionsRequest{})
+			c.wait(2 * session.DefaultHandshakeTimeout)
+		}
+		s.equal("closed", []bool{local.Closed, remote.Closed}, "[false true]")
+	})
+}
+
+// No input may panic, leak or keep the broker from serving another client.
+func FuzzRequests(f *testing.F) {
+	for _, r := range samples() {
+		for _, version := range []int16{apis[kmsg.Key(r.Key())].min, apis[kmsg.Key(r.Key())].max} {
+			r.SetVersion(version)
+			f.Add(slices.Concat(kafkatest.Request(r), kafkatest.Request(fetchFrom(0, time.Second))), uint8(version))
+		}
+	}
+	f.Fuzz(func(t *testing.T, input []byte, split uint8) {
+		play(t, func(s *scene) {
+			s.dial().call(produce(one(0)))
+			c, at := s.dial(), min(int(split), len(input))
+			c.write(input[:at])
+			if !c.Closed {
+				c.write(input[at:])
+			}
+			c.wait(2 * time.Second)
+			c.responses()
+			s.dial().call(&kmsg.MetadataRequest{})
+		})
+	})
+}
+
+func BenchmarkProduce(b *testing.B) {
+	c := newScene(b, "").dial()
+	batch := kafkatest.Sequenced(1, 0, 0, kafkatest.Values(strings.Repeat("v", 100))...)
+	frame := kafkatest.Request(produce(batch))
+	batch = frame[bytes.Index(frame, batch):][:len(batch)]
+	b.ReportAllocs()
+	for sequence := uint32(0); b.Loop(); sequence++ {
+		const atSequence = 53
+		binary.BigEndian.PutUint32(batch[atSequence:], sequence)
+		kafkatest.Seal(batch)
+		c.session.OnData(frame)
+		if len(c.Staged) == 0 {
+			b.Fatal("no response")
+		}
+		c.Staged = c.Staged[:0]
+	}
+}
