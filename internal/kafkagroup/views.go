@@ -10,6 +10,9 @@ import (
 // consumerProtocol is the protocol type whose subscriptions and assignments have a known format.
 const consumerProtocol = "consumer"
 
+// maxOwners bounds the partitions that are read from assignments, which clients can fill at will.
+const maxOwners = 1 << 17
+
 // Group is a snapshot of a group without its offsets.
 type Group struct {
 	ID, State              string
@@ -60,6 +63,9 @@ func (g *Group) Owners() map[Partition]*Member {
 		}
 		for _, t := range assignment.Topics {
 			for _, index := range t.Partitions {
+				if len(owners) == maxOwners {
+					return owners
+				}
 				owners[Partition{t.Topic, index}] = &g.Members[i]
 			}
 		}

@@ -30,11 +30,12 @@ func validTopicName(name string) bool {
 	invalid := func(c rune) bool {
 		return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-')
 	}
-	return name != "" && name != "." && name != ".." && len(name) <= maxTopicName && !strings.ContainsFunc(name, invalid)
+	reserved := name == "" || name == "." || name == ".." || strings.HasPrefix(name, "amq.")
+	return !reserved && len(name) <= maxTopicName && !strings.ContainsFunc(name, invalid)
 }
 
 func invalidTopicName(name string) *wire.Error {
-	return wire.Errorf(wire.InvalidTopic, "invalid topic name %.255q: use 1 to %d letters, digits, dots, underscores and hyphens", name, maxTopicName)
+	return wire.Errorf(wire.InvalidTopic, "invalid topic name %.255q: use 1 to %d letters, digits, dots, underscores and hyphens, without the prefix amq.", name, maxTopicName)
 }
 
 // findTopic returns nil if there is no such topic. It checks no permission.
@@ -212,16 +213,15 @@ func describeTopic(t *broker.KafkaTopic) kmsg.MetadataResponseTopic {
 	return described
 }
 
+var errShareGroups = &wire.Error{Code: wire.InvalidRequest, Text: "FireMQ does not support share groups; use a consumer group"}
+
 func (s *Session) findCoordinator(r *kmsg.FindCoordinatorRequest) {
+	// librdkafka retries most errors here, so a transactional producer is refused at InitProducerId.
 	const groupType, transactionType = 0, 1
 	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: nodeID, Host: s.opt.Host, Port: int32(s.opt.Port)}
-	if r.CoordinatorType != groupType {
-		e := wire.ErrTransactions
-		if r.CoordinatorType != transactionType {
-			e = wire.Errorf(wire.InvalidRequest, "FireMQ does not support share groups; use a consumer group")
-		}
+	if r.CoordinatorType != groupType && r.CoordinatorType != transactionType {
 		found = kmsg.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1}
-		found.ErrorCode, found.ErrorMessage = s.refused(e).Fields()
+		found.ErrorCode, found.ErrorMessage = s.refused(errShareGroups).Fields()
 	}
 	result := &kmsg.FindCoordinatorResponse{
 		ErrorCode: found.ErrorCode, ErrorMessage: found.ErrorMessage, NodeID: found.NodeID, Host: found.Host, Port: found.Port,
