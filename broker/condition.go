@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // What a report of the broker's health needs to know beside the views.
@@ -145,7 +145,7 @@ func (b *Broker) HoldingSince(before int64) []Holding {
 			h.q.mu.Unlock()
 		}
 	}
-	slices.SortFunc(list, func(a, b Holding) int {
+	compactsort.Sort(list, func(a, b Holding) int {
 		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Connection.Name, b.Connection.Name))
 	})
 	return list
@@ -172,7 +172,7 @@ func (b *Broker) Slowed(least time.Duration) (list []Slowed) {
 			list = append(list, Slowed{&c.info, c.User(), paused, d})
 		}
 	}
-	slices.SortFunc(list, func(a, b Slowed) int { return strings.Compare(a.Name, b.Name) })
+	compactsort.Sort(list, func(a, b Slowed) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 

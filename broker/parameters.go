@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/compactsort"
 )
 
 const (
@@ -39,9 +41,11 @@ func (b *Broker) Parameters() []Parameter {
 }
 
 func (s *parameters) sorted() []Parameter {
-	return slices.SortedFunc(maps.Values(s.byKey), func(a, b Parameter) int {
+	list := slices.Collect(maps.Values(s.byKey))
+	compactsort.Sort(list, func(a, b Parameter) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Name, b.Name))
 	})
+	return list
 }
 
 // PutParameter creates or replaces a parameter. No lock may be held.

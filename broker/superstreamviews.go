@@ -2,9 +2,9 @@ package broker
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/route"
 )
 
@@ -46,6 +46,6 @@ func (b *Broker) partitionBindings(vhost, exchange string) []route.Binding {
 		return n
 	}
 	bindings := b.Bindings(vhost, BindingFilter{Source: &exchange})
-	slices.SortStableFunc(bindings, func(a, b route.Binding) int { return cmp.Compare(order(a), order(b)) })
+	compactsort.Sort(bindings, func(a, b route.Binding) int { return cmp.Compare(order(a), order(b)) })
 	return bindings
 }

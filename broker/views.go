@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/route"
 )
 
@@ -59,7 +60,7 @@ func (b *Broker) Exchanges(vhost string) []ExchangeView {
 		list = append(list, x.view(vhost))
 	}
 	b.topo.RUnlock()
-	slices.SortFunc(list, func(a, b ExchangeView) int { return strings.Compare(a.Name, b.Name) })
+	compactsort.Sort(list, func(a, b ExchangeView) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 
@@ -338,7 +339,7 @@ func (q *Queue) Consumers() []ConsumerView {
 		}
 	}
 	q.mu.Unlock()
-	slices.SortFunc(list, func(a, b ConsumerView) int {
+	compactsort.Sort(list, func(a, b ConsumerView) int {
 		return cmp.Or(strings.Compare(a.Tag, b.Tag), strings.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Channel, b.Channel))
 	})
 	return list
@@ -415,7 +416,7 @@ func (b *Broker) Connections() []ConnView {
 	for c := range b.EachConnection() {
 		list = append(list, *c)
 	}
-	slices.SortFunc(list, func(a, b ConnView) int { return strings.Compare(a.Name, b.Name) })
+	compactsort.Sort(list, func(a, b ConnView) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 
@@ -466,7 +467,7 @@ func (b *Broker) Channels() []ChannelView {
 	for ch := range b.EachChannel() {
 		list = append(list, *ch)
 	}
-	slices.SortFunc(list, func(a, b ChannelView) int {
+	compactsort.Sort(list, func(a, b ChannelView) int {
 		return cmp.Or(strings.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Number, b.Number))
 	})
 	return list

@@ -3,9 +3,9 @@ package mgmt
 import (
 	"encoding/base64"
 	"fmt"
-	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -62,7 +62,7 @@ func listAttempts(r *request) error {
 		ok, bad := n.Succeeded.Load(), n.Failed.Load()
 		items = append(items, attemptsOf{stats.ProtocolLabel(p), ok + bad, bad, ok})
 	}
-	slices.SortFunc(items, func(a, b attemptsOf) int { return strings.Compare(a.Protocol, b.Protocol) })
+	compactsort.Sort(items, func(a, b attemptsOf) int { return strings.Compare(a.Protocol, b.Protocol) })
 	return plain(r, items)
 }
 

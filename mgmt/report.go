@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -81,7 +82,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 	d.connections(vhosts)
 
 	rank := map[string]int{api.Critical: 0, api.Warning: 1, api.Note: 2}
-	slices.SortStableFunc(d.list, func(a, b api.Finding) int { return cmp.Compare(rank[a.Severity], rank[b.Severity]) })
+	compactsort.Sort(d.list, func(a, b api.Finding) int { return cmp.Compare(rank[a.Severity], rank[b.Severity]) })
 	r := api.Report{Status: "ok", Findings: []api.Finding{}}
 	if len(d.list) > 0 {
 		r.Status = d.list[0].Severity

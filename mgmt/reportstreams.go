@@ -3,10 +3,10 @@ package mgmt
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -22,7 +22,7 @@ const (
 // consumer that replays old messages and gains on the publishers is healthy.
 func (d *doctor) streamConsumers(stream *broker.Queue, found func(severity, code, summary, cause, action string)) {
 	list := stream.StreamProgress()
-	slices.SortFunc(list, func(a, b broker.StreamProgress) int {
+	compactsort.Sort(list, func(a, b broker.StreamProgress) int {
 		return cmp.Or(cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Name, b.Name))
 	})
 	for _, p := range list {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
@@ -93,7 +94,7 @@ func newRouter(list []endpoint) *router {
 	}
 	for _, l := range rt.byLength {
 		// Fixed words before names: /users/without-permissions before /users/{user}.
-		slices.SortStableFunc(l, func(a, b *endpoint) int { return strings.Count(a.path, "{") - strings.Count(b.path, "{") })
+		compactsort.Sort(l, func(a, b *endpoint) int { return strings.Count(a.path, "{") - strings.Count(b.path, "{") })
 	}
 	return rt
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/compactsort"
 )
 
 var exposureSettings = []Setting{
@@ -26,7 +28,9 @@ func bySection(all []Setting) []Setting {
 	first := func(s Setting) int {
 		return slices.IndexFunc(all, func(o Setting) bool { return o.Section == s.Section })
 	}
-	return slices.SortedStableFunc(slices.Values(all), func(a, b Setting) int { return first(a) - first(b) })
+	sorted := slices.Clone(all)
+	compactsort.Sort(sorted, func(a, b Setting) int { return first(a) - first(b) })
+	return sorted
 }
 
 func choiceOf(choices ...string) func(string) (string, error) {

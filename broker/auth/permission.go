@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // Permission is what a user may do in a vhost: a pattern for each right (see Pattern syntax at
@@ -158,7 +160,7 @@ func (s *Store) Permissions() []Permission {
 		}
 	}
 	s.mu.RUnlock()
-	slices.SortFunc(all, func(a, b Permission) int {
+	compactsort.Sort(all, func(a, b Permission) int {
 		return cmp.Or(strings.Compare(a.User, b.User), strings.Compare(a.VHost, b.VHost))
 	})
 	return all
@@ -174,7 +176,7 @@ func (s *Store) TopicPermissions() []TopicPermission {
 		}
 	}
 	s.mu.RUnlock()
-	slices.SortFunc(all, func(a, b TopicPermission) int {
+	compactsort.Sort(all, func(a, b TopicPermission) int {
 		return cmp.Or(strings.Compare(a.User, b.User), strings.Compare(a.VHost, b.VHost), strings.Compare(a.Exchange, b.Exchange))
 	})
 	return all

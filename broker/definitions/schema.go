@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/route"
@@ -76,7 +77,7 @@ func Policies(all []broker.PolicyDef, vhosts []string, operator bool) []api.Poli
 			}
 		}
 	}
-	slices.SortFunc(items, func(a, b api.Policy) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
+	compactsort.Sort(items, func(a, b api.Policy) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
 	return items
 }
 

@@ -2,9 +2,10 @@ package kafkagroup
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // consumerProtocol is the protocol type whose subscriptions and assignments have a known format.
@@ -46,7 +47,7 @@ func (c *Coordinator) Groups() (list []Group) {
 		list = append(list, g.view())
 	}
 	c.mu.Unlock()
-	slices.SortFunc(list, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
+	compactsort.Sort(list, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
 	return list
 }
 

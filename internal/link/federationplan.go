@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/linkdef"
 )
 
@@ -89,7 +90,7 @@ func planFederation(h *Host, parameters []broker.Parameter) (plan federationPlan
 			}
 		}
 	}
-	slices.SortFunc(plan.missing, func(a, b MissingUpstream) int {
+	compactsort.Sort(plan.missing, func(a, b MissingUpstream) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Upstream, b.Upstream))
 	})
 	if len(plan.links) > 0 {

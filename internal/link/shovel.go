@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"net"
-	"slices"
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
@@ -251,7 +251,7 @@ func (m *Manager) Status() []api.Shovel {
 			all = append(all, s.describe())
 		}
 	}
-	slices.SortFunc(all, func(a, b api.Shovel) int { return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name)) })
+	compactsort.Sort(all, func(a, b api.Shovel) int { return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name)) })
 	return all
 }
 

@@ -4,22 +4,23 @@ package tidy
 // stands below those that import it.
 var arrows = map[string][]string{
 	// Bytes and values, without state.
-	"pool":                {},
-	"frames/table":        {},
-	"frames/amqp":         {"frames/table"},
-	"frames/amqp/text":    {"frames/amqp", "frames/table"},
-	"frames/amqp/gen":     {},
-	"frames/fmq1":         {"frames/table"},
-	"internal/prefetch":   {},
-	"internal/vfs":        {},
-	"internal/leak":       {"pool"},
-	"internal/tidy":       {},
-	"internal/misspelt":   {},
-	"internal/ports":      {},
-	"internal/procs":      {},
-	"internal/pemfile":    {},
-	"internal/secretfile": {},
-	"internal/tlsnames":   {},
+	"pool":                 {},
+	"frames/table":         {},
+	"frames/amqp":          {"frames/table"},
+	"frames/amqp/text":     {"frames/amqp", "frames/table"},
+	"frames/amqp/gen":      {},
+	"frames/fmq1":          {"frames/table"},
+	"internal/compactsort": {},
+	"internal/prefetch":    {},
+	"internal/vfs":         {},
+	"internal/leak":        {"pool"},
+	"internal/tidy":        {},
+	"internal/misspelt":    {},
+	"internal/ports":       {},
+	"internal/procs":       {},
+	"internal/pemfile":     {},
+	"internal/secretfile":  {},
+	"internal/tlsnames":    {},
 
 	// RabbitMQ's command lines.
 	"cmd/firemq/internal/rabbitmqctl": {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
@@ -166,8 +167,8 @@ var arrows = map[string][]string{
 
 // testArrows says what the tests of a package may import beside its arrows, itself and internal/leak.
 var testArrows = map[string][]string{
-	"":                                {"pool", "sdk/go"},   // its leak check, and the other end of its benchmark
-	"broker":                          {"internal/datadir"}, // the simulation runs on a whole data directory
+	"":                                {"pool", "sdk/go"},                                      // its leak check, and the other end of its benchmark
+	"broker":                          {"internal/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory
 	"broker/definitions":              {"broker/message", "journal"},
 	"frames/amqp":                     {"frames/amqp/text"},
 	"cmd/firemq/internal/rabbitmqctl": {"server"},  // a whole broker
@@ -185,6 +186,7 @@ var testArrows = map[string][]string{
 		"broker", "broker/auth", "broker/message", "frames/amqp", "frames/fmq1", "frames/table", "internal/frames/amqp10",
 		"internal/frames/mqtt", "internal/frames/stream", "internal/vfs", "session/amqp", "session/fmq1",
 		"session/internal/sessiontest", "session/mqtt", "session/stomp", "session/stream",
+		"session/kafka", "internal/kafkagroup", "internal/frames/kafka/kafkatest",
 	},
 	"test/amqp10":       {"internal/ports", "sdk/go", "test/internal/brokertest"},
 	"test/compat":       {"test/internal/brokertest"},
@@ -211,8 +213,12 @@ var testArrows = map[string][]string{
 	"test/backends":             {"internal/frames/stream", "internal/ports", "sdk/go", "server", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/rabbitconf":           {"internal/ports", "server", "test/internal/brokertest"},
 
-	"test/kafka":      {"internal/cluster/status", "internal/ports", "test/internal/brokertest"},
-	"test/kafkabench": {"internal/ports", "test/internal/brokertest"},
+	"broker/internal/stream": {"internal/frames/kafka/kafkatest"},
+	"internal/frames/kafka":  {"internal/frames/kafka/kafkatest"},
+	"internal/kafkagroup":    {"internal/vfs"},
+	"session/kafka":          {"internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
+	"test/kafka":             {"internal/cluster/status", "internal/ports", "test/internal/brokertest"},
+	"test/kafkabench":        {"internal/ports", "test/internal/brokertest"},
 
 	"test/federationbench": {"frames/amqp", "internal/ports", "internal/rawamqp", "test/internal/brokertest"},
 }
@@ -228,7 +234,7 @@ var homes = map[string][]string{
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
 	"github.com/cespare/xxhash/v2":            {"internal/cluster/wal", "internal/dedup", "journal", "route", "session/amqp10", "session/kafka"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
-	"github.com/klauspost/compress":           {"internal/frames/chunk", "mgmt/internal/metrics"},
+	"github.com/klauspost/compress":           {"internal/frames/chunk", "mgmt/internal/metrics", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench", "bench/paired"},
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},
@@ -242,9 +248,9 @@ var homes = map[string][]string{
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},
 	"google.golang.org/protobuf":              {"internal/cluster/wal", "internal/cluster", "tracing"},
 	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
-	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk"},
-	"github.com/golang/snappy":                {"internal/frames/kafka"},
-	"github.com/twmb/franz-go/pkg/kmsg":       {"internal/kafkagroup", "session/kafka"},
+	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk", "internal/frames/kafka/kafkatest"},
+	"github.com/golang/snappy":                {"internal/frames/kafka", "internal/frames/kafka/kafkatest"},
+	"github.com/twmb/franz-go/pkg/kmsg":       {"internal/kafkagroup", "session/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security", "test/kafka"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},

@@ -1,8 +1,9 @@
 package mqtt
 
 import (
-	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // Usage and OfflineQueue are aliases of unnamed types, so that the metrics package can declare the
@@ -38,7 +39,7 @@ func (h *Hub) Usage() (list []Usage) {
 		v.mu.Unlock()
 		list = append(list, u)
 	}
-	slices.SortFunc(list, func(a, b Usage) int { return strings.Compare(a.VHost, b.VHost) })
+	compactsort.Sort(list, func(a, b Usage) int { return strings.Compare(a.VHost, b.VHost) })
 	return list
 }
 

@@ -2,9 +2,9 @@ package stats
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/kafkagroup"
 )
 
@@ -96,7 +96,7 @@ func withAssigned(b *broker.Broker, vhost string, offsets []kafkagroup.Offset, o
 			offsets = append(offsets, kafkagroup.Offset{Partition: p, Stream: t.Partitions[p.Index], Next: -1})
 		}
 	}
-	slices.SortFunc(offsets, func(a, b kafkagroup.Offset) int {
+	compactsort.Sort(offsets, func(a, b kafkagroup.Offset) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
 	})
 	return offsets

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // option is an OAuth 2 key as rabbitmq.conf has it. Its path is a list, because the names in an
@@ -178,7 +180,7 @@ func (all options) names() (names []string) {
 			names = append(names, o.path[0])
 		}
 	}
-	slices.SortFunc(names, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) })
+	compactsort.Sort(names, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) })
 	return slices.Compact(names)
 }
 

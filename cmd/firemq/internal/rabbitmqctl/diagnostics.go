@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -82,7 +83,7 @@ func memoryKinds(memory object) (kinds []memoryKind) {
 			kinds = append(kinds, memoryKind{name, bytes, math.Round(1e4*bytes/total) / 100})
 		}
 	}
-	slices.SortFunc(kinds, func(a, b memoryKind) int { return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.name, b.name)) })
+	compactsort.Sort(kinds, func(a, b memoryKind) int { return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.name, b.name)) })
 	return kinds
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -191,7 +192,7 @@ func (c *call) groupSummaries() (rows []object, err error) {
 		}
 		rows = append(rows, object{"stream": key.stream, "reference": key.reference, "partition_index": index, "consumers": len(members)})
 	}
-	slices.SortFunc(rows, func(a, b object) int {
+	compactsort.Sort(rows, func(a, b object) int {
 		return cmp.Or(cmp.Compare(a.text("stream"), b.text("stream")), cmp.Compare(a.text("reference"), b.text("reference")))
 	})
 	return rows, nil
