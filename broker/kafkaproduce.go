@@ -8,6 +8,9 @@ import (
 // permission and reserved disk space with ReserveStreamWrite. It must call CommitProduced before the
 // turn ends.
 func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.Error) {
+	if limit := q.maxBatch(); limit >= 0 && int64(len(b.Batch)) > limit {
+		return 0, kafka.Errorf(kafka.MessageTooLarge, "the record batch of %d bytes exceeds the topic's max.message.bytes of %d", len(b.Batch), limit)
+	}
 	t := ch.conn.begin()
 	offset, duplicate, e := q.stream.log.AppendKafka(b, t.now)
 	if e != nil {
@@ -30,6 +33,15 @@ func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.
 	ch.grown += int64(len(b.Batch))
 	ch.conn.carried(b.Count(), t.now)
 	return offset, nil
+}
+
+// maxBatch returns the stream's own limit for the bytes of a batch, or -1.
+func (q *Queue) maxBatch() int64 {
+	v, _ := q.arguments().Get("x-kafka-max-message-bytes")
+	if limit, ok := v.AsInt(); ok {
+		return limit
+	}
+	return -1
 }
 
 // CommitProduced starts one commit for all batches of the turn. Sink.Confirm is called with seq when

@@ -208,13 +208,13 @@ func (c *Conn) AlterKafkaTopic(t *KafkaTopic, changes map[string]string) *Error 
 	return nil
 }
 
-// StreamLimit is one retention setting of a stream.
+// StreamLimit is one limit of a stream.
 type StreamLimit struct {
 	Value    int64 // in effect, with policies; -1 for no limit
 	Argument bool  // the stream has an argument for it
 }
 
-// StreamLimits returns the retention settings by their names in CreateStream. The age is in ms.
+// StreamLimits returns the limits by their names in CreateStream. The age is in ms.
 func (q *Queue) StreamLimits() map[string]StreamLimit {
 	s, args := q.settings.Load(), q.arguments()
 	age, segment := policy.StreamLimits(args, s.Definition)
@@ -222,6 +222,7 @@ func (q *Queue) StreamLimits() map[string]StreamLimit {
 	for key, value := range map[string]int64{
 		"max-age": cmp.Or(age, -1), "max-length-bytes": max(s.Config.MaxBytes, -1),
 		"stream-max-segment-size-bytes": cmp.Or(segment, stream.DefaultSegmentBytes),
+		"kafka-max-message-bytes":       q.maxBatch(),
 	} {
 		_, has := args.Get("x-" + key)
 		limits[key] = StreamLimit{value, has}

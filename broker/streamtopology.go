@@ -23,6 +23,7 @@ const (
 
 var numericStreamArguments = []string{
 	"max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes", "initial-cluster-size",
+	"kafka-max-message-bytes",
 }
 
 // HasStream reports whether the connection's vhost has a stream with this name.

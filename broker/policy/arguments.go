@@ -134,6 +134,7 @@ var arguments = []argument{
 	{"x-max-age", Stream, checkAge},
 	{"x-stream-max-segment-size-bytes", Stream, checkSegmentSize},
 	{"x-stream-filter-size-bytes", Stream, checkFilterSize},
+	{"x-kafka-max-message-bytes", Stream, checkNatural},
 	{"x-initial-cluster-size", Stream, checkPositive},
 }
 

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"log/slog"
 	"math"
 	"slices"
 	"strconv"
@@ -13,20 +12,23 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
-// retentionConfig is a topic setting that is stored as an argument of each stream.
-type retentionConfig struct {
+// streamConfig is a topic setting that is stored as an argument of each stream.
+type streamConfig struct {
 	name, argument string
 	min, max       int64 // -1 stands for no limit
 }
 
-var retentionConfigs = []retentionConfig{
-	{"retention.bytes", "max-length-bytes", -1, math.MaxInt64},
-	{"retention.ms", "max-age", -1, math.MaxInt64},
-	{"segment.bytes", "stream-max-segment-size-bytes", 1, math.MaxInt32},
+func (s *Session) streamConfigs() []streamConfig {
+	return []streamConfig{
+		{"max.message.bytes", "kafka-max-message-bytes", 0, int64(s.opt.MaxMessageSize)},
+		{"retention.bytes", "max-length-bytes", -1, math.MaxInt64},
+		{"retention.ms", "max-age", -1, math.MaxInt64},
+		{"segment.bytes", "stream-max-segment-size-bytes", 1, math.MaxInt32},
+	}
 }
 
 // format returns the argument for a value. An empty one is absent.
-func (c *retentionConfig) format(n int64) string {
+func (c *streamConfig) format(n int64) string {
 	switch {
 	case n < 0:
 		return ""
@@ -42,14 +44,15 @@ type fixedConfig struct {
 	kind        kmsg.ConfigType
 }
 
+func (s *Session) majority() int { return s.nodes()/2 + 1 }
+
 func (s *Session) fixedConfigs() []fixedConfig {
 	return []fixedConfig{
 		{"cleanup.policy", "delete", kmsg.ConfigTypeList},
 		{"compression.type", "producer", kmsg.ConfigTypeString},
 		{"flush.messages", "1", kmsg.ConfigTypeLong},
-		{"max.message.bytes", strconv.Itoa(s.opt.MaxMessageSize), kmsg.ConfigTypeInt},
 		{"message.timestamp.type", "CreateTime", kmsg.ConfigTypeString},
-		{"min.insync.replicas", strconv.Itoa(s.nodes()/2 + 1), kmsg.ConfigTypeInt},
+		{"min.insync.replicas", strconv.Itoa(s.majority()), kmsg.ConfigTypeInt},
 		{"unclean.leader.election.enable", "false", kmsg.ConfigTypeBoolean},
 	}
 }
@@ -57,8 +60,9 @@ func (s *Session) fixedConfigs() []fixedConfig {
 // applyConfig validates a setting and notes its stream argument, if it has one. A nil value selects
 // the default.
 func (s *Session) applyConfig(arguments map[string]string, name string, value *string) *wire.Error {
-	if i := slices.IndexFunc(retentionConfigs, func(c retentionConfig) bool { return c.name == name }); i >= 0 {
-		c := &retentionConfigs[i]
+	stored := s.streamConfigs()
+	if i := slices.IndexFunc(stored, func(c streamConfig) bool { return c.name == name }); i >= 0 {
+		c := &stored[i]
 		arguments[c.argument] = ""
 		if value == nil {
 			return nil
@@ -74,17 +78,15 @@ func (s *Session) applyConfig(arguments map[string]string, name string, value *s
 	i := slices.IndexFunc(fixed, func(c fixedConfig) bool { return c.name == name })
 	switch {
 	case i < 0:
-		return wire.Errorf(wire.InvalidConfig, "FireMQ does not support the topic setting %.64q; it can change retention.ms, retention.bytes and segment.bytes", name)
+		return wire.Errorf(wire.InvalidConfig, "FireMQ does not support the topic setting %.64q; it can change retention.ms, retention.bytes, segment.bytes and max.message.bytes", name)
 	case value == nil || *value == fixed[i].value:
 		return nil
 	case name == "cleanup.policy":
 		return wire.Errorf(wire.InvalidConfig, "FireMQ does not support log compaction; use cleanup.policy=delete")
 	}
-	// Whoever asks for smaller messages or fewer copies loses no data by getting more.
-	n, err := strconv.Atoi(*value)
-	limit, _ := strconv.Atoi(fixed[i].value)
-	if fixed[i].kind == kmsg.ConfigTypeInt && err == nil && 0 < n && n < limit {
-		s.peer.Log(slog.LevelWarn, "topic setting has no effect; the broker's higher value applies", "setting", name, "value", n, "applies", limit)
+	// A commit always reaches a majority, which satisfies every lower minimum.
+	n, _ := strconv.Atoi(*value)
+	if name == "min.insync.replicas" && 0 < n && n <= s.majority() {
 		return nil
 	}
 	return wire.Errorf(wire.InvalidConfig, "cannot set %s to %.64q: it is %s for all topics", name, *value, fixed[i].value)
@@ -99,8 +101,11 @@ func newConfig(name, value string, kind kmsg.ConfigType) config {
 // topicConfigs returns the settings that are in effect, including those from policies.
 func (s *Session) topicConfigs(t *broker.KafkaTopic) (list []config) {
 	limits := t.Partitions[0].StreamLimits()
-	for _, r := range retentionConfigs {
+	for _, r := range s.streamConfigs() {
 		limit := limits[r.argument]
+		if limit.Value < r.min || limit.Value > r.max { // the broker's limit applies
+			limit.Value = r.max
+		}
 		c := newConfig(r.name, strconv.FormatInt(limit.Value, 10), kmsg.ConfigTypeLong)
 		c.ReadOnly = false
 		if limit.Argument {
@@ -182,7 +187,7 @@ func (s *Session) replaceConfigs(r *kmsg.AlterConfigsRequest) {
 	result := new(kmsg.AlterConfigsResponse)
 	for _, wanted := range distinct(r.Resources, func(r kmsg.AlterConfigsRequestResource) string { return r.ResourceName }) {
 		var changes []configChange
-		for _, c := range retentionConfigs {
+		for _, c := range s.streamConfigs() {
 			changes = append(changes, configChange{c.name, nil})
 		}
 		for _, c := range wanted.Configs {

@@ -81,6 +81,12 @@ func topicConfigs(s *scene) {
 		check(s.alter(kadm.AlterConfig{Op: kadm.DeleteConfig, Name: "retention.bytes"},
 			set("retention.ms", "-1"), set("segment.bytes", "4194304")))
 		s.awaitConfigs("retention.ms=-1", "segment.bytes=4194304", "retention.bytes=-1")
+
+		check(s.alter(set("max.message.bytes", "200")))
+		s.await("error of a large batch", kerr.MessageTooLarge, func() any {
+			return kerr.ErrorForCode(s.dial().produce(produceRequest(s.name, 0, encode(newBatch(compressible(0))))).ErrorCode)
+		})
+		s.produce(0, "small")
 	}
 }
 
