@@ -68,6 +68,9 @@ func (k *KafkaCursor) Read(room int, force bool, converter *KafkaConverter) (mor
 	defer k.reader.Idle()
 	limit := k.Size() + room
 	for {
+		if next := k.reader.NextSize(); k.Data != nil && next > 0 && k.Size()+next > limit { // the next fetch would read it again
+			return true, nil
+		}
 		c, err := k.q.nextIntact(k.reader)
 		if c == nil {
 			return false, err

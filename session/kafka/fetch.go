@@ -198,7 +198,7 @@ func (f *fetcher) read(job *fetch) (due bool) {
 			job.fail(p, wire.StorageError)
 		}
 		due = due || more || err != nil
-		if more && job.size >= job.maxBytes*7/8 { // reading further chunks that do not fit is wasted
+		if more && job.size > 0 && job.size >= job.maxBytes*3/4 { // further reads would mostly not fit
 			break
 		}
 	}

@@ -96,6 +96,16 @@ func (r *Reader) Close() {
 // Idle frees the reader's buffer until the next read.
 func (r *Reader) Idle() { r.file.release() }
 
+// NextSize returns the data size of the next chunk if its header is in the buffer, or else 0.
+func (r *Reader) NextSize() int {
+	f := &r.file
+	if f.buf == nil || r.pos < f.start || r.pos > f.start+int64(len(f.buf.B)) {
+		return 0
+	}
+	h, _ := parseHeader(f.buf.B[r.pos-f.start:], f.salt, r.pos)
+	return int(h.dataSize)
+}
+
 // Unread makes Next return its last chunk again.
 func (r *Reader) Unread() { r.pos -= r.chunk.size() }
 
