@@ -213,6 +213,22 @@ func TestTopicNamesDoNotCollide(t *testing.T) {
 	}
 }
 
+func TestOtherBoundStreamsAreNoPartitions(t *testing.T) {
+	n := newTestNode(t)
+	_, e := n.CreateKafkaTopic("orders", 2, nil)
+	n.ok(e)
+	n.classic("audit", streamType)
+	n.ok(n.BindQueue("audit", "orders", "0", nil))
+	topic := n.b.KafkaTopic("/", "orders")
+	if len(topic.Partitions) != 2 || topic.Partitions[0].name != "orders-0" {
+		t.Errorf("%d partitions, the first of which is %s", len(topic.Partitions), topic.Partitions[0].name)
+	}
+	n.ok(n.DeleteKafkaTopic(topic))
+	if left := n.b.Queues("/"); len(left) != 1 || left[0].name != "audit" {
+		t.Errorf("%d streams are left", len(left))
+	}
+}
+
 // Idempotent producers meet power failures and a full disk. After each start they repeat up to five
 // batches, including all that are unacknowledged. Every record must be stored once, in order, and at
 // the offset that its producer was told.

@@ -59,16 +59,7 @@ func (b *Broker) CreatingKafkaTopic(vhost, name string) bool {
 }
 
 func (b *Broker) findTopic(vhost, name string) *KafkaTopic {
-	t := &KafkaTopic{Name: strings.Clone(name)}
-	if x, exists := b.Exchange(vhost, name); exists {
-		var partitions []Partition
-		partitions, t.super = b.SuperStream(&x)
-		for _, p := range partitions {
-			if t.super && !slices.Contains(t.Partitions, p.Stream) { // it may have several keys
-				t.Partitions = append(t.Partitions, p.Stream)
-			}
-		}
-	}
+	t := &KafkaTopic{Name: strings.Clone(name), Partitions: b.orderedPartitions(vhost, name), super: true}
 	if len(t.Partitions) > 0 {
 		return t
 	}
@@ -78,6 +69,22 @@ func (b *Broker) findTopic(vhost, name string) *KafkaTopic {
 	}
 	t.Partitions, t.super = []*Queue{q}, false
 	return t
+}
+
+// orderedPartitions omits streams that are bound without a partition order, such as one that collects
+// copies. They would change the numbers of the partitions.
+func (b *Broker) orderedPartitions(vhost, exchange string) (streams []*Queue) {
+	if x, _ := b.Exchange(vhost, exchange); x.Type != "direct" || exchange == "" {
+		return nil
+	}
+	for _, binding := range b.partitionBindings(vhost, exchange) {
+		_, ordered := binding.Args.Get(partitionOrder)
+		q, exists := b.Queue(vhost, binding.Dest)
+		if ordered && exists && !binding.ToExchange && q.IsStream() && !slices.Contains(streams, q) { // it may have several keys
+			streams = append(streams, q)
+		}
+	}
+	return streams
 }
 
 func (b *Broker) isPartition(q *Queue) (ordered bool) {
@@ -189,12 +196,18 @@ func (c *Conn) AddKafkaPartitions(t *KafkaTopic, total int) *Error {
 	return e
 }
 
-// DeleteKafkaTopic deletes a topic and its messages. Errors: AccessRefused, NotFound.
-func (c *Conn) DeleteKafkaTopic(t *KafkaTopic) *Error {
-	if t.super {
-		return c.DeleteSuperStream(t.Name)
+// DeleteKafkaTopic deletes a topic and its messages, but no other stream that is bound to its
+// exchange. Error: AccessRefused.
+func (c *Conn) DeleteKafkaTopic(t *KafkaTopic) (e *Error) {
+	for _, q := range t.Partitions {
+		e = cmp.Or(e, c.MayConfigureQueue(q.name))
 	}
-	_, e := c.DeleteQueue(t.Name, false, false)
+	if e == nil && t.super {
+		e = c.DeleteExchange(t.Name, false)
+	}
+	for i := 0; i < len(t.Partitions) && e == nil; i++ {
+		_, e = c.DeleteQueue(t.Partitions[i].name, false, false)
+	}
 	return e
 }
 

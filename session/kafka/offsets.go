@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -51,6 +52,10 @@ func (s *Session) fetchOffsets(r *kmsg.OffsetFetchRequest) {
 	committed := map[kafkagroup.Partition]kafkagroup.Offset{}
 	var wanted []kafkagroup.Partition
 	for _, o := range s.groups.Offsets(r.Group) {
+		// Deleting one stream of a super stream renumbers the others, to which this offset does not apply.
+		if t := s.findTopic(o.Topic); t == nil || slices.Index(t.Partitions, o.Stream) != int(o.Index) {
+			continue
+		}
 		committed[o.Partition] = o
 		if r.Topics == nil && result.ErrorCode == 0 && s.mayUse(o.Stream.Name(), anyRight) {
 			wanted = append(wanted, o.Partition)

@@ -54,6 +54,7 @@ func (p *peer) Expired() {
 			s.login.idleAllowed = false
 			p.SetDeadline(&driver.Deadline{After: session.DefaultHandshakeTimeout})
 			s.loginWithoutSASL()
+			p.EndTurn()
 		default:
 			p.Driver.Expired()
 		}

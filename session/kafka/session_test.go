@@ -303,6 +303,24 @@ func TestProduceLimits(t *testing.T) {
 	})
 }
 
+func TestOffsetsFollowTheirStream(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.dial()
+		offsets := func() int {
+			return len(c.call(&kmsg.OffsetFetchRequest{Version: 7, Group: "g"}).(*kmsg.OffsetFetchResponse).Topics)
+		}
+		c.call(&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: 3}}})
+		second := commit()
+		second.Topics[0].Partitions[0].Partition = 1
+		c.call(second)
+		s.equal("topics with offsets", offsets(), 1)
+		admin, _ := s.broker.Administer("/")
+		defer admin.Close()
+		admin.DeleteQueue("t", false, false)
+		s.equal("topics with offsets after the partitions were renumbered", offsets(), 0)
+	})
+}
+
 func TestLoginWithoutRequestHeaders(t *testing.T) {
 	for password, want := range map[string]string{"guest": "[[]] false", "wrong": "[] true"} {
 		play(t, func(s *scene) {
