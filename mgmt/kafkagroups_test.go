@@ -89,13 +89,14 @@ func TestKafkaGroups(t *testing.T) {
 		{c, groups + "/%2F/billing" + fields, `{"lag":6,"members":[{"client_id":"worker"}],"partitions":[` +
 			`{"stream":"orders-0","committed_offset":2,"end_offset":5,"lag":3,` + owner + `},` +
 			`{"stream":"orders-1","committed_offset":null,"end_offset":3,"lag":3,` + owner + `}],"state":"Stable"}`},
-		{c, groups + "/%2F/audit" + fields, `{"lag":2,"members":[],"partitions":[` +
+		{c, groups + "/%2F/audit" + fields, `{"lag":7,"members":[],"partitions":[` +
+			`{"stream":"orders-0","committed_offset":null,"end_offset":5,"lag":5,"owner":null},` +
 			`{"stream":"orders-1","committed_offset":1,"end_offset":3,"lag":2,"owner":null}],"state":"Empty"}`},
-		{c, groups + "/%2F" + lags + "&stream=orders-0", `[{"lag":3,"name":"billing"}]`},
-		{monitor, groups + lags + "&sort=lag&sort_reverse=true", `[{"lag":6,"name":"billing"},{"lag":2,"name":"audit"}]`},
+		{c, groups + "/%2F" + lags + "&stream=orders-0", `[{"lag":5,"name":"audit"},{"lag":3,"name":"billing"}]`},
+		{monitor, groups + lags + "&sort=lag&sort_reverse=true", `[{"lag":7,"name":"audit"},{"lag":6,"name":"billing"}]`},
 		{writer, groups + lags + ",partitions.stream", `[{"lag":3,"name":"billing","partitions":[{"stream":"orders-1"}]}]`},
 		{writer, groups + "?stream=orders-0", `[]`},
-		{reader, groups + lags + ",partitions", `[{"lag":0,"name":"audit","partitions":[]}]`},
+		{reader, groups + lags + ",partitions.stream", `[{"lag":5,"name":"audit","partitions":[{"stream":"orders-0"}]}]`},
 		{c.addUser("stranger", "management"), groups, `[]`},
 	} {
 		got := strings.TrimSpace(test.user.want(200, "GET", test.path, nil).body)
@@ -109,7 +110,7 @@ func TestKafkaGroups(t *testing.T) {
 	samples, _ := scrape(t, c, "/metrics")
 	for series, want := range map[string]string{
 		`lag{vhost="/",group="billing",topic="orders"}`: "6", `members{vhost="/",group="billing"}`: "1",
-		`lag{vhost="/",group="audit",topic="orders"}`: "2", `members{vhost="/",group="audit"}`: "0",
+		`lag{vhost="/",group="audit",topic="orders"}`: "7", `members{vhost="/",group="audit"}`: "0",
 	} {
 		got := samples["firemq_kafka_group_"+series]
 		if got != want {

@@ -10,7 +10,7 @@ import (
 func TestHelpGroupsFlagsBySection(t *testing.T) {
 	help := runWith(t.Context(), nil, "", "--help").out
 	intro, _, _ := strings.Cut(help, "Usage:")
-	for _, protocol := range []string{"AMQP 0-9-1", "AMQP 1.0", "MQTT", "STOMP", "stream protocol", "FireMQ protocol"} {
+	for _, protocol := range []string{"AMQP 0-9-1", "AMQP 1.0", "MQTT", "STOMP", "stream protocol", "Kafka", "FireMQ protocol"} {
 		if !strings.Contains(intro, protocol) {
 			t.Errorf("the introduction does not name %s:\n%s", protocol, intro)
 		}

@@ -26,7 +26,8 @@ func newServe(t terminal) *cobra.Command {
 		Use:   "firemq",
 		Short: "FireMQ is a RabbitMQ-compatible message broker",
 		Long: `FireMQ is a message broker. RabbitMQ clients connect to it unchanged over AMQP 0-9-1,
-AMQP 1.0, MQTT, STOMP and the stream protocol. The FireMQ SDKs use the FireMQ protocol.
+AMQP 1.0, MQTT, STOMP and the stream protocol. Kafka clients can use its streams.
+The FireMQ SDKs use the FireMQ protocol.
 
 Without a command, firemq runs the broker. In order of precedence, settings come from flags,
 FIREMQ_* variables, the configuration file, and RabbitMQ's variables and configuration files.`,

@@ -23,7 +23,7 @@ type KafkaMember struct {
 	Host     string `json:"host"`
 }
 
-// KafkaPartition is a partition that a group has committed or that is assigned to a member.
+// KafkaPartition is a partition of a topic that a group reads.
 type KafkaPartition struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
@@ -50,7 +50,7 @@ func KafkaGroups(b *broker.Broker, hub *kafkagroup.Hub, vhost string, wantGroup,
 			group.Members = append(group.Members, kafkaMember(&g.Members[i]))
 		}
 		owners := g.Owners()
-		for _, o := range withAssigned(b, vhost, coordinator.Offsets(g.ID), owners) {
+		for _, o := range withUncommitted(b, vhost, coordinator.Offsets(g.ID), owners) {
 			if wantStream(o.Stream.Name()) {
 				group.add(&o, owners[o.Partition])
 			}
@@ -75,25 +75,27 @@ func (g *KafkaGroup) add(o *kafkagroup.Offset, owner *kafkagroup.Member) {
 	g.Lag += p.Lag
 }
 
-// withAssigned adds the offset -1 for each assigned partition without a commit. Clients write the
-// assignments, so they can name partitions that do not exist.
-func withAssigned(b *broker.Broker, vhost string, offsets []kafkagroup.Offset, owners map[kafkagroup.Partition]*kafkagroup.Member) []kafkagroup.Offset {
+// withUncommitted adds the offset -1 for each partition without a commit, in every topic that the
+// group has committed or is assigned. Clients write the assignments, so a topic may not exist.
+func withUncommitted(b *broker.Broker, vhost string, offsets []kafkagroup.Offset, owners map[kafkagroup.Partition]*kafkagroup.Member) []kafkagroup.Offset {
 	committed := map[kafkagroup.Partition]bool{}
+	topics := map[string]bool{}
 	for _, o := range offsets {
 		committed[o.Partition] = true
+		topics[o.Topic] = true
 	}
-	topics := map[string]*broker.KafkaTopic{} // a lookup reads all bindings of a super stream
 	for p := range owners {
-		if committed[p] {
+		topics[p.Topic] = true
+	}
+	for name := range topics {
+		t := b.KafkaTopic(vhost, name)
+		if t == nil {
 			continue
 		}
-		t, known := topics[p.Topic]
-		if !known {
-			t = b.KafkaTopic(vhost, p.Topic)
-			topics[p.Topic] = t
-		}
-		if t != nil && p.Index >= 0 && int(p.Index) < len(t.Partitions) {
-			offsets = append(offsets, kafkagroup.Offset{Partition: p, Stream: t.Partitions[p.Index], Next: -1})
+		for i, stream := range t.Partitions {
+			if p := (kafkagroup.Partition{Topic: name, Index: int32(i)}); !committed[p] {
+				offsets = append(offsets, kafkagroup.Offset{Partition: p, Stream: stream, Next: -1})
+			}
 		}
 	}
 	compactsort.Sort(offsets, func(a, b kafkagroup.Offset) int {
