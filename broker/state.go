@@ -30,8 +30,9 @@ type RecordID uint64
 
 // stateRecords is the content of a state queue. Queue.mu guards it.
 type stateRecords struct {
-	entries map[RecordID]*queue.Entry
-	last    store.Position // of the last change
+	entries   map[RecordID]*queue.Entry
+	last      store.Position // of the last change
+	recovered RecordID       // the newest record that existed when the broker opened
 }
 
 // State returns the protocol state of a vhost.
@@ -117,6 +118,7 @@ func (q *Queue) restoreRecords() {
 		backlog.Take(sweepBatch, &entries)
 		for _, e := range entries {
 			q.records.entries[RecordID(e.Seq)] = &e
+			q.records.recovered = max(q.records.recovered, RecordID(e.Seq))
 		}
 	}
 }
@@ -202,6 +204,17 @@ func (s State) Records() []RecordID {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return slices.Sorted(maps.Keys(q.records.entries))
+}
+
+// Recovered lists the records that remain from before the broker opened, oldest first. Unlike
+// records that another protocol has written since, they can be read at once.
+func (s State) Recovered() []RecordID {
+	q := s.queue()
+	if q == nil {
+		return nil
+	}
+	// recovered does not change after the broker has opened.
+	return slices.DeleteFunc(s.Records(), func(id RecordID) bool { return id > q.records.recovered })
 }
 
 // Read returns a committed record, or nil if it no longer exists. A record that is proven to be

@@ -36,6 +36,12 @@ func TestStateSurvivesCompactionCheckpointsAndCrashes(t *testing.T) {
 			t.Fatalf("round %d: the %d recovered records never existed together", round, len(model))
 		}
 		state, _ := b.State("/")
+		added, _ := state.Update([]byte("after the start"))
+		if got, want := state.Recovered(), slices.Sorted(maps.Keys(model)); !slices.Equal(got, want) {
+			t.Fatalf("round %d: recovered %v, want %v", round, got, want)
+		}
+		model[added] = "after the start"
+		possible = append(possible, maps.Clone(model))
 		for i := range 520 {
 			var drop RecordID
 			if ids := slices.Sorted(maps.Keys(model)); len(ids) > 0 && random.IntN(30) > 0 {

@@ -43,7 +43,7 @@ type Hub struct {
 	closed bool
 }
 
-// Open restores the groups of all vhosts. Their members have one session timeout to reconnect.
+// Open restores the groups that the broker recovered. Their members have one session timeout to reconnect.
 func Open(b *broker.Broker, log *slog.Logger) (*Hub, error) {
 	h := &Hub{broker: b, log: log, vhosts: map[broker.State]*Coordinator{}}
 	for _, name := range b.VHosts() {

@@ -80,7 +80,7 @@ func (g *group) saveOffset(p Partition, o *offset) bool {
 func (c *Coordinator) load() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, id := range c.state.Records() {
+	for _, id := range c.state.Recovered() {
 		var r record
 		encoded, err := c.state.Read(id)
 		if bytes.HasPrefix(encoded, recordPrefix) {
