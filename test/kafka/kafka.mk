@@ -2,6 +2,7 @@
 
 .PHONY: kafka kcat kafka-kills bench-kafka
 deps: kafka kcat .cache/python-kafka/.installed
+packaging-deps: kcat # for the commands in docs/kafka.md
 
 # Apache Kafka's broker, tools and Java client.
 kafka: .cache/java-kafka/.installed
