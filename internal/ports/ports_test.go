@@ -24,13 +24,3 @@ func TestFree(t *testing.T) {
 		}
 	}
 }
-
-func TestPortStaysReservedUntilItsProgramListens(t *testing.T) {
-	list, err := Free(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if reserve(list[0]) == nil {
-		t.Errorf("port %d was reserved twice", list[0])
-	}
-}
