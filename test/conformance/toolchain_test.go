@@ -62,7 +62,8 @@ func (c toolchain) checkTutorials(t *testing.T, pattern string, program func(nam
 // the given files, then the commands, then their last output.
 func (c toolchain) checkReadme(t *testing.T, files ...string) {
 	check := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
