@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -29,7 +30,7 @@ type saver struct {
 	log  *slog.Logger
 	b    *broker.Broker // set by start
 	wake chan struct{}  // holds one token: something changed
-	quit chan struct{}
+	quit func()         // set by start
 	over chan struct{}
 
 	writing sync.Mutex            // held by now: the outermost lock
@@ -37,7 +38,7 @@ type saver struct {
 }
 
 func newSaver(dir *datadir.Dir, log *slog.Logger) *saver {
-	return &saver{dir: dir, log: log, wake: make(chan struct{}, 1), quit: make(chan struct{}), over: make(chan struct{})}
+	return &saver{dir: dir, log: log, wake: make(chan struct{}, 1), over: make(chan struct{})}
 }
 
 // changed asks for a rewrite. Any goroutine; never blocks.
@@ -50,26 +51,31 @@ func (s *saver) changed() {
 
 func (s *saver) start(b *broker.Broker) {
 	s.b = b
-	go s.run()
+	ctx, quit := context.WithCancel(context.Background())
+	s.quit = quit
+	go s.run(ctx)
 }
 
-func (s *saver) run() {
+func (s *saver) run(ctx context.Context) {
 	defer close(s.over)
 	for took := time.Duration(0); ; {
 		select {
-		case <-s.quit:
+		case <-ctx.Done():
 			return
 		case <-s.wake:
 		}
 		delay := time.NewTimer(saveAfter(took))
 		select {
-		case <-s.quit:
+		case <-ctx.Done():
 			delay.Stop()
 			return
 		case <-delay.C:
 		}
 		began := time.Now()
-		err := s.now()
+		err := s.save(ctx)
+		if ctx.Err() != nil {
+			return
+		}
 		if took = time.Since(began); err != nil {
 			s.log.Error("cannot save definitions.json; retrying (the journal retains the changes)", "error", err)
 			s.changed()
@@ -80,7 +86,10 @@ func (s *saver) run() {
 // now rewrites the file with the state at this moment. A start calls it beside the goroutine, which a change of that
 // start may have woken: two at once would write the same file beside definitions.json, and the later of their states
 // might not be the one that stays.
-func (s *saver) now() (err error) {
+func (s *saver) now() error { return s.save(context.Background()) }
+
+// save is now, but abandons the write when ctx ends.
+func (s *saver) save(ctx context.Context) (err error) {
 	if s.dir == nil {
 		return nil
 	}
@@ -91,19 +100,20 @@ func (s *saver) now() (err error) {
 	if err := s.b.Commit(&snap); err != nil {
 		return err
 	}
-	if err := s.dir.Save(&snap); err != nil {
+	if err := s.dir.Save(ctx, &snap); err != nil {
 		return err
 	}
 	s.b.Saved(&snap)
 	return nil
 }
 
-// stop ends the goroutine and writes what it had not written.
+// stop ends the goroutine and writes the final state. It abandons a write in progress, which with
+// large definitions could use up the shutdown timeout for a file that is replaced at once.
 func (s *saver) stop() error {
 	if s.b == nil {
 		return nil
 	}
-	close(s.quit)
+	s.quit()
 	<-s.over
 	return s.now()
 }

@@ -77,7 +77,7 @@ func (d *document) close() error {
 func listOf[T, E any](d *document, name string, items []T, of func(*T) E) {
 	d.name(name)
 	d.w.WriteByte('[')
-	for i := range items {
+	for i := 0; i < len(items) && d.err == nil; i++ {
 		if i > 0 {
 			d.w.WriteByte(',')
 		}

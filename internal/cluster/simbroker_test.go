@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -166,7 +167,7 @@ func (w *brokerRun) saveDefinitions() error {
 	if err := w.broker.Commit(&snapshot); err != nil {
 		return err
 	}
-	if err := w.dir.Save(&snapshot); err != nil {
+	if err := w.dir.Save(context.Background(), &snapshot); err != nil {
 		return err
 	}
 	w.broker.Saved(&snapshot)

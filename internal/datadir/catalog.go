@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -20,13 +21,14 @@ const (
 )
 
 // Save writes definitions.json, then the catalog. In that order a crash never leaves a
-// definitions.json that looks like an old backup. Calls must not overlap.
-func (d *Dir) Save(s *broker.Snapshot) error {
+// definitions.json that looks like an old backup. If ctx ends while they are being encoded, both
+// files stay as they were. Calls must not overlap.
+func (d *Dir) Save(ctx context.Context, s *broker.Snapshot) error {
 	s.Directory = d.id
 	return vfs.WriteFileFrom(d.FS, d.path(catalogFile), func(catalog io.Writer) error {
 		sum := sha256.New()
 		err := vfs.WriteFileFrom(d.FS, d.path(definitionsFile), func(w io.Writer) error {
-			return definitions.Encode(io.MultiWriter(w, catalog, sum), s)
+			return definitions.Encode(io.MultiWriter(untilDone{ctx}, w, catalog, sum), s)
 		})
 		if err == nil {
 			_, err = fmt.Fprintf(catalog, trailerFormat, sum.Sum(nil))
@@ -34,6 +36,11 @@ func (d *Dir) Save(s *broker.Snapshot) error {
 		return err
 	})
 }
+
+// untilDone discards what it is given, and fails once its context has ended.
+type untilDone struct{ ctx context.Context }
+
+func (w untilDone) Write(p []byte) (int, error) { return len(p), w.ctx.Err() }
 
 // catalogDocument verifies a catalog and returns its document, or nil.
 func catalogDocument(p []byte) []byte {

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -144,7 +145,7 @@ func (d *Dir) applyRepair(s *broker.Snapshot, src *source, adopted bool) error {
 	if err := d.keepReplaced(src); err != nil {
 		return err
 	}
-	return d.Save(s)
+	return d.Save(context.Background(), s)
 }
 
 // adopt gives an unknown queue a name. It takes over the arguments and bindings of an empty queue
