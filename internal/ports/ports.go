@@ -10,12 +10,15 @@ import (
 
 // Ports that no system gives to clients by itself. One of those may be taken by whoever connects somewhere, between the
 // look and the program's start, or while it is started again.
-const first, count = 20000, 10000
+const first, count = 20000, 5000
 
 // Free gives n ports of the loopback address that were free a moment ago, all different.
 func Free(n int) (list []int, err error) {
 	for range 100 * n {
-		port := first + rand.IntN(count)
+		port, e := candidate()
+		if e != nil {
+			return nil, fmt.Errorf("find a free port: %w", e)
+		}
 		l, e := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 		if e != nil {
 			err = e
@@ -28,3 +31,6 @@ func Free(n int) (list []int, err error) {
 	}
 	return nil, fmt.Errorf("find a free port: %w", err)
 }
+
+// candidate returns the next port to try.
+var candidate = func() (int, error) { return first + rand.IntN(count), nil }

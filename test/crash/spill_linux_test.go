@@ -340,6 +340,12 @@ func checkSpilled(t *testing.T, b *brokertest.Broker, data string, sent uint64, 
 	}
 	clear(confirmed)
 	const segments = 5 << 25 // two in use, two kept for later, and one that may be on its way out
+	defer func() {
+		if t.Failed() {
+			files, _ := filepath.Glob(filepath.Join(data, "*", "*"))
+			t.Logf("files: %q\n%s", files, b.Output())
+		}
+	}()
 	brokertest.Eventually(t, time.Minute, "the journal is small again", func() bool { return diskUsed(t, data) < segments })
 }
 

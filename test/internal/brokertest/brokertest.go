@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/ports"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -87,6 +88,7 @@ func Binary(t testing.TB) string {
 // Main is what a package's TestMain calls with m.Run: it runs the tests, stops the shared broker, removes the binary
 // that Binary built and, as leak.Main, fails what leaves something behind.
 func Main(run func() int) int {
+	ports.Share(filepath.Join(Root(), ".cache", "test", "ports")) // packages run at the same time
 	return leak.Main(func() int {
 		code := run()
 		if shared != nil {
@@ -272,7 +274,9 @@ func (b *Broker) stop() error {
 		return fmt.Errorf("firemq did not stop in %s after SIGTERM\n%s", stopTimeout, b.out)
 	}
 	if b.err != nil {
-		return fmt.Errorf("firemq stopped with %w\n%s", b.err, b.out)
+		// The last line has the cause. It comes first, because CI systems cut long output.
+		log := strings.TrimSpace(b.out.String())
+		return fmt.Errorf("firemq stopped with %w: %s\n%s", b.err, log[strings.LastIndexByte(log, '\n')+1:], log)
 	}
 	return nil
 }
