@@ -126,6 +126,17 @@ func cause(err error) string {
 	return plain(err)
 }
 
+// explainFor is explain with a better hint for an exchange that was given as the queue. That is the
+// usual mistake with a super stream or a Kafka topic that has several partitions.
+func explainFor(ctx context.Context, c *fire.Client, err error, queue string) error {
+	e, refused := errors.AsType[*fire.ServerError](err)
+	missing := refused && e.Code == 404 || errors.Is(err, fire.ErrUnroutable)
+	if missing && queue != "" && c.DeclareExchange(ctx, queue, "direct", fire.ExchangeOptions{Passive: true}) == nil {
+		return fmt.Errorf("'%s' is an exchange or a super stream, not a queue: name a queue or partition that is bound to it; see firemq ctl list bindings", queue)
+	}
+	return explain(err, queue)
+}
+
 // explain adds the cure to an error that a queue's name caused.
 func explain(err error, queue string) error {
 	if e, ok := errors.AsType[*fire.ServerError](err); ok && e.Code == 404 {

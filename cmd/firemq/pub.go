@@ -160,11 +160,11 @@ func (f *pubFlags) publish(ctx context.Context, t terminal, m fire.Message) erro
 	p := c.NewPublisher(fire.PublisherOptions{})
 	for range f.count {
 		if err := p.Publish(ctx, m); err != nil {
-			return explain(err, f.queue)
+			return explainFor(ctx, c, err, f.queue)
 		}
 	}
 	if err := p.Flush(ctx); err != nil {
-		return explain(err, f.queue)
+		return explainFor(ctx, c, err, f.queue)
 	}
 	return f.report(t, time.Since(begin))
 }

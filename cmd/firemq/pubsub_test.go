@@ -15,9 +15,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rabbitmq/amqp091-go"
+
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
-	"github.com/rabbitmq/amqp091-go"
 )
 
 // startBroker runs a broker in memory and returns its URLs and a connection.
@@ -240,6 +241,8 @@ func TestPubSubErrors(t *testing.T) {
 		"pub without broker":     {[]string{"pub", "--queue", "jobs", "x", "--url", "fire://127.0.0.1:1"}, 1, "(connection refused): start a broker"},
 		"pub wrong password":     {[]string{"pub", "--queue", "jobs", "x", "--url", wrong}, 1, "check user, password and vhost"},
 		"sub of nothing":         {[]string{"sub", "nope"}, 1, "no queue 'nope' in vhost '/': declare the queue first"},
+		"sub of an exchange":     {[]string{"sub", "amq.fanout"}, 1, "'amq.fanout' is an exchange or a super stream, not a queue"},
+		"pub to an exchange":     {[]string{"pub", "--queue", "amq.fanout", "x"}, 1, "'amq.fanout' is an exchange or a super stream, not a queue"},
 		"sub peek of nothing":    {[]string{"sub", "nope", "--peek"}, 1, "no queue 'nope'"},
 		"sub without queue":      {[]string{"sub"}, 2, "QUEUE is missing"},
 		"sub bad count":          {[]string{"sub", "jobs", "--count", "-1"}, 2, "--count -1"},

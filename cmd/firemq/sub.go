@@ -70,7 +70,7 @@ A stream keeps its messages. Sub prints only new ones, unless --offset selects a
 			if err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 				return nil
 			}
-			return explain(err, args[0])
+			return explainFor(ctx, client, err, args[0])
 		},
 	}
 	flags := c.Flags()
