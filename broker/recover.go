@@ -46,6 +46,11 @@ func (b *Broker) recover() (Recovery, error) {
 		r.install(q)
 		rec.Messages += q.persistent
 	}
+	if b.topo.pos > b.opt.Start.Position {
+		// A crash preceded the snapshot of these changes. Until there is one, the journal can free
+		// no segment from theirs on, and write no checkpoint.
+		b.opt.OnChange()
+	}
 	b.stoppedCleanly, rec.Damaged, rec.Took = r.replay.StoppedCleanly(), append(r.replay.Damaged, r.streamDamage...), time.Since(begun)
 	return rec, nil
 }

@@ -249,6 +249,22 @@ func TestFailedSaveIsReported(t *testing.T) {
 	brokertest.Eventually(t, time.Minute, "the finding to clear", func() bool { return !failing() })
 }
 
+// Until a change is in the definitions, the journal frees neither its segment nor any later one.
+func TestChangeBeforeACrashIsSavedAfterIt(t *testing.T) {
+	s := newSession(t)
+	obstacle := definitionsOf(s.data) + ".tmp"
+	brokertest.Eventually(t, time.Minute, "no save to be running", func() bool { return os.Mkdir(obstacle, 0o700) == nil })
+	s.declare("orders", nil)
+	s.Kill()
+	noError(t, os.Remove(obstacle))
+	s = openSession(t, s.data)
+	brokertest.Eventually(t, 20*time.Second, "definitions.json has the queue", func() bool {
+		text, err := os.ReadFile(definitionsOf(s.data))
+		noError(t, err)
+		return strings.Contains(string(text), `"orders"`)
+	})
+}
+
 func TestArgumentsThatJSONLacksAreStored(t *testing.T) {
 	s := newSession(t)
 	args := amqp.Table{"inf": math.Inf(1), "text": "\xe9", "x-list": []any{math.NaN(), amqp.Table{"f": float32(math.Inf(-1))}}}
