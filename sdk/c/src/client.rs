@@ -7,7 +7,7 @@ use sdk::{Client, ConnectOptions, Event, Reconnect};
 use tokio::sync::{broadcast, Mutex};
 
 use crate::call::{firemq_call, output, run, start, unit};
-use crate::error::{firemq_error, guard, Failure, Result};
+use crate::error::{firemq_error, guard, Failure, Result, FIREMQ_ERROR_IO};
 use crate::handle::{self, Out};
 use crate::publish::Pipeline;
 use crate::text::{firemq_str, or_zeroed};
@@ -87,11 +87,32 @@ pub unsafe extern "C" fn firemq_connect(
         options.on_event = Some(Arc::new(move |event| drop(sender.send(event))));
         run(async move {
             tokio::task::yield_now().await; // only the library thread, which blocks SIGPIPE, may write
-            let client = Client::connect_with(options).await?;
+            let nodes = addresses(&options);
+            let client = Client::connect_with(options).await.map_err(|error| connect_failure(error, &nodes))?;
             let pipeline = Pipeline::new(&client, u32::MAX);
             output(out, || handle::new(firemq_client { client, pipeline, events: Arc::new(events.into()) }))
         })
     })
+}
+
+/// Lists the hosts and ports of a URL, which unlike the URL itself can appear in an error.
+fn addresses(options: &ConnectOptions) -> String {
+    let first = (options.host.clone(), options.port);
+    let format = |(host, port): &(String, u16)| match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    };
+    std::iter::once(&first).chain(&options.fallbacks).map(format).collect::<Vec<_>>().join(", ")
+}
+
+fn connect_failure(error: sdk::Error, nodes: &str) -> Failure {
+    match error {
+        sdk::Error::Io(cause) => Failure::new(
+            FIREMQ_ERROR_IO,
+            format!("cannot connect to {nodes}: {cause}; check the URL and that the broker is running"),
+        ),
+        other => other.into(),
+    }
 }
 
 /// Sends buffered output, closes the connection and fails pending calls with FIREMQ_ERROR_CLOSED.

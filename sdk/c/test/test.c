@@ -122,6 +122,15 @@ static void test_secrets(void) {
   AWAIT(firemq_update_secret(client, S("guest")));
 }
 
+static void test_connect_error_names_the_nodes(void) {
+  firemq_client *other;
+  firemq_str closed = S("fire://user:hunter2@127.0.0.1:1,[::1]:2");
+  firemq_error *error = firemq_wait(firemq_connect(closed, NULL, &other), TIMEOUT_MS);
+  CHECK(error && strstr(error->message, "cannot connect to 127.0.0.1:1, [::1]:2: "));
+  CHECK(!strstr(error->message, "hunter2"));
+  EXPECT(FIREMQ_ERROR_IO, 0, error);
+}
+
 static void test_message_outlives_client(void) {
   firemq_client *other;
   firemq_queue queue;
@@ -299,6 +308,7 @@ int main(void) {
   AWAIT(firemq_connect(url, NULL, &client));
   test_invalid_arguments();
   test_secrets();
+  test_connect_error_names_the_nodes();
   test_message_outlives_client();
   test_options_do_not_carry_over();
   test_callbacks_and_aborts();
