@@ -194,11 +194,12 @@ nats:
 vet:
 	go vet ./...
 
-# Vet compiles every dependency. Turning optimisation off makes that faster for other platforms.
+# The same checks for the other platforms. scannererr is newer than the go vet of this Go release.
 vet-platforms: vet
+	go build -o .cache/bin/vet ./test/internal/vet
 	@set -e; for platform in $(filter-out $(shell go env GOOS)/$(shell go env GOARCH),$(PLATFORMS)); do \
 		echo "go vet: $$platform"; \
-		GOGC=400 GOOS=$${platform%/*} GOARCH=$${platform#*/} go vet -gcflags='all=-N -l -dwarf=false' ./...; \
+		GOOS=$${platform%/*} GOARCH=$${platform#*/} .cache/bin/vet -scannererr=false ./...; \
 	done
 
 # Built without -trimpath, so that the binary and the tests share compiled packages.

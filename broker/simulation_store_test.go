@@ -1,6 +1,8 @@
 package broker_test
 
 import (
+	"context"
+
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/datadir"
 	"github.com/firemq/firemq/internal/vfs"
@@ -14,6 +16,10 @@ func init() {
 }
 
 type simStore struct{ *datadir.Dir }
+
+func (s simStore) Save(snapshot *broker.Snapshot) error {
+	return s.Dir.Save(context.Background(), snapshot)
+}
 
 func (s simStore) NeedsSave() bool { return s.Unsaved }
 

@@ -84,7 +84,9 @@ func TestDocumentsMatchTheResults(t *testing.T) {
 // The command runs in a process of its own, because it pins itself and Paho leaves goroutines.
 func TestInteropEveryClientRuns(t *testing.T) {
 	dir := t.TempDir()
-	if out, err := exec.Command("go", "build", "-o", dir, ".", "../../cmd/firemq").CombinedOutput(); err != nil {
+	build := exec.Command("go", "build", "-o", dir, ".", "../../cmd/firemq")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // the race detector's setting would miss the build cache
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	paired := func(args ...string) (string, error) {

@@ -150,6 +150,7 @@ var arrows = map[string][]string{
 	"test/internal/brokertest": {"internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
 	"test/internal/rawstream":  {"internal/frames/chunk", "internal/frames/stream"},
 	"test/internal/suite":      {},
+	"test/internal/vet":        {},
 
 	"deploy/grafana": {},
 
@@ -241,6 +242,7 @@ var homes = map[string][]string{
 	"github.com/pelletier/go-toml/v2":         {"server"},
 	"golang.org/x/time":                       {"test/cluster", "internal/cluster", "internal/flow", "test/prometheus"},
 	"golang.org/x/term":                       {"cmd/firemq"},
+	"golang.org/x/tools":                      {"test/internal/vet"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
 	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure", "bench/paired", "internal/procs", "test/kafkabench"},
 	"go.opentelemetry.io/otel":                {"tracing"},

@@ -45,8 +45,10 @@ func plan(packages []string, interop bool) [][]step {
 			{{"broker process", []string{"-count=1", "-p=3", "-skip=" + interopTests}, system}},
 		}
 	}
+	// internal/tidy only reads source files, which "make test" has checked already.
+	raced := slices.DeleteFunc(unit, func(p string) bool { return p == "internal/tidy" })
 	return [][]step{{
-		{"packages, race detector", []string{"-race"}, unit},
+		{"packages, race detector", []string{"-race"}, raced},
 		{"RabbitMQ oracle, race detector", []string{"-race", "-count=1"}, []string{"test/oracle"}},
 	}, {
 		{"clients, browser and Prometheus", []string{"-count=1"}, clients},
