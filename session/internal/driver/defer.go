@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/firemq/firemq/session"
@@ -90,9 +91,20 @@ func (d *Driver) Defer(c Class, frame []byte) bool {
 			return false
 		}
 	}
+	d.reserve(cap(frame)) // the rest of the read, which is deferred too
 	d.frames = append(d.frames, frame...)
 	d.begin()
 	return true
+}
+
+// reserve makes room for n more bytes in one step. When an alarm blocks many publishers at once,
+// growing frame by frame would leave several times their deferred input as garbage.
+func (w *deferral) reserve(n int) {
+	if w.onPublish && len(w.frames)+n > MaxDeferred/2 {
+		// A busy publisher is read until it exceeds MaxDeferred, which one more small read can do.
+		n = max(n, MaxDeferred*3/2-len(w.frames))
+	}
+	w.frames = slices.Grow(w.frames, n)
 }
 
 // blocks reports whether the publish gate stops n bytes of a frame. Behind a write that waits for
@@ -207,6 +219,6 @@ func (d *Driver) replay() {
 
 func (d *Driver) replayFrames(frames []byte) {
 	if len(frames) > 0 {
-		d.proto.Read(frames, 0)
+		d.proto.Read(slices.Clip(frames), 0)
 	}
 }

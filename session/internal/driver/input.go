@@ -3,6 +3,7 @@ package driver
 import (
 	"bytes"
 	"math"
+	"slices"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/flow"
@@ -89,7 +90,7 @@ func (d *Driver) Unsuspend(f func()) {
 // turn executes the complete frames of b and accounts for the incomplete one.
 func (d *Driver) turn(b []byte) (n, want int) {
 	d.checkAlarm = d.checkAlarm || d.b.Budget().GraceOver()
-	n, size := d.proto.Read(b, d.seen)
+	n, size := d.proto.Read(slices.Clip(b), d.seen) // Defer goes by the capacity of a frame
 	d.proto.EndTurn()
 	d.seen = len(b) - n
 	if d.Stopped() {
