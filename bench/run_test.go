@@ -188,7 +188,8 @@ func TestRunEndsWithTheBrokersWords(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			urls(t, c.faults, func(t *testing.T, b *fake, url string) {
 				o := short(url)
-				o.Patience, o.Duration = c.patience, 200*time.Millisecond
+				// The run must reach the fault on a busy machine too. Most faults end it at once.
+				o.Patience, o.Duration = c.patience, c.patience
 				o.Consumers, o.Publishers = 2, 2
 				rep, err := Run(t.Context(), o)
 				if err != nil {
