@@ -58,7 +58,7 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 	if err := s.openMQTT(in); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
-	in.groups, err = kafkagroup.Open(b, s.part("kafka"))
+	in.groups, err = kafkagroup.Open(b, s.part("kafka"), kafkagroup.InitialDelay)
 	if err != nil {
 		in.mqtt.Close()
 		return nil, errors.Join(err, b.Close())

@@ -173,7 +173,7 @@ var protocols = map[string]protocol{
 	},
 	"Kafka": {
 		start: func(o session.Outbox, b *broker.Broker, _ *mqtt.Hub, log *slog.Logger) session.Session {
-			groups, _ := kafkagroup.Open(b, log) // without records, it cannot fail
+			groups, _ := kafkagroup.Open(b, log, 0) // without records, it cannot fail
 			groups.Close()
 			return kafka.New(o, b, groups, kafka.Options{Options: session.Options{Log: log}})
 		},

@@ -21,6 +21,11 @@ import (
 	"github.com/firemq/firemq/internal/frames/kafka"
 )
 
+// InitialDelay is how long the first rebalance of an empty group waits. Consumers that start together
+// then need only one. kafka-python also depends on it: it joins before it has the topic's metadata,
+// and can lose the assignment of the second rebalance that this would cause.
+const InitialDelay = 500 * time.Millisecond
+
 const (
 	// retention is how long a group without members keeps its offsets, as in Kafka.
 	retention     = 7 * 24 * time.Hour
@@ -34,8 +39,9 @@ const (
 
 // Hub has the coordinators of one broker.
 type Hub struct {
-	broker *broker.Broker
-	log    *slog.Logger
+	broker       *broker.Broker
+	log          *slog.Logger
+	initialDelay time.Duration
 
 	mu     sync.Mutex // taken before a coordinator's
 	vhosts map[broker.State]*Coordinator
@@ -44,8 +50,8 @@ type Hub struct {
 }
 
 // Open restores the groups that the broker recovered. Their members have one session timeout to reconnect.
-func Open(b *broker.Broker, log *slog.Logger) (*Hub, error) {
-	h := &Hub{broker: b, log: log, vhosts: map[broker.State]*Coordinator{}}
+func Open(b *broker.Broker, log *slog.Logger, initialDelay time.Duration) (*Hub, error) {
+	h := &Hub{broker: b, log: log, initialDelay: initialDelay, vhosts: map[broker.State]*Coordinator{}}
 	for _, name := range b.VHosts() {
 		if state, _ := b.State(name); len(state.Records()) > 0 {
 			if err := h.Coordinator(name, state).load(); err != nil {

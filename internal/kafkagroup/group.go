@@ -33,6 +33,7 @@ type group struct {
 	members      []*member            // oldest first
 	invited      map[string]time.Time // deadlines of the member IDs that have not been used yet
 	deadline     time.Time            // of the current step of a rebalance
+	notBefore    time.Time            // end of the initial delay
 	lastUsed     time.Time            // last commit or change of members
 	timer        *time.Timer
 	record       broker.RecordID
@@ -233,6 +234,9 @@ func (g *group) rebalance() {
 	if g.state == Preparing {
 		return
 	}
+	if g.state == Empty {
+		g.notBefore = time.Now().Add(g.c.hub.initialDelay)
+	}
 	for _, m := range g.members {
 		if m.syncing != nil {
 			m.answerSync(&kmsg.SyncGroupResponse{ErrorCode: kafka.RebalanceInProgress})
@@ -269,7 +273,8 @@ func (g *group) advance() {
 		g.rebalance()
 	}
 	absent := g.first(func(m *member) bool { return m.joining == nil })
-	if g.state == Preparing && (overdue || absent == nil && len(g.invited) == 0) {
+	gathered := absent == nil && len(g.invited) == 0 && !now.Before(g.notBefore)
+	if g.state == Preparing && (overdue || gathered) {
 		g.completeJoin()
 	}
 	g.setTimer(now)
@@ -311,6 +316,9 @@ func (g *group) setTimer(now time.Time) {
 	}
 	if g.state != Empty && now.Before(g.deadline) {
 		deadlines = append(deadlines, g.deadline)
+	}
+	if g.state == Preparing && now.Before(g.notBefore) {
+		deadlines = append(deadlines, g.notBefore)
 	}
 	g.stopTimer()
 	if len(deadlines) == 0 || g.c.closed {

@@ -59,7 +59,7 @@ func (s *scene) start() {
 	var err error
 	s.broker, _, err = broker.Open(broker.Options{FS: s.disk, JournalDir: s.journal, Start: s.saved})
 	s.check(err)
-	hub, err := Open(s.broker, slog.New(slog.DiscardHandler))
+	hub, err := Open(s.broker, slog.New(slog.DiscardHandler), InitialDelay)
 	s.check(err)
 	state, _ := s.broker.State("/")
 	s.Coordinator = hub.Coordinator("/", state)
@@ -182,6 +182,21 @@ func (s *scene) run(d time.Duration, consumers ...*consumer) {
 		}
 		s.elapse(time.Second)
 	}
+}
+
+func TestConsumersThatStartTogetherShareOneRebalance(t *testing.T) {
+	play(t, inMemory, func(s *scene) {
+		first := s.newConsumer(nil)
+		first.step() // joins with the ID that it was given
+		s.elapse(InitialDelay / 2)
+		s.equal("state within the delay", s.Group("g").State, Preparing)
+		second := s.newConsumer(nil)
+		second.step()
+		s.elapse(InitialDelay / 2)
+		s.equal("state after the delay", s.Group("g").State, Completing)
+		s.run(2*time.Second, first, second)
+		s.equal("generations", []string{first.assignment, second.assignment}, []string{"1", "1"})
+	})
 }
 
 // Whatever members and the broker did before, the group ends up stable with exactly the living ones.

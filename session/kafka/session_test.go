@@ -46,7 +46,7 @@ func newScene(t testing.TB, journal string) *scene {
 	if err != nil || s.broker.AddFirstUser("guest", "guest") != nil {
 		t.Fatal(err)
 	}
-	s.hub, _ = kafkagroup.Open(s.broker, slog.New(slog.DiscardHandler))
+	s.hub, _ = kafkagroup.Open(s.broker, slog.New(slog.DiscardHandler), 0)
 	t.Cleanup(func() {
 		s.hub.Close()
 		if err := s.broker.Close(); err != nil || s.broker.Budget().Held() != 0 {

@@ -49,6 +49,8 @@ def consume():
     consumer.close()
 
     successor = join()
+    # Without metadata it rejoins, and a rejoin that outlasts a poll loses its assignment.
+    assert successor.partitions_for_topic(TOPIC) == {0, 1}
     while len(successor.assignment()) != 2:
         assert not successor.poll(50)
     assert successor.position(FIRST) == COUNT
