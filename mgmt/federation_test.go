@@ -31,7 +31,8 @@ func startFederated(t *testing.T) (c *client, running, failing api.FederationLin
 	var links []api.FederationLink
 	waitFor(t, func() bool {
 		links = get[[]api.FederationLink](c, "/federation-links")
-		return len(links) == 2 && links[0].Forwarded == 1 && links[1].Status == "error"
+		// The first binding already forwards while the link is starting.
+		return len(links) == 2 && links[0].Status == "running" && links[0].Forwarded == 1 && links[1].Status == "error"
 	})
 	return c, links[0], links[1]
 }
