@@ -31,7 +31,7 @@ func startFederated(t *testing.T) (c *client, running, failing api.FederationLin
 	var links []api.FederationLink
 	waitFor(t, func() bool {
 		links = get[[]api.FederationLink](c, "/federation-links")
-		// The first binding already forwards while the link is starting.
+		// A link can forward a message just before it reports that it is running.
 		return len(links) == 2 && links[0].Status == "running" && links[0].Forwarded == 1 && links[1].Status == "error"
 	})
 	return c, links[0], links[1]

@@ -15,10 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rabbitmq/amqp091-go"
-
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
+	"github.com/rabbitmq/amqp091-go"
 )
 
 // startBroker runs a broker in memory and returns its URLs and a connection.

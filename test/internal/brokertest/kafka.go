@@ -32,7 +32,7 @@ controller.quorum.voters=1@127.0.0.1:%[2]d
 log.dirs=%[3]s
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
-group.initial.rebalance.delay.ms=0
+group.initial.rebalance.delay.ms=500
 `
 
 // KafkaJava returns a java command with Kafka's broker, tools and client on the class path. Like
