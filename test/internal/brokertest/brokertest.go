@@ -64,15 +64,24 @@ var build = sync.OnceValues(func() (string, error) {
 	if bin := os.Getenv("FIREMQ_BIN"); bin != "" {
 		return filepath.Abs(bin)
 	}
-	bin := filepath.Join(Root(), ".cache", "test", "firemq-"+strconv.Itoa(os.Getpid()))
-	cmd := exec.Command("go", "build", "-o", bin, "./cmd/firemq")
-	cmd.Dir = Root()
+	return compile(Root(), "")
+})
+
+// builtPath is the common prefix of the binaries that this process builds.
+func builtPath() string {
+	return filepath.Join(Root(), ".cache", "test", "firemq-"+strconv.Itoa(os.Getpid()))
+}
+
+func compile(source, suffix string, flags ...string) (string, error) {
+	bin := builtPath() + suffix
+	cmd := exec.Command("go", slices.Concat([]string{"build", "-o", bin}, flags, []string{"./cmd/firemq"})...)
+	cmd.Dir = source
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build firemq: %w\n%s", err, out)
 	}
 	return bin, nil
-})
+}
 
 // Binary is the path of the firemq binary: FIREMQ_BIN, or else one built once for the test process.
 // Main removes the built one.
@@ -97,9 +106,8 @@ func Main(run func() int) int {
 				code = max(code, 1)
 			}
 		}
-		if os.Getenv("FIREMQ_BIN") == "" {
-			os.Remove(filepath.Join(Root(), ".cache", "test", "firemq-"+strconv.Itoa(os.Getpid())))
-		}
+		os.Remove(builtPath())
+		os.Remove(builtPath() + "-clock")
 		return code
 	})
 }
@@ -108,6 +116,9 @@ func Main(run func() int) int {
 type Options struct {
 	Data  string   // data directory; "" keeps everything in memory
 	Flags []string // further flags, behind those of this package
+	Env   []string // further variables, as NAME=value
+
+	Binary string // "": the result of Binary
 
 	OpenFiles int // soft and hard limit of open files, set through sh; 0 inherits it
 }
@@ -130,7 +141,10 @@ type Broker struct {
 // stopped, and must stop cleanly, when the test ends, unless it was killed before.
 func Start(t testing.TB, o Options) *Broker {
 	t.Helper()
-	b, err := start(Binary(t), o)
+	if o.Binary == "" {
+		o.Binary = Binary(t)
+	}
+	b, err := start(o.Binary, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +196,7 @@ func start(bin string, o Options) (*Broker, error) {
 	}
 	b := &Broker{out: newOutput(), exited: make(chan struct{})}
 	b.cmd = exec.Command(bin, append(args, o.Flags...)...)
-	b.cmd.Dir, b.cmd.Env = os.TempDir(), environ()
+	b.cmd.Dir, b.cmd.Env = os.TempDir(), append(environ(), o.Env...)
 	b.cmd.Stdout, b.cmd.Stderr = b.out, b.out
 	b.cmd.SysProcAttr = DieWithParent(syscall.SIGKILL)
 	if err := b.cmd.Start(); err != nil {
