@@ -282,7 +282,7 @@ cluster-disk-faults: test-binary iproute2
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -count=1 -timeout=0 -v -run='^TestDiskFaultsAsRoot$$' -faults=$(FAULTS)
 
 # The commit of the release from which cluster-upgrade starts.
-PREVIOUS ?= fe73210
+PREVIOUS ?= ac3322e
 cluster-upgrade: test-binary .cache/bin/firemq-$(PREVIOUS)
 	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(CURDIR)/.cache/bin/firemq-$(PREVIOUS) \
 	go test ./test/cluster -count=1 -timeout=20m -v -run='^TestRollingUpgrade$$'

@@ -140,12 +140,14 @@ func (b *Broker) Saved(s *Snapshot) {
 // PinJournal keeps the segments in place for a backup. The broker must have a journal.
 func (b *Broker) PinJournal() (files func() []store.PinnedFile, release func()) { return b.store.Pin() }
 
-// requireFormat refuses to store data of format 4 or 5 while a cluster node cannot read it. It does
-// not block on I/O.
+// clusterVersions has the cluster version that introduced each data format.
+var clusterVersions = map[int]int{4: 2, 5: 3, 7: 4}
+
+// requireFormat refuses to store data of a format while a cluster node cannot read it. It does not
+// block on I/O.
 func (b *Broker) requireFormat(format int) error {
 	if vfs.ReadableFormat(b.opt.FS) < format {
-		version := format - 2 // the cluster version that introduced the format
-		return refuse(PreconditionFailed, "this feature needs cluster version %d; upgrade and start all cluster nodes", version)
+		return refuse(PreconditionFailed, "this feature needs cluster version %d; upgrade and start all cluster nodes", clusterVersions[format])
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ import (
 )
 
 // Format is the version of the data directory's layout, in node.json.
-const Format = 5
+const Format = 7
 
 // These formats mark the directory of a cluster node.
 const (

@@ -148,7 +148,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"format": 3}`: "belongs to a cluster node",
 		`{"format": 6}`: "belongs to a cluster node",
-		`{"format": 7}`: "has format 7 and this version reads up to 5",
+		`{"format": 8}`: "has format 8 and this version reads up to 7",
 		`{}`:            "has no format version",
 		`x`:             "has no format version",
 	} {

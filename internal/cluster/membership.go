@@ -16,10 +16,10 @@ import (
 
 // maxVersion is the newest cluster version that this release supports. A release may write a new
 // format of entries, records or definitions only when membership.Version has reached it.
-const maxVersion = 3
+const maxVersion = 4
 
 // dataFormats has the newest data format that each cluster version allows.
-var dataFormats = [maxVersion + 1]int{1: 2, 2: 4, 3: 5}
+var dataFormats = [maxVersion + 1]int{1: 2, 2: 4, 3: 5, 4: 7}
 
 // promotionLag is how many entries a learner may be behind when it becomes a voter.
 const promotionLag = 64

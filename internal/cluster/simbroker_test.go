@@ -26,7 +26,7 @@ func TestSimulationOfBrokers(t *testing.T) {
 		s.history.sampling = 100
 		if s.chance(4) { // a rolling upgrade that ends at some time
 			s.history.copying = true
-			w.format.Store(int64(dataFormats[maxVersion-1]))
+			w.format.Store(int64(dataFormats[2]))
 		}
 		for range 60 {
 			w.step()

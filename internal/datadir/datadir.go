@@ -30,6 +30,8 @@ const (
 	checkpointFile  = "journal/checkpoint"
 
 	maxFileBytes = 4 << 30
+
+	streamRecordFormat = 5 // the first format whose journal has stream records
 )
 
 // Dir is a data directory. The caller holds its lock.
@@ -141,7 +143,9 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 
 func (d *Dir) configure(o *broker.Options, src *source, format int) {
 	d.format = format
-	if format < definitions.Format {
+	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
+	// keeps older releases out in between.
+	if format < streamRecordFormat {
 		o.UpgradeFormat = d.UpgradeFormat
 	}
 	if o.FS == nil {

@@ -25,7 +25,7 @@ func TestRollingUpgrade(t *testing.T) {
 		n.listenForAll()
 	}
 	c.start()
-	c.awaitVersion(2)
+	c.awaitVersion(3)
 	routed := c.newStreamHistory("routed", 0)
 	c.nodes[0].declare("native", false, streamQueue)
 	h := c.record()
@@ -56,11 +56,11 @@ func TestRollingUpgrade(t *testing.T) {
 			h.progress()
 		}
 		restart(n, "") // a handover from the new release
-		c.awaitVersion(2)
+		c.awaitVersion(3)
 	}
 	c.promote(last)
 	restart(last, "") // a handover from the previous release
-	c.awaitVersion(3)
+	c.awaitVersion(4)
 	h.progress()
 	c.healthy()[0].kill()
 	h.progress()
