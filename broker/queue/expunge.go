@@ -9,10 +9,14 @@ package queue
 // its messages expire late, by a second for eight million.
 const chunksPerMs = 64
 
+// maxLate bounds that delay, in ms, so that a step back of the clock does not suspend the walks.
+const maxLate = 60_000
+
 // noteExpiry makes sure that a message that becomes ready expires wherever it is.
 func (q *Queue) noteExpiry(e *Entry) {
 	if q.cfg.ExpireAnywhere && e.Expiry != 0 && (q.soonest == 0 || e.Expiry < q.soonest) {
 		q.soonest = e.Expiry
+		q.resume = min(q.resume-maxLate, e.Expiry) + maxLate
 	}
 }
 

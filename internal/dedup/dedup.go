@@ -92,7 +92,7 @@ type Window struct {
 	ring  []entry        // in order of Seq; length a power of two
 	head  int            // index of the oldest
 	n     int            // entries in use, dead ones too
-	stamp int64          // the latest time, so that entries age in order
+	stamp int64          // the latest time, so that entries age in order; see rewind
 }
 
 type entry struct {
@@ -172,6 +172,7 @@ func (w *Window) AddFor(k Key, o Original, now, ttl int64) {
 	if w.seqs == nil {
 		w.seqs = make(map[Key]uint64)
 	}
+	w.rewind(now)
 	w.stamp = max(w.stamp, now)
 	e := entry{k, o, w.stamp}
 	if ttl > 0 {
@@ -214,8 +215,25 @@ func (w *Window) Forget(seq uint64) {
 	}
 }
 
+// clockTolerance is how far, in ms, a caller's time may be behind that of an earlier call.
+const clockTolerance = 60_000
+
+// rewind follows a step back of the clock. Keys keep the age that they had when the last one was
+// added. They would otherwise reject messages until the clock has caught up.
+func (w *Window) rewind(now int64) {
+	step := w.stamp - now
+	if step <= clockTolerance {
+		return
+	}
+	for i := range w.n {
+		w.at(i).at -= step
+	}
+	w.stamp = now
+}
+
 // age forgets what is too old or too much.
 func (w *Window) age(now int64) {
+	w.rewind(now)
 	for w.n > 0 && (len(w.seqs) > w.cfg.Size || w.old(w.at(0), now)) {
 		w.kill(0)
 		w.trim()

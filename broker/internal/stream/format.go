@@ -39,7 +39,7 @@ const (
 	Kafka
 )
 
-// Header describes a chunk. First and Timestamp never decrease within a stream.
+// Header describes a chunk. First never decreases within a stream, nor Timestamp within a segment.
 type Header struct {
 	Kind      Kind
 	Entries   uint16

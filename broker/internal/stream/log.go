@@ -61,7 +61,7 @@ type Log struct {
 	changed   map[Key]uint64 // tracked values of the open chunk
 	unsealed  []byte         // tracked values of the other chunks after sealed, as trailer fields
 	tracking                 // including uncommitted changes
-	pruneAt   int64          // Unix ms of the next expiry of producers
+	prunedAt  int64          // Unix ms of the last expiry of producers
 	blocks    []block        // all bytes from stored on
 	chunkHint int            // expected size of the next chunk
 
@@ -131,6 +131,7 @@ func (l *Log) AppendRouted(head, content []byte, filter string, now int64) {
 	if l.closed {
 		return
 	}
+	l.followClock(now)
 	size := len(head) + len(content)
 	buf := l.reserve(Routed, chunk.MessageHeader+size)
 	buf.B = append(append(binary.BigEndian.AppendUint32(buf.B, uint32(size)), head...), content...)
@@ -150,6 +151,7 @@ func (l *Log) AppendNative(publisher string, entries []chunk.Published, now int6
 	if l.closed {
 		return 0
 	}
+	l.followClock(now)
 	key, before := Key{Sequence, publisher}, l.appended.next
 	sequence, known := l.tracked[key]
 	track := func() {
@@ -322,7 +324,7 @@ func (l *Log) visible() []segment {
 		n--
 	}
 	first := 0
-	for l.isExpired(first, 0) {
+	for l.isExpired(first, false) {
 		first++
 	}
 	return l.segments[first:n]
@@ -332,6 +334,7 @@ func (l *Log) visible() []segment {
 type Stats struct {
 	First, Next uint64 // the offsets from First to Next-1 are stored
 	LastChunk   uint64 // first offset of the newest chunk
+	LastTime    int64  // Unix ms of the newest chunk
 	Segments    int
 	Bytes       int64
 	Tracked     int    // named publishers and consumers
@@ -344,7 +347,7 @@ func (l *Log) Stats() Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := &l.committed
-	s := Stats{First: e.next, Next: e.next, LastChunk: e.lastChunk, Tracked: len(l.tracked), Producers: len(l.producers)}
+	s := Stats{First: e.next, Next: e.next, LastChunk: e.lastChunk, LastTime: e.timestamp, Tracked: len(l.tracked), Producers: len(l.producers)}
 	if all := l.visible(); len(all) > 0 {
 		s.First, s.Segments, s.Bytes = all[0].first, len(all), e.at-all[0].base
 		s.Messages = s.Next - s.First - l.skipped

@@ -119,8 +119,8 @@ func (all producers) appendTo(dst []byte) []byte {
 
 // expireProducers requires l.mu.
 func (l *Log) expireProducers(now int64) {
-	if now >= l.pruneAt {
-		l.pruneAt = now + pruneInterval
+	if since := now - l.prunedAt; since >= pruneInterval || since < -ClockTolerance {
+		l.prunedAt = now
 		maps.DeleteFunc(l.producers, func(_ int64, p *producer) bool { return now-p.lastUsed > producerExpiry })
 	}
 }
@@ -138,6 +138,7 @@ func (l *Log) AppendKafka(b *kafka.Checked, now int64) (offset uint64, duplicate
 	if duplicate || e != nil {
 		return offset, duplicate, e
 	}
+	l.followClock(now)
 	buf := l.reserve(Kafka, len(b.Batch))
 	offset = l.appended.next
 	buf.B = append(buf.B, b.Batch...)

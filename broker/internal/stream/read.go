@@ -50,7 +50,7 @@ type Reader struct {
 
 	log     *Log
 	wake    func()
-	since   int64 // Unix ms
+	time    timeStart
 	located bool
 	file    scanner
 	pos     int64
@@ -71,8 +71,8 @@ func (l *Log) NewReader(start Start, wake func()) *Reader {
 	case FromOffset:
 		r.From = min(start.Value, r.From)
 	case FromTime:
-		if int64(start.Value) <= l.appended.timestamp {
-			r.From, r.since = 0, int64(start.Value)
+		if at, found := l.seekTime(int64(start.Value)); found {
+			r.From, r.time = 0, at
 		}
 	}
 	if r.From == l.appended.next {
@@ -109,7 +109,9 @@ func (r *Reader) NextSize() int {
 // Unread makes Next return its last chunk again.
 func (r *Reader) Unread() { r.pos -= r.chunk.size() }
 
-func (r *Reader) wants(end uint64, timestamp int64) bool { return end > r.From && timestamp >= r.since }
+func (r *Reader) wants(end uint64, timestamp int64) bool {
+	return end > r.From && r.time.reached(end, timestamp)
+}
 
 // Next returns the next chunk with messages, or nil at the end of the stream. It reads from disk. A
 // *Damage error reports a range that was skipped. After any other error, Next may be retried.
@@ -200,7 +202,7 @@ func (r *Reader) step() (bool, error) {
 // locate bisects the segment until the first wanted chunk is near.
 func (r *Reader) locate() error {
 	r.Passed = max(r.Passed, r.file.first)
-	for high := r.file.size; high-r.pos > readAhead && (r.From > r.file.first || r.since > r.file.after); {
+	for high := r.file.size; high-r.pos > readAhead && (r.From > r.file.first || r.time.since > r.file.after); {
 		middle := r.pos + (high-r.pos)/2
 		at, h, err := r.file.findHeader(middle)
 		if err != nil {

@@ -33,6 +33,14 @@ func (c *Chunk) recordTime() int64 {
 func (l *Log) BisectRecordTime(timestamp int64) (uint64, error) {
 	stats := l.Stats()
 	low, high := stats.First, stats.Next
+	l.mu.Lock()
+	if _, tracked := l.tracked[recordTimeKey]; !tracked { // chunk times rise only within a segment
+		if at, found := l.seekTime(timestamp); found {
+			high = min(high, at.end)
+			low = max(low, min(at.first, high))
+		}
+	}
+	l.mu.Unlock()
 	for low < high {
 		middle := low + (high-low)/2
 		end, highest, err := l.probe(middle)

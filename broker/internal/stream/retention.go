@@ -51,7 +51,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 		l.discard()
 		l.set.o.OnFlush()
 	}
-	for len(l.segments) > 0 && (gone || l.isExpired(0, now)) {
+	for aged := l.agedSegments(now); len(l.segments) > 0 && (gone || l.isExpired(0, aged > 0)); aged-- {
 		oldest := &l.segments[0]
 		if oldest.number <= l.created {
 			l.expired = append(l.expired, l.path(oldest))
@@ -66,14 +66,14 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 	return gone
 }
 
-// isExpired applies the limits to a segment. With now 0, only the size limit applies.
-func (l *Log) isExpired(i int, now int64) bool {
+// isExpired reports whether a segment can be removed, and is aged or beyond the size limit.
+func (l *Log) isExpired(i int, aged bool) bool {
 	if i+1 >= len(l.segments) || l.segments[i].number >= l.stateSegment {
 		return false
 	}
 	c, next := &l.config, &l.segments[i+1]
 	rest := l.committed.at - next.base
-	return rest > 0 && (c.MaxBytes >= 0 && rest >= c.MaxBytes || c.MaxAge > 0 && now-next.after > c.MaxAge)
+	return rest > 0 && (aged || c.MaxBytes >= 0 && rest >= c.MaxBytes)
 }
 
 // removeExpired syncs each removal, so that a crash leaves no gap in the series.
