@@ -19,7 +19,7 @@ type timeouts struct {
 	changed  atomic.Bool // one may be shorter than when channels were last looked at
 
 	// Guarded by upkeep.looking.
-	looked int64 // Unix ms of the last look
+	looked int64 // monotonic ms of the last look
 	open   []*Channel
 }
 
@@ -108,7 +108,7 @@ func (b *Broker) lookForLate(now int64) {
 const longHold = 1000
 
 // ackClock suspends a connection's acknowledgement timeouts while its frames are deferred. Times
-// are Unix ms. The reader writes all fields.
+// are monotonic ms. The reader writes all fields.
 type ackClock struct {
 	holding int64        // when the deferral began, or 0
 	before  int64        // timely before that
@@ -122,7 +122,7 @@ func (c *Conn) Holds(on bool) {
 	if on == (c.ackClock.holding != 0) {
 		return
 	}
-	now := c.b.opt.Now()
+	now := c.b.mono()
 	if on {
 		c.ackClock.holding, c.ackClock.before = now, c.ackClock.timely.Swap(math.MaxInt64)
 		return
@@ -191,7 +191,7 @@ func (ch *Channel) late(now int64) (l Late, found bool) {
 // the connection's reader, after Peer.Late, outside of a turn.
 func (ch *Channel) Late() (l Late, e *Error) {
 	b := ch.conn.b
-	l, found := ch.late(b.opt.Now())
+	l, found := ch.late(b.mono())
 	if !found {
 		return l, nil
 	}

@@ -187,7 +187,8 @@ type ConnInfo struct {
 	// Octets tells what went over the connection so far; nil: not known. Any goroutine.
 	Octets func() Octets
 	// Paused tells for which reasons publishes of the connection wait now, or it is not read, and when that last
-	// changed without an alarm, Unix ns, 0 for never; nil: not known. Any goroutine.
+	// changed without an alarm, Unix ns without steps of the wall clock, 0 for never;
+	// nil: not known. Any goroutine.
 	Paused func() (Reason, int64)
 
 	// Internal is a connection of the broker's own, which acts for a user of the management API. It

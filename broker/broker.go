@@ -83,8 +83,12 @@ type Options struct {
 	Log *slog.Logger // nil: discarded
 
 	tuning tuning
-	// Now is the clock, Unix ms; nil: the system's.
+	// Now is the wall clock, Unix ms; nil: the system's. It decides when data expires. It is called
+	// with locks held, and must not block.
 	Now func() int64
+	// MonotonicTimeouts measures timeouts with the system's monotonic clock even if Now is set.
+	// Without it they follow Now, so that a test can advance them.
+	MonotonicTimeouts bool
 
 	// OnParameter is called under the topology lock when a Parameter changes. It may be nil.
 	OnParameter func()
@@ -126,7 +130,8 @@ func (t *tuning) fill() {
 
 // Broker is one running broker. All methods are safe for any goroutine unless they say otherwise.
 type Broker struct {
-	opt    Options            // immutable
+	opt    Options // immutable
+	clocks func() (now, mono int64)
 	codecs [256]message.Codec // immutable
 	log    *slog.Logger       // immutable
 	store  *store.Store       // immutable
@@ -280,6 +285,7 @@ func prepare(o Options) *Broker {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
+	clocks := o.clocks()
 	if o.Now == nil {
 		o.Now = func() int64 { return time.Now().UnixMilli() }
 	}
@@ -295,13 +301,13 @@ func prepare(o Options) *Broker {
 	o.tuning.fill()
 	o.Rules.limit(&o.tuning)
 	b := &Broker{
-		opt: o, log: o.Log,
+		opt: o, log: o.Log, clocks: clocks,
 		routes: route.New[*Queue](),
 		users:  auth.NewStore(),
-		budget: flow.NewBudget(o.Now, o.OnGrowth),
 		census: census{channels: make(map[*Channel]struct{}), past: make(map[string]*protocolStats)},
 	}
 	b.topo = topology{b: b, nextID: 1, vhosts: map[string]*VHost{}, byID: map[uint64]*Queue{}, globals: map[string]json.RawMessage{}}
+	b.budget = flow.NewBudget(b.mono, o.OnGrowth)
 	b.routes.Now = o.Now
 	b.codecs[message.AMQP10] = amqp10.Codec{}
 	for enc, c := range o.Codecs {

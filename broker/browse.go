@@ -423,7 +423,7 @@ func (r heldRef) show(q *Queue) (m Browsed, there bool) {
 	s := ch.unacked.at(i)
 	m = look(&s.e)
 	m.Stage, m.ch = StageUnacked, ch
-	m.Holder = &Holder{Connection: &ch.conn.info, User: ch.conn.User(), Channel: ch.number, Tag: s.tag, At: s.at}
+	m.Holder = &Holder{Connection: &ch.conn.info, User: ch.conn.User(), Channel: ch.number, Tag: s.tag, At: s.at + q.b.wallOffset()}
 	if s.c != nil {
 		m.Holder.Consumer = s.c.Tag
 	}

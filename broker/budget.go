@@ -54,7 +54,7 @@ func (c *Conn) renewBudget() {
 	p, all := &c.paced, &c.b.pace
 	operations := p.operations
 	p.yielded, p.work, p.operations = p.work >= turnBudget, 0, 0
-	if operations > 0 && all.busy(c.b.opt.Now()) {
+	if operations > 0 && all.busy(c.b.mono()) {
 		if p.throttle == nil {
 			p.throttle = flow.NewThrottle(operationBurst)
 		}
@@ -115,7 +115,7 @@ const (
 
 // pace is the throttling state that connections share.
 type pace struct {
-	lastMessage        atomic.Int64 // Unix ms
+	lastMessage        atomic.Int64 // monotonic ms
 	throttled          atomic.Int64 // connections
 	logins, handshakes *flow.Throttle
 }
@@ -131,7 +131,7 @@ type paced struct {
 	hadMessages        bool
 	throttle           *flow.Throttle
 	timer              *time.Timer
-	lastOperation      atomic.Int64 // Unix ms
+	lastOperation      atomic.Int64 // monotonic ms
 	waits              atomic.Bool  // counted in Conn.kept
 }
 
@@ -143,7 +143,7 @@ func wallCost(cpu time.Duration) time.Duration {
 }
 
 func (b *Broker) throttle(t *flow.Throttle, cpu time.Duration) time.Duration {
-	if !b.pace.busy(b.opt.Now()) {
+	if !b.pace.busy(b.mono()) {
 		return 0
 	}
 	return t.Charge(wallCost(cpu))
@@ -164,7 +164,7 @@ func (c *Conn) costly() {
 		p.exempt--
 		return
 	}
-	now := c.begin().now
+	now := c.begin().mono
 	if p.operations++; p.operations == 1 {
 		p.began = time.Now()
 		p.lastOperation.Store(now)

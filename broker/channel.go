@@ -54,7 +54,7 @@ type Channel struct {
 	mode     Mode
 	shown    uint32                    // prefetch, as inspection shows it
 	traced   map[uint64]tracedDelivery // by tag; nil while there are none
-	lateFrom int64                     // Unix ms before which no delivery is late, as long as no timeout changes
+	lateFrom int64                     // monotonic ms before which no delivery is late, as long as no timeout changes
 	denied   denied                    // wait for room in limit, or below maxUnacked
 	byType   *TypeStats                // nil while it has used only classic queues; see types
 
@@ -353,7 +353,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 			// It was read back for this delivery: it is read again should it be requeued.
 			t.release(e)
 		}
-		ch.unacked.push(ch.nextTag, q, holder, e, t.now)
+		ch.unacked.push(ch.nextTag, q, holder, e, t.mono)
 		if c.NoAck {
 			*e = queue.Entry{}
 		}
@@ -362,7 +362,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		q.cursor.sent(d.Offset)
 	}
 	d.Msg, d.HasOffset = nil, false
-	ch.conn.flows(t.now)
+	ch.conn.flows(t.mono)
 	ch.stats.delivered(c.NoAck, uint64(len(c.pending)-settled), redelivered)
 	ch.stats.delivered(true, uint64(settled), 0)
 	if s := ch.typeStats(q); s != nil {
@@ -425,7 +425,7 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 	if q.deleted {
 		return false, refuse(NotFound, "no %s", queueName(name, c.vhost.name))
 	}
-	q.used.Store(t.now)
+	q.used.Store(t.mono)
 	var entry queue.Entry
 	if c.b.store.Replicated() { // a failover could undo an uncommitted publish
 		entry, ok, ch.headUncommitted = q.sm.GetCommitted(t.now, c.b.store.Committed(), &t.fx)
@@ -478,7 +478,7 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		if entry.Pos != 0 { // as in send
 			t.release(&entry)
 		}
-		ch.unacked.push(ch.nextTag, q, nil, &entry, t.now)
+		ch.unacked.push(ch.nextTag, q, nil, &entry, t.mono)
 		strays = q.id != 0
 	}
 	ch.stats.got(noAck, entry.Redelivered)

@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/compactsort"
+	"github.com/firemq/firemq/internal/monotonic"
 )
 
 // What a report of the broker's health needs to know beside the views.
@@ -119,13 +120,14 @@ type Holding struct {
 // takes the time of a look at each channel.
 func (b *Broker) HoldingSince(before int64) []Holding {
 	var list []Holding
+	offset := b.wallOffset()
 	for _, ch := range b.channels() {
 		ch.peer.Lock()
 		// The first slot is never a hole (see unacked.trim).
-		if ch.unacked.live > 0 && ch.unacked.at(0).at <= before {
+		if ch.unacked.live > 0 && ch.unacked.at(0).at+offset <= before {
 			s := ch.unacked.at(0)
 			h := Holding{
-				Holder: Holder{Connection: &ch.conn.info, User: ch.conn.User(), Channel: ch.number, Tag: s.tag, At: s.at},
+				Holder: Holder{Connection: &ch.conn.info, User: ch.conn.User(), Channel: ch.number, Tag: s.tag, At: s.at + offset},
 				VHost:  s.q.vhost, Queue: s.q.name, Unacked: ch.unacked.live, q: s.q, c: s.c,
 			}
 			if s.c != nil {
@@ -161,7 +163,7 @@ type Slowed struct {
 
 // Slowed lists the connections whose publishes have waited for at least so long, by name.
 func (b *Broker) Slowed(least time.Duration) (list []Slowed) {
-	now := time.Now().UnixNano()
+	now := monotonic.Nanos()
 	for _, c := range b.connections() {
 		if c.info.Paused == nil {
 			continue

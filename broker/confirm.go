@@ -318,7 +318,7 @@ const warmAhead = 4
 // pass serves everything registered once. What still waits registers again and is served after the next commit.
 func (c *completer) pass() {
 	t := &c.turn
-	t.now = c.b.opt.Now()
+	t.now, t.mono = c.b.clocks()
 	c.mu.Lock()
 	c.passing = true
 	queues, channels := c.queues, c.channels

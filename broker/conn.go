@@ -158,7 +158,7 @@ func (c *Conn) begin() *turn {
 	if c.turn == nil {
 		c.turn = c.b.newTurn()
 	} else if c.turn.now == 0 {
-		c.turn.now = c.b.opt.Now()
+		c.turn.now, c.turn.mono = c.b.clocks()
 	}
 	return c.turn
 }

@@ -73,7 +73,7 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 	case q.sm.HasExclusive(), a.Exclusive && (q.sm.Consumers() > 0 || q.own.Config.SingleActive):
 		e = refuse(ExclusiveUse, "%s in exclusive use", queueName(a.Queue, conn.vhost.name))
 	default:
-		q.used.Store(t.now)
+		q.used.Store(t.mono)
 		q.enrol(c)
 		q.sm.AddConsumer(&c.Consumer)
 		if a.Credited && a.Credit > 0 {
@@ -204,12 +204,12 @@ func (c *Consumer) remove(t *turn) {
 			q.stray(c.ch)
 		}
 		q.sm.RemoveConsumer(&c.Consumer)
-		q.used.Store(t.now)
+		q.used.Store(t.mono)
 		switch {
 		case !q.autoDelete || len(q.members) > 0:
 			q.dispatch(t)
 		case c.ch.conn.InHandover() && !q.exclusive:
-			q.vacate(t.now)
+			q.vacate(t.mono)
 			q.updateDemand()
 		default:
 			t.doomed = append(t.doomed, q)

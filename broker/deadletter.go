@@ -127,7 +127,7 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 	switch {
 	case err == nil:
 		if e.Death != 0 && q.retrying == 0 {
-			q.scheduleDeadLetterRetry(t.now) // the target accepts messages again
+			q.scheduleDeadLetterRetry(t.mono) // the target accepts messages again
 		}
 		q.remove(t, e, Removal(d.Reason))
 	case q.deleted:

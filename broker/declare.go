@@ -308,7 +308,7 @@ func (c *Conn) promiseAll() {
 
 // status answers a declare; it counts as a use of the queue.
 func (q *Queue) status(t *turn) QueueStatus {
-	q.used.Store(t.now)
+	q.used.Store(t.mono)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return QueueStatus{Name: q.name, Messages: q.ready(), Consumers: len(q.members)}
@@ -392,7 +392,7 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	q.mu.Unlock()
 
 	if v := b.topo.vhosts[q.vhost]; v != nil && v.queues[q.name] == q {
-		b.topo.deleteQueue(q, t.now)
+		b.topo.deleteQueue(q, t.mono)
 	}
 	b.topo.Unlock()
 

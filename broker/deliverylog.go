@@ -65,7 +65,7 @@ func (ch *Channel) logDeliveries(t *turn, q *Queue, entries []queue.Entry, get b
 func (ch *Channel) commitDeliveries(t *turn, q *Queue, held *store.Batch) {
 	if l := &q.mark.log; len(l.seqs) > 0 && !l.timerSet {
 		l.timerSet = true
-		q.b.timers.set(timerKey{q, deliveryLogDue}, t.now+deliveryLogMillis)
+		q.b.timers.set(timerKey{q, deliveryLogDue}, t.mono+deliveryLogMillis)
 	}
 	if held == nil {
 		return

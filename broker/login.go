@@ -149,7 +149,7 @@ func (b *Broker) Authenticate(name, password string, remote net.Addr) (*auth.Use
 var errLoginLimited = &Error{Kind: LoginLimited, Text: "login refused", Cause: "too many failed logins from this address"}
 
 func (b *Broker) authenticate(chain *auth.Chain, l auth.Login) (*auth.User, *Error) {
-	throttled := func() bool { return !l.Certified && b.attempts.Blocked(l.User, l.Remote, b.opt.Now()) }
+	throttled := func() bool { return !l.Certified && b.attempts.Blocked(l.User, l.Remote, b.mono()) }
 	token, blocked := chain.IsToken(l.Password), throttled()
 	if blocked && !token {
 		return nil, errLoginLimited
@@ -163,7 +163,7 @@ func (b *Broker) authenticate(chain *auth.Chain, l auth.Login) (*auth.User, *Err
 		return u, nil
 	}
 	if refusal.Guess {
-		b.attempts.FailedWith(l.User, l.Password, l.Remote, b.opt.Now())
+		b.attempts.FailedWith(l.User, l.Password, l.Remote, b.mono())
 	}
 	return nil, refuseLogin(LoginRefused, refusal)
 }

@@ -170,7 +170,7 @@ func (q *Queue) reconfigure(t *turn, e *effective) {
 		q.configureStream()
 	}
 	if changed {
-		q.used.Store(t.now) // its lease begins anew, as in RabbitMQ
+		q.used.Store(t.mono) // its lease begins anew, as in RabbitMQ
 		q.sm.Reconfigure(e.Config, t.now, &t.fx)
 		q.apply(t)
 		q.dispatch(t)

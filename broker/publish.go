@@ -114,7 +114,7 @@ func (ch *Channel) flush() {
 		return
 	}
 	t := ch.conn.begin()
-	ch.conn.carried(len(ch.pubs), t.now)
+	ch.conn.carried(len(ch.pubs), t.mono)
 	if ch.conn.vhost.traced.Load() {
 		ch.tapIn(t, ch.pubs)
 	}

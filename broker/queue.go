@@ -97,7 +97,7 @@ type Queue struct {
 	// Unix ms, or 0; guarded by mu.
 	vacantUntil int64
 
-	used atomic.Int64 // Unix ms of the last declare, get or consumer (x-expires)
+	used atomic.Int64 // monotonic ms of the last declare, get or consumer (x-expires)
 }
 
 // warmLines is how many cache lines of a queue a message needs.
@@ -158,7 +158,7 @@ func (q *Queue) dispatch(t *turn) {
 		q.await(committed)
 	}
 	if q.quorum {
-		q.watchMark(t.now)
+		q.watchMark(t.mono)
 	}
 	if held := q.sm.Resident(); held > accountStep || held > q.b.opt.tuning.queueResident || q.resident != 0 {
 		q.page(t)

@@ -40,7 +40,7 @@ func (q *Queue) unsealMark(t *turn) {
 	if m := q.mark; m.Sealed {
 		m.Sealed, m.active = false, true
 		m.unsealed = q.b.store.AppendMark(q.id, m.Mark)
-		q.watchMark(t.now)
+		q.watchMark(t.mono)
 	}
 }
 

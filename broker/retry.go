@@ -67,7 +67,7 @@ func (q *Queue) loadForDelivery(t *turn, c *Consumer, e *queue.Entry) bool {
 	}
 	q.refund(t, c, e)
 	if q.removeIfCorrupt(t, e, err) {
-		q.b.timers.setEarlier(timerKey{q, readRetry}, t.now) // c has room for another message
+		q.b.timers.setEarlier(timerKey{q, readRetry}, t.mono) // c has room for another message
 		return false
 	}
 	q.sm.Return(*e)
@@ -79,7 +79,7 @@ func (q *Queue) loadForDelivery(t *turn, c *Consumer, e *queue.Entry) bool {
 	}
 	f.ReadError, f.ReadSeq, f.readBackoff = err, e.Seq, true
 	q.sm.Pause(true)
-	q.b.timers.setEarlier(timerKey{q, readRetry}, t.now+readRetryMillis)
+	q.b.timers.setEarlier(timerKey{q, readRetry}, t.mono+readRetryMillis)
 	return false
 }
 
@@ -135,7 +135,7 @@ func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	}
 	q.fault().DeadLetterError = cause
 	q.page(t)
-	q.scheduleDeadLetterRetry(t.now + deadLetterRetryMillis)
+	q.scheduleDeadLetterRetry(t.mono + deadLetterRetryMillis)
 }
 
 // deadLetterMustWait reports whether e would overtake a dead letter that waits for disk space.
@@ -175,5 +175,5 @@ func (q *Queue) retryDeadLetters(t *turn) {
 		q.retrying = len(t.fx.Dead)
 		q.apply(t)
 	}
-	q.scheduleDeadLetterRetry(t.now + deadLetterRetryMillis)
+	q.scheduleDeadLetterRetry(t.mono + deadLetterRetryMillis)
 }

@@ -220,7 +220,7 @@ func (ch *Channel) finish(now int) {
 	}
 	t := c.begin()
 	c.account.Acked()
-	c.carried(len(s.list), t.now)
+	c.carried(len(s.list), t.mono)
 	c.charge(len(s.list) + len(s.whole)*settleNow)
 	ch.applySettlements(t, s, now)
 }

@@ -350,7 +350,7 @@ func (ch *Channel) concluded(t *turn, s *slot, verb Verb, requeue bool) {
 	}
 	t.b.tracedDeliveries.Add(-1)
 	t.span(&Span{
-		Trace: f.trace, ID: newSpanID(), Parent: f.id, State: f.state, Step: StepSettle, Start: s.at * 1e6,
+		Trace: f.trace, ID: newSpanID(), Parent: f.id, State: f.state, Step: StepSettle, Start: (s.at + t.now - t.mono) * 1e6,
 		VHost: s.q.vhost, Queue: s.q.tracedName(), Client: ch.conn.info.Name, Tag: s.tag, Verb: verb, Requeue: requeue,
 	})
 }

@@ -161,7 +161,7 @@ func (p *StreamPublisher) Publish(entries []chunk.Published, seq uint64) *Error 
 	stats.PublishConfirm, stats.Routed = stats.Publish, stats.Publish
 	ch.fresh.Add(&stats)
 	ch.grown += int64(stats.Bytes) + 16*int64(len(entries)) // the session keeps each ID
-	ch.conn.carried(len(entries), t.now)
+	ch.conn.carried(len(entries), t.mono)
 	ch.peer.Lock()
 	ch.pledge(pledge{to: seq, pos: pos})
 	ch.peer.Unlock()

@@ -103,3 +103,12 @@ func (q *Queue) StreamPublishers() (list []StreamPublisherView) {
 	})
 	return list
 }
+
+// StreamFutureTime returns the Unix ms of a stream's newest message if that is well ahead of the
+// clock, or else 0. q must be a stream.
+func (q *Queue) StreamFutureTime() int64 {
+	if last := q.stream.log.Stats().LastTime; last-q.b.Now() > stream.ClockTolerance {
+		return last
+	}
+	return 0
+}

@@ -10,18 +10,19 @@ import (
 
 // timers wakes queues whose head message expires, and deletes queues whose x-expires lease ran
 // out. It is one goroutine and one timer for the broker; a queue has at most one
-// entry of each kind.
+// entry of each kind. Entries of the kind headExpiry have wall-clock times, and all others
+// monotonic ones.
 type timers struct {
 	b    *Broker
 	wake chan struct{} // holds one token: the earliest entry changed
 	quit chan struct{}
 	over chan struct{}
 
-	mu    sync.Mutex // a leaf
-	heap  timerHeap  // guarded by mu
-	items map[timerKey]*timerItem
+	mu         sync.Mutex // a leaf
+	wall, mono timerHeap  // guarded by mu
+	items      map[timerKey]*timerItem
 
-	vacantExchanges map[vacantExchange]int64 // deadlines in Unix ms; guarded by Broker.topo
+	vacantExchanges map[vacantExchange]int64 // monotonic deadlines; guarded by Broker.topo
 }
 
 type timerKind uint8
@@ -45,7 +46,7 @@ type timerKey struct {
 
 type timerItem struct {
 	timerKey
-	at int64 // Unix ms
+	at int64 // ms
 	i  int   // place in the heap
 }
 
@@ -67,7 +68,7 @@ func (t *timers) stop() {
 func (t *timers) expiry(q *Queue, at int64) { t.set(timerKey{q, headExpiry}, at) }
 
 // lease asks for q's idle time to be looked at in ms from now.
-func (t *timers) lease(q *Queue, ms int64) { t.set(timerKey{q, idleLease}, t.b.opt.Now()+ms) }
+func (t *timers) lease(q *Queue, ms int64) { t.set(timerKey{q, idleLease}, t.b.mono()+ms) }
 
 // forget drops what is set for q.
 func (t *timers) forget(q *Queue) {
@@ -75,10 +76,17 @@ func (t *timers) forget(q *Queue) {
 	defer t.mu.Unlock()
 	for kind := range timerKinds {
 		if it := t.items[timerKey{q, kind}]; it != nil {
-			heap.Remove(&t.heap, it.i)
+			heap.Remove(t.heapOf(kind), it.i)
 			delete(t.items, it.timerKey)
 		}
 	}
+}
+
+func (t *timers) heapOf(kind timerKind) *timerHeap {
+	if kind == headExpiry {
+		return &t.wall
+	}
+	return &t.mono
 }
 
 func (t *timers) set(k timerKey, at int64) { t.schedule(k, at, true) }
@@ -88,17 +96,17 @@ func (t *timers) setEarlier(k timerKey, at int64) { t.schedule(k, at, false) }
 
 func (t *timers) schedule(k timerKey, at int64, postpone bool) {
 	t.mu.Lock()
-	it := t.items[k]
+	it, h := t.items[k], t.heapOf(k.kind)
 	switch {
 	case it == nil:
 		it = &timerItem{timerKey: k, at: at}
 		t.items[k] = it
-		heap.Push(&t.heap, it)
+		heap.Push(h, it)
 	case at < it.at, at > it.at && postpone:
 		it.at = at
-		heap.Fix(&t.heap, it.i)
+		heap.Fix(h, it.i)
 	}
-	first := t.heap[0] == it
+	first := (*h)[0] == it
 	t.mu.Unlock()
 	if first {
 		select {
@@ -112,16 +120,37 @@ func (t *timers) schedule(k timerKey, at int64, postpone bool) {
 // forward comes so much late at most.
 const timerLook = 10 * time.Second
 
+// next returns the heap whose first entry is due first, and the ms until then. It returns nil if
+// there is no entry. t.mu is held.
+func (t *timers) next(now, mono int64) (h *timerHeap, left int64) {
+	if len(t.wall) > 0 {
+		h, left = &t.wall, t.wall[0].at-now
+	}
+	if len(t.mono) > 0 && (h == nil || t.mono[0].at-mono < left) {
+		h, left = &t.mono, t.mono[0].at-mono
+	}
+	return h, left
+}
+
 func (t *timers) run() {
 	defer close(t.over)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+	var previous int64
 	for {
 		wait := time.Hour
 		t.mu.Lock()
-		if len(t.heap) > 0 {
-			left := min(t.heap[0].at-t.b.opt.Now(), timerLook.Milliseconds())
-			wait = time.Duration(left) * time.Millisecond
+		now, mono := t.b.clocks()
+		if previous-now > timerLook.Milliseconds() {
+			// Overdue work is set for the time at which it was found. After a step back, each queue
+			// therefore sets its timer again. A common upper bound keeps the heap's order.
+			for _, it := range t.wall {
+				it.at = min(it.at, now)
+			}
+		}
+		previous = now
+		if h, left := t.next(now, mono); h != nil {
+			wait = time.Duration(min(left, timerLook.Milliseconds())) * time.Millisecond
 		}
 		t.mu.Unlock()
 		if wait > 0 {
@@ -153,11 +182,12 @@ func (t *timers) fire() {
 	defer turn.free()
 	for n := 0; n < fireBatch && len(turn.dead) < deadBatch; n++ {
 		t.mu.Lock()
-		if len(t.heap) == 0 || t.heap[0].at > turn.now {
+		h, left := t.next(turn.now, turn.mono)
+		if h == nil || left > 0 {
 			t.mu.Unlock()
 			return
 		}
-		it := heap.Pop(&t.heap).(*timerItem)
+		it := heap.Pop(h).(*timerItem)
 		delete(t.items, it.timerKey)
 		t.mu.Unlock()
 		switch it.kind {
@@ -176,7 +206,7 @@ func (t *timers) fire() {
 		case queueVacancy:
 			it.q.endVacancy(turn)
 		case exchangeVacancy:
-			t.b.endExchangeVacancies(turn.now)
+			t.b.endExchangeVacancies(turn.mono)
 		}
 	}
 }
@@ -219,9 +249,9 @@ func (t *timers) idle(q *Queue, turn *turn) {
 	}
 	q.mu.Lock()
 	if len(q.members) > 0 {
-		q.used.Store(turn.now)
+		q.used.Store(turn.mono)
 	}
-	left := q.used.Load() + ms - turn.now
+	left := q.used.Load() + ms - turn.mono
 	deleted := q.deleted
 	q.mu.Unlock()
 	if deleted {
@@ -231,7 +261,7 @@ func (t *timers) idle(q *Queue, turn *turn) {
 		t.lease(q, left)
 		return
 	}
-	t.b.deleteQueue(q, turn, func() bool { return len(q.members) == 0 && q.used.Load()+ms <= turn.now })
+	t.b.deleteQueue(q, turn, func() bool { return len(q.members) == 0 && q.used.Load()+ms <= turn.mono })
 }
 
 // timerHeap orders entries by time (container/heap).

@@ -278,7 +278,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 		q.quorum, q.mark = true, new(deliveryMark)
 	}
 	q.rewindow(s.Dedup, b.opt.Now())
-	q.used.Store(b.opt.Now())
+	q.used.Store(b.mono())
 	q.kept = int64(q.args.Memory())
 	t.arguments.Add(q.kept)
 	v.queues[q.name] = q

@@ -15,8 +15,9 @@ import (
 // after every queue lock is given back: settlements for the journal, dead letters, and outboxes
 // to flush. It belongs to one goroutine and is reused.
 type turn struct {
-	b   *Broker
-	now int64 // Unix ms at the turn's start
+	b    *Broker
+	now  int64 // Unix ms at the turn's start
+	mono int64 // the monotonic clock at the same moment
 
 	fx        queue.Effects
 	dirty     []Peer      // outboxes this turn staged into first
@@ -100,7 +101,8 @@ var turns = sync.Pool{New: func() any { return new(turn) }}
 // newTurn lends a turn to a goroutine that has none of its own.
 func (b *Broker) newTurn() *turn {
 	t := turns.Get().(*turn)
-	t.b, t.now, t.fedBacklog = b, b.opt.Now(), false
+	t.b, t.fedBacklog = b, false
+	t.now, t.mono = b.clocks()
 	return t
 }
 

@@ -262,7 +262,7 @@ func (ch *Channel) beginCommit() txCommit {
 	if settled > 0 {
 		conn.account.Acked()
 	}
-	conn.carried(len(pubs)+settled, conn.begin().now)
+	conn.carried(len(pubs)+settled, conn.begin().mono)
 	return txCommit{ch: ch, pubs: pubs}
 }
 
@@ -324,7 +324,8 @@ func (c *txCommit) apply(t *turn, background bool) {
 			// Nothing depends on the record yet, so deliveries and overflow need not pile up.
 			t.batch = nil
 			t.end()
-			t.batch, t.now = batch, t.b.opt.Now()
+			t.batch = batch
+			t.now, t.mono = t.b.clocks()
 		}
 	}
 	arrangeTx(settled.list)

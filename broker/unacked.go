@@ -14,7 +14,7 @@ type slot struct {
 	q   *Queue // nil once settled
 	c   *Consumer
 	e   queue.Entry
-	at  int64 // Unix ms of the delivery
+	at  int64 // monotonic ms of the delivery
 }
 
 // unacked holds a channel's outstanding deliveries in tag order. Tags are mostly dense, so a tag's

@@ -99,7 +99,7 @@ func (u *upkeep) lookOut() {
 func (u *upkeep) look() {
 	u.looking.Lock()
 	defer u.looking.Unlock()
-	u.b.lookForLate(u.b.opt.Now())
+	u.b.lookForLate(u.b.mono())
 }
 
 func (u *upkeep) run() {

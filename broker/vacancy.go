@@ -27,7 +27,7 @@ func (q *Queue) vacate(now int64) {
 }
 
 func (q *Queue) endVacancy(t *turn) {
-	q.b.deleteQueue(q, t, func() bool { return q.vacantUntil != 0 && q.vacantUntil <= t.now })
+	q.b.deleteQueue(q, t, func() bool { return q.vacantUntil != 0 && q.vacantUntil <= t.mono })
 }
 
 // deleteQueue removes q from the topology. The exchanges that an exclusive queue of a connection
@@ -150,7 +150,7 @@ func (b *Broker) RestoreHandoverState(state []byte) error {
 
 // restoreVacancy creates only transient objects. The journal alone decides which durable ones exist.
 func (t *topology) restoreVacancy(c *change, vacant bool) error {
-	v, now := t.vhosts[c.VHost], t.b.opt.Now()
+	v, now := t.vhosts[c.VHost], t.b.mono()
 	if v == nil {
 		return errNoVHost
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/compactsort"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/route"
 )
 
@@ -367,7 +368,7 @@ const (
 // flowShown is how long a connection that was slowed is shown as such, as RabbitMQ does.
 const flowShown = 5 * time.Second
 
-// state tells what keeps the connection from publishing, at a time in Unix ns.
+// state tells what keeps the connection from publishing, at a time from monotonic.Nanos.
 func (c *Conn) state(now int64) ConnState {
 	var paused Reason
 	var last int64
@@ -430,7 +431,7 @@ func (b *Broker) EachConnection() iter.Seq[*ConnView] {
 			channels[ch.conn]++
 		}
 		b.census.mu.Unlock()
-		now := time.Now().UnixNano()
+		now := monotonic.Nanos()
 		var v ConnView
 		for _, c := range conns {
 			v = ConnView{ConnInfo: &c.info, User: c.User(), Since: c.since, Channels: channels[c], State: c.state(now)}

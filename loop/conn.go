@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -71,7 +72,7 @@ type Conn struct {
 	group  uint64        // see SetGroup
 
 	got, wrote          atomic.Bool  // since the last tick
-	lastRead, lastWrite atomic.Int64 // Unix ns, written by the ticker
+	lastRead, lastWrite atomic.Int64 // monotonic.Nanos, written by the ticker
 
 	received, reads atomic.Uint64 // written by the reader
 
@@ -90,7 +91,7 @@ type Conn struct {
 	little  bool     // see ReadLittle
 	blocked bool     // its turn is suspended in Wait
 	tasks   []func() // for the reader; what Do is called with before they run is bounded by the callers
-	linger  int64    // when CloseAfterFlush was called, Unix ns; 0: it was not
+	linger  int64    // when CloseAfterFlush was called, monotonic.Nanos; 0: it was not
 	aborted bool     // err is the reason
 	err     error
 	gone    bool // the transport must not be called any more
@@ -114,7 +115,7 @@ func (c *Conn) init(s *Server, tr transport, nc net.Conn) {
 	c.callbacks.Store(notOpen)
 	c.out.grow = minBlock
 	c.out.writable.Store(true)
-	now := time.Now().UnixNano()
+	now := monotonic.Nanos()
 	c.lastRead.Store(now)
 	c.lastWrite.Store(now)
 }
@@ -358,7 +359,7 @@ func (c *Conn) CloseAfterFlush() {
 		c.ctl.Unlock()
 		return
 	}
-	c.linger = time.Now().UnixNano()
+	c.linger = monotonic.Nanos()
 	c.setRate()
 	c.ctl.Unlock()
 	c.out.mu.Lock()
@@ -518,11 +519,11 @@ func (c *Conn) LocalAddr() net.Addr { return c.local }
 // RemoteAddr is the peer's address. Any goroutine.
 func (c *Conn) RemoteAddr() net.Addr { return c.remote }
 
-// LastRead is when the last byte came, in Unix ns: at most a tick later than it was, and earlier at most by what a tick
-// takes for all connections. Any goroutine.
+// LastRead is when the last byte came, on the clock of OnTick: at most a tick later than it was, and earlier at most by
+// what a tick takes for all connections. Any goroutine.
 func (c *Conn) LastRead() int64 {
 	if c.got.Load() {
-		return time.Now().UnixNano()
+		return monotonic.Nanos()
 	}
 	return c.lastRead.Load()
 }
@@ -530,7 +531,7 @@ func (c *Conn) LastRead() int64 {
 // LastWrite is when the kernel took the last byte, as exact as LastRead. Any goroutine.
 func (c *Conn) LastWrite() int64 {
 	if c.wrote.Load() {
-		return time.Now().UnixNano()
+		return monotonic.Nanos()
 	}
 	return c.lastWrite.Load()
 }

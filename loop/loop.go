@@ -32,6 +32,7 @@ type Session interface {
 	OnData(b []byte) (n, want int)
 	// OnTick comes about once a second with the time in Unix ns, from any goroutine, concurrently
 	// with OnData: for heartbeats and timeouts. It must not block.
+	// The time is monotonic: it ignores steps of the wall clock since the start of the process.
 	OnTick(now int64)
 	// OnDrained says that the backlog fell below the low-water mark after it had reached the high
 	// one. Any goroutine, no lock held; it must not block.

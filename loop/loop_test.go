@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/pool"
 	"github.com/firemq/firemq/session"
 )
@@ -409,7 +410,7 @@ func TestTickThatComesLate(t *testing.T) {
 		wait(t, conns, "the second connection")
 		wait(t, held, "tick of the second connection")
 		<-time.After(20 * opt.Tick) // the next one waits for the ticker
-		before := time.Now().UnixNano()
+		before := monotonic.Nanos()
 		nc.Write([]byte("x"))
 		wait(t, got, "byte")
 		close(release)

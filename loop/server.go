@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/internal/procs"
 )
 
@@ -354,7 +355,7 @@ func (s *Server) tick() {
 			conns = append(conns, s.conns...)
 			s.mu.Unlock()
 			// Not the tick's own time: on a busy machine it may be long ago, and so would be what came meanwhile.
-			now := time.Now().UnixNano()
+			now := monotonic.Nanos()
 			for _, c := range conns {
 				c.tick(now)
 			}

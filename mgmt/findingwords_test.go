@@ -136,6 +136,8 @@ var findings = map[string]words{
 		`Its federation-upstream 'east' matches no upstream in the vhost\.`, setUpstream},
 	"federation-upstream-missing 2": {api.Warning, "policy", `The policy federates from an upstream that is not defined\.`,
 		`Its upstream set 'regions' lists the upstream 'east', which does not exist\.`, setUpstream},
+	"stream-time-in-future": {api.Warning, "queue", `The stream's newest message is dated in the future\.`, `It was stored at \S+Z\. .+`,
+		"Check the system clock. If it is correct, publish a message to the stream, so that max-age and starts by time work again."},
 	"stream-consumer-stalled": {api.Warning, "queue", `A stream consumer has not advanced for .+`,
 		`Consumer 'analytics', user guest, on connection .+, is at offset 1 and lags by 499 messages\. It has reached its prefetch limit, .+`,
 		"Check whether the client is hung. It must acknowledge messages or grant credit to receive more."},

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/compactsort"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -211,7 +212,7 @@ func (d *doctor) exchange(x *broker.ExchangeView) {
 				"Declare that exchange and bind a queue to it, or correct the exchange's argument or policy.")
 		}
 	}
-	in, out, window := d.s.sampler.Routed(x.Stats, d.now.UnixMilli())
+	in, out, window := d.s.sampler.Routed(x.Stats, monotonic.MillisAt(d.now))
 	if in > 0 && out == 0 && window >= d.patience/2 && x.Name != broker.TraceExchange {
 		found(api.Note, "nothing-routed", "No message published to this exchange reaches a queue.",
 			fmt.Sprintf("%s in %s, and no binding matched.", count(int(in), "message was published", "messages were published"), lasted(window)),
@@ -225,6 +226,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	}
 	reportQueueFaults(q.Faults(), v, found)
 	if v.Stream != nil { // a stream keeps its messages, and drops the oldest, by design
+		d.streamTime(q, found)
 		d.streamConsumers(q, found)
 		return
 	}
@@ -252,7 +254,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 			fmt.Sprintf("It holds %s, and x-overflow is drop-head.", count(v.Ready, "message", "messages")),
 			"To avoid message loss, add consumers, raise the limit, or set x-overflow to reject-publish.")
 	}
-	by, window := d.s.sampler.Change(q, v, d.now.UnixMilli())
+	by, window := d.s.sampler.Change(q, v, monotonic.MillisAt(d.now))
 	if left := by.Published - by.Grown; left <= 0 && by.Redelivered >= int64(againAndAgain+2*(v.Ready+v.Unacked)) && window >= d.patience/2 {
 		found(api.Warning, "redelivered-without-end", "Messages are redelivered repeatedly, and none leaves the queue.",
 			fmt.Sprintf("In %s, %d redeliveries occurred and no message was settled. Consumers requeue the messages or disconnect before acknowledging.", lasted(window), by.Redelivered),

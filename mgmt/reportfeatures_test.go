@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -180,4 +181,23 @@ func TestFindingsOfCertificates(t *testing.T) {
 	}
 	c.NotBefore = end.Add(-day)
 	s.wantHealthy(t, "a short-lived certificate that is due for renewal", end.Add(-day/3))
+}
+
+func TestFindingOfStreamInTheFuture(t *testing.T) {
+	var ahead atomic.Int64
+	o, _ := disk(t)
+	o.Now = func() int64 { return time.Now().UnixMilli() + ahead.Load() }
+	s, b := watchedBroker(t, o)
+	ahead.Store(time.Hour.Milliseconds())
+	p := newClient(t, b)
+	args := table.Table{{Name: "x-queue-type", Value: table.StringValue("stream")}}
+	if _, e := p.c.DeclareQueue(&broker.QueueDeclare{Name: "events", Durable: true, Args: args}); e != nil {
+		t.Fatal(e)
+	}
+	p.publish("events", 1)
+	stream, _ := b.Queue("/", "events")
+	await(t, "the message is stored", func() bool { return stream.Counts().Ready == 1 })
+	s.wantHealthy(t, "a stream that agrees with the broker's clock", time.Now())
+	ahead.Store(0)
+	CheckFinding(t, s.report([]string{"/"}, patience, time.Now()), "stream-time-in-future", "events")
 }

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/compactsort"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -18,6 +20,15 @@ const (
 	lagShare     = 6
 )
 
+// streamTime reports a stream whose newest message is dated in the future.
+func (d *doctor) streamTime(stream *broker.Queue, found func(severity, code, summary, cause, action string)) {
+	if last := stream.StreamFutureTime(); last != 0 {
+		found(api.Warning, "stream-time-in-future", "The stream's newest message is dated in the future.",
+			fmt.Sprintf("It was stored at %s. The clock was ahead then, or is behind now.", time.UnixMilli(last).UTC().Format(time.RFC3339)),
+			"Check the system clock. If it is correct, publish a message to the stream, so that max-age and starts by time work again.")
+	}
+}
+
 // streamConsumers reports the consumers of a stream that have stopped or are falling behind. A
 // consumer that replays old messages and gains on the publishers is healthy.
 func (d *doctor) streamConsumers(stream *broker.Queue, found func(severity, code, summary, cause, action string)) {
@@ -26,7 +37,7 @@ func (d *doctor) streamConsumers(stream *broker.Queue, found func(severity, code
 		return cmp.Or(cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Name, b.Name))
 	})
 	for _, p := range list {
-		trend, behind := d.s.sampler.LagTrend(&p, d.now.UnixMilli())
+		trend, behind := d.s.sampler.LagTrend(&p, monotonic.MillisAt(d.now))
 		if !behind {
 			continue
 		}

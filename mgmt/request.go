@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/valyala/fasthttp"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -261,7 +261,7 @@ const maxAge = 1 << 31
 
 // rates reads the windows of the query.
 func (r *request) rates() (*stats.View, error) {
-	v := &stats.View{Sampler: r.s.sampler, Now: time.Now().UnixMilli()}
+	v := &stats.View{Sampler: r.s.sampler, Now: monotonic.Millis()}
 	for prefix, w := range map[string]*stats.Window{"lengths": &v.Lengths, "msg_rates": &v.Messages, "data_rates": &v.Bytes} {
 		age, e1 := strconv.Atoi(r.query(prefix + "_age"))
 		incr, e2 := strconv.Atoi(r.query(prefix + "_incr"))

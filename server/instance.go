@@ -32,6 +32,8 @@ type instance struct {
 
 func (s *Server) brokerOptions() broker.Options {
 	o := broker.Options{
+		MonotonicTimeouts: true,
+
 		Node: s.nodeName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
 		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,
 		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke, Login: s.login, Audit: s.part(auditModule),

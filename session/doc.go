@@ -48,6 +48,7 @@ type Outbox interface {
 	LocalAddr() net.Addr
 	RemoteAddr() net.Addr
 	// LastRead and LastWrite are coarse clocks: Unix nanoseconds of the last byte received or sent.
+	// Like the time of a tick, they ignore steps of the wall clock since the start of the process.
 	LastRead() int64
 	LastWrite() int64
 }

@@ -3,7 +3,8 @@ package session
 import (
 	"math/bits"
 	"sync/atomic"
-	"time"
+
+	"github.com/firemq/firemq/internal/monotonic"
 )
 
 // Reasons of sessions to pause reading, beside the broker's, which have the lower 16 bits.
@@ -30,7 +31,7 @@ type Reading struct {
 	pauses  *Pauses
 	reasons atomic.Uint32
 	care    atomic.Bool  // see Careful
-	last    atomic.Int64 // Unix ns when it was last paused or resumed without an alarm; 0: never
+	last    atomic.Int64 // monotonic.Nanos when it was last paused or resumed without an alarm; 0: never
 	freed   atomic.Bool
 }
 
@@ -101,7 +102,7 @@ func (r *Reading) Stops() uint32 { return r.reasons.Load() &^ r.soft }
 
 func (r *Reading) slowed(reasons uint32) {
 	if reasons&^r.alarms != 0 {
-		r.last.Store(time.Now().UnixNano())
+		r.last.Store(monotonic.Nanos())
 	}
 }
 
@@ -114,5 +115,6 @@ func (r *Reading) Free() {
 // Reasons are all that there are now.
 func (r *Reading) Reasons() uint32 { return r.reasons.Load() }
 
-// Last is when reading was last paused or resumed without an alarm, in Unix ns; 0: never.
+// Last is when reading was last paused or resumed without an alarm, in Unix ns without steps of the
+// wall clock; 0: never.
 func (r *Reading) Last() int64 { return r.last.Load() }

@@ -24,7 +24,7 @@ const (
 type Attempts struct {
 	mu   sync.Mutex
 	seed maphash.Seed
-	debt map[origin]int64 // Unix ms when all wrong passwords are forgotten; guarded by mu
+	debt map[origin]int64 // ms when all wrong passwords are forgotten; guarded by mu
 
 	disabled bool               // guarded by mu
 	tried    map[guess]struct{} // wrong passwords that were counted; guarded by mu
@@ -50,7 +50,7 @@ type origin struct {
 }
 
 // Blocked says whether the next attempt with that name from there is refused unseen, right or wrong. now is in
-// Unix ms.
+// ms, on a clock that does not step.
 func (a *Attempts) Blocked(name string, from net.Addr, now int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -41,12 +41,12 @@ const Unlimited = math.MaxInt64 / 2
 
 // Budget is the memory account of one broker. All amounts are bytes.
 type Budget struct {
-	now      func() int64 // Unix ms
+	now      func() int64 // monotonic ms
 	resample func()
 
 	alarm    atomic.Uint32
 	epoch    atomic.Uint64 // counts alarms
-	graceEnd atomic.Int64  // Unix ms until which publishes count as in flight
+	graceEnd atomic.Int64  // monotonic ms until which publishes count as in flight
 
 	credit atomic.Int64
 	bulk   atomic.Int64 // accounts that have filled a read

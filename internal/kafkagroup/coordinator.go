@@ -101,7 +101,7 @@ func (h *Hub) sweep() {
 			delete(h.vhosts, state)
 			continue
 		}
-		c.sweep(time.Now())
+		c.sweep(h.broker.Now(), time.Now())
 	}
 	h.timer.Reset(sweepInterval)
 }
@@ -128,7 +128,8 @@ func (c *Coordinator) close() {
 }
 
 // sweep removes the offsets of deleted streams, and the groups that have nothing left to keep.
-func (c *Coordinator) sweep(now time.Time) {
+// Offsets expire only if both clocks agree, so that a step forward does not delete them.
+func (c *Coordinator) sweep(now int64, mono time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.groups {
@@ -142,7 +143,7 @@ func (c *Coordinator) sweep(now time.Time) {
 		}
 		if len(g.offsets) == 0 {
 			c.remove(g)
-		} else if now.Sub(g.lastUsed) > retention {
+		} else if now-g.lastUsed > retention.Milliseconds() && mono.Sub(g.usedAt) > retention {
 			c.hub.log.Info("offsets of an unused consumer group expired", "group", g.id, "vhost", c.vhost)
 			c.remove(g)
 		}
@@ -156,7 +157,8 @@ func validID(id string) bool { return id != "" && utf8.ValidString(id) }
 
 func (c *Coordinator) create(id string) *group {
 	if c.groups[id] == nil {
-		g := &group{c: c, id: id, state: Empty, lastUsed: time.Now()}
+		g := &group{c: c, id: id, state: Empty}
+		g.touch()
 		g.invited, g.offsets = map[string]time.Time{}, map[Partition]*offset{}
 		c.groups[id] = g
 		g.account(objectMemory + len(id))

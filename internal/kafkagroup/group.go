@@ -34,7 +34,8 @@ type group struct {
 	invited      map[string]time.Time // deadlines of the member IDs that have not been used yet
 	deadline     time.Time            // of the current step of a rebalance
 	notBefore    time.Time            // end of the initial delay
-	lastUsed     time.Time            // last commit or change of members
+	lastUsed     int64                // Unix ms of the last commit or change of members
+	usedAt       time.Time            // the same on the monotonic clock; zero if that was before a restart
 	timer        *time.Timer
 	record       broker.RecordID
 	memory       int
@@ -92,6 +93,8 @@ type member struct {
 }
 
 func millis(n int32) time.Duration { return time.Duration(n) * time.Millisecond }
+
+func (g *group) touch() { g.lastUsed, g.usedAt = g.c.hub.broker.Now(), time.Now() }
 
 func (m *member) keepAlive() { m.expires = time.Now().Add(millis(m.SessionMillis)) }
 
@@ -287,7 +290,7 @@ func (g *group) completeJoin() {
 		return
 	}
 	g.generation++
-	g.lastUsed = time.Now()
+	g.touch()
 	if joined == nil {
 		g.state, g.protocol = Empty, ""
 		g.save()

@@ -292,19 +292,22 @@ func TestStalledMembersAreRemoved(t *testing.T) {
 
 func TestOffsetsExpire(t *testing.T) {
 	play(t, onDisk, func(s *scene) {
+		sweepIn := func(d time.Duration) { s.sweep(time.Now().Add(d).UnixMilli(), time.Now().Add(d)) }
 		s.commitAs("", -1, 1)
 		s.createStream()
 		s.equal("offsets in a new stream of the same name", s.committed(), "[]")
 		s.commitAs("", -1, 2)
+		s.sweep(time.Now().Add(2*retention).UnixMilli(), time.Now())
+		s.equal("offsets after a step of the wall clock", len(s.committed()), 1)
 		s.crash()
-		s.sweep(time.Now().Add(retention - time.Hour))
+		sweepIn(retention - time.Hour)
 		s.equal("offsets before the end of the retention", len(s.committed()), 1)
 		c := s.newConsumer(nil)
 		s.run(5*time.Second, c)
-		s.sweep(time.Now().Add(2 * retention))
+		sweepIn(2 * retention)
 		s.equal("offsets of a group with a member", len(s.committed()), 1)
 		s.elapse(2 * sessionTimeout)
-		s.sweep(time.Now().Add(retention))
+		sweepIn(retention)
 		s.crash()
 		s.equal("groups after the retention", len(s.Groups()), 0)
 	})

@@ -2,7 +2,6 @@ package kafkagroup
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -117,7 +116,7 @@ func (c *Coordinator) commit(id string, o *Offset) (code int16) {
 		return kafka.InvalidCommitOffsetSize
 	}
 	g := c.create(id)
-	g.lastUsed = time.Now()
+	g.touch()
 	if !g.saveOffset(o.Partition, stored) {
 		return kafka.CoordinatorNotAvailable
 	}

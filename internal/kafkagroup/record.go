@@ -39,7 +39,7 @@ var recordPrefix = []byte(`{"kind":"kafka.`)
 
 // replace stores r instead of the record *id, and reports whether it did.
 func (g *group) replace(id *broker.RecordID, r record) bool {
-	r.Group, r.Time = g.id, g.lastUsed.UnixMilli()
+	r.Group, r.Time = g.id, g.lastUsed
 	line, err := json.Marshal(r)
 	if err != nil {
 		panic("BUG: kafkagroup: " + err.Error())
@@ -102,7 +102,7 @@ func (c *Coordinator) load() error {
 // restore applies records oldest first.
 func (c *Coordinator) restore(r *record, id broker.RecordID) {
 	g := c.create(r.Group)
-	g.lastUsed = time.UnixMilli(r.Time)
+	g.lastUsed, g.usedAt = r.Time, time.Time{}
 	if r.Kind == kindOffset {
 		g.setOffset(Partition{r.Topic, r.Partition}, &offset{r.Stream, r.StreamID, r.Offset, string(r.Metadata), id})
 		return

@@ -18,6 +18,7 @@ var arrows = map[string][]string{
 	"internal/misspelt":    {},
 	"internal/ports":       {},
 	"internal/procs":       {},
+	"internal/monotonic":   {},
 	"internal/pemfile":     {},
 	"internal/secretfile":  {},
 	"internal/tlsnames":    {},
@@ -66,6 +67,7 @@ var arrows = map[string][]string{
 
 	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
 	"broker": {
+		"internal/monotonic",
 		"broker/internal/stream", "internal/frames/chunk", "internal/frames/amqp10", "internal/frames/kafka",
 		"internal/flow", "broker/internal/headers", "broker/internal/store",
 		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
@@ -73,23 +75,23 @@ var arrows = map[string][]string{
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
-	"session":                         {"pool", "internal/forwarded"},
+	"session":                         {"internal/monotonic", "pool", "internal/forwarded"},
 	"session/internal/sessiontest":    {"pool"},
 	"session/internal/driver":         {"internal/flow", "broker", "broker/auth", "frames/table", "session"},
 	"session/amqp":                    {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
 	"session/amqp10":                  {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},
-	"session/fmq1":                    {"internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
+	"session/fmq1":                    {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
 	"session/internal/endpoint":       {"internal/forwarded", "broker", "broker/message", "frames/table", "session/internal/driver", "internal/flow", "internal/websocket", "session"},
-	"session/mqtt":                    {"internal/flow", "broker", "broker/message", "broker/policy", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/mqtt", "session"},
+	"session/mqtt":                    {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/policy", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/mqtt", "session"},
 	"internal/frames/mqtt":            {},
 	"session/stomp":                   {"broker", "broker/message", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/stomp", "session"},
 	"internal/frames/stomp":           {},
 	"internal/frames/kafka/kafkatest": {},
 	"internal/kafkagroup":             {"broker", "internal/frames/kafka"},
-	"session/kafka":                   {"broker", "broker/auth", "broker/message", "frames/table", "internal/flow", "internal/frames/kafka", "internal/kafkagroup", "pool", "session", "session/internal/driver"},
+	"session/kafka":                   {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/flow", "internal/frames/kafka", "internal/kafkagroup", "pool", "session", "session/internal/driver"},
 	"internal/frames/stream":          {"internal/frames/chunk"},
-	"session/stream":                  {"broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
-	"loop":                            {"internal/forwarded", "internal/websocket", "pool", "internal/procs"},
+	"session/stream":                  {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
+	"loop":                            {"internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs"},
 
 	// Replication, below the journal.
 	"internal/cluster/status":  {},
@@ -110,9 +112,10 @@ var arrows = map[string][]string{
 	// What joins and shows them.
 	"mgmt/internal/httpd":    {},
 	"mgmt/internal/jsonview": {"mgmt/api"},
-	"mgmt/internal/stats":    {"broker", "internal/kafkagroup", "mgmt/api"},
+	"mgmt/internal/stats":    {"internal/monotonic", "broker", "internal/kafkagroup", "mgmt/api"},
 	"mgmt/internal/metrics":  {"mgmt/api", "broker", "broker/queue", "internal/cluster/status", "internal/kafkagroup", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
+		"internal/monotonic",
 		"session/mqtt", "internal/kafkagroup",
 		"internal/link", "internal/linkdef", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
@@ -195,6 +198,7 @@ var testArrows = map[string][]string{
 	"test/crash":        {"sdk/go", "test/internal/brokertest"},
 	"test/oracle":       {"broker", "broker/auth", "broker/policy", "frames/amqp", "frames/amqp/text", "frames/table", "internal/ports", "internal/procgroup", "internal/rawamqp", "server", "test/internal/brokertest"},
 	"test/pressure":     {"frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go", "test/internal/brokertest"},
+	"test/clock":        {"test/internal/brokertest"},
 	"test/clustertools": {"test/internal/brokertest"},
 	"test/scale":        {"test/internal/brokertest"},
 	"test/ui":           {"internal/frames/stream", "test/internal/rawstream", "test/internal/brokertest", "internal/ports"},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
@@ -28,7 +29,7 @@ type Options struct {
 	// HandshakeTimeout is how long a connection may take until its hello passed; 0: 10 s. The peer
 	// feels it.
 	HandshakeTimeout time.Duration
-	Now              func() int64 // Unix nanoseconds; nil: the clock
+	Now              func() int64 // Unix nanoseconds, as in OnTick; nil: the monotonic clock
 	// Framed says that the transport keeps frames apart and sends no preface (WebSocket). The bytes a
 	// session gets and gives still carry len: the transport adds and removes it.
 	Framed bool
@@ -114,7 +115,7 @@ func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 		opt.VHost = "/"
 	}
 	if opt.Now == nil {
-		opt.Now = func() int64 { return time.Now().UnixNano() }
+		opt.Now = func() int64 { return monotonic.Nanos() }
 	}
 	s := &Session{o: o, b: b, opt: opt, subs: map[uint64]*broker.Consumer{}}
 	s.peer.s = s

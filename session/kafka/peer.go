@@ -1,10 +1,9 @@
 package kafka
 
 import (
-	"time"
-
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
@@ -38,7 +37,7 @@ func (p *peer) Leaving() {
 func (p *peer) Shutdown(*broker.Error) {
 	p.DropDeferred()
 	p.s.endWait()
-	p.SetDeadline(&driver.Deadline{From: time.Now().UnixNano(), After: session.DefaultCloseTimeout})
+	p.SetDeadline(&driver.Deadline{From: monotonic.Nanos(), After: session.DefaultCloseTimeout})
 	p.s.awaitProduced()
 	p.Fatal(p.End)
 }

@@ -129,10 +129,10 @@ func (s *client) sendRetained(sub *subscription, room bool) (int, error) {
 	if p.QoS = min(p.QoS, sub.options.QoS()); p.QoS > 0 && !room {
 		return blocked, nil
 	}
-	if s.retained = s.retained[1:]; m.version > sub.since || m.expired(now()) || sub.options.NoLocal() && m.origin == s.session.id {
+	if s.retained = s.retained[1:]; m.version > sub.since || m.expired(s.hub.broker.Now()) || sub.options.NoLocal() && m.origin == s.session.id {
 		return 0, nil
 	}
-	if p.Properties = appendExpiry(p.Properties, m.Expires); sub.id != 0 {
+	if p.Properties = s.hub.appendExpiry(p.Properties, m.Expires); sub.id != 0 {
 		p.Properties = wire.AppendNumber(p.Properties, wire.SubscriptionID, sub.id)
 	}
 	return s.send(p, flight{awaits: ackFor(p.QoS)})

@@ -273,7 +273,7 @@ func (s *client) Left() {
 	}
 	s.dropBacklog()
 	state.flights.disconnect()
-	state.disconnected = cmp.Or(state.disconnected, now())
+	state.disconnected = cmp.Or(state.disconnected, s.hub.broker.Now())
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	state.owner = nil

@@ -3,7 +3,6 @@ package mqtt
 import (
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
@@ -184,22 +183,20 @@ func (l *propertyList) addHeader(h *table.Field) {
 }
 
 // expiryOf returns when a message expires, in Unix ms, or 0 if it does not.
-func expiryOf(m *message.Message) int64 {
+func (h *Hub) expiryOf(m *message.Message) int64 {
 	switch {
 	case m.Expiration < 0:
 		return 0
 	case m.Taken == 0:
-		return now() + m.Expiration
+		return h.broker.Now() + m.Expiration
 	}
 	return m.Due(m.Taken) + m.Expiration
 }
 
 // appendExpiry appends the time that is left until expires, rounded up.
-func appendExpiry(properties []byte, expires int64) []byte {
+func (h *Hub) appendExpiry(properties []byte, expires int64) []byte {
 	if expires == 0 {
 		return properties
 	}
-	return wire.AppendNumber(properties, wire.MessageExpiry, uint32(max(expires-now()+999, 0)/1000))
+	return wire.AppendNumber(properties, wire.MessageExpiry, uint32(max(expires-h.broker.Now()+999, 0)/1000))
 }
-
-func now() int64 { return time.Now().UnixMilli() }

@@ -19,7 +19,7 @@ func (s *client) Deliver(d *broker.Delivery) {
 	if d.Consumer.Tag != ownConsumer {
 		sharedQueue = d.Consumer.Queue
 	}
-	p.Properties = appendExpiry(scratch.Encoded, expiryOf(d.Msg))
+	p.Properties = s.hub.appendExpiry(scratch.Encoded, s.hub.expiryOf(d.Msg))
 	matched, excluded := state.applySubscriptions(&p, sharedQueue, origin)
 	scratch.Encoded = p.Properties
 	if excluded && !matched {

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/monotonic"
 )
 
 // HubOptions configure MQTT on a broker. The zero value of a field selects its default.
@@ -50,8 +51,8 @@ type Hub struct {
 	mu        sync.Mutex // a leaf that guards the remaining fields
 	vhosts    map[broker.State]*vhost
 	timer     *time.Timer
-	due       int64 // Unix ms at which the timer fires; 0 if it is not set
-	notBefore int64 // Unix ms; keeps sweeps to a small share of the CPU
+	due       int64 // monotonic ms at which the timer fires; 0 if it is not set
+	notBefore int64 // monotonic ms; keeps sweeps to a small share of the CPU
 	closed    bool
 }
 
@@ -108,7 +109,7 @@ func (h *Hub) vhost(name string, state broker.State) *vhost {
 	if h.vhosts[state] == nil {
 		h.vhosts[state] = &vhost{hub: h, name: name, state: state, sessions: map[string]*sessionState{}, shares: map[string]*share{}}
 		h.vhosts[state].retained.total = &h.retainedBytes
-		h.setTimer(now() + idleSweep)
+		h.setTimer(monotonic.Millis() + idleSweep)
 	}
 	return h.vhosts[state]
 }
@@ -133,15 +134,17 @@ func (h *Hub) liveVHosts() []*vhost {
 // idleSweep is the longest time between sweeps, in ms. They also release deleted vhosts.
 const idleSweep = 600_000
 
-// schedule asks for a sweep at the given time in Unix ms, unless that is 0.
+// schedule asks for a sweep at the given time in Unix ms, unless that is 0. Each sweep reads the
+// clock again, and schedules what is not due yet.
 func (h *Hub) schedule(at int64) {
 	if at != 0 {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.setTimer(at)
+		h.setTimer(monotonic.Millis() + min(at-h.broker.Now(), idleSweep))
 	}
 }
 
+// setTimer takes a monotonic time. h.mu is held.
 func (h *Hub) setTimer(at int64) {
 	if at = max(at, h.notBefore); h.closed || h.due != 0 && h.due <= at {
 		return
@@ -149,14 +152,14 @@ func (h *Hub) setTimer(at int64) {
 	if h.timer != nil {
 		h.timer.Stop()
 	}
-	h.due, h.timer = at, time.AfterFunc(time.Duration(min(at-now(), idleSweep))*time.Millisecond, h.sweep)
+	h.due, h.timer = at, time.AfterFunc(time.Duration(at-monotonic.Millis())*time.Millisecond, h.sweep)
 }
 
 // sweep publishes the wills that are due and deletes what has expired.
 func (h *Hub) sweep() {
 	h.sweeping.Lock()
 	defer h.sweeping.Unlock()
-	start := now()
+	start := monotonic.Millis()
 	h.mu.Lock()
 	h.due = 0
 	skip := h.closed || start < h.notBefore
@@ -169,11 +172,12 @@ func (h *Hub) sweep() {
 	}
 	for _, v := range h.liveVHosts() {
 		v.sweep()
-		h.schedule(start + idleSweep)
+		h.schedule(h.broker.Now() + idleSweep)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.notBefore = now() + min(20*(now()-start), 5000)
+	end := monotonic.Millis()
+	h.notBefore = end + min(20*(end-start), 5000)
 }
 
 // Stats are the totals of all vhosts.

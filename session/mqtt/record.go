@@ -154,7 +154,7 @@ func (v *vhost) restoreSession(r *record, id broker.RecordID) {
 	s := v.sessions[r.Client]
 	if s == nil { // if its own record is damaged, it gets the longest expiry
 		s = newSession(r.Client, true, v.hub.maxExpiry())
-		s.disconnected = now()
+		s.disconnected = v.hub.broker.Now()
 		v.add(s)
 	}
 	switch r.Kind {

@@ -113,13 +113,13 @@ func (r *retainedStore) restore(topic string, m *retainedMessage) {
 }
 
 // newRetained copies a message without the properties that are not forwarded as they are.
-func newRetained(p *wire.Publish, origin string) *retainedMessage {
+func newRetained(p *wire.Publish, origin string, now int64) *retainedMessage {
 	m := copyMessage(p)
 	m.Properties = m.Properties[:0]
 	for rest := p.Properties; len(rest) > 0; {
 		property, after := rest.Next()
 		if property.ID == wire.MessageExpiry {
-			m.Expires = now() + 1000*int64(property.Number)
+			m.Expires = now + 1000*int64(property.Number)
 		} else if property.ID != wire.TopicAlias && property.ID != wire.WillDelay {
 			m.Properties = append(m.Properties, rest[:len(rest)-len(after)]...)
 		}
@@ -133,7 +133,7 @@ func (v *vhost) retain(p *wire.Publish, origin string) error {
 	var m *retainedMessage
 	var encoded []byte
 	if len(p.Payload) > 0 {
-		m = newRetained(p, origin)
+		m = newRetained(p, origin, v.hub.broker.Now())
 		encoded = record{Kind: kindRetained, Client: origin, Message: m.storedMessage}.encode()
 	}
 	r, topic := &v.retained, v.hub.mapping.delivered(p.Topic)
@@ -207,7 +207,7 @@ func (n *topicNode) walk(filter string, hideReserved bool, visit func(*retainedM
 
 // expireRetained deletes the expired messages and schedules the next expiry.
 func (v *vhost) expireRetained() {
-	r, at := &v.retained, now()
+	r, at := &v.retained, v.hub.broker.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, m := range r.root.collect("#", false) {

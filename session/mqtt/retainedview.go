@@ -48,7 +48,7 @@ func (h *Hub) ListRetained(c *broker.Conn, filter string) ([]Retained, *broker.E
 	if v == nil {
 		return nil, nil
 	}
-	at := now()
+	at := h.broker.Now()
 	wildcardFirst := filter[0] == '+' || filter[0] == '#'
 	found := slices.DeleteFunc(v.retained.scan(h.mapping.delivered(filter)), func(r Retained) bool {
 		reserved := wildcardFirst && r.m.Topic[0] == '$'

@@ -161,7 +161,7 @@ func (v *vhost) discard(s *sessionState) error {
 
 // expire applies the deadlines of a session that has no owner, and schedules the next one.
 func (v *vhost) expire(s *sessionState) (err error) {
-	at := now()
+	at := v.hub.broker.Now()
 	if s.expiresAt() <= at {
 		return v.discard(s)
 	}
@@ -186,7 +186,7 @@ func (v *vhost) publishOfflineWill(s *sessionState) error {
 		}
 	})
 	if refusal != nil { // no memory for a channel
-		v.hub.schedule(now() + 1000)
+		v.hub.schedule(v.hub.broker.Now() + 1000)
 		return refusal
 	}
 	return err

@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/frames/chunk"
 	wire "github.com/firemq/firemq/internal/frames/stream"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 )
@@ -110,7 +111,7 @@ func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 }
 
 func (s *Session) setDeadline(d time.Duration) {
-	s.peer.SetDeadline(&driver.Deadline{From: time.Now().UnixNano(), After: d})
+	s.peer.SetDeadline(&driver.Deadline{From: monotonic.Nanos(), After: d})
 }
 
 // OnData handles the complete frames in b.

@@ -16,7 +16,7 @@ const (
 
 // snapshot is one row of a queue. It is packed as varints because most counters are small or zero.
 type snapshot struct {
-	time int64 // Unix ms
+	time int64 // monotonic ms
 	row  string
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -26,7 +27,7 @@ const (
 
 // Series are the samples of one object's numbers, the oldest first. Guarded by the sampler's mu.
 type Series struct {
-	times  []int64   // Unix ms
+	times  []int64   // monotonic.Millis
 	values [][]int64 // one row a time
 	still  int       // samples since something changed
 	seen   uint64    // the tick of the last one
@@ -91,7 +92,7 @@ func (s *Series) samples(d *api.Details, i int, current, now int64, w Window) {
 	}
 	at := len(s.times) - 1
 	newest := s.times[at]
-	sum := 0.0
+	sum, offset := 0.0, monotonic.Offset()
 	for back := int64(0); back <= w.Age && len(d.Samples) < keepTotal; back += w.Incr {
 		t := newest - back
 		for at > 0 && s.times[at] > t {
@@ -107,13 +108,13 @@ func (s *Series) samples(d *api.Details, i int, current, now int64, w Window) {
 		if s.history != nil && back >= historyStep {
 			w.Incr = max(w.Incr, historyStep) // finer steps would only inflate the response
 		}
-		d.Samples = append(d.Samples, api.Sample{Sample: v, Timestamp: t})
+		d.Samples = append(d.Samples, api.Sample{Sample: v, Timestamp: t + offset})
 		sum += float64(v)
 	}
 	n := len(d.Samples)
 	avg, avgRate := sum/float64(n), 0.0
-	if first := d.Samples[n-1]; newest > first.Timestamp {
-		avgRate = float64(d.Samples[0].Sample-first.Sample) * 1000 / float64(newest-first.Timestamp)
+	if first := d.Samples[n-1]; n > 1 {
+		avgRate = float64(d.Samples[0].Sample-first.Sample) * 1000 / float64(d.Samples[0].Timestamp-first.Timestamp)
 	}
 	d.Avg, d.AvgRate = &avg, &avgRate
 }
@@ -186,7 +187,7 @@ func (s *Sampler) Run(quit <-chan struct{}) {
 		case <-quit:
 			return
 		case now := <-t.C:
-			s.Sample(now.UnixMilli())
+			s.Sample(monotonic.MillisAt(now))
 		}
 	}
 }

@@ -10,12 +10,12 @@ import (
 type lagHistory struct {
 	seen     uint64 // the tick of the last sample
 	position uint64
-	moved    int64       // Unix ms of the first sample at this position
+	moved    int64       // monotonic ms of the first sample at this position
 	samples  []lagSample // at most keepObject, oldest first
 }
 
 type lagSample struct {
-	at       int64 // Unix ms
+	at       int64 // monotonic ms
 	lag, end uint64
 }
 

@@ -16,7 +16,7 @@ var ErrHeartbeat = errors.New("missed heartbeats from client")
 // replaces the abort, and runs on any goroutine.
 type IdleCloser interface{ IdleTimeout() }
 
-// timers holds durations in ns and times in Unix ns.
+// timers holds durations in ns and times in monotonic.Nanos.
 type timers struct {
 	sendAfter, timeout atomic.Int64
 	excused            atomic.Int64 // silence before this time does not count
@@ -27,7 +27,7 @@ type timers struct {
 
 // Deadline limits a handshake.
 type Deadline struct {
-	From  int64 // Unix ns; 0 is the next tick
+	From  int64 // monotonic.Nanos; 0 is the next tick
 	After time.Duration
 	// Max, if set, restarts After whenever the client accepts output, up to Max in total.
 	Max time.Duration
@@ -43,7 +43,7 @@ func (d *Driver) SetHeartbeat(sendAfter, timeout time.Duration) {
 	d.timeout.Store(int64(timeout))
 }
 
-// OnTick checks the timers. now is in Unix ns. Calls must not overlap.
+// OnTick checks the timers. now is monotonic.Nanos. Calls must not overlap.
 func (d *Driver) OnTick(now int64) {
 	if t := d.deadline.Load(); t != nil {
 		if t.From == 0 {
