@@ -21,6 +21,12 @@ func (b *Broker) Leading() <-chan struct{} {
 	return b.committed(b.store.Barrier())
 }
 
+// Errors of KafkaCursor.Read.
+var (
+	ErrOffsetExpired = stream.ErrExpired
+	ErrStreamDeleted = stream.ErrDeleted
+)
+
 // KafkaCursor reads a stream as record batches. It keeps its position between fetches, so a consumer
 // that continues where it stopped needs no search. It belongs to one goroutine at a time.
 type KafkaCursor struct {
@@ -33,8 +39,8 @@ type KafkaCursor struct {
 	records uint64         // in Data
 }
 
-// NewKafkaCursor does no I/O. wake is called when a cursor that has reached the end has more to read.
-// It must not block or take a lock.
+// NewKafkaCursor does no I/O. wake is called when a cursor that has reached the end has more to read,
+// or its stream is deleted. It must not block or take a lock.
 func (q *Queue) NewKafkaCursor(wake func()) *KafkaCursor { return &KafkaCursor{q: q, wake: wake} }
 
 // Seek sets the first offset of the next Read.
@@ -42,7 +48,7 @@ func (k *KafkaCursor) Seek(offset uint64) {
 	k.records = 0
 	if k.reader == nil || k.reader.From != offset {
 		k.Close()
-		k.reader = k.q.stream.log.NewReader(StreamStart{Origin: FromOffset, Value: offset}, k.wake)
+		k.reader = k.q.stream.log.NewReader(StreamStart{Origin: stream.FromExact, Value: offset}, k.wake)
 	}
 }
 
@@ -64,6 +70,7 @@ func (k *KafkaCursor) Size() int {
 
 // Read adds whole batches of up to room bytes to Data, and reports whether more are waiting. With
 // force, it adds a first batch of any size. It reads from disk, and skips damage as other consumers do.
+// Errors: ErrOffsetExpired, ErrStreamDeleted, and those of the disk.
 func (k *KafkaCursor) Read(room int, force bool, converter *KafkaConverter) (more bool, err error) {
 	defer k.reader.Idle()
 	limit := k.Size() + room
@@ -127,7 +134,7 @@ func (ch *Channel) CountFetched(k *KafkaCursor) {
 	}
 }
 
-// nextIntact is Reader.Next, but reports and skips damage. It logs other errors.
+// nextIntact is Reader.Next, but reports and skips damage. It logs the errors of the disk.
 func (q *Queue) nextIntact(r *stream.Reader) (*stream.Chunk, error) {
 	for {
 		c, err := r.Next()
@@ -135,7 +142,7 @@ func (q *Queue) nextIntact(r *stream.Reader) (*stream.Chunk, error) {
 			q.reportCorruptChunk(err)
 			continue
 		}
-		if err != nil {
+		if err != nil && err != ErrOffsetExpired && err != ErrStreamDeleted {
 			q.b.counters.ReadErrors.Add(1)
 			q.b.log.Error("cannot read stream for a Kafka client; check the disk", "queue", q.name, "vhost", q.vhost, "error", err)
 		}

@@ -33,6 +33,7 @@ type streamFeed struct {
 	blocked atomic.Bool // it waits for the consumer, not for new messages
 
 	reader    *entryReader
+	behind    bool   // reportMissed has logged
 	turn      *turn  // spans the batches of a chunk, so that they share a write
 	offset    uint64 // of the message being loaded
 	batch     []*message.Message
@@ -87,6 +88,7 @@ func (f *streamFeed) run() {
 	for failing := false; f.running(); {
 		f.flush()
 		c, err := f.reader.Next()
+		f.reportMissed()
 		switch {
 		case err != nil:
 			f.push()
@@ -104,6 +106,16 @@ func (f *streamFeed) run() {
 			f.loadChunk(c)
 		}
 		failing = err != nil
+	}
+}
+
+// reportMissed logs once per consumer. The consumer continues, as in RabbitMQ, because its protocol
+// has no error for this.
+func (f *streamFeed) reportMissed() {
+	if q := f.source; f.reader.Missed > 0 && !f.behind {
+		f.behind = true
+		q.b.log.Warn("stream consumer skipped messages that retention had removed; consume faster or raise the stream's limits",
+			"queue", q.name, "vhost", q.vhost, "messages", f.reader.Missed)
 	}
 }
 

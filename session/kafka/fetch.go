@@ -18,7 +18,7 @@ const (
 	// maxFetch limits the records of a response, unless its first batch is larger. The response then
 	// fits into a pooled buffer.
 	maxFetch = pool.MaxPooled - 128<<10
-	// maxFetchWait bounds the time for which a deleted topic or a revoked permission goes unnoticed.
+	// maxFetchWait bounds the time for which a revoked permission goes unnoticed.
 	maxFetchWait = time.Minute
 )
 
@@ -149,8 +149,8 @@ func (f *fetcher) seek(job *fetch) (beyondEnd bool) {
 	for i := range job.parts {
 		p := &job.parts[i]
 		c := f.cursors[p.stream]
-		switch first, next := p.stream.StreamRange(); {
-		case p.offset < int64(first) || p.offset > int64(next):
+		switch _, next := p.stream.StreamRange(); {
+		case p.offset < 0 || p.offset > int64(next): // the cursor checks the start, which can move later
 			job.fail(p, wire.OffsetOutOfRange)
 			beyondEnd = beyondEnd || p.offset > int64(next)
 			continue
@@ -195,7 +195,7 @@ func (f *fetcher) read(job *fetch) (due bool) {
 		more, err := p.cursor.Read(room, job.size == 0, converter)
 		job.size += p.cursor.Size() - before
 		if err != nil && p.cursor.Size() == 0 {
-			job.fail(p, wire.StorageError)
+			job.fail(p, readErrorCode(err))
 		}
 		due = due || more || err != nil
 		if more && job.size > 0 && job.size >= job.maxBytes*3/4 { // further reads would mostly not fit
@@ -203,6 +203,16 @@ func (f *fetcher) read(job *fetch) (due bool) {
 		}
 	}
 	return due || job.failed || job.size >= job.minBytes || len(job.parts) == 0
+}
+
+func readErrorCode(err error) int16 {
+	switch err {
+	case broker.ErrOffsetExpired:
+		return wire.OffsetOutOfRange
+	case broker.ErrStreamDeleted:
+		return wire.UnknownTopicOrPartition
+	}
+	return wire.StorageError
 }
 
 func (f *fetcher) send(job *fetch) {
@@ -214,7 +224,8 @@ func (f *fetcher) send(job *fetch) {
 	for _, p := range job.parts {
 		first, next := p.stream.StreamRange() // after the read, so that it covers the records
 		if p.result.ErrorCode == 0 {
-			p.result.LogStartOffset, p.result.HighWatermark, p.result.LastStableOffset = int64(first), int64(next), int64(next)
+			p.result.LogStartOffset = min(int64(first), p.offset) // a cursor can finish expired segments
+			p.result.HighWatermark, p.result.LastStableOffset = int64(next), int64(next)
 		}
 		if p.cursor != nil && p.cursor.Size() > 0 {
 			p.result.RecordBatches = p.cursor.Data.B

@@ -74,6 +74,7 @@ type Log struct {
 	stateSize    int64  // of the last segment's state chunk
 
 	waiting   map[*Reader]struct{}
+	holds     map[*Reader]hold
 	dirty     bool // in Set.dirty
 	described bool // the next journal record need not repeat the complete state
 	known     bool // the journal has committed a complete state
@@ -121,6 +122,9 @@ func (l *Log) Delete(pos uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed, l.deleted, l.deletedAt = true, true, pos
+	for r := range l.waiting {
+		r.wake()
+	}
 	l.markDirty()
 }
 
@@ -316,18 +320,23 @@ func (l *Log) markDirty() {
 	}
 }
 
-// visible returns the segments that have committed bytes. The last may have other bytes too.
-// Segments beyond the size limit are hidden at once, although only the next Sweep removes them.
-func (l *Log) visible() []segment {
+// retained returns the segments that have committed bytes. The last may have other bytes too.
+func (l *Log) retained() []segment {
 	n := len(l.segments)
 	for n > 0 && l.segments[n-1].base >= l.committed.at {
 		n--
 	}
+	return l.segments[:n]
+}
+
+// visible returns the segments in which a reader can start. Those beyond the size limit are hidden
+// at once, although only a Sweep removes them.
+func (l *Log) visible() []segment {
 	first := 0
 	for l.isExpired(first, false) {
 		first++
 	}
-	return l.segments[first:n]
+	return l.retained()[first:]
 }
 
 // Stats describe the committed part of a stream.

@@ -1,7 +1,9 @@
 package stream
 
 import (
+	"errors"
 	"fmt"
+	"math"
 	"sort"
 )
 
@@ -15,7 +17,25 @@ const (
 	FromLast                 // the newest chunk
 	FromOffset               // an offset, limited to the range of the stream
 	FromTime                 // the first chunk that ends at or after a time, in Unix ms
+	// FromExact is an offset from which the reader never skips ahead of retention. It fails instead.
+	FromExact
 )
+
+// The errors of a reader that started with FromExact. They are permanent.
+var (
+	ErrExpired = errors.New("retention has removed the offset")
+	ErrDeleted = errors.New("the stream has been deleted")
+)
+
+// holdSweeps is how many sweeps a reader that was at the end may take to read newer messages before
+// retention removes them. A burst above the size limit would otherwise expire as it commits.
+const holdSweeps = 5
+
+// hold keeps a segment and all later ones from being removed.
+type hold struct {
+	segment uint64
+	sweeps  int // remaining
+}
 
 // Start says where a reader begins.
 type Start struct {
@@ -47,10 +67,16 @@ type Reader struct {
 	Reached uint64
 	// Passed is the end of the messages that the reader has skipped as being before its start.
 	Passed uint64
+	// Missed counts the offsets that retention removed after the reader had started, but before it
+	// read them.
+	Missed uint64
 
 	log     *Log
 	wake    func()
 	time    timeStart
+	next    uint64 // offset at pos
+	exact   bool
+	started bool // it has chosen its first position, and may finish segments that are no longer visible
 	located bool
 	file    scanner
 	pos     int64
@@ -68,8 +94,8 @@ func (l *Log) NewReader(start Start, wake func()) *Reader {
 		r.From = 0
 	case FromLast:
 		r.From = l.committed.lastChunk
-	case FromOffset:
-		r.From = min(start.Value, r.From)
+	case FromOffset, FromExact:
+		r.From, r.exact = min(start.Value, r.From), start.Origin == FromExact
 	case FromTime:
 		if at, found := l.seekTime(int64(start.Value)); found {
 			r.From, r.time = 0, at
@@ -82,6 +108,9 @@ func (l *Log) NewReader(start Start, wake func()) *Reader {
 		r.file.moveTo(all[len(all)-1], l.committed.at)
 		r.pos, r.located = r.file.size, true
 	}
+	if r.From >= l.committed.next {
+		r.started, l.holds[r] = true, hold{r.file.number, holdSweeps}
+	}
 	return r
 }
 
@@ -91,6 +120,7 @@ func (r *Reader) Close() {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	delete(r.log.waiting, r)
+	delete(r.log.holds, r)
 }
 
 // Idle frees the reader's buffer until the next read.
@@ -107,7 +137,7 @@ func (r *Reader) NextSize() int {
 }
 
 // Unread makes Next return its last chunk again.
-func (r *Reader) Unread() { r.pos -= r.chunk.size() }
+func (r *Reader) Unread() { r.pos, r.next = r.pos-r.chunk.size(), r.chunk.First }
 
 func (r *Reader) wants(end uint64, timestamp int64) bool {
 	return end > r.From && r.time.reached(end, timestamp)
@@ -116,7 +146,12 @@ func (r *Reader) wants(end uint64, timestamp int64) bool {
 // Next returns the next chunk with messages, or nil at the end of the stream. It reads from disk. A
 // *Damage error reports a range that was skipped. After any other error, Next may be retried.
 func (r *Reader) Next() (*Chunk, error) {
-	for r.advance() {
+	for {
+		more, err := r.advance()
+		if !more {
+			r.file.release()
+			return nil, err
+		}
 		found, err := r.step()
 		if err != nil && !r.expired() {
 			r.file.release()
@@ -126,34 +161,69 @@ func (r *Reader) Next() (*Chunk, error) {
 			return &r.chunk, nil
 		}
 	}
-	r.file.release()
-	return nil, nil
 }
 
 // advance selects a segment with unread bytes, or registers the reader for a wake-up.
-func (r *Reader) advance() bool {
+func (r *Reader) advance() (more bool, err error) {
 	if r.pos < r.file.size {
-		return true
+		return true, nil
 	}
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if r.exact && l.deleted {
+		return false, ErrDeleted
+	}
 	all := l.visible()
+	if r.started {
+		all = l.retained()
+	}
+	if wanted := max(r.From, r.next); len(all) > 0 && wanted < all[0].first {
+		if r.exact {
+			return false, ErrExpired
+		}
+		if r.started {
+			r.Missed += all[0].first - wanted
+		}
+	}
+	r.started = true
 	i := sort.Search(len(all), func(i int) bool {
 		return all[i].number >= r.file.number && (i == len(all)-1 || r.wants(all[i+1].first, all[i+1].after))
 	})
 	for _, s := range all[i:] {
 		if s.number != r.file.number {
 			r.file.release()
-			r.pos = 0
+			r.pos, r.next = 0, s.first
 		}
 		r.file.moveTo(s, l.committed.at)
 		if r.pos < r.file.size {
-			return true
+			if h, holding := l.holds[r]; holding {
+				l.holds[r] = hold{s.number, h.sweeps}
+			}
+			return true, nil
 		}
 	}
 	l.waiting[r], r.Reached = struct{}{}, l.committed.next
-	return false
+	l.holds[r] = hold{r.file.number, holdSweeps}
+	return false, nil
+}
+
+// ageHolds counts a sweep, and returns the number of the oldest segment that a reader still holds.
+// l.mu is held.
+func (l *Log) ageHolds() (oldest uint64) {
+	oldest = math.MaxUint64
+	for r, h := range l.holds {
+		_, atEnd := l.waiting[r]
+		switch {
+		case atEnd:
+		case h.sweeps == 0:
+			delete(l.holds, r)
+		default:
+			l.holds[r] = hold{h.segment, h.sweeps - 1}
+			oldest = min(oldest, h.segment)
+		}
+	}
+	return oldest
 }
 
 // expired reports whether retention has removed the current segment, and leaves it if so.
@@ -191,7 +261,7 @@ func (r *Reader) step() (bool, error) {
 		r.pos = at
 		return false, &Damage{r.file.path(), from, at - from, corruptChunk}
 	}
-	r.pos += c.size()
+	r.pos, r.next = r.pos+c.size(), c.End()
 	wanted := r.wants(c.End(), c.Timestamp)
 	if c.Records > 0 && !wanted {
 		r.Passed = c.End()

@@ -51,7 +51,8 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 		l.discard()
 		l.set.o.OnFlush()
 	}
-	for aged := l.agedSegments(now); len(l.segments) > 0 && (gone || l.isExpired(0, aged > 0)); aged-- {
+	held := l.ageHolds()
+	for aged := l.agedSegments(now); len(l.segments) > 0 && (gone || l.segments[0].number < held && l.isExpired(0, aged > 0)); aged-- {
 		oldest := &l.segments[0]
 		if oldest.number <= l.created {
 			l.expired = append(l.expired, l.path(oldest))

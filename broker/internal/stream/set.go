@@ -130,6 +130,7 @@ func (s *Set) Log(id uint64) *Log {
 		s.logs[id] = &Log{
 			ID: id, set: s, salt: rand.Uint32(), config: Config{MaxBytes: -1},
 			tracking: newTracking(), changed: map[Key]uint64{}, waiting: map[*Reader]struct{}{},
+			holds: map[*Reader]hold{},
 		}
 	}
 	return s.logs[id]
