@@ -285,7 +285,7 @@ cluster-disk-faults: test-binary iproute2
 PREVIOUS ?= ac3322e
 cluster-upgrade: test-binary .cache/bin/firemq-$(PREVIOUS)
 	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(CURDIR)/.cache/bin/firemq-$(PREVIOUS) \
-	go test ./test/cluster -count=1 -timeout=20m -v -run='^TestRollingUpgrade$$'
+	go test ./test/cluster ./test/kafka -count=1 -timeout=20m -v -run='^TestRollingUpgrade$$'
 
 .cache/bin/firemq-$(PREVIOUS):
 	rm -rf .cache/previous && mkdir -p .cache/previous

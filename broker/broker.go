@@ -199,6 +199,10 @@ type VHost struct {
 	limits    Limits    // never changed in place
 	meta      VHostMeta // mirrored in traced
 
+	// Guarded by Broker.topo; see topics.go.
+	topics      map[string]*TopicDef
+	partitionOf map[string][]*TopicDef // by the name of a stream
+
 	// Guarded by Broker.connMu.
 	conns int  // open connections
 	gone  bool // deleted: no connection is admitted any more

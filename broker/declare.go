@@ -78,8 +78,8 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if e := checkArguments(d.Args, func() string { return name }); e != nil {
 		return e
 	}
-	if most := b.opt.tuning.maxExchanges; b.topo.exchanges >= most {
-		return refuse(PreconditionFailed, "cannot declare %s: exchange limit of %d is reached", name, most)
+	if e := b.roomForExchange(v, d.Name); e != nil {
+		return e
 	}
 	if e := c.reserve(exchangeMemory+int64(d.Args.Memory()), false); e != nil {
 		return e
@@ -87,6 +87,14 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	x := &Exchange{Name: d.Name, Type: d.Type, Durable: d.Durable, AutoDelete: d.AutoDelete, Internal: d.Internal, Args: d.Args}
 	x.noted = b.topo.mustCommit(&change{Op: opDeclareExchange, VHost: v.name, Exchange: x})
 	c.promise(x.noted)
+	return nil
+}
+
+// roomForExchange requires the topology lock.
+func (b *Broker) roomForExchange(v *VHost, name string) *Error {
+	if most := b.opt.tuning.maxExchanges; b.topo.exchanges >= most {
+		return refuse(PreconditionFailed, "cannot declare %s: exchange limit of %d is reached", exchangeName(name, v.name), most)
+	}
 	return nil
 }
 
@@ -118,14 +126,8 @@ func (x *Exchange) equivalent(d *ExchangeDeclare, vhost string) *Error {
 // AccessRefused, PreconditionFailed (ifUnused and it has bindings).
 func (c *Conn) DeleteExchange(name string, ifUnused bool) *Error {
 	b, v := c.b, c.vhost
-	if name == "" {
-		return refuse(AccessRefused, "operation not permitted on the default exchange")
-	}
-	if e := c.allowExchange(rightConfigure, name); e != nil {
+	if e := c.mayDeleteExchange(name); e != nil {
 		return e
-	}
-	if strings.HasPrefix(name, "amq.") {
-		return refuse(AccessRefused, "deletion of system %s not allowed", exchangeName(name, v.name))
 	}
 	c.finishCollected()
 	b.topo.Lock()
@@ -140,6 +142,19 @@ func (c *Conn) DeleteExchange(name string, ifUnused bool) *Error {
 	}
 	c.promise(b.topo.mustCommit(&change{Op: opDeleteExchange, VHost: v.name, Name: name}))
 	c.audit("exchange.delete", "exchange", name)
+	return nil
+}
+
+func (c *Conn) mayDeleteExchange(name string) *Error {
+	if name == "" {
+		return refuse(AccessRefused, "operation not permitted on the default exchange")
+	}
+	if e := c.allowExchange(rightConfigure, name); e != nil {
+		return e
+	}
+	if strings.HasPrefix(name, "amq.") {
+		return refuse(AccessRefused, "deletion of system %s not allowed", exchangeName(name, c.vhost.name))
+	}
 	return nil
 }
 
@@ -165,8 +180,7 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 		return q.status(c.begin()), nil
 	}
 	name := d.Name
-	serverNamed := name == ""
-	if serverNamed {
+	if name == "" {
 		name = unique(prefix)
 	} else if strings.HasPrefix(name, "amq.") {
 		return QueueStatus{}, refuse(AccessRefused, "queue name '%s' contains reserved prefix 'amq.*'", name)
@@ -182,7 +196,7 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 	d = &typed
 	b.topo.RLock()
 	q := v.queues[name]
-	room := b.roomForQueue(v, name)
+	room := b.roomForQueues(v, name, 1)
 	b.topo.RUnlock()
 	if q != nil {
 		return c.redeclare(q, d)
@@ -190,42 +204,16 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 	if room != nil {
 		return QueueStatus{}, room
 	}
-	settings, bad := policy.Parse(d.Args, policy.Properties{
-		Durable: d.Durable, Exclusive: d.Exclusive, AutoDelete: d.AutoDelete, ServerNamed: serverNamed,
-	}, queueName(name, v.name))
-	if bad != nil {
-		return QueueStatus{}, refuse(PreconditionFailed, "%s", bad.Text)
-	}
-	if e := checkArguments(d.Args, func() string { return queueName(name, v.name) }); e != nil {
+	q, e := c.newQueue(name, d)
+	if e != nil {
 		return QueueStatus{}, e
-	}
-	if settings.DeadLetterExchange != nil {
-		if e := c.allowQueue(rightRead, name); e != nil {
-			return QueueStatus{}, e
-		}
-		if e := c.allowExchange(rightWrite, *settings.DeadLetterExchange); e != nil {
-			return QueueStatus{}, e
-		}
-	}
-	if settings.Type == policy.Stream {
-		if err := b.requireFormat(4); err != nil {
-			return QueueStatus{}, refuse(PreconditionFailed, "cannot declare stream %s: %s", queueName(name, v.name), err)
-		}
 	}
 	size := queueMemory + int64(d.Args.Memory())
 	if e := c.reserve(size, d.Exclusive); e != nil {
 		return QueueStatus{}, e
 	}
-	q = &Queue{
-		b: b, vhost: v.name, name: name,
-		durable: d.Durable && !d.Exclusive, declared: d.Durable, exclusive: d.Exclusive, autoDelete: d.AutoDelete,
-		args: d.Args, own: &settings,
-	}
-	if d.Exclusive {
-		q.owner = c
-	}
 	b.topo.Lock()
-	other, full := v.queues[name], b.roomForQueue(v, name)
+	other, full := v.queues[name], b.roomForQueues(v, name, 1)
 	if gone := b.topo.vhosts[v.name] != v; gone || other != nil || full != nil {
 		b.topo.Unlock()
 		c.account.ReleaseObject(size, d.Exclusive)
@@ -247,12 +235,52 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 		c.exclusive[q] = struct{}{}
 		c.mu.Unlock()
 	}
-	b.counters.QueuesDeclared.Add(1)
-	b.counters.QueuesCreated.Add(1)
-	if ignored := q.Ignored(); len(ignored) > 0 {
-		b.log.Warn("queue has arguments or policy keys without effect", "queue", name, "vhost", v.name, "ignored", ignored)
-	}
+	q.reportCreated()
 	return q.status(c.begin()), nil
+}
+
+// newQueue validates a declaration and returns a queue that is not in the topology yet.
+func (c *Conn) newQueue(name string, d *QueueDeclare) (*Queue, *Error) {
+	b, vhost := c.b, c.vhost.name
+	settings, bad := policy.Parse(d.Args, policy.Properties{
+		Durable: d.Durable, Exclusive: d.Exclusive, AutoDelete: d.AutoDelete, ServerNamed: d.Name == "",
+	}, queueName(name, vhost))
+	if bad != nil {
+		return nil, refuse(PreconditionFailed, "%s", bad.Text)
+	}
+	if e := checkArguments(d.Args, func() string { return queueName(name, vhost) }); e != nil {
+		return nil, e
+	}
+	if settings.DeadLetterExchange != nil {
+		if e := c.allowQueue(rightRead, name); e != nil {
+			return nil, e
+		}
+		if e := c.allowExchange(rightWrite, *settings.DeadLetterExchange); e != nil {
+			return nil, e
+		}
+	}
+	if settings.Type == policy.Stream {
+		if err := b.requireFormat(4); err != nil {
+			return nil, refuse(PreconditionFailed, "cannot declare stream %s: %s", queueName(name, vhost), err)
+		}
+	}
+	q := &Queue{
+		b: b, vhost: vhost, name: name,
+		durable: d.Durable && !d.Exclusive, declared: d.Durable, exclusive: d.Exclusive, autoDelete: d.AutoDelete,
+		args: d.Args, own: &settings,
+	}
+	if d.Exclusive {
+		q.owner = c
+	}
+	return q, nil
+}
+
+func (q *Queue) reportCreated() {
+	q.b.counters.QueuesDeclared.Add(1)
+	q.b.counters.QueuesCreated.Add(1)
+	if ignored := q.Ignored(); len(ignored) > 0 {
+		q.b.log.Warn("queue has arguments or policy keys without effect", "queue", q.name, "vhost", q.vhost, "ignored", ignored)
+	}
 }
 
 // redeclare compares an existing queue with a declare, in RabbitMQ's order.
@@ -466,6 +494,7 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 	if isTopic {
 		noTopic = c.allow(onTopic(rightRead, r.Source, r.Key))
 	}
+	noConfigure := c.mayChangePartition(&r) // likewise
 	c.finishCollected()
 	b.topo.Lock()
 	defer b.topo.Unlock()
@@ -495,6 +524,10 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 			return e
 		}
 	}
+	partition, isPartition := v.boundPartition(&r)
+	if isPartition && noConfigure != nil && add != b.routes.Has(r) {
+		return noConfigure
+	}
 	if !add {
 		if b.topo.vhosts[v.name] == v {
 			c.promise(b.topo.mustCommit(&change{Op: opUnbind, VHost: v.name, Binding: &r}))
@@ -513,7 +546,12 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 		return e
 	}
 	bind := &change{Op: opBind, VHost: v.name, Binding: &r}
-	pos, err := b.topo.commit(bind)
+	steps := []*change{bind}
+	if isPartition && noConfigure == nil {
+		topic := &TopicDef{VHost: v.name, Name: r.Source, SuperStream: true, Partitions: []PartitionDef{partition}}
+		steps = append(steps, v.planAddition(topic)...)
+	}
+	pos, err := b.topo.commit(steps...)
 	if !bind.changed && e == nil {
 		c.account.ReleaseObject(size, own)
 	}

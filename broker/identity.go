@@ -208,6 +208,11 @@ func (r *recovery) audit(payload []byte) error {
 	if err != nil {
 		return err
 	}
+	for _, step := range c.Steps {
+		if err := r.audit(step); err != nil {
+			return err
+		}
+	}
 	deleted := func(key queueKey, id uint64) {
 		delete(r.declaredAs, key)
 		if q := r.queues[id]; q == nil || r.omitted[id] || r.unknown[id] {

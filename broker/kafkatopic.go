@@ -2,24 +2,28 @@ package broker
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/policy"
-	"github.com/firemq/firemq/route"
 )
 
 // ProtocolKafka is the ConnInfo.Protocol of Kafka clients.
 const ProtocolKafka = "Kafka"
 
-// KafkaTopic is a super stream, or a stream that is not a partition of one. It is a snapshot.
+// KafkaTopic is a snapshot of a topic.
 type KafkaTopic struct {
-	Name       string
-	Partitions []*Queue // at least one
-	super      bool
+	Name string
+	// ID distinguishes the topic from earlier ones of the same name. It survives restarts.
+	ID uint64
+	// Partitions has nil for a partition whose stream has been deleted. At least one is not nil.
+	Partitions []*Queue
+	// Streams has the name of each partition's stream.
+	Streams []string
+	super   bool
 }
 
 // EnableKafka must succeed before a Kafka client is served, because earlier releases cannot read its
@@ -43,76 +47,86 @@ func (q *Queue) StreamRange() (first, next uint64) {
 	return s.First, s.Next
 }
 
-// KafkaTopic returns a topic, or nil. While its partitions are being created, it does not exist.
+// KafkaTopic returns a topic, or nil.
 func (b *Broker) KafkaTopic(vhost, name string) *KafkaTopic {
-	t := b.findTopic(vhost, name)
-	if b.CreatingKafkaTopic(vhost, name) {
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	v := b.topo.vhosts[vhost]
+	if v == nil {
 		return nil
+	}
+	return v.kafkaTopic(name)
+}
+
+func (v *VHost) kafkaTopic(name string) *KafkaTopic {
+	d := v.topic(name)
+	if d == nil {
+		return nil
+	}
+	n := len(d.Partitions)
+	t := &KafkaTopic{Name: d.Name, ID: d.ID, Partitions: make([]*Queue, n), Streams: make([]string, n), super: d.SuperStream}
+	for i, p := range d.Partitions {
+		t.Partitions[i], t.Streams[i] = v.stream(p.Stream), p.Stream
 	}
 	return t
 }
 
-// CreatingKafkaTopic reports whether another connection is creating the topic right now.
-func (b *Broker) CreatingKafkaTopic(vhost, name string) bool {
-	_, creating := b.topo.creating.Load(queueKey{vhost, name})
-	return creating
+// Online returns the streams that have not been deleted. There is at least one.
+func (t *KafkaTopic) Online() []*Queue {
+	return slices.DeleteFunc(slices.Clone(t.Partitions), func(q *Queue) bool { return q == nil })
 }
 
-func (b *Broker) findTopic(vhost, name string) *KafkaTopic {
-	t := &KafkaTopic{Name: strings.Clone(name), Partitions: b.orderedPartitions(vhost, name), super: true}
-	if len(t.Partitions) > 0 {
-		return t
-	}
-	q, exists := b.Queue(vhost, name)
-	if !exists || !q.IsStream() || b.isPartition(q) {
-		return nil
-	}
-	t.Partitions, t.super = []*Queue{q}, false
-	return t
-}
-
-// orderedPartitions omits streams that are bound without a partition order, such as one that collects
-// copies. They would change the numbers of the partitions.
-func (b *Broker) orderedPartitions(vhost, exchange string) (streams []*Queue) {
-	if x, _ := b.Exchange(vhost, exchange); x.Type != "direct" || exchange == "" {
-		return nil
-	}
-	for _, binding := range b.partitionBindings(vhost, exchange) {
-		_, ordered := binding.Args.Get(partitionOrder)
-		q, exists := b.Queue(vhost, binding.Dest)
-		if ordered && exists && !binding.ToExchange && q.IsStream() && !slices.Contains(streams, q) { // it may have several keys
-			streams = append(streams, q)
-		}
-	}
-	return streams
-}
-
-func (b *Broker) isPartition(q *Queue) (ordered bool) {
-	b.routes.BindingsTo(q.vhost, false, q.name, func(r route.Binding) bool {
-		_, ordered = r.Args.Get(partitionOrder)
-		return !ordered
-	})
-	return ordered
-}
+// CreatingKafkaTopic reports whether a topic is partly created.
+//
+// Deprecated: creation is atomic, so the result is always false.
+func (b *Broker) CreatingKafkaTopic(vhost, name string) bool { return false }
 
 // KafkaTopics lists the topics of a vhost by name.
 func (b *Broker) KafkaTopics(vhost string) (list []*KafkaTopic) {
-	var names []string
-	for _, x := range b.Exchanges(vhost) {
-		names = append(names, x.Name)
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	v := b.topo.vhosts[vhost]
+	if v == nil {
+		return nil
 	}
-	for _, q := range b.queuesOf(vhost) {
+	names := slices.Collect(maps.Keys(v.topics))
+	for name, q := range v.queues {
 		if q.IsStream() {
-			names = append(names, q.name)
+			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if t := b.KafkaTopic(vhost, name); t != nil {
+		if t := v.kafkaTopic(name); t != nil {
 			list = append(list, t)
 		}
 	}
 	return list
+}
+
+// TopicDefs returns the topics of a vhost that have a list of partitions, by name.
+func (b *Broker) TopicDefs(vhost string) []TopicDef {
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	v := b.topo.vhosts[vhost]
+	if v == nil {
+		return nil
+	}
+	return v.copyTopics()
+}
+
+// ImportTopic creates a topic from existing streams, or appends the partitions that it lacks. It
+// checks no permission. Error: NotFound, if none of the streams exists.
+func (b *Broker) ImportTopic(d TopicDef) *Error {
+	b.topo.Lock()
+	defer b.topo.Unlock()
+	v := b.topo.vhosts[d.VHost]
+	if v == nil || v.firstStream(d.Partitions) == nil {
+		return refuse(NotFound, "cannot import topic '%s' in vhost '%s': none of its streams exists", d.Name, d.VHost)
+	}
+	d.ID = 0 // ids belong to one data directory
+	b.topo.mustCommit(v.planAddition(&d)...)
+	return nil
 }
 
 // MayUseQueue checks one permission on a queue name. Unlike the checks that return an error, it
@@ -121,100 +135,170 @@ func (c *Conn) MayUseQueue(right auth.Right, name string) bool {
 	return c.permits(onQueue(right, name))
 }
 
-func partitionName(topic string, index int) string { return topic + "-" + strconv.Itoa(index) }
+// newStreamNames returns the streams of the partitions from have to want-1.
+func newStreamNames(topic string, have, want int) (names []string) {
+	if want == 1 {
+		return []string{topic}
+	}
+	for i := have; i < want; i++ {
+		names = append(names, topic+"-"+strconv.Itoa(i))
+	}
+	return names
+}
 
 // CheckKafkaTopic returns the error that creating a topic, or raising its number of partitions from
 // have to want, would meet. Errors: AccessRefused, PreconditionFailed, ResourceLocked (a name is taken).
 func (c *Conn) CheckKafkaTopic(name string, have, want int) *Error {
+	if e := c.mayGrowTopic(name, have, want); e != nil {
+		return e
+	}
+	c.b.topo.RLock()
+	defer c.b.topo.RUnlock()
+	return c.checkTopicNames(name, have, want)
+}
+
+func (c *Conn) mayGrowTopic(name string, have, want int) *Error {
+	if want <= have {
+		return refuse(PreconditionFailed, "topic '%s' needs more than %d partitions", name, have)
+	}
 	e := checkStreamName(name)
-	streams := []string{name}
 	if want > 1 {
 		e = cmp.Or(e, c.allowExchange(rightConfigure, name), c.allowExchange(rightRead, name))
-		streams = nil
-		for i := have; i < want; i++ {
-			streams = append(streams, partitionName(name, i))
-			e = cmp.Or(e, c.CheckQueueWrite(partitionName(name, i)))
-		}
 	}
-	for _, stream := range streams {
+	for _, stream := range newStreamNames(name, have, want) {
 		e = cmp.Or(e, c.MayConfigureQueue(stream))
-		if _, taken := c.b.Queue(c.vhost.name, stream); taken && e == nil {
-			e = refuse(ResourceLocked, "%s exists and is not part of the topic; choose another topic name", queueName(stream, c.vhost.name))
-		}
-	}
-	if x, taken := c.b.Exchange(c.vhost.name, name); taken && want > 1 && e == nil {
-		if _, super := c.b.SuperStream(&x); !super {
-			e = refuse(ResourceLocked, "%s exists and is not a super stream; choose another topic name", exchangeName(name, c.vhost.name))
+		if want > 1 {
+			e = cmp.Or(e, c.CheckQueueWrite(stream))
 		}
 	}
 	return e
+}
+
+// checkTopicNames requires the topology lock.
+func (c *Conn) checkTopicNames(name string, have, want int) *Error {
+	v := c.vhost
+	for _, stream := range newStreamNames(name, have, want) {
+		if v.queues[stream] != nil || len(v.partitionOf[stream]) > 0 {
+			return refuse(ResourceLocked, "%s exists and is not part of the topic; choose another topic name", queueName(stream, v.name))
+		}
+	}
+	x, topic := v.exchanges[name], v.topics[name]
+	if x == nil || want == 1 || topic != nil && topic.SuperStream {
+		return nil
+	}
+	marker, _ := x.Args.Get(superStreamMarker)
+	marked, _ := marker.AsBool()
+	other := func(p PartitionDef) bool { return p.Stream != name }
+	if !marked || !v.isDirect(name) || slices.ContainsFunc(c.b.topo.boundTopic(v, name).Partitions, other) {
+		return refuse(ResourceLocked, "%s exists and is not part of the topic; choose another topic name", exchangeName(name, v.name))
+	}
+	return nil
 }
 
 // CreateKafkaTopic takes arguments as CreateStream does. Channel.Answer waits until the topic is on
 // disk. Errors: those of CheckKafkaTopic and CreateSuperStream.
 func (c *Conn) CreateKafkaTopic(name string, partitions int, arguments map[string]string) (existed bool, e *Error) {
-	key := queueKey{c.vhost.name, name}
-	if _, busy := c.b.topo.creating.LoadOrStore(key, nil); busy {
+	v := c.vhost
+	if c.b.KafkaTopic(v.name, name) != nil {
 		return true, nil
 	}
-	defer c.b.topo.creating.Delete(key)
-	if c.b.findTopic(c.vhost.name, name) != nil {
-		return true, nil
-	}
-	if e := c.CheckKafkaTopic(name, 0, partitions); e != nil {
+	if e := c.mayGrowTopic(name, 0, partitions); e != nil {
 		return false, e
 	}
-	if partitions == 1 {
-		return c.CreateStream(name, arguments)
-	}
-	var streams, keys []string
-	for i := range partitions {
-		streams, keys = append(streams, partitionName(name, i)), append(keys, strconv.Itoa(i))
-	}
-	return false, c.declareSuperStream(name, streams, keys, arguments)
+	e = c.declareStreams(newStreamNames(name, 0, partitions), streamArguments(arguments), func() ([]*change, *Error) {
+		existed = v.topic(name) != nil // another client may have been faster
+		if existed {
+			return nil, nil
+		}
+		return c.planGrowth(&TopicDef{Name: name}, partitions)
+	})
+	return existed, e
 }
 
 // AddKafkaPartitions raises the number of partitions. The new ones copy the arguments of the first.
 // A topic's only stream keeps its name and becomes the first partition of a new super stream.
-// Errors: those of CreateKafkaTopic.
+// Errors: those of CreateKafkaTopic, and NotFound.
 func (c *Conn) AddKafkaPartitions(t *KafkaTopic, total int) *Error {
-	first := t.Partitions[0]
-	e := cmp.Or(c.MayConfigureQueue(first.name), c.CheckKafkaTopic(t.Name, len(t.Partitions), total))
-	if e == nil && !t.super {
-		e = c.declareSuperStreamExchange(t.Name)
+	have := len(t.Partitions)
+	e := cmp.Or(c.MayConfigureQueue(t.Streams[0]), c.mayGrowTopic(t.Name, have, total))
+	if !t.super {
+		e = cmp.Or(e, c.CheckQueueWrite(t.Streams[0]))
 	}
-	if e == nil && !t.super {
-		e = c.bindPartition(first.name, t.Name, "0", 0)
+	if e != nil {
+		return e
 	}
-	for i := len(t.Partitions); i < total && e == nil; i++ {
-		name := partitionName(t.Name, i)
-		_, e = c.DeclareQueue(&QueueDeclare{Name: name, Durable: true, Args: first.arguments()})
-		if e == nil {
-			e = c.bindPartition(name, t.Name, strconv.Itoa(i), i)
+	return c.declareStreams(newStreamNames(t.Name, have, total), t.Online()[0].arguments(), func() ([]*change, *Error) {
+		if e := c.vhost.checkUnchanged(t); e != nil {
+			return nil, e
 		}
-	}
-	return e
+		return c.planGrowth(c.vhost.topic(t.Name), total)
+	})
 }
 
-// DeleteKafkaTopic deletes a topic and its messages, but no other stream that is bound to its
-// exchange. Error: AccessRefused.
+// planGrowth returns the changes that give a topic its new partitions, apart from their streams.
+func (c *Conn) planGrowth(old *TopicDef, total int) ([]*change, *Error) {
+	v, have := c.vhost, len(old.Partitions)
+	if e := c.checkTopicNames(old.Name, have, total); e != nil {
+		return nil, e
+	}
+	d := &TopicDef{VHost: v.name, Name: old.Name, SuperStream: total > 1}
+	if !old.SuperStream { // its stream has no binding yet, and may have no list
+		d.Partitions = slices.Clone(old.Partitions)
+	}
+	order := int64(have)
+	for _, p := range old.Partitions {
+		order = max(order, p.Order+1)
+	}
+	for i, stream := range newStreamNames(old.Name, have, total) {
+		d.Partitions = append(d.Partitions, PartitionDef{stream, order + int64(i)})
+	}
+	if !d.SuperStream || old.SuperStream && !v.isDirect(old.Name) { // a deleted exchange stays deleted
+		return []*change{v.addition(d)}, nil
+	}
+	var keys []string
+	for i := total - len(d.Partitions); i < total; i++ {
+		keys = append(keys, strconv.Itoa(i))
+	}
+	return append(v.planBindings(d.Name, d.Partitions, keys), v.addition(d)), nil
+}
+
+// checkUnchanged fails if the permissions were checked for other partitions than the topic has now.
+func (v *VHost) checkUnchanged(t *KafkaTopic) *Error {
+	switch d := v.topic(t.Name); {
+	case d == nil || d.ID != t.ID:
+		return refuse(NotFound, "topic '%s' has been deleted", t.Name)
+	case len(d.Partitions) != len(t.Partitions):
+		return refuse(PreconditionFailed, "another client has added partitions to topic '%s'; repeat the request", t.Name)
+	}
+	return nil
+}
+
+// DeleteKafkaTopic atomically deletes a topic and its messages, but no other stream that is bound to
+// its exchange. Errors: AccessRefused, NotFound, PreconditionFailed.
 func (c *Conn) DeleteKafkaTopic(t *KafkaTopic) (e *Error) {
-	for _, q := range t.Partitions {
-		e = cmp.Or(e, c.MayConfigureQueue(q.name))
+	for _, stream := range t.Streams {
+		e = cmp.Or(e, c.MayConfigureQueue(stream))
 	}
-	if e == nil && t.super {
-		e = c.DeleteExchange(t.Name, false)
+	if t.super {
+		e = cmp.Or(e, c.mayDeleteExchange(t.Name))
 	}
-	for i := 0; i < len(t.Partitions) && e == nil; i++ {
-		_, e = c.DeleteQueue(t.Partitions[i].name, false, false)
+	if e != nil {
+		return e
 	}
-	return e
+	v := c.vhost
+	return c.deleteStreams(t.Streams, func() ([]*change, *Error) {
+		steps := []*change{{Op: opDeleteTopic, VHost: v.name, Name: t.Name}}
+		if t.super && v.isDirect(t.Name) {
+			steps = append(steps, &change{Op: opDeleteExchange, VHost: v.name, Name: t.Name})
+		}
+		return steps, v.checkUnchanged(t)
+	})
 }
 
 // AlterKafkaTopic sets arguments of all partitions, in the form of CreateStream. An empty value
 // removes an argument. Errors: AccessRefused, PreconditionFailed.
 func (c *Conn) AlterKafkaTopic(t *KafkaTopic, changes map[string]string) *Error {
-	if e := c.alterStreams(t.Partitions, changes); e != nil {
+	if e := c.alterStreams(t.Online(), changes); e != nil {
 		return e
 	}
 	c.audit("topic.alter", "topic", t.Name)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -22,6 +23,18 @@ type testNode struct {
 	saved     Snapshot
 	failReads atomic.Bool
 	syncs     vfs.Gate
+	format    atomic.Int64           // that all nodes of its cluster can read; 0: any
+	onChange  atomic.Pointer[func()] // called before each operation that changes the disk
+}
+
+// nodeDisk is the file system of a testNode.
+type nodeDisk struct {
+	vfs.FS
+	n *testNode
+}
+
+func (d nodeDisk) ReadableFormat() int {
+	return cmp.Or(int(d.n.format.Load()), vfs.ReadableFormat(d.FS))
 }
 
 func newTestNode(t *testing.T) *testNode {
@@ -44,10 +57,13 @@ func (n *testNode) start() {
 		if op.Kind == vfs.OpRead && n.failReads.Load() {
 			return syscall.EIO
 		}
+		if f := n.onChange.Load(); f != nil && op.Changes() {
+			(*f)()
+		}
 		return n.syncs.Check(op)
 	}}
 	b, _, err := Open(Options{
-		FS: fs, JournalDir: testDir, Start: n.saved, Now: n.clock.Load,
+		FS: nodeDisk{fs, n}, JournalDir: testDir, Start: n.saved, Now: n.clock.Load,
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 		tuning: tuning{segmentBytes: 64 << 10, queueResident: 1, queueKeep: 1},
 	})

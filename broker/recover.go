@@ -38,8 +38,12 @@ func (b *Broker) recover() (Recovery, error) {
 		return Recovery{}, fmt.Errorf("%w: %w", ErrDefinitions, err)
 	}
 	stats, err := b.store.Open(r.replay, r.accept, r.number)
-	if err != nil || !b.store.Durable() {
+	if err != nil {
 		return Recovery{}, err
+	}
+	b.topo.adoptSuperStreams()
+	if !b.store.Durable() {
+		return Recovery{}, nil
 	}
 	rec := Recovery{Queues: len(r.queues) - len(b.topo.stateQueues), Notices: r.notices, Bytes: stats.Recovered.Bytes, Restored: r.replay.UsedCheckpoint()}
 	for _, q := range r.queues {
@@ -86,6 +90,11 @@ func (r *recovery) restore(s *Snapshot) error {
 		x.Durable = true
 		apply(change{Op: opDeclareExchange, VHost: x.VHost, Exchange: &x.Exchange})
 	}
+	for _, d := range s.Topics {
+		if v := t.vhosts[d.VHost]; v != nil {
+			apply(*v.addition(&d))
+		}
+	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
@@ -101,6 +110,10 @@ func (r *recovery) Topology(pos store.Position, payload []byte) error {
 	c, err := decodeChange(payload)
 	switch {
 	case err != nil || r.ambiguous(c):
+	case c.Op == opBatch:
+		for _, step := range c.Steps {
+			err = cmp.Or(err, r.Topology(pos, step))
+		}
 	case c.Op == opDeclareQueue:
 		r.implyVHost(c.VHost)
 		err = r.queue(c.Queue)

@@ -36,6 +36,7 @@ type Snapshot struct {
 	Exchanges   []ExchangeDef
 	Queues      []QueueDef
 	Bindings    []route.Binding
+	Topics      []TopicDef
 
 	// Warnings say what a document held that means nothing here; Open logs them.
 	Warnings []string
@@ -92,6 +93,9 @@ func (b *Broker) Snapshot() Snapshot {
 		}
 		if q := b.topo.stateQueues[v]; q != nil {
 			s.Queues = append(s.Queues, *q.definition())
+		}
+		if b.topo.storesTopics() {
+			s.Topics = append(s.Topics, v.copyTopics()...)
 		}
 		b.routes.Bindings(name, func(r route.Binding) bool {
 			if _, durable := v.endsOf(&r); durable {

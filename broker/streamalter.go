@@ -52,6 +52,7 @@ func (c *Conn) alterStreams(streams []*Queue, changes map[string]string) *Error 
 	t := &c.b.topo
 	t.Lock()
 	defer t.Unlock()
+	var steps []*change
 	for _, q := range streams {
 		d := q.definition()
 		d.Args = slices.Clone(d.Args)
@@ -62,12 +63,13 @@ func (c *Conn) alterStreams(streams []*Queue, changes map[string]string) *Error 
 				d.Args = append(d.Args, f)
 			}
 		}
-		pos, err := t.commit(&change{Op: opAlterStream, VHost: q.vhost, Queue: d})
-		if err != nil {
-			return refuse(PreconditionFailed, "%v", err)
-		}
-		c.promise(pos)
+		steps = append(steps, &change{Op: opAlterStream, VHost: q.vhost, Queue: d})
 	}
+	pos, err := t.commit(steps...)
+	if err != nil {
+		return refuse(PreconditionFailed, "%v", err)
+	}
+	c.promise(pos)
 	return nil
 }
 

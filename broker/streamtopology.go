@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/route"
 )
 
 // A super stream is an exchange and the streams that are bound to it, which are its partitions.
@@ -49,25 +50,27 @@ func streamArgument(key, text string) table.Field {
 	return table.Field{Name: "x-" + key[:min(len(key), message.MaxName-2)], Value: value}
 }
 
+func streamArguments(arguments map[string]string) (args table.Table) {
+	for _, key := range slices.Sorted(maps.Keys(arguments)) {
+		args = append(args, streamArgument(key, arguments[key]))
+	}
+	args.Set("x-queue-type", table.StringValue("stream"))
+	return args
+}
+
 // CreateStream declares a stream. As in the stream protocol, the arguments lack the prefix "x-".
 // Errors: those of DeclareQueue.
 func (c *Conn) CreateStream(name string, arguments map[string]string) (existed bool, e *Error) {
 	if e := checkStreamName(name); e != nil {
 		return false, e
 	}
-	var args table.Table
-	for _, key := range slices.Sorted(maps.Keys(arguments)) {
-		args = append(args, streamArgument(key, arguments[key]))
-	}
-	args.Set("x-queue-type", table.StringValue("stream"))
 	existed = c.HasStream(name)
-	_, e = c.DeclareQueue(&QueueDeclare{Name: name, Durable: true, Args: args})
+	_, e = c.DeclareQueue(&QueueDeclare{Name: name, Durable: true, Args: streamArguments(arguments)})
 	return existed, e
 }
 
-// CreateSuperStream binds each partition with the key at the same index. It creates nothing if the
-// exchange or a partition exists, and removes what it created if a later step fails.
-// Errors: those of CreateStream and BindQueue.
+// CreateSuperStream binds each partition with the key at the same index. It creates everything or
+// nothing, and nothing if the exchange or a partition exists. Errors: those of CreateStream and BindQueue.
 func (c *Conn) CreateSuperStream(name string, partitions, keys []string, arguments map[string]string) (existed bool, e *Error) {
 	n := len(partitions)
 	if n == 0 || n > MaxPartitions || n != len(keys) || n != len(slices.Compact(slices.Sorted(slices.Values(partitions)))) ||
@@ -76,64 +79,172 @@ func (c *Conn) CreateSuperStream(name string, partitions, keys []string, argumen
 			"a super stream needs 1 to %d distinct partitions, each with a binding key of at most %d bytes", MaxPartitions, message.MaxName)
 	}
 	e = cmp.Or(checkStreamName(name), c.allowExchange(rightConfigure, name))
-	_, existed = c.b.Exchange(c.vhost.name, name)
 	for _, partition := range partitions {
-		_, found := c.b.Queue(c.vhost.name, partition)
-		existed = existed || found
 		e = cmp.Or(e, c.MayConfigureQueue(partition))
 	}
+	v := c.vhost
+	exists := func() bool {
+		return v.exchanges[name] != nil || slices.ContainsFunc(partitions, func(p string) bool { return v.queues[p] != nil })
+	}
+	c.b.topo.RLock()
+	existed = exists()
+	c.b.topo.RUnlock()
 	if e != nil || existed {
 		return existed, e
 	}
-	return false, c.declareSuperStream(name, partitions, keys, arguments)
+	topic := &TopicDef{VHost: v.name, Name: name, SuperStream: true}
+	e = cmp.Or(checkUTF8("exchange name", name), c.allowExchange(rightRead, name))
+	for i, partition := range partitions {
+		e = cmp.Or(e, checkUTF8("binding key", keys[i]), c.CheckQueueWrite(partition))
+		topic.Partitions = append(topic.Partitions, PartitionDef{partition, int64(i)})
+	}
+	if e != nil {
+		return false, e
+	}
+	e = c.declareStreams(partitions, streamArguments(arguments), func() ([]*change, *Error) {
+		existed = exists() // another client may have been faster
+		if existed {
+			return nil, nil
+		}
+		return append(v.planBindings(name, topic.Partitions, keys), v.planAddition(topic)...), nil
+	})
+	return existed, e
 }
 
-func (c *Conn) declareSuperStream(name string, partitions, keys []string, arguments map[string]string) *Error {
-	if e := c.declareSuperStreamExchange(name); e != nil {
-		return e
+// planBindings returns the changes that bind partitions to an exchange, and declare it if necessary.
+func (v *VHost) planBindings(exchange string, partitions []PartitionDef, keys []string) (steps []*change) {
+	if v.exchanges[exchange] == nil {
+		marker := table.Table{{Name: superStreamMarker, Value: table.BoolValue(true)}}
+		x := &Exchange{Name: exchange, Type: "direct", Durable: true, Args: marker}
+		steps = append(steps, &change{Op: opDeclareExchange, VHost: v.name, Exchange: x})
 	}
-	var created []string
-	for i, partition := range partitions {
-		existed, e := c.CreateStream(partition, arguments)
-		if e == nil && !existed { // another client may be creating it too
-			created = append(created, partition)
-		}
-		if e == nil {
-			e = c.bindPartition(partition, name, keys[i], i)
-		}
+	for i, p := range partitions {
+		order := table.Table{{Name: partitionOrder, Value: table.IntValue(p.Order)}}
+		r := &route.Binding{VHost: v.name, Source: exchange, Dest: p.Stream, Key: keys[i], Args: order}
+		steps = append(steps, &change{Op: opBind, VHost: v.name, Binding: r})
+	}
+	return steps
+}
+
+// declareStreams atomically declares streams and makes the changes that plan returns. The caller has
+// checked the permissions. plan runs under the topology lock and must check that the names are free.
+// If it returns no change, nothing is declared.
+func (c *Conn) declareStreams(names []string, args table.Table, plan func() ([]*change, *Error)) *Error {
+	b, v := c.b, c.vhost
+	var steps []*change
+	for _, name := range names {
+		q, e := c.newQueue(name, &QueueDeclare{Name: name, Durable: true, Args: args})
+		e = cmp.Or(checkStreamName(name), checkUTF8("queue name", name), e)
 		if e != nil {
-			for _, partition := range created {
-				c.DeleteQueue(partition, true, true)
-			}
-			c.DeleteExchange(name, true)
 			return e
 		}
+		steps = append(steps, &change{Op: opDeclareQueue, VHost: v.name, queue: q})
+		c.costly()
 	}
+	c.finishCollected()
+	b.topo.Lock()
+	defer b.topo.Unlock()
+	if b.topo.vhosts[v.name] != v {
+		return refuse(NotAllowed, "vhost %s not found", v.name)
+	}
+	others, e := plan()
+	if len(others) == 0 {
+		c.promise(b.topo.pos)
+		return e
+	}
+	e = b.roomForQueues(v, names[0], len(names))
+	size := int64(len(names)) * (queueMemory + bindingMemory + int64(args.Memory()))
+	x := others[0].Exchange
+	if x != nil {
+		e, size = cmp.Or(e, b.roomForExchange(v, x.Name)), size+exchangeMemory
+	}
+	if e == nil {
+		e = c.reserve(size, false)
+	}
+	if e != nil {
+		return e
+	}
+	for _, step := range steps {
+		step.queue.mu.Lock() // it becomes routable before it is logged; no publish may precede its record
+	}
+	pos := b.topo.mustCommit(slices.Concat(steps, others)...)
+	for _, step := range steps {
+		step.queue.noted = pos
+		step.queue.mu.Unlock()
+		step.queue.reportCreated()
+	}
+	if x != nil {
+		x.noted = pos
+	}
+	c.promise(pos)
 	return nil
 }
 
-func (c *Conn) declareSuperStreamExchange(name string) *Error {
-	marker := table.Table{{Name: superStreamMarker, Value: table.BoolValue(true)}}
-	return c.DeclareExchange(&ExchangeDeclare{Name: name, Type: "direct", Durable: true, Args: marker})
+// mayChangePartition checks the permissions for adding or removing r, in case it is a partition
+// binding. Such a binding changes a topic, so read and write are not enough.
+func (c *Conn) mayChangePartition(r *route.Binding) *Error {
+	if _, ordered := r.Args.Get(partitionOrder); !ordered || r.ToExchange {
+		return nil
+	}
+	return cmp.Or(c.allowExchange(rightConfigure, r.Source), c.allowQueue(rightConfigure, r.Dest))
 }
 
-func (c *Conn) bindPartition(partition, exchange, key string, order int) *Error {
-	return c.BindQueue(partition, exchange, key, table.Table{{Name: partitionOrder, Value: table.IntValue(int64(order))}})
-}
-
-// DeleteSuperStream deletes the exchange and its partitions. Errors: AccessRefused, NotFound.
+// DeleteSuperStream atomically deletes the exchange and the streams that are bound to it.
+// Errors: AccessRefused, NotFound.
 func (c *Conn) DeleteSuperStream(name string) *Error {
 	partitions, e := c.Partitions(name)
+	if e != nil {
+		return e
+	}
 	for _, partition := range partitions {
 		e = cmp.Or(e, c.MayConfigureQueue(partition))
 	}
-	if e == nil {
-		e = c.DeleteExchange(name, false)
+	e = cmp.Or(e, c.mayDeleteExchange(name))
+	if e != nil {
+		return e
 	}
-	for i := 0; i < len(partitions) && e == nil; i++ {
-		_, e = c.DeleteQueue(partitions[i], false, false)
+	v := c.vhost
+	return c.deleteStreams(partitions, func() ([]*change, *Error) {
+		steps := []*change{{Op: opDeleteExchange, VHost: v.name, Name: name}}
+		if topic := v.topics[name]; topic != nil && topic.SuperStream {
+			steps = append(steps, &change{Op: opDeleteTopic, VHost: v.name, Name: name})
+		}
+		return steps, nil
+	})
+}
+
+// deleteStreams atomically makes the changes that plan returns and deletes streams. The caller has
+// checked the permissions. plan runs under the topology lock.
+func (c *Conn) deleteStreams(names []string, plan func() ([]*change, *Error)) *Error {
+	b, v := c.b, c.vhost
+	c.finishCollected()
+	b.topo.Lock()
+	steps, e := plan()
+	if b.topo.vhosts[v.name] != v {
+		e = refuse(NotAllowed, "vhost %s not found", v.name)
 	}
-	return e
+	if e != nil {
+		b.topo.Unlock()
+		return e
+	}
+	for _, name := range names {
+		if v.stream(name) != nil {
+			steps = append(steps, &change{Op: opDeleteQueue, VHost: v.name, Name: name})
+		}
+	}
+	c.promise(b.topo.mustCommit(steps...))
+	b.topo.Unlock()
+	for _, step := range steps {
+		if step.Op == opDeleteExchange && step.changed {
+			c.audit("exchange.delete", "exchange", step.Name)
+		}
+		for _, q := range step.removed {
+			b.deleteQueue(q, c.begin(), nil)
+			c.audit("queue.delete", "queue", q.name)
+			c.costly()
+		}
+	}
+	return nil
 }
 
 // Partitions returns the streams of a super stream in order. Error: NotFound.

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"math"
 	"strconv"
 
 	"github.com/firemq/firemq/internal/compactsort"
@@ -35,17 +36,19 @@ func (b *Broker) SuperStream(x *ExchangeView) (partitions []Partition, ok bool) 
 	return partitions, ok
 }
 
-// partitionBindings returns the bindings of an exchange in partition order.
+// partitionBindings returns the bindings of an exchange in partition order. As in RabbitMQ, those
+// without an order come last, so they renumber no partition.
 func (b *Broker) partitionBindings(vhost, exchange string) []route.Binding {
-	order := func(binding route.Binding) int64 {
-		v, found := binding.Args.Get(partitionOrder)
-		if !found {
-			return 0
-		}
-		n, _ := strconv.ParseInt(v.String(), 10, 64) // a number or its text
-		return n
-	}
 	bindings := b.Bindings(vhost, BindingFilter{Source: &exchange})
-	compactsort.Sort(bindings, func(a, b route.Binding) int { return cmp.Compare(order(a), order(b)) })
+	compactsort.Sort(bindings, func(a, b route.Binding) int { return cmp.Compare(orderOf(&a), orderOf(&b)) })
 	return bindings
+}
+
+func orderOf(r *route.Binding) int64 {
+	v, found := r.Args.Get(partitionOrder)
+	if !found {
+		return math.MaxInt64
+	}
+	n, _ := strconv.ParseInt(v.String(), 10, 64) // a number or its text
+	return n
 }

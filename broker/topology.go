@@ -17,8 +17,8 @@ import (
 	"github.com/firemq/firemq/route"
 )
 
-// topology owns the vhosts, exchanges, queues, bindings, policies and parameters. They change only
-// through apply, whether the change comes from a client, a snapshot or the journal.
+// topology owns the vhosts, exchanges, queues, bindings, topics, policies and parameters. They change
+// only through apply, whether the change comes from a client, a snapshot or the journal.
 //
 // Its lock is the outermost one: queue, route, auth and store locks may be taken under it, never
 // the other way round. All methods require it, except during recovery, which has one goroutine.
@@ -41,7 +41,7 @@ type topology struct {
 	transientQueues uint64         // ids assigned from transientIDs on
 	pos             store.Position // of the last topology record
 
-	creating sync.Map // queueKey of the Kafka topics whose partitions are being declared
+	unloggedTopics bool // a topic's list of partitions is not in the journal
 }
 
 // transientIDs is the first id of queues that do not survive a restart. Replay frees their records.
@@ -60,32 +60,67 @@ var (
 	errDanglingBinding = errors.New("its source or destination does not exist")
 )
 
-// commit applies a change and logs it. It returns the position that the response must wait for.
-func (t *topology) commit(c *change) (store.Position, error) {
-	if err := t.apply(c); err != nil {
-		return 0, err
+// commit applies changes and logs them, so that a crash keeps all or none. It stops at a change that
+// fails, and keeps the earlier ones. It returns the position that the response must wait for.
+func (t *topology) commit(steps ...*change) (store.Position, error) {
+	current := t.storesTopics() // read once, because a cluster's format can rise at any time
+	if current {
+		t.logTopics()
 	}
-	if c.changed && !c.transient {
-		t.version.Add(1)
-		t.log(c)
-	}
-	t.announce(c)
-	t.notifyFederation(c)
-	// Auto-delete is logged as a change of its own, so replay does not repeat this decision.
-	for _, r := range c.unbound {
-		if x := t.vhosts[c.VHost].exchanges[r.Source]; x != nil && x.AutoDelete && t.b.routes.Sources(c.VHost, x.Name) == 0 {
-			t.mustCommit(&change{Op: opDeleteExchange, VHost: c.VHost, Name: x.Name})
+	var err error
+	var durable []*change
+	transient := true
+	for i, c := range steps {
+		err = t.apply(c)
+		if err != nil {
+			steps = steps[:i]
+			break
+		}
+		transient = transient && c.transient
+		if c.changed && !c.transient {
+			t.version.Add(1)
+			durable = append(durable, c)
 		}
 	}
-	if c.transient {
-		return 0, nil
+	if current && len(durable) > 1 {
+		durable = []*change{{Op: opBatch, VHost: durable[0].VHost, steps: durable}}
+	}
+	for _, c := range durable {
+		if !current && (c.Op == opExtendTopic || c.Op == opDeleteTopic) {
+			t.unloggedTopics = true
+		} else {
+			t.log(c)
+		}
+	}
+	for _, c := range steps {
+		t.followUp(c)
+	}
+	if err != nil || transient {
+		return 0, err
 	}
 	return t.pos, nil // also without a change: the record that made it so may be uncommitted
 }
 
-// mustCommit is commit for a change that the caller has validated.
-func (t *topology) mustCommit(c *change) store.Position {
-	pos, err := t.commit(c)
+// followUp reports a change and commits its consequences. They are logged as changes of their own, so
+// replay does not repeat these decisions.
+func (t *topology) followUp(c *change) {
+	t.announce(c)
+	t.notifyFederation(c)
+	v := t.vhosts[c.VHost]
+	for _, r := range c.unbound {
+		if x := v.exchanges[r.Source]; x != nil && x.AutoDelete && t.b.routes.Sources(c.VHost, x.Name) == 0 {
+			t.mustCommit(&change{Op: opDeleteExchange, VHost: c.VHost, Name: x.Name})
+		}
+	}
+	// The stream's topic may have kept a super stream of the same name from being one.
+	if c.Op == opDeleteQueue && c.changed && c.removed[0].IsStream() {
+		t.mustCommit(v.planAddition(t.boundTopic(v, c.Name))...)
+	}
+}
+
+// mustCommit is commit for changes that the caller has validated.
+func (t *topology) mustCommit(steps ...*change) store.Position {
+	pos, err := t.commit(steps...)
 	if err != nil {
 		panic("BUG: broker: cannot apply a validated change: " + err.Error())
 	}
@@ -162,6 +197,13 @@ func (t *topology) apply(c *change) (err error) {
 		}
 	case opAlterStream:
 		c.changed, err = t.alterStream(v, c.Queue)
+	case opExtendTopic:
+		c.changed = t.extendTopic(v, c.Topic, c.Index)
+	case opDeleteTopic:
+		c.changed = v.topics[c.Name] != nil
+		if c.changed {
+			t.removeTopic(v, v.topics[c.Name])
+		}
 	case opBind:
 		exist, durable := v.endsOf(c.Binding)
 		if c.transient = !durable; !exist {
@@ -195,6 +237,7 @@ func isPredeclared(name string) bool {
 
 func (t *topology) addVHost(name string) (err error) {
 	v := &VHost{name: name, exchanges: make(map[string]*Exchange), queues: make(map[string]*Queue)}
+	v.topics, v.partitionOf = make(map[string]*TopicDef), make(map[string][]*TopicDef)
 	t.vhosts[name] = v
 	for _, x := range predeclared {
 		x.Durable = true
@@ -296,6 +339,7 @@ func (t *topology) removeQueue(v *VHost, q *Queue) []route.Binding {
 	}
 	delete(v.queues, q.name)
 	delete(t.byID, q.id)
+	t.removeEmptyTopics(v, v.partitionOf[q.name])
 	t.arguments.Add(-q.kept)
 	v.changes++
 	return t.b.routes.RemoveQueue(v.name, q.name)
@@ -320,6 +364,9 @@ const (
 	opDeclareQueue    = "queue.declare"
 	opDeleteQueue     = "queue.delete"
 	opAlterStream     = "stream.alter" // since format 5
+	opExtendTopic     = "topic.extend" // since format 7, like the next two
+	opDeleteTopic     = "topic.delete"
+	opBatch           = "batch" // several changes in one record
 	opBind            = "bind"
 	opUnbind          = "unbind"
 	opAddVHost        = "vhost.add"
@@ -352,7 +399,13 @@ type change struct {
 
 	Parameter *Parameter `json:"parameter,omitempty"`
 
-	queue *Queue // of opDeclareQueue: the queue to add; apply derives Queue from it
+	Topic *TopicDef `json:"topic,omitempty"` // with the partitions to add
+	Index int       `json:"index,omitempty"` // of the first of them
+
+	Steps []json.RawMessage `json:"steps,omitempty"` // of opBatch: the bodies of topology records
+
+	queue *Queue    // of opDeclareQueue: the queue to add; apply derives Queue from it
+	steps []*change // of opBatch: encode derives Steps from them
 	outcome
 }
 
@@ -381,6 +434,13 @@ func describe(d PolicyDef) *policyChange {
 
 func (c *change) encode() ([]byte, error) {
 	out := *c
+	for _, step := range c.steps {
+		encoded, err := step.encode()
+		if err != nil {
+			return nil, err
+		}
+		out.Steps = append(out.Steps, encoded)
+	}
 	switch {
 	case c.Exchange != nil:
 		x := *c.Exchange
@@ -426,7 +486,8 @@ func decodeChange(p []byte) (*change, error) {
 		}
 		c.Policy.compiled = p
 	case c.Op == opDeletePolicy && c.Policy != nil:
-	case c.Op == opVHostMeta && c.Meta == nil, (c.Op == opPutParameter || c.Op == opDeleteParameter) && c.Parameter == nil:
+	case c.Op == opVHostMeta && c.Meta == nil, (c.Op == opPutParameter || c.Op == opDeleteParameter) && c.Parameter == nil,
+		c.Op == opExtendTopic && c.Topic == nil:
 		return nil, fmt.Errorf("topology record '%s' without its content", c.Op)
 	case c.Op == opPutPolicy, c.Op == opDeletePolicy:
 		return nil, fmt.Errorf("topology record '%s' without a policy", c.Op)

@@ -141,9 +141,9 @@ func (b *Broker) VHostLimits(vhost string) Limits {
 	return nil
 }
 
-// roomForQueue says whether one more queue may be declared. topo locked.
-func (b *Broker) roomForQueue(v *VHost, name string) *Error {
-	if n, limited := v.limits.limit(MaxQueues); limited && len(v.queues) >= n {
+// roomForQueues says whether count more queues may be declared. name is the first. topo locked.
+func (b *Broker) roomForQueues(v *VHost, name string, count int) *Error {
+	if n, limited := v.limits.limit(MaxQueues); limited && len(v.queues)+count > n {
 		return refuse(PreconditionFailed, "cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", name, v.name, n)
 	}
 	if limit := b.opt.Rules.MaxQueues; limit > 0 {
@@ -151,7 +151,7 @@ func (b *Broker) roomForQueue(v *VHost, name string) *Error {
 		for _, other := range b.topo.vhosts {
 			total += len(other.queues)
 		}
-		if total >= limit {
+		if total+count > limit {
 			return refuse(PreconditionFailed, "cannot declare queue '%s': queue limit in cluster (%d) is reached", name, limit)
 		}
 	}

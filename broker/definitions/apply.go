@@ -78,6 +78,9 @@ func (m *importer) touched() []string {
 	for i := range m.bindings {
 		seen[m.bindings[i].VHost] = true
 	}
+	for i := range m.kafkaTopics {
+		seen[m.kafkaTopics[i].VHost] = true
+	}
 	return slices.Sorted(maps.Keys(seen))
 }
 
@@ -104,6 +107,14 @@ func (m *importer) declare(vhost string) error {
 			continue
 		}
 		if _, e := c.DeclareQueue(&q.def); e != nil {
+			errs = append(errs, e)
+		}
+	}
+	for _, d := range m.kafkaTopics { // before the bindings, which would number the partitions without gaps
+		if d.VHost != vhost {
+			continue
+		}
+		if e := m.b.ImportTopic(d); e != nil {
 			errs = append(errs, e)
 		}
 	}

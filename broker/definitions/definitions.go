@@ -36,20 +36,21 @@ const level = broker.RabbitMQVersion
 
 // file is the JSON document.
 type file struct {
-	RabbitVersion    string                   `json:"rabbit_version"`
-	RabbitMQVersion  string                   `json:"rabbitmq_version"`
-	ProductName      string                   `json:"product_name"`
-	Users            []user                   `json:"users"`
-	VHosts           []vhost                  `json:"vhosts"`
-	Permissions      []api.Permission         `json:"permissions"`
-	TopicPermissions []api.TopicPermission    `json:"topic_permissions"`
-	Parameters       []api.Parameter          `json:"parameters"`
-	GlobalParameters []api.GlobalParameter    `json:"global_parameters"`
-	Policies         []policyDef              `json:"policies"`
-	Queues           []queue                  `json:"queues"`
-	Exchanges        []api.ExchangeDefinition `json:"exchanges"`
-	Bindings         []api.BindingDefinition  `json:"bindings"`
-	FireMQ           *own                     `json:"firemq,omitempty"`
+	RabbitVersion    string                     `json:"rabbit_version"`
+	RabbitMQVersion  string                     `json:"rabbitmq_version"`
+	ProductName      string                     `json:"product_name"`
+	Users            []user                     `json:"users"`
+	VHosts           []vhost                    `json:"vhosts"`
+	Permissions      []api.Permission           `json:"permissions"`
+	TopicPermissions []api.TopicPermission      `json:"topic_permissions"`
+	Parameters       []api.Parameter            `json:"parameters"`
+	GlobalParameters []api.GlobalParameter      `json:"global_parameters"`
+	Policies         []policyDef                `json:"policies"`
+	Queues           []queue                    `json:"queues"`
+	Exchanges        []api.ExchangeDefinition   `json:"exchanges"`
+	Bindings         []api.BindingDefinition    `json:"bindings"`
+	KafkaTopics      []api.KafkaTopicDefinition `json:"kafka_topics,omitempty"`
+	FireMQ           *own                       `json:"firemq,omitempty"`
 }
 
 // user also accepts the empty array that RabbitMQ writes for no limits.
@@ -135,6 +136,10 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 		return stored
 	})
 	listOf(d, "bindings", s.Bindings, bindingOf)
+	if len(s.Topics) > 0 {
+		compactsort.Sort(s.Topics, func(a, b broker.TopicDef) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
+		listOf(d, topicsSection, s.Topics, topicOf)
+	}
 	d.object("firemq")
 	d.value("journal_position", s.Position)
 	d.value("next_queue_id", s.NextQueueID)
@@ -237,6 +242,9 @@ func Decode(p []byte) (broker.Snapshot, error) {
 		}
 		s.Bindings = append(s.Bindings, route.Binding{
 			VHost: r.VHost, Source: r.Source, ToExchange: r.DestinationType == "exchange", Dest: r.Destination, Key: r.RoutingKey, Args: args})
+	}
+	for _, t := range f.KafkaTopics {
+		s.Topics = append(s.Topics, topicDef(t))
 	}
 	return s, nil
 }

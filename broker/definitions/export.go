@@ -81,6 +81,10 @@ func exportParts(b *broker.Broker, vhosts []string, named bool) (d api.VHostPart
 				d.Bindings = append(d.Bindings, bindingOf(&r))
 			}
 		}
+		for _, t := range b.TopicDefs(vhost) {
+			t.VHost, t.ID = label, 0
+			d.KafkaTopics = append(d.KafkaTopics, topicOf(&t))
+		}
 	}
 	d.Queues, d.Exchanges, d.Bindings = orEmpty(d.Queues), orEmpty(d.Exchanges), orEmpty(d.Bindings)
 	return d

@@ -51,6 +51,7 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 	m.prefix = ""
 	m.checkQueueLimits()
 	m.skipDanglingBindings()
+	m.skipTopicsWithoutStreams()
 	if !m.found && (len(doc) > 0 || len(document) == 0) && doc["limits"] == nil {
 		m.warn("there are no definitions in the file")
 	}
@@ -102,6 +103,7 @@ type importer struct {
 	exchanges   []inVHost[broker.ExchangeDeclare]
 	queues      []inVHost[broker.QueueDeclare]
 	bindings    []route.Binding
+	kafkaTopics []broker.TopicDef
 }
 
 type inVHost[T any] struct {
@@ -204,6 +206,7 @@ func (m *importer) read(doc jsonobject.Object) {
 	m.section(doc, "parameters", m.readParameter)
 	m.section(doc, "queues", m.readQueue)
 	m.section(doc, "bindings", m.readBinding)
+	m.section(doc, topicsSection, m.readTopic)
 }
 
 func (m *importer) readUsers(doc jsonobject.Object) {

@@ -111,6 +111,7 @@ func (d *Dir) load(skipFile bool) (*source, error) {
 	default:
 		if !own {
 			notice(definitionsFile + " was not written for this journal; queues are matched by name")
+			file.Topics = append(catalog.Topics, file.Topics...) // clients rely on the partition numbers
 			if len(file.Users.Users) == 0 {
 				file.Users = catalog.Users // or the start would create the default user
 			}

@@ -263,7 +263,7 @@ var homes = map[string][]string{
 	"go.uber.org/goleak":                      {"internal/leak"},
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/shovel", "test/stream", "bench/paired", "test/kafka"},
-	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster"},
+	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster", "test/kafka"},
 	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui"},
 	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends", "test/prometheus", "test/kafka"},
 	"github.com/Azure/go-amqp":                      {"test/ui", "examples/go/amqp10_hello", "bench/paired"},

@@ -673,6 +673,23 @@ type VHostParts struct {
 	Queues     []QueueDefinition    `json:"queues"`
 	Exchanges  []ExchangeDefinition `json:"exchanges"`
 	Bindings   []BindingDefinition  `json:"bindings"`
+
+	KafkaTopics []KafkaTopicDefinition `json:"kafka_topics,omitempty"` // RabbitMQ ignores them
+}
+
+// KafkaTopicDefinition is a Kafka topic with its partitions in order.
+type KafkaTopicDefinition struct {
+	Name        string                     `json:"name"`
+	VHost       string                     `json:"vhost,omitempty"`
+	ID          uint64                     `json:"id,omitempty"` // only in a data directory
+	SuperStream bool                       `json:"super_stream"` // partition bindings add to the topic
+	Partitions  []KafkaPartitionDefinition `json:"partitions"`
+}
+
+// KafkaPartitionDefinition names the stream of a partition, which may have been deleted.
+type KafkaPartitionDefinition struct {
+	Stream string `json:"stream"`
+	Order  int64  `json:"order"` // x-stream-partition-order
 }
 
 // VHostDefinition is a vhost without what is in it.

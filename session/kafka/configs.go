@@ -100,7 +100,7 @@ func newConfig(name, value string, kind kmsg.ConfigType) config {
 
 // topicConfigs returns the settings that are in effect, including those from policies.
 func (s *Session) topicConfigs(t *broker.KafkaTopic) (list []config) {
-	limits := t.Partitions[0].StreamLimits()
+	limits := t.Online()[0].StreamLimits()
 	for _, r := range s.streamConfigs() {
 		limit := limits[r.argument]
 		if limit.Value < r.min || limit.Value > r.max { // the broker's limit applies

@@ -59,7 +59,7 @@ func (s *Session) findTopic(name string) *broker.KafkaTopic {
 func (s *Session) allTopics() (list []*broker.KafkaTopic) {
 	for _, t := range s.b.KafkaTopics(s.conn.VHost()) {
 		s.conn.Charge(len(t.Partitions))
-		if validTopicName(t.Name) && s.mayUse(t.Partitions[0].Name(), anyRight) {
+		if validTopicName(t.Name) && s.mayUse(t.Streams[0], anyRight) {
 			list = append(list, t)
 		}
 	}
@@ -88,7 +88,7 @@ var errNoTopic = &wire.Error{Code: wire.UnknownTopicOrPartition, Text: "the topi
 func (s *Session) topic(name string, rights ...auth.Right) (*broker.KafkaTopic, *wire.Error) {
 	t, stream := s.findTopic(name), name
 	if t != nil {
-		stream = t.Partitions[0].Name()
+		stream = t.Streams[0]
 	}
 	switch {
 	case t != nil && s.mayUse(stream, rights):
@@ -108,9 +108,13 @@ func (s *Session) partition(topic string, index int32, rights ...auth.Right) (*b
 		}
 		return nil, errNoTopic
 	}
-	q := t.Partitions[index]
-	if !s.mayUse(q.Name(), rights) {
-		return nil, s.unauthorized(q.Name(), rights)
+	q, stream := t.Partitions[index], t.Streams[index]
+	switch {
+	case !s.mayUse(stream, rights):
+		return nil, s.unauthorized(stream, rights)
+	case q == nil:
+		return nil, s.refused(wire.Errorf(wire.UnknownTopicOrPartition,
+			"partition %d of topic '%s' is offline because its stream was deleted; declare the stream '%s' again", index, t.Name, stream))
 	}
 	return q, nil
 }
@@ -118,7 +122,7 @@ func (s *Session) partition(topic string, index int32, rights ...auth.Right) (*b
 // topicID changes when a topic is deleted and created again.
 func topicID(t *broker.KafkaTopic) (id [16]byte) {
 	binary.BigEndian.PutUint64(id[:], xxhash.Sum64String(t.Name)>>1) // tools reject a leading hyphen
-	binary.BigEndian.PutUint64(id[8:], t.Partitions[0].StreamID())
+	binary.BigEndian.PutUint64(id[8:], t.ID)
 	return id
 }
 
@@ -205,10 +209,12 @@ var onlyNode = []int32{nodeID}
 func describeTopic(t *broker.KafkaTopic) kmsg.MetadataResponseTopic {
 	described := kmsg.NewMetadataResponseTopic()
 	described.Topic, described.TopicID = &t.Name, topicID(t)
-	for i := range t.Partitions {
-		described.Partitions = append(described.Partitions, kmsg.MetadataResponseTopicPartition{
-			Partition: int32(i), Leader: nodeID, LeaderEpoch: -1, Replicas: onlyNode, ISR: onlyNode,
-		})
+	for i, q := range t.Partitions {
+		p := kmsg.MetadataResponseTopicPartition{Partition: int32(i), Leader: nodeID, LeaderEpoch: -1, Replicas: onlyNode, ISR: onlyNode}
+		if q == nil {
+			p.ErrorCode, p.Leader, p.ISR, p.OfflineReplicas = wire.LeaderNotAvailable, -1, nil, onlyNode
+		}
+		described.Partitions = append(described.Partitions, p)
 	}
 	return described
 }

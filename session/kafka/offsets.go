@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -52,8 +51,8 @@ func (s *Session) fetchOffsets(r *kmsg.OffsetFetchRequest) {
 	committed := map[kafkagroup.Partition]kafkagroup.Offset{}
 	var wanted []kafkagroup.Partition
 	for _, o := range s.groups.Offsets(r.Group) {
-		// Deleting one stream of a super stream renumbers the others, to which this offset does not apply.
-		if t := s.findTopic(o.Topic); t == nil || slices.Index(t.Partitions, o.Stream) != int(o.Index) {
+		// The stream can outlive its topic, and a new topic can have it at another index.
+		if t := s.findTopic(o.Topic); t == nil || int(o.Index) >= len(t.Partitions) || t.Partitions[o.Index] != o.Stream {
 			continue
 		}
 		committed[o.Partition] = o

@@ -317,7 +317,10 @@ func TestOffsetsFollowTheirStream(t *testing.T) {
 		admin, _ := s.broker.Administer("/")
 		defer admin.Close()
 		admin.DeleteQueue("t", false, false)
-		s.equal("topics with offsets after the partitions were renumbered", offsets(), 0)
+		s.equal("topics with offsets after the deletion of another partition", offsets(), 1)
+		admin.DeleteQueue("t-1", false, false)
+		admin.CreateStream("t-1", nil)
+		s.equal("topics with offsets after the stream was replaced", offsets(), 0)
 	})
 }
 

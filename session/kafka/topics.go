@@ -123,10 +123,14 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, budget *int) (part
 		e = s.applyConfig(arguments, t.Configs[i].Name, t.Configs[i].Value)
 	}
 	maps.DeleteFunc(arguments, func(_, value string) bool { return value == "" })
-	if e == nil && !s.b.CreatingKafkaTopic(s.conn.VHost(), t.Topic) {
-		e = s.topicError(s.conn.CheckKafkaTopic(t.Topic, 0, partitions))
+	if e != nil {
+		return 0, nil, e
 	}
-	return partitions, arguments, e
+	refusal := s.conn.CheckKafkaTopic(t.Topic, 0, partitions)
+	if refusal != nil && s.findTopic(t.Topic) != nil { // another client has just created it
+		return 0, nil, topicExists(t.Topic)
+	}
+	return partitions, arguments, s.topicError(refusal)
 }
 
 func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {

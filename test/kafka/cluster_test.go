@@ -20,7 +20,9 @@ import (
 // cluster has the nodes "0", "1" and "2".
 type cluster []*node
 
-func startCluster(t *testing.T) (c cluster) {
+func startCluster(t *testing.T) cluster { return startClusterOf(t, "") }
+
+func startClusterOf(t *testing.T, binary string) (c cluster) {
 	secret := writeFile(t, []byte(rand.Text()+rand.Text()))
 	var peers []string
 	for i := range 3 {
@@ -28,9 +30,12 @@ func startCluster(t *testing.T) (c cluster) {
 	}
 	for _, peer := range peers {
 		name, addr, _ := strings.Cut(peer, "=")
-		c = append(c, startFireMQ(t, "--node-name", name, "--cluster-listen", addr,
+		n := newNode(t, "--node-name", name, "--cluster-listen", addr,
 			"--cluster-peers", strings.Join(peers, ","), "--cluster-secret-file", secret,
-			"--cluster-election-timeout=3s")) // a busy machine must not cause elections
+			"--cluster-election-timeout=3s") // a busy machine must not cause elections
+		n.options.Binary = binary
+		n.start(t)
+		c = append(c, n)
 	}
 	return c
 }

@@ -53,8 +53,12 @@ func (n *node) start(t *testing.T) { n.Broker = brokertest.Start(t, n.options) }
 
 // api calls the management API and returns the body of a successful response.
 func (n *node) api(method, path, body string) (string, error) {
+	return n.apiAs("guest", "guest", method, path, body)
+}
+
+func (n *node) apiAs(user, password, method, path, body string) (string, error) {
 	request := must(http.NewRequest(method, n.HTTPURL+"/api/"+path, strings.NewReader(body)))
-	request.SetBasicAuth("guest", "guest")
+	request.SetBasicAuth(user, password)
 	request.Header.Set("Content-Type", "application/json")
 	request.Close = true
 	response, err := (&http.Client{Timeout: timeout}).Do(request)

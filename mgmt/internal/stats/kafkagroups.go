@@ -93,7 +93,7 @@ func withUncommitted(b *broker.Broker, vhost string, offsets []kafkagroup.Offset
 			continue
 		}
 		for i, stream := range t.Partitions {
-			if p := (kafkagroup.Partition{Topic: name, Index: int32(i)}); !committed[p] {
+			if p := (kafkagroup.Partition{Topic: name, Index: int32(i)}); stream != nil && !committed[p] {
 				offsets = append(offsets, kafkagroup.Offset{Partition: p, Stream: stream, Next: -1})
 			}
 		}

@@ -1,0 +1,249 @@
+package broker
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// topics describes all topics. A question mark is an offline partition.
+func (c *client) topics() string {
+	var list []string
+	for _, t := range c.b.KafkaTopics("/") {
+		names := slices.Repeat([]string{"?"}, len(t.Partitions))
+		for i, q := range t.Partitions {
+			if q != nil {
+				names[i] = q.name
+			}
+		}
+		list = append(list, fmt.Sprint(t.Name, names))
+	}
+	return strings.Join(list, " ")
+}
+
+func (n *testNode) expectTopics(want string) {
+	n.t.Helper()
+	if got := n.topics(); got != want {
+		n.t.Fatalf("topics %s, want %s", got, want)
+	}
+}
+
+func (n *testNode) createTopic(name string, partitions int) {
+	n.t.Helper()
+	_, e := n.CreateKafkaTopic(name, partitions, nil)
+	n.ok(e)
+}
+
+func (n *testNode) growTopic(name string, total int) {
+	n.t.Helper()
+	n.ok(n.AddKafkaPartitions(n.b.KafkaTopic("/", name), total))
+}
+
+func (n *testNode) deleteStream(name string) {
+	n.t.Helper()
+	_, e := n.DeleteQueue(name, false, false)
+	n.ok(e)
+}
+
+func orderArgument(order int64) table.Table { return table.Table{number(partitionOrder, order)} }
+
+// bindStream declares a direct exchange and a stream, and binds them as a RabbitMQ client does.
+func (n *testNode) bindStream(exchange, stream string, order int64) {
+	n.t.Helper()
+	n.ok(n.DeclareExchange(&ExchangeDeclare{Name: exchange, Type: "direct", Durable: true}))
+	n.classic(stream, streamType)
+	n.ok(n.BindQueue(stream, exchange, fmt.Sprint(order), orderArgument(order)))
+}
+
+func TestTopicsKeepTheirShape(t *testing.T) {
+	const orders = "t[t-0 t-1 t-2]"
+	for name, test := range map[string]struct {
+		change func(*testNode)
+		want   string
+	}{
+		"a taken order is appended":    {func(n *testNode) { n.bindStream("t", "s", 0) }, "t[t-0 t-1 t-2 s]"},
+		"a negative order is appended": {func(n *testNode) { n.bindStream("t", "s", -1) }, "t[t-0 t-1 t-2 s]"},
+		"a second binding":             {func(n *testNode) { n.bindStream("t", "t-2", -1) }, orders},
+		"a removed binding":            {func(n *testNode) { n.ok(n.UnbindQueue("t-0", "t", "0", orderArgument(0))) }, orders},
+		"a deleted exchange": {func(n *testNode) {
+			n.ok(n.DeleteExchange("t", false))
+			n.growTopic("t", 4)
+		}, "t[t-0 t-1 t-2 t-3]"},
+		"a deleted stream": {func(n *testNode) {
+			n.deleteStream("t-0")
+			n.growTopic("t", 4)
+			if _, e := n.CreateKafkaTopic("t-0", 1, nil); e == nil {
+				n.t.Error("another topic took the stream of an offline partition")
+			}
+		}, "t[? t-1 t-2 t-3]"},
+		"a stream that is declared again": {func(n *testNode) {
+			n.deleteStream("t-1")
+			n.classic("t-1", streamType)
+		}, orders},
+		"a topic with one partition that is bound": {func(n *testNode) {
+			n.createTopic("solo", 1)
+			n.bindStream("x", "solo", 0)
+		}, "solo[solo] " + orders + " x[solo]"},
+		"a stream with messages that is bound": {func(n *testNode) {
+			n.classic("s", streamType)
+			n.put("s", "a")
+			n.bindStream("x", "s", 0)
+		}, "s[s] " + orders + " x[s]"},
+		"a super stream with the name of a topic": {func(n *testNode) {
+			n.classic("s", streamType)
+			n.put("s", "a")
+			n.bindStream("s", "s-0", 0)
+		}, "s[s] s-0[s-0] " + orders},
+		"a super stream that gets the name of a deleted topic": {func(n *testNode) {
+			n.createTopic("s", 1)
+			n.bindStream("s", "s-0", 0)
+			n.deleteStream("s")
+		}, "s[s-0] " + orders},
+		"bindings in any order": {func(n *testNode) {
+			n.bindStream("x", "c", 30)
+			n.bindStream("x", "a", 10)
+			n.bindStream("x", "b", 20)
+			n.put("c", "a")
+			n.bindStream("x", "late", 25)
+			n.growTopic("x", 5)
+		}, orders + " x[a b c late x-4]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachRestart(t, func(n *testNode, restart func()) {
+				n.createTopic("t", 3)
+				id := n.b.KafkaTopic("/", "t").ID
+				test.change(n)
+				n.expectTopics(test.want)
+				restart()
+				n.expectTopics(test.want)
+				if got := n.b.KafkaTopic("/", "t").ID; got != id {
+					n.t.Errorf("the topic's ID changed from %d to %d", id, got)
+				}
+			})
+		})
+	}
+}
+
+func TestTopicEndsWithItsLastStream(t *testing.T) {
+	eachRestart(t, func(n *testNode, restart func()) {
+		n.createTopic("t", 2)
+		n.deleteStream("t-0")
+		n.deleteStream("t-1")
+		restart()
+		n.expectTopics("")
+		n.createTopic("t", 3)
+		n.ok(n.UnbindQueue("t-1", "t", "1", orderArgument(1)))
+		n.ok(n.DeleteSuperStream("t"))
+		restart()
+		n.expectTopics("t-1[t-1]")
+	})
+}
+
+func TestBindingWithoutOrderRenumbersNoSuperStream(t *testing.T) {
+	n := newTestNode(t)
+	n.createTopic("t", 2)
+	n.classic("copy", streamType)
+	n.ok(n.BindQueue("copy", "t", "0", nil))
+	got, e := n.Partitions("t")
+	n.ok(e)
+	eq(t, "partitions", got, []string{"t-0", "t-1", "copy"})
+}
+
+func TestFailedTopicCreationLeavesNothing(t *testing.T) {
+	n := newTestNode(t)
+	n.ok(n.b.ReplaceVHostLimits("/", Limits{MaxQueues: 3}))
+	n.createTopic("t", 2)
+	if n.AddKafkaPartitions(n.b.KafkaTopic("/", "t"), 4) == nil {
+		t.Error("the partitions exceed the queue limit")
+	}
+	n.expectTopics("t[t-0 t-1]")
+}
+
+// A power failure at any disk operation leaves the topology as it was before or after the request.
+func TestTopicChangesAreAtomic(t *testing.T) {
+	n := newTestNode(t)
+	describe := func(c *client) string {
+		return fmt.Sprint(c.topics(), len(c.b.Queues("/")), len(c.b.Exchanges("/")), len(c.b.Bindings("/", BindingFilter{})))
+	}
+	streams := strings.Fields("a b c d e f g h")
+	for i, request := range []func(){
+		func() { n.createTopic("t", 10) },
+		func() { n.growTopic("t", 20) },
+		func() { n.createTopic("solo", 1) },
+		func() { n.growTopic("solo", 10) },
+		func() {
+			_, e := n.CreateSuperStream("super", streams, streams, nil)
+			n.ok(e)
+		},
+		func() { n.ok(n.DeleteSuperStream("super")) },
+		func() { n.ok(n.DeleteKafkaTopic(n.b.KafkaTopic("/", "t"))) },
+	} {
+		var mu sync.Mutex
+		var images []*vfs.Mem
+		n.commit()
+		before := describe(n.client)
+		n.onChange.Store(new(func() {
+			mu.Lock()
+			defer mu.Unlock()
+			for range 20 {
+				images = append(images, n.disk.Crash(uint64(len(images))))
+			}
+		}))
+		request()
+		n.commit()
+		n.onChange.Store(nil)
+		after := describe(n.client)
+		mu.Lock()
+		all := append(slices.Clone(images), n.disk.Crash(0))
+		mu.Unlock()
+		var found []string
+		for _, image := range all {
+			recovered := &testNode{test: t, disk: image, clock: n.clock, saved: n.saved}
+			recovered.start()
+			found = append(found, describe(recovered.client))
+			recovered.stop()
+		}
+		partial := slices.IndexFunc(found, func(got string) bool { return got != before && got != after })
+		switch {
+		case partial >= 0:
+			t.Errorf("request %d: a crash left %s\nbefore: %s\nafter: %s", i, found[partial], before, after)
+		case found[0] != before || found[len(found)-1] != after:
+			t.Errorf("request %d: the crashes do not span the change", i)
+		}
+	}
+}
+
+func TestTopicsDuringARollingUpgrade(t *testing.T) {
+	eachRestart(t, func(n *testNode, restart func()) {
+		n.format.Store(5)
+		restart()
+		n.createTopic("t", 1)
+		n.growTopic("t", 3)
+		n.createTopic("deleted", 2)
+		n.ok(n.DeleteKafkaTopic(n.b.KafkaTopic("/", "deleted")))
+		n.commit()
+		segments, err := n.disk.List(testDir)
+		n.must(err)
+		for _, name := range segments {
+			content, _ := vfs.ReadFile(n.disk, testDir+"/"+name, 1<<20)
+			if strings.Contains(string(content), `"op":"topic.`) || strings.Contains(string(content), `"op":"batch"`) {
+				n.t.Errorf("%s has a record that an older node cannot read", name)
+			}
+		}
+		if topics := n.b.Snapshot().Topics; topics != nil {
+			n.t.Errorf("the definitions have %v, which an older leader would not update", topics)
+		}
+		restart()
+		n.expectTopics("t[t t-1 t-2]")
+
+		n.format.Store(topicFormat)
+		n.deleteStream("t-1")
+		restart()
+		n.expectTopics("t[t ? t-2]")
+	})
+}
