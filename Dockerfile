@@ -13,9 +13,10 @@ RUN sh deploy/docker/rootfs.sh firemq /out
 FROM debian:13-slim AS rabbitmq
 COPY --from=build /out/common/ /
 COPY --from=build /out/rabbitmq/ /
-COPY --from=build --chown=999:999 /out/empty/ /var/lib/rabbitmq/
+COPY --from=build --chown=999:999 /out/home/ /var/lib/rabbitmq/
 RUN groupadd --system --gid 999 rabbitmq && useradd --system --uid 999 --gid 999 --home-dir /var/lib/rabbitmq rabbitmq
-ENV HOME=/var/lib/rabbitmq FIREMQ_DATA=/var/lib/rabbitmq/firemq FIREMQ_EXTENSIONS=false
+# The variable "container" enables the warning about a data directory without a volume.
+ENV HOME=/var/lib/rabbitmq FIREMQ_RABBITMQ_HOME=/var/lib/rabbitmq FIREMQ_EXTENSIONS=false container=oci
 VOLUME /var/lib/rabbitmq
 EXPOSE 5672 5673 15672 15692
 HEALTHCHECK --interval=10s --start-period=5m CMD ["rabbitmq-diagnostics", "-q", "ping"]
@@ -26,7 +27,7 @@ FROM scratch AS firemq
 COPY --from=build /out/common/ /
 COPY --from=build --chown=65532:65532 /out/empty/ /data/
 # Clients arrive through the container network, so guest is not restricted to loopback.
-ENV PATH=/usr/local/bin FIREMQ_DATA=/data FIREMQ_LOOPBACK_USERS=""
+ENV PATH=/usr/local/bin FIREMQ_DATA=/data FIREMQ_LOOPBACK_USERS="" container=oci
 USER 65532:65532
 VOLUME /data
 EXPOSE 5672 5673 15672

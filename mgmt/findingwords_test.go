@@ -136,6 +136,8 @@ var findings = map[string]words{
 		`Its federation-upstream 'east' matches no upstream in the vhost\.`, setUpstream},
 	"federation-upstream-missing 2": {api.Warning, "policy", `The policy federates from an upstream that is not defined\.`,
 		`Its upstream set 'regions' lists the upstream 'east', which does not exist\.`, setUpstream},
+	"data-not-on-volume": {api.Warning, "node", `A new container would start without .+`, `The data directory /data is on an anonymous volume\.`,
+		"Stop the broker, copy the directory to a named or persistent volume, and mount that there. Use --ephemeral if the data is disposable."},
 	"stream-time-in-future": {api.Warning, "queue", `The stream's newest message is dated in the future\.`, `It was stored at \S+Z\. .+`,
 		"Check the system clock. If it is correct, publish a message to the stream, so that max-age and starts by time work again."},
 	"stream-consumer-stalled": {api.Warning, "queue", `A stream consumer has not advanced for .+`,

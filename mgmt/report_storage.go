@@ -17,6 +17,9 @@ type Storage struct {
 
 	// Acknowledge clears Losses for good and returns their number. It may be nil.
 	Acknowledge func() (int, error)
+
+	// NotPersistent says where the data directory is, if it would not outlive its container.
+	NotPersistent string
 }
 
 // Loss is damage to the journal or a stream that a start found.
@@ -32,6 +35,11 @@ func (d *doctor) dataDirectory() {
 		return
 	}
 	s := d.s.opt.Storage()
+	if s.NotPersistent != "" {
+		d.node(api.Warning, "data-not-on-volume", "A new container would start without the messages, queues and users.",
+			fmt.Sprintf("The data directory %s.", s.NotPersistent),
+			"Stop the broker, copy the directory to a named or persistent volume, and mount that there. Use --ephemeral if the data is disposable.")
+	}
 	if s.SaveError != nil {
 		d.node(api.Critical, "definitions-not-saved", "The broker cannot save its definitions.",
 			fmt.Sprintf("The last attempt failed: %v. The journal keeps the changes, "+

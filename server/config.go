@@ -411,6 +411,10 @@ func Review(from Sources) (*Config, error) {
 		}
 	}
 	errs = append(c.readRabbitMQ(&from), errs...)
+	if err := c.keepEarlierData(&from); err != nil {
+		bad(err)
+	}
+	c.Options.inContainer = from.inContainer()
 	for i := range table {
 		if err := table[i].apply(c, c.values[i].text); err != nil {
 			bad(fmt.Errorf("%s: %w", c.place(i), err))

@@ -11,6 +11,7 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 
 	"github.com/firemq/firemq/internal/misspelt"
+	"github.com/firemq/firemq/server/internal/rabbitconf"
 )
 
 // hidden stands for a secret.
@@ -154,7 +155,9 @@ func nearest(key string) string {
 }
 
 // commandVariables are environment variables that are no settings of the broker.
-var commandVariables = []string{"FIREMQ_CONFIG", "FIREMQ_URL", "FIREMQ_HTTP_URL", "FIREMQ_USER", "FIREMQ_PASS", "FIREMQ_CA_FILE"}
+var commandVariables = []string{
+	"FIREMQ_CONFIG", "FIREMQ_URL", "FIREMQ_HTTP_URL", "FIREMQ_USER", "FIREMQ_PASS", "FIREMQ_CA_FILE", rabbitconf.HomeVariable,
+}
 
 // Misspelt gives the names in environ, of the form NAME=value, that are almost but not quite those of settings,
 // with the names that were meant. They are no error: whoever starts the broker may set variables with its

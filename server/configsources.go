@@ -30,12 +30,13 @@ type RabbitMQKey struct {
 func (c *Config) readRabbitMQ(from *Sources) []error {
 	hostname, _ := os.Hostname() // only a node list needs it, and then fails without it
 	r := rabbitconf.Load(rabbitconf.Sources{
-		Env:         from.getenv,
-		Dir:         from.RabbitMQDir,
-		ReadFile:    func(name string) ([]byte, error) { return readFile(name, maxSettings) },
-		TotalMemory: func() int64 { return systemProbe().total() },
-		ParseSize:   parseSize,
-		Hostname:    hostname,
+		Env:          from.getenv,
+		Dir:          from.RabbitMQDir,
+		ReadFile:     func(name string) ([]byte, error) { return readFile(name, maxSettings) },
+		TotalMemory:  func() int64 { return systemProbe().total() },
+		ParseSize:    parseSize,
+		Hostname:     hostname,
+		HasImageData: holdsData(from.imageData()),
 		Own: func(flag string) (string, bool) {
 			v := &c.values[c.at(flag)]
 			return v.text, v.source != byDefault

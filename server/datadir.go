@@ -27,6 +27,7 @@ func (s *Server) open(ctx context.Context) error {
 			return err
 		}
 		s.checkDisk(path)
+		s.checkVolume(path)
 		s.warnOfRabbitMQData(path)
 	}
 	s.limits.Store(s.limitsOf(&s.opt))
@@ -79,7 +80,7 @@ func (s *Server) storage() (st mgmt.Storage) {
 	if err := in.saver.failure.Load(); err != nil {
 		st.SaveError = *err
 	}
-	st.Notices = dir.Notices
+	st.Notices, st.NotPersistent = dir.Notices, s.notPersistent
 	st.Acknowledge = func() (int, error) {
 		losses, err := dir.AcknowledgeLosses()
 		for _, l := range losses {
@@ -109,12 +110,14 @@ func (s *Server) checkDisk(dir string) {
 	}
 }
 
+const lockFile = "firemq.lock"
+
 // claim makes the data directory and locks it for this process.
 func (s *Server) claim(dir string) error {
 	if err := (vfs.OS{}).MakeDir(filepath.Clean(dir)); err != nil {
 		return dataError(dir, err)
 	}
-	lock, err := vfs.Lock(filepath.Join(dir, "firemq.lock"))
+	lock, err := vfs.Lock(filepath.Join(dir, lockFile))
 	if err != nil {
 		if errors.Is(err, vfs.ErrInUse) {
 			return fmt.Errorf("data directory %s is in use by another broker: stop it, or choose another directory with --data", dir)

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
@@ -79,10 +80,10 @@ func (s *Server) warnOfRabbitMQData(data string) {
 	for _, dir := range []string{data, filepath.Join(data, "..")} {
 		entries, _ := os.ReadDir(dir)
 		for _, e := range entries {
-			if node, _ := filepath.Match("rabbit@*", e.Name()); !node && e.Name() != "mnesia" {
+			path := filepath.Join(dir, e.Name())
+			if !isRabbitMQData(path) {
 				continue
 			}
-			path := filepath.Join(dir, e.Name())
 			if content, err := os.ReadDir(path); len(content) > 0 || os.IsPermission(err) {
 				s.log.Warn("RABBITMQ DATA FOUND AND NOT LOADED: FireMQ cannot read its queues, messages "+
 					"or users, and leaves the files unchanged; start RabbitMQ on this volume to export "+
@@ -91,6 +92,17 @@ func (s *Server) warnOfRabbitMQData(data string) {
 			}
 		}
 	}
+}
+
+// isRabbitMQData recognizes RabbitMQ's base directory, a node's directory, and the message stores in it.
+func isRabbitMQData(path string) bool {
+	const stores = "msg_stores"
+	name := filepath.Base(path)
+	if strings.Contains(name, "@") {
+		_, err := os.Stat(filepath.Join(path, stores))
+		return err == nil || strings.HasPrefix(name, "rabbit@")
+	}
+	return name == "mnesia" || name == stores
 }
 
 // importHash is the global parameter that identifies the last import, named as in RabbitMQ.

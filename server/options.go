@@ -122,6 +122,7 @@ type Options struct {
 	OnReplay func(read, of, records int64)
 
 	staticShovels map[string]*linkdef.Shovel // of RabbitMQ's configuration, by name
+	inContainer   bool                       // the data directory must be on a volume
 
 	fs vfs.FS // of the journal, a seam for tests; nil: the system's
 }

@@ -51,6 +51,8 @@ type Server struct {
 	sockets socketBudget
 	alarms  *alarms // nil before the broker is open
 
+	notPersistent string // the result of checkVolume; set before the listeners open
+
 	limits atomic.Pointer[limits] // of connections accepted from now on
 	pauses session.Pauses         // of all connections
 

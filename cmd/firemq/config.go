@@ -90,10 +90,10 @@ func newConfig(t terminal) *cobra.Command {
 		Short: "Validate or print the effective configuration",
 		Args:  noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return usagef("specify check or show: see %s --help", c.CommandPath())
+			return usagef("specify data-directory, check or show: see %s --help", c.CommandPath())
 		},
 	}
-	c.AddCommand(newConfigCheck(t), newConfigShow(t))
+	c.AddCommand(newConfigCheck(t), newConfigShow(t), newConfigDataDirectory(t))
 	return c
 }
 
@@ -200,6 +200,31 @@ func printWarnings(t terminal, config *server.Config) {
 
 // problems is an error of several lines.
 type problems struct{ error }
+
+func newConfigDataDirectory(t terminal) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "data-directory",
+		Short: "Print the path of the data directory",
+		Long: `Data-directory prints the directory that a broker would use if started with the same flags,
+environment and working directory. It does not validate the other settings.`,
+		Args: noArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			from, err := settingSources(t, c.Flags())
+			if err != nil {
+				return err
+			}
+			// The image's entrypoint does not pass the broker's flags, which can lift an error.
+			config, err := server.Review(from)
+			if config.Options.Data == "" {
+				return &problems{err}
+			}
+			_, err = fmt.Fprintln(t.out, config.Options.Data)
+			return err
+		},
+	}
+	addHiddenSettings(c.Flags())
+	return c
+}
 
 func newConfigShow(t terminal) *cobra.Command {
 	c := &cobra.Command{

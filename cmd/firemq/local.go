@@ -9,8 +9,11 @@ import (
 	"github.com/firemq/firemq/server"
 )
 
-// packageData is the data directory of the Debian package and the systemd unit.
-const packageData = "/var/lib/firemq"
+const (
+	defaultData = "firemq-data"
+	// packageData is the data directory of the Debian package and the systemd unit.
+	packageData = "/var/lib/firemq"
+)
 
 // localBroker finds the broker that the environment and configuration files describe: the data
 // directory that holds its admin socket, and the URL of its HTTP listener. Either may be empty.
@@ -18,6 +21,9 @@ func localBroker(t terminal) (data, url string) {
 	file, _ := t.env("FIREMQ_CONFIG")
 	data, _ = t.env("FIREMQ_DATA")
 	config, err := server.Review(server.Sources{Env: t.env, File: file})
+	if data == "" && config.Options.Data != defaultData {
+		data = config.Options.Data
+	}
 	// The broker's flags, which are unknown here, can lift the refusal of a RabbitMQ key.
 	refused := slices.ContainsFunc(config.RabbitMQKeys, func(k server.RabbitMQKey) bool { return k.Class == "refused" })
 	if err != nil && !refused {

@@ -3,8 +3,9 @@
 # is created first. RabbitMQ's own files beside it are not touched.
 set -eu
 if [ "${1:-}" = rabbitmq-server ] && [ "$(id -u)" = 0 ]; then
-	mkdir -p "$FIREMQ_DATA"
-	chown -R rabbitmq:rabbitmq "$FIREMQ_DATA"
+	data=$(firemq config data-directory)
+	mkdir -p "$data"
+	chown -R rabbitmq:rabbitmq "$data"
 	exec setpriv --reuid rabbitmq --regid rabbitmq --init-groups "$@"
 fi
 exec "$@"

@@ -1,7 +1,7 @@
 """Fixtures for the packaging and documentation tests. Run them with "make test-packaging".
 
-They need root: each scenario gets its own network, mount and PID namespaces, so it can use the
-default ports and leaves no process behind.
+They need root: each scenario gets its own network, mount, PID and UTS namespaces, so it can
+use the default ports and leaves no process behind.
 """
 
 import os
@@ -41,6 +41,7 @@ def shell(tmp_path, binary):
             "unshare",
             "--net",
             "--pid",
+            "--uts",
             "--mount-proc",
             "--kill-child",
             "bash",

@@ -5,12 +5,16 @@ The release binary stands in for the build stage, and this machine's programs fo
 
 import json
 import shlex
+from collections.abc import Callable
 
+import pytest
 from conftest import REPO
+
+Shell = Callable[[str], str]
 
 DEBIAN_BASE = """
 mkdir -p root/etc root/usr/{bin,sbin,lib,lib64} && ln -s usr/{bin,sbin,lib,lib64} root
-for program in /usr/bin/{sh,id,mkdir,chown,setpriv} /usr/sbin/{groupadd,useradd}; do
+for program in /usr/bin/{sh,id,mkdir,chown,setpriv,timeout} /usr/sbin/{groupadd,useradd}; do
     for file in $program $(ldd $program | grep -o '/[^ ]*'); do install -D $file root$file; done
 done
 echo root:x:0:0::/:/bin/sh >root/etc/passwd && echo root:x:0: >root/etc/group
@@ -84,6 +88,7 @@ def test_replacement_image(shell, tmp_path):
     output = shell(f"""{DEBIAN_BASE}{image("rabbitmq")}
         inside sh -c 'rabbitmq-plugins enable --offline rabbitmq_prometheus'
         chown 0:0 root/var/lib/rabbitmq && mkdir -p root/var/lib/rabbitmq/mnesia/rabbit@host
+        echo theirs >root/var/lib/rabbitmq/mnesia/rabbit@host/data
         echo 'default_vhost = shop' >root/etc/rabbitmq/rabbitmq.conf
         E="RABBITMQ_DEFAULT_USER=app RABBITMQ_DEFAULT_PASS=secret"
         start
@@ -94,9 +99,90 @@ def test_replacement_image(shell, tmp_path):
         stop
     """)
     assert "Server startup complete" in output
-    assert "mnesia" in output.split("Server startup complete")[0]
-    assert (tmp_path / "root/var/lib/rabbitmq/firemq/node.json").stat().st_uid == 999
+    assert "RABBITMQ DATA FOUND" in output.split("Server startup complete")[0]
+    assert (tmp_path / "root/var/lib/rabbitmq/mnesia/rabbit@host/data").stat().st_uid == 0
+    assert (tmp_path / "root/var/lib/rabbitmq/mnesia/firemq/node.json").stat().st_uid == 999
 
 
 def test_replacement_image_allows_remote_guest(shell):
     assert '"guest"' in shell(f"{DEBIAN_BASE}{image('rabbitmq')}\nstart; remote guest:guest whoami")
+
+
+HOME = "/var/lib/rabbitmq"
+WARNING = "not on a persistent volume"
+FINDING = "data-not-on-volume"
+STORE = "inside firemq ctl declare-queue q; inside firemq pub --queue q survivor >/dev/null"
+REPORT = "remote guest:guest health/report"
+
+
+def volume(source: str, target: str) -> str:
+    return f"mkdir -p {source} root{target}; mount --bind {source} root{target}"
+
+
+@pytest.mark.parametrize(
+    ("target", "setup"),
+    [
+        (HOME, ""),
+        (f"{HOME}/mnesia", ""),
+        (f"{HOME}/firemq", ""),
+        ("/data", "E=RABBITMQ_MNESIA_BASE=/data"),
+        ("/data", "E=RABBITMQ_MNESIA_DIR=/data"),
+        ("/data", "echo MNESIA_BASE=/data >root/etc/rabbitmq/rabbitmq-env.conf"),
+        ("/data", "E='FIREMQ_DATA=/data/own RABBITMQ_MNESIA_BASE=/unused'"),
+    ],
+)
+def test_new_container_finds_the_data(shell: Shell, target: str, setup: str) -> None:
+    def container(name: str) -> str:
+        # As with RabbitMQ's cluster operator, the home directory is an emptyDir.
+        return f"""mkdir {name}; cd {name}; hostname {name}
+            {DEBIAN_BASE}{image("rabbitmq")}
+            {volume("pod/kubernetes.io~empty-dir/home", HOME)}
+            {volume("../volume", target)}
+            {setup}
+            start
+        """
+
+    script = f"""{container("first")}
+        {STORE}; stop; cd ..
+        {container("second")}
+        inside firemq sub q --count 1
+        {REPORT}
+        # Without the user guest, the commands work only through the admin socket.
+        inside rabbitmqctl delete_user guest
+        inside rabbitmqctl list_queues
+        inside firemq ctl overview
+        inside firemq ctl backup /tmp/backup.tar
+        inside firemq health
+        stop
+        inside sh -c 'firemq doctor --data "$(firemq config data-directory)"'
+    """
+    output = shell(script)
+    assert "survivor" in output
+    assert WARNING not in output
+    assert FINDING not in output
+
+
+def test_data_of_an_earlier_image(shell: Shell) -> None:
+    output = shell(f"""{DEBIAN_BASE}{image("rabbitmq")}
+        E=FIREMQ_DATA={HOME}/firemq; start; {STORE}; stop
+        E=; start; inside firemq sub q --count 1; stop
+        E=FIREMQ_DATA={HOME}/mnesia/firemq; start; stop
+        E=; refute inside timeout 10 docker-entrypoint.sh rabbitmq-server 2>&1
+    """)
+    assert "survivor" in output
+    assert f"{HOME}/firemq is the default of earlier releases" in output
+
+
+@pytest.mark.parametrize(("target", "path"), [("firemq", "/data"), ("rabbitmq", HOME)])
+def test_warning_without_a_volume(shell: Shell, target: str, path: str) -> None:
+    output = shell(f"""{DEBIAN_BASE}{image(target)}
+        start; {REPORT}; stop
+        {volume(f"volumes/{'0f' * 32}/_data", path)}; chmod 777 root{path}
+        start; {REPORT}; stop
+        mount -t tmpfs none root{path}
+        start; {REPORT}; stop
+        E=FIREMQ_EPHEMERAL=true; start; {REPORT}; stop
+    """)
+    assert output.count(WARNING) == output.count(FINDING) == 3
+    for storage in ["container's own file system", "anonymous volume", "file system in memory"]:
+        assert storage in output

@@ -84,7 +84,8 @@ func findings(t *testing.T, b *brokertest.Broker, patience int) []api.Finding {
 	t.Helper()
 	var r api.Report
 	must(t, json.Unmarshal(callAPI(t, b, "GET", fmt.Sprint("/health/report?patience=", patience), nil), &r))
-	return r.Findings
+	// The tests may run in a container.
+	return slices.DeleteFunc(r.Findings, func(f api.Finding) bool { return f.Code == "data-not-on-volume" })
 }
 
 // reports waits for a health finding whose cause matches a pattern.

@@ -69,7 +69,8 @@ var brokerRules = []rule{
 	{"definitions.https.url definitions.url definitions.tls.* definitions.ssl_options.*", always(Irrelevant, "FireMQ imports only local files")},
 
 	{`raft.data_dir ra.data_dir ra.wal_data_dir stream.data_dir osiris.data_dir mnesia.dir data_dir
-		RABBITMQ_MNESIA_BASE RABBITMQ_MNESIA_DIR RABBITMQ_QUORUM_DIR RABBITMQ_STREAM_DIR`, requireDataDirectory},
+		RABBITMQ_QUORUM_DIR RABBITMQ_STREAM_DIR`, requireDataDirectory},
+	{"RABBITMQ_MNESIA_BASE RABBITMQ_MNESIA_DIR", reportDataVariable},
 	{"prevent_startup_if_node_was_reset", only("false", "FireMQ starts with an empty data directory; have the service manager require its volume")},
 
 	{"cluster_name", setting("cluster-name")},
@@ -208,14 +209,4 @@ func checkImportBackend(_ *loader, e entry) verdict {
 		return refuse("only local_filesystem is supported; download the definitions and name the file in definitions.local.path")
 	}
 	return verdict{Satisfied, "FireMQ imports local files"}
-}
-
-// requireDataDirectory never moves the data: the broker may have run with this key before.
-func requireDataDirectory(l *loader, _ entry) verdict {
-	_, named := l.Own("data")
-	ephemeral, _ := l.Own("ephemeral")
-	if !named && ephemeral != "true" {
-		return refuse("FireMQ keeps all data in one directory of its own; name it with --data, or keep the default with --data firemq-data")
-	}
-	return verdict{Irrelevant, "--data or --ephemeral decides where FireMQ keeps all data"}
 }

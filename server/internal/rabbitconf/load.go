@@ -25,6 +25,8 @@ type Sources struct {
 	TotalMemory func() int64 // bytes, or 0 if unknown
 	ParseSize   func(text string) (int64, error)
 	Hostname    string
+	// HasImageData reports that an earlier release of the replacement image has left data.
+	HasImageData bool
 	// Own returns a setting that a flag, a FIREMQ_* variable or firemq.toml gives.
 	Own func(flag string) (value string, ok bool)
 }
@@ -77,11 +79,7 @@ func newLoader(from Sources) *loader {
 // Load reads the files in RabbitMQ's order, then the variables.
 func Load(from Sources) Result {
 	l := newLoader(from)
-	script := l.find("RABBITMQ_CONF_ENV_FILE", "rabbitmq-env.conf")
-	if text, ok := l.read(script); ok {
-		l.Files = append(l.Files, script)
-		l.readScript(script, text)
-	}
+	l.loadScript()
 	l.readPlugins()
 	main := l.find("RABBITMQ_CONFIG_FILE", "rabbitmq", ".conf", ".config")
 	l.readConfig(main)
@@ -92,6 +90,7 @@ func Load(from Sources) Result {
 		l.reportUnread(filepath.Dir(main), advancedVariable, (*loader).readAdvanced)
 	}
 	l.readVariables()
+	l.locateData()
 	l.translate()
 	return l.Result
 }
@@ -99,7 +98,17 @@ func Load(from Sources) Result {
 const (
 	fragmentsVariable = "RABBITMQ_CONFIG_FILES"
 	advancedVariable  = "RABBITMQ_ADVANCED_CONFIG_FILE"
+	scriptVariable    = "RABBITMQ_CONF_ENV_FILE"
+	scriptName        = "rabbitmq-env.conf"
 )
+
+func (l *loader) loadScript() {
+	script := l.find(scriptVariable, scriptName)
+	if text, ok := l.read(script); ok {
+		l.Files = append(l.Files, script)
+		l.readScript(script, text)
+	}
+}
 
 func (l *loader) readFragments() {
 	for _, file := range l.fragments() {
