@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/firemq/firemq/frames/table"
@@ -98,11 +99,22 @@ func (f *fields) number(key string, fallback, limit int64) int64 {
 		return fallback
 	}
 	text, _ := v.(json.Number)
-	n, err := text.Int64()
-	if err != nil || n < 0 || n > limit {
+	n, ok := wholeNumber(text)
+	if !ok || n < 0 || n > limit {
 		f.fail("%s must be an integer between 0 and %d", key, limit)
 	}
 	return n
+}
+
+// wholeNumber also accepts forms such as 2.0 and 1e3, in which some tools write every number.
+func wholeNumber(text json.Number) (int64, bool) {
+	n, err := text.Int64()
+	if err == nil {
+		return n, true
+	}
+	const maxExact = 1 << 53
+	x, err := text.Float64()
+	return int64(x), err == nil && x == math.Trunc(x) && math.Abs(x) <= maxExact
 }
 
 func (f *fields) object(key string) map[string]any {
