@@ -38,6 +38,7 @@ type Channel struct {
 	fresh    MessageStats // published since stats was brought up to date
 	grown    int64        // bytes published since the last pushBack
 	exchange exchangeTally
+	partial  *PartialPublishes // nil for a client's channel; set before the first publish
 
 	// Guarded by the Peer's lock.
 	nextTag  uint64

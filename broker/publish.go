@@ -69,6 +69,9 @@ func (ch *Channel) Publish(p *Publish) *Error {
 		pub.queues = r.Queues
 	}
 	ch.conn.chargePublish(len(pub.queues) + ch.routes.TakeSteps())
+	if ch.partial != nil {
+		ch.partial.narrow(&pub)
+	}
 	if ch.tx != nil {
 		return ch.tx.addPublish(ch, pub)
 	}
@@ -154,6 +157,7 @@ func (ch *Channel) publish(t *turn, pubs []publish) {
 			ch.unroutable(t, pubs[i:j])
 		} else {
 			pos := ch.conn.b.enqueue(t, pubs[i:j])
+			ch.notePartial(t, pubs[i:j])
 			ch.promise(t, pubs[i:j], nil, pos)
 			refused = t.refused
 		}
@@ -335,6 +339,8 @@ func (b *Broker) beginEnqueue(t *turn, pubs []publish, n int) {
 	t.refused = grow(t.refused, len(pubs))
 	clear(t.counts)
 	clear(t.refused)
+	clear(t.rejections)
+	t.rejections = kept(t.rejections)
 	t.spans, t.lasting, t.original = t.spans[:0], false, 0
 	for i := range pubs {
 		pubs[i].msg.Taken = t.now
@@ -365,14 +371,14 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 	t.fedBacklog = t.fedBacklog || q.paging
 	transient, journaled := false, false
 	first := q.sm.NextSeq()
-	targets, counts, refused := t.targets[at*n:], t.counts[at:], t.refused[at:]
+	targets, counts := t.targets[at*n:], t.counts[at:]
 	for i := range pubs {
 		m := pubs[i].msg
 		keyed := keys != nil && keys[i] != dedup.Key{} && q.window != nil
 		if keyed && !pubs[i].dead {
 			if repeated, v := q.repeats(t, keys[i], first); repeated {
 				if v != taken {
-					refused[i] = refusal{q, v}
+					t.reject(at+i, refusal{q, v})
 				}
 				continue
 			}
@@ -381,7 +387,7 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 		durable := q.journaled() && (m.Persistent || q.quorum)
 		e, ok := q.sm.Publish(m, durable, t.now, &t.fx)
 		if !ok {
-			refused[i] = refusal{q, full}
+			t.reject(at+i, refusal{q, full})
 			m.Release()
 			continue
 		}
@@ -468,8 +474,8 @@ func (ch *Channel) promise(t *turn, pubs []publish, places []uint16, pos store.P
 		}
 		switch {
 		case pubs[i].seq == 0:
-		case t.refused[at].why != taken:
-			ch.pledge(pledge{to: pubs[i].seq, err: t.refused[at].err()})
+		case t.refused[at].why != taken: // it waits too, because a retry may omit the other queues
+			ch.pledge(pledge{to: pubs[i].seq, pos: due, err: t.refused[at].err()})
 		default:
 			ch.pledge(pledge{to: pubs[i].seq, pos: due})
 		}

@@ -61,9 +61,10 @@ type turn struct {
 	fedBacklog bool // it enqueued to a queue that is being paged
 
 	// Scratch of publish: journal targets and results, a row a message.
-	targets []store.Target
-	counts  []int
-	refused []refusal
+	targets    []store.Target
+	counts     []int
+	refused    []refusal
+	rejections []rejection // all of them, whereas refused has one for each publish
 
 	// Of publishes to queues that de-duplicate: their keys, what they put there in this run, and the last
 	// position of an original that a repetition's confirm waits for, or that covers an append to a stream.

@@ -57,6 +57,10 @@ type Options struct {
 	User *broker.User
 	// OnlyQueue, if not empty, receives every publish; see broker.Channel.PublishTo.
 	OnlyQueue string
+	// FrameRoom is how far a client's frames may exceed the negotiated size.
+	FrameRoom uint32
+	// Partial, if set, belongs to the connection's only channel with confirms.
+	Partial *broker.PartialPublishes
 
 	Pauses *session.Pauses // counts why connections were paused; nil: nobody asks
 
@@ -184,7 +188,7 @@ func (s *Session) read(b []byte) (n, want int) {
 // frames carries out the whole frames of b and reports as OnData does.
 func (s *Session) frames(b []byte) (n, want int) {
 	for !s.peer.Stopped() {
-		f, k, err := amqp.Next(b[n:], s.frameMax)
+		f, k, err := amqp.Next(b[n:], s.frameMax+s.opt.FrameRoom)
 		if k == 0 && err == nil {
 			if k = s.partialBody(b[n:]); k > 0 {
 				return n + k, lastOfBody
