@@ -88,6 +88,9 @@ func (l *outgoingLink) openSource(a *wire.Attach, t *wire.Terminus, reply *wire.
 	if priority, ok := a.Properties.Entries().Get("rabbitmq:priority").Int(); ok {
 		args.Args.Set("x-priority", table.IntValue(priority))
 	}
+	if ms, ok := a.Properties.Entries().Get("rabbitmq:consumer-timeout").Int(); ok {
+		args.Args.Set("x-consumer-timeout", table.IntValue(ms))
+	}
 	filters, e := s.c.applyFilters(t.Filters, stream, &args)
 	if e != nil {
 		return e
