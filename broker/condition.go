@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -102,6 +103,23 @@ func (b *Broker) deadLetters(q *Queue, s *policy.Settings) DeadLetters {
 		return DeadLettersArrive
 	}
 	return DeadLettersNoTarget
+}
+
+// TakesDeadLetter reports whether a queue with room would receive q's dead letter with this routing
+// key. It ignores the message's headers, which can only add queues.
+func (q *Queue) TakesDeadLetter(key string) bool {
+	s := q.settings.Load()
+	if s.DeadLetterExchange == nil {
+		return false
+	}
+	if s.DeadLetterKey != nil {
+		key = *s.DeadLetterKey
+	}
+	targets, _ := q.b.routes.NewCache(q.vhost).RouteKeys(nil, []byte(*s.DeadLetterExchange), [][]byte{[]byte(key)}, nil)
+	return s.AtLeastOnce() || slices.ContainsFunc(targets, func(target *Queue) bool {
+		c, _ := target.Condition()
+		return !c.Rejecting
+	})
 }
 
 // Holding is a channel that has had a message for long.

@@ -59,6 +59,9 @@ func (b *Broker) changeParameter(op string, p Parameter) error {
 	if strings.HasPrefix(p.Component, "federation") { // an older leader would drop it from its snapshot
 		format = 5
 	}
+	if strings.Contains(p.Value, `"dest-discard-unroutable"`) { // an older leader would terminate the shovel
+		format = 7
+	}
 	if err := b.requireFormat(format); err != nil {
 		return err
 	}

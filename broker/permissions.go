@@ -139,6 +139,9 @@ func (c *Conn) CheckQueueControl(name string) *Error {
 	return c.allowQueue(rightRead, name)
 }
 
+// CheckQueueRead checks the read permission on a queue.
+func (c *Conn) CheckQueueRead(name string) *Error { return c.allowQueue(rightRead, name) }
+
 // CheckQueueWrite checks the write permission on a queue, which stream publishers need.
 func (c *Conn) CheckQueueWrite(name string) *Error { return c.allowQueue(rightWrite, name) }
 

@@ -124,3 +124,12 @@ func TestNewExchangeTypeWaitsForARollingUpgrade(t *testing.T) {
 		t.Errorf("got %v", e)
 	}
 }
+
+func TestNewShovelKeyWaitsForARollingUpgrade(t *testing.T) {
+	b := smallBroker(t, upgradingDisk{vfs.NewMem()}, Snapshot{VHosts: []string{"/"}})
+	defer b.Close()
+	err := b.PutParameter(Parameter{VHost: "/", Component: "shovel", Name: "s", Value: `{"dest-discard-unroutable":true}`})
+	if err == nil || !strings.Contains(err.Error(), "needs cluster version 4") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/firemq/firemq/internal/link"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/loop"
+	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/amqp"
 )
 
@@ -28,7 +30,14 @@ type linkDialer struct {
 // startLinks runs the links of the current broker, which must accept clients.
 func (s *Server) startLinks() {
 	d := &linkDialer{s: s, b: s.Broker()}
-	s.links.Start(&link.Host{Broker: d.b, Dial: d.dial, Static: s.opt.staticShovels, ShovelLog: s.part("shovel"), FederationLog: s.part("federation")})
+	s.links.Start(&link.Host{
+		Broker: d.b, Dial: d.dial, MaxMessageSize: d.maxMessageSize, Static: s.opt.staticShovels,
+		ShovelLog: s.part("shovel"), FederationLog: s.part("federation"),
+	})
+}
+
+func (d *linkDialer) maxMessageSize() int {
+	return cmp.Or(d.s.limits.Load().amqp.MaxMessageSize, session.DefaultMaxMessageSize)
 }
 
 func (d *linkDialer) dial(ctx context.Context, uri *linkdef.URI, p broker.Parameter) (net.Conn, error) {
@@ -64,7 +73,7 @@ func (d *linkDialer) checkLoopbackUser(uri *linkdef.URI, p broker.Parameter) err
 func (d *linkDialer) dialLocal(uri *linkdef.URI, p broker.Parameter) (net.Conn, error) {
 	kind := strings.TrimSuffix(p.Component, "-upstream") // shovel or federation
 	o := d.s.limits.Load().amqp
-	o.OnlyQueue = uri.OnlyQueue
+	o.OnlyQueue, o.FrameRoom, o.Partial = uri.OnlyQueue, link.FrameRoom, new(broker.PartialPublishes)
 	switch {
 	case d.s.member == nil && d.s.Suspended():
 		return nil, errors.New("client listeners are suspended")
@@ -87,7 +96,8 @@ func (d *linkDialer) dialLocal(uri *linkdef.URI, p broker.Parameter) (net.Conn, 
 	origin := forwarded.Origin{Local: pipeAddr("local:0"), Remote: pipeAddr(fmt.Sprint(kind, ":", d.connections.Add(1)))}
 	d.s.loop.ServeForwarded(&forwarded.Conn{Conn: server, Origin: origin},
 		d.s.localHandler(func(c *loop.Conn, in *instance) loop.Session { return amqp.New(c, in.broker, o) }))
-	return &forwarded.Conn{Conn: client, Origin: forwarded.Origin{Local: origin.Remote, Remote: origin.Local}}, nil
+	nc := &forwarded.Conn{Conn: client, Origin: forwarded.Origin{Local: origin.Remote, Remote: origin.Local}}
+	return &link.LocalConn{Conn: nc, Partial: o.Partial}, nil
 }
 
 // pipeAddr gives an in-memory connection a unique name.

@@ -53,6 +53,10 @@ func (m *importer) readLink(vhost, component, name string, b jsonobject.Object) 
 	if len(summary.Ignored) > 0 {
 		m.warn("%s '%s' in vhost '%s' has keys without effect: %s", component, name, vhost, strings.Join(summary.Ignored, ", "))
 	}
+	if summary.WaitsForRoute {
+		m.warn("shovel '%s' in vhost '%s' stops at a message that its destination cannot route, whereas RabbitMQ discards it; "+
+			"set dest-discard-unroutable to true for that behaviour", name, vhost)
+	}
 	switch component {
 	case linkdef.ComponentShovel:
 		m.notes = append(m.notes, "shovel '"+name+"' in vhost '"+vhost+"' starts to move messages when it is imported")

@@ -77,6 +77,20 @@ func (b *bindings) takeChanges() bindingChanges {
 	return changes
 }
 
+// all returns the current bindings as additions. It leaves the pending changes alone.
+func (b *bindings) all() bindingChanges {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	all := make(bindingChanges, len(b.counts))
+	for k := range b.counts {
+		// If this addition were undone before takeChanges, no removal would follow.
+		if !b.changes[k] {
+			all[k] = true
+		}
+	}
+	return all
+}
+
 // send applies changes to an internal exchange without waiting for replies. Additions come first, so
 // that replacing a binding by a similar one loses no message.
 func (b *bindings) send(c *client.AMQP091, channel uint16, internal string, changes bindingChanges) {

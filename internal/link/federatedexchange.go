@@ -1,7 +1,9 @@
 package link
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -14,10 +16,15 @@ import (
 	"github.com/firemq/firemq/route"
 )
 
-// topologyCheck is how often a link checks that its exchanges still exist on the upstream.
+// topologyCheck is how often a link checks its exchanges and repeats its bindings on the upstream.
+// Nothing tells a link that the upstream's exchange was deleted and declared again.
 const topologyCheck = 30 * time.Second
 
-var forFederation = text(policy.InternalPurpose, "federation")
+var (
+	forFederation    = text(policy.InternalPurpose, "federation")
+	errOtherConsumer = errors.New("has another consumer; unless that is a connection of this link that has not timed out yet, " +
+		"give each downstream its own cluster name")
+)
 
 // federatedExchange is the role that copies the messages of an upstream's exchange to a local one.
 // It declares on the upstream what RabbitMQ's link declares, so either can continue for the other:
@@ -29,7 +36,8 @@ var forFederation = text(policy.InternalPurpose, "federation")
 type federatedExchange struct {
 	*federation
 	limit      route.HopLimit
-	fanoutOnly bool // the upstream has no x-federation-upstream exchanges
+	fanoutOnly bool           // the upstream has no x-federation-upstream exchanges
+	queue      *upstreamQueue // nil unless the link has set up a queue and has not deleted it
 }
 
 // exchangeSource consumes the link's queue and keeps the bindings current.
@@ -45,32 +53,43 @@ type exchangeSource struct {
 	internal          string // the exchange in front of current
 	bindings          *bindings
 	bindChannel       uint16
-	inspectable       bool // the user may inspect the upstream's exchange
+	inspectable       bool      // the user may inspect the upstream's exchange
+	checked           time.Time // of the last topology check
 }
 
-func (f *federatedExchange) openSource(ctx context.Context, t *transfer) (source, error) {
+func (f *federatedExchange) connectUpstream(ctx context.Context, uris []*linkdef.URI) (*client.AMQP091, *linkdef.URI, error) {
 	f.limit = route.HopLimit{MaxHops: f.options.MaxHops, ClusterName: f.clusterName, VHost: f.object.VHost}
-	c, uri, err := f.w.connect091(ctx, f.w.uris, func(*client.AMQP091) error { return nil })
+	c, uri, err := f.w.connect091(ctx, uris, func(*client.AMQP091) error { return nil })
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if c.ClusterName == "" {
 		f.connected(uri, text("vhost", uri.VHost))
 	} else {
 		f.connected(uri, text("cluster-name", c.ClusterName), text("vhost", uri.VHost))
 	}
+	f.w.update(func(s *status) { s.peer = peer{c.ClusterName, uri.VHost} })
+	return c, uri, nil
+}
+
+func (f *federatedExchange) openSource(ctx context.Context) (source, error) {
+	c, uri, err := f.connectUpstream(ctx, f.w.uris)
+	if err != nil {
+		return nil, err
+	}
 	if !uri.Local && c.ClusterName == f.clusterName && uri.VHost == f.object.VHost && f.limit.MaxHops > 1 {
 		f.w.log.Warn("the upstream has this broker's cluster name, so loop prevention will drop its forwarded messages; "+
 			"give each cluster its own name", "cluster_name", f.clusterName)
 	}
-	s := &exchangeSource{consumer: consumer{AMQP091: c, tag: f.consumerTag()}, link: f, bindChannel: client.MainChannel}
+	s := &exchangeSource{consumer: consumer{AMQP091: c, w: f.w, uri: uri, tag: f.consumerTag()}, link: f, bindChannel: client.MainChannel}
 	s.bindings = watchBindings(f, c.ClusterName, uri.VHost)
-	err = s.setUp(ctx, t, f.queueName(uri))
+	err = s.setUp(ctx, f.queueName(uri))
 	if err != nil {
 		s.bindings.unwatch()
 		c.Close()
 		return nil, err
 	}
+	f.queue = &upstreamQueue{uri, f.queueName(uri)}
 	return s, nil
 }
 
@@ -85,7 +104,7 @@ func (f *federatedExchange) queueName(uri *linkdef.URI) string {
 	return shorten(name, table.MaxName-len(" A"))
 }
 
-func (s *exchangeSource) setUp(ctx context.Context, t *transfer, name string) (err error) {
+func (s *exchangeSource) setUp(ctx context.Context, name string) (err error) {
 	f := s.link
 	own := f.object.Exchange()
 	s.inspectable, err = ensure(ctx, s.AMQP091, passiveExchange(f.remoteName), &amqp.ExchangeDeclare{
@@ -101,42 +120,49 @@ func (s *exchangeSource) setUp(ctx context.Context, t *transfer, name string) (e
 	if err == nil && f.options.ChannelMode == "multiple" {
 		s.bindChannel, err = s.OpenSecondChannel(ctx)
 	}
-	if err != nil {
-		return err
-	}
+	s.queue = cmp.Or(s.replaced, s.current)
+	s.checked = time.Now()
+	return err
+}
+
+func (s *exchangeSource) start(ctx context.Context, t *transfer) error {
 	if s.replaced == "" {
-		s.queue = s.current
-		t.ticker = time.NewTicker(topologyCheck)
+		t.setTicker(topologyCheck)
 	} else {
-		s.queue = s.replaced
 		s.drain(t)
 	}
-	return s.consume(ctx, f.options.Prefetch, nil)
+	return s.consume(ctx, t, nil)
+}
+
+// findQueues looks for the two queues that a link can have.
+func findQueues(ctx context.Context, c *client.AMQP091, name string) (names [2]string, found [2]bool, err error) {
+	names = [2]string{name, name + " 2"}
+	for i := range names {
+		var counts amqp.QueueDeclareOk
+		found[i], err = exists(ctx, c, passiveQueue(names[i]), &counts)
+		if err != nil && client.Code(err) != amqp.CodeAccessRefused {
+			return names, found, err
+		}
+		// Two links on one queue would each get only a part of the messages.
+		if counts.ConsumerCount > 0 {
+			return names, found, fmt.Errorf("queue '%s' %w", names[i], errOtherConsumer)
+		}
+	}
+	return names, found, nil
 }
 
 // declareQueues sets current and replaced.
 func (s *exchangeSource) declareQueues(ctx context.Context, name string) error {
-	names := [2]string{name, name + " 2"}
-	var found [2]bool
-	for i := range names {
-		var counts amqp.QueueDeclareOk
-		var err error
-		found[i], err = exists(ctx, s.AMQP091, passiveQueue(names[i]), &counts)
-		if err != nil && client.Code(err) != amqp.CodeAccessRefused {
-			return err
-		}
-		// Two links on one queue would each get only a part of the messages.
-		if counts.ConsumerCount > 0 {
-			return fmt.Errorf("queue '%s' has another consumer; unless that is a connection of this link that has "+
-				"not timed out yet, give each downstream its own cluster name", names[i])
-		}
+	names, found, err := findQueues(ctx, s.AMQP091, name)
+	if err != nil {
+		return err
 	}
 	args := table.Append(nil, s.link.queueArguments())
 	declare := func(i int) error {
 		return s.Try(ctx, &amqp.QueueDeclare{Queue: []byte(names[i]), Durable: true, Arguments: args}, nil)
 	}
 	current := 0
-	err := declare(0)
+	err = declare(0)
 	if found[0] && client.Code(err) == amqp.CodePreconditionFailed {
 		current = 1
 		err = declare(1)
@@ -233,13 +259,16 @@ func (s *exchangeSource) bind(ctx context.Context, internal string, wanted bindi
 }
 
 func (s *exchangeSource) step(ctx context.Context, t *transfer, tick bool) error {
-	s.bindings.send(s.AMQP091, s.bindChannel, s.internal, s.bindings.takeChanges())
-	if tick && !s.draining {
+	// The ticker is faster while the link drains a queue or waits to consume.
+	if tick && time.Since(s.checked) > topologyCheck-drainCheck {
+		s.checked = time.Now()
 		s.checkExchange(s.internal)
 		if s.inspectable {
 			s.checkExchange(s.link.remoteName)
 		}
+		s.bindings.send(s.AMQP091, s.bindChannel, s.internal, s.bindings.all())
 	}
+	s.bindings.send(s.AMQP091, s.bindChannel, s.internal, s.bindings.takeChanges())
 	return s.consumer.step(ctx, t, tick)
 }
 
@@ -255,28 +284,47 @@ func (s *exchangeSource) checkExchange(name string) {
 func (s *exchangeSource) close(ctx context.Context, finished bool) {
 	defer s.Close()
 	s.bindings.unwatch()
-	if context.Cause(ctx) == errMoved { // the new address may be an alias, so the queue is kept
-		s.link.w.log.Warn("the link has a new cluster name or address; if this queue stays without a consumer and no other "+
-			"downstream has the old name, delete it on the upstream", "queue", s.current, "uri", s.link.w.snapshot().source)
-	}
-	var obsolete []string
 	if context.Cause(ctx) == errRemoved && s.link.options.CleanupMode != "never" {
-		obsolete = []string{s.current, s.replaced} // the internal exchange is deleted with its last queue
+		deleted := s.deleteQueues(s.current, s.replaced) // the internal exchange is deleted with its last queue
+		if deleted {
+			s.link.queue = nil
+		}
 	} else if finished {
-		obsolete = []string{s.replaced}
+		s.deleteQueues(s.replaced)
 	}
+}
+
+// deleteQueues precedes Close, and ignores empty names. It reports whether it has succeeded.
+func (c *consumer) deleteQueues(names ...string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), client.CloseTimeout)
 	defer cancel()
-	s.DiscardDeliveries()
-	for _, queue := range obsolete {
+	c.DiscardDeliveries()
+	for _, queue := range names {
 		if queue == "" {
 			continue
 		}
-		err := s.Call(ctx, &amqp.QueueDelete{Queue: []byte(queue)}, nil)
+		err := c.Call(ctx, &amqp.QueueDelete{Queue: []byte(queue)}, nil)
 		if err != nil {
-			s.link.w.log.Warn("cannot delete the link's queue on the upstream; delete it there", "queue", queue, "error", cause(err))
+			c.w.log.Warn("cannot delete the link's queue on the upstream", "queue", queue, "error", cause(err))
+			return false
 		}
 	}
+	return true
+}
+
+// retire returns the cleanup that a stopped link needs, or nil.
+func (f *federatedExchange) retire(m *Manager, cause error) definition {
+	if f.queue == nil || cause == nil {
+		return nil
+	}
+	if cause == errMoved {
+		f.w.log.Warn("the link has a new cluster name or address; if this queue stays without a consumer and no other "+
+			"downstream has the old name, delete it on the upstream", "queue", f.queue.name, "uri", f.queue.uri.String())
+	}
+	if f.options.CleanupMode == "never" {
+		return nil
+	}
+	return retirement{m, f.federationDefinition, *f.queue, cause == errMoved}
 }
 
 func (f *federatedExchange) prepare(m *client.Message) {

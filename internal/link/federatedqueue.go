@@ -23,49 +23,39 @@ type federatedQueue struct{ *federation }
 // demandSource consumes the upstream's queue only while the federated queue has demand.
 type demandSource struct {
 	consumer
-	wanted    atomic.Bool // set by the broker
-	unwatch   func()
-	consuming bool
+	wanted  atomic.Bool // set by the broker
+	unwatch func()
 }
 
-func (f *federatedQueue) openSource(ctx context.Context, t *transfer) (source, error) {
-	s := &demandSource{consumer: consumer{queue: f.remoteName, tag: f.consumerTag()}}
+func (f *federatedQueue) openSource(ctx context.Context) (source, error) {
+	s := &demandSource{consumer: consumer{w: f.w, queue: f.remoteName, tag: f.consumerTag()}}
 	own := f.object.Queue()
-	_, uri, err := f.w.connect091(ctx, f.w.uris, func(c *client.AMQP091) error {
-		s.AMQP091 = c
+	var err error
+	s.AMQP091, s.uri, err = f.w.connect091(ctx, f.w.uris, func(c *client.AMQP091) error {
 		_, err := ensure(ctx, c, passiveQueue(s.queue), &amqp.QueueDeclare{
 			Queue: []byte(s.queue), Durable: own.Durable, AutoDelete: own.AutoDelete, Arguments: table.Append(nil, own.Args),
 		})
-		if err != nil {
-			return err
-		}
-		return s.setPrefetch(ctx, f.options.Prefetch)
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	f.connected(uri, table.Field{Name: visitCount, Value: table.IntValue(1)})
+	f.connected(s.uri, table.Field{Name: visitCount, Value: table.IntValue(1)})
 	s.unwatch = f.object.WatchDemand(func(wanted bool) {
 		s.wanted.Store(wanted)
-		t.notify()
+		f.w.notify()
 	})
 	return s, nil
 }
 
-// step does not wait for the upstream's replies, which may be behind a window of deliveries.
-func (s *demandSource) step(_ context.Context, t *transfer, _ bool) error {
-	wanted := s.wanted.Load()
-	switch {
-	case s.consuming && !wanted:
-		s.consuming = false
-		s.Send(client.MainChannel, &amqp.BasicCancel{ConsumerTag: []byte(s.tag), NoWait: true})
-	case !s.consuming && wanted && t.idle(): // each new consumer has a prefetch count of its own
-		s.consuming = true
-		request := s.request(lowPriority)
-		request.NoWait = true
-		s.Send(client.MainChannel, request)
-	}
+func (s *demandSource) start(_ context.Context, t *transfer) error {
+	s.begin(t, lowPriority)
 	return nil
+}
+
+func (s *demandSource) step(ctx context.Context, t *transfer, tick bool) error {
+	s.paused = !s.wanted.Load()
+	return s.consumer.step(ctx, t, tick)
 }
 
 func (s *demandSource) close(context.Context, bool) {

@@ -25,23 +25,32 @@ type federation struct {
 	hops [2][]table.Value
 }
 
-func (d federationDefinition) start(h *Host) *worker {
+func (d federationDefinition) newLink(h *Host) *federation {
 	f := &federation{federationDefinition: d, remoteName: d.key().remoteName}
 	f.w = &worker{
-		host: h, parameter: d.upstream, flow: d.options.Flow, role: &federatedExchange{federation: f}, noun: "federation link",
-		name: fmt.Sprintf("Federation link (upstream: %s, policy: %s)", d.upstream.Name, d.object.Policy),
-		log:  h.FederationLog.With("vhost", d.object.VHost, d.kind(), d.object.Name, "upstream", d.upstream.Name),
+		host: h, parameter: d.upstream, flow: d.options.Flow, noun: "federation link",
+		localDestination: true,
+		name:             fmt.Sprintf("Federation link (upstream: %s, policy: %s)", d.upstream.Name, d.object.Policy),
+		log:              h.FederationLog.With("vhost", d.object.VHost, d.kind(), d.object.Name, "upstream", d.upstream.Name),
 	}
+	return f
+}
+
+func (d federationDefinition) start(h *Host) *worker {
+	f := d.newLink(h)
 	if d.object.IsQueue() {
 		f.w.role = &federatedQueue{federation: f}
+	} else {
+		f.w.role = &federatedExchange{federation: f}
 	}
 	upstream, err := linkdef.ParseUpstream([]byte(d.upstream.Value), d.upstream.VHost)
-	if err == nil {
-		f.w.uris = upstream.URIs
-		f.w.status = status{source: upstream.URIs[0].String(), dest: linkdef.LocalURI(d.object.VHost).String()}
-		f.w.warnIgnored(upstream.Ignored)
+	if err != nil {
+		return f.w.refuse(err)
 	}
-	return f.w.launch(err)
+	f.w.uris = upstream.URIs
+	f.w.status = status{source: upstream.URIs[0].String(), dest: linkdef.LocalURI(d.object.VHost).String()}
+	f.w.warnIgnored(upstream.Ignored)
+	return f.w.launch(f.w.supervise)
 }
 
 func (d federationDefinition) kind() string {
@@ -73,14 +82,11 @@ func shorten(name string, limit int) string {
 }
 
 func (f *federation) openDestination(ctx context.Context) (destination, error) {
-	c, _, err := f.w.connect091(ctx, []*linkdef.URI{linkdef.LocalURI(f.object.VHost)}, func(c *client.AMQP091) error {
-		return c.StartPublishing(ctx, f.options.Confirm)
+	dest, _, err := f.w.connectPublisher(ctx, []*linkdef.URI{linkdef.LocalURI(f.object.VHost)}, func(c *client.AMQP091) error {
+		f.w.update(func(s *status) { s.localConnection = c.Name() })
+		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	f.w.update(func(s *status) { s.localConnection = c.Name() })
-	return c, nil
+	return dest, err
 }
 
 // connected describes the link for x-received-from. more are the fields after "redelivered".
@@ -118,6 +124,7 @@ func (d federationDefinition) describe(w *worker) api.FederationLink {
 		ID: d.id(), VHost: d.object.VHost, Type: d.kind(), Upstream: d.upstream.Name, Policy: d.object.Policy,
 		Status: s.state, BlockedStatus: s.blockedStatus(), Error: s.reason, Timestamp: s.timestamp(), URI: s.source,
 		Forwarded: w.forwarded.Load(), Pending: w.pending.Load(),
+		SetAside: w.setAsideCount.Load(), RefusedMessage: w.refused.Load().describe(),
 	}
 	if d.object.IsQueue() {
 		l.Queue, l.UpstreamQueue, l.ConsumerTag = d.object.Name, d.key().remoteName, d.consumerTag()

@@ -23,8 +23,11 @@ import (
 type Host struct {
 	Broker *broker.Broker
 	// Dial connects to an endpoint of a shovel or an upstream, with the permissions of its owner.
-	Dial   func(ctx context.Context, uri *linkdef.URI, link broker.Parameter) (net.Conn, error)
-	Static map[string]*linkdef.Shovel // the shovels of the configuration, by name
+	// For a local URI, it returns a *LocalConn.
+	Dial func(ctx context.Context, uri *linkdef.URI, link broker.Parameter) (net.Conn, error)
+	// MaxMessageSize returns the broker's current limit. It must not block.
+	MaxMessageSize func() int
+	Static         map[string]*linkdef.Shovel // the shovels of the configuration, by name
 
 	ShovelLog, FederationLog *slog.Logger
 }
@@ -114,7 +117,18 @@ func (m *Manager) reconcile(restart definition) {
 		}
 		next.missing = plan.missing
 	}
-	var stopping []*worker
+	for d, w := range old {
+		r, ok := d.(retirement)
+		if !ok || m.host == nil || w.ended() {
+			continue
+		}
+		cause := plan.stopCause(r.link)
+		if cause != nil { // otherwise a link uses the queue again
+			r.moved = cause == errMoved
+			next.workers[r] = nil
+		}
+	}
+	stopping := map[*worker]error{}
 	for d, w := range old {
 		_, wanted := next.workers[d]
 		if wanted && d != restart {
@@ -126,10 +140,17 @@ func (m *Manager) reconcile(restart definition) {
 			cause = plan.stopCause(f)
 		}
 		w.cancel(cause)
-		stopping = append(stopping, w)
+		stopping[w] = cause
 	}
-	for _, w := range stopping {
+	for w, cause := range stopping {
 		<-w.done
+		f, ok := w.role.(*federatedExchange)
+		if !ok {
+			continue
+		}
+		if r := f.retire(m, cause); r != nil {
+			next.workers[r] = nil
+		}
 	}
 	for d, w := range next.workers {
 		if w == nil {

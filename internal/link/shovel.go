@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
@@ -59,14 +60,16 @@ func (d shovelDefinition) start(h *Host) *worker {
 	}
 	if invalid != nil {
 		s.config = new(linkdef.Shovel)
-		return s.w.launch(invalid)
+		return s.w.refuse(invalid)
 	}
 	c := s.config
 	s.w.uris, s.w.flow = c.URIs(), c.Flow
 	s.w.declaresQueue = c.Dest.Queue != "" || len(c.Dest.Declarations) > 0
+	s.w.localDestination = !slices.ContainsFunc(c.Dest.URIs, func(u *linkdef.URI) bool { return !u.Local })
+	s.w.discardsUnroutable = c.DiscardUnroutable
 	s.w.status = status{source: c.Source.URIs[0].String(), dest: c.Dest.URIs[0].String()}
 	s.w.warnIgnored(c.Ignored)
-	return s.w.launch(nil)
+	return s.w.launch(s.w.supervise)
 }
 
 // declare prepares an endpoint's queue, and returns its name.
@@ -98,13 +101,10 @@ func (s *shovel) openDestination(ctx context.Context) (destination, error) {
 	if e.Protocol == linkdef.AMQP10 {
 		dest, uri, err = s.connect10(ctx, e, client.Terminus{Address: e.Address, Confirm: s.config.Confirm})
 	} else {
-		dest, uri, err = s.w.connect091(ctx, e.URIs, func(c *client.AMQP091) error {
+		dest, uri, err = s.w.connectPublisher(ctx, e.URIs, func(c *client.AMQP091) error {
 			s.destIsRabbitMQ = c.IsRabbitMQ
 			_, err := declare(ctx, c, e)
-			if err != nil {
-				return err
-			}
-			return c.StartPublishing(ctx, s.config.Confirm)
+			return err
 		})
 	}
 	if err != nil {
@@ -121,15 +121,12 @@ func (s *shovel) connect10(ctx context.Context, e *linkdef.Endpoint, t client.Te
 	})
 }
 
-func (s *shovel) openSource(ctx context.Context, t *transfer) (source, error) {
-	if s.config.DeleteAfter >= 0 {
-		t.quota = s.config.DeleteAfter - s.w.forwarded.Load()
-	}
+func (s *shovel) openSource(ctx context.Context) (source, error) {
 	open := s.openSource091
 	if s.config.Source.Protocol == linkdef.AMQP10 {
 		open = s.openSource10
 	}
-	src, uri, err := open(ctx, t)
+	src, uri, err := open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -138,68 +135,88 @@ func (s *shovel) openSource(ctx context.Context, t *transfer) (source, error) {
 	return src, nil
 }
 
-// prefetch avoids taking messages that the quota would leave to be requeued.
-func (s *shovel) prefetch(t *transfer) int {
-	if t.quota == unlimited {
-		return s.config.Prefetch
-	}
-	return int(min(int64(s.config.Prefetch), t.quota))
+// consumed is the number of messages that the shovel has removed from its source.
+func (s *shovel) consumed() int64 {
+	return s.w.forwarded.Load() + s.w.discarded.Load() + s.w.setAsideCount.Load()
 }
 
-// receiver is an AMQP 1.0 source.
-type receiver struct{ *client.AMQP10 }
+// quota is the number of messages until the shovel has reached a count in delete-after.
+func (s *shovel) quota() int64 {
+	if s.config.DeleteAfter < 0 {
+		return unlimited
+	}
+	return s.config.DeleteAfter - s.consumed()
+}
+
+// receiver is a shovel's AMQP 1.0 source.
+type receiver struct {
+	*client.AMQP10
+	shovel *shovel
+}
+
+func (s *shovel) openSource10(ctx context.Context) (source, *linkdef.URI, error) {
+	e := &s.config.Source
+	c, uri, err := s.connect10(ctx, e, client.Terminus{Address: e.Address, Receiver: true})
+	return receiver{c, s}, uri, err
+}
+
+func (r receiver) start(_ context.Context, t *transfer) error {
+	t.quota = r.shovel.quota()
+	r.StartReceiving(&t.prefetch, t.quota)
+	return nil
+}
 
 func (receiver) step(context.Context, *transfer, bool) error { return nil }
 func (r receiver) close(context.Context, bool)               { r.Close() }
 
-func (s *shovel) openSource10(ctx context.Context, t *transfer) (source, *linkdef.URI, error) {
-	e := &s.config.Source
-	c, uri, err := s.connect10(ctx, e, client.Terminus{Address: e.Address, Prefetch: s.config.Prefetch, Limit: t.quota})
-	return receiver{c}, uri, err
+// shovelConsumer is a shovel's AMQP 0-9-1 source.
+type shovelConsumer struct {
+	consumer
+	shovel *shovel
 }
 
-func (s *shovel) openSource091(ctx context.Context, t *transfer) (source, *linkdef.URI, error) {
+func (s *shovel) openSource091(ctx context.Context) (source, *linkdef.URI, error) {
 	e := &s.config.Source
-	src := &consumer{tag: s.config.ConsumerTag}
-	c, uri, err := s.w.connect091(ctx, e.URIs, func(c *client.AMQP091) (err error) {
+	src := &shovelConsumer{consumer{w: s.w, tag: s.config.ConsumerTag}, s}
+	var err error
+	src.AMQP091, src.uri, err = s.w.connect091(ctx, e.URIs, func(c *client.AMQP091) (err error) {
 		src.queue, err = declare(ctx, c, e)
 		return err
 	})
-	if err != nil {
-		return nil, nil, err
+	if err != nil || src.queue != "" {
+		return src, src.uri, err
 	}
-	src.AMQP091 = c
-	err = s.consume(ctx, t, src)
+	src.queue, err = bindTemporaryQueue(ctx, src.AMQP091, e)
 	if err != nil {
-		c.Close()
+		src.Close()
 	}
-	return src, uri, err
+	return src, src.uri, err
 }
 
-func (s *shovel) consume(ctx context.Context, t *transfer, src *consumer) (err error) {
-	if src.queue == "" {
-		src.queue, err = bindTemporaryQueue(ctx, src.AMQP091, &s.config.Source)
-		if err != nil {
-			return err
-		}
-	}
+func (c *shovelConsumer) start(ctx context.Context, t *transfer) error {
+	s := c.shovel
+	t.quota = s.quota()
 	if s.config.DeleteAfter == linkdef.QueueLength {
-		forwarded := s.w.forwarded.Load()
 		if !s.position.known { // consuming does not shorten a stream
 			var counts amqp.QueueDeclareOk
-			err = src.Call(ctx, passiveQueue(src.queue), &counts)
+			err := c.Call(ctx, passiveQueue(c.queue), &counts)
 			if err != nil {
 				return err
 			}
-			s.position.length = int64(counts.MessageCount) + forwarded
+			s.position.length = int64(counts.MessageCount) + s.consumed()
 		}
-		t.quota = s.position.length - forwarded
-		src.drain(t) // counted messages can expire or go to another consumer
+		t.quota = s.position.length - s.consumed()
+		c.drain(t) // counted messages can expire or go to another consumer
 	}
 	if t.quota == 0 {
+		c.paused = true
 		return nil
 	}
-	return src.consume(ctx, s.prefetch(t), s.position.resume(s.config.ConsumerArgs))
+	if t.quota != unlimited { // the messages beyond it would be requeued
+		t.prefetch.Limit = int(min(int64(t.prefetch.Limit), t.quota))
+	}
+	_, t.resumes = s.config.ConsumerArgs.Get(streamOffset)
+	return c.consume(ctx, t, s.position.resume(s.config.ConsumerArgs))
 }
 
 func bindTemporaryQueue(ctx context.Context, c *client.AMQP091, e *linkdef.Endpoint) (string, error) {
@@ -234,6 +251,7 @@ func (s *shovel) describe() api.Shovel {
 		VHost: s.w.parameter.VHost, Name: s.w.parameter.Name, Type: s.kind,
 		State: status.state, BlockedStatus: status.blockedStatus(), Reason: status.reason, Timestamp: status.timestamp(),
 		Forwarded: s.w.forwarded.Load(), Pending: s.w.pending.Load(),
+		Discarded: s.w.discarded.Load(), SetAside: s.w.setAsideCount.Load(), RefusedMessage: s.w.refused.Load().describe(),
 
 		SrcURI: status.source, SrcProtocol: src.Protocol, SrcAddress: src.Address,
 		SrcQueue: src.Queue, SrcExchange: src.Exchange, SrcExchangeKey: src.Key,

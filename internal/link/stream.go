@@ -1,10 +1,13 @@
 package link
 
 import (
+	"context"
 	"slices"
 
+	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/link/client"
+	"github.com/firemq/firemq/internal/linkdef"
 )
 
 const (
@@ -43,4 +46,44 @@ func (p *streamPosition) resume(args table.Table) table.Table {
 		args.Set(streamOffset, table.IntValue(p.next))
 	}
 	return args
+}
+
+// identify finds out from its first delivery whether a consumer without an offset reads a stream. Its
+// replacement must then continue behind that delivery, instead of at the stream's end.
+func (c *consumer) identify(ctx context.Context, first *client.Message) error {
+	c.identified = true
+	value, _ := amqp.PropertyCodec{}.Headers(nil, first.Props).Get(streamOffset)
+	offset, ok := value.AsInt()
+	if !ok {
+		return nil
+	}
+	probe, _, err := c.w.connect091(ctx, []*linkdef.URI{c.uri}, func(*client.AMQP091) error { return nil })
+	if err != nil {
+		return err
+	}
+	defer probe.Close()
+	c.isStream, err = isStream(ctx, probe, c.queue)
+	if c.isStream {
+		c.args.Set(streamOffset, table.IntValue(offset+1))
+	}
+	return err
+}
+
+// isStream asks in a way that takes no message from a queue which has a consumer. RabbitMQ accepts an
+// offset only for a stream. FireMQ validates it only for a stream, and before the exclusive flag.
+func isStream(ctx context.Context, c *client.AMQP091, queue string) (bool, error) {
+	offset := "invalid"
+	if c.IsRabbitMQ {
+		offset = "next"
+	}
+	c.SetPrefetch(1)
+	args := table.Append(nil, table.Table{text(streamOffset, offset)})
+	err := c.Call(ctx, &amqp.BasicConsume{Queue: []byte(queue), Exclusive: true, Arguments: args}, nil)
+	switch client.Code(err) {
+	case amqp.CodePreconditionFailed:
+		return !c.IsRabbitMQ, nil
+	case amqp.CodeAccessRefused:
+		return false, nil
+	}
+	return err == nil && c.IsRabbitMQ, err
 }

@@ -1,26 +1,27 @@
 package link
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/firemq/firemq/internal/link/client"
 )
 
-const (
-	minBackoff = 10 * time.Millisecond
-	maxBackoff = time.Second
-	unlimited  = -1
-)
+const unlimited = -1
 
 // source is a connection that consumes; see package client.
 type source interface {
 	Receive(dst *client.List)
 	Ack(deliveries []*client.Message)
+	Reject(m *client.Message, requeue bool)
+	Release(deliveries []*client.Message)
+	Shed(m *client.Message)
+	LimitSize(limit func() int)
+	Overran() bool
 	Err() error
+	// start begins to consume. The transfer holds no message.
+	start(ctx context.Context, t *transfer) error
 	// step runs at each wake-up, before any acknowledgement. tick reports that transfer.ticker fired.
 	step(ctx context.Context, t *transfer, tick bool) error
 	// close ends the connection. ctx is the worker's. finished reports that the transfer has no error.
@@ -37,30 +38,36 @@ type destination interface {
 	Close()
 }
 
-// transfer forwards the deliveries of one source connection. The worker's goroutine runs it.
+// transfer forwards deliveries. The worker's goroutine runs it.
 //
-// A message that the destination does not accept is retried from memory, also across reconnections
-// to the destination. It is never requeued for that, because a quorum queue drops a message that
-// is requeued too often.
+// A quorum queue drops a message that is requeued too often, so a transfer avoids requeues. It
+// retries a refused message from memory, also across reconnections to the destination. If the source
+// connection fails, the source requeues what the transfer holds. The transfer still forwards its
+// copies, and consumes again only afterwards. No message is therefore requeued a second time before
+// the destination has it, however long that takes.
 type transfer struct {
 	*worker
-	src     source
-	dest    destination
-	blocked string // the destination's last reason
+	src     source      // nil between connections
+	dest    destination // likewise
+	blocked string      // the destination's last reason
+
+	// lost is the failed connection whose deliveries the transfer still holds, or nil. Meanwhile src
+	// does not consume, but keeps its queue and bindings alive.
+	lost      source
+	sourceErr error // why src is nil
 
 	// Set by the source.
-	quota     int64        // messages that may still be published, or unlimited
-	exhausted bool         // no delivery will follow those that have arrived
-	ticker    *time.Ticker // nil: the source has no periodic work
+	quota       int64 // messages that may still be published, or unlimited
+	exhausted   bool  // no delivery will follow those that have arrived
+	resumes     bool  // the link, not the source, remembers which messages are acknowledged
+	localSource Origin
+	ticker      *time.Ticker // nil: there is no periodic work
 
 	inbox  client.List // received and not published yet
 	window client.List // published and unacknowledged, in delivery order
 	taken  uint64      // messages that have entered the window
 
-	// recovering retries one message at a time until the window is empty. A message that keeps
-	// failing then cannot duplicate its neighbours again.
-	recovering bool
-	backoff    time.Duration
+	recovery
 }
 
 // run returns nil when the quota is used up or the source is exhausted.
@@ -72,20 +79,18 @@ func (t *transfer) run(ctx context.Context) error {
 
 func (t *transfer) move(ctx context.Context) error {
 	err := t.openDestination(ctx)
+	if err == nil {
+		err = t.openSource(ctx)
+	}
+	if err == nil {
+		err = t.startSource(ctx)
+	}
 	if err != nil {
 		return err
 	}
-	src, err := t.role.openSource(ctx, t)
-	if err != nil {
-		return &endpointError{"source", err}
-	}
-	t.src = src
 	t.report(running, nil)
 
-	var ticks, deadline <-chan time.Time
-	if t.ticker != nil {
-		ticks = t.ticker.C
-	}
+	var deadline <-chan time.Time
 	stop := ctx.Done()
 	for tick := false; ; {
 		done, err := t.advance(ctx, tick)
@@ -95,8 +100,10 @@ func (t *transfer) move(ctx context.Context) error {
 		tick = false
 		select {
 		case <-t.wake:
-		case <-ticks:
+		case <-t.ticks():
 			tick = true
+		case request := <-t.setAsideRequests():
+			request.reply <- t.setAside(request)
 		case <-stop: // wait for the last confirms, which avoids duplicates
 			stop = nil
 			deadline = time.After(client.CloseTimeout)
@@ -108,42 +115,42 @@ func (t *transfer) move(ctx context.Context) error {
 
 // advance does everything that is possible without waiting for a peer.
 func (t *transfer) advance(ctx context.Context, tick bool) (done bool, err error) {
+	err = t.serveSource(ctx, tick)
+	if err != nil {
+		return false, err
+	}
+	t.settle()
 	stopping := ctx.Err() != nil
+	if stopping && t.failed() != nil {
+		return false, ctx.Err()
+	}
 	if !stopping {
-		err = t.src.step(ctx, t, tick)
+		err = t.recoverDestination(ctx)
 	}
-	// The deliveries of a cancelled consumer may exist nowhere else, so they are still forwarded.
-	failure := cmp.Or(err, t.src.Err())
-	if failure != nil && failure != client.ErrCancelled {
-		return false, &endpointError{"source", failure}
-	}
-	t.src.Receive(&t.inbox)
-	err = t.settle(ctx)
 	if err != nil {
 		return false, err
 	}
 	if !stopping && !t.recovering {
 		t.forward()
 	}
-	t.dest.Flush()
 	t.pending.Store(int64(t.window.Len()))
-	if blocked := t.dest.Blocked(); blocked != t.blocked {
-		t.blocked = blocked
-		t.reportBlocked(blocked)
+	if t.dest != nil {
+		t.flush()
 	}
 
 	switch {
 	case t.window.Len() > 0:
-		if t.window.All()[0].Done || t.dest.Err() != nil { // no connection will wake the worker for it
-			t.notify()
-		}
 		return false, nil
-	case t.quota == 0, t.exhausted && t.inbox.Len() == 0:
+	case t.lost == nil && (t.quota == 0 || t.exhausted && t.inbox.Len() == 0):
 		return true, nil
 	case stopping:
 		return false, ctx.Err()
-	case failure != nil:
-		return false, &endpointError{"source", failure}
+	case t.inbox.Len() > 0 && t.quota != 0: // they wait for the destination
+		return false, nil
+	case t.lost != nil:
+		return false, t.resumeSource(ctx)
+	case t.src.Err() == client.ErrCancelled:
+		return false, &endpointError{"source", client.ErrCancelled}
 	}
 	return false, nil
 }
@@ -151,10 +158,34 @@ func (t *transfer) advance(ctx context.Context, tick bool) (done bool, err error
 // idle reports whether the transfer holds no message.
 func (t *transfer) idle() bool { return t.window.Len()+t.inbox.Len() == 0 }
 
-func (t *transfer) close(ctx context.Context, finished bool) {
+// origin returns the connection that has delivered the messages of the window and the inbox.
+func (t *transfer) origin() source {
+	if t.lost != nil {
+		return t.lost
+	}
+	return t.src
+}
+
+// setTicker replaces the ticker. An interval of 0 removes it.
+func (t *transfer) setTicker(interval time.Duration) {
 	if t.ticker != nil {
 		t.ticker.Stop()
 	}
+	t.ticker = nil
+	if interval > 0 {
+		t.ticker = time.NewTicker(interval)
+	}
+}
+
+func (t *transfer) ticks() <-chan time.Time {
+	if t.ticker == nil {
+		return nil
+	}
+	return t.ticker.C
+}
+
+func (t *transfer) close(ctx context.Context, finished bool) {
+	t.setTicker(0)
 	var closing sync.WaitGroup
 	if t.dest != nil {
 		closing.Go(t.dest.Close)
@@ -163,27 +194,87 @@ func (t *transfer) close(ctx context.Context, finished bool) {
 		t.src.close(ctx, finished)
 	}
 	closing.Wait()
+	if !t.idle() {
+		t.origin().Release(t.window.All())
+		t.origin().Release(t.inbox.All())
+	}
 	t.pending.Store(0)
+	t.refused.Store(nil)
 }
 
-func (t *transfer) openDestination(ctx context.Context) error {
-	dest, err := t.role.openDestination(ctx)
+func (t *transfer) openSource(ctx context.Context) error {
+	src, err := t.role.openSource(ctx)
 	if err != nil {
-		return &endpointError{"destination", err}
+		return &endpointError{"source", err}
 	}
-	t.dest, t.blocked = dest, ""
+	if t.localDestination {
+		src.LimitSize(t.host.MaxMessageSize)
+	}
+	t.src = src
 	return nil
 }
 
-func (t *transfer) reopenDestination(ctx context.Context, cause error) error {
-	var err error = &endpointError{"destination", cmp.Or(t.dest.Err(), cause)}
-	t.dest.Close()
-	t.dest.Collect() // fails the messages that are still unconfirmed
-	t.dest = nil
-	for err != nil && t.awaitReconnect(ctx, err) {
-		err = t.openDestination(ctx)
+func (t *transfer) startSource(ctx context.Context) error {
+	t.quota, t.exhausted = unlimited, false
+	t.prefetch.Restart(t.flow.Prefetch)
+	err := t.src.start(ctx, t)
+	if err != nil {
+		return &endpointError{"source", err}
 	}
-	return err
+	return nil
+}
+
+// serveSource receives deliveries, and replaces a connection that has failed.
+func (t *transfer) serveSource(ctx context.Context, tick bool) error {
+	stopping := ctx.Err() != nil
+	if t.src == nil {
+		if tick && !stopping {
+			t.sourceErr = t.openSource(ctx)
+			t.setTicker(t.flow.ReconnectDelay)
+		}
+		return nil
+	}
+	var failure error
+	if !stopping {
+		failure = t.src.step(ctx, t, tick)
+	}
+	if failure == nil {
+		failure = t.src.Err()
+	}
+	t.src.Receive(&t.inbox)
+	// A cancelled consumer can still acknowledge its deliveries.
+	if failure == nil || failure == client.ErrCancelled {
+		return nil
+	}
+	t.sourceErr = &endpointError{"source", failure}
+	if t.src.Overran() {
+		t.prefetch.Overran()
+	}
+	if t.idle() || stopping || t.flow.ReconnectDelay == 0 {
+		return t.sourceErr
+	}
+	if t.lost == nil {
+		t.log.Warn(t.noun+" lost its source, and consumes again when the destination has accepted the messages that it holds",
+			"messages", t.window.Len()+t.inbox.Len(), "reason", t.sourceErr.Error())
+		t.lost = t.src
+	}
+	t.src.close(ctx, false)
+	t.src = nil
+	t.setTicker(t.flow.ReconnectDelay)
+	return nil
+}
+
+// resumeSource follows the last message of the lost connection.
+func (t *transfer) resumeSource(ctx context.Context) error {
+	t.lost.Release(t.inbox.All()) // these exceed the quota
+	t.inbox.Remove(t.inbox.Len())
+	t.lost = nil
+	if t.src == nil {
+		return t.sourceErr
+	}
+	t.setTicker(0)
+	t.notify()
+	return t.startSource(ctx)
 }
 
 // forward publishes the messages of the inbox.
@@ -196,9 +287,12 @@ func (t *transfer) forward() {
 	batch := t.inbox.All()[:n]
 	for _, m := range batch {
 		t.role.prepare(m)
-		if m.Dropped {
+		switch {
+		case m.Dropped:
 			m.Done = true
-		} else {
+		case m.Incomplete != nil:
+			m.Done, m.Err = true, m.Incomplete
+		default:
 			t.dest.Publish(m)
 		}
 	}
@@ -207,65 +301,65 @@ func (t *transfer) forward() {
 	t.taken += uint64(n)
 }
 
-// settle acknowledges the accepted messages at the start of the window, and retries the next one if
-// it has failed.
-func (t *transfer) settle(ctx context.Context) error {
-	t.dest.Collect()
+func (t *transfer) flush() {
+	t.dest.Flush()
+	if blocked := t.dest.Blocked(); blocked != t.blocked {
+		t.blocked = blocked
+		t.reportBlocked(blocked)
+	}
+	// No connection will wake the worker for these.
+	if t.window.Len() > 0 && !t.delay.pending() && (t.window.All()[0].Done || t.dest.Err() != nil) {
+		t.notify()
+	}
+}
+
+// settle acknowledges the accepted messages at the start of the window.
+func (t *transfer) settle() {
+	if t.dest != nil {
+		t.dest.Collect()
+	}
 	window := t.window.All()
-	n, forwarded := 0, 0
-	for ; n < len(window) && window[n].Done && window[n].Err == nil; n++ {
-		if !window[n].Dropped {
+	var forwarded, discarded int64
+	n := 0
+	for ; n < len(window) && t.accepted(window[n]); n++ {
+		if window[n].Err != nil {
+			discarded++
+		} else if !window[n].Dropped {
 			forwarded++
 		}
 	}
-	if n > 0 {
-		t.role.acknowledged(window[n-1])
+	if n == 0 {
+		return
+	}
+	t.role.acknowledged(window[n-1])
+	if t.lost != nil {
+		t.lost.Release(window[:n])
+	} else {
+		t.prefetch.Adapt(window[:n])
 		t.src.Ack(window[:n])
-		t.window.Remove(n)
-		t.forwarded.Add(int64(forwarded))
-		t.backoff = 0
-		if t.idle() {
-			t.notify() // the source may have waited for this
-		}
 	}
-	if t.window.Len() > 0 {
-		if t.window.All()[0].Done {
-			return t.retry(ctx, t.window.All()[0])
-		}
-		return nil
+	if t.consumes() {
+		t.forwarded.Add(forwarded)
+		t.discarded.Add(discarded)
 	}
-	broken := t.dest.Err() != nil && t.quota != 0
-	if broken {
-		err := t.reopenDestination(ctx, nil)
-		if err != nil {
-			return err
-		}
-	}
-	if broken || t.recovering {
-		t.recovering = false
-		t.reportBlocked(t.blocked)
-	}
-	return nil
+	t.removeFromWindow(n)
 }
 
-func (t *transfer) retry(ctx context.Context, m *client.Message) error {
-	t.recovering = true
-	// Only a repeated failure describes the current connection. Reconnecting declares a deleted
-	// queue again.
-	repeated := t.backoff > 0
-	if t.dest.Err() != nil || repeated && errors.Is(m.Err, client.ErrUnroutable) && t.declaresQueue {
-		err := t.reopenDestination(ctx, m.Err)
-		if err != nil {
-			return err
-		}
-	} else if repeated {
-		t.report(running, m.Err)
-		sleep(ctx, t.backoff)
+func (t *transfer) accepted(m *client.Message) bool {
+	return m.Done && (m.Err == nil || t.discardsUnroutable && m.Err == client.ErrUnroutable)
+}
+
+// consumes reports whether the source forgets a message that leaves the window. Otherwise the message
+// is delivered again, and counted then.
+func (t *transfer) consumes() bool { return t.lost == nil || t.resumes }
+
+func (t *transfer) removeFromWindow(n int) {
+	t.window.Remove(n)
+	if t.recovering {
+		t.backoff, t.retryDue = 0, false
+		t.refused.Store(nil)
 	}
-	if ctx.Err() != nil {
-		return ctx.Err()
+	if t.idle() {
+		t.notify() // the source may have waited for this
 	}
-	t.backoff = min(cmp.Or(2*t.backoff, minBackoff), maxBackoff)
-	t.dest.Publish(m)
-	return nil
 }

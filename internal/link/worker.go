@@ -24,7 +24,8 @@ const (
 
 // role is what distinguishes the kinds of link. Only the worker's goroutine uses it.
 type role interface {
-	openSource(ctx context.Context, t *transfer) (source, error)
+	// openSource connects and declares, but does not consume.
+	openSource(ctx context.Context) (source, error)
 	openDestination(ctx context.Context) (destination, error)
 	// prepare changes a delivery into the message to publish, or sets Dropped.
 	prepare(m *client.Message)
@@ -46,13 +47,19 @@ type worker struct {
 	name      string // of its connections
 	log       *slog.Logger
 
-	declaresQueue bool // connecting to the destination declares the queue that receives all messages
+	declaresQueue      bool // connecting to the destination declares the queue that receives all messages
+	localDestination   bool
+	discardsUnroutable bool
 
-	wake   chan struct{}
-	cancel context.CancelCauseFunc
-	done   chan struct{}
+	prefetch client.Prefetch // owned by the worker's goroutine
 
-	forwarded, pending atomic.Int64
+	wake     chan struct{}
+	requests chan setAsideRequest
+	cancel   context.CancelCauseFunc
+	done     chan struct{}
+
+	forwarded, discarded, setAsideCount, pending atomic.Int64
+	refused                                      atomic.Pointer[Refusal]
 
 	mu     sync.Mutex
 	status status
@@ -63,28 +70,46 @@ type status struct {
 	since           time.Time // of state
 	source, dest    string    // the URIs that were used last
 	localConnection string    // the name of a federation link's connection to its own broker
+	peer            peer      // a federated exchange's upstream
 }
 
-// launch starts the worker, unless its definition is invalid.
-func (w *worker) launch(invalid error) *worker {
+// peer identifies a vhost of an upstream, whatever its address.
+type peer struct{ clusterName, vhost string }
+
+// launch starts the worker's goroutine.
+func (w *worker) launch(run func(context.Context)) *worker {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	w.cancel = cancel
 	w.wake = make(chan struct{}, 1)
+	w.requests = make(chan setAsideRequest)
 	w.done = make(chan struct{})
-	if invalid != nil {
-		w.report(terminated, invalid)
-		close(w.done)
-		return w
-	}
 	w.report(starting, nil)
-	go w.supervise(ctx)
+	go func() {
+		defer close(w.done)
+		run(ctx)
+	}()
 	return w
 }
 
+// refuse replaces launch for an invalid definition.
+func (w *worker) refuse(invalid error) *worker {
+	w.launch(func(context.Context) {})
+	w.report(terminated, invalid)
+	return w
+}
+
+func (w *worker) ended() bool {
+	select {
+	case <-w.done:
+		return true
+	default:
+		return false
+	}
+}
+
 func (w *worker) supervise(ctx context.Context) {
-	defer close(w.done)
 	for {
-		err := (&transfer{worker: w, quota: unlimited}).run(ctx)
+		err := (&transfer{worker: w}).run(ctx)
 		if err == nil && !w.role.finished() || err != nil && !w.awaitReconnect(ctx, err) {
 			return
 		}

@@ -15,6 +15,8 @@ func IsComponent(component string) bool {
 type Summary struct {
 	URIs    []*URI
 	Ignored []string // "key (reason)" for each key without effect
+	// WaitsForRoute is true for a shovel that blocks at a message which its exchange cannot route.
+	WaitsForRoute bool
 }
 
 // Check validates a runtime parameter of a link component.
@@ -28,13 +30,13 @@ func Check(component, vhost, name string, value []byte) (Summary, error) {
 		if err != nil {
 			return Summary{}, err
 		}
-		return Summary{c.URIs(), c.Ignored}, nil
+		return Summary{c.URIs(), c.Ignored, c.checksRouting() && !c.DiscardUnroutable}, nil
 	case ComponentUpstream:
 		u, err := ParseUpstream(value, vhost)
 		if err != nil {
 			return Summary{}, err
 		}
-		return Summary{u.URIs, u.Ignored}, nil
+		return Summary{URIs: u.URIs, Ignored: u.Ignored}, nil
 	}
 	if name == AllUpstreams {
 		return Summary{}, errors.New("the upstream set 'all' is built in and has every upstream; choose another name")

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/firemq/firemq/frames/amqp"
@@ -49,6 +50,7 @@ type Shovel struct {
 
 	Overrides                                    []func(*table.Properties)
 	ForwardHeaders, TimestampHeader, KeepRouting bool
+	DiscardUnroutable                            bool
 
 	Ignored []string // "key (reason)" for each key without effect
 }
@@ -70,6 +72,14 @@ type Endpoint struct {
 
 // URIs returns the addresses of both endpoints.
 func (c *Shovel) URIs() []*URI { return slices.Concat(c.Source.URIs, c.Dest.URIs) }
+
+// checksRouting reports whether the shovel publishes to an exchange and learns of unroutable messages.
+func (c *Shovel) checksRouting() bool {
+	if c.Dest.Protocol == AMQP10 {
+		return c.Confirm && strings.HasPrefix(c.Dest.Address, "/exchange")
+	}
+	return c.Confirm && c.Dest.Queue == ""
+}
 
 // legacyKeys are the names from before RabbitMQ 3.7, which exports can still contain.
 var legacyKeys = map[string]string{
@@ -100,6 +110,10 @@ func ParseShovel(value []byte) (*Shovel, error) {
 	}
 	c.readSource(f)
 	c.readDestination(f)
+	c.DiscardUnroutable = f.flag("dest-discard-unroutable", false)
+	if c.DiscardUnroutable && !c.checksRouting() {
+		f.fail("dest-discard-unroutable requires an exchange as the destination, and the ack-mode on-confirm")
+	}
 	c.Ignored = f.ignored
 	err = f.finish()
 	if err != nil {

@@ -31,6 +31,11 @@ var definitions = map[string]string{
 	`"ack-mode": "later"`:                                         "on-confirm",
 	`"src-delete-after": -2`:                                      "between 0",
 	`"src-prefetch-count": 65536`:                                 "65535",
+	`"dest-discard-unroutable": true`:                             "",
+	`"dest-discard-unroutable": true, "dest-queue": "b"`:          "requires an exchange",
+	`"src-prefetch-count": 2.0, "reconnect-delay": 1e1`:           "",
+	`"src-prefetch-count": 2.5`:                                   "must be an integer",
+	`"src-delete-after": 1e30`:                                    "must be an integer",
 	`"dest-queeu": "q"`:                                           "dest-queeu",
 	`"dest-publish-properties": {"colour": "red"}`:                "colour",
 }

@@ -24,6 +24,9 @@ type FederationLink struct {
 	LocalConnection string `json:"local_connection,omitempty"`
 	Forwarded       int64  `json:"forwarded"`
 	Pending         int64  `json:"pending"` // published and not yet confirmed
+	SetAside        int64  `json:"set_aside"`
+
+	RefusedMessage *RefusedMessage `json:"refused_message,omitempty"`
 
 	// LocalChannel is set for a running link, if the user may see that channel.
 	LocalChannel *Channel `json:"local_channel,omitempty"`

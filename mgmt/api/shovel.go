@@ -11,7 +11,11 @@ type Shovel struct {
 	Reason        string `json:"reason,omitempty"`
 	Timestamp     string `json:"timestamp"` // of the last change of State
 	Forwarded     int64  `json:"forwarded"`
-	Pending       int64  `json:"pending"` // published and not yet confirmed
+	Pending       int64  `json:"pending"`   // published and not yet confirmed
+	Discarded     int64  `json:"discarded"` // as unroutable
+	SetAside      int64  `json:"set_aside"`
+
+	RefusedMessage *RefusedMessage `json:"refused_message,omitempty"`
 
 	SrcURI          string  `json:"src_uri"`
 	SrcProtocol     string  `json:"src_protocol"`
@@ -27,4 +31,12 @@ type Shovel struct {
 	// Of AMQP 1.0 endpoints.
 	SrcAddress  string `json:"src_address,omitempty"`
 	DestAddress string `json:"dest_address,omitempty"`
+}
+
+// RefusedMessage is the message that blocks a shovel or a federation link. An operator can set it aside.
+type RefusedMessage struct {
+	ID   string `json:"id"`
+	Size int    `json:"size"` // of its body, in bytes
+	// DiscardWarning is empty if the source is known to dead-letter the message when it is set aside.
+	DiscardWarning string `json:"discard_warning,omitempty"`
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -52,7 +53,12 @@ type AMQP091 struct {
 	replies    chan reply
 
 	content content // owned by the reader
-	blocked string  // the peer's reason; guarded by mu
+
+	// Guarded by mu.
+	blocked    string // the peer's reason
+	cancelling bool
+
+	owed uint64 // the last delivery tag that awaits SendAcks, or 0; owned by the owner
 }
 
 type reply struct {
@@ -69,7 +75,7 @@ func OpenAMQP091(ctx context.Context, nc net.Conn, uri *linkdef.URI, id Identity
 		return nil, err
 	}
 	frameMax := uint32(max(uri.Number("frame_max", 128<<10), amqp.MinFrameMax))
-	c.running.Go(func() { c.abort(c.read(frameMax)) })
+	c.running.Go(func() { c.abort(c.read(frameMax + HeaderRoom)) })
 	err = c.login(ctx, uri, func() error { return c.handshake(uri, id, frameMax) })
 	if err != nil {
 		return nil, err
@@ -223,15 +229,67 @@ func (c *AMQP091) setAwaiting(on bool) {
 	c.room.Signal()
 }
 
-// Ack acknowledges the oldest unacknowledged deliveries, which are given in order, and frees them.
-func (c *AMQP091) Ack(deliveries []*Message) {
-	ack := amqp.BasicAck{DeliveryTag: deliveries[len(deliveries)-1].tag, Multiple: true}
+// SetPrefetch applies to the consumers that start afterwards. It does not wait for the reply.
+func (c *AMQP091) SetPrefetch(count int) {
+	c.Send(MainChannel, &amqp.BasicQos{PrefetchCount: uint16(count)})
+}
+
+// Cancel ends a consumer. Cancelling is true until the peer has replied.
+func (c *AMQP091) Cancel(tag string) {
+	c.setCancelling(true)
+	c.Send(MainChannel, &amqp.BasicCancel{ConsumerTag: []byte(tag)})
+}
+
+// Cancelling reports whether deliveries can still arrive for a cancelled consumer.
+func (c *AMQP091) Cancelling() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.cancelling
+}
+
+func (c *AMQP091) setCancelling(on bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cancelling = on
+}
+
+// Ack acknowledges the oldest unacknowledged deliveries, which are given in order, and frees them.
+func (c *AMQP091) Ack(deliveries []*Message) {
+	c.AckLater(deliveries)
+	c.SendAcks()
+}
+
+// AckLater is Ack, except that the peer learns of it at the next Ack, SendAcks or Close.
+func (c *AMQP091) AckLater(deliveries []*Message) {
+	c.owed = deliveries[len(deliveries)-1].tag
+	c.Release(deliveries)
+}
+
+// OwesAcks reports whether SendAcks has anything to send.
+func (c *AMQP091) OwesAcks() bool { return c.owed != 0 }
+
+// SendAcks completes AckLater.
+func (c *AMQP091) SendAcks() {
+	ack := amqp.BasicAck{DeliveryTag: c.owed, Multiple: true}
+	if ack.DeliveryTag == 0 {
+		return
+	}
+	c.owed = 0
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if refusal, ok := c.err.(*Refusal); ok && refusal.Channel == MainChannel {
+		return // a frame on a closed channel is a protocol error
+	}
 	out := c.output()
 	*out = ack.AppendFrame(*out, MainChannel)
 	c.flush()
-	c.release(deliveries)
+}
+
+// Reject returns the oldest unacknowledged delivery to the peer, and frees it. Without requeue, the
+// peer dead-letters or discards it.
+func (c *AMQP091) Reject(m *Message, requeue bool) {
+	c.Send(MainChannel, &amqp.BasicReject{DeliveryTag: m.tag, Requeue: requeue})
+	c.Release([]*Message{m})
 }
 
 // StartPublishing must precede Publish. Without confirm, a message is done when it has been written.
@@ -255,7 +313,11 @@ func (c *AMQP091) Publish(m *Message) {
 	out := c.output()
 	*out = publish.AppendFrame(*out, MainChannel)
 	*out = amqp.AppendContentHeader(*out, MainChannel, len(m.Body), m.Props)
-	*out = amqp.AppendBody(*out, MainChannel, m.Body, c.frameMax)
+	for part := range slices.Chunk(m.Body, int(c.frameMax-amqp.FrameOverhead)) {
+		*out = amqp.AppendBodyHead(*out, MainChannel, len(part))
+		c.appendBody(m, part)
+		*out = amqp.AppendFrameEnd(*out)
+	}
 	c.markEnd(m)
 }
 
@@ -278,6 +340,7 @@ func (c *AMQP091) Blocked() string {
 
 // Close ends the connection. The peer requeues the unacknowledged deliveries.
 func (c *AMQP091) Close() {
+	c.SendAcks()
 	c.shutdown(func() {
 		// RabbitMQ processes the last acknowledgements only if their channel is closed first.
 		c.Call(context.Background(), &amqp.ChannelClose{ReplyCode: amqp.CodeReplySuccess}, nil)

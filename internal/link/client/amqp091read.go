@@ -2,6 +2,8 @@ package client
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -47,6 +49,8 @@ func (c *AMQP091) read(frameMax uint32) error {
 		var n int
 		f, n, err = amqp.Next(c.unread, frameMax)
 		switch {
+		case err != nil && c.unread[0] == amqp.FrameHeader && amqp.Want(c.unread) > int(frameMax):
+			err = c.skipHeader()
 		case err != nil:
 			// The codec's own text would quote a part of a message.
 			err = errors.New("the peer sent an invalid or oversized frame; check frame_max")
@@ -70,21 +74,50 @@ func (c *AMQP091) handleFrame(f amqp.Frame) error {
 		return c.handleMethod(f.Channel, id, args)
 	case amqp.FrameHeader:
 		header, ok := amqp.CutContentHeader(f.Payload)
-		if !ok || in.m == nil || in.hasHeader {
+		if !ok {
 			return errContent
 		}
-		if header.BodySize > maxMessageSize {
-			return errTooLarge
-		}
-		in.hasHeader, in.missing = true, header.BodySize
-		in.m.Props = append(in.m.Props, header.Props...)
+		return c.handleHeader(header.BodySize, header.Props, nil)
 	case amqp.FrameBody:
 		if !in.hasHeader || uint64(len(f.Payload)) > in.missing {
 			return errContent
 		}
-		in.m.Body = append(slices.Grow(in.m.Body, int(in.missing)), f.Payload...)
+		if in.m.Incomplete == nil {
+			in.m.Body = append(slices.Grow(in.m.Body, int(in.missing)), f.Payload...)
+		}
 		in.missing -= uint64(len(f.Payload))
 	}
+	if in.missing == 0 {
+		c.completeContent()
+	}
+	return nil
+}
+
+// skipHeader passes over a content header that is too large to keep. Closing the connection instead
+// would requeue the messages around it again and again.
+func (c *AMQP091) skipHeader() error {
+	const bodySizeAt = 11 // after the frame's head, the class and the weight
+	err := c.fill(bodySizeAt + 8)
+	if err != nil {
+		return err
+	}
+	bodySize := binary.BigEndian.Uint64(c.unread[bodySizeAt:])
+	err = c.discard(amqp.Want(c.unread))
+	if err != nil {
+		return err
+	}
+	return c.handleHeader(bodySize, nil, errLargeHeaders)
+}
+
+func (c *AMQP091) handleHeader(bodySize uint64, props []byte, incomplete error) error {
+	in := &c.content
+	if in.m == nil || in.hasHeader || bodySize > math.MaxInt {
+		return errContent
+	}
+	in.hasHeader, in.missing = true, bodySize
+	in.m.Props = append(in.m.Props, props...)
+	in.m.BodySize = int(bodySize)
+	in.m.Incomplete = cmp.Or(incomplete, c.checkSize(in.m.BodySize, 0))
 	if in.missing == 0 {
 		c.completeContent()
 	}
@@ -109,6 +142,7 @@ func (c *AMQP091) beginContent(exchange, key []byte) (*Message, error) {
 	m := newMessage()
 	m.Exchange = append(m.Exchange, exchange...)
 	m.Key = append(m.Key, key...)
+	m.SourceKey = append(m.SourceKey, key...)
 	c.content.m = m
 	return m, nil
 }
@@ -121,6 +155,7 @@ func (c *AMQP091) handleMethod(channel uint16, id amqp.MethodID, args []byte) er
 		if err != nil {
 			return err
 		}
+		c.awaitRoom()
 		m, err := c.beginContent(d.Exchange, d.RoutingKey)
 		if err == nil {
 			m.tag, m.Redelivered = d.DeliveryTag, d.Redelivered
@@ -174,6 +209,12 @@ func (c *AMQP091) handleControl(channel uint16, id amqp.MethodID, args []byte) e
 		return nil
 	case amqp.IDBasicCancel:
 		c.fail(ErrCancelled)
+		return nil
+	case amqp.IDBasicCancelOk:
+		c.changed = true
+		c.setCancelling(false)
+		return nil
+	case amqp.IDBasicQosOk:
 		return nil
 	case amqp.IDConnectionCloseOk:
 		return errClosed

@@ -19,19 +19,22 @@ const (
 	durableTerminus uint32 = 1
 	// stallTimeout is how long a sender may wait for credit before it counts as blocked.
 	stallTimeout = time.Second
+	// NoAckTimeout is an acknowledgement timeout of ten years in ms. RabbitMQ has no value for none.
+	NoAckTimeout = 315_360_000_000
 )
 
 var (
 	stateAccepted = wire.Value(wire.Append(nil, wire.Composite(wire.DescAccepted)))
+	stateRejected = wire.Value(wire.Append(nil, wire.Composite(wire.DescRejected)))
+	stateReleased = wire.Value(wire.Append(nil, wire.Composite(wire.DescReleased)))
 	closeFrame    = wire.AppendFrame(nil, wire.FrameAMQP, 0, wire.Composite(wire.DescClose), nil)
 )
 
 // Terminus describes the link of an AMQP 1.0 connection.
 type Terminus struct {
 	Address  string
-	Prefetch int   // makes the link a receiver; 0 makes it a sender
-	Limit    int64 // messages that a receiver takes in total; negative: any number
-	Confirm  bool  // a sender waits for outcomes
+	Receiver bool // it receives nothing before StartReceiving
+	Confirm  bool // a sender waits for outcomes
 }
 
 // AMQP10 is an AMQP 1.0 connection with one session and one link. All counters wrap around.
@@ -54,16 +57,18 @@ type AMQP10 struct {
 	completed                  uint32 // the ID of the first delivery that is not completely encoded
 
 	// Owned by the owner.
-	unsent  int // messages at the end of tracker.sent that are not completely encoded
-	partial int // encoded bytes of the first of them
-	stalled time.Time
-	stall   *time.Timer // wakes the owner when Blocked changes
+	prefetch *Prefetch // of a receiver
+	granted  int       // credit that is unused, or used by unsettled deliveries
+	unsent   int       // messages at the end of tracker.sent that are not completely encoded
+	partial  int       // encoded bytes of the first of them
+	stalled  time.Time
+	stall    *time.Timer // wakes the owner when Blocked changes
 }
 
 // OpenAMQP10 logs in over nc, which it owns from now on, and attaches a link. id.Name is also the
 // container ID and the link's name. wake must not block.
 func OpenAMQP10(ctx context.Context, nc net.Conn, uri *linkdef.URI, id Identity, t Terminus, wake func()) (*AMQP10, error) {
-	c := &AMQP10{receiver: t.Prefetch > 0, limit: t.Limit, frameMax: uint32(max(uri.Number("max_frame_size", 128<<10), wire.MinMaxFrameSize))}
+	c := &AMQP10{receiver: t.Receiver, frameMax: uint32(max(uri.Number("max_frame_size", 128<<10), wire.MinMaxFrameSize))}
 	err := c.init(nc, uri, wake)
 	if err != nil {
 		return nil, err
@@ -145,6 +150,7 @@ func (c *AMQP10) attach(name string, t Terminus) error {
 	a := wire.Attach{Name: name, Receiver: c.receiver, Source: terminus(wire.DescSource), Target: terminus(wire.DescTarget)}
 	if a.Receiver {
 		a.Source = terminus(wire.DescSource, t.Address, durableTerminus)
+		a.Properties = wire.Append(nil, wire.Map{wire.Symbol("rabbitmq:consumer-timeout"), uint64(NoAckTimeout)})
 	} else {
 		a.Target = terminus(wire.DescTarget, t.Address, durableTerminus)
 	}
@@ -167,17 +173,27 @@ func (c *AMQP10) attach(name string, t Terminus) error {
 		defer c.mu.Unlock()
 		c.deliveryCount = peer.DeliveryCount
 		c.creditEnd = c.deliveryCount
-		c.grant(int64(t.Prefetch))
 	}
 	return nil
 }
 
-// grant adds credit for n messages, as far as the limit allows. mu is held.
-func (c *AMQP10) grant(n int64) {
+// StartReceiving keeps the link's credit at the prefetch count, until it has granted limit messages
+// in total. A negative limit is none.
+func (c *AMQP10) StartReceiving(prefetch *Prefetch, limit int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.prefetch, c.limit = prefetch, limit
+	c.grant()
+}
+
+// grant renews the credit. mu is held.
+func (c *AMQP10) grant() {
+	n := int64(max(0, c.prefetch.Count-c.granted))
 	if c.limit >= 0 {
 		n = min(n, c.limit)
 		c.limit -= n
 	}
+	c.granted += int(n)
 	c.creditEnd += uint32(n)
 	c.sendFlow()
 }
@@ -199,15 +215,36 @@ func (c *AMQP10) sendFlow() {
 
 // Ack accepts the oldest unsettled deliveries, which are given in order, and frees them.
 func (c *AMQP10) Ack(deliveries []*Message) {
-	accept := wire.Disposition{
-		Receiver: true, Settled: true, State: stateAccepted,
-		First: uint32(deliveries[0].tag), Last: uint32(deliveries[len(deliveries)-1].tag),
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.settle(deliveries, stateAccepted)
+}
+
+// Reject returns the oldest unsettled delivery to the peer, and frees it. Without requeue, the peer
+// dead-letters or discards it.
+func (c *AMQP10) Reject(m *Message, requeue bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	state := stateRejected
+	if requeue {
+		state = stateReleased
+	}
+	if requeue && c.limit >= 0 {
+		c.limit++
+	}
+	c.settle([]*Message{m}, state)
+}
+
+// settle sends an outcome. mu is held.
+func (c *AMQP10) settle(deliveries []*Message, state wire.Value) {
+	d := wire.Disposition{
+		Receiver: true, Settled: true, State: state,
+		First: uint32(deliveries[0].tag), Last: uint32(deliveries[len(deliveries)-1].tag),
+	}
 	out := c.output()
-	*out = accept.AppendFrame(*out, 0)
-	c.grant(int64(len(deliveries)))
+	*out = d.AppendFrame(*out, 0)
+	c.granted -= len(deliveries)
+	c.grant()
 	c.release(deliveries)
 }
 
@@ -253,7 +290,8 @@ func (c *AMQP10) transfer() {
 	payload := rest[:min(len(rest), int(c.peerFrameMax-wire.MaxControlSize))]
 	t := wire.Transfer{DeliveryID: c.completed, Settled: !c.confirm, More: len(payload) < len(rest)}
 	out := c.output()
-	*out = append(t.AppendFrame(*out, 0, len(payload)), payload...)
+	*out = t.AppendFrame(*out, 0, len(payload))
+	c.appendBody(m, payload)
 	c.nextOutgoing++
 	c.partial += len(payload)
 	if !t.More {

@@ -148,14 +148,22 @@ func (c *AMQP10) handleTransfer(f *wire.Fields, payload []byte) error {
 		return errCredit
 	}
 	if first {
+		c.awaitRoom()
 		c.incoming = newMessage()
 		c.incoming.tag = uint64(t.DeliveryID)
 	}
 	m := c.incoming
-	if len(m.Body)+len(payload) > maxMessageSize {
-		return errTooLarge
+	m.BodySize += len(payload)
+	if tooLarge, ok := m.Incomplete.(*TooLarge); ok {
+		tooLarge.Size = m.BodySize
+	} else {
+		m.Incomplete = c.checkSize(m.BodySize, HeaderRoom)
 	}
-	m.Body = append(m.Body, payload...)
+	if m.Incomplete == nil {
+		m.Body = append(m.Body, payload...)
+	} else {
+		m.Body = nil
+	}
 	if t.Aborted || !t.More {
 		c.incoming = nil
 	}

@@ -73,7 +73,6 @@ func TestDeliveriesSurviveAnySplit(t *testing.T) {
 		c := play091(input)
 		err := c.read(200 << 10)
 		got := c.inbox.All()
-		c.awaitEnd()
 		if err != io.EOF || len(got) != len(bodies) {
 			t.Fatalf("got %d messages and %v", len(got), err)
 		}
@@ -82,6 +81,7 @@ func TestDeliveriesSurviveAnySplit(t *testing.T) {
 				t.Fatalf("message %d has tag %d and %d bytes", i, m.tag, len(m.Body))
 			}
 		}
+		c.awaitEnd()
 	}
 }
 
@@ -116,6 +116,72 @@ func TestConsumersShareABudget(t *testing.T) {
 			t.Errorf("%d bytes are held after the end", n)
 		}
 	})
+}
+
+func TestOversizedDeliveriesAreSkipped(t *testing.T) {
+	large := make([]byte, maxHeld+1)
+	stream := appendContent(nil, new(amqp.BasicDeliver), large, 4096)
+	stream = new(amqp.BasicDeliver).AppendFrame(stream, MainChannel)
+	stream = amqp.AppendContentHeader(stream, MainChannel, 3, large)
+	stream = amqp.AppendBody(stream, MainChannel, []byte("abc"), 4096)
+	stream = appendContent(stream, new(amqp.BasicDeliver), []byte("next"), 4096)
+	c := play091(bytes.NewReader(stream))
+	c.LimitSize(func() int { return 1000 })
+	defer c.awaitEnd()
+	err := c.read(4096)
+	got := c.inbox.All()
+	if err != io.EOF || len(got) != 3 {
+		t.Fatalf("got %d messages and %v", len(got), err)
+	}
+	tooLarge, _ := got[0].Incomplete.(*TooLarge)
+	if tooLarge == nil || *tooLarge != (TooLarge{len(large), 1000}) || got[1].Incomplete != errLargeHeaders || string(got[2].Body) != "next" {
+		t.Errorf("got %v, %v and %q", got[0].Incomplete, got[1].Incomplete, got[2].Body)
+	}
+	if c.held > 3*maxPooledSize {
+		t.Errorf("the consumer holds %d bytes", c.held)
+	}
+}
+
+func TestLargeBodyIsNotCopied(t *testing.T) {
+	m := &Message{Props: noProperties, Body: bytes.Repeat([]byte("body"), maxPooled)}
+	own, peer := net.Pipe()
+	c := &AMQP091{frameMax: 128 << 10}
+	c.init(own, anyURI, func() {})
+	c.Publish(m)
+	if cap(*c.out) > maxPooled {
+		t.Errorf("the output buffer has %d bytes", cap(*c.out))
+	}
+	c.Flush()
+	want := appendContent(nil, new(amqp.BasicPublish), m.Body, c.frameMax)
+	got := make([]byte, len(want))
+	io.ReadFull(peer, got)
+	c.running.Wait()
+	c.Collect()
+	if !bytes.Equal(got, want) || !m.Done || m.end != int64(len(want)) {
+		t.Errorf("the frames differ, or the message is not done at %d of %d bytes", m.end, len(want))
+	}
+}
+
+func TestPrefetchFollowsTheMessageSize(t *testing.T) {
+	var p Prefetch
+	p.Restart(1000)
+	expect := func(messages, size, want int) {
+		t.Helper()
+		for range messages {
+			p.Adapt([]*Message{{size: size}})
+		}
+		if p.Count != want {
+			t.Fatalf("after %d messages of %d bytes: got %d, want %d", messages, size, p.Count, want)
+		}
+	}
+	expect(1, 64<<10, 64)
+	expect(200, 80<<10, 64)
+	expect(3, 20<<20, 1)
+	expect(1, 300, 1000)
+	p.Overran()
+	p.Restart(1000)
+	expect(1000, 300, 1)
+	expect(1, 300, 1000)
 }
 
 func TestConfirms(t *testing.T) {

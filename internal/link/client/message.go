@@ -2,15 +2,11 @@ package client
 
 import (
 	"errors"
-	"fmt"
 	"sync"
 )
 
 const (
-	// maxMessageSize is the largest message that RabbitMQ can be configured to accept, with room for
-	// AMQP 1.0 sections.
-	maxMessageSize = 513 << 20
-	maxPooledSize  = 64 << 10
+	maxPooledSize = 64 << 10
 	// messageOverhead estimates a Message without its buffers.
 	messageOverhead = 256
 )
@@ -21,19 +17,21 @@ var (
 	ErrUnroutable = errors.New("the destination cannot route a message; bind or declare a queue for it")
 )
 
-var errTooLarge = fmt.Errorf("a message is larger than %d MiB", maxMessageSize>>20)
-
 // Message is a delivery. Its buffers belong to it and are reused after it is acknowledged.
 type Message struct {
 	Exchange, Key []byte
 	Props         []byte // AMQP 0-9-1 property flags and list
 	Body          []byte // in AMQP 1.0, all sections; the fields above are then unused
 	Redelivered   bool
+	SourceKey     []byte // Key as delivered
+	BodySize      int    // as delivered
+	Incomplete    error  // why a part of the message was not kept; it must not be published
 
 	// Set by the owner.
 	Mandatory bool
-	Dropped   bool  // it is acknowledged without being published
-	Offset    int64 // in the source stream
+	Dropped   bool   // it is acknowledged without being published
+	Offset    int64  // in the source stream
+	Sequence  uint64 // of its last publish on the current connection to the link's own broker
 
 	// The result of the last publish, which Collect sets.
 	Done bool
@@ -49,12 +47,12 @@ var messages = sync.Pool{New: func() any { return new(Message) }}
 func newMessage() *Message { return messages.Get().(*Message) }
 
 func (m *Message) capacity() int {
-	return messageOverhead + cap(m.Exchange) + cap(m.Key) + cap(m.Props) + cap(m.Body)
+	return messageOverhead + cap(m.Exchange) + cap(m.Key) + cap(m.SourceKey) + cap(m.Props) + cap(m.Body)
 }
 
 func (m *Message) free() {
 	if m.capacity() <= maxPooledSize {
-		*m = Message{Exchange: m.Exchange[:0], Key: m.Key[:0], Props: m.Props[:0], Body: m.Body[:0]}
+		*m = Message{Exchange: m.Exchange[:0], Key: m.Key[:0], SourceKey: m.SourceKey[:0], Props: m.Props[:0], Body: m.Body[:0]}
 		messages.Put(m)
 	}
 }
@@ -79,9 +77,17 @@ func (s *socket) Receive(dst *List) {
 	s.inbox.Remove(s.inbox.Len())
 }
 
-// release frees acknowledged messages. mu is held.
-func (s *socket) release(acknowledged []*Message) {
-	for _, m := range acknowledged {
+// Release frees deliveries without settling them. Every delivery that Receive has returned counts
+// toward the budget until it is settled or released, also after Close.
+func (s *socket) Release(deliveries []*Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.release(deliveries)
+}
+
+// release is Release with mu held.
+func (s *socket) release(deliveries []*Message) {
+	for _, m := range deliveries {
 		s.held -= m.size
 		m.free()
 	}

@@ -9,6 +9,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -57,6 +58,7 @@ type socket struct {
 	small   [smallBuffer]byte
 	more    bool // the last read filled the buffer
 	changed bool // the owner has not been woken for the last frames
+	checked bool // the budget has been checked since the last read
 
 	mu       sync.Mutex
 	room     sync.Cond // the reader waits for held to fall, or for the writer to end
@@ -66,15 +68,17 @@ type socket struct {
 	awaiting bool // the owner waits for a reply, which may be behind any amount of deliveries
 	inbox    List
 	budget
+	sizeLimit func() int // see LimitSize
 
-	out             *[]byte // nil if nothing is pending
+	out             *[]byte     // nil if nothing is pending
+	segments        net.Buffers // output that precedes out; see appendBody
 	writing         bool
 	queued, written int64 // bytes handed to the writer, and written by it
 	wakeOnWrite     bool
 
 	heartbeats *time.Timer
 	heard      time.Time // of the last input, or of the last pause that prevented any
-	paused     bool
+	paused     bool      // a delivery waits for the budget; it stays set if the connection ends meanwhile
 }
 
 // init takes ownership of nc.
@@ -109,6 +113,9 @@ func (s *socket) login(ctx context.Context, uri *linkdef.URI, handshake func() e
 	s.awaitEnd()
 	return s.Err()
 }
+
+// Conn returns the connection that the socket was opened with.
+func (s *socket) Conn() net.Conn { return s.raw }
 
 // Name returns the name that the peer gives the connection.
 func (s *socket) Name() string {
@@ -162,13 +169,13 @@ func (s *socket) shutdown(handshake func()) {
 	s.awaitEnd()
 }
 
-// awaitEnd follows abort. It waits for the goroutines and returns the budget.
+// awaitEnd follows abort. It waits for the goroutines and frees the inbox.
 func (s *socket) awaitEnd() {
 	s.running.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held = 0
-	s.publish()
+	s.release(s.inbox.All())
+	s.inbox.Remove(s.inbox.Len())
 }
 
 // DiscardDeliveries prepares for Close. Further deliveries stay unacknowledged and use no memory.
@@ -221,11 +228,12 @@ func (s *socket) keepAlive(frame []byte, interval, timeout time.Duration) {
 // fill reads until unread has at least need bytes.
 func (s *socket) fill(need int) error {
 	for len(s.unread) < need {
-		s.pause()
+		s.announce()
 		s.fitBuffer(need)
 		n, err := s.stream.Read(s.in[len(s.unread):])
 		s.unread = s.in[:len(s.unread)+n]
 		s.more = len(s.unread) == len(s.in)
+		s.checked = false
 		if err != nil && len(s.unread) < need {
 			return err
 		}
@@ -233,20 +241,56 @@ func (s *socket) fill(need int) error {
 	return nil
 }
 
-// pause wakes the owner once for all frames of a read, and waits while too much is unacknowledged.
-func (s *socket) pause() {
+// discard skips n bytes of input.
+func (s *socket) discard(n int) error {
+	for n > len(s.unread) {
+		n -= len(s.unread)
+		s.unread = s.unread[:0]
+		err := s.fill(1)
+		if err != nil {
+			return err
+		}
+	}
+	s.unread = s.unread[n:]
+	return nil
+}
+
+// announce wakes the owner once for all frames of a read.
+func (s *socket) announce() {
 	if s.changed {
 		s.changed = false
 		s.wake()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.heard = time.Now()
+}
+
+// awaitRoom waits before a delivery while too much is unacknowledged. Other frames never wait, so a
+// consumer that has received all it asked for still reads heartbeats and errors.
+func (s *socket) awaitRoom() {
+	if s.checked {
+		return
+	}
+	s.checked = true
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for s.full() && !s.awaiting && !s.closing && !s.closed {
 		s.paused = true
+		s.wake()
 		s.room.Wait()
 	}
-	s.paused = false
-	s.heard = time.Now()
+	if !s.closed {
+		s.paused = false
+		s.heard = time.Now()
+	}
+}
+
+// Overran reports whether deliveries are unread because the budget is used up.
+func (s *socket) Overran() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.paused
 }
 
 // fitBuffer moves the unread bytes to the start of a buffer for the next read. A read that is
@@ -276,6 +320,19 @@ func (s *socket) output() *[]byte {
 	return s.out
 }
 
+// appendBody adds a part of m's body to the output. A large body is not copied, which is safe because
+// its buffer is never reused. mu is held.
+func (s *socket) appendBody(m *Message, part []byte) {
+	out := s.output()
+	if len(m.Body) <= maxPooled {
+		*out = append(*out, part...)
+		return
+	}
+	s.segments = append(s.segments, bytes.Clone(*out), part)
+	s.queued += int64(len(*out) + len(part))
+	*out = (*out)[:0]
+}
+
 // flush starts to write the output. mu is held.
 func (s *socket) flush() {
 	if s.out != nil && !s.writing && !s.closed {
@@ -299,11 +356,11 @@ func (s *socket) drain() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.out != nil && !s.closed {
-		out := s.out
-		s.out = nil
+		out, segments := s.out, s.segments
+		s.out, s.segments = nil, nil
 		s.queued += int64(len(*out))
 		s.mu.Unlock()
-		n, err := s.stream.Write(*out)
+		n, err := s.write(segments, *out)
 		if cap(*out) <= maxPooled {
 			*out = (*out)[:0]
 			outputBuffers.Put(out)
@@ -312,13 +369,22 @@ func (s *socket) drain() {
 			s.abortAfterReader(err)
 		}
 		s.mu.Lock()
-		s.written += int64(n)
+		s.written += n
 		if s.wakeOnWrite {
 			s.wake()
 		}
 	}
 	s.writing = false
 	s.room.Signal()
+}
+
+func (s *socket) write(segments net.Buffers, last []byte) (int64, error) {
+	if segments != nil {
+		all := append(segments, last)
+		return all.WriteTo(s.stream)
+	}
+	n, err := s.stream.Write(last)
+	return int64(n), err
 }
 
 // abortAfterReader gives the reader a moment to find the peer's reason for closing.

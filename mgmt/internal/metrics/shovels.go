@@ -7,6 +7,7 @@ var shovelFamilies = []struct {
 	value            func(*api.Shovel) int64
 }{
 	{"firemq_shovel_forwarded_total", "counter", "Messages forwarded by a shovel", func(s *api.Shovel) int64 { return s.Forwarded }},
+	{"firemq_shovel_discarded_total", "counter", "Unroutable messages discarded by a shovel", func(s *api.Shovel) int64 { return s.Discarded }},
 	{"firemq_shovel_pending", "gauge", "Messages not yet confirmed by a shovel's destination", func(s *api.Shovel) int64 { return s.Pending }},
 	{"firemq_shovel_up", "gauge", "1 if a shovel is connected and not blocked", func(s *api.Shovel) int64 {
 		if s.State == "running" && s.Reason == "" {
