@@ -125,6 +125,7 @@ func endpoints() []endpoint {
 		{path: "/shovels/{vhost}", level: vhostReader, get: listShovels},
 		{path: "/shovels/vhost/{vhost}/{name}", level: vhostReader, write: vhostPolicy, get: getShovel, delete: deleteShovel},
 		{path: "/shovels/vhost/{vhost}/{name}/restart", write: vhostPolicy, delete: restartShovel},
+		{path: "/refused-messages/{id}/set-aside", write: policymaker, post: setAside},
 		{path: "/global-parameters", level: policymaker, get: listGlobals},
 		{path: "/global-parameters/{name}", level: policymaker, write: policymaker, get: getGlobal, put: putGlobal, delete: deleteGlobal},
 		{path: "/cluster-name", level: member, write: administrator, get: getClusterName, put: putClusterName},

@@ -119,3 +119,20 @@ func TestFindingsOfFederation(t *testing.T) {
 		t.Errorf("a user of another vhost reads %s", body)
 	}
 }
+
+func TestFindingsOfBlockedLinks(t *testing.T) {
+	c, _, _ := startFederated(t)
+	c.want(201, "PUT", "/policies/%2F/full", `{"pattern": "^audit$", "definition": {"max-length": 1, "overflow": "reject-publish"}}`)
+	c.want(200, "POST", "/exchanges/east/events/publish", message("", "x"))
+	c.finding("federation-message-refused", "events")
+
+	c.want(201, "PUT", "/queues/%2F/dead", object{})
+	c.want(201, "PUT", "/queues/%2F/q", `{"arguments": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}}`)
+	c.want(200, "POST", "/exchanges/%2F/amq.default/publish", message("q", "x"))
+	c.want(201, "PUT", "/parameters/shovel/%2F/s", `{"value": {"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp://", "dest-queue": "audit"}}`)
+	c.finding("shovel-message-refused", "s")
+
+	c.want(201, "PUT", "/queues/%2F/left", `{"arguments": {"x-internal-purpose": "federation"}}`)
+	c.want(200, "POST", "/exchanges/%2F/amq.default/publish", message("left", "x"))
+	c.finding("link-queue-without-consumer", "left")
+}

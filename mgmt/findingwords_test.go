@@ -21,10 +21,11 @@ const (
 	holder   = "Check the client, and list its messages with \"firemq ctl unacked\". Closing its connection with \"firemq ctl close-connection\" requeues them."
 	slowDisk = "Check the journal and disk metrics. Use a faster disk, or publish fewer, larger messages."
 
-	refusedBy    = `Cannot connect to the destination 127\.0\.0\.1:\d+: connection refused\.`
-	boundBacklog = "Reconnect the client. To bound such backlogs, set max-length or message-ttl in a policy for ^mqtt-, or lower mqtt.max_session_expiry."
-	setUpstream  = `Create the upstream with "firemq ctl set-upstream", or correct the policy or its upstream set.`
-	renew        = "Replace the certificate and key files. Listeners, shovels and federation links load them automatically. An authentication backend needs a restart."
+	refusedBy      = `Cannot connect to the destination 127\.0\.0\.1:\d+: connection refused\.`
+	refusedMessage = `The destination has repeatedly refused a message of 1 byte\.`
+	boundBacklog   = "Reconnect the client. To bound such backlogs, set max-length or message-ttl in a policy for ^mqtt-, or lower mqtt.max_session_expiry."
+	setUpstream    = `Create the upstream with "firemq ctl set-upstream", or correct the policy or its upstream set.`
+	renew          = "Replace the certificate and key files. Listeners, shovels and federation links load them automatically. An authentication backend needs a restart."
 )
 
 // findings are all there are, by code and, where a code has several causes, with a number.
@@ -132,6 +133,14 @@ var findings = map[string]words{
 		"Repair the endpoint or correct the configuration. The shovel does not retry, so then restart the broker."},
 	"federation-link-failing": {api.Warning, "exchange", `The federation link from upstream 'east' cannot forward messages\.`,
 		`Cannot connect to the source amqp:///east: ACCESS_REFUSED .+\w\.`, "Remove the cause or correct the upstream's definition. The link retries automatically."},
+	"shovel-message-refused": {api.Warning, "shovel", `One message blocks the shovel\.`, refusedMessage,
+		`If the destination will never accept it, run "firemq ctl set-aside ID". The source dead-letters the message.`},
+	"federation-message-refused": {api.Warning, "exchange", `One message blocks the federation link from upstream 'east'\.`, refusedMessage,
+		`If the destination will never accept it, run "firemq ctl set-aside ID". This needs --discard: the source discards the message ` +
+			"unless its queue has a dead-letter exchange, which a link cannot check on another broker."},
+	"link-queue-without-consumer": {api.Warning, "queue", `The queue collects messages for a federation link that is not connected\.`,
+		`1 message is waiting, the oldest .+`,
+		"Check the link on the downstream that the queue's name shows. If that link was removed or has another upstream, delete the queue."},
 	"federation-upstream-missing": {api.Warning, "policy", `The policy federates from an upstream that is not defined\.`,
 		`Its federation-upstream 'east' matches no upstream in the vhost\.`, setUpstream},
 	"federation-upstream-missing 2": {api.Warning, "policy", `The policy federates from an upstream that is not defined\.`,
@@ -185,6 +194,7 @@ func CheckFinding(t testing.TB, r api.Report, key, name string) {
 		t.Fatalf("no %s of %s in %+v", code, name, r.Findings)
 	}
 	f := r.Findings[i]
+	f.Action = regexp.MustCompile(`set-aside [0-9a-f]{16}`).ReplaceAllString(f.Action, "set-aside ID")
 	for _, c := range [][2]string{{f.Severity, w.severity}, {f.Kind, w.kind}, {f.Summary, w.summary}, {f.Cause, w.cause}, {f.Action, regexp.QuoteMeta(w.action)}} {
 		if !regexp.MustCompile(`^(` + c[1] + `)$`).MatchString(c[0]) {
 			t.Errorf("%s of %s: %q, want %s", code, name, c[0], c[1])

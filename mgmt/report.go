@@ -279,6 +279,9 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	}
 	waits := fmt.Sprintf("%s, the oldest %s.", count(v.Ready, "message is waiting", "messages are waiting"), old)
 	switch {
+	case abandonedLinkQueue(v):
+		found(api.Warning, "link-queue-without-consumer", "The queue collects messages for a federation link that is not connected.", waits,
+			"Check the link on the downstream that the queue's name shows. If that link was removed or has another upstream, delete the queue.")
 	case v.QueueCounts.Consumers == 0 && growing:
 		found(api.Warning, "queue-without-consumer", "The queue is growing and has no consumer.",
 			fmt.Sprintf("%s It grew by %d in %s.", waits, by.Grown, lasted(window)),

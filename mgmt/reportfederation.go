@@ -6,13 +6,24 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 // federation reports the links that cannot forward messages, and the policies that lack an upstream.
 func (d *doctor) federation(vhosts []string) {
 	for _, l := range d.s.opt.Shovels.FederationLinks() {
-		if l.Error != "" && slices.Contains(vhosts, l.VHost) {
+		if !slices.Contains(vhosts, l.VHost) {
+			continue
+		}
+		if l.RefusedMessage != nil {
+			d.refusedMessage(l.RefusedMessage, api.Finding{
+				Severity: api.Warning, Code: "federation-message-refused", Kind: l.Type, VHost: l.VHost, Name: cmp.Or(l.Exchange, l.Queue),
+				Summary: fmt.Sprintf("One message blocks the federation link from upstream '%s'.", l.Upstream),
+			})
+		}
+		if l.Error != "" {
 			d.find(api.Finding{
 				Severity: api.Warning, Code: "federation-link-failing", Kind: l.Type, VHost: l.VHost, Name: cmp.Or(l.Exchange, l.Queue),
 				Summary: fmt.Sprintf("The federation link from upstream '%s' cannot forward messages.", l.Upstream),
@@ -36,4 +47,10 @@ func (d *doctor) federation(vhosts []string) {
 			Action:  `Create the upstream with "firemq ctl set-upstream", or correct the policy or its upstream set.`,
 		})
 	}
+}
+
+// abandonedLinkQueue reports whether a queue collects messages for a downstream that is not connected.
+func abandonedLinkQueue(v *broker.QueueView) bool {
+	purpose, _ := v.Args.Get(policy.InternalPurpose)
+	return purpose.Str == "federation" && v.QueueCounts.Consumers == 0
 }

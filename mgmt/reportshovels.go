@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -10,7 +11,16 @@ import (
 // shovels reports the shovels that cannot forward messages.
 func (d *doctor) shovels(vhosts []string) {
 	for _, s := range d.s.opt.Shovels.Status() {
-		if s.Reason != "" && slices.Contains(vhosts, s.VHost) {
+		if !slices.Contains(vhosts, s.VHost) {
+			continue
+		}
+		if s.RefusedMessage != nil {
+			d.refusedMessage(s.RefusedMessage, api.Finding{
+				Severity: api.Warning, Code: "shovel-message-refused", Kind: "shovel", VHost: s.VHost, Name: s.Name,
+				Summary: "One message blocks the shovel.",
+			})
+		}
+		if s.Reason != "" {
 			d.find(api.Finding{
 				Severity: api.Warning, Code: "shovel-failing", Kind: "shovel", VHost: s.VHost, Name: s.Name,
 				Summary: "The shovel cannot forward messages.",
@@ -19,6 +29,18 @@ func (d *doctor) shovels(vhosts []string) {
 			})
 		}
 	}
+}
+
+// refusedMessage completes the finding about the message that blocks a link.
+func (d *doctor) refusedMessage(m *api.RefusedMessage, f api.Finding) {
+	f.Cause = fmt.Sprintf("The destination has repeatedly refused a message of %s.", count(m.Size, "byte", "bytes"))
+	f.Action = fmt.Sprintf(`If the destination will never accept it, run "firemq ctl set-aside %s". `, m.ID)
+	if m.DiscardWarning == "" {
+		f.Action += "The source dead-letters the message."
+	} else {
+		f.Action += "This needs --discard: " + m.DiscardWarning + "."
+	}
+	d.find(f)
 }
 
 func shovelAction(s *api.Shovel) string {

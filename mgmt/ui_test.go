@@ -77,8 +77,8 @@ func TestUIFiles(t *testing.T) {
 			t.Errorf("%s: the same tag answers %d, %d bytes", f.Name(), again.StatusCode, len(body))
 		}
 	}
-	if total > 176<<10 {
-		t.Errorf("the UI is %d bytes, want at most 176 KiB", total)
+	if total > 256<<10 {
+		t.Errorf("the UI is %d bytes, want at most 256 KiB", total)
 	}
 	if a := uiGet(t, c.base+"/"); a.StatusCode != 200 || a.Header.Get("Content-Type") != "text/html; charset=utf-8" {
 		t.Errorf("/: %d %s", a.StatusCode, a.Header.Get("Content-Type"))

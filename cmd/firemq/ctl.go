@@ -397,6 +397,8 @@ func absent(path, reason string) string {
 	case len(names) == 0:
 	case (kind == "stream" || kind == "kafka") && len(names) > 1:
 		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
+	case kind == "refused-messages":
+		return fmt.Sprintf("no link is blocked by the message %s: see firemq ctl diagnose", names[0])
 	case kind == "shovels" && len(names) > 2:
 		return fmt.Sprintf("shovel %s not found in vhost %s: see firemq ctl list shovels", names[2], names[1])
 	case kind == "parameters" && len(names) > 2 && linkNouns[names[0]] != "" && reason != "vhost_not_found":

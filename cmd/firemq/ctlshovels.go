@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -19,10 +20,31 @@ func (x *ctl) shovelVerbs() []*cobra.Command {
 		x.verb("restart-shovel SHOVEL", "Reconnect a shovel", func(a []string) error {
 			return x.change("DELETE", api.Path("shovels", "vhost", x.vhost, a[0], "restart"), nil, "shovel %s restarted", printable(a[0]))
 		}),
+		x.setAsideVerb(),
 		x.verb("delete-shovel SHOVEL", "Stop and delete a shovel", func(a []string) error {
 			return x.change("DELETE", api.Path("shovels", "vhost", x.vhost, a[0]), nil, "shovel %s deleted", printable(a[0]))
 		}),
 	}
+}
+
+func (x *ctl) setAsideVerb() *cobra.Command {
+	var discard bool
+	c := x.verb("set-aside ID", "Reject the message that blocks a shovel or federation link, so that its source dead-letters it",
+		func(a []string) error {
+			p, err := x.call("POST", api.Path("refused-messages", a[0], "set-aside"), map[string]any{"discard": discard})
+			if err != nil {
+				return err
+			}
+			var response struct{ Result string }
+			err = json.Unmarshal(p, &response)
+			if err != nil {
+				return fmt.Errorf("invalid response from the management API: %w", err)
+			}
+			return x.say("%s", printable(response.Result))
+		})
+	c.Long = c.Short + ".\n\nThe ID is in the column REFUSED of \"list shovels\" and \"list federation-links\", and in \"diagnose\"."
+	c.Flags().BoolVar(&discard, "discard", false, "continue even if the source discards the message, or may do so")
+	return c
 }
 
 // setLink returns the verb that stores NAME and DEFINITION as a parameter of a component.

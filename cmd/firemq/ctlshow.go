@@ -40,6 +40,9 @@ var (
 	toAddressColumn   = column{"TO-ADDRESS", "dest_address"}
 )
 
+// refusedColumn is shown only if a message blocks a link.
+var refusedColumn = column{"REFUSED", "refused_message.id"}
+
 // show prints a list as a table, or as it came.
 func (x *ctl) show(p []byte, columns []column) error {
 	if x.asJSON {
@@ -61,7 +64,7 @@ func (x *ctl) show(p []byte, columns []column) error {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == nodeColumn })
 	}
 	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		return slices.Contains([]column{clientIDColumn, containerColumn, givenNameColumn, lagColumn, storedColumn, fromAddressColumn, toAddressColumn}, c) &&
+		return slices.Contains([]column{clientIDColumn, containerColumn, givenNameColumn, lagColumn, storedColumn, fromAddressColumn, toAddressColumn, refusedColumn}, c) &&
 			!slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, c.field) != "" })
 	})
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
@@ -151,9 +154,9 @@ var lists = map[string]struct {
 	"consumers": {"consumers", true, []column{{"QUEUE", "queue.name"}, {"TAG", "consumer_tag"}, {"ACK", "ack_required"}, {"PREFETCH", "prefetch_count"},
 		{"ACTIVE", "active"}, {"CHANNEL", "channel_details.name"}, lagColumn}},
 	"shovels": {"shovels", true, []column{{"NAME", "name"}, {"STATE", "state"}, {"SOURCE", "src_uri"}, {"FROM-QUEUE", "src_queue"}, fromAddressColumn,
-		{"DESTINATION", "dest_uri"}, {"TO-QUEUE", "dest_queue"}, toAddressColumn, {"FORWARDED", "forwarded"}, {"PROBLEM", "reason"}}},
+		{"DESTINATION", "dest_uri"}, {"TO-QUEUE", "dest_queue"}, toAddressColumn, {"FORWARDED", "forwarded"}, refusedColumn, {"PROBLEM", "reason"}}},
 	"federation-links": {"federation-links", true, []column{{"ID", "id"}, {"EXCHANGE", "exchange"}, {"QUEUE", "queue"}, {"UPSTREAM", "upstream"},
-		{"URI", "uri"}, {"STATUS", "status"}, {"FORWARDED", "forwarded"}, {"PROBLEM", "error"}}},
+		{"URI", "uri"}, {"STATUS", "status"}, {"FORWARDED", "forwarded"}, refusedColumn, {"PROBLEM", "error"}}},
 	"upstream-sets": {upstreamSetsPath, true, []column{{"NAME", "name"}, {"MEMBERS", "value"}}},
 	"upstreams": {upstreamsPath, true, []column{{"NAME", "name"}, {"URI", "value.uri"}, {"EXCHANGE", "value.exchange"}, {"QUEUE", "value.queue"},
 		{"ACK-MODE", "value.ack-mode"}, {"MAX-HOPS", "value.max-hops"}}},

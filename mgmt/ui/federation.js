@@ -18,7 +18,7 @@ export function federation(ctx) {
   /** @param {Record<string, any>} l */
   const item = (l) => {
     const name = `${l[l.type]} from ${l.upstream}`;
-    return linkCard(name, l, [["Source", `${l.type} ${l[`upstream_${l.type}`]} at ${l.uri}`], ["Policy", l.policy]],
+    return linkCard(ctx, name, l, [["Source", `${l.type} ${l[`upstream_${l.type}`]} at ${l.uri}`], ["Policy", l.policy]],
       action(ctx, "Restart", name, "Unconfirmed messages return to the upstream.", path("federation-links", "vhost", l.vhost, l.id, l.node, "restart")));
   };
   const columns = [

@@ -1,6 +1,6 @@
 // Shovels, and the parts that the federation page shares with them.
-import { call, del, get, path } from "./api.js";
-import { badge, card, facts, fill, h, heading, num } from "./dom.js";
+import { call, del, get, path, post } from "./api.js";
+import { badge, bytes, card, facts, fill, h, heading, num } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
 
 /** @typedef {{ vhost: string, vhosts: string[], refresh: () => void }} Context */
@@ -35,16 +35,29 @@ export const action = (ctx, verb, name, effect, where) => h("button", {
   }),
 }, verb);
 
-/** @param {string} title @param {Record<string, any>} s @param {any[][]} endpoints @param {any} buttons */
-export function linkCard(title, s, endpoints, buttons) {
+/** setAside is the button for the message that blocks a link.
+ * @param {Context} ctx @param {string} name @param {{ id: string, size: number, discard_warning?: string }} message */
+function setAside(ctx, name, { id, size, discard_warning: warning }) {
+  const effect = `The link rejects one message of ${bytes(size)} and continues. ${warning ? `Warning: ${warning}.` : "The source dead-letters it."}`;
+  const onclick = () => ask(`Set aside a message of ${name}`, effect, "Set aside", async () => {
+    const { result } = await post(path("refused-messages", id, "set-aside"), { discard: Boolean(warning) });
+    ctx.refresh();
+    return `${result[0].toUpperCase()}${result.slice(1)}.`;
+  }, warning && "discard");
+  return h("button", { type: "button", class: "small", "aria-label": `Set aside a message of ${name}`, onclick }, "Set aside");
+}
+
+/** @param {Context} ctx @param {string} title @param {Record<string, any>} s @param {any[][]} endpoints @param {any} buttons */
+export function linkCard(ctx, title, s, endpoints, buttons) {
   const problem = s.reason ?? s.error;
   return card(title,
     problem && h("p", { class: "problem" }, problem),
     facts([
       ["State", badge(s.blocked_status === "blocked" ? "blocked" : s.state ?? s.status, "State", problem ? "warn" : "good")],
       ["Vhost", s.vhost], ...endpoints, ["Forwarded", num(s.forwarded)], ["Unconfirmed", num(s.pending)],
+      ...[["Discarded", s.discarded], ["Set aside", s.set_aside]].filter(([, n]) => n).map(([label, n]) => [label, num(n)]),
     ]),
-    h("p", { class: "buttons" }, buttons));
+    h("p", { class: "buttons" }, s.refused_message && setAside(ctx, title, s.refused_message), buttons));
 }
 
 /** @param {Context} ctx */
@@ -60,7 +73,7 @@ export function shovels(ctx) {
     { name: "more", label: "Other keys", type: "json", wide: true, placeholder: '{"dest-exchange": "events"}' },
   ], (v, vhost) => ({ "src-uri": `amqp://${path(vhost)}`, "dest-uri": `amqp://${path(vhost)}`, ...v }));
   /** @param {Record<string, any>} s */
-  const item = (s) => linkCard(s.name, s,
+  const item = (s) => linkCard(ctx, s.name, s,
     sides.map(([side, title]) => [title, `${s[`${side}_address`] ?? s[`${side}_queue`] ?? `exchange ${s[`${side}_exchange`] ?? "(unchanged)"}`} at ${s[`${side}_uri`]}`]),
     s.type === "static" ? "Static: defined in the broker's configuration." : [["Restart", "/restart"], ["Delete", ""]].map(([verb, suffix]) => action(ctx, verb, s.name,
       s.src_queue || s.src_address ? "Unconfirmed messages return to the source queue." : "Messages in its temporary queue are lost.",

@@ -49,3 +49,17 @@ test("shovels are created, diagnosed, restarted and deleted", async (t) => {
   }
   await page.getByText("No shovels.").waitFor();
 });
+
+test("a refused message is set aside after a warning", async (t) => {
+  await api("PUT", "/queues/%2F/blocked", { durable: true });
+  await api("POST", "/exchanges/%2F/amq.default/publish", { routing_key: "blocked", payload: "x", payload_encoding: "string", properties: {} });
+  await api("PUT", "/parameters/shovel/%2F/stuck", { value: { "src-uri": "amqp://", "src-queue": "blocked", "dest-uri": "amqp://", "dest-exchange": "amq.direct" } });
+  const page = await open(t, { hash: "#/admin/shovels" });
+  await button(page, "Set aside a message of stuck").click();
+  await page.getByText("its queue has no dead-letter exchange").waitFor();
+  await checkPage(page, "set-aside");
+  await page.getByLabel("Type discard to confirm").fill("discard");
+  await button(page, "Set aside").click();
+  await toast(page, "Message set aside.");
+  await page.locator(".card", { hasText: /running.*Set aside1/ }).waitFor();
+});

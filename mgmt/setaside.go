@@ -1,0 +1,62 @@
+package mgmt
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/link"
+)
+
+// setAsideTimeout is how long a request waits for a link that is in the middle of an attempt.
+const setAsideTimeout = 10 * time.Second
+
+// setAside rejects the message that blocks a shovel or a federation link.
+func setAside(r *request) error {
+	refusal := r.s.opt.Shovels.Refusal(r.vars["id"])
+	admin := r.user.HasTag(tagAdministrator)
+	if refusal == nil || !admin && (refusal.VHost == "" || !r.s.opens(r.user, refusal.VHost)) {
+		return failed(fasthttp.StatusNotFound, "not_found", link.ErrNotRefused.Error())
+	}
+	if !admin && refusal.SourceQueue != "" && !r.mayRead(refusal.SourceVHost, refusal.SourceQueue) {
+		return notAuthorised("Setting a message aside needs the read permission on the link's source queue")
+	}
+	b, err := r.body()
+	if err != nil {
+		return err
+	}
+	discard, err := b.Bool("discard", false)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), setAsideTimeout)
+	defer cancel()
+	requeued, err := refusal.SetAside(ctx, discard)
+	_, needsConsent := errors.AsType[*link.ConsentError](err)
+	switch {
+	case needsConsent:
+		return failed(fasthttp.StatusConflict, "conflict", "cannot set the message aside: "+err.Error()+
+			`; give the queue a dead-letter exchange, or confirm with "discard": true (--discard in firemq ctl)`)
+	case errors.Is(err, link.ErrBusy):
+		return r.unavailable(err.Error())
+	case err != nil:
+		return failed(fasthttp.StatusNotFound, "not_found", err.Error())
+	case requeued:
+		return r.ok(map[string]string{"result": "the source had already requeued the message, so the link dropped only its copy; " +
+			"set it aside again when it blocks the link"})
+	}
+	return r.ok(map[string]string{"result": "message set aside"})
+}
+
+// mayRead reports whether the user may consume a queue, and therefore reject its messages.
+func (r *request) mayRead(vhost, queue string) bool {
+	c, e := r.s.opt.Broker.ActFor(broker.UserOf(r.user), vhost)
+	if e != nil {
+		return false
+	}
+	defer c.Close()
+	return c.CheckQueueRead(queue) == nil
+}
