@@ -304,6 +304,10 @@ migrate-million: test-binary rabbitmq
 federate-million: test-binary rabbitmq
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -v -run='FederationSurvives' -federated=1000000
 
+.PHONY: link-outages
+link-outages: test-binary rabbitmq
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -parallel=4 -v -run='LinksSurviveOutages' -outage=100s -backlog=600
+
 kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)
 

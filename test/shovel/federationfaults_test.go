@@ -85,6 +85,8 @@ func TestBlockedDownstreamHoldsLittle(t *testing.T) {
 	a, b := newSite(*startNamed(t, "east")), newSite(*startNamed(t, "west"))
 	b.subscribe("#")
 	b.follow(a, "exchanges", nil)
+	a.fillExchange("x", "k", warmUp, 16) // the link then requests more than it can hold
+	b.drain("in", warmUp)
 	b.process.ForceMemoryAlarm(t, true)
 	const count, size = 400, 256 << 10
 	a.fillExchange("x", "k", count, size)

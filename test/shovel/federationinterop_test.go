@@ -2,7 +2,10 @@
 
 package shovel_test
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestInteropFederation(t *testing.T) {
 	rabbit, _ := startRabbitMQ(t)
@@ -24,4 +27,21 @@ func TestInteropFederationSurvivesCrashes(t *testing.T) {
 func TestInteropAMQP10Endpoints(t *testing.T) {
 	rabbit, _ := startRabbitMQ(t)
 	shovelOverAMQP10(t, startFireMQ(t), rabbit)
+}
+
+func TestInteropLinksSurviveOutages(t *testing.T) {
+	conf := "consumer_timeout = 1000\n"
+	if *outage < time.Minute { // by default, RabbitMQ resets a connection that is not read for 30 seconds
+		conf += "tcp_listen_options.send_timeout = 1000\n"
+	}
+	rabbit, _ := startRabbitMQWith(t, "rabbitmq_management", conf)
+	surviveOutages(t, rabbit)
+}
+
+func TestInteropLinksHarmNoSource(t *testing.T) {
+	rabbit, _ := startRabbitMQ(t)
+	t.Run("prefetch", func(t *testing.T) { adaptPrefetch(t, rabbit, startFireMQ(t)) })
+	t.Run("set aside", func(t *testing.T) { setAsideEverywhere(t, rabbit) })
+	followDemand(t, newSite(*rabbit), newSite(*startNamed(t, "west")))
+	moveUpstream(t, newSite(*rabbit), newSite(*rabbit), newSite(*startNamed(t, "north")))
 }

@@ -146,6 +146,17 @@ func (n *node) await(what string, ok func(api.Shovel) bool) {
 	})
 }
 
+func (n *node) awaitShovel(name, what string, ok func(api.Shovel) bool) {
+	n.t.Helper()
+	brokertest.Eventually(n.t, timeout, what, func() bool {
+		var s api.Shovel
+		n.decode("/api/shovels/vhost/%2F/"+name, &s)
+		return ok(s)
+	})
+}
+
+func (n *node) decode(path string, v any) { check(json.Unmarshal([]byte(n.call("GET", path, nil)), v)) }
+
 func (n *node) awaitReason(part string) {
 	n.t.Helper()
 	n.await(part, func(s api.Shovel) bool { return strings.Contains(s.Reason, part) })

@@ -56,6 +56,7 @@ func startRabbitMQWith(t testing.TB, plugins, conf string) (n *node, pidFile str
 			"RABBITMQ_MNESIA_BASE=" + dir + "/data", "RABBITMQ_LOG_BASE=" + dir + "/log", "RABBITMQ_PID_FILE=" + dir + "/pid",
 			"RABBITMQ_CONFIG_FILE=" + dir + "/rabbitmq.conf", "RABBITMQ_ENABLED_PLUGINS_FILE=" + dir + "/plugins",
 			"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+sbwt none +sbwtdcpu none +sbwtdio none",
+			"RABBITMQ_SERVER_START_ARGS=-rabbit channel_tick_interval 500", // how often it checks for timeouts
 		}
 		n.kill = spawn(t, cmd)
 		brokertest.Eventually(t, 5*timeout, "RabbitMQ", func() bool {
