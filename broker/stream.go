@@ -48,7 +48,7 @@ type streamState struct {
 func (b *Broker) prepareStreams() {
 	o := stream.Options{
 		FS: b.opt.FS, NoSync: b.opt.NoSync, Now: b.opt.Now, Log: b.log, Upgrade: b.opt.UpgradeFormat,
-		MemoryLimit: b.pager.softLimit.Load, OnFlush: b.done.signal,
+		MemoryLimit: b.pager.softLimit.Load, OnFlush: b.done.signal, FreeInodes: b.opt.FreeInodes,
 	}
 	if b.store.Durable() {
 		o.Dir = filepath.Join(filepath.Dir(b.opt.JournalDir), StreamDir)

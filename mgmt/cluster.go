@@ -25,6 +25,7 @@ func (s *Server) cluster() status.Cluster {
 			Version: s.opt.Version, UptimeMillis: time.Since(s.started).Milliseconds(),
 			Memory: int64(m.Resident), MemoryLimit: int64(m.MemoryLimit), MemoryAlarm: m.MemoryAlarm,
 			DiskFree: int64(m.DiskFree), DiskFreeLimit: int64(m.DiskLimit), DiskAlarm: m.DiskAlarm,
+			InodeAlarm: m.InodeAlarm, InodesFree: m.InodesFree,
 		},
 	}}}
 }

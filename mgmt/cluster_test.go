@@ -282,6 +282,18 @@ func TestClusterHealth(t *testing.T) {
 		m.change(func() { *flag = false })
 	}
 
+	healthy := *c
+	m.change(func() {
+		c.Diverged, c.ClaimedBy, c.ClockOffsetMillis, c.Peers = true, "node d of cluster 1", -300_000, []string{"c"}
+		c.InodeAlarm, c.InodesFree = true, new(int64(3))
+	})
+	for _, key := range []string{"node-diverged", "node-claimed", "node-clock", "node-peer-list", "disk-alarm inodes"} {
+		m.finding("cluster-"+key, "firemq@c")
+	}
+	m.responds("GET //metrics", nil, 200,
+		`member_diverged{member="c"} 1`, `member_claimed{member="c"} 1`, `member_clock_offset_seconds{member="c"} -300`)
+	m.change(func() { *c = healthy })
+
 	m.change(func() { c.CommitDelayMillis, c.BlocksPublishers, c.CertificateExpiry = 2500, true, 1 })
 	for _, key := range []string{"cluster-node-delays-commits", "cluster-disk-alarm 2", "certificate-expired"} {
 		m.finding(key, "firemq@c")

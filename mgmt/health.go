@@ -21,6 +21,7 @@ func (s *Server) machine() stats.Machine {
 		r := s.opt.Resources()
 		m.MemoryLimit, m.DiskLimit = uint64(r.MemoryLimit), uint64(r.DiskFreeLimit)
 		m.MemoryAlarm, m.DiskAlarm = r.MemoryAlarm, r.DiskAlarm
+		m.InodeAlarm, m.InodesFree = r.InodeAlarm, r.InodesFree
 		m.AlarmMemory, m.DiskReserved = uint64(r.MemoryUsed), uint64(r.DiskReserved)
 	}
 	return m

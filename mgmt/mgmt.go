@@ -127,6 +127,9 @@ type Resources struct {
 
 	MemoryUsed   int64 // bytes that the memory alarm compares with its limit
 	DiskReserved int64 // free bytes that the disk alarm does not count
+
+	InodeAlarm bool   // DiskAlarm is raised for lack of inodes
+	InodesFree *int64 // nil if the file system has no limit
 }
 
 // The statistics that Options supplies for /metrics.

@@ -136,6 +136,8 @@ func (d *doctor) resources() {
 			"Run \"firemq ctl memory\" for a breakdown. Consume or purge long queues, close idle connections, or raise limits.memory.")
 	}
 	switch {
+	case m.InodeAlarm:
+		d.node(api.Critical, "disk-alarm", "The disk alarm is active, so publishers are blocked.", fewInodes(m.InodesFree), freeInodes)
 	case m.DiskAlarm:
 		d.node(api.Critical, "disk-alarm", "The disk alarm is active, so publishers are blocked.",
 			fmt.Sprintf("%s is free on the data disk, and the minimum is %s. %s", bytesText(m.DiskUsable()), bytesText(m.DiskLimit), publishers(m.DiskUsable() <= m.DiskLimit)),

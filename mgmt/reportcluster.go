@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/firemq/firemq/mgmt/api"
@@ -30,6 +31,16 @@ func checkClusterSize(r *request) error {
 	}
 	return r.health("", nil)
 }
+
+// fewInodes is the cause of a disk alarm for lack of inodes, and freeInodes is the action.
+func fewInodes(free *int64) string {
+	if free == nil {
+		return "The data disk has too few free inodes."
+	}
+	return "The data disk has only " + count(int(*free), "free inode", "free inodes") + ", and each file needs one."
+}
+
+const freeInodes = "Delete files of other programs, delete streams or shorten their retention, and give new streams larger segments."
 
 // slowCommit is the commit delay from which a follower is reported.
 const slowCommit = time.Second
@@ -64,13 +75,38 @@ func (d *doctor) cluster() {
 			found(api.Critical, "cluster-node-disk-full", "The node's disk is full.",
 				"It cannot store log entries and waits for free space.", "Free or add disk space on that node. It then continues without a restart.")
 		}
-		if !n.Reachable && (n.DiskFull || n.Recovering) {
+		if n.Diverged {
+			found(api.Critical, "cluster-node-diverged", "The node's Raft log has diverged from the leader's, so it is no copy of the data.",
+				"A node was probably restored from a copy. This node's files may be the only copy of confirmed messages.",
+				"Stop the node and move its data directory aside, then start it with an empty one. "+
+					"To read the missing messages, run \"firemq cluster recover\" on the old directory.")
+		}
+		if !n.Reachable && (n.DiskFull || n.Recovering || n.Diverged) {
 			continue // the finding above has the cause
 		}
 		if !n.Reachable {
 			found(api.Warning, "cluster-node-unreachable", "The leader cannot reach the node at "+n.Address+".", n.Error,
 				"Start the node, and check its log and the network. If its data is lost, start it with an empty data directory. To drop it for good, run \"firemq cluster remove\".")
 			continue
+		}
+		if n.ClaimedBy != "" {
+			found(api.Critical, "cluster-node-claimed", "The node accepts no clients, because another cluster counts it as a member.",
+				"It is claimed by "+n.ClaimedBy+".", "Stop the cluster that is obsolete, and restart this node.")
+		}
+		if offset, wrong := n.ClockOffset(); wrong {
+			direction := "ahead of"
+			if offset < 0 {
+				direction = "behind"
+			}
+			found(api.Warning, "cluster-node-clock", "The node's clock differs from that of the other nodes.",
+				fmt.Sprintf("It is %s %s them. The node uses their time for expiry and retention, and is not chosen for a handover.",
+					lasted(offset.Abs()), direction),
+				"Synchronize the clocks of all nodes, for example with NTP.")
+		}
+		if unlisted := c.Unlisted(n); 2*len(unlisted) >= len(c.Nodes) {
+			found(api.Warning, "cluster-node-peer-list", "The node's peer list names no majority of the cluster.",
+				"It omits "+strings.Join(unlisted, ", ")+". If this node is replaced while they are down, it founds a second cluster.",
+				"List all members in its --cluster-peers, and restart it.")
 		}
 		if n.Throttling {
 			found(api.Warning, "cluster-node-throttling", "The leader throttles publishers until the node has caught up.",
@@ -100,7 +136,9 @@ func (d *doctor) cluster() {
 			found(api.Warning, "cluster-node-damaged", "The node has corrupt files.",
 				"It must copy "+count(n.Damaged, "file", "files")+" from another node.", "Check or replace the node's disk.")
 		}
-		if n.DiskAlarm && n.Name != c.Self {
+		if n.InodeAlarm && n.Name != c.Self {
+			found(api.Critical, "cluster-disk-alarm", "The node is low on inodes. Publishers are blocked on all nodes.", fewInodes(n.InodesFree), freeInodes)
+		} else if n.DiskAlarm && n.Name != c.Self {
 			found(api.Critical, "cluster-disk-alarm", "The node is low on disk space. Publishers are blocked on all nodes.",
 				fmt.Sprintf("%s is free beyond the 128 MiB that a cluster node keeps for itself, and the minimum is %s.", bytesText(uint64(max(n.DiskFree, 0))), bytesText(uint64(n.DiskFreeLimit))),
 				"Free or add disk space on that node, or consume or purge long queues.")

@@ -20,7 +20,8 @@ type Resources struct {
 
 	DiskFree      int64 // of the data directory's file system, bytes
 	DiskFreeLimit int64 // the alarm's, bytes; 0: none
-	DiskAlarm     bool  // free space is short, or the journal cannot write; of this node only
+	DiskAlarm     bool  // free space or inodes are short, or the journal cannot write; of this node only
+	InodeAlarm    bool  // inodes are short
 }
 
 // alarms samples memory and disk and passes the resulting grants to the broker; see flow.Plan.
@@ -36,9 +37,10 @@ type alarms struct {
 
 	minDiskLimit int64 // set before start
 
-	mu         sync.Mutex // guards the next five
-	stall      error      // why the journal cannot write
-	peerMargin int64      // the least free space above another voter's limit
+	mu         sync.Mutex // guards the next six
+	fewInodes  bool
+	stall      error // why the journal cannot write
+	peerMargin int64 // the least free space above another voter's limit
 	last       flow.Sample
 	local      flow.Grant // of this node's own readings
 	grant      flow.Grant // also covers the disks of the other voters
@@ -51,11 +53,12 @@ type alarms struct {
 
 // probe reads the system's figures. Tests replace it.
 type probe struct {
-	resident func() (int64, error)           // bytes of this process
-	total    func() int64                    // bytes of the machine or container; 0: not known
-	diskFree func(dir string) (int64, error) // bytes that this user may use
-	collect  func()                          // gives unused memory back to the system
-	limit    func(bytes int64)               // makes the Go runtime keep a memory limit; 0: none
+	resident   func() (int64, error)           // bytes of this process
+	total      func() int64                    // bytes of the machine or container; 0: not known
+	diskFree   func(dir string) (int64, error) // bytes that this user may use
+	freeInodes func(dir string) int64          // nil if the platform has none
+	collect    func()                          // gives unused memory back to the system
+	limit      func(bytes int64)               // makes the Go runtime keep a memory limit; 0: none
 }
 
 const programPages = 12 << 20 // estimated resident bytes of the executable
@@ -135,6 +138,7 @@ func (a *alarms) resources() Resources {
 	return Resources{
 		Memory: a.last.Resident, MemoryTotal: a.total, MemoryLimit: a.last.MemoryLimit, MemoryAlarm: a.grant.Alarm&flow.Memory != 0,
 		DiskFree: a.last.DiskFree, DiskFreeLimit: a.last.DiskLimit, DiskAlarm: a.local.Alarm&flow.Disk != 0,
+		InodeAlarm: a.fewInodes,
 	}
 }
 
@@ -181,14 +185,22 @@ func (a *alarms) sample() time.Duration {
 	if a.dir != "" {
 		a.read("free disk space", &r.DiskFree, &a.diskFault, func() (int64, error) { return a.probe.diskFree(a.dir) })
 	}
+	inodes := int64(unlimitedInodes)
+	if a.dir != "" && a.probe.freeInodes != nil && r.DiskFreeLimit > 0 {
+		inodes = a.probe.freeInodes(a.dir)
+	}
 
 	a.mu.Lock()
+	a.fewInodes = lacksInodes(inodes, a.fewInodes)
 	a.last.Resident, a.last.DiskFree = r.Memory, r.DiskFree
 	s, was := a.last, a.grant.Alarm
 	s.DiskUsable = a.dir != "" && a.stall == nil && (!a.diskFault || s.DiskFree > 0)
 	disk := []any{"free", s.DiskFree, "limit", s.DiskLimit, "directory", a.dir}
 	if a.stall != nil {
 		s.Forced, disk = s.Forced|flow.Disk, append(disk, "journal", a.stall)
+	}
+	if a.fewInodes {
+		s.Forced, disk = s.Forced|flow.Disk, append(disk, "free_inodes", inodes)
 	}
 	a.local = flow.Plan(s, a.local)
 	if peer := max(0, a.peerMargin+s.DiskLimit); peer < s.DiskFree {

@@ -93,7 +93,7 @@ func (m *member) lead(t *cluster.Term) error {
 	running, fail := context.WithCancelCause(t.Retired)
 	defer fail(nil)
 	defer s.alarms.stalled(nil) // a journal that ends during a stall does not report its end
-	o.OnFatal = fail
+	o.OnFatal, o.Now = fail, m.Now
 	o.ClusterName = m.defaultClusterName()
 	o.OnReplayed = func(_ bool, damage []journal.Damage) error {
 		for _, d := range damage { // skipping damage that only this copy has would lose data everywhere

@@ -63,7 +63,8 @@ func (m *member) resources() status.Resources {
 	r, free := m.s.Resources(), m.diskFree()
 	own := status.Resources{
 		Version: m.s.opt.Version, Memory: r.Memory, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
-		DiskFree: free, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: free < r.DiskFreeLimit,
+		DiskFree: free, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: free < r.DiskFreeLimit || r.InodeAlarm,
+		InodeAlarm: r.InodeAlarm, InodesFree: m.s.reportedInodes(),
 	}
 	for _, c := range m.s.nodeCertificates() {
 		if end := c.NotAfter.Unix(); own.CertificateExpiry == 0 || end < own.CertificateExpiry {
@@ -80,8 +81,9 @@ func (m *member) watchDisks() {
 		if view.Leader != view.Self || node.Name == view.Self || !node.Voter() || !node.Reachable {
 			continue
 		}
-		if margin = min(margin, node.DiskFree-node.DiskFreeLimit); node.DiskAlarm {
-			low = node.Name
+		margin = min(margin, node.DiskFree-node.DiskFreeLimit)
+		if node.DiskAlarm {
+			low, margin = node.Name, min(margin, -1) // it may have bytes but no inodes
 		}
 	}
 	m.s.alarms.setPeerMargin(margin)
@@ -90,7 +92,7 @@ func (m *member) watchDisks() {
 	}
 	m.lowNode = low
 	if low != "" {
-		m.s.log.Warn("a cluster node is low on disk space; publishers are blocked", "node", low)
+		m.s.log.Warn("a cluster node is low on disk space or inodes; publishers are blocked", "node", low)
 	}
 	m.s.alarms.poke()
 }

@@ -16,8 +16,9 @@ func systemProbe() probe {
 			}
 			return int64(n)
 		},
-		diskFree: diskFree,
-		collect:  debug.FreeOSMemory,
-		limit:    limitRuntime,
+		diskFree:   diskFree,
+		freeInodes: freeInodes,
+		collect:    debug.FreeOSMemory,
+		limit:      limitRuntime,
 	}
 }

@@ -15,11 +15,12 @@ import (
 func systemProbe() probe {
 	root := os.DirFS("/")
 	return probe{
-		resident: func() (int64, error) { return residentMemory(root) },
-		total:    func() int64 { return totalMemory(root) },
-		diskFree: diskFree,
-		collect:  debug.FreeOSMemory,
-		limit:    limitRuntime,
+		resident:   func() (int64, error) { return residentMemory(root) },
+		total:      func() int64 { return totalMemory(root) },
+		diskFree:   diskFree,
+		freeInodes: freeInodes,
+		collect:    debug.FreeOSMemory,
+		limit:      limitRuntime,
 	}
 }
 

@@ -22,6 +22,16 @@ func diskFree(dir string) (int64, error) {
 	}
 }
 
+// freeInodes returns unlimitedInodes unless dir's file system reports a limit. Those without one
+// report a total of 0, or the highest number as free. diskFree reports a failed call.
+func freeInodes(dir string) int64 {
+	var s unix.Statfs_t
+	if unix.Statfs(dir, &s) != nil || s.Files == 0 {
+		return unlimitedInodes
+	}
+	return int64(min(s.Ffree, unlimitedInodes))
+}
+
 // RaiseFileLimit raises the number of files and sockets that this process may have open as far as it may
 // without further rights, and gives it; 0: not known, or there is none.
 func RaiseFileLimit() (uint64, error) {

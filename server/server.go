@@ -213,6 +213,7 @@ func (s *Server) resources() mgmt.Resources {
 	m.Connections, m.MaxConnections = s.loop.Connections()
 	m.MaxSockets = s.sockets.clients
 	m.MemoryUsed, m.DiskReserved = r.Memory, s.diskReserved()
+	m.InodeAlarm, m.InodesFree = r.InodeAlarm, s.reportedInodes()
 	return m
 }
 

@@ -81,6 +81,9 @@ func writeClusterStatus(out io.Writer, c status.Cluster) error {
 	if voters, reachable := c.Voters(); voters > 0 {
 		fmt.Fprintf(w, "Voters\t%d of %d reachable, %d needed\n", reachable, voters, voters/2+1)
 	}
+	if c.Version > 0 {
+		fmt.Fprintf(w, "Version\t%s\n", clusterVersion(c))
+	}
 	fmt.Fprintln(w, "\nNAME\tADDRESS\tROLE\tLAG\tVERSION\tSTATE")
 	for _, n := range c.Nodes {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\t%s\n", printable(n.Name), printable(n.Address), printable(n.Role),
@@ -89,13 +92,36 @@ func writeClusterStatus(out io.Writer, c status.Cluster) error {
 	return w.Flush()
 }
 
+// clusterVersion describes the cluster version, and the highest one that each node supports.
+func clusterVersion(c status.Cluster) string {
+	var supported []string
+	for _, n := range c.Nodes {
+		if n.MaxVersion > 0 {
+			supported = append(supported, fmt.Sprintf("%s %d", printable(n.Name), n.MaxVersion))
+		}
+	}
+	if len(supported) == 0 { // the broker is older than this command
+		return fmt.Sprint("cluster version ", c.Version)
+	}
+	return fmt.Sprintf("cluster version %d (highest supported: %s)", c.Version, strings.Join(supported, ", "))
+}
+
 func nodeState(n status.Node) string {
+	if n.Diverged {
+		return "diverged: " + n.Error + " (see the health report)"
+	}
 	if !n.Reachable {
 		return strings.TrimSuffix("unreachable: "+n.Error, ": ")
 	}
 	state := "running"
 	if n.Drained {
 		state = "drained"
+	}
+	if n.ClaimedBy != "" {
+		state += ", refusing clients (claimed by " + n.ClaimedBy + "; see its log)"
+	}
+	if offset, wrong := n.ClockOffset(); wrong {
+		state += ", clock differs by " + offset.Round(time.Second).String()
 	}
 	if n.Preferred {
 		state += ", preferred leader"
@@ -117,6 +143,9 @@ func nodeState(n status.Node) string {
 	}
 	if n.DiskAlarm || n.BlocksPublishers {
 		state += ", disk alarm"
+	}
+	if n.InodeAlarm {
+		state += " (inodes)"
 	}
 	if n.Damaged > 0 {
 		state += ", " + count(n.Damaged, "corrupt file")
@@ -148,7 +177,24 @@ func (x *ctl) addNode(args []string) error {
 	if _, err := x.changeMembership("PUT", args[0], map[string]string{"address": args[1]}); err != nil {
 		return err
 	}
+	x.warnOfPeerLists()
 	return x.say("node %s added; start it with an empty data directory, and it votes when it has caught up", printable(args[0]))
+}
+
+// warnOfPeerLists names each node whose peer list omits a member. The addition has succeeded, so a
+// failed request is no error. The health report repeats the warnings that are urgent.
+func (x *ctl) warnOfPeerLists() {
+	var c status.Cluster
+	p, err := x.call("GET", api.Path("cluster"), nil)
+	if err != nil || json.Unmarshal(p, &c) != nil {
+		return
+	}
+	for _, n := range c.Nodes {
+		if unlisted := c.Unlisted(n); len(unlisted) > 0 {
+			fmt.Fprintf(x.t.err, "warning: --cluster-peers of node %s omits %s; add the missing nodes before you replace %[1]s, "+
+				"or it could found a second cluster while they are down\n", printable(n.Name), printable(strings.Join(unlisted, ", ")))
+		}
+	}
 }
 
 func (x *ctl) removeNode(args []string) error {

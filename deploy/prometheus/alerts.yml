@@ -279,6 +279,28 @@ groups:
           summary: "Node {{ $labels.member }} does not vote because its Raft log was damaged"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#a-damaged-raft-log
 
+      - alert: FireMQClusterMemberDiverged
+        expr: firemq_cluster_member_diverged == 1 and on (instance) firemq_cluster_is_leader == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The Raft log of node {{ $labels.member }} has diverged, so it is no copy of the data"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#a-diverged-node
+
+      - alert: FireMQClusterMemberClaimed
+        expr: firemq_cluster_member_claimed == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.member }} accepts no clients because another cluster claims it"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#a-second-cluster
+
+      - alert: FireMQClusterMemberClockWrong
+        expr: abs(firemq_cluster_member_clock_offset_seconds) > 2 and on (instance) firemq_cluster_is_leader == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of node {{ $labels.member }} differs from that of the other nodes"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#clocks
+
       - alert: FireMQClusterFilesRepaired
         expr: increase(firemq_cluster_repaired_files_total[1h]) > 0
         labels: {severity: warning}

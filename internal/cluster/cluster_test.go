@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +31,7 @@ func noError(t *testing.T, err error) {
 }
 
 func TestLostAcknowledgedEntriesStopTheNode(t *testing.T) {
-	c := newSimulation(t, 1, map[string]int{}).nodes[0].core
+	c := newSimulation(t, 1, threeNodes, map[string]int{}).nodes[0].core
 	err := c.step(&pb.Message{Type: pb.MsgHeartbeat.Enum(), To: &c.id, Term: new(uint64(2)), Commit: new(uint64(9))})
 	if !errors.Is(err, errLogLost) {
 		t.Fatal(err)
@@ -42,7 +43,11 @@ func TestOlderReleaseIsRefusedAfterAnUpgrade(t *testing.T) {
 	noError(t, errors.Join(compatible(older, newer), compatible(newer, older)))
 	newer.Membership.Version = 2
 	if compatible(older, newer) == nil || compatible(newer, older) == nil {
-		t.Error("a release without the cluster version was accepted")
+		t.Fatal("a release without the cluster version was accepted")
+	}
+	// Two builds can have the same release number.
+	if text := compatible(older, newer).Error(); !regexp.MustCompile(`it is 2, .* here supports up to 1, .* up to 2;`).MatchString(text) {
+		t.Errorf("the error does not name the versions: %s", text)
 	}
 }
 

@@ -8,6 +8,7 @@ func (n *Node) newFS(l *lease) *replica.FS {
 	fsys.Format = func() int { return dataFormats[n.currentView().membership.Version] }
 	n.capacity.Store(newCapacity(n.currentView().membership, n.reachable(), tailStep))
 	fsys.Admit = func(used, size int64) error { return n.capacity.Load().admit(used, size) }
+	fsys.AdmitFile = func(count int64) error { return n.capacity.Load().admitFile(count) }
 	return fsys
 }
 

@@ -42,14 +42,14 @@ func TestCommitProbeNamesTheFollowersThatCommitsWaitFor(t *testing.T) {
 }
 
 func TestBlocksPublishers(t *testing.T) {
-	leader := report{Space: &space{Used: 1 << 30}}
+	leader := report{Space: &space{usage: usage{Used: 1 << 30}}}
 	for name, c := range map[string]struct {
 		node report
 		want bool
 	}{
-		"has space":           {report{Space: &space{Free: DiskHeadroom + 1<<20, Used: 1 << 30}}, false},
-		"has a disk alarm":    {report{Space: &space{Free: 1 << 40}, Resources: status.Resources{DiskAlarm: true}}, true},
-		"cannot catch up":     {report{Space: &space{Free: DiskHeadroom + 1<<20, Used: 1 << 20}}, true},
+		"has space":           {report{Space: &space{usage: usage{Free: DiskHeadroom + 1<<20, Used: 1 << 30}}}, false},
+		"has a disk alarm":    {report{Space: &space{usage: usage{Free: 1 << 40}}, Resources: status.Resources{DiskAlarm: true}}, true},
+		"cannot catch up":     {report{Space: &space{usage: usage{Free: DiskHeadroom + 1<<20, Used: 1 << 20}}}, true},
 		"of an older release": {report{Resources: status.Resources{DiskFree: 1 << 20}}, false},
 	} {
 		if got := c.node.blocksPublishers(leader); got != c.want {

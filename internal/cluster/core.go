@@ -60,6 +60,11 @@ type core struct {
 	hard    *pb.HardState
 	applied state // without Files, which the store has
 
+	lineage    lineage           // of the whole log
+	markedTerm uint64            // the last term that this member has begun with a marker
+	diverged   map[uint64]string // by member ID, the report.Process if it is known; see divergence.go
+	fenced     bool              // see fence
+
 	lease   *lease
 	pending []proposal // of lease, in log order
 
@@ -78,6 +83,7 @@ func newCore(cfg coreConfig, hard *pb.HardState, entries []*pb.Entry) (*core, er
 		Term: new(max(hard.GetTerm(), c.applied.Term)), Vote: new(hard.GetVote()),
 		Commit: new(max(hard.GetCommit(), c.applied.Index)),
 	}
+	c.lineage, c.diverged = c.applied.lineage().extend(entries), map[uint64]string{}
 	err := errors.Join(c.ApplySnapshot(c.applied.snapshot()), c.Append(entries), c.SetHardState(c.hard))
 	if err != nil {
 		return nil, err
@@ -120,6 +126,9 @@ func (c *core) step(m *pb.Message) error {
 	if m.GetTo() != c.id {
 		return nil // for this node's predecessor
 	}
+	if !c.trusts(m) {
+		return nil
+	}
 	if m.GetType() == pb.MsgHeartbeat && m.GetTerm() >= c.hard.GetTerm() && m.GetCommit() > c.lastIndex() {
 		return errLogLost
 	}
@@ -129,7 +138,7 @@ func (c *core) step(m *pb.Message) error {
 
 // stepSnapshot receives a snapshot message with the state s, whose files have been fetched.
 func (c *core) stepSnapshot(m *pb.Message, s state) {
-	if m.GetTo() != c.id {
+	if m.GetTo() != c.id || !c.trustsSnapshot(m, s) {
 		return
 	}
 	c.received = append(c.received, s)
@@ -139,7 +148,7 @@ func (c *core) stepSnapshot(m *pb.Message, s state) {
 // acquire returns a lease if this node leads and has applied its whole log. It must follow process.
 func (c *core) acquire() *lease {
 	s := c.raw.BasicStatus()
-	if c.lease != nil || s.RaftState != raft.StateLeader || s.LeadTransferee != raft.None ||
+	if c.lease != nil || c.fenced || s.RaftState != raft.StateLeader || s.LeadTransferee != raft.None ||
 		c.applied.Index != c.lastIndex() {
 		return nil
 	}

@@ -28,6 +28,7 @@ const (
 	identityFile = "raft/identity"
 	stateFile    = "raft/state"
 	reserveFile  = "raft/reserve"
+	inodesDir    = "raft/reserve-inodes"
 	walDir       = "raft/wal"
 	filesDir     = "raft/files"
 )

@@ -14,6 +14,8 @@
 //   - The WAL is truncated only up to the durable state's index.
 //   - A file is deleted only after its removal is committed.
 //   - A member that may have lost a synced entry or vote never takes part again.
+//   - A member whose log contradicts the leader's never counts as a copy, and keeps its files.
+//   - A node that a member of another cluster claims founds no cluster and serves no clients.
 //   - A member ID belongs to one data directory and is never reused.
 //
 // spec/storage.md describes the files, and docs/cluster.md the operation.

@@ -55,6 +55,14 @@ type report struct {
 
 	// CommitDelays are by member ID, from the leader. Only monitoring reads them, so they need no version.
 	CommitDelays map[uint64]time.Duration `json:"commit_delays,omitempty"`
+
+	// Older releases omit and ignore the remaining fields.
+	Diverged    []uint64 `json:"diverged,omitempty"`     // member IDs; see divergence.go
+	Rival       string   `json:"rival,omitempty"`        // see claims.rival
+	Time        int64    `json:"time,omitempty"`         // of the wall clock, in Unix ms
+	Echo        int64    `json:"echo,omitempty"`         // the UptimeMillis of the report that this one answers
+	ClockOffset int64    `json:"clock_offset,omitempty"` // from the agreed time, in ms
+	ClockProven bool     `json:"clock_proven,omitempty"` // see clocks.proven
 }
 
 // hasVersion3 reports whether the node knows the connections and messages of cluster version 3.
@@ -69,11 +77,17 @@ type hello struct {
 }
 
 // mismatchError is a configuration error that keeps two nodes from working together.
-type mismatchError struct{ text string }
+type mismatchError struct {
+	text string
+	// peersFault marks a peer that has founded a cluster without this node; see claims.go.
+	peersFault bool
+}
 
 func (e *mismatchError) Error() string { return e.text }
 
-func mismatch(format string, args ...any) error { return &mismatchError{fmt.Sprintf(format, args...)} }
+func mismatch(format string, args ...any) *mismatchError {
+	return &mismatchError{text: fmt.Sprintf(format, args...)}
+}
 
 var (
 	errDuplicate = errors.New("duplicate node name")
@@ -85,8 +99,11 @@ var (
 func compatible(own, peer report) error {
 	switch {
 	case own.Cluster != "" && peer.Cluster != "" && own.Cluster != peer.Cluster:
-		return mismatch("the data directories belong to different clusters (%s here, %s on %s); "+
+		err := mismatch("the data directories belong to different clusters (%s here, %s on %s); "+
 			"start the misplaced node with its own directory or an empty one", own.Cluster, peer.Cluster, peer.Name)
+		place, _ := peer.Membership.byName(own.Name)
+		err.peersFault = !place.Voter
+		return err
 	case own.Cluster == "" && peer.Cluster == "" && !slices.Equal(own.Peers, peer.Peers):
 		return mismatch("the peer lists differ (%s here, %s on %s); use the same --cluster-peers on every node",
 			strings.Join(own.Peers, ","), strings.Join(peer.Peers, ","), peer.Name)
@@ -95,8 +112,9 @@ func compatible(own, peer report) error {
 	case slices.Contains(own.Membership.Removed, peer.ID):
 		return mismatch("node %s uses the data directory of a removed member; start it with an empty one", peer.Name)
 	case min(own.MaxVersion, peer.MaxVersion) < max(own.Membership.Version, peer.Membership.Version):
-		return mismatch("the cluster version is newer than one of the releases supports (%s here, %s on %s); upgrade the older node",
-			own.Resources.Version, peer.Resources.Version, peer.Name)
+		return mismatch("the cluster version is newer than one of the releases supports: it is %d, release %s here supports "+
+			"up to %d, and release %s on %s up to %d; upgrade the older node", max(own.Membership.Version, peer.Membership.Version),
+			own.Resources.Version, own.MaxVersion, peer.Resources.Version, peer.Name, peer.MaxVersion)
 	}
 	return nil
 }
@@ -165,10 +183,15 @@ func (n *Node) serve(c *peerConn) error {
 	if err := c.readJSON(&h); err != nil {
 		return err
 	}
-	reply := hello{Report: n.report()}
-	if h.Purpose == forLink && h.To == n.cfg.Name && n.nameTaken(h.Report) {
+	var reply hello
+	switch {
+	case h.Purpose != forLink || h.To != n.cfg.Name:
+	case n.nameTaken(h.Report):
 		reply.Duplicate = n.address(h.Report.Name)
+	default:
+		n.noteClaim(h.Report)
 	}
+	reply.Report = n.answer(h.Report)
 	if err := errors.Join(c.writeJSON(reply), compatible(reply.Report, h.Report)); err != nil {
 		return err
 	}
@@ -195,7 +218,7 @@ func (n *Node) serve(c *peerConn) error {
 
 // nameTaken reports whether another process answers at the address of the peer's name.
 func (n *Node) nameTaken(peer report) bool {
-	known, up := n.reachable()[peer.Name]
+	known, up := n.reports()[peer.Name]
 	if !up || known.Process == peer.Process {
 		return false
 	}
@@ -235,7 +258,7 @@ func (n *Node) preflight(ctx context.Context) error {
 		if err == nil {
 			break
 		}
-		if _, refused := errors.AsType[*mismatchError](err); refused {
+		if refusal, refused := errors.AsType[*mismatchError](err); refused && !refusal.peersFault {
 			refusals++
 		}
 		if errors.Is(err, errDuplicate) || errors.Is(err, errRemoved) || refusals > others/2 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"hash/fnv"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -18,7 +19,9 @@ import (
 
 // history is the simulation's reference: the committed log, and the files after each entry.
 type history struct {
-	entries    []*pb.Entry // by index, as is files
+	first      state
+	entries    []*pb.Entry // by index, as are sums and files
+	sums       []uint64    // of the log up to each entry
 	files      []map[string]modelFile
 	membership membership
 	proposed   map[proposedEntry]bool
@@ -43,20 +46,30 @@ type modelFile struct {
 
 func newHistory(first state) *history {
 	return &history{
-		entries: make([]*pb.Entry, 2), files: []map[string]modelFile{{}, {}},
+		first: first, entries: make([]*pb.Entry, 2), sums: []uint64{1, 1}, files: []map[string]modelFile{{}, {}},
 		membership: first.Membership, proposed: map[proposedEntry]bool{}, sampling: 8,
 	}
 }
 
-// randomOp returns a unique change that fits the files at index. A hoarder only adds data.
-func (h *history) randomOp(rng *rand.Rand, index uint64, hoarder bool) replica.Op {
+// hoarding is a workload that removes files only when a change is refused.
+type hoarding int
+
+const (
+	hoardBytes hoarding = iota + 1
+	hoardFiles
+)
+
+// randomOp returns a unique change that fits the files at index.
+func (h *history) randomOp(rng *rand.Rand, index uint64, hoarder hoarding) replica.Op {
 	name := func() string { return string(rune('p' + rng.IntN(4))) }
 	op := replica.Op{Kind: replica.Create, Name: name(), Sum: uint32(len(h.proposed))}
 	op.Data = bytes.Repeat(fmt.Append(nil, op.Sum, ","), 1+rng.IntN(150))
 	f, exists := h.files[index][op.Name]
 	switch r := rng.IntN(15); {
+	case hoarder == hoardFiles:
+		op.Name, op.Data = fmt.Sprint("file", op.Sum), op.Data[:1]
 	case !exists:
-	case hoarder:
+	case hoarder == hoardBytes:
 		op.Kind, op.ID, op.Offset, op.Data = replica.Append, f.id, int64(len(f.stored)), bytes.Repeat(op.Data, 16)
 	case r == 0:
 	case r == 1:
@@ -87,6 +100,13 @@ func (h *history) encode(op replica.Op, leaseTerm uint64) []byte {
 	return entry
 }
 
+// chain extends the checksum of a log by an entry.
+func chain(sum uint64, e *pb.Entry) uint64 {
+	h := fnv.New64a()
+	fmt.Fprintln(h, sum, e.GetTerm(), crc32.ChecksumIEEE(e.Data))
+	return h.Sum64()
+}
+
 // commit records an entry that a node has applied.
 func (h *history) commit(e *pb.Entry) error {
 	switch index := int(e.GetIndex()); {
@@ -100,6 +120,7 @@ func (h *history) commit(e *pb.Entry) error {
 	}
 	files := maps.Clone(h.files[len(h.files)-1])
 	h.entries, h.files = append(h.entries, e), append(h.files, files)
+	h.sums = append(h.sums, chain(h.sums[len(h.sums)-1], e))
 	if e.GetType() == pb.EntryConfChange {
 		var change pb.ConfChange
 		var next membership
@@ -110,7 +131,7 @@ func (h *history) commit(e *pb.Entry) error {
 		h.membership = next
 		return err
 	}
-	if len(e.Data) == 0 {
+	if _, isMarker := markerNonce(e); isMarker || len(e.Data) == 0 {
 		return nil
 	}
 	if !h.proposed[proposedEntry{e.GetTerm(), crc32.ChecksumIEEE(e.Data)}] {

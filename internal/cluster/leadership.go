@@ -165,6 +165,7 @@ func (n *Node) probe(ctx context.Context) map[string]report {
 var (
 	errDrained = errors.New("it is drained; revive it first")
 	errBehind  = errors.New("it is still catching up; retry later")
+	errClock   = errors.New("its clock differs from that of the other nodes; synchronize it first")
 )
 
 // unfit returns why a member should not take over from this leader, or nil.
@@ -177,7 +178,9 @@ func (c *core) unfit(x member, r report) error {
 		return errors.New("it is unreachable; start it and check the network")
 	case r.Stopping:
 		return errors.New("it is stopping")
-	case r.DiskFull || r.Space != nil && r.Space.Free+r.Space.Reserve < c.minLeaderSpace():
+	case r.Rival != "":
+		return fmt.Errorf("%s claims it; see its log", r.Rival)
+	case r.DiskFull || r.Space != nil && !r.Space.canLead(c.minLeaderSpace()):
 		return errors.New("its disk is full or nearly full; free space first")
 	case r.Stalled:
 		return errors.New("its disk does not respond; check the disk")
@@ -187,6 +190,8 @@ func (c *core) unfit(x member, r report) error {
 		return errDrained
 	case match == 0 || match+promotionLag < c.applied.Index:
 		return errBehind
+	case r.clockIsWrong():
+		return errClock
 	}
 	return nil
 }
@@ -229,12 +234,13 @@ func (n *Node) chooseSuccessor(c *core, reports map[string]report, name string) 
 }
 
 // handOver asks another voter to take over from a leader that cannot continue, and reports whether
-// there is one. A lagging or drained node is better than an election timeout.
+// there is one. Even a lagging or drained node, or one with a wrong clock, is better than an election
+// timeout, which could end with the same leader.
 func (c *core) handOver(reachable map[string]report) bool {
 	if s := c.raw.BasicStatus(); s.RaftState != raft.StateLeader || s.LeadTransferee != raft.None {
 		return s.LeadTransferee != raft.None
 	}
-	for _, reason := range []error{nil, errBehind, errDrained} {
+	for _, reason := range []error{nil, errBehind, errDrained, errClock} {
 		if x, found := c.best(reachable, reason); found {
 			c.raw.TransferLeader(x.ID)
 			return true

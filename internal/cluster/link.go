@@ -116,6 +116,8 @@ func (n *Node) runLink(ctx context.Context, l *link) error {
 		n.mu.Lock()
 		l.up, l.report, l.problem = ctx, peer, nil
 		n.learn(peer)
+		n.clocks.observe(n.readClocks(), peer)
+		n.compareClocks()
 		n.mu.Unlock()
 		peer = report{}
 		if err = c.readJSON(&peer); err == nil {
@@ -164,8 +166,13 @@ func (n *Node) receiveLink(c *peerConn, peer report) error {
 		switch {
 		case err != nil:
 		case kind == frameJSON:
-			peer, own = report{}, n.report()
-			if err = errors.Join(json.Unmarshal(payload, &peer), c.writeJSON(own), compatible(own, peer)); err == nil {
+			peer = report{}
+			if err := json.Unmarshal(payload, &peer); err != nil {
+				return err
+			}
+			n.noteClaim(peer)
+			own = n.answer(peer)
+			if err = errors.Join(c.writeJSON(own), compatible(own, peer)); err == nil {
 				n.mu.Lock()
 				n.learn(peer)
 				n.mu.Unlock()

@@ -15,7 +15,7 @@ var mutations = flag.Bool("mutations", false, "check that the simulation fails w
 func TestSimulationDetectsMutations(t *testing.T) {
 	for _, m := range []struct{ name, file, from, to string }{
 		{"file sync", "replica/copies.go", "errors.Join(h.Sync(), h.Close())", "h.Close()"},
-		{"directory sync", "replica/copies.go", "return s.fs.SyncDir(s.dir)", "return nil"},
+		{"directory sync", "replica/copies.go", "err := s.fs.SyncDir(s.dir)", "err := error(nil)"},
 		{"log sync", "wal/wal.go", "err := syncFile(l.file)", "err := error(nil)"},
 		{"vote sync", "ready.go", "if w.MustSync {", "if len(w.Entries) > 0 {"},
 		{"sync before acknowledging", "ready.go", "(isAppend || m.GetType() == pb.MsgHeartbeat)", "(isAppend || m.GetType() == pb.MsgAppResp)"},
@@ -26,6 +26,16 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		{"space check", "space.go", "able >= min(c.quorum, len(c.voters))", "able >= 0"},
 		{"connection for appends", "appends.go", "return m.GetType() == pb.MsgApp", "return false"},
 		{"empty probes", "ready.go", "m.Entries = nil", ""},
+		{"inode check", "space.go", "return s.Inodes == nil ||", "return true ||"},
+		{"time of the majority", "clock.go", "return now.wall - offset", "return now.wall"},
+		{"clock check of a successor", "leadership.go", "case r.clockIsWrong():", "case false:"},
+		{"claims", "claims.go", "c[peer.Name] = peer", ""},
+		{"wait for claims", "join.go", "case !listened:", "case false:"},
+		{"fence", "claims.go", "c.fenced = claimed ||", "c.fenced ="},
+		{"wait of a sole voter", "claims.go", "alone && !listened", "alone && false"},
+		{"check for divergence", "divergence.go", "&& c.disproves(m)", "&& false"},
+		{"check of acknowledgements", "divergence.go", "if !isAck(m) {", "if true {"},
+		{"nonces", "lineage.go", " || differ(own.Nonce, p.Nonce)", ""},
 	} {
 		source, err := os.ReadFile(m.file)
 		if err != nil || strings.Count(string(source), m.from) != 1 {
@@ -37,7 +47,8 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		mutant, overlay := filepath.Join(t.TempDir(), "mutant.go"), filepath.Join(t.TempDir(), "overlay.json")
 		noError(t, os.WriteFile(mutant, []byte(strings.Replace(string(source), m.from, m.to, 1)), 0o600))
 		noError(t, os.WriteFile(overlay, encodeJSON(map[string]any{"Replace": map[string]string{m.file: mutant}}), 0o600))
-		out, _ := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-run=^TestSimulation$", ".", "-seeds=500").CombinedOutput()
+		out, _ := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast",
+			"-run=^TestSimulation(|OfMembership|OfRollbacks)$", ".", "-seeds=500").CombinedOutput()
 		if _, finding, found := strings.Cut(string(out), "invariant violated with"); found {
 			finding, _, _ = strings.Cut(finding, "\n")
 			t.Logf("without the %s:%s", m.name, finding)

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -38,6 +37,7 @@ type Node struct {
 	tls      *tls.Config
 	process  string
 	started  time.Time
+	clocks   *clocks // guarded by mu, except for Now
 	listener net.Listener
 	reserve  *reserve
 	home     home // on reserve
@@ -60,6 +60,9 @@ type Node struct {
 
 	// damage is why the directory's member was given up at the start, or nil. It is set by Open.
 	damage error
+	// mayBeSmall means that the damaged member knows of no cluster that has a majority without it.
+	mayBeSmall bool
+	listening  time.Time // set by Start
 
 	leadership
 	forwarding
@@ -80,6 +83,9 @@ type Node struct {
 	latest   membership // the newest known here or reported by a peer
 	links    map[string]*link
 	catchUps map[string]catchUp
+	claims   claims
+
+	clockWrong bool // as last logged
 }
 
 // Open checks the configuration against the data directory and the running peers, loads the
@@ -87,12 +93,13 @@ type Node struct {
 func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, DefaultElectionTimeout)
 	n := &Node{
-		cfg: cfg, process: rand.Text(), started: time.Now(), reserve: newReserve(filepath.Join(cfg.Dir, reserveFile)),
+		cfg: cfg, process: rand.Text(), started: time.Now(), reserve: newReserve(cfg.Dir),
 		appends: make(chan *pb.Message, 256), inbox: make(chan *pb.Message, 1024),
 		proposals: make(chan proposal, 8), calls: make(chan func(*core)),
 		transferLimit: rate.NewLimiter(transferRate, 4*replica.ChunkSize),
-		links:         map[string]*link{}, catchUps: map[string]catchUp{},
+		links:         map[string]*link{}, catchUps: map[string]catchUp{}, claims: claims{},
 	}
+	n.clocks = newClocks(n.readClocks())
 	n.home = home{n.reserve, cfg.Dir, walSegmentBytes}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
@@ -131,6 +138,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 
 // Start connects to the peers and begins to take part in elections.
 func (n *Node) Start() {
+	n.listening = time.Now()
 	n.running.Go(func() { n.accept(n.listener) })
 	n.mu.Lock()
 	n.syncLinks()
@@ -166,9 +174,10 @@ func (n *Node) inspect() (*stored, error) {
 	if found.disk != nil && found.disk.durable.Index > 0 {
 		voters = len(found.disk.durable.Membership.Members)
 	}
-	if !isDamage(err) || voters < 3 { // the other members of a smaller cluster are no majority
+	if !isDamage(err) {
 		return &found, err
 	}
+	n.mayBeSmall = voters < minRecoverable
 	n.cfg.Log.Error("this node may have lost Raft log entries or a vote; it does not vote until the other nodes have "+
 		"readmitted it and it has caught up; check the disk", "directory", n.cfg.Dir, "error", err)
 	n.damage, n.identity.ID = err, newMemberID()
@@ -241,6 +250,7 @@ func (n *Node) run(c *core) (err error) {
 	checkpoints := checkpointer{at: time.Now()}
 	upkeep := time.NewTicker(reportInterval)
 	defer upkeep.Stop()
+	n.reviewClaims(c, nil)
 	for err == nil {
 		select {
 		case <-n.ctx.Done():
@@ -260,7 +270,10 @@ func (n *Node) run(c *core) (err error) {
 			if voters := c.applied.Membership.confState().Voters; c.lease == nil && slices.Equal(voters, []uint64{c.id}) {
 				c.raw.Campaign() // a sole voter need not wait for the election timeout
 			}
-			reachable := n.reachable()
+			reports := n.reports()
+			c.forgetRestarted(reports)
+			reachable := withoutDiverged(reports, n.cfg.Name)
+			n.reviewClaims(c, reachable)
 			c.reconcile(reachable)
 			n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
 			n.publishProgress(c)

@@ -29,7 +29,7 @@ type work struct {
 func (c *core) process() error {
 	for c.checkTerm(); c.work != nil || c.raw.HasReady(); c.checkTerm() {
 		if c.work == nil {
-			c.work = &work{Ready: c.raw.Ready()}
+			c.work = c.nextWork()
 			// Followers may write in parallel with the leader, whose own copy counts only after Advance.
 			c.sendAll(c.work, true)
 		}
@@ -40,6 +40,37 @@ func (c *core) process() error {
 	}
 	c.received = nil
 	return nil
+}
+
+// nextWork takes Raft's output. It updates the hard state and the lineage at once, because the stamps
+// of the messages describe the log as it is after the batch.
+func (c *core) nextWork() *work {
+	if s := c.raw.BasicStatus(); s.RaftState == raft.StateLeader && s.GetTerm() != c.markedTerm {
+		c.markedTerm = s.GetTerm()
+		c.raw.Propose(newMarker()) // a new leader accepts every proposal
+	}
+	w := &work{Ready: c.raw.Ready()}
+	if !raft.IsEmptyHardState(w.HardState) {
+		c.hard = w.HardState
+	}
+	// Raft does not sync the commit index alone. After a restart the member would then use the previous
+	// membership, in which a majority of the current voters may be unable to elect a leader.
+	isChange := func(e *pb.Entry) bool { return e.GetType() == pb.EntryConfChange }
+	w.MustSync = w.MustSync || slices.ContainsFunc(w.CommittedEntries, isChange)
+	if s, ok := c.snapshotOf(w); ok {
+		c.lineage = s.lineage()
+	}
+	c.lineage = c.lineage.extend(w.Entries)
+	return w
+}
+
+// snapshotOf returns the state that w has yet to install.
+func (c *core) snapshotOf(w *work) (state, bool) {
+	index := w.Snapshot.GetMetadata().GetIndex()
+	if index <= c.applied.Index {
+		return state{}, false
+	}
+	return c.received[slices.IndexFunc(c.received, func(s state) bool { return s.Index == index })], true
 }
 
 // retry is process after an error of vfs.Full. If the WAL's spare segments do not help, their space may.
@@ -88,6 +119,10 @@ func (c *core) sendAll(w *work, fromLeader bool) {
 		if fromLeader != (isAppend || m.GetType() == pb.MsgHeartbeat) {
 			continue
 		}
+		// A later term of the same batch may have replaced the entries that the stamp would describe.
+		if m.GetTerm() < c.hard.GetTerm() {
+			continue
+		}
 		// The next append or heartbeat carries the commit index too. This halves the messages.
 		if isAppend && len(m.Entries) == 0 && len(w.CommittedEntries) > 0 && len(c.pending) > 0 {
 			continue
@@ -97,7 +132,8 @@ func (c *core) sendAll(w *work, fromLeader bool) {
 		if isAppend && dataSize(m) > c.tailStep/64 && c.isProbing(m.GetTo()) {
 			m.Entries = nil
 		}
-		if !c.send(m) {
+		c.stampFor(m).attach(m)
+		if c.hasDiverged(m.GetTo()) || !c.send(m) {
 			w.unsent = append(w.unsent, m)
 		}
 	}
@@ -118,12 +154,8 @@ func (c *core) isProbing(follower uint64) (probing bool) {
 }
 
 func (c *core) save(w *work) error {
-	if !raft.IsEmptyHardState(w.HardState) {
-		c.hard = w.HardState
-	}
-	if index := w.Snapshot.GetMetadata().GetIndex(); index > c.applied.Index {
-		i := slices.IndexFunc(c.received, func(s state) bool { return s.Index == index })
-		if err := c.install(c.received[i]); err != nil {
+	if s, ok := c.snapshotOf(w); ok {
+		if err := c.install(s); err != nil {
 			return err
 		}
 	}
@@ -179,6 +211,7 @@ func (c *core) apply(e *pb.Entry) error {
 		}
 	}
 	c.applied.Index, c.applied.Term = e.GetIndex(), e.GetTerm()
+	c.applied.Epochs = c.lineage.upTo(e.GetIndex())
 	steps := c.appliedBytes / c.tailStep
 	if c.appliedBytes += len(e.Data) + entryOverhead; c.appliedBytes/c.tailStep > steps {
 		c.marks = append(c.marks, e.GetIndex())

@@ -72,6 +72,10 @@ func (n *Node) repairFromAny(f replica.File) (from string, ok bool) {
 		if err == nil {
 			return name, true
 		}
+		if errors.Is(err, replica.ErrSync) {
+			n.fail(n.explain(err))
+			break
+		}
 		n.cfg.Log.Debug("cannot fetch file", "file", f.Name, "from", name, "error", err)
 	}
 	return "", false

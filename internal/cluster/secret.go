@@ -13,7 +13,7 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-var errWrongSecret = &mismatchError{"the cluster secrets differ; use the same --cluster-secret-file content or Erlang cookie on every node"}
+var errWrongSecret = &mismatchError{text: "the cluster secrets differ; use the same --cluster-secret-file content or Erlang cookie on every node"}
 
 // CheckSecret validates the secret in a file, or the given one if file is empty.
 func CheckSecret(file, secret string) error {

@@ -8,10 +8,9 @@ import (
 	"slices"
 	"testing"
 	"testing/cryptotest"
+	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
-
-	"github.com/firemq/firemq/internal/cluster/status"
 )
 
 var (
@@ -21,13 +20,15 @@ var (
 
 // The simulation runs the production core, WAL, state file and store of each node on a simulated
 // network and disk. Messages are dropped, duplicated, reordered and slow. Power can fail at any write.
-// Disks have a capacity, and the files of one node at a time are damaged.
+// Disks have a capacity in bytes and inodes. One node at a time has damaged files or a wrong clock.
+
+var threeNodes = []string{"a", "b", "c"}
 
 // simulate runs a scenario for each seed, and requires that the events occurred.
-func simulate(t *testing.T, scenario func(*simulation), required ...string) {
+func simulate(t *testing.T, founders []string, scenario func(*simulation), required ...string) {
 	events := map[string]int{}
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		scenario(newSimulation(t, seed, events))
+		scenario(newSimulation(t, seed, founders, events))
 	}
 	t.Log(events)
 	for _, event := range required {
@@ -39,14 +40,20 @@ func simulate(t *testing.T, scenario func(*simulation), required ...string) {
 
 // TestSimulation proposes random file operations, and compares every node with a model.
 func TestSimulation(t *testing.T) {
-	simulate(t, func(s *simulation) {
+	simulate(t, threeNodes, func(s *simulation) {
 		s.workload = s.proposeRandomOp
-		if s.chance(3) {
-			s.hoarding = true
+		switch s.rng.IntN(6) {
+		case 0, 1:
+			s.hoarding = hoardBytes
 			for _, n := range s.nodes {
 				n.capacity = 60<<10 + s.rng.Int64N(20<<10)
 			}
-		} else {
+		case 2:
+			s.hoarding = hoardFiles
+			for _, n := range s.nodes {
+				n.inodes = inodeMargin + 14 + s.rng.Int64N(8)
+			}
+		default:
 			s.history.copying = s.chance(4)
 		}
 		for range 2500 {
@@ -55,11 +62,12 @@ func TestSimulation(t *testing.T) {
 		s.settle()
 		s.confirmOverSlowLinks()
 	}, "confirm", "lease", "stale proposal", "power loss", "snapshot", "wipe", "add", "remove", "replace", "repair",
-		"flip", "zero", "truncate", "delete", "roll back", "refused", "disk full", "discard", "slow link", "torn write")
+		"flip", "zero", "truncate", "delete", "roll back", "refused", "disk full", "discard", "slow link", "torn write",
+		"file refused", "out of inodes", "clock step", "leader with a wrong clock")
 }
 
 func TestClusterVersionWaitsForAllMembers(t *testing.T) {
-	s := newSimulation(t, 1, map[string]int{})
+	s := newSimulation(t, 1, threeNodes, map[string]int{})
 	s.workload = s.proposeRandomOp
 	for i, want := range []int{1, 1, 2} {
 		s.nodes[i].maxVersion = 2
@@ -76,29 +84,40 @@ type simulation struct {
 	rng     *rand.Rand
 	events  map[string]int
 	nodes   []*simNode
-	history *history
+	history *history // of the leader
 	nextID  uint64
+	starts  int           // of processes
+	now     time.Duration // true time since the start
 	network
 
-	workload func(*simNode)            // proposes a change, if not nil
-	hoarding bool                      // the workload removes files only when a write is refused
+	workload func(*simNode) // proposes a change, if not nil
+	hoarding hoarding
 	admin    func(*core) (bool, error) // the membership command in progress
 	injured  *simNode                  // may have damaged files
 	spared   uint64                    // a bit for each kind of fault that this run omits
 	calm     bool                      // no further faults
+
+	// See TestSimulationOfRollbacks.
+	backup   *backup
+	branches []*history
+	down     *simNode // does not restart
 }
 
-func newSimulation(t *testing.T, seed uint64, events map[string]int) *simulation {
+func newSimulation(t *testing.T, seed uint64, founders []string, events map[string]int) *simulation {
 	cryptotest.SetGlobalRandom(t, seed) // Raft's election timeouts
 	s := &simulation{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), events: events, network: newNetwork()}
 	s.spared = s.rng.Uint64()
 	first := state{Index: 1, Term: 1, Membership: membership{Revision: 1, Version: 1}}
-	for i, name := range []string{"a", "b", "c"} {
+	for i, name := range founders {
 		first.Membership = first.Membership.with(member{Name: name, Address: name, ID: uint64(i + 1), Voter: true})
 	}
 	s.history = newHistory(first)
+	s.branches = []*history{s.history}
 	for _, x := range first.Membership.Members {
-		s.nodes = append(s.nodes, s.newNode(x.Name, first))
+		n := s.newNode(x.Name, first.Membership)
+		s.nodes = append(s.nodes, n)
+		s.must(simHome(n.mem).createMember(identity{Name: n.name, ID: n.id, Cluster: simCluster}, first))
+		s.load(n)
 	}
 	return s
 }
@@ -112,44 +131,55 @@ func (s *simulation) must(err error) {
 
 func (s *simulation) chance(n int) bool { return !s.calm && s.rng.IntN(n) == 0 }
 
-// node returns the member id if it takes input.
+// node returns the member id if it takes input from the cluster.
 func (s *simulation) node(id uint64) *simNode {
 	for _, n := range s.nodes {
-		if n.id == id && n.working() {
+		if n.id == id && n.working() && n.cluster == simCluster {
 			return n
 		}
 	}
 	return nil
 }
 
-func (s *simulation) reachable(from *simNode) map[string]report {
+// peers returns the nodes to which from can have a link, and from itself.
+func (s *simulation) peers(from *simNode) []*simNode {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *simNode) bool {
+		return !n.running || !s.connected(from, n) || n.cluster != from.cluster && n.cluster != "" && from.cluster != ""
+	})
+}
+
+func (s *simulation) reports(from *simNode) map[string]report {
 	reports := map[string]report{}
-	for _, n := range s.nodes {
-		if n.running && s.connected(from, n) {
-			reports[n.name] = n.report()
-		}
+	for _, n := range s.peers(from) {
+		reports[n.name] = s.report(n)
 	}
 	return reports
 }
 
+func (s *simulation) reachable(from *simNode) map[string]report {
+	return withoutDiverged(s.reports(from), from.name)
+}
+
 func (s *simulation) tick(n *simNode) {
 	s.transmit(n)
+	s.now += simTick / time.Duration(len(s.nodes))
+	n.ticks++
+	s.hearClaims(n)
 	if !n.working() {
 		s.revive(n)
 		return
 	}
 	c := n.core
 	c.raw.Tick()
-	if c.lease != nil && s.rng.IntN(4) == 0 {
+	s.review(n)
+	if len(c.diverged) > 0 {
+		c.forgetRestarted(s.reports(n))
+	}
+	if c.lease != nil && n.cluster == simCluster && s.rng.IntN(4) == 0 {
 		reachable := s.reachable(n)
 		n.limit.Store(newCapacity(c.applied.Membership, reachable, simUnit))
-		if s.admin != nil {
-			if done, err := s.admin(c); done {
-				s.admin = nil
-			} else if err == status.ErrRetry {
-				c.handOver(reachable)
-			}
-		}
+		s.checkClock(n, reachable)
+		s.stepAdmin(c, reachable)
 		c.reconcile(reachable)
 	}
 	s.process(n)
@@ -164,42 +194,13 @@ func (s *simulation) complete() bool {
 	})
 }
 
-// administer wipes, adds or removes one node at a time, as the manual requires.
-func (s *simulation) administer() {
-	if !s.complete() || s.injured != nil {
-		return
-	}
-	s.nodes = slices.DeleteFunc(s.nodes, func(n *simNode) bool {
-		if !slices.Contains(s.history.membership.Removed, n.id) {
-			return false
-		}
-		s.kill(n)
-		return true
-	})
-	i := s.rng.IntN(len(s.nodes))
-	switch name := s.nodes[i].name; {
-	case s.chance(2):
-		s.events["wipe"]++
-		s.kill(s.nodes[i])
-		s.nodes[i] = s.newNode(name, state{})
-	case len(s.nodes) == 3:
-		s.events["add"]++
-		name = fmt.Sprint("node", s.nextID)
-		s.nodes = append(s.nodes, s.newNode(name, state{}))
-		s.admin = func(c *core) (bool, error) { return c.add(name, name) }
-	default:
-		s.events["remove"]++
-		s.admin = func(c *core) (bool, error) { return c.remove(name, s.reachable(s.node(c.id))) }
-	}
-}
-
 func (s *simulation) randomStep() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	switch r := s.rng.IntN(1000); {
 	case r < 570 || len(s.inFlight) > 40:
 		s.deliver()
 	case !n.running:
-		if s.chance(12) {
+		if s.chance(12) && n != s.down {
 			s.boot(n)
 		}
 	case r < 800 || !n.working():
@@ -225,25 +226,37 @@ func (s *simulation) randomStep() {
 	}
 }
 
+// The kinds of fault that a run can spare.
+const (
+	faultFill   = 4
+	faultInjure = 5 // and the next
+)
+
+func (s *simulation) isolate(n *simNode) {
+	for _, other := range s.nodes {
+		s.blocked[[2]uint64{n.id, other.id}], s.blocked[[2]uint64{other.id, n.id}] = n != other, n != other
+	}
+}
+
 // randomFault injects one of the faults of this run. With all of them at once, little would commit.
 func (s *simulation) randomFault(n, other *simNode) {
-	kind := s.rng.IntN(8)
+	kind := s.rng.IntN(9)
 	switch link := [2]uint64{n.id, other.id}; {
 	case s.spared>>kind&1 != 0:
+	case kind == 0 && s.chance(3):
+		n.fuse = 2 // between the next write and its fsync
 	case kind == 0:
 		n.fuse = 1 + s.rng.IntN(12)
 	case kind == 1 && n != other:
 		s.blocked[link] = true
 	case kind == 2:
-		for _, other := range s.nodes {
-			s.blocked[[2]uint64{n.id, other.id}], s.blocked[[2]uint64{other.id, n.id}] = n != other, n != other
-		}
+		s.isolate(n)
 	case kind == 3 && n != other:
 		s.events["slow link"]++
 		s.slow[link] = 50 + s.rng.IntN(2000)
-	case kind == 4 && !s.history.copying:
+	case kind == faultFill && !s.history.copying:
 		s.fillOrFree(n)
-	case kind == 5 || kind == 6:
+	case kind == faultInjure || kind == faultInjure+1:
 		s.injure(n)
 	case kind == 7 && s.chance(4):
 		for _, n := range s.nodes {
@@ -251,6 +264,8 @@ func (s *simulation) randomFault(n, other *simNode) {
 		}
 	case kind == 7:
 		s.kill(n)
+	case kind == 8:
+		s.stepClock(n)
 	}
 }
 
@@ -259,7 +274,7 @@ func (s *simulation) endFaults() {
 	s.calm = true
 	s.healNetwork()
 	for _, n := range s.nodes {
-		n.fuse, n.filler = 0, 0
+		n.fuse, n.filler, n.fillerInodes = 0, 0, 0
 	}
 }
 
@@ -294,6 +309,7 @@ func (s *simulation) settle() {
 		target += 20
 	}
 	for range 1000 {
+		s.wipeFenced()
 		s.round(func(n *simNode) {
 			if s.events["confirm"] < target {
 				s.workload(n)
@@ -313,7 +329,8 @@ func (s *simulation) settle() {
 	}
 	var nodes []string
 	for _, n := range s.nodes {
-		nodes = append(nodes, fmt.Sprintf("%s: member %d, disk full %v, %d bytes free", n.name, n.id, n.stalled, n.free()))
+		nodes = append(nodes, fmt.Sprintf("%s: member %d, disk full %v, %d bytes and %d inodes free",
+			n.name, n.id, n.stalled, n.free(), n.freeInodes()))
 	}
 	s.must(fmt.Errorf("the cluster does not recover: %+v; %q", s.history.membership, nodes))
 }
@@ -323,7 +340,7 @@ func (s *simulation) settle() {
 func (s *simulation) confirmOverSlowLinks() {
 	const size = 4000
 	i := slices.IndexFunc(s.nodes, func(n *simNode) bool { return n.working() && n.core.lease != nil })
-	if i < 0 || s.hoarding {
+	if i < 0 || s.hoarding != 0 {
 		return
 	}
 	leader, target := s.nodes[i], s.events["confirm"]+1

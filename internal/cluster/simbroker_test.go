@@ -20,7 +20,7 @@ import (
 // transactions and protocol state. Nothing confirmed may be lost, and the cluster must serve again
 // when the faults end. The broker's goroutines can vary a run, so a seed may need a few repetitions.
 func TestSimulationOfBrokers(t *testing.T) {
-	simulate(t, func(s *simulation) {
+	simulate(t, threeNodes, func(s *simulation) {
 		w := &brokerRun{s: s, commits: make(chan proposal), ledger: newLedger(s.rng)}
 		w.format.Store(int64(dataFormats[maxVersion]))
 		s.history.sampling = 100

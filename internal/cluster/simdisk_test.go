@@ -9,11 +9,14 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-// fillOrFree lets another program take nearly all free space of a disk, or give it back.
+// fillOrFree lets another program take nearly all free bytes or inodes of a disk, or give them back.
 func (s *simulation) fillOrFree(n *simNode) {
-	if n.filler > 0 {
-		n.filler = 0
-	} else {
+	switch {
+	case n.filler > 0 || n.fillerInodes > 0:
+		n.filler, n.fillerInodes = 0, 0
+	case s.hoarding == hoardFiles:
+		n.fillerInodes = max(0, n.freeInodes()-s.rng.Int64N(3))
+	default:
 		n.filler = max(0, n.free()-s.rng.Int64N(16*simUnit))
 	}
 }
@@ -41,7 +44,7 @@ func (s *simulation) copyFiles(n *simNode) {
 // injure damages one file, unless a node has yet to recover from earlier damage. The state and the
 // WAL are read only at a start, so the node is killed when they are hit.
 func (s *simulation) injure(n *simNode) {
-	if s.injured != nil || !s.complete() || slices.Contains(s.history.membership.Removed, n.id) {
+	if s.injured != nil || !s.complete() || len(s.history.membership.Members) < minRecoverable || slices.Contains(s.history.membership.Removed, n.id) {
 		return
 	}
 	files := n.storedFiles()
@@ -108,7 +111,7 @@ func (s *simulation) scrub(n *simNode) {
 	}
 	for _, f := range replica.Sort(store.Damaged()) {
 		for _, peer := range s.nodes {
-			if peer == n || peer.core == nil || !s.connected(n, peer) {
+			if peer == n || peer.core == nil || !s.connected(n, peer) || peer.branch != n.branch {
 				continue
 			}
 			err := store.Repair(f, s.source(peer))

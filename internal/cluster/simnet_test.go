@@ -13,11 +13,17 @@ import (
 
 // network is the simulation's links, by the member IDs of sender and receiver.
 type network struct {
-	inFlight  []*pb.Message
-	blocked   map[[2]uint64]bool
-	slow      map[[2]uint64]int // bytes of entries per tick
-	lanes     []*lane
-	snapshots map[*pb.Message]state // of the snapshot messages in flight
+	inFlight     []*pb.Message
+	blocked      map[[2]uint64]bool
+	slow         map[[2]uint64]int // bytes of entries per tick
+	lanes        []*lane
+	snapshots    map[*pb.Message]simSnapshot // of the snapshot messages in flight
+	acknowledged map[*pb.Message]uint64      // the logSum of the sender of each acknowledgement
+}
+
+type simSnapshot struct {
+	state
+	branch *history
 }
 
 // lane is one connection of a slow link. It delivers in order.
@@ -29,7 +35,10 @@ type lane struct {
 }
 
 func newNetwork() network {
-	return network{blocked: map[[2]uint64]bool{}, slow: map[[2]uint64]int{}, snapshots: map[*pb.Message]state{}}
+	return network{
+		blocked: map[[2]uint64]bool{}, slow: map[[2]uint64]int{},
+		snapshots: map[*pb.Message]simSnapshot{}, acknowledged: map[*pb.Message]uint64{},
+	}
 }
 
 func (w *network) connected(a, b *simNode) bool {
@@ -84,7 +93,12 @@ func (s *simulation) send(n *simNode, m *pb.Message) bool {
 		if release := n.pins[m.GetTo()]; release != nil {
 			release()
 		}
-		s.snapshots[m], n.pins[m.GetTo()] = n.core.pinSnapshot(m)
+		snapshot := simSnapshot{branch: n.branch}
+		snapshot.state, n.pins[m.GetTo()] = n.core.pinSnapshot(m)
+		s.snapshots[m] = snapshot
+	}
+	if isAck(m) && s.backup != nil {
+		s.acknowledged[m] = n.logSum(m.GetIndex())
 	}
 	s.enqueue(m)
 	return true
@@ -119,18 +133,22 @@ func (s *simulation) deliver() {
 	}
 	to := s.node(m.GetTo())
 	arrives := to != nil && !s.blocked[[2]uint64{m.GetFrom(), m.GetTo()}] && !s.chance(40)
+	if from := s.node(m.GetFrom()); arrives && from != nil { // a link exchanges reports before any message
+		s.hearClock(to, from)
+		s.hearClock(from, to)
+	}
 	switch {
 	case m.GetType() == pb.MsgSnap:
 		if !s.transfer(m, to, arrives) {
 			return
 		}
-		to.core.stepSnapshot(m, s.snapshots[m])
+		to.core.stepSnapshot(m, s.snapshots[m].state)
 	case arrives:
-		s.must(to.core.step(m))
+		s.step(to, m)
 	default:
 		return
 	}
-	if !s.chance(4) { // otherwise it is processed together with later input
+	if to.running && !s.chance(4) { // otherwise it is processed together with later input
 		s.process(to)
 	}
 }
@@ -142,10 +160,13 @@ func (s *simulation) transfer(m *pb.Message, to *simNode, ok bool) bool {
 		return false
 	}
 	from, snapshot := s.nodes[i], s.snapshots[m]
-	if ok {
+	ok = ok && to.core.trustsSnapshot(m, snapshot.state)
+	if ok && snapshot.Index > to.core.hard.GetCommit() {
+		s.checkKeepsData(to, snapshot)
+		to.branch = snapshot.branch
 		d, discarded := to.core.disk, to.core.disk.discarded.Load()
 		replica.Sort(snapshot.Files)
-		err := d.fetch(snapshot, s.source(from), to.free())
+		err := d.fetch(snapshot.state, s.source(from), to.free())
 		if err == nil {
 			err = d.store.Sync(snapshot.Files)
 		}

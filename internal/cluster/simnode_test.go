@@ -6,8 +6,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"math"
+	"slices"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
@@ -21,15 +25,20 @@ const simUnit = 512
 const simCluster = "simulation"
 
 type simNode struct {
-	name       string
-	id         uint64
-	maxVersion int
-	mem        *vfs.Mem
-	capacity   int64
-	filler     int64             // space that other programs use
-	fuse       int               // writes until the power fails; 0 is never
-	copies     map[string][]byte // earlier content of files
-	limit      atomic.Pointer[capacity]
+	name                 string
+	id                   uint64
+	cluster              string
+	listed               membership // as in --cluster-peers
+	branch               *history   // has the node's applied entries
+	maxVersion           int
+	clockError           time.Duration
+	mem                  *vfs.Mem
+	capacity             int64
+	filler               int64             // space that other programs use
+	inodes, fillerInodes int64             // as the previous two; 0 inodes is no limit
+	fuse                 int               // writes until the power fails; 0 is never
+	copies               map[string][]byte // earlier content of files
+	limit                atomic.Pointer[capacity]
 
 	simProcess
 }
@@ -37,7 +46,14 @@ type simNode struct {
 // simProcess is lost when a node stops.
 type simProcess struct {
 	running    bool
-	core       *core         // nil while a damaged node waits to be admitted
+	process    string
+	started    time.Duration
+	ticks      int
+	clocks     *clocks
+	claims     claims
+	heardClaim bool          // a member has connected to this node
+	wasCutOff  bool          // from all members, at some tick
+	core       *core         // nil while an empty or damaged node waits to be admitted
 	stalled    bool          // by a full disk
 	onOutcome  func(outcome) // of the newest lease's proposals; may be nil
 	checked    uint64        // index up to which the history has seen this node
@@ -54,10 +70,24 @@ func (n *simNode) intact() bool { return n.core.applied.Index >= n.core.disk.dis
 
 func (n *simNode) free() int64 { return max(0, n.capacity-n.filler-n.mem.Used()) }
 
-func (n *simNode) report() report {
-	r := report{Name: n.name, ID: n.id, Cluster: simCluster, MaxVersion: n.maxVersion, Stalled: n.stalled}
-	if n.core != nil {
-		r.Membership, r.Space = n.core.applied.Membership, n.core.disk.space(n.free(), 0)
+func (n *simNode) freeInodes() int64 {
+	if n.inodes == 0 {
+		return math.MaxInt32
+	}
+	free := n.inodes - n.fillerInodes
+	for _, dir := range []string{raftDir, walDir, filesDir} {
+		names, _ := n.mem.List("/" + dir)
+		free -= int64(len(names))
+	}
+	return max(0, free)
+}
+
+func (s *simulation) report(n *simNode) report {
+	r := report{Name: n.name, ID: n.id, Process: n.process, Cluster: n.cluster, MaxVersion: n.maxVersion, Stalled: n.stalled}
+	n.clocks.describe(s.readClocks(n), &r)
+	if c := n.core; c != nil {
+		r.Membership, r.Diverged = c.applied.Membership, slices.Collect(maps.Keys(c.diverged))
+		r.Space = c.disk.space(usage{Free: n.free()}, &usage{Free: n.freeInodes()})
 	}
 	return r
 }
@@ -78,6 +108,11 @@ func (n *simNode) home() home {
 			return errPower
 		}
 		n.fuse = max(0, n.fuse-1)
+		if op.Kind == vfs.OpCreate && n.freeInodes() == 0 {
+			if _, err := mem.Open(op.Name); err != nil {
+				return syscall.ENOSPC
+			}
+		}
 		if op.Kind != vfs.OpWrite || int64(op.Len) <= n.free() {
 			return nil
 		}
@@ -97,41 +132,58 @@ func (s *simulation) newID() uint64 {
 	return s.nextID
 }
 
-func (s *simulation) newNode(name string, first state) *simNode {
-	n := &simNode{name: name, id: s.newID(), maxVersion: 1, mem: vfs.NewMem(), capacity: 1 << 30}
+// newNode starts a node with an empty disk.
+func (s *simulation) newNode(name string, listed membership) *simNode {
+	n := &simNode{name: name, listed: listed, branch: s.history, maxVersion: 1, mem: vfs.NewMem(), capacity: 1 << 30}
+	n.listed.Revision = 1
 	if len(s.nodes) > 0 {
-		n.capacity, n.maxVersion = s.nodes[0].capacity, s.nodes[0].maxVersion
+		n.capacity, n.inodes, n.maxVersion = s.nodes[0].capacity, s.nodes[0].inodes, s.nodes[0].maxVersion
 	}
 	s.must(n.mem.MakeDir("/" + raftDir))
-	s.must(simHome(n.mem).createMember(identity{Name: name, ID: n.id, Cluster: simCluster}, first))
+	s.must(simHome(n.mem).writeIdentity(identity{Name: name, ID: s.newID()}))
 	s.boot(n)
 	return n
 }
 
 var silentLogger = newRaftLogger(slog.New(slog.DiscardHandler))
 
-// boot starts a node as Open does.
+// boot starts a node's process.
 func (s *simulation) boot(n *simNode) {
+	s.starts++
+	n.simProcess = simProcess{running: true, process: fmt.Sprint(s.starts), started: s.now, claims: claims{}, pins: map[uint64]func(){}}
+	n.clocks = newClocks(s.readClocks(n))
+	s.load(n)
+}
+
+// load reads a node's disk as Open does.
+func (s *simulation) load(n *simNode) {
 	h := n.home()
 	id, err := h.readIdentity()
 	s.must(err)
+	n.id, n.cluster = id.ID, id.Cluster
+	if id.Cluster == "" {
+		return
+	}
 	found, err := h.read(id)
-	if isDamage(err) && n == s.injured {
-		n.running, n.id = true, s.newID()
+	if isDamage(err) && (n == s.injured || s.rolledBack()) {
+		n.id = s.newID()
 		return
 	}
 	s.must(err)
 	if found.log.Torn != "" {
 		s.events["torn write"]++
 	}
-	n.id, n.running, n.pins = id.ID, true, map[uint64]func(){}
 	n.core, err = h.resume(found, coreConfig{
 		id: n.id, logger: silentLogger, tailStep: simUnit, tailSteps: 8,
-		send:    func(m *pb.Message) bool { return s.send(n, m) },
-		onApply: func(e *pb.Entry) { s.must(s.history.commit(e)) },
+		send: func(m *pb.Message) bool { return s.send(n, m) },
+		onApply: func(e *pb.Entry) {
+			s.follow(n, e)
+			s.must(n.branch.commit(e))
+		},
 	})
 	if s.survives(n, err) {
 		s.must(err) // a start needs no space
+		s.review(n)
 		s.process(n)
 	}
 }
@@ -140,14 +192,7 @@ func (s *simulation) boot(n *simNode) {
 func (s *simulation) revive(n *simNode) {
 	switch {
 	case n.core == nil:
-		id := identity{Name: n.name, ID: n.id, Cluster: simCluster}
-		if cluster, _, _ := planJoin(id, s.history.membership, s.reachable(n)); cluster == "" {
-			return
-		}
-		if err := n.home().replaceMember(id); s.survives(n, err) && err == nil {
-			s.events["replace"]++
-			s.boot(n)
-		}
+		s.join(n)
 	case s.rng.IntN(3) == 0:
 		s.checkpoint(n)
 	case s.rng.IntN(3) == 0:
@@ -193,7 +238,7 @@ func (s *simulation) process(n *simNode) {
 	}
 	err := work()
 	if err == nil && c.applied.Index != n.checked && n != s.injured && n.intact() && s.rng.IntN(s.history.sampling) < 4 {
-		s.must(s.history.verify(c.applied.Index, c.disk))
+		s.must(n.branch.verify(c.applied.Index, c.disk))
 	}
 	n.checked = c.applied.Index
 	for len(n.proposals) > 0 && len(n.proposals[0].done) > 0 {
@@ -205,6 +250,9 @@ func (s *simulation) process(n *simNode) {
 	}
 	if err != nil && !n.stalled {
 		s.events["disk full"]++
+		if n.freeInodes() == 0 {
+			s.events["out of inodes"]++
+		}
 	}
 	n.stalled = err != nil
 	if n.stalled {
@@ -214,6 +262,9 @@ func (s *simulation) process(n *simNode) {
 		s.events["lease"]++
 		n.leases = append(n.leases, l)
 		n.limit.Store(newCapacity(c.applied.Membership, s.reachable(n), simUnit))
+	}
+	if c.lease != nil && n.cluster == simCluster {
+		s.history = n.branch
 	}
 }
 
@@ -226,7 +277,7 @@ func (s *simulation) checkOutcome(n *simNode, p proposal) {
 		return
 	}
 	s.events["confirm"]++
-	if !bytes.Equal(s.history.entries[o.index].Data, p.entry) {
+	if !bytes.Equal(n.branch.entries[o.index].Data, p.entry) {
 		s.must(fmt.Errorf("confirmed change %d is not the committed one", o.index))
 	}
 }
@@ -252,7 +303,7 @@ func (s *simulation) proposeRandomOp(n *simNode) {
 	if l != n.core.lease {
 		s.events["stale proposal"]++
 	}
-	op := s.history.randomOp(s.rng, n.core.applied.Index, s.hoarding)
+	op := n.branch.randomOp(s.rng, n.core.applied.Index, s.hoarding)
 	size := int64(len(op.Data))
 	if op.Kind == replica.Truncate {
 		size = op.Offset
@@ -264,6 +315,13 @@ func (s *simulation) proposeRandomOp(n *simNode) {
 	if size > 0 && n.limit.Load().admit(used, size) != nil {
 		s.events["refused"]++
 		op = replica.Op{Kind: replica.Remove, Name: op.Name, Sum: op.Sum}
+	}
+	if op.Kind == replica.Create && n.limit.Load().admitFile(n.core.disk.store.Count()+1) != nil {
+		s.events["file refused"]++
+		op = replica.Op{Kind: replica.Remove, Name: op.Name, Sum: op.Sum}
+		if files := replica.Sort(n.core.disk.store.Files()); len(files) > 0 {
+			op.Name = files[0].Name
+		}
 	}
 	s.propose(n, l, s.history.encode(op, l.term))
 }

@@ -230,8 +230,16 @@ func (n *Node) receiveSnapshot(c *peerConn, from report) error {
 	if err != nil {
 		return err
 	}
-	n.cfg.Log.Info("receiving snapshot", "from", from.Name, "index", s.Index, "files", len(s.Files))
-	if err := n.fetchSnapshot(s, src); err != nil {
+	var trusted, needed bool
+	n.call(n.ctx, func(c *core) { trusted, needed = c.trustsSnapshot(m, s), s.Index > c.hard.GetCommit() })
+	if !trusted {
+		return errors.Join(errDiverged, c.write(frameError, []byte(errDiverged.Error())))
+	}
+	if needed { // otherwise Raft only answers with its commit index
+		n.cfg.Log.Info("receiving snapshot", "from", from.Name, "index", s.Index, "files", len(s.Files))
+		err = n.fetchSnapshot(s, src)
+	}
+	if err != nil {
 		n.cfg.Log.Warn("snapshot transfer failed; it will resume", "error", err)
 		return errors.Join(err, c.write(frameError, []byte(err.Error())))
 	}
@@ -259,6 +267,9 @@ func (c *peerConn) readSnapshot(from report) (m *pb.Message, s state, err error)
 // fetchSnapshot also syncs the files, which would otherwise hold up the Raft goroutine.
 func (n *Node) fetchSnapshot(s state, src replica.Source) error {
 	if err := n.disk.fetch(s, src, n.cfg.FreeSpace()-DiskHeadroom); err != nil {
+		if errors.Is(err, replica.ErrSync) {
+			n.fail(n.explain(err))
+		}
 		return err
 	}
 	err := n.disk.store.Sync(s.Files)

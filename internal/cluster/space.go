@@ -2,28 +2,49 @@ package cluster
 
 import (
 	"fmt"
+	"math"
 	"syscall"
+
+	"github.com/firemq/firemq/internal/cluster/status"
 )
 
 // Every node stores the same bytes, so a write that fills one disk fills all of them, and a log
 // entry that no node can apply stops the cluster. The leader therefore refuses a write that a
 // majority cannot store. Its broker handles that like a full local disk. Removals need no space and
-// are never refused.
+// are never refused. The same holds for a new file and the nodes' inodes.
 
 // DiskHeadroom is the free space that messages may not use. It covers the WAL, and leaves space for
 // the acks, purges and deletions that end a shortage.
 const DiskHeadroom = 128 << 20
 
-// space is a node's report of its disk, in bytes.
-type space struct {
-	Free    int64 `json:"free"`    // without the space for a second state file
+// inodeMargin is the number of inodes that replicated files may not use. It covers the segments of the
+// WAL, the state file, and the files that the broker has begun but not yet committed.
+const inodeMargin = 24
+
+// usage is a node's report of one resource of its disk.
+type usage struct {
+	Free    int64 `json:"free"`
 	Reserve int64 `json:"reserve"` // becomes free when the disk is full
 	Used    int64 `json:"used"`    // by replicated files
 }
 
-// growth returns what the node has yet to store when the leader's files take used bytes. It makes
-// the report current, however old it is and however far the node lags.
-func (s space) growth(used int64) int64 { return max(0, used-s.Used) }
+// space is a node's report of its disk.
+type space struct {
+	usage         // in bytes; Free omits the space for a second state file
+	Inodes *usage `json:"inodes,omitempty"` // nil without a limit, and from older releases
+}
+
+// growth returns what the node has yet to store when the leader's files take used. It makes the
+// report current, however old it is and however far the node lags.
+func (u usage) growth(used int64) int64 { return max(0, used-u.Used) }
+
+// canCreate reports whether the node has an inode for a file that brings the leader's to count.
+func (s space) canCreate(count int64) bool {
+	return s.Inodes == nil || max(1, s.Inodes.growth(count))+inodeMargin <= s.Inodes.Free+s.Inodes.Reserve
+}
+
+// canLead reports whether the node has size bytes and an inode for the files that a recovery writes.
+func (s space) canLead(size int64) bool { return s.Free+s.Reserve >= size && s.canCreate(0) }
 
 // canStore reports whether the node has room for a write of size bytes that brings the leader's
 // files to used bytes. unit is 1 MiB, except in the simulation.
@@ -62,17 +83,29 @@ func workingVoters(m membership, reachable map[string]report) (voters []report) 
 
 // admit implements replica.FS.Admit.
 func (c *capacity) admit(used, size int64) error {
+	if c.majority(func(s space) bool { return s.canStore(used, size, c.unit) }) {
+		return nil
+	}
+	return fmt.Errorf("a majority of the cluster nodes cannot store %d more bytes: %w", size, syscall.ENOSPC)
+}
+
+// admitFile implements replica.FS.AdmitFile.
+func (c *capacity) admitFile(count int64) error {
+	if c.majority(func(s space) bool { return s.canCreate(count) }) {
+		return nil
+	}
+	return fmt.Errorf("a majority of the cluster nodes has no free inode for another file: %w", syscall.ENOSPC)
+}
+
+func (c *capacity) majority(can func(space) bool) bool {
 	able := 0
 	for _, s := range c.voters {
-		if s.canStore(used, size, c.unit) {
+		if can(s) {
 			able++
 		}
 	}
 	// While a majority is not reachable, the write waits for one and must not raise a disk alarm.
-	if able >= min(c.quorum, len(c.voters)) {
-		return nil
-	}
-	return fmt.Errorf("a majority of the cluster nodes cannot store %d more bytes: %w", size, syscall.ENOSPC)
+	return able >= min(c.quorum, len(c.voters))
 }
 
 // space returns the node's disk figures. Releases before cluster version 3 report only the free space.
@@ -80,7 +113,7 @@ func (r report) space() space {
 	if r.Space != nil {
 		return *r.Space
 	}
-	return space{Free: r.Resources.DiskFree + DiskHeadroom, Used: 1 << 62}
+	return space{usage: usage{Free: r.Resources.DiskFree + DiskHeadroom, Used: 1 << 62}}
 }
 
 // blocksPublishers reports whether a working voter's disk keeps the leader from accepting messages.
@@ -92,8 +125,34 @@ func (r report) blocksPublishers(leader report) bool {
 	return r.Space != nil && leader.Space != nil && r.Space.Free-r.Space.growth(leader.Space.Used) <= DiskHeadroom
 }
 
-func (d *disk) space(free, reserve int64) *space {
-	return &space{Free: free - d.stateSize.Load(), Reserve: reserve, Used: d.store.Used()}
+// space adds the store's figures to those of the file system. inodes is nil without a limit.
+func (d *disk) space(bytes usage, inodes *usage) *space {
+	bytes.Free -= d.stateSize.Load()
+	bytes.Used = d.store.Used()
+	if inodes != nil {
+		inodes.Used = d.store.Count()
+	}
+	return &space{bytes, inodes}
+}
+
+func (n *Node) space(own status.Resources) *space {
+	var inodes *usage
+	if own.InodesFree != nil {
+		inodes = &usage{Free: *own.InodesFree, Reserve: n.reserve.heldInodes.Load()}
+	}
+	return n.disk.space(usage{Free: n.cfg.FreeSpace(), Reserve: n.reserve.held.Load()}, inodes)
+}
+
+// ProjectedInodes returns the fewest free inodes that a working voter has when it has stored all
+// files of this node's broker. It does not block.
+func (n *Node) ProjectedInodes() int64 {
+	free, count := int64(math.MaxInt64), n.disk.store.Count()
+	for _, s := range n.capacity.Load().voters {
+		if s.Inodes != nil {
+			free = min(free, s.Inodes.Free-s.Inodes.growth(count))
+		}
+	}
+	return free
 }
 
 // ProjectedFree returns, by name, the free space beyond DiskHeadroom that each working voter has

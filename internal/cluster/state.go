@@ -21,6 +21,8 @@ type state struct {
 	Index      uint64     `json:"index"`
 	Term       uint64     `json:"term"`
 	Membership membership `json:"membership"`
+	// Epochs is empty if a release that writes no markers has stored or sent the state.
+	Epochs lineage `json:"epochs,omitempty"`
 	// Files is part of the JSON only for releases before cluster version 3. The list can be of any
 	// length, so it otherwise follows in pieces.
 	Files []replica.File `json:"files,omitempty"`
@@ -30,6 +32,14 @@ type state struct {
 func (s state) head() state {
 	s.Files = nil
 	return s
+}
+
+// lineage returns what is known of the log up to s.Index.
+func (s state) lineage() lineage {
+	if len(s.Epochs) == 0 {
+		return lineage{{Index: s.Index, Term: s.Term}}
+	}
+	return s.Epochs
 }
 
 func (s state) base() wal.Base { return wal.Base{Index: s.Index, Term: s.Term} }
@@ -144,6 +154,9 @@ func (d *disk) checkpoint(s state, log *wal.Log) error {
 func (d *disk) discard(s state) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if s.lineage().contradicts(d.durable.lineage().at(min(s.Index, d.durable.Index))) {
+		return errDiverged
+	}
 	if s.Index > d.discarded.Load() {
 		if err := d.noteDiscarded(s.Index); err != nil {
 			return err

@@ -106,6 +106,9 @@ func (n *Node) Forward(ctx context.Context, o forwarded.Origin) (net.Conn, error
 			return nil, nil
 		}
 		v := n.currentView()
+		if v.rival != "" {
+			return nil, errClaimed(v.rival)
+		}
 		if pause = leaderPoll; v.leader != "" && v.leader != n.cfg.Name {
 			if t, err := n.openTunnel(ctx, v, p); err == nil {
 				return t, nil
@@ -192,8 +195,7 @@ func (n *Node) CloseClients(ctx context.Context) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.view.cancel()
-	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
+	n.renewView()
 }
 
 // EntryNode returns the node that forwards the client with this local address, or "" for a client

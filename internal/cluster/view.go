@@ -24,6 +24,14 @@ type view struct {
 	lag                      map[uint64]uint64
 	commitDelays             map[uint64]time.Duration
 	leaderChanges, installed uint64
+	diverged                 []uint64 // member IDs
+	rival                    string   // see claims.rival
+}
+
+// renewView ends the view's context, and with it the tunnels and snapshots. n.mu must be held.
+func (n *Node) renewView() {
+	n.view.cancel()
+	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
 }
 
 func (n *Node) currentView() view {
@@ -60,8 +68,7 @@ func (n *Node) publish(c *core) {
 	} else if v.leader != "" {
 		n.cfg.Log.Warn("cluster leader lost; clients wait for an election", "previous", v.leader)
 	}
-	v.cancel()
-	v.ctx, v.cancel = context.WithCancel(n.ctx)
+	n.renewView()
 	v.leader, v.term = leader.Name, s.GetTerm()
 }
 
@@ -76,6 +83,15 @@ func (n *Node) publishProgress(c *core) {
 	n.view.lag, n.view.commitDelays = lag, delays
 	first, _ := c.FirstIndex()
 	n.view.log = status.Log{Last: c.lastIndex(), Commit: s.GetCommit(), Applied: c.applied.Index, Snapshot: first - 1}
+	n.compareClocks()
+	for id := range c.diverged {
+		if x, isMember := n.latest.byID(id); isMember && !slices.Contains(n.view.diverged, id) {
+			n.cfg.Log.Error("the Raft logs of this node and another one have diverged, probably because a node was restored from a copy; "+
+				"the node without a majority keeps its files, which may be the only copy of confirmed messages; "+
+				"see firemq cluster status", "node", x.Name)
+		}
+	}
+	n.view.diverged = slices.Collect(maps.Keys(c.diverged))
 }
 
 func (x member) role() string {
@@ -117,20 +133,27 @@ func (n *Node) report() report {
 		Name: n.cfg.Name, Process: n.process, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)), MaxVersion: maxVersion,
 		availability: n.availability(), Stalled: n.stalled.Load(), Resources: n.cfg.Resources(),
 	}
-	r.Resources.UptimeMillis = time.Since(n.started).Milliseconds()
 	if n.loaded.Load() {
 		r.Damaged = len(n.damagedFiles())
-		r.Space = n.disk.space(n.cfg.FreeSpace(), n.reserve.held.Load())
+		r.Space = n.space(r.Resources)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.clocks.describe(n.readClocks(), &r)
 	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
 	r.Log, r.DiskFull, r.Throttling = n.view.log, n.diskFull.Load(), n.throttling()
-	r.CommitDelays = n.view.commitDelays
+	r.CommitDelays, r.Diverged, r.Rival = n.view.commitDelays, n.view.diverged, n.view.rival
 	if n.damage != nil {
 		own, _ := n.view.membership.byID(r.ID)
 		r.LogDamage, r.Recovering = n.damage.Error(), !own.Voter
 	}
+	return r
+}
+
+// answer returns the report with which this node responds to a peer's.
+func (n *Node) answer(peer report) report {
+	r := n.report()
+	r.Echo = peer.Resources.UptimeMillis
 	return r
 }
 
@@ -142,8 +165,11 @@ func (n *Node) Store() *replica.Store {
 	return n.disk.store
 }
 
-// reachable returns the current reports by node name, including this node's.
-func (n *Node) reachable() map[string]report {
+// reachable returns the reports of the nodes that this one can work with, including its own.
+func (n *Node) reachable() map[string]report { return withoutDiverged(n.reports(), n.cfg.Name) }
+
+// reports returns the current reports by node name, including this node's.
+func (n *Node) reports() map[string]report {
 	reports := map[string]report{n.cfg.Name: n.report()}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -157,17 +183,17 @@ func (n *Node) reachable() map[string]report {
 
 // Status describes the cluster as this node sees it.
 func (n *Node) Status() status.Cluster {
-	reachable := n.reachable()
+	reports := n.reports()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	v, leader := n.view, reachable[n.view.leader]
+	v, own, leader := n.view, reports[n.cfg.Name], reports[n.view.leader]
 	s := status.Cluster{
 		Leader: v.leader, Self: n.cfg.Name, ID: n.identity.Cluster, Version: n.latest.Version, Term: v.term,
-		Serving: leader.Serving, LeaderChanges: v.leaderChanges, SnapshotsInstalled: v.installed,
+		Serving: leader.Serving && v.rival == "", LeaderChanges: v.leaderChanges, SnapshotsInstalled: v.installed,
 		CatchUpBytes: n.fetched.Load(), RepairedFiles: n.repaired.Load(), Forwarded: n.tunnels.Load(),
 	}
 	for _, x := range n.knownMembers().Members {
-		r, up := reachable[x.Name]
+		r, up := reports[x.Name]
 		node := status.Node{Name: x.Name, Address: cmp.Or(n.cfg.Peers[x.Name], x.Address), Role: x.role(), Lag: leader.Lag[x.ID]}
 		if x.ID != 0 {
 			node.ID = fmt.Sprintf("%016x", x.ID)
@@ -183,6 +209,10 @@ func (n *Node) Status() status.Cluster {
 			node.Error = "the node's Raft data is damaged, and it waits for the majority to readmit it"
 		case x.ID != 0 && r.ID != x.ID:
 			node.Error = "the node has a new data directory and waits for the majority to readmit it"
+		case r.divergedFrom(leader):
+			node.Diverged, node.Error = true, "its Raft log has diverged from the leader's"
+		case r.divergedFrom(own):
+			node.Diverged, node.Error = true, "its Raft log has diverged from this node's"
 		case r.Stalled && r.DiskFull:
 			node.Error = "the node's disk is full"
 		case r.Stalled:
@@ -192,6 +222,7 @@ func (n *Node) Status() status.Cluster {
 		node.Damaged, node.Log, node.Resources = r.Damaged, r.Log, r.Resources
 		node.Drained, node.DiskFull, node.Preferred = r.Drained, r.DiskFull, r.Preferred
 		node.Recovering, node.LogDamage = r.Recovering, r.LogDamage
+		node.MaxVersion, node.Peers, node.ClaimedBy, node.ClockOffsetMillis = r.MaxVersion, r.Peers, r.Rival, r.ClockOffset
 		node.Throttling = slices.Contains(leader.Throttling, x.Name)
 		if node.Reachable && x.Voter {
 			node.CommitDelayMillis, node.BlocksPublishers = leader.CommitDelays[x.ID].Milliseconds(), r.blocksPublishers(leader)

@@ -7,7 +7,8 @@ import { ask, formDialog } from "./form.js";
  * @typedef {{ name: string, address: string, role: string, reachable: boolean, lag: number,
  *   error?: string, damaged_files: number, version: string, uptime: number, mem_used: number,
  *   mem_alarm: boolean, disk_free: number, disk_free_alarm: boolean, drained: boolean,
- *   commit_delay: number, throttling: boolean, recovering: boolean, disk_full: boolean }} Member
+ *   commit_delay: number, throttling: boolean, recovering: boolean, disk_full: boolean,
+ *   diverged: boolean, claimed_by?: string, clock_offset: number }} Member
  * @typedef {{ user: { admin: boolean }, refresh: () => void }} Context
  */
 
@@ -45,14 +46,17 @@ const member = (n, connected, remove) => card(n.name,
   h("p", { class: "badges" },
     badge(n.role, "Role", n.role === "leader" ? "good" : ""),
     connected && badge("this node", "Your browser is connected to this node"),
-    !n.reachable && badge("unreachable", "The node does not respond", "warn"),
+    !n.reachable && !n.diverged && badge("unreachable", "The node does not respond", "warn"),
+    n.diverged && badge("diverged", "The node's Raft log contradicts the leader's, so it is no copy of the data", "warn"),
+    n.reachable && Boolean(n.claimed_by) && badge("claimed", `The node accepts no clients, because ${n.claimed_by} claims it`, "warn"),
+    n.reachable && Math.abs(n.clock_offset) > 2000 && badge("wrong clock", `The node's clock differs by ${duration(Math.abs(n.clock_offset))}`, "warn"),
     n.reachable && n.drained && badge("drained", "The node accepts no clients, and leads only if no other node can", "warn"),
     n.reachable && n.recovering && badge("recovering", "The node's Raft log was damaged. It does not vote until it has caught up", "warn"),
     n.reachable && n.disk_full && badge("disk full", "The node cannot store log entries", "warn"),
     n.commit_delay >= 1000 && badge("delaying commits", "Confirms wait for this node", "warn"),
     n.reachable && n.throttling && badge("throttling", "Publishers are throttled until the node has caught up", "warn"),
     n.reachable && n.mem_alarm && badge("memory alarm", "The node is at its memory limit", "warn"),
-    n.reachable && n.disk_free_alarm && badge("disk alarm", "The node is low on disk space", "warn")),
+    n.reachable && n.disk_free_alarm && badge("disk alarm", "The node is low on disk space or inodes", "warn")),
   facts([
     ["Peer address", n.address], ["Version", n.version], ["Error", n.error],
     ...(n.reachable ? [

@@ -83,12 +83,16 @@ func (l *Log) seal(body []byte, inline *int64) []byte {
 // for speed, because their fsyncs run in parallel.
 func (l *Log) writesDirectly(size, inline int64) bool {
 	s := l.set
-	if !l.known || s.full.Load() || s.o.Journal.Full() {
-		// Recovery takes all files of an unknown stream for committed, and a direct write that
-		// finds no space holds up the journal.
+	faster := size >= directBytes && len(s.sealing.direct) < maxWriters
+	if !faster && inline+size <= maxInline {
+		return false
+	}
+	// Recovery takes all files of an unknown stream for committed, and a direct write that finds no
+	// space holds up the journal. The other direct writers of the commit may need as many inodes.
+	if !l.known || s.full.Load() || s.o.Journal.Full() || !s.canCreate(maxWriters*l.missingFiles()) {
 		return inline+size > maxInlineForced
 	}
-	return size >= directBytes && len(s.sealing.direct) < maxWriters || inline+size > maxInline
+	return true
 }
 
 // Cut assigns everything sealed so far to the commit that begins, and reports whether there is
@@ -108,9 +112,9 @@ func (s *Set) BeforeCommit() error {
 	case 0:
 		return nil
 	case 1: // without goroutines and allocations
-		return direct[0].log.flush(direct[0].at)
+		return direct[0].log.flush(direct[0].at, false)
 	default:
-		return inParallel(len(direct), func(i int) error { return direct[i].log.flush(direct[i].at) })
+		return inParallel(len(direct), func(i int) error { return direct[i].log.flush(direct[i].at, false) })
 	}
 }
 

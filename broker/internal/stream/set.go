@@ -65,6 +65,7 @@ type Options struct {
 	Now         func() int64 // Unix ms
 	MemoryLimit func() int64 // bytes that the buffers may take at most
 	OnFlush     func()       // Pending may have fallen; it must not block
+	FreeInodes  func() int64 // may be nil; it is called under the journal's lock
 	Log         *slog.Logger
 	// Upgrade is set if the directory's format has no stream records, and raises that format.
 	Upgrade func() error

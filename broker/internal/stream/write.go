@@ -101,7 +101,7 @@ func (s *Set) flushBacklogs(list []backlog) {
 		return
 	}
 	err := inParallel(len(list), func(i int) error {
-		err := list[i].log.flush(list[i].to)
+		err := list[i].log.flush(list[i].to, true)
 		s.o.Journal.CommitSoon() // records the progress, so that recovery has few files to repair
 		s.o.OnFlush()
 		return err
@@ -144,8 +144,9 @@ type piece struct {
 }
 
 // flush stores the chunks before an address. A segment is complete and fsynced before its successor
-// exists. A retry after an error writes the same bytes to the same positions.
-func (l *Log) flush(to int64) error {
+// exists. A retry after an error writes the same bytes to the same positions. If the journal has the
+// chunks, the write can wait, and leaves the last inodes to others.
+func (l *Log) flush(to int64, canWait bool) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	var scratch [8]piece
@@ -157,6 +158,10 @@ func (l *Log) flush(to int64) error {
 		if err := l.set.failure.Load(); err != nil {
 			release(pieces)
 			return *err
+		}
+		if canWait && pos == 0 && !l.set.canCreate(1) {
+			release(pieces)
+			return errNoInodes
 		}
 		n, err := l.set.write(l.path(&s), pos, pieces)
 		release(pieces)

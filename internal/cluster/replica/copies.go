@@ -2,11 +2,14 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // This file tracks what is on this node's disk, which can be more than the current files: removed
@@ -48,6 +51,13 @@ func (s *Store) copyOf(id uint64) localCopy {
 // Used returns the disk space that the store takes, including removed files that are not collected.
 func (s *Store) Used() int64 { return s.used.Load() }
 
+// Count returns the number of files on disk, including removed ones that are not collected.
+func (s *Store) Count() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return int64(len(s.copies))
+}
+
 // Missing returns the disk space that fetching the files would take.
 func (s *Store) Missing(files []File) (n int64) {
 	for _, f := range files {
@@ -56,8 +66,18 @@ func (s *Store) Missing(files []File) (n int64) {
 	return n
 }
 
-// Sync makes the content of files durable. After an error that is not vfs.Full, it must not be
-// called again.
+// ErrSync marks a failed fsync. It is final for the store: the kernel may have dropped the data, and
+// would still serve it from its cache and report the next fsync as a success.
+var ErrSync = errors.New("fsync failed")
+
+// syncFailed records the error of an fsync. The result is never vfs.Full, which callers retry.
+func (s *Store) syncFailed(err error) error {
+	err = fmt.Errorf("%w: %v", ErrSync, err)
+	s.syncError.CompareAndSwap(nil, &err)
+	return err
+}
+
+// Sync makes the content of files durable.
 func (s *Store) Sync(files []File) error {
 	defer s.Close()
 	for _, f := range files {
@@ -73,11 +93,34 @@ func (s *Store) Sync(files []File) error {
 			return err
 		}
 		if err := errors.Join(h.Sync(), h.Close()); err != nil {
-			return errors.New("fsync: " + err.Error()) // never vfs.Full, because it cannot be retried
+			s.dropUnsynced(f)
+			return s.syncFailed(err)
 		}
 		s.note(f.ID, f.Size, -1, f.Size)
 	}
-	return s.fs.SyncDir(s.dir)
+	if err := s.syncError.Load(); err != nil { // it may have consumed the error of one of these files
+		return *err
+	}
+	err := s.fs.SyncDir(s.dir)
+	if err != nil && !vfs.Full(err) { // Full: no descriptor to open the directory
+		return s.syncFailed(err)
+	}
+	return err
+}
+
+// dropUnsynced removes the fetched bytes of a file whose fsync has failed. A transfer that resumes
+// after a restart would find them in the kernel's cache. The log rewrites the applied bytes.
+func (s *Store) dropUnsynced(f File) {
+	applied, _ := s.lookupID(f.ID)
+	keep := max(applied.Size, s.copyOf(f.ID).synced)
+	h, err := s.fs.OpenWrite(s.Path(f))
+	if err != nil {
+		return
+	}
+	defer h.Close()
+	if size, err := h.Size(); err == nil && size > keep {
+		h.Truncate(keep) // the node is about to stop with the fsync's error
+	}
 }
 
 // Collect deletes the files that were removed up to index. current is the list as of that index. It

@@ -26,6 +26,8 @@ type FS struct {
 	// Admit, if not nil, returns an error unless the cluster can store a write of size bytes. used is
 	// the space that the store takes after this write and all earlier ones.
 	Admit func(used, size int64) error
+	// AdmitFile is Admit for a new file. count is the number of the store's files, including that one.
+	AdmitFile func(count int64) error
 	// OpSize is the size at which a write is split. NewFS sets it to MaxOpSize.
 	OpSize int
 
@@ -90,6 +92,11 @@ func (r *FS) lookup(name string) (File, error) {
 
 // Create implements vfs.FS. The result is write-only.
 func (r *FS) Create(name string) (vfs.File, error) {
+	if r.AdmitFile != nil {
+		if err := r.AdmitFile(r.store.Count() + 1); err != nil {
+			return nil, err
+		}
+	}
 	return &handle{fs: r, pending: Op{Kind: Create, Name: r.relative(name)}.Encode(nil)}, nil
 }
 

@@ -30,6 +30,8 @@ type Store struct {
 	fs  vfs.FS
 	dir string
 
+	syncError atomic.Pointer[error] // the first; see ErrSync
+
 	writing sync.Mutex          // guards handles and the creation of files; taken before mu
 	handles map[uint64]vfs.File // files appended to since the last Sync
 

@@ -134,7 +134,6 @@ func (s *Store) Repair(f File, src Source) error {
 	}
 	s.mu.Lock()
 	s.repairs.Add(1)
-	delete(s.damaged, f.ID)
 	c := s.copies[f.ID]
 	c.synced = -1
 	s.copies[f.ID] = c
@@ -142,6 +141,9 @@ func (s *Store) Repair(f File, src Source) error {
 	if err := s.Sync([]File{f}); err != nil {
 		return err
 	}
+	s.mu.Lock()
+	delete(s.damaged, f.ID)
+	s.mu.Unlock()
 	if grown, ok := s.lookupID(f.ID); ok && grown.Size > f.Size {
 		s.Verify(grown) // records any damage in the newer part
 	}
@@ -164,6 +166,10 @@ func (s *Store) download(f File, src Source, resume bool) error {
 		err = src(f, w.offset, w)
 	}
 	s.note(f.ID, w.offset, -1, -1)
+	if w.syncErr != nil {
+		s.dropUnsynced(f)
+		return s.syncFailed(w.syncErr)
+	}
 	if err == nil {
 		err = s.compare(f)
 	}
@@ -176,13 +182,15 @@ func (s *Store) download(f File, src Source, resume bool) error {
 type syncingWriter struct {
 	file             vfs.File
 	offset, unsynced int64
+	syncErr          error // a source may wrap or replace the error of Write
 }
 
 func (w *syncingWriter) Write(p []byte) (int, error) {
 	n, err := w.file.WriteAt(p, w.offset)
 	w.offset += int64(n)
 	if w.unsynced += int64(n); err == nil && w.unsynced >= syncInterval {
-		w.unsynced, err = 0, w.file.Sync()
+		w.unsynced, w.syncErr = 0, w.file.Sync()
+		err = w.syncErr
 	}
 	return n, err
 }

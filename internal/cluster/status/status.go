@@ -1,7 +1,13 @@
 // Package status describes a cluster as one node sees it. It is the body of GET /api/cluster.
 package status
 
-import "errors"
+import (
+	"errors"
+	"time"
+)
+
+// MaxClockOffset is how far a node's clock may differ from the time of the majority.
+const MaxClockOffset = 2 * time.Second
 
 // The roles of a node.
 const (
@@ -63,6 +69,17 @@ type Node struct {
 	CommitDelayMillis int64 `json:"commit_delay"`
 	// BlocksPublishers reports that this voter lacks the disk space for further messages.
 	BlocksPublishers bool `json:"blocks_publishers"`
+	// Diverged reports that the node's Raft log contradicts the leader's, or that of the node which
+	// reports the status. It then does not count as reachable.
+	Diverged bool `json:"diverged"`
+	// ClaimedBy names a member of another cluster that claims the node, which then accepts no clients.
+	ClaimedBy string `json:"claimed_by,omitempty"`
+	// ClockOffsetMillis is how far the node's clock is ahead of the time of the majority.
+	ClockOffsetMillis int64 `json:"clock_offset"`
+	// MaxVersion is the highest cluster version that the node's release supports, or 0 if unknown.
+	MaxVersion int `json:"max_cluster_version"`
+	// Peers has the names in the node's configured peer list, or is empty if unknown.
+	Peers []string `json:"peers,omitempty"`
 	Resources
 }
 
@@ -87,6 +104,8 @@ type Resources struct {
 	DiskFree      int64  `json:"disk_free"` // without the space reserved for the Raft log
 	DiskFreeLimit int64  `json:"disk_free_limit"`
 	DiskAlarm     bool   `json:"disk_free_alarm"`
+	InodeAlarm    bool   `json:"inode_alarm"`           // DiskAlarm is raised for lack of inodes
+	InodesFree    *int64 `json:"inodes_free,omitempty"` // nil if the file system has no limit
 
 	// The validity of the node's TLS certificate that expires first, in Unix seconds; 0 without one.
 	CertificateStart  int64 `json:"certificate_start,omitempty"`

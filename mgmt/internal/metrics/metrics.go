@@ -90,6 +90,9 @@ func (s *Source) writeNode(e *exposition, p string) {
 	e.one(p+"resident_memory_limit_bytes", "gauge", "Memory limit at which publishers are blocked, or 0 for none", int64(m.MemoryLimit))
 	e.one(p+"disk_space_available_bytes", "gauge", "Free space on the data directory's file system", int64(m.DiskFree))
 	e.one(p+"disk_space_available_limit_bytes", "gauge", "Free disk space below which publishers are blocked", int64(m.DiskLimit))
+	if m.InodesFree != nil {
+		e.one("firemq_disk_free_inodes", "gauge", "Free inodes on the data directory's file system", *m.InodesFree)
+	}
 	e.family(p+"erlang_uptime_seconds", "gauge", "Node uptime")
 	e.float(p+"erlang_uptime_seconds", nil, time.Since(s.Started).Seconds())
 	e.one(p+"erlang_processes_used", "gauge", "Number of goroutines", int64(runtime.NumGoroutine()))

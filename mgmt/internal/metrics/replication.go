@@ -31,6 +31,14 @@ func (s *Source) writeReplication(e *exposition) {
 	perMember("member_disk_full", "1 if the member cannot store log entries because its disk is full", func(n status.Node) int64 { return bit(n.DiskFull) })
 	perMember("member_blocks_publishers", "1 if publishers are blocked because the member is low on disk space",
 		func(n status.Node) int64 { return bit(n.BlocksPublishers) })
+	perMember("member_diverged", "1 if the member's Raft log contradicts the leader's", func(n status.Node) int64 { return bit(n.Diverged) })
+	perMember("member_claimed", "1 if the member accepts no clients because another cluster claims it",
+		func(n status.Node) int64 { return bit(n.ClaimedBy != "") })
+	const offset = p + "member_clock_offset_seconds"
+	e.family(offset, "gauge", "Time by which the member's clock is ahead of the majority's")
+	for _, n := range c.Nodes {
+		e.float(offset, labels("member", n.Name), float64(n.ClockOffsetMillis)/1000)
+	}
 	const delay = p + "member_commit_delay_seconds"
 	e.family(delay, "gauge", "Time that a recent commit waited for the member, or 0 if a majority commits promptly")
 	for _, n := range c.Nodes {

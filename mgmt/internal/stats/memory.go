@@ -141,9 +141,11 @@ type Machine struct {
 	Resident, Mapped    uint64 // bytes; mapped: of files, and part of resident
 	FilesOpen, FilesMax int
 	DiskFree            uint64 // bytes, where the data is
+	InodesFree          *int64 // nil if the file system has no limit
 
 	MemoryLimit, DiskLimit uint64 // of the alarms; 0: none
 	MemoryAlarm, DiskAlarm bool
+	InodeAlarm             bool   // DiskAlarm is raised for lack of inodes
 	AlarmMemory            uint64 // the memory alarm's last sample; 0: none
 	DiskReserved           uint64 // of DiskFree, for a cluster node's Raft log
 }
