@@ -122,17 +122,21 @@ func (n *node) command(args ...string) *exec.Cmd {
 	return exec.Command(args[0], args[1:]...)
 }
 
-func (n *node) start(flags ...string) {
+func (c *cluster) peerList() string {
 	var peers []string
-	for _, peer := range n.c.nodes {
+	for _, peer := range c.nodes {
 		peers = append(peers, peer.name+"="+peer.address(peer.peer))
 	}
+	return strings.Join(peers, ",")
+}
+
+func (n *node) start(flags ...string) {
 	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	noError(n.c.t, err)
 	defer log.Close()
 	cmd, exited := n.command(slices.Concat([]string{
 		cmp.Or(n.binary, brokertest.Binary(n.c.t)), "--node-name", n.name, "--data", n.data, "--log-level=info,amqp=error",
-		"--cluster-listen", n.address(n.peer), "--cluster-peers", strings.Join(peers, ","),
+		"--cluster-listen", n.address(n.peer), "--cluster-peers", n.c.peerList(),
 		"--amqp", n.address(n.amqp), "--http", n.address(n.http),
 	}, n.c.flags, n.flags, flags)...), make(chan struct{})
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, brokertest.DieWithParent(syscall.SIGKILL)
