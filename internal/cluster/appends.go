@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -10,9 +12,15 @@ import (
 
 // Log entries have their own connection, so that heartbeats, votes and reports never wait behind
 // them. A frame may take any time. The receiver's keepalives, which travel in the idle direction,
-// show that the connection works.
+// show that the connection works and that bytes arrive.
 
-const keepAliveInterval = time.Second
+const keepAliveInterval = 500 * time.Millisecond
+
+type keepAlive struct {
+	Received int64 `json:"received,omitempty"` // bytes on the socket so far; 0 from older releases
+}
+
+var errNoProgress = errors.New("the node receives none of the data that was sent")
 
 // isBulk reports whether m travels on the connection for appends. Empty appends do too, because a
 // follower rejects one that overtakes the entries before it.
@@ -25,8 +33,15 @@ func (n *Node) keepAppending(ctx context.Context, l *link) {
 		case <-ctx.Done():
 		case m := <-l.appends:
 			err := n.sendAppends(ctx, l, m)
-			n.cfg.Log.Debug("connection for log entries ended", "node", l.name, "error", err)
+			level := slog.LevelDebug
+			if errors.Is(err, errNoProgress) {
+				level = slog.LevelWarn
+			}
+			n.cfg.Log.Log(ctx, level, "replacing the connection for log entries", "node", l.name, "error", err)
 			drain(l.appends)
+			n.mu.Lock()
+			l.appendFailures++
+			n.mu.Unlock()
 		}
 	}
 }
@@ -56,12 +71,22 @@ func (n *Node) sendAppends(ctx context.Context, l *link, m *pb.Message) error {
 	}
 }
 
-func (n *Node) awaitKeepAlives(c *peerConn) (err error) {
-	for err == nil {
-		c.SetReadDeadline(deadline(keepAliveInterval + 2*n.linkTimeout()))
-		_, c.in, err = readFrame(c.Conn, c.in)
+// awaitKeepAlives returns when the keepalives end, or show that sent bytes have stopped arriving.
+func (n *Node) awaitKeepAlives(c *peerConn) error {
+	var previous keepAlive
+	for moved := time.Now(); ; {
+		var current keepAlive
+		c.SetReadDeadline(deadline(time.Second + 2*n.linkTimeout())) // older releases send one per second
+		if err := readValue(c.Conn, &current); err != nil {
+			return err
+		}
+		if current != previous || current.Received == 0 || current.Received == c.socket.sent.Load() {
+			previous, moved = current, time.Now()
+		}
+		if time.Since(moved) > n.linkTimeout() {
+			return errNoProgress
+		}
 	}
-	return err
 }
 
 // receiveAppends serves the other end of sendAppends until the connection fails.
@@ -76,7 +101,7 @@ func (n *Node) receiveAppends(c *peerConn, peer report) error {
 	writer.Go(func() {
 		defer stop() // TCP fails the write when the sender is gone
 		for err := error(nil); err == nil && sleep(ctx, keepAliveInterval); {
-			err = c.writeJSON(struct{}{})
+			err = c.writeJSON(keepAlive{c.socket.received.Load()})
 		}
 	})
 	for {

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 // batchedConn saves the system call that crypto/tls makes for each record of 16 KiB.
@@ -11,19 +12,36 @@ type batchedConn struct {
 	net.Conn
 	reader *bufio.Reader // nil until readAhead
 
+	sent, received atomic.Int64 // bytes; a write counts from its start
+
 	mu      sync.Mutex // the TLS reader can write alerts
 	holding bool
 	held    []byte
 }
 
 // readAhead starts buffering input. The goroutine that reads calls it.
-func (c *batchedConn) readAhead() { c.reader = bufio.NewReaderSize(c.Conn, 256<<10) }
+func (c *batchedConn) readAhead() { c.reader = bufio.NewReaderSize(readerFunc(c.readSocket), 256<<10) }
 
 func (c *batchedConn) Read(p []byte) (int, error) {
 	if c.reader != nil {
 		return c.reader.Read(p)
 	}
-	return c.Conn.Read(p)
+	return c.readSocket(p)
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+func (c *batchedConn) readSocket(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.received.Add(int64(n))
+	return n, err
+}
+
+func (c *batchedConn) writeSocket(p []byte) (int, error) {
+	c.sent.Add(int64(len(p)))
+	return c.Conn.Write(p)
 }
 
 // hold collects all writes until release.
@@ -36,7 +54,7 @@ func (c *batchedConn) hold() {
 func (c *batchedConn) release() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, err := c.Conn.Write(c.held)
+	_, err := c.writeSocket(c.held)
 	c.holding, c.held = false, c.held[:0]
 	return err
 }
@@ -45,7 +63,7 @@ func (c *batchedConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.holding {
-		return c.Conn.Write(p)
+		return c.writeSocket(p)
 	}
 	c.held = append(c.held, p...)
 	return len(p), nil

@@ -64,6 +64,7 @@ type core struct {
 	markedTerm uint64            // the last term that this member has begun with a marker
 	diverged   map[uint64]string // by member ID, the report.Process if it is known; see divergence.go
 	fenced     bool              // see fence
+	silence    int               // ticks; see abdicate
 
 	lease   *lease
 	pending []proposal // of lease, in log order
@@ -148,7 +149,7 @@ func (c *core) stepSnapshot(m *pb.Message, s state) {
 // acquire returns a lease if this node leads and has applied its whole log. It must follow process.
 func (c *core) acquire() *lease {
 	s := c.raw.BasicStatus()
-	if c.lease != nil || c.fenced || s.RaftState != raft.StateLeader || s.LeadTransferee != raft.None ||
+	if c.lease != nil || c.fenced || c.silence > 0 || s.RaftState != raft.StateLeader || s.LeadTransferee != raft.None ||
 		c.applied.Index != c.lastIndex() {
 		return nil
 	}

@@ -60,7 +60,9 @@ type peerConn struct {
 	*tls.Conn
 	socket  *batchedConn
 	timeout time.Duration // of each frame; 0 for none
-	in, out []byte
+	// currentTimeout replaces timeout if it is not nil.
+	currentTimeout func() time.Duration
+	in, out        []byte
 }
 
 func newPeerConn(socket net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, config *tls.Config) *peerConn {
@@ -81,9 +83,16 @@ func deadline(timeout time.Duration) time.Time {
 	return time.Now().Add(timeout)
 }
 
+func (c *peerConn) frameDeadline() time.Time {
+	if c.currentTimeout != nil {
+		return deadline(c.currentTimeout())
+	}
+	return deadline(c.timeout)
+}
+
 // read returns the next frame. The payload is valid until the next call.
 func (c *peerConn) read() (kind frameKind, payload []byte, err error) {
-	c.SetReadDeadline(deadline(c.timeout))
+	c.SetReadDeadline(c.frameDeadline())
 	kind, c.in, err = readFrame(c.Conn, c.in)
 	return kind, c.in, err
 }
@@ -118,7 +127,7 @@ func (c *peerConn) stage(m *pb.Message) (err error) {
 }
 
 func (c *peerConn) flush() error {
-	c.SetWriteDeadline(deadline(c.timeout))
+	c.SetWriteDeadline(c.frameDeadline())
 	c.socket.hold()
 	_, err := c.Conn.Write(c.out)
 	c.out = c.out[:0]

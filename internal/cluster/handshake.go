@@ -63,6 +63,8 @@ type report struct {
 	Echo        int64    `json:"echo,omitempty"`         // the UptimeMillis of the report that this one answers
 	ClockOffset int64    `json:"clock_offset,omitempty"` // from the agreed time, in ms
 	ClockProven bool     `json:"clock_proven,omitempty"` // see clocks.proven
+
+	NeededTimeout time.Duration `json:"needed_timeout,omitempty"` // see timeoutPolicy
 }
 
 // hasVersion3 reports whether the node knows the connections and messages of cluster version 3.

@@ -32,6 +32,8 @@ type link struct {
 	up      context.Context // ends with the connection; nil while disconnected
 	report  report          // the last one received
 	problem error           // why it is disconnected
+
+	appendFailures int // connections for log entries that have failed while the link was up
 }
 
 // syncLinks connects to the members, or to the configured peers while those are unknown.
@@ -96,7 +98,7 @@ func drain(queue chan *pb.Message) {
 }
 
 // linkTimeout is short because a new connection recovers from a partition sooner than TCP does.
-func (n *Node) linkTimeout() time.Duration { return max(2*time.Second, 2*n.cfg.ElectionTimeout) }
+func (n *Node) linkTimeout() time.Duration { return max(2*time.Second, 2*n.electionTimeout()) }
 
 func (n *Node) runLink(ctx context.Context, l *link) error {
 	c, peer, err := n.dial(ctx, l.name, forLink)
@@ -104,7 +106,7 @@ func (n *Node) runLink(ctx context.Context, l *link) error {
 		return err
 	}
 	n.cfg.Log.Info("connected to cluster node", "node", l.name, "version", peer.Resources.Version)
-	c.timeout = n.linkTimeout()
+	c.currentTimeout = n.linkTimeout
 	ctx, stop := context.WithCancelCause(ctx)
 	context.AfterFunc(ctx, c.closeOnDone)
 	var writers sync.WaitGroup
@@ -114,6 +116,9 @@ func (n *Node) runLink(ctx context.Context, l *link) error {
 	}
 	for err == nil {
 		n.mu.Lock()
+		if l.up == nil {
+			n.announceChange()
+		}
 		l.up, l.report, l.problem = ctx, peer, nil
 		n.learn(peer)
 		n.clocks.observe(n.readClocks(), peer)
@@ -159,7 +164,7 @@ func (c *peerConn) writeQueued(m *pb.Message, queue chan *pb.Message) error {
 
 // receiveLink serves the other end of a link until it fails.
 func (n *Node) receiveLink(c *peerConn, peer report) error {
-	c.timeout = n.linkTimeout()
+	c.currentTimeout = n.linkTimeout
 	c.socket.readAhead()
 	for own := n.report(); ; {
 		kind, payload, err := c.read()

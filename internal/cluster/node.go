@@ -56,7 +56,9 @@ type Node struct {
 	disk   *disk
 	loaded atomic.Bool
 
-	commitProbe commitProbe // owned by the Raft goroutine
+	// Owned by the Raft goroutine.
+	commitProbe commitProbe
+	commitWatch commitWatch
 
 	// damage is why the directory's member was given up at the start, or nil. It is set by Open.
 	damage error
@@ -66,6 +68,7 @@ type Node struct {
 
 	leadership
 	forwarding
+	timeouts
 	term          atomic.Pointer[Term]
 	stalled       atomic.Bool // see watchdog
 	diskFull      atomic.Bool // see awaitSpace
@@ -84,6 +87,7 @@ type Node struct {
 	links    map[string]*link
 	catchUps map[string]catchUp
 	claims   claims
+	changed  chan struct{} // see announceChange
 
 	clockWrong bool // as last logged
 }
@@ -98,6 +102,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		proposals: make(chan proposal, 8), calls: make(chan func(*core)),
 		transferLimit: rate.NewLimiter(transferRate, 4*replica.ChunkSize),
 		links:         map[string]*link{}, catchUps: map[string]catchUp{}, claims: claims{},
+		changed: make(chan struct{}),
 	}
 	n.clocks = newClocks(n.readClocks())
 	n.home = home{n.reserve, cfg.Dir, walSegmentBytes}
@@ -264,7 +269,7 @@ func (n *Node) run(c *core) (err error) {
 		case f := <-n.calls:
 			f(c)
 		case <-ticker.C:
-			c.raw.Tick()
+			n.tick(c)
 		case <-upkeep.C:
 			n.lastTick.Store(int64(time.Since(n.started)))
 			if voters := c.applied.Membership.confState().Voters; c.lease == nil && slices.Equal(voters, []uint64{c.id}) {
@@ -272,6 +277,8 @@ func (n *Node) run(c *core) (err error) {
 			}
 			reports := n.reports()
 			c.forgetRestarted(reports)
+			n.shareTimeouts(reports)
+			n.watchCommits(c)
 			reachable := withoutDiverged(reports, n.cfg.Name)
 			n.reviewClaims(c, reachable)
 			c.reconcile(reachable)

@@ -132,11 +132,18 @@ func (c *core) sendAll(w *work, fromLeader bool) {
 		if isAppend && dataSize(m) > c.tailStep/64 && c.isProbing(m.GetTo()) {
 			m.Entries = nil
 		}
-		c.stampFor(m).attach(m)
-		if c.hasDiverged(m.GetTo()) || !c.send(m) {
+		if !c.transmit(m) {
 			w.unsent = append(w.unsent, m)
 		}
 	}
+}
+
+func (c *core) transmit(m *pb.Message) (queued bool) {
+	if c.hasDiverged(m.GetTo()) || c.silenced(m) {
+		return false
+	}
+	c.stampFor(m).attach(m)
+	return c.send(m)
 }
 
 func dataSize(m *pb.Message) (n int) {

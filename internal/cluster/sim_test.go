@@ -63,7 +63,7 @@ func TestSimulation(t *testing.T) {
 		s.confirmOverSlowLinks()
 	}, "confirm", "lease", "stale proposal", "power loss", "snapshot", "wipe", "add", "remove", "replace", "repair",
 		"flip", "zero", "truncate", "delete", "roll back", "refused", "disk full", "discard", "slow link", "torn write",
-		"file refused", "out of inodes", "clock step", "leader with a wrong clock")
+		"abdication", "file refused", "out of inodes", "clock step", "leader with a wrong clock")
 }
 
 func TestClusterVersionWaitsForAllMembers(t *testing.T) {
@@ -170,7 +170,10 @@ func (s *simulation) tick(n *simNode) {
 		return
 	}
 	c := n.core
-	c.raw.Tick()
+	c.tick()
+	if s.chance(8) { // as while the election timeout is longer
+		c.sendHeartbeats()
+	}
 	s.review(n)
 	if len(c.diverged) > 0 {
 		c.forgetRestarted(s.reports(n))
@@ -217,6 +220,9 @@ func (s *simulation) randomStep() {
 		s.copyFiles(n)
 	case r < 972:
 		s.healNetwork()
+	case r < 973 && n.core.lease != nil:
+		s.events["abdication"]++
+		n.core.abdicate()
 	case r < 975:
 		n.core.handOver(s.reachable(n))
 	case r < 979:

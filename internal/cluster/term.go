@@ -30,6 +30,7 @@ type Term struct {
 	successor    member // of a planned handover; owned by the Raft goroutine
 	lose, retire context.CancelFunc
 	clients      atomic.Pointer[Clients]
+	onServe      func()
 	ended        chan struct{} // closed when Config.Lead has returned
 }
 
@@ -45,6 +46,7 @@ type Clients struct {
 func (t *Term) Serve(c Clients) {
 	t.FS.Recovered()
 	t.clients.Store(&c)
+	t.onServe()
 }
 
 // Abandon ends Lost, so that the broker can be closed without saving anything.
@@ -85,6 +87,11 @@ func (n *Node) maybeLead(c *core) {
 	t := &Term{Lost: l.ctx, number: l.term, lose: l.cancel, ended: make(chan struct{})}
 	t.Retired, t.retire = context.WithCancel(l.ctx)
 	t.FS = n.newFS(l)
+	t.onServe = func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.announceChange()
+	}
 	// After a longer gap, another leader may have changed what the state describes.
 	if q := n.handoverState.Swap(nil); q != nil && l.term <= q.Term+1 {
 		t.PreviousState = q.State
@@ -127,6 +134,7 @@ func (n *Node) sendHandoverState(t *Term) {
 func (n *Node) endTerm(c *core, t *Term, l *lease) {
 	n.term.Store(nil)
 	if c.lease != l {
+		n.deposed.Store(true)
 		return
 	}
 	c.revoke()

@@ -24,7 +24,7 @@ const (
 )
 
 // ErrNoLeader reports that no leader accepted a client in time.
-var ErrNoLeader = errors.New("the cluster has no serving leader; check that a majority of the nodes is running")
+var ErrNoLeader = errors.New("the cluster has no serving leader; check that a majority of the nodes is running, connected and not overloaded")
 
 // forwarding is the part of a Node that relays clients to the leader.
 type forwarding struct {
@@ -101,25 +101,43 @@ func (n *Node) Forward(ctx context.Context, o forwarded.Origin) (net.Conn, error
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
-	for pause := time.Duration(0); sleep(ctx, pause) && n.ctx.Err() == nil; {
+	for pause := retryInterval; ctx.Err() == nil && n.ctx.Err() == nil; {
+		v, connected, changed := n.watchLeader()
 		if n.acceptor() != nil {
 			return nil, nil
 		}
-		v := n.currentView()
 		if v.rival != "" {
 			return nil, errClaimed(v.rival)
 		}
-		if pause = leaderPoll; v.leader != "" && v.leader != n.cfg.Name {
+		var retry <-chan time.Time
+		if connected {
 			if t, err := n.openTunnel(ctx, v, p); err == nil {
 				return t, nil
 			}
-			pause = retryInterval
+			retry = time.After(pause)
+			pause *= 2
+		}
+		// Thousands of clients can wait here. Polling would take the CPU time that the election needs.
+		select {
+		case <-changed:
+		case <-retry:
+		case <-ctx.Done():
+		case <-n.ctx.Done():
 		}
 	}
 	if n.diskFull.Load() {
 		return nil, errors.New("this node's disk is full; free space, or use another node")
 	}
 	return nil, ErrNoLeader
+}
+
+// watchLeader returns the view, and whether another node leads and its link is up. The chan is closed
+// when either changes, or this node's broker begins to serve.
+func (n *Node) watchLeader() (v view, connected bool, changed <-chan struct{}) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l := n.links[n.view.leader]
+	return n.view, l != nil && l.up != nil, n.changed
 }
 
 func (n *Node) openTunnel(ctx context.Context, v view, p preamble) (net.Conn, error) {
@@ -297,7 +315,8 @@ func (n *Node) receiveClient(c halfCloser, from string) error {
 	v := n.currentView()
 	ctx, cancel := context.WithTimeout(v.ctx, leaderWait)
 	defer cancel()
-	for pause := time.Duration(0); v.leader == n.cfg.Name && sleep(ctx, pause); pause = leaderPoll {
+	for v.leader == n.cfg.Name && ctx.Err() == nil {
+		_, _, changed := n.watchLeader()
 		if clients := n.acceptor(); clients != nil {
 			if err := errors.Join(writeValue(c, struct{}{}), c.SetDeadline(time.Time{})); err != nil {
 				return err
@@ -305,6 +324,10 @@ func (n *Node) receiveClient(c halfCloser, from string) error {
 			stream, _ := c.(*forwarded.Stream)
 			clients.Accept(&forwarded.Conn{Conn: n.register(c, origin, from), Origin: origin, Stream: stream})
 			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
 		}
 	}
 	return ErrNotLeader

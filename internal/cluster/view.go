@@ -32,6 +32,13 @@ type view struct {
 func (n *Node) renewView() {
 	n.view.cancel()
 	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
+	n.announceChange()
+}
+
+// announceChange wakes the clients that wait for a leader. n.mu must be held.
+func (n *Node) announceChange() {
+	close(n.changed)
+	n.changed = make(chan struct{})
 }
 
 func (n *Node) currentView() view {
@@ -141,6 +148,7 @@ func (n *Node) report() report {
 	defer n.mu.Unlock()
 	n.clocks.describe(n.readClocks(), &r)
 	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
+	r.NeededTimeout = time.Duration(n.neededTimeout.Load())
 	r.Log, r.DiskFull, r.Throttling = n.view.log, n.diskFull.Load(), n.throttling()
 	r.CommitDelays, r.Diverged, r.Rival = n.view.commitDelays, n.view.diverged, n.view.rival
 	if n.damage != nil {
@@ -191,6 +199,7 @@ func (n *Node) Status() status.Cluster {
 		Leader: v.leader, Self: n.cfg.Name, ID: n.identity.Cluster, Version: n.latest.Version, Term: v.term,
 		Serving: leader.Serving && v.rival == "", LeaderChanges: v.leaderChanges, SnapshotsInstalled: v.installed,
 		CatchUpBytes: n.fetched.Load(), RepairedFiles: n.repaired.Load(), Forwarded: n.tunnels.Load(),
+		ElectionTimeoutMillis: n.electionTimeout().Milliseconds(),
 	}
 	for _, x := range n.knownMembers().Members {
 		r, up := reports[x.Name]
@@ -233,9 +242,14 @@ func (n *Node) Status() status.Cluster {
 }
 
 // watchdog disconnects the clients of a node whose Raft goroutine is stuck in disk I/O or waits for space.
-// That goroutine cannot notice that the other nodes have elected a new leader.
+// That goroutine cannot notice that the other nodes have elected a new leader. The watchdog does no I/O,
+// so the delay of its own timer shows whether the process is short of CPU time.
 func (n *Node) watchdog() {
-	for suspected := false; sleep(n.ctx, reportInterval); {
+	policy := timeoutPolicy{configured: n.cfg.ElectionTimeout, needed: n.cfg.ElectionTimeout}
+	for suspected, asleep := false, time.Now(); sleep(n.ctx, reportInterval); asleep = time.Now() {
+		needed := policy.update(time.Now(), time.Since(asleep)-reportInterval, n.deposed.Swap(false))
+		n.neededTimeout.Store(int64(needed))
+
 		// Two readings distinguish a stuck goroutine from a process that was suspended.
 		stuck := time.Since(n.started)-time.Duration(n.lastTick.Load()) > n.linkTimeout()
 		stalled := stuck && suspected

@@ -39,6 +39,8 @@ type Cluster struct {
 	CatchUpBytes       uint64 `json:"catch_up_bytes"` // copied from peers, for snapshots and repairs
 	RepairedFiles      uint64 `json:"repaired_files"`
 	Forwarded          int64  `json:"forwarded_connections"` // open tunnels to the leader
+	// ElectionTimeoutMillis exceeds the configured value while a node is short of CPU time.
+	ElectionTimeoutMillis int64 `json:"election_timeout"`
 }
 
 // Node is one member. The figures of an unreachable node are the last that it reported.
