@@ -18,6 +18,17 @@ const closePoll = 5 * time.Millisecond
 // InHandover reports whether cluster maintenance ends the connection. Any goroutine.
 func (c *Conn) InHandover() bool { return c.inHandover.Load() }
 
+// DelaysHandover reports whether Stop waits for the connection before another node can lead. Its
+// session then calls Close as soon as it has staged its last confirm. Any goroutine.
+func (c *Conn) DelaysHandover() bool {
+	if !c.InHandover() {
+		return false
+	}
+	c.b.connMu.Lock()
+	defer c.b.connMu.Unlock()
+	return c.b.closed
+}
+
 // BeginHandover refuses new connections and puts the open ones in handover. Stop must follow.
 func (b *Broker) BeginHandover() {
 	b.connMu.Lock()

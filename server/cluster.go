@@ -15,8 +15,8 @@ import (
 
 const (
 	clusterPoll = 250 * time.Millisecond
-	// Time for clients to receive their last confirms and the close reason. No leader serves during
-	// a handover, so it is short.
+	// Time for clients to receive their last confirms and the close reason. No leader serves until
+	// the confirms are sent, so it is short.
 	handoverGrace = time.Second
 	demotionGrace = 200 * time.Millisecond
 )
@@ -140,11 +140,15 @@ func (m *member) lead(t *cluster.Term) error {
 		grace = demotionGrace
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
-	defer cancel()
+	context.AfterFunc(ctx, cancel) // the clients' time outlasts this function
 	in.broker.Hurry()
 	in.broker.Stop(ctx, &broker.Error{Kind: broker.ConnectionForced, Text: "broker forced connection closure with reason 'cluster leader changed'"})
 	m.switchTo(m.standby)
-	in.clients.disconnect(ctx)
+	if ctx.Err() == nil {
+		in.clients.release(ctx)
+	} else { // some sessions still use the broker
+		in.clients.disconnect(ctx)
+	}
 	links.Wait()
 	t.HandoverState = in.broker.HandoverState()
 	return errors.Join(err, in.close())

@@ -100,6 +100,9 @@ func (d *Driver) Detach() {
 	d.SetDeadline(nil)
 	d.reading.Free()
 	d.proto.Left()
+	if d.registered != nil && d.registered.DelaysHandover() {
+		d.unregister()
+	}
 }
 
 // Detached reports whether Detach has been called.
