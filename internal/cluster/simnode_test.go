@@ -196,8 +196,8 @@ func (s *simulation) revive(n *simNode) {
 	case s.rng.IntN(3) == 0:
 		s.checkpoint(n)
 	case s.rng.IntN(3) == 0:
-		for _, peer := range s.nodes {
-			if n.core != nil && peer.working() && peer.core.lease != nil && s.connected(n, peer) {
+		for _, peer := range s.peers(n) {
+			if n.core != nil && peer.working() && peer.core.lease != nil {
 				s.survives(n, n.core.disk.discard(peer.core.state()))
 			}
 		}
