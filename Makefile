@@ -306,7 +306,7 @@ federate-million: test-binary rabbitmq
 
 .PHONY: link-outages
 link-outages: test-binary rabbitmq
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -parallel=4 -v -run='LinksSurviveOutages' -outage=100s -backlog=600
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -parallel=4 -v -run='LinksSurviveOutages' -outage=100s
 
 kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)

@@ -14,7 +14,7 @@ import (
 
 var (
 	outage  = flag.Duration("outage", 5*time.Second, "how long a destination fails in the outage tests")
-	backlog = flag.Int("backlog", 200, "messages behind each link in the outage tests")
+	backlog = flag.Int("backlog", 600, "messages behind each link in the outage tests")
 )
 
 const (
