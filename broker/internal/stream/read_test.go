@@ -23,9 +23,9 @@ func at(origin Origin, offset uint64) func(*rig) *Reader {
 	return func(l *rig) *Reader { return l.NewReader(Start{origin, offset}, func() {}) }
 }
 
-func (l *rig) sweep(times int) {
+func (r *rig) sweep(times int) {
 	for range times {
-		l.set.Sweep()
+		r.set.Sweep()
 	}
 }
 
