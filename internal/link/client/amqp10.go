@@ -13,8 +13,13 @@ import (
 )
 
 const (
-	// sessionWindow sets no limit, because link credit and the budget bound the input.
+	// sessionWindow sets no limit.
 	sessionWindow uint32 = math.MaxInt32
+	// A session window counts frames. A receiver asks for small ones, so that a window of the size of
+	// the budget also has room for the default prefetch count of small messages.
+	senderFrameMax, receiverFrameMax = 128 << 10, 8 << 10
+	// minWindowBytes is the smallest window of a receiver. It fits in the socket buffers.
+	minWindowBytes = 64 << 10
 	// durableTerminus makes a peer that creates a queue for an address create a durable one.
 	durableTerminus uint32 = 1
 	// stallTimeout is how long a sender may wait for credit before it counts as blocked.
@@ -52,7 +57,9 @@ type AMQP10 struct {
 	// Guarded by mu.
 	nextIncoming, nextOutgoing uint32 // transfer IDs
 	windowEnd                  uint32 // the first transfer ID that the peer does not accept
+	incomingEnd, renewAt       uint32 // the end of a receiver's window, and where the reader extends it
 	deliveryCount, creditEnd   uint32
+	incomingSize               int    // of the incomplete delivery
 	limit                      int64  // credit that a receiver may still grant; negative: any amount
 	completed                  uint32 // the ID of the first delivery that is not completely encoded
 
@@ -68,7 +75,11 @@ type AMQP10 struct {
 // OpenAMQP10 logs in over nc, which it owns from now on, and attaches a link. id.Name is also the
 // container ID and the link's name. wake must not block.
 func OpenAMQP10(ctx context.Context, nc net.Conn, uri *linkdef.URI, id Identity, t Terminus, wake func()) (*AMQP10, error) {
-	c := &AMQP10{receiver: t.Receiver, frameMax: uint32(max(uri.Number("max_frame_size", 128<<10), wire.MinMaxFrameSize))}
+	frameMax := senderFrameMax
+	if t.Receiver {
+		frameMax = receiverFrameMax
+	}
+	c := &AMQP10{receiver: t.Receiver, frameMax: uint32(max(uri.Number("max_frame_size", frameMax), wire.MinMaxFrameSize))}
 	err := c.init(nc, uri, wake)
 	if err != nil {
 		return nil, err
@@ -106,7 +117,7 @@ func (c *AMQP10) handshake(uri *linkdef.URI, id Identity, t Terminus) error {
 	}
 	c.keepAlive([]byte(wire.EmptyFrame), interval, 2*idle)
 
-	c.sendFrame(wire.FrameAMQP, wire.Composite(wire.DescBegin, nil, uint32(0), sessionWindow, wire.OutgoingWindow))
+	c.sendFrame(wire.FrameAMQP, wire.Composite(wire.DescBegin, nil, uint32(0), c.minWindow(), wire.OutgoingWindow))
 	_, err = c.readUntil(wire.DescBegin)
 	if err != nil {
 		return err
@@ -205,12 +216,36 @@ func (c *AMQP10) sendFrame(frameType byte, performative wire.Described) {
 // sendFlow writes the state of the session and the link. mu is held.
 func (c *AMQP10) sendFlow() {
 	flow := wire.Flow{
-		NextIncomingID: c.nextIncoming, IncomingWindow: sessionWindow, NextOutgoingID: c.nextOutgoing,
+		NextIncomingID: c.nextIncoming, IncomingWindow: c.extendWindow(), NextOutgoingID: c.nextOutgoing,
 		HasHandle: true, DeliveryCount: c.deliveryCount, Credit: uint32(max(0, int32(c.creditEnd-c.deliveryCount))),
 	}
 	out := c.output()
 	*out = flow.AppendFrame(*out, 0)
 	c.flush()
+}
+
+func (c *AMQP10) minWindow() uint32 {
+	if !c.receiver {
+		return sessionWindow
+	}
+	return max(1, minWindowBytes/c.frameMax)
+}
+
+// extendWindow returns how many more frames the peer may send. Credit counts messages, whose size can
+// grow at any time, so the window keeps the input within the budget. RabbitMQ would give up on a
+// connection that is not read, and can leave its deliveries with the dead session. mu is held.
+func (c *AMQP10) extendWindow() uint32 {
+	room := maxHeld - c.held
+	if c.creditEnd != c.deliveryCount { // otherwise no delivery can follow the incomplete one
+		room -= c.incomingSize
+	}
+	window := max(c.minWindow(), uint32(max(0, room))/c.frameMax)
+	if left := int32(c.incomingEnd - c.nextIncoming); left > int32(window) {
+		window = uint32(left) // those frames may be under way
+	}
+	c.incomingEnd = c.nextIncoming + window
+	c.renewAt = c.nextIncoming + (window+1)/2
+	return window
 }
 
 // Ack accepts the oldest unsettled deliveries, which are given in order, and frees them.
@@ -244,8 +279,8 @@ func (c *AMQP10) settle(deliveries []*Message, state wire.Value) {
 	out := c.output()
 	*out = d.AppendFrame(*out, 0)
 	c.granted -= len(deliveries)
-	c.grant()
 	c.release(deliveries)
+	c.grant()
 }
 
 // Publish queues a message until Flush. The connection uses m until m.Done is set.

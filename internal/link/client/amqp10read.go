@@ -68,6 +68,7 @@ func (c *AMQP10) handle(d wire.Descriptor, f wire.Fields, payload []byte) (err e
 		f.Skip(1) // remote-channel
 		c.mu.Lock()
 		c.nextIncoming = f.Uint(0)
+		c.incomingEnd = c.nextIncoming
 		c.windowEnd = min(f.Uint(0), sessionWindow)
 		c.mu.Unlock()
 	case wire.DescFlow:
@@ -139,9 +140,15 @@ func (c *AMQP10) handleTransfer(f *wire.Fields, payload []byte) error {
 		c.deliveryCount++
 	}
 	overrun := int32(c.creditEnd-c.deliveryCount) < 0
+	c.incomingSize += len(payload)
 	if t.Aborted {
 		c.creditEnd++
+	}
+	if t.Aborted || int32(c.nextIncoming-c.renewAt) >= 0 {
 		c.sendFlow()
+	}
+	if t.Aborted || !t.More {
+		c.incomingSize = 0
 	}
 	c.mu.Unlock()
 	if overrun {

@@ -118,6 +118,31 @@ func TestConsumersShareABudget(t *testing.T) {
 	})
 }
 
+func TestSessionWindowKeepsTheInputWithinTheBudget(t *testing.T) {
+	for _, framesPerMessage := range []int{1, 8, 900} {
+		c := play10(nil, true)
+		c.frameMax, c.creditEnd = receiverFrameMax, 1<<20
+		c.extendWindow()
+		payload := make([]byte, receiverFrameMax-64)
+		for frame := 1; !c.full(); frame++ {
+			if c.nextIncoming == c.incomingEnd {
+				t.Fatalf("the window is closed with %d bytes held", c.held)
+			}
+			more := frame%framesPerMessage != 0
+			transfer := wire.Composite(wire.DescTransfer, uint32(0), uint32(frame), nil, nil, nil, more)
+			fields := wire.Value(wire.Append(nil, transfer)).Fields()
+			if err := c.handleTransfer(&fields, payload); err != nil {
+				t.Fatal(err)
+			}
+		}
+		// A buffer can be a quarter larger than its message.
+		if unread := int(c.incomingEnd-c.nextIncoming) * receiverFrameMax; unread > maxHeld/4 {
+			t.Errorf("with messages of %d frames, the peer may send %d bytes beyond the budget", framesPerMessage, unread)
+		}
+		c.Release(c.inbox.All())
+	}
+}
+
 func TestOversizedDeliveriesAreSkipped(t *testing.T) {
 	large := make([]byte, maxHeld+1)
 	stream := appendContent(nil, new(amqp.BasicDeliver), large, 4096)
