@@ -42,9 +42,11 @@ func (c *Content) lastIndex() uint64 { return c.base.Index + uint64(len(c.Entrie
 
 // add applies an entry record, which replaces all entries from its index on.
 func (c *Content) add(e *pb.Entry) error {
+	// An entry of an older term cannot follow the base, and neither can its successors.
+	followsDropped := e.GetIndex() > c.lastIndex()+1 && e.GetIndex() <= c.last+1
 	c.last = e.GetIndex()
-	if e.GetIndex() <= c.base.Index || e.GetTerm() < c.base.Term {
-		c.Entries = nil // an entry of an older term cannot follow the base
+	if e.GetIndex() <= c.base.Index || e.GetTerm() < c.base.Term || followsDropped {
+		c.Entries = nil
 		return nil
 	}
 	if e.GetIndex() > c.lastIndex()+1 {

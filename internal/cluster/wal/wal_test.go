@@ -77,6 +77,19 @@ func TestOverwrittenEntriesAreForgotten(t *testing.T) {
 	}
 }
 
+// A leader of a later term can restore the entries that another leader has replaced.
+func TestOverwrittenEntriesOfALaterTermAreNoDamage(t *testing.T) {
+	l, mem := newLog(t)
+	noError(t, l.Save(hardState(4), []*pb.Entry{entry(2, 2), entry(2, 3), entry(4, 4)}))
+	noError(t, l.Save(hardState(5), []*pb.Entry{entry(3, 2), entry(5, 3)}))
+	noError(t, l.Close())
+	c, err := Read(options(mem), Base{Index: 2, Term: 3})
+	noError(t, err)
+	if len(c.Entries) != 1 || c.Entries[0].GetTerm() != 5 {
+		t.Errorf("read the entries %v", c.Entries)
+	}
+}
+
 func TestReleaseKeepsTheTailAndTheVote(t *testing.T) {
 	l, mem := newLog(t)
 	save(t, l, 1, 1, 60)
