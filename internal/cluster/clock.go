@@ -76,11 +76,10 @@ func (k *clocks) compare(now reading, self string, m membership) {
 	}
 	for _, candidate := range origins {
 		near := slices.DeleteFunc(slices.Clone(origins), func(o origin) bool { return (o - candidate).Abs() > status.MaxClockOffset })
-		// Peers of older releases report no time. This node's clock then has nothing against it.
-		if len(near) > voters/2 || len(near) == len(origins) {
+		if len(near) > voters/2 {
 			slices.Sort(near)
 			k.agreed.Store(int64(near[(len(near)-1)/2]))
-			k.proven = k.proven || len(near) > max(1, voters/2)
+			k.proven = k.proven || len(near) > 1
 			return
 		}
 	}

@@ -72,3 +72,14 @@ func TestDelayedReportDoesNotChangeTheTime(t *testing.T) {
 		}
 	}
 }
+
+func TestOwnClockDoesNotOverruleAProvenTime(t *testing.T) {
+	m := membership{Members: []member{{Name: "a", Voter: true}, {Name: "b", Voter: true}, {Name: "c", Voter: true}}}
+	now := reading{wall: simEpoch + time.Hour}
+	k := newClocks(now)
+	k.observe(now, report{Name: "learner", Time: simEpoch.Milliseconds(), ClockProven: true})
+	k.compare(now, "a", m)
+	if offset := k.offset(now); offset != time.Hour {
+		t.Errorf("the offset is %v", offset)
+	}
+}
