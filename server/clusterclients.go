@@ -107,6 +107,11 @@ func (s *clientSet) each(f func(*loop.Conn)) {
 // disconnect closes all connections and waits for their sessions. Output is flushed until ctx ends.
 func (s *clientSet) disconnect(ctx context.Context) {
 	s.each((*loop.Conn).CloseAfterFlush)
+	s.awaitClosed(ctx)
+}
+
+// awaitClosed waits for all sessions, and aborts those that outlast ctx.
+func (s *clientSet) awaitClosed(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() { s.each(func(c *loop.Conn) { c.Abort(loop.ErrServerClosed) }) })()
 	s.active.Wait()
 }

@@ -18,7 +18,7 @@ const (
 //
 // It waits only while their output drains, because tunnels end with this node's leadership.
 func (s *clientSet) release(ctx context.Context) {
-	context.AfterFunc(ctx, func() { s.each(func(c *loop.Conn) { c.Abort(loop.ErrServerClosed) }) })
+	go s.awaitClosed(ctx)
 	ticker := time.NewTicker(flushPoll)
 	defer ticker.Stop()
 	for fewest, progress := -1, time.Now(); time.Since(progress) < flushPatience && ctx.Err() == nil; {
