@@ -19,6 +19,7 @@ func (n *node) startFromFiles(args ...string) {
 	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	noError(n.c.t, err)
 	defer log.Close()
+	n.logStart = len(n.output())
 	cmd, exited := exec.Command(brokertest.Binary(n.c.t), args...), make(chan struct{})
 	cmd.Args[0], cmd.Dir = "rabbitmq-server", n.data
 	cmd.Env = []string{"SYS_PREFIX=" + n.data, "HOME=" + n.data, "FIREMQ_FIRE=off"} // port 5673 may be taken

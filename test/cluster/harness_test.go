@@ -57,6 +57,7 @@ type node struct {
 	prefix           []string // runs a command in the node's network namespace
 	cmd              *exec.Cmd
 	exited           chan struct{}
+	logStart         int // where the output of the latest process begins
 }
 
 // newCluster prepares three nodes without starting them.
@@ -134,6 +135,7 @@ func (n *node) start(flags ...string) {
 	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	noError(n.c.t, err)
 	defer log.Close()
+	n.logStart = len(n.output())
 	cmd, exited := n.command(slices.Concat([]string{
 		cmp.Or(n.binary, brokertest.Binary(n.c.t)), "--node-name", n.name, "--data", n.data, "--log-level=info,amqp=error",
 		"--cluster-listen", n.address(n.peer), "--cluster-peers", n.c.peerList(),
@@ -181,9 +183,10 @@ func (n *node) output() string {
 	return string(b)
 }
 
+// logs waits for a text from the node's latest process.
 func (n *node) logs(text string) {
 	n.c.t.Helper()
-	n.c.await(n.name+" logs "+text, func() bool { return strings.Contains(n.output(), text) })
+	n.c.await(n.name+" logs "+text, func() bool { return strings.Contains(n.output()[n.logStart:], text) })
 }
 
 func (c *cluster) await(what string, done func() bool) {
