@@ -52,7 +52,8 @@ func delayedMessage(s *scene) {
 	s.equal("x-delay of a message that is not delayed", s.next(sub, "first").Headers["x-delay"], -5)
 	s.equal("x-delay", s.next(sub, "second").Headers["x-delay"], -100)
 	third := s.next(sub, "third")
-	if took := time.Since(begin); took < 2*time.Second {
+	// A delay counts from the start of the millisecond in which the message arrives.
+	if took := time.Since(begin); took <= 2*time.Second-time.Millisecond {
 		s.failf("a message with a delay of 2 s came after %s", took)
 	}
 	s.equal("x-delay", third.Headers["x-delay"], -2000)
