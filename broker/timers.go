@@ -21,6 +21,7 @@ type timers struct {
 	mu         sync.Mutex // a leaf
 	wall, mono timerHeap  // guarded by mu
 	items      map[timerKey]*timerItem
+	lastLook   int64 // the wall time that untilNext last saw
 
 	vacantExchanges map[vacantExchange]int64 // monotonic deadlines; guarded by Broker.topo
 }
@@ -132,28 +133,32 @@ func (t *timers) next(now, mono int64) (h *timerHeap, left int64) {
 	return h, left
 }
 
+// untilNext returns how long run may sleep.
+func (t *timers) untilNext() time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.items) == 0 {
+		return time.Hour
+	}
+	now, mono := t.b.clocks()
+	if t.lastLook-now > timerLook.Milliseconds() {
+		// Overdue work is set for the time at which it was found. After a step back, each queue
+		// therefore sets its timer again. A common upper bound keeps the heap's order.
+		for _, it := range t.wall {
+			it.at = min(it.at, now)
+		}
+	}
+	t.lastLook = now
+	_, left := t.next(now, mono)
+	return time.Duration(min(left, timerLook.Milliseconds())) * time.Millisecond
+}
+
 func (t *timers) run() {
 	defer close(t.over)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	var previous int64
 	for {
-		wait := time.Hour
-		t.mu.Lock()
-		now, mono := t.b.clocks()
-		if previous-now > timerLook.Milliseconds() {
-			// Overdue work is set for the time at which it was found. After a step back, each queue
-			// therefore sets its timer again. A common upper bound keeps the heap's order.
-			for _, it := range t.wall {
-				it.at = min(it.at, now)
-			}
-		}
-		previous = now
-		if h, left := t.next(now, mono); h != nil {
-			wait = time.Duration(min(left, timerLook.Milliseconds())) * time.Millisecond
-		}
-		t.mu.Unlock()
-		if wait > 0 {
+		if wait := t.untilNext(); wait > 0 {
 			timer.Reset(wait)
 			select {
 			case <-t.quit:
