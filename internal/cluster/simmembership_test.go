@@ -161,6 +161,7 @@ func (s *simulation) join(n *simNode) {
 // review takes the step of Node.reviewClaims.
 func (s *simulation) review(n *simNode) {
 	c := n.core
+	n.reviewedClaim = n.heardClaim
 	c.fence(n.claims.rival(n.cluster, c.applied.Membership) != "", n.ticks >= simClaimWindow, s.reachable(n))
 	if c.lease != nil && n.cluster != simCluster {
 		s.checkUnclaimed(n, "serves")

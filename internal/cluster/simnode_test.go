@@ -45,22 +45,23 @@ type simNode struct {
 
 // simProcess is lost when a node stops.
 type simProcess struct {
-	running    bool
-	process    string
-	started    time.Duration
-	ticks      int
-	clocks     *clocks
-	claims     claims
-	heardClaim bool          // a member has connected to this node
-	wasCutOff  bool          // from all members, at some tick
-	core       *core         // nil while an empty or damaged node waits to be admitted
-	stalled    bool          // by a full disk
-	onOutcome  func(outcome) // of the newest lease's proposals; may be nil
-	checked    uint64        // index up to which the history has seen this node
-	checkpoint *state        // begun but not written
-	leases     []*lease
-	proposals  []proposal
-	pins       map[uint64]func() // by snapshot receiver
+	running       bool
+	process       string
+	started       time.Duration
+	ticks         int
+	clocks        *clocks
+	claims        claims
+	heardClaim    bool          // a member has connected to this node
+	reviewedClaim bool          // a claim takes effect at the next tick
+	wasCutOff     bool          // from all members, at some tick
+	core          *core         // nil while an empty or damaged node waits to be admitted
+	stalled       bool          // by a full disk
+	onOutcome     func(outcome) // of the newest lease's proposals; may be nil
+	checked       uint64        // index up to which the history has seen this node
+	checkpoint    *state        // begun but not written
+	leases        []*lease
+	proposals     []proposal
+	pins          map[uint64]func() // by snapshot receiver
 }
 
 func (n *simNode) working() bool { return n.core != nil && !n.stalled }
@@ -260,6 +261,9 @@ func (s *simulation) process(n *simNode) {
 	}
 	if l := c.acquire(); l != nil {
 		s.events["lease"]++
+		if n.cluster != simCluster && n.reviewedClaim {
+			s.checkUnclaimed(n, "serves")
+		}
 		n.leases = append(n.leases, l)
 		n.limit.Store(newCapacity(c.applied.Membership, s.reachable(n), simUnit))
 	}
