@@ -81,7 +81,16 @@ The nodes ignore the configuration file and FIREMQ_* variables. Flags after -- g
 func (l *localCluster) run(ctx context.Context, extraArgs []string) (err error) {
 	signaled, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	if err := l.choosePorts(); err != nil {
+	list := []int{5672, 5673, 15672, 25672, 5682, 5683, 15682, 25682, 5692, 5693, 15692, 25692}
+	if l.randomPorts {
+		var release func()
+		list, release, err = ports.Reserve(len(list))
+		defer release()
+		if err != nil {
+			return err
+		}
+	}
+	if err := l.assignPorts(list); err != nil {
 		return err
 	}
 	if l.dir == "" {
@@ -115,13 +124,7 @@ func (l *localCluster) run(ctx context.Context, extraArgs []string) (err error) 
 	return context.Cause(ctx)
 }
 
-func (l *localCluster) choosePorts() (err error) {
-	list := []int{5672, 5673, 15672, 25672, 5682, 5683, 15682, 25682, 5692, 5693, 15692, 25692}
-	if l.randomPorts {
-		if list, err = ports.Free(len(list)); err != nil {
-			return err
-		}
-	}
+func (l *localCluster) assignPorts(list []int) error {
 	var addresses []string
 	for _, port := range list {
 		probe, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))

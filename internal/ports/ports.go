@@ -3,6 +3,7 @@ package ports
 
 import (
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"strconv"
@@ -14,22 +15,53 @@ const first, count = 20000, 5000
 
 // Free gives n ports of the loopback address that were free a moment ago, all different.
 func Free(n int) (list []int, err error) {
+	list, release, err := Reserve(n)
+	release()
+	return list, err
+}
+
+// Reserve is Free, and keeps Free and Reserve of every process from returning the same ports until
+// release is called. A port is otherwise unprotected while its program starts or restarts. The
+// reservation is the UDP port of the same number. release is never nil.
+func Reserve(n int) (list []int, release func(), err error) {
+	var held []io.Closer
+	release = func() {
+		for _, c := range held {
+			c.Close()
+		}
+	}
 	for range 100 * n {
 		port, e := candidate()
 		if e != nil {
-			return nil, fmt.Errorf("find a free port: %w", e)
+			return nil, release, fmt.Errorf("find a free port: %w", e)
 		}
-		l, e := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+		reservation, e := reserve(port)
 		if e != nil {
 			err = e
 			continue
 		}
-		defer l.Close() // no port comes twice
-		if list = append(list, port); len(list) == n {
-			return list, nil
+		held = append(held, reservation)
+		list = append(list, port)
+		if len(list) == n {
+			return list, release, nil
 		}
 	}
-	return nil, fmt.Errorf("find a free port: %w", err)
+	return nil, release, fmt.Errorf("find a free port: %w", err)
+}
+
+func reserve(port int) (io.Closer, error) {
+	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+	reservation, err := net.ListenPacket("udp", address)
+	if err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		reservation.Close()
+		return nil, err
+	}
+	l.Close()
+	return reservation, nil
 }
 
 // candidate returns the next port to try.
