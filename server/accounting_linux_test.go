@@ -421,9 +421,14 @@ func TestMemoryIsAccounted(t *testing.T) {
 				if err := ch.Publish("", "q", false, false, amqp.Publishing{Headers: amqp.Table{"x-deduplication-header": int64(i)}}); err != nil {
 					b.t.Fatal(err)
 				}
-			}
-			if n, err := ch.QueuePurge("q", false); err != nil || n != 250_000 {
-				b.t.Fatalf("%d messages are purged: %v", n, err)
+				// The runtime keeps the bookkeeping of its largest heap, so a long backlog would be measured too.
+				const batch = 5000
+				if (i+1)%batch != 0 {
+					continue
+				}
+				if n, err := ch.QueuePurge("q", false); err != nil || n != batch {
+					b.t.Fatalf("%d messages are purged: %v", n, err)
+				}
 			}
 		}, nil},
 	} {
