@@ -47,7 +47,7 @@ type BackendClient struct {
 }
 
 const (
-	defaultBackendTimeout     = 8 * time.Second // below the handshake timeout, so that clients get a refusal
+	defaultBackendTimeout     = 8 * time.Second // below the usual timeout of clients, so that they get a refusal
 	defaultBackendConnections = 64
 	defaultLDAPIdleTimeout    = 5 * time.Minute
 )

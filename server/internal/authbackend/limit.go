@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,11 +37,17 @@ type Limited struct {
 	failures atomic.Uint64
 	closed   context.Context
 	close    context.CancelFunc
+
+	mu        sync.Mutex
+	responses uint64        // calls that ended before their timeout; guarded by mu
+	hung      chan struct{} // closed while the backend does not respond; guarded by mu
 }
 
-// Limit allows b that many concurrent calls. timeout includes the wait for a free slot.
+// Limit allows b that many concurrent calls. timeout does not include the wait for a free slot:
+// under overload, every call would start with too little time to finish. Waiting calls fail when
+// the backend has not responded to any call for a whole timeout.
 func Limit(b Backend, name string, calls int, timeout time.Duration, log *slog.Logger) *Limited {
-	l := &Limited{backend: b, name: name, timeout: timeout, log: log, slots: make(chan struct{}, calls)}
+	l := &Limited{backend: b, name: name, timeout: timeout, log: log, slots: make(chan struct{}, calls), hung: make(chan struct{})}
 	l.closed, l.close = context.WithCancel(context.Background())
 	return l
 }
@@ -50,6 +57,9 @@ func (l *Limited) Close() {
 	l.close()
 	l.backend.Close()
 }
+
+// Connections returns the limit of concurrent calls.
+func (l *Limited) Connections() int { return cap(l.slots) }
 
 // Failing reports whether the last call failed. A refusal is no failure.
 func (l *Limited) Failing() bool { return l.failing.Load() }
@@ -116,20 +126,79 @@ func (l *Limited) call(ctx context.Context, f func(context.Context) error) error
 	if l.waiting.Add(1) > maxWaiting {
 		return fmt.Errorf("%d requests are waiting already", maxWaiting)
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.timeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.closed, cancel)()
-	select {
-	case l.slots <- struct{}{}:
-		defer func() { <-l.slots }()
-	case <-ctx.Done():
-		return fmt.Errorf("all %d connections were busy: %w", cap(l.slots), ctx.Err())
+	err := l.takeSlot(ctx)
+	if err != nil {
+		return fmt.Errorf("all %d connections were busy: %w", cap(l.slots), err)
 	}
-	err := f(ctx)
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	defer func() { <-l.slots }()
+	deadline := time.Now().Add(l.timeout)
+	timed, stop := context.WithDeadline(ctx, deadline)
+	defer stop()
+	responses, _ := l.progress()
+	err = f(timed)
+	switch {
+	case ctx.Err() != nil: // says nothing about the backend
+	case err != nil && !time.Now().Before(deadline):
+		l.noteTimeout(responses)
 		return fmt.Errorf("no response within %s: %w", l.timeout, err)
+	default:
+		l.noteResponse()
 	}
 	return err
+}
+
+// takeSlot prefers a free slot even if the backend hangs, so that its recovery is noticed.
+func (l *Limited) takeSlot(ctx context.Context) error {
+	select {
+	case l.slots <- struct{}{}:
+		return nil
+	default:
+	}
+	_, hung := l.progress()
+	select {
+	case l.slots <- struct{}{}:
+		return nil
+	case <-hung:
+		return fmt.Errorf("no response within %s", l.timeout)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (l *Limited) progress() (responses uint64, hung <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.responses, l.hung
+}
+
+// noteTimeout fails the waiting calls if the number of responses is still the given one.
+func (l *Limited) noteTimeout(responses uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.responses == responses && !isClosed(l.hung) {
+		close(l.hung)
+	}
+}
+
+func (l *Limited) noteResponse() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.responses++
+	if isClosed(l.hung) {
+		l.hung = make(chan struct{})
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }
 
 func clip(s string) string { return s[:min(len(s), loggedText)] }
