@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/pool"
 )
@@ -64,6 +65,13 @@ type Conn struct {
 	local, remote net.Addr  // immutable
 	session       Session   // written by open, then immutable; nil when refused
 	index         int       // in srv.conns, -1 when not in it; guarded by srv.mu
+
+	ticket atomic.Pointer[admission.Ticket] // nil after EndAdmission
+
+	// Written before the session exists, then immutable.
+	handshakeCost time.Duration // see Options.ShortLived
+	openedAt      int64         // monotonic.Nanos
+	socketless    bool          // it has no descriptor of its own
 
 	// Owned by the reader.
 	carry  *pool.Buf     // received bytes that the session left; nil when there are none
@@ -418,6 +426,7 @@ func (c *Conn) finish(err error) {
 	if c.session != nil {
 		c.close(err)
 	}
+	c.depart()
 	c.srv.release(c)
 }
 

@@ -34,7 +34,7 @@ type eventLoop struct {
 	tasks    runQueue
 
 	// Owned by the loop's goroutine.
-	bulk      admission
+	bulk      bulkQueue
 	coalescer coalescer
 	idler     idler
 	spare     *coroutine // for the next turn that may wait; nil if there is none
@@ -89,7 +89,7 @@ func (l *eventLoop) post(f func()) {
 func (l *eventLoop) OnOpen(gc gnet.Conn) ([]byte, gnet.Action) {
 	switch t := gc.Context().(type) {
 	case *runQueue:
-		l.gnet, l.bulk = gc.EventLoop(), newAdmission(gc.EventLoop())
+		l.gnet, l.bulk = gc.EventLoop(), newBulkQueue(gc.EventLoop())
 	case *coalescer:
 		t.err = t.open(l, gc.Fd())
 		l.idler = newIdler(l)

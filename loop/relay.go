@@ -27,14 +27,19 @@ type Route func(ctx context.Context) (upstream net.Conn, local Handler, err erro
 func Relay(c *Conn, route Route) Session {
 	r := &relay{conn: c, drained: make(chan struct{}, 1)}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
+	c.Ticket().Busy() // a client that waits for a leader is not slow
 	c.srv.readers.Go(func() {
 		switch upstream, local, err := route(r.ctx); {
 		case err != nil:
-			c.srv.logAccept("cannot forward client", "peer", c.RemoteAddr(), "error", err)
+			if r.ctx.Err() == nil {
+				c.srv.gate.Refuse(c.remote, "cannot forward client", "error", err)
+			}
 			c.Abort(err)
 		case local != nil:
 			c.Do(func() { r.serveLocally(local) })
 		default:
+			// The destination has a ticket of its own.
+			c.EndAdmission()
 			c.srv.readers.Go(func() { r.forward(upstream) }) // without the stack that routing has grown
 		}
 	})
@@ -114,8 +119,10 @@ func (r *relay) OnClose(err error) {
 
 // serveLocally runs on the connection's reader.
 func (r *relay) serveLocally(h Handler) {
+	defer r.conn.Ticket().Idle()
 	s := h(r.conn)
 	if s == nil {
+		r.conn.srv.gate.Refuse(r.conn.remote, causeNotServing)
 		r.conn.Abort(nil)
 		return
 	}

@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/internal/procs"
 )
@@ -28,8 +30,8 @@ type Options struct {
 	Coalescing time.Duration
 	// MaxConns bounds the connections; one more is closed at once and counted. Default: no bound.
 	MaxConns int
-	// MaxSockets bounds connections and TLS handshakes together. Further TCP clients wait, and
-	// WebSocket upgrades get 503. Default: no bound.
+	// MaxSockets bounds the descriptors of connections and handshakes together. Further TCP clients
+	// wait, and WebSocket upgrades get 503. Default: no bound.
 	MaxSockets int
 	// High and Low are the marks of a connection's backlog in bytes: from High on it is not
 	// Writable, and below Low it is told OnDrained. Default 1 MiB and half of High. They bound
@@ -50,6 +52,12 @@ type Options struct {
 	// Handshake is called with the time that TLS handshakes took of a processor, 0 for none, and says how long a
 	// TLS listener rests before it takes the next connection; nil: not at all. Any goroutine.
 	Handshake func(took time.Duration) time.Duration
+	// ShortLived, if set, limits Handshake to the handshakes that fail or whose connection ends within
+	// this time. Clients that reconnect all the time are then throttled, but not those that stay.
+	ShortLived time.Duration
+	// Admission paces new connections, whose sessions must call Conn.EndAdmission at the login.
+	// Default: only TLS handshakes and PROXY headers are paced.
+	Admission *admission.Gate
 	// Goroutines makes TCP and TLS use a goroutine for each connection where event loops would do.
 	Goroutines bool
 	// Log gets what operators must know; default slog.Default.
@@ -64,8 +72,9 @@ const logPause = 10 * time.Second
 
 // Server owns listeners, connections and the goroutines that serve them.
 type Server struct {
-	opt      Options // immutable; maxConns is what counts of MaxConns
-	engine   engine  // immutable; nil: goroutines alone
+	opt      Options         // immutable; maxConns is what counts of MaxConns
+	engine   engine          // immutable; nil: goroutines alone
+	gate     *admission.Gate // immutable
 	rejected atomic.Uint64
 
 	loops   []meter  // a meter for each event loop
@@ -76,17 +85,18 @@ type Server struct {
 	maxConns   int // Options.MaxConns, as it is now
 	listeners  []net.Listener
 	noListen   bool
-	handshakes []net.Conn    // sockets whose TLS handshake goes on, the oldest first
-	conns      []*Conn       // open ones, in no order
-	live       int           // all, also those being opened
-	past       octets        // of connections that have ended
-	empty      chan struct{} // closed when live falls to 0; nil when nobody waits
-	logged     time.Time     // when an accept problem was last logged
+	handshakes map[net.Conn]struct{} // sockets in their PROXY header or TLS handshake
+	conns      []*Conn               // open ones, in no order
+	live       int                   // all, also those being opened
+	socketless int                   // of live, those without a descriptor
+	reserved   int                   // see ReserveSocket
+	past       octets                // of connections that have ended
+	empty      chan struct{}         // closed when live falls to 0; nil when nobody waits
+	logged     time.Time             // when an accept problem was last logged
 
 	acceptors sync.WaitGroup // and handshakes
 	accepting chan struct{}  // closed by CloseListeners
 	upgrading chan struct{}  // has an element while a WebSocket waits to be taken
-	computing chan struct{}  // has an element for each TLS handshake that computes; as many as processors
 	slowTurns chan struct{}  // limits concurrent turns of slow goroutine connections to Options.Loops
 	readers   sync.WaitGroup // goroutines of goroutine connections
 	ticker    sync.WaitGroup
@@ -122,8 +132,10 @@ func New(opt Options) (*Server, error) {
 	if opt.Low > opt.High {
 		return nil, fmt.Errorf("loop: low-water mark %d is above the high-water mark %d", opt.Low, opt.High)
 	}
-	s := &Server{opt: opt, maxConns: opt.MaxConns, loops: make([]meter, opt.Loops), accepting: make(chan struct{}), upgrading: make(chan struct{}, 1), computing: make(chan struct{}, procs.Cores()), stopTick: make(chan struct{})}
+	s := &Server{opt: opt, maxConns: opt.MaxConns, loops: make([]meter, opt.Loops), accepting: make(chan struct{}), upgrading: make(chan struct{}, 1), stopTick: make(chan struct{})}
 	s.slowTurns = make(chan struct{}, opt.Loops)
+	s.handshakes = map[net.Conn]struct{}{}
+	s.gate = cmp.Or(opt.Admission, admission.New(admission.Options{Log: opt.Log}))
 	if !opt.Goroutines {
 		var err error
 		if s.engine, err = newEngine(s); err != nil {
@@ -162,8 +174,8 @@ func (s *Server) listen(network, addr string, config *tls.Config, h Handler) (ne
 	return s.Serve(ln, config, h)
 }
 
-// startAccepting passes connections to serve; rested says how long to pause after each.
-func (s *Server) startAccepting(ln net.Listener, serve func(net.Conn) error, rested func() time.Duration) (net.Addr, error) {
+// startAccepting serves the clients of ln, inside TLS if config is not nil.
+func (s *Server) startAccepting(ln net.Listener, config *tls.Config, h Handler) (net.Addr, error) {
 	s.mu.Lock()
 	if s.noListen {
 		s.mu.Unlock()
@@ -171,28 +183,27 @@ func (s *Server) startAccepting(ln net.Listener, serve func(net.Conn) error, res
 		return nil, fmt.Errorf("listen on %s: %w", ln.Addr(), ErrServerClosed)
 	}
 	s.listeners = append(s.listeners, ln)
-	s.acceptors.Go(func() { s.accept(ln, serve, rested) })
+	s.acceptors.Go(func() { s.accept(ln, config, h) })
 	s.mu.Unlock()
 	return ln.Addr(), nil
 }
 
-func (s *Server) accept(ln net.Listener, serve func(net.Conn) error, rested func() time.Duration) {
+func (s *Server) accept(ln net.Listener, config *tls.Config, h Handler) {
 	for {
 		nc, err := ln.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err == nil {
-			if !s.awaitSocket(ln, nc) {
-				nc.Close()
-				return
-			}
-			err = serve(nc)
+			err = s.admit(ln, nc, config, h)
 		}
 		rest := acceptPause
 		if err != nil {
 			s.logAccept("cannot accept connection; retrying", "listener", ln.Addr(), "err", err)
-		} else if rest = rested(); rest <= 0 {
+		} else {
+			rest = s.rest(config != nil)
+		}
+		if rest <= 0 {
 			continue
 		}
 		select {
@@ -203,16 +214,21 @@ func (s *Server) accept(ln net.Listener, serve func(net.Conn) error, rested func
 	}
 }
 
+// rest returns how long a listener pauses after a connection.
+func (s *Server) rest(secure bool) time.Duration {
+	if secure {
+		return max(s.admitted(), s.shook(0))
+	}
+	return s.admitted()
+}
+
 // serve makes nc a connection, or closes it.
 func (s *Server) serve(nc net.Conn, h Handler) error {
-	s.mu.Lock()
-	if s.full() {
-		s.mu.Unlock()
-		s.refuse(nc)
+	if !s.admitReader(nc.RemoteAddr(), countedSocket) {
+		nc.Close()
 		return nil
 	}
-	s.live++
-	s.mu.Unlock()
+	defer s.readers.Done()
 	if !s.suitsEngine(nc) {
 		s.serveGo(nc, h)
 		return nil
@@ -222,38 +238,6 @@ func (s *Server) serve(nc net.Conn, h Handler) error {
 
 func (s *Server) suitsEngine(nc net.Conn) bool {
 	return s.engine != nil && !zoned(nc.LocalAddr()) && !zoned(nc.RemoteAddr())
-}
-
-// full says that there are as many connections as may be. mu held.
-func (s *Server) full() bool { return s.maxConns > 0 && s.live >= s.maxConns }
-
-// refuse closes a connection beyond the bound.
-func (s *Server) refuse(nc net.Conn) {
-	s.rejected.Add(1)
-	nc.Close()
-	s.logAccept("connection refused: connection limit reached", "remote", nc.RemoteAddr())
-}
-
-// admitReader counts a connection that no listener of ours accepted, and the goroutine that reads
-// it; false: there are too many, or no more are taken.
-func (s *Server) admitReader() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	// Each listener can pass awaitSocket at the same moment; only WebSockets exceed that margin.
-	if s.noListen || s.full() || s.outOfSockets(len(s.listeners)) {
-		s.rejected.Add(1)
-		return false
-	}
-	s.live++
-	s.readers.Add(1) // before noListen, and so before Shutdown waits for them
-	return true
-}
-
-// closedOrFull says that admitReader would refuse now.
-func (s *Server) closedOrFull() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.noListen || s.full() || s.outOfSockets(0)
 }
 
 // zoned addresses are kept from gnet: it puts the memory of the zone's name, which package net
@@ -302,6 +286,9 @@ func (s *Server) release(c *Conn) {
 		s.past.received += last.received
 		s.past.sent += last.sent
 		s.past.writes += last.writes
+	}
+	if c != nil && c.socketless {
+		s.socketless--
 	}
 	s.live--
 	if s.live == 0 && s.empty != nil {
@@ -369,7 +356,7 @@ func (s *Server) tick() {
 // goroutine, but not a Handler.
 func (s *Server) CloseListeners() {
 	s.mu.Lock()
-	listeners, handshakes := s.listeners, slices.Clone(s.handshakes)
+	listeners, handshakes := s.listeners, slices.Collect(maps.Keys(s.handshakes))
 	s.listeners = nil
 	if !s.noListen {
 		s.noListen = true

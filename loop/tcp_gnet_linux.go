@@ -43,7 +43,7 @@ type gnetTCP struct {
 	mayWait   bool          // see AllowWait
 	turn      *coroutine    // of the turn that runs or waits; nil between turns
 
-	lastBulkRead uint64 // admission.bulkReads at its last one; owned by the reader
+	lastBulkRead uint64 // bulkQueue.bulkReads at its last one; owned by the reader
 
 	wmu sync.Mutex // over each system call of the sending side
 	// Guarded by wmu.

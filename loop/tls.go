@@ -4,21 +4,16 @@ import (
 	"cmp"
 	"crypto/tls"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/pool"
 )
 
-const (
-	// handshakeTimeout is how long a client may take for the TLS handshake; it is cut off then.
-	handshakeTimeout = 10 * time.Second
-	// maxHandshakes bounds the handshakes that go on. One more cuts the oldest off: honest clients
-	// need milliseconds, so that those that stall are the oldest ones and keep nobody out.
-	maxHandshakes = 256
-)
+// handshakeTimeout is how long a TLS handshake may wait for its client in total.
+const handshakeTimeout = 10 * time.Second
 
 // ListenTLS is Listen for connections inside TLS. Until its handshake is done, a client has no
 // Conn, no session and no place among MaxConns. The addresses of a Conn are those of TCP, and its TLS
@@ -35,48 +30,13 @@ func (s *Server) shook(took time.Duration) time.Duration {
 	return s.opt.Handshake(took)
 }
 
-// serveTLS starts the handshake. By an acceptor.
-func (s *Server) serveTLS(nc net.Conn, config *tls.Config, h Handler) {
-	s.mu.Lock()
-	if s.noListen { // CloseListeners has seen the list
-		s.mu.Unlock()
-		nc.Close()
-		return
-	}
-	if s.full() {
-		s.mu.Unlock()
-		s.refuse(nc)
-		return
-	}
-	var oldest net.Conn
-	if len(s.handshakes) >= maxHandshakes {
-		oldest = s.handshakes[0]
-		s.handshakes = slices.Delete(s.handshakes, 0, 1)
-	}
-	s.handshakes = append(s.handshakes, nc)
-	s.mu.Unlock()
-	if oldest != nil {
-		oldest.Close()
-		s.logAccept("TLS handshake aborted: too many concurrent handshakes", "remote", oldest.RemoteAddr(), "max", maxHandshakes)
-	}
-	s.acceptors.Go(func() { s.handshake(nc, config, h) }) // counted on top of the acceptor, which lives
-}
-
-// handshake makes nc a connection once it is encrypted.
-func (s *Server) handshake(nc net.Conn, config *tls.Config, h Handler) {
-	nc.SetDeadline(time.Now().Add(handshakeTimeout))
-	turns := &shaking{Conn: nc, srv: s}
-	cork := &corked{Conn: turns}
+// serveTLS makes nc a connection once it is encrypted, or closes it.
+func (s *Server) serveTLS(nc net.Conn, config *tls.Config, a *newcomer, h Handler) error {
+	socket := &admission.Socket{Conn: nc, OnTurn: a.charge}
+	cork := &corked{Conn: socket}
 	secure := tls.Server(cork, config)
-	turns.begin()
-	err := secure.Handshake()
-	turns.rest()
+	err := socket.Handshake(a.ticket, secure, handshakeTimeout)
 	cork.Conn = nc
-	s.mu.Lock()
-	if at := slices.Index(s.handshakes, nc); at >= 0 {
-		s.handshakes = slices.Delete(s.handshakes, at, at+1)
-	}
-	s.mu.Unlock()
 	if err != nil {
 		nc.Close()
 		log := s.opt.Log.Debug
@@ -84,19 +44,15 @@ func (s *Server) handshake(nc net.Conn, config *tls.Config, h Handler) {
 			log = s.opt.Log.Warn
 		}
 		log("TLS handshake failed", "remote", nc.RemoteAddr(), "err", err)
-		return
+		return nil
 	}
-	nc.SetDeadline(time.Time{})
-	if !s.admitReader() {
+	if !s.admitReader(nc.RemoteAddr(), countedSocket) {
 		nc.Close()
-		return
+		return nil
 	}
 	if s.suitsEngine(nc) {
 		defer s.readers.Done()
-		if err := s.engine.enrollTLS(secure, cork, h); err != nil {
-			s.logAccept("cannot accept connection", "remote", nc.RemoteAddr(), "err", err)
-		}
-		return
+		return s.engine.enrollTLS(secure, cork, h)
 	}
 	t := &tlsStream{stream: stream{in: secure, out: secure, socket: nc}, secure: secure, cork: cork}
 	t.prepare(s, t)
@@ -105,38 +61,7 @@ func (s *Server) handshake(nc net.Conn, config *tls.Config, h Handler) {
 		defer s.readers.Done()
 		t.read(ok, 0, t.received)
 	}()
-}
-
-// shaking is the socket of a handshake, which computes in turns: at most as many at once as there are processors,
-// so that no loop waits behind hundreds of them. One that waits for its client is not in the others' way; one that
-// waits for its turn does so while those before it compute.
-type shaking struct {
-	net.Conn
-	srv   *Server
-	since time.Time // its turn began
-}
-
-func (h *shaking) begin() {
-	h.srv.computing <- struct{}{}
-	h.since = time.Now()
-}
-
-func (h *shaking) rest() {
-	took := time.Since(h.since)
-	<-h.srv.computing
-	h.srv.shook(took)
-}
-
-func (h *shaking) Read(p []byte) (int, error) {
-	h.rest()
-	defer h.begin()
-	return h.Conn.Read(p)
-}
-
-func (h *shaking) Write(p []byte) (int, error) {
-	h.rest()
-	defer h.begin()
-	return h.Conn.Write(p)
+	return nil
 }
 
 // tlsStream is a stream inside TLS.

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/admission"
+	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -122,23 +124,18 @@ func testTLSSendsSegments(t *testing.T, opt Options) {
 // Clients that stall in the handshake have no session and no place, and keep nobody out.
 func TestTLSHandshakesThatStall(t *testing.T) {
 	var sessions atomic.Int64
-	s := start(t, Options{Log: quiet, MaxConns: 2})
-	addr := listenTLS(t, s, func(c *Conn) Session { sessions.Add(1); return echo(c) })
-	shaking := func() int {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return len(s.handshakes)
+	const maxPending = 16
+	gate := admission.New(admission.Options{MaxBusy: 2, MaxPending: maxPending, Log: quiet})
+	s := start(t, Options{Log: quiet, MaxConns: 2, Admission: gate})
+	addr := listenTLS(t, s, func(c *Conn) Session {
+		sessions.Add(1)
+		c.EndAdmission()
+		return echo(c)
+	})
+	for range maxPending + 5 {
+		dial(t, addr)
 	}
-	var stalled []*net.TCPConn
-	for i := range maxHandshakes + 5 {
-		stalled = append(stalled, dial(t, addr))
-		eventually(t, "a handshake began", func() bool { return shaking() == min(i+1, maxHandshakes) })
-	}
-	for i, nc := range stalled[:5] {
-		if _, err := nc.Read(make([]byte, 1)); err == nil {
-			t.Errorf("the client %d was not cut off", i)
-		}
-	}
+	eventually(t, "the excess is evicted", func() bool { return gate.Stats().Evicted == 5 })
 	if n := sessions.Load(); n != 0 || s.Len() != 0 {
 		t.Errorf("%d sessions, %d connections without a handshake", n, s.Len())
 	}
@@ -147,8 +144,8 @@ func TestTLSHandshakesThatStall(t *testing.T) {
 	if _, err := io.ReadFull(nc, make([]byte, 5)); err != nil {
 		t.Fatal(err)
 	}
-	if got := shaking(); got != maxHandshakes-1 {
-		t.Errorf("%d handshakes go on, want %d: one was cut off", got, maxHandshakes-1)
+	if got := gate.Stats(); got.Evicted != 6 || got.Pending != maxPending-1 {
+		t.Errorf("%+v, want one more eviction for the real client", got)
 	}
 	// Two places are there, and the handshakes have none of them.
 	second := encrypt(t, dial(t, addr))
@@ -196,6 +193,7 @@ func TestTLSHandshakesTakeTurns(t *testing.T) {
 		took.Add(int64(d))
 		return 0
 	}})
+	cores := min(procs.Cores(), admission.DefaultMaxBusy)
 	var computing, most atomic.Int64
 	turns := make(chan struct{})
 	all := sync.OnceFunc(func() { close(turns) })
@@ -219,32 +217,52 @@ func TestTLSHandshakesTakeTurns(t *testing.T) {
 		defer s.mu.Unlock()
 		return len(s.handshakes)
 	}
-	clients := 8 * cap(s.computing)
+	clients := min(8*cores, admission.DefaultMaxBusy)
 	for range clients {
 		if _, err := dial(t, addr).Write(first); err != nil {
 			t.Fatal(err)
 		}
 	}
 	eventually(t, "all handshakes began", func() bool { return shaking() == clients })
-	eventually(t, "all turns are taken", func() bool { return computing.Load() == int64(cap(s.computing)) })
+	eventually(t, "all turns are taken", func() bool { return computing.Load() == int64(cores) })
 	for range clients {
 		turns <- struct{}{}
 	}
-	if n := most.Load(); n != int64(cap(s.computing)) {
-		t.Errorf("%d handshakes computed at once, want %d", n, cap(s.computing))
+	if n := most.Load(); n != int64(cores) {
+		t.Errorf("%d handshakes computed at once, want %d", n, cores)
 	}
-	eventually(t, "nobody computes", func() bool { return len(s.computing) == 0 })
+	eventually(t, "nobody computes", func() bool { return computing.Load() == 0 && took.Load() > 0 })
 	if shaking() != clients {
 		t.Errorf("%d handshakes go on, want %d: their clients have not answered", shaking(), clients)
-	}
-	if took.Load() <= 0 {
-		t.Error("what the handshakes took is not told")
 	}
 	all()
 	nc := encrypt(t, dial(t, addr)) // others are served beside them
 	nc.Write([]byte("hello"))
 	if _, err := io.ReadFull(nc, make([]byte, 5)); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// The handshake of a client that stays is not throttled, because a restart brings back all of them.
+func TestOnlyShortLivedHandshakesAreCharged(t *testing.T) {
+	for shortLived, want := range map[time.Duration]int64{time.Hour: 1, time.Nanosecond: 0} {
+		var charges atomic.Int64
+		s := start(t, Options{Log: quiet, ShortLived: shortLived, Handshake: func(took time.Duration) time.Duration {
+			if took > 0 {
+				charges.Add(1)
+			}
+			return 0
+		}})
+		nc := encrypt(t, dial(t, listenTLS(t, s, echo)))
+		eventually(t, "the connection opens", func() bool { return s.Len() == 1 })
+		if n := charges.Load(); n != 0 {
+			t.Errorf("%d charges while the client is connected", n)
+		}
+		nc.Close()
+		eventually(t, "the connection ends", func() bool { return s.Len() == 0 })
+		if n := charges.Load(); n != want {
+			t.Errorf("%d charges with ShortLived %s, want %d", n, shortLived, want)
+		}
 	}
 }
 

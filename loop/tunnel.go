@@ -6,14 +6,20 @@ import (
 )
 
 // ServeForwarded takes over a client that another cluster node accepted. The Conn reports the
-// client's own addresses and TLS state.
+// client's own addresses and TLS state. It waits for the admission of nc.Ticket, if there is one.
 func (s *Server) ServeForwarded(nc *forwarded.Conn, h Handler) {
-	if !s.admitReader() {
+	a := &newcomer{srv: s, ticket: nc.Ticket, handler: h}
+	defer a.finish()
+	nc.Ticket = nil // nc outlives the login
+	use := socketUseOf(nc)
+	admitted := a.ticket == nil || a.ticket.Await(s.accepting)
+	if !admitted || !s.admitReader(nc.RemoteAddr(), use) {
 		nc.Close()
 		return
 	}
 	t := &tunnelStream{stream{in: nc, out: nc, socket: nc}, nc.Origin}
 	t.prepare(s, t)
+	t.socketless = use == noSocket
 	var ok bool
 	receive := t.stream.received
 	read := func() {
@@ -24,7 +30,7 @@ func (s *Server) ServeForwarded(nc *forwarded.Conn, h Handler) {
 	if nc.Stream != nil {
 		t.park = func() bool { return nc.Stream.Park(read) }
 	}
-	ok = t.openLocked(h)
+	ok = t.openLocked(a.open)
 	go read()
 }
 

@@ -71,7 +71,11 @@ func (s *Server) WebSocket(o WebSocketOptions, h func(query func(name string) st
 			u.Error(ctx, fasthttp.StatusBadRequest, errKey)
 			return
 		}
-		if s.closedOrFull() {
+		s.mu.Lock()
+		cause := s.refusal(socketUseOf(ctx.Conn()))
+		s.mu.Unlock()
+		if cause != "" {
+			s.refuse(ctx.RemoteAddr(), cause)
 			ctx.Error("too many connections, or the server is shutting down\n", fasthttp.StatusServiceUnavailable)
 			return
 		}
@@ -141,13 +145,17 @@ func (s *Server) serveWebSocket(nc net.Conn, remote net.Addr, h Handler) {
 		panic(fmt.Sprintf("BUG: loop: fasthttp hijacks into a %T", nc))
 	}
 	socket := c.UnsafeConn()
-	if !s.admitReader() {
+	use := socketUseOf(socket)
+	if !s.admitReader(remote, use) {
 		socket.SetDeadline(time.Now().Add(byteTimeout))
 		socket.Write(websocket.AppendControl(nil, websocket.OpClose, websocket.AppendClose(nil, websocket.CloseTryLater, "")))
 		return
 	}
 	defer s.readers.Done()
 	s.queueUp()
+	// At a shutdown there is no ticket, and the connection is closed with the others. A node without a
+	// leader issues none either, and its handler refuses the client.
+	a := &newcomer{srv: s, ticket: s.gate.Enter(remote, s.accepting)}
 	t := &webSocket{stream: stream{in: c, out: socket, socket: socket}}
 	if wrapper, ok := socket.(interface{ NetConn() net.Conn }); ok {
 		t.out = wrapper.NetConn() // net.Buffers uses writev only on the socket itself
@@ -155,7 +163,9 @@ func (s *Server) serveWebSocket(nc net.Conn, remote net.Addr, h Handler) {
 	t.dec.Masked = true
 	t.prepare(s, t)
 	t.remote = remote
-	t.read(t.openLocked(t.handler(h)), websocket.PrefixSize, t.receive)
+	t.socketless = use == noSocket
+	a.handler = t.handler(h)
+	t.read(t.openLocked(a.open), websocket.PrefixSize, t.receive)
 }
 
 // queueUp has WebSockets come one after the other, as a listener takes connections (see Options.Admitted).

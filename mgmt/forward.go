@@ -104,11 +104,28 @@ func (s *Server) findLeader(c *fasthttp.RequestCtx) (d destination, err error) {
 		return d, err
 	}
 	if tunnel != nil {
-		d.leader, err = httpd.NewProxy(s.ctx, c, tunnel)
+		d.leader, err = s.proxy(c, tunnel)
 	} else if d.local = s.enter(c, true); d.local == nil {
 		err = errLeaderChanged
 	}
 	return d, err
+}
+
+var errTooManyClients = errors.New("this node has too many connections")
+
+// proxy relays a request. A WebSocket outlives it, and so counts as a messaging client of this node.
+func (s *Server) proxy(c *fasthttp.RequestCtx, tunnel net.Conn) (*httpd.Proxy, error) {
+	release := func() {}
+	if s.opt.ReserveSocket != nil && string(c.Path()) == "/fire" {
+		release = s.opt.ReserveSocket(c.RemoteAddr())
+	}
+	if release == nil {
+		tunnel.Close()
+		return nil, errTooManyClients
+	}
+	p, err := httpd.NewProxy(s.ctx, c, tunnel)
+	p.AfterClose(release)
+	return p, err
 }
 
 func (s *Server) needsLeader(c *fasthttp.RequestCtx) bool {

@@ -326,6 +326,11 @@ func TestSlowHeaders(t *testing.T) {
 	for range 20 {
 		slow = append(slow, g.dial("127.0.0.1").send("GET /api/overview HTTP/1.1\r\nHost"))
 	}
+	// Those are evicted only once they are slow, and until then the address exceeds its share.
+	waitFor(t, func() bool {
+		g.probe("127.0.0.1")
+		return g.s.Connections() <= mgmt.MaxOfOne+10
+	})
 	if !slow[0].gone() {
 		t.Error("the oldest half of a header is still there")
 	}

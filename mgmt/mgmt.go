@@ -25,6 +25,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/internal/link"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
@@ -96,6 +97,11 @@ type Options struct {
 
 	// MaxSockets is the listener's share of the open-file limit; further clients wait. 0: no limit.
 	MaxSockets int
+	// ReserveSocket counts a WebSocket that this node relays to the leader, until release is called.
+	// It returns nil to refuse the client. nil: no limit.
+	ReserveSocket func(remote net.Addr) (release func())
+	// Admission describes the messaging clients that have not logged in yet. nil: not known.
+	Admission func() admission.Stats
 
 	// FailingBackends names the authentication backends whose last request failed. nil: none.
 	FailingBackends func() []string
@@ -124,6 +130,7 @@ type Resources struct {
 	MemoryAlarm, DiskAlarm      bool
 	Connections, MaxConnections int // MaxConnections 0: no limit
 	MaxSockets                  int // connections that the open-file limit allows, 0: no limit
+	Socketless                  int // Connections minus the descriptors that count against MaxSockets
 
 	MemoryUsed   int64 // bytes that the memory alarm compares with its limit
 	DiskReserved int64 // free bytes that the disk alarm does not count

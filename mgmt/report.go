@@ -69,6 +69,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 	d.resources()
 	d.cluster()
 	d.sockets()
+	d.admission()
 	d.backends()
 	d.certificates()
 	d.mqttQuotas(vhosts)

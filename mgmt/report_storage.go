@@ -72,7 +72,7 @@ func (d *doctor) sockets() {
 	if d.s.opt.Resources == nil {
 		return
 	}
-	if r := d.s.opt.Resources(); r.MaxSockets > 0 && r.Connections >= r.MaxSockets {
+	if r := d.s.opt.Resources(); r.MaxSockets > 0 && r.Connections-r.Socketless >= r.MaxSockets {
 		d.node(api.Warning, "open-files-at-limit", "New clients wait until a connection closes.",
 			fmt.Sprintf("The open-file limit allows %s.", count(r.MaxSockets, "connection", "connections")),
 			"Raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the broker, or close unused connections.")

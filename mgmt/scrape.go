@@ -128,6 +128,7 @@ func (a *scrape) WriteTo(w io.Writer) (int64, error) {
 	source := metrics.Source{
 		Broker: o.Broker, Node: o.Node, Version: o.Version, RabbitMQVersion: compatibleVersion, Started: s.started,
 		ClusterName: s.clusterName(), ClusterID: s.clusterID(), Machine: s.machine(), Spans: o.Spans, Network: o.Network,
+		Gates:   s.gates,
 		Cluster: s.cluster(), Shovels: o.Shovels.Status(), FederationLinks: o.Shovels.FederationLinks(), MQTT: o.MQTT, Monitoring: o.Monitoring,
 		KafkaHub: s.kafkaHub(),
 	}

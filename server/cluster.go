@@ -124,7 +124,7 @@ func (m *member) lead(t *cluster.Term) error {
 	m.switchTo(in)
 	in.clients.open()
 	s.startLinks()
-	t.Serve(cluster.Clients{Accept: m.serveForwarded, CloseForHandover: in.closeForHandover})
+	t.Serve(cluster.Clients{Enqueue: m.enqueueForwarded, Accept: m.serveForwarded, CloseForHandover: in.closeForHandover})
 	s.log.Info("serving as cluster leader", "queues", in.recovery.Queues, "messages", in.recovery.Messages, "recovery", in.recovery.Took)
 
 	if <-running.Done(); t.Retired.Err() == nil {

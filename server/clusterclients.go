@@ -6,7 +6,9 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/loop"
 )
@@ -50,9 +52,31 @@ func (s *Server) localHandler(start sessionFactory) loop.Handler {
 	}
 }
 
+// ackWithin is well below the time that a follower waits for the leader to accept a client.
+const ackWithin = 2 * time.Second
+
+// enqueueForwarded implements cluster.Clients.Enqueue. The follower's own ticket stays busy until this
+// returns, so followers accept clients only as fast as the leader admits them. After ackWithin, the
+// client keeps its place in the queue and the follower stops waiting.
+func (m *member) enqueueForwarded(o forwarded.Origin) *admission.Ticket {
+	if isManagement(o) {
+		return nil
+	}
+	t := m.s.gate.Enqueue(o.Remote)
+	select {
+	case <-t.Admitted():
+	case <-time.After(ackWithin):
+	}
+	return t
+}
+
+func isManagement(o forwarded.Origin) bool {
+	return o.Protocol == forwarded.HTTP || o.Protocol == forwarded.Admin
+}
+
 // serveForwarded takes over a client of another node, even if its listener is off on this one.
 func (m *member) serveForwarded(c *forwarded.Conn) {
-	if c.Origin.Protocol == forwarded.HTTP || c.Origin.Protocol == forwarded.Admin {
+	if isManagement(c.Origin) {
 		m.s.http.ServeForwarded(c)
 		return
 	}
@@ -62,6 +86,8 @@ func (m *member) serveForwarded(c *forwarded.Conn) {
 			return
 		}
 	}
+	c.Ticket.Done()
+	m.s.gate.Refuse(c.RemoteAddr(), "the leader does not know the protocol; complete the rolling upgrade", "protocol", c.Origin.Protocol)
 	c.Close()
 }
 

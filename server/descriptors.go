@@ -33,10 +33,11 @@ func divideFiles(limit uint64, loops int) socketBudget {
 	return socketBudget{clients: max(left-http, 1), http: http}
 }
 
-// forCluster also reserves descriptors for the Raft log and the peers, and a tunnel for each client.
+// forCluster also reserves descriptors for the Raft log and the peers. Forwarded clients need
+// none for their tunnels, which share one connection.
 func (b socketBudget) forCluster() socketBudget {
 	if b.clients > 0 {
-		b.clients = max((b.clients-b.http-cluster.MaxOpenFiles)/2, 1)
+		b.clients = max(b.clients-cluster.MaxOpenFiles, 1)
 	}
 	return b
 }

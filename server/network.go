@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/loop"
@@ -94,7 +95,18 @@ func (s *Server) startLoops() error {
 	if s.member != nil {
 		s.sockets = s.sockets.forCluster()
 	}
+	// A backend whose connections are all in use must leave room for the logins of other users.
+	maxBusy := admission.DefaultMaxBusy
+	for _, b := range s.backends {
+		maxBusy += b.Connections()
+	}
+	gate := admission.Options{MaxBusy: maxBusy, Log: s.part("loop")}
+	if s.member != nil {
+		gate.Unavailable = s.member.Leaderless
+	}
+	s.gate = admission.New(gate)
 	l, err := loop.New(loop.Options{
+		Admission: s.gate, ShortLived: shortLived,
 		Log: s.part("loop"), Tick: tick, MaxConns: s.opt.MaxConnections, MaxSockets: s.sockets.clients,
 		Coalescing: max(0, cmp.Or(s.opt.Network.ReadCoalescing, defaultCoalescing)),
 		Admitted:   func() time.Duration { return s.Broker().Admitted() },
@@ -107,6 +119,10 @@ func (s *Server) startLoops() error {
 	s.loop = l
 	return nil
 }
+
+// shortLived separates clients that connect for each operation, whose TLS handshakes are throttled,
+// from clients that return after a restart.
+const shortLived = 10 * time.Second
 
 // tick is how often sessions look at their clocks. The shortest heartbeat interval is a second, and half
 // of it without a frame calls for one.

@@ -74,18 +74,10 @@ func (o *Options) checkProxy() error {
 	return nil
 }
 
-// Connections per listener that may wait for their PROXY protocol header.
-const minPendingHeaders, maxPendingHeaders = 32, 1024
-
 // behindProxy adds the PROXY protocol to the listener of a flag, if it is configured there.
 func (s *Server) behindProxy(flag string, l net.Listener) net.Listener {
 	if !slices.Contains(s.opt.Proxy.Listeners, strings.TrimPrefix(flag, "--")) {
 		return l
 	}
-	// Sockets that wait for their header are not counted as clients, so they get a small share.
-	pending := maxPendingHeaders
-	if s.sockets.clients > 0 {
-		pending = min(max(s.sockets.clients/32, minPendingHeaders), maxPendingHeaders)
-	}
-	return proxied.Listener(l, s.opt.Proxy.Trusted, pending, s.part("loop"))
+	return proxied.Listener(l.(*net.TCPListener), s.opt.Proxy.Trusted, s.part("loop"))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/link"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
@@ -44,6 +45,7 @@ type Server struct {
 	current atomic.Pointer[instance]
 	member  *member // nil if standalone
 	loop    *loop.Server
+	gate    *admission.Gate // of messaging clients
 	http    *mgmt.Server
 	lock    io.Closer
 	spans   *tracing.Exporter // nil: nothing is traced
@@ -182,6 +184,7 @@ func (s *Server) listen() error {
 	return s.listenHTTP(mgmt.Options{
 		Broker: s.Broker(), Version: s.opt.Version, Log: s.part("http"), Fire: ws, Data: data, Listeners: s.ports, Resources: s.resources,
 		Spans: s.spanStats, Network: s.network, Control: s, Storage: s.storage, MaxSockets: s.sockets.http,
+		ReserveSocket: s.loop.ReserveSocket, Admission: s.loop.Admission,
 	})
 }
 
@@ -212,6 +215,7 @@ func (s *Server) resources() mgmt.Resources {
 	m := mgmt.Resources{MemoryLimit: r.MemoryLimit, DiskFreeLimit: r.DiskFreeLimit, MemoryAlarm: r.MemoryAlarm, DiskAlarm: r.DiskAlarm}
 	m.Connections, m.MaxConnections = s.loop.Connections()
 	m.MaxSockets = s.sockets.clients
+	m.Socketless = m.Connections - s.loop.Sockets()
 	m.MemoryUsed, m.DiskReserved = r.Memory, s.diskReserved()
 	m.InodeAlarm, m.InodesFree = r.InodeAlarm, s.reportedInodes()
 	return m

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/cluster/status"
 )
 
@@ -156,19 +157,27 @@ func (n *Node) dial(ctx context.Context, name, purpose string) (_ *peerConn, _ r
 }
 
 func (n *Node) accept(listener net.Listener) {
-	slots := make(chan struct{}, maxHandshakes)
+	// The gate is separate from that of the clients, because consensus must not wait for them.
+	gate := admission.New(admission.Options{MaxPending: maxHandshakes, Log: n.cfg.Log})
 	for n.ctx.Err() == nil {
 		socket, err := listener.Accept()
 		if err != nil {
 			sleep(n.ctx, retryInterval)
 			continue
 		}
-		slots <- struct{}{}
+		ticket := gate.Enter(socket.RemoteAddr(), n.ctx.Done())
+		if ticket == nil {
+			socket.Close()
+			return
+		}
 		n.running.Go(func() {
 			c := newPeerConn(socket, tls.Server, n.tls)
 			defer context.AfterFunc(n.ctx, c.closeOnDone)()
+			ticket.OnEvict(c.closeOnDone)
+			ticket.Idle()
 			err := c.Handshake()
-			if <-slots; err == nil {
+			ticket.Done()
+			if err == nil {
 				err = n.serve(c)
 			}
 			if err != nil {

@@ -108,6 +108,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.home = home{n.reserve, cfg.Dir, walSegmentBytes}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
+	n.view.lost = n.started
 	defer func() {
 		if err != nil {
 			n.Close()

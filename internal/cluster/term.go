@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/forwarded"
 )
@@ -36,6 +37,9 @@ type Term struct {
 
 // Clients is the broker's side of forwarding.
 type Clients struct {
+	// Enqueue, if not nil, delays a client before its node is told to forward it. The result becomes
+	// the Ticket of its connection.
+	Enqueue func(forwarded.Origin) *admission.Ticket
 	// Accept takes over a client of another node.
 	Accept func(*forwarded.Conn)
 	// CloseForHandover closes, in an orderly way, the connections for whose LocalAddr match returns true.

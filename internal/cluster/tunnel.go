@@ -131,6 +131,15 @@ func (n *Node) Forward(ctx context.Context, o forwarded.Origin) (net.Conn, error
 	return nil, ErrNoLeader
 }
 
+// Leaderless returns ErrNoLeader if this node has known no leader for longer than a client waits.
+func (n *Node) Leaderless() error {
+	v := n.currentView()
+	if v.leader == "" && time.Since(v.lost) >= leaderWait {
+		return ErrNoLeader
+	}
+	return nil
+}
+
 // watchLeader returns the view, and whether another node leads and its link is up. The chan is closed
 // when either changes, or this node's broker begins to serve.
 func (n *Node) watchLeader() (v view, connected bool, changed <-chan struct{}) {
@@ -318,11 +327,17 @@ func (n *Node) receiveClient(c halfCloser, from string) error {
 	for v.leader == n.cfg.Name && ctx.Err() == nil {
 		_, _, changed := n.watchLeader()
 		if clients := n.acceptor(); clients != nil {
+			client := &forwarded.Conn{Origin: origin}
+			if clients.Enqueue != nil {
+				client.Ticket = clients.Enqueue(origin)
+			}
 			if err := errors.Join(writeValue(c, struct{}{}), c.SetDeadline(time.Time{})); err != nil {
+				client.Ticket.Done()
 				return err
 			}
-			stream, _ := c.(*forwarded.Stream)
-			clients.Accept(&forwarded.Conn{Conn: n.register(c, origin, from), Origin: origin, Stream: stream})
+			client.Stream, _ = c.(*forwarded.Stream)
+			client.Conn = n.register(c, origin, from)
+			clients.Accept(client)
 			return nil
 		}
 		select {

@@ -18,6 +18,7 @@ type view struct {
 	term   uint64
 	ctx    context.Context // ends when leader or term changes
 	cancel context.CancelFunc
+	lost   time.Time // when the last leader was lost, or the node started
 
 	membership               membership // as applied here
 	log                      status.Log
@@ -73,6 +74,7 @@ func (n *Node) publish(c *core) {
 		v.leaderChanges++
 		n.cfg.Log.Info("cluster leader elected", "leader", leader.Name, "term", s.GetTerm())
 	} else if v.leader != "" {
+		v.lost = time.Now()
 		n.cfg.Log.Warn("cluster leader lost; clients wait for an election", "previous", v.leader)
 	}
 	n.renewView()

@@ -3,6 +3,8 @@ package forwarded
 import (
 	"crypto/tls"
 	"net"
+
+	"github.com/firemq/firemq/internal/admission"
 )
 
 // Protocols of management connections. Other connections carry the name of their listener.
@@ -23,6 +25,13 @@ type Conn struct {
 	net.Conn
 	Origin Origin
 	Stream *Stream // that carries Conn; nil if the tunnel has a connection of its own
+	// Ticket is the client's place in the leader's admission queue; nil if it does not have to wait.
+	Ticket *admission.Ticket
+}
+
+// HasSocket reports whether the connection uses a file descriptor of its own.
+func (c *Conn) HasSocket() bool {
+	return c.Stream == nil && c.Conn.LocalAddr().Network() != "pipe"
 }
 
 // LocalAddr returns the address that the client connected to.

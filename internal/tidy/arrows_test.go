@@ -39,7 +39,8 @@ var arrows = map[string][]string{
 	"internal/procgroup": {},
 
 	// What clients and the broker have in common of transports.
-	"internal/forwarded": {},
+	"internal/admission": {"internal/procs"},
+	"internal/forwarded": {"internal/admission"},
 	"internal/websocket": {},
 	"internal/transport": {"internal/websocket", "internal/pemfile"},
 
@@ -77,7 +78,7 @@ var arrows = map[string][]string{
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
 	"session":                         {"internal/monotonic", "pool", "internal/forwarded"},
 	"session/internal/sessiontest":    {"pool"},
-	"session/internal/driver":         {"internal/flow", "broker", "broker/auth", "frames/table", "session"},
+	"session/internal/driver":         {"internal/admission", "internal/flow", "broker", "broker/auth", "frames/table", "session"},
 	"session/amqp":                    {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
 	"session/amqp10":                  {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},
 	"session/fmq1":                    {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
@@ -91,13 +92,13 @@ var arrows = map[string][]string{
 	"session/kafka":                   {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/flow", "internal/frames/kafka", "internal/kafkagroup", "pool", "session", "session/internal/driver"},
 	"internal/frames/stream":          {"internal/frames/chunk"},
 	"session/stream":                  {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
-	"loop":                            {"internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs"},
+	"loop":                            {"internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs"},
 
 	// Replication, below the journal.
 	"internal/cluster/status":  {},
 	"internal/cluster/replica": {"internal/vfs"},
 	"internal/cluster/wal":     {"internal/vfs"},
-	"internal/cluster":         {"internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},
+	"internal/cluster":         {"internal/admission", "internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},
 
 	// Shovels and federation. Their definitions are validated without a client.
 	"internal/linkdef":     {"frames/amqp", "frames/table", "internal/misspelt", "internal/pemfile", "mgmt/api"},
@@ -110,12 +111,12 @@ var arrows = map[string][]string{
 	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
 
 	// What joins and shows them.
-	"mgmt/internal/httpd":    {},
+	"mgmt/internal/httpd":    {"internal/admission", "internal/forwarded"},
 	"mgmt/internal/jsonview": {"mgmt/api"},
 	"mgmt/internal/stats":    {"internal/monotonic", "broker", "internal/kafkagroup", "mgmt/api"},
-	"mgmt/internal/metrics":  {"mgmt/api", "broker", "broker/queue", "internal/cluster/status", "internal/kafkagroup", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
+	"mgmt/internal/metrics":  {"internal/admission", "mgmt/api", "broker", "broker/queue", "internal/cluster/status", "internal/kafkagroup", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
-		"internal/monotonic",
+		"internal/admission", "internal/monotonic",
 		"session/mqtt", "internal/kafkagroup",
 		"internal/link", "internal/linkdef", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
@@ -126,7 +127,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
-		"session/stream", "session/mqtt", "session/stomp", "session/kafka", "internal/kafkagroup",
+		"internal/admission", "session/stream", "session/mqtt", "session/stomp", "session/kafka", "internal/kafkagroup",
 		"internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",
@@ -248,7 +249,7 @@ var homes = map[string][]string{
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"golang.org/x/tools":                      {"test/internal/vet"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
-	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/vfs", "loop", "server", "test/pressure", "bench/paired", "internal/procs", "test/kafkabench"},
+	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "test/pressure", "bench/paired", "internal/procs", "test/kafkabench"},
 	"go.opentelemetry.io/otel":                {"tracing"},
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},

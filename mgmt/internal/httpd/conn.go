@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/internal/admission"
 )
 
 // Connection limits. An IPv6 /64 counts as one address.
@@ -19,10 +21,6 @@ const (
 const (
 	lingerTime  = time.Second
 	lingerBytes = 20 << 20
-	evictAfter  = time.Second // of waiting for a request, when file descriptors are short
-
-	tooManyConnections = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\n" +
-		"Content-Length: 21\r\n\r\ntoo many connections\n"
 )
 
 // stage is a connection's state. Idle connections are evicted before those that send a header.
@@ -37,14 +35,18 @@ const (
 // Conn is a client connection. Only its handler may call its methods.
 type Conn struct {
 	net.Conn
-	s       *Server
-	address netip.Prefix
-	once    sync.Once
+	s              *Server
+	socket         net.Conn // as accepted; any goroutine may close it
+	usesDescriptor bool
+	once           sync.Once
 
 	// Guarded by Server.mu.
-	afterClose func()
-	stage      stage
-	since      time.Time
+	address        netip.Prefix
+	addressCounted bool              // false until the PROXY header has been read
+	ticket         *admission.Ticket // nil from the first request on, and for a forwarded connection
+	afterClose     func()
+	stage          stage
+	since          time.Time
 
 	client         netip.Prefix // of the current request; differs from address behind a proxy
 	afterRequest   func()
@@ -92,7 +94,7 @@ func (c *Conn) Close() error {
 // abort closes the connection immediately, from any goroutine.
 func (c *Conn) abort() (err error) {
 	c.once.Do(func() {
-		err = c.Conn.Close()
+		err = c.socket.Close()
 		c.s.mu.Lock()
 		c.s.forget(c)
 		after := c.afterClose
@@ -107,6 +109,18 @@ func (c *Conn) abort() (err error) {
 func (c *Conn) enter(next stage) {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
+	c.setStage(next)
+}
+
+// setStage needs Server.mu.
+func (c *Conn) setStage(next stage) {
+	_, counted := c.s.conns[c]
+	if counted && c.stage == serving {
+		addTo(c.s.servingByAddress, c.address, -1)
+	}
+	if counted && next == serving {
+		addTo(c.s.servingByAddress, c.address, 1)
+	}
 	c.stage, c.since = next, time.Now()
 }
 
@@ -117,67 +131,6 @@ func addressOf(a net.Addr) (p netip.Prefix) {
 		p, _ = ip.Prefix(min(ip.BitLen(), 64))
 	}
 	return p
-}
-
-// ServeConn serves a connection in the background, or refuses it if no other can be evicted.
-func (s *Server) ServeConn(socket net.Conn) {
-	c := &Conn{Conn: socket, s: s, address: addressOf(socket.RemoteAddr())}
-	proxy := s.options.IsProxy != nil && s.options.IsProxy(socket.RemoteAddr())
-	stale := func(o *Conn) bool { return time.Since(o.since) >= evictAfter }
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for limit := s.options.MaxSockets; !s.closed && limit > 0 && len(s.conns) >= limit && !s.evict(stale); {
-		s.mu.Unlock()
-		s.sleep(acceptRetry)
-		s.mu.Lock()
-	}
-	if s.closed {
-		socket.Close()
-		return
-	}
-	if !proxy && s.byAddress[c.address] >= MaxConnsPerAddress && !s.evict(func(o *Conn) bool { return o.address == c.address }) ||
-		len(s.conns) >= MaxConns && !s.evict(func(*Conn) bool { return true }) {
-		s.options.Log.Warn("too many HTTP connections: a client was refused", "peer", socket.RemoteAddr())
-		if _, secure := socket.(*tlsConn); !secure { // a handshake would block
-			io.WriteString(socket, tooManyConnections) // fits the empty socket buffer
-			c.CloseWrite()
-		}
-		socket.Close()
-		return
-	}
-	s.conns[c], c.since = struct{}{}, time.Now()
-	s.byAddress[c.address]++
-	s.open.Add(1)
-	s.running.Go(func() {
-		if err := s.http.ServeConn(c); err != nil { // closes c unless it is hijacked
-			s.options.Log.Debug("HTTP connection failed", "peer", c.RemoteAddr(), "error", err)
-		}
-	})
-}
-
-// evict closes the eligible connection that has waited longest for its client. s.mu must be held.
-func (s *Server) evict(eligible func(*Conn) bool) bool {
-	var victim *Conn
-	for c := range s.conns {
-		if c.stage != serving && eligible(c) &&
-			(victim == nil || c.stage > victim.stage || c.stage == victim.stage && c.since.Before(victim.since)) {
-			victim = c
-		}
-	}
-	if victim != nil {
-		s.options.Log.Warn("too many HTTP connections: an idle connection was closed", "peer", victim.RemoteAddr())
-		s.forget(victim)
-		victim.Conn.Close() // its goroutine cleans up
-	}
-	return victim != nil
-}
-
-// forget stops counting a connection. s.mu must be held.
-func (s *Server) forget(c *Conn) {
-	if _, counted := s.conns[c]; counted {
-		delete(s.conns, c)
-		addTo(s.byAddress, c.address, -1)
-	}
 }
 
 // trackState runs on the connection's goroutine and releases reservations after each request.

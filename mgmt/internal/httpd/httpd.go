@@ -1,15 +1,16 @@
 // Package httpd serves HTTP within fixed resource limits. It knows nothing of the API.
 //
 // Invariants:
-//   - Connections are limited in total and per address. A new one evicts a connection that waits
-//     for its client, never one whose request is being served.
+//   - Connections are limited in total and per address. A new one evicts a connection that is idle
+//     or slow, never one whose request is being served. Otherwise it waits.
+//   - Until its first request, a connection holds a ticket of the server's own admission.Gate, so
+//     it never waits behind messaging clients.
 //   - A request body is read only when the handler asks for it, so after authentication.
 //   - Bodies and responses above FreeBytes count against budgets until the request ends. No user
 //     or address can use more than half of a budget.
 package httpd
 
 import (
-	"errors"
 	"log/slog"
 	"maps"
 	"net"
@@ -21,6 +22,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/internal/admission"
 )
 
 const (
@@ -63,17 +66,20 @@ type Options struct {
 type Server struct {
 	options           Options
 	http              fasthttp.Server
+	gate              *admission.Gate
 	quit, collect     chan struct{}
 	bodies, responses budget
 	garbage           atomic.Int64   // bytes of large requests since the last collection
 	running           sync.WaitGroup // goroutines
 	open              sync.WaitGroup // connections, hijacked ones included
 
-	mu        sync.Mutex
-	listeners []net.Listener
-	conns     map[*Conn]struct{} // without hijacked ones
-	byAddress map[netip.Prefix]int
-	closed    bool
+	mu               sync.Mutex
+	listeners        []net.Listener
+	conns            map[*Conn]struct{} // without hijacked ones
+	byAddress        map[netip.Prefix]int
+	servingByAddress map[netip.Prefix]int
+	descriptors      int // of conns
+	closed           bool
 }
 
 // New returns a server without listeners.
@@ -82,6 +88,7 @@ func New(o Options) *Server {
 	s := &Server{
 		options: o, quit: make(chan struct{}), collect: make(chan struct{}, 1), bodies: newBudget(limit), responses: newBudget(limit),
 		conns: make(map[*Conn]struct{}), byAddress: make(map[netip.Prefix]int),
+		servingByAddress: make(map[netip.Prefix]int), gate: admission.New(admission.Options{Log: o.Log}),
 	}
 	s.bodies.charge, s.responses.charge = o.Charge, o.Charge
 	s.http = fasthttp.Server{
@@ -92,27 +99,6 @@ func New(o Options) *Server {
 	}
 	s.running.Go(s.collectGarbage)
 	return s
-}
-
-// Serve accepts connections from l in the background, until Close closes it.
-func (s *Server) Serve(l net.Listener) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.listeners = append(s.listeners, l)
-	// fasthttp's own accept loop leaves a goroutine behind for ten seconds.
-	s.running.Go(func() {
-		for {
-			switch c, err := l.Accept(); {
-			case errors.Is(err, net.ErrClosed):
-				return
-			case err != nil:
-				s.options.Log.Warn("cannot accept HTTP connection; retrying", "error", err)
-				s.sleep(acceptRetry)
-			default:
-				s.ServeConn(c)
-			}
-		}
-	})
 }
 
 // sleep returns false if the server closes first.
@@ -147,18 +133,19 @@ func (s *Server) Close() {
 func (s *Server) Wait() { s.open.Wait() }
 
 func (s *Server) handle(ctx *fasthttp.RequestCtx) {
-	c := ConnOf(ctx)
-	c.enter(serving)
+	if !s.beginRequest(ctx) {
+		return
+	}
 	if s.options.Handle(ctx); ctx.Hijacked() {
 		s.mu.Lock()
-		s.forget(c) // before the response, so that Close cannot abort the new protocol
+		s.forget(ConnOf(ctx)) // before the response, so that Close cannot abort the new protocol
 		s.mu.Unlock()
 	}
 }
 
 func (s *Server) expect(ctx *fasthttp.RequestCtx) int {
 	c := ConnOf(ctx)
-	if c.enter(serving); s.options.Expect(ctx) {
+	if s.beginRequest(ctx) && s.options.Expect(ctx) {
 		return fasthttp.StatusContinue
 	}
 	c.linger = true // some clients send the body without waiting
@@ -193,11 +180,19 @@ type Usage struct {
 func (s *Server) Usage() Usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	u := Usage{Connections: len(s.conns), Bodies: s.bodies.total(), Responses: s.responses.total(), Garbage: s.garbage.Load()}
-	for c := range s.conns {
-		if c.stage == serving {
-			u.Serving++
-		}
+	return Usage{
+		Connections: len(s.conns), Serving: s.serving(),
+		Bodies: s.bodies.total(), Responses: s.responses.total(), Garbage: s.garbage.Load(),
 	}
-	return u
+}
+
+// Admission describes the connections that have not sent a request yet.
+func (s *Server) Admission() admission.Stats {
+	stats := s.gate.Stats()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.listeners {
+		stats.Waiting += admission.Backlog(l)
+	}
+	return stats
 }

@@ -42,6 +42,15 @@ func NewProxy(lifetime context.Context, ctx *fasthttp.RequestCtx, upstream net.C
 	return p, err
 }
 
+// AfterClose makes the proxy call f when its request, or its upgraded connection, has ended.
+func (p *Proxy) AfterClose(f func()) {
+	closeUpstream := p.close
+	p.close = func() {
+		closeUpstream()
+		f()
+	}
+}
+
 // Expect reports whether upstream wants the body. If not, it relays the response.
 func (p *Proxy) Expect() (bool, error) {
 	response, err := p.readResponse()

@@ -166,6 +166,7 @@ func (s *Source) writeOwn(e *exposition) {
 	e.one("firemq_memory_used_bytes", "gauge", "Memory that the memory alarm compares with its limit", int64(s.Machine.AlarmUsed()))
 	e.one("firemq_disk_free_bytes", "gauge", "Free disk space that the disk alarm compares with its limit", int64(s.Machine.DiskUsable()))
 	s.writeNetwork(e)
+	s.writeAdmission(e)
 	writePool(e)
 	c := s.Broker.Counters()
 	const removed = "firemq_messages_removed_total"

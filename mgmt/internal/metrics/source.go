@@ -48,6 +48,7 @@ type Source struct {
 	Machine                      stats.Machine
 	Spans                        func() SpanStats // may be nil, like Network
 	Network                      func() Network
+	Gates                        func() []Gate
 	Monitoring
 }
 

@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/session"
 )
 
@@ -72,9 +73,10 @@ type Config struct {
 // Driver is the protocol-independent state of one connection.
 type Driver struct {
 	session.Outbox
-	b     *broker.Broker
-	proto Protocol
-	log   *slog.Logger
+	b      *broker.Broker
+	proto  Protocol
+	log    *slog.Logger
+	ticket *admission.Ticket // nil after the login, or if the transport has none
 
 	advisory, announcesMessages bool
 
@@ -111,6 +113,9 @@ func (d *Driver) Init(o session.Outbox, b *broker.Broker, p Protocol, c Config) 
 	d.Info = broker.ConnInfo{
 		Protocol: c.Protocol, Name: fmt.Sprint(o.RemoteAddr(), " -> ", o.LocalAddr()),
 		Remote: o.RemoteAddr(), Local: o.LocalAddr(), Memory: c.Memory,
+	}
+	if c, ok := o.(ticketHolder); ok {
+		d.ticket = c.Ticket()
 	}
 	d.reading.Of(o, uint32(broker.PauseAlarm)|session.PauseThrottle, uint32(broker.PausePublish)|session.PauseThrottle, c.Pauses)
 	d.SetDeadline(&Deadline{After: cmp.Or(c.HandshakeTimeout, session.DefaultHandshakeTimeout)})

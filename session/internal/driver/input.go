@@ -89,6 +89,10 @@ func (d *Driver) Unsuspend(f func()) {
 
 // turn executes the complete frames of b and accounts for the incomplete one.
 func (d *Driver) turn(b []byte) (n, want int) {
+	if d.phase == handshake { // input ends the client's silence
+		d.ticket.Busy()
+		defer d.ticket.Idle()
+	}
 	d.checkAlarm = d.checkAlarm || d.b.Budget().GraceOver()
 	n, size := d.proto.Read(slices.Clip(b), d.seen) // Defer goes by the capacity of a frame
 	d.proto.EndTurn()

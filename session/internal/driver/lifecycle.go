@@ -40,6 +40,7 @@ func (d *Driver) Connect(peer broker.Peer) (*broker.Conn, *broker.Error) {
 	d.conn, d.registered, d.phase = c, c, open
 	d.checkAlarm, d.opened = c.Account().OpenedInAlarm(), time.Since(epoch)
 	d.shared.Store(c)
+	d.endAdmission()
 	d.SetDeadline(nil)
 	d.Log(slog.LevelInfo, "connection open")
 	return c, nil
@@ -88,6 +89,11 @@ func (d *Driver) Detach() {
 		return
 	}
 	d.phase = detached
+	d.offloaded.Store(false)
+	if d.expired.Load() {
+		d.ticket.TimedOut()
+	}
+	d.endAdmission()
 	d.proto.Leaving()
 	if d.conn != nil {
 		d.conn.Quiesce()

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/session"
 )
 
@@ -160,6 +161,20 @@ func (d *Driver) authenticate(c Credentials, done func(name string, u *broker.Us
 	})
 }
 
+// ticketHolder is an outbox whose client has passed an admission.Gate.
+type ticketHolder interface {
+	Ticket() *admission.Ticket
+	EndAdmission()
+}
+
+// endAdmission makes room for the next client.
+func (d *Driver) endAdmission() {
+	d.ticket = nil
+	if c, ok := d.Outbox.(ticketHolder); ok {
+		c.EndAdmission()
+	}
+}
+
 // waiter is an outbox whose reader can wait without blocking its event loop; see loop.Conn.Wait.
 type waiter interface {
 	AllowWait()
@@ -171,6 +186,10 @@ type waiter interface {
 func (d *Driver) Wait(work func()) {
 	d.waiting.Store(true)
 	defer d.waiting.Store(false)
+	if d.phase == handshake {
+		d.ticket.Busy()
+		defer d.ticket.Idle()
+	}
 	if w, ok := d.Outbox.(waiter); ok {
 		w.Wait(work)
 	} else {
@@ -244,13 +263,22 @@ func (d *Driver) Refresh(c Credentials, done func(*broker.Error)) {
 // Offload runs work on a new goroutine, and then finish as with Post. Before Connect, input is
 // suspended in between.
 func (d *Driver) Offload(work, finish func()) {
-	resume := d.Post
-	if d.phase == handshake {
-		d.Suspend()
-		resume = d.Unsuspend
+	if d.phase != handshake {
+		go func() {
+			work()
+			d.Post(finish)
+		}()
+		return
 	}
+	d.Suspend()
+	d.ticket.Busy()
+	d.offloaded.Store(true)
 	go func() {
 		work()
-		resume(finish)
+		d.Unsuspend(func() {
+			defer d.ticket.Idle()
+			d.offloaded.Store(false)
+			finish()
+		})
 	}()
 }

@@ -21,6 +21,8 @@ type timers struct {
 	sendAfter, timeout atomic.Int64
 	excused            atomic.Int64 // silence before this time does not count
 	waiting            atomic.Bool  // the reader is in Wait
+	offloaded          atomic.Bool  // the login is in Offload
+	expired            atomic.Bool  // a deadline has passed
 	deadline           atomic.Pointer[Deadline]
 	upload             upload
 }
@@ -46,11 +48,13 @@ func (d *Driver) SetHeartbeat(sendAfter, timeout time.Duration) {
 // OnTick checks the timers. now is monotonic.Nanos. Calls must not overlap.
 func (d *Driver) OnTick(now int64) {
 	if t := d.deadline.Load(); t != nil {
-		if t.From == 0 {
+		// The time that a backend takes for a login is not the client's fault.
+		if t.From == 0 || d.shared.Load() == nil && (d.offloaded.Load() || d.waiting.Load()) {
 			t.From = now
 		}
 		end := max(t.From+int64(t.After), min(d.LastWrite()+int64(t.After), t.From+int64(t.Max)))
 		if now >= end && d.deadline.CompareAndSwap(t, nil) {
+			d.expired.Store(true)
 			d.proto.Expired()
 		}
 	}

@@ -16,29 +16,29 @@ const (
 	shortRead    = 8 << 10
 )
 
-// admission makes an event loop's bulk senders take turns when there are many. Otherwise a pass
+// bulkQueue makes an event loop's bulk senders take turns when there are many. Otherwise a pass
 // over 1,000 saturated publishers takes in 128 MiB before it reads the first ack, and every other
 // client waits for that pass. Shortening all reads instead nearly doubled the CPU per message.
 // The loop's goroutine owns it.
-type admission struct {
+type bulkQueue struct {
 	bulkReads uint64
 	waiting   []*gnetTCP // paused, oldest first
 	queued    int        // connections paused since the last admit
 	buffer    *[]byte    // gnet's read buffer
 }
 
-// newAdmission finds the read buffer in an unexported field, because gnet has no call to resize it.
+// newBulkQueue finds the read buffer in an unexported field, because gnet has no call to resize it.
 // Without the field, reads keep their size.
-func newAdmission(el gnet.EventLoop) admission {
+func newBulkQueue(el gnet.EventLoop) bulkQueue {
 	field := reflect.ValueOf(el).Elem().FieldByName("buffer")
 	if !field.IsValid() || field.Type() != reflect.TypeFor[[]byte]() {
-		return admission{buffer: new([]byte)}
+		return bulkQueue{buffer: new([]byte)}
 	}
-	return admission{buffer: (*[]byte)(field.Addr().UnsafePointer())}
+	return bulkQueue{buffer: (*[]byte)(field.Addr().UnsafePointer())}
 }
 
 // observe records a read of n bytes. It reports whether t now waits for admit.
-func (a *admission) observe(t *gnetTCP, n int) bool {
+func (a *bulkQueue) observe(t *gnetTCP, n int) bool {
 	if n < bulkRead && n != len(*a.buffer) {
 		return false
 	}
@@ -66,7 +66,7 @@ func (c *Conn) setQueued(on bool) {
 
 // admit resumes the senders that have waited longest, and reports whether others remain. It is
 // called once per poll.
-func (a *admission) admit() bool {
+func (a *bulkQueue) admit() bool {
 	a.queued, *a.buffer = 0, (*a.buffer)[:cap(*a.buffer)]
 	n := min(len(a.waiting), admitPerPoll)
 	for _, t := range a.waiting[:n] {
