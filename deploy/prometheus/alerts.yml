@@ -201,6 +201,14 @@ groups:
           summary: "{{ $value | humanize }} logins per second fail on {{ $labels.instance }}"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-client-cannot-connect
 
+      - alert: FireMQConnectionsWaiting
+        expr: sum by (instance) (firemq_connections_waiting) >= 32
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} new connections wait to be accepted by {{ $labels.instance }}"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/limits.md#admission
+
       # Cluster. Every node reports all members, so the rules for members use only the leader's view.
 
       - alert: FireMQClusterNoLeader

@@ -28,14 +28,18 @@ func (n *node) residentKiB() (kib float64) {
 // cpuSeconds returns the user and system time of all nodes.
 func (c *cluster) cpuSeconds() (sum float64) {
 	for _, n := range c.nodes {
-		content, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.cmd.Process.Pid))
-		noError(c.t, err)
-		var user, system float64
-		_, err = fmt.Sscan(strings.Join(strings.Fields(string(content))[13:15], " "), &user, &system)
-		noError(c.t, err)
-		sum += (user + system) / 100
+		sum += processSeconds(c.t, n.cmd.Process.Pid)
 	}
 	return sum
+}
+
+func processSeconds(t testing.TB, pid int) float64 {
+	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	noError(t, err)
+	var user, system float64
+	_, err = fmt.Sscan(strings.Join(strings.Fields(string(content))[13:15], " "), &user, &system)
+	noError(t, err)
+	return (user + system) / 100
 }
 
 // idleCost returns the resident KiB that an idle connection to entry adds there and on the leader.

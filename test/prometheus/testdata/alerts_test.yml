@@ -141,6 +141,19 @@ tests:
             exp_annotations:
               summary: "3 logins per second fail on b"
               runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-client-cannot-connect
+  - name: FireMQConnectionsWaiting
+    interval: 1m
+    input_series:
+      - {series: 'firemq_connections_waiting{instance="b", kind="messaging"}', values: '4000 4000 0x10 500x10'}
+    alert_rule_test:
+      - {alertname: FireMQConnectionsWaiting, eval_time: 6m, exp_alerts: []}
+      - alertname: FireMQConnectionsWaiting
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b}
+            exp_annotations:
+              summary: "500 new connections wait to be accepted by b"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/limits.md#admission
   - name: a healthy broker
     interval: 1m
     input_series:
