@@ -301,7 +301,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		return
 	}
 	var held *store.Batch
-	if q.quorum && !c.NoAck && len(c.pending) > 0 {
+	if q.quorum && !c.NoAck && !c.spares && len(c.pending) > 0 {
 		held = ch.logDeliveries(t, q, c.pending, false)
 	}
 	redelivered, settled := uint64(0), 0

@@ -59,7 +59,7 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 		return nil, e
 	}
 	c := ch.newConsumer(a, from)
-	c.Priority, c.timeout = own.Priority, own.Timeout
+	c.Priority, c.timeout, c.spares = own.Priority, own.Timeout, own.SparesLimit
 	conn.b.timeouts.note(c.timeout)
 	t := conn.begin()
 	// The connection knows it first: a deletion of the queue finds it in both places, or in none.

@@ -105,7 +105,7 @@ func awaitEach[T any](ctx context.Context, items []T, done func(T) bool) {
 	}
 }
 
-// reclaim requeues a delivery of a connection in handover. q.mu must be held.
+// reclaim requeues a delivery without counting it. q.mu must be held.
 func (q *Queue) reclaim(c *Consumer, e *queue.Entry) {
 	if e.Journaled && e.Msg != nil {
 		dropCommitted(e, q.b.store.Committed())

@@ -275,7 +275,7 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	case q.isCursor: // a stream neither requeues nor dead-letters
 		q.sm.Ack(s.c.state(), &s.e)
 		t.release(&s.e)
-	case verb == verbClose && ch.conn.InHandover():
+	case verb == verbClose && (ch.conn.InHandover() || s.c != nil && s.c.spares):
 		q.reclaim(s.c, &s.e)
 	case requeue:
 		if q.countsDeliveries() {

@@ -23,6 +23,7 @@ const (
 
 	refusedBy      = `Cannot connect to the destination 127\.0\.0\.1:\d+: connection refused\.`
 	refusedMessage = `The destination has repeatedly refused a message of 1 byte\.`
+	makeRoom       = "If the destination is only full or lacks a binding, correct that, and the link continues. "
 	boundBacklog   = "Reconnect the client. To bound such backlogs, set max-length or message-ttl in a policy for ^mqtt-, or lower mqtt.max_session_expiry."
 	setUpstream    = `Create the upstream with "firemq ctl set-upstream", or correct the policy or its upstream set.`
 	renew          = "Replace the certificate and key files. Listeners, shovels and federation links load them automatically. An authentication backend needs a restart."
@@ -149,10 +150,10 @@ var findings = map[string]words{
 		"Repair the endpoint or correct the configuration. The shovel does not retry, so then restart the broker."},
 	"federation-link-failing": {api.Warning, "exchange", `The federation link from upstream 'east' cannot forward messages\.`,
 		`Cannot connect to the source amqp:///east: ACCESS_REFUSED .+\w\.`, "Remove the cause or correct the upstream's definition. The link retries automatically."},
-	"shovel-message-refused": {api.Warning, "shovel", `One message blocks the shovel\.`, refusedMessage,
-		`If the destination will never accept it, run "firemq ctl set-aside ID". The source dead-letters the message.`},
-	"federation-message-refused": {api.Warning, "exchange", `One message blocks the federation link from upstream 'east'\.`, refusedMessage,
-		`If the destination will never accept it, run "firemq ctl set-aside ID". This needs --discard: the source discards the message ` +
+	"shovel-message-refused": {api.Warning, "shovel", `The shovel is blocked at one message\.`, refusedMessage,
+		makeRoom + `If it will never accept this message, run "firemq ctl set-aside ID". The source dead-letters the message.`},
+	"federation-message-refused": {api.Warning, "exchange", `The federation link from upstream 'east' is blocked at one message\.`, refusedMessage,
+		makeRoom + `If it will never accept this message, run "firemq ctl set-aside ID". This needs --discard: the source discards the message ` +
 			"unless its queue has a dead-letter exchange, which a link cannot check on another broker."},
 	"link-queue-without-consumer": {api.Warning, "queue", `The queue collects messages for a federation link that is not connected\.`,
 		`1 message is waiting, the oldest .+`,

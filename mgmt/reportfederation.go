@@ -20,7 +20,7 @@ func (d *doctor) federation(vhosts []string) {
 		if l.RefusedMessage != nil {
 			d.refusedMessage(l.RefusedMessage, api.Finding{
 				Severity: api.Warning, Code: "federation-message-refused", Kind: l.Type, VHost: l.VHost, Name: cmp.Or(l.Exchange, l.Queue),
-				Summary: fmt.Sprintf("One message blocks the federation link from upstream '%s'.", l.Upstream),
+				Summary: fmt.Sprintf("The federation link from upstream '%s' is blocked at one message.", l.Upstream),
 			})
 		}
 		if l.Error != "" {

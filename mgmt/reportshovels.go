@@ -17,7 +17,7 @@ func (d *doctor) shovels(vhosts []string) {
 		if s.RefusedMessage != nil {
 			d.refusedMessage(s.RefusedMessage, api.Finding{
 				Severity: api.Warning, Code: "shovel-message-refused", Kind: "shovel", VHost: s.VHost, Name: s.Name,
-				Summary: "One message blocks the shovel.",
+				Summary: "The shovel is blocked at one message.",
 			})
 		}
 		if s.Reason != "" {
@@ -34,7 +34,8 @@ func (d *doctor) shovels(vhosts []string) {
 // refusedMessage completes the finding about the message that blocks a link.
 func (d *doctor) refusedMessage(m *api.RefusedMessage, f api.Finding) {
 	f.Cause = fmt.Sprintf("The destination has repeatedly refused a message of %s.", count(m.Size, "byte", "bytes"))
-	f.Action = fmt.Sprintf(`If the destination will never accept it, run "firemq ctl set-aside %s". `, m.ID)
+	f.Action = "If the destination is only full or lacks a binding, correct that, and the link continues. " +
+		fmt.Sprintf(`If it will never accept this message, run "firemq ctl set-aside %s". `, m.ID)
 	if m.DiscardWarning == "" {
 		f.Action += "The source dead-letters the message."
 	} else {

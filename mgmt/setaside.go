@@ -39,7 +39,7 @@ func setAside(r *request) error {
 	switch {
 	case needsConsent:
 		return failed(fasthttp.StatusConflict, "conflict", "cannot set the message aside: "+err.Error()+
-			`; give the queue a dead-letter exchange, or confirm with "discard": true (--discard in firemq ctl)`)
+			`; make the queue dead-letter to a queue with room, or confirm with "discard": true (--discard in firemq ctl)`)
 	case errors.Is(err, link.ErrBusy):
 		return r.unavailable(err.Error())
 	case err != nil:

@@ -66,6 +66,10 @@ func (c *consumer) begin(t *transfer, args table.Table) {
 	if _, own := args.Get(timeout); !own {
 		c.args.Set(timeout, table.IntValue(client.NoAckTimeout))
 	}
+	const counts = "x-count-disconnects" // only FireMQ knows it
+	if _, own := args.Get(counts); !own {
+		c.args.Set(counts, table.BoolValue(false))
+	}
 	_, c.isStream = args.Get(streamOffset)
 	c.identified = c.isStream
 	t.localSource = Origin{}

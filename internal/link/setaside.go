@@ -13,7 +13,7 @@ import (
 
 // The reasons why SetAside has not changed anything.
 var (
-	ErrNotRefused = errors.New("no link is blocked by this message any more; check the link's status")
+	ErrNotRefused = errors.New("no link is blocked by a message with this ID; check the ID in the link's status")
 	ErrBusy       = errors.New("the link is waiting for a response from one of its endpoints; try again")
 )
 

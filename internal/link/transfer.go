@@ -194,6 +194,10 @@ func (t *transfer) close(ctx context.Context, finished bool) {
 		t.src.close(ctx, finished)
 	}
 	closing.Wait()
+	if !t.idle() && t.recovering && t.localSource == (Origin{}) {
+		t.log.Warn(t.noun+" stopped while it was blocked; a source other than FireMQ counts the requeue toward its delivery limit",
+			"messages", t.window.Len()+t.inbox.Len())
+	}
 	if !t.idle() {
 		t.origin().Release(t.window.All())
 		t.origin().Release(t.inbox.All())

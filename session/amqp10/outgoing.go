@@ -91,6 +91,9 @@ func (l *outgoingLink) openSource(a *wire.Attach, t *wire.Terminus, reply *wire.
 	if ms, ok := a.Properties.Entries().Get("rabbitmq:consumer-timeout").Int(); ok {
 		args.Args.Set("x-consumer-timeout", table.IntValue(ms))
 	}
+	if counts, ok := a.Properties.Entries().Get("firemq:count-disconnects").Bool(); ok {
+		args.Args.Set("x-count-disconnects", table.BoolValue(counts))
+	}
 	filters, e := s.c.applyFilters(t.Filters, stream, &args)
 	if e != nil {
 		return e

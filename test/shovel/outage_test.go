@@ -175,6 +175,44 @@ func TestHeldMessagesDoNotTimeOut(t *testing.T) {
 	}
 }
 
+// The delivery limit is 0, so a single counted requeue would drop a message.
+func TestRestartsOfBlockedLinksLoseNothing(t *testing.T) {
+	t.Parallel()
+	const messages = 50
+	source, host := startNamed(t, "east"), startFireMQ(t)
+	shovels := map[string]*node{"local": host, "remote": source, "remote10": source}
+	for name, n := range shovels {
+		n.declare(name, fragile)
+		n.fill(name, messages, 16)
+		keys := object{"src-queue": name, "dest-queue": name + ".out", "dest-predeclared": true}
+		if name == "remote" {
+			keys["src-uri"] = source.amqp
+		} else if name == "remote10" {
+			delete(keys, "src-queue")
+			keys = over10("src", source, name, keys)
+		}
+		host.call("PUT", "/api/parameters/shovel/%2F/"+name, definition(keys))
+	}
+	awaitBlocked := func() {
+		for name := range shovels {
+			host.awaitShovel(name, "a refusal", func(s api.Shovel) bool { return s.RefusedMessage != nil })
+		}
+	}
+	awaitBlocked()
+	for name := range shovels {
+		host.call("DELETE", "/api/shovels/vhost/%2F/"+name+"/restart", nil)
+	}
+	for _, n := range []*node{host, source} {
+		awaitBlocked()
+		n.kill()
+		n.launch()
+	}
+	for name := range shovels {
+		host.declare(name+".out", nil)
+		host.drain(name+".out", messages)
+	}
+}
+
 // A link that waits with the messages of a lost connection must not let its queue expire.
 func TestWaitingLinkKeepsItsQueue(t *testing.T) {
 	t.Parallel()

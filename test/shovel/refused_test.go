@@ -64,7 +64,7 @@ func TestOversizedMessageBlocksOnlyItsLink(t *testing.T) {
 	b.expect("local")
 	equal(t, "a memory alarm", strings.Contains(b.process.Output(), "memory alarm"), false)
 
-	contains(t, b.run("ctl", "diagnose"), "One message blocks", "firemq ctl set-aside "+m.ID)
+	contains(t, b.run("ctl", "diagnose"), "is blocked at one message", "firemq ctl set-aside "+m.ID)
 	contains(t, b.run("ctl", "list", "federation-links", "--all-vhosts"), "REFUSED", m.ID)
 	contains(t, b.run("ctl", "set-aside", m.ID), "cannot check on another broker", "--discard")
 	contains(t, b.run("ctl", "set-aside", m.ID, "--discard"), "message set aside")

@@ -161,7 +161,10 @@ func (c *AMQP10) attach(name string, t Terminus) error {
 	a := wire.Attach{Name: name, Receiver: c.receiver, Source: terminus(wire.DescSource), Target: terminus(wire.DescTarget)}
 	if a.Receiver {
 		a.Source = terminus(wire.DescSource, t.Address, durableTerminus)
-		a.Properties = wire.Append(nil, wire.Map{wire.Symbol("rabbitmq:consumer-timeout"), uint64(NoAckTimeout)})
+		a.Properties = wire.Append(nil, wire.Map{
+			wire.Symbol("rabbitmq:consumer-timeout"), uint64(NoAckTimeout),
+			wire.Symbol("firemq:count-disconnects"), false,
+		})
 	} else {
 		a.Target = terminus(wire.DescTarget, t.Address, durableTerminus)
 	}
