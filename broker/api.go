@@ -132,7 +132,7 @@ type Consumer struct {
 
 	ch      *Channel      // immutable
 	started atomic.Bool   // written under the Peer's lock
-	spares  bool          // see policy.Consumer.SparesLimit; immutable
+	spares  bool          // its disconnects do not count toward a delivery limit; immutable
 	pending []queue.Entry // what a dispatch hands out, lent by its turn; guarded by q.mu
 
 	// Prefix is the session's place to keep an encoded prefix of its deliveries: empty, with room for a short one

@@ -59,7 +59,11 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 		return nil, e
 	}
 	c := ch.newConsumer(a, from)
-	c.Priority, c.timeout, c.spares = own.Priority, own.Timeout, own.SparesLimit
+	c.Priority, c.timeout = own.Priority, own.Timeout
+	if v, found := a.Args.Get("x-count-disconnects"); found {
+		counts, _ := v.AsBool() // ParseConsumer has checked the type
+		c.spares = !counts
+	}
 	conn.b.timeouts.note(c.timeout)
 	t := conn.begin()
 	// The connection knows it first: a deletion of the queue finds it in both places, or in none.

@@ -312,9 +312,6 @@ type Consumer struct {
 	// Timeout is x-consumer-timeout, how long its deliveries may wait for their acknowledgement, ms; 0: for
 	// ever, queue.None: as its queue says.
 	Timeout int64
-	// SparesLimit is x-count-disconnects=false: neither the close of its channel nor a crash counts toward
-	// the delivery limit of its messages.
-	SparesLimit bool
 }
 
 // ParseConsumer checks the arguments of a basic.consume and reads them.
@@ -334,9 +331,6 @@ func ParseConsumer(args table.Table, resource string) (Consumer, *Invalid) {
 			c.Priority = n
 		case "x-consumer-timeout":
 			c.Timeout = min(n, MaxTTL)
-		case "x-count-disconnects":
-			counts, _ := v.AsBool()
-			c.SparesLimit = !counts
 		}
 	}
 	return c, nil
