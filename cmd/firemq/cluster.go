@@ -65,9 +65,22 @@ func (x *ctl) clusterStatus([]string) error {
 		err = writeClusterStatus(x.t.out, c)
 	}
 	if err == nil && !c.Serving {
-		return errors.New("no leader accepts clients: start the unreachable nodes, and check their logs and the network")
+		return errors.New("no leader accepts clients: " + notServingAdvice(c))
 	}
 	return err
+}
+
+func notServingAdvice(c status.Cluster) string {
+	for _, n := range c.Nodes {
+		switch {
+		case n.Name != c.Self:
+		case n.Diverged:
+			return "this node has diverged; stop it, move its data directory aside and start it with an empty one"
+		case n.ClaimedBy != "":
+			return "another cluster claims this node; stop the cluster that is obsolete, and restart this node"
+		}
+	}
+	return "start the unreachable nodes, and check their logs and the network"
 }
 
 func writeClusterStatus(out io.Writer, c status.Cluster) error {
@@ -108,7 +121,7 @@ func clusterVersion(c status.Cluster) string {
 
 func nodeState(n status.Node) string {
 	if n.Diverged {
-		return "diverged: " + n.Error + " (see the health report)"
+		return "diverged: " + n.Error + " (see the leader's health report)"
 	}
 	if !n.Reachable {
 		return strings.TrimSuffix("unreachable: "+n.Error, ": ")

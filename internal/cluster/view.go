@@ -197,6 +197,13 @@ func (n *Node) Status() status.Cluster {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	v, own, leader := n.view, reports[n.cfg.Name], reports[n.view.leader]
+	// A diverged node follows no leader, but must not blame the nodes that have one.
+	serving := leader
+	for _, r := range reports {
+		if v.leader == "" && r.Serving {
+			serving = r
+		}
+	}
 	s := status.Cluster{
 		Leader: v.leader, Self: n.cfg.Name, ID: n.identity.Cluster, Version: n.latest.Version, Term: v.term,
 		Serving: leader.Serving && v.rival == "", LeaderChanges: v.leaderChanges, SnapshotsInstalled: v.installed,
@@ -220,8 +227,10 @@ func (n *Node) Status() status.Cluster {
 			node.Error = "the node's Raft data is damaged, and it waits for the majority to readmit it"
 		case x.ID != 0 && r.ID != x.ID:
 			node.Error = "the node has a new data directory and waits for the majority to readmit it"
-		case r.divergedFrom(leader):
+		case r.divergedFrom(serving):
 			node.Diverged, node.Error = true, "its Raft log has diverged from the leader's"
+		case r.divergedFrom(own) && own.divergedFrom(serving):
+			node.Error = "it is part of the majority, from which this node has diverged"
 		case r.divergedFrom(own):
 			node.Diverged, node.Error = true, "its Raft log has diverged from this node's"
 		case r.Stalled && r.DiskFull:

@@ -62,6 +62,9 @@ func checkDivergedNode(t *testing.T, meanwhile func(*node)) {
 	if out := behind.run("cluster", "status"); !strings.Contains(out, "diverged: ") || !strings.Contains(out, "2 of 3 reachable") {
 		t.Errorf("cluster status prints:\n%s", out)
 	}
+	c.await("the diverged node blames only itself", func() bool {
+		return !slices.ContainsFunc(ahead.status().Nodes, func(x status.Node) bool { return x.Diverged != (x.Name == ahead.name) })
+	})
 
 	// With the third node down, the leader must step down without a confirm.
 	leader, follower := behind, restored
