@@ -23,7 +23,7 @@ const (
 
 	refusedBy      = `Cannot connect to the destination 127\.0\.0\.1:\d+: connection refused\.`
 	refusedMessage = `The destination has repeatedly refused a message of 1 byte\.`
-	makeRoom       = "If the destination is only full or lacks a binding, correct that, and the link continues. "
+	unblockLink    = "If the destination is only full or lacks a binding, correct that, and the link continues. "
 	boundBacklog   = "Reconnect the client. To bound such backlogs, set max-length or message-ttl in a policy for ^mqtt-, or lower mqtt.max_session_expiry."
 	setUpstream    = `Create the upstream with "firemq ctl set-upstream", or correct the policy or its upstream set.`
 	renew          = "Replace the certificate and key files. Listeners, shovels and federation links load them automatically. An authentication backend needs a restart."
@@ -151,9 +151,9 @@ var findings = map[string]words{
 	"federation-link-failing": {api.Warning, "exchange", `The federation link from upstream 'east' cannot forward messages\.`,
 		`Cannot connect to the source amqp:///east: ACCESS_REFUSED .+\w\.`, "Remove the cause or correct the upstream's definition. The link retries automatically."},
 	"shovel-message-refused": {api.Warning, "shovel", `The shovel is blocked at one message\.`, refusedMessage,
-		makeRoom + `If it will never accept this message, run "firemq ctl set-aside ID". The source dead-letters the message.`},
+		unblockLink + `If it will never accept this message, run "firemq ctl set-aside ID". The source dead-letters the message.`},
 	"federation-message-refused": {api.Warning, "exchange", `The federation link from upstream 'east' is blocked at one message\.`, refusedMessage,
-		makeRoom + `If it will never accept this message, run "firemq ctl set-aside ID". This needs --discard: the source discards the message ` +
+		unblockLink + `If it will never accept this message, run "firemq ctl set-aside ID". This needs --discard: the source discards the message ` +
 			"unless its queue has a dead-letter exchange, which a link cannot check on another broker."},
 	"link-queue-without-consumer": {api.Warning, "queue", `The queue collects messages for a federation link that is not connected\.`,
 		`1 message is waiting, the oldest .+`,
@@ -164,6 +164,10 @@ var findings = map[string]words{
 		`Its upstream set 'regions' lists the upstream 'east', which does not exist\.`, setUpstream},
 	"data-not-on-volume": {api.Warning, "node", `A new container would start without .+`, `The data directory /data is on an anonymous volume\.`,
 		"Stop the broker, copy the directory to a named or persistent volume, and mount that there. Use --ephemeral if the data is disposable."},
+	"kafka-partition-offline": {api.Warning, "topic", `Kafka clients cannot use some partitions of the topic\.`, `.+: 1 \(stream 't-1'\)\.`,
+		"Declare the streams again, or delete the topic with a Kafka client."},
+	"kafka-partition-unbound": {api.Note, "topic", `The topic has partitions that its super stream lacks, .+`, `.+: 0 \(stream 't-0'\)\.`,
+		"Bind each stream to the exchange, with the partition's number as the key and as x-stream-partition-order."},
 	"stream-time-in-future": {api.Warning, "queue", `The stream's newest message is dated in the future\.`, `It was stored at \S+Z\. .+`,
 		"Check the system clock. If it is correct, publish a message to the stream, so that max-age and starts by time work again."},
 	"stream-consumer-stalled": {api.Warning, "queue", `A stream consumer has not advanced for .+`,

@@ -79,6 +79,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 	for _, v := range vhosts {
 		d.queues(v, applied)
 	}
+	d.kafkaTopics(vhosts)
 	d.policies(vhosts, applied)
 	d.consumers(vhosts)
 	d.connections(vhosts)

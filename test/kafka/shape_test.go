@@ -153,7 +153,12 @@ func TestShapeSurvivesRestartsBackupsAndExports(t *testing.T) {
 	s.create(3)
 	s.fill(3)
 	id := s.metadata().TopicID
+	s.equal("findings of a whole topic", strings.Contains(must(n.api("GET", "health/report", "")), "kafka-partition"), false)
 	s.reshape(n)
+	report := must(n.api("GET", "health/report", ""))
+	for _, cause := range []string{"deleted: 1 (stream 'orders-1').", "exchange: 0 (stream 'orders-0')."} {
+		s.equal("the health report says "+cause, strings.Contains(report, cause), true)
+	}
 	must(n.api("DELETE", "exchanges/%2F/orders", ""))
 	verify := func(when string, n *node) {
 		s := newScene(t, n.addr, s.name)

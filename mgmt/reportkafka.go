@@ -1,0 +1,72 @@
+package mgmt
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// maxNamedPartitions keeps a finding short for a topic with many partitions.
+const maxNamedPartitions = 5
+
+// kafkaTopics reports the topics whose streams or bindings were deleted through another protocol.
+// Without a Kafka listener, a super stream is only its bindings, and neither change is a fault.
+func (d *doctor) kafkaTopics(vhosts []string) {
+	isKafka := func(l api.Listener) bool { return strings.HasPrefix(l.Protocol, "kafka") }
+	if !slices.ContainsFunc(d.s.listeners(), isKafka) {
+		return
+	}
+	for _, vhost := range vhosts {
+		for _, t := range d.s.opt.Broker.TopicDefs(vhost) {
+			d.kafkaTopic(&t)
+		}
+	}
+}
+
+func (d *doctor) kafkaTopic(t *broker.TopicDef) {
+	b := d.s.opt.Broker
+	bound := make(map[string]bool)
+	x, hasExchange := b.Exchange(t.VHost, t.Name)
+	if hasExchange {
+		partitions, _ := b.SuperStream(&x)
+		for _, p := range partitions {
+			bound[p.Stream.Name()] = true
+		}
+	}
+	var offline, unbound []string
+	for i, p := range t.Partitions {
+		name := fmt.Sprintf("%d (stream '%s')", i, p.Stream)
+		q, found := b.Queue(t.VHost, p.Stream)
+		if !found || !q.IsStream() {
+			offline = append(offline, name)
+		} else if t.SuperStream && !bound[p.Stream] {
+			unbound = append(unbound, name)
+		}
+	}
+	if len(offline) > 0 {
+		d.find(api.Finding{
+			Severity: api.Warning, Code: "kafka-partition-offline", Kind: "topic", VHost: t.VHost, Name: t.Name,
+			Summary: "Kafka clients cannot use some partitions of the topic.",
+			Cause:   "These partitions have no stream, because it was deleted: " + listPartitions(offline),
+			Action:  "Declare the streams again, or delete the topic with a Kafka client.",
+		})
+	}
+	if len(unbound) > 0 {
+		d.find(api.Finding{
+			Severity: api.Note, Code: "kafka-partition-unbound", Kind: "topic", VHost: t.VHost, Name: t.Name,
+			Summary: "The topic has partitions that its super stream lacks, so only Kafka clients use them.",
+			Cause:   "These partitions are not bound to the exchange: " + listPartitions(unbound),
+			Action:  "Bind each stream to the exchange, with the partition's number as the key and as x-stream-partition-order.",
+		})
+	}
+}
+
+func listPartitions(names []string) string {
+	if len(names) <= maxNamedPartitions {
+		return strings.Join(names, ", ") + "."
+	}
+	return fmt.Sprintf("%s and %d more.", strings.Join(names[:maxNamedPartitions], ", "), len(names)-maxNamedPartitions)
+}
