@@ -200,7 +200,7 @@ func (a *alarms) sample() time.Duration {
 		s.Forced, disk = s.Forced|flow.Disk, append(disk, "journal", a.stall)
 	}
 	if a.fewInodes {
-		s.Forced, disk = s.Forced|flow.Disk, append(disk, "free_inodes", inodes)
+		s.Forced, disk = s.Forced|flow.Disk, append(disk, "free_inodes", inodes, "inode_limit", inodeAlarmLimit)
 	}
 	a.local = flow.Plan(s, a.local)
 	if peer := max(0, a.peerMargin+s.DiskLimit); peer < s.DiskFree {

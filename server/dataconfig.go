@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -37,7 +38,7 @@ func (c *Config) keepEarlierData(from *Sources) error {
 	}
 	if holdsData(v.text) {
 		return fmt.Errorf("cannot choose a data directory, because two hold data: %s is the default of earlier releases, "+
-			"and %s is the configured one (%s); name one in FIREMQ_DATA, or move the other away", earlier, v.text, c.place(i))
+			"and %s is the configured one (%s); name one in FIREMQ_DATA, or move the other away", earlier, v.text, cmp.Or(v.name, c.place(i)))
 	}
 	c.Warnings = append(c.Warnings, fmt.Sprintf("the data directory is %s, as in earlier releases; "+
 		"to use %s, stop the broker and move the files there", earlier, v.text))
