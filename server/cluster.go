@@ -30,6 +30,8 @@ type member struct {
 	users   standbyUsers
 
 	diskWatch
+	kafkaNodes kafkaNodes
+
 	quit    chan struct{}
 	running sync.WaitGroup
 }
@@ -66,6 +68,7 @@ func (s *Server) openMember(ctx context.Context) error {
 
 func (m *member) start() {
 	m.syncStandby()
+	m.kafkaNodes.update(m.Status())
 	m.Start()
 	m.running.Go(func() {
 		for ticker := time.NewTicker(clusterPoll); ; {
@@ -74,6 +77,7 @@ func (m *member) start() {
 				return
 			case <-ticker.C:
 				m.watchDisks()
+				m.kafkaNodes.update(m.Status())
 				m.syncStandby()
 			}
 		}

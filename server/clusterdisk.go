@@ -64,7 +64,8 @@ func (m *member) resources() status.Resources {
 	own := status.Resources{
 		Version: m.s.opt.Version, Memory: r.Memory, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
 		DiskFree: free, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: free < r.DiskFreeLimit || r.InodeAlarm,
-		InodeAlarm: r.InodeAlarm, InodesFree: m.s.reportedInodes(),
+		InodeAlarm: r.InodeAlarm, InodesFree: m.s.reportedInodes(), Suspended: m.s.Suspended(),
+		Kafka: m.kafkaEndpoint("--kafka", m.s.opt.Kafka.Plain), KafkaTLS: m.kafkaEndpoint("--kafka-tls", m.s.opt.Kafka.TLS),
 	}
 	for _, c := range m.s.nodeCertificates() {
 		if end := c.NotAfter.Unix(); own.CertificateExpiry == 0 || end < own.CertificateExpiry {

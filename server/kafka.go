@@ -36,7 +36,7 @@ var kafkaSettings = []Setting{
 	},
 	{
 		Flag: "kafka-advertised", Section: "kafka", Key: "advertised", Default: "", Arg: "host:port", kind: text,
-		Help:  "address that Kafka clients are told to connect to; leave empty for the address that each client reached",
+		Help:  "address at which Kafka clients reach this node, or a load balancer; leave empty to derive it",
 		apply: func(c *Config, text string) error { return c.Options.Kafka.Plain.parseAdvertised(text) },
 	},
 	{
@@ -115,7 +115,10 @@ func (s *Server) kafkaSessions(l StreamListener) sessionFactory {
 		o := s.limits.Load().kafka
 		o.Host, o.Port = s.advertised(l, s.opt.Kafka.Plain)
 		if s.member != nil {
-			o.Nodes = func() int { return len(s.member.Status().Nodes) }
+			_, secure := c.TLS()
+			members := func() []kafka.Member { return s.member.kafkaNodes.members(secure) }
+			o.Members, o.Nodes = members, func() int { return len(members()) }
+			o.EntryNode = cmp.Or(s.member.EntryNode(c.LocalAddr()), s.opt.NodeName)
 		}
 		return kafka.New(c, in.broker, in.groups, o)
 	}

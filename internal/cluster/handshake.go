@@ -188,6 +188,15 @@ func (n *Node) accept(listener net.Listener) {
 	}
 }
 
+// OwnIP returns the address at which other nodes reach this one, or nil before the first has.
+// Resolving the node's own name would often yield a loopback address instead.
+func (n *Node) OwnIP() net.IP {
+	if addr := n.reachedAt.Load(); addr != nil {
+		return addr.IP
+	}
+	return nil
+}
+
 // serve answers a peer. If it returns nil, it has closed c or handed it over.
 func (n *Node) serve(c *peerConn) error {
 	var h hello
@@ -201,6 +210,9 @@ func (n *Node) serve(c *peerConn) error {
 		reply.Duplicate = n.address(h.Report.Name)
 	default:
 		n.noteClaim(h.Report)
+		if local, ok := c.LocalAddr().(*net.TCPAddr); ok {
+			n.reachedAt.CompareAndSwap(nil, local)
+		}
 	}
 	reply.Report = n.answer(h.Report)
 	if err := errors.Join(c.writeJSON(reply), compatible(reply.Report, h.Report)); err != nil {

@@ -76,6 +76,7 @@ type Node struct {
 	receiving     sync.Mutex // held while a snapshot is fetched
 	writeLimit    atomic.Pointer[rate.Limiter]
 	transferLimit *rate.Limiter
+	reachedAt     atomic.Pointer[net.TCPAddr] // see OwnIP
 
 	fetched, repaired atomic.Uint64
 	lastTick          atomic.Int64 // time since started at which the Raft goroutine last ran

@@ -86,6 +86,10 @@ func (s *Session) listGroups(r *kmsg.ListGroupsRequest) {
 		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, value) })
 	}
 	result := new(kmsg.ListGroupsResponse)
+	if !s.view().coordinates { // clients ask every broker, and some would show each group repeatedly
+		s.respond(result)
+		return
+	}
 	states := map[string]bool{}
 	for _, state := range []string{kafkagroup.Empty, kafkagroup.Preparing, kafkagroup.Completing, kafkagroup.Stable} {
 		states[state] = matches(r.StatesFilter, state) && matches(r.TypesFilter, classicGroup)

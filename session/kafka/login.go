@@ -58,7 +58,8 @@ func (s *Session) connect() *broker.Error {
 	}
 	host, port := s.peer.Info.LocalHost()
 	// The certificate is valid for the name that the client asked for.
-	s.opt.Host, s.opt.Port = cmp.Or(s.opt.Host, s.peer.TLS().ServerName, host), cmp.Or(s.opt.Port, port)
+	s.reachedHost, s.reachedPort = cmp.Or(s.peer.TLS().ServerName, host), port
+	s.opt.Host, s.opt.Port = cmp.Or(s.opt.Host, s.reachedHost), cmp.Or(s.opt.Port, s.reachedPort)
 	s.groups = s.hub.Coordinator(s.conn.VHost(), s.conn.State())
 	s.state = open
 	return nil

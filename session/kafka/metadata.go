@@ -13,9 +13,6 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
-// nodeID is that of the only broker that clients see. Every node of a cluster serves all partitions.
-const nodeID = 1
-
 const maxTopicName = 249
 
 var anyRight = []auth.Right{auth.Read, auth.Write, auth.Configure}
@@ -147,12 +144,11 @@ func (s *Session) clusterID() string {
 }
 
 func (s *Session) metadata(r *kmsg.MetadataRequest) {
-	result := kmsg.NewMetadataResponse()
-	result.Brokers = []kmsg.MetadataResponseBroker{{NodeID: nodeID, Host: s.opt.Host, Port: int32(s.opt.Port)}}
-	result.ClusterID, result.ControllerID = new(s.clusterID()), nodeID
+	result, view := kmsg.NewMetadataResponse(), s.view()
+	result.Brokers, result.ClusterID, result.ControllerID = view.brokers, new(s.clusterID()), view.leader().NodeID
 	if r.Topics == nil || r.Version == 0 && len(r.Topics) == 0 {
 		for _, t := range s.allTopics() {
-			result.Topics = append(result.Topics, describeTopic(t))
+			result.Topics = append(result.Topics, describeTopic(t, view))
 		}
 	}
 	const firstWithChoice = 4
@@ -175,7 +171,7 @@ func (s *Session) metadata(r *kmsg.MetadataRequest) {
 		described := kmsg.NewMetadataResponseTopic()
 		described.ErrorCode, described.Topic, described.TopicID = code, wanted.Topic, wanted.TopicID
 		if t != nil {
-			described = describeTopic(t)
+			described = describeTopic(t, view)
 		}
 		result.Topics = append(result.Topics, described)
 	}
@@ -203,16 +199,17 @@ func (s *Session) findOrCreateTopic(name string, create bool, budget *int) (*bro
 	return t, code
 }
 
-var onlyNode = []int32{nodeID}
-
 // describeTopic leaves the leader epoch unknown; see kafka.Batch.Place.
-func describeTopic(t *broker.KafkaTopic) kmsg.MetadataResponseTopic {
+func describeTopic(t *broker.KafkaTopic, view clusterView) kmsg.MetadataResponseTopic {
 	described := kmsg.NewMetadataResponseTopic()
 	described.Topic, described.TopicID = &t.Name, topicID(t)
 	for i, q := range t.Partitions {
-		p := kmsg.MetadataResponseTopicPartition{Partition: int32(i), Leader: nodeID, LeaderEpoch: -1, Replicas: onlyNode, ISR: onlyNode}
+		p := kmsg.MetadataResponseTopicPartition{
+			Partition: int32(i), Leader: view.leader().NodeID, LeaderEpoch: -1,
+			Replicas: view.replicas, ISR: view.inSync, OfflineReplicas: view.offline,
+		}
 		if q == nil {
-			p.ErrorCode, p.Leader, p.ISR, p.OfflineReplicas = wire.LeaderNotAvailable, -1, nil, onlyNode
+			p.ErrorCode, p.Leader, p.ISR, p.OfflineReplicas = wire.LeaderNotAvailable, -1, nil, view.replicas
 		}
 		described.Partitions = append(described.Partitions, p)
 	}
@@ -224,7 +221,8 @@ var errShareGroups = &wire.Error{Code: wire.InvalidRequest, Text: "FireMQ does n
 func (s *Session) findCoordinator(r *kmsg.FindCoordinatorRequest) {
 	// librdkafka retries most errors here, so a transactional producer is refused at InitProducerId.
 	const groupType, transactionType = 0, 1
-	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: nodeID, Host: s.opt.Host, Port: int32(s.opt.Port)}
+	leader := s.view().leader()
+	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: leader.NodeID, Host: leader.Host, Port: leader.Port}
 	if r.CoordinatorType != groupType && r.CoordinatorType != transactionType {
 		found = kmsg.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1}
 		found.ErrorCode, found.ErrorMessage = s.refused(errShareGroups).Fields()

@@ -33,6 +33,11 @@ type Options struct {
 	NoAutoCreate bool       // Metadata requests do not create topics
 	Partitions   int        // of a new topic that names no number; default 1
 	Nodes        func() int // the members of the cluster; nil for a single broker
+
+	// Members returns the nodes of the cluster, beginning with this one, and must not block. It is
+	// nil for a single broker. EntryNode names the member that the client is connected to.
+	Members   func() []Member
+	EntryNode string
 }
 
 const (
@@ -75,6 +80,10 @@ type Session struct {
 	fetcher  *fetcher
 	login    login
 	producer producer
+
+	// The address that the client connected to; set at the login.
+	reachedHost string
+	reachedPort int
 }
 
 // New returns the session of a connection. It implements loop.Session.

@@ -63,20 +63,20 @@ func checkPartitions(have, want int, budget *int) *wire.Error {
 }
 
 var errAssignment = wire.Errorf(wire.InvalidReplicaAssignment,
-	"every node of a FireMQ cluster stores every partition; omit the replica assignment, or assign each partition to broker %d", nodeID)
+	"every node of a FireMQ cluster stores every partition; omit the replica assignment, or name only brokers of this cluster")
 
 func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
-	result, budget := new(kmsg.CreateTopicsResponse), maxNewPartitions
+	result, budget, view := new(kmsg.CreateTopicsResponse), maxNewPartitions, s.view()
 	for _, t := range distinct(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		created := kmsg.NewCreateTopicsResponseTopic()
 		created.Topic = t.Topic
-		partitions, arguments, e := s.planTopic(&t, &budget)
+		partitions, arguments, e := s.planTopic(&t, view, &budget)
 		if e == nil && !r.ValidateOnly {
 			e = s.createTopic(t.Topic, partitions, arguments)
 		}
 		created.ErrorCode, created.ErrorMessage = e.Fields()
 		if e == nil {
-			created.NumPartitions, created.ReplicationFactor = int32(partitions), 1 // as in Metadata
+			created.NumPartitions, created.ReplicationFactor = int32(partitions), int16(len(view.replicas)) // as in Metadata
 			created.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		}
 		if topic := s.findTopic(t.Topic); e == nil && topic != nil {
@@ -94,7 +94,7 @@ func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
 }
 
 // planTopic validates a new topic.
-func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, budget *int) (partitions int, arguments map[string]string, e *wire.Error) {
+func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, budget *int) (partitions int, arguments map[string]string, e *wire.Error) {
 	partitions = int(t.NumPartitions)
 	if len(t.ReplicaAssignment) > 0 {
 		partitions = len(t.ReplicaAssignment)
@@ -102,7 +102,7 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, budget *int) (part
 		partitions = s.opt.Partitions
 	}
 	elsewhere := func(a kmsg.CreateTopicsRequestTopicReplicaAssignment) bool {
-		return !slices.Equal(a.Replicas, onlyNode)
+		return !view.assignable(a.Replicas)
 	}
 	if !validTopicName(t.Topic) {
 		return 0, nil, invalidTopicName(t.Topic)
@@ -134,8 +134,8 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, budget *int) (part
 }
 
 func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
-	result, budget := new(kmsg.CreatePartitionsResponse), maxNewPartitions
-	elsewhere := func(a kmsg.CreatePartitionsRequestTopicAssignment) bool { return !slices.Equal(a.Replicas, onlyNode) }
+	result, budget, view := new(kmsg.CreatePartitionsResponse), maxNewPartitions, s.view()
+	elsewhere := func(a kmsg.CreatePartitionsRequestTopicAssignment) bool { return !view.assignable(a.Replicas) }
 	for _, wanted := range distinct(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
 		t, e := s.topic(wanted.Topic, auth.Configure)
 		if e == nil {

@@ -20,9 +20,10 @@ import (
 // cluster has the nodes "0", "1" and "2".
 type cluster []*node
 
-func startCluster(t *testing.T) cluster { return startClusterOf(t, "") }
+func startCluster(t *testing.T) cluster { return startClusterWith(t, func(*node) {}) }
 
-func startClusterOf(t *testing.T, binary string) (c cluster) {
+// startClusterWith calls configure for each node before it starts.
+func startClusterWith(t *testing.T, configure func(*node)) (c cluster) {
 	secret := writeFile(t, []byte(rand.Text()+rand.Text()))
 	var peers []string
 	for i := range 3 {
@@ -33,7 +34,8 @@ func startClusterOf(t *testing.T, binary string) (c cluster) {
 		n := newNode(t, "--node-name", name, "--cluster-listen", addr,
 			"--cluster-peers", strings.Join(peers, ","), "--cluster-secret-file", secret,
 			"--cluster-election-timeout=3s") // a busy machine must not cause elections
-		n.options.Binary = binary
+		n.name = name
+		configure(n)
 		n.start(t)
 		c = append(c, n)
 	}
@@ -56,7 +58,7 @@ func (c cluster) leader(t *testing.T) (leader *node) {
 			}
 			names = append(names, s.Leader)
 		}
-		i := slices.Index([]string{"0", "1", "2"}, names[0])
+		i := slices.IndexFunc(c, func(n *node) bool { return n.name == names[0] })
 		if i < 0 || len(slices.Compact(names)) > 1 {
 			return false
 		}
@@ -79,11 +81,9 @@ func TestFailover(t *testing.T) {
 	for round := range *kills {
 		leader := c.leader(t)
 		survive(writers, round, leader.Kill, func() {
-			// The old leader stays down until the clients of the other nodes have recovered.
-			for i, w := range writers {
-				if c[i] != leader {
-					w.await("buffered records", 0, func() any { return w.producer.BufferedProduceRecords() })
-				}
+			// The old leader stays down until all clients have recovered, including its own.
+			for _, w := range writers {
+				w.await("buffered records", 0, func() any { return w.producer.BufferedProduceRecords() })
 			}
 			leader.start(t)
 		})
@@ -97,12 +97,9 @@ func TestRetryAfterFailover(t *testing.T) {
 	defer reportFailure(t)
 	c := startCluster(t)
 	leader := c.leader(t)
-	s := newScene(t, c.without(leader)[0].addr, "events")
+	s := newScene(t, leader.addr, "events")
 	s.create(1)
-	retryAcross(s, leader.Kill, func() {
-		leader.start(t)
-		c.leader(t)
-	})
+	retryAcross(s, leader.Kill, func() { s.addr = c.without(leader).leader(t).addr })
 }
 
 // A member keeps consuming from its committed offset while the old leader stays down.

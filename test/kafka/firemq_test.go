@@ -17,6 +17,7 @@ import (
 // node is a FireMQ process whose Kafka address and data outlive a restart.
 type node struct {
 	*brokertest.Broker
+	name    string // in a cluster
 	addr    string
 	options brokertest.Options
 }

@@ -228,7 +228,7 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Skip("FIREMQ_PREVIOUS_BIN is not set; run make cluster-upgrade")
 	}
 	defer reportFailure(t)
-	c := startClusterOf(t, previous)
+	c := startClusterWith(t, func(n *node) { n.options.Binary = previous })
 	var topics []string
 	// round verifies the topics of earlier leaders, and lets the current one create, grow and delete some.
 	round := func() {

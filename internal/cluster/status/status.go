@@ -112,4 +112,15 @@ type Resources struct {
 	// The validity of the node's TLS certificate that expires first, in Unix seconds; 0 without one.
 	CertificateStart  int64 `json:"certificate_start,omitempty"`
 	CertificateExpiry int64 `json:"certificate_expiry,omitempty"`
+
+	Suspended bool     `json:"listeners_suspended,omitempty"` // the client listeners are closed
+	Kafka     Endpoint `json:"kafka,omitzero"`
+	KafkaTLS  Endpoint `json:"kafka_tls,omitzero"`
+}
+
+// Endpoint is where clients reach a listener of a node. It is zero if the listener is off.
+type Endpoint struct {
+	Host       string `json:"host"` // empty while unknown
+	Port       int    `json:"port"`
+	Advertised bool   `json:"advertised"` // Host is configured, and not derived
 }

@@ -1,0 +1,129 @@
+package kafka
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os/exec"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+const echoSessionMillis = 6000 // the broker's minimum
+
+// An echo client has a producer and a group consumer of the scene's topic, each with the scene's
+// address as its only bootstrap server. It sends the values that it consumes to output.
+type echoClient func(s *scene, output chan<- string) (produce func(value string))
+
+func TestGoClientLeavesDeadNode(t *testing.T) {
+	testDeadNode(t, map[string]echoClient{"franz-go": echoFranz}, false)
+}
+
+func TestInteropClientsLeaveDeadNode(t *testing.T) {
+	clients := map[string]echoClient{"franz-go": echoFranz, "java": echoJava, "confluent-kafka": echoPython, "kafka-python": echoPython}
+	testDeadNode(t, clients, true)
+}
+
+// testDeadNode kills the clients' bootstrap node and leaves it down. A consumer that has lost its
+// coordinator can keep fetching until its session ends, which outlastSession waits for.
+func testDeadNode(t *testing.T, clients map[string]echoClient, outlastSession bool) {
+	t.Parallel()
+	for _, role := range []string{"follower", "leader"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			defer reportFailure(t)
+			c := startCluster(t)
+			own := c.leader(t)
+			if role == "follower" {
+				own = c.without(own)[0]
+			}
+			var echoes []func(string)
+			for name, start := range clients {
+				echoes = append(echoes, startEcho(newScene(t, own.addr, name), start))
+			}
+			echo := func(value string) {
+				for _, e := range echoes {
+					e(value)
+				}
+			}
+			echo("before the kill")
+			own.Kill()
+			echo("after the kill")
+			if outlastSession {
+				awaitSessionTimeout(newScene(t, c.without(own).leader(t).addr, "silent"))
+				echo("after the session timeout")
+			}
+		})
+	}
+}
+
+// startEcho returns a function that produces a value and waits until the client has consumed it.
+func startEcho(s *scene, start echoClient) func(value string) {
+	s.create(1)
+	output := make(chan string, 100)
+	produce := start(s, output)
+	return func(value string) {
+		produce(value)
+		for got := ""; got != value; { // earlier values can be repeated
+			got = receive(s, s.name+" "+value, output)
+		}
+	}
+}
+
+// awaitSessionTimeout waits until the broker has removed a silent member, whose session is longer
+// than those of the echo clients.
+func awaitSessionTimeout(s *scene) {
+	join := kmsg.NewPtrJoinGroupRequest()
+	join.Group, join.InstanceID, join.ProtocolType = s.name, &s.name, "consumer"
+	join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = 2*echoSessionMillis, 2*echoSessionMillis
+	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
+	s.wantCode("join", call[*kmsg.JoinGroupResponse](s.dial(), join).ErrorCode, nil)
+	s.await("silent members", 0, func() any { return len(s.group().Members) })
+}
+
+func echoFranz(s *scene, output chan<- string) func(string) {
+	c := s.join(append(quickRetries, kgo.SessionTimeout(echoSessionMillis*time.Millisecond))...)
+	var consuming sync.WaitGroup
+	s.Cleanup(consuming.Wait)
+	consuming.Go(func() {
+		for ctx := s.Context(); ctx.Err() == nil; {
+			c.PollFetches(ctx).EachRecord(func(r *kgo.Record) { output <- string(r.Value) })
+		}
+	})
+	return func(value string) { c.Produce(context.Background(), kgo.StringRecord(value), nil) }
+}
+
+func echoJava(s *scene, output chan<- string) func(string) {
+	return runEcho(s, s.java("java/Echo.java"), output)
+}
+
+func echoPython(s *scene, output chan<- string) func(string) {
+	python := brokertest.Need(s, ".cache", "python-kafka", "bin", "python")
+	return runEcho(s, exec.Command(python, "python/echo.py", s.name), output)
+}
+
+// runEcho starts a program that produces the lines of its input and prints the values that it
+// consumes.
+func runEcho(s *scene, cmd *exec.Cmd, output chan<- string) func(string) {
+	cmd.Args = append(cmd.Args, s.addr, s.name, fmt.Sprint(echoSessionMillis))
+	cmd.Stderr, cmd.SysProcAttr = s.Output(), brokertest.DieWithParent(syscall.SIGKILL)
+	input, lines := must(cmd.StdinPipe()), bufio.NewScanner(must(cmd.StdoutPipe()))
+	check(cmd.Start())
+	s.Cleanup(func() {
+		cmd.Process.Kill()
+		cmd.Wait()
+	})
+	go func() {
+		for lines.Scan() {
+			output <- lines.Text()
+		}
+	}()
+	return func(value string) { must(fmt.Fprintln(input, value)) }
+}
