@@ -16,6 +16,16 @@ func TestAMQP10Failover(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t).start()
 	nodes := c.healthy()
+	checkAMQP10Kill(t, nodes[1], nodes[0], nodes[2])
+}
+
+func TestAMQP10ClientLeavesDeadNode(t *testing.T) {
+	withDeadNode(t, func(*node) {}, func(t *testing.T, c *cluster) { checkAMQP10Kill(t, c.nodes[0], c.nodes[0], c.nodes[1]) })
+}
+
+// checkAMQP10Kill publishes through entry until victim is killed, and consumes through survivor.
+func checkAMQP10Kill(t *testing.T, entry, victim, survivor *node) {
+	c := entry.c
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	session := func(n *node) (*amqp10.Session, error) {
@@ -28,7 +38,7 @@ func TestAMQP10Failover(t *testing.T) {
 	}
 	var sender *amqp10.Sender
 	c.await("a sending link", func() bool {
-		s, err := session(nodes[1])
+		s, err := session(entry)
 		if err == nil {
 			sender, err = s.NewSender(ctx, "orders", &amqp10.SenderOptions{TargetDurability: amqp10.DurabilityConfiguration})
 		}
@@ -52,7 +62,7 @@ func TestAMQP10Failover(t *testing.T) {
 		state, _ := receipt.Wait(ctx)
 		if _, ok := state.(*amqp10.StateAccepted); ok {
 			if accepted[string(receipt.DeliveryTag())] = true; len(accepted) == beforeKill {
-				nodes[0].kill()
+				victim.kill()
 			}
 		}
 	}
@@ -60,7 +70,7 @@ func TestAMQP10Failover(t *testing.T) {
 		t.Fatal("no message was accepted")
 	}
 	c.await("every accepted message", func() bool {
-		s, err := session(nodes[2])
+		s, err := session(survivor)
 		if err != nil {
 			return false
 		}

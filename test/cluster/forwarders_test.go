@@ -47,11 +47,16 @@ func TestInteropForwardersReconnect(t *testing.T) {
 	}
 
 	c := newCluster(t)
-	environments := map[*node][]string{}
-	for _, n := range c.nodes {
+	environments, listeners := map[*node][]string{}, map[*node][]string{}
+	listen := func(n *node) {
 		stomp, web := c.port(), n.address(c.port())
-		n.flags = append(n.flags, "--stomp", n.address(stomp), "--web-stomp", web)
+		n.amqp = c.port()
+		n.flags = []string{"--stomp", n.address(stomp), "--web-stomp", web}
 		environments[n] = append(os.Environ(), "AMQP_URL="+n.url(), fmt.Sprint("STOMP_PORT=", stomp), "WEB_STOMP="+web)
+		listeners[n] = []string{n.address(n.amqp), n.address(stomp), web}
+	}
+	for _, n := range c.nodes {
+		listen(n)
 	}
 	n := c.start().healthy()[1]
 	n.declare("forwarded", false, quorumQueue)
@@ -68,10 +73,35 @@ func TestInteropForwardersReconnect(t *testing.T) {
 		n.stop()
 		n.start()
 	}
+	// The forwarders have one address for each protocol, which moves when their node stays down.
+	var relays []*brokertest.Relay
+	var dead *node
 	for round, interrupt := range []func(){
 		n.closeAllConnections,
 		func() { restart(n) },
-		func() { restart(c.healthy()[0]) },
+		func() {
+			restart(c.healthy()[0])
+			if nodes := c.healthy(); nodes[0] == n {
+				c.promote(nodes[1])
+			}
+		},
+		func() { // their node is a follower
+			dead, n = n, c.healthy()[0]
+			dead.kill()
+			for i, addr := range listeners[dead] {
+				relays = append(relays, brokertest.StartRelay(t, addr, listeners[n][i]))
+			}
+		},
+		func() { // their node leads
+			listen(dead)
+			dead.start()
+			c.healthy()
+			n.kill()
+			n = dead
+			for i, relay := range relays {
+				relay.Route(listeners[n][i])
+			}
+		},
 	} {
 		markers, held := map[string]bool{}, map[string]bool{}
 		for _, queue := range queues {

@@ -3,6 +3,7 @@ package mqttstomp
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/url"
 	"os/exec"
 	"sync"
@@ -50,6 +51,25 @@ func testReconnection(t *testing.T, clients ...echoClient) {
 			nodes.await(t)
 		})
 	})
+	for _, role := range []string{"follower", "leader"} {
+		t.Run("own "+role+" stays down", func(t *testing.T) {
+			t.Parallel()
+			nodes := startCluster(t)
+			leader, own := nodes.await(t)
+			if role == "leader" {
+				own = nodes[leader]
+			}
+			e := startEchoes(t, own, clients)
+			e.survive("kill", func() {
+				own.process.Kill()
+				maps.DeleteFunc(nodes, func(_ string, n *target) bool { return n == own })
+				_, e.b = nodes.await(t)
+				// The clients have one address, which moves to another node.
+				brokertest.StartRelay(t, own.mqtt, e.b.mqtt)
+				brokertest.StartRelay(t, own.webMQTT, e.b.webMQTT)
+			})
+		})
+	}
 }
 
 // echoes drives echo clients over AMQP, with a connection for each step.

@@ -53,7 +53,7 @@ type echo struct {
 func TestGoClientReconnects(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
-	c.interrupt(goEcho(t, c.follower(), "go"))
+	c.interrupt(goEcho(t, c.balanced(), "go"))
 }
 
 // The clients share one cluster, so that their waits overlap.
@@ -65,17 +65,19 @@ func TestInteropClientsReconnect(t *testing.T) {
 		var command []string
 		t.Run(name, func(t *testing.T) { command = find(t) }) // skips a client that is not installed
 		if command != nil {
-			clients = append(clients, startEcho(t, c.follower(), name, command))
+			clients = append(clients, startEcho(t, c.balanced(), name, command))
 		}
 	}
 	c.interrupt(clients...)
 }
 
-// cluster has three nodes. The clients connect to the first, which starts as a follower.
+// cluster has three nodes. The clients know only the balancer, and learn a node's own address from
+// the metadata. The balancer initially routes to the first node, which starts as a follower.
 type cluster struct {
-	t      *testing.T
-	nodes  [3]*target
-	starts [3]func() *target
+	t        *testing.T
+	nodes    [3]*target
+	starts   [3]func() *target
+	balancer *brokertest.Relay
 }
 
 func startCluster(t *testing.T) *cluster {
@@ -104,10 +106,13 @@ func startCluster(t *testing.T) *cluster {
 		slices.Reverse(c.nodes[:])
 		slices.Reverse(c.starts[:])
 	}
+	c.balancer = brokertest.StartRelay(t, "127.0.0.1:0", c.follower().addr)
 	return c
 }
 
 func (c *cluster) follower() *target { return c.nodes[0] }
+
+func (c *cluster) balanced() *target { return &target{addr: c.balancer.Addr, fire: c.follower().fire} }
 
 // leader waits until a node serves as the leader, and returns its index.
 func (c *cluster) leader() (i int) {
@@ -134,6 +139,25 @@ func (c *cluster) restart(i int) {
 	c.nodes[i] = c.starts[i]()
 }
 
+// abandon kills the clients' node, and routes new connections to the node next.
+func (c *cluster) abandon(own, next int) {
+	c.nodes[own].fire.Kill()
+	c.balancer.Route(c.nodes[next].addr)
+}
+
+// promote makes the node i the leader.
+func (c *cluster) promote(i int) {
+	var status struct{ Node string }
+	c.nodes[i].get(c.t, "/api/cluster", &status)
+	brokertest.Eventually(c.t, patience, "the leadership moves to "+status.Node, func() bool {
+		leader := c.leader()
+		if leader != i { // a node refuses until it has caught up
+			c.nodes[leader].http(c.t, "POST", "/api/cluster/transfer", `{"node": "`+status.Node+`"}`)
+		}
+		return leader == i
+	})
+}
+
 func (c *cluster) closeConnections() {
 	var connections []struct{ Name string }
 	c.follower().get(c.t, "/api/stream/connections", &connections)
@@ -156,6 +180,13 @@ func (c *cluster) interrupt(clients ...*echo) {
 		{"a management close", c.closeConnections},
 		{"a leader change", func() { c.restart(c.leader()) }},
 		{"SIGTERM", func() { c.restart(0) }},
+		{"a transfer", func() { c.promote(1) }},
+		{"the loss of their node, a follower", func() { c.abandon(0, 1) }},
+		{"the return of that node", func() {
+			c.nodes[0] = c.starts[0]()
+			c.promote(1)
+		}},
+		{"the loss of their node, the leader", func() { c.abandon(1, 0) }},
 	} {
 		for _, e := range clients {
 			e.send(10)
