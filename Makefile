@@ -349,11 +349,12 @@ bench-amqp10 bench-streams bench-shovel: rabbitmq
 bench-mqtt-stomp: rabbitmq mosquitto
 	bench/run.sh -brokers firemq,rabbitmq,mosquitto mqtt stomp
 
-# Thousands of clients that connect at once, over TLS and in a cluster that is short of CPU time.
+# Thousands of clients that connect at once, and the pause of confirms at a change of the leader.
 .PHONY: bench-storm
 bench-storm: rabbitmq test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -run='^$$' -bench=StormTLS -benchtime=1x -timeout=30m
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -run='^$$' -bench=StormCluster -benchtime=1x -exec='taskset -c 0'
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -run='^$$' -bench=Handover -benchtime=1x
 
 # The rate of links beside RabbitMQ's, and the memory of 1,000 links.
 FEDERATION_ROUNDS = 5

@@ -37,6 +37,8 @@ type Config struct {
 	Lead func(*Term) error
 	// Resources reports this node's current state. It must not block.
 	Resources func() status.Resources
+	// Clients, if not nil, returns the number of connections that this node serves or forwards.
+	Clients func() int
 	// FreeSpace returns the bytes available on the file system of Dir.
 	FreeSpace func() int64
 	// OnFatal reports that the node has stopped participating. It must not block.

@@ -17,6 +17,8 @@ const (
 	maxElectionTimeout = 4 * time.Second
 	// lagFactor covers the goroutines that a heartbeat and its response pass through.
 	lagFactor = 6
+	// timePerClient covers the disconnection of all clients at once, which no earlier lag announces.
+	timePerClient = 100 * time.Microsecond
 	// timeoutHalfLife is the time without lag or lost elections after which the timeout halves.
 	timeoutHalfLife = 20 * time.Second
 )
@@ -27,9 +29,10 @@ type timeoutPolicy struct {
 	since              time.Time // when needed was last justified or halved
 }
 
-// update takes how late a timer has fired, and whether the node was deposed although it was running.
-func (p *timeoutPolicy) update(now time.Time, lag time.Duration, deposed bool) time.Duration {
-	want := lagFactor * lag
+// update takes how late a timer has fired, the number of clients, and whether the node was deposed
+// although it was running.
+func (p *timeoutPolicy) update(now time.Time, lag time.Duration, clients int, deposed bool) time.Duration {
+	want := max(lagFactor*lag, time.Duration(clients)*timePerClient)
 	if deposed {
 		want = max(want, 2*p.needed)
 	}

@@ -25,12 +25,18 @@ func TestElectionTimeoutFollowsTheLoad(t *testing.T) {
 		{timeoutHalfLife, 0, false, 500 * ms},
 	} {
 		now = now.Add(step.after)
-		if got := p.update(now, step.lag, step.deposed); got != step.want {
+		if got := p.update(now, step.lag, 5000, step.deposed); got != step.want {
 			t.Errorf("step %d: the timeout is %v, want %v", i, got, step.want)
 		}
 	}
+	for range 3 {
+		now = now.Add(timeoutHalfLife)
+		if got := p.update(now, 0, 20_000, false); got != 2000*ms {
+			t.Errorf("with 20,000 idle clients, the timeout is %v, want 2s", got)
+		}
+	}
 	long := timeoutPolicy{configured: time.Minute, needed: time.Minute}
-	if got := long.update(now, time.Hour, true); got != time.Minute {
+	if got := long.update(now, time.Hour, 0, true); got != time.Minute {
 		t.Errorf("a configured timeout of a minute became %v", got)
 	}
 }

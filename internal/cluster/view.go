@@ -258,7 +258,11 @@ func (n *Node) Status() status.Cluster {
 func (n *Node) watchdog() {
 	policy := timeoutPolicy{configured: n.cfg.ElectionTimeout, needed: n.cfg.ElectionTimeout}
 	for suspected, asleep := false, time.Now(); sleep(n.ctx, reportInterval); asleep = time.Now() {
-		needed := policy.update(time.Now(), time.Since(asleep)-reportInterval, n.deposed.Swap(false))
+		lag, clients := time.Since(asleep)-reportInterval, 0
+		if n.cfg.Clients != nil {
+			clients = n.cfg.Clients()
+		}
+		needed := policy.update(time.Now(), lag, clients, n.deposed.Swap(false))
 		n.neededTimeout.Store(int64(needed))
 
 		// Two readings distinguish a stuck goroutine from a process that was suspended.
