@@ -10,7 +10,7 @@ import (
 	"github.com/firemq/firemq/internal/forwarded"
 )
 
-var errSocketLimit = errors.New("the open-file limit allows no more connections; clients wait")
+var errSocketLimit = errors.New("the open-file limit allows no more connections; clients wait; raise it with LimitNOFILE or ulimit -Hn")
 
 // socketUse says what a new connection means for Options.MaxSockets.
 type socketUse uint8
@@ -36,7 +36,7 @@ func socketUseOf(nc net.Conn) socketUse {
 const (
 	causeClosed      = "the server is shutting down"
 	causeNotServing  = "this node is not serving clients"
-	causeConnections = "connection limit reached"
+	causeConnections = "connection limit reached; see limits.connections"
 	causeSockets     = "open-file limit reached; raise it with LimitNOFILE or ulimit -Hn"
 )
 

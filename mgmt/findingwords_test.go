@@ -86,7 +86,8 @@ var findings = map[string]words{
 	"connections-waiting": {api.Warning, "node", `New connections wait to be accepted\.`, `40 messaging connections are waiting, and 5 are logging in\.`,
 		"This is normal after a restart or failover. If it persists, check the CPU, the authentication backends and the open-file limit."},
 	"connections-aborted": {api.Note, "node", `Clients were disconnected because they were too slow to log in\.`, `.+, 2 timed out and 3 were evicted to make room\.`,
-		"Look for port scanners, stalled clients and packet loss. This finding clears 5 minutes after the last abort."},
+		`Look for port scanners, stalled clients and packet loss. The node logs each address with "connection aborted". ` +
+			"This finding clears 5 minutes after the last abort."},
 	"connections-refused": {api.Note, "node", `Clients were refused before their login\.`, `.+, the node refused 4\.`,
 		`Search the broker log for "connection refused", which names the cause. This finding clears 5 minutes after the last refusal.`},
 	"definitions-not-saved": {api.Critical, "node", `The broker cannot save its definitions\.`, `The last attempt failed: disk full\. .+`,

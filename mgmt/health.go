@@ -22,6 +22,7 @@ func (s *Server) machine() stats.Machine {
 		m.MemoryLimit, m.DiskLimit = uint64(r.MemoryLimit), uint64(r.DiskFreeLimit)
 		m.MemoryAlarm, m.DiskAlarm = r.MemoryAlarm, r.DiskAlarm
 		m.InodeAlarm, m.InodesFree = r.InodeAlarm, r.InodesFree
+		m.Sockets, m.SocketsMax = r.sockets(), r.MaxSockets
 		m.AlarmMemory, m.DiskReserved = uint64(r.MemoryUsed), uint64(r.DiskReserved)
 	}
 	return m

@@ -2,19 +2,14 @@ package mgmt
 
 import (
 	"fmt"
-	"time"
 
-	"github.com/firemq/firemq/internal/admission"
+	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 )
 
-const (
-	// manyWaiting is more than the few clients that a listen queue holds for a moment.
-	manyWaiting = 32
-	// recentAbort is how long an aborted or refused connection stays in the health report.
-	recentAbort = 5 * time.Minute
-)
+// manyWaiting is more than the few clients that a listen queue holds for a moment.
+const manyWaiting = 32
 
 // gates returns the admission figures of this node.
 func (s *Server) gates() (list []metrics.Gate) {
@@ -27,27 +22,45 @@ func (s *Server) gates() (list []metrics.Gate) {
 	return list
 }
 
-// admission reports new connections that wait, or that were recently aborted or refused.
+// admission reports this node's new connections. Those of the other nodes are part of cluster.
 func (d *doctor) admission() {
 	for _, g := range d.s.gates() {
-		d.gate(g.Name, g.Stats)
+		reportAdmission(g.Name, status.AdmissionOf(g.Stats, d.now), d.node)
 	}
 }
 
-func (d *doctor) gate(name string, s admission.Stats) {
-	if s.Waiting >= manyWaiting {
-		d.node(api.Warning, "connections-waiting", "New connections wait to be accepted.",
-			fmt.Sprintf("%d %s connections are waiting, and %d are logging in.", s.Waiting, name, s.Pending),
+// sockets reports that this node's clients wait because of the open-file limit.
+func (d *doctor) sockets() {
+	if d.s.opt.Resources != nil {
+		r := d.s.opt.Resources()
+		reportAdmission("messaging", status.Admission{Sockets: r.sockets(), MaxSockets: r.MaxSockets}, d.node)
+	}
+}
+
+// reportAdmission reports new connections that wait, or that were recently aborted or refused.
+func reportAdmission(kind string, a status.Admission, found func(severity, code, summary, cause, action string)) {
+	if a.MaxSockets > 0 && a.Sockets >= a.MaxSockets {
+		found(api.Warning, "open-files-at-limit", "New clients wait until a connection closes.",
+			fmt.Sprintf("The open-file limit allows %s.", count(a.MaxSockets, "connection", "connections")),
+			"Raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the broker, or close unused connections.")
+	}
+	if a.Waiting >= manyWaiting {
+		found(api.Warning, "connections-waiting", "New connections wait to be accepted.",
+			fmt.Sprintf("%d %s connections are waiting, and %d are logging in.", a.Waiting, kind, a.Pending),
 			"This is normal after a restart or failover. If it persists, check the CPU, the authentication backends and the open-file limit.")
 	}
-	if d.now.Sub(s.LastAbort) < recentAbort {
-		d.node(api.Note, "connections-aborted", "Clients were disconnected because they were too slow to log in.",
-			fmt.Sprintf("Of the %s connections since the start, %d timed out and %d were evicted to make room.", name, s.TimedOut, s.Evicted),
-			"Look for port scanners, stalled clients and packet loss. This finding clears 5 minutes after the last abort.")
+	if a.RecentAbort {
+		found(api.Note, "connections-aborted", "Clients were disconnected because they were too slow to log in.",
+			fmt.Sprintf("Of the %s connections since the start, %d timed out and %d were evicted to make room.", kind, a.TimedOut, a.Evicted),
+			"Look for port scanners, stalled clients and packet loss. The node logs each address with \"connection aborted\". "+
+				"This finding clears 5 minutes after the last abort.")
 	}
-	if d.now.Sub(s.LastRefusal) < recentAbort {
-		d.node(api.Note, "connections-refused", "Clients were refused before their login.",
-			fmt.Sprintf("Of the %s connections since the start, the node refused %d.", name, s.Refused),
+	if a.RecentRefusal {
+		found(api.Note, "connections-refused", "Clients were refused before their login.",
+			fmt.Sprintf("Of the %s connections since the start, the node refused %d.", kind, a.Refused),
 			"Search the broker log for \"connection refused\", which names the cause. This finding clears 5 minutes after the last refusal.")
 	}
 }
+
+// sockets returns the descriptors that count against MaxSockets.
+func (r Resources) sockets() int { return r.Connections - r.Socketless }

@@ -19,7 +19,7 @@ func TestAdmissionFindings(t *testing.T) {
 	}
 
 	stats.Waiting = 1
-	later := &doctor{s: s, now: now.Add(recentAbort)}
+	later := &doctor{s: s, now: now.Add(admission.Recent)}
 	later.admission()
 	if len(later.list) > 0 {
 		t.Errorf("findings after the overload has ended: %+v", later.list)

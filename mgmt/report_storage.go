@@ -66,15 +66,3 @@ func (d *doctor) dataDirectory() {
 				"This finding clears at the next restart.")
 	}
 }
-
-// sockets reports that clients wait because of the open-file limit.
-func (d *doctor) sockets() {
-	if d.s.opt.Resources == nil {
-		return
-	}
-	if r := d.s.opt.Resources(); r.MaxSockets > 0 && r.Connections-r.Socketless >= r.MaxSockets {
-		d.node(api.Warning, "open-files-at-limit", "New clients wait until a connection closes.",
-			fmt.Sprintf("The open-file limit allows %s.", count(r.MaxSockets, "connection", "connections")),
-			"Raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the broker, or close unused connections.")
-	}
-}

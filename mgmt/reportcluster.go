@@ -89,6 +89,9 @@ func (d *doctor) cluster() {
 				"Start the node, and check its log and the network. If its data is lost, start it with an empty data directory. To drop it for good, run \"firemq cluster remove\".")
 			continue
 		}
+		if n.Name != c.Self {
+			reportAdmission("messaging", n.Admission, found)
+		}
 		if n.ClaimedBy != "" {
 			found(api.Critical, "cluster-node-claimed", "The node accepts no clients, because another cluster counts it as a member.",
 				"It is claimed by "+n.ClaimedBy+".", "Stop the cluster that is obsolete, and restart this node.")

@@ -3,6 +3,7 @@ package server
 import (
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/cluster/status"
+	"time"
 )
 
 const (
@@ -66,6 +67,10 @@ func (m *member) resources() status.Resources {
 		DiskFree: free, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: free < r.DiskFreeLimit || r.InodeAlarm,
 		InodeAlarm: r.InodeAlarm, InodesFree: m.s.reportedInodes(), Suspended: m.s.Suspended(),
 		Kafka: m.kafkaEndpoint("--kafka", m.s.opt.Kafka.Plain), KafkaTLS: m.kafkaEndpoint("--kafka-tls", m.s.opt.Kafka.TLS),
+	}
+	if m.s.loop != nil { // the first contact with the peers precedes the listeners
+		own.Admission = status.AdmissionOf(m.s.loop.Admission(), time.Now())
+		own.Admission.Sockets, own.Admission.MaxSockets = m.s.loop.Sockets(), m.s.sockets.clients
 	}
 	for _, c := range m.s.nodeCertificates() {
 		if end := c.NotAfter.Unix(); own.CertificateExpiry == 0 || end < own.CertificateExpiry {

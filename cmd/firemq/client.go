@@ -100,6 +100,9 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 	if unverified(err) {
 		return nil, fmt.Errorf("the certificate at %s is not trusted (%s): specify its CA with --ca-file", at, cause(err))
 	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, fmt.Errorf("cannot connect to %s (timed out): check --url; if the broker is running, see firemq ctl diagnose", at)
+	}
 	return nil, fmt.Errorf("cannot connect to %s (%s): start a broker with \"firemq\", or check --url", at, cause(err))
 }
 

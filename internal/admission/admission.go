@@ -65,6 +65,9 @@ type Stats struct {
 	LastRefusal       time.Time
 }
 
+// Recent is how long an aborted or refused connection counts as a current problem.
+const Recent = 5 * time.Minute
+
 // Gate admits the connections of any number of listeners. It is safe for concurrent use.
 type Gate struct {
 	opt   Options       // immutable

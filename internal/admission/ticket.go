@@ -78,11 +78,16 @@ func (t *Ticket) Done() {
 
 // TimedOut is Done for a client that has exceeded its handshake timeout.
 func (t *Ticket) TimedOut() {
+	ended := false
 	t.update(func() {
 		t.remove()
 		t.gate.stats.TimedOut++
 		t.gate.stats.LastAbort = time.Now()
+		ended = true
 	})
+	if ended {
+		t.gate.opt.Log.Info("connection aborted", "remote", t.remote.String(), "reason", "the client did not log in before the timeout")
+	}
 }
 
 // Slow reports whether the client may be evicted.

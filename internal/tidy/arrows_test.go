@@ -95,7 +95,7 @@ var arrows = map[string][]string{
 	"loop":                            {"internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs"},
 
 	// Replication, below the journal.
-	"internal/cluster/status":  {},
+	"internal/cluster/status":  {"internal/admission"},
 	"internal/cluster/replica": {"internal/vfs"},
 	"internal/cluster/wal":     {"internal/vfs"},
 	"internal/cluster":         {"internal/admission", "internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},

@@ -25,6 +25,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -270,6 +271,23 @@ func TestClusterHoldsMoreClientsThanOneBroker(t *testing.T) {
 	// No single process could hold this many, and the leader still has room for its own clients.
 	mustConnect(t, files+100, loginAMQP, followers[0].address(followers[0].amqp), followers[1].address(followers[1].amqp))
 	mustConnect(t, files/2, loginAMQP, leader.address(leader.amqp))
+
+	// The leader's health report covers a follower that is full.
+	waiting := newCrowd(t)
+	for range files / 2 {
+		go waiting.connect(followers[0].address(followers[0].amqp), patience, loginAMQP)
+	}
+	leader.awaitFinding("open-files-at-limit", api.Warning, followers[0])
+	leader.awaitFinding("connections-waiting", api.Warning, followers[0])
+	var open, limit int
+	for line := range strings.Lines(fetch(followers[0].address(followers[0].http), "/metrics")) {
+		fmt.Sscanf(line, "rabbitmq_process_open_tcp_sockets %d", &open)
+		fmt.Sscanf(line, "rabbitmq_process_max_tcp_sockets %d", &limit)
+	}
+	const documented = 743 // in docs/operations.md
+	if open != documented || limit != documented {
+		t.Errorf("the follower's metrics have %d of %d sockets, want %d", open, limit, documented)
+	}
 }
 
 func TestRefusedForwardedClientsAreLoggedAndCounted(t *testing.T) {

@@ -4,6 +4,8 @@ package status
 import (
 	"errors"
 	"time"
+
+	"github.com/firemq/firemq/internal/admission"
 )
 
 // MaxClockOffset is how far a node's clock may differ from the time of the majority.
@@ -113,9 +115,36 @@ type Resources struct {
 	CertificateStart  int64 `json:"certificate_start,omitempty"`
 	CertificateExpiry int64 `json:"certificate_expiry,omitempty"`
 
+	Admission Admission `json:"admission,omitzero"`
+
 	Suspended bool     `json:"listeners_suspended,omitempty"` // the client listeners are closed
 	Kafka     Endpoint `json:"kafka,omitzero"`
 	KafkaTLS  Endpoint `json:"kafka_tls,omitzero"`
+}
+
+// Admission describes the new connections of a node's messaging listeners.
+type Admission struct {
+	Waiting int `json:"waiting"`
+	Pending int `json:"pending"`
+
+	// Since the node's start.
+	TimedOut uint64 `json:"timed_out"`
+	Evicted  uint64 `json:"evicted"`
+	Refused  uint64 `json:"refused"`
+
+	RecentAbort   bool `json:"recent_abort"`
+	RecentRefusal bool `json:"recent_refusal"`
+
+	Sockets    int `json:"sockets"`
+	MaxSockets int `json:"max_sockets"` // that the open-file limit allows; 0 for no limit
+}
+
+// AdmissionOf leaves Sockets and MaxSockets to the caller.
+func AdmissionOf(s admission.Stats, now time.Time) Admission {
+	return Admission{
+		Waiting: s.Waiting, Pending: s.Pending, TimedOut: s.TimedOut, Evicted: s.Evicted, Refused: s.Refused,
+		RecentAbort: now.Sub(s.LastAbort) < admission.Recent, RecentRefusal: now.Sub(s.LastRefusal) < admission.Recent,
+	}
 }
 
 // Endpoint is where clients reach a listener of a node. It is zero if the listener is off.

@@ -84,8 +84,11 @@ func (s *Source) writeNode(e *exposition, p string) {
 	m := s.Machine
 	e.one(p+"process_open_fds", "gauge", "Open file descriptors", int64(m.FilesOpen))
 	e.one(p+"process_max_fds", "gauge", "Maximum number of open file descriptors", int64(m.FilesMax))
-	e.one(p+"process_open_tcp_sockets", "gauge", "Open TCP sockets", int64(s.Broker.ConnectionCount()))
-	e.one(p+"process_max_tcp_sockets", "gauge", "Maximum number of open sockets", int64(m.FilesMax))
+	if m.SocketsMax == 0 {
+		m.Sockets, m.SocketsMax = s.Broker.ConnectionCount(), m.FilesMax
+	}
+	e.one(p+"process_open_tcp_sockets", "gauge", "Open TCP sockets", int64(m.Sockets))
+	e.one(p+"process_max_tcp_sockets", "gauge", "Maximum number of open sockets", int64(m.SocketsMax))
 	e.one(p+"process_resident_memory_bytes", "gauge", "Resident memory, including mapped journal pages", int64(m.Resident))
 	e.one(p+"resident_memory_limit_bytes", "gauge", "Memory limit at which publishers are blocked, or 0 for none", int64(m.MemoryLimit))
 	e.one(p+"disk_space_available_bytes", "gauge", "Free space on the data directory's file system", int64(m.DiskFree))

@@ -140,6 +140,7 @@ func Binaries(m broker.Memory) map[string]int64 {
 type Machine struct {
 	Resident, Mapped    uint64 // bytes; mapped: of files, and part of resident
 	FilesOpen, FilesMax int
+	Sockets, SocketsMax int    // of messaging clients; SocketsMax is 0 if both are unknown
 	DiskFree            uint64 // bytes, where the data is
 	InodesFree          *int64 // nil if the file system has no limit
 
