@@ -10,7 +10,6 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/monotonic"
 )
 
@@ -165,7 +164,7 @@ func (b *Broker) HoldingSince(before int64) []Holding {
 			h.q.mu.Unlock()
 		}
 	}
-	compactsort.Sort(list, func(a, b Holding) int {
+	slices.SortStableFunc(list, func(a, b Holding) int {
 		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Connection.Name, b.Connection.Name))
 	})
 	return list
@@ -192,7 +191,7 @@ func (b *Broker) Slowed(least time.Duration) (list []Slowed) {
 			list = append(list, Slowed{&c.info, c.User(), paused, d})
 		}
 	}
-	compactsort.Sort(list, func(a, b Slowed) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(list, func(a, b Slowed) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 

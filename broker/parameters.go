@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 const (
@@ -42,7 +40,7 @@ func (b *Broker) Parameters() []Parameter {
 
 func (s *parameters) sorted() []Parameter {
 	list := slices.Collect(maps.Values(s.byKey))
-	compactsort.Sort(list, func(a, b Parameter) int {
+	slices.SortFunc(list, func(a, b Parameter) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Name, b.Name))
 	})
 	return list

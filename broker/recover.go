@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/dedup"
 	"github.com/firemq/firemq/journal"
 	"github.com/firemq/firemq/route"
@@ -294,7 +294,7 @@ func Inspect(o Options) (Inspection, error) {
 		r.install(q)
 		in.Queues = append(in.Queues, InspectedQueue{q.vhost, q.name, q.persistent, q.persistentBytes})
 	}
-	compactsort.Sort(in.Queues, func(a, b InspectedQueue) int {
+	slices.SortFunc(in.Queues, func(a, b InspectedQueue) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
 	})
 	in.Notices, in.Definitions = r.notices, b.Snapshot()

@@ -2,9 +2,9 @@ package broker
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/firemq/firemq/broker/internal/stream"
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // StreamCounts are the figures of a stream.
@@ -98,7 +98,7 @@ func (q *Queue) StreamPublishers() (list []StreamPublisherView) {
 		})
 	}
 	q.mu.Unlock()
-	compactsort.Sort(list, func(a, b StreamPublisherView) int {
+	slices.SortStableFunc(list, func(a, b StreamPublisherView) int {
 		return cmp.Or(cmp.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.ID, b.ID))
 	})
 	return list

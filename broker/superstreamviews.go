@@ -3,9 +3,9 @@ package broker
 import (
 	"cmp"
 	"math"
+	"slices"
 	"strconv"
 
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/route"
 )
 
@@ -40,7 +40,7 @@ func (b *Broker) SuperStream(x *ExchangeView) (partitions []Partition, ok bool) 
 // without an order come last, so they renumber no partition.
 func (b *Broker) partitionBindings(vhost, exchange string) []route.Binding {
 	bindings := b.Bindings(vhost, BindingFilter{Source: &exchange})
-	compactsort.Sort(bindings, func(a, b route.Binding) int { return cmp.Compare(orderOf(&a), orderOf(&b)) })
+	slices.SortStableFunc(bindings, func(a, b route.Binding) int { return cmp.Compare(orderOf(&a), orderOf(&b)) })
 	return bindings
 }
 

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/route"
 )
@@ -186,7 +185,7 @@ func (t *topology) boundTopic(v *VHost, exchange string) *TopicDef {
 		return true
 	})
 	// Earlier releases numbered the partitions like this, and their groups have committed offsets.
-	compactsort.Sort(d.Partitions, func(a, b PartitionDef) int {
+	slices.SortStableFunc(d.Partitions, func(a, b PartitionDef) int {
 		return cmp.Or(cmp.Compare(a.Order, b.Order), cmp.Compare(a.Stream, b.Stream))
 	})
 	return d

@@ -11,7 +11,6 @@ import (
 
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/route"
 )
@@ -61,7 +60,7 @@ func (b *Broker) Exchanges(vhost string) []ExchangeView {
 		list = append(list, x.view(vhost))
 	}
 	b.topo.RUnlock()
-	compactsort.Sort(list, func(a, b ExchangeView) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(list, func(a, b ExchangeView) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 
@@ -340,7 +339,7 @@ func (q *Queue) Consumers() []ConsumerView {
 		}
 	}
 	q.mu.Unlock()
-	compactsort.Sort(list, func(a, b ConsumerView) int {
+	slices.SortFunc(list, func(a, b ConsumerView) int {
 		return cmp.Or(strings.Compare(a.Tag, b.Tag), strings.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Channel, b.Channel))
 	})
 	return list
@@ -417,7 +416,7 @@ func (b *Broker) Connections() []ConnView {
 	for c := range b.EachConnection() {
 		list = append(list, *c)
 	}
-	compactsort.Sort(list, func(a, b ConnView) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(list, func(a, b ConnView) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 
@@ -468,7 +467,7 @@ func (b *Broker) Channels() []ChannelView {
 	for ch := range b.EachChannel() {
 		list = append(list, *ch)
 	}
-	compactsort.Sort(list, func(a, b ChannelView) int {
+	slices.SortFunc(list, func(a, b ChannelView) int {
 		return cmp.Or(strings.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Number, b.Number))
 	})
 	return list

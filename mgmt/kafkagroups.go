@@ -4,6 +4,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/internal/kafkagroup"
+	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -16,20 +17,16 @@ func (s *Server) kafkaHub() *kafkagroup.Hub {
 }
 
 // kafkaGroups returns the groups that the request selects and the user may see.
-func (r *request) kafkaGroups() ([]map[string]any, error) {
+func (r *request) kafkaGroups() ([]api.KafkaGroup, error) {
 	hub := r.s.kafkaHub()
 	if hub == nil {
 		return nil, r.unavailable(errLeaderChanged.Error())
 	}
-	items := []map[string]any{} // a struct would add an instantiation of plain to the binary
+	items := []api.KafkaGroup{}
 	for _, vhost := range r.visible() {
 		for _, g := range r.kafkaGroupsIn(hub, vhost) {
 			if len(g.Partitions) > 0 || r.query("stream") == "" {
-				items = append(items, map[string]any{
-					"name": g.Name, "vhost": g.VHost, "state": g.State, "lag": g.Lag,
-					"member_count": len(g.Members), "members": g.Members,
-					"partition_count": len(g.Partitions), "partitions": g.Partitions,
-				})
+				items = append(items, *g)
 			}
 		}
 	}
@@ -37,7 +34,7 @@ func (r *request) kafkaGroups() ([]map[string]any, error) {
 }
 
 // kafkaGroupsIn applies the rule of the Kafka protocol, where any permission on a name reveals it.
-func (r *request) kafkaGroupsIn(hub *kafkagroup.Hub, vhost string) []*stats.KafkaGroup {
+func (r *request) kafkaGroupsIn(hub *kafkagroup.Hub, vhost string) []*api.KafkaGroup {
 	sees := func(string) bool { return true }
 	if !r.seesAll() {
 		c, e := r.s.opt.Broker.ActFor(broker.UserOf(r.user), vhost)

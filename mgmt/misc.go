@@ -3,9 +3,9 @@ package mgmt
 import (
 	"encoding/base64"
 	"fmt"
+	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -62,7 +62,7 @@ func listAttempts(r *request) error {
 		ok, bad := n.Succeeded.Load(), n.Failed.Load()
 		items = append(items, attemptsOf{stats.ProtocolLabel(p), ok + bad, bad, ok})
 	}
-	compactsort.Sort(items, func(a, b attemptsOf) int { return strings.Compare(a.Protocol, b.Protocol) })
+	slices.SortStableFunc(items, func(a, b attemptsOf) int { return strings.Compare(a.Protocol, b.Protocol) })
 	return plain(r, items)
 }
 

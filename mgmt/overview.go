@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
@@ -237,7 +236,7 @@ func listNodes(r *request) error {
 	for _, n := range r.s.peers() {
 		nodes = append(nodes, peerView(n))
 	}
-	compactsort.Sort(nodes, func(a, b map[string]any) int { return strings.Compare(a["name"].(string), b["name"].(string)) })
+	slices.SortStableFunc(nodes, func(a, b map[string]any) int { return strings.Compare(a["name"].(string), b["name"].(string)) })
 	return plain(r, nodes)
 }
 

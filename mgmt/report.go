@@ -11,7 +11,6 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -85,7 +84,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 	d.connections(vhosts)
 
 	rank := map[string]int{api.Critical: 0, api.Warning: 1, api.Note: 2}
-	compactsort.Sort(d.list, func(a, b api.Finding) int { return cmp.Compare(rank[a.Severity], rank[b.Severity]) })
+	slices.SortStableFunc(d.list, func(a, b api.Finding) int { return cmp.Compare(rank[a.Severity], rank[b.Severity]) })
 	r := api.Report{Status: "ok", Findings: []api.Finding{}}
 	if len(d.list) > 0 {
 		r.Status = d.list[0].Severity

@@ -3,11 +3,11 @@ package mgmt
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -33,7 +33,7 @@ func (d *doctor) streamTime(stream *broker.Queue, found func(severity, code, sum
 // consumer that replays old messages and gains on the publishers is healthy.
 func (d *doctor) streamConsumers(stream *broker.Queue, found func(severity, code, summary, cause, action string)) {
 	list := stream.StreamProgress()
-	compactsort.Sort(list, func(a, b broker.StreamProgress) int {
+	slices.SortStableFunc(list, func(a, b broker.StreamProgress) int {
 		return cmp.Or(cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Name, b.Name))
 	})
 	for _, p := range list {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
@@ -94,7 +93,7 @@ func newRouter(list []endpoint) *router {
 	}
 	for _, l := range rt.byLength {
 		// Fixed words before names: /users/without-permissions before /users/{user}.
-		compactsort.Sort(l, func(a, b *endpoint) int { return strings.Count(a.path, "{") - strings.Count(b.path, "{") })
+		slices.SortStableFunc(l, func(a, b *endpoint) int { return strings.Count(a.path, "{") - strings.Count(b.path, "{") })
 	}
 	return rt
 }

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 var exposureSettings = []Setting{
@@ -29,7 +27,7 @@ func bySection(all []Setting) []Setting {
 		return slices.IndexFunc(all, func(o Setting) bool { return o.Section == s.Section })
 	}
 	sorted := slices.Clone(all)
-	compactsort.Sort(sorted, func(a, b Setting) int { return first(a) - first(b) })
+	slices.SortStableFunc(sorted, func(a, b Setting) int { return first(a) - first(b) })
 	return sorted
 }
 

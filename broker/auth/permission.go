@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // Permission is what a user may do in a vhost: a pattern for each right (see Pattern syntax at
@@ -160,7 +158,7 @@ func (s *Store) Permissions() []Permission {
 		}
 	}
 	s.mu.RUnlock()
-	compactsort.Sort(all, func(a, b Permission) int {
+	slices.SortFunc(all, func(a, b Permission) int {
 		return cmp.Or(strings.Compare(a.User, b.User), strings.Compare(a.VHost, b.VHost))
 	})
 	return all
@@ -176,7 +174,7 @@ func (s *Store) TopicPermissions() []TopicPermission {
 		}
 	}
 	s.mu.RUnlock()
-	compactsort.Sort(all, func(a, b TopicPermission) int {
+	slices.SortFunc(all, func(a, b TopicPermission) int {
 		return cmp.Or(strings.Compare(a.User, b.User), strings.Compare(a.VHost, b.VHost), strings.Compare(a.Exchange, b.Exchange))
 	})
 	return all

@@ -16,7 +16,6 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/route"
@@ -106,10 +105,10 @@ type queueID struct {
 // Encode writes s to w, an object at a time: there may be many, and what they are encoded with takes memory.
 func Encode(w io.Writer, s *broker.Snapshot) error {
 	slices.Sort(s.VHosts)
-	compactsort.Sort(s.Exchanges, func(a, b broker.ExchangeDef) int {
+	slices.SortFunc(s.Exchanges, func(a, b broker.ExchangeDef) int {
 		return compare(a.VHost, b.VHost, a.Name, b.Name)
 	})
-	compactsort.Sort(s.Queues, func(a, b broker.QueueDef) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
+	slices.SortFunc(s.Queues, func(a, b broker.QueueDef) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
 	slices.SortFunc(s.Bindings, func(a, b route.Binding) int {
 		return compare(a.VHost, b.VHost, a.Source, b.Source, a.Dest, b.Dest, a.Key, b.Key)
 	})
@@ -137,7 +136,7 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	})
 	listOf(d, "bindings", s.Bindings, bindingOf)
 	if len(s.Topics) > 0 {
-		compactsort.Sort(s.Topics, func(a, b broker.TopicDef) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
+		slices.SortFunc(s.Topics, func(a, b broker.TopicDef) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
 		listOf(d, topicsSection, s.Topics, topicOf)
 	}
 	d.object("firemq")

@@ -9,7 +9,6 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/route"
@@ -77,7 +76,7 @@ func Policies(all []broker.PolicyDef, vhosts []string, operator bool) []api.Poli
 			}
 		}
 	}
-	compactsort.Sort(items, func(a, b api.Policy) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
+	slices.SortFunc(items, func(a, b api.Policy) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
 	return items
 }
 

@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // maxVersion is the newest cluster version that this release supports. A release may write a new
@@ -78,7 +77,7 @@ func (m membership) without(name string) membership {
 func (m membership) with(x member) membership {
 	m = m.without(x.Name)
 	m.Members = append(m.Members, x)
-	compactsort.Sort(m.Members, func(a, b member) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(m.Members, func(a, b member) int { return cmp.Compare(a.Name, b.Name) })
 	return m
 }
 

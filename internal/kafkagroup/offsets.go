@@ -2,11 +2,11 @@ package kafkagroup
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -140,7 +140,7 @@ func (g *group) listOffsets() (list []Offset) {
 			list = append(list, Offset{p, q, o.next, o.metadata})
 		}
 	}
-	compactsort.Sort(list, func(a, b Offset) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index)) })
+	slices.SortFunc(list, func(a, b Offset) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index)) })
 	return list
 }
 

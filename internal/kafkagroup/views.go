@@ -2,10 +2,9 @@ package kafkagroup
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // consumerProtocol is the protocol type whose subscriptions and assignments have a known format.
@@ -47,7 +46,7 @@ func (c *Coordinator) Groups() (list []Group) {
 		list = append(list, g.view())
 	}
 	c.mu.Unlock()
-	compactsort.Sort(list, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(list, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
 	return list
 }
 

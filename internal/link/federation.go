@@ -5,10 +5,10 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
@@ -147,7 +147,7 @@ func (m *Manager) FederationLinks() []api.FederationLink {
 			all = append(all, f.describe(w))
 		}
 	}
-	compactsort.Sort(all, func(a, b api.FederationLink) int {
+	slices.SortStableFunc(all, func(a, b api.FederationLink) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Type, b.Type), cmp.Compare(a.Exchange, b.Exchange),
 			cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Upstream, b.Upstream), cmp.Compare(a.ID, b.ID))
 	})

@@ -10,7 +10,6 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/broker/policy"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/linkdef"
 )
 
@@ -90,7 +89,7 @@ func planFederation(h *Host, parameters []broker.Parameter) (plan federationPlan
 			}
 		}
 	}
-	compactsort.Sort(plan.missing, func(a, b MissingUpstream) int {
+	slices.SortStableFunc(plan.missing, func(a, b MissingUpstream) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Upstream, b.Upstream))
 	})
 	if len(plan.links) > 0 {

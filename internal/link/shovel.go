@@ -10,7 +10,6 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
@@ -269,7 +268,7 @@ func (m *Manager) Status() []api.Shovel {
 			all = append(all, s.describe())
 		}
 	}
-	compactsort.Sort(all, func(a, b api.Shovel) int { return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(all, func(a, b api.Shovel) int { return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name)) })
 	return all
 }
 

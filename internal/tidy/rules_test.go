@@ -82,7 +82,6 @@ func imported(s *source, each func(path string, node ast.Node)) {
 func importsGoDown(s *source, found report) {
 	dir := s.dir()
 	allowed, known := arrows[dir]
-	allowed = append(slices.Clip(allowed), "internal/compactsort") // it stands in for a function of the standard library
 	if s.isTest() {
 		allowed = slices.Concat(allowed, testArrows[dir], []string{dir, "internal/leak"})
 	} else if !known {

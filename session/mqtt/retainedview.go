@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/compactsort"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
 )
 
@@ -54,7 +53,7 @@ func (h *Hub) ListRetained(c *broker.Conn, filter string) ([]Retained, *broker.E
 		reserved := wildcardFirst && r.m.Topic[0] == '$'
 		return r.m.expired(at) || reserved && c.CheckTopicRead(h.opt.Exchange, h.mapping.key(r.m.Topic)) != nil
 	})
-	compactsort.Sort(found, func(a, b Retained) int { return strings.Compare(a.m.Topic, b.m.Topic) })
+	slices.SortFunc(found, func(a, b Retained) int { return strings.Compare(a.m.Topic, b.m.Topic) })
 	// A topic that is deleted and published again during the scan can be found twice.
 	return slices.CompactFunc(found, func(a, b Retained) bool { return a.m.Topic == b.m.Topic }), nil
 }

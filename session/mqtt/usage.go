@@ -1,9 +1,8 @@
 package mqtt
 
 import (
+	"slices"
 	"strings"
-
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // Usage and OfflineQueue are aliases of unnamed types, so that the metrics package can declare the
@@ -39,7 +38,7 @@ func (h *Hub) Usage() (list []Usage) {
 		v.mu.Unlock()
 		list = append(list, u)
 	}
-	compactsort.Sort(list, func(a, b Usage) int { return strings.Compare(a.VHost, b.VHost) })
+	slices.SortFunc(list, func(a, b Usage) int { return strings.Compare(a.VHost, b.VHost) })
 	return list
 }
 

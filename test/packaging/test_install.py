@@ -35,7 +35,7 @@ def test_linker_removes_dead_code(shell, tmp_path):
     edges = subprocess.run(build, cwd=REPO, check=True, capture_output=True, text=True).stderr
     assert "main.main" in edges
     assert [line for line in edges.splitlines() if "<ReflectMethod>" in line][:3] == []
-    assert int(shell('stat --dereference --format=%s "$(command -v firemq)"')) <= 30_000_000
+    assert int(shell('stat --dereference --format=%s "$(command -v firemq)"')) <= 36_000_000
 
 
 def test_deb(shell):

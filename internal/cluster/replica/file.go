@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -38,7 +37,7 @@ func NewFile(id uint64, name string) File {
 
 // Sort orders files by age, oldest first, and returns them.
 func Sort(files []File) []File {
-	compactsort.Sort(files, func(a, b File) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(files, func(a, b File) int { return cmp.Compare(a.ID, b.ID) })
 	return files
 }
 

@@ -2,8 +2,8 @@ package metrics
 
 import (
 	"cmp"
+	"slices"
 
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -41,7 +41,7 @@ func writeGroupSeries(e *exposition, g *Registry, name, help string, rows []*gro
 		return
 	}
 	if !g.Objects && len(rows) > maxConsumerSeries {
-		compactsort.Sort(rows, func(a, b *groupSeries) int { return cmp.Compare(b.lag, a.lag) })
+		slices.SortStableFunc(rows, func(a, b *groupSeries) int { return cmp.Compare(b.lag, a.lag) })
 		rows = rows[:maxConsumerSeries]
 	}
 	e.family(name, "gauge", help)

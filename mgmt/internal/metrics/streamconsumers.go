@@ -2,10 +2,10 @@ package metrics
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // maxConsumerSeries is the number of stream consumers that /metrics lists. /metrics/per-object has
@@ -33,7 +33,7 @@ func writeStreamConsumers(e *exposition, g *Registry) {
 		return
 	}
 	if !g.Objects && len(rows) > maxConsumerSeries {
-		compactsort.Sort(rows, func(a, b consumerRow) int { return cmp.Compare(b.Lag, a.Lag) })
+		slices.SortStableFunc(rows, func(a, b consumerRow) int { return cmp.Compare(b.Lag, a.Lag) })
 		rows = rows[:maxConsumerSeries]
 	}
 	e.labels.reset()
@@ -53,7 +53,7 @@ func appendConsumers(rows []consumerRow, stream *broker.Queue) []consumerRow {
 	for i := range list {
 		list[i].Name = labelValue(list[i].Name)
 	}
-	compactsort.Sort(list, func(a, b broker.StreamProgress) int {
+	slices.SortStableFunc(list, func(a, b broker.StreamProgress) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(b.Lag, a.Lag))
 	})
 	for i, p := range list {

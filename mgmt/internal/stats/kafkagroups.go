@@ -2,40 +2,15 @@ package stats
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/kafkagroup"
+	"github.com/firemq/firemq/mgmt/api"
 )
 
-// KafkaGroup is a consumer group with its progress.
-type KafkaGroup struct {
-	VHost, Name, State string
-	Members            []*KafkaMember
-	Partitions         []KafkaPartition // by topic and index
-	Lag                uint64           // the sum over Partitions
-}
-
-// KafkaMember is a consumer in a group.
-type KafkaMember struct {
-	ID       string `json:"id"`
-	ClientID string `json:"client_id"`
-	Host     string `json:"host"`
-}
-
-// KafkaPartition is a partition of a topic that a group reads.
-type KafkaPartition struct {
-	Topic     string       `json:"topic"`
-	Partition int32        `json:"partition"`
-	Stream    string       `json:"stream"`
-	Committed *int64       `json:"committed_offset"` // nil before the first commit
-	End       uint64       `json:"end_offset"`
-	Lag       uint64       `json:"lag"`
-	Owner     *KafkaMember `json:"owner"`
-}
-
 // KafkaGroups reads the groups of a vhost. It omits the groups and streams that are not wanted.
-func KafkaGroups(b *broker.Broker, hub *kafkagroup.Hub, vhost string, wantGroup, wantStream func(string) bool) (list []*KafkaGroup) {
+func KafkaGroups(b *broker.Broker, hub *kafkagroup.Hub, vhost string, wantGroup, wantStream func(string) bool) (list []*api.KafkaGroup) {
 	state, exists := b.State(vhost)
 	if !exists {
 		return nil
@@ -45,25 +20,29 @@ func KafkaGroups(b *broker.Broker, hub *kafkagroup.Hub, vhost string, wantGroup,
 		if !wantGroup(g.ID) {
 			continue
 		}
-		group := &KafkaGroup{VHost: vhost, Name: g.ID, State: g.State, Members: []*KafkaMember{}, Partitions: []KafkaPartition{}}
+		group := &api.KafkaGroup{VHost: vhost, Name: g.ID, State: g.State, Members: []*api.KafkaMember{}, Partitions: []api.KafkaPartition{}}
 		for i := range g.Members {
 			group.Members = append(group.Members, kafkaMember(&g.Members[i]))
 		}
 		owners := g.Owners()
 		for _, o := range withUncommitted(b, vhost, coordinator.Offsets(g.ID), owners) {
 			if wantStream(o.Stream.Name()) {
-				group.add(&o, owners[o.Partition])
+				addPartition(group, &o, owners[o.Partition])
 			}
 		}
+		group.MemberCount = len(group.Members)
+		group.PartitionCount = len(group.Partitions)
 		list = append(list, group)
 	}
 	return list
 }
 
-func kafkaMember(m *kafkagroup.Member) *KafkaMember { return &KafkaMember{m.ID, m.ClientID, m.Host} }
+func kafkaMember(m *kafkagroup.Member) *api.KafkaMember {
+	return &api.KafkaMember{ID: m.ID, ClientID: m.ClientID, Host: m.Host}
+}
 
-func (g *KafkaGroup) add(o *kafkagroup.Offset, owner *kafkagroup.Member) {
-	p := KafkaPartition{Topic: o.Topic, Partition: o.Index, Stream: o.Stream.Name()}
+func addPartition(g *api.KafkaGroup, o *kafkagroup.Offset, owner *kafkagroup.Member) {
+	p := api.KafkaPartition{Topic: o.Topic, Partition: o.Index, Stream: o.Stream.Name()}
 	p.End, p.Lag = o.Lag()
 	if o.Next >= 0 {
 		p.Committed = new(o.Next)
@@ -98,7 +77,7 @@ func withUncommitted(b *broker.Broker, vhost string, offsets []kafkagroup.Offset
 			}
 		}
 	}
-	compactsort.Sort(offsets, func(a, b kafkagroup.Offset) int {
+	slices.SortFunc(offsets, func(a, b kafkagroup.Offset) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
 	})
 	return offsets

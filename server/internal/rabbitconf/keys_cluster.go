@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/internal/secretfile"
 )
 
@@ -163,7 +162,7 @@ func parseNodes(list string) (nodes []node, _ error) {
 		}
 		nodes = append(nodes, node{prefix: m[1], host: strings.ToLower(m[2])})
 	}
-	compactsort.Sort(nodes, func(a, b node) int { return cmp.Or(cmp.Compare(a.host, b.host), cmp.Compare(a.prefix, b.prefix)) })
+	slices.SortStableFunc(nodes, func(a, b node) int { return cmp.Or(cmp.Compare(a.host, b.host), cmp.Compare(a.prefix, b.prefix)) })
 	return slices.Compact(nodes), nil
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // vhostRules are the keys for the users, limits and operator policies of new vhosts.
@@ -139,7 +138,7 @@ func parseMilliseconds(text string) (int64, error) {
 
 // finishVHostDefaults orders the templates by name, because only the first matching limits apply.
 func (l *loader) finishVHostDefaults() {
-	compactsort.Sort(l.templates, func(a, b *template) int { return strings.Compare(a.name, b.name) })
+	slices.SortStableFunc(l.templates, func(a, b *template) int { return strings.Compare(a.name, b.name) })
 	for _, t := range l.templates {
 		if t.family == "default_policies" && t.numbers == nil {
 			continue // it has only keys without effect

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/firemq/firemq/internal/compactsort"
 )
 
 // option is an OAuth 2 key as rabbitmq.conf has it. Its path is a list, because the names in an
@@ -180,7 +178,7 @@ func (all options) names() (names []string) {
 			names = append(names, o.path[0])
 		}
 	}
-	compactsort.Sort(names, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) })
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) })
 	return slices.Compact(names)
 }
 

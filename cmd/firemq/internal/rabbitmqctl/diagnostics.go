@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -83,7 +82,7 @@ func memoryKinds(memory object) (kinds []memoryKind) {
 			kinds = append(kinds, memoryKind{name, bytes, math.Round(1e4*bytes/total) / 100})
 		}
 	}
-	compactsort.Sort(kinds, func(a, b memoryKind) int { return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.name, b.name)) })
+	slices.SortStableFunc(kinds, func(a, b memoryKind) int { return cmp.Or(cmp.Compare(b.bytes, a.bytes), cmp.Compare(a.name, b.name)) })
 	return kinds
 }
 

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/firemq/firemq/internal/compactsort"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -192,7 +191,7 @@ func (c *call) groupSummaries() (rows []object, err error) {
 		}
 		rows = append(rows, object{"stream": key.stream, "reference": key.reference, "partition_index": index, "consumers": len(members)})
 	}
-	compactsort.Sort(rows, func(a, b object) int {
+	slices.SortStableFunc(rows, func(a, b object) int {
 		return cmp.Or(cmp.Compare(a.text("stream"), b.text("stream")), cmp.Compare(a.text("reference"), b.text("reference")))
 	})
 	return rows, nil

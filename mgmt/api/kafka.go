@@ -1,0 +1,31 @@
+package api
+
+// KafkaGroup is a consumer group with its progress. Responses list its fields in alphabetical order.
+type KafkaGroup struct {
+	Lag            uint64           `json:"lag"` // the sum over Partitions
+	MemberCount    int              `json:"member_count"`
+	Members        []*KafkaMember   `json:"members"`
+	Name           string           `json:"name"`
+	PartitionCount int              `json:"partition_count"`
+	Partitions     []KafkaPartition `json:"partitions"` // by topic and index
+	State          string           `json:"state"`
+	VHost          string           `json:"vhost"`
+}
+
+// KafkaMember is a consumer in a group.
+type KafkaMember struct {
+	ID       string `json:"id"`
+	ClientID string `json:"client_id"`
+	Host     string `json:"host"`
+}
+
+// KafkaPartition is a partition of a topic that a group reads.
+type KafkaPartition struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	Stream    string       `json:"stream"`
+	Committed *int64       `json:"committed_offset"` // nil before the first commit
+	End       uint64       `json:"end_offset"`
+	Lag       uint64       `json:"lag"`
+	Owner     *KafkaMember `json:"owner"`
+}
