@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"cmp"
 	"crypto/x509"
 	"net"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
@@ -99,14 +101,6 @@ func checkPort(r *request) error {
 	return r.health("No active listener", map[string]any{"missing": port, "ports": ports})
 }
 
-// protocolAliases are other words for the protocols of listeners.
-var protocolAliases = map[string]string{
-	"amqp091": "amqp", "amqp0-9-1": "amqp", "amqp0.9.1": "amqp", "amqp0_9_1": "amqp", "amqps": "amqp/ssl", "fires": "fire/ssl",
-	"amqp10": "amqp", "amqp1-0": "amqp", "amqp1.0": "amqp", "amqp1_0": "amqp",
-	"mqtts": "mqtt/ssl", "stomps": "stomp/ssl", "web-mqtt": "http/web-mqtt", "web-stomp": "http/web-stomp",
-	"management": "http", "management_ui": "http", "ui": "http", "http_api": "http", "http1": "http", "http1.1": "http",
-}
-
 // checkProtocol wants listeners of each protocol of a list with commas.
 func checkProtocol(r *request) error {
 	active := []string{}
@@ -119,9 +113,7 @@ func checkProtocol(r *request) error {
 	var missing []string
 	for name := range strings.SplitSeq(asked, ",") {
 		name = strings.ToLower(name)
-		if a, ok := protocolAliases[name]; ok {
-			name = a
-		}
+		name = cmp.Or(listeners.Named(name).Protocol, name)
 		if !slices.Contains(active, name) && !slices.Contains(missing, name) {
 			missing = append(missing, name)
 		}

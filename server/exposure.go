@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/mgmt"
 )
 
@@ -153,7 +154,7 @@ func (c *Config) warnOfWebSockets() {
 		c.Warnings = append(c.Warnings, "the AMQP and FireMQ listeners are off, but /fire on the HTTP listener accepts "+
 			"plaintext messaging: set --fire-websocket to strict or off, or to on behind a TLS proxy")
 	}
-	for _, flag := range []string{"web-mqtt", "web-mqtts", "web-stomp", "web-stomps"} {
+	for _, flag := range listeners.Flags(func(l listeners.Listener) bool { return l.WebSocket }) {
 		i := c.at(flag)
 		if v := c.values[i]; v.source == byRabbitMQ && v.text != "off" && o.Origins == nil {
 			c.Warnings = append(c.Warnings, c.place(i)+": unlike RabbitMQ, FireMQ refuses web pages of other hosts: "+

@@ -24,16 +24,8 @@ type Kafka struct {
 }
 
 var kafkaSettings = []Setting{
-	{
-		Flag: "kafka", Section: "listeners", Key: "kafka", Default: "off", Arg: "host:port", kind: listener,
-		Help:  "Kafka protocol listener, usually 9092: host:port, port or off",
-		apply: field(func(c *Config) *string { return &c.Options.Kafka.Plain.Address }, parseListener),
-	},
-	{
-		Flag: "kafka-tls", Section: "listeners", Key: "kafka_tls", Default: "off", Arg: "host:port", kind: listener, auto: "9093",
-		Help:  "Kafka protocol over TLS, usually 9093: host:port, port or off",
-		apply: field(func(c *Config) *string { return &c.Options.Kafka.TLS.Address }, parseListener),
-	},
+	optionalListener("kafka", "Kafka protocol listener", func(c *Config) *string { return &c.Options.Kafka.Plain.Address }),
+	optionalListener("kafka-tls", "Kafka protocol over TLS", func(c *Config) *string { return &c.Options.Kafka.TLS.Address }),
 	{
 		Flag: "kafka-advertised", Section: "kafka", Key: "advertised", Default: "", Arg: "host:port", kind: text,
 		Help:  "address at which Kafka clients reach this node, or a load balancer; leave empty to derive it",

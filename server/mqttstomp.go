@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/mqtt"
@@ -36,8 +37,8 @@ type MQTT struct {
 }
 
 var mqttStompSettings = slices.Concat(
-	listenerSettings("mqtt", [4]string{"1883", "8883", "15675", "15676"}, func(c *Config) *ProtocolListeners { return &c.Options.MQTT.ProtocolListeners }),
-	listenerSettings("stomp", [4]string{"61613", "61614", "15674", "15673"}, func(c *Config) *ProtocolListeners { return &c.Options.STOMP }),
+	listenerSettings("mqtt", func(c *Config) *ProtocolListeners { return &c.Options.MQTT.ProtocolListeners }),
+	listenerSettings("stomp", func(c *Config) *ProtocolListeners { return &c.Options.STOMP }),
 	mqttSettings,
 )
 
@@ -101,33 +102,19 @@ func parseTopicMapping(text string) (rabbitMQ bool, err error) {
 	return text == "rabbitmq", nil
 }
 
-// transports are those of ProtocolListeners, in the order of addresses. % stands for the protocol.
-var transports = [4]struct {
-	flag, protocol, suffix string
-	secure, web            bool
-}{
-	{"%", "%", "", false, false},
-	{"%s", "%/ssl", " over TLS", true, false},
-	{"web-%", "http/web-%", " over WebSocket", false, true},
-	{"web-%s", "https/web-%", " over WebSocket and TLS", true, true},
+// transportFlags returns the listeners of MQTT or STOMP, in the order of addresses.
+func transportFlags(name string) [4]string {
+	return [4]string{name, name + "s", "web-" + name, "web-" + name + "s"}
 }
 
 func (l *ProtocolListeners) addresses() [4]*string {
 	return [4]*string{&l.TCP, &l.TLS, &l.WebSocket, &l.WebSocketTLS}
 }
 
-func listenerSettings(name string, ports [4]string, of func(*Config) *ProtocolListeners) (list []Setting) {
+func listenerSettings(name string, of func(*Config) *ProtocolListeners) (list []Setting) {
 	title := strings.ToUpper(name)
-	for i, t := range transports {
-		flag := strings.ReplaceAll(t.flag, "%", name)
-		list = append(list, Setting{
-			Flag: flag, Section: "listeners", Key: strings.ReplaceAll(flag, "-", "_"), Default: "off", Arg: "host:port", kind: listener,
-			Help:  title + t.suffix + ", usually " + ports[i] + ": host:port, port or off",
-			apply: field(func(c *Config) *string { return of(c).addresses()[i] }, parseListener),
-		})
-		if t.secure {
-			list[i].auto = ports[i]
-		}
+	for i, flag := range transportFlags(name) {
+		list = append(list, optionalListener(flag, listeners.Named(flag).Title, func(c *Config) *string { return of(c).addresses()[i] }))
 	}
 	return append(list, Setting{
 		Flag: name + "-vhost", Section: name, Key: "vhost", Default: "", Arg: "name", kind: text,
@@ -146,11 +133,11 @@ func listenerSettings(name string, ports [4]string, of func(*Config) *ProtocolLi
 
 // endpointOptions returns the session options of each transport. o has the reloadable ones.
 func (s *Server) endpointOptions(name string, l *ProtocolListeners, o *Options) (all [4]session.Options) {
-	for i, t := range transports {
+	for i, flag := range transportFlags(name) {
 		all[i] = session.Options{
 			MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout, VHost: cmp.Or(l.VHost, s.opt.DefaultVHost),
-			NoAnonymous: l.NoAnonymous, CertificateLogin: l.CertificateLogin, WebSocket: t.web, Origins: s.opt.Origins,
-			Proxies: s.opt.Proxy.Trusted, Pauses: &s.pauses, Log: s.part(name),
+			NoAnonymous: l.NoAnonymous, CertificateLogin: l.CertificateLogin, WebSocket: listeners.Named(flag).WebSocket,
+			Origins: s.opt.Origins, Proxies: s.opt.Proxy.Trusted, Pauses: &s.pauses, Log: s.part(name),
 		}
 	}
 	return all
@@ -158,12 +145,9 @@ func (s *Server) endpointOptions(name string, l *ProtocolListeners, o *Options) 
 
 func (s *Server) mqttStompPorts() []clientPort {
 	ports := func(name string, l *ProtocolListeners, start func(int, *loop.Conn, *instance) loop.Session) (list []clientPort) {
-		for i, t := range transports {
-			list = append(list, clientPort{
-				protocol: strings.ReplaceAll(t.protocol, "%", name), name: strings.ToUpper(name) + t.suffix,
-				flag: "--" + strings.ReplaceAll(t.flag, "%", name), value: *l.addresses()[i], secure: t.secure,
-				session: func(c *loop.Conn, in *instance) loop.Session { return start(i, c, in) },
-			})
+		for i, flag := range transportFlags(name) {
+			session := func(c *loop.Conn, in *instance) loop.Session { return start(i, c, in) }
+			list = append(list, newClientPort(flag, *l.addresses()[i], session))
 		}
 		return list
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/session/amqp"
 	"github.com/firemq/firemq/session/fmq1"
@@ -25,19 +26,26 @@ type clientPort struct {
 	additional  bool     // it comes from Options.MoreListeners
 }
 
-// protocols is the table of client listeners. Binding, TLS, suspending and listing derive from it.
+// newClientPort completes a row of listeners.Clients.
+func newClientPort(flag, value string, session sessionFactory) clientPort {
+	l := listeners.Named(flag)
+	return clientPort{protocol: l.Protocol, name: l.Title, flag: "--" + flag, value: value, secure: l.TLS, session: session}
+}
+
+// protocols gives each of listeners.Clients its address and its sessions. Binding, TLS, suspending and
+// listing derive from the result.
 func (s *Server) protocols() []clientPort {
 	newAMQP := func(c *loop.Conn, in *instance) loop.Session { return amqp.New(c, in.broker, s.limits.Load().amqp) }
 	newFire := func(c *loop.Conn, in *instance) loop.Session { return fmq1.New(c, in.broker, s.limits.Load().fmq1) }
 	ports := append([]clientPort{
-		{"amqp", "AMQP", "--amqp", s.opt.AMQP, false, newAMQP, nil, false},
-		{"amqp/ssl", "AMQP over TLS", "--amqps", s.opt.AMQPS, true, newAMQP, nil, false},
-		{"fire", "FireMQ protocol", "--fire", s.opt.Fire, false, newFire, nil, false},
-		{"fire/ssl", "FireMQ protocol over TLS", "--fires", s.opt.Fires, true, newFire, nil, false},
-		{"stream", "Stream", "--stream", s.opt.Stream.Plain.Address, false, s.streamSessions(s.opt.Stream.Plain), nil, false},
-		{"stream/ssl", "Stream over TLS", "--stream-tls", s.opt.Stream.TLS.Address, true, s.streamSessions(s.opt.Stream.TLS), nil, false},
-		{"kafka", "Kafka", "--kafka", s.opt.Kafka.Plain.Address, false, s.kafkaSessions(s.opt.Kafka.Plain), nil, false},
-		{"kafka/ssl", "Kafka over TLS", "--kafka-tls", s.opt.Kafka.TLS.Address, true, s.kafkaSessions(s.opt.Kafka.TLS), nil, false},
+		newClientPort("amqp", s.opt.AMQP, newAMQP),
+		newClientPort("amqps", s.opt.AMQPS, newAMQP),
+		newClientPort("fire", s.opt.Fire, newFire),
+		newClientPort("fires", s.opt.Fires, newFire),
+		newClientPort("stream", s.opt.Stream.Plain.Address, s.streamSessions(s.opt.Stream.Plain)),
+		newClientPort("stream-tls", s.opt.Stream.TLS.Address, s.streamSessions(s.opt.Stream.TLS)),
+		newClientPort("kafka", s.opt.Kafka.Plain.Address, s.kafkaSessions(s.opt.Kafka.Plain)),
+		newClientPort("kafka-tls", s.opt.Kafka.TLS.Address, s.kafkaSessions(s.opt.Kafka.TLS)),
 	}, s.mqttStompPorts()...)
 	for _, item := range s.opt.MoreListeners {
 		name, addr, _ := strings.Cut(item, "=")
@@ -51,11 +59,20 @@ func (s *Server) protocols() []clientPort {
 }
 
 // clientListenerNames returns the flags of the client listeners, without dashes.
-func clientListenerNames() (names []string) {
-	for _, p := range new(Server).protocols() {
-		names = append(names, strings.TrimPrefix(p.flag, "--"))
+func clientListenerNames() []string { return listeners.Flags(listeners.Listener.IsClient) }
+
+// optionalListener returns the setting of a listener that is off by default. Its help begins with title.
+func optionalListener(flag, title string, address func(*Config) *string) Setting {
+	l := listeners.Named(flag)
+	s := Setting{
+		Flag: flag, Section: "listeners", Key: strings.ReplaceAll(flag, "-", "_"), Default: "off", Arg: "host:port", kind: listener,
+		Help:  title + ", usually " + l.Port + ": host:port, port or off",
+		apply: field(address, parseListener),
 	}
-	return names
+	if l.TLS {
+		s.auto = l.Port
+	}
+	return s
 }
 
 // native reports whether p serves AMQP or the FireMQ protocol.

@@ -228,7 +228,7 @@ type limits struct {
 	stream stream.Options
 	kafka  kafka.Options
 
-	mqtt, stomp [len(transports)]session.Options
+	mqtt, stomp [4]session.Options
 
 	loginThrottle   bool
 	consumerTimeout time.Duration

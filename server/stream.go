@@ -24,16 +24,8 @@ type StreamListener struct {
 }
 
 var streamSettings = []Setting{
-	{
-		Flag: "stream", Section: "listeners", Key: "stream", Default: "off", Arg: "host:port", kind: listener,
-		Help:  "RabbitMQ stream protocol listener, usually 5552: host:port, port or off",
-		apply: field(func(c *Config) *string { return &c.Options.Stream.Plain.Address }, parseListener),
-	},
-	{
-		Flag: "stream-tls", Section: "listeners", Key: "stream_tls", Default: "off", Arg: "host:port", kind: listener, auto: "5551",
-		Help:  "stream protocol over TLS, usually 5551: host:port, port or off",
-		apply: field(func(c *Config) *string { return &c.Options.Stream.TLS.Address }, parseListener),
-	},
+	optionalListener("stream", "RabbitMQ stream protocol listener", func(c *Config) *string { return &c.Options.Stream.Plain.Address }),
+	optionalListener("stream-tls", "stream protocol over TLS", func(c *Config) *string { return &c.Options.Stream.TLS.Address }),
 	{
 		Flag: "stream-host", Section: "stream", Key: "advertised_host", Default: "", Arg: "host", kind: text,
 		Help:  "host that stream clients are told to connect to; leave empty for the address that each client reached",

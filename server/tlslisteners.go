@@ -9,6 +9,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/listeners"
 )
 
 // ListenerTLS holds the settings that one listener does not share with the others. An empty field
@@ -19,7 +21,7 @@ type ListenerTLS struct {
 	ClientAuth string // like ClientTLS.Mode
 }
 
-var tlsListeners = []string{"amqps", "fires", "kafka-tls", "mqtts", "stomps", "stream-tls", "web-mqtts", "web-stomps", "https", "metrics-tls"}
+var tlsListeners = listeners.Flags(func(l listeners.Listener) bool { return l.TLS })
 
 // parseTLSOverrides reads LISTENER.OPTION=VALUE pairs.
 func parseTLSOverrides(s string) (map[string]ListenerTLS, error) {

@@ -64,7 +64,7 @@ func (x *ctl) download(w io.Writer) (size int64, err error) {
 	defer cancel()
 	idle := time.AfterFunc(ctlTimeout, cancel)
 	defer idle.Stop()
-	response, err := x.send(ctx, "POST", api.Path("backup"), nil)
+	response, err := x.send(ctx, "POST", api.Path("backup"))
 	if err != nil {
 		return 0, err
 	}

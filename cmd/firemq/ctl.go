@@ -8,8 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"html"
-	"io"
 	"io/fs"
 	"net/http"
 	"net/url"
@@ -21,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/firemq/firemq/internal/adminsock"
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -31,8 +30,9 @@ type ctl struct {
 	data                   string
 	tls                    clientTLS
 	asJSON                 bool
-	fallbackChecked        bool
-	c                      *cobra.Command // the verb; set before it runs
+	client                 *apiclient.Client // see connect
+	base                   *url.URL          // of client's broker
+	c                      *cobra.Command    // the verb; set before it runs
 }
 
 // ctlTimeout is how long one request may take; an import of many queues is the longest.
@@ -202,110 +202,93 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, ctlTimeout)
 	defer cancel()
-	res, err := x.send(ctx, method, path, body, header...)
+	client, err := x.connect()
 	if err != nil {
 		return nil, nil, err
 	}
-	defer res.Body.Close()
-	p, err := io.ReadAll(res.Body)
-	if err != nil {
-		return nil, nil, fmt.Errorf("read the response from %s://%s: %w", res.Request.URL.Scheme, res.Request.URL.Host, err)
+	r := apiclient.Request{Method: method, Path: path, Body: body, Header: http.Header{}}
+	for i := 0; i+1 < len(header); i += 2 {
+		r.Header.Set(header[i], header[i+1])
 	}
-	return p, res.Header, nil
+	p, responseHeader, err := client.Do(ctx, r)
+	if err != nil {
+		return nil, nil, x.explain(err, path)
+	}
+	return p, responseHeader, nil
 }
 
 // send returns a successful response, whose body the caller must close.
-func (x *ctl) send(ctx context.Context, method, path string, body any, header ...string) (*http.Response, error) {
-	var r io.Reader
-	switch b := body.(type) {
-	case nil:
-	case []byte:
-		r = bytes.NewReader(b)
-	default:
-		p, err := json.Marshal(b)
-		if err != nil {
-			return nil, err
-		}
-		r = bytes.NewReader(p)
-	}
-	socket, address := x.endpoint(ctx)
-	if socket == "" && !x.explicitTarget() && !x.fallbackChecked {
-		if err := adminsock.CheckFallback(ctx, address); err != nil {
-			return nil, err
-		}
-		x.fallbackChecked = true
-	}
-	base, err := url.Parse(address)
-	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
-		return nil, usagef("invalid --url %s: use http://HOST:15672", x.url)
-	}
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(base.Scheme+"://"+base.Host+base.EscapedPath(), "/")+path, r)
-	if err != nil {
-		return nil, usagef("--url %s: %s", x.url, err)
-	}
-	user, pass := x.user, x.pass
-	if base.User != nil && !x.c.Flags().Changed("user") && !x.c.Flags().Changed("pass") {
-		user = base.User.Username()
-		pass, _ = base.User.Password()
-	}
-	client, err := x.tls.httpClient()
+func (x *ctl) send(ctx context.Context, method, path string) (*http.Response, error) {
+	client, err := x.connect()
 	if err != nil {
 		return nil, err
 	}
-	if socket != "" {
-		client = adminsock.Client(socket)
-	} else {
-		req.SetBasicAuth(user, pass)
+	response, err := client.Send(ctx, apiclient.Request{Method: method, Path: path})
+	return response, x.explain(err, path)
+}
+
+// connect returns the client that the flags select.
+func (x *ctl) connect() (*apiclient.Client, error) {
+	if x.client != nil {
+		return x.client, nil
 	}
-	if body != nil {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	for i := 0; i+1 < len(header); i += 2 {
-		req.Header.Set(header[i], header[i+1])
-	}
-	res, err := client.Do(req)
-	if err != nil && socket != "" {
-		return nil, fmt.Errorf("cannot use %s: %s; check that the broker is running and that you own its data directory", adminsock.Path(socket), cause(err))
-	}
+	httpClient, err := x.tls.httpClient()
 	if err != nil {
-		return nil, unreached(base, err)
+		return nil, err
 	}
-	if res.StatusCode < 300 {
-		return res, nil
-	}
-	defer res.Body.Close()
-	reason, _ := io.ReadAll(res.Body) // the status alone also explains the refusal
-	err = refused(res.StatusCode, reason, path)
-	if err.Error() == wrongPassword && strings.HasPrefix(pass, "ey") && strings.Count(pass, ".") == 2 {
-		err = &refusal{res.StatusCode, "the access token is expired or invalid: set --pass to a new token; the broker's log has the reason"}
-	}
-	return nil, err
-}
-
-// explicitTarget reports whether a flag or its variable selects HTTP.
-func (x *ctl) explicitTarget() bool {
-	return slices.ContainsFunc([]string{"url", "user", "pass"}, x.c.Flags().Changed)
-}
-
-// endpoint selects the admin socket of a data directory, or else the URL to send credentials to.
-func (x *ctl) endpoint(ctx context.Context) (data, address string) {
+	c := &apiclient.Client{Data: x.data, User: x.user, Password: x.pass, HTTP: httpClient}
 	if x.data != "" {
-		return x.data, "http://localhost"
+		x.client, x.base = c, &url.URL{Scheme: "http", Host: "localhost"}
+		return c, nil
 	}
-	if x.explicitTarget() {
-		return "", x.url
+	address, changed := x.url, x.c.Flags().Changed
+	if !slices.ContainsFunc([]string{"url", "user", "pass"}, changed) {
+		data, local := localBroker(x.t)
+		c.Data, c.Guessed = data, true
+		address = cmp.Or(local, address)
 	}
-	if data, address = localBroker(x.t); !adminsock.Reachable(ctx, data) {
-		data = ""
+	x.base, err = url.Parse(address)
+	if err != nil || x.base.Host == "" || x.base.Scheme != "http" && x.base.Scheme != "https" {
+		return nil, usagef("invalid --url %s: use http://HOST:15672", x.url)
 	}
-	return data, cmp.Or(address, x.url)
+	c.URL = baseURL(x.base)
+	if x.base.User != nil && !changed("user") && !changed("pass") {
+		c.User = x.base.User.Username()
+		c.Password, _ = x.base.User.Password()
+	}
+	x.client = c
+	return c, nil
+}
+
+// baseURL returns u without its credentials, query and final slash.
+func baseURL(u *url.URL) string {
+	return u.Scheme + "://" + u.Host + strings.TrimSuffix(u.EscapedPath(), "/")
+}
+
+// explain adds the fix to an error of the client.
+func (x *ctl) explain(err error, path string) error {
+	if errors.Is(err, apiclient.ErrInvalidURL) {
+		return usagef("--url %s: %s", x.url, err)
+	}
+	if u, ok := errors.AsType[*apiclient.Unreachable](err); ok && u.Socket {
+		return fmt.Errorf("cannot use %s: %s; check that the broker is running and that you own its data directory",
+			adminsock.Path(x.client.Data), cause(u.Err))
+	} else if ok {
+		return unreached(x.base, u.Err)
+	}
+	r, ok := errors.AsType[*apiclient.Refusal](err)
+	if !ok {
+		return err
+	}
+	pass := x.client.Password
+	if r.WrongPassword() && strings.HasPrefix(pass, "ey") && strings.Count(pass, ".") == 2 {
+		return &refusal{r.Status, "the access token is expired or invalid: set --pass to a new token; the broker's log has the reason"}
+	}
+	return refused(r, path)
 }
 
 // unreached is a request without an answer: why, and what to do.
 func unreached(base *url.URL, err error) error {
-	if u, ok := errors.AsType[*url.Error](err); ok {
-		err = u.Err
-	}
 	to := "check that the broker is running and that --url is correct"
 	var authority x509.UnknownAuthorityError
 	switch text := err.Error(); {
@@ -336,20 +319,11 @@ func (r *refusal) Error() string { return r.text }
 const wrongPassword = "wrong user or password: set --user and --pass, or use --data as the owner of the data directory"
 
 // refused is an answer to a request of path that is no success.
-func refused(status int, body []byte, path string) error {
-	var e api.Error
-	text := http.StatusText(status)
-	if json.Unmarshal(body, &e) == nil && e.Reason != nil {
-		if s, ok := e.Reason.(string); ok {
-			text = strings.Join(strings.Fields(html.UnescapeString(s)), " ") // the API escapes its reasons, as RabbitMQ does
-		} else if missing := missingObject(e.Reason); missing != "" {
-			text = missing
-		} else if p, err := json.Marshal(e.Reason); err == nil {
-			text = string(p)
-		}
-	}
+func refused(r *apiclient.Refusal, path string) error {
+	status := r.Status
+	text := cmp.Or(missingObject(r.Reason), strings.Join(strings.Fields(r.Error()), " "))
 	switch {
-	case status == http.StatusUnauthorized && e.Error == "not_authorized":
+	case r.WrongPassword():
 		text = wrongPassword
 	case text == "Not management user":
 		text = "the user needs the tag management, policymaker, monitoring or administrator"
@@ -358,7 +332,7 @@ func refused(status int, body []byte, path string) error {
 	case text == "Not administrator user":
 		text = "the user needs the tag administrator"
 	case text == "vhost_not_found", text == "vhost_or_user_not_found", text == "queue_not_found", text == "exchange_not_found",
-		status == http.StatusNotFound && (e.Error == "Object Not Found" || e.Reason == nil):
+		status == http.StatusNotFound && (r.Code == "Object Not Found" || r.Reason == nil):
 		text = absent(path, text)
 	case status == http.StatusTooManyRequests:
 		text += ": wait a second, then retry with the correct --user and --pass"

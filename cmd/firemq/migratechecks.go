@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net/url"
 	"strings"
 
 	"github.com/firemq/firemq/mgmt/api"
@@ -17,9 +16,11 @@ var errSameBroker = errors.New("the source and the destination are the same brok
 // so it looks for the source's AMQP connection at the destination. That connection is open whenever
 // there is a queue to move.
 func (m *migration) checkDistinct(ctx context.Context) error {
-	socket, address := m.endpoint(ctx)
-	if u, err := url.Parse(address); err == nil && socket == "" && u.Host == m.source.base.Host &&
-		u.Scheme == m.source.base.Scheme && u.Path == m.source.base.Path {
+	client, err := m.connect()
+	if err != nil {
+		return err
+	}
+	if client.URL == baseURL(m.source.base) && !client.UsesSocket(ctx) {
 		return errSameBroker
 	}
 	if m.source.link == nil {

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -15,6 +14,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -83,22 +83,17 @@ func (s *migrationSource) open(ctx context.Context, secure *clientTLS) (err erro
 func (s *migrationSource) get(ctx context.Context, path string, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, ctlTimeout)
 	defer cancel()
-	address := s.base.Scheme + "://" + s.base.Host + strings.TrimSuffix(s.base.EscapedPath(), "/") + path
-	request, err := http.NewRequestWithContext(ctx, "GET", address, nil)
-	if err != nil {
-		return err
-	}
 	password, _ := s.base.User.Password()
-	request.SetBasicAuth(s.base.User.Username(), password)
-	response, err := s.http.Do(request)
-	if err != nil {
-		return fmt.Errorf("cannot reach RabbitMQ: %w; check --from and the management plugin", err)
+	client := apiclient.Client{URL: baseURL(s.base), User: s.base.User.Username(), Password: password, HTTP: s.http}
+	address := client.URL + path
+	body, _, err := client.Do(ctx, apiclient.Request{Method: "GET", Path: path})
+	if _, ok := errors.AsType[*apiclient.Unreachable](err); ok {
+		return fmt.Errorf("cannot reach RabbitMQ at %s: %w; check --from and the management plugin", client.URL, err)
 	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s: %s; --from needs RabbitMQ's management URL and an administrator", address, response.Status)
+	if r, ok := errors.AsType[*apiclient.Refusal](err); ok {
+		return fmt.Errorf("GET %s: %d %s; --from needs RabbitMQ's management URL and an administrator",
+			address, r.Status, http.StatusText(r.Status))
 	}
-	body, err := io.ReadAll(response.Body)
 	if err == nil {
 		err = api.Decode(body, into)
 	}

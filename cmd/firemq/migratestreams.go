@@ -53,16 +53,16 @@ func (e *streamEndpoint) resolve(flagName string, base url.URL, broker *brokerOv
 
 // findStreamListeners logs in to FireMQ as RabbitMQ's user, which is copied with its permissions.
 func (m *migration) findStreamListeners(ctx context.Context, own *brokerOverview) error {
-	socket, address := m.endpoint(ctx)
-	management, err := url.Parse(address)
+	client, err := m.connect()
 	if err != nil {
 		return err
 	}
+	management := m.base
 	dest := url.URL{Scheme: "amqp", Host: management.Host, User: m.source.amqp.User}
 	if management.Scheme == "https" {
 		dest.Scheme = "amqps"
 	}
-	if socket == "" && dest.User.Username() == m.self { // that user keeps its FireMQ password
+	if !client.UsesSocket(ctx) && dest.User.Username() == m.self { // that user keeps its FireMQ password
 		dest.User = cmp.Or(management.User, url.UserPassword(m.user, m.pass))
 	}
 	return cmp.Or(m.fromStream.resolve("--from-stream", *m.source.amqp, &m.source.overview), m.toStream.resolve("--to-stream", dest, own))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/server"
 )
 
@@ -324,11 +325,11 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 
 // listenerAddress returns a URL for a WebSocket listener, because its clients need one.
 func listenerAddress(l server.ExtraListener) string {
-	switch l.Flag {
-	case "web-mqtt", "web-stomp":
-		return "ws://" + reachable(l.Bound) + "/ws"
-	case "web-mqtts", "web-stomps":
+	switch kind := listeners.Named(l.Flag); {
+	case kind.WebSocket && kind.TLS:
 		return "wss://" + reachable(l.Bound) + "/ws"
+	case kind.WebSocket:
+		return "ws://" + reachable(l.Bound) + "/ws"
 	}
 	return reachable(l.Bound)
 }

@@ -1,7 +1,11 @@
 // Package plugins names the RabbitMQ plugins whose features are built into FireMQ.
 package plugins
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/firemq/firemq/internal/listeners"
+)
 
 // BuiltIn is shared by rabbitmq-plugins and the check of enabled_plugins. It is sorted.
 var BuiltIn = []string{
@@ -45,16 +49,23 @@ var Libraries = []string{
 	"jose", "oauth2_client", "prometheus", "rabbitmq_stream_common",
 }
 
-// ListenerFlag names the flag that opens the port of a protocol plugin.
-var ListenerFlag = map[string]string{
-	"rabbitmq_mqtt": "--mqtt", "rabbitmq_web_mqtt": "--web-mqtt", "rabbitmq_stomp": "--stomp", "rabbitmq_web_stomp": "--web-stomp",
-	"rabbitmq_stream": "--stream", "rabbitmq_stream_management": "--stream",
+// ListenerFlag returns the flag that opens the port of a protocol plugin, or "" for another plugin.
+func ListenerFlag(plugin string) string {
+	if plugin == "rabbitmq_stream_management" {
+		plugin = "rabbitmq_stream"
+	}
+	for _, l := range listeners.Clients {
+		if l.Plugin == plugin && l.OpenedByPlugin() {
+			return "--" + l.Flag
+		}
+	}
+	return ""
 }
 
 // Optional reports whether "rabbitmq-plugins disable" accepts a built-in plugin. Scripts that
 // disabled these before they were built in must keep working.
 func Optional(plugin string) bool {
-	return ListenerFlag[plugin] != "" || plugin == "rabbitmq_amqp1_0" || plugin == "rabbitmq_web_dispatch" ||
+	return ListenerFlag(plugin) != "" || plugin == "rabbitmq_amqp1_0" || plugin == "rabbitmq_web_dispatch" ||
 		plugin == "rabbitmq_jms_topic_exchange" || strings.HasPrefix(plugin, "rabbitmq_shovel") || strings.HasPrefix(plugin, "rabbitmq_auth_") ||
 		strings.Contains(plugin, "_federation")
 }

@@ -23,11 +23,13 @@ var arrows = map[string][]string{
 	"internal/tlsnames":   {},
 
 	// RabbitMQ's command lines.
-	"cmd/firemq/internal/rabbitmqctl": {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/adminsock", "internal/misspelt", "internal/plugins", "mgmt/api"},
+	"cmd/firemq/internal/rabbitmqctl": {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api"},
 
 	"internal/adminsock":         {},
-	"internal/plugins":           {},
-	"server/internal/rabbitconf": {"internal/linkdef", "frames/amqp", "internal/misspelt", "internal/plugins", "broker", "broker/auth", "broker/pattern", "broker/policy", "frames/table", "internal/secretfile", "internal/tlsnames"},
+	"internal/apiclient":         {"internal/adminsock"},
+	"internal/plugins":           {"internal/listeners"},
+	"internal/listeners":         {},
+	"server/internal/rabbitconf": {"internal/listeners", "internal/linkdef", "frames/amqp", "internal/misspelt", "internal/plugins", "broker", "broker/auth", "broker/pattern", "broker/policy", "frames/table", "internal/secretfile", "internal/tlsnames"},
 
 	"server/internal/oauth":       {"broker/auth", "internal/pemfile"},
 	"server/internal/proxied":     {"internal/forwarded"},
@@ -115,7 +117,7 @@ var arrows = map[string][]string{
 	"mgmt/internal/stats":    {"internal/monotonic", "broker", "internal/kafkagroup", "mgmt/api"},
 	"mgmt/internal/metrics":  {"internal/admission", "mgmt/api", "broker", "broker/queue", "internal/cluster/status", "internal/kafkagroup", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
-		"internal/admission", "internal/monotonic",
+		"internal/admission", "internal/listeners", "internal/monotonic",
 		"session/mqtt", "internal/kafkagroup",
 		"internal/link", "internal/linkdef", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
@@ -126,7 +128,7 @@ var arrows = map[string][]string{
 	"mgmt/api":         {},
 	"tracing":          {"broker"},
 	"server": {
-		"internal/admission", "session/stream", "session/mqtt", "session/stomp", "session/kafka", "internal/kafkagroup",
+		"internal/admission", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka", "internal/kafkagroup",
 		"internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",
@@ -141,7 +143,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/paired":  {"bench", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"internal/apiclient", "internal/listeners", "internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	// What checks clients.
 	"conformance":            {"internal/ports", "frames/fmq1", "internal/websocket"},

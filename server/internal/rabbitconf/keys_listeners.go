@@ -6,6 +6,8 @@ import (
 	"net"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/listeners"
 )
 
 // listenerRules are the keys for addresses and sockets.
@@ -37,30 +39,16 @@ var listenerRules = []rule{
 
 const ownSockets = "FireMQ tunes its sockets itself"
 
-// pluginPort is a listener that needs a plugin.
-type pluginPort struct {
-	plugin string
-	port   string // if no key sets it; "": off
-}
-
-var pluginPorts = map[string]pluginPort{
-	"http": {"rabbitmq_management", "15672"}, "https": {"rabbitmq_management", ""},
-	"metrics": {"rabbitmq_prometheus", "15692"}, "metrics-tls": {"rabbitmq_prometheus", ""},
-	"stream": {"rabbitmq_stream", "5552"}, "stream-tls": {"rabbitmq_stream", ""},
-	"mqtt": {"rabbitmq_mqtt", "1883"}, "mqtts": {"rabbitmq_mqtt", ""}, "web-mqtt": {"rabbitmq_web_mqtt", "15675"},
-	"stomp": {"rabbitmq_stomp", "61613"}, "stomps": {"rabbitmq_stomp", ""}, "web-stomp": {"rabbitmq_web_stomp", "15674"},
-}
-
 // lacksPlugin reports whether RabbitMQ would keep a listener closed. Without a list of plugins, the
 // management and metrics listeners are available, as in RabbitMQ's management image.
 func (l *loader) lacksPlugin(flag string) bool {
-	plugin := pluginPorts[flag].plugin
+	plugin := listeners.Named(flag).Plugin
 	assumed := l.pluginList == "" && (plugin == "rabbitmq_management" || plugin == "rabbitmq_prometheus")
 	return plugin != "" && !assumed && !slices.Contains(l.plugins, plugin)
 }
 
 func withoutPlugin(flag string) verdict {
-	return verdict{Irrelevant, "add " + pluginPorts[flag].plugin + " to enabled_plugins, or set --" + flag}
+	return verdict{Irrelevant, "add " + listeners.Named(flag).Plugin + " to enabled_plugins, or set --" + flag}
 }
 
 // listenOn handles a list of addresses, each a port or HOST:PORT, or "none".
@@ -100,7 +88,7 @@ func serveOn(flag string, families ...string) action {
 			}
 			return value
 		}
-		l.set(flag, listenerAddress(cmp.Or(get("listener"), get("ip")+":"+cmp.Or(get("port"), pluginPorts[flag].port))), e)
+		l.set(flag, listenerAddress(cmp.Or(get("listener"), get("ip")+":"+cmp.Or(get("port"), listeners.Named(flag).Port))), e)
 		return applied
 	}
 }
@@ -187,13 +175,13 @@ func (l *loader) finishListeners() {
 		l.setListener("amqps", "off", cert.entry())
 	}
 	list := entry{key: "enabled_plugins", place: l.pluginList}
-	for flag, p := range pluginPorts {
-		_, configured := l.Settings[flag]
+	for _, p := range listeners.All {
+		_, configured := l.Settings[p.Flag]
 		switch {
-		case l.lacksPlugin(flag) && (configured || flag == "http"):
-			l.set(flag, "off", list)
-		case p.port != "" && slices.Contains(l.plugins, p.plugin):
-			l.setDefault(flag, p.port, entry{key: p.plugin, place: l.pluginList})
+		case l.lacksPlugin(p.Flag) && (configured || p.Flag == "http"):
+			l.set(p.Flag, "off", list)
+		case p.OpenedByPlugin() && slices.Contains(l.plugins, p.Plugin):
+			l.setDefault(p.Flag, p.Port, entry{key: p.Plugin, place: l.pluginList})
 		}
 	}
 	if _, own := l.Own("http"); l.lacksPlugin("http") && !own {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/internal/plugins"
 )
 
@@ -157,9 +158,9 @@ func (l *loader) findPlugins() {
 func describeBuiltIn(_ *loader, e entry) verdict {
 	name := strings.TrimPrefix(e.key, pluginKey)
 	var flags []string
-	for flag, p := range pluginPorts {
-		if p.port != "" && (p.plugin == name || slices.Contains(dependencies[name], p.plugin)) {
-			flags = append(flags, "--"+flag)
+	for _, p := range listeners.All {
+		if p.OpenedByPlugin() && (p.Plugin == name || slices.Contains(dependencies[name], p.Plugin)) {
+			flags = append(flags, "--"+p.Flag)
 		}
 	}
 	if flags == nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/firemq/firemq/internal/adminsock"
+	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -191,17 +191,6 @@ func checkPorts(c *call) error {
 	return c.result(fmt.Sprintf("Successfully connected to ports %s on node %s.", strings.Join(ports, ", "), o.Node), passed)
 }
 
-// purposes says what a listener of a protocol is for.
-var purposes = map[string]string{
-	"amqp": "AMQP 0-9-1", "amqp/ssl": "AMQP 0-9-1 over TLS", "http": "HTTP API",
-	"http/prometheus": "Prometheus exporter API over HTTP", "fire": "FireMQ protocol", "fire/ssl": "FireMQ protocol over TLS",
-	"https": "HTTP API over TLS (HTTPS)", "stream": "Stream protocol", "stream/ssl": "Stream protocol over TLS",
-	"kafka": "Kafka", "kafka/ssl": "Kafka over TLS",
-	"mqtt": "MQTT", "mqtt/ssl": "MQTT over TLS", "stomp": "STOMP", "stomp/ssl": "STOMP over TLS",
-	"http/web-mqtt": "MQTT over WebSockets", "https/web-mqtt": "MQTT over WebSockets with TLS",
-	"http/web-stomp": "STOMP over WebSockets", "https/web-stomp": "STOMP over WebSockets with TLS",
-}
-
 // listener is a listener as RabbitMQ's tools have it in JSON.
 type listener struct {
 	Node      string `json:"node"`
@@ -218,7 +207,8 @@ func listenersOf(list []api.Listener) []listener {
 		if strings.Contains(host, ":") {
 			host = "[" + host + "]"
 		}
-		all[i] = listener{l.Node, l.Port, l.Protocol, host, purposes[l.Protocol]}
+		kind := listeners.Named(l.Protocol)
+		all[i] = listener{l.Node, l.Port, l.Protocol, host, cmp.Or(kind.Purpose, kind.Title)}
 	}
 	return all
 }
@@ -379,14 +369,14 @@ func suspendListeners(c *call) error {
 
 // stop returns when the broker is gone.
 func stop(c *call) error {
-	local := adminsock.Reachable(c.ctx, c.data)
+	local := c.api.UsesSocket(c.ctx)
 	if err := c.act("Stopping and halting node %s ...", "stop"); err != nil {
 		return err
 	}
 	var d net.Dialer
 	return c.until(func() (bool, error) {
 		if local {
-			return !adminsock.Reachable(c.ctx, c.data) && c.ctx.Err() == nil, nil
+			return !c.api.UsesSocket(c.ctx) && c.ctx.Err() == nil, nil
 		}
 		nc, err := d.DialContext(c.ctx, "tcp", c.address())
 		if err == nil {

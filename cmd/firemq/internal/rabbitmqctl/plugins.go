@@ -56,7 +56,7 @@ func listPlugins(c *call) error {
 
 // isRunning reports whether a plugin is built in and, if it serves a protocol, has a listener.
 func isRunning(plugin string, o *api.Overview) bool {
-	protocol := strings.TrimPrefix(builtin.ListenerFlag[plugin], "--")
+	protocol := strings.TrimPrefix(builtin.ListenerFlag(plugin), "--")
 	return slices.Contains(plugins, plugin) && (protocol == "" || slices.ContainsFunc(o.Listeners, func(l api.Listener) bool {
 		return slices.Contains(strings.Split(l.Protocol, "/"), protocol)
 	}))
@@ -93,7 +93,7 @@ func enablePlugins(c *call) error {
 		if !slices.Contains(plugins, p) {
 			return failed(exitUnavailable, "FireMQ does not support the plugin %s. Built-in plugins: %s", p, strings.Join(plugins, ", "))
 		}
-		if flag := builtin.ListenerFlag[p]; flag != "" {
+		if flag := builtin.ListenerFlag(p); flag != "" {
 			c.say("%s is built in. To open its port, start the broker with %s or list the plugin in enabled_plugins.", p, flag)
 		}
 	}

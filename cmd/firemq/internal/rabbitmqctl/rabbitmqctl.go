@@ -7,13 +7,10 @@
 package rabbitmqctl
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"html"
 	"io"
 	"net"
 	"net/http"
@@ -25,7 +22,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/firemq/firemq/internal/adminsock"
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/misspelt"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -93,13 +90,11 @@ type call struct {
 	command  *command
 	args     []string
 	options  map[string]string // by long name; "" for those without a value
-	url      string
+	api      apiclient.Client
 	user     string
 	pass     string
-	data     string // directory of the admin socket to try first
-	implicit bool   // the environment names no credentials
-	fallback bool   // url is a guess that has not been checked yet
-	said     bool   // something was printed, but for what announces it
+	implicit bool // the environment names no credentials
+	said     bool // something was printed, but for what announces it
 }
 
 // defaultTimeout bounds a call without --timeout; RabbitMQ waits for ever with most commands, and scripts hang.
@@ -115,14 +110,13 @@ func Run(ctx context.Context, t Terminal, tool string, line []string) int {
 	}
 	c := &call{
 		t: t, tool: tool, line: line,
-		url:  strings.TrimSuffix(env("FIREMQ_HTTP_URL", "http://localhost:15672"), "/"),
+		api:  apiclient.Client{URL: strings.TrimSuffix(env("FIREMQ_HTTP_URL", "http://localhost:15672"), "/")},
 		user: env("FIREMQ_USER", "guest"), pass: env("FIREMQ_PASS", "guest"),
 	}
 	err := c.parse()
 	c.implicit = env("FIREMQ_USER", "") == "" && env("FIREMQ_PASS", "") == ""
 	if c.implicit && env("FIREMQ_HTTP_URL", "") == "" {
-		c.data, c.url = t.Data, cmp.Or(t.URL, c.url)
-		c.fallback = true
+		c.api = apiclient.Client{URL: cmp.Or(t.URL, c.api.URL), Data: t.Data, Guessed: true}
 	}
 	if err == nil {
 		limit := defaultTimeout
@@ -352,59 +346,42 @@ func status(err error) int {
 
 // request asks the API as a user.
 func (c *call) request(user, pass, method, path string, body any) ([]byte, error) {
-	var r io.Reader
-	switch b := body.(type) {
-	case nil:
-	case []byte:
-		r = bytes.NewReader(b)
-	default:
-		p, err := json.Marshal(b)
-		if err != nil {
-			return nil, err
-		}
-		r = bytes.NewReader(p)
-	}
-	req, err := http.NewRequestWithContext(c.ctx, method, c.url+path, r)
-	if err != nil {
-		return nil, failed(exitUsage, "FIREMQ_HTTP_URL=%s is not a valid URL", c.url)
-	}
-	req.SetBasicAuth(user, pass)
-	if body != nil {
-		req.Header.Set("Content-Type", "application/json")
-	}
+	r := apiclient.Request{Method: method, Path: path, Body: body, Login: c.command.name == "authenticate_user"}
 	if reason, ok := c.options["reason"]; ok {
-		req.Header.Set("X-Reason", reason)
+		r.Header = http.Header{"X-Reason": {reason}}
 	}
-	client := http.DefaultClient
-	if adminsock.Reachable(c.ctx, c.data) { // per request: await_startup begins before the socket exists
-		client = adminsock.Client(c.data)
-		if c.command.name != "authenticate_user" {
-			req.Header.Del("Authorization")
-		}
-	} else if c.fallback {
-		if err := adminsock.CheckFallback(c.ctx, c.url); err != nil {
-			return nil, failed(exitUnavailable, "%s", err)
-		}
-		c.fallback = false
+	c.api.User, c.api.Password = user, pass
+	p, header, err := c.api.Do(c.ctx, r)
+	c.printWarnings(header)
+	return p, c.explain(err)
+}
+
+// explain gives an error of the client its text and exit status.
+func (c *call) explain(err error) error {
+	_, unreachable := errors.AsType[*apiclient.Unreachable](err)
+	r, refused := errors.AsType[*apiclient.Refusal](err)
+	switch {
+	case errors.Is(err, apiclient.ErrInvalidURL):
+		return failed(exitUsage, "FIREMQ_HTTP_URL=%s is not a valid URL", c.api.URL)
+	case errors.Is(err, apiclient.ErrOtherServer):
+		return failed(exitUnavailable, "%s", err)
+	case unreachable && c.ctx.Err() != nil:
+		return c.ctx.Err()
+	case unreachable:
+		return failed(exitUnavailable, "unable to perform an operation on node '%s': %s cannot be reached: %s\n"+
+			"Check that the broker is running. Set FIREMQ_DATA to its data directory, or FIREMQ_HTTP_URL to its API.",
+			cmp.Or(c.options["node"], "firemq"), c.api.URL, err)
+	case refused && r.WrongPassword():
+		return &refusal{r.Status, "wrong user or password: set FIREMQ_USER and FIREMQ_PASS, or unset them and run as the owner of FIREMQ_DATA"}
+	case refused:
+		return &refusal{r.Status, r.Error()}
 	}
-	res, err := client.Do(req)
-	if err != nil {
-		if c.ctx.Err() != nil {
-			return nil, c.ctx.Err()
-		}
-		if u, ok := errors.AsType[*url.Error](err); ok {
-			err = u.Err
-		}
-		return nil, failed(exitUnavailable, "unable to perform an operation on node '%s': %s cannot be reached: %s\nCheck that the broker is running. Set FIREMQ_DATA to its data directory, or FIREMQ_HTTP_URL to its API.",
-			cmp.Or(c.options["node"], "firemq"), c.url, err)
-	}
-	defer res.Body.Close()
-	p, err := io.ReadAll(res.Body)
-	if err != nil {
-		return nil, fmt.Errorf("read the response from %s: %w", c.url, err)
-	}
+	return err
+}
+
+func (c *call) printWarnings(header http.Header) {
 	for _, kind := range []struct{ header, label string }{{api.WarningHeader, "warning:"}, {api.NoteHeader, "note:"}} {
-		for _, w := range api.Warnings(res.Header.Values(kind.header)) {
+		for _, w := range api.Warnings(header.Values(kind.header)) {
 			fmt.Fprintln(c.t.Err, kind.label, strings.Map(func(r rune) rune {
 				if unicode.IsControl(r) {
 					return '?'
@@ -413,22 +390,6 @@ func (c *call) request(user, pass, method, path string, body any) ([]byte, error
 			}, w))
 		}
 	}
-	if res.StatusCode < 300 {
-		return p, nil
-	}
-	var e api.Error
-	text := http.StatusText(res.StatusCode)
-	if json.Unmarshal(p, &e) == nil && e.Reason != nil {
-		if s, ok := e.Reason.(string); ok {
-			text = html.UnescapeString(strings.TrimRight(s, "\n"))
-		} else if b, err := json.Marshal(e.Reason); err == nil {
-			text = string(b)
-		}
-	}
-	if res.StatusCode == http.StatusUnauthorized && e.Error == "not_authorized" {
-		text = "wrong user or password: set FIREMQ_USER and FIREMQ_PASS, or unset them and run as the owner of FIREMQ_DATA"
-	}
-	return nil, &refusal{res.StatusCode, text}
 }
 
 // do asks the API to do something.
@@ -444,7 +405,7 @@ func (c *call) get(path string, v any) error {
 		return err
 	}
 	if err := api.Decode(p, v); err != nil {
-		return fmt.Errorf("invalid response from the management API at %s: %w", c.url, err)
+		return fmt.Errorf("invalid response from the management API at %s: %w", c.api.URL, err)
 	}
 	return nil
 }
@@ -458,7 +419,7 @@ func (c *call) nodeName() (string, error) {
 
 // address is where the API is, and host its machine.
 func (c *call) address() string {
-	u, err := url.Parse(c.url)
+	u, err := url.Parse(c.api.URL)
 	if err != nil {
 		return ""
 	}

@@ -1,0 +1,63 @@
+package apiclient
+
+import (
+	"encoding/json"
+	"errors"
+	"html"
+	"io"
+	"net/http"
+	"strings"
+)
+
+var (
+	// ErrInvalidURL reports that no request can be made from Client.URL and the path.
+	ErrInvalidURL = errors.New("invalid URL")
+	// ErrOtherServer reports that a guessed URL does not belong to FireMQ.
+	ErrOtherServer = errors.New("another server")
+)
+
+// Unreachable is a request without a response.
+type Unreachable struct {
+	Socket bool // it went to the admin socket
+	Err    error
+}
+
+func (u *Unreachable) Error() string { return u.Err.Error() }
+func (u *Unreachable) Unwrap() error { return u.Err }
+
+// Refusal is a response with a status of 300 or above.
+type Refusal struct {
+	Status int         `json:"-"`
+	Header http.Header `json:"-"`
+
+	// The fields of the body, if it is one of the API's errors.
+	Code   string `json:"error"`
+	Reason any    `json:"reason"` // a string, or an Erlang term as JSON
+}
+
+func readRefusal(response *http.Response) *Refusal {
+	defer response.Body.Close()
+	r := &Refusal{Status: response.StatusCode, Header: response.Header}
+	// The status alone also explains the refusal, so a body that cannot be read or decoded is ignored.
+	body, _ := io.ReadAll(response.Body)
+	json.Unmarshal(body, r)
+	return r
+}
+
+// Error returns the reason as text, or else the name of the status.
+func (r *Refusal) Error() string {
+	switch reason := r.Reason.(type) {
+	case nil:
+		return http.StatusText(r.Status)
+	case string: // the API escapes its reasons, as RabbitMQ does
+		return html.UnescapeString(strings.TrimRight(reason, "\n"))
+	default:
+		term, _ := json.Marshal(reason) // it was decoded from JSON
+		return string(term)
+	}
+}
+
+// WrongPassword distinguishes a failed login from a lack of permissions, which has the same status.
+func (r *Refusal) WrongPassword() bool {
+	return r.Status == http.StatusUnauthorized && r.Code == "not_authorized"
+}
