@@ -58,9 +58,18 @@ func (c *client) fetchAll(stream string, offset uint64, room int, visit func(*ka
 		if first, _ := kafka.CutBatch(k.Data.B); k.Size() > max(room, len(first)) {
 			c.t.Fatalf("got %d bytes for a limit of %d", k.Size(), room)
 		}
-		var r kafka.Record
-		for records := (chunkRecords{batches: k.Data.B}); records.next(&r, offset); offset = r.Offset + 1 {
-			visit(&r)
+		for b, rest := kafka.CutBatch(k.Data.B); b != nil; b, rest = kafka.CutBatch(rest) {
+			records, err := b.Records()
+			if err != nil {
+				c.t.Fatal(err)
+			}
+			for r := new(kafka.Record); records.Next(r); {
+				if r.Offset >= offset {
+					visit(r)
+					offset = r.Offset + 1
+				}
+			}
+			records.Close()
 		}
 		k.Data.Release()
 		k.Data = nil
@@ -143,7 +152,7 @@ func TestRecordsAsMessages(t *testing.T) {
 	n.ok(e)
 	want := table.Table{
 		word("text", "ü"), {Name: "binary", Value: table.BytesValue([]byte{0xff})}, {Name: "null", Value: table.VoidValue()},
-		word(filterHeader, "eu"), word(kafkaKeyHeader, "k"), {Name: kafkaNullHeader, Value: table.BoolValue(true)}, number(kafkaTimestampHeader, 1500),
+		word(filterHeader, "eu"), word("x-kafka-key", "k"), {Name: "x-kafka-null-value", Value: table.BoolValue(true)}, number("timestamp_in_ms", 1500),
 	}
 	if fmt.Sprintf("%#v", got) != fmt.Sprintf("%#v", want) {
 		t.Errorf("headers %v, want %v", got, want)

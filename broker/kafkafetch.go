@@ -1,12 +1,8 @@
 package broker
 
 import (
-	"errors"
-
 	"github.com/firemq/firemq/broker/internal/stream"
-	"github.com/firemq/firemq/internal/frames/chunk"
-	"github.com/firemq/firemq/internal/frames/kafka"
-	"github.com/firemq/firemq/pool"
+	"github.com/firemq/firemq/broker/internal/transcode"
 )
 
 // ReadStreams runs work on a new goroutine, for which Broker.Close waits. work must return soon
@@ -27,176 +23,47 @@ var (
 	ErrStreamDeleted = stream.ErrDeleted
 )
 
+// KafkaConverter is the scratch space of KafkaCursor.Read. The zero value is ready.
+type KafkaConverter = transcode.KafkaConverter
+
+type kafkaCursor = transcode.KafkaCursor
+
 // KafkaCursor reads a stream as record batches. It keeps its position between fetches, so a consumer
 // that continues where it stopped needs no search. It belongs to one goroutine at a time.
 type KafkaCursor struct {
-	// Data has the batches since the last Seek, or is nil. The caller releases it and sets it to nil.
-	Data *pool.Buf
-
-	q       *Queue
-	wake    func()
-	reader  *stream.Reader // its From is the offset after the last batch
-	records uint64         // in Data
+	kafkaCursor
+	q *Queue
 }
 
 // NewKafkaCursor does no I/O. wake is called when a cursor that has reached the end has more to read,
 // or its stream is deleted. It must not block or take a lock.
-func (q *Queue) NewKafkaCursor(wake func()) *KafkaCursor { return &KafkaCursor{q: q, wake: wake} }
-
-// Seek sets the first offset of the next Read.
-func (k *KafkaCursor) Seek(offset uint64) {
-	k.records = 0
-	if k.reader == nil || k.reader.From != offset {
-		k.Close()
-		k.reader = k.q.stream.log.NewReader(StreamStart{Origin: stream.FromExact, Value: offset}, k.wake)
-	}
-}
-
-// Close frees the position, but not Data.
-func (k *KafkaCursor) Close() {
-	if k.reader != nil {
-		k.reader.Close()
-		k.reader = nil
-	}
-}
-
-// Size returns the bytes in Data.
-func (k *KafkaCursor) Size() int {
-	if k.Data == nil {
-		return 0
-	}
-	return len(k.Data.B)
-}
-
-// Read adds whole batches of up to room bytes to Data, and reports whether more are waiting. With
-// force, it adds a first batch of any size. It reads from disk, and skips damage as other consumers do.
-// Errors: ErrOffsetExpired, ErrStreamDeleted, and those of the disk.
-func (k *KafkaCursor) Read(room int, force bool, converter *KafkaConverter) (more bool, err error) {
-	defer k.reader.Idle()
-	limit := k.Size() + room
-	for {
-		if next := k.reader.NextSize(); k.Data != nil && next > 0 && k.Size()+next > limit { // the next fetch would read it again
-			return true, nil
-		}
-		c, err := k.q.nextIntact(k.reader)
-		if c == nil {
-			return false, err
-		}
-		for k.reader.From < c.End() {
-			batches := c.Data
-			if c.Kind != stream.Kafka {
-				batches, k.reader.From = converter.convert(k.q, c, k.reader.From, limit-k.Size())
-			}
-			if !k.add(batches, limit, force) {
-				k.reader.Unread()
-				return true, nil
-			}
-			if c.Kind == stream.Kafka {
-				break
-			}
-		}
-	}
-}
-
-// add appends the batches that end after the position, and reports whether all of them fit.
-func (k *KafkaCursor) add(batches []byte, limit int, force bool) bool {
-	for b, rest := kafka.CutBatch(batches); b != nil; b, rest = kafka.CutBatch(rest) {
-		if b.End() <= k.reader.From {
-			continue
-		}
-		size := k.Size() + len(b)
-		if size > limit && (!force || k.Data != nil) {
-			return false
-		}
-		if k.Data == nil || size > cap(k.Data.B) {
-			const growth = 8 // each step copies
-			k.Data = chunk.Grow(k.Data, max(size, min(growth*(size+len(rest)), limit)))
-		}
-		k.Data.B = append(k.Data.B, b...)
-		k.records += b.End() - max(b.Offset(), k.reader.From)
-		k.reader.From = b.End()
-	}
-	return true
+func (q *Queue) NewKafkaCursor(wake func()) *KafkaCursor {
+	return &KafkaCursor{q.stream.source.NewKafkaCursor(wake), q}
 }
 
 // CountFetched records that the cursor's Data was sent. Any goroutine may call it, with no lock held.
 func (ch *Channel) CountFetched(k *KafkaCursor) {
 	k.q.mu.Lock()
-	k.q.stats.DeliverNoAck += k.records
+	k.q.stats.DeliverNoAck += k.Records()
 	k.q.mu.Unlock()
 	ch.peer.Lock()
 	if !ch.gone {
-		ch.stats.DeliverNoAck += k.records
-		ch.types().Stream.DeliverNoAck += k.records
+		ch.stats.DeliverNoAck += k.Records()
+		ch.types().Stream.DeliverNoAck += k.Records()
 	}
 	if ch.peer.Unlock() {
 		ch.peer.Flush()
 	}
 }
 
-// nextIntact is Reader.Next, but reports and skips damage. It logs the errors of the disk.
-func (q *Queue) nextIntact(r *stream.Reader) (*stream.Chunk, error) {
-	for {
-		c, err := r.Next()
-		if _, damaged := errors.AsType[*stream.Damage](err); damaged {
-			q.reportCorruptChunk(err)
-			continue
-		}
-		if err != nil && err != ErrOffsetExpired && err != ErrStreamDeleted {
-			q.b.counters.ReadErrors.Add(1)
-			q.b.log.Error("cannot read stream for a Kafka client; check the disk", "queue", q.name, "vhost", q.vhost, "error", err)
-		}
-		return c, err
-	}
+func (q *Queue) reportKafkaReadError(err error) {
+	q.b.counters.ReadErrors.Add(1)
+	q.b.log.Error("cannot read stream for a Kafka client; check the disk", "queue", q.name, "vhost", q.vhost, "error", err)
 }
 
 // FindRecord returns the first record whose Kafka timestamp is at or after the given one. With
 // highest, it ignores that argument and looks for the highest timestamp. Without such a record, both
 // results are -1. It reads from disk until quit is closed.
 func (q *Queue) FindRecord(timestamp int64, highest bool, quit <-chan struct{}) (offset, found int64, err error) {
-	log := q.stream.log
-	if highest {
-		timestamp, err = log.HighestRecordTime()
-		if err != nil {
-			return -1, -1, err
-		}
-	}
-	from, err := log.BisectRecordTime(timestamp)
-	if err != nil {
-		return -1, -1, err
-	}
-	r := log.NewReader(StreamStart{Origin: FromOffset, Value: from}, func() {})
-	defer r.Close()
-	for {
-		c, err := q.nextIntact(r)
-		select {
-		case <-quit:
-			c = nil
-		default:
-		}
-		if c == nil {
-			return -1, -1, err
-		}
-		if offset, found := findInChunk(c, timestamp); offset >= 0 {
-			return offset, found, nil
-		}
-	}
-}
-
-func findInChunk(c *stream.Chunk, timestamp int64) (offset, found int64) {
-	if c.Kind != stream.Kafka {
-		if c.Timestamp < timestamp {
-			return -1, -1
-		}
-		return int64(c.First), c.Timestamp
-	}
-	records := chunkRecords{batches: c.Data}
-	defer records.Close()
-	var r kafka.Record
-	for records.next(&r, 0) {
-		if r.Timestamp >= timestamp {
-			return int64(r.Offset), r.Timestamp
-		}
-	}
-	return -1, -1
+	return q.stream.source.FindRecord(timestamp, highest, quit)
 }

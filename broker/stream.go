@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/internal/transcode"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
 )
@@ -21,8 +22,8 @@ const StreamDir = "streams"
 const MaxStreamFiles = stream.MaxOpenFiles
 
 const (
-	filterHeader = "x-stream-filter-value"
-	offsetHeader = "x-stream-offset"
+	filterHeader = transcode.FilterHeader
+	offsetHeader = transcode.OffsetHeader
 
 	trackedMemory  = 512 // estimated bytes of a stored offset or sequence
 	producerMemory = 160 // likewise, of an idempotent Kafka producer
@@ -35,9 +36,10 @@ type streams struct {
 }
 
 // streamState is the part of a Queue that only a stream has. Queue.mu guards all but the first
-// two fields.
+// three fields.
 type streamState struct {
 	log        *stream.Log
+	source     transcode.Source
 	altered    atomic.Pointer[alteredArguments]
 	groups     map[string]*consumerGroup
 	publishers map[*StreamPublisher]struct{}
@@ -81,6 +83,9 @@ func (q *Queue) IsStream() bool { return q.stream != nil }
 func (q *Queue) initStream() {
 	q.isStream, q.stream = true, &streamState{
 		log: q.b.streams.Log(q.id), groups: map[string]*consumerGroup{}, publishers: map[*StreamPublisher]struct{}{},
+	}
+	q.stream.source = transcode.Source{
+		Log: q.stream.log, Name: q.name, Codecs: &q.b.codecs, OnDamage: q.reportCorruptChunk, OnFailure: q.reportKafkaReadError,
 	}
 	q.configureStream()
 }

@@ -5,9 +5,8 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/internal/transcode"
 	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/internal/frames/amqp10"
-	"github.com/firemq/firemq/internal/frames/chunk"
 )
 
 // maxStreamGaps ends a page early, so that a badly damaged stream cannot inflate the response.
@@ -29,14 +28,14 @@ type StreamGap struct {
 // so it bisects to its start and reads without a lock. It holds one chunk, one expanded batch and one
 // message at a time.
 type streamBrowser struct {
-	q         *Queue
-	args      *Browse
-	each      func(*Browsed) bool
-	began     time.Time
-	page      Page
-	next      uint64 // the offset to examine next
-	full      bool
-	converter amqp10.Converter
+	q       *Queue
+	args    *Browse
+	each    func(*Browsed) bool
+	began   time.Time
+	page    Page
+	next    uint64 // the offset to examine next
+	full    bool
+	decoder transcode.Decoder
 }
 
 // browseStream shows the messages that were committed when it was called.
@@ -87,7 +86,7 @@ func (b *streamBrowser) read(start StreamStart) error {
 		b.next = end
 		return nil
 	}
-	reader := b.q.newEntryReader(start, func() {})
+	reader := b.q.stream.source.NewReader(start, func() {})
 	defer reader.Close()
 	b.next = min(reader.From, end)
 	for located := start.Origin == FromOffset; !b.full && b.next < end; {
@@ -109,7 +108,7 @@ func (b *streamBrowser) read(start StreamStart) error {
 			break
 		}
 		b.skipMissing(min(c.First, end))
-		b.showEntries(c, c.Data, c.First)
+		b.showChunk(c)
 	}
 	return nil
 }
@@ -137,40 +136,24 @@ func (b *streamBrowser) logDamage(err error) {
 		"queue", b.q.name, "vhost", b.q.vhost, "error", err)
 }
 
-// showEntries examines the entries of a chunk or an expanded batch, which begin at offset.
-func (b *streamBrowser) showEntries(c *stream.Chunk, entries []byte, offset uint64) {
-	for !b.full && offset < b.page.Stream.Next {
-		var e chunk.Entry
-		e, entries = chunk.Cut(entries)
-		if e == nil {
-			return
+// showChunk examines the messages of a chunk from b.next on.
+func (b *streamBrowser) showChunk(c *stream.Chunk) {
+	var w transcode.Walker
+	w.Start(c, b.next)
+	defer w.Close()
+	for !b.full && b.next < b.page.Stream.Next && w.Next() {
+		if w.Err != nil {
+			b.logDamage(w.Err)
+			b.addGap(w.End, true)
+		} else {
+			b.show(c, w.Entry)
 		}
-		end := offset + uint64(e.Records())
-		switch {
-		case end <= b.next:
-		case e.IsBatch():
-			b.showBatch(c, e, offset)
-		default:
-			b.show(c, e.Message())
-		}
-		offset = end
 	}
-}
-
-func (b *streamBrowser) showBatch(c *stream.Chunk, batch chunk.Entry, offset uint64) {
-	buf, err := batch.Expand()
-	if err != nil {
-		b.logDamage(err)
-		b.addGap(offset+uint64(batch.Records()), true)
-		return
-	}
-	defer buf.Release()
-	b.showEntries(c, buf.B, offset)
 }
 
 // show examines the message at b.next.
 func (b *streamBrowser) show(c *stream.Chunk, entry []byte) {
-	msg, err := b.q.decodeEntry(&b.converter, c.Kind, entry)
+	msg, err := b.decoder.Message(&b.q.stream.source, c.Kind, entry)
 	if err != nil {
 		b.logDamage(err)
 		b.addGap(b.next+1, true)

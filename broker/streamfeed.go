@@ -6,10 +6,8 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/internal/transcode"
 	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/frames/amqp10"
-	"github.com/firemq/firemq/internal/frames/chunk"
 )
 
 // A feed passes messages on in batches of this size. A buffer holds less than two batches.
@@ -32,16 +30,15 @@ type streamFeed struct {
 	signal  chan struct{}
 	blocked atomic.Bool // it waits for the consumer, not for new messages
 
-	reader    *entryReader
-	behind    bool   // reportMissed has logged
-	turn      *turn  // spans the batches of a chunk, so that they share a write
-	offset    uint64 // of the message being loaded
-	batch     []*message.Message
-	bytes     int
-	converter amqp10.Converter
-	headers   table.Table
-	encoded   []byte // a converted chunk
-	template  offsetTemplate
+	reader  *transcode.Reader
+	behind  bool   // reportMissed has logged
+	turn    *turn  // spans the batches of a chunk, so that they share a write
+	offset  uint64 // of the message being loaded
+	batch   []*message.Message
+	bytes   int
+	walker  transcode.Walker
+	decoder transcode.OffsetDecoder
+	chunks  transcode.Native
 }
 
 // startFeed begins reading. source.mu is held.
@@ -50,7 +47,9 @@ func (k *streamCursor) startFeed(start stream.Start) {
 		return
 	}
 	f := &streamFeed{streamCursor: k, signal: make(chan struct{}, 1)}
-	f.reader = k.source.newEntryReader(start, f.wake)
+	f.walker = transcode.Walker{Filters: k.filters, BeforeWait: f.flush}
+	f.decoder.Source = &k.source.stream.source
+	f.reader = f.decoder.Source.NewReader(start, f.wake)
 	k.loaded.Store(f.reader.From)
 	k.feed.Store(f)
 	k.source.b.streams.feeds.Go(f.run)
@@ -98,7 +97,7 @@ func (f *streamFeed) run() {
 			f.push() // it may use up a signal, so the reader is asked again
 		case c == nil:
 			f.loaded.Store(f.reader.Reached)
-			f.encoded = kept(f.encoded)
+			f.chunks.Idle()
 			<-f.signal
 		case f.native != nil:
 			f.sendChunk(c)
@@ -142,54 +141,38 @@ func (q *Queue) reportCorruptChunk(err error) {
 	q.fault().Corrupt++
 }
 
-func (f *streamFeed) passes(filterValue []byte) bool {
-	return f.filters == nil || f.filters[string(filterValue)]
-}
-
 // loadChunk converts the wanted entries of a chunk to messages.
 func (f *streamFeed) loadChunk(c *stream.Chunk) {
-	f.offset = c.First
-	e, rest := chunk.Cut(c.Data)
-	for i := 0; e != nil && f.running(); i++ {
-		next := f.offset + uint64(e.Records())
-		switch {
-		case !f.passes(c.FilterValue(i)) || next <= f.reader.From:
-		case e.IsBatch():
-			f.loadBatch(c, e)
-		default:
-			f.load(c, e)
+	w := &f.walker
+	w.Start(c, f.reader.From)
+	for f.running() && w.Next() {
+		f.offset = w.Offset
+		if w.Err != nil {
+			f.source.reportCorruptChunk(w.Err)
+		} else {
+			f.load(c, w.Entry)
 		}
-		f.offset = next
-		e, rest = chunk.Cut(rest)
 	}
+	f.offset = w.End
+	w.Close()
 	if len(f.batch) == 0 || f.filters != nil || f.match != nil { // the next match may be far away
 		f.push()
 	}
 }
 
-func (f *streamFeed) loadBatch(c *stream.Chunk, batch chunk.Entry) {
-	if batch.Compressed() { // it may wait for a decoder
-		f.flush()
+// decode converts the entry at f.offset to a message.
+func (f *streamFeed) decode(kind stream.Kind, entry []byte) (*message.Message, error) {
+	if f.ownOffsets {
+		return f.decoder.Message(f.decoder.Source, kind, entry)
 	}
-	buf, err := batch.Expand()
-	if err != nil {
-		f.source.reportCorruptChunk(err)
-		return
-	}
-	defer buf.Release()
-	for e, rest := chunk.Cut(buf.B); e != nil; e, rest = chunk.Cut(rest) {
-		if f.offset >= f.reader.From {
-			f.load(c, e)
-		}
-		f.offset++
-	}
+	return f.decoder.MessageAt(f.offset, kind, entry)
 }
 
-func (f *streamFeed) load(c *stream.Chunk, e chunk.Entry) {
+func (f *streamFeed) load(c *stream.Chunk, entry []byte) {
 	if len(f.batch) >= feedBatch || f.bytes >= feedBytes {
 		f.push()
 	}
-	m, err := f.decode(c.Kind, e.Message())
+	m, err := f.decode(c.Kind, entry)
 	if err != nil {
 		f.source.reportCorruptChunk(err)
 		return

@@ -1,12 +1,9 @@
 package broker
 
 import (
-	"encoding/binary"
-	"hash/crc32"
 	"strconv"
 	"sync/atomic"
 
-	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/flow"
@@ -235,8 +232,7 @@ func (c *Consumer) GrantChunks(n uint16) {
 // sendChunk delivers the entries of a chunk from the first to the last one that passes the filter.
 func (f *streamFeed) sendChunk(c *stream.Chunk) {
 	end := c.End()
-	from, to := f.passingEntries(c)
-	if to == 0 || c.Kind == stream.Routed && !f.convertChunk(c) || !trimChunk(c, from, to, f.reader.From) {
+	if !f.chunks.Prepare(f.decoder.Source, c, f.filters, f.reader.From) {
 		f.loaded.Store(end)
 		return
 	}
@@ -257,63 +253,4 @@ func (f *streamFeed) sendChunk(c *stream.Chunk) {
 	if f.buffer.mu.Unlock(); flush {
 		ch.peer.Flush()
 	}
-}
-
-// passingEntries returns the shortest range of indices [from, to) with all entries that pass.
-func (f *streamFeed) passingEntries(c *stream.Chunk) (from, to int) {
-	if f.filters == nil {
-		return 0, int(c.Entries)
-	}
-	for i := range int(c.Entries) {
-		if f.passes(c.FilterValue(i)) {
-			if to == 0 {
-				from = i
-			}
-			to = i + 1
-		}
-	}
-	return from, to
-}
-
-// convertChunk replaces the data of a routed chunk with AMQP 1.0 messages.
-func (f *streamFeed) convertChunk(c *stream.Chunk) bool {
-	b := f.encoded[:0]
-	for e, rest := chunk.Cut(c.Data); e != nil; e, rest = chunk.Cut(rest) {
-		m, err := store.FromStream(e.Message(), nil)
-		if err != nil {
-			f.source.reportCorruptChunk(err)
-			return false
-		}
-		at := len(b)
-		b = f.converter.AppendEntry(append(b, 0, 0, 0, 0), m, f.source.b.codecs[m.Encoding])
-		binary.BigEndian.PutUint32(b[at:], uint32(len(b)-at-chunk.MessageHeader))
-		m.Release()
-	}
-	f.encoded, c.Data, c.Buf, c.CRC = b, b, nil, crc32.ChecksumIEEE(b)
-	return true
-}
-
-// trimChunk keeps the entries [from, to), except those that end before offset. Clients are meant to
-// skip the latter, but the Java client does not when a single active consumer takes over. It
-// reports whether any entries are left.
-func trimChunk(c *stream.Chunk, from, to int, offset uint64) bool {
-	if from == 0 && to == int(c.Entries) && c.First >= offset {
-		return true
-	}
-	rest, size := c.Data, 0
-	c.Entries, c.Records = 0, 0
-	for i := range to {
-		var e chunk.Entry
-		e, rest = chunk.Cut(rest)
-		if next := c.First + uint64(e.Records()); c.Entries == 0 && (i < from || next <= offset) {
-			c.First, c.Data = next, rest
-			continue
-		}
-		c.Entries++
-		c.Records += uint32(e.Records())
-		size += len(e)
-	}
-	c.Data = c.Data[:size]
-	c.CRC = crc32.ChecksumIEEE(c.Data)
-	return c.Entries > 0
 }

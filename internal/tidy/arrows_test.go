@@ -52,7 +52,7 @@ var arrows = map[string][]string{
 	"internal/dedup":                {"frames/table"},
 	"broker/policy":                 {"internal/dedup", "broker/pattern", "broker/queue", "frames/table"},
 	"broker/auth":                   {"broker/pattern", "internal/forwarded"},
-	"internal/jsonobject":           {"frames/table", "mgmt/api"},
+	"internal/jsonobject":           {"frames/table"},
 	"broker/definitions":            {"internal/linkdef", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                         {"internal/dedup", "frames/table", "internal/prefetch"},
 	"journal":                       {"internal/vfs", "pool", "internal/procs"},
@@ -68,7 +68,12 @@ var arrows = map[string][]string{
 	"broker/internal/store":         {"broker/internal/uvarint", "broker/internal/stream", "broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
 
 	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
+	"broker/internal/transcode": {
+		"broker/internal/store", "broker/internal/stream", "broker/message", "frames/table",
+		"internal/frames/amqp10", "internal/frames/chunk", "internal/frames/kafka", "pool",
+	},
 	"broker": {
+		"broker/internal/transcode",
 		"internal/monotonic",
 		"broker/internal/stream", "internal/frames/chunk", "internal/frames/amqp10", "internal/frames/kafka",
 		"internal/flow", "broker/internal/headers", "broker/internal/store",
@@ -102,7 +107,7 @@ var arrows = map[string][]string{
 	"internal/cluster":         {"internal/admission", "internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},
 
 	// Shovels and federation. Their definitions are validated without a client.
-	"internal/linkdef":     {"frames/amqp", "frames/table", "internal/misspelt", "internal/pemfile", "mgmt/api"},
+	"internal/linkdef":     {"frames/amqp", "frames/table", "internal/misspelt", "internal/pemfile", "internal/jsonobject"},
 	"internal/link/client": {"frames/amqp", "frames/table", "internal/frames/amqp10", "internal/linkdef"},
 	"internal/link": {
 		"broker", "broker/pattern", "broker/policy", "frames/amqp", "frames/table", "internal/frames/amqp10",
@@ -125,7 +130,7 @@ var arrows = map[string][]string{
 		"internal/cluster/status", "internal/forwarded", "route", "internal/tlsnames",
 	},
 	"internal/datadir": {"internal/backup", "internal/cluster/replica", "broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
-	"mgmt/api":         {},
+	"mgmt/api":         {"internal/jsonobject"},
 	"tracing":          {"broker"},
 	"server": {
 		"internal/admission", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka", "internal/kafkagroup",

@@ -1,4 +1,4 @@
-package broker
+package transcode
 
 import (
 	"bytes"
@@ -11,34 +11,45 @@ import (
 	"github.com/firemq/firemq/internal/frames/amqp10"
 )
 
-// decodeEntry converts an entry of the stream q to a message without adding its offset.
-func (q *Queue) decodeEntry(converter *amqp10.Converter, kind stream.Kind, entry []byte) (*message.Message, error) {
+// Decoder converts the entries of a Walker to messages. The zero value is ready.
+type Decoder struct{ converter amqp10.Converter }
+
+// Message returns an entry without its offset. The caller releases the result.
+func (d *Decoder) Message(s *Source, kind stream.Kind, entry []byte) (*message.Message, error) {
 	if kind == stream.Routed {
 		return store.FromStream(entry, nil)
 	}
-	return converter.FromEntry(entry, q.name, -1), nil
+	return d.converter.FromEntry(entry, s.Name, -1), nil
 }
 
-// decode converts the entry at f.offset to a message.
-func (f *streamFeed) decode(kind stream.Kind, entry []byte) (*message.Message, error) {
-	switch {
-	case f.ownOffsets:
-		return f.source.decodeEntry(&f.converter, kind, entry)
-	case kind == stream.Routed:
-		f.template.native = false
-		return store.FromStream(entry, f.addOffset)
+// OffsetDecoder is a Decoder of one stream that can also add the header x-stream-offset.
+type OffsetDecoder struct {
+	Decoder
+	Source *Source
+
+	offset   uint64 // of the message being decoded
+	headers  table.Table
+	template offsetTemplate
+}
+
+// MessageAt is Message with the offset as a header, in the encoding of AMQP 0-9-1.
+func (d *OffsetDecoder) MessageAt(offset uint64, kind stream.Kind, entry []byte) (*message.Message, error) {
+	d.offset = offset
+	if kind == stream.Routed {
+		d.template.native = false
+		return store.FromStream(entry, d.addOffset)
 	}
 	var view amqp10.Message
-	t, valid := &f.template, view.Parse(entry) == nil
+	t, valid := &d.template, view.Parse(entry) == nil
 	if valid && t.metadata.Repeats(&view) && t.native {
-		binary.BigEndian.PutUint64(t.props[t.at:], f.offset)
+		binary.BigEndian.PutUint64(t.props[t.at:], d.offset)
 		out := message.New(t.attributes, t.exchange, t.key, t.props, view.BodySize())
 		view.AppendBody(out.Body()[:0])
 		return out, nil
 	}
-	m := f.converter.FromEntry(entry, f.source.name, -1)
+	m := d.converter.FromEntry(entry, d.Source.Name, -1)
 	defer m.Release()
-	t.attributes, _ = f.addOffset(m.Attributes, m.Props())
+	t.attributes, _ = d.addOffset(m.Attributes, m.Props())
 	t.exchange, t.key, t.native = append(t.exchange[:0], m.Exchange()...), append(t.key[:0], m.Key()...), valid && t.at > 0
 	out := message.New(t.attributes, t.exchange, t.key, t.props, len(m.Body()))
 	copy(out.Body(), m.Body())
@@ -62,24 +73,25 @@ type offsetTemplate struct {
 }
 
 // offsetField precedes the value of the offset header in an AMQP 0-9-1 field table.
-var offsetField = []byte("\x0f" + offsetHeader + "l")
+var offsetField = []byte("\x0f" + OffsetHeader + "l")
 
 // addOffset returns properties in the AMQP 0-9-1 encoding, with the header x-stream-offset.
-func (f *streamFeed) addOffset(a message.Attributes, props []byte) (message.Attributes, []byte) {
-	t, codecs := &f.template, &f.source.b.codecs
+func (d *OffsetDecoder) addOffset(a message.Attributes, props []byte) (message.Attributes, []byte) {
+	t, codecs := &d.template, d.Source.Codecs
 	if t.at > 0 && t.encoding == a.Encoding && t.persistent == a.Persistent && bytes.Equal(t.source, props) {
-		binary.BigEndian.PutUint64(t.props[t.at:], f.offset)
+		binary.BigEndian.PutUint64(t.props[t.at:], d.offset)
 	} else {
 		t.encoding, t.persistent, t.source, t.at = a.Encoding, a.Persistent, append(t.source[:0], props...), 0
 		p := &t.decoded
 		*p = codecs[a.Encoding].Properties(t.source)
-		f.headers = codecs[a.Encoding].Headers(f.headers[:0], t.source)
-		f.headers.Set(offsetHeader, table.IntValue(int64(f.offset)))
-		p.Headers, p.Has = f.headers, p.Has|table.HasHeaders
+		d.headers = codecs[a.Encoding].Headers(d.headers[:0], t.source)
+		d.headers.Set(OffsetHeader, table.IntValue(int64(d.offset)))
+		p.Headers, p.Has = d.headers, p.Has|table.HasHeaders
 		if a.Persistent && p.Has&table.HasDeliveryMode == 0 {
 			p.DeliveryMode, p.Has = 2, p.Has|table.HasDeliveryMode
 		}
-		if t.props = codecs[message.AMQP].Append(t.props[:0], p); bytes.Count(t.props, offsetField) == 1 {
+		t.props = codecs[message.AMQP].Append(t.props[:0], p)
+		if bytes.Count(t.props, offsetField) == 1 {
 			t.at = bytes.Index(t.props, offsetField) + len(offsetField)
 		}
 	}
