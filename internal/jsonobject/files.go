@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 // bundleKey holds the files of a directory by name, so that one request validates all of them.
@@ -35,7 +33,7 @@ func ReadPath(path string, read func(name string) ([]byte, error)) ([]byte, erro
 		p, err := read(name)
 		var doc map[string]any
 		if err == nil {
-			doc, err = api.Document(p)
+			doc, err = Document(p)
 		}
 		if err == nil {
 			err = CheckNames(p, doc)

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/misspelt"
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 // fields consumes the keys of a JSON object and keeps the first error.
@@ -23,7 +23,7 @@ type fields struct {
 
 func decodeFields(value []byte) (*fields, error) {
 	f := new(fields)
-	if api.Decode(value, &f.rest) != nil || f.rest == nil {
+	if jsonobject.Decode(value, &f.rest) != nil || f.rest == nil {
 		return nil, errors.New("the definition must be a JSON object")
 	}
 	return f, nil

@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/jsonobject"
 )
 
 // AllUpstreams is the implicit upstream set that has every upstream of a vhost.
@@ -104,7 +104,7 @@ func (m Member) Apply(base Options) Options {
 // ParseUpstreamSet validates the JSON value of an upstream set. Its upstreams need not exist yet.
 func ParseUpstreamSet(value []byte) ([]Member, error) {
 	var list []map[string]any
-	if api.Decode(value, &list) != nil || list == nil {
+	if jsonobject.Decode(value, &list) != nil || list == nil {
 		return nil, errors.New(`the definition must be a JSON array such as [{"upstream": "NAME"}]`)
 	}
 	members := make([]Member, len(list))

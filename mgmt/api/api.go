@@ -4,15 +4,13 @@
 package api
 
 import (
-	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"strconv"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/firemq/firemq/internal/jsonobject"
 )
 
 // Path is where something is in the API: first, and names, which are escaped.
@@ -579,43 +577,11 @@ type Error struct {
 	Reason any    `json:"reason"`
 }
 
-// Decode reads one JSON value, with integers kept as such. An error is what is no JSON, or more than one value.
-func Decode(p []byte, v any) error {
-	d := json.NewDecoder(bytes.NewReader(p))
-	d.UseNumber()
-	if err := d.Decode(v); err != nil {
-		return err
-	}
-	if _, err := d.Token(); err != io.EOF {
-		return errors.New("unexpected data after the JSON value")
-	}
-	return nil
-}
+// Decode reads exactly one JSON value, and keeps its numbers as json.Number.
+func Decode(p []byte, v any) error { return jsonobject.Decode(p, v) }
 
-// Document reads a file that is a JSON object; one of nothing is an empty object. Its error says line, column and cause: it
-// is for who wrote the file.
-func Document(p []byte) (map[string]any, error) {
-	p = bytes.TrimPrefix(p, []byte("\xef\xbb\xbf"))
-	if len(bytes.TrimSpace(p)) == 0 {
-		return map[string]any{}, nil
-	}
-	var doc map[string]any
-	if err := Decode(p, &doc); err == nil && doc != nil {
-		return doc, nil
-	}
-	at, cause := len(p)-len(bytes.TrimLeft(p, " \t\r\n")), "expected a JSON object, starting with {"
-	if e, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(p, new(json.RawMessage))); ok {
-		at, cause = len(p), "unexpected end of file"
-		if e.Error() != endsEarly {
-			at, cause = int(e.Offset)-1, e.Error() // the offset is behind the byte that does not fit
-		}
-	}
-	line := p[bytes.LastIndexByte(p[:at], '\n')+1 : at]
-	return nil, fmt.Errorf("line %d, column %d: %s", bytes.Count(p[:at], []byte("\n"))+1, utf8.RuneCount(line)+1, cause)
-}
-
-// endsEarly is what encoding/json says of a text that is not complete; its type is that of other errors.
-const endsEarly = "unexpected end of JSON input"
+// Document reads a file that is a JSON object or empty. Its error gives the line, the column and the cause.
+func Document(p []byte) (map[string]any, error) { return jsonobject.Document(p) }
 
 // WarningHeader is the name of headers in the answer to an import that say what was skipped: each is a Go string literal.
 const WarningHeader = "FireMQ-Warning"
