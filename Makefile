@@ -1,9 +1,4 @@
-# make build         the static binary ./firemq
-# make test          all tests that need only Go
-# make test-interop  clients in other languages, the RabbitMQ oracle, the browser, the race detector
-# make lint          linters, and go vet for every release platform
-# make release       archives, Debian packages and checksums in dist/
-# CONTRIBUTING.md describes these and the benchmarks and long campaigns below.
+# "make help" lists the targets. It prints each comment of the form "## PURPOSE: TEXT" with the target below it.
 
 # One setting for all targets lets them share the build cache. Only the race detector needs cgo.
 export CGO_ENABLED = 0
@@ -22,6 +17,7 @@ SOAK         = 2m
 SECONDS_EACH = 0.5
 UNRACED      = ^Test(DeclarationsStayUnderTheLimit|MisbehavingPeers|NoAllocations|ConsumersThatLag|ManyIdleConnections|Unfinished|UnfinishedHandshakes|WhoNeverAcknowledgesIsStopped|MemoryStaysUnderItsLimit|SeveralWindowsAtOnce|SmallPublisherBesideAFlood|MillionUnacked|AcksBehindTinyMessagesEndTheAlarm|FullDiskInAnAlarm)$$
 RUNS         = 12
+LIMIT        = 1.5
 
 GO_FILES     = $(shell git ls-files --cached --others --exclude-standard '*.go')
 PYTHON       = .cache/venv/.installed
@@ -31,8 +27,8 @@ JAVA         = .cache/java/.installed
 NATS         = .cache/bin/nats-server-$(NATS_SERVER)
 RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 
-.PHONY: build deps examples-deps amqp-tools rabbitmq prometheus proxies slapd chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
-.PHONY: compat bench scale bench-compare bench-growth bench-gate bench-allocs profile pressure soak clean
+.PHONY: help build deps examples-deps amqp-tools rabbitmq prometheus proxies slapd chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
+.PHONY: compat bench scale bench-compare perftest bench-gate bench-allocs profile pressure soak clean
 .PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
 .PHONY: cluster-simulate cluster-faults cluster-disk-faults cluster-upgrade cluster-scale iproute2
 .PHONY: release test-packaging packaging-deps
@@ -44,17 +40,26 @@ debian = command -v $(1) >/dev/null || { \
 	DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(2) </dev/null >/dev/null; } || { \
 	echo "cannot install $(1): install the package $(2), or run make as root on Debian"; exit 1; }
 
+## Build: The static binary ./firemq
 build:
 	CGO_ENABLED=0 go build -trimpath -o firemq ./cmd/firemq
 
+help:
+	@for purpose in Build Check Campaign Benchmark; do \
+		echo "$$purpose:"; \
+		awk -v mark="## $$purpose: " 'index($$0, mark) == 1 { text = substr($$0, length(mark) + 1); next } \
+			text && /^[a-z][a-z0-9-]*:/ { sub(/:.*/, ""); printf "  %-20s %s\n", $$0, text; text = "" }' $(MAKEFILE_LIST); \
+	done
+
 # Uses goreleaser from PATH, or builds it. GoReleaser ignores Git in a clone without a remote, so the
 # commit is passed to it.
+## Build: Archives, Debian packages and checksums in dist/
 release:
 	RELEASE_COMMIT=$$(git rev-parse HEAD || echo unknown) \
 	RELEASE_VERSION=$$(sed -n 's/^const Version = "\(.*\)"/\1/p' server/version.go) \
 	$$(command -v goreleaser || echo go run github.com/goreleaser/goreleaser/v2@v$(GORELEASER)) release --snapshot --clean
 
-# Installs and runs the linux/amd64 packages and both images, and runs the manual's commands. Needs root.
+## Check: Packages, images and the manual's commands (needs root)
 test-packaging: export PATH := $(CURDIR)/.cache/packaging/venv/bin:$(CURDIR)/.cache/packaging/bin:$(PATH)
 test-packaging: packaging-deps
 	RELEASE_LINUX_AMD64_ONLY=1 $(MAKE) release
@@ -74,6 +79,7 @@ packaging-deps: .cache/packaging/.installed
 	touch $@
 
 # The clients for the examples and test/compat, as their lock files pin them, and the TypeScript SDK.
+## Build: Install the clients and servers that test-interop needs
 deps: $(PYTHON) $(NODE) $(TYPESCRIPT) $(JAVA) $(RUST) amqp-tools rabbitmq mosquitto prometheus proxies slapd chromium nats iproute2
 
 # What examples/run.sh takes of them: nothing that is installed on the machine.
@@ -206,15 +212,19 @@ vet-platforms: vet
 test-binary:
 	go build -o $(TEST_BIN) ./cmd/firemq
 
+## Check: All tests that need only Go
 test: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go run ./test/internal/suite
 
+## Check: Clients in other languages, the RabbitMQ oracle, the UI and the race detector
 test-interop: deps test-binary
 	FIREMQ_BIN=$(TEST_BIN) FIREMQ_REQUIRE_CLIENTS=1 FIREMQ_REQUIRE_ORACLE=1 go run ./test/internal/suite -interop
 
+## Check: Only the comparison with RabbitMQ
 oracle: rabbitmq test-binary
 	FIREMQ_BIN=$(TEST_BIN) FIREMQ_REQUIRE_ORACLE=1 go test ./test/oracle -count=1 -timeout=20m
 
+## Check: Linters, and go vet for every release platform
 lint: lint-deps vet-platforms
 	.ci/lint/run .cache/bin/staticcheck-$(STATICCHECK)
 
@@ -225,6 +235,7 @@ lint-deps: .cache/bin/staticcheck-$(STATICCHECK) .cache/lint/.installed .ci/lint
 	.cache/lint/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
 	touch $@
 
+## Check: Linters without exemptions, race tests, fuzzing, allocations and generated files
 check: fmt vet staticcheck rust-lint race generated fuzz bench-allocs
 
 fmt:
@@ -242,6 +253,7 @@ rust-lint:
 
 # The command lines of firemq rabbitmqctl beside RabbitMQ's own, of which each call starts an Erlang machine; then the
 # tests that RabbitMQ's management tools in Rust come with, which build rabbitmqadmin v2, and a round with that.
+## Check: RabbitMQ's own command-line tools and the suites of its Rust tools (needs Rust 1.94)
 compat: rabbitmq build
 	FIREMQ_REQUIRE_ORACLE=1 go test ./test/oracle -count=1 -timeout=30m -run='^TestRabbitmqctl$$' -ctl
 	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/compat -count=1 -timeout=2h -run='^TestCrates$$' -crates
@@ -253,12 +265,12 @@ race:
 
 # As race, then the tests in test/ with the race detector in them and in the broker that they start: the first race
 # ends it, and so fails its test. What measures memory or rates is left out: such a build takes many times as much.
+## Campaign: All tests with the race detector, also in the broker process
 race-all: deps race
 	CGO_ENABLED=1 go build -race -o .cache/firemq-race ./cmd/firemq
 	FIREMQ_BIN=$(CURDIR)/.cache/firemq-race GORACE=halt_on_error=1 CGO_ENABLED=1 go test -race -count=1 -p 1 -timeout=30m -skip='$(UNRACED)' $$(go list ./... | grep /test/)
 
-# The drills under load and full disks for longer, random scripts that RabbitMQ answers too, 500 kills of a real broker
-# and 100 in an alarm, then crashes and faults on a disk in memory without end, until a seed fails.
+## Campaign: Load and full disks for SOAK, random oracle scripts, 600 kills, then the simulation until it fails
 soak: rabbitmq build
 	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -timeout=0 -v -soak=$(SOAK)
 	go test ./test/oracle -count=1 -timeout=0 -v -run='^TestRandom$$' -seeds=$(SEEDS) -first=$$(date +%s)
@@ -266,23 +278,26 @@ soak: rabbitmq build
 	go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill(InAnAlarm)?$$' -kills=500
 	FIREMQ_SEEDS=0 go test ./broker -run='^TestSimulation$$' -timeout=0
 
-# Finite campaigns: SEEDS runs of the crash simulation, and KILLS kills of a real broker.
+## Campaign: SEEDS runs of the crash and I/O fault simulation
 simulate:
 	FIREMQ_SEEDS=$(SEEDS) go test ./broker -count=1 -timeout=0 -run='^TestSimulation'
 
+## Campaign: SEEDS runs of the cluster simulations, which must also fail without each safeguard
 cluster-simulate:
 	go test ./internal/cluster -count=1 -timeout=0 -v -run='^TestSimulation' -seeds=$(SEEDS) -mutations
 
 FAULTS ?= 200
+## Campaign: FAULTS kills, pauses and partitions of real nodes (needs root), and 1,000 demotions
 cluster-faults: test-binary iproute2
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -count=1 -timeout=0 -v -run='^TestPartitionsAsRoot$$' -faults=$(FAULTS)
 	go test ./server -count=1 -timeout=0 -run='^TestDemotionsLeakNothing$$' -demotions=1000
 
+## Campaign: FAULTS kills, pauses, full disks and damaged files on real nodes (needs root)
 cluster-disk-faults: test-binary iproute2
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -count=1 -timeout=0 -v -run='^TestDiskFaultsAsRoot$$' -faults=$(FAULTS)
 
-# The commit of the release from which cluster-upgrade starts.
 PREVIOUS ?= ac3322e
+## Campaign: A rolling upgrade under load from the commit PREVIOUS
 cluster-upgrade: test-binary .cache/bin/firemq-$(PREVIOUS)
 	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(CURDIR)/.cache/bin/firemq-$(PREVIOUS) \
 	go test ./test/cluster ./test/kafka -count=1 -timeout=20m -v -run='^TestRollingUpgrade$$'
@@ -293,27 +308,33 @@ cluster-upgrade: test-binary .cache/bin/firemq-$(PREVIOUS)
 	cd .cache/previous && tar -xf source.tar && go build -buildvcs=false -o $(CURDIR)/$@ ./cmd/firemq
 	rm -rf .cache/previous
 
+## Benchmark: Failover with 10 million messages or 1,000 streams, and a 5 GB catch-up (needs 25 GB of disk)
 cluster-scale: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -timeout=0 -run='^$$' -bench=. -benchtime=1x
 
 .PHONY: migrate-million
+## Campaign: A migration of 1,000,000 messages from RabbitMQ, with kills of both brokers and the command
 migrate-million: test-binary rabbitmq
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -v -run='^TestInteropMigrate$$' -messages=1000000
 
 .PHONY: federate-million
+## Campaign: 1,000,000 messages over each of four federation links, with kills, failovers and a cut connection
 federate-million: test-binary rabbitmq
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -v -run='FederationSurvives' -federated=1000000
 
 .PHONY: link-outages
+## Campaign: Links from quorum queues whose destination refuses messages or is down for 100 seconds
 link-outages: test-binary rabbitmq
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/shovel -count=1 -timeout=0 -parallel=4 -v -run='LinksSurviveOutages' -outage=100s
 
+## Campaign: KILLS times kill -9 of a broker under load
 kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)
 
 # Speed and memory targets, for an idle machine.
 # The rate of a pair of clients beside 500 that misbehave is given in percent of what another pair has at a broker
 # without them, in turns and in one run.
+## Benchmark: Misbehaving, flooding and idle clients, idle memory, shutdown time and the CPU of the API
 pressure: build
 	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -v -run='^TestConnectionsLeaveNothing$$' -bench=. -benchtime=1x
 	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./mgmt ./bench -run='^$$' -bench='^Benchmark(ManyAreCheap|AlarmPrecision)$$' -benchtime=1x
@@ -323,11 +344,13 @@ generated:
 	@sums() { git ls-files -z --cached --others --exclude-standard '*_gen.go' '*_gen_test.go' | xargs -0 -r sha256sum; }; \
 	before=$$(sums); go generate ./... && test "$$before" = "$$(sums)" || { echo "generated files were out of date: commit what changed"; exit 1; }
 
+## Build: Regenerate the generated Go files
 generate:
 	go generate ./...
 
 # Runs every fuzz target for FUZZTIME. That is a number of inputs: before Go 1.27 a target that a time ends may fail with
 # "context deadline exceeded" (go.dev/issue/75804). By default one would spend up to a minute on making one input smaller.
+## Campaign: Every fuzz target, for FUZZTIME
 fuzz:
 	@set -e; git grep --untracked -hE -o '^func Fuzz[A-Za-z0-9_]+' -- '*_test.go' >/dev/null || { echo "no fuzz targets"; exit 1; }; \
 	git grep --untracked -E -o '^func Fuzz[A-Za-z0-9_]+' -- '*_test.go' | sed 's/:func / /' | while read -r file name; do \
@@ -335,58 +358,52 @@ fuzz:
 		go test -run='^$$' -fuzz="^$$name\$$" -fuzztime=$(FUZZTIME) -fuzzminimizetime=1s ./$$(dirname $$file); \
 	done
 
+## Benchmark: All package benchmarks
 bench:
 	go test -run='^$$' -bench=. -benchmem $$(go list ./... | grep -v /test/)
 
-# The paired benchmark, bench/run.sh. bench-compare rewrites the tables of BENCHMARKS.md.
+## Benchmark: The run of bench/run.sh that rewrites BENCHMARKS.md
 bench-compare: rabbitmq mosquitto perftest
 	bench/run.sh $(SECONDS_EACH) $(RUNS)
 
-.PHONY: bench-amqp10 bench-streams bench-mqtt-stomp bench-shovel perftest
-bench-amqp10 bench-streams bench-shovel: rabbitmq
-	bench/run.sh -brokers firemq,rabbitmq $(@:bench-%=%)
-
-bench-mqtt-stomp: rabbitmq mosquitto
-	bench/run.sh -brokers firemq,rabbitmq,mosquitto mqtt stomp
-
-# Thousands of clients that connect at once, and the pause of confirms at a change of the leader.
 .PHONY: bench-storm
+## Benchmark: Thousands of clients that connect at once, and the pause at a change of the leader
 bench-storm: rabbitmq test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -run='^$$' -bench=StormTLS -benchtime=1x -timeout=30m
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -run='^$$' -bench=StormCluster -benchtime=1x -exec='taskset -c 0'
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -run='^$$' -bench=Handover -benchtime=1x
 
-# The rate of links beside RabbitMQ's, and the memory of 1,000 links.
 FEDERATION_ROUNDS = 5
 .PHONY: bench-federation
+## Benchmark: The rate of links relative to RabbitMQ's, and the memory of 1,000 links
 bench-federation: rabbitmq test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/federationbench -run='^$$' -bench=Rate -benchtime=$(FEDERATION_ROUNDS)x
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/federationbench -run='^$$' -bench=Memory -benchtime=1x
 
-bench-growth:
-	bench/run.sh growth
-
 perftest: .cache/perftest/.installed
 
-# Very many bindings, queues, channels, messages, MQTT clients and streams in the real broker.
+## Benchmark: Very many bindings, queues, channels, messages, MQTT clients and streams (needs 11 GB of disk)
 scale: build mosquitto
 	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./test/scale ./test/mqttstomp ./test/stream -run='^$$' -bench=. -benchtime=1x -timeout=30m
 
-# The broker's CPU per message beside the commit BASE, and that no benchmark of a message's path allocates.
+## Benchmark: CPU per message relative to the commit BASE; it fails above LIMIT times
 bench-gate: bench-allocs perftest
-	bench/gate.sh compare $(BASE)
+	BASE=$(or $(BASE),$$(git merge-base HEAD main)) bench/run.sh -brokers firemq,base -limit $(LIMIT) amqp amqp10 mqtt
 
+## Check: The message path does not allocate
 bench-allocs:
 	bench/allocs.sh
 
 # Where the broker's time goes under all loads, what it waits for, and what it allocates. With the first file
 # "go build -pgo" optimises by what really runs. Releases do not use it: the gain over the network was
 # within the noise, and it recompiles every dependency.
+## Benchmark: CPU, lock contention and allocations under load
 profile: build
 	go run ./bench/profile -firemq ./firemq -cpu .cache/cpu.pprof -mutex .cache/mutex.pprof -count 1000000
 
 include test/kafka/kafka.mk
 
+## Build: Remove all build results and installed dependencies
 clean:
 	rm -rf firemq dist .cache $(addsuffix /node_modules,.ci/lint examples/javascript examples/typescript sdk/ts test/amqp10 test/compat/node test/ui) $(addsuffix /dist,examples/typescript sdk/ts)
 

@@ -54,10 +54,12 @@ $(C_EXAMPLES): .cache/c/bin/%: examples/c/%.c $(C_SDK)
 	$(call c-link,.cache/c-release)
 
 # The rate relative to the Rust SDK, and the memory over 1,000,000 messages.
+## Benchmark: The C SDK's rate relative to the Rust SDK's (target 0.9), and its memory
 bench-c: .cache/c-release/bin/bench test-binary
 	cargo build --quiet --release --locked --example baseline --manifest-path sdk/c/Cargo.toml --target-dir .cache/cargo
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/conformance -run='^$$' -bench='^BenchmarkC$$' -benchtime=1x
 
+## Build: Regenerate firemq.h after a change of the C API
 c-header: c-lint-deps
 	$(CBINDGEN) --output sdk/c/include/firemq.h
 

@@ -36,6 +36,7 @@ dart-lint: $(DART_RESOLVED)
 	$(DART) format --output none --set-exit-if-changed $(DART_PROJECTS)
 
 # Fails if resident memory grows over a million messages.
+## Benchmark: The Dart SDK's memory over 1,000,000 messages
 bench-dart-memory: dart-deps test-binary $(C_SDK_RELEASE)
 	$(DART) compile exe --output .cache/bin/dart-memory sdk/dart/tool/memory.dart
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/conformance -run='^$$' -bench=DartMemory -benchtime=1x

@@ -24,6 +24,7 @@ ruby-lint: ruby-lint-deps
 	ruby -e 'load Gem.activate_bin_path("rbs", "rbs")' -- -I sdk/ruby/sig validate --silent
 
 # The rate relative to Bunny, and the memory over 1,000,000 messages.
+## Benchmark: The Ruby SDK's rate relative to Bunny's (target 1), and its memory
 bench-ruby: ruby-deps .cache/c-release/.installed test-binary
 	@$(call ruby-library,bunny)
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/conformance -run='^$$' -bench='^BenchmarkRuby$$' -benchtime=1x

@@ -8,11 +8,13 @@ DEBIAN_MIRROR ?= $(firstword $(shell apt-get indextargets --format '$$(REPO_URI)
 
 .PHONY: test-swift bench-swift-memory swift-build
 
+## Check: The Swift SDK (without Swift 6 on PATH, it needs root and installs 3 GB)
 test-swift: swift-build test-binary
 	$(SWIFT) format lint --strict --recursive sdk/swift examples/swift-sdk
 	$(SWIFT_GO_TEST) -run='^TestInteropSwift'
 
 # Fails if resident memory grows over a million messages.
+## Benchmark: The Swift SDK's memory over 1,000,000 messages
 bench-swift-memory: swift-build test-binary $(C_SDK_RELEASE)
 	$(SWIFT_GO_TEST) -run='^$$' -bench=SwiftMemory -benchtime=1x
 

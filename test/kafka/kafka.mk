@@ -19,11 +19,12 @@ kafka: .cache/java-kafka/.installed
 kcat:
 	@$(call debian,kcat,kcat)
 
-# KILLS kills of a standalone broker, then as many of a cluster's leader.
+## Campaign: KILLS times kill -9 of a broker, then of a cluster's leader, under Kafka clients
 kafka-kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafka -count=1 -timeout=0 -v -run='^Test(Kill|Failover)$$' -kills=$(KILLS)
 
 # A larger KAFKA_SCALE multiplies the number of records in each load.
 KAFKA_SCALE = 1
+## Benchmark: FireMQ and Apache Kafka under Kafka's performance tools
 bench-kafka: kafka test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafkabench -timeout=0 -run='^$$' -bench=. -benchtime=1x -scale=$(KAFKA_SCALE)
