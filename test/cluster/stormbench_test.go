@@ -183,10 +183,17 @@ func consume(socket net.Conn, queue string) (<-chan amqp.Delivery, error) {
 
 // BenchmarkStormCluster must run under taskset. The nodes and the busy loops inherit its core.
 func BenchmarkStormCluster(b *testing.B) {
-	const clients, busyLoops = 8500, 3
 	if runtime.NumCPU() != 1 {
 		b.Skip(`needs a single core: run "make bench-storm"`)
 	}
+	// A fast core absorbs three loops even without admission control.
+	for _, busyLoops := range []int{3, 12} {
+		b.Run(fmt.Sprint(busyLoops, "-busy-loops"), func(b *testing.B) { clusterStorm(b, busyLoops) })
+	}
+}
+
+func clusterStorm(b *testing.B, busyLoops int) {
+	const clients = 8500
 	c := newCluster(b).start()
 	term := c.healthy()[0].status().Term
 	loops, stopLoops := context.WithCancel(b.Context())
@@ -223,6 +230,15 @@ func BenchmarkStormCluster(b *testing.B) {
 	for _, n := range c.nodes {
 		elections = max(elections, max(n.status().Term, term)-term)
 	}
+	var evicted, timedOut, refused uint64
+	for _, n := range c.nodes[0].status().Nodes {
+		evicted += n.Admission.Evicted
+		timedOut += n.Admission.TimedOut
+		refused += n.Admission.Refused
+	}
+	b.ReportMetric(float64(evicted), "evicted")
+	b.ReportMetric(float64(timedOut), "timed-out")
+	b.ReportMetric(float64(refused), "refused")
 	b.ReportMetric(float64(connected), "clients")
 	b.ReportMetric(took.Seconds(), "s")
 	b.ReportMetric(float64(elections), "elections")
