@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/internal/transcode"
+	"github.com/firemq/firemq/pool"
 )
 
 // ReadStreams runs work on a new goroutine, for which Broker.Close waits. work must return soon
@@ -24,32 +25,59 @@ var (
 )
 
 // KafkaConverter is the scratch space of KafkaCursor.Read. The zero value is ready.
-type KafkaConverter = transcode.KafkaConverter
-
-type kafkaCursor = transcode.KafkaCursor
+type KafkaConverter struct{ scratch transcode.KafkaConverter }
 
 // KafkaCursor reads a stream as record batches. It keeps its position between fetches, so a consumer
 // that continues where it stopped needs no search. It belongs to one goroutine at a time.
 type KafkaCursor struct {
-	kafkaCursor
-	q *Queue
+	// Data has the batches since the last Seek, or is nil. The caller releases it and sets it to nil.
+	Data *pool.Buf
+
+	q      *Queue
+	cursor transcode.KafkaCursor
 }
 
 // NewKafkaCursor does no I/O. wake is called when a cursor that has reached the end has more to read,
 // or its stream is deleted. It must not block or take a lock.
 func (q *Queue) NewKafkaCursor(wake func()) *KafkaCursor {
-	return &KafkaCursor{q.stream.source.NewKafkaCursor(wake), q}
+	return &KafkaCursor{q: q, cursor: q.stream.source.NewKafkaCursor(wake)}
+}
+
+// Seek sets the first offset of the next Read.
+func (k *KafkaCursor) Seek(offset uint64) { k.cursor.Seek(offset) }
+
+// Close frees the position, but not Data.
+func (k *KafkaCursor) Close() { k.cursor.Close() }
+
+// Size returns the bytes in Data.
+func (k *KafkaCursor) Size() int {
+	if k.Data == nil {
+		return 0
+	}
+	return len(k.Data.B)
+}
+
+// Read adds whole batches of up to room bytes to Data, and reports whether more are waiting. With
+// force, it adds a first batch of any size. It reads from disk, and skips damage as other consumers do.
+// Errors: ErrOffsetExpired, ErrStreamDeleted, and those of the disk.
+func (k *KafkaCursor) Read(room int, force bool, converter *KafkaConverter) (more bool, err error) {
+	var scratch *transcode.KafkaConverter // a stream of Kafka batches needs none
+	if converter != nil {
+		scratch = &converter.scratch
+	}
+	k.Data, more, err = k.cursor.Append(k.Data, k.Size()+room, force, scratch)
+	return more, err
 }
 
 // CountFetched records that the cursor's Data was sent. Any goroutine may call it, with no lock held.
 func (ch *Channel) CountFetched(k *KafkaCursor) {
 	k.q.mu.Lock()
-	k.q.stats.DeliverNoAck += k.Records()
+	k.q.stats.DeliverNoAck += k.cursor.Records()
 	k.q.mu.Unlock()
 	ch.peer.Lock()
 	if !ch.gone {
-		ch.stats.DeliverNoAck += k.Records()
-		ch.types().Stream.DeliverNoAck += k.Records()
+		ch.stats.DeliverNoAck += k.cursor.Records()
+		ch.types().Stream.DeliverNoAck += k.cursor.Records()
 	}
 	if ch.peer.Unlock() {
 		ch.peer.Flush()

@@ -10,20 +10,18 @@ import (
 // KafkaCursor reads a stream as record batches. It keeps its position between fetches, so a consumer
 // that continues where it stopped needs no search. It belongs to one goroutine at a time.
 type KafkaCursor struct {
-	// Data has the batches since the last Seek, or is nil. The caller releases it and sets it to nil.
-	Data *pool.Buf
-
 	source  *Source
 	wake    func()
 	reader  *stream.Reader // its From is the offset after the last batch
-	records uint64         // in Data
+	records uint64         // appended since the last Seek
+	data    *pool.Buf      // nil outside Append
 }
 
 // NewKafkaCursor does no I/O. wake is called when a cursor that has reached the end has more to read,
 // or its stream is deleted. It must not block or take a lock.
 func (s *Source) NewKafkaCursor(wake func()) KafkaCursor { return KafkaCursor{source: s, wake: wake} }
 
-// Seek sets the first offset of the next Read.
+// Seek sets the first offset of the next Append.
 func (k *KafkaCursor) Seek(offset uint64) {
 	k.records = 0
 	if k.reader == nil || k.reader.From != offset {
@@ -32,7 +30,7 @@ func (k *KafkaCursor) Seek(offset uint64) {
 	}
 }
 
-// Close frees the position, but not Data.
+// Close frees the position.
 func (k *KafkaCursor) Close() {
 	if k.reader != nil {
 		k.reader.Close()
@@ -40,25 +38,30 @@ func (k *KafkaCursor) Close() {
 	}
 }
 
-// Size returns the bytes in Data.
-func (k *KafkaCursor) Size() int {
-	if k.Data == nil {
+func (k *KafkaCursor) size() int {
+	if k.data == nil {
 		return 0
 	}
-	return len(k.Data.B)
+	return len(k.data.B)
 }
 
-// Records returns the number of records in Data.
+// Records returns the number of records that were appended since the last Seek.
 func (k *KafkaCursor) Records() uint64 { return k.records }
 
-// Read adds whole batches of up to room bytes to Data, and reports whether more are waiting. With
-// force, it adds a first batch of any size. It reads from disk, and skips damage as other consumers do.
+// Append adds whole batches to data, which may be nil, until it has limit bytes. It reports whether more
+// are waiting. With force, it adds a first batch of any size.
 // Errors: stream.ErrExpired, stream.ErrDeleted, and those of the disk.
-func (k *KafkaCursor) Read(room int, force bool, converter *KafkaConverter) (more bool, err error) {
+func (k *KafkaCursor) Append(data *pool.Buf, limit int, force bool, converter *KafkaConverter) (_ *pool.Buf, more bool, err error) {
+	k.data = data
+	more, err = k.read(limit, force, converter)
+	data, k.data = k.data, nil
+	return data, more, err
+}
+
+func (k *KafkaCursor) read(limit int, force bool, converter *KafkaConverter) (more bool, err error) {
 	defer k.reader.Idle()
-	limit := k.Size() + room
 	for {
-		if next := k.reader.NextSize(); k.Data != nil && next > 0 && k.Size()+next > limit { // the next fetch would read it again
+		if next := k.reader.NextSize(); k.data != nil && next > 0 && k.size()+next > limit { // the next fetch would read it again
 			return true, nil
 		}
 		c, err := k.source.nextIntact(k.reader)
@@ -68,7 +71,7 @@ func (k *KafkaCursor) Read(room int, force bool, converter *KafkaConverter) (mor
 		for k.reader.From < c.End() {
 			batches := c.Data
 			if c.Kind != stream.Kafka {
-				batches, k.reader.From = converter.convert(k.source, c, k.reader.From, limit-k.Size())
+				batches, k.reader.From = converter.convert(k.source, c, k.reader.From, limit-k.size())
 			}
 			if !k.add(batches, limit, force) {
 				k.reader.Unread()
@@ -87,15 +90,15 @@ func (k *KafkaCursor) add(batches []byte, limit int, force bool) bool {
 		if b.End() <= k.reader.From {
 			continue
 		}
-		size := k.Size() + len(b)
-		if size > limit && (!force || k.Data != nil) {
+		size := k.size() + len(b)
+		if size > limit && (!force || k.data != nil) {
 			return false
 		}
-		if k.Data == nil || size > cap(k.Data.B) {
+		if k.data == nil || size > cap(k.data.B) {
 			const growth = 8 // each step copies
-			k.Data = chunk.Grow(k.Data, max(size, min(growth*(size+len(rest)), limit)))
+			k.data = chunk.Grow(k.data, max(size, min(growth*(size+len(rest)), limit)))
 		}
-		k.Data.B = append(k.Data.B, b...)
+		k.data.B = append(k.data.B, b...)
 		k.records += b.End() - max(b.Offset(), k.reader.From)
 		k.reader.From = b.End()
 	}
