@@ -167,14 +167,25 @@ func TestDeadLettersKeepTheirOrderWithoutDiskSpace(t *testing.T) {
 		_, e := s.ch.Get("source", false, func(*Delivery, int) {})
 		s.ok(e)
 	}
-	s.ok(s.ch.Nack(0, true, false))
+	s.ok(s.ch.Nack(count-1, true, false))
 	s.end()
-	retried := func() bool {
+	until(t, "a failed retry", func() bool {
 		source.mu.Lock()
 		defer source.mu.Unlock()
-		return source.faults != nil && source.faults.batchFull && source.limbo == 0
-	}
-	until(t, "a failed retry", retried)
+		if source.faults == nil || !source.faults.batchFull || source.limbo > 0 {
+			return false
+		}
+		source.faults = nil // as after a restart, which recovers the dead letters but not why they wait
+		return true
+	})
+	s.setFree(10_000) // the records of the others have used the credit
+	s.ok(s.ch.Nack(count, false, false))
+	s.end()
+	until(t, "the last dead letter", func() bool {
+		source.mu.Lock()
+		defer source.mu.Unlock()
+		return source.limbo == 0
+	})
 	if got := [2]int{readyAndRetained(source)[1], readyAndRetained(target)[0]}; got != [2]int{count, 0} {
 		t.Fatalf("retained and forwarded: %v", got)
 	}

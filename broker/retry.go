@@ -143,10 +143,12 @@ func (q *Queue) deadLetterMustWait(e *queue.Entry) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch f := q.faults; {
-	case f == nil || e.Seq == 0:
+	case e.Seq == 0:
 		return false
 	case e.Death != 0:
-		return f.batchFull
+		return f != nil && f.batchFull
+	case f == nil || f.DeadLetterError == nil: // any that it holds were recovered, without their cause
+		return q.retained() > 0
 	default:
 		return f.DeadLetterError == ErrNoSpace && q.retained() > 0
 	}
