@@ -29,6 +29,7 @@ func (u *Unreachable) Unwrap() error { return u.Err }
 type Refusal struct {
 	Status int         `json:"-"`
 	Header http.Header `json:"-"`
+	Body   []byte      `json:"-"`
 
 	// The fields of the body, if it is one of the API's errors.
 	Code   string `json:"error"`
@@ -39,8 +40,8 @@ func readRefusal(response *http.Response) *Refusal {
 	defer response.Body.Close()
 	r := &Refusal{Status: response.StatusCode, Header: response.Header}
 	// The status alone also explains the refusal, so a body that cannot be read or decoded is ignored.
-	body, _ := io.ReadAll(response.Body)
-	json.Unmarshal(body, r)
+	r.Body, _ = io.ReadAll(response.Body)
+	json.Unmarshal(r.Body, r)
 	return r
 }
 

@@ -157,7 +157,8 @@ var arrows = map[string][]string{
 
 	// Tests of the whole and programs for readers.
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
-	"test/internal/brokertest": {"internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
+	"test/internal/must":       {},
+	"test/internal/brokertest": {"internal/apiclient", "internal/cluster/status", "internal/listeners", "internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
 	"test/internal/rawstream":  {"internal/frames/chunk", "internal/frames/stream"},
 	"test/internal/suite":      {},
 	"test/internal/vet":        {},

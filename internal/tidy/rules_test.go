@@ -88,6 +88,9 @@ func importsGoDown(s *source, found report) {
 		found(s, s.ast.Name, "package %q is not in the table of arrows", dir)
 		return
 	}
+	if strings.HasPrefix(dir, "test/") {
+		allowed = slices.Concat(allowed, []string{"test/internal/brokertest", "test/internal/must"})
+	}
 	imported(s, func(p string, node ast.Node) {
 		rest, ours := strings.CutPrefix(p, module)
 		if !ours || rest != "" && rest[0] != '/' {

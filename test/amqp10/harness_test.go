@@ -43,10 +43,10 @@ func startFireMQ(t testing.TB, data string, flags ...string) target {
 
 func startRabbitMQ(t testing.TB) target {
 	port := must(ports.Free(2))
-	r := brokertest.StartRabbitMQ(t, "rabbitmq_management,rabbitmq_stream", fmt.Sprintf(
+	r := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: "rabbitmq_management,rabbitmq_stream", Conf: fmt.Sprintf(
 		"management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d\nstream.listeners.tcp.1 = 127.0.0.1:%d\nstream.advertised_host = 127.0.0.1",
-		port[0], port[1]))
-	return target{url: r.AMQPURL, api: fmt.Sprint("http://127.0.0.1:", port[0]), streamPort: port[1], pid: r.Pid}
+		port[0], port[1])})
+	return target{url: r.AMQPURL, api: fmt.Sprint("http://127.0.0.1:", port[0]), streamPort: port[1], pid: r.Pid()}
 }
 
 // check and must end the scenario through a panic, which play reports as a test failure.

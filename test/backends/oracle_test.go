@@ -82,7 +82,7 @@ func compare(t *testing.T, service *service, conf, advanced string, probes []pro
 	listeners += fmt.Sprintln("management.tcp.ip = 127.0.0.1\nmanagement.tcp.port =", port[0])
 	const plugins = "rabbitmq_management,rabbitmq_mqtt,rabbitmq_stomp,rabbitmq_stream,rabbitmq_auth_mechanism_ssl," +
 		"rabbitmq_auth_backend_ldap,rabbitmq_auth_backend_http,rabbitmq_auth_backend_cache"
-	rabbit["amqp"] = brokertest.Address(t, brokertest.StartRabbitMQWith(t, plugins, conf+listeners, advanced).AMQPURL)
+	rabbit["amqp"] = brokertest.Address(t, brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: plugins, Conf: conf + listeners, Advanced: advanced}).AMQPURL)
 	firemq := start(t, f, "rabbitmq.conf", conf, "advanced.config", advanced)
 
 	var requests []string

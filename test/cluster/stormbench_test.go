@@ -97,12 +97,12 @@ func fireMQTarget(b *testing.B) stormTarget {
 func rabbitMQTarget(b *testing.B) stormTarget {
 	secure := map[string]string{"AMQP": freeAddress(b), "MQTT": freeAddress(b)}
 	identity := rsaIdentity(b)
-	r := brokertest.StartRabbitMQ(b, "rabbitmq_mqtt", strings.Join([]string{
+	r := brokertest.StartRabbitMQ(b, brokertest.RabbitMQOptions{Plugins: "rabbitmq_mqtt", Conf: strings.Join([]string{
 		"default_user = app", "default_pass = app", "log.file.level = warning",
 		"ssl_options.certfile = " + identity, "ssl_options.keyfile = " + identity,
 		"listeners.ssl.default = " + secure["AMQP"], "mqtt.listeners.ssl.default = " + secure["MQTT"], "mqtt.listeners.tcp = none",
-	}, "\n"))
-	return stormTarget{r.Pid, brokertest.Address(b, r.AMQPURL), secure}
+	}, "\n")})
+	return stormTarget{r.Pid(), brokertest.Address(b, r.AMQPURL), secure}
 }
 
 const tlsClients = 5000

@@ -52,8 +52,8 @@ func startRabbitMQ(b *testing.B, name string) *node {
 	port, err := ports.Free(1)
 	check(b, err)
 	conf := fmt.Sprintf("cluster_name = %s\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d", name, port[0])
-	p := brokertest.StartRabbitMQ(b, "rabbitmq_management,rabbitmq_federation,rabbitmq_shovel", conf)
-	return &node{name: name, amqpURL: p.AMQPURL, httpURL: fmt.Sprint("http://127.0.0.1:", port[0]), pid: p.Pid}
+	p := brokertest.StartRabbitMQ(b, brokertest.RabbitMQOptions{Plugins: "rabbitmq_management,rabbitmq_federation,rabbitmq_shovel", Conf: conf})
+	return &node{name: name, amqpURL: p.AMQPURL, httpURL: fmt.Sprint("http://127.0.0.1:", port[0]), pid: p.Pid()}
 }
 
 // request calls the management API and returns the body of a successful response.

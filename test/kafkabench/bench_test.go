@@ -81,7 +81,7 @@ func BenchmarkKafka(b *testing.B) {
 		"-XX:InitiatingHeapOccupancyPercent=35"}
 	for _, properties := range []string{"log.flush.interval.messages=1", ""} {
 		k := brokertest.StartKafka(b, jvm, properties)
-		results = append(results, measure(b, k.Addr, k.Pid))
+		results = append(results, measure(b, k.Addr, k.Pid()))
 		k.Kill()
 	}
 	printTable(results[0], results[1], results[2])

@@ -102,10 +102,10 @@ func (b *target) crash(t testing.TB) {
 
 func rabbitMQ(t testing.TB) *target {
 	b := newTarget(t, "RabbitMQ")
-	node := brokertest.StartRabbitMQ(t, "rabbitmq_mqtt,rabbitmq_stomp,rabbitmq_web_mqtt,rabbitmq_web_stomp", fmt.Sprintf(
+	node := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: "rabbitmq_mqtt,rabbitmq_stomp,rabbitmq_web_mqtt,rabbitmq_web_stomp", Conf: fmt.Sprintf(
 		"mqtt.listeners.tcp.1 = %s\nstomp.listeners.tcp.1 = %s\nweb_mqtt.tcp.ip = 127.0.0.1\nweb_mqtt.tcp.port = %s\n"+
-			"web_stomp.tcp.ip = 127.0.0.1\nweb_stomp.tcp.port = %s\nmqtt.prefetch = 128", b.mqtt, b.stomp, portOf(b.webMQTT), portOf(b.webSTOMP)))
-	b.amqpURL, b.pid = node.AMQPURL, node.Pid
+			"web_stomp.tcp.ip = 127.0.0.1\nweb_stomp.tcp.port = %s\nmqtt.prefetch = 128", b.mqtt, b.stomp, portOf(b.webMQTT), portOf(b.webSTOMP))})
+	b.amqpURL, b.pid = node.AMQPURL, node.Pid()
 	return b
 }
 

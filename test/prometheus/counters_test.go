@@ -110,8 +110,8 @@ func TestCountersMatchRabbitMQ(t *testing.T) {
 	t.Parallel()
 	free := freeAddresses(t, 3)
 	host, port, _ := strings.Cut(free[2], ":")
-	rabbit := brokertest.StartRabbitMQ(t, "rabbitmq_prometheus,rabbitmq_mqtt,rabbitmq_stream", fmt.Sprintf(
-		"mqtt.listeners.tcp.1 = %s\nstream.listeners.tcp.1 = %s\nprometheus.tcp.ip = %s\nprometheus.tcp.port = %s", free[0], free[1], host, port))
+	rabbit := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: "rabbitmq_prometheus,rabbitmq_mqtt,rabbitmq_stream", Conf: fmt.Sprintf(
+		"mqtt.listeners.tcp.1 = %s\nstream.listeners.tcp.1 = %s\nprometheus.tcp.ip = %s\nprometheus.tcp.port = %s", free[0], free[1], host, port)})
 	s := startSite(t, 90*day)
 	for _, a := range []addresses{s.addresses, {amqpURL: rabbit.AMQPURL, mqtt: free[0], stream: free[1]}} {
 		conn := dial(t, a.amqpURL)

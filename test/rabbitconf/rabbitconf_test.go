@@ -219,7 +219,7 @@ func TestKeysKeepTheirMeaning(t *testing.T) {
 
 func TestInteropKeysHaveThatMeaningOnRabbitMQ(t *testing.T) {
 	n, conf := newNode(t)
-	n.amqpURL = brokertest.StartRabbitMQ(t, plugins, conf).AMQPURL
+	n.amqpURL = brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: plugins, Conf: conf}).AMQPURL
 	n.checkAll()
 }
 

@@ -101,7 +101,7 @@ func TestInteropTokensAndCertificates(t *testing.T) {
 			b := target{at(0), at(1), at(2), token(claims{"scope": "mq.tag:administrator"}), roots}
 			conf := strings.NewReplacer("CERT", own.file, "CA_FILE", ca.file, "ISSUER", issuer, "AMQPS", b.amqps, "HTTP", fmt.Sprint(port[2])).Replace(sharedConf)
 			if name == "RabbitMQ" {
-				b.amqp = must(url.Parse(brokertest.StartRabbitMQ(t, plugins, conf).AMQPURL)).Host
+				b.amqp = must(url.Parse(brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: plugins, Conf: conf}).AMQPURL)).Host
 			} else {
 				startFromConf(t, plugins, "listeners.tcp.default = "+b.amqp+"\n"+conf)
 			}

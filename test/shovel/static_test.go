@@ -73,6 +73,6 @@ func TestStaticShovels(t *testing.T) {
 }
 
 func TestInteropStaticShovels(t *testing.T) {
-	rabbit := brokertest.StartRabbitMQWith(t, "rabbitmq_shovel", "", staticConfig(t))
+	rabbit := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: "rabbitmq_shovel", Advanced: staticConfig(t)})
 	checkStaticShovels(&node{t: t, amqp: rabbit.AMQPURL})
 }

@@ -64,9 +64,8 @@ func startRabbitMQ(t testing.TB) *target {
 	port, err := ports.Free(1)
 	check(t, err)
 	addr := fmt.Sprint("127.0.0.1:", port[0])
-	r := brokertest.StartRabbitMQ(t, "rabbitmq_stream",
-		fmt.Sprintf("stream.listeners.tcp.1 = %s\nstream.advertised_host = 127.0.0.1\nstream.advertised_port = %d", addr, port[0]))
-	return &target{addr: addr, amqpURL: r.AMQPURL, pid: r.Pid}
+	r := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: "rabbitmq_stream", Conf: fmt.Sprintf("stream.listeners.tcp.1 = %s\nstream.advertised_host = 127.0.0.1\nstream.advertised_port = %d", addr, port[0])})
+	return &target{addr: addr, amqpURL: r.AMQPURL, pid: r.Pid()}
 }
 
 func (g *target) url() string { return "rabbitmq-stream://guest:guest@" + g.addr + "/%2f" }

@@ -12,23 +12,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // Kafka is a running Apache Kafka process, which is both broker and KRaft controller.
 type Kafka struct {
+	*Process
 	Addr string
-	Pid  int
-
-	cmd *exec.Cmd
 }
 
 const kafkaProperties = `process.roles=broker,controller
 node.id=1
-listeners=PLAINTEXT://127.0.0.1:%[1]d,CONTROLLER://127.0.0.1:%[2]d
-advertised.listeners=PLAINTEXT://127.0.0.1:%[1]d
+listeners=PLAINTEXT://%[1]s,CONTROLLER://%[2]s
+advertised.listeners=PLAINTEXT://%[1]s
 controller.listener.names=CONTROLLER
-controller.quorum.voters=1@127.0.0.1:%[2]d
+controller.quorum.voters=1@%[2]s
 log.dirs=%[3]s
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
@@ -55,18 +53,11 @@ func KafkaJava(ctx context.Context, t testing.TB, args ...string) *exec.Cmd {
 // server.properties.
 func StartKafka(t testing.TB, jvmFlags []string, properties ...string) *Kafka {
 	t.Helper()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	port, err := ports.Free(2)
-	check(err)
+	address := FreeAddress(t)
 	data := t.TempDir()
 	config := filepath.Join(t.TempDir(), "server.properties")
-	text := fmt.Sprintf(kafkaProperties, port[0], port[1], data) + strings.Join(properties, "\n")
-	check(os.WriteFile(config, []byte(text), 0o600))
+	text := fmt.Sprintf(kafkaProperties, address, FreeAddress(t), data) + strings.Join(properties, "\n")
+	must.Succeed(t, os.WriteFile(config, []byte(text), 0o600))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
@@ -76,24 +67,10 @@ func StartKafka(t testing.TB, jvmFlags []string, properties ...string) *Kafka {
 		t.Fatalf("format Kafka's data directory: %v\n%s", err, formatted)
 	}
 
-	out := newOutput()
-	cmd := KafkaJava(context.Background(), t, append(slices.Clone(jvmFlags), "kafka.Kafka", config)...)
-	cmd.Stdout = out
-	cmd.Stderr = out
-	check(cmd.Start())
-	k := &Kafka{Addr: fmt.Sprint("127.0.0.1:", port[0]), Pid: cmd.Process.Pid, cmd: cmd}
-	t.Cleanup(k.Kill)
-	Eventually(t, 5*time.Minute, "Kafka starts", func() bool {
-		if strings.Contains(out.String(), "Exiting Kafka") {
-			t.Fatalf("Kafka did not start:\n%s", out)
-		}
-		return strings.Contains(out.String(), "Kafka Server started")
-	})
-	return k
-}
-
-// Kill ends the process and waits until it is gone.
-func (k *Kafka) Kill() {
-	k.cmd.Process.Kill()
-	k.cmd.Wait()
+	process := Spawn(t, KafkaJava(context.Background(), t, append(slices.Clone(jvmFlags), "kafka.Kafka", config)...))
+	_, err = process.awaitOutput(5*time.Minute, func(out string) bool { return strings.Contains(out, "Kafka Server started") })
+	if err != nil {
+		t.Fatalf("start Kafka: %v", err)
+	}
+	return &Kafka{Process: process, Addr: address}
 }

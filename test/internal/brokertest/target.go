@@ -11,14 +11,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // Target is the broker that a suite of one client library talks to. The suite may restart it and raise its
@@ -28,19 +27,14 @@ type Target struct {
 	URL string // amqp://guest:guest@host:port, the same after a restart
 
 	program string // AMQP_CONTROL; immutable
-	data    string // data directory; immutable
 	config  string // settings file, which holds the alarm; immutable
-	bin     string // immutable
-	addr    string // of the AMQP listener; immutable
 
 	mu     sync.Mutex
 	broker *Broker // nil with AMQP_URL; guarded by mu
 }
 
-const (
-	controlTimeout = time.Minute // one call of the program
-	alarmTimeout   = 10 * time.Second
-)
+// controlTimeout bounds one call of the program.
+const controlTimeout = time.Minute
 
 // NewTarget gives the broker that AMQP_URL names, or starts one that is stopped when the test ends.
 func NewTarget(t testing.TB) *Target {
@@ -49,31 +43,13 @@ func NewTarget(t testing.TB) *Target {
 	if g.URL != "" {
 		return g
 	}
-	g.bin, g.data = Binary(t), t.TempDir()
 	g.config = filepath.Join(t.TempDir(), "firemq.toml")
-	if err := g.limit(false); err != nil {
-		t.Fatal(err)
-	}
-	var err error
-	for range 3 { // another process may take the port that was free
-		var port []int
-		if port, err = ports.Free(1); err != nil {
-			t.Fatal(err)
-		}
-		g.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port[0]))
-		if g.broker, err = g.start(); err == nil {
-			break
-		}
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must.Succeed(t, g.limit(false))
+	g.broker = Start(t, Options{Data: t.TempDir(), KeepPorts: true, Flags: []string{
+		"--config", g.config,
+		"--shutdown-timeout", "1s", // clients that do one thing at a time do not close while they wait for Restart
+	}})
 	g.URL = g.broker.AMQPURL
-	t.Cleanup(func() {
-		if err := g.broker.stop(); err != nil {
-			t.Error(err)
-		}
-	})
 	return g
 }
 
@@ -90,16 +66,12 @@ func (g *Target) Restart() error {
 	if err := g.broker.stop(); err != nil {
 		return err
 	}
-	b, err := g.start()
-	if err == nil {
-		g.broker = b
-	}
-	return err
+	return g.broker.start()
 }
 
 // Kill ends the broker with SIGKILL and starts it again on the same address and data.
 func (g *Target) Kill() error {
-	if g.bin == "" {
+	if g.broker == nil {
 		return errors.New("cannot kill an external broker")
 	}
 	g.mu.Lock()
@@ -121,22 +93,15 @@ func (g *Target) Alarm(on bool) error {
 	if err := g.limit(on); err != nil {
 		return err
 	}
-	if err := g.broker.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+	if err := g.broker.Signal(syscall.SIGHUP); err != nil {
 		return err
 	}
-	deadline := time.Now().Add(alarmTimeout)
-	for g.alarmed() != on {
-		if time.Now().After(deadline) {
-			return fmt.Errorf("the alarm was not %v after %s\n%s", on, alarmTimeout, g.broker.Output())
-		}
-		time.Sleep(5 * time.Millisecond) // another process
-	}
-	return nil
+	_, err := g.broker.awaitOutput(must.Timeout, func(log string) bool { return alarmed(log) == on })
+	return err
 }
 
-// alarmed reads the broker's log.
-func (g *Target) alarmed() bool {
-	log := g.broker.Output()
+// alarmed reports whether a broker's log ends in a disk alarm.
+func alarmed(log string) bool {
 	return strings.LastIndex(log, "disk alarm: publishers are paused") > strings.LastIndex(log, "disk alarm is over")
 }
 
@@ -147,13 +112,6 @@ func (g *Target) limit(alarm bool) error {
 		free = "1000TB"
 	}
 	return os.WriteFile(g.config, fmt.Appendf(nil, "[limits]\ndisk_free = %q\n", free), 0o600)
-}
-
-func (g *Target) start() (*Broker, error) {
-	return start(g.bin, Options{Data: g.data, Flags: []string{
-		"--amqp", g.addr, "--config", g.config,
-		"--shutdown-timeout", "1s", // clients that do one thing at a time say no goodbye while they wait for Restart
-	}})
 }
 
 func (g *Target) call(word string) error {
@@ -190,7 +148,7 @@ func (g *Target) Serve(t testing.TB) string {
 	mux.Handle("POST /kill", answer(g.Kill))
 	mux.Handle("POST /alarm", answer(func() error { return g.Alarm(true) }))
 	mux.Handle("POST /clear", answer(func() error { return g.Alarm(false) }))
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", AnyPort)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,11 +26,8 @@ func TestTarget(t *testing.T) {
 		if resp.StatusCode != http.StatusOK {
 			t.Fatalf("%s: %s\n%s", path, resp.Status, body)
 		}
-		if g.alarmed() != (path == "/alarm") && path != "/restart" {
-			t.Errorf("after %s the alarm is %v", path, g.alarmed())
-		}
-		if g.broker.AMQPURL != url {
-			t.Fatalf("the address was %s and is %s", url, g.broker.AMQPURL)
+		if alarmed(g.broker.Output()) != (path == "/alarm") && path != "/restart" {
+			t.Errorf("after %s the alarm is %v", path, alarmed(g.broker.Output()))
 		}
 		conn, err := net.Dial("tcp", Address(t, url))
 		if err != nil {
