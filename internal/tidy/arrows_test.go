@@ -21,6 +21,7 @@ var arrows = map[string][]string{
 	"internal/pemfile":    {},
 	"internal/secretfile": {},
 	"internal/tlsnames":   {},
+	"internal/testca":     {},
 
 	// RabbitMQ's command lines.
 	"cmd/firemq/internal/rabbitmqctl": {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api"},
@@ -177,7 +178,8 @@ var arrows = map[string][]string{
 	"examples/go/work_queues":       {"sdk/go"},
 }
 
-// testArrows says what the tests of a package may import beside its arrows, itself and internal/leak.
+// testArrows says what the tests of a package may import beside its arrows, itself, internal/leak
+// and internal/testca.
 var testArrows = map[string][]string{
 	"":                                {"pool", "sdk/go"},                                      // its leak check, and the other end of its benchmark
 	"broker":                          {"internal/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory

@@ -83,7 +83,7 @@ func importsGoDown(s *source, found report) {
 	dir := s.dir()
 	allowed, known := arrows[dir]
 	if s.isTest() {
-		allowed = slices.Concat(allowed, testArrows[dir], []string{dir, "internal/leak"})
+		allowed = slices.Concat(allowed, testArrows[dir], []string{dir, "internal/leak", "internal/testca"})
 	} else if !known {
 		found(s, s.ast.Name, "package %q is not in the table of arrows", dir)
 		return

@@ -4,17 +4,11 @@ package backends_test
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -28,6 +22,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -262,32 +257,10 @@ func (s *service) flags(extra flags) flags {
 	return f
 }
 
-// identity is a certificate for localhost, with PEM files of it and of its key.
-type identity struct {
-	tls.Certificate
-	cert, key string
-}
-
-// issue returns a certificate signed by ca, or a new CA if ca is nil.
-func issue(t testing.TB, ca *identity, name string) *identity {
-	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
-	cert := &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, DNSNames: []string{"localhost"}, IPAddresses: []net.IP{{127, 0, 0, 1}},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), BasicConstraintsValid: true,
+// mutualTLS is for a client or server that presents a new certificate from ca, and requires one.
+func mutualTLS(t testing.TB, ca *testca.Identity, name string) *tls.Config {
+	return &tls.Config{
+		Certificates: []tls.Certificate{ca.Issue(t, name).Certificate},
+		RootCAs:      ca.Pool(), ClientCAs: ca.Pool(), ClientAuth: tls.RequireAndVerifyClientCert,
 	}
-	if ca == nil {
-		cert.IsCA, cert.KeyUsage = true, x509.KeyUsageCertSign
-		ca = &identity{Certificate: tls.Certificate{Leaf: cert, PrivateKey: key}}
-	}
-	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: must(x509.CreateCertificate(rand.Reader, cert, ca.Leaf, key.Public(), ca.PrivateKey))})
-	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})
-	dir := t.TempDir()
-	return &identity{must(tls.X509KeyPair(certPEM, keyPEM)), writeFile(dir, "cert.pem", string(certPEM)), writeFile(dir, "key.pem", string(keyPEM))}
-}
-
-// config is for a client or server that presents id, and requires a certificate from ca.
-func (id *identity) config(ca *identity) *tls.Config {
-	pool := x509.NewCertPool()
-	pool.AddCert(ca.Leaf)
-	return &tls.Config{Certificates: []tls.Certificate{id.Certificate}, RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert}
 }

@@ -14,6 +14,7 @@ import (
 	paho "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -314,13 +315,13 @@ func TestWillOfAnExternalUser(t *testing.T) {
 
 func TestHTTPSVerifiesTheService(t *testing.T) {
 	t.Parallel()
-	ca := issue(t, nil, "ca")
-	own := issue(t, ca, "broker")
-	service := startService(t, issue(t, ca, "service").config(ca))
+	ca := testca.New(t, "ca")
+	own := ca.Issue(t, "broker")
+	service := startService(t, mutualTLS(t, ca, "service"))
 	for _, c := range []struct{ flag, value, result string }{
-		{"min-version", "1.3", ok}, {"ca", issue(t, nil, "other").cert, noLogin}, {"server-name", "other.example", noLogin},
+		{"min-version", "1.3", ok}, {"ca", testca.New(t, "other").CertFile, noLogin}, {"server-name", "other.example", noLogin},
 	} {
-		f := flags{"auth-http-tls-ca": ca.cert, "auth-http-tls-cert": own.cert, "auth-http-tls-key": own.key}
+		f := flags{"auth-http-tls-ca": ca.CertFile, "auth-http-tls-cert": own.CertFile, "auth-http-tls-key": own.KeyFile}
 		f["auth-http-tls-"+c.flag] = c.value
 		want(t, c.flag, start(t, service.flags(f)).amqp("web", "/", declare("q")), c.result)
 		f["auth-http-tls-verify"] = "false"

@@ -10,6 +10,7 @@ import (
 
 	"github.com/go-ldap/ldap/v3"
 
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -59,7 +60,7 @@ func TestHungDirectoryIsBounded(t *testing.T) {
 
 func TestInteropLDAP(t *testing.T) {
 	t.Parallel()
-	ca := issue(t, nil, "ca")
+	ca := testca.New(t, "ca")
 	d := startDirectory(t, ca)
 	with := func(extra flags) *site {
 		f := flags{"auth-backends": "ldap", "ldap-servers": d.address(), "ldap-user-dn-pattern": "uid=${username}," + people}
@@ -105,9 +106,9 @@ func TestInteropLDAP(t *testing.T) {
 	})
 	t.Run("certificates are verified", func(t *testing.T) {
 		for mode, port := range map[string]int{"ldaps": d.tlsPort, "starttls": d.port} {
-			f := flags{"ldap-tls": mode, "ldap-servers": "127.0.0.1", "ldap-port": fmt.Sprint(port), "ldap-tls-ca": ca.cert}
+			f := flags{"ldap-tls": mode, "ldap-servers": "127.0.0.1", "ldap-port": fmt.Sprint(port), "ldap-tls-ca": ca.CertFile}
 			want(t, mode, with(f).amqp("reader", "/", nothing), ok)
-			f["ldap-tls-ca"] = issue(t, nil, "other").cert
+			f["ldap-tls-ca"] = testca.New(t, "other").CertFile
 			s := with(f)
 			want(t, mode+" with another CA", s.amqp("reader", "/", nothing), noLogin)
 			s.wantLog(t, "backend failed.*unknown authority")

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -117,9 +118,9 @@ func httpProbes() []probe {
 
 func TestInteropSameConfAsRabbitMQ(t *testing.T) {
 	t.Parallel()
-	ca, service := issue(t, nil, "ca"), startService(t, nil)
-	d, own := startDirectory(t, ca), issue(t, ca, "broker")
-	conf := strings.NewReplacer("PORT", fmt.Sprint(d.port), "CA", ca.cert, "CERT", own.cert, "KEY", own.key, "URL", service.URL).Replace(`
+	ca, service := testca.New(t, "ca"), startService(t, nil)
+	d, own := startDirectory(t, ca), ca.Issue(t, "broker")
+	conf := strings.NewReplacer("PORT", fmt.Sprint(d.port), "CA", ca.CertFile, "CERT", own.CertFile, "KEY", own.KeyFile, "URL", service.URL).Replace(`
 auth_backends.1 = internal
 auth_backends.2.authn = ldap
 auth_backends.2.authz = internal
@@ -177,7 +178,7 @@ ssl_options.certfile = CERT
 ssl_options.keyfile = KEY
 `)
 	certified := func(name string, op channelOp, want string) probe {
-		config := issue(t, ca, name).config(ca)
+		config := mutualTLS(t, ca, name)
 		return probe{"the certificate of " + name, want, func(n node) string {
 			c, err := amqp.DialConfig("amqps://"+n["amqps"], amqp.Config{TLSClientConfig: config, SASL: []amqp.Authentication{&amqp.ExternalAuth{}}})
 			return onChannel(c, err, op)
@@ -220,10 +221,10 @@ ssl_options.keyfile = KEY
 
 func TestInteropSameAdvancedConfigAsRabbitMQ(t *testing.T) {
 	t.Parallel()
-	ca := issue(t, nil, "ca")
-	d, own, service := startDirectory(t, ca), issue(t, ca, "broker"), startService(t, issue(t, ca, "service").config(ca))
+	ca := testca.New(t, "ca")
+	d, own, service := startDirectory(t, ca), ca.Issue(t, "broker"), startService(t, mutualTLS(t, ca, "service"))
 	url := strings.Replace(service.URL, "127.0.0.1", "localhost", 1)
-	advanced := strings.NewReplacer("PORT", fmt.Sprint(d.tlsPort), "CA", ca.cert, "CERT", own.cert, "KEY", own.key, "URL", url).Replace(`[
+	advanced := strings.NewReplacer("PORT", fmt.Sprint(d.tlsPort), "CA", ca.CertFile, "CERT", own.CertFile, "KEY", own.KeyFile, "URL", url).Replace(`[
  {rabbit, [{auth_backends, [{rabbit_auth_backend_internal, rabbit_auth_backend_ldap}, rabbit_auth_backend_ldap,
                             {rabbit_auth_backend_http, rabbit_auth_backend_internal}, rabbit_auth_backend_http]},
            {anonymous_login_user, none}, {auth_mechanisms, ['PLAIN', 'ANONYMOUS']}]},

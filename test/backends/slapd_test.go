@@ -12,6 +12,7 @@ import (
 	"github.com/go-ldap/ldap/v3"
 
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -27,9 +28,9 @@ type directory struct {
 	root          *ldap.Conn
 }
 
-func startDirectory(t *testing.T, ca *identity) *directory {
+func startDirectory(t *testing.T, ca *testca.Identity) *directory {
 	slapd := brokertest.Need(t, ".cache", "slapd", "usr", "sbin", "slapd")
-	prefix, dir, own := filepath.Join(filepath.Dir(slapd), "..", ".."), t.TempDir(), issue(t, ca, "directory")
+	prefix, dir, own := filepath.Join(filepath.Dir(slapd), "..", ".."), t.TempDir(), ca.Issue(t, "directory")
 	// With bind_anon_dn, a bind with an empty password succeeds, as it does in Active Directory.
 	conf := writeFile(dir, "slapd.conf", fmt.Sprintf(`include %[1]s/etc/ldap/schema/core.schema
 include %[1]s/etc/ldap/schema/cosine.schema
@@ -45,7 +46,7 @@ rootdn %[4]s
 rootpw root
 directory %[5]s
 dbnosync
-`, prefix, own.cert, own.key, rootDN, dir))
+`, prefix, own.CertFile, own.KeyFile, rootDN, dir))
 	port := must(ports.Free(2))
 	d := &directory{port: port[0], tlsPort: port[1]}
 	cmd := exec.Command(slapd, "-d", "none", "-f", conf, "-h", fmt.Sprintf("ldap://127.0.0.1:%d ldaps://127.0.0.1:%d", d.port, d.tlsPort))

@@ -7,14 +7,16 @@ import (
 	"testing"
 
 	paho "github.com/eclipse/paho.mqtt.golang"
+
+	"github.com/firemq/firemq/internal/testca"
 )
 
 func TestMQTTVHostOfACertificate(t *testing.T) {
 	t.Parallel()
-	ca, service := issue(t, nil, "ca"), startService(t, nil)
-	own := issue(t, ca, "broker")
+	ca, service := testca.New(t, "ca"), startService(t, nil)
+	own := ca.Issue(t, "broker")
 	s := start(t, service.flags(flags{
-		"tls-cert": own.cert, "tls-key": own.key, "tls-client-ca": ca.cert, "tls-login-from": "common_name",
+		"tls-cert": own.CertFile, "tls-key": own.KeyFile, "tls-client-ca": ca.CertFile, "tls-login-from": "common_name",
 		"amqps": "off", "fires": "off", "mqtts": anyPort, "mqtt-certificate-login": "true",
 	}))
 	_, port, _ := net.SplitHostPort(s.node["mqtts"])
@@ -23,7 +25,7 @@ func TestMQTTVHostOfACertificate(t *testing.T) {
 	for name, vhost := range map[string]string{"web-mapped": "own", "web": "port"} {
 		s.admin(t, "PUT", "/vhosts/"+vhost, "")
 		c := s.dialMQTT("", "device", func(o *paho.ClientOptions) {
-			o.SetTLSConfig(issue(t, ca, name).config(ca)).Servers[0] = &url.URL{Scheme: "ssl", Host: s.node["mqtts"]}
+			o.SetTLSConfig(mutualTLS(t, ca, name)).Servers[0] = &url.URL{Scheme: "ssl", Host: s.node["mqtts"]}
 		})
 		want(t, name, c.result, ok)
 		want(t, "request without a password", service.take(name)[0], "POST /user client_id=device&username="+name+"&vhost="+vhost)

@@ -5,18 +5,13 @@ package cluster
 import (
 	"bufio"
 	"context"
-	"crypto/rand"
-	"crypto/rsa"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,23 +20,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
-
-// rsaIdentity writes a self-signed certificate and its 2048-bit key to one file.
-func rsaIdentity(t testing.TB) string {
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	noError(t, err)
-	template := &x509.Certificate{NotAfter: time.Now().AddDate(1, 0, 0), DNSNames: []string{"localhost"}}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	noError(t, err)
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})...)
-	file := filepath.Join(t.TempDir(), "identity.pem")
-	noError(t, os.WriteFile(file, text, 0o600))
-	return file
-}
 
 // login logs a client in over an open socket.
 type login func(net.Conn) error
@@ -158,7 +140,7 @@ type secureBroker struct {
 func freeAddress(t testing.TB) string { return fmt.Sprint("127.0.0.1:", (&cluster{t: t}).port()) }
 
 func startSecure(t testing.TB, flags ...string) *secureBroker {
-	identity := rsaIdentity(t)
+	identity := testca.SelfSigned(t, "broker", testca.RSA(), testca.ValidFor(365*24*time.Hour)).File
 	b := &secureBroker{amqps: freeAddress(t), mqtts: freeAddress(t), https: freeAddress(t)}
 	b.Broker = brokertest.Start(t, brokertest.Options{Flags: append([]string{
 		"--amqps", b.amqps, "--mqtts", b.mqtts, "--https", b.https, "--fires=off", "--tls-cert", identity, "--tls-key", identity,
@@ -196,7 +178,7 @@ func TestSimultaneousTLSClientsAllConnect(t *testing.T) {
 		mustConnect(t, clients, afterProxyHeader(overTLS(loginAMQP)), b.amqps)
 	})
 	t.Run("cluster", func(t *testing.T) {
-		identity := rsaIdentity(t)
+		identity := testca.SelfSigned(t, "broker", testca.RSA(), testca.ValidFor(365*24*time.Hour)).File
 		c := newCluster(t, noElections, "--fires=off", "--tls-cert", identity, "--tls-key", identity)
 		var addresses []string
 		for _, n := range c.nodes {

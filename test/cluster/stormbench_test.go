@@ -18,6 +18,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -96,7 +97,7 @@ func fireMQTarget(b *testing.B) stormTarget {
 
 func rabbitMQTarget(b *testing.B) stormTarget {
 	secure := map[string]string{"AMQP": freeAddress(b), "MQTT": freeAddress(b)}
-	identity := rsaIdentity(b)
+	identity := testca.SelfSigned(b, "broker", testca.RSA(), testca.ValidFor(365*24*time.Hour)).File
 	r := brokertest.StartRabbitMQ(b, brokertest.RabbitMQOptions{Plugins: "rabbitmq_mqtt", Conf: strings.Join([]string{
 		"default_user = app", "default_pass = app", "log.file.level = warning",
 		"ssl_options.certfile = " + identity, "ssl_options.keyfile = " + identity,

@@ -1,17 +1,11 @@
 package conformance
 
 import (
-	"crypto/ed25519"
-	"crypto/rand"
-	"crypto/x509"
-	"encoding/pem"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -43,7 +37,8 @@ func TestInteropRubyReadme(t *testing.T) {
 func TestInteropRubyAPI(t *testing.T) {
 	t.Parallel()
 	command := rubyCommand(t, "c", "sdk/ruby/test/firemq_test.rb")
-	cert, key := writeLoopbackIdentity(t)
+	id := testca.SelfSigned(t, "guest", testca.Ed25519(), testca.Hosts("localhost")) // broker, client and CA
+	cert, key := id.CertFile, id.KeyFile
 	broker := brokertest.Start(t, brokertest.Options{Flags: []string{
 		"--fires", "127.0.0.1:0", "--amqps", "off", "--tls-cert", cert, "--tls-key", key, "--tls-client-ca", cert,
 	}})
@@ -59,28 +54,4 @@ func TestInteropRubyAPI(t *testing.T) {
 	if !regexp.MustCompile(`[1-9]\d* assertions, 0 failures, 0 errors, 0 skips`).MatchString(out) {
 		t.Error(out)
 	}
-}
-
-// writeLoopbackIdentity writes a self-signed certificate that serves as broker, client and CA.
-func writeLoopbackIdentity(t *testing.T) (certFile, keyFile string) {
-	write := func(kind string, der []byte, err error) string {
-		file := filepath.Join(t.TempDir(), "identity.pem")
-		if err == nil {
-			err = os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		return file
-	}
-	public, private, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{DNSNames: []string{"localhost"}, NotAfter: time.Now().Add(time.Hour)}
-	template.Subject.CommonName = "guest"
-	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	certFile = write("CERTIFICATE", der, err)
-	der, err = x509.MarshalPKCS8PrivateKey(private)
-	return certFile, write("PRIVATE KEY", der, err)
 }

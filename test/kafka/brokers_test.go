@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -133,13 +134,13 @@ func TestLoadBalancerIsOneBroker(t *testing.T) {
 func TestTLSClientsSeeTLSListeners(t *testing.T) {
 	t.Parallel()
 	defer reportFailure(t)
-	id := newIdentity(t, "broker")
+	id := testca.SelfSigned(t, "broker")
 	var want []string
 	c := startClusterWith(t, func(n *node) {
 		addr := freeAddress(t)
 		want = append(want, addr)
 		n.options.Flags = append(n.options.Flags, "--kafka-tls", addr, "--amqps=off", "--fires=off",
-			"--tls-cert", id.certFile, "--tls-key", id.keyFile)
+			"--tls-cert", id.CertFile, "--tls-key", id.KeyFile)
 	})
 	slices.Sort(want)
 	s := newScene(t, c.leader(t).addr, "events")

@@ -1,14 +1,8 @@
 package kafka
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"net"
 	"testing"
 	"time"
 
@@ -21,28 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/firemq/firemq/internal/testca"
 )
 
-// identity is a self-signed certificate for loopback, with PEM files of it and of its key.
-type identity struct {
-	tls.Certificate
-	certFile, keyFile string
-}
-
-func newIdentity(t *testing.T, name string) identity {
-	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
-	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{{127, 0, 0, 1}},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-	}
-	der := must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))
-	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})
-	return identity{must(tls.X509KeyPair(certPEM, keyPEM)), writeFile(t, certPEM), writeFile(t, keyPEM)}
-}
-
-// bearer logs in with a token that the identity has signed.
-func (id identity) bearer(audience string, life time.Duration) kgo.Opt {
+// bearer logs in with a token that id has signed.
+func bearer(id *testca.Identity, audience string, life time.Duration) kgo.Opt {
 	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: id.PrivateKey}, nil))
 	token := must(jwt.Signed(signer).Claims(map[string]any{
 		"sub": "service", "aud": audience, "exp": time.Now().Add(life).Unix(),
@@ -80,18 +58,18 @@ func (s *scene) roundTrip(options ...kgo.Opt) error {
 func TestLogins(t *testing.T) {
 	t.Parallel()
 	defer reportFailure(t)
-	broker := newIdentity(t, "broker")
-	app := newIdentity(t, "app")
-	issuer := newIdentity(t, "issuer")
-	forger := newIdentity(t, "app")
+	broker := testca.SelfSigned(t, "broker")
+	app := testca.SelfSigned(t, "app")
+	issuer := testca.SelfSigned(t, "issuer")
+	forger := testca.SelfSigned(t, "app")
 	tlsAddr := freeAddress(t)
 	n := startFireMQ(t, "--anonymous-user=none", "--kafka-tls", tlsAddr, "--kafka-certificate-login",
-		"--tls-cert", broker.certFile, "--tls-key", broker.keyFile, "--tls-client-ca", app.certFile,
-		"--oauth-audience=mq", "--oauth-keys", issuer.certFile)
+		"--tls-cert", broker.CertFile, "--tls-key", broker.KeyFile, "--tls-client-ca", app.CertFile,
+		"--oauth-audience=mq", "--oauth-keys", issuer.CertFile)
 	n.addUser("app", allPermissions)
 	n.addUser("CN=app", allPermissions)
 	n.addUser("outsider", "")
-	overTLS := func(client identity, options ...kgo.Opt) []kgo.Opt {
+	overTLS := func(client *testca.Identity, options ...kgo.Opt) []kgo.Opt {
 		config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{client.Certificate}}
 		config.RootCAs.AddCert(broker.Leaf)
 		return append(options, kgo.SeedBrokers(tlsAddr), kgo.DialTLSConfig(config))
@@ -104,10 +82,10 @@ func TestLogins(t *testing.T) {
 		want    error
 	}{
 		"plain":          {[]kgo.Opt{password("app", "secret")}, nil},
-		"token":          {[]kgo.Opt{issuer.bearer("mq", time.Hour)}, nil},
+		"token":          {[]kgo.Opt{bearer(issuer, "mq", time.Hour)}, nil},
 		"certificate":    {overTLS(app), nil},
 		"tls-plain":      {overTLS(app, password("app", "secret")), nil},
-		"tls-token":      {overTLS(app, issuer.bearer("mq", time.Hour)), nil},
+		"tls-token":      {overTLS(app, bearer(issuer, "mq", time.Hour)), nil},
 		"wrong-password": {[]kgo.Opt{password("app", "wrong")}, refused},
 		"unknown-user":   {[]kgo.Opt{password("nobody", "secret")}, refused},
 		"no-vhost":       {[]kgo.Opt{password("outsider", "secret")}, refused},
@@ -119,9 +97,9 @@ func TestLogins(t *testing.T) {
 	for name, options := range map[string][]kgo.Opt{
 		"anonymous":          nil,
 		"forged-certificate": overTLS(forger),
-		"forged-token":       {forger.bearer("mq", time.Hour)},
-		"expired-token":      {issuer.bearer("mq", -time.Hour)},
-		"wrong-audience":     {issuer.bearer("other", time.Hour)},
+		"forged-token":       {bearer(forger, "mq", time.Hour)},
+		"expired-token":      {bearer(issuer, "mq", -time.Hour)},
+		"wrong-audience":     {bearer(issuer, "other", time.Hour)},
 	} {
 		root.equal(name+" is refused", root.named(name).roundTrip(options...) != nil, true)
 	}

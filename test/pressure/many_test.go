@@ -4,16 +4,10 @@ package pressure
 
 import (
 	"bytes"
-	"crypto/rand"
-	"crypto/rsa"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"math"
-	"math/big"
 	"os"
-	"path/filepath"
 	"regexp"
 	"runtime"
 	"strconv"
@@ -27,6 +21,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -198,11 +193,11 @@ func misbehavingPeers(t testing.TB, least float64, rounds, most int) float64 {
 	const peers = 500
 	ours, theirs := halves(t)
 	runOn(t, ours)
-	cert, key := selfSigned(t)
+	id := testca.SelfSigned(t, "broker", testca.RSA())
 	var sides [2]side // without such peers, and with them
 	for i := range sides {
 		b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--log-level", "off",
-			"--amqps", "127.0.0.1:0", "--fires", "off", "--tls-cert", cert, "--tls-key", key}})
+			"--amqps", "127.0.0.1:0", "--fires", "off", "--tls-cert", id.CertFile, "--tls-key", id.KeyFile}})
 		sides[i] = side{broker: b, pair: startPair(t, b), on: &ours}
 		defer sides[i].pause(false) // it is to end
 	}
@@ -284,29 +279,6 @@ func (s *side) measure(t testing.TB) done {
 		return s.pair.passed.Load() > passed+1000 && time.Since(begin) > time.Second/2
 	})
 	return done{float64(s.pair.passed.Load() - passed), time.Since(begin).Seconds(), used() - before}
-}
-
-// selfSigned writes a certificate, with a key of 2048 bits as most have, and the key.
-func selfSigned(t testing.TB) (certFile, keyFile string) {
-	t.Helper()
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour)}
-	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	write := func(name, kind string, der []byte) string {
-		file := filepath.Join(dir, name)
-		if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return file
-	}
-	return write("cert.pem", "CERTIFICATE", cert), write("key.pem", "RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(key))
 }
 
 // halves are the processors this process may use, in two sets; the same one twice when there is only one.

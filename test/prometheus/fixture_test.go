@@ -2,26 +2,21 @@ package prometheus
 
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -87,30 +82,20 @@ func startSite(t *testing.T, backendValidity time.Duration, flags ...string) *si
 // chain's certificates remain valid for the given times, the leaf first. The leaf's subject is name.
 func (s *site) certificate(t *testing.T, name string, validity ...time.Duration) string {
 	t.Helper()
-	var text []byte
-	var issuer *x509.Certificate
-	var key *ecdsa.PrivateKey
-	for i := len(validity) - 1; i >= 0; i-- {
-		own, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-		must(t, err)
-		c := &x509.Certificate{
-			Subject: pkix.Name{CommonName: name + strings.Repeat("-ca", i)}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-			NotBefore: time.Now().Add(-90 * day), NotAfter: time.Now().Add(validity[i]), IsCA: i > 0, BasicConstraintsValid: true,
+	// The alert on expiry fires only in the last quarter of the validity.
+	aged := testca.Edit(func(c *x509.Certificate) { c.NotBefore = time.Now().Add(-90 * day) })
+	var id *testca.Identity
+	for i, d := range slices.Backward(validity) {
+		options := []testca.Option{testca.ValidFor(d), aged, testca.WithRoot()}
+		if i > 0 {
+			options = append(options, testca.CA())
 		}
-		if issuer == nil {
-			issuer, key = c, own
-		}
-		der, err := x509.CreateCertificate(rand.Reader, c, issuer, own.Public(), key)
+		var err error
+		id, err = testca.Generate(id, name+strings.Repeat("-ca", i), options...)
 		must(t, err)
-		text = append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), text...)
-		issuer, key = c, own
 	}
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	must(t, err)
-	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...)
 	file := filepath.Join(s.dir, name+".pem")
-	must(t, os.WriteFile(file+".new", text, 0o600))
-	must(t, os.Rename(file+".new", file))
+	must(t, id.Write(file, file))
 	return file
 }
 

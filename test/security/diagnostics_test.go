@@ -22,13 +22,13 @@ func wantOutput(t *testing.T, command, pattern string, env ...string) {
 func TestDiagnosticsOfLogins(t *testing.T) {
 	t.Parallel()
 	s := start(t, 1, nil)
-	pub, fires := "pub --queue q x --ca-file "+s.ca.file+" --url ", s.FiresAddr().String()
-	certLogin := " --cert-login --cert-file " + s.client.file
+	pub, fires := "pub --queue q x --ca-file "+s.ca.File+" --url ", s.FiresAddr().String()
+	certLogin := " --cert-login --cert-file " + s.client.File
 	wantOutput(t, pub+"fires://"+fires, "--cert-file")
 	wantOutput(t, pub+"fires://"+fires+certLogin, "a user with the certificate's name")
 	wantOutput(t, pub+"amqps://"+s.AMQPSAddr().String()+certLogin, "a user with the certificate's name")
 	wantOutput(t, "pub --queue q x --url fire://"+fires, "needs fires://")
-	wantOutput(t, "ctl overview --ca-file "+s.ca.file+" --url https://"+s.HTTPSAddr().String(), "--cert-file")
+	wantOutput(t, "ctl overview --ca-file "+s.ca.File+" --url https://"+s.HTTPSAddr().String(), "--cert-file")
 	wantOutput(t, "ctl overview --url http://"+s.HTTPAddr().String()+" --pass "+s.token(claims{"exp": 1}), "token is expired")
 	token := s.token(claims{"sub": "bob", "scope": "mq.read:other/*"})
 	wantOutput(t, "pub --queue q x --url fire://guest:"+token+"@"+s.FireAddr().String(), "bob")

@@ -9,13 +9,10 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -32,6 +29,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -82,33 +80,18 @@ func writeFile(t *testing.T, text string) string {
 
 func newKey() *ecdsa.PrivateKey { return must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
 
-// identity is a certificate, and a PEM file with it and its key.
-type identity struct {
-	tls.Certificate
-	file string
-}
+// inExample adds O=Example to a subject.
+var inExample = testca.Edit(func(c *x509.Certificate) { c.Subject.Organization = []string{"Example"} })
 
-// issue returns a certificate signed by ca, or a new CA if ca is nil.
-func issue(t *testing.T, ca *identity, name string, life time.Duration) *identity {
-	key := newKey()
-	cert := &x509.Certificate{
-		Subject: pkix.Name{CommonName: name, Organization: []string{"Example"}}, IPAddresses: []net.IP{{127, 0, 0, 1}},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(life), BasicConstraintsValid: true,
-	}
-	if ca == nil {
-		cert.IsCA, cert.KeyUsage = true, x509.KeyUsageCertSign
-		ca = &identity{Certificate: tls.Certificate{Leaf: cert, PrivateKey: key}}
-	}
-	der := must(x509.CreateCertificate(rand.Reader, cert, ca.Leaf, key.Public(), ca.PrivateKey))
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
-		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})...)
-	return &identity{must(tls.X509KeyPair(text, text)), writeFile(t, string(text))}
+// issue returns a certificate for 127.0.0.1 with the subject CN=name,O=Example.
+func issue(t *testing.T, ca *testca.Identity, name string, options ...testca.Option) *testca.Identity {
+	return ca.Issue(t, name, append(options, inExample, testca.Hosts("127.0.0.1"))...)
 }
 
 // site is a broker with a CA and a token issuer. In a cluster, Server is a follower.
 type site struct {
 	*server.Server
-	ca, client *identity
+	ca, client *testca.Identity
 	issuer     *httptest.Server
 	key        atomic.Pointer[jose.JSONWebKey]
 	stall      sync.RWMutex // held to delay the issuer
@@ -119,9 +102,9 @@ type site struct {
 }
 
 func start(t *testing.T, nodes int, extra flags) *site {
-	s := &site{ca: issue(t, nil, "ca", time.Hour)}
-	s.client = issue(t, s.ca, "app", time.Hour)
-	own := issue(t, s.ca, "broker", time.Hour)
+	s := &site{ca: testca.New(t, "ca", inExample)}
+	s.client = issue(t, s.ca, "app")
+	own := issue(t, s.ca, "broker")
 	s.rotate()
 	s.issuer = httptest.NewUnstartedServer(http.HandlerFunc(s.serveKeys))
 	s.issuer.TLS = &tls.Config{Certificates: []tls.Certificate{own.Certificate}}
@@ -137,8 +120,8 @@ func start(t *testing.T, nodes int, extra flags) *site {
 	for _, peer := range peers {
 		f := flags{
 			"amqp": anyPort, "amqps": anyPort, "fire": anyPort, "fires": anyPort, "http": anyPort, "https": anyPort,
-			"data": t.TempDir(), "memory-limit": "0", "tls-cert": own.file, "tls-key": own.file, "tls-client-ca": s.ca.file,
-			"oauth-audience": "mq", "oauth-issuer": s.issuer.URL, "oauth-ca": s.ca.file,
+			"data": t.TempDir(), "memory-limit": "0", "tls-cert": own.File, "tls-key": own.File, "tls-client-ca": s.ca.File,
+			"oauth-audience": "mq", "oauth-issuer": s.issuer.URL, "oauth-ca": s.ca.File,
 		}
 		if maps.Copy(f, extra); nodes > 1 {
 			f["node-name"], f["cluster-listen"], _ = strings.Cut(peer, "=")
@@ -218,9 +201,9 @@ func (s *site) wantLog(t *testing.T, pattern string) {
 	eventually(t, "the log line "+pattern, func() bool { return s.logged(pattern) })
 }
 
-func (s *site) tls(client *identity) *tls.Config {
-	c := &tls.Config{RootCAs: x509.NewCertPool()}
-	if c.RootCAs.AddCert(s.ca.Leaf); client != nil {
+func (s *site) tls(client *testca.Identity) *tls.Config {
+	c := &tls.Config{RootCAs: s.ca.Pool()}
+	if client != nil {
 		c.Certificates = []tls.Certificate{client.Certificate}
 	}
 	return c
@@ -262,7 +245,7 @@ func (s *site) dial(password string) (*amqp.Connection, error) {
 		amqp.Config{Properties: amqp.Table{"connection_name": "orders-worker"}})
 }
 
-func (s *site) external(client *identity) (*amqp.Connection, error) {
+func (s *site) external(client *testca.Identity) (*amqp.Connection, error) {
 	return amqp.DialConfig(fmt.Sprint("amqps://", s.AMQPSAddr()),
 		amqp.Config{TLSClientConfig: s.tls(client), SASL: []amqp.Authentication{&amqp.ExternalAuth{}}})
 }

@@ -15,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/testca"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -41,11 +42,11 @@ func (s *site) testCertificates(t *testing.T) {
 	config.TLS, config.CertificateLogin = s.tls(s.client), true
 	check(must(config.Dial(t.Context())).Close())
 	s.wantLog(t, `connection open" module=fire.*user="CN=app,O=Example"`)
-	for reason, client := range map[string]*identity{
+	for reason, client := range map[string]*testca.Identity{
 		"didn't provide a certificate": nil,
-		"certificate has expired":      issue(t, s.ca, "app", -time.Minute),
-		"unknown authority":            issue(t, issue(t, nil, "ca", time.Hour), "app", time.Hour),
-		"no user matches":              issue(t, s.ca, "other", time.Hour),
+		"certificate has expired":      issue(t, s.ca, "app", testca.ValidFor(-time.Minute)),
+		"unknown authority":            issue(t, testca.New(t, "ca", inExample), "app"),
+		"no user matches":              issue(t, s.ca, "other"),
 	} {
 		if _, err := s.external(client); err == nil {
 			t.Errorf("%s: logged in", reason)
@@ -137,7 +138,7 @@ func (s *site) testCommands(t *testing.T) {
 		{"sub", "cli", "--count", "1", "--url", "wss" + login + "/fire"},
 	} {
 		var err error
-		args = append(args, "--ca-file", s.ca.file, "--cert-file", s.client.file)
+		args = append(args, "--ca-file", s.ca.File, "--cert-file", s.client.File)
 		if out, err = exec.Command(brokertest.Binary(t), args...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", args[0], err, out)
 		}
@@ -212,9 +213,9 @@ func TestFramesBehindTokenLogin(t *testing.T) {
 
 func TestStaticKeysAndAliases(t *testing.T) {
 	t.Parallel()
-	signer := issue(t, nil, "signer", time.Hour)
+	signer := testca.New(t, "signer")
 	s := start(t, 1, flags{
-		"oauth-issuer": "", "oauth-keys": signer.file, "oauth-scope-claims": "realm.roles",
+		"oauth-issuer": "", "oauth-keys": signer.File, "oauth-scope-claims": "realm.roles",
 		"oauth-scope-aliases": "dev=mq.configure:*/* mq.read:*/* mq.write:*/*",
 	})
 	role := claims{"scope": nil, "realm": claims{"roles": []string{"dev"}}, "groups": strings.Repeat("g", 6000)}
@@ -232,12 +233,12 @@ func TestClientCAReload(t *testing.T) {
 	t.Parallel()
 	s := start(t, 1, flags{"auth-mechanisms": "EXTERNAL"})
 	s.addCertificateUser(t)
-	check(os.WriteFile(s.ca.file, []byte("incomplete"), 0o600))
+	check(os.WriteFile(s.ca.File, []byte("incomplete"), 0o600))
 	roundTrip(t, must(s.external(s.client)))
-	next := issue(t, nil, "ca", time.Hour)
-	check(os.Rename(next.file, s.ca.file))
+	next := testca.New(t, "ca", inExample)
+	check(os.Rename(next.File, s.ca.File))
 	config := must(fire.ParseURL(fmt.Sprint("fires://", s.FiresAddr())))
-	config.TLS = s.tls(issue(t, next, "app", time.Hour))
+	config.TLS = s.tls(issue(t, next, "app"))
 	check(must(config.Dial(t.Context())).Close())
 	if _, err := s.external(s.client); err == nil {
 		t.Error("accepted a certificate of the removed CA")
@@ -252,10 +253,10 @@ func TestShovelWithClientCertificate(t *testing.T) {
 	definition := func(uri string) string {
 		return fmt.Sprintf(`{"value": {"src-uri": "amqp://", "src-queue": "a", "dest-uri": %q, "dest-queue": "b"}}`, uri)
 	}
-	uri := fmt.Sprintf("amqps://%s?auth_mechanism=external&certfile=%s", s.AMQPSAddr(), url.QueryEscape(s.client.file))
+	uri := fmt.Sprintf("amqps://%s?auth_mechanism=external&certfile=%s", s.AMQPSAddr(), url.QueryEscape(s.client.File))
 	s.admin(t, "PUT", path, definition(uri))
 	s.wantLog(t, "shovel cannot forward.*x509")
-	s.admin(t, "PUT", path, definition(uri+"&cacertfile="+url.QueryEscape(s.ca.file)))
+	s.admin(t, "PUT", path, definition(uri+"&cacertfile="+url.QueryEscape(s.ca.File)))
 	s.wantLog(t, "shovel running")
 	maker := s.token(claims{"sub": "guest", "scope": "mq.tag:policymaker mq.read:*/none"})
 	if status, body := s.request(maker, "PUT", path, definition("amqp://")); status != 400 {

@@ -6,11 +6,9 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -18,11 +16,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/testca"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -58,9 +56,9 @@ func TestTokenRenewalOverFMQ1(t *testing.T) {
 }
 
 // startProvider runs npm's oidc-provider, and returns its URL and a source of its tokens.
-func startProvider(t *testing.T, own *identity, roots *x509.CertPool) (issuer string, token func(claims) string) {
+func startProvider(t *testing.T, own *testca.Identity, roots *x509.CertPool) (issuer string, token func(claims) string) {
 	brokertest.Need(t, "test", "ui", "node_modules", "oidc-provider")
-	cmd := exec.Command("node", brokertest.Need(t, "test", "ui", "provider.js"), own.file)
+	cmd := exec.Command("node", brokertest.Need(t, "test", "ui", "provider.js"), own.File)
 	in, out := must(cmd.StdinPipe()), bufio.NewScanner(must(cmd.StdoutPipe()))
 	check(cmd.Start())
 	t.Cleanup(func() {
@@ -88,18 +86,16 @@ func startProvider(t *testing.T, own *identity, roots *x509.CertPool) (issuer st
 // TestInteropTokensAndCertificates gives RabbitMQ and FireMQ the same file, apart from its ports.
 func TestInteropTokensAndCertificates(t *testing.T) {
 	const plugins = "rabbitmq_management,rabbitmq_auth_backend_oauth2,rabbitmq_auth_mechanism_ssl"
-	ca, roots := issue(t, nil, "ca", time.Hour), x509.NewCertPool()
-	roots.AddCert(ca.Leaf)
-	own := issueFrom(t, ca, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "localhost"}, DNSNames: []string{"localhost"}, IPAddresses: []net.IP{{127, 0, 0, 1}},
-	})
+	ca := testca.New(t, "ca", inExample)
+	roots := ca.Pool()
+	own := ca.Issue(t, "localhost", testca.WithRoot())
 	issuer, token := startProvider(t, own, roots)
 	for _, name := range []string{"RabbitMQ", "FireMQ"} {
 		t.Run(name, func(t *testing.T) {
 			port := must(ports.Free(3))
 			at := func(i int) string { return fmt.Sprint("127.0.0.1:", port[i]) }
 			b := target{at(0), at(1), at(2), token(claims{"scope": "mq.tag:administrator"}), roots}
-			conf := strings.NewReplacer("CERT", own.file, "CA_FILE", ca.file, "ISSUER", issuer, "AMQPS", b.amqps, "HTTP", fmt.Sprint(port[2])).Replace(sharedConf)
+			conf := strings.NewReplacer("CERT", own.File, "CA_FILE", ca.File, "ISSUER", issuer, "AMQPS", b.amqps, "HTTP", fmt.Sprint(port[2])).Replace(sharedConf)
 			if name == "RabbitMQ" {
 				b.amqp = must(url.Parse(brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: plugins, Conf: conf}).AMQPURL)).Host
 			} else {

@@ -22,27 +22,21 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/youmark/pkcs8"
 
+	"github.com/firemq/firemq/internal/testca"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 )
 
-// issueFrom signs a template, for certificates that issue cannot describe. The file has the chain.
-func issueFrom(t *testing.T, ca *identity, cert *x509.Certificate) *identity {
-	key := newKey()
-	cert.NotBefore, cert.NotAfter, cert.BasicConstraintsValid = time.Now().Add(-time.Hour), time.Now().Add(time.Hour), true
-	var text []byte
-	for _, der := range append([][]byte{must(x509.CreateCertificate(rand.Reader, cert, ca.Leaf, key.Public(), ca.PrivateKey))}, ca.Certificate.Certificate...) {
-		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
-	}
-	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})...)
-	return &identity{must(tls.X509KeyPair(text, text)), writeFile(t, string(text))}
+// issueFrom returns a certificate with only the names that edit sets. Its chain includes the root.
+func issueFrom(t *testing.T, ca *testca.Identity, edit func(*x509.Certificate)) *testca.Identity {
+	return ca.Issue(t, "", testca.Hosts(), testca.WithRoot(), testca.Edit(edit))
 }
 
-func issueBelow(t *testing.T, ca *identity, intermediates int) *identity {
+func issueBelow(t *testing.T, ca *testca.Identity, intermediates int) *testca.Identity {
 	for i := range intermediates {
-		ca = issueFrom(t, ca, &x509.Certificate{Subject: pkix.Name{CommonName: fmt.Sprint("ca", i)}, IsCA: true, KeyUsage: x509.KeyUsageCertSign})
+		ca = ca.Issue(t, fmt.Sprint("ca", i), testca.CA())
 	}
-	return issueFrom(t, ca, &x509.Certificate{Subject: pkix.Name{CommonName: "app", Organization: []string{"Example"}}})
+	return issue(t, ca, "app", testca.WithRoot())
 }
 
 // subjects are the user names that RabbitMQ derives from certificates.
@@ -92,7 +86,7 @@ func (b target) addUser(t *testing.T, name string) {
 	}
 }
 
-func (b target) external(client *identity, config *tls.Config) (*amqp.Connection, error) {
+func (b target) external(client *testca.Identity, config *tls.Config) (*amqp.Connection, error) {
 	config.RootCAs, config.Certificates = b.roots, []tls.Certificate{client.Certificate}
 	return amqp.DialConfig("amqps://"+b.amqps, amqp.Config{TLSClientConfig: config, SASL: []amqp.Authentication{&amqp.ExternalAuth{}}})
 }
@@ -112,11 +106,11 @@ func (b target) connectionOf(t *testing.T, user string) (found claims) {
 	return found
 }
 
-func (b target) testCertificateUsers(t *testing.T, ca *identity) {
-	clients := map[string]*identity{}
+func (b target) testCertificateUsers(t *testing.T, ca *testca.Identity) {
+	clients := map[string]*testca.Identity{}
 	for name, subject := range subjects() {
 		b.addUser(t, name)
-		client, config := issueFrom(t, ca, &x509.Certificate{RawSubject: must(asn1.Marshal(subject))}), new(tls.Config)
+		client, config := issueFrom(t, ca, func(c *x509.Certificate) { c.RawSubject = must(asn1.Marshal(subject)) }), new(tls.Config)
 		if strings.Contains(name, "DC=") {
 			config.MaxVersion, config.CipherSuites = tls.VersionTLS12, []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384}
 		}
@@ -148,7 +142,10 @@ func TestCertificateUserNames(t *testing.T) {
 	b := s.target()
 	b.testCertificateUsers(t, s.ca)
 	b.addUser(t, "CN=earlier,O=Müller")
-	roundTrip(t, must(s.external(issueFrom(t, s.ca, &x509.Certificate{Subject: pkix.Name{CommonName: "earlier", Organization: []string{"Müller"}}}))))
+	earlier := issueFrom(t, s.ca, func(c *x509.Certificate) {
+		c.Subject = pkix.Name{CommonName: "earlier", Organization: []string{"Müller"}}
+	})
+	roundTrip(t, must(s.external(earlier)))
 }
 
 func TestTLSFieldsOfOtherProtocols(t *testing.T) {
@@ -190,8 +187,10 @@ func TestAlternativeNameLogin(t *testing.T) {
 		}{asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 311, 20, 2, 3}, name}
 		names = append(names, asn1.RawValue{FullBytes: must(asn1.MarshalWithParams(principal, "tag:0"))})
 	}
-	with := func(names []asn1.RawValue) *identity {
-		return issueFrom(t, s.ca, &x509.Certificate{ExtraExtensions: []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: must(asn1.Marshal(names))}}})
+	with := func(names []asn1.RawValue) *testca.Identity {
+		return issueFrom(t, s.ca, func(c *x509.Certificate) {
+			c.ExtraExtensions = []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: must(asn1.Marshal(names))}}
+		})
 	}
 	roundTrip(t, must(s.external(with(names))))
 	_, err := s.external(with(names[1:]))
@@ -201,7 +200,7 @@ func TestAlternativeNameLogin(t *testing.T) {
 }
 
 // testHandshakes expects the depth 1, and the suites ECDHE-ECDSA-AES256-GCM-SHA384 and those of TLS 1.3.
-func (b target) testHandshakes(t *testing.T, ca *identity) {
+func (b target) testHandshakes(t *testing.T, ca *testca.Identity) {
 	b.addUser(t, "CN=app,O=Example")
 	for _, c := range []struct {
 		intermediates int
@@ -227,10 +226,10 @@ func (b target) testHandshakes(t *testing.T, ca *identity) {
 
 func TestTLSPolicyAndOverrides(t *testing.T) {
 	t.Parallel()
-	ui := issue(t, nil, "ui", time.Hour)
+	ui := testca.New(t, "ui")
 	s := start(t, 1, flags{
 		"tls-depth": "1", "tls-ciphers": "ECDHE-ECDSA-AES256-GCM-SHA384,TLS_AES_128_GCM_SHA256,TLS_CHACHA20_POLY1305_SHA256",
-		"tls-overrides": fmt.Sprintf("https.cert=%s,https.key=%[1]s,https.client_auth=off,https.min_version=1.3,fires.max_version=1.2", ui.file),
+		"tls-overrides": fmt.Sprintf("https.cert=%s,https.key=%[1]s,https.client_auth=off,https.min_version=1.3,fires.max_version=1.2", ui.File),
 	})
 	s.target().testHandshakes(t, s.ca)
 	s.wantLog(t, "more than 1 intermediate CAs")
@@ -242,8 +241,7 @@ func TestTLSPolicyAndOverrides(t *testing.T) {
 		defer c.Close()
 		return c.ConnectionState().PeerCertificates[0].Subject.CommonName + " " + tls.VersionName(c.ConnectionState().Version)
 	}
-	roots := x509.NewCertPool()
-	roots.AddCert(ui.Leaf)
+	roots := ui.Pool()
 	got := []string{
 		handshake(s.HTTPSAddr(), &tls.Config{RootCAs: roots}),
 		handshake(s.HTTPSAddr(), &tls.Config{RootCAs: roots, MaxVersion: tls.VersionTLS12}),
@@ -268,14 +266,14 @@ func startError(t *testing.T, f flags) error {
 
 func TestEncryptedKeys(t *testing.T) {
 	t.Parallel()
-	own := issue(t, nil, "broker", time.Hour)
+	own := testca.New(t, "broker")
 	//lint:ignore SA1019 OpenSSL's traditional format is still in use
 	traditional := must(x509.EncryptPEMBlock(rand.Reader, "PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(own.PrivateKey)), []byte("hunter2"), x509.PEMCipherAES256))
 	modern := &pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: must(pkcs8.MarshalPrivateKey(own.PrivateKey, []byte("hunter2"), nil))}
 	for _, block := range []*pem.Block{traditional, modern} {
 		key := writeFile(t, "# key\r\n"+strings.ReplaceAll(string(pem.EncodeToMemory(block)), "\n", "\r\n  "))
 		for password, accepted := range map[string]bool{"hunter2": true, "hunter3": false, "": false} {
-			err := startError(t, flags{"tls-cert": own.file, "tls-key": key, "tls-key-password": password})
+			err := startError(t, flags{"tls-cert": own.File, "tls-key": key, "tls-key-password": password})
 			if (err == nil) != accepted || err != nil && (!strings.Contains(err.Error(), key+":2: ") || strings.Contains(err.Error(), "hunter")) {
 				t.Errorf("%s with %q: %v", block.Type, password, err)
 			}
@@ -285,13 +283,13 @@ func TestEncryptedKeys(t *testing.T) {
 
 func TestEveryPEMSettingIsStrict(t *testing.T) {
 	t.Parallel()
-	own := issue(t, nil, "broker", time.Hour)
-	text := string(must(os.ReadFile(own.file)))
+	own := testca.New(t, "broker")
+	text := string(must(os.ReadFile(own.File)))
 	lines := strings.SplitAfter(text, "\n")
 	edited := writeFile(t, strings.TrimSpace(text)+"\uFEFF"+strings.ReplaceAll(text, "\n", "\r\n"))
 	damaged := writeFile(t, text+strings.Join(slices.Delete(slices.Clone(lines), 2, 3), ""))
 	for _, flag := range []string{"tls-cert", "tls-key", "tls-client-ca", "oauth-ca", "oauth-keys"} {
-		f := flags{"tls-cert": own.file, "tls-key": own.file, "oauth-audience": "mq", "oauth-keys": own.file}
+		f := flags{"tls-cert": own.File, "tls-key": own.File, "oauth-audience": "mq", "oauth-keys": own.File}
 		f[flag] = edited
 		check(startError(t, f))
 		f[flag] = damaged
