@@ -17,7 +17,7 @@ hot='
 ./session/fmq1    .
 ./session/amqp10 .
 ./session/kafka   .
-./internal/link/... .
+./server/internal/link/... .
 ./loop            Stage
 ./bench           .
 '

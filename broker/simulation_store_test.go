@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/datadir"
+	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/vfs"
 )
 

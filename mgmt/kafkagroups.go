@@ -3,13 +3,13 @@ package mgmt
 import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
+	"github.com/firemq/firemq/session/kafka"
 )
 
 // kafkaHub returns nil if the server's broker has been replaced.
-func (s *Server) kafkaHub() *kafkagroup.Hub {
+func (s *Server) kafkaHub() *kafka.Hub {
 	if s.opt.KafkaHub == nil {
 		return nil
 	}
@@ -34,7 +34,7 @@ func (r *request) kafkaGroups() ([]api.KafkaGroup, error) {
 }
 
 // kafkaGroupsIn applies the rule of the Kafka protocol, where any permission on a name reveals it.
-func (r *request) kafkaGroupsIn(hub *kafkagroup.Hub, vhost string) []*api.KafkaGroup {
+func (r *request) kafkaGroupsIn(hub *kafka.Hub, vhost string) []*api.KafkaGroup {
 	sees := func(string) bool { return true }
 	if !r.seesAll() {
 		c, e := r.s.opt.Broker.ActFor(broker.UserOf(r.user), vhost)

@@ -26,11 +26,10 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/admission"
-	"github.com/firemq/firemq/internal/kafkagroup"
-	"github.com/firemq/firemq/internal/link"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
+	"github.com/firemq/firemq/session/kafka"
 	"github.com/firemq/firemq/session/mqtt"
 )
 
@@ -85,13 +84,13 @@ type Options struct {
 
 	SSO SSO
 
-	Shovels *link.Manager    // runs shovels and federation links; nil: none run
+	Shovels links            // runs shovels and federation links; nil: none run
 	MQTT    func() MQTTStats // may be nil
 
 	// MQTTHub returns the MQTT state of a broker, or nil if that broker has been replaced.
 	MQTTHub func(*broker.Broker) *mqtt.Hub // may be nil
 	// KafkaHub does the same for Kafka consumer groups.
-	KafkaHub func(*broker.Broker) *kafkagroup.Hub
+	KafkaHub func(*broker.Broker) *kafka.Hub
 	// EntryNode returns the cluster node that forwards the client with this local address, or "".
 	EntryNode func(local net.Addr) string // may be nil
 
@@ -182,7 +181,9 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 			l = o.WrapHTTP(l)
 		}
 	}
-	o.Shovels = cmp.Or(o.Shovels, new(link.Manager))
+	if o.Shovels == nil {
+		o.Shovels = noLinks{}
+	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}

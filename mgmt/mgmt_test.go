@@ -24,9 +24,14 @@ func start(t testing.TB) *client { return startOn(t, "") }
 // startOn starts a broker with a data directory; "": in memory.
 func startOn(t testing.TB, data string) *client {
 	t.Helper()
-	s, err := server.Start(context.Background(), server.Options{
+	return startWith(t, server.Options{
 		AMQP: "127.0.0.1:0", Fire: "127.0.0.1:0", HTTP: "127.0.0.1:0", Data: data, Ephemeral: data == "", Version: "9.9.9",
 	})
+}
+
+func startWith(t testing.TB, o server.Options) *client {
+	t.Helper()
+	s, err := server.Start(context.Background(), o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/link"
+	"github.com/firemq/firemq/internal/linkdef"
 )
 
 // setAsideTimeout is how long a request waits for a link that is in the middle of an attempt.
@@ -16,12 +16,12 @@ const setAsideTimeout = 10 * time.Second
 
 // setAside rejects the message that blocks a shovel or a federation link.
 func setAside(r *request) error {
-	refusal := r.s.opt.Shovels.Refusal(r.vars["id"])
+	link, found := r.s.opt.Shovels.BlockedBy(r.vars["id"])
 	admin := r.user.HasTag(tagAdministrator)
-	if refusal == nil || !admin && (refusal.VHost == "" || !r.s.opens(r.user, refusal.VHost)) {
-		return failed(fasthttp.StatusNotFound, "not_found", link.ErrNotRefused.Error())
+	if !found || !admin && (link.VHost == "" || !r.s.opens(r.user, link.VHost)) {
+		return failed(fasthttp.StatusNotFound, "not_found", linkdef.ErrNotRefused.Error())
 	}
-	if !admin && refusal.SourceQueue != "" && !r.mayRead(refusal.SourceVHost, refusal.SourceQueue) {
+	if !admin && link.SourceQueue != "" && !r.mayRead(link.SourceVHost, link.SourceQueue) {
 		return notAuthorised("Setting a message aside needs the read permission on the link's source queue")
 	}
 	b, err := r.body()
@@ -34,13 +34,13 @@ func setAside(r *request) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), setAsideTimeout)
 	defer cancel()
-	requeued, err := refusal.SetAside(ctx, discard)
-	_, needsConsent := errors.AsType[*link.ConsentError](err)
+	requeued, err := r.s.opt.Shovels.SetAside(ctx, r.vars["id"], discard)
+	_, needsConsent := errors.AsType[*linkdef.ConsentError](err)
 	switch {
 	case needsConsent:
 		return failed(fasthttp.StatusConflict, "conflict", "cannot set the message aside: "+err.Error()+
 			`; make the queue dead-letter to a queue with room, or confirm with "discard": true (--discard in firemq ctl)`)
-	case errors.Is(err, link.ErrBusy):
+	case errors.Is(err, linkdef.ErrBusy):
 		return r.unavailable(err.Error())
 	case err != nil:
 		return failed(fasthttp.StatusNotFound, "not_found", err.Error())

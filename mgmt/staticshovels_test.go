@@ -1,40 +1,33 @@
 package mgmt_test
 
 import (
-	"context"
-	"errors"
-	"log/slog"
-	"net"
+	"os"
+	"path/filepath"
 	"testing"
 
-	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/link"
-	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/server"
 )
 
 func TestStaticShovels(t *testing.T) {
-	c := start(t)
-	shovel, err := linkdef.ParseShovel([]byte(`{"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b", "reconnect-delay": 0}`))
+	// The shovel fails because its vhost does not exist, and does not reconnect.
+	const advanced = `[{rabbitmq_shovel, [{shovels, [{edge, [
+		{source, [{uris, ["amqp:///missing"]}, {queue, <<"a">>}]},
+		{destination, [{uris, ["amqp://"]}]},
+		{reconnect_delay, 0}]}]}]}].`
+	dir := t.TempDir()
+	err := os.WriteFile(filepath.Join(dir, "advanced.config"), []byte(advanced), 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := slog.New(slog.DiscardHandler)
-	links := new(link.Manager)
-	links.Start(&link.Host{
-		Broker: c.s.Broker(), Static: map[string]*linkdef.Shovel{"edge": shovel}, ShovelLog: log,
-		Dial: func(context.Context, *linkdef.URI, broker.Parameter) (net.Conn, error) {
-			return nil, errors.New("no route")
-		},
-	})
-	defer links.Stop()
-	s, err := mgmt.Listen("127.0.0.1:0", mgmt.Options{Broker: c.s.Broker(), Log: log, Shovels: links})
+	config, err := server.Resolve(server.Sources{RabbitMQDir: dir, Flags: map[string]string{
+		"amqp": "127.0.0.1:0", "fire": "off", "http": "127.0.0.1:0", "ephemeral": "true",
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.Close()
-	c.base = "http://" + s.Addr().String()
+	c := startWith(t, config.Options)
 
 	c.finding("shovel-failing 3", "edge")
 	all := get[[]api.Shovel](c.addUser("watcher", "monitoring"), "/shovels")
@@ -60,4 +53,23 @@ func TestStaticShovels(t *testing.T) {
 			t.Errorf("%s is %q, want %s", series, samples[series], want)
 		}
 	}
+}
+
+func TestServerWithoutLinks(t *testing.T) {
+	c := start(t)
+	s, err := mgmt.Listen("127.0.0.1:0", mgmt.Options{Broker: c.s.Broker(), Shovels: nil})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	c.base = "http://" + s.Addr().String()
+	if all := get[[]api.Shovel](c, "/shovels"); all == nil || len(all) > 0 {
+		t.Errorf("shovels: %#v, want an empty list", all)
+	}
+	if all := get[[]api.FederationLink](c, "/federation-links"); all == nil || len(all) > 0 {
+		t.Errorf("federation links: %#v, want an empty list", all)
+	}
+	c.want(404, "DELETE", "/shovels/vhost/%2F/edge/restart", nil)
+	get[api.Report](c, "/health/report")
+	scrape(t, c, "/metrics")
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/cluster"
-	"github.com/firemq/firemq/internal/datadir"
 	"github.com/firemq/firemq/journal"
 )
 

@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/cluster"
-	"github.com/firemq/firemq/internal/datadir"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt"

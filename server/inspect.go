@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/datadir"
+	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/vfs"
 )
 

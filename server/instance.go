@@ -7,9 +7,9 @@ import (
 	"sync"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/cluster"
-	"github.com/firemq/firemq/internal/datadir"
-	"github.com/firemq/firemq/internal/kafkagroup"
+	"github.com/firemq/firemq/session/kafka"
 	"github.com/firemq/firemq/session/mqtt"
 )
 
@@ -20,7 +20,7 @@ type instance struct {
 	dir      *datadir.Dir // nil if the broker is in memory
 	saver    *saver
 	mqtt     *mqtt.Hub
-	groups   *kafkagroup.Hub
+	groups   *kafka.Hub
 	recovery Recovery
 
 	backingUp sync.Mutex
@@ -61,7 +61,7 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 	if err := s.openMQTT(in); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
-	in.groups, err = kafkagroup.Open(b, s.part("kafka"), kafkagroup.InitialDelay)
+	in.groups, err = kafka.OpenHub(b, s.part("kafka"), kafka.InitialRebalanceDelay)
 	if err != nil {
 		in.mqtt.Close()
 		return nil, errors.Join(err, b.Close())

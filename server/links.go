@@ -13,9 +13,9 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/internal/forwarded"
-	"github.com/firemq/firemq/internal/link"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/loop"
+	"github.com/firemq/firemq/server/internal/link"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/amqp"
 )

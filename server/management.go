@@ -5,8 +5,8 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/adminsock"
-	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/mgmt"
+	"github.com/firemq/firemq/session/kafka"
 )
 
 // listenHTTP binds the management listener, the metrics listener and the admin socket.
@@ -80,7 +80,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 }
 
 // kafkaHubOf returns nil unless b is the current broker.
-func (s *Server) kafkaHubOf(b *broker.Broker) *kafkagroup.Hub {
+func (s *Server) kafkaHubOf(b *broker.Broker) *kafka.Hub {
 	in := s.current.Load()
 	if in.broker != b {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/datadir"
+	"github.com/firemq/firemq/broker/datadir"
 )
 
 // A change of topology waits for others before definitions.json is rewritten, which takes the longer the more there is in it: so

@@ -16,7 +16,6 @@ import (
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	mqttwire "github.com/firemq/firemq/internal/frames/mqtt"
 	streamwire "github.com/firemq/firemq/internal/frames/stream"
-	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/amqp"
 	"github.com/firemq/firemq/session/fmq1"
@@ -173,7 +172,7 @@ var protocols = map[string]protocol{
 	},
 	"Kafka": {
 		start: func(o session.Outbox, b *broker.Broker, _ *mqtt.Hub, log *slog.Logger) session.Session {
-			groups, _ := kafkagroup.Open(b, log, 0) // without records, it cannot fail
+			groups, _ := kafka.OpenHub(b, log, 0) // without records, it cannot fail
 			groups.Close()
 			return kafka.New(o, b, groups, kafka.Options{Options: session.Options{Log: log}})
 		},

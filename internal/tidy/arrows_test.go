@@ -83,23 +83,23 @@ var arrows = map[string][]string{
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
-	"session":                         {"internal/monotonic", "pool", "internal/forwarded"},
-	"session/internal/sessiontest":    {"pool"},
-	"session/internal/driver":         {"internal/admission", "internal/flow", "broker", "broker/auth", "frames/table", "session"},
-	"session/amqp":                    {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
-	"session/amqp10":                  {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},
-	"session/fmq1":                    {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
-	"session/internal/endpoint":       {"internal/forwarded", "broker", "broker/message", "frames/table", "session/internal/driver", "internal/flow", "internal/websocket", "session"},
-	"session/mqtt":                    {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/policy", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/mqtt", "session"},
-	"internal/frames/mqtt":            {},
-	"session/stomp":                   {"broker", "broker/message", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/stomp", "session"},
-	"internal/frames/stomp":           {},
-	"internal/frames/kafka/kafkatest": {},
-	"internal/kafkagroup":             {"broker", "internal/frames/kafka"},
-	"session/kafka":                   {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/flow", "internal/frames/kafka", "internal/kafkagroup", "pool", "session", "session/internal/driver"},
-	"internal/frames/stream":          {"internal/frames/chunk"},
-	"session/stream":                  {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
-	"loop":                            {"internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs"},
+	"session":                           {"internal/monotonic", "pool", "internal/forwarded"},
+	"session/internal/sessiontest":      {"pool"},
+	"session/internal/driver":           {"internal/admission", "internal/flow", "broker", "broker/auth", "frames/table", "session"},
+	"session/amqp":                      {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
+	"session/amqp10":                    {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},
+	"session/fmq1":                      {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
+	"session/internal/endpoint":         {"internal/forwarded", "broker", "broker/message", "frames/table", "session/internal/driver", "internal/flow", "internal/websocket", "session"},
+	"session/mqtt":                      {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/policy", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/mqtt", "session"},
+	"internal/frames/mqtt":              {},
+	"session/stomp":                     {"broker", "broker/message", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/stomp", "session"},
+	"internal/frames/stomp":             {},
+	"internal/frames/kafka/kafkatest":   {},
+	"session/kafka/internal/kafkagroup": {"broker", "internal/frames/kafka"},
+	"session/kafka":                     {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/flow", "internal/frames/kafka", "session/kafka/internal/kafkagroup", "pool", "session", "session/internal/driver"},
+	"internal/frames/stream":            {"internal/frames/chunk"},
+	"session/stream":                    {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
+	"loop":                              {"internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs"},
 
 	// Replication, below the journal.
 	"internal/cluster/status":  {"internal/admission"},
@@ -108,11 +108,11 @@ var arrows = map[string][]string{
 	"internal/cluster":         {"internal/admission", "internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},
 
 	// Shovels and federation. Their definitions are validated without a client.
-	"internal/linkdef":     {"frames/amqp", "frames/table", "internal/misspelt", "internal/pemfile", "internal/jsonobject"},
-	"internal/link/client": {"frames/amqp", "frames/table", "internal/frames/amqp10", "internal/linkdef"},
-	"internal/link": {
+	"internal/linkdef":            {"frames/amqp", "frames/table", "internal/misspelt", "internal/pemfile", "internal/jsonobject"},
+	"server/internal/link/client": {"frames/amqp", "frames/table", "internal/frames/amqp10", "internal/linkdef"},
+	"server/internal/link": {
 		"broker", "broker/pattern", "broker/policy", "frames/amqp", "frames/table", "internal/frames/amqp10",
-		"internal/link/client", "internal/linkdef", "mgmt/api", "route",
+		"server/internal/link/client", "internal/linkdef", "mgmt/api", "route",
 	},
 
 	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
@@ -120,25 +120,25 @@ var arrows = map[string][]string{
 	// What joins and shows them.
 	"mgmt/internal/httpd":    {"internal/admission", "internal/forwarded"},
 	"mgmt/internal/jsonview": {"mgmt/api"},
-	"mgmt/internal/stats":    {"internal/monotonic", "broker", "internal/kafkagroup", "mgmt/api"},
-	"mgmt/internal/metrics":  {"internal/admission", "mgmt/api", "broker", "broker/queue", "internal/cluster/status", "internal/kafkagroup", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
+	"mgmt/internal/stats":    {"internal/monotonic", "broker", "session/kafka", "mgmt/api"},
+	"mgmt/internal/metrics":  {"internal/admission", "mgmt/api", "broker", "broker/queue", "internal/cluster/status", "session/kafka", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
 		"internal/admission", "internal/listeners", "internal/monotonic",
-		"session/mqtt", "internal/kafkagroup",
-		"internal/link", "internal/linkdef", "broker/definitions", "broker/pattern", "internal/jsonobject",
+		"session/mqtt", "session/kafka",
+		"internal/linkdef", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/cluster/status", "internal/forwarded", "route", "internal/tlsnames",
 	},
-	"internal/datadir": {"internal/backup", "internal/cluster/replica", "broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
-	"mgmt/api":         {"internal/jsonobject"},
-	"tracing":          {"broker"},
+	"broker/datadir": {"internal/backup", "internal/cluster/replica", "broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
+	"mgmt/api":       {"internal/jsonobject"},
+	"tracing":        {"broker"},
 	"server": {
-		"internal/admission", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka", "internal/kafkagroup",
-		"internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
+		"internal/admission", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka",
+		"server/internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",
-		"broker", "broker/message", "frames/amqp", "frames/fmq1", "internal/datadir", "internal/misspelt", "internal/vfs",
+		"broker", "broker/message", "frames/amqp", "frames/fmq1", "broker/datadir", "internal/misspelt", "internal/vfs",
 		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing", "broker/pattern", "internal/pemfile", "internal/procs", "internal/secretfile", "internal/tlsnames", "server/internal/authbackend", "server/internal/httpauth", "server/internal/ldapauth",
 	},
 	"": {"server"}, // package firemq
@@ -181,8 +181,8 @@ var arrows = map[string][]string{
 // testArrows says what the tests of a package may import beside its arrows, itself, internal/leak
 // and internal/testca.
 var testArrows = map[string][]string{
-	"":                                {"pool", "sdk/go"},                                      // its leak check, and the other end of its benchmark
-	"broker":                          {"internal/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory
+	"":                                {"pool", "sdk/go"},                                    // its leak check, and the other end of its benchmark
+	"broker":                          {"broker/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory
 	"broker/definitions":              {"broker/message", "journal"},
 	"frames/amqp":                     {"frames/amqp/text"},
 	"cmd/firemq/internal/rabbitmqctl": {"server"},  // a whole broker
@@ -192,7 +192,7 @@ var testArrows = map[string][]string{
 	"sdk/go":                          {""}, // a whole broker
 	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"internal/cluster/replica":        {"journal"},
-	"internal/cluster":                {"broker", "broker/message", "frames/amqp", "frames/table", "internal/datadir", "journal"}, // the simulation runs brokers
+	"internal/cluster":                {"broker", "broker/message", "frames/amqp", "frames/table", "broker/datadir", "journal"}, // the simulation runs brokers
 	"test/cluster":                    {"mgmt/api", "internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status", "internal/ports", "test/internal/brokertest"},
 	"internal/frames/amqp10":          {"frames/amqp", "frames/fmq1"},
 	"session/amqp10":                  {"session/internal/sessiontest", "internal/vfs"},
@@ -200,7 +200,7 @@ var testArrows = map[string][]string{
 		"broker", "broker/auth", "broker/message", "frames/amqp", "frames/fmq1", "frames/table", "internal/frames/amqp10",
 		"internal/frames/mqtt", "internal/frames/stream", "internal/vfs", "session/amqp", "session/fmq1",
 		"session/internal/sessiontest", "session/mqtt", "session/stomp", "session/stream",
-		"session/kafka", "internal/kafkagroup", "internal/frames/kafka/kafkatest",
+		"session/kafka", "internal/frames/kafka/kafkatest",
 	},
 	"test/amqp10":       {"internal/ports", "sdk/go", "test/internal/brokertest"},
 	"test/compat":       {"test/internal/brokertest"},
@@ -228,12 +228,12 @@ var testArrows = map[string][]string{
 	"test/backends":             {"internal/frames/stream", "internal/ports", "sdk/go", "server", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/rabbitconf":           {"internal/ports", "server", "test/internal/brokertest"},
 
-	"broker/internal/stream": {"internal/frames/kafka/kafkatest"},
-	"internal/frames/kafka":  {"internal/frames/kafka/kafkatest"},
-	"internal/kafkagroup":    {"internal/vfs"},
-	"session/kafka":          {"internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
-	"test/kafka":             {"internal/cluster/status", "internal/ports", "test/internal/brokertest"},
-	"test/kafkabench":        {"internal/ports", "test/internal/brokertest"},
+	"broker/internal/stream":            {"internal/frames/kafka/kafkatest"},
+	"internal/frames/kafka":             {"internal/frames/kafka/kafkatest"},
+	"session/kafka/internal/kafkagroup": {"internal/vfs"},
+	"session/kafka":                     {"internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
+	"test/kafka":                        {"internal/cluster/status", "internal/ports", "test/internal/brokertest"},
+	"test/kafkabench":                   {"internal/ports", "test/internal/brokertest"},
 
 	"test/federationbench": {"frames/amqp", "internal/ports", "internal/rawamqp", "test/internal/brokertest"},
 }
@@ -266,7 +266,7 @@ var homes = map[string][]string{
 	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
 	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk", "internal/frames/kafka/kafkatest"},
 	"github.com/golang/snappy":                {"internal/frames/kafka", "internal/frames/kafka/kafkatest"},
-	"github.com/twmb/franz-go/pkg/kmsg":       {"internal/kafkagroup", "session/kafka", "internal/frames/kafka/kafkatest"},
+	"github.com/twmb/franz-go/pkg/kmsg":       {"session/kafka/internal/kafkagroup", "session/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security", "test/kafka"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},

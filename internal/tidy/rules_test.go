@@ -55,6 +55,7 @@ func onGo(check func(s *source, found report)) func([]*source, report) {
 
 var rules = []rule{
 	{"imports go down", onGo(importsGoDown)},
+	{"internal is below the broker", onGo(internalIsBelowBroker)},
 	{"modules have homes", onGo(modulesHaveHomes)},
 	{"banned imports", onGo(bannedImports)},
 	{"only the store uses the journal", onGo(onlyStoreUsesJournal)},
@@ -100,6 +101,33 @@ func importsGoDown(s *source, found report) {
 			found(s, node, "package %q may not import %q", dir, to)
 		}
 	})
+}
+
+// internalIsBelowBroker keeps the root internal directory importable by every package. It may use
+// the broker's own dependencies, such as broker/message.
+func internalIsBelowBroker(s *source, found report) {
+	if !strings.HasPrefix(s.path, "internal/") || s.isTest() {
+		return
+	}
+	imported(s, func(p string, node ast.Node) {
+		to, ours := strings.CutPrefix(p+"/", module+"/")
+		if ours && (strings.HasPrefix(to, "mgmt/") || needsBroker(strings.TrimSuffix(to, "/"))) {
+			found(s, node, "%s is not below the broker; move this package next to its users", p)
+		}
+	})
+}
+
+// needsBroker reports whether dir is the broker or may import it, directly or indirectly.
+func needsBroker(dir string) bool {
+	reached := []string{dir}
+	for i := 0; i < len(reached); i++ {
+		for _, to := range arrows[reached[i]] {
+			if !slices.Contains(reached, to) {
+				reached = append(reached, to)
+			}
+		}
+	}
+	return slices.Contains(reached, "broker")
 }
 
 func modulesHaveHomes(s *source, found report) {

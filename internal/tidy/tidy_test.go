@@ -152,6 +152,12 @@ func TestRulesCanFail(t *testing.T) {
 		{"imports go down", "frames/amqp/a.go", `package amqp; import "github.com/firemq/firemq/frames/amqp/text"`, "may not import"},
 		{"imports go down", "pool/a_test.go", `package pool; import "github.com/firemq/firemq/broker"`, "may not import"},
 
+		{"internal is below the broker", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/broker"`, "not below"},
+		{"internal is below the broker", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/broker/definitions"`, "not below"},
+		{"internal is below the broker", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/mgmt/api"`, "not below"},
+		{"internal is below the broker", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/broker/message"`, ""},
+		{"internal is below the broker", "internal/flow/a_test.go", `package flow; import "github.com/firemq/firemq/broker"`, ""},
+
 		{"modules have homes", "broker/a.go", `package broker; import "github.com/panjf2000/gnet/v2"`, "has its home in [loop]"},
 		{"modules have homes", "loop/a.go", `package loop; import "github.com/panjf2000/gnet/v2/pkg/netpoll"`, ""},
 		{"modules have homes", "loop/a.go", `package loop; import "example.org/new"`, "not in the table of modules"},

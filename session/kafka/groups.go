@@ -10,7 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
-	"github.com/firemq/firemq/internal/kafkagroup"
+	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
 const classicGroup = "classic"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/internal/kafkagroup"
+	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
 // readable returns a partition's stream, unless the request has been refused already.

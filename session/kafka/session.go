@@ -16,9 +16,9 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/flow"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
-	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
+	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
 // Options configure a Session. Zero values select the defaults.
@@ -87,7 +87,7 @@ type Session struct {
 }
 
 // New returns the session of a connection. It implements loop.Session.
-func New(o session.Outbox, b *broker.Broker, hub *kafkagroup.Hub, opt Options) *Session {
+func New(o session.Outbox, b *broker.Broker, hub *Hub, opt Options) *Session {
 	opt.MaxMessageSize = min(cmp.Or(opt.MaxMessageSize, maxProduce), maxProduce)
 	opt.Partitions = cmp.Or(opt.Partitions, 1)
 	s := &Session{b: b, hub: hub, opt: opt, quit: make(chan struct{})}

@@ -19,11 +19,11 @@ import (
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
-	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/sessiontest"
+	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }

@@ -16,9 +16,9 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
+	"github.com/firemq/firemq/session/kafka"
 )
 
 // Registry is one of the endpoints.
@@ -43,7 +43,7 @@ type Source struct {
 	Shovels                      []api.Shovel
 	FederationLinks              []api.FederationLink
 	MQTT                         func() MQTTStats // may be nil
-	KafkaHub                     *kafkagroup.Hub  // may be nil
+	KafkaHub                     *kafka.Hub       // may be nil
 	Started                      time.Time
 	Machine                      stats.Machine
 	Spans                        func() SpanStats // may be nil, like Network

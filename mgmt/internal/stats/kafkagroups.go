@@ -5,12 +5,12 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/kafkagroup"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/session/kafka"
 )
 
 // KafkaGroups reads the groups of a vhost. It omits the groups and streams that are not wanted.
-func KafkaGroups(b *broker.Broker, hub *kafkagroup.Hub, vhost string, wantGroup, wantStream func(string) bool) (list []*api.KafkaGroup) {
+func KafkaGroups(b *broker.Broker, hub *kafka.Hub, vhost string, wantGroup, wantStream func(string) bool) (list []*api.KafkaGroup) {
 	state, exists := b.State(vhost)
 	if !exists {
 		return nil
@@ -37,11 +37,11 @@ func KafkaGroups(b *broker.Broker, hub *kafkagroup.Hub, vhost string, wantGroup,
 	return list
 }
 
-func kafkaMember(m *kafkagroup.Member) *api.KafkaMember {
+func kafkaMember(m *kafka.GroupMember) *api.KafkaMember {
 	return &api.KafkaMember{ID: m.ID, ClientID: m.ClientID, Host: m.Host}
 }
 
-func addPartition(g *api.KafkaGroup, o *kafkagroup.Offset, owner *kafkagroup.Member) {
+func addPartition(g *api.KafkaGroup, o *kafka.GroupOffset, owner *kafka.GroupMember) {
 	p := api.KafkaPartition{Topic: o.Topic, Partition: o.Index, Stream: o.Stream.Name()}
 	p.End, p.Lag = o.Lag()
 	if o.Next >= 0 {
@@ -56,8 +56,8 @@ func addPartition(g *api.KafkaGroup, o *kafkagroup.Offset, owner *kafkagroup.Mem
 
 // withUncommitted adds the offset -1 for each partition without a commit, in every topic that the
 // group has committed or is assigned. Clients write the assignments, so a topic may not exist.
-func withUncommitted(b *broker.Broker, vhost string, offsets []kafkagroup.Offset, owners map[kafkagroup.Partition]*kafkagroup.Member) []kafkagroup.Offset {
-	committed := map[kafkagroup.Partition]bool{}
+func withUncommitted(b *broker.Broker, vhost string, offsets []kafka.GroupOffset, owners map[kafka.GroupPartition]*kafka.GroupMember) []kafka.GroupOffset {
+	committed := map[kafka.GroupPartition]bool{}
 	topics := map[string]bool{}
 	for _, o := range offsets {
 		committed[o.Partition] = true
@@ -72,12 +72,12 @@ func withUncommitted(b *broker.Broker, vhost string, offsets []kafkagroup.Offset
 			continue
 		}
 		for i, stream := range t.Partitions {
-			if p := (kafkagroup.Partition{Topic: name, Index: int32(i)}); stream != nil && !committed[p] {
-				offsets = append(offsets, kafkagroup.Offset{Partition: p, Stream: stream, Next: -1})
+			if p := (kafka.GroupPartition{Topic: name, Index: int32(i)}); stream != nil && !committed[p] {
+				offsets = append(offsets, kafka.GroupOffset{Partition: p, Stream: stream, Next: -1})
 			}
 		}
 	}
-	slices.SortFunc(offsets, func(a, b kafkagroup.Offset) int {
+	slices.SortFunc(offsets, func(a, b kafka.GroupOffset) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
 	})
 	return offsets

@@ -6,8 +6,8 @@ import (
 
 	"github.com/firemq/firemq/frames/table"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
-	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 const shovelledCC = "x-shovelled-cc"

@@ -5,8 +5,8 @@ import (
 	"net"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 // FrameRoom is how far the frames of a LocalConn must be allowed to exceed the negotiated size. It

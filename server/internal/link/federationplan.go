@@ -41,21 +41,14 @@ func (d federationDefinition) key() linkKey {
 	return linkKey{objectKey{d.object.VHost, d.object.Name, cmp.Or(remote, d.object.Name), d.object.IsQueue()}, d.upstream.Name}
 }
 
-// MissingUpstream is a policy that federates something from an upstream that is not defined.
-type MissingUpstream struct {
-	VHost, Policy string
-	Key, Value    string // the policy's federation key
-	Upstream      string // the missing member of an upstream set; "": Value selects nothing
-}
-
 // MissingUpstreams lists the policies that have fewer links than they ask for.
-func (m *Manager) MissingUpstreams() []MissingUpstream { return m.current().missing }
+func (m *Manager) MissingUpstreams() []linkdef.MissingUpstream { return m.current().missing }
 
 // federationPlan is the links that the policies and parameters ask for.
 type federationPlan struct {
 	links    []federationDefinition
 	byObject map[objectKey][]federationDefinition
-	missing  []MissingUpstream
+	missing  []linkdef.MissingUpstream
 }
 
 // selection is an upstream with the options that a policy gives it.
@@ -89,7 +82,7 @@ func planFederation(h *Host, parameters []broker.Parameter) (plan federationPlan
 			}
 		}
 	}
-	slices.SortStableFunc(plan.missing, func(a, b MissingUpstream) int {
+	slices.SortStableFunc(plan.missing, func(a, b linkdef.MissingUpstream) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Upstream, b.Upstream))
 	})
 	if len(plan.links) > 0 {
@@ -125,7 +118,7 @@ func (p *federationPlan) selectUpstreams(object broker.Federated, parameters []b
 			members = append(members, linkdef.Member{Upstream: name})
 		}
 	}
-	missing := MissingUpstream{VHost: object.VHost, Policy: object.Policy, Key: object.Key, Value: object.Value}
+	missing := linkdef.MissingUpstream{VHost: object.VHost, Policy: object.Policy, Key: object.Key, Value: object.Value}
 	if len(members) == 0 {
 		p.missing = append(p.missing, missing)
 	}

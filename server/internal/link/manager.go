@@ -51,7 +51,7 @@ type Manager struct {
 // managerState is immutable.
 type managerState struct {
 	workers map[definition]*worker
-	missing []MissingUpstream
+	missing []linkdef.MissingUpstream
 }
 
 // Start runs the links of host, until Stop.
@@ -160,18 +160,14 @@ func (m *Manager) reconcile(restart definition) {
 	m.state.Store(next)
 }
 
-// CertificateFile is a client certificate that a link reads each time it connects.
-type CertificateFile struct {
-	Component, VHost, Name string // of the shovel or upstream
-	File                   string
-}
-
 // CertificateFiles lists the client certificates of all links, each once.
-func (m *Manager) CertificateFiles() (files []CertificateFile) {
-	seen := map[CertificateFile]bool{}
+func (m *Manager) CertificateFiles() (files []linkdef.CertificateFile) {
+	seen := map[linkdef.CertificateFile]bool{}
 	for _, w := range m.current().workers {
 		for _, u := range w.uris {
-			f := CertificateFile{w.parameter.Component, w.parameter.VHost, w.parameter.Name, u.CertFile()}
+			f := linkdef.CertificateFile{
+				Component: w.parameter.Component, VHost: w.parameter.VHost, Name: w.parameter.Name, File: u.CertFile(),
+			}
 			if f.File != "" && !seen[f] {
 				seen[f] = true
 				files = append(files, f)

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 // federation is what the roles of a federated exchange and a federated queue share.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/link/client"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 // editor changes the AMQP 0-9-1 properties of one message at a time, without allocating.

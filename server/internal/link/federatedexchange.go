@@ -11,9 +11,9 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/route"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 // topologyCheck is how often a link checks its exchanges and repeats its bindings on the upstream.

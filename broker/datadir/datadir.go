@@ -1,6 +1,9 @@
 // Package datadir keeps the files of a data directory consistent with each other. It decides which
 // definitions a broker starts with, saves them, records losses, and repairs a directory that a
 // broker refuses. spec/storage.md describes the rules.
+//
+// Programs use it through package server. It is not internal to server, because the simulations of
+// broker and internal/cluster run on it.
 package datadir
 
 import (

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/firemq/firemq/internal/link/client"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 const unlimited = -1

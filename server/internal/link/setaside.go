@@ -3,24 +3,13 @@ package link
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/link/client"
+	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
-
-// The reasons why SetAside has not changed anything.
-var (
-	ErrNotRefused = errors.New("no link is blocked by a message with this ID; check the ID in the link's status")
-	ErrBusy       = errors.New("the link is waiting for a response from one of its endpoints; try again")
-)
-
-// ConsentError reports that setting a message aside would or could discard it.
-type ConsentError struct{ reason string }
-
-func (e *ConsentError) Error() string { return e.reason }
 
 // Refusal is the message that blocks a link, because the destination has refused it repeatedly.
 type Refusal struct {
@@ -68,7 +57,7 @@ func (t *transfer) setAsideRequests() <-chan setAsideRequest {
 
 func (t *transfer) setAside(request setAsideRequest) setAsideReply {
 	if t.refused.Load() != request.refusal {
-		return setAsideReply{err: ErrNotRefused}
+		return setAsideReply{err: linkdef.ErrNotRefused}
 	}
 	m := t.failed()
 	requeued := !t.consumes()
@@ -108,8 +97,8 @@ func (r *Refusal) discardWarning() string {
 	return fmt.Sprintf("the source may discard the message, because its dead-letter exchange '%s' routes it to no queue with room", exchange)
 }
 
-// Refusal finds a message by the ID in its link's status. It returns nil if no link is blocked by it.
-func (m *Manager) Refusal(id string) *Refusal {
+// findRefusal returns nil if no link is blocked by a message with this ID.
+func (m *Manager) findRefusal(id string) *Refusal {
 	for _, w := range m.current().workers {
 		r := w.refused.Load()
 		if r != nil && r.id == id {
@@ -119,15 +108,28 @@ func (m *Manager) Refusal(id string) *Refusal {
 	return nil
 }
 
+// BlockedBy finds a link by the ID of the refused message in its status.
+func (m *Manager) BlockedBy(id string) (link linkdef.BlockedLink, found bool) {
+	r := m.findRefusal(id)
+	if r == nil {
+		return link, false
+	}
+	return linkdef.BlockedLink{VHost: r.VHost, SourceVHost: r.SourceVHost, SourceQueue: r.SourceQueue}, true
+}
+
 // SetAside rejects the message at the source, so that the link continues. Unless the source is known
 // to dead-letter it, discard must be true.
 //
 // requeued reports that the source had already taken the message back. The link has then dropped only
 // its own copy, and the message will block it again under a new ID.
-func (r *Refusal) SetAside(ctx context.Context, discard bool) (requeued bool, err error) {
+func (m *Manager) SetAside(ctx context.Context, id string, discard bool) (requeued bool, err error) {
+	r := m.findRefusal(id)
+	if r == nil {
+		return false, linkdef.ErrNotRefused
+	}
 	warning := r.discardWarning()
 	if warning != "" && !discard {
-		return false, &ConsentError{warning}
+		return false, &linkdef.ConsentError{Reason: warning}
 	}
 	request := setAsideRequest{r, make(chan setAsideReply, 1)}
 	select {
@@ -138,7 +140,7 @@ func (r *Refusal) SetAside(ctx context.Context, discard bool) (requeued bool, er
 	case <-ctx.Done():
 	}
 	if r.w.refused.Load() == r {
-		return false, ErrBusy
+		return false, linkdef.ErrBusy
 	}
-	return false, ErrNotRefused
+	return false, linkdef.ErrNotRefused
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 // shovelDefinition is a stored or a static shovel.

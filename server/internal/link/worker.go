@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 // States, as RabbitMQ names them.

@@ -11,9 +11,9 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
 	"github.com/firemq/firemq/internal/leak"
-	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/route"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/frames/amqp"
-	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 // retirementTimeout is how long a retirement tries to reach its upstream.

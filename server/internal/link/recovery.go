@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/firemq/firemq/internal/link/client"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/link/client"
 	"github.com/firemq/firemq/route"
+	"github.com/firemq/firemq/server/internal/link/client"
 )
 
 const visitCount = "visit-count"

@@ -1,0 +1,29 @@
+package kafka
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
+)
+
+// The management API reads consumer groups through these types.
+type (
+	// Hub holds the consumer groups of one broker. All its sessions share it.
+	Hub = kafkagroup.Hub
+	// GroupMember is a snapshot of a member of a group.
+	GroupMember = kafkagroup.Member
+	// GroupOffset is the offset that a group has committed for a partition.
+	GroupOffset = kafkagroup.Offset
+	// GroupPartition identifies a partition of a topic.
+	GroupPartition = kafkagroup.Partition
+)
+
+// InitialRebalanceDelay is how long a new group usually waits for further members.
+const InitialRebalanceDelay = kafkagroup.InitialDelay
+
+// OpenHub restores the consumer groups of b. A new group waits initialDelay for further members.
+func OpenHub(b *broker.Broker, log *slog.Logger, initialDelay time.Duration) (*Hub, error) {
+	return kafkagroup.Open(b, log, initialDelay)
+}
