@@ -55,6 +55,7 @@ func TestKillDelayed(t *testing.T) {
 			t.Fatalf("confirm: %v, %v", ok, err)
 		}
 	}
+	// The delay is the subject: it decides which messages are due at the kill.
 	<-time.After(time.Duration(rng.Int64N(int64(longest))))
 	b.Kill()
 

@@ -75,19 +75,6 @@ func startFlood(t *testing.T, url, queue string) *flood {
 	return f
 }
 
-// halted waits until nothing was confirmed for a second.
-func (f *flood) halted(t *testing.T) uint64 {
-	t.Helper()
-	last, since := uint64(0), time.Now()
-	brokertest.Eventually(t, time.Minute, "publishing to halt", func() bool {
-		if n := f.confirmed.Load(); n != last {
-			last, since = n, time.Now()
-		}
-		return time.Since(since) > time.Second
-	})
-	return last
-}
-
 // checkFlood takes all messages: those that were confirmed, each once, in order.
 func checkFlood(t *testing.T, url, queue string, confirmed uint64) {
 	t.Helper()
@@ -135,9 +122,12 @@ func TestOutOfFiles(t *testing.T) {
 	f := startFlood(t, b.AMQPURL, "q")
 	brokertest.Eventually(t, time.Minute, "a first confirm", func() bool { return f.confirmed.Load() > 0 })
 	was := limitFiles(t, b.Pid(), 0)
-	brokertest.Eventually(t, time.Minute, "it says that there are no files", func() bool { return strings.Contains(b.Output(), "too many open files") })
-	n := f.halted(t)
-	t.Logf("halted after %d messages", n)
+	brokertest.Eventually(t, time.Minute, "the journal blocks publishers for lack of files", func() bool {
+		log := b.Output()
+		return lastOf(log, diskLow[0], diskLow[1]) && strings.Contains(log, "too many open files")
+	})
+	n := f.confirmed.Load()
+	t.Logf("blocked after %d messages", n)
 	limitFiles(t, b.Pid(), was)
 	brokertest.Eventually(t, time.Minute, "publishing to go on", func() bool { return f.confirmed.Load() > n+1000 })
 	close(f.stop)

@@ -17,7 +17,7 @@ import (
 // soak makes full disks go on for longer: make soak.
 var soak = flag.Duration("soak", 0, "how long TestFullDisk, and TestFullDiskInAnAlarm, fill disks again and again; 0: once")
 
-// TestFullDisk publishes onto a small disk until nothing is confirmed any more, then consumes: that makes
+// TestFullDisk publishes onto a small disk until the broker blocks it, then consumes: that makes
 // room, publishing goes on without a restart, and every message arrives once, in order.
 func TestFullDisk(t *testing.T) {
 	t.Run("192 MiB", func(t *testing.T) { fullDisk(t, "192m", 1000) })
@@ -110,6 +110,16 @@ func fullDisk(t *testing.T, size string, least uint64, flags ...string) {
 	conn, ch := confirming(t, b, "full")
 	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, 4096))
 
+	var blocked atomic.Bool
+	notifications := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
+	go func() {
+		for n := range notifications {
+			blocked.Store(n.Active)
+		}
+	}()
+	// The journal stops publishers without connection.blocked, and only logs it.
+	full := func() bool { return blocked.Load() || lastOf(b.Output(), diskLow[0], diskLow[1]) }
+
 	var sent, confirmed, goal atomic.Uint64
 	window := make(chan struct{}, 100)
 	go func() {
@@ -144,7 +154,10 @@ func fullDisk(t *testing.T, size string, least uint64, flags ...string) {
 	for round := 0; round == 0 || time.Since(begin) < *soak; round++ {
 		goal.Store(1 << 60)
 		go publish()
-		last := full(t, &confirmed, next-1+least)
+		brokertest.Eventually(t, time.Minute, "the full disk blocks the publisher", func() bool {
+			return confirmed.Load() >= next-1+least && full()
+		})
+		last := confirmed.Load()
 		var fs syscall.Statfs_t
 		if err := syscall.Statfs(dir, &fs); err != nil {
 			t.Fatal(err)
@@ -183,19 +196,6 @@ func fullDisk(t *testing.T, size string, least uint64, flags ...string) {
 	}
 	conn.Close()
 	consumer.Close()
-}
-
-// full waits until n are confirmed at least, and nothing was for two seconds.
-func full(t *testing.T, confirmed *atomic.Uint64, n uint64) uint64 {
-	t.Helper()
-	last, since := uint64(0), time.Now()
-	brokertest.Eventually(t, time.Minute, "the disk to be full", func() bool {
-		if c := confirmed.Load(); c != last {
-			last, since = c, time.Now()
-		}
-		return last >= n && time.Since(since) > 2*time.Second
-	})
-	return last
 }
 
 // confirming declares a durable queue over a connection of its own, whose publishes are confirmed.

@@ -136,6 +136,7 @@ func TestKill(t *testing.T) {
 				t.Fatalf("no confirm in a minute\n%s", b.Output())
 			}
 		}
+		// The delay is the subject: it picks the moment of the kill.
 		<-time.After(time.Duration(rng.IntN(400_000)) * time.Microsecond)
 		b.Kill()
 		wg.Wait()

@@ -215,18 +215,6 @@ func (s *sole) spills(t *testing.T, n int64) {
 	})
 }
 
-// rests waits until nothing is confirmed for two seconds.
-func (s *sole) rests(t *testing.T) {
-	t.Helper()
-	last, since := uint64(0), time.Now()
-	brokertest.Eventually(t, time.Minute, "publishes to wait", func() bool {
-		if n := s.done.Load(); n != last {
-			last, since = n, time.Now()
-		}
-		return time.Since(since) > 2*time.Second
-	})
-}
-
 // ended waits for the client's end, with its connection.
 func (s *sole) ended(t *testing.T) {
 	t.Helper()
@@ -257,6 +245,7 @@ func TestKillInAnAlarm(t *testing.T) {
 		s := fillMemory(t, b, rng, sent, confirmed, settled)
 		close(s.gate)
 		s.spills(t, 8<<20+rng.Int64N(32<<20))
+		// The delay is the subject: it picks the moment of the kill.
 		<-time.After(time.Duration(rng.IntN(200_000)) * time.Microsecond)
 		stop := rng.IntN(4) == 0
 		if stop {
@@ -429,7 +418,6 @@ func fullDiskInAnAlarm(t *testing.T, limit string, kill bool) {
 	s.spills(t, 8<<20+rng.Int64N(16<<20))
 	fill(t, dir+"/fill")
 	brokertest.Eventually(t, time.Minute, says[0], func() bool { return lastOf(b.Output(), says[0], says[1]) })
-	s.rests(t)
 	if !s.holds() || s.conn.IsClosed() {
 		t.Errorf("the memory alarm holds: %v; the connection is closed: %v\n%s", s.holds(), s.conn.IsClosed(), b.Output())
 	}
@@ -438,7 +426,7 @@ func fullDiskInAnAlarm(t *testing.T, limit string, kill bool) {
 		if !is.Active || is.Reason != "low on memory" {
 			t.Errorf("blocked: %+v", is)
 		}
-	default:
+	case <-time.After(time.Minute):
 		t.Error("it was not told of the alarm")
 	}
 	before := s.done.Load()

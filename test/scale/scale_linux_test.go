@@ -102,6 +102,7 @@ func (r *bench) step(name string, f func()) time.Duration {
 	began := time.Now()
 	f()
 	took := time.Since(began)
+	// Time is the subject: the probe also measures stalls from background work that f started.
 	<-time.After(after)
 	r.ReportMetric(float64(took.Microseconds())/1000, name+"-ms")
 	r.ReportMetric(float64(r.reset().Microseconds())/1000, name+"-stall-ms")

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -38,13 +37,12 @@ func TestFullDiskAsRoot(t *testing.T) {
 	}
 	fill("old", 100)
 	go fill("new", 100)
-	count, since := 0, time.Now()
 	brokertest.Eventually(t, patience, "the publisher is blocked", func() bool {
-		if len(confirms) > count {
-			count, since = len(confirms), time.Now()
-		}
-		return count < 200 && time.Since(since) > 3*time.Second && strings.Contains(g.fire.Output(), "no space left")
+		return strings.Contains(g.fire.Output(), "no space left for a publish; its connection is blocked")
 	})
+	if len(confirms) == cap(confirms) {
+		t.Fatal("all messages were confirmed, although they do not fit on the disk")
+	}
 	admin.Call(request(wire.Delete).Text("old"), wire.OK)
 	for range 200 {
 		check(t, next(t, confirms))
