@@ -1,7 +1,6 @@
 package oracle
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -10,16 +9,6 @@ import (
 
 // minCases guards against cases that get lost, in a file that isn't read any more for example.
 const minCases = 250
-
-// A case in which something expires within a second is valid only if both brokers get the CPU in time.
-// It is played again after a difference. A difference in behaviour occurs every time.
-const clockRetries = 2
-
-var shortLifetime = regexp.MustCompile(`(expiration="|(ttl|expires)=[A-Za-z])[1-9]\d{0,2}\b`)
-
-func (s *script) racesClock() bool {
-	return s.restarts() == "" && slices.ContainsFunc(s.steps, func(st step) bool { return shortLifetime.MatchString(st.src) })
-}
 
 // TestCases plays every written case and compares the brokers' answers with each other, and where
 // they differ with testdata/differences.txt.
@@ -55,8 +44,13 @@ func TestCases(t *testing.T) {
 		if err == nil && d != nil && wait != grace && !slices.Equal(d.diff, r.diff()) && !*rewriteFlag {
 			r, err = run(sc, b.rabbit, fire, vhost(worker), vhost(worker), grace) // the short while was too short
 		}
-		for i := 0; i < clockRetries && sc.racesClock() && d == nil && (err != nil || !r.same()); i++ {
-			t.Logf("playing the case again, because a pause of the machine may have outlasted its lifetimes")
+		for repeat := 1; repeat <= maxRepeats && d == nil && r != nil && (err != nil || !r.same()); repeat++ {
+			overrun := sc.overrun(r.took)
+			if overrun == "" {
+				break
+			}
+			t.Logf("repeat %d of %d: %s; error: %v; difference:\n%s",
+				repeat, maxRepeats, overrun, err, strings.Join(r.diff(), "\n"))
 			r, err = run(sc, b.rabbit, fire, vhost(worker), vhost(worker), grace)
 		}
 		if err != nil {

@@ -21,6 +21,9 @@ const (
 // result is what became of a script: the steps and, behind each, what came from the two brokers.
 type result struct {
 	rabbit, fire []string
+
+	// took has the duration of each step, up to the first step after which the brokers differ.
+	took []time.Duration
 }
 
 func (r *result) same() bool { return slices.Equal(r.rabbit, r.fire) }
@@ -55,7 +58,15 @@ func run(sc *script, rabbit, fire side, rabbitVHost, fireVHost string, grace tim
 		if s.op == "restart" {
 			sc.awaitRestart(s.arg)
 		}
-		if err = each(func(p *player) error { return p.play(s) }); err != nil {
+		began := time.Now()
+		measure := func() {
+			if !parted {
+				r.took = append(r.took[:i], time.Since(began))
+			}
+		}
+		err = each(func(p *player) error { return p.play(s) })
+		measure()
+		if err != nil {
 			err = fmt.Errorf("%s: %w", s.src, err)
 			break
 		}
@@ -65,11 +76,13 @@ func run(sc *script, rabbit, fire side, rabbitVHost, fireVHost string, grace tim
 			continue
 		}
 		each(func(p *player) error { p.settle(); return nil })
+		measure()
 		if sc.random && slices.ContainsFunc(sides[0].peek(), isCommitToDeletedQueue) {
 			break
 		}
 		if !parted {
 			parted = !agree(sides, grace)
+			measure() // a wait that ended in a difference is its effect, and does not count
 		}
 		for i, lines := range []*[]string{&r.rabbit, &r.fire} {
 			for _, line := range sides[i].take() {

@@ -273,6 +273,7 @@ func (p *player) play(s *step) error {
 	switch s.op {
 	case "quiet":
 		d, _ := time.ParseDuration(s.arg)
+		// Time is the subject: the script lets a lifetime pass, or checks that nothing arrives.
 		<-time.After(d)
 		return nil
 	case "restart":
@@ -439,6 +440,7 @@ func (p *player) until(c *client, s *step) error {
 		}
 		p.events = p.events[:mark]
 		p.mu.Unlock()
+		// AMQP has no notification for the state that the script awaits, so this polls.
 		<-time.After(10 * time.Millisecond)
 	}
 }
