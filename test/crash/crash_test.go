@@ -3,6 +3,7 @@
 package crash
 
 import (
+	"flag"
 	"os"
 	"testing"
 
@@ -10,7 +11,11 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
+func TestMain(m *testing.M) {
+	// The parallel tests mostly wait, so more of them run than there are cores. -parallel overrides it.
+	flag.Set("test.parallel", "4")
+	os.Exit(brokertest.Main(m.Run))
+}
 
 // dial connects a client, which ends with the broker at the latest, and opens a channel.
 func dial(t *testing.T, url string) (*amqp.Connection, *amqp.Channel) {

@@ -48,6 +48,7 @@ func copyOf(t *testing.T, data string) string {
 }
 
 func TestQueueIdentityDoesNotDependOnDefinitions(t *testing.T) {
+	t.Parallel()
 	s := newSession(t)
 	backup, err := os.ReadFile(definitionsOf(s.data))
 	noError(t, err)
@@ -134,6 +135,7 @@ func expectRefusal(t *testing.T, data string) {
 }
 
 func TestUnknownQueuesStopTheStart(t *testing.T) {
+	t.Parallel()
 	withoutIDs := func(t *testing.T, name string) string {
 		data := fixture(t, name)
 		editDefinitions(t, data, func(d document) { delete(d, "firemq") })
@@ -239,6 +241,7 @@ func TestMissingSegmentsAreReported(t *testing.T) {
 }
 
 func TestFailedSaveIsReported(t *testing.T) {
+	t.Parallel()
 	s := newSession(t)
 	obstacle := definitionsOf(s.data) + ".tmp"
 	brokertest.Eventually(t, time.Minute, "no save to be running", func() bool { return os.Mkdir(obstacle, 0o700) == nil })
@@ -251,6 +254,7 @@ func TestFailedSaveIsReported(t *testing.T) {
 
 // Until a change is in the definitions, the journal frees neither its segment nor any later one.
 func TestChangeBeforeACrashIsSavedAfterIt(t *testing.T) {
+	t.Parallel()
 	s := newSession(t)
 	obstacle := definitionsOf(s.data) + ".tmp"
 	brokertest.Eventually(t, time.Minute, "no save to be running", func() bool { return os.Mkdir(obstacle, 0o700) == nil })

@@ -14,6 +14,7 @@ import (
 // while some are due and others are not, and starts it again: every confirmed message comes, none before
 // it is due.
 func TestKillDelayed(t *testing.T) {
+	t.Parallel()
 	const n, longest = 3000, 2 * time.Second
 	rng := random(t)
 	data := t.TempDir()

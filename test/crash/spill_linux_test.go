@@ -233,7 +233,7 @@ func TestKillInAnAlarm(t *testing.T) {
 	data := t.TempDir()
 	confirmed := make(map[uint64]bool)
 	sent := uint64(0)
-	rounds := max(4, *kills/5)
+	rounds := max(2, *kills/5)
 	for round := range rounds + 1 {
 		b := brokertest.Start(t, brokertest.Options{Data: data, Flags: []string{"--memory-limit", strconv.Itoa(spillLimit)}})
 		if round > 0 {

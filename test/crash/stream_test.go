@@ -82,6 +82,7 @@ func (s *session) fillStream() {
 }
 
 func TestMissingPartsOfAStreamAreReported(t *testing.T) {
+	t.Parallel()
 	s := newSession(t)
 	s.fillStream()
 	// A message that is written directly makes the journal record that the files have all others.
@@ -135,6 +136,7 @@ func TestMissingPartsOfAStreamAreReported(t *testing.T) {
 }
 
 func TestStreamOutlivesItsJournal(t *testing.T) {
+	t.Parallel()
 	s := newSession(t)
 	s.fillStream()
 	s.Stop(t)
@@ -152,6 +154,7 @@ func TestStreamOutlivesItsJournal(t *testing.T) {
 }
 
 func TestStreamSegmentCanBePutBack(t *testing.T) {
+	t.Parallel()
 	s := newSession(t)
 	s.fillStream()
 	s.Stop(t)
@@ -165,6 +168,7 @@ func TestStreamSegmentCanBePutBack(t *testing.T) {
 }
 
 func TestAcknowledgedStreamGapStaysAcknowledgedInACluster(t *testing.T) {
+	t.Parallel()
 	s := newSession(t)
 	s.fillStream()
 	s.Stop(t)
