@@ -270,7 +270,8 @@ race-all: deps race
 	CGO_ENABLED=1 go build -race -o .cache/firemq-race ./cmd/firemq
 	FIREMQ_BIN=$(CURDIR)/.cache/firemq-race GORACE=halt_on_error=1 CGO_ENABLED=1 go test -race -count=1 -p 1 -timeout=30m -skip='$(UNRACED)' $$(go list ./... | grep /test/)
 
-## Campaign: Load and full disks for SOAK, random oracle scripts, 600 kills, then the simulation until it fails
+# "make test" has only a small case of each scenario in test/pressure. -soak adds the other variants and the full sizes.
+## Campaign: All load variants and full disks for SOAK, random oracle scripts, 600 kills, then the simulation until it fails
 soak: rabbitmq build
 	FIREMQ_BIN=$(CURDIR)/firemq go test ./test/pressure -count=1 -timeout=0 -v -soak=$(SOAK)
 	go test ./test/oracle -count=1 -timeout=0 -v -run='^TestRandom$$' -seeds=$(SEEDS) -first=$$(date +%s)

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ const (
 // One connection fills the memory, nobody else is there, and only its own acks can end the alarm: those of a client
 // that stops publishing when it is told are read, whatever it had on its way.
 func TestAcksOfOneConnectionEndTheAlarm(t *testing.T) {
+	mostlyWaits(t)
 	for _, c := range []struct {
 		name    string
 		window  int  // unconfirmed messages
@@ -34,13 +36,16 @@ func TestAcksOfOneConnectionEndTheAlarm(t *testing.T) {
 		{"a window, then consumes", 64, false},
 		{"a window, holds deliveries", 64, true},
 	} {
+		if leftToSoak(c.name, "one at a time", "a window, then consumes") {
+			continue
+		}
 		t.Run("AMQP "+c.name, func(t *testing.T) {
 			b, peak := limited(t)
 			s := newSolo(t, b)
 			if c.consume {
 				s.consume()
 			}
-			for round := range rounds(3) {
+			for round := range rounds(sized(2, 3)) {
 				s.publish(c.window)
 				if round == 0 && !c.consume {
 					s.consume()
@@ -63,7 +68,8 @@ func TestAcksOfOneConnectionEndTheAlarm(t *testing.T) {
 		if _, err := c.DeclareQueue(ctx, "solo", fire.QueueOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		var gate atomic.Bool
+		var gate atomic.Pointer[chan struct{}] // closed while the consumer may acknowledge
+		gate.Store(new(make(chan struct{})))
 		var got atomic.Int64
 		sub, err := c.Subscribe(ctx, "solo", fire.SubscribeOptions{Prefetch: 200})
 		if err != nil {
@@ -75,8 +81,9 @@ func TestAcksOfOneConnectionEndTheAlarm(t *testing.T) {
 				if err != nil {
 					return
 				}
-				for !gate.Load() && ctx.Err() == nil {
-					<-time.After(time.Millisecond)
+				select {
+				case <-*gate.Load():
+				case <-ctx.Done():
 				}
 				if d.Ack() == nil {
 					got.Add(1)
@@ -97,11 +104,13 @@ func TestAcksOfOneConnectionEndTheAlarm(t *testing.T) {
 			}
 			done <- p.Flush(ctx)
 		}()
-		for range rounds(3) {
-			gate.Store(false)
+		for round := range rounds(sized(2, 3)) {
+			if round > 0 {
+				gate.Store(new(make(chan struct{})))
+			}
 			brokertest.Eventually(t, time.Minute, "the alarm", func() bool { return lastOf(b.Output(), raised, over) })
 			ended := strings.Count(b.Output(), over) // it may soon begin again
-			gate.Store(true)
+			close(*gate.Load())
 			brokertest.Eventually(t, time.Minute, "the alarm is over", func() bool { return strings.Count(b.Output(), over) > ended })
 		}
 		ends.Store(true)
@@ -116,6 +125,7 @@ func TestAcksOfOneConnectionEndTheAlarm(t *testing.T) {
 // Clients that ignore connection.blocked are not read beyond their next publish, and take no memory that counts,
 // beyond what one read of each had brought. One that heeds it ends the alarm with its acks, and then they go on.
 func TestClientsThatIgnoreTheAlarm(t *testing.T) {
+	mostlyWaits(t)
 	b, peak := limited(t)
 	s := newSolo(t, b)
 	s.consume()
@@ -131,27 +141,10 @@ func TestClientsThatIgnoreTheAlarm(t *testing.T) {
 			}
 		}()
 	}
-	for range rounds(3) {
+	for range rounds(sized(1, 3)) {
 		brokertest.Eventually(t, time.Minute, "the alarm", func() bool { return lastOf(b.Output(), raised, over) })
-		// They rest.
-		var last int64
-		still := 0
-		brokertest.Eventually(t, within, "publishers rest", func() bool {
-			if n := confirmed.Load(); n != last {
-				last, still = n, 0
-			}
-			still++
-			return still > 200
-		})
-		brokertest.Eventually(t, within, "all of them are blocked", func() bool {
-			blocked := 0
-			for _, c := range connectionStates(t, b) {
-				if c == "blocked" {
-					blocked++
-				}
-			}
-			return blocked >= peers
-		})
+		brokertest.Eventually(t, within, "all of them are blocked", func() bool { return states(t, b)["blocked"] >= peers })
+		checkStopped(t, time.Second, confirmed.Load)
 		before, ended := confirmed.Load(), strings.Count(b.Output(), over)
 		s.publish(1) // until it is told
 		s.acknowledge(func() bool { return confirmed.Load() > before && strings.Count(b.Output(), over) > ended })
@@ -200,17 +193,6 @@ func ignore(ctx context.Context, b *brokertest.Broker, confirmed *atomic.Int64) 
 			return err
 		}
 	}
-}
-
-// connectionStates are those that the API shows.
-func connectionStates(t *testing.T, b *brokertest.Broker) (states []string) {
-	t.Helper()
-	var list []struct{ State string }
-	api(t, b, "/connections", &list)
-	for _, c := range list {
-		states = append(states, c.State)
-	}
-	return states
 }
 
 // solo is one AMQP connection with one channel that publishes and consumes, and heeds connection.blocked.
@@ -320,12 +302,14 @@ func (s *solo) all() {
 
 // Who comes during an alarm publishes nothing, however often it comes: not its first message either.
 func TestNewcomersWaitForTheEndOfAnAlarm(t *testing.T) {
+	mostlyWaits(t)
 	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--disk-free-limit", "1000TB"}})
 	ch := dialAMQP(t, b.AMQPURL)
 	if _, err := ch.QueueDeclare("q", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	const waits = 200 * time.Millisecond
+	const waits = 200 * time.Millisecond // in which no confirm may arrive
+	var closing sync.WaitGroup
 	for range rounds(2) {
 		c, err := amqp091.Dial(b.AMQPURL)
 		if err != nil {
@@ -363,8 +347,9 @@ func TestNewcomersWaitForTheEndOfAnAlarm(t *testing.T) {
 			t.Error("confirmed over the FireMQ protocol")
 		}
 		cancel()
-		f.Close()
+		closing.Go(func() { f.Close() }) // the broker does not respond, so this takes its timeout
 	}
+	closing.Wait()
 	req, err := http.NewRequest("POST", b.HTTPURL+"/api/exchanges/%2F/amq.default/publish",
 		strings.NewReader(`{"properties":{},"routing_key":"q","payload":"HTTP","payload_encoding":"string"}`))
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -44,6 +45,8 @@ func TestMain(m *testing.M) {
 		beCrowd(strings.Fields(addrs))
 		os.Exit(0)
 	}
+	// The parallel tests mostly wait, so more of them run than there are cores. -parallel overrides it.
+	flag.Set("test.parallel", "4")
 	os.Exit(brokertest.Main(m.Run))
 }
 

@@ -3,6 +3,7 @@
 package pressure
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -51,6 +52,9 @@ func TestDeclarationsStayUnderTheLimit(t *testing.T) {
 			return err
 		}, false},
 	} {
+		if leftToSoak(name, "queues with many values", "exchanges", "bindings") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--memory-limit", fmt.Sprint(declaredLimit)}})
 			peak := watchRSS(t, b.Pid())
@@ -78,23 +82,24 @@ func TestDeclarationsStayUnderTheLimit(t *testing.T) {
 
 			const floods = 8
 			var made, refused atomic.Int64
-			var stop atomic.Bool
+			flooding, stop := context.WithCancel(t.Context())
+			defer stop()
 			var all sync.WaitGroup
 			for i := range floods {
 				all.Go(func() {
-					for n := 0; !stop.Load(); {
+					for n := 0; flooding.Err() == nil; {
 						c, err := amqp091.Dial(b.AMQPURL)
 						if err != nil {
 							t.Error(err)
 							return
 						}
 						ch, err := c.Channel()
-						for ; err == nil && !stop.Load(); n++ {
+						for ; err == nil && flooding.Err() == nil; n++ {
 							if err = flood.declare(ch, fmt.Sprint(i, ".", n)); err == nil {
 								made.Add(1)
 							}
 						}
-						if !stop.Load() {
+						if flooding.Err() == nil {
 							e, ok := errors.AsType[*amqp091.Error](err)
 							if !ok || e.Code != amqp091.ResourceError || !strings.Contains(e.Reason, "low on memory") {
 								t.Errorf("refused with %v, want 506 and that it is low on memory", err)
@@ -102,8 +107,9 @@ func TestDeclarationsStayUnderTheLimit(t *testing.T) {
 							}
 							refused.Add(1)
 							if !flood.stays { // its consumers go on holding memory
-								for !stop.Load() && !c.IsClosed() {
-									<-time.After(time.Millisecond)
+								select {
+								case <-flooding.Done():
+								case <-c.NotifyClose(make(chan *amqp091.Error, 1)):
 								}
 							}
 						}
@@ -128,7 +134,7 @@ func TestDeclarationsStayUnderTheLimit(t *testing.T) {
 			case <-time.After(within):
 				t.Fatal("nothing is delivered")
 			}
-			stop.Store(true)
+			stop()
 			all.Wait()
 			t.Logf("%d were made, %d refused", made.Load(), refused.Load())
 			stayedWithin(t, declaredLimit+declaredLimit/10, peak)

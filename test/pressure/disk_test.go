@@ -17,6 +17,7 @@ import (
 // The disk alarm pauses publishers and tells them why; consumers go on; it ends by itself when there is room,
 // here because the limit falls.
 func TestDiskAlarm(t *testing.T) {
+	mostlyWaits(t)
 	settings := filepath.Join(t.TempDir(), "firemq.toml")
 	limit := func(text string) {
 		t.Helper()

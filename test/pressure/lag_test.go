@@ -40,6 +40,7 @@ const lagBody, lagRate = 1 << 10, 4000 // bytes, messages a second
 // are, what waits is on disk, and is given back when it was consumed. Transient messages go there
 // above the soft limit.
 func TestConsumersThatLag(t *testing.T) {
+	mostlyWaits(t)
 	for _, c := range []struct {
 		name      string
 		transient bool
@@ -80,6 +81,9 @@ func TestConsumersThatLag(t *testing.T) {
 			l.watch(2)
 		}},
 	} {
+		if leftToSoak(c.name, "removed", "transient") {
+			continue
+		}
 		t.Run(c.name, func(t *testing.T) {
 			l := newLag(t, c.transient)
 			quit := make(chan struct{})

@@ -48,6 +48,9 @@ var idleKinds = []struct {
 // BenchmarkManyIdleConnections checks their memory.
 func TestManyIdleConnections(t *testing.T) {
 	for _, c := range idleKinds {
+		if leftToSoak(c.kind, "FMQ1", "AMQP") {
+			continue
+		}
 		t.Run(c.kind, func(t *testing.T) { manyIdleConnections(t, c.kind, math.MaxInt64) })
 	}
 }
@@ -181,16 +184,15 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 }
 
 // Messages keep flowing beside misbehaving peers. BenchmarkMisbehavingPeers checks the rate.
-func TestMisbehavingPeers(t *testing.T) { misbehavingPeers(t, 0, 3, 0) }
+func TestMisbehavingPeers(t *testing.T) { misbehavingPeers(t, sized(100, 500), 0, sized(1, 3), 0) }
 
-// Beside 500 peers that misbehave in every way, a third of them as fast as they can, a pair of clients goes on. Its
+// Beside peers that misbehave in every way, a third of them as fast as they can, a pair of clients goes on. Its
 // rate is compared in turns with that of another pair, at a broker without such peers: while one broker is measured the
 // other one is stopped. Peers are not on the broker's machine, so they have processors of their own here; pairs and
 // brokers share the others. What other programs take of those is left out: a message costs the time in which they
 // worked for it or had nothing to do. But it costs more of it beside programs that take turns with them: a round in which
 // others take more than a twentieth is measured again, up to most times.
-func misbehavingPeers(t testing.TB, least float64, rounds, most int) float64 {
-	const peers = 500
+func misbehavingPeers(t testing.TB, peers int, least float64, rounds, most int) float64 {
 	ours, theirs := halves(t)
 	runOn(t, ours)
 	id := testca.SelfSigned(t, "broker", testca.RSA())

@@ -32,6 +32,7 @@ const (
 // than its limit. When consumers come the alarm ends by itself, publishers go on, and everything confirmed
 // arrives.
 func TestMemoryStaysUnderItsLimit(t *testing.T) {
+	mostlyWaits(t)
 	for name, c := range map[string]struct {
 		publish func(*load, context.Context, int) error
 		alarm   bool // always reached: bodies of persistent messages may leave memory before
@@ -43,6 +44,9 @@ func TestMemoryStaysUnderItsLimit(t *testing.T) {
 		"FireMQ persistent": {(*load).publishFirePersistent, false, false},
 		"AMQP and consumes": {(*load).publishAndConsume, true, false},
 	} {
+		if leftToSoak(name, "AMQP transient", "FireMQ persistent") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) { drill(t, c.publish, c.alarm, c.rests) })
 	}
 }
@@ -89,20 +93,16 @@ func drill(t *testing.T, publish func(*load, context.Context, int) error, alarm,
 		go func() { done <- publish(l, ctx, i) }()
 	}
 	holds := func() bool { return lastOf(b.Output(), raised, over) }
-	brokertest.Eventually(t, time.Minute, "alarm, or three times the limit published", func() bool {
-		return holds() || !alarm && l.sum(&l.published) > 3*memoryLimit/bodySize
+	brokertest.Eventually(t, time.Minute, "alarm, or a multiple of the limit published", func() bool {
+		return holds() || !alarm && l.sum(&l.published) > sized[int64](2, 3)*memoryLimit/bodySize
 	})
 	if rests {
-		// It holds: publishers are at rest.
-		var last int64
-		still := 0
-		brokertest.Eventually(t, within, "publishers rest", func() bool {
-			if n := l.sum(&l.confirmed); n != last {
-				last, still = n, 0
-			}
-			still++
-			return still > 200 && holds()
+		brokertest.Eventually(t, within, "the publishers are blocked", func() bool {
+			n := states(t, b)
+			return n["blocked"] >= 1 && n["blocked"]+n["blocking"] == publishers+1
 		})
+		checkStopped(t, time.Second, func() int64 { return l.sum(&l.confirmed) })
+		brokertest.Eventually(t, within, "the alarm holds", holds)
 	}
 
 	keep(t, "the load has its time", func() bool { return true })

@@ -30,10 +30,8 @@ var seed = flag.Uint64("seed", 0, "of what the clients of TestMixedPressure choo
 // deliveries, headers as long as may be, messages half sent, open transactions, floods of declarations. Memory stays
 // bounded, publishers and a consumer that behave get on, and nothing that was confirmed to them is lost.
 func TestMixedPressure(t *testing.T) {
-	const (
-		clients = 16
-		atLeast = 12 * time.Second
-	)
+	const clients = 16
+	atLeast := sized(time.Second, 12*time.Second)
 	from := *seed
 	if from == 0 {
 		from = rand.Uint64()
@@ -57,7 +55,9 @@ func TestMixedPressure(t *testing.T) {
 		go func() { done <- publish(l, ctx, i) }()
 	}
 
-	x := &mixture{amqp: brokertest.Address(t, b.AMQPURL), fire: brokertest.Address(t, b.FireURL)}
+	mixing, stop := context.WithCancel(t.Context())
+	defer stop()
+	x := &mixture{ctx: mixing, amqp: brokertest.Address(t, b.AMQPURL), fire: brokertest.Address(t, b.FireURL)}
 	var crowd sync.WaitGroup
 	for i := range clients {
 		crowd.Go(func() { x.play(i, rand.New(rand.NewPCG(from, uint64(i)))) })
@@ -73,13 +73,13 @@ func TestMixedPressure(t *testing.T) {
 		longest = max(longest, time.Since(since))
 		return time.Since(since) < within
 	}
-	brokertest.Eventually(t, *soak+5*within, "the mixture has its time", func() bool {
+	brokertest.Eventually(t, *soak+5*within, "the mixture has its time, and each kind a turn", func() bool {
 		if !moves() {
 			t.Fatalf("no message has come for %s\n%s", longest, b.Output())
 		}
-		return time.Since(begin) > atLeast+*soak
+		return time.Since(begin) > atLeast+*soak && x.playedAllKinds()
 	})
-	x.over.Store(true)
+	stop()
 	crowd.Wait()
 	before := total()
 	brokertest.Eventually(t, within, "publishers go on without it", func() bool { return total() > before+publishers*window })
@@ -93,19 +93,23 @@ func TestMixedPressure(t *testing.T) {
 	t.Logf("%d messages came through, none for %s at most; %d alarms; %s",
 		total(), longest.Round(time.Millisecond), strings.Count(b.Output(), raised), x)
 	stayedWithin(t, memoryLimit+memoryLimit/10, peak)
-	for i := range x.turns {
-		if x.turns[i].Load() == 0 {
-			t.Errorf("there was no turn of %s", kinds[i].name)
-		}
-	}
 }
 
 // mixture is what the clients that misbehave share.
 type mixture struct {
-	amqp, fire string // addresses
-	over       atomic.Bool
+	amqp, fire string                   // addresses
+	ctx        context.Context          // ends the mixture
 	turns      [len(kinds)]atomic.Int64 // of each kind
 	sent       [len(kinds)]atomic.Int64 // bytes
+}
+
+func (x *mixture) playedAllKinds() bool {
+	for i := range x.turns {
+		if x.turns[i].Load() == 0 {
+			return false
+		}
+	}
+	return true
 }
 
 func (x *mixture) String() string {
@@ -205,7 +209,7 @@ func message(queue string, headers table.Table, size int) []byte {
 
 // play has one client take turns of random kinds and lengths until the test is over.
 func (x *mixture) play(client int, r *rand.Rand) {
-	for turn := 0; !x.over.Load(); turn++ {
+	for turn := 0; x.ctx.Err() == nil; turn++ {
 		kind := r.IntN(len(kinds))
 		if turn == 0 {
 			kind = client % len(kinds) // so that there is one of each
@@ -248,7 +252,8 @@ func (x *mixture) turn(c net.Conn, kind int, queue string, r *rand.Rand, lasts t
 			break
 		}
 	}
-	for time.Now().Before(ends) && !x.over.Load() {
-		<-time.After(10 * time.Millisecond)
+	select {
+	case <-time.After(time.Until(ends)): // the length of the turn is part of the load
+	case <-x.ctx.Done():
 	}
 }

@@ -34,7 +34,7 @@ func startPaging(t testing.TB, limit int) (*brokertest.Broker, func() int64) {
 
 func TestTransientBacklogIsPaged(t *testing.T) {
 	const limit = memoryLimit / 2
-	t.Run("one queue", func(t *testing.T) { pageBacklog(t, limit, 10*limit, 16<<10, 1, false) })
+	t.Run("one queue", func(t *testing.T) { pageBacklog(t, limit, sized(2, 10)*limit, 16<<10, 1, false) })
 	t.Run("many queues", func(t *testing.T) { pageBacklog(t, limit, 2*limit, 16<<10, 2048, false) })
 	t.Run("unacked", func(t *testing.T) { pageBacklog(t, limit, 2*limit, 16<<10, 1, true) })
 }

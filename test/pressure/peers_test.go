@@ -35,7 +35,7 @@ import (
 )
 
 // soak makes the drills keep their load up for longer: make soak.
-var soak = flag.Duration("soak", 0, "how long each drill keeps its load up; 0: until it has shown what it must")
+var soak = flag.Duration("soak", 0, "run all variants at full size, and keep each load up for this long; 0: small cases only")
 
 // within is the most that a drill may take with its load, beside what soak asks for.
 const within = time.Minute
@@ -109,6 +109,22 @@ func states(t testing.TB, b *brokertest.Broker) map[string]int {
 	return n
 }
 
+// checkStopped fails the test if the count of confirms never stays the same for the period.
+// Time is the subject: "blocked" only means that the client was notified, and the broker still
+// accepts what is in flight. A slow machine can end the check early, so callers must first wait
+// for the alarm, and must not rely on the count being final.
+func checkStopped(t *testing.T, period time.Duration, confirmed func() int64) {
+	t.Helper()
+	last, since := confirmed(), time.Now()
+	brokertest.Eventually(t, 2*within, "blocked publishers get no more confirms", func() bool {
+		n := confirmed()
+		if n != last {
+			last, since = n, time.Now()
+		}
+		return time.Since(since) > period
+	})
+}
+
 // roundTrip sends one message and takes it back.
 func roundTrip(t testing.TB, b *brokertest.Broker) {
 	t.Helper()
@@ -134,6 +150,7 @@ func roundTrip(t testing.TB, b *brokertest.Broker) {
 // 200 clients that begin what takes memory and never end it, 60 MB each: those who take too much are refused by
 // name, nobody else notices, and memory stays below its limit.
 func TestUnfinished(t *testing.T) {
+	mostlyWaits(t)
 	const each = 60 << 20
 	refusal := regexp.MustCompile("unfinished messages of all connections take more than")
 	long := table.Append(nil, table.Table{{Name: "long", Value: table.StringValue(strings.Repeat("x", 100_000))}})
@@ -159,6 +176,9 @@ func TestUnfinished(t *testing.T) {
 		}},
 		"frames half sent": {fire: true, first: []byte{0, 0xff, 0xff, 0xff}, part: func(int) []byte { return make([]byte, 80_000) }},
 	} {
+		if leftToSoak(name, "headers without a body", "transactions") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			b, peak := limited(t)
 			if _, err := dialAMQP(t, b.AMQPURL).QueueDeclare("load", false, false, false, false, nil); err != nil {
@@ -221,6 +241,9 @@ func TestUnfinished(t *testing.T) {
 // their number, memory stays below its limit, and others are served.
 func TestUnfinishedHandshakes(t *testing.T) {
 	for kind, many := range map[string]int{"AMQP": 4000, "FMQ1": 4000, "properties": 400} {
+		if leftToSoak(kind, "FMQ1", "properties") {
+			continue
+		}
 		t.Run(kind, func(t *testing.T) {
 			b, peak := limited(t, "--log-level", "error")
 			needFiles(t, b, many)
@@ -245,6 +268,9 @@ func TestConfirmsThatAreNotRead(t *testing.T) {
 		"returned":   {200, false, amqp.BasicPublish{RoutingKey: []byte("nowhere"), Mandatory: true}, []byte{0, 0}},
 		"persistent": {200, true, amqp.BasicPublish{RoutingKey: []byte("one")}, []byte{0x10, 0, 2}},
 	} {
+		if leftToSoak(name, "persistent") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			flags := []string{"--memory-limit", fmt.Sprint(memoryLimit)}
 			data := ""
@@ -276,6 +302,7 @@ func TestConfirmsThatAreNotRead(t *testing.T) {
 				})
 			}
 			// Confirms of many at once are few bytes: it may take long until a client is not read.
+			// The broker does not report that. A lack of progress only ends the load early.
 			var last int64
 			still, until := 0, time.Now().Add(*soak+within/6)
 			brokertest.Eventually(t, *soak+2*within, "100,000 messages are taken, then no more, or for some time", func() bool {
@@ -316,6 +343,9 @@ func TestConsumerThatNeverReads(t *testing.T) {
 		"FireMQ acks":                   {(*load).publishFire, subscribeUnread, false},
 		"FireMQ no_ack, AMQP publishes": {(*load).publishAMQP, subscribeUnread, true},
 	} {
+		if leftToSoak(name, "AMQP acks", "FireMQ no_ack", "AMQP no_ack, FireMQ publishes", "FireMQ no_ack, AMQP publishes") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			b, peak := limited(t)
 			c := kind.consume(t, b, kind.noAck)
@@ -391,10 +421,10 @@ func subscribeUnread(t *testing.T, b *brokertest.Broker, noAck bool) net.Conn {
 }
 
 // A million unacknowledged deliveries on one channel, which are then acknowledged at once; again and again, if soak
-// asks for it.
+// asks for it. Without soak there are 200,000.
 func TestMillionUnacked(t *testing.T) {
 	b := brokertest.Start(t, brokertest.Options{})
-	const n = 1_000_000
+	n := sized(200_000, 1_000_000)
 	c, err := fire.Dial(t.Context(), b.FireURL)
 	if err != nil {
 		t.Fatal(err)
@@ -436,7 +466,7 @@ func TestMillionUnacked(t *testing.T) {
 		if err := <-published; err != nil {
 			t.Fatal(err)
 		}
-		if ready, unacked := counts(); ready != 0 || unacked != n || last != uint64(round+1)*n {
+		if ready, unacked := counts(); ready != 0 || unacked != float64(n) || last != uint64((round+1)*n) {
 			t.Fatalf("%v ready, %v unacknowledged, the last tag is %d", ready, unacked, last)
 		}
 		resident := rss(b.Pid())
@@ -451,9 +481,10 @@ func TestMillionUnacked(t *testing.T) {
 	}
 }
 
-// An alarm that comes and goes 100 times, or for as long as soak asks, while clients work: each time publishers go on,
+// An alarm that comes and goes 10 times, or at least 100 times with soak, while clients work: each time publishers go on,
 // and nothing that was confirmed is lost.
 func TestAlarmComesAndGoes(t *testing.T) {
+	mostlyWaits(t)
 	settings := t.TempDir() + "/firemq.toml"
 	b := (*brokertest.Broker)(nil)
 	limit := func(text string) {
@@ -490,7 +521,7 @@ func TestAlarmComesAndGoes(t *testing.T) {
 		return n[0].Alarm
 	}
 	alarms := 0
-	for range rounds(100) {
+	for range rounds(sized(10, 100)) {
 		alarms++
 		limit("1000TB")
 		brokertest.Eventually(t, within, "the alarm", alarm)

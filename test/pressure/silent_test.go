@@ -23,6 +23,7 @@ const pulse = 2 * time.Second
 // connections end, and what they had not acknowledged goes to somebody else, during the alarm. One that has
 // filled its socket is not read, and left alone. If soak asks for it, again and again.
 func TestSilentClientsBehindAnAlarm(t *testing.T) {
+	mostlyWaits(t)
 	for range rounds(1) {
 		t.Run("", silentClients)
 	}
@@ -80,6 +81,7 @@ func silentClients(t *testing.T) {
 	c.do(t, "publish") // it meets the alarm, and is taken
 	brokertest.Eventually(t, within, "all of them are to wait", func() bool { return states(t, b)["blocked"] == workers+1 })
 	c.do(t, "publish")
+	// Time is the subject: the clients must outlive several heartbeat intervals.
 	begin := time.Now()
 	brokertest.Eventually(t, within, "some intervals", func() bool { return time.Since(begin) > 7*pulse/2 })
 	if n := states(t, b)["blocked"]; n != workers+1 || ready() != 0 {

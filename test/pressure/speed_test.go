@@ -22,7 +22,7 @@ func reportDuration(b *testing.B, name string, got, limit time.Duration) {
 func BenchmarkMisbehavingPeers(b *testing.B) {
 	const target = 0.8
 	for b.Loop() {
-		kept := misbehavingPeers(b, target, 10, 40)
+		kept := misbehavingPeers(b, 500, target, 10, 40)
 		b.ReportMetric(100*kept, "%-of-rate")
 		if kept < target {
 			b.Errorf("a pair of clients keeps %.2f of its rate, want %.2f", kept, target)

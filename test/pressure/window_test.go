@@ -29,15 +29,15 @@ import (
 func TestAcksBehindAWindowEndTheAlarm(t *testing.T) {
 	windows, bodies := []int{32 << 20}, []int{largeBody}
 	if *soak > 0 {
-		windows, bodies = []int{4 << 20, 16 << 20, 64 << 20, 120 << 20}, []int{largeBody, bodySize}
+		windows, bodies = []int{4 << 20, 16 << 20, 32 << 20, 64 << 20, 120 << 20}, []int{largeBody, bodySize}
 	}
 	for _, size := range windows {
 		for name, dial := range loopers {
-			for _, persistent := range []bool{false, true} {
+			for _, persistent := range deliveryModes(name) {
 				for _, body := range bodies {
 					t.Run(fmt.Sprintf("%s persistent=%v %d MiB of %d bytes", name, persistent, size>>20, body), func(t *testing.T) {
 						for range rounds(1) {
-							passWindow(t, dial, persistent, size, body)
+							passWindow(t, dial, persistent, memoryLimit, size, body)
 						}
 					})
 				}
@@ -46,15 +46,20 @@ func TestAcksBehindAWindowEndTheAlarm(t *testing.T) {
 	}
 }
 
-func passWindow(t *testing.T, dial dialLooper, persistent bool, size, body int) {
-	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--memory-limit", fmt.Sprint(memoryLimit)}})
+// deliveryModes lists the values of persistent for a protocol. Without soak, each protocol has one.
+func deliveryModes(protocol string) []bool {
+	return sized([]bool{protocol == "FireMQ"}, []bool{false, true})
+}
+
+func passWindow(t *testing.T, dial dialLooper, persistent bool, limit uint64, size, body int) {
+	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--memory-limit", fmt.Sprint(limit)}})
 	peak := watchRSS(t, b.Pid())
 	p := dial(t, b, persistent)
 	for !lastOf(b.Output(), raised, over) {
-		if p.sent*uint64(body) == memoryLimit { // only tiny unacked messages raise it by themselves
+		if p.sent*uint64(body) == limit { // only tiny unacked messages raise it by themselves
 			b.ForceMemoryAlarm(t, true)
 		}
-		if p.sent*uint64(body) > 4*memoryLimit {
+		if p.sent*uint64(body) > 4*limit {
 			t.Fatal("no alarm")
 		}
 		p.send(t, body)
@@ -66,7 +71,7 @@ func passWindow(t *testing.T, dial dialLooper, persistent bool, size, body int) 
 		p.send(t, largeBody)
 	}
 	p.acknowledge(t)
-	p.settled(t, b, peak)
+	p.settled(t, b, int64(limit), peak)
 	b.ForceMemoryAlarm(t, false)
 	brokertest.Eventually(t, within, "the alarm is over", func() bool { return lastOf(b.Output(), over, raised) })
 }
@@ -74,19 +79,22 @@ func passWindow(t *testing.T, dial dialLooper, persistent bool, size, body int) 
 // The same with messages that are tiny: what they take in memory is their places, among those that are delivered and not
 // acknowledged, and no disk takes that. So they are not delivered until some are, and the acks behind them are reached.
 func TestAcksBehindTinyMessagesEndTheAlarm(t *testing.T) {
-	const body, messages = 10, 450_000
+	mostlyWaits(t)
+	const body = 10
+	limit, messages := sized[uint64](memoryLimit/2, memoryLimit), sized(75_000, 450_000)
 	for name, dial := range loopers {
 		if name == "FireMQ" || *soak > 0 {
-			t.Run(name, func(t *testing.T) { passWindow(t, dial, true, messages*body, body) })
+			t.Run(name, func(t *testing.T) { passWindow(t, dial, true, limit, messages*body, body) })
 		}
 	}
 }
 
 // While the disk alarm holds, and no other, the same window is taken, and all that is in it acknowledged.
 func TestAcksBehindAWindowInADiskAlarm(t *testing.T) {
+	mostlyWaits(t)
 	const size = 48 << 20
 	for name, dial := range loopers {
-		for _, persistent := range []bool{false, true} {
+		for _, persistent := range deliveryModes(name) {
 			t.Run(fmt.Sprintf("%s persistent=%v", name, persistent), func(t *testing.T) {
 				settings := filepath.Join(t.TempDir(), "firemq.toml")
 				limit := func(text string) {
@@ -110,7 +118,7 @@ func TestAcksBehindAWindowInADiskAlarm(t *testing.T) {
 						p.send(t, largeBody)
 					}
 					p.acknowledge(t)
-					p.settled(t, b, peak)
+					p.settled(t, b, memoryLimit, peak)
 					if !lastOf(b.Output(), raised, over) {
 						t.Error("the alarm did not last")
 					}
@@ -191,7 +199,7 @@ func (p *looper) acknowledge(t *testing.T) {
 }
 
 // settled waits until nothing is left in the queue, and checks that memory was bounded.
-func (p *looper) settled(t *testing.T, b *brokertest.Broker, peak func() int64) {
+func (p *looper) settled(t *testing.T, b *brokertest.Broker, limit int64, peak func() int64) {
 	t.Helper()
 	brokertest.Eventually(t, within, "everything is acknowledged", func() bool {
 		var q struct{ Messages float64 }
@@ -199,7 +207,7 @@ func (p *looper) settled(t *testing.T, b *brokertest.Broker, peak func() int64) 
 		return q.Messages == 0
 	})
 	t.Logf("%d messages", p.sent)
-	stayedWithin(t, memoryLimit+memoryLimit/8, peak) // a 16th, and the places of what is taken whatever memory is in use
+	stayedWithin(t, limit+limit/8, peak) // a 16th, and the places of what is taken whatever memory is in use
 }
 
 type dialLooper func(t *testing.T, b *brokertest.Broker, persistent bool) *looper
@@ -363,6 +371,7 @@ func (p *looper) read(t *testing.T, c net.Conn) {
 // twice the limit of memory; one that has none is stopped at once. Neither takes memory, and the end of the alarm
 // lets both go on.
 func TestWhoNeverAcknowledgesIsStopped(t *testing.T) {
+	mostlyWaits(t)
 	dir := t.TempDir()
 	b := brokertest.Start(t, brokertest.Options{Data: dir, Flags: []string{"--memory-limit", fmt.Sprint(memoryLimit)}})
 	peak := watchRSS(t, b.Pid())
@@ -388,30 +397,35 @@ func TestWhoNeverAcknowledgesIsStopped(t *testing.T) {
 	b.ForceMemoryAlarm(t, true)
 	holds := func() bool { return lastOf(b.Output(), raised, over) }
 	brokertest.Eventually(t, time.Minute, "the alarm", holds)
-	filler.rests(t)
 	before := filler.confirmed.Load()
 	go abuser.run()
-	abuser.rests(t)
+	brokertest.Eventually(t, 2*within, "both are blocked, and the reserve is in use", func() bool {
+		return abuser.confirmed.Load()*bodySize >= memoryLimit && states(t, b)["blocked"] == 2
+	})
+	// The period spans several memory samples, each of which could grant more.
+	checkStopped(t, 4*time.Second, func() int64 { return filler.confirmed.Load() + abuser.confirmed.Load() })
 	keep(t, "the load has its time", holds)
 	const late = 8 << 20 // what each may publish during an alarm
-	if n := filler.confirmed.Load() - before; n*bodySize > late {
+	// A window was unconfirmed when the alarm began, and the last read may exceed the allowance.
+	const inFlight = window*bodySize + 128<<10
+	if n := filler.confirmed.Load() - before; n*bodySize > late+inFlight {
 		t.Errorf("who has nothing to acknowledge has published %d messages during the alarm", n)
 	}
+	used := diskUsed(t, dir)
 	const slack = 2 * late // and the window
 	taken := abuser.confirmed.Load() * bodySize
-	if taken < memoryLimit || taken > 2*memoryLimit+slack { // buffers are counted, some larger than what is in them
+	if taken > 2*memoryLimit+slack { // buffers are counted, some larger than what is in them
 		t.Errorf("%d bytes of who never acknowledges were taken, want about %d", taken, 2*memoryLimit)
 	}
-	used := diskUsed(t, dir)
 	t.Logf("%d MiB published, %d on disk", taken>>20, used>>20)
 	stayedWithin(t, memoryLimit+memoryLimit/10, peak)
 	if most := taken + taken/8 + 6*32<<20; used > most {
 		t.Errorf("%d bytes on disk, want %d at most", used, most)
 	}
-	was := abuser.confirmed.Load()
+	filled, was := filler.confirmed.Load(), abuser.confirmed.Load()
 	b.ForceMemoryAlarm(t, false)
 	brokertest.Eventually(t, time.Minute, "both go on", func() bool {
-		return filler.confirmed.Load() > before+window && abuser.confirmed.Load() > was+window
+		return filler.confirmed.Load() > filled+window && abuser.confirmed.Load() > was+window
 	})
 }
 
@@ -463,18 +477,6 @@ func (f *flood) run() {
 			return
 		}
 	}
-}
-
-// rests waits until it gets no confirms for some seconds: memory was read several times meanwhile.
-func (f *flood) rests(t *testing.T) {
-	t.Helper()
-	last, since := int64(0), time.Now()
-	brokertest.Eventually(t, 2*time.Minute, "it is stopped", func() bool {
-		if n := f.confirmed.Load(); n != last {
-			last, since = n, time.Now()
-		}
-		return last > 0 && time.Since(since) > 4*time.Second
-	})
 }
 
 // diskUsed is what the files of a folder take, in bytes.

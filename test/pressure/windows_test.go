@@ -19,7 +19,8 @@ import (
 // a memory alarm: all that was published comes once and in order, memory stays
 // bounded, and the journal gives back what it was lent.
 func TestSeveralWindowsAtOnce(t *testing.T) {
-	const clients, windows, window, body = 6, 4, brokertest.RaceFactor * 16 << 20, largeBody
+	windows := sized(2, 4)
+	const clients, window, body = 6, brokertest.RaceFactor * 16 << 20, largeBody
 	dir := t.TempDir()
 	b := brokertest.Start(t, brokertest.Options{Data: dir, Flags: []string{"--memory-limit", fmt.Sprint(memoryLimit)}})
 	peak := watchRSS(t, b.Pid())
