@@ -9,6 +9,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var goScenarios = map[string]func(*scene){
@@ -51,7 +52,7 @@ func TestInteropQpidJMS(t *testing.T) {
 	t.Parallel()
 	jars := filepath.Dir(brokertest.Need(t, ".cache", "java-jms", ".installed"))
 	startFireMQ(t, t.TempDir()).play(t, func(s *scene) {
-		must(s.channel.QueueDeclare("jobs", true, false, false, false, amqp091.Table{"x-queue-type": "quorum"}))
+		must.Get(s.channel.QueueDeclare("jobs", true, false, false, false, amqp091.Table{"x-queue-type": "quorum"}))(s)
 		s.run("java", "-XX:TieredStopAtLevel=1", "-cp", jars+"/*", "java/Scenarios.java")
 	})
 }

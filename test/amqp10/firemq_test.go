@@ -13,13 +13,15 @@ import (
 	"github.com/Azure/go-amqp"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	rmq "github.com/rabbitmq/rabbitmq-amqp-go-client/pkg/rabbitmqamqp"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestTemporaryTopic(t *testing.T) {
 	t.Parallel()
 	startFireMQ(t, "").play(t, func(s *scene) {
-		first := must(s.session.NewReceiver(s.ctx, "", dynamicSource("temporary-topic")))
-		other := must(s.session.NewReceiver(s.ctx, first.Address(), nil))
+		first := must.Get(s.session.NewReceiver(s.ctx, "", dynamicSource("temporary-topic")))(s)
+		other := must.Get(s.session.NewReceiver(s.ctx, first.Address(), nil))(s)
 		s.send(first.Address(), durable("x"))
 		s.accept(first, "x")
 		s.accept(other, "x")
@@ -34,7 +36,7 @@ func TestKill(t *testing.T) {
 		startFireMQ(t, data).play(t, func(s *scene) {
 			management := s.client(s.url).Management()
 			for _, name := range []string{"load", fmt.Sprint("rich", round)} {
-				must(management.DeclareQueue(s.ctx, &rmq.ClassicQueueSpecification{Name: name}))
+				must.Get(management.DeclareQueue(s.ctx, &rmq.ClassicQueueSpecification{Name: name}))(s)
 			}
 			s.send(fmt.Sprint("/queues/rich", round), richMessages()...)
 			sender, receipts := s.sender("/queues/load"), make(chan amqp.SendReceipt, 200)
@@ -60,25 +62,25 @@ func TestKill(t *testing.T) {
 					s.firemq.Kill()
 				}
 			}
-			check(s.ctx.Err())
+			must.Succeed(s, s.ctx.Err())
 		})
 	}
 	startFireMQ(t, data).play(t, func(s *scene) {
 		s.equal("enough were accepted", len(accepted) >= 3000, true)
 		r := s.receiver("load", &amqp.ReceiverOptions{Credit: 100000})
 		for len(accepted) > 0 {
-			delete(accepted, string(must(r.Receive(s.ctx, nil)).GetData()))
+			delete(accepted, string(must.Get(r.Receive(s.ctx, nil))(s).GetData()))
 		}
 		// These messages are only in the journal, from which a modified outcome has to load them.
 		r = s.receiver("rich0", &amqp.ReceiverOptions{Credit: 10})
 		for _, m := range s.receiveRich(r) {
-			check(r.ModifyMessage(s.ctx, m, &amqp.ModifyMessageOptions{Annotations: amqp.Annotations{"x-opt-try": "2"}}))
+			must.Succeed(s, r.ModifyMessage(s.ctx, m, &amqp.ModifyMessageOptions{Annotations: amqp.Annotations{"x-opt-try": "2"}}))
 		}
 		for _, m := range s.receiveRich(r) {
 			s.equal("annotation", m.Annotations["x-opt-try"], "2")
-			check(r.AcceptMessage(s.ctx, m))
+			must.Succeed(s, r.AcceptMessage(s.ctx, m))
 		}
-		check(r.Close(s.ctx))
+		must.Succeed(s, r.Close(s.ctx))
 		s.firemq.Stop(s)
 	})
 	startFireMQ(t, data).play(t, func(s *scene) { s.awaitReady("rich0", 0) })
@@ -98,7 +100,7 @@ func TestAlarm(t *testing.T) {
 		sender := s.sender("/queues/" + s.queue(nil))
 		s.firemq.ForceMemoryAlarm(s, true)
 		s.eventually("the messages are paged", func() bool {
-			for _, segment := range must(filepath.Glob(filepath.Join(data, "journal", "*"))) {
+			for _, segment := range must.Get(filepath.Glob(filepath.Join(data, "journal", "*")))(s) {
 				if b, _ := os.ReadFile(segment); strings.Contains(string(b), "x-checksum") {
 					return true
 				}
@@ -113,11 +115,11 @@ func TestAlarm(t *testing.T) {
 		if sender.Send(brief, durable("blocked"), nil) == nil {
 			s.Error("published during the alarm")
 		}
-		must(s.client(s.url).Management().QueueInfo(s.ctx, queue))
+		must.Get(s.client(s.url).Management().QueueInfo(s.ctx, queue))(s)
 		r := s.receiver(queue, &amqp.ReceiverOptions{Credit: 10})
 		for _, m := range s.receiveRich(r) {
 			s.equal("a worker publishes before it settles", s.outcome(sender, durable("result")), "Accepted")
-			check(r.AcceptMessage(s.ctx, m))
+			must.Succeed(s, r.AcceptMessage(s.ctx, m))
 		}
 		s.firemq.ForceMemoryAlarm(s, false)
 		s.equal("outcome", s.outcome(sender, durable("resumed")), "Accepted")
@@ -132,15 +134,15 @@ func TestExtensions(t *testing.T) {
 			queue, mode := s.queue(nil), amqp.ReceiverSettleModeSecond.Ptr()
 			s.fill(queue, "x")
 			r := s.receiver(queue, &amqp.ReceiverOptions{SettlementMode: mode})
-			check(r.ReleaseMessage(s.ctx, s.receive(r, "x")))
+			must.Succeed(s, r.ReleaseMessage(s.ctx, s.receive(r, "x")))
 			s.accept(r, "x")
-			check(r.Close(s.ctx))
+			must.Succeed(s, r.Close(s.ctx))
 			s.awaitReady(queue, 0)
 		},
 		"transfers cross the detach of a deleted queue": func(s *scene) { // RabbitMQ ends the session
 			queue := s.queue(nil)
 			sender := s.sender("/queues/" + queue)
-			must(s.channel.QueueDelete(queue, false, false, false))
+			must.Get(s.channel.QueueDelete(queue, false, false, false))(s)
 			var err error
 			s.eventually("the sender is detached", func() bool {
 				err = sender.Send(s.ctx, durable("y"), nil)
@@ -154,16 +156,16 @@ func TestExtensions(t *testing.T) {
 			s.fill(stream, "0", "1", "2")
 			o.Credit = -1
 			r := s.receiver(stream, o)
-			check(r.IssueCredit(10))
+			must.Succeed(s, r.IssueCredit(10))
 			s.accept(r, "0")
-			check(r.DrainCredit(s.ctx, nil))
+			must.Succeed(s, r.DrainCredit(s.ctx, nil))
 			s.equal("received before the drain ended", string(r.Prefetched().GetData())+string(r.Prefetched().GetData()), "12")
 		},
 		"a responder checks that its requester is connected": func(s *scene) {
-			r, management := must(s.session.NewReceiver(s.ctx, "", dynamicSource("rabbitmq:volatile-queue"))), s.client(s.url).Management()
+			r, management := must.Get(s.session.NewReceiver(s.ctx, "", dynamicSource("rabbitmq:volatile-queue")))(s), s.client(s.url).Management()
 			queue := strings.TrimPrefix(r.Address(), "/queues/")
-			s.equal("consumers", must(management.QueueInfo(s.ctx, queue)).ConsumerCount(), uint32(1))
-			check(r.Close(s.ctx))
+			s.equal("consumers", must.Get(management.QueueInfo(s.ctx, queue))(s).ConsumerCount(), uint32(1))
+			must.Succeed(s, r.Close(s.ctx))
 			s.equal("gone", errors.Is(second(management.QueueInfo(s.ctx, queue)), rmq.ErrDoesNotExist), true)
 		},
 		"delay": func(s *scene) {
@@ -205,16 +207,16 @@ func TestExtensions(t *testing.T) {
 			queue := s.queue(deadLetterTo(dead, "classic"))
 			s.publish091(queue, amqp091.Publishing{Body: []byte("x")})
 			r := s.receiver(queue, nil)
-			check(r.ModifyMessage(s.ctx, s.receive(r, "x"), &amqp.ModifyMessageOptions{UndeliverableHere: true, Annotations: amqp.Annotations{"x-why": "bad"}}))
+			must.Succeed(s, r.ModifyMessage(s.ctx, s.receive(r, "x"), &amqp.ModifyMessageOptions{UndeliverableHere: true, Annotations: amqp.Annotations{"x-why": "bad"}}))
 			s.equal("header", s.receive091(dead, nil).Headers["x-why"], "bad")
 		},
 		"metrics and messages in the API": func(s *scene) {
 			queue := s.queue(nil)
 			s.send("/queues/"+queue, sample.message())
-			got := s.http("POST", "/api/queues/%2F/"+queue+"/get", `{"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}`)
+			got := s.api.Call(s, "POST", "/api/queues/%2F/"+queue+"/get", `{"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}`)
 			s.equal(got, strings.Contains(got, `"app_id":"shop"`), true)
 			s.eventually("the publish is counted", func() bool {
-				_, value, found := strings.Cut(s.http("GET", "/metrics", ""), `rabbitmq_global_messages_received_total{protocol="amqp10"} `)
+				_, value, found := strings.Cut(s.api.Call(s, "GET", "/metrics", ""), `rabbitmq_global_messages_received_total{protocol="amqp10"} `)
 				return found && value[0] != '0'
 			})
 		},
@@ -224,7 +226,7 @@ func TestExtensions(t *testing.T) {
 func TestAnonymousNeedsTheDefaultPassword(t *testing.T) {
 	t.Parallel()
 	startFireMQ(t, "").play(t, func(s *scene) {
-		s.http("PUT", "/api/users/guest", `{"password": "changed", "tags": "administrator"}`)
+		s.api.Call(s, "PUT", "/api/users/guest", `{"password": "changed", "tags": "administrator"}`)
 		if second(amqp.Dial(s.ctx, s.urlAs(""), &amqp.ConnOptions{SASLType: amqp.SASLTypeAnonymous()})) == nil {
 			s.Error("logged in anonymously")
 		}

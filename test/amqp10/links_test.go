@@ -12,6 +12,8 @@ import (
 
 	"github.com/Azure/go-amqp"
 	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func second[T any](_ T, err error) error { return err }
@@ -29,21 +31,21 @@ func logins(s *scene) {
 	if err == nil && second(conn.NewSession(s.ctx, nil)) == nil {
 		s.Error("opened a missing vhost")
 	}
-	s.http("PUT", "/api/vhosts/"+vhost, "{}")
+	s.api.Call(s, "PUT", "/api/vhosts/"+vhost, "{}")
 	other := s.connect(s.url, &amqp.ConnOptions{HostName: "vhost:" + vhost})
 	s.fails(second(other.NewSender(s.ctx, "/queues/"+queue, nil)), amqp.ErrCondNotFound)
 }
 
 func permissions(s *scene) {
 	user, queue := rand.Text(), s.queue(nil)
-	s.http("PUT", "/api/users/"+user, `{"password": "secret", "tags": ""}`)
-	s.http("PUT", "/api/permissions/%2F/"+user, `{"configure": "^$", "write": "^amq.topic$", "read": "^$"}`)
-	s.http("PUT", "/api/topic-permissions/%2F/"+user, `{"exchange": "amq.topic", "write": "^open$", "read": ""}`)
+	s.api.Call(s, "PUT", "/api/users/"+user, `{"password": "secret", "tags": ""}`)
+	s.api.Call(s, "PUT", "/api/permissions/%2F/"+user, `{"configure": "^$", "write": "^amq.topic$", "read": "^$"}`)
+	s.api.Call(s, "PUT", "/api/topic-permissions/%2F/"+user, `{"exchange": "amq.topic", "write": "^open$", "read": ""}`)
 	session := func() *amqp.Session { return s.connect(s.urlAs(user+":secret@"), nil) }
 	send := func(address string, p amqp.MessageProperties, a amqp.Annotations) error {
-		return must(session().NewSender(s.ctx, address, nil)).Send(s.ctx, &amqp.Message{Properties: &p, Annotations: a, Value: "x"}, nil)
+		return must.Get(session().NewSender(s.ctx, address, nil))(s).Send(s.ctx, &amqp.Message{Properties: &p, Annotations: a, Value: "x"}, nil)
 	}
-	check(send("/exchanges/amq.topic/open", amqp.MessageProperties{UserID: []byte(user)}, nil))
+	must.Succeed(s, send("/exchanges/amq.topic/open", amqp.MessageProperties{UserID: []byte(user)}, nil))
 	for _, err := range []error{
 		second(session().NewSender(s.ctx, "/queues/"+queue, nil)),
 		second(session().NewSender(s.ctx, "/exchanges/amq.direct", nil)),
@@ -73,9 +75,9 @@ func idleConnection(s *scene) {
 func addressesV2(s *scene) {
 	name := "a/b ü%" + rand.Text()
 	escaped := url.PathEscape(name)
-	must(s.channel.QueueDeclare(name, true, false, false, false, nil))
-	check(s.channel.ExchangeDeclare(name, "fanout", true, false, false, false, nil))
-	check(s.channel.QueueBind(name, "", name, false, nil))
+	must.Get(s.channel.QueueDeclare(name, true, false, false, false, nil))(s)
+	must.Succeed(s, s.channel.ExchangeDeclare(name, "fanout", true, false, false, false, nil))
+	must.Succeed(s, s.channel.QueueBind(name, "", name, false, nil))
 	r := s.receiver(escaped, nil)
 	for address, route := range map[string][2]any{
 		"/queues/" + escaped: {"", name}, "/exchanges/" + escaped: {name, ""}, "/exchanges/" + escaped + "/k%2F1": {name, "k/1"},
@@ -91,7 +93,7 @@ func addressesV2(s *scene) {
 	} {
 		s.fails(second(s.session.NewSender(s.ctx, address, nil)), want)
 	}
-	exclusive := must(s.channel.QueueDeclare("", false, false, true, false, nil)).Name
+	exclusive := must.Get(s.channel.QueueDeclare("", false, false, true, false, nil))(s).Name
 	s.fails(second(s.session.NewReceiver(s.ctx, "/queues/"+exclusive, nil)), amqp.ErrCondResourceLocked)
 	s.fails(second(s.session.NewReceiver(s.ctx, "/queues/missing", nil)), amqp.ErrCondNotFound)
 	s.fails(second(s.session.NewReceiver(s.ctx, "/exchanges/amq.direct/k", nil)), amqp.ErrCondInvalidField)
@@ -104,15 +106,15 @@ func addressesV1(s *scene) {
 		{"/exchange/amq.direct/N", "/exchange/amq.direct/N"}, {"/exchange/amq.direct/N", "/exchange/amq.direct"},
 	} {
 		name := rand.Text()
-		r := must(s.session.NewReceiver(s.ctx, strings.Replace(pair[0], "N", name, 1), nil))
+		r := must.Get(s.session.NewReceiver(s.ctx, strings.Replace(pair[0], "N", name, 1), nil))(s)
 		m := durable(name)
 		m.Properties = &amqp.MessageProperties{Subject: &name}
 		s.send(strings.Replace(pair[1], "N", name, 1), m)
 		s.accept(r, name)
 	}
 	name := rand.Text()
-	must(s.session.NewSender(s.ctx, name, &amqp.SenderOptions{TargetDurability: amqp.DurabilityConfiguration}))
-	must(s.channel.QueueDeclare(name, true, false, false, false, nil)) // fails unless the queue is durable
+	must.Get(s.session.NewSender(s.ctx, name, &amqp.SenderOptions{TargetDurability: amqp.DurabilityConfiguration}))(s)
+	must.Get(s.channel.QueueDeclare(name, true, false, false, false, nil))(s) // fails unless the queue is durable
 }
 
 func anonymousRelay(s *scene) {
@@ -135,13 +137,13 @@ func dynamicSource(capability string) *amqp.ReceiverOptions {
 }
 
 func dynamicNodes(s *scene) {
-	r := must(s.session.NewReceiver(s.ctx, "", dynamicSource("temporary-queue")))
-	sender := must(s.session.NewSender(s.ctx, "", &amqp.SenderOptions{DynamicAddress: true, TargetCapabilities: []string{"temporary-queue"}}))
+	r := must.Get(s.session.NewReceiver(s.ctx, "", dynamicSource("temporary-queue")))(s)
+	sender := must.Get(s.session.NewSender(s.ctx, "", &amqp.SenderOptions{DynamicAddress: true, TargetCapabilities: []string{"temporary-queue"}}))(s)
 	s.send(r.Address(), durable("x"))
 	s.receive(r, "x")
 	s.equal("outcome", s.outcome(sender, durable("y")), "Accepted")
-	check(r.Close(s.ctx))
-	check(sender.Close(s.ctx))
+	must.Succeed(s, r.Close(s.ctx))
+	must.Succeed(s, sender.Close(s.ctx))
 	for _, address := range []string{r.Address(), sender.Address()} {
 		s.equal("prefix", address[:16], "/queues/amq.dyn-")
 		s.fails(second(s.session.NewSender(s.ctx, address, nil)), amqp.ErrCondNotFound)
@@ -151,12 +153,12 @@ func dynamicNodes(s *scene) {
 func directReplyTo(s *scene) {
 	queue := s.queue(nil)
 	for range 2 {
-		replies := must(s.session.NewReceiver(s.ctx, "", dynamicSource("rabbitmq:volatile-queue")))
+		replies := must.Get(s.session.NewReceiver(s.ctx, "", dynamicSource("rabbitmq:volatile-queue")))(s)
 		s.send("/queues/"+queue, &amqp.Message{Properties: &amqp.MessageProperties{ReplyTo: new(replies.Address())}, Value: "ping"})
 		s.publish091(s.receive091(queue, nil).ReplyTo, amqp091.Publishing{Body: []byte("pong")})
 		s.receive(replies, "pong")
 	}
-	replies := must(s.channel.ConsumeWithContext(s.ctx, "amq.rabbitmq.reply-to", "replies", true, false, false, false, nil))
+	replies := must.Get(s.channel.ConsumeWithContext(s.ctx, "amq.rabbitmq.reply-to", "replies", true, false, false, false, nil))(s)
 	s.publish091(queue, amqp091.Publishing{ReplyTo: "amq.rabbitmq.reply-to", Body: []byte("ping")})
 	s.send(*s.accept(s.receiver(queue, nil), "ping").Properties.ReplyTo, durable("pong"))
 	s.equal("reply", string((<-replies).Body), "pong")
@@ -167,7 +169,7 @@ func deletedQueue(s *scene) {
 	r := s.receiver(queue, nil)
 	s.fill(queue, "x")
 	s.receive(r, "x")
-	must(s.channel.QueueDelete(queue, false, false, false))
+	must.Get(s.channel.QueueDelete(queue, false, false, false))(s)
 	s.fails(second(r.Receive(s.ctx, nil)), amqp.ErrCondResourceDeleted)
 	s.fill(s.queue(nil), "the session survives")
 }
@@ -179,14 +181,14 @@ func publisherOutcomes(s *scene) {
 	var wanted []amqp.DeliveryState
 	for i := range 200 { // pipelined, with pre-settled transfers that leave gaps in the delivery IDs
 		if i%5 == 0 {
-			check(open.Send(s.ctx, durable(""), &amqp.SendOptions{Settled: true}))
+			must.Succeed(s, open.Send(s.ctx, durable(""), &amqp.SendOptions{Settled: true}))
 		}
 		k := i * i % 7 % 3
-		receipts = append(receipts, must([]*amqp.Sender{full, open, unroutable}[k].SendWithReceipt(s.ctx, durable(""), nil)))
+		receipts = append(receipts, must.Get([]*amqp.Sender{full, open, unroutable}[k].SendWithReceipt(s.ctx, durable(""), nil))(s))
 		wanted = append(wanted, []amqp.DeliveryState{&amqp.StateRejected{}, &amqp.StateAccepted{}, &amqp.StateReleased{}}[k])
 	}
 	for i := range receipts {
-		s.equal("outcome", fmt.Sprintf("%T", must(receipts[i].Wait(s.ctx))), fmt.Sprintf("%T", wanted[i]))
+		s.equal("outcome", fmt.Sprintf("%T", must.Get(receipts[i].Wait(s.ctx))(s)), fmt.Sprintf("%T", wanted[i]))
 	}
 }
 
@@ -202,20 +204,20 @@ func consumerOutcomes(s *scene) {
 		s.fill(queue, "a")
 		m := s.receive(r, "a")
 		s.equal("header", *m.Header, amqp.MessageHeader{Durable: true, Priority: 4, FirstAcquirer: true})
-		check(r.ModifyMessage(s.ctx, m, &amqp.ModifyMessageOptions{DeliveryFailed: true}))
+		must.Succeed(s, r.ModifyMessage(s.ctx, m, &amqp.ModifyMessageOptions{DeliveryFailed: true}))
 		m = s.receive(r, "a")
 		s.equal("header of a redelivery", *m.Header, amqp.MessageHeader{Durable: true, Priority: 4, DeliveryCount: attempts})
-		check(r.ReleaseMessage(s.ctx, m))
-		check(r.RejectMessage(s.ctx, s.receive(r, "a"), nil))
+		must.Succeed(s, r.ReleaseMessage(s.ctx, m))
+		must.Succeed(s, r.RejectMessage(s.ctx, s.receive(r, "a"), nil))
 		m = s.accept(letters, "a")
 		s.equal("first acquirer of a dead letter", m.Header.FirstAcquirer, false)
 		s.equal("death", []any{m.Annotations["x-first-death-queue"], m.Annotations["x-last-death-reason"]}, []any{queue, "rejected"})
 
 		s.fill(queue, "b", "c")
-		check(r.ModifyMessage(s.ctx, s.receive(r, "b"), &amqp.ModifyMessageOptions{UndeliverableHere: true}))
+		must.Succeed(s, r.ModifyMessage(s.ctx, s.receive(r, "b"), &amqp.ModifyMessageOptions{UndeliverableHere: true}))
 		s.accept(letters, "b")
 		s.receive(r, "c")
-		check(r.Close(s.ctx))
+		must.Succeed(s, r.Close(s.ctx))
 		s.equal("first acquirer after a detach", s.accept(s.receiver(queue, nil), "c").Header.FirstAcquirer, false)
 	}
 }
@@ -231,17 +233,17 @@ func deliveryCounts(s *scene) {
 		return m
 	}
 	failed := &amqp.ModifyMessageOptions{DeliveryFailed: true}
-	check(r.ReleaseMessage(s.ctx, receive("the publish", 0, nil)))
-	check(r.ModifyMessage(s.ctx, receive("a release", 0, int64(1)), nil))
-	check(r.ModifyMessage(s.ctx, receive("a modification", 0, int64(2)), failed))
-	check(r.ModifyMessage(s.ctx, receive("a failure", 1, int64(3)), failed))
+	must.Succeed(s, r.ReleaseMessage(s.ctx, receive("the publish", 0, nil)))
+	must.Succeed(s, r.ModifyMessage(s.ctx, receive("a release", 0, int64(1)), nil))
+	must.Succeed(s, r.ModifyMessage(s.ctx, receive("a modification", 0, int64(2)), failed))
+	must.Succeed(s, r.ModifyMessage(s.ctx, receive("a failure", 1, int64(3)), failed))
 	receive("another failure", 2, int64(4))
-	check(r.Close(s.ctx))
+	must.Succeed(s, r.Close(s.ctx))
 	r = s.receiver(queue, nil)
-	check(r.AcceptMessage(s.ctx, receive("a detach", 2, int64(5))))
+	must.Succeed(s, r.AcceptMessage(s.ctx, receive("a detach", 2, int64(5))))
 
 	s.fill(queue, "a")
-	check(r.RejectMessage(s.ctx, s.receive(r, "a"), nil))
+	must.Succeed(s, r.RejectMessage(s.ctx, s.receive(r, "a"), nil))
 	s.equal("count of a dead letter", s.accept(s.receiver(dead, nil), "a").Header.DeliveryCount, uint32(1))
 }
 
@@ -249,15 +251,15 @@ func creditAndDrain(s *scene) {
 	queue := s.queue(nil)
 	s.fill(queue, "1", "2", "3")
 	r := s.receiver(queue, &amqp.ReceiverOptions{Credit: -1})
-	check(r.IssueCredit(2))
+	must.Succeed(s, r.IssueCredit(2))
 	s.accept(r, "1")
 	s.accept(r, "2")
 	s.fill(queue, "4")
 	s.awaitReady(queue, 2) // settling grants no credit
-	check(r.IssueCredit(10))
+	must.Succeed(s, r.IssueCredit(10))
 	s.accept(r, "3")
 	s.accept(r, "4")
-	check(r.DrainCredit(s.ctx, nil))
+	must.Succeed(s, r.DrainCredit(s.ctx, nil))
 	s.fill(queue, "5")
 	s.awaitReady(queue, 1)
 }
@@ -277,9 +279,9 @@ func consumerPriority(s *scene) {
 func presettled(s *scene) {
 	const count = 6000 // more than the publisher's credit and the client's session window
 	queue, stream, settled := s.queue(nil), s.queue(streamQueue), amqp.SenderSettleModeSettled.Ptr()
-	sender := must(s.session.NewSender(s.ctx, "/queues/"+queue, &amqp.SenderOptions{SettlementMode: settled}))
+	sender := must.Get(s.session.NewSender(s.ctx, "/queues/"+queue, &amqp.SenderOptions{SettlementMode: settled}))(s)
 	for i := range count {
-		check(sender.Send(s.ctx, &amqp.Message{Annotations: amqp.Annotations{"x-cc": []any{stream}}, Data: [][]byte{[]byte(strconv.Itoa(i))}}, nil))
+		must.Succeed(s, sender.Send(s.ctx, &amqp.Message{Annotations: amqp.Annotations{"x-cc": []any{stream}}, Data: [][]byte{[]byte(strconv.Itoa(i))}}, nil))
 	}
 	for source, o := range map[string]*amqp.ReceiverOptions{queue: {}, stream: fromOffset("first")} {
 		o.Credit, o.RequestedSenderSettleMode = 2*count, settled
@@ -287,7 +289,7 @@ func presettled(s *scene) {
 		for i := range count {
 			s.receive(r, strconv.Itoa(i))
 		}
-		check(r.Close(s.ctx))
+		must.Succeed(s, r.Close(s.ctx))
 	}
 	s.awaitReady(queue, 0)
 }
@@ -295,15 +297,15 @@ func presettled(s *scene) {
 func sessionsAPI(s *scene) {
 	queue := s.queue(nil)
 	s.session = s.connect(s.url, &amqp.ConnOptions{ContainerID: queue})
-	s.outcome(must(s.session.NewSender(s.ctx, "/queues/"+queue, &amqp.SenderOptions{Name: "in"})), durable("x"))
+	s.outcome(must.Get(s.session.NewSender(s.ctx, "/queues/"+queue, &amqp.SenderOptions{Name: "in"}))(s), durable("x"))
 	s.receive(s.receiver(queue, &amqp.ReceiverOptions{Name: "out", Credit: 7}), "x")
 	var sessions string
 	s.eventually("the connection is listed", func() bool {
 		var connections []map[string]any
-		check(json.Unmarshal([]byte(s.http("GET", "/api/connections", "")), &connections))
+		must.Succeed(s, json.Unmarshal([]byte(s.api.Call(s, "GET", "/api/connections", "")), &connections))
 		for _, c := range connections {
 			if c["container_id"] == queue && c["protocol"] == "AMQP 1-0" {
-				sessions = s.http("GET", "/api/connections/"+url.PathEscape(c["name"].(string))+"/sessions", "")
+				sessions = s.api.Call(s, "GET", "/api/connections/"+url.PathEscape(c["name"].(string))+"/sessions", "")
 			}
 		}
 		return sessions != ""

@@ -12,6 +12,7 @@ import (
 
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // content is a message in terms that every protocol can express.
@@ -81,9 +82,9 @@ func receive091(s *scene, queue string, stream bool) content {
 }
 
 func sendFire(s *scene, queue string, c content) {
-	client := must(brokertest.DialFire(s.ctx, s.firemq.FireURL))
+	client := must.Get(brokertest.DialFire(s.ctx, s.firemq.FireURL))(s)
 	defer client.Close()
-	check(client.Publish(s.ctx, fire.Message{Key: queue, Body: []byte(c.Body), Headers: c.Headers, Properties: fire.Properties{
+	must.Succeed(s, client.Publish(s.ctx, fire.Message{Key: queue, Body: []byte(c.Body), Headers: c.Headers, Properties: fire.Properties{
 		MessageID: c.MessageID, CorrelationID: c.CorrelationID, ReplyTo: c.ReplyTo, ContentType: c.ContentType,
 		ContentEncoding: c.ContentEncoding, Type: c.Type, UserID: c.UserID, AppID: c.AppID, Priority: &c.Priority,
 		Expiration: &c.TTL, Timestamp: time.Unix(c.Timestamp, 0),
@@ -91,17 +92,17 @@ func sendFire(s *scene, queue string, c content) {
 }
 
 func receiveFire(s *scene, queue string, stream bool) content {
-	client := must(brokertest.DialFire(s.ctx, s.firemq.FireURL))
+	client := must.Get(brokertest.DialFire(s.ctx, s.firemq.FireURL))(s)
 	defer client.Close()
 	var o fire.SubscribeOptions
 	if stream {
 		o.Offset = fire.OffsetFirst()
 	}
-	d := must(must(client.Subscribe(s.ctx, queue, o)).Next(s.ctx))
-	p := must(d.Properties())
+	d := must.Get(must.Get(client.Subscribe(s.ctx, queue, o))(s).Next(s.ctx))(s)
+	p := must.Get(d.Properties())(s)
 	return content{
 		string(d.Body), p.MessageID, p.CorrelationID, p.ReplyTo, p.ContentType, p.ContentEncoding, p.Type, p.UserID, p.AppID,
-		*p.Priority, *p.Expiration, p.Timestamp.Unix(), must(d.Headers()),
+		*p.Priority, *p.Expiration, p.Timestamp.Unix(), must.Get(d.Headers())(s),
 	}
 }
 
@@ -138,5 +139,5 @@ func receive10(s *scene, queue string, stream bool) content {
 	if stream {
 		o = fromOffset("first")
 	}
-	return s.contentOf(must(s.receiver(queue, o).Receive(s.ctx, nil)))
+	return s.contentOf(must.Get(s.receiver(queue, o).Receive(s.ctx, nil))(s))
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/Azure/go-amqp"
 	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const uuidURN = "urn:uuid:01020304-0506-0708-090a-0b0c0d0e0f10"
@@ -41,10 +43,10 @@ func (s *scene) receiveRich(r *amqp.Receiver) (received []*amqp.Message) {
 	s.Helper()
 	bare := func(m amqp.Message) []byte {
 		m.Header, m.Annotations = nil, amqp.Annotations{"x-origin": m.Annotations["x-origin"]}
-		return must(m.MarshalBinary())
+		return must.Get(m.MarshalBinary())(s)
 	}
 	for _, want := range richMessages() {
-		m := must(r.Receive(s.ctx, nil))
+		m := must.Get(r.Receive(s.ctx, nil))(s)
 		s.equal("bare message", bare(*m), bare(*want))
 		received = append(received, m)
 	}
@@ -63,7 +65,7 @@ func bareMessage(s *scene) {
 	s.send("/queues/"+queue, richMessages()...)
 	r := s.receiver(queue, &amqp.ReceiverOptions{Credit: 10})
 	for _, m := range s.receiveRich(r) {
-		check(r.RejectMessage(s.ctx, m, nil))
+		must.Succeed(s, r.RejectMessage(s.ctx, m, nil))
 	}
 	s.receiveRich(s.receiver(stream, fromOffset("first")))
 }
@@ -77,13 +79,13 @@ func largeMessage(s *scene) {
 		r := s.receiver(queue, &amqp.ReceiverOptions{Credit: 2})
 		s.accept(r, string(body))
 		s.accept(r, "small")
-		check(s.session.Close(s.ctx))
+		must.Succeed(s, s.session.Close(s.ctx))
 	}
 }
 
 func routingByContent(s *scene) {
 	queue := s.queue(nil)
-	check(s.channel.QueueBind(queue, "", "amq.headers", false, amqp091.Table{"to": queue, "n": 1}))
+	must.Succeed(s, s.channel.QueueBind(queue, "", "amq.headers", false, amqp091.Table{"to": queue, "n": 1}))
 	sender := s.sender("/exchanges/amq.headers")
 	for n, want := range map[uint8]string{1: "Accepted", 2: "Released"} {
 		s.equal("outcome", s.outcome(sender, &amqp.Message{ApplicationProperties: map[string]any{"to": queue, "n": n}, Value: "x"}), want)
@@ -152,7 +154,7 @@ func conversionTo091(s *scene) {
 	s.equal("identifiers", d.Headers, amqp091.Table{"x-message-id": long, "x-correlation-id": []byte{0, 1}})
 	s.equal("encoded body", []string{d.Type, string(d.Body)}, []string{"amqp-1.0", "\x00\x53\x77\xa1\x04text"})
 	s.publish091(queue, amqp091.Publishing{Type: d.Type, Body: d.Body})
-	s.equal("republished body", must(s.receiver(queue, nil).Receive(s.ctx, nil)).Value, "text")
+	s.equal("republished body", must.Get(s.receiver(queue, nil).Receive(s.ctx, nil))(s).Value, "text")
 }
 
 func conversionFrom091(s *scene) {
@@ -174,7 +176,7 @@ func streamOffsets(s *scene) {
 		s.equal("x-stream-offset", m.Annotations["x-stream-offset"], want)
 	}
 	r := s.receiver(stream, fromOffset(uint64(2)))
-	check(r.ModifyMessage(s.ctx, s.receive(r, "2"), &amqp.ModifyMessageOptions{Annotations: amqp.Annotations{"x-a": "b"}}))
+	must.Succeed(s, r.ModifyMessage(s.ctx, s.receive(r, "2"), &amqp.ModifyMessageOptions{Annotations: amqp.Annotations{"x-a": "b"}}))
 	next := s.receiver(stream, &amqp.ReceiverOptions{RequestedSenderSettleMode: amqp.SenderSettleModeSettled.Ptr()})
 	s.fill(stream, "3")
 	s.receive(next, "3")

@@ -1,17 +1,22 @@
 package amqp10
 
 import (
+	"strconv"
+
 	"github.com/Azure/go-amqp"
 	streamamqp "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // The stream protocol's side of the property matrix. Its client has its own message type, which is
 // converted through the encoding.
 
 func (s *scene) environment() *stream.Environment {
-	resolver := stream.AddressResolver{Host: "127.0.0.1", Port: s.streamPort}
-	return must(stream.NewEnvironment(stream.NewEnvironmentOptions().SetHost(resolver.Host).SetPort(resolver.Port).SetAddressResolver(resolver)))
+	resolver := stream.AddressResolver{Host: "127.0.0.1", Port: must.Get(strconv.Atoi(brokertest.Port(s.stream)))(s)}
+	return must.Get(stream.NewEnvironment(stream.NewEnvironmentOptions().SetHost(resolver.Host).SetPort(resolver.Port).SetAddressResolver(resolver)))(s)
 }
 
 func await[T any](s *scene, c <-chan T) T {
@@ -27,13 +32,13 @@ func sendNative(s *scene, queue string, c content) {
 	env := s.environment()
 	defer env.Close()
 	var decoded streamamqp.Message
-	check(decoded.UnmarshalBinary(must(c.message().MarshalBinary())))
+	must.Succeed(s, decoded.UnmarshalBinary(must.Get(c.message().MarshalBinary())(s)))
 	m := streamamqp.NewMessage([]byte(c.Body))
-	check(m.UnmarshalBinary(must((&amqp.Message{Header: c.message().Header}).MarshalBinary()))) // the header has no setter
+	must.Succeed(s, m.UnmarshalBinary(must.Get((&amqp.Message{Header: c.message().Header}).MarshalBinary())(s))) // the header has no setter
 	m.Properties, m.Annotations, m.ApplicationProperties = decoded.Properties, decoded.Annotations, decoded.ApplicationProperties
-	producer := must(env.NewProducer(queue, nil))
+	producer := must.Get(env.NewProducer(queue, nil))(s)
 	confirms := producer.NotifyPublishConfirmation()
-	check(producer.Send(m))
+	must.Succeed(s, producer.Send(m))
 	s.equal("confirmed", await(s, confirms)[0].IsConfirmed(), true)
 }
 
@@ -42,8 +47,8 @@ func receiveNative(s *scene, queue string, _ bool) content {
 	defer env.Close()
 	received := make(chan *streamamqp.Message, 1)
 	first := stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First())
-	must(env.NewConsumer(queue, func(_ stream.ConsumerContext, m *streamamqp.Message) { received <- m }, first))
+	must.Get(env.NewConsumer(queue, func(_ stream.ConsumerContext, m *streamamqp.Message) { received <- m }, first))(s)
 	var m amqp.Message
-	check(m.UnmarshalBinary(must(await(s, received).MarshalBinary())))
+	must.Succeed(s, m.UnmarshalBinary(must.Get(await(s, received).MarshalBinary())(s)))
 	return s.contentOf(&m)
 }
