@@ -4,19 +4,18 @@
 package clock
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
-	"regexp"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
@@ -25,23 +24,6 @@ const (
 	patience = 30 * time.Second
 	year     = 365 * 24 * time.Hour
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func receive[T any](t *testing.T, what string, c <-chan T) (v T) {
-	t.Helper()
-	select {
-	case v = <-c:
-	case <-time.After(patience):
-		t.Fatal("timed out waiting for " + what)
-	}
-	return v
-}
 
 type rig struct {
 	*brokertest.Broker
@@ -65,47 +47,39 @@ func (r *rig) start() {
 // channel opens a connection with a heartbeat of one minute.
 func (r *rig) channel() *amqp.Channel {
 	conn, err := amqp.DialConfig(r.AMQPURL, amqp.Config{Heartbeat: time.Minute})
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	r.t.Cleanup(func() { conn.Close() })
 	ch, err := conn.Channel()
-	must(r.t, err)
-	must(r.t, ch.Confirm(false))
+	must.Succeed(r.t, err)
+	must.Succeed(r.t, ch.Confirm(false))
 	return ch
 }
 
 func (r *rig) declare(ch *amqp.Channel, queue string, args amqp.Table) {
 	_, err := ch.QueueDeclare(queue, true, false, false, false, args)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 }
 
 func (r *rig) publish(ch *amqp.Channel, queue string, size int) {
 	confirm, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{Body: make([]byte, size)})
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	if !confirm.Wait() {
 		r.t.Fatal("the publish was not confirmed")
 	}
 }
 
-// get decodes a resource of the HTTP API, and reports whether it exists.
-func (r *rig) get(path string, result any) bool {
-	request, err := http.NewRequest(http.MethodGet, r.HTTPURL+"/api"+path, nil)
-	must(r.t, err)
-	request.SetBasicAuth("guest", "guest")
-	request.Close = true
-	response, err := http.DefaultClient.Do(request)
-	must(r.t, err)
-	defer response.Body.Close()
-	must(r.t, json.NewDecoder(response.Body).Decode(result))
-	return response.StatusCode == http.StatusOK
+func (r *rig) hasQueue(name string) bool {
+	status, text := r.API.Request("GET", "/api/queues/%2F/"+name, nil)
+	if status != http.StatusOK && status != http.StatusNotFound {
+		r.t.Fatalf("look for the queue %s: status %d: %s", name, status, text)
+	}
+	return status == http.StatusOK
 }
-
-func (r *rig) hasQueue(name string) bool { return r.get("/queues/%2F/"+name, new(any)) }
 
 // mqtt connects an MQTT 3.1.1 client with a persistent session and a subscription.
 func (r *rig) mqtt(id string, keepAliveSeconds byte) net.Conn {
-	port := regexp.MustCompile(`MQTT +localhost(:\d+)`).FindStringSubmatch(r.Banner)[1]
-	conn, err := net.Dial("tcp", "127.0.0.1"+port)
-	must(r.t, err)
+	conn, err := net.Dial("tcp", r.Addr("mqtt"))
+	must.Succeed(r.t, err)
 	r.t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(patience))
 	connect := fmt.Sprintf("\x00\x04MQTT\x04\xc0\x00%c\x00%c%s\x00\x05guest\x00\x05guest", keepAliveSeconds, len(id), id)
@@ -117,7 +91,7 @@ func (r *rig) mqtt(id string, keepAliveSeconds byte) net.Conn {
 func (r *rig) exchange(conn net.Conn, request, response string) {
 	r.t.Helper()
 	_, err := io.WriteString(conn, request)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 	got := make([]byte, len(response))
 	_, err = io.ReadFull(conn, got)
 	if err != nil || string(got) != response {

@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // publishAhead stores one message in a new stream while the clock is a year ahead.
@@ -24,7 +25,7 @@ func (r *rig) publishAhead(args amqp.Table) {
 
 func (r *rig) reports(code string) bool {
 	var report any
-	r.get("/health/report", &report)
+	r.API.Get(r.t, "/api/health/report", &report)
 	return strings.Contains(fmt.Sprint(report), code)
 }
 
@@ -38,7 +39,8 @@ func TestInteropStreamExpiresAfterFutureMessage(t *testing.T) {
 		}
 		brokertest.Eventually(t, patience, "only the last segment is left", func() bool {
 			var stream struct{ Messages int }
-			return r.get("/queues/%2F/s", &stream) && stream.Messages == 1
+			r.API.Get(r.t, "/api/queues/%2F/s", &stream)
+			return stream.Messages == 1
 		})
 		r.Kill()
 		r.start()
@@ -56,10 +58,10 @@ func TestInteropStreamStartsByTimeAfterFutureMessage(t *testing.T) {
 	r.Kill()
 	r.start()
 	ch := r.channel()
-	must(t, ch.Qos(10, 0, false))
+	must.Succeed(t, ch.Qos(10, 0, false))
 	deliveries, err := ch.Consume("s", "", false, false, false, false, amqp.Table{"x-stream-offset": time.Now().Add(90 * time.Minute)})
-	must(t, err)
-	if offset := receive(t, "a message", deliveries).Headers["x-stream-offset"]; offset != int64(3) {
+	must.Succeed(t, err)
+	if offset := must.Receive(t, deliveries).Headers["x-stream-offset"]; offset != int64(3) {
 		t.Errorf("the consumer starts at offset %v, want 3", offset)
 	}
 }

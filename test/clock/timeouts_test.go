@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // After a step forward, each test waits for a short timeout of the same kind. The broker has then
@@ -19,7 +20,7 @@ import (
 func (r *rig) awaitClose(conn net.Conn) {
 	r.t.Helper()
 	_, err := io.Copy(io.Discard, conn)
-	must(r.t, err)
+	must.Succeed(r.t, err)
 }
 
 func TestInteropStepForwardKeepsConnections(t *testing.T) {
@@ -28,7 +29,7 @@ func TestInteropStepForwardKeepsConnections(t *testing.T) {
 	r.awaitClose(r.mqtt("before", 1)) // the others are idle now
 	r.clock.Set(3 * time.Minute)
 	r.awaitClose(r.mqtt("after", 1))
-	must(t, ch.Qos(1, 0, false))
+	must.Succeed(t, ch.Qos(1, 0, false))
 	r.exchange(mqtt, "\xc0\x00", "\xd0\x00")
 }
 
@@ -47,7 +48,7 @@ func (r *rig) hold(queue string, timeout time.Duration) (*amqp.Channel, <-chan *
 
 func (r *rig) awaitAckTimeout(closed <-chan *amqp.Error) {
 	r.t.Helper()
-	if e := receive(r.t, "the acknowledgement timeout", closed); e.Code != amqp.PreconditionFailed {
+	if e := must.Receive(r.t, closed); e.Code != amqp.PreconditionFailed {
 		r.t.Fatal(e)
 	}
 }
@@ -58,7 +59,7 @@ func TestInteropStepForwardKeepsDeliveries(t *testing.T) {
 	r.clock.Set(90 * time.Second) // within the heartbeat timeout
 	_, closed := r.hold("short", time.Second)
 	r.awaitAckTimeout(closed)
-	must(t, ch.Qos(1, 0, false))
+	must.Succeed(t, ch.Qos(1, 0, false))
 }
 
 func (r *rig) awaitDeletion(queue string) {
@@ -101,13 +102,13 @@ func TestInteropStepBackKeepsHeartbeats(t *testing.T) {
 		socket, err := net.Dial(network, address)
 		return signalsReads{socket, reads}, err
 	}})
-	must(t, err)
+	must.Succeed(t, err)
 	defer conn.Close()
 	r.awaitClose(r.mqtt("before", 1)) // the broker has noted the time of its last write
 	silent := r.mqtt("silent", 2)
 	r.clock.Set(-10 * time.Minute)
 	for range 3 { // the first was read before the step
-		receive(t, "a heartbeat", reads)
+		must.Receive(t, reads)
 	}
 	r.awaitClose(silent)
 }
@@ -131,7 +132,7 @@ func TestInteropStepBackKeepsMQTTSessionExpiry(t *testing.T) {
 	r.clock.Set(-year)
 	queues := func() int {
 		var list []any
-		r.get("/queues", &list)
+		r.API.Get(r.t, "/api/queues", &list)
 		return len(list)
 	}
 	conn := r.mqtt("gone", 60)
