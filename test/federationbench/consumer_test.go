@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/internal/rawamqp"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 type bufferedConn struct {
@@ -25,17 +26,17 @@ func (c *bufferedConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
 func (n *node) consume(b *testing.B, queue string, count int) float64 {
 	socket := rawamqp.Login(b, brokertest.Address(b, n.amqpURL))
 	defer socket.Close()
-	check(b, socket.SetDeadline(time.Now().Add(timeout)))
+	must.Succeed(b, socket.SetDeadline(time.Now().Add(timeout)))
 	c := &bufferedConn{Conn: socket, reader: bufio.NewReaderSize(socket, 1<<16)}
 	_, err := c.Write((&amqp.BasicConsume{Queue: []byte(queue)}).AppendFrame(nil, 1))
-	check(b, err)
+	must.Succeed(b, err)
 	rawamqp.Wait(b, c, amqp.IDBasicDeliver)
 	start := time.Now()
 	for tag := 2; tag <= count; tag++ {
 		rawamqp.Wait(b, c, amqp.IDBasicDeliver)
 		if tag%100 == 0 {
 			_, err = c.Write((&amqp.BasicAck{DeliveryTag: uint64(tag), Multiple: true}).AppendFrame(nil, 1))
-			check(b, err)
+			must.Succeed(b, err)
 		}
 	}
 	return float64(count-1) / time.Since(start).Seconds()

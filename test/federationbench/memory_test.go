@@ -3,7 +3,6 @@
 package federationbench
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const links = 1000
@@ -42,7 +42,7 @@ func BenchmarkMemory(b *testing.B) {
 
 	// Each burst is consumed before the next, so that queued messages do not count as link memory.
 	deliveries, err := down.Consume("sink", "", true, false, false, false, nil)
-	check(b, err)
+	must.Succeed(b, err)
 	deadline := time.AfterFunc(timeout, down.close)
 	defer deadline.Stop()
 	for i := range links {
@@ -66,7 +66,7 @@ func BenchmarkMemory(b *testing.B) {
 
 func (n *node) runningLinks(b *testing.B) (count int) {
 	var all []struct{ Status string }
-	check(b, json.Unmarshal(n.request(b, "GET", "federation-links", nil), &all))
+	n.api.Get(b, "/api/federation-links", &all)
 	for _, link := range all {
 		if link.Status == "running" {
 			count++
@@ -77,9 +77,9 @@ func (n *node) runningLinks(b *testing.B) (count int) {
 
 func (n *node) residentMiB(b *testing.B) float64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", n.pid))
-	check(b, err)
+	must.Succeed(b, err)
 	var size, resident int
 	_, err = fmt.Sscan(string(text), &size, &resident)
-	check(b, err)
+	must.Succeed(b, err)
 	return float64(resident*os.Getpagesize()) / (1 << 20)
 }

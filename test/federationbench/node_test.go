@@ -5,19 +5,14 @@
 package federationbench
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const (
@@ -32,61 +27,35 @@ type object = map[string]any
 
 // node is a FireMQ or RabbitMQ process. name is its cluster name.
 type node struct {
-	name, amqpURL, httpURL string
-	pid                    int
-}
-
-func check(b *testing.B, err error) {
-	b.Helper()
-	if err != nil {
-		b.Fatal(err)
-	}
+	name, amqpURL string
+	api           brokertest.API
+	pid           int
 }
 
 func startFireMQ(b *testing.B, name string) *node {
 	p := brokertest.Start(b, brokertest.Options{Data: b.TempDir(), Flags: []string{"--cluster-name", name}})
-	return &node{name: name, amqpURL: p.AMQPURL, httpURL: p.HTTPURL, pid: p.Pid()}
+	return &node{name: name, amqpURL: p.AMQPURL, api: p.API, pid: p.Pid()}
 }
 
 func startRabbitMQ(b *testing.B, name string) *node {
-	port, err := ports.Free(1)
-	check(b, err)
-	conf := fmt.Sprintf("cluster_name = %s\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %d", name, port[0])
-	p := brokertest.StartRabbitMQ(b, brokertest.RabbitMQOptions{Plugins: "rabbitmq_management,rabbitmq_federation,rabbitmq_shovel", Conf: conf})
-	return &node{name: name, amqpURL: p.AMQPURL, httpURL: fmt.Sprint("http://127.0.0.1:", port[0]), pid: p.Pid()}
-}
-
-// request calls the management API and returns the body of a successful response.
-func (n *node) request(b *testing.B, method, path string, body object) []byte {
-	text, err := json.Marshal(body)
-	check(b, err)
-	req, err := http.NewRequestWithContext(b.Context(), method, n.httpURL+"/api/"+path, bytes.NewReader(text))
-	check(b, err)
-	req.SetBasicAuth("guest", "guest")
-	req.Close = true // an idle connection would fail the leak check
-	res, err := http.DefaultClient.Do(req)
-	check(b, err)
-	defer res.Body.Close()
-	text, err = io.ReadAll(res.Body)
-	check(b, err)
-	if res.StatusCode >= 300 {
-		b.Fatalf("%s %s on %s: %s: %s", method, path, n.name, res.Status, text)
-	}
-	return text
+	p := brokertest.StartRabbitMQ(b, brokertest.RabbitMQOptions{
+		Listeners: []string{"http"}, Plugins: "rabbitmq_federation,rabbitmq_shovel", Conf: "cluster_name = " + name,
+	})
+	return &node{name: name, amqpURL: p.AMQPURL, api: p.API, pid: p.Pid()}
 }
 
 // federate links the exchanges or queues whose names start with prefix, until stop is called.
 func (n *node) federate(b *testing.B, upstream *node, applyTo, prefix string) (stop func()) {
-	const parameter, policy = "parameters/federation-upstream/%2F/upstream", "policies/%2F/federate"
-	n.request(b, "PUT", parameter, object{"value": object{
+	const parameter, policy = "/api/parameters/federation-upstream/%2F/upstream", "/api/policies/%2F/federate"
+	n.api.Call(b, "PUT", parameter, object{"value": object{
 		"uri": upstream.amqpURL, "ack-mode": "on-confirm", "prefetch-count": prefetch,
 	}})
-	n.request(b, "PUT", policy, object{
+	n.api.Call(b, "PUT", policy, object{
 		"pattern": "^" + prefix, "apply-to": applyTo, "definition": object{"federation-upstream": "upstream"},
 	})
 	return func() {
-		n.request(b, "DELETE", policy, nil)
-		n.request(b, "DELETE", parameter, nil)
+		n.api.Call(b, "DELETE", policy, nil)
+		n.api.Call(b, "DELETE", parameter, nil)
 	}
 }
 
@@ -99,10 +68,10 @@ type client struct {
 
 func (n *node) connect(b *testing.B) client {
 	conn, err := amqp.Dial(n.amqpURL)
-	check(b, err)
+	must.Succeed(b, err)
 	ch, err := conn.Channel()
-	check(b, err)
-	check(b, ch.Confirm(false))
+	must.Succeed(b, err)
+	must.Succeed(b, ch.Confirm(false))
 	return client{Channel: ch, conn: conn, b: b}
 }
 
@@ -110,18 +79,18 @@ func (c client) close() { c.conn.Close() }
 
 func (c client) declareQueue(name string, args amqp.Table) {
 	_, err := c.QueueDeclare(name, true, false, false, false, args)
-	check(c.b, err)
+	must.Succeed(c.b, err)
 }
 
 func (c client) deleteQueue(name string) {
 	_, err := c.QueueDelete(name, false, false, false)
-	check(c.b, err)
+	must.Succeed(c.b, err)
 }
 
 // declareExchange declares a fanout exchange that is bound to queue.
 func (c client) declareExchange(name, queue string) {
-	check(c.b, c.ExchangeDeclare(name, "fanout", true, false, false, false, nil))
-	check(c.b, c.QueueBind(queue, "", name, false, nil))
+	must.Succeed(c.b, c.ExchangeDeclare(name, "fanout", true, false, false, false, nil))
+	must.Succeed(c.b, c.QueueBind(queue, "", name, false, nil))
 }
 
 // publish returns when all count messages are confirmed.
@@ -131,7 +100,7 @@ func (c client) publish(exchange, key string, count int) {
 	for i := range confirms {
 		var err error
 		confirms[i], err = c.PublishWithDeferredConfirm(exchange, key, false, false, m)
-		check(c.b, err)
+		must.Succeed(c.b, err)
 	}
 	for _, confirm := range confirms {
 		if !confirm.Wait() {
@@ -147,7 +116,7 @@ func (c client) watch(queue string, count int) float64 {
 	var first int
 	brokertest.Eventually(c.b, timeout, "the backlog arrives in "+queue, func() bool {
 		q, err := c.QueueDeclarePassive(queue, true, false, false, false, nil)
-		check(c.b, err)
+		must.Succeed(c.b, err)
 		if first == 0 {
 			start = time.Now()
 			first = q.Messages

@@ -129,11 +129,11 @@ func shovelTurn(b *testing.B, upstream, host *node, name string) float64 {
 	}
 	up.publish("", name, *backlog)
 
-	parameter := "parameters/shovel/%2F/" + name
-	host.request(b, "PUT", parameter, object{"value": object{
+	parameter := "/api/parameters/shovel/%2F/" + name
+	host.api.Call(b, "PUT", parameter, object{"value": object{
 		"src-uri": upstream.amqpURL, "src-queue": name, "dest-uri": upstream.amqpURL, "dest-queue": target,
 		"ack-mode": "on-confirm", "src-prefetch-count": prefetch,
 	}})
-	defer host.request(b, "DELETE", parameter, nil)
+	defer host.api.Call(b, "DELETE", parameter, nil)
 	return up.watch(target, *backlog)
 }
