@@ -19,8 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var scale = flag.Float64("scale", 1, "factor for the number of records in each load")
@@ -60,20 +60,10 @@ type result struct {
 	rate   float64 // records per second, as the tool reports it
 }
 
-func check(b *testing.B, err error) {
-	b.Helper()
-	if err != nil {
-		b.Fatal(err)
-	}
-}
-
 // BenchmarkKafka runs one broker at a time, so that an idle JVM takes no CPU from the others.
 func BenchmarkKafka(b *testing.B) {
-	port, err := ports.Free(1)
-	check(b, err)
-	addr := fmt.Sprint("127.0.0.1:", port[0])
-	fire := brokertest.Start(b, brokertest.Options{Data: b.TempDir(), Flags: []string{"--kafka", addr}})
-	results := [][]result{measure(b, addr, fire.Pid())}
+	fire := brokertest.Start(b, brokertest.Options{Data: b.TempDir(), Listeners: []string{"kafka"}})
+	results := [][]result{measure(b, fire.Addr("kafka"), fire.Pid())}
 	fire.Stop(b)
 
 	// The heap and the collector are those of kafka-server-start.sh.
@@ -92,7 +82,7 @@ func measure(b *testing.B, addr string, pid int) (results []result) {
 	ctx, cancel := context.WithTimeout(b.Context(), timeout)
 	defer cancel()
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
-	check(b, err)
+	must.Succeed(b, err)
 	defer client.Close()
 	admin := kadm.NewClient(client)
 	tools := startTools(ctx, b, addr)
@@ -104,7 +94,7 @@ func measure(b *testing.B, addr string, pid int) (results []result) {
 			topic := fmt.Sprintf("pass%dload%d", pass, i)
 			records := int(float64(l.records) * *scale)
 			_, err := admin.CreateTopic(ctx, l.partitions, -1, nil, topic)
-			check(b, err)
+			must.Succeed(b, err)
 			brokertest.Eventually(b, timeout, "all partitions have a leader", func() bool {
 				ends, err := admin.ListEndOffsets(ctx, topic)
 				return err == nil && ends.Error() == nil && len(ends[topic]) == int(l.partitions)
@@ -126,13 +116,13 @@ func measure(b *testing.B, addr string, pid int) (results []result) {
 func cpuTime(b *testing.B, pid int) time.Duration {
 	const cpuClockSched = 2 // clock_getcpuclockid(3) builds the ID in the same way
 	var now unix.Timespec
-	check(b, unix.ClockGettime(int32(^pid<<3|cpuClockSched), &now))
+	must.Succeed(b, unix.ClockGettime(int32(^pid<<3|cpuClockSched), &now))
 	return time.Duration(now.Nano())
 }
 
 func residentMiB(b *testing.B, pid int) float64 {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	check(b, err)
+	must.Succeed(b, err)
 	return number(b, `VmRSS:\s+(\d+) kB`, string(status)) / 1024
 }
 
@@ -143,7 +133,7 @@ func number(b *testing.B, pattern, text string) float64 {
 		b.Fatalf("no match for %s in:\n%s", pattern, text)
 	}
 	n, err := strconv.ParseFloat(match[1], 64)
-	check(b, err)
+	must.Succeed(b, err)
 	return n
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // tools is a JVM that runs one of Kafka's tools for each line that it receives.
@@ -26,10 +27,10 @@ func startTools(ctx context.Context, b *testing.B, addr string) *tools {
 	cmd := brokertest.KafkaJava(ctx, b, "-Xmx1G", "-XX:+UseParallelGC", "../kafka/java/Tools.java", addr)
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
-	check(b, err)
+	must.Succeed(b, err)
 	out, err := cmd.StdoutPipe()
-	check(b, err)
-	check(b, cmd.Start())
+	must.Succeed(b, err)
+	must.Succeed(b, cmd.Start())
 	return &tools{b, cmd, in, bufio.NewReader(out)}
 }
 
@@ -40,7 +41,7 @@ func (t *tools) stop() {
 
 func (t *tools) run(format string, args ...any) string {
 	_, err := fmt.Fprintf(t.in, format+"\n", args...)
-	check(t.b, err)
+	must.Succeed(t.b, err)
 	output, err := t.out.ReadString(0)
 	if err != nil {
 		t.b.Fatalf("run %s: %v\n%s", fmt.Sprintf(format, args...), err, output)
