@@ -18,7 +18,7 @@ var payload = strings.Repeat("x", 256)
 
 // cpu returns the time that all threads of the broker have run, in µs.
 func (b *target) cpu() (total float64) {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", b.pid))
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", b.pid()))
 	for _, name := range threads {
 		var ns float64
 		text, _ := os.ReadFile(name)
@@ -29,7 +29,7 @@ func (b *target) cpu() (total float64) {
 }
 
 func (b *target) residentKiB() (n float64) {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.pid))
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.pid()))
 	_, rest, _ := strings.Cut(string(text), "VmRSS:")
 	fmt.Sscan(rest, &n)
 	return n

@@ -11,6 +11,8 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // rawClient sends the packets of any version, which need not be valid.
@@ -44,7 +46,7 @@ func (b *target) raw(t *testing.T, level, flags byte) rawClient {
 func (c rawClient) read(n int) string {
 	b := make([]byte, n)
 	_, err := io.ReadFull(c, b)
-	check(c.t, err)
+	must.Succeed(c.t, err)
 	return string(b)
 }
 
@@ -119,7 +121,7 @@ func TestManySubscriptions(t *testing.T) {
 	for _, part := range [][]string{filters[:500], filters[500:]} {
 		equal(t, d.subscribeAll(1, part...), strings.Repeat("\x01", len(part)))
 	}
-	b.crash(t)
+	b.process.Crash(t)
 	b.device(t, "").publish("home/sensor/7999/state", "on")
 	d = b.resume(t, "home").expect("home/sensor/7999/state=on q1").ack()
 	d.send(&packets.Unsubscribe{PacketID: 2, Topics: filters}).expect("UNSUBACK " + strings.Repeat("00", len(filters)))
@@ -150,11 +152,11 @@ func TestFullLengthNames(t *testing.T) {
 	pub := b.device(t, fill("", "3"), persistent, will(topic, 0), func(c *packets.Connect) { c.WillQOS = 1 })
 	pub.deliver(retained(topic, "1")).send(message(topic, "2", 2)).expect("PUBREC 0")
 	pub.send(message(fill("nobody", ""), "", 1)).expect("PUBACK 10")
-	equal(t, receive(t, tap).RoutingKey, "full."+topic[5:255])
+	equal(t, must.Receive(t, tap).RoutingKey, "full."+topic[5:255])
 	pub.publish("full/end", "")
 	wrong.expect("full/end= q0")
 
-	b.crash(t)
+	b.process.Crash(t)
 	d := b.resume(t, id)
 	contains(t, d.read()+d.read()+d.read(), topic+"=1 q1", topic+"=2 q2", topic+"=gone q1")
 	contains(t, b.resume(t, fill("", "2")).read(), topic+"=1 q1")
@@ -184,9 +186,9 @@ func (b *target) addUser(t *testing.T, name, configure string) {
 func rabbitMQMapping(t *testing.T, b *target) {
 	tap, sub := b.tap(t, "plant.#"), b.device(t, "").subscribe("plant.cmd.lamp", 0).subscribe("star/*", 0)
 	pub := b.device(t, "").deliver(retained("plant.v1.0/temp", "1")).publish("star/x", "2")
-	equal(t, receive(t, tap).RoutingKey, "plant.v1.0.temp")
+	equal(t, must.Receive(t, tap).RoutingKey, "plant.v1.0.temp")
 	sub.expect("star/x=2 q0")
-	check(t, b.channel(t).Publish("amq.topic", "plant.cmd.lamp", false, false, amqp.Publishing{Body: []byte("on")}))
+	must.Succeed(t, b.channel(t).Publish("amq.topic", "plant.cmd.lamp", false, false, amqp.Publishing{Body: []byte("on")}))
 	sub.expect("plant/cmd/lamp=on q0")
 	pub.subscribe("plant/v1.0/temp", 0).expect("plant/v1/0/temp=1 q0 retained")
 }
@@ -207,8 +209,8 @@ func TestMappingChanges(t *testing.T) {
 	restart := func(mapping string) *device {
 		pub.leave()
 		b.process.Stop(t)
-		b.options.Flags[1] = mapping
-		b.start(t)
+		b.process.Options.Flags[1] = mapping
+		b.process.Start(t)
 		return b.device(t, "")
 	}
 	b.device(t, "own", persistent).subscribe("v1.0/#", 1).subscribe("both.x", 1).subscribe("both/x", 1).leave()
@@ -235,7 +237,7 @@ func TestUserWithQoS0Queues(t *testing.T) {
 	b.addUser(t, "sensor", "^mqtt-subscription-.*qos0$")
 	b.device(t, "", sensor).subscribe("q", 0).send(message("q", "1", 0)).expect("q=1 q0")
 	equal(t, b.device(t, "kept", sensor, persistent).subscribe("q", 0).subscribeAll(1, "q", "r"), "\x87\x87")
-	b.crash(t)
+	b.process.Crash(t)
 	b.device(t, "").publish("q", "2")
 	b.resume(t, "kept", sensor).expect("q=2 q0").leave()
 	b.device(t, "kept", sensor).send(message("q", "", 1)).expect("PUBACK 10")
@@ -268,7 +270,7 @@ func TestSystemTopics(t *testing.T) {
 	monitor.expect("$SYS/broker/clients/connected=3 q0")
 	contains(t, pub.subscribe("$SYS/broker/uptime", 1).read(), "$SYS/broker/uptime=", " seconds q0 retained")
 	all.send(message("first", "", 0)).expect("first= q0")
-	equal(t, receive(t, tap).RoutingKey, "first")
+	equal(t, must.Receive(t, tap).RoutingKey, "first")
 	b.device(t, "").publish("$SYS/broker/connection/site/state", "1").send(message("$SYS/broker/uptime", "0", 1)).expect("DISCONNECT 87")
 
 	b.addUser(t, "sensor", ".*")

@@ -1,7 +1,6 @@
 package mqttstomp
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
@@ -9,12 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var kills = flag.Int("kills", 10, "kills in TestExactlyOncePipelined")
@@ -35,7 +34,7 @@ func (p *pair) step() bool {
 	if p.steps--; p.steps != 0 {
 		return true
 	}
-	p.b.crash(p.t)
+	p.b.process.Crash(p.t)
 	p.pub, p.sub = p.b.resume(p.t, "pub"), p.b.resume(p.t, "sub")
 	return false
 }
@@ -158,16 +157,16 @@ func verifyState(t *testing.T, b *target) {
 func TestStateSurvives(t *testing.T) {
 	t.Parallel()
 	for name, disturb := range map[string]func(*testing.T, *target){
-		"kill": func(t *testing.T, b *target) { b.crash(t) },
+		"kill": func(t *testing.T, b *target) { b.process.Crash(t) },
 		"restart": func(t *testing.T, b *target) {
 			b.process.Stop(t)
-			b.start(t)
+			b.process.Start(t)
 		},
 		"replaced definitions": func(t *testing.T, b *target) {
 			export := b.api(t, "GET", "/api/definitions", "")
 			b.process.Stop(t)
-			check(t, os.WriteFile(filepath.Join(b.options.Data, "definitions.json"), []byte(export), 0o600))
-			b.start(t)
+			must.Succeed(t, os.WriteFile(filepath.Join(b.process.Options.Data, "definitions.json"), []byte(export), 0o600))
+			b.process.Start(t)
 		},
 		"backup": func(t *testing.T, b *target) {
 			archive, data := filepath.Join(t.TempDir(), "backup"), t.TempDir()
@@ -176,8 +175,8 @@ func TestStateSurvives(t *testing.T) {
 					t.Fatal(result)
 				}
 			}
-			b.options.Data = data
-			b.crash(t)
+			b.process.Options.Data = data
+			b.process.Crash(t)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -192,49 +191,7 @@ func TestStateSurvives(t *testing.T) {
 func TestStateSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	nodes := startCluster(t)
-	leader, follower := nodes.await(t)
-	storeState(t, follower)
-	nodes[leader].process.Kill()
-	delete(nodes, leader)
-	_, follower = nodes.await(t)
-	verifyState(t, follower)
-}
-
-// cluster has the running nodes by name.
-type cluster map[string]*target
-
-func startCluster(t *testing.T) cluster {
-	secret := filepath.Join(t.TempDir(), "secret")
-	check(t, os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600))
-	peers, nodes := []string{"a=" + freeAddress(t), "b=" + freeAddress(t), "c=" + freeAddress(t)}, cluster{}
-	for _, peer := range peers {
-		name, address, _ := strings.Cut(peer, "=")
-		nodes[name] = fireMQ(t, "--node-name", name, "--cluster-listen", address, "--cluster-peers", strings.Join(peers, ","),
-			"--cluster-secret-file", secret, "--cluster-election-timeout", "3s")
-	}
-	t.Cleanup(func() {
-		for _, node := range nodes {
-			node.process.Kill()
-		}
-	})
-	return nodes
-}
-
-// await returns when all nodes serve clients.
-func (nodes cluster) await(t *testing.T) (leader string, follower *target) {
-	var status struct {
-		Leader  string
-		Serving bool
-	}
-	brokertest.Eventually(t, patience, "a leader", func() bool {
-		for name, node := range nodes {
-			if json.Unmarshal([]byte(node.api(t, "GET", "/api/cluster", "")), &status) != nil || !status.Serving || nodes[status.Leader] == nil {
-				return false
-			} else if name != status.Leader {
-				follower = node
-			}
-		}
-		return true
-	})
-	return status.Leader, follower
+	storeState(t, follower(t, nodes))
+	nodes.Leader(t).Kill()
+	verifyState(t, follower(t, nodes))
 }

@@ -9,6 +9,7 @@ import (
 	amqp10 "github.com/Azure/go-amqp"
 
 	fire "github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // format4 is a killed broker's directory with everything that the format added. It is never rewritten.
@@ -20,20 +21,20 @@ func TestFormat4OpensWhole(t *testing.T) {
 		writeFormat4(t)
 	}
 	archive, err := zip.OpenReader(format4)
-	check(t, err)
+	must.Succeed(t, err)
 	defer archive.Close()
 	data := t.TempDir()
-	check(t, os.CopyFS(data, archive))
+	must.Succeed(t, os.CopyFS(data, archive))
 	b := fireMQIn(t, data)
 	verifyState(t, b)
 	b.session(t, "").fill("/amq/queue/from", "moved").send("SUBSCRIBE|id:s|destination:/queue/to", "").expect("moved")
 	m, err := b.receiver10(t, "/queues/typed").Receive(t.Context(), nil)
-	check(t, err)
+	must.Succeed(t, err)
 	equal(t, m.Value, any(uint16(7)))
 	sub, err := b.native(t).Subscribe(t.Context(), "log", fire.SubscribeOptions{ConsumerName: "reader"})
-	check(t, err)
+	must.Succeed(t, err)
 	d, err := sub.Next(t.Context())
-	check(t, err)
+	must.Succeed(t, err)
 	equal(t, string(d.Body), "unread")
 }
 
@@ -41,7 +42,7 @@ func writeFormat4(t *testing.T) {
 	b := fireMQ(t, "--mqtt-max-session-expiry", "0")
 	storeState(t, b)
 	b.session(t, "").fill("/queue/log|x-queue-type:stream", "read", "unread")
-	check(t, b.native(t).CommitOffset(t.Context(), "log", "reader", 0))
+	must.Succeed(t, b.native(t).CommitOffset(t.Context(), "log", "reader", 0))
 	for _, queue := range []string{"typed", "from", "to"} {
 		b.api(t, "PUT", "/api/queues/%2F/"+queue, `{"durable":true}`)
 	}
@@ -49,12 +50,12 @@ func writeFormat4(t *testing.T) {
 	b.api(t, "PUT", "/api/parameters/shovel/%2F/s", `{"value":{"src-uri":"amqp://","src-queue":"from","dest-uri":"amqp://","dest-queue":"to"}}`)
 	b.process.Kill()
 	for _, unused := range []string{"journal/reserve", "journal/spare", "run/admin.sock"} {
-		os.Remove(filepath.Join(b.options.Data, unused))
+		os.Remove(filepath.Join(b.process.Options.Data, unused))
 	}
 	f, err := os.OpenFile(format4, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-	check(t, err)
+	must.Succeed(t, err)
 	archive := zip.NewWriter(f)
-	check(t, archive.AddFS(os.DirFS(b.options.Data)))
-	check(t, archive.Close())
-	check(t, f.Close())
+	must.Succeed(t, archive.AddFS(os.DirFS(b.process.Options.Data)))
+	must.Succeed(t, archive.Close())
+	must.Succeed(t, f.Close())
 }

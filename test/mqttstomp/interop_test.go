@@ -52,7 +52,7 @@ func (b *target) run(t *testing.T, program string, args ...string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = append(os.Environ(), "BROKER="+b.name, "MQTT_PORT="+portOf(b.mqtt), "STOMP_PORT="+portOf(b.stomp),
+	cmd.Env = append(os.Environ(), "BROKER="+b.name, "MQTT_PORT="+brokertest.Port(b.mqtt), "STOMP_PORT="+brokertest.Port(b.stomp),
 		"WEB_MQTT="+b.webMQTT, "WEB_STOMP="+b.webSTOMP)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -71,7 +71,7 @@ var clientScenarios = []scenario{
 		for _, version := range []string{"mqttv31", "mqttv311", "mqttv5"} {
 			tool := func(name string, args ...string) string {
 				return b.run(t, brokertest.Need(t, "/usr/bin/mosquitto_"+name),
-					append(args, "-h", "127.0.0.1", "-p", portOf(b.mqtt), "-V", version, "-t", version, "-q", string('0'+b.maxQoS()))...)
+					append(args, "-h", "127.0.0.1", "-p", brokertest.Port(b.mqtt), "-V", version, "-t", version, "-q", string('0'+b.maxQoS()))...)
 			}
 			tool("sub", "-c", "-i", version, "-E")
 			tool("pub", "-m", "offline", "--repeat", "2")

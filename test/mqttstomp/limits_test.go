@@ -8,6 +8,8 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestInvalidMQTTPackets(t *testing.T) {
@@ -47,7 +49,7 @@ func TestInvalidMQTTPackets(t *testing.T) {
 	} {
 		equal(t, exchange(t, b.mqtt, request), want)
 	}
-	check(t, b.channel(t).Publish("amq.topic", "a+#.\xff", false, false, amqp.Publishing{Headers: amqp.Table{"bad": "\xff", "table": amqp.Table{}, "ok": true}}))
+	must.Succeed(t, b.channel(t).Publish("amq.topic", "a+#.\xff", false, false, amqp.Publishing{Headers: amqp.Table{"bad": "\xff", "table": amqp.Table{}, "ok": true}}))
 	equal(t, fmt.Sprint(bystander.expect("a__/_= q0").message().Properties.User), "[{ok true}]")
 }
 
@@ -56,7 +58,7 @@ func exchange(t *testing.T, address, request string) string {
 	c := dial(t, address)
 	io.WriteString(c, request)
 	response, err := io.ReadAll(c)
-	check(t, err)
+	must.Succeed(t, err)
 	return string(response)
 }
 

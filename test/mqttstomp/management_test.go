@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // ctl runs firemq ctl as a user whose password is its name, and returns all of its output.
@@ -28,7 +29,7 @@ func (b *target) addManagementUser(t testing.TB, name, write, read string) {
 
 func fetch[T any](t testing.TB, b *target, path string) (v T) {
 	t.Helper()
-	check(t, json.Unmarshal([]byte(b.api(t, "GET", path, "")), &v))
+	must.Succeed(t, json.Unmarshal([]byte(b.api(t, "GET", path, "")), &v))
 	return v
 }
 
@@ -59,7 +60,7 @@ func TestSessionIsShownOnlineAndOffline(t *testing.T) {
 	d.Close()
 	b.await(t, path, `"state":"offline"`)
 	b.device(t, "pub").publish("commands/open", "1", "2").leave()
-	b.crash(t)
+	b.process.Crash(t)
 	s = fetch[api.MQTTSessionDetail](t, b, path)
 	equal(t, s.ExpiresAt-s.DisconnectedAt, 3_600_000)
 	equal(t, fmt.Sprint(s.Messages, s.SubscriptionCount, " ", s.Will.Topic), "2 2 status/hall")
@@ -104,7 +105,7 @@ func TestRetainedMessagesAreListedAndDeleted(t *testing.T) {
 	equal(t, b.ctl(t, "guest", "delete-retained", "absent"), "0 retained messages deleted\n")
 	contains(t, b.process.Output(), "body.topic_filter=a/+")
 	b.api(t, "POST", "/api/mqtt/retained/%2F/delete", `{"topic_filter": "z"}`)
-	b.crash(t)
+	b.process.Crash(t)
 	equal(t, b.retainedTopics(t, ""), "$app/x a a/b/c")
 	equal(t, b.ctl(t, "guest", "delete-retained", "#"), "3 retained messages deleted\n")
 	b.device(t, "late").subscribe("#", 0).idle()

@@ -10,34 +10,35 @@ import (
 
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (b *target) native(t *testing.T) *fire.Client {
 	c, err := brokertest.DialFire(t.Context(), b.process.FireURL)
-	check(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
 
 func (b *target) session10(t *testing.T) *amqp10.Session {
 	conn, err := amqp10.Dial(t.Context(), b.amqpURL, nil)
-	check(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { conn.Close() })
 	s, err := conn.NewSession(t.Context(), nil)
-	check(t, err)
+	must.Succeed(t, err)
 	return s
 }
 
 func (b *target) send10(t *testing.T, address string, m *amqp10.Message) {
 	sender, err := b.session10(t).NewSender(t.Context(), address, nil)
-	check(t, err)
+	must.Succeed(t, err)
 	m.Header = &amqp10.MessageHeader{Durable: true}
-	check(t, sender.Send(t.Context(), m, nil))
+	must.Succeed(t, sender.Send(t.Context(), m, nil))
 }
 
 func (b *target) receiver10(t *testing.T, address string) *amqp10.Receiver {
 	r, err := b.session10(t).NewReceiver(t.Context(), address, &amqp10.ReceiverOptions{Credit: 10})
-	check(t, err)
+	must.Succeed(t, err)
 	return r
 }
 
@@ -51,7 +52,7 @@ func TestPropertiesCrossProtocols(t *testing.T) {
 	device, session := b.device(t, "").subscribe("m", 1), b.session(t, "").call("SUBSCRIBE|id:s|destination:/topic/m", "")
 	tap, receiver := b.tap(t, "m"), b.receiver10(t, "/topic/m")
 	stream, err := b.native(t).Subscribe(t.Context(), "log", fire.SubscribeOptions{})
-	check(t, err)
+	must.Succeed(t, err)
 	for from, send := range map[string]func(){
 		"MQTT": func() {
 			p := message("m", "body", 1)
@@ -60,7 +61,7 @@ func TestPropertiesCrossProtocols(t *testing.T) {
 		},
 		"STOMP": func() { b.session(t, "").call("SEND|"+stompHeaders, "body") },
 		"AMQP 0-9-1": func() {
-			check(t, b.channel(t).Publish("amq.topic", "m", false, false,
+			must.Succeed(t, b.channel(t).Publish("amq.topic", "m", false, false,
 				amqp.Publishing{DeliveryMode: 2, ContentType: "a/b", CorrelationId: "c", Headers: headers, Body: body}))
 		},
 		"AMQP 1.0": func() {
@@ -69,7 +70,7 @@ func TestPropertiesCrossProtocols(t *testing.T) {
 			})
 		},
 		"FMQ1": func() {
-			check(t, b.native(t).Publish(t.Context(), fire.Message{
+			must.Succeed(t, b.native(t).Publish(t.Context(), fire.Message{
 				Exchange: "amq.topic", Key: "m", Headers: headers, Body: body, Properties: fire.Properties{ContentType: "a/b", CorrelationID: "c"},
 			}))
 		},
@@ -82,13 +83,13 @@ func TestPropertiesCrossProtocols(t *testing.T) {
 		session.expect(stompHeaders + "|body")
 		p := device.expect("m=body q1").message()
 		arrived(p.Payload, p.Properties.ContentType, p.Properties.CorrelationData, p.Properties.User[0].Value)
-		d := receive(t, tap)
+		d := must.Receive(t, tap)
 		arrived(d.Body, d.ContentType, d.CorrelationId, d.Headers["k"])
 		m, err := receiver.Receive(t.Context(), nil)
-		check(t, err)
+		must.Succeed(t, err)
 		arrived(m.GetData(), *m.Properties.ContentType, m.Properties.CorrelationID, m.ApplicationProperties["k"])
 		n, err := stream.Next(t.Context())
-		check(t, err)
+		must.Succeed(t, err)
 		nativeProperties, _ := n.Properties()
 		nativeHeaders, _ := n.Headers()
 		arrived(n.Body, nativeProperties.ContentType, nativeProperties.CorrelationID, nativeHeaders["k"])

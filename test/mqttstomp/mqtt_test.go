@@ -10,6 +10,8 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 	paho3 "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMQTT(t *testing.T) {
@@ -186,9 +188,9 @@ var mqttScenarios = []scenario{
 		tap, sub, p := b.tap(t, "up.*"), b.device(t, "").subscribe("down/+", 1), message("up/a", "1", 1)
 		p.Properties = &properties{ContentType: "text/plain", ResponseTopic: "down/a", CorrelationData: []byte("id"), MessageExpiry: new(uint32(90)), User: []packets.User{{Key: "k", Value: "v"}}}
 		sub.deliver(p)
-		d := receive(t, tap)
+		d := must.Receive(t, tap)
 		equal(t, fmt.Sprintln(d.RoutingKey, d.DeliveryMode, d.ContentType, d.CorrelationId, d.Expiration, d.Headers["k"], d.Headers["x-reply-to-topic"]), "up.a 2 text/plain id 90000 v down.a\n")
-		check(t, b.channel(t).Publish("amq.topic", "down.a", false, false, amqp.Publishing{DeliveryMode: 2, CorrelationId: "id", Headers: amqp.Table{"n": -5}, Body: []byte("2")}))
+		must.Succeed(t, b.channel(t).Publish("amq.topic", "down.a", false, false, amqp.Publishing{DeliveryMode: 2, CorrelationId: "id", Headers: amqp.Table{"n": -5}, Body: []byte("2")}))
 		got := sub.expect("down/a=2 q1").message().Properties
 		equal(t, fmt.Sprint(string(got.CorrelationData), got.User), "id[{n -5}]")
 	}},
@@ -203,7 +205,7 @@ var mqttScenarios = []scenario{
 			for qos := range b.maxQoS() + 1 {
 				body := strings.Repeat("0123456789", 1+200_000*int(qos%2))
 				wait(t, c.Publish("paho3", qos, false, body))
-				equal(t, receive(t, got), fmt.Sprint(qos, body))
+				equal(t, must.Receive(t, got), fmt.Sprint(qos, body))
 			}
 			c.Disconnect(5000)
 		}
@@ -214,15 +216,15 @@ var mqttScenarios = []scenario{
 			func(r paho.PublishReceived) (bool, error) { got <- r.Packet.QoS; return true, nil },
 		}})
 		ack, err := c.Connect(t.Context(), &paho.Connect{CleanStart: true, KeepAlive: 60})
-		check(t, err)
+		must.Succeed(t, err)
 		defer c.Disconnect(&paho.Disconnect{})
 		equal(t, ack.Properties.AssignedClientID != "", true)
 		_, err = c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "paho5", QoS: 2}}})
-		check(t, err)
+		must.Succeed(t, err)
 		for qos := range b.maxQoS() + 1 {
 			_, err = c.Publish(t.Context(), &paho.Publish{Topic: "paho5", QoS: qos})
-			check(t, err)
-			equal(t, receive(t, got), qos)
+			must.Succeed(t, err)
+			equal(t, must.Receive(t, got), qos)
 		}
 	}},
 }
@@ -236,6 +238,6 @@ func (b *target) maxQoS() byte {
 
 func wait(t testing.TB, token paho3.Token) {
 	t.Helper()
-	receive(t, token.Done())
-	check(t, token.Error())
+	must.Receive(t, token.Done())
+	must.Succeed(t, token.Error())
 }

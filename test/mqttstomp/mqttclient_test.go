@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/eclipse/paho.golang/packets"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 type (
@@ -74,7 +76,7 @@ func (d *device) send(all ...io.WriterTo) *device {
 		p.WriteTo(&encoded)
 	}
 	_, err := d.Write(encoded.Bytes())
-	check(d.t, err)
+	must.Succeed(d.t, err)
 	return d
 }
 

@@ -3,7 +3,7 @@ package mqttstomp
 import (
 	"context"
 	"fmt"
-	"maps"
+	"io"
 	"net/url"
 	"os/exec"
 	"sync"
@@ -17,6 +17,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // An echo client has a persistent session and its library's automatic reconnection. It subscribes to
@@ -38,32 +39,29 @@ func testReconnection(t *testing.T, clients ...echoClient) {
 		e.survive("management close", func() { b.api(t, "DELETE", "/api/connections/username/guest", "") })
 		e.survive("SIGTERM", func() {
 			b.process.Stop(t)
-			b.start(t)
+			b.process.Start(t)
 		})
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
 		nodes := startCluster(t)
-		leader, follower := nodes.await(t)
-		startEchoes(t, follower, clients).survive("leader change", func() {
-			nodes[leader].process.Stop(t)
-			delete(nodes, leader)
-			nodes.await(t)
+		startEchoes(t, follower(t, nodes), clients).survive("leader change", func() {
+			nodes.Leader(t).Stop(t)
+			nodes.Leader(t)
 		})
 	})
 	for _, role := range []string{"follower", "leader"} {
 		t.Run("own "+role+" stays down", func(t *testing.T) {
 			t.Parallel()
 			nodes := startCluster(t)
-			leader, own := nodes.await(t)
+			own := follower(t, nodes)
 			if role == "leader" {
-				own = nodes[leader]
+				own = targetOf(nodes.Leader(t))
 			}
 			e := startEchoes(t, own, clients)
 			e.survive("kill", func() {
 				own.process.Kill()
-				maps.DeleteFunc(nodes, func(_ string, n *target) bool { return n == own })
-				_, e.b = nodes.await(t)
+				e.b = follower(t, nodes)
 				// The clients have one address, which moves to another node.
 				brokertest.StartRelay(t, own.mqtt, e.b.mqtt)
 				brokertest.StartRelay(t, own.webMQTT, e.b.webMQTT)
@@ -104,30 +102,30 @@ func (e *echoes) survive(name string, disturb func()) {
 
 func (e *echoes) open() (*amqp.Connection, *amqp.Channel) {
 	conn, err := amqp.Dial(e.b.amqpURL)
-	check(e.t, err)
+	must.Succeed(e.t, err)
 	ch, err := conn.Channel()
-	check(e.t, err)
+	must.Succeed(e.t, err)
 	return conn, ch
 }
 
 func (e *echoes) send(prefix string) {
 	conn, ch := e.open()
 	defer conn.Close()
-	check(e.t, ch.Tx())
+	must.Succeed(e.t, ch.Tx())
 	for _, body := range numbered(prefix+" %d", 50) {
-		check(e.t, ch.Publish("amq.topic", "echo.in", false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte(body)}))
+		must.Succeed(e.t, ch.Publish("amq.topic", "echo.in", false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte(body)}))
 		for _, id := range e.ids {
 			e.missing["echo.out."+id+" "+body] = true
 		}
 	}
-	check(e.t, ch.TxCommit())
+	must.Succeed(e.t, ch.TxCommit())
 }
 
 func (e *echoes) collect() {
 	conn, ch := e.open()
 	defer conn.Close()
 	deliveries, err := ch.Consume("echoes", "", true, false, false, false, nil)
-	check(e.t, err)
+	must.Succeed(e.t, err)
 	for timeout := time.After(patience); len(e.missing) > 0; {
 		select {
 		case d := <-deliveries:
@@ -163,19 +161,19 @@ func echoPaho5(t *testing.T, b *target) []string {
 		ReconnectBackoff: autopaho.NewConstantBackoff(100 * time.Millisecond),
 		ClientConfig:     paho.ClientConfig{ClientID: "paho5", OnPublishReceived: []func(paho.PublishReceived) (bool, error){echo}},
 	})
-	check(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() {
 		cancel()
 		<-c.Done()
 	})
-	check(t, c.AwaitConnection(ctx))
+	must.Succeed(t, c.AwaitConnection(ctx))
 	_, err = c.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "echo/in", QoS: 1}}})
-	check(t, err)
+	must.Succeed(t, err)
 	return []string{"paho5"}
 }
 
 func echoPython(t *testing.T, b *target) []string {
-	background(t, exec.Command(brokertest.Need(t, ".cache", "venv", "bin", "python"), "echo.py", portOf(b.mqtt)))
+	background(t, exec.Command(brokertest.Need(t, ".cache", "venv", "bin", "python"), "echo.py", brokertest.Port(b.mqtt)))
 	return []string{"python4", "python5"}
 }
 
@@ -189,12 +187,12 @@ func echoJavaScript(t *testing.T, b *target) []string {
 // subscriber is therefore restarted when it exits, as a service manager would do.
 func echoMosquitto(t *testing.T, b *target) []string {
 	subscriber, publisher := brokertest.Need(t, "/usr/bin/mosquitto_sub"), brokertest.Need(t, "/usr/bin/mosquitto_pub")
-	common := []string{"-h", "127.0.0.1", "-p", portOf(b.mqtt), "-q", "1", "-c"}
+	common := []string{"-h", "127.0.0.1", "-p", brokertest.Port(b.mqtt), "-q", "1", "-c"}
 	versions := []string{"mqttv31", "mqttv311", "mqttv5"}
 	for _, version := range versions {
 		pub := exec.Command(publisher, append(common, "-i", version+"-pub", "-t", "echo/out/"+version, "-l")...)
 		lines, err := pub.StdinPipe()
-		check(t, err)
+		must.Succeed(t, err)
 		background(t, pub)
 		var running sync.WaitGroup
 		t.Cleanup(running.Wait)
@@ -209,12 +207,7 @@ func echoMosquitto(t *testing.T, b *target) []string {
 	return versions
 }
 
-// background runs a program until the test ends.
-func background(t testing.TB, cmd *exec.Cmd) {
-	cmd.SysProcAttr, cmd.Stderr = brokertest.DieWithParent(syscall.SIGKILL), t.Output()
-	check(t, cmd.Start())
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-	})
+func background(t testing.TB, cmd *exec.Cmd) *brokertest.Process {
+	cmd.Stdout, cmd.Stderr = io.Discard, t.Output()
+	return brokertest.Spawn(t, cmd)
 }

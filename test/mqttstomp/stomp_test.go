@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // session is a STOMP client. Its methods write "|" for the end of a line.
@@ -32,7 +34,7 @@ func (b *target) session(t testing.TB, headers string) *session {
 
 func (s *session) send(head, body string) *session {
 	_, err := io.WriteString(s, strings.ReplaceAll(head, "|", "\n")+"\n\n"+body+"\x00")
-	check(s.t, err)
+	must.Succeed(s.t, err)
 	return s
 }
 
@@ -47,7 +49,7 @@ func (s *session) expect(frames ...string) *session {
 	for _, want := range frames {
 		for s.last = "\n"; ; {
 			part, err := s.in.ReadString(0)
-			check(s.t, err)
+			must.Succeed(s.t, err)
 			s.last += part
 			_, body, _ := strings.Cut(strings.TrimLeft(s.last, "\n"), "\n\n")
 			if length, _ := strconv.Atoi(s.header("content-length")); len(body) > length {
@@ -99,16 +101,16 @@ var stompScenarios = []scenario{
 		const headers = `content-type:a/b|content-encoding:e|correlation-id:c|amqp-message-id:m|type:t|app-id:a|user-id:guest|` +
 			`priority:3|timestamp:9|expiration:90000|k\c: a\n\\\r|content-length:3`
 		s.send("SEND\r|destination:/topic/h\r|"+headers+"|type:second", "a\x00b").expect(headers + "|a\x00b")
-		d := receive(t, tap)
+		d := must.Receive(t, tap)
 		equal(t, fmt.Sprintln(d.ContentType, d.ContentEncoding, d.CorrelationId, d.MessageId, d.Type, d.AppId, d.UserId, d.Priority, d.Timestamp.Unix(), d.Expiration, d.Headers["k:"]),
 			"a/b e c m t a guest 3 9 90000  a\n\\\r\n")
 		large := strings.Repeat("0123456789", 300_000)
 		s.send("SEND|destination:/topic/h", large).expect(large)
-		receive(t, tap)
+		must.Receive(t, tap)
 	}},
 	{"typed and reserved headers", "RabbitMQ drops some and forwards receipts", func(t *testing.T, b *target) {
 		s := b.session(t, "").call("SUBSCRIBE|id:s|destination:/topic/typed", "")
-		check(t, b.channel(t).Publish("amq.topic", "typed", false, false, amqp.Publishing{Headers: amqp.Table{
+		must.Succeed(t, b.channel(t).Publish("amq.topic", "typed", false, false, amqp.Publishing{Headers: amqp.Table{
 			"b": true, "f": 1.5, "n": int8(-1), "content-length": 9, "subscription": "forged", "nul": "\x00",
 		}}))
 		equal(t, strings.Contains(s.expect("b:true|f:1.5|n:-1|content-length:0").last, "forged"), false)
@@ -157,7 +159,7 @@ var stompScenarios = []scenario{
 		const headers = "|id:mine|destination:/topic/news|durable:true|auto-delete:false"
 		b.session(t, "").call("SUBSCRIBE"+headers, "").call("UNSUBSCRIBE|id:mine", "").fill("/topic/news", "1").call("DISCONNECT", "")
 		_, err := b.channel(t).QueueDeclarePassive("stomp-subscription-Uyz8gDisTUvA8acUY61Q5w", true, false, false, false, nil)
-		check(t, err)
+		must.Succeed(t, err)
 		s := b.session(t, "").send("SUBSCRIBE"+headers, "").expect("1").call("UNSUBSCRIBE"+headers, "").fill("/topic/news", "2")
 		s.call("SUBSCRIBE"+headers, "").send("SEND|destination:/topic/news", "3").expect("3")
 	}},
@@ -200,7 +202,7 @@ var stompScenarios = []scenario{
 	{"a deleted queue ends only its subscription", "", func(t *testing.T, b *target) {
 		s := b.session(t, "").call("SUBSCRIBE|id:1|destination:/queue/deleted", "").call("SUBSCRIBE|id:2|destination:/queue/kept", "")
 		_, err := b.channel(t).QueueDelete("deleted", false, false, false)
-		check(t, err)
+		must.Succeed(t, err)
 		s.expect("ERROR|message:Server cancelled subscription|subscription:1")
 		s.send("UNSUBSCRIBE|id:1", "").expect("ERROR|message:No subscription found")
 		s.send("SEND|destination:/queue/kept", "").expect("MESSAGE|subscription:2")
