@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,9 +15,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
@@ -27,11 +26,11 @@ const plugins = "rabbitmq_management,rabbitmq_prometheus,rabbitmq_mqtt"
 
 const conf = `
 management.tcp.ip = 127.0.0.1
-management.tcp.port = %d
+management.tcp.port = %s
 prometheus.tcp.ip = 127.0.0.1
-prometheus.tcp.port = %d
-mqtt.listeners.tcp.1 = 127.0.0.1:%d
-mqtt.listeners.tcp.2 = 127.0.0.1:%d
+prometheus.tcp.port = %s
+mqtt.listeners.tcp.1 = 127.0.0.1:%s
+mqtt.listeners.tcp.2 = 127.0.0.1:%s
 prometheus.authentication.enabled = true
 management.restrictions.operator_policy_changes.disabled = true
 cluster_name = shop
@@ -56,48 +55,40 @@ channel_max_per_node = 20
 consumer_max_per_channel = 2
 `
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(fmt.Sprint("BUG: ", err))
-	}
-	return v
-}
-
 // node is a broker that runs with conf.
 type node struct {
 	*testing.T
 	amqpURL                     string
-	http, metrics, mqtt, mapped int
+	http, metrics, mqtt, mapped string // ports
 }
 
 func newNode(t *testing.T) (*node, string) {
-	p := must(ports.Free(4))
-	return &node{t, "", p[0], p[1], p[2], p[3]}, fmt.Sprintf(conf, p[0], p[1], p[2], p[3])
+	port := func() string { return brokertest.Port(brokertest.FreeAddress(t)) }
+	n := &node{T: t, http: port(), metrics: port(), mqtt: port(), mapped: port()}
+	return n, fmt.Sprintf(conf, n.http, n.metrics, n.mqtt, n.mapped)
 }
 
 // start runs FireMQ on the files and the data in dir.
 func (n *node) start(dir, conf string) (stop func()) {
 	for name, text := range map[string]string{"rabbitmq.conf": conf, "enabled_plugins": "[" + plugins + "]."} {
-		must(0, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+		must.Succeed(n, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	flags := map[string]string{"amqp": "127.0.0.1:0", "fire": "off", "data": filepath.Join(dir, "data"), "memory-limit": "0"}
-	s := must(server.Start(n.Context(), must(server.Resolve(server.Sources{RabbitMQDir: dir, Flags: flags})).Options))
+	s := must.Get(server.Start(n.Context(), must.Get(server.Resolve(server.Sources{RabbitMQDir: dir, Flags: flags}))(n).Options))(n)
 	n.amqpURL = fmt.Sprint("amqp://guest:guest@", s.AMQPAddr())
-	return func() { must(0, s.Shutdown(n.Context())) }
+	return func() { must.Succeed(n, s.Shutdown(n.Context())) }
 }
 
-func (n *node) request(login string, port int, method, path, body string) string {
-	r := must(http.NewRequest(method, fmt.Sprintf("http://%s127.0.0.1:%d%s", login, port, path), strings.NewReader(body)))
-	r.Header.Set("Content-Type", "application/json")
-	r.Close = true
-	response := must(http.DefaultClient.Do(r))
-	defer response.Body.Close()
-	return fmt.Sprint(response.StatusCode, " ", string(must(io.ReadAll(response.Body))))
+// request returns the status and the body of a response. login is USER:PASSWORD, or empty.
+func (n *node) request(login, port, method, path, body string) string {
+	user, password, _ := strings.Cut(login, ":")
+	status, text := brokertest.NewAPI("http://127.0.0.1:"+port).As(user, password).Request(method, path, body)
+	return fmt.Sprint(status, " ", text)
 }
 
 func (n *node) api(method, path, body string, want ...string) {
 	n.Helper()
-	got := n.request("guest:guest@", n.http, method, "/api"+path, body)
+	got := n.request("guest:guest", n.http, method, "/api"+path, body)
 	for _, part := range want {
 		if !strings.Contains(got, part) {
 			n.Errorf("%s %s: got %.400s, want %s", method, path, got, part)
@@ -108,9 +99,9 @@ func (n *node) api(method, path, body string, want ...string) {
 // run calls f on a new connection, and expects an error with the text want, or none for "".
 func (n *node) run(vhost, want string, f func(*amqp.Connection, *amqp.Channel) error) {
 	n.Helper()
-	c := must(amqp.Dial(n.amqpURL + "/" + vhost))
+	c := must.Get(amqp.Dial(n.amqpURL + "/" + vhost))(n)
 	defer c.Close()
-	err := f(c, must(c.Channel()))
+	err := f(c, must.Get(c.Channel())(n))
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 		n.Errorf("got %v, want %q", err, want)
 	}
@@ -172,7 +163,7 @@ func (n *node) checkLimits() {
 }
 
 func (n *node) checkMetrics() {
-	for login, want := range map[string]string{"": "401", "ops:secret@": "200"} {
+	for login, want := range map[string]string{"": "401", "ops:secret": "200"} {
 		if got := n.request(login, n.metrics, "GET", "/metrics", ""); !strings.HasPrefix(got, want) {
 			n.Errorf("metrics for %q: %.100s", login, got)
 		}
@@ -184,15 +175,15 @@ func (n *node) checkMetrics() {
 
 // checkPortMapping publishes with QoS 1 on both MQTT ports, of which one belongs to the vhost iot.
 func (n *node) checkPortMapping() {
-	n.api("PUT", "/global-parameters/mqtt_port_to_vhost_mapping", fmt.Sprintf(`{"value":{"%d":"iot"}}`, n.mapped), "20")
+	n.api("PUT", "/global-parameters/mqtt_port_to_vhost_mapping", fmt.Sprintf(`{"value":{"%s":"iot"}}`, n.mapped), "20")
 	n.api("POST", "/bindings/iot/e/amq.topic/q/q", `{"routing_key":"#"}`, "201")
-	for i, port := range []int{n.mqtt, n.mapped} {
-		c := must(net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)))
+	for i, port := range []string{n.mqtt, n.mapped} {
+		c := must.Get(net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)))(n)
 		defer c.Close()
 		c.SetDeadline(time.Now().Add(time.Minute))
 		for _, packet := range []string{"\x10\x1b\x00\x04MQTT\x04\xc2\x00\x00\x00\x01c\x00\x05guest\x00\x05guest", fmt.Sprint("\x32\x06\x00\x01t\x00\x01", i)} {
-			must(io.WriteString(c, packet))
-			must(io.ReadFull(c, make([]byte, 4)))
+			must.Get(io.WriteString(c, packet))(n)
+			must.Get(io.ReadFull(c, make([]byte, 4)))(n)
 		}
 	}
 	n.run("iot", "", func(_ *amqp.Connection, ch *amqp.Channel) error {
@@ -234,9 +225,9 @@ func TestDefaultQueueTypeStoresTransientMessages(t *testing.T) {
 	n.run("", "", declare("earlier", nil))
 	n.run("", "", declare("q", nil))
 	n.run("", "", func(_ *amqp.Connection, ch *amqp.Channel) error {
-		must(0, ch.Confirm(false))
+		must.Succeed(n, ch.Confirm(false))
 		for range 4 {
-			must(ch.PublishWithDeferredConfirm("", "q", false, false, amqp.Publishing{})).Wait()
+			must.Get(ch.PublishWithDeferredConfirm("", "q", false, false, amqp.Publishing{}))(t).Wait()
 		}
 		return nil
 	})
@@ -244,7 +235,7 @@ func TestDefaultQueueTypeStoresTransientMessages(t *testing.T) {
 
 	defer n.start(dir, conf)()
 	n.api("GET", "/queues/%2F/q", "", `"type":"quorum"`, `"messages":4`)
-	export := strings.TrimPrefix(n.request("guest:guest@", n.http, "GET", "/api/definitions", ""), "200 ")
+	export := strings.TrimPrefix(n.request("guest:guest", n.http, "GET", "/api/definitions", ""), "200 ")
 	n.api("DELETE", "/queues/%2F/earlier", "", "204")
 	n.api("POST", "/definitions", export, "20")
 	n.api("GET", "/queues/%2F/earlier", "", `"type":"classic"`)
@@ -256,7 +247,7 @@ func TestUnchangedDefinitionsAreSkipped(t *testing.T) {
 	file := filepath.Join(dir, "definitions.json")
 	conf += "definitions.skip_if_unchanged = true\ndefinitions.local.path = " + file
 	for _, c := range [][2]string{{"a", "200"}, {"a", "404"}, {"b", "200"}} {
-		must(0, os.WriteFile(file, fmt.Appendf(nil, `{"users": [{"name": "guest", "password": "guest", "tags": "administrator"}],
+		must.Succeed(n, os.WriteFile(file, fmt.Appendf(nil, `{"users": [{"name": "guest", "password": "guest", "tags": "administrator"}],
 			"vhosts": [{"name": "v", "description": %q}]}`, c[0]), 0o600))
 		stop := n.start(dir, conf)
 		n.api("GET", "/vhosts/v", "", c[1])
