@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"regexp"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -25,8 +24,8 @@ func TestKafkaGroups(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	broker := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--kafka=127.0.0.1:0"}})
-	addr := regexp.MustCompile(`Kafka +(\S+)`).FindStringSubmatch(broker.Banner)[1]
+	broker := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Listeners: []string{"kafka"}})
+	addr := broker.Addr("kafka")
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 

@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"regexp"
 	"testing"
 
 	amqp10 "github.com/Azure/go-amqp"
@@ -21,8 +20,8 @@ func TestMQTT(t *testing.T) {
 	t.Parallel()
 	brokertest.Need(t, "/usr/bin/chromium")
 	brokertest.Need(t, "test", "ui", "node_modules", "axe-core")
-	broker := brokertest.Start(t, brokertest.Options{Flags: []string{"--mqtt=127.0.0.1:0"}})
-	addr := regexp.MustCompile(`MQTT +(\S+)`).FindStringSubmatch(broker.Banner)[1]
+	broker := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt"}})
+	addr := broker.Addr("mqtt")
 	check := func(_ any, err error) {
 		if err != nil {
 			t.Helper()

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -17,11 +16,8 @@ import (
 func TestSingleSignOn(t *testing.T) {
 	brokertest.Need(t, "/usr/bin/chromium")
 	brokertest.Need(t, "test", "ui", "node_modules", "oidc-provider")
-	port, err := ports.Free(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	issuer := fmt.Sprint("http://localhost:", port[0])
+	port := brokertest.Port(brokertest.FreeAddress(t))
+	issuer := "http://localhost:" + port
 	own := brokertest.Start(t, brokertest.Options{Flags: []string{
 		"--path-prefix", "/mq", "--oauth-ui-passwords", "--oauth-audience", "prod", "--oauth-issuer", issuer,
 		"--oauth-ui-client-id", "confidential", "--oauth-ui-client-secret", "secret of the confidential client",
@@ -30,7 +26,7 @@ func TestSingleSignOn(t *testing.T) {
 		"--oauth-resource-servers", fmt.Sprintf(`[{"audience": "portal", "issuer": %q, "ui_portal_url": "%[1]s/portal"}]`, issuer),
 	}})
 	conf := filepath.Join(t.TempDir(), "rabbitmq.conf")
-	err = os.WriteFile(conf, []byte(`auth_backends.1 = rabbit_auth_backend_oauth2
+	err := os.WriteFile(conf, []byte(`auth_backends.1 = rabbit_auth_backend_oauth2
 		auth_oauth2.resource_server_id = mq
 		auth_oauth2.additional_scopes_key = roles
 		auth_oauth2.scope_aliases.ops = mq.tag:administrator
@@ -46,7 +42,7 @@ func TestSingleSignOn(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "node", "--test", "--test-reporter=tap", "sso.test.js")
-	cmd.Env = append(os.Environ(), "FIREMQ_HTTP_URL="+migrated.HTTPURL, "OWN_HTTP_URL="+own.HTTPURL+"/mq", fmt.Sprint("PROVIDER_PORT=", port[0]))
+	cmd.Env = append(os.Environ(), "FIREMQ_HTTP_URL="+migrated.HTTPURL, "OWN_HTTP_URL="+own.HTTPURL+"/mq", "PROVIDER_PORT="+port)
 	out, err := cmd.CombinedOutput()
 	if err != nil || failed.Match(out) {
 		t.Fatalf("%v\n%s", err, out)

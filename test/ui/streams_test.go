@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"os/exec"
-	"regexp"
 	"testing"
 	"time"
 
@@ -20,8 +19,8 @@ func TestStreams(t *testing.T) {
 	brokertest.Need(t, "/usr/bin/chromium")
 	brokertest.Need(t, "test", "ui", "node_modules", "axe-core")
 	data := t.TempDir()
-	broker := brokertest.Start(t, brokertest.Options{Data: data, Flags: []string{"--stream=127.0.0.1:0"}})
-	addr := regexp.MustCompile(`Stream +(\S+)`).FindStringSubmatch(broker.Banner)[1]
+	broker := brokertest.Start(t, brokertest.Options{Data: data, Listeners: []string{"stream"}})
+	addr := broker.Addr("stream")
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 
