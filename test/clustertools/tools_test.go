@@ -79,7 +79,7 @@ type cluster struct {
 
 func start(t *testing.T, dir, restartAfter string) (c cluster) {
 	cmd := exec.Command(brokertest.Binary(t), "cluster", "local", "--random-ports", "--data", dir,
-		"--restart-after", restartAfter, "--", "--cluster-election-timeout", "2s")
+		"--restart-after", restartAfter, "--", "--cluster-election-timeout", brokertest.ElectionTimeout)
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, brokertest.DieWithParent(syscall.SIGTERM)
 	out, err := cmd.StdoutPipe()
 	if err != nil || cmd.Start() != nil {
