@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"net"
 	"regexp"
 	"testing"
 	"time"
@@ -8,13 +9,25 @@ import (
 	"github.com/firemq/firemq/test/internal/must"
 )
 
-// AwaitLog waits until the output of the process matches a regular expression.
-func (p *Process) AwaitLog(t testing.TB, pattern string) {
+// AwaitLog waits until the output of the process matches a regular expression, and returns the
+// match and its groups.
+func (p *Process) AwaitLog(t testing.TB, pattern string) []string {
 	t.Helper()
-	_, err := p.awaitOutput(must.Timeout, regexp.MustCompile(pattern).MatchString)
+	expression := regexp.MustCompile(pattern)
+	output, err := p.awaitOutput(must.Timeout, expression.MatchString)
 	if err != nil {
 		t.Fatalf("wait for the log line %q: %v", pattern, err)
 	}
+	return expression.FindStringSubmatch(output)
+}
+
+// AwaitListener waits until another program accepts connections on a TCP address.
+func AwaitListener(t testing.TB, address string) {
+	t.Helper()
+	Eventually(t, must.Timeout, "a listener on "+address, func() bool {
+		c, err := net.Dial("tcp", address)
+		return err == nil && c.Close() == nil
+	})
 }
 
 // Eventually polls ok every few milliseconds until it is true, and fails the test with what when
