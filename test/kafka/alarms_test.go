@@ -9,31 +9,32 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestAlarmsBlockOnlyProducers(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
 	config := writeFile(t, nil)
 	n := startFireMQ(t, "--config", config)
 	for name, raise := range map[string]func(on bool){
 		"memory": func(on bool) { n.ForceMemoryAlarm(t, on) },
 		"disk": func(on bool) {
 			free := map[bool]string{true: "1000TB", false: "0"}[on]
-			check(os.WriteFile(config, fmt.Appendf(nil, "[limits]\ndisk_free = %q\n", free), 0o600))
-			process := must(os.FindProcess(n.Pid()))
+			must.Succeed(t, os.WriteFile(config, fmt.Appendf(nil, "[limits]\ndisk_free = %q\n", free), 0o600))
+			process := must.Get(os.FindProcess(n.Pid()))(t)
 			defer process.Release()
-			check(process.Signal(syscall.SIGHUP))
+			must.Succeed(t, process.Signal(syscall.SIGHUP))
 		},
 	} {
-		s := newScene(t, n.addr, name)
+		s := newScene(t, n.Addr("kafka"), name)
 		s.create(1)
 		producer := s.client()
-		check(producer.ProduceSync(s.ctx, kgo.StringRecord("a")).FirstErr())
+		must.Succeed(s, producer.ProduceSync(s.ctx, kgo.StringRecord("a")).FirstErr())
 		raise(true)
 		field := map[string]string{"memory": "mem_alarm", "disk": "disk_free_alarm"}[name]
 		s.await(name+" alarm", true, func() any {
-			return strings.Contains(must(n.api("GET", "nodes", "")), `"`+field+`":true`)
+			return strings.Contains(n.API.Call(s, "GET", "/api/nodes", ""), `"`+field+`":true`)
 		})
 		<-time.After(1100 * time.Millisecond) // for one second, a publish counts as having been in flight
 		acked := make(chan error, 1)
@@ -42,7 +43,7 @@ func TestAlarmsBlockOnlyProducers(t *testing.T) {
 		member := s.join()
 		records := s.poll(member, 1)
 		s.equal("values during the "+name+" alarm", values(records), "a")
-		check(member.CommitRecords(s.ctx, records...))
+		must.Succeed(s, member.CommitRecords(s.ctx, records...))
 		select {
 		case err := <-acked:
 			t.Fatalf("produce returned %v during the %s alarm", err, name)
@@ -51,7 +52,7 @@ func TestAlarmsBlockOnlyProducers(t *testing.T) {
 		s.awaitEnds(1)
 
 		raise(false)
-		check(receive(s, "the blocked record", acked))
+		must.Succeed(s, receive(s, "the blocked record", acked))
 		s.equal("values after the "+name+" alarm", values(s.poll(member, 1)), "b")
 	}
 }

@@ -125,11 +125,10 @@ func verify(writers []*writer) {
 
 func TestKill(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
 	n := startFireMQ(t)
-	writers := newWriters(t, n.addr, n.addr)
+	writers := newWriters(t, n.Addr("kafka"), n.Addr("kafka"))
 	for round := range *kills {
-		survive(writers, round, n.Kill, func() { n.start(t) })
+		survive(writers, round, n.Kill, func() { n.Start(t) })
 	}
 	verify(writers)
 }
@@ -137,12 +136,11 @@ func TestKill(t *testing.T) {
 // A kill under load only sometimes loses a response, so this test repeats a batch on purpose.
 func TestRetryAfterRestart(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
 	n := startFireMQ(t)
-	s := newScene(t, n.addr, "events")
+	s := newScene(t, n.Addr("kafka"), "events")
 	s.create(1)
-	retryAcross(s, n.Kill, func() { n.start(t) })
-	retryAcross(s, func() { n.Stop(t) }, func() { n.start(t) })
+	retryAcross(s, n.Kill, func() { n.Start(t) })
+	retryAcross(s, func() { n.Stop(t) }, func() { n.Start(t) })
 }
 
 // retryAcross checks that the state of a producer of partition 0 outlives a broker process.
@@ -167,12 +165,11 @@ func retryAcross(s *scene, kill, restart func()) {
 
 func TestBackupAndRestore(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
 	original := startFireMQ(t)
 	restored := newNode(t)
 	ids := map[int]kadm.TopicID{}
 	for _, partitions := range []int{1, 3} {
-		s := newScene(t, original.addr, fmt.Sprint("events", partitions))
+		s := newScene(t, original.Addr("kafka"), fmt.Sprint("events", partitions))
 		s.create(partitions, "retention.ms=3600000")
 		s.produce(int32(partitions-1), "a b c")
 		s.commit(2)
@@ -180,17 +177,17 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	archive := filepath.Join(t.TempDir(), "backup.tar")
 	for _, args := range [][]string{
-		{"ctl", "backup", archive, "--data", original.options.Data},
-		{"restore", archive, "--data", restored.options.Data},
+		{"ctl", "backup", archive, "--data", original.Options.Data},
+		{"restore", archive, "--data", restored.Options.Data},
 	} {
 		result := brokertest.Run(t, "", nil, args...)
 		if result.Code != 0 {
 			t.Fatalf("firemq %v: %+v", args, result)
 		}
 	}
-	restored.start(t)
+	restored.Start(t)
 	for partitions, id := range ids {
-		s := newScene(t, restored.addr, fmt.Sprint("events", partitions))
+		s := newScene(t, restored.Addr("kafka"), fmt.Sprint("events", partitions))
 		topic := s.describe()
 		s.equal("ID and partitions", []any{topic.ID, len(topic.Partitions)}, []any{id, partitions})
 		s.awaitConfigs("retention.ms=3600000")

@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func topicErrors(s *scene) {
@@ -13,13 +15,13 @@ func topicErrors(s *scene) {
 	missing := s.named("missing")
 	create := func(name string, partitions int32, replicas int16, settings ...string) error {
 		configs := configMap(settings...)
-		return must(s.admin.CreateTopics(s.ctx, partitions, replicas, configs, name))[name].Err
+		return must.Get(s.admin.CreateTopics(s.ctx, partitions, replicas, configs, name))(s)[name].Err
 	}
 	grow := func(name string, partitions int) error {
-		return must(s.admin.UpdatePartitions(s.ctx, partitions, name))[name].Err
+		return must.Get(s.admin.UpdatePartitions(s.ctx, partitions, name))(s)[name].Err
 	}
 	_, deleteErr := s.admin.DeleteTopic(s.ctx, missing.name)
-	describeErr := must(s.admin.DescribeTopicConfigs(s.ctx, missing.name))[0].Err
+	describeErr := must.Get(s.admin.DescribeTopicConfigs(s.ctx, missing.name))(s)[0].Err
 	for name, test := range map[string]struct{ got, want error }{
 		"create twice":           {create(s.name, 1, 1), kerr.TopicAlreadyExists},
 		"name with a space":      {create("a b", 1, 1), kerr.InvalidTopicException},
@@ -102,9 +104,9 @@ func (c *rawConn) joinAndSync(session time.Duration) *kmsg.JoinGroupResponse {
 		request.MemberID = joined.MemberID
 		joined = call[*kmsg.JoinGroupResponse](c, request)
 	}
-	check(kerr.ErrorForCode(joined.ErrorCode))
+	must.Succeed(c.s, kerr.ErrorForCode(joined.ErrorCode))
 	c.s.equal("leader", joined.LeaderID, joined.MemberID)
-	check(kerr.ErrorForCode(c.sync(joined.MemberID, joined.Generation)))
+	must.Succeed(c.s, kerr.ErrorForCode(c.sync(joined.MemberID, joined.Generation)))
 	return joined
 }
 

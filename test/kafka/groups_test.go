@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (s *scene) join(options ...kgo.Opt) *kgo.Client {
@@ -17,7 +19,7 @@ func (s *scene) join(options ...kgo.Opt) *kgo.Client {
 }
 
 func (s *scene) group() kadm.DescribedGroup {
-	return must(s.admin.DescribeGroups(s.ctx, s.name))[s.name]
+	return must.Get(s.admin.DescribeGroups(s.ctx, s.name))(s)[s.name]
 }
 
 // awaitStable waits until the members own the given numbers of partitions, in ascending order.
@@ -58,7 +60,7 @@ func rebalance(s *scene, balancer kgo.GroupBalancer, wantRevoked int) {
 			revoked.Add(int64(len(lost[s.name])))
 		}))
 	s.equal("only member", values(s.poll(first, 4)), "a a a a")
-	check(first.CommitUncommittedOffsets(s.ctx))
+	must.Succeed(s, first.CommitUncommittedOffsets(s.ctx))
 
 	second := s.join(kgo.Balancers(balancer))
 	s.awaitStable(2, 2)
@@ -67,7 +69,7 @@ func rebalance(s *scene, balancer kgo.GroupBalancer, wantRevoked int) {
 	produce("b")
 	for _, member := range []*kgo.Client{first, second} {
 		s.equal("one of two members", values(s.poll(member, 2)), "b b")
-		check(member.CommitUncommittedOffsets(s.ctx))
+		must.Succeed(s, member.CommitUncommittedOffsets(s.ctx))
 	}
 
 	first.Close()
@@ -104,7 +106,7 @@ func staticMembership(s *scene) {
 		s.dial().heartbeat(oldID, before.(int32), new("follower")), kerr.FencedInstanceID)
 
 	leader.Close()
-	check(must(s.admin.LeaveGroup(s.ctx, kadm.LeaveGroup(s.name).InstanceIDs("leader"))).Error())
+	must.Succeed(s, must.Get(s.admin.LeaveGroup(s.ctx, kadm.LeaveGroup(s.name).InstanceIDs("leader")))(s).Error())
 	s.awaitStable(2)
 }
 
@@ -123,7 +125,7 @@ func commits(s *scene) {
 	s.create(2)
 	s.produce(0, "a b c d")
 	first := s.join(kgo.DisableAutoCommit())
-	check(first.CommitRecords(s.ctx, s.poll(first, 4)[1]))
+	must.Succeed(s, first.CommitRecords(s.ctx, s.poll(first, 4)[1]))
 	first.Close()
 	second := s.join(kgo.DisableAutoCommit())
 	s.equal("values after the commit", values(s.poll(second, 2)), "c d")
@@ -133,40 +135,40 @@ func commits(s *scene) {
 	var offsets kadm.Offsets
 	offsets.Add(kadm.Offset{Topic: s.name, Partition: 0, At: 1, LeaderEpoch: -1, Metadata: "note"})
 	offsets.Add(kadm.Offset{Topic: s.name, Partition: 1, At: 99, LeaderEpoch: -1})
-	check(s.admin.CommitAllOffsets(s.ctx, s.name, offsets))
+	must.Succeed(s, s.admin.CommitAllOffsets(s.ctx, s.name, offsets))
 	s.equal("committed offsets", s.committed(s.name), "map[0:1 1:99]")
-	s.equal("metadata", must(s.admin.FetchOffsets(s.ctx, s.name))[s.name][0].Metadata, "note")
+	s.equal("metadata", must.Get(s.admin.FetchOffsets(s.ctx, s.name))(s)[s.name][0].Metadata, "note")
 	s.equal("offsets of an unknown group", s.committed(s.name+".unknown"), "map[]")
 
-	deleted := must(s.admin.DeleteOffsets(s.ctx, s.name, kadm.TopicsSet{s.name: {1: {}}}))
-	check(deleted[s.name][1])
+	deleted := must.Get(s.admin.DeleteOffsets(s.ctx, s.name, kadm.TopicsSet{s.name: {1: {}}}))(s)
+	must.Succeed(s, deleted[s.name][1])
 	s.equal("offsets after a deletion", s.committed(s.name), "map[0:1]")
 }
 
 func groupAdmin(s *scene) {
 	listed := func(states ...string) bool {
-		return slices.Contains(must(s.admin.ListGroups(s.ctx, states...)).Groups(), s.name)
+		return slices.Contains(must.Get(s.admin.ListGroups(s.ctx, states...))(s).Groups(), s.name)
 	}
-	deleteGroup := func() error { return must(s.admin.DeleteGroups(s.ctx, s.name))[s.name].Err }
+	deleteGroup := func() error { return must.Get(s.admin.DeleteGroups(s.ctx, s.name))(s)[s.name].Err }
 	s.create(1)
 	s.produce(0, "a b c")
 	member := s.join(kgo.ClientID("billing"), kgo.DisableAutoCommit())
-	check(member.CommitRecords(s.ctx, s.poll(member, 3)[0]))
+	must.Succeed(s, member.CommitRecords(s.ctx, s.poll(member, 3)[0]))
 	s.awaitStable(1)
 
 	g := s.group()
 	s.equal("protocol type and client", []any{g.ProtocolType, g.Members[0].ClientID}, "[consumer billing]")
 	s.equal("client host", strings.TrimPrefix(g.Members[0].ClientHost, "/"), "127.0.0.1")
-	s.equal("lag", must(s.admin.Lag(s.ctx, s.name))[s.name].Lag.Total(), 2)
+	s.equal("lag", must.Get(s.admin.Lag(s.ctx, s.name))(s)[s.name].Lag.Total(), 2)
 	s.equal("listed in any state, Stable and Empty",
 		[]bool{listed(), listed("Stable"), listed("Empty")}, "[true true false]")
 	s.wantError("delete a group with a member", deleteGroup(), kerr.NonEmptyGroup)
-	inUse := must(s.admin.DeleteOffsets(s.ctx, s.name, kadm.TopicsSet{s.name: {0: {}}}))
+	inUse := must.Get(s.admin.DeleteOffsets(s.ctx, s.name, kadm.TopicsSet{s.name: {0: {}}}))(s)
 	s.wantError("delete a member's offset", inUse[s.name][0], kerr.GroupSubscribedToTopic)
 
 	member.Close()
 	s.await("listed as Empty", true, func() any { return listed("Empty") })
-	check(deleteGroup())
+	must.Succeed(s, deleteGroup())
 	s.equal("listed after deletion", listed(), false)
 	s.equal("offsets after deletion", s.committed(s.name), "map[]")
 	s.wantError("delete an unknown group", deleteGroup(), kerr.GroupIDNotFound)

@@ -3,10 +3,7 @@
 package kafka
 
 import (
-	"fmt"
 	"os"
-	"path/filepath"
-	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -42,13 +39,12 @@ var interopScenarios = scenarios{
 
 func TestGoClients(t *testing.T) {
 	t.Parallel()
-	goScenarios.run(t, startFireMQ(t).addr)
+	goScenarios.run(t, startFireMQ(t).Addr("kafka"))
 }
 
-func TestInteropClients(t *testing.T) { interopScenarios.run(t, startFireMQ(t).addr) }
+func TestInteropClients(t *testing.T) { interopScenarios.run(t, startFireMQ(t).Addr("kafka")) }
 
 func TestInteropApacheKafka(t *testing.T) {
-	defer reportFailure(t)
 	k := brokertest.StartKafka(t, quickJVM, "log.cleaner.enable=false",
 		"log.retention.check.interval.ms=500", "log.initial.task.delay.ms=0")
 	// Kafka starts its group coordinator at the first request for it.
@@ -68,42 +64,9 @@ func (all scenarios) run(t *testing.T, addr string) {
 	for name, scenario := range all {
 		wg.Go(func() {
 			t.Run(name, func(t *testing.T) {
-				defer reportFailure(t)
 				scenario(newScene(t, addr, name))
 			})
 		})
 	}
 	wg.Wait()
-}
-
-// failure is the panic value of check and must, which have no testing.T.
-type failure string
-
-// reportFailure must be deferred by every test that calls check or must.
-func reportFailure(t *testing.T) {
-	switch r := recover().(type) {
-	case nil:
-	case failure:
-		t.Error(r)
-	default:
-		panic(r)
-	}
-}
-
-func fail(err error) {
-	_, file, line, _ := runtime.Caller(2)
-	panic(failure(fmt.Sprintf("%s:%d: %v", filepath.Base(file), line, err)))
-}
-
-func check(err error) {
-	if err != nil {
-		fail(err)
-	}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		fail(err)
-	}
-	return v
 }

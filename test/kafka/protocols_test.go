@@ -11,6 +11,9 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const keyHeader = "x-kafka-key"
@@ -35,9 +38,8 @@ type peer struct {
 
 func TestOtherProtocols(t *testing.T) {
 	t.Parallel()
-	mqttAddr := freeAddress(t)
-	streamAddr := freeAddress(t)
-	n := startFireMQ(t, "--mqtt", mqttAddr, "--stream", streamAddr)
+	n := startFireMQ(t, "--mqtt", brokertest.AnyPort, "--stream", brokertest.AnyPort)
+	mqttAddr, streamAddr := n.Addr("mqtt"), n.Addr("stream")
 	run := func(connect func(*scene) peer) func(*scene) {
 		return func(s *scene) {
 			s.create(1)
@@ -52,7 +54,7 @@ func TestOtherProtocols(t *testing.T) {
 		"stream":      run(func(s *scene) peer { return streamPeer(s, streamAddr, 1, compress.None()) }),
 		"stream-gzip": run(func(s *scene) peer { return streamPeer(s, streamAddr, 10, compress.Gzip()) }),
 		"stream-zstd": run(func(s *scene) peer { return streamPeer(s, streamAddr, 10, compress.Zstd()) }),
-	}.run(t, n.addr)
+	}.run(t, n.Addr("kafka"))
 }
 
 // exchangeEvents alternates batches of the peer and of each Kafka codec. Both sides must read all.
@@ -99,20 +101,20 @@ func exchangeEvents(s *scene, p peer) {
 }
 
 func amqp091Peer(s *scene, url string) peer {
-	conn := must(amqp.Dial(url))
+	conn := must.Get(amqp.Dial(url))(s)
 	s.Cleanup(func() { conn.Close() })
-	ch := must(conn.Channel())
+	ch := must.Get(conn.Channel())(s)
 	return peer{
 		publish: func(events []event) {
 			for _, e := range events {
 				m := amqp.Publishing{Headers: amqp.Table{keyHeader: e.key, "h": e.header}, Body: []byte(e.body)}
-				check(ch.Publish("", s.name, false, false, m))
+				must.Succeed(s, ch.Publish("", s.name, false, false, m))
 			}
 		},
 		subscribe: func(to chan<- event) {
-			check(ch.Qos(cap(to), 0, false))
+			must.Succeed(s, ch.Qos(cap(to), 0, false))
 			args := amqp.Table{"x-stream-offset": "first"}
-			deliveries := must(ch.Consume(s.name, "", false, false, false, false, args))
+			deliveries := must.Get(ch.Consume(s.name, "", false, false, false, false, args))(s)
 			go func() {
 				for d := range deliveries {
 					to <- event{text(d.Headers[keyHeader]), text(d.Headers["h"]), string(d.Body)}
@@ -124,23 +126,23 @@ func amqp091Peer(s *scene, url string) peer {
 
 // In AMQP 1.0, a header whose name starts with "x-" is a message annotation.
 func amqp10Peer(s *scene, url string) peer {
-	conn := must(amqp10.Dial(s.ctx, url, nil))
+	conn := must.Get(amqp10.Dial(s.ctx, url, nil))(s)
 	s.Cleanup(func() { conn.Close() })
-	session := must(conn.NewSession(s.ctx, nil))
-	sender := must(session.NewSender(s.ctx, "/queues/"+s.name, nil))
+	session := must.Get(conn.NewSession(s.ctx, nil))(s)
+	sender := must.Get(session.NewSender(s.ctx, "/queues/"+s.name, nil))(s)
 	return peer{
 		publish: func(events []event) {
 			for _, e := range events {
 				m := amqp10.NewMessage([]byte(e.body))
 				m.Annotations = amqp10.Annotations{keyHeader: e.key}
 				m.ApplicationProperties = map[string]any{"h": e.header}
-				check(sender.Send(s.ctx, m, nil))
+				must.Succeed(s, sender.Send(s.ctx, m, nil))
 			}
 		},
 		subscribe: func(to chan<- event) {
 			first := amqp10.NewLinkFilter("rabbitmq:stream-offset-spec", 0, "first")
 			options := &amqp10.ReceiverOptions{Credit: int32(cap(to)), Filters: []amqp10.LinkFilter{first}}
-			receiver := must(session.NewReceiver(s.ctx, "/queues/"+s.name, options))
+			receiver := must.Get(session.NewReceiver(s.ctx, "/queues/"+s.name, options))(s)
 			go func() {
 				for {
 					m, err := receiver.Receive(s.ctx, nil)
@@ -156,13 +158,13 @@ func amqp10Peer(s *scene, url string) peer {
 
 func streamPeer(s *scene, addr string, subEntrySize int, codec stream.Compression) peer {
 	uri := "rabbitmq-stream://guest:guest@" + addr + "/%2f"
-	env := must(stream.NewEnvironment(stream.NewEnvironmentOptions().SetUri(uri)))
+	env := must.Get(stream.NewEnvironment(stream.NewEnvironmentOptions().SetUri(uri)))(s)
 	s.Cleanup(func() { env.Close() })
 	options := stream.NewProducerOptions()
 	if subEntrySize > 1 {
 		options.SetSubEntrySize(subEntrySize).SetCompression(codec)
 	}
-	producer := must(env.NewProducer(s.name, options))
+	producer := must.Get(env.NewProducer(s.name, options))(s)
 	return peer{
 		publish: func(events []event) {
 			var batch []message.StreamMessage
@@ -172,27 +174,27 @@ func streamPeer(s *scene, addr string, subEntrySize int, codec stream.Compressio
 				m.ApplicationProperties = map[string]any{"h": e.header}
 				batch = append(batch, m)
 			}
-			check(producer.BatchSend(batch))
+			must.Succeed(s, producer.BatchSend(batch))
 		},
 		subscribe: func(to chan<- event) {
 			first := stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First())
-			must(env.NewConsumer(s.name, func(_ stream.ConsumerContext, m *streamamqp.Message) {
+			must.Get(env.NewConsumer(s.name, func(_ stream.ConsumerContext, m *streamamqp.Message) {
 				to <- event{text(m.Annotations[keyHeader]), text(m.ApplicationProperties["h"]), string(m.GetData())}
-			}, first.SetCRCCheck(true)))
+			}, first.SetCRCCheck(true)))(s)
 		},
 	}
 }
 
 // MQTT clients cannot read a stream, so a shovel republishes it.
-func mqttPeer(s *scene, n *node, addr string) peer {
+func mqttPeer(s *scene, n *brokertest.Broker, addr string) peer {
 	wait := func(token paho.Token) {
 		receive(s, "an MQTT response", token.Done())
-		check(token.Error())
+		must.Succeed(s, token.Error())
 	}
 	c := paho.NewClient(paho.NewClientOptions().AddBroker("tcp://" + addr))
 	wait(c.Connect())
 	s.Cleanup(func() { c.Disconnect(uint(timeout.Milliseconds())) })
-	must(n.api("POST", "bindings/%2F/e/amq.topic/q/"+s.name, `{"routing_key": "sensors.#"}`))
+	n.API.Call(s, "POST", "/api/bindings/%2F/e/amq.topic/q/"+s.name, `{"routing_key": "sensors.#"}`)
 	return peer{
 		routingKey: "sensors.1",
 		publish: func(events []event) {
@@ -204,10 +206,10 @@ func mqttPeer(s *scene, n *node, addr string) peer {
 			wait(c.Subscribe("replay", 1, func(_ paho.Client, m paho.Message) {
 				to <- event{key: "sensors.1", body: string(m.Payload())}
 			}))
-			must(n.api("PUT", "parameters/shovel/%2F/replay", `{"value": {
+			n.API.Call(s, "PUT", "/api/parameters/shovel/%2F/replay", `{"value": {
 				"src-uri": "amqp://", "src-queue": "`+s.name+`",
 				"src-consumer-args": {"x-stream-offset": "first"},
-				"dest-uri": "amqp://", "dest-exchange": "amq.topic", "dest-exchange-key": "replay"}}`))
+				"dest-uri": "amqp://", "dest-exchange": "amq.topic", "dest-exchange-key": "replay"}}`)
 		},
 	}
 }

@@ -6,10 +6,13 @@ import (
 	"io"
 	"net"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // versionCaps are the last versions that name one topic or group instead of an ID or a list.
@@ -27,7 +30,7 @@ type rawConn struct {
 }
 
 func (s *scene) dial() *rawConn {
-	c := &rawConn{Conn: must(net.DialTimeout("tcp", s.addr, timeout)), s: s}
+	c := &rawConn{Conn: must.Get(net.DialTimeout("tcp", s.addr, timeout))(s), s: s}
 	s.Cleanup(func() { c.Close() })
 	supported := call[*kmsg.ApiVersionsResponse](c, &kmsg.ApiVersionsRequest{})
 	c.versions = map[int16]int16{}
@@ -44,24 +47,24 @@ func (c *rawConn) send(request kmsg.Request) {
 	}
 	request.SetVersion(min(limit, c.versions[request.Key()]))
 	c.sent++
-	check(c.SetDeadline(time.Now().Add(timeout)))
+	must.Succeed(c.s, c.SetDeadline(time.Now().Add(timeout)))
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("raw"))
-	must(c.Write(formatter.AppendRequest(nil, request, c.sent)))
+	must.Get(c.Write(formatter.AppendRequest(nil, request, c.sent)))(c.s)
 }
 
 // response reads the response to the oldest outstanding request.
 func response[R kmsg.Response](c *rawConn, request kmsg.Request) R {
 	var header struct{ Size, CorrelationID int32 }
-	check(binary.Read(c, binary.BigEndian, &header))
+	must.Succeed(c.s, binary.Read(c, binary.BigEndian, &header))
 	c.received++
 	c.s.equal("correlation ID", header.CorrelationID, c.received)
 	body := make([]byte, header.Size-4)
-	must(io.ReadFull(c, body))
+	must.Get(io.ReadFull(c, body))(c.s)
 	if request.IsFlexible() && request.Key() != kmsg.ApiVersions.Int16() {
 		body = body[1:] // the header's empty tagged fields
 	}
 	r := request.ResponseKind()
-	check(r.ReadFrom(body))
+	must.Succeed(c.s, r.ReadFrom(body))
 	return r.(R)
 }
 
@@ -130,9 +133,9 @@ func (c *rawConn) fetch(request *kmsg.FetchRequest) kmsg.FetchResponseTopicParti
 }
 
 // fetchedValues returns the values in a response from an offset on, as words.
-func fetchedValues(p kmsg.FetchResponseTopicPartition, offset int64) string {
+func fetchedValues(t testing.TB, p kmsg.FetchResponseTopicPartition, offset int64) string {
 	options := kgo.ProcessFetchPartitionOpts{Offset: offset}
 	parsed, _ := kgo.ProcessFetchPartition(options, &p, kgo.DefaultDecompressor(), nil)
-	check(parsed.Err)
+	must.Succeed(t, parsed.Err)
 	return values(parsed.Records)
 }

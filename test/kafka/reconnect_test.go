@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const echoSessionMillis = 6000 // the broker's minimum
@@ -38,15 +39,14 @@ func testDeadNode(t *testing.T, clients map[string]echoClient, outlastSession bo
 	for _, role := range []string{"follower", "leader"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
-			defer reportFailure(t)
 			c := startCluster(t)
-			own := c.leader(t)
+			own := c.Leader(t)
 			if role == "follower" {
-				own = c.without(own)[0]
+				own = c.Without(own)[0]
 			}
 			var echoes []func(string)
 			for name, start := range clients {
-				echoes = append(echoes, startEcho(newScene(t, own.addr, name), start))
+				echoes = append(echoes, startEcho(newScene(t, own.Addr("kafka"), name), start))
 			}
 			echo := func(value string) {
 				for _, e := range echoes {
@@ -57,7 +57,7 @@ func testDeadNode(t *testing.T, clients map[string]echoClient, outlastSession bo
 			own.Kill()
 			echo("after the kill")
 			if outlastSession {
-				awaitSessionTimeout(newScene(t, c.without(own).leader(t).addr, "silent"))
+				awaitSessionTimeout(newScene(t, c.Without(own).Leader(t).Addr("kafka"), "silent"))
 				echo("after the session timeout")
 			}
 		})
@@ -114,8 +114,8 @@ func echoPython(s *scene, output chan<- string) func(string) {
 func runEcho(s *scene, cmd *exec.Cmd, output chan<- string) func(string) {
 	cmd.Args = append(cmd.Args, s.addr, s.name, fmt.Sprint(echoSessionMillis))
 	cmd.Stderr, cmd.SysProcAttr = s.Output(), brokertest.DieWithParent(syscall.SIGKILL)
-	input, lines := must(cmd.StdinPipe()), bufio.NewScanner(must(cmd.StdoutPipe()))
-	check(cmd.Start())
+	input, lines := must.Get(cmd.StdinPipe())(s), bufio.NewScanner(must.Get(cmd.StdoutPipe())(s))
+	must.Succeed(s, cmd.Start())
 	s.Cleanup(func() {
 		cmd.Process.Kill()
 		cmd.Wait()
@@ -125,5 +125,5 @@ func runEcho(s *scene, cmd *exec.Cmd, output chan<- string) func(string) {
 			output <- lines.Text()
 		}
 	}()
-	return func(value string) { must(fmt.Fprintln(input, value)) }
+	return func(value string) { must.Get(fmt.Fprintln(input, value))(s) }
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // allCodecs is in the order of the codecs' numbers in a batch's attributes.
@@ -27,8 +29,8 @@ func (s *scene) produceBatch(codec kgo.CompressionCodec, records ...*kgo.Record)
 	for _, r := range records {
 		c.Produce(s.ctx, r, result.Promise())
 	}
-	check(c.Flush(s.ctx))
-	check(result.Err())
+	must.Succeed(s, c.Flush(s.ctx))
+	must.Succeed(s, result.Err())
 }
 
 func codecs(s *scene) {
@@ -55,7 +57,7 @@ func acks(s *scene) {
 	for i, level := range []kgo.Acks{kgo.NoAck(), kgo.LeaderAck(), kgo.AllISRAcks()} {
 		// The client stays open, because closing may discard a request that has no response.
 		c := s.client(kgo.RequiredAcks(level), kgo.DisableIdempotentWrite())
-		check(c.ProduceSync(s.ctx, kgo.StringRecord(fmt.Sprint(i))).FirstErr())
+		must.Succeed(s, c.ProduceSync(s.ctx, kgo.StringRecord(fmt.Sprint(i))).FirstErr())
 		s.awaitEnds(int64(i + 1))
 	}
 	c := s.dial()
@@ -104,14 +106,14 @@ func timestamps(s *scene) {
 	}
 	s.equal("timestamps", stored, "[10 20 30 40 90 50 60]")
 	for ms, offset := range map[int64]int{0: 0, 10: 0, 11: 1, 30: 2, 31: 3, 45: 4, 60: 4, 90: 4} {
-		got := must(s.admin.ListOffsetsAfterMilli(s.ctx, base+ms, s.name))[s.name][0]
+		got := must.Get(s.admin.ListOffsetsAfterMilli(s.ctx, base+ms, s.name))(s)[s.name][0]
 		s.equal(fmt.Sprint("offset and timestamp for ", ms),
 			[]any{got.Offset, got.Timestamp - base}, []any{offset, stored[offset]})
 	}
 	// kadm substitutes the end offset when the broker finds no record.
-	late := must(s.admin.ListOffsetsAfterMilli(s.ctx, base+91, s.name))[s.name][0]
+	late := must.Get(s.admin.ListOffsetsAfterMilli(s.ctx, base+91, s.name))(s)[s.name][0]
 	s.equal("offset after the last timestamp", late.Offset, 7)
-	newest := must(s.admin.ListMaxTimestampOffsets(s.ctx, s.name))[s.name][0]
+	newest := must.Get(s.admin.ListMaxTimestampOffsets(s.ctx, s.name))(s)[s.name][0]
 	s.equal("offset of the largest timestamp", newest.Offset, 4)
 }
 
@@ -129,7 +131,7 @@ func longPoll(s *scene) {
 		request.MinBytes = test.minBytes
 		request.MaxWaitMillis = int32(wait.Milliseconds())
 		start := time.Now()
-		s.equal("values after the wait", fetchedValues(c.fetch(request), test.offset), test.want)
+		s.equal("values after the wait", fetchedValues(s, c.fetch(request), test.offset), test.want)
 		s.equal(fmt.Sprintf("the fetch %+v waits", test), time.Since(start) > wait/2, true)
 	}
 
@@ -139,7 +141,7 @@ func longPoll(s *scene) {
 	c.send(request)
 	s.produce(0, "b")
 	woken := response[*kmsg.FetchResponse](c, request).Topics[0].Partitions[0]
-	s.equal("values and high watermark", []any{fetchedValues(woken, 1), woken.HighWatermark}, "[b 2]")
+	s.equal("values and high watermark", []any{fetchedValues(s, woken, 1), woken.HighWatermark}, "[b 2]")
 }
 
 // A consumer must make progress even if the first batch exceeds its limits.
@@ -152,10 +154,10 @@ func fetchLimits(s *scene) {
 	}
 	request := fetchRequest(s.name, 0, 0)
 	request.MaxBytes = 100
-	s.equal("only the first batch fits MaxBytes", fetchedValues(c.fetch(request), 0) == large, true)
+	s.equal("only the first batch fits MaxBytes", fetchedValues(s, c.fetch(request), 0) == large, true)
 	request = fetchRequest(s.name, 0, 0)
 	request.Topics[0].Partitions[0].PartitionMaxBytes = 100
-	s.equal("only the first batch fits the partition", fetchedValues(c.fetch(request), 0) == large, true)
+	s.equal("only the first batch fits the partition", fetchedValues(s, c.fetch(request), 0) == large, true)
 	committed := kgo.FetchIsolationLevel(kgo.ReadCommitted())
 	s.equal("read_committed", values(s.read(0, 1, 2, committed)), "a b")
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/IBM/sarama"
 	"github.com/rcrowley/go-metrics"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // Sarama's meters would start a goroutine that never ends.
@@ -29,27 +31,27 @@ func (h saramaHandler) ConsumeClaim(s sarama.ConsumerGroupSession, c sarama.Cons
 }
 
 func saramaClient(s *scene) {
-	admin := must(sarama.NewClusterAdmin([]string{s.addr}, sarama.NewConfig()))
+	admin := must.Get(sarama.NewClusterAdmin([]string{s.addr}, sarama.NewConfig()))(s)
 	defer admin.Close()
-	check(admin.CreateTopic(s.name, &sarama.TopicDetail{NumPartitions: 2, ReplicationFactor: 1}, false))
+	must.Succeed(s, admin.CreateTopic(s.name, &sarama.TopicDetail{NumPartitions: 2, ReplicationFactor: 1}, false))
 	s.awaitEnds(0, 0)
-	check(admin.CreatePartitions(s.name, 3, nil, false))
+	must.Succeed(s, admin.CreatePartitions(s.name, 3, nil, false))
 	s.awaitEnds(0, 0, 0)
-	check(admin.AlterConfig(sarama.TopicResource, s.name, configMap("retention.ms=3600000"), false))
+	must.Succeed(s, admin.AlterConfig(sarama.TopicResource, s.name, configMap("retention.ms=3600000"), false))
 	s.awaitConfigs("retention.ms=3600000")
-	listed := must(admin.ListTopics())[s.name]
+	listed := must.Get(admin.ListTopics())(s)[s.name]
 	s.equal("listed partitions", listed.NumPartitions, 3)
 	s.equal("retention.ms is listed as changed", listed.ConfigEntries["retention.ms"] != nil, true)
 
 	partition, count := saramaProduce(s)
 	saramaConsume(s, count)
-	offsets := must(admin.ListConsumerGroupOffsets(s.name, nil))
+	offsets := must.Get(admin.ListConsumerGroupOffsets(s.name, nil))(s)
 	s.equal("committed offsets", s.committed(s.name), map[int32]int{partition: count})
 	s.equal("topics with offsets", len(offsets.Blocks), 1)
-	s.equal("protocol type", must(admin.ListConsumerGroups())[s.name], "consumer")
-	s.equal("state", must(admin.DescribeConsumerGroups([]string{s.name}))[0].State, "Empty")
-	check(admin.DeleteConsumerGroup(s.name))
-	check(admin.DeleteTopic(s.name))
+	s.equal("protocol type", must.Get(admin.ListConsumerGroups())(s)[s.name], "consumer")
+	s.equal("state", must.Get(admin.DescribeConsumerGroups([]string{s.name}))(s)[0].State, "Empty")
+	must.Succeed(s, admin.DeleteConsumerGroup(s.name))
+	must.Succeed(s, admin.DeleteTopic(s.name))
 }
 
 // saramaProduce sends one record with each configuration. The key selects one partition for all.
@@ -70,13 +72,13 @@ func saramaProduce(s *scene) (partition int32, count int) {
 		config := sarama.NewConfig()
 		config.Producer.Return.Successes = true
 		change(config)
-		producer := must(sarama.NewSyncProducer([]string{s.addr}, config))
+		producer := must.Get(sarama.NewSyncProducer([]string{s.addr}, config))(s)
 		m := &sarama.ProducerMessage{
 			Topic: s.name, Key: sarama.StringEncoder("key"), Value: sarama.StringEncoder(compressible(i)),
 			Headers: []sarama.RecordHeader{{Key: []byte("h"), Value: []byte("v")}},
 		}
-		check(producer.SendMessages([]*sarama.ProducerMessage{m}))
-		check(producer.Close())
+		must.Succeed(s, producer.SendMessages([]*sarama.ProducerMessage{m}))
+		must.Succeed(s, producer.Close())
 		s.equal("offset", m.Offset, i)
 		partition = m.Partition
 	}
@@ -86,7 +88,7 @@ func saramaProduce(s *scene) (partition int32, count int) {
 func saramaConsume(s *scene, count int) {
 	config := sarama.NewConfig()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
-	group := must(sarama.NewConsumerGroup([]string{s.addr}, s.name, config))
+	group := must.Get(sarama.NewConsumerGroup([]string{s.addr}, s.name, config))(s)
 	defer group.Close()
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -104,5 +106,5 @@ func saramaConsume(s *scene, count int) {
 		}
 	}
 	cancel()
-	check(receive(s, "the end of the session", done))
+	must.Succeed(s, receive(s, "the end of the session", done))
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // scene is a test with a client of one broker.
@@ -42,7 +44,7 @@ func (s *scene) client(options ...kgo.Opt) *kgo.Client {
 	defaults := []kgo.Opt{
 		kgo.SeedBrokers(s.addr), kgo.WithContext(s.ctx), kgo.DefaultProduceTopic(s.name),
 	}
-	c := must(kgo.NewClient(append(defaults, options...)...))
+	c := must.Get(kgo.NewClient(append(defaults, options...)...))(s)
 	s.Cleanup(c.Close)
 	return c
 }
@@ -83,7 +85,7 @@ func (s *scene) await(what string, want any, get func() any) {
 // create creates the topic with settings of the form "name=value".
 func (s *scene) create(partitions int, settings ...string) {
 	s.Helper()
-	must(s.admin.CreateTopic(s.ctx, int32(partitions), -1, configMap(settings...), s.name))
+	must.Get(s.admin.CreateTopic(s.ctx, int32(partitions), -1, configMap(settings...), s.name))(s)
 	s.awaitEnds(make([]int64, partitions)...)
 }
 
@@ -121,7 +123,7 @@ func (s *scene) produce(partition int32, words string, options ...kgo.Opt) {
 	}
 	c := s.client(append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 	defer c.Close()
-	check(c.ProduceSync(s.ctx, records...).FirstErr())
+	must.Succeed(s, c.ProduceSync(s.ctx, records...).FirstErr())
 }
 
 // poll returns at least count records.
@@ -159,7 +161,7 @@ func values(records []*kgo.Record) string {
 
 // commit stores an offset of partition 0 for the group, without joining it.
 func (s *scene) commit(offset int64) {
-	check(s.admin.CommitAllOffsets(s.ctx, s.name, offsetOf(s.name, 0, offset)))
+	must.Succeed(s, s.admin.CommitAllOffsets(s.ctx, s.name, offsetOf(s.name, 0, offset)))
 }
 
 func offsetOf(topic string, partition int32, offset int64) (offsets kadm.Offsets) {
@@ -169,8 +171,8 @@ func offsetOf(topic string, partition int32, offset int64) (offsets kadm.Offsets
 
 // committed returns the group's offsets in the topic, by partition.
 func (s *scene) committed(group string) map[int32]int64 {
-	fetched := must(s.admin.FetchOffsets(s.ctx, group))
-	check(fetched.Error())
+	fetched := must.Get(s.admin.FetchOffsets(s.ctx, group))(s)
+	must.Succeed(s, fetched.Error())
 	offsets := map[int32]int64{}
 	for partition, o := range fetched[s.name] {
 		offsets[partition] = o.At

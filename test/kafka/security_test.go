@@ -17,15 +17,17 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/firemq/firemq/internal/testca"
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // bearer logs in with a token that id has signed.
-func bearer(id *testca.Identity, audience string, life time.Duration) kgo.Opt {
-	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: id.PrivateKey}, nil))
-	token := must(jwt.Signed(signer).Claims(map[string]any{
+func bearer(t testing.TB, id *testca.Identity, audience string, life time.Duration) kgo.Opt {
+	signer := must.Get(jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: id.PrivateKey}, nil))(t)
+	token := must.Get(jwt.Signed(signer).Claims(map[string]any{
 		"sub": "service", "aud": audience, "exp": time.Now().Add(life).Unix(),
 		"scope": "mq.configure:*/* mq.write:*/* mq.read:*/*",
-	}).Serialize())
+	}).Serialize())(t)
 	return kgo.SASL(oauth.Auth{Token: token}.AsMechanism())
 }
 
@@ -34,10 +36,10 @@ func password(user, pass string) kgo.Opt {
 }
 
 // addUser creates a user whose password is "secret".
-func (n *node) addUser(name, permissions string) {
-	must(n.api("PUT", "users/"+name, `{"password": "secret", "tags": ""}`))
+func addUser(t testing.TB, n *brokertest.Broker, name, permissions string) {
+	n.API.Call(t, "PUT", "/api/users/"+name, `{"password": "secret", "tags": ""}`)
 	if permissions != "" {
-		must(n.api("PUT", "permissions/%2F/"+name, permissions))
+		n.API.Call(t, "PUT", "/api/permissions/%2F/"+name, permissions)
 	}
 }
 
@@ -57,35 +59,33 @@ func (s *scene) roundTrip(options ...kgo.Opt) error {
 
 func TestLogins(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
 	broker := testca.SelfSigned(t, "broker")
 	app := testca.SelfSigned(t, "app")
 	issuer := testca.SelfSigned(t, "issuer")
 	forger := testca.SelfSigned(t, "app")
-	tlsAddr := freeAddress(t)
-	n := startFireMQ(t, "--anonymous-user=none", "--kafka-tls", tlsAddr, "--kafka-certificate-login",
+	n := startFireMQ(t, "--anonymous-user=none", "--kafka-tls", brokertest.AnyPort, "--kafka-certificate-login",
 		"--tls-cert", broker.CertFile, "--tls-key", broker.KeyFile, "--tls-client-ca", app.CertFile,
 		"--oauth-audience=mq", "--oauth-keys", issuer.CertFile)
-	n.addUser("app", allPermissions)
-	n.addUser("CN=app", allPermissions)
-	n.addUser("outsider", "")
+	addUser(t, n, "app", allPermissions)
+	addUser(t, n, "CN=app", allPermissions)
+	addUser(t, n, "outsider", "")
 	overTLS := func(client *testca.Identity, options ...kgo.Opt) []kgo.Opt {
 		config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{client.Certificate}}
 		config.RootCAs.AddCert(broker.Leaf)
-		return append(options, kgo.SeedBrokers(tlsAddr), kgo.DialTLSConfig(config))
+		return append(options, kgo.SeedBrokers(n.Addr("kafka-tls")), kgo.DialTLSConfig(config))
 	}
 	scramLogin := kgo.SASL(scram.Auth{User: "app", Pass: "secret"}.AsSha256Mechanism())
 	refused := kerr.SaslAuthenticationFailed
-	root := newScene(t, n.addr, "login")
+	root := newScene(t, n.Addr("kafka"), "login")
 	for name, test := range map[string]struct {
 		options []kgo.Opt
 		want    error
 	}{
 		"plain":          {[]kgo.Opt{password("app", "secret")}, nil},
-		"token":          {[]kgo.Opt{bearer(issuer, "mq", time.Hour)}, nil},
+		"token":          {[]kgo.Opt{bearer(t, issuer, "mq", time.Hour)}, nil},
 		"certificate":    {overTLS(app), nil},
 		"tls-plain":      {overTLS(app, password("app", "secret")), nil},
-		"tls-token":      {overTLS(app, bearer(issuer, "mq", time.Hour)), nil},
+		"tls-token":      {overTLS(app, bearer(t, issuer, "mq", time.Hour)), nil},
 		"wrong-password": {[]kgo.Opt{password("app", "wrong")}, refused},
 		"unknown-user":   {[]kgo.Opt{password("nobody", "secret")}, refused},
 		"no-vhost":       {[]kgo.Opt{password("outsider", "secret")}, refused},
@@ -97,26 +97,25 @@ func TestLogins(t *testing.T) {
 	for name, options := range map[string][]kgo.Opt{
 		"anonymous":          nil,
 		"forged-certificate": overTLS(forger),
-		"forged-token":       {bearer(forger, "mq", time.Hour)},
-		"expired-token":      {bearer(issuer, "mq", -time.Hour)},
-		"wrong-audience":     {bearer(issuer, "other", time.Hour)},
+		"forged-token":       {bearer(t, forger, "mq", time.Hour)},
+		"expired-token":      {bearer(t, issuer, "mq", -time.Hour)},
+		"wrong-audience":     {bearer(t, issuer, "other", time.Hour)},
 	} {
 		root.equal(name+" is refused", root.named(name).roundTrip(options...) != nil, true)
 	}
-	topics := must(kadm.NewClient(root.client(password("app", "secret"))).ListTopics(root.ctx))
+	topics := must.Get(kadm.NewClient(root.client(password("app", "secret"))).ListTopics(root.ctx))(t)
 	root.equal("topics of accepted logins", len(topics), 5)
 }
 
 func TestPermissions(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
 	n := startFireMQ(t)
-	n.addUser("writer", `{"configure": "", "write": ".*", "read": ""}`)
-	n.addUser("reader", `{"configure": "", "write": "", "read": ".*"}`)
-	n.addUser("member", `{"configure": "", "write": "", "read": "^mine$"}`)
+	addUser(t, n, "writer", `{"configure": "", "write": ".*", "read": ""}`)
+	addUser(t, n, "reader", `{"configure": "", "write": "", "read": ".*"}`)
+	addUser(t, n, "member", `{"configure": "", "write": "", "read": "^mine$"}`)
 	denied := kerr.TopicAuthorizationFailed
 	for name, partitions := range map[string]int{"stream": 1, "super-stream": 2} {
-		s := newScene(t, n.addr, name)
+		s := newScene(t, n.Addr("kafka"), name)
 		s.create(partitions)
 		batch := produceRequest(s.name, 0, encode(newBatch("a")))
 		writer := s.dial().login("writer")
@@ -124,7 +123,7 @@ func TestPermissions(t *testing.T) {
 		s.wantCode("produce as writer", writer.produce(batch).ErrorCode, nil)
 		s.wantCode("produce as reader", reader.produce(batch).ErrorCode, denied)
 		s.wantCode("fetch as writer", writer.fetch(fetchRequest(s.name, 0, 0)).ErrorCode, denied)
-		s.equal("fetch as reader", fetchedValues(reader.fetch(fetchRequest(s.name, 0, 0)), 0), "a")
+		s.equal("fetch as reader", fetchedValues(s, reader.fetch(fetchRequest(s.name, 0, 0)), 0), "a")
 		s.wantCode("commit as writer", writer.commit("", -1, 0, ""), kerr.GroupAuthorizationFailed)
 		s.wantCode("commit as reader", reader.commit("", -1, 0, ""), nil)
 		other := s.named("group")
@@ -138,18 +137,18 @@ func TestPermissions(t *testing.T) {
 		admin := kadm.NewClient(client)
 		changes := []kadm.AlterConfig{set("retention.ms", "1000")}
 		for operation, err := range map[string]error{
-			"create":         must(admin.CreateTopics(s.ctx, 1, -1, nil, limited.name))[limited.name].Err,
+			"create":         must.Get(admin.CreateTopics(s.ctx, 1, -1, nil, limited.name))(s)[limited.name].Err,
 			"auto-create":    client.ProduceSync(s.ctx, kgo.StringRecord("a")).FirstErr(),
-			"alter":          must(admin.AlterTopicConfigs(s.ctx, changes, s.name))[0].Err,
-			"add partitions": must(admin.UpdatePartitions(s.ctx, 3, s.name))[s.name].Err,
-			"delete":         must(admin.DeleteTopics(s.ctx, s.name))[s.name].Err,
+			"alter":          must.Get(admin.AlterTopicConfigs(s.ctx, changes, s.name))(s)[0].Err,
+			"add partitions": must.Get(admin.UpdatePartitions(s.ctx, 3, s.name))(s)[s.name].Err,
+			"delete":         must.Get(admin.DeleteTopics(s.ctx, s.name))(s)[s.name].Err,
 		} {
 			s.wantError(operation+" without the configure permission", err, denied)
 		}
 
-		n.addUser("writer", `{"configure": "", "write": "", "read": ""}`)
+		addUser(t, n, "writer", `{"configure": "", "write": "", "read": ""}`)
 		s.wantCode("produce after revocation", writer.produce(batch).ErrorCode, denied)
-		n.addUser("writer", `{"configure": "", "write": ".*", "read": ""}`)
+		addUser(t, n, "writer", `{"configure": "", "write": ".*", "read": ""}`)
 		s.awaitEnds([]int64{2, 0}[:partitions]...)
 	}
 }
@@ -164,8 +163,8 @@ func (c *rawConn) commitIn(group string) int16 {
 
 func (c *rawConn) login(user string) *rawConn {
 	handshake := call[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})
-	check(kerr.ErrorForCode(handshake.ErrorCode))
+	must.Succeed(c.s, kerr.ErrorForCode(handshake.ErrorCode))
 	request := &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + user + "\x00secret")}
-	check(kerr.ErrorForCode(call[*kmsg.SASLAuthenticateResponse](c, request).ErrorCode))
+	must.Succeed(c.s, kerr.ErrorForCode(call[*kmsg.SASLAuthenticateResponse](c, request).ErrorCode))
 	return c
 }

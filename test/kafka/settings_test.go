@@ -7,13 +7,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // The test uses a raw connection, which never connects to the advertised address.
 func TestAdvertisedAddress(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
-	s := newScene(t, startFireMQ(t, "--kafka-advertised=kafka.example:19092").addr, "events")
+	s := newScene(t, startFireMQ(t, "--kafka-advertised=kafka.example:19092").Addr("kafka"), "events")
 	c := s.dial()
 	broker := call[*kmsg.MetadataResponse](c, &kmsg.MetadataRequest{}).Brokers[0]
 	s.equal("broker", fmt.Sprint(broker.Host, ":", broker.Port), "kafka.example:19092")
@@ -23,30 +24,28 @@ func TestAdvertisedAddress(t *testing.T) {
 
 func TestTopicsAreStreamsOfTheVhost(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
 	n := startFireMQ(t, "--kafka-vhost=data")
-	must(n.api("PUT", "vhosts/data", "{}"))
-	must(n.api("PUT", "permissions/data/guest", allPermissions))
-	must(n.api("PUT", "stream/super-streams/data/declared", `{"partitions": 3}`))
-	must(n.api("PUT", "queues/data/queue", `{"durable": true}`))
-	s := newScene(t, n.addr, "single")
+	n.API.Call(t, "PUT", "/api/vhosts/data", "{}")
+	n.API.Call(t, "PUT", "/api/permissions/data/guest", allPermissions)
+	n.API.Call(t, "PUT", "/api/stream/super-streams/data/declared", `{"partitions": 3}`)
+	n.API.Call(t, "PUT", "/api/queues/data/queue", `{"durable": true}`)
+	s := newScene(t, n.Addr("kafka"), "single")
 	s.create(1)
 	s.name = "multiple"
 	s.create(2)
 	for _, stream := range []string{"single", "multiple-0", "multiple-1"} {
-		described := must(n.api("GET", "queues/data/"+stream, ""))
+		described := n.API.Call(t, "GET", "/api/queues/data/"+stream, "")
 		s.equal(stream+" is a stream", strings.Contains(described, `"type":"stream"`), true)
 	}
-	must(n.api("GET", "stream/super-streams/data/multiple", ""))
-	topics := must(s.admin.ListTopics(s.ctx))
+	n.API.Call(t, "GET", "/api/stream/super-streams/data/multiple", "")
+	topics := must.Get(s.admin.ListTopics(s.ctx))(t)
 	s.equal("topics", topics.Names(), "[declared multiple single]")
 	s.equal("partitions of a super stream", len(topics["declared"].Partitions), 3)
 }
 
 func TestUnsupportedFeatures(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
-	s := newScene(t, startFireMQ(t).addr, "events")
+	s := newScene(t, startFireMQ(t).Addr("kafka"), "events")
 	_, err := s.admin.CreateTopic(s.ctx, 1, -1, configMap("cleanup.policy=compact"), s.name)
 	s.wantError("create a compacted topic", err, kerr.InvalidConfig)
 	s.create(1)

@@ -15,21 +15,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const orderArgument = "x-stream-partition-order"
 
 func (s *scene) channel(url string) *amqp.Channel {
-	conn := must(amqp.Dial(url))
+	conn := must.Get(amqp.Dial(url))(s)
 	s.Cleanup(func() { conn.Close() })
-	return must(conn.Channel())
+	return must.Get(conn.Channel())(s)
 }
 
 // fill gives partition i the record "pi", and commits its end.
 func (s *scene) fill(partitions int) {
 	for i := range int32(partitions) {
 		s.produce(i, fmt.Sprint("p", i))
-		check(s.admin.CommitAllOffsets(s.ctx, s.name, offsetOf(s.name, i, 1)))
+		must.Succeed(s, s.admin.CommitAllOffsets(s.ctx, s.name, offsetOf(s.name, i, 1)))
 	}
 }
 
@@ -44,7 +45,7 @@ func (s *scene) shape() (list []string) {
 	for _, p := range s.metadata().Partitions {
 		fetched := c.fetch(fetchRequest(s.name, p.Partition, 0))
 		if p.ErrorCode == 0 {
-			list = append(list, fetchedValues(fetched, 0))
+			list = append(list, fetchedValues(s, fetched, 0))
 			continue
 		}
 		s.wantCode("metadata of an offline partition", p.ErrorCode, kerr.LeaderNotAvailable)
@@ -60,8 +61,8 @@ type binder func(s *scene, exchange, stream string, add bool) error
 func TestPartitionBindingsNeedConfigure(t *testing.T) {
 	t.Parallel()
 	n := startFireMQ(t)
-	must(n.api("PUT", "users/app", `{"password": "secret", "tags": "management"}`))
-	must(n.api("PUT", "permissions/%2F/app", `{"configure": "mine", "write": ".*", "read": ".*"}`))
+	n.API.Call(t, "PUT", "/api/users/app", `{"password": "secret", "tags": "management"}`)
+	n.API.Call(t, "PUT", "/api/permissions/%2F/app", `{"configure": "mine", "write": ".*", "read": ".*"}`)
 	asApp := func(url string) string { return strings.Replace(url, "guest:guest", "app:secret", 1) }
 	order := map[string]any{orderArgument: int64(0)}
 	attempt := func(bind binder) func(*scene) {
@@ -72,8 +73,8 @@ func TestPartitionBindingsNeedConfigure(t *testing.T) {
 			solo.create(1)
 			solo.fill(1)
 			ch := s.channel(asApp(n.AMQPURL))
-			must(ch.QueueDeclare(mine, true, false, false, false, amqp.Table{"x-queue-type": "stream"}))
-			check(ch.ExchangeDeclare(mine, "direct", true, false, false, false, nil))
+			must.Get(ch.QueueDeclare(mine, true, false, false, false, amqp.Table{"x-queue-type": "stream"}))(s)
+			must.Succeed(s, ch.ExchangeDeclare(mine, "direct", true, false, false, false, nil))
 			for what, err := range map[string]error{
 				"adding a partition":   bind(s, s.name, mine, true),
 				"taking over a topic":  bind(s, mine, solo.name, true),
@@ -99,7 +100,7 @@ func TestPartitionBindingsNeedConfigure(t *testing.T) {
 			specification := &rmq.ExchangeToQueueBindingSpecification{
 				SourceExchange: exchange, DestinationQueue: stream, BindingKey: "0", Arguments: order,
 			}
-			conn := must(rmq.Dial(s.ctx, asApp(n.AMQPURL), nil))
+			conn := must.Get(rmq.Dial(s.ctx, asApp(n.AMQPURL), nil))(s)
 			defer conn.Close(s.ctx)
 			if add {
 				_, err := conn.Management().Bind(s.ctx, specification)
@@ -107,10 +108,10 @@ func TestPartitionBindingsNeedConfigure(t *testing.T) {
 			}
 			// The client's path selects a binding without arguments, unless it gets their hash.
 			const hash = "24z79xxt6j03m"
-			return conn.Management().Unbind(s.ctx, must(conn.Management().Bind(s.ctx, specification))+hash)
+			return conn.Management().Unbind(s.ctx, must.Get(conn.Management().Bind(s.ctx, specification))(s)+hash)
 		}),
 		"fmq1": attempt(func(s *scene, exchange, stream string, add bool) error {
-			c := must(brokertest.DialFire(s.ctx, asApp(n.FireURL)))
+			c := must.Get(brokertest.DialFire(s.ctx, asApp(n.FireURL)))(s)
 			defer c.Close()
 			if add {
 				return c.BindQueue(s.ctx, stream, exchange, "0", order)
@@ -118,28 +119,28 @@ func TestPartitionBindingsNeedConfigure(t *testing.T) {
 			return c.UnbindQueue(s.ctx, stream, exchange, "0", order)
 		}),
 		"http": attempt(func(s *scene, exchange, stream string, add bool) (err error) {
-			path := fmt.Sprint("bindings/%2F/e/", exchange, "/q/", stream)
+			path := fmt.Sprint("/api/bindings/%2F/e/", exchange, "/q/", stream)
 			if add {
-				_, err = n.apiAs("app", "secret", "POST", path, `{"routing_key": "0", "arguments": {"`+orderArgument+`": 0}}`)
+				_, err = n.API.As("app", "secret").Try("POST", path, `{"routing_key": "0", "arguments": {"`+orderArgument+`": 0}}`)
 				return err
 			}
 			var bindings []struct {
 				Key string `json:"properties_key"`
 			}
-			check(json.Unmarshal([]byte(must(n.api("GET", path, ""))), &bindings))
-			_, err = n.apiAs("app", "secret", "DELETE", path+"/"+url.PathEscape(bindings[0].Key), "")
+			must.Succeed(s, json.Unmarshal([]byte(n.API.Call(s, "GET", path, "")), &bindings))
+			_, err = n.API.As("app", "secret").Try("DELETE", path+"/"+url.PathEscape(bindings[0].Key), "")
 			return err
 		}),
-	}.run(t, n.addr)
+	}.run(t, n.Addr("kafka"))
 }
 
 // reshape makes the changes after which the bindings no longer describe the topic.
-func (s *scene) reshape(n *node) {
+func (s *scene) reshape(n *brokertest.Broker) {
 	ch := s.channel(n.AMQPURL)
-	must(ch.QueueDeclare(s.name+".late", true, false, false, false, amqp.Table{"x-queue-type": "stream"}))
-	check(ch.QueueBind(s.name+".late", "0", s.name, false, amqp.Table{orderArgument: int64(0)}))
-	check(ch.QueueUnbind(s.name+"-0", "0", s.name, amqp.Table{orderArgument: int64(0)}))
-	must(ch.QueueDelete(s.name+"-1", false, false, false))
+	must.Get(ch.QueueDeclare(s.name+".late", true, false, false, false, amqp.Table{"x-queue-type": "stream"}))(s)
+	must.Succeed(s, ch.QueueBind(s.name+".late", "0", s.name, false, amqp.Table{orderArgument: int64(0)}))
+	must.Succeed(s, ch.QueueUnbind(s.name+"-0", "0", s.name, amqp.Table{orderArgument: int64(0)}))
+	must.Get(ch.QueueDelete(s.name+"-1", false, false, false))(s)
 	s.produce(3, "late")
 }
 
@@ -147,76 +148,74 @@ const reshaped = "[p0 offline p2 late]"
 
 func TestShapeSurvivesRestartsBackupsAndExports(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
 	n := startFireMQ(t)
-	s := newScene(t, n.addr, "orders")
+	s := newScene(t, n.Addr("kafka"), "orders")
 	s.create(3)
 	s.fill(3)
 	id := s.metadata().TopicID
-	s.equal("findings of a whole topic", strings.Contains(must(n.api("GET", "health/report", "")), "kafka-partition"), false)
+	s.equal("findings of a whole topic", strings.Contains(n.API.Call(t, "GET", "/api/health/report", ""), "kafka-partition"), false)
 	s.reshape(n)
-	report := must(n.api("GET", "health/report", ""))
+	report := n.API.Call(t, "GET", "/api/health/report", "")
 	for _, cause := range []string{"deleted: 1 (stream 'orders-1').", "exchange: 0 (stream 'orders-0')."} {
 		s.equal("the health report says "+cause, strings.Contains(report, cause), true)
 	}
-	must(n.api("DELETE", "exchanges/%2F/orders", ""))
-	verify := func(when string, n *node) {
-		s := newScene(t, n.addr, s.name)
+	n.API.Call(t, "DELETE", "/api/exchanges/%2F/orders", "")
+	verify := func(when string, n *brokertest.Broker) {
+		s := newScene(t, n.Addr("kafka"), s.name)
 		s.equal("partitions "+when, s.shape(), reshaped)
 		s.equal("topic ID "+when, s.metadata().TopicID, id)
 		s.equal("offsets "+when, s.committed(s.name), "map[0:1 2:1]")
-		s.equal("the group's partitions "+when, strings.Count(must(n.api("GET", "kafka/groups/%2F/orders", "")), `"partition":`), 3)
+		s.equal("the group's partitions "+when, strings.Count(n.API.Call(s, "GET", "/api/kafka/groups/%2F/orders", ""), `"partition":`), 3)
 	}
 	verify("after the changes", n)
 	n.Kill()
-	n.start(t)
+	n.Start(t)
 	verify("after a crash", n)
 	n.Stop(t)
-	n.start(t)
+	n.Start(t)
 	verify("after a restart", n)
 
 	restored := newNode(t)
-	if r := brokertest.Run(t, must(n.api("POST", "backup", "")), nil, "restore", "-", "--data", restored.options.Data); r.Code != 0 {
+	if r := brokertest.Run(t, n.API.Call(t, "POST", "/api/backup", ""), nil, "restore", "-", "--data", restored.Options.Data); r.Code != 0 {
 		t.Fatal(r.Stderr)
 	}
-	restored.start(t)
+	restored.Start(t)
 	verify("in a backup", restored)
 
-	for _, path := range []string{"definitions", "definitions/%2F"} {
+	for _, path := range []string{"/api/definitions", "/api/definitions/%2F"} {
 		other := startFireMQ(t)
 		for range 2 {
-			must(other.api("POST", path, must(n.api("GET", path, ""))))
+			other.API.Call(t, "POST", path, n.API.Call(t, "GET", path, ""))
 		}
-		s := newScene(t, other.addr, s.name)
-		must(other.api("POST", "exchanges/%2F/amq.default/publish",
-			`{"routing_key": "orders-2", "payload": "p2", "payload_encoding": "string", "properties": {}}`))
+		s := newScene(t, other.Addr("kafka"), s.name)
+		other.API.Call(s, "POST", "/api/exchanges/%2F/amq.default/publish",
+			`{"routing_key": "orders-2", "payload": "p2", "payload_encoding": "string", "properties": {}}`)
 		s.equal("partitions after an import of "+path, s.shape(), "[ offline p2 ]")
 	}
 }
 
 func TestImportedSuperStreamIsATopic(t *testing.T) {
 	t.Parallel()
-	defer reportFailure(t)
 	n := startFireMQ(t)
 	var queues, bindings []string
 	for _, order := range []int{3, 1, 2} {
 		queues = append(queues, fmt.Sprintf(`{"name": "s%d", "arguments": {"x-queue-type": "stream"}}`, order))
 		bindings = append(bindings, fmt.Sprintf(`{"source": "orders", "destination": "s%d", "arguments": {"%s": %[1]d}}`, order, orderArgument))
 	}
-	must(n.api("POST", "definitions/%2F", fmt.Sprintf(`{"exchanges": [{"name": "orders"}], "queues": [%s], "bindings": [%s]}`,
-		strings.Join(queues, ","), strings.Join(bindings, ","))))
-	s := newScene(t, n.addr, "orders")
+	n.API.Call(t, "POST", "/api/definitions/%2F", fmt.Sprintf(`{"exchanges": [{"name": "orders"}], "queues": [%s], "bindings": [%s]}`,
+		strings.Join(queues, ","), strings.Join(bindings, ",")))
+	s := newScene(t, n.Addr("kafka"), "orders")
 	ch := s.channel(n.AMQPURL)
-	check(ch.Tx())
+	must.Succeed(t, ch.Tx())
 	for _, stream := range []string{"s1", "s2", "s3"} {
-		check(ch.Publish("", stream, false, false, amqp.Publishing{Body: []byte(stream)}))
+		must.Succeed(t, ch.Publish("", stream, false, false, amqp.Publishing{Body: []byte(stream)}))
 	}
-	check(ch.TxCommit())
+	must.Succeed(t, ch.TxCommit())
 	s.equal("partitions", s.shape(), "[s1 s2 s3]")
-	s.equal("topics", must(s.admin.ListTopics(s.ctx)).Names(), "[orders]")
+	s.equal("topics", must.Get(s.admin.ListTopics(s.ctx))(t).Names(), "[orders]")
 
 	for _, topic := range []string{`"partitions": []`, `"partitions": [{}]`, `"partitions": 1`, `"partitions": [{"stream": "s1"}, {"stream": "s2"}]`} {
-		_, err := n.api("POST", "definitions/%2F", `{"kafka_topics": [{"name": "bad", `+topic+`}]}`)
+		_, err := n.API.Try("POST", "/api/definitions/%2F", `{"kafka_topics": [{"name": "bad", `+topic+`}]}`)
 		s.equal(fmt.Sprintf("%s is refused (%v)", topic, err), strings.Contains(fmt.Sprint(err), "Kafka topic 'bad'"), true)
 	}
 }
@@ -227,12 +226,13 @@ func TestRollingUpgrade(t *testing.T) {
 	if previous == "" {
 		t.Skip("FIREMQ_PREVIOUS_BIN is not set; run make cluster-upgrade")
 	}
-	defer reportFailure(t)
-	c := startClusterWith(t, func(n *node) { n.options.Binary = previous })
+	o := nodeOptions()
+	o.Binary = previous
+	c := brokertest.StartCluster(t, o)
 	var topics []string
 	// round verifies the topics of earlier leaders, and lets the current one create, grow and delete some.
 	round := func() {
-		addr := c.leader(t).addr
+		addr := c.Leader(t).Addr("kafka")
 		for _, name := range topics {
 			s := newScene(t, addr, name)
 			s.equal("partitions of "+name, s.shape(), "[p0 p1 p2]")
@@ -240,29 +240,31 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		s := newScene(t, addr, fmt.Sprint("topic", len(topics)))
 		s.create(5)
-		must(s.admin.DeleteTopic(s.ctx, s.name))
+		must.Get(s.admin.DeleteTopic(s.ctx, s.name))(s)
 		s.create(1 + len(topics)%2)
 		grown, err := s.admin.UpdatePartitions(s.ctx, 3, s.name)
-		check(errors.Join(err, grown.Error()))
+		must.Succeed(s, errors.Join(err, grown.Error()))
 		s.fill(3)
 		topics = append(topics, s.name)
 	}
 	round()
 	for _, n := range c {
 		n.Stop(t)
-		n.options.Binary = ""
-		n.start(t)
-		for _, name := range []string{"0", "2"} { // until the end, the first is new and the second is old
-			must(c.leader(t).api("POST", "cluster/transfer", `{"node": "`+name+`"}`))
+		n.Options.Binary = brokertest.Binary(t)
+		n.Start(t)
+		for _, name := range []string{"a", "c"} { // until the end, the first is new and the second is old
+			c.Leader(t).API.Call(t, "POST", "/api/cluster/transfer", `{"node": "`+name+`"}`)
 			round()
 		}
 	}
-	s := newScene(t, c[0].addr, topics[1])
-	s.await("cluster version 4", true, func() any { return strings.Contains(must(c[0].api("GET", "cluster", "")), `"cluster_version":4`) })
+	s := newScene(t, c[0].Addr("kafka"), topics[1])
+	s.await("cluster version 4", true, func() any {
+		return strings.Contains(c[0].API.Call(t, "GET", "/api/cluster", ""), `"cluster_version":4`)
+	})
 	s.reshape(c[0])
-	leader := c.leader(t)
+	leader := c.Leader(t)
 	leader.Kill()
-	leader.start(t)
-	s = newScene(t, c.leader(t).addr, s.name)
+	leader.Start(t)
+	s = newScene(t, c.Leader(t).Addr("kafka"), s.name)
 	s.equal("partitions after a failover", s.shape(), reshaped)
 }

@@ -3,6 +3,8 @@ package kafka
 import (
 	"regexp"
 	"strings"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // toolSteps has the command lines of Kafka's tools, and a pattern for the output of each. The text
@@ -46,5 +48,5 @@ func tools(s *scene) {
 			s.Errorf("%s: got %q, want %q", step.command, outputs[i], step.want)
 		}
 	}
-	s.await("topic exists", false, func() any { return must(s.admin.ListTopics(s.ctx)).Has(s.name) })
+	s.await("topic exists", false, func() any { return must.Get(s.admin.ListTopics(s.ctx))(s).Has(s.name) })
 }

@@ -9,20 +9,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (s *scene) describe() kadm.TopicDetail {
-	return must(s.admin.Metadata(s.ctx, s.name)).Topics[s.name]
+	return must.Get(s.admin.Metadata(s.ctx, s.name))(s).Topics[s.name]
 }
 
 func topicLifecycle(s *scene) {
 	for _, partitions := range []int{1, 3} {
 		s := s.named(fmt.Sprint(partitions))
-		check(must(s.admin.ValidateCreateTopics(s.ctx, 1, -1, nil, s.name)).Error())
+		must.Succeed(s, must.Get(s.admin.ValidateCreateTopics(s.ctx, 1, -1, nil, s.name))(s).Error())
 		s.create(partitions)
 		s.produce(0, "a b")
 
-		metadata := must(s.admin.Metadata(s.ctx))
+		metadata := must.Get(s.admin.Metadata(s.ctx))(s)
 		topic := metadata.Topics[s.name]
 		s.equal("partitions in the list of all topics", len(topic.Partitions), partitions)
 		s.equal("a partition is listed as a topic", metadata.Topics.Has(s.name+"-0"), false)
@@ -32,7 +34,7 @@ func topicLifecycle(s *scene) {
 		}
 
 		s.commit(2)
-		must(s.admin.DeleteTopic(s.ctx, s.name))
+		must.Get(s.admin.DeleteTopic(s.ctx, s.name))(s)
 		s.await("deleted topic", kerr.UnknownTopicOrPartition, func() any { return s.describe().Err })
 		s.await("offsets in a deleted topic", "map[]", func() any { return s.committed(s.name) })
 		s.create(partitions)
@@ -44,7 +46,7 @@ func topicLifecycle(s *scene) {
 func (s *scene) awaitConfigs(settings ...string) {
 	s.Helper()
 	s.await("configs of "+s.name, settings, func() any {
-		described := must(must(s.admin.DescribeTopicConfigs(s.ctx, s.name)).On(s.name, nil))
+		described := must.Get(must.Get(s.admin.DescribeTopicConfigs(s.ctx, s.name))(s).On(s.name, nil))(s)
 		all := map[string]string{}
 		for _, c := range described.Configs {
 			all[c.Key] = c.MaybeValue()
@@ -63,7 +65,7 @@ func set(name, value string) kadm.AlterConfig {
 }
 
 func (s *scene) alter(changes ...kadm.AlterConfig) error {
-	return must(s.admin.AlterTopicConfigs(s.ctx, changes, s.name))[0].Err
+	return must.Get(s.admin.AlterTopicConfigs(s.ctx, changes, s.name))(s)[0].Err
 }
 
 func topicConfigs(s *scene) {
@@ -74,15 +76,15 @@ func topicConfigs(s *scene) {
 			"cleanup.policy=delete")
 
 		dryRun := []kadm.AlterConfig{set("segment.bytes", "8388608")}
-		check(must(s.admin.ValidateAlterTopicConfigs(s.ctx, dryRun, s.name))[0].Err)
-		check(s.alter(set("retention.bytes", "50000000"), set("retention.ms", "7200000")))
+		must.Succeed(s, must.Get(s.admin.ValidateAlterTopicConfigs(s.ctx, dryRun, s.name))(s)[0].Err)
+		must.Succeed(s, s.alter(set("retention.bytes", "50000000"), set("retention.ms", "7200000")))
 		s.awaitConfigs("retention.ms=7200000", "segment.bytes=2097152", "retention.bytes=50000000")
 
-		check(s.alter(kadm.AlterConfig{Op: kadm.DeleteConfig, Name: "retention.bytes"},
+		must.Succeed(s, s.alter(kadm.AlterConfig{Op: kadm.DeleteConfig, Name: "retention.bytes"},
 			set("retention.ms", "-1"), set("segment.bytes", "4194304")))
 		s.awaitConfigs("retention.ms=-1", "segment.bytes=4194304", "retention.bytes=-1")
 
-		check(s.alter(set("max.message.bytes", "200")))
+		must.Succeed(s, s.alter(set("max.message.bytes", "200")))
 		s.await("error of a large batch", kerr.MessageTooLarge, func() any {
 			return kerr.ErrorForCode(s.dial().produce(produceRequest(s.name, 0, encode(newBatch(compressible(0))))).ErrorCode)
 		})
@@ -99,11 +101,11 @@ func retention(s *scene) {
 		for range count {
 			value := make([]byte, 600_000)
 			rand.Read(value)
-			check(producer.ProduceSync(s.ctx, kgo.SliceRecord(value)).FirstErr())
+			must.Succeed(s, producer.ProduceSync(s.ctx, kgo.SliceRecord(value)).FirstErr())
 		}
-		check(s.alter(set(name, value)))
+		must.Succeed(s, s.alter(set(name, value)))
 		s.await("the start offset advances", true, func() any {
-			return must(s.admin.ListStartOffsets(s.ctx, s.name))[s.name][0].Offset > 0
+			return must.Get(s.admin.ListStartOffsets(s.ctx, s.name))(s)[s.name][0].Offset > 0
 		})
 		removed := s.dial().fetch(fetchRequest(s.name, 0, 0))
 		s.wantCode("fetch of a removed offset", removed.ErrorCode, kerr.OffsetOutOfRange)
@@ -118,7 +120,7 @@ func addPartitions(s *scene) {
 		s.create(partitions, "retention.ms=3600000")
 		s.produce(0, "a b")
 		s.commit(1)
-		check(must(s.admin.UpdatePartitions(s.ctx, 3, s.name)).Error())
+		must.Succeed(s, must.Get(s.admin.UpdatePartitions(s.ctx, 3, s.name))(s).Error())
 		s.awaitEnds(2, 0, 0)
 		s.produce(0, "c")
 		s.produce(2, "d")

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // startWaiting sends a Fetch for the end of partition 0. Its wait exceeds the connection's deadline.
@@ -66,13 +68,13 @@ func TestBurstAboveTheSizeLimit(t *testing.T) {
 		}),
 		"converted": burst(func(s *scene) {
 			ch := s.channel(n.AMQPURL)
-			check(ch.Tx())
+			must.Succeed(s, ch.Tx())
 			for range count {
-				check(ch.Publish("", s.name, false, false, amqp.Publishing{Body: []byte(value)}))
+				must.Succeed(s, ch.Publish("", s.name, false, false, amqp.Publishing{Body: []byte(value)}))
 			}
-			check(ch.TxCommit())
+			must.Succeed(s, ch.TxCommit())
 		}),
-	}.run(t, n.addr)
+	}.run(t, n.Addr("kafka"))
 }
 
 func TestDeletionEndsAWaitingFetch(t *testing.T) {
@@ -89,8 +91,8 @@ func TestDeletionEndsAWaitingFetch(t *testing.T) {
 		}
 	}
 	scenarios{
-		"topic":        deletion(func(s *scene) { must(s.admin.DeleteTopic(s.ctx, s.name)) }),
-		"stream":       deletion(func(s *scene) { must(n.api("DELETE", fmt.Sprint("queues/%2F/", s.name, "-0"), "")) }),
-		"super-stream": deletion(func(s *scene) { must(n.api("DELETE", "stream/super-streams/%2F/"+s.name, "")) }),
-	}.run(t, n.addr)
+		"topic":        deletion(func(s *scene) { must.Get(s.admin.DeleteTopic(s.ctx, s.name))(s) }),
+		"stream":       deletion(func(s *scene) { n.API.Call(s, "DELETE", fmt.Sprint("queues/%2F/", s.name, "-0"), "") }),
+		"super-stream": deletion(func(s *scene) { n.API.Call(s, "DELETE", "/api/stream/super-streams/%2F/"+s.name, "") }),
+	}.run(t, n.Addr("kafka"))
 }
