@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // over10 returns the keys that make one side of a definition an AMQP 1.0 endpoint.
@@ -22,17 +23,17 @@ func over10(side string, n *node, queue string, more object) object {
 }
 
 func (n *node) session10() *amqp10.Session {
-	address := must(url.Parse(n.amqp))
-	c := must(amqp10.Dial(n.t.Context(), n.amqp, &amqp10.ConnOptions{HostName: "vhost:" + strings.TrimPrefix(address.Path, "/")}))
+	address := must.Get(url.Parse(n.amqp))(n.t)
+	c := must.Get(amqp10.Dial(n.t.Context(), n.amqp, &amqp10.ConnOptions{HostName: "vhost:" + strings.TrimPrefix(address.Path, "/")}))(n.t)
 	n.t.Cleanup(func() { c.Close() })
-	return must(c.NewSession(n.t.Context(), nil))
+	return must.Get(c.NewSession(n.t.Context(), nil))(n.t)
 }
 
 // shovelOverAMQP10 runs shovels on host whose AMQP 1.0 endpoints are in a vhost of peer.
 func shovelOverAMQP10(t *testing.T, host, peer *node) {
 	remote := newSite(*peer)
 	for _, q := range []string{"a", "b", "other"} {
-		must(remote.ch.QueueDeclare(q, true, false, false, false, nil))
+		must.Get(remote.ch.QueueDeclare(q, true, false, false, false, nil))(t)
 		host.declare(q, nil)
 	}
 	there := &remote.node
@@ -48,8 +49,8 @@ func shovelOverAMQP10(t *testing.T, host, peer *node) {
 		host.fill("b", 3000, 16)
 		host.fill("b", 1, 1<<20)
 	}
-	must(remote.ch.QueuePurge("a", false))
-	must(host.channel().QueuePurge("b", false))
+	must.Get(remote.ch.QueuePurge("a", false))(t)
+	must.Get(host.channel().QueuePurge("b", false))(t)
 
 	// AMQP 1.0 on both sides keeps the bare message.
 	ctx, session := t.Context(), there.session10()
@@ -60,14 +61,14 @@ func shovelOverAMQP10(t *testing.T, host, peer *node) {
 		ApplicationProperties: map[string]any{"n": uint16(2)},
 		Value:                 []any{"v", int8(3)},
 	}
-	check(must(session.NewSender(ctx, "/queues/a", nil)).Send(ctx, sent, nil))
+	must.Succeed(t, must.Get(session.NewSender(ctx, "/queues/a", nil))(t).Send(ctx, sent, nil))
 	host.setShovel(over10("src", there, "a", over10("dest", there, "b", object{"dest-add-forward-headers": true, "dest-add-timestamp-header": true})))
 	host.awaitForwarded(1)
 	host.await("the addresses", func(s api.Shovel) bool { return s.SrcAddress == "/queues/a" && s.DestProtocol == "amqp10" })
-	receiver := must(session.NewReceiver(ctx, "/queues/b", nil))
-	got := must(receiver.Receive(ctx, nil))
-	check(receiver.AcceptMessage(ctx, got))
-	check(receiver.Close(ctx))
+	receiver := must.Get(session.NewReceiver(ctx, "/queues/b", nil))(t)
+	got := must.Get(receiver.Receive(ctx, nil))(t)
+	must.Succeed(t, receiver.AcceptMessage(ctx, got))
+	must.Succeed(t, receiver.Close(ctx))
 	if !reflect.DeepEqual([]any{got.Properties, got.ApplicationProperties, got.Value}, []any{sent.Properties, sent.ApplicationProperties, sent.Value}) {
 		t.Errorf("got %+v", got)
 	}
@@ -77,7 +78,7 @@ func shovelOverAMQP10(t *testing.T, host, peer *node) {
 
 	// A message crosses the protocols in both directions, and CC makes no copy.
 	host.setShovel(over10("dest", there, "a", nil))
-	check(host.channel().Publish("", "a", false, false, amqp.Publishing{
+	must.Succeed(t, host.channel().Publish("", "a", false, false, amqp.Publishing{
 		DeliveryMode: 2, CorrelationId: "c", ContentType: "text/plain", Headers: amqp.Table{"n": int32(5), "CC": []any{"other"}}, Body: []byte("hi"),
 	}))
 	host.awaitForwarded(1)
@@ -93,7 +94,7 @@ func shovelOverAMQP10(t *testing.T, host, peer *node) {
 	host.awaitReason("no queue 'absent'")
 	host.setShovel(over10("src", there, "a", object{"src-uri": strings.Replace(there.amqp, ":guest@", ":hunter2@", 1)}))
 	host.awaitReason("cannot connect to the source")
-	must(remote.ch.QueueDeclare("full", true, false, false, false, amqp.Table{"x-max-length": 7, "x-overflow": "reject-publish"}))
+	must.Get(remote.ch.QueueDeclare("full", true, false, false, false, amqp.Table{"x-max-length": 7, "x-overflow": "reject-publish"}))(t)
 	host.fill("a", 100, 16)
 	host.setShovel(over10("dest", there, "full", nil))
 	host.awaitReason("rejects messages")

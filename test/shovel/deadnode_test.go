@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // A link has the URIs of all nodes of its source, and the node that it chose stays down.
@@ -26,13 +27,13 @@ func TestLinksLeaveDeadNode(t *testing.T) {
 			nodes[0].declare("a", nil)
 			dest.declare("b", nil)
 			// A federated queue fetches messages only for a consumer.
-			deliveries := must(dest.channel().Consume("b", "", true, false, false, false, nil))
+			deliveries := must.Get(dest.channel().Consume("b", "", true, false, false, false, nil))(t)
 			link(dest, []string{nodes[0].amqp, nodes[1].amqp, nodes[2].amqp})
 			own := consumerNode(nodes)
 			own.kill()
 			survivors := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return n == own })
 			brokertest.Eventually(t, timeout, "a write through a surviving node", func() bool {
-				status, _ := survivors[0].request("PUT", "/api/vhosts/%2F", object{})
+				status, _ := survivors[0].api.Request("PUT", "/api/vhosts/%2F", object{})
 				return status/100 == 2
 			})
 			survivors[0].fill("a", 1, 16)
@@ -52,9 +53,9 @@ func TestLinksLeaveDeadNode(t *testing.T) {
 func consumerNode(nodes []*node) *node {
 	var consumers []api.Consumer
 	brokertest.Eventually(nodes[0].t, timeout, "the link's consumer", func() bool {
-		_, text := nodes[0].request("GET", "/api/consumers", nil)
-		return json.Unmarshal(text, &consumers) == nil && len(consumers) == 1
+		_, text := nodes[0].api.Request("GET", "/api/consumers", nil)
+		return json.Unmarshal([]byte(text), &consumers) == nil && len(consumers) == 1
 	})
 	name := consumers[0].ChannelDetails.Node
-	return nodes[name[len(name)-1]-'0']
+	return nodes[name[len(name)-1]-'a']
 }

@@ -9,7 +9,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // A scenario gets three sites. Messages flow from a to b, and c is on the same kind of broker as a.
@@ -23,14 +24,14 @@ var scenarios = map[string]func(t *testing.T, a, b, c *site){
 		b.expect("eu.1")
 
 		// Two local bindings with one key are one binding upstream, which outlives the first.
-		must(b.ch.QueueDeclare("other", true, false, false, false, nil))
-		check(b.ch.QueueBind("other", "eu.*", "x", false, nil))
-		check(b.ch.QueueBind("other", "asia.#", "x", false, nil))
+		must.Get(b.ch.QueueDeclare("other", true, false, false, false, nil))(t)
+		must.Succeed(t, b.ch.QueueBind("other", "eu.*", "x", false, nil))
+		must.Succeed(t, b.ch.QueueBind("other", "asia.#", "x", false, nil))
 		a.awaitBindings("asia.#", "eu.*")
-		must(b.ch.QueueDelete("other", false, false, false))
+		must.Get(b.ch.QueueDelete("other", false, false, false))(t)
 		b.subscribe("us.*")
 		a.awaitBindings("eu.*", "us.*")
-		check(b.ch.QueueUnbind("in", "eu.*", "x", nil))
+		must.Succeed(t, b.ch.QueueUnbind("in", "eu.*", "x", nil))
 		a.awaitBindings("us.*")
 		a.publish("eu.2", "us.2")
 		b.expect("us.2")
@@ -45,17 +46,17 @@ var scenarios = map[string]func(t *testing.T, a, b, c *site){
 		b.follow(a, "exchanges", nil)
 		random, queues := rand.New(rand.NewPCG(1, 2)), []string{"0", "1", "2"}
 		for _, q := range queues {
-			must(b.ch.QueueDeclare(q, true, false, false, false, nil))
+			must.Get(b.ch.QueueDeclare(q, true, false, false, false, nil))(t)
 		}
 		bound := map[[2]string]bool{}
 		for range 5 {
 			for range 30 {
 				k := [2]string{queues[random.IntN(len(queues))], fmt.Sprint("k", random.IntN(10))}
 				if bound[k] {
-					check(b.ch.QueueUnbind(k[0], k[1], "x", nil))
+					must.Succeed(t, b.ch.QueueUnbind(k[0], k[1], "x", nil))
 					delete(bound, k)
 				} else {
-					check(b.ch.QueueBind(k[0], k[1], "x", false, nil))
+					must.Succeed(t, b.ch.QueueBind(k[0], k[1], "x", false, nil))
 					bound[k] = true
 				}
 			}
@@ -97,11 +98,11 @@ var scenarios = map[string]func(t *testing.T, a, b, c *site){
 	},
 
 	"headers exchange": func(t *testing.T, a, b, _ *site) {
-		check(a.ch.ExchangeDelete("x", false, false)) // the link declares it like its own
-		check(b.ch.ExchangeDelete("x", false, false))
-		check(b.ch.ExchangeDeclare("x", "headers", true, false, false, false, nil))
-		must(b.ch.QueueDeclare("in", true, false, false, false, nil))
-		check(b.ch.QueueBind("in", "", "x", false, amqp.Table{"x-match": "all", "region": "eu"}))
+		must.Succeed(t, a.ch.ExchangeDelete("x", false, false)) // the link declares it like its own
+		must.Succeed(t, b.ch.ExchangeDelete("x", false, false))
+		must.Succeed(t, b.ch.ExchangeDeclare("x", "headers", true, false, false, false, nil))
+		must.Get(b.ch.QueueDeclare("in", true, false, false, false, nil))(t)
+		must.Succeed(t, b.ch.QueueBind("in", "", "x", false, amqp.Table{"x-match": "all", "region": "eu"}))
 		b.follow(a, "exchanges", nil)
 		a.awaitBindings("")
 		for _, region := range []string{"us", "eu"} {
@@ -134,7 +135,7 @@ var scenarios = map[string]func(t *testing.T, a, b, c *site){
 		a.publish("far")
 		hops := hopsOf(c.expect("far"))
 		equal(t, "path", fmt.Sprintln(len(hops), hops[0]["vhost"], hops[1]["vhost"]), fmt.Sprintln(2, b.vhost, a.vhost))
-		check(c.ch.QueueUnbind("in", "far", "x", nil))
+		must.Succeed(t, c.ch.QueueUnbind("in", "far", "x", nil))
 		a.awaitBindings()
 	},
 
@@ -166,7 +167,7 @@ var scenarios = map[string]func(t *testing.T, a, b, c *site){
 	"reconnection": func(t *testing.T, a, b, _ *site) {
 		proxy := startProxy(t, a.amqp)
 		b.subscribe("#")
-		unused := fmt.Sprint("amqp://", local(must(ports.Free(1))[0]))
+		unused := "amqp://" + brokertest.FreeAddress(t)
 		b.setUpstream("up", []string{unused, proxy.url}, object{"queue-type": "quorum", "prefetch-count": 2})
 		b.federate("exchanges", "federation-upstream", "up")
 		b.awaitRunning(1)
@@ -178,16 +179,16 @@ var scenarios = map[string]func(t *testing.T, a, b, c *site){
 	},
 
 	"queue": func(t *testing.T, a, b, _ *site) {
-		must(b.ch.QueueDeclare("q", true, false, false, false, nil))
+		must.Get(b.ch.QueueDeclare("q", true, false, false, false, nil))(t)
 		b.follow(a, "queues", object{"prefetch-count": 5})
-		check(a.ch.QueueBind("q", "#", "x", false, nil)) // the link has declared q
+		must.Succeed(t, a.ch.QueueBind("q", "#", "x", false, nil)) // the link has declared q
 		a.send("x", "k", amqp.Publishing{Headers: amqp.Table{"CC": []any{"elsewhere"}}})
 		a.fill("q", 300, 16)
 		equal(t, "messages upstream without a consumer", a.depth("q"), 301)
 
 		ch := b.channel()
-		check(ch.Qos(1, 0, false))
-		d := b.next(must(ch.Consume("q", "", false, false, false, false, nil)))
+		must.Succeed(t, ch.Qos(1, 0, false))
+		d := b.next(must.Get(ch.Consume("q", "", false, false, false, false, nil))(t))
 		equal(t, "headers", fmt.Sprintln(d.Exchange, d.RoutingKey, d.Headers["x-original-exchange"], d.Headers["x-original-routing-key"],
 			d.Headers["x-original-cc"], d.Headers["CC"]), " q x k [elsewhere] <nil>\n")
 		equal(t, "hop", fmt.Sprint(hopsOf(d)), fmt.Sprintf("[map[queue:q redelivered:false uri:%s visit-count:1]]", withoutCredentials(a.amqp)))
@@ -195,30 +196,30 @@ var scenarios = map[string]func(t *testing.T, a, b, c *site){
 		if left := a.depth("q"); left < 200 {
 			t.Errorf("the link has moved %d messages for a busy consumer", 301-left)
 		}
-		check(d.Ack(false))
-		check(ch.Close())
+		must.Succeed(t, d.Ack(false))
+		must.Succeed(t, ch.Close())
 		equal(t, "duplicates", b.drain("q", 300), 0)
 		a.awaitConsumers("q", 0)
 	},
 
 	"quorum queue and a slow consumer": func(t *testing.T, a, b, _ *site) {
 		const count = 2000
-		must(b.ch.QueueDeclare("q", true, false, false, false, amqp.Table{"x-queue-type": "quorum"}))
+		must.Get(b.ch.QueueDeclare("q", true, false, false, false, amqp.Table{"x-queue-type": "quorum"}))(t)
 		b.follow(a, "queues", object{"prefetch-count": 50})
 		a.fill("q", count, 16)
 		ch, seen := b.channel(), map[string]bool{}
-		check(ch.Qos(20, 0, false)) // the link stops and resumes many times
-		deliveries := must(ch.Consume("q", "", false, false, false, false, nil))
+		must.Succeed(t, ch.Qos(20, 0, false)) // the link stops and resumes many times
+		deliveries := must.Get(ch.Consume("q", "", false, false, false, false, nil))(t)
 		for len(seen) < count {
 			d := b.next(deliveries)
 			seen[string(d.Body)] = true
-			check(d.Ack(false))
+			must.Succeed(t, d.Ack(false))
 		}
 	},
 
 	"queue pair": func(t *testing.T, a, b, _ *site) {
 		for _, s := range []*site{a, b} {
-			must(s.ch.QueueDeclare("q", true, false, false, false, nil))
+			must.Get(s.ch.QueueDeclare("q", true, false, false, false, nil))(t)
 		}
 		a.follow(b, "queues", nil)
 		b.follow(a, "queues", nil)
@@ -226,8 +227,8 @@ var scenarios = map[string]func(t *testing.T, a, b, c *site){
 		var d amqp.Delivery
 		for _, s := range []*site{b, a, b} { // the message follows the consumer, who requeues it
 			ch := s.channel()
-			d = s.next(must(ch.Consume("q", "", false, false, false, false, nil)))
-			check(ch.Close())
+			d = s.next(must.Get(ch.Consume("q", "", false, false, false, false, nil))(t))
+			must.Succeed(t, ch.Close())
 			a.awaitConsumers("q", 0)
 			b.awaitConsumers("q", 0)
 		}

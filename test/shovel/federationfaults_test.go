@@ -12,6 +12,7 @@ import (
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var federated = flag.Int("federated", 60_000, "messages that cross a link in the fault tests")
@@ -142,11 +143,11 @@ func TestInterruptedBindingReplacement(t *testing.T) {
 	t.Parallel()
 	a, b := newSite(*startNamed(t, "east")), newSite(*startNamed(t, "west"))
 	queue := "federation: x -> west:" + b.vhost + ":x"
-	must(a.ch.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-queue-type": "classic"}))
+	must.Get(a.ch.QueueDeclare(queue, true, false, false, false, amqp.Table{"x-queue-type": "classic"}))(t)
 	for _, suffix := range []string{" A", " B"} {
-		check(a.ch.ExchangeDeclare(queue+suffix, "fanout", true, true, true, false, nil))
-		check(a.ch.QueueBind(queue, "", queue+suffix, false, nil))
-		check(a.ch.ExchangeBind(queue+suffix, "stale", "x", false, nil))
+		must.Succeed(t, a.ch.ExchangeDeclare(queue+suffix, "fanout", true, true, true, false, nil))
+		must.Succeed(t, a.ch.QueueBind(queue, "", queue+suffix, false, nil))
+		must.Succeed(t, a.ch.ExchangeBind(queue+suffix, "stale", "x", false, nil))
 	}
 	b.subscribe("wanted")
 	b.follow(a, "exchanges", object{"resource-cleanup-mode": "never"})
@@ -185,7 +186,7 @@ func TestFederationPermissions(t *testing.T) {
 	maker.federate("exchanges", "federation-upstream", "up")
 	maker.setUpstream("up", a.amqp, nil)
 	b.awaitError("loopback user")
-	status, _ := maker.request("PUT", b.path("parameters/federation-upstream", "up"), object{"value": object{"uri": "amqps://h?keyfile=k"}})
+	status, _ := maker.api.Request("PUT", b.path("parameters/federation-upstream", "up"), object{"value": object{"uri": "amqps://h?keyfile=k"}})
 	equal(t, "a policymaker's key file", status, 401)
 
 	maker.setUpstream("up", remote, nil)
@@ -204,7 +205,7 @@ func TestFederationBetweenVHosts(t *testing.T) {
 	n := startFireMQ(t)
 	a, b := newSite(*n), newSite(*n)
 	long := strings.Repeat("é", 120)
-	check(a.ch.ExchangeDeclare(long, "fanout", true, false, false, false, nil))
+	must.Succeed(t, a.ch.ExchangeDeclare(long, "fanout", true, false, false, false, nil))
 	b.subscribe("#")
 	b.setUpstream("up", "amqp:///"+a.vhost, object{"exchange": long})
 	b.federate("all", "federation-upstream", "up")
@@ -214,10 +215,10 @@ func TestFederationBetweenVHosts(t *testing.T) {
 	equal(t, "the local channel's vhost", b.awaitRunning(1)[0].LocalChannel.VHost, b.vhost)
 	contains(t, n.call("GET", "/api/global-parameters/cluster_name", nil), "firemq@")
 
-	must(b.ch.QueueDeclare("q", true, false, false, false, nil))
+	must.Get(b.ch.QueueDeclare("q", true, false, false, false, nil))(t)
 	b.awaitRunning(2)
-	must(b.ch.QueueDelete("q", false, false, false))
-	check(b.ch.ExchangeDelete("x", false, false))
+	must.Get(b.ch.QueueDelete("q", false, false, false))(t)
+	must.Succeed(t, b.ch.ExchangeDelete("x", false, false))
 	a.awaitLinkQueues(0)
 	b.awaitRunning(0)
 }

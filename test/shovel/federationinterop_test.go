@@ -5,10 +5,12 @@ package shovel_test
 import (
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 func TestInteropFederation(t *testing.T) {
-	rabbit, _ := startRabbitMQ(t)
+	rabbit := startRabbitMQ(t)
 	fire := startNamed(t, "fire")
 	t.Run("RabbitMQ to RabbitMQ", func(t *testing.T) { runScenarios(t, rabbit, rabbit) })
 	t.Run("RabbitMQ to FireMQ", func(t *testing.T) { runScenarios(t, rabbit, fire) })
@@ -17,7 +19,7 @@ func TestInteropFederation(t *testing.T) {
 }
 
 func TestInteropFederationSurvivesCrashes(t *testing.T) {
-	rabbit, _ := startRabbitMQ(t)
+	rabbit := startRabbitMQ(t)
 	rabbit.call("PUT", "/api/cluster-name", object{"name": "rabbit"}) // otherwise its link resolves the host name per message
 	fire := startNamed(t, "fire")
 	crossWithFaults(t, rabbit, fire, crash(rabbit), crash(fire))
@@ -25,7 +27,7 @@ func TestInteropFederationSurvivesCrashes(t *testing.T) {
 }
 
 func TestInteropAMQP10Endpoints(t *testing.T) {
-	rabbit, _ := startRabbitMQ(t)
+	rabbit := startRabbitMQ(t)
 	shovelOverAMQP10(t, startFireMQ(t), rabbit)
 }
 
@@ -34,12 +36,12 @@ func TestInteropLinksSurviveOutages(t *testing.T) {
 	if *outage < time.Minute { // by default, RabbitMQ resets a connection that is not read for 30 seconds
 		conf += "tcp_listen_options.send_timeout = 1000\n"
 	}
-	rabbit, _ := startRabbitMQWith(t, "rabbitmq_management", conf)
+	rabbit := startRabbitMQWith(t, brokertest.RabbitMQOptions{Conf: conf})
 	surviveOutages(t, rabbit)
 }
 
 func TestInteropLinksHarmNoSource(t *testing.T) {
-	rabbit, _ := startRabbitMQ(t)
+	rabbit := startRabbitMQ(t)
 	t.Run("prefetch", func(t *testing.T) { adaptPrefetch(t, rabbit, startFireMQ(t)) })
 	t.Run("set aside", func(t *testing.T) { setAsideEverywhere(t, rabbit) })
 	followDemand(t, newSite(*rabbit), newSite(*startNamed(t, "west")))

@@ -2,24 +2,19 @@
 package shovel_test
 
 import (
-	"bytes"
 	"encoding/binary"
 	"encoding/json"
-	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const timeout = time.Minute
@@ -28,95 +23,57 @@ type object = map[string]any
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
-func check(err error) {
-	if err != nil {
-		panic(err)
-	}
-}
-
-func must[T any](v T, err error) T {
-	check(err)
-	return v
-}
-
 // node is a FireMQ or RabbitMQ process that keeps its ports and data when it is launched again.
 type node struct {
 	t            testing.TB
 	amqp, http   string // URLs with credentials
+	api          brokertest.API
+	addr         func(flag string) string
 	launch, kill func()
 	process      *brokertest.Broker // nil for RabbitMQ
 }
 
-func local(port int) string { return fmt.Sprint("127.0.0.1:", port) }
-
-func newNode(t testing.TB, p []int) *node {
-	return &node{t: t, amqp: "amqp://guest:guest@" + local(p[0]), http: "http://guest:guest@" + local(p[1])}
+func newNode(t testing.TB, addr func(flag string) string) *node {
+	return &node{
+		t: t, amqp: "amqp://guest:guest@" + addr("amqp"), http: "http://guest:guest@" + addr("http"),
+		api: brokertest.NewAPI("http://" + addr("http")), addr: addr,
+	}
 }
 
-func startFireMQ(t testing.TB, flags ...string) *node {
-	p := must(ports.Free(2))
-	n, o := newNode(t, p), brokertest.Options{Data: t.TempDir(), Flags: append(flags, "--amqp", local(p[0]), "--http", local(p[1]))}
-	n.launch = func() { n.process = brokertest.Start(t, o) }
-	n.kill = func() { n.process.Kill() }
-	n.launch()
+func nodeOf(t testing.TB, b *brokertest.Broker) *node {
+	n := newNode(t, b.Addr)
+	n.process = b
+	n.launch = func() { b.Start(t) }
+	n.kill = func() { b.Kill() }
 	return n
 }
 
-// startCluster returns three nodes once they have a leader.
+func startFireMQ(t testing.TB, flags ...string) *node {
+	return nodeOf(t, brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: flags, KeepPorts: true}))
+}
+
+// startCluster returns the nodes a, b and c once they have a leader.
 func startCluster(t testing.TB) (nodes []*node) {
-	p, secret := must(ports.Free(3)), filepath.Join(t.TempDir(), "secret")
-	check(os.WriteFile(secret, []byte(strings.Repeat("s", 40)), 0o600))
-	peers := fmt.Sprintf("n0=%s,n1=%s,n2=%s", local(p[0]), local(p[1]), local(p[2]))
-	for i := range p {
-		nodes = append(nodes, startFireMQ(t, "--node-name", fmt.Sprint("n", i), "--cluster-listen", local(p[i]),
-			"--cluster-peers", peers, "--cluster-secret-file", secret, "--cluster-election-timeout", "2s"))
+	for _, b := range brokertest.StartCluster(t, brokertest.Options{}) {
+		nodes = append(nodes, nodeOf(t, b))
 	}
-	leaderOf(nodes)
 	return nodes
 }
 
-// leaderOf waits for a leader that accepts changes.
 func leaderOf(nodes []*node) *node {
-	var overview struct{ Node string }
-	brokertest.Eventually(nodes[0].t, timeout, "a leader", func() bool {
-		status, _ := nodes[0].request("PUT", "/api/vhosts/%2F", object{})
-		_, text := nodes[0].request("GET", "/api/overview", nil)
-		return status/100 == 2 && json.Unmarshal(text, &overview) == nil && overview.Node != ""
-	})
-	return nodes[overview.Node[len(overview.Node)-1]-'0']
-}
-
-// request returns the status 0 if there is no response.
-func (n *node) request(method, path string, body any) (int, []byte) {
-	var payload io.Reader
-	if body != nil {
-		payload = bytes.NewReader(must(json.Marshal(body)))
-	}
-	r := must(http.NewRequest(method, n.http+path, payload))
-	r.Close = true
-	r.Header.Set("Content-Type", "application/json")
-	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		return 0, []byte(err.Error())
-	}
-	defer response.Body.Close()
-	return response.StatusCode, must(io.ReadAll(response.Body))
+	return nodes[brokertest.AwaitLeader(nodes[0].t, nodes[0].api, nodes[1].api, nodes[2].api)]
 }
 
 func (n *node) call(method, path string, body any) string {
 	n.t.Helper()
-	status, text := n.request(method, path, body)
-	if status/100 != 2 {
-		n.t.Fatalf("%s %s: %d %s", method, path, status, text)
-	}
-	return string(text)
+	return n.api.Call(n.t, method, path, body)
 }
 
 func (n *node) addUser(name, tags, pattern string) *node {
 	n.call("PUT", "/api/users/"+name, object{"password": "hunter2", "tags": tags})
 	n.call("PUT", "/api/permissions/%2F/"+name, object{"configure": pattern, "write": pattern, "read": pattern})
 	login := strings.NewReplacer("guest:guest", name+":hunter2")
-	return &node{t: n.t, amqp: login.Replace(n.amqp), http: login.Replace(n.http)}
+	return &node{t: n.t, amqp: login.Replace(n.amqp), http: login.Replace(n.http), api: n.api.As(name, "hunter2")}
 }
 
 // definition is a local shovel from the queue a to the queue b, with changes. nil removes a key.
@@ -133,7 +90,7 @@ func (n *node) setShovel(changes object) { n.call("PUT", parameter, definition(c
 // await waits for the status of the only shovel, which is zero if there is none.
 func (n *node) await(what string, ok func(api.Shovel) bool) {
 	n.t.Helper()
-	var text []byte
+	var text string
 	defer func() {
 		if n.t.Failed() {
 			n.t.Logf("status: %s", text)
@@ -141,8 +98,8 @@ func (n *node) await(what string, ok func(api.Shovel) bool) {
 	}()
 	brokertest.Eventually(n.t, timeout, what, func() bool {
 		var all []api.Shovel
-		_, text = n.request("GET", "/api/shovels", nil)
-		return json.Unmarshal(text, &all) == nil && ok(append(all, api.Shovel{})[0])
+		_, text = n.api.Request("GET", "/api/shovels", nil)
+		return json.Unmarshal([]byte(text), &all) == nil && ok(append(all, api.Shovel{})[0])
 	})
 }
 
@@ -150,12 +107,10 @@ func (n *node) awaitShovel(name, what string, ok func(api.Shovel) bool) {
 	n.t.Helper()
 	brokertest.Eventually(n.t, timeout, what, func() bool {
 		var s api.Shovel
-		n.decode("/api/shovels/vhost/%2F/"+name, &s)
+		n.api.Get(n.t, "/api/shovels/vhost/%2F/"+name, &s)
 		return ok(s)
 	})
 }
-
-func (n *node) decode(path string, v any) { check(json.Unmarshal([]byte(n.call("GET", path, nil)), v)) }
 
 func (n *node) awaitReason(part string) {
 	n.t.Helper()
@@ -173,9 +128,9 @@ func (n *node) awaitDeleted() {
 }
 
 func (n *node) channel() *amqp.Channel {
-	c := must(amqp.Dial(n.amqp))
+	c := must.Get(amqp.Dial(n.amqp))(n.t)
 	n.t.Cleanup(func() { c.Close() })
-	return must(c.Channel())
+	return must.Get(c.Channel())(n.t)
 }
 
 func (n *node) declare(queue string, args object) {
@@ -184,9 +139,9 @@ func (n *node) declare(queue string, args object) {
 
 // depth returns the ready messages, or -1 if there is no such queue.
 func (n *node) depth(queue string) int {
-	c := must(amqp.Dial(n.amqp))
+	c := must.Get(amqp.Dial(n.amqp))(n.t)
 	defer c.Close()
-	q, err := must(c.Channel()).QueueDeclarePassive(queue, false, false, false, false, nil)
+	q, err := must.Get(c.Channel())(n.t).QueueDeclarePassive(queue, false, false, false, false, nil)
 	if err != nil {
 		return -1
 	}
@@ -198,11 +153,11 @@ func (n *node) fill(queue string, count, size int) { n.fillExchange("", queue, c
 
 func (n *node) fillExchange(exchange, key string, count, size int) {
 	ch, body := n.channel(), make([]byte, size)
-	check(ch.Confirm(false))
+	must.Succeed(n.t, ch.Confirm(false))
 	var window []*amqp.DeferredConfirmation
 	for i := range count {
 		binary.BigEndian.PutUint32(body, uint32(i))
-		window = append(window, must(ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{DeliveryMode: 2, Body: body})))
+		window = append(window, must.Get(ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{DeliveryMode: 2, Body: body}))(n.t))
 		for ; len(window) > min(2000, count-1-i); window = window[1:] {
 			if !window[0].Wait() {
 				n.t.Fatal("a publish was refused")
@@ -216,7 +171,7 @@ func (n *node) drain(queue string, count int) (duplicates int) {
 	n.t.Helper()
 	ch, seen := n.channel(), make([]bool, count)
 	defer ch.Close()
-	depth, deliveries := n.depth(queue), must(ch.Consume(queue, "", true, false, false, false, nil))
+	depth, deliveries := n.depth(queue), must.Get(ch.Consume(queue, "", true, false, false, false, nil))(n.t)
 	for missing := count; missing > 0 || depth > 0; depth-- {
 		select {
 		case d := <-deliveries:

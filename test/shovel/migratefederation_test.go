@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const upstreamParameter = "/api/parameters/federation-upstream/%2F/up"
@@ -25,15 +26,15 @@ func (n *node) federate(name string, upstream *node) {
 	n.setUpstream(upstream)
 	n.call("PUT", "/api/policies/%2F/federate", object{"pattern": "^" + name, "apply-to": "exchanges", "definition": object{"federation-upstream-set": "all"}})
 	brokertest.Eventually(n.t, timeout, "the link's binding", func() bool {
-		_, text := upstream.request("GET", "/api/exchanges/%2F/"+name+"/bindings/source", nil)
+		_, text := upstream.api.Request("GET", "/api/exchanges/%2F/"+name+"/bindings/source", nil)
 		return strings.Contains(string(text), "federation: ")
 	})
 }
 
 func (n *node) publish(exchange, body string) {
 	ch := n.channel()
-	check(ch.Confirm(false))
-	must(ch.PublishWithDeferredConfirm(exchange, "k", false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte(body)})).Wait()
+	must.Succeed(n.t, ch.Confirm(false))
+	must.Get(ch.PublishWithDeferredConfirm(exchange, "k", false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte(body)}))(n.t).Wait()
 }
 
 // expect removes a queue's messages, and compares their exchanges, keys and bodies.
@@ -50,12 +51,12 @@ func (n *node) expect(queue string, want ...string) {
 func (n *node) awaitConsumers(queue string, count int) {
 	ch := n.channel()
 	brokertest.Eventually(n.t, timeout, "the consumers of "+queue, func() bool {
-		return must(ch.QueueDeclarePassive(queue, false, false, false, false, nil)).Consumers == count
+		return must.Get(ch.QueueDeclarePassive(queue, false, false, false, false, nil))(n.t).Consumers == count
 	})
 }
 
 func TestInteropMigrateFederation(t *testing.T) {
-	rabbit, _ := startRabbitMQ(t)
+	rabbit := startRabbitMQ(t)
 
 	t.Run("downstream", func(t *testing.T) {
 		upstream, dest := startFireMQ(t), startFireMQ(t)
@@ -78,7 +79,7 @@ func TestInteropMigrateFederation(t *testing.T) {
 	})
 
 	t.Run("upstream", func(t *testing.T) {
-		satellite, _ := startRabbitMQWith(t, "rabbitmq_federation_management", "cluster_name = satellite")
+		satellite := startRabbitMQWith(t, brokertest.RabbitMQOptions{Plugins: "rabbitmq_federation_management", Conf: "cluster_name = satellite"})
 		dest := startFireMQ(t)
 		const queue = "federation: out -> satellite"
 		satellite.federate("out", rabbit)
@@ -95,7 +96,7 @@ func TestInteropMigrateFederation(t *testing.T) {
 }
 
 func clusterName(n *node) string {
-	c := must(amqp.Dial(n.amqp))
+	c := must.Get(amqp.Dial(n.amqp))(n.t)
 	defer c.Close()
 	return c.Properties["cluster_name"].(string)
 }

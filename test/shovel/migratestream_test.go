@@ -5,7 +5,6 @@ package shovel_test
 import (
 	"encoding/binary"
 	"fmt"
-	"os/exec"
 	"reflect"
 	"strings"
 	"testing"
@@ -17,14 +16,14 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var streamType = object{"x-queue-type": "stream"}
 
 func startWithStreams(t *testing.T, flags ...string) *node {
-	return startFireMQ(t, append(flags, "--stream", local(must(ports.Free(1))[0]))...)
+	return startFireMQ(t, append(flags, "--stream", brokertest.FreeAddress(t))...)
 }
 
 // migrateFrom returns the command's output, after checking its exit code.
@@ -43,12 +42,12 @@ func (n *node) replay(name, filter string, count int) (all []amqp.Delivery) {
 	if filter != "" {
 		args["x-stream-filter"] = filter
 	}
-	check(ch.Qos(1000, 0, false))
-	deliveries := must(ch.Consume(name, "", false, false, false, false, args))
+	must.Succeed(n.t, ch.Qos(1000, 0, false))
+	deliveries := must.Get(ch.Consume(name, "", false, false, false, false, args))(n.t)
 	for len(all) < count {
 		select {
 		case d := <-deliveries:
-			check(d.Ack(false))
+			must.Succeed(n.t, d.Ack(false))
 			all = append(all, d)
 		case <-time.After(timeout):
 			n.t.Fatalf("%s has %d of %d messages", name, len(all), count)
@@ -111,8 +110,8 @@ func TestMigrateStreams(t *testing.T) {
 }
 
 // sendNative publishes over the stream protocol. Each body is also the application property "region".
-func sendNative(env *stream.Environment, name string, options *stream.ProducerOptions, bodies ...string) {
-	producer := must(env.NewProducer(name, options))
+func sendNative(t testing.TB, env *stream.Environment, name string, options *stream.ProducerOptions, bodies ...string) {
+	producer := must.Get(env.NewProducer(name, options))(t)
 	defer producer.Close()
 	confirms := producer.NotifyPublishConfirmation()
 	var batch []message.StreamMessage
@@ -121,36 +120,36 @@ func sendNative(env *stream.Environment, name string, options *stream.ProducerOp
 		m.ApplicationProperties = map[string]any{"region": body}
 		batch = append(batch, m)
 	}
-	check(producer.BatchSend(batch))
+	must.Succeed(t, producer.BatchSend(batch))
 	for pending := len(batch); pending > 0; {
 		pending -= len(<-confirms)
 	}
 }
 
 func TestInteropMigrateStreams(t *testing.T) {
-	port := must(ports.Free(1))[0]
-	src, _ := startRabbitMQWith(t, "rabbitmq_stream_management", "stream.advertised_host = 127.0.0.1\nstream.listeners.tcp.1 = "+local(port))
-	env := must(stream.NewEnvironment(stream.NewEnvironmentOptions().SetHost("127.0.0.1").SetPort(port)))
+	src := startRabbitMQWith(t, brokertest.RabbitMQOptions{Listeners: []string{"stream"}, Plugins: "rabbitmq_stream_management"})
+	uri := "rabbitmq-stream://guest:guest@" + src.addr("stream") + "/%2f"
+	env := must.Get(stream.NewEnvironment(stream.NewEnvironmentOptions().SetUri(uri)))(t)
 	t.Run("content", func(t *testing.T) { testStreamContent(t, src, env) })
-	check(env.Close())
+	must.Succeed(t, env.Close())
 	t.Run("kills", func(t *testing.T) { testStreamKills(t, src) })
 }
 
 func testStreamContent(t *testing.T, src *node, env *stream.Environment) {
-	check(env.DeclareSuperStream("orders", stream.NewBindingsOptions([]string{"eu", "us"})))
+	must.Succeed(t, env.DeclareSuperStream("orders", stream.NewBindingsOptions([]string{"eu", "us"})))
 	ch := src.channel()
-	check(ch.Confirm(false))
-	must(ch.PublishWithDeferredConfirm("orders", "eu", false, false, amqp.Publishing{
+	must.Succeed(t, ch.Confirm(false))
+	must.Get(ch.PublishWithDeferredConfirm("orders", "eu", false, false, amqp.Publishing{
 		Headers: amqp.Table{"x-stream-filter-value": "red", "n": int32(7)}, UserId: "guest", Type: "order", Priority: 3,
 		Timestamp: time.Unix(1e9, 0), Body: []byte("0-9-1"),
-	})).Wait()
+	}))(t).Wait()
 	sent := &amqp10.Message{Value: int64(42), Properties: &amqp10.MessageProperties{MessageID: uint64(9), GroupID: new("g")}}
-	check(must(session10(t, src).NewSender(t.Context(), "/exchanges/orders/us", nil)).Send(t.Context(), sent, nil))
+	must.Succeed(t, must.Get(session10(t, src).NewSender(t.Context(), "/exchanges/orders/us", nil))(t).Send(t.Context(), sent, nil))
 
 	src.declare("native", streamType)
-	sendNative(env, "native", stream.NewProducerOptions().SetSubEntrySize(2).SetCompression(stream.Compression{}.Gzip()), "a", "b")
+	sendNative(t, env, "native", stream.NewProducerOptions().SetSubEntrySize(2).SetCompression(stream.Compression{}.Gzip()), "a", "b")
 	storeOffset := func(offset int64) {
-		check(env.StoreOffset("billing", "native", offset))
+		must.Succeed(t, env.StoreOffset("billing", "native", offset))
 		brokertest.Eventually(t, timeout, "the stored offset", func() bool {
 			stored, _ := env.QueryOffset("billing", "native")
 			return stored == offset
@@ -158,7 +157,7 @@ func testStreamContent(t *testing.T, src *node, env *stream.Environment) {
 	}
 	storeOffset(1)
 	byRegion := stream.NewProducerFilter(func(m message.StreamMessage) string { return m.GetApplicationProperties()["region"].(string) })
-	sendNative(env, "native", stream.NewProducerOptions().SetFilter(byRegion), "north", "south")
+	sendNative(t, env, "native", stream.NewProducerOptions().SetFilter(byRegion), "north", "south")
 	storeOffset(4) // the stream now ends with a chunk without messages
 
 	dest := startWithStreams(t)
@@ -176,7 +175,7 @@ func testStreamContent(t *testing.T, src *node, env *stream.Environment) {
 			"orders eu 7 guest order 3 1000000000 0-9-1\n")
 	}
 	fromFirst := &amqp10.ReceiverOptions{Filters: []amqp10.LinkFilter{amqp10.NewLinkFilter("rabbitmq:stream-offset-spec", 0, "first")}}
-	got := must(must(session10(t, dest).NewReceiver(t.Context(), "/queues/orders-us", fromFirst)).Receive(t.Context(), nil))
+	got := must.Get(must.Get(session10(t, dest).NewReceiver(t.Context(), "/queues/orders-us", fromFirst))(t).Receive(t.Context(), nil))(t)
 	if got.Value != sent.Value || !reflect.DeepEqual(got.Properties, sent.Properties) || got.Annotations["x-routing-key"] != "us" {
 		t.Errorf("AMQP 1.0 message: got %+v with %+v", got, got.Properties)
 	}
@@ -184,20 +183,15 @@ func testStreamContent(t *testing.T, src *node, env *stream.Environment) {
 }
 
 func session10(t *testing.T, n *node) *amqp10.Session {
-	c := must(amqp10.Dial(t.Context(), n.amqp, nil))
+	c := must.Get(amqp10.Dial(t.Context(), n.amqp, nil))(t)
 	t.Cleanup(func() { c.Close() })
-	return must(c.NewSession(t.Context(), nil))
+	return must.Get(c.NewSession(t.Context(), nil))(t)
 }
 
 func testStreamKills(t *testing.T, src *node) {
 	src.declare("long", streamType)
 	src.fill("long", *messages, 1000)
 	dest := startWithStreams(t)
-	migrate := func() (*exec.Cmd, func()) {
-		cmd := exec.Command(brokertest.Binary(t), "migrate", "--yes", "--queues", "long", "--from", src.http, "--url", dest.http)
-		cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
-		return cmd, spawn(t, cmd)
-	}
 	copied := 0
 	awaitProgress := func(next string) {
 		before := copied
@@ -207,11 +201,11 @@ func testStreamKills(t *testing.T, src *node) {
 		})
 		t.Logf("%d messages copied: %s", copied, next)
 	}
-	_, killCommand := migrate()
+	command := startMigration(src, dest, "--queues", "long")
 	awaitProgress("killing the command")
-	killCommand()
+	command.Kill()
 	copied = dest.depth("long")
-	cmd, _ := migrate()
+	command = startMigration(src, dest, "--queues", "long")
 	awaitProgress("killing FireMQ")
 	dest.kill()
 	dest.launch()
@@ -219,10 +213,7 @@ func testStreamKills(t *testing.T, src *node) {
 	awaitProgress("killing RabbitMQ")
 	src.kill()
 	src.launch()
-	if cmd.Wait() != nil { // RabbitMQ was killed before the report was complete
-		cmd, _ = migrate()
-		check(cmd.Wait())
-	}
+	finishMigration(command, src, dest, "--queues", "long")
 	dest.checkNumbered("long", *messages)
 	equal(t, "messages on RabbitMQ", len(src.replay("long", "", *messages)), *messages)
 }

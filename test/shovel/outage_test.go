@@ -10,6 +10,7 @@ import (
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var (
@@ -39,7 +40,7 @@ var passages = map[string]func(from, to *site, host *node, uri string) passage{
 		return shovelPassage(from, to, host, over10("src", &from.node, "q", keys))
 	},
 	"federated exchange": func(from, to *site, _ *node, uri string) passage {
-		check(to.ch.QueueBind("q", "#", "x", false, nil))
+		must.Succeed(from.t, to.ch.QueueBind("q", "#", "x", false, nil))
 		to.setUpstream("up", uri+"?heartbeat=1", object{"queue-type": "quorum"})
 		to.federate("exchanges", "federation-upstream", "up")
 		from.awaitBindings("#")
@@ -92,14 +93,14 @@ func surviveOutage(t *testing.T, source node, fault outageFault) {
 		from, to := newSite(source), newSite(*dest)
 		t.Cleanup(func() { from.call("DELETE", "/api/vhosts/"+from.vhost, nil) })
 		from.call("PUT", from.path("policies", "limit"), object{"pattern": "", "apply-to": "queues", "definition": object{"delivery-limit": 1}})
-		must(from.ch.QueueDeclare("q", true, false, false, false, amqp.Table{"x-queue-type": "quorum"}))
-		must(to.ch.QueueDeclare("q", true, false, false, false, nil))
+		must.Get(from.ch.QueueDeclare("q", true, false, false, false, amqp.Table{"x-queue-type": "quorum"}))(t)
+		must.Get(to.ch.QueueDeclare("q", true, false, false, false, nil))(t)
 		p := connect(from, to, host, proxy.url+"/"+from.vhost)
 		all[name] = p
 		from.fillExchange(p.exchange, p.key, warmUp, fault.firstSize)
 		to.drain("q", warmUp)
 		to.setFull("q", true)
-		must(to.ch.Consume("q", "demand", false, false, false, false, nil))
+		must.Get(to.ch.Consume("q", "demand", false, false, false, false, nil))(t)
 		from.fillExchange(p.exchange, p.key, *backlog, backlogSize)
 		p.awaitBlocked()
 	}
@@ -138,9 +139,9 @@ func (n *node) awaitAckTimeout() {
 	n.t.Helper()
 	ch := n.channel()
 	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
-	q := must(ch.QueueDeclare("", false, false, true, false, nil))
-	check(ch.Publish("", q.Name, false, false, amqp.Publishing{}))
-	must(ch.Consume(q.Name, "", false, false, false, false, nil))
+	q := must.Get(ch.QueueDeclare("", false, false, true, false, nil))(n.t)
+	must.Succeed(n.t, ch.Publish("", q.Name, false, false, amqp.Publishing{}))
+	must.Get(ch.Consume(q.Name, "", false, false, false, false, nil))(n.t)
 	select {
 	case err := <-closed:
 		contains(n.t, err.Error(), "timed out")
@@ -256,8 +257,8 @@ func adaptPrefetch(t *testing.T, source, host *node) {
 			src, dest := *source, *host
 			src.t, dest.t = t, t
 			a, b := newSite(src), newSite(dest)
-			must(a.ch.QueueDeclare("q", true, q.autoDelete, false, false, q.args))
-			must(b.ch.QueueDeclare("in", true, false, false, false, nil))
+			must.Get(a.ch.QueueDeclare("q", true, q.autoDelete, false, false, q.args))(t)
+			must.Get(b.ch.QueueDeclare("in", true, false, false, false, nil))(t)
 			b.setFull("in", true)
 			dest.setShovel(object{"src-uri": a.amqp, "src-queue": "q", "dest-uri": b.amqp, "dest-queue": "in", "src-prefetch-count": 200})
 			dest.awaitForwarded(0)
@@ -269,7 +270,7 @@ func adaptPrefetch(t *testing.T, source, host *node) {
 				}
 			}
 			b.setFull("in", false)
-			deliveries := must(b.ch.Consume("in", "", true, false, false, false, nil))
+			deliveries := must.Get(b.ch.Consume("in", "", true, false, false, false, nil))(t)
 			for i := range sizes {
 				if got := b.next(deliveries).MessageId; got != fmt.Sprint(i) {
 					t.Fatalf("got message %s, want %d", got, i)
@@ -277,7 +278,7 @@ func adaptPrefetch(t *testing.T, source, host *node) {
 			}
 			brokertest.Eventually(t, timeout, "one consumer with the shovel's tag", func() bool {
 				var consumers []object
-				a.decode("/api/consumers/"+a.vhost, &consumers)
+				a.api.Get(a.t, "/api/consumers/"+a.vhost, &consumers)
 				return len(consumers) == 1 && consumers[0]["consumer_tag"] == "shovel"
 			})
 			dest.call("DELETE", parameter, nil)
@@ -299,7 +300,7 @@ func TestBlockedShovelRequestsOnlyWhatItReads(t *testing.T) {
 	n.setShovel(nil)
 	n.await("a full window", func(s api.Shovel) bool { return s.Reason != "" && s.Pending > 1 })
 	var consumers []api.Consumer
-	n.decode("/api/consumers", &consumers)
+	n.api.Get(n.t, "/api/consumers", &consumers)
 	for _, c := range consumers {
 		if c.PrefetchCount*backlogSize > 8<<20 {
 			t.Errorf("the consumer %s has a prefetch count of %d", c.ConsumerTag, c.PrefetchCount)
@@ -311,21 +312,21 @@ func TestBlockedShovelRequestsOnlyWhatItReads(t *testing.T) {
 // followDemand starts and stops a federated queue's link many times while the upstream has a backlog.
 func followDemand(t *testing.T, a, b *site) {
 	const count = 3000
-	must(a.ch.QueueDeclare("q", true, false, false, false, amqp.Table(fragile)))
-	must(b.ch.QueueDeclare("q", true, false, false, false, nil))
+	must.Get(a.ch.QueueDeclare("q", true, false, false, false, amqp.Table(fragile)))(t)
+	must.Get(b.ch.QueueDeclare("q", true, false, false, false, nil))(t)
 	a.fill("q", count, 16)
 	b.follow(a, "queues", object{"prefetch-count": 100})
 	seen := map[string]bool{}
 	for len(seen) < count {
 		ch := b.channel()
-		check(ch.Qos(20, 0, false))
-		deliveries := must(ch.Consume("q", "", false, false, false, false, nil))
+		must.Succeed(t, ch.Qos(20, 0, false))
+		deliveries := must.Get(ch.Consume("q", "", false, false, false, false, nil))(t)
 		for range min(250, count-len(seen)) {
 			d := b.next(deliveries)
 			seen[string(d.Body)] = true
-			check(d.Ack(false))
+			must.Succeed(t, d.Ack(false))
 		}
-		check(ch.Close())
+		must.Succeed(t, ch.Close())
 		a.awaitConsumers("q", 0)
 	}
 }

@@ -7,6 +7,9 @@ import (
 	"net/url"
 	"sync"
 	"testing"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // proxy stands for the network between a link and its upstream.
@@ -22,7 +25,7 @@ type proxy struct {
 }
 
 func startProxy(t testing.TB, target string) *proxy {
-	listener, u := must(net.Listen("tcp", local(0))), must(url.Parse(target))
+	listener, u := must.Get(net.Listen("tcp", brokertest.AnyPort))(t), must.Get(url.Parse(target))(t)
 	address := u.Host
 	u.Host = listener.Addr().String()
 	p := &proxy{url: u.String(), limit: math.MaxInt64}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // awaitRefused returns the message that blocks the only shovel for a reason.
@@ -39,7 +40,7 @@ func setAsidePath(m *api.RefusedMessage) string {
 
 // deadLetterAll sends the dead letters of the vhost's other queues to the queue "dead".
 func (s *site) deadLetterAll() {
-	must(s.ch.QueueDeclare("dead", true, false, false, false, nil))
+	must.Get(s.ch.QueueDeclare("dead", true, false, false, false, nil))(s.t)
 	s.call("PUT", s.path("policies", "dead"), object{"pattern": "^(q|federation: .*)$", "apply-to": "queues",
 		"definition": object{"dead-letter-exchange": "", "dead-letter-routing-key": "dead"}})
 }
@@ -93,12 +94,12 @@ func setAsideEverywhere(t *testing.T, source *node) {
 			src.t, runner.t, dest.t = t, t, t
 			a, b := newSite(src), newSite(dest)
 			a.deadLetterAll()
-			must(a.ch.QueueDeclare("q", true, false, false, false, amqp.Table(fragile)))
-			must(b.ch.QueueDeclare("in", true, false, false, false, nil))
+			must.Get(a.ch.QueueDeclare("q", true, false, false, false, amqp.Table(fragile)))(t)
+			must.Get(b.ch.QueueDeclare("in", true, false, false, false, nil))(t)
 			for _, size := range []int{2 << 20, 10 << 20, 1} { // within and beyond a link's budget
 				a.send("", "q", amqp.Publishing{Body: make([]byte, size)})
 			}
-			deliveries := must(b.ch.Consume("in", "", true, false, false, false, nil))
+			deliveries := must.Get(b.ch.Consume("in", "", true, false, false, false, nil))(t)
 			await := runner.awaitRefused
 			if keys == nil {
 				b.setUpstream("up", a.amqp, object{"queue": "q"})
@@ -140,7 +141,7 @@ func TestSetAsideNeedsPermissionAndConsent(t *testing.T) {
 	path := setAsidePath(n.awaitRefused("rejects messages"))
 	refuse := func(user *node, discard bool, want int, part string) {
 		t.Helper()
-		status, text := user.request("POST", path, object{"discard": discard})
+		status, text := user.api.Request("POST", path, object{"discard": discard})
 		equal(t, string(text), status, want)
 		contains(t, string(text), part)
 	}
@@ -182,14 +183,14 @@ func TestSetAsideAfterTheSourceRequeued(t *testing.T) {
 func TestRaisedLimitLetsASkippedMessagePass(t *testing.T) {
 	t.Parallel()
 	config := filepath.Join(t.TempDir(), "firemq.toml")
-	check(os.WriteFile(config, []byte("[limits]\nmessage_size = '1MiB'\n"), 0o600))
+	must.Succeed(t, os.WriteFile(config, []byte("[limits]\nmessage_size = '1MiB'\n"), 0o600))
 	src, dest := startFireMQ(t), startFireMQ(t, "--config", config)
 	src.declare("a", nil)
 	src.fill("a", 2, 10<<20)
 	dest.setShovel(object{"src-uri": src.amqp, "src-delete-after": 2})
 	dest.awaitRefused("raise the limit")
-	check(os.WriteFile(config, []byte("[limits]\nmessage_size = '16MiB'\n"), 0o600))
-	check(must(os.FindProcess(dest.process.Pid())).Signal(syscall.SIGHUP))
+	must.Succeed(t, os.WriteFile(config, []byte("[limits]\nmessage_size = '16MiB'\n"), 0o600))
+	must.Succeed(t, must.Get(os.FindProcess(dest.process.Pid()))(t).Signal(syscall.SIGHUP))
 	dest.awaitDeleted()
 	equal(t, "duplicates", dest.drain("b", 2), 0)
 }
@@ -213,7 +214,7 @@ func TestUnroutableMessagesCanBeDiscarded(t *testing.T) {
 	b.subscribe("eu.#")
 	keys := object{"src-queue": nil, "src-exchange": "amq.topic", "src-exchange-key": "#", "dest-uri": b.amqp, "dest-queue": nil, "dest-exchange": "x"}
 	parameters := []object{{"vhost": "/", "component": "shovel", "name": "s", "value": definition(keys)["value"]}}
-	export := string(must(json.Marshal(object{"parameters": parameters})))
+	export := string(must.Get(json.Marshal(object{"parameters": parameters}))(t))
 	result := brokertest.Run(t, export, []string{"FIREMQ_HTTP_URL=" + n.http}, "ctl", "import")
 	contains(t, result.Stdout+result.Stderr, "cannot route", "dest-discard-unroutable")
 
@@ -222,7 +223,7 @@ func TestUnroutableMessagesCanBeDiscarded(t *testing.T) {
 	n.awaitForwarded(0)
 	ch := n.channel()
 	for _, key := range append([]string{"eu.1", "us.1"}, slices.Repeat([]string{"eu.2"}, 10)...) {
-		check(ch.Publish("amq.topic", key, false, false, amqp.Publishing{}))
+		must.Succeed(t, ch.Publish("amq.topic", key, false, false, amqp.Publishing{}))
 	}
 	n.awaitForwarded(11)
 	equal(t, "routed", b.depth("in"), 11)
@@ -248,15 +249,15 @@ func TestRetryOmitsTheQueuesThatAccepted(t *testing.T) {
 		a, b := newSite(*n), newSite(*n)
 		b.subscribe("#")
 		for _, q := range []string{"full", "unbound"} {
-			must(b.ch.QueueDeclare(q, true, false, false, false, amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}))
-			check(b.ch.QueueBind(q, "#", "x", false, nil))
+			must.Get(b.ch.QueueDeclare(q, true, false, false, false, amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}))(t)
+			must.Succeed(t, b.ch.QueueBind(q, "#", "x", false, nil))
 		}
 		connect(a, b)
 		a.fillExchange("x", "k", 20, 16)
 		brokertest.Eventually(t, timeout, "a refused message", func() bool {
 			return strings.Contains(n.call("GET", "/api/shovels", nil)+n.call("GET", "/api/federation-links", nil), "rejects messages")
 		})
-		check(b.ch.QueueUnbind("unbound", "#", "x", nil))
+		must.Succeed(t, b.ch.QueueUnbind("unbound", "#", "x", nil))
 		equal(t, name+": duplicates in the full queue", b.drain("full", 20), 0)
 		equal(t, name+": duplicates in the other queue", b.drain("in", 20), 0)
 		b.call("DELETE", "/api/vhosts/"+b.vhost, nil)

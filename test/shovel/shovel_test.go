@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // fragile queues drop a message that is requeued.
@@ -35,13 +36,13 @@ func TestMessageFidelity(t *testing.T) {
 	maps.Copy(headers, amqp.Table{"x-shovelled-cc": []any{"other"}, "x-delay": int64(-500_000)})
 	src.declare("a", nil)
 	dest.declare("other", nil)
-	check(src.channel().Publish("", "a", false, false, sent))
+	must.Succeed(t, src.channel().Publish("", "a", false, false, sent))
 	dest.setShovel(object{
 		"src-uri": src.addUser("app", "", ".*").amqp, "dest-add-forward-headers": true, "dest-publish-properties": object{"app_id": "moved"},
 	})
 	dest.awaitForwarded(1)
 	d, _, err := dest.channel().Get("b", true)
-	check(err)
+	must.Succeed(t, err)
 	contains(t, fmt.Sprint(d.Headers["x-shovelled"]), "shovel-name:s", "src-queue:a")
 	if delete(d.Headers, "x-shovelled"); !reflect.DeepEqual(d.Headers, headers) {
 		t.Errorf("got headers %#v", d.Headers)
@@ -102,7 +103,7 @@ func TestExchangeSourceAndDeletedQueue(t *testing.T) {
 	n.call("DELETE", "/api/queues/%2F/b", nil)
 	ch := n.channel()
 	for _, key := range []string{"us.1", "eu.1"} {
-		check(ch.Publish("amq.topic", key, false, false, amqp.Publishing{Body: []byte(key)}))
+		must.Succeed(t, ch.Publish("amq.topic", key, false, false, amqp.Publishing{Body: []byte(key)}))
 	}
 	n.awaitForwarded(1)
 	d, _, _ := ch.Get("b", true)
@@ -146,7 +147,7 @@ func TestPermissions(t *testing.T) {
 	n.declare("payroll", nil)
 	maker := n.addUser("maker", "policymaker", "^(a|b|amq.default)$")
 	for uri, want := range map[string]int{"amqp:///private": 400, "amqps://?keyfile=key.pem": 401, "http://": 400} {
-		status, _ := maker.request("PUT", parameter, definition(object{"src-uri": uri}))
+		status, _ := maker.api.Request("PUT", parameter, definition(object{"src-uri": uri}))
 		equal(t, uri, status, want)
 	}
 	for _, uri := range []string{n.amqp, "amqp://guest:guest@"} {
@@ -172,7 +173,7 @@ func TestPermissions(t *testing.T) {
 
 	maker.setShovel(nil)
 	n.awaitForwarded(0)
-	check(n.channel().Publish("", "a", false, false, amqp.Publishing{UserId: "guest"}))
+	must.Succeed(t, n.channel().Publish("", "a", false, false, amqp.Publishing{UserId: "guest"}))
 	n.awaitReason("user_id")
 	maker.setShovel(object{"dest-keep-routing": true})
 	n.awaitReason("impersonator")
@@ -187,7 +188,7 @@ func TestPermissions(t *testing.T) {
 
 func TestCommands(t *testing.T) {
 	t.Parallel()
-	n, value := startFireMQ(t), string(must(json.Marshal(definition(object{"src-queue": "inbox"})["value"])))
+	n, value := startFireMQ(t), string(must.Get(json.Marshal(definition(object{"src-queue": "inbox"})["value"]))(t))
 	for _, step := range [][2]string{
 		{"ctl set-shovel s -", "shovel s set"}, {"ctl list shovels", "inbox"}, {"ctl restart-shovel s", "restarted"},
 		{"ctl delete-shovel s", "deleted"}, {"ctl delete-shovel s", "shovel s not found"}, {"ctl set-shovel s {}", "src-uri"},
@@ -208,10 +209,10 @@ func TestShovelFollowsTheLeader(t *testing.T) {
 	src.fill("a", count, 16)
 	nodes[0].setShovel(object{"src-uri": src.amqp, "src-prefetch-count": 50})
 	nodes[0].await("progress", func(s api.Shovel) bool {
-		leader = int(s.Node[len(s.Node)-1] - '0')
+		leader = int(s.Node[len(s.Node)-1] - 'a')
 		return s.Forwarded > 0
 	})
-	equal(t, "consumers", must(src.channel().QueueDeclarePassive("a", false, false, false, false, nil)).Consumers, 1)
+	equal(t, "consumers", must.Get(src.channel().QueueDeclarePassive("a", false, false, false, false, nil))(t).Consumers, 1)
 	nodes[leader].kill()
 	survivor := nodes[(leader+1)%3]
 	survivor.awaitForwarded(0)
@@ -222,16 +223,16 @@ func TestMigrationKeepsRouting(t *testing.T) {
 	t.Parallel()
 	src, dest := startFireMQ(t), startFireMQ(t)
 	ch := src.channel()
-	check(ch.ExchangeDeclare("deleted", "fanout", true, false, false, false, nil))
+	must.Succeed(t, ch.ExchangeDeclare("deleted", "fanout", true, false, false, false, nil))
 	exchanges, queues := []string{"amq.fanout", "deleted"}, []string{"a", "b"}
 	for _, x := range exchanges {
 		for _, q := range queues {
 			src.declare(q, nil)
-			check(ch.QueueBind(q, "", x, false, nil))
+			must.Succeed(t, ch.QueueBind(q, "", x, false, nil))
 		}
-		check(ch.Publish(x, "eu.1", false, false, amqp.Publishing{UserId: "guest", Headers: amqp.Table{"CC": []any{"b"}}}))
+		must.Succeed(t, ch.Publish(x, "eu.1", false, false, amqp.Publishing{UserId: "guest", Headers: amqp.Table{"CC": []any{"b"}}}))
 	}
-	check(ch.ExchangeDelete("deleted", false, false))
+	must.Succeed(t, ch.ExchangeDelete("deleted", false, false))
 	result := brokertest.Run(t, "", nil, "migrate", "--yes", "--from", src.http, "--url", dest.http)
 	contains(t, result.Stdout+result.Stderr, "4 messages moved")
 	for _, q := range queues {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // site is a vhost that takes part in a federation. Its node's AMQP URL names the vhost.
@@ -33,8 +34,8 @@ func newSite(n node) *site {
 	s.call("PUT", s.path("permissions", "guest"), object{"configure": ".*", "write": ".*", "read": ".*"})
 	s.amqp += "/" + s.vhost
 	s.ch = s.channel()
-	check(s.ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
-	check(s.ch.Confirm(false))
+	must.Succeed(n.t, s.ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
+	must.Succeed(n.t, s.ch.Confirm(false))
 	return s
 }
 
@@ -69,9 +70,9 @@ func (s *site) awaitLinks(what string, ok func([]api.FederationLink) bool) (link
 		}
 	}()
 	brokertest.Eventually(s.t, timeout, what, func() bool {
-		_, text := s.request("GET", "/api/federation-links", nil)
+		_, text := s.api.Request("GET", "/api/federation-links", nil)
 		links = nil
-		err := json.Unmarshal(text, &links)
+		err := json.Unmarshal([]byte(text), &links)
 		if _, mismatch := errors.AsType[*json.UnmarshalTypeError](err); mismatch && text[0] == '[' {
 			err = nil // RabbitMQ has other types in local_channel, and the remaining fields are decoded
 		}
@@ -97,8 +98,8 @@ func (s *site) awaitError(part string) {
 
 // subscribe binds the queue "in" to x.
 func (s *site) subscribe(key string) {
-	must(s.ch.QueueDeclare("in", true, false, false, false, nil))
-	check(s.ch.QueueBind("in", key, "x", false, nil))
+	must.Get(s.ch.QueueDeclare("in", true, false, false, false, nil))(s.t)
+	must.Succeed(s.t, s.ch.QueueBind("in", key, "x", false, nil))
 }
 
 type remoteBinding struct {
@@ -111,9 +112,9 @@ type remoteBinding struct {
 func (s *site) awaitBindings(keys ...string) (all []remoteBinding) {
 	s.t.Helper()
 	brokertest.Eventually(s.t, timeout, fmt.Sprintf("the bindings %q in %s", keys, s.vhost), func() bool {
-		_, text := s.request("GET", s.path("exchanges", "x")+"/bindings/source", nil)
+		_, text := s.api.Request("GET", s.path("exchanges", "x")+"/bindings/source", nil)
 		all = nil
-		json.Unmarshal(text, &all)
+		json.Unmarshal([]byte(text), &all)
 		all = slices.DeleteFunc(all, func(b remoteBinding) bool { return !strings.HasPrefix(b.Destination, "federation: ") })
 		var found []string
 		for _, b := range all {
@@ -134,9 +135,9 @@ type linkQueue struct {
 func (s *site) awaitLinkQueues(count int) (all []linkQueue) {
 	s.t.Helper()
 	brokertest.Eventually(s.t, timeout, fmt.Sprint(count, " link queues"), func() bool {
-		_, text := s.request("GET", "/api/queues/"+s.vhost, nil)
+		_, text := s.api.Request("GET", "/api/queues/"+s.vhost, nil)
 		all = nil
-		err := json.Unmarshal(text, &all)
+		err := json.Unmarshal([]byte(text), &all)
 		all = slices.DeleteFunc(all, func(q linkQueue) bool { return !strings.HasPrefix(q.Name, "federation: ") })
 		return err == nil && len(all) == count
 	})
@@ -146,7 +147,7 @@ func (s *site) awaitLinkQueues(count int) (all []linkQueue) {
 func (s *site) send(exchange, key string, m amqp.Publishing) {
 	s.t.Helper()
 	m.DeliveryMode = amqp.Persistent
-	if !must(s.ch.PublishWithDeferredConfirm(exchange, key, false, false, m)).Wait() {
+	if !must.Get(s.ch.PublishWithDeferredConfirm(exchange, key, false, false, m))(s.t).Wait() {
 		s.t.Fatal("a publish was refused")
 	}
 }
@@ -185,7 +186,7 @@ func (s *site) next(deliveries <-chan amqp.Delivery) amqp.Delivery {
 func (s *site) awaitConsumers(queue string, count int) {
 	s.t.Helper()
 	brokertest.Eventually(s.t, timeout, fmt.Sprint(count, " consumers of ", queue), func() bool {
-		return must(s.ch.QueueDeclarePassive(queue, false, false, false, false, nil)).Consumers == count
+		return must.Get(s.ch.QueueDeclarePassive(queue, false, false, false, false, nil))(s.t).Consumers == count
 	})
 }
 

@@ -36,13 +36,13 @@ func TestStreamSourceResumes(t *testing.T) {
 
 func TestMissingVHost(t *testing.T) {
 	t.Parallel()
-	_, text := startFireMQ(t).request("PUT", parameter, definition(object{"dest-uri": "amqp:///absent"}))
+	_, text := startFireMQ(t).api.Request("PUT", parameter, definition(object{"dest-uri": "amqp:///absent"}))
 	contains(t, string(text), "absent", "does not exist")
 }
 
 func TestMigrateChecksTheSource(t *testing.T) {
 	t.Parallel()
-	src, dest := startFireMQ(t, "--mqtt", local(0)), startFireMQ(t)
+	src, dest := startFireMQ(t, "--mqtt", brokertest.AnyPort), startFireMQ(t)
 	contains(t, dest.run("migrate", "--dry-run", "--from", src.http), "retained messages", "qos0", "routing keys")
 	equal(t, "warns without MQTT", strings.Contains(src.run("migrate", "--dry-run", "--from", dest.http), "MQTT"), false)
 	contains(t, dest.run("migrate", "--yes", "--from", dest.http), "same broker")

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // staticShovels carry a message from the exchange "in" to the queue "out", through each format and
@@ -46,9 +47,9 @@ func staticConfig(t *testing.T) string {
 func checkStaticShovels(n *node) {
 	var d amqp.Delivery
 	brokertest.Eventually(n.t, timeout, "a shovelled message", func() (found bool) {
-		c := must(amqp.Dial(n.amqp))
+		c := must.Get(amqp.Dial(n.amqp))(n.t)
 		defer c.Close()
-		ch := must(c.Channel())
+		ch := must.Get(c.Channel())(n.t)
 		// Both calls fail until the shovels have made their declarations.
 		ch.Publish("in", "", false, false, amqp.Publishing{Headers: amqp.Table{"n": int32(7)}, Body: []byte("hello")})
 		d, found, _ = ch.Get("out", true)
@@ -63,12 +64,12 @@ func checkStaticShovels(n *node) {
 func TestStaticShovels(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "advanced.config")
 	config := staticConfig(t)
-	check(os.WriteFile(file, []byte(config), 0o600))
+	must.Succeed(t, os.WriteFile(file, []byte(config), 0o600))
 	t.Setenv("RABBITMQ_ADVANCED_CONFIG_FILE", file)
 	checkStaticShovels(startFireMQ(t))
 
-	check(os.WriteFile(file, []byte(strings.Replace(config, "guest:guest", "guest:hunter2#", 1)), 0o600))
-	result := brokertest.Run(t, "", nil, "--ephemeral", "--amqp", local(0), "--http", "off", "--fire", "off")
+	must.Succeed(t, os.WriteFile(file, []byte(strings.Replace(config, "guest:guest", "guest:hunter2#", 1)), 0o600))
+	result := brokertest.Run(t, "", nil, "--ephemeral", "--amqp", brokertest.AnyPort, "--http", "off", "--fire", "off")
 	contains(t, result.Stderr, file+":2: shovel.shovels.legacy: destinations.brokers: expected amqp://")
 }
 

@@ -9,15 +9,16 @@ import (
 
 	"github.com/youmark/pkcs8"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/testca"
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // encryptedKeyFile writes the key of id as encrypted PKCS #8.
 func encryptedKeyFile(t *testing.T, id *testca.Identity, password string) string {
-	der := must(pkcs8.MarshalPrivateKey(id.PrivateKey, []byte(password), nil))
+	der := must.Get(pkcs8.MarshalPrivateKey(id.PrivateKey, []byte(password), nil))(t)
 	file := filepath.Join(t.TempDir(), "key.pem")
-	check(os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: der}), 0o600))
+	must.Succeed(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: der}), 0o600))
 	return file
 }
 
@@ -26,7 +27,7 @@ func TestTLSParameters(t *testing.T) {
 	root := testca.New(t, "root")
 	server := root.Issue(t, "intermediate", testca.CA()).Issue(t, "*.example.test", testca.Hosts("*.example.test"))
 	user := root.Issue(t, "guest")
-	address := local(must(ports.Free(1))[0])
+	address := brokertest.FreeAddress(t)
 	a := newSite(*startFireMQ(t, "--amqps", address, "--tls-cert", server.CertFile, "--tls-key", server.KeyFile,
 		"--tls-client-ca", root.CertFile, "--tls-min-version", "1.3"))
 	b := newSite(*startFireMQ(t))
@@ -58,7 +59,7 @@ func TestTLSParameters(t *testing.T) {
 		a.publish("1")
 		b.expect("1")
 	}
-	must(a.ch.QueueDeclare("a", true, false, false, false, nil))
+	must.Get(a.ch.QueueDeclare("a", true, false, false, false, nil))(t)
 	a.fill("a", 10, 16)
 	b.setShovel(over10("src", &a.node, "a", object{"src-uri": uri + name}))
 	b.awaitForwarded(10)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // moveUpstream points an upstream at another vhost while the old one holds messages for the link.
@@ -69,8 +70,8 @@ func TestUpstreamExchangeDeclaredAgain(t *testing.T) {
 	a, b := newSite(*startNamed(t, "east")), newSite(*startNamed(t, "west"))
 	b.subscribe("#")
 	b.follow(a, "exchanges", nil)
-	check(a.ch.ExchangeDelete("x", false, false))
-	check(a.ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
+	must.Succeed(t, a.ch.ExchangeDelete("x", false, false))
+	must.Succeed(t, a.ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
 	a.awaitBindings("#")
 	a.publish("1")
 	b.expect("1")
