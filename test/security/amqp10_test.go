@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/Azure/go-amqp"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestAMQP10Logins(t *testing.T) {
@@ -25,17 +27,17 @@ func TestAMQP10Logins(t *testing.T) {
 		}
 	}
 	s.addCertificateUser(t)
-	check(must(dial(amqp.SASLTypeExternal(""))).Close())
+	must.Succeed(t, must.Get(dial(amqp.SASLTypeExternal("")))(t).Close())
 	s.wantLog(t, `connection open.*user="CN=app,O=Example".*AMQP 1-0`)
 	if _, err := dial(amqp.SASLTypePlain("", s.token(claims{"aud": "other"}))); err == nil {
 		t.Error("accepted a token for another audience")
 	}
 
-	conn := must(dial(amqp.SASLTypePlain("", s.token(nil))))
+	conn := must.Get(dial(amqp.SASLTypePlain("", s.token(nil))))(t)
 	defer conn.Close()
-	session, paired := must(conn.NewSession(ctx, nil)), map[string]any{"paired": true}
-	requests := must(session.NewSender(ctx, "/management", &amqp.SenderOptions{Name: "pair", Properties: paired}))
-	responses := must(session.NewReceiver(ctx, "/management", &amqp.ReceiverOptions{Name: "pair", Properties: paired, Credit: 10}))
+	session, paired := must.Get(conn.NewSession(ctx, nil))(t), map[string]any{"paired": true}
+	requests := must.Get(session.NewSender(ctx, "/management", &amqp.SenderOptions{Name: "pair", Properties: paired}))(t)
+	responses := must.Get(session.NewReceiver(ctx, "/management", &amqp.ReceiverOptions{Name: "pair", Properties: paired, Credit: 10}))(t)
 	refresh := func(changes claims) (*amqp.Message, error) {
 		p := amqp.MessageProperties{To: new("/auth/tokens"), Subject: new("PUT"), ReplyTo: new("$me")}
 		if err := requests.Send(ctx, &amqp.Message{Properties: &p, Value: []byte(s.token(changes))}, nil); err != nil {
@@ -43,8 +45,8 @@ func TestAMQP10Logins(t *testing.T) {
 		}
 		return responses.Receive(ctx, nil)
 	}
-	consumer := must(session.NewReceiver(ctx, "", &amqp.ReceiverOptions{DynamicAddress: true}))
-	if status := *must(refresh(claims{"scope": "mq.write:*/*"})).Properties.Subject; status != "204" {
+	consumer := must.Get(session.NewReceiver(ctx, "", &amqp.ReceiverOptions{DynamicAddress: true}))(t)
+	if status := *must.Get(refresh(claims{"scope": "mq.write:*/*"}))(t).Properties.Subject; status != "204" {
 		t.Errorf("refresh: status %s", status)
 	}
 	unauthorized(consumer.Receive(ctx, nil))

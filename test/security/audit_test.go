@@ -5,23 +5,24 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/server"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (s *site) testAudit(t *testing.T) {
-	c := must(s.dial("guest"))
-	ch := must(c.Channel())
-	q := must(ch.QueueDeclare("", false, false, true, false, nil))
+	c := must.Get(s.dial("guest"))(t)
+	ch := must.Get(c.Channel())(t)
+	q := must.Get(ch.QueueDeclare("", false, false, true, false, nil))(t)
 	for _, key := range []string{"queue.*", "user.*"} {
-		check(ch.QueueBind(q.Name, key, "amq.rabbitmq.event", false, nil))
+		must.Succeed(t, ch.QueueBind(q.Name, key, "amq.rabbitmq.event", false, nil))
 	}
-	events := must(ch.Consume(q.Name, "", true, false, false, false, nil))
-	must(ch.QueueDeclare("orders", true, false, false, false, nil))
-	must(ch.QueueDelete("orders", false, false, false))
+	events := must.Get(ch.Consume(q.Name, "", true, false, false, false, nil))(t)
+	must.Get(ch.QueueDeclare("orders", true, false, false, false, nil))(t)
+	must.Get(ch.QueueDelete("orders", false, false, false))(t)
 	s.admin(t, "PUT", "/api/users/orders", `{"password":"hunter2","tags":"monitoring"}`)
 	for _, key := range []string{"queue.created", "queue.deleted", "user.created"} {
-		e := receive(t, events)
+		e := must.Receive(t, events)
 		for e.RoutingKey != "" && e.Headers["name"] != "orders" { // raised before the binding
-			e = receive(t, events)
+			e = must.Receive(t, events)
 		}
 		if e.RoutingKey != key {
 			t.Errorf("got event %q, want %s", e.RoutingKey, key)
@@ -46,7 +47,7 @@ func TestEventBindingsSurviveRestarts(t *testing.T) {
 			t.Errorf("start %d: %s", i, body)
 		}
 		s.admin(t, "POST", "/api/definitions", s.admin(t, "GET", "/api/definitions", ""))
-		check(s.Shutdown(t.Context()))
+		must.Succeed(t, s.Shutdown(t.Context()))
 	}
 }
 
@@ -54,7 +55,7 @@ func TestDiagnosis(t *testing.T) {
 	t.Parallel()
 	s := start(t, 1, flags{"metrics-per-queue": "false", "path-prefix": "/mq/"})
 	s.admin(t, "PUT", "/api/log-level", `{"level":"error"}`)
-	roundTrip(t, must(s.dial("guest")))
+	roundTrip(t, must.Get(s.dial("guest"))(t))
 	s.admin(t, "PUT", "/api/queues/%2F/payroll", `{"durable":true}`)
 	if s.wantLog(t, "module=audit.*queue=payroll"); s.logged("connection open") {
 		t.Error("the log level did not change")
@@ -75,16 +76,16 @@ func TestDiagnosis(t *testing.T) {
 func TestAlarmAndParameterEvents(t *testing.T) {
 	t.Parallel()
 	s := start(t, 1, flags{"event-exchange": "true"})
-	c := must(s.dial("guest"))
+	c := must.Get(s.dial("guest"))(t)
 	defer c.Close()
-	ch := must(c.Channel())
-	q := must(ch.QueueDeclare("", false, false, true, false, nil))
+	ch := must.Get(c.Channel())(t)
+	q := must.Get(ch.QueueDeclare("", false, false, true, false, nil))(t)
 	for _, key := range []string{"alarm.*", "parameter.cleared"} {
-		check(ch.QueueBind(q.Name, key, "amq.rabbitmq.event", false, nil))
+		must.Succeed(t, ch.QueueBind(q.Name, key, "amq.rabbitmq.event", false, nil))
 	}
-	events := must(ch.Consume(q.Name, "", true, false, false, false, nil))
+	events := must.Get(ch.Consume(q.Name, "", true, false, false, false, nil))(t)
 	want := func(key, header, value string) {
-		if e := receive(t, events); e.RoutingKey != key || e.Headers[header] != value {
+		if e := must.Receive(t, events); e.RoutingKey != key || e.Headers[header] != value {
 			t.Errorf("got %s %v, want %s", e.RoutingKey, e.Headers, key)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func wantOutput(t *testing.T, command, pattern string, env ...string) {
@@ -41,10 +42,10 @@ func TestDiagnosticsOfConfiguration(t *testing.T) {
 		wantOutput(t, "config show "+flag, "warning: .*set --tls-client-ca")
 	}
 	conf, plugins := filepath.Join(t.TempDir(), "r.conf"), writeFile(t, "[rabbitmq_web_mqtt].")
-	check(os.WriteFile(conf, []byte("mqtt.listeners.tcp.1 = 1884\nweb_mqtt.tcp.port = 8080\n"), 0o600))
+	must.Succeed(t, os.WriteFile(conf, []byte("mqtt.listeners.tcp.1 = 1884\nweb_mqtt.tcp.port = 8080\n"), 0o600))
 	wantOutput(t, "config check "+conf, "web_mqtt.tcp.port is ignored")
 	wantOutput(t, "config check "+conf, `web_mqtt.tcp.port +applied`, "RABBITMQ_ENABLED_PLUGINS_FILE="+plugins)
-	check(os.Rename(plugins, filepath.Join(filepath.Dir(conf), "enabled_plugins")))
+	must.Succeed(t, os.Rename(plugins, filepath.Join(filepath.Dir(conf), "enabled_plugins")))
 	wantOutput(t, "config check "+conf, `web_mqtt.tcp.port +applied`)
 }
 
@@ -74,15 +75,15 @@ func TestDiagnosticsOfConnections(t *testing.T) {
 		},
 	} {
 		for _, goodbye := range []string{p.close, ""} {
-			c := must(net.Dial("tcp", addresses[p.module].String()))
+			c := must.Get(net.Dial("tcp", addresses[p.module].String()))(t)
 			defer c.Close()
 			peer := ".*" + c.LocalAddr().String() + " -> " + c.RemoteAddr().String()
-			must(c.Write([]byte(p.open)))
+			must.Get(c.Write([]byte(p.open)))(t)
 			s.wantLog(t, `"connection open"`+peer)
 			if p.module == "mqtt" {
 				wantOutput(t, "ctl list connections", `(?s)CLIENT-ID\n.*sensor`, env)
 			}
-			if must(c.Write([]byte(goodbye))); goodbye == "" {
+			if must.Get(c.Write([]byte(goodbye)))(t); goodbye == "" {
 				c.Close()
 			}
 			s.wantLog(t, `"connection (closed|lost)"`+peer+`.*duration=[\d.m]+s`)

@@ -13,10 +13,11 @@ import (
 	"testing"
 
 	fire "github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (s *site) dialWebSocket(t *testing.T, url string, secure *tls.Config) error {
-	config := must(fire.ParseURL(url))
+	config := must.Get(fire.ParseURL(url))(t)
 	config.Password, config.TLS = s.token(nil), secure
 	c, err := config.Dial(t.Context())
 	if err == nil {
@@ -59,12 +60,12 @@ func TestFireFollowsTheMessagingListeners(t *testing.T) {
 }
 
 // fetch sends a request with pairs of header names and values.
-func fetch(via *http.Transport, method, url string, header ...string) *http.Response {
-	r := must(http.NewRequest(method, url, nil))
+func fetch(t testing.TB, via *http.Transport, method, url string, header ...string) *http.Response {
+	r := must.Get(http.NewRequest(method, url, nil))(t)
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Add(header[i], header[i+1])
 	}
-	response := must((&http.Client{Transport: via, Timeout: timeout}).Do(r))
+	response := must.Get((&http.Client{Transport: via, Timeout: timeout}).Do(r))(t)
 	defer response.Body.Close()
 	io.Copy(io.Discard, response.Body)
 	return response
@@ -81,7 +82,7 @@ func TestMetricsAuthentication(t *testing.T) {
 				url := fmt.Sprint("http://", addr, path)
 				untagged, _ := send(via, s.token(claims{"scope": "mq.read:*/*"}), "GET", url, "")
 				admin, _ := send(via, s.token(nil), "GET", url, "")
-				anonymous := fetch(via, "GET", url).StatusCode
+				anonymous := fetch(t, via, "GET", url).StatusCode
 				if anonymous != want[i] || untagged != want[i] || admin != 200 {
 					t.Errorf("%s, %s: anonymous %d, untagged %d, administrator %d", mode, url, anonymous, untagged, admin)
 				}
@@ -96,7 +97,7 @@ func TestForwardedFor(t *testing.T) {
 		proxy := new(http.Transport) // one connection carries the requests of all clients
 		defer proxy.CloseIdleConnections()
 		request := func(client, login, method, path string) int {
-			return fetch(proxy, method, fmt.Sprint("http://", login, "@", s.HTTPAddr(), path), "X-Forwarded-For", client).StatusCode
+			return fetch(t, proxy, method, fmt.Sprint("http://", login, "@", s.HTTPAddr(), path), "X-Forwarded-For", client).StatusCode
 		}
 		guesses := 0
 		eventually(t, "the guessing client is throttled", func() bool {
@@ -125,24 +126,24 @@ func TestForwardedFor(t *testing.T) {
 
 // sendFrame opens a WebSocket as a proxy does that adds its own header line, and sends a short message.
 func sendFrame(t *testing.T, addr net.Addr, path, client, message string) {
-	c := must(net.Dial("tcp", addr.String()))
+	c := must.Get(net.Dial("tcp", addr.String()))(t)
 	t.Cleanup(func() { c.Close() })
 	fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: mq\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"+
 		"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nX-Forwarded-For: 192.0.2.66\r\nX-Forwarded-For: %s\r\n\r\n", path, client)
-	must(c.Read(make([]byte, 1024)))
-	must(c.Write(append([]byte{0x82, 0x80 | byte(len(message)), 0, 0, 0, 0}, message...)))
+	must.Get(c.Read(make([]byte, 1024)))(t)
+	must.Get(c.Write(append([]byte{0x82, 0x80 | byte(len(message)), 0, 0, 0, 0}, message...)))(t)
 }
 
 func TestCrossOriginRequests(t *testing.T) {
 	const page = "https://app.example"
 	everywhere(t, flags{"cors-origins": page, "hsts": "max-age=1"}, func(t *testing.T, s *site) {
 		via, url := &http.Transport{DisableKeepAlives: true}, fmt.Sprint("http://", s.HTTPAddr(), "/api/vhosts/v")
-		h := fetch(via, "OPTIONS", url, "Origin", page, "Access-Control-Request-Headers", "authorization").Header
+		h := fetch(t, via, "OPTIONS", url, "Origin", page, "Access-Control-Request-Headers", "authorization").Header
 		if !strings.Contains(h.Get("Access-Control-Allow-Methods"), "PUT") || h.Get("Access-Control-Allow-Headers") != "authorization" {
 			t.Errorf("preflight: %v", h)
 		}
 		for origin, want := range map[string]string{page: "201 " + page, "https://other.example": "403 "} {
-			r := fetch(via, "PUT", url, "Origin", origin, "Sec-Fetch-Site", "cross-site", "Authorization", "Bearer "+s.token(nil))
+			r := fetch(t, via, "PUT", url, "Origin", origin, "Sec-Fetch-Site", "cross-site", "Authorization", "Bearer "+s.token(nil))
 			got := fmt.Sprint(r.StatusCode, " ", r.Header.Get("Access-Control-Allow-Origin"))
 			if got != want || r.Header.Get("Strict-Transport-Security") != "max-age=1" {
 				t.Errorf("%s: %s, %v", origin, got, r.Header)

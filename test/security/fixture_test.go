@@ -11,14 +11,12 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,14 +26,14 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const (
-	anyPort = "127.0.0.1:0"
+	anyPort = brokertest.AnyPort
 	timeout = 30 * time.Second
 )
 
@@ -46,39 +44,20 @@ type (
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
-func check(err error) {
-	if err != nil {
-		panic(err)
-	}
-}
-
-func must[T any](v T, err error) T {
-	check(err)
-	return v
-}
-
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	brokertest.Eventually(t, timeout, what, ok)
 }
 
-func receive[T any](t *testing.T, c <-chan T) (v T) {
-	t.Helper()
-	select {
-	case v = <-c:
-	case <-time.After(timeout):
-		t.Fatal("nothing received")
-	}
-	return v
-}
-
 func writeFile(t *testing.T, text string) string {
 	name := filepath.Join(t.TempDir(), "file")
-	check(os.WriteFile(name, []byte(text), 0o600))
+	must.Succeed(t, os.WriteFile(name, []byte(text), 0o600))
 	return name
 }
 
-func newKey() *ecdsa.PrivateKey { return must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
+func newKey(t testing.TB) *ecdsa.PrivateKey {
+	return must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
+}
 
 // inExample adds O=Example to a subject.
 var inExample = testca.Edit(func(c *x509.Certificate) { c.Subject.Organization = []string{"Example"} })
@@ -91,6 +70,7 @@ func issue(t *testing.T, ca *testca.Identity, name string, options ...testca.Opt
 // site is a broker with a CA and a token issuer. In a cluster, Server is a follower.
 type site struct {
 	*server.Server
+	t          *testing.T
 	ca, client *testca.Identity
 	issuer     *httptest.Server
 	key        atomic.Pointer[jose.JSONWebKey]
@@ -102,7 +82,7 @@ type site struct {
 }
 
 func start(t *testing.T, nodes int, extra flags) *site {
-	s := &site{ca: testca.New(t, "ca", inExample)}
+	s := &site{t: t, ca: testca.New(t, "ca", inExample)}
 	s.client = issue(t, s.ca, "app")
 	own := issue(t, s.ca, "broker")
 	s.rotate()
@@ -111,41 +91,34 @@ func start(t *testing.T, nodes int, extra flags) *site {
 	s.issuer.StartTLS()
 	t.Cleanup(s.issuer.Close)
 
-	var peers []string
-	for i, port := range must(ports.Free(nodes)) {
-		peers = append(peers, fmt.Sprintf("n%d=127.0.0.1:%d", i, port))
+	members := []flags{nil}
+	if nodes > 1 {
+		members = brokertest.ClusterSettings(t)
 	}
-	secret := writeFile(t, rand.Text()+rand.Text())
 	var all []*server.Server
-	for _, peer := range peers {
+	var apis []brokertest.API
+	for _, member := range members {
 		f := flags{
 			"amqp": anyPort, "amqps": anyPort, "fire": anyPort, "fires": anyPort, "http": anyPort, "https": anyPort,
 			"data": t.TempDir(), "memory-limit": "0", "tls-cert": own.File, "tls-key": own.File, "tls-client-ca": s.ca.File,
 			"oauth-audience": "mq", "oauth-issuer": s.issuer.URL, "oauth-ca": s.ca.File,
 		}
-		if maps.Copy(f, extra); nodes > 1 {
-			f["node-name"], f["cluster-listen"], _ = strings.Cut(peer, "=")
-			f["cluster-peers"], f["cluster-secret-file"], f["cluster-election-timeout"] = strings.Join(peers, ","), secret, "3s"
-		}
-		config := must(server.Resolve(server.Sources{Flags: f}))
+		maps.Copy(f, extra)
+		maps.Copy(f, member)
+		config := must.Get(server.Resolve(server.Sources{Flags: f}))(t)
 		config.Options.Log = config.NewLog(s).Logger
-		node := must(server.Start(t.Context(), config.Options))
+		node := must.Get(server.Start(t.Context(), config.Options))(t)
 		t.Cleanup(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()
 			node.Shutdown(ctx)
 		})
 		all = append(all, node)
+		apis = append(apis, s.apiOf(node).WithToken(s.token(nil)))
 	}
-	if s.Server = all[0]; nodes > 1 {
-		var overview struct{ Node string }
-		eventually(t, "a leader", func() bool {
-			status, body := s.request(s.token(nil), "GET", "/api/overview", "")
-			return status == 200 && json.Unmarshal([]byte(body), &overview) == nil
-		})
-		if strings.HasSuffix(overview.Node, "n0") {
-			s.Server = all[1]
-		}
+	s.Server = all[0]
+	if nodes > 1 && brokertest.AwaitLeader(t, apis...) == 0 {
+		s.Server = all[1]
 	}
 	return s
 }
@@ -168,7 +141,7 @@ func (s *site) serveKeys(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *site) rotate() { s.key.Store(&jose.JSONWebKey{Key: newKey(), KeyID: rand.Text()}) }
+func (s *site) rotate() { s.key.Store(&jose.JSONWebKey{Key: newKey(s.t), KeyID: rand.Text()}) }
 
 // token returns an administrator's token, with some claims replaced.
 func (s *site) token(changes claims) string {
@@ -181,7 +154,7 @@ func (s *site) sign(key jose.SigningKey, changes claims) string {
 		"scope": "mq.tag:administrator mq.configure:*/* mq.write:*/* mq.read:*/*",
 	}
 	maps.Copy(c, changes)
-	return must(jwt.Signed(must(jose.NewSigner(key, nil))).Claims(c).Serialize())
+	return must.Get(jwt.Signed(must.Get(jose.NewSigner(key, nil))(s.t)).Claims(c).Serialize())(s.t)
 }
 
 func (s *site) Write(p []byte) (int, error) {
@@ -209,30 +182,22 @@ func (s *site) tls(client *testca.Identity) *tls.Config {
 	return c
 }
 
+func (s *site) apiOf(node *server.Server) brokertest.API {
+	return brokertest.API{URL: fmt.Sprint("https://", node.HTTPSAddr()), Transport: &http.Transport{TLSClientConfig: s.tls(s.client)}}
+}
+
 func (s *site) request(token, method, path, body string) (int, string) {
-	return send(&http.Transport{TLSClientConfig: s.tls(s.client)}, token, method, fmt.Sprint("https://", s.HTTPSAddr(), path), body)
+	return s.apiOf(s.Server).WithToken(token).Request(method, path, body)
 }
 
 // send returns the status 0 if there is no response.
 func send(via *http.Transport, token, method, url, body string) (int, string) {
-	defer via.CloseIdleConnections()
-	r := must(http.NewRequest(method, url, strings.NewReader(body)))
-	r.Header.Set("Authorization", "Bearer "+token)
-	response, err := (&http.Client{Transport: via, Timeout: timeout}).Do(r)
-	if err != nil {
-		return 0, err.Error()
-	}
-	defer response.Body.Close()
-	return response.StatusCode, string(must(io.ReadAll(response.Body)))
+	return brokertest.API{URL: url, Transport: via}.WithToken(token).Request(method, "", body)
 }
 
 func (s *site) admin(t *testing.T, method, path, body string) string {
 	t.Helper()
-	status, text := s.request(s.token(nil), method, path, body)
-	if status/100 != 2 {
-		t.Fatalf("%s %s: %d %s", method, path, status, text)
-	}
-	return text
+	return s.apiOf(s.Server).WithToken(s.token(nil)).Call(t, method, path, body)
 }
 
 func (s *site) addCertificateUser(t *testing.T) {
@@ -254,10 +219,10 @@ func (s *site) external(client *testca.Identity) (*amqp.Connection, error) {
 func roundTrip(t *testing.T, c *amqp.Connection) {
 	t.Helper()
 	defer c.Close()
-	ch := must(c.Channel())
-	q := must(ch.QueueDeclare("", false, false, true, false, nil))
-	check(ch.Publish("", q.Name, false, false, amqp.Publishing{Body: []byte("hello")}))
-	if d := receive(t, must(ch.Consume(q.Name, "", true, false, false, false, nil))); string(d.Body) != "hello" {
+	ch := must.Get(c.Channel())(t)
+	q := must.Get(ch.QueueDeclare("", false, false, true, false, nil))(t)
+	must.Succeed(t, ch.Publish("", q.Name, false, false, amqp.Publishing{Body: []byte("hello")}))
+	if d := must.Receive(t, must.Get(ch.Consume(q.Name, "", true, false, false, false, nil))(t)); string(d.Body) != "hello" {
 		t.Fatalf("received %q", d.Body)
 	}
 }

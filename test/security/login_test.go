@@ -18,6 +18,7 @@ import (
 	"github.com/firemq/firemq/internal/testca"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestLogins(t *testing.T) {
@@ -36,11 +37,11 @@ func TestLogins(t *testing.T) {
 
 func (s *site) testCertificates(t *testing.T) {
 	s.addCertificateUser(t)
-	roundTrip(t, must(s.external(s.client)))
+	roundTrip(t, must.Get(s.external(s.client))(t))
 	s.wantLog(t, `connection open.*user="CN=app,O=Example"`)
-	config := must(fire.ParseURL(fmt.Sprint("fires://", s.FiresAddr())))
+	config := must.Get(fire.ParseURL(fmt.Sprint("fires://", s.FiresAddr())))(t)
 	config.TLS, config.CertificateLogin = s.tls(s.client), true
-	check(must(config.Dial(t.Context())).Close())
+	must.Succeed(t, must.Get(config.Dial(t.Context()))(t).Close())
 	s.wantLog(t, `connection open" module=fire.*user="CN=app,O=Example"`)
 	for reason, client := range map[string]*testca.Identity{
 		"didn't provide a certificate": nil,
@@ -59,12 +60,12 @@ func (s *site) testCertificates(t *testing.T) {
 }
 
 func (s *site) testTokens(t *testing.T) {
-	roundTrip(t, must(s.dial(s.token(nil))))
+	roundTrip(t, must.Get(s.dial(s.token(nil)))(t))
 	for scheme, at := range map[string]any{"fire": s.FireAddr(), "fires": s.FiresAddr(), "wss": s.HTTPSAddr().String() + "/mq/fire"} {
-		config := must(fire.ParseURL(fmt.Sprintf("%s://token:%s@%s", scheme, s.token(nil), at)))
+		config := must.Get(fire.ParseURL(fmt.Sprintf("%s://token:%s@%s", scheme, s.token(nil), at)))(t)
 		config.TLS = s.tls(s.client)
-		c := must(config.Dial(t.Context()))
-		must(c.DeclareQueue(t.Context(), scheme, fire.QueueOptions{}))
+		c := must.Get(config.Dial(t.Context()))(t)
+		must.Get(c.DeclareQueue(t.Context(), scheme, fire.QueueOptions{}))(t)
 		c.Close()
 	}
 	s.wantLog(t, `"connection closed" module=fire.*user=service.*duration=`)
@@ -80,7 +81,7 @@ func (s *site) testTokens(t *testing.T) {
 }
 
 func (s *site) testInvalidTokens(t *testing.T) {
-	otherKey := jose.JSONWebKey{Key: newKey(), KeyID: s.key.Load().KeyID}
+	otherKey := jose.JSONWebKey{Key: newKey(t), KeyID: s.key.Load().KeyID}
 	for reason, token := range map[string]string{
 		"token expired":                 s.token(claims{"exp": time.Now().Unix() - 1}),
 		"no exp claim":                  s.token(claims{"exp": nil}),
@@ -92,7 +93,7 @@ func (s *site) testInvalidTokens(t *testing.T) {
 		"vhost '/' refused for user 'g": s.token(claims{"sub": "guest", "scope": "read:*/* mq.read:other/*"}),
 	} {
 		_, amqpErr := s.dial(token)
-		config := must(fire.ParseURL(fmt.Sprintf("fire://token:%s@%s", token, s.FireAddr())))
+		config := must.Get(fire.ParseURL(fmt.Sprintf("fire://token:%s@%s", token, s.FireAddr())))(t)
 		_, fireErr := config.Dial(t.Context())
 		if status, _ := s.request(token, "GET", "/api/queues", ""); amqpErr == nil || fireErr == nil || status != 401 {
 			t.Errorf("%s: AMQP %v, FMQ1 %v, HTTP %d", reason, amqpErr, fireErr, status)
@@ -102,24 +103,24 @@ func (s *site) testInvalidTokens(t *testing.T) {
 }
 
 func (s *site) testRefresh(t *testing.T) {
-	c := must(s.dial(s.token(nil)))
-	ch := must(c.Channel())
-	check(ch.Confirm(false))
+	c := must.Get(s.dial(s.token(nil)))(t)
+	ch := must.Get(c.Channel())(t)
+	must.Succeed(t, ch.Confirm(false))
 	publish := func(key string) bool {
-		return must(ch.PublishWithDeferredConfirm("amq.topic", key, false, false, amqp.Publishing{})).Wait()
+		return must.Get(ch.PublishWithDeferredConfirm("amq.topic", key, false, false, amqp.Publishing{}))(t).Wait()
 	}
 	before := publish("b.1")
-	check(c.UpdateSecret(s.token(claims{"scope": "mq.write:*/amq.topic/a.*"}), ""))
+	must.Succeed(t, c.UpdateSecret(s.token(claims{"scope": "mq.write:*/amq.topic/a.*"}), ""))
 	if !before || !publish("a.1") || publish("b.1") {
 		t.Error("publish permissions do not follow the token")
 	}
-	check(c.UpdateSecret(s.token(nil), ""))
-	ch = must(c.Channel())
-	q := must(ch.QueueDeclare("", false, false, true, false, nil))
+	must.Succeed(t, c.UpdateSecret(s.token(nil), ""))
+	ch = must.Get(c.Channel())(t)
+	q := must.Get(ch.QueueDeclare("", false, false, true, false, nil))(t)
 	cancelled := ch.NotifyCancel(make(chan string, 1))
-	must(ch.Consume(q.Name, "reader", true, false, false, false, nil))
-	check(c.UpdateSecret(s.token(claims{"scope": "mq.write:*/*"}), ""))
-	if receive(t, cancelled) != "reader" {
+	must.Get(ch.Consume(q.Name, "reader", true, false, false, false, nil))(t)
+	must.Succeed(t, c.UpdateSecret(s.token(claims{"scope": "mq.write:*/*"}), ""))
+	if must.Receive(t, cancelled) != "reader" {
 		t.Error("the consumer outlived its read scope")
 	}
 	if c.UpdateSecret(s.token(claims{"sub": "other"}), "") == nil {
@@ -151,12 +152,12 @@ func (s *site) testCommands(t *testing.T) {
 func TestTokenExpiry(t *testing.T) {
 	t.Parallel()
 	s := start(t, 1, nil)
-	refreshed := must(s.dial(s.token(nil)))
+	refreshed := must.Get(s.dial(s.token(nil)))(t)
 	short := s.token(claims{"exp": time.Now().Unix() + 5})
-	closed := must(s.dial(short)).NotifyClose(make(chan *amqp.Error, 1))
-	check(refreshed.UpdateSecret(short, ""))
-	check(refreshed.UpdateSecret(s.token(nil), ""))
-	if e := receive(t, closed); e == nil || e.Code != 320 || !strings.Contains(e.Reason, "expired") {
+	closed := must.Get(s.dial(short))(t).NotifyClose(make(chan *amqp.Error, 1))
+	must.Succeed(t, refreshed.UpdateSecret(short, ""))
+	must.Succeed(t, refreshed.UpdateSecret(s.token(nil), ""))
+	if e := must.Receive(t, closed); e == nil || e.Code != 320 || !strings.Contains(e.Reason, "expired") {
 		t.Errorf("closed with %v", e)
 	}
 	roundTrip(t, refreshed)
@@ -166,29 +167,29 @@ func TestKeyRotation(t *testing.T) {
 	t.Parallel()
 	s := start(t, 1, nil)
 	old := s.token(nil)
-	roundTrip(t, must(s.dial(old)))
+	roundTrip(t, must.Get(s.dial(old))(t))
 	s.rotate()
 	s.stall.Lock()
 	fetches, waiting := s.fetches.Load(), make(chan *amqp.Connection)
-	go func() { waiting <- must(s.dial(s.token(nil))) }()
+	go func() { waiting <- must.Get(s.dial(s.token(nil)))(t) }()
 	eventually(t, "a request for keys", func() bool { return s.fetches.Load() > fetches })
 	for range 4 { // the event loops serve other clients meanwhile
-		must(s.dial(old)).Close()
+		must.Get(s.dial(old))(t).Close()
 	}
 	s.stall.Unlock()
-	roundTrip(t, receive(t, waiting))
+	roundTrip(t, must.Receive(t, waiting))
 	s.issuer.Close()
 	if _, err := s.dial(old); err == nil {
 		t.Error("accepted a withdrawn key")
 	}
-	roundTrip(t, must(s.dial(s.token(nil))))
+	roundTrip(t, must.Get(s.dial(s.token(nil)))(t))
 }
 
 func TestPasswordsCanBeDisabled(t *testing.T) {
 	for flag, value := range (flags{"auth-backends": "oauth2", "auth-mechanisms": "EXTERNAL"}) {
 		s := start(t, 1, flags{flag: value})
 		_, amqpErr := s.dial("guest")
-		config := must(fire.ParseURL(fmt.Sprint("fire://guest:guest@", s.FireAddr())))
+		config := must.Get(fire.ParseURL(fmt.Sprint("fire://guest:guest@", s.FireAddr())))(t)
 		if _, err := config.Dial(t.Context()); err == nil || amqpErr == nil {
 			t.Errorf("%s: AMQP %v, FMQ1 %v", flag, amqpErr, err)
 		}
@@ -198,11 +199,11 @@ func TestPasswordsCanBeDisabled(t *testing.T) {
 func TestFramesBehindTokenLogin(t *testing.T) {
 	t.Parallel()
 	s := start(t, 1, nil)
-	c := must(net.Dial("tcp", s.FireAddr().String()))
+	c := must.Get(net.Dial("tcp", s.FireAddr().String()))(t)
 	defer c.Close()
 	hello := &fmq1.Hello{Ver: fmq1.Version, Auth: fmq1.Auth{Pass: s.token(nil)}, Client: fmq1.Map("\x81\xa4name\xa6worker")}
 	s.stall.Lock()
-	must(c.Write(fmq1.Append(fmq1.Append([]byte(fmq1.Preface), fmq1.OpHello, hello), fmq1.OpClose, &fmq1.Close{})))
+	must.Get(c.Write(fmq1.Append(fmq1.Append([]byte(fmq1.Preface), fmq1.OpHello, hello), fmq1.OpClose, &fmq1.Close{})))(t)
 	eventually(t, "a request for keys", func() bool { return s.fetches.Load() > 0 })
 	for range 4 { // overwrites the read buffers of the event loops
 		s.dial(strings.Repeat("x", 2000))
@@ -220,7 +221,7 @@ func TestStaticKeysAndAliases(t *testing.T) {
 	})
 	role := claims{"scope": nil, "realm": claims{"roles": []string{"dev"}}, "groups": strings.Repeat("g", 6000)}
 	token := s.sign(jose.SigningKey{Algorithm: jose.ES256, Key: signer.PrivateKey}, role)
-	roundTrip(t, must(s.dial(token)))
+	roundTrip(t, must.Get(s.dial(token))(t))
 	if _, body := s.request(token, "GET", "/api/whoami", ""); !strings.Contains(body, "Not management user") {
 		t.Errorf("a large token without tags: %s", body)
 	}
@@ -233,13 +234,13 @@ func TestClientCAReload(t *testing.T) {
 	t.Parallel()
 	s := start(t, 1, flags{"auth-mechanisms": "EXTERNAL"})
 	s.addCertificateUser(t)
-	check(os.WriteFile(s.ca.File, []byte("incomplete"), 0o600))
-	roundTrip(t, must(s.external(s.client)))
+	must.Succeed(t, os.WriteFile(s.ca.File, []byte("incomplete"), 0o600))
+	roundTrip(t, must.Get(s.external(s.client))(t))
 	next := testca.New(t, "ca", inExample)
-	check(os.Rename(next.File, s.ca.File))
-	config := must(fire.ParseURL(fmt.Sprint("fires://", s.FiresAddr())))
+	must.Succeed(t, os.Rename(next.File, s.ca.File))
+	config := must.Get(fire.ParseURL(fmt.Sprint("fires://", s.FiresAddr())))(t)
 	config.TLS = s.tls(issue(t, next, "app"))
-	check(must(config.Dial(t.Context())).Close())
+	must.Succeed(t, must.Get(config.Dial(t.Context()))(t).Close())
 	if _, err := s.external(s.client); err == nil {
 		t.Error("accepted a certificate of the removed CA")
 	}

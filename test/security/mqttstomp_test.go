@@ -9,6 +9,8 @@ import (
 	"time"
 
 	paho "github.com/eclipse/paho.mqtt.golang"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMQTTAndSTOMPLogins(t *testing.T) {
@@ -27,7 +29,7 @@ func TestMQTTAndSTOMPLogins(t *testing.T) {
 				}
 				c := paho.NewClient(options)
 				result := c.Connect()
-				if receive(t, result.Done()); (result.Error() == nil) != accepted {
+				if must.Receive(t, result.Done()); (result.Error() == nil) != accepted {
 					t.Errorf("%s: %v, want accepted: %t", url, result.Error(), accepted)
 				}
 				c.Disconnect(5000)
@@ -37,7 +39,7 @@ func TestMQTTAndSTOMPLogins(t *testing.T) {
 		s.wantLog(t, `module=mqtt.*user=service`)
 		// Frames behind CONNECT wait while the token is verified.
 		for headers, want := range map[string]string{"": "Bad CONNECT", "passcode:" + s.token(nil) + "\n": "receipt-id:1"} {
-			c := must(tls.Dial("tcp", at["stomps"], s.tls(s.client)))
+			c := must.Get(tls.Dial("tcp", at["stomps"], s.tls(s.client)))(t)
 			c.SetDeadline(time.Now().Add(time.Minute))
 			io.WriteString(c, "CONNECT\n"+headers+"\n\x00SEND\ndestination:q\nreceipt:1\n\n\x00DISCONNECT\n\n\x00")
 			if got, _ := io.ReadAll(c); !strings.Contains(string(got), want) {

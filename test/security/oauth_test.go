@@ -19,19 +19,19 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/testca"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestTokenRenewalOverFMQ1(t *testing.T) {
 	everywhere(t, nil, func(t *testing.T, s *site) {
 		ctx, reconnected := t.Context(), make(chan struct{}, 1)
-		config := must(fire.ParseURL(fmt.Sprintf("fire://token:%s@%s", s.token(nil), s.FireAddr())))
+		config := must.Get(fire.ParseURL(fmt.Sprintf("fire://token:%s@%s", s.token(nil), s.FireAddr())))(t)
 		config.OnReconnect = func() { reconnected <- struct{}{} }
-		c := must(config.Dial(ctx))
+		c := must.Get(config.Dial(ctx))(t)
 		defer c.Close()
 		wantCode := func(err error, code int) {
 			t.Helper()
@@ -41,16 +41,16 @@ func TestTokenRenewalOverFMQ1(t *testing.T) {
 		}
 		wantNewScopes := func() {
 			t.Helper()
-			must(c.DeclareQueue(ctx, "new.1", fire.QueueOptions{}))
+			must.Get(c.DeclareQueue(ctx, "new.1", fire.QueueOptions{}))(t)
 			_, err := c.DeclareQueue(ctx, "old", fire.QueueOptions{})
 			wantCode(err, 403)
 		}
-		check(c.UpdateSecret(ctx, s.token(claims{"scope": "mq.configure:*/new.*"})))
+		must.Succeed(t, c.UpdateSecret(ctx, s.token(claims{"scope": "mq.configure:*/new.*"})))
 		wantCode(c.UpdateSecret(ctx, s.token(claims{"exp": 1})), 403)
 		wantCode(c.UpdateSecret(ctx, s.token(claims{"sub": "other"})), 530)
 		wantNewScopes()
 		s.admin(t, "DELETE", "/api/connections/"+url.PathEscape(c.ConnID()), "")
-		receive(t, reconnected)
+		must.Receive(t, reconnected)
 		wantNewScopes()
 	})
 }
@@ -59,8 +59,8 @@ func TestTokenRenewalOverFMQ1(t *testing.T) {
 func startProvider(t *testing.T, own *testca.Identity, roots *x509.CertPool) (issuer string, token func(claims) string) {
 	brokertest.Need(t, "test", "ui", "node_modules", "oidc-provider")
 	cmd := exec.Command("node", brokertest.Need(t, "test", "ui", "provider.js"), own.File)
-	in, out := must(cmd.StdinPipe()), bufio.NewScanner(must(cmd.StdoutPipe()))
-	check(cmd.Start())
+	in, out := must.Get(cmd.StdinPipe())(t), bufio.NewScanner(must.Get(cmd.StdoutPipe())(t))
+	must.Succeed(t, cmd.Start())
 	t.Cleanup(func() {
 		in.Close()
 		cmd.Wait()
@@ -72,13 +72,13 @@ func startProvider(t *testing.T, own *testca.Identity, roots *x509.CertPool) (is
 	}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}}
 	return issuer, func(extra claims) string {
-		response := must(client.PostForm(issuer+"/token", url.Values{
+		response := must.Get(client.PostForm(issuer+"/token", url.Values{
 			"grant_type": {"client_credentials"}, "client_id": {"service"}, "client_secret": {"service"},
-			"extra_claims": {string(must(json.Marshal(extra)))},
-		}))
+			"extra_claims": {string(must.Get(json.Marshal(extra))(t))},
+		}))(t)
 		defer response.Body.Close()
 		var body claims
-		check(json.NewDecoder(response.Body).Decode(&body))
+		must.Succeed(t, json.NewDecoder(response.Body).Decode(&body))
 		return body["access_token"].(string)
 	}
 }
@@ -92,22 +92,19 @@ func TestInteropTokensAndCertificates(t *testing.T) {
 	issuer, token := startProvider(t, own, roots)
 	for _, name := range []string{"RabbitMQ", "FireMQ"} {
 		t.Run(name, func(t *testing.T) {
-			port := must(ports.Free(3))
-			at := func(i int) string { return fmt.Sprint("127.0.0.1:", port[i]) }
-			b := target{at(0), at(1), at(2), token(claims{"scope": "mq.tag:administrator"}), roots}
-			conf := strings.NewReplacer("CERT", own.File, "CA_FILE", ca.File, "ISSUER", issuer, "AMQPS", b.amqps, "HTTP", fmt.Sprint(port[2])).Replace(sharedConf)
+			free := func() string { return brokertest.FreeAddress(t) }
+			b := target{free(), free(), free(), token(claims{"scope": "mq.tag:administrator"}), roots}
+			conf := strings.NewReplacer("CERT", own.File, "CA_FILE", ca.File, "ISSUER", issuer, "AMQPS", b.amqps, "HTTP", brokertest.Port(b.http)).Replace(sharedConf)
 			if name == "RabbitMQ" {
-				b.amqp = must(url.Parse(brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: plugins, Conf: conf}).AMQPURL)).Host
+				b.amqp = brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: plugins, Conf: conf}).Addr("amqp")
 			} else {
 				startFromConf(t, plugins, "listeners.tcp.default = "+b.amqp+"\n"+conf)
 			}
 			b.testTokens(t, token)
 			b.testCertificateUsers(t, ca)
 			b.testHandshakes(t, ca)
-			response := must((&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get("http://guest:guest@" + b.http + "/api/whoami"))
-			response.Body.Close()
-			if response.StatusCode != 401 {
-				t.Errorf("a password with disable_basic_auth: %s", response.Status)
+			if status, _ := brokertest.NewAPI("http://"+b.http).Request("GET", "/api/whoami", nil); status != 401 {
+				t.Errorf("a password with disable_basic_auth: status %d", status)
 			}
 		})
 	}
@@ -148,10 +145,10 @@ management.disable_basic_auth = true
 
 func startFromConf(t *testing.T, plugins, conf string) {
 	dir := t.TempDir()
-	check(os.WriteFile(filepath.Join(dir, "rabbitmq.conf"), []byte(conf), 0o600))
-	check(os.WriteFile(filepath.Join(dir, "enabled_plugins"), []byte("["+plugins+"]."), 0o600))
-	config := must(server.Resolve(server.Sources{RabbitMQDir: dir, Flags: flags{"ephemeral": "true", "fire": "off", "fires": "off", "memory-limit": "0"}}))
-	s := must(server.Start(t.Context(), config.Options))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "rabbitmq.conf"), []byte(conf), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "enabled_plugins"), []byte("["+plugins+"]."), 0o600))
+	config := must.Get(server.Resolve(server.Sources{RabbitMQDir: dir, Flags: flags{"ephemeral": "true", "fire": "off", "fires": "off", "memory-limit": "0"}}))(t)
+	s := must.Get(server.Start(t.Context(), config.Options))(t)
 	t.Cleanup(func() { s.Shutdown(context.Background()) })
 }
 
@@ -179,14 +176,14 @@ func (b target) testTokens(t *testing.T, token func(claims) string) {
 		`{"authorization_details": [{"type": "broker", "locations": ["cluster:mq/queue:u-a*"], "actions": "configure"}]}`: "200 403",
 	} {
 		var extra claims
-		check(json.Unmarshal([]byte(text), &extra))
-		if got := b.declare(token(extra), "u-alice-1", "u-bob-1"); got != want {
+		must.Succeed(t, json.Unmarshal([]byte(text), &extra))
+		if got := b.declare(t, token(extra), "u-alice-1", "u-bob-1"); got != want {
 			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
 	}
 }
 
-func (b target) declare(token string, queues ...string) string {
+func (b target) declare(t testing.TB, token string, queues ...string) string {
 	c, err := amqp.Dial("amqp://:" + token + "@" + b.amqp)
 	if err != nil {
 		return "login"
@@ -194,7 +191,7 @@ func (b target) declare(token string, queues ...string) string {
 	defer c.Close()
 	var codes []string
 	for _, name := range queues {
-		_, err := must(c.Channel()).QueueDeclare(name, true, false, false, false, nil)
+		_, err := must.Get(c.Channel())(t).QueueDeclare(name, true, false, false, false, nil)
 		e, _ := errors.AsType[*amqp.Error](err)
 		codes = append(codes, fmt.Sprint(cmp.Or(e, &amqp.Error{Code: 200}).Code))
 	}

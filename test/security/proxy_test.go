@@ -15,8 +15,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/ports"
 	fire "github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // Proxies connect from 127.0.0.2, and their clients from 127.0.0.3.
@@ -29,16 +30,16 @@ func TestProxyProtocol(t *testing.T) {
 	const v2 = "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00\x0c\xc0\x00\x02\x02\xc0\x00\x02\x09\x03\xe8\x16\x28"
 	everywhere(t, behindProxy, func(t *testing.T, s *site) {
 		dial := func(ip, header, password string) (*amqp.Connection, error) {
-			c := must(from(ip).Dial("tcp", s.AMQPAddr().String()))
-			must(io.WriteString(c, header))
+			c := must.Get(from(ip).Dial("tcp", s.AMQPAddr().String()))(t)
+			must.Get(io.WriteString(c, header))(t)
 			login := &amqp.PlainAuth{Username: "guest", Password: password}
 			return amqp.Open(c, amqp.Config{Vhost: "/", SASL: []amqp.Authentication{login}})
 		}
 		for i, header := range []string{v1, v2} {
-			roundTrip(t, must(dial("127.0.0.2", header, s.token(nil))))
+			roundTrip(t, must.Get(dial("127.0.0.2", header, s.token(nil)))(t))
 			s.wantLog(t, fmt.Sprintf(`connection open.*peer="192.0.2.%d:1000 `, i+1))
 		}
-		roundTrip(t, must(dial("127.0.0.3", "", "guest")))
+		roundTrip(t, must.Get(dial("127.0.0.3", "", "guest"))(t))
 		for name, c := range map[string][3]string{
 			"unlisted proxy": {"127.0.0.3", v1, s.token(nil)},
 			"no header":      {"127.0.0.2", "", s.token(nil)},
@@ -52,43 +53,34 @@ func TestProxyProtocol(t *testing.T) {
 	})
 }
 
-// runProxy starts a program that "make proxies" has unpacked, and waits until it listens.
-func runProxy(t *testing.T, port int, name string, args ...string) {
-	root := must(filepath.Abs("../../.cache/proxies/usr"))
+func runProxy(t *testing.T, address, name string, args ...string) {
+	root := brokertest.Need(t, ".cache", "proxies", "usr")
 	cmd := exec.Command(filepath.Join(root, "sbin", name), args...)
-	cmd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+strings.Join(must(filepath.Glob(root+"/lib/*-gnu")), ":"))
-	cmd.Stderr = t.Output()
-	if err := cmd.Start(); err != nil && os.Getenv("FIREMQ_REQUIRE_CLIENTS") == "" {
-		t.Skipf("run make proxies: %v", err)
-	} else if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
-	eventually(t, name, func() bool {
-		c, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
-		return err == nil && c.Close() == nil
-	})
+	cmd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+strings.Join(must.Get(filepath.Glob(root+"/lib/*-gnu"))(t), ":"))
+	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
+	brokertest.Spawn(t, cmd)
+	brokertest.AwaitListener(t, address)
 }
 
 func TestInteropHAProxy(t *testing.T) {
 	everywhere(t, behindProxy, func(t *testing.T, s *site) {
 		s.addCertificateUser(t)
-		p := must(ports.Free(3))
+		p := []string{brokertest.FreeAddress(t), brokertest.FreeAddress(t), brokertest.FreeAddress(t)}
 		config := "global\n maxconn 50\ndefaults\n mode tcp\n source 127.0.0.2\n timeout connect 30s\n timeout client 30s\n timeout server 30s\n"
 		for i, backend := range []net.Addr{s.AMQPAddr(), s.AMQPSAddr(), s.HTTPSAddr()} {
 			version := []string{"send-proxy", "send-proxy-v2", "send-proxy-v2"}[i]
-			config += fmt.Sprintf("listen l%d\n bind 127.0.0.1:%d\n server mq %s %s\n", i, p[i], backend, version)
+			config += fmt.Sprintf("listen l%d\n bind %s\n server mq %s %s\n", i, p[i], backend, version)
 		}
 		runProxy(t, p[2], "haproxy", "-db", "-f", writeFile(t, config))
 		client := from("127.0.0.3")
-		roundTrip(t, must(amqp.DialConfig(fmt.Sprintf("amqp://token:%s@127.0.0.1:%d", s.token(nil), p[0]), amqp.Config{Dial: client.Dial})))
+		roundTrip(t, must.Get(amqp.DialConfig(fmt.Sprintf("amqp://token:%s@%s", s.token(nil), p[0]), amqp.Config{Dial: client.Dial}))(t))
 		s.wantLog(t, `connection open.*peer="127.0.0.3:.*user=service`)
-		roundTrip(t, must(amqp.DialConfig(fmt.Sprint("amqps://127.0.0.1:", p[1]), amqp.Config{
+		roundTrip(t, must.Get(amqp.DialConfig("amqps://"+p[1], amqp.Config{
 			Dial: client.Dial, TLSClientConfig: s.tls(s.client), SASL: []amqp.Authentication{&amqp.ExternalAuth{}},
-		})))
+		}))(t))
 		s.wantLog(t, `connection open.*peer="127.0.0.3:.*user="CN=app`)
 		via := &http.Transport{DialContext: client.DialContext, TLSClientConfig: s.tls(s.client)}
-		send(via, s.token(nil), "PUT", fmt.Sprintf("https://127.0.0.1:%d/api/vhosts/v", p[2]), "{}")
+		send(via, s.token(nil), "PUT", fmt.Sprintf("https://%s/api/vhosts/v", p[2]), "{}")
 		s.wantLog(t, `module=audit user=service peer=127.0.0.3:.* vhost=v`)
 	})
 }
@@ -97,7 +89,7 @@ const nginxConfig = `daemon off; master_process off; pid pid; error_log stderr; 
 http {
   access_log off; client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t;
   server {
-    listen 127.0.0.1:%d;
+    listen %s;
     proxy_http_version 1.1;
     proxy_set_header Host $http_host;
     proxy_set_header X-Forwarded-For $remote_addr;
@@ -109,14 +101,14 @@ http {
 }`
 
 func TestInteropNginx(t *testing.T) {
-	s, port := start(t, 1, flags{"path-prefix": "/mq", "fire-websocket": "on"}), must(ports.Free(1))[0]
-	runProxy(t, port, "nginx", "-e", "stderr", "-p", t.TempDir(), "-c", writeFile(t, fmt.Sprintf(nginxConfig, port, s.HTTPAddr())))
+	s, address := start(t, 1, flags{"path-prefix": "/mq", "fire-websocket": "on"}), brokertest.FreeAddress(t)
+	runProxy(t, address, "nginx", "-e", "stderr", "-p", t.TempDir(), "-c", writeFile(t, fmt.Sprintf(nginxConfig, address, s.HTTPAddr())))
 	for _, path := range []string{"mq/", "mq/ui/app.js", "mq/api/queues/%2F", "stripped/", "stripped/ui/app.js", "stripped/api/overview"} {
-		status, body := send(new(http.Transport), s.token(nil), "GET", fmt.Sprintf("http://127.0.0.1:%d/%s", port, path), "")
+		status, body := send(new(http.Transport), s.token(nil), "GET", fmt.Sprintf("http://%s/%s", address, path), "")
 		if status != 200 || strings.Contains(body, `"/ui/`) {
 			t.Errorf("%s: %d %.200s", path, status, body)
 		}
 	}
-	config := must(fire.ParseURL(fmt.Sprintf("ws://token:%s@127.0.0.1:%d/mq/fire", s.token(nil), port)))
-	check(must(config.Dial(t.Context())).Close())
+	config := must.Get(fire.ParseURL(fmt.Sprintf("ws://token:%s@%s/mq/fire", s.token(nil), address)))(t)
+	must.Succeed(t, must.Get(config.Dial(t.Context()))(t).Close())
 }

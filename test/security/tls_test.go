@@ -25,6 +25,7 @@ import (
 	"github.com/firemq/firemq/internal/testca"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // issueFrom returns a certificate with only the names that edit sets. Its chain includes the root.
@@ -96,7 +97,7 @@ func (b target) connectionOf(t *testing.T, user string) (found claims) {
 	eventually(t, "the connection of "+user, func() bool {
 		var all []claims
 		_, body := b.api("GET", "/connections", "")
-		check(json.Unmarshal([]byte(body), &all))
+		must.Succeed(t, json.Unmarshal([]byte(body), &all))
 		i := slices.IndexFunc(all, func(c claims) bool { return c["user"] == user })
 		if i >= 0 {
 			found = all[i]
@@ -110,7 +111,7 @@ func (b target) testCertificateUsers(t *testing.T, ca *testca.Identity) {
 	clients := map[string]*testca.Identity{}
 	for name, subject := range subjects() {
 		b.addUser(t, name)
-		client, config := issueFrom(t, ca, func(c *x509.Certificate) { c.RawSubject = must(asn1.Marshal(subject)) }), new(tls.Config)
+		client, config := issueFrom(t, ca, func(c *x509.Certificate) { c.RawSubject = must.Get(asn1.Marshal(subject))(t) }), new(tls.Config)
 		if strings.Contains(name, "DC=") {
 			config.MaxVersion, config.CipherSuites = tls.VersionTLS12, []uint16{tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384}
 		}
@@ -145,26 +146,26 @@ func TestCertificateUserNames(t *testing.T) {
 	earlier := issueFrom(t, s.ca, func(c *x509.Certificate) {
 		c.Subject = pkix.Name{CommonName: "earlier", Organization: []string{"Müller"}}
 	})
-	roundTrip(t, must(s.external(earlier)))
+	roundTrip(t, must.Get(s.external(earlier))(t))
 }
 
 func TestTLSFieldsOfOtherProtocols(t *testing.T) {
 	t.Parallel()
 	s := start(t, 1, flags{"mqtts": anyPort, "stomps": anyPort})
 	login := func(user string) string { return s.token(claims{"sub": user}) }
-	config := must(fire.ParseURL(fmt.Sprintf("fires://token:%s@%s", login("fires"), s.FiresAddr())))
+	config := must.Get(fire.ParseURL(fmt.Sprintf("fires://token:%s@%s", login("fires"), s.FiresAddr())))(t)
 	config.TLS = s.tls(s.client)
-	defer must(config.Dial(t.Context())).Close()
+	defer must.Get(config.Dial(t.Context()))(t).Close()
 	for _, l := range s.ExtraListeners() {
 		switch l.Flag {
 		case "stomps":
-			c := must(tls.Dial("tcp", l.Bound.String(), s.tls(s.client)))
+			c := must.Get(tls.Dial("tcp", l.Bound.String(), s.tls(s.client)))(t)
 			defer c.Close()
-			must(fmt.Fprintf(c, "CONNECT\naccept-version:1.2\nlogin:token\npasscode:%s\n\n\x00", login(l.Flag)))
+			must.Get(fmt.Fprintf(c, "CONNECT\naccept-version:1.2\nlogin:token\npasscode:%s\n\n\x00", login(l.Flag)))(t)
 		case "mqtts":
 			options := paho.NewClientOptions().AddBroker("ssl://" + l.Bound.String()).SetTLSConfig(s.tls(s.client))
 			c := paho.NewClient(options.SetClientID("c").SetUsername("token").SetPassword(login(l.Flag)))
-			receive(t, c.Connect().Done())
+			must.Receive(t, c.Connect().Done())
 			defer c.Disconnect(1000)
 		}
 	}
@@ -185,14 +186,14 @@ func TestAlternativeNameLogin(t *testing.T) {
 			Type  asn1.ObjectIdentifier
 			Value string `asn1:"explicit,tag:0,utf8"`
 		}{asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 311, 20, 2, 3}, name}
-		names = append(names, asn1.RawValue{FullBytes: must(asn1.MarshalWithParams(principal, "tag:0"))})
+		names = append(names, asn1.RawValue{FullBytes: must.Get(asn1.MarshalWithParams(principal, "tag:0"))(t)})
 	}
 	with := func(names []asn1.RawValue) *testca.Identity {
 		return issueFrom(t, s.ca, func(c *x509.Certificate) {
-			c.ExtraExtensions = []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: must(asn1.Marshal(names))}}
+			c.ExtraExtensions = []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: must.Get(asn1.Marshal(names))(t)}}
 		})
 	}
-	roundTrip(t, must(s.external(with(names))))
+	roundTrip(t, must.Get(s.external(with(names)))(t))
 	_, err := s.external(with(names[1:]))
 	if err == nil {
 		t.Error("logged in without a second name")
@@ -257,9 +258,9 @@ func startError(t *testing.T, f flags) error {
 		f[listener] = "off"
 	}
 	f["amqp"], f["ephemeral"] = anyPort, "true"
-	s, err := server.Start(t.Context(), must(server.Resolve(server.Sources{Flags: f})).Options)
+	s, err := server.Start(t.Context(), must.Get(server.Resolve(server.Sources{Flags: f}))(t).Options)
 	if err == nil {
-		check(s.Shutdown(t.Context()))
+		must.Succeed(t, s.Shutdown(t.Context()))
 	}
 	return err
 }
@@ -268,8 +269,8 @@ func TestEncryptedKeys(t *testing.T) {
 	t.Parallel()
 	own := testca.New(t, "broker")
 	//lint:ignore SA1019 OpenSSL's traditional format is still in use
-	traditional := must(x509.EncryptPEMBlock(rand.Reader, "PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(own.PrivateKey)), []byte("hunter2"), x509.PEMCipherAES256))
-	modern := &pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: must(pkcs8.MarshalPrivateKey(own.PrivateKey, []byte("hunter2"), nil))}
+	traditional := must.Get(x509.EncryptPEMBlock(rand.Reader, "PRIVATE KEY", must.Get(x509.MarshalPKCS8PrivateKey(own.PrivateKey))(t), []byte("hunter2"), x509.PEMCipherAES256))(t)
+	modern := &pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: must.Get(pkcs8.MarshalPrivateKey(own.PrivateKey, []byte("hunter2"), nil))(t)}
 	for _, block := range []*pem.Block{traditional, modern} {
 		key := writeFile(t, "# key\r\n"+strings.ReplaceAll(string(pem.EncodeToMemory(block)), "\n", "\r\n  "))
 		for password, accepted := range map[string]bool{"hunter2": true, "hunter3": false, "": false} {
@@ -284,14 +285,14 @@ func TestEncryptedKeys(t *testing.T) {
 func TestEveryPEMSettingIsStrict(t *testing.T) {
 	t.Parallel()
 	own := testca.New(t, "broker")
-	text := string(must(os.ReadFile(own.File)))
+	text := string(must.Get(os.ReadFile(own.File))(t))
 	lines := strings.SplitAfter(text, "\n")
 	edited := writeFile(t, strings.TrimSpace(text)+"\uFEFF"+strings.ReplaceAll(text, "\n", "\r\n"))
 	damaged := writeFile(t, text+strings.Join(slices.Delete(slices.Clone(lines), 2, 3), ""))
 	for _, flag := range []string{"tls-cert", "tls-key", "tls-client-ca", "oauth-ca", "oauth-keys"} {
 		f := flags{"tls-cert": own.File, "tls-key": own.File, "oauth-audience": "mq", "oauth-keys": own.File}
 		f[flag] = edited
-		check(startError(t, f))
+		must.Succeed(t, startError(t, f))
 		f[flag] = damaged
 		err := startError(t, f)
 		if text := fmt.Sprint(err); !strings.Contains(text, fmt.Sprintf("%s:%d: ", damaged, len(lines))) || !strings.Contains(text, "--"+flag) {
