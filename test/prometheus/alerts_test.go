@@ -3,7 +3,6 @@ package prometheus
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -19,12 +18,13 @@ import (
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func rulesText(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(brokertest.Root(), "deploy", "prometheus", "alerts.yml"))
-	must(t, err)
+	must.Succeed(t, err)
 	return string(text)
 }
 
@@ -70,7 +70,7 @@ func (p *prometheus) fires(t *testing.T, name, labels, summary string) {
 		var data struct {
 			Alerts []struct{ Annotations map[string]string }
 		}
-		must(t, p.ask("/api/v1/alerts", &data))
+		must.Succeed(t, p.ask("/api/v1/alerts", &data))
 		for _, a := range data.Alerts {
 			if want.MatchString(a.Annotations["summary"]) {
 				return true
@@ -83,7 +83,7 @@ func (p *prometheus) fires(t *testing.T, name, labels, summary string) {
 func findings(t *testing.T, b *brokertest.Broker, patience int) []api.Finding {
 	t.Helper()
 	var r api.Report
-	must(t, json.Unmarshal(callAPI(t, b, "GET", fmt.Sprint("/health/report?patience=", patience), nil), &r))
+	b.API.Get(t, fmt.Sprint("/api/health/report?patience=", patience), &r)
 	// The tests may run in a container.
 	return slices.DeleteFunc(r.Findings, func(f api.Finding) bool { return f.Code == "data-not-on-volume" })
 }
@@ -107,22 +107,22 @@ func reports(t *testing.T, b *brokertest.Broker, code, cause string) {
 func startHealthy(t *testing.T) *site {
 	t.Helper()
 	s := startSite(t, 90*day)
-	secure, err := amqp.DialTLS("amqps://guest:guest@"+s.amqps, &tls.Config{InsecureSkipVerify: true})
-	must(t, err)
+	secure, err := amqp.DialTLS("amqps://guest:guest@"+s.Addr("amqps"), &tls.Config{InsecureSkipVerify: true})
+	must.Succeed(t, err)
 	t.Cleanup(func() { secure.Close() })
 	ch := channel(t, dial(t, strings.Replace(s.AMQPURL, "guest:guest", "external:secret", 1)))
 
 	// These keep growing by design: streams without consumers, and sessions that are offline.
 	declare(t, ch, "archive", "stream")
 	declare(t, ch, "shovelled", "stream")
-	must(t, fill(ch, "", "archive", 10_001))
+	must.Succeed(t, fill(ch, "", "archive", 10_001))
 	offlineSession(t, s.addresses, "sleeper", "news")
 	offlineSession(t, s.addresses, "member", "$share/group/news")
 	device := dialMQTT(t, s.addresses, "device", true)
 	declare(t, ch, "move", "classic")
 	s.tlsShovel(t, "move", 90*day)
 	s.federate(t, "east", "amqp://")
-	must(t, ch.QueueBind("archive", "federated", "amq.fanout", false, nil))
+	must.Succeed(t, ch.QueueBind("archive", "federated", "amq.fanout", false, nil))
 
 	trips := []roundTrip{
 		amqpClient(t, secure, "classic"), amqpClient(t, secure, "quorum"), amqpClient(t, secure, "stream"),
@@ -175,7 +175,7 @@ func TestHealthyBrokerRaisesNoAlert(t *testing.T) {
 			Rules []struct{ Name, Health, LastError string }
 		}
 	}
-	must(t, p.ask("/api/v1/rules", &rules))
+	must.Succeed(t, p.ask("/api/v1/rules", &rules))
 	for _, r := range rules.Groups[0].Rules {
 		if r.Health != "ok" {
 			t.Errorf("rule %s is %s: %s", r.Name, r.Health, r.LastError)
@@ -194,21 +194,21 @@ func TestAlertsFireOnFaults(t *testing.T) {
 
 	// One stream consumer runs out of credit, and the other is slower than the publisher.
 	declare(t, ch, "events", "stream")
-	must(t, fill(ch, "", "events", 11_000))
+	must.Succeed(t, fill(ch, "", "events", 11_000))
 	subscribeStream(t, s.addresses, "events", "analytics", 1)
-	must(t, ch.Qos(1, 0, false))
+	must.Succeed(t, ch.Qos(1, 0, false))
 	slow, err := ch.Consume("events", "slow", false, false, false, false, fromStart("stream"))
-	must(t, err)
+	must.Succeed(t, err)
 
 	declare(t, ch, "orders", "classic")
-	must(t, fill(ch, "", "orders", 10_001))
+	must.Succeed(t, fill(ch, "", "orders", 10_001))
 	offlineSession(t, s.addresses, "sleeper", "news")
 	offlineSession(t, s.addresses, "idle", "other")
-	must(t, fill(ch, "amq.topic", "news", 10_000))
-	must(t, done(dialMQTT(t, s.addresses, "device", true).Publish("image", 1, true, make([]byte, 90<<10))))
+	must.Succeed(t, fill(ch, "amq.topic", "news", 10_000))
+	must.Succeed(t, done(dialMQTT(t, s.addresses, "device", true).Publish("image", 1, true, make([]byte, 90<<10))))
 
 	declare(t, ch, "shovelled", "stream")
-	refuses := freeAddresses(t, 1)[0]
+	refuses := brokertest.FreeAddress(t)
 	s.shovel(t, "broken", "amqp://app:secret@"+refuses)
 	s.tlsShovel(t, "expired", -day)
 	s.federate(t, "east", "amqps://app:secret@"+refuses+"?certfile="+s.certificate(t, "east", -day))
@@ -286,7 +286,7 @@ func TestRunbookLinks(t *testing.T) {
 	heading, punctuation := regexp.MustCompile(`(?m)^#+ (.+)$`), regexp.MustCompile(`[^a-z0-9 _-]`)
 	for _, link := range links {
 		page, err := os.ReadFile(filepath.Join(brokertest.Root(), link[1]))
-		must(t, err)
+		must.Succeed(t, err)
 		anchors := []string{""}
 		for _, h := range heading.FindAllStringSubmatch(string(page), -1) {
 			anchors = append(anchors, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-"))

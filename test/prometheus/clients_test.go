@@ -17,6 +17,7 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -26,7 +27,7 @@ type roundTrip func() error
 func declare(t *testing.T, ch *amqp.Channel, name, kind string) {
 	t.Helper()
 	_, err := ch.QueueDeclare(name, true, false, false, false, amqp.Table{"x-queue-type": kind})
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 // fill publishes n messages. The next synchronous call on ch follows them.
@@ -61,9 +62,9 @@ func amqpClient(t *testing.T, conn *amqp.Connection, kind string) roundTrip {
 	t.Helper()
 	ch, queue := channel(t, conn), "amqp-"+kind
 	declare(t, ch, queue, kind)
-	must(t, ch.Qos(100, 0, false))
+	must.Succeed(t, ch.Qos(100, 0, false))
 	deliveries, err := ch.Consume(queue, "", false, false, false, false, fromStart(kind))
-	must(t, err)
+	must.Succeed(t, err)
 	return func() error {
 		err := fill(ch, "", queue, 1)
 		if err != nil {
@@ -82,14 +83,14 @@ func amqp10Client(t *testing.T, a addresses, kind string) roundTrip {
 	queue := "amqp10-" + kind
 	declare(t, channel(t, dial(t, a.amqpURL)), queue, kind)
 	conn, err := amqp10.Dial(t.Context(), a.amqpURL, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { conn.Close() })
 	session, err := conn.NewSession(t.Context(), nil)
-	must(t, err)
+	must.Succeed(t, err)
 	receiver, err := session.NewReceiver(t.Context(), "/queues/"+queue, &amqp10.ReceiverOptions{Credit: 100})
-	must(t, err)
+	must.Succeed(t, err)
 	sender, err := session.NewSender(t.Context(), "/queues/"+queue, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	return func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), limit)
 		defer cancel()
@@ -116,7 +117,7 @@ func dialMQTT(t *testing.T, a addresses, id string, clean bool) paho.Client {
 	t.Helper()
 	c := paho.NewClient(paho.NewClientOptions().AddBroker("tcp://" + a.mqtt).SetClientID(id).
 		SetUsername("guest").SetPassword("guest").SetCleanSession(clean).SetProtocolVersion(4).SetAutoReconnect(false))
-	must(t, done(c.Connect()))
+	must.Succeed(t, done(c.Connect()))
 	t.Cleanup(func() { c.Disconnect(1000) })
 	return c
 }
@@ -125,14 +126,14 @@ func dialMQTT(t *testing.T, a addresses, id string, clean bool) paho.Client {
 func offlineSession(t *testing.T, a addresses, id, topic string) {
 	t.Helper()
 	c := dialMQTT(t, a, id, false)
-	must(t, done(c.Subscribe(topic, 1, nil)))
+	must.Succeed(t, done(c.Subscribe(topic, 1, nil)))
 	c.Disconnect(1000)
 }
 
 func mqttClient(t *testing.T, a addresses) roundTrip {
 	t.Helper()
 	c, received := dialMQTT(t, a, "online", true), make(chan struct{}, 1)
-	must(t, done(c.Subscribe("news", 1, func(paho.Client, paho.Message) { received <- struct{}{} })))
+	must.Succeed(t, done(c.Subscribe("news", 1, func(paho.Client, paho.Message) { received <- struct{}{} })))
 	return func() error {
 		err := done(c.Publish("news", 1, false, "x"))
 		if err == nil {
@@ -147,7 +148,7 @@ func stompClient(t *testing.T, a addresses, kind string) roundTrip {
 	queue := "stomp-" + kind
 	declare(t, channel(t, dial(t, a.amqpURL)), queue, kind)
 	conn, err := net.Dial("tcp", a.stomp)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { conn.Close() })
 	in := bufio.NewReader(conn)
 	call := func(frame, want string) (string, error) {
@@ -160,9 +161,9 @@ func stompClient(t *testing.T, a addresses, kind string) roundTrip {
 		return response, err
 	}
 	_, err = call("CONNECT\naccept-version:1.2\nlogin:guest\npasscode:guest\n\n", "CONNECTED")
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = call("SUBSCRIBE\nid:0\nack:client-individual\nprefetch-count:100\nreceipt:r\ndestination:/amq/queue/"+queue+"\n\n", "RECEIPT")
-	must(t, err)
+	must.Succeed(t, err)
 	return func() error {
 		message, err := call("SEND\ndestination:/amq/queue/"+queue+"\n\nx", "MESSAGE")
 		if err != nil {
@@ -187,7 +188,7 @@ func subscribeStream(t *testing.T, a addresses, stream, name string, credit uint
 	t.Helper()
 	c := dialStream(t, a)
 	c.Call(rawstream.Request(wire.Subscribe).U8(0).Text(stream).U16(1).U16(credit).Map("name", name), wire.OK)
-	must(t, c.Err)
+	must.Succeed(t, c.Err)
 	return c
 }
 
@@ -213,10 +214,10 @@ func fireClient(t *testing.T, s *site, kind string) roundTrip {
 	queue := "fire-" + kind
 	declare(t, channel(t, dial(t, s.AMQPURL)), queue, kind)
 	c, err := brokertest.DialFire(t.Context(), s.FireURL)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { c.Close() })
 	subscription, err := c.Subscribe(context.Background(), queue, fire.SubscribeOptions{})
-	must(t, err)
+	must.Succeed(t, err)
 	return func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), limit)
 		defer cancel()

@@ -2,11 +2,8 @@ package prometheus
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"net"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const packetSize = 8 << 10
@@ -23,7 +21,7 @@ const packetSize = 8 << 10
 func slowLink(t *testing.T, target string) (address string, limiter *rate.Limiter) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.Succeed(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	t.Cleanup(func() {
@@ -66,52 +64,41 @@ func slowLink(t *testing.T, target string) (address string, limiter *rate.Limite
 
 func TestAlertsNameTheNodeThatThrottlesTheCluster(t *testing.T) {
 	t.Parallel()
-	secret := filepath.Join(t.TempDir(), "secret")
-	must(t, os.WriteFile(secret, []byte(strings.Repeat("0123456789abcdef", 4)), 0o600))
-	names, listen := []string{"a", "b", "c"}, freeAddresses(t, 3)
+	c := brokertest.NewCluster(t, brokertest.Options{})
 	var peers []string
-	links, nodes := map[string]*rate.Limiter{}, map[string]*brokertest.Broker{}
-	for i, name := range names {
-		address, limiter := slowLink(t, listen[i])
-		peers, links[name] = append(peers, name+"="+address), limiter
+	links := map[*brokertest.Broker]*rate.Limiter{}
+	for _, node := range c {
+		address, limiter := slowLink(t, node.Addr("cluster-listen"))
+		peers = append(peers, node.Name+"="+address)
+		links[node] = limiter
 	}
-	for i, name := range names {
-		nodes[name] = brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{
-			"--node-name", name, "--cluster-listen", listen[i], "--cluster-peers", strings.Join(peers, ","),
-			"--cluster-secret-file", secret, "--cluster-election-timeout", "3s",
-		}})
-		t.Cleanup(nodes[name].Kill) // a clean stop would first hand over the leadership
+	for _, node := range c {
+		node.Options.Flags = append(node.Options.Flags, "--cluster-peers", strings.Join(peers, ","))
 	}
-	p := startPrometheus(t, nodes["a"], nodes["b"], nodes["c"])
+	c.Start(t)
+	p := startPrometheus(t, c...)
 	p.await(t, `sum(firemq_cluster_has_leader) == 3 and min(firemq_cluster_reachable_voters) == 3`)
-	var view struct{ Leader string }
-	must(t, json.Unmarshal(callAPI(t, nodes["a"], "GET", "/cluster", nil), &view))
-	leader := nodes[view.Leader]
-	var followers []string
-	for _, name := range names {
-		if name != view.Leader {
-			followers = append(followers, name)
-		}
-	}
-	member := `member="` + followers[0] + `"`
+	leader := c.Leader(t)
+	followers := c.Without(leader)
+	member := `member="` + followers[0].Name + `"`
 
 	// With both followers behind slow links, the commit of a large message takes minutes.
 	ch := channel(t, dial(t, leader.AMQPURL))
 	declare(t, ch, "q", "quorum")
-	for _, name := range followers {
-		links[name].SetLimit(125_000)
+	for _, node := range followers {
+		links[node].SetLimit(125_000)
 	}
-	must(t, ch.Publish("", "q", false, false, amqp.Publishing{Body: make([]byte, 8<<20)}))
-	p.fires(t, "FireMQClusterMemberDelaysCommits", member, `Node `+followers[0]+` delays commits and confirms by \S+s`)
+	must.Succeed(t, ch.Publish("", "q", false, false, amqp.Publishing{Body: make([]byte, 8<<20)}))
+	p.fires(t, "FireMQClusterMemberDelaysCommits", member, `Node `+followers[0].Name+` delays commits and confirms by \S+s`)
 	reports(t, leader, "cluster-node-delays-commits", `^A commit waited \d+ seconds? for it`)
-	for _, name := range followers {
-		links[name].SetLimit(rate.Inf)
+	for _, node := range followers {
+		links[node].SetLimit(rate.Inf)
 	}
 
-	setLimit(t, nodes[followers[0]], "firemq@"+followers[0], "disk_free", "1000000GB")
-	p.fires(t, "FireMQClusterMemberBlocksPublishers", member, `Node `+followers[0]+` is low on disk space, .*`)
+	setLimit(t, followers[0], "firemq@"+followers[0].Name, "disk_free", "1000000GB")
+	p.fires(t, "FireMQClusterMemberBlocksPublishers", member, `Node `+followers[0].Name+` is low on disk space, .*`)
 	reports(t, leader, "cluster-disk-alarm", ``)
-	wrong, err := p.series(`ALERTS{alertname="FireMQClusterMemberBlocksPublishers", member!="` + followers[0] + `"}`)
+	wrong, err := p.series(`ALERTS{alertname="FireMQClusterMemberBlocksPublishers", member!="` + followers[0].Name + `"}`)
 	if err != nil || len(wrong) > 0 {
 		t.Errorf("alerts for nodes with enough space: %v, %v", wrong, err)
 	}

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var queueTypes = []string{"classic", "quorum", "stream"}
@@ -37,7 +38,7 @@ func useEveryQueueType(t *testing.T, client func(kind string) roundTrip) {
 	for i, kind := range queueTypes {
 		trip := client(kind)
 		for range i + 1 {
-			must(t, trip())
+			must.Succeed(t, trip())
 		}
 	}
 }
@@ -47,48 +48,48 @@ func getAndDeadLetter(t *testing.T, ch *amqp.Channel, kind string, args amqp.Tab
 	t.Helper()
 	args["x-queue-type"] = kind
 	q, err := ch.QueueDeclare(fmt.Sprint("get-", kind, len(args)), true, false, false, false, args)
-	must(t, err)
+	must.Succeed(t, err)
 	_, _, err = ch.Get(q.Name, false)
-	must(t, err)
+	must.Succeed(t, err)
 	next := func(autoAck bool) amqp.Delivery {
 		brokertest.Eventually(t, limit, "a message is ready", func() bool {
 			q, err = ch.QueueDeclarePassive(q.Name, true, false, false, false, nil)
-			must(t, err)
+			must.Succeed(t, err)
 			return q.Messages > 0
 		})
 		d, _, err := ch.Get(q.Name, autoAck)
-		must(t, err)
+		must.Succeed(t, err)
 		return d
 	}
-	must(t, fill(ch, "", q.Name, 1))
+	must.Succeed(t, fill(ch, "", q.Name, 1))
 	next(true)
-	must(t, fill(ch, "", q.Name, 1))
-	must(t, next(false).Reject(true))
-	must(t, next(false).Reject(false))
+	must.Succeed(t, fill(ch, "", q.Name, 1))
+	must.Succeed(t, next(false).Reject(true))
+	must.Succeed(t, next(false).Reject(false))
 }
 
 func mqttAtQoS0(t *testing.T, a addresses) {
 	t.Helper()
 	c, received := dialMQTT(t, a, "qos0", true), make(chan struct{}, 1)
-	must(t, done(c.Subscribe("weather", 0, func(paho.Client, paho.Message) { received <- struct{}{} })))
-	must(t, done(c.Publish("weather", 0, false, "x")))
+	must.Succeed(t, done(c.Subscribe("weather", 0, func(paho.Client, paho.Message) { received <- struct{}{} })))
+	must.Succeed(t, done(c.Publish("weather", 0, false, "x")))
 	_, err := receive(received)
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 func directReply(t *testing.T, ch *amqp.Channel) {
 	t.Helper()
 	declare(t, ch, "requests", "classic")
 	requests, err := ch.Consume("requests", "", true, false, false, false, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	replies, err := ch.Consume("amq.rabbitmq.reply-to", "", true, false, false, false, nil)
-	must(t, err)
-	must(t, ch.Publish("", "requests", false, false, amqp.Publishing{ReplyTo: "amq.rabbitmq.reply-to"}))
+	must.Succeed(t, err)
+	must.Succeed(t, ch.Publish("", "requests", false, false, amqp.Publishing{ReplyTo: "amq.rabbitmq.reply-to"}))
 	request, err := receive(requests)
-	must(t, err)
-	must(t, fill(ch, "", request.ReplyTo, 1))
+	must.Succeed(t, err)
+	must.Succeed(t, fill(ch, "", request.ReplyTo, 1))
 	_, err = receive(replies)
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 // awaitEmpty waits until differences returns nothing, because acks are counted after the client
@@ -108,17 +109,14 @@ func awaitEmpty(t *testing.T, differences func() []string) {
 
 func TestCountersMatchRabbitMQ(t *testing.T) {
 	t.Parallel()
-	free := freeAddresses(t, 3)
-	host, port, _ := strings.Cut(free[2], ":")
-	rabbit := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: "rabbitmq_prometheus,rabbitmq_mqtt,rabbitmq_stream", Conf: fmt.Sprintf(
-		"mqtt.listeners.tcp.1 = %s\nstream.listeners.tcp.1 = %s\nprometheus.tcp.ip = %s\nprometheus.tcp.port = %s", free[0], free[1], host, port)})
+	rabbit := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Listeners: []string{"metrics", "mqtt", "stream"}})
 	s := startSite(t, 90*day)
-	for _, a := range []addresses{s.addresses, {amqpURL: rabbit.AMQPURL, mqtt: free[0], stream: free[1]}} {
+	for _, a := range []addresses{s.addresses, addressesOf(rabbit.Addr)} {
 		conn := dial(t, a.amqpURL)
 		useEveryQueueType(t, func(kind string) roundTrip { return amqpClient(t, conn, kind) })
 		useEveryQueueType(t, func(kind string) roundTrip { return amqp10Client(t, a, kind) })
-		must(t, mqttClient(t, a)())
-		must(t, streamClient(t, a)())
+		must.Succeed(t, mqttClient(t, a)())
+		must.Succeed(t, streamClient(t, a)())
 		mqttAtQoS0(t, a)
 		directReply(t, channel(t, conn))
 		for _, kind := range queueTypes[:2] {
@@ -130,7 +128,7 @@ func TestCountersMatchRabbitMQ(t *testing.T) {
 	// RabbitMQ leaves these at 0, although the clients have done what they count.
 	onlyOurs := regexp.MustCompile(`^(delivered_consume_manual_ack_total\{protocol="amqp10"|(delivered_consume_auto_ack|routed)_total\{protocol="stream")`)
 	awaitEmpty(t, func() (differences []string) {
-		ours, theirs := globalCounters(t, s.HTTPURL), globalCounters(t, "http://"+free[2])
+		ours, theirs := globalCounters(t, s.HTTPURL), globalCounters(t, "http://"+rabbit.Addr("metrics"))
 		if len(theirs) < 100 {
 			t.Fatalf("RabbitMQ has only %d series", len(theirs))
 		}

@@ -3,28 +3,25 @@
 package prometheus
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
@@ -63,7 +60,7 @@ func TestDashboards(t *testing.T) {
 			}
 			return
 		}
-		<-time.After(every)
+		<-time.After(every) // until the next scrape
 	}
 }
 
@@ -206,58 +203,14 @@ func startPrometheus(t *testing.T, brokers ...*brokertest.Broker) *prometheus {
 		targets = append(targets, strings.TrimPrefix(b.HTTPURL, "http://"))
 	}
 	config := strings.NewReplacer("localhost:15672", strings.Join(targets, `", "`), "15s", every.String()).Replace(string(sample))
-	must(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(shortened(rulesText(t))), 0o644))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(shortened(rulesText(t))), 0o644))
 	file := filepath.Join(dir, "prometheus.yml")
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(program, "--config.file="+file, "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address=127.0.0.1:0")
-	cmd.SysProcAttr = brokertest.DieWithParent(syscall.SIGKILL)
-	log, err := cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	started, ended := make(chan error), make(chan struct{})
-	go func() {
-		// The signal comes when the thread ends that started the process. This one may have started the broker, too.
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		started <- cmd.Start()
-		<-ended
-		cmd.Wait()
-	}()
-	if err := <-started; err != nil {
-		t.Fatal(err)
-	}
-	address := make(chan string, 1)
-	var said bytes.Buffer
-	go func() {
-		defer close(ended)
-		defer close(address)
-		lines := bufio.NewScanner(log)
-		for lines.Scan() {
-			if m := regexp.MustCompile(`msg="Listening on" address=(\S+)`).FindStringSubmatch(lines.Text()); m != nil {
-				address <- m[1]
-			}
-			fmt.Fprintln(&said, lines.Text())
-		}
-	}()
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		<-ended
-	})
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	select {
-	case a, ok := <-address:
-		if !ok {
-			t.Fatalf("Prometheus ended at its start:\n%s", &said)
-		}
-		return &prometheus{"http://" + a}
-	case <-timer.C:
-		t.Fatal("Prometheus does not listen")
-	}
-	return nil
+	listening := brokertest.Spawn(t, cmd).AwaitLog(t, `msg="Listening on" address=(\S+)\s`)
+	return &prometheus{"http://" + listening[1]}
 }
 
 // ask gives the data of an answer of Prometheus' API.
@@ -335,16 +288,7 @@ func promtool(t *testing.T, input []byte, args ...string) ([]byte, error) {
 
 func get(t *testing.T, url string) []byte {
 	t.Helper()
-	resp, err := http.Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
-		t.Fatalf("GET %s: %s, %v", url, resp.Status, err)
-	}
-	return body
+	return []byte(brokertest.API{URL: url}.Call(t, "GET", "", nil))
 }
 
 func dial(t *testing.T, url string) *amqp.Connection {
