@@ -14,7 +14,7 @@ import (
 // An AMQP 1.0 client publishes through a follower while the leader is killed.
 func TestAMQP10Failover(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	nodes := c.healthy()
 	checkAMQP10Kill(t, nodes[1], nodes[0], nodes[2])
 }

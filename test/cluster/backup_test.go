@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var standalone = []string{"--cluster-listen=off", "--cluster-peers=", "--cluster-secret-file="}
@@ -30,7 +31,7 @@ func newSingle(t testing.TB) *cluster {
 func TestBackupUnderLoad(t *testing.T) {
 	t.Parallel()
 	for name, create := range map[string]func(testing.TB) *cluster{
-		"standalone": newSingle, "follower": func(t testing.TB) *cluster { return newCluster(t, "--cluster-election-timeout=3s") },
+		"standalone": newSingle, "follower": func(t testing.TB) *cluster { return newCluster(t) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := create(t).start()
@@ -43,7 +44,7 @@ func TestBackupUnderLoad(t *testing.T) {
 			backup := n.command(brokertest.Binary(t), "ctl", "backup", "-", "--data", n.data)
 			backup.Stderr = t.Output()
 			pipe, _ := backup.StdoutPipe()
-			noError(t, backup.Start())
+			must.Succeed(t, backup.Start())
 			archive := bufio.NewReader(pipe)
 			archive.Peek(1)
 			for _, queue := range []string{"first", "second", "first"} {
@@ -55,7 +56,7 @@ func TestBackupUnderLoad(t *testing.T) {
 			target := restored.nodes[0]
 			restore := n.command(brokertest.Binary(t), "restore", "-", "--data", target.data)
 			restore.Stdin, restore.Stderr = archive, t.Output()
-			noError(t, errors.Join(restore.Run(), backup.Wait()))
+			must.Succeed(t, errors.Join(restore.Run(), backup.Wait()))
 			h.stop()
 			restored.start()
 			for _, check := range checks {
@@ -65,7 +66,7 @@ func TestBackupUnderLoad(t *testing.T) {
 			consumed := slices.DeleteFunc(h.consumed, func(d delivery) bool {
 				return !slices.ContainsFunc(log, func(stored delivery) bool { return stored.messageID == d.messageID })
 			})
-			noError(t, checkHistory(h.sent, confirmed, log, append(consumed, h.browse(target, "work")...)))
+			must.Succeed(t, checkHistory(h.sent, confirmed, log, append(consumed, h.browse(target, "work")...)))
 		})
 	}
 }
@@ -79,9 +80,9 @@ func BenchmarkBackupMemory(b *testing.B) {
 		n.fill(count, 100_000)
 		n.stop()
 		c.start()
-		noError(b, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.cmd.Process.Pid), []byte("5"), 0))
+		must.Succeed(b, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.process.Pid()), []byte("5"), 0))
 		began, cmd := time.Now(), n.command(brokertest.Binary(b), "ctl", "backup", n.data+".tar", "--data", n.data)
-		noError(b, cmd.Run())
+		must.Succeed(b, cmd.Run())
 		b.ReportMetric(float64(count)/10/time.Since(began).Seconds(), "MB/s")
 		broker[i], client[i] = n.peakMemory(), float64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss)
 	}

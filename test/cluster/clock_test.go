@@ -3,8 +3,6 @@
 package cluster
 
 import (
-	"io"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -28,7 +26,7 @@ func (n *node) awaitExpiry(name string) {
 func TestInteropWrongClockExpiresNothingEarly(t *testing.T) {
 	t.Parallel()
 	const skew = 8 * 24 * time.Hour
-	c, clocks := newCluster(t, steady), map[*node]*brokertest.Clock{}
+	c, clocks := newCluster(t), map[*node]*brokertest.Clock{}
 	for _, n := range c.nodes {
 		clocks[n] = brokertest.NewClock(t)
 		n.binary, n.prefix = clocks[n].Binary, []string{"env", clocks[n].Env}
@@ -61,11 +59,8 @@ func TestInteropWrongClockExpiresNothingEarly(t *testing.T) {
 	if out := leader.run("cluster", "status"); !strings.Contains(out, "clock differs by 192h0m") {
 		t.Errorf("cluster status prints:\n%s", out)
 	}
-	response, err := http.Get("http://" + leader.address(leader.http) + "/metrics")
-	noError(t, err)
-	metrics, _ := io.ReadAll(response.Body)
-	http.DefaultClient.CloseIdleConnections()
-	if want := `firemq_cluster_member_clock_offset_seconds{member="` + wrong.name + `"} 691`; !strings.Contains(string(metrics), want) {
+	metrics := fetch(leader.address(leader.http), "/metrics")
+	if want := `firemq_cluster_member_clock_offset_seconds{member="` + wrong.name + `"} 691`; !strings.Contains(metrics, want) {
 		t.Errorf("the metrics lack %s", want)
 	}
 	var refusal struct{ Reason string }

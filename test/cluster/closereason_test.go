@@ -15,13 +15,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	fire "github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
 // Each client of the follower holds an unacked message that one counted requeue would drop.
 func TestStoppingFollowerClosesEveryProtocol(t *testing.T) {
 	t.Parallel()
-	c, ctx := newCluster(t, steady), t.Context()
+	c, ctx := newCluster(t), t.Context()
 	stompOf, fireOf := map[*node]string{}, map[*node]string{}
 	for _, n := range c.nodes {
 		stompOf[n], fireOf[n] = n.address(c.port()), n.address(c.port())
@@ -31,38 +32,38 @@ func TestStoppingFollowerClosesEveryProtocol(t *testing.T) {
 	nodes := c.healthy()
 	n, other := nodes[1], nodes[2].connect()
 	_, err := other.QueueDeclare("q", true, false, false, false, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
-	noError(t, err)
+	must.Succeed(t, err)
 	reasons := map[string]func() string{}
 
 	for _, url := range []string{"fire://app:app@" + fireOf[n], "ws://app:app@" + n.address(n.http) + "/fire"} {
 		config, err := fire.ParseURL(url)
-		noError(t, err)
+		must.Succeed(t, err)
 		lost := make(chan error, 1)
 		config.OnDisconnect = func(err error) { lost <- err }
 		client, err := config.Dial(ctx)
-		noError(t, errors.Join(err, publish(other.Channel, "q", nil)))
+		must.Succeed(t, errors.Join(err, publish(other.Channel, "q", nil)))
 		defer client.Close()
 		_, _, err = client.Get(ctx, "q", fire.GetOptions{})
-		noError(t, err)
-		reasons[url] = func() string { return receive(t, lost).Error() }
+		must.Succeed(t, err)
+		reasons[url] = func() string { return must.Receive(t, lost).Error() }
 	}
 
 	conn, err := amqp10.Dial(ctx, n.url(), nil)
-	noError(t, errors.Join(err, publish(other.Channel, "q", nil)))
+	must.Succeed(t, errors.Join(err, publish(other.Channel, "q", nil)))
 	defer conn.Close()
 	session, err := conn.NewSession(ctx, nil)
-	noError(t, err)
+	must.Succeed(t, err)
 	receiver, err := session.NewReceiver(ctx, "/queues/q", nil)
-	noError(t, err)
+	must.Succeed(t, err)
 	_, err = receiver.Receive(ctx, nil)
-	noError(t, err)
+	must.Succeed(t, err)
 	reasons["AMQP 1.0"] = func() string {
-		receive(t, conn.Done())
+		must.Receive(t, conn.Done())
 		return conn.Err().Error()
 	}
 
 	stomp, err := net.Dial("tcp", stompOf[n])
-	noError(t, errors.Join(err, publish(other.Channel, "q", nil)))
+	must.Succeed(t, errors.Join(err, publish(other.Channel, "q", nil)))
 	defer stomp.Close()
 	stomp.SetDeadline(time.Now().Add(patience))
 	io.WriteString(stomp, "CONNECT\naccept-version:1.2\nlogin:app\npasscode:app\n\n\x00"+
@@ -77,7 +78,7 @@ func TestStoppingFollowerClosesEveryProtocol(t *testing.T) {
 	}
 
 	stream := rawstream.Dial(n.address(n.stream), "app")
-	noError(t, stream.Err)
+	must.Succeed(t, stream.Err)
 	defer stream.Close()
 
 	n.stop()
@@ -91,7 +92,7 @@ func TestStoppingFollowerClosesEveryProtocol(t *testing.T) {
 	}
 	c.await("all four messages are back", func() bool {
 		q, err := other.QueueDeclarePassive("q", true, false, false, false, nil)
-		noError(t, err)
+		must.Succeed(t, err)
 		return q.Messages == 4
 	})
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // limitPackets routes the connections that n dials through a proxy, before n starts. While the result is
@@ -52,7 +54,7 @@ func (n *node) limitPackets() *atomic.Bool {
 	var peers []string
 	for _, peer := range n.c.nodes {
 		listener, err := net.Listen("tcp", n.address(0))
-		noError(n.c.t, err)
+		must.Succeed(n.c.t, err)
 		context.AfterFunc(ctx, func() { listener.Close() })
 		running.Go(func() {
 			for in, err := listener.Accept(); err == nil; in, err = listener.Accept() {
@@ -71,7 +73,7 @@ func (n *node) limitPackets() *atomic.Bool {
 
 // startWithLimitedLeader returns a client of a leader whose packets are limited from now on.
 func startWithLimitedLeader(t *testing.T) (*cluster, client, *atomic.Bool) {
-	c := newCluster(t, steady)
+	c := newCluster(t)
 	limited := c.nodes[0].limitPackets()
 	if nodes := c.start().healthy(); nodes[0] != c.nodes[0] {
 		nodes[0].run("cluster", "transfer", c.nodes[0].name)
@@ -91,7 +93,7 @@ func publishLarge(publisher client) <-chan error {
 func TestLeaderThatCannotReplicateStepsDown(t *testing.T) {
 	t.Parallel()
 	c, publisher, _ := startWithLimitedLeader(t)
-	if err := receive(t, publishLarge(publisher)); err == nil {
+	if err := must.Receive(t, publishLarge(publisher)); err == nil {
 		t.Fatal("the message passed the limit")
 	}
 	c.nodes[0].logs("giving up leadership")
@@ -104,7 +106,7 @@ func TestStuckPeerConnectionIsReplaced(t *testing.T) {
 	result := publishLarge(publisher)
 	c.await("the commit waits", func() bool { return c.nodes[0].status().Nodes[1].CommitDelayMillis > 0 })
 	limited.Store(false)
-	noError(t, receive(t, result))
+	must.Succeed(t, must.Receive(t, result))
 	publisher.isOpen()
 }
 
@@ -112,7 +114,7 @@ func TestStuckPeerConnectionIsReplaced(t *testing.T) {
 func TestStarvedLeadersCauseNoElectionLoop(t *testing.T) {
 	t.Parallel()
 	const pauses = 5
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	c.healthy()
 	before := c.brokerStarts()
 	for range pauses {
@@ -131,25 +133,25 @@ func TestStarvedLeadersCauseNoElectionLoop(t *testing.T) {
 // connectSilently returns the socket of a client that has logged in, and will not answer a close.
 func (n *node) connectSilently() net.Conn {
 	socket, err := net.Dial("tcp", n.address(n.amqp))
-	noError(n.c.t, err)
+	must.Succeed(n.c.t, err)
 	n.c.t.Cleanup(func() { socket.Close() })
 	client, proxy := net.Pipe()
 	var copying sync.WaitGroup
 	copying.Go(func() { io.Copy(socket, proxy) })
 	copying.Go(func() { io.Copy(proxy, socket) })
 	_, err = amqp.Open(client, amqp.Config{SASL: []amqp.Authentication{&amqp.PlainAuth{Username: "app", Password: "app"}}, Vhost: "/"})
-	noError(n.c.t, err)
+	must.Succeed(n.c.t, err)
 	socket.SetReadDeadline(time.Now())
 	proxy.Close()
 	copying.Wait()
-	noError(n.c.t, socket.SetReadDeadline(time.Time{}))
+	must.Succeed(n.c.t, socket.SetReadDeadline(time.Time{}))
 	return socket
 }
 
 // BenchmarkHandover reports the median and the longest pause of confirms, beside clients that do not
 // answer the broker's close.
 func BenchmarkHandover(b *testing.B) {
-	c := newCluster(b).start()
+	c := newCluster(b, quickElections).start()
 	c.nodes[0].declare("q", false, amqp.Table{"x-queue-type": "quorum", "x-max-length": 1000})
 	for _, kind := range []string{"transfer", "sigterm", "kill"} {
 		var gaps []time.Duration

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	fire "github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // withDeadNode runs a test once for each role of the node that the clients use first. The test gets
@@ -18,7 +19,7 @@ func withDeadNode(t *testing.T, configure func(*node), test func(*testing.T, *cl
 	for own, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t)
+			c := newCluster(t, quickElections)
 			for _, n := range c.nodes {
 				configure(n)
 			}
@@ -63,21 +64,21 @@ func TestGoSDKLeavesDeadNode(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		client, err := fire.Dial(ctx, "fire://app:app@"+strings.Join(hosts, ","))
-		noError(t, err)
+		must.Succeed(t, err)
 		defer client.Close()
 		_, err = client.DeclareQueue(ctx, "orders", fire.QueueOptions{})
-		noError(t, err)
+		must.Succeed(t, err)
 		subscription, err := client.Subscribe(ctx, "orders", fire.SubscribeOptions{})
-		noError(t, err)
-		noError(t, client.Publish(ctx, fire.Message{Key: "orders", Body: []byte("held")}))
+		must.Succeed(t, err)
+		must.Succeed(t, client.Publish(ctx, fire.Message{Key: "orders", Body: []byte("held")}))
 		_, err = subscription.Next(ctx)
-		noError(t, err)
+		must.Succeed(t, err)
 
 		c.nodes[0].kill()
-		noError(t, client.Publish(ctx, fire.Message{Key: "orders", Body: []byte("new")}))
+		must.Succeed(t, client.Publish(ctx, fire.Message{Key: "orders", Body: []byte("new")}))
 		for missing := map[string]bool{"held": true, "new": true}; len(missing) > 0; {
 			d, err := subscription.Next(ctx)
-			noError(t, err)
+			must.Succeed(t, err)
 			delete(missing, string(d.Body))
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // corruptions return the new content of a file, or nil to remove it. at is within its used part.
@@ -42,7 +43,7 @@ func TestDiskFaultsAsRoot(t *testing.T) {
 		return
 	}
 	disk := 800 + 5**faultCount // MiB; the history grows until the end
-	c := &diskCampaign{cluster: newCluster(t).mountDisks(disk).start(), rng: rand.New(rand.NewPCG(*faultSeed, 0)), free: disk / 2}
+	c := &diskCampaign{cluster: newCluster(t, quickElections).mountDisks(disk).start(), rng: rand.New(rand.NewPCG(*faultSeed, 0)), free: disk / 2}
 	n := c.nodes[0]
 	deadLetterTo := func(queue, limit string, value int) amqp.Table {
 		return amqp.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue, limit: value}
@@ -138,7 +139,7 @@ func (c *diskCampaign) damage(n *node, corrupt func([]byte, int) []byte) {
 	name := c.pickFile(n)
 	path := filepath.Join(n.data, "raft", name)
 	original, err := os.ReadFile(path)
-	noError(c.t, err)
+	must.Succeed(c.t, err)
 	used := max(len(bytes.TrimRight(original, "\x00")), 1)
 	at := c.rng.IntN(used)
 	if c.rng.IntN(2) == 0 { // damage near the end looks most like an unfinished write
@@ -146,9 +147,9 @@ func (c *diskCampaign) damage(n *node, corrupt func([]byte, int) []byte) {
 	}
 	c.t.Logf("%s at byte %d of %d", name, at, used)
 	if damaged := corrupt(slices.Clone(original), at); damaged == nil {
-		noError(c.t, os.Remove(path))
+		must.Succeed(c.t, os.Remove(path))
 	} else {
-		noError(c.t, os.WriteFile(path, damaged, 0o600))
+		must.Succeed(c.t, os.WriteFile(path, damaged, 0o600))
 	}
 	n.start()
 	if !strings.HasPrefix(name, "files/") {
@@ -168,7 +169,7 @@ func (c *diskCampaign) damage(n *node, corrupt func([]byte, int) []byte) {
 // pickFile returns a file below raft/. The log, the state and the data files are equally likely.
 func (c *diskCampaign) pickFile(n *node) string {
 	groups := map[string][]string{}
-	noError(c.t, fs.WalkDir(os.DirFS(filepath.Join(n.data, "raft")), ".", func(name string, d fs.DirEntry, err error) error {
+	must.Succeed(c.t, fs.WalkDir(os.DirFS(filepath.Join(n.data, "raft")), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || name == "identity" || name == "reserve" || name == "state.spare" || strings.HasSuffix(name, ".tmp") {
 			return err
 		}

@@ -12,11 +12,13 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestCatchUpBySnapshot(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	nodes := c.healthy()
 	nodes[2].kill()
 	check := nodes[1].store("large", 80<<20) // more than the log in memory, and than one WAL file
@@ -29,7 +31,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 
 func TestEveryNodeIsWipedInTurn(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	h := c.record()
 	for _, n := range c.healthy() {
 		n.wipe()
@@ -46,19 +48,19 @@ func (n *node) files(pattern string) []string {
 
 func overwrite(t *testing.T, name string, offset int64) {
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
-	noError(t, err)
+	must.Succeed(t, err)
 	_, err = f.WriteAt([]byte("damage"), offset)
-	noError(t, errors.Join(err, f.Close()))
+	must.Succeed(t, errors.Join(err, f.Close()))
 }
 
 func TestDamageIsRepairedFromPeers(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	check := c.nodes[0].store("victim", 1<<20)
 	c.promote(c.healthy()[1]) // the message is now on disk only
 	nodes := c.healthy()
 	overwrite(t, nodes[0].files("files/*.seg")[0], 500_000)
-	noError(t, os.Remove(nodes[1].files("files/*.seg")[0]))
+	must.Succeed(t, os.Remove(nodes[1].files("files/*.seg")[0]))
 	for _, n := range nodes[:2] {
 		check(n)
 		n.logs("damaged file repaired")
@@ -71,7 +73,7 @@ func TestFullDiskAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	for _, n := range c.nodes {
 		shell(t, "mkdir $1; mount -t tmpfs -o size=800m none $1", n.data)
 		defer shell(t, "umount -l $1", n.data)
@@ -106,7 +108,7 @@ func TestStalledDiskAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	n := c.nodes[0]
 	const mount = "mkdir $1; truncate -s 1G $1.img; mkfs.ext4 -q $1.img; mount -o loop $1.img $1"
 	if out, err := exec.Command("sh", "-ec", mount, "sh", n.data).CombinedOutput(); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // One node misses 500 messages, and another one is restored from a copy that predates them. These two
@@ -35,7 +36,7 @@ func TestDivergedNodeIsNoCopy(t *testing.T) {
 }
 
 func checkDivergedNode(t *testing.T, meanwhile func(*node)) {
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	nodes := c.healthy()
 	ahead, behind, restored := nodes[0], nodes[1], nodes[2]
 	ahead.declare("lost", false, quorumQueue)
@@ -43,7 +44,7 @@ func checkDivergedNode(t *testing.T, meanwhile func(*node)) {
 	restored.stop()
 	old := t.TempDir()
 	os.Remove(filepath.Join(restored.data, "raft", "reserve")) // it is large
-	noError(t, os.CopyFS(old, os.DirFS(restored.data)))
+	must.Succeed(t, os.CopyFS(old, os.DirFS(restored.data)))
 	restored.start()
 	ahead.publishMany("lost", 500, 100)
 	ahead.kill()
@@ -89,8 +90,8 @@ func checkDivergedNode(t *testing.T, meanwhile func(*node)) {
 	}
 	c.firemq("cluster", "recover", "--data", ahead.data)
 	standalone, err := url.Parse(brokertest.Start(t, brokertest.Options{Data: ahead.data}).AMQPURL)
-	noError(t, err)
-	noError(t, withChannel(t.Context(), "amqp://app:app@"+standalone.Host, func(ch *amqp.Channel) error {
+	must.Succeed(t, err)
+	must.Succeed(t, withChannel(t.Context(), "amqp://app:app@"+standalone.Host, func(ch *amqp.Channel) error {
 		q, err := ch.QueueDeclarePassive("lost", true, false, false, false, nil)
 		if q.Messages < 500 {
 			t.Errorf("the diverged node has kept %d of 500 messages", q.Messages)

@@ -15,7 +15,7 @@ import (
 
 func TestConnectionsShowTheNodeThatTheClientUses(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	for _, n := range c.healthy() {
 		n.retry(func(ch *amqp.Channel) error {
 			q, err := ch.QueueDeclare("", false, true, true, false, nil)

@@ -21,6 +21,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var (
@@ -42,7 +43,7 @@ var processFaults = map[string]fault{
 
 func TestFailover(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	h := c.record()
 	for _, inject := range processFaults {
 		heal := inject(c.healthy())
@@ -61,7 +62,7 @@ func TestFailover(t *testing.T) {
 
 func TestMinorityPromisesNothing(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, "--cluster-election-timeout=2s").start()
+	c := newCluster(t).start()
 	nodes := c.healthy()
 	nodes[0].store("full", 10)
 	persistent := amqp.Publishing{DeliveryMode: amqp.Persistent}
@@ -119,7 +120,7 @@ func TestMinorityPromisesNothing(t *testing.T) {
 
 func TestFrozenEntryNodeReleasesItsDeliveries(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, "--heartbeat=1h").start()
+	c := newCluster(t, quickElections, "--heartbeat=1h").start()
 	nodes := c.healthy()
 	nodes[0].store("held", 100)
 	get := func(ch *amqp.Channel) error {
@@ -154,7 +155,7 @@ func isolate(t *testing.T) bool {
 	cmd.Env = append(os.Environ(), "CLUSTER_TEST_ISOLATED=1", "FIREMQ_BIN="+brokertest.Binary(t))
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
-	if noError(t, err); bytes.Contains(out, []byte("--- SKIP")) {
+	if must.Succeed(t, err); bytes.Contains(out, []byte("--- SKIP")) {
 		t.SkipNow()
 	}
 	return false
@@ -202,7 +203,7 @@ func TestPartitionsAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	c.connectHosts()
 	h := c.start().record()
 	type path = [2]int
@@ -240,7 +241,7 @@ func TestGuestIsLocalToTheEntryNodeAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	c := newCluster(t, "--amqp=5672", "--http=15672")
+	c := newCluster(t, quickElections, "--amqp=5672", "--http=15672")
 	c.connectHosts()
 	for _, n := range c.nodes {
 		n.amqp, n.http = 5672, 15672

@@ -8,28 +8,18 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // startFromFiles runs the node as rabbitmq-server, with the files of prepareFiles.
 func (n *node) startFromFiles(args ...string) {
-	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	noError(n.c.t, err)
-	defer log.Close()
-	n.logStart = len(n.output())
-	cmd, exited := exec.Command(brokertest.Binary(n.c.t), args...), make(chan struct{})
+	cmd := exec.Command(brokertest.Binary(n.c.t), args...)
 	cmd.Args[0], cmd.Dir = "rabbitmq-server", n.data
 	cmd.Env = []string{"SYS_PREFIX=" + n.data, "HOME=" + n.data, "FIREMQ_FIRE=off"} // port 5673 may be taken
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, brokertest.DieWithParent(syscall.SIGKILL)
-	noError(n.c.t, cmd.Start())
-	n.cmd, n.exited = cmd, exited
-	go func() {
-		cmd.Wait()
-		close(exited)
-	}()
+	n.spawn(cmd)
 }
 
 // prepareFiles gives each node its own host, and the same node list and cookie.
@@ -42,13 +32,13 @@ func (c *cluster) prepareFiles() {
 		shared += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = rabbit@%s\n", i+1, n.host)
 	}
 	for _, n := range c.nodes {
-		noError(c.t, os.MkdirAll(filepath.Join(n.data, "etc", "rabbitmq"), 0o700))
+		must.Succeed(c.t, os.MkdirAll(filepath.Join(n.data, "etc", "rabbitmq"), 0o700))
 		own := fmt.Sprintf("listeners.tcp.1 = %s\nmanagement.tcp.ip = %s\nmanagement.tcp.port = %d\n", n.address(n.amqp), n.host, n.http)
 		for name, text := range map[string]string{
 			"etc/rabbitmq/rabbitmq.conf": shared + own, "etc/rabbitmq/rabbitmq-env.conf": "NODENAME=rabbit@" + n.host,
 			".erlang.cookie": strings.Repeat("C", 32),
 		} {
-			noError(c.t, os.WriteFile(filepath.Join(n.data, name), []byte(text), 0o600))
+			must.Succeed(c.t, os.WriteFile(filepath.Join(n.data, name), []byte(text), 0o600))
 		}
 	}
 }
@@ -56,7 +46,7 @@ func (c *cluster) prepareFiles() {
 // The first node has run standalone with the same files, as earlier releases did.
 func TestRabbitMQNodeListFormsACluster(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	c.prepareFiles()
 	first := c.nodes[0]
 	first.startFromFiles("--ignore-rabbitmq-keys", "cluster_formation")

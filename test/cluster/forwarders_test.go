@@ -19,6 +19,7 @@ import (
 	rmq "github.com/rabbitmq/rabbitmq-amqp-go-client/pkg/rabbitmqamqp"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // Each AMQP and STOMP client runs a forwarder, which moves messages from its own queue to the
@@ -46,7 +47,7 @@ func TestInteropForwardersReconnect(t *testing.T) {
 		"stomp.js": {"node", "../mqttstomp/stomp_forward.js"},
 	}
 
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	environments, listeners := map[*node][]string{}, map[*node][]string{}
 	listen := func(n *node) {
 		stomp, web := c.port(), n.address(c.port())
@@ -154,7 +155,7 @@ func startForwarder(t *testing.T, environment, args []string) {
 	var output bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = environment, &output, &output, brokertest.DieWithParent(syscall.SIGKILL)
-	noError(t, cmd.Start())
+	must.Succeed(t, cmd.Start())
 	t.Cleanup(func() {
 		cmd.Wait()
 		if t.Failed() {
@@ -168,11 +169,11 @@ func startGoForwarder(n *node, queue string) {
 	t, ctx := n.c.t, n.c.t.Context()
 	recovery := &rmq.RecoveryConfiguration{ActiveRecovery: true, BackOffReconnectInterval: 1001 * time.Millisecond, MaxReconnectAttempts: 10}
 	conn, err := rmq.Dial(ctx, n.url(), &rmq.AmqpConnOptions{RecoveryConfiguration: recovery})
-	noError(t, err)
+	must.Succeed(t, err)
 	publisher, err := conn.NewPublisher(ctx, &rmq.QueueAddress{Queue: "forwarded"}, nil)
-	noError(t, err)
+	must.Succeed(t, err)
 	consumer, err := conn.NewConsumer(ctx, queue, nil)
-	noError(t, err)
+	must.Succeed(t, err)
 	done := make(chan struct{})
 	t.Cleanup(func() {
 		<-done

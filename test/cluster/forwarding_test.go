@@ -13,32 +13,33 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var baseline = flag.String("baseline", "", "binary of an earlier release, for BenchmarkForwarding")
 
 func (n *node) residentKiB() (kib float64) {
-	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
+	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.process.Pid()))
 	_, value, _ := strings.Cut(string(content), "RssAnon:")
 	_, err := fmt.Sscan(value, &kib)
-	noError(n.c.t, err)
+	must.Succeed(n.c.t, err)
 	return kib
 }
 
 // cpuSeconds returns the user and system time of all nodes.
 func (c *cluster) cpuSeconds() (sum float64) {
 	for _, n := range c.nodes {
-		sum += processSeconds(c.t, n.cmd.Process.Pid)
+		sum += processSeconds(c.t, n.process.Pid())
 	}
 	return sum
 }
 
 func processSeconds(t testing.TB, pid int) float64 {
 	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	noError(t, err)
+	must.Succeed(t, err)
 	var user, system float64
 	_, err = fmt.Sscan(strings.Join(strings.Fields(string(content))[13:15], " "), &user, &system)
-	noError(t, err)
+	must.Succeed(t, err)
 	return (user + system) / 100
 }
 
@@ -48,7 +49,7 @@ func idleCost(b *testing.B, entry, leader *node) (onEntry, onLeader float64) {
 	onEntry, onLeader = entry.residentKiB(), leader.residentKiB()
 	for range connections {
 		conn, err := amqp.Dial(entry.url())
-		noError(b, err)
+		must.Succeed(b, err)
 		b.Cleanup(func() { conn.Close() })
 	}
 	return (entry.residentKiB() - onEntry) / connections, (leader.residentKiB() - onLeader) / connections
@@ -58,7 +59,7 @@ func idleCost(b *testing.B, entry, leader *node) (onEntry, onLeader float64) {
 // a ratio to that binary's.
 func BenchmarkForwarding(b *testing.B) {
 	measure := func(binary string) map[string]float64 {
-		c := newCluster(b, steady)
+		c := newCluster(b)
 		for _, n := range c.nodes {
 			n.binary = binary
 		}
@@ -94,11 +95,11 @@ func BenchmarkForwarding(b *testing.B) {
 
 func TestStalledForwardedClientDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady).start()
+	c := newCluster(t).start()
 	follower := c.healthy()[1]
 	stalled, other := follower.connect(), follower.connect()
 	_, err := other.QueueDeclare("q", true, false, false, false, nil)
-	noError(t, err)
+	must.Succeed(t, err)
 	blocked := stalled.conn.NotifyBlocked(make(chan amqp.Blocking, 2))
 	leader := c.healthy()[0]
 	alarm := func(on bool) {
@@ -109,10 +110,10 @@ func TestStalledForwardedClientDoesNotBlockOthers(t *testing.T) {
 	alarm(true)
 	published := make(chan error, 1)
 	go func() { published <- publish(stalled.Channel, "q", make([]byte, 15<<20)) }()
-	receive(t, blocked)
+	must.Receive(t, blocked)
 	for range 100 {
 		other.isOpen()
 	}
 	alarm(false)
-	noError(t, receive(t, published))
+	must.Succeed(t, must.Receive(t, published))
 }

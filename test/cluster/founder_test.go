@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // awaitFinding waits until the health report has a finding about a node.
@@ -33,7 +34,7 @@ func (n *node) awaitFinding(code, severity string, about *node) (found api.Findi
 // growFromFounder starts a node that lists only itself, stores 100 messages and adds two nodes. It
 // returns the warnings of the additions.
 func growFromFounder(t *testing.T) (c *cluster, warnings string) {
-	c = newCluster(t)
+	c = newCluster(t, quickElections)
 	all, founder := c.nodes, c.nodes[0]
 	founder.flags = []string{"--cluster-peers", "a=" + founder.address(founder.peer)}
 	c.nodes = all[:1]
@@ -97,7 +98,7 @@ func TestSecondClusterStopsServing(t *testing.T) {
 		n.start()
 	}
 	founder.logs("a member of another cluster claims this node")
-	receive(t, client.closed)
+	must.Receive(t, client.closed)
 	others[0].expectMessages("q", 100)
 	for _, n := range others { // the claim outlasts them
 		n.kill()
@@ -121,7 +122,7 @@ func TestDamagedFounderRejoins(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(*testing.T, *node){
 		"log":   func(t *testing.T, n *node) { overwrite(t, slices.Max(n.files("wal/*.wal")), 20) },
-		"state": func(t *testing.T, n *node) { noError(t, os.Remove(n.files("state")[0])) },
+		"state": func(t *testing.T, n *node) { must.Succeed(t, os.Remove(n.files("state")[0])) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -18,10 +18,8 @@ import (
 	"github.com/firemq/firemq/internal/cluster/status"
 	mqttwire "github.com/firemq/firemq/internal/frames/mqtt"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
-
-// steady keeps a busy machine from causing elections in tests that count them.
-const steady = "--cluster-election-timeout=2s"
 
 // run executes a command against the node and returns its output.
 func (n *node) run(args ...string) string {
@@ -45,33 +43,23 @@ type client struct {
 func (n *node) connect() client {
 	n.c.t.Helper()
 	conn, err := amqp.Dial(n.url())
-	noError(n.c.t, err)
+	must.Succeed(n.c.t, err)
 	n.c.t.Cleanup(func() { conn.Close() })
 	ch, err := conn.Channel()
-	noError(n.c.t, err)
+	must.Succeed(n.c.t, err)
 	return client{ch, n.c.t, conn, conn.NotifyClose(make(chan *amqp.Error, 1))}
 }
 
 func (c client) isOpen() {
 	c.t.Helper()
-	noError(c.t, c.Qos(0, 0, false))
+	must.Succeed(c.t, c.Qos(0, 0, false))
 }
 
 func (c client) isForcedToClose() {
 	c.t.Helper()
-	if e := receive(c.t, c.closed); e == nil || e.Code != amqp.ConnectionForced {
+	if e := must.Receive(c.t, c.closed); e == nil || e.Code != amqp.ConnectionForced {
 		c.t.Fatalf("the connection ended with %v, want 320", e)
 	}
-}
-
-func receive[T any](t testing.TB, c <-chan T) (v T) {
-	t.Helper()
-	select {
-	case v = <-c:
-	case <-time.After(patience):
-		t.Fatal("timed out waiting for the broker")
-	}
-	return v
 }
 
 // brokerStarts counts the terms in which a node has served clients.
@@ -94,7 +82,7 @@ func (c *cluster) settledAfter(starts int) []*node {
 
 func TestTransferMovesLeadershipOnce(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady).start()
+	c := newCluster(t).start()
 	nodes, starts := c.healthy(), c.brokerStarts()
 	for _, step := range []struct{ via, to int }{{0, 1}, {1, 1}, {1, 2}, {2, 0}} {
 		via, to := nodes[step.via], nodes[step.to]
@@ -124,7 +112,7 @@ func TestTransferMovesLeadershipOnce(t *testing.T) {
 
 func TestDrainMovesLeadershipOnce(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady).start()
+	c := newCluster(t).start()
 	nodes, starts := c.healthy(), c.brokerStarts()
 	a, b, last := nodes[0], nodes[1], nodes[2]
 	onA, onB, onLast := a.connect(), b.connect(), last.connect()
@@ -157,7 +145,7 @@ func TestDrainMovesLeadershipOnce(t *testing.T) {
 
 func TestDrainedNodePassesOnAnElection(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady).start()
+	c := newCluster(t).start()
 	nodes := c.healthy()
 	nodes[2].stop()
 	nodes[1].run("rabbitmq-upgrade", "drain")
@@ -183,7 +171,7 @@ func (n *node) staysLeader() {
 
 func TestConflictingPreferredLeadersMoveNothing(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady)
+	c := newCluster(t)
 	for i, n := range c.nodes {
 		n.start("--cluster-preferred-leader", c.nodes[(i+1)%3].name)
 	}
@@ -192,7 +180,7 @@ func TestConflictingPreferredLeadersMoveNothing(t *testing.T) {
 
 func TestPreferredLeader(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady, "--cluster-preferred-leader=c").start()
+	c := newCluster(t, "--cluster-preferred-leader=c").start()
 	preferred := c.nodes[2]
 	leads := func() bool { return c.healthy()[0] == preferred }
 	c.await("the preferred node leads", leads)
@@ -220,7 +208,7 @@ func TestPreferredLeader(t *testing.T) {
 // connectWithWill opens a persistent MQTT 5 session whose will has the client's name as its topic.
 func connectWithWill(t testing.TB, address, name string) net.Conn {
 	conn, err := net.Dial("tcp", address)
-	noError(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { conn.Close() })
 	const userPasswordWillQoS1 = 0xcc
 	head := append(mqttwire.AppendString(nil, "MQTT"), mqttwire.V5, userPasswordWillQoS1, 0, 0)
@@ -229,10 +217,10 @@ func connectWithWill(t testing.TB, address, name string) net.Conn {
 		payload = mqttwire.AppendString(payload, field)
 	}
 	_, err = conn.Write(mqttwire.Packet(mqttwire.V5, 0x10, head, mqttwire.AppendNumber(nil, mqttwire.SessionExpiry, 600), payload))
-	noError(t, errors.Join(err, conn.SetDeadline(time.Now().Add(patience))))
+	must.Succeed(t, errors.Join(err, conn.SetDeadline(time.Now().Add(patience))))
 	connack := make([]byte, 4)
 	_, err = io.ReadFull(conn, connack)
-	noError(t, err)
+	must.Succeed(t, err)
 	_, err = io.CopyN(io.Discard, conn, int64(connack[1])-2)
 	if err != nil || connack[3] != mqttwire.Success {
 		t.Fatalf("CONNACK % x: %v", connack, err)
@@ -252,7 +240,7 @@ func TestPlannedHandoverIsNotTheClientsFault(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, mqtt := newCluster(t, steady), map[*node]string{}
+			c, mqtt := newCluster(t), map[*node]string{}
 			for _, n := range c.nodes {
 				mqtt[n] = n.address(c.port())
 				n.start("--mqtt", mqtt[n])
@@ -261,10 +249,10 @@ func TestPlannedHandoverIsNotTheClientsFault(t *testing.T) {
 			before := nodes[1].connect()
 			declare := func(name string, durable, autoDelete, exclusive bool, exchange string, args amqp.Table) {
 				_, err := before.QueueDeclare(name, durable, autoDelete, exclusive, false, args)
-				noError(t, errors.Join(err, before.QueueBind(name, "#", exchange, false, nil)))
+				must.Succeed(t, errors.Join(err, before.QueueBind(name, "#", exchange, false, nil)))
 			}
-			noError(t, before.ExchangeDeclare("transient", "fanout", false, true, false, false, nil))
-			noError(t, before.ExchangeDeclare("durable", "fanout", true, true, false, false, nil))
+			must.Succeed(t, before.ExchangeDeclare("transient", "fanout", false, true, false, false, nil))
+			must.Succeed(t, before.ExchangeDeclare("durable", "fanout", true, true, false, false, nil))
 			declare("wills", true, false, false, "amq.topic", nil)
 			declare("jobs", true, false, false, "amq.direct", amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": 0})
 			declare("durable", true, true, false, "amq.direct", nil)
@@ -272,8 +260,8 @@ func TestPlannedHandoverIsNotTheClientsFault(t *testing.T) {
 			declare("exclusive", false, true, true, "durable", nil)
 			for _, queue := range []string{"jobs", "durable", "transient"} {
 				deliveries, err := before.Consume(queue, "", false, false, false, false, nil)
-				noError(t, errors.Join(err, publish(before.Channel, queue, []byte(queue))))
-				receive(t, deliveries)
+				must.Succeed(t, errors.Join(err, publish(before.Channel, queue, []byte(queue))))
+				must.Receive(t, deliveries)
 			}
 			device := connectWithWill(t, mqtt[nodes[1]], "device")
 			goodbye := make(chan []byte, 1)
@@ -285,7 +273,7 @@ func TestPlannedHandoverIsNotTheClientsFault(t *testing.T) {
 
 			action(nodes)
 			before.isForcedToClose()
-			if b := receive(t, goodbye); len(b) == 0 || b[0] != mqttwire.TypeDisconnect {
+			if b := must.Receive(t, goodbye); len(b) == 0 || b[0] != mqttwire.TypeDisconnect {
 				t.Errorf("the MQTT client received % x, want DISCONNECT", b)
 			}
 			after := nodes[2].connect()
@@ -295,17 +283,17 @@ func TestPlannedHandoverIsNotTheClientsFault(t *testing.T) {
 					t.Fatalf("queue %s: found %t, redelivered %t, headers %v, error %v", queue, ok, d.Redelivered, d.Headers, err)
 				}
 			}
-			noError(t, after.ExchangeDeclarePassive("durable", "fanout", true, true, false, false, nil))
+			must.Succeed(t, after.ExchangeDeclarePassive("durable", "fanout", true, true, false, false, nil))
 			deliveries, err := after.Consume("transient", "", true, false, false, false, nil)
-			noError(t, errors.Join(err, after.Publish("transient", "", false, false, amqp.Publishing{Body: []byte("routed")})))
-			for string(receive(t, deliveries).Body) != "routed" {
+			must.Succeed(t, errors.Join(err, after.Publish("transient", "", false, false, amqp.Publishing{Body: []byte("routed")})))
+			for string(must.Receive(t, deliveries).Body) != "routed" {
 				after.isOpen()
 			}
 
 			// The first will is that of a client which really fails.
 			wills, err := after.Consume("wills", "", true, false, false, false, nil)
-			noError(t, errors.Join(err, connectWithWill(t, mqtt[nodes[2]], "failing").Close()))
-			if d := receive(t, wills); d.RoutingKey != "failing" {
+			must.Succeed(t, errors.Join(err, connectWithWill(t, mqtt[nodes[2]], "failing").Close()))
+			if d := must.Receive(t, wills); d.RoutingKey != "failing" {
 				t.Errorf("received the will of %q", d.RoutingKey)
 			}
 		})
@@ -314,17 +302,17 @@ func TestPlannedHandoverIsNotTheClientsFault(t *testing.T) {
 
 func TestStoppingFollowerSendsPendingConfirms(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady).start()
+	c := newCluster(t).start()
 	nodes := c.healthy()
 	publisher := nodes[1].connect()
 	_, err := publisher.QueueDeclare("q", true, false, false, false, nil)
-	noError(t, errors.Join(err, publisher.Confirm(false)))
+	must.Succeed(t, errors.Join(err, publisher.Confirm(false)))
 	confirms := publisher.NotifyPublish(make(chan amqp.Confirmation, 1000))
 	send := func() error {
 		return publisher.Publish("", "q", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent})
 	}
 	for range 100 {
-		noError(t, send())
+		must.Succeed(t, send())
 	}
 	confirmed := 0
 	for confirm := range confirms {
@@ -345,7 +333,7 @@ func TestStoppingFollowerSendsPendingConfirms(t *testing.T) {
 
 func TestDefaultUserOfAWipedNodeOnlyReadsTheStatus(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	n := c.nodes[0]
 	n.start() // without its peers, as after a wipe
 	c.await("the status is readable", func() bool {

@@ -11,13 +11,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -25,19 +24,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
 var patience = 2 * time.Minute
-
-func noError(t testing.TB, err error) {
-	if t.Helper(); err != nil {
-		t.Fatal(err)
-	}
-}
 
 type cluster struct {
 	t     testing.TB
@@ -48,22 +41,28 @@ type cluster struct {
 
 type node struct {
 	c                *cluster
-	name, data, log  string
+	name, data       string
 	host             string
 	peer, amqp, http int
-	mqtt, stream     int      // see listenForAll
-	binary           string   // "": that of this checkout
-	flags            []string // of each start
-	prefix           []string // runs a command in the node's network namespace
-	cmd              *exec.Cmd
-	exited           chan struct{}
-	logStart         int // where the output of the latest process begins
+	mqtt, stream     int                 // see listenForAll
+	binary           string              // "": that of this checkout
+	flags            []string            // of each start
+	prefix           []string            // runs a command in the node's network namespace
+	process          *brokertest.Process // the latest one
+	earlier          string              // the output of the processes before it
 }
 
-// newCluster prepares three nodes without starting them.
+// quickElections is for tests that cause elections, and tolerate further ones on a busy machine.
+const quickElections = "--cluster-election-timeout=500ms"
+
+// newCluster prepares three nodes without starting them. Unlike the nodes of brokertest.NewCluster,
+// they can change their host, members and disk, and need not become ready.
 func newCluster(t testing.TB, flags ...string) *cluster {
 	c := &cluster{t: t, dir: t.TempDir()}
-	c.flags = append([]string{"--cluster-secret-file", c.secret("s"), "--fire=off", "--default-user=app", "--default-pass=app"}, flags...)
+	c.flags = append([]string{
+		"--cluster-secret-file", c.secret("s"), "--cluster-election-timeout", brokertest.ElectionTimeout,
+		"--fire=off", "--default-user=app", "--default-pass=app",
+	}, flags...)
 	c.nodes = []*node{c.newNode("a"), c.newNode("b"), c.newNode("c")}
 	return c
 }
@@ -74,31 +73,21 @@ func (c *cluster) secret(letters string) string {
 	for _, letter := range letters {
 		content += strings.Repeat(string(letter), 32) + "\n"
 	}
-	noError(c.t, os.WriteFile(name, []byte(content), 0o600))
+	must.Succeed(c.t, os.WriteFile(name, []byte(content), 0o600))
 	return name
 }
 
-var usedPorts sync.Map // of all tests, whose nodes are not always listening
-
 func (c *cluster) port() int {
-	for {
-		free, err := ports.Free(1)
-		noError(c.t, err)
-		if _, used := usedPorts.LoadOrStore(free[0], true); !used {
-			return free[0]
-		}
-	}
+	return must.Get(strconv.Atoi(brokertest.Port(brokertest.FreeAddress(c.t))))(c.t)
 }
 
 func (c *cluster) newNode(name string) *node {
 	n := &node{c: c, name: name, host: "127.0.0.1", peer: c.port(), amqp: c.port(), http: c.port()}
 	n.data = filepath.Join(c.dir, fmt.Sprint(name, n.peer))
-	n.log = n.data + ".log"
 	c.t.Cleanup(func() {
-		n.kill()
 		out := n.output()
-		if strings.Contains(out, "panic") || strings.Contains(out, "DATA RACE") {
-			c.t.Errorf("node %s crashed", name)
+		if err := brokertest.CheckLog(out); err != nil {
+			c.t.Errorf("node %s: %v", name, err)
 		}
 		if c.t.Failed() {
 			c.t.Logf("log of node %s:\n%s", name, out[max(0, len(out)-3000):])
@@ -132,29 +121,21 @@ func (c *cluster) peerList() string {
 }
 
 func (n *node) start(flags ...string) {
-	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	noError(n.c.t, err)
-	defer log.Close()
-	n.logStart = len(n.output())
-	cmd, exited := n.command(slices.Concat([]string{
+	n.spawn(n.command(slices.Concat([]string{
 		cmp.Or(n.binary, brokertest.Binary(n.c.t)), "--node-name", n.name, "--data", n.data, "--log-level=info,amqp=error",
 		"--cluster-listen", n.address(n.peer), "--cluster-peers", n.c.peerList(),
 		"--amqp", n.address(n.amqp), "--http", n.address(n.http),
-	}, n.c.flags, n.flags, flags)...), make(chan struct{})
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, brokertest.DieWithParent(syscall.SIGKILL)
-	noError(n.c.t, cmd.Start())
-	n.cmd, n.exited = cmd, exited
-	go func() { cmd.Wait(); close(exited) }()
+	}, n.c.flags, n.flags, flags)...))
 }
 
-func (n *node) signal(s syscall.Signal) { n.cmd.Process.Signal(s) }
-
-func (n *node) kill() {
-	if n.cmd != nil {
-		n.signal(syscall.SIGKILL)
-		<-n.exited
-	}
+func (n *node) spawn(cmd *exec.Cmd) {
+	n.earlier = n.output()
+	n.process = brokertest.Spawn(n.c.t, cmd)
 }
+
+func (n *node) signal(s syscall.Signal) { n.process.Signal(s) }
+
+func (n *node) kill() { n.process.Kill() }
 
 func (n *node) stop() {
 	n.signal(syscall.SIGTERM)
@@ -163,30 +144,28 @@ func (n *node) stop() {
 
 func (n *node) wipe() {
 	n.kill()
-	noError(n.c.t, os.RemoveAll(n.data))
+	must.Succeed(n.c.t, os.RemoveAll(n.data))
 }
 
 func (n *node) exits(code int, text string) {
 	n.c.t.Helper()
-	select {
-	case <-n.exited:
-	case <-time.After(patience):
-		n.c.t.Fatalf("node %s does not exit with %q", n.name, text)
-	}
-	if got := n.cmd.ProcessState.ExitCode(); got != code || !strings.Contains(n.output(), text) {
+	if got := n.process.Wait(n.c.t); got != code || !strings.Contains(n.output(), text) {
 		n.c.t.Fatalf("node %s: exit status %d, want %d and %q", n.name, got, code, text)
 	}
 }
 
+// output returns what all processes of the node have printed.
 func (n *node) output() string {
-	b, _ := os.ReadFile(n.log)
-	return string(b)
+	if n.process == nil {
+		return ""
+	}
+	return n.earlier + n.process.Output()
 }
 
 // logs waits for a text from the node's latest process.
 func (n *node) logs(text string) {
 	n.c.t.Helper()
-	n.c.await(n.name+" logs "+text, func() bool { return strings.Contains(n.output()[n.logStart:], text) })
+	n.c.await(n.name+" logs "+text, func() bool { return strings.Contains(n.process.Output(), text) })
 }
 
 func (c *cluster) await(what string, done func() bool) {
@@ -198,18 +177,17 @@ func (c *cluster) await(what string, done func() bool) {
 	}
 }
 
-// api returns the HTTP status, or 0 without a response.
+// api returns the HTTP status, or 0 without a response. It decodes any response into result.
 func (n *node) api(method, path, body string, result any) int {
-	request, _ := http.NewRequest(method, "http://app:app@"+n.address(n.http)+"/api"+path, strings.NewReader(body))
-	request.Close = true
-	request.Header.Set("Content-Type", "application/json")
-	response, err := (&http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{}}).Do(request)
-	if err != nil {
-		return 0
-	}
-	defer response.Body.Close()
-	json.NewDecoder(response.Body).Decode(result)
-	return response.StatusCode
+	client := apiAt(n.address(n.http))
+	client.Timeout = 10 * time.Second // the node may be paused or cut off
+	status, text := client.Request(method, "/api"+path, body)
+	json.Unmarshal([]byte(text), result)
+	return status
+}
+
+func apiAt(address string) brokertest.API {
+	return brokertest.NewAPI("http://"+address).As("app", "app")
 }
 
 func (n *node) status() (s status.Cluster) {

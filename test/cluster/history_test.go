@@ -14,6 +14,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // history runs numbered publishes through every node and records what the clients observe. Each
@@ -191,7 +193,7 @@ func (h *history) browse(n *node, queue string) (list []delivery) {
 func (h *history) verify(n *node) {
 	h.stop()
 	work := append(h.consumed, h.browse(n, "work")...)
-	noError(h.c.t, checkHistory(h.sent, h.confirmed, h.browse(n, "log"), work))
+	must.Succeed(h.c.t, checkHistory(h.sent, h.confirmed, h.browse(n, "log"), work))
 	h.c.t.Logf("%d confirmed, %d deliveries, longest time without a confirm %v", len(h.confirmed), len(work), h.longestGap)
 }
 

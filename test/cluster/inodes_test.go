@@ -13,13 +13,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // setFreeInodes changes the limit of the node's tmpfs.
 func (n *node) setFreeInodes(free uint64) {
 	n.c.await("the inodes of "+n.name+" are limited", func() bool { // fails if the node creates a file meanwhile
 		var fs syscall.Statfs_t
-		noError(n.c.t, syscall.Statfs(n.data, &fs))
+		must.Succeed(n.c.t, syscall.Statfs(n.data, &fs))
 		return syscall.Mount("none", n.data, "tmpfs", syscall.MS_REMOUNT, fmt.Sprint("nr_inodes=", fs.Files-fs.Ffree+free)) == nil
 	})
 }
@@ -90,7 +91,7 @@ func TestFailoverWithoutFreeInodesAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	c := newCluster(t, steady).mountDisks(1000).start()
+	c := newCluster(t).mountDisks(1000).start()
 	nodes := c.healthy()
 	nodes[0].store("q", 100)
 	for _, n := range nodes {

@@ -9,11 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestKafkaGroupLagFollowsTheLeader(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	var seeds []string
 	for _, n := range c.nodes {
 		addr := n.address(c.port())
@@ -24,10 +26,10 @@ func TestKafkaGroupLagFollowsTheLeader(t *testing.T) {
 	defer cancel()
 	k, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.SASL(plain.Auth{User: "app", Pass: "app"}.AsMechanism()),
 		kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("orders"))
-	noError(t, err)
+	must.Succeed(t, err)
 	defer k.Close()
-	noError(t, k.ProduceSync(ctx, kgo.StringRecord("a"), kgo.StringRecord("b"), kgo.StringRecord("c")).FirstErr())
-	noError(t, kadm.NewClient(k).CommitAllOffsets(ctx, "billing", kadm.Offsets{"orders": {0: {At: 1}}}))
+	must.Succeed(t, k.ProduceSync(ctx, kgo.StringRecord("a"), kgo.StringRecord("b"), kgo.StringRecord("c")).FirstErr())
+	must.Succeed(t, kadm.NewClient(k).CommitAllOffsets(ctx, "billing", kadm.Offsets{"orders": {0: {At: 1}}}))
 
 	nodes[0].kill()
 	for _, n := range nodes[1:] {

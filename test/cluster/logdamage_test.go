@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // publishMany publishes count messages with confirms. A retry after an election can add more.
@@ -61,7 +62,7 @@ func TestDamagedNodeDoesNotVote(t *testing.T) {
 	} {
 		damage := func(n *node) {
 			files := n.files(c.files)
-			noError(n.c.t, c.damage(files[len(files)-1]))
+			must.Succeed(n.c.t, c.damage(files[len(files)-1]))
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -71,7 +72,7 @@ func TestDamagedNodeDoesNotVote(t *testing.T) {
 }
 
 func checkDamagedNode(t *testing.T, damage func(*node)) {
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	nodes := c.healthy()
 	intact, damaged, behind := nodes[0], nodes[1], nodes[2]
 	intact.declare("q", false, quorumQueue)
@@ -114,12 +115,12 @@ func checkDamagedNode(t *testing.T, damage func(*node)) {
 
 func TestNodeRestoredFromACopyRejoins(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, "--cluster-election-timeout=2s").start()
+	c := newCluster(t).start()
 	nodes := c.healthy()
 	n, old := nodes[1], t.TempDir()
 	n.stop()
 	os.Remove(filepath.Join(n.data, "raft", "reserve"))
-	noError(t, os.CopyFS(old, os.DirFS(n.data)))
+	must.Succeed(t, os.CopyFS(old, os.DirFS(n.data)))
 	n.start()
 	nodes[2].stop() // so that n stores the message
 	check := nodes[0].store("q", 100)
@@ -136,13 +137,13 @@ func TestNodeRestoredFromACopyRejoins(t *testing.T) {
 
 func TestDamagedNodeWithoutPeersExits(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	c.nodes = c.nodes[:1]
 	n := c.start().nodes[0]
 	n.store("q", 200_000)
 	n.kill()
 	files := n.files("wal/*.wal")
-	noError(t, zeroBlock(files[len(files)-1]))
+	must.Succeed(t, zeroBlock(files[len(files)-1]))
 	before := listing(n.data)
 	n.start()
 	n.exits(1, "firemq cluster recover")

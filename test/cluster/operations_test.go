@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (c *cluster) firemq(args ...string) {
@@ -22,7 +23,7 @@ func (c *cluster) firemq(args ...string) {
 
 func TestReplaceTheLeaderByANewNode(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	h, added := c.record(), c.newNode("d")
 	c.nodes = append(c.nodes, added)
 	added.start()
@@ -42,7 +43,7 @@ func TestReplaceTheLeaderByANewNode(t *testing.T) {
 
 func TestRecoverTheLastNodeAndConvertItAgain(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	h := c.record()
 	h.stop()
 	nodes := c.healthy()
@@ -74,7 +75,7 @@ func TestRecoverTheLastNodeAndConvertItAgain(t *testing.T) {
 
 func TestRollingRestartRotatesTheSecret(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	h := c.record()
 	for _, secrets := range []string{"sn", "ns", "n"} {
 		for _, n := range slices.Backward(c.healthy()) {
@@ -98,7 +99,7 @@ func listing(dir string) (files string) {
 
 func TestMisconfiguredNodeChangesNothing(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	refused := func(n *node, text string, flags ...string) {
 		t.Helper()
 		before := listing(n.data)
@@ -123,7 +124,7 @@ func TestMisconfiguredNodeChangesNothing(t *testing.T) {
 	refused(last, "belongs to node c, not a", "--node-name=a")
 	refused(last, "belongs to a cluster node", "--cluster-listen=off", "--cluster-peers=", "--cluster-secret-file=")
 
-	other := newCluster(t)
+	other := newCluster(t, quickElections)
 	other.nodes = other.nodes[2:]
 	other.start().nodes[0].stop()
 	stranger := c.newNode("c")
@@ -137,8 +138,8 @@ func TestMisconfiguredNodeChangesNothing(t *testing.T) {
 func TestImportRunsOnlyAtFormation(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "definitions.json")
-	noError(t, os.WriteFile(file, []byte(`{"vhosts":[{"name":"kept"},{"name":"deleted"}]}`), 0o600))
-	c := newCluster(t, "--import", file).start()
+	must.Succeed(t, os.WriteFile(file, []byte(`{"vhosts":[{"name":"kept"},{"name":"deleted"}]}`), 0o600))
+	c := newCluster(t, quickElections, "--import", file).start()
 	n := c.healthy()[1]
 	c.await("the vhost is deleted", func() bool { return n.api("DELETE", "/vhosts/deleted", "", nil) == 404 })
 	c.promote(n)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var (
@@ -39,7 +40,7 @@ func (n *node) fill(count, size int) (check func(*node)) {
 
 // BenchmarkFailover reports the longest time without a confirm, over three faults of each kind.
 func BenchmarkFailover(b *testing.B) {
-	c := newCluster(b).start()
+	c := newCluster(b, quickElections).start()
 	leader := c.healthy()[0]
 	checkLarge, checkBacklog, h := leader.store("huge", 128<<20), leader.fill(*backlog, 256), c.record()
 	for name, inject := range processFaults {
@@ -63,10 +64,10 @@ func BenchmarkFailover(b *testing.B) {
 }
 
 func (n *node) peakMemory() (bytes float64) {
-	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
+	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.process.Pid()))
 	_, value, _ := strings.Cut(string(content), "VmHWM:")
 	_, err := fmt.Sscan(value, &bytes)
-	noError(n.c.t, err)
+	must.Succeed(n.c.t, err)
 	n.c.t.Logf("node %s: peak resident memory %.0f MiB", n.name, bytes/1024)
 	return bytes * 1024
 }
@@ -74,7 +75,7 @@ func (n *node) peakMemory() (bytes float64) {
 // BenchmarkCatchUp refills a wiped node while the leader compacts, and kills each side once.
 func BenchmarkCatchUp(b *testing.B) {
 	const limit, size = 256 << 20, 16 << 10
-	c := newCluster(b, fmt.Sprint("--memory-limit=", limit), "--cluster-election-timeout=2s").start()
+	c := newCluster(b, fmt.Sprint("--memory-limit=", limit)).start()
 	nodes := c.healthy()
 	behind, h, queued := nodes[2], c.record(), *catchUpSize*52/100
 	patience = 10 * time.Minute
@@ -85,9 +86,9 @@ func BenchmarkCatchUp(b *testing.B) {
 		return nodes[0].load(fmt.Sprint("--size=", size), fmt.Sprint("--count=", bytes/size), "--rate="+rate)
 	}
 	oldest := nodes[0].files("files/*.seg")[0]
-	noError(b, churn(*catchUpSize-queued, "0").Run())
+	must.Succeed(b, churn(*catchUpSize-queued, "0").Run())
 	load, peak := churn(*catchUpSize, "3000"), 0.0
-	noError(b, load.Start())
+	must.Succeed(b, load.Start())
 	defer func() { load.Process.Kill(); load.Wait() }()
 	b.ResetTimer()
 	behind.start()

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const packetSize = 8 << 10
@@ -28,7 +29,7 @@ func (c *cluster) throttleInput() map[*node]*rate.Limiter {
 	limits := map[*node]*rate.Limiter{}
 	for _, n := range c.nodes {
 		listener, err := net.Listen("tcp", n.address(n.peer))
-		noError(c.t, err)
+		must.Succeed(c.t, err)
 		context.AfterFunc(ctx, func() { listener.Close() })
 		target, limit := n.address(c.port()), rate.NewLimiter(rate.Inf, 8*packetSize)
 		n.flags, limits[n] = append(n.flags, "--cluster-listen", target), limit
@@ -67,15 +68,15 @@ func relay(ctx context.Context, in net.Conn, target string, limit *rate.Limiter)
 // of a link. The nodes share one disk, so the election timeout must outlast its slowest fsync.
 func TestLargeWriteOverSlowLinksDisconnectsNobody(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, "--cluster-election-timeout=3s")
+	c := newCluster(t)
 	limits := c.throttleInput()
 	nodes := c.start().healthy()
 	nodes[0].declare("q", false, quorumQueue)
 	for _, limit := range limits {
 		limit.SetLimit(125_000)
 	}
-	noError(t, withChannel(t.Context(), nodes[1].url(), func(bystander *amqp.Channel) error {
-		noError(t, withChannel(t.Context(), nodes[0].url(), func(ch *amqp.Channel) error { return publish(ch, "q", make([]byte, 3<<19)) }))
+	must.Succeed(t, withChannel(t.Context(), nodes[1].url(), func(bystander *amqp.Channel) error {
+		must.Succeed(t, withChannel(t.Context(), nodes[0].url(), func(ch *amqp.Channel) error { return publish(ch, "q", make([]byte, 3<<19)) }))
 		return publish(bystander, "q", nil)
 	}))
 }
@@ -104,7 +105,7 @@ func TestSlowFollowerThrottlesOrLagsAsRoot(t *testing.T) {
 	}
 	for name, allowLag := range map[string]bool{"throttle": false, "lag": true} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, "--cluster-election-timeout=3s", "--memory-limit=128MiB").mountDisks(2000)
+			c := newCluster(t, "--memory-limit=128MiB").mountDisks(2000)
 			if allowLag {
 				c.flags = append(c.flags, "--cluster-allow-lag")
 			}

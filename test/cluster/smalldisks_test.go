@@ -35,7 +35,7 @@ func TestFailoverCopiesNoSegmentAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	c := newCluster(t, "--cluster-election-timeout=2s", "--disk-free-limit=10MB").mountDisks(1000)
+	c := newCluster(t, "--disk-free-limit=10MB").mountDisks(1000)
 	limits := c.throttleInput()
 	nodes := c.start().healthy()
 	leader, survivor := nodes[0], nodes[1]
@@ -66,7 +66,7 @@ func TestCatchUpNeedsSpaceOnlyForCurrentDataAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	c := newCluster(t, "--cluster-election-timeout=2s").mountDisks(1500).start()
+	c := newCluster(t).mountDisks(1500).start()
 	nodes := c.healthy()
 	leader, behind := nodes[0], nodes[1]
 	leader.declare("s", false, amqp.Table{"x-queue-type": "stream", "x-max-length-bytes": 300 << 20, "x-stream-max-segment-size-bytes": 16 << 20})
@@ -89,7 +89,7 @@ func TestNodeForgetsThatItsDiskWasFullAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	c := newCluster(t, "--cluster-election-timeout=2s").mountDisks(1000).start()
+	c := newCluster(t).mountDisks(1000).start()
 	nodes := c.healthy()
 	leader, follower := nodes[0], nodes[1]
 	leader.declare("q", false, quorumQueue)
@@ -115,7 +115,7 @@ func TestDeletionFreesSpaceOnAFullNodeAsRoot(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
-	c := newCluster(t, "--cluster-election-timeout=2s").mountDisks(450).start() // too small for a reserve
+	c := newCluster(t).mountDisks(450).start() // too small for a reserve
 	nodes := c.healthy()
 	leader, full := nodes[0], nodes[1]
 	leader.declare("s", false, streamQueue)
@@ -151,7 +151,7 @@ func BenchmarkManyFiles(b *testing.B) {
 		return err
 	})
 	n.stop()
-	c := newCluster(b)
+	c := newCluster(b, quickElections)
 	c.nodes[0].data = n.data
 	c.firemq("cluster", "init", "--data", n.data)
 	b.ReportMetric(float64(len(c.nodes[0].files("files/*"))), "files")

@@ -17,6 +17,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -33,7 +34,7 @@ func (c *cluster) mountDisks(mib int) *cluster {
 func (n *node) setFree(mib int) {
 	n.c.await("the disk of "+n.name+" is resized", func() bool { // fails if the node writes meanwhile
 		var fs syscall.Statfs_t
-		noError(n.c.t, syscall.Statfs(n.data, &fs))
+		must.Succeed(n.c.t, syscall.Statfs(n.data, &fs))
 		size := int64(fs.Blocks-fs.Bfree)*fs.Bsize + int64(mib)<<20
 		return syscall.Mount("none", n.data, "tmpfs", syscall.MS_REMOUNT, fmt.Sprint("size=", size)) == nil
 	})
@@ -59,10 +60,8 @@ func (c *cluster) awaitRunning(what string, done func() bool) {
 	c.t.Helper()
 	c.await(what, func() bool {
 		for _, n := range c.nodes {
-			select {
-			case <-n.exited:
-				c.t.Fatalf("node %s exited with status %d before %s", n.name, n.cmd.ProcessState.ExitCode(), what)
-			default:
+			if !n.process.Running() {
+				c.t.Fatalf("node %s exited with status %d before %s", n.name, n.process.Wait(c.t), what)
 			}
 		}
 		return done()
@@ -119,7 +118,7 @@ var (
 // publishes that these tests count, so the timeout is long.
 func forClusterAndStandalone(t *testing.T, test func(*testing.T, *cluster)) {
 	if isolate(t) {
-		t.Run("cluster", func(t *testing.T) { test(t, newCluster(t, "--cluster-election-timeout=3s").mountDisks(1500).start()) })
+		t.Run("cluster", func(t *testing.T) { test(t, newCluster(t).mountDisks(1500).start()) })
 		t.Run("standalone", func(t *testing.T) { test(t, newSingle(t).mountDisks(1500).start()) })
 	}
 }
@@ -133,7 +132,7 @@ func TestDeadLettersWaitForDiskSpaceAsRoot(t *testing.T) {
 		n.declare("archive", true, streamQueue)
 		n.store("before", 100)
 		n.store("after", 100)
-		noError(t, withChannel(t.Context(), n.url(), func(ch *amqp.Channel) (err error) {
+		must.Succeed(t, withChannel(t.Context(), n.url(), func(ch *amqp.Channel) (err error) {
 			for i := 0; i < count && err == nil; i++ {
 				err = publish(ch, "source", append(fmt.Appendf(nil, "%4d", i), make([]byte, 256<<10)...))
 			}
@@ -156,7 +155,7 @@ func TestDeadLettersWaitForDiskSpaceAsRoot(t *testing.T) {
 			n.setFree(1500)
 		}
 		next := 0
-		noError(t, withChannel(t.Context(), n.url(), func(ch *amqp.Channel) error {
+		must.Succeed(t, withChannel(t.Context(), n.url(), func(ch *amqp.Channel) error {
 			c.awaitRunning("all dead letters arrive", func() bool {
 				for d, ok, _ := ch.Get("dead", true); ok; d, ok, _ = ch.Get("dead", true) {
 					var number int
@@ -183,7 +182,7 @@ func TestPurgeFreesAFullDiskAsRoot(t *testing.T) {
 		n := c.nodes[0]
 		fill := func(queue string, mib int) {
 			n.declare(queue, false, nil)
-			noError(t, withChannel(t.Context(), n.url(), func(ch *amqp.Channel) (err error) {
+			must.Succeed(t, withChannel(t.Context(), n.url(), func(ch *amqp.Channel) (err error) {
 				for i := 0; i < mib && err == nil; i++ {
 					err = publish(ch, queue, make([]byte, 1<<20))
 				}
@@ -215,13 +214,13 @@ func TestWideFanoutBlocksOnlyItsPublisherAsRoot(t *testing.T) {
 		}
 		c.setFree(200)
 		conn, err := amqp.Dial(n.url())
-		noError(t, err)
+		must.Succeed(t, err)
 		defer conn.CloseDeadline(time.Now())
 		blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 100))
 		ch, err := conn.Channel()
-		noError(t, errors.Join(err, ch.Confirm(false)))
+		must.Succeed(t, errors.Join(err, ch.Confirm(false)))
 		confirm, err := ch.PublishWithDeferredConfirm("amq.fanout", "", false, false, amqp.Publishing{Body: make([]byte, 16<<20)})
-		noError(t, err)
+		must.Succeed(t, err)
 		c.awaitRunning("the publisher is blocked", func() bool { return len(blocked) > 0 })
 		if c.logged("journal stalled") > 0 {
 			t.Fatal("the journal stalled")
@@ -299,12 +298,12 @@ func TestEveryProtocolWaitsForDiskSpaceAsRoot(t *testing.T) {
 	}
 	n.setFree(500)
 	for range writers {
-		noError(t, <-results)
+		must.Succeed(t, <-results)
 	}
 	if queued, streamed := n.length("q"), n.length("events")-before; queued != 6 || streamed != int(ledger.Confirmed) {
 		t.Errorf("%d messages are in the queue and %d in the stream", queued, streamed)
 	}
-	noError(t, n.checkRetained([]string{"kept"}))
+	must.Succeed(t, n.checkRetained([]string{"kept"}))
 }
 
 func (n *node) sendAMQP10(address string) error {
@@ -350,7 +349,7 @@ func exchange(address, request string, wanted ...string) error {
 
 func TestDiskAlarmIsLocalToItsNode(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, "--cluster-election-timeout=2s").start()
+	c := newCluster(t).start()
 	nodes := c.healthy()
 	leader, low := nodes[0], nodes[1]
 	leader.declare("q", false, nil)

@@ -137,28 +137,18 @@ type secureBroker struct {
 	amqps, mqtts, https string
 }
 
-func freeAddress(t testing.TB) string { return fmt.Sprint("127.0.0.1:", (&cluster{t: t}).port()) }
-
 func startSecure(t testing.TB, flags ...string) *secureBroker {
 	identity := testca.SelfSigned(t, "broker", testca.RSA(), testca.ValidFor(365*24*time.Hour)).File
-	b := &secureBroker{amqps: freeAddress(t), mqtts: freeAddress(t), https: freeAddress(t)}
-	b.Broker = brokertest.Start(t, brokertest.Options{Flags: append([]string{
-		"--amqps", b.amqps, "--mqtts", b.mqtts, "--https", b.https, "--fires=off", "--tls-cert", identity, "--tls-key", identity,
-		"--default-user=app", "--default-pass=app", "--log-level=warn",
+	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"amqps", "mqtts", "https"}, Flags: append([]string{
+		"--tls-cert", identity, "--tls-key", identity, "--default-user=app", "--default-pass=app", "--log-level=warn",
 	}, flags...)})
-	return b
+	return &secureBroker{Broker: b, amqps: b.Addr("amqps"), mqtts: b.Addr("mqtts"), https: b.Addr("https")}
 }
 
 // fetch returns the body of a management resource, or "".
 func fetch(address, path string) string {
-	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Get("http://app:app@" + address + path)
-	if err != nil {
-		return ""
-	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body)
-	return string(body)
+	text, _ := apiAt(address).Try("GET", path, nil)
+	return text
 }
 
 // noElections keeps a busy machine from disconnecting the clients that a test counts.
@@ -221,7 +211,7 @@ func TestStalledClientsDoNotKeepOthersOut(t *testing.T) {
 // A node lets only a few clients wait for a leader. The others must not queue behind them for minutes.
 func TestLeaderlessNodeRefusesAllItsClients(t *testing.T) {
 	const clients = 2000
-	nodes := newCluster(t).start().healthy()
+	nodes := newCluster(t, quickElections).start().healthy()
 	nodes[0].kill()
 	nodes[1].kill()
 	c := newCrowd(t)

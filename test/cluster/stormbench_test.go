@@ -20,6 +20,7 @@ import (
 
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const (
@@ -55,10 +56,10 @@ func (c *crowd) storm(clients int, client func(id int)) (connected int64, took t
 // publishSteadily confirms a message every 10 ms. stop returns the longest time between two confirms.
 func publishSteadily(b *testing.B, address string) (stop func() time.Duration) {
 	conn, err := amqp.Dial("amqp://app:app@" + address)
-	noError(b, err)
+	must.Succeed(b, err)
 	ch, err := conn.Channel()
-	noError(b, err)
-	noError(b, ch.Confirm(false))
+	must.Succeed(b, err)
+	must.Succeed(b, ch.Confirm(false))
 	ctx, cancel := context.WithCancel(b.Context())
 	var longest time.Duration
 	var publisher sync.WaitGroup
@@ -96,14 +97,12 @@ func fireMQTarget(b *testing.B) stormTarget {
 }
 
 func rabbitMQTarget(b *testing.B) stormTarget {
-	secure := map[string]string{"AMQP": freeAddress(b), "MQTT": freeAddress(b)}
 	identity := testca.SelfSigned(b, "broker", testca.RSA(), testca.ValidFor(365*24*time.Hour)).File
-	r := brokertest.StartRabbitMQ(b, brokertest.RabbitMQOptions{Plugins: "rabbitmq_mqtt", Conf: strings.Join([]string{
-		"default_user = app", "default_pass = app", "log.file.level = warning",
+	r := brokertest.StartRabbitMQ(b, brokertest.RabbitMQOptions{Listeners: []string{"amqps", "mqtts"}, Conf: strings.Join([]string{
+		"default_user = app", "default_pass = app", "log.file.level = warning", "mqtt.listeners.tcp = none",
 		"ssl_options.certfile = " + identity, "ssl_options.keyfile = " + identity,
-		"listeners.ssl.default = " + secure["AMQP"], "mqtt.listeners.ssl.default = " + secure["MQTT"], "mqtt.listeners.tcp = none",
 	}, "\n")})
-	return stormTarget{r.Pid(), brokertest.Address(b, r.AMQPURL), secure}
+	return stormTarget{r.Pid(), r.Addr("amqp"), map[string]string{"AMQP": r.Addr("amqps"), "MQTT": r.Addr("mqtts")}}
 }
 
 const tlsClients = 5000
@@ -195,14 +194,14 @@ func BenchmarkStormCluster(b *testing.B) {
 
 func clusterStorm(b *testing.B, busyLoops int) {
 	const clients = 8500
-	c := newCluster(b).start()
+	c := newCluster(b, quickElections).start()
 	term := c.healthy()[0].status().Term
 	loops, stopLoops := context.WithCancel(b.Context())
 	defer stopLoops()
 	for range busyLoops {
 		loop := exec.CommandContext(loops, "sh", "-c", "while :; do :; done")
 		loop.SysProcAttr = brokertest.DieWithParent(syscall.SIGKILL)
-		noError(b, loop.Start())
+		must.Succeed(b, loop.Start())
 		b.Cleanup(func() { loop.Wait() })
 	}
 	all := newCrowd(b)

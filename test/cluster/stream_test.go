@@ -50,7 +50,7 @@ func TestStreamSurvives(t *testing.T) {
 	single.healthy()[0].api("PUT", "/queues/%2F/events",
 		`{"durable": true, "arguments": {"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 30000}}`, nil)
 	write(single.nodes[0])
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	restore(single.nodes[0], c.nodes[0])
 	c.firemq("cluster", "init", "--data", c.nodes[0].data)
 	for _, n := range c.nodes {

@@ -51,7 +51,7 @@ func (n *node) messageIDs(queue string, args amqp.Table) (ids []string) {
 
 func TestTransactionsWithStreamsSurviveLeaderKills(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t).start()
+	c := newCluster(t, quickElections).start()
 	c.nodes[0].retry(func(ch *amqp.Channel) error {
 		_, err := ch.QueueDeclare("queue", true, false, false, false, nil)
 		return errors.Join(err, declareStream(ch, "stream"))
@@ -107,7 +107,7 @@ func TestTransactionsWithStreamsSurviveLeaderKills(t *testing.T) {
 func BenchmarkStreamFailover(b *testing.B) {
 	const streams, size = 1000, 100_000
 	patience = 30 * time.Minute
-	c := newCluster(b).start()
+	c := newCluster(b, quickElections).start()
 	h := c.record()
 	longestGap := func() float64 {
 		h.progress()

@@ -10,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -19,7 +20,7 @@ func TestRollingUpgrade(t *testing.T) {
 	if previous == "" {
 		t.Skip("FIREMQ_PREVIOUS_BIN is not set; run make cluster-upgrade")
 	}
-	c := newCluster(t)
+	c := newCluster(t, quickElections)
 	for _, n := range c.nodes {
 		n.binary = previous
 		n.listenForAll()
@@ -72,8 +73,8 @@ func TestRollingUpgrade(t *testing.T) {
 
 	h.verify(n)
 	routed.verify(h, n)
-	noError(t, ledger.Verify(rawstream.Dial(n.address(n.stream), "app")))
-	noError(t, n.checkRetained(retained))
+	must.Succeed(t, ledger.Verify(rawstream.Dial(n.address(n.stream), "app")))
+	must.Succeed(t, n.checkRetained(retained))
 	t.Logf("%d native stream messages, %d retained messages", ledger.Confirmed, len(retained))
 	if ledger.Confirmed == 0 || len(retained) == 0 {
 		t.Error("a protocol made no progress")
@@ -117,6 +118,6 @@ func TestBackupOfThePreviousReleaseIsRestored(t *testing.T) {
 		})
 	}
 	ledger := rawstream.Ledger{Stream: "native", Confirmed: 100, Offset: 100}
-	noError(t, ledger.Verify(rawstream.Dial(n.address(n.stream), "app")))
-	noError(t, n.checkRetained([]string{"kept"}))
+	must.Succeed(t, ledger.Verify(rawstream.Dial(n.address(n.stream), "app")))
+	must.Succeed(t, n.checkRetained([]string{"kept"}))
 }
