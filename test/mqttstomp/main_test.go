@@ -96,10 +96,7 @@ func mosquittoWith(t testing.TB, settings ...string) *target {
 		"max_inflight_messages 128\nlog_dest none\nuser root\n%s\n", brokertest.Port(b.mqtt), strings.Join(settings, "\n")), 0o644))
 	cmd := exec.Command("sh", "-c", `ulimit -n "$(ulimit -Hn)"; exec "$0" -c "$1"`, brokertest.Need(t, "/usr/sbin/mosquitto"), conf)
 	b.pid = background(t, cmd).Pid
-	brokertest.Eventually(t, patience, "mosquitto listens", func() bool {
-		c, err := net.Dial("tcp", b.mqtt)
-		return err == nil && c.Close() == nil
-	})
+	brokertest.AwaitListener(t, b.mqtt)
 	return b
 }
 
