@@ -121,12 +121,20 @@ func TestInteropGoThroughFollower(t *testing.T) {
 }
 
 func TestGo(t *testing.T) {
+	t.Parallel()
 	_, driver := build(t)
-	suite(t, driver, "fire,fires,ws,wss")
+	// The scenarios mostly wait, so two runners take half the time.
+	for name, transports := range map[string]string{"TCP": "fire,fires", "WebSocket": "ws,wss"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			suite(t, driver, transports)
+		})
+	}
 }
 
 // A driver that does something wrong fails the scenarios that are about it, and the runner's status says so.
 func TestBrokenDrivers(t *testing.T) {
+	t.Parallel()
 	_, driver := build(t)
 	self, err := os.Executable()
 	if err != nil {

@@ -92,7 +92,7 @@ func TestDeletionEndsAWaitingFetch(t *testing.T) {
 	}
 	scenarios{
 		"topic":        deletion(func(s *scene) { must.Get(s.admin.DeleteTopic(s.ctx, s.name))(s) }),
-		"stream":       deletion(func(s *scene) { n.API.Call(s, "DELETE", fmt.Sprint("queues/%2F/", s.name, "-0"), "") }),
+		"stream":       deletion(func(s *scene) { n.API.Call(s, "DELETE", fmt.Sprint("/api/queues/%2F/", s.name, "-0"), "") }),
 		"super-stream": deletion(func(s *scene) { n.API.Call(s, "DELETE", "/api/stream/super-streams/%2F/"+s.name, "") }),
 	}.run(t, n.Addr("kafka"))
 }

@@ -16,6 +16,12 @@ var interopPackages = []string{
 const interopTests = `^Test(Interop.*|.*AsRoot|Rust|TypeScript.*|` +
 	`FullDisk|FullDiskInAnAlarm|SmallDisk|StopOnAFullDisk|ReadOnlyDirectory)$`
 
+// longPackages take the most time, in ascending order.
+var longPackages = []string{"test/conformance", "test/shovel", "test/pressure", "test/cluster"}
+
+// parallel exceeds Go's default of one test per core, because tests of processes mostly wait.
+const parallel = "-parallel=5"
+
 // step is one invocation of go test.
 type step struct {
 	name     string
@@ -38,11 +44,14 @@ func plan(packages []string, interop bool) [][]step {
 			unit = append(unit, p)
 		}
 	}
+	// Go starts packages in the order given, so the longest must not come last.
+	rank := func(p string) int { return -slices.Index(longPackages, p) }
+	slices.SortStableFunc(system, func(a, b string) int { return rank(a) - rank(b) })
 	// Go's test cache does not track the broker binary, hence -count=1 wherever tests start it.
 	if !interop {
 		return [][]step{
 			{{"packages", nil, unit}},
-			{{"broker process", []string{"-count=1", "-p=3", "-skip=" + interopTests}, system}},
+			{{"broker process", []string{"-count=1", "-p=3", parallel, "-skip=" + interopTests}, system}},
 		}
 	}
 	// internal/tidy only reads source files, which "make test" has checked already.
