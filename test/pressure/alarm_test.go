@@ -350,6 +350,7 @@ func TestNewcomersWaitForTheEndOfAnAlarm(t *testing.T) {
 		closing.Go(func() { f.Close() }) // the broker does not respond, so this takes its timeout
 	}
 	closing.Wait()
+	// Broker.API does not return headers.
 	req, err := http.NewRequest("POST", b.HTTPURL+"/api/exchanges/%2F/amq.default/publish",
 		strings.NewReader(`{"properties":{},"routing_key":"q","payload":"HTTP","payload_encoding":"string"}`))
 	if err != nil {

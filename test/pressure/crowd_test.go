@@ -54,7 +54,7 @@ func TestMain(m *testing.M) {
 func startCrowd(t testing.TB, b *brokertest.Broker, more ...string) *crowd {
 	t.Helper()
 	c := &crowd{cmd: exec.Command(os.Args[0])}
-	c.cmd.Env = append(os.Environ(), crowdEnv+"="+strings.Join(append([]string{brokertest.Address(t, b.AMQPURL), brokertest.Address(t, b.FireURL)}, more...), " "))
+	c.cmd.Env = append(os.Environ(), crowdEnv+"="+strings.Join(append([]string{b.Addr("amqp"), b.Addr("fire")}, more...), " "))
 	c.cmd.Stderr = os.Stderr
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	in, err := c.cmd.StdinPipe()

@@ -144,7 +144,7 @@ func TestDeclarationsStayUnderTheLimit(t *testing.T) {
 				"exchanges": func(name string) error { return ch.ExchangeDelete(name, false, true) },
 			} {
 				var list []struct{ Name string }
-				api(t, b, "/"+kind+"?columns=name", &list)
+				b.API.Get(t, "/api/"+kind+"?columns=name", &list)
 				for _, o := range list {
 					if strings.HasPrefix(o.Name, "flood.") {
 						if err := remove(o.Name); err != nil {

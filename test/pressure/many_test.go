@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -145,7 +144,7 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 		var n []struct {
 			Goroutines int `json:"proc_used"`
 		}
-		api(t, b, "/nodes", &n)
+		b.API.Get(t, "/api/nodes", &n)
 		return n[0].Goroutines
 	}
 	c := startCrowd(t, b)
@@ -198,17 +197,13 @@ func misbehavingPeers(t testing.TB, peers int, least float64, rounds, most int) 
 	id := testca.SelfSigned(t, "broker", testca.RSA())
 	var sides [2]side // without such peers, and with them
 	for i := range sides {
-		b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--log-level", "off",
-			"--amqps", "127.0.0.1:0", "--fires", "off", "--tls-cert", id.CertFile, "--tls-key", id.KeyFile}})
+		b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Listeners: []string{"amqps"},
+			Flags: []string{"--log-level", "off", "--tls-cert", id.CertFile, "--tls-key", id.KeyFile}})
 		sides[i] = side{broker: b, pair: startPair(t, b), on: &ours}
 		defer sides[i].pause(false) // it is to end
 	}
 	alone, beside := &sides[0], &sides[1]
-	amqps := regexp.MustCompile(`amqps://(\S+)`).FindStringSubmatch(beside.broker.Banner)
-	if amqps == nil {
-		t.Fatalf("no AMQP over TLS in the banner:\n%s", beside.broker.Banner)
-	}
-	c := startOn(t, theirs, beside.broker, amqps[1])
+	c := startOn(t, theirs, beside.broker, beside.broker.Addr("amqps"))
 	begin := time.Now()
 	c.do(t, "misbehave %d", peers)
 	alone.pause(true)

@@ -57,7 +57,7 @@ func TestMixedPressure(t *testing.T) {
 
 	mixing, stop := context.WithCancel(t.Context())
 	defer stop()
-	x := &mixture{ctx: mixing, amqp: brokertest.Address(t, b.AMQPURL), fire: brokertest.Address(t, b.FireURL)}
+	x := &mixture{ctx: mixing, amqp: b.Addr("amqp"), fire: b.Addr("fire")}
 	var crowd sync.WaitGroup
 	for i := range clients {
 		crowd.Go(func() { x.play(i, rand.New(rand.NewPCG(from, uint64(i)))) })

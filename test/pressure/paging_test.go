@@ -15,14 +15,8 @@ import (
 
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // startPaging starts a broker with a data directory. It is killed if a blocked client hangs the test.
 func startPaging(t testing.TB, limit int) (*brokertest.Broker, func() int64) {
@@ -57,26 +51,26 @@ func pageBacklog(t testing.TB, limit, total, size, queues int, unacked bool) map
 	ch, holder, side := dialAMQP(t, b.AMQPURL), dialAMQP(t, b.AMQPURL), dialAMQP(t, b.AMQPURL)
 	for q := -1; q < queues; q++ {
 		_, err := ch.QueueDeclare(fmt.Sprint(q), q == 0, false, false, false, nil)
-		must(t, err)
+		must.Succeed(t, err)
 	}
 	if unacked {
 		held, err := holder.Consume("0", "", false, false, false, false, nil)
-		must(t, err)
+		must.Succeed(t, err)
 		go func() {
 			for range held {
 			}
 		}()
 	}
 	echoes, err := side.Consume("-1", "", true, false, false, false, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	var trips []time.Duration
 	n, body, start := total/size, make([]byte, size), time.Now()
 	for i := range n {
 		binary.BigEndian.PutUint64(body, uint64(i))
-		must(t, ch.Publish("", fmt.Sprint(i%queues), false, false, amqp091.Publishing{Body: body}))
+		must.Succeed(t, ch.Publish("", fmt.Sprint(i%queues), false, false, amqp091.Publishing{Body: body}))
 		if i%(n/100) == 0 {
 			sent := time.Now()
-			must(t, side.Publish("", "-1", false, false, amqp091.Publishing{}))
+			must.Succeed(t, side.Publish("", "-1", false, false, amqp091.Publishing{}))
 			<-echoes
 			trips = append(trips, time.Since(sent))
 			if strings.Contains(b.Output(), raised) && brokertest.RaceFactor == 1 {
@@ -84,18 +78,18 @@ func pageBacklog(t testing.TB, limit, total, size, queues int, unacked bool) map
 			}
 		}
 	}
-	must(t, ch.Qos(100, 0, false))
+	must.Succeed(t, ch.Qos(100, 0, false))
 	filled := time.Now()
-	must(t, holder.Close())
+	must.Succeed(t, holder.Close())
 	for q := range queues {
 		deliveries, err := ch.Consume(fmt.Sprint(q), "", false, false, false, false, nil)
-		must(t, err)
+		must.Succeed(t, err)
 		for i := q; i < n; i += queues {
 			d := <-deliveries
 			if len(d.Body) != size || binary.BigEndian.Uint64(d.Body) != uint64(i) {
 				t.Fatalf("message %d is missing or out of order", i)
 			}
-			must(t, d.Ack(false))
+			must.Succeed(t, d.Ack(false))
 		}
 	}
 	stayedWithin(t, int64(limit), peak)
@@ -115,14 +109,14 @@ func TestConcurrentLargeMessages(t *testing.T) {
 			b, peak := startPaging(t, brokertest.RaceFactor*c.limit)
 			admin, body := dialAMQP(t, b.AMQPURL), make([]byte, c.size)
 			_, err := admin.QueueDeclare("q", true, false, false, false, nil)
-			must(t, err)
+			must.Succeed(t, err)
 			var all sync.WaitGroup
 			for range c.clients {
 				ch := dialAMQP(t, b.AMQPURL)
 				publish := func() error { return ch.Publish("", "q", false, false, amqp091.Publishing{Body: body}) }
 				if name == "FireMQ" {
 					conn, err := fire.Dial(t.Context(), b.FireURL)
-					must(t, err)
+					must.Succeed(t, err)
 					defer conn.Close()
 					p := conn.NewPublisher(fire.PublisherOptions{})
 					publish = func() error { return p.Publish(t.Context(), fire.Message{Key: "q", Body: body}) }

@@ -6,14 +6,12 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
 	"iter"
 	"math"
 	"net"
-	"net/http"
 	"os"
 	"regexp"
 	"slices"
@@ -79,29 +77,11 @@ func stayedWithin(t testing.TB, most int64, peak func() int64) {
 
 const raised, over = "memory alarm: publishers are paused", "memory alarm is over"
 
-// api asks the management API.
-func api(t testing.TB, b *brokertest.Broker, path string, into any) {
-	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), "GET", b.HTTPURL+"/api"+path, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	req.SetBasicAuth("guest", "guest")
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	if err := json.NewDecoder(res.Body).Decode(into); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // states counts the connections by their state.
 func states(t testing.TB, b *brokertest.Broker) map[string]int {
 	t.Helper()
 	var list []struct{ State string }
-	api(t, b, "/connections", &list)
+	b.API.Get(t, "/api/connections", &list)
 	n := make(map[string]int)
 	for _, c := range list {
 		n[c.State]++
@@ -192,12 +172,12 @@ func TestUnfinished(t *testing.T) {
 				most := each
 				if kind.fire {
 					var err error
-					if c, err = connectFMQ1(brokertest.Address(t, b.FireURL), 0); err != nil {
+					if c, err = connectFMQ1(b.Addr("fire"), 0); err != nil {
 						t.Fatal(err)
 					}
 					most = 15 << 20 // of a frame of 16 MiB
 				} else {
-					c = rawamqp.Login(t, brokertest.Address(t, b.AMQPURL))
+					c = rawamqp.Login(t, b.Addr("amqp"))
 				}
 				conns = append(conns, c)
 				// The broker discards what a refused client sends. A few clients keep sending to
@@ -289,7 +269,7 @@ func TestConfirmsThatAreNotRead(t *testing.T) {
 			var running sync.WaitGroup
 			var conns []net.Conn
 			for range kind.clients {
-				conns = append(conns, rawamqp.Login(t, brokertest.Address(t, b.AMQPURL)))
+				conns = append(conns, rawamqp.Login(t, b.Addr("amqp")))
 			}
 			for _, c := range conns {
 				running.Go(func() {
@@ -329,7 +309,7 @@ func TestConfirmsThatAreNotRead(t *testing.T) {
 // queue, and the alarm stops publishers. When it reads the alarm ends by itself.
 func TestConsumerThatNeverReads(t *testing.T) {
 	overAMQP := func(t *testing.T, b *brokertest.Broker, noAck bool) net.Conn {
-		return rawamqp.Consume(t, brokertest.Address(t, b.AMQPURL), "load", noAck)
+		return rawamqp.Consume(t, b.Addr("amqp"), "load", noAck)
 	}
 	for name, kind := range map[string]struct {
 		publish func(*load, context.Context, int) error
@@ -387,7 +367,7 @@ func TestConsumerThatNeverReads(t *testing.T) {
 // nothing more.
 func subscribeUnread(t *testing.T, b *brokertest.Broker, noAck bool) net.Conn {
 	t.Helper()
-	c, err := connectFMQ1(brokertest.Address(t, b.FireURL), 0)
+	c, err := connectFMQ1(b.Addr("fire"), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -443,7 +423,7 @@ func TestMillionUnacked(t *testing.T) {
 			Ready   float64 `json:"messages_ready"`
 			Unacked float64 `json:"messages_unacknowledged"`
 		}
-		api(t, b, "/queues/%2F/q", &q)
+		b.API.Get(t, "/api/queues/%2F/q", &q)
 		return q.Ready, q.Unacked
 	}
 	for round := range rounds(1) {
@@ -517,7 +497,7 @@ func TestAlarmComesAndGoes(t *testing.T) {
 		var n []struct {
 			Alarm bool `json:"disk_free_alarm"`
 		}
-		api(t, b, "/nodes", &n)
+		b.API.Get(t, "/api/nodes", &n)
 		return n[0].Alarm
 	}
 	alarms := 0

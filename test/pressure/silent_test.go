@@ -60,7 +60,7 @@ func silentClients(t *testing.T) {
 	c.do(t, "work AMQP %d", each)
 	c.do(t, "work FMQ1 %d", each)
 	brokertest.Eventually(t, within, "all is delivered", func() bool { return ready() == 0 })
-	flooder, err := connectFMQ1(brokertest.Address(t, b.FireURL), pulse)
+	flooder, err := connectFMQ1(b.Addr("fire"), pulse)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -203,7 +203,7 @@ func (p *looper) settled(t *testing.T, b *brokertest.Broker, limit int64, peak f
 	t.Helper()
 	brokertest.Eventually(t, within, "everything is acknowledged", func() bool {
 		var q struct{ Messages float64 }
-		api(t, b, "/queues/%2F/"+loopQueue, &q)
+		b.API.Get(t, "/api/queues/%2F/"+loopQueue, &q)
 		return q.Messages == 0
 	})
 	t.Logf("%d messages", p.sent)
@@ -278,7 +278,7 @@ func loopAMQP(t *testing.T, b *brokertest.Broker, persistent bool) *looper {
 }
 
 func loopFire(t *testing.T, b *brokertest.Broker, persistent bool) *looper {
-	c, err := connectFMQ1(brokertest.Address(t, b.FireURL), 0)
+	c, err := connectFMQ1(b.Addr("fire"), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
