@@ -12,7 +12,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -45,9 +44,9 @@ func TestBadInput(t *testing.T) {
 		name, addr string
 		samples    [][]byte
 	}{
-		{"amqp", brokertest.Address(t, b.AMQPURL), amqpSamples(t, b.AMQPURL)},
-		{"fmq1", brokertest.Address(t, b.FireURL), fireSamples(t)},
-		{"http", brokertest.Address(t, b.HTTPURL), httpSamples()},
+		{"amqp", b.Addr("amqp"), amqpSamples(t, b.AMQPURL)},
+		{"fmq1", b.Addr("fire"), fireSamples(t)},
+		{"http", b.Addr("http"), httpSamples()},
 	}
 	left(t, b, 0)
 	before := measure(t, b)
@@ -263,21 +262,12 @@ func left(t *testing.T, b *brokertest.Broker, n float64) {
 // metric is the value of one unlabelled metric.
 func metric(t *testing.T, b *brokertest.Broker, name string) float64 {
 	t.Helper()
-	client := http.Client{Timeout: closeLimit, Transport: &http.Transport{DisableKeepAlives: true}}
-	r, err := client.Get(b.HTTPURL + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Body.Close()
-	text, err := io.ReadAll(r.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := regexp.MustCompile(`(?m)^` + name + ` (\S+)$`).FindSubmatch(text)
+	text := b.API.As("", "").Call(t, "GET", "/metrics", nil)
+	m := regexp.MustCompile(`(?m)^` + name + ` (\S+)$`).FindStringSubmatch(text)
 	if m == nil {
 		t.Fatalf("no %s in /metrics:\n%s", name, text)
 	}
-	v, err := strconv.ParseFloat(string(m[1]), 64)
+	v, err := strconv.ParseFloat(m[1], 64)
 	if err != nil {
 		t.Fatal(err)
 	}

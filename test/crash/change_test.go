@@ -1,9 +1,7 @@
 package crash
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
@@ -96,7 +94,8 @@ func (c *changers) start(t *testing.T, b *brokertest.Broker, wg *sync.WaitGroup)
 			if there {
 				method = http.MethodPut
 			}
-			return call(b, method, "/api/users/"+name, map[string]string{"password_hash": "", "tags": "monitoring"}, nil)
+			_, err := b.API.Try(method, "/api/users/"+name, map[string]string{"password_hash": "", "tags": "monitoring"})
+			return err
 		})
 	})
 }
@@ -107,9 +106,7 @@ func (c *changers) check(t *testing.T, b *brokertest.Broker) {
 	var queues, users []struct{ Name string }
 	var bindings []struct{ Destination string }
 	for path, list := range map[string]any{"/api/queues": &queues, "/api/users": &users, "/api/exchanges/%2F/" + exchange + "/bindings/source": &bindings} {
-		if err := call(b, http.MethodGet, path, nil, list); err != nil {
-			t.Fatal(err)
-		}
+		b.API.Get(t, path, list)
 	}
 	var names, bound, known []string
 	for _, q := range queues {
@@ -130,30 +127,4 @@ func (c *changers) check(t *testing.T, b *brokertest.Broker) {
 			t.Errorf("queue %s has lost its binding", name)
 		}
 	}
-}
-
-// call is one request to the management API.
-func call(b *brokertest.Broker, method, path string, send, receive any) error {
-	body, err := json.Marshal(send)
-	if err != nil {
-		return err
-	}
-	r, err := http.NewRequest(method, b.HTTPURL+path, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	r.SetBasicAuth("guest", "guest")
-	r.Header.Set("Content-Type", "application/json")
-	answer, err := http.DefaultClient.Do(r)
-	if err != nil {
-		return err
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode >= 300 {
-		return fmt.Errorf("%s %s: %s", method, path, answer.Status)
-	}
-	if receive == nil {
-		return nil
-	}
-	return json.NewDecoder(answer.Body).Decode(receive)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -18,30 +19,25 @@ func BenchmarkCompaction(b *testing.B) {
 		segment          = 32 << 20
 		bound            = 2*idle*idleRecord + 5*segment
 	)
-	check := func(err error) {
-		if err != nil {
-			b.Fatal(err)
-		}
-	}
 	data := b.TempDir()
 	conn, err := amqp.Dial(brokertest.Start(b, brokertest.Options{Data: data}).AMQPURL)
-	check(err)
+	must.Succeed(b, err)
 	defer conn.Close()
 	ch, err := conn.Channel()
-	check(err)
+	must.Succeed(b, err)
 	publish := func(queue string, n, size int) {
 		m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: make([]byte, size)}
 		for range n {
-			check(ch.Publish("", queue, false, false, m))
+			must.Succeed(b, ch.Publish("", queue, false, false, m))
 		}
 	}
 	for _, name := range []string{"idle", "fast"} {
 		_, err := ch.QueueDeclare(name, true, false, false, false, nil)
-		check(err)
+		must.Succeed(b, err)
 	}
 	publish("idle", idle, 100)
 	deliveries, err := ch.Consume("fast", "", false, false, false, false, nil)
-	check(err)
+	must.Succeed(b, err)
 	pace := time.NewTicker(100 * time.Millisecond)
 	defer pace.Stop()
 	var peak int64
@@ -51,10 +47,10 @@ func BenchmarkCompaction(b *testing.B) {
 			<-pace.C
 			publish("fast", 64, 64<<10)
 			for range 64 {
-				check((<-deliveries).Ack(false))
+				must.Succeed(b, (<-deliveries).Ack(false))
 			}
 			files, err := os.ReadDir(filepath.Join(data, "journal"))
-			check(err)
+			must.Succeed(b, err)
 			var size int64
 			for _, f := range files {
 				if info, err := f.Info(); err == nil { // otherwise it was just freed

@@ -12,6 +12,7 @@ import (
 
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -22,12 +23,12 @@ func definitionsOf(data string) string { return filepath.Join(data, "definitions
 func editDefinitions(t *testing.T, data string, edit func(document)) {
 	t.Helper()
 	text, err := os.ReadFile(definitionsOf(data))
-	noError(t, err)
+	must.Succeed(t, err)
 	var d document
-	noError(t, json.Unmarshal(text, &d))
+	must.Succeed(t, json.Unmarshal(text, &d))
 	edit(d)
 	text, err = json.Marshal(d)
-	noError(t, err)
+	must.Succeed(t, err)
 	write(t, definitionsOf(data), string(text))
 }
 
@@ -42,8 +43,8 @@ func removeQueue(d document, name string) {
 func copyOf(t *testing.T, data string) string {
 	t.Helper()
 	to := t.TempDir()
-	noError(t, os.RemoveAll(filepath.Join(data, "run"))) // CopyFS refuses a killed broker's socket
-	noError(t, os.CopyFS(to, os.DirFS(data)))
+	must.Succeed(t, os.RemoveAll(filepath.Join(data, "run"))) // CopyFS refuses a killed broker's socket
+	must.Succeed(t, os.CopyFS(to, os.DirFS(data)))
 	return to
 }
 
@@ -51,17 +52,17 @@ func TestQueueIdentityDoesNotDependOnDefinitions(t *testing.T) {
 	t.Parallel()
 	s := newSession(t)
 	backup, err := os.ReadFile(definitionsOf(s.data))
-	noError(t, err)
+	must.Succeed(t, err)
 	s.populateFixture("1")
 	export := s.get("/definitions")
 	s.Stop(t)
 	os.Remove(filepath.Join(s.data, "journal", "reserve"))
 	catalog := filepath.Join("journal", "catalog")
 	for name, change := range map[string]func(t *testing.T, data string){
-		"missing":         func(t *testing.T, data string) { noError(t, os.Remove(definitionsOf(data))) },
+		"missing":         func(t *testing.T, data string) { must.Succeed(t, os.Remove(definitionsOf(data))) },
 		"outdated":        func(t *testing.T, data string) { write(t, definitionsOf(data), string(backup)) },
 		"export":          func(t *testing.T, data string) { write(t, definitionsOf(data), export) },
-		"catalog missing": func(t *testing.T, data string) { noError(t, os.Remove(filepath.Join(data, catalog))) },
+		"catalog missing": func(t *testing.T, data string) { must.Succeed(t, os.Remove(filepath.Join(data, catalog))) },
 		"catalog damaged": func(t *testing.T, data string) { write(t, filepath.Join(data, catalog), "{") },
 		"export without users": func(t *testing.T, data string) {
 			write(t, definitionsOf(data), export)
@@ -80,7 +81,7 @@ func TestQueueIdentityDoesNotDependOnDefinitions(t *testing.T) {
 			change(t, data)
 			s := openSession(t, data)
 			mentions(t, s.health(), "definitions-restored")
-			s.logs("data directory corrected")
+			s.AwaitLog(t, "data directory corrected")
 			s.Kill()
 			openSession(t, data).verifyFixture("1")
 		})
@@ -144,9 +145,9 @@ func TestUnknownQueuesStopTheStart(t *testing.T) {
 	}
 	t.Run("file put back", func(t *testing.T) {
 		data, aside := fixture(t, "format1-killed"), filepath.Join(t.TempDir(), "aside")
-		noError(t, os.Rename(definitionsOf(data), aside))
+		must.Succeed(t, os.Rename(definitionsOf(data), aside))
 		expectRefusal(t, data)
-		noError(t, os.Rename(aside, definitionsOf(data)))
+		must.Succeed(t, os.Rename(aside, definitionsOf(data)))
 		openSession(t, data).verifyFixture("1")
 	})
 	t.Run("edited out", func(t *testing.T) {
@@ -181,8 +182,8 @@ func TestUnknownQueuesStopTheStart(t *testing.T) {
 		s.freeDeclarations()
 		s.send("", "quorum", amqp.Publishing{DeliveryMode: amqp.Transient, Body: []byte("kept")})
 		s.Stop(t)
-		noError(t, os.Remove(definitionsOf(s.data)))
-		noError(t, os.Remove(filepath.Join(s.data, "journal", "catalog")))
+		must.Succeed(t, os.Remove(definitionsOf(s.data)))
+		must.Succeed(t, os.Remove(filepath.Join(s.data, "journal", "catalog")))
 		expectRefusal(t, s.data)
 		mentions(t, command(t, 0, s.data, "repair"), "default user")
 		s = openSession(t, s.data, "--default-user", "admin", "--default-pass", "secret")
@@ -208,18 +209,18 @@ func TestMissingSegmentsAreReported(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			data := copyOf(t, s.data)
 			for _, file := range c.remove {
-				noError(t, os.RemoveAll(filepath.Join(data, "journal", file)))
+				must.Succeed(t, os.RemoveAll(filepath.Join(data, "journal", file)))
 			}
 			mentions(t, command(t, 1, data, "doctor"), "DAMAGE", "missing")
 			s := openSession(t, data)
-			s.logs("journal: damage")
+			s.AwaitLog(t, "journal: damage")
 			s.publish("orders", "new")
 			s.Stop(t)
 			mentions(t, command(t, 1, data, "doctor"), "LOSS")
 			s = openSession(t, data)
 			mentions(t, s.health(), `"status":"critical"`, "journal-damaged")
 			s.expect("orders", append(c.left, "new")...)
-			noError(t, os.Remove(filepath.Join(data, "losses.json")))
+			must.Succeed(t, os.Remove(filepath.Join(data, "losses.json")))
 			if h := s.health(); strings.Contains(h, "journal-damaged") {
 				t.Errorf("after the acknowledgement: %s", h)
 			}
@@ -231,11 +232,11 @@ func TestMissingSegmentsAreReported(t *testing.T) {
 	}
 	t.Run("put back", func(t *testing.T) {
 		last := segments(s.data)[2]
-		noError(t, os.Rename(last, last+".away"))
+		must.Succeed(t, os.Rename(last, last+".away"))
 		s := openSession(t, s.data)
 		s.publish("orders", "new")
 		s.Stop(t)
-		noError(t, os.Rename(last+".away", last))
+		must.Succeed(t, os.Rename(last+".away", last))
 		openSession(t, s.data).expect("orders", "first", "last", "new")
 	})
 }
@@ -247,8 +248,8 @@ func TestFailedSaveIsReported(t *testing.T) {
 	brokertest.Eventually(t, time.Minute, "no save to be running", func() bool { return os.Mkdir(obstacle, 0o700) == nil })
 	s.declare("orders", nil)
 	failing := func() bool { return strings.Contains(s.health(), "definitions-not-saved") }
-	brokertest.Eventually(t, 20*time.Second, "the finding", failing)
-	noError(t, os.Remove(obstacle))
+	brokertest.Eventually(t, must.Timeout, "the finding", failing)
+	must.Succeed(t, os.Remove(obstacle))
 	brokertest.Eventually(t, time.Minute, "the finding to clear", func() bool { return !failing() })
 }
 
@@ -260,11 +261,11 @@ func TestChangeBeforeACrashIsSavedAfterIt(t *testing.T) {
 	brokertest.Eventually(t, time.Minute, "no save to be running", func() bool { return os.Mkdir(obstacle, 0o700) == nil })
 	s.declare("orders", nil)
 	s.Kill()
-	noError(t, os.Remove(obstacle))
+	must.Succeed(t, os.Remove(obstacle))
 	s = openSession(t, s.data)
-	brokertest.Eventually(t, 20*time.Second, "definitions.json has the queue", func() bool {
+	brokertest.Eventually(t, must.Timeout, "definitions.json has the queue", func() bool {
 		text, err := os.ReadFile(definitionsOf(s.data))
-		noError(t, err)
+		must.Succeed(t, err)
 		return strings.Contains(string(text), `"orders"`)
 	})
 }
@@ -273,8 +274,8 @@ func TestArgumentsThatJSONLacksAreStored(t *testing.T) {
 	s := newSession(t)
 	args := amqp.Table{"inf": math.Inf(1), "text": "\xe9", "x-list": []any{math.NaN(), amqp.Table{"f": float32(math.Inf(-1))}}}
 	s.declare("orders", args)
-	noError(t, s.ch.ExchangeDeclare("events", "headers", true, false, false, false, args))
-	noError(t, s.ch.QueueBind("orders", "", "events", false, args))
+	must.Succeed(t, s.ch.ExchangeDeclare("events", "headers", true, false, false, false, args))
+	must.Succeed(t, s.ch.QueueBind("orders", "", "events", false, args))
 	if export := s.get("/definitions"); !json.Valid([]byte(export)) {
 		t.Errorf("invalid export: %s", export)
 	}
@@ -301,8 +302,8 @@ func TestInvalidUTF8NamesAreRefused(t *testing.T) {
 	}
 	s.api(400, "POST", "/bindings/%2F/e/amq.direct/q/orders", "{\"routing_key\":\"caf\xe9\"}")
 	s.api(400, "POST", "/definitions", "{\"queues\":[{\"name\":\"caf\xe9\",\"vhost\":\"/\",\"durable\":true}]}")
-	c, err := brokertest.DialFire(t.Context(), "fire://admin:secret@"+brokertest.Address(t, s.FireURL))
-	noError(t, err)
+	c, err := brokertest.DialFire(t.Context(), "fire://admin:secret@"+s.Addr("fire"))
+	must.Succeed(t, err)
 	defer c.Close()
 	_, err = c.DeclareQueue(t.Context(), "caf\xe9", fire.QueueOptions{})
 	for _, err := range []error{

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // coldBacklog leaves messages on disk. After a start, delivering them has to open their segment.
@@ -33,7 +34,7 @@ func TestConnectionsCannotTakeStorageDescriptors(t *testing.T) {
 	flood := func(url, greeting string) (conns []net.Conn) {
 		for range limit {
 			c, err := net.Dial("tcp", brokertest.Address(t, url))
-			noError(t, err)
+			must.Succeed(t, err)
 			t.Cleanup(func() { c.Close() })
 			c.Write([]byte(greeting))
 			conns = append(conns, c)
@@ -41,7 +42,7 @@ func TestConnectionsCannotTakeStorageDescriptors(t *testing.T) {
 		return conns
 	}
 	clients := flood(s.AMQPURL, "AMQP\x00\x00\x09\x01")
-	s.logs("cannot accept connection")
+	s.AwaitLog(t, "cannot accept connection")
 	mentions(t, s.health(), "open-files-at-limit")
 	others := flood(s.HTTPURL, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	others = append(others, flood(s.FireURL, "")...)
@@ -68,8 +69,8 @@ func TestBacklogSurvivesDescriptorExhaustion(t *testing.T) {
 	s := openSession(t, data)
 	was := limitFiles(t, s.Pid(), 0)
 	deliveries, err := s.ch.Consume("orders", "", true, false, false, false, nil)
-	noError(t, err)
-	s.logs("too many open files")
+	must.Succeed(t, err)
+	s.AwaitLog(t, "too many open files")
 	limitFiles(t, s.Pid(), was)
 	for i, want := range bodies {
 		select {
@@ -77,7 +78,7 @@ func TestBacklogSurvivesDescriptorExhaustion(t *testing.T) {
 			if string(d.Body) != want {
 				t.Fatalf("message %d is %.10q", i, d.Body)
 			}
-		case <-time.After(30 * time.Second):
+		case <-time.After(must.Timeout):
 			t.Fatalf("message %d did not arrive", i)
 		}
 	}

@@ -1,28 +1,24 @@
 package crash
 
 import (
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // openMember starts a cluster of one node, which never dials its own address.
 func openMember(t *testing.T, data string) *session {
 	secret := filepath.Join(t.TempDir(), "secret")
-	noError(t, os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600))
+	must.Succeed(t, os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600))
 	s := &session{t: t, data: data, Broker: brokertest.Start(t, brokertest.Options{Data: data, Flags: []string{
 		"--node-name=a", "--cluster-listen=127.0.0.1:0", "--cluster-peers=a=127.0.0.1:1", "--cluster-secret-file", secret,
 		"--cluster-election-timeout=1m", "--default-user=admin", "--default-pass=secret",
 	}})}
-	brokertest.Eventually(t, time.Minute, "the node leads", func() bool {
-		response, err := http.Get(s.HTTPURL + "/healthz?ready")
-		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
-	})
+	brokertest.AwaitLeader(t, s.API.As("admin", "secret"))
 	s.use("")
 	return s
 }

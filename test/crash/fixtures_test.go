@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -61,12 +62,12 @@ func (s *session) populateFixture(format string) {
 	s.declare("priority", amqp.Table{"x-max-priority": int32(5)})
 	s.declare("quorum", amqp.Table{"x-queue-type": "quorum"})
 	s.declare("dedup", amqp.Table{"x-message-deduplication": true, "x-cache-size": int32(10)})
-	noError(t, s.ch.QueueBind("orders", "order", "amq.direct", false, nil))
-	noError(t, s.ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false,
+	must.Succeed(t, s.ch.QueueBind("orders", "order", "amq.direct", false, nil))
+	must.Succeed(t, s.ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false,
 		amqp.Table{"x-delayed-type": "direct"}))
 	for _, name := range []string{"due", "postponed"} {
 		s.declare(name, nil)
-		noError(t, s.ch.QueueBind(name, name, "later", false, nil))
+		must.Succeed(t, s.ch.QueueBind(name, name, "later", false, nil))
 	}
 	s.api(201, "PUT", "/vhosts/tenant", "{}")
 	s.api(201, "PUT", "/users/app", `{"password":"app","tags":"monitoring"}`)
@@ -79,7 +80,7 @@ func (s *session) populateFixture(format string) {
 	s.publish("orders", "o1", "o2", "o3")
 	s.publish("deleted", "gone")
 	_, err := s.ch.QueueDelete("deleted", false, false, false)
-	noError(t, err)
+	must.Succeed(t, err)
 	for _, p := range []uint8{1, 5, 3} {
 		s.send("", "priority", amqp.Publishing{Priority: p, Body: fmt.Append(nil, "p", p)})
 	}
@@ -91,25 +92,25 @@ func (s *session) populateFixture(format string) {
 		s.send("later", name, amqp.Publishing{Headers: amqp.Table{"x-delay": delay}, Body: []byte(name)})
 	}
 	tx, err := s.conn.Channel()
-	noError(t, err)
-	noError(t, tx.Tx())
+	must.Succeed(t, err)
+	must.Succeed(t, tx.Tx())
 	for _, body := range []string{"t1", "t2", "uncommitted"} {
 		if body == "uncommitted" {
-			noError(t, tx.TxCommit())
+			must.Succeed(t, tx.TxCommit())
 		}
-		noError(t, tx.Publish("", "audit", false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte(body)}))
+		must.Succeed(t, tx.Publish("", "audit", false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte(body)}))
 	}
 	if format != "1" {
 		s.declare("retried", amqp.Table{"x-queue-type": "quorum"})
 		s.send("", "retried", amqp.Publishing{DeliveryMode: amqp.Transient, Body: []byte("retried")})
 		for range 2 {
 			d, _, err := s.ch.Get("retried", false)
-			noError(t, err)
-			noError(t, d.Reject(true))
+			must.Succeed(t, err)
+			must.Succeed(t, d.Reject(true))
 		}
 		s.publish("bulk", "purged")
 		_, err = s.ch.QueuePurge("bulk", false)
-		noError(t, err)
+		must.Succeed(t, err)
 	}
 	s.declare("unsaved", nil) // after a kill, only the journal has it
 	s.publish("unsaved", "u1")
@@ -142,7 +143,7 @@ func (s *session) verifyFixture(format string) {
 	mentions(t, s.get("/queues/%2F/quorum"), `"type":"quorum"`)
 	mentions(t, s.get("/queues/%2F/audit"), `"policy":"cap"`)
 	mentions(t, s.get("/permissions/tenant/app"), `"^app"`)
-	dial(t, "amqp://app:app@"+brokertest.Address(t, s.AMQPURL)+"/tenant")
+	dial(t, "amqp://app:app@"+s.Addr("amqp")+"/tenant")
 	if format >= "5" {
 		s.verifyStreams()
 	}
@@ -228,11 +229,11 @@ func writeFixtures(t *testing.T, format string) {
 		}
 		name := filepath.Join("testdata", fmt.Sprintf("format%s-%s.zip", format, end))
 		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-		noError(t, err)
+		must.Succeed(t, err)
 		archive := zip.NewWriter(f)
-		noError(t, archive.AddFS(os.DirFS(s.data)))
-		noError(t, archive.Close())
-		noError(t, f.Close())
+		must.Succeed(t, archive.AddFS(os.DirFS(s.data)))
+		must.Succeed(t, archive.Close())
+		must.Succeed(t, f.Close())
 	}
 }
 
@@ -240,9 +241,9 @@ func writeFixtures(t *testing.T, format string) {
 func fixture(t *testing.T, name string) string {
 	t.Helper()
 	archive, err := zip.OpenReader(filepath.Join("testdata", name+".zip"))
-	noError(t, err)
+	must.Succeed(t, err)
 	defer archive.Close()
 	data := t.TempDir()
-	noError(t, os.CopyFS(data, archive))
+	must.Succeed(t, os.CopyFS(data, archive))
 	return data
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -72,7 +73,7 @@ func TestStopOnAFullDisk(t *testing.T) {
 		return err != nil
 	})
 	syscall.Kill(b.Pid(), syscall.SIGTERM)
-	b.Fails(t, 30*time.Second)
+	b.Fails(t, must.Timeout)
 	if !strings.Contains(b.Output(), "shutdown could not flush all data") {
 		t.Errorf("it does not say what it could not write:\n%s", b.Output())
 	}

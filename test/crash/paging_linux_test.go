@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // A transient backlog that fills the disk blocks its publisher. Consuming it unblocks the
@@ -17,24 +18,18 @@ func TestPagingFillsTheDisk(t *testing.T) {
 	const messages = 320 << 20 / spillBody
 	b := brokertest.Start(t, brokertest.Options{Data: smallDisk(t, "256m") + "/data", Flags: []string{"--memory-limit", strconv.Itoa(spillLimit)}})
 	defer time.AfterFunc(2*time.Minute, b.Kill).Stop()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatalf("%v\n%s", err, b.Output())
-		}
-	}
 	dial := func() (*amqp.Connection, *amqp.Channel) {
 		conn, err := amqp.Dial(b.AMQPURL)
-		must(err)
+		must.Succeed(t, err)
 		t.Cleanup(func() { conn.CloseDeadline(time.Now()) })
 		ch, err := conn.Channel()
-		must(err)
+		must.Succeed(t, err)
 		return conn, ch
 	}
 	conn, publisher := dial()
 	blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 1000))
 	_, err := publisher.QueueDeclare("q", false, false, false, false, nil)
-	must(err)
+	must.Succeed(t, err)
 	go func() {
 		for n := range uint64(messages) {
 			if publisher.Publish("", "q", false, false, amqp.Publishing{Body: body(n, spillBody)}) != nil {
@@ -46,14 +41,14 @@ func TestPagingFillsTheDisk(t *testing.T) {
 		t.Fatalf("blocked: %+v\n%s", got, b.Output())
 	}
 	_, consumer := dial()
-	must(consumer.Qos(100, 0, false))
+	must.Succeed(t, consumer.Qos(100, 0, false))
 	deliveries, err := consumer.Consume("q", "", false, false, false, false, nil)
-	must(err)
+	must.Succeed(t, err)
 	for n := range uint64(messages) {
 		d := <-deliveries
 		if !bytes.Equal(d.Body, body(n, spillBody)) {
 			t.Fatalf("message %d is missing or out of order\n%s", n, b.Output())
 		}
-		must(d.Ack(false))
+		must.Succeed(t, d.Ack(false))
 	}
 }

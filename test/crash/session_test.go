@@ -3,17 +3,15 @@ package crash
 import (
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"io/fs"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -44,15 +42,8 @@ func openSession(t *testing.T, data string, flags ...string) *session {
 // use connects to a vhost; "" is the default one.
 func (s *session) use(vhost string) {
 	s.t.Helper()
-	s.conn, s.ch = dial(s.t, "amqp://admin:secret@"+brokertest.Address(s.t, s.AMQPURL)+"/"+vhost)
-	noError(s.t, s.ch.Confirm(false))
-}
-
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	s.conn, s.ch = dial(s.t, "amqp://admin:secret@"+s.Addr("amqp")+"/"+vhost)
+	must.Succeed(s.t, s.ch.Confirm(false))
 }
 
 func mentions(t *testing.T, text string, parts ...string) {
@@ -66,36 +57,21 @@ func mentions(t *testing.T, text string, parts ...string) {
 
 func (s *session) api(status int, method, path, body string) string {
 	s.t.Helper()
-	req, err := http.NewRequest(method, s.HTTPURL+"/api"+path, strings.NewReader(body))
-	noError(s.t, err)
-	req.SetBasicAuth("admin", "secret")
-	req.Header.Set("Content-Type", "application/json")
-	req.Close = true
-	resp, err := http.DefaultClient.Do(req)
-	noError(s.t, err)
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != status {
-		s.t.Fatalf("%s %s: status %d, want %d: %s (%v)", method, path, resp.StatusCode, status, text, err)
+	got, text := s.API.As("admin", "secret").Request(method, "/api"+path, body)
+	if got != status {
+		s.t.Fatalf("%s %s: status %d, want %d: %s", method, path, got, status, text)
 	}
-	return string(text)
+	return text
 }
 
 func (s *session) get(path string) string { s.t.Helper(); return s.api(200, "GET", path, "") }
 
 func (s *session) health() string { s.t.Helper(); return s.get("/health/report") }
 
-func (s *session) logs(text string) {
-	s.t.Helper()
-	brokertest.Eventually(s.t, 20*time.Second, "the log to say "+text, func() bool {
-		return strings.Contains(s.Output(), text)
-	})
-}
-
 func (s *session) declare(name string, args amqp.Table) {
 	s.t.Helper()
 	_, err := s.ch.QueueDeclare(name, true, false, false, false, args)
-	noError(s.t, err)
+	must.Succeed(s.t, err)
 }
 
 // send publishes a message, persistent by default, and waits for the broker's response.
@@ -105,7 +81,7 @@ func (s *session) send(exchange, key string, m amqp.Publishing) {
 		m.DeliveryMode = amqp.Persistent
 	}
 	confirm, err := s.ch.PublishWithDeferredConfirm(exchange, key, false, false, m)
-	noError(s.t, err)
+	must.Succeed(s.t, err)
 	confirm.Wait()
 }
 
@@ -122,7 +98,7 @@ func (s *session) expect(queue string, want ...string) {
 	var got []string
 	for {
 		d, ok, err := s.ch.Get(queue, true)
-		noError(s.t, err)
+		must.Succeed(s.t, err)
 		if !ok {
 			break
 		}
@@ -145,8 +121,8 @@ func (s *session) freeDeclarations() {
 	s.t.Helper()
 	s.roll()
 	_, err := s.ch.QueuePurge("bulk", false)
-	noError(s.t, err)
-	brokertest.Eventually(s.t, 30*time.Second, "segments to be freed", func() bool {
+	must.Succeed(s.t, err)
+	brokertest.Eventually(s.t, must.Timeout, "segments to be freed", func() bool {
 		return len(segments(s.data)) == 1 && !strings.HasSuffix(segments(s.data)[0], "2.seg")
 	})
 }
@@ -170,7 +146,7 @@ func command(t *testing.T, status int, data string, args ...string) string {
 // fingerprint lists the names in a directory tree with the hashes of their content.
 func fingerprint(t *testing.T, dir string) (list string) {
 	t.Helper()
-	noError(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	must.Succeed(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		var content []byte
 		if err == nil && d.Type().IsRegular() {
 			content, err = os.ReadFile(path)

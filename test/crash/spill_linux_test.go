@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -75,46 +76,40 @@ func fillMemory(t *testing.T, b *brokertest.Broker, rng *rand.Rand, sent uint64,
 		bodies: rand.New(rand.NewPCG(rng.Uint64(), 2)), gate: make(chan struct{}), quit: make(chan struct{}),
 	}
 	s.sent.Store(sent)
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatalf("%v\n%s", err, b.Output())
-		}
-	}
 	var err error
 	var socket net.Conn
 	s.conn, err = amqp.DialConfig(b.AMQPURL, amqp.Config{Dial: func(network, addr string) (net.Conn, error) {
-		socket, err = amqp.DefaultDial(10*time.Second)(network, addr)
+		socket, err = amqp.DefaultDial(must.Timeout)(network, addr)
 		return socket, err
 	}})
-	must(err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { socket.Close() }) // its goodbye may wait
 	s.blocked = s.conn.NotifyBlocked(make(chan amqp.Blocking, 100))
 	s.ch, err = s.conn.Channel()
-	must(err)
-	must(s.ch.Confirm(false))
+	must.Succeed(t, err)
+	must.Succeed(t, s.ch.Confirm(false))
 	s.cch, err = s.conn.Channel()
-	must(err)
+	must.Succeed(t, err)
 	for _, q := range []string{"kept", "passing", "ballast"} {
 		_, err := s.cch.QueueDeclare(q, q == "kept", false, false, false, nil)
-		must(err)
+		must.Succeed(t, err)
 	}
 	lists := make([]<-chan amqp.Delivery, 2)
 	for i, q := range []string{"kept", "passing"} {
 		lists[i], err = s.cch.Consume(q, "", false, false, false, false, nil)
-		must(err)
+		must.Succeed(t, err)
 	}
 	for n := 0; !s.holds(); n++ {
 		if n > 4*spillLimit/spillBody {
 			t.Fatalf("no alarm\n%s", b.Output())
 		}
-		must(s.cch.Publish("", "ballast", false, false, amqp.Publishing{Body: make([]byte, spillBody)}))
+		must.Succeed(t, s.cch.Publish("", "ballast", false, false, amqp.Publishing{Body: make([]byte, spillBody)}))
 		if n == 100 {
 			b.ForceMemoryAlarm(t, true)
 		}
 		if n == 0 {
 			_, ok, err := s.cch.Get("ballast", false)
-			must(err)
+			must.Succeed(t, err)
 			if !ok {
 				t.Fatal("there is nothing to get")
 			}

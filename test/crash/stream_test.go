@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -24,11 +25,11 @@ func (s *session) replay(stream string) (bodies map[int64]string, marker int64) 
 	body := fmt.Sprint("marker-", time.Now().UnixNano())
 	s.publish(stream, body)
 	ch, err := s.conn.Channel()
-	noError(s.t, err)
+	must.Succeed(s.t, err)
 	defer ch.Close()
-	noError(s.t, ch.Qos(1000, 0, false))
+	must.Succeed(s.t, ch.Qos(1000, 0, false))
 	deliveries, err := ch.Consume(stream, "", false, false, false, false, amqp.Table{"x-stream-offset": "first"})
-	noError(s.t, err)
+	must.Succeed(s.t, err)
 	defer time.AfterFunc(time.Minute, func() { ch.Close() }).Stop()
 	bodies = map[int64]string{}
 	for d := range deliveries {
@@ -105,10 +106,10 @@ func TestMissingPartsOfAStreamAreReported(t *testing.T) {
 		} {
 			t.Run(end+"/"+name, func(t *testing.T) {
 				data := copyOf(t, source)
-				noError(t, damage(streamSegments(data)))
+				must.Succeed(t, damage(streamSegments(data)))
 				mentions(t, command(t, 1, data, "doctor"), "DAMAGE", "missing", "may be lost")
 				s := openSession(t, data)
-				s.logs("stream: damage")
+				s.AwaitLog(t, "stream: damage")
 				bodies, next := s.replay("events")
 				if next != 101 || len(bodies) > 100 {
 					t.Errorf("%d messages are left, and the next has offset %d", len(bodies), next)
@@ -140,7 +141,7 @@ func TestStreamOutlivesItsJournal(t *testing.T) {
 	s := newSession(t)
 	s.fillStream()
 	s.Stop(t)
-	noError(t, os.RemoveAll(filepath.Join(s.data, "journal")))
+	must.Succeed(t, os.RemoveAll(filepath.Join(s.data, "journal")))
 	s = openSession(t, s.data)
 	mentions(t, s.health(), "journal-damaged")
 	bodies, next := s.replay("events")
@@ -159,9 +160,9 @@ func TestStreamSegmentCanBePutBack(t *testing.T) {
 	s.fillStream()
 	s.Stop(t)
 	first := streamSegments(s.data)[0]
-	noError(t, os.Rename(first, first+".away"))
+	must.Succeed(t, os.Rename(first, first+".away"))
 	openSession(t, s.data).Stop(t)
-	noError(t, os.Rename(first+".away", first))
+	must.Succeed(t, os.Rename(first+".away", first))
 	if bodies, _ := openSession(t, s.data).replay("events"); len(bodies) != 100 {
 		t.Errorf("the stream has %d messages", len(bodies))
 	}
@@ -172,7 +173,7 @@ func TestAcknowledgedStreamGapStaysAcknowledgedInACluster(t *testing.T) {
 	s := newSession(t)
 	s.fillStream()
 	s.Stop(t)
-	noError(t, os.Remove(streamSegments(s.data)[2]))
+	must.Succeed(t, os.Remove(streamSegments(s.data)[2]))
 	command(t, 0, s.data, "cluster", "init")
 	s = openMember(t, s.data)
 	mentions(t, s.health(), "journal-damaged")
@@ -191,8 +192,8 @@ func (s *session) populateStreams() {
 	s.publish("events", "e1", "e2", "e3")
 	s.publish("large", strings.Repeat("x", 100_000), "small")
 	tx, err := s.conn.Channel()
-	noError(s.t, errors.Join(err, tx.Tx()))
-	noError(s.t, errors.Join(tx.Publish("", "events", false, false, amqp.Publishing{Body: []byte("e4")}), tx.TxCommit()))
+	must.Succeed(s.t, errors.Join(err, tx.Tx()))
+	must.Succeed(s.t, errors.Join(tx.Publish("", "events", false, false, amqp.Publishing{Body: []byte("e4")}), tx.TxCommit()))
 }
 
 func (s *session) verifyStreams() {
