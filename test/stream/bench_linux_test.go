@@ -10,6 +10,8 @@ import (
 	amqp10 "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const batchSize = 500
@@ -17,7 +19,7 @@ const batchSize = 500
 // write publishes confirmed batches, with at most 20 of them unconfirmed.
 func write(b *testing.B, env *client.Environment, stream string, count, size int) {
 	p, err := env.NewProducer(stream, client.NewProducerOptions().SetConfirmationTimeOut(time.Minute))
-	check(b, err)
+	must.Succeed(b, err)
 	defer p.Close()
 	window, done, confirms := make(chan bool, 20), make(chan bool), p.NotifyPublishConfirmation()
 	go func() {
@@ -40,7 +42,7 @@ func write(b *testing.B, env *client.Environment, stream string, count, size int
 			batch[i] = amqp10.NewMessage(body)
 		}
 		window <- true
-		check(b, p.BatchSend(batch))
+		must.Succeed(b, p.BatchSend(batch))
 	}
 	<-done
 }
@@ -52,19 +54,19 @@ func replay(b *testing.B, env *client.Environment, stream string, count int) {
 			close(done)
 		}
 	}, from(at.First()))
-	check(b, err)
+	must.Succeed(b, err)
 	<-done
-	check(b, c.Close())
+	must.Succeed(b, c.Close())
 }
 
 // cpu returns the user and system time of a process in microseconds.
 func cpu(b *testing.B, pid int) float64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	check(b, err)
+	must.Succeed(b, err)
 	var user, system float64
 	_, fields, _ := strings.Cut(string(text), ") ")
 	_, err = fmt.Sscan(strings.Join(strings.Fields(fields)[11:13], " "), &user, &system)
-	check(b, err)
+	must.Succeed(b, err)
 	return (user + system) * 10_000
 }
 
@@ -96,7 +98,7 @@ func BenchmarkMemory(b *testing.B) {
 		b.ReportMetric(<-result, unit)
 	}
 	peak("write-MiB", func(env *client.Environment) {
-		check(b, env.DeclareStream("s", client.NewStreamOptions()))
+		must.Succeed(b, env.DeclareStream("s", client.NewStreamOptions()))
 		write(b, env, "s", count, size)
 	})
 	g.fire.Kill()

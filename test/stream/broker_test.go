@@ -6,9 +6,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -23,27 +23,17 @@ import (
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
-func (g *target) http(t *testing.T, method, path, body string) string {
-	t.Helper()
-	r, err := http.NewRequest(method, g.fire.HTTPURL+path, strings.NewReader(body))
-	check(t, err)
-	r.SetBasicAuth("guest", "guest")
-	r.Header.Set("Content-Type", "application/json")
-	r.Close = true
-	response, err := http.DefaultClient.Do(r)
-	check(t, err)
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	check(t, err)
-	return response.Status + string(text)
-}
-
+// awaitHTTP waits until the status code or the body of a response contains want.
 func (g *target) awaitHTTP(t *testing.T, path, want string) {
 	t.Helper()
-	brokertest.Eventually(t, patience, path+" shows "+want, func() bool { return strings.Contains(g.http(t, "GET", path, ""), want) })
+	brokertest.Eventually(t, must.Timeout, path+" shows "+want, func() bool {
+		status, text := g.fire.API.Request("GET", path, nil)
+		return strings.Contains(fmt.Sprint(status, " ", text), want)
+	})
 }
 
 // raw returns a client that must have no error when the test ends.
@@ -51,7 +41,7 @@ func (g *target) raw(t *testing.T, user string) *rawstream.Client {
 	c := rawstream.Dial(g.addr, user)
 	t.Cleanup(func() {
 		c.Close()
-		check(t, c.Err)
+		must.Succeed(t, c.Err)
 	})
 	return c
 }
@@ -81,14 +71,14 @@ func TestKill(t *testing.T) {
 			}
 			return true
 		})
-		next(t, g.fire.Exited())
+		must.Receive(t, g.fire.Exited())
 		g = startFireMQ(t, data)
-		check(t, ledger.Verify(rawstream.Dial(g.addr, "guest")))
+		must.Succeed(t, ledger.Verify(rawstream.Dial(g.addr, "guest")))
 	}
 	g.fire.Stop(t)
 	equal(t, brokertest.Run(t, "", nil, "doctor", "--data", data, "--amqp=off", "--fire=127.0.0.1:0", "--http=off").Code, 0)
 	files, _ := filepath.Glob(filepath.Join(data, "streams", "*"))
-	check(t, os.Truncate(files[0], 1000))
+	must.Succeed(t, os.Truncate(files[0], 1000))
 	if r := brokertest.Run(t, "", nil, "doctor", "--data", data, "--amqp=off", "--fire=127.0.0.1:0", "--http=off"); !strings.Contains(r.Stdout, "the end of the stream segment is missing") {
 		t.Errorf("doctor misses the damage: %+v", r)
 	}
@@ -128,13 +118,13 @@ func TestInvalidInputAffectsOnlyItsConnection(t *testing.T) {
 
 func TestPermissions(t *testing.T) {
 	s := newScene(t, startFireMQ(t, ""), "s")
-	s.http(t, "PUT", "/api/users/app", `{"password": "app", "tags": ""}`)
-	s.http(t, "PUT", "/api/permissions/%2F/app", `{"configure": "^own", "write": "^s$", "read": ""}`)
-	check(t, s.env.DeclareSuperStream("super", client.NewPartitionsOptions(1)))
+	s.fire.API.Call(t, "PUT", "/api/users/app", `{"password": "app", "tags": ""}`)
+	s.fire.API.Call(t, "PUT", "/api/permissions/%2F/app", `{"configure": "^own", "write": "^s$", "read": ""}`)
+	must.Succeed(t, s.env.DeclareSuperStream("super", client.NewPartitionsOptions(1)))
 	c := s.raw(t, "app")
 	c.Call(publisher("s"), wire.OK)
 	c.Send(wire.Begin(nil, wire.StoreOffset, 1).Text("c").Text("s").U64(1))
-	s.http(t, "PUT", "/api/permissions/%2F/app", `{"configure": "^own", "write": "", "read": ""}`)
+	s.fire.API.Call(t, "PUT", "/api/permissions/%2F/app", `{"configure": "^own", "write": "", "read": ""}`)
 	expectRejected(c, publishOne().U32(0), wire.AccessRefused)
 	c.Call(request(wire.DeletePublisher).U8(0), wire.OK)
 	for _, f := range []wire.Frame{
@@ -144,7 +134,7 @@ func TestPermissions(t *testing.T) {
 	} {
 		c.Call(f, wire.AccessRefused)
 	}
-	s.http(t, "PUT", "/api/users/app", `{"password": "app", "tags": "management"}`)
+	s.fire.API.Call(t, "PUT", "/api/users/app", `{"password": "app", "tags": "management"}`)
 	for _, line := range []string{"add_super_stream own", "delete_super_stream super", "list_stream_tracking s"} {
 		env := []string{"FIREMQ_HTTP_URL=" + s.fire.HTTPURL, "FIREMQ_USER=app", "FIREMQ_PASS=app"}
 		equal(t, brokertest.Run(t, "", env, strings.Fields("rabbitmq-streams "+line)...).Stderr, "Error:\nAccess refused.\n")
@@ -198,34 +188,34 @@ func TestMonitoring(t *testing.T) {
 func TestMessagesAreKeptAsPublished(t *testing.T) {
 	s := newScene(t, startFireMQ(t, t.TempDir()), "s")
 	large, nested := bytes.Repeat([]byte("0123456789"), 300_000), amqp.Table{"list": []any{int32(1), "two"}}
-	check(t, s.channel(t).Publish("", "s", false, false, amqp.Publishing{Expiration: "0", Headers: amqp.Table{"nested": nested}, Body: large}))
+	must.Succeed(t, s.channel(t).Publish("", "s", false, false, amqp.Publishing{Expiration: "0", Headers: amqp.Table{"nested": nested}, Body: large}))
 	deliveries := s.consume(amqp.Table{"x-stream-offset": "first"})
-	d := next(t, deliveries)
+	d := must.Receive(t, deliveries)
 	equal(t, []any{d.Headers["nested"], d.Expiration, bytes.Equal(d.Body, large)}, []any{nested, "0", true})
 	c := s.raw(t, "guest")
 	c.Call(publisher("s"), wire.OK)
 	c.Send(append(publishOne().U32(900_000), large[:900_000]...)) // not an AMQP 1.0 message
-	equal(t, bytes.Equal(next(t, deliveries).Body, large[:900_000]), true)
+	equal(t, bytes.Equal(must.Receive(t, deliveries).Body, large[:900_000]), true)
 }
 
 func TestTLSAndAdvertisedAddress(t *testing.T) {
 	source := httptest.NewTLSServer(nil) // has a certificate for 127.0.0.1
 	source.Close()
 	key, err := x509.MarshalPKCS8PrivateKey(source.TLS.Certificates[0].PrivateKey)
-	check(t, err)
+	must.Succeed(t, err)
 	file, roots := filepath.Join(t.TempDir(), "tls.pem"), x509.NewCertPool()
 	roots.AddCert(source.Certificate())
-	check(t, os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw}),
+	must.Succeed(t, os.WriteFile(file, append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: source.Certificate().Raw}),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...), 0o600))
 	g := startFireMQ(t, "", "--tls-cert", file, "--tls-key", file, "--amqps=off", "--fires=off", "--stream-tls=127.0.0.1:0",
 		"--stream-host=mq.example", "--stream-port=1234", "--stream-tls-host=127.0.0.1")
 	equal(t, g.raw(t, "guest").Properties, "map[advertised_host:mq.example advertised_port:1234]")
 	env, err := client.NewEnvironment(client.NewEnvironmentOptions().
-		SetUri("rabbitmq-stream+tls://guest:guest@" + bannerAddress(g.fire, "Stream, TLS") + "/%2f").
+		SetUri("rabbitmq-stream+tls://guest:guest@" + g.fire.Addr("stream-tls") + "/%2f").
 		SetTLSConfig(&tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}))
-	check(t, err)
+	must.Succeed(t, err)
 	defer env.Close()
-	check(t, env.DeclareStream("s", client.NewStreamOptions()))
+	must.Succeed(t, env.DeclareStream("s", client.NewStreamOptions()))
 	s := &scene{t, g, env, "s"}
 	s.send(nil, messages("secret"))
 	s.read(from(at.First()), "secret")
@@ -247,9 +237,9 @@ func TestNeighboursKeepTheirOwnProperties(t *testing.T) {
 	s.send(nil, batch)
 	deliveries := s.consume(amqp.Table{"x-stream-offset": "first"})
 	for _, fields := range want {
-		d := next(t, deliveries)
+		d := must.Receive(t, deliveries)
 		equal(t, []any{d.Headers["x-stream-offset"], string(d.Body), d.MessageId, d.Headers["n"], d.Headers["x-level"]}, fields)
-		check(t, d.Ack(false))
+		must.Succeed(t, d.Ack(false))
 	}
 }
 
@@ -273,7 +263,7 @@ func TestPipelinedPublisherAndSlowConsumer(t *testing.T) {
 			p.Expect(d.U64() == id, "confirm %d is missing", id)
 		}
 	}
-	if strings.Contains(s.http(t, "GET", "/api/consumers", ""), `"offset_lag":0`) {
+	if strings.Contains(s.fire.API.Call(t, "GET", "/api/consumers", nil), `"offset_lag":0`) {
 		t.Error("the whole stream was staged for a consumer that does not read")
 	}
 	for offset := uint64(0); offset < frames*entries && c.Err == nil; {

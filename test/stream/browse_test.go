@@ -2,9 +2,9 @@ package stream
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,21 +17,12 @@ import (
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
-
-func (g *target) getJSON(t *testing.T, path string, v any) {
-	t.Helper()
-	response := g.http(t, "GET", path, "")
-	body, ok := strings.CutPrefix(response, "200 OK")
-	if !ok {
-		t.Fatalf("GET %s: %s", path, response)
-	}
-	check(t, json.Unmarshal([]byte(body), v))
-}
 
 func (s *scene) browse(query string) (page api.Browse) {
 	s.Helper()
-	s.getJSON(s.T, "/api/queues/%2F/"+s.stream+"/messages?"+query, &page)
+	s.fire.API.Get(s.T, "/api/queues/%2F/"+s.stream+"/messages?"+query, &page)
 	return page
 }
 
@@ -98,8 +89,8 @@ func TestBrowseShowsRoutedAndLargeMessages(t *testing.T) {
 	large := strings.Repeat("0123456789", 500_000)
 	s.send(nil, messages("native"))
 	ch := s.channel(t)
-	check(t, ch.QueueBind("s", "key", "amq.direct", false, nil))
-	check(t, ch.Publish("amq.direct", "key", false, false, amqp.Publishing{Headers: amqp.Table{"n": 7}, Body: []byte(large)}))
+	must.Succeed(t, ch.QueueBind("s", "key", "amq.direct", false, nil))
+	must.Succeed(t, ch.Publish("amq.direct", "key", false, false, amqp.Publishing{Headers: amqp.Table{"n": 7}, Body: []byte(large)}))
 	s.awaitHTTP(t, "/api/queues/%2F/s", `"committed_offset":1`)
 	equal(t, brokertest.Run(t, "", nil, "pub", "--url", s.fire.FireURL, "--queue", "s", "fire").Stderr, "")
 
@@ -113,29 +104,29 @@ func TestBrowseShowsRoutedAndLargeMessages(t *testing.T) {
 
 func TestBrowseShowsOtherProtocols(t *testing.T) {
 	s := newScene(t, startFireMQ(t, t.TempDir(), "--stomp=127.0.0.1:0", "--mqtt=127.0.0.1:0"), "s")
-	check(t, s.channel(t).QueueBind("s", "t", "amq.topic", false, nil))
+	must.Succeed(t, s.channel(t).QueueBind("s", "t", "amq.topic", false, nil))
 	for offset, p := range [][2]string{
 		{"STOMP", "CONNECT\nlogin:guest\npasscode:guest\n\n\x00SEND\ndestination:/topic/t\ncolour:red\n\nstomp\x00"},
 		{"MQTT", "\x10\x1c\x00\x04MQTT\x04\xc2\x00\x00\x00\x02id\x00\x05guest\x00\x05guest\x30\x07\x00\x01tmqtt"},
 	} {
-		c, err := net.Dial("tcp", bannerAddress(s.fire, p[0]))
-		check(t, err)
+		c, err := net.Dial("tcp", s.fire.Addr(strings.ToLower(p[0])))
+		must.Succeed(t, err)
 		defer c.Close()
 		_, err = c.Write([]byte(p[1]))
-		check(t, err)
+		must.Succeed(t, err)
 		s.awaitHTTP(t, "/api/queues/%2F/s", fmt.Sprint(`"committed_offset":`, offset))
 	}
 	login := &amqp1.ConnOptions{SASLType: amqp1.SASLTypePlain("guest", "guest")}
-	conn, err := amqp1.Dial(t.Context(), "amqp://"+brokertest.Address(t, s.amqpURL), login)
-	check(t, err)
+	conn, err := amqp1.Dial(t.Context(), "amqp://"+s.fire.Addr("amqp"), login)
+	must.Succeed(t, err)
 	defer conn.Close()
 	session, err := conn.NewSession(t.Context(), nil)
-	check(t, err)
+	must.Succeed(t, err)
 	sender, err := session.NewSender(t.Context(), "/queues/s", nil)
-	check(t, err)
+	must.Succeed(t, err)
 	m := amqp1.NewMessage([]byte("amqp10"))
 	m.ApplicationProperties = map[string]any{"colour": "red"}
-	check(t, sender.Send(t.Context(), m, nil))
+	must.Succeed(t, sender.Send(t.Context(), m, nil))
 
 	equal(t, payloads(s.browse("")), "[0:stomp 1:mqtt 2:amqp10]")
 	equal(t, payloads(s.browse("header=colour%3Dred")), "[0:stomp 2:amqp10]")
@@ -163,10 +154,10 @@ func TestBrowseReportsDamage(t *testing.T) {
 	s.fire.Stop(t)
 	s.target = startFireMQ(t, data)
 	files, err := filepath.Glob(filepath.Join(data, "streams", "*.seg"))
-	check(t, err)
+	must.Succeed(t, err)
 	content, err := os.ReadFile(files[0])
-	check(t, err)
-	check(t, os.WriteFile(files[0], bytes.ReplaceAll(content, []byte("damage"), []byte("DAMAGE")), 0o600))
+	must.Succeed(t, err)
+	must.Succeed(t, os.WriteFile(files[0], bytes.ReplaceAll(content, []byte("damage"), []byte("DAMAGE")), 0o600))
 
 	for _, start := range []string{"first", "1h"} {
 		page := s.browse("offset=" + start)
@@ -188,7 +179,7 @@ func TestBrowseReportsDamage(t *testing.T) {
 func TestBrowseRefusals(t *testing.T) {
 	s := newScene(t, startFireMQ(t, ""), "s")
 	s.send(nil, messages("secret"))
-	s.http(t, "PUT", "/api/queues/%2F/q", `{"durable": true}`)
+	s.fire.API.Call(t, "PUT", "/api/queues/%2F/q", `{"durable": true}`)
 	for query, want := range map[string]string{
 		"s/messages?offset=soon":         "offset must be first, last, next, a number, an age",
 		"s/messages?offset=-1":           "offset must be first",
@@ -197,16 +188,16 @@ func TestBrowseRefusals(t *testing.T) {
 		"q/messages?offset=last":         "offset must be a number",
 		"q/messages?cursor=stored.0.0.1": "is not a stream",
 	} {
-		response := s.http(t, "GET", "/api/queues/%2F/"+query, "")
-		contains(t, response, "400 Bad Request")
+		status, response := s.fire.API.Request("GET", "/api/queues/%2F/"+query, nil)
+		equal(t, status, http.StatusBadRequest)
 		contains(t, response, want)
 	}
 	contains(t, s.ctl(t, "delete-messages s --all").Stderr, "not supported by stream")
 
 	app := []string{"FIREMQ_USER=app", "FIREMQ_PASS=app"}
-	s.http(t, "PUT", "/api/users/app", `{"password": "app", "tags": "management"}`)
-	s.http(t, "PUT", "/api/permissions/%2F/app", `{"configure": ".*", "write": ".*", "read": ""}`)
+	s.fire.API.Call(t, "PUT", "/api/users/app", `{"password": "app", "tags": "management"}`)
+	s.fire.API.Call(t, "PUT", "/api/permissions/%2F/app", `{"configure": ".*", "write": ".*", "read": ""}`)
 	contains(t, s.ctl(t, "browse s", app...).Stderr, "Access refused")
-	s.http(t, "PUT", "/api/permissions/%2F/app", `{"configure": "", "write": "", "read": "^s$"}`)
+	s.fire.API.Call(t, "PUT", "/api/permissions/%2F/app", `{"configure": "", "write": "", "read": "^s$"}`)
 	contains(t, s.ctl(t, "browse s", app...).Stdout, "secret")
 }

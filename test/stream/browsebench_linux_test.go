@@ -14,6 +14,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 var (
@@ -29,7 +31,7 @@ func BenchmarkBrowse(b *testing.B) {
 	count := max(int(*browseBytes/size)/batchSize, 1) * batchSize
 	g := startFireMQ(b, b.TempDir())
 	env := g.connect(b)
-	check(b, env.DeclareStream("s", client.NewStreamOptions()))
+	must.Succeed(b, env.DeclareStream("s", client.NewStreamOptions()))
 	r := randomBrowser{url: g.fire.HTTPURL, messages: count, first: time.Now()}
 	defer http.DefaultClient.CloseIdleConnections()
 
@@ -53,7 +55,7 @@ func BenchmarkBrowse(b *testing.B) {
 		go func() { result <- r.run(stop) }()
 		publish(perRound, &browsed.elapsed, &browsed.peakMiB)
 		close(stop)
-		check(b, <-result)
+		must.Succeed(b, <-result)
 		publish(perRound, &alone.elapsed, &alone.peakMiB)
 	}
 
@@ -71,7 +73,7 @@ func BenchmarkBrowse(b *testing.B) {
 	const idlePages = 500
 	before := cpu(b, g.pid)
 	for range idlePages {
-		check(b, r.page(fmt.Sprint(rand.IntN(count))))
+		must.Succeed(b, r.page(fmt.Sprint(rand.IntN(count))))
 	}
 	b.ReportMetric((cpu(b, g.pid)-before)/1000/idlePages, "page-cpu-ms")
 }

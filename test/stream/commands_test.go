@@ -10,6 +10,7 @@ import (
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // command runs rabbitmq-streams, and returns its rows without headings.
@@ -62,8 +63,8 @@ func TestListConnectionsByProtocol(t *testing.T) {
 		"STOMP": "CONNECT\nlogin:guest\npasscode:guest\n\n\x00",
 		"MQTT":  "\x10\x1c\x00\x04MQTT\x04\xc2\x00\x00\x00\x02id\x00\x05guest\x00\x05guest",
 	} {
-		c, err := net.Dial("tcp", bannerAddress(g.fire, protocol))
-		check(t, err)
+		c, err := net.Dial("tcp", g.fire.Addr(strings.ToLower(protocol)))
+		must.Succeed(t, err)
 		defer c.Close()
 		io.WriteString(c, login)
 		g.awaitHTTP(t, "/api/connections", protocol)
@@ -75,7 +76,7 @@ func TestListConnectionsByProtocol(t *testing.T) {
 
 func TestDefaultArgumentsOfClientsAreNotReported(t *testing.T) {
 	g := startFireMQ(t, "")
-	check(t, g.connect(t).DeclareStream("s", client.NewStreamOptions()))
+	must.Succeed(t, g.connect(t).DeclareStream("s", client.NewStreamOptions()))
 	g.fire.Stop(t)
 	if log := g.fire.Output(); strings.Contains(log, "without effect") {
 		t.Error(log)

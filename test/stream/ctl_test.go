@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -8,17 +9,18 @@ import (
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestCtlFindsTheLaggingConsumer(t *testing.T) {
 	s := newScene(t, startFireMQ(t, ""), "s")
 	s.send(nil, messages("a"), messages("b c d e"))
-	s.http(t, "PUT", "/api/queues/%2F/q", `{"durable": true}`)
+	s.fire.API.Call(t, "PUT", "/api/queues/%2F/q", `{"durable": true}`)
 	equal(t, s.ctl(t, "publish amq.default q waiting").Stderr, "")
 	ch := s.channel(t)
-	check(t, ch.Qos(8, 0, false))
+	must.Succeed(t, ch.Qos(8, 0, false))
 	_, err := ch.Consume("s", "current", false, false, false, false, amqp.Table{"x-stream-offset": 0, "x-stream-consumer-name": "billing"})
-	check(t, err)
+	must.Succeed(t, err)
 	c := s.raw(t, "guest")
 	c.Call(request(wire.DeclarePublisher).U8(4).Text("writer").Text("s"), wire.OK)
 	c.Call(request(wire.Subscribe).U8(1).Text("s").U16(1).U16(1).Map("name", "analytics"), wire.OK)
@@ -44,29 +46,30 @@ func TestCtlFindsTheLaggingConsumer(t *testing.T) {
 	contains(t, overview, "Messages 1 ready, 0 unacknowledged, 5 stored in streams")
 	contains(t, overview, "Objects 1 queue, 1 stream, ")
 	var o api.Overview
-	s.getJSON(t, "/api/overview", &o)
+	s.fire.API.Get(t, "/api/overview", &o)
 	equal(t, []int{o.QueueTotals.Ready, o.MessagesStored, o.ObjectTotals.Queues, o.Streams}, "[6 5 2 1]")
-	contains(t, s.http(t, "GET", "/api/vhosts/%2F", ""), `"messages_stored":5`)
-	contains(t, s.http(t, "GET", "/api/queues?type=classic&columns=name", ""), `[{"name":"q"}]`)
-	contains(t, s.http(t, "GET", "/api/queues?type=lazy", ""), "type must be classic, quorum or stream")
+	contains(t, s.fire.API.Call(t, "GET", "/api/vhosts/%2F", nil), `"messages_stored":5`)
+	contains(t, s.fire.API.Call(t, "GET", "/api/queues?type=classic&columns=name", nil), `[{"name":"q"}]`)
+	_, refusal := s.fire.API.Request("GET", "/api/queues?type=lazy", nil)
+	contains(t, refusal, "type must be classic, quorum or stream")
 }
 
 func TestCtlSuperStreams(t *testing.T) {
 	g := startFireMQ(t, "")
 	equal(t, g.ctl(t, "declare-super-stream tracking --binding-keys us,eu --arg x-max-age=7D").Stdout, "super stream tracking declared")
 	equal(t, g.ctl(t, "declare-super-stream orders --partitions 11 --arg max-length-bytes=20000000000").Stderr, "")
-	contains(t, g.http(t, "GET", "/api/queues/%2F/tracking-us", ""), `"x-max-age":"7D"`)
-	contains(t, g.http(t, "GET", "/api/queues/%2F/orders-10", ""), `"x-max-length-bytes":20000000000`)
+	contains(t, g.fire.API.Call(t, "GET", "/api/queues/%2F/tracking-us", nil), `"x-max-age":"7D"`)
+	contains(t, g.fire.API.Call(t, "GET", "/api/queues/%2F/orders-10", nil), `"x-max-length-bytes":20000000000`)
 	equal(t, g.ctl(t, "publish tracking eu hello").Stderr, "")
 	contains(t, g.ctl(t, "list super-streams").Stdout, "MAX-LAG\norders 11 0 0 0 0\ntracking 2 1 ")
 	contains(t, g.ctl(t, "show-super-stream tracking").Stdout, "MAX-LAG\ntracking-us us 0 0 0 0\ntracking-eu eu 1 ")
 	contains(t, g.ctl(t, "show-super-stream orders").Stdout, "\norders-9 9 0 0 0 0\norders-10 10 ")
 
 	// Definitions from other tools have the partition order, but not the exchange's marker.
-	g.http(t, "PUT", "/api/exchanges/%2F/imported", `{"type": "direct"}`)
-	g.http(t, "POST", "/api/bindings/%2F/e/imported/q/orders-0", `{"routing_key": "0"}`)
+	g.fire.API.Call(t, "PUT", "/api/exchanges/%2F/imported", `{"type": "direct"}`)
+	g.fire.API.Call(t, "POST", "/api/bindings/%2F/e/imported/q/orders-0", `{"routing_key": "0"}`)
 	contains(t, g.ctl(t, "delete-super-stream imported").Stderr, "super stream imported not found in vhost /")
-	g.http(t, "POST", "/api/bindings/%2F/e/imported/q/orders-0", `{"routing_key": "1", "arguments": {"x-stream-partition-order": 1}}`)
+	g.fire.API.Call(t, "POST", "/api/bindings/%2F/e/imported/q/orders-0", `{"routing_key": "1", "arguments": {"x-stream-partition-order": 1}}`)
 	contains(t, g.ctl(t, "list super-streams").Stdout, "\nimported 1 0 ")
 
 	for line, want := range map[string]string{
@@ -82,13 +85,14 @@ func TestCtlSuperStreams(t *testing.T) {
 	}
 
 	app := []string{"FIREMQ_USER=app", "FIREMQ_PASS=app"}
-	g.http(t, "PUT", "/api/users/app", `{"password": "app", "tags": "management"}`)
+	g.fire.API.Call(t, "PUT", "/api/users/app", `{"password": "app", "tags": "management"}`)
 	equal(t, g.ctl(t, "list super-streams -A --json", app...).Stdout, "[]")
-	g.http(t, "PUT", "/api/permissions/%2F/app", `{"configure": "^(own|tracking)$", "write": ".*", "read": ".*"}`)
+	g.fire.API.Call(t, "PUT", "/api/permissions/%2F/app", `{"configure": "^(own|tracking)$", "write": ".*", "read": ".*"}`)
 	contains(t, g.ctl(t, "show-super-stream tracking", app...).Stdout, "tracking-eu")
 	contains(t, g.ctl(t, "declare-super-stream own", app...).Stderr, "Access refused")
 	contains(t, g.ctl(t, "delete-super-stream tracking", app...).Stderr, "Access refused")
 
 	equal(t, g.ctl(t, "delete-super-stream tracking").Stdout, "super stream tracking deleted")
-	contains(t, g.http(t, "GET", "/api/queues/%2F/tracking-eu", ""), "404")
+	status, _ := g.fire.API.Request("GET", "/api/queues/%2F/tracking-eu", nil)
+	equal(t, status, http.StatusNotFound)
 }

@@ -7,6 +7,7 @@ import (
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -17,13 +18,13 @@ func TestFullDiskAsRoot(t *testing.T) {
 	if err := syscall.Mount("tmpfs", data, "tmpfs", 0, "size=200m"); err != nil {
 		t.Skipf("cannot mount a file system: %v", err)
 	}
-	t.Cleanup(func() { check(t, syscall.Unmount(data, 0)) })
+	t.Cleanup(func() { must.Succeed(t, syscall.Unmount(data, 0)) })
 	g := startFireMQ(t, data, "--disk-free-limit=0")
 	admin, ledger := g.raw(t, "guest"), rawstream.Ledger{Stream: "ledger"}
 	for _, name := range []string{"old", "new", "ledger"} {
 		admin.Call(request(wire.Create).Text(name).Map(), wire.OK)
 	}
-	check(t, ledger.Append(rawstream.Dial(g.addr, "guest"), func() bool { return ledger.Confirmed < 100 }))
+	must.Succeed(t, ledger.Append(rawstream.Dial(g.addr, "guest"), func() bool { return ledger.Confirmed < 100 }))
 	confirms := make(chan error, 200)
 	fill := func(stream string, megabytes int) {
 		c := rawstream.Dial(g.addr, "guest")
@@ -37,7 +38,7 @@ func TestFullDiskAsRoot(t *testing.T) {
 	}
 	fill("old", 100)
 	go fill("new", 100)
-	brokertest.Eventually(t, patience, "the publisher is blocked", func() bool {
+	brokertest.Eventually(t, must.Timeout, "the publisher is blocked", func() bool {
 		return strings.Contains(g.fire.Output(), "no space left for a publish; its connection is blocked")
 	})
 	if len(confirms) == cap(confirms) {
@@ -45,10 +46,10 @@ func TestFullDiskAsRoot(t *testing.T) {
 	}
 	admin.Call(request(wire.Delete).Text("old"), wire.OK)
 	for range 200 {
-		check(t, next(t, confirms))
+		must.Succeed(t, must.Receive(t, confirms))
 	}
 	g.fire.Kill()
 	g = startFireMQ(t, data, "--disk-free-limit=0")
 	g.awaitHTTP(t, "/api/queues/%2F/new", `"committed_offset":99`)
-	check(t, ledger.Verify(rawstream.Dial(g.addr, "guest")))
+	must.Succeed(t, ledger.Verify(rawstream.Dial(g.addr, "guest")))
 }

@@ -6,42 +6,22 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
-
-const patience = 30 * time.Second
-
-func check(t testing.TB, err error) {
-	if t.Helper(); err != nil {
-		t.Fatal(err)
-	}
-}
 
 func equal(t testing.TB, got, want any) {
 	if t.Helper(); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Fatalf("got %v, want %v", got, want)
 	}
-}
-
-func next[T any](t testing.TB, from <-chan T) (v T) {
-	t.Helper()
-	select {
-	case v = <-from:
-	case <-time.After(patience):
-		t.Fatalf("no %T arrived", v)
-	}
-	return v
 }
 
 // target is FireMQ or RabbitMQ.
@@ -52,38 +32,34 @@ type target struct {
 }
 
 func startFireMQ(t testing.TB, data string, flags ...string) *target {
-	b := brokertest.Start(t, brokertest.Options{Data: data, Flags: append(flags, "--stream=127.0.0.1:0")})
-	return &target{bannerAddress(b, "Stream"), b.AMQPURL, b.Pid(), b}
+	return fireTarget(brokertest.Start(t, brokertest.Options{Data: data, Listeners: []string{"stream"}, Flags: flags}))
 }
 
-func bannerAddress(b *brokertest.Broker, name string) string {
-	return "127.0.0.1:" + regexp.MustCompile(name + ` +\S+:(\d+)`).FindStringSubmatch(b.Banner)[1]
+func fireTarget(b *brokertest.Broker) *target {
+	return &target{b.Addr("stream"), b.AMQPURL, b.Pid(), b}
 }
 
 func startRabbitMQ(t testing.TB) *target {
-	port, err := ports.Free(1)
-	check(t, err)
-	addr := fmt.Sprint("127.0.0.1:", port[0])
-	r := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: "rabbitmq_stream", Conf: fmt.Sprintf("stream.listeners.tcp.1 = %s\nstream.advertised_host = 127.0.0.1\nstream.advertised_port = %d", addr, port[0])})
-	return &target{addr: addr, amqpURL: r.AMQPURL, pid: r.Pid()}
+	r := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Listeners: []string{"stream"}})
+	return &target{addr: r.Addr("stream"), amqpURL: r.AMQPURL, pid: r.Pid()}
 }
 
 func (g *target) url() string { return "rabbitmq-stream://guest:guest@" + g.addr + "/%2f" }
 
 func (g *target) connect(t testing.TB) *client.Environment {
 	env, err := client.NewEnvironment(client.NewEnvironmentOptions().SetUri(g.url()).SetReadBuffer(1 << 20).SetWriteBuffer(1 << 20))
-	check(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { env.Close() })
 	return env
 }
 
 func (g *target) channel(t testing.TB) *amqp.Channel {
 	conn, err := amqp.Dial(g.amqpURL)
-	check(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { conn.Close() })
 	ch, err := conn.Channel()
-	check(t, err)
-	check(t, ch.Qos(1000, 0, false))
+	must.Succeed(t, err)
+	must.Succeed(t, ch.Qos(1000, 0, false))
 	return ch
 }
 

@@ -7,6 +7,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // writeAMQP publishes to the streams in turn, with at most 1,000 messages unconfirmed.
@@ -14,14 +16,14 @@ func writeAMQP(b *testing.B, g *target, streams []string, count, size int) {
 	const window = 1000
 	ch := g.channel(b)
 	defer ch.Close()
-	check(b, ch.Confirm(false))
+	must.Succeed(b, ch.Confirm(false))
 	confirms, body := ch.NotifyPublish(make(chan amqp.Confirmation, window)), make([]byte, size)
 	for i := range count + window {
 		if i >= window && !(<-confirms).Ack {
 			b.Fatal("a message was not confirmed")
 		}
 		if i < count {
-			check(b, ch.Publish("", streams[i%len(streams)], false, false, amqp.Publishing{DeliveryMode: 2, Body: body}))
+			must.Succeed(b, ch.Publish("", streams[i%len(streams)], false, false, amqp.Publishing{DeliveryMode: 2, Body: body}))
 		}
 	}
 }
@@ -32,7 +34,7 @@ func declareStreams(b *testing.B, g *target, n int) (names []string) {
 	for i := range n {
 		names = append(names, fmt.Sprint(n, "-", i))
 		_, err := ch.QueueDeclare(names[i], true, false, false, false, amqp.Table{"x-queue-type": "stream"})
-		check(b, err)
+		must.Succeed(b, err)
 	}
 	return names
 }
@@ -44,7 +46,7 @@ func BenchmarkManyStreams(b *testing.B) {
 	const count, size = 250_000, 256
 	one, many, bulk := startFireMQ(b, b.TempDir()), startFireMQ(b, b.TempDir()), startFireMQ(b, b.TempDir())
 	single, thousand, env := declareStreams(b, one, 1), declareStreams(b, many, 1000), bulk.connect(b)
-	check(b, env.DeclareStream("s", client.NewStreamOptions().SetMaxLengthBytes(client.ByteCapacity{}.MB(200))))
+	must.Succeed(b, env.DeclareStream("s", client.NewStreamOptions().SetMaxLengthBytes(client.ByteCapacity{}.MB(200))))
 	loads := []struct {
 		unit  string
 		g     *target

@@ -5,10 +5,9 @@ package stream
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"fmt"
+	"net/http"
 	"net/url"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -22,8 +21,8 @@ import (
 	amqp10 "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // An echo client takes a port and a stream as arguments. It publishes each line of its input until
@@ -75,97 +74,56 @@ func TestInteropClientsReconnect(t *testing.T) {
 // the metadata. The balancer initially routes to the first node, which starts as a follower.
 type cluster struct {
 	t        *testing.T
-	nodes    [3]*target
-	starts   [3]func() *target
+	nodes    brokertest.Cluster
 	balancer *brokertest.Relay
 }
 
 func startCluster(t *testing.T) *cluster {
-	c, dir := &cluster{t: t}, t.TempDir()
-	port, err := ports.Free(6)
-	check(t, err)
-	secret := filepath.Join(dir, "secret")
-	check(t, os.WriteFile(secret, []byte(strings.Repeat("s", 32)), 0o600))
-	peers := fmt.Sprintf("n0=127.0.0.1:%d,n1=127.0.0.1:%d,n2=127.0.0.1:%d", port[0], port[1], port[2])
-	var started sync.WaitGroup
-	for i := range c.nodes {
-		name, addr := fmt.Sprint("n", i), fmt.Sprint("127.0.0.1:", port[3+i])
-		c.starts[i] = func() *target {
-			return &target{addr: addr, fire: brokertest.Start(t, brokertest.Options{Data: filepath.Join(dir, name), Flags: []string{
-				"--node-name", name, "--cluster-listen", fmt.Sprint("127.0.0.1:", port[i]), "--cluster-peers", peers,
-				"--cluster-secret-file", secret, "--stream", addr,
-			}})}
-		}
-		started.Go(func() { c.nodes[i] = c.starts[i]() })
+	c := &cluster{t: t, nodes: brokertest.StartCluster(t, brokertest.Options{Listeners: []string{"stream"}})}
+	if c.nodes.Leader(t) == c.nodes[0] {
+		slices.Reverse(c.nodes)
 	}
-	started.Wait()
-	if t.Failed() {
-		t.FailNow()
-	}
-	if c.leader() == 0 {
-		slices.Reverse(c.nodes[:])
-		slices.Reverse(c.starts[:])
-	}
-	c.balancer = brokertest.StartRelay(t, "127.0.0.1:0", c.follower().addr)
+	c.balancer = brokertest.StartRelay(t, brokertest.AnyPort, c.nodes[0].Addr("stream"))
 	return c
 }
 
-func (c *cluster) follower() *target { return c.nodes[0] }
+func (c *cluster) balanced() *target { return &target{addr: c.balancer.Addr, fire: c.nodes[0]} }
 
-func (c *cluster) balanced() *target { return &target{addr: c.balancer.Addr, fire: c.follower().fire} }
-
-// leader waits until a node serves as the leader, and returns its index.
-func (c *cluster) leader() (i int) {
-	brokertest.Eventually(c.t, patience, "a node leads", func() bool {
-		i = slices.IndexFunc(c.nodes[:], func(g *target) bool {
-			var status struct {
-				Node, Leader string
-				Serving      bool
-			}
-			g.get(c.t, "/api/cluster", &status)
-			return status.Serving && status.Leader == status.Node
-		})
-		return i >= 0
-	})
-	return i
-}
-
-func (g *target) get(t *testing.T, path string, v any) {
-	check(t, json.Unmarshal([]byte(strings.TrimPrefix(g.http(t, "GET", path, ""), "200 OK")), v))
-}
-
-func (c *cluster) restart(i int) {
-	c.nodes[i].fire.Stop(c.t)
-	c.nodes[i] = c.starts[i]()
+func (c *cluster) restart(node *brokertest.Broker) {
+	node.Stop(c.t)
+	node.Start(c.t)
 }
 
 // abandon kills the clients' node, and routes new connections to the node next.
 func (c *cluster) abandon(own, next int) {
-	c.nodes[own].fire.Kill()
-	c.balancer.Route(c.nodes[next].addr)
+	c.nodes[own].Kill()
+	c.balancer.Route(c.nodes[next].Addr("stream"))
 }
 
 // promote makes the node i the leader.
 func (c *cluster) promote(i int) {
-	var status struct{ Node string }
-	c.nodes[i].get(c.t, "/api/cluster", &status)
-	brokertest.Eventually(c.t, patience, "the leadership moves to "+status.Node, func() bool {
-		leader := c.leader()
-		if leader != i { // a node refuses until it has caught up
-			c.nodes[leader].http(c.t, "POST", "/api/cluster/transfer", `{"node": "`+status.Node+`"}`)
+	node := c.nodes[i]
+	brokertest.Eventually(c.t, must.Timeout, "the leadership moves to "+node.Name, func() bool {
+		leader := c.nodes.Leader(c.t)
+		if leader != node { // a node refuses until it has caught up
+			leader.API.Request("POST", "/api/cluster/transfer", map[string]string{"node": node.Name})
 		}
-		return leader == i
+		return leader == node
 	})
 }
 
 func (c *cluster) closeConnections() {
+	follower := c.nodes[0].API
 	var connections []struct{ Name string }
-	c.follower().get(c.t, "/api/stream/connections", &connections)
-	for _, connection := range connections {
-		c.follower().http(c.t, "DELETE", "/api/connections/"+url.PathEscape(connection.Name), "")
+	follower.Get(c.t, "/api/stream/connections", &connections)
+	for _, connection := range connections { // a client may have closed it already
+		follower.Request("DELETE", "/api/connections/"+url.PathEscape(connection.Name), nil)
 	}
 	for _, connection := range connections {
-		c.follower().awaitHTTP(c.t, "/api/connections/"+url.PathEscape(connection.Name), "404 Not Found")
+		brokertest.Eventually(c.t, must.Timeout, "the connection is closed", func() bool {
+			status, _ := follower.Request("GET", "/api/connections/"+url.PathEscape(connection.Name), nil)
+			return status == http.StatusNotFound
+		})
 	}
 }
 
@@ -178,12 +136,12 @@ func (c *cluster) interrupt(clients ...*echo) {
 	}{
 		{"the start", func() {}},
 		{"a management close", c.closeConnections},
-		{"a leader change", func() { c.restart(c.leader()) }},
-		{"SIGTERM", func() { c.restart(0) }},
+		{"a leader change", func() { c.restart(c.nodes.Leader(c.t)) }},
+		{"SIGTERM", func() { c.restart(c.nodes[0]) }},
 		{"a transfer", func() { c.promote(1) }},
 		{"the loss of their node, a follower", func() { c.abandon(0, 1) }},
 		{"the return of that node", func() {
-			c.nodes[0] = c.starts[0]()
+			c.nodes[0].Start(c.t)
 			c.promote(1)
 		}},
 		{"the loss of their node, the leader", func() { c.abandon(1, 0) }},
@@ -208,7 +166,7 @@ func (e *echo) send(n int) {
 
 // await allows duplicates, because a client repeats a message whose confirm was lost.
 func (e *echo) await(t *testing.T, after string) {
-	for timeout := time.After(patience); e.received < e.sent; {
+	for timeout := time.After(must.Timeout); e.received < e.sent; {
 		select {
 		case line := <-e.output:
 			n, err := strconv.Atoi(line)
@@ -223,8 +181,9 @@ func (e *echo) await(t *testing.T, after string) {
 }
 
 func newEcho(t *testing.T, g *target, stream string) *echo {
-	brokertest.Eventually(t, patience, "the stream is declared", func() bool {
-		return strings.HasPrefix(g.http(t, "PUT", "/api/queues/%2F/"+stream, `{"durable": true, "arguments": {"x-queue-type": "stream"}}`), "20")
+	brokertest.Eventually(t, must.Timeout, "the stream is declared", func() bool {
+		_, err := g.fire.API.Try("PUT", "/api/queues/%2F/"+stream, `{"durable": true, "arguments": {"x-queue-type": "stream"}}`)
+		return err == nil
 	})
 	return &echo{stream: stream, output: make(chan string, 1000)}
 }
@@ -235,11 +194,11 @@ func startEcho(t *testing.T, g *target, stream string, command []string) *echo {
 	cmd := exec.CommandContext(t.Context(), command[0], append(command[1:], port, stream)...)
 	cmd.Stderr, cmd.SysProcAttr = t.Output(), brokertest.DieWithParent(syscall.SIGKILL)
 	output, err := cmd.StdoutPipe()
-	check(t, err)
+	must.Succeed(t, err)
 	input, err := cmd.StdinPipe()
-	check(t, err)
+	must.Succeed(t, err)
 	e.publish = func(line string) { fmt.Fprintln(input, line) }
-	check(t, cmd.Start())
+	must.Succeed(t, cmd.Start())
 	t.Cleanup(func() { cmd.Wait() })
 	go func() {
 		defer close(e.output)

@@ -14,6 +14,7 @@ import (
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -27,7 +28,7 @@ type scene struct {
 
 func newScene(t *testing.T, g *target, stream string) *scene {
 	s := &scene{t, g, g.connect(t), stream}
-	check(t, s.env.DeclareStream(stream, client.NewStreamOptions()))
+	must.Succeed(t, s.env.DeclareStream(stream, client.NewStreamOptions()))
 	return s
 }
 
@@ -58,13 +59,13 @@ func messages(words string) (list []message.StreamMessage) {
 func (s *scene) send(o *client.ProducerOptions, batches ...[]message.StreamMessage) {
 	s.Helper()
 	p, err := s.env.NewProducer(s.stream, o)
-	check(s, err)
+	must.Succeed(s, err)
 	defer p.Close()
 	confirms := p.NotifyPublishConfirmation()
 	for _, batch := range batches {
-		check(s, p.BatchSend(batch))
+		must.Succeed(s, p.BatchSend(batch))
 		for n := 0; n < len(batch); {
-			for _, c := range next(s, confirms) {
+			for _, c := range must.Receive(s, confirms) {
 				equal(s, c.IsConfirmed(), true)
 				n++
 			}
@@ -76,14 +77,14 @@ func (s *scene) subscribe(o *client.ConsumerOptions) (*client.Consumer, chan *am
 	s.Helper()
 	got := make(chan *amqp10.Message, 1000)
 	c, err := s.env.NewConsumer(s.stream, func(_ client.ConsumerContext, m *amqp10.Message) { got <- m }, o)
-	check(s, err)
+	must.Succeed(s, err)
 	return c, got
 }
 
 func (s *scene) expect(got chan *amqp10.Message, words string) {
 	s.Helper()
 	for word := range strings.FieldsSeq(words) {
-		equal(s, string(next(s, got).GetData()), word)
+		equal(s, string(must.Receive(s, got).GetData()), word)
 	}
 }
 
@@ -91,19 +92,19 @@ func (s *scene) read(o *client.ConsumerOptions, words string) {
 	s.Helper()
 	c, got := s.subscribe(o)
 	s.expect(got, words)
-	check(s, c.Close())
+	must.Succeed(s, c.Close())
 }
 
 func (s *scene) consume(args amqp.Table) <-chan amqp.Delivery {
 	deliveries, err := s.channel(s).Consume(s.stream, "", false, false, false, false, args)
-	check(s, err)
+	must.Succeed(s, err)
 	return deliveries
 }
 
 func offsets(s *scene) {
 	s.send(nil, messages("a b c"))
 	between := time.Now().UnixMilli() + 5
-	brokertest.Eventually(s, patience, "the clock advances", func() bool { return time.Now().UnixMilli() > between+5 })
+	brokertest.Eventually(s, must.Timeout, "the clock advances", func() bool { return time.Now().UnixMilli() > between+5 })
 	_, live := s.subscribe(from(at.Next()))
 	_, beyond := s.subscribe(from(at.Timestamp(between + 1e9)))
 	s.send(nil, messages("d"), messages("e"))
@@ -114,10 +115,10 @@ func offsets(s *scene) {
 	s.read(from(at.Timestamp(between)), "d e")
 	s.read(from(at.Last()), "e")
 	stats, err := s.env.StreamStats(s.stream)
-	check(s, err)
+	must.Succeed(s, err)
 	equal(s, fmt.Sprint(stats.CommittedChunkId()), "4 <nil>")
 	for start, want := range map[any]string{"first": "0a", "last": "4e", int64(2): "2c", "1h": "0a", time.Unix(1, 0): "0a"} {
-		d := next(s, s.consume(amqp.Table{"x-stream-offset": start}))
+		d := must.Receive(s, s.consume(amqp.Table{"x-stream-offset": start}))
 		equal(s, fmt.Sprint(d.Headers["x-stream-offset"], string(d.Body)), want)
 	}
 }
@@ -141,7 +142,7 @@ func compression(s *scene) {
 		s.send(client.NewProducerOptions().SetSubEntrySize(3).SetCompression(codec), messages("a b c"))
 		s.read(from(at.Offset(int64(3*i+1))), "b c")
 		if s.fire != nil { // RabbitMQ does not decompress for AMQP consumers
-			equal(s, string(next(s, s.consume(amqp.Table{"x-stream-offset": 3*i + 1})).Body), "b")
+			equal(s, string(must.Receive(s, s.consume(amqp.Table{"x-stream-offset": 3*i + 1})).Body), "b")
 		}
 	}
 }
@@ -154,7 +155,7 @@ func filters(s *scene) {
 	keep := func(*amqp10.Message) bool { return true }
 	s.read(from(at.First()).SetFilter(client.NewConsumerFilter([]string{"blue"}, false, keep)), "blue")
 	s.read(from(at.First()).SetFilter(client.NewConsumerFilter([]string{"blue"}, true, keep)), "plain blue")
-	equal(s, string(next(s, s.consume(amqp.Table{"x-stream-offset": "first", "x-stream-filter": "blue"})).Body), "blue")
+	equal(s, string(must.Receive(s, s.consume(amqp.Table{"x-stream-offset": "first", "x-stream-filter": "blue"})).Body), "blue")
 }
 
 func singleActive(s *scene) {
@@ -173,40 +174,40 @@ func singleActive(s *scene) {
 	_, second := join()
 	s.send(nil, messages("a b c"))
 	s.expect(first, "a b c")
-	check(s, active.StoreCustomOffset(1))
-	brokertest.Eventually(s, patience, "the offset is stored", func() bool { n, _ := active.QueryOffset(); return n == 1 })
+	must.Succeed(s, active.StoreCustomOffset(1))
+	brokertest.Eventually(s, must.Timeout, "the offset is stored", func() bool { n, _ := active.QueryOffset(); return n == 1 })
 	equal(s, len(second), 0)
-	check(s, active.Close())
+	must.Succeed(s, active.Close())
 	s.expect(second, "c")
 }
 
 func superStream(s *scene) {
-	check(s, s.env.DeclareSuperStream("orders", client.NewBindingsOptions([]string{"us", "eu"})))
+	must.Succeed(s, s.env.DeclareSuperStream("orders", client.NewBindingsOptions([]string{"us", "eu"})))
 	equal(s, fmt.Sprint(s.env.QueryPartitions("orders")), "[orders-us orders-eu] <nil>")
 	p, err := s.env.NewSuperStreamProducer("orders", client.NewSuperStreamProducerOptions(client.NewKeyRoutingStrategy(body)))
-	check(s, err)
+	must.Succeed(s, err)
 	got := make(chan string, 2)
 	c, err := s.env.NewSuperStreamConsumer("orders", func(c client.ConsumerContext, m *amqp10.Message) {
 		got <- c.Consumer.GetStreamName() + ":" + string(m.GetData())
 	}, client.NewSuperStreamConsumerOptions().SetOffset(at.First()))
-	check(s, err)
-	check(s, p.Send(messages("eu")[0]))
-	equal(s, next(s, got), "orders-eu:eu")
-	check(s, s.channel(s).Publish("orders", "us", false, false, amqp.Publishing{Body: []byte("routed")}))
-	equal(s, next(s, got), "orders-us:routed")
-	check(s, p.Close())
-	check(s, c.Close())
-	check(s, s.env.DeleteSuperStream("orders"))
+	must.Succeed(s, err)
+	must.Succeed(s, p.Send(messages("eu")[0]))
+	equal(s, must.Receive(s, got), "orders-eu:eu")
+	must.Succeed(s, s.channel(s).Publish("orders", "us", false, false, amqp.Publishing{Body: []byte("routed")}))
+	equal(s, must.Receive(s, got), "orders-us:routed")
+	must.Succeed(s, p.Close())
+	must.Succeed(s, c.Close())
+	must.Succeed(s, s.env.DeleteSuperStream("orders"))
 	equal(s, fmt.Sprint(s.env.StreamExists("orders-eu")), "false <nil>")
 }
 
 func routing(s *scene) {
 	ch := s.channel(s)
 	_, err := ch.QueueDeclare("not-a-stream", true, false, false, false, nil)
-	check(s, err)
-	check(s, ch.QueueBind("not-a-stream", "#", "amq.topic", false, nil))
-	check(s, ch.QueueBind(s.stream, "eu.*", "amq.topic", false, nil))
-	check(s, ch.ExchangeBind("amq.topic", "", "amq.fanout", false, nil))
+	must.Succeed(s, err)
+	must.Succeed(s, ch.QueueBind("not-a-stream", "#", "amq.topic", false, nil))
+	must.Succeed(s, ch.QueueBind(s.stream, "eu.*", "amq.topic", false, nil))
+	must.Succeed(s, ch.ExchangeBind("amq.topic", "", "amq.fanout", false, nil))
 	c := s.raw(s.T, "guest")
 	for _, exchange := range []string{"amq.topic", "amq.fanout"} {
 		equal(s, c.Call(request(wire.Route).Text("eu.fr").Text(exchange), wire.OK).Texts(), []string{s.stream})
@@ -219,11 +220,11 @@ func routing(s *scene) {
 func deletion(s *scene) {
 	c, _ := s.subscribe(from(at.First()))
 	p, err := s.env.NewProducer(s.stream, nil)
-	check(s, err)
+	must.Succeed(s, err)
 	closed := []client.ChannelClose{c.NotifyClose(), p.NotifyClose()}
-	check(s, s.env.DeleteStream(s.stream))
+	must.Succeed(s, s.env.DeleteStream(s.stream))
 	for _, events := range closed {
-		equal(s, next(s, events).Reason, client.MetaDataUpdate)
+		equal(s, must.Receive(s, events).Reason, client.MetaDataUpdate)
 	}
 	equal(s, s.env.DeleteStream(s.stream), client.StreamDoesNotExist)
 }
@@ -231,15 +232,15 @@ func deletion(s *scene) {
 func retention(s *scene) {
 	s.stream = "short"
 	size := client.ByteCapacity{}
-	check(s, s.env.DeclareStream(s.stream, client.NewStreamOptions().SetMaxLengthBytes(size.KB(30)).SetMaxSegmentSizeBytes(size.KB(10)).SetMaxAge(time.Hour)))
+	must.Succeed(s, s.env.DeclareStream(s.stream, client.NewStreamOptions().SetMaxLengthBytes(size.KB(30)).SetMaxSegmentSizeBytes(size.KB(10)).SetMaxAge(time.Hour)))
 	s.send(nil, slices.Collect(slices.Chunk(messages(strings.Repeat(strings.Repeat("x", 6000)+" ", 20)), 1))...)
-	brokertest.Eventually(s, patience, "old segments are removed", func() bool {
+	brokertest.Eventually(s, must.Timeout, "old segments are removed", func() bool {
 		stats, err := s.env.StreamStats(s.stream)
-		check(s, err)
+		must.Succeed(s, err)
 		first, _ := stats.FirstOffset()
 		return first >= 12
 	})
-	if offset := next(s, s.consume(amqp.Table{"x-stream-offset": 0})).Headers["x-stream-offset"].(int64); offset < 12 || offset > 16 {
+	if offset := must.Receive(s, s.consume(amqp.Table{"x-stream-offset": 0})).Headers["x-stream-offset"].(int64); offset < 12 || offset > 16 {
 		s.Errorf("the stream starts at %d", offset)
 	}
 }
@@ -250,16 +251,16 @@ func acrossProtocols(s *scene) {
 	m.ApplicationProperties = map[string]any{"n": int64(7)}
 	s.send(nil, []message.StreamMessage{m})
 	ch := s.channel(s)
-	check(s, ch.QueueBind(s.stream, "key", "amq.direct", false, nil))
+	must.Succeed(s, ch.QueueBind(s.stream, "key", "amq.direct", false, nil))
 	for range 2 {
-		check(s, ch.Publish("amq.direct", "key", false, false, amqp.Publishing{
+		must.Succeed(s, ch.Publish("amq.direct", "key", false, false, amqp.Publishing{
 			MessageId: "m", CorrelationId: "c", ContentType: "text/plain", Headers: amqp.Table{"n": int64(7)}, Body: []byte("routed"),
 		}))
 	}
 	deliveries := s.consume(amqp.Table{"x-stream-offset": "first"})
 	_, native := s.subscribe(from(at.First()))
 	for offset, want := range [][3]string{{"", s.stream, "native"}, {"amq.direct", "key", "routed"}, {"amq.direct", "key", "routed"}} {
-		d, m := next(s, deliveries), next(s, native)
+		d, m := must.Receive(s, deliveries), must.Receive(s, native)
 		equal(s, []string{d.Exchange, d.RoutingKey, string(d.Body)}, want)
 		equal(s, d.Headers["x-stream-offset"], offset)
 		equal(s, []any{d.MessageId, d.CorrelationId, d.ContentType, d.Headers["n"]}, "[m c text/plain 7]")
@@ -276,7 +277,7 @@ func subscription(stream string) wire.Frame {
 
 func responseCodes(s *scene) {
 	_, err := s.channel(s).QueueDeclare("classic", true, false, false, false, nil)
-	check(s, err)
+	must.Succeed(s, err)
 	c := rawstream.Dial(s.addr, "guest")
 	defer c.Close()
 	for i, step := range []struct {
