@@ -99,7 +99,7 @@ await a "basic.ack delivery-tag=2"
 // TestAlarms plays what clients hear of alarms. No other test plays meanwhile.
 func TestAlarms(t *testing.T) {
 	b := both(t)
-	if b.rabbit.cmd == nil {
+	if b.rabbit.node == nil {
 		t.Skip("needs a RabbitMQ of its own")
 	}
 	scripts, err := parseScripts(alarmCases)

@@ -1,31 +1,22 @@
 package oracle
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"runtime"
-	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/ports"
-	"github.com/firemq/firemq/internal/procgroup"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -58,29 +49,16 @@ type policyDef struct {
 
 // rabbit is a RabbitMQ node.
 type rabbit struct {
-	name    string // of the node
 	amqp    string
 	http    string
-	dir     string // "": not ours
-	env     []string
-	cmd     *exec.Cmd // the group leader of all its processes
-	epmd    string    // the port of its epmd
-	exited  chan struct{}
-	output  bytes.Buffer // of cmd, once exited
-	tracing sync.Mutex   // held while the tracing of a vhost changes
-	low     [2]bool      // on memory and disk, see setAlarms
+	node    *brokertest.RabbitMQ // nil: not ours
+	dir     string               // of node
+	tracing sync.Mutex           // held while the tracing of a vhost changes
+	low     [2]bool              // on memory and disk, see setAlarms
 }
-
-const startLimit = 5 * time.Minute
 
 // rabbitSettings shortens the interval at which RabbitMQ retries at-least-once dead letters.
 const rabbitSettings = "{dead_letter_worker_publisher_confirm_timeout, 2000},"
-
-// rabbitProgram returns the path of a RabbitMQ script. The wrappers in bin/ are bypassed because
-// they change the working directory and may pick another Erlang cookie.
-func rabbitProgram(name string) string {
-	return filepath.Join(brokertest.RabbitMQDir(), "lib", "rabbitmq", "sbin", name)
-}
 
 // startRabbit starts a node, or says why it can't. environment, if it is not "", is a list of the application's
 // settings in Erlang's words, {name, value}.
@@ -90,122 +68,29 @@ func startRabbit(environment string) (r *rabbit, skip string, err error) {
 		r = &rabbit{amqp: amqp, http: api}
 		return r, "", r.prepare()
 	}
-	if _, err := os.Stat(rabbitProgram("rabbitmq-server")); err != nil {
+	if _, err := os.Stat(brokertest.RabbitMQProgram("rabbitmq-server")); err != nil {
 		return nil, "RabbitMQ is not installed, run make rabbitmq: " + err.Error(), nil
 	}
 	dir, err := os.MkdirTemp("", "oracle-")
 	if err != nil {
 		return nil, "", err
 	}
-	list, err := ports.Free(4)
-	if err != nil {
-		return nil, "", err
-	}
-	port := func(i int) string { return strconv.Itoa(list[i]) }
-	r = &rabbit{
-		name: "oracle" + port(0) + "@localhost",
-		amqp: "127.0.0.1:" + port(0), http: "127.0.0.1:" + port(1), epmd: port(3),
-		dir: dir,
-	}
-	config := fmt.Sprintf("listeners.tcp.default = %s\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = %s\n", r.amqp, port(1))
-	for name, content := range map[string]string{
-		"rabbitmq.conf":   config + "distribution.listener.interface = 127.0.0.1\n",
-		"advanced.config": "[{rabbit, [" + strings.TrimSuffix(rabbitSettings+environment, ",") + "]}].",
-		"plugins":         "[rabbitmq_management,rabbitmq_consistent_hash_exchange,rabbitmq_random_exchange,rabbitmq_federation,rabbitmq_federation_management].",
-	} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
-			return nil, "", err
-		}
-	}
 	// One scheduler without busy waiting: several of them stall each other on a loaded machine.
 	const erlangFlags = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none"
-	r.env = []string{
-		"PATH=" + filepath.Join(brokertest.RabbitMQDir(), "bin") + ":" + os.Getenv("PATH"),
-		"LANG=C.UTF-8", "HOME=" + dir, // HOME: a cookie of its own
-		"RABBITMQ_NODENAME=" + r.name,
-		"RABBITMQ_NODE_PORT=" + port(0), "RABBITMQ_DIST_PORT=" + port(2),
-		"RABBITMQ_MNESIA_BASE=" + filepath.Join(dir, "data"), "RABBITMQ_LOG_BASE=" + filepath.Join(dir, "log"),
-		"RABBITMQ_CONFIG_FILE=" + filepath.Join(dir, "rabbitmq.conf"),
-		"RABBITMQ_ADVANCED_CONFIG_FILE=" + filepath.Join(dir, "advanced.config"),
-		"RABBITMQ_ENABLED_PLUGINS_FILE=" + filepath.Join(dir, "plugins"),
-		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlangFlags, "RABBITMQ_CTL_ERL_ARGS=" + erlangFlags,
-		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + r.epmd,
-	}
-	if err = r.launch(); err == nil {
-		err = r.prepare()
-	}
+	node, err := brokertest.LaunchRabbitMQ(dir, brokertest.RabbitMQOptions{
+		Listeners: []string{"http"},
+		Plugins:   "rabbitmq_consistent_hash_exchange,rabbitmq_random_exchange,rabbitmq_federation,rabbitmq_federation_management",
+		Advanced:  "[{rabbit, [" + strings.TrimSuffix(rabbitSettings+environment, ",") + "]}].",
+		Env:       []string{"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlangFlags, "RABBITMQ_CTL_ERL_ARGS=" + erlangFlags},
+	})
 	if err != nil {
+		return nil, "", errors.Join(err, os.RemoveAll(dir))
+	}
+	r = &rabbit{amqp: node.Addr("amqp"), http: node.Addr("http"), node: node, dir: dir}
+	if err := r.prepare(); err != nil {
 		return nil, "", errors.Join(err, r.stop())
 	}
 	return r, "", nil
-}
-
-// launch starts the node's processes and waits until the AMQP listener is up.
-func (r *rabbit) launch() error {
-	cmd, exited := exec.Command(rabbitProgram("rabbitmq-server")), make(chan struct{})
-	r.cmd, r.exited = cmd, exited
-	cmd.Dir, cmd.Env = r.dir, r.env
-	cmd.Stdout, cmd.Stderr = &r.output, &r.output
-	// The start script stops the node on SIGTERM, which it gets should the test die.
-	cmd.SysProcAttr = brokertest.DieWithParent(syscall.SIGTERM)
-	procgroup.Isolate(cmd)
-	started := make(chan error)
-	go func() {
-		runtime.LockOSThread() // the signal comes when the thread ends that started the process
-		defer runtime.UnlockOSThread()
-		defer close(exited)
-		started <- cmd.Start()
-		cmd.Wait()
-	}()
-	if err := <-started; err != nil {
-		<-exited
-		return fmt.Errorf("start RabbitMQ: %w", err)
-	}
-	for deadline := time.Now().Add(startLimit); ; {
-		err := r.call("GET", "/api/health/checks/protocol-listener/amqp", nil)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-exited:
-			return fmt.Errorf("RabbitMQ ended at its start:\n%s", &r.output)
-		case <-time.After(100 * time.Millisecond):
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("RabbitMQ is not up after %s: %w", startLimit, err)
-		}
-	}
-}
-
-// terminate signals the node, if it is running, and waits for it to exit.
-func (r *rabbit) terminate(sig syscall.Signal) (err error) {
-	select {
-	case <-r.exited:
-		return nil
-	default:
-	}
-	if sig == syscall.SIGKILL {
-		err = procgroup.Signal(r.cmd, sig)
-	} else {
-		err = r.cmd.Process.Signal(sig) // the start script forwards it
-	}
-	if err != nil {
-		return err
-	}
-	select {
-	case <-r.exited:
-		return nil
-	case <-time.After(startLimit):
-		return fmt.Errorf("RabbitMQ is still running %s after signal %d", startLimit, sig)
-	}
-}
-
-// restart ends the node with sig and starts it again on the same data and ports.
-func (r *rabbit) restart(sig syscall.Signal) error {
-	if err := r.terminate(sig); err != nil {
-		return err
-	}
-	return r.launch()
 }
 
 // prepare makes the workers' vhosts.
@@ -223,78 +108,36 @@ func (r *rabbit) prepare() error {
 
 // stop kills the node: nothing in its folder is worth an orderly end.
 func (r *rabbit) stop() error {
-	if r.dir == "" {
+	if r.node == nil {
 		return nil
 	}
-	if err := r.terminate(syscall.SIGKILL); err != nil {
-		return err
-	}
-	// epmd refuses to end while it knows a node, for a moment after the node's death.
-	var out []byte
-	for deadline := time.Now().Add(awaitLimit); time.Now().Before(deadline); <-time.After(20 * time.Millisecond) {
-		epmd := exec.Command(filepath.Join(brokertest.RabbitMQDir(), "bin", "epmd"), "-port", r.epmd, "-kill")
-		if out, _ = epmd.CombinedOutput(); !bytes.Contains(out, []byte("not allowed")) {
-			return os.RemoveAll(r.dir)
-		}
-	}
-	return fmt.Errorf("epmd: %s", out)
+	r.node.Close()
+	return os.RemoveAll(r.dir)
 }
 
 func (r *rabbit) addr() string { return r.amqp }
 func (r *rabbit) api() string  { return r.http }
 
 func (r *rabbit) call(method, path string, body any) error {
-	_, err := call(r.http, method, path, body, nil)
+	_, err := brokertest.NewAPI("http://"+r.http).Try(method, path, body)
 	return err
-}
-
-// call makes a request of the API at addr. An answer of 300 and more is an error.
-func call(addr, method, path string, body any, header http.Header) (answer []byte, err error) {
-	var payload io.Reader
-	if body != nil {
-		b, err := json.Marshal(body)
-		if err != nil {
-			return nil, err
-		}
-		payload = bytes.NewReader(b)
-	}
-	req, err := http.NewRequest(method, "http://"+addr+path, payload)
-	if err != nil {
-		return nil, err
-	}
-	maps.Copy(req.Header, header)
-	req.SetBasicAuth("guest", "guest")
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if answer, err = io.ReadAll(resp.Body); err == nil && resp.StatusCode >= 300 {
-		err = fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, answer)
-	}
-	return answer, err
 }
 
 // kick has the broker with that API close the connection that comes from a port, as soon as the API knows it, for a
 // reason if that is not "".
 func kick(api, port, reason string) error {
-	header := make(http.Header)
+	client := brokertest.NewAPI("http://" + api)
 	if reason != "" {
-		header.Set("X-Reason", reason)
+		client.Header = http.Header{"X-Reason": {reason}}
 	}
 	for deadline := time.Now().Add(awaitLimit); time.Now().Before(deadline); <-time.After(20 * time.Millisecond) {
-		answer, err := call(api, "GET", "/api/connections", nil, nil)
-		if err != nil {
-			return err
-		}
 		var list []struct{ Name string }
-		if err := json.Unmarshal(answer, &list); err != nil {
+		if err := client.TryGet("/api/connections", &list); err != nil {
 			return err
 		}
 		for _, c := range list {
 			if strings.Contains(c.Name, ":"+port+" -> ") {
-				_, err := call(api, "DELETE", "/api/connections/"+url.PathEscape(c.Name), nil, header)
+				_, err := client.Try("DELETE", "/api/connections/"+url.PathEscape(c.Name), nil)
 				return err
 			}
 		}

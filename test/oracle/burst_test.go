@@ -6,7 +6,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/rawamqp"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const (
@@ -24,33 +24,20 @@ const (
 // BenchmarkFanoutBurst times other clients while publishers flood a wide fanout, on FireMQ and then
 // on RabbitMQ. It fails if FireMQ is slower, or misses its shutdown timeout under that load.
 func BenchmarkFanoutBurst(b *testing.B) {
-	r, skip, err := startRabbit("")
-	if skip != "" {
-		b.Skip(skip)
-	}
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer r.stop()
-	if r.cmd == nil {
-		b.Skip("the benchmark restarts RabbitMQ and cannot use an external node")
-	}
-	// The oracle has one scheduler. A fair comparison gives RabbitMQ all processors.
-	r.terminate(syscall.SIGTERM)
-	r.env = append(r.env, "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+sbwt none +sbwtdcpu none +sbwtdio none")
+	// The oracle's node has one scheduler. A fair comparison gives RabbitMQ all processors.
+	r := brokertest.StartRabbitMQ(b, brokertest.RabbitMQOptions{Listeners: []string{"http"}})
+	must.Succeed(b, r.Stop())
 	for _, load := range []struct{ publishers, messages int }{{1, 20_000}, {20, 5000}, {100, 5000}} {
 		b.Run(fmt.Sprintf("publishers=%d", load.publishers), func(b *testing.B) {
 			f := brokertest.Start(b, brokertest.Options{})
-			ours := measureBurst(b, brokertest.Address(b, f.AMQPURL), load.publishers, load.messages)
+			ours := measureBurst(b, f.Addr("amqp"), load.publishers, load.messages)
 			start := time.Now()
 			f.Stop(b)
 			shutdown := time.Since(start)
 
-			if err := r.launch(); err != nil {
-				b.Fatal(err)
-			}
-			defer r.terminate(syscall.SIGKILL)
-			theirs := measureBurst(b, r.amqp, load.publishers, load.messages)
+			must.Succeed(b, r.Start())
+			defer r.Kill()
+			theirs := measureBurst(b, r.Addr("amqp"), load.publishers, load.messages)
 
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(shutdown.Seconds(), "shutdown-s")

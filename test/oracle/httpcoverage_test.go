@@ -77,7 +77,7 @@ func matches(endpoint, path string) bool {
 // TestHTTPEndpoints compares the list of endpoints with what this RabbitMQ has.
 func TestHTTPEndpoints(t *testing.T) {
 	b := both(t)
-	if b.rabbit.cmd == nil {
+	if b.rabbit.node == nil {
 		t.Skip("needs a RabbitMQ of its own")
 	}
 	const file = endpoints42
@@ -93,7 +93,7 @@ Methods = fun(M) ->
 end,
 Lines = [[Method, " ", Path, "\n"] || {Path, M, _} <- rabbit_mgmt_dispatcher:dispatcher(), M =/= cowboy_static,
 	Method <- Methods(M), Method =/= <<"HEAD">>, Method =/= <<"OPTIONS">>],
-ok = file:write_file("` + filepath.Join(b.rabbit.cmd.Dir, name) + `", Lines).`
+ok = file:write_file("` + filepath.Join(b.rabbit.dir, name) + `", Lines).`
 	if p, err := b.rabbit.ctl(t.Context(), []string{"eval", script}); err != nil || p.status != 0 {
 		t.Fatalf("%v, %d %s %s", err, p.status, p.out, p.errors)
 	}

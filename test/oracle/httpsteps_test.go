@@ -11,6 +11,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // statisticsLimit is how long RabbitMQ may take to have counted everything: it does so every five seconds.
@@ -62,38 +64,32 @@ func (s *apiSide) dial(t *testing.T, user, password, name string) *amqp.Connecti
 
 func (s *apiSide) connect(t *testing.T) {
 	t.Helper()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	conn := s.dial(t, "guest", "guest", "the first")
 	one, err := conn.Channel()
-	must(err)
+	must.Succeed(t, err)
 	two, err := conn.Channel()
-	must(err)
+	must.Succeed(t, err)
 	three, err := s.dial(t, "http-management", "pw", "the other").Channel()
-	must(err)
-	must(one.Confirm(false))
-	must(one.Qos(3, 0, false))
-	must(two.Qos(10, 0, false))
+	must.Succeed(t, err)
+	must.Succeed(t, one.Confirm(false))
+	must.Succeed(t, one.Qos(3, 0, false))
+	must.Succeed(t, two.Qos(10, 0, false))
 	consume := func(ch *amqp.Channel, queue, tag string, autoAck, exclusive bool, arguments amqp.Table) <-chan amqp.Delivery {
 		t.Helper()
 		d, err := ch.Consume(queue, tag, autoAck, exclusive, false, false, arguments)
-		must(err)
+		must.Succeed(t, err)
 		return d
 	}
 	publish := func(exchange, key string, mandatory bool) {
 		t.Helper()
 		confirm, err := one.PublishWithDeferredConfirm(exchange, key, mandatory, false, amqp.Publishing{Body: []byte("message"), DeliveryMode: 2, Headers: amqp.Table{"a": 1}})
-		must(err)
+		must.Succeed(t, err)
 		if !confirm.Wait() {
 			t.Fatal("not confirmed")
 		}
 	}
 	_, err = two.QueueDeclare("mine", false, true, true, false, nil)
-	must(err)
+	must.Succeed(t, err)
 	orders := consume(one, liveQueue, "worker", false, false, nil)
 	consume(two, "audit", "auditor", false, false, amqp.Table{"x-priority": int32(1)})
 	mine := consume(two, "mine", "only", true, true, nil)
@@ -109,15 +105,16 @@ func (s *apiSide) connect(t *testing.T) {
 	returns := one.NotifyReturn(make(chan amqp.Return, 1))
 	publish("dead", "nowhere", true)
 	<-returns
-	must(two.Publish("", "mine", false, false, amqp.Publishing{Body: []byte("x")}))
+	must.Succeed(t, two.Publish("", "mine", false, false, amqp.Publishing{Body: []byte("x")}))
 	<-mine
 	publish("", "got", false)
 	publish("", "got", false)
 	d, ok, err := two.Get("got", false)
-	if must(err); !ok {
+	must.Succeed(t, err)
+	if !ok {
 		t.Fatal("nothing to get")
 	}
-	must(d.Ack(false))
+	must.Succeed(t, d.Ack(false))
 	if _, ok, err = two.Get("got", true); err != nil || !ok {
 		t.Fatal("nothing to get without an ack", err)
 	}
@@ -125,12 +122,12 @@ func (s *apiSide) connect(t *testing.T) {
 		t.Fatal("one more to get", err)
 	}
 	first := <-orders
-	must(first.Ack(false))
+	must.Succeed(t, first.Ack(false))
 	second := <-orders
-	must(second.Nack(false, true)) // comes again: three more are unacknowledged then
+	must.Succeed(t, second.Nack(false, true)) // comes again: three more are unacknowledged then
 	// A round trip on each channel: all of the above is done.
 	for _, ch := range [...]*amqp.Channel{one, two, three} {
-		must(ch.Qos(3, 0, false))
+		must.Succeed(t, ch.Qos(3, 0, false))
 	}
 	var list []struct {
 		Name   string

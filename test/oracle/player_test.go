@@ -212,7 +212,7 @@ var (
 	selfWords = regexp.MustCompile(`\b(cluster_name|copyright|information|platform|product|version)=S"(?:[^"\\]|\\.)*"`)
 	vhostName = regexp.MustCompile(`vhost 'v\d+'`)
 	vhostTerm = regexp.MustCompile(`<<\\"v\d+\\">>`)
-	nodeName  = regexp.MustCompile(`oracle\d+@localhost`)
+	nodeName  = regexp.MustCompile(`test\d+@localhost`)
 	tracedBy  = regexp.MustCompile(`\b(node|vhost|connection)=S"[^"]*"`)
 	numbered  = regexp.MustCompile(`\$(gen|ctag|reply|-?\d+)(\d*)`)
 )

@@ -29,8 +29,8 @@ const ctlLimit = time.Minute
 func (r *rabbit) ctl(ctx context.Context, args []string) (printed, error) {
 	ctx, cancel := context.WithTimeout(ctx, ctlLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, rabbitProgram("rabbitmqctl"), append([]string{"-n", r.name}, args...)...)
-	cmd.Env, cmd.Dir = r.cmd.Env, r.cmd.Dir
+	cmd := exec.CommandContext(ctx, brokertest.RabbitMQProgram("rabbitmqctl"), append([]string{"-n", r.node.Name}, args...)...)
+	cmd.Env, cmd.Dir = r.node.Env, r.dir
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()
@@ -86,7 +86,7 @@ func TestRabbitmqctl(t *testing.T) {
 		t.Skip("takes minutes on a busy machine: run with -ctl, as make compat does")
 	}
 	b := both(t)
-	if b.rabbit.cmd == nil {
+	if b.rabbit.node == nil {
 		t.Skip("needs a RabbitMQ of its own")
 	}
 	text, err := os.ReadFile("testdata/http/rabbitmqctl.txt")

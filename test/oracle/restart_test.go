@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // restarts returns the script's restart modes in order, or "" if it has no restart step.
@@ -39,27 +39,17 @@ func restartBatches(scripts []*script) (batches [][]*script) {
 
 // fireProcess is FireMQ in a separate process, so that it can be killed. It is administered
 // through the HTTP API with the same requests as RabbitMQ.
-type fireProcess struct {
-	rabbit
-	data   string
-	broker *brokertest.Broker
-}
-
-func (f *fireProcess) start(t *testing.T) {
-	f.broker = brokertest.Start(t, brokertest.Options{Data: f.data})
-	f.amqp = brokertest.Address(t, f.broker.AMQPURL)
-	f.http = brokertest.Address(t, f.broker.HTTPURL)
-}
+type fireProcess struct{ rabbit }
 
 // playBatch plays the scripts of one batch. It restarts both brokers whenever every unfinished
 // script has reached a restart step.
 func playBatch(t *testing.T, r *rabbit, batch []*script, play func(*testing.T, *script, side, int)) {
-	if r.cmd == nil {
+	if r.node == nil {
 		t.Log("skipping restart scripts: cannot restart a node given with -rabbit")
 		return
 	}
-	f := &fireProcess{data: t.TempDir()}
-	f.start(t)
+	broker := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), KeepPorts: true})
+	f := &fireProcess{rabbit{amqp: broker.Addr("amqp"), http: broker.Addr("http")}}
 	if err := f.prepare(); err != nil {
 		t.Fatal(err)
 	}
@@ -95,17 +85,15 @@ func playBatch(t *testing.T, r *rabbit, batch []*script, play func(*testing.T, *
 		if running = len(waiting); running == 0 {
 			return
 		}
-		sig := syscall.SIGTERM
 		if waiting[0].mode == "kill" {
-			sig = syscall.SIGKILL
-			f.broker.Kill()
+			broker.Kill()
+			r.node.Kill()
 		} else {
-			f.broker.Stop(t)
+			broker.Stop(t)
+			must.Succeed(t, r.node.Stop())
 		}
-		if err := r.restart(sig); err != nil {
-			t.Fatal(err)
-		}
-		f.start(t)
+		must.Succeed(t, r.node.Start())
+		broker.Start(t)
 		for _, a := range waiting {
 			close(a.resume)
 		}
