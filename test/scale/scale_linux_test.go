@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -53,17 +54,10 @@ func start(b *testing.B) *bench {
 	return r
 }
 
-func (r *bench) must(err error) {
-	r.Helper()
-	if err != nil {
-		r.Fatal(err)
-	}
-}
-
 func (r *bench) dial() *amqp.Connection {
 	r.Helper()
 	conn, err := amqp.Dial(r.broker.AMQPURL)
-	r.must(err)
+	must.Succeed(r, err)
 	r.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -71,7 +65,7 @@ func (r *bench) dial() *amqp.Connection {
 func (r *bench) channel(conn *amqp.Connection) *amqp.Channel {
 	r.Helper()
 	ch, err := conn.Channel()
-	r.must(err)
+	must.Succeed(r, err)
 	return ch
 }
 
@@ -84,10 +78,10 @@ func (r *bench) memory() float64 {
 	for i := range readings {
 		<-tick.C
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.broker.Pid()))
-		r.must(err)
+		must.Succeed(r, err)
 		_, rest, _ := strings.Cut(string(status), "RssAnon:")
 		kib, err := strconv.ParseFloat(strings.Fields(rest)[0], 64)
-		r.must(err)
+		must.Succeed(r, err)
 		if i == 0 || kib < lowest {
 			lowest = kib
 		}
@@ -124,10 +118,10 @@ func (r *bench) newProbe() *probe {
 	cmd.Env = append(os.Environ(), probeURL+"="+r.broker.AMQPURL)
 	cmd.Stderr = os.Stderr
 	ask, err := cmd.StdinPipe()
-	r.must(err)
+	must.Succeed(r, err)
 	answer, err := cmd.StdoutPipe()
-	r.must(err)
-	r.must(cmd.Start())
+	must.Succeed(r, err)
+	must.Succeed(r, cmd.Start())
 	r.Cleanup(func() {
 		ask.Close() // which ends it
 		if err := cmd.Wait(); err != nil {
@@ -141,11 +135,11 @@ func (r *bench) newProbe() *probe {
 func (r *bench) reset() time.Duration {
 	r.Helper()
 	_, err := io.WriteString(r.probe.ask, "\n")
-	r.must(err)
+	must.Succeed(r, err)
 	line, err := r.probe.answer.ReadString('\n')
-	r.must(err)
+	must.Succeed(r, err)
 	worst, err := time.ParseDuration(strings.TrimSpace(line))
-	r.must(err)
+	must.Succeed(r, err)
 	return worst
 }
 
@@ -206,7 +200,7 @@ func serveProbe(url string) error {
 // fill publishes n messages of 16 bytes and waits until all are confirmed.
 func (r *bench) fill(ch *amqp.Channel, queue string, n int, mode uint8, expiration string) {
 	r.Helper()
-	r.must(ch.Confirm(false))
+	must.Succeed(r, ch.Confirm(false))
 	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, 10_000))
 	all := make(chan bool, 1)
 	go func() {
@@ -220,7 +214,7 @@ func (r *bench) fill(ch *amqp.Channel, queue string, n int, mode uint8, expirati
 	}()
 	body := []byte("0123456789abcdef")
 	for range n {
-		r.must(ch.Publish("", queue, false, false, amqp.Publishing{DeliveryMode: mode, Expiration: expiration, Body: body}))
+		must.Succeed(r, ch.Publish("", queue, false, false, amqp.Publishing{DeliveryMode: mode, Expiration: expiration, Body: body}))
 	}
 	if !<-all {
 		r.Fatal("not all messages were confirmed")
@@ -230,7 +224,7 @@ func (r *bench) fill(ch *amqp.Channel, queue string, n int, mode uint8, expirati
 func (r *bench) ready(ch *amqp.Channel, queue string) int {
 	r.Helper()
 	q, err := ch.QueueDeclarePassive(queue, false, false, false, false, nil)
-	r.must(err)
+	must.Succeed(r, err)
 	return q.Messages
 }
 
@@ -245,16 +239,16 @@ func BenchmarkBindings(b *testing.B) {
 	for b.Loop() {
 		r := start(b)
 		ch := r.channel(r.dial())
-		r.must(ch.ExchangeDeclare("scale", "topic", false, false, false, false, nil))
+		must.Succeed(r, ch.ExchangeDeclare("scale", "topic", false, false, false, false, nil))
 		for q := range queues {
 			_, err := ch.QueueDeclare(strconv.Itoa(q), false, false, true, false, amqp.Table{"x-max-length": 1})
-			r.must(err)
+			must.Succeed(r, err)
 		}
 		publish := func() time.Duration {
 			began := time.Now()
 			for i := range routes { // no two keys are the same: nothing comes from the publisher's cache
 				key := fmt.Sprintf("device.%d.%d.measured", i%1000, i)
-				r.must(ch.Publish("scale", key, false, false, amqp.Publishing{}))
+				must.Succeed(r, ch.Publish("scale", key, false, false, amqp.Publishing{}))
 			}
 			r.ready(ch, "0") // a round trip
 			return time.Since(began)
@@ -269,7 +263,7 @@ func BenchmarkBindings(b *testing.B) {
 					pattern = fmt.Sprintf("*.%d.%d.#", i%1000, i)
 				}
 				// Without waiting, but for each hundredth.
-				r.must(ch.QueueBind(strconv.Itoa(i%queues), pattern, "scale", i%100 != 99, nil))
+				must.Succeed(r, ch.QueueBind(strconv.Itoa(i%queues), pattern, "scale", i%100 != 99, nil))
 			}
 		})
 		b.ReportMetric(bindings/took.Seconds(), "bindings/s")
@@ -278,7 +272,7 @@ func BenchmarkBindings(b *testing.B) {
 		r.step("route", func() { many = publish() })
 		b.ReportMetric(perMessage(few), "ns/publish-without")
 		b.ReportMetric(perMessage(many), "ns/publish-with")
-		r.step("delete", func() { r.must(ch.ExchangeDelete("scale", false, false)) })
+		r.step("delete", func() { must.Succeed(r, ch.ExchangeDelete("scale", false, false)) })
 	}
 }
 
@@ -294,7 +288,7 @@ func BenchmarkQueues(b *testing.B) {
 				took := r.step("declare", func() {
 					for i := range queues {
 						_, err := ch.QueueDeclare("scale-"+strconv.Itoa(i), durable, false, false, i%100 != 99, nil)
-						r.must(err)
+						must.Succeed(r, err)
 					}
 				})
 				b.ReportMetric(queues/took.Seconds(), "queues/s")
@@ -302,7 +296,7 @@ func BenchmarkQueues(b *testing.B) {
 				r.step("delete", func() {
 					for i := range queues {
 						_, err := ch.QueueDelete("scale-"+strconv.Itoa(i), false, false, i%100 != 99)
-						r.must(err)
+						must.Succeed(r, err)
 					}
 				})
 			}
@@ -353,13 +347,13 @@ func BenchmarkUnacked(b *testing.B) {
 		r := start(b)
 		ch := r.channel(r.dial())
 		_, err := ch.QueueDeclare("scale", false, false, false, false, nil)
-		r.must(err)
+		must.Succeed(r, err)
 		r.fill(ch, "scale", n, amqp.Transient, "")
 		before := r.memory()
 		taker := r.channel(r.dial())
 		take := func() (last amqp.Delivery) {
 			deliveries, err := taker.Consume("scale", "", false, false, false, false, nil)
-			r.must(err)
+			must.Succeed(r, err)
 			for range n {
 				last = <-deliveries
 			}
@@ -368,15 +362,15 @@ func BenchmarkUnacked(b *testing.B) {
 		r.step("deliver", func() { take() })
 		b.ReportMetric((r.memory()-before)/n, "B/unacked")
 		r.step("close", func() {
-			r.must(taker.Close())
+			must.Succeed(r, taker.Close())
 			r.until("all are ready again", func() bool { return r.ready(ch, "scale") == n })
 		})
 		taker = r.channel(r.dial())
 		last := take()
 		r.step("ack", func() {
-			r.must(last.Ack(true))
+			must.Succeed(r, last.Ack(true))
 			_, err := taker.QueueDeclare("after", false, false, true, false, nil) // a round trip
-			r.must(err)
+			must.Succeed(r, err)
 		})
 		if left := r.ready(ch, "scale"); left != 0 {
 			b.Errorf("%d messages are left", left)
@@ -398,11 +392,11 @@ func BenchmarkMillion(b *testing.B) {
 					r := start(b)
 					ch := r.channel(r.dial())
 					_, err := ch.QueueDeclare("scale", kind.durable, false, false, false, nil)
-					r.must(err)
+					must.Succeed(r, err)
 					before := r.memory()
 					expiration := ""
 					if step == "expire" {
-						r.must(ch.Publish("", "scale", false, false, amqp.Publishing{DeliveryMode: kind.mode}))
+						must.Succeed(r, ch.Publish("", "scale", false, false, amqp.Publishing{DeliveryMode: kind.mode}))
 						expiration = "1"
 					}
 					r.step("publish", func() { r.fill(ch, "scale", n, kind.mode, expiration) })
@@ -431,7 +425,7 @@ func act(r *bench, ch *amqp.Channel, step string, n int) {
 	case "requeue":
 		taker := r.channel(r.dial())
 		deliveries, err := taker.Consume("scale", "c", false, false, false, false, nil)
-		r.must(err)
+		must.Succeed(r, err)
 		var last amqp.Delivery
 		for range n {
 			last = <-deliveries
@@ -440,18 +434,18 @@ func act(r *bench, ch *amqp.Channel, step string, n int) {
 			for range deliveries {
 			}
 		}()
-		r.must(taker.Cancel("c", false))
+		must.Succeed(r, taker.Cancel("c", false))
 		r.step(step, func() {
-			r.must(taker.Nack(last.DeliveryTag, true, true))
+			must.Succeed(r, taker.Nack(last.DeliveryTag, true, true))
 			r.until("all are ready again", func() bool { return r.ready(ch, "scale") == n })
 		})
 	case "expire": // only the head expires, so all wait behind one that has no expiration
 		r.step(step, func() {
 			head, ok, err := ch.Get("scale", false)
-			if r.must(err); !ok {
+			if must.Succeed(r, err); !ok {
 				r.Fatal("the queue is empty")
 			}
-			r.must(head.Ack(false))
+			must.Succeed(r, head.Ack(false))
 			r.until("all have expired", func() bool { return r.ready(ch, "scale") == 0 })
 		})
 	}
