@@ -44,6 +44,10 @@ func (s *Server) openMember(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	further, err := s.opt.furtherPods()
+	if err != nil {
+		return err
+	}
 	if m.standby, err = s.openInstance(nil, s.brokerOptions()); err != nil {
 		return err
 	}
@@ -52,7 +56,7 @@ func (s *Server) openMember(ctx context.Context) error {
 	m.Node, err = cluster.Open(ctx, cluster.Config{
 		Name: s.opt.NodeName, Dir: s.opt.Data, Listen: listen, Peers: peers, SecretFile: o.SecretFile, Secret: o.Cookie,
 		ElectionTimeout: o.ElectionTimeout, MemoryLimit: s.Resources().MemoryLimit, Log: s.part("cluster"),
-		AllowLag: o.AllowLag, PreferredLeader: o.PreferredLeader,
+		AllowLag: o.AllowLag, PreferredLeader: o.PreferredLeader, AutoJoin: o.Service != "", Further: further,
 		Clients: func() int { return s.loop.Len() }, // the loops exist before the node starts
 		Lead:    m.lead, Resources: m.resources, FreeSpace: m.freeSpace, OnFatal: s.fail,
 	})

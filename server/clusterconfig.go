@@ -3,8 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
+	"math"
 	"strings"
 	"time"
 
@@ -22,11 +21,17 @@ type Cluster struct {
 	ElectionTimeout time.Duration // 0: 500 ms
 	PreferredLeader string        // the node that should lead while it is healthy; "": none
 	AllowLag        bool          // let a slow node fall behind instead of throttling publishers
+
+	// Service is the domain of a StatefulSet's headless Service. Its pods then replace Peers.
+	Service      string
+	Size         int // the pods that found the cluster
+	FirstOrdinal int // of the StatefulSet
 }
 
 func (c Cluster) enabled() bool {
 	_, listens := address(c.Listen)
-	return listens || len(c.Peers) > 0 || c.SecretFile+c.Cookie != "" || c.PreferredLeader != "" || c.AllowLag
+	return listens || len(c.Peers) > 0 || c.SecretFile+c.Cookie != "" || c.PreferredLeader != "" || c.AllowLag ||
+		c.Service != "" || c.Size != 0 || c.FirstOrdinal != 0
 }
 
 var clusterSettings = []Setting{
@@ -58,6 +63,21 @@ var clusterSettings = []Setting{
 		Flag: "cluster-cookie", Section: "cluster", Key: "cookie", Default: "", Arg: "secret", kind: text, Secret: true,
 		Help:  "the shared secret itself, if cluster.secret_file is not set",
 		apply: field(func(c *Config) *string { return &c.Options.Cluster.Cookie }, parseText),
+	},
+	{
+		Flag: "cluster-service", Section: "cluster", Key: "service", Default: "", Arg: "domain", kind: text,
+		Help:  "headless Service of the StatefulSet whose pods form the cluster, in place of cluster.peers",
+		apply: field(func(c *Config) *string { return &c.Options.Cluster.Service }, parseService),
+	},
+	{
+		Flag: "cluster-size", Section: "cluster", Key: "size", Default: "0", Arg: "count", kind: count,
+		Help:  "number of pods that found the cluster of cluster.service; further pods join it",
+		apply: field(func(c *Config) *int { return &c.Options.Cluster.Size }, countWithin(0, cluster.MaxPods)),
+	},
+	{
+		Flag: "cluster-first-ordinal", Section: "cluster", Key: "first_ordinal", Default: "0", Arg: "number", kind: count,
+		Help:  "ordinal of the StatefulSet's first pod",
+		apply: field(func(c *Config) *int { return &c.Options.Cluster.FirstOrdinal }, countWithin(0, math.MaxInt32)),
 	},
 	{
 		Flag: "cluster-election-timeout", Section: "cluster", Key: "election_timeout", Default: "500ms", Arg: "duration", kind: duration,
@@ -108,21 +128,29 @@ func (o *Options) checkCluster() error {
 	return cluster.CheckSecret(c.SecretFile, c.Cookie)
 }
 
-// checkFormation is checkCluster. If RabbitMQ's node list configures the cluster, its errors also say
-// how to stay standalone, because earlier releases ignored that list.
+// checkFormation is discoverPeers and checkCluster. If RabbitMQ's keys configure the cluster, its errors
+// also say how to stay standalone, because earlier releases ignored those keys.
 func (c *Config) checkFormation() error {
-	o, peers := &c.Options, c.values[c.at("cluster-peers")]
-	err := o.checkCluster()
-	if peers.source != byRabbitMQ {
+	o, nodes := &c.Options, c.values[c.at("cluster-peers")]
+	if o.Cluster.Service != "" {
+		if len(o.Cluster.Peers) > 0 {
+			return errors.New("--cluster-service and --cluster-peers both name the nodes: remove one of them")
+		}
+		nodes = c.values[c.at("cluster-service")]
+	}
+	err := o.discoverPeers()
+	if err == nil {
+		err = o.checkCluster()
+	}
+	if nodes.source != byRabbitMQ {
 		return err
 	}
-	_, missing := os.Stat(filepath.Join(o.Data, "journal"))
-	if err == nil && missing == nil && !cluster.IsMember(o.Data) {
+	if err == nil && o.Cluster.enabled() && hasStandaloneData(o.Data) && !o.isFirstPod() {
 		err = fmt.Errorf("data directory %s belongs to a standalone broker and was not changed; to form the cluster, "+
 			"run firemq cluster init --data %[1]s on the one node whose data it should keep, and give the others empty directories", o.Data)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w; %s", peers.name, err, rabbitconf.Standalone)
+		return fmt.Errorf("%s: %w; %s", nodes.name, err, rabbitconf.Standalone)
 	}
 	return nil
 }

@@ -14,6 +14,10 @@ func clusterCompanions(flag string) map[string]string {
 		"node-name": "a", "cluster-listen": "25673", "cluster-peers": "a=h:1,firemq-0=h:2",
 		"cluster-secret-file": testSecret, "ephemeral": "false",
 	}
+	if flag == "cluster-service" || flag == "cluster-size" || flag == "cluster-first-ordinal" {
+		delete(flags, "cluster-peers")
+		maps.Copy(flags, map[string]string{"node-name": "mq-1", "cluster-service": "peers", "cluster-size": "3"})
+	}
 	delete(flags, flag)
 	return flags
 }

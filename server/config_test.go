@@ -77,6 +77,9 @@ var samples = map[string]struct {
 		bad: []sample{{"h:1", "NAME=HOST:PORT"}, {"a=h", "invalid address"}, {"a=h:1,a=h:2", "duplicate node name"}, {"a=h:1,b=h:1", "duplicate address"}}},
 	"cluster-secret-file":      {good: []sample{{testSecret, ""}, {"./" + testSecret, ""}}},
 	"cluster-preferred-leader": {good: []sample{{"a", ""}, {"firemq-0", ""}}},
+	"cluster-service":          {good: []sample{{"peers", ""}, {"peers.shop.svc", ""}}, bad: []sample{{"a:1", "DNS name"}}},
+	"cluster-size":             {good: []sample{{"3", ""}, {"5", ""}}, bad: []sample{{"100", "between 0 and 99"}}},
+	"cluster-first-ordinal":    {good: []sample{{"1", ""}, {"0", ""}}},
 	"cluster-allow-lag":        {good: []sample{{"true", ""}, {"false", ""}}},
 	"cluster-election-timeout": {good: []sample{{"1s", ""}, {"250ms", ""}}},
 

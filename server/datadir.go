@@ -17,7 +17,13 @@ import (
 
 // open locks the data directory, and recovers the broker or opens the cluster node.
 func (s *Server) open(ctx context.Context) error {
+	if err := s.opt.discoverPeers(); err != nil {
+		return err
+	}
 	if err := s.opt.checkCluster(); err != nil {
+		return err
+	}
+	if err := s.convertFirstPod(); err != nil {
 		return err
 	}
 	var path string

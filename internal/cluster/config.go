@@ -16,7 +16,7 @@ import (
 // DefaultElectionTimeout is the shortest silence of the leader after which a follower campaigns.
 const DefaultElectionTimeout = 500 * time.Millisecond
 
-// Config configures a Node. ElectionTimeout, MemoryLimit, AllowLag and PreferredLeader are optional.
+// Config configures a Node. ElectionTimeout, MemoryLimit and the fields from AllowLag to Further are optional.
 type Config struct {
 	Name            string
 	Dir             string            // the data directory, which the caller has locked
@@ -31,6 +31,10 @@ type Config struct {
 	AllowLag bool
 	// PreferredLeader names the node that should lead while it is healthy, or is empty.
 	PreferredLeader string
+	// AutoJoin makes an empty node ask an existing cluster to add it.
+	AutoJoin bool
+	// Further has nodes beyond Peers that may exist. An empty node asks them before it founds a cluster.
+	Further map[string]string
 
 	// Lead runs a broker until the term is lost or retired. If it returns earlier, the node hands
 	// leadership to another one. Calls do not overlap.

@@ -66,6 +66,7 @@ type report struct {
 	ClockProven bool     `json:"clock_proven,omitempty"` // see clocks.proven
 
 	NeededTimeout time.Duration `json:"needed_timeout,omitempty"` // see timeoutPolicy
+	AutoJoin      bool          `json:"auto_join,omitempty"`      // see Config.AutoJoin
 }
 
 // hasVersion3 reports whether the node knows the connections and messages of cluster version 3.
@@ -107,7 +108,7 @@ func compatible(own, peer report) error {
 		place, _ := peer.Membership.byName(own.Name)
 		err.peersFault = !place.Voter
 		return err
-	case own.Cluster == "" && peer.Cluster == "" && !slices.Equal(own.Peers, peer.Peers):
+	case own.Cluster == "" && peer.Cluster == "" && !slices.Equal(own.Peers, peer.Peers) && !(own.AutoJoin && peer.AutoJoin):
 		return mismatch("the peer lists differ (%s here, %s on %s); use the same --cluster-peers on every node",
 			strings.Join(own.Peers, ","), strings.Join(peer.Peers, ","), peer.Name)
 	case slices.Contains(peer.Membership.Removed, own.ID):
@@ -222,6 +223,8 @@ func (n *Node) serve(c *peerConn) error {
 	case h.To != n.cfg.Name || reply.Duplicate != "":
 	case h.Purpose == forLink:
 		return n.receiveLink(c, h.Report)
+	case h.Purpose == forJoin:
+		return n.receiveApplication(c, h.Report)
 	case h.Report.Cluster == "" || h.Report.Cluster != reply.Report.Cluster:
 	case h.Purpose == forAppends:
 		return n.receiveAppends(c, h.Report)

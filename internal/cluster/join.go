@@ -14,9 +14,16 @@ const minRecoverable = 3
 
 // join waits until an empty or damaged node has founded or joined a cluster, or the node is closed.
 func (n *Node) join() error {
-	for logged := ""; n.core == nil && sleep(n.ctx, leaderPoll); {
+	further := map[string]report{} // kept like claims, so that an outage does not allow a second cluster
+	logged := ""
+	for pause := leaderPoll; n.core == nil && sleep(n.ctx, pause); {
 		id, listened := n.identity, n.listened()
-		peers := n.knownPeers()
+		if n.cfg.AutoJoin && listened {
+			maps.Copy(further, n.probeFurther())
+			pause = autoJoinInterval
+		}
+		peers := maps.Clone(further)
+		maps.Copy(peers, n.knownPeers())
 		if n.mayBeSmall && listened && !canReadmit(id.Cluster, peers) {
 			return n.damage
 		}
@@ -24,6 +31,12 @@ func (n *Node) join() error {
 		if cluster != "" {
 			id.Cluster, id.Abandoned = cluster, false
 			return n.becomeMember(id, first)
+		}
+		if members := unlistedIn(id.Name, peers); n.cfg.AutoJoin && id.Cluster == "" && listened && len(members) > 0 {
+			waiting = "this node has asked the cluster to add it"
+			if err := n.apply(members); err != nil {
+				waiting = "the cluster has not added this node: " + err.Error()
+			}
 		}
 		if waiting != logged && listened {
 			logged = waiting
@@ -115,6 +128,10 @@ func planFounding(listed membership, peers map[string]report, listened bool) (cl
 		peer, up := peers[x.Name]
 		if !up {
 			missing = append(missing, x.Name)
+		} else if peer.AutoJoin && len(peer.Peers) != len(listed.Members) {
+			// Both lists begin with the first pod. The shorter one founds the cluster, and the other nodes join it.
+			return "", state{}, fmt.Sprintf("node %s expects %d nodes and this node %d; if that does not change, "+
+				"give all pods the same cluster size", x.Name, len(peer.Peers), len(listed.Members))
 		}
 		x.ID, x.Voter = peer.ID, true
 		founders = founders.with(x)

@@ -20,13 +20,15 @@ const (
 	opTransfer      = "transfer"       // hand over Term to Node, or to the best node
 	opCloseClients  = "close_clients"  // close the clients that the sender forwards
 	opHandoverState = "handover_state" // keep State for the term after Term
+	opAdd           = "add"            // add Node at Address to the cluster
 )
 
 type request struct {
-	Op    string `json:"op"`
-	Term  uint64 `json:"term,omitempty"`
-	Node  string `json:"node,omitempty"`
-	State []byte `json:"state,omitempty"`
+	Op      string `json:"op"`
+	Term    uint64 `json:"term,omitempty"`
+	Node    string `json:"node,omitempty"`
+	Address string `json:"address,omitempty"`
+	State   []byte `json:"state,omitempty"`
 }
 
 // response is the result of a request, and an error unless Text is empty.
@@ -47,7 +49,12 @@ func (n *Node) ask(ctx context.Context, name string, q request) error {
 	if name == n.cfg.Name {
 		return n.execute(ctx, q, name)
 	}
-	c, peer, err := n.dial(ctx, name, forRequest)
+	return n.exchange(ctx, name, forRequest, q)
+}
+
+// exchange sends a request on a new connection, and returns its result.
+func (n *Node) exchange(ctx context.Context, name, purpose string, q request) error {
+	c, peer, err := n.dial(ctx, name, purpose)
 	if err != nil {
 		return fmt.Errorf("cannot reach node %s: %w: %w", name, err, status.ErrRetry)
 	}
@@ -68,12 +75,17 @@ func (n *Node) ask(ctx context.Context, name string, q request) error {
 
 // receiveRequest serves the other end of ask.
 func (n *Node) receiveRequest(c *peerConn, from string) error {
+	return n.respond(c, func(q request) error { return n.execute(n.ctx, q, from) })
+}
+
+// respond serves the other end of exchange.
+func (n *Node) respond(c *peerConn, execute func(request) error) error {
 	var q request
 	if err := c.readJSON(&q); err != nil {
 		return err
 	}
 	var r response
-	if err := n.execute(n.ctx, q, from); err != nil {
+	if err := execute(q); err != nil {
 		r = response{err.Error(), errors.Is(err, status.ErrRetry), errors.Is(err, status.ErrNoSuchNode)}
 	}
 	return errors.Join(c.writeJSON(r), c.Close())
@@ -87,6 +99,9 @@ func (n *Node) execute(ctx context.Context, q request, from string) error {
 			n.yielded.Store(true)
 		}
 		return err
+	case opAdd:
+		n.cfg.Log.Info("adding a node at its own request", "node", q.Node, "address", q.Address)
+		return n.Add(ctx, q.Node, q.Address)
 	case opCloseClients:
 		n.closeClientsOf(from)
 	case opHandoverState:

@@ -134,13 +134,14 @@ func (n *Node) address(name string) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	x, _ := n.latest.byName(name)
-	return cmp.Or(n.cfg.Peers[name], x.Address)
+	return cmp.Or(n.cfg.Peers[name], x.Address, n.cfg.Further[name])
 }
 
 func (n *Node) report() report {
 	r := report{
 		Name: n.cfg.Name, Process: n.process, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)), MaxVersion: maxVersion,
 		availability: n.availability(), Stalled: n.stalled.Load(), Resources: n.cfg.Resources(),
+		AutoJoin: n.cfg.AutoJoin,
 	}
 	if n.loaded.Load() {
 		r.Damaged = len(n.damagedFiles())
@@ -243,6 +244,9 @@ func (n *Node) Status() status.Cluster {
 		node.Drained, node.DiskFull, node.Preferred = r.Drained, r.DiskFull, r.Preferred
 		node.Recovering, node.LogDamage = r.Recovering, r.LogDamage
 		node.MaxVersion, node.Peers, node.ClaimedBy, node.ClockOffsetMillis = r.MaxVersion, r.Peers, r.Rival, r.ClockOffset
+		if r.AutoJoin {
+			node.Peers = nil // it finds the members that its list omits
+		}
 		node.Throttling = slices.Contains(leader.Throttling, x.Name)
 		if node.Reachable && x.Voter {
 			node.CommitDelayMillis, node.BlocksPublishers = leader.CommitDelays[x.ID].Milliseconds(), r.blocksPublishers(leader)

@@ -30,7 +30,7 @@ var arrows = map[string][]string{
 	"internal/apiclient":         {"internal/adminsock"},
 	"internal/plugins":           {"internal/listeners"},
 	"internal/listeners":         {},
-	"server/internal/rabbitconf": {"internal/listeners", "internal/linkdef", "frames/amqp", "internal/misspelt", "internal/plugins", "broker", "broker/auth", "broker/pattern", "broker/policy", "frames/table", "internal/secretfile", "internal/tlsnames"},
+	"server/internal/rabbitconf": {"internal/cluster", "internal/listeners", "internal/linkdef", "frames/amqp", "internal/misspelt", "internal/plugins", "broker", "broker/auth", "broker/pattern", "broker/policy", "frames/table", "internal/secretfile", "internal/tlsnames"},
 
 	"server/internal/oauth":       {"broker/auth", "internal/pemfile"},
 	"server/internal/proxied":     {"internal/forwarded"},

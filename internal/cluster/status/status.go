@@ -82,7 +82,7 @@ type Node struct {
 	ClockOffsetMillis int64 `json:"clock_offset"`
 	// MaxVersion is the highest cluster version that the node's release supports, or 0 if unknown.
 	MaxVersion int `json:"max_cluster_version"`
-	// Peers has the names in the node's configured peer list, or is empty if unknown.
+	// Peers has the names in the node's configured peer list, or is empty if it is unknown or discovered.
 	Peers []string `json:"peers,omitempty"`
 	Resources
 }

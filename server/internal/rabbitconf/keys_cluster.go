@@ -30,6 +30,8 @@ var clusterRules = []rule{
 	{nodesKey + ".$node", formFromNodes},
 	{backendKey, checkBackend},
 	{sizeKey, checkSize},
+	{ordinalKey + " " + suffixKey + " " + serviceKey, describeNodeKey},
+	{seedKey, checkSeed},
 	{"autocluster.* clusterer.*", requireStaticNodes},
 	{`distribution.listener.interface distribution.listener.port_range.min distribution.listener.port_range.max
 		kernel.inet_dist_use_interface kernel.inet_dist_listen_min kernel.inet_dist_listen_max
@@ -52,11 +54,12 @@ var clusterRules = []rule{
 		quorum_membership_reconciliation_trigger_interval quorum_membership_reconciliation_target_group_size`, always(Satisfied, allReplicate)},
 }
 
-var ownPeers = verdict{Satisfied, "--cluster-peers lists the nodes"}
+var ownPeers = verdict{Satisfied, "--cluster-peers or --cluster-service names the nodes"}
 
 func (l *loader) hasOwnPeers() bool {
 	peers, _ := l.Own("cluster-peers")
-	return peers != ""
+	service, _ := l.Own("cluster-service")
+	return peers+service != ""
 }
 
 func (l *loader) usesNodeList() bool {
@@ -68,7 +71,7 @@ func requireStaticNodes(l *loader, e entry) verdict {
 	if l.hasOwnPeers() {
 		return ownPeers
 	}
-	note := "FireMQ does not discover nodes; list them in " + nodesKey + ".N with the backend classic_config, " +
+	note := "FireMQ discovers nodes only with the backend k8s; list them in " + nodesKey + ".N with the backend classic_config, " +
 		"or set --node-name, --cluster-listen, --cluster-peers and --cluster-secret-file"
 	if within(e.key, "cluster_formation") {
 		note += "; " + Standalone
@@ -80,6 +83,8 @@ func checkBackend(l *loader, e entry) verdict {
 	switch {
 	case l.usesNodeList():
 		return verdict{Satisfied, "FireMQ forms a cluster from a node list"}
+	case l.usesKubernetes():
+		return l.formation()
 	case l.value(sizeKey) == "1" && !l.hasOwnPeers():
 		return verdict{Irrelevant, sizeKey + " is 1, so this node is standalone"}
 	}
@@ -87,6 +92,9 @@ func checkBackend(l *loader, e entry) verdict {
 }
 
 func checkSize(l *loader, e entry) verdict {
+	if l.usesKubernetes() {
+		return describeNodeKey(l, e)
+	}
 	if e.value == "1" || e.value == "0" || !l.usesNodeList() || strings.Contains(l.numbered(nodesKey), ",") {
 		return verdict{Satisfied, "the node list decides the size of the cluster"}
 	}
@@ -95,14 +103,19 @@ func checkSize(l *loader, e entry) verdict {
 
 func describeNodeKey(l *loader, _ entry) verdict {
 	if class := l.formation().class; class == Applied || class == Refused {
-		return verdict{Applied, "it takes effect with " + nodesKey}
+		return verdict{Applied, "it takes effect when the cluster forms"}
 	}
-	return verdict{Irrelevant, "it applies only to a cluster that " + nodesKey + " lists"}
+	return verdict{Irrelevant, "it applies only to a cluster that the cluster_formation keys describe"}
 }
 
-func formFromNodes(l *loader, _ entry) verdict { return l.formation() }
+func formFromNodes(l *loader, _ entry) verdict {
+	if l.usesKubernetes() {
+		return verdict{Irrelevant, backendKey + " selects another backend"}
+	}
+	return l.formation()
+}
 
-// formation applies the node list once, and returns the verdict of all its entries.
+// formation applies the node list or the discovery of pods once, and returns the verdict of all its entries.
 func (l *loader) formation() verdict {
 	if l.formed == nil {
 		l.formed = new(l.formCluster())
@@ -115,6 +128,8 @@ func (l *loader) formCluster() verdict {
 	switch {
 	case l.hasOwnPeers():
 		return ownPeers
+	case l.usesKubernetes():
+		return l.formFromPods()
 	case first < 0 || !l.usesNodeList():
 		return verdict{Irrelevant, backendKey + " selects another backend"}
 	}
