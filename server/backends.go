@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"fmt"
+	"log/slog"
 	"slices"
 
 	"github.com/firemq/firemq/broker/auth"
@@ -29,7 +30,7 @@ func (s *Server) openBackends() error {
 		client *BackendClient
 		open   func() (authbackend.Backend, error)
 	}{
-		{backendLDAP, &a.LDAP.BackendClient, a.LDAP.open},
+		{backendLDAP, &a.LDAP.BackendClient, func() (authbackend.Backend, error) { return a.LDAP.open(s.log) }},
 		{backendHTTP, &a.HTTP.BackendClient, a.HTTP.open},
 	} {
 		if !s.opt.usesBackend(b.name) {
@@ -103,8 +104,9 @@ func (c *Config) warnOfBackends() {
 	}
 }
 
-func (l *LDAP) open() (authbackend.Backend, error) {
+func (l *LDAP) open(log *slog.Logger) (authbackend.Backend, error) {
 	o, err := l.options()
+	o.Log = log
 	if err == nil && cmp.Or(l.Security, "off") != "off" {
 		o.TLS, err = l.tlsConfig("--ldap-tls")
 	}

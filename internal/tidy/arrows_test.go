@@ -281,6 +281,7 @@ var homes = map[string][]string{
 
 // testModules are for tests only, of any package.
 var testModules = []string{
+	"github.com/go-asn1-ber/asn1-ber",
 	"github.com/Azure/go-amqp",
 	"github.com/rabbitmq/amqp091-go",
 	"github.com/IBM/sarama",

@@ -67,6 +67,7 @@ func TestInteropLDAP(t *testing.T) {
 		maps.Copy(f, extra)
 		return start(t, f)
 	}
+	const userExists = `{exists, "${user_dn}"}`
 	const special = "last, first (x)*"
 	lookup := flags{"ldap-user-dn-pattern": "", "ldap-lookup-attribute": "uid", "ldap-lookup-base": people, "ldap-lookup-bind": "anonymous"}
 	writers := `{in_group_nested, "` + group("writers") + `"}`
@@ -115,13 +116,13 @@ func TestInteropLDAP(t *testing.T) {
 		}
 	})
 	t.Run("a wrong service password is named", func(t *testing.T) {
-		s := with(flags{"ldap-other-bind": rootDN, "ldap-other-password": "hunter2"})
+		s := with(flags{"ldap-other-bind": rootDN, "ldap-other-password": "hunter2", "ldap-vhost-query": userExists})
 		want(t, "vhost", s.amqp("reader", "/", nothing), noVHost)
 		s.wantLog(t, "backend failed.*check ldap.other_bind")
 		want(t, "password in the log", s.logged("hunter2"), false)
 	})
 	t.Run("a new password replaces the old one", func(t *testing.T) {
-		c := must(with(nil).dial("mixed", "/"))
+		c := must(with(flags{"ldap-resource-query": userExists}).dial("mixed", "/"))
 		defer c.Close()
 		change := ldap.NewModifyRequest(person("mixed"), nil)
 		change.Replace("userPassword", []string{"new"})

@@ -15,7 +15,7 @@ import (
 
 const (
 	maxTableMemory = 16 << 20 // bytes, for logins and for decisions
-	entryMemory    = 320      // bytes of an entry without its strings
+	entryMemory    = 384      // bytes of an entry without its strings
 )
 
 // cache repeats a backend's responses for a time. It never keeps a failure.
@@ -24,8 +24,17 @@ type cache struct {
 	refusals bool
 	salt     []byte
 
-	logins    table[[sha256.Size]byte, loginResult]
-	decisions table[auth.Request, bool]
+	logins    table[digest, loginResult]
+	decisions table[decisionKey, bool]
+}
+
+type digest [sha256.Size]byte
+
+// decisionKey includes the password, because LDAP queries can run with it. An old password must
+// neither lock out the new one nor profit from its decisions.
+type decisionKey struct {
+	auth.Request
+	password digest
 }
 
 type loginResult struct {
@@ -40,16 +49,20 @@ func Cache(b Backend, ttl time.Duration, refusals bool) Backend {
 	return c
 }
 
-func (c *cache) Login(ctx context.Context, l auth.Login) (auth.Account, error) {
+func (c *cache) digest(format string, values ...any) digest {
 	mac := hmac.New(sha256.New, c.salt)
-	fmt.Fprintf(mac, "%q %q %q %q %t %t", l.User, l.Password, l.VHost, l.ClientID, l.Certified, l.Authorizing)
-	key := [sha256.Size]byte(mac.Sum(nil))
+	fmt.Fprintf(mac, format, values...)
+	return digest(mac.Sum(nil))
+}
+
+func (c *cache) Login(ctx context.Context, l auth.Login) (auth.Account, error) {
+	key := c.digest("%q %q %q %q %t %t", l.User, l.Password, l.VHost, l.ClientID, l.Certified, l.Authorizing)
 	if r, found := c.logins.get(key); found {
 		return r.account, r.refusal
 	}
 	a, err := c.Backend.Login(ctx, l)
 	if err == nil {
-		a.Authorizer = cachedAuthorizer{c, a.Authorizer}
+		a.Authorizer = cachedAuthorizer{c, a.Authorizer, c.digest("%q", l.Password)}
 	}
 	if _, refused := errors.AsType[*auth.LoginError](err); err == nil || refused && c.refusals {
 		c.logins.put(key, loginResult{a, err}, len(l.User)+len(l.Password))
@@ -60,17 +73,20 @@ func (c *cache) Login(ctx context.Context, l auth.Login) (auth.Account, error) {
 type cachedAuthorizer struct {
 	*cache
 	authorizer auth.Authorizer
+	password   digest
 }
 
-func (c cachedAuthorizer) Cached(r auth.Request) (allowed, found bool) { return c.decisions.get(r) }
+func (c cachedAuthorizer) Cached(r auth.Request) (allowed, found bool) {
+	return c.decisions.get(decisionKey{r, c.password})
+}
 
 func (c cachedAuthorizer) Allows(ctx context.Context, r auth.Request) (bool, error) {
-	if allowed, found := c.decisions.get(r); found {
+	if allowed, found := c.Cached(r); found {
 		return allowed, nil
 	}
 	allowed, err := c.authorizer.Allows(ctx, r)
 	if err == nil && (allowed || c.refusals) {
-		c.decisions.put(r, allowed, len(r.Name)+len(r.Key)+len(r.User)+len(r.ClientID)+len(r.Tags))
+		c.decisions.put(decisionKey{r, c.password}, allowed, len(r.Name)+len(r.Key)+len(r.User)+len(r.ClientID)+len(r.Tags))
 	}
 	return allowed, err
 }

@@ -54,6 +54,39 @@ func TestCacheExpiresAndKeepsNoFailure(t *testing.T) {
 	})
 }
 
+func TestCacheSeparatesPasswords(t *testing.T) {
+	b := new(backend)
+	c := Cache(b, time.Hour, true)
+	for i, l := range []auth.Login{{Password: "old"}, {Password: "old", VHost: "/"}, {Password: "new"}} {
+		a, _ := c.Login(t.Context(), l)
+		a.Authorizer.Allows(t.Context(), auth.Request{})
+		if want := max(i, 1); b.calls != want {
+			t.Errorf("%d calls after login %d, want %d", b.calls, i, want)
+		}
+	}
+}
+
+// localBackend decides about the vhost itself, and fails otherwise.
+type localBackend struct{ backend }
+
+func (b *localBackend) Login(context.Context, auth.Login) (auth.Account, error) {
+	return auth.Account{Authorizer: b}, nil
+}
+
+func (b *localBackend) Decide(r auth.Request) (allowed, decided bool) {
+	return true, r.Resource == auth.VHost
+}
+
+func TestLocalDecisionHidesNoOutage(t *testing.T) {
+	limited := Limit(&localBackend{backend{err: errors.New("down")}}, "test", 1, time.Hour, slog.New(slog.DiscardHandler))
+	a, _ := limited.Login(t.Context(), auth.Login{})
+	a.Authorizer.Allows(t.Context(), auth.Request{Operation: auth.Operation{Resource: auth.Queue}})
+	allowed, err := a.Authorizer.Allows(t.Context(), auth.Request{})
+	if !allowed || err != nil || !limited.Failing() {
+		t.Errorf("allowed %t, error %v, failing %t", allowed, err, limited.Failing())
+	}
+}
+
 func TestTableDropsTheOldestEntries(t *testing.T) {
 	entries := table[int, bool]{ttl: time.Hour}
 	for i := range 100 {

@@ -24,6 +24,12 @@ type Backend interface {
 	Close()
 }
 
+// LocalAuthorizer is an auth.Authorizer that can decide some requests without its backend. Such a
+// decision waits for no slot, and says nothing about the backend's health.
+type LocalAuthorizer interface {
+	Decide(r auth.Request) (allowed, decided bool)
+}
+
 // Limited bounds the calls of a backend in time and number, and logs their failures.
 type Limited struct {
 	backend Backend
@@ -102,20 +108,27 @@ type limitedAuthorizer struct {
 }
 
 func (l limitedAuthorizer) Allows(ctx context.Context, r auth.Request) (allowed bool, err error) {
-	err = l.call(ctx, func(ctx context.Context) error {
-		allowed, err = l.authorizer.Allows(ctx, r)
-		return err
-	})
+	decided := false
+	if local, ok := l.authorizer.(LocalAuthorizer); ok {
+		allowed, decided = local.Decide(r)
+	}
+	if !decided {
+		err = l.call(ctx, func(ctx context.Context) error {
+			allowed, err = l.authorizer.Allows(ctx, r)
+			return err
+		})
+		if err == nil || ctx.Err() == nil {
+			l.record(err != nil)
+		}
+	}
 	details := []any{"backend", l.name, "user", clip(r.User), "vhost", r.VHost, "resource", r.Resource.String()}
 	if r.Resource != auth.VHost {
 		details = append(details, "name", clip(r.Name), "permission", r.Right.String())
 	}
 	switch {
 	case err == nil:
-		l.record(false)
 		l.log.Debug("backend decided", append(details, "routing_key", clip(r.Key), "allowed", allowed)...)
 	case ctx.Err() == nil: // otherwise the connection has ended
-		l.record(true)
 		l.log.Error("authorization backend failed", append(details, "error", err)...)
 	}
 	return allowed && err == nil, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/go-ldap/ldap/v3"
@@ -15,13 +16,18 @@ import (
 const (
 	maxGroups    = 1000  // that a search for a nested group visits
 	noAttributes = "1.1" // RFC 4511, section 4.5.1.8
+	anyEntry     = "(objectClass=*)"
 )
 
 var (
 	// errUndefined is the result of a query on a missing entry or variable. It does not hold, and
 	// neither does its negation. Unlike a failure, it lets "or" try its other queries.
-	errUndefined  = errors.New("the query has no result")
-	errTooComplex = errors.New("the query is too expensive")
+	errUndefined = errors.New("the query has no result")
+	// errIncomplete is the result of a query that exceeds a limit. It grants nothing, and no query
+	// around it can turn it into a grant.
+	errIncomplete = errors.New("a limit was exceeded")
+	// errOffline is the result of a search in an evaluation without a connection.
+	errOffline = errors.New("the query needs the directory")
 )
 
 // variables are the values for ${name} in patterns.
@@ -73,28 +79,24 @@ func equalityFilter(attribute, value string) string {
 	return "(" + attribute + "=" + ldap.EscapeFilter(value) + ")"
 }
 
-func search(c *ldap.Conn, base string, scope int, filter, attribute string) ([]*ldap.Entry, error) {
-	result, err := c.Search(&ldap.SearchRequest{
-		BaseDN: base, Scope: scope, DerefAliases: ldap.DerefAlways, Filter: filter, Attributes: []string{attribute},
-	})
-	if err != nil {
-		return nil, err
-	}
-	return result.Entries, nil
-}
-
 // evaluation is the context of one query.
 type evaluation struct {
-	conn      *ldap.Conn
+	conn      *connection // nil if only the variables may decide
 	vars      variables
 	groupBase string
 }
 
 func (e *evaluation) search(base string, scope int, filter, attribute string) ([]*ldap.Entry, error) {
-	entries, err := search(e.conn, base, scope, filter, attribute)
-	if ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInvalidDNSyntax,
-		ldap.LDAPResultInsufficientAccessRights, ldap.LDAPResultReferral) {
+	if e.conn == nil {
+		return nil, errOffline
+	}
+	entries, err := e.conn.search(base, scope, filter, attribute)
+	switch {
+	case ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInvalidDNSyntax,
+		ldap.LDAPResultInsufficientAccessRights, ldap.LDAPResultReferral):
 		return nil, errUndefined
+	case ldap.IsErrorAnyOf(err, ldap.LDAPResultSizeLimitExceeded, ldap.LDAPResultAdminLimitExceeded):
+		return entries, fmt.Errorf("%w: %w; raise the directory's limit for paged searches", errIncomplete, err)
 	}
 	return entries, err
 }
@@ -126,7 +128,7 @@ func (e *evaluation) inNestedGroup(groupPattern, attribute string, scope int) (b
 				members = append(members, g.DN)
 			}
 			if len(members) > maxGroups {
-				return false, fmt.Errorf("%w: the user is in more than %d groups; narrow ldap.group_base", errTooComplex, maxGroups)
+				return false, fmt.Errorf("%w: the user is in more than %d groups; narrow ldap.group_base", errIncomplete, maxGroups)
 			}
 		}
 	}
@@ -141,18 +143,63 @@ func sameDN(a, b string) bool {
 }
 
 // attribute returns the values of the first entry at or below the DN that has any, as RabbitMQ
-// does.
+// does. The filter does not name the attribute, because servers cannot match computed ones.
 func (e *evaluation) attribute(dnPattern, name string) ([]string, error) {
-	entries, err := e.search(e.vars.fillDN(dnPattern), ldap.ScopeWholeSubtree, "("+name+"=*)", name)
-	if err != nil {
-		return nil, err
-	}
-	for _, entry := range entries {
-		if values := entry.GetEqualFoldAttributeValues(name); len(values) > 0 {
-			return values, nil
+	dn := e.vars.fillDN(dnPattern)
+	for _, scope := range []int{ldap.ScopeBaseObject, ldap.ScopeWholeSubtree} { // a subtree can be large
+		entries, err := e.search(dn, scope, anyEntry, name)
+		for _, entry := range entries {
+			values, next := valuesOf(entry, name)
+			if len(values) > 0 {
+				return e.appendRanges(values, entry.DN, name, next)
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		if len(entries) == 0 { // hidden by access rules
+			return nil, errUndefined
 		}
 	}
-	return nil, errUndefined
+	return nil, nil
+}
+
+// valuesOf also reads Active Directory's "member;range=0-1499". next is the index of the first
+// value that the entry lacks, or 0 if there is none.
+func valuesOf(entry *ldap.Entry, name string) (values []string, next int) {
+	for _, a := range entry.Attributes {
+		bounds, ranged := strings.CutPrefix(strings.ToLower(a.Name), strings.ToLower(name)+";range=")
+		if !ranged {
+			continue
+		}
+		_, end, _ := strings.Cut(bounds, "-")
+		last, err := strconv.Atoi(end)
+		if err != nil { // "*" marks the last range
+			return a.Values, 0
+		}
+		return a.Values, last + 1
+	}
+	return entry.GetEqualFoldAttributeValues(name), 0
+}
+
+// appendRanges fetches the values of an attribute from the index next on.
+func (e *evaluation) appendRanges(values []string, dn, name string, next int) ([]string, error) {
+	for next > 0 {
+		entries, err := e.search(dn, ldap.ScopeBaseObject, anyEntry, fmt.Sprintf("%s;range=%d-*", name, next))
+		if err != nil && err != errUndefined {
+			return nil, err
+		}
+		from := next
+		var more []string
+		if len(entries) > 0 {
+			more, next = valuesOf(entries[0], name)
+		}
+		if len(more) == 0 || next != 0 && next <= from {
+			return nil, fmt.Errorf("%w: the directory returned only %d values of %s", errIncomplete, len(values), name)
+		}
+		values = append(values, more...)
+	}
+	return values, nil
 }
 
 // equalValues compares two values, or looks for a value in a multi-valued attribute.
@@ -172,7 +219,7 @@ func matchValues(texts, expressions []string) (bool, error) {
 		}
 		for _, text := range texts {
 			if matches, err := re.Match(text); err != nil {
-				return false, fmt.Errorf("%w: %w", errTooComplex, err)
+				return false, fmt.Errorf("%w: %w", errIncomplete, err)
 			} else if matches {
 				return true, nil
 			}

@@ -2,54 +2,69 @@ package ldapauth
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/go-ldap/ldap/v3"
 )
 
-var errCredentials = errors.New("bind failed: invalid credentials")
-
-// pool keeps idle connections. A connection serves one call at a time, because a bind changes its
-// identity. Anonymous calls use connections that have never been bound.
+// pool keeps idle connections, and chooses the server for new ones.
 type pool struct {
 	opt       *Options
-	preferred atomic.Int64 // index of the server for new connections
+	servers   []*server
+	preferred atomic.Pointer[server]
+	open      context.Context // ends with close
+	cancel    context.CancelFunc
 
-	mu     sync.Mutex
-	idle   []*connection // most recently used last
-	closed bool
+	mu   sync.Mutex
+	idle []*connection // most recently used last
 }
 
-type connection struct {
-	*ldap.Conn
-	socket    net.Conn
-	server    int
-	anonymous bool
-	expiry    *time.Timer // while it is idle
+func newPool(o *Options) *pool {
+	p := &pool{opt: o}
+	p.open, p.cancel = context.WithCancel(context.Background())
+	for _, address := range o.Servers {
+		p.servers = append(p.servers, &server{address: address})
+	}
+	for i, s := range p.servers {
+		s.next = p.servers[(i+1)%len(p.servers)]
+		p.preferred.CompareAndSwap(nil, s)
+	}
+	return p
 }
 
-// with calls f on a connection that is bound as requested. It calls f again if a connection fails.
-// Each server gets an equal share of the time, so one that hangs does not hide the others.
-func (p *pool) with(ctx context.Context, as Bind, f func(*ldap.Conn) error) error {
-	anonymous := as == Bind{DN: Anonymous}
-	c, server := p.take(anonymous), int(p.preferred.Load())
-	for left := len(p.opt.Servers); ; {
-		reused := c != nil
-		if reused {
-			server = c.server
-		} else {
-			c = &connection{server: server, anonymous: anonymous}
+// task is the work of one call. Its context also ends when the call leaves the server.
+type task func(context.Context, *connection) error
+
+// as calls f on a connection that is bound with the credential.
+func (p *pool) as(ctx context.Context, as *credential, f func(*connection) error) error {
+	if as.Bind == (Bind{DN: Anonymous}) {
+		return p.with(ctx, true, func(_ context.Context, c *connection) error { return f(c) })
+	}
+	return p.with(ctx, false, func(ctx context.Context, c *connection) error {
+		err := as.use(ctx, c.bind)
+		if err != nil {
+			return err
 		}
-		usable, timedOut, err := p.attempt(ctx, left, c, as, f)
+		return f(c)
+	})
+}
+
+// with calls f on a connection, and again on another if that fails. Unless the call is anonymous, f
+// must bind first.
+func (p *pool) with(ctx context.Context, anonymous bool, f task) error {
+	c := p.take(anonymous)
+	target := p.preferred.Load()
+	for left := len(p.servers); ; {
+		reused := c != nil
+		if !reused {
+			c = &connection{server: target, anonymous: anonymous}
+		}
+		target = c.server
+		usable, successor, err := p.attempt(ctx, c, f)
 		if usable {
-			p.preferred.Store(int64(server))
 			p.put(c)
 			return err
 		}
@@ -58,12 +73,17 @@ func (p *pool) with(ctx context.Context, as Bind, f func(*ldap.Conn) error) erro
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return ctx.Err()
 		}
-		p.drop(func(idle *connection) bool { return idle.server == server })
-		if reused && !timedOut { // the server may only have closed an idle connection
+		p.drop(func(idle *connection) bool { return idle.server == target })
+		if reused && successor == nil && ctx.Err() == nil { // the server may only have closed an idle connection
 			continue
 		}
-		err = fmt.Errorf("%s: %w", p.opt.Servers[server], err)
-		server = (server + 1) % len(p.opt.Servers)
+		err = fmt.Errorf("%s: %w", target.address, err)
+		if successor == nil {
+			successor = target.next
+		}
+		// Later calls also avoid a server that responds to probes but completes no call.
+		p.preferred.CompareAndSwap(target, successor)
+		target = successor
 		left--
 		if left == 0 || ctx.Err() != nil {
 			return err
@@ -71,87 +91,24 @@ func (p *pool) with(ctx context.Context, as Bind, f func(*ldap.Conn) error) erro
 	}
 }
 
-func (p *pool) attempt(ctx context.Context, shares int, c *connection, as Bind, f func(*ldap.Conn) error) (usable, timedOut bool, err error) {
-	if deadline, ok := ctx.Deadline(); ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/time.Duration(shares))
-		defer cancel()
+// attempt calls f on c. It gives up early if c's server stops responding while successor responds.
+func (p *pool) attempt(ctx context.Context, c *connection, f task) (usable bool, successor *server, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	found := make(chan *server, 1)
+	deadline, bounded := ctx.Deadline()
+	if bounded && len(p.servers) > 1 {
+		go func() {
+			found <- p.watch(ctx, c.server, max(time.Until(deadline)/watchPeriods, time.Millisecond))
+			cancel()
+		}()
 	}
-	fresh := c.socket == nil
-	if fresh {
-		if c.socket, err = new(net.Dialer).DialContext(ctx, "tcp", p.opt.Servers[c.server]); err != nil {
-			return false, ctx.Err() != nil, err
-		}
+	usable, err = c.run(ctx, p.opt, func() error { return f(ctx, c) })
+	select {
+	case successor = <-found:
+	default:
 	}
-	// The library takes no context, and its own timeout does not cover TLS handshakes or writes.
-	stop := context.AfterFunc(ctx, func() { c.socket.Close() })
-	if fresh {
-		err = p.start(c)
-	}
-	if err == nil {
-		err = c.run(as, f)
-		usable = !isConnectionError(err)
-	}
-	if !stop() {
-		return false, true, errors.New("timeout")
-	}
-	return usable, false, err
-}
-
-func (p *pool) start(c *connection) error {
-	if p.opt.TLS == nil {
-		c.Conn = ldap.NewConn(c.socket, false)
-		c.Start()
-		return nil
-	}
-	config := p.opt.TLS.Clone()
-	if config.ServerName == "" {
-		config.ServerName, _, _ = net.SplitHostPort(p.opt.Servers[c.server])
-	}
-	if p.opt.StartTLS {
-		c.Conn = ldap.NewConn(c.socket, false)
-		c.Start()
-		return c.StartTLS(config)
-	}
-	secured := tls.Client(c.socket, config)
-	if err := secured.Handshake(); err != nil {
-		return err
-	}
-	c.Conn = ldap.NewConn(secured, true)
-	c.Start()
-	return nil
-}
-
-func (c *connection) run(as Bind, f func(*ldap.Conn) error) error {
-	if !c.anonymous {
-		err := c.Bind(as.DN, as.Password)
-		if ldap.IsErrorAnyOf(err, ldap.LDAPResultInvalidCredentials, ldap.LDAPResultInvalidDNSyntax, ldap.LDAPResultNoSuchObject) {
-			return errCredentials
-		}
-		if err != nil {
-			return fmt.Errorf("bind failed: %w", err)
-		}
-	}
-	return f(c.Conn)
-}
-
-// isConnectionError reports whether another connection or server might succeed. The library returns
-// some network errors without a type.
-func isConnectionError(err error) bool {
-	if err == nil || errors.Is(err, errCredentials) || errors.Is(err, errTooComplex) {
-		return false
-	}
-	e, ok := errors.AsType[*ldap.Error](err)
-	return !ok || e.ResultCode >= ldap.ErrorNetwork || e.ResultCode == ldap.LDAPResultBusy || e.ResultCode == ldap.LDAPResultUnavailable
-}
-
-func (c *connection) close() {
-	if c.socket != nil {
-		c.socket.Close()
-	}
-	if c.Conn != nil {
-		c.Close()
-	}
+	return usable, successor, err
 }
 
 func (p *pool) take(anonymous bool) *connection {
@@ -169,7 +126,7 @@ func (p *pool) take(anonymous bool) *connection {
 
 func (p *pool) put(c *connection) {
 	p.mu.Lock()
-	keep := !p.closed && p.opt.IdleTimeout > 0
+	keep := p.open.Err() == nil && p.opt.IdleTimeout > 0
 	if keep {
 		c.expiry = time.AfterFunc(p.opt.IdleTimeout, func() { p.drop(func(idle *connection) bool { return idle == c }) })
 		p.idle = append(p.idle, c)
@@ -199,8 +156,6 @@ func (p *pool) drop(match func(*connection) bool) {
 }
 
 func (p *pool) close() {
-	p.mu.Lock()
-	p.closed = true
-	p.mu.Unlock()
+	p.cancel()
 	p.drop(func(*connection) bool { return true })
 }

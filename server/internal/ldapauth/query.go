@@ -1,6 +1,7 @@
 package ldapauth
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -123,7 +124,7 @@ func (c *compiler) condition(t term) condition {
 		return func(*evaluation) (bool, error) { return args[0].Text == "true", nil }
 	case name == "exists" && len(args) == 1:
 		dn := c.text(args[0])
-		return func(e *evaluation) (bool, error) { return e.matchesEntry(dn, "(objectClass=*)") }
+		return func(e *evaluation) (bool, error) { return e.matchesEntry(dn, anyEntry) }
 	case name == "in_group" && (len(args) == 1 || len(args) == 2):
 		dn, member := c.text(args[0]), c.memberAttribute(args)
 		return func(e *evaluation) (bool, error) {
@@ -194,13 +195,24 @@ func (c *compiler) junction(or bool, terms []term) condition {
 	}
 	return func(e *evaluation) (holds bool, err error) {
 		holds = !or
+		var unknown error // of a part that might have held
 		for _, part := range parts {
 			holds, err = part(e)
-			if holds == or || err != nil && err != errUndefined {
-				break
+			switch {
+			case holds == or:
+				return holds, err
+			case err == nil || err == errUndefined:
+			case err == errOffline:
+				return false, err
+			case errors.Is(err, errIncomplete):
+				unknown = cmp.Or(unknown, err)
+			case isConnectionError(err):
+				return false, err
+			default: // the server failed this search, so the whole query must not count as a refusal
+				unknown = err
 			}
 		}
-		return holds, err
+		return holds, cmp.Or(unknown, err)
 	}
 }
 
@@ -261,15 +273,14 @@ func (c *compiler) operand(t term, isRegexp bool) operand {
 	return func(e *evaluation) ([]string, error) { return []string{e.vars.fill(text, escape)}, nil }
 }
 
-// compare is false, and not undefined, for a missing attribute, as in RabbitMQ.
+// compare is false for a missing attribute, as in RabbitMQ. It is undefined for a missing entry.
 func compare(left, right operand, test func(a, b []string) (bool, error)) condition {
 	return func(e *evaluation) (bool, error) {
 		var values [2][]string
 		for i, o := range [...]operand{left, right} {
 			var err error
-			if values[i], err = o(e); err == errUndefined {
-				return false, nil
-			} else if err != nil {
+			values[i], err = o(e)
+			if err != nil || len(values[i]) == 0 {
 				return false, err
 			}
 		}
