@@ -129,7 +129,7 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	if !ok {
 		return nil, c.refusal(auth.Operation{})
 	}
-	if u.user.FromToken() {
+	if u.user.HasExpiry() {
 		c.setToken(u.user)
 	}
 	c.access = c.access.ForClient(info.ClientID)

@@ -162,7 +162,9 @@ func (b *Broker) authenticate(chain *auth.Chain, l auth.Login) (*auth.User, *Err
 	if refusal == nil {
 		return u, nil
 	}
-	if refusal.Guess {
+	if refusal.Guess && refusal.Undecided {
+		b.attempts.Undecided(l.User, l.Password, l.Remote, b.mono())
+	} else if refusal.Guess {
 		b.attempts.FailedWith(l.User, l.Password, l.Remote, b.mono())
 	}
 	return nil, refuseLogin(LoginRefused, refusal)
@@ -290,6 +292,9 @@ func (c *Conn) setToken(u *auth.User) {
 // UsesToken reports whether the connection logged in with an access token.
 func (c *Conn) UsesToken() bool { return c.token.user != nil }
 
+// scoped reports whether the scopes of a token give the connection's permissions.
+func (c *Conn) scoped() bool { return c.UsesToken() && c.token.user.FromToken() }
+
 // TokenExpiry returns when the connection's access token expires. UsesToken must be true.
 func (c *Conn) TokenExpiry() time.Time { return c.token.user.Expires() }
 
@@ -298,18 +303,26 @@ func (c *Conn) Refresh(u *auth.User) *Error {
 	if u.Name != c.user.Name() {
 		return refuse(NotAllowed, "the new token belongs to another user")
 	}
-	access, ok := c.b.users.AccessOf(u, c.vhost.name)
-	if !ok {
-		return refuse(NotAllowed, "the new token has no scope for vhost '%s'", c.vhost.name)
+	if c.UsesToken() {
+		u = c.token.user.Renewed(u)
 	}
-	c.access = access.ForClient(c.info.ClientID)
-	c.renewals++
+	if u.FromToken() {
+		access, ok := c.b.users.AccessOf(u, c.vhost.name)
+		if !ok {
+			return refuse(NotAllowed, "the new token has no scope for vhost '%s'", c.vhost.name)
+		}
+		c.access = access.ForClient(c.info.ClientID)
+		c.renewals++
+	} else if c.backend != nil {
+		c.backend.user = u
+		c.forgetDecisions()
+	}
 	c.setToken(u)
 	return nil
 }
 
-// Relogin continues the connection with a later login that needed no token. It reports false if
-// that is of another user, or has its permissions from another kind of source.
+// Relogin continues the connection with a later login whose permissions come from no token. It
+// reports false if that is of another user, or has its permissions from another kind of source.
 func (c *Conn) Relogin(u *User) bool {
 	if u.Name() != c.user.Name() || u.user.FromToken() || u.FromBackend() != c.user.FromBackend() {
 		return false
@@ -317,6 +330,9 @@ func (c *Conn) Relogin(u *User) bool {
 	if c.backend != nil {
 		c.backend.user = u.user
 		c.forgetDecisions()
+	}
+	if u.user.HasExpiry() {
+		c.setToken(u.user)
 	}
 	return true
 }

@@ -36,7 +36,7 @@ func (c *Conn) permits(op auth.Operation) bool {
 	case c.backend != nil:
 		return c.backendAllows(op)
 	}
-	if epoch := c.b.users.Epoch(); epoch != c.epoch && !c.UsesToken() {
+	if epoch := c.b.users.Epoch(); epoch != c.epoch && !c.scoped() {
 		c.access, _ = c.b.users.Access(c.user.Name(), c.vhost.name)
 		c.access, c.epoch = c.access.ForClient(c.info.ClientID), epoch
 	}

@@ -66,12 +66,23 @@ func (a *Attempts) Failed(name string, from net.Addr, now int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.prepare()
-	a.count(name, from, now)
+	a.count(name, from, now, addressPause)
 }
 
 // FailedWith counts a wrong password unless the same address has already tried it for that name. A
 // repeat tells an attacker nothing, and is what clients send after a password rotation.
 func (a *Attempts) FailedWith(name, password string, from net.Addr, now int64) {
+	a.countOnce(name, password, from, now, addressPause)
+}
+
+// Undecided is FailedWith for a password that one source rejected and a failed backend might have
+// accepted. It counts only for the name. An outage therefore locks out no address, and does not
+// let anyone guess the password of a stored user either.
+func (a *Attempts) Undecided(name, password string, from net.Addr, now int64) {
+	a.countOnce(name, password, from, now, 0)
+}
+
+func (a *Attempts) countOnce(name, password string, from net.Addr, now, addressCost int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.prepare()
@@ -84,7 +95,7 @@ func (a *Attempts) FailedWith(name, password string, from net.Addr, now int64) {
 		clear(a.tried)
 	}
 	a.tried[g] = struct{}{}
-	a.count(name, from, now)
+	a.count(name, from, now, addressCost)
 }
 
 // prepare initializes the zero value. mu is held.
@@ -95,7 +106,7 @@ func (a *Attempts) prepare() {
 }
 
 // count charges one guess. mu is held.
-func (a *Attempts) count(name string, from net.Addr, now int64) {
+func (a *Attempts) count(name string, from net.Addr, now, addressCost int64) {
 	if a.disabled {
 		return
 	}
@@ -111,7 +122,7 @@ func (a *Attempts) count(name string, from net.Addr, now int64) {
 	}
 	one, all := a.origins(name, from)
 	a.debt[one] = max(a.debt[one], now) + namePause
-	a.debt[all] = max(a.debt[all], now) + addressPause
+	a.debt[all] = max(a.debt[all], now) + addressCost
 }
 
 // origins are the two that an attempt counts for. mu is held.

@@ -57,6 +57,7 @@ type User struct {
 
 	token    *token    // nil unless an access token gives the permissions
 	external *external // nil unless a Backend does
+	lease    *lease    // nil unless the login used an access token
 }
 
 // HasTag reports whether the user has that tag, such as "administrator".

@@ -37,6 +37,8 @@ type ChainError struct {
 	Reasons []string
 	// Guess means that a source rejected the password. An invalid token or a failed backend is none.
 	Guess bool
+	// Undecided means that a backend failed, so the password may have been correct.
+	Undecided bool
 }
 
 func (e *ChainError) Error() string { return strings.Join(e.Reasons, "; ") }
@@ -72,6 +74,8 @@ func (c *Chain) Login(ctx context.Context, l Login, tokensOnly bool) (*User, *Ch
 		}
 		_, rejected := errors.AsType[*LoginError](err)
 		refusal.Guess = refusal.Guess || rejected && !verifies && !l.Certified
+		_, failed := errors.AsType[backendFailure](err)
+		refusal.Undecided = refusal.Undecided || failed
 		refusal.Reasons = append(refusal.Reasons, err.Error())
 	}
 	if refusal.Reasons == nil && token {
@@ -85,16 +89,12 @@ func (c *Chain) Login(ctx context.Context, l Login, tokensOnly bool) (*User, *Ch
 func (c *Chain) follow(ctx context.Context, link Link, l Login) (*User, error) {
 	u, authorizer, err := c.ask(ctx, link.Authn, l)
 	if err == nil && link.Authz.Name != link.Authn.Name {
-		tags := u.Tags
+		first := u
 		l.User, l.Aliases, l.Authorizing = u.Name, nil, true
 		if u, authorizer, err = c.ask(ctx, link.Authz, l); err != nil {
 			return nil, err
 		}
-		if u.FromToken() { // RabbitMQ takes a token's tags only when the token authenticates
-			u.Tags = nil
-		}
-		u = new(*u)
-		u.Name, u.Tags = l.User, slices.Compact(slices.Sorted(slices.Values(slices.Concat(tags, u.Tags))))
+		u = combine(first, u)
 	}
 	if err == nil && authorizer != nil {
 		u.external = newExternal(u, authorizer, l)
@@ -102,11 +102,36 @@ func (c *Chain) follow(ctx context.Context, link Link, l Login) (*User, error) {
 	return u, err
 }
 
+// combine returns a user with the name from authn, the permissions from authz and the tags of both.
+func combine(authn, authz *User) *User {
+	u := new(*authz)
+	u.Name = authn.Name
+	switch {
+	case authz.HasExpiry(): // RabbitMQ takes a token's tags only when the token authenticates
+		u.Tags = nil
+		u.lease = &lease{expires: authz.Expires()}
+	case authn.HasExpiry():
+		u.lease = &lease{expires: authn.Expires(), authenticates: true, otherTags: authz.Tags}
+	}
+	u.Tags = mergeTags(authn.Tags, u.Tags)
+	return u
+}
+
+func mergeTags(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// backendFailure is the error of a Backend that did not decide.
+type backendFailure struct{ error }
+
 // ask logs in with one source. Only a Backend returns an Authorizer.
 func (c *Chain) ask(ctx context.Context, s Source, l Login) (u *User, _ Authorizer, err error) {
 	switch {
 	case s.Backend != nil:
 		a, err := s.Backend.Login(ctx, l)
+		if _, refused := errors.AsType[*LoginError](err); err != nil && !refused {
+			return nil, nil, backendFailure{err}
+		}
 		return &User{Name: l.User, Tags: a.Tags}, a.Authorizer, err
 	case s.Name == OAuth2 && !c.IsToken(l.Password):
 		err = errors.New("the secret is not a JWT")
