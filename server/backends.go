@@ -66,8 +66,11 @@ func (s *Server) openBackends() error {
 	return nil
 }
 
-// closeBackends closes the connections to the authentication backends.
+// closeBackends closes the connections to the authentication backends and token issuers.
 func (s *Server) closeBackends() {
+	if s.tokens != nil {
+		s.tokens.Close()
+	}
 	for _, b := range s.backends {
 		b.Close()
 	}

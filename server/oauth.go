@@ -33,6 +33,7 @@ func (s *Server) openOAuth() error {
 	}
 	if v.Servers != nil {
 		s.login.VerifyToken = v.Verify
+		s.tokens = v
 	}
 	return nil
 }

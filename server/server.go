@@ -23,6 +23,7 @@ import (
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server/internal/authbackend"
 	"github.com/firemq/firemq/server/internal/link"
+	"github.com/firemq/firemq/server/internal/oauth"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/amqp"
 	"github.com/firemq/firemq/session/fmq1"
@@ -70,7 +71,8 @@ type Server struct {
 	backends     map[string]*authbackend.Limited // LDAP and HTTP, by name
 	backendCerts []mgmt.Certificate              // the backends' client certificates; immutable once those are open
 	signOn       mgmt.SSO
-	clientCAs    *caFile // nil: no mutual TLS
+	tokens       *oauth.Verifier // nil without OAuth 2
+	clientCAs    *caFile         // nil: no mutual TLS
 
 	fatal     chan struct{} // closed when nothing can be confirmed any more
 	fatalOnce sync.Once

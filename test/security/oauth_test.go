@@ -90,17 +90,20 @@ func TestInteropTokensAndCertificates(t *testing.T) {
 	roots := ca.Pool()
 	own := ca.Issue(t, "localhost", testca.WithRoot())
 	issuer, token := startProvider(t, own, roots)
+	keysURL, keyTokens := publishIrregularKeys(t, own)
 	for _, name := range []string{"RabbitMQ", "FireMQ"} {
 		t.Run(name, func(t *testing.T) {
 			free := func() string { return brokertest.FreeAddress(t) }
 			b := target{free(), free(), free(), token(claims{"scope": "mq.tag:administrator"}), roots}
-			conf := strings.NewReplacer("CERT", own.File, "CA_FILE", ca.File, "ISSUER", issuer, "AMQPS", b.amqps, "HTTP", brokertest.Port(b.http)).Replace(sharedConf)
+			conf := strings.NewReplacer("CERT", own.File, "CA_FILE", ca.File, "ISSUER", issuer, "KEYS_URL", keysURL, "AMQPS", b.amqps, "HTTP", brokertest.Port(b.http)).Replace(sharedConf)
 			if name == "RabbitMQ" {
 				b.amqp = brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: plugins, Conf: conf}).Addr("amqp")
 			} else {
 				startFromConf(t, plugins, "listeners.tcp.default = "+b.amqp+"\n"+conf)
 			}
 			b.testTokens(t, token)
+			b.testTopicScopes(t, token)
+			b.testIrregularKeys(t, keyTokens)
 			b.testCertificateUsers(t, ca)
 			b.testHandshakes(t, ca)
 			if status, _ := brokertest.NewAPI("http://"+b.http).Request("GET", "/api/whoami", nil); status != 401 {
@@ -134,6 +137,12 @@ auth_oauth2.https.cacertfile = CA_FILE
 auth_oauth2.https.hostname_verification = wildcard
 auth_oauth2.additional_scopes_key = realm.groups.roles extra
 auth_oauth2.scope_aliases.dev = mq.configure:*/*
+auth_oauth2.scope_aliases.1.alias = mq.configure:*/u-alice-1
+auth_oauth2.scope_aliases.1.scope = mq.configure:*/u-bob-1
+auth_oauth2.oauth_providers.irregular.jwks_uri = KEYS_URL
+auth_oauth2.oauth_providers.irregular.https.cacertfile = CA_FILE
+auth_oauth2.resource_servers.2.id = third
+auth_oauth2.resource_servers.2.oauth_provider_id = irregular
 auth_oauth2.resource_servers.1.id = second
 auth_oauth2.resource_servers.1.scope_prefix = app/
 management.tcp.ip = 127.0.0.1
@@ -156,6 +165,8 @@ func startFromConf(t *testing.T, plugins, conf string) {
 func (b target) testTokens(t *testing.T, token func(claims) string) {
 	for text, want := range map[string]string{
 		`{"scope": "mq.configure:*/*"}`:                                                                                   "200 200",
+		`{"scope": "mq.configure:*/u-alice-1"}`:                                                                           "200 200",
+		`{"scope": "mq.configure:*/*", "sub": 7, "jti": 8, "iat": "today"}`:                                               "200 200",
 		`{"scope": "mq.read:*/*"}`:                                                                                        "403 403",
 		`{"scope": "mq.configure:other/*"}`:                                                                               "login",
 		`{"scope": "configure:*/*"}`:                                                                                      "login",

@@ -86,7 +86,7 @@ func (l *Login) Start(ctx context.Context, redirectURI string) (any, error) {
 		"response_type": {"code"}, "client_id": {l.ClientID}, "scope": {l.Scopes}, "redirect_uri": {redirectURI}, "state": {state},
 		"code_challenge": {base64.RawURLEncoding.EncodeToString(challenge[:])}, "code_challenge_method": {"S256"},
 	})
-	return map[string]string{"url": address, "state": state, "verifier": verifier, "issuer": e.Issuer}, nil
+	return map[string]any{"url": address, "state": state, "verifier": verifier, "issuer": e.Issuer, "sends_issuer": e.SendsIssuer == true}, nil
 }
 
 // tokens is the part of a token response that the UI gets.
@@ -104,16 +104,16 @@ func (l *Login) Redeem(ctx context.Context, grant url.Values, origin string) (an
 	if err != nil {
 		return nil, err
 	}
-	r, err := l.tokenRequest(ctx, e, grant, origin)
-	if err != nil {
-		return nil, err
+	// Entra ID needs the scopes in a refresh. Other providers refuse those that they did not grant.
+	repeatScopes := grant.Has("refresh_token") && l.Scopes != "" && !l.TokenParams.Has("scope")
+	first := maps.Clone(grant)
+	if repeatScopes {
+		first.Set("scope", l.Scopes)
 	}
-	var response struct {
-		tokens
-		Error       string
-		Description string `json:"error_description"`
+	response, err := l.requestTokens(ctx, e, first, origin)
+	if repeatScopes && (response.Error == "invalid_scope" || response.Error == "invalid_request") {
+		response, err = l.requestTokens(ctx, e, grant, origin)
 	}
-	err = e.provider.do(r, &response)
 	switch {
 	case response.Error != "":
 		// Some providers repeat the rejected code or token in the description.
@@ -129,6 +129,20 @@ func (l *Login) Redeem(ctx context.Context, grant url.Values, origin string) (an
 		response.LogoutURL = withQuery(logout, url.Values{"client_id": {l.ClientID}})
 	}
 	return response.tokens, nil
+}
+
+type tokenResponse struct {
+	tokens
+	Error       string
+	Description string `json:"error_description"`
+}
+
+func (l *Login) requestTokens(ctx context.Context, e *endpoints, grant url.Values, origin string) (response tokenResponse, _ error) {
+	r, err := l.tokenRequest(ctx, e, grant, origin)
+	if err == nil {
+		err = e.provider.do(r, &response)
+	}
+	return response, err
 }
 
 func (l *Login) tokenRequest(ctx context.Context, e *endpoints, grant url.Values, origin string) (*http.Request, error) {

@@ -46,3 +46,28 @@ func TestTokenRequests(t *testing.T) {
 		}
 	}
 }
+
+func TestRefreshRepeatsTheScopes(t *testing.T) {
+	for _, c := range []struct{ accepted, configured string }{{"openid api", ""}, {"", ""}, {"own", "own"}} {
+		provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.Method == http.MethodGet:
+				w.Write(toJSON(object{"authorization_endpoint": "http://" + r.Host, "token_endpoint": "http://" + r.Host}))
+			case r.FormValue("scope") != c.accepted:
+				w.WriteHeader(http.StatusBadRequest)
+				w.Write(toJSON(object{"error": "invalid_scope"}))
+			default:
+				w.Write(toJSON(object{"access_token": "new"}))
+			}
+		}))
+		defer provider.Close()
+		l := &Login{Scopes: "openid api", Providers: []*Provider{{DiscoveryURL: provider.URL, Client: NewClient(nil)}}}
+		if c.configured != "" {
+			l.TokenParams = url.Values{"scope": {c.configured}}
+		}
+		_, err := l.Redeem(t.Context(), url.Values{"refresh_token": {"old"}}, "")
+		if err != nil {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}

@@ -53,6 +53,20 @@ type Verifier struct {
 	Log     *slog.Logger // told of a token that grants nothing
 }
 
+// checkedClaims omits the other registered claims, to which some issuers give unusual types.
+type checkedClaims struct {
+	Issuer    any              `json:"iss"`
+	Expiry    *jwt.NumericDate `json:"exp"`
+	NotBefore *jwt.NumericDate `json:"nbf"`
+}
+
+// Close stops refreshing the signing keys.
+func (v *Verifier) Close() {
+	for _, s := range v.Servers {
+		s.Keys.Close()
+	}
+}
+
 // Verify returns the token's user. It blocks while an unknown key is fetched.
 func (v *Verifier) Verify(raw string) (*auth.User, error) {
 	var allowed []jose.SignatureAlgorithm
@@ -63,7 +77,7 @@ func (v *Verifier) Verify(raw string) (*auth.User, error) {
 	if err != nil { // its text may quote the token
 		return nil, errMalformed
 	}
-	var std jwt.Claims
+	var std checkedClaims
 	var claims map[string]any
 	err = token.UnsafeClaimsWithoutVerification(&std, &claims) // the audience selects the keys
 	if err != nil {
@@ -134,7 +148,7 @@ func (s *ResourceServer) checkSignature(token *jwt.JSONWebToken) error {
 	return errors.New("token has an invalid signature")
 }
 
-func (s *ResourceServer) checkClaims(std *jwt.Claims) error {
+func (s *ResourceServer) checkClaims(std *checkedClaims) error {
 	switch now := time.Now(); {
 	case std.Expiry == nil:
 		return errors.New("token has no exp claim")
@@ -143,7 +157,8 @@ func (s *ResourceServer) checkClaims(std *jwt.Claims) error {
 	case std.NotBefore != nil && now.Add(clockSkew).Before(std.NotBefore.Time()):
 		return errors.New("token is not valid yet; check the clocks")
 	}
-	err := s.Provider.checkIssuer(std.Issuer)
+	issuer, _ := std.Issuer.(string)
+	err := s.Provider.checkIssuer(issuer)
 	if err != nil {
 		return fmt.Errorf("token %w", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/firemq/firemq/broker/auth"
@@ -69,7 +70,9 @@ func verifier(t testing.TB, serve http.HandlerFunc, static ...any) *Verifier {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Verifier{Log: log, Servers: []*ResourceServer{{Audience: "mq", ScopePrefix: "mq.", Provider: p, Keys: NewKeys(p, "", log), Static: keys}}}
+	published := NewKeys(p, "", log)
+	t.Cleanup(published.Close)
+	return &Verifier{Log: log, Servers: []*ResourceServer{{Audience: "mq", ScopePrefix: "mq.", Provider: p, Keys: published, Static: keys}}}
 }
 
 // publish serves one document that is both the discovery document and the key set.
@@ -139,29 +142,77 @@ func TestEachAudienceHasItsOwnKeys(t *testing.T) {
 	wantResult(t, v, token(nil, object{"aud": "other"}), "")
 }
 
-func TestOldKeysAreRefreshedInTheBackground(t *testing.T) {
-	var stalled atomic.Bool
-	release := make(chan struct{})
-	v := verifier(t, func(w http.ResponseWriter, r *http.Request) {
-		key := publicJWK(nil)
-		if stalled.Load() {
-			<-release
-			key["kid"] = "next"
-		}
-		publish("", key)(w, r)
+// transport serves requests without a network, so that a fake clock can advance.
+type transport http.HandlerFunc
+
+func (serve transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	serve(w, r)
+	return w.Result(), nil
+}
+
+func TestKeysAreRefreshedWithoutLogins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var published atomic.Value
+		v := verifier(t, nil)
+		p := v.Servers[0].Provider
+		p.DiscoveryURL = "http://localhost"
+		p.Client.Transport = transport(func(w http.ResponseWriter, r *http.Request) { published.Load().(http.HandlerFunc)(w, r) })
+		published.Store(publish("", publicJWK(nil)))
+		wantResult(t, v, token(nil, nil), "")
+		published.Store(http.HandlerFunc(http.NotFound))
+		time.Sleep(time.Hour + time.Second)
+		wantResult(t, v, token(nil, nil), "")
+		published.Store(publish("", publicJWK(object{"kid": "next"})))
+		time.Sleep(maxKeyAge)
+		wantResult(t, v, token(nil, nil), "does not publish")
+
+		published.Store(publish("", publicJWK(nil)))
+		wantResult(t, v, token(nil, nil), "")
+		published.Store(publish("", publicJWK(object{"kid": "next"})))
+		time.Sleep(maxKeyAge + time.Second)
+		wantResult(t, v, token(nil, nil), "does not publish")
 	})
-	wantResult(t, v, token(nil, nil), "")
-	keys := v.Servers[0].Keys
-	old := &keySet{keys: keys.current.Load().keys, at: time.Now().Add(-2 * maxKeyAge)}
-	keys.current.Store(old)
-	stalled.Store(true)
-	wantResult(t, v, token(nil, nil), "")
-	if keys.current.Load() != old {
-		t.Error("the login waited for the provider")
+}
+
+func TestUnusedKeyFieldsAreIgnored(t *testing.T) {
+	for _, fields := range []object{
+		{"x5t": base64.URLEncoding.EncodeToString(make([]byte, 20))},
+		{"x5t": "not a thumbprint", "x5t#S256": "AA"},
+		{"x5c": []string{"AAAA"}, "x5u": ":"},
+		{"x": base64.StdEncoding.EncodeToString(signer.Public().(ed25519.PublicKey))},
+		{"value": 1},
+	} {
+		wantResult(t, verifier(t, publish("", publicJWK(fields))), token(nil, nil), "")
+		wantResult(t, verifier(t, nil, publicJWK(fields)), token(nil, nil), "")
 	}
-	close(release)
-	if keys.refresh(old).match("k") != nil {
-		t.Error("the withdrawn key is still cached")
+}
+
+func TestSkippedKeyIsExplained(t *testing.T) {
+	v := verifier(t, publish("", publicJWK(object{"use": "enc"})))
+	var log strings.Builder
+	v.Servers[0].Keys.log = slog.New(slog.NewTextHandler(&log, nil))
+	wantResult(t, v, token(nil, nil), "does not allow verifying")
+	if !strings.Contains(log.String(), `kid=k reason="its use`) {
+		t.Errorf("log: %s", &log)
+	}
+}
+
+func TestOnlyCheckedClaimsNeedTheirType(t *testing.T) {
+	v := verifier(t, nil, publicJWK(nil))
+	wantResult(t, v, token(nil, object{"sub": 1, "jti": 2, "iat": "today", "iss": 3, "aud": []any{4, "mq"}}), "")
+	wantResult(t, v, token(nil, object{"exp": "never"}), "malformed claims")
+	wantResult(t, v, token(nil, object{"nbf": "now"}), "malformed claims")
+	v.Servers[0].Provider.Accepted = []string{"3"}
+	wantResult(t, v, token(nil, object{"iss": 3}), "oauth.accepted_issuers")
+}
+
+func TestAliasKeepsItsOwnMeaning(t *testing.T) {
+	v := verifier(t, nil, publicJWK(nil))
+	v.Servers[0].ScopeAliases = map[string][]string{"mq.read:*/a": {"mq.read:*/b"}}
+	claims := object{"scope": "mq.read:*/a"}
+	if !mayRead(t, v, claims, "a") || !mayRead(t, v, claims, "b") {
+		t.Error("the alias or its expansion is lost")
 	}
 }
 

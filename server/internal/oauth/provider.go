@@ -69,6 +69,7 @@ type metadata struct {
 	Token         string   `json:"token_endpoint"`
 	Logout        string   `json:"end_session_endpoint"`
 	ClientAuth    []string `json:"token_endpoint_auth_methods_supported"`
+	SendsIssuer   any      `json:"authorization_response_iss_parameter_supported"` // true promises iss; RFC 9207
 }
 
 func (p *Provider) discover(ctx context.Context) (*metadata, error) {

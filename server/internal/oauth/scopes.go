@@ -14,11 +14,8 @@ func (s *ResourceServer) scopes(claims map[string]any) (scopes []string) {
 	// Keycloak's authorization services use the second claim, which RabbitMQ always reads.
 	for _, path := range slices.Concat([]string{"scope", "authorization.permissions.scopes"}, s.ScopeClaims) {
 		for _, scope := range s.lookup(claims, path) {
-			if replacement, ok := s.ScopeAliases[scope]; ok {
-				all = append(all, replacement...)
-			} else {
-				all = append(all, scope)
-			}
+			all = append(all, scope) // an alias can itself be a scope
+			all = append(all, s.ScopeAliases[scope]...)
 		}
 	}
 	for _, scope := range append(all, s.detailScopes(claims)...) {

@@ -48,15 +48,17 @@ var uaaAlgorithms = map[string]string{
 // parseJWK reads a JSON Web Key, or UAA's {"kty": "MAC", "value": SECRET}. No error quotes the key.
 func parseJWK(raw []byte) (Key, error) {
 	var fields struct {
-		Kty, Kid, Alg, Use, Value string
-		Operations                []string `json:"key_ops"`
+		Kty, Kid, Alg, Use string
+		Value              any
+		Operations         []string `json:"key_ops"`
 	}
 	var jwk jose.JSONWebKey
 	err := json.Unmarshal(raw, &fields)
 	if fields.Kty == "MAC" {
-		jwk.Key = []byte(fields.Value)
+		secret, _ := fields.Value.(string)
+		jwk.Key = []byte(secret)
 	} else if err == nil {
-		err = jwk.UnmarshalJSON(raw)
+		err = jwk.UnmarshalJSON(keyMaterial(raw))
 	}
 	key := Key{id: fields.Kid, algorithm: cmp.Or(uaaAlgorithms[fields.Alg], fields.Alg), value: jwk.Key, public: jwk.IsPublic()}
 	switch secret, isSecret := jwk.Key.([]byte); {
@@ -68,6 +70,24 @@ func parseJWK(raw []byte) (Key, error) {
 		key.value = jwk.Public().Key
 	}
 	return key, nil
+}
+
+// toRawURL converts any base64 to the form that RFC 7518 requires.
+var toRawURL = strings.NewReplacer("=", "", "+", "-", "/", "_")
+
+// keyMaterial reduces a JSON Web Key to the key itself. go-jose would refuse the key for a flaw in
+// a certificate or thumbprint, which the broker does not use.
+func keyMaterial(raw []byte) []byte {
+	var fields map[string]any
+	json.Unmarshal(raw, &fields) // the caller has checked the syntax
+	material := map[string]string{}
+	for _, name := range []string{"kty", "crv", "k", "x", "y", "n", "e", "d", "p", "q", "dp", "dq", "qi"} {
+		if value, ok := fields[name].(string); ok {
+			material[name] = toRawURL.Replace(value)
+		}
+	}
+	reduced, _ := json.Marshal(material) // strings cannot fail
+	return reduced
 }
 
 // ParseKeys reads a JSON array of JSON Web Keys and PEM strings. It is the only source of secrets.
