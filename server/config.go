@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -505,12 +504,7 @@ func readFile(name string, most int64) ([]byte, error) {
 // place says where a value is, with the value but for secrets and passwords in URLs: firemq.toml:3: amqp = "x".
 func (c *Config) place(i int) string {
 	s, v := &table[i], &c.values[i]
-	text := v.text
-	if s.Secret && text != "" {
-		text = hidden
-	} else if u, err := url.Parse(text); err == nil && u.User != nil {
-		text = u.Redacted()
-	}
+	text := s.redact(v.text)
 	switch v.source {
 	case byFlag:
 		return fmt.Sprintf("--%s %q", s.Flag, text)
@@ -610,7 +604,7 @@ func (c *Config) Adopt(next *Config) (changed, restart []Change) {
 			c.values[i] = v // the source may differ
 			continue
 		}
-		change := Change{s.Name(), old, v.text}
+		change := Change{s.Name(), s.redact(old), s.redact(v.text)}
 		if s.Secret {
 			change.Old, change.New = hidden, hidden
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -236,13 +237,32 @@ func (c *Config) Text() string {
 			fmt.Fprintf(&b, "[%s]\n", section)
 		}
 		value := v.text
-		if s.Secret && v.source != byDefault && value != "" {
-			value = hidden
+		if v.source != byDefault {
+			value = s.redact(value)
 		}
 		fmt.Fprintf(&b, "%-36s # %s\n", s.Key+" = "+s.kind.toml(value), c.origin(i))
 	}
 	return b.String()
 }
+
+// redact hides a secret. In a URL it hides the credentials and the query, which can hold an API key.
+func (s *Setting) redact(value string) string {
+	if s.Secret && value != "" {
+		return hidden
+	}
+	if !strings.Contains(value, "://") {
+		return value
+	}
+	value = urlPassword.ReplaceAllString(value, "${1}xxxxx@")
+	return urlQuery.ReplaceAllString(value, "${1}xxxxx")
+}
+
+// These also match an invalid URL, which is the kind that an error message quotes. A user without
+// a password is a token.
+var (
+	urlPassword = regexp.MustCompile(`(://(?:[^:/@]*:)?).*@`)
+	urlQuery    = regexp.MustCompile(`(://[^?]*\?).+`)
+)
 
 // origin names where a value comes from.
 func (c *Config) origin(i int) string {

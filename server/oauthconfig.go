@@ -174,7 +174,7 @@ var resourceServerSettings = []Setting{
 		apply: field(func(c *Config) *url.Values { return &c.Options.OAuth.UI.AuthorizeParams }, parseQuery),
 	},
 	{
-		Flag: "oauth-ui-token-params", Section: "oauth", Key: "ui_token_params", Default: "", Arg: "query", kind: text,
+		Flag: "oauth-ui-token-params", Section: "oauth", Key: "ui_token_params", Default: "", Arg: "query", kind: text, Secret: true,
 		Help:  "additional parameters of token requests",
 		apply: field(func(c *Config) *url.Values { return &c.Options.OAuth.UI.TokenParams }, parseQuery),
 	},

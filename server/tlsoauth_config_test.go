@@ -14,7 +14,7 @@ func init() {
 		return sampleSet{good: valid(a, b).good, bad: []sample{{invalid, "expected"}}}
 	}
 	text, urls := valid("a", "b"), choices("https://id.example", "http://127.0.0.1:1", "http://id.example")
-	versions, numbers, query := choices("1.2", "1.3", "1.1"), choices("0", "2", "-1"), choices("a=b", "a=b&c=d", "%")
+	versions, numbers, query := choices("1.2", "1.3", "1.1"), choices("0", "2", "-1"), choices("a=b", "a=b&c=d", "a;b")
 	maps.Copy(samples, map[string]sampleSet{
 		"metrics-tls": listenerSamples, "tls-key-password": text, "tls-min-version": versions, "tls-max-version": versions,
 		"tls-depth": numbers, "tls-login-index": valid("0", "2"), "oauth-ca-depth": numbers,

@@ -144,11 +144,12 @@ var nodeVariables = []string{"RABBITMQ_NODENAME", "RABBITMQ_ERLANG_COOKIE", "RAB
 func fileSources(t terminal, file string, flags map[string]string) server.Sources {
 	own := server.Sources{File: file, Flags: flags}
 	_, err := server.Resolve(own)
-	if ext := filepath.Ext(file); err == nil || errors.Is(err, fs.ErrNotExist) || ext != ".conf" && ext != ".config" {
+	ext := strings.ToLower(filepath.Ext(file))
+	if err == nil || errors.Is(err, fs.ErrNotExist) || ext != ".conf" && ext != ".config" {
 		return own
 	}
 	text, _ := os.ReadFile(file)
-	if toml, _ := regexp.Match(`(?m)^\s*(\[\w+\]\s*$|(limits|storage|users|tls)\.)`, text); toml && filepath.Ext(file) == ".conf" {
+	if toml, _ := regexp.Match(`(?m)^\s*(\[\w+\]\s*$|(limits|storage|users|tls)\.)`, text); toml && ext == ".conf" {
 		return own
 	}
 	// The files beside it are left out on purpose.

@@ -26,3 +26,33 @@ func TestConfigCheckReportsWhatTheBrokerWouldLoad(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestConfigCheckIgnoresTheCaseOfTheExtension(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for name, text := range map[string]string{"a.CONF": "listeners.tcp.1 = localhost:1\n", "b.Config": "[{rabbit, [{heartbeat, 5}]}].\n"} {
+		err := os.WriteFile(name, []byte(text), 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := runWith(t.Context(), nil, "", "config", "check", name)
+		if got.status != exitOK {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestConfigHidesSecretsInURLsAndParameters(t *testing.T) {
+	for _, setting := range []string{
+		"--auth-http-user-url=https://app:hunter2@auth.example/user",
+		"--auth-http-user-url=https://app:hunter2%@auth.example/user", // invalid
+		"--auth-http-vhost-url=https://hunter2@auth.example/vhost",
+		"--auth-http-topic-url=https://auth.example/topic?key=hunter2",
+		"--oauth-ui-token-params=client_assertion=hunter2",
+	} {
+		got := runWith(t.Context(), nil, "", "config", "show", setting)
+		name, _, _ := strings.Cut(setting, "=")
+		if text := got.out + got.err; strings.Contains(text, "hunter2") || !strings.Contains(text, name) {
+			t.Errorf("%s is missing or not hidden: %s", setting, got.err)
+		}
+	}
+}
