@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/valyala/fasthttp"
 
@@ -26,6 +27,8 @@ type Exposure struct {
 	LockOperatorPolicies bool     // only the admin socket may change them
 	CORSOrigins          []string // of pages that may use the API, or "*"
 	HSTS                 string   // the header Strict-Transport-Security; "": none
+
+	LoginSessionTimeout time.Duration // after which the UI logs out; 0: never
 }
 
 // identifyClient makes the client's address the remote address of a request. A proxy sends the

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -167,7 +168,23 @@ func apiPath(c *fasthttp.RequestCtx) (segments []string, isAPI bool) {
 	if len(segments) == 0 || segments[0] != apiPrefix[1:] {
 		return nil, false
 	}
-	return segments[1:], true
+	return withDotNames(segments[1:], c.QueryArgs()), true
+}
+
+// withDotNames restores the names "." and "..", which URLs cannot have as path segments. The segment
+// is "-" instead, and the parameter segment.N has the name. N is 1 for the first segment after /api.
+// Other names are not accepted, so that a proxy's rules for paths still apply.
+func withDotNames(segments []string, query *fasthttp.Args) []string {
+	for i, segment := range segments {
+		if segment != "-" {
+			continue
+		}
+		name := string(query.Peek("segment." + strconv.Itoa(i+1)))
+		if name == "." || name == ".." {
+			segments[i] = name
+		}
+	}
+	return segments
 }
 
 // fail answers with an error, of which all but a *failure is one of the broker itself.

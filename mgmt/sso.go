@@ -64,6 +64,9 @@ func oauth(r *request) error {
 	if sso.NoPasswords || len(providers) > 0 && !sso.PasswordForm {
 		methods["no_passwords"] = true
 	}
+	if timeout := r.s.opt.LoginSessionTimeout; timeout > 0 {
+		methods["login_session_timeout"] = timeout.Minutes() // RabbitMQ's unit
+	}
 	body, err := json.Marshal(methods)
 	if err != nil {
 		return err

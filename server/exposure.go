@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/internal/listeners"
@@ -19,6 +20,7 @@ type Exposure struct {
 	LockOperatorPolicies bool
 	CORSOrigins          []string
 	HSTS                 string
+	LoginSessionTimeout  time.Duration
 }
 
 var httpSettings = []Setting{
@@ -44,6 +46,11 @@ var httpSettings = []Setting{
 		apply: field(func(c *Config) *string { return &c.Options.Exposure.HSTS }, parseHeaderValue),
 	},
 	{
+		Flag: "login-session-timeout", Section: "management", Key: "login_session_timeout", Default: "0s", Arg: "duration", kind: duration,
+		Help:  "time after a login at which the UI logs the user out; 0 for no limit",
+		apply: field(func(c *Config) *time.Duration { return &c.Options.Exposure.LoginSessionTimeout }, durationWithin(0, 10*365*24*time.Hour)),
+	},
+	{
 		Flag: "lock-operator-policies", Section: "management", Key: "lock_operator_policies", Default: "false", kind: boolean,
 		Help:  "allow changes to operator policies only over the admin socket and by importing definitions",
 		apply: field(func(c *Config) *bool { return &c.Options.Exposure.LockOperatorPolicies }, parseBool),
@@ -63,6 +70,7 @@ func (s *Server) exposure() mgmt.Exposure {
 		Proxies: s.opt.Proxy.Trusted, AdmitFire: s.fireGate().admit,
 		GuardMetrics: e.MetricsAuth == "management" || e.MetricsAuth == "all", GuardMetricsListener: e.MetricsAuth == "all",
 		LockOperatorPolicies: e.LockOperatorPolicies, CORSOrigins: e.CORSOrigins, HSTS: e.HSTS,
+		LoginSessionTimeout: e.LoginSessionTimeout,
 	}
 }
 

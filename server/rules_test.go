@@ -12,13 +12,14 @@ func init() {
 		"relaxed-redeclare": boolSamples, "import-if-changed": boolSamples, "lock-operator-policies": boolSamples,
 		"cors-origins": samples["ws-origins"], "password-pattern": patternSamples,
 
-		"default-queue-type":   values("quorum", "stream", sample{"lazy", "expected one of"}),
-		"fire-websocket":       values("strict", "off", sample{"true", "expected one of"}),
-		"metrics-auth":         values("management", "all", sample{"true", "expected one of"}),
-		"hsts":                 values("max-age=1", "max-age=2; preload", sample{"a\nb", "printable"}),
-		"cluster-cookie":       values("a", "b"),
-		"cluster-name":         values("shop", "a b"),
-		"ignore-rabbitmq-keys": values("cluster_formation", "a.b,c"),
-		"extra-listeners":      values("amqp=[::1]:1", "mqtt=1,mqtt=2", sample{"http=1", "NAME=ADDRESS"}, sample{"amqp=x", "host:port"}),
+		"default-queue-type":    values("quorum", "stream", sample{"lazy", "expected one of"}),
+		"fire-websocket":        values("strict", "off", sample{"true", "expected one of"}),
+		"metrics-auth":          values("management", "all", sample{"true", "expected one of"}),
+		"hsts":                  values("max-age=1", "max-age=2; preload", sample{"a\nb", "printable"}),
+		"login-session-timeout": values("1m", "8h", sample{"-1s", "between"}),
+		"cluster-cookie":        values("a", "b"),
+		"cluster-name":          values("shop", "a b"),
+		"ignore-rabbitmq-keys":  values("cluster_formation", "a.b,c"),
+		"extra-listeners":       values("amqp=[::1]:1", "mqtt=1,mqtt=2", sample{"http=1", "NAME=ADDRESS"}, sample{"amqp=x", "host:port"}),
 	})
 }

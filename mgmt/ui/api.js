@@ -31,7 +31,27 @@ export function session() {
 
 export const loggedIn = () => session() !== null;
 
-export const setSession = (s) => sessionStorage.setItem(KEY, JSON.stringify(s));
+// since is the time of the login. Renewed and shared sessions keep it.
+export const setSession = (s) => sessionStorage.setItem(KEY, JSON.stringify({ ...s, since: s.since ?? Date.now() }));
+
+let needsCookies = false; // of a gateway in front of the broker
+let sessionLimit = Infinity; // ms
+
+// loginMethods asks how users log in. Later requests send cookies only if this one needed them.
+export async function loginMethods() {
+  const ask = async (cookies) => {
+    const methods = await send("GET", "api/auth", { cookies });
+    if (methods?.oauth_enabled === undefined) throw new Error("A gateway responded instead of the broker. Reload the page.");
+    needsCookies = cookies;
+    return methods;
+  };
+  const methods = await ask(false).catch(() => ask(true));
+  sessionLimit = (methods.login_session_timeout ?? Infinity) * 60_000;
+  return methods;
+}
+
+// sessionExpired reports whether the login is older than management.login_session_timeout.
+export const sessionExpired = () => loggedIn() && Date.now() - (session().since ?? 0) >= sessionLimit;
 
 export function login(name, password) {
   const utf8 = new TextEncoder().encode(`${name}:${password}`);
@@ -81,12 +101,19 @@ export const exchangeName = (name) => (name === "" ? "amq.default" : name);
 
 // call sends one request and gives the decoded answer. Errors: ApiError, Unreachable, AbortError.
 export async function call(method, where, { query, body, headers, signal, raw } = {}) {
-  const search = query ? `?${new URLSearchParams(Object.entries(query).filter(([, v]) => v !== undefined && v !== ""))}` : "";
+  const params = new URLSearchParams(Object.entries(query ?? {}).filter(([, v]) => v !== undefined && v !== ""));
+  // The browser would resolve the names "." and ".." as a path, so they go in the query.
+  const segments = where.split("/").map((segment, i) => {
+    if (segment !== "." && segment !== "..") return segment;
+    params.set(`segment.${i}`, segment);
+    return "-";
+  });
+  const search = params.size ? `?${params}` : "";
   if (Date.now() > session()?.renewAt) await renew();
-  return send(method, `api${where}${search}`, { body, signal, raw, headers: { Authorization: session()?.header, ...headers }, cookies: session()?.proxy });
+  return send(method, `api${segments.join("/")}${search}`, { body, signal, raw, headers: { Authorization: session()?.header, ...headers }, cookies: session()?.proxy });
 }
 
-// send is call for any URL, without the session. Only an authenticating proxy needs cookies.
+// send is call for any URL, without the session. Only a gateway or an authenticating proxy needs cookies.
 export async function send(method, url, { body, headers, signal, raw, cookies }) {
   let answer;
   try {
@@ -94,7 +121,7 @@ export async function send(method, url, { body, headers, signal, raw, cookies })
       method, signal,
       headers: { ...(body !== undefined && { "Content-Type": "application/json" }), ...headers },
       body: body instanceof Blob ? body : JSON.stringify(body),
-      credentials: cookies ? "same-origin" : "omit", // "omit" also suppresses the browser's login window
+      credentials: cookies || needsCookies ? "same-origin" : "omit", // "omit" also suppresses the browser's login window
       cache: "no-store",
     });
   } catch (e) {

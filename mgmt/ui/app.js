@@ -3,7 +3,7 @@
 // A page is an object: title, content (nodes, made once), refresh(signal) (fetches and fills what changes) and
 // every (ms). Only the page that is shown asks the broker for anything, and only while its tab is visible.
 import { admin } from "./admin.js";
-import { Unreachable, call, get, login, loggedIn, logout, logoutOtherTabs, send, shareLogin, watchLogout } from "./api.js";
+import { Unreachable, call, get, login, loggedIn, loginMethods, logout, logoutOtherTabs, sessionExpired, shareLogin, watchLogout } from "./api.js";
 import { cluster } from "./cluster.js";
 import { channels, connections } from "./connections.js";
 import { badge, fill, h, link } from "./dom.js";
@@ -21,6 +21,7 @@ const PAGES = { overview, connections, channels, exchanges, queues, streams, mqt
 const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", streams: "Streams", mqtt: "MQTT", health: "Health", nodes: "Nodes", cluster: "Cluster", admin: "Admin" };
 const VHOST = "firemq.vhost", REFRESH = "firemq.refresh";
 const INTERVALS = [["", "Auto refresh"], ["10000", "Every 10 s"], ["30000", "Every 30 s"], ["300000", "Every 5 min"], ["0", "Paused"]];
+const EXPIRED = "The session has expired. Please log in again.";
 const DOCS = "https://github.com/firemq/firemq/blob/main/docs";
 const TOPICS = { exchanges: "exchanges", queues: "queues", streams: "streams", mqtt: "mqtt", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", policies: "policies", shovels: "shovels", federation: "federation" };
 
@@ -259,13 +260,16 @@ const resume = (refused = "Please log in again.") =>
 async function start() {
   let fresh, problem;
   try {
-    methods = await send("GET", "api/auth", {}).catch(() => send("GET", "api/auth", { cookies: true }));
+    methods = await loginMethods();
     fresh = await finishSSO(methods.sso ?? []);
   } catch (e) {
     problem = e.message;
   }
+  // A single timer would not count the time for which the computer sleeps.
+  if (methods.login_session_timeout) setInterval(() => sessionExpired() && leaveSession(EXPIRED), 1000);
   shareLogin({ verified: () => user !== null, received: resume, ended: leaveSession });
-  if (loggedIn()) resume(fresh ? "The broker refused the identity provider's token. Its log has the reason." : undefined);
+  if (sessionExpired()) leaveSession(EXPIRED);
+  else if (loggedIn()) resume(fresh ? "The broker refused the identity provider's token. Its log has the reason." : undefined);
   else loginPage(problem);
 }
 

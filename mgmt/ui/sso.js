@@ -32,7 +32,7 @@ async function finishRedirect(response) {
   sessionStorage.removeItem(PENDING);
   history.replaceState(null, "", pending?.hash || home);
   // The state ties the response to this tab, and the issuer (RFC 9207) to the chosen provider.
-  const otherIssuer = pending?.issuer && response.has("iss") && response.get("iss") !== pending.issuer;
+  const otherIssuer = response.has("iss") ? pending?.issuer && response.get("iss") !== pending.issuer : pending?.sends_issuer;
   if (!pending || response.get("state") !== pending.state || otherIssuer) throw new Error("This login was not started here. Please log in again.");
   if (response.has("error")) throw new Error(`The identity provider refused the login: ${response.get("error_description") ?? response.get("error")}`);
   setSession(await redeem({ id: pending.id }, { code_verifier: pending.verifier, redirect_uri: redirectURI }, response.get("code")));
@@ -43,7 +43,7 @@ async function redeem(old, body, grant) {
   const t = await send("POST", "login/token", { body: { id: old.id, ...body }, headers: { Authorization: `Bearer ${grant}` } });
   const refresh = t.refresh_token ?? old.refresh, lifetime = (t.expires_in ?? 60) * 1000;
   return {
-    id: old.id, header: `Bearer ${t.access_token}`, refresh, idToken: t.id_token ?? old.idToken, logout: t.logout_url,
+    id: old.id, since: old.since, header: `Bearer ${t.access_token}`, refresh, idToken: t.id_token ?? old.idToken, logout: t.logout_url,
     renewAt: refresh && Date.now() + Math.max(lifetime / 2, lifetime - 60_000),
   };
 }

@@ -10,6 +10,9 @@ const own = process.env.OWN_HTTP_URL;
 const { issuer, provider, close } = await startProvider({ port: Number(process.env.PROVIDER_PORT), homes: [`${base}/`, `${own}/`] });
 after(close);
 
+const states = []; // of the authorization requests
+provider.on("interaction.started", (ctx) => states.push(ctx.oidc.params.state));
+
 const SSO = "Log in with single sign-on";
 const user = (page) => page.locator(".who .name").textContent();
 const stored = (page) => page.evaluate(() => JSON.parse(sessionStorage.getItem("firemq.login")));
@@ -99,4 +102,45 @@ test("a portal posts a token, or a proxy adds one", async (t) => {
 
   const proxied = await open(t, { url: own, user: null, extraHTTPHeaders: { authorization: `Bearer ${token}` } });
   await heading(proxied, "Overview");
+});
+
+test("a response with a wrong state, or a wrong or missing issuer, is refused", async (t) => {
+  const page = await open(t, { user: null });
+  for (const change of [{ state: "other", iss: issuer }, { iss: "https://other.example" }, {}]) {
+    await button(page, SSO).click();
+    await page.getByRole("link", { name: "alice" }).waitFor();
+    const state = states.at(-1);
+    await page.goto(`${base}/js/oidc-oauth/login-callback.html?${new URLSearchParams({ code: "c", state, ...change })}`);
+    await page.getByText("This login was not started here").waitFor();
+  }
+});
+
+test("logins work behind a gateway that requires its cookie", async (t) => {
+  for (const logIn of [(page) => login(page, "guest", "guest"), (page) => signIn(page, "alice", "Log in with <i>Corp</i>")]) {
+    const page = await open(t, { url: own, user: null });
+    await button(page, "Log in with portal").waitFor();
+    await page.context().addCookies([{ name: "gateway", value: "1", url: `${own}/` }]);
+    await page.route(`${own}/**`, async (route) => {
+      const { cookie } = await route.request().allHeaders();
+      return cookie?.includes("gateway=1") ? route.continue() : route.fulfill({ contentType: "text/html", body: "Log in to the gateway" });
+    });
+    await page.reload();
+    await logIn(page);
+    await heading(page, "Overview");
+    await page.unrouteAll({ behavior: "ignoreErrors" });
+  }
+});
+
+test("a session ends after its timeout, even if its token was renewed", async (t) => {
+  const page = await open(t, { user: null });
+  await signIn(page, "alice");
+  await heading(page, "Overview");
+  const edit = (change) => page.evaluate((c) => sessionStorage.setItem("firemq.login", JSON.stringify({ ...JSON.parse(sessionStorage.getItem("firemq.login")), ...c })), change);
+  const first = await stored(page), since = Date.now() - 30 * 60_000;
+  await edit({ since, renewAt: 1 });
+  await page.waitForFunction((old) => !sessionStorage.getItem("firemq.login").includes(old), first.header);
+  assert.equal((await stored(page)).since, since);
+  await edit({ since: since - 30 * 60_000 });
+  await page.getByText("The session has expired").waitFor();
+  assert.equal(await stored(page), null);
 });

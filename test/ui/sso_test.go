@@ -31,6 +31,7 @@ func TestSingleSignOn(t *testing.T) {
 		auth_oauth2.additional_scopes_key = roles
 		auth_oauth2.scope_aliases.ops = mq.tag:administrator
 		management.oauth_enabled = true
+		management.login_session_timeout = 60
 		management.oauth_client_id = public
 		auth_oauth2.issuer = `+issuer), 0o600)
 	if err != nil {

@@ -533,3 +533,22 @@ test("who holds messages, and how old the oldest one is, beside a consumer that 
   await row.getByRole("link").click();
   await page.getByText("awaiting acknowledgement").waitFor();
 });
+
+test("objects named like a relative path have their pages", async (t) => {
+  const page = await open(t, { expected: [404] });
+  for (const [name, encoded] of [["..", "%2E%2E"], [".", "%2E"]]) {
+    const where = `/queues/%2F/-?segment.3=${encoded}`;
+    assert.equal((await api("PUT", where, { durable: true })).status, 201);
+    cleanUp(t, () => api("DELETE", where));
+    await page.evaluate((hash) => (location.hash = hash), `#/queues/%2F/${name}`);
+    await heading(page, name);
+    await page.locator(".content:not(.loading)").waitFor();
+    for (const hash of [`#/mqtt/sessions/%2F/${name}`, `#/streams/kafka/%2F/${name}`]) {
+      await page.evaluate((h) => (location.hash = h), hash);
+      await heading(page, "Not found");
+      await page.evaluate(() => (location.hash = "#/overview"));
+      await heading(page, "Overview");
+    }
+  }
+  assert.equal((await api("GET", "/queues/%2F/-?segment.3=other")).status, 404);
+});

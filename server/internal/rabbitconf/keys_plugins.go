@@ -38,7 +38,7 @@ var pluginRules = []rule{
 	{"management.restrictions.operator_policy_changes.disabled", setting("lock-operator-policies")},
 	{"management.restrictions.quorum_queue_replica_operations.disabled", always(Satisfied, "queues have no replicas of their own to change")},
 	{"management.require_auth_for_api_reference", always(Satisfied, "FireMQ serves no API reference")},
-	{"management.login_session_timeout", always(Irrelevant, "the UI sets no cookie, and its login ends when the tab closes")},
+	{"management.login_session_timeout", mapping{flag: "login-session-timeout", unit: "m"}.apply},
 	{"management.http_log_dir", always(Irrelevant, "FireMQ logs changes and refused requests to standard error")},
 	{`management.disable_stats management.disable_management_stats management.enable_queue_totals management.rates_mode
 		management.sample_retention_policies.* management.db_cache_multiplier management.management_db_cache_multiplier
