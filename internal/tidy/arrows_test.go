@@ -225,7 +225,7 @@ var testArrows = map[string][]string{
 	"test/prometheus":           {"internal/frames/stream", "internal/ports", "mgmt/api", "sdk/go", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/shovel":               {"internal/ports", "internal/procgroup", "mgmt/api", "test/internal/brokertest"},
 	"test/security":             {"frames/fmq1", "internal/ports", "sdk/go", "server", "test/internal/brokertest"},
-	"test/backends":             {"internal/frames/stream", "internal/ports", "sdk/go", "server", "test/internal/brokertest", "test/internal/rawstream"},
+	"test/backends":             {"internal/frames/stream", "sdk/go", "server", "test/internal/brokertest", "test/internal/rawstream"},
 	"test/rabbitconf":           {"internal/ports", "server", "test/internal/brokertest"},
 
 	"broker/internal/stream":            {"internal/frames/kafka/kafkatest"},

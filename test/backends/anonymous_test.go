@@ -16,9 +16,13 @@ func useSocket(o *paho.ClientOptions, socket net.Conn) {
 
 // fromRemote claims another host's address in a PROXY header.
 func fromRemote(o *paho.ClientOptions) {
-	socket := must(net.Dial("tcp", o.Servers[0].Host))
-	io.WriteString(socket, "PROXY TCP4 192.0.2.7 127.0.0.1 40000 1883\r\n")
-	useSocket(o, socket)
+	o.SetCustomOpenConnectionFn(func(broker *url.URL, _ paho.ClientOptions) (net.Conn, error) {
+		socket, err := net.Dial("tcp", broker.Host)
+		if err == nil {
+			_, err = io.WriteString(socket, "PROXY TCP4 192.0.2.7 127.0.0.1 40000 1883\r\n")
+		}
+		return socket, err
+	})
 }
 
 func TestAnonymousKeys(t *testing.T) {

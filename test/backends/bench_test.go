@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // BenchmarkCachedPublish compares a user of the cached HTTP backend with a stored user on one
@@ -26,7 +28,7 @@ func BenchmarkCachedPublish(b *testing.B) {
 			var clients [2]stompClient
 			send := func(i int) float64 {
 				began := time.Now()
-				must(clients[i].Write(batch))
+				must.Get(clients[i].Write(batch))(b)
 				if frame := clients[i].next(); !strings.Contains(frame, "RECEIPT") {
 					b.Fatal(frame)
 				}

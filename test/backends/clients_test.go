@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/url"
 	"strings"
 	"time"
@@ -19,6 +18,8 @@ import (
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	fire "github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -38,23 +39,14 @@ func credentials(login string) (user, password string) {
 	return login, login
 }
 
-// api returns the status and the body.
-func (n node) api(login, method, path, body string) string {
-	r := must(http.NewRequest(method, "http://"+n["http"]+"/api"+path, strings.NewReader(body)))
-	r.SetBasicAuth(credentials(login))
-	r.Header.Set("Content-Type", "application/json")
-	r.Close = true
-	response, err := (&http.Client{Timeout: timeout}).Do(r)
-	if err != nil {
-		return err.Error()
-	}
-	defer response.Body.Close()
-	return fmt.Sprint(response.StatusCode, " ", string(bytesOf(response.Body)))
+func (n node) apiAs(login string) brokertest.API {
+	return brokertest.NewAPI("http://" + n["http"]).As(credentials(login))
 }
 
-func bytesOf(r io.Reader) []byte {
-	b, _ := io.ReadAll(r)
-	return b
+// api returns the status and the body as an outcome.
+func (n node) api(login, method, path, body string) string {
+	status, text := n.apiAs(login).Request(method, "/api"+path, body)
+	return fmt.Sprint(status, " ", text)
 }
 
 func (n node) dial(login, vhost string) (*amqp.Connection, error) {
@@ -100,9 +92,13 @@ func (n node) amqp(login, vhost string, op channelOp) string {
 }
 
 func onChannel(c *amqp.Connection, err error, op channelOp) string {
+	var ch *amqp.Channel
 	if err == nil {
 		defer c.Close()
-		err = op(must(c.Channel()))
+		ch, err = c.Channel()
+	}
+	if err == nil {
+		err = op(ch)
 	}
 	switch e, _ := errors.AsType[*amqp.Error](err); {
 	case err == nil:
@@ -137,14 +133,18 @@ func (n node) dialAMQP10(ctx context.Context, login string) (*amqp10.Conn, error
 }
 
 func (n node) sendAMQP10(login, key string) string {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), must.Timeout)
 	defer cancel()
 	c, err := n.dialAMQP10(ctx, login)
 	if err != nil {
 		return noLogin
 	}
 	defer c.Close()
-	sender, err := must(c.NewSession(ctx, nil)).NewSender(ctx, "/exchanges/amq.topic/"+key, nil)
+	session, err := c.NewSession(ctx, nil)
+	if err != nil {
+		return err.Error()
+	}
+	sender, err := session.NewSender(ctx, "/exchanges/amq.topic/"+key, nil)
 	if err == nil {
 		err = sender.Send(ctx, amqp10.NewMessage(nil), nil)
 	}
@@ -166,7 +166,7 @@ func (n node) dialFire(ctx context.Context, login string) (*fire.Client, error) 
 }
 
 func (n node) sendFire(login, key string) string {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), must.Timeout)
 	defer cancel()
 	c, err := n.dialFire(ctx, login)
 	if err != nil {
@@ -205,7 +205,7 @@ func (c mqttClient) await(token paho.Token) string {
 	case <-token.Done():
 	case <-c.lost:
 		return denied
-	case <-time.After(timeout):
+	case <-time.After(must.Timeout):
 		return "timeout"
 	}
 	if token.Error() != nil {
@@ -245,14 +245,19 @@ type stompClient struct {
 }
 
 func (n node) dialSTOMP(login string) (c stompClient, result string) {
-	c.Conn = must(net.Dial("tcp", n["stomp"]))
-	c.SetDeadline(time.Now().Add(timeout))
+	socket, err := net.Dial("tcp", n["stomp"])
+	if err != nil {
+		return c, err.Error()
+	}
+	c.Conn = socket
+	c.SetDeadline(time.Now().Add(must.Timeout))
 	c.in = bufio.NewReader(c)
 	headers := ""
 	if user, password := credentials(login); login != "" {
 		headers = "login:" + user + "\npasscode:" + password + "\n"
 	}
 	if !strings.Contains(c.call("CONNECT\n"+headers), "CONNECTED") {
+		c.Close()
 		return c, noLogin
 	}
 	return c, ok
@@ -270,10 +275,10 @@ func (c stompClient) next() string {
 
 func (n node) sendSTOMP(login, key string) string {
 	c, result := n.dialSTOMP(login)
-	defer c.Close()
 	if result != ok {
 		return result
 	}
+	defer c.Close()
 	if frame := c.call("SEND\ndestination:/topic/" + key + "\nreceipt:1\n"); !strings.Contains(frame, "RECEIPT") {
 		return outcome(errors.New(frame), "access_refused")
 	}

@@ -4,7 +4,6 @@ package backends_test
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -21,31 +20,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
-)
-
-const (
-	anyPort = "127.0.0.1:0"
-	timeout = 30 * time.Second
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 type flags = map[string]string
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
-
-func check(err error) {
-	if err != nil {
-		panic(err)
-	}
-}
-
-func must[T any](v T, err error) T {
-	check(err)
-	return v
-}
 
 func want[T comparable](t testing.TB, what string, got, want T) {
 	t.Helper()
@@ -54,19 +37,9 @@ func want[T comparable](t testing.TB, what string, got, want T) {
 	}
 }
 
-func receive[T any](t testing.TB, c <-chan T) (v T) {
-	t.Helper()
-	select {
-	case v = <-c:
-	case <-time.After(timeout):
-		t.Fatal("nothing received")
-	}
-	return v
-}
-
-func writeFile(dir, name, text string) string {
+func writeFile(t testing.TB, dir, name, text string) string {
 	name = filepath.Join(dir, name)
-	check(os.WriteFile(name, []byte(text), 0o600))
+	must.Succeed(t, os.WriteFile(name, []byte(text), 0o600))
 	return name
 }
 
@@ -92,11 +65,11 @@ func start(t testing.TB, f flags, files ...string) *site {
 func (s *site) run(t testing.TB, f flags, files []string) (*server.Server, node) {
 	dir := t.TempDir()
 	for pair := range slices.Chunk(files, 2) {
-		writeFile(dir, pair[0], pair[1])
+		writeFile(t, dir, pair[0], pair[1])
 	}
 	all := flags{"data": t.TempDir(), "fsync": "false", "memory-limit": "0", "disk-free-limit": "0"}
 	for _, listener := range []string{"amqp", "fire", "http", "mqtt", "stomp", "stream"} {
-		all[listener] = anyPort
+		all[listener] = brokertest.AnyPort
 	}
 	maps.Copy(all, f)
 	config, err := server.Resolve(server.Sources{Flags: all, RabbitMQDir: dir})
@@ -104,7 +77,7 @@ func (s *site) run(t testing.TB, f flags, files []string) (*server.Server, node)
 		t.Fatal(err)
 	}
 	config.Options.Log = config.NewLog(s).Logger
-	srv := must(server.Start(t.Context(), config.Options))
+	srv := must.Get(server.Start(t.Context(), config.Options))(t)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -121,29 +94,18 @@ func (s *site) run(t testing.TB, f flags, files []string) (*server.Server, node)
 }
 
 func startFollower(t testing.TB, f flags) *site {
-	var peers []string
-	for i, port := range must(ports.Free(3)) {
-		peers = append(peers, fmt.Sprintf("n%d=127.0.0.1:%d", i, port))
-	}
-	f = maps.Clone(f)
-	f["cluster-peers"], f["cluster-election-timeout"], f["fsync"] = strings.Join(peers, ","), "3s", "true"
-	f["cluster-secret-file"] = writeFile(t.TempDir(), "secret", rand.Text()+rand.Text())
 	s := new(site)
 	var nodes []node
-	for _, peer := range peers {
-		f["node-name"], f["cluster-listen"], _ = strings.Cut(peer, "=")
-		_, n := s.run(t, f, nil)
+	var apis []brokertest.API
+	for _, member := range brokertest.ClusterSettings(t) {
+		maps.Copy(member, f)
+		member["fsync"] = "true"
+		_, n := s.run(t, member, nil)
 		nodes = append(nodes, n)
+		apis = append(apis, n.apiAs("guest"))
 	}
-	var overview string
-	brokertest.Eventually(t, timeout, "a leader", func() bool {
-		overview = nodes[0].api("guest", "GET", "/overview?columns=node", "")
-		return strings.HasPrefix(overview, "200")
-	})
-	s.node = nodes[0]
-	if regexp.MustCompile(`"node":"[^"]*n0"`).MatchString(overview) {
-		s.node = nodes[1]
-	}
+	leader := brokertest.AwaitLeader(t, apis...)
+	s.node = nodes[(leader+1)%len(nodes)]
 	return s
 }
 
@@ -161,14 +123,12 @@ func (s *site) logged(pattern string) bool {
 
 func (s *site) wantLog(t *testing.T, pattern string) {
 	t.Helper()
-	brokertest.Eventually(t, timeout, "the log line "+pattern, func() bool { return s.logged(pattern) })
+	brokertest.Eventually(t, must.Timeout, "the log line "+pattern, func() bool { return s.logged(pattern) })
 }
 
 func (n node) admin(t testing.TB, method, path, body string) {
 	t.Helper()
-	if result := n.api("guest", method, path, body); result[0] != '2' {
-		t.Fatalf("%s %s: %s", method, path, result)
-	}
+	n.apiAs("guest").Call(t, method, "/api"+path, body)
 }
 
 const everything = `{"configure":".*","write":".*","read":".*"}`
@@ -238,7 +198,8 @@ func (s *service) take(user string) (requests []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests = slices.DeleteFunc(s.requests, func(r string) bool {
-		own := must(url.ParseQuery(strings.Fields(r)[2])).Get("username") == user
+		form, _ := url.ParseQuery(strings.Fields(r)[2]) // ServeHTTP has encoded it
+		own := form.Get("username") == user
 		if own {
 			requests = append(requests, r)
 		}

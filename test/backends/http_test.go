@@ -16,6 +16,7 @@ import (
 
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // The short TTL makes checks wait for the backend wherever they are.
@@ -59,13 +60,13 @@ func TestBurstKeepsItsOrderAcrossWaits(t *testing.T) {
 	s := start(t, startService(t, nil).flags(nil))
 	const count = 600 // more keys than a connection remembers
 	want(t, "burst", s.amqp("web", "/", func(ch *amqp.Channel) error {
-		check(bind("all", "#")(ch))
+		must.Succeed(t, bind("all", "#")(ch))
 		for i := range 2 * count {
-			check(ch.Publish("amq.topic", fmt.Sprint("key.", i%count), false, false, amqp.Publishing{Body: fmt.Append(nil, i), DeliveryMode: 2}))
+			must.Succeed(t, ch.Publish("amq.topic", fmt.Sprint("key.", i%count), false, false, amqp.Publishing{Body: fmt.Append(nil, i), DeliveryMode: 2}))
 		}
-		deliveries := must(ch.Consume("all", "", true, false, false, false, nil))
+		deliveries := must.Get(ch.Consume("all", "", true, false, false, false, nil))(t)
 		for i := range 2 * count {
-			want(t, "body", string(receive(t, deliveries).Body), fmt.Sprint(i))
+			want(t, "body", string(must.Receive(t, deliveries).Body), fmt.Sprint(i))
 		}
 		return nil
 	}), ok)
@@ -106,23 +107,23 @@ func TestSlowBackendDelaysOnlyItsClients(t *testing.T) {
 	wait("shared subscription", func() string {
 		return s.mqtt("web", "member", func(c mqttClient) paho.Token { return c.Subscribe("$share/group/slow", 1, nil) })
 	})
-	watcher := must(must(s.dial("guest", "/")).Channel())
-	check(declare("first")(watcher))
-	deliveries := must(watcher.Consume("first", "", true, false, false, false, nil))
+	watcher := must.Get(must.Get(s.dial("guest", "/"))(t).Channel())(t)
+	must.Succeed(t, declare("first")(watcher))
+	deliveries := must.Get(watcher.Consume("first", "", true, false, false, false, nil))(t)
 	// The broker does not read this client's heartbeats for longer than their timeout.
 	wait("heartbeats", func() string {
 		c, err := amqp.DialConfig("amqp://web:web@"+s.node["amqp"], amqp.Config{Heartbeat: time.Second})
 		return onChannel(c, err, func(ch *amqp.Channel) error {
-			check(publish("", "first")(ch))
-			check(ch.Publish("", "first", false, false, amqp.Publishing{DeliveryMode: 2}))
+			must.Succeed(t, publish("", "first")(ch))
+			must.Succeed(t, ch.Publish("", "first", false, false, amqp.Publishing{DeliveryMode: 2}))
 			return publish("amq.topic", "slow")(ch)
 		})
 	})
-	brokertest.Eventually(t, timeout, "all clients wait", func() bool { return stalled.Load() == count })
+	brokertest.Eventually(t, must.Timeout, "all clients wait", func() bool { return stalled.Load() == count })
 	heartbeatsMissed := time.After(3500 * time.Millisecond)
 
-	receive(t, deliveries)
-	receive(t, deliveries) // a publish before the stalled one is not held back
+	must.Receive(t, deliveries)
+	must.Receive(t, deliveries) // a publish before the stalled one is not held back
 	for protocol, send := range senders {
 		want(t, protocol+" stored user", send(s.node, "guest", "open"), ok)
 		want(t, protocol+" other user", send(s.node, "web", "open"), ok)
@@ -149,11 +150,11 @@ func TestHungBackendDoesNotDelayShutdown(t *testing.T) {
 	var clients sync.WaitGroup
 	for _, user := range []string{"web-user", "web-vhost", "web-resource"} {
 		clients.Go(func() { s.sendSTOMP(user, "open") })
-		receive(t, stalled)
+		must.Receive(t, stalled)
 	}
 	stopped := make(chan error)
 	go func() { stopped <- s.server.Shutdown(t.Context()) }()
-	want(t, "shutdown", receive(t, stopped), nil)
+	want(t, "shutdown", must.Receive(t, stopped), nil)
 	clients.Wait()
 }
 
@@ -220,7 +221,7 @@ func TestConcurrentCallsAreBounded(t *testing.T) {
 	for range 20 {
 		all.Go(func() { want(t, "login", s.amqp("web", "/", nothing), ok) })
 	}
-	brokertest.Eventually(t, timeout, "two requests", func() bool { return requests.Load() >= 2 })
+	brokertest.Eventually(t, must.Timeout, "two requests", func() bool { return requests.Load() >= 2 })
 	want(t, "stored user", s.amqp("guest", "/", declare("q")), ok)
 	want(t, "concurrent requests", requests.Load(), 2)
 	close(release)
@@ -273,7 +274,7 @@ func TestGuardsApplyToExternalUsers(t *testing.T) {
 	s.admin(t, "PUT", "/vhost-limits/full/max-connections", `{"value":0}`)
 	want(t, "connection limit", s.amqp("web", "full", nothing), noVHost)
 
-	brokertest.Eventually(t, timeout, "throttling", func() bool {
+	brokertest.Eventually(t, must.Timeout, "throttling", func() bool {
 		return s.api(fmt.Sprint("web-victim:", time.Now().UnixNano()), "GET", "/whoami", "")[:3] == "429"
 	})
 }
@@ -304,13 +305,13 @@ func TestWillOfAnExternalUser(t *testing.T) {
 	want(t, "subscription", watcher.await(watcher.Subscribe("will", 1, func(_ paho.Client, m paho.Message) { wills <- m })), ok)
 	var socket net.Conn
 	c := s.dialMQTT("web", "device", func(o *paho.ClientOptions) {
-		socket = must(net.Dial("tcp", s.node["mqtt"]))
+		socket = must.Get(net.Dial("tcp", s.node["mqtt"]))(t)
 		useSocket(o.SetWill("will", "gone", 1, false), socket)
 	})
 	want(t, "publish", c.await(c.Publish("open", 1, false, "")), ok)
 	socket.Close()
 	defer c.Disconnect(0)
-	want(t, "will", string(receive(t, wills).Payload()), "gone")
+	want(t, "will", string(must.Receive(t, wills).Payload()), "gone")
 }
 
 func TestHTTPSVerifiesTheService(t *testing.T) {

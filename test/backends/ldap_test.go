@@ -1,10 +1,11 @@
 package backends_test
 
 import (
-	"fmt"
+	"encoding/base64"
 	"io"
 	"maps"
 	"net"
+	"net/http"
 	"sync"
 	"testing"
 
@@ -12,12 +13,13 @@ import (
 
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // relay forwards to target, or accepts and never responds if target is empty. drop closes its
 // connections.
 func relay(t *testing.T, target string) (address string, drop func()) {
-	listener := must(net.Listen("tcp", anyPort))
+	listener := must.Get(net.Listen("tcp", brokertest.AnyPort))(t)
 	var mu sync.Mutex
 	var open []net.Conn
 	drop = func() {
@@ -36,7 +38,12 @@ func relay(t *testing.T, target string) (address string, drop func()) {
 			mu.Lock()
 			open = append(open, c)
 			if target != "" {
-				server := must(net.Dial("tcp", target))
+				server, err := net.Dial("tcp", target)
+				if err != nil {
+					t.Error(err)
+					mu.Unlock()
+					return
+				}
 				open = append(open, server)
 				go io.Copy(c, server)
 				go io.Copy(server, c)
@@ -86,13 +93,16 @@ func TestInteropLDAP(t *testing.T) {
 		want(t, "a DN as the name", with(flags{"ldap-user-dn-pattern": ""}).amqp(person("reader")+":reader", "/", nothing), ok)
 	})
 	t.Run("an empty password never binds", func(t *testing.T) {
-		c := must(ldap.DialURL("ldap://" + d.address()))
+		c := must.Get(ldap.DialURL("ldap://" + d.address()))(t)
 		defer c.Close()
 		want(t, "the directory's own response", c.UnauthenticatedBind(person("admin")), nil)
 		for _, s := range []*site{with(nil), with(lookup)} {
 			want(t, "AMQP", s.amqp("admin:", "/", nothing), noLogin)
 			for _, login := range []string{"admin:", "admin:\x00", ":admin"} {
-				want(t, login, s.api(login, "GET", "/whoami", ""), `401 {"error":"not_authorized","reason":"Not_Authorized"}`)
+				api := s.apiAs("")
+				api.Header = http.Header{"Authorization": {"Basic " + base64.StdEncoding.EncodeToString([]byte(login))}}
+				_, body := api.Request("GET", "/api/whoami", nil)
+				want(t, login, body, `{"error":"not_authorized","reason":"Not_Authorized"}`)
 			}
 		}
 	})
@@ -106,8 +116,8 @@ func TestInteropLDAP(t *testing.T) {
 		want(t, "failures", s.logged("backend failed"), false)
 	})
 	t.Run("certificates are verified", func(t *testing.T) {
-		for mode, port := range map[string]int{"ldaps": d.tlsPort, "starttls": d.port} {
-			f := flags{"ldap-tls": mode, "ldap-servers": "127.0.0.1", "ldap-port": fmt.Sprint(port), "ldap-tls-ca": ca.CertFile}
+		for mode, port := range map[string]string{"ldaps": d.tlsPort, "starttls": d.port} {
+			f := flags{"ldap-tls": mode, "ldap-servers": "127.0.0.1", "ldap-port": port, "ldap-tls-ca": ca.CertFile}
 			want(t, mode, with(f).amqp("reader", "/", nothing), ok)
 			f["ldap-tls-ca"] = testca.New(t, "other").CertFile
 			s := with(f)
@@ -122,26 +132,26 @@ func TestInteropLDAP(t *testing.T) {
 		want(t, "password in the log", s.logged("hunter2"), false)
 	})
 	t.Run("a new password replaces the old one", func(t *testing.T) {
-		c := must(with(flags{"ldap-resource-query": userExists}).dial("mixed", "/"))
+		c := must.Get(with(flags{"ldap-resource-query": userExists}).dial("mixed", "/"))(t)
 		defer c.Close()
 		change := ldap.NewModifyRequest(person("mixed"), nil)
 		change.Replace("userPassword", []string{"new"})
-		check(d.root.Modify(change))
-		want(t, "old password", outcome(declare("a")(must(c.Channel())), "ACCESS_REFUSED"), denied)
-		check(c.UpdateSecret("new", ""))
-		check(c.UpdateSecret("wrong", ""))
-		want(t, "new password", declare("a")(must(c.Channel())), nil)
+		must.Succeed(t, d.root.Modify(change))
+		want(t, "old password", outcome(declare("a")(must.Get(c.Channel())(t)), "ACCESS_REFUSED"), denied)
+		must.Succeed(t, c.UpdateSecret("new", ""))
+		must.Succeed(t, c.UpdateSecret("wrong", ""))
+		want(t, "new password", declare("a")(must.Get(c.Channel())(t)), nil)
 	})
 	t.Run("leaving a group cancels consumers", func(t *testing.T) {
 		s := with(flags{"ldap-vhost-query": writers, "ldap-group-base": groups, "auth-permission-ttl": "50ms"})
-		ch := must(must(s.dial("writer", "/")).Channel())
-		check(declare("q")(ch))
+		ch := must.Get(must.Get(s.dial("writer", "/"))(t).Channel())(t)
+		must.Succeed(t, declare("q")(ch))
 		cancelled := ch.NotifyCancel(make(chan string, 1))
-		must(ch.Consume("q", "tag", true, false, false, false, nil))
+		must.Get(ch.Consume("q", "tag", true, false, false, false, nil))(t)
 		change := ldap.NewModifyRequest(group("team"), nil)
 		change.Delete("member", []string{person("writer")})
-		check(d.root.Modify(change))
-		want(t, "cancelled consumer", receive(t, cancelled), "tag")
-		brokertest.Eventually(t, timeout, "a refused declaration", func() bool { return declare("q")(ch) != nil })
+		must.Succeed(t, d.root.Modify(change))
+		want(t, "cancelled consumer", must.Receive(t, cancelled), "tag")
+		brokertest.Eventually(t, must.Timeout, "a refused declaration", func() bool { return declare("q")(ch) != nil })
 	})
 }

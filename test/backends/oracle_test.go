@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,9 +13,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // probe is an attempt with the outcome that both brokers must give.
@@ -45,8 +46,10 @@ func sees(login, want string) probe {
 		if status != "200" {
 			return status
 		}
-		check(json.Unmarshal([]byte(body), &user))
-		check(json.Unmarshal([]byte(n.api(login, "GET", "/vhosts", "")[4:]), &vhosts))
+		err := errors.Join(json.Unmarshal([]byte(body), &user), n.apiAs(login).TryGet("/api/vhosts", &vhosts))
+		if err != nil {
+			return err.Error()
+		}
 		return fmt.Sprint(slices.Compact(slices.Sorted(slices.Values(user.Tags))), vhosts)
 	}}
 }
@@ -61,7 +64,7 @@ func definitions(t *testing.T) string {
 		users = append(users, fmt.Sprintf(`{"name":%q,"password_hash":%q,"hashing_algorithm":"rabbit_password_hashing_sha256","tags":["management"]}`, name, hash))
 		permissions = append(permissions, fmt.Sprintf(`{"user":%q,"vhost":"/","configure":"^own","write":"^own","read":"^own"}`, name))
 	}
-	return writeFile(t.TempDir(), "definitions.json", fmt.Sprintf(`{"vhosts":[{"name":"/"},{"name":"secret"},{"name":"shop"}],"users":[%s],"permissions":[%s]}`,
+	return writeFile(t, t.TempDir(), "definitions.json", fmt.Sprintf(`{"vhosts":[{"name":"/"},{"name":"secret"},{"name":"shop"}],"users":[%s],"permissions":[%s]}`,
 		strings.Join(users, ","), strings.Join(permissions, ",")))
 }
 
@@ -69,21 +72,18 @@ func definitions(t *testing.T) string {
 // ports. The service must get the same requests from both for the user web-trace.
 func compare(t *testing.T, service *service, conf, advanced string, probes []probe) {
 	conf += "load_definitions = " + definitions(t) + "\n"
-	rabbit, f, listeners := node{}, flags{}, ""
-	keys := map[string]string{"mqtt": "mqtt.listeners.tcp.1", "stomp": "stomp.listeners.tcp.1", "stream": "stream.listeners.tcp.1"}
+	f := flags{}
+	listeners := []string{"http", "mqtt", "stomp", "stream"}
 	if strings.Contains(conf, "\nssl_options") {
-		keys["amqps"], f["amqps"], f["fires"] = "listeners.ssl.1", anyPort, "off"
+		listeners = append(listeners, "amqps")
+		f = flags{"amqps": brokertest.AnyPort, "fires": "off"}
 	}
-	port := must(ports.Free(len(keys) + 1))
-	for flag, key := range keys {
-		rabbit[flag], port = fmt.Sprint("127.0.0.1:", port[0]), port[1:]
-		listeners += key + " = " + rabbit[flag] + "\n"
+	const plugins = "rabbitmq_auth_mechanism_ssl,rabbitmq_auth_backend_ldap,rabbitmq_auth_backend_http,rabbitmq_auth_backend_cache"
+	oracle := brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Listeners: listeners, Plugins: plugins, Conf: conf, Advanced: advanced})
+	rabbit := node{}
+	for _, flag := range append(listeners, "amqp") {
+		rabbit[flag] = oracle.Addr(flag)
 	}
-	rabbit["http"] = fmt.Sprint("127.0.0.1:", port[0])
-	listeners += fmt.Sprintln("management.tcp.ip = 127.0.0.1\nmanagement.tcp.port =", port[0])
-	const plugins = "rabbitmq_management,rabbitmq_mqtt,rabbitmq_stomp,rabbitmq_stream,rabbitmq_auth_mechanism_ssl," +
-		"rabbitmq_auth_backend_ldap,rabbitmq_auth_backend_http,rabbitmq_auth_backend_cache"
-	rabbit["amqp"] = brokertest.Address(t, brokertest.StartRabbitMQ(t, brokertest.RabbitMQOptions{Plugins: plugins, Conf: conf + listeners, Advanced: advanced}).AMQPURL)
 	firemq := start(t, f, "rabbitmq.conf", conf, "advanced.config", advanced)
 
 	var requests []string
@@ -120,7 +120,7 @@ func TestInteropSameConfAsRabbitMQ(t *testing.T) {
 	t.Parallel()
 	ca, service := testca.New(t, "ca"), startService(t, nil)
 	d, own := startDirectory(t, ca), ca.Issue(t, "broker")
-	conf := strings.NewReplacer("PORT", fmt.Sprint(d.port), "CA", ca.CertFile, "CERT", own.CertFile, "KEY", own.KeyFile, "URL", service.URL).Replace(`
+	conf := strings.NewReplacer("PORT", d.port, "CA", ca.CertFile, "CERT", own.CertFile, "KEY", own.KeyFile, "URL", service.URL).Replace(`
 auth_backends.1 = internal
 auth_backends.2.authn = ldap
 auth_backends.2.authz = internal
@@ -192,7 +192,7 @@ ssl_options.keyfile = KEY
 		overAMQP("reader", "/", "declares its queue", declare("reader-q"), ok),
 		overAMQP("reader", "/", "declares another queue", declare("writer-q"), denied),
 		{"negation of a missing group", denied, func(n node) string { // RabbitMQ's channel crashes
-			return outcome(declare("missing")(must(must(n.dial("reader", "/")).Channel())), "Exception")
+			return outcome(declare("missing")(must.Get(must.Get(n.dial("reader", "/"))(t).Channel())(t)), "Exception")
 		}},
 		overAMQP("reader", "/", "has the attribute", declare("title"), ok),
 		overAMQP("writer", "/", "has another attribute", declare("title"), denied),
@@ -224,7 +224,7 @@ func TestInteropSameAdvancedConfigAsRabbitMQ(t *testing.T) {
 	ca := testca.New(t, "ca")
 	d, own, service := startDirectory(t, ca), ca.Issue(t, "broker"), startService(t, mutualTLS(t, ca, "service"))
 	url := strings.Replace(service.URL, "127.0.0.1", "localhost", 1)
-	advanced := strings.NewReplacer("PORT", fmt.Sprint(d.tlsPort), "CA", ca.CertFile, "CERT", own.CertFile, "KEY", own.KeyFile, "URL", url).Replace(`[
+	advanced := strings.NewReplacer("PORT", d.tlsPort, "CA", ca.CertFile, "CERT", own.CertFile, "KEY", own.KeyFile, "URL", url).Replace(`[
  {rabbit, [{auth_backends, [{rabbit_auth_backend_internal, rabbit_auth_backend_ldap}, rabbit_auth_backend_ldap,
                             {rabbit_auth_backend_http, rabbit_auth_backend_internal}, rabbit_auth_backend_http]},
            {anonymous_login_user, none}, {auth_mechanisms, ['PLAIN', 'ANONYMOUS']}]},

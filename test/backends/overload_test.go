@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestWaitForBackendIsNotTheClientsTime(t *testing.T) {
@@ -24,10 +25,10 @@ func TestWaitForBackendIsNotTheClientsTime(t *testing.T) {
 	})
 	var login sync.WaitGroup
 	login.Go(func() { want(t, "login", s.amqp("web", "/", nothing), ok) })
-	brokertest.Eventually(t, timeout, "the backend is asked", func() bool { return requests.Load() > 0 })
+	brokertest.Eventually(t, must.Timeout, "the backend is asked", func() bool { return requests.Load() > 0 })
 
 	// When this later connection has timed out, the login has lasted longer than the timeout.
-	silent := must(net.Dial("tcp", s.node["amqp"]))
+	silent := must.Get(net.Dial("tcp", s.node["amqp"]))(t)
 	defer silent.Close()
 	io.Copy(io.Discard, silent)
 	close(release)
@@ -48,7 +49,7 @@ func TestHungBackendDoesNotKeepStoredUsersOut(t *testing.T) {
 	for range 500 {
 		all.Go(func() { want(t, "login", s.amqp("web", "/", nothing), noLogin) })
 	}
-	brokertest.Eventually(t, timeout, "the backend is asked", func() bool { return requests.Load() >= 2 })
+	brokertest.Eventually(t, must.Timeout, "the backend is asked", func() bool { return requests.Load() >= 2 })
 	want(t, "stored user", s.amqp("guest", "/", declare("q")), ok)
 	all.Wait()
 }

@@ -14,19 +14,20 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
 // consumeEverywhere starts consumers on the queue q, on a stream and on the topic "news". Each of
 // the returned functions waits for the end of one, as its protocol reports it.
 func consumeEverywhere(t *testing.T, s *site, user string) (onQueue, onTopic []func()) {
-	ch := must(must(s.dial(user, "/")).Channel())
-	check(declare("q")(ch))
-	own := must(ch.QueueDeclare("", false, false, true, false, nil)).Name
-	check(ch.QueueBind(own, "news", "amq.topic", false, nil))
+	ch := must.Get(must.Get(s.dial(user, "/"))(t).Channel())(t)
+	must.Succeed(t, declare("q")(ch))
+	own := must.Get(ch.QueueDeclare("", false, false, true, false, nil))(t).Name
+	must.Succeed(t, ch.QueueBind(own, "news", "amq.topic", false, nil))
 	consume := func(queue string) func() {
-		deliveries := must(ch.Consume(queue, "", true, false, false, false, nil))
-		return func() { want(t, "AMQP 0-9-1 delivery", receive(t, deliveries).DeliveryTag, 0) }
+		deliveries := must.Get(ch.Consume(queue, "", true, false, false, false, nil))(t)
+		return func() { want(t, "AMQP 0-9-1 delivery", must.Receive(t, deliveries).DeliveryTag, 0) }
 	}
 	stomp := func(destination string) func() {
 		c, _ := s.dialSTOMP(user)
@@ -36,12 +37,12 @@ func consumeEverywhere(t *testing.T, s *site, user string) (onQueue, onTopic []f
 	mqtt := func(id, filter string) func() {
 		c := s.dialMQTT(user, id, func(o *paho.ClientOptions) { o.SetCleanSession(false) })
 		want(t, "MQTT subscription", c.await(c.Subscribe(filter, 1, nil)), ok)
-		return func() { receive(t, c.lost) }
+		return func() { must.Receive(t, c.lost) }
 	}
-	receiver := must(must(must(s.dialAMQP10(t.Context(), user)).NewSession(t.Context(), nil)).NewReceiver(t.Context(), "/queues/q", nil))
-	client := must(s.dialFire(t.Context(), user))
+	receiver := must.Get(must.Get(must.Get(s.dialAMQP10(t.Context(), user))(t).NewSession(t.Context(), nil))(t).NewReceiver(t.Context(), "/queues/q", nil))(t)
+	client := must.Get(s.dialFire(t.Context(), user))(t)
 	t.Cleanup(func() { client.Close() })
-	subscription := must(client.Subscribe(t.Context(), "q", fire.SubscribeOptions{}))
+	subscription := must.Get(client.Subscribe(t.Context(), "q", fire.SubscribeOptions{}))(t)
 	want(t, "stream", s.createStream(user, "s"), ok)
 	stream := rawstream.Dial(s.node["stream"], user)
 	stream.Call(rawstream.Request(wire.Subscribe).U8(0).Text("stream-s").U16(1).U16(1), wire.OK)
@@ -60,7 +61,7 @@ func consumeEverywhere(t *testing.T, s *site, user string) (onQueue, onTopic []f
 
 func (s *site) wantConsumers(t *testing.T, n int, ends []func()) {
 	t.Helper()
-	brokertest.Eventually(t, timeout, fmt.Sprint(n, " consumers"), func() bool {
+	brokertest.Eventually(t, must.Timeout, fmt.Sprint(n, " consumers"), func() bool {
 		return strings.Count(s.api("guest", "GET", "/consumers", ""), `"consumer_tag"`) == n
 	})
 	for _, ended := range ends {
@@ -97,8 +98,8 @@ func TestBackendRevocationTakesEffect(t *testing.T) {
 	service := startService(t, nil)
 	s := start(t, service.flags(flags{"auth-permission-ttl": "50ms"}))
 	onQueue, onTopic := consumeEverywhere(t, s, "web")
-	publisher := must(must(s.dial("web", "/")).Channel())
-	check(publish("amq.direct", "")(publisher))
+	publisher := must.Get(must.Get(s.dial("web", "/"))(t).Channel())(t)
+	must.Succeed(t, publish("amq.direct", "")(publisher))
 
 	var failures atomic.Int32
 	service.intercept(func(w http.ResponseWriter, _ *http.Request) bool {
@@ -106,7 +107,7 @@ func TestBackendRevocationTakesEffect(t *testing.T) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return true
 	})
-	brokertest.Eventually(t, timeout, "several failed checks", func() bool { return failures.Load() > 30 })
+	brokertest.Eventually(t, must.Timeout, "several failed checks", func() bool { return failures.Load() > 30 })
 	want(t, "an outage cancels consumers", s.logged("consumer cancelled"), false)
 
 	deny := func(path string) {
@@ -119,10 +120,10 @@ func TestBackendRevocationTakesEffect(t *testing.T) {
 	}
 	deny("/topic")
 	s.wantConsumers(t, len(onQueue), onTopic)
-	check(publish("amq.direct", "")(publisher))
+	must.Succeed(t, publish("amq.direct", "")(publisher))
 	deny("/vhost")
 	s.wantConsumers(t, 0, onQueue)
-	brokertest.Eventually(t, timeout, "a refused publish", func() bool {
+	brokertest.Eventually(t, must.Timeout, "a refused publish", func() bool {
 		err, refused := publish("amq.direct", "")(publisher).(*amqp.Error)
 		return refused && err.Code == amqp.AccessRefused
 	})
@@ -142,5 +143,5 @@ func TestRefusedTakeoverKeepsTheOwner(t *testing.T) {
 
 	s.admin(t, "DELETE", "/topic-permissions/%2F/other", "")
 	want(t, "permitted takeover", s.dialMQTT("other", "device", persistent).result, ok)
-	receive(t, owner.lost)
+	must.Receive(t, owner.lost)
 }

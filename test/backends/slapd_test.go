@@ -6,14 +6,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/go-ldap/ldap/v3"
 
-	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 const (
@@ -24,7 +23,8 @@ const (
 
 // directory is Debian's slapd on loopback. Each person's password is the uid.
 type directory struct {
-	port, tlsPort int
+	t             *testing.T
+	port, tlsPort string
 	root          *ldap.Conn
 }
 
@@ -32,7 +32,7 @@ func startDirectory(t *testing.T, ca *testca.Identity) *directory {
 	slapd := brokertest.Need(t, ".cache", "slapd", "usr", "sbin", "slapd")
 	prefix, dir, own := filepath.Join(filepath.Dir(slapd), "..", ".."), t.TempDir(), ca.Issue(t, "directory")
 	// With bind_anon_dn, a bind with an empty password succeeds, as it does in Active Directory.
-	conf := writeFile(dir, "slapd.conf", fmt.Sprintf(`include %[1]s/etc/ldap/schema/core.schema
+	conf := writeFile(t, dir, "slapd.conf", fmt.Sprintf(`include %[1]s/etc/ldap/schema/core.schema
 include %[1]s/etc/ldap/schema/cosine.schema
 include %[1]s/etc/ldap/schema/inetorgperson.schema
 modulepath %[1]s/usr/lib/ldap
@@ -47,28 +47,20 @@ rootpw root
 directory %[5]s
 dbnosync
 `, prefix, own.CertFile, own.KeyFile, rootDN, dir))
-	port := must(ports.Free(2))
-	d := &directory{port: port[0], tlsPort: port[1]}
-	cmd := exec.Command(slapd, "-d", "none", "-f", conf, "-h", fmt.Sprintf("ldap://127.0.0.1:%d ldaps://127.0.0.1:%d", d.port, d.tlsPort))
-	libraries := must(filepath.Glob(filepath.Join(prefix, "usr", "lib", "*-linux-*")))
+	d := &directory{t: t, port: brokertest.Port(brokertest.FreeAddress(t)), tlsPort: brokertest.Port(brokertest.FreeAddress(t))}
+	cmd := exec.Command(slapd, "-d", "none", "-f", conf, "-h", fmt.Sprintf("ldap://127.0.0.1:%s ldaps://127.0.0.1:%s", d.port, d.tlsPort))
+	libraries := must.Get(filepath.Glob(filepath.Join(prefix, "usr", "lib", "*-linux-*")))(t)
 	cmd.Env = []string{"LD_LIBRARY_PATH=" + strings.Join(libraries, ":")}
-	cmd.Stderr, cmd.SysProcAttr = t.Output(), brokertest.DieWithParent(syscall.SIGKILL)
-	check(cmd.Start())
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-	})
-	brokertest.Eventually(t, timeout, "slapd listens", func() bool {
-		d.root, _ = ldap.DialURL("ldap://" + d.address())
-		return d.root != nil
-	})
+	brokertest.Spawn(t, cmd)
+	brokertest.AwaitListener(t, d.address())
+	d.root = must.Get(ldap.DialURL("ldap://" + d.address()))(t)
 	t.Cleanup(func() { d.root.Close() })
-	check(d.root.Bind(rootDN, "root"))
+	must.Succeed(t, d.root.Bind(rootDN, "root"))
 	d.populate()
 	return d
 }
 
-func (d *directory) address() string { return net.JoinHostPort("127.0.0.1", fmt.Sprint(d.port)) }
+func (d *directory) address() string { return net.JoinHostPort("127.0.0.1", d.port) }
 
 // add creates an entry from pairs of attribute and value.
 func (d *directory) add(dn string, pairs ...string) {
@@ -80,7 +72,7 @@ func (d *directory) add(dn string, pairs ...string) {
 	for name, list := range values {
 		request.Attribute(name, list)
 	}
-	check(d.root.Add(request))
+	must.Succeed(d.t, d.root.Add(request))
 }
 
 func person(uid string) string { return "uid=" + ldap.EscapeDN(uid) + "," + people }

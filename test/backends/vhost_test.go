@@ -9,6 +9,7 @@ import (
 	paho "github.com/eclipse/paho.mqtt.golang"
 
 	"github.com/firemq/firemq/internal/testca"
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 func TestMQTTVHostOfACertificate(t *testing.T) {
@@ -17,7 +18,7 @@ func TestMQTTVHostOfACertificate(t *testing.T) {
 	own := ca.Issue(t, "broker")
 	s := start(t, service.flags(flags{
 		"tls-cert": own.CertFile, "tls-key": own.KeyFile, "tls-client-ca": ca.CertFile, "tls-login-from": "common_name",
-		"amqps": "off", "fires": "off", "mqtts": anyPort, "mqtt-certificate-login": "true",
+		"amqps": "off", "fires": "off", "mqtts": brokertest.AnyPort, "mqtt-certificate-login": "true",
 	}))
 	_, port, _ := net.SplitHostPort(s.node["mqtts"])
 	s.admin(t, "PUT", "/global-parameters/mqtt_default_vhosts", `{"value":{"web-mapped":"own"}}`)
