@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/go-ldap/ldap/v3"
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -134,13 +135,38 @@ func TestInteropLDAP(t *testing.T) {
 	t.Run("a new password replaces the old one", func(t *testing.T) {
 		c := must.Get(with(flags{"ldap-resource-query": userExists}).dial("mixed", "/"))(t)
 		defer c.Close()
-		change := ldap.NewModifyRequest(person("mixed"), nil)
-		change.Replace("userPassword", []string{"new"})
-		must.Succeed(t, d.root.Modify(change))
+		d.setPassword("mixed", "new")
 		want(t, "old password", outcome(declare("a")(must.Get(c.Channel())(t)), "ACCESS_REFUSED"), denied)
 		must.Succeed(t, c.UpdateSecret("new", ""))
 		must.Succeed(t, c.UpdateSecret("wrong", ""))
 		want(t, "new password", declare("a")(must.Get(c.Channel())(t)), nil)
+	})
+	t.Run("a password change does not lock the account", func(t *testing.T) {
+		for user, extra := range map[string]flags{
+			"direct": {},
+			"cached": {"auth-backends": "cache", "auth-cache-backend": "ldap", "auth-cache-refusals": "true", "auth-cache-ttl": "1h"},
+		} {
+			d.addPerson(user, "pwdPolicySubentry", lockout)
+			extra["ldap-resource-query"] = userExists
+			s := with(extra)
+			old := []*amqp.Connection{must.Get(s.dial(user, "/"))(t), must.Get(s.dial(user, "/"))(t)}
+			d.setPassword(user, "new")
+			for _, c := range old {
+				for _, queue := range []string{"a", "b", "c"} {
+					want(t, user+" with the old password", outcome(declare(queue)(must.Get(c.Channel())(t)), "ACCESS_REFUSED"), denied)
+				}
+				c.Close()
+			}
+			want(t, user+" with the new password", s.amqp(user+":new", "/", declare("a")), ok)
+		}
+	})
+	t.Run("searches are paged where that is allowed", func(t *testing.T) {
+		s := with(flags{"ldap-vhost-query": `{in_group_nested, "` + group("auditors") + `"}`, "ldap-group-base": groups})
+		want(t, "paged", s.amqp("paged", "/", nothing), ok)
+		want(t, "unpaged", s.amqp("unpaged", "/", nothing), ok)
+		want(t, "limited", s.amqp("limited", "/", nothing), noVHost)
+		s.wantLog(t, "LDAP query is incomplete.*user=limited.*Size Limit Exceeded")
+		want(t, "failures", s.logged("backend failed"), false)
 	})
 	t.Run("leaving a group cancels consumers", func(t *testing.T) {
 		s := with(flags{"ldap-vhost-query": writers, "ldap-group-base": groups, "auth-permission-ttl": "50ms"})

@@ -28,6 +28,16 @@ func overAMQP(login, vhost, what string, op channelOp, want string) probe {
 	return probe{fmt.Sprint(login, " in ", vhost, " ", what), want, func(n node) string { return n.amqp(login, vhost, op) }}
 }
 
+// differs gives a probe the outcome on RabbitMQ that docs/differences.md lists.
+func differs(p probe, onRabbitMQ string) probe {
+	return probe{p.name, p.want + ", RabbitMQ " + onRabbitMQ, func(n node) string {
+		if n["fire"] == "" { // only FireMQ has this listener
+			return p.want + ", RabbitMQ " + p.run(n)
+		}
+		return p.run(n) + ", RabbitMQ " + onRabbitMQ
+	}}
+}
+
 func logsIn(login, want string) probe { return overAMQP(login, "/", "logs in", nothing, want) }
 
 func sends(login, name, want string, protocols ...string) (probes []probe) {
@@ -151,6 +161,11 @@ auth_ldap.queries.vhost_access = '''
 auth_ldap.queries.resource_access = '''
 {for, [{name, <<"missing">>, {'not', {in_group, "cn=missing,ou=groups,dc=example"}}},
        {name, <<"title">>, {equals, {attribute, "${user_dn}", "title"}, "reader-title"}},
+       {name, <<"TITLE">>, {equals, {attribute, "${user_dn}", "TITLE"}, "reader-title"}},
+       {name, <<"computed">>, {equals, {attribute, "${user_dn}", "l"}, "berlin"}},
+       {name, <<"no-attribute">>, {'not', {equals, {attribute, "${user_dn}", "street"}, "x"}}},
+       {name, <<"no-entry">>, {'not', {equals, {attribute, "cn=missing,dc=example", "title"}, "x"}}},
+       {name, <<"no-group">>, {'not', {'and', [{in_group, "cn=missing,dc=example"}, {constant, true}]}}},
        {permission, read, {constant, true}},
        {resource, queue, {match, {string, "${name}"}, {string, "^(mqtt-|stream-)?${username}|^mqtt-"}}},
        {permission, write, {in_group_nested, "cn=WRITERS,ou=groups,dc=example", "member"}}]}
@@ -196,6 +211,11 @@ ssl_options.keyfile = KEY
 		}},
 		overAMQP("reader", "/", "has the attribute", declare("title"), ok),
 		overAMQP("writer", "/", "has another attribute", declare("title"), denied),
+		overAMQP("reader", "/", "has a computed attribute", declare("computed"), ok),
+		overAMQP("reader", "/", "lacks an attribute", declare("no-attribute"), ok),
+		differs(overAMQP("reader", "/", "has the attribute in another case", declare("TITLE"), ok), denied),
+		differs(overAMQP("reader", "/", "differs from a missing entry", declare("no-entry"), denied), ok),
+		differs(overAMQP("reader", "/", "is not in a missing group", declare("no-group"), denied), ok),
 		overAMQP("reader", "/", "binds its topic", bind("reader-b", "reader.#"), ok),
 		overAMQP("reader", "/", "binds another topic", bind("reader-b", "#"), denied),
 		overAMQP("admin", "/", "matches no clause", func(ch *amqp.Channel) error {
@@ -242,7 +262,7 @@ func TestInteropSameAdvancedConfigAsRabbitMQ(t *testing.T) {
    {resource_access_query, {for, [{permission, configure, {in_group, "cn=admins,ou=groups,dc=example", "member"}},
                                   {permission, write, {constant, true}}, {permission, read, {constant, true}}]}},
    {topic_access_query, {for, [{permission, write, {match, "${routing_key}", "^${username}"}}]}},
-   {tag_queries, [{management, {constant, true}}]}]}
+   {tag_queries, [{monitoring, {in_group_nested, "cn=blocked,ou=groups,dc=example", "member"}}, {management, {constant, true}}]}]}
 ].`)
 	compare(t, service, "auth_backends.1 = internal\n", advanced, slices.Concat([]probe{
 		logsIn("writer", ok), logsIn("last:last, first (x)*", ok), logsIn("writer:wrong", noLogin), logsIn("writer:", noLogin),
@@ -253,6 +273,7 @@ func TestInteropSameAdvancedConfigAsRabbitMQ(t *testing.T) {
 		overAMQP("admin", "/", "binds", bind("q", "admin"), denied),
 		overAMQP("web-mixed", "/", "has stored permissions", declare("own-secret"), ok),
 		overAMQP("web-mixed", "/", "has no HTTP permissions", declare("open"), denied),
+		sees("limited", "[management] [{shop}]"), overAMQP("limited", "shop", "opens", nothing, ok),
 		sees("reader", "[management] [{shop}]"), sees("web-mixed", "[management] [{/}]"),
 	},
 		sends("writer", "writer.a", ok, shared[:4]...), sends("writer", "admin.a", denied, shared...),

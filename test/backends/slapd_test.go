@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	people = "ou=people,dc=example"
-	groups = "ou=groups,dc=example"
-	rootDN = "cn=root,dc=example"
+	people  = "ou=people,dc=example"
+	groups  = "ou=groups,dc=example"
+	rootDN  = "cn=root,dc=example"
+	lockout = "cn=lockout,dc=example" // a password policy
 )
 
 // directory is Debian's slapd on loopback. Each person's password is the uid.
@@ -37,6 +38,8 @@ include %[1]s/etc/ldap/schema/cosine.schema
 include %[1]s/etc/ldap/schema/inetorgperson.schema
 modulepath %[1]s/usr/lib/ldap
 moduleload back_mdb.so
+moduleload ppolicy.so
+moduleload collect.so
 allow bind_anon_dn
 TLSCertificateFile %[2]s
 TLSCertificateKeyFile %[3]s
@@ -46,6 +49,12 @@ rootdn %[4]s
 rootpw root
 directory %[5]s
 dbnosync
+limits dn.exact="uid=limited,ou=people,dc=example" size=20
+limits dn.exact="uid=paged,ou=people,dc=example" size=20 size.prtotal=unlimited
+limits dn.exact="uid=unpaged,ou=people,dc=example" size.prtotal=disabled
+overlay ppolicy
+overlay collect
+collectinfo ou=people,dc=example l
 `, prefix, own.CertFile, own.KeyFile, rootDN, dir))
 	d := &directory{t: t, port: brokertest.Port(brokertest.FreeAddress(t)), tlsPort: brokertest.Port(brokertest.FreeAddress(t))}
 	cmd := exec.Command(slapd, "-d", "none", "-f", conf, "-h", fmt.Sprintf("ldap://127.0.0.1:%s ldaps://127.0.0.1:%s", d.port, d.tlsPort))
@@ -78,23 +87,45 @@ func (d *directory) add(dn string, pairs ...string) {
 func person(uid string) string { return "uid=" + ldap.EscapeDN(uid) + "," + people }
 func group(cn string) string   { return "cn=" + cn + "," + groups }
 
+func (d *directory) addPerson(uid string, pairs ...string) {
+	d.add(person(uid), append(pairs, "objectClass", "inetOrgPerson", "cn", uid, "sn", uid, "userPassword", uid)...)
+}
+
+func (d *directory) setPassword(uid, password string) {
+	change := ldap.NewModifyRequest(person(uid), nil)
+	change.Replace("userPassword", []string{password})
+	must.Succeed(d.t, d.root.Modify(change))
+}
+
 func (d *directory) populate() {
 	d.add("dc=example", "objectClass", "dcObject", "objectClass", "organization", "o", "example")
-	for _, dn := range []string{people, groups, "ou=retired," + people, "ou=vhosts,dc=example", "ou=/,ou=vhosts,dc=example"} {
+	d.add(people, "objectClass", "organizationalUnit", "l", "berlin") // each person inherits l
+	d.add(lockout, "objectClass", "device", "objectClass", "pwdPolicy", "pwdAttribute", "userPassword", "pwdLockout", "TRUE", "pwdMaxFailure", "2")
+	for _, dn := range []string{groups, "ou=retired," + people, "ou=vhosts,dc=example", "ou=/,ou=vhosts,dc=example"} {
 		d.add(dn, "objectClass", "organizationalUnit")
 	}
 	for _, uid := range []string{"admin", "writer", "reader", "blocked", "mixed", "a.c", "last, first (x)*"} {
-		d.add(person(uid), "objectClass", "inetOrgPerson", "cn", uid, "sn", uid, "userPassword", uid,
-			"mail", strings.Split(uid, ",")[0]+"@example.com", "description", "^"+uid+"\\.", "description", "^public$", "title", uid+"-title")
+		d.addPerson(uid, "mail", strings.Split(uid, ",")[0]+"@example.com",
+			"description", "^"+uid+"\\.", "description", "^public$", "title", uid+"-title")
 	}
 	d.add("uid=former,ou=retired,"+people, "objectClass", "inetOrgPerson", "cn", "former", "sn", "former", "userPassword", "former")
+	// These users have more groups than one search of the first two may return.
+	crowd := []string{"objectClass", "groupOfNames"}
+	for _, uid := range []string{"limited", "paged", "unpaged"} {
+		d.addPerson(uid, "mail", uid+"@example.com")
+		crowd = append(crowd, "member", person(uid))
+	}
+	for i := range 31 {
+		d.add(group(fmt.Sprint("crowd", i)), crowd...)
+	}
 	for cn, members := range map[string][]string{
-		"admins":  {person("admin")},
-		"blocked": {person("blocked")},
-		"team":    {person("writer"), person("last, first (x)*"), group("writers")}, // a cycle
-		"staff":   {group("team")},
-		"writers": {group("staff"), person("admin")},
-		"shop":    {person("reader")},
+		"admins":   {person("admin")},
+		"blocked":  {person("blocked")},
+		"team":     {person("writer"), person("last, first (x)*"), group("writers")}, // a cycle
+		"staff":    {group("team")},
+		"writers":  {group("staff"), person("admin")},
+		"auditors": {group("crowd30")},
+		"shop":     {person("reader")},
 	} {
 		pairs := []string{"objectClass", "groupOfNames"}
 		for _, member := range members {
