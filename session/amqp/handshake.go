@@ -85,7 +85,7 @@ func (s *Session) connectionMethod(id amqp.MethodID, args []byte) {
 			s.peer.LogClose()
 			s.peer.Detach() // exclusive queues are gone before the close-ok
 			s.send(0, &amqp.ConnectionCloseOk{})
-			s.peer.End()
+			s.peer.EndAfterClient()
 		}
 	case id == amqp.IDConnectionUpdateSecret && s.state == running:
 		var m amqp.ConnectionUpdateSecret

@@ -158,7 +158,7 @@ func (c *connection) frame(f *wire.Frame, raw []byte) {
 		c.d.LogClose()
 		c.d.Detach()
 		c.send(0, wire.Composite(wire.DescClose))
-		c.d.End()
+		c.d.EndAfterClient()
 	case d == wire.DescBegin:
 		e = c.begin(f.Channel, &fields)
 	case c.session(f.Channel) == nil:

@@ -53,6 +53,19 @@ func TestTimeouts(t *testing.T) {
 	}
 }
 
+func TestClientMayCloseTheSocketFirst(t *testing.T) {
+	c := connect(t, broker.Options{})
+	c.expect(frame(wire.DescClose, ""), "close")
+	c.OnTick(1)
+	if c.out.Closed {
+		t.Fatal("the broker closed the socket at once")
+	}
+	c.OnTick(int64(3 * time.Second))
+	if !c.out.Closed || c.out.Aborted != nil {
+		t.Errorf("after the timeout: closed %t, aborted with %v", c.out.Closed, c.out.Aborted)
+	}
+}
+
 // violations lists invalid input, then the responses.
 func violations() map[string][]string {
 	var deep any

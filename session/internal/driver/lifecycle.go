@@ -123,16 +123,32 @@ func (d *Driver) AwaitClose(timeout time.Duration) {
 
 // End detaches, sends the staged output and closes the socket.
 func (d *Driver) End() {
+	d.leave()
+	d.CloseAfterFlush()
+}
+
+// clientCloseTimeout is how long EndAfterClient keeps the socket open.
+const clientCloseTimeout = 2 * time.Second
+
+// EndAfterClient is End after the response to a client's close, and lets the client close the socket
+// first, as RabbitMQ does. amqp091-go reports an earlier end of the stream as a lost connection, even
+// if it follows the response, and that report can deadlock its Close.
+func (d *Driver) EndAfterClient() {
+	d.leave()
+	d.SetDeadline(&Deadline{After: clientCloseTimeout, graceful: true})
+}
+
+// leave releases everything but the socket.
+func (d *Driver) leave() {
 	d.stop()
 	// A broker that shuts down waits for its connections, which must send their last frames first.
 	// Otherwise the client may reconnect at once, and must not count against limits twice.
 	if !d.forced {
 		d.unregister()
 	}
-	d.CloseAfterFlush()
 }
 
-// Ended reports whether End or OnClose has been called.
+// Ended reports whether End, EndAfterClient or OnClose has been called.
 func (d *Driver) Ended() bool { return d.phase == ended }
 
 // OnClose implements session.Session.

@@ -33,6 +33,8 @@ type Deadline struct {
 	After time.Duration
 	// Max, if set, restarts After whenever the client accepts output, up to Max in total.
 	Max time.Duration
+
+	graceful bool // the expiry is no error, and closes the socket after the staged output
 }
 
 // SetDeadline replaces the deadline and takes ownership of it. nil removes it.
@@ -54,8 +56,7 @@ func (d *Driver) OnTick(now int64) {
 		}
 		end := max(t.From+int64(t.After), min(d.LastWrite()+int64(t.After), t.From+int64(t.Max)))
 		if now >= end && d.deadline.CompareAndSwap(t, nil) {
-			d.expired.Store(true)
-			d.proto.Expired()
+			d.expire(t)
 		}
 	}
 	paused := d.reading.Stops()
@@ -81,6 +82,15 @@ func (d *Driver) OnTick(now int64) {
 	} else if now-d.LastWrite() >= d.sendAfter.Load() && d.Writable() {
 		d.proto.Heartbeat()
 	}
+}
+
+func (d *Driver) expire(t *Deadline) {
+	if t.graceful {
+		d.CloseAfterFlush()
+		return
+	}
+	d.expired.Store(true)
+	d.proto.Expired()
 }
 
 // A client whose large message keeps others waiting must send minUpload bytes per uploadWindow.
