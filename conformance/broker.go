@@ -3,18 +3,10 @@ package conformance
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"errors"
 	"fmt"
 	"io"
-	"math/big"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -24,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/firemq/firemq/internal/testca"
 )
 
 // readyLimit is how long a broker may take from its start to its banner.
@@ -84,30 +78,12 @@ func newBroker(ctx context.Context, bin, folder string, clustered bool) (*broker
 
 // certificate makes one for this machine that is its own authority, and writes the broker's files.
 func (b *broker) certificate() (tls.Certificate, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	forServers := testca.Edit(func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })
+	id, err := testca.Generate(nil, "localhost", testca.CA(), testca.ValidFor(24*time.Hour), forServers)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	t := x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "localhost"}, DNSNames: []string{"localhost"},
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
-		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-		IsCA: true, BasicConstraintsValid: true,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, &t, &t, &key.PublicKey, key)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	secret, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	certPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	keyPEM := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})
-	if err := errors.Join(os.WriteFile(b.caFile, certPEM, 0o600), os.WriteFile(b.keyFile(), keyPEM, 0o600)); err != nil {
-		return tls.Certificate{}, err
-	}
-	return tls.X509KeyPair(certPEM, keyPEM)
+	return id.Certificate, id.Write(b.caFile, b.keyFile())
 }
 
 func (b *broker) keyFile() string { return filepath.Join(b.folder, "key.pem") }

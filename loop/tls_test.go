@@ -3,14 +3,10 @@ package loop
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"io"
-	"math/big"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -19,21 +15,13 @@ import (
 
 	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/procs"
+	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/pool"
 )
 
 func selfSigned(t testing.TB) *tls.Config {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
+	return &tls.Config{Certificates: []tls.Certificate{testca.SelfSigned(t, "broker").Certificate}}
 }
 
 func listenTLS(t testing.TB, s *Server, h Handler) string {

@@ -2,16 +2,9 @@ package server
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
 	"io"
 	"log/slog"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
@@ -22,78 +15,33 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/testca"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
 // authority signs certificates of a test.
 type authority struct {
-	t    testing.TB
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	file string // its certificate
-	pool *x509.CertPool
+	*testca.Identity
+	t testing.TB
 }
 
 func newAuthority(t testing.TB) *authority {
-	a := &authority{t: t, file: filepath.Join(t.TempDir(), "ca.pem"), pool: x509.NewCertPool()}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-	}
-	a.key = a.newKey()
-	der, err := x509.CreateCertificate(rand.Reader, template, template, a.key.Public(), a.key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
-		t.Fatal(err)
-	}
-	a.pool.AddCert(a.cert)
-	a.write(a.file, "CERTIFICATE", der)
-	return a
-}
-
-func (a *authority) newKey() *ecdsa.PrivateKey {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	return key
-}
-
-func (a *authority) write(file, kind string, der []byte) {
-	// As a careful administrator does it: nobody sees half a file.
-	if err := os.WriteFile(file+".new", pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
-		a.t.Fatal(err)
-	}
-	if err := os.Rename(file+".new", file); err != nil {
-		a.t.Fatal(err)
-	}
+	return &authority{testca.New(t, "test authority"), t}
 }
 
 // issue writes a certificate for 127.0.0.1 and its key.
 func (a *authority) issue(dir string, serial int64) (certFile, keyFile string) {
 	certFile, keyFile = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
-	key := a.newKey()
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(serial), Subject: pkix.Name{CommonName: "broker"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		KeyUsage: x509.KeyUsageDigitalSignature, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, key.Public(), a.key)
+	err := a.Issue(a.t, "broker", testca.Hosts("127.0.0.1"), testca.Serial(serial)).Write(certFile, keyFile)
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	a.write(certFile, "CERTIFICATE", der)
-	if der, err = x509.MarshalPKCS8PrivateKey(key); err != nil {
-		a.t.Fatal(err)
-	}
-	a.write(keyFile, "PRIVATE KEY", der)
 	return certFile, keyFile
 }
 
 // client is the configuration of who trusts the authority.
 func (a *authority) client() *tls.Config {
-	return &tls.Config{RootCAs: a.pool, ServerName: "127.0.0.1"}
+	return &tls.Config{RootCAs: a.Pool(), ServerName: "127.0.0.1"}
 }
 
 // serial is that of the certificate which addr shows.
@@ -127,7 +75,7 @@ func TestTLS(t *testing.T) {
 		}
 	})
 	t.Run("FireMQ", func(t *testing.T) {
-		c, err := fire.Config{Scheme: "fires", Addr: s.FiresAddr().String(), CAFile: a.file}.Dial(within(t))
+		c, err := fire.Config{Scheme: "fires", Addr: s.FiresAddr().String(), CAFile: a.CertFile}.Dial(within(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -139,7 +87,7 @@ func TestTLS(t *testing.T) {
 	})
 	t.Run("WebSocket behind a proxy", func(t *testing.T) {
 		addr := proxy(t, cert, key, s.HTTPAddr().String())
-		c, err := fire.Config{Scheme: "wss", Addr: addr, CAFile: a.file}.Dial(within(t))
+		c, err := fire.Config{Scheme: "wss", Addr: addr, CAFile: a.CertFile}.Dial(within(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,7 +97,7 @@ func TestTLS(t *testing.T) {
 	t.Run("nobody is trusted without reason", func(t *testing.T) {
 		for name, c := range map[string]fire.Config{
 			"authority": {Scheme: "fires", Addr: s.FiresAddr().String()},
-			"name":      {Scheme: "fires", Addr: strings.Replace(s.FiresAddr().String(), "127.0.0.1", "localhost", 1), CAFile: a.file},
+			"name":      {Scheme: "fires", Addr: strings.Replace(s.FiresAddr().String(), "127.0.0.1", "localhost", 1), CAFile: a.CertFile},
 		} {
 			if _, err := c.Dial(within(t)); err == nil || !strings.Contains(err.Error(), "certificate") {
 				t.Errorf("%s: %v", name, err)
@@ -264,7 +212,7 @@ func TestReloadTLS(t *testing.T) {
 	a, dir := newAuthority(t), t.TempDir()
 	cert, key := a.issue(dir, 10)
 	s, _ := run(t, Options{Fires: free, AMQPS: free, TLSCert: cert, TLSKey: key})
-	c, err := fire.Config{Scheme: "fires", Addr: s.FiresAddr().String(), CAFile: a.file}.Dial(within(t))
+	c, err := fire.Config{Scheme: "fires", Addr: s.FiresAddr().String(), CAFile: a.CertFile}.Dial(within(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,28 +1,24 @@
 package pemfile
 
 import (
-	"crypto/ed25519"
-	"crypto/x509"
-	"encoding/pem"
 	"fmt"
-	"math/big"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/firemq/firemq/internal/testca"
 )
 
-// sample returns a certificate whose serial number is n.
+// sample returns a certificate whose serial number is n. Ed25519 keeps its length constant.
 func sample(n int64) string {
-	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
-	template := &x509.Certificate{SerialNumber: big.NewInt(n)}
-	der, err := x509.CreateCertificate(nil, template, template, key.Public(), key)
+	id, err := testca.Generate(nil, "", testca.Ed25519(), testca.Hosts(), testca.Serial(n))
 	if err != nil {
 		panic(err)
 	}
-	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	return string(id.CertPEM)
 }
 
 func serials(text string) (list []int64, err error) {

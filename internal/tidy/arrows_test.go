@@ -147,12 +147,12 @@ var arrows = map[string][]string{
 	"sdk/go":        {"frames/fmq1", "frames/table", "internal/transport"},
 	"bench":         {"frames/amqp", "frames/fmq1", "frames/table", "internal/transport", "server"},
 	"bench/plot":    {},
-	"bench/paired":  {"bench", "internal/ports", "internal/procgroup"},
+	"bench/paired":  {"internal/testca", "bench", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
 	"cmd/firemq":    {"internal/apiclient", "internal/listeners", "internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	// What checks clients.
-	"conformance":            {"internal/ports", "frames/fmq1", "internal/websocket"},
+	"conformance":            {"internal/testca", "internal/ports", "frames/fmq1", "internal/websocket"},
 	"cmd/firemq-conformance": {"conformance"},
 	"sdk/go/conformance":     {"sdk/go"},
 
