@@ -88,13 +88,10 @@ func (s *Server) handshake(socket net.Conn, config *tls.Config, a *newcomer) err
 
 // Admission describes the clients that have not logged in yet. Any goroutine.
 func (s *Server) Admission() admission.Stats {
-	stats := s.gate.Stats()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, ln := range s.listeners {
-		stats.Waiting += admission.Backlog(ln)
-	}
-	return stats
+	listeners := s.listeners
+	s.mu.Unlock()
+	return s.gate.Stats(listeners...)
 }
 
 func socketOf(nc net.Conn) net.Conn {

@@ -55,7 +55,7 @@ type Options struct {
 
 // Stats describe a Gate. The counters never decrease.
 type Stats struct {
-	Waiting int // queued tickets; the owner of the listeners adds their Backlog
+	Waiting int // queued tickets; the owner of the listeners adds their backlog
 	Pending int // admitted tickets
 
 	Evicted, TimedOut uint64
@@ -181,12 +181,16 @@ func (g *Gate) Refuse(remote net.Addr, cause string, details ...any) {
 	g.opt.Log.Warn("connection refused: "+cause, append(details, "remote", remote.String())...)
 }
 
-// Stats returns the current figures.
-func (g *Gate) Stats() Stats {
+// Stats returns the current figures. Clients in the kernel's queues of listeners count as waiting.
+func (g *Gate) Stats(listeners ...net.Listener) Stats {
+	unaccepted := 0
+	for _, l := range listeners {
+		unaccepted += backlog(l)
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s := g.stats
-	s.Waiting = g.queue.Len()
+	s.Waiting = g.queue.Len() + unaccepted
 	s.Pending = g.pending.Len()
 	return s
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// connect returns both ends of a loopback connection, and checks Backlog on the way.
+// connect returns both ends of a loopback connection, and checks backlog on the way.
 func connect(t *testing.T) (accepted, dialed net.Conn) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -22,9 +22,9 @@ func connect(t *testing.T) (accepted, dialed net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { dialed.Close() })
-	for deadline := time.Now().Add(time.Minute); Backlog(l) != 1; {
+	for deadline := time.Now().Add(time.Minute); backlog(l) != 1; {
 		if time.Now().After(deadline) {
-			t.Fatalf("the backlog is %d, want 1", Backlog(l))
+			t.Fatalf("the backlog is %d, want 1", backlog(l))
 		}
 	}
 	accepted, err = l.Accept()

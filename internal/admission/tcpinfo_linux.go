@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Backlog returns the number of clients in a TCP listener's queue, or 0 if that is unknown.
-func Backlog(l net.Listener) int {
+// backlog returns the number of clients in a TCP listener's queue, or 0 if that is unknown.
+func backlog(l net.Listener) int {
 	return int(tcpInfo(l).Unacked) // the field has this meaning for a listener
 }
 

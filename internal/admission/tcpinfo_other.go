@@ -4,7 +4,7 @@ package admission
 
 import "net"
 
-// Backlog returns 0, because only Linux reports the length of a listen queue.
-func Backlog(net.Listener) int { return 0 }
+// backlog returns 0, because only Linux reports the length of a listen queue.
+func backlog(net.Listener) int { return 0 }
 
 func peerClosed(net.Conn) bool { return false }

@@ -188,11 +188,8 @@ func (s *Server) Usage() Usage {
 
 // Admission describes the connections that have not sent a request yet.
 func (s *Server) Admission() admission.Stats {
-	stats := s.gate.Stats()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, l := range s.listeners {
-		stats.Waiting += admission.Backlog(l)
-	}
-	return stats
+	listeners := s.listeners
+	s.mu.Unlock()
+	return s.gate.Stats(listeners...)
 }
