@@ -32,7 +32,7 @@ type instance struct {
 
 func (s *Server) brokerOptions() broker.Options {
 	o := broker.Options{
-		MonotonicTimeouts: true,
+		MonotonicTimeouts: s.opt.now == nil, Now: s.opt.now,
 
 		Node: s.nodeName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
 		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,7 +20,6 @@ import (
 func TestLimitsOfConnections(t *testing.T) {
 	o := Options{
 		AMQP: free, Fire: free, MaxConnections: 2, MaxMessageSize: 1 << 20, MaxFrame: 64 << 10, ChannelMax: 3, Heartbeat: 7 * time.Second,
-		HandshakeTimeout: time.Second,
 	}
 	s, stop := run(t, o)
 	defer stop()
@@ -90,17 +90,21 @@ func TestLimitsOfConnections(t *testing.T) {
 func TestHandshakeTimeout(t *testing.T) {
 	s, stop := run(t, Options{AMQP: free, Fire: free, HandshakeTimeout: time.Second})
 	defer stop()
+	begin := time.Now() // before the accept, so a slow machine can only lengthen the measured time
+	var clients sync.WaitGroup
+	defer clients.Wait()
 	for _, addr := range []net.Addr{s.AMQPAddr(), s.FireAddr()} {
 		c, err := net.Dial("tcp", addr.String())
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close()
-		begin := time.Now()
-		c.SetReadDeadline(begin.Add(patience))
-		_, err = io.Copy(io.Discard, c)
-		if took := time.Since(begin); errors.Is(err, os.ErrDeadlineExceeded) || took < 900*time.Millisecond {
-			t.Errorf("%s: %v after %s", addr, err, took)
-		}
+		clients.Go(func() {
+			defer c.Close()
+			c.SetReadDeadline(begin.Add(patience))
+			_, err := io.Copy(io.Discard, c)
+			if took := time.Since(begin); errors.Is(err, os.ErrDeadlineExceeded) || took < 900*time.Millisecond {
+				t.Errorf("%s: %v after %s", addr, err, took)
+			}
+		})
 	}
 }

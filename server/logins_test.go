@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,11 +17,19 @@ import (
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
+// stoppedClock only moves when a test adds to it, so a throttle cannot end while a test relies on it.
+func stoppedClock() *atomic.Int64 {
+	now := new(atomic.Int64)
+	now.Store(time.Now().UnixMilli())
+	return now
+}
+
 // Passwords that are wrong over one protocol count for all: after a burst of them that name is refused there,
 // right or wrong, in the words that clients understand, after a pause. Other names, and that one when a pause has
 // passed, log in at once.
 func TestGuessersAreSlowedDown(t *testing.T) {
-	s, stop := run(t, Options{AMQP: free, Fire: free, HTTP: free})
+	clock := stoppedClock()
+	s, stop := run(t, Options{AMQP: free, Fire: free, HTTP: free, now: clock.Load})
 	defer stop()
 	if err := s.Broker().AddFirstUser("app", "secret"); err != nil {
 		t.Fatal(err)
@@ -80,7 +89,13 @@ func TestGuessersAreSlowedDown(t *testing.T) {
 		res.Body.Close()
 		return res.StatusCode
 	}
-	eventually(t, "the right password is taken after the pause", func() bool { return get() == 200 })
+	if status := get(); status == http.StatusOK {
+		t.Error("HTTP accepts the right password during the pause")
+	}
+	clock.Add(time.Minute.Milliseconds())
+	if status := get(); status != http.StatusOK {
+		t.Errorf("the right password after the pause: status %d", status)
+	}
 	for i := range 25 { // as many as count
 		s.Broker().Authenticate("victim", fmt.Sprint("other", i), &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	}
@@ -101,7 +116,7 @@ func TestGuessersAreSlowedDown(t *testing.T) {
 // A client that leaves while its refusal waits leaves nothing behind, and so does one that stays longer than it
 // may.
 func TestRefusedClientsLeave(t *testing.T) {
-	s, stop := run(t, Options{AMQP: free, Fire: free})
+	s, stop := run(t, Options{AMQP: free, Fire: free, now: stoppedClock().Load})
 	defer stop()
 	for i := range 25 {
 		s.Broker().Authenticate("guest", fmt.Sprint("wrong", i), &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})

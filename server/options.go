@@ -125,6 +125,8 @@ type Options struct {
 	inContainer   bool                       // the data directory must be on a volume
 
 	fs vfs.FS // of the journal, a seam for tests; nil: the system's
+
+	now func() int64 // replaces both clocks of the broker, in ms; a seam for tests
 }
 
 // Tracing says where the spans of messages go. The zero value is nowhere.
