@@ -110,7 +110,7 @@ func TestLoadSpillsToASecondLoopAndReturns(t *testing.T) {
 		opened <- c
 		return &funcs{data: func(b []byte) (int, int) {
 			c.SetGroup(uint64(b[0]))
-			<-time.After(time.Duration(work.Load()))
+			<-time.After(time.Duration(work.Load())) // the load, which the loop measures in real time
 			stage(c, b)
 			return len(b), 0
 		}}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -19,87 +20,91 @@ func (s *Server) wantHealthy(t *testing.T, when string, now time.Time) {
 	}
 }
 
-// await polls until done is true.
+// await advances the clock of a synctest bubble until the idle broker satisfies done.
 func await(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !done(); <-time.After(time.Millisecond) {
+	deadline := time.Now().Add(time.Second)
+	for synctest.Wait(); !done(); synctest.Wait() {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out until " + what)
 		}
+		time.Sleep(time.Millisecond)
 	}
 }
 
 func TestFindingsOfStreamConsumers(t *testing.T) {
-	o, _ := disk(t)
-	s, b := watchedBroker(t, o)
-	p := newClient(t, b)
-	args := table.Table{{Name: "x-queue-type", Value: table.StringValue("stream")}}
-	if _, e := p.c.DeclareQueue(&broker.QueueDeclare{Name: "events", Durable: true, Args: args}); e != nil {
-		t.Fatal(e)
-	}
-	stream, _ := b.Queue("/", "events")
-	publish := func(total int) {
-		for range 500 {
-			p.publish("events", 1)
-		}
-		await(t, "the messages are stored", func() bool { return stream.Counts().Ready == total })
-	}
-	now := time.Now()
-	minute := func() {
-		s.sampler.Sample(now.UnixMilli())
-		now = now.Add(61 * time.Second)
-	}
-	minute()
-	publish(500)
-	s.wantHealthy(t, "a growing stream without consumers", now)
-
-	if e := p.ch.Qos(1, false); e != nil {
-		t.Fatal(e)
-	}
-	consumer, e := p.ch.Consume(&broker.ConsumeArgs{Queue: "events", Tag: "t", Args: table.Table{
-		{Name: "x-stream-offset", Value: table.StringValue("first")},
-		{Name: "x-stream-consumer-name", Value: table.StringValue("analytics")},
-	}})
-	if e != nil {
-		t.Fatal(e)
-	}
-	consumer.Start()
-	reaches := func(position uint64) {
-		await(t, "the consumer has its message", func() bool {
-			at := stream.StreamProgress()[0]
-			return at.Position == position && at.Lag == at.End-position && stream.Counts().Stats.Deliver == position
-		})
-	}
-	advance := func(tag uint64) {
-		if e := p.ch.Ack(tag, false); e != nil {
+	synctest.Test(t, func(t *testing.T) {
+		o, _ := disk(t)
+		s, b := watchedBroker(t, o)
+		p := newClient(t, b)
+		args := table.Table{{Name: "x-queue-type", Value: table.StringValue("stream")}}
+		if _, e := p.c.DeclareQueue(&broker.QueueDeclare{Name: "events", Durable: true, Args: args}); e != nil {
 			t.Fatal(e)
 		}
-		if _, e := p.c.EndTurn(); e != nil {
+		stream, _ := b.Queue("/", "events")
+		publish := func(total int) {
+			for range 500 {
+				p.publish("events", 1)
+			}
+			await(t, "the messages are stored", func() bool { return stream.Counts().Ready == total })
+		}
+		now := time.Now()
+		minute := func() {
+			s.sampler.Sample(now.UnixMilli())
+			now = now.Add(61 * time.Second)
+		}
+		minute()
+		publish(500)
+		s.wantHealthy(t, "a growing stream without consumers", now)
+
+		if e := p.ch.Qos(1, false); e != nil {
 			t.Fatal(e)
 		}
-		reaches(tag + 1)
-	}
-	reaches(1)
-	minute()
-	s.wantHealthy(t, "a pause within the patience", now.Add(-2*time.Second))
-	r := s.report([]string{"/"}, patience, now)
-	CheckFinding(t, r, "stream-consumer-stalled", "events")
-	if len(r.Findings) != 1 {
-		t.Errorf("one stalled consumer has the findings %+v", r.Findings)
-	}
-	hidden := (&doctor{s: s, patience: patience, now: now, onlyUser: "other"}).report([]string{"/"})
-	if cause := hidden.Findings[0].Cause; strings.Contains(cause, "analytics") || strings.Contains(cause, "guest") {
-		t.Errorf("another user reads %q", cause)
-	}
+		consumer, e := p.ch.Consume(&broker.ConsumeArgs{Queue: "events", Tag: "t", Args: table.Table{
+			{Name: "x-stream-offset", Value: table.StringValue("first")},
+			{Name: "x-stream-consumer-name", Value: table.StringValue("analytics")},
+		}})
+		if e != nil {
+			t.Fatal(e)
+		}
+		consumer.Start()
+		reaches := func(position uint64) {
+			await(t, "the consumer has its message", func() bool {
+				at := stream.StreamProgress()[0]
+				return at.Position == position && at.Lag == at.End-position && stream.Counts().Stats.Deliver == position
+			})
+		}
+		advance := func(tag uint64) {
+			if e := p.ch.Ack(tag, false); e != nil {
+				t.Fatal(e)
+			}
+			if _, e := p.c.EndTurn(); e != nil {
+				t.Fatal(e)
+			}
+			reaches(tag + 1)
+		}
+		reaches(1)
+		minute()
+		s.wantHealthy(t, "a pause within the patience", now.Add(-2*time.Second))
+		r := s.report([]string{"/"}, patience, now)
+		CheckFinding(t, r, "stream-consumer-stalled", "events")
+		if len(r.Findings) != 1 {
+			t.Errorf("one stalled consumer has the findings %+v", r.Findings)
+		}
+		hidden := (&doctor{s: s, patience: patience, now: now, onlyUser: "other"}).report([]string{"/"})
+		if cause := hidden.Findings[0].Cause; strings.Contains(cause, "analytics") || strings.Contains(cause, "guest") {
+			t.Errorf("another user reads %q", cause)
+		}
 
-	publish(1000)
-	advance(1)
-	CheckFinding(t, s.report([]string{"/"}, patience, now), "stream-consumer-lagging", "events")
+		publish(1000)
+		advance(1)
+		CheckFinding(t, s.report([]string{"/"}, patience, now), "stream-consumer-lagging", "events")
 
-	s.sampler.Reset()
-	minute()
-	advance(2)
-	s.wantHealthy(t, "a consumer that is catching up", now)
+		s.sampler.Reset()
+		minute()
+		advance(2)
+		s.wantHealthy(t, "a consumer that is catching up", now)
+	})
 }
 
 func TestFindingsOfOfflineMQTTSessions(t *testing.T) {
@@ -184,20 +189,22 @@ func TestFindingsOfCertificates(t *testing.T) {
 }
 
 func TestFindingOfStreamInTheFuture(t *testing.T) {
-	var ahead atomic.Int64
-	o, _ := disk(t)
-	o.Now = func() int64 { return time.Now().UnixMilli() + ahead.Load() }
-	s, b := watchedBroker(t, o)
-	ahead.Store(time.Hour.Milliseconds())
-	p := newClient(t, b)
-	args := table.Table{{Name: "x-queue-type", Value: table.StringValue("stream")}}
-	if _, e := p.c.DeclareQueue(&broker.QueueDeclare{Name: "events", Durable: true, Args: args}); e != nil {
-		t.Fatal(e)
-	}
-	p.publish("events", 1)
-	stream, _ := b.Queue("/", "events")
-	await(t, "the message is stored", func() bool { return stream.Counts().Ready == 1 })
-	s.wantHealthy(t, "a stream that agrees with the broker's clock", time.Now())
-	ahead.Store(0)
-	CheckFinding(t, s.report([]string{"/"}, patience, time.Now()), "stream-time-in-future", "events")
+	synctest.Test(t, func(t *testing.T) {
+		var ahead atomic.Int64
+		o, _ := disk(t)
+		o.Now = func() int64 { return time.Now().UnixMilli() + ahead.Load() }
+		s, b := watchedBroker(t, o)
+		ahead.Store(time.Hour.Milliseconds())
+		p := newClient(t, b)
+		args := table.Table{{Name: "x-queue-type", Value: table.StringValue("stream")}}
+		if _, e := p.c.DeclareQueue(&broker.QueueDeclare{Name: "events", Durable: true, Args: args}); e != nil {
+			t.Fatal(e)
+		}
+		p.publish("events", 1)
+		stream, _ := b.Queue("/", "events")
+		await(t, "the message is stored", func() bool { return stream.Counts().Ready == 1 })
+		s.wantHealthy(t, "a stream that agrees with the broker's clock", time.Now())
+		ahead.Store(0)
+		CheckFinding(t, s.report([]string{"/"}, patience, time.Now()), "stream-time-in-future", "events")
+	})
 }

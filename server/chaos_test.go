@@ -214,7 +214,7 @@ func TestShutdownUnderLoad(t *testing.T) {
 				}
 			})
 		}
-		<-time.After(*stress)
+		<-time.After(*stress) // the length of the run
 		at := time.Now()
 		stop(t, s, patience)
 		t.Logf("stopped in %s", time.Since(at))

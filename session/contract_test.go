@@ -61,7 +61,7 @@ func newScene(t *testing.T, p protocol, configure ...func(*broker.Options)) *sce
 		Start:  broker.Snapshot{VHosts: []string{"/"}},
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: amqpwire.PropertyCodec{}, message.FMQ1: fmq1wire.Codec{}},
 		Login: broker.LoginOptions{VerifyToken: func(token string) (*auth.User, error) {
-			<-time.After(verifyTime)
+			<-time.After(verifyTime) // on the clock of synctest
 			if token != validToken {
 				return nil, errors.New("invalid signature")
 			}

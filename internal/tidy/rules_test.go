@@ -60,6 +60,7 @@ var rules = []rule{
 	{"banned imports", onGo(bannedImports)},
 	{"only the store uses the journal", onGo(onlyStoreUsesJournal)},
 	{"banned calls", onGo(bannedCalls)},
+	{"tests do not sleep", onGo(testsDoNotSleep)},
 	{"panics are bugs", onGo(panicsAreBugs)},
 	{"package names", onGo(packageNames)},
 	{"package comments", packageComments},
@@ -189,12 +190,37 @@ func calls(s *source, each func(pkg, name string, node ast.Node)) {
 	})
 }
 
-// bubbles are the calls of synctest.Test in a file: time in them is virtual.
+// synctestCalls returns the uses of one function of testing/synctest within a node.
+func synctestCalls(within ast.Node, name string) (list []ast.Node) {
+	ast.Inspect(within, func(n ast.Node) bool {
+		if call, ok := n.(*ast.CallExpr); ok {
+			if f, ok := call.Fun.(*ast.SelectorExpr); ok && isIdent(f.X, "synctest") && f.Sel.Name == name {
+				list = append(list, call)
+			}
+		}
+		return true
+	})
+	return list
+}
+
+// bubbles returns the parts of a file in which time is virtual: calls of synctest.Test and of the
+// file's wrappers around it, and helpers that call synctest.Wait, which panics outside a bubble.
 func bubbles(s *source) []ast.Node {
-	var in []ast.Node
+	in := synctestCalls(s.ast, "Test")
+	wrappers := make(map[string]bool)
+	for _, d := range s.ast.Decls {
+		f, ok := d.(*ast.FuncDecl)
+		switch {
+		case !ok:
+		case synctestCalls(f, "Test") != nil:
+			wrappers[f.Name.Name] = true
+		case synctestCalls(f, "Wait") != nil:
+			in = append(in, f)
+		}
+	}
 	ast.Inspect(s.ast, func(n ast.Node) bool {
 		if call, ok := n.(*ast.CallExpr); ok {
-			if f, ok := call.Fun.(*ast.SelectorExpr); ok && isIdent(f.X, "synctest") && f.Sel.Name == "Test" {
+			if f, ok := call.Fun.(*ast.Ident); ok && wrappers[f.Name] {
 				in = append(in, call)
 			}
 		}
@@ -203,16 +229,57 @@ func bubbles(s *source) []ast.Node {
 	return in
 }
 
+// awaitedFunctions returns the f of each statement "<-f(...)" that is not a case of a select.
+func awaitedFunctions(s *source) map[ast.Node]bool {
+	awaited := make(map[ast.Node]bool)
+	cases := make(map[ast.Stmt]bool)
+	ast.Inspect(s.ast, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.CommClause:
+			cases[n.Comm] = true
+		case *ast.ExprStmt:
+			if receive, ok := n.X.(*ast.UnaryExpr); ok && !cases[n] {
+				if call, ok := receive.X.(*ast.CallExpr); ok {
+					awaited[call.Fun] = true
+				}
+			}
+		}
+		return true
+	})
+	return awaited
+}
+
+// hasComment reports whether a comment is on the line of node, or alone on the line above.
+func hasComment(s *source, node ast.Node) bool {
+	line := s.fset.Position(node.Pos()).Line
+	if line > 1 && bytes.HasPrefix(bytes.TrimSpace(bytes.Split(s.text, []byte("\n"))[line-2]), []byte("//")) {
+		return true
+	}
+	return slices.ContainsFunc(s.ast.Comments, func(c *ast.CommentGroup) bool { return s.fset.Position(c.Pos()).Line == line })
+}
+
+func testsDoNotSleep(s *source, found report) {
+	if !s.isTest() {
+		return
+	}
+	virtual := bubbles(s)
+	awaited := awaitedFunctions(s)
+	if strings.HasPrefix(s.path, "test/") { // these tests still use time.After to sleep
+		awaited = nil
+	}
+	calls(s, func(pkg, name string, node ast.Node) {
+		sleeps := pkg == "time" && (name == "Sleep" || name == "After" && awaited[node])
+		contains := func(b ast.Node) bool { return b.Pos() <= node.Pos() && node.End() <= b.End() }
+		if sleeps && !slices.ContainsFunc(virtual, contains) && !hasComment(s, node) {
+			found(s, node, "a test doesn't sleep: wait for the event, use testing/synctest, or give the reason in a comment")
+		}
+	})
+}
+
 func bannedCalls(s *source, found report) {
 	program := s.ast.Name.Name == "main"
-	virtual := bubbles(s)
 	calls(s, func(pkg, name string, node ast.Node) {
 		switch {
-		case pkg == "time" && name == "Sleep" && s.isTest():
-			if slices.ContainsFunc(virtual, func(b ast.Node) bool { return b.Pos() <= node.Pos() && node.End() <= b.End() }) {
-				return
-			}
-			found(s, node, "a test waits for a signal or polls a condition, it doesn't sleep")
 		case pkg == "fmt" && strings.HasPrefix(name, "Print") && !program && !s.isTest():
 			found(s, node, "only a program prints")
 		case pkg == "os" && name == "Exit" && !program && !s.isTest():

@@ -135,6 +135,7 @@ func TestArrowsHaveNoCycle(t *testing.T) {
 // Every rule finds what it is for, and lets alone what is right.
 func TestRulesCanFail(t *testing.T) {
 	const doc = "// Package p is here.\n"
+	const timed = `package route; import "time"; `
 	proven := make(map[string]bool)
 	for _, c := range []struct {
 		rule string
@@ -170,11 +171,22 @@ func TestRulesCanFail(t *testing.T) {
 		{"banned imports", "route/a.go", `package route; import "reflect"`, "reflect"},
 		{"banned imports", "route/a_test.go", `package route; import "reflect"`, ""},
 
-		{"banned calls", "route/a_test.go", `package route; import "time"; func f() { time.Sleep(1) }`, "doesn't sleep"},
-		{"banned calls", "route/a_test.go", `package route; import clock "time"; func f() { clock.Sleep(1) }`, "doesn't sleep"},
-		{"banned calls", "route/a_test.go", `package route; import "time"; var f = time.Sleep`, "doesn't sleep"},
-		{"banned calls", "route/a_test.go", `package route; import ("testing/synctest"; "time"); func f() { synctest.Test(nil, func() { time.Sleep(1) }) }`, ""},
-		{"banned calls", "route/a_test.go", `package route; import ("testing/synctest"; "time"); func f() { synctest.Test(nil, nil); time.Sleep(1) }`, "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", `package route; import "time"; func f() { time.Sleep(1) }`, "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", `package route; import clock "time"; func f() { clock.Sleep(1) }`, "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", `package route; import "time"; var f = time.Sleep`, "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", `package route; import ("testing/synctest"; "time"); func f() { synctest.Test(nil, func() { time.Sleep(1) }) }`, ""},
+		{"tests do not sleep", "route/a_test.go", `package route; import ("testing/synctest"; "time"); func f() { synctest.Test(nil, nil); time.Sleep(1) }`, "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", timed + "func f() { <-time.After(1) }", "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", timed + "func f() { for ; ; <-time.After(1) {} }", "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", timed + "func f() { select { case <-c: case <-time.After(1): } }", ""},
+		{"tests do not sleep", "route/a_test.go", timed + "func f() { select { case <-c: <-time.After(1) } }", "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", timed + "func f() { <-time.After(1) } // the length of the fault", ""},
+		{"tests do not sleep", "route/a_test.go", timed + "func f() {\n// the length of the fault\n<-time.After(1) }", ""},
+		{"tests do not sleep", "route/a_test.go", timed + "func f() { g() // about g\n<-time.After(1) }", "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", timed + "func f() { <-time.After(1); synctest.Wait() }", ""},
+		{"tests do not sleep", "route/a_test.go", timed + "func f() { synctest.Test(t, func() { synctest.Wait() }); <-time.After(1) }", "doesn't sleep"},
+		{"tests do not sleep", "route/a_test.go", timed + "func in(f func()) { synctest.Test(t, f) }; func f() { in(func() { <-time.After(1) }) }", ""},
+
 		{"banned calls", "route/a.go", `package route; import "fmt"; func f() { fmt.Println() }`, "only a program prints"},
 		{"banned calls", "cmd/firemq/a.go", `package main; import "fmt"; func f() { fmt.Println() }`, ""},
 		{"banned calls", "route/a.go", `package route; import "fmt"; func f() string { return fmt.Sprint() }`, ""},

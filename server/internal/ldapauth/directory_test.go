@@ -97,7 +97,7 @@ func (d *directory) bind(dn, password string) int {
 	d.mu.Lock()
 	d.binds[password]++
 	d.mu.Unlock()
-	<-time.After(d.bindDelay)
+	<-time.After(d.bindDelay) // on the clock of synctest
 	switch {
 	case d.bindResult != nil:
 		return d.bindResult(dn, password)
@@ -108,7 +108,7 @@ func (d *directory) bind(dn, password string) int {
 }
 
 func (d *directory) find(op *ber.Packet) ([]*ldap.Entry, int) {
-	<-time.After(d.searchDelay)
+	<-time.After(d.searchDelay) // on the clock of synctest
 	filter, _ := ldap.DecompileFilter(op.Children[6])
 	r := searchRequest{op.Children[0].Data.String(), filter, op.Children[7].Children[0].Data.String()}
 	if d.search == nil {
