@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -38,12 +39,30 @@ func TestSimulation(t *testing.T) {
 			seeds = 1 << 62
 		}
 	}
+	// A run with a full disk waits for the journal's retry timer, so several runs overlap.
 	var did simCounts
-	for seed := first; seed-first < seeds; seed++ {
-		s := &simulation{seed: seed, r: rand.New(rand.NewPCG(seed, 1)), did: &did}
-		if ok := t.Run(fmt.Sprint("seed", seed), s.run); !ok {
-			t.Fatalf("failed with FIREMQ_SEED=%d", seed)
-		}
+	var mu sync.Mutex // guards did
+	var started atomic.Uint64
+	var workers sync.WaitGroup
+	for range 4 {
+		workers.Go(func() {
+			for n := started.Add(1); n <= seeds && !t.Failed(); n = started.Add(1) {
+				seed := first + n - 1
+				s := &simulation{seed: seed, r: rand.New(rand.NewPCG(seed, 1)), did: new(simCounts)}
+				ok := t.Run(fmt.Sprint("seed", seed), s.run)
+				if !ok {
+					t.Errorf("failed with FIREMQ_SEED=%d", seed)
+					return
+				}
+				mu.Lock()
+				did.add(s.did)
+				mu.Unlock()
+			}
+		})
+	}
+	workers.Wait()
+	if t.Failed() {
+		return
 	}
 	t.Logf("%+v", did)
 	if seeds >= 60 && (did.delayed == 0 || did.moved == 0 || did.paged == 0 || did.restored == 0 || did.torn == 0 || did.faults == 0 || did.spilled == 0 ||
@@ -58,6 +77,25 @@ type simCounts struct {
 	spilled                                                                           int // transient ones seen that the journal has
 
 	failedReads, failedStarts, removed, rolledBack, reportedLosses, balanced int
+}
+
+func (c *simCounts) add(o *simCounts) {
+	c.published += o.published
+	c.delayed += o.delayed
+	c.transient += o.transient
+	c.moved += o.moved
+	c.paged += o.paged
+	c.restored += o.restored
+	c.torn += o.torn
+	c.faults += o.faults
+	c.transactions += o.transactions
+	c.spilled += o.spilled
+	c.failedReads += o.failedReads
+	c.failedStarts += o.failedStarts
+	c.removed += o.removed
+	c.rolledBack += o.rolledBack
+	c.reportedLosses += o.reportedLosses
+	c.balanced += o.balanced
 }
 
 type simState uint8
