@@ -117,6 +117,7 @@ func TestRunDeliversEverything(t *testing.T) {
 
 func TestRunCountsLoss(t *testing.T) {
 	urls(t, faults{drop: 100}, func(t *testing.T, b *fake, url string) {
+		t.Parallel() // each run waits for the lost messages
 		o := counted(url)
 		o.Consumers, o.Patience = 2, 5*time.Second
 		rep := mustRun(t, o)

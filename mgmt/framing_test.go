@@ -186,7 +186,11 @@ func TestHeadHasNoBody(t *testing.T) {
 	paths := []string{"/", "/api", "/healthz", "/metrics", "/none", "/api/none", "/api/queues/%zz", "/api/vhosts?columns=%"}
 	fill := strings.NewReplacer("{", "", "}", "")
 	for _, e := range mgmt.AllEndpoints() {
-		paths = append(paths, "/api"+fill.Replace(e.Path)) // names of what does not exist
+		path := "/api" + fill.Replace(e.Path) // names of what does not exist
+		if path == "/api/pprof/profile" {
+			path += "?seconds=1" // this one exists, and takes 10 s by default
+		}
+		paths = append(paths, path)
 	}
 	for _, login := range []string{"guest:guest", "guest:wrong", ""} {
 		for _, path := range paths {
