@@ -36,6 +36,10 @@ type amqpWire struct {
 	headSize int
 
 	onProperties func([]byte) error // called for each delivery; may be nil
+
+	// failed is the error of the first failed request. The broker ignores requests on the channel
+	// that it has closed, so later ones would only time out.
+	failed error
 }
 
 type contentStage uint8
@@ -243,7 +247,10 @@ func (w *amqpWire) subscribe(queues []string, prefetch int) error {
 func consumerTag(handle uint32) []byte { return strconv.AppendUint(nil, uint64(handle), 10) }
 
 func (w *amqpWire) request(m amqp.Method, want amqp.MethodID, reply amqp.Method) error {
-	return w.within(func() error { return w.ask(m, channelID, want, reply) })
+	if w.failed == nil {
+		w.failed = w.within(func() error { return w.ask(m, channelID, want, reply) })
+	}
+	return w.failed
 }
 
 // close says goodbye, so that acks on their way are taken, but does not insist.

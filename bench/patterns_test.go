@@ -6,9 +6,11 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/firemq/firemq/server"
 )
@@ -87,5 +89,18 @@ func TestInvalidPatterns(t *testing.T) {
 		if _, _, err := o.withDefaults(); !errors.As(err, new(*UsageError)) {
 			t.Errorf("%+v: got %v, want a usage error", o, err)
 		}
+	}
+}
+
+// The broker closes the channel of a refused declaration. A cleanup on that channel would wait for
+// the whole timeout.
+func TestRefusedDeclarationEndsTheRunAtOnce(t *testing.T) {
+	o := counted(startCountingBroker(t, new(atomic.Int64)))
+	o.QueueArguments = map[string]any{"x-max-length": -1}
+	o.Patience = time.Minute
+	begin := time.Now()
+	_, err := Run(t.Context(), o)
+	if took := time.Since(begin); err == nil || !strings.Contains(err.Error(), "406") || took >= o.Patience {
+		t.Errorf("error %v after %s", err, took)
 	}
 }
