@@ -159,6 +159,9 @@ func fullDisk(t *testing.T, size string, least uint64, flags ...string) {
 			return confirmed.Load() >= next-1+least && full()
 		})
 		last := confirmed.Load()
+		// The next round can start at the end of a segment that is full of consumed messages.
+		// Only one further segment, which holds about 670 messages, is then certain to fit.
+		least = min(least, 600)
 		var fs syscall.Statfs_t
 		if err := syscall.Statfs(dir, &fs); err != nil {
 			t.Fatal(err)
