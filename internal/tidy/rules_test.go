@@ -264,9 +264,6 @@ func testsDoNotSleep(s *source, found report) {
 	}
 	virtual := bubbles(s)
 	awaited := awaitedFunctions(s)
-	if strings.HasPrefix(s.path, "test/") { // these tests still use time.After to sleep
-		awaited = nil
-	}
 	calls(s, func(pkg, name string, node ast.Node) {
 		sleeps := pkg == "time" && (name == "Sleep" || name == "After" && awaited[node])
 		contains := func(b ast.Node) bool { return b.Pos() <= node.Pos() && node.End() <= b.End() }

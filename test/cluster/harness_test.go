@@ -170,10 +170,14 @@ func (n *node) logs(text string) {
 
 func (c *cluster) await(what string, done func() bool) {
 	c.t.Helper()
-	for deadline, ticker := time.Now().Add(patience), time.NewTicker(50*time.Millisecond); !done(); <-ticker.C {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("timed out until %s; status: %+v", what, c.nodes[0].status())
+	err := brokertest.Poll(50*time.Millisecond, patience, func() error {
+		if !done() {
+			return errors.New(what)
 		}
+		return nil
+	})
+	if err != nil {
+		c.t.Fatalf("%v; status: %+v", err, c.nodes[0].status())
 	}
 }
 

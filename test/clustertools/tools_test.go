@@ -4,6 +4,7 @@ package clustertools
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
@@ -50,17 +52,22 @@ func (n node) await(line string, status int, pattern string) []string {
 	return n.within(30*time.Second, line, status, pattern)
 }
 
-func (n node) within(timeout time.Duration, line string, status int, pattern string) []string {
+func (n node) within(timeout time.Duration, line string, status int, pattern string) (groups []string) {
 	n.t.Helper()
-	for deadline := time.Now().Add(timeout); ; <-time.After(100 * time.Millisecond) {
+	check := func() error {
 		got, out := n.try(line)
-		if groups := regexp.MustCompile("(?s)" + pattern).FindStringSubmatch(out); got == status && groups != nil {
-			return groups
+		groups = regexp.MustCompile("(?s)" + pattern).FindStringSubmatch(out)
+		if got != status || groups == nil {
+			return fmt.Errorf("%s on node %s: status %d, want %d and %s\n%s", line, n.name, got, status, pattern, out)
 		}
-		if time.Now().After(deadline) {
-			n.t.Fatalf("%s on node %s: status %d, want %d and %s\n%s", line, n.name, got, status, pattern, out)
-		}
+		return nil
 	}
+	if timeout == 0 { // the command must succeed at its first run
+		must.Succeed(n.t, check())
+	} else {
+		must.Succeed(n.t, brokertest.Poll(100*time.Millisecond, timeout, check))
+	}
+	return groups
 }
 
 func (n node) kill() {

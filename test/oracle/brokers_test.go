@@ -130,19 +130,24 @@ func kick(api, port, reason string) error {
 	if reason != "" {
 		client.Header = http.Header{"X-Reason": {reason}}
 	}
-	for deadline := time.Now().Add(awaitLimit); time.Now().Before(deadline); <-time.After(20 * time.Millisecond) {
+	var name string
+	err := brokertest.Poll(20*time.Millisecond, awaitLimit, func() error {
 		var list []struct{ Name string }
 		if err := client.TryGet("/api/connections", &list); err != nil {
 			return err
 		}
 		for _, c := range list {
 			if strings.Contains(c.Name, ":"+port+" -> ") {
-				_, err := client.Try("DELETE", "/api/connections/"+url.PathEscape(c.Name), nil)
-				return err
+				name = c.Name
+				return nil
 			}
 		}
+		return errors.New("the API lists no connection from port " + port)
+	})
+	if err == nil {
+		_, err = client.Try("DELETE", "/api/connections/"+url.PathEscape(name), nil)
 	}
-	return fmt.Errorf("no connection from port %s is listed", port)
+	return err
 }
 
 func (r *rabbit) putUser(name, tags string) error {
@@ -224,12 +229,12 @@ func (r *rabbit) setAlarms(memory, disk bool) error {
 		}
 		r.low[i] = low
 	}
-	for deadline := time.Now().Add(awaitLimit); time.Now().Before(deadline); <-time.After(10 * time.Millisecond) {
-		if err := r.call("GET", "/api/health/checks/alarms", nil); (err != nil) == (memory || disk) {
-			return nil
+	return brokertest.Poll(10*time.Millisecond, awaitLimit, func() error {
+		if err := r.call("GET", "/api/health/checks/alarms", nil); (err != nil) != (memory || disk) {
+			return errors.New("the alarms do not change")
 		}
-	}
-	return errors.New("the alarms do not change")
+		return nil
+	})
 }
 
 // fire is a FireMQ in this process, with a journal on disk.
@@ -338,12 +343,12 @@ func (f *fire) setAlarms(memory, disk bool) error {
 	if err := f.s.SetDiskFreeLimit(free, 0); err != nil {
 		return err
 	}
-	for deadline := time.Now().Add(awaitLimit); time.Now().Before(deadline); <-time.After(10 * time.Millisecond) {
-		if r := f.s.Resources(); r.MemoryAlarm == memory && r.DiskAlarm == disk {
-			return nil
+	return brokertest.Poll(10*time.Millisecond, awaitLimit, func() error {
+		if r := f.s.Resources(); r.MemoryAlarm != memory || r.DiskAlarm != disk {
+			return errors.New("the alarms do not change")
 		}
-	}
-	return errors.New("the alarms do not change")
+		return nil
+	})
 }
 
 func plain(e *broker.Error) error {

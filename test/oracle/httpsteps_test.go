@@ -12,6 +12,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/must"
 )
 
@@ -154,15 +155,13 @@ func (s *apiSide) connect(t *testing.T) {
 // until asks until an answer is as it should be.
 func (s *apiSide) until(t *testing.T, path string, ok func(answer []byte) bool) {
 	t.Helper()
-	for deadline := time.Now().Add(statisticsLimit); ; <-time.After(100 * time.Millisecond) {
+	must.Succeed(t, brokertest.Poll(100*time.Millisecond, statisticsLimit, func() error {
 		a := ask(t, s.addr, guest, "GET", s.fill(path), "")
-		if a.status == 200 && ok(a.body) {
-			return
+		if a.status != 200 || !ok(a.body) {
+			return fmt.Errorf("%s at %s: %d %s", path, s.addr, a.status, a.body)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s at %s: %d %s", path, s.addr, a.status, a.body)
-		}
-	}
+		return nil
+	}))
 }
 
 // await waits until statistics have all that connect did.

@@ -125,7 +125,7 @@ func (m *many) work(kind string, n int) error {
 		}
 		go io.Copy(io.Discard, c)
 		go func() {
-			for err := error(nil); err == nil; <-time.After(pulse / 2) {
+			for err := error(nil); err == nil; <-time.After(pulse / 2) { // the client's heartbeat
 				_, err = c.Write(fmq1.AppendEmpty(nil, fmq1.OpPing))
 			}
 		}()

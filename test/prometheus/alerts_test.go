@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -49,15 +48,15 @@ func (p *prometheus) series(expr string) (list []map[string]string, err error) {
 // await waits until a query has a result.
 func (p *prometheus) await(t *testing.T, expr string) {
 	t.Helper()
-	for deadline := time.Now().Add(limit); ; <-time.After(every) {
-		why := p.check(expectation{expr: expr})
-		if why == "" {
-			return
+	err := brokertest.Poll(every, limit, func() error {
+		if why := p.check(expectation{expr: expr}); why != "" {
+			return errors.New(why)
 		}
-		if time.Now().After(deadline) {
-			alerts, _ := p.series("ALERTS")
-			t.Fatalf("%s: %s; alerts: %v", expr, why, alerts)
-		}
+		return nil
+	})
+	if err != nil {
+		alerts, _ := p.series("ALERTS")
+		t.Fatalf("%s: %v; alerts: %v", expr, err, alerts)
 	}
 }
 
@@ -92,15 +91,13 @@ func findings(t *testing.T, b *brokertest.Broker, patience int) []api.Finding {
 func reports(t *testing.T, b *brokertest.Broker, code, cause string) {
 	t.Helper()
 	want := regexp.MustCompile(cause)
-	for deadline := time.Now().Add(limit); ; <-time.After(every) {
+	must.Succeed(t, brokertest.Poll(every, limit, func() error {
 		all := findings(t, b, 1)
-		if slices.ContainsFunc(all, func(f api.Finding) bool { return f.Code == code && want.MatchString(f.Cause) }) {
-			return
+		if !slices.ContainsFunc(all, func(f api.Finding) bool { return f.Code == code && want.MatchString(f.Cause) }) {
+			return fmt.Errorf("no finding %s with %q in %+v", code, cause, all)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("no finding %s with %q in %+v", code, cause, all)
-		}
-	}
+		return nil
+	}))
 }
 
 // startHealthy starts a broker on which clients use every protocol until the test ends.

@@ -1,13 +1,13 @@
 package prometheus
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	paho "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -96,15 +96,12 @@ func directReply(t *testing.T, ch *amqp.Channel) {
 // has sent them.
 func awaitEmpty(t *testing.T, differences func() []string) {
 	t.Helper()
-	for deadline := time.Now().Add(limit); ; <-time.After(every) {
-		list := differences()
-		if len(list) == 0 {
-			return
+	must.Succeed(t, brokertest.Poll(every, limit, func() error {
+		if list := differences(); len(list) > 0 {
+			return errors.New("\n" + strings.Join(list, "\n"))
 		}
-		if time.Now().After(deadline) {
-			t.Fatal("\n" + strings.Join(list, "\n"))
-		}
-	}
+		return nil
+	}))
 }
 
 func TestCountersMatchRabbitMQ(t *testing.T) {

@@ -236,16 +236,15 @@ func (p *prometheus) ask(path string, data any) error {
 // label waits until a label of rabbitmq_identity_info has its one value.
 func (p *prometheus) label(t *testing.T, name string) string {
 	t.Helper()
-	for deadline := time.Now().Add(limit); ; <-time.After(every) {
-		var values []string
+	var values []string
+	must.Succeed(t, brokertest.Poll(every, limit, func() error {
 		err := p.ask("/api/v1/label/"+name+"/values?match[]=rabbitmq_identity_info", &values)
-		if err == nil && len(values) == 1 {
-			return values[0]
+		if err != nil || len(values) != 1 {
+			return fmt.Errorf("label %s: %q, %v", name, values, err)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("label %s: %q, %v", name, values, err)
-		}
-	}
+		return nil
+	}))
+	return values[0]
 }
 
 // check says what is wrong with the answer to a query, "" for nothing.

@@ -1,6 +1,8 @@
 package brokertest
 
 import (
+	"errors"
+	"fmt"
 	"net"
 	"regexp"
 	"testing"
@@ -34,15 +36,29 @@ func AwaitListener(t testing.TB, address string) {
 // it is not within the limit. It is for conditions of another process; inside one use a signal.
 func Eventually(t testing.TB, limit time.Duration, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("not within %s: %s", limit, what)
+	unmet := errors.New(what)
+	must.Succeed(t, Poll(5*time.Millisecond, limit, func() error {
+		if ok() {
+			return nil
 		}
+		return unmet
+	}))
+}
+
+// Poll calls check once per interval until it returns nil. After the limit it returns the last error.
+func Poll(interval, limit time.Duration, check func() error) error {
+	deadline := time.Now().Add(limit)
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		expired := time.Now().After(deadline) // first, so that a pause of this process gets another check
+		err := check()
+		if err == nil {
+			return nil
+		}
+		if expired {
+			return fmt.Errorf("not within %s: %w", limit, err)
+		}
+		<-ticker.C
 	}
 }
