@@ -130,6 +130,7 @@ func TestHungServersAreLeft(t *testing.T) {
 		want(t, "its duration", time.Since(start), 0)
 
 		time.Sleep(callTimeout) // the probes end
+		synctest.Wait()
 		d.hung = map[string]bool{"c": true}
 		var all sync.WaitGroup
 		for range 10 {
