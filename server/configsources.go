@@ -26,6 +26,30 @@ type RabbitMQKey struct {
 	Note        string // the settings that it sets, the reason, or the alternative
 }
 
+// RabbitMQVariable returns a RABBITMQ_* variable from the environment, or else from rabbitmq-env.conf.
+func (from *Sources) RabbitMQVariable(name string) (string, error) {
+	return rabbitconf.Variable(from.rabbitMQFiles(), name)
+}
+
+// RabbitMQPlugins returns the enabled plugins, and the file or variable that lists them. That place
+// is "" if there is no list.
+func (from *Sources) RabbitMQPlugins() (names []string, place string, err error) {
+	return rabbitconf.Plugins(from.rabbitMQFiles())
+}
+
+// rabbitMQFiles is enough to read the files, but not to translate their keys.
+func (from *Sources) rabbitMQFiles() rabbitconf.Sources {
+	return rabbitconf.Sources{
+		Env:      from.getenv,
+		Dir:      from.RabbitMQDir,
+		ReadFile: func(name string) ([]byte, error) { return readFile(name, maxSettings) },
+		Own: func(flag string) (string, bool) {
+			value := from.getenv((&Setting{Flag: flag}).Env())
+			return value, value != ""
+		},
+	}
+}
+
 // readRabbitMQ takes values from RabbitMQ's configuration, for the settings that no other source gives.
 func (c *Config) readRabbitMQ(from *Sources) []error {
 	hostname, _ := os.Hostname() // only a node list needs it, and then fails without it

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/nodefiles"
 	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
 	"github.com/firemq/firemq/internal/misspelt"
 )
@@ -37,7 +38,7 @@ func main() {
 	}
 	t := standard()
 	if strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe") == "rabbitmq-server" {
-		t.rabbitMQDir = os.Getenv("SYS_PREFIX") + "/etc/rabbitmq"
+		t.rabbitMQDir = nodefiles.Env(t.env).Sources().RabbitMQDir
 	}
 	os.Exit(run(context.Background(), t, os.Args[1:]))
 }

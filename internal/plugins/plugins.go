@@ -2,9 +2,18 @@
 package plugins
 
 import (
-	"strings"
+	"slices"
 
 	"github.com/firemq/firemq/internal/listeners"
+)
+
+const (
+	// KeyPrefix starts the name of an enabled plugin in the report on RabbitMQ's configuration.
+	KeyPrefix = "enabled_plugins."
+	// Unknown is that report's note for a name that FireMQ does not recognise.
+	Unknown = "the plugin is not supported"
+	// EventExchange is built in, but is off unless it is enabled.
+	EventExchange = "rabbitmq_event_exchange"
 )
 
 // BuiltIn is shared by rabbitmq-plugins and the check of enabled_plugins. It is sorted.
@@ -62,10 +71,35 @@ func ListenerFlag(plugin string) string {
 	return ""
 }
 
-// Optional reports whether "rabbitmq-plugins disable" accepts a built-in plugin. Scripts that
-// disabled these before they were built in must keep working.
-func Optional(plugin string) bool {
-	return ListenerFlag(plugin) != "" || plugin == "rabbitmq_amqp1_0" || plugin == "rabbitmq_web_dispatch" ||
-		plugin == "rabbitmq_jms_topic_exchange" || strings.HasPrefix(plugin, "rabbitmq_shovel") || strings.HasPrefix(plugin, "rabbitmq_auth_") ||
-		strings.Contains(plugin, "_federation")
+// Dependencies lists the plugins with a port or with static shovels that a plugin also enables.
+var Dependencies = map[string][]string{
+	"rabbitmq_federation_management": {"rabbitmq_management"},
+	"rabbitmq_shovel_management":     {"rabbitmq_management", "rabbitmq_shovel"},
+	"rabbitmq_stream_management":     {"rabbitmq_management", "rabbitmq_stream"},
+	"rabbitmq_top":                   {"rabbitmq_management"},
+	"rabbitmq_tracing":               {"rabbitmq_management"},
+	"rabbitmq_federation_prometheus": {"rabbitmq_prometheus"},
+	"rabbitmq_shovel_prometheus":     {"rabbitmq_prometheus", "rabbitmq_shovel"},
+	"rabbitmq_web_mqtt":              {"rabbitmq_mqtt"},
+	"rabbitmq_web_mqtt_examples":     {"rabbitmq_mqtt", "rabbitmq_web_mqtt"},
+	"rabbitmq_web_stomp":             {"rabbitmq_stomp"},
+	"rabbitmq_web_stomp_examples":    {"rabbitmq_stomp", "rabbitmq_web_stomp"},
+}
+
+// WithDependencies returns the sorted names of the plugins that a list enables.
+func WithDependencies(names ...string) []string {
+	all := slices.Clone(names)
+	for _, name := range names {
+		all = append(all, Dependencies[name]...)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// Switchable reports whether the plugin list turns a feature on and off. The features of the other
+// built-in plugins are always available.
+func Switchable(plugin string) bool {
+	return plugin == EventExchange || slices.ContainsFunc(listeners.All, func(l listeners.Listener) bool {
+		return l.Plugin == plugin && l.OpenedByPlugin()
+	})
 }

@@ -24,7 +24,8 @@ var arrows = map[string][]string{
 	"internal/testca":     {},
 
 	// RabbitMQ's command lines.
-	"cmd/firemq/internal/rabbitmqctl": {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api"},
+	"cmd/firemq/internal/rabbitmqctl": {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api", "server", "cmd/firemq/internal/nodefiles"},
+	"cmd/firemq/internal/nodefiles":   {"server"},
 
 	"internal/adminsock":         {},
 	"internal/apiclient":         {"internal/adminsock"},
@@ -149,7 +150,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/paired":  {"internal/testca", "bench", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/apiclient", "internal/listeners", "internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"internal/apiclient", "internal/listeners", "internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	// What checks clients.
 	"conformance":            {"internal/testca", "internal/ports", "frames/fmq1", "internal/websocket"},
@@ -181,21 +182,20 @@ var arrows = map[string][]string{
 // testArrows says what the tests of a package may import beside its arrows, itself, internal/leak
 // and internal/testca.
 var testArrows = map[string][]string{
-	"":                                {"pool", "sdk/go"},                                    // its leak check, and the other end of its benchmark
-	"broker":                          {"broker/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory
-	"broker/definitions":              {"broker/message", "journal"},
-	"frames/amqp":                     {"frames/amqp/text"},
-	"cmd/firemq/internal/rabbitmqctl": {"server"},  // a whole broker
-	"loop":                            {"session"}, // that a connection is the outbox that sessions need
-	"session/amqp":                    {"session/internal/sessiontest", "frames/amqp/text", "internal/vfs", "journal"},
-	"session/fmq1":                    {"session/internal/sessiontest", "broker/auth", "internal/vfs", "journal"},
-	"sdk/go":                          {""}, // a whole broker
-	"server":                          {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
-	"internal/cluster/replica":        {"journal"},
-	"internal/cluster":                {"broker", "broker/message", "frames/amqp", "frames/table", "broker/datadir", "journal"}, // the simulation runs brokers
-	"test/cluster":                    {"mgmt/api", "internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status"},
-	"internal/frames/amqp10":          {"frames/amqp", "frames/fmq1"},
-	"session/amqp10":                  {"session/internal/sessiontest", "internal/vfs"},
+	"":                         {"pool", "sdk/go"},                                    // its leak check, and the other end of its benchmark
+	"broker":                   {"broker/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory
+	"broker/definitions":       {"broker/message", "journal"},
+	"frames/amqp":              {"frames/amqp/text"},
+	"loop":                     {"session"}, // that a connection is the outbox that sessions need
+	"session/amqp":             {"session/internal/sessiontest", "frames/amqp/text", "internal/vfs", "journal"},
+	"session/fmq1":             {"session/internal/sessiontest", "broker/auth", "internal/vfs", "journal"},
+	"sdk/go":                   {""}, // a whole broker
+	"server":                   {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
+	"internal/cluster/replica": {"journal"},
+	"internal/cluster":         {"broker", "broker/message", "frames/amqp", "frames/table", "broker/datadir", "journal"}, // the simulation runs brokers
+	"test/cluster":             {"mgmt/api", "internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status"},
+	"internal/frames/amqp10":   {"frames/amqp", "frames/fmq1"},
+	"session/amqp10":           {"session/internal/sessiontest", "internal/vfs"},
 	"session": { // the contract test drives all protocols
 		"broker", "broker/auth", "broker/message", "frames/amqp", "frames/fmq1", "frames/table", "internal/frames/amqp10",
 		"internal/frames/mqtt", "internal/frames/stream", "internal/vfs", "session/amqp", "session/fmq1",

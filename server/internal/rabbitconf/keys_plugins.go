@@ -2,6 +2,7 @@ package rabbitconf
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strings"
 
@@ -10,7 +11,7 @@ import (
 )
 
 // pluginKey starts the key of each enabled plugin.
-const pluginKey = "enabled_plugins."
+const pluginKey = plugins.KeyPrefix
 
 // pluginRules are the enabled plugins, and the keys of plugins apart from listeners and logins.
 var pluginRules = []rule{
@@ -114,7 +115,7 @@ const (
 	ownHTTP    = "FireMQ has fixed HTTP limits and timeouts"
 )
 
-var unsupportedPlugin = verdict{Irrelevant, "the plugin is not supported"}
+var unsupportedPlugin = verdict{Irrelevant, plugins.Unknown}
 
 func enabled(names ...string) string { return pluginKey + strings.Join(names, " "+pluginKey) }
 
@@ -128,26 +129,11 @@ func httpOptions(families ...string) (keys string) {
 	return keys
 }
 
-// dependencies lists the plugins with a port or with static shovels that a plugin also enables.
-var dependencies = map[string][]string{
-	"rabbitmq_federation_management": {"rabbitmq_management"},
-	"rabbitmq_shovel_management":     {"rabbitmq_management", "rabbitmq_shovel"},
-	"rabbitmq_stream_management":     {"rabbitmq_management", "rabbitmq_stream"},
-	"rabbitmq_top":                   {"rabbitmq_management"},
-	"rabbitmq_tracing":               {"rabbitmq_management"},
-	"rabbitmq_federation_prometheus": {"rabbitmq_prometheus"},
-	"rabbitmq_shovel_prometheus":     {"rabbitmq_prometheus", "rabbitmq_shovel"},
-	"rabbitmq_web_mqtt":              {"rabbitmq_mqtt"},
-	"rabbitmq_web_mqtt_examples":     {"rabbitmq_mqtt", "rabbitmq_web_mqtt"},
-	"rabbitmq_web_stomp":             {"rabbitmq_stomp"},
-	"rabbitmq_web_stomp_examples":    {"rabbitmq_stomp", "rabbitmq_web_stomp"},
-}
-
 // findPlugins runs before the rules, because keys depend on their plugin.
 func (l *loader) findPlugins() {
 	for _, e := range l.entries {
 		if name, ok := strings.CutPrefix(e.key, pluginKey); ok {
-			l.plugins = slices.Concat(l.plugins, dependencies[name], []string{name})
+			l.plugins = slices.Concat(l.plugins, plugins.Dependencies[name], []string{name})
 		}
 	}
 	if l.ignores("enabled_plugins") {
@@ -159,7 +145,7 @@ func describeBuiltIn(_ *loader, e entry) verdict {
 	name := strings.TrimPrefix(e.key, pluginKey)
 	var flags []string
 	for _, p := range listeners.All {
-		if p.OpenedByPlugin() && (p.Plugin == name || slices.Contains(dependencies[name], p.Plugin)) {
+		if p.OpenedByPlugin() && (p.Plugin == name || slices.Contains(plugins.Dependencies[name], p.Plugin)) {
 			flags = append(flags, "--"+p.Flag)
 		}
 	}
@@ -196,4 +182,24 @@ func checkRetainedStore(_ *loader, e entry) verdict {
 func checkEventVHost(l *loader, e entry) verdict {
 	own, _ := l.Own("default-vhost")
 	return only(cmp.Or(own, l.value("default_vhost"), "/"), "FireMQ publishes events in the default vhost; move them with a shovel")(l, e)
+}
+
+// Variable returns a RABBITMQ_* variable from the environment, or else from rabbitmq-env.conf.
+func Variable(from Sources, name string) (string, error) {
+	l := newLoader(from)
+	l.loadScript()
+	value := l.env(name)
+	return value, errors.Join(l.Errors...)
+}
+
+// Plugins returns the enabled plugins without their dependencies, and the file or variable that
+// lists them. That place is "" if there is no list.
+func Plugins(from Sources) (names []string, place string, err error) {
+	l := newLoader(from)
+	l.loadScript()
+	l.readPlugins()
+	for _, e := range l.entries {
+		names = append(names, strings.TrimPrefix(e.key, pluginKey))
+	}
+	return names, l.pluginList, errors.Join(l.Errors...)
 }

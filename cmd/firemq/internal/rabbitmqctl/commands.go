@@ -175,11 +175,11 @@ func init() {
 			return c.suspend("Will put node %s back into regular operating mode. The node will again serve client traffic and host primary queue replicas.", false)
 		}},
 
-		{name: "list", form: "[<pattern>]", most: 1, run: listPlugins, tool: Plugins},
+		{name: "list", form: "[<pattern>] [--enabled] [--implicitly-enabled] [--minimal]", most: 1, run: listPlugins, tool: Plugins},
 		{name: "is_enabled", form: "<plugin> [...]", least: 1, most: -1, run: pluginsEnabled, tool: Plugins},
-		{name: "enable", form: "<plugin> [...]", most: -1, run: enablePlugins, tool: Plugins},
-		{name: "set", form: "[<plugin> ...]", most: -1, run: enablePlugins, tool: Plugins},
-		{name: "disable", form: "<plugin> [...] | --all", most: -1, run: disablePlugins, tool: Plugins},
+		{name: "enable", form: "<plugin> [...] | --all [--offline | --online]", most: -1, run: enablePlugins, tool: Plugins},
+		{name: "set", form: "[<plugin> ...] [--offline | --online]", most: -1, run: setPlugins, tool: Plugins},
+		{name: "disable", form: "<plugin> [...] | --all [--offline | --online]", most: -1, run: disablePlugins, tool: Plugins},
 	}
 	commands = append(commands, streamCommands()...)
 }

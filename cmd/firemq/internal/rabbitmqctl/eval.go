@@ -15,7 +15,9 @@ var expressions = []struct {
 	run     func(c *call, node string, match []string) (term string, err error)
 }{
 	{regexp.MustCompile(`^node\(\)$`), func(_ *call, node string, _ []string) (string, error) { return quoted(node), nil }},
-	{regexp.MustCompile(`^rabbit:is_running\(\)$`), func(c *call, _ string, _ []string) (string, error) {
+	{regexp.MustCompile(`^rabbit_nodes:reached_target_cluster_size\(\)$`), reachedTargetSize},
+	{healthProbe, runHealthProbe},
+	{regexp.MustCompile(`^rabbit:is_(?:running|booted|serving)\((?:node\(\))?\)$`), func(c *call, _ string, _ []string) (string, error) {
 		ok, err := c.check("ready-to-serve-clients")
 		return fmt.Sprint(ok), err
 	}},
@@ -87,5 +89,6 @@ func eval(c *call) error {
 		}
 	}
 	return failed(exitUnavailable, "FireMQ has no Erlang runtime: eval supports only node(), nodes(), rabbit:is_running(), "+
+		"rabbit:is_booted(), rabbit_nodes:reached_target_cluster_size(), Docker's sample health check, "+
 		"rabbit_alarm:set_alarm and clear_alarm for memory and disk, and exit(PID, kill) of a connection")
 }

@@ -197,6 +197,7 @@ var options = func() map[string]struct {
 	for _, name := range []string{
 		"no-table-headers", "table-headers", "global", "online", "offline", "local", "dry-run", "verbose", "print-stacktrace", "opt-in",
 		"skip-if-unchanged", "pre-hashed-password", "hide-stdout", "all", "help", "used", "list-commands", "offset", "writer", "only-down",
+		"implicitly-enabled",
 	} {
 		add(false, name)
 	}

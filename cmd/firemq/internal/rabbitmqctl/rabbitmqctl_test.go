@@ -40,10 +40,11 @@ func start(t *testing.T) (s *server.Server, run func(tool, in string, args ...st
 			t.Error(err)
 		}
 	})
+	root := t.TempDir()
 	run = func(tool, in string, args ...string) result {
 		var out, errs bytes.Buffer
 		env := func(name string) (string, bool) {
-			v, ok := map[string]string{"FIREMQ_HTTP_URL": "http://" + s.HTTPAddr().String()}[name]
+			v, ok := map[string]string{"FIREMQ_HTTP_URL": "http://" + s.HTTPAddr().String(), "SYS_PREFIX": root}[name]
 			return v, ok
 		}
 		status := rabbitmqctl.Run(t.Context(), rabbitmqctl.Terminal{In: strings.NewReader(in), Out: &out, Err: &errs, Env: env, Version: "9.9.9"}, tool, args)
@@ -51,6 +52,10 @@ func start(t *testing.T) (s *server.Server, run func(tool, in string, args ...st
 	}
 	return s, run, asked
 }
+
+const healthProbe = `{ true, up } = { rabbit:is_booted(node()), up },
+	{ [], quiet } = { rabbit:alarms(), quiet },
+	[] /= rabbit_networking:active_listeners(), healthy.`
 
 // TestCommands goes through what the comparison with RabbitMQ's own does not: each line must print what is in
 // want, with the status 0 unless want begins with it: "69 text" is an error of that status.
@@ -116,10 +121,14 @@ func TestCommands(t *testing.T) {
 		{"rabbitmqctl set_vm_memory_high_watermark absolute", "", "64 not enough arguments"},
 		{"rabbitmqctl set_disk_free_limit mem_relative 1.5", "", "to 1.5 times the total RAM ..."},
 		{"rabbitmqctl set_disk_free_limit 1GB", "", "to 1GB bytes ..."},
-		{"rabbitmq-upgrade drain", "", "into maintenance mode"},
+		{"rabbitmq-queues rebalance all", "", "Re-balancing"},
+		{"rabbitmq-upgrade await_online_quorum_plus_one -t 604800", "", "single node"},
+		{"rabbitmq-upgrade await_online_synchronized_mirror -t 604800", "", "single node"},
+		{"rabbitmq-upgrade drain -t 604800", "", "into maintenance mode"},
 		{"rabbitmqctl status", "", "Is under maintenance?: true\n"},
 		{"rabbitmqctl status --formatter json", "", `"is_under_maintenance":true`},
 		{"rabbitmq-diagnostics -q check_running", "", "69 not running"},
+		{"rabbitmqctl eval " + healthProbe, "", "69 {:badmatch, {false, :up}}"},
 		{"rabbitmq-upgrade revive", "", "into regular operating mode"},
 		{"rabbitmqctl status", "", "Is under maintenance?: false\n"},
 		{"rabbitmq-diagnostics memory_breakdown", "", "code: 0.0"},
@@ -131,11 +140,18 @@ func TestCommands(t *testing.T) {
 		{"rabbitmqctl stauts", "", "64 Did you mean 'status'?"},
 		{"rabbitmq-plugins enable rabbitmq_delayed_message_exchange rabbitmq_consistent_hash_exchange", "", "unchanged"},
 		{"rabbitmq-plugins disable rabbitmq_stomp", "", "unchanged"},
-		{"rabbitmq-plugins disable rabbitmq_prometheus", "", "69 rabbitmq_prometheus is built into FireMQ"},
-		{"rabbitmq-plugins disable --all", "", "69 cannot be disabled"},
+		{"rabbitmq-plugins disable rabbitmq_prometheus", "", "69 set RABBITMQ_ENABLED_PLUGINS_FILE"},
 		{"rabbitmq-plugins list -E -m", "", "rabbitmq_management\nrabbitmq_prometheus\n"},
 		{"rabbitmqctl eval 1+1.", "", "69 FireMQ has no Erlang runtime: eval supports only node()"},
 		{"rabbitmqctl eval nodes().", "", "[]\n"},
+		{"rabbitmqctl eval rabbit_nodes:reached_target_cluster_size().", "", "true\n"},
+		{"rabbitmqctl eval rabbit:is_booted(node()).", "", "true\n"},
+		{"rabbitmqctl eval " + healthProbe, "", "healthy\n"},
+		{"rabbitmqctl eval {true, a} = {rabbit:is_booted(node()), b}, ok.", "", "69 {:badmatch, {true, :b}}"},
+		{"rabbitmqctl eval {true, a} = {rabbit:is_booted(node()), a}, halt().", "", "69 no Erlang runtime"},
+		{"rabbitmqctl eval rabbit_alarm:set_alarm({{resource_limit,disk,node()},[]}).", "", "ok\n"},
+		{"rabbitmqctl eval " + healthProbe, "", "69 Free disk space alarm"},
+		{"rabbitmqctl eval rabbit_alarm:clear_alarm({resource_limit,disk,node()}).", "", "ok\n"},
 		{"rabbitmq-streams add_super_stream --help", "", "[--quiet] add_super_stream <name>"},
 		{"rabbitmq-streams add_super_stream s --max-age 1h", "", "64 Invalid value for --max-age"},
 		{"rabbitmq-streams add_super_stream s --max-length-bytes 99999999tb", "", "64 Invalid value for --max-length-bytes"},
@@ -167,7 +183,7 @@ func TestCommands(t *testing.T) {
 		{"rabbitmq-plugins is_enabled rabbitmq_management", "", "is enabled on node"},
 		{"rabbitmq-plugins is_enabled rabbitmq_sharding", "", "69 Plugin rabbitmq_sharding is not enabled"},
 		{"rabbitmq-plugins enable rabbitmq_management", "", "unchanged"},
-		{"rabbitmq-plugins enable rabbitmq_sharding", "", "69 does not support the plugin rabbitmq_sharding"},
+		{"rabbitmq-plugins enable rabbitmq_mqqt", "", "69 does not support the plugin rabbitmq_mqqt"},
 		{"rabbitmq-plugins enable rabbitmq_federation rabbitmq_federation_management", "", "unchanged"},
 		{"rabbitmq-plugins disable rabbitmq_federation rabbitmq_queue_federation", "", "unchanged"},
 		{"rabbitmq-plugins list_users", "", "64 Command 'list_users' not found."},
