@@ -13,12 +13,13 @@ RUN sh deploy/docker/rootfs.sh firemq /out
 FROM debian:13-slim AS rabbitmq
 COPY --from=build /out/common/ /
 COPY --from=build /out/rabbitmq/ /
-COPY --from=build --chown=999:999 /out/home/ /var/lib/rabbitmq/
 RUN groupadd --system --gid 999 rabbitmq && useradd --system --uid 999 --gid 999 --home-dir /var/lib/rabbitmq rabbitmq
+# As in RabbitMQ's image, any user ID can write these directories. COPY would not keep their modes.
+RUN set -- /var/lib/rabbitmq /var/lib/rabbitmq/mnesia /etc/rabbitmq /etc/rabbitmq/conf.d /var/log/rabbitmq /tmp/rabbitmq-ssl && mkdir -p "$@" && chown -R 999:999 "$@" && chmod 1777 "$@"
 # The variable "container" enables the warning about a data directory without a volume.
 ENV HOME=/var/lib/rabbitmq FIREMQ_RABBITMQ_HOME=/var/lib/rabbitmq FIREMQ_EXTENSIONS=false container=oci
 VOLUME /var/lib/rabbitmq
-EXPOSE 5672 5673 15672 15692
+EXPOSE 5671 5672 5673 15671 15672 15691 15692
 HEALTHCHECK --interval=10s --start-period=5m CMD ["rabbitmq-diagnostics", "-q", "ping"]
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["rabbitmq-server"]

@@ -7,10 +7,9 @@ install -D -m 755 "$1" "$out/common/usr/local/bin/firemq"
 install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$out/common/etc/ssl/certs/ca-certificates.crt"
 install -d -m 1777 "$out/common/tmp"
 install -d "$out/empty" "$out/rabbitmq/etc/rabbitmq/conf.d"
-# A new named volume gets the owner of its mount point in the image.
-install -d "$out/home/mnesia"
 
 install -D -m 755 "$here/docker-entrypoint.sh" "$out/rabbitmq/usr/local/bin/docker-entrypoint.sh"
+install -m 755 "$here/gosu.sh" "$out/rabbitmq/usr/local/bin/gosu"
 for name in rabbitmq-server rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-streams rabbitmq-upgrade; do
 	ln -s firemq "$out/rabbitmq/usr/local/bin/$name"
 done

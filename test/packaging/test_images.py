@@ -14,7 +14,7 @@ Shell = Callable[[str], str]
 
 DEBIAN_BASE = """
 mkdir -p root/etc root/usr/{bin,sbin,lib,lib64} && ln -s usr/{bin,sbin,lib,lib64} root
-for program in /usr/bin/{sh,id,mkdir,chown,setpriv,timeout} /usr/sbin/{groupadd,useradd}; do
+for program in /usr/bin/{sh,id,mkdir,chown,chmod,setpriv,timeout} /usr/sbin/{groupadd,useradd}; do
     for file in $program $(ldd $program | grep -o '/[^ ]*'); do install -D $file root$file; done
 done
 echo root:x:0:0::/:/bin/sh >root/etc/passwd && echo root:x:0: >root/etc/group
@@ -50,7 +50,7 @@ def image(target):
     command = json.loads(config["ENTRYPOINT"]) + json.loads(config["CMD"])
     check = json.loads(config["HEALTHCHECK"].split(" CMD ")[1])
     enter = f"env -i PATH=/usr/local/bin:/usr/bin {config['ENV']} ${{E:-}}"
-    enter += f" /usr/sbin/chroot --userspec={config['USER']} root"
+    enter += f" /usr/sbin/chroot --userspec=${{U:-{config['USER']}}} root"
     script += [
         f'inside() {{ {enter} "$@"; }}',
         f"healthy() {{ inside {shlex.join(check)}; }}",
@@ -186,3 +186,44 @@ def test_warning_without_a_volume(shell: Shell, target: str, path: str) -> None:
     assert output.count(WARNING) == output.count(FINDING) == 3
     for storage in ["container's own file system", "anonymous volume", "file system in memory"]:
         assert storage in output
+
+
+@pytest.mark.parametrize("mount", ["", HOME, f"{HOME}/mnesia"])
+def test_arbitrary_user(shell: Shell, mount: str) -> None:
+    # OpenShift assigns a user ID without a passwd entry, and volumes that its group can write.
+    setup = f"{volume('volume', mount)}; chmod 2775 volume" if mount else ""
+    output = shell(f"""{DEBIAN_BASE}{image("rabbitmq")}
+        stat -c %a:%u root{{{HOME},/etc/rabbitmq,/etc/rabbitmq/conf.d,/var/log/rabbitmq}}
+        {setup}
+        U=1000:0
+        inside sh -c 'echo default_vhost = shop >/etc/rabbitmq/conf.d/20-own.conf'
+        start; inside rabbitmqctl add_user app secret; stop
+        start; inside rabbitmqctl authenticate_user app secret; remote guest:guest vhosts/shop
+        [ "$(stat -c %u root{HOME}/mnesia/firemq/node.json)" = 1000 ]
+    """)
+    assert output.count("1777:999") == 4
+
+
+def test_gosu(shell: Shell) -> None:
+    output = shell(f"""{DEBIAN_BASE}{image("rabbitmq")}
+        for user in rabbitmq 999 rabbitmq:root 1000 1000:5; do
+            inside gosu $user sh -c 'echo "$(id -u) $(id -G) $HOME"'
+        done
+        refute inside gosu absent id
+        refute inside gosu rabbitmq
+    """)
+    named = [f"999 999 {HOME}", f"999 999 {HOME}", f"999 0 {HOME}"]
+    assert output.splitlines() == [*named, "1000 0 /", "1000 5 /"]
+
+
+def test_derived_image_enables_plugins(shell: Shell) -> None:
+    output = shell(f"""{DEBIAN_BASE}{image("rabbitmq")}
+        inside rabbitmq-plugins enable --offline rabbitmq_mqtt rabbitmq_event_exchange
+        inside gosu rabbitmq rabbitmq-plugins enable --offline rabbitmq_stomp
+        inside rabbitmq-plugins list
+        start
+        inside rabbitmq-diagnostics check_port_listener 1883
+        inside rabbitmq-diagnostics check_port_listener 61613
+        remote guest:guest exchanges/%2F/amq.rabbitmq.event
+    """)
+    assert "[E ] rabbitmq_mqtt" in output
