@@ -63,7 +63,7 @@ func TestInteropMigrateFederation(t *testing.T) {
 		rabbit.call("PUT", upstreamParameter, object{"value": object{"uri": upstream.amqp}})
 		contains(t, dest.migrateFrom(rabbit, 0, "--dry-run"), "upstream 'up' in vhost '/'", "set resource-cleanup-mode to never")
 		rabbit.federate("in", upstream)
-		contains(t, dest.migrateFrom(rabbit, 0, "--definitions-only"), "takes the cluster name 'source@")
+		contains(t, dest.migrateFrom(rabbit, 0, "--definitions-only"), "takes the cluster name 'test")
 		upstream.publish("in", "before")
 		brokertest.Eventually(t, timeout, "the first message", func() bool { return rabbit.depth("in") == 1 })
 
