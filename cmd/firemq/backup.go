@@ -24,9 +24,14 @@ import (
 const archiveBuffer = 256 << 10
 
 func (x *ctl) backupVerb() *cobra.Command {
-	return x.verb("backup FILE", "Save the definitions and stored messages of a running broker; - is standard output", func(a []string) error {
+	var keep int
+	c := x.verb("backup FILE", "Save the definitions and stored messages of a running broker; - is standard output", func(a []string) error {
 		if x.c.Flags().Changed("vhost") {
 			return usagef("a backup covers all vhosts: remove --vhost")
+		}
+		rotate := x.c.Flags().Changed("keep")
+		if rotate && (keep < 1 || a[0] == "-") {
+			return usagef("--keep needs a file and a count of at least 1")
 		}
 		if a[0] == "-" {
 			_, err := x.download(x.t.out)
@@ -35,8 +40,11 @@ func (x *ctl) backupVerb() *cobra.Command {
 		if info, err := os.Stat(a[0]); err == nil && !info.Mode().IsRegular() {
 			return usagef("%s is not a regular file: name a file, or use - for standard output", a[0])
 		}
+		if rotate {
+			removeAbandonedBackups(a[0])
+		}
 		// An earlier backup is replaced only by a complete and verified one.
-		f, err := os.CreateTemp(filepath.Dir(a[0]), filepath.Base(a[0])+".partial-*")
+		f, err := os.CreateTemp(filepath.Dir(a[0]), filepath.Base(a[0])+partialSuffix+"*")
 		if err != nil {
 			return fmt.Errorf("cannot write %s: %w", a[0], err)
 		}
@@ -44,6 +52,11 @@ func (x *ctl) backupVerb() *cobra.Command {
 		size, err := x.download(f)
 		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 			return err
+		}
+		if rotate {
+			if err := rotateBackups(a[0], keep); err != nil {
+				return fmt.Errorf("cannot rotate the earlier backups: %w", err)
+			}
 		}
 		if err := errors.Join(os.Rename(f.Name(), a[0]), vfs.OS{}.SyncDir(filepath.Dir(a[0]))); err != nil {
 			return err
@@ -54,6 +67,8 @@ func (x *ctl) backupVerb() *cobra.Command {
 		_, err = fmt.Fprintf(x.t.out, "Backup saved to %s (%d bytes).\n", a[0], size)
 		return err
 	})
+	c.Flags().IntVar(&keep, "keep", 0, "keep this `number` of archives, the earlier ones as FILE.1, FILE.2 and so on")
+	return c
 }
 
 // download copies a backup to w and verifies it on the way.
