@@ -5,7 +5,11 @@ groups:
       # Availability and resources
 
       - alert: FireMQDown
-        expr: up{job="firemq"} == 0
+        # A target is a broker if it served FireMQ's metrics in the last day. The job's name covers
+        # a broker that never started.
+        expr: >-
+          up == 0 and on (job, instance) last_over_time(firemq_memory_used_bytes[24h])
+          or up{job=~".*firemq[^/]*"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -14,6 +14,20 @@ tests:
             exp_annotations:
               summary: "Prometheus cannot scrape b"
               runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#the-broker-does-not-start
+  - name: FireMQDown in a job that has other targets
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pods", instance="b"}', values: '1 0x30'}
+      - {series: 'firemq_memory_used_bytes{job="pods", instance="b"}', values: '1 stale'}
+      - {series: 'up{job="pods", instance="database"}', values: '1 0x30'}
+    alert_rule_test:
+      - alertname: FireMQDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: pods, instance: b}
+            exp_annotations:
+              summary: "Prometheus cannot scrape b"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#the-broker-does-not-start
   - name: FireMQMemoryAlarm
     interval: 1m
     input_series:
