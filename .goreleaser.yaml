@@ -26,6 +26,19 @@ archives:
     format_overrides:
       - goos: windows
         formats: [zip]
+  # A packaged chart is a plain archive, so a release does not need Helm.
+  - id: chart
+    meta: true
+    name_template: firemq_chart
+    formats: [tgz]
+    wrap_in_directory: firemq
+    files:
+      - LICENSE
+      - {src: deploy/helm/*.yaml, strip_parent: true}
+      - {src: deploy/helm/values.schema.json, strip_parent: true}
+      - {src: deploy/helm/templates/*, dst: templates, strip_parent: true}
+      - {src: deploy/helm/files/listeners.yaml, dst: files, strip_parent: true}
+      - {src: deploy/prometheus/alerts.yml, dst: files, strip_parent: true} # a link in the chart
 
 nfpms:
   - file_name_template: "firemq_{{ .Os }}_{{ .Arch }}"

@@ -8,6 +8,7 @@ RABBITMQ     = 4.2.5
 PLATFORMS    = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 TEST_BIN     = $(CURDIR)/.cache/bin/firemq
 GORELEASER   = 2.11.2
+HELM         = 4.2.0
 KILLS        = 500
 STATICCHECK  = v0.8.2
 NATS_SERVER  = v2.15.3
@@ -31,7 +32,7 @@ RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 .PHONY: compat bench scale bench-compare perftest bench-gate bench-allocs profile pressure soak clean
 .PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
 .PHONY: cluster-simulate cluster-faults cluster-disk-faults cluster-upgrade cluster-scale iproute2
-.PHONY: release test-packaging packaging-deps
+.PHONY: release images manifests test-packaging packaging-deps
 .DELETE_ON_ERROR:
 
 # $(call debian,PROGRAM,PACKAGE) installs a Debian package unless its program is present.
@@ -53,27 +54,45 @@ help:
 
 # Uses goreleaser from PATH, or builds it. GoReleaser ignores Git in a clone without a remote, so the
 # commit is passed to it.
-## Build: Archives, Debian packages and checksums in dist/
+## Build: Archives, Debian packages, the Helm chart and checksums in dist/
 release:
 	RELEASE_COMMIT=$$(git rev-parse HEAD || echo unknown) \
 	RELEASE_VERSION=$$(sed -n 's/^const Version = "\(.*\)"/\1/p' server/version.go) \
 	$$(command -v goreleaser || echo go run github.com/goreleaser/goreleaser/v2@v$(GORELEASER)) release --snapshot --clean
 
-## Check: Packages, images and the manual's commands (needs root)
+## Build: Both images for amd64 and arm64, as OCI archives in dist/ (needs Docker Buildx)
+images:
+	mkdir -p dist
+	set -e; for target in firemq rabbitmq; do \
+		docker buildx build --target $$target --platform linux/amd64,linux/arm64 --output type=oci,dest=dist/image_$$target.tar .; \
+	done
+
+## Build: Regenerate deploy/kubernetes from the Helm chart
+manifests: export PATH := $(CURDIR)/.cache/packaging/bin:$(PATH)
+manifests: .cache/packaging/.installed
+	set -e; for name in firemq cluster; do \
+		deploy/kubernetes/generate.sh $$name >.cache/manifest.yaml; \
+		mv .cache/manifest.yaml deploy/kubernetes/$$name.yaml; \
+	done
+
+## Check: Packages, images, the Helm chart and the manual's commands (needs root)
 test-packaging: export PATH := $(CURDIR)/.cache/packaging/venv/bin:$(CURDIR)/.cache/packaging/bin:$(PATH)
 test-packaging: packaging-deps
 	RELEASE_LINUX_AMD64_ONLY=1 $(MAKE) release
 	.cache/packaging/venv/bin/pytest -q -p no:cacheprovider --tb=short test/packaging
 
-packaging-deps: .cache/packaging/.installed
+packaging-deps: .cache/packaging/.installed .cache/bin/kubetypes
 	@$(call debian,ruby,ruby)
 	@$(call debian,ip,iproute2)
 	@$(call debian,curl,curl)
 	@$(call debian,openssl,openssl)
 
+.cache/bin/kubetypes: $(wildcard test/packaging/testdata/kubetypes/*)
+	go build -C test/packaging/testdata/kubetypes -o $(CURDIR)/$@ .
+
 .cache/packaging/.installed: test/packaging/requirements.txt
 	rm -rf $(@D)
-	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge goreleaser=$(GORELEASER) actionlint docker-compose
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge goreleaser=$(GORELEASER) actionlint docker-compose kubernetes-helm=$(HELM)
 	python3 -m venv $(@D)/venv
 	$(@D)/venv/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
 	touch $@

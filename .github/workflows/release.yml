@@ -57,3 +57,19 @@ jobs:
           tags: |
             ghcr.io/firemq/firemq:${{ github.ref_name }}${{ matrix.suffix }}
             ghcr.io/firemq/firemq:${{ matrix.latest }}
+
+  chart:
+    needs: images
+    runs-on: ubuntu-latest
+    permissions:
+      contents: read
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+      - run: gh release download "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --pattern firemq_chart.tgz
+      - run: echo "$GH_TOKEN" | helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
+      - run: helm push firemq_chart.tgz oci://ghcr.io/firemq/charts

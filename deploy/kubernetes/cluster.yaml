@@ -1,119 +1,209 @@
-# A three-node FireMQ cluster. See docs/install.md for the image and the Secret that it needs.
-apiVersion: v1
-kind: Service
+# Generated from deploy/helm by "make manifests". docs/kubernetes.md names the image and the Secret that it needs.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
 metadata:
   name: firemq
+  labels:
+    app.kubernetes.io/name: firemq
+    app.kubernetes.io/instance: "firemq"
 spec:
-  selector: {app.kubernetes.io/name: firemq}
-  ports:
-    - {name: amqp, port: 5672}
-    - {name: fmq1, port: 5673}
-    - {name: http, port: 15672}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: firemq-peers
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true # nodes must resolve each other before any is ready
-  selector: {app.kubernetes.io/name: firemq}
-  ports:
-    - {name: peer, port: 25672}
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: firemq
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - port: 5672
+        - port: 5673
+        - port: 15672
+    - ports:
+        - port: 25672
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: firemq
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: firemq
+  labels:
+    app.kubernetes.io/name: firemq
+    app.kubernetes.io/instance: "firemq"
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/name: firemq}
+    matchLabels:
+      app.kubernetes.io/name: firemq
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: firemq-config
+  labels:
+    app.kubernetes.io/name: firemq
+    app.kubernetes.io/instance: "firemq"
+data:
+  cluster-size: "3"
+  firemq.toml: |
+    # Generated from the chart's value "config".
+    [limits]
+    memory = "70%"
+    [log]
+    format = "json"
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: firemq-peers
+  labels:
+    app.kubernetes.io/name: firemq
+    app.kubernetes.io/instance: "firemq"
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # nodes must resolve each other before any is ready
+  selector:
+    app.kubernetes.io/name: firemq
+  ports:
+    - {name: peer, port: 25672}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: firemq
+  labels:
+    app.kubernetes.io/name: firemq
+    app.kubernetes.io/instance: "firemq"
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: firemq
+  ports:
+    - {name: amqp, port: 5672}
+    - {name: fmq1, port: 5673}
+    - {name: http, port: 15672}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: firemq
+  labels:
+    app.kubernetes.io/name: firemq
+    app.kubernetes.io/instance: "firemq"
 spec:
   serviceName: firemq-peers
   replicas: 3
-  podManagementPolicy: Parallel # formation needs all three nodes
+  podManagementPolicy: Parallel # a cluster forms only when all of its pods run
   minReadySeconds: 15
   selector:
-    matchLabels: {app.kubernetes.io/name: firemq}
+    matchLabels:
+      app.kubernetes.io/name: firemq
   template:
     metadata:
-      labels: {app.kubernetes.io/name: firemq}
+      labels:
+        app.kubernetes.io/instance: firemq
+        app.kubernetes.io/name: firemq
+      annotations:
+        checksum/config: "b456893a31284b15ad7778c6d49575e93a64a2c914bff103d3b02f4489ccabb0"
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # their FIREMQ_* variables would look like settings
-      terminationGracePeriodSeconds: 150
       securityContext:
-        runAsNonRoot: true
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      terminationGracePeriodSeconds: 150
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {app.kubernetes.io/name: firemq}
-      volumes:
-        - name: cluster-secret
-          secret:
-            secretName: firemq
-            items: [{key: cluster-secret, path: secret}]
+            - labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: firemq
+              topologyKey: kubernetes.io/hostname
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: firemq
       containers:
         - name: firemq
-          image: firemq
+          image: firemq:latest
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           env:
-            # These four variables replace RabbitMQ's peer discovery:
-            #   RABBITMQ_NODENAME                  FIREMQ_NODE_NAME
-            #   the distribution port              FIREMQ_CLUSTER_LISTEN
-            #   the Erlang cookie                  FIREMQ_CLUSTER_SECRET_FILE
-            #   cluster_formation.k8s.* and .dns.* FIREMQ_CLUSTER_PEERS, with each pod of the headless service
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: FIREMQ_DATA, value: /data/firemq} # the volume's root belongs to root
+            - {name: FIREMQ_CONFIG, value: /etc/firemq/firemq.toml}
+            - name: FIREMQ_DEFAULT_USER
+              valueFrom: {secretKeyRef: {name: "firemq", key: username}}
+            - name: FIREMQ_DEFAULT_PASS
+              valueFrom: {secretKeyRef: {name: "firemq", key: password}}
+            - {name: FIREMQ_LOOPBACK_USERS, value: ""}
             - name: FIREMQ_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: FIREMQ_CLUSTER_LISTEN, value: ":25672"}
             - {name: FIREMQ_CLUSTER_SECRET_FILE, value: /run/cluster/secret}
-            - name: FIREMQ_CLUSTER_PEERS
-              value: firemq-0=firemq-0.firemq-peers:25672,firemq-1=firemq-1.firemq-peers:25672,firemq-2=firemq-2.firemq-peers:25672
-            - {name: FIREMQ_DATA, value: /data/firemq} # the volume's root belongs to root
-            - {name: FIREMQ_MEMORY_LIMIT, value: 70%}
-            - {name: FIREMQ_LOG_FORMAT, value: json}
-            - name: FIREMQ_DEFAULT_USER
-              valueFrom: {secretKeyRef: {name: firemq, key: username}}
-            - name: FIREMQ_DEFAULT_PASS
-              valueFrom: {secretKeyRef: {name: firemq, key: password}}
+            - {name: FIREMQ_CLUSTER_SERVICE, value: "firemq-peers.$(POD_NAMESPACE).svc"}
+            - name: FIREMQ_CLUSTER_SIZE # in the ConfigMap, so that scaling restarts no pod
+              valueFrom: {configMapKeyRef: {name: firemq-config, key: cluster-size}}
+            - {name: FIREMQ_AMQP, value: "5672"}
+            - {name: FIREMQ_AMQPS, value: "off"}
+            - {name: FIREMQ_FIRE, value: "5673"}
+            - {name: FIREMQ_FIRES, value: "off"}
+            - {name: FIREMQ_HTTP, value: "15672"}
+            - {name: FIREMQ_METRICS, value: "15692"} # also serves the probes
+            - {name: FIREMQ_METRICS_AUTH, value: all}
           ports:
             - {name: amqp, containerPort: 5672}
             - {name: fmq1, containerPort: 5673}
             - {name: http, containerPort: 15672}
+            - {name: metrics, containerPort: 15692}
             - {name: peer, containerPort: 25672}
           startupProbe:
-            httpGet: {path: /healthz, port: http}
+            httpGet: {path: /healthz, port: metrics}
             periodSeconds: 2
-            failureThreshold: 300 # recovery of a large backlog
+            timeoutSeconds: 2
+            failureThreshold: 300
           readinessProbe:
-            httpGet: {path: "/healthz?ready", port: http}
+            httpGet: {path: "/healthz?ready", port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
+          livenessProbe: # passes without a leader and during alarms, which a restart would not fix
+            httpGet: {path: /healthz, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
           lifecycle:
             preStop: # wait until the other nodes have an up-to-date majority
               exec:
                 command: [firemq, rabbitmq-upgrade, await_online_quorum_plus_one, --timeout, "120"]
           resources:
-            requests: {cpu: 250m, memory: 512Mi}
-            limits: {memory: 512Mi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 250m
+              memory: 512Mi
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: config, mountPath: /etc/firemq, readOnly: true}
             - {name: cluster-secret, mountPath: /run/cluster, readOnly: true}
+      volumes:
+        - name: config
+          configMap: {name: firemq-config}
+        - name: cluster-secret
+          secret:
+            secretName: "firemq"
+            items: [{key: cluster-secret, path: secret}]
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,7 @@
+apiVersion: v2
+name: firemq
+description: Message broker compatible with RabbitMQ clients
+type: application
+version: 0.1.0
+appVersion: 0.1.0
+home: https://github.com/firemq/firemq

@@ -1,0 +1,88 @@
+{{- /* Refuses combinations of values that would not work or would have no effect. */}}
+{{- $v := .Values }}
+{{- $listeners := include "firemq.listeners" . | fromYaml }}
+
+{{- if and (eq $v.mode "standalone") (gt (int $v.replicas) 1) }}
+{{- fail "standalone pods would be independent brokers: set replicas to 1, or mode to cluster" }}
+{{- end }}
+{{- if and $v.service.single (or (ne $v.mode "standalone") (ne $v.service.type "ClusterIP")) }}
+{{- fail "service.single needs mode standalone and service.type ClusterIP" }}
+{{- end }}
+{{- if not $listeners }}
+{{- fail "no listener is enabled: enable one in listeners" }}
+{{- end }}
+
+{{- $tls := false }}
+{{- range $name, $listener := $listeners }}
+{{- if and $listener.tls (not $v.tls.existingSecret) }}
+{{- fail (printf "listeners.%s needs a certificate: set tls.existingSecret" $name) }}
+{{- end }}
+{{- $tls = or $tls $listener.tls }}
+{{- end }}
+{{- if and (or $v.tls.existingSecret $v.tls.clientCASecret) (not $tls) }}
+{{- fail "no listener uses the values in tls: enable one, such as listeners.amqps" }}
+{{- end }}
+
+{{- if and $v.definitions.existingSecret $v.definitions.existingConfigMap }}
+{{- fail "definitions has two sources: set either existingSecret or existingConfigMap" }}
+{{- end }}
+
+{{- $advertised := false }}
+{{- range $v.external.listeners }}
+{{- if not (hasKey $listeners .) }}
+{{- fail (printf "external.listeners names a disabled listener: set listeners.%s to true" .) }}
+{{- end }}
+{{- $advertised = or $advertised (hasPrefix "kafka" .) (hasPrefix "stream" .) }}
+{{- end }}
+{{- if and $advertised (not $v.external.host) }}
+{{- fail "external stream and Kafka clients need an advertised address: set external.host" }}
+{{- end }}
+{{- if and $v.external.host (not $advertised) }}
+{{- fail "external.host applies only to stream and Kafka listeners: add one to external.listeners" }}
+{{- end }}
+{{- if and (or $v.external.annotations $v.external.sourceRanges) (not $v.external.listeners) }}
+{{- fail "there is no load balancer to configure: set external.listeners" }}
+{{- end }}
+
+{{- if and $v.metrics.podMonitor.enabled (not $v.metrics.enabled) }}
+{{- fail "metrics.podMonitor needs metrics.enabled" }}
+{{- end }}
+{{- if and $v.metrics.prometheusRule.enabled (not $v.metrics.podMonitor.enabled) }}
+{{- fail "the alert rules select the PodMonitor's job: set metrics.podMonitor.enabled" }}
+{{- end }}
+{{- if and $v.metrics.enabled $v.networkPolicy.enabled (not $v.networkPolicy.metrics) }}
+{{- fail "the network policy would block every scrape: name Prometheus in networkPolicy.metrics" }}
+{{- end }}
+{{- if and (or $v.networkPolicy.clients $v.networkPolicy.metrics) (not $v.networkPolicy.enabled) }}
+{{- fail "networkPolicy.clients and networkPolicy.metrics need networkPolicy.enabled" }}
+{{- end }}
+
+{{- if and $v.backup.enabled (not $listeners.http) }}
+{{- if not $listeners.https }}
+{{- fail "the backup job uses the HTTP API: enable listeners.http or listeners.https" }}
+{{- end }}
+{{- if and $v.tls.clientCASecret (eq (dig "tls" "https_client_auth" "require" $v.config) "require") }}
+{{- fail "the backup job has no client certificate: set config.tls.https_client_auth to optional" }}
+{{- end }}
+{{- end }}
+{{- if and $v.restore.archive (gt (int $v.replicas) 0) }}
+{{- fail "a restore needs stopped brokers: set replicas to 0, or clear restore.archive" }}
+{{- end }}
+
+{{- /* The chart's variables would override these keys, or its Services would not match them. */}}
+{{- $replaced := dict
+  "default_user|default_pass" "auth.existingSecret"
+  "loopback_users" "auth.loopbackUsers"
+  "cluster_formation" "mode and replicas"
+  "load_definitions|management\\.load_definitions|definitions\\.local" "definitions"
+  "ssl_options\\.(certfile|keyfile|cacertfile)" "tls"
+  "stream\\.advertised_\\w+" "external.host"
+  "(\\w+\\.)?listeners|\\w+\\.(tcp|ssl|listener)\\.(port|ip)" "listeners" }}
+{{- if dig "limits" "memory" "" $v.config }}
+{{- $_ := set $replaced "vm_memory_high_watermark" "config.limits.memory" }}
+{{- end }}
+{{- range $keys, $value := $replaced }}
+{{- with regexFind (printf "(?m)^[ \\t]*(%s)\\b" $keys) $v.rabbitmqConf }}
+{{- fail (printf "rabbitmqConf sets %s, which the chart manages: remove it and use %s" (trim .) $value) }}
+{{- end }}
+{{- end }}

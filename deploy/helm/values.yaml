@@ -1,0 +1,138 @@
+# The manual explains these values: https://github.com/firemq/firemq/blob/main/docs/kubernetes.md
+
+image:
+  repository: ghcr.io/firemq/firemq
+  tag: "" # empty for the chart's version
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # names of Secrets
+
+# "cluster" replicates all data to every pod. "standalone" is one pod without a Raft log.
+mode: cluster
+replicas: 3
+
+auth:
+  # A Secret with the keys username, password and, for a cluster, cluster-secret. If it is empty,
+  # "helm install" generates one. Tools that render without a cluster, such as Argo CD, must set it.
+  existingSecret: ""
+  loopbackUsers: [guest] # users that cannot log in over the network
+
+# The TLS listeners, whose names end in "s", need tls.existingSecret.
+listeners:
+  amqp: true # 5672
+  amqps: false # 5671
+  fmq1: true # 5673
+  fmq1s: false # 5674
+  http: true # 15672
+  https: false # 15671
+  mqtt: false # 1883
+  mqtts: false # 8883
+  web-mqtt: false # 15675
+  web-mqtts: false # 15676
+  stomp: false # 61613
+  stomps: false # 61614
+  web-stomp: false # 15674
+  web-stomps: false # 15673
+  stream: false # 5552
+  streams: false # 5551
+  kafka: false # 9092
+  kafkas: false # 9093
+
+tls:
+  existingSecret: "" # with the keys tls.crt and tls.key
+  clientCASecret: "" # with the key ca.crt; enables mutual TLS
+
+# The sections and keys of firemq.toml. Pass secret settings in extraEnv.
+config:
+  limits:
+    memory: 70%
+  log:
+    format: json
+
+# The text of a rabbitmq.conf and of an advanced.config.
+rabbitmqConf: ""
+advancedConfig: ""
+
+# Definitions to import, from either a Secret or a ConfigMap.
+definitions:
+  existingSecret: ""
+  existingConfigMap: ""
+  key: definitions.json
+
+service:
+  type: ClusterIP
+  annotations: {}
+  # Standalone only: one headless Service, as in deploy/kubernetes/firemq.yaml. It cannot be changed
+  # later, and rules out a switch to a cluster.
+  single: false
+
+# Load balancers for clients outside Kubernetes.
+external:
+  listeners: [] # such as [amqps, kafkas, streams]
+  # The name that stream and Kafka clients are told to use. With {pod}, as in
+  # "{pod}.mq.example.com", each pod gets a load balancer. Otherwise all pods share one.
+  host: ""
+  annotations: {} # {pod} is replaced here too
+  sourceRanges: []
+
+networkPolicy:
+  enabled: true
+  clients: [] # NetworkPolicy peers that may use the listeners; empty for all
+  metrics: [] # NetworkPolicy peers that may scrape port 15692
+
+metrics:
+  enabled: false # serve /metrics on port 15692 without a login
+  podMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+    disabledAlerts: []
+
+persistence:
+  size: 10Gi
+  storageClass: "" # empty for the default class
+
+backup:
+  enabled: false
+  schedule: "0 3 * * *"
+  keep: 7
+  timeoutSeconds: 3600
+  existingSecret: "" # an administrator's username and password; empty for the broker's Secret
+  existingClaim: "" # empty to create a claim that outlives the release
+  size: 80Gi # room for keep + 1 archives
+  storageClass: ""
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 512Mi}
+
+restore:
+  archive: "" # a file on the backup volume to restore into the first pod's volume
+
+resources:
+  requests: {cpu: 250m, memory: 512Mi}
+  limits: {memory: 512Mi}
+
+# "required" leaves a pod pending rather than break the rule. "preferred" breaks it if necessary.
+spread:
+  nodes: required
+  zones: preferred
+
+startupTimeoutSeconds: 600 # for the recovery of a large backlog
+preStopTimeoutSeconds: 120 # for the other pods to form an up-to-date majority
+
+podSecurityContext:
+  runAsNonRoot: true
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,0 +1,3 @@
+# The chart's values for ../cluster.yaml.
+image: {repository: firemq, tag: latest}
+auth: {existingSecret: firemq, loopbackUsers: []}

@@ -1,0 +1,6 @@
+# The chart's values for ../firemq.yaml.
+image: {repository: firemq, tag: latest}
+auth: {existingSecret: firemq, loopbackUsers: []}
+mode: standalone
+replicas: 1
+service: {single: true}
