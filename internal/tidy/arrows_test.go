@@ -177,6 +177,8 @@ var arrows = map[string][]string{
 	"examples/go/stream_protocol":   {},
 	"examples/go/topics":            {"sdk/go"},
 	"examples/go/work_queues":       {"sdk/go"},
+
+	kubetypes: {},
 }
 
 // testArrows says what the tests of a package may import beside its arrows, itself, internal/leak
@@ -268,6 +270,10 @@ var homes = map[string][]string{
 	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui"},
 	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends", "test/prometheus", "test/kafka"},
 	"github.com/Azure/go-amqp":                      {"test/ui", "examples/go/amqp10_hello", "bench/paired"},
+
+	"k8s.io/api":          {kubetypes},
+	"k8s.io/apimachinery": {kubetypes},
+	"github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring": {kubetypes},
 }
 
 // testModules are for tests only, of any package.
@@ -281,3 +287,6 @@ var testModules = []string{
 	"github.com/twmb/franz-go",
 	"pgregory.net/rapid",
 }
+
+// kubetypes has its own go.mod.
+const kubetypes = "test/packaging/testdata/kubetypes"

@@ -80,9 +80,9 @@ func TestTablesAreCurrent(t *testing.T) {
 		if s.ast != nil {
 			dirs[s.dir()] = true
 		}
-		if s.path == "go.mod" {
+		if filepath.Base(s.path) == "go.mod" {
 			for mod := range homes {
-				used[mod] = strings.Contains(string(s.text), mod+" ")
+				used[mod] = used[mod] || strings.Contains(string(s.text), mod+" ")
 			}
 		}
 	}

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+pytest_plugins = ["kube.fixtures"]
+
 REPO = Path(__file__).resolve().parents[2]
 PRELUDE = """
 ip link set lo up

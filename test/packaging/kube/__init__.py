@@ -1,0 +1,1 @@
+"""Runs Kubernetes pods without Kubernetes or a container engine."""
