@@ -1,5 +1,7 @@
 """Runs the pods of RabbitMQ's cluster operator with the replacement image."""
 
+import socket
+
 from kube import operator
 from kube.cluster import Cluster
 from kube.publisher import Publisher, await_voters
@@ -7,7 +9,13 @@ from kube.publisher import Publisher, await_voters
 IMAGE = "rabbitmq"
 
 
+def set_plugins(cluster: Cluster, plugins: list[str]) -> None:
+    for pod in cluster.pods.values():
+        pod.exec("sh", "-c", f"rabbitmq-plugins set {' '.join(plugins)}")
+
+
 def reconcile_commands(cluster: Cluster) -> None:
+    set_plugins(cluster, operator.PLUGINS)
     cluster.pod(0).exec("bash", "-c", "rabbitmqctl enable_feature_flag all")
     cluster.pod(0).exec("sh", "-c", "rabbitmq-queues rebalance all")
 
@@ -45,3 +53,14 @@ def test_one_pod_grows_without_a_restart(cluster: Cluster) -> None:
         await_voters(cluster)
         publisher.progress()
     publisher.assert_none_lost()
+
+
+def test_legacy_probe_and_a_further_plugin(cluster: Cluster) -> None:
+    cluster.apply(operator.objects(3, operator.LEGACY_PROBE))
+    await_voters(cluster)
+    plugins = [*operator.PLUGINS, "rabbitmq_mqtt"]
+    cluster.apply([operator.plugin_list(plugins)])
+    set_plugins(cluster, plugins)
+    cluster.rolling_restart(lambda: None)
+    for pod in cluster.pods.values():
+        socket.create_connection((pod.address, 1883)).close()

@@ -11,7 +11,7 @@ from test_images import DEBIAN_BASE, image
 
 # The operator's init container and hooks use more of the Debian base than the image's own scripts.
 OPERATOR_PROGRAMS = """
-for program in /usr/bin/{bash,cat,chmod,cp,sed,sleep}; do
+for program in /usr/bin/{bash,cat,cp}; do
     for file in $program $(ldd $program | grep -o '/[^ ]*'); do install -D $file root$file; done
 done
 """

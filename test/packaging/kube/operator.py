@@ -35,6 +35,10 @@ def conf(settings: dict[str, object]) -> str:
     return "".join(f"{key} = {value}\n" for key, value in settings.items())
 
 
+def plugin_list(plugins: list[str]) -> Object:
+    return config_map("mq-plugins-conf", {"enabled_plugins": f"[{','.join(plugins)}]."})
+
+
 def configuration(replicas: int) -> list[Object]:
     defaults = {
         "auth_mechanisms.1": "PLAIN",
@@ -54,7 +58,7 @@ def configuration(replicas: int) -> list[Object]:
     user = {"default_user": USER, "default_pass": PASSWORD}
     return [
         config_map("mq-server-conf", {"defaults": conf(defaults), "additional": conf(memory)}),
-        config_map("mq-plugins-conf", {"enabled_plugins": f"[{','.join(PLUGINS)}]."}),
+        plugin_list(PLUGINS),
         secret("mq-default-user", {"user": conf(user)}),
         # The operator's cookie has 32 characters of URL-safe Base64, and no line end.
         secret("mq-erlang-cookie", {".erlang.cookie": "-aZ_" * 8}),
