@@ -9,6 +9,7 @@ image:
 # "cluster" replicates all data to every pod. "standalone" is one pod without a Raft log.
 mode: cluster
 replicas: 3
+stopped: false # stop all pods, but keep their volumes and load balancers
 
 auth:
   # A Secret with the keys username, password and, for a cluster, cluster-secret. If it is empty,
@@ -114,7 +115,7 @@ resources:
   requests: {cpu: 250m, memory: 512Mi}
   limits: {memory: 512Mi}
 
-# "required" leaves a pod pending rather than break the rule. "preferred" breaks it if necessary.
+# How the pods of a cluster are spread. "required" leaves a pod pending rather than break the rule.
 spread:
   nodes: required
   zones: preferred

@@ -15,6 +15,9 @@ SAMPLES = {name: helm.sample(name) for name in ["everything", "tls-only", "resto
     path.stem: yaml.safe_load(path.read_text())
     for path in sorted(REPO.glob("deploy/kubernetes/values/*.yaml"))
 }
+UNKNOWN_ALERT = SAMPLES["everything"]["metrics"] | {
+    "prometheusRule": {"enabled": True, "disabledAlerts": ["FireMQAbsent"]}
+}
 TLS = {"tls": {"existingSecret": "certificate"}}
 
 
@@ -96,7 +99,8 @@ def test_release_configuration(tmp_path: Path) -> None:
         ({"metrics": {"prometheusRule": {"enabled": True}}}, "PodMonitor's job"),
         ({"listeners": {"http": False}, "backup": {"enabled": True}}, "uses the HTTP API"),
         (SAMPLES["tls-only"] | {"config": {}}, "no client certificate"),
-        ({"restore": {"archive": "backup.tar"}}, "set replicas to 0"),
+        ({"restore": {"archive": "backup.tar"}}, "set stopped to true"),
+        (SAMPLES["everything"] | {"metrics": UNKNOWN_ALERT}, "unknown alerts: FireMQAbsent"),
     ],
 )
 def test_values_without_effect_are_refused(values: Object, error: str) -> None:
@@ -137,8 +141,9 @@ def test_network_policy() -> None:
     assert ports(broker) == listeners | {25672}
 
 
-def test_each_pod_has_a_load_balancer() -> None:
-    objects = render(SAMPLES["everything"])
+@pytest.mark.parametrize("stopped", [False, True])
+def test_each_pod_has_a_load_balancer(stopped: bool) -> None:
+    objects = render(SAMPLES["everything"] | {"stopped": stopped})
     for pod in ["firemq-0", "firemq-1", "firemq-2"]:
         service = find(objects, "Service", f"{pod}-external")
         assert service["spec"]["selector"]["statefulset.kubernetes.io/pod-name"] == pod

@@ -10,7 +10,7 @@ metadata:
     {{- include "firemq.labels" . | nindent 4 }}
 spec:
   schedule: {{ quote .Values.backup.schedule }}
-  suspend: {{ eq (int .Values.replicas) 0 }}
+  suspend: {{ .Values.stopped }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:

@@ -6,6 +6,6 @@ metadata:
     {{- include "firemq.labels" . | nindent 4 }}
 data:
   {{- if eq .Values.mode "cluster" }}
-  cluster-size: {{ max 1 .Values.replicas | quote }}
+  cluster-size: {{ quote .Values.replicas }}
   {{- end }}
   {{- include "firemq.files" . | nindent 2 }}

@@ -8,7 +8,7 @@ metadata:
     {{- include "firemq.labels" . | nindent 4 }}
 spec:
   serviceName: {{ include "firemq.podService" . }}
-  replicas: {{ .Values.replicas }}
+  replicas: {{ ternary 0 .Values.replicas .Values.stopped }}
   {{- if not .Values.service.single }}
   podManagementPolicy: Parallel # a cluster forms only when all of its pods run
   {{- end }}

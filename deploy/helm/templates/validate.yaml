@@ -65,8 +65,8 @@
 {{- fail "the backup job has no client certificate: set config.tls.https_client_auth to optional" }}
 {{- end }}
 {{- end }}
-{{- if and $v.restore.archive (gt (int $v.replicas) 0) }}
-{{- fail "a restore needs stopped brokers: set replicas to 0, or clear restore.archive" }}
+{{- if and $v.restore.archive (not $v.stopped) }}
+{{- fail "a restore needs stopped brokers: set stopped to true, or clear restore.archive" }}
 {{- end }}
 
 {{- /* The chart's variables would override these keys, or its Services would not match them. */}}

@@ -1,5 +1,5 @@
 # A stopped cluster whose first volume is restored from an earlier backup.
-replicas: 0
+stopped: true
 auth: {existingSecret: firemq}
 backup: {enabled: true, keep: 2}
 restore: {archive: backup.tar.1}
