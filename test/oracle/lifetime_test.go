@@ -11,8 +11,8 @@ import (
 // maxRepeats limits how often a case is repeated because its run was too slow to be valid.
 const maxRepeats = 2
 
-// shortLifetime matches a TTL or an expiry of less than a second, in milliseconds.
-var shortLifetime = regexp.MustCompile(`(?:expiration="|(?:ttl|expires)=[A-Za-z])([1-9]\d{0,2})\b`)
+// shortLifetime matches a TTL or an expiry of less than ten seconds, in milliseconds.
+var shortLifetime = regexp.MustCompile(`(?:expiration="|(?:ttl|expires)=[A-Za-z])([1-9]\d{0,3})\b`)
 
 // overrun describes consecutive steps that the script expects to fit within one of its lifetimes,
 // and that took longer. Such a run is invalid, because something may have expired early on one
@@ -77,6 +77,7 @@ func TestOnlySlowRunsAreRepeated(t *testing.T) {
 		"slow before it is set": {[]string{get, publish}, []time.Duration{time.Minute, ms}, false},
 		"intended expiry":       {[]string{publish, "quiet 400ms", get}, []time.Duration{ms, 401 * ms, ms}, false},
 		"pause overshoots":      {[]string{publish, "quiet 200ms", get}, []time.Duration{ms, 350 * ms, ms}, true},
+		"slow renewal":          {[]string{`1 queue.declare queue="q" arguments={x-expires=I1000}`, "quiet 600ms", get}, []time.Duration{ms, 600 * ms, 500 * ms}, true},
 		"never expires":         {[]string{publish, `await a "x"`}, []time.Duration{ms, awaitLimit}, false},
 	} {
 		var s script
