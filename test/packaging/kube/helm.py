@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 REPO = Path(__file__).resolve().parents[3]
@@ -45,7 +46,10 @@ def sample(name: str) -> Object:
 def released(name: str) -> list[Object]:
     """Returns a plain manifest as it was before the chart generated it."""
     command = ["git", "show", f"ac3322e:deploy/kubernetes/{name}.yaml"]
-    return parse(subprocess.check_output(command, cwd=REPO, text=True))
+    shown = subprocess.run(command, cwd=REPO, capture_output=True, text=True, check=False)
+    if shown.returncode != 0:
+        pytest.skip(f"needs a clone with the full history: {shown.stderr}")
+    return parse(shown.stdout)
 
 
 def plain(name: str) -> list[Object]:
