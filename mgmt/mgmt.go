@@ -309,6 +309,10 @@ func (s *Server) serve(c *fasthttp.RequestCtx) {
 	case path == "/healthz":
 		c.SetContentType("text/plain; charset=utf-8")
 		c.WriteString("ok\n")
+	case path == "/cli/rabbitmqadmin":
+		// Any other status would make a download script install this text as a program.
+		c.Error("FireMQ does not serve rabbitmqadmin; link the firemq binary under that name, "+
+			"or run 'firemq rabbitmqadmin'\n", fasthttp.StatusNotFound)
 	case !serveUI(c, path):
 		c.Error("not found\n", fasthttp.StatusNotFound)
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
-	"github.com/firemq/firemq/cmd/firemq/internal/nodefiles"
 	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
 	"github.com/firemq/firemq/internal/misspelt"
 )
@@ -38,7 +37,7 @@ func main() {
 	}
 	t := standard()
 	if strings.TrimSuffix(filepath.Base(os.Args[0]), ".exe") == "rabbitmq-server" {
-		t.rabbitMQDir = nodefiles.Env(t.env).Sources().RabbitMQDir
+		os.Exit(runRabbitMQServer(t, os.Args[1:]))
 	}
 	os.Exit(run(context.Background(), t, os.Args[1:]))
 }
@@ -56,6 +55,7 @@ type terminal struct {
 	exit     func(status int) // at once, for the second signal
 
 	rabbitMQDir string // see server.Sources; set only under the name rabbitmq-server
+	onReady     func() // called once the broker listens; may be nil
 }
 
 // isTerminal reports whether a person sees what is written to, or types what is read from, f.

@@ -74,6 +74,11 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 		}
 	}()
 	logConfiguration(log, config)
+	pid, err := createPIDFile(t, log)
+	if err != nil {
+		return err
+	}
+	defer pid.remove()
 	defer server.ReserveProcs(config.Options)()
 	files, filesErr := server.RaiseFileLimit()
 	o := config.Options
@@ -105,11 +110,18 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 	r := s.Resources()
 	log.Info("started", "version", o.Version, "settings", config.File, "memory_limit", r.MemoryLimit, "memory", r.MemoryTotal,
 		"disk_free_limit", r.DiskFreeLimit, "disk_free", r.DiskFree, "files", files)
+	pid.claim(log)
 	notifySupervisor(t, log.Logger, serviceReady)
+	if a := s.AMQPSAddr(); a != nil && t.rabbitMQDir != "" {
+		log.Info("started TLS (SSL) listener on " + a.String()) // Testcontainers for Go waits for this text
+	}
 	// Testcontainers and deployment scripts wait for this RabbitMQ text.
 	log.Info("Server startup complete", startupAttrs(s)...)
 	if !config.LogJSON {
 		writeBanner(t.out, s, o, time.Since(started))
+	}
+	if t.onReady != nil {
+		t.onReady()
 	}
 	debug.FreeOSMemory() // the garbage of the recovery
 	var fatal error

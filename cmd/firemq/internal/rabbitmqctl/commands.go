@@ -56,7 +56,7 @@ func init() {
 		{name: "is_booting", run: fine("Asking node NODE for its boot status ...", booted, fields{"result": false, "message": booted})},
 		{name: "node_health_check", run: nodeHealthCheck},
 		{name: "await_startup", run: awaitStartup},
-		{name: "wait", form: "[<pidfile>]", most: 1, run: awaitStartup},
+		{name: "wait", form: "[<pidfile> | --pid <pid>]", most: 1, run: awaitProcess},
 		{name: "await_online_nodes", form: "<count>", least: 1, most: 1, run: awaitNodes},
 		{name: "stop", form: "[<pidfile>]", most: 1, run: stop},
 		{name: "shutdown", run: stop},
@@ -154,6 +154,9 @@ func init() {
 		{name: "rotate_logs", run: func(*call) error {
 			return failed(exitUnavailable, "This command does not rotate logs anymore [deprecated]")
 		}},
+		{name: "log_tail", form: "[--number <lines>]", run: logTail},
+		{name: "log_location", run: logLocation},
+		{name: "force_boot", run: forceBoot},
 		{name: "report", run: report},
 		{name: "autocomplete", form: "[<word>]", most: -1, run: autocomplete},
 

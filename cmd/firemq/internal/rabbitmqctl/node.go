@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/nodefiles"
 	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -334,16 +335,15 @@ func nodeHealthCheck(c *call) error {
 	return c.say("Health check passed")
 }
 
-// awaitStartup waits until clients can connect. The pid file of "wait" is not looked at: who can reach the API
-// knows more than a file.
-func awaitStartup(c *call) error {
-	return c.until(func() (bool, error) {
-		ok, err := c.check("ready-to-serve-clients")
-		if status(err) == 0 { // not there yet
-			err = nil
-		}
-		return ok, err
-	})
+// awaitStartup waits until clients can connect.
+func awaitStartup(c *call) error { return c.until(c.started) }
+
+func (c *call) started() (bool, error) {
+	ok, err := c.check("ready-to-serve-clients")
+	if status(err) == 0 { // not there yet
+		err = nil
+	}
+	return ok, err
 }
 
 // act carries out an action of the node.
@@ -370,11 +370,18 @@ func suspendListeners(c *call) error {
 // stop returns when the broker is gone.
 func stop(c *call) error {
 	local := c.api.UsesSocket(c.ctx)
+	pid, err := c.processToAwait(local)
+	if err != nil {
+		return err
+	}
 	if err := c.act("Stopping and halting node %s ...", "stop"); err != nil {
 		return err
 	}
 	var d net.Dialer
 	return c.until(func() (bool, error) {
+		if pid != 0 && nodefiles.IsBroker(pid) {
+			return false, nil
+		}
 		if local {
 			return !c.api.UsesSocket(c.ctx) && c.ctx.Err() == nil, nil
 		}

@@ -179,9 +179,11 @@ var options = func() map[string]struct {
 	add(true, "node", "n")
 	add(true, "vhost", "p")
 	add(true, "timeout", "t")
+	add(true, "pid", "P")
+	add(true, "number", "N")
 	for _, name := range []string{
 		"formatter", "priority", "apply-to", "description", "tags", "default-queue-type", "user", "per-connection-delay", "limit",
-		"format", "erlang-cookie", "script-name", "address", "mnesia-dir", "quorum-dir", "data-dir", "rabbitmq-home", "unit", "printer", "pid",
+		"format", "erlang-cookie", "script-name", "address", "mnesia-dir", "quorum-dir", "data-dir", "rabbitmq-home", "unit", "printer",
 		"within", "queue-timeout", "vhost-pattern", "queue-pattern", "stream", "reference", "partitions", "binding-keys",
 		"max-length-bytes", "max-age", "stream-max-segment-size-bytes", "leader-locator", "initial-cluster-size",
 	} {
