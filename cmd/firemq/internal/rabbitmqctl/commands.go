@@ -268,7 +268,8 @@ func isNoUser(err error) bool {
 
 func deleteUser(c *call) error {
 	c.announce(`Deleting user "%s" ...`, c.args[0])
-	return otherwise(c.do("DELETE", api.Path("users", c.args[0]), nil), noUser(c.args[0]))
+	// As in RabbitMQ, a missing user is no error, so that a script can run again.
+	return otherwise(c.do("DELETE", api.Path("users", c.args[0]), nil), nil)
 }
 
 func changePassword(c *call) error {
@@ -657,10 +658,10 @@ func deleteQueue(c *call) error {
 	where := api.Path("queues", c.vhost(), c.args[0])
 	var queue api.Queue
 	if err := c.get(where, &queue); err != nil {
-		return otherwise(err, failed(exitUsage, "Queue not found"))
+		return otherwise(err, failed(exitUsage, "No such queue was found"))
 	}
 	if err := c.do("DELETE", where+"?"+q.Encode(), nil); err != nil {
-		return otherwise(err, failed(exitUsage, "Queue not found"))
+		return otherwise(err, failed(exitUsage, "No such queue was found"))
 	}
 	c.announce("Queue was successfully deleted with %d ready messages", queue.Ready)
 	return nil
@@ -668,7 +669,7 @@ func deleteQueue(c *call) error {
 
 func purgeQueue(c *call) error {
 	c.announce("Purging queue '%s' in vhost '%s' ...", c.args[0], c.vhost())
-	return otherwise(c.do("DELETE", api.Path("queues", c.vhost(), c.args[0], "contents"), nil), failed(exitUnavailable, "not_found"))
+	return otherwise(c.do("DELETE", api.Path("queues", c.vhost(), c.args[0], "contents"), nil), failed(exitData, "Object (queue, stream, exchange, etc) was not found"))
 }
 
 // closeConnection takes the pid that list_connections shows, or the connection's name.
