@@ -23,7 +23,7 @@ func TestPluginFile(t *testing.T) {
 	d.expect("rabbitmq-plugins enable rabbitmq_shovel", 0, "not needed")
 	d.expect("rabbitmq-plugins enable rabbitmq_mqtt", 69, "set RABBITMQ_ENABLED_PLUGINS_FILE")
 	d.write("etc/rabbitmq/rabbitmq.conf", "")
-	d.expect("rabbitmq-plugins enable --offline rabbitmq_web_mqtt", 0, "(?s)enabled:\n  rabbitmq_mqtt\n.*when the broker starts")
+	d.expect("rabbitmq-plugins enable --offline rabbitmq_web_mqtt", 0, "(?s)enabled:\n  rabbitmq_mqtt\n.*at the next start")
 	d.expectFile(file, "[rabbitmq_management,rabbitmq_prometheus,rabbitmq_web_mqtt].\n")
 	d.expect("rabbitmq-plugins list mqtt", 0, `(?s)not reached.*\[e \] rabbitmq_mqtt .*\[E \] rabbitmq_web_mqtt `)
 	d.expect("rabbitmq-plugins -q list -e -m stomp|mqtt", 0, "^rabbitmq_mqtt\nrabbitmq_web_mqtt\n$")

@@ -45,10 +45,7 @@ func isDetachOption(arg string) bool { return arg == "-detached" || arg == "--de
 // startDetached returns once the broker listens. If the broker exits before that, it copies the new
 // log lines to standard error and returns the broker's exit status.
 func startDetached(t terminal, args []string) (status int, err error) {
-	paths, err := nodefiles.Env(t.env).Locate()
-	if err != nil {
-		return 0, err
-	}
+	paths, _ := nodefiles.Env(t.env).Locate() // the broker reports the error in its log
 	log, err := openLog(paths.Log)
 	if err != nil {
 		return 0, fmt.Errorf("%w; set RABBITMQ_LOG_BASE to a writable directory", err)

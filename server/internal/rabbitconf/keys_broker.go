@@ -80,7 +80,8 @@ var brokerRules = []rule{
 	{"log.console.formatter", mapping{flag: "log-format", aliases: spellings{"plaintext": "text"}}.apply},
 	{"log.console log.console.enabled", matching("true", standardError)},
 	{"log.file log.file.file", matching("false", standardError)},
-	{"log.* syslog.* lager.* log_levels.* log_root summarize_process_state_when_logged RABBITMQ_LOG_BASE",
+	{"RABBITMQ_LOG_BASE", always(Irrelevant, standardError+"; only rabbitmq-server -detached writes a log file there")},
+	{"log.* syslog.* lager.* log_levels.* log_root summarize_process_state_when_logged",
 		always(Irrelevant, standardError+"; see --log-level and --log-format")},
 }
 

@@ -370,10 +370,7 @@ func suspendListeners(c *call) error {
 // stop returns when the broker is gone.
 func stop(c *call) error {
 	local := c.api.UsesSocket(c.ctx)
-	pid, err := c.processToAwait(local)
-	if err != nil {
-		return err
-	}
+	pid := c.processToAwait(local)
 	if err := c.act("Stopping and halting node %s ...", "stop"); err != nil {
 		return err
 	}

@@ -246,7 +246,7 @@ func (c *call) changePlugins(file pluginFile, names, requested []string) error {
 	switch {
 	case len(pending) == 0:
 	case !reached:
-		said += " It takes effect when the broker starts."
+		said += " It takes effect at the next start."
 	case c.has("online"):
 		return failed(exitUnavailable, "%s %s", said, restartNeeded(pending))
 	default:

@@ -37,17 +37,17 @@ func awaitProcess(c *call) error {
 }
 
 // processToAwait returns the process that must exit before a script can start the next broker, or 0.
-func (c *call) processToAwait(local bool) (int, error) {
+func (c *call) processToAwait(local bool) int {
 	if !local {
-		return 0, nil
+		return 0
 	}
-	_, n, err := c.node()
+	_, n, _ := c.node() // a node that cannot describe itself must still be stopped
 	pid := int(n.number("os_pid"))
 	// The exit of process 1 ends the container, and would kill this command before it succeeds.
 	if pid == 1 || pid == os.Getpid() {
-		return 0, err
+		return 0
 	}
-	return pid, err
+	return pid
 }
 
 // forceBoot has nothing to do, because no node waits for the node that stopped last.
