@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
-	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
 	"github.com/firemq/firemq/internal/misspelt"
 )
 
@@ -86,7 +85,7 @@ func (t terminal) color() bool {
 
 // run carries out one command line and returns the exit status. An error is one line on t.err.
 func run(ctx context.Context, t terminal, args []string) int {
-	if len(args) > 0 && slices.Contains(rabbitmqctl.Tools, args[0]) {
+	if len(args) > 0 && slices.Contains(tools, args[0]) {
 		return runTool(ctx, t, args[0], args[1:]) // all of its line is RabbitMQ's: cobra must not read it
 	}
 	root := newRoot(t)

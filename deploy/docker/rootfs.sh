@@ -10,7 +10,7 @@ install -d "$out/empty" "$out/rabbitmq/etc/rabbitmq/conf.d"
 
 install -D -m 755 "$here/docker-entrypoint.sh" "$out/rabbitmq/usr/local/bin/docker-entrypoint.sh"
 install -m 755 "$here/gosu.sh" "$out/rabbitmq/usr/local/bin/gosu"
-for name in rabbitmq-server rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-streams rabbitmq-upgrade; do
+for name in rabbitmq-server rabbitmqadmin rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-streams rabbitmq-upgrade; do
 	ln -s firemq "$out/rabbitmq/usr/local/bin/$name"
 done
 # As in RabbitMQ's image, guest may connect through the container network, and metrics have a port.

@@ -24,8 +24,9 @@ var arrows = map[string][]string{
 	"internal/testca":     {},
 
 	// RabbitMQ's command lines.
-	"cmd/firemq/internal/rabbitmqctl": {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api", "server", "cmd/firemq/internal/nodefiles"},
-	"cmd/firemq/internal/nodefiles":   {"server"},
+	"cmd/firemq/internal/rabbitmqctl":   {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api", "server", "cmd/firemq/internal/nodefiles"},
+	"cmd/firemq/internal/rabbitmqadmin": {"internal/apiclient", "internal/pemfile", "internal/transport", "mgmt/api"},
+	"cmd/firemq/internal/nodefiles":     {"server"},
 
 	"internal/adminsock":         {},
 	"internal/apiclient":         {"internal/adminsock"},
@@ -150,7 +151,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/paired":  {"internal/testca", "bench", "internal/ports", "internal/procgroup"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/apiclient", "internal/listeners", "internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"internal/apiclient", "internal/listeners", "internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	// What checks clients.
 	"conformance":            {"internal/testca", "internal/ports", "frames/fmq1", "internal/websocket"},
@@ -184,20 +185,21 @@ var arrows = map[string][]string{
 // testArrows says what the tests of a package may import beside its arrows, itself, internal/leak
 // and internal/testca.
 var testArrows = map[string][]string{
-	"":                         {"pool", "sdk/go"},                                    // its leak check, and the other end of its benchmark
-	"broker":                   {"broker/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory
-	"broker/definitions":       {"broker/message", "journal"},
-	"frames/amqp":              {"frames/amqp/text"},
-	"loop":                     {"session"}, // that a connection is the outbox that sessions need
-	"session/amqp":             {"session/internal/sessiontest", "frames/amqp/text", "internal/vfs", "journal"},
-	"session/fmq1":             {"session/internal/sessiontest", "broker/auth", "internal/vfs", "journal"},
-	"sdk/go":                   {""}, // a whole broker
-	"server":                   {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
-	"internal/cluster/replica": {"journal"},
-	"internal/cluster":         {"broker", "broker/message", "frames/amqp", "frames/table", "broker/datadir", "journal"}, // the simulation runs brokers
-	"test/cluster":             {"mgmt/api", "internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status"},
-	"internal/frames/amqp10":   {"frames/amqp", "frames/fmq1"},
-	"session/amqp10":           {"session/internal/sessiontest", "internal/vfs"},
+	"cmd/firemq/internal/rabbitmqadmin": {"server"},                                            // a whole broker
+	"":                                  {"pool", "sdk/go"},                                    // its leak check, and the other end of its benchmark
+	"broker":                            {"broker/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory
+	"broker/definitions":                {"broker/message", "journal"},
+	"frames/amqp":                       {"frames/amqp/text"},
+	"loop":                              {"session"}, // that a connection is the outbox that sessions need
+	"session/amqp":                      {"session/internal/sessiontest", "frames/amqp/text", "internal/vfs", "journal"},
+	"session/fmq1":                      {"session/internal/sessiontest", "broker/auth", "internal/vfs", "journal"},
+	"sdk/go":                            {""}, // a whole broker
+	"server":                            {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
+	"internal/cluster/replica":          {"journal"},
+	"internal/cluster":                  {"broker", "broker/message", "frames/amqp", "frames/table", "broker/datadir", "journal"}, // the simulation runs brokers
+	"test/cluster":                      {"mgmt/api", "internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status"},
+	"internal/frames/amqp10":            {"frames/amqp", "frames/fmq1"},
+	"session/amqp10":                    {"session/internal/sessiontest", "internal/vfs"},
 	"session": { // the contract test drives all protocols
 		"broker", "broker/auth", "broker/message", "frames/amqp", "frames/fmq1", "frames/table", "internal/frames/amqp10",
 		"internal/frames/mqtt", "internal/frames/stream", "internal/vfs", "session/amqp", "session/fmq1",
@@ -246,7 +248,7 @@ var homes = map[string][]string{
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench", "bench/paired"},
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},
-	"github.com/pelletier/go-toml/v2":         {"server"},
+	"github.com/pelletier/go-toml/v2":         {"cmd/firemq/internal/rabbitmqadmin", "server"},
 	"golang.org/x/time":                       {"test/cluster", "internal/cluster", "internal/flow", "test/prometheus"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"golang.org/x/tools":                      {"test/internal/vet"},

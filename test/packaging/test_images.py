@@ -4,6 +4,7 @@ The release binary stands in for the build stage, and this machine's programs fo
 """
 
 import json
+import re
 import shlex
 from collections.abc import Callable
 
@@ -227,3 +228,116 @@ def test_derived_image_enables_plugins(shell: Shell) -> None:
         remote guest:guest exchanges/%2F/amq.rabbitmq.event
     """)
     assert "[E ] rabbitmq_mqtt" in output
+
+
+HEALTH_PROBE = """
+{ true, up } = { rabbit:is_booted(node()), up },
+{ [], quiet } = { rabbit:alarms(), quiet },
+[] /= rabbit_networking:active_listeners(),
+healthy.
+"""
+
+
+@pytest.mark.parametrize(
+    ("user", "launcher"),
+    [("0:0", ""), ("0:0", "docker-entrypoint.sh"), ("1000:0", "docker-entrypoint.sh")],
+)
+def test_initialisation_script(shell: Shell, user: str, launcher: str) -> None:
+    output = shell(f"""hostname mq; {DEBIAN_BASE}{image("rabbitmq")}
+        U={user}; file={HOME}/mnesia/rabbit@mq.pid
+        inside {launcher} rabbitmq-server -detached
+        inside rabbitmqctl wait $file
+        inside rabbitmqctl wait -P "$(cat root$file)"
+        inside rabbitmqctl add_user app secret
+        inside rabbitmqctl eval {shlex.quote(HEALTH_PROBE)}
+        inside rabbitmq-diagnostics log_tail
+        refute inside {launcher} rabbitmq-server -detached
+        inside rabbitmqctl stop
+        refute test -e root$file
+        # The container then starts as usual, with the files that the script has left.
+        inside docker-entrypoint.sh rabbitmq-server -detached
+        inside rabbitmqctl shutdown
+        start
+        [ "$(cat root$file)" = $pid ]
+        inside rabbitmqctl authenticate_user app secret
+    """)
+    assert "Server startup complete" in output.split("healthy\n")[1].split("Stopping")[0]
+    assert "RABBITMQ DATA FOUND" not in output
+
+
+# The forms that Testcontainers' modules for Java and Go run after the start.
+TESTCONTAINERS_COMMANDS = """
+rabbitmqadmin declare vhost name=v1
+rabbitmqadmin declare vhost name=v2 tracing=true
+rabbitmqadmin declare vhost_limit vhost=v1 name=max-connections value=1
+rabbitmqadmin declare exchange name=x1 type=direct
+rabbitmqadmin --vhost=v1 declare exchange name=x2 type=topic auto_delete=false internal=false \\
+    durable=true 'arguments={}'
+rabbitmqadmin declare queue name=q1
+rabbitmqadmin --vhost=v1 declare queue name=q2 auto_delete=true durable=false \\
+    'arguments={"x-message-ttl":1000}'
+rabbitmqadmin declare binding source=x1 destination=q1
+rabbitmqadmin --vhost=v1 declare binding source=x2 destination=q2 routing_key=k1 \\
+    destination_type=queue 'arguments={}'
+rabbitmqadmin declare user name=u1 password=p1 tags=
+rabbitmqadmin declare user name=u2 password=p2 tags=administrator
+rabbitmqadmin declare permission vhost=v1 user=u1 'configure=.*' 'write=.*' 'read=.*'
+rabbitmqadmin declare policy 'name=policy one' pattern=^d priority=1 apply-to=queues \\
+    'definition={"max-length":1}'
+rabbitmqadmin declare policy --vhost=v2 name=p2 pattern=^x 'definition={"alternate-exchange":"a"}'
+rabbitmqadmin declare operator_policy name=o1 pattern=^q1 priority=1 apply-to=queues \\
+    'definition={"message-ttl":1000}'
+rabbitmqadmin declare parameter component=federation-upstream name=f1 \\
+    'value={"uri":"amqp://localhost"}'
+rabbitmq-plugins enable rabbitmq_shovel rabbitmq_random_exchange
+rabbitmq-plugins is_enabled rabbitmq_shovel --quiet
+for kind in queues exchanges bindings users permissions operator_policies vhost_limits parameters
+do rabbitmqadmin list $kind; done
+rabbitmqadmin list policies --vhost=v2
+"""
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        "RABBITMQ_DEFAULT_USER=guest RABBITMQ_DEFAULT_PASS=guest RABBITMQ_NODE_PORT=5672",
+        "RABBITMQ_DEFAULT_USER=rabbitmq RABBITMQ_DEFAULT_PASS=rabbitmq",
+    ],
+)
+def test_testcontainers(shell: Shell, variables: str) -> None:
+    output = shell(f"""{DEBIAN_BASE}{image("rabbitmq")}
+        E="{variables}"; start
+        inside sh -ec {shlex.quote(TESTCONTAINERS_COMMANDS)}
+        curl -s http://localhost:15672/cli/rabbitmqadmin
+    """)
+    for name in ["q1", "q2", "x1", "x2", "k1", "u1", "u2", "policy one", "p2", "o1", "f1"]:
+        assert f"| {name} " in output
+    assert '{"max-connections": 1}' in output
+    assert "rabbitmq_shovel is enabled" in output
+    assert "link the firemq binary" in output
+    assert output.count("Server startup complete") == 1
+
+
+@pytest.mark.parametrize("suffix", [".conf", ""])  # the module for Java omits it
+def test_testcontainers_with_tls(shell: Shell, suffix: str) -> None:
+    settings = """
+        default_user = guest
+        default_pass = guest
+        listeners.tcp = none
+        listeners.ssl.default = 5671
+        ssl_options.cacertfile = /etc/rabbitmq/cert.pem
+        ssl_options.certfile = /etc/rabbitmq/cert.pem
+        ssl_options.keyfile = /etc/rabbitmq/key.pem
+        ssl_options.depth = 1
+        ssl_options.verify = verify_peer
+        ssl_options.fail_if_no_peer_cert = false
+    """
+    output = shell(f"""{DEBIAN_BASE}{image("rabbitmq")}
+        (cd root/etc/rabbitmq; echo '{settings}' >own.conf
+        openssl req -x509 -newkey ed25519 -nodes -subj /CN=localhost -keyout key.pem -out cert.pem
+        chmod 644 key.pem)
+        E=RABBITMQ_CONFIG_FILE=/etc/rabbitmq/own{suffix}; start
+        inside rabbitmqadmin declare queue name=q
+        stop
+    """)
+    assert re.search(r"started TLS \(SSL\) listener on (\[::\]|0\.0\.0\.0):5671", output)
