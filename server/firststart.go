@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
@@ -84,7 +85,10 @@ func (s *Server) warnOfRabbitMQData(data string) {
 			if !isRabbitMQData(path) {
 				continue
 			}
-			if content, err := os.ReadDir(path); len(content) > 0 || os.IsPermission(err) {
+			content, err := os.ReadDir(path)
+			// Under the name rabbitmq-server, this broker has already written its PID file there.
+			isData := func(e os.DirEntry) bool { return filepath.Ext(e.Name()) != ".pid" }
+			if slices.ContainsFunc(content, isData) || os.IsPermission(err) {
 				s.log.Warn("RABBITMQ DATA FOUND AND NOT LOADED: FireMQ cannot read its queues, messages "+
 					"or users, and leaves the files unchanged; start RabbitMQ on this volume to export "+
 					"the definitions and drain the queues", "rabbitmq_data", path, "firemq_data", data)

@@ -172,6 +172,7 @@ def test_data_of_an_earlier_image(shell: Shell) -> None:
     """)
     assert "survivor" in output
     assert f"{HOME}/firemq is the default of earlier releases" in output
+    assert "RABBITMQ DATA FOUND" not in output
 
 
 @pytest.mark.parametrize(("target", "path"), [("firemq", "/data"), ("rabbitmq", HOME)])
