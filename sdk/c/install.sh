@@ -9,6 +9,7 @@ root=${DESTDIR:-}$prefix
 build=${FIREMQ_BUILD_DIR:-}
 if [ -z "$build" ]; then
 	target=${CARGO_TARGET_DIR:-$source/../rust/target}
+	echo "Compiling the C SDK with Cargo. The first build takes several minutes." >&2
 	cargo build --quiet --release --locked --manifest-path "$source/Cargo.toml" --target-dir "$target"
 	build=$target/release
 fi
