@@ -255,6 +255,8 @@ type Counters struct {
 	AckTimeouts atomic.Uint64
 	// Copies of the firehose, and those that an alarm forbade.
 	Traced, TraceDropped atomic.Uint64
+	// StreamErrors counts the errors sent to stream protocol clients, by response code.
+	StreamErrors [32]atomic.Uint64
 }
 
 // Recovery says what Open found on disk.

@@ -123,7 +123,7 @@ var arrows = map[string][]string{
 	"mgmt/internal/httpd":    {"internal/admission", "internal/forwarded"},
 	"mgmt/internal/jsonview": {"mgmt/api"},
 	"mgmt/internal/stats":    {"internal/monotonic", "broker", "session/kafka", "mgmt/api"},
-	"mgmt/internal/metrics":  {"internal/admission", "mgmt/api", "broker", "broker/queue", "internal/cluster/status", "session/kafka", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
+	"mgmt/internal/metrics":  {"internal/admission", "internal/frames/stream", "mgmt/api", "broker", "broker/queue", "internal/cluster/status", "session/kafka", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
 		"internal/admission", "internal/listeners", "internal/monotonic",
 		"session/mqtt", "session/kafka",

@@ -107,6 +107,7 @@ func (s *Session) credit(r *request) {
 	switch id, credit := r.U8(), r.U16(); {
 	case !r.Valid():
 	case s.subscriptions[id] == nil:
+		s.countError(wire.NoSubscription)
 		s.send(wire.Begin(s.response, wire.Credit|wire.Response, 1).Code(wire.NoSubscription).U8(id))
 	default:
 		s.subscriptions[id].GrantChunks(credit)

@@ -102,6 +102,7 @@ func (s *Session) dropStream(name string) {
 			s.cancel(c)
 		}
 	}
+	s.countError(wire.StreamUnavailable)
 	s.send(wire.Begin(s.response, wire.MetadataUpdate, 1).Code(wire.StreamUnavailable).Text(name))
 }
 

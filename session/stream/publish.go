@@ -186,6 +186,7 @@ func (s *Session) store(id uint8, v validated) {
 func (s *Session) idsPerFrame() int { return max(1, int(min(s.info.FrameMax, 32<<10))/16) }
 
 func (s *Session) reject(id uint8, entries []chunk.Published, code wire.Code) {
+	s.countError(code)
 	if p := s.publishers[id]; p != nil {
 		p.CountErrored(len(entries))
 	}

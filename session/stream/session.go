@@ -244,7 +244,15 @@ func (s *Session) handle(frame []byte) {
 
 // result begins the response to the current request.
 func (s *Session) result(code wire.Code) wire.Frame {
+	s.countError(code)
 	return wire.Begin(s.response, s.request.key|wire.Response, 1).U32(s.request.correlation).Code(code)
+}
+
+// countError counts a response code for the metrics, unless it is OK.
+func (s *Session) countError(code wire.Code) {
+	if code != wire.OK {
+		s.b.Counters().StreamErrors[code].Add(1)
+	}
 }
 
 // respond sends a frame once the changes that the connection has made are on disk.
@@ -302,6 +310,7 @@ func (s *Session) fail(code wire.Code, reason string) {
 		// The Java client misses the Close frame if the socket closes right behind it.
 		s.peer.AwaitClose(session.DefaultCloseTimeout)
 		s.state = failed
+		s.countError(code)
 		s.send(wire.Begin(s.response, wire.Close, 1).U32(1).Code(code).Text(reason))
 	})
 }

@@ -108,6 +108,7 @@ func (s *Source) writeGlobal(e *exposition) {
 	}
 	writeDeliveries(e, &t, wires)
 	writeDeadLetters(e, s.Broker.Counters())
+	writeStreamErrors(e, s.Broker.Counters())
 	const size = "rabbitmq_message_size_bytes"
 	e.family(size, "histogram", "Size of messages received from publishers")
 	for _, w := range wires {
