@@ -71,6 +71,8 @@ type Channel struct {
 	txPubs, txOps atomic.Int32
 
 	headUncommitted bool // see RetryGet; owned by the reader
+
+	targets quorumTargets // owned by the reader
 }
 
 // Mode is how a channel treats its publishes.
@@ -165,6 +167,7 @@ func (ch *Channel) Close() {
 		ch.active = false
 	}
 	b := ch.conn.b
+	ch.targets.release()
 	b.census.close(ch)
 	if !ch.conn.info.Internal {
 		b.connMu.Lock()

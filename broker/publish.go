@@ -62,9 +62,11 @@ func (ch *Channel) Publish(p *Publish) *Error {
 			return refuse(NotFound, "no %s", exchangeName(string(m.Exchange()), ch.conn.vhost.name))
 		}
 		r.Tag = epoch
+		ch.targets.add(r.Queues)
 	}
 	if r.NeedsMessage || len(p.Keys) > 0 {
 		pub.queues = ch.match(m, p.Keys)
+		ch.targets.add(pub.queues)
 	} else {
 		pub.queues = r.Queues
 	}

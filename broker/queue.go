@@ -98,6 +98,8 @@ type Queue struct {
 	vacantUntil int64
 
 	used atomic.Int64 // monotonic ms of the last declare, get or consumer (x-expires)
+
+	publishers atomic.Int32 // of a quorum queue; see quorumTargets
 }
 
 // warmLines is how many cache lines of a queue a message needs.

@@ -18,6 +18,7 @@ func (ch *Channel) PublishTo(queue []byte, p *Publish) *Error {
 		return e
 	}
 	r, _ := ch.router().Route(nil, queue) // the default exchange always exists
+	ch.targets.add(r.Queues)
 	ch.conn.chargePublish(len(r.Queues) + ch.routes.TakeSteps())
 	return ch.add(&publish{msg: p.Msg, seq: p.Seq, mandatory: p.Mandatory, queues: r.Queues})
 }
@@ -42,6 +43,7 @@ func (ch *Channel) publishByKeys(p *Publish) *Error {
 		return e
 	}
 	queues, _ := ch.router().RouteKeys(nil, m.Exchange(), p.Keys, &content{b: ch.conn.b, m: m})
+	ch.targets.add(queues)
 	ch.conn.chargePublish(len(queues) + ch.routes.TakeSteps())
 	pub := publish{msg: m, seq: p.Seq, mandatory: p.Mandatory, queues: queues}
 	if ch.tx != nil {

@@ -234,6 +234,14 @@ type QueueCounts struct {
 	Keys                     int // of messages that are known, in a queue that de-duplicates
 	Memory                   QueueMemory
 	Stream                   *StreamCounts // nil for other queue types
+
+	// PagedOut counts the ready messages that are only on disk. It is 0 for a stream.
+	PagedOut      int
+	PagedOutBytes int64
+
+	// Only a quorum queue has these. Ready includes the first two.
+	ReadyHigh, ReadyReturned int
+	Publishers               int // open channels that have published to it
 }
 
 // Counts reads a queue's sizes and counters.
@@ -253,7 +261,11 @@ func (q *Queue) counts() QueueCounts {
 		keys = q.window.Len()
 	}
 	_, retainedBytes := q.sm.Retained()
+	paged, pagedBytes := q.sm.PagedOut()
+	high, returned := q.sm.QuorumLengths()
 	return QueueCounts{
+		PagedOut: paged, PagedOutBytes: pagedBytes,
+		ReadyHigh: high, ReadyReturned: returned, Publishers: int(q.publishers.Load()),
 		DeadLetters: q.retained(), DeadLetterBytes: retainedBytes,
 		Ready: q.sm.Len(), Unacked: q.sm.Unacked(), ReadyBytes: q.sm.Bytes(), UnackedBytes: q.sm.UnackedBytes(),
 		Delayed: q.sm.Delayed(), DelayedBytes: q.sm.DelayedBytes(),

@@ -109,9 +109,9 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		Lengths:   api.Lengths{Messages: n, Ready: v.Ready, Unacknowledged: v.Unacked},
 		Consumers: v.Consumers, ConsumerCapacity: capacity, ConsumerUtilisation: capacity,
 		Memory:      stats.QueueMemory(&v.QueueCounts),
-		MessagesRAM: n, MessagesReadyRAM: v.Ready, MessagesUnackedRAM: v.Unacked, MessagesPersistent: v.Persistent, MessagesDelayed: v.Delayed,
+		MessagesRAM: n - v.PagedOut, MessagesReadyRAM: v.Ready - v.PagedOut, MessagesUnackedRAM: v.Unacked, MessagesPersistent: v.Persistent, MessagesDelayed: v.Delayed,
 		MessageBytes: bytes, MessageBytesReady: v.ReadyBytes, MessageBytesUnacked: v.UnackedBytes,
-		MessageBytesRAM: bytes, MessageBytesPersistent: v.PersistentBytes, MessageBytesDelayed: v.DelayedBytes,
+		MessageBytesRAM: bytes - v.PagedOutBytes, MessageBytesPersistent: v.PersistentBytes, MessageBytesDelayed: v.DelayedBytes,
 		MessagesDLX: v.DeadLetters, MessageBytesDLX: v.DeadLetterBytes,
 		StorageVersion: 1, Deduplicated: v.Stats.Duplicate, DeduplicationKeys: v.Keys,
 	}
@@ -125,6 +125,7 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 			shown.DeliveryLimit = "unlimited"
 		}
 		shown.ExclusiveConsumerTag, shown.SingleActiveTag = optional(v.ExclusiveTag), optional(v.ActiveTag)
+		showTypeFields(&shown, &v)
 	}
 	if need&jsonview.PartHead != 0 {
 		head := q.Head()
@@ -147,6 +148,20 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		showStream(&shown, v.Stream)
 	}
 	return shown
+}
+
+// showTypeFields sets the fields that RabbitMQ reports for only one queue type.
+func showTypeFields(q *api.Queue, v *broker.QueueView) {
+	switch {
+	case v.Stream != nil:
+		q.Readers = map[string]int{q.Node: v.Consumers}
+	case v.Type == policy.Quorum:
+		q.ReadyHigh, q.ReadyReturned = new(v.ReadyHigh), new(v.ReadyReturned)
+		q.ReadyNormal = new(v.Ready - v.ReadyHigh - v.ReadyReturned)
+		q.Publishers = new(v.Publishers)
+	default:
+		q.MessagesPagedOut, q.MessageBytesPagedOut = new(v.PagedOut), new(v.PagedOutBytes)
+	}
 }
 
 // queueOf finds the queue of the path.

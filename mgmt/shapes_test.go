@@ -119,7 +119,7 @@ func waitFor(t testing.TB, ok func() bool) {
 
 // oldFields are fields of RabbitMQ 3.10 that newer versions dropped.
 var oldFields = []string{
-	"backing_queue_status", "recoverable_slaves", "messages_paged_out", "message_bytes_paged_out", "messages_ready_ram",
+	"backing_queue_status", "recoverable_slaves", "messages_ready_ram",
 	"messages_unacknowledged_ram", "reductions_details", "idle_since", "enable_uaa", "uaa_client_id", "uaa_location",
 	"release_series_support_status", "cowboy_opts", "ip", "linger", "exit_on_close", "backlog",
 	"config_files", "log_files", "authentication_failure_close", "persister_stats", "ra_open_file_metrics", "metrics_gc_queue_length",

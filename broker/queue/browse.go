@@ -286,13 +286,10 @@ func (q *Queue) Withdraw(places []Place, out *[]Entry) {
 		}
 	}
 	for i := range (*out)[before:] {
-		e := &(*out)[before+i]
-		q.ready.n--
-		q.ready.bytes -= int64(e.Size)
-		q.ready.resident -= e.cost()
+		q.ready.removed(&(*out)[before+i])
 	}
-	if q.arrivals != nil && q.transit {
-		q.arrivals.drop((*out)[before:])
+	if q.ready.levels != nil && q.transit {
+		q.ready.levels.arrivals.drop((*out)[before:])
 	}
 	q.checkNow()
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -19,8 +20,8 @@ func (q *Queue) check() error {
 	case q.unacked < 0 || q.unackedBytes < 0:
 		return fmt.Errorf("unacked %d messages of %d bytes", q.unacked, q.unackedBytes)
 	}
-	if q.arrivals != nil && q.transit && q.ready.n > 0 {
-		if err := q.arrivals.check(&q.ready); err != nil {
+	if q.ready.levels != nil && q.transit && q.ready.n > 0 {
+		if err := q.ready.levels.arrivals.check(&q.ready); err != nil {
 			return err
 		}
 	}
@@ -66,6 +67,7 @@ func (a *arrivals) check(r *ready) error {
 // check walks all that is ready. With anywhere no message expires before soonest.
 func (r *ready) check(anywhere bool, soonest int64) (n int, bytes, resident int64, err error) {
 	top := -1
+	var paged pagedCount
 	for l, p := range r.each() {
 		var last uint64
 		count := 0
@@ -73,6 +75,10 @@ func (r *ready) check(anywhere bool, soonest int64) (n int, bytes, resident int6
 			count++
 			bytes += int64(e.Size)
 			resident += e.cost()
+			if e.Msg == nil {
+				paged.n++
+				paged.bytes += int64(e.Size)
+			}
 			if e.Expiry != 0 && anywhere && (soonest == 0 || e.Expiry < soonest) {
 				return 0, 0, 0, fmt.Errorf("a message expires at %d, the soonest at %d", e.Expiry, soonest)
 			}
@@ -85,6 +91,9 @@ func (r *ready) check(anywhere bool, soonest int64) (n int, bytes, resident int6
 			last = e.rank()
 		}
 		n += count
+		if ls := r.levels; ls != nil && ls.weighted && (p == levelHigh && count != ls.high || p == levelReturned && count != ls.returned) {
+			return 0, 0, 0, fmt.Errorf("level %d: %d messages, counted %d high and %d returned", p, count, ls.high, ls.returned)
+		}
 		if (count == 0) != l.empty() {
 			return 0, 0, 0, fmt.Errorf("level %d: %d messages, empty %v", p, count, l.empty())
 		}
@@ -112,6 +121,9 @@ func (r *ready) check(anywhere bool, soonest int64) (n int, bytes, resident int6
 	}
 	if r.levels != nil && n > 0 && r.levels.top != top {
 		return 0, 0, 0, fmt.Errorf("top is level %d, want %d", r.levels.top, top)
+	}
+	if paged != *cmp.Or(r.paged, new(pagedCount)) {
+		return 0, 0, 0, fmt.Errorf("%+v is paged out, counted %+v", paged, r.paged)
 	}
 	return n, bytes, resident, nil
 }

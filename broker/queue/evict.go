@@ -22,14 +22,21 @@ func (r *ready) evict(visit func(*Entry) bool) bool {
 	if r == nil {
 		return true
 	}
+	counted := func(e *Entry) bool {
+		more := visit(e)
+		if e.Msg == nil {
+			r.addPaged(1, int64(e.Size))
+		}
+		return more
+	}
 	for l := range r.each() {
 		for f := range l.fifos() {
-			if !f.evict(&r.resident, visit) {
+			if !f.evict(&r.resident, counted) {
 				return false
 			}
 		}
 		for i := range l.back {
-			if !offer(&l.back[i], &r.resident, visit) {
+			if !offer(&l.back[i], &r.resident, counted) {
 				return false
 			}
 		}

@@ -43,10 +43,7 @@ func (q *Queue) expunge(now int64, limit int, out *Effects) {
 		looked += l.chunks()
 	}
 	for i := range out.Dead[before:] {
-		e := &out.Dead[before+i].Entry
-		q.ready.n--
-		q.ready.bytes -= int64(e.Size)
-		q.ready.resident -= e.cost()
+		q.ready.removed(&out.Dead[before+i].Entry)
 	}
 	q.resume = now + int64(looked/chunksPerMs)
 	if len(out.Dead)-before == limit {

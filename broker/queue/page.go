@@ -28,6 +28,28 @@ func (e *Entry) cost() int64 {
 	return int64(e.Size) + overhead
 }
 
+// pagedCount is the part of the ready messages that is only in the journal.
+type pagedCount struct {
+	n     int
+	bytes int64
+}
+
+func (r *ready) addPaged(n int, bytes int64) {
+	if r.paged == nil {
+		r.paged = new(pagedCount)
+	}
+	r.paged.n += n
+	r.paged.bytes += bytes
+}
+
+// PagedOut returns the number and body size of the ready messages that are only in the journal.
+func (q *Queue) PagedOut() (n int, bytes int64) {
+	if q.ready.paged == nil {
+		return 0, 0
+	}
+	return q.ready.paged.n, q.ready.paged.bytes
+}
+
 // cursor is how far PageOut has walked.
 type cursor struct {
 	chunk  *chunk // nil: not at all
@@ -39,7 +61,7 @@ type cursor struct {
 func (r *ready) pageOut(keep int64, committed uint64, limit int, out *[]*message.Message) (more bool) {
 	page := func(l *level, keep int64) {
 		for f := range l.fifos() {
-			looked, saved := f.pageOut(keep, committed, limit, out)
+			looked, saved := f.pageOut(r, keep, committed, limit, out)
 			limit -= looked
 			r.resident -= saved
 			keep /= 2
@@ -62,7 +84,7 @@ func (r *ready) pageOut(keep int64, committed uint64, limit int, out *[]*message
 }
 
 // pageOut says how many entries it looked at and what it saved.
-func (f *fifo) pageOut(keep int64, committed uint64, limit int, out *[]*message.Message) (looked int, saved int64) {
+func (f *fifo) pageOut(r *ready, keep int64, committed uint64, limit int, out *[]*message.Message) (looked int, saved int64) {
 	if f.empty() {
 		return 0, 0
 	}
@@ -94,6 +116,7 @@ func (f *fifo) pageOut(keep int64, committed uint64, limit int, out *[]*message.
 			*out = append(*out, e.Msg)
 			e.Pos = e.Position()
 			e.Msg = nil
+			r.addPaged(1, int64(e.Size))
 			saved += cost
 		}
 		cur.at++

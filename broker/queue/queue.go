@@ -211,12 +211,10 @@ type Queue struct {
 	nextSeq      uint64
 	unacked      int
 	unackedBytes int64
-	// arrivals says in which order those in transit leave; nil for a plain queue.
-	arrivals *arrivals
-	delays   *delays // nil while there never was one
-	retains  bool    // retained is not nil; kept here so that the hot path need not load it
-	closed   bool
-	paused   bool // see Pause
+	delays       *delays // nil while there never was one
+	retains      bool    // retained is not nil; kept here so that the hot path need not load it
+	closed       bool
+	paused       bool // see Pause
 	// transit: every ready message was published while a consumer was ready to take it and
 	// nothing was before it that was not in transit too. Meaningless while ready is empty.
 	transit bool
@@ -253,11 +251,9 @@ func (q *Queue) Init(cfg Config) {
 	if cfg.MaxPriority != None {
 		cfg.MaxPriority = min(max(cfg.MaxPriority, 0), math.MaxUint8)
 		q.ready.levels = newLevels(cfg.MaxPriority + 1)
-		q.arrivals = new(arrivals)
 	} else if cfg.Quorum {
 		q.ready.levels = newLevels(quorumLevels)
 		q.ready.levels.weighted = true
-		q.arrivals = new(arrivals)
 		q.consumers.preemptive = cfg.SingleActive
 	}
 	q.configure(cfg)
@@ -439,13 +435,13 @@ func (q *Queue) arrive(e *Entry) {
 	if q.cfg.MaxBytes >= 0 {
 		q.noteBeyond(e)
 	}
-	if q.arrivals == nil {
+	if q.ready.levels == nil {
 		return
 	}
 	if q.ready.n == 0 {
-		q.arrivals.reset()
+		q.ready.levels.arrivals.reset()
 	}
-	q.arrivals.push(e.Priority)
+	q.ready.levels.arrivals.push(e.Priority)
 }
 
 func (q *Queue) noteBeyond(e *Entry) {
@@ -561,17 +557,17 @@ func (q *Queue) trim(limit int, out *Effects) (dropped int) {
 // head is the message that leaves next, while there is one: those in transit leave as they came, whatever
 // their priorities.
 func (q *Queue) head() *Entry {
-	if q.transit && q.arrivals != nil {
-		return q.ready.levels.all[q.arrivals.first()].head()
+	if q.transit && q.ready.levels != nil {
+		return q.ready.levels.all[q.ready.levels.arrivals.first()].head()
 	}
 	return q.ready.head()
 }
 
 // pop removes the head.
 func (q *Queue) pop() {
-	if q.transit && q.arrivals != nil {
-		q.ready.take(q.arrivals.first())
-		q.arrivals.pop()
+	if q.transit && q.ready.levels != nil {
+		q.ready.take(q.ready.levels.arrivals.first())
+		q.ready.levels.arrivals.pop()
 		return
 	}
 	q.ready.pop()
@@ -684,7 +680,7 @@ func (q *Queue) Dispatch(now int64, committed uint64, limit int, out *Effects) (
 
 func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (more bool) {
 	left, bytes := limit, 0
-	plain := q.arrivals == nil
+	plain := q.ready.levels == nil
 	if plain {
 		q.ready.plain.fifo.warm(0, warmAhead)
 	}
@@ -704,7 +700,7 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 		c := q.consumers.pick()
 		if c == nil {
 			// What was in transit came one by one: a limit let one go, then what had expired behind it.
-			if q.transit && q.arrivals != nil && q.ready.n <= left && q.over() {
+			if q.transit && q.ready.levels != nil && q.ready.n <= left && q.over() {
 				left -= q.replay(now, out)
 			}
 			q.transit = false

@@ -45,6 +45,26 @@ func (ls *levels) advance(p int) {
 	}
 }
 
+// count changes the length of level p. The normal level's length follows from the total.
+func (ls *levels) count(p, by int) {
+	switch {
+	case p == levelNormal || !ls.weighted:
+	case p == levelHigh:
+		ls.high += by
+	default:
+		ls.returned += by
+	}
+}
+
+// QuorumLengths returns how many ready messages have high priority, and how many were requeued.
+// All others have normal priority.
+func (q *Queue) QuorumLengths() (high, returned int) {
+	if q.ready.levels == nil {
+		return 0, 0
+	}
+	return q.ready.levels.high, q.ready.levels.returned
+}
+
 // rankLast gives e a rank after every message that the queue has seen.
 func (q *Queue) rankLast(e *Entry) {
 	e.Lag = uint32(min(q.nextSeq-e.Seq, math.MaxUint32))

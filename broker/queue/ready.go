@@ -19,6 +19,22 @@ type ready struct {
 
 	plain  level
 	levels *levels // nil for a plain queue
+
+	// paged is nil until a message is paged out. It is a pointer to keep HotBytes small.
+	paged *pagedCount
+}
+
+// removed subtracts an entry that was taken from the middle of its level.
+func (r *ready) removed(e *Entry) {
+	r.n--
+	r.bytes -= int64(e.Size)
+	r.resident -= e.cost()
+	if e.Msg == nil {
+		r.addPaged(-1, -int64(e.Size))
+	}
+	if r.levels != nil {
+		r.levels.count(int(e.Priority), -1)
+	}
 }
 
 // levels are those of a queue with priorities.
@@ -29,6 +45,10 @@ type levels struct {
 
 	weighted bool  // of a quorum queue; immutable
 	turn     uint8 // position in the cycle of high and normal priority; 0 unless weighted
+
+	high, returned int // lengths of those levels; 0 unless weighted
+
+	arrivals arrivals // the order in which messages in transit leave
 }
 
 func newLevels(n int) *levels { return &levels{all: make([]*level, n)} }
@@ -55,6 +75,7 @@ func (r *ready) pop() {
 func (r *ready) take(p int) {
 	l := r.levels.all[p]
 	r.levels.advance(p)
+	r.levels.count(p, -1)
 	if r.takeFrom(l); l.empty() {
 		r.leave(p)
 	}
@@ -65,6 +86,9 @@ func (r *ready) takeFrom(l *level) {
 	r.n--
 	r.bytes -= int64(e.Size)
 	r.resident -= e.cost()
+	if e.Msg == nil {
+		r.addPaged(-1, -int64(e.Size))
+	}
 	l.pop()
 }
 
@@ -92,7 +116,7 @@ func (r *ready) restore(e *Entry) {
 	f.checkOrder(e.Seq)
 	f.push(e)
 	if f.to == len(f.last.entries) {
-		f.pageOut(0, 0, 2*chunkEntries, nil)
+		f.pageOut(r, 0, 0, 2*chunkEntries, nil)
 	}
 }
 
@@ -119,6 +143,7 @@ func (r *ready) restoreBlock(block []byte, first uint64, bytes int64, redelivere
 	f.memory += c.memory()
 	r.n += chunkEntries
 	r.bytes += bytes
+	r.addPaged(chunkEntries, bytes)
 }
 
 // ripen adds a message with a new rank (see rankLast) behind all others of its level.
@@ -140,6 +165,9 @@ func (r *ready) enter(e *Entry) *level {
 	r.n++
 	r.bytes += int64(e.Size)
 	r.resident += e.cost()
+	if e.Msg == nil {
+		r.addPaged(1, int64(e.Size))
+	}
 	if r.levels == nil {
 		return &r.plain
 	}
@@ -147,6 +175,7 @@ func (r *ready) enter(e *Entry) *level {
 	if ls.all[p] == nil {
 		ls.all[p] = new(level)
 	}
+	ls.count(p, 1)
 	ls.used[p/64] |= 1 << (p % 64)
 	if r.n == 1 || p > ls.top {
 		ls.top = p

@@ -148,6 +148,19 @@ type Queue struct {
 	CommittedOffset *int64  `json:"committed_offset,omitempty"`
 	MaxOffsetLag    *uint64 `json:"max_offset_lag,omitempty"`
 
+	// Readers counts a stream's consumers by the node that reads for them.
+	Readers map[string]int `json:"readers,omitempty" part:"settings"`
+
+	// Only a classic queue has these. They count the ready messages that are only on disk.
+	MessagesPagedOut     *int   `json:"messages_paged_out,omitempty" part:"settings"`
+	MessageBytesPagedOut *int64 `json:"message_bytes_paged_out,omitempty" part:"settings"`
+
+	// Only a quorum queue has these. The first three add up to Ready.
+	ReadyHigh     *int `json:"messages_ready_high,omitempty" part:"settings"`
+	ReadyNormal   *int `json:"messages_ready_normal,omitempty" part:"settings"`
+	ReadyReturned *int `json:"messages_ready_returned,omitempty" part:"settings"`
+	Publishers    *int `json:"publishers,omitempty" part:"settings"` // open channels that have published
+
 	MessagesDLX            int               `json:"messages_dlx"` // dead letters retained for a retry
 	MessageBytesDLX        int64             `json:"message_bytes_dlx"`
 	MessageBytes           int64             `json:"message_bytes"`

@@ -14,6 +14,7 @@ import (
 type queueRow struct {
 	ready, unacked, delayed, dlx, persistent, consumers int
 	readyBytes, unackedBytes, persistentBytes, memory   int64
+	pagedOut, pagedOutBytes                             int64
 	publish, duplicate, get, getNoAck, getEmpty         uint64
 	deliver, deliverNoAck, redeliver, ack               uint64
 	age                                                 time.Duration // since when the oldest ready message waits
@@ -30,6 +31,7 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 		readyBytes: c.ReadyBytes, unackedBytes: c.UnackedBytes, persistentBytes: c.PersistentBytes, memory: stats.QueueMemory(&c),
 		publish: c.Stats.Publish, duplicate: c.Stats.Duplicate, get: c.Stats.Get, getNoAck: c.Stats.GetNoAck, getEmpty: c.Stats.GetEmpty,
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
+		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes,
 	}
 	r.head, r.stream, r.queue = math.NaN(), c.Stream, q
 	if c.Ready > 0 {
@@ -70,9 +72,11 @@ var queueFamilies = []queueFamily{
 	{"queue_coarse_metrics", "queue_messages_unacked", "gauge", "Messages delivered to consumers but not yet acknowledged", func(q *queueRow) int64 { return int64(q.unacked) }},
 	{"queue_coarse_metrics", "queue_messages", "gauge", "Ready and unacknowledged messages, and retained dead letters", func(q *queueRow) int64 { return int64(q.ready + q.unacked + q.dlx) }},
 	{"queue_consumer_count", "queue_consumers", "gauge", "Consumers on a queue", func(q *queueRow) int64 { return int64(q.consumers) }},
-	{"queue_metrics", "queue_messages_ram", "gauge", "Ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(int64(q.ready + q.unacked)) }},
-	{"queue_metrics", "queue_messages_ram_bytes", "gauge", "Size of ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(q.readyBytes + q.unackedBytes) }},
-	{"queue_metrics", "queue_messages_ready_ram", "gauge", "Ready messages stored in memory", func(q *queueRow) int64 { return q.inRAM(int64(q.ready)) }},
+	{"queue_metrics", "queue_messages_ram", "gauge", "Ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(int64(q.ready+q.unacked) - q.pagedOut) }},
+	{"queue_metrics", "queue_messages_ram_bytes", "gauge", "Size of ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(q.readyBytes + q.unackedBytes - q.pagedOutBytes) }},
+	{"queue_metrics", "queue_messages_ready_ram", "gauge", "Ready messages stored in memory", func(q *queueRow) int64 { return q.inRAM(int64(q.ready) - q.pagedOut) }},
+	{"queue_metrics", "queue_messages_paged_out", "gauge", "Ready messages stored only on disk, excluding streams", func(q *queueRow) int64 { return q.pagedOut }},
+	{"queue_metrics", "queue_messages_paged_out_bytes", "gauge", "Size of ready messages stored only on disk, excluding streams", func(q *queueRow) int64 { return q.pagedOutBytes }},
 	{"queue_metrics", "queue_messages_unacked_ram", "gauge", "Unacknowledged messages stored in memory", func(q *queueRow) int64 { return int64(q.unacked) }},
 	{"queue_metrics", "queue_messages_persistent", "gauge", "Persistent messages", func(q *queueRow) int64 { return int64(q.persistent) }},
 	{"queue_metrics", "queue_messages_persistent_bytes", "gauge", "Size in bytes of persistent messages", func(q *queueRow) int64 { return q.persistentBytes }},
