@@ -112,6 +112,12 @@ var rows = []row{
 		{line, "Stored messages", count, "The ten longest streams", one("{{vhost}} {{queue}}",
 			`topk(10, firemq_queue_messages_ready{q} and on (instance, vhost, queue) firemq_queue_info{type="stream"})`)},
 	}},
+	{"Kafka", []panel{
+		{line, "Group lag", count, "Stored records that a consumer group has not committed, for the ten largest lags",
+			one("{{vhost}} {{group}} {{topic}}", `topk(10, firemq_kafka_group_lag{q})`)},
+		{line, "Group members", count, "Members of the ten groups with the largest lag", one("{{vhost}} {{group}}",
+			`firemq_kafka_group_members{q} and on (instance, vhost, group) topk(10, sum by (instance, vhost, group) (firemq_kafka_group_lag{q}))`)},
+	}},
 	{"Shovels", []panel{
 		{line, "Running", count, "0 while a shovel is disconnected or blocked", one("{{vhost}} {{shovel}}", `firemq_shovel_up{q}`)},
 		{line, "Forwarded", rate, "", one("{{vhost}} {{shovel}}", `rate(firemq_shovel_forwarded_total{q}[$__rate_interval])`)},
@@ -305,12 +311,15 @@ func dashboard(rows []row) object {
 			"refresh": 2, "sort": 1,
 		}
 	}
+	// Without allValue, "All" means the listed instances. A wildcard would also match RabbitMQ's.
+	instance := variable("instance", "label_values(firemq_memory_used_bytes, instance)")
+	delete(instance, "allValue")
 	return object{
 		"uid": "firemq", "title": "FireMQ", "tags": []string{"firemq"}, "schemaVersion": 39, "version": 1,
 		"editable": true, "graphTooltip": 1, "refresh": "15s", "time": object{"from": "now-1h", "to": "now"},
 		"templating": object{"list": []object{
 			{"name": "datasource", "type": "datasource", "query": "prometheus"},
-			variable("instance", "label_values(rabbitmq_identity_info, instance)"),
+			instance,
 			variable("vhost", `label_values(firemq_queue_messages_ready{instance=~"$instance"}, vhost)`),
 		}},
 		"panels": panels,

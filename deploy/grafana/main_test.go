@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -36,5 +37,12 @@ func TestPanelsDoNotOverlap(t *testing.T) {
 				taken[cell] = p["title"]
 			}
 		}
+	}
+}
+
+func TestInstancesExcludeRabbitMQ(t *testing.T) {
+	instance := dashboard(rows)["templating"].(object)["list"].([]object)[1]
+	if !strings.HasPrefix(instance["query"].(string), "label_values(firemq_") || instance["allValue"] != nil {
+		t.Errorf("the variable can select other brokers: %v", instance)
 	}
 }

@@ -118,6 +118,15 @@ groups:
           summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.queue }} in vhost {{ $labels.vhost }} is {{ $value }} messages behind, and its lag is growing"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/monitoring.md#find-a-lagging-stream-consumer
 
+      - alert: FireMQKafkaGroupLagging
+        # A group that is catching up does not match. A stopped group does, even on an idle topic.
+        expr: firemq_kafka_group_lag > 10000 and firemq_kafka_group_lag >= firemq_kafka_group_lag offset 15m
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Kafka group {{ $labels.group }} in vhost {{ $labels.vhost }} is {{ $value }} records behind on topic {{ $labels.topic }}, and is not catching up"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/kafka.md#consumer-groups-and-lag
+
       # Shovels and federation
 
       - alert: FireMQShovelDown

@@ -113,6 +113,7 @@ func startHealthy(t *testing.T) *site {
 	declare(t, ch, "archive", "stream")
 	declare(t, ch, "shovelled", "stream")
 	must.Succeed(t, fill(ch, "", "archive", 10_001))
+	s.commitOffset(t, "billing", "shovelled", 0)
 	offlineSession(t, s.addresses, "sleeper", "news")
 	offlineSession(t, s.addresses, "member", "$share/group/news")
 	device := dialMQTT(t, s.addresses, "device", true)

@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/must"
@@ -54,7 +57,7 @@ func startSite(t *testing.T, backendValidity time.Duration, flags ...string) *si
 	for _, check := range []string{"user", "vhost", "resource", "topic"} {
 		flags = append(flags, "--auth-http-"+check+"-url", backend.URL)
 	}
-	s.Broker = brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: flags, Listeners: []string{"mqtt", "stomp", "stream", "amqps"}})
+	s.Broker = brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: flags, Listeners: []string{"mqtt", "stomp", "stream", "amqps", "kafka"}})
 	s.addresses = addressesOf(s.Addr)
 	return s
 }
@@ -101,6 +104,15 @@ func (s *site) federate(t *testing.T, upstream, uri string) {
 	s.API.Call(t, "PUT", "/api/policies/%2F/federate", map[string]any{
 		"pattern": `^amq\.fanout$`, "definition": map[string]any{"federation-upstream-set": "all"},
 	})
+}
+
+// commitOffset creates a Kafka group that has committed an offset of a stream.
+func (s *site) commitOffset(t *testing.T, group, stream string, offset int64) {
+	t.Helper()
+	k, err := kgo.NewClient(kgo.SeedBrokers(s.Addr("kafka")))
+	must.Succeed(t, err)
+	defer k.Close()
+	must.Succeed(t, kadm.NewClient(k).CommitAllOffsets(t.Context(), group, kadm.Offsets{stream: {0: {At: offset}}}))
 }
 
 // setLimit changes an alarm's limit on a cluster node, or on a standalone broker if node is empty.

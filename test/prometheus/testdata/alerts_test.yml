@@ -229,3 +229,24 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="FireMQMQTTRetainedHigh"}', value: 1}
+  - name: FireMQKafkaGroupLagging
+    interval: 1m
+    input_series:
+      - {series: 'firemq_kafka_group_lag{instance="b", vhost="/", group="slow", topic="t"}', values: '20000+100x40'}
+      - {series: 'firemq_kafka_group_lag{instance="b", vhost="/", group="stopped", topic="t"}', values: '20000x40'}
+      - {series: 'firemq_kafka_group_lag{instance="b", vhost="/", group="replaying", topic="t"}', values: '90000-100x40'}
+      - {series: 'firemq_kafka_group_lag{instance="b", vhost="/", group="close", topic="t"}', values: '100+10x40'}
+    alert_rule_test:
+      - alertname: FireMQKafkaGroupLagging
+        eval_time: 29m
+      - alertname: FireMQKafkaGroupLagging
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b, vhost: /, group: slow, topic: t}
+            exp_annotations:
+              summary: "Kafka group slow in vhost / is 23100 records behind on topic t, and is not catching up"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/kafka.md#consumer-groups-and-lag
+          - exp_labels: {severity: warning, instance: b, vhost: /, group: stopped, topic: t}
+            exp_annotations:
+              summary: "Kafka group stopped in vhost / is 20000 records behind on topic t, and is not catching up"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/kafka.md#consumer-groups-and-lag
