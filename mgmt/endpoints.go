@@ -86,7 +86,8 @@ func endpoints() []endpoint {
 
 		{path: "/kafka/groups", level: member, get: listKafkaGroups},
 		{path: "/kafka/groups/{vhost}", level: vhostReader, get: listKafkaGroups},
-		{path: "/kafka/groups/{vhost}/{name}", level: vhostReader, get: getKafkaGroup},
+		{path: "/kafka/groups/{vhost}/{name}", level: vhostReader, write: vhostUser, get: getKafkaGroup, delete: deleteKafkaGroup},
+		{path: "/kafka/groups/{vhost}/{name}/reset-offsets", write: vhostUser, post: resetKafkaOffsets},
 
 		{path: "/mqtt/sessions", level: member, get: listMQTTSessions},
 		{path: "/mqtt/sessions/{vhost}", level: vhostReader, get: listMQTTSessions},

@@ -39,8 +39,26 @@ func listFederationLinks(onlyDown bool) handler {
 				l.LocalChannel = new(r.channel(w, c, jsonview.AllParts))
 			}
 		}
-		return plain(r, links)
+		if r.query("paginate") == "true" {
+			slices.SortStableFunc(links, func(a, b api.FederationLink) int { return linkRank(&a) - linkRank(&b) })
+		}
+		return pagedOnRequest(r, links, func(l *api.FederationLink) string { return l.Exchange + l.Queue },
+			func(l *api.FederationLink) string { return l.Upstream },
+			func(l *api.FederationLink) string { return l.Status })
 	}
+}
+
+// linkRank puts the links that need attention first.
+func linkRank(l *api.FederationLink) int {
+	switch {
+	case l.Status == "error":
+		return 0
+	case l.BlockedStatus == "blocked":
+		return 1
+	case l.Status == "starting":
+		return 2
+	}
+	return 3
 }
 
 // channelsOfLinks indexes the channels that the user may see by the name of their connection.

@@ -1,6 +1,8 @@
 package mgmt
 
 import (
+	"strings"
+
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/mgmt/api"
@@ -57,7 +59,8 @@ func listKafkaGroups(r *request) error {
 	if err != nil {
 		return err
 	}
-	return plain(r, groups)
+	return pagedOnRequest(r, groups, func(g *api.KafkaGroup) string { return g.Name },
+		func(g *api.KafkaGroup) string { return strings.Join(g.Topics, " ") })
 }
 
 func getKafkaGroup(r *request) error {

@@ -2,6 +2,7 @@ package mgmt_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -95,6 +96,9 @@ func TestKafkaGroups(t *testing.T) {
 		{c, groups + "/%2F" + lags + "&stream=orders-0", `[{"lag":5,"name":"audit"},{"lag":3,"name":"billing"}]`},
 		{monitor, groups + lags + "&sort=lag&sort_reverse=true", `[{"lag":7,"name":"audit"},{"lag":6,"name":"billing"}]`},
 		{writer, groups + lags + ",partitions.stream", `[{"lag":3,"name":"billing","partitions":[{"stream":"orders-1"}]}]`},
+		{c, groups + "?paginate=true&search=orders&columns=name,topics", `[{"name":"audit","topics":["orders"]},{"name":"billing","topics":["orders"]}]`},
+		{c, groups + lags + "&paginate=true&search=bill", `[{"lag":6,"name":"billing"}]`},
+		{c, groups + lags + "&page=2&page_size=1", `[{"lag":7,"name":"audit"},{"lag":6,"name":"billing"}]`},
 		{writer, groups + "?stream=orders-0", `[]`},
 		{reader, groups + lags + ",partitions.stream", `[{"lag":5,"name":"audit","partitions":[{"stream":"orders-0"}]}]`},
 		{c.addUser("stranger", "management"), groups, `[]`},
@@ -117,6 +121,48 @@ func TestKafkaGroups(t *testing.T) {
 			t.Errorf("%s is %q, want %s", series, got, want)
 		}
 	}
+}
+
+func TestKafkaGroupActions(t *testing.T) {
+	c := startKafkaGroups(t, false)
+	const audit, reset = "/kafka/groups/%2F/audit", "/reset-offsets"
+	reader := c.addUser("reader", "management").grant("/", "^$", "^$", "^(audit|orders-0)$")
+	owner := c.addUser("owner", "management").grant("/", "^audit$", "^$", "^orders-")
+	for _, step := range []struct {
+		user   *client
+		body   object
+		status int
+		want   string // committed offsets
+	}{
+		{reader, object{"to": "latest"}, 401, "null 1"},
+		{owner, object{"to": "latest"}, 401, "null 1"},
+		{reader, object{"to": 4, "partition": 0}, 204, "4 1"},
+		{c, object{"to": "latest"}, 204, "5 3"},
+		{c, object{"to": "earliest", "topic": "orders"}, 204, "0 0"},
+		{c, object{"to": "4"}, 204, "4 3"},
+		{c, object{"to": "2001-01-01T00:00:00Z"}, 204, "0 0"},
+		{c, object{"to": "2999-01-01T00:00:00+02:00"}, 204, "5 3"},
+		{c, object{}, 400, "5 3"},
+		{c, object{"to": -1}, 400, "5 3"},
+		{c, object{"to": 0, "topic": "absent"}, 400, "5 3"},
+		{c, object{"to": 0, "partition": -1}, 400, "5 3"},
+	} {
+		step.user.want(step.status, "POST", audit+reset, step.body)
+		var got []string
+		for _, p := range get[struct{ Partitions []map[string]json.RawMessage }](c, audit).Partitions {
+			got = append(got, string(p["committed_offset"]))
+		}
+		if strings.Join(got, " ") != step.want {
+			t.Errorf("%v as %s: offsets %v, want %s", step.body, step.user.user, got, step.want)
+		}
+	}
+	c.want(409, "POST", "/kafka/groups/%2F/billing"+reset, object{"to": "latest"})
+	c.want(409, "DELETE", "/kafka/groups/%2F/billing", nil)
+	reader.want(401, "DELETE", audit, nil)
+	owner.want(401, "DELETE", "/kafka/groups/%2F/absent", nil)
+	owner.want(204, "DELETE", audit, nil)
+	c.want(404, "POST", audit+reset, object{"to": "latest", "topic": "orders"})
+	c.want(404, "DELETE", audit, nil)
 }
 
 func TestKafkaGroupsHaveNoSeriesWithoutPerQueueMetrics(t *testing.T) {

@@ -107,6 +107,15 @@ func plain[T any](r *request, items []T) error {
 	return r.items(jsonview.EncodeList(nil, items, itself, jsonview.ParseColumns(r.query("columns"))))
 }
 
+// pagedOnRequest is list with ?paginate=true, and otherwise plain. Existing clients of these
+// endpoints expect an array even if they send ?page=.
+func pagedOnRequest[T any](r *request, all []T, name func(*T) string, searchable ...func(*T) string) error {
+	if r.query("paginate") != "true" {
+		return plain(r, all)
+	}
+	return list(r, all, name, func(item *T, _ jsonview.Parts) T { return *item }, searchable...)
+}
+
 // itself is the view of what is shown as it is.
 func itself[T any](item *T) T { return *item }
 

@@ -94,7 +94,9 @@ func (r *request) parameters(component string) []api.Parameter {
 	return definitions.AppendParameters(items, b.Parameters(), r.scope(), component)
 }
 
-func listParameters(r *request) error { return plain(r, r.parameters(r.vars["component"])) }
+func listParameters(r *request) error {
+	return pagedOnRequest(r, r.parameters(r.vars["component"]), func(p *api.Parameter) string { return p.Name })
+}
 
 // parameterOf finds the parameter of the path.
 func (r *request) parameterOf() (*api.Parameter, error) {

@@ -67,7 +67,7 @@ Use --json for machine-readable output.`,
 		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.federationVerbs(), x.brokerVerbs())...)
-	root.AddCommand(slices.Concat(x.superStreamVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
+	root.AddCommand(slices.Concat(x.superStreamVerbs(), x.kafkaVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
 	root.AddCommand(x.backupVerb(), x.acknowledgeLossesVerb())
 	return root
 }
@@ -150,6 +150,8 @@ func (x *ctl) complete(words []string) cobra.CompletionFunc {
 			path = api.Path(upstreamSetsPath, x.vhost)
 		case "SUPER-STREAM":
 			path = api.Path(superStreamsPath, x.vhost)
+		case "GROUP":
+			path = api.Path(kafkaGroupsPath, x.vhost)
 		case "POLICY":
 			path = api.Path("policies", x.vhost)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/firemq/firemq/server"
 )
 
-func TestCtlListsKafkaGroups(t *testing.T) {
+func TestCtlManagesKafkaGroups(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -50,4 +50,9 @@ func TestCtlListsKafkaGroups(t *testing.T) {
 	expect("list kafka-groups -A --sort name", `LAG\n/ +audit `)
 	expect("list kafka-groups --sort lag", `LAG\nbilling`)
 	expect("list kafka-groups --vhost absent", "vhost absent not found")
+	expect("reset-kafka-offsets audit earliest --topic orders --partition 0", "offsets of Kafka group audit reset")
+	expect("list kafka-groups", `\naudit +Empty +0 +1 +2\n`)
+	expect("reset-kafka-offsets audit soon", "must be earliest, latest")
+	expect("delete-kafka-group audit", "Kafka group audit deleted")
+	expect("delete-kafka-group audit", "no Kafka group 'audit' in vhost '/'")
 }

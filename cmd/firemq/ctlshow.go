@@ -141,7 +141,7 @@ var lists = map[string]struct {
 	"stream-consumers":  {"consumers", true, streamConsumerColumns},
 	"stream-publishers": {"stream/publishers", true, streamPublisherColumns},
 	"super-streams":     {superStreamsPath, true, superStreamColumns},
-	"kafka-groups":      {"kafka/groups", true, kafkaGroupColumns},
+	"kafka-groups":      {kafkaGroupsPath, true, kafkaGroupColumns},
 	"exchanges": {"exchanges", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"AUTO-DELETE", "auto_delete"},
 		{"INTERNAL", "internal"}, {"ARGUMENTS", "arguments"}}},
 	"bindings": {"bindings", true, []column{{"SOURCE", "source"}, {"KIND", "destination_type"}, {"DESTINATION", "destination"},

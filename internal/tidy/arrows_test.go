@@ -126,7 +126,7 @@ var arrows = map[string][]string{
 	"mgmt/internal/metrics":  {"internal/admission", "internal/frames/stream", "mgmt/api", "broker", "broker/queue", "internal/cluster/status", "session/kafka", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
 		"internal/admission", "internal/listeners", "internal/monotonic",
-		"session/mqtt", "session/kafka",
+		"session/mqtt", "session/kafka", "internal/frames/kafka",
 		"internal/linkdef", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",

@@ -9,6 +9,7 @@ type KafkaGroup struct {
 	PartitionCount int              `json:"partition_count"`
 	Partitions     []KafkaPartition `json:"partitions"` // by topic and index
 	State          string           `json:"state"`
+	Topics         []string         `json:"topics"` // of Partitions
 	VHost          string           `json:"vhost"`
 }
 

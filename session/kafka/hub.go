@@ -8,10 +8,12 @@ import (
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
-// The management API reads consumer groups through these types.
+// The management API manages consumer groups through these types.
 type (
 	// Hub holds the consumer groups of one broker. All its sessions share it.
 	Hub = kafkagroup.Hub
+	// Coordinator holds the consumer groups of one vhost.
+	Coordinator = kafkagroup.Coordinator
 	// GroupMember is a snapshot of a member of a group.
 	GroupMember = kafkagroup.Member
 	// GroupOffset is the offset that a group has committed for a partition.

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -37,6 +38,30 @@ func TestRetryAfterFailover(t *testing.T) {
 	s := newScene(t, leader.Addr("kafka"), "events")
 	s.create(1)
 	retryAcross(s, leader.Kill, func() { s.addr = c.Without(leader).Leader(t).Addr("kafka") })
+}
+
+// The HTTP API of a follower changes groups, and the changes survive the leader.
+func TestGroupActionsThroughFollower(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	leader := c.Leader(t)
+	follower := c.Without(leader)[0]
+	s := newScene(t, follower.Addr("kafka"), "events")
+	s.create(1)
+	s.produce(0, "a")
+	for _, group := range []string{"kept", "deleted"} {
+		must.Succeed(t, s.admin.CommitAllOffsets(s.ctx, group, kadm.Offsets{s.name: {0: {At: 1}}}))
+	}
+	follower.API.Call(t, "POST", "/api/kafka/groups/%2F/kept/reset-offsets", `{"to": "earliest"}`)
+	follower.API.Call(t, "DELETE", "/api/kafka/groups/%2F/deleted", nil)
+	leader.Kill()
+	for _, entry := range []string{"POST /kafka/groups/{vhost}/{name}/reset-offsets", "earliest", "DELETE /kafka/groups/{vhost}/{name}"} {
+		if !strings.Contains(leader.Output(), entry) {
+			t.Errorf("the audit log lacks %q", entry)
+		}
+	}
+	groups := c.Without(leader).Leader(t).API.Call(t, "GET", "/api/kafka/groups?columns=name,partitions.committed_offset", nil)
+	s.equal("groups after the failover", strings.TrimSpace(groups), `[{"name":"kept","partitions":[{"committed_offset":0}]}]`)
 }
 
 // A member keeps consuming from its committed offset while the old leader stays down.

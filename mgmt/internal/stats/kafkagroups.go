@@ -20,7 +20,7 @@ func KafkaGroups(b *broker.Broker, hub *kafka.Hub, vhost string, wantGroup, want
 		if !wantGroup(g.ID) {
 			continue
 		}
-		group := &api.KafkaGroup{VHost: vhost, Name: g.ID, State: g.State, Members: []*api.KafkaMember{}, Partitions: []api.KafkaPartition{}}
+		group := &api.KafkaGroup{VHost: vhost, Name: g.ID, State: g.State, Members: []*api.KafkaMember{}, Partitions: []api.KafkaPartition{}, Topics: []string{}}
 		for i := range g.Members {
 			group.Members = append(group.Members, kafkaMember(&g.Members[i]))
 		}
@@ -49,6 +49,9 @@ func addPartition(g *api.KafkaGroup, o *kafka.GroupOffset, owner *kafka.GroupMem
 	}
 	if owner != nil {
 		p.Owner = kafkaMember(owner)
+	}
+	if len(g.Topics) == 0 || g.Topics[len(g.Topics)-1] != o.Topic {
+		g.Topics = append(g.Topics, o.Topic)
 	}
 	g.Partitions = append(g.Partitions, p)
 	g.Lag += p.Lag

@@ -194,13 +194,19 @@ func (c *Coordinator) remove(g *group) {
 func (c *Coordinator) Delete(id string) (code int16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	code = c.checkEmpty(id)
+	if code == 0 {
+		c.remove(c.groups[id])
+	}
+	return code
+}
+
+func (c *Coordinator) checkEmpty(id string) (code int16) {
 	switch g := c.groups[id]; {
 	case g == nil:
 		return kafka.GroupIDNotFound
 	case g.state != Empty:
 		return kafka.NonEmptyGroup
-	default:
-		c.remove(g)
-		return 0
 	}
+	return 0
 }

@@ -78,6 +78,17 @@ func (c *Coordinator) Commit(r *kmsg.OffsetCommitRequest, offsets []Offset) (cod
 	return codes
 }
 
+// Reset stores the offsets of an existing group without members. It stops at the first error.
+func (c *Coordinator) Reset(id string, offsets []Offset) (code int16) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	code = c.checkEmpty(id)
+	for i := 0; code == 0 && i < len(offsets); i++ {
+		code = c.commit(id, &offsets[i])
+	}
+	return code
+}
+
 func (c *Coordinator) checkCommit(r *kmsg.OffsetCommitRequest) (code int16) {
 	g := c.groups[r.Group]
 	switch {

@@ -1,0 +1,172 @@
+package mgmt
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/session/kafka"
+)
+
+// These actions need the same permissions as DeleteGroups and OffsetCommit in the Kafka protocol.
+
+func deleteKafkaGroup(r *request) error {
+	return r.changeKafkaGroup(auth.Configure, func(_ *broker.Conn, groups *kafka.Coordinator) error {
+		return r.groupFailure(groups.Delete(r.vars["name"]))
+	})
+}
+
+func resetKafkaOffsets(r *request) error {
+	return r.changeKafkaGroup(auth.Read, func(c *broker.Conn, groups *kafka.Coordinator) error {
+		// A reset of nothing checks the group, before a search by time reads the disk.
+		err := r.groupFailure(groups.Reset(r.vars["name"], nil))
+		if err != nil {
+			return err
+		}
+		offsets, err := r.requestedOffsets(c, groups)
+		if err != nil {
+			return err
+		}
+		return r.groupFailure(groups.Reset(r.vars["name"], offsets))
+	})
+}
+
+// changeKafkaGroup checks a permission on the group, runs change, and waits until it is durable.
+func (r *request) changeKafkaGroup(right auth.Right, change func(*broker.Conn, *kafka.Coordinator) error) error {
+	hub := r.s.kafkaHub()
+	if hub == nil {
+		return r.unavailable(errLeaderChanged.Error())
+	}
+	var state broker.State
+	err := r.act(func(c *broker.Conn) error {
+		if !c.MayUseQueue(right, r.vars["name"]) {
+			return notAuthorised("Access refused.").because(fmt.Sprintf("%s access to group '%s' refused", right, r.vars["name"]))
+		}
+		state = c.State()
+		return change(c, hub.Coordinator(r.vars["vhost"], state))
+	})
+	if err != nil {
+		return err
+	}
+	select {
+	case <-state.Settled():
+	case <-r.s.ctx.Done(): // carryOut reports that the change may be lost
+	}
+	return r.done(false)
+}
+
+// groupFailure converts a Kafka error code, which may be 0.
+func (r *request) groupFailure(code int16) error {
+	switch code {
+	case 0:
+		return nil
+	case wire.GroupIDNotFound:
+		return failed(fasthttp.StatusNotFound, "not_found", fmt.Sprintf("no Kafka group '%s' in vhost '%s'", r.vars["name"], r.vars["vhost"]))
+	case wire.NonEmptyGroup:
+		return failed(fasthttp.StatusConflict, "conflict", fmt.Sprintf("Kafka group '%s' has members; stop its consumers first", r.vars["name"]))
+	}
+	return r.unavailable("cannot store all offsets of the group; see the broker's log, then repeat the request")
+}
+
+// requestedOffsets returns the new offset of each partition that the body selects.
+func (r *request) requestedOffsets(c *broker.Conn, groups *kafka.Coordinator) ([]kafka.GroupOffset, error) {
+	b, err := r.body()
+	if err != nil {
+		return nil, err
+	}
+	seek, err := parseOffsetTarget(fmt.Sprint(b["to"]), r.s.ctx.Done())
+	if err != nil {
+		return nil, err
+	}
+	topic, err := b.Text("topic")
+	if err != nil {
+		return nil, err
+	}
+	topics := []string{topic}
+	if topic == "" {
+		topics = committedTopics(groups.Offsets(r.vars["name"]))
+	}
+	offsets, err := r.partitionsOf(topics, b)
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range offsets {
+		e := c.CheckQueueRead(o.Stream.Name())
+		if e != nil {
+			return nil, refusal(e)
+		}
+	}
+	for i := range offsets {
+		offsets[i].Next, err = seek(offsets[i].Stream)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return offsets, nil
+}
+
+func committedTopics(sorted []kafka.GroupOffset) (topics []string) {
+	for _, o := range sorted {
+		topics = append(topics, o.Topic)
+	}
+	return slices.Compact(topics)
+}
+
+// partitionsOf lists the online partitions of topics, or only the one that the body names.
+func (r *request) partitionsOf(topics []string, b body) (found []kafka.GroupOffset, err error) {
+	only, err := b.Int("partition", 0)
+	if err != nil {
+		return nil, err
+	}
+	_, single := b["partition"]
+	if single && len(topics) > 1 {
+		return nil, badRequest("the group reads several topics; name the topic of the partition")
+	}
+	for _, name := range topics {
+		t := r.s.opt.Broker.KafkaTopic(r.vars["vhost"], name)
+		if t == nil {
+			continue
+		}
+		for i, stream := range t.Partitions {
+			if stream != nil && (!single || i == only) {
+				found = append(found, kafka.GroupOffset{Partition: kafka.GroupPartition{Topic: name, Index: int32(i)}, Stream: stream})
+			}
+		}
+	}
+	if len(found) == 0 {
+		return nil, badRequest("no partition to reset; name an existing topic and partition")
+	}
+	return found, nil
+}
+
+// parseOffsetTarget returns a function that finds the target in a partition. A target outside the
+// stored records becomes the nearest end, so that no consumer falls back to auto.offset.reset.
+func parseOffsetTarget(to string, quit <-chan struct{}) (func(*broker.Queue) (int64, error), error) {
+	offset, numberErr := strconv.ParseUint(to, 10, 63)
+	at, timeErr := time.Parse(time.RFC3339, to)
+	if to != "earliest" && to != "latest" && numberErr != nil && timeErr != nil {
+		return nil, badRequest(`"to" must be earliest, latest, an offset or a time such as 2026-01-31T12:00:00Z`)
+	}
+	return func(q *broker.Queue) (int64, error) {
+		first, next := q.StreamRange()
+		switch {
+		case to == "earliest":
+			return int64(first), nil
+		case to == "latest":
+			return int64(next), nil
+		case numberErr == nil:
+			return int64(min(max(offset, first), next)), nil
+		}
+		found, _, err := q.FindRecord(max(at.UnixMilli(), 0), false, quit)
+		if found < 0 {
+			found = int64(next)
+		}
+		return found, err
+	}, nil
+}
