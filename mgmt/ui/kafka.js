@@ -1,39 +1,72 @@
 // Kafka consumer groups and their lag.
-import { get, path } from "./api.js";
-import { anchor, card, fill, h, heading, num, plural, table } from "./dom.js";
+import { del, get, path, post } from "./api.js";
+import { anchor, button, card, fill, h, heading, link, num, plural, table } from "./dom.js";
+import { ask, formDialog, without } from "./form.js";
+import { listPage } from "./list.js";
 
 const GROUPS = "/kafka/groups", BY_LAG = { sort: "lag", sort_reverse: true };
 
 const text = (title, field) => ({ title, cell: (r) => r[field] });
 const count = (title, field) => ({ title, num: true, cell: (r) => num(r[field]) });
-const LAG = count("Lag", "lag");
-const NAME = { title: "Group", class: "name", cell: (g) => anchor(g.name, "streams", "kafka", g.vhost, g.name) };
-
-const groupTable = (list, ...more) => [
-  table("Groups", [NAME, LAG, text("State", "state"), count("Members", "member_count"), ...more], list.slice(0, 500), "No groups are visible."),
-  list.length > 500 && h("p", { class: "quiet" }, `${num(list.length - 500)} more are not shown.`),
-];
+const LAG = { ...count("Lag", "lag"), sort: "lag", phone: true };
+const NAME = { title: "Group", sort: "name", class: "name", cell: (g) => anchor(g.name, "streams", "kafka", g.vhost, g.name) };
+const STATE = { ...text("State", "state"), sort: "state" };
+const MEMBERS = { ...count("Members", "member_count"), sort: "member_count" };
+const TOPICS = { title: "Topics", class: "source", cell: ({ topics }) => topics.slice(0, 3).join(", ") + (topics.length > 3 ? ` and ${num(topics.length - 3)} more` : "") };
 
 export async function groupsOfStream(q, signal) {
-  const list = await get(GROUPS + path(q.vhost), { ...BY_LAG, stream: q.name }, signal);
-  return list.length > 0 && card("Kafka groups", groupTable(list));
+  const page = await get(GROUPS + path(q.vhost), { ...BY_LAG, stream: q.name, paginate: true, page: 1, page_size: 500 }, signal);
+  const omitted = page.total_count - page.item_count;
+  return page.total_count > 0 && card("Kafka groups", table("Groups", [NAME, LAG, STATE, MEMBERS], page.items),
+    omitted > 0 && h("p", { class: "quiet" }, `${num(omitted)} more are not shown.`));
 }
 
-export function kafkaGroups(ctx, vhost, name) {
-  const body = card(), title = name ?? "Kafka groups";
-  const list = async (signal) => fill(body, groupTable(
-    await get(GROUPS + (ctx.vhost && path(ctx.vhost)), { ...BY_LAG, columns: "name,vhost,state,member_count,lag" }, signal), text("Vhost", "vhost")));
-  const one = async (signal) => {
-    const g = await get(GROUPS + path(vhost, name), {}, signal);
-    fill(body, h("p", { class: "note" }, `${g.state} in vhost ${vhost}, with ${plural(g.member_count, "member")} and a lag of ${num(g.lag)}.`),
-      table("Partitions", [
-        text("Topic", "topic"), count("Partition", "partition"), LAG, count("Committed", "committed_offset"), count("End", "end_offset"),
-        { title: "Stream", cell: (p) => anchor(p.stream, "queues", vhost, p.stream) },
-        { title: "Owner", cell: ({ owner }) => owner && `${owner.client_id} on ${owner.host}` },
-      ], g.partitions, "No partitions."));
+const groupList = (ctx) => listPage(ctx, {
+  title: "Kafka groups", what: "groups", by: "group or topic", vhosts: true, sort: "lag", desc: true, empty: "No groups are visible.",
+  where: () => GROUPS + (ctx.vhost && path(ctx.vhost)), query: { paginate: true }, fields: "name,vhost,topics,state,member_count,lag",
+  columns: [NAME, TOPICS, STATE, MEMBERS, { ...text("Vhost", "vhost"), sort: "vhost" }, LAG],
+});
+
+function resetDialog(ctx, g) {
+  formDialog(`Reset offsets of ${g.name}`, [
+    { name: "topic", label: "Topic", type: "select", options: [["", "All topics"], ...g.topics] },
+    { name: "partition", label: "Partition", type: "number", min: 0, placeholder: "All" },
+    {
+      name: "to", label: "Reset to", required: true, wide: true,
+      hint: "earliest, latest, an offset, or a time such as 2026-01-31T12:00:00Z. The group repeats or skips the records in between.",
+    },
+  ], "Reset", async (values) => {
+    await post(GROUPS + path(g.vhost, g.name, "reset-offsets"), without(values));
+    ctx.refresh();
+    return "Offsets reset.";
+  }, { kind: "danger" });
+}
+
+function deleteDialog(g) {
+  ask(`Delete ${g.name}`, "The group loses its committed offsets. Its topics keep their records.", "Delete", async () => {
+    await del(GROUPS + path(g.vhost, g.name));
+    location.hash = link("streams", "kafka");
+    return "Group deleted.";
+  });
+}
+
+function groupPage(ctx, vhost, name) {
+  const body = card(), actions = h("div", { class: "buttons" });
+  const refresh = async (signal) => {
+    const g = await get(GROUPS + path(vhost, name), {}, signal), empty = g.state === "Empty";
+    fill(actions, empty && [button("Reset offsets", () => resetDialog(ctx, g)), button("Delete group", () => deleteDialog(g), "danger")]);
+    fill(body, h("p", { class: "note" }, `${g.state} in vhost ${vhost}, with ${plural(g.member_count, "member")} and a lag of ${num(g.lag)}.`,
+      !empty && " Stop its consumers to reset its offsets or delete it."),
+    table("Partitions", [
+      text("Topic", "topic"), count("Partition", "partition"), LAG, count("Committed", "committed_offset"), count("End", "end_offset"),
+      { title: "Stream", cell: (p) => anchor(p.stream, "queues", vhost, p.stream) },
+      { title: "Owner", cell: ({ owner }) => owner && `${owner.client_id} on ${owner.host}` },
+    ], g.partitions, "No partitions."));
   };
   return {
-    title, vhosts: !name, every: 5000, refresh: name ? one : list, missing: "There is no such group.", back: ["streams/kafka", "All Kafka groups"],
-    content: [heading(h("h1", {}, title)), body],
+    title: name, every: 5000, refresh, missing: "There is no such group.", back: ["streams/kafka", "All Kafka groups"],
+    content: [heading(h("h1", {}, name), actions), body],
   };
 }
+
+export const kafkaGroups = (ctx, vhost, name) => (name ? groupPage(ctx, vhost, name) : groupList(ctx));

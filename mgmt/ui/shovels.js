@@ -37,7 +37,7 @@ export const action = (ctx, verb, name, effect, where) => h("button", {
 
 /** setAside is the button for the message that blocks a link.
  * @param {Context} ctx @param {string} name @param {{ id: string, size: number, discard_warning?: string }} message */
-function setAside(ctx, name, { id, size, discard_warning: warning }) {
+export function setAside(ctx, name, { id, size, discard_warning: warning }) {
   const effect = `The link rejects one message of ${bytes(size)} and continues. ${warning ? `Warning: ${warning}.` : "The source dead-letters it."}`;
   const onclick = () => ask(`Set aside a message of ${name}`, effect, "Set aside", async () => {
     const { result } = await post(path("refused-messages", id, "set-aside"), { discard: Boolean(warning) });
@@ -47,13 +47,16 @@ function setAside(ctx, name, { id, size, discard_warning: warning }) {
   return h("button", { type: "button", class: "small", "aria-label": `Set aside a message of ${name}`, onclick }, "Set aside");
 }
 
+/** @param {Record<string, any>} s the status of a shovel or a federation link */
+export const stateBadge = (s) => badge(s.blocked_status === "blocked" ? "blocked" : s.state ?? s.status, "State", s.reason ?? s.error ? "warn" : "good");
+
 /** @param {Context} ctx @param {string} title @param {Record<string, any>} s @param {any[][]} endpoints @param {any} buttons */
-export function linkCard(ctx, title, s, endpoints, buttons) {
+function linkCard(ctx, title, s, endpoints, buttons) {
   const problem = s.reason ?? s.error;
   return card(title,
     problem && h("p", { class: "problem" }, problem),
     facts([
-      ["State", badge(s.blocked_status === "blocked" ? "blocked" : s.state ?? s.status, "State", problem ? "warn" : "good")],
+      ["State", stateBadge(s)],
       ["Vhost", s.vhost], ...endpoints, ["Forwarded", num(s.forwarded)], ["Unconfirmed", num(s.pending)],
       ...[["Discarded", s.discarded], ["Set aside", s.set_aside]].filter(([, n]) => n).map(([label, n]) => [label, num(n)]),
     ]),

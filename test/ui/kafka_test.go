@@ -2,6 +2,7 @@ package ui
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"testing"
@@ -13,7 +14,7 @@ import (
 )
 
 // TestKafkaGroups runs kafka.test.js with 5 records, a group that has committed 2, and a group whose
-// member has committed nothing.
+// member has committed nothing. 998 further groups read an empty topic.
 func TestKafkaGroups(t *testing.T) {
 	t.Parallel()
 	brokertest.Need(t, "/usr/bin/chromium")
@@ -24,7 +25,7 @@ func TestKafkaGroups(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	broker := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Listeners: []string{"kafka"}})
+	broker := brokertest.Start(t, brokertest.Options{Listeners: []string{"kafka"}})
 	addr := broker.Addr("kafka")
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
@@ -37,6 +38,10 @@ func TestKafkaGroups(t *testing.T) {
 		must(k.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr())
 	}
 	must(kadm.NewClient(k).CommitAllOffsets(ctx, "audit", kadm.Offsets{"orders": {0: {At: 2}}}))
+	broker.API.Call(t, "PUT", "/api/queues/%2F/archive", `{"durable": true, "arguments": {"x-queue-type": "stream"}}`)
+	for i := range 998 {
+		must(kadm.NewClient(k).CommitAllOffsets(ctx, fmt.Sprint("group-", i), kadm.Offsets{"archive": {0: {}}}))
+	}
 	must(k.PollFetches(ctx).Err())
 
 	cmd := exec.CommandContext(ctx, "node", "--test", "--test-reporter=tap", "kafka.test.js")

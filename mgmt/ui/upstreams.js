@@ -1,0 +1,68 @@
+// Federation upstreams. Their passwords never become part of the page.
+import { call, path } from "./api.js";
+import { h } from "./dom.js";
+import { formDialog } from "./form.js";
+import { pagedList } from "./list.js";
+import { action, createButton } from "./shovels.js";
+
+const UPSTREAM = "federation-upstream", MASK = "********";
+
+// A URI can hold the password of its user, and in its query the password of a key file.
+const SECRETS = [/(?<=^[^/]*\/\/[^:/]*:).*(?=@)/, /(?<=[?&]password=)[^&#]*/g];
+
+/** @param {string} uri */
+const masked = (uri) => SECRETS.reduce((text, secret) => text.replace(secret, MASK), uri);
+
+/** @param {string} uri */
+const address = (uri) => uri.replace(/\/\/.*@/, "//").replace(/[?#].*/, "");
+
+/** unmask restores the passwords in line i of the form. @param {string} line @param {number} i @param {string[]} stored */
+function unmask(line, i, stored) {
+  const unchanged = [stored[i], ...stored].find((uri) => uri && masked(uri) === line);
+  if (unchanged) return unchanged;
+  return SECRETS.reduce((text, secret) => text.replace(secret, (typed) => {
+    if (typed !== MASK) return typed;
+    // Among several URIs, a guess could send a password to the wrong host.
+    const password = stored.length === 1 ? stored[0].match(secret)?.[0] : undefined;
+    if (password === undefined) throw new Error(`Enter the password of the changed URI in line ${i + 1}.`);
+    return password;
+  }), line);
+}
+
+const OTHER_KEYS = { name: "more", label: "Other keys", type: "json", wide: true, placeholder: '{"max-hops": 2}' };
+
+/** @param {import("./shovels.js").Context} ctx */
+export const newUpstream = (ctx) => createButton(ctx, "Upstream", UPSTREAM, [
+  { name: "uri", label: "URI", required: true, wide: true, placeholder: "amqp://user:pass@host" }, OTHER_KEYS,
+], (v) => v);
+
+/** @param {import("./shovels.js").Context} ctx @param {Record<string, any>} upstream */
+function edit(ctx, { vhost, name, value: { uri, ...keys } }) {
+  const stored = [uri].flat();
+  formDialog(`Edit ${name}`, [
+    { name: "uris", label: "URI", type: "text", required: true, wide: true, value: stored.map(masked).join("\n"), hint: `One URI per line. Leave ${MASK} to keep a password.` },
+    { ...OTHER_KEYS, rows: 5, value: JSON.stringify(keys, null, 2) },
+  ], "Save", async ({ uris, more }) => {
+    const list = uris.trim().split(/\s*\n\s*/).map((line, i) => unmask(line, i, stored));
+    const value = { ...more, uri: list.length > 1 || Array.isArray(uri) ? list : list[0] };
+    await call("PUT", path("parameters", UPSTREAM, vhost, name), { body: { value }, headers: { "If-Match": "*" } })
+      .catch((e) => Promise.reject(e.status === 412 ? new Error(`Upstream ${name} has been deleted.`) : e));
+    ctx.refresh();
+    return "Upstream saved.";
+  });
+}
+
+/** The address bar holds the state of the list of links, so this list keeps its own.
+ * @param {import("./shovels.js").Context} ctx */
+export const upstreamList = (ctx) => pagedList({ ...ctx, query: new URLSearchParams("size=25"), remember() {} }, {
+  title: "Upstream list", what: "upstreams", sort: "name", empty: "No upstreams.",
+  where: () => `/parameters/${UPSTREAM}${ctx.vhost && path(ctx.vhost)}`, query: { paginate: true },
+  columns: [
+    { title: "Name", sort: "name", class: "name", cell: (u) => u.name },
+    { title: "Vhost", sort: "vhost", cell: (u) => u.vhost },
+    { title: "URI", class: "source", optional: true, cell: (u) => [u.value.uri].flat().map(address).join(", ") },
+    { title: "Actions", class: "act", cell: (u) => h("div", { class: "buttons" },
+      h("button", { type: "button", class: "small", "aria-label": `Edit ${u.name}`, onclick: () => edit(ctx, u) }, "Edit"),
+      action(ctx, "Delete", u.name, "Its links stop. Messages that wait upstream for its federated exchanges can be lost.", path("parameters", UPSTREAM, u.vhost, u.name))) },
+  ],
+});
