@@ -43,22 +43,21 @@ func listFederationLinks(onlyDown bool) handler {
 			slices.SortStableFunc(links, func(a, b api.FederationLink) int { return linkRank(&a) - linkRank(&b) })
 		}
 		return pagedOnRequest(r, links, func(l *api.FederationLink) string { return l.Exchange + l.Queue },
-			func(l *api.FederationLink) string { return l.Upstream },
-			func(l *api.FederationLink) string { return l.Status })
+			func(l *api.FederationLink) string { return l.Upstream }, linkState)
 	}
+}
+
+// linkState is the state that the UI shows.
+func linkState(l *api.FederationLink) string {
+	if l.BlockedStatus == "blocked" {
+		return l.BlockedStatus
+	}
+	return l.Status
 }
 
 // linkRank puts the links that need attention first.
 func linkRank(l *api.FederationLink) int {
-	switch {
-	case l.Status == "error":
-		return 0
-	case l.BlockedStatus == "blocked":
-		return 1
-	case l.Status == "starting":
-		return 2
-	}
-	return 3
+	return slices.Index([]string{"error", "blocked", "starting", "running"}, linkState(l))
 }
 
 // channelsOfLinks indexes the channels that the user may see by the name of their connection.

@@ -24,7 +24,7 @@ export async function groupsOfStream(q, signal) {
 const groupList = (ctx) => listPage(ctx, {
   title: "Kafka groups", what: "groups", by: "group or topic", vhosts: true, sort: "lag", desc: true, empty: "No groups are visible.",
   where: () => GROUPS + (ctx.vhost && path(ctx.vhost)), query: { paginate: true }, fields: "name,vhost,topics,state,member_count,lag",
-  columns: [NAME, TOPICS, STATE, MEMBERS, { ...text("Vhost", "vhost"), sort: "vhost" }, LAG],
+  columns: [NAME, { ...text("Vhost", "vhost"), sort: "vhost" }, TOPICS, STATE, MEMBERS, LAG],
 });
 
 function resetDialog(ctx, g) {

@@ -66,6 +66,7 @@ test("an edit keeps the upstream's passwords and the messages in its link's queu
 
   const page = await open(t, { hash: "#/admin/federation" });
   await page.getByRole("row", { name: /events from north.*blocked/ }).waitFor();
+  assert.equal((await api("GET", "/federation-links?paginate=true&search=blocked")).value.length, 1);
   await button(page, "Edit north").click();
   const uri = page.getByLabel("URI"), shown = "amqp://link:********@/north?password=********";
   assert.equal(await uri.inputValue(), shown);

@@ -9,7 +9,7 @@ test("the list of groups leads to the partition with the lag", async (t) => {
   const name = "<b>billing/eu";
   const page = await open(t, { hash: "#/streams" });
   await page.getByRole("link", { name: "Kafka groups" }).click();
-  await page.getByRole("row", { name: `${name} orders Stable 1 / 5` }).waitFor();
+  await page.getByRole("row", { name: `${name} / orders Stable 1 5` }).waitFor();
   assert.deepEqual((await page.locator("td.name").allTextContents()).slice(0, 2), [name, "audit"]);
   assert.equal(await page.locator("#main b").count(), 0);
   await checkPage(page, "kafka-groups");
