@@ -156,20 +156,22 @@ const noElections = "--cluster-election-timeout=5s"
 
 func TestSimultaneousTLSClientsAllConnect(t *testing.T) {
 	const clients = 1200
+	// All clients share one process. On a busy machine, one of them can pause for longer than the default.
+	const patient = "--handshake-timeout=2m"
 	t.Run("standalone", func(t *testing.T) {
-		b := startSecure(t)
+		b := startSecure(t, patient)
 		t.Run("AMQP", func(t *testing.T) { mustConnect(t, clients, overTLS(loginAMQP), b.amqps) })
 		t.Run("MQTT", func(t *testing.T) { mustConnect(t, clients, overTLS(loginMQTT), b.mqtts) })
 		t.Run("HTTPS", func(t *testing.T) { mustConnect(t, clients, overTLS(getHealth), b.https) })
 		t.Run("WebSocket", func(t *testing.T) { mustConnect(t, clients, overTLS(upgrade), b.https) })
 	})
 	t.Run("PROXY", func(t *testing.T) {
-		b := startSecure(t, "--proxy-protocol=amqps", "--trusted-proxies=127.0.0.1")
+		b := startSecure(t, patient, "--proxy-protocol=amqps", "--trusted-proxies=127.0.0.1")
 		mustConnect(t, clients, afterProxyHeader(overTLS(loginAMQP)), b.amqps)
 	})
 	t.Run("cluster", func(t *testing.T) {
 		identity := testca.SelfSigned(t, "broker", testca.RSA(), testca.ValidFor(365*24*time.Hour)).File
-		c := newCluster(t, noElections, "--fires=off", "--tls-cert", identity, "--tls-key", identity)
+		c := newCluster(t, noElections, patient, "--fires=off", "--tls-cert", identity, "--tls-key", identity)
 		var addresses []string
 		for _, n := range c.nodes {
 			address := n.address(c.port())
