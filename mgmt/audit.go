@@ -10,7 +10,7 @@ import (
 )
 
 // auditedFields are the body fields that an audit line shows. Any other field may hold a secret.
-var auditedFields = []string{"action", "users", "tags", "configure", "write", "read", "pattern", "level", "node", "topic_filter", "discard", "to", "topic", "partition"}
+var auditedFields = []string{"action", "users", "tags", "configure", "write", "read", "pattern", "level", "node", "topic_filter", "discard", "to", "topic", "partition", "dry_run"}
 
 // auditedReads are the prefixes of routes that reveal password hashes, messages or process state.
 var auditedReads = []string{"/backup", "/definitions", "/all-configuration", "/pprof"}

@@ -11,30 +11,67 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/session/kafka"
 )
 
 // These actions need the same permissions as DeleteGroups and OffsetCommit in the Kafka protocol.
 
 func deleteKafkaGroup(r *request) error {
-	return r.changeKafkaGroup(auth.Configure, func(_ *broker.Conn, groups *kafka.Coordinator) error {
+	err := r.changeKafkaGroup(auth.Configure, func(_ *broker.Conn, groups *kafka.Coordinator) error {
 		return r.groupFailure(groups.Delete(r.vars["name"]))
 	})
+	if err != nil {
+		return err
+	}
+	return r.done(false)
 }
 
+// resetKafkaOffsets responds with the old and new offsets, so that a mistake can be undone.
 func resetKafkaOffsets(r *request) error {
-	return r.changeKafkaGroup(auth.Read, func(c *broker.Conn, groups *kafka.Coordinator) error {
+	var resets []api.KafkaReset
+	err := r.changeKafkaGroup(auth.Read, func(c *broker.Conn, groups *kafka.Coordinator) error {
 		// A reset of nothing checks the group, before a search by time reads the disk.
 		err := r.groupFailure(groups.Reset(r.vars["name"], nil))
 		if err != nil {
 			return err
 		}
-		offsets, err := r.requestedOffsets(c, groups)
+		b, err := r.body()
 		if err != nil {
 			return err
 		}
+		dryRun, err := b.Bool("dry_run", false)
+		if err != nil {
+			return err
+		}
+		committed := groups.Offsets(r.vars["name"])
+		offsets, err := r.requestedOffsets(c, b, committed)
+		if err != nil {
+			return err
+		}
+		resets = describeResets(committed, offsets)
+		if dryRun {
+			return nil
+		}
 		return r.groupFailure(groups.Reset(r.vars["name"], offsets))
 	})
+	if err != nil {
+		return err
+	}
+	r.put(fasthttp.StatusOK, jsonview.Encode(nil, resets, jsonview.ParseColumns("")))
+	return nil
+}
+
+func describeResets(committed, requested []kafka.GroupOffset) (resets []api.KafkaReset) {
+	old := map[kafka.GroupPartition]*int64{}
+	for _, o := range committed {
+		old[o.Partition] = new(o.Next)
+	}
+	for _, o := range requested {
+		resets = append(resets, api.KafkaReset{Topic: o.Topic, Partition: o.Index, Old: old[o.Partition], New: o.Next})
+	}
+	return resets
 }
 
 // changeKafkaGroup checks a permission on the group, runs change, and waits until it is durable.
@@ -58,7 +95,7 @@ func (r *request) changeKafkaGroup(right auth.Right, change func(*broker.Conn, *
 	case <-state.Settled():
 	case <-r.s.ctx.Done(): // carryOut reports that the change may be lost
 	}
-	return r.done(false)
+	return nil
 }
 
 // groupFailure converts a Kafka error code, which may be 0.
@@ -75,11 +112,7 @@ func (r *request) groupFailure(code int16) error {
 }
 
 // requestedOffsets returns the new offset of each partition that the body selects.
-func (r *request) requestedOffsets(c *broker.Conn, groups *kafka.Coordinator) ([]kafka.GroupOffset, error) {
-	b, err := r.body()
-	if err != nil {
-		return nil, err
-	}
+func (r *request) requestedOffsets(c *broker.Conn, b body, committed []kafka.GroupOffset) ([]kafka.GroupOffset, error) {
 	seek, err := parseOffsetTarget(fmt.Sprint(b["to"]), r.s.ctx.Done())
 	if err != nil {
 		return nil, err
@@ -89,8 +122,8 @@ func (r *request) requestedOffsets(c *broker.Conn, groups *kafka.Coordinator) ([
 		return nil, err
 	}
 	topics := []string{topic}
-	if topic == "" {
-		topics = committedTopics(groups.Offsets(r.vars["name"]))
+	if _, named := b["topic"]; !named {
+		topics = committedTopics(committed)
 	}
 	offsets, err := r.partitionsOf(topics, b)
 	if err != nil {
@@ -131,7 +164,10 @@ func (r *request) partitionsOf(topics []string, b body) (found []kafka.GroupOffs
 	for _, name := range topics {
 		t := r.s.opt.Broker.KafkaTopic(r.vars["vhost"], name)
 		if t == nil {
-			continue
+			return nil, badRequest(fmt.Sprintf("no Kafka topic '%s' in vhost '%s'", name, r.vars["vhost"]))
+		}
+		if single && (only < 0 || only >= len(t.Partitions)) {
+			return nil, badRequest(fmt.Sprintf("topic '%s' has only the partitions 0 to %d", name, len(t.Partitions)-1))
 		}
 		for i, stream := range t.Partitions {
 			if stream != nil && (!single || i == only) {
@@ -140,7 +176,7 @@ func (r *request) partitionsOf(topics []string, b body) (found []kafka.GroupOffs
 		}
 	}
 	if len(found) == 0 {
-		return nil, badRequest("no partition to reset; name an existing topic and partition")
+		return nil, badRequest("no partition to reset: the group has no committed offset, or the partition is offline")
 	}
 	return found, nil
 }
@@ -151,7 +187,7 @@ func parseOffsetTarget(to string, quit <-chan struct{}) (func(*broker.Queue) (in
 	offset, numberErr := strconv.ParseUint(to, 10, 63)
 	at, timeErr := time.Parse(time.RFC3339, to)
 	if to != "earliest" && to != "latest" && numberErr != nil && timeErr != nil {
-		return nil, badRequest(`"to" must be earliest, latest, an offset or a time such as 2026-01-31T12:00:00Z`)
+		return nil, badRequest(`the target of a reset must be earliest, latest, an offset or a time such as 2026-01-31T12:00:00Z`)
 	}
 	return func(q *broker.Queue) (int64, error) {
 		first, next := q.StreamRange()

@@ -15,20 +15,33 @@ func (x *ctl) kafkaVerbs() []*cobra.Command {
 	return []*cobra.Command{x.resetKafkaOffsetsVerb(), remove}
 }
 
+var kafkaResetColumns = []column{{"TOPIC", "topic"}, {"PARTITION", "partition"}, {"OLD-OFFSET", "old_offset"}, {"NEW-OFFSET", "new_offset"}}
+
 func (x *ctl) resetKafkaOffsetsVerb() *cobra.Command {
-	var topic string
+	var topics []string
 	var partition int
+	var dryRun bool
 	c := x.verb("reset-kafka-offsets GROUP TARGET", "Move a Kafka group without members to earliest, latest, an offset or a time", func(a []string) error {
-		body := map[string]any{"to": a[1], "topic": topic}
+		body := map[string]any{"to": a[1], "dry_run": dryRun}
+		if len(topics) > 1 {
+			return usagef("--topic takes one topic: run the command once for each")
+		}
+		if len(topics) == 1 {
+			body["topic"] = topics[0]
+		}
 		if x.c.Flags().Changed("partition") {
 			body["partition"] = partition
 		}
-		path := api.Path(kafkaGroupsPath, x.vhost, a[0], "reset-offsets")
-		return x.change("POST", path, body, "offsets of Kafka group %s reset", printable(a[0]))
+		resets, err := x.call("POST", api.Path(kafkaGroupsPath, x.vhost, a[0], "reset-offsets"), body)
+		if err != nil {
+			return err
+		}
+		return x.show(resets, kafkaResetColumns)
 	})
-	c.Flags().StringVar(&topic, "topic", "", "reset only this topic (default: all topics with a committed offset)")
+	c.Flags().StringArrayVar(&topics, "topic", nil, "reset only this topic (default: all topics with a committed offset)")
 	c.Flags().IntVar(&partition, "partition", 0, "reset only this partition (default: all)")
-	c.Example = `  firemq ctl reset-kafka-offsets billing earliest
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the old and new offsets, but change nothing")
+	c.Example = `  firemq ctl reset-kafka-offsets billing earliest --dry-run
   firemq ctl reset-kafka-offsets billing 2026-01-31T12:00:00Z --topic orders`
 	return c
 }

@@ -20,6 +20,14 @@ type KafkaMember struct {
 	Host     string `json:"host"`
 }
 
+// KafkaReset is the change of one partition's committed offset.
+type KafkaReset struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Old       *int64 `json:"old_offset"` // nil if the group had not committed one
+	New       int64  `json:"new_offset"`
+}
+
 // KafkaPartition is a partition of a topic that a group reads.
 type KafkaPartition struct {
 	Topic     string       `json:"topic"`
