@@ -21,6 +21,7 @@ func TestPluginFile(t *testing.T) {
 	d := newDeployment(t)
 	d.env["FIREMQ_HTTP"] = "127.0.0.1:1"
 	d.expect("rabbitmq-plugins enable rabbitmq_shovel", 0, "not needed")
+	d.expect("rabbitmq-plugins is_enabled --offline rabbitmq_shovel", 0, "is enabled by default")
 	d.expect("rabbitmq-plugins enable rabbitmq_mqtt", 69, "set RABBITMQ_ENABLED_PLUGINS_FILE")
 	d.write("etc/rabbitmq/rabbitmq.conf", "")
 	d.expect("rabbitmq-plugins enable --offline rabbitmq_web_mqtt", 0, "(?s)enabled:\n  rabbitmq_mqtt\n.*at the next start")
@@ -29,6 +30,7 @@ func TestPluginFile(t *testing.T) {
 	d.expect("rabbitmq-plugins -q list -e -m stomp|mqtt", 0, "^rabbitmq_mqtt\nrabbitmq_web_mqtt\n$")
 	d.expect("rabbitmq-plugins is_enabled --offline rabbitmq_mqtt", 0, "is enabled in")
 	d.expect("rabbitmq-plugins is_enabled --offline rabbitmq_stomp", 69, "is not enabled")
+	d.expect("rabbitmq-plugins is_enabled --offline rabbitmq_shovel", 69, "is not enabled")
 	d.expect("rabbitmq-plugins disable rabbitmq_mqtt", 0, "disabled:\n  rabbitmq_mqtt\n  rabbitmq_web_mqtt\n")
 	d.expect("rabbitmq-plugins enable --online rabbitmq_stomp", 69, "cannot be reached")
 	d.expect("rabbitmq-plugins enable --online --offline rabbitmq_stomp", 64, "both")

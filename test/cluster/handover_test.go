@@ -110,6 +110,16 @@ func TestTransferMovesLeadershipOnce(t *testing.T) {
 	connected.isOpen()
 }
 
+func TestRabbitmqctlListsTheMembersOfAQueue(t *testing.T) {
+	t.Parallel()
+	nodes := newCluster(t).start().healthy()
+	nodes[0].run("ctl", "declare-queue", "orders", "--arg", "x-queue-type=quorum")
+	listed := nodes[0].run("rabbitmqctl", "list_queues", "members")
+	if !strings.HasSuffix(listed, "[firemq@a, firemq@b, firemq@c]\n") {
+		t.Errorf("not every node is a member: %q", listed)
+	}
+}
+
 func TestDrainMovesLeadershipOnce(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t).start()

@@ -177,17 +177,25 @@ var queueList = list{
 		switch column {
 		case "pid":
 			return "<" + o.text("node") + "." + o.text("name") + ">", true
-		case "messages_ready_ram":
-			return o.at("messages_ready"), true
-		case "messages_unacknowledged_ram":
-			return o.at("messages_unacknowledged"), true
 		case "leader":
 			return o.at("node"), true
 		case "members", "online":
-			return []atom{atom(o.text("node"))}, true
+			return queueNodes(o, column), true
 		}
 		return nil, false
 	},
+}
+
+// queueNodes returns a queue's members or online nodes. A queue without replicas has only its own node.
+func queueNodes(o object, field string) (nodes []atom) {
+	names, _ := o.at(field).([]any)
+	if len(names) == 0 {
+		names = []any{o.text("node")}
+	}
+	for _, name := range names {
+		nodes = append(nodes, atom(fmt.Sprint(name)))
+	}
+	return nodes
 }
 
 // unresponsiveList has none: the API lists a queue when it has answered.

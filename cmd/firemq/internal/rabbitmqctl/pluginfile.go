@@ -26,6 +26,7 @@ type pluginFile struct {
 	path       string
 	names      []string // sorted
 	overridden bool     // the names come from pluginsVariable, and the broker ignores the file
+	absent     bool     // names are the defaults
 }
 
 func (c *call) readPluginFile() (pluginFile, error) {
@@ -36,7 +37,7 @@ func (c *call) readPluginFile() (pluginFile, error) {
 	if place == "" {
 		names = defaultPlugins
 	}
-	return pluginFile{path: paths.Plugins, names: sortedSet(names), overridden: place == pluginsVariable}, err
+	return pluginFile{path: paths.Plugins, names: sortedSet(names), overridden: place == pluginsVariable, absent: place == ""}, err
 }
 
 func sortedSet(names []string) []string {

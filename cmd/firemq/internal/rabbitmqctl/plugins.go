@@ -112,7 +112,11 @@ func listPlugins(c *call) error {
 
 func pluginsEnabled(c *call) error {
 	file, err := c.readPluginFile()
-	where, enabled := "in "+file.path, file.activeAfterStart()
+	// Some built-in features depend on the list if there is one, such as static shovels.
+	where, enabled := "in "+file.path, sortedSet(builtin.WithDependencies(file.names...))
+	if file.absent {
+		where, enabled = "by default", file.activeAfterStart()
+	}
 	subject := "Plugin " + c.args[0] + " is"
 	if len(c.args) > 1 {
 		subject = "Plugins " + strings.Join(c.args, ", ") + " are"
