@@ -125,6 +125,8 @@ func TestBackendWarnings(t *testing.T) {
 		{"internal,cache", "", "configured but not used"},
 		{"ldap", "", "has all permissions"},
 		{"ldap", "{constant, true}", ""},
+		{"ldap", `{exists, "${user_dn}"}`, ""},
+		{"ldap", `{exists, "${usrname}"}`, "${usrname}, which is not a variable"},
 		{"ldap+internal", "", ""},
 	} {
 		flags := map[string]string{"ldap-servers": "a", "auth-backends": c[0], "ldap-vhost-query": c[1]}

@@ -98,6 +98,11 @@ func (c *Config) warnOfBackends() {
 	if o.Auth.HTTP.UserURL != "" && !o.usesBackend(backendHTTP) {
 		c.Warnings = append(c.Warnings, fmt.Sprintf(unused, backendHTTP))
 	}
+	for _, text := range []string{ldap.UserDNPattern, ldap.UserBindPattern, ldap.VHostQuery, ldap.ResourceQuery, ldap.TopicQuery, ldap.TagQueries} {
+		for _, name := range ldapauth.UnknownVariables(text) {
+			c.Warnings = append(c.Warnings, "the LDAP settings contain "+name+", which is not a variable and is not replaced: check its spelling")
+		}
+	}
 	links := slices.Concat(o.Auth.plan(o.backends()), o.Auth.plan(o.Auth.APIBackends))
 	for _, l := range links {
 		if l.authz.name == backendLDAP && ldap.VHostQuery+ldap.ResourceQuery == "" {

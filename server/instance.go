@@ -107,6 +107,8 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 		if err := s.createDefaultUser(b); err != nil {
 			return fmt.Errorf("create user '%s': %w", s.opt.DefaultUser, err)
 		}
+	} else if fresh && !exists {
+		s.log.Info("default user not created, because the imported definitions have users", "user", s.opt.DefaultUser)
 	}
 	if dir == nil || !dir.Unsaved {
 		return nil

@@ -43,6 +43,19 @@ func userVariables(user string) variables {
 
 var placeholder = regexp.MustCompile(`\$\{[\w.]+\}`)
 
+var variableNames = []string{
+	"username", "user_dn", "ad_domain", "ad_user", "vhost", "resource", "name", "permission", "routing_key",
+	"client_id", "variable_map.client_id",
+}
+
+// UnknownVariables returns the placeholders in text that never have a value. As in RabbitMQ, they
+// stay in the text.
+func UnknownVariables(text string) []string {
+	return slices.DeleteFunc(placeholder.FindAllString(text, -1), func(match string) bool {
+		return slices.Contains(variableNames, match[2:len(match)-1])
+	})
+}
+
 // fill replaces the known variables in one pass, so that a value cannot name another variable.
 // escape may be nil.
 func (v variables) fill(text string, escape func(name, value string) string) string {
