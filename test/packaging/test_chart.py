@@ -82,8 +82,13 @@ def test_release_configuration(tmp_path: Path) -> None:
     [
         ({"replica": 5}, "replica"),
         ({"auth": {"existingSecret": "firemq", "password": "x"}}, "password"),
-        ({"config": {"users": {"default_pass": "x"}}}, "default_pass"),
-        ({"config": {"listeners": {"mqtt": 1883}}}, "mqtt"),
+        ({"config": {"users": {"default_pass": "x"}}}, "use auth.existingSecret"),
+        ({"config": {"ldap": {"other_password": "x"}}}, "from a Secret in extraEnv"),
+        ({"rabbitmqConf": "auth_ldap.other_bind.password = x"}, "write $(NAME)"),
+        ({"advancedConfig": '[{rabbit, [{default_pass, <<"x">>}]}].'}, "default_pass in advanced"),
+        ({"config": {"limits": {"memory": "2GiB"}}}, "use a percentage"),
+        ({"config": {"oauth": {"http_passwords": False}}, "backup": {"enabled": True}}, "logs in"),
+        ({"config": {"listeners": {"mqtt": 1883}}}, "use listeners"),
         ({"rabbitmqConf": "heartbeat = 5\n default_pass = x"}, "use auth.existingSecret"),
         ({"rabbitmqConf": "mqtt.listeners.tcp.1 = 1884"}, "use listeners"),
         ({"rabbitmqConf": "vm_memory_high_watermark.relative = 0.5"}, "use config.limits.memory"),
@@ -107,6 +112,11 @@ def test_values_without_effect_are_refused(values: Object, error: str) -> None:
     done = helm.run("template", "firemq", CHART, values=VALUES | values)
     assert done.returncode != 0
     assert error in done.stderr
+
+
+def test_password_can_come_from_a_variable() -> None:
+    line = "auth_ldap.other_bind.password = $(LDAP_PASSWORD)"
+    assert line in helm.template(VALUES | {"rabbitmqConf": line})
 
 
 def test_scaling_restarts_no_pod() -> None:

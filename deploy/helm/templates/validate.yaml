@@ -41,7 +41,7 @@
 {{- fail "external.host applies only to stream and Kafka listeners: add one to external.listeners" }}
 {{- end }}
 {{- if and (or $v.external.annotations $v.external.sourceRanges) (not $v.external.listeners) }}
-{{- fail "there is no load balancer to configure: set external.listeners" }}
+{{- fail "external.annotations and external.sourceRanges apply only to external listeners: set external.listeners" }}
 {{- end }}
 
 {{- if and $v.metrics.podMonitor.enabled (not $v.metrics.enabled) }}
@@ -65,11 +65,42 @@
 {{- fail "the backup job has no client certificate: set config.tls.https_client_auth to optional" }}
 {{- end }}
 {{- end }}
+{{- if and $v.backup.enabled (eq (dig "oauth" "http_passwords" true $v.config | toString) "false") }}
+{{- fail "the backup job logs in with a password: remove config.oauth.http_passwords" }}
+{{- end }}
 {{- if and $v.restore.archive (not $v.stopped) }}
 {{- fail "a restore needs stopped brokers: set stopped to true, or clear restore.archive" }}
 {{- end }}
 
+{{- $memory := dig "limits" "memory" "" $v.config | toString }}
+{{- if and $memory (dig "limits" "memory" "" $v.resources) (not (hasSuffix "%" $memory)) }}
+{{- fail "config.limits.memory must stay below the container's limit: use a percentage such as 70%, and set the size in resources" }}
+{{- end }}
+
 {{- /* The chart's variables would override these keys, or its Services would not match them. */}}
+{{- $managed := dict
+  "users\\.default_(user|pass)|cluster\\.(secret_file|cookie)" "auth.existingSecret"
+  "users\\.loopback_users" "auth.loopbackUsers"
+  "cluster\\.(node_name|listen|peers|service|size|first_ordinal)" "mode and replicas"
+  "storage\\.(data|ephemeral)" "persistence"
+  "storage\\.import" "definitions"
+  "tls\\.(cert|key|client_ca)" "tls"
+  "metrics\\.auth|listeners\\.metrics(_tls)?" "metrics"
+  "stream\\.advertised_\\w+|kafka\\.(tls_)?advertised" "external.host"
+  "listeners\\.((web_)?(amqp|fire|http|mqtt|stomp)s?|(stream|kafka)(_tls)?|admin_socket|extra)" "listeners" }}
+{{- range $section, $settings := $v.config }}
+{{- range $key, $_ := $settings }}
+{{- $name := printf "%s.%s" $section $key }}
+{{- range $keys, $value := $managed }}
+{{- if regexMatch (printf "^(%s)$" $keys) $name }}
+{{- fail (printf "config sets %s, which the chart manages: remove it and use %s" $name $value) }}
+{{- end }}
+{{- end }}
+{{- if regexMatch "(pass|password|secret)$" $key }}
+{{- fail (printf "config.%s would be stored in a ConfigMap: pass it from a Secret in extraEnv" $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $replaced := dict
   "default_user|default_pass" "auth.existingSecret"
   "loopback_users" "auth.loopbackUsers"
@@ -85,4 +116,11 @@
 {{- with regexFind (printf "(?m)^[ \\t]*(%s)\\b" $keys) $v.rabbitmqConf }}
 {{- fail (printf "rabbitmqConf sets %s, which the chart manages: remove it and use %s" (trim .) $value) }}
 {{- end }}
+{{- end }}
+
+{{- with regexFind "(?m)^[ \\t]*[\\w.]*(pass|password|secret)[ \\t]*=[ \\t]*[^$\\s]" $v.rabbitmqConf }}
+{{- fail (printf "%s in rabbitmqConf would be stored in a ConfigMap: write $(NAME), and pass NAME from a Secret in extraEnv" (regexFind "[\\w.]+" .)) }}
+{{- end }}
+{{- with regexFind "\\{\\s*\\w*(pass|password|secret)\\s*," $v.advancedConfig }}
+{{- fail (printf "%s in advancedConfig would be stored in a ConfigMap: pass the setting from a Secret in extraEnv" (regexFind "\\w+" .)) }}
 {{- end }}
