@@ -155,7 +155,8 @@ func isolate(t *testing.T) bool {
 	cmd.Env = append(os.Environ(), "CLUSTER_TEST_ISOLATED=1", "FIREMQ_BIN="+brokertest.Binary(t))
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
-	if must.Succeed(t, err); bytes.Contains(out, []byte("--- SKIP")) {
+	must.Succeed(t, err)
+	if bytes.Contains(out, []byte("--- SKIP")) {
 		t.SkipNow()
 	}
 	return false

@@ -185,7 +185,7 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 // Messages keep flowing beside misbehaving peers. BenchmarkMisbehavingPeers checks the rate.
 func TestMisbehavingPeers(t *testing.T) { misbehavingPeers(t, sized(100, 500), 0, sized(1, 3), 0) }
 
-// Beside peers that misbehave in every way, a third of them as fast as they can, a pair of clients goes on. Its
+// Beside peers that misbehave in every way, a third of them as fast as they can, a pair of clients keeps working. Its
 // rate is compared in turns with that of another pair, at a broker without such peers: while one broker is measured the
 // other one is stopped. Peers are not on the broker's machine, so they have processors of their own here; pairs and
 // brokers share the others. What other programs take of those is left out: a message costs the time in which they

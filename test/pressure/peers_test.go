@@ -461,7 +461,7 @@ func TestMillionUnacked(t *testing.T) {
 	}
 }
 
-// An alarm that comes and goes 10 times, or at least 100 times with soak, while clients work: each time publishers go on,
+// An alarm that comes and goes 10 times, or at least 100 times with soak, while clients work: each time publishers resume,
 // and nothing that was confirmed is lost.
 func TestAlarmComesAndGoes(t *testing.T) {
 	mostlyWaits(t)

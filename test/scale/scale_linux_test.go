@@ -442,7 +442,8 @@ func act(r *bench, ch *amqp.Channel, step string, n int) {
 	case "expire": // only the head expires, so all wait behind one that has no expiration
 		r.step(step, func() {
 			head, ok, err := ch.Get("scale", false)
-			if must.Succeed(r, err); !ok {
+			must.Succeed(r, err)
+			if !ok {
 				r.Fatal("the queue is empty")
 			}
 			must.Succeed(r, head.Ack(false))

@@ -83,7 +83,8 @@ func TestDiagnosticsOfConnections(t *testing.T) {
 			if p.module == "mqtt" {
 				wantOutput(t, "ctl list connections", `(?s)CLIENT-ID\n.*sensor`, env)
 			}
-			if must.Get(c.Write([]byte(goodbye)))(t); goodbye == "" {
+			must.Get(c.Write([]byte(goodbye)))(t)
+			if goodbye == "" {
 				c.Close()
 			}
 			s.wantLog(t, `"connection (closed|lost)"`+peer+`.*duration=[\d.m]+s`)

@@ -29,7 +29,8 @@ func TestMQTTAndSTOMPLogins(t *testing.T) {
 				}
 				c := paho.NewClient(options)
 				result := c.Connect()
-				if must.Receive(t, result.Done()); (result.Error() == nil) != accepted {
+				must.Receive(t, result.Done())
+				if (result.Error() == nil) != accepted {
 					t.Errorf("%s: %v, want accepted: %t", url, result.Error(), accepted)
 				}
 				c.Disconnect(5000)
