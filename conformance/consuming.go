@@ -311,16 +311,27 @@ func unknownTag(s *scene) {
 	s.ack(m)
 	s.ack(m)
 	s.get("q", "2") // behind it
-	list, _ := s.do("errors", nil)["errors"].([]any)
-	if len(list) != 1 {
-		s.failf("errors: got %s, want one", show(list))
-	}
-	e, _ := list[0].(map[string]any)
-	s.equal("the error's code", e["code"], 406)
+	e := s.oneError("a second ack", 406)
 	if text, _ := e["message"].(string); text == "" {
 		s.failf("the error has no message: %s", show(e))
 	}
 	s.equal("errors", s.do("errors", nil)["errors"], []any{})
+}
+
+// oneError waits for the non-fatal error that cause produces. An SDK may run its error callback on
+// another thread, so a later response does not prove that the callback has run.
+func (s *scene) oneError(cause string, code int) map[string]any {
+	var list []any
+	s.eventually("an error after "+cause, func() bool {
+		list, _ = s.do("errors", nil)["errors"].([]any)
+		return len(list) > 0
+	})
+	if len(list) != 1 {
+		s.failf("errors after %s: got %s, want one", cause, show(list))
+	}
+	e, _ := list[0].(map[string]any)
+	s.equal("the error's code", e["code"], code)
+	return e
 }
 
 func getEmpty(s *scene) {

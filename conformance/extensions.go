@@ -212,21 +212,12 @@ func acknowledgementTimeout(s *scene) {
 	s.ack(late) // its tag is not known any more
 	s.publish("", "stays", "m")
 	s.ack(s.next(stays, "m"))
-	list, _ := s.do("errors", nil)["errors"].([]any)
-	if len(list) != 1 {
-		s.failf("errors after an ack that is late: got %s, want one", show(list))
-	}
-	e, _ := list[0].(map[string]any)
-	s.equal("the error's code", e["code"], 406)
+	s.oneError("a late ack", 406)
 
 	s.queue("short", fields{"args": fields{"x-consumer-timeout": 100}})
 	s.publish("", "short", "m")
 	s.get("short", "m")
 	s.equal("redelivered", *s.takeWhenThere("short", "m").Redelivered, true)
-	list, _ = s.do("errors", nil)["errors"].([]any)
-	if len(list) != 1 {
-		s.failf("errors after a get that is late: got %s, want one", show(list))
-	}
-	e, _ = list[0].(map[string]any)
-	s.equal("the error's code", e["code"], 406)
+	s.oneError("a get without an ack", 406)
+	s.equal("errors", s.do("errors", nil)["errors"], []any{})
 }
