@@ -322,7 +322,7 @@ func unknownTag(s *scene) {
 // another thread, so a later response does not prove that the callback has run.
 func (s *scene) oneError(cause string, code int) map[string]any {
 	var list []any
-	s.eventually("an error after "+cause, func() bool {
+	s.eventually("errors after "+cause, func() bool {
 		list, _ = s.do("errors", nil)["errors"].([]any)
 		return len(list) > 0
 	})
