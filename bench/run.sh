@@ -3,7 +3,8 @@
 #
 #   bench/run.sh [SECONDS [ROUNDS]]   the published comparison; rewrites BENCHMARKS.md and the README
 #   bench/run.sh FLAG... [LOAD...]    any brokers and loads; bench/run.sh -help lists them
-#   bench/run.sh cluster | growth     shortcuts for two such runs
+#   bench/run.sh cluster | spread     shortcuts for two such runs
+#   bench/run.sh growth [FLAG...] [CASE...]   each kind of object at its usual size and at ten times that
 #   bench/run.sh tables               rewrites the documents from bench/results
 #   bench/run.sh profile [SECONDS]    CPU and lock shares by component, into .cache/profile.csv
 #
@@ -19,7 +20,11 @@ go build -o "$dir" ./cmd/firemq ./bench/paired
 case ${1:-0.5} in
 [0-9]*) set -- -publish -turn "${1:-0.5}s" -rounds "${2:-12}" ;;
 cluster) set -- -brokers firemq-cluster,rabbitmq-cluster -turn "${2:-0.5}s" -rounds "${3:-12}" window-1 window-1000 paced-200 ;;
-growth) set -- -brokers firemq,firemq-unpinned -turn "${2:-3}s" -rounds "${3:-4}" growth ;;
+spread) set -- -brokers firemq,firemq-unpinned -turn "${2:-3}s" -rounds "${3:-4}" spread ;;
+growth)
+	shift
+	set -- -growth -brokers "firemq${BASE:+,base}" "$@"
+	;;
 tables) set -- -tables ;;
 profile)
 	mkdir -p .cache

@@ -31,6 +31,7 @@ const (
 	mqttPort
 	stompPort
 	streamPort
+	kafkaPort
 	httpPort
 	peerPort
 	epmdPort
@@ -186,10 +187,23 @@ func (b *broker) endLoad() {
 	}
 }
 
+// detachLeader hands the leader of a FireMQ cluster to the caller, and directs clients to another node.
+func (b *broker) detachLeader() *exec.Cmd {
+	leader := b.processes[b.leader]
+	b.processes = slices.Delete(b.processes, b.leader, b.leader+1)
+	b.pids = slices.DeleteFunc(b.pids, func(pid int) bool { return pid == leader.Process.Pid })
+	b.leader = (b.leader + 1) % clusterSize
+	return leader
+}
+
+func kill(p *exec.Cmd) {
+	procgroup.Signal(p, syscall.SIGKILL)
+	p.Wait()
+}
+
 func (b *broker) stop() {
 	for _, p := range b.processes {
-		procgroup.Signal(p, syscall.SIGKILL)
-		p.Wait()
+		kill(p)
 	}
 	os.RemoveAll(b.dir)
 }

@@ -26,6 +26,9 @@ type launcher func(ctx context.Context, s *settings, b *broker) error
 var peers = map[string]launcher{"rabbitmq": rabbitMQ, "mosquitto": mosquitto, "lavinmq": lavinMQ}
 
 func (s *settings) uses(p port) bool {
+	if s.growth {
+		return p == mqttPort || p == kafkaPort
+	}
 	return slices.ContainsFunc(s.loads, func(l load) bool { return l.port == p })
 }
 
@@ -50,10 +53,10 @@ func (s *settings) writeShovel(b *broker) error {
 
 func fireMQ(command []string) launcher {
 	return func(ctx context.Context, s *settings, b *broker) error {
-		b.listeners = []port{amqpPort, tlsPort, firePort, mqttPort, stompPort, streamPort}
+		b.listeners = []port{amqpPort, tlsPort, firePort, mqttPort, stompPort, streamPort, kafkaPort}
 		flags := map[port]string{
 			amqpPort: "--amqp", tlsPort: "--amqps", firePort: "--fire", httpPort: "--http",
-			mqttPort: "--mqtt", stompPort: "--stomp", streamPort: "--stream",
+			mqttPort: "--mqtt", stompPort: "--stomp", streamPort: "--stream", kafkaPort: "--kafka",
 		}
 		var members []string
 		for node := range b.nodes() {

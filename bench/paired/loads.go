@@ -49,6 +49,12 @@ var loads = []load{
 	{"stomp", "stomp", "Transient, automatic acks", stompPort, false, windowed(200, stomp)},
 	{"stream-write", "streams", "Confirmed batches of 500", streamPort, false, streamWrite},
 	{"stream-replay", "streams", "Replay from the page cache", streamPort, false, streamReplay},
+	{"kafka-write", "kafka", "Produce 250 KB batches, 1 partition", kafkaPort, false, largeBatches.produce},
+	{"kafka-write-100", "kafka", "Produce 16 KB batches, 100 partitions", kafkaPort, false, manyBatches.produce},
+	{"kafka-write-small", "kafka", "Produce 2 KB batches, 1 partition", kafkaPort, false, smallBatches.produce},
+	{"kafka-replay", "kafka", "Replay 250 KB batches, 1 partition", kafkaPort, false, largeBatches.replay},
+	{"kafka-replay-100", "kafka", "Replay 16 KB batches, 100 partitions", kafkaPort, false, manyBatches.replay},
+	{"kafka-replay-small", "kafka", "Replay 2 KB batches, 1 partition", kafkaPort, false, smallBatches.replay},
 	{shovelLoad, "shovel", "Publisher, shovel and consumer on one broker", amqpPort, false,
 		windowed(1000, amqp091(shovelSource, shovelDestination))},
 
@@ -63,12 +69,12 @@ var loads = []load{
 	{"rpc-beside-paced", "other", "Transient RPC beside a paced publisher", amqpPort, false, rpcBesidePaced},
 	{"fmq1", "other", "FMQ1, window 1,000", firePort, true, generate(firePort, bench.Options{Persistent: true})},
 
-	transient("queues-1", "growth", "4 pairs on one queue", bench.Options{Publishers: 4, Consumers: 4}),
-	transient("queues-100", "growth", "4 pairs on 100 queues", bench.Options{Publishers: 4, Consumers: 4, Queues: 100}),
-	transient("queues-10000", "growth", "4 pairs on 10,000 queues", bench.Options{Publishers: 4, Consumers: 4, Queues: 10_000}),
-	transient("topic-4", "growth", "4 pairs, 10,000 topic bindings",
+	transient("queues-1", "spread", "4 pairs on one queue", bench.Options{Publishers: 4, Consumers: 4}),
+	transient("queues-100", "spread", "4 pairs on 100 queues", bench.Options{Publishers: 4, Consumers: 4, Queues: 100}),
+	transient("queues-10000", "spread", "4 pairs on 10,000 queues", bench.Options{Publishers: 4, Consumers: 4, Queues: 10_000}),
+	transient("topic-4", "spread", "4 pairs, 10,000 topic bindings",
 		bench.Options{Publishers: 4, Consumers: 4, ExchangeType: "topic", Queues: 4, Keys: 2500, BindKeys: true}),
-	transient("pairs-1000", "growth", "1,000 pairs", bench.Options{Publishers: 1000, Consumers: 1000, Queues: 1000}),
+	transient("pairs-1000", "spread", "1,000 pairs", bench.Options{Publishers: 1000, Consumers: 1000, Queues: 1000}),
 }
 
 const shovelLoad, shovelSource, shovelDestination = "shovel", "shovel-source", "shovel-destination"
@@ -96,7 +102,7 @@ func describeLoads() string {
 	var text strings.Builder
 	text.WriteString("Groups and their loads:\n")
 	for _, l := range loads {
-		fmt.Fprintf(&text, "  %-8s %-17s %s\n", l.group, l.name, l.title)
+		fmt.Fprintf(&text, "  %-8s %-18s %s\n", l.group, l.name, l.title)
 	}
 	return text.String()
 }

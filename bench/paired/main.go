@@ -32,9 +32,14 @@ type settings struct {
 	rabbitDir   string
 	perfTest    string
 	out         io.Writer
+
+	growth  bool
+	scale   float64
+	repeats int
 }
 
 const usage = `Usage: bench/run.sh [flags] [load or group ...]
+       bench/run.sh growth [flags] [case or fixture ...]
 
 A broker is firemq, base, rabbitmq, mosquitto, lavinmq or the name of a -build. It may have the
 suffixes -quorum (quorum queues), -cluster (three nodes), -unpinned (the broker and the clients
@@ -71,12 +76,16 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&s.clientCores, "client-cores", "1", "`cores` of the clients")
 	f.StringVar(&s.rabbitDir, "rabbitmq", ".cache/rabbitmq", "conda environment with RabbitMQ")
 	f.StringVar(&s.perfTest, "perftest", ".cache/perftest", "directory with the JAR files of RabbitMQ PerfTest")
+	f.BoolVar(&s.growth, "growth", false, "measure growth cases instead of loads")
+	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the idle periods of growth cases")
+	f.IntVar(&s.repeats, "repeats", 3, "repetitions of each growth measurement; one that takes over a second gets fewer")
+	probed := f.String("probe", "", "run as the probe of a growth case, against this `address`")
 	publish := f.Bool("publish", false, "run the published comparison and rewrite its tables")
 	tables := f.Bool("tables", false, "only rewrite the published tables from "+resultsDir)
 	f.Usage = func() {
 		fmt.Fprint(f.Output(), usage)
 		f.PrintDefaults()
-		fmt.Fprint(f.Output(), "\n", describeLoads())
+		fmt.Fprint(f.Output(), "\n", describeLoads(), "\n", describeFixtures())
 	}
 	if err := f.Parse(args); err != nil {
 		return err
@@ -84,11 +93,21 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if s.rounds < 2 || s.turn <= 0 {
 		return errors.New("an error estimate needs at least 2 rounds and a positive turn")
 	}
+	if !(s.scale > 0) || s.repeats < 1 {
+		return errors.New("-scale and -repeats must be positive")
+	}
+	s.brokers = strings.Split(*brokers, ",")
+	if *probed != "" {
+		return probe(*probed, os.Stdin, out)
+	}
+	if s.growth {
+		_, err := s.measureGrowth(ctx, f.Args())
+		return err
+	}
 	var err error
 	if s.loads, err = findLoads(f.Args()); err != nil {
 		return err
 	}
-	s.brokers = strings.Split(*brokers, ",")
 	switch {
 	case *tables:
 		return rewriteDocuments(".")

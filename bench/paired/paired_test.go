@@ -82,19 +82,23 @@ func TestDocumentsMatchTheResults(t *testing.T) {
 }
 
 // The command runs in a process of its own, because it pins itself and Paho leaves goroutines.
-func TestInteropEveryClientRuns(t *testing.T) {
+func buildPaired(t *testing.T) func(args ...string) (string, error) {
 	dir := t.TempDir()
 	build := exec.Command("go", "build", "-o", dir, ".", "../../cmd/firemq")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // the race detector's setting would miss the build cache
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	paired := func(args ...string) (string, error) {
+	return func(args ...string) (string, error) {
 		common := []string{"-build", "firemq=" + dir + "/firemq", "-rounds", "2", "-broker-cores", allCores, "-client-cores", allCores}
 		out, err := exec.Command(dir+"/paired", append(common, args...)...).CombinedOutput()
 		return string(out), err
 	}
-	names := []string{"tls", "amqp091-go", "go-amqp", "paho-qos1", "stomp", "stream-replay", "shovel", "rpc-beside-paced"}
+}
+
+func TestInteropEveryClientRuns(t *testing.T) {
+	paired := buildPaired(t)
+	names := []string{"kafka-replay-small", "tls", "amqp091-go", "go-amqp", "paho-qos1", "stomp", "stream-replay", "shovel", "rpc-beside-paced"}
 	out, err := paired(append([]string{"-brokers", "firemq-scraped"}, names...)...)
 	if err != nil || strings.Count(out, "±") != len(names) {
 		t.Errorf("%v: %s", err, out)

@@ -100,7 +100,10 @@ func number(v float64, digits int) string {
 	return text
 }
 
-const lineFormat = "%-17s %-18s %13s %11s %9s %9s %10s %11s %8s %11s %8s %5s"
+// grouped groups the thousands of a positive count.
+func grouped(n int) string { return number(float64(n), len(strconv.Itoa(n))) }
+
+const lineFormat = "%-18s %-24s %13s %11s %9s %9s %10s %11s %8s %11s %8s %5s"
 
 var heading = fmt.Sprintf(lineFormat, "load", "broker", "CPU µs/msg", "ratio", "kernel µs", "switches", "msg/s", "ratio",
 	"p50 ms", "ratio", "p99 ms", "MiB")

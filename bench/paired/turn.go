@@ -175,18 +175,25 @@ func (b *broker) scrape(ctx context.Context) (stop func() error) {
 }
 
 func (b *broker) get(ctx context.Context, node int, path string) ([]byte, error) {
+	return b.call(ctx, node, http.MethodGet, path, "")
+}
+
+func (b *broker) call(ctx context.Context, node int, method, path, body string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
 	url := "http://guest:guest@" + b.nodeAddress(node, httpPort) + path
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
+	request.Header.Set("Content-Type", "application/json")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("GET %s: %s", path, response.Status)
+	if response.StatusCode >= http.StatusMultipleChoices {
+		return nil, fmt.Errorf("%s %s: %s", method, path, response.Status)
 	}
 	return io.ReadAll(response.Body)
 }

@@ -149,7 +149,7 @@ var arrows = map[string][]string{
 	"sdk/go":        {"frames/fmq1", "frames/table", "internal/transport"},
 	"bench":         {"frames/amqp", "frames/fmq1", "frames/table", "internal/transport", "server"},
 	"bench/plot":    {},
-	"bench/paired":  {"internal/testca", "bench", "internal/ports", "internal/procgroup"},
+	"bench/paired":  {"internal/testca", "bench", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
 	"bench/profile": {"bench", "server"},
 	"cmd/firemq":    {"internal/apiclient", "internal/listeners", "internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
@@ -261,7 +261,8 @@ var homes = map[string][]string{
 	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
 	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk", "internal/frames/kafka/kafkatest"},
 	"github.com/golang/snappy":                {"internal/frames/kafka", "internal/frames/kafka/kafkatest"},
-	"github.com/twmb/franz-go/pkg/kmsg":       {"session/kafka/internal/kafkagroup", "session/kafka", "internal/frames/kafka/kafkatest"},
+	"github.com/twmb/franz-go/pkg/kmsg":       {"session/kafka/internal/kafkagroup", "session/kafka", "internal/frames/kafka/kafkatest", "bench/paired"},
+	"github.com/twmb/franz-go":                {"bench/paired"},
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security", "test/kafka"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},

@@ -140,8 +140,9 @@ func modulesHaveHomes(s *source, found report) {
 		if s.isTest() && slices.ContainsFunc(testModules, func(mod string) bool { return within(p, mod) }) {
 			return
 		}
-		for mod, dirs := range homes {
-			if within(p, mod) {
+		// The longest prefix decides, because one module can be nested in another.
+		for mod := p; mod != "."; mod = path.Dir(mod) {
+			if dirs, known := homes[mod]; known {
 				if !slices.Contains(dirs, s.dir()) {
 					found(s, node, "%s has its home in %v", mod, dirs)
 				}
