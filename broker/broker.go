@@ -205,6 +205,7 @@ type VHost struct {
 	// Guarded by Broker.topo; see topics.go.
 	topics      map[string]*TopicDef
 	partitionOf map[string][]*TopicDef // by the name of a stream
+	catalog     topicCatalog           // has its own lock
 
 	// Guarded by Broker.connMu.
 	conns int  // open connections

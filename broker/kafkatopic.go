@@ -2,9 +2,9 @@ package broker
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/internal/stream"
@@ -14,7 +14,7 @@ import (
 // ProtocolKafka is the ConnInfo.Protocol of Kafka clients.
 const ProtocolKafka = "Kafka"
 
-// KafkaTopic is a snapshot of a topic.
+// KafkaTopic is a snapshot of a topic. All clients share it, so it must not be changed.
 type KafkaTopic struct {
 	Name string
 	// ID distinguishes the topic from earlier ones of the same name. It survives restarts.
@@ -24,6 +24,7 @@ type KafkaTopic struct {
 	// Streams has the name of each partition's stream.
 	Streams []string
 	super   bool
+	stale   atomic.Bool
 }
 
 // EnableKafka must succeed before a Kafka client is served, because earlier releases cannot read its
@@ -35,7 +36,7 @@ func (b *Broker) EnableKafka() *Error {
 	return nil
 }
 
-// TopologyVersion changes with every durable change of the topology, so topics can be cached.
+// TopologyVersion changes with every durable change of the topology.
 func (b *Broker) TopologyVersion() uint64 { return b.topo.version.Load() }
 
 // StreamID distinguishes a stream from earlier ones of the same name. It survives restarts.
@@ -47,30 +48,6 @@ func (q *Queue) StreamRange() (first, next uint64) {
 	return s.First, s.Next
 }
 
-// KafkaTopic returns a topic, or nil.
-func (b *Broker) KafkaTopic(vhost, name string) *KafkaTopic {
-	b.topo.RLock()
-	defer b.topo.RUnlock()
-	v := b.topo.vhosts[vhost]
-	if v == nil {
-		return nil
-	}
-	return v.kafkaTopic(name)
-}
-
-func (v *VHost) kafkaTopic(name string) *KafkaTopic {
-	d := v.topic(name)
-	if d == nil {
-		return nil
-	}
-	n := len(d.Partitions)
-	t := &KafkaTopic{Name: d.Name, ID: d.ID, Partitions: make([]*Queue, n), Streams: make([]string, n), super: d.SuperStream}
-	for i, p := range d.Partitions {
-		t.Partitions[i], t.Streams[i] = v.stream(p.Stream), p.Stream
-	}
-	return t
-}
-
 // Online returns the streams that have not been deleted. There is at least one.
 func (t *KafkaTopic) Online() []*Queue {
 	return slices.DeleteFunc(slices.Clone(t.Partitions), func(q *Queue) bool { return q == nil })
@@ -80,29 +57,6 @@ func (t *KafkaTopic) Online() []*Queue {
 //
 // Deprecated: creation is atomic, so the result is always false.
 func (b *Broker) CreatingKafkaTopic(vhost, name string) bool { return false }
-
-// KafkaTopics lists the topics of a vhost by name.
-func (b *Broker) KafkaTopics(vhost string) (list []*KafkaTopic) {
-	b.topo.RLock()
-	defer b.topo.RUnlock()
-	v := b.topo.vhosts[vhost]
-	if v == nil {
-		return nil
-	}
-	names := slices.Collect(maps.Keys(v.topics))
-	for name, q := range v.queues {
-		if q.IsStream() {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		if t := v.kafkaTopic(name); t != nil {
-			list = append(list, t)
-		}
-	}
-	return list
-}
 
 // TopicDefs returns the topics of a vhost that have a list of partitions, by name.
 func (b *Broker) TopicDefs(vhost string) []TopicDef {
@@ -199,7 +153,7 @@ func (c *Conn) checkTopicNames(name string, have, want int) *Error {
 // disk. Errors: those of CheckKafkaTopic and CreateSuperStream.
 func (c *Conn) CreateKafkaTopic(name string, partitions int, arguments map[string]string) (existed bool, e *Error) {
 	v := c.vhost
-	if c.b.KafkaTopic(v.name, name) != nil {
+	if c.KafkaTopic(name) != nil {
 		return true, nil
 	}
 	if e := c.mayGrowTopic(name, 0, partitions); e != nil {

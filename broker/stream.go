@@ -36,11 +36,12 @@ type streams struct {
 }
 
 // streamState is the part of a Queue that only a stream has. Queue.mu guards all but the first
-// three fields.
+// four fields.
 type streamState struct {
 	log        *stream.Log
 	source     transcode.Source
 	altered    atomic.Pointer[alteredArguments]
+	removed    atomic.Bool // from its vhost
 	groups     map[string]*consumerGroup
 	publishers map[*StreamPublisher]struct{}
 	exclusive  bool // it has an exclusive consumer

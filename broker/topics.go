@@ -120,11 +120,13 @@ func (t *topology) extendTopic(v *VHost, d *TopicDef, index int) (changed bool) 
 		topic = &TopicDef{VHost: v.name, Name: d.Name, ID: d.ID}
 		v.topics[d.Name] = topic
 	}
+	wasSuper := topic.SuperStream
 	var added []PartitionDef
 	for _, p := range d.Partitions {
 		if !slices.Contains(v.partitionOf[p.Stream], topic) {
 			v.partitionOf[p.Stream] = append(v.partitionOf[p.Stream], topic)
 			added = append(added, p)
+			v.topicChanged(p.Stream) // it may have been a topic of its own
 		}
 	}
 	topic.Partitions = slices.Insert(topic.Partitions, min(index, len(topic.Partitions)), added...)
@@ -132,6 +134,9 @@ func (t *topology) extendTopic(v *VHost, d *TopicDef, index int) (changed bool) 
 	t.arguments.Add(int64(len(added)) * partitionMemory)
 	if q := v.firstStream(topic.Partitions); q != nil && topic.ID == 0 {
 		topic.ID = q.id
+	}
+	if len(added) > 0 || topic.SuperStream != wasSuper { // clients repeat their bindings
+		v.topicChanged(topic.Name)
 	}
 	return len(added) > 0
 }
@@ -143,8 +148,10 @@ func (t *topology) removeTopic(v *VHost, topic *TopicDef) {
 		v.partitionOf[p.Stream] = slices.DeleteFunc(v.partitionOf[p.Stream], func(d *TopicDef) bool { return d == topic })
 		if len(v.partitionOf[p.Stream]) == 0 {
 			delete(v.partitionOf, p.Stream)
+			v.topicChanged(p.Stream)
 		}
 	}
+	v.topicChanged(topic.Name)
 }
 
 // removeEmptyTopics removes those of the topics that have no stream left.
@@ -205,6 +212,7 @@ func (t *topology) adoptSuperStreams() {
 		}
 		for _, topic := range v.topics {
 			topic.ID = cmp.Or(topic.ID, v.firstStream(topic.Partitions).id)
+			v.topicChanged(topic.Name)
 		}
 	}
 }

@@ -325,6 +325,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	q.kept = int64(q.args.Memory())
 	t.arguments.Add(q.kept)
 	v.queues[q.name] = q
+	v.streamAdded(q)
 	v.changes++
 	b.routes.AddQueue(v.name, q.name, q)
 	if s.Config.Expires != queue.None {
@@ -338,6 +339,7 @@ func (t *topology) removeQueue(v *VHost, q *Queue) []route.Binding {
 		return nil
 	}
 	delete(v.queues, q.name)
+	v.streamRemoved(q)
 	delete(t.byID, q.id)
 	t.removeEmptyTopics(v, v.partitionOf[q.name])
 	t.arguments.Add(-q.kept)

@@ -17,12 +17,6 @@ const maxTopicName = 249
 
 var anyRight = []auth.Right{auth.Read, auth.Write, auth.Configure}
 
-// topicCache has the existing topics that the connection has used since the topology last changed.
-type topicCache struct {
-	version uint64
-	byName  map[string]*broker.KafkaTopic
-}
-
 func validTopicName(name string) bool {
 	invalid := func(c rune) bool {
 		return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-')
@@ -37,19 +31,14 @@ func invalidTopicName(name string) *wire.Error {
 
 // findTopic returns nil if there is no such topic. It checks no permission.
 func (s *Session) findTopic(name string) *broker.KafkaTopic {
-	c := &s.topics
-	if version := s.b.TopologyVersion(); version != c.version || c.byName == nil {
-		c.version, c.byName = version, map[string]*broker.KafkaTopic{}
+	if t := s.lastTopic; t != nil && t.Name == name && !t.Stale() {
+		return t
 	}
-	t := c.byName[name]
-	if t == nil && validTopicName(name) {
-		t = s.b.KafkaTopic(s.conn.VHost(), name)
-		if t != nil {
-			c.byName[t.Name] = t
-			s.conn.Charge(len(t.Partitions))
-		}
+	if !validTopicName(name) {
+		return nil
 	}
-	return t
+	s.lastTopic = s.conn.KafkaTopic(name)
+	return s.lastTopic
 }
 
 // allTopics lists the topics that the user may see.
@@ -203,6 +192,7 @@ func (s *Session) findOrCreateTopic(name string, create bool, budget *int) (*bro
 func describeTopic(t *broker.KafkaTopic, view clusterView) kmsg.MetadataResponseTopic {
 	described := kmsg.NewMetadataResponseTopic()
 	described.Topic, described.TopicID = &t.Name, topicID(t)
+	described.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, len(t.Partitions))
 	for i, q := range t.Partitions {
 		p := kmsg.MetadataResponseTopicPartition{
 			Partition: int32(i), Leader: view.leader().NodeID, LeaderEpoch: -1,

@@ -76,10 +76,11 @@ type Session struct {
 	resume   func()       // ends the current wait; nil if there is none
 	draining bool         // the wait is for the outbox
 	scratch  []byte
-	topics   topicCache
 	fetcher  *fetcher
 	login    login
 	producer producer
+
+	lastTopic *broker.KafkaTopic // spares the partitions of a request a lookup each
 
 	// The address that the client connected to; set at the login.
 	reachedHost string
