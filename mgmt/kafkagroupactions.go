@@ -125,7 +125,7 @@ func (r *request) requestedOffsets(c *broker.Conn, b body, committed []kafka.Gro
 	if _, named := b["topic"]; !named {
 		topics = committedTopics(committed)
 	}
-	offsets, err := r.partitionsOf(topics, b)
+	offsets, err := r.partitionsOf(c, topics, b)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func committedTopics(sorted []kafka.GroupOffset) (topics []string) {
 }
 
 // partitionsOf lists the online partitions of topics, or only the one that the body names.
-func (r *request) partitionsOf(topics []string, b body) (found []kafka.GroupOffset, err error) {
+func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found []kafka.GroupOffset, err error) {
 	only, err := b.Int("partition", 0)
 	if err != nil {
 		return nil, err
@@ -162,7 +162,11 @@ func (r *request) partitionsOf(topics []string, b body) (found []kafka.GroupOffs
 		return nil, badRequest("the group reads several topics; name the topic of the partition")
 	}
 	for _, name := range topics {
-		t := r.s.opt.Broker.KafkaTopic(r.vars["vhost"], name)
+		t := c.KafkaTopic(name)
+		e := checkTopicRead(c, name, t, only)
+		if e != nil {
+			return nil, refusal(e)
+		}
 		if t == nil {
 			return nil, badRequest(fmt.Sprintf("no Kafka topic '%s' in vhost '%s'", name, r.vars["vhost"]))
 		}
@@ -179,6 +183,20 @@ func (r *request) partitionsOf(topics []string, b body) (found []kafka.GroupOffs
 		return nil, badRequest("no partition to reset: the group has no committed offset, or the partition is offline")
 	}
 	return found, nil
+}
+
+// checkTopicRead precedes every error that reveals whether a topic or a partition exists. It applies
+// the rule of the Kafka protocol, where the first stream stands for a missing partition. t may be nil.
+func checkTopicRead(c *broker.Conn, name string, t *broker.KafkaTopic, index int) *broker.Error {
+	switch {
+	case t != nil && 0 <= index && index < len(t.Streams):
+		name = t.Streams[index]
+	case t != nil:
+		name = t.Streams[0]
+	case c.MayUseQueue(auth.Read, name+"-0"):
+		return nil
+	}
+	return c.CheckQueueRead(name)
 }
 
 // parseOffsetTarget returns a function that finds the target in a partition. A target outside the

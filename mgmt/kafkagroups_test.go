@@ -127,6 +127,7 @@ func TestKafkaGroupActions(t *testing.T) {
 	c := startKafkaGroups(t, false)
 	const audit, reset = "/kafka/groups/%2F/audit", "/reset-offsets"
 	reader := c.addUser("reader", "management").grant("/", "^$", "^$", "^(audit|orders-0)$")
+	auditor := c.addUser("auditor", "management").grant("/", "^$", "^$", "^audit$")
 	owner := c.addUser("owner", "management").grant("/", "^audit$", "^$", "^orders-")
 	for _, step := range []struct {
 		user   *client
@@ -136,6 +137,9 @@ func TestKafkaGroupActions(t *testing.T) {
 	}{
 		{reader, object{"to": "latest"}, 401, "null 1"},
 		{owner, object{"to": "latest"}, 401, "null 1"},
+		{reader, object{"to": 0, "topic": "absent"}, 401, "null 1"},
+		{auditor, object{"to": 0, "topic": "orders", "partition": 2}, 401, "null 1"},
+		{reader, object{"to": 0, "topic": "orders", "partition": 2}, 400, "null 1"},
 		{reader, object{"to": 4, "partition": 0}, 200, "4 1"},
 		{c, object{"to": "latest"}, 200, "5 3"},
 		{c, object{"to": "earliest", "topic": "orders"}, 200, "0 0"},
