@@ -27,6 +27,10 @@ func (c *Conn) charge(units int) {
 	}
 }
 
+// Spent reports that the turn's budget is used up. A session checks it within a frame that it can
+// continue in a later turn. By the reader.
+func (c *Conn) Spent() bool { return c.paced.work >= turnBudget }
+
 // The loop runs one continuation per poll, but the first turns of all readable connections back to
 // back. Expensive publishes therefore get a shorter first turn, for when many bursts start together.
 const (

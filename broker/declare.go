@@ -403,7 +403,6 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	}
 	q.deleted = true
 	left := q.sm.Close()
-	q.eachRecord(b.store.Discard)
 	q.page(t)
 	q.adopt(t)
 	n := left.Len()
@@ -424,6 +423,7 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	}
 	b.topo.Unlock()
 
+	q.eachRecord(b.store.Discard)
 	b.upkeep.sweep(t, sweep{q: q, backlog: left, why: RemovedQueueDeleted})
 	b.timers.forget(q)
 	if q.stream != nil {

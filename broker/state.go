@@ -123,7 +123,8 @@ func (q *Queue) restoreRecords() {
 	}
 }
 
-// eachRecord visits the records of a state queue, and nothing of other queues. q.mu must be held.
+// eachRecord visits the records of a state queue, and nothing of other queues. q.mu must be held,
+// unless the queue is deleted: its records then no longer change.
 func (q *Queue) eachRecord(visit func(*queue.Entry)) {
 	if q.records != nil {
 		for _, e := range q.records.entries {
@@ -202,8 +203,10 @@ func (s State) Records() []RecordID {
 		return nil
 	}
 	q.mu.Lock()
-	defer q.mu.Unlock()
-	return slices.Sorted(maps.Keys(q.records.entries))
+	ids := slices.AppendSeq(make([]RecordID, 0, len(q.records.entries)), maps.Keys(q.records.entries))
+	q.mu.Unlock()
+	slices.Sort(ids)
+	return ids
 }
 
 // Recovered lists the records that remain from before the broker opened, oldest first. Unlike

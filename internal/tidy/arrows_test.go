@@ -214,6 +214,7 @@ var testArrows = map[string][]string{
 	"mgmt":          {"frames/amqp", "internal/vfs", "server"}, // properties of messages, a broken disk, a whole broker
 	"tracing":       {"sdk/go", "server"},
 
+	"session/mqtt":              {"session/internal/sessiontest", "internal/vfs"},
 	"session/stream":            {"session/internal/sessiontest", "internal/vfs", "pool"},
 	"test/mqttstomp":            {"mgmt/api", "sdk/go"},
 	"session/internal/endpoint": {"session/internal/sessiontest", "frames/amqp", "session/mqtt", "session/stomp", "internal/vfs", "pool"},
@@ -242,6 +243,7 @@ var homes = map[string][]string{
 	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
+	"github.com/tidwall/btree":                {"session/mqtt"},
 	"github.com/cespare/xxhash/v2":            {"internal/cluster/wal", "internal/dedup", "journal", "route", "session/amqp10", "session/kafka"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
 	"github.com/klauspost/compress":           {"internal/frames/chunk", "mgmt/internal/metrics", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},

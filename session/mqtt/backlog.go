@@ -26,8 +26,24 @@ type outgoing struct {
 	source *message.Message // holds the payload
 	flight flight
 
-	retainedFor string // a topic filter
-	resend      uint16 // a packet identifier
+	retained *retainedRequest
+	resend   uint16 // a packet identifier
+}
+
+// retainedRequest asks for the retained messages of a filter. One serves all SUBSCRIBE packets that
+// repeat the filter, which bounds the backlog. It belongs to the reader of the session's owner.
+type retainedRequest struct {
+	sub    *subscription // the current one of the filter
+	passes int           // that remain; 0 after an UNSUBSCRIBE
+}
+
+// retainedPass is the progress of sending the retained messages of one request.
+type retainedPass struct {
+	cursor topicCursor
+
+	system       []*retainedMessage // follow the stored messages
+	systemAsked  bool
+	systemLoaded bool
 }
 
 func (s *client) enqueue(o outgoing) {
@@ -50,15 +66,26 @@ func (s *client) dropBacklog() {
 	if s.system != nil {
 		s.system.timer.Stop()
 	}
-	for len(s.backlog) > 0 {
-		s.dequeue()
+	s.Lock()
+	defer s.Unlock()
+	for i := range s.backlog {
+		if m := s.backlog[i].source; m != nil {
+			m.Release()
+		}
 	}
+	s.backlog = nil
 }
 
 // Continue sends a batch from the backlog, or restarts deliveries if everything has been sent.
 func (s *client) Continue() error {
+	if s.unfinished { // the request's last step calls Notify
+		return nil
+	}
 	count := 0
 	for size := 0; count < batchMessages && size < batchBytes && s.Withheld() && s.Outbox.Writable(); count++ {
+		if count > 0 && s.Conn.Spent() {
+			break
+		}
 		next, room, ok := s.peek(count == 0)
 		if !ok {
 			break
@@ -93,12 +120,13 @@ func (s *client) peek(idle bool) (next outgoing, room, ok bool) {
 	return next, false, false
 }
 
-// blocked is returned instead of a size for a message that waits for the Receive Maximum.
+// blocked is returned instead of a size for a message that waits for the Receive Maximum, or for the
+// values of the $SYS topics.
 const blocked = -1
 
 func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
-	if next.retainedFor != "" {
-		return s.sendRetained(s.session.subscriptions.byFilter[next.retainedFor], room)
+	if next.retained != nil {
+		return s.sendRetained(next.retained, room)
 	}
 	if !room && (next.packet == nil || next.packet.QoS > 0) {
 		return blocked, nil
@@ -110,26 +138,46 @@ func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
 	return s.send(next.packet, next.flight)
 }
 
-// sendRetained sends the next retained message of a subscription.
-func (s *client) sendRetained(sub *subscription, room bool) (int, error) {
+// sendRetained takes one step of a request, which sends one retained message at most.
+func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) {
+	sub := request.sub
 	if s.retained == nil {
-		s.retained = append(s.vhost.retained.match(sub.pattern), s.systemRetained(sub)...)
+		s.retained = &retainedPass{cursor: newTopicCursor(sub.pattern, false)}
 	}
-	if len(s.retained) == 0 {
+	pass := s.retained
+	var m *retainedMessage
+	switch {
+	case !pass.cursor.done:
+		var units int
+		m, units = s.vhost.retained.find(&pass.cursor)
+		s.Conn.Charge(units)
+		if m == nil {
+			return 0, nil
+		}
+	case !s.loadSystem(pass, sub):
+		return blocked, nil
+	case len(pass.system) > 0:
+		m = pass.system[0]
+	default:
 		s.retained = nil
-		sub.retainedDue--
-		if sub.retainedDue == 0 {
+		request.passes--
+		if request.passes == 0 {
+			sub.retainedDue = nil
 			s.dequeue()
 		}
 		return 0, nil
 	}
-	m := s.retained[0]
 	p := m.publish()
 	p.Topic = s.hub.mapping.delivered(p.Topic)
 	if p.QoS = min(p.QoS, sub.options.QoS()); p.QoS > 0 && !room {
 		return blocked, nil
 	}
-	if s.retained = s.retained[1:]; m.version > sub.since || m.expired(s.hub.broker.Now()) || sub.options.NoLocal() && m.origin == s.session.id {
+	if pass.cursor.done {
+		pass.system = pass.system[1:]
+	} else {
+		pass.cursor.pass()
+	}
+	if m.version > sub.since || m.expired(s.hub.broker.Now()) || sub.options.NoLocal() && m.origin == s.session.id {
 		return 0, nil
 	}
 	if p.Properties = s.hub.appendExpiry(p.Properties, m.Expires); sub.id != 0 {

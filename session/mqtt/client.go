@@ -38,8 +38,9 @@ type client struct {
 	accepted   bool          // CONNACK is sent or pending
 	unroutable bool          // the message of the last transaction had no subscribers
 	aliases    *[maxAliases]string
-	retained   []*retainedMessage // still to be sent for the first element of backlog
-	system     *systemWatch       // nil without a $SYS subscription
+	unfinished bool          // a request continues in a later turn
+	retained   *retainedPass // of the first element of backlog
+	system     *systemWatch  // nil without a $SYS subscription
 
 	// The session's terms at CONNECT, for operators. Guarded by vhost.mu.
 	expiry uint32

@@ -55,7 +55,7 @@ func (s *client) connect(packet []byte) error {
 				return err
 			}
 		}
-		return s.attach(id)
+		return s.attach(id, claim{})
 	})
 	return nil
 }
@@ -93,16 +93,23 @@ func (s *client) validateConnect(c *wire.Connect) error {
 	return nil
 }
 
-// attach takes the session over and responds. If another connection has it, attach runs again when
-// that connection has returned its messages.
-func (s *client) attach(id string) error {
-	c := s.request
+// attach takes the session over and responds. It runs again after the permissions of a claim are
+// checked, and when another connection that has the session has returned its messages.
+func (s *client) attach(id string, checked claim) error {
+	c, v := s.request, s.vhost
 	requested, _ := c.Properties.Number(wire.SessionExpiry)
 	if c.Version < wire.V5 && !c.CleanStart {
 		requested = math.MaxUint32
 	}
 	expiry := min(requested, s.hub.maxExpiry())
-	present, err := s.acquire(id, c.CleanStart, expiry)
+	fresh := newSession(id, expiry > 0, expiry)
+	s.chooseQueue(fresh)
+	v.mu.Lock()
+	if needed := s.claimOn(fresh); needed != checked && needed != (claim{}) {
+		return s.checkClaim(needed, fresh)
+	}
+	present, err := s.acquire(fresh)
+	v.mu.Unlock()
 	if err != nil || s.session == nil {
 		return err
 	}
@@ -110,11 +117,19 @@ func (s *client) attach(id string) error {
 	if err := s.resume(present); err != nil {
 		return err
 	}
+	rebind := s.eachSubscription(&s.session.subscriptions.byFilter, bindUnits, s.resumeSubscription)
+	return s.inTurns(rebind, func() error { return s.accept(present, expiry, requested) })
+}
+
+// accept applies the terms of the CONNECT to the session, and responds.
+func (s *client) accept(present bool, expiry, requested uint32) error {
+	c := s.request
 	state := s.session
 	if state.expiry, state.disconnected, state.will = expiry, 0, nil; c.Will != nil {
 		state.will = copyMessage(c.Will)
 	}
 	s.vhost.mu.Lock()
+	state.user = s.Conn.User()
 	s.expiry, s.will = expiry, state.will
 	s.vhost.mu.Unlock()
 	if err := s.vhost.save(state); err != nil {
@@ -130,24 +145,17 @@ func (s *client) attach(id string) error {
 	return nil
 }
 
-// acquire sets s.session, or suspends the connection until the session's owner has left.
-func (s *client) acquire(id string, clean bool, expiry uint32) (present bool, err error) {
-	v, state := s.vhost, newSession(id, expiry > 0, expiry)
-	s.chooseQueue(state)
-	if err := s.lockPermitted(state, clean); err != nil {
-		return false, err
-	}
-	defer v.mu.Unlock()
-	old := v.sessions[id]
+// acquire sets s.session, or suspends the connection until the session's owner has left or the session
+// has ended. state becomes the session if there is none. vhost.mu must be held.
+func (s *client) acquire(state *sessionState) (present bool, err error) {
+	v, id, expiry := s.vhost, state.id, state.expiry
+	old := v.session(id)
 	switch {
-	case old == nil:
+	case old == nil || old.ending:
 	case old.owner != nil:
 		owner := old.owner
-		old.waiting = append(old.waiting, s)
-		s.Suspend()
 		owner.Do(func() { owner.Evict(errTakenOver) })
-		return false, nil
-	case clean || s.queueDeleted(old):
+	case s.request.CleanStart || s.queueDeleted(old):
 		err = v.discard(old)
 		s.Conn.AwaitState()
 	default:
@@ -156,7 +164,12 @@ func (s *client) acquire(id string, clean bool, expiry uint32) (present bool, er
 	if err != nil {
 		return false, err
 	}
-	if present = v.sessions[id] != nil; !present {
+	if old != nil && (old.owner != nil || old.ending) {
+		old.waiting = append(old.waiting, s)
+		s.Suspend()
+		return false, nil
+	}
+	if present = v.session(id) != nil; !present {
 		if limit := s.hub.opt.MaxSessions; expiry > 0 && v.persistent >= limit {
 			return false, wire.Errorf(wire.QuotaExceeded, "the vhost has %d persistent sessions; raise mqtt.max_sessions", limit)
 		}
@@ -169,13 +182,14 @@ func (s *client) acquire(id string, clean bool, expiry uint32) (present bool, er
 		}
 		v.add(state)
 	}
-	s.session = v.sessions[id]
+	s.session = v.session(id)
 	s.session.owner = s
+	v.setDeadline(s.session, 0)
 	if !v.hasQueue(s.session.queue) {
 		s.session.queue = state.queue
 	}
-	v.online++
-	v.peakOnline = max(v.peakOnline, v.online)
+	v.online[s] = struct{}{}
+	v.peakOnline = max(v.peakOnline, len(v.online))
 	return present, nil
 }
 
@@ -184,7 +198,7 @@ func (s *client) queueDeleted(state *sessionState) bool {
 	return state.subscriptions.usesOwnQueue() && !s.vhost.hasQueue(state.queue)
 }
 
-// resume restarts the subscriptions, which checks the user's current permissions.
+// resume restarts the session's own queue and its unacknowledged messages.
 func (s *client) resume(present bool) error {
 	state := s.session
 	if e := s.Channel.Qos(uint16(s.window), true); e != nil {
@@ -202,17 +216,17 @@ func (s *client) resume(present bool) error {
 	for _, id := range state.flights.ordered() {
 		s.enqueue(outgoing{resend: id})
 	}
-	for _, sub := range state.subscriptions.byFilter {
-		if err := s.bind(sub); err != nil {
-			return err
-		}
-		if sub.retainedDue > 0 {
-			s.enqueue(outgoing{retainedFor: sub.filter})
-		}
+	return nil
+}
+
+// resumeSubscription restarts a subscription, which checks the user's current permissions.
+func (s *client) resumeSubscription(sub *subscription) error {
+	if err := s.bind(sub); err != nil {
+		return err
 	}
-	s.vhost.mu.Lock()
-	defer s.vhost.mu.Unlock()
-	state.user = s.Conn.User()
+	if sub.retainedDue != nil {
+		s.enqueue(outgoing{retained: sub.retainedDue})
+	}
 	return nil
 }
 
@@ -277,13 +291,10 @@ func (s *client) Left() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	state.owner = nil
-	v.online--
+	delete(v.online, s)
 	v.closedBytes.add(s)
-	v.logPostponed(state, errors.Join(v.save(state), v.expire(state)))
-	for _, next := range state.waiting {
-		next.Unsuspend(func() error { return next.attach(state.id) })
-	}
-	state.waiting = nil
+	v.retryAfter(state, errors.Join(v.save(state), v.expire(state)))
+	state.wakeWaiting(nil)
 }
 
 func (s *client) mayPublish(topic string) error {

@@ -40,13 +40,15 @@ type HubOptions struct {
 
 // Hub holds the sessions and retained messages of one broker. It is safe for concurrent use.
 type Hub struct {
-	broker        *broker.Broker
-	opt           HubOptions
-	exchange      []byte
-	mapping       mapping
-	started       time.Time
-	retainedBytes atomic.Int64 // in all vhosts
-	sweeping      sync.Mutex   // the outermost lock
+	broker             *broker.Broker
+	opt                HubOptions
+	exchange           []byte
+	mapping            mapping
+	started            time.Time
+	retainedBytes      atomic.Int64 // in all vhosts
+	subscriptionMemory atomic.Int64 // likewise
+	sweeping           sync.Mutex   // the outermost lock
+	background         sync.WaitGroup
 
 	mu        sync.Mutex // a leaf that guards the remaining fields
 	vhosts    map[broker.State]*vhost
@@ -82,10 +84,22 @@ func (h *Hub) Close() {
 	h.sweeping.Lock()
 	defer h.sweeping.Unlock()
 	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.closed = true; h.timer != nil {
+	h.closed = true
+	if h.timer != nil {
 		h.timer.Stop()
 	}
+	h.mu.Unlock()
+	h.background.Wait()
+}
+
+// inBackground runs f on a goroutine that Close waits for. It returns false if the hub is closed.
+func (h *Hub) inBackground(f func()) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.closed {
+		h.background.Go(f)
+	}
+	return !h.closed
 }
 
 func (h *Hub) maxExpiry() uint32 {
@@ -107,8 +121,9 @@ func (h *Hub) vhost(name string, state broker.State) *vhost {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.vhosts[state] == nil {
-		h.vhosts[state] = &vhost{hub: h, name: name, state: state, sessions: map[string]*sessionState{}, shares: map[string]*share{}}
+		h.vhosts[state] = &vhost{hub: h, name: name, state: state, online: map[*client]struct{}{}}
 		h.vhosts[state].retained.total = &h.retainedBytes
+		h.vhosts[state].subscriptionMemory.total = &h.subscriptionMemory
 		h.setTimer(monotonic.Millis() + idleSweep)
 	}
 	return h.vhosts[state]
@@ -124,6 +139,7 @@ func (h *Hub) liveVHosts() []*vhost {
 			return false
 		}
 		v.retained.clear()
+		v.subscriptionMemory.release()
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		delete(h.vhosts, v.state)

@@ -3,9 +3,9 @@ package mqtt
 import (
 	"cmp"
 	"iter"
-	"maps"
-	"slices"
 	"strings"
+
+	"github.com/tidwall/btree"
 
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
@@ -16,42 +16,38 @@ type claim struct {
 	evicted *client // whose subscriptions it resumes, or nil
 }
 
-// lockPermitted locks vhost.mu if the client may take the session with the ID of fresh. A check may
-// wait for a backend, so it runs without the lock and is repeated if the claim changes meanwhile.
-func (s *client) lockPermitted(fresh *sessionState, clean bool) error {
-	v, checked := s.vhost, claim{}
-	for {
-		v.mu.Lock()
-		old, c := v.sessions[fresh.id], claim{}
-		queue := cmp.Or(old, fresh).queue
-		if old == nil && v.hasQueue(queue) || old != nil && old.user != s.Conn.User() {
-			c.queue = queue
-		}
-		if old != nil && old.persistent && !clean {
-			c.evicted = old.owner
-		}
-		if c == checked || c == (claim{}) {
-			return nil
-		}
-		var resumed []*subscription
-		if c.evicted != nil {
-			c.evicted.Lock()
-			resumed = slices.Collect(maps.Values(old.subscriptions.byFilter))
-			c.evicted.Outbox.Unlock()
-		}
-		v.mu.Unlock()
-		if c.queue != "" {
-			if e := s.Conn.CheckQueueControl(c.queue); e != nil {
-				return e
-			}
-		}
-		for _, sub := range resumed {
-			if err := s.mayResume(sub, queue, fresh); err != nil {
-				return err
-			}
-		}
-		checked = c
+// claimOn returns the claim of the client on the session with the ID of fresh. vhost.mu must be held.
+func (s *client) claimOn(fresh *sessionState) (c claim) {
+	old := s.vhost.session(fresh.id)
+	queue := cmp.Or(old, fresh).queue
+	if old == nil && s.vhost.hasQueue(queue) || old != nil && old.user != s.Conn.User() {
+		c.queue = queue
 	}
+	if old != nil && old.persistent && !s.request.CleanStart {
+		c.evicted = old.owner
+	}
+	return c
+}
+
+// checkClaim unlocks vhost.mu, because a check may wait for a backend or take several turns. The claim
+// may change meanwhile, so it continues with attach.
+func (s *client) checkClaim(c claim, fresh *sessionState) error {
+	resumed, queue := new(btree.Map[string, *subscription]), ""
+	if c.evicted != nil {
+		old := s.vhost.session(fresh.id)
+		queue = old.queue
+		c.evicted.Lock()
+		resumed = old.subscriptions.byFilter.Copy()
+		c.evicted.Outbox.Unlock()
+	}
+	s.vhost.mu.Unlock()
+	if c.queue != "" {
+		if e := s.Conn.CheckQueueControl(c.queue); e != nil {
+			return e
+		}
+	}
+	check := s.eachSubscription(resumed, checkUnits, func(sub *subscription) error { return s.mayResume(sub, queue, fresh) })
+	return s.inTurns(check, func() error { return s.attach(fresh.id, c) })
 }
 
 // mayResume has the checks of bind, for a session whose own queue is queue.

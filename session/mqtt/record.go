@@ -106,12 +106,19 @@ func (v *vhost) load() error {
 			v.restoreSession(&r, id)
 		}
 		if r.Kind == kindSubscription && r.Mapping != v.hub.mapping {
-			s := v.sessions[r.Client]
-			sub := s.subscriptions.byFilter[r.Filter]
+			s := v.session(r.Client)
+			sub := s.subscriptions.get(r.Filter)
 			if key := sub.bindingKey(r.Mapping); key != sub.bindingKey(v.hub.mapping) {
 				remapped = append(remapped, staleBinding{s, sub, key})
 			}
 		}
+	}
+	for _, s := range v.sessions.Values() {
+		s.deadline = s.dueAt()
+		v.deadlines.add(s.deadline, s.id)
+	}
+	for _, queue := range v.shares.Keys() {
+		v.leaveShare(queue, 0) // a crash may have left it without members
 	}
 	if len(remapped) == 0 {
 		return nil
@@ -141,7 +148,7 @@ func (v *vhost) rebind(c *broker.Conn, b staleBinding) error {
 	}
 	// After a return to the lossless mapping, the old key of "a.b" is the key of "a/b".
 	inUse := h.mapping == lossless && b.sub.sharedQueue == "" &&
-		b.session.subscriptions.byFilter[string(appendSwapped(nil, b.key, '.'))] != nil
+		b.session.subscriptions.get(string(appendSwapped(nil, b.key, '.'))) != nil
 	if !inUse {
 		if e := c.UnbindQueue(queue, h.opt.Exchange, b.key, nil); e != nil {
 			return e
@@ -151,7 +158,7 @@ func (v *vhost) rebind(c *broker.Conn, b staleBinding) error {
 }
 
 func (v *vhost) restoreSession(r *record, id broker.RecordID) {
-	s := v.sessions[r.Client]
+	s := v.session(r.Client)
 	if s == nil { // if its own record is damaged, it gets the longest expiry
 		s = newSession(r.Client, true, v.hub.maxExpiry())
 		s.disconnected = v.hub.broker.Now()

@@ -1,7 +1,6 @@
 package mqtt
 
 import (
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -10,7 +9,7 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
 )
 
-// levelBytes estimates the memory of one level in the tree of topics.
+// levelBytes is what the limits count for each distinct level of the retained topics.
 const levelBytes = 320
 
 // retainedMessage is immutable.
@@ -42,20 +41,15 @@ func (m *retainedMessage) size() int64 {
 
 func (m *retainedMessage) expired(at int64) bool { return m.Expires != 0 && m.Expires <= at }
 
-// retainedStore holds a vhost's retained messages in a tree of the levels of their delivered topics.
+// retainedStore holds a vhost's retained messages.
 type retainedStore struct {
-	mu    sync.Mutex // taken after vhost.mu and before the broker's locks
-	root  topicNode
-	count int
-	bytes int64
+	mu        sync.Mutex // taken after vhost.mu and before the broker's locks
+	topics    topicTree
+	deadlines deadlines // by delivered topic
+	bytes     int64
 
 	total   *atomic.Int64 // bytes of all vhosts
 	version atomic.Uint64 // counts the messages stored since the start
-}
-
-type topicNode struct {
-	children map[string]*topicNode
-	message  *retainedMessage
 }
 
 func (r *retainedStore) account(bytes int64) {
@@ -67,7 +61,8 @@ func (r *retainedStore) clear() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.account(-r.bytes)
-	r.root, r.count = topicNode{}, 0
+	r.topics = topicTree{}
+	r.deadlines = deadlines{}
 }
 
 // checkRetained applies the limits after a vhost has grown to size bytes. Retained messages must not
@@ -82,34 +77,66 @@ func (h *Hub) checkRetained(size int64) error {
 	return nil
 }
 
-// swap replaces the message of a topic below n, or removes it if m is nil. It returns the old one.
-func (r *retainedStore) swap(n *topicNode, topic string, m *retainedMessage) (old *retainedMessage) {
-	level, rest, more := strings.Cut(topic, "/")
-	child := n.children[level]
-	if child == nil {
-		if n.children == nil {
-			n.children = map[string]*topicNode{}
+// swap replaces the message of a topic, or removes it if m is nil. It returns the old one.
+func (r *retainedStore) swap(topic string, m *retainedMessage) (old *retainedMessage) {
+	old, _ = r.topics.Get(topic)
+	if old != nil {
+		r.deadlines.remove(old.Expires, topic)
+	}
+	r.account(m.size() - old.size())
+	if m == nil {
+		if old != nil {
+			r.topics.Delete(topic)
+			r.account(-levelBytes * r.ownLevels(topic))
 		}
-		child = new(topicNode)
-		n.children[strings.Clone(level)] = child
-		r.account(levelBytes)
+		return old
 	}
-	if more {
-		old = r.swap(child, rest, m)
+	if topic == m.Topic { // the argument may alias a packet
+		topic = m.Topic
 	} else {
-		old, child.message = child.message, m
-		r.account(m.size() - old.size())
-		r.count += int(min(m.size(), 1) - min(old.size(), 1))
+		topic = strings.Clone(topic)
 	}
-	if child.message == nil && len(child.children) == 0 {
-		delete(n.children, level)
-		r.account(-levelBytes)
+	if old == nil {
+		r.account(levelBytes * r.ownLevels(topic))
 	}
+	r.topics.Set(topic, m)
+	r.deadlines.add(m.Expires, topic)
 	return old
 }
 
+// ownLevels counts the levels of an absent topic that no stored topic has. Its two neighbours have the
+// longest common prefix with it.
+func (r *retainedStore) ownLevels(topic string) int64 {
+	common := 0
+	compare := func(other string, _ *retainedMessage) bool {
+		n := 0
+		for n < min(len(topic), len(other)) && topic[n] == other[n] {
+			n++
+		}
+		common = max(common, n)
+		return false
+	}
+	r.topics.Descend(topic, compare)
+	r.topics.Ascend(topic, compare)
+	levels := int64(1 + strings.Count(topic[common:], "/"))
+	if common == len(topic) { // its last level exists if a topic is below it
+		below := topic + "/"
+		r.topics.Ascend(below, func(other string, _ *retainedMessage) bool {
+			if strings.HasPrefix(other, below) {
+				levels--
+			}
+			return false
+		})
+	} else if topic[common] == '/' {
+		if _, exists := r.topics.Get(topic[:common]); exists {
+			levels--
+		}
+	}
+	return levels
+}
+
 func (r *retainedStore) restore(topic string, m *retainedMessage) {
-	m.hidden = r.swap(&r.root, topic, m)
+	m.hidden = r.swap(topic, m)
 }
 
 // newRetained copies a message without the properties that are not forwarded as they are.
@@ -140,14 +167,14 @@ func (v *vhost) retain(p *wire.Publish, origin string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before := r.bytes
-	old := r.swap(&r.root, topic, m)
+	old := r.swap(topic, m)
 	if err := v.hub.checkRetained(r.bytes); err != nil && r.bytes > before {
-		r.swap(&r.root, topic, old)
+		r.swap(topic, old)
 		return err
 	}
 	id, e := v.state.Update(encoded, old.records()...)
 	if e != nil {
-		r.swap(&r.root, topic, old)
+		r.swap(topic, old)
 		return e
 	}
 	if m != nil {
@@ -157,65 +184,34 @@ func (v *vhost) retain(p *wire.Publish, origin string) error {
 	return nil
 }
 
-// match returns the messages whose topics match a filter, ordered by topic.
-func (r *retainedStore) match(filter string) []*retainedMessage {
-	r.mu.Lock()
-	found := r.root.collect(filter, true)
-	r.mu.Unlock()
-	slices.SortFunc(found, func(a, b *retainedMessage) int { return strings.Compare(a.Topic, b.Topic) })
-	return found
-}
-
-// collect returns the messages of walk.
-func (n *topicNode) collect(filter string, hideReserved bool) (found []*retainedMessage) {
-	n.walk(filter, hideReserved, func(m *retainedMessage) {
-		if m != nil {
-			found = append(found, m)
-		}
-	})
-	return found
-}
-
-// walk calls visit for each level below n that it looks at, with the level's message if that
-// matches, and otherwise with nil. The tree may change during the calls. With hideReserved, a
-// leading wildcard skips levels that start with "$".
-func (n *topicNode) walk(filter string, hideReserved bool, visit func(*retainedMessage)) {
-	level, rest, more := strings.Cut(filter, "/")
-	if level == "#" { // it also matches its parent
-		rest, more = "#", true
-		visit(n.message)
-	} else {
-		visit(nil)
-	}
-	descend := func(child *topicNode) {
-		if more {
-			child.walk(rest, false, visit)
-		} else {
-			visit(child.message)
-		}
-	}
-	if level == "+" || level == "#" {
-		for name, child := range n.children {
-			if !hideReserved || !strings.HasPrefix(name, "$") {
-				descend(child)
-			}
-		}
-	} else if child := n.children[level]; child != nil {
-		descend(child)
-	}
-}
-
-// expireRetained deletes the expired messages and schedules the next expiry.
-func (v *vhost) expireRetained() {
-	r, at := &v.retained, v.hub.broker.Now()
+// find takes one step towards the next match of a cursor, which stays at the message that it returns.
+func (r *retainedStore) find(c *topicCursor) (found *retainedMessage, units int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, m := range r.root.collect("#", false) {
-		if m.expired(at) {
-			r.swap(&r.root, v.hub.mapping.delivered(m.Topic), nil)
-			v.forget(m.records()...)
-		} else {
-			v.hub.schedule(m.Expires)
-		}
+	units = c.step(&r.topics, func(m *retainedMessage) bool {
+		found = m
+		return false
+	})
+	return found, units
+}
+
+// retainedBatch is the number of messages that are deleted before publishers get the store's lock.
+const retainedBatch = 256
+
+// expireRetained deletes a batch of expired messages, and reports whether more may be due. If not, it
+// schedules the next expiry.
+func (v *vhost) expireRetained(now int64) (more bool) {
+	r := &v.retained
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var records []broker.RecordID
+	for len(records) < retainedBatch && r.deadlines.first().due(now) {
+		records = append(records, r.swap(r.deadlines.first().key, nil).records()...)
 	}
+	v.forget(records...)
+	if len(records) >= retainedBatch {
+		return true
+	}
+	v.hub.schedule(r.deadlines.first().at)
+	return false
 }

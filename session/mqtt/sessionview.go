@@ -1,9 +1,7 @@
 package mqtt
 
 import (
-	"maps"
-	"slices"
-	"strings"
+	"runtime"
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
@@ -53,16 +51,36 @@ func (h *Hub) ClientIDs(vhost string, keep func(user string) bool) []string {
 	if v == nil {
 		return nil
 	}
-	v.mu.Lock()
-	ids := make([]string, 0, len(v.sessions))
-	for id, s := range v.sessions {
+	ids := make([]string, 0, v.stats().Sessions)
+	v.eachSession(func(s *sessionState) {
 		if keep(s.user) {
-			ids = append(ids, id)
+			ids = append(ids, s.id)
 		}
-	}
-	v.mu.Unlock()
-	slices.Sort(ids)
+	})
 	return ids
+}
+
+// sessionBatch is the number of sessions that an operator's request visits before clients get vhost.mu.
+const sessionBatch = 512
+
+// eachSession visits the sessions in the order of their client IDs, with v.mu held.
+func (v *vhost) eachSession(visit func(*sessionState)) {
+	for position, more := "", true; more; runtime.Gosched() {
+		more = false
+		visited := 0
+		v.mu.Lock()
+		v.sessions.Ascend(position, func(id string, s *sessionState) bool {
+			if visited == sessionBatch {
+				position = id
+				more = true
+				return false
+			}
+			visit(s)
+			visited++
+			return true
+		})
+		v.mu.Unlock()
+	}
 }
 
 // inspect calls f with a session whose subscriptions cannot change, and reports whether it exists.
@@ -74,7 +92,7 @@ func (h *Hub) inspect(vhost, clientID string, f func(*sessionState)) bool {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	s := v.sessions[clientID]
+	s := v.session(clientID)
 	if s == nil {
 		return false
 	}
@@ -90,7 +108,7 @@ func (h *Hub) inspect(vhost, clientID string, f func(*sessionState)) bool {
 func (h *Hub) Session(vhost, clientID string) (view SessionView, exists bool) {
 	exists = h.inspect(vhost, clientID, func(s *sessionState) {
 		view = SessionView{User: s.user, Queue: s.queue, Persistent: s.persistent}
-		view.Subscriptions = len(s.subscriptions.byFilter)
+		view.Subscriptions = s.subscriptions.byFilter.Len()
 		// The session's own expiry and will belong to the reader of a connected client.
 		if c := s.owner; c != nil {
 			view.Connection = &c.Info
@@ -119,11 +137,15 @@ func (h *Hub) Subscriptions(vhost, clientID string, limit int) []SubscriptionVie
 	var all []*subscription
 	var queue string
 	h.inspect(vhost, clientID, func(s *sessionState) {
-		all = slices.Collect(maps.Values(s.subscriptions.byFilter))
+		for _, sub := range s.subscriptions.byFilter.Scan {
+			if len(all) >= limit {
+				break
+			}
+			all = append(all, sub)
+		}
 		queue = s.queue
 	})
-	slices.SortFunc(all, func(a, b *subscription) int { return strings.Compare(a.filter, b.filter) })
-	views := make([]SubscriptionView, min(limit, len(all)))
+	views := make([]SubscriptionView, len(all))
 	for i := range views {
 		sub := all[i]
 		views[i] = SubscriptionView{

@@ -26,10 +26,12 @@ type sessionState struct {
 	persistent bool
 
 	// Guarded by vhost.mu.
-	owner   *client
-	user    string
-	queue   string    // the owner may read it without the lock
-	waiting []*client // to take the session over
+	owner    *client
+	user     string
+	queue    string    // the owner may read it without the lock
+	waiting  []*client // to take the session over, or for its end
+	deadline int64     // in vhost.deadlines; 0 while it has an owner or is ending
+	ending   bool      // a goroutine deletes it
 
 	expiry       uint32 // seconds
 	disconnected int64  // Unix ms; 0 while connected
@@ -84,13 +86,33 @@ func (s *sessionState) markReceived(id uint16, record broker.RecordID) {
 	s.received[id] = record
 }
 
+// recordCount is an upper bound of the records of a persistent session.
+func (s *sessionState) recordCount() int {
+	return len(s.received) + s.subscriptions.byFilter.Len() + len(s.flights.slots) + 1
+}
+
+// records lists the session's own record last, because a restart needs it while any other exists.
 func (s *sessionState) records() []broker.RecordID {
-	ids := slices.AppendSeq([]broker.RecordID{s.record}, maps.Values(s.received))
-	for _, sub := range s.subscriptions.byFilter {
+	ids := slices.AppendSeq(make([]broker.RecordID, 0, s.recordCount()), maps.Values(s.received))
+	for _, sub := range s.subscriptions.byFilter.Scan {
 		ids = append(ids, sub.record)
 	}
 	for _, f := range s.flights.slots {
 		ids = append(ids, f.record)
 	}
-	return ids
+	return append(ids, s.record)
+}
+
+// wakeWaiting lets the waiting clients try again, or ends them with err. vhost.mu must be held.
+func (s *sessionState) wakeWaiting(err error) {
+	for _, next := range s.waiting {
+		next.Unsuspend(func() error {
+			if err != nil {
+				return err
+			}
+			next.Conn.AwaitState() // a clean start promises that the old session is gone
+			return next.attach(s.id, claim{})
+		})
+	}
+	s.waiting = nil
 }

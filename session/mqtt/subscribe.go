@@ -21,8 +21,33 @@ const ownConsumer = "mqtt"
 var classic = table.Table{{Name: "x-queue-type", Value: table.StringValue("classic")}}
 
 // maxSubscribeMemory bounds the subscriptions of one packet, including those that it repeats or that
-// fail, because the event loop serves no other client meanwhile.
+// fail, because the client's later packets wait for all of them.
 const maxSubscribeMemory = 64 << 20
+
+// eachFilter calls visit for the filters of a packet, in as many turns as that takes, and then finish.
+// visit charges the turn's budget.
+func (s *client) eachFilter(request *wire.Subscribe, visit func(string, wire.SubscribeOptions) error, finish func() error) error {
+	var held int64 // bytes of the filters that outlive the packet
+	next := func() (done bool, err error) {
+		for filter, options := range request.Filters() {
+			err = visit(filter, options)
+			if err != nil || s.Conn.Spent() {
+				break
+			}
+		}
+		if err == nil && request.More() && held == 0 {
+			held = int64(request.Detach())
+			err = endpoint.Err(s.Hold(held))
+		}
+		return !request.More(), err
+	}
+	return s.inTurns(next, func() error {
+		if held > 0 {
+			s.Hold(-held)
+		}
+		return finish()
+	})
+}
 
 func (s *client) subscribe(packet []byte) error {
 	var request wire.Subscribe
@@ -30,23 +55,27 @@ func (s *client) subscribe(packet []byte) error {
 		return err
 	}
 	id, _ := request.Properties.Number(wire.SubscriptionID)
-	limit, requested := s.hub.subscriptionLimit(s.session), int64(0)
+	var requested int64
 	var reasons []byte
 	logged := false
-	s.Withhold(true) // SUBACK and retained messages go first
-	for filter, options := range request.Filters() {
-		err := errPacketSubscriptions
-		if requested < maxSubscribeMemory {
-			sub, valid := s.hub.newSubscription(strings.Clone(filter), options, id)
-			requested += sub.memory(s.session.id)
-			err = errInvalidShare
-			if valid {
-				err = s.addSubscription(sub, limit)
-			}
+	add := func(filter string, options wire.SubscribeOptions) error {
+		if requested >= maxSubscribeMemory {
+			s.Conn.Charge(1)
+			return errPacketSubscriptions
 		}
+		s.chargeFilter(bindUnits, filter)
+		sub, valid := s.hub.newSubscription(strings.Clone(filter), options, id)
+		requested += sub.memory(s.session.id)
+		if !valid {
+			return errInvalidShare
+		}
+		return s.addSubscription(sub)
+	}
+	visit := func(filter string, options wire.SubscribeOptions) error {
+		err := add(filter, options)
 		if err == nil {
 			reasons = append(reasons, options.QoS())
-			continue
+			return nil
 		}
 		reason := reasonOf(err)
 		if reason == wire.ProtocolError {
@@ -60,10 +89,14 @@ func (s *client) subscribe(packet []byte) error {
 			logged = true
 			s.Log(slog.LevelWarn, "subscription refused", "filter", session.Clip(filter), "error", err)
 		}
+		return nil
 	}
-	s.replySubscribe(wire.TypeSuback, request.ID, reasons)
-	s.Notify()
-	return nil
+	s.Withhold(true) // SUBACK and retained messages go first
+	return s.eachFilter(&request, visit, func() error {
+		s.replySubscribe(wire.TypeSuback, request.ID, reasons)
+		s.Notify()
+		return nil
+	})
 }
 
 var (
@@ -82,13 +115,7 @@ func (h *Hub) subscriptionLimit(s *sessionState) int64 {
 	if limit == 0 {
 		return math.MaxInt64
 	}
-	free := limit / 2
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, v := range h.vhosts {
-		free -= v.subscriptionMemory.Load()
-	}
-	return min(limit/8, s.memory+free)
+	return min(limit/8, s.memory+limit/2-h.subscriptionMemory.Load())
 }
 
 func (s *client) replySubscribe(first byte, id uint16, reasons []byte) {
@@ -98,17 +125,17 @@ func (s *client) replySubscribe(first byte, id uint16, reasons []byte) {
 	s.Reply(wire.Packet(s.version, first, []byte{byte(id >> 8), byte(id)}, nil, reasons))
 }
 
-func (s *client) addSubscription(sub *subscription, memoryLimit int64) error {
+func (s *client) addSubscription(sub *subscription) error {
 	state, v := s.session, s.vhost
-	old, exists := state.subscriptions.byFilter[sub.filter]
+	old, exists := state.subscriptions.byFilter.Get(sub.filter)
 	switch limit := s.hub.opt.MaxSubscriptions; {
 	case sub.sharedQueue != "" && sub.options.NoLocal():
 		return wire.Errorf(wire.ProtocolError, "a shared subscription cannot set No Local")
 	case exists:
 		sub.record, sub.retainedDue = old.record, old.retainedDue
-	case limit > 0 && len(state.subscriptions.byFilter) >= limit:
+	case limit > 0 && state.subscriptions.byFilter.Len() >= limit:
 		return wire.Errorf(wire.QuotaExceeded, "the session has %d subscriptions; raise mqtt.max_subscriptions", limit)
-	case state.memory+sub.memory(state.id) > memoryLimit:
+	case state.memory+sub.memory(state.id) > s.hub.subscriptionLimit(state):
 		return wire.Errorf(wire.QuotaExceeded, "subscriptions would exceed their share of the memory limit; unsubscribe or raise limits.memory")
 	}
 	if s.bridge && sub.sharedQueue == "" {
@@ -126,10 +153,14 @@ func (s *client) addSubscription(sub *subscription, memoryLimit int64) error {
 	}
 	sub.since = v.retained.version.Load()
 	if sub.sharedQueue == "" && sub.options.SendRetained(!exists) {
-		sub.retainedDue++
-		if sub.retainedDue == 1 { // one element serves all requests, which bounds the backlog
-			s.enqueue(outgoing{retainedFor: sub.filter})
+		if sub.retainedDue == nil {
+			sub.retainedDue = new(retainedRequest)
+			s.enqueue(outgoing{retained: sub.retainedDue})
 		}
+		sub.retainedDue.passes++
+	}
+	if sub.retainedDue != nil {
+		sub.retainedDue.sub = sub
 	}
 	s.Lock()
 	defer s.Unlock()
@@ -162,14 +193,14 @@ func (s *client) joinShare(sub *subscription) error {
 func (v *vhost) addMember(sharedQueue string) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.shares[sharedQueue] == nil {
+	if _, exists := v.shares.Get(sharedQueue); !exists {
 		id, e := v.state.Update(record{Kind: kindShare, Queue: sharedQueue}.encode())
 		if e != nil {
 			return e
 		}
 		v.shareOf(sharedQueue).record = id
 	}
-	v.shares[sharedQueue].members++
+	v.shareOf(sharedQueue).members++
 	return nil
 }
 
@@ -234,24 +265,35 @@ func (s *client) unsubscribe(packet []byte) error {
 	}
 	var reasons []byte
 	cancelsRetained := false
-	for filter := range request.Filters() {
-		reason := byte(wire.NoSubscriptionExisted)
-		if sub := s.session.subscriptions.byFilter[filter]; sub != nil {
-			cancelsRetained = cancelsRetained || sub.retainedDue > 0
+	visit := func(filter string, _ wire.SubscribeOptions) error {
+		reason, units := byte(wire.NoSubscriptionExisted), 1
+		if sub := s.session.subscriptions.get(filter); sub != nil {
 			if err := s.removeSubscription(sub); err != nil {
 				return err
 			}
+			if sub.retainedDue != nil {
+				sub.retainedDue.passes = 0
+				cancelsRetained = true
+			}
 			reason = wire.Success
+			units = bindUnits
 		}
+		s.chargeFilter(units, filter)
 		if s.version == wire.V5 {
 			reasons = append(reasons, reason)
 		}
+		return nil
 	}
-	if cancelsRetained {
-		s.cancelRetained()
-	}
-	s.replySubscribe(wire.TypeUnsuback, request.ID, reasons)
-	return nil
+	return s.eachFilter(&request, visit, func() error {
+		if cancelsRetained {
+			s.cancelRetained()
+		}
+		s.replySubscribe(wire.TypeUnsuback, request.ID, reasons)
+		if s.Withheld() {
+			s.Notify()
+		}
+		return nil
+	})
 }
 
 func (s *client) removeSubscription(sub *subscription) error {
@@ -275,13 +317,12 @@ func (s *client) removeSubscription(sub *subscription) error {
 
 // cancelRetained removes the requests of ended subscriptions from the backlog.
 func (s *client) cancelRetained() {
-	ended := func(o outgoing) bool {
-		return o.retainedFor != "" && s.session.subscriptions.byFilter[o.retainedFor] == nil
-	}
+	ended := func(o outgoing) bool { return o.retained != nil && o.retained.passes == 0 }
 	s.Lock()
 	defer s.Unlock()
 	if len(s.backlog) > 0 && ended(s.backlog[0]) {
 		s.retained = nil
 	}
+	s.Conn.Charge(len(s.backlog))
 	s.backlog = slices.DeleteFunc(s.backlog, ended)
 }

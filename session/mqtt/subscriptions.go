@@ -2,8 +2,11 @@ package mqtt
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"strings"
+
+	"github.com/tidwall/btree"
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
@@ -25,8 +28,8 @@ type subscription struct {
 	id          uint32
 	record      broker.RecordID
 
-	since       uint64 // retained messages of a later version arrive through the binding
-	retainedDue int    // SUBSCRIBE requests whose retained messages have not all been sent
+	since       uint64           // retained messages of a later version arrive through the binding
+	retainedDue *retainedRequest // nil if all retained messages have been sent
 }
 
 func (sub *subscription) bindingKey(m mapping) string {
@@ -45,9 +48,27 @@ func (sub *subscription) memory(clientID string) int64 {
 
 // subscriptionSet finds a session's subscriptions by filter and by topic. The zero value is empty.
 type subscriptionSet struct {
-	byFilter map[string]*subscription
+	byFilter btree.Map[string, *subscription]
 	queues   *filterNode // has a child for each subscription.sharedQueue, with its tree of patterns
 	noLocal  int         // subscriptions with that option
+	shared   int         // subscriptions with a shared queue
+}
+
+// get returns nil if the set has no subscription with the filter.
+func (t *subscriptionSet) get(filter string) *subscription {
+	sub, _ := t.byFilter.Get(filter)
+	return sub
+}
+
+// sharedQueues yields the queue of each shared subscription.
+func (t *subscriptionSet) sharedQueues() iter.Seq[string] {
+	return func(yield func(string) bool) {
+		left := t.shared
+		t.byFilter.Ascend(sharePrefix, func(_ string, sub *subscription) bool {
+			left--
+			return left >= 0 && yield(sub.sharedQueue)
+		})
+	}
 }
 
 // filterNode is one level of a pattern. Most nodes have one child, which needs no map.
@@ -123,27 +144,32 @@ func (t *subscriptionSet) node(sub *subscription) *filterNode {
 
 // add requires that the set has no subscription with the same filter.
 func (t *subscriptionSet) add(sub *subscription) {
-	if t.byFilter == nil {
-		t.byFilter = map[string]*subscription{}
+	if t.queues == nil {
 		t.queues = new(filterNode)
 	}
-	t.byFilter[sub.filter] = sub
+	t.byFilter.Set(sub.filter, sub)
 	n := t.node(sub)
 	n.subscriptions = append(n.subscriptions, sub)
 	if sub.options.NoLocal() {
 		t.noLocal++
 	}
+	if sub.sharedQueue != "" {
+		t.shared++
+	}
 }
 
 func (t *subscriptionSet) remove(sub *subscription) {
-	delete(t.byFilter, sub.filter)
+	t.byFilter.Delete(sub.filter)
 	n := t.node(sub)
 	n.subscriptions = slices.DeleteFunc(n.subscriptions, func(other *subscription) bool { return other == sub })
 	n.prune()
 	if sub.options.NoLocal() {
 		t.noLocal--
 	}
-	if len(t.byFilter) == 0 { // maps do not shrink
+	if sub.sharedQueue != "" {
+		t.shared--
+	}
+	if t.byFilter.Len() == 0 { // maps do not shrink
 		*t = subscriptionSet{}
 	}
 }

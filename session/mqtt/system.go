@@ -3,7 +3,9 @@ package mqtt
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,7 +16,8 @@ import (
 
 // The $SYS topics do not pass through the exchange, where every "#" binding would receive them.
 // Each subscriber polls them instead, so they cost nothing while there is none. The binding of its
-// subscription has checked its permissions.
+// subscription has checked its permissions. Counting visits every queue and channel, so it never runs
+// on an event loop.
 
 const systemPrefix = "$SYS/"
 
@@ -28,7 +31,7 @@ func (h *Hub) isSystemTopic(topic string) bool {
 	return ok && !strings.HasPrefix(rest, "connection/")
 }
 
-// systemTopics caches the statistics of a vhost, because counting messages visits every channel.
+// systemTopics caches the statistics of a vhost.
 type systemTopics struct {
 	mu       sync.Mutex // taken before vhost.mu
 	at       time.Time
@@ -64,14 +67,13 @@ func (b *socketBytes) add(s *client) {
 
 func (v *vhost) connectionStats() (bytes socketBytes, peak int) {
 	v.mu.Lock()
-	defer v.mu.Unlock()
-	bytes = v.closedBytes
-	for _, s := range v.sessions {
-		if s.owner != nil {
-			bytes.add(s.owner)
-		}
+	bytes, peak = v.closedBytes, v.peakOnline
+	online := slices.AppendSeq(make([]*client, 0, len(v.online)), maps.Keys(v.online))
+	v.mu.Unlock()
+	for _, s := range online {
+		bytes.add(s)
 	}
-	return bytes, v.peakOnline
+	return bytes, peak
 }
 
 // systemMessages returns the current values. A message is replaced only if its value has changed.
@@ -126,42 +128,70 @@ func (s *client) wantsSystem(sub *subscription) bool {
 	return s.hub.opt.SystemInterval > 0 && sub.sharedQueue == "" && strings.HasPrefix(sub.pattern, systemPrefix)
 }
 
-// systemRetained returns the $SYS messages that a new subscription receives at once.
-func (s *client) systemRetained(sub *subscription) (found []*retainedMessage) {
-	if !s.wantsSystem(sub) {
-		return nil
+// afterCounting calls f on the reader with the current values. The caller is any goroutine but the
+// reader.
+func (s *client) afterCounting(f func(current []*retainedMessage)) {
+	current := s.vhost.systemMessages()
+	s.Post(func() { f(current) })
+}
+
+// wakeBacklog continues a pass that waits for loadSystem.
+func (s *client) wakeBacklog() {
+	s.Lock()
+	defer s.Unlock()
+	s.Wake()
+}
+
+// loadSystem reports whether a pass has the $SYS messages that a new subscription receives at once.
+// They must not be older than the poll's first values, or the client would miss a change.
+func (s *client) loadSystem(pass *retainedPass, sub *subscription) bool {
+	if pass.systemLoaded || !s.wantsSystem(sub) {
+		return true
 	}
-	var only subscriptionSet
-	only.add(sub)
-	for _, m := range s.vhost.systemMessages() {
-		only.match("", m.Topic, func(*subscription) { found = append(found, m) })
+	if pass.systemAsked || s.system != nil && s.system.sent == nil {
+		return false
 	}
-	return found
+	pass.systemAsked = true
+	go s.afterCounting(func(current []*retainedMessage) {
+		filter := newTopicCursor(sub.pattern, false)
+		for _, m := range current {
+			if filter.matches(m.Topic) {
+				pass.system = append(pass.system, m)
+			}
+		}
+		pass.systemLoaded = true
+		s.wakeBacklog()
+	})
+	return false
 }
 
 // systemWatch is a client's poll of the $SYS topics.
 type systemWatch struct {
 	timer *time.Timer
-	sent  []*retainedMessage
+	sent  []*retainedMessage // nil until the first poll, which sends nothing
 }
 
 // watchSystem starts the poll if a subscription needs it.
 func (s *client) watchSystem(sub *subscription) {
 	if s.system == nil && s.wantsSystem(sub) {
-		s.system = &systemWatch{sent: s.vhost.systemMessages()}
-		s.system.timer = time.AfterFunc(s.hub.opt.SystemInterval, func() { s.Run(s.pollSystem) })
+		s.system = &systemWatch{timer: time.AfterFunc(0, func() { s.afterCounting(s.pollSystem) })}
 	}
 }
 
 // pollSystem sends the values that have changed. The poll ends when no subscription matches a topic.
-func (s *client) pollSystem() error {
+func (s *client) pollSystem(current []*retainedMessage) {
 	watch := s.system
+	if watch.sent == nil {
+		watch.sent = current
+		watch.timer.Reset(s.hub.opt.SystemInterval)
+		s.wakeBacklog()
+		return
+	}
 	if s.Withheld() { // a slow client skips updates, which bounds its backlog
 		watch.timer.Reset(s.hub.opt.SystemInterval)
-		return nil
+		return
 	}
 	subscribed := false
-	current := s.vhost.systemMessages()
 	for i, m := range current {
 		p := m.publish()
 		matched, _ := s.session.applySubscriptions(p, "", "")
@@ -173,10 +203,9 @@ func (s *client) pollSystem() error {
 	}
 	if !subscribed {
 		s.system = nil
-		return nil
+		return
 	}
 	watch.sent = current
 	watch.timer.Reset(s.hub.opt.SystemInterval)
 	s.Notify()
-	return nil
 }

@@ -149,9 +149,11 @@ func abbreviate(name string, n int) string {
 	return clip(name, n-len(digest)) + digest
 }
 
+const sharePrefix = "$share/"
+
 // parseFilter returns the filter without its share name, and the queue of a shared subscription.
 func parseFilter(filter string) (plain, sharedQueue string, ok bool) {
-	shared, found := strings.CutPrefix(filter, "$share/")
+	shared, found := strings.CutPrefix(filter, sharePrefix)
 	if !found {
 		return filter, "", true
 	}

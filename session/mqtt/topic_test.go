@@ -3,7 +3,6 @@ package mqtt
 import (
 	"math/rand/v2"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -39,16 +38,16 @@ func TestFiltersMatchAsSpecified(t *testing.T) {
 		store.restore(topic, &retainedMessage{storedMessage: &storedMessage{Topic: topic}})
 		topics = append(topics, topic)
 		filter = []string{filter, filter, filter + "/#", "#"}[r.IntN(4)]
-		if set.byFilter[filter] == nil {
+		if set.get(filter) == nil {
 			set.add(&subscription{filter: filter, pattern: filter})
 		}
 	}
 	root := set.queues
-	for filter, sub := range set.byFilter {
-		model := regexp.MustCompile("^" + strings.NewReplacer(`\+`, "[^/]*", "/#", "(/.*)?", "#", ".*").Replace(regexp.QuoteMeta(filter)) + "$")
-		found := store.match(filter)
+	for filter, sub := range set.byFilter.Copy().Scan {
+		specified := specifiedMatch(filter)
+		found, _ := findAll(&store, filter)
 		for _, topic := range topics {
-			want := model.MatchString(topic) && (topic[0] != '$' || filter[0] == '$')
+			want := specified(topic) && (topic[0] != '$' || filter[0] == '$')
 			kept := slices.ContainsFunc(found, func(m *retainedMessage) bool { return m.Topic == topic })
 			live := false
 			set.match("", topic, func(match *subscription) { live = live != (match == sub) })
@@ -59,13 +58,13 @@ func TestFiltersMatchAsSpecified(t *testing.T) {
 		set.remove(sub)
 	}
 	for _, topic := range topics {
-		store.swap(&store.root, topic, nil)
+		store.swap(topic, nil)
 	}
 	if root.first != nil {
 		t.Error("nodes remain without subscriptions")
 	}
-	if store.count != 0 || store.bytes != 0 {
-		t.Errorf("%d messages and %d bytes remain", store.count, store.bytes)
+	if store.topics.Len() != 0 || store.bytes != 0 {
+		t.Errorf("%d messages and %d bytes remain", store.topics.Len(), store.bytes)
 	}
 }
 

@@ -51,21 +51,22 @@ func (h *Hub) OfflineQueues(name string) []OfflineQueue {
 		return nil
 	}
 	v.mu.Lock()
-	defer v.mu.Unlock()
-	list := make([]OfflineQueue, 0, len(v.shares)+max(len(v.sessions)-v.online, 0))
-	for queue := range v.shares {
+	shares, offline := v.shares.Copy(), v.sessions.Len()-len(v.online)
+	v.mu.Unlock()
+	list := make([]OfflineQueue, 0, shares.Len()+offline)
+	for queue := range shares.Scan {
 		list = append(list, OfflineQueue{Queue: queue})
 	}
-	for _, s := range v.sessions {
+	v.eachSession(func(s *sessionState) {
 		if s.owner != nil {
-			continue
+			return
 		}
 		q := OfflineQueue{Queue: s.queue, ClientID: s.id, User: s.user, Disconnected: s.disconnected}
 		if s.expiry != neverExpires {
 			q.Expires = s.expiresAt()
 		}
 		list = append(list, q)
-	}
+	})
 	return list
 }
 

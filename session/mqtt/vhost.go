@@ -2,10 +2,10 @@ package mqtt
 
 import (
 	"errors"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/tidwall/btree"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
@@ -20,12 +20,14 @@ type vhost struct {
 	retained retainedStore
 	system   systemTopics
 
-	subscriptions, subscriptionMemory atomic.Int64
+	subscriptions      atomic.Int64
+	subscriptionMemory memoryShare
 
 	mu          sync.Mutex // guards the remaining fields, and sessions that have no owner
-	sessions    map[string]*sessionState
-	shares      map[string]*share // by queue
-	online      int
+	sessions    btree.Map[string, *sessionState]
+	shares      btree.Map[string, *share] // by queue
+	deadlines   deadlines                 // of sessions that have no owner
+	online      map[*client]struct{}      // the owners of sessions
 	persistent  int
 	peakOnline  int
 	closedBytes socketBytes // of the connections that have ended
@@ -38,15 +40,60 @@ type share struct {
 }
 
 func (v *vhost) shareOf(queue string) *share {
-	if v.shares[queue] == nil {
-		v.shares[queue] = new(share)
+	s, exists := v.shares.Get(queue)
+	if !exists {
+		s = new(share)
+		v.shares.Set(queue, s)
 	}
-	return v.shares[queue]
+	return s
+}
+
+// session returns nil if the client ID has no session.
+func (v *vhost) session(id string) *sessionState {
+	s, _ := v.sessions.Get(id)
+	return s
 }
 
 func (v *vhost) add(s *sessionState) {
-	if v.sessions[s.id] = s; s.persistent {
+	v.sessions.Set(s.id, s)
+	if s.persistent {
 		v.persistent++
+	}
+}
+
+func (v *vhost) remove(s *sessionState) {
+	v.sessions.Delete(s.id)
+	if s.persistent {
+		v.persistent--
+	}
+	v.setDeadline(s, 0)
+	v.subscriptions.Add(-int64(s.subscriptions.byFilter.Len()))
+	v.subscriptionMemory.add(-s.memory)
+}
+
+// memoryShare is one vhost's part of a total in bytes.
+type memoryShare struct {
+	mu    sync.Mutex // a leaf
+	bytes int64
+	total *atomic.Int64 // nil after release
+}
+
+func (m *memoryShare) add(bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.total != nil {
+		m.bytes += bytes
+		m.total.Add(bytes)
+	}
+}
+
+// release takes the share out of the total. The sessions of a deleted vhost may still end afterwards.
+func (m *memoryShare) release() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.total != nil {
+		m.total.Add(-m.bytes)
+		m.total = nil
 	}
 }
 
@@ -96,7 +143,7 @@ func (v *vhost) removeSubscription(s *sessionState, sub *subscription) {
 func (v *vhost) countSubscription(s *sessionState, sub *subscription, n int64) {
 	memory := n * sub.memory(s.id)
 	s.memory += memory
-	v.subscriptionMemory.Add(memory)
+	v.subscriptionMemory.add(memory)
 	v.subscriptions.Add(n)
 }
 
@@ -130,48 +177,11 @@ func (v *vhost) deleteQueue(name string) error {
 
 // leaveShare removes members from a shared subscription. v.mu must be held, as for the next methods.
 func (v *vhost) leaveShare(queue string, members int) {
-	s := v.shares[queue]
+	s := v.shareOf(queue)
 	if s.members -= members; s.members == 0 && v.deleteQueue(queue) == nil {
 		v.forget(s.record)
-		delete(v.shares, queue)
+		v.shares.Delete(queue)
 	}
-}
-
-// discard ends a session that has no owner.
-func (v *vhost) discard(s *sessionState) error {
-	if err := v.publishOfflineWill(s); err != nil {
-		return err
-	}
-	if s.persistent {
-		if err := v.deleteQueue(s.queue); err != nil {
-			return err
-		}
-		v.forget(s.records()...)
-		v.persistent--
-	}
-	for _, sub := range s.subscriptions.byFilter {
-		v.countSubscription(s, sub, -1)
-		if sub.sharedQueue != "" {
-			v.leaveShare(sub.sharedQueue, 1)
-		}
-	}
-	delete(v.sessions, s.id)
-	return nil
-}
-
-// expire applies the deadlines of a session that has no owner, and schedules the next one.
-func (v *vhost) expire(s *sessionState) (err error) {
-	at := v.hub.broker.Now()
-	if s.expiresAt() <= at {
-		return v.discard(s)
-	}
-	if s.will != nil && s.dueAt() <= at {
-		err = errors.Join(v.publishOfflineWill(s), v.save(s))
-	}
-	if err == nil {
-		v.hub.schedule(s.dueAt())
-	}
-	return err
 }
 
 func (v *vhost) publishOfflineWill(s *sessionState) error {
@@ -186,7 +196,6 @@ func (v *vhost) publishOfflineWill(s *sessionState) error {
 		}
 	})
 	if refusal != nil { // no memory for a channel
-		v.hub.schedule(v.hub.broker.Now() + 1000)
 		return refusal
 	}
 	return err
@@ -208,34 +217,12 @@ func (v *vhost) publishWill(s *sessionState, ch *broker.Channel) {
 
 func (v *vhost) stats() (s Stats) {
 	v.mu.Lock()
-	s.Sessions, s.OfflineSessions = len(v.sessions), len(v.sessions)-v.online
+	s.Sessions, s.OfflineSessions = v.sessions.Len(), v.sessions.Len()-len(v.online)
 	v.mu.Unlock()
 	v.retained.mu.Lock()
 	defer v.retained.mu.Unlock()
-	s.RetainedMessages, s.RetainedBytes = v.retained.count, v.retained.bytes
+	s.RetainedMessages, s.RetainedBytes = v.retained.topics.Len(), v.retained.bytes
 	return s
-}
-
-func (v *vhost) sweep() {
-	v.mu.Lock()
-	for queue := range v.shares {
-		v.leaveShare(queue, 0)
-	}
-	sessions := slices.Collect(maps.Values(v.sessions))
-	v.mu.Unlock()
-	for _, s := range sessions {
-		if v.mu.Lock(); s.owner == nil && v.sessions[s.id] == s {
-			v.logPostponed(s, v.expire(s))
-		}
-		v.mu.Unlock()
-	}
-	v.expireRetained()
-}
-
-func (v *vhost) logPostponed(s *sessionState, err error) {
-	if err != nil {
-		v.hub.opt.Log.Debug("MQTT session cleanup postponed", "client_id", s.shortID, "vhost", v.name, "reason", err)
-	}
 }
 
 // unconfirmed is the sink of a channel that only publishes, without confirms.

@@ -198,16 +198,28 @@ func (s *Subscribe) options(r *reader) SubscribeOptions {
 	return SubscribeOptions(r.number(1))
 }
 
-// Filters yields the topic filters of a packet that Decode has accepted.
+// Filters yields the topic filters of a packet that Decode has accepted. It consumes them, so a later
+// call continues after the last one.
 func (s *Subscribe) Filters() iter.Seq2[string, SubscribeOptions] {
 	return func(yield func(string, SubscribeOptions) bool) {
-		r := reader{rest: s.filters}
-		for len(r.rest) > 0 {
-			if !yield(r.binary(), s.options(&r)) {
+		for s.More() {
+			r := reader{rest: s.filters}
+			filter, options := r.binary(), s.options(&r)
+			s.filters = r.rest
+			if !yield(filter, options) {
 				return
 			}
 		}
 	}
+}
+
+// More reports whether Filters has more to yield.
+func (s *Subscribe) More() bool { return len(s.filters) > 0 }
+
+// Detach copies the remaining filters out of the packet, and returns their size in bytes.
+func (s *Subscribe) Detach() int {
+	s.filters = append([]byte(nil), s.filters...)
+	return len(s.filters)
 }
 
 // ValidFilter reports whether the wildcards of a topic filter are placed correctly.

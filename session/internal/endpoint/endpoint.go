@@ -90,6 +90,15 @@ func (e *Endpoint) MaxBody() int {
 // Run is Post for a function whose error ends the connection.
 func (e *Endpoint) Run(f func() error) { e.Post(func() { e.check(f()) }) }
 
+// RunLater is Later for the next part of a request. Its error ends the connection.
+func (e *Endpoint) RunLater(f func() error) {
+	e.Later(func() {
+		if !e.closing {
+			e.check(f())
+		}
+	})
+}
+
 // Unsuspend is driver.Unsuspend for a function whose error ends the connection.
 func (e *Endpoint) Unsuspend(f func() error) {
 	e.Driver.Unsuspend(func() {
