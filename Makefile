@@ -382,9 +382,14 @@ fuzz:
 bench:
 	go test -run='^$$' -bench=. -benchmem $$(go list ./... | grep -v /test/)
 
-## Benchmark: The run of bench/run.sh that rewrites BENCHMARKS.md
-bench-compare: rabbitmq mosquitto perftest
+## Benchmark: The run of bench/run.sh that rewrites the comparisons in BENCHMARKS.md
+bench-compare: rabbitmq mosquitto perftest kafka
 	bench/run.sh $(SECONDS_EACH) $(RUNS)
+
+.PHONY: bench-growth
+## Benchmark: CPU time and stalls at ten times the usual sizes; rewrites that table of BENCHMARKS.md
+bench-growth:
+	bench/run.sh growth -publish
 
 .PHONY: bench-storm
 ## Benchmark: Thousands of clients that connect at once, and the pause at a change of the leader

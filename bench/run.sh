@@ -4,7 +4,8 @@
 #   bench/run.sh [SECONDS [ROUNDS]]   the published comparison; rewrites BENCHMARKS.md and the README
 #   bench/run.sh FLAG... [LOAD...]    any brokers and loads; bench/run.sh -help lists them
 #   bench/run.sh cluster | spread     shortcuts for two such runs
-#   bench/run.sh growth [FLAG...] [CASE...]   each kind of object at its usual size and at ten times that
+#   bench/run.sh growth [CASE...]     each kind of object at its usual size and at ten times that
+#   bench/run.sh growth -publish      all growth cases; rewrites their table in BENCHMARKS.md
 #   bench/run.sh tables               rewrites the documents from bench/results
 #   bench/run.sh profile [SECONDS]    CPU and lock shares by component, into .cache/profile.csv
 #
@@ -40,4 +41,5 @@ if [ -n "${BASE:-}" ]; then
 	(cd "$dir/source" && tar -xf ../source.tar && go build -buildvcs=false -o "$dir/base" ./cmd/firemq)
 	set -- -build "base=$dir/base" "$@"
 fi
-"$dir/paired" -build "firemq=$dir/firemq" -rabbitmq "${FIREMQ_RABBITMQ_DIR:-.cache/rabbitmq}" "$@"
+"$dir/paired" -build "firemq=$dir/firemq" -rabbitmq "${FIREMQ_RABBITMQ_DIR:-.cache/rabbitmq}" \
+	-kafka "${FIREMQ_KAFKA_DIR:-.cache/java-kafka}" "$@"

@@ -35,6 +35,7 @@ const (
 	httpPort
 	peerPort
 	epmdPort
+	echoPort
 	portsPerNode
 )
 
@@ -47,6 +48,7 @@ const (
 type broker struct {
 	name                               string
 	quorum, cluster, unpinned, scraped bool
+	delayed, fsync                     bool
 
 	dir       string
 	ports     []int
@@ -57,19 +59,29 @@ type broker struct {
 	processes []*exec.Cmd
 	pids      []int // of the processes and their descendants
 
+	warmups int // unrecorded turns of each load, beyond the first
+
+	proxy    *exec.Cmd        // between the nodes of a delayed cluster; its CPU time does not count
 	perfTest *perfTestProcess // kept between the turns of that load
 }
 
 func (s *settings) start(ctx context.Context, name string) (*broker, error) {
 	b := &broker{name: name, cores: s.brokerCores}
 	parts := strings.Split(name, "-")
-	options := map[string]*bool{"quorum": &b.quorum, "cluster": &b.cluster, "unpinned": &b.unpinned, "scraped": &b.scraped}
+	options := map[string]*bool{
+		"quorum": &b.quorum, "cluster": &b.cluster, "delayed": &b.delayed,
+		"unpinned": &b.unpinned, "scraped": &b.scraped, "fsync": &b.fsync,
+	}
 	for _, suffix := range parts[1:] {
 		if options[suffix] == nil {
-			return nil, fmt.Errorf("unknown suffix %q: use quorum, cluster, unpinned or scraped", suffix)
+			return nil, fmt.Errorf("unknown suffix %q: use quorum, cluster, delayed, unpinned, scraped or fsync", suffix)
 		}
 		*options[suffix] = true
 	}
+	if b.fsync && parts[0] != "kafka" {
+		return nil, errors.New("only kafka has the suffix fsync")
+	}
+	b.cluster = b.cluster || b.delayed
 	b.quorum = b.quorum || b.cluster
 	if b.unpinned {
 		b.cores = allCores
@@ -119,7 +131,7 @@ func (b *broker) port(node int, p port) string {
 	return strconv.Itoa(b.ports[node*int(portsPerNode)+int(p)])
 }
 
-func (b *broker) nodeAddress(node int, p port) string { return "127.0.0.1:" + b.port(node, p) }
+func (b *broker) nodeAddress(node int, p port) string { return nodeHost + ":" + b.port(node, p) }
 
 func (b *broker) address(p port) string { return b.nodeAddress(b.leader, p) }
 
@@ -204,6 +216,9 @@ func kill(p *exec.Cmd) {
 func (b *broker) stop() {
 	for _, p := range b.processes {
 		kill(p)
+	}
+	if b.proxy != nil {
+		kill(b.proxy)
 	}
 	os.RemoveAll(b.dir)
 }

@@ -46,14 +46,15 @@ var fixtures = []fixture{
 	{"exclusive", "exclusive queues", 10_000, "", nothing, []operation{
 		{"close-connection", "Close their connection", change(declareExclusive, closeConnection, queuesAre(0))},
 	}},
-	{"auto-delete", "auto-delete queues", 10_000, "", nothing, []operation{
+	// A channel has at most 65,536 consumers.
+	{"auto-delete", "auto-delete queues", 6500, "", nothing, []operation{
 		{"close-channel", "Close their consumers' channel", change(declareAutoDelete, closeChannel, queuesAre(0))},
 	}},
 	{"bindings", "bindings of one queue", 10_000, "", nothing, []operation{
 		{"delete-queue", "Delete the queue", change(bindOneQueue, deleteQueue, bindingsAre(0))},
 	}},
 	{"queues", "durable queues", 10_000, "", declareDurable, []operation{
-		{"idle-queues", "Idle, per second", idle(idlePeriod, queuesAre(1))},
+		{"idle-queues", "Idle, per second", idle(2*idlePeriod, queuesAre(1))},
 		{"queue-page", "One page of the API", request(listQueues)},
 		{"scrape-queues", "Scrape", request(scrapeQueues)},
 		{"policy", "Add a policy that matches none", change(nothing, addPolicy, policiesExist)},
@@ -82,8 +83,8 @@ var fixtures = []fixture{
 	}},
 }
 
-// growthFlags lift the default limits that the large sizes exceed.
-var growthFlags = []string{"--mqtt-max-retained", "1GiB", "--max-consumers", "1000000"}
+// growthFlags lift the default limit that a million retained messages exceed.
+var growthFlags = []string{"--mqtt-max-retained", "1GiB"}
 
 // findFixtures returns the fixtures with these names, and the fixtures of the operations with these
 // names, reduced to those operations. The default is all.

@@ -65,3 +65,23 @@ func (r growthResults) summarize(operation string, brokers []string) string {
 	}
 	return text.String()
 }
+
+// table names the objects of a fixture only in its first row.
+func (r growthResults) table(broker string) string {
+	rows := [][]string{{"Objects", "Operation", "CPU, ms", "Stall, ms", "Stall ratio", "Noise floor, ms", "Memory, MiB"}}
+	for _, f := range fixtures {
+		for i, o := range f.operations {
+			usual, large, ok := r.sizes(o.name, broker)
+			if !ok {
+				continue
+			}
+			objects := ""
+			if i == 0 {
+				objects = grouped(usual.size) + " / " + grouped(large.size) + " " + f.objects
+			}
+			rows = append(rows, []string{objects, o.title, both(usual.cpu, large.cpu), both(usual.stall, large.stall),
+				number(quotient(large.stall, usual.stall), 2), both(usual.floor, large.floor), both(usual.memory, large.memory)})
+		}
+	}
+	return markdown(rows)
+}

@@ -121,24 +121,31 @@ func change(prepare, run, verify step) func(*trial) (cost, error) {
 	}
 }
 
-// idle measures a period in which no client sends a request.
+// idle measures a period in which no client sends a request. The probe runs first, so that the work
+// that follows a set-up has ended when the CPU time is measured.
 func idle(period time.Duration, verify step) func(*trial) (cost, error) {
 	return func(t *trial) (cost, error) {
+		stall, err := t.probeDuring(func() error { return t.sleep(t.scaled(idlePeriod)) }, nothing)
+		if err != nil {
+			return cost{}, err
+		}
 		from, err := t.settle()
 		if err != nil {
 			return cost{}, err
 		}
-		began := time.Now()
 		err = t.sleep(t.scaled(period))
-		to, readErr := bench.ReadProcesses(t.broker.pids)
+		to, readErr := t.read()
 		if err := errors.Join(err, readErr); err != nil {
 			return cost{}, err
 		}
-		c := cost{cpu: milliseconds(to.CPU-from.CPU) / time.Since(began).Seconds(), memory: mebibytes(to.RSS)}
-		stall, err := t.probeDuring(func() error { return t.sleep(t.scaled(idlePeriod)) }, verify)
-		c.stall = milliseconds(stall)
-		return c, err
+		perSecond := milliseconds(to.usage.CPU-from.usage.CPU) / to.at.Sub(from.at).Seconds()
+		return cost{cpu: perSecond, stall: milliseconds(stall), memory: mebibytes(to.usage.RSS)}, t.await(verify)
 	}
+}
+
+func (t *trial) read() (reading, error) {
+	usage, err := bench.ReadProcesses(t.broker.pids)
+	return reading{at: time.Now(), usage: usage}, err
 }
 
 func (t *trial) noiseFloor() (float64, error) {
@@ -168,22 +175,22 @@ func (t *trial) repeat(measure func() (time.Duration, error)) (float64, error) {
 // the resident memory afterwards. If verify fails, the broker may only have paused that work, so
 // the measurement continues and then includes the failed check.
 func (t *trial) complete(run, verify step) (bench.ProcessUsage, error) {
-	from, err := bench.ReadProcesses(t.broker.pids)
+	from, err := t.read()
 	if err == nil {
 		err = run(t)
 	}
 	if err != nil {
-		return from, err
+		return from.usage, err
 	}
-	var to bench.ProcessUsage
+	var to reading
 	err = t.await(func(t *trial) (err error) {
 		if to, err = t.settle(); err != nil {
 			return err
 		}
 		return verify(t)
 	})
-	to.CPU -= from.CPU
-	return to, err
+	to.usage.CPU -= from.usage.CPU
+	return to.usage, err
 }
 
 // await waits until a check succeeds.
@@ -194,8 +201,8 @@ func (t *trial) await(check step) error {
 }
 
 // settle waits until the broker is quiet, and returns its usage after the first quiet window.
-func (t *trial) settle() (settled bench.ProcessUsage, err error) {
-	last, err := bench.ReadProcesses(t.broker.pids)
+func (t *trial) settle() (settled reading, err error) {
+	last, err := t.read()
 	deadline := time.Now().Add(patience)
 	for quiet := 0; err == nil && quiet < quietWindows; {
 		if time.Now().After(deadline) {
@@ -205,10 +212,10 @@ func (t *trial) settle() (settled bench.ProcessUsage, err error) {
 		if err := t.sleep(min(quietWindow, t.scaled(time.Second))); err != nil {
 			return settled, err
 		}
-		before := last.CPU
-		last, err = bench.ReadProcesses(t.broker.pids)
+		before := last.usage.CPU
+		last, err = t.read()
 		quiet++
-		if last.CPU-before >= quietCPU {
+		if last.usage.CPU-before >= quietCPU {
 			quiet = 0
 		}
 		if quiet == 1 {

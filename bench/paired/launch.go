@@ -23,7 +23,7 @@ import (
 // launcher starts the processes of a broker, and returns when it serves clients.
 type launcher func(ctx context.Context, s *settings, b *broker) error
 
-var peers = map[string]launcher{"rabbitmq": rabbitMQ, "mosquitto": mosquitto, "lavinmq": lavinMQ}
+var peers = map[string]launcher{"rabbitmq": rabbitMQ, "mosquitto": mosquitto, "lavinmq": lavinMQ, "kafka": apacheKafka}
 
 func (s *settings) uses(p port) bool {
 	if s.growth {
@@ -60,7 +60,7 @@ func fireMQ(command []string) launcher {
 		}
 		var members []string
 		for node := range b.nodes() {
-			members = append(members, fmt.Sprintf("%d=%s", node, b.nodeAddress(node, peerPort)))
+			members = append(members, fmt.Sprintf("%d=%s:%s", node, b.peerHost(), b.port(node, peerPort)))
 		}
 		err := errors.Join(s.writeShovel(b), os.WriteFile(b.path("secret"), []byte(rand.Text()+rand.Text()), 0o600))
 		for node := range b.nodes() {
@@ -79,6 +79,9 @@ func fireMQ(command []string) launcher {
 					"--cluster-peers", strings.Join(members, ","), "--cluster-secret-file", b.path("secret"))
 			}
 			err = errors.Join(err, b.spawn(nil, args...))
+		}
+		if err == nil {
+			err = s.startProxy(ctx, b)
 		}
 		if err == nil && b.cluster {
 			err = b.await(ctx, func() error { return b.findLeader(ctx) })
@@ -121,7 +124,7 @@ func rabbitMQ(ctx context.Context, s *settings, b *broker) error {
 	}
 	err = errors.Join(s.writeShovel(b), os.WriteFile(b.path(".erlang.cookie"), []byte(rand.Text()), 0o400))
 	// A port mapper that Erlang starts itself would outlive the nodes.
-	err = errors.Join(err, b.spawn(nil, filepath.Join(root, "bin/epmd"), "-address", "127.0.0.1", "-port", b.port(0, epmdPort)))
+	err = errors.Join(err, b.spawn(nil, filepath.Join(root, "bin/epmd"), "-address", b.peerHost(), "-port", b.port(0, epmdPort)))
 	if err != nil {
 		return fmt.Errorf("%w; run make rabbitmq", err)
 	}
@@ -132,9 +135,10 @@ func rabbitMQ(ctx context.Context, s *settings, b *broker) error {
 		file := b.path(strconv.Itoa(node))
 		env = []string{
 			"PATH=" + filepath.Join(root, "bin") + ":" + os.Getenv("PATH"), "HOME=" + b.dir,
-			"RABBITMQ_NODENAME=" + rabbitNode(node), "RABBITMQ_DIST_PORT=" + b.port(node, peerPort),
+			"RABBITMQ_NODENAME=" + b.rabbitNode(node), "RABBITMQ_DIST_PORT=" + b.port(node, peerPort),
 			"ERL_EPMD_PORT=" + b.port(0, epmdPort), "RABBITMQ_MNESIA_BASE=" + file, "RABBITMQ_LOG_BASE=" + file,
 			"RABBITMQ_CONFIG_FILE=" + file + ".conf", "RABBITMQ_ENABLED_PLUGINS_FILE=" + file + ".plugins",
+			"RABBITMQ_USE_LONGNAME=" + strconv.FormatBool(b.delayed),
 			// Busy waiting would count as CPU time.
 			"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+sbwt none +sbwtdcpu none +sbwtdio none",
 		}
@@ -142,6 +146,9 @@ func rabbitMQ(ctx context.Context, s *settings, b *broker) error {
 			os.WriteFile(file+".conf", []byte(strings.Join(config, "\n")+"\n"), 0o644),
 			os.WriteFile(file+".plugins", []byte("["+strings.Join(plugins, ",")+"].\n"), 0o644),
 			b.spawn(env, filepath.Join(root, "lib/rabbitmq/sbin/rabbitmq-server")))
+	}
+	if err == nil {
+		err = s.startProxy(ctx, b)
 	}
 	if err == nil {
 		err = b.awaitPorts(ctx, b.listeners...)
@@ -157,7 +164,13 @@ func rabbitMQ(ctx context.Context, s *settings, b *broker) error {
 	return b.awaitLogin(ctx)
 }
 
-func rabbitNode(node int) string { return fmt.Sprintf("paired%d@localhost", node) }
+// rabbitNode returns a node's name, whose host the other nodes connect to.
+func (b *broker) rabbitNode(node int) string {
+	if b.delayed {
+		return fmt.Sprintf("paired%d@%s", node, proxyHost)
+	}
+	return fmt.Sprintf("paired%d@localhost", node)
+}
 
 func (b *broker) rabbitConfig(s *settings, node int) (lines, plugins []string) {
 	lines = []string{
@@ -182,7 +195,7 @@ func (b *broker) rabbitConfig(s *settings, node int) (lines, plugins []string) {
 	if b.cluster {
 		lines = append(lines, "cluster_formation.peer_discovery_backend = classic_config")
 		for i := range clusterSize {
-			lines = append(lines, fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s", i+1, rabbitNode(i)))
+			lines = append(lines, fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s", i+1, b.rabbitNode(i)))
 		}
 	}
 	return lines, plugins

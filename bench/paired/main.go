@@ -30,21 +30,29 @@ type settings struct {
 	brokerCores string
 	clientCores string
 	rabbitDir   string
+	kafkaDir    string
 	perfTest    string
 	out         io.Writer
 
 	growth  bool
 	scale   float64
 	repeats int
+
+	delays []float64 // ms that each proxy of a delayed cluster adds to a round trip
 }
 
 const usage = `Usage: bench/run.sh [flags] [load or group ...]
        bench/run.sh growth [flags] [case or fixture ...]
 
-A broker is firemq, base, rabbitmq, mosquitto, lavinmq or the name of a -build. It may have the
-suffixes -quorum (quorum queues), -cluster (three nodes), -unpinned (the broker and the clients
-share all cores) and -scraped (metrics and the queue list are read every second). Ratios are
-relative to the first broker.
+A broker is firemq, base, rabbitmq, mosquitto, lavinmq, kafka or the name of a -build. Ratios of
+loads are relative to the first broker. A name may have these suffixes:
+
+  -quorum    quorum queues
+  -cluster   three nodes
+  -delayed   three nodes with a round trip of 1 ms between them
+  -unpinned  the broker and the clients share all cores
+  -scraped   metrics and the queue list are read every second
+  -fsync     Kafka calls fsync before each acknowledgement
 
 `
 
@@ -75,12 +83,14 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&s.brokerCores, "broker-cores", "0", "`cores` of the brokers, as for taskset")
 	f.StringVar(&s.clientCores, "client-cores", "1", "`cores` of the clients")
 	f.StringVar(&s.rabbitDir, "rabbitmq", ".cache/rabbitmq", "conda environment with RabbitMQ")
+	f.StringVar(&s.kafkaDir, "kafka", ".cache/java-kafka", "directory with the JAR files of Apache Kafka")
 	f.StringVar(&s.perfTest, "perftest", ".cache/perftest", "directory with the JAR files of RabbitMQ PerfTest")
 	f.BoolVar(&s.growth, "growth", false, "measure growth cases instead of loads")
 	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the idle periods of growth cases")
 	f.IntVar(&s.repeats, "repeats", 3, "repetitions of each growth measurement; one that takes over a second gets fewer")
 	probed := f.String("probe", "", "run as the probe of a growth case, against this `address`")
-	publish := f.Bool("publish", false, "run the published comparison and rewrite its tables")
+	delayed := f.String("delay", "", "run as the proxy of a delayed cluster, for these comma-separated `ports`")
+	publish := f.Bool("publish", false, "run the published comparison, or all growth cases, and rewrite the tables")
 	tables := f.Bool("tables", false, "only rewrite the published tables from "+resultsDir)
 	f.Usage = func() {
 		fmt.Fprint(f.Output(), usage)
@@ -99,6 +109,12 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	s.brokers = strings.Split(*brokers, ",")
 	if *probed != "" {
 		return probe(*probed, os.Stdin, out)
+	}
+	if *delayed != "" {
+		return runProxy(ctx, strings.Split(*delayed, ","))
+	}
+	if s.growth && *publish {
+		return s.publishGrowth(ctx, f.Args())
 	}
 	if s.growth {
 		_, err := s.measureGrowth(ctx, f.Args())
@@ -133,6 +149,11 @@ func (s *settings) compare(ctx context.Context) (all []sample, err error) {
 		}
 		brokers = append(brokers, b)
 	}
+	for _, b := range brokers {
+		if err := s.reportDelay(ctx, b); err != nil {
+			return nil, fmt.Errorf("measure the delay of %s: %w", b.name, err)
+		}
+	}
 	fmt.Fprintln(s.out, heading)
 	for _, l := range s.loads {
 		able := slices.DeleteFunc(slices.Clone(brokers), func(b *broker) bool { return !b.supports(l) })
@@ -155,6 +176,13 @@ func (s *settings) takeTurns(ctx context.Context, l load, brokers []*broker) (sa
 			b.endLoad()
 		}
 	}()
+	for _, b := range brokers {
+		for range min(b.warmups, s.rounds) {
+			if _, err := s.takeTurn(ctx, l, b); err != nil {
+				return nil, fmt.Errorf("%s on %s: %w", l.name, b.name, err)
+			}
+		}
+	}
 	for round := range s.rounds + 1 {
 		for _, i := range rand.Perm(len(brokers)) {
 			t, err := s.takeTurn(ctx, l, brokers[i])

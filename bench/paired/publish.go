@@ -3,16 +3,13 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"strings"
 	"time"
 
@@ -23,13 +20,18 @@ const (
 	resultsDir  = "bench/results"
 	turnsFile   = "turns.csv"
 	machineFile = "machine.txt"
+
+	growthFile        = "growth.csv"
+	growthMachineFile = "growth-machine.txt"
 )
 
 // published are the runs behind BENCHMARKS.md. RabbitMQ gets plugins only in the second.
 var published = []struct{ brokers, loads string }{
 	{"firemq rabbitmq rabbitmq-quorum", "amqp"},
 	{"firemq rabbitmq mosquitto", "amqp10 mqtt stomp streams shovel"},
+	{"firemq kafka kafka-fsync", "kafka"},
 	{"firemq-cluster rabbitmq-cluster", "window-1 window-1000 paced-200"},
+	{"firemq-delayed rabbitmq-delayed", "window-1 window-1000"},
 }
 
 func (s *settings) publish(ctx context.Context) (err error) {
@@ -45,18 +47,36 @@ func (s *settings) publish(ctx context.Context) (err error) {
 		}
 		all = append(all, samples...)
 	}
-	machine, err := s.describeMachine()
+	machine, err := describeMachine(fmt.Sprintf("in %d rounds of %v", s.rounds, s.turn))
 	if err != nil {
 		return err
 	}
+	machine += fmt.Sprintf("The proxy between cluster nodes added a median of %s ms to a round trip.\n", number(median(s.delays), 3))
 	return errors.Join(
-		os.MkdirAll(resultsDir, 0o755),
 		writeSamples(filepath.Join(resultsDir, turnsFile), all),
 		os.WriteFile(filepath.Join(resultsDir, machineFile), []byte(machine), 0o644),
 		rewriteDocuments("."))
 }
 
-func (s *settings) describeMachine() (string, error) {
+func (s *settings) publishGrowth(ctx context.Context, names []string) error {
+	if len(names) > 0 {
+		return errors.New("-publish replaces the whole growth table, so it takes no cases")
+	}
+	all, err := s.measureGrowth(ctx, nil)
+	if err != nil {
+		return err
+	}
+	machine, err := describeMachine(fmt.Sprintf("in up to %d repetitions", s.repeats))
+	if err != nil {
+		return err
+	}
+	return errors.Join(
+		writeGrowth(filepath.Join(resultsDir, growthFile), all),
+		os.WriteFile(filepath.Join(resultsDir, growthMachineFile), []byte(machine), 0o644),
+		rewriteDocuments("."))
+}
+
+func describeMachine(method string) (string, error) {
 	flush, err := measureFlush()
 	if err != nil {
 		return "", err
@@ -67,9 +87,9 @@ func (s *settings) describeMachine() (string, error) {
 	}
 	_, model, _ := strings.Cut(readText("/proc/cpuinfo"), "model name")
 	model, _, _ = strings.Cut(strings.TrimLeft(model, "\t :"), "\n")
-	return fmt.Sprintf("Measured on %s at commit %s, in %d rounds of %v, with %d cores of an %s, Linux %s and %s.\n"+
+	return fmt.Sprintf("Measured on %s at commit %s, %s, with %d cores of an %s, Linux %s and %s.\n"+
 		"On the %s file system, overwriting 4 KiB and calling fdatasync took a median of %s ms.\n",
-		time.Now().Format(time.DateOnly), output("git", "rev-parse", "--short=7", "HEAD"), s.rounds, s.turn,
+		time.Now().Format(time.DateOnly), output("git", "rev-parse", "--short=7", "HEAD"), method,
 		runtime.NumCPU(), model, strings.Split(output("uname", "-r"), "-")[0], runtime.Version(),
 		output("findmnt", "--noheadings", "--output", "FSTYPE", "--target", os.TempDir()), number(flush, 2)), nil
 }
@@ -91,46 +111,4 @@ func measureFlush() (float64, error) {
 		times = append(times, time.Since(began).Seconds()*1e3)
 	}
 	return median(times), err
-}
-
-var csvHeader = []string{"load", "broker", "round", "cpu_us", "kernel_us", "switches", "messages_s", "p50_ms", "p99_ms", "rss_mib"}
-
-const csvLabels = 3 // columns before the metrics
-
-func writeSamples(file string, samples []sample) error {
-	records := [][]string{csvHeader}
-	for _, s := range samples {
-		record := []string{s.load, s.broker, strconv.Itoa(s.round)}
-		for _, v := range s.values {
-			record = append(record, strconv.FormatFloat(v, 'g', 4, 64))
-		}
-		records = append(records, record)
-	}
-	var text strings.Builder
-	if err := csv.NewWriter(&text).WriteAll(records); err != nil {
-		return err
-	}
-	return os.WriteFile(file, []byte(text.String()), 0o644)
-}
-
-func readSamples(file string) (samples []sample, err error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	reader := csv.NewReader(bytes.NewReader(text))
-	reader.FieldsPerRecord = len(csvHeader)
-	records, err := reader.ReadAll()
-	for i := 1; err == nil && i < len(records); i++ {
-		s := sample{load: records[i][0], broker: records[i][1]}
-		s.round, err = strconv.Atoi(records[i][2])
-		for m := 0; err == nil && m < len(s.values); m++ {
-			s.values[m], err = strconv.ParseFloat(records[i][csvLabels+m], 64)
-		}
-		samples = append(samples, s)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	return samples, nil
 }

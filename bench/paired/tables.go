@@ -14,7 +14,20 @@ import (
 var brokerTitles = map[string]string{
 	"firemq": "FireMQ", "firemq-cluster": "FireMQ", "mosquitto": "mosquitto",
 	"rabbitmq": "RabbitMQ", "rabbitmq-quorum": "RabbitMQ quorum", "rabbitmq-cluster": "RabbitMQ cluster",
+	"rabbitmq-delayed": "RabbitMQ cluster", "kafka": "Kafka", "kafka-fsync": "Kafka with fsync",
 }
+
+// pairings list each form of FireMQ with its peers, and what its rows add to the title of a load.
+var pairings = []struct {
+	own, note string
+	peers     []string
+}{
+	{"firemq", "", []string{"rabbitmq", "rabbitmq-quorum", "mosquitto", "kafka", "kafka-fsync"}},
+	{"firemq-cluster", "", []string{"rabbitmq-cluster"}},
+	{"firemq-delayed", delayNote, []string{"rabbitmq-delayed"}},
+}
+
+const delayNote = ", 1 ms between nodes"
 
 // results are the samples of the published comparison.
 type results []sample
@@ -27,13 +40,19 @@ func rewriteDocuments(root string) error {
 	if err != nil {
 		return err
 	}
+	growth, err := readGrowth(filepath.Join(root, resultsDir, growthFile))
+	if err != nil {
+		return err
+	}
 	r := results(samples)
 	sections := map[string]string{
 		"machine":  readText(filepath.Join(root, resultsDir, machineFile)),
 		"headline": r.headline(), "wins": r.wins(), "memory": r.memory(),
 		"amqp":    r.table("amqp", "firemq", "rabbitmq", "rabbitmq-quorum"),
 		"mqtt":    r.table("mqtt", "firemq", "rabbitmq", "mosquitto"),
-		"cluster": r.table("", "firemq-cluster", "rabbitmq-cluster"),
+		"kafka":   r.table("kafka", "firemq", "kafka", "kafka-fsync"),
+		"cluster": r.clusterTable(),
+		"growth":  readText(filepath.Join(root, resultsDir, growthMachineFile)) + "\n" + growth.table("firemq"),
 	}
 	for _, group := range []string{"amqp10", "stomp", "streams", "shovel"} {
 		sections[group] = r.table(group, "firemq", "rabbitmq")
@@ -84,20 +103,33 @@ func (r results) medians(load string, brokers []string, m metric) string {
 	return strings.Join(list, " / ")
 }
 
-// table has the loads of a group, or all loads, that the first broker has run.
 func (r results) table(group string, brokers ...string) string {
-	own, peers := brokers[0], brokers[1:]
+	return markdown(slices.Insert(r.rows(group, "", brokers...), 0, tableHeader(brokers[1:]...)))
+}
+
+func (r results) clusterTable() string {
+	return markdown(slices.Concat([][]string{tableHeader("rabbitmq-cluster")},
+		r.rows("", "", "firemq-cluster", "rabbitmq-cluster"),
+		r.rows("", delayNote, "firemq-delayed", "rabbitmq-delayed")))
+}
+
+func tableHeader(peers ...string) []string {
 	header := []string{"Load", "FireMQ, µs"}
 	for _, peer := range peers {
 		header = append(header, brokerTitles[peer])
 	}
-	rows := [][]string{append(header, "Kernel, µs", "Messages per second", "p50, ms")}
+	return append(header, "Kernel, µs", "Messages per second", "p50, ms")
+}
+
+// rows has the loads of a group, or all loads, that the first broker has run.
+func (r results) rows(group, note string, brokers ...string) (rows [][]string) {
+	own, peers := brokers[0], brokers[1:]
 	for _, l := range loads {
 		cost := geometricMean(values(r, l.name, own, cpu))
 		if cost.value == 0 || group != "" && l.group != group {
 			continue
 		}
-		row := []string{l.title, fmt.Sprintf("%s ±%.0f%%", number(cost.value, 2), 100*cost.err)}
+		row := []string{l.title + note, fmt.Sprintf("%s ±%.0f%%", number(cost.value, 2), 100*cost.err)}
 		for _, peer := range peers {
 			row = append(row, r.lead(l.name, peer, own))
 		}
@@ -106,7 +138,7 @@ func (r results) table(group string, brokers ...string) string {
 		}
 		rows = append(rows, row)
 	}
-	return markdown(rows)
+	return rows
 }
 
 func (r results) headline() string {
@@ -119,37 +151,40 @@ func (r results) headline() string {
 
 // wins lists every figure in which a peer is better by more than the error.
 func (r results) wins() string {
-	titles := map[metric]string{cpu: "CPU, µs", rate: "Messages per second", p50: "p50, ms", p99: "p99, ms"}
 	rows := [][]string{{"Load", "Peer", "Figure", "FireMQ / peer"}}
 	for _, l := range loads {
-		for _, peer := range []string{"rabbitmq", "rabbitmq-quorum", "mosquitto", "rabbitmq-cluster"} {
-			own := "firemq"
-			if peer == "rabbitmq-cluster" {
-				own = "firemq-cluster"
-			}
-			for _, m := range []metric{cpu, rate, p50, p99} {
-				worse, better := own, peer
-				if m == rate {
-					worse, better = peer, own
-				}
-				if e := ratio(r, l.name, worse, better, m); e.value > 1+max(e.err, minWin) {
-					rows = append(rows, []string{groupTitles[l.group] + l.title, brokerTitles[peer], titles[m], r.medians(l.name, []string{own, peer}, m)})
-				}
+		for _, p := range pairings {
+			for _, peer := range p.peers {
+				rows = append(rows, r.winsOf(l.name, groupTitles[l.group]+l.title+p.note, p.own, peer)...)
 			}
 		}
 	}
 	return markdown(rows)
 }
 
+func (r results) winsOf(load, title, own, peer string) (rows [][]string) {
+	titles := map[metric]string{cpu: "CPU, µs", rate: "Messages per second", p50: "p50, ms", p99: "p99, ms"}
+	for _, m := range []metric{cpu, rate, p50, p99} {
+		worse, better := own, peer
+		if m == rate {
+			worse, better = peer, own
+		}
+		if e := ratio(r, load, worse, better, m); e.value > 1+max(e.err, minWin) {
+			rows = append(rows, []string{title, brokerTitles[peer], titles[m], r.medians(load, []string{own, peer}, m)})
+		}
+	}
+	return rows
+}
+
 // minWin keeps differences out of the list that are significant but too small to matter.
 const minWin = 0.05
 
-var groupTitles = map[string]string{"amqp10": "AMQP 1.0: ", "mqtt": "MQTT: ", "stomp": "STOMP: ", "streams": "Streams: "}
+var groupTitles = map[string]string{"amqp10": "AMQP 1.0: ", "mqtt": "MQTT: ", "stomp": "STOMP: ", "streams": "Streams: ", "kafka": "Kafka: "}
 
 // memory has the range over all loads of each broker's median.
 func (r results) memory() string {
 	rows := [][]string{{"Broker", "Resident memory, MiB"}}
-	for _, b := range []string{"firemq", "rabbitmq", "rabbitmq-quorum", "mosquitto"} {
+	for _, b := range []string{"firemq", "rabbitmq", "rabbitmq-quorum", "mosquitto", "kafka"} {
 		var sizes []float64
 		for _, l := range loads {
 			if size := median(values(r, l.name, b, memory)); size > 0 {

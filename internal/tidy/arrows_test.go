@@ -255,7 +255,7 @@ var homes = map[string][]string{
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"golang.org/x/tools":                      {"test/internal/vet"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
-	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "test/pressure", "bench/paired", "internal/procs", "test/kafkabench"},
+	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "test/pressure", "bench/paired", "internal/procs"},
 	"go.opentelemetry.io/otel":                {"tracing"},
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},

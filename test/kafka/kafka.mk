@@ -1,6 +1,6 @@
-# Rules for test/kafka and test/kafkabench.
+# Rules for test/kafka.
 
-.PHONY: kafka kcat kafka-kills bench-kafka
+.PHONY: kafka kcat kafka-kills
 deps: kafka kcat .cache/python-kafka/.installed
 packaging-deps: kcat # for the commands in docs/kafka.md
 
@@ -22,9 +22,3 @@ kcat:
 ## Campaign: KILLS times kill -9 of a broker, then of a cluster's leader, under Kafka clients
 kafka-kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafka -count=1 -timeout=0 -v -run='^Test(Kill|Failover)$$' -kills=$(KILLS)
-
-# A larger KAFKA_SCALE multiplies the number of records in each load.
-KAFKA_SCALE = 1
-## Benchmark: FireMQ and Apache Kafka under Kafka's performance tools
-bench-kafka: kafka test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafkabench -timeout=0 -run='^$$' -bench=. -benchtime=1x -scale=$(KAFKA_SCALE)

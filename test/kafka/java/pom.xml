@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Apache Kafka's broker, tools and Java client, for test/kafka and test/kafkabench. -->
+<!-- Apache Kafka's broker, tools and Java client, for test/kafka and bench/paired. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.firemq</groupId>

@@ -1,0 +1,96 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"encoding/csv"
+	"fmt"
+	"os"
+	"strconv"
+)
+
+var (
+	turnsHeader  = []string{"load", "broker", "round", "cpu_us", "kernel_us", "switches", "messages_s", "p50_ms", "p99_ms", "rss_mib"}
+	growthHeader = []string{"case", "broker", "size", "cpu_ms", "stall_ms", "floor_ms", "rss_mib"}
+)
+
+// row is a line of either file of results.
+type row struct {
+	name, broker string
+	number       int // the round or the size
+	values       []float64
+}
+
+const csvLabels = 3 // columns before the values
+
+func writeSamples(file string, samples []sample) error {
+	var rows []row
+	for _, s := range samples {
+		rows = append(rows, row{s.load, s.broker, s.round, s.values[:]})
+	}
+	return writeRows(file, turnsHeader, rows)
+}
+
+func readSamples(file string) (samples []sample, err error) {
+	rows, err := readRows(file, turnsHeader)
+	for _, r := range rows {
+		samples = append(samples, sample{r.name, r.broker, r.number, [metrics]float64(r.values)})
+	}
+	return samples, err
+}
+
+func writeGrowth(file string, samples growthResults) error {
+	var rows []row
+	for _, s := range samples {
+		rows = append(rows, row{s.operation, s.broker, s.size, []float64{s.cpu, s.stall, s.floor, s.memory}})
+	}
+	return writeRows(file, growthHeader, rows)
+}
+
+func readGrowth(file string) (samples growthResults, err error) {
+	rows, err := readRows(file, growthHeader)
+	for _, r := range rows {
+		c := cost{cpu: r.values[0], stall: r.values[1], floor: r.values[2], memory: r.values[3]}
+		samples = append(samples, growthSample{r.name, r.broker, r.number, c})
+	}
+	return samples, err
+}
+
+func writeRows(file string, header []string, rows []row) error {
+	records := [][]string{header}
+	for _, r := range rows {
+		record := []string{r.name, r.broker, strconv.Itoa(r.number)}
+		for _, v := range r.values {
+			record = append(record, strconv.FormatFloat(v, 'g', 4, 64))
+		}
+		records = append(records, record)
+	}
+	var text bytes.Buffer
+	if err := csv.NewWriter(&text).WriteAll(records); err != nil {
+		return err
+	}
+	return os.WriteFile(file, text.Bytes(), 0o644)
+}
+
+func readRows(file string, header []string) (rows []row, err error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	reader := csv.NewReader(bytes.NewReader(text))
+	reader.FieldsPerRecord = len(header)
+	records, err := reader.ReadAll()
+	for i := 1; err == nil && i < len(records); i++ {
+		r := row{name: records[i][0], broker: records[i][1], values: make([]float64, len(header)-csvLabels)}
+		r.number, err = strconv.Atoi(records[i][2])
+		for m := 0; err == nil && m < len(r.values); m++ {
+			r.values[m], err = strconv.ParseFloat(records[i][csvLabels+m], 64)
+		}
+		rows = append(rows, r)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return rows, nil
+}
