@@ -122,8 +122,8 @@ func fetchRecords(t *trial) (cost, error) {
 	})(t)
 }
 
-// commitOffsets creates as many groups as there are partitions, each with a lag of one record in
-// each of its partitions.
+// commitOffsets creates as many groups as there are partitions. Each has a lag of one record
+// per partition, because partitions without an offset count from their start.
 func commitOffsets(t *trial) error {
 	err := createPartitions(t)
 	for i := 0; err == nil && i < t.size; i++ {
@@ -160,6 +160,5 @@ func (t *trial) checkLags(lags []int) error {
 	if err := expect("groups", len(lags), t.size); err != nil {
 		return err
 	}
-	want := min(groupPartitions, t.size)
-	return errors.Join(expect("smallest lag", slices.Min(lags), want), expect("largest lag", slices.Max(lags), want))
+	return errors.Join(expect("smallest lag", slices.Min(lags), t.size), expect("largest lag", slices.Max(lags), t.size))
 }
