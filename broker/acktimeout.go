@@ -19,8 +19,9 @@ type timeouts struct {
 	changed  atomic.Bool // one may be shorter than when channels were last looked at
 
 	// Guarded by upkeep.looking.
-	looked int64 // monotonic ms of the last look
-	open   []*Channel
+	looked  int64                   // monotonic ms of the last look
+	active  *changeReader[*Channel] // the channels that may have new deliveries
+	holding map[*Channel]struct{}   // those that had unacked deliveries at the last look
 }
 
 const (
@@ -83,23 +84,26 @@ func (b *Broker) lookForLate(now int64) {
 		return
 	}
 	t.looked = now
-	b.census.mu.Lock()
-	for ch := range b.census.channels {
-		ch.peer.Lock()
-		if ch.unacked.live > 0 && (changed || ch.lateFrom <= now) && !ch.conn.info.Internal {
-			t.open = append(t.open, ch)
+	for _, ch := range t.active.take().Updated {
+		if !ch.conn.info.Internal {
+			t.holding[ch] = struct{}{}
 		}
-		ch.peer.Unlock()
 	}
-	b.census.mu.Unlock()
-	for _, ch := range t.open {
+	for ch := range t.holding {
+		ch.peer.Lock()
+		holds := ch.unacked.live > 0
+		due := changed || ch.lateFrom <= now
+		ch.peer.Unlock()
+		if !holds {
+			delete(t.holding, ch)
+			continue
+		}
+		if !due {
+			continue
+		}
 		if _, found := ch.late(now); found {
 			ch.peer.Late(ch)
 		}
-	}
-	clear(t.open)
-	if t.open = t.open[:0]; cap(t.open) > timeoutBatch {
-		t.open = nil
 	}
 }
 

@@ -169,6 +169,7 @@ type Broker struct {
 	spanSalt         uint64 // of this run; immutable
 
 	counters Counters
+	activity activityFeeds
 	census   census
 	logins   sync.Map // protocol -> *LoginAttempts
 
@@ -326,6 +327,8 @@ func prepare(o Options) *Broker {
 	if o.Tracer != nil {
 		b.spanSalt = mathrand.Uint64()
 	}
+	b.timeouts.active = b.activity.channels.subscribe()
+	b.timeouts.holding = map[*Channel]struct{}{}
 	b.SetConsumerTimeout(o.ConsumerTimeout)
 	b.users.SetLoopbackUsers(o.LoopbackUsers...)
 	b.connRegistry = connRegistry{conns: map[*Conn]struct{}{}, usage: map[string]*usage{}, empty: make(chan struct{})}

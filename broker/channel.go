@@ -64,6 +64,7 @@ type Channel struct {
 	limit    atomic.Int64 // prefetch of the channel as a whole, 0: none
 	inflight atomic.Int64 // deliveries to consumers that count towards it
 	denials  atomic.Int32 // how many are in denied
+	changed  changeMark
 
 	kept atomic.Int64 // answers that wait: added by the reader, taken away under the Peer's lock
 
@@ -182,8 +183,9 @@ func (ch *Channel) Close() {
 func (ch *Channel) report() {
 	if ch.fresh.Publish > 0 {
 		ch.stats.Add(&ch.fresh)
+		ch.noteChange()
 		ch.fresh = MessageStats{}
-		ch.exchange.settle()
+		ch.exchange.settle(ch.conn.b)
 	}
 }
 
@@ -367,6 +369,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 	}
 	d.Msg, d.HasOffset = nil, false
 	ch.conn.flows(t.mono)
+	ch.noteChange()
 	ch.stats.delivered(c.NoAck, uint64(len(c.pending)-settled), redelivered)
 	ch.stats.delivered(true, uint64(settled), 0)
 	if s := ch.typeStats(q); s != nil {
@@ -443,6 +446,7 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		q.stats.GetEmpty++
 		ch.peer.Lock()
 		ch.stats.GetEmpty++
+		ch.noteChange()
 		if s := ch.typeStats(q); s != nil {
 			s.GetEmpty++
 		}
@@ -486,6 +490,7 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		strays = q.id != 0
 	}
 	ch.stats.got(noAck, entry.Redelivered)
+	ch.noteChange()
 	if s := ch.typeStats(q); s != nil {
 		s.got(noAck, entry.Redelivered)
 	}

@@ -109,6 +109,7 @@ func (ch *Channel) answer(committed store.Position) (waiting, answered bool) {
 		confirmed -= fences
 	}
 	ch.stats.Confirm += confirmed
+	ch.noteChange()
 	return len(ch.wait) > 0, answers > 0 && ch.answered(answers)
 }
 

@@ -58,6 +58,7 @@ type Conn struct {
 	paced      paced
 	account    flow.Account
 	ackClock   ackClock
+	traffic    changeMark
 
 	since int64 // Unix ms of the login; immutable
 	all   bool  // every permission (see Administer); immutable
@@ -137,6 +138,7 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	c.event("connection.created", textField("name", info.Name))
 	if !info.Internal {
 		v.conns++
+		b.activity.conns.add(&c.info, &c.traffic)
 		b.count(u.user.Name, 1, 0)
 		b.counters.ConnectionsOpened.Add(1)
 	}
@@ -149,6 +151,7 @@ func (b *Broker) drop(c *Conn) {
 	c.event("connection.closed", textField("name", c.info.Name))
 	if !c.info.Internal {
 		c.vhost.conns--
+		b.activity.conns.remove(&c.info, &c.traffic)
 		b.count(c.user.Name(), -1, 0)
 	}
 }
@@ -288,6 +291,32 @@ func (c *Conn) unlocked(q *Queue) *Error {
 
 func lockedError(name, vhost string) *Error {
 	return refuse(ResourceLocked, "cannot obtain exclusive access to locked %s. It could be originally declared on another connection or the exclusive property value does not match that of the original declaration.", queueName(name, vhost))
+}
+
+// WatchQueue is FindQueue, and calls deleted if the queue is deleted before stop is called. deleted
+// runs on any goroutine and must not block. It is never called for a direct reply-to address.
+func (c *Conn) WatchQueue(name string, deleted func()) (stop func(), e *Error) {
+	q, missing := c.queue(name)
+	if q == nil && c.b.replies(c.vhost.name, name) {
+		return func() {}, nil
+	}
+	if q == nil {
+		return nil, missing
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.deleted {
+		return nil, refuse(NotFound, "no %s", queueName(name, c.vhost.name))
+	}
+	if q.deletionWatchers == nil {
+		q.deletionWatchers = map[*func()]struct{}{}
+	}
+	q.deletionWatchers[&deleted] = struct{}{}
+	return func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		delete(q.deletionWatchers, &deleted)
+	}, nil
 }
 
 // FindQueue checks that a queue or a direct reply-to address exists. Error: NotFound.

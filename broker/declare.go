@@ -416,6 +416,8 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	clear(q.members)
 	q.channels = nil
 	q.serves.Store(nil)
+	watchers := q.deletionWatchers
+	q.deletionWatchers = nil
 	q.mu.Unlock()
 
 	if v := b.topo.vhosts[q.vhost]; v != nil && v.queues[q.name] == q {
@@ -440,6 +442,9 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	for _, c := range members {
 		c.forget()
 		c.cancelled(t, gone)
+	}
+	for deleted := range watchers {
+		(*deleted)()
 	}
 	b.counters.QueuesDeleted.Add(1)
 	return n, nil

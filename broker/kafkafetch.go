@@ -73,9 +73,11 @@ func (k *KafkaCursor) Read(room int, force bool, converter *KafkaConverter) (mor
 func (ch *Channel) CountFetched(k *KafkaCursor) {
 	k.q.mu.Lock()
 	k.q.stats.DeliverNoAck += k.cursor.Records()
+	k.q.noteChange()
 	k.q.mu.Unlock()
 	ch.peer.Lock()
 	if !ch.gone {
+		ch.noteChange()
 		ch.stats.DeliverNoAck += k.cursor.Records()
 		ch.types().Stream.DeliverNoAck += k.cursor.Records()
 	}

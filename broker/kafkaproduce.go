@@ -26,6 +26,7 @@ func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.
 	} else {
 		q.stats.Publish += records
 	}
+	q.noteChange()
 	q.mu.Unlock()
 	ch.fresh.countBatch(b.Count(), len(b.Batch))
 	ch.fresh.PublishConfirm += records

@@ -44,8 +44,7 @@ type Queue struct {
 	isStream, isCursor bool
 	isQuorum           bool // declared as a quorum queue, with or without a journal; immutable
 	watched            bool // a federation link watches demand; guarded by mu
-	// window knows repetitions; nil for a queue that does not de-duplicate. Guarded by mu.
-	window *dedup.Window
+	changed            changeMark
 	// serves is who got a message last, nil if that one is gone: any goroutine may ask for its memory. Changed under mu.
 	serves atomic.Pointer[Consumer]
 	// orphans left the queue before their publish was in the journal: purged, dropped by a limit or settled
@@ -58,6 +57,9 @@ type Queue struct {
 	persistentBytes int64
 	stats           QueueStats  // guarded by mu
 	sm              queue.Queue // guarded by mu
+
+	// window knows repetitions; nil unless dedups is set. Guarded by mu.
+	window *dedup.Window
 
 	stream *streamState  // nil unless it is a stream; immutable
 	cursor *streamCursor // nil unless it is the buffer of a stream consumer; immutable
@@ -83,6 +85,8 @@ type Queue struct {
 	demand   *demand     // valid while watched; guarded by mu
 	purges   purges
 	records  *stateRecords // nil unless it is a state queue
+	// deletionWatchers are the callbacks of Conn.WatchQueue; guarded by mu.
+	deletionWatchers map[*func()]struct{}
 	// strays are the channels that may hold unacked messages without a consumer; guarded by mu, as
 	// is the number at which those without any are looked for.
 	strays     map[*Channel]struct{}
@@ -124,6 +128,7 @@ func (q *Queue) journaled() bool { return q.durable && q.b.store.Durable() }
 // dispatch hands ready messages to consumers until none can be handed out. Lock held.
 func (q *Queue) dispatch(t *turn) {
 	t.lastQueue = q.id
+	q.noteChange()
 	if len(q.orphans) > 0 {
 		q.adopt(t)
 	}
@@ -206,6 +211,7 @@ func (q *Queue) adopt(t *turn) {
 
 // apply carries out the effects in t.fx and clears them. Lock held.
 func (q *Queue) apply(t *turn) {
+	q.noteChange()
 	if len(t.fx.Deliver) > 0 {
 		q.deliver(t)
 	}

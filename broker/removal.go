@@ -65,7 +65,7 @@ func (q *Queue) remove(t *turn, e *queue.Entry, why Removal) {
 		t.removed.used |= 1 << why
 		t.removed.counts[why]++
 	}
-	if q.window != nil {
+	if q.dedups.Load() {
 		q.window.Forget(e.Seq)
 	}
 	if e.Deliveries > 0 {
@@ -152,6 +152,7 @@ func (c *Conn) PurgeQueue(name string) (int, *Error) {
 	t := c.begin()
 	q.mu.Lock()
 	s := sweep{q: q, backlog: q.sm.Purge(), why: RemovedPurged}
+	q.noteChange()
 	q.purges.running.Add(1)
 	q.page(t)
 	q.mu.Unlock()

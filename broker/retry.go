@@ -118,6 +118,7 @@ func (q *Queue) retryRead(t *turn) {
 
 // retainDeadLetter keeps a dead letter that could not be forwarded. q.mu must be held.
 func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
+	q.noteChange()
 	e := &d.Entry
 	dropCommitted(e, q.b.store.Committed())
 	if cause == ErrNoSpace && e.Death != 0 {

@@ -112,6 +112,7 @@ func (s *QueueStats) got(noAck, redelivered bool) {
 type ExchangeStats struct {
 	In, Out atomic.Uint64
 	gone    atomic.Bool // the exchange is deleted
+	changed changeMark
 }
 
 // exchangeTally collects a channel's publishes for the exchange they went to, so that the shared
@@ -127,17 +128,18 @@ func (ch *Channel) count(pubs []publish) {
 	x := &ch.exchange
 	name := pubs[0].msg.Exchange()
 	if x.stats == nil || x.name != string(name) || x.stats.gone.Load() {
-		x.settle()
+		x.settle(ch.conn.b)
 		x.name, x.stats = string(name), ch.conn.exchangeStats(string(name))
 	}
 	x.in += uint64(len(pubs))
 	x.out += uint64(len(pubs) * len(pubs[0].queues))
 }
 
-func (x *exchangeTally) settle() {
+func (x *exchangeTally) settle(b *Broker) {
 	if x.stats != nil && x.in > 0 {
 		x.stats.In.Add(x.in)
 		x.stats.Out.Add(x.out)
+		b.activity.exchanges.note(x.stats, &x.stats.changed)
 	}
 	x.in, x.out = 0, 0
 }
@@ -173,6 +175,7 @@ func (s *census) open(ch *Channel) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.channels[ch] = struct{}{}
+	ch.conn.b.activity.channels.add(ch, &ch.changed)
 }
 
 // close moves what the channel did to the past of its protocol and vhost.
@@ -180,6 +183,7 @@ func (s *census) close(ch *Channel) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.channels, ch)
+	ch.conn.b.activity.channels.remove(ch, &ch.changed)
 	ch.peer.Lock()
 	did, byType := ch.stats, ch.copyTypes()
 	ch.peer.Unlock()

@@ -98,7 +98,7 @@ func (q *Queue) configureStream() {
 		panic("BUG: broker: stream definition: " + err.Error())
 	}
 	s := q.settings.Load()
-	c := stream.Config{Definition: definition, MaxBytes: s.Config.MaxBytes}
+	c := stream.Config{Definition: definition, MaxBytes: s.Config.MaxBytes, OnChange: q.noteChange}
 	c.MaxAge, c.SegmentBytes = policy.StreamLimits(q.arguments(), s.Definition)
 	q.stream.log.Configure(c)
 }
@@ -106,6 +106,7 @@ func (q *Queue) configureStream() {
 // appendToStream is put for a stream. q.mu is held.
 func (q *Queue) appendToStream(t *turn, pubs []publish) {
 	q.stats.Publish += uint64(len(pubs))
+	q.noteChange()
 	if t.batch != nil && q.b.store.Durable() {
 		for i := range pubs {
 			t.changes.PublishToStream(q.stream.log, pubs[i].msg, t.filterValue(pubs[i].msg))

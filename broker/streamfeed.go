@@ -52,6 +52,7 @@ func (k *streamCursor) startFeed(start stream.Start) {
 	f.reader = f.decoder.Source.NewReader(start, f.wake)
 	k.loaded.Store(f.reader.From)
 	k.feed.Store(f)
+	k.source.noteChange() // the consumer may start with a lag
 	k.source.b.streams.feeds.Go(f.run)
 }
 

@@ -152,6 +152,7 @@ func (p *StreamPublisher) Publish(entries []chunk.Published, seq uint64) *Error 
 	pos := commit(q.stream.log)
 	q.stats.Publish += stored
 	q.stats.Duplicate += stats.Publish - stored
+	q.noteChange()
 	p.accepted.Add(uint64(len(entries)))
 	q.mu.Unlock()
 
@@ -248,6 +249,8 @@ func (f *streamFeed) sendChunk(c *stream.Chunk) {
 		ch.stats.DeliverNoAck += uint64(c.Records)
 		ch.types().Stream.DeliverNoAck += uint64(c.Records)
 		f.buffer.stats.DeliverNoAck += uint64(c.Records)
+		ch.noteChange()
+		f.buffer.noteChange()
 	}
 	flush := ch.peer.Unlock()
 	if f.buffer.mu.Unlock(); flush {

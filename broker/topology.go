@@ -239,6 +239,7 @@ func (t *topology) addVHost(name string) (err error) {
 	v := &VHost{name: name, exchanges: make(map[string]*Exchange), queues: make(map[string]*Queue)}
 	v.topics, v.partitionOf = make(map[string]*TopicDef), make(map[string][]*TopicDef)
 	t.vhosts[name] = v
+	t.b.activity.exchanges.add(&v.direct, &v.direct.changed)
 	for _, x := range predeclared {
 		x.Durable = true
 		err = errors.Join(err, t.addExchange(v, &x))
@@ -248,6 +249,7 @@ func (t *topology) addVHost(name string) (err error) {
 
 func (t *topology) removeVHost(v *VHost) (queues []*Queue) {
 	delete(t.vhosts, v.name)
+	t.b.activity.exchanges.remove(&v.direct, &v.direct.changed)
 	t.removeParameters(v.name)
 	t.b.users.DeleteVHost(v.name)
 	for _, x := range v.exchanges {
@@ -268,6 +270,7 @@ func (t *topology) addExchange(v *VHost, x *Exchange) error {
 	alternate, _ := x.Args.Get("alternate-exchange")
 	x.kind, x.alternate, x.stats, x.kept = kind, alternate.Str, new(ExchangeStats), int64(x.Args.Memory())
 	v.exchanges[x.Name] = x
+	t.b.activity.exchanges.add(x.stats, &x.stats.changed)
 	t.exchanges++
 	t.arguments.Add(x.kept)
 	t.b.routes.AddExchange(v.name, x.Name, kind, x.Args)
@@ -286,6 +289,7 @@ func (t *topology) removeExchange(v *VHost, x *Exchange) []route.Binding {
 	t.exchanges--
 	t.arguments.Add(-x.kept)
 	x.stats.gone.Store(true)
+	t.b.activity.exchanges.remove(x.stats, &x.stats.changed)
 	return t.b.routes.RemoveExchange(v.name, x.Name)
 }
 
@@ -327,6 +331,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	v.queues[q.name] = q
 	v.streamAdded(q)
 	v.changes++
+	b.activity.queues.add(q, &q.changed)
 	b.routes.AddQueue(v.name, q.name, q)
 	if s.Config.Expires != queue.None {
 		b.timers.lease(q, s.Config.Expires)
@@ -341,6 +346,7 @@ func (t *topology) removeQueue(v *VHost, q *Queue) []route.Binding {
 	delete(v.queues, q.name)
 	v.streamRemoved(q)
 	delete(t.byID, q.id)
+	t.b.activity.queues.remove(q, &q.changed)
 	t.removeEmptyTopics(v, v.partitionOf[q.name])
 	t.arguments.Add(-q.kept)
 	v.changes++

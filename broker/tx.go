@@ -92,6 +92,7 @@ func (ch *Channel) putBack() {
 	if n == 0 {
 		return
 	}
+	ch.noteChange()
 	ch.conn.charge(n + ch.unacked.live)
 	all := make([]slot, 0, n+ch.unacked.live)
 	for i := range ch.inTx.list {

@@ -98,6 +98,7 @@ func (a *ackTally) attribute(q *Queue) {
 // countAcks moves a tally to the channel's counters. The Peer is locked.
 func (ch *Channel) countAcks(a *ackTally) {
 	ch.stats.Ack += a.all
+	ch.noteChange()
 	if ch.byType != nil {
 		ch.byType.Quorum.Ack += a.quorum
 		ch.byType.Stream.Ack += a.stream

@@ -11,7 +11,6 @@ package amqp10
 import (
 	"cmp"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -83,8 +82,6 @@ type connection struct {
 	head      []byte
 	responses int // management responses that are not sent yet
 
-	hasQueueTargets atomic.Bool
-	queuesDeleted   uint64 // at the last tick; owned by OnTick
 }
 
 // New returns the state machine for a connection whose protocol header has not been consumed yet.
@@ -254,10 +251,6 @@ func (c *connection) OnTick(now int64) {
 	c.d.OnTick(now)
 	if c.d.Alarmed() { // a delivery may have entitled the connection to the publishing reserve
 		c.d.Post(c.updateCredit)
-	}
-	if n := c.b.Counters().QueuesDeleted.Load(); n != c.queuesDeleted && c.hasQueueTargets.Load() {
-		c.queuesDeleted = n
-		c.d.Post(c.checkTargets)
 	}
 }
 

@@ -16,7 +16,8 @@ const (
 type incomingLink struct {
 	*endpoint
 	target        node
-	anonymous     bool // each message has its address in "to"
+	unwatch       func() // ends the watch on the target queue; may be nil
+	anonymous     bool   // each message has its address in "to"
 	senderMode    uint8
 	settlesSecond bool
 	maxSize       int
@@ -58,13 +59,11 @@ func (l *incomingLink) openTarget(t *wire.Terminus) (e *fault) {
 			return refusal(e)
 		}
 	}
-	if l.target.queue {
-		c.hasQueueTargets.Store(true)
-		if e := c.conn.FindQueue(string(l.target.key)); e != nil {
-			return refusal(e)
-		}
+	refused := c.b.EnableAMQP10Messages()
+	if refused == nil && l.target.queue {
+		l.unwatch, refused = c.conn.WatchQueue(string(l.target.key), l.onTargetDeleted)
 	}
-	return refusal(c.b.EnableAMQP10Messages())
+	return refusal(refused)
 }
 
 func (c *connection) incomingLinks(yield func(*incomingLink) bool) {
@@ -77,13 +76,12 @@ func (c *connection) incomingLinks(yield func(*incomingLink) bool) {
 	}
 }
 
-// checkTargets detaches the links whose queue has been deleted.
-func (c *connection) checkTargets() {
-	for l := range c.incomingLinks {
-		if l.target.queue && c.conn.FindQueue(string(l.target.key)) != nil {
-			l.s.detach(l, faultf(resourceDeleted, "queue '%s' in vhost '%s' is deleted", l.target.key, c.info.VHost))
-		}
-	}
+// onTargetDeleted runs on the goroutine that deleted the link's queue.
+func (l *incomingLink) onTargetDeleted() {
+	c := l.s.c
+	c.d.Post(func() {
+		l.s.detach(l, faultf(resourceDeleted, "queue '%s' in vhost '%s' is deleted", l.target.key, c.info.VHost))
+	})
 }
 
 func (c *connection) updateCredit() {
@@ -175,7 +173,7 @@ func (l *incomingLink) onTransfer(t *wire.Transfer, payload []byte) *fault {
 		defer whole.Release()
 		payload = whole.B
 	}
-	l.release()
+	l.dropPartial()
 	l.count++
 	l.updateCredit()
 	switch {
@@ -244,6 +242,13 @@ func (l *incomingLink) collect(payload []byte) *fault {
 
 // release drops the frames of the current delivery.
 func (l *incomingLink) release() {
+	if l.unwatch != nil {
+		l.unwatch()
+	}
+	l.dropPartial()
+}
+
+func (l *incomingLink) dropPartial() {
 	if l.partial != nil {
 		l.partial.Release()
 		l.s.c.conn.Hold(-int64(l.held))

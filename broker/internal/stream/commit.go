@@ -150,6 +150,7 @@ func (l *Log) commit(e end) {
 	}
 	l.set.committed.Add(e.at - l.committed.at)
 	l.committed = e
+	l.config.reportChange()
 }
 
 // CommitInMemory shows all appends to readers. A broker without a journal calls it after each.

@@ -32,6 +32,15 @@ type Config struct {
 	SegmentBytes int64  // 0: DefaultSegmentBytes
 	MaxBytes     int64  // negative: unlimited
 	MaxAge       int64  // ms; 0: unlimited
+	// OnChange is called under the log's lock when the number of messages may have changed. It may
+	// be nil.
+	OnChange func()
+}
+
+func (c *Config) reportChange() {
+	if c.OnChange != nil {
+		c.OnChange()
+	}
 }
 
 func (c *Config) segmentBytes() int64 { return cmp.Or(c.SegmentBytes, DefaultSegmentBytes) }
@@ -112,6 +121,7 @@ func (l *Log) Configure(c Config) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.config = c
+	c.reportChange()
 	if !l.described {
 		l.markDirty()
 	}

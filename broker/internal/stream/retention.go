@@ -62,6 +62,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 			l.dropBefore(l.segments[0].base)
 			l.skipped -= l.segments[0].skipped
 			l.markDirty()
+			l.config.reportChange()
 		}
 	}
 	return gone

@@ -35,8 +35,7 @@ func (s snapshot) value(field int) int64 {
 // archive adds the newest sample to the history. An unchanged row is not stored again, so an idle
 // queue has a single snapshot.
 func (s *Series) archive() {
-	newest := len(s.times) - 1
-	now := s.times[newest]
+	now := s.clock.ago(0)
 	// The last snapshot before the span supplies the values at its start.
 	for len(s.history) > 1 && (s.history[1].time <= now-historySpan || len(s.history) >= maxSnapshots) {
 		if s.history = slices.Delete(s.history, 0, 1); len(s.history) == 1 {
@@ -44,7 +43,7 @@ func (s *Series) archive() {
 		}
 	}
 	row := make([]byte, 0, 256)
-	for _, v := range s.values[newest] {
+	for _, v := range s.newest() {
 		row = binary.AppendUvarint(row, uint64(v))
 	}
 	if n := len(s.history); n == 0 || s.history[n-1].row != string(row) {
@@ -56,12 +55,12 @@ func (s *Series) archive() {
 // values. Counters are interpolated, or rates would spike where the two resolutions meet.
 func (s *Series) archived(field int, t int64) (value int64, ok bool) {
 	next := sort.Search(len(s.history), func(i int) bool { return s.history[i].time > t })
-	if next == 0 || t < s.times[len(s.times)-1]-historySpan {
+	if next == 0 || t < s.clock.ago(0)-historySpan {
 		return 0, false
 	}
 	previous := s.history[next-1]
 	value = previous.value(field)
-	end, target := s.times[0], s.values[0][field]
+	end, target := s.start(), s.at(s.start())[field]
 	if next < len(s.history) && s.history[next].time < end {
 		end, target = s.history[next].time, s.history[next].value(field)
 	}

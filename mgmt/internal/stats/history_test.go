@@ -9,16 +9,17 @@ import (
 
 func TestHistoryCoversAnHourInBoundedMemory(t *testing.T) {
 	const perSecond = 100_000
-	var s Series
+	s := Series{clock: new(clock), keep: keepObject, history: []snapshot{}}
 	var now int64
 	var tick, total uint64
 	step := func(published uint64) {
 		tick, now, total = tick+1, now+5000, total+published
 		var counters broker.MessageStats
 		counters.Publish, counters.Deliver, counters.Ack = total, total, total
-		s.add(now, statsRow(Lengths{Ready: int(total)}.row(nil), &counters), keepObject)
+		s.clock.advance(now)
+		s.add(statsRow(Lengths{Ready: int(total)}.row(nil), &counters))
 		if tick%historyTicks == 0 {
-			s.archive()
+			s.settle()
 		}
 	}
 	for range 3 * 720 {

@@ -10,11 +10,16 @@ import (
 )
 
 func TestSeries(t *testing.T) {
-	var s Series
+	var c clock
+	s := Series{clock: &c, keep: keepObject}
+	add := func(now int64, row ...int64) {
+		c.advance(now)
+		s.add(row)
+	}
 	const every = 5000
 	now := int64(1_000_000)
 	for i := range int64(20) {
-		s.add(now+i*every, []int64{i * 10, 7}, keepObject)
+		add(now+i*every, i*10, 7)
 	}
 	now += 19 * every
 	if len(s.times) != keepObject {
@@ -36,13 +41,13 @@ func TestSeries(t *testing.T) {
 	}
 	// An idle object keeps one sample.
 	for i := range int64(3 * keepObject) {
-		s.add(now+i*every, []int64{190, 7}, keepObject)
+		c.advance(now + i*every)
 	}
-	if len(s.times) != 1 {
+	if !s.settle() || len(s.times) != 1 {
 		t.Errorf("%d samples of what does not change", len(s.times))
 	}
 	now += 3 * keepObject * every
-	s.add(now, []int64{240, 7}, keepObject)
+	add(now, 240, 7)
 	if r := s.rate(0, 240, now); r != 10 {
 		t.Errorf("rate %v after the rest", r)
 	}
@@ -93,7 +98,7 @@ func TestSampler(t *testing.T) {
 	}
 }
 
-// BenchmarkSample is what the sampler costs every five seconds with 10,000 queues.
+// BenchmarkSample is what the sampler costs every five seconds with 10,000 idle queues.
 func BenchmarkSample(b *testing.B) {
 	br, _, err := broker.Open(broker.Options{Start: broker.Snapshot{VHosts: []string{"/"}}})
 	if err != nil {

@@ -19,12 +19,13 @@ type lagSample struct {
 	lag, end uint64
 }
 
-// sampleLag records the consumers of a stream that are behind. The lock is held.
-func (s *Sampler) sampleLag(stream *broker.Queue, now int64) {
+// sampleLag records the consumers of a stream that are behind, and reports whether there are any.
+func (s *Sampler) sampleLag(stream *broker.Queue, now int64) (behind bool) {
 	for _, p := range stream.StreamProgress() {
 		if p.Lag == 0 {
 			continue
 		}
+		behind = true
 		h := s.lagging[p.Consumer]
 		if h == nil {
 			h = new(lagHistory)
@@ -38,10 +39,17 @@ func (s *Sampler) sampleLag(stream *broker.Queue, now int64) {
 		}
 		h.seen, h.samples = s.tick, append(h.samples, lagSample{now, p.Lag, p.End})
 	}
+	return behind
 }
 
-// sweepLag forgets the consumers that have caught up or ended. The lock is held.
-func (s *Sampler) sweepLag() {
+// sampleLags records the consumers that are behind, and forgets those that have caught up or ended.
+// The lock is held.
+func (s *Sampler) sampleLags(now int64) {
+	for stream := range s.behind {
+		if !s.sampleLag(stream, now) {
+			delete(s.behind, stream)
+		}
+	}
 	for c, h := range s.lagging {
 		if h.seen != s.tick {
 			delete(s.lagging, c)
