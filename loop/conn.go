@@ -81,6 +81,7 @@ type Conn struct {
 
 	got, wrote          atomic.Bool  // since the last tick
 	lastRead, lastWrite atomic.Int64 // monotonic.Nanos, written by the ticker
+	ticks               tickState
 
 	received, reads atomic.Uint64 // written by the reader
 
@@ -200,6 +201,7 @@ func (c *Conn) feed(b []byte) {
 // endTurn flushes, and returns the time that the turn has spent in Wait. It is not busy time.
 func (c *Conn) endTurn(began time.Time) (waited time.Duration) {
 	c.Flush()
+	c.RequestTick()
 	waited, c.waited = c.waited, 0
 	c.meter.end(began, waited)
 	return waited
@@ -341,6 +343,7 @@ func (c *Conn) ReadLittle(on bool) {
 
 // setRate tells the transport what has changed. ctl held.
 func (c *Conn) setRate() {
+	c.RequestTick()
 	r := readMost
 	switch {
 	case c.linger != 0: // all is read, and dropped

@@ -84,7 +84,7 @@ func (f *flood) runTo(t *testing.T, q *sequence) {
 	}
 }
 
-func heap() int64 {
+func heapBytes() int64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -107,13 +107,13 @@ func TestPauseStopsAFlood(t *testing.T) {
 		f := flood{nc: dial(t, addr)}
 		q := wait(t, sessions, "session")
 		for i := range int64(3) {
-			before := heap()
+			before := heapBytes()
 			f.runTo(t, q)
 			got := q.got.Load()
 			if over := got - q.pauseAt.Load(); over > 2*mostRead {
 				t.Errorf("round %d: %d bytes taken, paused at %d", i, got, q.pauseAt.Load())
 			}
-			if grown := heap() - before; grown > 2<<20 {
+			if grown := heapBytes() - before; grown > 2<<20 {
 				t.Errorf("round %d: the heap grew by %d bytes", i, grown)
 			}
 			other.Write([]byte("x"))

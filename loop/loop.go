@@ -33,6 +33,7 @@ type Session interface {
 	// OnTick comes about once a second with the time in Unix ns, from any goroutine, concurrently
 	// with OnData: for heartbeats and timeouts. It must not block.
 	// The time is monotonic: it ignores steps of the wall clock since the start of the process.
+	// A session that has no timer due soon should call Conn.SkipTicks.
 	OnTick(now int64)
 	// OnDrained says that the backlog fell below the low-water mark after it had reached the high
 	// one. Any goroutine, no lock held; it must not block.

@@ -312,6 +312,7 @@ func (c *Conn) pump(s step, budget int) {
 		if n > 0 {
 			budget -= n
 			c.wrote.Store(true)
+			c.RequestTick()
 		}
 		done := c.out.flying.advance(n)
 		if done {

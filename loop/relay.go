@@ -3,6 +3,7 @@ package loop
 import (
 	"bytes"
 	"context"
+	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -97,7 +98,9 @@ func (r *relay) take() (b *bytes.Buffer) {
 func (r *relay) OnTick(now int64) {
 	if s := r.local.Load(); s != nil {
 		(*s).OnTick(now)
+		return
 	}
+	r.conn.SkipTicks(math.MaxInt64) // the leader has the session's timers
 }
 
 func (r *relay) OnDrained() {

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/admission"
-	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/internal/procs"
 )
 
@@ -99,6 +98,7 @@ type Server struct {
 	upgrading chan struct{}  // has an element while a WebSocket waits to be taken
 	slowTurns chan struct{}  // limits concurrent turns of slow goroutine connections to Options.Loops
 	readers   sync.WaitGroup // goroutines of goroutine connections
+	schedule  tickSchedule
 	ticker    sync.WaitGroup
 	stopTick  chan struct{}
 	shutdown  sync.Once
@@ -266,6 +266,7 @@ func (s *Server) list(c *Conn) {
 	c.index = len(s.conns)
 	s.conns = append(s.conns, c)
 	s.mu.Unlock()
+	s.schedule.open(c)
 }
 
 // release forgets a connection that has ended; c is nil for one that never began.
@@ -273,6 +274,7 @@ func (s *Server) release(c *Conn) {
 	var last octets
 	if c != nil {
 		last.add(c)
+		s.schedule.close(c)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -328,29 +330,6 @@ func (s *Server) Connections() (live, most int) {
 
 // Rejected counts the connections closed because there were MaxConns. Any goroutine.
 func (s *Server) Rejected() uint64 { return s.rejected.Load() }
-
-func (s *Server) tick() {
-	t := time.NewTicker(s.opt.Tick)
-	defer t.Stop()
-	var conns []*Conn
-	for {
-		select {
-		case <-s.stopTick:
-			return
-		case <-t.C:
-			s.mu.Lock()
-			conns = append(conns, s.conns...)
-			s.mu.Unlock()
-			// Not the tick's own time: on a busy machine it may be long ago, and so would be what came meanwhile.
-			now := monotonic.Nanos()
-			for _, c := range conns {
-				c.tick(now)
-			}
-			clear(conns)
-			conns = conns[:0]
-		}
-	}
-}
 
 // CloseListeners stops accepting, and returns when no connection will be added any more. Any
 // goroutine, but not a Handler.

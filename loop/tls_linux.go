@@ -79,6 +79,7 @@ func (l *tlsLayer) Write(p []byte) (int, error) {
 func (l *tlsLayer) decrypt(input []byte, receive func(t *gnetTCP, plain []byte)) {
 	t := l.conn
 	t.got.Store(true) // a part of a record counts as a heartbeat
+	t.RequestTick()
 	if t.closing.Load() {
 		return
 	}

@@ -11,6 +11,7 @@ func (c *Conn) AllowWait() { c.tr.allowWait() }
 // within a bounded time. OnTick and OnDrained continue. By the reader, with no lock held.
 func (c *Conn) Wait(work func()) {
 	c.Flush()
+	c.RequestTick()
 	began := time.Now()
 	c.tr.wait(work)
 	c.waited += time.Since(began)

@@ -101,6 +101,10 @@ func (a *Account) Obstructs() (int64, error) {
 	return n, a.b.errInputCap()
 }
 
+// Uploading reports whether the account holds memory for an announced message, so that Obstructs
+// can become true without any action of its own. Any goroutine may call it.
+func (a *Account) Uploading() bool { return a.admitted.Load() != 0 }
+
 // The remaining methods need b.mu.
 
 func (b *Budget) fits(a *Account) bool {

@@ -117,6 +117,7 @@ func (d *Driver) Init(o session.Outbox, b *broker.Broker, p Protocol, c Config) 
 	if c, ok := o.(ticketHolder); ok {
 		d.ticket = c.Ticket()
 	}
+	d.skipper, _ = o.(tickSkipper)
 	d.reading.Of(o, uint32(broker.PauseAlarm)|session.PauseThrottle, uint32(broker.PausePublish)|session.PauseThrottle, c.Pauses)
 	d.SetDeadline(&Deadline{After: cmp.Or(c.HandshakeTimeout, session.DefaultHandshakeTimeout)})
 }
@@ -156,6 +157,7 @@ func (d *Driver) Pause(r broker.Reason) {
 	if d.reading.Pause(uint32(r)); alarm != 0 && d.alarm.Or(uint32(alarm)) == 0 {
 		d.proto.Blocked(alarm)
 	}
+	d.requestTick()
 }
 
 // Resume implements broker.Peer.

@@ -2,6 +2,7 @@ package driver
 
 import (
 	"errors"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -16,8 +17,15 @@ var ErrHeartbeat = errors.New("missed heartbeats from client")
 // replaces the abort, and runs on any goroutine.
 type IdleCloser interface{ IdleTimeout() }
 
+// tickSkipper is an outbox that can omit ticks; see loop.Conn.SkipTicks.
+type tickSkipper interface {
+	SkipTicks(until int64)
+	RequestTick()
+}
+
 // timers holds durations in ns and times in monotonic.Nanos.
 type timers struct {
+	skipper            tickSkipper // nil if every tick arrives; immutable
 	sendAfter, timeout atomic.Int64
 	excused            atomic.Int64 // silence before this time does not count
 	waiting            atomic.Bool  // the reader is in Wait
@@ -38,17 +46,58 @@ type Deadline struct {
 }
 
 // SetDeadline replaces the deadline and takes ownership of it. nil removes it.
-func (d *Driver) SetDeadline(t *Deadline) { d.deadline.Store(t) }
+func (d *Driver) SetDeadline(t *Deadline) {
+	d.deadline.Store(t)
+	d.requestTick()
+}
 
 // SetHeartbeat sends a heartbeat after sendAfter without output, and aborts the connection after
 // timeout without input. A timeout of 0 disables both.
 func (d *Driver) SetHeartbeat(sendAfter, timeout time.Duration) {
 	d.sendAfter.Store(int64(sendAfter))
 	d.timeout.Store(int64(timeout))
+	d.requestTick()
+}
+
+// requestTick must follow each change that can make nextTick earlier.
+func (d *Driver) requestTick() {
+	if d.skipper != nil {
+		d.skipper.RequestTick()
+	}
 }
 
 // OnTick checks the timers. now is monotonic.Nanos. Calls must not overlap.
 func (d *Driver) OnTick(now int64) {
+	d.checkTimers(now)
+	c := d.shared.Load()
+	if c == nil {
+		return
+	}
+	c.NoteTraffic() // a tick follows every read and write
+	if d.skipper != nil {
+		d.skipper.SkipTicks(d.nextTick(c))
+	}
+}
+
+// nextTick returns the time before which checkTimers has nothing to do on an idle connection.
+func (d *Driver) nextTick(c *broker.Conn) int64 {
+	paused := d.reading.Stops() != 0 || d.waiting.Load()
+	if paused || d.deadline.Load() != nil || d.Alarmed() || c.Account().Uploading() {
+		return 0
+	}
+	timeout := d.timeout.Load()
+	if timeout == 0 {
+		return math.MaxInt64
+	}
+	lastSign := max(d.LastRead(), d.excused.Load())
+	return min(addSaturating(lastSign, timeout), addSaturating(d.LastWrite(), d.sendAfter.Load()))
+}
+
+func addSaturating(at, duration int64) int64 {
+	return at + min(duration, math.MaxInt64-at)
+}
+
+func (d *Driver) checkTimers(now int64) {
 	if t := d.deadline.Load(); t != nil {
 		// The time that a backend takes for a login is not the client's fault.
 		if t.From == 0 || d.shared.Load() == nil && (d.offloaded.Load() || d.waiting.Load()) {

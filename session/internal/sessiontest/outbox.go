@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/pool"
 )
@@ -32,6 +33,8 @@ type Outbox struct {
 	Aborted error
 	Paused  uint32
 	Little  bool
+
+	SkipUntil atomic.Int64 // the argument of SkipTicks, or 0 after RequestTick
 
 	mu      sync.Mutex
 	limit   int  // the length up to which Tail has reserved space
@@ -142,3 +145,9 @@ func (o *Outbox) Run() {
 		o.Step()
 	}
 }
+
+// SkipTicks only records its argument, because tests deliver the ticks themselves.
+func (o *Outbox) SkipTicks(until int64) { o.SkipUntil.Store(until) }
+
+// RequestTick undoes SkipTicks.
+func (o *Outbox) RequestTick() { o.SkipUntil.Store(0) }
