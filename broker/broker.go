@@ -183,6 +183,8 @@ type connRegistry struct {
 	usage  map[string]*usage  // by user; guarded by connMu
 	closed bool               // guarded by connMu
 	empty  chan struct{}      // closed when the last connection of a closed broker ends
+
+	listedConns nameIndex[*Conn] // without internal connections
 }
 
 func (r *connRegistry) allConns() []*Conn {
@@ -198,7 +200,6 @@ type VHost struct {
 	// Guarded by Broker.topo.
 	exchanges map[string]*Exchange
 	queues    map[string]*Queue
-	changes   uint64 // of queues
 	policies  policies
 	limits    Limits    // never changed in place
 	meta      VHostMeta // mirrored in traced
@@ -212,8 +213,11 @@ type VHost struct {
 	conns int  // open connections
 	gone  bool // deleted: no connection is admitted any more
 
-	traced atomic.Bool                  // meta.Tracing; any goroutine
-	sorted atomic.Pointer[sortedQueues] // nil: nobody has asked yet; any goroutine
+	traced atomic.Bool // meta.Tracing; any goroutine
+
+	// The contents of exchanges and queues in order, for lists.
+	listedExchanges nameIndex[*Exchange]
+	listedQueues    nameIndex[*Queue]
 
 	direct ExchangeStats // of the default exchange
 	past   MessageStats  // of channels that are closed; guarded by census.mu

@@ -97,7 +97,9 @@ func (c *Conn) Open(number uint16, s Sink) (*Channel, *Error) {
 		return nil, e
 	}
 	ch := &Channel{conn: c, peer: c.peer, sink: s, number: number, first: len(c.channels) == 0}
+	c.mu.Lock()
 	c.channels = append(c.channels, ch)
+	c.mu.Unlock()
 	c.b.census.open(ch)
 	if !c.info.Internal {
 		c.b.counters.ChannelsOpened.Add(1)
@@ -161,7 +163,9 @@ func (ch *Channel) Close() {
 		c.remove(t)
 	}
 	if i := slices.Index(ch.conn.channels, ch); i >= 0 {
+		ch.conn.mu.Lock()
 		ch.conn.channels = slices.Delete(ch.conn.channels, i, i+1)
+		ch.conn.mu.Unlock()
 	}
 	if i := slices.Index(ch.conn.active, ch); i >= 0 {
 		ch.conn.active = slices.Delete(ch.conn.active, i, i+1)

@@ -41,8 +41,8 @@ type Conn struct {
 	epoch      uint64
 	renewals   uint64 // of the token or the backend's decisions; invalidates the tags of routes
 	token      tokenState
-	turn       *turn // borrowed until EndTurn, so that connections share warm scratch space
-	channels   []*Channel
+	turn       *turn      // borrowed until EndTurn, so that connections share warm scratch space
+	channels   []*Channel // changed with mu held, so that lists can read it
 	active     []*Channel // have collected publishes or settlements
 	quiet      bool
 	closed     bool
@@ -62,6 +62,8 @@ type Conn struct {
 
 	since int64 // Unix ms of the login; immutable
 	all   bool  // every permission (see Administer); immutable
+
+	listedAs string // its key in Broker.listedConns; guarded by Broker.connMu
 
 	mu        sync.Mutex
 	exclusive map[*Queue]struct{}    // exclusive queues; guarded by mu
@@ -140,7 +142,7 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 		v.conns++
 		b.activity.conns.add(&c.info, &c.traffic)
 		b.count(u.user.Name, 1, 0)
-		b.counters.ConnectionsOpened.Add(1)
+		b.listConnection(c, b.counters.ConnectionsOpened.Add(1))
 	}
 	return c, nil
 }
@@ -153,6 +155,7 @@ func (b *Broker) drop(c *Conn) {
 		c.vhost.conns--
 		b.activity.conns.remove(&c.info, &c.traffic)
 		b.count(c.user.Name(), -1, 0)
+		b.listedConns.delete(c.listedAs)
 	}
 }
 

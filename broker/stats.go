@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -196,6 +198,11 @@ func (s *census) close(ch *Channel) {
 	ch.conn.vhost.past.Add(&did)
 }
 
+// list returns the open channels in no order. s.mu must be held.
+func (s *census) list() []*Channel {
+	return slices.AppendSeq(make([]*Channel, 0, len(s.channels)), maps.Keys(s.channels))
+}
+
 // Traffic is what a broker did so far, by protocol and by vhost. Numbers only grow, but for a vhost
 // that is deleted and made again.
 type Traffic struct {
@@ -228,7 +235,9 @@ func (b *Broker) Traffic() Traffic {
 		copied := v.past
 		t.VHosts[v.name] = &copied
 	}
-	for ch := range b.census.channels {
+	open := b.census.list() // a channel that closes now keeps its counters, which the copies above lack
+	b.census.mu.Unlock()
+	for _, ch := range open {
 		ch.peer.Lock()
 		s, byType := ch.stats, ch.copyTypes()
 		ch.peer.Unlock()
@@ -245,7 +254,6 @@ func (b *Broker) Traffic() Traffic {
 			t.Publishers[p]++
 		}
 	}
-	b.census.mu.Unlock()
 	for _, c := range b.connections() {
 		c.mu.Lock()
 		t.Consumers[c.info.countedProtocol()] += len(c.consumers)
@@ -350,13 +358,11 @@ func (b *Broker) MemoryWith(queues QueueMemory) Memory {
 	m := Memory{Messages: pool.Lent(pool.Messages), Sending: pool.Lent(pool.Sending), Receiving: pool.Lent(pool.Receiving)}
 	m.Journal = b.store.Memory()
 	m.Index, m.Queues = queues.Index, queues.Queues
-	b.topo.RLock()
-	for _, v := range b.topo.vhosts {
-		for _, x := range v.exchanges {
+	for _, name := range b.VHosts() {
+		for _, x := range b.findVHost(name).listExchanges() {
 			m.Topology += exchangeMemory + x.kept
 		}
 	}
-	b.topo.RUnlock()
 	m.Topology += int64(b.routes.Len())*bindingMemory + b.routes.ArgumentMemory()
 	for _, c := range b.connections() {
 		m.Connections += connectionMemory + int64(c.info.Memory) + c.properties
@@ -367,7 +373,9 @@ func (b *Broker) MemoryWith(queues QueueMemory) Memory {
 		c.mu.Unlock()
 	}
 	b.census.mu.Lock()
-	for ch := range b.census.channels {
+	open := b.census.list()
+	b.census.mu.Unlock()
+	for _, ch := range open {
 		tx := int64(ch.txPubs.Load())*int64(unsafe.Sizeof(publish{})) + int64(ch.txOps.Load())*int64(unsafe.Sizeof(settling{}))
 		ch.peer.Lock()
 		if ch.first {
@@ -376,7 +384,6 @@ func (b *Broker) MemoryWith(queues QueueMemory) Memory {
 		m.Channels += channelMemory + tx + int64(ch.unacked.slots())*int64(unsafe.Sizeof(slot{})) + int64(cap(ch.wait))*int64(unsafe.Sizeof(pledge{}))
 		ch.peer.Unlock()
 	}
-	b.census.mu.Unlock()
 	return m
 }
 

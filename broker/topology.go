@@ -272,6 +272,7 @@ func (t *topology) addExchange(v *VHost, x *Exchange) error {
 	v.exchanges[x.Name] = x
 	t.b.activity.exchanges.add(x.stats, &x.stats.changed)
 	t.exchanges++
+	v.listedExchanges.set(x.Name, x)
 	t.arguments.Add(x.kept)
 	t.b.routes.AddExchange(v.name, x.Name, kind, x.Args)
 	t.governExchange(v, x)
@@ -287,6 +288,7 @@ func (t *topology) governExchange(v *VHost, x *Exchange) {
 func (t *topology) removeExchange(v *VHost, x *Exchange) []route.Binding {
 	delete(v.exchanges, x.Name)
 	t.exchanges--
+	v.listedExchanges.delete(x.Name)
 	t.arguments.Add(-x.kept)
 	x.stats.gone.Store(true)
 	t.b.activity.exchanges.remove(x.stats, &x.stats.changed)
@@ -330,8 +332,8 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	t.arguments.Add(q.kept)
 	v.queues[q.name] = q
 	v.streamAdded(q)
-	v.changes++
 	b.activity.queues.add(q, &q.changed)
+	v.listedQueues.set(q.name, q)
 	b.routes.AddQueue(v.name, q.name, q)
 	if s.Config.Expires != queue.None {
 		b.timers.lease(q, s.Config.Expires)
@@ -349,7 +351,7 @@ func (t *topology) removeQueue(v *VHost, q *Queue) []route.Binding {
 	t.b.activity.queues.remove(q, &q.changed)
 	t.removeEmptyTopics(v, v.partitionOf[q.name])
 	t.arguments.Add(-q.kept)
-	v.changes++
+	v.listedQueues.delete(q.name)
 	return t.b.routes.RemoveQueue(v.name, q.name)
 }
 

@@ -3,9 +3,11 @@ package broker
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -31,11 +33,7 @@ func (b *Broker) VHosts() []string {
 }
 
 // HasVHost reports whether there is a vhost of that name.
-func (b *Broker) HasVHost(name string) bool {
-	b.topo.RLock()
-	defer b.topo.RUnlock()
-	return b.topo.vhosts[name] != nil
-}
+func (b *Broker) HasVHost(name string) bool { return b.findVHost(name) != nil }
 
 // ExchangeView is one exchange; the default one has an empty name.
 type ExchangeView struct {
@@ -48,20 +46,59 @@ type ExchangeView struct {
 
 // Exchanges lists a vhost's exchanges by name, the default one first.
 func (b *Broker) Exchanges(vhost string) []ExchangeView {
-	b.topo.RLock()
-	v := b.topo.vhosts[vhost]
+	refs := b.ExchangeRefs(vhost)
+	list := slices.Grow([]ExchangeView(nil), len(refs))
+	for _, x := range refs {
+		list = append(list, x.View())
+	}
+	return list
+}
+
+// ExchangeRef refers to an exchange, for a list that shows only some of its entries.
+type ExchangeRef struct {
+	b *Broker
+	v *VHost
+	x *Exchange // nil for the default exchange
+}
+
+// ExchangeRefs is Exchanges without the views.
+func (b *Broker) ExchangeRefs(vhost string) []ExchangeRef {
+	v := b.findVHost(vhost)
 	if v == nil {
-		b.topo.RUnlock()
 		return nil
 	}
-	list := make([]ExchangeView, 0, len(v.exchanges)+1)
-	list = append(list, v.defaultExchange())
-	for _, x := range v.exchanges {
-		list = append(list, x.view(vhost))
+	exchanges := v.listedExchanges.snapshot()
+	list := append(make([]ExchangeRef, 0, exchanges.Len()+1), ExchangeRef{b, v, nil})
+	for _, x := range exchanges.Scan {
+		list = append(list, ExchangeRef{b, v, x})
 	}
-	b.topo.RUnlock()
-	slices.SortFunc(list, func(a, b ExchangeView) int { return strings.Compare(a.Name, b.Name) })
 	return list
+}
+
+// listExchanges omits the default exchange. v may be nil.
+func (v *VHost) listExchanges() []*Exchange {
+	if v == nil {
+		return nil
+	}
+	return v.listedExchanges.snapshot().Values()
+}
+
+// Name is empty for the default exchange.
+func (r ExchangeRef) Name() string {
+	if r.x == nil {
+		return ""
+	}
+	return r.x.Name
+}
+
+// View describes the exchange, also after its deletion.
+func (r ExchangeRef) View() ExchangeView {
+	if r.x == nil {
+		return r.v.defaultExchange()
+	}
+	r.b.topo.RLock()
+	defer r.b.topo.RUnlock()
+	return r.x.view(r.v.name)
 }
 
 // Exchange finds one exchange; "" is the default one.
@@ -95,37 +132,60 @@ func (v *VHost) defaultExchange() ExchangeView {
 // destination or of both where these are given. The implicit bindings of the default exchange
 // are among them, without those of other connections' queues being left out.
 func (b *Broker) Bindings(vhost string, f BindingFilter) []route.Binding {
-	var list []route.Binding
-	implicit := 0 // at the start of the list: in order already, and before all others
-	add := func(r route.Binding) bool {
-		if f.matches(&r) {
-			list = append(list, r)
-		}
-		return true
+	list := b.implicitBindings(vhost, f) // in order already, and before all others
+	implicit := len(list)
+	list = slices.AppendSeq(list, b.ExplicitBindings(vhost, f))
+	slices.SortFunc(list[implicit:], func(a, b route.Binding) int { return CompareBindings(&a, &b) })
+	return list
+}
+
+// CompareBindings is the order of Bindings.
+func CompareBindings(a, b *route.Binding) int {
+	if c := strings.Compare(a.Source, b.Source); c != 0 {
+		return c
 	}
-	if f.Source == nil || *f.Source == "" {
-		queues := b.queuesOf(vhost)
-		if f.Dest == nil {
-			list = make([]route.Binding, 0, len(queues))
-		}
-		for _, q := range queues {
-			add(route.Binding{VHost: vhost, Dest: q.name, Key: q.name})
-		}
-		implicit = len(list)
+	if c := strings.Compare(a.Dest, b.Dest); c != 0 {
+		return c
 	}
+	return strings.Compare(a.Key, b.Key)
+}
+
+// implicitBindings lists the bindings of the default exchange that f picks.
+func (b *Broker) implicitBindings(vhost string, f BindingFilter) []route.Binding {
+	var queues []*Queue
 	switch {
 	case f.Source != nil && *f.Source != "":
-		b.routes.BindingsFrom(vhost, *f.Source, add)
-	case f.Source != nil:
-	case f.Dest != nil:
-		b.routes.BindingsTo(vhost, f.ToExchange, *f.Dest, add)
-	default:
-		b.routes.Bindings(vhost, add)
+	case f.Dest == nil:
+		queues = b.queuesOf(vhost)
+	case !f.ToExchange:
+		if q, exists := b.Queue(vhost, *f.Dest); exists {
+			queues = append(queues, q)
+		}
 	}
-	slices.SortFunc(list[implicit:], func(a, b route.Binding) int {
-		return cmp.Or(strings.Compare(a.Source, b.Source), strings.Compare(a.Dest, b.Dest), strings.Compare(a.Key, b.Key))
-	})
+	list := slices.Grow([]route.Binding(nil), len(queues))
+	for _, q := range queues {
+		list = append(list, route.Binding{VHost: vhost, Dest: q.name, Key: q.name})
+	}
 	return list
+}
+
+// fewBindings is the number of bindings up to which those between two ends are looked for at the source.
+const fewBindings = 64
+
+// ExplicitBindings is Bindings in no order, and without those of the default exchange.
+func (b *Broker) ExplicitBindings(vhost string, f BindingFilter) iter.Seq[route.Binding] {
+	return func(yield func(route.Binding) bool) {
+		visit := func(r route.Binding) bool { return !f.matches(&r) || yield(r) }
+		switch {
+		case f.Source != nil && *f.Source == "":
+		case f.Source != nil && (f.Dest == nil || b.routes.Sources(vhost, *f.Source) <= fewBindings):
+			b.routes.BindingsFrom(vhost, *f.Source, visit)
+		case f.Dest != nil:
+			b.routes.BindingsTo(vhost, f.ToExchange, *f.Dest, visit)
+		default:
+			b.routes.Bindings(vhost, visit)
+		}
+	}
 }
 
 // BindingFilter picks bindings; nil fields pick all.
@@ -140,29 +200,14 @@ func (f *BindingFilter) matches(r *route.Binding) bool {
 }
 
 // Queues lists a vhost's queues by name. The list is the caller's.
-func (b *Broker) Queues(vhost string) []*Queue { return slices.Clone(b.queuesOf(vhost)) }
+func (b *Broker) Queues(vhost string) []*Queue { return b.queuesOf(vhost) }
 
-// queuesOf is Queues with a list that others have too.
 func (b *Broker) queuesOf(vhost string) []*Queue {
-	b.topo.RLock()
-	v := b.topo.vhosts[vhost]
+	v := b.findVHost(vhost)
 	if v == nil {
-		b.topo.RUnlock()
 		return nil
 	}
-	s := v.sorted.Load()
-	if s != nil && s.changes == v.changes {
-		b.topo.RUnlock()
-		return s.list
-	}
-	s = &sortedQueues{v.changes, make([]*Queue, 0, len(v.queues))}
-	for _, q := range v.queues {
-		s.list = append(s.list, q)
-	}
-	b.topo.RUnlock()
-	slices.SortFunc(s.list, func(a, b *Queue) int { return strings.Compare(a.name, b.name) })
-	v.sorted.Store(s)
-	return s.list
+	return v.listedQueues.snapshot().Values()
 }
 
 // VHostTotals are what one vhost has, the default exchange among its exchanges.
@@ -195,13 +240,6 @@ func (b *Broker) VHostTotals(vhost string) (t VHostTotals) {
 		q.mu.Unlock()
 	}
 	return t
-}
-
-// sortedQueues are a vhost's queues by name, as they were after so many changes: who looks each second does not sort
-// ten thousand names each time.
-type sortedQueues struct {
-	changes uint64
-	list    []*Queue
 }
 
 // Queue finds one queue.
@@ -303,12 +341,11 @@ func (q *Queue) View() QueueView {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	v.QueueCounts = q.counts()
-	active := q.sm.Active()
-	if active != nil || q.sm.HasExclusive() {
+	if active := q.sm.Active(); active != nil {
+		v.ActiveTag = active.Receiver.(*Consumer).Tag
+	}
+	if q.sm.HasExclusive() { // it is the only consumer
 		for c := range q.members {
-			if &c.Consumer == active {
-				v.ActiveTag = c.Tag
-			}
 			if c.Exclusive {
 				v.ExclusiveTag = c.Tag
 			}
@@ -338,9 +375,30 @@ type ConsumerView struct {
 // Consumers lists a queue's consumers by tag.
 func (q *Queue) Consumers() []ConsumerView {
 	q.mu.Lock()
+	members := slices.AppendSeq(make([]*Consumer, 0, len(q.members)), maps.Keys(q.members))
+	q.mu.Unlock()
+	list := make([]ConsumerView, 0, len(members))
+	for batch := range slices.Chunk(members, consumerBatch) {
+		list = q.appendConsumers(list, batch...)
+	}
+	slices.SortFunc(list, func(a, b ConsumerView) int {
+		return cmp.Or(strings.Compare(a.Tag, b.Tag), strings.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Channel, b.Channel))
+	})
+	return list
+}
+
+// consumerBatch is the number of consumers that a list describes before publishers get the queue's lock.
+const consumerBatch = 256
+
+// appendConsumers describes the consumers that the queue still has.
+func (q *Queue) appendConsumers(list []ConsumerView, consumers ...*Consumer) []ConsumerView {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	active := q.sm.Active()
-	list := make([]ConsumerView, 0, len(q.members))
-	for c := range q.members {
+	for _, c := range consumers {
+		if _, member := q.members[c]; !member {
+			continue
+		}
 		list = append(list, ConsumerView{
 			Tag: c.Tag, VHost: q.vhost, Queue: q.name, NoAck: c.NoAck, Exclusive: c.Exclusive,
 			Prefetch: c.Prefetch, Active: active == nil || &c.Consumer == active, Single: active != nil, Args: c.Args, Timeout: q.ackTimeout(c),
@@ -350,10 +408,6 @@ func (q *Queue) Consumers() []ConsumerView {
 			c.q.cursor.describe(&list[len(list)-1])
 		}
 	}
-	q.mu.Unlock()
-	slices.SortFunc(list, func(a, b ConsumerView) int {
-		return cmp.Or(strings.Compare(a.Tag, b.Tag), strings.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Channel, b.Channel))
-	})
 	return list
 }
 
@@ -397,29 +451,65 @@ func (c *Conn) state(now int64) ConnState {
 	return StateRunning
 }
 
-// connections lists all connections but those of the broker itself, in no order.
-func (b *Broker) connections() []*Conn {
-	b.connMu.Lock()
-	defer b.connMu.Unlock()
-	list := make([]*Conn, 0, len(b.conns))
-	for c := range b.conns {
-		if !c.info.Internal {
-			list = append(list, c)
-		}
+// listConnection adds a connection to the lists. Clients of a Unix socket can have the same name, which
+// their unique serial then extends. connMu must be held.
+func (b *Broker) listConnection(c *Conn, serial uint64) {
+	c.listedAs = c.info.Name
+	if _, taken := b.FindConnection(c.info.Name); taken {
+		c.listedAs += "\x00" + strconv.FormatUint(serial, 10)
+	}
+	b.listedConns.set(c.listedAs, c)
+}
+
+// connections lists all connections but those of the broker itself, by name.
+func (b *Broker) connections() []*Conn { return b.listedConns.snapshot().Values() }
+
+// ConnectionCount is how many of those there are.
+func (b *Broker) ConnectionCount() int { return b.listedConns.len() }
+
+// ConnRef refers to a connection, for a list that shows only some of its entries.
+type ConnRef struct{ c *Conn }
+
+// ConnectionRefs is Connections without the views.
+func (b *Broker) ConnectionRefs() []ConnRef {
+	conns := b.listedConns.snapshot()
+	list := make([]ConnRef, 0, conns.Len())
+	for _, c := range conns.Scan {
+		list = append(list, ConnRef{c})
 	}
 	return list
 }
 
-// ConnectionCount is how many of those there are.
-func (b *Broker) ConnectionCount() (n int) {
-	b.connMu.Lock()
-	defer b.connMu.Unlock()
-	for c := range b.conns {
-		if !c.info.Internal {
-			n++
-		}
+// FindConnection returns a connection with that name.
+func (b *Broker) FindConnection(name string) (ConnRef, bool) {
+	c := b.listedConns.from(name)
+	return ConnRef{c}, c != nil && c.info.Name == name
+}
+
+// connectionsNamed yields all connections with that name.
+func (b *Broker) connectionsNamed(name string) iter.Seq[*Conn] {
+	return func(yield func(*Conn) bool) {
+		b.listedConns.snapshot().Ascend(name, func(_ string, c *Conn) bool { return c.info.Name == name && yield(c) })
 	}
-	return n
+}
+
+// Info must not be changed.
+func (r ConnRef) Info() *ConnInfo { return &r.c.info }
+
+// User returns the name of the login.
+func (r ConnRef) User() string { return r.c.User() }
+
+// View describes the connection, also after it has closed.
+func (r ConnRef) View() ConnView { return r.c.view(monotonic.Nanos()) }
+
+// Close closes the connection after telling its client.
+func (r ConnRef) Close(e *Error) { r.c.peer.Close(e) }
+
+func (c *Conn) view(now int64) ConnView {
+	c.mu.Lock()
+	channels := len(c.channels)
+	c.mu.Unlock()
+	return ConnView{ConnInfo: &c.info, User: c.User(), Since: c.since, Channels: channels, State: c.state(now)}
 }
 
 // Connections lists the connections by name.
@@ -428,24 +518,16 @@ func (b *Broker) Connections() []ConnView {
 	for c := range b.EachConnection() {
 		list = append(list, *c)
 	}
-	slices.SortFunc(list, func(a, b ConnView) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 
-// EachConnection gives the connections in no order, for sums. A view is good until the next one.
+// EachConnection yields the connections by name. A view is valid until the next one.
 func (b *Broker) EachConnection() iter.Seq[*ConnView] {
 	return func(yield func(*ConnView) bool) {
-		conns := b.connections()
-		channels := make(map[*Conn]int, len(conns))
-		b.census.mu.Lock()
-		for ch := range b.census.channels {
-			channels[ch.conn]++
-		}
-		b.census.mu.Unlock()
 		now := monotonic.Nanos()
 		var v ConnView
-		for _, c := range conns {
-			v = ConnView{ConnInfo: &c.info, User: c.User(), Since: c.since, Channels: channels[c], State: c.state(now)}
+		for _, c := range b.listedConns.snapshot().Scan {
+			v = c.view(now)
 			if !yield(&v) {
 				return
 			}
@@ -455,7 +537,11 @@ func (b *Broker) EachConnection() iter.Seq[*ConnView] {
 
 // CloseConnections closes the connections that pick chooses, after telling their clients.
 func (b *Broker) CloseConnections(e *Error, pick func(v *ConnInfo, user string) bool) {
-	b.closeConns(e, func(c *Conn) bool { return !c.info.Internal && pick(&c.info, c.User()) })
+	for _, c := range b.connections() {
+		if pick(&c.info, c.User()) {
+			c.peer.Close(e)
+		}
+	}
 }
 
 // ChannelView is one channel.
@@ -473,48 +559,101 @@ type ChannelView struct {
 	Stats              MessageStats
 }
 
+// ChannelRef refers to a channel, for a list that shows only some of its entries.
+type ChannelRef struct{ ch *Channel }
+
+// AppendChannels appends the connection's channels by number.
+func (r ConnRef) AppendChannels(list []ChannelRef) []ChannelRef {
+	start := len(list)
+	r.c.mu.Lock()
+	for _, ch := range r.c.channels {
+		list = append(list, ChannelRef{ch})
+	}
+	r.c.mu.Unlock()
+	slices.SortFunc(list[start:], func(a, b ChannelRef) int { return cmp.Compare(a.ch.number, b.ch.number) })
+	return list
+}
+
+// FindChannel returns a channel by its number and the name of its connection.
+func (b *Broker) FindChannel(connection string, number uint16) (ChannelRef, bool) {
+	for c := range b.connectionsNamed(connection) {
+		for _, r := range (ConnRef{c}).AppendChannels(nil) {
+			if r.ch.number == number {
+				return r, true
+			}
+		}
+	}
+	return ChannelRef{}, false
+}
+
+// Connection returns the channel's connection.
+func (r ChannelRef) Connection() ConnRef { return ConnRef{r.ch.conn} }
+
+// Number returns the number that the channel was opened with.
+func (r ChannelRef) Number() uint16 { return r.ch.number }
+
+// View describes the channel, also after it has closed.
+func (r ChannelRef) View() ChannelView {
+	ch := r.ch
+	v := ChannelView{
+		Number: ch.number, Connection: &ch.conn.info, User: ch.conn.User(), Limit: ch.limit.Load(),
+		Consumers: ch.consumerCount(), TxPublishes: int(ch.txPubs.Load()), TxOps: int(ch.txOps.Load()),
+	}
+	ch.peer.Lock()
+	v.Mode, v.Prefetch, v.Unacked, v.Stats = ch.mode, ch.shown, ch.unacked.live, ch.stats
+	if n := len(ch.wait); ch.mode == ModeConfirm && n > ch.waitHead {
+		v.Unconfirmed = ch.wait[n-1].to - ch.told
+	}
+	ch.peer.Unlock()
+	return v
+}
+
+// Consumers lists the channel's consumers by queue and tag.
+func (r ChannelRef) Consumers() (list []ConsumerView) {
+	conn := r.ch.conn
+	conn.mu.Lock()
+	consumers := slices.Collect(maps.Values(r.ch.byTag))
+	conn.mu.Unlock()
+	for _, c := range consumers {
+		if q, exists := conn.b.Queue(conn.vhost.name, c.Queue); exists {
+			list = q.appendConsumers(list, c)
+		}
+	}
+	slices.SortFunc(list, func(a, b ConsumerView) int {
+		return cmp.Or(strings.Compare(a.Queue, b.Queue), strings.Compare(a.Tag, b.Tag))
+	})
+	return list
+}
+
 // Channels lists the channels by connection and number.
 func (b *Broker) Channels() []ChannelView {
 	list := make([]ChannelView, 0, max(0, b.Objects().Channels))
 	for ch := range b.EachChannel() {
 		list = append(list, *ch)
 	}
-	slices.SortFunc(list, func(a, b ChannelView) int {
-		return cmp.Or(strings.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Number, b.Number))
-	})
 	return list
 }
 
 // channels lists all channels but those of the broker itself, in no order.
 func (b *Broker) channels() []*Channel {
 	b.census.mu.Lock()
-	defer b.census.mu.Unlock()
-	list := make([]*Channel, 0, len(b.census.channels))
-	for ch := range b.census.channels {
-		if !ch.conn.info.Internal {
-			list = append(list, ch)
-		}
-	}
-	return list
+	list := b.census.list()
+	b.census.mu.Unlock()
+	return slices.DeleteFunc(list, func(ch *Channel) bool { return ch.conn.info.Internal })
 }
 
-// EachChannel gives the channels in no order, for sums. A view is good until the next one.
+// EachChannel yields the channels by connection and number. A view is valid until the next one.
 func (b *Broker) EachChannel() iter.Seq[*ChannelView] {
 	return func(yield func(*ChannelView) bool) {
 		var v ChannelView
-		for _, ch := range b.channels() {
-			v = ChannelView{
-				Number: ch.number, Connection: &ch.conn.info, User: ch.conn.User(), Limit: ch.limit.Load(),
-				Consumers: ch.consumerCount(), TxPublishes: int(ch.txPubs.Load()), TxOps: int(ch.txOps.Load()),
-			}
-			ch.peer.Lock()
-			v.Mode, v.Prefetch, v.Unacked, v.Stats = ch.mode, ch.shown, ch.unacked.live, ch.stats
-			if n := len(ch.wait); ch.mode == ModeConfirm && n > ch.waitHead {
-				v.Unconfirmed = ch.wait[n-1].to - ch.told
-			}
-			ch.peer.Unlock()
-			if !yield(&v) {
-				return
+		var channels []ChannelRef
+		for _, c := range b.listedConns.snapshot().Scan {
+			channels = ConnRef{c}.AppendChannels(channels[:0])
+			for _, ch := range channels {
+				v = ch.View()
+				if !yield(&v) {
+					return
+				}
 			}
 		}
 	}
@@ -565,7 +704,7 @@ type SessionLister interface {
 
 // Sessions lists the AMQP 1.0 sessions of a connection from Connections.
 func (b *Broker) Sessions(info *ConnInfo) []SessionView {
-	for _, c := range b.connections() {
+	for c := range b.connectionsNamed(info.Name) {
 		if lister, ok := c.peer.(SessionLister); ok && &c.info == info {
 			return lister.Sessions()
 		}

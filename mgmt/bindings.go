@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"hash/fnv"
@@ -47,28 +48,54 @@ func bindingOf(b *route.Binding) api.Binding {
 
 // bindings answers with the bindings of the scope that f picks.
 func (r *request) bindings(f broker.BindingFilter) error {
-	var all []route.Binding
-	for _, v := range r.scope() {
-		all = append(all, r.s.opt.Broker.Bindings(v, f)...)
-	}
 	// Paging is opt-in, because existing clients expect an array even if they send ?page=.
 	if r.query("paginate") == "true" {
-		all = slices.DeleteFunc(all, func(b route.Binding) bool { return b.Source == "" })
-		// An end that the path names would match every binding.
-		var ends []func(*route.Binding) string
-		if f.Source == nil {
-			ends = append(ends, func(b *route.Binding) string { return b.Source })
-		}
-		if f.Dest == nil {
-			ends = append(ends, func(b *route.Binding) string { return b.Dest })
-		}
-		return list(r, all, func(b *route.Binding) string { return b.Key },
-			func(b *route.Binding, _ jsonview.Parts) api.Binding { return bindingOf(b) }, ends...)
+		return r.pagedBindings(f)
+	}
+	var all []route.Binding
+	for _, v := range r.scope() {
+		all = concat(all, r.s.opt.Broker.Bindings(v, f))
 	}
 	if field := r.query("sort"); field != "" {
 		all = jsonview.SortBy(all, field, r.query("sort_reverse") == "true", len(all), func(b *route.Binding, _ jsonview.Parts) api.Binding { return bindingOf(b) })
 	}
 	return r.items(jsonview.EncodeList(nil, all, bindingOf, jsonview.ParseColumns(r.query("columns"))))
+}
+
+// pagedBindings omits the bindings of the default exchange.
+func (r *request) pagedBindings(f broker.BindingFilter) error {
+	l := listing[route.Binding, api.Binding]{
+		order: compareBindings,
+		name:  func(b *route.Binding) string { return b.Key },
+		view:  func(b *route.Binding, _ jsonview.Parts) api.Binding { return bindingOf(b) },
+	}
+	l.all = func(yield func(route.Binding) bool) {
+		for _, v := range r.scope() {
+			for b := range r.s.opt.Broker.ExplicitBindings(v, f) {
+				if !yield(b) {
+					return
+				}
+			}
+		}
+	}
+	// An end that the path names would match every binding.
+	if f.Source == nil {
+		l.searchable = append(l.searchable, func(b *route.Binding) string { return b.Source })
+	}
+	if f.Dest == nil {
+		l.searchable = append(l.searchable, func(b *route.Binding) string { return b.Dest })
+	}
+	return l.named("routing_key", false).respond(r)
+}
+
+// compareBindings is a total order, so that each binding is on exactly one page.
+func compareBindings(a, b *route.Binding) int {
+	c := cmp.Or(strings.Compare(a.VHost, b.VHost), broker.CompareBindings(a, b))
+	if c != 0 {
+		return c
+	}
+	x, y := bindingOf(a), bindingOf(b)
+	return cmp.Or(strings.Compare(x.DestinationType, y.DestinationType), strings.Compare(x.PropertiesKey, y.PropertiesKey))
 }
 
 func listBindings(r *request) error { return r.bindings(broker.BindingFilter{}) }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -17,12 +19,27 @@ import (
 )
 
 // connections are those that the user sees.
-func (r *request) connections() []broker.ConnView {
-	all := r.s.opt.Broker.Connections()
+func (r *request) connections() []broker.ConnRef {
+	all := r.s.opt.Broker.ConnectionRefs()
 	vhost, inVHost := r.vars["vhost"]
-	return slices.DeleteFunc(all, func(c broker.ConnView) bool {
-		return inVHost && c.VHost != vhost || !r.seesAll() && c.User != r.user.Name
+	seesAll := r.seesAll()
+	return slices.DeleteFunc(all, func(c broker.ConnRef) bool {
+		return inVHost && c.Info().VHost != vhost || !seesAll && c.User() != r.user.Name
 	})
+}
+
+// inQueriedVHost applies ?vhost= to connections.
+func (r *request) inQueriedVHost(conns []broker.ConnRef) []broker.ConnRef {
+	vhost := r.query("vhost")
+	return slices.DeleteFunc(conns, func(c broker.ConnRef) bool { return vhost != "" && c.Info().VHost != vhost })
+}
+
+// connectionListing requires that w is locked while it responds.
+func (r *request) connectionListing(w *stats.View, conns []broker.ConnRef) *listing[broker.ConnRef, api.Connection] {
+	view := func(c *broker.ConnRef, need jsonview.Parts) api.Connection {
+		return r.connection(w, new(c.View()), need)
+	}
+	return listingOf(conns, func(c *broker.ConnRef) string { return c.Info().Name }, view).named("name", true)
 }
 
 func listConnections(r *request) error {
@@ -36,22 +53,17 @@ func listConnections(r *request) error {
 		conns := r.connections()
 		items := make([]api.Connection, len(conns))
 		for i := range conns {
-			items[i] = r.connection(w, &conns[i], jsonview.AllParts)
+			items[i] = r.connection(w, new(conns[i].View()), jsonview.AllParts)
 		}
 		return plain(r, items)
 	}
-	conns := slices.DeleteFunc(r.connections(), func(c broker.ConnView) bool { return r.otherVHost(c.ConnInfo) })
-	return list(r, conns, func(c *broker.ConnView) string { return c.Name },
-		func(c *broker.ConnView, need jsonview.Parts) api.Connection { return r.connection(w, c, need) },
-		func(c *broker.ConnView) string { return c.User },
-		func(c *broker.ConnView) string { return providedName(c.ConnInfo) },
-		func(c *broker.ConnView) string { return containerID(c.ConnInfo) })
-}
-
-// otherVHost reports whether ?vhost= excludes the connection.
-func (r *request) otherVHost(c *broker.ConnInfo) bool {
-	vhost := r.QueryArgs().Peek("vhost")
-	return len(vhost) > 0 && string(vhost) != c.VHost
+	l := r.connectionListing(w, r.inQueriedVHost(r.connections()))
+	l.searchable = []func(*broker.ConnRef) string{
+		(*broker.ConnRef).User,
+		func(c *broker.ConnRef) string { return providedName(c.Info()) },
+		func(c *broker.ConnRef) string { return containerID(c.Info()) },
+	}
+	return l.respond(r)
 }
 
 func providedName(c *broker.ConnInfo) string {
@@ -144,17 +156,15 @@ func (r *request) connection(w *stats.View, c *broker.ConnView, need jsonview.Pa
 }
 
 // connectionOf finds the connection of the path, if the user may see it, or close it.
-func (r *request) connectionOf(write bool) (*broker.ConnView, error) {
-	for _, c := range r.s.opt.Broker.Connections() {
-		if c.Name != r.vars["connection"] {
-			continue
-		}
-		if c.User == r.user.Name || r.user.HasTag(tagAdministrator) || !write && r.user.HasTag(tagMonitoring) {
-			return &c, nil
-		}
-		return nil, notAuthorised("User not authorised to access object")
+func (r *request) connectionOf(write bool) (broker.ConnRef, error) {
+	c, exists := r.s.opt.Broker.FindConnection(r.vars["connection"])
+	if !exists {
+		return c, missing
 	}
-	return nil, missing
+	if c.User() == r.user.Name || r.user.HasTag(tagAdministrator) || !write && r.user.HasTag(tagMonitoring) {
+		return c, nil
+	}
+	return c, notAuthorised("User not authorised to access object")
 }
 
 func getConnection(r *request) error {
@@ -168,7 +178,7 @@ func getConnection(r *request) error {
 	}
 	w.RLock()
 	defer w.RUnlock()
-	one := r.connection(w, c, jsonview.AllParts)
+	one := r.connection(w, new(c.View()), jsonview.AllParts)
 	for _, text := range [...]**string{
 		&one.PeerCertSubject, &one.PeerCertIssuer, &one.PeerCertValidity, &one.PeerCertSerial,
 		&one.SSLProtocol, &one.SSLCipher, &one.SSLKeyExchange, &one.SSLHash,
@@ -194,7 +204,7 @@ func deleteConnection(r *request) error {
 	if err != nil {
 		return err
 	}
-	r.s.opt.Broker.CloseConnections(r.closing(), func(i *broker.ConnInfo, _ string) bool { return i == c.ConnInfo })
+	c.Close(r.closing())
 	return r.done(false)
 }
 
@@ -212,7 +222,7 @@ func listUserConnections(r *request) error {
 		return err
 	}
 	items := []api.UserConnection{}
-	for _, c := range r.s.opt.Broker.Connections() {
+	for c := range r.s.opt.Broker.EachConnection() {
 		if c.User == r.vars["user"] {
 			items = append(items, api.UserConnection{Name: c.Name, VHost: c.VHost, User: c.User, Node: r.s.nodeOf(c.ConnInfo)})
 		}
@@ -228,12 +238,13 @@ func deleteUserConnections(r *request) error {
 	return r.done(false)
 }
 
-// channels are those that the user sees.
-func (r *request) channels() []broker.ChannelView {
-	vhost, inVHost := r.vars["vhost"]
-	return slices.DeleteFunc(r.s.opt.Broker.Channels(), func(c broker.ChannelView) bool {
-		return inVHost && c.Connection.VHost != vhost || !r.seesAll() && c.User != r.user.Name
-	})
+// channelsOf lists the channels of connections.
+func channelsOf(conns []broker.ConnRef) []broker.ChannelRef {
+	channels := make([]broker.ChannelRef, 0, len(conns))
+	for _, c := range conns {
+		channels = c.AppendChannels(channels)
+	}
+	return channels
 }
 
 func listChannels(r *request) error {
@@ -244,20 +255,21 @@ func listChannels(r *request) error {
 	w.RLock()
 	defer w.RUnlock()
 	if _, ok := r.vars["vhost"]; ok {
-		return plain(r, r.channelList(w, r.channels()))
+		return plain(r, r.channelList(w, channelsOf(r.connections())))
 	}
-	channels := slices.DeleteFunc(r.channels(), func(c broker.ChannelView) bool { return r.otherVHost(c.Connection) })
-	return list(r, channels, func(c *broker.ChannelView) string { return stats.ChannelName(c.Connection, c.Number) },
-		func(c *broker.ChannelView, need jsonview.Parts) api.Channel { return r.channel(w, c, need) },
-		func(c *broker.ChannelView) string { return c.User },
-		func(c *broker.ChannelView) string { return providedName(c.Connection) },
-		func(c *broker.ChannelView) string { return containerID(c.Connection) })
+	return listingOf(channelsOf(r.inQueriedVHost(r.connections())),
+		func(c *broker.ChannelRef) string { return stats.ChannelName(c.Connection().Info(), c.Number()) },
+		func(c *broker.ChannelRef, need jsonview.Parts) api.Channel { return r.channel(w, new(c.View()), need) },
+		func(c *broker.ChannelRef) string { return c.Connection().User() },
+		func(c *broker.ChannelRef) string { return providedName(c.Connection().Info()) },
+		func(c *broker.ChannelRef) string { return containerID(c.Connection().Info()) },
+	).named("name", false).respond(r)
 }
 
-func (r *request) channelList(w *stats.View, channels []broker.ChannelView) []api.Channel {
+func (r *request) channelList(w *stats.View, channels []broker.ChannelRef) []api.Channel {
 	items := make([]api.Channel, len(channels))
 	for i := range channels {
-		items[i] = r.channel(w, &channels[i], jsonview.AllParts)
+		items[i] = r.channel(w, new(channels[i].View()), jsonview.AllParts)
 	}
 	return items
 }
@@ -290,34 +302,37 @@ func listConnectionChannels(r *request) error {
 	}
 	w.RLock()
 	defer w.RUnlock()
-	return plain(r, r.channelList(w, slices.DeleteFunc(r.s.opt.Broker.Channels(), func(c broker.ChannelView) bool {
-		return c.Connection != conn.ConnInfo
-	})))
+	return plain(r, r.channelList(w, conn.AppendChannels(nil)))
+}
+
+// channelOf finds the channel of the path, whose name is that of stats.ChannelName.
+func (r *request) channelOf() (c broker.ChannelRef, exists bool) {
+	name := r.vars["channel"]
+	i := strings.LastIndex(name, " (")
+	if i < 0 {
+		return c, false
+	}
+	number, _ := strconv.ParseUint(strings.Trim(name[i:], " ()"), 10, 16)
+	c, exists = r.s.opt.Broker.FindChannel(name[:i], uint16(number))
+	return c, exists && stats.ChannelName(c.Connection().Info(), c.Number()) == name
 }
 
 func getChannel(r *request) error {
-	for _, c := range r.s.opt.Broker.Channels() {
-		if stats.ChannelName(c.Connection, c.Number) != r.vars["channel"] {
-			continue
-		}
-		if !r.seesAll() && c.User != r.user.Name {
-			return notAuthorised("User not authorised to access object")
-		}
-		w, err := r.rates()
-		if err != nil {
-			return err
-		}
-		w.RLock()
-		defer w.RUnlock()
-		d := api.ChannelDetail{Channel: r.channel(w, &c, jsonview.AllParts), ConsumerDetails: []api.Consumer{}, Publishes: []any{}, Deliveries: []any{}}
-		for _, q := range r.s.opt.Broker.Queues(c.Connection.VHost) {
-			for _, k := range q.Consumers() {
-				if k.Connection == c.Connection && k.Channel == c.Number {
-					d.ConsumerDetails = append(d.ConsumerDetails, r.consumers([]broker.ConsumerView{k})...)
-				}
-			}
-		}
-		return r.ok(d)
+	c, exists := r.channelOf()
+	if !exists {
+		return missing
 	}
-	return missing
+	if !r.seesUser(c.Connection().User()) {
+		return notAuthorised("User not authorised to access object")
+	}
+	w, err := r.rates()
+	if err != nil {
+		return err
+	}
+	w.RLock()
+	defer w.RUnlock()
+	return r.ok(api.ChannelDetail{
+		Channel: r.channel(w, new(c.View()), jsonview.AllParts), ConsumerDetails: r.consumers(c.Consumers()),
+		Publishes: []any{}, Deliveries: []any{},
+	})
 }

@@ -8,9 +8,10 @@ import (
 )
 
 func listExchanges(r *request) error {
-	var all []broker.ExchangeView
-	for _, v := range r.scope() {
-		all = append(all, r.s.opt.Broker.Exchanges(v)...)
+	var all []broker.ExchangeRef
+	vhosts := r.scope()
+	for _, v := range vhosts {
+		all = concat(all, r.s.opt.Broker.ExchangeRefs(v))
 	}
 	w, err := r.rates()
 	if err != nil {
@@ -18,8 +19,8 @@ func listExchanges(r *request) error {
 	}
 	w.RLock()
 	defer w.RUnlock()
-	return list(r, all, func(x *broker.ExchangeView) string { return x.Name },
-		func(x *broker.ExchangeView, _ jsonview.Parts) api.Exchange { return exchangeOf(w, x) })
+	view := func(x *broker.ExchangeRef, _ jsonview.Parts) api.Exchange { return exchangeOf(w, new(x.View())) }
+	return listingOf(all, (*broker.ExchangeRef).Name, view).named("name", len(vhosts) == 1).respond(r)
 }
 
 func exchangeOf(w *stats.View, v *broker.ExchangeView) api.Exchange {

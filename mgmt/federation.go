@@ -35,8 +35,8 @@ func listFederationLinks(onlyDown bool) handler {
 		for i := range links {
 			l := &links[i]
 			l.Node = r.s.opt.Node
-			if c := channels[l.LocalConnection]; c != nil {
-				l.LocalChannel = new(r.channel(w, c, jsonview.AllParts))
+			if c, exists := channels[l.LocalConnection]; exists {
+				l.LocalChannel = new(r.channel(w, new(c.View()), jsonview.AllParts))
 			}
 		}
 		if r.query("paginate") == "true" {
@@ -61,14 +61,14 @@ func linkRank(l *api.FederationLink) int {
 }
 
 // channelsOfLinks indexes the channels that the user may see by the name of their connection.
-func (r *request) channelsOfLinks(links []api.FederationLink) map[string]*broker.ChannelView {
+func (r *request) channelsOfLinks(links []api.FederationLink) map[string]broker.ChannelRef {
 	if len(links) == 0 {
 		return nil
 	}
-	channels := r.channels()
-	byConnection := make(map[string]*broker.ChannelView, len(channels))
-	for i := range channels {
-		byConnection[channels[i].Connection.Name] = &channels[i]
+	channels := channelsOf(r.connections())
+	byConnection := make(map[string]broker.ChannelRef, len(channels))
+	for _, ch := range channels {
+		byConnection[ch.Connection().Info().Name] = ch
 	}
 	return byConnection
 }

@@ -2,6 +2,8 @@ package mgmt
 
 import (
 	"fmt"
+	"iter"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,83 +22,190 @@ const (
 	maxPattern      = 1 << 10 // bytes of ?name=
 )
 
-// list answers with the items that the query asks for, of T made by view from an S with the parts that are needed. name
-// gives what ?name= filters by; nil for lists that have no such filter. all is the list's own, to be sorted in place.
-// ?search= matches the name or any of the searchable fields.
+// listing is a list of items S, of which only the requested ones become views T.
+type listing[S, T any] struct {
+	all   iter.Seq[S]
+	order func(a, b *S) int // the default order; nil if all has it
+
+	// These let a page in the default order skip all other items. at may be nil.
+	count int
+	at    func(int) S
+
+	name       func(*S) string   // what ?name= matches; nil for a list without filters
+	searchable []func(*S) string // what ?search= matches besides the name
+	nameField  string            // the field of T that equals name, if sorting by it needs no view
+	byName     bool              // the default order is that of nameField
+
+	view func(*S, jsonview.Parts) T
+}
+
+// listingOf returns the listing of a slice, which is in the default order.
+func listingOf[S, T any](all []S, name func(*S) string, view func(*S, jsonview.Parts) T, searchable ...func(*S) string) *listing[S, T] {
+	at := func(i int) S { return all[i] }
+	return &listing[S, T]{all: slices.Values(all), count: len(all), at: at, name: name, searchable: searchable, view: view}
+}
+
+// named sets nameField and byName.
+func (l *listing[S, T]) named(field string, byName bool) *listing[S, T] {
+	l.nameField = field
+	l.byName = byName
+	return l
+}
+
+// list responds with the items of a slice that the query asks for.
 func list[S, T any](r *request, all []S, name func(*S) string, view func(*S, jsonview.Parts) T, searchable ...func(*S) string) error {
-	total := len(all)
-	if name != nil {
-		var err error
-		if all, err = matching(r, "name", all, name); err != nil {
-			return err
-		}
-		if all, err = matching(r, "search", all, append(searchable, name)...); err != nil {
-			return err
-		}
-	}
-	reverse := false
-	switch r.query("sort_reverse") {
-	case "", "false":
-	case "true":
-		reverse = true
-	default:
-		return badRequest("sort_reverse must be true or false")
-	}
-	n := len(all)
-	page, size, from, to := 1, n, 0, n
-	if r.has("page") {
-		var err error
-		if page, size, err = r.pageOf(); err != nil {
-			return err
-		}
-		if from = min((page-1)*size, n+1); from > n { // the page behind a full last one is empty
-			return failed(400, "page_out_of_range", fmt.Sprintf("Page out of range, page: %d page size: %d, len: %d", page, size, n))
-		}
-		to = min(from+size, n)
-	}
-	if field := r.query("sort"); field != "" {
-		all = jsonview.SortBy(all, field, reverse, to, view)
-	} else if reverse {
-		slices.Reverse(all)
+	return listingOf(all, name, view, searchable...).respond(r)
+}
+
+// respond sends the items that the query asks for, with the parts that its columns need.
+func (l *listing[S, T]) respond(r *request) error {
+	var p api.Page[T]
+	items, err := l.pick(r, &p)
+	if err != nil {
+		return err
 	}
 	columns := jsonview.ParseColumns(r.query("columns"))
 	need := jsonview.PartsOf[T](columns)
-	whole := func(item *S) T { return view(item, need) }
+	whole := func(item *S) T { return l.view(item, need) }
 	if !r.has("page") {
-		return r.items(jsonview.EncodeList(nil, all, whole, columns))
+		return r.items(jsonview.EncodeList(nil, items, whole, columns))
 	}
-	p := api.Page[T]{
-		TotalCount: total, FilteredCount: n, ItemCount: to - from, Page: page, PageSize: size,
-		PageCount: (n + size - 1) / size, Items: make([]T, to-from),
-	}
-	for i := range p.Items {
-		p.Items[i] = whole(&all[from+i])
+	p.ItemCount = len(items)
+	p.PageCount = (p.FilteredCount + p.PageSize - 1) / p.PageSize
+	p.Items = make([]T, len(items))
+	for i := range items {
+		p.Items[i] = whole(&items[i])
 	}
 	return r.page(p)
 }
 
-// matching returns the items with a field that matches the query parameter, or all if it is empty.
-func matching[S any](r *request, parameter string, all []S, fields ...func(*S) string) ([]S, error) {
-	filter := r.query(parameter)
-	if filter == "" {
-		return all, nil
-	}
-	keep, err := nameFilter(r, filter)
+// pick returns the items that the query asks for, and sets the position and the totals in p.
+func (l *listing[S, T]) pick(r *request, p *api.Page[T]) (items []S, err error) {
+	filters, err := l.filters(r)
 	if err != nil {
 		return nil, err
 	}
-	kept := make([]S, 0, len(all))
-	for i := range all {
-		for _, field := range fields {
-			if found, err := keep(field(&all[i])); err != nil {
-				return nil, badRequestf("%s filter: %v; use a simpler expression", parameter, err)
-			} else if found {
-				kept = append(kept, all[i])
-				break
+	order, err := l.orderOf(r)
+	if err != nil {
+		return nil, err
+	}
+	from, to := 0, math.MaxInt
+	if r.has("page") {
+		p.Page, p.PageSize, err = r.pageOf()
+		if err != nil {
+			return nil, err
+		}
+		from = (p.Page - 1) * p.PageSize
+		to = from + p.PageSize
+	}
+	if l.at != nil && len(filters) == 0 && order.Key == nil {
+		p.TotalCount = l.count
+		p.FilteredCount = l.count
+		items = l.slice(from, min(to, l.count), order.Reverse)
+	} else {
+		items, err = l.first(filters, order, to, p)
+		items = items[min(from, len(items)):]
+	}
+	if err == nil && from > p.FilteredCount { // the page behind a full last one is empty
+		err = failed(400, "page_out_of_range", fmt.Sprintf("Page out of range, page: %d page size: %d, len: %d", p.Page, p.PageSize, p.FilteredCount))
+	}
+	return items, err
+}
+
+// orderOf applies ?sort= and ?sort_reverse=.
+func (l *listing[S, T]) orderOf(r *request) (jsonview.Order[S], error) {
+	order := jsonview.Order[S]{Default: l.order}
+	switch r.query("sort_reverse") {
+	case "", "false":
+	case "true":
+		order.Reverse = true
+	default:
+		return order, badRequest("sort_reverse must be true or false")
+	}
+	switch field := r.query("sort"); {
+	case field == "":
+	case field != l.nameField:
+		order.Key = jsonview.FieldKey(field, l.view)
+	case !l.byName || order.Reverse: // equal names keep their order in both directions
+		order.Key = func(item *S) jsonview.Key { return jsonview.TextKey(l.name(item)) }
+	}
+	return order, nil
+}
+
+// slice returns a range of the items in the default order or its reverse.
+func (l *listing[S, T]) slice(from, to int, reverse bool) []S {
+	items := make([]S, max(to-from, 0))
+	for i := range items {
+		index := from + i
+		if reverse {
+			index = l.count - 1 - index
+		}
+		items[i] = l.at(index)
+	}
+	return items
+}
+
+// first returns the first n items that pass the filters, and counts the items in p.
+func (l *listing[S, T]) first(filters []filter[S], order jsonview.Order[S], n int, p *api.Page[T]) (items []S, err error) {
+	var item S // one variable, because it escapes
+	passing := func(yield func(S) bool) {
+		for item = range l.all {
+			p.TotalCount++
+			var passes bool
+			passes, err = passesAll(filters, &item)
+			if passes {
+				p.FilteredCount++
+			}
+			if err != nil || passes && !yield(item) {
+				return
 			}
 		}
 	}
-	return kept, nil
+	items = order.First(passing, n)
+	return items, err
+}
+
+// filter is a query parameter that one of an item's fields must match.
+type filter[S any] struct {
+	parameter string
+	fields    []func(*S) string
+	matches   func(string) (bool, error)
+}
+
+// filters returns those of ?name= and ?search=.
+func (l *listing[S, T]) filters(r *request) (filters []filter[S], err error) {
+	for _, f := range []filter[S]{
+		{parameter: "name", fields: []func(*S) string{l.name}},
+		{parameter: "search", fields: append(slices.Clip(l.searchable), l.name)},
+	} {
+		text := r.query(f.parameter)
+		if text == "" || l.name == nil {
+			continue
+		}
+		f.matches, err = nameFilter(r, text)
+		if err != nil {
+			return nil, err
+		}
+		filters = append(filters, f)
+	}
+	return filters, nil
+}
+
+func passesAll[S any](filters []filter[S], item *S) (bool, error) {
+	for _, f := range filters {
+		found := false
+		for i := 0; i < len(f.fields) && !found; i++ {
+			var err error
+			found, err = f.matches(f.fields[i](item))
+			if err != nil {
+				return false, badRequestf("%s filter: %v; use a simpler expression", f.parameter, err)
+			}
+		}
+		if !found {
+			return false, nil
+		}
+	}
+	return true, nil
 }
 
 // plain answers with a list that has no pages and no filter.
@@ -168,4 +277,12 @@ func nameFilter(r *request, filter string) (func(string) (bool, error), error) {
 	}
 	filter = strings.ToLower(filter)
 	return func(s string) (bool, error) { return strings.Contains(strings.ToLower(s), filter), nil }, nil
+}
+
+// concat is append that returns more itself if list is empty, because most lists have one vhost.
+func concat[S any](list, more []S) []S {
+	if len(list) == 0 {
+		return more
+	}
+	return append(list, more...)
 }

@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"math"
+	"slices"
 
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -34,17 +35,19 @@ func listMQTTSessions(r *request) error {
 	type key struct{ vhost, clientID string }
 	var keys []key
 	for _, vhost := range r.visible() {
-		for _, id := range hub.ClientIDs(vhost, r.seesUser) {
+		ids := hub.ClientIDs(vhost, r.seesUser)
+		keys = slices.Grow(keys, len(ids))
+		for _, id := range ids {
 			keys = append(keys, key{vhost, id})
 		}
 	}
-	return list(r, keys, func(k *key) string { return k.clientID }, func(k *key, _ jsonview.Parts) api.MQTTSession {
+	return listingOf(keys, func(k *key) string { return k.clientID }, func(k *key, _ jsonview.Parts) api.MQTTSession {
 		view, exists := hub.Session(k.vhost, k.clientID)
 		if !exists || !r.seesUser(view.User) {
 			view = mqtt.SessionView{} // it has ended since it was listed
 		}
 		return r.mqttSession(k.vhost, k.clientID, &view)
-	})
+	}).named("client_id", false).respond(r)
 }
 
 func getMQTTSession(r *request) error {

@@ -75,7 +75,8 @@ func overview(r *request) error {
 		n := r.s.opt.Broker.Objects()
 		o.ObjectTotals.Connections, o.ObjectTotals.Channels = n.Connections, n.Channels
 	} else {
-		o.ObjectTotals.Connections, o.ObjectTotals.Channels = len(r.connections()), len(r.channels())
+		conns := r.connections()
+		o.ObjectTotals.Connections, o.ObjectTotals.Channels = len(conns), len(channelsOf(conns))
 	}
 
 	traffic := r.s.opt.Broker.Traffic()

@@ -16,7 +16,7 @@ import (
 func (r *request) queues() []*broker.Queue {
 	var all []*broker.Queue
 	for _, v := range r.scope() {
-		all = append(all, r.s.opt.Broker.Queues(v)...)
+		all = concat(all, r.s.opt.Broker.Queues(v))
 	}
 	return all
 }
@@ -31,7 +31,7 @@ func (r *request) ofType(all []*broker.Queue) ([]*broker.Queue, error) {
 	case "stream":
 		return slices.DeleteFunc(all, func(q *broker.Queue) bool { return !q.IsStream() }), nil
 	case "classic", "quorum":
-		return slices.DeleteFunc(all, func(q *broker.Queue) bool { return q.View().Type.String() != name }), nil
+		return slices.DeleteFunc(all, func(q *broker.Queue) bool { return q.Type().String() != name }), nil
 	}
 	return nil, badRequest("type must be classic, quorum or stream")
 }
@@ -41,9 +41,11 @@ func listQueues(r *request) error {
 	if err != nil {
 		return err
 	}
+	oneVHost := len(queues) == 0 || queues[0].VHost() == queues[len(queues)-1].VHost()
 	if r.query("disable_stats") == "true" {
 		totals := r.query("enable_queue_totals") == "true"
-		return list(r, queues, queueNameOf, func(q **broker.Queue, _ jsonview.Parts) api.QueueBasics { return r.queueBasics(*q, totals) })
+		view := func(q **broker.Queue, _ jsonview.Parts) api.QueueBasics { return r.queueBasics(*q, totals) }
+		return listingOf(queues, queueNameOf, view).named("name", oneVHost).respond(r)
 	}
 	v, err := r.rates()
 	if err != nil {
@@ -52,13 +54,14 @@ func listQueues(r *request) error {
 	v.RLock()
 	defer v.RUnlock()
 	nodes := r.s.replicas()
-	return list(r, queues, queueNameOf, func(q **broker.Queue, need jsonview.Parts) listedQueue {
+	view := func(q **broker.Queue, need jsonview.Parts) listedQueue {
 		shown := listedQueue{Queue: r.queue(v, *q, need)}
 		if shown.Type == "quorum" || (*q).IsStream() {
 			shown.replicas = nodes
 		}
 		return shown
-	})
+	}
+	return listingOf(queues, queueNameOf, view).named("name", oneVHost).respond(r)
 }
 
 func (r *request) queueBasics(q *broker.Queue, totals bool) api.QueueBasics {

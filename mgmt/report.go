@@ -115,7 +115,7 @@ func (d *doctor) backends() {
 func (d *doctor) resources() {
 	m := d.s.machine()
 	blocked := 0
-	for _, c := range d.s.opt.Broker.Connections() {
+	for c := range d.s.opt.Broker.EachConnection() {
 		if c.State == broker.StateBlocked {
 			blocked++
 		}

@@ -30,11 +30,11 @@ func listRetained(r *request) error {
 		r.QueryArgs().Set("page", "1")
 	}
 	return r.act(func(c *broker.Conn) error {
-		found, e := hub.ListRetained(c, cmp.Or(r.query("topic_filter"), "#"))
+		found, e := hub.FindRetained(c, cmp.Or(r.query("topic_filter"), "#"))
 		if e != nil {
 			return refusal(e)
 		}
-		return list(r, found, (*mqtt.Retained).Topic, func(m *mqtt.Retained, need jsonview.Parts) api.RetainedMessage {
+		view := func(m *mqtt.Retained, need jsonview.Parts) api.RetainedMessage {
 			shown := api.RetainedMessage{
 				Topic: m.Topic(), VHost: c.VHost(), QoS: int(m.QoS()), ClientID: m.ClientID(),
 				ExpiresAt: m.Expires(), PayloadBytes: len(m.Payload()),
@@ -43,7 +43,9 @@ func listRetained(r *request) error {
 				shown.Payload, shown.PayloadEncoding = preview(m.Payload(), truncate)
 			}
 			return shown
-		})
+		}
+		all := listing[mqtt.Retained, api.RetainedMessage]{all: found.All(), count: found.Len(), at: found.At, name: (*mqtt.Retained).Topic, view: view}
+		return all.named("topic", true).respond(r)
 	})
 }
 

@@ -20,11 +20,11 @@ func listConnectionSessions(r *request) error {
 	if err != nil {
 		return err
 	}
-	if c.Protocol != broker.ProtocolAMQP10 {
+	if c.Info().Protocol != broker.ProtocolAMQP10 {
 		return badRequest("connection does not use AMQP 1.0")
 	}
 	items := []amqpSession{}
-	for _, s := range r.s.opt.Broker.Sessions(c.ConnInfo) {
+	for _, s := range r.s.opt.Broker.Sessions(c.Info()) {
 		items = append(items, amqpSession{
 			Channel: s.Channel, HandleMax: s.HandleMax, NextIncomingID: s.NextIncomingID, IncomingWindow: s.IncomingWindow,
 			NextOutgoingID: s.NextOutgoingID, RemoteIncomingWindow: s.RemoteIncomingWindow, Unsettled: s.Unsettled,

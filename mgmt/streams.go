@@ -8,7 +8,6 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/mgmt/api"
-	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
 // The routes in this file are those of RabbitMQ's stream management plugin.
@@ -63,8 +62,13 @@ func showStreamConsumer(c *api.Consumer, s *broker.StreamPosition) {
 
 // streams returns the streams that the path selects.
 func (r *request) streams() []*broker.Queue {
-	name, one := r.vars["queue"]
-	return slices.DeleteFunc(r.queues(), func(q *broker.Queue) bool { return !q.IsStream() || one && q.Name() != name })
+	var queues []*broker.Queue
+	if _, one := r.vars["queue"]; !one {
+		queues = r.queues()
+	} else if q, err := r.queueOf(); err == nil {
+		queues = append(queues, q)
+	}
+	return slices.DeleteFunc(queues, func(q *broker.Queue) bool { return !q.IsStream() })
 }
 
 // streamClient describes a connection, if the path selects it and the user may see it.
@@ -80,9 +84,8 @@ func listStreamConnections(r *request) error {
 	}
 	w.RLock()
 	defer w.RUnlock()
-	conns := slices.DeleteFunc(r.connections(), func(c broker.ConnView) bool { return c.Protocol != "stream" })
-	return list(r, conns, func(c *broker.ConnView) string { return c.Name },
-		func(c *broker.ConnView, need jsonview.Parts) api.Connection { return r.connection(w, c, need) })
+	conns := slices.DeleteFunc(r.connections(), func(c broker.ConnRef) bool { return c.Info().Protocol != "stream" })
+	return r.connectionListing(w, conns).respond(r)
 }
 
 func listStreamConsumers(r *request) error {

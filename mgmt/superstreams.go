@@ -18,7 +18,8 @@ func listSuperStreams(r *request) error {
 	b := r.s.opt.Broker
 	var all []superStream
 	for _, vhost := range r.scope() {
-		for _, x := range b.Exchanges(vhost) {
+		for _, ref := range b.ExchangeRefs(vhost) {
+			x := ref.View()
 			partitions, ok := b.SuperStream(&x)
 			if ok {
 				all = append(all, superStream{vhost, x.Name, partitions})

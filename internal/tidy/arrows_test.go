@@ -243,7 +243,7 @@ var homes = map[string][]string{
 	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
-	"github.com/tidwall/btree":                {"session/mqtt"},
+	"github.com/tidwall/btree":                {"broker", "session/mqtt"},
 	"github.com/cespare/xxhash/v2":            {"internal/cluster/wal", "internal/dedup", "journal", "route", "session/amqp10", "session/kafka"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
 	"github.com/klauspost/compress":           {"internal/frames/chunk", "mgmt/internal/metrics", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},

@@ -4,7 +4,6 @@
 package jsonview
 
 import (
-	"cmp"
 	"encoding/json"
 	"math"
 	"reflect"
@@ -372,21 +371,9 @@ func fieldAt(t reflect.Type, path []string) (index []int, rest []string) {
 	return index, path
 }
 
-// SortBy gives the first items of a list as sorted by the field at path of what view makes of them, equals in the list's
-// order. A missing field counts as the least. A view has the parts that the field needs and is thrown away once its key is
-// read, and of the keys those stay that may be among the first: a page of a long list costs little more than its rows.
-func SortBy[S, T any](list []S, path string, reverse bool, first int, view func(*S, Parts) T) []S {
-	type keyed struct {
-		key sortKey
-		at  int
-	}
-	compare := func(a, b keyed) int {
-		c := a.key.compare(&b.key)
-		if reverse {
-			c = -c
-		}
-		return cmp.Or(c, cmp.Compare(a.at, b.at))
-	}
+// FieldKey returns a function that reads the field at path from the view of an item. A missing field is
+// the least key. The view has only the parts that the field needs, and is not kept.
+func FieldKey[S, T any](path string, view func(*S, Parts) T) func(*S) Key {
 	names := strings.Split(path, ".")
 	need := PartsOf[T](Columns{names[0]: nil})
 	index, names := fieldAt(reflect.TypeFor[T](), names)
@@ -395,60 +382,29 @@ func SortBy[S, T any](list []S, path string, reverse bool, first int, view func(
 	if index != nil {
 		field = field.FieldByIndex(index)
 	}
-	most := min(len(list), max(2*first, 64))
-	keys := make([]keyed, 0, most)
-	full := false // the first ones so far are in order, then those that may be before the last of them
-	for i := range list {
-		shown = view(&list[i], need)
-		k := keyed{keyOf(at(field, names)), i}
-		if full && compare(k, keys[first-1]) > 0 {
-			continue
-		}
-		if len(keys) == most {
-			slices.SortFunc(keys, compare)
-			if full, keys = first > 0, keys[:first]; full && compare(k, keys[first-1]) > 0 {
-				continue
-			}
-		}
-		keys = append(keys, k)
+	return func(item *S) Key {
+		shown = view(item, need)
+		return keyOf(at(field, names))
 	}
-	slices.SortFunc(keys, compare)
-	sorted := make([]S, min(first, len(keys)))
-	for i := range sorted {
-		sorted[i] = list[keys[i].at]
-	}
-	return sorted
 }
 
-// sortKey is a number, or the text of anything else. Numbers come first.
-type sortKey struct {
-	number float64
-	text   string
-}
-
-func keyOf(v reflect.Value) sortKey {
+func keyOf(v reflect.Value) Key {
 	switch v.Kind() {
 	case reflect.Invalid:
-		return sortKey{}
+		return Key{}
 	case reflect.Bool:
 		if v.Bool() {
-			return sortKey{text: "true"}
+			return Key{text: "true"}
 		}
-		return sortKey{text: "false"}
+		return Key{text: "false"}
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return sortKey{number: float64(v.Int())}
+		return Key{number: float64(v.Int())}
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		return sortKey{number: float64(v.Uint())}
+		return Key{number: float64(v.Uint())}
 	case reflect.Float32, reflect.Float64:
-		return sortKey{number: v.Float()}
+		return Key{number: v.Float()}
 	case reflect.String:
-		return sortKey{text: v.String()}
+		return Key{text: v.String()}
 	}
-	return sortKey{text: string(appendValue(nil, v, nil))}
+	return Key{text: string(appendValue(nil, v, nil))}
 }
-
-func (k *sortKey) compare(o *sortKey) int {
-	return cmp.Or(strings.Compare(k.text, o.text), cmp.Compare(k.number, o.number))
-}
-
-// validText reports whether a payload can be shown as a JSON string.

@@ -269,7 +269,11 @@ func (s *Source) writeCluster(e *exposition, g *Registry) {
 	if g.has("exchange_bindings") {
 		e.family(p+"exchange_bindings", "gauge", "Number of bindings of an exchange")
 		exchanges(func(labels []byte, x *broker.ExchangeView) {
-			e.int(p+"exchange_bindings", labels, int64(len(s.Broker.Bindings(x.VHost, broker.BindingFilter{Source: &x.Name}))))
+			var n int64
+			for range s.Broker.ExplicitBindings(x.VHost, broker.BindingFilter{Source: &x.Name}) {
+				n++
+			}
+			e.int(p+"exchange_bindings", labels, n)
 		})
 	}
 }
