@@ -3,12 +3,17 @@ package broker
 import (
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/internal/transcode"
+	"github.com/firemq/firemq/internal/frames/chunk"
 	"github.com/firemq/firemq/pool"
 )
 
 // ReadStreams runs work on a new goroutine, for which Broker.Close waits. work must return soon
 // after the connection ends.
 func (c *Conn) ReadStreams(work func()) { c.b.streams.feeds.Go(work) }
+
+// PermissionsVersion changes whenever a permission that the connection has had may have been
+// revoked. Only the reader may call it.
+func (c *Conn) PermissionsVersion() uint64 { return c.b.users.Epoch() + c.renewals }
 
 // Leading returns a chan that is closed when the cluster has confirmed that this node still leads it.
 func (b *Broker) Leading() <-chan struct{} {
@@ -27,10 +32,13 @@ var (
 // KafkaConverter is the scratch space of KafkaCursor.Read. The zero value is ready.
 type KafkaConverter struct{ scratch transcode.KafkaConverter }
 
+// KafkaRecords are batches that can be sent without another copy. The caller releases them.
+type KafkaRecords = transcode.KafkaRecords
+
 // KafkaCursor reads a stream as record batches. It keeps its position between fetches, so a consumer
 // that continues where it stopped needs no search. It belongs to one goroutine at a time.
 type KafkaCursor struct {
-	// Data has the batches since the last Seek, or is nil. The caller releases it and sets it to nil.
+	// Data has the batches that Read has copied, or is nil. The caller releases it and sets it to nil.
 	Data *pool.Buf
 
 	q      *Queue
@@ -57,19 +65,33 @@ func (k *KafkaCursor) Size() int {
 	return len(k.Data.B)
 }
 
-// Read adds whole batches of up to room bytes to Data, and reports whether more are waiting. With
+// ReadRecords adds whole batches of up to room bytes to r, and reports whether more are waiting. With
 // force, it adds a first batch of any size. It reads from disk, and skips damage as other consumers do.
 // Errors: ErrOffsetExpired, ErrStreamDeleted, and those of the disk.
-func (k *KafkaCursor) Read(room int, force bool, converter *KafkaConverter) (more bool, err error) {
+func (k *KafkaCursor) ReadRecords(r *KafkaRecords, room int, force bool, converter *KafkaConverter) (more bool, err error) {
 	var scratch *transcode.KafkaConverter // a stream of Kafka batches needs none
 	if converter != nil {
 		scratch = &converter.scratch
 	}
-	k.Data, more, err = k.cursor.Append(k.Data, k.Size()+room, force, scratch)
+	return k.cursor.Append(r, r.Size()+room, force, scratch)
+}
+
+// Read is ReadRecords for a caller that needs the batches in one buffer. It copies them to Data.
+func (k *KafkaCursor) Read(room int, force bool, converter *KafkaConverter) (more bool, err error) {
+	var r KafkaRecords
+	defer r.Release()
+	more, err = k.ReadRecords(&r, room, force && k.Data == nil, converter)
+	if r.Size() > 0 {
+		k.Data = chunk.Grow(k.Data, k.Size()+r.Size())
+	}
+	for _, span := range r.Spans {
+		k.Data.B = append(k.Data.B, span.B...)
+	}
 	return more, err
 }
 
-// CountFetched records that the cursor's Data was sent. Any goroutine may call it, with no lock held.
+// CountFetched records that the batches since the last Seek were sent. Any goroutine may call it,
+// with no lock held.
 func (ch *Channel) CountFetched(k *KafkaCursor) {
 	k.q.mu.Lock()
 	k.q.stats.DeliverNoAck += k.cursor.Records()

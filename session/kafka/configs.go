@@ -134,7 +134,7 @@ func (s *Session) describeConfigs(r *kmsg.DescribeConfigsRequest) {
 	key := func(r kmsg.DescribeConfigsRequestResource) string {
 		return string(rune(r.ResourceType)) + r.ResourceName
 	}
-	for _, wanted := range distinct(r.Resources, key) {
+	walk(s, distinct(r.Resources, key), topicCost, func(wanted *kmsg.DescribeConfigsRequestResource) {
 		described := kmsg.DescribeConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
 		e := errResource
 		switch wanted.ResourceType {
@@ -156,8 +156,10 @@ func (s *Session) describeConfigs(r *kmsg.DescribeConfigsRequest) {
 		}
 		described.ErrorCode, described.ErrorMessage = e.Fields()
 		result.Resources = append(result.Resources, described)
-	}
-	s.respond(result)
+	}, func() {
+		const settings = 10 // of a topic
+		s.respondBuilt(settings*len(result.Resources), result, nil)
+	})
 }
 
 // configChange sets a value, or selects the default with nil.
@@ -179,13 +181,15 @@ func (s *Session) alter(kind kmsg.ConfigResourceType, name string, changes []con
 	if e != nil || validateOnly || len(arguments) == 0 {
 		return e
 	}
+	s.conn.Charge(len(t.Partitions) * topicCost)
 	return s.topicError(s.conn.AlterKafkaTopic(t, arguments))
 }
 
 // replaceConfigs resets the settings that the request omits.
 func (s *Session) replaceConfigs(r *kmsg.AlterConfigsRequest) {
 	result := new(kmsg.AlterConfigsResponse)
-	for _, wanted := range distinct(r.Resources, func(r kmsg.AlterConfigsRequestResource) string { return r.ResourceName }) {
+	resources := distinct(r.Resources, func(r kmsg.AlterConfigsRequestResource) string { return r.ResourceName })
+	walk(s, resources, topicCost, func(wanted *kmsg.AlterConfigsRequestResource) {
 		var changes []configChange
 		for _, c := range s.streamConfigs() {
 			changes = append(changes, configChange{c.name, nil})
@@ -196,13 +200,13 @@ func (s *Session) replaceConfigs(r *kmsg.AlterConfigsRequest) {
 		altered := kmsg.AlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
 		altered.ErrorCode, altered.ErrorMessage = s.alter(wanted.ResourceType, wanted.ResourceName, changes, r.ValidateOnly).Fields()
 		result.Resources = append(result.Resources, altered)
-	}
-	s.respond(result)
+	}, func() { s.respondBuilt(len(resources), result, nil) })
 }
 
 func (s *Session) alterConfigs(r *kmsg.IncrementalAlterConfigsRequest) {
 	result := new(kmsg.IncrementalAlterConfigsResponse)
-	for _, wanted := range distinct(r.Resources, func(r kmsg.IncrementalAlterConfigsRequestResource) string { return r.ResourceName }) {
+	resources := distinct(r.Resources, func(r kmsg.IncrementalAlterConfigsRequestResource) string { return r.ResourceName })
+	walk(s, resources, topicCost, func(wanted *kmsg.IncrementalAlterConfigsRequestResource) {
 		var changes []configChange
 		var e *wire.Error
 		for _, c := range wanted.Configs {
@@ -221,6 +225,5 @@ func (s *Session) alterConfigs(r *kmsg.IncrementalAlterConfigsRequest) {
 		altered := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
 		altered.ErrorCode, altered.ErrorMessage = e.Fields()
 		result.Resources = append(result.Resources, altered)
-	}
-	s.respond(result)
+	}, func() { s.respondBuilt(len(resources), result, nil) })
 }

@@ -1,128 +1,112 @@
 package kafka
 
 import (
-	"maps"
+	"cmp"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/pool"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
 const (
-	// maxFetch limits the records of a response, unless its first batch is larger. The response then
-	// fits into a pooled buffer.
-	maxFetch = pool.MaxPooled - 128<<10
+	// maxFetch limits the records of a response, unless its first batch is larger.
+	maxFetch = 2<<20 - 128<<10
+	// maxFetchMemory ends a response whose batches keep much larger read buffers in memory.
+	maxFetchMemory = 2 * maxFetch
 	// maxFetchWait bounds the time for which a revoked permission goes unnoticed.
 	maxFetchWait = time.Minute
 )
 
 var converters = sync.Pool{New: func() any { return new(broker.KafkaConverter) }}
 
-// fetcher reads streams for one connection, on a goroutine that lasts for one request.
+// fetcher reads streams for one connection. The reader applies a request to it (fetchsession.go),
+// and then waits for a goroutine that owns it until the response is sent.
 type fetcher struct {
-	s      *Session
-	signal chan struct{} // a partition has new records
+	s *Session
+	partitionSet
+	fetch
 
-	mu      sync.Mutex // held by that goroutine
-	cursors map[*broker.Queue]*cursor
-	fetches uint64 // so far
-	timer   *time.Timer
-	closed  bool
+	session  fetchSession
+	versions fetchVersions
+	retries  []*fetchPartition // had an error in the last response
+	timer    *time.Timer
+	reads    uint64 // of a partition, so far
+
+	mu     sync.Mutex // held by that goroutine, which can outlast the connection
+	closed bool
 }
 
-// cursor is kept for as long as every request asks for its stream.
-type cursor struct {
-	*broker.KafkaCursor
-	lastFetch uint64
-}
-
-// fetch is one request.
+// fetch is the current request.
 type fetch struct {
 	header             wire.Request
-	response           kmsg.FetchResponse
-	parts              []fetchPart // those without an error
-	failed             bool        // a partition has an error, which is reported without waiting
+	full               bool // the request and the response name all partitions
+	begunAt            fetchVersions
 	minBytes, maxBytes int
-	size               int // of the records read so far
 	wait               time.Duration
+
+	listed  []*fetchPartition // of a full request, in its order
+	visited []*fetchPartition
+	failed  bool // a partition has an error, which is reported without waiting
+	size    int  // of the records read so far
+	pinned  int  // capacity of their buffers
 }
 
-type fetchPart struct {
-	stream   *broker.Queue
-	offset   int64
-	maxBytes int
-	cursor   *cursor // nil once the partition has an error
-	result   *kmsg.FetchResponseTopicPartition
+func newFetcher(s *Session) *fetcher {
+	f := &fetcher{s: s, timer: time.NewTimer(0), versions: currentVersions(s.conn)}
+	f.topics, f.excluded = map[string]*fetchTopic{}, map[*fetchPartition]uint64{}
+	f.signal = make(chan struct{}, 1)
+	return f
 }
 
-// fetch declines fetch sessions by returning the ID 0, so every request names all its partitions.
-func (s *Session) fetch(r *kmsg.FetchRequest) {
-	if r.SessionEpoch > 0 {
-		s.respond(&kmsg.FetchResponse{ErrorCode: wire.FetchSessionIDNotFound})
-		return
-	}
-	job := &fetch{
-		header: s.request, maxBytes: min(int(r.MaxBytes), maxFetch), minBytes: int(r.MinBytes),
+func (f *fetcher) begin(r *kmsg.FetchRequest, full bool) {
+	f.fetches++
+	f.fetch = fetch{
+		header: wire.Request{Version: f.s.request.Version, CorrelationID: f.s.request.CorrelationID},
+		full:   full, begunAt: currentVersions(f.s.conn),
+		minBytes: int(r.MinBytes), maxBytes: min(int(r.MaxBytes), maxFetch),
 		wait: min(time.Duration(r.MaxWaitMillis)*time.Millisecond, maxFetchWait),
 	}
-	for _, t := range r.Topics {
-		results := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
-		for i, p := range t.Partitions {
-			result := &results[i]
-			result.Default()
-			// librdkafka rejects null records.
-			result.Partition, result.HighWatermark, result.RecordBatches = p.Partition, -1, []byte{}
-			q, e := s.partition(t.Topic, p.Partition, auth.Read)
-			if e != nil {
-				result.ErrorCode, job.failed = e.Code, true
-				continue
-			}
-			job.parts = append(job.parts, fetchPart{stream: q, offset: p.FetchOffset, maxBytes: int(p.PartitionMaxBytes), result: result})
-		}
-		job.response.Topics = append(job.response.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: results})
+	if full {
+		f.listed = make([]*fetchPartition, 0, f.included)
 	}
-	if s.fetcher == nil {
-		s.fetcher = &fetcher{s: s, signal: make(chan struct{}, 1), cursors: map[*broker.Queue]*cursor{}, timer: time.NewTimer(0)}
-	}
-	f, end := s.fetcher, s.wait()
-	s.conn.ReadStreams(func() {
-		f.run(job)
-		end(func() {})
-	})
 }
 
-func (f *fetcher) wake() {
-	select {
-	case f.signal <- struct{}{}:
-	default:
+// clear forgets all partitions.
+func (f *fetcher) clear() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, t := range f.topics {
+		for _, p := range t.partitions {
+			p.included = false
+			f.remove(p)
+		}
 	}
+	f.included, f.pending, f.retries = 0, nil, nil
 }
 
 func (f *fetcher) close() {
 	f.mu.Lock()
-	defer f.mu.Unlock()
 	f.closed = true
 	f.timer.Stop()
-	for _, c := range f.cursors {
-		c.Close()
-	}
+	f.mu.Unlock()
+	f.clear()
 }
 
 // run sends the response itself. That keeps the order, because no other response is pending.
-func (f *fetcher) run(job *fetch) {
+func (f *fetcher) run() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
 		return
 	}
-	defer job.release()
-	if f.seek(job) {
+	defer f.finish()
+	if f.checkPending() {
 		// A client discards its position after this error, so a deposed leader must not send it.
 		select {
 		case <-f.s.b.Leading():
@@ -130,8 +114,8 @@ func (f *fetcher) run(job *fetch) {
 			return
 		}
 	}
-	f.timer.Reset(job.wait)
-	for expired := job.wait <= 0; !f.read(job) && !expired; {
+	f.timer.Reset(f.wait)
+	for expired := f.wait <= 0; !f.read() && !expired; {
 		select {
 		case <-f.signal:
 		case <-f.timer.C:
@@ -140,69 +124,78 @@ func (f *fetcher) run(job *fetch) {
 			return
 		}
 	}
-	f.send(job)
+	f.send()
 }
 
-// seek positions the cursors, and reports whether an offset lies beyond the end of its stream.
-func (f *fetcher) seek(job *fetch) (beyondEnd bool) {
-	f.fetches++
-	for i := range job.parts {
-		p := &job.parts[i]
-		c := f.cursors[p.stream]
-		switch _, next := p.stream.StreamRange(); {
-		case p.offset < 0 || p.offset > int64(next): // the cursor checks the start, which can move later
-			job.fail(p, wire.OffsetOutOfRange)
+// checkPending finds the errors that need no read, so that a full response does not postpone them.
+// It reports whether an offset lies beyond the end of its stream.
+func (f *fetcher) checkPending() (beyondEnd bool) {
+	for _, p := range f.pending {
+		if !p.included {
+			continue
+		}
+		if p.code == 0 {
+			_, next := p.stream.StreamRange() // the cursor checks the start, which can move later
+			if p.offset < 0 || p.offset > int64(next) {
+				p.code = wire.OffsetOutOfRange
+			}
 			beyondEnd = beyondEnd || p.offset > int64(next)
-			continue
-		case c == nil:
-			c = &cursor{KafkaCursor: p.stream.NewKafkaCursor(f.wake)}
-			f.cursors[p.stream] = c
-		case c.lastFetch == f.fetches: // the request repeats the partition
-			job.fail(p, wire.InvalidRequest)
-			continue
 		}
-		p.cursor, c.lastFetch = c, f.fetches
-		c.Seek(uint64(p.offset))
+		if p.code != 0 {
+			f.failed = true
+			f.visit(p)
+		}
 	}
-	maps.DeleteFunc(f.cursors, func(_ *broker.Queue, c *cursor) bool {
-		// Clients omit a partition while they still have records of it to process.
-		const keptFetches = 64
-		unused := f.fetches-c.lastFetch > keptFetches
-		if unused {
-			c.Close()
-		}
-		return unused
-	})
 	return beyondEnd
 }
 
-func (job *fetch) fail(p *fetchPart, code int16) {
-	p.result.ErrorCode, job.failed = code, true
+func (f *fetcher) visit(p *fetchPartition) {
+	if !p.listed {
+		p.listed = true
+		f.visited = append(f.visited, p)
+	}
 }
 
-// read adds what the partitions have now, and reports whether the response is due.
-func (f *fetcher) read(job *fetch) (due bool) {
+// read adds what the pending partitions have now, and reports whether the response is due.
+func (f *fetcher) read() (due bool) {
+	f.collectWoken()
 	converter := converters.Get().(*broker.KafkaConverter)
 	defer converters.Put(converter)
-	for i := range job.parts {
-		// The start rotates, because maxFetch is far below the limit that clients expect.
-		p := &job.parts[(uint64(i)+f.fetches)%uint64(len(job.parts))]
-		if p.cursor == nil {
+	n := 0
+	for filled := false; n < len(f.pending) && !filled; n++ {
+		p := f.pending[n]
+		p.pending = false
+		if !p.included || p.code != 0 {
 			continue
 		}
-		before := p.cursor.Size()
-		room := min(p.maxBytes-before, job.maxBytes-job.size)
-		more, err := p.cursor.Read(room, job.size == 0, converter)
-		job.size += p.cursor.Size() - before
-		if err != nil && p.cursor.Size() == 0 {
-			job.fail(p, readErrorCode(err))
-		}
-		due = due || more || err != nil
-		if more && job.size > 0 && job.size >= job.maxBytes*3/4 { // further reads would mostly not fit
-			break
-		}
+		f.readPartition(p, converter)
+		// After three quarters, further reads would mostly not fit.
+		filled = p.more && f.size > 0 && f.size >= f.maxBytes*3/4 || f.pinned >= maxFetchMemory
+		due = due || p.more || filled
 	}
-	return due || job.failed || job.size >= job.minBytes || len(job.parts) == 0
+	f.pending = slices.Delete(f.pending, 0, n)
+	return due || f.failed || f.size >= f.minBytes || f.included == 0
+}
+
+func (f *fetcher) readPartition(p *fetchPartition, converter *broker.KafkaConverter) {
+	f.reads++
+	f.visit(p)
+	if p.cursor == nil {
+		p.cursor = p.stream.NewKafkaCursor(func() { f.wake(p) })
+	}
+	if !p.sought {
+		p.sought = true
+		p.cursor.Seek(uint64(p.offset))
+	}
+	size, memory := p.records.Size(), p.records.Memory()
+	room := min(p.maxBytes-size, f.maxBytes-f.size)
+	more, err := p.cursor.ReadRecords(&p.records, room, f.size == 0, converter)
+	f.size += p.records.Size() - size
+	f.pinned += p.records.Memory() - memory
+	p.more = more || err != nil
+	if err != nil && p.records.Size() == 0 { // otherwise the next fetch meets the error
+		p.code, f.failed = readErrorCode(err), true
+	}
 }
 
 func readErrorCode(err error) int16 {
@@ -215,43 +208,122 @@ func readErrorCode(err error) int16 {
 	return wire.StorageError
 }
 
-func (f *fetcher) send(job *fetch) {
-	const perItem = 64 // bytes of a topic's or partition's other fields, at most
-	size := job.size + perItem
-	for _, t := range job.response.Topics {
-		size += len(t.Topic) + perItem*(1+len(t.Partitions))
-	}
-	for _, p := range job.parts {
-		first, next := p.stream.StreamRange() // after the read, so that it covers the records
-		if p.result.ErrorCode == 0 {
-			p.result.LogStartOffset = min(int64(first), p.offset) // a cursor can finish expired segments
-			p.result.HighWatermark, p.result.LastStableOffset = int64(next), int64(next)
+// report returns the partitions of the response, and updates their offset ranges. An incremental
+// response has only those with records, an error or another range.
+func (f *fetcher) report() []*fetchPartition {
+	if f.full {
+		for _, p := range f.listed {
+			p.updateRange()
 		}
-		if p.cursor != nil && p.cursor.Size() > 0 {
-			p.result.RecordBatches = p.cursor.Data.B
-			f.s.ch.CountFetched(p.cursor.KafkaCursor)
+		return f.listed
+	}
+	var changed []*fetchPartition
+	for _, p := range f.visited {
+		if p.updateRange() || p.code != 0 || p.records.Size() > 0 {
+			changed = append(changed, p)
 		}
 	}
-	buf := pool.Get(size, pool.Messages)
-	buf.B = appendResponse(buf.B[:0], &job.header, &job.response)
-	peer := &f.s.peer
-	if len(buf.B) < driver.ByReference {
-		peer.Send(buf.B)
-		buf.Release()
-		return
+	slices.SortStableFunc(changed, func(a, b *fetchPartition) int { return cmp.Compare(a.topic.name, b.topic.name) })
+	return changed
+}
+
+// updateRange follows the read, so that the range covers the records.
+func (p *fetchPartition) updateRange() (changed bool) {
+	old := p.reported
+	p.reported = unknownRange
+	if p.code == 0 {
+		first, next := p.stream.StreamRange()
+		p.reported = offsetRange{min(int64(first), p.offset), int64(next)} // a cursor can finish expired segments
 	}
+	return p.reported != old
+}
+
+func (f *fetcher) send() {
+	parts := f.report()
+	r := wire.FetchResponse{
+		Version: f.header.Version, CorrelationID: f.header.CorrelationID, SessionID: f.session.id,
+		Partitions: make([]wire.FetchedPartition, len(parts)),
+	}
+	for i, p := range parts {
+		r.Partitions[i] = wire.FetchedPartition{
+			Topic: p.topic.name, Index: p.index, ErrorCode: p.code, RecordBytes: p.records.Size(),
+			HighWatermark: p.reported.highWatermark, LogStart: p.reported.logStart,
+		}
+		if p.records.Size() > 0 {
+			f.s.ch.CountFetched(p.cursor)
+		}
+	}
+	buf := pool.Get(r.MaxSize(), pool.Sending)
+	defer buf.Release()
+	fields := r.AppendTo(buf.B[:0])
+	peer, at := &f.s.peer, 0
 	peer.Lock()
-	peer.Ref(buf, buf.B)
+	for i, p := range parts {
+		if p.records.Size() == 0 {
+			continue
+		}
+		f.stage(buf, fields[at:r.Partitions[i].RecordsAt])
+		at = r.Partitions[i].RecordsAt
+		for _, span := range p.records.Spans {
+			f.stage(span.Buf, span.B)
+		}
+	}
+	f.stage(buf, fields[at:])
 	if peer.Unlock() {
 		peer.Flush()
 	}
 }
 
-func (job *fetch) release() {
-	for _, p := range job.parts {
-		if p.cursor != nil && p.cursor.Data != nil {
-			p.cursor.Data.Release()
-			p.cursor.Data = nil
+// stage adds b, which is a part of buf, to the locked outbox.
+func (f *fetcher) stage(buf *pool.Buf, b []byte) {
+	if len(b) < driver.ByReference {
+		f.s.peer.Append(b)
+		return
+	}
+	buf.Retain()
+	f.s.peer.Ref(buf, b)
+}
+
+// finish releases the records, and orders the pending partitions for the next fetch. Those whose
+// batch did not fit come first, because only the first batch of a response may exceed its limits.
+// Those that were served come last. They stay pending, because the client may repeat its offset.
+func (f *fetcher) finish() {
+	unread := f.pending
+	f.pending = nil
+	for _, p := range unread {
+		p.pending = false
+	}
+	for _, p := range f.visited {
+		if p.more && p.code == 0 && p.records.Size() == 0 {
+			f.enqueue(p)
 		}
 	}
+	for _, p := range unread {
+		if !p.listed {
+			f.enqueue(p)
+		}
+	}
+	for _, p := range f.visited {
+		if p.code != 0 {
+			p.closeCursor()
+			f.retries = append(f.retries, p)
+		} else if p.records.Size() > 0 {
+			f.enqueue(p)
+		}
+		p.records.Release()
+		p.listed, p.sought, p.more = false, false, false
+	}
+	for _, p := range unread {
+		if p.code == 0 { // it was woken again after its visit
+			f.enqueue(p)
+		}
+	}
+	if f.session.id == 0 { // a client can name any number of missing partitions, and nothing is reserved
+		for _, p := range f.retries {
+			f.exclude(p)
+		}
+		f.retries = nil
+	}
+	f.prune()
+	f.fetch = fetch{}
 }

@@ -72,13 +72,14 @@ func (s *Session) leaveGroup(r *kmsg.LeaveGroupRequest) {
 	if result.ErrorCode == 0 && r.Version < firstWithList {
 		result.ErrorCode = s.groups.Leave(r.Group, r.MemberID, nil)
 	}
-	for i := 0; result.ErrorCode == 0 && i < len(r.Members); i++ {
-		m := &r.Members[i]
+	if result.ErrorCode != 0 {
+		r.Members = nil
+	}
+	walk(s, r.Members, groupCost, func(m *kmsg.LeaveGroupRequestMember) {
 		result.Members = append(result.Members, kmsg.LeaveGroupResponseMember{
 			MemberID: m.MemberID, InstanceID: m.InstanceID, ErrorCode: s.groups.Leave(r.Group, m.MemberID, m.InstanceID),
 		})
-	}
-	s.respondStored(result)
+	}, func() { s.respondBuilt(len(r.Members), result, s.conn.AwaitState) })
 }
 
 func (s *Session) listGroups(r *kmsg.ListGroupsRequest) {
@@ -94,32 +95,37 @@ func (s *Session) listGroups(r *kmsg.ListGroupsRequest) {
 	for _, state := range []string{kafkagroup.Empty, kafkagroup.Preparing, kafkagroup.Completing, kafkagroup.Stable} {
 		states[state] = matches(r.StatesFilter, state) && matches(r.TypesFilter, classicGroup)
 	}
-	for _, g := range s.groups.Groups() {
-		s.conn.Charge(1)
-		if states[g.State] && s.mayUse(g.ID, anyRight) {
-			result.Groups = append(result.Groups, kmsg.ListGroupsResponseGroup{
-				Group: g.ID, ProtocolType: g.ProtocolType, GroupState: g.State, GroupType: classicGroup,
-			})
-		}
-	}
-	s.respond(result)
+	var groups []kafkagroup.Group
+	s.offload(func() { groups = s.groups.Groups() }, func() {
+		walk(s, groups, 2*lookupCost, func(g *kafkagroup.Group) {
+			if states[g.State] && s.mayUse(g.ID, anyRight) {
+				result.Groups = append(result.Groups, kmsg.ListGroupsResponseGroup{
+					Group: g.ID, ProtocolType: g.ProtocolType, GroupState: g.State, GroupType: classicGroup,
+				})
+			}
+		}, func() { s.respondBuilt(len(result.Groups), result, nil) })
+	})
 }
 
 func (s *Session) describeGroups(r *kmsg.DescribeGroupsRequest) {
 	const firstWithNotFound = 6
-	result := new(kmsg.DescribeGroupsResponse)
-	for _, id := range distinct(r.Groups, itself) {
+	result, items := new(kmsg.DescribeGroupsResponse), 0
+	walk(s, distinct(r.Groups, itself), groupCost, func(id *string) {
 		described := kmsg.NewDescribeGroupsResponseGroup()
-		described.Group, described.ErrorCode = id, s.checkGroup(id, anyRight...)
+		described.Group, described.ErrorCode = *id, s.checkGroup(*id, anyRight...)
 		if described.ErrorCode == 0 {
-			describeGroup(&described, s.groups.Group(id))
+			describeGroup(&described, s.groups.Group(*id))
 		}
 		if described.State == kafkagroup.Dead && r.Version >= firstWithNotFound {
-			described.ErrorCode, described.ErrorMessage = wire.Errorf(wire.GroupIDNotFound, "Group %s not found.", id).Fields()
+			described.ErrorCode, described.ErrorMessage = wire.Errorf(wire.GroupIDNotFound, "Group %s not found.", *id).Fields()
 		}
 		result.Groups = append(result.Groups, described)
-	}
-	s.respond(result)
+		s.conn.Charge(len(described.Members))
+		items++
+		for _, m := range described.Members {
+			items += 1 + (len(m.MemberAssignment)+len(m.ProtocolMetadata))/bytesPerItem
+		}
+	}, func() { s.respondBuilt(items, result, nil) })
 }
 
 // describeGroup omits subscriptions and assignments during a rebalance, as Kafka does.
@@ -137,15 +143,20 @@ func describeGroup(described *kmsg.DescribeGroupsResponseGroup, g kafkagroup.Gro
 
 func (s *Session) deleteGroups(r *kmsg.DeleteGroupsRequest) {
 	result := new(kmsg.DeleteGroupsResponse)
-	for _, id := range distinct(r.Groups, itself) {
-		code := s.checkGroup(id, auth.Configure)
-		if code == 0 {
-			code = s.groups.Delete(id)
-		}
-		if code == 0 {
-			s.b.Audit(s.conn.User(), s.peer.Info.Remote, "group.delete", "vhost", s.conn.VHost(), "group", id)
-		}
-		result.Groups = append(result.Groups, kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: code})
-	}
-	s.respondStored(result)
+	walk(s, distinct(r.Groups, itself), lookupCost, func(id *string) {
+		result.Groups = append(result.Groups, kmsg.DeleteGroupsResponseGroup{Group: *id, ErrorCode: s.checkGroup(*id, auth.Configure)})
+	}, func() {
+		user, remote, vhost := s.conn.User(), s.peer.Info.Remote, s.conn.VHost()
+		s.offload(func() { // a group can have a hundred thousand offsets
+			for i := range result.Groups {
+				g := &result.Groups[i]
+				if g.ErrorCode == 0 {
+					g.ErrorCode = s.groups.Delete(g.Group)
+				}
+				if g.ErrorCode == 0 {
+					s.b.Audit(user, remote, "group.delete", "vhost", vhost, "group", g.Group)
+				}
+			}
+		}, func() { s.respondBuilt(len(result.Groups), result, s.conn.AwaitState) })
+	})
 }

@@ -14,6 +14,8 @@ type (
 	Hub = kafkagroup.Hub
 	// Coordinator holds the consumer groups of one vhost.
 	Coordinator = kafkagroup.Coordinator
+	// Group is a snapshot of a group without its offsets.
+	Group = kafkagroup.Group
 	// GroupMember is a snapshot of a member of a group.
 	GroupMember = kafkagroup.Member
 	// GroupOffset is the offset that a group has committed for a partition.

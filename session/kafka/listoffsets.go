@@ -22,49 +22,59 @@ type timeSearch struct {
 }
 
 func (s *Session) listOffsets(r *kmsg.ListOffsetsRequest) {
-	result := new(kmsg.ListOffsetsResponse)
+	result, items := new(kmsg.ListOffsetsResponse), 0
 	searches := map[*broker.Queue]timeSearch{}
-	for _, t := range r.Topics {
-		results := make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
-		for i, p := range t.Partitions {
-			found := &results[i]
-			found.Default()
-			found.Partition = p.Partition
-			q, e := s.partition(t.Topic, p.Partition, auth.Read, auth.Write, auth.Configure)
-			if e != nil {
-				found.ErrorCode = e.Code
-				continue
-			}
-			switch first, next := q.StreamRange(); {
-			case p.Timestamp == latest:
-				found.Offset = int64(next)
-			case p.Timestamp == earliest:
-				found.Offset = int64(first)
-			case p.Timestamp < highestTimestamp:
-				found.ErrorCode = wire.UnsupportedVersion
-			case searches[q].result != nil: // Kafka also refuses a repeated partition
-				found.ErrorCode = wire.InvalidRequest
-			default:
-				searches[q] = timeSearch{p.Timestamp, found}
-			}
-		}
+	var results []kmsg.ListOffsetsResponseTopicPartition // of the current topic
+	enter := func(t *kmsg.ListOffsetsRequestTopic) []kmsg.ListOffsetsRequestTopicPartition {
+		results = make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
 		result.Topics = append(result.Topics, kmsg.ListOffsetsResponseTopic{Topic: t.Topic, Partitions: results})
+		items += 1 + len(results)
+		return t.Partitions
 	}
-	s.conn.AwaitLeadership()
-	if len(searches) == 0 {
-		s.respond(result)
+	respond := func() { s.respondBuilt(items, result, nil) }
+	walkPartitions(s, r.Topics, 2*lookupCost, enter, func(t *kmsg.ListOffsetsRequestTopic, p *kmsg.ListOffsetsRequestTopicPartition, i int) {
+		s.listOffset(t.Topic, p, &results[i], searches)
+	}, func() {
+		s.conn.AwaitLeadership()
+		if len(searches) == 0 {
+			respond()
+			return
+		}
+		s.offload(func() { s.searchTimes(searches) }, respond)
+	})
+}
+
+// listOffset fills in found, or adds it to the searches.
+func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartition, found *kmsg.ListOffsetsResponseTopicPartition, searches map[*broker.Queue]timeSearch) {
+	found.Default()
+	found.Partition = p.Partition
+	q, e := s.partition(topic, p.Partition, auth.Read, auth.Write, auth.Configure)
+	if e != nil {
+		found.ErrorCode = e.Code
 		return
 	}
-	end := s.wait()
-	s.conn.ReadStreams(func() {
-		for q, search := range searches {
-			var err error
-			found := search.result
-			found.Offset, found.Timestamp, err = q.FindRecord(search.timestamp, search.timestamp == highestTimestamp, s.quit)
-			if err != nil {
-				found.ErrorCode = wire.StorageError
-			}
+	switch first, next := q.StreamRange(); {
+	case p.Timestamp == latest:
+		found.Offset = int64(next)
+	case p.Timestamp == earliest:
+		found.Offset = int64(first)
+	case p.Timestamp < highestTimestamp:
+		found.ErrorCode = wire.UnsupportedVersion
+	case searches[q].result != nil: // Kafka also refuses a repeated partition
+		found.ErrorCode = wire.InvalidRequest
+	default:
+		searches[q] = timeSearch{p.Timestamp, found}
+	}
+}
+
+// searchTimes reads from disk.
+func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch) {
+	for q, search := range searches {
+		var err error
+		found := search.result
+		found.Offset, found.Timestamp, err = q.FindRecord(search.timestamp, search.timestamp == highestTimestamp, s.quit)
+		if err != nil {
+			found.ErrorCode = wire.StorageError
 		}
-		end(func() { s.respond(result) })
-	})
+	}
 }

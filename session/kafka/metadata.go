@@ -3,6 +3,7 @@ package kafka
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -41,15 +42,21 @@ func (s *Session) findTopic(name string) *broker.KafkaTopic {
 	return s.lastTopic
 }
 
-// allTopics lists the topics that the user may see.
-func (s *Session) allTopics() (list []*broker.KafkaTopic) {
-	for _, t := range s.b.KafkaTopics(s.conn.VHost()) {
-		s.conn.Charge(len(t.Partitions))
-		if validTopicName(t.Name) && s.mayUse(t.Streams[0], anyRight) {
-			list = append(list, t)
-		}
+// listTopics passes the topics that the user may see to finish. Unless wanted, it lists none.
+func (s *Session) listTopics(wanted bool, finish func([]*broker.KafkaTopic)) {
+	if !wanted {
+		finish(nil)
+		return
 	}
-	return list
+	var all, visible []*broker.KafkaTopic
+	vhost := s.conn.VHost()
+	s.offload(func() { all = s.b.KafkaTopics(vhost) }, func() {
+		walk(s, all, 2*lookupCost, func(t **broker.KafkaTopic) {
+			if validTopicName((*t).Name) && s.mayUse((*t).Streams[0], anyRight) {
+				visible = append(visible, *t)
+			}
+		}, func() { finish(visible) })
+	})
 }
 
 // mayUse reports whether the user has one of the rights on a stream or a group.
@@ -112,18 +119,12 @@ func topicID(t *broker.KafkaTopic) (id [16]byte) {
 	return id
 }
 
-// topicsByID returns a function that looks up topics, and lists them at its first call.
-func (s *Session) topicsByID() func([16]byte) *broker.KafkaTopic {
-	var index map[[16]byte]*broker.KafkaTopic
-	return func(id [16]byte) *broker.KafkaTopic {
-		if index == nil {
-			index = map[[16]byte]*broker.KafkaTopic{}
-			for _, t := range s.allTopics() {
-				index[topicID(t)] = t
-			}
-		}
-		return index[id]
-	}
+// indexTopics is listTopics for a request that names topics by their IDs.
+func (s *Session) indexTopics(wanted bool, finish func(map[[16]byte]*broker.KafkaTopic)) {
+	s.listTopics(wanted, func(list []*broker.KafkaTopic) {
+		index := map[[16]byte]*broker.KafkaTopic{}
+		walk(s, list, lookupCost, func(t **broker.KafkaTopic) { index[topicID(*t)] = *t }, func() { finish(index) })
+	})
 }
 
 // clusterID has the form of Kafka's, which is a UUID in base64.
@@ -132,40 +133,62 @@ func (s *Session) clusterID() string {
 	return base64.RawURLEncoding.EncodeToString(id)
 }
 
+func namedByID(t kmsg.MetadataRequestTopic) bool {
+	return t.Topic == nil || *t.Topic == "" && t.TopicID != [16]byte{}
+}
+
 func (s *Session) metadata(r *kmsg.MetadataRequest) {
-	result, view := kmsg.NewMetadataResponse(), s.view()
-	result.Brokers, result.ClusterID, result.ControllerID = view.brokers, new(s.clusterID()), view.leader().NodeID
 	if r.Topics == nil || r.Version == 0 && len(r.Topics) == 0 {
-		for _, t := range s.allTopics() {
-			result.Topics = append(result.Topics, describeTopic(t, view))
-		}
+		s.listTopics(true, func(list []*broker.KafkaTopic) { s.describeTopics(list, nil) })
+		return
 	}
 	const firstWithChoice = 4
-	create := !s.opt.NoAutoCreate && (r.AllowAutoTopicCreation || r.Version < firstWithChoice)
-	byID, budget := s.topicsByID(), maxNewPartitions
+	create, budget := !s.opt.NoAutoCreate && (r.AllowAutoTopicCreation || r.Version < firstWithChoice), maxNewPartitions
 	key := func(t kmsg.MetadataRequestTopic) string {
 		if t.Topic == nil || *t.Topic == "" {
 			return "\x00" + string(t.TopicID[:])
 		}
 		return *t.Topic
 	}
-	for _, wanted := range distinct(r.Topics, key) {
-		var t *broker.KafkaTopic
-		code := int16(wire.UnknownTopicID)
-		if wanted.Topic == nil || *wanted.Topic == "" && wanted.TopicID != [16]byte{} {
-			t = byID(wanted.TopicID)
-		} else {
-			t, code = s.findOrCreateTopic(*wanted.Topic, create, &budget)
-		}
-		described := kmsg.NewMetadataResponseTopic()
-		described.ErrorCode, described.Topic, described.TopicID = code, wanted.Topic, wanted.TopicID
+	s.indexTopics(slices.ContainsFunc(r.Topics, namedByID), func(byID map[[16]byte]*broker.KafkaTopic) {
+		var found []*broker.KafkaTopic
+		var failures []kmsg.MetadataResponseTopic
+		walk(s, distinct(r.Topics, key), 2*lookupCost, func(wanted *kmsg.MetadataRequestTopic) {
+			t, code := byID[wanted.TopicID], int16(wire.UnknownTopicID)
+			if !namedByID(*wanted) {
+				t, code = s.findOrCreateTopic(*wanted.Topic, create, &budget)
+			}
+			found = append(found, t)
+			if t == nil {
+				failure := kmsg.NewMetadataResponseTopic()
+				failure.ErrorCode, failure.Topic, failure.TopicID = code, wanted.Topic, wanted.TopicID
+				failures = append(failures, failure)
+			}
+		}, func() { s.describeTopics(found, failures) })
+	})
+}
+
+// describeTopics responds to Metadata. Each nil in topics stands for the next of the failures.
+func (s *Session) describeTopics(topics []*broker.KafkaTopic, failures []kmsg.MetadataResponseTopic) {
+	result, view := kmsg.NewMetadataResponse(), s.view()
+	result.Brokers, result.ClusterID, result.ControllerID = view.brokers, new(s.clusterID()), view.leader().NodeID
+	items := len(topics)
+	for _, t := range topics {
 		if t != nil {
-			described = describeTopic(t, view)
+			items += len(t.Partitions)
 		}
-		result.Topics = append(result.Topics, described)
 	}
-	s.conn.AwaitTopology()
-	s.respond(&result)
+	s.respondWith(items, func() response {
+		for _, t := range topics {
+			if t != nil {
+				result.Topics = append(result.Topics, describeTopic(t, view))
+				continue
+			}
+			result.Topics = append(result.Topics, failures[0])
+			failures = failures[1:]
+		}
+		return &result
+	}, s.conn.AwaitTopology)
 }
 
 // findOrCreateTopic creates a missing topic if the user has the configure permission.

@@ -22,95 +22,139 @@ func (s *Session) readable(refusal int16, topic string, index int32) (*broker.Qu
 	return q, 0
 }
 
+// offsetsPerCall bounds the offsets that the coordinator stores or deletes under its lock.
+const offsetsPerCall = 128
+
+// awaitOffsets is for a response that reports offsets, which may not have been written again.
+func (s *Session) awaitOffsets() {
+	s.conn.AwaitLeadership()
+	s.conn.AwaitState()
+}
+
 func (s *Session) commitOffsets(r *kmsg.OffsetCommitRequest) {
-	result, refusal := new(kmsg.OffsetCommitResponse), s.checkGroup(r.Group, auth.Read)
+	result, refusal, items := new(kmsg.OffsetCommitResponse), s.checkGroup(r.Group, auth.Read), 0
+	var results []kmsg.OffsetCommitResponseTopicPartition // of the current topic
 	var offsets []kafkagroup.Offset
 	var codes []*int16 // of offsets
-	for _, t := range r.Topics {
-		results := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
-		for i, p := range t.Partitions {
-			q, code := s.readable(refusal, t.Topic, p.Partition)
-			results[i].Partition, results[i].ErrorCode = p.Partition, code
-			if code == 0 {
-				partition := kafkagroup.Partition{Topic: t.Topic, Index: p.Partition}
-				offsets = append(offsets, kafkagroup.Offset{Partition: partition, Stream: q, Next: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))})
-				codes = append(codes, &results[i].ErrorCode)
-			}
+	store := func() {
+		for i, code := range s.groups.Commit(r, offsets) {
+			*codes[i] = code
 		}
+		offsets, codes = offsets[:0], codes[:0]
+	}
+	enter := func(t *kmsg.OffsetCommitRequestTopic) []kmsg.OffsetCommitRequestTopicPartition {
+		results = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 		result.Topics = append(result.Topics, kmsg.OffsetCommitResponseTopic{Topic: t.Topic, Partitions: results})
+		items += 1 + len(results)
+		return t.Partitions
 	}
-	for i, code := range s.groups.Commit(r, offsets) {
-		*codes[i] = code
-	}
-	s.conn.AwaitLeadership() // a repeated offset is not written again
-	s.respondStored(result)
+	walkPartitions(s, r.Topics, recordCost, enter, func(t *kmsg.OffsetCommitRequestTopic, p *kmsg.OffsetCommitRequestTopicPartition, i int) {
+		q, code := s.readable(refusal, t.Topic, p.Partition)
+		results[i].Partition, results[i].ErrorCode = p.Partition, code
+		if code != 0 {
+			return
+		}
+		partition := kafkagroup.Partition{Topic: t.Topic, Index: p.Partition}
+		offsets = append(offsets, kafkagroup.Offset{Partition: partition, Stream: q, Next: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))})
+		codes = append(codes, &results[i].ErrorCode)
+		if len(offsets) == offsetsPerCall {
+			store()
+		}
+	}, func() {
+		store()
+		s.respondBuilt(items, result, s.awaitOffsets)
+	})
 }
 
 func (s *Session) fetchOffsets(r *kmsg.OffsetFetchRequest) {
-	result := &kmsg.OffsetFetchResponse{ErrorCode: s.checkGroup(r.Group, anyRight...)}
-	committed := map[kafkagroup.Partition]kafkagroup.Offset{}
-	var wanted []kafkagroup.Partition
-	for _, o := range s.groups.Offsets(r.Group) {
-		// The stream can outlive its topic, and a new topic can have it at another index.
-		if t := s.findTopic(o.Topic); t == nil || int(o.Index) >= len(t.Partitions) || t.Partitions[o.Index] != o.Stream {
-			continue
-		}
-		committed[o.Partition] = o
-		if r.Topics == nil && result.ErrorCode == 0 && s.mayUse(o.Stream.Name(), anyRight) {
-			wanted = append(wanted, o.Partition)
-		}
-	}
-	s.conn.Charge(len(committed))
-	for _, t := range r.Topics {
-		for _, index := range t.Partitions {
-			wanted = append(wanted, kafkagroup.Partition{Topic: t.Topic, Index: index})
-		}
-	}
-	for _, p := range distinct(wanted, itself) {
-		found := kmsg.OffsetFetchResponseTopicPartition{Partition: p.Index, Offset: -1, LeaderEpoch: -1, Metadata: new(""), ErrorCode: result.ErrorCode}
-		switch o, exists := committed[p]; {
-		case !exists || result.ErrorCode != 0:
-		case s.mayUse(o.Stream.Name(), anyRight):
-			found.Offset, found.Metadata = o.Next, &o.Metadata
-		default:
-			found.ErrorCode = s.unauthorized(o.Stream.Name(), anyRight).Code
-		}
+	result, items := &kmsg.OffsetFetchResponse{ErrorCode: s.checkGroup(r.Group, anyRight...)}, 0
+	add := func(p kafkagroup.Partition, code int16, next int64, metadata string) {
 		if n := len(result.Topics); n == 0 || result.Topics[n-1].Topic != p.Topic {
 			result.Topics = append(result.Topics, kmsg.OffsetFetchResponseTopic{Topic: p.Topic})
 		}
 		t := &result.Topics[len(result.Topics)-1]
-		t.Partitions = append(t.Partitions, found)
+		t.Partitions = append(t.Partitions, kmsg.OffsetFetchResponseTopicPartition{
+			Partition: p.Index, Offset: next, LeaderEpoch: -1, Metadata: &metadata, ErrorCode: code,
+		})
+		items++
 	}
-	s.conn.AwaitLeadership()
-	s.respondStored(result)
+	respond := func() { s.respondBuilt(items, result, s.awaitOffsets) }
+	if r.Topics == nil && result.ErrorCode == 0 {
+		var all []kafkagroup.Offset
+		s.offload(func() { all = s.groups.Offsets(r.Group) }, func() {
+			walk(s, all, 2*lookupCost, func(o *kafkagroup.Offset) {
+				if s.inTopic(o) && s.mayUse(o.Stream.Name(), anyRight) {
+					add(o.Partition, 0, o.Next, o.Metadata)
+				}
+			}, respond)
+		})
+		return
+	}
+	seen := map[kafkagroup.Partition]bool{} // repetitions could make the response very large
+	enter := func(t *kmsg.OffsetFetchRequestTopic) []int32 { return t.Partitions }
+	walkPartitions(s, r.Topics, 4*lookupCost, enter, func(t *kmsg.OffsetFetchRequestTopic, index *int32, _ int) {
+		p := kafkagroup.Partition{Topic: t.Topic, Index: *index}
+		if seen[p] {
+			return
+		}
+		seen[p] = true
+		switch o, exists := s.groups.Offset(r.Group, p); {
+		case !exists || result.ErrorCode != 0 || !s.inTopic(&o):
+			add(p, result.ErrorCode, -1, "")
+		case s.mayUse(o.Stream.Name(), anyRight):
+			add(p, 0, o.Next, o.Metadata)
+		default:
+			add(p, s.unauthorized(o.Stream.Name(), anyRight).Code, -1, "")
+		}
+	}, respond)
+}
+
+// inTopic reports whether an offset's stream is still that partition. The stream can outlive its
+// topic, and a new topic can have it at another index.
+func (s *Session) inTopic(o *kafkagroup.Offset) bool {
+	t := s.findTopic(o.Topic)
+	return t != nil && int(o.Index) < len(t.Partitions) && t.Partitions[o.Index] == o.Stream
 }
 
 func (s *Session) deleteOffsets(r *kmsg.OffsetDeleteRequest) {
-	result := &kmsg.OffsetDeleteResponse{ErrorCode: s.checkGroup(r.Group, auth.Configure)}
+	result, items := &kmsg.OffsetDeleteResponse{ErrorCode: s.checkGroup(r.Group, auth.Configure)}, 0
 	if result.ErrorCode != 0 {
 		s.respond(result)
 		return
 	}
+	var results []kmsg.OffsetDeleteResponseTopicPartition // of the current topic
 	var partitions []kafkagroup.Partition
 	var codes []*int16 // of partitions
-	for _, t := range r.Topics {
-		results := make([]kmsg.OffsetDeleteResponseTopicPartition, len(t.Partitions))
-		for i, p := range t.Partitions {
-			_, code := s.readable(0, t.Topic, p.Partition)
-			results[i].Partition, results[i].ErrorCode = p.Partition, code
-			if code == 0 {
-				partitions = append(partitions, kafkagroup.Partition{Topic: t.Topic, Index: p.Partition})
-				codes = append(codes, &results[i].ErrorCode)
-			}
+	remove := func() {
+		refusal, outcomes := s.groups.DeleteOffsets(r.Group, partitions)
+		for i, code := range outcomes {
+			*codes[i] = code
 		}
+		result.ErrorCode = cmp.Or(result.ErrorCode, refusal)
+		partitions, codes = partitions[:0], codes[:0]
+	}
+	enter := func(t *kmsg.OffsetDeleteRequestTopic) []kmsg.OffsetDeleteRequestTopicPartition {
+		results = make([]kmsg.OffsetDeleteResponseTopicPartition, len(t.Partitions))
 		result.Topics = append(result.Topics, kmsg.OffsetDeleteResponseTopic{Topic: t.Topic, Partitions: results})
+		items += 1 + len(results)
+		return t.Partitions
 	}
-	refusal, results := s.groups.DeleteOffsets(r.Group, partitions)
-	for i, code := range results {
-		*codes[i] = code
-	}
-	if refusal != 0 {
-		result = &kmsg.OffsetDeleteResponse{ErrorCode: refusal}
-	}
-	s.respondStored(result)
+	walkPartitions(s, r.Topics, recordCost, enter, func(t *kmsg.OffsetDeleteRequestTopic, p *kmsg.OffsetDeleteRequestTopicPartition, i int) {
+		_, code := s.readable(0, t.Topic, p.Partition)
+		results[i].Partition, results[i].ErrorCode = p.Partition, code
+		if code != 0 {
+			return
+		}
+		if len(partitions) == offsetsPerCall {
+			remove()
+		}
+		partitions = append(partitions, kafkagroup.Partition{Topic: t.Topic, Index: p.Partition})
+		codes = append(codes, &results[i].ErrorCode)
+	}, func() {
+		remove()
+		if result.ErrorCode != 0 {
+			result.Topics = nil
+		}
+		s.respondBuilt(items, result, s.conn.AwaitState)
+	})
 }

@@ -15,6 +15,8 @@ const (
 	// maxExpandedRequest limits the uncompressed size of all batches in one request.
 	maxExpandedRequest = 256 << 20
 	keptPartitions     = 256 // capacity of scratch slices that outlasts a burst
+	// batchesPerTurn is how many batches of a request are admitted or stored in one turn.
+	batchesPerTurn = 1024
 )
 
 // producer is the state of a connection's Produce requests.
@@ -47,8 +49,15 @@ func (s *Session) produce() {
 		s.malformed()
 		return
 	}
+	p.batches, p.partitions = p.batches[:0], p.partitions[:0]
+	if len(p.request.Partitions) > batchesPerTurn {
+		s.keepProduce()
+		walk(s, p.request.Partitions, lookupCost, func(part *wire.ProducePartition) {
+			p.batches = append(p.batches, s.admitBatch(part))
+		}, s.checkAndStore)
+		return
+	}
 	size, compressed := 0, false
-	p.batches = p.batches[:0]
 	for _, part := range p.request.Partitions {
 		p.batches = append(p.batches, s.admitBatch(&part))
 		b, _ := wire.CutBatch(part.Records)
@@ -57,16 +66,25 @@ func (s *Session) produce() {
 	}
 	if !compressed && s.conn.ReserveStreamWrite(size) {
 		p.check()
-		s.store()
+		s.store(len(p.batches))
 		return
 	}
 	// Decompression is too slow for an event loop, and the input is gone when the disk has space.
+	s.keepProduce()
+	s.checkAndStore()
+}
+
+// keepProduce copies the request, so that it outlasts the turn.
+func (s *Session) keepProduce() {
 	s.request = s.request.Clone()
-	p.request.Parse(&s.request)
+	s.producer.request.Parse(&s.request)
+}
+
+func (s *Session) checkAndStore() {
 	end := s.wait()
 	go func() {
-		p.check()
-		end(func() { s.storeWhenFits(size) })
+		s.producer.check()
+		end(s.storeWhenFits)
 	}()
 }
 
@@ -102,30 +120,54 @@ func (p *producer) check() {
 	}
 }
 
-func (s *Session) storeWhenFits(size int) {
+// storeWhenFits stores the remaining batches of the request, over as many turns as that takes.
+func (s *Session) storeWhenFits() {
+	p := &s.producer
+	next := p.request.Partitions[len(p.partitions):]
+	n, size := min(len(next), batchesPerTurn), 0
+	for _, part := range next[:n] {
+		size += len(part.Records)
+	}
 	if s.conn.ReserveStreamWrite(size) {
-		s.store()
+		s.store(n)
+		if n < len(next) {
+			end := s.wait()
+			end(s.storeWhenFits)
+		}
 		return
 	}
 	s.conn.AwaitStreamWrite(size, func(end func()) {
 		s.peer.Do(func() {
 			defer end()
 			if !s.conn.Account().Closed() {
-				s.storeWhenFits(size)
+				s.storeWhenFits()
 				s.peer.EndTurn()
 			}
 		})
 	})
 }
 
-// store appends the valid batches, and queues the response for the commit at the end of the turn.
-func (s *Session) store() {
+// store appends the valid ones of the next n batches, for the commit at the end of the turn.
+func (s *Session) store(n int) {
+	p := &s.producer
+	p.partitions = slices.Grow(p.partitions, len(p.batches)-len(p.partitions))
+	for range n {
+		i := len(p.partitions)
+		p.partitions = append(p.partitions, s.storeBatch(p.request.Partitions[i].Index, &p.batches[i]))
+	}
+	p.uncommitted = true
+	s.conn.Charge(n * batchCost)
+	if len(p.partitions) == len(p.batches) {
+		s.finishProduce()
+	}
+}
+
+// finishProduce queues the response for the commit at the end of the turn.
+func (s *Session) finishProduce() {
 	p := &s.producer
 	topics := p.response.Topics[:0]
-	p.partitions = slices.Grow(p.partitions[:0], len(p.batches)) // the topics refer to it
 	var failure *wire.Error
 	for i, part := range p.request.Partitions {
-		p.partitions = append(p.partitions, s.storeBatch(part.Index, &p.batches[i]))
 		if e := p.batches[i].err; e != nil {
 			failure = e
 		}
@@ -135,8 +177,7 @@ func (s *Session) store() {
 		t := &topics[len(topics)-1]
 		t.Partitions = t.Partitions[:len(t.Partitions)+1]
 	}
-	p.response.Topics, p.uncommitted = topics, true
-	s.conn.Charge(len(p.batches))
+	p.response.Topics = topics
 	if p.request.Acks != 0 {
 		s.peer.Lock()
 		p.pending = appendResponse(p.pending, &s.request, &p.response)

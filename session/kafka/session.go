@@ -227,11 +227,15 @@ func appendResponse(dst []byte, to *wire.Request, r response) []byte {
 // respond answers the current request once the changes that the connection has made are on disk.
 func (s *Session) respond(r response) {
 	frame := appendResponse(s.scratch, &s.request, r)
+	s.sendResponse(frame)
+	s.scratch = reuse(frame)
+}
+
+func (s *Session) sendResponse(frame []byte) {
 	s.peer.Replied()
 	if s.state != open || !s.ch.Answer(frame) {
 		s.peer.Write(frame)
 	}
-	s.scratch = reuse(frame)
 }
 
 func reuse(b []byte) []byte {

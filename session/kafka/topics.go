@@ -11,7 +11,7 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
-// maxNewPartitions limits what one request creates, because that holds up its event loop.
+// maxNewPartitions limits what one request creates.
 const maxNewPartitions = 4 * broker.MaxPartitions
 
 // topicError converts a broker error, which may be nil.
@@ -37,6 +37,7 @@ func topicExists(name string) *wire.Error {
 
 func (s *Session) createTopic(name string, partitions int, arguments map[string]string) *wire.Error {
 	existed, e := s.conn.CreateKafkaTopic(name, partitions, arguments)
+	s.conn.Charge(partitions * topicCost)
 	if existed && e == nil {
 		return topicExists(name)
 	}
@@ -67,10 +68,11 @@ var errAssignment = wire.Errorf(wire.InvalidReplicaAssignment,
 
 func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
 	result, budget, view := new(kmsg.CreateTopicsResponse), maxNewPartitions, s.view()
-	for _, t := range distinct(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
+	topics := distinct(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
+	walk(s, topics, topicCost, func(t *kmsg.CreateTopicsRequestTopic) {
 		created := kmsg.NewCreateTopicsResponseTopic()
 		created.Topic = t.Topic
-		partitions, arguments, e := s.planTopic(&t, view, &budget)
+		partitions, arguments, e := s.planTopic(t, view, &budget)
 		if e == nil && !r.ValidateOnly {
 			e = s.createTopic(t.Topic, partitions, arguments)
 		}
@@ -88,9 +90,7 @@ func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
 			}
 		}
 		result.Topics = append(result.Topics, created)
-	}
-	s.conn.AwaitTopology()
-	s.respond(result)
+	}, func() { s.respondBuilt(len(topics), result, s.conn.AwaitTopology) })
 }
 
 // planTopic validates a new topic.
@@ -126,6 +126,7 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	if e != nil {
 		return 0, nil, e
 	}
+	s.conn.Charge(partitions * 2 * lookupCost)
 	refusal := s.conn.CheckKafkaTopic(t.Topic, 0, partitions)
 	if refusal != nil && s.findTopic(t.Topic) != nil { // another client has just created it
 		return 0, nil, topicExists(t.Topic)
@@ -136,10 +137,14 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
 	result, budget, view := new(kmsg.CreatePartitionsResponse), maxNewPartitions, s.view()
 	elsewhere := func(a kmsg.CreatePartitionsRequestTopicAssignment) bool { return !view.assignable(a.Replicas) }
-	for _, wanted := range distinct(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
+	topics := distinct(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
+	walk(s, topics, lookupCost, func(wanted *kmsg.CreatePartitionsRequestTopic) {
 		t, e := s.topic(wanted.Topic, auth.Configure)
 		if e == nil {
 			e = checkPartitions(len(t.Partitions), int(wanted.Count), &budget)
+		}
+		if e == nil {
+			s.conn.Charge((int(wanted.Count) - len(t.Partitions)) * topicCost)
 		}
 		switch {
 		case e != nil:
@@ -153,33 +158,38 @@ func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
 		grown := kmsg.CreatePartitionsResponseTopic{Topic: wanted.Topic}
 		grown.ErrorCode, grown.ErrorMessage = e.Fields()
 		result.Topics = append(result.Topics, grown)
-	}
-	s.respond(result)
+	}, func() { s.respondBuilt(len(topics), result, nil) })
 }
 
 func (s *Session) deleteTopics(r *kmsg.DeleteTopicsRequest) {
-	result, byID := new(kmsg.DeleteTopicsResponse), s.topicsByID()
 	for _, name := range r.TopicNames {
 		r.Topics = append(r.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
-	for _, wanted := range r.Topics {
-		deleted := kmsg.DeleteTopicsResponseTopic{Topic: wanted.Topic, TopicID: wanted.TopicID}
-		var t *broker.KafkaTopic
-		var e *wire.Error
-		if wanted.Topic != nil {
-			t, e = s.topic(*wanted.Topic, auth.Configure)
-		} else {
-			t = byID(wanted.TopicID)
-		}
-		// The index by ID may be older than a deletion, and the name may be in use again.
-		if t != nil && s.findTopic(t.Name) != nil && topicID(s.findTopic(t.Name)) == topicID(t) {
-			deleted.Topic, deleted.TopicID = &t.Name, topicID(t)
-			e = s.topicError(s.conn.DeleteKafkaTopic(t))
-		} else if e == nil {
-			e = wire.Errorf(wire.UnknownTopicID, "no topic has this ID")
-		}
-		deleted.ErrorCode, deleted.ErrorMessage = e.Fields()
-		result.Topics = append(result.Topics, deleted)
+	hasIDs := slices.ContainsFunc(r.Topics, func(t kmsg.DeleteTopicsRequestTopic) bool { return t.Topic == nil })
+	s.indexTopics(hasIDs, func(byID map[[16]byte]*broker.KafkaTopic) {
+		result := new(kmsg.DeleteTopicsResponse)
+		walk(s, r.Topics, lookupCost, func(wanted *kmsg.DeleteTopicsRequestTopic) {
+			result.Topics = append(result.Topics, s.deleteTopic(wanted, byID[wanted.TopicID]))
+		}, func() { s.respondBuilt(len(r.Topics), result, nil) })
+	})
+}
+
+// deleteTopic takes the topic that has the wanted ID, or nil.
+func (s *Session) deleteTopic(wanted *kmsg.DeleteTopicsRequestTopic, t *broker.KafkaTopic) kmsg.DeleteTopicsResponseTopic {
+	deleted := kmsg.DeleteTopicsResponseTopic{Topic: wanted.Topic, TopicID: wanted.TopicID}
+	var e *wire.Error
+	if wanted.Topic != nil {
+		t, e = s.topic(*wanted.Topic, auth.Configure)
+	} else if t != nil { // the index by ID may be older than a deletion, and the name may be in use again
+		t = s.findTopic(t.Name)
 	}
-	s.respond(result)
+	if t != nil && (wanted.Topic != nil || topicID(t) == wanted.TopicID) {
+		deleted.Topic, deleted.TopicID = &t.Name, topicID(t)
+		e = s.topicError(s.conn.DeleteKafkaTopic(t))
+		s.conn.Charge(len(t.Partitions) * topicCost)
+	} else if e == nil {
+		e = wire.Errorf(wire.UnknownTopicID, "no topic has this ID")
+	}
+	deleted.ErrorCode, deleted.ErrorMessage = e.Fields()
+	return deleted
 }

@@ -2,7 +2,6 @@ package transcode
 
 import (
 	"github.com/firemq/firemq/broker/internal/stream"
-	"github.com/firemq/firemq/internal/frames/chunk"
 	"github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/pool"
 )
@@ -14,7 +13,6 @@ type KafkaCursor struct {
 	wake    func()
 	reader  *stream.Reader // its From is the offset after the last batch
 	records uint64         // appended since the last Seek
-	data    *pool.Buf      // nil outside Append
 }
 
 // NewKafkaCursor does no I/O. wake is called when a cursor that has reached the end has more to read,
@@ -38,30 +36,16 @@ func (k *KafkaCursor) Close() {
 	}
 }
 
-func (k *KafkaCursor) size() int {
-	if k.data == nil {
-		return 0
-	}
-	return len(k.data.B)
-}
-
 // Records returns the number of records that were appended since the last Seek.
 func (k *KafkaCursor) Records() uint64 { return k.records }
 
-// Append adds whole batches to data, which may be nil, until it has limit bytes. It reports whether more
-// are waiting. With force, it adds a first batch of any size.
+// Append adds whole batches to r until it has limit bytes, and reports whether more are waiting. With
+// force, it adds a first batch of any size.
 // Errors: stream.ErrExpired, stream.ErrDeleted, and those of the disk.
-func (k *KafkaCursor) Append(data *pool.Buf, limit int, force bool, converter *KafkaConverter) (_ *pool.Buf, more bool, err error) {
-	k.data = data
-	more, err = k.read(limit, force, converter)
-	data, k.data = k.data, nil
-	return data, more, err
-}
-
-func (k *KafkaCursor) read(limit int, force bool, converter *KafkaConverter) (more bool, err error) {
+func (k *KafkaCursor) Append(r *KafkaRecords, limit int, force bool, converter *KafkaConverter) (more bool, err error) {
 	defer k.reader.Idle()
 	for {
-		if next := k.reader.NextSize(); k.data != nil && next > 0 && k.size()+next > limit { // the next fetch would read it again
+		if next := k.reader.NextSize(); r.size > 0 && next > 0 && r.size+next > limit { // the next fetch would read it again
 			return true, nil
 		}
 		c, err := k.source.nextIntact(k.reader)
@@ -69,11 +53,12 @@ func (k *KafkaCursor) read(limit int, force bool, converter *KafkaConverter) (mo
 			return false, err
 		}
 		for k.reader.From < c.End() {
-			batches := c.Data
+			batches, buf := c.Data, c.Buf
 			if c.Kind != stream.Kafka {
-				batches, k.reader.From = converter.convert(k.source, c, k.reader.From, limit-k.size())
+				batches, k.reader.From = converter.convert(k.source, c, k.reader.From, limit-r.size)
+				buf = nil
 			}
-			if !k.add(batches, limit, force) {
+			if !k.add(r, batches, buf, limit, force) {
 				k.reader.Unread()
 				return true, nil
 			}
@@ -84,25 +69,26 @@ func (k *KafkaCursor) read(limit int, force bool, converter *KafkaConverter) (mo
 	}
 }
 
-// add appends the batches that end after the position, and reports whether all of them fit.
-func (k *KafkaCursor) add(batches []byte, limit int, force bool) bool {
-	for b, rest := kafka.CutBatch(batches); b != nil; b, rest = kafka.CutBatch(rest) {
-		if b.End() <= k.reader.From {
-			continue
+// add appends the batches that end after the position, and reports whether all of them fit. buf
+// holds them, or is nil.
+func (k *KafkaCursor) add(r *KafkaRecords, batches []byte, buf *pool.Buf, limit int, force bool) bool {
+	b, rest := kafka.CutBatch(batches)
+	for b != nil && b.End() <= k.reader.From {
+		batches = rest
+		b, rest = kafka.CutBatch(rest)
+	}
+	n := 0
+	for ; b != nil; b, rest = kafka.CutBatch(rest) {
+		size := r.size + n
+		if size+len(b) > limit && (!force || size > 0) {
+			break
 		}
-		size := k.size() + len(b)
-		if size > limit && (!force || k.data != nil) {
-			return false
-		}
-		if k.data == nil || size > cap(k.data.B) {
-			const growth = 8 // each step copies
-			k.data = chunk.Grow(k.data, max(size, min(growth*(size+len(rest)), limit)))
-		}
-		k.data.B = append(k.data.B, b...)
+		n += len(b)
 		k.records += b.End() - max(b.Offset(), k.reader.From)
 		k.reader.From = b.End()
 	}
-	return true
+	r.add(batches[:n], buf)
+	return b == nil
 }
 
 // FindRecord returns the first record whose Kafka timestamp is at or after the given one. With

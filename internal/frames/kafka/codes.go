@@ -1,6 +1,7 @@
 // Package kafka has the parts of the Kafka protocol that FireMQ does not take from kmsg: error
-// codes, request headers, Produce requests and record batches. kmsg allocates for each of these, in
-// proportion to counts that the client declares. Integers are big-endian or zigzag varints.
+// codes, request headers, Produce requests, record batches and Fetch responses. kmsg allocates in
+// proportion to counts that the client declares, and copies the records of a response. Integers are
+// big-endian or zigzag varints.
 package kafka
 
 import "fmt"
@@ -44,6 +45,7 @@ const (
 	NonEmptyGroup             = 68
 	GroupIDNotFound           = 69
 	FetchSessionIDNotFound    = 70
+	InvalidFetchSessionEpoch  = 71
 	MemberIDRequired          = 79
 	GroupMaxSizeReached       = 81
 	FencedInstanceID          = 82

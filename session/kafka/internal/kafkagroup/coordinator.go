@@ -13,6 +13,8 @@ package kafkagroup
 import (
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -84,26 +86,31 @@ func (h *Hub) Coordinator(vhost string, state broker.State) *Coordinator {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.vhosts[state] == nil {
-		h.vhosts[state] = &Coordinator{hub: h, vhost: vhost, state: state, groups: map[string]*group{}}
+		h.vhosts[state] = &Coordinator{hub: h, vhost: vhost, state: state, groups: map[string]*group{}, changed: map[*group]struct{}{}}
 	}
 	return h.vhosts[state]
 }
 
+// sweep does not hold the lock during a vhost's sweep, because every login takes it.
 func (h *Hub) sweep() {
 	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.closed {
-		return
-	}
-	for state, c := range h.vhosts {
-		if current, _ := h.broker.State(c.vhost); current != state {
-			c.close()
-			delete(h.vhosts, state)
+	all := slices.Collect(maps.Values(h.vhosts))
+	h.mu.Unlock()
+	for _, c := range all {
+		if current, _ := h.broker.State(c.vhost); current == c.state {
+			c.sweep(h.broker.Now(), time.Now())
 			continue
 		}
-		c.sweep(h.broker.Now(), time.Now())
+		c.close()
+		h.mu.Lock()
+		delete(h.vhosts, c.state)
+		h.mu.Unlock()
 	}
-	h.timer.Reset(sweepInterval)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.closed {
+		h.timer.Reset(sweepInterval)
+	}
 }
 
 // Coordinator has the groups of one vhost.
@@ -116,6 +123,11 @@ type Coordinator struct {
 	groups map[string]*group
 	memory int
 	closed bool
+
+	// See sweep.
+	changed    map[*group]struct{}
+	deletions  uint64 // of streams, as of the last sweep
+	nextExpiry int64  // Unix ms before which no unchanged group expires
 }
 
 func (c *Coordinator) close() {
@@ -124,29 +136,6 @@ func (c *Coordinator) close() {
 	c.closed = true
 	for _, g := range c.groups {
 		g.stopTimer()
-	}
-}
-
-// sweep removes the offsets of deleted streams, and the groups that have nothing left to keep.
-// Offsets expire only if both clocks agree, so that a step forward does not delete them.
-func (c *Coordinator) sweep(now int64, mono time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, g := range c.groups {
-		for p, o := range g.offsets {
-			if c.streamOf(o) == nil {
-				g.deleteOffset(p)
-			}
-		}
-		if g.state != Empty || len(g.invited) > 0 {
-			continue
-		}
-		if len(g.offsets) == 0 {
-			c.remove(g)
-		} else if now-g.lastUsed > retention.Milliseconds() && mono.Sub(g.usedAt) > retention {
-			c.hub.log.Info("offsets of an unused consumer group expired", "group", g.id, "vhost", c.vhost)
-			c.remove(g)
-		}
 	}
 }
 
@@ -188,6 +177,7 @@ func (c *Coordinator) remove(g *group) {
 	g.stopTimer()
 	g.account(-g.memory)
 	delete(c.groups, g.id)
+	delete(c.changed, g)
 }
 
 // Delete removes a group without members, and its offsets.

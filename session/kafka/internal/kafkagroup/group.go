@@ -39,6 +39,7 @@ type group struct {
 	timer        *time.Timer
 	record       broker.RecordID
 	memory       int
+	changed      bool // in Coordinator.changed
 	offsets      map[Partition]*offset
 }
 
@@ -94,7 +95,10 @@ type member struct {
 
 func millis(n int32) time.Duration { return time.Duration(n) * time.Millisecond }
 
-func (g *group) touch() { g.lastUsed, g.usedAt = g.c.hub.broker.Now(), time.Now() }
+func (g *group) touch() {
+	g.lastUsed, g.usedAt = g.c.hub.broker.Now(), time.Now()
+	g.markChanged()
+}
 
 func (m *member) keepAlive() { m.expires = time.Now().Add(millis(m.SessionMillis)) }
 
@@ -126,6 +130,7 @@ func (m *member) answerSync(r *kmsg.SyncGroupResponse) {
 func (g *group) account(n int) {
 	g.memory += n
 	g.c.memory += n
+	g.markChanged()
 }
 
 // update replaces the stored part of a member.

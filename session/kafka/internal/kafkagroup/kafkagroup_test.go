@@ -290,6 +290,16 @@ func TestStalledMembersAreRemoved(t *testing.T) {
 	}
 }
 
+func TestSweepSkipsUnchangedGroups(t *testing.T) {
+	play(t, onDisk, func(s *scene) {
+		sweep := func() int { return s.sweep(time.Now().UnixMilli(), time.Now()) }
+		s.commitAs("", -1, 1)
+		s.equal("groups in two sweeps", []int{sweep(), sweep()}, "[1 0]")
+		s.createStream()
+		s.equal("groups after the deletion of a stream", []int{sweep(), len(s.Groups())}, "[1 0]")
+	})
+}
+
 func TestOffsetsExpire(t *testing.T) {
 	play(t, onDisk, func(s *scene) {
 		sweepIn := func(d time.Duration) { s.sweep(time.Now().Add(d).UnixMilli(), time.Now().Add(d)) }

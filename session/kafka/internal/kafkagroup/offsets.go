@@ -34,18 +34,14 @@ type offset struct {
 	next     int64
 	metadata string
 	record   broker.RecordID
+	queue    *broker.Queue // nil if the stream was gone when the offset was restored
 }
 
 func (o *offset) memory() int { return objectMemory + len(o.stream) + len(o.metadata) }
 
-// streamOf returns nil for a void offset.
-func (c *Coordinator) streamOf(o *offset) *broker.Queue {
-	q, exists := c.hub.broker.Queue(c.vhost, o.stream)
-	if !exists || q.StreamID() != o.streamID {
-		return nil
-	}
-	return q
-}
+func (o *offset) void() bool { return o.queue == nil || o.queue.StreamRemoved() }
+
+func (o *offset) view(p Partition) Offset { return Offset{p, o.queue, o.next, o.metadata} }
 
 func (g *group) setOffset(p Partition, o *offset) {
 	if old := g.offsets[p]; old != nil {
@@ -114,7 +110,7 @@ func (c *Coordinator) commit(id string, o *Offset) (code int16) {
 	if len(o.Metadata) > maxMetadata {
 		return kafka.OffsetMetadataTooLarge
 	}
-	stored := &offset{stream: o.Stream.Name(), streamID: o.Stream.StreamID(), next: o.Next, metadata: o.Metadata}
+	stored := &offset{stream: o.Stream.Name(), streamID: o.Stream.StreamID(), next: o.Next, metadata: o.Metadata, queue: o.Stream}
 	growth := stored.memory() + len(id)
 	if g := c.groups[id]; g != nil && g.offsets[o.Partition] != nil {
 		old := g.offsets[o.Partition]
@@ -135,22 +131,37 @@ func (c *Coordinator) commit(id string, o *Offset) (code int16) {
 	return 0
 }
 
-// Offsets returns the committed offsets of a group in order.
-func (c *Coordinator) Offsets(id string) []Offset {
+// Offset returns a group's committed offset for one partition.
+func (c *Coordinator) Offset(id string, p Partition) (_ Offset, exists bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if g := c.groups[id]; g != nil {
-		return g.listOffsets()
+	g := c.groups[id]
+	if g == nil || g.offsets[p] == nil || g.offsets[p].void() {
+		return Offset{}, false
 	}
-	return nil
+	return g.offsets[p].view(p), true
 }
 
-func (g *group) listOffsets() (list []Offset) {
+// AppendOffsets appends the committed offsets of a group in no order.
+func (c *Coordinator) AppendOffsets(list []Offset, id string) []Offset {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g := c.groups[id]
+	if g == nil {
+		return list
+	}
+	list = slices.Grow(list, len(g.offsets))
 	for p, o := range g.offsets {
-		if q := g.c.streamOf(o); q != nil {
-			list = append(list, Offset{p, q, o.next, o.metadata})
+		if !o.void() {
+			list = append(list, o.view(p))
 		}
 	}
+	return list
+}
+
+// Offsets returns the committed offsets of a group in order.
+func (c *Coordinator) Offsets(id string) []Offset {
+	list := c.AppendOffsets(nil, id)
 	slices.SortFunc(list, func(a, b Offset) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index)) })
 	return list
 }

@@ -104,7 +104,12 @@ func (c *Coordinator) restore(r *record, id broker.RecordID) {
 	g := c.create(r.Group)
 	g.lastUsed, g.usedAt = r.Time, time.Time{}
 	if r.Kind == kindOffset {
-		g.setOffset(Partition{r.Topic, r.Partition}, &offset{r.Stream, r.StreamID, r.Offset, string(r.Metadata), id})
+		o := &offset{stream: r.Stream, streamID: r.StreamID, next: r.Offset, metadata: string(r.Metadata), record: id}
+		q, exists := c.hub.broker.Queue(c.vhost, r.Stream)
+		if exists && q.IsStream() && q.StreamID() == r.StreamID {
+			o.queue = q
+		}
+		g.setOffset(Partition{r.Topic, r.Partition}, o)
 		return
 	}
 	if g.record != 0 { // damage has lost the deletion of its predecessor

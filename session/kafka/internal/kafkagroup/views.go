@@ -1,7 +1,7 @@
 package kafkagroup
 
 import (
-	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -39,35 +39,58 @@ func (c *Coordinator) Group(id string) Group {
 	return Group{ID: id, State: Dead}
 }
 
-// Groups lists the groups by name.
-func (c *Coordinator) Groups() (list []Group) {
+// Groups lists the groups by name. It takes the lock for one group at a time.
+func (c *Coordinator) Groups() []Group {
 	c.mu.Lock()
-	for _, g := range c.groups {
-		list = append(list, g.view())
-	}
+	ids := slices.AppendSeq(make([]string, 0, len(c.groups)), maps.Keys(c.groups))
 	c.mu.Unlock()
-	slices.SortFunc(list, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
+	slices.Sort(ids)
+	var list []Group
+	for _, id := range ids {
+		if g := c.Group(id); g.State != Dead {
+			list = append(list, g)
+		}
+	}
 	return list
 }
 
-// Owners returns the member to which each partition is assigned. It is empty during a rebalance.
-func (g *Group) Owners() map[Partition]*Member {
-	owners := map[Partition]*Member{}
+// assignments yields each member with each topic of its assignment, and nothing during a rebalance.
+func (g *Group) assignments(yield func(*Member, *kmsg.ConsumerMemberAssignmentTopic) bool) {
 	if g.State != Stable || g.ProtocolType != consumerProtocol {
-		return owners
+		return
 	}
 	for i := range g.Members {
 		var assignment kmsg.ConsumerMemberAssignment
 		if assignment.ReadFrom(g.Members[i].Assignment) != nil {
 			continue
 		}
-		for _, t := range assignment.Topics {
-			for _, index := range t.Partitions {
-				if len(owners) == maxOwners {
-					return owners
-				}
-				owners[Partition{t.Topic, index}] = &g.Members[i]
+		for j := range assignment.Topics {
+			if !yield(&g.Members[i], &assignment.Topics[j]) {
+				return
 			}
+		}
+	}
+}
+
+// AssignedTopics returns the topics of which a member has a partition. A topic can occur repeatedly.
+func (g *Group) AssignedTopics() (topics []string) {
+	for _, t := range g.assignments {
+		if len(t.Partitions) > 0 && len(topics) < maxOwners {
+			topics = append(topics, t.Topic)
+		}
+	}
+	return topics
+}
+
+// Owners returns the member to which each partition is assigned. It is empty during a rebalance.
+func (g *Group) Owners() map[Partition]*Member {
+	owners := map[Partition]*Member{}
+	for m, t := range g.assignments {
+		for _, index := range t.Partitions {
+			if len(owners) == maxOwners {
+				return owners
+			}
+			owners[Partition{t.Topic, index}] = m
 		}
 	}
 	return owners
@@ -76,5 +99,10 @@ func (g *Group) Owners() map[Partition]*Member {
 // Lag returns the stream's next offset, and how many of its stored messages follow the offset.
 func (o *Offset) Lag() (end, lag uint64) {
 	first, end := o.Stream.StreamRange()
-	return end, end - min(max(uint64(max(o.Next, 0)), first), end)
+	return end, o.LagIn(first, end)
+}
+
+// LagIn is Lag for a caller that has the stream's range.
+func (o *Offset) LagIn(first, end uint64) uint64 {
+	return end - min(max(uint64(max(o.Next, 0)), first), end)
 }

@@ -1,0 +1,64 @@
+package kafka
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Each three bytes of shape describe a partition: its topic, its numbers and the size of its records.
+func FuzzFetchResponse(f *testing.F) {
+	f.Add([]byte{}, int64(0))
+	f.Add([]byte{1, 0, 0, 1, 3, 11, 200, 255, 12, 0, 1, 255, 1, 9, 1}, int64(-1))
+	f.Add(bytes.Repeat([]byte{7, 1, 2}, 130), int64(1<<40+12345))
+	f.Fuzz(func(t *testing.T, shape []byte, n int64) {
+		ours := FetchResponse{CorrelationID: int32(n >> 8), ErrorCode: int16(n), SessionID: int32(n >> 16)}
+		theirs := kmsg.FetchResponse{ErrorCode: ours.ErrorCode, SessionID: ours.SessionID}
+		var records [][]byte
+		for ; len(shape) >= 3 && len(records) < 300; shape = shape[3:] {
+			k, size := int64(shape[1]), int(shape[2])
+			p := FetchedPartition{
+				Topic: strings.Repeat("t", int(shape[0])), Index: int32(n * k), ErrorCode: int16(k - 1),
+				HighWatermark: n + k, LogStart: n - k, RecordBytes: size * size,
+			}
+			ours.Partitions = append(ours.Partitions, p)
+			q := kmsg.NewFetchResponseTopicPartition()
+			q.Partition, q.ErrorCode, q.LogStartOffset = p.Index, p.ErrorCode, p.LogStart
+			q.HighWatermark, q.LastStableOffset = p.HighWatermark, p.HighWatermark
+			q.RecordBatches = bytes.Repeat(shape[1:2], p.RecordBytes)
+			records = append(records, q.RecordBatches)
+			if len(theirs.Topics) == 0 || theirs.Topics[len(theirs.Topics)-1].Topic != p.Topic {
+				theirs.Topics = append(theirs.Topics, kmsg.FetchResponseTopic{Topic: p.Topic})
+			}
+			topic := &theirs.Topics[len(theirs.Topics)-1]
+			topic.Partitions = append(topic.Partitions, q)
+		}
+		for version := int16(4); version <= fetchFlexible; version++ {
+			ours.Version, theirs.Version = version, version
+			want := be.AppendUint32(make([]byte, 4), uint32(ours.CorrelationID))
+			if theirs.IsFlexible() {
+				want = append(want, 0)
+			}
+			want = theirs.AppendTo(want)
+			be.PutUint32(want, uint32(len(want)-4))
+
+			fields := ours.AppendTo(nil)
+			var got []byte
+			at := 0
+			for i, p := range ours.Partitions {
+				got = append(got, fields[at:p.RecordsAt]...)
+				got = append(got, records[i]...)
+				at = p.RecordsAt
+			}
+			got = append(got, fields[at:]...)
+			if !bytes.Equal(got, want) {
+				t.Fatalf("version %d:\n got %.200x\nwant %.200x", version, got, want)
+			}
+			if len(fields) > ours.MaxSize() {
+				t.Fatalf("version %d: %d bytes exceed the bound of %d", version, len(fields), ours.MaxSize())
+			}
+		}
+	})
+}

@@ -1,0 +1,196 @@
+package kafka
+
+import (
+	"math"
+	"math/rand/v2"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+)
+
+// This file applies Fetch requests to the connection's fetcher. It runs on the reader.
+//
+// In a fetch session (KIP-227), requests and responses name only the partitions that have changed.
+// A connection has at most one session, which ends with it. No other user can therefore reach the
+// session, and a new leader knows none. Clients treat that like an eviction, and send a full request.
+
+// The epochs of a full request.
+const (
+	openingEpoch     = 0
+	sessionlessEpoch = -1
+)
+
+// maxSessionMemory limits the estimated memory of a session. A larger one is declined.
+const maxSessionMemory = 64 << 20
+
+// fetchSession is the state that lets a client omit its partitions.
+type fetchSession struct {
+	id       int32 // 0 if there is no session
+	epoch    int32 // of the next request
+	reserved int   // bytes that the connection's account has admitted so far
+}
+
+// fetchVersions are what the permissions and the streams of the partitions were looked up under.
+type fetchVersions struct{ permissions, topics uint64 }
+
+func (s *Session) fetch(r *kmsg.FetchRequest) {
+	if s.fetcher == nil {
+		s.fetcher = newFetcher(s)
+	}
+	f := s.fetcher
+	full := r.SessionEpoch == openingEpoch || r.SessionEpoch == sessionlessEpoch
+	switch {
+	case full:
+	case r.SessionID == 0 || r.SessionID != f.session.id:
+		s.respond(&kmsg.FetchResponse{ErrorCode: wire.FetchSessionIDNotFound})
+		return
+	case r.SessionEpoch != f.session.epoch:
+		s.respond(&kmsg.FetchResponse{ErrorCode: wire.InvalidFetchSessionEpoch})
+		return
+	}
+	f.begin(r, full)
+	f.applyNamed(r, func() {
+		f.applyForgotten(r, func() {
+			walk(s, f.outdated(), lookupCost, func(p **fetchPartition) { f.resolve(*p) }, func() { f.start(r) })
+		})
+	})
+}
+
+// applyNamed adds or updates the partitions of a request.
+func (f *fetcher) applyNamed(r *kmsg.FetchRequest, finish func()) {
+	var topic *fetchTopic
+	enter := func(t *kmsg.FetchRequestTopic) []kmsg.FetchRequestTopicPartition {
+		if len(t.Partitions) > 0 {
+			topic = f.topic(t.Topic)
+		}
+		return t.Partitions
+	}
+	walkPartitions(f.s, r.Topics, lookupCost, enter, func(_ *kmsg.FetchRequestTopic, named *kmsg.FetchRequestTopicPartition, _ int) {
+		p := f.partition(topic, named.Partition)
+		if f.full && p.lastNamed == f.fetches {
+			f.listed = append(f.listed, &fetchPartition{topic: topic, index: p.index, code: wire.InvalidRequest})
+			f.failed = true
+			return
+		}
+		if f.full {
+			f.listed = append(f.listed, p)
+		}
+		added := f.include(p)
+		if added {
+			f.resolve(p)
+		}
+		if added || p.offset != named.FetchOffset {
+			f.enqueue(p)
+		}
+		p.offset, p.maxBytes, p.lastNamed = named.FetchOffset, int(named.PartitionMaxBytes), f.fetches
+	}, finish)
+}
+
+// applyForgotten removes the partitions that an incremental request forgets, or a full one omits.
+func (f *fetcher) applyForgotten(r *kmsg.FetchRequest, finish func()) {
+	if f.full {
+		walk(f.s, f.unnamed(), 1, func(p **fetchPartition) { f.exclude(*p) }, finish)
+		return
+	}
+	enter := func(t *kmsg.FetchRequestForgottenTopic) []int32 { return t.Partitions }
+	walkPartitions(f.s, r.ForgottenTopics, lookupCost, enter, func(t *kmsg.FetchRequestForgottenTopic, index *int32, _ int) {
+		if topic := f.topics[t.Topic]; topic != nil && topic.partitions[*index] != nil {
+			f.exclude(topic.partitions[*index])
+		}
+	}, finish)
+}
+
+// unnamed returns the partitions of earlier requests that the current one does not name.
+func (f *fetcher) unnamed() (list []*fetchPartition) {
+	if !f.failed && f.included == len(f.listed) { // clients without sessions mostly repeat their list
+		return nil
+	}
+	for _, t := range f.topics {
+		for _, p := range t.partitions {
+			if p.included && p.lastNamed != f.fetches {
+				list = append(list, p)
+			}
+		}
+	}
+	return list
+}
+
+// outdated returns the partitions whose permission and stream must be looked up again: those that
+// have failed, and those that a change since the last request may concern.
+func (f *fetcher) outdated() (list []*fetchPartition) {
+	old := f.versions
+	f.versions, list, f.retries = f.begunAt, f.retries, nil
+	if old == f.versions {
+		return list
+	}
+	for _, t := range f.topics {
+		if old.permissions == f.versions.permissions && t.snapshot != nil && !t.snapshot.Stale() {
+			continue
+		}
+		t.snapshot = nil
+		for _, p := range t.partitions {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// resolve checks the permission on a partition and finds its stream.
+func (f *fetcher) resolve(p *fetchPartition) {
+	if !p.included {
+		return
+	}
+	if t := p.topic; t.snapshot == nil { // taken first, so that it is stale if q is outdated
+		t.snapshot = f.s.findTopic(t.name)
+	}
+	q, e := f.s.partition(p.topic.name, p.index, auth.Read)
+	if q != p.stream || e != nil || p.code != 0 {
+		f.enqueue(p)
+	}
+	if q != p.stream {
+		p.closeCursor()
+	}
+	p.stream, p.code = q, 0
+	if e != nil {
+		p.code = e.Code
+	}
+}
+
+// start opens, continues or ends the session, and hands the request to a goroutine.
+func (f *fetcher) start(r *kmsg.FetchRequest) {
+	session := &f.session
+	wanted := r.SessionEpoch != sessionlessEpoch && f.included > 0
+	switch kept := wanted && f.reserve(); {
+	case kept && f.full:
+		session.id, session.epoch = 1+rand.Int32N(math.MaxInt32), 1
+	case kept:
+		session.epoch = session.epoch%math.MaxInt32 + 1
+	case wanted && !f.full:
+		session.id = 0
+		f.s.offload(f.clear, func() { f.s.respond(&kmsg.FetchResponse{ErrorCode: wire.FetchSessionIDNotFound}) })
+		return
+	default:
+		session.id = 0
+	}
+	f.s.offload(f.run, func() {})
+}
+
+// reserve reports whether the broker has memory for the session.
+func (f *fetcher) reserve() bool {
+	growth := f.memory - f.session.reserved
+	if growth <= 0 {
+		return true
+	}
+	if f.memory > maxSessionMemory || f.s.conn.Account().ReserveObject(int64(growth), true) != nil {
+		return false
+	}
+	f.session.reserved = f.memory
+	return true
+}
+
+func currentVersions(c *broker.Conn) fetchVersions {
+	return fetchVersions{c.PermissionsVersion(), c.KafkaTopicsVersion()}
+}
