@@ -151,6 +151,9 @@ func (l *Log) commit(e end) {
 	l.set.committed.Add(e.at - l.committed.at)
 	l.committed = e
 	l.config.reportChange()
+	l.set.unswept.add(l)
+	l.listBacklog()
+	l.measure()
 }
 
 // CommitInMemory shows all appends to readers. A broker without a journal calls it after each.
@@ -176,20 +179,39 @@ func (s *Set) DescribeAll() {
 }
 
 // DescriptionSize estimates the bytes that DescribeAll adds to the journal.
-func (s *Set) DescriptionSize() int64 { return s.stateSize() + s.unstored() }
-
-// DescriptionCost estimates the work of FlushAll and DescribeAll, as bytes written to the journal.
-func (s *Set) DescriptionCost() int64 { return s.stateSize() + int64(len(s.backlogs()))*directBytes }
-
-func (s *Set) stateSize() (size int64) {
-	const perSegment, perName, perProducer = 32, 64, 32 * recentBatches
+func (s *Set) DescriptionSize() int64 {
+	size := s.unstored()
 	for _, l := range s.Logs() {
 		l.mu.Lock()
-		size += int64(len(l.config.Definition) + perSegment*(len(l.segments)+1) + perName*len(l.tracked))
-		size += int64(perProducer * len(l.producers))
+		size += l.stateBytes()
 		l.mu.Unlock()
 	}
 	return size
+}
+
+// DescriptionCost estimates the work of FlushAll and DescribeAll, as bytes written to the journal.
+// It takes constant time.
+func (s *Set) DescriptionCost() int64 { return s.descriptionCost.Load() }
+
+// stateBytes requires l.mu, like measure.
+func (l *Log) stateBytes() int64 {
+	const perSegment, perName, perProducer = 32, 64, 32 * recentBatches
+	return int64(len(l.config.Definition) + perSegment*(len(l.segments)+1) + perName*len(l.tracked) + perProducer*len(l.producers))
+}
+
+// measure updates the stream's share of DescriptionCost.
+func (l *Log) measure() {
+	cost := int64(0)
+	if !l.deleted {
+		cost = l.stateBytes()
+	}
+	if l.hasBacklog() {
+		cost += directBytes
+	}
+	if cost != l.descriptionCost {
+		l.set.descriptionCost.Add(cost - l.descriptionCost)
+		l.descriptionCost = cost
+	}
 }
 
 // useJournal begins to write stream records, as soon as every node of a cluster can read them.

@@ -91,10 +91,16 @@ type Log struct {
 	deleted   bool
 	deletedAt uint64 // journal position
 
+	listed          uint8 // a bit for each worklist that has the stream
+	descriptionCost int64 // see measure
+
 	writing sync.Mutex // held while stored is advanced
 
-	expired      []string // files to remove; guarded by Set.sweeping, like removeFailed
-	removeFailed bool
+	// Guarded by Set.sweeping.
+	expired       []string // files to remove
+	removeFailed  bool
+	sweepAt       int64 // Unix ms
+	deadlineIndex int
 
 	replayed *replayed // until Recover
 }
@@ -122,6 +128,8 @@ func (l *Log) Configure(c Config) {
 	defer l.mu.Unlock()
 	l.config = c
 	c.reportChange()
+	l.set.unswept.add(l)
+	l.measure()
 	if !l.described {
 		l.markDirty()
 	}
@@ -132,6 +140,7 @@ func (l *Log) Delete(pos uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed, l.deleted, l.deletedAt = true, true, pos
+	l.set.unswept.add(l)
 	for r := range l.waiting {
 		r.wake()
 	}

@@ -110,6 +110,7 @@ func (l *Log) NewReader(start Start, wake func()) *Reader {
 	}
 	if r.From >= l.committed.next {
 		r.started, l.holds[r] = true, hold{r.file.number, holdSweeps}
+		l.set.unswept.add(l)
 	}
 	return r
 }

@@ -3,10 +3,12 @@ package stream
 import (
 	"errors"
 	"io/fs"
+	"math"
 	"sync"
 )
 
-// Sweep removes expired segments and the files of deleted streams, unless a backup is running.
+// Sweep removes expired segments and the files of deleted streams, unless a backup is running. It
+// looks only at the streams that have changed or reached a deadline.
 func (s *Set) Sweep() {
 	s.sweeping.Lock()
 	defer s.sweeping.Unlock()
@@ -15,7 +17,7 @@ func (s *Set) Sweep() {
 	}
 	defer s.removing.Unlock()
 	defer s.closeFiles() // an open file keeps its disk space
-	logs := s.Logs()
+	logs := byID(s.deadlines.appendDue(s.unswept.take(math.MaxInt), s.o.Now()))
 	gone := make([]bool, len(logs))
 	for i, l := range logs {
 		gone[i] = l.expire(s.o.Now(), s.o.Journal.Position())
@@ -23,20 +25,45 @@ func (s *Set) Sweep() {
 	// Recovery would report a file that is removed before the journal knows of its expiry.
 	recorded := sync.OnceValue(func() bool { return !s.journaled.Load() || s.o.Journal.Commit() == nil })
 	for i, l := range logs {
-		if !gone[i] && (len(l.expired) == 0 || !recorded()) {
-			continue
+		if gone[i] || len(l.expired) > 0 && recorded() {
+			err := l.removeExpired()
+			if err != nil && !l.removeFailed {
+				s.o.Log.Error("cannot remove stream segment; retrying", "error", err)
+			}
+			l.removeFailed = err != nil
 		}
-		err := l.removeExpired()
-		if err != nil && !l.removeFailed {
-			s.o.Log.Error("cannot remove stream segment; retrying", "error", err)
-		}
-		l.removeFailed = err != nil
-		if gone[i] && err == nil {
+		if gone[i] && !l.removeFailed {
+			s.deadlines.set(l, never)
 			s.mu.Lock()
 			delete(s.logs, l.ID)
 			s.mu.Unlock()
+		} else {
+			l.scheduleSweep()
 		}
 	}
+}
+
+// scheduleSweep decides when Sweep looks at the stream again, if nothing changes it before.
+func (l *Log) scheduleSweep() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// Every waiting reader has a hold, and the other holds count sweeps.
+	if l.deleted || len(l.expired) > 0 || len(l.holds) > len(l.waiting) || l.isExpired(0, false) {
+		l.set.unswept.add(l)
+	}
+	at := int64(math.MaxInt64)
+	if len(l.producers) > 0 {
+		at = l.prunedAt + pruneInterval
+	}
+	for i := 1; l.config.MaxAge > 0 && i < len(l.segments); i++ { // times can decrease; see agedSegments
+		if end := l.segments[i].after + l.config.MaxAge; end > 0 { // it has not overflowed
+			at = min(at, end)
+		}
+	}
+	if at == math.MaxInt64 {
+		at = never
+	}
+	l.set.deadlines.set(l, at)
 }
 
 // expire moves segments to l.expired. It reports whether the stream's deletion is committed.
@@ -65,6 +92,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 			l.config.reportChange()
 		}
 	}
+	l.measure()
 	return gone
 }
 

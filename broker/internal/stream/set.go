@@ -17,8 +17,8 @@
 //   - A file is removed only after the journal has committed its expiry or its stream's deletion.
 //     The exception is retention while the journal is stalled.
 //
-// Lock order: Set.sweeping, Set.removing, Log.writing, the journal's lock, Log.mu, Set.mu. No I/O
-// happens under the last three.
+// Lock order: Set.sweeping, Set.removing, Log.writing, the journal's lock, Log.mu, Set.mu or a
+// worklist's. No I/O happens from the journal's lock on.
 package stream
 
 import (
@@ -79,6 +79,7 @@ type Set struct {
 
 	appended, committed, stored atomic.Int64 // running totals, in bytes
 	buffered                    atomic.Int64 // the cost of all blocks
+	descriptionCost             atomic.Int64 // the sum of Log.descriptionCost
 	journaled                   atomic.Bool  // see useJournal; never reset
 	full                        atomic.Bool  // the last deferred write found no space
 	failure                     atomic.Pointer[error]
@@ -88,6 +89,11 @@ type Set struct {
 	dirty    []*Log // changed since the last Seal
 	anyDirty atomic.Bool
 
+	unswept    worklist // changed since the last Sweep, or it has left something to do
+	backlogged worklist // may have committed chunks that are not in their files
+	completed  worklist // may have a complete segment that is not in its file
+	deadlines  deadlines
+
 	// Guarded by the journal's lock.
 	sealing    commit
 	spareDirty []*Log
@@ -95,11 +101,10 @@ type Set struct {
 
 	committing commit // owned by the journal's writer
 
-	wake        chan struct{} // holds one token
-	quit        chan struct{}
-	stop        func()
-	running     sync.WaitGroup
-	lastFlushed uint64 // id; owned by run
+	wake    chan struct{} // holds one token
+	quit    chan struct{}
+	stop    func()
+	running sync.WaitGroup
 
 	removing sync.RWMutex // read-locked by Pin
 	sweeping sync.Mutex
@@ -113,6 +118,7 @@ func NewSet(o Options) *Set {
 		o: o, logs: map[uint64]*Log{}, readers: make(chan readSlot, maxReaders),
 		writers: make(chan struct{}, maxWriters), wake: make(chan struct{}, 1), quit: make(chan struct{}),
 	}
+	s.unswept.bit, s.backlogged.bit, s.completed.bit = 1, 2, 4
 	s.stop = sync.OnceFunc(func() { close(s.quit) })
 	for range maxReaders {
 		s.readers <- readSlot{}
@@ -142,8 +148,13 @@ func (s *Set) Logs() []*Log {
 	s.mu.Lock()
 	logs := slices.Collect(maps.Values(s.logs))
 	s.mu.Unlock()
+	return byID(logs)
+}
+
+// byID sorts streams and removes repetitions.
+func byID(logs []*Log) []*Log {
 	slices.SortFunc(logs, func(a, b *Log) int { return cmp.Compare(a.ID, b.ID) })
-	return logs
+	return slices.Compact(logs)
 }
 
 // Pending returns the bytes that producers have to wait for: those that are not committed, and

@@ -3,6 +3,7 @@ package stream
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -46,10 +47,24 @@ type backlog struct {
 	completed bool
 }
 
-func (s *Set) backlogs() (list []backlog) {
-	for _, l := range s.Logs() {
+// hasBacklog requires l.mu, like listBacklog.
+func (l *Log) hasBacklog() bool { return l.stored < l.committed.at && !l.deleted }
+
+// listBacklog tells the flusher what is left to write.
+func (l *Log) listBacklog() {
+	if !l.hasBacklog() || !l.set.durable() {
+		return
+	}
+	l.set.backlogged.add(l)
+	if l.completedSegment() {
+		l.set.completed.add(l)
+	}
+}
+
+func backlogsOf(logs []*Log) (list []backlog) {
+	for _, l := range logs {
 		l.mu.Lock()
-		if l.stored < l.committed.at && !l.deleted {
+		if l.hasBacklog() {
 			b := backlog{log: l, to: l.committed.at, completed: l.completedSegment()}
 			for i := range l.blocks {
 				b.cost += l.blocks[i].cost
@@ -62,15 +77,17 @@ func (s *Set) backlogs() (list []backlog) {
 }
 
 // FlushAll writes all committed chunks to their files, as far as the disk has space.
-func (s *Set) FlushAll() { s.flushBacklogs(s.backlogs()) }
+func (s *Set) FlushAll() { s.flushBacklogs(backlogsOf(s.Logs())) }
 
 // flushDue writes completed segments, and the largest buffers while memory is above the threshold.
 func (s *Set) flushDue() {
+	logs := s.completed.take(math.MaxInt)
 	excess := s.buffered.Load() - s.flushThreshold()
 	if excess > 0 {
+		logs = append(logs, s.backlogged.all()...)
 		excess += s.flushThreshold() / 4 // so that the next commit does not start another round
 	}
-	all := s.backlogs()
+	all := backlogsOf(byID(logs))
 	slices.SortFunc(all, func(a, b backlog) int { return cmp.Compare(b.cost, a.cost) })
 	due := all[:0]
 	for _, b := range all {
@@ -83,12 +100,15 @@ func (s *Set) flushDue() {
 
 // flushSome writes the next few streams in turn, so that idle streams give up their memory.
 func (s *Set) flushSome() {
-	all := s.backlogs()
-	i := sort.Search(len(all), func(i int) bool { return all[i].log.ID > s.lastFlushed })
-	next := slices.Concat(all[i:], all[:i])[:min(len(all), flushesPerTick)]
-	if len(next) > 0 {
-		s.lastFlushed = next[len(next)-1].log.ID
-	} else {
+	var next []backlog
+	for len(next) < flushesPerTick {
+		logs := s.backlogged.take(flushesPerTick - len(next))
+		if len(logs) == 0 {
+			break
+		}
+		next = append(next, backlogsOf(logs)...)
+	}
+	if len(next) == 0 {
 		s.full.Store(false) // nothing is waiting for space
 	}
 	s.flushBacklogs(next)
@@ -106,6 +126,11 @@ func (s *Set) flushBacklogs(list []backlog) {
 		s.o.OnFlush()
 		return err
 	})
+	for _, b := range list {
+		b.log.mu.Lock()
+		b.log.listBacklog()
+		b.log.mu.Unlock()
+	}
 	wasFull := s.full.Swap(vfs.Full(err))
 	if vfs.Full(err) && !wasFull {
 		s.o.Log.Warn("cannot write stream segments; the journal keeps their messages until space is free", "error", err)
@@ -167,6 +192,7 @@ func (l *Log) flush(to int64, canWait bool) error {
 		release(pieces)
 		l.mu.Lock()
 		l.dropBefore(s.base + pos + n)
+		l.measure()
 		if l.stored > l.promised {
 			l.markDirty()
 		}
