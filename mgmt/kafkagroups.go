@@ -6,6 +6,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 	"github.com/firemq/firemq/session/kafka"
 )
@@ -18,58 +19,74 @@ func (s *Server) kafkaHub() *kafka.Hub {
 	return s.opt.KafkaHub(s.opt.Broker)
 }
 
-// kafkaGroups returns the groups that the request selects and the user may see.
-func (r *request) kafkaGroups() ([]api.KafkaGroup, error) {
+// withKafkaGroups passes respond the groups that the request selects and the user may see. Their rows
+// need further permission checks, so the groups are valid only during that call.
+func (r *request) withKafkaGroups(respond func([]stats.KafkaGroup) error) error {
 	hub := r.s.kafkaHub()
 	if hub == nil {
-		return nil, r.unavailable(errLeaderChanged.Error())
+		return r.unavailable(errLeaderChanged.Error())
 	}
-	items := []api.KafkaGroup{}
+	var groups []stats.KafkaGroup
+	name, stream := r.vars["name"], r.query("stream")
 	for _, vhost := range r.visible() {
-		for _, g := range r.kafkaGroupsIn(hub, vhost) {
-			if len(g.Partitions) > 0 || r.query("stream") == "" {
-				items = append(items, *g)
+		var c *broker.Conn
+		if !r.seesAll() {
+			var e *broker.Error
+			c, e = r.s.opt.Broker.ActFor(broker.UserOf(r.user), vhost)
+			if e != nil {
+				continue // the vhost or the user's access to it has just been removed
+			}
+			defer c.Close()
+		}
+		for _, g := range stats.KafkaGroups(r.s.opt.Broker, hub, vhost, revealed(c, name), revealed(c, stream)) {
+			if g.PartitionCount > 0 || stream == "" {
+				groups = append(groups, g)
 			}
 		}
 	}
-	return items, nil
+	return respond(groups)
 }
 
-// kafkaGroupsIn applies the rule of the Kafka protocol, where any permission on a name reveals it.
-func (r *request) kafkaGroupsIn(hub *kafka.Hub, vhost string) []*api.KafkaGroup {
-	sees := func(string) bool { return true }
-	if !r.seesAll() {
-		c, e := r.s.opt.Broker.ActFor(broker.UserOf(r.user), vhost)
-		if e != nil {
-			return nil // the vhost or the user's access to it has just been removed
+// revealed applies the rule of the Kafka protocol, where any permission on a name reveals it. A nil c
+// sees everything. Unless only is empty, no other name matches.
+func revealed(c *broker.Conn, only string) func(string) bool {
+	return func(name string) bool {
+		if only != "" && name != only {
+			return false
 		}
-		defer c.Close()
-		sees = func(name string) bool {
-			return c.MayUseQueue(auth.Read, name) || c.MayUseQueue(auth.Write, name) || c.MayUseQueue(auth.Configure, name)
-		}
+		return c == nil || c.MayUseQueue(auth.Read, name) || c.MayUseQueue(auth.Write, name) || c.MayUseQueue(auth.Configure, name)
 	}
-	only := func(wanted string) func(string) bool {
-		return func(name string) bool { return (wanted == "" || name == wanted) && sees(name) }
-	}
-	return stats.KafkaGroups(r.s.opt.Broker, hub, vhost, only(r.vars["name"]), only(r.query("stream")))
 }
 
+// viewKafkaGroup builds the rows of a group only if the response has them.
+func viewKafkaGroup(g *stats.KafkaGroup, need jsonview.Parts) api.KafkaGroup {
+	if need&jsonview.PartPartitions == 0 {
+		return g.KafkaGroup
+	}
+	return g.WithPartitions()
+}
+
+// listKafkaGroups has pages only with ?paginate=true; see pagedOnRequest.
 func listKafkaGroups(r *request) error {
-	groups, err := r.kafkaGroups()
-	if err != nil {
-		return err
-	}
-	return pagedOnRequest(r, groups, func(g *api.KafkaGroup) string { return g.Name },
-		func(g *api.KafkaGroup) string { return strings.Join(g.Topics, " ") })
+	return r.withKafkaGroups(func(groups []stats.KafkaGroup) error {
+		if r.query("paginate") == "true" {
+			return list(r, groups, func(g *stats.KafkaGroup) string { return g.Name }, viewKafkaGroup,
+				func(g *stats.KafkaGroup) string { return strings.Join(g.Topics, " ") })
+		}
+		if field := r.query("sort"); field != "" {
+			groups = jsonview.SortBy(groups, field, r.query("sort_reverse") == "true", len(groups), viewKafkaGroup)
+		}
+		columns := jsonview.ParseColumns(r.query("columns"))
+		need := jsonview.PartsOf[api.KafkaGroup](columns)
+		return r.items(jsonview.EncodeList(nil, groups, func(g *stats.KafkaGroup) api.KafkaGroup { return viewKafkaGroup(g, need) }, columns))
+	})
 }
 
 func getKafkaGroup(r *request) error {
-	groups, err := r.kafkaGroups()
-	if err != nil {
-		return err
-	}
-	if len(groups) == 0 {
-		return missing
-	}
-	return r.ok(groups[0])
+	return r.withKafkaGroups(func(groups []stats.KafkaGroup) error {
+		if len(groups) == 0 {
+			return missing
+		}
+		return r.ok(groups[0].WithPartitions())
+	})
 }

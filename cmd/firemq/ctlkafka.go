@@ -6,7 +6,11 @@ import (
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-const kafkaGroupsPath = "kafka/groups"
+const (
+	kafkaGroupsPath = "kafka/groups"
+	// kafkaGroupTotals spares the broker a row for each partition of each group.
+	kafkaGroupTotals = "&columns=vhost,name,state,member_count,partition_count,lag"
+)
 
 func (x *ctl) kafkaVerbs() []*cobra.Command {
 	remove := x.verb("delete-kafka-group GROUP", "Delete a Kafka group without members, and its offsets", func(a []string) error {

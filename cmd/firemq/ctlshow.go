@@ -206,7 +206,11 @@ func (x *ctl) showVerbs() []*cobra.Command {
 				return err
 			}
 		}
-		p, err := x.call("GET", path+streamListQuery(args[0], query), nil)
+		query = streamListQuery(args[0], query)
+		if l.path == kafkaGroupsPath && !x.asJSON {
+			query += kafkaGroupTotals
+		}
+		p, err := x.call("GET", path+query, nil)
 		if err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ type KafkaGroup struct {
 	Members        []*KafkaMember   `json:"members"`
 	Name           string           `json:"name"`
 	PartitionCount int              `json:"partition_count"`
-	Partitions     []KafkaPartition `json:"partitions"` // by topic and index
+	Partitions     []KafkaPartition `json:"partitions" part:"partitions"` // by topic and index
 	State          string           `json:"state"`
 	Topics         []string         `json:"topics"` // of Partitions
 	VHost          string           `json:"vhost"`

@@ -5,6 +5,8 @@ import { ask, formDialog, without } from "./form.js";
 import { listPage } from "./list.js";
 
 const GROUPS = "/kafka/groups", BY_LAG = { sort: "lag", sort_reverse: true };
+// Without the column "partitions", the broker builds no row for each partition.
+const TOTALS = "name,vhost,topics,state,member_count,lag";
 
 const text = (title, field) => ({ title, cell: (r) => r[field] });
 const count = (title, field) => ({ title, num: true, cell: (r) => num(r[field]) });
@@ -15,7 +17,7 @@ const MEMBERS = { ...count("Members", "member_count"), sort: "member_count" };
 const TOPICS = { title: "Topics", class: "source", cell: ({ topics }) => topics.slice(0, 3).join(", ") + (topics.length > 3 ? ` and ${num(topics.length - 3)} more` : "") };
 
 export async function groupsOfStream(q, signal) {
-  const page = await get(GROUPS + path(q.vhost), { ...BY_LAG, stream: q.name, paginate: true, page: 1, page_size: 500 }, signal);
+  const page = await get(GROUPS + path(q.vhost), { ...BY_LAG, stream: q.name, paginate: true, page: 1, page_size: 500, columns: TOTALS }, signal);
   const omitted = page.total_count - page.item_count;
   return page.total_count > 0 && card("Kafka groups", table("Groups", [NAME, LAG, STATE, MEMBERS], page.items),
     omitted > 0 && h("p", { class: "quiet" }, `${num(omitted)} more are not shown.`));
@@ -23,7 +25,7 @@ export async function groupsOfStream(q, signal) {
 
 const groupList = (ctx) => listPage(ctx, {
   title: "Kafka groups", what: "groups", by: "group or topic", vhosts: true, sort: "lag", desc: true, empty: "No groups are visible.",
-  where: () => GROUPS + (ctx.vhost && path(ctx.vhost)), query: { paginate: true }, fields: "name,vhost,topics,state,member_count,lag",
+  where: () => GROUPS + (ctx.vhost && path(ctx.vhost)), query: { paginate: true }, fields: TOTALS,
   columns: [NAME, { ...text("Vhost", "vhost"), sort: "vhost" }, TOPICS, STATE, MEMBERS, LAG],
 });
 

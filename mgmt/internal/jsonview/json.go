@@ -74,11 +74,13 @@ const (
 	PartSettings                     // what a queue was declared with, policies, who consumes it
 	PartProperties                   // of connections
 	PartAddresses                    // of connections, and names made of them
-	AllParts       = PartRates | PartHead | PartSettings | PartProperties | PartAddresses
+	PartPartitions                   // of Kafka groups
+	AllParts       = PartRates | PartHead | PartSettings | PartProperties | PartAddresses | PartPartitions
 )
 
 var partNames = map[string]Parts{
 	"": 0, "rates": PartRates, "head": PartHead, "settings": PartSettings, "properties": PartProperties, "addresses": PartAddresses,
+	"partitions": PartPartitions,
 }
 
 // PartsOf are those that the columns of a type need.

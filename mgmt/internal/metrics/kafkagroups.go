@@ -22,13 +22,8 @@ func (s *Source) writeKafkaGroups(e *exposition, g *Registry) {
 	for _, vhost := range s.Broker.VHosts() {
 		for _, group := range stats.KafkaGroups(s.Broker, s.KafkaHub, vhost, all, all) {
 			members = append(members, &groupSeries{labels("vhost", vhost, "group", group.Name), uint64(len(group.Members)), group.Lag})
-			for i, p := range group.Partitions {
-				if i == 0 || p.Topic != group.Partitions[i-1].Topic {
-					lags = append(lags, &groupSeries{labels: labels("vhost", vhost, "group", group.Name, "topic", p.Topic)})
-				}
-				topic := lags[len(lags)-1]
-				topic.lag += p.Lag
-				topic.value = topic.lag
+			for i, topic := range group.Topics {
+				lags = append(lags, &groupSeries{labels("vhost", vhost, "group", group.Name, "topic", topic), group.TopicLags[i], group.TopicLags[i]})
 			}
 		}
 	}
