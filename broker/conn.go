@@ -40,6 +40,7 @@ type Conn struct {
 	access     *auth.Access // what the user may do, as of epoch; nil: nothing
 	epoch      uint64
 	renewals   uint64 // of the token or the backend's decisions; invalidates the tags of routes
+	principal  *Conn  // of an internal connection: the client that the audit log names, or nil
 	token      tokenState
 	turn       *turn      // borrowed until EndTurn, so that connections share warm scratch space
 	channels   []*Channel // changed with mu held, so that lists can read it

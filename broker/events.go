@@ -199,6 +199,9 @@ func (b *Broker) Audit(user string, peer net.Addr, action string, details ...any
 
 // audit logs a client's destructive action. The HTTP API audits its own requests.
 func (c *Conn) audit(action, kind, name string) {
+	if c.principal != nil {
+		c = c.principal
+	}
 	if !c.info.Internal {
 		c.b.Audit(c.user.Name(), c.info.Remote, action, "vhost", c.vhost.name, kind, name)
 	}

@@ -173,20 +173,24 @@ func (c *Conn) CreateKafkaTopic(name string, partitions int, arguments map[strin
 // A topic's only stream keeps its name and becomes the first partition of a new super stream.
 // Errors: those of CreateKafkaTopic, and NotFound.
 func (c *Conn) AddKafkaPartitions(t *KafkaTopic, total int) *Error {
-	have := len(t.Partitions)
-	e := cmp.Or(c.MayConfigureQueue(t.Streams[0]), c.mayGrowTopic(t.Name, have, total))
-	if !t.super {
-		e = cmp.Or(e, c.CheckQueueWrite(t.Streams[0]))
-	}
-	if e != nil {
+	if e := c.mayAddPartitions(t, total); e != nil {
 		return e
 	}
+	have := len(t.Partitions)
 	return c.declareStreams(newStreamNames(t.Name, have, total), t.Online()[0].arguments(), func() ([]*change, *Error) {
 		if e := c.vhost.checkUnchanged(t); e != nil {
 			return nil, e
 		}
 		return c.planGrowth(c.vhost.topic(t.Name), total)
 	})
+}
+
+func (c *Conn) mayAddPartitions(t *KafkaTopic, total int) *Error {
+	e := cmp.Or(c.MayConfigureQueue(t.Streams[0]), c.mayGrowTopic(t.Name, len(t.Partitions), total))
+	if !t.super {
+		e = cmp.Or(e, c.CheckQueueWrite(t.Streams[0]))
+	}
+	return e
 }
 
 // planGrowth returns the changes that give a topic its new partitions, apart from their streams.
@@ -230,13 +234,7 @@ func (v *VHost) checkUnchanged(t *KafkaTopic) *Error {
 // DeleteKafkaTopic atomically deletes a topic and its messages, but no other stream that is bound to
 // its exchange. Errors: AccessRefused, NotFound, PreconditionFailed.
 func (c *Conn) DeleteKafkaTopic(t *KafkaTopic) (e *Error) {
-	for _, stream := range t.Streams {
-		e = cmp.Or(e, c.MayConfigureQueue(stream))
-	}
-	if t.super {
-		e = cmp.Or(e, c.mayDeleteExchange(t.Name))
-	}
-	if e != nil {
+	if e := c.mayDeleteTopic(t); e != nil {
 		return e
 	}
 	v := c.vhost
@@ -247,6 +245,16 @@ func (c *Conn) DeleteKafkaTopic(t *KafkaTopic) (e *Error) {
 		}
 		return steps, v.checkUnchanged(t)
 	})
+}
+
+func (c *Conn) mayDeleteTopic(t *KafkaTopic) (e *Error) {
+	for _, stream := range t.Streams {
+		e = cmp.Or(e, c.MayConfigureQueue(stream))
+	}
+	if t.super {
+		e = cmp.Or(e, c.mayDeleteExchange(t.Name))
+	}
+	return e
 }
 
 // AlterKafkaTopic sets arguments of all partitions, in the form of CreateStream. An empty value

@@ -168,10 +168,11 @@ type configChange struct {
 	value *string
 }
 
-// alter applies all changes of a resource or none.
-func (s *Session) alter(kind kmsg.ConfigResourceType, name string, changes []configChange, validateOnly bool) *wire.Error {
+// alter applies all changes of a resource or none. It belongs to a step of a walk; see changeTopic.
+func (s *Session) alter(kind kmsg.ConfigResourceType, name string, changes []configChange, validateOnly bool, done func(*wire.Error)) {
 	if kind != kmsg.ConfigResourceTypeTopic {
-		return errResource
+		done(errResource)
+		return
 	}
 	t, e := s.topic(name, auth.Configure)
 	arguments := map[string]string{}
@@ -179,10 +180,10 @@ func (s *Session) alter(kind kmsg.ConfigResourceType, name string, changes []con
 		e = s.applyConfig(arguments, changes[i].name, changes[i].value)
 	}
 	if e != nil || validateOnly || len(arguments) == 0 {
-		return e
+		done(e)
+		return
 	}
-	s.conn.Charge(len(t.Partitions) * topicCost)
-	return s.topicError(s.conn.AlterKafkaTopic(t, arguments))
+	s.changeTopic(s.conn.PlanAlterKafkaTopic(t, arguments), done)
 }
 
 // replaceConfigs resets the settings that the request omits.
@@ -197,9 +198,11 @@ func (s *Session) replaceConfigs(r *kmsg.AlterConfigsRequest) {
 		for _, c := range wanted.Configs {
 			changes = append(changes, configChange{c.Name, c.Value})
 		}
-		altered := kmsg.AlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
-		altered.ErrorCode, altered.ErrorMessage = s.alter(wanted.ResourceType, wanted.ResourceName, changes, r.ValidateOnly).Fields()
-		result.Resources = append(result.Resources, altered)
+		s.alter(wanted.ResourceType, wanted.ResourceName, changes, r.ValidateOnly, func(e *wire.Error) {
+			altered := kmsg.AlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
+			altered.ErrorCode, altered.ErrorMessage = e.Fields()
+			result.Resources = append(result.Resources, altered)
+		})
 	}, func() { s.respondBuilt(len(resources), result, nil) })
 }
 
@@ -219,11 +222,15 @@ func (s *Session) alterConfigs(r *kmsg.IncrementalAlterConfigsRequest) {
 				e = wire.Errorf(wire.InvalidConfig, "cannot append to or subtract from %.64q: no list setting can be changed", c.Name)
 			}
 		}
-		if e == nil {
-			e = s.alter(wanted.ResourceType, wanted.ResourceName, changes, r.ValidateOnly)
+		done := func(e *wire.Error) {
+			altered := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
+			altered.ErrorCode, altered.ErrorMessage = e.Fields()
+			result.Resources = append(result.Resources, altered)
 		}
-		altered := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
-		altered.ErrorCode, altered.ErrorMessage = e.Fields()
-		result.Resources = append(result.Resources, altered)
+		if e != nil {
+			done(e)
+			return
+		}
+		s.alter(wanted.ResourceType, wanted.ResourceName, changes, r.ValidateOnly, done)
 	}, func() { s.respondBuilt(len(resources), result, nil) })
 }

@@ -154,15 +154,18 @@ func (s *Session) metadata(r *kmsg.MetadataRequest) {
 		var found []*broker.KafkaTopic
 		var failures []kmsg.MetadataResponseTopic
 		walk(s, distinct(r.Topics, key), 2*lookupCost, func(wanted *kmsg.MetadataRequestTopic) {
-			t, code := byID[wanted.TopicID], int16(wire.UnknownTopicID)
-			if !namedByID(*wanted) {
-				t, code = s.findOrCreateTopic(*wanted.Topic, create, &budget)
+			done := func(t *broker.KafkaTopic, code int16) {
+				found = append(found, t)
+				if t == nil {
+					failure := kmsg.NewMetadataResponseTopic()
+					failure.ErrorCode, failure.Topic, failure.TopicID = code, wanted.Topic, wanted.TopicID
+					failures = append(failures, failure)
+				}
 			}
-			found = append(found, t)
-			if t == nil {
-				failure := kmsg.NewMetadataResponseTopic()
-				failure.ErrorCode, failure.Topic, failure.TopicID = code, wanted.Topic, wanted.TopicID
-				failures = append(failures, failure)
+			if namedByID(*wanted) {
+				done(byID[wanted.TopicID], wire.UnknownTopicID)
+			} else {
+				s.findOrCreateTopic(*wanted.Topic, create, &budget, done)
 			}
 		}, func() { s.describeTopics(found, failures) })
 	})
@@ -192,23 +195,30 @@ func (s *Session) describeTopics(topics []*broker.KafkaTopic, failures []kmsg.Me
 }
 
 // findOrCreateTopic creates a missing topic if the user has the configure permission.
-func (s *Session) findOrCreateTopic(name string, create bool, budget *int) (*broker.KafkaTopic, int16) {
+func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done func(*broker.KafkaTopic, int16)) {
 	if !validTopicName(name) {
-		return nil, wire.InvalidTopic
+		done(nil, wire.InvalidTopic)
+		return
 	}
-	t, e := s.topic(name, anyRight...)
-	if e == errNoTopic && create {
-		if *budget < s.opt.Partitions {
-			return nil, wire.LeaderNotAvailable // the client asks again
-		}
+	report := func(t *broker.KafkaTopic, e *wire.Error) {
+		code, _ := e.Fields()
+		done(t, code)
+	}
+	switch t, e := s.topic(name, anyRight...); {
+	case e != errNoTopic || !create:
+		report(t, e)
+	case *budget < s.opt.Partitions:
+		done(nil, wire.LeaderNotAvailable) // the client asks again
+	default:
 		*budget -= s.opt.Partitions
-		e = s.createTopic(name, s.opt.Partitions, nil)
-		if e == nil || e.Code == wire.TopicAlreadyExists {
-			t, e = s.topic(name, anyRight...)
-		}
+		s.createTopic(name, s.opt.Partitions, nil, func(e *wire.Error) {
+			if e == nil || e.Code == wire.TopicAlreadyExists {
+				report(s.topic(name, anyRight...))
+			} else {
+				report(nil, e)
+			}
+		})
 	}
-	code, _ := e.Fields()
-	return t, code
 }
 
 // describeTopic leaves the leader epoch unknown; see kafka.Batch.Place.

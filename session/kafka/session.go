@@ -75,6 +75,7 @@ type Session struct {
 	request  wire.Request // the one being handled; its bytes are valid only in its first turn
 	resume   func()       // ends the current wait; nil if there is none
 	draining bool         // the wait is for the outbox
+	change   topicChange  // see changeTopic
 	scratch  []byte
 	fetcher  *fetcher
 	login    login

@@ -35,6 +35,7 @@ type scene struct {
 	hub    *kafkagroup.Hub
 	disk   vfs.Gate
 	log    bytes.Buffer
+	audit  bytes.Buffer
 }
 
 func newScene(t testing.TB, journal string) *scene {
@@ -42,6 +43,7 @@ func newScene(t testing.TB, journal string) *scene {
 	var err error
 	s.broker, _, err = broker.Open(broker.Options{
 		Start: broker.Snapshot{VHosts: []string{"/"}}, JournalDir: journal, FS: &vfs.Faults{FS: vfs.NewMem(), Check: s.disk.Check},
+		Audit: slog.New(slog.NewTextHandler(&s.audit, nil)),
 	})
 	if err != nil || s.broker.AddFirstUser("guest", "guest") != nil {
 		t.Fatal(err)

@@ -35,13 +35,15 @@ func topicExists(name string) *wire.Error {
 	return wire.Errorf(wire.TopicAlreadyExists, "Topic '%s' already exists.", name) // tools match this text
 }
 
-func (s *Session) createTopic(name string, partitions int, arguments map[string]string) *wire.Error {
-	existed, e := s.conn.CreateKafkaTopic(name, partitions, arguments)
-	s.conn.Charge(partitions * topicCost)
-	if existed && e == nil {
-		return topicExists(name)
-	}
-	return s.topicError(e)
+// createTopic belongs to a step of a walk; see changeTopic.
+func (s *Session) createTopic(name string, partitions int, arguments map[string]string, done func(*wire.Error)) {
+	change := s.conn.PlanCreateKafkaTopic(name, partitions, arguments)
+	s.changeTopic(change, func(e *wire.Error) {
+		if change.Existed && e == nil {
+			e = topicExists(name)
+		}
+		done(e)
+	})
 }
 
 func (s *Session) nodes() int {
@@ -70,27 +72,36 @@ func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
 	result, budget, view := new(kmsg.CreateTopicsResponse), maxNewPartitions, s.view()
 	topics := distinct(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	walk(s, topics, topicCost, func(t *kmsg.CreateTopicsRequestTopic) {
-		created := kmsg.NewCreateTopicsResponseTopic()
-		created.Topic = t.Topic
 		partitions, arguments, e := s.planTopic(t, view, &budget)
-		if e == nil && !r.ValidateOnly {
-			e = s.createTopic(t.Topic, partitions, arguments)
+		done := func(e *wire.Error) {
+			result.Topics = append(result.Topics, s.describeCreated(t.Topic, partitions, view, e))
 		}
-		created.ErrorCode, created.ErrorMessage = e.Fields()
-		if e == nil {
-			created.NumPartitions, created.ReplicationFactor = int32(partitions), int16(len(view.replicas)) // as in Metadata
-			created.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
+		if e != nil || r.ValidateOnly {
+			done(e)
+			return
 		}
-		if topic := s.findTopic(t.Topic); e == nil && topic != nil {
-			created.TopicID = topicID(topic)
-			for _, c := range s.topicConfigs(topic) {
-				created.Configs = append(created.Configs, kmsg.CreateTopicsResponseTopicConfig{
-					Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source),
-				})
-			}
-		}
-		result.Topics = append(result.Topics, created)
+		s.createTopic(t.Topic, partitions, arguments, done)
 	}, func() { s.respondBuilt(len(topics), result, s.conn.AwaitTopology) })
+}
+
+func (s *Session) describeCreated(name string, partitions int, view clusterView, e *wire.Error) kmsg.CreateTopicsResponseTopic {
+	created := kmsg.NewCreateTopicsResponseTopic()
+	created.Topic = name
+	created.ErrorCode, created.ErrorMessage = e.Fields()
+	if e != nil {
+		return created
+	}
+	created.NumPartitions, created.ReplicationFactor = int32(partitions), int16(len(view.replicas)) // as in Metadata
+	created.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
+	if topic := s.findTopic(name); topic != nil {
+		created.TopicID = topicID(topic)
+		for _, c := range s.topicConfigs(topic) {
+			created.Configs = append(created.Configs, kmsg.CreateTopicsResponseTopicConfig{
+				Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source),
+			})
+		}
+	}
+	return created
 }
 
 // planTopic validates a new topic.
@@ -143,21 +154,22 @@ func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
 		if e == nil {
 			e = checkPartitions(len(t.Partitions), int(wanted.Count), &budget)
 		}
-		if e == nil {
-			s.conn.Charge((int(wanted.Count) - len(t.Partitions)) * topicCost)
+		done := func(e *wire.Error) {
+			grown := kmsg.CreatePartitionsResponseTopic{Topic: wanted.Topic}
+			grown.ErrorCode, grown.ErrorMessage = e.Fields()
+			result.Topics = append(result.Topics, grown)
 		}
 		switch {
 		case e != nil:
+			done(e)
 		case slices.ContainsFunc(wanted.Assignment, elsewhere):
-			e = errAssignment
+			done(errAssignment)
 		case r.ValidateOnly:
-			e = s.topicError(s.conn.CheckKafkaTopic(t.Name, len(t.Partitions), int(wanted.Count)))
+			s.conn.Charge(int(wanted.Count) * 2 * lookupCost)
+			done(s.topicError(s.conn.CheckKafkaTopic(t.Name, len(t.Partitions), int(wanted.Count))))
 		default:
-			e = s.topicError(s.conn.AddKafkaPartitions(t, int(wanted.Count)))
+			s.changeTopic(s.conn.PlanAddKafkaPartitions(t, int(wanted.Count)), done)
 		}
-		grown := kmsg.CreatePartitionsResponseTopic{Topic: wanted.Topic}
-		grown.ErrorCode, grown.ErrorMessage = e.Fields()
-		result.Topics = append(result.Topics, grown)
 	}, func() { s.respondBuilt(len(topics), result, nil) })
 }
 
@@ -167,29 +179,29 @@ func (s *Session) deleteTopics(r *kmsg.DeleteTopicsRequest) {
 	}
 	hasIDs := slices.ContainsFunc(r.Topics, func(t kmsg.DeleteTopicsRequestTopic) bool { return t.Topic == nil })
 	s.indexTopics(hasIDs, func(byID map[[16]byte]*broker.KafkaTopic) {
-		result := new(kmsg.DeleteTopicsResponse)
+		result := &kmsg.DeleteTopicsResponse{Topics: make([]kmsg.DeleteTopicsResponseTopic, 0, len(r.Topics))}
 		walk(s, r.Topics, lookupCost, func(wanted *kmsg.DeleteTopicsRequestTopic) {
-			result.Topics = append(result.Topics, s.deleteTopic(wanted, byID[wanted.TopicID]))
+			result.Topics = append(result.Topics, kmsg.DeleteTopicsResponseTopic{Topic: wanted.Topic, TopicID: wanted.TopicID})
+			s.deleteTopic(&result.Topics[len(result.Topics)-1], byID[wanted.TopicID])
 		}, func() { s.respondBuilt(len(r.Topics), result, nil) })
 	})
 }
 
-// deleteTopic takes the topic that has the wanted ID, or nil.
-func (s *Session) deleteTopic(wanted *kmsg.DeleteTopicsRequestTopic, t *broker.KafkaTopic) kmsg.DeleteTopicsResponseTopic {
-	deleted := kmsg.DeleteTopicsResponseTopic{Topic: wanted.Topic, TopicID: wanted.TopicID}
-	var e *wire.Error
-	if wanted.Topic != nil {
-		t, e = s.topic(*wanted.Topic, auth.Configure)
+var errNoTopicID = wire.Errorf(wire.UnknownTopicID, "no topic has this ID")
+
+// deleteTopic completes a result that has the requested name or ID. t is the topic with that ID, or nil.
+func (s *Session) deleteTopic(result *kmsg.DeleteTopicsResponseTopic, t *broker.KafkaTopic) {
+	done := func(e *wire.Error) { result.ErrorCode, result.ErrorMessage = e.Fields() }
+	e := errNoTopicID
+	if result.Topic != nil {
+		t, e = s.topic(*result.Topic, auth.Configure)
 	} else if t != nil { // the index by ID may be older than a deletion, and the name may be in use again
 		t = s.findTopic(t.Name)
 	}
-	if t != nil && (wanted.Topic != nil || topicID(t) == wanted.TopicID) {
-		deleted.Topic, deleted.TopicID = &t.Name, topicID(t)
-		e = s.topicError(s.conn.DeleteKafkaTopic(t))
-		s.conn.Charge(len(t.Partitions) * topicCost)
-	} else if e == nil {
-		e = wire.Errorf(wire.UnknownTopicID, "no topic has this ID")
+	if t == nil || result.Topic == nil && topicID(t) != result.TopicID {
+		done(e)
+		return
 	}
-	deleted.ErrorCode, deleted.ErrorMessage = e.Fields()
-	return deleted
+	result.Topic, result.TopicID = &t.Name, topicID(t)
+	s.changeTopic(s.conn.PlanDeleteKafkaTopic(t), done)
 }

@@ -1,5 +1,10 @@
 package kafka
 
+import (
+	"github.com/firemq/firemq/broker"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+)
+
 // A request can name a hundred thousand partitions, topics or groups, and its response can describe
 // more. The handlers therefore walk their items over several turns, and leave work that needs no
 // permission check to another goroutine. Later requests wait meanwhile.
@@ -10,7 +15,7 @@ const (
 	batchCost  = 8  // of an appended batch
 	groupCost  = 16 // of a call that takes the coordinator's lock
 	recordCost = 32 // of a stored offset
-	topicCost  = 64 // of a topic's settings, or of each partition that is created, altered or deleted
+	topicCost  = 64 // of a topic's settings
 )
 
 const (
@@ -29,9 +34,29 @@ func (s *Session) repeat(cost int, step func() (more bool), finish func()) {
 			return
 		}
 		s.conn.Charge(cost)
+		if change := s.change; change.TopicChange != nil {
+			s.change = topicChange{}
+			s.offload(change.Apply, func() {
+				change.done(s.topicError(change.Finish()))
+				s.repeat(cost, step, finish)
+			})
+			return
+		}
 	}
 	end := s.wait()
 	end(func() { s.repeat(cost, step, finish) })
+}
+
+// topicChange is a change that a step of repeat has planned.
+type topicChange struct {
+	*broker.TopicChange
+	done func(*wire.Error)
+}
+
+// changeTopic may be called once in a step of repeat. Another goroutine then makes the change, and
+// done gets its result before the next step.
+func (s *Session) changeTopic(change *broker.TopicChange, done func(*wire.Error)) {
+	s.change = topicChange{change, done}
 }
 
 // walk is repeat for the items of a list.

@@ -2,11 +2,14 @@ package kafka
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 )
 
@@ -78,5 +81,29 @@ func TestProduceToManyPartitionsKeepsItsOrder(t *testing.T) {
 		if n := c.turns(produce(batches...)); n < 4 {
 			t.Errorf("the request took %d turns", n)
 		}
+	})
+}
+
+func TestBackgroundTopicChangesActForTheClient(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.createWide(2)
+		setting := kmsg.AlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "wide"}
+		grown := kmsg.CreatePartitionsRequestTopic{Topic: "wide", Count: 3}
+		codes := func(configure string) []int16 {
+			s.broker.Users().SetPermissions(auth.Permission{User: "guest", VHost: "/", Configure: configure, Write: ".*", Read: ".*"})
+			created := c.call(&kmsg.MetadataRequest{Version: 1, Topics: []kmsg.MetadataRequestTopic{{Topic: new("auto")}}})
+			altered := c.call(&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{setting}})
+			added := c.call(&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{grown}})
+			deleted := c.call(&kmsg.DeleteTopicsRequest{TopicNames: []string{"wide"}})
+			return []int16{
+				created.(*kmsg.MetadataResponse).Topics[0].ErrorCode, altered.(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode,
+				added.(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode, deleted.(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode,
+			}
+		}
+		const refused = wire.TopicAuthorizationFailed
+		s.equal("with permission on one partition", codes("^wide(-0)?$"), []int{refused, refused, refused, refused})
+		s.equal("with all permissions", codes(".*"), "[0 0 0 0]")
+		// The alteration, the exchange and three streams.
+		s.equal("audit lines", strings.Count(s.audit.String(), "user=guest peer=127.0.0.1"), 5)
 	})
 }

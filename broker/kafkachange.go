@@ -1,0 +1,96 @@
+package broker
+
+import (
+	"cmp"
+	"time"
+)
+
+// TopicChange is a change of a Kafka topic whose permissions have been checked. Changing a thousand
+// streams takes too long for an event loop, so the connection's reader plans the change, another
+// goroutine calls Apply, and the reader then calls Finish.
+type TopicChange struct {
+	// Existed reports after Finish that a topic was not created, because it exists.
+	Existed bool
+
+	client  *Conn
+	streams int
+	apply   func(*Conn) *Error // nil if the change is refused
+	err     *Error
+	took    time.Duration
+}
+
+func (c *Conn) planTopicChange(refusal *Error, streams int, apply func(*Conn) *Error) *TopicChange {
+	c.charge(streams)
+	if refusal != nil {
+		return &TopicChange{client: c, err: refusal}
+	}
+	return &TopicChange{client: c, streams: streams, apply: apply}
+}
+
+// PlanCreateKafkaTopic plans CreateKafkaTopic.
+func (c *Conn) PlanCreateKafkaTopic(name string, partitions int, arguments map[string]string) (change *TopicChange) {
+	change = c.planTopicChange(c.mayGrowTopic(name, 0, partitions), partitions, func(admin *Conn) (e *Error) {
+		change.Existed, e = admin.CreateKafkaTopic(name, partitions, arguments)
+		return e
+	})
+	return change
+}
+
+// PlanAddKafkaPartitions plans AddKafkaPartitions.
+func (c *Conn) PlanAddKafkaPartitions(t *KafkaTopic, total int) *TopicChange {
+	return c.planTopicChange(c.mayAddPartitions(t, total), max(total-len(t.Partitions), 0), func(admin *Conn) *Error {
+		return admin.AddKafkaPartitions(t, total)
+	})
+}
+
+// PlanDeleteKafkaTopic plans DeleteKafkaTopic.
+func (c *Conn) PlanDeleteKafkaTopic(t *KafkaTopic) *TopicChange {
+	return c.planTopicChange(c.mayDeleteTopic(t), len(t.Partitions), func(admin *Conn) *Error {
+		return admin.DeleteKafkaTopic(t)
+	})
+}
+
+// PlanAlterKafkaTopic plans AlterKafkaTopic.
+func (c *Conn) PlanAlterKafkaTopic(t *KafkaTopic, changes map[string]string) *TopicChange {
+	var e *Error
+	for _, q := range t.Online() {
+		e = cmp.Or(e, c.MayConfigureQueue(q.name))
+	}
+	return c.planTopicChange(e, len(t.Partitions), func(admin *Conn) *Error {
+		return admin.AlterKafkaTopic(t, changes)
+	})
+}
+
+// Apply makes the change through an internal connection. Any goroutine may call it.
+func (t *TopicChange) Apply() {
+	if t.apply == nil {
+		return
+	}
+	v, began := t.client.vhost, time.Now()
+	admin, e := t.client.b.Administer(v.name)
+	if e != nil {
+		t.err = e
+		return
+	}
+	defer admin.Close()
+	if admin.vhost != v { // the permissions were those of a deleted vhost
+		t.err = refuse(NotAllowed, "vhost %s not found", v.name)
+		return
+	}
+	admin.principal = t.client
+	t.err = t.apply(admin)
+	admin.EndTurn()
+	t.took = time.Since(began)
+}
+
+// Finish returns the change's error. It throttles the client as if its reader had done the work, and
+// makes the next Channel.Answer wait until the change is on disk.
+func (t *TopicChange) Finish() *Error {
+	c := t.client
+	for range t.streams {
+		c.costly()
+	}
+	c.paced.began = c.paced.began.Add(-t.took)
+	c.promiseAll()
+	return t.err
+}
