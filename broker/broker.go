@@ -154,7 +154,11 @@ type Broker struct {
 
 	timeouts timeouts
 
-	topo topology
+	topo     topology
+	cascades cascades
+	// vhostChange keeps a vhost's name from being used again during its deletion. It is locked
+	// before topo.
+	vhostChange sync.Mutex
 
 	// stoppedCleanly: recovery ended at the record of a clean stop. Immutable after recovery.
 	stoppedCleanly bool
@@ -369,6 +373,7 @@ func (b *Broker) Close() error {
 	b.stopFeeds()
 	b.timers.stop()
 	b.upkeep.stop()
+	b.cascades.running.Wait()
 	b.streams.Stop()
 	b.done.finishPass()
 	err := b.store.Close(quiescent)

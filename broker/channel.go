@@ -100,6 +100,7 @@ func (c *Conn) Open(number uint16, s Sink) (*Channel, *Error) {
 	c.mu.Lock()
 	c.channels = append(c.channels, ch)
 	c.mu.Unlock()
+	c.prepareCascade()
 	c.b.census.open(ch)
 	if !c.info.Internal {
 		c.b.counters.ChannelsOpened.Add(1)
@@ -131,6 +132,10 @@ func (ch *Channel) collect() {
 // pending confirms. No Sink method is called after it returns.
 func (ch *Channel) Close() {
 	ch.conn.costly()
+	ch.conn.Cascade(ch.consumerCount(), ch.close)
+}
+
+func (ch *Channel) close() {
 	t := ch.conn.begin()
 	ch.flush()
 	ch.ops = ch.ops[:0]
@@ -153,7 +158,9 @@ func (ch *Channel) Close() {
 		doomed := c.q.autoDelete && !ch.conn.InHandover() && ch.alone(c.q)
 		if doomed {
 			c.remove(t)
+			t.reap() // at once, or another client could start to consume before the deletion
 		}
+		ch.conn.pacer.count()
 		return doomed
 	})
 	t.reap()
@@ -161,6 +168,7 @@ func (ch *Channel) Close() {
 	// What they held is back before another consumer takes their place.
 	for _, c := range consumers {
 		c.remove(t)
+		ch.conn.pacer.count()
 	}
 	if i := slices.Index(ch.conn.channels, ch); i >= 0 {
 		ch.conn.mu.Lock()

@@ -225,6 +225,10 @@ type settled struct {
 	purges *purges // also waited for; may be nil
 }
 
+func (s *settled) pending(committed store.Position) bool {
+	return s.pos != 0 && s.pos >= committed || s.purges.pending(committed)
+}
+
 func newCompleter(b *Broker) *completer {
 	c := &completer{b: b, wake: make(chan struct{}, 1), quit: make(chan struct{}), over: make(chan struct{})}
 	c.turn.b = b
@@ -329,7 +333,7 @@ func (c *completer) pass() {
 	committed := c.b.store.Committed()
 	c.mu.Lock()
 	c.settling = slices.DeleteFunc(c.settling, func(s settled) bool {
-		if s.pos >= committed || s.purges.pending(committed) {
+		if s.pending(committed) {
 			return false
 		}
 		close(s.done)
@@ -392,17 +396,22 @@ func (c *completer) pass() {
 
 // await gives a chan that is closed when the journal has committed pos; it never is when the journal
 // fails before. Any goroutine.
-func (c *completer) await(pos store.Position) <-chan struct{} {
+func (c *completer) await(pos store.Position) <-chan struct{} { return c.awaitWith(pos, nil) }
+
+// awaitWith is await for a position, which may be 0, and for work in the background.
+func (c *completer) awaitWith(pos store.Position, work *purges) <-chan struct{} {
 	done := make(chan struct{})
-	seen := c.b.store.Committed()
-	if pos < seen {
+	s := settled{pos: pos, done: done, purges: work}
+	if !s.pending(c.b.store.Committed()) {
 		close(done)
 		return done
 	}
 	c.mu.Lock()
-	c.settling = append(c.settling, settled{pos: pos, done: done})
+	c.settling = append(c.settling, s)
 	c.mu.Unlock()
-	c.recheck(seen)
+	if !s.pending(c.b.store.Committed()) { // the signal came before the registration
+		c.signal()
+	}
 	return done
 }
 

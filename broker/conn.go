@@ -52,9 +52,11 @@ type Conn struct {
 	// changed is the journal position of what the verbs changed whose answers were not given yet to
 	// Channel.Answer, 0 for nothing.
 	changed store.Position
-	purged  *purges // likewise, for a purge
+	purged  *purges // likewise, for a purge or a cascade
+	pacer   *pacer  // nil outside a Cascade on another goroutine
 
 	kept       atomic.Int64 // answers that wait on its channels, and one more while it Rests
+	closing    atomic.Bool  // its exclusive queues are abandoned
 	inHandover atomic.Bool  // a handover ends it; see handover.go
 	paced      paced
 	account    flow.Account
@@ -210,14 +212,22 @@ func (c *Conn) Quiesce() {
 	c.stopThrottle()
 	c.token.stop()
 	c.backend.stop()
-	t := c.begin()
+	c.Cascade(c.owned(), c.release)
+	c.returnTurn()
+}
+
+// release closes the channels and deletes the exclusive queues.
+func (c *Conn) release() {
 	c.mu.Lock()
 	for k := range c.consumers {
 		k.started.Store(false) // what one channel gives back is not for another
 	}
 	c.mu.Unlock()
+	c.finishCollected() // its exclusive queues still take these publishes, and may dead-letter them
+	c.closing.Store(true)
 	for len(c.channels) > 0 {
 		c.channels[len(c.channels)-1].Close()
+		c.pacer.count()
 	}
 	c.mu.Lock()
 	queues := make([]*Queue, 0, len(c.exclusive))
@@ -226,9 +236,9 @@ func (c *Conn) Quiesce() {
 	}
 	c.mu.Unlock()
 	for _, q := range queues {
-		c.b.deleteQueue(q, t, nil)
+		c.b.deleteQueue(q, c.begin(), nil)
+		c.pacer.count()
 	}
-	c.returnTurn()
 }
 
 // Close ends the connection for good, after Quiesce if that was not called: the broker no longer waits
@@ -280,7 +290,7 @@ func (c *Conn) queue(name string) (*Queue, *Error) {
 	c.b.topo.RLock()
 	q := c.vhost.queues[name]
 	c.b.topo.RUnlock()
-	if q == nil {
+	if q == nil || q.abandoned() {
 		return nil, refuse(NotFound, "no %s", queueName(name, c.vhost.name))
 	}
 	return q, c.unlocked(q)

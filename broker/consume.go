@@ -127,6 +127,7 @@ func (c *Conn) remember(k *Consumer) {
 	c.consumed++
 	k.order = c.consumed
 	c.mu.Unlock()
+	c.prepareCascade()
 	c.b.counters.Consumers.Add(1)
 	c.event("consumer.created", textField("consumer_tag", k.Tag), textField("queue", k.Queue))
 }

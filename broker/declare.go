@@ -141,6 +141,7 @@ func (c *Conn) DeleteExchange(name string, ifUnused bool) *Error {
 		return refuse(PreconditionFailed, "%s in use", exchangeName(name, v.name))
 	}
 	c.promise(b.topo.mustCommit(&change{Op: opDeleteExchange, VHost: v.name, Name: name}))
+	c.awaitCascades()
 	c.audit("exchange.delete", "exchange", name)
 	return nil
 }
@@ -194,10 +195,7 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 	typed := *d
 	typed.Args = c.withDefaultType(d)
 	d = &typed
-	b.topo.RLock()
-	q := v.queues[name]
-	room := b.roomForQueues(v, name, 1)
-	b.topo.RUnlock()
+	q, room := c.findOrMakeRoom(name)
 	if q != nil {
 		return c.redeclare(q, d)
 	}
@@ -234,9 +232,25 @@ func (c *Conn) declareQueue(d *QueueDeclare, prefix string) (QueueStatus, *Error
 		c.mu.Lock()
 		c.exclusive[q] = struct{}{}
 		c.mu.Unlock()
+		c.prepareCascade()
 	}
 	q.reportCreated()
 	return q.status(c.begin()), nil
+}
+
+// findOrMakeRoom returns the queue with that name, or else the error of a queue limit. It deletes an
+// abandoned queue first, so that a client which reconnects can use its names again.
+func (c *Conn) findOrMakeRoom(name string) (*Queue, *Error) {
+	for b := c.b; ; {
+		b.topo.RLock()
+		q := c.vhost.queues[name]
+		full := b.roomForQueues(c.vhost, name, 1)
+		b.topo.RUnlock()
+		if q == nil || !q.abandoned() {
+			return q, full
+		}
+		b.deleteQueue(q, c.begin(), nil)
+	}
 }
 
 // newQueue validates a declaration and returns a queue that is not in the topology yet.
@@ -369,6 +383,9 @@ func (c *Conn) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, *Error) {
 		}
 		return nil
 	})
+	if e == nil {
+		c.awaitCascades()
+	}
 	if e == nil && !q.exclusive && !q.autoDelete {
 		c.audit("queue.delete", "queue", name)
 	}
@@ -421,7 +438,8 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	q.mu.Unlock()
 
 	if v := b.topo.vhosts[q.vhost]; v != nil && v.queues[q.name] == q {
-		b.topo.deleteQueue(q, t.mono)
+		handover := q.owner != nil && q.owner.InHandover()
+		b.topo.mustCommit(&change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name, handover: handover})
 	}
 	b.topo.Unlock()
 
@@ -436,18 +454,36 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 		delete(q.owner.exclusive, q)
 		q.owner.mu.Unlock()
 	}
-	gone := refuse(NotFound, "%s is deleted", queueName(q.name, q.vhost))
-	// In order of their tags, as a channel of RabbitMQ tells of its own.
-	slices.SortFunc(members, func(a, b *Consumer) int { return strings.Compare(a.Tag, b.Tag) })
-	for _, c := range members {
-		c.forget()
-		c.cancelled(t, gone)
+	b.counters.QueuesDeleted.Add(1)
+	if len(members)+len(watchers) <= cascadeStep {
+		q.reportDeleted(t, members, watchers, nil)
+		return n, nil
 	}
+	b.inBackground(func() {
+		t := b.newTurn()
+		defer t.free()
+		q.reportDeleted(t, members, watchers, &pacer{turn: t})
+	})
+	return n, nil
+}
+
+// reportDeleted tells the consumers and the watchers of a deleted queue. No lock is held.
+func (q *Queue) reportDeleted(t *turn, consumers []*Consumer, watchers map[*func()]struct{}, p *pacer) {
 	for deleted := range watchers {
 		(*deleted)()
+		p.count()
 	}
-	b.counters.QueuesDeleted.Add(1)
-	return n, nil
+	if len(consumers) == 0 {
+		return
+	}
+	gone := refuse(NotFound, "%s is deleted", queueName(q.name, q.vhost))
+	// In order of their tags, as a channel of RabbitMQ tells of its own.
+	slices.SortFunc(consumers, func(a, b *Consumer) int { return strings.Compare(a.Tag, b.Tag) })
+	for _, c := range consumers {
+		c.forget()
+		c.cancelled(t, gone)
+		p.count()
+	}
 }
 
 // finishCollected begins a verb that must come after the publishes of all channels: it carries those out.
@@ -512,6 +548,9 @@ func (c *Conn) bind(r route.Binding, add bool) *Error {
 		x = nil
 	}
 	q, dx := v.queues[r.Dest], v.exchanges[r.Dest]
+	if q != nil && q.abandoned() {
+		q = nil
+	}
 	switch {
 	case x == nil && add:
 		return refuse(NotFound, "no %s", exchangeName(r.Source, v.name))

@@ -124,7 +124,7 @@ func (c *Conn) event(key string, headers ...table.Field) {
 // announce raises the events of a change that has been applied.
 func (t *topology) announce(c *change) {
 	s := t.b.events.Load()
-	if s == nil || !c.changed {
+	if s == nil || !c.changed || c.contents != nil { // DeleteVHost calls again
 		return
 	}
 	raise := func(key, name string, more ...table.Field) {

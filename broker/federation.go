@@ -92,15 +92,20 @@ func (f Federated) Queue() QueueDeclare {
 	return QueueDeclare{Name: q.name, Durable: q.declared, AutoDelete: q.autoDelete, Args: q.arguments()}
 }
 
-// bindingWatcher is called under the topology lock.
-type bindingWatcher func(r route.Binding, added bool)
+// bindingWatcher follows the bindings of an exchange.
+type bindingWatcher struct {
+	watch func(r route.Binding, added bool) // called under the topology lock
+	// cascades had started before the watch. It has never seen the bindings that they remove.
+	cascades uint64
+}
 
 // WatchBindings reports the bindings of a federated exchange, and then every change until stop is
 // called. watch runs under the topology lock, so it must not block or call the broker.
 func (f Federated) WatchBindings(watch func(r route.Binding, added bool)) (stop func()) {
-	t, w := &f.b.topo, (*bindingWatcher)(&watch)
+	t := &f.b.topo
 	t.Lock()
 	defer t.Unlock()
+	w := &bindingWatcher{watch, f.b.cascades.started}
 	f.b.routes.BindingsFrom(f.VHost, f.Name, func(r route.Binding) bool {
 		watch(r, true)
 		return true
@@ -123,10 +128,10 @@ func (t *topology) notifyFederation(c *change) {
 		return
 	}
 	for _, r := range c.unbound {
-		t.notifyWatchers(r, false)
+		t.notifyWatchers(c, r, false)
 	}
 	if c.Op == opBind {
-		t.notifyWatchers(*c.Binding, true)
+		t.notifyWatchers(c, *c.Binding, true)
 	}
 	v := t.vhosts[c.VHost]
 	switch c.Op {
@@ -147,13 +152,15 @@ func (t *topology) notifyFederation(c *change) {
 	}
 }
 
-func (t *topology) notifyWatchers(r route.Binding, added bool) {
+func (t *topology) notifyWatchers(c *change, r route.Binding, added bool) {
 	source := t.vhosts[r.VHost].exchanges[r.Source]
 	if source == nil {
 		return
 	}
 	for _, w := range source.watchers {
-		(*w)(r, added)
+		if c.cascade == 0 || c.cascade > w.cascades {
+			w.watch(r, added)
+		}
 	}
 }
 

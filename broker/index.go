@@ -23,7 +23,7 @@ func (x storeIndex) Locate(all []*store.Moves, relocate bool, whileLocked func()
 	var moves []*store.Moves
 	x.b.topo.RLock()
 	for _, m := range all {
-		if q := x.b.topo.byID[m.ID]; q != nil && len(m.Moves) > 0 {
+		if q := x.b.topo.queueByID(m.ID); q != nil && len(m.Moves) > 0 {
 			queues, moves = append(queues, q), append(moves, m)
 		}
 	}
@@ -87,7 +87,9 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 func (b *Broker) queuesByID() []*Queue {
 	b.topo.RLock()
 	queues := slices.Collect(maps.Values(b.topo.byID))
+	vhosts := maps.Clone(b.topo.vhosts)
 	b.topo.RUnlock()
+	queues = slices.DeleteFunc(queues, func(q *Queue) bool { return vhosts[q.vhost] == nil }) // as in queueByID
 	slices.SortFunc(queues, compareIDs)
 	return queues
 }

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/firemq/firemq/broker/policy"
@@ -107,13 +106,66 @@ func (b *Broker) changePolicy(c *change) bool {
 		return false
 	}
 	v := b.topo.vhosts[c.VHost]
-	queues := slices.Collect(maps.Values(v.queues))
 	b.topo.Unlock()
-	for _, q := range queues {
-		q.applyPolicies(v)
-	}
+	b.applyPolicy(v, c.Policy)
 	b.federationChanged()
 	return true
+}
+
+// applyPolicy reconfigures the exchanges and queues that a changed policy affects. No lock is held.
+func (b *Broker) applyPolicy(v *VHost, c *policyChange) {
+	var exchanges []*Exchange
+	var governing []Governing
+	var queues []*Queue
+	b.topo.RLock()
+	reading := &pacer{lock: b.topo.RLocker()}
+	for _, x := range v.exchanges {
+		exchanges = append(exchanges, x)
+		governing = append(governing, x.governing)
+		reading.count()
+	}
+	for _, q := range v.queues {
+		queues = append(queues, q)
+		reading.count()
+	}
+	b.topo.RUnlock()
+
+	var p pacer
+	for i, x := range exchanges {
+		if c.affects(b, &governing[i], policy.Exchanges, x.Name) {
+			b.topo.Lock()
+			if v.exchanges[x.Name] == x {
+				b.topo.governExchange(v, x)
+			}
+			b.topo.Unlock()
+		}
+		p.count()
+	}
+	for _, q := range queues {
+		s := q.settings.Load()
+		if c.affects(b, &s.Governing, policy.Target(s.Type), q.name) {
+			q.applyPolicies(v)
+		}
+		p.count()
+	}
+}
+
+// affects reports whether the change can alter the policies of an object. It tests only the
+// changed pattern: a policy that neither matches nor applied before has no influence.
+func (c *policyChange) affects(b *Broker, g *Governing, t policy.Target, name string) bool {
+	applied := g.User
+	if c.Operator {
+		applied = g.Operator
+	}
+	undecided := g.User == nil && g.Operator == nil && len(g.Definition) > 0 // a pattern timed out
+	if undecided || applied != nil && applied.Name == c.Name {
+		return true
+	}
+	if c.compiled == nil {
+		return false
+	}
+	match, timeout := policy.Select([]*policy.Policy{c.compiled}, t, name, b.Extensions())
+	return match != nil || timeout != nil
 }
 
 // replace replaces or adds the named policy, or deletes it if with is nil.

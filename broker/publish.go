@@ -359,7 +359,7 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.deleted {
+	if q.deleted || q.abandoned() {
 		return
 	}
 	if q.isStream {

@@ -29,17 +29,18 @@ type Queue struct {
 	kept  int64            // about what args take, in bytes
 
 	// What every message needs lies side by side, from here to the hot part of sm: see warm.
-	mu      sync.Mutex
-	b       *Broker     // immutable
-	id      uint64      // in the journal: from transientIDs on it does not survive, 0 has none; immutable
-	durable bool        // survives a restart; an exclusive queue never does; immutable
-	replies bool        // stands behind a direct reply-to token: unlisted; immutable
-	quorum  bool        // a quorum queue in a broker with a journal; immutable
-	deleted bool        // guarded by mu
-	waiting bool        // the completer will dispatch it after a commit; guarded by mu
-	paging  bool        // the pager has written some of its backlog; guarded by mu
-	twins   bool        // a channel has, or had, several of its consumers; guarded by mu
-	dedups  atomic.Bool // it has a window: publishers make keys before they take mu
+	mu        sync.Mutex
+	b         *Broker     // immutable
+	id        uint64      // in the journal: from transientIDs on it does not survive, 0 has none; immutable
+	durable   bool        // survives a restart; an exclusive queue never does; immutable
+	replies   bool        // stands behind a direct reply-to token: unlisted; immutable
+	quorum    bool        // a quorum queue in a broker with a journal; immutable
+	deleted   bool        // guarded by mu
+	waiting   bool        // the completer will dispatch it after a commit; guarded by mu
+	paging    bool        // the pager has written some of its backlog; guarded by mu
+	twins     bool        // a channel has, or had, several of its consumers; guarded by mu
+	exclusive bool        // immutable
+	dedups    atomic.Bool // it has a window: publishers make keys before they take mu
 	// These say whether stream and cursor are set, without another cache line. Immutable.
 	isStream, isCursor bool
 	isQuorum           bool // declared as a quorum queue, with or without a journal; immutable
@@ -65,7 +66,6 @@ type Queue struct {
 	cursor *streamCursor // nil unless it is the buffer of a stream consumer; immutable
 
 	declared   bool // durable as declared, which an exclusive queue may be; immutable, like all up to noted
-	exclusive  bool
 	autoDelete bool
 	args       table.Table
 	noted      store.Position // of its declaration; 0 when it is not durable or was recovered
@@ -320,5 +320,6 @@ func (c *Conn) DeclareTemporaryQueue(prefix string) (string, *Error) {
 func (c *Conn) DeleteTemporaryQueue(name string) {
 	if q, _ := c.queue(name); q != nil && q.owner == c {
 		c.b.deleteQueue(q, c.begin(), nil)
+		c.pacer.count()
 	}
 }

@@ -144,7 +144,14 @@ func (r *recovery) apply(c *change) error {
 	case opDeclareQueue:
 		r.track(c.queue)
 	case opPutPolicy, opDeletePolicy: // later keys are replayed under the policy of their time
+		for _, x := range v.exchanges {
+			r.b.topo.governExchange(v, x)
+		}
 		for _, q := range v.queues {
+			s := q.settings.Load()
+			if !c.Policy.affects(r.b, &s.Governing, policy.Target(s.Type), q.name) {
+				continue
+			}
 			window := q.window
 			q.applyPolicies(v)
 			r.queues[q.id].backlog.SetDedup(q.settings.Load().Dedup, q.window != window)

@@ -176,16 +176,4 @@ func (q *Queue) finishPurge(pos store.Position) {
 
 // Purged returns a channel that is closed when the connection's last purge is on disk. It is for
 // callers that do not respond through Channel.Answer. It stays open if the disk fails.
-func (c *Conn) Purged() <-chan struct{} {
-	done := make(chan struct{})
-	if c.purged == nil {
-		close(done)
-		return done
-	}
-	w := c.b.done
-	w.mu.Lock()
-	w.settling = append(w.settling, settled{done: done, purges: c.purged})
-	w.mu.Unlock()
-	w.signal()
-	return done
-}
+func (c *Conn) Purged() <-chan struct{} { return c.b.done.awaitWith(0, c.purged) }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"encoding/json"
+	"iter"
 	"maps"
 	"slices"
 
@@ -64,9 +65,63 @@ func (q *Queue) definition() *QueueDef {
 // Snapshot gives the durable state now. Before it is written where a start would find it, the caller
 // waits until the journal has committed its Position (see Saved).
 func (b *Broker) Snapshot() Snapshot {
+	s, objects, bindings := b.capture()
+	type object struct {
+		vhost, name string
+		isExchange  bool
+	}
+	durable := map[object]bool{}
+	for _, x := range objects.exchanges {
+		if !x.Durable {
+			continue
+		}
+		durable[object{x.vhost, x.Name, true}] = true
+		if !isPredeclared(x.Name) {
+			s.Exchanges = append(s.Exchanges, ExchangeDef{x.vhost, x.declaration()})
+		}
+	}
+	s.Queues = slices.Grow(s.Queues, len(objects.queues))
+	for _, q := range objects.queues {
+		if q.durable {
+			durable[object{q.vhost, q.name, false}] = true
+			s.Queues = append(s.Queues, *q.definition())
+		}
+	}
+	for r := range bindings {
+		if durable[object{r.VHost, r.Source, true}] && durable[object{r.VHost, r.Dest, r.ToExchange}] {
+			s.Bindings = append(s.Bindings, r)
+		}
+	}
+	return s
+}
+
+// capturedObjects are the exchanges and queues of a Snapshot, durable or not.
+type capturedObjects struct {
+	exchanges []capturedExchange
+	queues    []*Queue
+}
+
+type capturedExchange struct {
+	vhost string
+	*Exchange
+}
+
+// declaration copies the immutable, exported fields.
+func (x *Exchange) declaration() Exchange {
+	return Exchange{Name: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Args: x.Args}
+}
+
+// capture is the part of Snapshot that needs the topology lock. Declarations wait for that lock, so
+// it copies only pointers to exchanges, queues and bindings. They are immutable, except for the
+// arguments of a stream. A newer value of those does no harm, because replay sets the same one.
+func (b *Broker) capture() (s Snapshot, objects capturedObjects, bindings iter.Seq[route.Binding]) {
+	count := b.Objects()
+	objects.exchanges = make([]capturedExchange, 0, count.Exchanges)
+	objects.queues = make([]*Queue, 0, count.Queues+count.Queues/8)
+
 	b.topo.RLock()
 	defer b.topo.RUnlock()
-	s := Snapshot{Position: b.topo.pos, NextQueueID: b.topo.nextID, Users: b.exportUsers()}
+	s = Snapshot{Position: b.topo.pos, NextQueueID: b.topo.nextID, Users: b.exportUsers()}
 	s.Policies = b.listPolicies()
 	s.Parameters = b.topo.parameters.sorted()
 	s.Globals = maps.Clone(b.topo.globals)
@@ -81,30 +136,17 @@ func (b *Broker) Snapshot() Snapshot {
 			s.VHostLimits[name] = v.limits
 		}
 		for _, x := range v.exchanges {
-			if x.Durable && !isPredeclared(x.Name) {
-				s.Exchanges = append(s.Exchanges, ExchangeDef{name, *x})
-			}
+			objects.exchanges = append(objects.exchanges, capturedExchange{name, x})
 		}
-		s.Queues = slices.Grow(s.Queues, len(v.queues))
-		for _, q := range v.queues {
-			if q.durable {
-				s.Queues = append(s.Queues, *q.definition())
-			}
-		}
+		objects.queues = slices.AppendSeq(objects.queues, maps.Values(v.queues))
 		if q := b.topo.stateQueues[v]; q != nil {
-			s.Queues = append(s.Queues, *q.definition())
+			objects.queues = append(objects.queues, q)
 		}
 		if b.topo.storesTopics() {
 			s.Topics = append(s.Topics, v.copyTopics()...)
 		}
-		b.routes.Bindings(name, func(r route.Binding) bool {
-			if _, durable := v.endsOf(&r); durable {
-				s.Bindings = append(s.Bindings, r)
-			}
-			return true
-		})
 	}
-	return s
+	return s, objects, b.routes.Capture()
 }
 
 // Commit waits until the journal holds everything s says, so that s may be written to disk. What the
@@ -123,7 +165,10 @@ func (b *Broker) Settled() <-chan struct{} {
 	b.topo.RLock()
 	pos := b.topo.pos
 	b.topo.RUnlock()
-	return b.committed(pos)
+	if pos <= b.opt.Start.Position {
+		pos = 0
+	}
+	return b.done.awaitWith(pos, &b.cascades.progress)
 }
 
 // committed returns a chan that is closed when the journal has committed pos.

@@ -52,7 +52,8 @@ type outcome struct {
 	changed   bool            // false if the topology was already in the requested state
 	transient bool            // the object does not survive a restart
 	removed   []*Queue        // no longer in the topology, but they still hold their messages
-	unbound   []route.Binding // removed bindings
+	unbound   []route.Binding // removed bindings, unless a cascade reports them later
+	contents  *vhostContents  // of a deleted vhost; the caller must pass them to removeContents
 }
 
 var (
@@ -105,8 +106,14 @@ func (t *topology) commit(steps ...*change) (store.Position, error) {
 // replay does not repeat these decisions.
 func (t *topology) followUp(c *change) {
 	t.announce(c)
-	t.notifyFederation(c)
 	v := t.vhosts[c.VHost]
+	if c.handover {
+		for _, r := range c.unbound {
+			t.vacateExchange(v, r.Source, t.b.mono())
+		}
+		return
+	}
+	t.notifyFederation(c)
 	for _, r := range c.unbound {
 		if x := v.exchanges[r.Source]; x != nil && x.AutoDelete && t.b.routes.Sources(c.VHost, x.Name) == 0 {
 			t.mustCommit(&change{Op: opDeleteExchange, VHost: c.VHost, Name: x.Name})
@@ -162,7 +169,11 @@ func (t *topology) apply(c *change) (err error) {
 			err = t.addVHost(c.VHost)
 		}
 	case opDeleteVHost:
-		c.removed = t.removeVHost(v)
+		c.removed = t.removeStateQueue(v)
+		c.contents = t.removeVHost(v)
+		if t.recovering() {
+			c.removed = append(c.removed, t.removeContents(c.contents, nil)...)
+		}
 	case opPutParameter, opDeleteParameter:
 		c.changed = t.applyParameter(c)
 	case opVHostMeta:
@@ -171,11 +182,8 @@ func (t *topology) apply(c *change) (err error) {
 	case opVHostLimits:
 		v.limits = c.Limits
 	case opPutPolicy, opDeletePolicy:
-		// The caller reconfigures the queues after unlocking, because that can dead-letter.
+		// The caller applies it after unlocking, because that can take long and dead-letter.
 		c.changed = v.policies.replace(c.Policy.Name, c.Policy.Operator, c.Policy.compiled)
-		for _, x := range v.exchanges {
-			t.governExchange(v, x)
-		}
 	case opDeclareExchange:
 		if c.changed, c.transient = v.exchanges[c.Exchange.Name] == nil, !c.Exchange.Durable; c.changed {
 			err = t.addExchange(v, c.Exchange)
@@ -183,7 +191,8 @@ func (t *topology) apply(c *change) (err error) {
 	case opDeleteExchange:
 		x := v.exchanges[c.Name]
 		if c.changed = x != nil; c.changed {
-			c.transient, c.unbound = !x.Durable, t.removeExchange(v, x)
+			c.transient = !x.Durable
+			t.unbind(v, c, t.removeExchange(v, x))
 		}
 	case opDeclareQueue:
 		if c.changed, c.transient = v.queues[c.queue.name] == nil, !c.queue.durable; c.changed {
@@ -193,7 +202,8 @@ func (t *topology) apply(c *change) (err error) {
 	case opDeleteQueue:
 		q := t.storedQueue(c.VHost, c.Name)
 		if c.changed = q != nil; c.changed {
-			c.transient, c.removed, c.unbound = !q.durable, []*Queue{q}, t.removeQueue(v, q)
+			c.transient, c.removed = !q.durable, []*Queue{q}
+			t.unbind(v, c, t.removeQueue(v, q))
 		}
 	case opAlterStream:
 		c.changed, err = t.alterStream(v, c.Queue)
@@ -247,19 +257,15 @@ func (t *topology) addVHost(name string) (err error) {
 	return err
 }
 
-func (t *topology) removeVHost(v *VHost) (queues []*Queue) {
+// removeVHost leaves v empty. Its name cannot be used again before removeContents has run.
+func (t *topology) removeVHost(v *VHost) *vhostContents {
 	delete(t.vhosts, v.name)
 	t.b.activity.exchanges.remove(&v.direct, &v.direct.changed)
 	t.removeParameters(v.name)
 	t.b.users.DeleteVHost(v.name)
-	for _, x := range v.exchanges {
-		t.removeExchange(v, x)
-	}
-	for _, q := range v.queues {
-		t.removeQueue(v, q)
-		queues = append(queues, q)
-	}
-	return append(queues, t.removeStateQueue(v)...)
+	contents := &vhostContents{v, v.exchanges, v.queues}
+	v.exchanges, v.queues = map[string]*Exchange{}, map[string]*Queue{}
+	return contents
 }
 
 func (t *topology) addExchange(v *VHost, x *Exchange) error {
@@ -285,14 +291,14 @@ func (t *topology) governExchange(v *VHost, x *Exchange) {
 	t.b.routes.SetAlternate(v.name, x.Name, policy.Alternate(x.alternate, x.governing.Definition))
 }
 
-func (t *topology) removeExchange(v *VHost, x *Exchange) []route.Binding {
+func (t *topology) removeExchange(v *VHost, x *Exchange) route.Remains[*Queue] {
 	delete(v.exchanges, x.Name)
 	t.exchanges--
 	v.listedExchanges.delete(x.Name)
 	t.arguments.Add(-x.kept)
 	x.stats.gone.Store(true)
 	t.b.activity.exchanges.remove(x.stats, &x.stats.changed)
-	return t.b.routes.RemoveExchange(v.name, x.Name)
+	return t.b.routes.DetachExchange(v.name, x.Name)
 }
 
 // addQueue initialises q, gives it an id unless it has one, and makes it routable.
@@ -340,10 +346,10 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	}
 }
 
-func (t *topology) removeQueue(v *VHost, q *Queue) []route.Binding {
+func (t *topology) removeQueue(v *VHost, q *Queue) route.Remains[*Queue] {
 	if q.records != nil {
 		t.removeStateQueue(v)
-		return nil
+		return route.Remains[*Queue]{}
 	}
 	delete(v.queues, q.name)
 	v.streamRemoved(q)
@@ -352,7 +358,16 @@ func (t *topology) removeQueue(v *VHost, q *Queue) []route.Binding {
 	t.removeEmptyTopics(v, v.partitionOf[q.name])
 	t.arguments.Add(-q.kept)
 	v.listedQueues.delete(q.name)
-	return t.b.routes.RemoveQueue(v.name, q.name)
+	return t.b.routes.DetachQueue(v.name, q.name)
+}
+
+// queueByID returns a queue that can have records in the journal, or nil.
+func (t *topology) queueByID(id uint64) *Queue {
+	q := t.byID[id]
+	if q == nil || t.vhosts[q.vhost] == nil { // the contents of a deleted vhost leave in steps
+		return nil
+	}
+	return q
 }
 
 // endsOf reports whether a binding's source and destination both exist, and are both durable.
@@ -416,6 +431,9 @@ type change struct {
 
 	queue *Queue    // of opDeclareQueue: the queue to add; apply derives Queue from it
 	steps []*change // of opBatch: encode derives Steps from them
+
+	handover bool   // of a deletion: auto-delete exchanges become vacant; see vacancy.go
+	cascade  uint64 // the number of the cascade that the change is part of, or 0
 	outcome
 }
 

@@ -30,23 +30,6 @@ func (q *Queue) endVacancy(t *turn) {
 	q.b.deleteQueue(q, t, func() bool { return q.vacantUntil != 0 && q.vacantUntil <= t.mono })
 }
 
-// deleteQueue removes q from the topology. The exchanges that an exclusive queue of a connection
-// in handover leaves unbound become vacant, where commit would delete them.
-func (t *topology) deleteQueue(q *Queue, now int64) {
-	c := &change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name}
-	if q.owner == nil || !q.owner.InHandover() {
-		t.mustCommit(c)
-		return
-	}
-	if err := t.apply(c); err != nil { // an exclusive queue is transient, so there is nothing to log
-		panic("BUG: broker: cannot delete an exclusive queue: " + err.Error())
-	}
-	t.announce(c)
-	for _, r := range c.unbound {
-		t.vacateExchange(t.vhosts[q.vhost], r.Source, now)
-	}
-}
-
 func (t *topology) vacateExchange(v *VHost, name string, now int64) {
 	if x := v.exchanges[name]; x != nil && x.AutoDelete {
 		t.b.timers.vacantExchanges[vacantExchange{v, x}] = now + vacancyMillis

@@ -37,6 +37,7 @@ func (b *Broker) CreateVHost(name string) (created bool, e *Error) { return b.ad
 
 func (b *Broker) addVHost(name string, limited bool) (created bool, e *Error) {
 	c := &change{Op: opAddVHost, VHost: name}
+	b.vhostChange.Lock()
 	b.topo.Lock()
 	if limited && b.topo.vhosts[name] == nil {
 		e = b.CheckVHostLimit(name, len(b.topo.vhosts)+1)
@@ -45,6 +46,7 @@ func (b *Broker) addVHost(name string, limited bool) (created bool, e *Error) {
 		b.topo.mustCommit(c)
 	}
 	b.topo.Unlock()
+	b.vhostChange.Unlock()
 	if c.changed {
 		b.ApplyVHostDefaults(name)
 	}
@@ -54,6 +56,8 @@ func (b *Broker) addVHost(name string, limited bool) (created bool, e *Error) {
 // DeleteVHost deletes a vhost with all that is in it, permissions included, and closes its connections.
 // Errors: NotFound; PreconditionFailed if it is protected. Any goroutine, no lock held.
 func (b *Broker) DeleteVHost(name string) *Error {
+	b.vhostChange.Lock()
+	defer b.vhostChange.Unlock()
 	b.topo.Lock()
 	v := b.topo.vhosts[name]
 	if v == nil {
@@ -72,10 +76,17 @@ func (b *Broker) DeleteVHost(name string) *Error {
 	v.gone = true
 	b.connMu.Unlock()
 	b.closeConns(refuse(ConnectionForced, "vhost '%s' is deleted", name), func(c *Conn) bool { return c.vhost == v })
+
+	b.topo.Lock()
+	queues := b.topo.removeContents(deletion.contents, &pacer{lock: &b.topo})
+	b.topo.Unlock()
+	deletion.removed, deletion.contents = append(queues, deletion.removed...), nil
+	b.topo.announce(deletion)
+	p := pacer{turn: b.newTurn()}
+	defer p.turn.free()
 	for _, q := range deletion.removed {
-		t := b.newTurn()
-		b.deleteQueue(q, t, nil)
-		t.free()
+		b.deleteQueue(q, p.turn, nil)
+		p.count()
 	}
 	return nil
 }

@@ -49,8 +49,9 @@ type transport interface {
 	// sever makes every later system call of ours on the socket fail. True passes busy to the
 	// caller, from the write poller. By the reader.
 	sever() (holder bool)
-	// allowWait and wait implement AllowWait and Wait. By the reader.
+	// These implement AllowWait, CanWait and Wait. By the reader.
 	allowWait()
+	canWait() bool
 	wait(work func())
 }
 

@@ -65,7 +65,8 @@ func (f *fake) wake()       {}
 func (f *fake) close()      {}
 func (f *fake) sever() bool { holder := f.armed; f.armed = false; return holder }
 
-func (f *fake) allowWait() {}
+func (f *fake) allowWait()  {}
+func (*fake) canWait() bool { return true }
 
 func (f *fake) wait(work func()) { work() }
 

@@ -73,6 +73,8 @@ func (t *stream) endSlowTurn() {
 
 func (t *stream) allowWait() {}
 
+func (t *stream) canWait() bool { return true }
+
 func (t *stream) wait(work func()) {
 	if t.slowTurn {
 		t.endSlowTurn()

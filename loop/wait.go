@@ -6,6 +6,9 @@ import "time"
 // copy of the input. By the reader.
 func (c *Conn) AllowWait() { c.tr.allowWait() }
 
+// CanWait reports whether the current turn may call Wait. By the reader.
+func (c *Conn) CanWait() bool { return c.tr.canWait() }
+
 // Wait calls work, which may block, and returns when it has. Meanwhile the event loop serves other
 // connections. This connection is not read, runs no task and does not get OnClose, so work must end
 // within a bounded time. OnTick and OnDrained continue. By the reader, with no lock held.

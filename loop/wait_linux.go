@@ -55,6 +55,8 @@ func (co *coroutine) runTurn() {
 
 func (t *gnetTCP) allowWait() { t.mayWait = true }
 
+func (t *gnetTCP) canWait() bool { return t.turn != nil }
+
 func (t *gnetTCP) wait(work func()) {
 	if t.turn == nil {
 		panic("BUG: loop: Wait before AllowWait has taken effect")

@@ -546,7 +546,7 @@ func check[Q comparable](t interface {
 		var prev *binding[Q]
 		for b := n.in; b != nil; prev, b = b, b.next {
 			ins++
-			if b.id.dst != n || b.prev != prev || b.state != effective || b.src.out[b.id] != b || b.src.removed {
+			if b.id.dst != n || b.prev != prev || b.state != effective || b.src.out[b.id] != b || b.src.removed() {
 				t.Fatalf("incoming binding %v of %s is broken", b.definition(), n.name)
 			}
 		}
@@ -558,7 +558,7 @@ func check[Q comparable](t interface {
 		for _, ex := range tab.shards[i].exchanges {
 			incoming(&ex.node)
 			outs += len(ex.out)
-			if ex.removed {
+			if ex.removed() {
 				t.Fatalf("%v is removed", ex.name)
 			}
 			if len(ex.out) == 0 {

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"iter"
 	"math/bits"
 	"sync"
 	"sync/atomic"
@@ -30,6 +31,7 @@ type Table[Q comparable] struct {
 	changes  changes
 	walkers  sync.Pool // of *walk[Q], for Route; a Cache has its own
 	bindings bindings
+	removals atomic.Uint64 // of queues and exchanges so far
 }
 
 // bindings counts those of a table.
@@ -84,9 +86,14 @@ type node[Q comparable] struct {
 	q    Q            // immutable; a queue's
 	gen  atomic.Uint64
 
-	removed bool        // guarded by sh.mu; once true the incoming list is the remover's
-	in      *binding[Q] // guarded by sh.mu; the announced bindings with this destination
+	// removal is its number in Table.removals, or 0. It is set under sh.mu. From then on, the next
+	// two fields belong to the remover.
+	removal  atomic.Uint64
+	in       *binding[Q] // guarded by sh.mu; the announced bindings with this destination
+	incoming int         // their number
 }
+
+func (n *node[Q]) removed() bool { return n.removal.Load() != 0 }
 
 // changed is shard.changed for n itself.
 func (n *node[Q]) changed() { n.sh.changed(&n.gen) }
@@ -227,32 +234,6 @@ func (t *Table[Q]) SetAlternate(vhost, exchange, alternate string) bool {
 	return true
 }
 
-// RemoveExchange removes an exchange and every binding it was source or destination of, which
-// it returns. A missing exchange is fine.
-func (t *Table[Q]) RemoveExchange(vhost, exchange string) (removed []Binding) {
-	sh := t.shard(vhost, exchange)
-	id := name{vhost, exchange}
-	sh.mu.Lock()
-	ex := sh.exchanges[id]
-	if ex == nil {
-		sh.mu.Unlock()
-		return nil
-	}
-	delete(sh.exchanges, id)
-	out := ex.out
-	ex.out, ex.index, ex.removed = nil, nil, true
-	ex.changed()
-	sh.mu.Unlock()
-
-	removed = make([]Binding, 0, len(out))
-	for _, b := range out {
-		b.count(-1)
-		removed = append(removed, b.definition())
-		b.withdraw()
-	}
-	return ex.removeIncoming(removed)
-}
-
 // AddQueue makes a queue routable by the default exchange and bindable. It reports false and
 // changes nothing if the name is taken.
 func (t *Table[Q]) AddQueue(vhost, queue string, q Q) bool {
@@ -269,41 +250,6 @@ func (t *Table[Q]) AddQueue(vhost, queue string, q Q) bool {
 	sh.queues[n.name] = n
 	sh.changed(&sh.newQueues)
 	return true
-}
-
-// RemoveQueue removes a queue and every binding it was the destination of, which it returns.
-// A missing queue is fine.
-func (t *Table[Q]) RemoveQueue(vhost, queue string) []Binding {
-	sh := t.shard(vhost, queue)
-	id := name{vhost, queue}
-	sh.mu.Lock()
-	n := sh.queues[id]
-	if n == nil {
-		sh.mu.Unlock()
-		return nil
-	}
-	delete(sh.queues, id)
-	n.removed = true
-	n.changed()
-	sh.mu.Unlock()
-	return n.removeIncoming(nil)
-}
-
-// removeIncoming ends the bindings that lead to n, which is marked removed, and appends them to
-// removed. Those that another call ended first are that call's to report.
-func (n *node[Q]) removeIncoming(removed []Binding) []Binding {
-	for b := n.in; b != nil; b = b.next {
-		src := b.src
-		src.sh.mu.Lock()
-		if b.state == effective && !src.removed {
-			src.detach(b)
-			removed = append(removed, b.definition())
-		}
-		b.state = gone
-		src.sh.mu.Unlock()
-	}
-	n.in = nil
-	return removed
 }
 
 // detach ends a binding at its source, whose lock is held.
@@ -327,7 +273,7 @@ func (b *binding[Q]) announce() bool {
 	n := b.id.dst
 	n.sh.mu.Lock()
 	defer n.sh.mu.Unlock()
-	if n.removed {
+	if n.removed() {
 		return false
 	}
 	b.next = n.in
@@ -335,6 +281,7 @@ func (b *binding[Q]) announce() bool {
 		n.in.prev = b
 	}
 	n.in = b
+	n.incoming++
 	return true
 }
 
@@ -343,7 +290,7 @@ func (b *binding[Q]) withdraw() {
 	n := b.id.dst
 	n.sh.mu.Lock()
 	defer n.sh.mu.Unlock()
-	if n.removed {
+	if n.removed() {
 		return // the list belongs to the remover
 	}
 	if b.prev != nil {
@@ -355,6 +302,7 @@ func (b *binding[Q]) withdraw() {
 		b.next.prev = b.prev
 	}
 	b.prev, b.next = nil, nil
+	n.incoming--
 }
 
 // identify encodes arguments so that equal bytes mean the same binding: sorted by name, and
@@ -427,7 +375,7 @@ func (ex *exchange[Q]) attach(b *binding[Q]) (added bool, err error) {
 	ex.sh.mu.Lock()
 	defer ex.sh.mu.Unlock()
 	switch {
-	case ex.removed:
+	case ex.removed():
 		return false, ErrNoSource
 	case b.state == gone:
 		return false, ErrNoDestination
@@ -509,6 +457,30 @@ func (t *Table[Q]) Bindings(vhost string, visit func(Binding) bool) {
 	}
 }
 
+// Capture returns the bindings that all vhosts have now. It only copies pointers, so a caller can
+// keep the table from changing during the call, and iterate later.
+func (t *Table[Q]) Capture() iter.Seq[Binding] {
+	removals := t.removals.Load()
+	found := make([]*binding[Q], 0, max(t.Len(), 0))
+	for i := range t.shards {
+		sh := &t.shards[i]
+		sh.mu.RLock()
+		for _, ex := range sh.exchanges {
+			found = ex.appendOut(found)
+		}
+		sh.mu.RUnlock()
+	}
+	return func(yield func(Binding) bool) {
+		for _, b := range found {
+			removal := b.id.dst.removal.Load()
+			existed := removal == 0 || removal > removals
+			if existed && !yield(b.definition()) {
+				return
+			}
+		}
+	}
+}
+
 // BindingsFrom is Bindings for those of one source exchange.
 func (t *Table[Q]) BindingsFrom(vhost, exchange string, visit func(Binding) bool) {
 	sh := t.shard(vhost, exchange)
@@ -538,7 +510,7 @@ func (t *Table[Q]) BindingsTo(vhost string, toExchange bool, dest string, visit 
 	}
 	var found []*binding[Q]
 	n.sh.mu.RLock()
-	if !n.removed {
+	if !n.removed() {
 		for b := n.in; b != nil; b = b.next {
 			found = append(found, b)
 		}
@@ -546,7 +518,7 @@ func (t *Table[Q]) BindingsTo(vhost string, toExchange bool, dest string, visit 
 	n.sh.mu.RUnlock()
 	for _, b := range found {
 		b.src.sh.mu.RLock()
-		there := b.state == effective && !b.src.removed
+		there := b.state == effective && !b.src.removed()
 		b.src.sh.mu.RUnlock()
 		if there && !visit(b.definition()) {
 			return
@@ -563,7 +535,7 @@ func (ex *exchange[Q]) appendOut(found []*binding[Q]) []*binding[Q] {
 
 func visitAll[Q comparable](found []*binding[Q], visit func(Binding) bool) bool {
 	for _, b := range found {
-		if !visit(b.definition()) {
+		if !b.id.dst.removed() && !visit(b.definition()) {
 			return false
 		}
 	}

@@ -164,7 +164,7 @@ func (w *walk[Q]) find(seed uint64, vhost, exchangeName string, nameHash uint64)
 func (w *walk[Q]) visit(ex *exchange[Q]) (alternate string, o outcome) {
 	ex.sh.mu.RLock()
 	defer ex.sh.mu.RUnlock()
-	if ex.removed {
+	if ex.removed() {
 		// Under its name there may be another one by now: what is made of this never holds.
 		w.note(&ex.gen, ex.gen.Load()-1)
 		return "", noExchange

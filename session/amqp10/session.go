@@ -96,11 +96,13 @@ func (s *session) fail(e *fault) {
 func (s *session) close() {
 	mustSettle(s.ch.Settle())
 	s.ch.Close()
-	for _, l := range s.links {
-		if l != nil {
-			l.common().deleteTemporaryQueue()
+	s.c.conn.Cascade(len(s.links), func() {
+		for _, l := range s.links {
+			if l != nil {
+				l.common().deleteTemporaryQueue()
+			}
 		}
-	}
+	})
 	s.release()
 }
 

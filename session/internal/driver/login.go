@@ -178,10 +178,11 @@ func (d *Driver) endAdmission() {
 // waiter is an outbox whose reader can wait without blocking its event loop; see loop.Conn.Wait.
 type waiter interface {
 	AllowWait()
+	CanWait() bool
 	Wait(work func())
 }
 
-// Wait runs work, which asks the user's backend. The connection is not read meanwhile, and the
+// Wait runs work, such as a call of the user's backend. The connection is not read meanwhile, and the
 // client is not timed out for that. No lock may be held.
 func (d *Driver) Wait(work func()) {
 	d.waiting.Store(true)
@@ -192,6 +193,22 @@ func (d *Driver) Wait(work func()) {
 	}
 	if w, ok := d.Outbox.(waiter); ok {
 		w.Wait(work)
+	} else {
+		work()
+	}
+}
+
+// AllowAside enables Aside from the next turn on.
+func (d *Driver) AllowAside() {
+	if w, ok := d.Outbox.(waiter); ok {
+		w.AllowWait()
+	}
+}
+
+// Aside is Wait for long work that does not block, and which can therefore also run directly.
+func (d *Driver) Aside(work func()) {
+	if w, ok := d.Outbox.(waiter); ok && w.CanWait() {
+		d.Wait(work)
 	} else {
 		work()
 	}
