@@ -59,7 +59,9 @@ type broker struct {
 	processes []*exec.Cmd
 	pids      []int // of the processes and their descendants
 
-	warmups int // unrecorded turns of each load, beyond the first
+	topic    string // of the current Kafka load, from its first turn on
+	oldTopic string // deleted when the next load creates its topic
+	warmups  int    // unrecorded turns of each load, beyond the first
 
 	proxy    *exec.Cmd        // between the nodes of a delayed cluster; its CPU time does not count
 	perfTest *perfTestProcess // kept between the turns of that load
@@ -193,6 +195,7 @@ func (b *broker) awaitPorts(ctx context.Context, list ...port) error {
 }
 
 func (b *broker) endLoad() {
+	b.topic = ""
 	if b.perfTest != nil {
 		b.perfTest.stop()
 		b.perfTest = nil

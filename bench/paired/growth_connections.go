@@ -79,7 +79,7 @@ func (t *trial) sendHeartbeats(connections []*amqpConn) {
 	due := time.Now()
 	for i := 0; ; i++ {
 		due = due.Add(heartbeatPeriod / time.Duration(len(connections)))
-		if t.sleep(time.Until(due)) != nil {
+		if sleep(t.ctx, time.Until(due)) != nil {
 			return
 		}
 		c := connections[i%len(connections)]

@@ -20,12 +20,6 @@ const (
 	repeatBudget = time.Second
 	// floorPeriod is about as long as the probe runs beside a fast operation.
 	floorPeriod = 120 * time.Millisecond
-
-	// The broker has finished when it has used less than quietCPU in each of quietWindows
-	// consecutive windows. The probe alone stays below that.
-	quietWindow  = 20 * time.Millisecond
-	quietCPU     = 4 * time.Millisecond
-	quietWindows = 5
 )
 
 // trial is one fixture of one size on one broker.
@@ -125,7 +119,7 @@ func change(prepare, run, verify step) func(*trial) (cost, error) {
 // that follows a set-up has ended when the CPU time is measured.
 func idle(period time.Duration, verify step) func(*trial) (cost, error) {
 	return func(t *trial) (cost, error) {
-		stall, err := t.probeDuring(func() error { return t.sleep(t.scaled(idlePeriod)) }, nothing)
+		stall, err := t.probeDuring(func() error { return sleep(t.ctx, t.scaled(idlePeriod)) }, nothing)
 		if err != nil {
 			return cost{}, err
 		}
@@ -133,8 +127,8 @@ func idle(period time.Duration, verify step) func(*trial) (cost, error) {
 		if err != nil {
 			return cost{}, err
 		}
-		err = t.sleep(t.scaled(period))
-		to, readErr := t.read()
+		err = sleep(t.ctx, t.scaled(period))
+		to, readErr := t.broker.read()
 		if err := errors.Join(err, readErr); err != nil {
 			return cost{}, err
 		}
@@ -143,17 +137,12 @@ func idle(period time.Duration, verify step) func(*trial) (cost, error) {
 	}
 }
 
-func (t *trial) read() (reading, error) {
-	usage, err := bench.ReadProcesses(t.broker.pids)
-	return reading{at: time.Now(), usage: usage}, err
-}
-
 func (t *trial) noiseFloor() (float64, error) {
 	if _, err := t.settle(); err != nil {
 		return 0, err
 	}
 	return t.repeat(func() (time.Duration, error) {
-		return t.probeDuring(func() error { return t.sleep(t.scaled(floorPeriod)) }, nothing)
+		return t.probeDuring(func() error { return sleep(t.ctx, t.scaled(floorPeriod)) }, nothing)
 	})
 }
 
@@ -175,7 +164,7 @@ func (t *trial) repeat(measure func() (time.Duration, error)) (float64, error) {
 // the resident memory afterwards. If verify fails, the broker may only have paused that work, so
 // the measurement continues and then includes the failed check.
 func (t *trial) complete(run, verify step) (bench.ProcessUsage, error) {
-	from, err := t.read()
+	from, err := t.broker.read()
 	if err == nil {
 		err = run(t)
 	}
@@ -200,44 +189,13 @@ func (t *trial) await(check step) error {
 	return t.broker.await(ctx, func() error { return check(t) })
 }
 
-// settle waits until the broker is quiet, and returns its usage after the first quiet window.
-func (t *trial) settle() (settled reading, err error) {
-	last, err := t.read()
-	deadline := time.Now().Add(patience)
-	for quiet := 0; err == nil && quiet < quietWindows; {
-		if time.Now().After(deadline) {
-			return settled, errors.New("the broker does not become idle")
-		}
-		// Only the tiny sizes of the test shorten the window.
-		if err := t.sleep(min(quietWindow, t.scaled(time.Second))); err != nil {
-			return settled, err
-		}
-		before := last.usage.CPU
-		last, err = t.read()
-		quiet++
-		if last.usage.CPU-before >= quietCPU {
-			quiet = 0
-		}
-		if quiet == 1 {
-			settled = last
-		}
-	}
-	return settled, err
+// settle has a shorter window only at the tiny sizes of the test.
+func (t *trial) settle() (reading, error) {
+	return t.broker.settle(t.ctx, min(quietWindow, t.scaled(time.Second)))
 }
 
 func (t *trial) scaled(d time.Duration) time.Duration {
 	return time.Duration(float64(d) * min(1, t.scale))
-}
-
-func (t *trial) sleep(d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-t.ctx.Done():
-		return t.ctx.Err()
-	}
 }
 
 func milliseconds(d time.Duration) float64 { return d.Seconds() * 1e3 }

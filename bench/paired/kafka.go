@@ -3,25 +3,30 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sys/unix"
 )
 
-// recordSize is the size of a record's value. It is large enough that the broker, and not the
-// client's cost per record, limits the rate of large batches.
-const recordSize = 1000
+const (
+	recordSize = 1000
+	// replays is the number of consumers that read a topic in a turn, one after the other.
+	replays = 4
+)
 
 // kafkaLoad has a fixed number of records in a turn, instead of a fixed time.
 type kafkaLoad struct {
 	partitions int
 	batchBytes int32
 	records    int
+	fetchBytes int32 // per partition; 0 for the clients' usual 1 MiB
 }
 
 var (
@@ -30,48 +35,72 @@ var (
 	smallBatches = kafkaLoad{partitions: 1, batchBytes: 2200, records: 4000}
 )
 
-// replays is the number of consumers that read a topic in a turn, one after the other.
-const replays = 4
-
 func (k kafkaLoad) produce(ctx context.Context, t *turn) error {
-	return k.withTopic(ctx, t, func(ctx context.Context, producer *kgo.Client, _ string) error {
-		t.messages = float64(k.records)
-		return k.fill(ctx, producer, t.begin, t.end)
-	})
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if t.broker.topic == "" {
+		if err := k.newTopic(ctx, t.broker); err != nil {
+			return err
+		}
+	}
+	t.messages = float64(k.records)
+	return k.fill(ctx, t.broker, t.measureWhenQuiet)
 }
 
 func (k kafkaLoad) replay(ctx context.Context, t *turn) error {
-	return k.withTopic(ctx, t, func(ctx context.Context, producer *kgo.Client, topic string) error {
-		err := k.fill(ctx, producer, func() {}, func() {})
-		t.messages = float64(replays * k.records)
-		t.begin()
-		defer t.end()
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if t.broker.topic == "" {
+		if err := k.newFullTopic(ctx, t.broker); err != nil {
+			return err
+		}
+	}
+	t.messages = float64(replays * k.records)
+	return t.measureWhenQuiet(ctx, func() (err error) {
 		for i := 0; err == nil && i < replays; i++ {
-			err = k.consume(ctx, t.broker, topic)
+			err = k.consume(ctx, t.broker)
 		}
 		return err
 	})
 }
 
-// withTopic passes an idempotent producer with acks=all for a new topic.
-func (k kafkaLoad) withTopic(ctx context.Context, t *turn, use func(context.Context, *kgo.Client, string) error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	topic := rand.Text()
-	producer, err := kgo.NewClient(kgo.SeedBrokers(t.broker.address(kafkaPort)), kgo.DefaultProduceTopic(topic),
-		kgo.ProducerBatchMaxBytes(k.batchBytes), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ManualFlushing(), kgo.MaxBufferedRecords(k.records),
-		kgo.MetadataMinAge(10*time.Millisecond))
+// measureWhenQuiet keeps background work, such as a JVM's compiler, from reaching into the measured
+// time or into the turn of the next broker.
+func (t *turn) measureWhenQuiet(ctx context.Context, run func() error) error {
+	if _, err := t.broker.settle(ctx, quietWindow); err != nil {
+		return err
+	}
+	t.begin()
+	err := run()
+	t.end()
+	if err == nil {
+		_, err = t.broker.settle(ctx, quietWindow)
+	}
+	return err
+}
+
+// newTopic creates the topic of a load, and deletes that of the previous load.
+func (k kafkaLoad) newTopic(ctx context.Context, b *broker) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.address(kafkaPort)))
 	if err != nil {
 		return err
 	}
-	defer producer.Close()
-	if err := createTopic(ctx, producer, topic, k.partitions); err != nil {
+	defer client.Close()
+	if b.oldTopic != "" {
+		if _, err := kadm.NewClient(client).DeleteTopic(ctx, b.oldTopic); err != nil {
+			return err
+		}
+	}
+	b.topic = rand.Text()
+	b.oldTopic = b.topic
+	return createTopic(ctx, client, b.topic, k.partitions)
+}
+
+func (k kafkaLoad) newFullTopic(ctx context.Context, b *broker) error {
+	if err := k.newTopic(ctx, b); err != nil {
 		return err
 	}
-	err = use(ctx, producer, topic)
-	_, deleteErr := kadm.NewClient(producer).DeleteTopic(ctx, topic)
-	return errors.Join(err, deleteErr)
+	return k.fill(ctx, b, func(_ context.Context, send func() error) error { return send() })
 }
 
 func createTopic(ctx context.Context, client *kgo.Client, topic string, partitions int) error {
@@ -79,43 +108,61 @@ func createTopic(ctx context.Context, client *kgo.Client, topic string, partitio
 	return err
 }
 
-// fill buffers its records before it sends them, so that all batches are full and every broker
-// gets the same ones. One earlier record per partition waits until the partition has a leader.
-func (k kafkaLoad) fill(ctx context.Context, producer *kgo.Client, begin, end func()) error {
-	value := make([]byte, recordSize)
-	var result kgo.FirstErrPromise
-	buffer := func(records int) {
-		for range records {
-			producer.Produce(ctx, &kgo.Record{Value: value}, result.Promise())
-		}
-	}
-	buffer(k.partitions)
-	if err := producer.Flush(ctx); err != nil {
+// fill buffers all records in a new idempotent producer with acks=all, so that every broker gets the
+// same full batches. It then passes the function that sends them to measure.
+func (k kafkaLoad) fill(ctx context.Context, b *broker, measure func(context.Context, func() error) error) error {
+	producer, err := kgo.NewClient(kgo.SeedBrokers(b.address(kafkaPort)), kgo.DefaultProduceTopic(b.topic),
+		kgo.ProducerBatchMaxBytes(k.batchBytes), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ManualFlushing(), kgo.MaxBufferedRecords(k.records),
+		// Kafka creates partitions after it has answered the request.
+		kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(100*time.Millisecond))
+	if err != nil {
 		return err
 	}
-	buffer(k.records)
-	begin()
-	err := producer.Flush(ctx)
-	end()
-	return errors.Join(err, result.Err())
+	defer producer.Close()
+	// Kafka leaves its writes in the page cache, and their writeback would slow down another turn.
+	defer syncFileSystem(b.dir)
+	var result kgo.FirstErrPromise
+	value := make([]byte, recordSize)
+	for range k.records {
+		producer.Produce(ctx, &kgo.Record{Value: value}, result.Promise())
+	}
+	return measure(ctx, func() error {
+		if err := expect("unsent records", int(producer.BufferedProduceRecords()), k.records); err != nil {
+			return err
+		}
+		if err := producer.Flush(ctx); err != nil {
+			return err
+		}
+		return result.Err()
+	})
+}
+
+func syncFileSystem(dir string) {
+	if f, err := os.Open(dir); err == nil {
+		unix.Syncfs(int(f.Fd()))
+		f.Close()
+	}
 }
 
 // consume reads the whole topic, and checks the offsets. The client verifies the checksums.
-func (k kafkaLoad) consume(ctx context.Context, b *broker, topic string) error {
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.address(kafkaPort)), kgo.ConsumeTopics(topic))
+func (k kafkaLoad) consume(ctx context.Context, b *broker) error {
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(b.address(kafkaPort)), kgo.ConsumeTopics(b.topic),
+		kgo.FetchMaxPartitionBytes(cmp.Or(k.fetchBytes, 1<<20)))
 	if err != nil {
 		return err
 	}
 	defer consumer.Close()
 	next := make([]int64, k.partitions)
-	for left := k.partitions + k.records; left > 0; {
+	for left := k.records; left > 0; {
 		fetches := consumer.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			return err
 		}
 		for r := range fetches.RecordsAll() {
 			if r.Offset != next[r.Partition] || len(r.Value) != recordSize {
-				return fmt.Errorf("partition %d: got offset %d with %d bytes, want offset %d", r.Partition, r.Offset, len(r.Value), next[r.Partition])
+				return fmt.Errorf("partition %d: got offset %d with %d bytes, want offset %d",
+					r.Partition, r.Offset, len(r.Value), next[r.Partition])
 			}
 			next[r.Partition]++
 			left--

@@ -11,8 +11,12 @@ import (
 	"slices"
 )
 
-// jvmWarmups is the number of further unrecorded turns, after which the JIT compiler is mostly idle.
-const jvmWarmups = 10
+// The JVM optimises a method after about 10,000 calls, and a turn of large batches has only 200
+// requests. Kafka therefore first serves jvmTraining, with one Produce and one Fetch per record, and
+// then takes jvmWarmups further turns before each load.
+var jvmTraining = kafkaLoad{partitions: 1, batchBytes: 1200, records: 20_000, fetchBytes: 1200}
+
+const jvmWarmups = 5
 
 // Deleted topics would otherwise stay on the disk for a minute.
 const kafkaProperties = `process.roles=broker,controller
@@ -50,5 +54,12 @@ func apacheKafka(ctx context.Context, s *settings, b *broker) error {
 	if err != nil {
 		return err
 	}
-	return b.awaitPorts(ctx, kafkaPort)
+	if err := b.awaitPorts(ctx, kafkaPort); err != nil {
+		return err
+	}
+	defer b.endLoad()
+	if err := jvmTraining.newFullTopic(ctx, b); err != nil {
+		return err
+	}
+	return jvmTraining.consume(ctx, b)
 }
