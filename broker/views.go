@@ -375,7 +375,10 @@ type ConsumerView struct {
 // Consumers lists a queue's consumers by tag.
 func (q *Queue) Consumers() []ConsumerView {
 	q.mu.Lock()
-	members := slices.AppendSeq(make([]*Consumer, 0, len(q.members)), maps.Keys(q.members))
+	members := make([]*Consumer, 0, len(q.members))
+	for c := range q.members {
+		members = append(members, c)
+	}
 	q.mu.Unlock()
 	list := make([]ConsumerView, 0, len(members))
 	for batch := range slices.Chunk(members, consumerBatch) {

@@ -134,6 +134,7 @@ func BenchmarkMany(b *testing.B) {
 	c := many(b)
 	for _, path := range []string{
 		"/api/queues?page=1&page_size=100", "/api/queues?page=1&page_size=100&sort=messages&sort_reverse=true",
+		"/api/queues?page=1&page_size=100&sort=message_stats.publish_details.rate",
 		"/api/queues?page=1&page_size=100&name=99", "/api/connections?page=1&page_size=100", "/api/connections?page=1&page_size=100&sort=recv_oct",
 		"/api/channels?page=1&page_size=100", "/api/consumers", "/api/exchanges?page=1&page_size=100", "/api/bindings",
 		"/api/queues", "/api/queues?columns=name,messages", "/api/overview", "+/api/queues?page=1&page_size=100&sort=messages", "+/api/queues",

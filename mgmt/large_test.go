@@ -49,3 +49,21 @@ func TestMetricsListOnlyTheLongestOfManyQueues(t *testing.T) {
 		}
 	}
 }
+
+func TestQueuesAreSortedByTheShownValues(t *testing.T) {
+	c := start(t)
+	c.importQueues("classic", 3, object{})
+	c.importQueues("quorum", 2, object{"x-queue-type": "quorum"})
+	for _, queue := range []string{"classic1", "classic1", "classic2", "classic2", "classic2", "quorum0"} {
+		c.want(200, "POST", "/exchanges/%2F/amq.default/publish", message(queue, "x"))
+	}
+	for field, want := range map[string]string{
+		"name": "quorum1", "vhost": "classic0", "type": "quorum0", "messages": "classic2", "messages_ready": "classic2",
+		"message_stats.publish": "classic2", "message_bytes": "classic2",
+	} {
+		body := c.want(200, "GET", "/queues?page=1&page_size=1&columns=name&sort_reverse=true&sort="+field, nil).body
+		if !strings.Contains(body, want) {
+			t.Errorf("by %s: got %s, want %s", field, body, want)
+		}
+	}
+}

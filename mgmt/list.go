@@ -34,9 +34,11 @@ type listing[S, T any] struct {
 	name       func(*S) string   // what ?name= matches; nil for a list without filters
 	searchable []func(*S) string // what ?search= matches besides the name
 	nameField  string            // the field of T that equals name, if sorting by it needs no view
-	byName     bool              // the default order is that of nameField
+	byName     bool              // the default order is that of nameField, and equal names need no order
 
 	view func(*S, jsonview.Parts) T
+	// key may return a way to sort by a field that is cheaper than view. It may be nil.
+	key func(field string) func(*S) jsonview.Key
 }
 
 // listingOf returns the listing of a slice, which is in the default order.
@@ -125,8 +127,13 @@ func (l *listing[S, T]) orderOf(r *request) (jsonview.Order[S], error) {
 	switch field := r.query("sort"); {
 	case field == "":
 	case field != l.nameField:
-		order.Key = jsonview.FieldKey(field, l.view)
-	case !l.byName || order.Reverse: // equal names keep their order in both directions
+		if l.key != nil {
+			order.Key = l.key(field)
+		}
+		if order.Key == nil {
+			order.Key = jsonview.FieldKey(field, l.view)
+		}
+	case !l.byName:
 		order.Key = func(item *S) jsonview.Key { return jsonview.TextKey(l.name(item)) }
 	}
 	return order, nil

@@ -24,7 +24,7 @@ type listedRow struct {
 func rowListing(n int, views *int) ([]listedRow, *listing[listedRow, listedRow]) {
 	rows := make([]listedRow, n)
 	for i := range rows {
-		rows[i] = listedRow{ID: i, Name: fmt.Sprintf("row%04d", i/2), Size: i * 7 % 13}
+		rows[i] = listedRow{ID: i, Name: fmt.Sprintf("row%04d", i), Size: i * 7 % 13}
 	}
 	view := func(row *listedRow, _ jsonview.Parts) listedRow {
 		*views++

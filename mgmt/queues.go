@@ -61,7 +61,9 @@ func listQueues(r *request) error {
 		}
 		return shown
 	}
-	return listingOf(queues, queueNameOf, view).named("name", oneVHost).respond(r)
+	l := listingOf(queues, queueNameOf, view).named("name", oneVHost)
+	l.key = func(field string) func(**broker.Queue) jsonview.Key { return queueKey(v, field) }
+	return l.respond(r)
 }
 
 func (r *request) queueBasics(q *broker.Queue, totals bool) api.QueueBasics {

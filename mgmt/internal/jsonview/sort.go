@@ -79,6 +79,9 @@ func SortBy[S, T any](list []S, path string, reverse bool, first int, view func(
 // TextKey returns the key of a string field.
 func TextKey(text string) Key { return Key{text: text} }
 
+// NumberKey returns the key of an integer field.
+func NumberKey(n int) Key { return Key{number: float64(n)} }
+
 // Key is a number, or the text of anything else. Numbers come first.
 type Key struct {
 	number float64
