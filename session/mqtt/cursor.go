@@ -11,9 +11,10 @@ type topicTree = btree.Map[string, *retainedMessage]
 
 // Costs in units of the turn budget.
 const (
-	topicBytesPerUnit = 64 // a visited topic costs one unit, and more if it is long
-	seekUnits         = 16 // a seek costs about as much as this many visits
-	stepUnits         = 512
+	visitUnits        = 4  // in a large tree, each topic is a cache miss
+	topicBytesPerUnit = 64 // in addition
+	seekVisits        = 16 // a seek costs about as much as this many visits
+	stepUnits         = 512 * visitUnits
 )
 
 // topicCursor finds the topics that match a filter. Its position is a topic name, so the tree may
@@ -41,7 +42,7 @@ func newTopicCursor(filter string, reserved bool) topicCursor {
 // returns false, the cursor stays at that topic.
 func (c *topicCursor) step(topics *topicTree, visit func(*retainedMessage) bool) (units int) {
 	misses := 0
-	units = seekUnits
+	units = seekVisits * visitUnits
 	c.done = true
 	topics.Ascend(c.position, func(topic string, m *retainedMessage) bool {
 		if !strings.HasPrefix(topic, c.stem) {
@@ -50,13 +51,13 @@ func (c *topicCursor) step(topics *topicTree, visit func(*retainedMessage) bool)
 		if units >= stepUnits {
 			return c.stopAt(topic)
 		}
-		units += 1 + len(topic)/topicBytesPerUnit
+		units += visitUnits + len(topic)/topicBytesPerUnit
 		if c.matches(topic) {
 			misses = 0
 			return visit(m) || c.stopAt(topic)
 		}
 		misses++
-		if misses%seekUnits != 0 { // a short gap is cheaper to read than to skip
+		if misses%seekVisits != 0 { // a short gap is cheaper to read than to skip
 			return true
 		}
 		next, exists := c.nextCandidate(topic)

@@ -132,7 +132,7 @@ func TestCursorSkipsWhatCannotMatch(t *testing.T) {
 	}
 	for filter, matches := range map[string]int{"d/1/11": 1, "d/+/11": 1, "+/+/11": 1, "+": 0, "+/+": 0, "+/x/#": 0, "e/#": 0} {
 		found, units := findAll(&store, filter)
-		if len(found) != matches || units > 1000 {
+		if len(found) != matches || units > 1000*visitUnits {
 			t.Errorf("filter %q: %d matches for %d units", filter, len(found), units)
 		}
 	}
@@ -152,7 +152,7 @@ func TestCursorStepsAreBounded(t *testing.T) {
 		}
 		total += units
 	}
-	if total < topics {
+	if total < topics*visitUnits {
 		t.Errorf("%d visits cost only %d units", topics, total)
 	}
 }

@@ -24,31 +24,6 @@ var classic = table.Table{{Name: "x-queue-type", Value: table.StringValue("class
 // fail, because the client's later packets wait for all of them.
 const maxSubscribeMemory = 64 << 20
 
-// eachFilter calls visit for the filters of a packet, in as many turns as that takes, and then finish.
-// visit charges the turn's budget.
-func (s *client) eachFilter(request *wire.Subscribe, visit func(string, wire.SubscribeOptions) error, finish func() error) error {
-	var held int64 // bytes of the filters that outlive the packet
-	next := func() (done bool, err error) {
-		for filter, options := range request.Filters() {
-			err = visit(filter, options)
-			if err != nil || s.Conn.Spent() {
-				break
-			}
-		}
-		if err == nil && request.More() && held == 0 {
-			held = int64(request.Detach())
-			err = endpoint.Err(s.Hold(held))
-		}
-		return !request.More(), err
-	}
-	return s.inTurns(next, func() error {
-		if held > 0 {
-			s.Hold(-held)
-		}
-		return finish()
-	})
-}
-
 func (s *client) subscribe(packet []byte) error {
 	var request wire.Subscribe
 	if err := request.Decode(s.version, packet); err != nil {

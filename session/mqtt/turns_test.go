@@ -223,6 +223,33 @@ func TestManyFiltersTakeManyTurns(t *testing.T) {
 	})
 }
 
+func TestInvalidLastFilterChangesNothing(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		p := f.connect("c", false)
+		p.send(filterPacket(wire.TypeSubscribe, append(numbered("f/", 50_000), "#/f")...))
+		if p.Closed {
+			f.Fatal("one turn validated all filters")
+		}
+		f.settle(nil)
+		f.expect(p)
+		if !p.Closed || f.vhost.subscriptions.Load() != 0 {
+			f.Errorf("closed: %t, subscriptions: %d", p.Closed, f.vhost.subscriptions.Load())
+		}
+	})
+}
+
+func TestUnsubscribeEndsRetainedMessages(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.retain("a", "x", 0)
+		p := f.connect("c", true)
+		p.send(filterPacket(wire.TypeSubscribe, "a"), filterPacket(wire.TypeUnsubscribe, "a"), filterPacket(wire.TypeSubscribe, "b"))
+		f.settle(nil)
+		p.send(publishPacket("b", "x"))
+		f.settle(nil)
+		f.expect(p, wire.TypeSuback, wire.TypeUnsuback, wire.TypeSuback, wire.TypePublish)
+	})
+}
+
 func TestTakeoverTakesManyTurns(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		old, p := f.subscribed("f/"), f.dial()

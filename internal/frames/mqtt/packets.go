@@ -169,10 +169,11 @@ type Subscribe struct {
 	Properties Properties
 
 	filters    []byte // not decoded into a slice, which would be larger than the packet
+	checked    int    // bytes of filters that Check has accepted
 	hasOptions bool
 }
 
-// Decode reads either packet.
+// Decode reads either packet up to its topic filters, which Check validates.
 func (s *Subscribe) Decode(version byte, packet []byte) error {
 	r, allowed := newReader(packet), uint64(0)
 	s.hasOptions = packet[0]>>4 == TypeSubscribe>>4
@@ -182,13 +183,20 @@ func (s *Subscribe) Decode(version byte, packet []byte) error {
 	s.ID, s.Properties = r.packetID(), r.properties(version, allowed)
 	r.require(len(r.rest) > 0, ProtocolError, "the packet has no topic filter")
 	s.filters = r.rest
-	for len(r.rest) > 0 {
+	return r.err
+}
+
+// Check validates the next topic filters, up to the one that reaches n bytes. A packet can have millions.
+func (s *Subscribe) Check(version byte, n int) (done bool, err error) {
+	r := reader{rest: s.filters[s.checked:]}
+	for left := max(len(r.rest)-n, 0); len(r.rest) > left; {
 		r.require(ValidFilter(r.text()), MalformedPacket, "invalid topic filter: + and # must fill a level, and # must be last")
 		o := s.options(&r)
 		r.require(o < 0x40 && (version == V5 || o < 3), MalformedPacket, "reserved subscription options are set")
 		r.require(o.QoS() != 3 && o>>4 != 3, ProtocolError, "invalid subscription options")
 	}
-	return r.err
+	s.checked = len(s.filters) - len(r.rest)
+	return len(r.rest) == 0, r.err
 }
 
 func (s *Subscribe) options(r *reader) SubscribeOptions {
@@ -198,7 +206,7 @@ func (s *Subscribe) options(r *reader) SubscribeOptions {
 	return SubscribeOptions(r.number(1))
 }
 
-// Filters yields the topic filters of a packet that Decode has accepted. It consumes them, so a later
+// Filters yields the topic filters of a packet that Check has accepted. It consumes them, so a later
 // call continues after the last one.
 func (s *Subscribe) Filters() iter.Seq2[string, SubscribeOptions] {
 	return func(yield func(string, SubscribeOptions) bool) {
