@@ -25,7 +25,7 @@ func init() { // the handlers refer to the table
 		// librdkafka compresses only if Produce begins at version 0, and needs the other low minimums
 		// to enable its features. Later versions of Produce and Fetch only add transactions and IDs.
 		kmsg.Produce:                 {0, 11, (*Session).produce},
-		kmsg.Fetch:                   {4, 12, decoded((*Session).fetch)},
+		kmsg.Fetch:                   {4, 12, (*Session).fetch},
 		kmsg.ListOffsets:             {1, 7, decoded((*Session).listOffsets)},
 		kmsg.Metadata:                {0, 12, decoded((*Session).metadata)},
 		kmsg.OffsetCommit:            {2, 8, decoded((*Session).commitOffsets)},

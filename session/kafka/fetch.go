@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/pool"
@@ -23,7 +21,10 @@ const (
 	maxFetchWait = time.Minute
 )
 
-var converters = sync.Pool{New: func() any { return new(broker.KafkaConverter) }}
+var (
+	converters     = sync.Pool{New: func() any { return new(broker.KafkaConverter) }}
+	fetchResponses = sync.Pool{New: func() any { return new(wire.FetchResponse) }}
+)
 
 // fetcher reads streams for one connection. The reader applies a request to it (fetchsession.go),
 // and then waits for a goroutine that owns it until the response is sent.
@@ -64,7 +65,7 @@ func newFetcher(s *Session) *fetcher {
 	return f
 }
 
-func (f *fetcher) begin(r *kmsg.FetchRequest, full bool) {
+func (f *fetcher) begin(r *wire.FetchRequest, full bool) {
 	f.fetches++
 	f.fetch = fetch{
 		header: wire.Request{Version: f.s.request.Version, CorrelationID: f.s.request.CorrelationID},
@@ -150,8 +151,8 @@ func (f *fetcher) checkPending() (beyondEnd bool) {
 }
 
 func (f *fetcher) visit(p *fetchPartition) {
-	if !p.listed {
-		p.listed = true
+	if !p.visited {
+		p.visited = true
 		f.visited = append(f.visited, p)
 	}
 }
@@ -213,7 +214,9 @@ func readErrorCode(err error) int16 {
 func (f *fetcher) report() []*fetchPartition {
 	if f.full {
 		for _, p := range f.listed {
-			p.updateRange()
+			if p.visited || p.pending || p.code != 0 { // the others are idle
+				p.updateRange()
+			}
 		}
 		return f.listed
 	}
@@ -240,10 +243,10 @@ func (p *fetchPartition) updateRange() (changed bool) {
 
 func (f *fetcher) send() {
 	parts := f.report()
-	r := wire.FetchResponse{
-		Version: f.header.Version, CorrelationID: f.header.CorrelationID, SessionID: f.session.id,
-		Partitions: make([]wire.FetchedPartition, len(parts)),
-	}
+	r := fetchResponses.Get().(*wire.FetchResponse)
+	defer fetchResponses.Put(r)
+	r.Version, r.CorrelationID, r.SessionID = f.header.Version, f.header.CorrelationID, f.session.id
+	r.Partitions = slices.Grow(r.Partitions[:0], len(parts))[:len(parts)]
 	for i, p := range parts {
 		r.Partitions[i] = wire.FetchedPartition{
 			Topic: p.topic.name, Index: p.index, ErrorCode: p.code, RecordBytes: p.records.Size(),
@@ -299,7 +302,7 @@ func (f *fetcher) finish() {
 		}
 	}
 	for _, p := range unread {
-		if !p.listed {
+		if !p.visited {
 			f.enqueue(p)
 		}
 	}
@@ -311,7 +314,7 @@ func (f *fetcher) finish() {
 			f.enqueue(p)
 		}
 		p.records.Release()
-		p.listed, p.sought, p.more = false, false, false
+		p.visited, p.sought, p.more = false, false, false
 	}
 	for _, p := range unread {
 		if p.code == 0 { // it was woken again after its visit

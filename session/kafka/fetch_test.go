@@ -240,3 +240,19 @@ func TestSharedAndCopiedBatchesArriveIntact(t *testing.T) {
 		s.equal("buffers that are still lent", pool.Lent(pool.Messages)-lent, 0)
 	})
 }
+
+func TestIdlePartitionReportsItsNewStart(t *testing.T) {
+	for _, epoch := range []int32{openingEpoch, sessionlessEpoch} {
+		play(t, func(s *scene) {
+			c := s.createWide(1, kmsg.CreateTopicsRequestTopicConfig{Name: "segment.bytes", Value: new("1")},
+				kmsg.CreateTopicsRequestTopicConfig{Name: "retention.ms", Value: new("60000")})
+			c.produceTo(0, one(0))
+			c.produceTo(0, one(0))
+			c.epoch = epoch
+			c.fetch(at{0: 2})
+			c.wait(2 * time.Minute)
+			r := c.call(c.request(at{0: 2})).(*kmsg.FetchResponse)
+			s.equal("log start", r.Topics[0].Partitions[0].LogStartOffset, 1)
+		})
+	}
+}

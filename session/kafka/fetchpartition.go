@@ -54,7 +54,7 @@ type fetchPartition struct {
 	reported offsetRange // in the last response that had the partition
 
 	// Of the current fetch.
-	listed  bool // in fetcher.visited
+	visited bool // in fetch.visited
 	sought  bool
 	more    bool // not all its records have been read
 	records broker.KafkaRecords

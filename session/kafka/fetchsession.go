@@ -36,7 +36,13 @@ type fetchSession struct {
 // fetchVersions are what the permissions and the streams of the partitions were looked up under.
 type fetchVersions struct{ permissions, topics uint64 }
 
-func (s *Session) fetch(r *kmsg.FetchRequest) {
+func (s *Session) fetch() {
+	r := new(wire.FetchRequest)
+	if !r.Parse(&s.request) {
+		s.malformed()
+		return
+	}
+	s.conn.Charge(1)
 	if s.fetcher == nil {
 		s.fetcher = newFetcher(s)
 	}
@@ -60,16 +66,16 @@ func (s *Session) fetch(r *kmsg.FetchRequest) {
 }
 
 // applyNamed adds or updates the partitions of a request.
-func (f *fetcher) applyNamed(r *kmsg.FetchRequest, finish func()) {
+func (f *fetcher) applyNamed(r *wire.FetchRequest, finish func()) {
 	var topic *fetchTopic
-	enter := func(t *kmsg.FetchRequestTopic) []kmsg.FetchRequestTopicPartition {
+	enter := func(t *wire.FetchTopic) []wire.FetchPartition {
 		if len(t.Partitions) > 0 {
-			topic = f.topic(t.Topic)
+			topic = f.topic(t.Name)
 		}
 		return t.Partitions
 	}
-	walkPartitions(f.s, r.Topics, lookupCost, enter, func(_ *kmsg.FetchRequestTopic, named *kmsg.FetchRequestTopicPartition, _ int) {
-		p := f.partition(topic, named.Partition)
+	walkPartitions(f.s, r.Topics, lookupCost, enter, func(_ *wire.FetchTopic, named *wire.FetchPartition, _ int) {
+		p := f.partition(topic, named.Index)
 		if f.full && p.lastNamed == f.fetches {
 			f.listed = append(f.listed, &fetchPartition{topic: topic, index: p.index, code: wire.InvalidRequest})
 			f.failed = true
@@ -82,22 +88,22 @@ func (f *fetcher) applyNamed(r *kmsg.FetchRequest, finish func()) {
 		if added {
 			f.resolve(p)
 		}
-		if added || p.offset != named.FetchOffset {
+		if added || p.offset != named.Offset {
 			f.enqueue(p)
 		}
-		p.offset, p.maxBytes, p.lastNamed = named.FetchOffset, int(named.PartitionMaxBytes), f.fetches
+		p.offset, p.maxBytes, p.lastNamed = named.Offset, int(named.MaxBytes), f.fetches
 	}, finish)
 }
 
 // applyForgotten removes the partitions that an incremental request forgets, or a full one omits.
-func (f *fetcher) applyForgotten(r *kmsg.FetchRequest, finish func()) {
+func (f *fetcher) applyForgotten(r *wire.FetchRequest, finish func()) {
 	if f.full {
 		walk(f.s, f.unnamed(), 1, func(p **fetchPartition) { f.exclude(*p) }, finish)
 		return
 	}
-	enter := func(t *kmsg.FetchRequestForgottenTopic) []int32 { return t.Partitions }
-	walkPartitions(f.s, r.ForgottenTopics, lookupCost, enter, func(t *kmsg.FetchRequestForgottenTopic, index *int32, _ int) {
-		if topic := f.topics[t.Topic]; topic != nil && topic.partitions[*index] != nil {
+	enter := func(t *wire.ForgottenTopic) []int32 { return t.Partitions }
+	walkPartitions(f.s, r.Forgotten, lookupCost, enter, func(t *wire.ForgottenTopic, index *int32, _ int) {
+		if topic := f.topics[t.Name]; topic != nil && topic.partitions[*index] != nil {
 			f.exclude(topic.partitions[*index])
 		}
 	}, finish)
@@ -160,7 +166,7 @@ func (f *fetcher) resolve(p *fetchPartition) {
 }
 
 // start opens, continues or ends the session, and hands the request to a goroutine.
-func (f *fetcher) start(r *kmsg.FetchRequest) {
+func (f *fetcher) start(r *wire.FetchRequest) {
 	session := &f.session
 	wanted := r.SessionEpoch != sessionlessEpoch && f.included > 0
 	switch kept := wanted && f.reserve(); {

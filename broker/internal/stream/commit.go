@@ -143,9 +143,7 @@ func (l *Log) commit(e end) {
 		return
 	}
 	if e.next > l.committed.next && len(l.waiting) > 0 {
-		for r := range l.waiting {
-			r.wake()
-		}
+		l.wakeReaders()
 		clear(l.waiting)
 	}
 	l.set.committed.Add(e.at - l.committed.at)

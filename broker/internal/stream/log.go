@@ -141,9 +141,7 @@ func (l *Log) Delete(pos uint64) {
 	defer l.mu.Unlock()
 	l.closed, l.deleted, l.deletedAt = true, true, pos
 	l.set.unswept.add(l)
-	for r := range l.waiting {
-		r.wake()
-	}
+	l.wakeReaders()
 	l.markDirty()
 }
 

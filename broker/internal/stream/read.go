@@ -83,8 +83,8 @@ type Reader struct {
 	chunk   Chunk
 }
 
-// NewReader does no I/O. After Next has reached the end, wake is called when there are new messages.
-// It must not block or take a lock.
+// NewReader does no I/O. After Next has reached the end, wake is called when there are new messages,
+// or the stream or a segment is removed. It must not block or take a lock.
 func (l *Log) NewReader(start Start, wake func()) *Reader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -207,6 +207,13 @@ func (r *Reader) advance() (more bool, err error) {
 	l.waiting[r], r.Reached = struct{}{}, l.committed.next
 	l.holds[r] = hold{r.file.number, holdSweeps}
 	return false, nil
+}
+
+// wakeReaders wakes the readers that are at the end. l.mu is held.
+func (l *Log) wakeReaders() {
+	for r := range l.waiting {
+		r.wake()
+	}
 }
 
 // ageHolds counts a sweep, and returns the number of the oldest segment that a reader still holds.

@@ -88,6 +88,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 		if !gone {
 			l.dropBefore(l.segments[0].base)
 			l.skipped -= l.segments[0].skipped
+			l.wakeReaders() // Kafka clients are told the new first offset
 			l.markDirty()
 			l.config.reportChange()
 		}

@@ -1,5 +1,5 @@
 // Package kafka has the parts of the Kafka protocol that FireMQ does not take from kmsg: error
-// codes, request headers, Produce requests, record batches and Fetch responses. kmsg allocates in
+// codes, request headers, Produce requests, record batches and both sides of Fetch. kmsg allocates in
 // proportion to counts that the client declares, and copies the records of a response. Integers are
 // big-endian or zigzag varints.
 package kafka

@@ -2,11 +2,62 @@ package kafka
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
+
+// Any input is safe to parse, and what kmsg decodes from it and encodes again has the same fields.
+func FuzzFetchRequest(f *testing.F) {
+	partition := kmsg.FetchRequestTopicPartition{
+		Partition: 1, CurrentLeaderEpoch: 2, FetchOffset: 3 << 40, LastFetchedEpoch: 4, LogStartOffset: 5, PartitionMaxBytes: 6,
+	}
+	partition.UnknownTags.Set(9, []byte("tag"))
+	sample := kmsg.FetchRequest{
+		ClusterID: new("c"), MaxWaitMillis: 7, MinBytes: 8, MaxBytes: 9, SessionID: 10, SessionEpoch: 11, Rack: "r",
+		Topics:          []kmsg.FetchRequestTopic{{Topic: "a", Partitions: []kmsg.FetchRequestTopicPartition{partition, {}}}, {Topic: "b"}},
+		ForgottenTopics: []kmsg.FetchRequestForgottenTopic{{Topic: "c", Partitions: []int32{12, 13}}},
+	}
+	const versions = fetchFlexible - 4 + 1
+	for n := range uint8(versions) {
+		sample.Version = 4 + int16(n)
+		f.Add(sample.AppendTo(nil), n)
+	}
+	f.Fuzz(func(t *testing.T, body []byte, n uint8) {
+		theirs := kmsg.FetchRequest{Version: 4 + int16(n%versions)}
+		var ours FetchRequest
+		parse := func(body []byte) bool {
+			if theirs.IsFlexible() {
+				body = append([]byte{0}, body...) // the header's tags
+			}
+			return ours.Parse(&Request{Version: theirs.Version, rest: body})
+		}
+		parse(body)
+		if theirs.ReadFrom(body) != nil {
+			return
+		}
+		want := FetchRequest{theirs.MaxWaitMillis, theirs.MinBytes, theirs.MaxBytes, theirs.SessionID, theirs.SessionEpoch, nil, nil}
+		for _, topic := range theirs.Topics {
+			var list []FetchPartition
+			for _, p := range topic.Partitions {
+				list = append(list, FetchPartition{p.Partition, p.PartitionMaxBytes, p.FetchOffset})
+			}
+			want.Topics = append(want.Topics, FetchTopic{topic.Topic, list})
+		}
+		for _, topic := range theirs.ForgottenTopics {
+			want.Forgotten = append(want.Forgotten, ForgottenTopic{topic.Topic, topic.Partitions})
+		}
+		body = theirs.AppendTo(nil)
+		if !parse(body) || fmt.Sprint(ours) != fmt.Sprint(want) {
+			t.Fatalf("version %d: got %v, want %v", theirs.Version, ours, want)
+		}
+		if parse(body[:len(body)-1]) {
+			t.Fatalf("version %d: a truncated request is accepted", theirs.Version)
+		}
+	})
+}
 
 // Each three bytes of shape describe a partition: its topic, its numbers and the size of its records.
 func FuzzFetchResponse(f *testing.F) {

@@ -2,14 +2,6 @@ package kafka
 
 import "encoding/binary"
 
-// The versions of Fetch that add fields to the response.
-const (
-	fetchWithLogStart = 5
-	fetchWithSessions = 7
-	fetchWithReplica  = 11
-	fetchFlexible     = 12
-)
-
 // FetchResponse is a response of the versions 4 to 12. It is encoded without its records, so that
 // those can be sent from the buffers into which they were read.
 type FetchResponse struct {
