@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"net"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -70,6 +71,20 @@ func TestClosingDeletesManyQueuesOutsideTheLoop(t *testing.T) {
 				t.Errorf("%d queues, exclusive %t: %d are left, %d were deleted aside", n, exclusive, left, peer.aside)
 			}
 		}
+	}
+}
+
+func TestDeletingAnEmptyQueueAllocatesLittle(t *testing.T) {
+	c := connect(t, memoryBroker(t, Options{}))
+	for i := range manyObjects {
+		c.declare(QueueDeclare{Name: fmt.Sprint(i), Exclusive: true})
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	c.Close()
+	runtime.ReadMemStats(&after)
+	if each := (after.TotalAlloc - before.TotalAlloc) / manyObjects; each > queueMemory {
+		t.Errorf("%d bytes for each queue", each)
 	}
 }
 

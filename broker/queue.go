@@ -294,7 +294,7 @@ func (q *Queue) discard() {
 	defer q.mu.Unlock()
 	q.deleted = true
 	left := q.sm.Close()
-	var batch [sweepBatch]queue.Entry
+	batch := make([]queue.Entry, 0, min(sweepBatch, left.Len()))
 	for left.Len() > 0 {
 		b := batch[:0]
 		left.Take(sweepBatch, &b)

@@ -218,7 +218,7 @@ func (u *upkeep) buryAll() {
 // step removes the first sweepNow messages of the backlog.
 func (s *sweep) step(t *turn) {
 	q, backlog := s.q, &s.backlog
-	var batch [sweepBatch]queue.Entry
+	batch := make([]queue.Entry, 0, min(sweepBatch, backlog.Len())) // most deleted queues are empty
 	for n := 0; n < sweepNow && backlog.Len() > 0; n += sweepBatch {
 		left := batch[:0]
 		backlog.Take(sweepBatch, &left)
