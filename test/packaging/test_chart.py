@@ -86,6 +86,7 @@ def test_release_configuration(tmp_path: Path) -> None:
         ({"config": {"ldap": {"other_password": "x"}}}, "from a Secret in extraEnv"),
         ({"rabbitmqConf": "auth_ldap.other_bind.password = x"}, "write $(NAME)"),
         ({"advancedConfig": '[{rabbit, [{default_pass, <<"x">>}]}].'}, "default_pass in advanced"),
+        ({"advancedConfig": '[{ldap, [{other_bind, {"cn=a", "x"}}]}].'}, "other_bind in advanced"),
         ({"config": {"limits": {"memory": "2GiB"}}}, "use a percentage"),
         ({"config": {"oauth": {"http_passwords": False}}, "backup": {"enabled": True}}, "logs in"),
         ({"config": {"listeners": {"mqtt": 1883}}}, "use listeners"),

@@ -124,3 +124,6 @@
 {{- with regexFind "\\{\\s*\\w*(pass|password|secret)\\s*," $v.advancedConfig }}
 {{- fail (printf "%s in advancedConfig would be stored in a ConfigMap: pass the setting from a Secret in extraEnv" (regexFind "\\w+" .)) }}
 {{- end }}
+{{- with regexFind "\\{\\s*(other_bind|dn_lookup_bind)\\s*,\\s*\\{" $v.advancedConfig }}
+{{- fail (printf "%s in advancedConfig has a password, which would be stored in a ConfigMap: pass the setting from a Secret in extraEnv" (regexFind "\\w+" .)) }}
+{{- end }}
