@@ -214,6 +214,7 @@ var testArrows = map[string][]string{
 	"mgmt":          {"frames/amqp", "internal/vfs", "server"}, // properties of messages, a broken disk, a whole broker
 	"tracing":       {"sdk/go", "server"},
 
+	"mgmt/internal/stats":       {"broker/message", "frames/amqp", "frames/table"},
 	"session/mqtt":              {"session/internal/sessiontest", "internal/vfs"},
 	"session/stream":            {"session/internal/sessiontest", "internal/vfs", "pool"},
 	"test/mqttstomp":            {"mgmt/api", "sdk/go"},
