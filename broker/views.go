@@ -381,8 +381,8 @@ func (q *Queue) Consumers() []ConsumerView {
 	}
 	q.mu.Unlock()
 	list := make([]ConsumerView, 0, len(members))
-	for batch := range slices.Chunk(members, consumerBatch) {
-		list = q.appendConsumers(list, batch...)
+	for i := 0; i < len(members); i += consumerBatch {
+		list = q.appendConsumers(list, members[i:min(i+consumerBatch, len(members))]...)
 	}
 	slices.SortFunc(list, func(a, b ConsumerView) int {
 		return cmp.Or(strings.Compare(a.Tag, b.Tag), strings.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.Channel, b.Channel))

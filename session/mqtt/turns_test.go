@@ -382,7 +382,9 @@ func TestOnlyPendingExpiriesHaveDeadlines(t *testing.T) {
 			time.Sleep(step.after) // synctest's clock
 			synctest.Wait()
 			stats := f.hub.Stats()
+			f.hub.sweeping.Lock()
 			got := []int{stats.RetainedMessages, f.vhost.retained.deadlines.tree.Len(), stats.Sessions, f.vhost.deadlines.tree.Len()}
+			f.hub.sweeping.Unlock()
 			want := []int{step.messages, step.expiries, step.sessions, step.offline}
 			if !slices.Equal(got, want) {
 				f.Errorf("after %v: %v, want %v", step.after, got, want)
