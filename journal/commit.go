@@ -263,7 +263,7 @@ func (j *Journal) commit(s *segment, chunks []*chunk, streams, last bool) error 
 		return fmt.Errorf("open segment %s: %w", s.name, err)
 	}
 	bytes, records := int64(0), int64(0)
-	for _, c := range chunks {
+	for i, c := range chunks {
 		records += c.putChecks()
 		for _, part := range c.parts() {
 			if len(part) == 0 {
@@ -273,6 +273,10 @@ func (j *Journal) commit(s *segment, chunks []*chunk, streams, last bool) error 
 				return fmt.Errorf("write segment %s: %w", s.name, err)
 			}
 			bytes += int64(len(part))
+		}
+		if c.body != nil && !j.o.NoSync && i < len(chunks)-1 {
+			// The disk writes this body while the writer hashes and copies the next.
+			vfs.StartWriteback(f, c.off, chunks[i+1].off)
 		}
 	}
 	if !j.o.NoSync {

@@ -1,8 +1,11 @@
 package journal
 
 import (
+	"unsafe"
+
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/firemq/firemq/internal/prefetch"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -33,8 +36,19 @@ func (c *chunk) putSharedChecks() {
 	order.PutUint32(b[20:], headCheck(order.Uint64(b[8:]), order.Uint32(b[16:]), epoch, c.seg.base+uint64(c.off)))
 	sum := xxhash.New()
 	sum.Write(b[8:])
-	sum.Write(c.body.B)
+	hashCold(sum, c.body.B)
 	order.PutUint64(b, sum.Sum64()^epoch)
+}
+
+// hashCold adds bytes to sum that have probably left the processor's cache. The hash is faster than
+// memory, and the hardware does not prefetch across page boundaries.
+func hashCold(sum *xxhash.Digest, b []byte) {
+	const step, ahead, cacheLine = 1 << 10, 4 << 10, 64
+	for ; len(b) >= ahead+step; b = b[step:] {
+		prefetch.Lines(unsafe.Pointer(&b[ahead]), step/cacheLine)
+		sum.Write(b[:step])
+	}
+	sum.Write(b)
 }
 
 // parts returns the chunk's bytes in file order. Parts may be empty.

@@ -58,7 +58,7 @@ var arrows = map[string][]string{
 	"internal/jsonobject":           {"frames/table"},
 	"broker/definitions":            {"internal/linkdef", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                         {"internal/dedup", "frames/table", "internal/prefetch"},
-	"journal":                       {"internal/vfs", "pool", "internal/procs"},
+	"journal":                       {"internal/vfs", "pool", "internal/prefetch", "internal/procs"},
 	"internal/flow":                 {},
 	"broker/dedup":                  {"frames/table", "internal/dedup"},
 	"broker/internal/uvarint":       {},

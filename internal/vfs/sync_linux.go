@@ -22,6 +22,18 @@ func syncData(f *os.File) error {
 	}
 }
 
+// StartWriteback asks the system to begin writing the whole pages between two offsets, so that the
+// next Sync has less to wait for. It makes nothing durable, and leaves write errors for Sync to
+// report. It does nothing unless f is a file of the operating system.
+func StartWriteback(f File, from, to int64) {
+	file, ok := f.(osFile)
+	// A later write to the last page could have to wait for its writeback.
+	to &^= int64(os.Getpagesize() - 1)
+	if ok && to > from {
+		_ = unix.SyncFileRange(int(file.Fd()), from, to-from, unix.SYNC_FILE_RANGE_WRITE)
+	}
+}
+
 // madvPopulateRead is MADV_POPULATE_READ (Linux 5.14): older kernels refuse it.
 const madvPopulateRead = 22
 

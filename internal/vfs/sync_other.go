@@ -9,3 +9,6 @@ func syncData(f *os.File) error { return f.Sync() }
 
 // Populate reads a mapping's pages in ahead of their use, where the system can.
 func Populate([]byte) {}
+
+// StartWriteback does nothing on this platform.
+func StartWriteback(File, int64, int64) {}
