@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/internal/procs"
 )
 
 // A pledge is a run of publishes whose confirm is due once the journal has committed pos, or
@@ -320,6 +321,10 @@ func (c *completer) run() {
 // warmAhead is how many queues before its turn a queue's memory is asked for.
 const warmAhead = 4
 
+// burstPeers is the number of connections from which a pass is a burst; see procs.BeginBurst. A
+// shorter pass ends before the first response arrives.
+const burstPeers = 8
+
 // pass serves everything registered once. What still waits registers again and is served after the next commit.
 func (c *completer) pass() {
 	t := &c.turn
@@ -382,6 +387,10 @@ func (c *completer) pass() {
 	}
 	c.b.openGate()
 	c.oldQueues, c.oldChannels = queues, channels
+	if len(t.dirty) >= burstPeers {
+		procs.BeginBurst()
+		defer procs.EndBurst()
+	}
 	t.end()
 	c.mu.Lock()
 	c.passing = false

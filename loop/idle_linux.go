@@ -3,6 +3,7 @@
 package loop
 
 import (
+	"encoding/binary"
 	"reflect"
 	"sync/atomic"
 	"time"
@@ -13,35 +14,71 @@ import (
 	"github.com/firemq/firemq/internal/procs"
 )
 
+const (
+	// maxReady is the number of events that gnet takes from the epoll set at once.
+	maxReady = 1024
+	// overloadedCallbacks is how many callbacks do not wait after maxReady events were found. Epoll
+	// moves the reported events behind the others, so frequent waits could starve their sockets.
+	overloadedCallbacks = 64 * maxReady
+)
+
 // idler lets an event loop sleep at the end of a callback, until its epoll set has an event.
 //
 // When gnet finds no event, it calls runtime.Gosched before it sleeps. With an idle P that wakes a
 // second thread, which doubles the context switches of a synchronous client. After idler.wait, gnet
 // always finds an event. Without spare Ps the yield is cheap, and other goroutines need it.
+//
+// Sockets are level-triggered, so gnet gets the events that the idler has seen. Only the event for
+// gnet's queued tasks is edge-triggered, and is reported once.
 type idler struct {
-	epoll unix.PollFd
-	// tasks is gnet's flag for queued tasks; nil disables the idler. Their event is edge-triggered,
-	// so the epoll set no longer shows it once gnet has polled it.
-	tasks   *int32
+	epoll      int
+	tasks      *int32 // gnet's flag for queued tasks; nil disables the idler
+	taskSignal int    // gnet's eventfd for them
+
+	events  []unix.EpollEvent
+	ready   int // callbacks that are known to follow, and need no wait before them
 	yielder procs.Yielder
 	sleeper procs.Sleeper
 }
 
 func newIdler(l *eventLoop) idler {
 	// epollOf has found the poller.
-	flag := reflect.ValueOf(l.gnet).Elem().FieldByName("poller").Elem().FieldByName("wakeupCall")
-	if !procs.Reserved() || !flag.IsValid() || flag.Kind() != reflect.Int32 {
+	poller := reflect.ValueOf(l.gnet).Elem().FieldByName("poller").Elem()
+	flag, signal := poller.FieldByName("wakeupCall"), poller.FieldByName("efd")
+	if !procs.Reserved() || flag.Kind() != reflect.Int32 || signal.Kind() != reflect.Int {
 		return idler{}
 	}
-	return idler{epoll: unix.PollFd{Fd: int32(l.epoll), Events: unix.POLLIN}, tasks: (*int32)(flag.Addr().UnsafePointer())}
+	return idler{
+		epoll:      l.epoll,
+		tasks:      (*int32)(flag.Addr().UnsafePointer()),
+		taskSignal: int(signal.Int()),
+		events:     make([]unix.EpollEvent, maxReady),
+	}
 }
 
-// wait returns at once if gnet has polled further sockets, because those are still readable.
+// wait returns at once if gnet has polled further sockets, because those are still readable. It
+// makes one system call per batch of events, where a busy loop has many in a batch.
 func (i *idler) wait(now time.Duration) {
 	if i.tasks == nil || atomic.LoadInt32(i.tasks) != 0 {
 		return
 	}
 	i.yielder.Yield(now)
-	// After an error, such as EINTR, gnet waits itself. unix.Ppoll would allocate.
-	i.sleeper.Sleep(unix.SYS_PPOLL, unsafe.Pointer(&i.epoll), 1, 0)
+	if i.ready > 1 {
+		i.ready--
+		return
+	}
+	// After an error, such as EINTR, gnet waits itself.
+	const noTimeout = ^uintptr(0)
+	i.ready = i.sleeper.Sleep(unix.SYS_EPOLL_PWAIT, uintptr(i.epoll), uintptr(unsafe.Pointer(&i.events[0])), maxReady, noTimeout)
+	procs.YieldToBurst()
+	if i.ready == maxReady {
+		i.ready = overloadedCallbacks
+	}
+	if atomic.LoadInt32(i.tasks) != 0 {
+		// The wait may have taken the tasks' event. The write fails only if the counter is full, and
+		// gnet, which adds 1 per event, never fills it.
+		var one [8]byte
+		binary.NativeEndian.PutUint64(one[:], 1)
+		_, _ = rawIO(unix.SYS_WRITE, i.taskSignal, one[:])
+	}
 }

@@ -15,3 +15,9 @@ type Sleeper struct{}
 
 // YieldCore does nothing on this platform.
 func YieldCore() {}
+
+// BeginBurst does nothing on this platform.
+func BeginBurst() {}
+
+// EndBurst does nothing on this platform.
+func EndBurst() {}

@@ -3,7 +3,7 @@ package procs
 import (
 	"syscall"
 	"time"
-	"unsafe"
+	_ "unsafe" // for go:linkname
 )
 
 const (
@@ -20,18 +20,22 @@ const (
 // After a long sleep, the next few therefore give up the P at once.
 type Sleeper struct{ sparse int }
 
-// Sleep makes a system call that takes a pointer and two numbers, and discards its result.
-func (s *Sleeper) Sleep(trap uintptr, p unsafe.Pointer, a, b uintptr) {
+// Sleep makes a system call and returns its result, which is negative after an error.
+//
+//go:uintptrescapes
+func (s *Sleeper) Sleep(trap, a, b, c, d uintptr) int {
 	began := Now()
+	var result uintptr
 	if s.sparse > 0 {
 		s.sparse--
-		sleepWithoutP(trap, p, a, b)
+		result = sleepWithoutP(trap, a, b, c, d)
 	} else {
-		syscall.Syscall6(trap, uintptr(p), a, b, 0, 0, 0)
+		result, _, _ = syscall.Syscall6(trap, a, b, c, d, 0, 0)
 	}
 	if Now()-began >= retakeAfter {
 		s.sparse = sparseSleeps
 	}
+	return int(result)
 }
 
 // YieldCore lets the threads that are waiting for this core run first. It returns at once if there
@@ -46,10 +50,11 @@ func YieldCore() {
 //
 //go:nosplit
 //go:norace
-func sleepWithoutP(trap uintptr, p unsafe.Pointer, a, b uintptr) {
+func sleepWithoutP(trap, a, b, c, d uintptr) uintptr {
 	entersyscallblock()
-	syscall.RawSyscall6(trap, uintptr(p), a, b, 0, 0, 0)
+	result, _, _ := syscall.RawSyscall6(trap, a, b, c, d, 0, 0)
 	exitsyscall()
+	return result
 }
 
 // The runtime keeps these two stable for outside callers (go.dev/issue/67401).
