@@ -147,17 +147,28 @@ func (c *Conn) forgetDecisions() {
 // recheckWithBackend is Recheck on another goroutine, so that deliveries and acks continue. Only a
 // refusal cancels a consumer. If the backend fails, the next expiry asks again.
 func (c *Conn) recheckWithBackend() {
-	p, ok := c.peer.(reader)
 	needed := map[auth.Operation]bool{}
-	c.cancelConsumers(func(op auth.Operation) bool {
+	collect := func(op auth.Operation) bool {
 		needed[op] = true
 		return true
-	})
+	}
+	c.cancelConsumers(collect, func() { c.askAgain(needed) })
+}
+
+// askAgain asks the backend about operations, and cancels the consumers that need a refused one.
+func (c *Conn) askAgain(needed map[auth.Operation]bool) {
+	p, ok := c.peer.(reader)
 	if !ok || len(needed) == 0 || c.backend.rechecking {
 		return
 	}
 	c.backend.rechecking = true
 	ctx, user := c.backend.ctx, c.backend.user
+	finish := func() {
+		c.backend.rechecking = false
+		if c.backend.expiry == nil {
+			c.scheduleExpiry()
+		}
+	}
 	go func() {
 		refused := map[auth.Operation]bool{}
 		for op := range needed {
@@ -167,15 +178,9 @@ func (c *Conn) recheckWithBackend() {
 			}
 			refused[op] = !allowed
 		}
-		p.Post(func() {
-			c.backend.rechecking = false
-			if user == c.backend.user {
-				c.cancelConsumers(func(op auth.Operation) bool { return !refused[op] })
-			}
-			if c.backend.expiry == nil {
-				c.scheduleExpiry()
-			}
-		})
+		// The answers do not apply after the client has replaced its credentials.
+		permits := func(op auth.Operation) bool { return user != c.backend.user || !refused[op] }
+		p.Post(func() { c.cancelConsumers(permits, finish) })
 	}()
 }
 

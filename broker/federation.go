@@ -26,6 +26,8 @@ type Federated struct {
 func (b *Broker) Federated() (list []Federated) {
 	b.topo.RLock()
 	defer b.topo.RUnlock()
+	// An object that changes between two steps may be listed twice. Its change causes another call.
+	steps := &pacer{lock: b.topo.RLocker()}
 	for _, v := range b.topo.vhosts {
 		if !slices.ContainsFunc(v.policies.user, federates) {
 			continue
@@ -34,12 +36,14 @@ func (b *Broker) Federated() (list []Federated) {
 			if x.federated() {
 				list = append(list, Federated{VHost: v.name, Name: x.Name, b: b, exchange: x}.under(x.governing.User))
 			}
+			steps.count()
 		}
 		for _, q := range v.queues {
 			p := q.federatingPolicy()
 			if p != nil {
 				list = append(list, Federated{VHost: v.name, Name: q.name, b: b, queue: q}.under(p))
 			}
+			steps.count()
 		}
 	}
 	return list

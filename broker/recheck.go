@@ -39,65 +39,117 @@ func (b *Broker) recheckUsers(names []string) {
 	}
 }
 
-// Recheck cancels the consumers that lack a permission which they needed to start. Only the
-// connection's reader may call it.
+// Recheck cancels the consumers that lack a permission which they needed to start. If they or their
+// bindings are many, it continues in further turns. Only the connection's reader may call it.
 func (c *Conn) Recheck() {
 	if c.backend != nil {
 		c.recheckWithBackend()
 		return
 	}
-	c.cancelConsumers(c.permits)
+	c.cancelConsumers(c.permits, func() {})
 }
 
-// cancelConsumers cancels each consumer that needs an operation which permits refuses.
-func (c *Conn) cancelConsumers(permits func(auth.Operation) bool) {
+// cancelConsumers cancels each consumer that needs an operation which permits refuses, and then
+// calls done.
+func (c *Conn) cancelConsumers(permits func(auth.Operation) bool, done func()) {
 	c.mu.Lock()
 	consumers := slices.Collect(maps.Keys(c.consumers))
 	c.mu.Unlock()
-	for _, k := range consumers {
-		if k.q.replies {
-			continue
+	(&permissionWalk{conn: c, permits: permits, done: done, consumers: consumers}).run()
+}
+
+// recheckStep is the number of consumers and bindings that one turn checks.
+const recheckStep = 1024
+
+// permissionWalk is a call of cancelConsumers in progress. The connection's reader owns it.
+type permissionWalk struct {
+	conn    *Conn
+	permits func(auth.Operation) bool
+	done    func()
+
+	consumers []*Consumer // not checked yet
+	current   *Consumer
+	bindings  []boundKey // of current, not checked yet
+}
+
+// boundKey is the part of a binding that permissions apply to.
+type boundKey struct{ exchange, key string }
+
+func (w *permissionWalk) run() {
+	p, canContinue := w.conn.peer.(reader)
+	for checked := 0; len(w.consumers)+len(w.bindings) > 0; checked++ {
+		if checked == recheckStep && canContinue {
+			p.Post(w.run)
+			return
 		}
-		needs := k.needs()
-		c.charge(len(needs))
-		i := slices.IndexFunc(needs, func(op auth.Operation) bool { return !permits(op) })
-		if i < 0 {
-			continue
+		if len(w.bindings) > 0 {
+			w.checkBinding()
+		} else {
+			w.checkConsumer()
 		}
-		if needs[i].Resource == auth.VHost {
-			i = 0 // only the consumer ends, so the error names its queue
-		}
-		e, t := c.refusal(needs[i]), c.begin()
-		c.b.log.Warn("consumer cancelled", "peer", c.info.Name, "user", c.user.Name(), "vhost", c.vhost.name, "reason", e.Text)
-		k.remove(t)
-		k.cancelled(t, e)
+	}
+	w.done()
+}
+
+func (w *permissionWalk) checkConsumer() {
+	w.current, w.consumers = w.consumers[0], w.consumers[1:]
+	if w.current.q.replies || !w.current.registered() {
+		return
+	}
+	// Only the consumer ends, so the error names its queue also when the vhost is refused.
+	read := onQueue(rightRead, w.current.Queue)
+	if !w.permits(read) || !w.permits(auth.Operation{Resource: auth.VHost}) {
+		w.cancel(read)
+		return
+	}
+	w.bindings = w.current.ownBindings()
+}
+
+func (w *permissionWalk) checkBinding() {
+	x := w.bindings[0]
+	w.bindings = w.bindings[1:]
+	if read := onExchange(rightRead, x.exchange); !w.permits(read) {
+		w.cancel(read)
+	} else if read := onTopic(rightRead, x.exchange, x.key); w.conn.isTopic(x.exchange) && !w.permits(read) {
+		w.cancel(read)
 	}
 }
 
-// needs lists the permissions of a consumer, starting with that on its queue. They include those of
-// the bindings that are part of its subscription. Other bindings may be an administrator's.
-func (c *Consumer) needs() []auth.Operation {
+// cancel ends the current consumer, unless it has ended since an earlier turn.
+func (w *permissionWalk) cancel(refused auth.Operation) {
+	c := w.conn
+	w.bindings = nil
+	if !w.current.registered() {
+		return
+	}
+	e, t := c.refusal(refused), c.begin()
+	c.b.log.Warn("consumer cancelled", "peer", c.info.Name, "user", c.user.Name(), "vhost", c.vhost.name, "reason", e.Text)
+	w.current.remove(t)
+	w.current.cancelled(t, e)
+}
+
+func (c *Consumer) registered() bool {
 	conn := c.ch.conn
-	var bindings []route.Binding
+	conn.mu.Lock()
+	defer conn.mu.Unlock()
+	_, ok := conn.consumers[c]
+	return ok
+}
+
+// ownBindings lists the bindings that are part of the consumer's subscription. Other bindings may be
+// an administrator's.
+func (c *Consumer) ownBindings() (bindings []boundKey) {
+	add := func(exchange, key string) bool {
+		if exchange != "" {
+			bindings = append(bindings, boundKey{exchange, key})
+		}
+		return true
+	}
+	conn := c.ch.conn
 	if c.Subscriptions != nil {
-		for exchange, key := range c.Subscriptions {
-			bindings = append(bindings, route.Binding{Source: exchange, Key: key})
-		}
+		c.Subscriptions(add)
 	} else if c.q.exclusive { // only this connection can have bound it
-		conn.b.routes.BindingsTo(conn.vhost.name, false, c.Queue, func(x route.Binding) bool {
-			bindings = append(bindings, x)
-			return true
-		})
+		conn.b.routes.BindingsTo(conn.vhost.name, false, c.Queue, func(x route.Binding) bool { return add(x.Source, x.Key) })
 	}
-	needs := []auth.Operation{onQueue(rightRead, c.Queue), {Resource: auth.VHost}}
-	for _, x := range bindings {
-		if x.Source == "" {
-			continue
-		}
-		needs = append(needs, onExchange(rightRead, x.Source))
-		if conn.isTopic(x.Source) {
-			needs = append(needs, onTopic(rightRead, x.Source, x.Key))
-		}
-	}
-	return needs
+	return bindings
 }
