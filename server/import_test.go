@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -52,6 +53,8 @@ func inventory(b *broker.Broker) (users []string, queues, exchanges, bindings in
 // start without it. Users in the file stand in for the first user.
 func TestImportAtStart(t *testing.T) {
 	o := importing(t, t.TempDir(), exported)
+	var log strings.Builder
+	o.Log = slog.New(slog.NewTextHandler(&log, nil))
 	for round, file := range []string{o.Import, o.Import, ""} {
 		o.Import = file
 		s, err := server.Start(t.Context(), o)
@@ -71,6 +74,9 @@ func TestImportAtStart(t *testing.T) {
 		if err := s.Shutdown(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if n := strings.Count(log.String(), "default user not created"); n != 1 {
+		t.Errorf("the skipped default user is reported %d times, want once:\n%s", n, &log)
 	}
 }
 

@@ -89,6 +89,11 @@ func TestPagedOutMessages(t *testing.T) {
 	publishConfirmed(t, g.channel(t), "", "q", 0)
 	awaitFields(t, g.fire.API, "q", map[string]any{"messages_paged_out": 3, "message_bytes_paged_out": 15})
 	g.awaitHTTP(t, "/api/queues/%2F/q?columns=messages_ram,message_bytes_ram", `{"messages_ram":1,"message_bytes_ram":5}`)
+	listed := brokertest.Run(t, "", []string{"FIREMQ_HTTP_URL=" + g.fire.HTTPURL}, "rabbitmqctl", "--silent", "list_queues",
+		"messages", "messages_ram", "messages_ready_ram", "message_bytes_ram")
+	if listed.Stdout != "4\t1\t1\t5\n" {
+		t.Errorf("list_queues: %+v", listed)
+	}
 	metrics := g.fire.API.Call(t, "GET", "/metrics", nil)
 	for _, sample := range []string{"paged_out 3", "paged_out_bytes 15", "ram 1", "ready_ram 1", "ram_bytes 5"} {
 		if !strings.Contains(metrics, "\nrabbitmq_queue_messages_"+sample+"\n") {
