@@ -159,13 +159,7 @@ func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) 
 	case len(pass.system) > 0:
 		m = pass.system[0]
 	default:
-		s.retained = nil
-		request.passes--
-		if request.passes == 0 {
-			sub.retainedDue = nil
-			s.dequeue()
-		}
-		return 0, nil
+		return 0, s.endRetainedPass(request)
 	}
 	p := m.publish()
 	p.Topic = s.hub.mapping.delivered(p.Topic)
@@ -184,6 +178,23 @@ func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) 
 		p.Properties = wire.AppendNumber(p.Properties, wire.SubscriptionID, sub.id)
 	}
 	return s.send(p, flight{awaits: ackFor(p.QoS)})
+}
+
+func (s *client) endRetainedPass(request *retainedRequest) error {
+	s.retained = nil
+	request.passes--
+	if request.passes > 0 {
+		return nil
+	}
+	sub := request.sub
+	sub.retainedDue = nil
+	s.dequeue()
+	if !sub.retainedStored {
+		return nil
+	}
+	// The messages that await an acknowledgement were stored before this record.
+	sub.retainedStored = false
+	return s.vhost.saveSubscription(s.session, sub)
 }
 
 // send sends a message for the first time. f.tag is 0 if it does not come from a queue.

@@ -36,6 +36,8 @@ type record struct {
 	Mapping mapping               `json:"mapping,omitempty"` // of the subscription's binding
 	Queue   string                `json:"queue,omitempty"`   // of a share, or of a session unless it ends in qos1
 
+	RetainedDue bool `json:"retained_due,omitempty"` // a subscription has not got all its retained messages
+
 	ID      uint32         `json:"id,omitempty"` // packet or subscription identifier
 	Message *storedMessage `json:"message,omitempty"`
 }
@@ -172,7 +174,10 @@ func (v *vhost) restoreSession(r *record, id broker.RecordID) {
 		}
 	case kindSubscription:
 		sub, _ := v.hub.newSubscription(r.Filter, r.Options, r.ID)
-		sub.record = id
+		sub.record, sub.retainedStored = id, r.RetainedDue
+		if r.RetainedDue {
+			sub.retainedDue = &retainedRequest{sub: sub, passes: 1}
+		}
 		if sub.sharedQueue != "" {
 			v.shareOf(sub.sharedQueue).members++
 		}

@@ -57,6 +57,12 @@ func (r *retainedStore) account(bytes int64) {
 	r.total.Add(bytes)
 }
 
+func (r *retainedStore) empty() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.topics.Len() == 0
+}
+
 func (r *retainedStore) clear() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

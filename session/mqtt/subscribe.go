@@ -107,7 +107,7 @@ func (s *client) addSubscription(sub *subscription) error {
 	case sub.sharedQueue != "" && sub.options.NoLocal():
 		return wire.Errorf(wire.ProtocolError, "a shared subscription cannot set No Local")
 	case exists:
-		sub.record, sub.retainedDue = old.record, old.retainedDue
+		sub.record, sub.retainedDue, sub.retainedStored = old.record, old.retainedDue, old.retainedStored
 	case limit > 0 && state.subscriptions.byFilter.Len() >= limit:
 		return wire.Errorf(wire.QuotaExceeded, "the session has %d subscriptions; raise mqtt.max_subscriptions", limit)
 	case state.memory+sub.memory(state.id) > s.hub.subscriptionLimit(state):
@@ -123,11 +123,16 @@ func (s *client) addSubscription(sub *subscription) error {
 	if err := bind(sub); err != nil {
 		return err
 	}
+	sendsRetained := sub.sharedQueue == "" && sub.options.SendRetained(!exists)
+	// Clearing the mark costs a second record, so it is set only where a message could be lost.
+	if sendsRetained && sub.options.QoS() > 0 && !v.retained.empty() {
+		sub.retainedStored = true
+	}
 	if err := v.saveSubscription(state, sub); err != nil {
 		return err
 	}
 	sub.since = v.retained.version.Load()
-	if sub.sharedQueue == "" && sub.options.SendRetained(!exists) {
+	if sendsRetained {
 		if sub.retainedDue == nil {
 			sub.retainedDue = new(retainedRequest)
 			s.enqueue(outgoing{retained: sub.retainedDue})

@@ -19,7 +19,8 @@ const (
 	sharedQueueBytes  = 2400 // with the consumer
 )
 
-// subscription is immutable while it is in a session, except for retainedDue.
+// subscription is immutable while it is in a session, except for retainedDue, and for record
+// and retainedStored when its retained messages have been sent. The reader owns those.
 type subscription struct {
 	filter      string // as the client sent it
 	pattern     string // the filter in the form that matches topics
@@ -30,6 +31,8 @@ type subscription struct {
 
 	since       uint64           // retained messages of a later version arrive through the binding
 	retainedDue *retainedRequest // nil if all retained messages have been sent
+	// retainedStored is set if the record makes a restart send the retained messages again.
+	retainedStored bool
 }
 
 func (sub *subscription) bindingKey(m mapping) string {

@@ -117,6 +117,7 @@ func (v *vhost) saveSubscription(s *sessionState, sub *subscription) error {
 		return nil
 	}
 	r := record{Kind: kindSubscription, Client: s.id, Filter: sub.filter, Options: sub.options, ID: sub.id, Mapping: v.hub.mapping}
+	r.RetainedDue = sub.retainedStored
 	return v.replace(&sub.record, r)
 }
 
