@@ -322,7 +322,7 @@ const (
 	exchangeMemory   = 700
 	bindingMemory    = 570
 	connectionMemory = 3100 // without its session
-	channelMemory    = 1500 // without what the channels of a connection share
+	channelMemory    = 1700 // without what the channels of a connection share
 	consumerMemory   = 700
 )
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 	"time"
 
@@ -73,7 +74,11 @@ func (l *eventLoop) stop() {
 		unix.Close(l.tasks.signal)
 	}
 	if l.spare != nil {
-		l.spare.stop()
+		// The runtime ends the process if a goroutine that is locked to its thread resumes a
+		// coroutine, and an embedding program may shut down from such a goroutine.
+		var stopped sync.WaitGroup
+		stopped.Go(l.spare.stop)
+		stopped.Wait()
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -110,4 +111,23 @@ func TestWaitKeepsInputInOrder(t *testing.T) {
 		}
 		clients.Wait()
 	})
+}
+
+// A program may shut an embedded broker down from a goroutine that is locked to its thread.
+func TestShutdownOnALockedThreadAfterAWait(t *testing.T) {
+	s := start(t, Options{Log: quiet, Loops: 1})
+	nc := dial(t, listen(t, s, func(c *Conn) Session {
+		c.AllowWait()
+		return echo(c)
+	}))
+	nc.Write([]byte("x"))
+	if _, err := io.ReadFull(nc, make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	nc.Close()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := s.Shutdown(t.Context()); err != nil {
+		t.Error(err)
+	}
 }
