@@ -541,6 +541,18 @@ func (c *Conn) LastRead() int64 {
 	return c.lastRead.Load()
 }
 
+// LastArrival is LastRead, but includes input that waits in the socket while reading is paused, where
+// the system reports that. It makes a system call. Any goroutine.
+func (c *Conn) LastArrival() int64 {
+	last := c.LastRead()
+	if socket, ok := c.tr.(interface{ inputAge() (time.Duration, bool) }); ok {
+		if age, known := socket.inputAge(); known {
+			return max(last, monotonic.Nanos()-int64(age))
+		}
+	}
+	return last
+}
+
 // LastWrite is when the kernel took the last byte, as exact as LastRead. Any goroutine.
 func (c *Conn) LastWrite() int64 {
 	if c.wrote.Load() {

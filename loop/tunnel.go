@@ -1,6 +1,8 @@
 package loop
 
 import (
+	"time"
+
 	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/pool"
 )
@@ -17,7 +19,7 @@ func (s *Server) ServeForwarded(nc *forwarded.Conn, h Handler) {
 		nc.Close()
 		return
 	}
-	t := &tunnelStream{stream{in: nc, out: nc, socket: nc}, nc.Origin}
+	t := &tunnelStream{stream{in: nc, out: nc, socket: nc}, nc.Origin, nc.Stream}
 	t.prepare(s, t)
 	t.socketless = use == noSocket
 	var ok bool
@@ -37,6 +39,14 @@ func (s *Server) ServeForwarded(nc *forwarded.Conn, h Handler) {
 type tunnelStream struct {
 	stream
 	origin forwarded.Origin
+	shared *forwarded.Stream // nil if the tunnel has a connection of its own
+}
+
+func (t *tunnelStream) inputAge() (age time.Duration, known bool) {
+	if t.shared == nil {
+		return 0, false
+	}
+	return t.shared.InputAge()
 }
 
 func (t *tunnelStream) writev(s []seg) (n int, full bool, err error) {

@@ -156,3 +156,21 @@ func FuzzMux(f *testing.F) {
 		}
 	})
 }
+
+func TestInputAgeCountsUnreadData(t *testing.T) {
+	_, open := muxPair(t)
+	near, far := open()
+	before := time.Now()
+	arrived := make(chan struct{})
+	if !far.Park(func() { close(arrived) }) {
+		t.Fatal("the new stream has input")
+	}
+	near.Write([]byte("x"))
+	<-arrived
+	if age, known := far.InputAge(); !known || age > time.Since(before) {
+		t.Errorf("age %v, known %t", age, known)
+	}
+	if _, known := near.InputAge(); known {
+		t.Error("the sender has received data")
+	}
+}

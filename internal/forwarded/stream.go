@@ -43,6 +43,7 @@ type Stream struct {
 	window   int
 	used     int // bytes received and not yet returned as credit
 	credited time.Time
+	received time.Time // of the last data; zero before the first
 
 	unsent    []byte // of the Write in progress
 	credit    int
@@ -69,8 +70,16 @@ func (s *Stream) deliver(data []byte) error {
 		s.in = buffers.Get().(*bytes.Buffer)
 	}
 	s.in.Write(data)
+	s.received = time.Now()
 	s.wakeReader()
 	return nil
+}
+
+// InputAge returns the time since the stream last received data, whether or not it has been read.
+func (s *Stream) InputAge() (age time.Duration, known bool) {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	return time.Since(s.received), !s.received.IsZero()
 }
 
 func (s *Stream) wakeReader() {

@@ -339,6 +339,13 @@ func TestClientThatTakesNoAnswersIsDropped(t *testing.T) {
 			t.Fatal("dropped although it takes its answers")
 		}
 	}
+	for range 5 {
+		c.out.ArrivedAt = c.out.Now
+		c.tick(100)
+		if c.out.Closed {
+			t.Fatal("dropped although its heartbeats arrive")
+		}
+	}
 	for range 4 {
 		c.tick(100)
 	}

@@ -119,8 +119,9 @@ func (d *Driver) checkTimers(now int64) {
 		return
 	case paused&^session.PauseBacklog != 0:
 		d.excused.Store(now)
-	case paused != 0: // accepting output is then the client's only sign of life
-		d.excused.Store(max(d.excused.Load(), d.LastWrite()))
+	case paused != 0:
+		// The socket of a slow reader can take no output for minutes, while its heartbeats wait unread.
+		d.excused.Store(max(d.excused.Load(), d.LastWrite(), d.lastArrival()))
 	}
 	if now-max(d.LastRead(), d.excused.Load()) > timeout {
 		if p, ok := d.proto.(IdleCloser); ok {
@@ -131,6 +132,14 @@ func (d *Driver) checkTimers(now int64) {
 	} else if now-d.LastWrite() >= d.sendAfter.Load() && d.Writable() {
 		d.proto.Heartbeat()
 	}
+}
+
+// lastArrival includes unread input if the outbox reports it; see loop.Conn.LastArrival.
+func (d *Driver) lastArrival() int64 {
+	if o, ok := d.Outbox.(interface{ LastArrival() int64 }); ok {
+		return o.LastArrival()
+	}
+	return d.LastRead()
 }
 
 func (d *Driver) expire(t *Deadline) {

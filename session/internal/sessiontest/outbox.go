@@ -25,6 +25,7 @@ type Outbox struct {
 	Full           bool  // the outbox is not writable
 	Now            int64 // the clock for SentAt, in Unix ns
 	ReadAt, SentAt int64 // the results of LastRead and LastWrite
+	ArrivedAt      int64 // the result of LastArrival
 
 	// Guarded by the lock.
 	Staged  []byte // output that the test has not taken
@@ -151,3 +152,6 @@ func (o *Outbox) SkipTicks(until int64) { o.SkipUntil.Store(until) }
 
 // RequestTick undoes SkipTicks.
 func (o *Outbox) RequestTick() { o.SkipUntil.Store(0) }
+
+// LastArrival is like loop.Conn.LastArrival.
+func (o *Outbox) LastArrival() int64 { return o.ArrivedAt }
