@@ -218,6 +218,10 @@ func (j *Journal) fill(name string, has *atomic.Bool) error {
 	if has.Load() {
 		return nil
 	}
+	// The margin leaves room for small files, such as the definitions.
+	if err := vfs.CheckSpace(j.o.FS, j.o.Dir, j.segSize+j.segSize/32); err != nil {
+		return err
+	}
 	complete, err := j.zeroFill(j.path(name))
 	if !complete {
 		j.o.FS.Remove(j.path(name))

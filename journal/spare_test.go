@@ -33,3 +33,40 @@ func TestSpareSurvivesALateKeeper(t *testing.T) {
 		t.Errorf("%d files were created for 40 segments", creates)
 	}
 }
+
+// reportingDisk reports a fixed amount of free space.
+type reportingDisk struct {
+	vfs.FS
+	free int64
+}
+
+func (d *reportingDisk) DiskFree(string) (int64, error) { return d.free, nil }
+
+// A spare that does not fit would take the last free bytes from the definitions and the streams.
+func TestSpareIsNotWrittenWithoutSpace(t *testing.T) {
+	const segmentBytes = 64 << 10
+	for free, fits := range map[int64]bool{
+		4 << 10:          false,
+		segmentBytes:     false,
+		2 * segmentBytes: true,
+		0:                true, // the file system does not report its space
+	} {
+		written := false
+		disk := &reportingDisk{free: free, FS: &vfs.Faults{FS: vfs.NewMem(), Check: func(op vfs.Op) error {
+			written = written || op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, spareName)
+			return nil
+		}}}
+		j, _ := mustOpen(t, Options{SegmentBytes: segmentBytes, manual: true, FS: disk})
+		publish(j, "first", Target{1, 1, 0})
+		j.step()
+		j.keepOnce()
+		if written != fits || j.Low() == fits {
+			t.Errorf("%d bytes free: spare written %t, low %t", free, written, j.Low())
+		}
+		disk.free = 2 * segmentBytes
+		j.keepOnce()
+		if !written || j.Low() {
+			t.Errorf("space after %d bytes free: spare written %t, low %t", free, written, j.Low())
+		}
+	}
+}

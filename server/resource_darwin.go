@@ -3,6 +3,7 @@ package server
 import (
 	"runtime/debug"
 
+	"github.com/firemq/firemq/internal/vfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -16,7 +17,7 @@ func systemProbe() probe {
 			}
 			return int64(n)
 		},
-		diskFree:   diskFree,
+		diskFree:   vfs.OS{}.DiskFree,
 		freeInodes: freeInodes,
 		collect:    debug.FreeOSMemory,
 		limit:      limitRuntime,

@@ -10,6 +10,8 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 func systemProbe() probe {
@@ -17,7 +19,7 @@ func systemProbe() probe {
 	return probe{
 		resident:   func() (int64, error) { return residentMemory(root) },
 		total:      func() int64 { return totalMemory(root) },
-		diskFree:   diskFree,
+		diskFree:   vfs.OS{}.DiskFree,
 		freeInodes: freeInodes,
 		collect:    debug.FreeOSMemory,
 		limit:      limitRuntime,

@@ -3,15 +3,16 @@
 package server
 
 import (
-	"errors"
 	"runtime/debug"
+
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 func systemProbe() probe {
 	return probe{
 		resident: runtimeMemory,
 		total:    func() int64 { return 0 },
-		diskFree: func(string) (int64, error) { return 0, errors.ErrUnsupported },
+		diskFree: vfs.OS{}.DiskFree,
 		collect:  debug.FreeOSMemory,
 		limit:    limitRuntime,
 	}

@@ -8,22 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskFree is the free space that this user may use of dir's file system.
-func diskFree(dir string) (int64, error) {
-	var s unix.Statfs_t
-	for {
-		err := unix.Statfs(dir, &s)
-		if err == nil {
-			return int64(s.Bavail) * int64(s.Bsize), nil
-		}
-		if err != unix.EINTR {
-			return 0, fmt.Errorf("statfs %s: %w", dir, err)
-		}
-	}
-}
-
 // freeInodes returns unlimitedInodes unless dir's file system reports a limit. Those without one
-// report a total of 0, or the highest number as free. diskFree reports a failed call.
+// report a total of 0, or the highest number as free. DiskFree reports a failed call.
 func freeInodes(dir string) int64 {
 	var s unix.Statfs_t
 	if unix.Statfs(dir, &s) != nil || s.Files == 0 {

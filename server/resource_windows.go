@@ -1,10 +1,10 @@
 package server
 
 import (
-	"fmt"
 	"runtime/debug"
 	"unsafe"
 
+	"github.com/firemq/firemq/internal/vfs"
 	"golang.org/x/sys/windows"
 )
 
@@ -20,23 +20,10 @@ func systemProbe() probe {
 			}
 			return int64(kib) << 10
 		},
-		diskFree: diskFree,
+		diskFree: vfs.OS{}.DiskFree,
 		collect:  debug.FreeOSMemory,
 		limit:    limitRuntime,
 	}
-}
-
-// diskFree is the free space that this user may use of dir's volume.
-func diskFree(dir string) (int64, error) {
-	name, err := windows.UTF16PtrFromString(dir)
-	if err != nil {
-		return 0, err
-	}
-	var free uint64
-	if err := windows.GetDiskFreeSpaceEx(name, &free, nil, nil); err != nil {
-		return 0, fmt.Errorf("free space of %s: %w", dir, err)
-	}
-	return int64(free), nil
 }
 
 // RaiseFileLimit does nothing: there is no such limit.

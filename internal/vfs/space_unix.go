@@ -1,0 +1,23 @@
+//go:build linux || darwin
+
+package vfs
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
+// DiskFree returns the free bytes that this user may use on dir's file system.
+func (OS) DiskFree(dir string) (int64, error) {
+	var s unix.Statfs_t
+	for {
+		err := unix.Statfs(dir, &s)
+		if err == nil {
+			return int64(s.Bavail) * int64(s.Bsize), nil
+		}
+		if err != unix.EINTR {
+			return 0, fmt.Errorf("statfs %s: %w", dir, err)
+		}
+	}
+}
