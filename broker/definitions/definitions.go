@@ -22,7 +22,7 @@ import (
 )
 
 // Format is the version of the data directory's layout, in node.json.
-const Format = 7
+const Format = 8
 
 // These formats mark the directory of a cluster node.
 const (

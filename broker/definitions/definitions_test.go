@@ -148,7 +148,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"format": 3}`: "belongs to a cluster node",
 		`{"format": 6}`: "belongs to a cluster node",
-		`{"format": 8}`: "has format 8 and this version reads up to 7",
+		`{"format": 9}`: "has format 9 and this version reads up to 8",
 		`{}`:            "has no format version",
 		`x`:             "has no format version",
 	} {

@@ -61,7 +61,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	c.promote(last)
 	restart(last, "") // a handover from the previous release
-	c.awaitVersion(4)
+	c.awaitVersion(5)
 	h.progress()
 	c.healthy()[0].kill()
 	h.progress()

@@ -43,7 +43,7 @@ func TestFixturesOpenWhole(t *testing.T) {
 				}
 				s.verifyFixture(format)
 				node, _ := os.ReadFile(filepath.Join(data, "node.json"))
-				mentions(t, string(node), `"format": 7`)
+				mentions(t, string(node), `"format": 8`)
 			})
 		}
 	}
