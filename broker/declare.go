@@ -277,6 +277,9 @@ func (c *Conn) newQueue(name string, d *QueueDeclare) (*Queue, *Error) {
 		if err := b.requireFormat(4); err != nil {
 			return nil, refuse(PreconditionFailed, "cannot declare stream %s: %s", queueName(name, vhost), err)
 		}
+		if e := b.checkCleanup(d.Args, queueName(name, vhost)); e != nil {
+			return nil, e
+		}
 	}
 	q := &Queue{
 		b: b, vhost: vhost, name: name,

@@ -54,6 +54,9 @@ func (q *Queue) NewKafkaCursor(wake func()) *KafkaCursor {
 // Seek sets the first offset of the next Read.
 func (k *KafkaCursor) Seek(offset uint64) { k.cursor.Seek(offset) }
 
+// SetCommitted selects the isolation level read_committed. A Seek must follow.
+func (k *KafkaCursor) SetCommitted(committed bool) { k.cursor.SetCommitted(committed) }
+
 // Close frees the position, but not Data.
 func (k *KafkaCursor) Close() { k.cursor.Close() }
 

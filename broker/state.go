@@ -167,7 +167,15 @@ func (s State) Update(value []byte, drop ...RecordID) (RecordID, *Error) {
 }
 
 // appendRecord adds changes of records to a batch, and appends the batch.
-func (q *Queue) appendRecord(batch *store.Batch, value []byte, drop []RecordID) (id RecordID, pos store.Position) {
+func (q *Queue) appendRecord(batch *store.Batch, value []byte, drop []RecordID) (RecordID, store.Position) {
+	if value == nil {
+		return q.appendRecords(batch, nil, drop)
+	}
+	return q.appendRecords(batch, [][]byte{value}, drop)
+}
+
+// appendRecords is appendRecord for any number of values. They get consecutive IDs from first on.
+func (q *Queue) appendRecords(batch *store.Batch, values [][]byte, drop []RecordID) (first RecordID, pos store.Position) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.deleted {
@@ -179,21 +187,24 @@ func (q *Queue) appendRecord(batch *store.Batch, value []byte, drop []RecordID) 
 			delete(q.records.entries, id)
 		}
 	}
-	if value != nil {
+	base, added := q.sm.NextSeq(), make([]*message.Message, 0, 1)
+	for i, value := range values {
 		attributes := message.Attributes{Encoding: message.AMQP, Persistent: true, Expiration: -1}
-		m, seq := message.New(attributes, nil, nil, []byte{0, 0}, len(value)), q.sm.NextSeq()
+		m := message.New(attributes, nil, nil, []byte{0, 0}, len(value))
 		copy(m.Body(), value)
 		m.Retain(1)
-		q.sm.SetNextSeq(seq + 1)
-		batch.Publish(m, []store.Target{{Queue: q.id, Seq: seq}})
-		id, pos = RecordID(seq), q.b.store.Append(batch)
-		q.records.entries[id] = &queue.Entry{Seq: seq, Pos: m.Position(), Size: uint32(len(value)), Journaled: true}
+		batch.Publish(m, []store.Target{{Queue: q.id, Seq: base + uint64(i)}})
+		added, first = append(added, m), RecordID(base)
+	}
+	q.sm.SetNextSeq(base + uint64(len(values)))
+	pos = q.b.store.Append(batch)
+	for i, m := range added {
+		seq := base + uint64(i)
+		q.records.entries[RecordID(seq)] = &queue.Entry{Seq: seq, Pos: m.Position(), Size: uint32(len(m.Body())), Journaled: true}
 		m.Release()
-	} else {
-		pos = q.b.store.Append(batch)
 	}
 	q.records.last = max(q.records.last, pos)
-	return id, pos
+	return first, pos
 }
 
 // Records lists the records, oldest first.

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/transcode"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/frames/table"
 )
 
 // A stream is a Queue for routing, permissions and policies, but its state machine stays empty.
@@ -17,6 +19,9 @@ import (
 
 // StreamDir is the directory of the stream segments. It is next to Options.JournalDir.
 const StreamDir = "streams"
+
+// cleanupFormat is the data format that added start offsets, transactions and compaction.
+const cleanupFormat = 8
 
 // MaxStreamFiles is the number of file descriptors that all streams use at most.
 const MaxStreamFiles = stream.MaxOpenFiles
@@ -27,6 +32,7 @@ const (
 
 	trackedMemory  = 512 // estimated bytes of a stored offset or sequence
 	producerMemory = 160 // likewise, of an idempotent Kafka producer
+	abortMemory    = 32  // likewise, of an aborted Kafka transaction
 )
 
 // streams is the state that all streams of a broker share.
@@ -100,7 +106,25 @@ func (q *Queue) configureStream() {
 	s := q.settings.Load()
 	c := stream.Config{Definition: definition, MaxBytes: s.Config.MaxBytes, OnChange: q.noteChange}
 	c.MaxAge, c.SegmentBytes = policy.StreamLimits(q.arguments(), s.Definition)
+	if q.b.requireFormat(cleanupFormat) == nil {
+		c.Retention, c.SegmentAge = policy.ExactRetention(q.arguments())
+	}
+	if c.Retention > 0 {
+		c.SegmentAge = cmp.Or(c.SegmentAge, stream.DefaultSegmentAge)
+	}
 	q.stream.log.Configure(c)
+}
+
+// checkCleanup validates new retention and compaction arguments. Error: PreconditionFailed.
+func (b *Broker) checkCleanup(args table.Table, resource string) *Error {
+	found, bad := policy.CheckCleanup(args, resource)
+	if bad != nil {
+		return refuse(PreconditionFailed, "%s", bad.Text)
+	}
+	if err := b.requireFormat(cleanupFormat); found && err != nil {
+		return refuse(PreconditionFailed, "cannot set the retention or compaction of %s: %v", resource, err)
+	}
+	return nil
 }
 
 // appendToStream is put for a stream. q.mu is held.

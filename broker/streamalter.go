@@ -48,6 +48,15 @@ func (c *Conn) alterStreams(streams []*Queue, changes map[string]string) *Error 
 			return e
 		}
 	}
+	var added table.Table
+	for key, value := range changes {
+		if value != "" {
+			added = append(added, streamArgument(key, value))
+		}
+	}
+	if e := c.b.checkCleanup(added, "a stream"); e != nil {
+		return e
+	}
 	c.costly()
 	t := &c.b.topo
 	t.Lock()

@@ -34,6 +34,7 @@ type streamBrowser struct {
 	began   time.Time
 	page    Page
 	next    uint64 // the offset to examine next
+	hidden  uint64 // offsets of transactions that skipMissing has passed
 	full    bool
 	decoder transcode.Decoder
 }
@@ -45,6 +46,7 @@ func (q *Queue) browseStream(a *Browse, each func(*Browsed) bool) (Page, *Error)
 			"stream %s has only stored messages; omit the state, and use only cursors of this stream", queueName(q.name, q.vhost))
 	}
 	stats := q.stream.log.Stats()
+	stats.Next = stats.Stable // like a consumer, it does not see open transactions
 	b := streamBrowser{q: q, args: a, each: each, began: time.Now()}
 	b.page.Stream = &StreamPage{First: stats.First, Next: stats.Next}
 	err := b.read(a.streamStart(&stats))
@@ -104,21 +106,26 @@ func (b *streamBrowser) read(start StreamStart) error {
 			located = true
 		}
 		if c == nil {
-			b.skipMissing(end)
+			b.skipMissing(reader, end)
 			break
 		}
-		b.skipMissing(min(c.First, end))
+		b.skipMissing(reader, min(max(c.First, reader.From), end))
 		b.showChunk(c)
 	}
 	return nil
 }
 
 // skipMissing advances over offsets for which the reader had no chunk.
-func (b *streamBrowser) skipMissing(to uint64) {
-	if b.next < to {
-		b.addGap(min(b.q.stream.log.Stats().First, to), false)
-		b.addGap(to, true)
+func (b *streamBrowser) skipMissing(reader *transcode.Reader, to uint64) {
+	if b.next >= to {
+		return
 	}
+	b.addGap(min(b.q.stream.log.Stats().First, to), false)
+	if missing := to - b.next; missing <= reader.Hidden()-b.hidden {
+		b.hidden += missing
+		b.next = to
+	}
+	b.addGap(to, true)
 }
 
 func (b *streamBrowser) addGap(to uint64, damaged bool) {

@@ -227,15 +227,15 @@ func (c *Consumer) IsStream() bool { return c.q.cursor != nil }
 // StreamCaughtUp is false while the consumer's stream has messages that are not loaded for it yet.
 func (c *Consumer) StreamCaughtUp() bool {
 	k := c.q.cursor
-	return k == nil || k.loaded.Load() >= k.source.stream.log.Stats().Next
+	return k == nil || k.loaded.Load() >= k.source.stream.log.Stats().Stable
 }
 
 // StartOffset returns the lowest offset that a stream consumer can receive. It is nil for other
 // consumers, and for a start time that needs a search on disk.
 func (c *Consumer) StartOffset() *uint64 {
 	if k := c.q.cursor; k != nil {
-		if f := k.feed.Load(); f != nil && (k.start.Origin != stream.FromTime || f.reader.From > 0) {
-			return new(max(f.reader.From, k.source.stream.log.Stats().First))
+		if f := k.feed.Load(); f != nil && (k.start.Origin != stream.FromTime || f.from > 0) {
+			return new(max(f.from, k.source.stream.log.Stats().First))
 		}
 	}
 	return nil

@@ -24,9 +24,10 @@ const (
 )
 
 // streamFeed is the goroutine that reads a stream for one consumer. It owns all but its first
-// three fields.
+// four fields.
 type streamFeed struct {
 	*streamCursor
+	from    uint64 // the reader's first From
 	signal  chan struct{}
 	blocked atomic.Bool // it waits for the consumer, not for new messages
 
@@ -50,7 +51,8 @@ func (k *streamCursor) startFeed(start stream.Start) {
 	f.walker = transcode.Walker{Filters: k.filters, BeforeWait: f.flush}
 	f.decoder.Source = &k.source.stream.source
 	f.reader = f.decoder.Source.NewReader(start, f.wake)
-	k.loaded.Store(f.reader.From)
+	f.from = f.reader.From
+	k.loaded.Store(f.from)
 	k.feed.Store(f)
 	k.source.noteChange() // the consumer may start with a lag
 	k.source.b.streams.feeds.Go(f.run)

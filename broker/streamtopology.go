@@ -24,7 +24,7 @@ const (
 
 var numericStreamArguments = []string{
 	"max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes", "initial-cluster-size",
-	"kafka-max-message-bytes",
+	"kafka-max-message-bytes", "retention-ms", "segment-ms",
 }
 
 // HasStream reports whether the connection's vhost has a stream with this name.

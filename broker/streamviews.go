@@ -28,7 +28,7 @@ func (k *streamCursor) lag(s *StreamStats, buffered int) uint64 {
 	if k.feed.Load() == nil {
 		return 0
 	}
-	return min(s.Next-min(k.loaded.Load(), s.Next), s.Messages) + uint64(buffered)
+	return min(s.Stable-min(k.loaded.Load(), s.Stable), s.Messages) + uint64(buffered)
 }
 
 // streamCounts is counts for a stream. As in RabbitMQ, all stored messages count as ready.
@@ -39,7 +39,7 @@ func (q *Queue) streamCounts() QueueCounts {
 		Ready: n, ReadyBytes: s.Bytes, Persistent: n, PersistentBytes: s.Bytes, Stream: s,
 		Consumers: len(q.members), Stats: MessageStats{QueueStats: q.stats}, Memory: q.memory(),
 	}
-	c.Memory.Queues += int64(s.Tracked*trackedMemory + s.Producers*producerMemory + len(q.members)*cursorMemory)
+	c.Memory.Queues += int64(s.Tracked*trackedMemory + s.Producers*producerMemory + s.Aborted*abortMemory + len(q.members)*cursorMemory)
 	for member := range q.members {
 		k := member.q.cursor
 		s.MaxLag = max(s.MaxLag, k.lag(&s.StreamStats, k.addCounts(&c.Stats.QueueStats)))

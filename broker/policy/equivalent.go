@@ -26,6 +26,11 @@ func Equivalent(current, received table.Table, resource string) (text string, ok
 			}
 		}
 	}
+	for i := 0; t == Stream && i < len(cleanupArguments); i++ {
+		if text, ok := EquivalentArg(cleanupArguments[i].key, current, received, resource); !ok {
+			return text, false
+		}
+	}
 	return "", true
 }
 

@@ -65,6 +65,8 @@ func (s *Settings) Ignored(args, definition table.Table) (list []string) {
 		case !reserved: // the application's own metadata
 		case key == "queue-leader-locator" && s.Type == Stream: // stream clients add it by default
 		case f.Name == InternalPurpose:
+		case cleanupArgument(f.Name) != nil:
+			add(f.Name, cleanupArgument(f.Name).whyIgnored(s.Type, f.Value, args))
 		case argumentOf(f.Name) == nil:
 			add(f.Name, "unknown argument")
 		case alwaysIgnored[key] != "":

@@ -23,7 +23,7 @@ var apis map[kmsg.Key]*api
 func init() { // the handlers refer to the table
 	apis = map[kmsg.Key]*api{
 		// librdkafka compresses only if Produce begins at version 0, and needs the other low minimums
-		// to enable its features. Later versions of Produce and Fetch only add transactions and IDs.
+		// to enable its features. Later versions of Produce and Fetch add implicit transactions and IDs.
 		kmsg.Produce:                 {0, 11, (*Session).produce},
 		kmsg.Fetch:                   {4, 12, (*Session).fetch},
 		kmsg.ListOffsets:             {1, 7, decoded((*Session).listOffsets)},
@@ -49,6 +49,17 @@ func init() { // the handlers refer to the table
 		kmsg.DeleteGroups:            {0, 2, decoded((*Session).deleteGroups)},
 		kmsg.IncrementalAlterConfigs: {0, 1, decoded((*Session).alterConfigs)},
 		kmsg.OffsetDelete:            {0, 0, decoded((*Session).deleteOffsets)},
+		kmsg.DeleteRecords:           {0, 2, decoded((*Session).deleteRecords)},
+
+		// Later versions belong to transaction.version 2, in which clients add no partitions.
+		kmsg.AddPartitionsToTxn:   {0, 3, decoded((*Session).addPartitionsToTransaction)},
+		kmsg.AddOffsetsToTxn:      {0, 4, decoded((*Session).addGroupToTransaction)},
+		kmsg.TxnOffsetCommit:      {0, 4, decoded((*Session).commitOffsetsInTransaction)},
+		kmsg.EndTxn:               {0, 4, decoded((*Session).endTransaction)},
+		kmsg.WriteTxnMarkers:      {0, 1, decoded((*Session).writeMarkers)},
+		kmsg.DescribeProducers:    {0, 0, decoded((*Session).describeProducers)},
+		kmsg.DescribeTransactions: {0, 0, decoded((*Session).describeTransactions)},
+		kmsg.ListTransactions:     {0, 1, decoded((*Session).listTransactions)},
 	}
 }
 

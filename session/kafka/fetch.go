@@ -39,6 +39,8 @@ type fetcher struct {
 	timer    *time.Timer
 	reads    uint64 // of a partition, so far
 
+	committed bool // the isolation level of the last request
+
 	mu     sync.Mutex // held by that goroutine, which can outlast the connection
 	closed bool
 }
@@ -72,6 +74,14 @@ func (f *fetcher) begin(r *wire.FetchRequest, full bool) {
 		full:   full, begunAt: currentVersions(f.s.conn),
 		minBytes: int(r.MinBytes), maxBytes: min(int(r.MaxBytes), maxFetch),
 		wait: min(time.Duration(r.MaxWaitMillis)*time.Millisecond, maxFetchWait),
+	}
+	if f.committed != r.ReadCommitted { // idle cursors wait at the other level's end
+		f.committed = r.ReadCommitted
+		for _, t := range f.topics {
+			for _, p := range t.partitions {
+				f.enqueue(p)
+			}
+		}
 	}
 	if full {
 		f.listed = make([]*fetchPartition, 0, f.included)
@@ -186,6 +196,7 @@ func (f *fetcher) readPartition(p *fetchPartition, converter *broker.KafkaConver
 	}
 	if !p.sought {
 		p.sought = true
+		p.cursor.SetCommitted(f.committed)
 		p.cursor.Seek(uint64(p.offset))
 	}
 	size, memory := p.records.Size(), p.records.Memory()
@@ -235,8 +246,9 @@ func (p *fetchPartition) updateRange() (changed bool) {
 	old := p.reported
 	p.reported = unknownRange
 	if p.code == 0 {
-		first, next := p.stream.StreamRange()
-		p.reported = offsetRange{min(int64(first), p.offset), int64(next)} // a cursor can finish expired segments
+		first, stable, next := p.stream.StreamOffsets()
+		// A cursor can finish segments that are beyond the size limit.
+		p.reported = offsetRange{min(int64(first), p.offset), int64(stable), int64(next)}
 	}
 	return p.reported != old
 }
@@ -250,7 +262,8 @@ func (f *fetcher) send() {
 	for i, p := range parts {
 		r.Partitions[i] = wire.FetchedPartition{
 			Topic: p.topic.name, Index: p.index, ErrorCode: p.code, RecordBytes: p.records.Size(),
-			HighWatermark: p.reported.highWatermark, LogStart: p.reported.logStart,
+			HighWatermark: p.reported.highWatermark, LastStable: p.reported.lastStable, LogStart: p.reported.logStart,
+			Aborted: p.records.Aborted,
 		}
 		if p.records.Size() > 0 {
 			f.s.ch.CountFetched(p.cursor)

@@ -63,9 +63,9 @@ type fetchPartition struct {
 	nextWoken *fetchPartition
 }
 
-type offsetRange struct{ logStart, highWatermark int64 }
+type offsetRange struct{ logStart, lastStable, highWatermark int64 }
 
-var unknownRange = offsetRange{-1, -1}
+var unknownRange = offsetRange{-1, -1, -1}
 
 func (set *partitionSet) topic(name string) *fetchTopic {
 	t := set.topics[name]

@@ -18,6 +18,7 @@ const (
 // timeSearch is a partition whose offset has to be found on disk.
 type timeSearch struct {
 	timestamp int64
+	end       int64 // the offset from which the client sees no records
 	result    *kmsg.ListOffsetsResponseTopicPartition
 }
 
@@ -33,7 +34,7 @@ func (s *Session) listOffsets(r *kmsg.ListOffsetsRequest) {
 	}
 	respond := func() { s.respondBuilt(items, result, nil) }
 	walkPartitions(s, r.Topics, 2*lookupCost, enter, func(t *kmsg.ListOffsetsRequestTopic, p *kmsg.ListOffsetsRequestTopicPartition, i int) {
-		s.listOffset(t.Topic, p, &results[i], searches)
+		s.listOffset(t.Topic, p, r.IsolationLevel != 0, &results[i], searches)
 	}, func() {
 		s.conn.AwaitLeadership()
 		if len(searches) == 0 {
@@ -45,7 +46,7 @@ func (s *Session) listOffsets(r *kmsg.ListOffsetsRequest) {
 }
 
 // listOffset fills in found, or adds it to the searches.
-func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartition, found *kmsg.ListOffsetsResponseTopicPartition, searches map[*broker.Queue]timeSearch) {
+func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartition, committed bool, found *kmsg.ListOffsetsResponseTopicPartition, searches map[*broker.Queue]timeSearch) {
 	found.Default()
 	found.Partition = p.Partition
 	q, e := s.partition(topic, p.Partition, auth.Read, auth.Write, auth.Configure)
@@ -53,7 +54,11 @@ func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartit
 		found.ErrorCode = e.Code
 		return
 	}
-	switch first, next := q.StreamRange(); {
+	first, stable, next := q.StreamOffsets()
+	if committed {
+		next = stable
+	}
+	switch {
 	case p.Timestamp == latest:
 		found.Offset = int64(next)
 	case p.Timestamp == earliest:
@@ -63,7 +68,7 @@ func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartit
 	case searches[q].result != nil: // Kafka also refuses a repeated partition
 		found.ErrorCode = wire.InvalidRequest
 	default:
-		searches[q] = timeSearch{p.Timestamp, found}
+		searches[q] = timeSearch{p.Timestamp, int64(next), found}
 	}
 }
 
@@ -75,6 +80,9 @@ func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch) {
 		found.Offset, found.Timestamp, err = q.FindRecord(search.timestamp, search.timestamp == highestTimestamp, s.quit)
 		if err != nil {
 			found.ErrorCode = wire.StorageError
+		}
+		if found.Offset >= search.end {
+			found.Offset, found.Timestamp = -1, -1
 		}
 	}
 }

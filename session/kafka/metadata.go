@@ -242,7 +242,6 @@ func describeTopic(t *broker.KafkaTopic, view clusterView) kmsg.MetadataResponse
 var errShareGroups = &wire.Error{Code: wire.InvalidRequest, Text: "FireMQ does not support share groups; use a consumer group"}
 
 func (s *Session) findCoordinator(r *kmsg.FindCoordinatorRequest) {
-	// librdkafka retries most errors here, so a transactional producer is refused at InitProducerId.
 	const groupType, transactionType = 0, 1
 	leader := s.view().leader()
 	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: leader.NodeID, Host: leader.Host, Port: leader.Port}

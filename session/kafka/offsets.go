@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
@@ -83,7 +84,11 @@ func (s *Session) fetchOffsets(r *kmsg.OffsetFetchRequest) {
 		var all []kafkagroup.Offset
 		s.offload(func() { all = s.groups.Offsets(r.Group) }, func() {
 			walk(s, all, 2*lookupCost, func(o *kafkagroup.Offset) {
-				if s.inTopic(o) && s.mayUse(o.Stream.Name(), anyRight) {
+				switch {
+				case !s.inTopic(o) || !s.mayUse(o.Stream.Name(), anyRight):
+				case r.RequireStable && o.Unstable:
+					add(o.Partition, wire.UnstableOffsetCommit, -1, "")
+				default:
 					add(o.Partition, 0, o.Next, o.Metadata)
 				}
 			}, respond)
@@ -98,7 +103,10 @@ func (s *Session) fetchOffsets(r *kmsg.OffsetFetchRequest) {
 			return
 		}
 		seen[p] = true
+		unstable := r.RequireStable && result.ErrorCode == 0 && s.groups.Unstable(r.Group, p)
 		switch o, exists := s.groups.Offset(r.Group, p); {
+		case unstable:
+			add(p, wire.UnstableOffsetCommit, -1, "")
 		case !exists || result.ErrorCode != 0 || !s.inTopic(&o):
 			add(p, result.ErrorCode, -1, "")
 		case s.mayUse(o.Stream.Name(), anyRight):

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"math/rand/v2"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -23,7 +22,8 @@ const (
 type producer struct {
 	// Owned by the reader, or by the goroutine for which it waits.
 	request     wire.Produce
-	batches     []batch // of request.Partitions
+	denied      *wire.Error // the user may not use the request's transactional ID
+	batches     []batch     // of request.Partitions
 	response    kmsg.ProduceResponse
 	partitions  []kmsg.ProduceResponseTopicPartition
 	commits     uint64 // so far
@@ -49,7 +49,10 @@ func (s *Session) produce() {
 		s.malformed()
 		return
 	}
-	p.batches, p.partitions = p.batches[:0], p.partitions[:0]
+	p.batches, p.partitions, p.denied = p.batches[:0], p.partitions[:0], nil
+	if id := p.request.TransactionalID; id != "" {
+		p.denied = s.checkTransactionalID(id, auth.Write)
+	}
 	if len(p.request.Partitions) > batchesPerTurn {
 		s.keepProduce()
 		walk(s, p.request.Partitions, lookupCost, func(part *wire.ProducePartition) {
@@ -93,8 +96,8 @@ func (s *Session) admitBatch(part *wire.ProducePartition) (b batch) {
 	switch acks := s.producer.request.Acks; {
 	case acks < -1 || acks > 1:
 		b.err = wire.Errorf(wire.InvalidRequiredAcks, "acks must be 0, 1 or all")
-	case s.producer.request.Transactional:
-		b.err = wire.ErrTransactions
+	case s.producer.denied != nil:
+		b.err = s.producer.denied
 	case len(part.Records) > s.opt.MaxMessageSize:
 		b.err = wire.Errorf(wire.MessageTooLarge, "the record batch of %d bytes exceeds the limit of %d; see --max-message-size",
 			len(part.Records), s.opt.MaxMessageSize)
@@ -197,7 +200,11 @@ func (s *Session) storeBatch(index int32, b *batch) (r kmsg.ProduceResponseTopic
 	r.Partition, r.BaseOffset = index, -1
 	if b.err == nil {
 		var offset uint64
-		offset, b.err = s.ch.Produce(b.stream, &b.Checked)
+		if b.Transactional() {
+			offset, b.err = s.groups.Produce(s.producer.request.TransactionalID, s.ch, b.stream, &b.Checked)
+		} else {
+			offset, b.err = s.ch.Produce(b.stream, &b.Checked)
+		}
 		first, _ := b.stream.StreamRange()
 		if b.err == nil {
 			r.BaseOffset = int64(offset)
@@ -205,11 +212,13 @@ func (s *Session) storeBatch(index int32, b *batch) (r kmsg.ProduceResponseTopic
 		r.LogStartOffset = int64(first)
 	}
 	r.ErrorCode, r.ErrorMessage = b.err.Fields()
+	r.ErrorCode = abortableCode(r.ErrorCode, s.request.Version >= 11)
 	return r
 }
 
 // release drops the references to the input.
 func (p *producer) release() {
+	p.request.TransactionalID = ""
 	clear(p.request.Partitions)
 	clear(p.batches)
 	clear(p.response.Topics)
@@ -260,14 +269,4 @@ func (s sink) Confirm(commits uint64, _ bool) {
 	if len(p.pending) == 0 {
 		p.pending = reuse(p.pending)
 	}
-}
-
-// initProducer chooses the ID at random, so that it is unique across restarts, failovers and restored
-// backups without being stored.
-func (s *Session) initProducer(r *kmsg.InitProducerIDRequest) {
-	result := &kmsg.InitProducerIDResponse{ProducerID: rand.Int64()}
-	if r.TransactionalID != nil {
-		result = &kmsg.InitProducerIDResponse{ErrorCode: s.refused(wire.ErrTransactions).Code, ProducerID: -1, ProducerEpoch: -1}
-	}
-	s.respond(result)
 }

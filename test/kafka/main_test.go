@@ -29,7 +29,9 @@ var goScenarios = scenarios{
 	"eager": eagerRebalance, "cooperative": cooperativeRebalance, "static": staticMembership,
 	"session-timeout": sessionTimeout, "commits": commits, "group-admin": groupAdmin,
 	"topic-errors": topicErrors, "record-errors": recordErrors, "group-errors": groupErrors,
-	"sarama": saramaClient,
+	"sarama": saramaClient, "delete-records": deleteRecords,
+	"transactions": transactions, "transaction-fencing": transactionFencing, "transaction-offsets": transactionOffsets,
+	"transaction-tools": transactionTools, "transactional-client": transactionalClient,
 }
 
 var interopScenarios = scenarios{
@@ -46,7 +48,8 @@ func TestInteropClients(t *testing.T) { interopScenarios.run(t, startFireMQ(t).A
 
 func TestInteropApacheKafka(t *testing.T) {
 	k := brokertest.StartKafka(t, quickJVM, "log.cleaner.enable=false",
-		"log.retention.check.interval.ms=500", "log.initial.task.delay.ms=0")
+		"log.retention.check.interval.ms=500", "log.initial.task.delay.ms=0",
+		"transaction.abort.timed.out.transaction.cleanup.interval.ms=500")
 	// Kafka starts its group coordinator at the first request for it.
 	s := newScene(t, k.Addr, "first")
 	s.await("error of the group coordinator", nil, func() any {

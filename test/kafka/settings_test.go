@@ -53,14 +53,8 @@ func TestUnsupportedFeatures(t *testing.T) {
 
 	// Clients report UNSUPPORTED_VERSION for an API that the broker does not list.
 	c := s.dial()
-	for _, key := range []kmsg.Key{kmsg.AddPartitionsToTxn, kmsg.EndTxn, kmsg.ShareGroupHeartbeat, kmsg.ShareFetch} {
+	for _, key := range []kmsg.Key{kmsg.ShareGroupHeartbeat, kmsg.ShareFetch} {
 		_, listed := c.versions[key.Int16()]
 		s.equal(key.Name()+" is listed", listed, false)
-	}
-	request := kmsg.NewPtrInitProducerIDRequest()
-	request.TransactionalID = new("transaction")
-	err = kerr.ErrorForCode(call[*kmsg.InitProducerIDResponse](c, request).ErrorCode)
-	if err == nil || kerr.IsRetriable(err) {
-		t.Errorf("transactional producer: got %v, want a permanent error", err)
 	}
 }

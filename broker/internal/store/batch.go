@@ -32,6 +32,7 @@ type Batch struct {
 
 	publishes []publish
 	streamed  []streamed
+	markers   []marker
 	settled   []settledRange
 	states    []byte
 }
@@ -79,11 +80,11 @@ func (b *Batch) SetState(id, seq uint64, s queue.State) {
 func (s *Store) Append(b *Batch) (last Position) {
 	atomic, hasKeys, acked := b.Atomic, b.HasKeys, b.Acked
 	b.Atomic, b.HasKeys, b.Acked = false, false, false
-	if !b.HasPublishes() && len(b.settled)+len(b.states) == 0 {
+	if !b.HasPublishes() && len(b.settled)+len(b.states)+len(b.markers) == 0 {
 		return 0
 	}
 	j, publishes, settled := s.j, b.publishes, b.settled
-	if len(b.streamed) > 0 || atomic && len(publishes)+len(settled) > 0 {
+	if len(b.streamed)+len(b.markers) > 0 || atomic && len(publishes)+len(settled) > 0 {
 		last, settled = s.appendAtomic(b, hasKeys)
 		publishes = nil
 	}
@@ -122,7 +123,7 @@ func (s *Store) Append(b *Batch) (last Position) {
 		p.msg.Release()
 	}
 	clear(b.streamed)
-	b.streamed = reuse(b.streamed)
+	b.streamed, b.markers = reuse(b.streamed), nil
 	clear(b.publishes)
 	b.publishes, b.settled, b.states = reuse(b.publishes), reuse(b.settled), reuse(b.states)
 	return last
@@ -141,6 +142,9 @@ func (s *Store) appendAtomic(b *Batch, hasKeys bool) (Position, []settledRange) 
 	// The journal's lock keeps the writer from sealing some of these messages without the rest.
 	for _, p := range b.streamed {
 		AppendToStream(p.log, p.msg, p.filter, p.msg.Taken)
+	}
+	for _, m := range b.markers {
+		m.log.AppendMarker(m.Marker, m.now)
 	}
 	if s.streams != nil {
 		s.streams.Seal(record.Stream)

@@ -19,6 +19,18 @@ func (b *Batch) PublishToStream(l *stream.Log, m *message.Message, filter string
 	b.streamed = append(b.streamed, streamed{l, m, filter})
 }
 
+// marker ends a Kafka transaction in one stream.
+type marker struct {
+	log *stream.Log
+	stream.Marker
+	now int64
+}
+
+// EndTransaction adds a marker and makes the batch atomic. The store must be durable.
+func (b *Batch) EndTransaction(l *stream.Log, m stream.Marker, now int64) {
+	b.markers = append(b.markers, marker{l, m, now})
+}
+
 // CommitStream returns a position whose commit makes all appends to l so far durable.
 func (s *Store) CommitStream(l *stream.Log) Position {
 	if s.j == nil {

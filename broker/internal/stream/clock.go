@@ -1,5 +1,7 @@
 package stream
 
+import "math"
+
 // Chunk times never decrease within a segment, which allows bisection. They can decrease between
 // segments, because one message that was stored under a wrong clock would otherwise date all later
 // ones.
@@ -25,11 +27,10 @@ func (l *Log) followClock(now int64) {
 	l.startSegment(0)
 }
 
-// agedSegments returns how many of the oldest segments are beyond the age limit. A segment that
+// agedSegments returns how many of the oldest segments are beyond an age limit. A segment that
 // ends in the future is at least as old as its successors. If it is ahead by less than the limit,
 // its own time still applies, since keeping it is the safer error. l.mu is held.
-func (l *Log) agedSegments(now int64) (n int) {
-	limit := l.config.MaxAge
+func (l *Log) agedSegments(now, limit int64) (n int) {
 	for i := 1; limit > 0 && i < len(l.segments); i++ {
 		switch age := now - l.segments[i].after; {
 		case age > limit:
@@ -39,6 +40,15 @@ func (l *Log) agedSegments(now int64) (n int) {
 		}
 	}
 	return n
+}
+
+// agingDeadline returns when the next segment from an index on reaches an age limit. l.mu is held.
+func (l *Log) agingDeadline(from int, limit int64) int64 {
+	at := int64(math.MaxInt64)
+	for i := from + 1; limit > 0 && i < len(l.segments); i++ { // times can decrease
+		at = min(at, addTime(l.segments[i].after, limit))
+	}
+	return at
 }
 
 // timeStart is a start by time, narrowed to the offsets of one segment. The zero value is no limit.

@@ -142,12 +142,13 @@ func (l *Log) commit(e end) {
 	if e.at < l.committed.at { // discarded meanwhile
 		return
 	}
-	if e.next > l.committed.next && len(l.waiting) > 0 {
+	if (e.next > l.committed.next || e.start > l.committed.start) && len(l.waiting) > 0 {
 		l.wakeReaders()
 		clear(l.waiting)
 	}
 	l.set.committed.Add(e.at - l.committed.at)
 	l.committed = e
+	l.start.Store(e.start)
 	l.config.reportChange()
 	l.set.unswept.add(l)
 	l.listBacklog()
@@ -158,6 +159,10 @@ func (l *Log) commit(e end) {
 func (l *Log) CommitInMemory() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.commitInMemory()
+}
+
+func (l *Log) commitInMemory() {
 	l.closeChunk()
 	l.unsealed = emptied(l.unsealed)
 	l.commit(l.appended)
@@ -193,8 +198,9 @@ func (s *Set) DescriptionCost() int64 { return s.descriptionCost.Load() }
 
 // stateBytes requires l.mu, like measure.
 func (l *Log) stateBytes() int64 {
-	const perSegment, perName, perProducer = 32, 64, 32 * recentBatches
-	return int64(len(l.config.Definition) + perSegment*(len(l.segments)+1) + perName*len(l.tracked) + perProducer*len(l.producers))
+	const perSegment, perName, perProducer, perTransaction = 32, 64, 32 * recentBatches, 24
+	size := len(l.config.Definition) + perSegment*(len(l.segments)+1) + perName*len(l.tracked)
+	return int64(size + perProducer*len(l.producers) + perTransaction*(len(l.transactions.open)+l.transactions.aborts))
 }
 
 // measure updates the stream's share of DescriptionCost.

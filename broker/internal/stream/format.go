@@ -106,6 +106,13 @@ const (
 	Offset
 	produced   // a batch of an idempotent Kafka producer; see appendProduced
 	recordTime // see recordTimeKey
+
+	// Since data format 8.
+	startOffset        // see startKey
+	transactionOpened  // at the first offset of a producer's transaction
+	transactionEnded   // at its marker
+	transactionAborted // follows transactionEnded, and also has the first offset
+	earlierAborts      // in a state chunk: earlier segments may have transactionAborted fields
 )
 
 // Key identifies a tracked value.
@@ -145,24 +152,27 @@ func cutField(b []byte) (tag Tag, name []byte, value uint64, rest []byte) {
 
 // tracking is what a stream remembers beside its messages.
 type tracking struct {
-	tracked   map[Key]uint64
-	producers producers
+	tracked      map[Key]uint64
+	producers    producers
+	transactions transactions
 }
 
-func newTracking() tracking { return tracking{map[Key]uint64{}, producers{}} }
+func newTracking() tracking { return tracking{tracked: map[Key]uint64{}, producers: producers{}} }
 
-// appendTracking encodes everything as trailer fields.
+// appendTracking encodes everything except the aborted ranges as trailer fields.
 func (t *tracking) appendTracking(b []byte) []byte {
-	return t.producers.appendTo(appendTracked(b, t.tracked))
+	return t.transactions.appendOpen(t.producers.appendTo(appendTracked(b, t.tracked)))
 }
 
-// applyTrailer copies the tracked values and the producers of a trailer.
+// applyTrailer copies the tracked values, the producers and the transactions of a trailer.
 func (t *tracking) applyTrailer(trailer []byte) {
 	for tag, name, value, rest := cutField(trailer); tag != 0; tag, name, value, rest = cutField(rest) {
 		switch tag {
 		case filterValue:
 		case produced:
 			t.producers.apply(name, value)
+		case transactionOpened, transactionEnded, transactionAborted, earlierAborts:
+			t.transactions.apply(tag, name, value)
 		default:
 			t.tracked[Key{tag, string(name)}] = value
 		}
@@ -178,6 +188,10 @@ type segment struct {
 	size    int64  // including the chunks that are not in the file yet
 	skipped uint64 // unused offsets just before first
 	base    int64  // address of its first byte; see Log
+
+	// recordsAfter is the highest record timestamp before the segment, or noRecordTime. It is 0 until
+	// loadRecordTime has read it.
+	recordsAfter int64
 }
 
 func (s *segment) name(id uint64) string {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/internal/frames/chunk"
 	"github.com/firemq/firemq/pool"
@@ -32,6 +33,8 @@ type Config struct {
 	SegmentBytes int64  // 0: DefaultSegmentBytes
 	MaxBytes     int64  // negative: unlimited
 	MaxAge       int64  // ms; 0: unlimited
+	Retention    int64  // like MaxAge, but by record timestamps, and also for the newest segment
+	SegmentAge   int64  // ms after its first message at which a segment is closed; 0: never
 	// OnChange is called under the log's lock when the number of messages may have changed. It may
 	// be nil.
 	OnChange func()
@@ -54,6 +57,8 @@ type Log struct {
 	ID   uint64
 	set  *Set
 	salt uint32 // of new segments
+
+	start atomic.Uint64 // committed.start, for readers without the lock
 
 	mu        sync.Mutex
 	config    Config
@@ -81,6 +86,7 @@ type Log struct {
 	created      uint64 // segments with higher numbers have no file
 	stateSegment uint64 // number of the newest segment with an intact state chunk
 	stateSize    int64  // of the last segment's state chunk
+	begun        segmentTime
 
 	waiting   map[*Reader]struct{}
 	holds     map[*Reader]hold
@@ -105,12 +111,22 @@ type Log struct {
 	replayed *replayed // until Recover
 }
 
+// segmentTime is the time of a segment's first message; see rollAt.
+type segmentTime struct {
+	segment uint64 // number
+	at      int64  // Unix ms
+}
+
 // end is the state after a chunk.
 type end struct {
 	at        int64  // address
 	next      uint64 // offset
 	timestamp int64  // of the newest message
 	lastChunk uint64 // first offset of the newest chunk with messages
+
+	// These follow from the tracked values, so the journal does not record them.
+	start   uint64 // offset; see startKey
+	pending uint64 // 1 + the first offset of the oldest open transaction, or 0
 }
 
 func (e *end) pass(h *Header) {
@@ -205,6 +221,10 @@ func (l *Log) AppendNative(publisher string, entries []chunk.Published, now int6
 func (l *Log) Track(key Key, value uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.track(key, value)
+}
+
+func (l *Log) track(key Key, value uint64) {
 	if old, ok := l.tracked[key]; l.closed || ok && old == value {
 		return
 	}
@@ -266,7 +286,7 @@ func (l *Log) startSegment(skip uint64) {
 	}
 	l.segments = append(l.segments, segment{
 		number: l.lastNumber, first: l.appended.next, after: l.appended.timestamp, salt: l.salt,
-		skipped: skip, base: l.appended.at,
+		skipped: skip, base: l.appended.at, recordsAfter: cmp.Or(int64(l.tracked[recordTimeKey]), noRecordTime),
 	})
 	buf := l.openChunk(state, len(l.config.Definition))
 	buf.B = append(buf.B, l.config.Definition...)
@@ -289,6 +309,12 @@ func (l *Log) count(records int, now int64) {
 	c.Records += uint32(records)
 	c.Timestamp = max(c.Timestamp, now)
 	l.appended.pass(c)
+}
+
+// addFields replaces the open chunk's trailer with a longer one, and tells the journal the new fields.
+func (l *Log) addFields(trailer []byte) {
+	l.unsealed = append(l.unsealed, trailer[len(l.trailer):]...)
+	l.trailer = trailer
 }
 
 // closeChunk gives the open chunk its trailer and its header.
@@ -366,6 +392,8 @@ type Stats struct {
 	Tracked     int    // named publishers and consumers
 	Producers   int    // idempotent Kafka producers
 	Messages    uint64 // Next-First, without the offsets that were skipped after damage
+	Stable      uint64 // first offset of the oldest open Kafka transaction, or else Next
+	Aborted     int    // Kafka transactions
 }
 
 // Stats returns the current figures.
@@ -380,6 +408,20 @@ func (l *Log) Stats() Stats {
 		for i := 0; l.segments[i].number < all[0].number; i++ {
 			s.Messages += l.segments[i+1].skipped // lies before First
 		}
+		if e.start > s.First {
+			s.Messages -= min(e.start-s.First-skippedBefore(all[1:], e.start), s.Messages)
+			s.First = e.start
+		}
 	}
+	s.Stable, s.Aborted = max(e.stable(), s.First), l.transactions.aborts
 	return s
+}
+
+// skippedBefore counts the unused offsets of consecutive segments that precede an offset.
+func skippedBefore(segments []segment, offset uint64) (n uint64) {
+	for i := 0; i < len(segments) && segments[i].first-segments[i].skipped < offset; i++ {
+		s := &segments[i]
+		n += min(offset, s.first) - (s.first - s.skipped)
+	}
+	return n
 }

@@ -139,19 +139,53 @@ func (l *Log) AppendKafka(b *kafka.Checked, now int64) (offset uint64, duplicate
 		return offset, duplicate, e
 	}
 	l.followClock(now)
+	begins := l.beginsTransaction(b.Batch)
+	if begins {
+		l.closeChunk()
+	}
 	buf := l.reserve(Kafka, len(b.Batch))
 	offset = l.appended.next
 	buf.B = append(buf.B, b.Batch...)
 	kafka.Batch(buf.B[len(buf.B)-len(b.Batch):]).Place(offset)
-	l.raiseRecordTime(b.Newest)
+	if b.Newest >= 0 {
+		l.raiseRecordTime(b.Newest)
+	} else { // retention must not take the records for old ones
+		l.raiseRecordTime(now)
+	}
 	l.count(b.Count(), now)
 	if id, epoch, sequence := b.Producer(); id >= 0 {
 		stored := producedBatch{offset, sequence, int32(b.Count())}
 		l.producers.add(id, epoch, stored, now)
-		before := len(l.trailer)
-		l.trailer = appendProduced(l.trailer, id, epoch, stored, now)
-		l.unsealed = append(l.unsealed, l.trailer[before:]...)
+		l.addFields(appendProduced(l.trailer, id, epoch, stored, now))
+		if begins {
+			l.openTransaction(id, offset)
+		}
 	}
 	l.account()
 	return offset, false, nil
+}
+
+// ProducerState describes an idempotent Kafka producer of a stream.
+type ProducerState struct {
+	ID           int64
+	Epoch        int16
+	LastSequence int32
+	LastUsed     int64 // Unix ms
+	Transaction  int64 // first offset of its open transaction, or -1
+}
+
+// Producers lists the producers that the stream remembers, in no order.
+func (l *Log) Producers() []ProducerState {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	list := make([]ProducerState, 0, len(l.producers))
+	for id, p := range l.producers {
+		last := (p.newest().sequence + p.newest().records - 1) & math.MaxInt32
+		s := ProducerState{ID: id, Epoch: p.epoch, LastSequence: last, LastUsed: p.lastUsed, Transaction: -1}
+		if first, open := l.transactions.open[id]; open {
+			s.Transaction = int64(first)
+		}
+		list = append(list, s)
+	}
+	return list
 }

@@ -61,9 +61,10 @@ func (d *Damage) Error() string {
 
 // Reader iterates over the chunks of a stream. It belongs to one goroutine.
 type Reader struct {
-	// From is the first offset wanted. The first chunk may begin before it.
+	// From is the first offset wanted. The first chunk may begin before it. Next raises it to the
+	// stream's start offset.
 	From uint64
-	// Reached is the end of the stream as of the last Next that returned nil.
+	// Reached is the end of the stream, or its stable offset, as of the last Next that returned nil.
 	Reached uint64
 	// Passed is the end of the messages that the reader has skipped as being before its start.
 	Passed uint64
@@ -81,14 +82,25 @@ type Reader struct {
 	file    scanner
 	pos     int64
 	chunk   Chunk
+	stable  uint64 // the stable offset that it last saw; the maximum unless it reads committed
+	blocked uint64 // the end of the chunk for which it waits, or 0
 }
 
 // NewReader does no I/O. After Next has reached the end, wake is called when there are new messages,
 // or the stream or a segment is removed. It must not block or take a lock.
 func (l *Log) NewReader(start Start, wake func()) *Reader {
+	return l.newReader(start, wake, math.MaxUint64)
+}
+
+// NewCommittedReader is NewReader for a reader to which the stream ends at its stable offset.
+func (l *Log) NewCommittedReader(start Start, wake func()) *Reader {
+	return l.newReader(start, wake, 0)
+}
+
+func (l *Log) newReader(start Start, wake func(), stable uint64) *Reader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &Reader{From: l.appended.next, log: l, wake: wake, file: scanner{log: l}}
+	r := &Reader{From: l.appended.next, log: l, wake: wake, file: scanner{log: l}, stable: stable}
 	switch start.Origin {
 	case FromFirst:
 		r.From = 0
@@ -100,6 +112,9 @@ func (l *Log) NewReader(start Start, wake func()) *Reader {
 		if at, found := l.seekTime(int64(start.Value)); found {
 			r.From, r.time = 0, at
 		}
+	}
+	if relative := start.Origin == FromNext || start.Origin == FromLast; relative && stable == 0 {
+		r.From = min(r.From, l.appended.stable()) // so that it gets the whole of an open transaction
 	}
 	if r.From == l.appended.next {
 		l.closeChunk() // a client that asks for new messages does not skip older ones in a chunk
@@ -158,7 +173,10 @@ func (r *Reader) Next() (*Chunk, error) {
 			r.file.release()
 			return nil, err
 		}
-		if found {
+		if found && !r.ready(r.chunk.End()) {
+			r.blocked = r.chunk.End()
+			r.Unread()
+		} else if found {
 			return &r.chunk, nil
 		}
 	}
@@ -166,7 +184,10 @@ func (r *Reader) Next() (*Chunk, error) {
 
 // advance selects a segment with unread bytes, or registers the reader for a wake-up.
 func (r *Reader) advance() (more bool, err error) {
-	if r.pos < r.file.size {
+	if err := r.followStart(); err != nil {
+		return false, err
+	}
+	if r.pos < r.file.size && r.blocked == 0 {
 		return true, nil
 	}
 	l := r.log
@@ -175,6 +196,11 @@ func (r *Reader) advance() (more bool, err error) {
 	if r.exact && l.deleted {
 		return false, ErrDeleted
 	}
+	if stable := l.committed.stable(); r.blocked > stable {
+		r.await(stable)
+		return false, nil
+	}
+	r.blocked = 0
 	all := l.visible()
 	if r.started {
 		all = l.retained()
@@ -204,9 +230,14 @@ func (r *Reader) advance() (more bool, err error) {
 			return true, nil
 		}
 	}
-	l.waiting[r], r.Reached = struct{}{}, l.committed.next
-	l.holds[r] = hold{r.file.number, holdSweeps}
+	r.await(l.committed.next)
 	return false, nil
+}
+
+// await registers the reader for a wake-up. l.mu is held.
+func (r *Reader) await(reached uint64) {
+	r.log.waiting[r], r.Reached = struct{}{}, reached
+	r.log.holds[r] = hold{r.file.number, holdSweeps}
 }
 
 // wakeReaders wakes the readers that are at the end. l.mu is held.

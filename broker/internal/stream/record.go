@@ -50,7 +50,7 @@ func (l *Log) appendItem(b []byte) []byte {
 		segments, from = segments[n:], max(from, l.sealed)
 	default:
 		b = appendBytes(uvarint.Append(b, l.ID, itemComplete), l.config.Definition)
-		tracked = l.appendTracking(nil)
+		tracked = l.transactions.appendAborted(l.appendTracking(nil))
 	}
 	e := &l.appended
 	b = uvarint.Append(b, e.next, uint64(e.timestamp), e.lastChunk, l.lastExpired, uint64(len(segments)))

@@ -7,6 +7,9 @@ import "errors"
 // Other messages have the time of their chunk.
 var recordTimeKey = Key{Tag: recordTime}
 
+// noRecordTime means that only the time of storage is known.
+const noRecordTime = -1
+
 // raiseRecordTime sets the field of the open chunk. l.mu is held.
 func (l *Log) raiseRecordTime(timestamp int64) {
 	highest, tracked := l.tracked[recordTimeKey]

@@ -93,6 +93,10 @@ func (l *Log) Recover(verifyAll bool) (r Recovery, err error) {
 	} else {
 		l.salvage(j, &r)
 	}
+	l.appended.start, l.appended.pending = l.tracked[startKey], l.transactions.pending()
+	if len(l.segments) > 0 {
+		l.transactions.forgetAborted(l.segments[0].first)
+	}
 	l.account()
 	l.commit(l.appended)
 	l.sealed, l.promised = l.appended.at, l.stored

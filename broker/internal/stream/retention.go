@@ -20,7 +20,11 @@ func (s *Set) Sweep() {
 	logs := byID(s.deadlines.appendDue(s.unswept.take(math.MaxInt), s.o.Now()))
 	gone := make([]bool, len(logs))
 	for i, l := range logs {
+		l.loadRecordTime()
 		gone[i] = l.expire(s.o.Now(), s.o.Journal.Position())
+	}
+	if s.anyDirty.Load() {
+		s.o.Journal.CommitSoon()
 	}
 	// Recovery would report a file that is removed before the journal knows of its expiry.
 	recorded := sync.OnceValue(func() bool { return !s.journaled.Load() || s.o.Journal.Commit() == nil })
@@ -51,14 +55,9 @@ func (l *Log) scheduleSweep() {
 	if l.deleted || len(l.expired) > 0 || len(l.holds) > len(l.waiting) || l.isExpired(0, false) {
 		l.set.unswept.add(l)
 	}
-	at := int64(math.MaxInt64)
+	at := min(l.ageDeadline(), l.agingDeadline(0, l.config.MaxAge))
 	if len(l.producers) > 0 {
-		at = l.prunedAt + pruneInterval
-	}
-	for i := 1; l.config.MaxAge > 0 && i < len(l.segments); i++ { // times can decrease; see agedSegments
-		if end := l.segments[i].after + l.config.MaxAge; end > 0 { // it has not overflowed
-			at = min(at, end)
-		}
+		at = min(at, l.prunedAt+pruneInterval)
 	}
 	if at == math.MaxInt64 {
 		at = never
@@ -78,8 +77,16 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 		l.discard()
 		l.set.o.OnFlush()
 	}
-	held := l.ageHolds()
-	for aged := l.agedSegments(now); len(l.segments) > 0 && (gone || l.segments[0].number < held && l.isExpired(0, aged > 0)); aged-- {
+	held, before := l.ageHolds(), l.lastExpired
+	l.applyRetention(now, held)
+	if l.rollAt() <= now {
+		l.closeChunk()
+		l.startSegment(0)
+	}
+	if !l.set.durable() && (l.appended.at > l.committed.at || l.appended.start > l.committed.start) {
+		l.commitInMemory()
+	}
+	for aged := l.agedSegments(now, l.config.MaxAge); len(l.segments) > 0 && (gone || l.segments[0].number < held && l.isExpired(0, aged > 0)); aged-- {
 		oldest := &l.segments[0]
 		if oldest.number <= l.created {
 			l.expired = append(l.expired, l.path(oldest))
@@ -93,18 +100,26 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 			l.config.reportChange()
 		}
 	}
+	if l.lastExpired > before && !gone {
+		l.transactions.forgetAborted(l.segments[0].first)
+	}
 	l.measure()
 	return gone
 }
 
-// isExpired reports whether a segment can be removed, and is aged or beyond the size limit.
+// isExpired reports whether a segment can be removed, and is aged, beyond the size limit or before
+// the start offset. It keeps what committed readers could not have read yet.
 func (l *Log) isExpired(i int, aged bool) bool {
 	if i+1 >= len(l.segments) || l.segments[i].number >= l.stateSegment {
 		return false
 	}
 	c, next := &l.config, &l.segments[i+1]
 	rest := l.committed.at - next.base
-	return rest > 0 && (aged || c.MaxBytes >= 0 && rest >= c.MaxBytes)
+	if rest <= 0 || next.first > l.committed.stable() {
+		return false
+	}
+	trimmed := l.committed.start > 0 && next.first <= l.committed.start
+	return aged || trimmed || c.MaxBytes >= 0 && rest >= c.MaxBytes
 }
 
 // removeExpired syncs each removal, so that a crash leaves no gap in the series.

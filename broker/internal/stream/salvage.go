@@ -14,19 +14,21 @@ import (
 const offsetGap = 1 << 28
 
 // scan finds the end of the stream and its tracked values. It reads from the newest segment with an
-// intact state chunk, or with verifyAll from the oldest. It also reads the files that are shorter
-// than expected. unrecorded means that only the names of the files can reveal a missing part.
+// intact state chunk. It reads from the oldest with verifyAll, and to find aborted transactions. It
+// also reads the files that are shorter than expected. unrecorded means that only the names of the
+// files can reveal a missing part.
 func (l *Log) scan(expected []int64, unrecorded, verifyAll bool, r *Recovery) error {
 	from := len(l.segments) - 1
 	for ; from > 0; from-- {
 		var c Chunk
 		file := scanner{log: l, segment: l.segments[from]}
 		at, err := file.findChunk(0, &c)
+		sufficient := err == nil && at == 0 && c.Kind == state && !c.hasField(earlierAborts)
 		file.release()
 		if err != nil {
 			return err
 		}
-		if at == 0 && c.Kind == state && !verifyAll {
+		if sufficient && !verifyAll {
 			break
 		}
 	}
@@ -65,6 +67,7 @@ func (l *Log) scanSegment(s *segment, expected int64, last bool, r *Recovery) er
 		if at == pos {
 			if c.Kind == state {
 				r.Definition, l.stateSegment, l.stateSize = bytes.Clone(c.Data), s.number, c.size()
+				clear(l.transactions.open)
 			}
 			l.applyTrailer(c.trailer)
 			l.appended.pass(&c.Header)
@@ -129,7 +132,10 @@ func (l *Log) salvage(j *replayed, r *Recovery) {
 	if j != nil {
 		if l.appended.next > j.end.next { // the files are newer
 			maps.Copy(j.tracked, l.tracked)
+		} else {
+			l.transactions.open = j.transactions.open
 		}
+		l.applyTrailer(j.transactions.appendAborted(nil))
 		maps.Copy(l.tracked, j.tracked)
 		l.applyTrailer(j.producers.appendTo(nil))
 		l.stateSegment = 0 // a damaged file never grows again

@@ -30,6 +30,14 @@ func (c *Chunk) FilterValue(entry int) []byte {
 	return nil
 }
 
+func (c *Chunk) hasField(wanted Tag) bool {
+	tag, _, _, rest := cutField(c.trailer)
+	for tag != 0 && tag != wanted {
+		tag, _, _, rest = cutField(rest)
+	}
+	return tag != 0
+}
+
 // Reset empties a chunk that exists only in memory, and keeps its capacity.
 func (c *Chunk) Reset(h Header) {
 	c.Header, c.Data, c.filters = h, c.Data[:0], c.filters[:0]

@@ -15,6 +15,8 @@ import (
 type chunkRecords struct {
 	kafka.Records
 	batches []byte
+	log     *stream.Log // if set, aborted batches are skipped, like markers
+	hidden  uint64      // counts the offsets of such batches
 }
 
 // next reads the next record at or after an offset. It skips a batch that cannot be decompressed,
@@ -32,14 +34,27 @@ func (all *chunkRecords) next(r *kafka.Record, from uint64) bool {
 		if b == nil {
 			return false
 		}
-		if b.End() > from {
+		switch {
+		case b.End() <= from:
+		case b.Control() || all.aborted(b):
+			all.hidden += b.End() - max(b.Offset(), from)
+		default:
 			all.Records, _ = b.Records()
 		}
 	}
 }
 
+func (all *chunkRecords) aborted(b kafka.Batch) bool {
+	if all.log == nil {
+		return false
+	}
+	_, aborted := all.log.Aborted(b)
+	return aborted
+}
+
 // Reader is a stream.Reader that presents each Kafka chunk as one or more routed chunks, so
-// that the consumers of other protocols need not know record batches.
+// that the consumers of other protocols need not know record batches. It returns only the records of
+// committed transactions.
 type Reader struct {
 	*stream.Reader
 	source *Source
@@ -56,8 +71,12 @@ type Reader struct {
 
 // NewReader takes the arguments of stream.Log.NewReader.
 func (s *Source) NewReader(start stream.Start, wake func()) *Reader {
-	return &Reader{Reader: s.Log.NewReader(start, wake), source: s}
+	return &Reader{Reader: s.Log.NewCommittedReader(start, wake), source: s, records: chunkRecords{log: s.Log}}
 }
+
+// Hidden counts the offsets of the markers and aborted records that the reader has skipped. It can
+// include some after the last chunk.
+func (r *Reader) Hidden() uint64 { return r.records.hidden }
 
 // Close frees the buffers.
 func (r *Reader) Close() {

@@ -13,6 +13,8 @@ type KafkaCursor struct {
 	wake    func()
 	reader  *stream.Reader // its From is the offset after the last batch
 	records uint64         // appended since the last Seek
+
+	committed bool
 }
 
 // NewKafkaCursor does no I/O. wake is called when a cursor that has reached the end has more to read,
@@ -22,9 +24,24 @@ func (s *Source) NewKafkaCursor(wake func()) KafkaCursor { return KafkaCursor{so
 // Seek sets the first offset of the next Append.
 func (k *KafkaCursor) Seek(offset uint64) {
 	k.records = 0
-	if k.reader == nil || k.reader.From != offset {
+	if k.reader != nil && k.reader.From == offset {
+		return
+	}
+	k.Close()
+	start := stream.Start{Origin: stream.FromExact, Value: offset}
+	if k.committed {
+		k.reader = k.source.Log.NewCommittedReader(start, k.wake)
+	} else {
+		k.reader = k.source.Log.NewReader(start, k.wake)
+	}
+}
+
+// SetCommitted makes the cursor stop at the stable offset, and list aborted transactions. A Seek must
+// follow.
+func (k *KafkaCursor) SetCommitted(committed bool) {
+	if k.committed != committed {
+		k.committed = committed
 		k.Close()
-		k.reader = k.source.Log.NewReader(stream.Start{Origin: stream.FromExact, Value: offset}, k.wake)
 	}
 }
 
@@ -84,7 +101,12 @@ func (k *KafkaCursor) add(r *KafkaRecords, batches []byte, buf *pool.Buf, limit 
 			break
 		}
 		n += len(b)
-		k.records += b.End() - max(b.Offset(), k.reader.From)
+		if !b.Control() {
+			k.records += b.End() - max(b.Offset(), k.reader.From)
+		}
+		if k.committed {
+			r.noteAborted(k.source.Log, b)
+		}
 		k.reader.From = b.End()
 	}
 	r.add(batches[:n], buf)
@@ -118,23 +140,23 @@ func (s *Source) FindRecord(timestamp int64, highest bool, quit <-chan struct{})
 		if c == nil {
 			return -1, -1, err
 		}
-		if offset, found := findInChunk(c, timestamp); offset >= 0 {
+		if offset, found := findInChunk(c, r.From, timestamp); offset >= 0 {
 			return offset, found, nil
 		}
 	}
 }
 
-func findInChunk(c *stream.Chunk, timestamp int64) (offset, found int64) {
+func findInChunk(c *stream.Chunk, from uint64, timestamp int64) (offset, found int64) {
 	if c.Kind != stream.Kafka {
 		if c.Timestamp < timestamp {
 			return -1, -1
 		}
-		return int64(c.First), c.Timestamp
+		return int64(max(c.First, from)), c.Timestamp
 	}
 	records := chunkRecords{batches: c.Data}
 	defer records.Close()
 	var r kafka.Record
-	for records.next(&r, 0) {
+	for records.next(&r, from) {
 		if r.Timestamp >= timestamp {
 			return int64(r.Offset), r.Timestamp
 		}

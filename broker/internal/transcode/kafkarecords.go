@@ -1,6 +1,10 @@
 package transcode
 
-import "github.com/firemq/firemq/pool"
+import (
+	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/pool"
+)
 
 const (
 	// minShared is the size below which a copy costs less than a reference.
@@ -22,6 +26,10 @@ type Span struct {
 // pool.Messages, so the broker's memory figures count their whole capacity. The zero value is empty.
 type KafkaRecords struct {
 	Spans []Span
+	// Aborted has the aborted transactions of the batches, if the cursor reads committed records.
+	Aborted []kafka.AbortedTransaction
+
+	listed map[stream.AbortedRange]bool // in Aborted
 
 	size, memory int
 	copying      bool // the last span is all of a buffer that has no other holder
@@ -39,6 +47,20 @@ func (r *KafkaRecords) Release() {
 		s.Buf.Release()
 	}
 	*r = KafkaRecords{}
+}
+
+// noteAborted lists the transaction of b if it was aborted. A client that is told of a transaction
+// drops its producer's batches until the marker, which is kept for as long as any of its batches.
+func (r *KafkaRecords) noteAborted(log *stream.Log, b kafka.Batch) {
+	aborted, found := log.Aborted(b)
+	if !found || r.listed[aborted] {
+		return
+	}
+	if r.listed == nil {
+		r.listed = map[stream.AbortedRange]bool{}
+	}
+	r.listed[aborted] = true
+	r.Aborted = append(r.Aborted, kafka.AbortedTransaction{Producer: aborted.Producer, First: int64(aborted.First)})
 }
 
 // add appends a run of batches, which is a part of buf unless that is nil.

@@ -38,9 +38,6 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrTransactions is the response to every use of transactions.
-var ErrTransactions = &Error{UnsupportedVersion, "FireMQ does not support Kafka transactions; remove transactional.id"}
-
 var errRecords = &Error{InvalidRecord, "the records do not match the count, the sizes or the offsets of their batch"}
 
 // Batch is one complete record batch, as returned by CutBatch.
@@ -131,8 +128,8 @@ func checkHeader(records []byte) (Batch, *Error) {
 		return nil, Errorf(CorruptMessage, "the record batch does not match its checksum")
 	case b.attributes()&control != 0:
 		return nil, Errorf(InvalidRecord, "clients cannot write control records")
-	case b.attributes()&transactional != 0:
-		return nil, ErrTransactions
+	case b.Transactional() && id < 0:
+		return nil, Errorf(InvalidRecord, "a transactional batch needs a producer ID")
 	case b.attributes()&logAppendTime != 0:
 		return nil, Errorf(InvalidTimestamp, "producers must use the timestamp type CreateTime")
 	case b.Count() <= 0 || int(be.Uint32(b[atLastDelta:])) != b.Count()-1:

@@ -38,7 +38,7 @@ func FuzzFetchRequest(f *testing.F) {
 		if theirs.ReadFrom(body) != nil {
 			return
 		}
-		want := FetchRequest{theirs.MaxWaitMillis, theirs.MinBytes, theirs.MaxBytes, theirs.SessionID, theirs.SessionEpoch, nil, nil}
+		want := FetchRequest{theirs.MaxWaitMillis, theirs.MinBytes, theirs.MaxBytes, theirs.IsolationLevel != 0, theirs.SessionID, theirs.SessionEpoch, nil, nil}
 		for _, topic := range theirs.Topics {
 			var list []FetchPartition
 			for _, p := range topic.Partitions {
@@ -72,12 +72,16 @@ func FuzzFetchResponse(f *testing.F) {
 			k, size := int64(shape[1]), int(shape[2])
 			p := FetchedPartition{
 				Topic: strings.Repeat("t", int(shape[0])), Index: int32(n * k), ErrorCode: int16(k - 1),
-				HighWatermark: n + k, LogStart: n - k, RecordBytes: size * size,
+				HighWatermark: n + k, LastStable: n, LogStart: n - k, RecordBytes: size * size,
+			}
+			q := kmsg.NewFetchResponseTopicPartition()
+			for a := range (n + k) % 3 {
+				p.Aborted = append(p.Aborted, AbortedTransaction{Producer: a, First: k})
+				q.AbortedTransactions = append(q.AbortedTransactions, kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: a, FirstOffset: k})
 			}
 			ours.Partitions = append(ours.Partitions, p)
-			q := kmsg.NewFetchResponseTopicPartition()
 			q.Partition, q.ErrorCode, q.LogStartOffset = p.Index, p.ErrorCode, p.LogStart
-			q.HighWatermark, q.LastStableOffset = p.HighWatermark, p.HighWatermark
+			q.HighWatermark, q.LastStableOffset = p.HighWatermark, p.LastStable
 			q.RecordBatches = bytes.Repeat(shape[1:2], p.RecordBytes)
 			records = append(records, q.RecordBatches)
 			if len(theirs.Topics) == 0 || theirs.Topics[len(theirs.Topics)-1].Topic != p.Topic {

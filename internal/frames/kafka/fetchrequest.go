@@ -9,12 +9,12 @@ const (
 	fetchFlexible        = 12
 )
 
-// FetchRequest is a request of the versions 4 to 12, without the fields that concern replicas and
-// transactions. A client without a fetch session repeats all its partitions in each. It does not
-// alias the input.
+// FetchRequest is a request of the versions 4 to 12, without the fields that concern replicas.
+// A client without a fetch session repeats all its partitions in each. It does not alias the input.
 type FetchRequest struct {
 	MaxWaitMillis      int32
 	MinBytes, MaxBytes int32
+	ReadCommitted      bool
 	SessionID          int32
 	SessionEpoch       int32 // -1 in the versions without sessions
 	Topics             []FetchTopic
@@ -45,7 +45,8 @@ func (f *FetchRequest) Parse(r *Request) bool {
 	d.skipTags()
 	d.int32() // the replica
 	*f = FetchRequest{MaxWaitMillis: d.int32(), MinBytes: d.int32(), MaxBytes: d.int32(), SessionEpoch: -1}
-	d.take(1) // the isolation level
+	isolation := d.take(1)
+	f.ReadCommitted = isolation != nil && isolation[0] != 0
 	if r.Version >= fetchWithSessions {
 		f.SessionID, f.SessionEpoch = d.int32(), d.int32()
 	}

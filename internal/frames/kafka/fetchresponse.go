@@ -1,6 +1,9 @@
 package kafka
 
-import "encoding/binary"
+import (
+	"cmp"
+	"encoding/binary"
+)
 
 // FetchResponse is a response of the versions 4 to 12. It is encoded without its records, so that
 // those can be sent from the buffers into which they were read.
@@ -17,11 +20,16 @@ type FetchedPartition struct {
 	Topic         string
 	Index         int32
 	ErrorCode     int16
-	HighWatermark int64 // also the last stable offset, because there are no transactions
+	HighWatermark int64
+	LastStable    int64
 	LogStart      int64
+	Aborted       []AbortedTransaction
 	RecordBytes   int
 	RecordsAt     int // set by AppendTo: the position in its result at which the records belong
 }
+
+// AbortedTransaction tells a client which batches of a response to drop.
+type AbortedTransaction struct{ Producer, First int64 }
 
 // MaxSize returns an upper bound of the bytes that AppendTo adds.
 func (r *FetchResponse) MaxSize() int {
@@ -29,6 +37,10 @@ func (r *FetchResponse) MaxSize() int {
 	size := perItem * (1 + len(r.Partitions))
 	for rest := r.Partitions; len(rest) > 0; rest = rest[sameTopic(rest):] {
 		size += perItem + len(rest[0].Topic)
+	}
+	for i := range r.Partitions {
+		const perAborted = 17
+		size += perAborted * len(r.Partitions[i].Aborted)
 	}
 	return size
 }
@@ -78,11 +90,16 @@ func (p *FetchedPartition) encode(e *encoder, version int16) {
 	e.int32(p.Index)
 	e.int16(p.ErrorCode)
 	e.int64(p.HighWatermark)
-	e.int64(p.HighWatermark)
+	e.int64(p.LastStable)
 	if version >= fetchWithLogStart {
 		e.int64(p.LogStart)
 	}
-	e.length(-1) // no aborted transactions
+	e.length(cmp.Or(len(p.Aborted), -1))
+	for _, a := range p.Aborted {
+		e.int64(a.Producer)
+		e.int64(a.First)
+		e.noTags()
+	}
 	if version >= fetchWithReplica {
 		e.int32(-1) // no preferred replica
 	}

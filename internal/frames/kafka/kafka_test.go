@@ -105,7 +105,7 @@ func TestCheckRefuses(t *testing.T) {
 		"checksum":         {append(bytes.Clone(valid[:len(valid)-1]), 9), CorruptMessage},
 		"old format":       {changed(0, func(b *kmsg.RecordBatch) { b.Magic = 1 }), InvalidRecord},
 		"no records":       {kafkatest.Batch(0), InvalidRecord},
-		"transactional":    {changed(0, func(b *kmsg.RecordBatch) { b.Attributes = transactional }), UnsupportedVersion},
+		"transactional":    {changed(0, func(b *kmsg.RecordBatch) { b.Attributes = transactional }), InvalidRecord},
 		"broker's time":    {changed(0, func(b *kmsg.RecordBatch) { b.Attributes = logAppendTime }), InvalidTimestamp},
 		"unknown codec":    {changed(0, func(b *kmsg.RecordBatch) { b.Attributes = 5 }), InvalidRecord},
 		"no sequence":      {changed(0, func(b *kmsg.RecordBatch) { b.ProducerID, b.ProducerEpoch = 1, 0 }), InvalidRecord},

@@ -126,9 +126,9 @@ const MaxProduceItems = 1 << 16
 
 // Produce is a Produce request up to version 12. Its strings and records alias the input.
 type Produce struct {
-	Transactional bool
-	Acks          int16
-	Partitions    []ProducePartition
+	TransactionalID string
+	Acks            int16
+	Partitions      []ProducePartition
 }
 
 // ProducePartition has the records for one partition.
@@ -143,7 +143,10 @@ func (p *Produce) Parse(r *Request) bool {
 	const firstWithTransactions, firstFlexible = 3, 9
 	d := decoder{rest: r.rest, flexible: r.Version >= firstFlexible}
 	d.skipTags()
-	p.Transactional = r.Version >= firstWithTransactions && len(d.text()) > 0
+	p.TransactionalID = ""
+	if r.Version >= firstWithTransactions {
+		p.TransactionalID = borrowed(d.text())
+	}
 	p.Acks = d.int16()
 	d.int32() // the timeout is for replicas, but a commit here either succeeds or ends the connection
 	p.Partitions = p.Partitions[:0]

@@ -6,6 +6,8 @@
 // group therefore continues without a rebalance after a restart or a failover. The caller checks
 // permissions, and holds each response back with broker.Conn.AwaitState.
 //
+// The package also coordinates transactions (transaction.go), because they commit offsets.
+//
 // All methods are safe for any goroutine. One mutex guards each vhost's groups. Callbacks run with it
 // held, and must not block.
 package kafkagroup
@@ -62,6 +64,7 @@ func Open(b *broker.Broker, log *slog.Logger, initialDelay time.Duration) (*Hub,
 			}
 		}
 	}
+	h.endOrphans()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.timer = time.AfterFunc(sweepInterval, h.sweep)
@@ -87,6 +90,7 @@ func (h *Hub) Coordinator(vhost string, state broker.State) *Coordinator {
 	defer h.mu.Unlock()
 	if h.vhosts[state] == nil {
 		h.vhosts[state] = &Coordinator{hub: h, vhost: vhost, state: state, groups: map[string]*group{}, changed: map[*group]struct{}{}}
+		h.vhosts[state].transactions.init()
 	}
 	return h.vhosts[state]
 }
@@ -99,6 +103,7 @@ func (h *Hub) sweep() {
 	for _, c := range all {
 		if current, _ := h.broker.State(c.vhost); current == c.state {
 			c.sweep(h.broker.Now(), time.Now())
+			c.expireTransactionalIDs(h.broker.Now(), time.Now())
 			continue
 		}
 		c.close()
@@ -124,6 +129,8 @@ type Coordinator struct {
 	memory int
 	closed bool
 
+	transactions transactions
+
 	// See sweep.
 	changed    map[*group]struct{}
 	deletions  uint64 // of streams, as of the last sweep
@@ -136,6 +143,9 @@ func (c *Coordinator) close() {
 	c.closed = true
 	for _, g := range c.groups {
 		g.stopTimer()
+	}
+	for _, t := range c.transactions.open {
+		t.timer.Stop()
 	}
 }
 

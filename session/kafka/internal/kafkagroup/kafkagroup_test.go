@@ -103,7 +103,7 @@ func (s *scene) equal(what string, got, want any) {
 func (s *scene) commitAs(member string, generation int32, next int64) int16 {
 	q, _ := s.broker.Queue("/", "t")
 	r := &kmsg.OffsetCommitRequest{Group: "g", MemberID: member, Generation: generation}
-	return s.Commit(r, []Offset{{Partition{"t", 0}, q, next, "\xff"}})[0]
+	return s.Commit(r, []Offset{{Partition: Partition{"t", 0}, Stream: q, Next: next, Metadata: "\xff"}})[0]
 }
 
 func (s *scene) committed() (list []string) {

@@ -25,6 +25,7 @@ type Offset struct {
 	Stream   *broker.Queue
 	Next     int64 // the offset that the group reads next
 	Metadata string
+	Unstable bool // an open transaction may replace it; set only in lists
 }
 
 // offset belongs to one incarnation of a stream. It is void once that is deleted.
@@ -37,11 +38,17 @@ type offset struct {
 	queue    *broker.Queue // nil if the stream was gone when the offset was restored
 }
 
+func newOffset(o *Offset) *offset {
+	return &offset{stream: o.Stream.Name(), streamID: o.Stream.StreamID(), next: o.Next, metadata: o.Metadata, queue: o.Stream}
+}
+
 func (o *offset) memory() int { return objectMemory + len(o.stream) + len(o.metadata) }
 
 func (o *offset) void() bool { return o.queue == nil || o.queue.StreamRemoved() }
 
-func (o *offset) view(p Partition) Offset { return Offset{p, o.queue, o.next, o.metadata} }
+func (o *offset) view(p Partition) Offset {
+	return Offset{Partition: p, Stream: o.queue, Next: o.next, Metadata: o.metadata}
+}
 
 func (g *group) setOffset(p Partition, o *offset) {
 	if old := g.offsets[p]; old != nil {
@@ -110,7 +117,7 @@ func (c *Coordinator) commit(id string, o *Offset) (code int16) {
 	if len(o.Metadata) > maxMetadata {
 		return kafka.OffsetMetadataTooLarge
 	}
-	stored := &offset{stream: o.Stream.Name(), streamID: o.Stream.StreamID(), next: o.Next, metadata: o.Metadata, queue: o.Stream}
+	stored := newOffset(o)
 	growth := stored.memory() + len(id)
 	if g := c.groups[id]; g != nil && g.offsets[o.Partition] != nil {
 		old := g.offsets[o.Partition]
@@ -153,7 +160,9 @@ func (c *Coordinator) AppendOffsets(list []Offset, id string) []Offset {
 	list = slices.Grow(list, len(g.offsets))
 	for p, o := range g.offsets {
 		if !o.void() {
-			list = append(list, o.view(p))
+			view := o.view(p)
+			view.Unstable = c.transactions.unstable[groupPartition{id, p}] > 0
+			list = append(list, view)
 		}
 	}
 	return list

@@ -35,16 +35,20 @@ type record struct {
 	Metadata  []byte `json:"metadata,omitempty"`
 }
 
+func encodeRecord(r any) []byte {
+	line, err := json.Marshal(r)
+	if err != nil {
+		panic("BUG: kafkagroup: " + err.Error())
+	}
+	return append(line, '\n')
+}
+
 var recordPrefix = []byte(`{"kind":"kafka.`)
 
 // replace stores r instead of the record *id, and reports whether it did.
 func (g *group) replace(id *broker.RecordID, r record) bool {
 	r.Group, r.Time = g.id, g.lastUsed
-	line, err := json.Marshal(r)
-	if err != nil {
-		panic("BUG: kafkagroup: " + err.Error())
-	}
-	next, e := g.c.state.Update(append(line, '\n'), *id)
+	next, e := g.c.state.Update(encodeRecord(r), *id)
 	if e != nil {
 		g.c.hub.log.Warn("cannot store consumer group", "group", g.id, "vhost", g.c.vhost, "error", e)
 		return false
@@ -70,11 +74,30 @@ func (g *group) save() {
 	}
 }
 
-func (g *group) saveOffset(p Partition, o *offset) bool {
-	return g.replace(&o.record, record{
+func (g *group) saveOffset(p Partition, o *offset) bool { return g.replace(&o.record, o.stored(p)) }
+
+// stored returns the offset's record without its group and its time.
+func (o *offset) stored(p Partition) record {
+	return record{
 		Kind: kindOffset, Topic: p.Topic, Partition: p.Index, Stream: o.stream, StreamID: o.streamID,
 		Offset: o.next, Metadata: []byte(o.metadata),
-	})
+	}
+}
+
+// restoreOffset reverses offset.stored.
+func (c *Coordinator) restoreOffset(r *record) (Partition, *offset) {
+	o := &offset{stream: r.Stream, streamID: r.StreamID, next: r.Offset, metadata: string(r.Metadata)}
+	o.queue = c.findStream(r.Stream, r.StreamID)
+	return Partition{r.Topic, r.Partition}, o
+}
+
+// findStream returns nil if that incarnation of the stream has been deleted.
+func (c *Coordinator) findStream(name string, id uint64) *broker.Queue {
+	q, exists := c.hub.broker.Queue(c.vhost, name)
+	if !exists || !q.IsStream() || q.StreamID() != id {
+		return nil
+	}
+	return q
 }
 
 func (c *Coordinator) load() error {
@@ -85,6 +108,9 @@ func (c *Coordinator) load() error {
 		encoded, err := c.state.Read(id)
 		if bytes.HasPrefix(encoded, recordPrefix) {
 			err = json.Unmarshal(encoded, &r)
+		}
+		if err == nil && r.Kind == kindTransaction {
+			err = c.restoreTransaction(encoded, id)
 		}
 		if err != nil {
 			return fmt.Errorf("read consumer group record %d: %w", id, err)
@@ -104,12 +130,9 @@ func (c *Coordinator) restore(r *record, id broker.RecordID) {
 	g := c.create(r.Group)
 	g.lastUsed, g.usedAt = r.Time, time.Time{}
 	if r.Kind == kindOffset {
-		o := &offset{stream: r.Stream, streamID: r.StreamID, next: r.Offset, metadata: string(r.Metadata), record: id}
-		q, exists := c.hub.broker.Queue(c.vhost, r.Stream)
-		if exists && q.IsStream() && q.StreamID() == r.StreamID {
-			o.queue = q
-		}
-		g.setOffset(Partition{r.Topic, r.Partition}, o)
+		p, o := c.restoreOffset(r)
+		o.record = id
+		g.setOffset(p, o)
 		return
 	}
 	if g.record != 0 { // damage has lost the deletion of its predecessor

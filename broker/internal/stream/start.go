@@ -1,0 +1,153 @@
+package stream
+
+import (
+	"math"
+	"slices"
+)
+
+// A stream's start offset hides all earlier messages at once, and their segments are removed when
+// they have no others. Trim and Config.Retention raise it.
+
+var startKey = Key{Tag: startOffset}
+
+const (
+	// DefaultSegmentAge applies to a stream with Config.Retention, in ms. Without it, a slow stream
+	// would keep its oldest messages until the segment is full.
+	DefaultSegmentAge = 7 * 86400e3
+	// recordGrace is how long a message with an expired timestamp is kept, in ms. It is the interval
+	// of Kafka's retention, on which consumers of replayed events rely.
+	recordGrace = 300e3
+)
+
+// Trim raises the start offset, at most to the committed end. It returns the new start offset,
+// which takes effect with the next commit.
+func (l *Log) Trim(offset uint64) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.trim(min(offset, l.committed.next))
+	return l.appended.start
+}
+
+// trim requires l.mu, like the remaining methods except for loadRecordTime.
+func (l *Log) trim(offset uint64) {
+	if offset > l.appended.start && !l.closed {
+		l.track(startKey, offset)
+		l.appended.start = offset
+	}
+}
+
+// liveSegment returns the index of the oldest segment that ends after the start offset, or else of
+// the newest one.
+func (l *Log) liveSegment() int {
+	i := 0
+	for i+1 < len(l.segments) && l.segments[i+1].first <= l.appended.start {
+		i++
+	}
+	return i
+}
+
+// segmentEnd returns the offset after a segment, and the time at which Config.Retention expires its
+// messages. That time is not final while the segment's record time is unknown.
+func (l *Log) segmentEnd(i int) (offset uint64, expiry int64) {
+	offset, stored, created := l.appended.next, l.appended.timestamp, int64(l.tracked[recordTimeKey])
+	if i+1 < len(l.segments) {
+		next := &l.segments[i+1]
+		offset, stored, created = next.first, next.after, next.recordsAfter
+	}
+	expiry = addTime(stored, l.config.Retention)
+	if created > 0 { // a timestamp in the future does not extend the time
+		expiry = min(expiry, max(addTime(created, l.config.Retention), stored+recordGrace))
+	}
+	return offset, expiry
+}
+
+func addTime(at, ms int64) int64 { return at + min(ms, math.MaxInt64-max(at, 0)) }
+
+// applyRetention raises the start offset over the segments that are beyond Config.Retention, up to
+// the segment with the number held.
+func (l *Log) applyRetention(now int64, held uint64) {
+	if l.config.Retention == 0 {
+		return
+	}
+	aged := l.agedSegments(now, l.config.Retention)
+	for i := l.liveSegment(); i < len(l.segments) && l.segments[i].number < held; i++ {
+		offset, expiry := l.segmentEnd(i)
+		if now <= expiry && i >= aged || offset > l.committed.stable() {
+			return
+		}
+		l.trim(offset)
+	}
+}
+
+// rollAt returns the time from which the newest segment must be closed, although it is not full.
+func (l *Log) rollAt() int64 {
+	n := len(l.segments)
+	if n == 0 || l.closed || l.segments[n-1].first >= l.committed.next {
+		return math.MaxInt64
+	}
+	newest := &l.segments[n-1]
+	if l.appended.start >= l.appended.next { // only a closed segment can be removed
+		return 1
+	}
+	if l.config.SegmentAge == 0 {
+		return math.MaxInt64
+	}
+	// The time of the first message is not stored. After a restart, that of the newest replaces it.
+	if l.begun.segment != newest.number || l.begun.at > l.committed.timestamp {
+		l.begun.segment, l.begun.at = newest.number, l.committed.timestamp
+	}
+	return addTime(l.begun.at, l.config.SegmentAge)
+}
+
+// ageDeadline returns when applyRetention or rollAt is due, if the stream does not change.
+func (l *Log) ageDeadline() int64 {
+	at := l.rollAt()
+	if l.config.Retention > 0 && l.appended.start < l.appended.next && len(l.segments) > 0 {
+		live := l.liveSegment()
+		_, expiry := l.segmentEnd(live)
+		at = min(at, expiry, l.agingDeadline(live, l.config.Retention))
+	}
+	return at
+}
+
+// loadRecordTime reads the record time of the oldest segment with messages, if retention needs it
+// and this process did not write the segment. The successor's state chunk has it.
+func (l *Log) loadRecordTime() {
+	l.mu.Lock()
+	i := l.liveSegment() + 1
+	if l.config.Retention == 0 || i >= len(l.retained()) || l.segments[i].recordsAfter != 0 {
+		l.mu.Unlock()
+		return
+	}
+	file := scanner{log: l}
+	file.moveTo(l.segments[i], l.committed.at)
+	l.mu.Unlock()
+	defer file.release()
+
+	created := int64(noRecordTime) // after an error, the time of storage applies
+	var c Chunk
+	at, err := file.findChunk(0, &c)
+	if err == nil && at < file.size && c.recordTime() > 0 {
+		created = c.recordTime()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.IndexFunc(l.segments, func(s segment) bool { return s.number == file.number }); i >= 0 {
+		l.segments[i].recordsAfter = created
+	}
+}
+
+// followStart moves the reader to the start offset if that has passed it.
+func (r *Reader) followStart() error {
+	start, wanted := r.log.start.Load(), max(r.From, r.next)
+	switch {
+	case start <= wanted:
+		return nil
+	case r.exact:
+		return ErrExpired
+	case r.started:
+		r.Missed += start - wanted
+	}
+	r.From, r.located = start, false
+	return nil
+}

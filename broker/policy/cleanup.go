@@ -1,0 +1,58 @@
+package policy
+
+import (
+	"slices"
+
+	"github.com/firemq/firemq/frames/table"
+)
+
+// cleanupArguments are the stream arguments of data format 8. Earlier releases stored them like any
+// unknown argument, so Parse accepts every value, and an invalid one has no effect.
+var cleanupArguments = []argument{
+	{"x-retention-ms", Stream, checkNatural},
+	{"x-segment-ms", Stream, checkPositive},
+}
+
+func cleanupArgument(key string) *argument {
+	i := slices.IndexFunc(cleanupArguments, func(a argument) bool { return a.key == key })
+	if i < 0 {
+		return nil
+	}
+	return &cleanupArguments[i]
+}
+
+// CheckCleanup validates the retention and compaction arguments of a stream that is being declared
+// or altered, and reports whether it has any.
+func CheckCleanup(args table.Table, resource string) (found bool, bad *Invalid) {
+	for _, f := range args {
+		a := cleanupArgument(f.Name)
+		if a == nil {
+			continue
+		}
+		if reason := a.check(f.Value, args); reason != "" {
+			return true, invalid("invalid arg '%s' for %s: %s", a.key, resource, reason)
+		}
+		found = true
+	}
+	return found, nil
+}
+
+// whyIgnored returns the reason why a cleanup argument has no effect, or "".
+func (a *argument) whyIgnored(t Type, v table.Value, all table.Table) string {
+	switch {
+	case t != Stream:
+		return "applies only to streams"
+	case a.check(v, all) != "":
+		return "invalid value"
+	}
+	return ""
+}
+
+// ExactRetention returns a stream's x-retention-ms and x-segment-ms, each 0 if unset.
+func ExactRetention(args table.Table) (retention, segmentAge int64) {
+	if ms, ok := number(args, "x-retention-ms"); ok && ms >= 0 {
+		retention = max(ms, 1)
+	}
+	segmentAge, _ = number(args, "x-segment-ms")
+	return retention, max(segmentAge, 0)
+}

@@ -1,0 +1,196 @@
+package kafka
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/message"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
+)
+
+// This file has the requests of a transactional producer. Its batches are in produce.go.
+
+// maxInlineTransaction is the number of partitions and offsets up to which a transaction is stored on
+// the event loop.
+const maxInlineTransaction = 128
+
+// checkTransactionalID is checkGroup for a transactional ID. Otherwise any user could fence another's
+// producer.
+func (s *Session) checkTransactionalID(id string, rights ...auth.Right) *wire.Error {
+	switch {
+	case len(id) > message.MaxName:
+		return wire.Errorf(wire.InvalidRequest, "a transactional ID can have at most %d bytes", message.MaxName)
+	case !s.mayUse(id, rights):
+		return wire.Errorf(wire.TransactionAuthorizationFailed, "%s access to transactional ID '%s' in vhost '%s' refused for user '%s'",
+			rights[0], id, s.conn.VHost(), s.conn.User())
+	}
+	return nil
+}
+
+// changeTransaction calls the coordinator unless the request is refused already. It then responds
+// with what build makes of the error code. added is the number of new partitions or offsets.
+func (s *Session) changeTransaction(id string, added int, refusal *wire.Error, change func() *wire.Error, build func(code int16) response) {
+	e := refusal
+	respond := func() {
+		code := int16(0)
+		if e != nil {
+			code = s.refused(e).Code
+		}
+		// A client gives up after most of these errors, so a deposed leader must not send them.
+		s.respondWith(1+added, func() response { return build(code) }, s.awaitOffsets)
+	}
+	if e != nil {
+		respond()
+		return
+	}
+	size := added + s.groups.TransactionSize(id)
+	if size > maxInlineTransaction {
+		s.offload(func() { e = change() }, respond)
+		return
+	}
+	s.conn.Charge(recordCost * (1 + size))
+	e = change()
+	respond()
+}
+
+// fencedCode replaces PRODUCER_FENCED for the versions of a request that precede it.
+func fencedCode(code int16, known bool) int16 {
+	if code == wire.ProducerFenced && !known {
+		return wire.InvalidProducerEpoch
+	}
+	return code
+}
+
+// abortableCode is fencedCode for TRANSACTION_ABORTABLE.
+func abortableCode(code int16, known bool) int16 {
+	if code == wire.TransactionAbortable && !known {
+		return wire.InvalidTransactionState
+	}
+	return code
+}
+
+// initProducer gives an idempotent producer a random ID, which is unique across restarts, failovers
+// and restored backups without being stored.
+func (s *Session) initProducer(r *kmsg.InitProducerIDRequest) {
+	if r.TransactionalID == nil {
+		s.respond(&kmsg.InitProducerIDResponse{ProducerID: rand.Int64()})
+		return
+	}
+	id, producer := *r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
+	refusal := s.checkTransactionalID(id, auth.Write)
+	if e := s.b.EnableKafkaTransactions(); e != nil && refusal == nil {
+		refusal = wire.Errorf(wire.UnsupportedVersion, "%v", e)
+	}
+	s.changeTransaction(id, 0, refusal, func() (e *wire.Error) {
+		producer, e = s.groups.InitProducer(id, time.Duration(r.TransactionTimeoutMillis)*time.Millisecond, producer)
+		return e
+	}, func(code int16) response {
+		if code != 0 {
+			return &kmsg.InitProducerIDResponse{ErrorCode: fencedCode(code, r.Version >= 4), ProducerID: -1, ProducerEpoch: -1}
+		}
+		return &kmsg.InitProducerIDResponse{ProducerID: producer.ID, ProducerEpoch: producer.Epoch}
+	})
+}
+
+var errOtherPartition = &wire.Error{Code: wire.OperationNotAttempted, Text: "a partition cannot be added to the transaction, so none is"}
+
+func (s *Session) addPartitionsToTransaction(r *kmsg.AddPartitionsToTxnRequest) {
+	result, partitions := new(kmsg.AddPartitionsToTxnResponse), map[*broker.Queue]kafkagroup.Partition{}
+	denied := s.checkTransactionalID(r.TransactionalID, auth.Write)
+	refusal, items := denied, 0
+	var results []kmsg.AddPartitionsToTxnResponseTopicPartition // of the current topic
+	enter := func(t *kmsg.AddPartitionsToTxnRequestTopic) []int32 {
+		results = make([]kmsg.AddPartitionsToTxnResponseTopicPartition, len(t.Partitions))
+		result.Topics = append(result.Topics, kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic, Partitions: results})
+		items += len(results)
+		return t.Partitions
+	}
+	build := func(code int16) response {
+		for _, t := range result.Topics {
+			for i := range t.Partitions {
+				t.Partitions[i].ErrorCode = cmp.Or(t.Partitions[i].ErrorCode, fencedCode(code, r.Version >= 2))
+			}
+		}
+		return result
+	}
+	walkPartitions(s, r.Topics, 2*lookupCost, enter, func(t *kmsg.AddPartitionsToTxnRequestTopic, index *int32, i int) {
+		results[i].Partition = *index
+		if denied != nil {
+			return
+		}
+		q, e := s.partition(t.Topic, *index, auth.Write)
+		if e != nil {
+			results[i].ErrorCode, refusal = e.Code, errOtherPartition
+			return
+		}
+		partitions[q] = kafkagroup.Partition{Topic: t.Topic, Index: *index}
+	}, func() {
+		s.changeTransaction(r.TransactionalID, items, refusal, func() *wire.Error {
+			return s.groups.AddToTransaction(r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}, partitions, "")
+		}, build)
+	})
+}
+
+// checkTransactionalGroup checks the permissions for committing a group's offsets in a transaction.
+func (s *Session) checkTransactionalGroup(id, group string) *wire.Error {
+	if e := s.checkTransactionalID(id, auth.Write); e != nil {
+		return e
+	}
+	if code := s.checkGroup(group, auth.Read); code != 0 {
+		return wire.Errorf(code, "the transaction cannot commit offsets of group %.255q", group)
+	}
+	return nil
+}
+
+func (s *Session) addGroupToTransaction(r *kmsg.AddOffsetsToTxnRequest) {
+	s.changeTransaction(r.TransactionalID, 0, s.checkTransactionalGroup(r.TransactionalID, r.Group), func() *wire.Error {
+		return s.groups.AddToTransaction(r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}, nil, r.Group)
+	}, func(code int16) response {
+		return &kmsg.AddOffsetsToTxnResponse{ErrorCode: fencedCode(code, r.Version >= 2)}
+	})
+}
+
+func (s *Session) commitOffsetsInTransaction(r *kmsg.TxnOffsetCommitRequest) {
+	result, refusal, items := new(kmsg.TxnOffsetCommitResponse), s.checkTransactionalGroup(r.TransactionalID, r.Group), 0
+	var results []kmsg.TxnOffsetCommitResponseTopicPartition // of the current topic
+	var offsets []kafkagroup.Offset
+	enter := func(t *kmsg.TxnOffsetCommitRequestTopic) []kmsg.TxnOffsetCommitRequestTopicPartition {
+		results = make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(t.Partitions))
+		result.Topics = append(result.Topics, kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, Partitions: results})
+		items += len(results)
+		return t.Partitions
+	}
+	build := func(code int16) response {
+		for _, t := range result.Topics {
+			for i := range t.Partitions {
+				t.Partitions[i].ErrorCode = cmp.Or(t.Partitions[i].ErrorCode, abortableCode(code, r.Version >= 4))
+			}
+		}
+		return result
+	}
+	denied, _ := refusal.Fields()
+	walkPartitions(s, r.Topics, 2*lookupCost, enter, func(t *kmsg.TxnOffsetCommitRequestTopic, p *kmsg.TxnOffsetCommitRequestTopicPartition, i int) {
+		q, code := s.readable(denied, t.Topic, p.Partition)
+		results[i].Partition, results[i].ErrorCode = p.Partition, code
+		if code == 0 {
+			partition := kafkagroup.Partition{Topic: t.Topic, Index: p.Partition}
+			offsets = append(offsets, kafkagroup.Offset{Partition: partition, Stream: q, Next: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))})
+		}
+	}, func() {
+		s.changeTransaction(r.TransactionalID, items, refusal, func() *wire.Error { return s.groups.CommitInTransaction(r, offsets) }, build)
+	})
+}
+
+func (s *Session) endTransaction(r *kmsg.EndTxnRequest) {
+	s.changeTransaction(r.TransactionalID, 0, s.checkTransactionalID(r.TransactionalID, auth.Write), func() *wire.Error {
+		return s.groups.EndTransaction(r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}, r.Commit)
+	}, func(code int16) response {
+		return &kmsg.EndTxnResponse{ErrorCode: fencedCode(code, r.Version >= 2)}
+	})
+}
