@@ -8,10 +8,10 @@ import (
 // permission and reserved disk space with ReserveStreamWrite. It must call CommitProduced before the
 // turn ends.
 func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.Error) {
-	if limit := q.maxBatch(); limit >= 0 && int64(len(b.Batch)) > limit {
-		return 0, kafka.Errorf(kafka.MessageTooLarge, "the record batch of %d bytes exceeds the topic's max.message.bytes of %d", len(b.Batch), limit)
-	}
 	t := ch.conn.begin()
+	if e := q.applyBatchRules(b, t.now); e != nil {
+		return 0, e
+	}
 	offset, duplicate, e := q.stream.log.AppendKafka(b, t.now)
 	if e != nil {
 		return 0, e
@@ -23,6 +23,7 @@ func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.
 	q.mu.Lock()
 	if duplicate {
 		q.stats.Duplicate += records
+		b.AppendTime = -1 // that of the stored batch is not known
 	} else {
 		q.stats.Publish += records
 	}

@@ -122,7 +122,7 @@ func (b *Broker) checkCleanup(args table.Table, resource string) *Error {
 		return refuse(PreconditionFailed, "%s", bad.Text)
 	}
 	if err := b.requireFormat(cleanupFormat); found && err != nil {
-		return refuse(PreconditionFailed, "cannot set the retention or compaction of %s: %v", resource, err)
+		return refuse(PreconditionFailed, "cannot set the retention, compaction or Kafka settings of %s: %v", resource, err)
 	}
 	return nil
 }

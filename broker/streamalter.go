@@ -72,6 +72,9 @@ func (c *Conn) alterStreams(streams []*Queue, changes map[string]string) *Error 
 				d.Args = append(d.Args, f)
 			}
 		}
+		if e := checkArguments(d.Args, func() string { return queueName(q.name, q.vhost) }); e != nil {
+			return e
+		}
 		steps = append(steps, &change{Op: opAlterStream, VHost: q.vhost, Queue: d})
 	}
 	pos, err := t.commit(steps...)

@@ -23,6 +23,7 @@ const (
 )
 
 var numericStreamArguments = []string{
+	"kafka-max-decompressed-bytes", "kafka-timestamp-before-max-ms", "kafka-timestamp-after-max-ms",
 	"max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes", "initial-cluster-size",
 	"kafka-max-message-bytes", "retention-ms", "segment-ms",
 }

@@ -9,6 +9,11 @@ import (
 // cleanupArguments are the stream arguments of data format 8. Earlier releases stored them like any
 // unknown argument, so Parse accepts every value, and an invalid one has no effect.
 var cleanupArguments = []argument{
+	{"x-kafka-max-decompressed-bytes", Stream, checkPositive},
+	{"x-kafka-timestamp-type", Stream, checkTimestampType},
+	{"x-kafka-timestamp-before-max-ms", Stream, checkNatural},
+	{"x-kafka-timestamp-after-max-ms", Stream, checkNatural},
+	{"x-kafka-compression-type", Stream, checkCompressionType},
 	{"x-retention-ms", Stream, checkNatural},
 	{"x-segment-ms", Stream, checkPositive},
 }

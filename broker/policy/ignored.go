@@ -67,6 +67,7 @@ func (s *Settings) Ignored(args, definition table.Table) (list []string) {
 		case f.Name == InternalPurpose:
 		case cleanupArgument(f.Name) != nil:
 			add(f.Name, cleanupArgument(f.Name).whyIgnored(s.Type, f.Value, args))
+		case s.Type == Stream && strings.HasPrefix(f.Name, KafkaConfigPrefix): // Kafka clients read it back
 		case argumentOf(f.Name) == nil:
 			add(f.Name, "unknown argument")
 		case alwaysIgnored[key] != "":

@@ -262,7 +262,7 @@ var homes = map[string][]string{
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},
 	"google.golang.org/protobuf":              {"internal/cluster/wal", "internal/cluster", "tracing"},
 	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
-	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk", "internal/frames/kafka/kafkatest"},
+	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/golang/snappy":                {"internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/twmb/franz-go/pkg/kmsg":       {"session/kafka/internal/kafkagroup", "session/kafka", "internal/frames/kafka/kafkatest", "bench/paired"},
 	"github.com/twmb/franz-go":                {"bench/paired"},

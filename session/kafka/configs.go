@@ -1,9 +1,10 @@
 package kafka
 
 import (
-	"math"
+	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,172 +13,242 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
-// streamConfig is a topic setting that is stored as an argument of each stream.
-type streamConfig struct {
-	name, argument string
-	min, max       int64 // -1 stands for no limit
-}
+type (
+	config  = kmsg.DescribeConfigsResponseResourceConfig
+	synonym = kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
+)
 
-func (s *Session) streamConfigs() []streamConfig {
-	return []streamConfig{
-		{"max.message.bytes", "kafka-max-message-bytes", 0, int64(s.opt.MaxMessageSize)},
-		{"retention.bytes", "max-length-bytes", -1, math.MaxInt64},
-		{"retention.ms", "max-age", -1, math.MaxInt64},
-		{"segment.bytes", "stream-max-segment-size-bytes", 1, math.MaxInt32},
-	}
-}
-
-// format returns the argument for a value. An empty one is absent.
-func (c *streamConfig) format(n int64) string {
-	switch {
-	case n < 0:
-		return ""
-	case c.argument == "max-age": // rounded up, so that nothing is deleted early
-		return strconv.FormatInt(max(n-1, 0)/1000+1, 10) + "s"
-	}
-	return strconv.FormatInt(n, 10)
-}
-
-// fixedConfig is a setting that describes how the broker works, and cannot be changed.
-type fixedConfig struct {
-	name, value string
-	kind        kmsg.ConfigType
-}
-
-func (s *Session) majority() int { return s.nodes()/2 + 1 }
-
-func (s *Session) fixedConfigs() []fixedConfig {
-	return []fixedConfig{
-		{"cleanup.policy", "delete", kmsg.ConfigTypeList},
-		{"compression.type", "producer", kmsg.ConfigTypeString},
-		{"flush.messages", "1", kmsg.ConfigTypeLong},
-		{"message.timestamp.type", "CreateTime", kmsg.ConfigTypeString},
-		{"min.insync.replicas", strconv.Itoa(s.majority()), kmsg.ConfigTypeInt},
-		{"unclean.leader.election.enable", "false", kmsg.ConfigTypeBoolean},
-	}
-}
-
-// applyConfig validates a setting and notes its stream argument, if it has one. A nil value selects
-// the default.
-func (s *Session) applyConfig(arguments map[string]string, name string, value *string) *wire.Error {
-	stored := s.streamConfigs()
-	if i := slices.IndexFunc(stored, func(c streamConfig) bool { return c.name == name }); i >= 0 {
-		c := &stored[i]
-		arguments[c.argument] = ""
-		if value == nil {
-			return nil
-		}
-		n, err := strconv.ParseInt(*value, 10, 64)
-		if err != nil || n < c.min || n > c.max {
-			return wire.Errorf(wire.InvalidConfig, "invalid value %.64q for %s: expected a number between %d and %d", *value, name, c.min, c.max)
-		}
-		arguments[c.argument] = c.format(n)
-		return nil
-	}
-	fixed := s.fixedConfigs()
-	i := slices.IndexFunc(fixed, func(c fixedConfig) bool { return c.name == name })
-	switch {
-	case i < 0:
-		return wire.Errorf(wire.InvalidConfig, "FireMQ does not support the topic setting %.64q; it can change retention.ms, retention.bytes, segment.bytes and max.message.bytes", name)
-	case value == nil || *value == fixed[i].value:
-		return nil
-	case name == "cleanup.policy":
-		return wire.Errorf(wire.InvalidConfig, "FireMQ does not support log compaction; use cleanup.policy=delete")
-	}
-	// A commit always reaches a majority, which satisfies every lower minimum.
-	n, _ := strconv.Atoi(*value)
-	if name == "min.insync.replicas" && 0 < n && n <= s.majority() {
-		return nil
-	}
-	return wire.Errorf(wire.InvalidConfig, "cannot set %s to %.64q: it is %s for all topics", name, *value, fixed[i].value)
-}
-
-type config = kmsg.DescribeConfigsResponseResourceConfig
-
+// newConfig returns a setting that has its default.
 func newConfig(name, value string, kind kmsg.ConfigType) config {
-	return config{Name: name, Value: &value, ConfigType: kind, ReadOnly: true, IsDefault: true, Source: kmsg.ConfigSourceDefaultConfig}
+	return config{Name: name, Value: &value, ConfigType: kind, IsDefault: true, Source: kmsg.ConfigSourceDefaultConfig}
 }
 
 // topicConfigs returns the settings that are in effect, including those from policies.
-func (s *Session) topicConfigs(t *broker.KafkaTopic) (list []config) {
-	limits := t.Online()[0].StreamLimits()
-	for _, r := range s.streamConfigs() {
-		limit := limits[r.argument]
-		if limit.Value < r.min || limit.Value > r.max { // the broker's limit applies
-			limit.Value = r.max
-		}
-		c := newConfig(r.name, strconv.FormatInt(limit.Value, 10), kmsg.ConfigTypeLong)
-		c.ReadOnly = false
-		if limit.Argument {
+func (s *Session) topicConfigs(t *broker.KafkaTopic, withSynonyms bool) []config {
+	list, current := make([]config, len(settings)), settingsOf(t)
+	for i := range settings {
+		row, c := &settings[i], &list[i]
+		value, own := s.valueOf(current, row)
+		*c = newConfig(row.name, value, row.syntax.kind)
+		if own {
 			c.IsDefault, c.Source = false, kmsg.ConfigSourceDynamicTopicConfig
 		}
-		list = append(list, c)
-	}
-	for _, f := range s.fixedConfigs() {
-		list = append(list, newConfig(f.name, f.value, f.kind))
+		if withSynonyms && own {
+			c.ConfigSynonyms = []synonym{{Name: c.Name, Value: c.Value, Source: c.Source}}
+		}
+		if withSynonyms && row.synonym != "" {
+			inherited := synonym{Name: row.synonym, Value: c.Value, Source: kmsg.ConfigSourceDefaultConfig}
+			if own {
+				inherited.Value = new(s.defaultOf(row))
+			}
+			c.ConfigSynonyms = append(c.ConfigSynonyms, inherited)
+		}
 	}
 	return list
 }
 
-func (s *Session) brokerConfigs() []config {
-	return []config{
+// brokerConfigs returns the defaults of topics, and the other settings that clients rely on.
+func (s *Session) brokerConfigs(withSynonyms bool) []config {
+	list := []config{
 		newConfig("auto.create.topics.enable", strconv.FormatBool(!s.opt.NoAutoCreate), kmsg.ConfigTypeBoolean),
-		newConfig("message.max.bytes", strconv.Itoa(s.opt.MaxMessageSize), kmsg.ConfigTypeInt),
+		newConfig("default.replication.factor", strconv.Itoa(s.nodes()), kmsg.ConfigTypeInt),
+		newConfig("delete.topic.enable", "true", kmsg.ConfigTypeBoolean),
 		newConfig("num.partitions", strconv.Itoa(s.opt.Partitions), kmsg.ConfigTypeInt),
 	}
+	for i := range settings {
+		if row := &settings[i]; row.synonym != "" {
+			list = append(list, newConfig(row.synonym, s.defaultOf(row), row.syntax.kind))
+		}
+	}
+	for i := range list {
+		c := &list[i]
+		c.ReadOnly = true
+		if withSynonyms {
+			c.ConfigSynonyms = []synonym{{Name: c.Name, Value: c.Value, Source: c.Source}}
+		}
+	}
+	return list
 }
 
-var errResource = wire.Errorf(wire.InvalidRequest, "only topics have settings here; configure the broker in firemq.toml")
+var (
+	errResource = wire.Errorf(wire.InvalidRequest, "only topics have settings here; configure the broker in firemq.toml")
+	errBrokerID = wire.Errorf(wire.InvalidRequest, "no broker has this ID; use an ID from the metadata, or an empty name")
+)
+
+// namesBroker accepts one spelling of each ID, so that a request cannot multiply its response.
+func (v clusterView) namesBroker(name string) bool {
+	id, _ := strconv.ParseInt(name, 10, 32)
+	return name == "" || name == strconv.FormatInt(id, 10) && v.assignable([]int32{int32(id)})
+}
+
+// resource identifies what a request describes or alters.
+type resource struct {
+	kind kmsg.ConfigResourceType
+	name string
+}
 
 func (s *Session) describeConfigs(r *kmsg.DescribeConfigsRequest) {
-	result := new(kmsg.DescribeConfigsResponse)
-	key := func(r kmsg.DescribeConfigsRequestResource) string {
-		return string(rune(r.ResourceType)) + r.ResourceName
-	}
+	result, view, items := new(kmsg.DescribeConfigsResponse), s.view(), 0
+	key := func(r kmsg.DescribeConfigsRequestResource) resource { return resource{r.ResourceType, r.ResourceName} }
 	walk(s, distinct(r.Resources, key), topicCost, func(wanted *kmsg.DescribeConfigsRequestResource) {
 		described := kmsg.DescribeConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
 		e := errResource
 		switch wanted.ResourceType {
 		case kmsg.ConfigResourceTypeBroker:
-			described.Configs, e = s.brokerConfigs(), nil
+			e = errBrokerID
+			if view.namesBroker(wanted.ResourceName) {
+				described.Configs, e = s.brokerConfigs(r.IncludeSynonyms), nil
+			}
 		case kmsg.ConfigResourceTypeTopic:
 			var t *broker.KafkaTopic
 			t, e = s.topic(wanted.ResourceName, anyRight...)
 			if e == nil {
-				described.Configs = s.topicConfigs(t)
+				described.Configs = s.topicConfigs(t, r.IncludeSynonyms)
 			}
 		}
-		described.Configs = slices.DeleteFunc(described.Configs, func(c config) bool {
-			return len(wanted.ConfigNames) > 0 && !slices.Contains(wanted.ConfigNames, c.Name)
-		})
-		for i := 0; r.IncludeSynonyms && i < len(described.Configs); i++ {
-			c := &described.Configs[i]
-			c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{{Name: c.Name, Value: c.Value, Source: c.Source}}
-		}
+		described.Configs = selectConfigs(described.Configs, wanted.ConfigNames)
 		described.ErrorCode, described.ErrorMessage = e.Fields()
 		result.Resources = append(result.Resources, described)
-	}, func() {
-		const settings = 10 // of a topic
-		s.respondBuilt(settings*len(result.Resources), result, nil)
-	})
+		items += 1 + 2*len(described.Configs)
+	}, func() { s.respondBuilt(items, result, nil) })
 }
 
-// configChange sets a value, or selects the default with nil.
+// selectConfigs takes linear time, because a request can have a million names.
+func selectConfigs(all []config, names []string) []config {
+	if len(names) == 0 {
+		return all
+	}
+	wanted := make(map[string]bool, len(all))
+	for i := range all {
+		wanted[all[i].Name] = false
+	}
+	for _, name := range names {
+		if _, known := wanted[name]; known {
+			wanted[name] = true
+		}
+	}
+	return slices.DeleteFunc(all, func(c config) bool { return !wanted[c.Name] })
+}
+
+// configChange is one operation on a setting. Setting a nil value selects the default.
 type configChange struct {
 	name  string
+	op    kmsg.IncrementalAlterConfigOp
 	value *string
 }
 
-// alter applies all changes of a resource or none. It belongs to a step of a walk; see changeTopic.
-func (s *Session) alter(kind kmsg.ConfigResourceType, name string, changes []configChange, validateOnly bool, done func(*wire.Error)) {
-	if kind != kmsg.ConfigResourceTypeTopic {
-		done(errResource)
-		return
+// changedValue returns a setting's value after a change, or "" for the default.
+func (s *Session) changedValue(current topicSettings, c *setting, change configChange) (string, *wire.Error) {
+	if change.op == kmsg.IncrementalAlterConfigOpDelete || change.value == nil {
+		return "", nil
 	}
-	t, e := s.topic(name, auth.Configure)
+	text := strings.TrimSpace(*change.value)
+	if change.op != kmsg.IncrementalAlterConfigOpSet {
+		if c.syntax.kind != kmsg.ConfigTypeList {
+			return "", wire.Errorf(wire.InvalidConfig, "cannot append to or subtract from %s, which is not a list; set it instead", c.name)
+		}
+		old, _ := s.valueOf(current, c)
+		text = changeList(old, text, change.op == kmsg.IncrementalAlterConfigOpAppend)
+	}
+	value, ok := c.syntax.parse(text)
+	if !ok {
+		return "", wire.Errorf(wire.InvalidConfig, "invalid value %.64q for %s: expected %s", text, c.name, c.syntax.expected)
+	}
+	return value, s.checkSupported(c, value)
+}
+
+// changeList appends or subtracts items. It leaves repetitions and a long list to the syntax.
+func changeList(list, items string, add bool) string {
+	if len(items) > maxList {
+		return items
+	}
+	kept, named := splitList(list), splitList(items)
+	if add {
+		return strings.Join(append(kept, named...), ",")
+	}
+	return strings.Join(slices.DeleteFunc(kept, func(item string) bool { return slices.Contains(named, item) }), ",")
+}
+
+// planConfigs validates changes and returns the stream arguments that they set or remove. With
+// replace, the settings that they omit return to their defaults.
+func (s *Session) planConfigs(current topicSettings, changes []configChange, replace bool) (map[string]string, *wire.Error) {
+	values := map[*setting]string{}
+	for _, change := range changes {
+		c := findSetting(change.name)
+		if c == nil && change.op == kmsg.IncrementalAlterConfigOpDelete {
+			continue
+		}
+		if c == nil {
+			return nil, wire.Errorf(wire.InvalidConfig, "unknown topic setting %.64q; use the name of a topic setting of Kafka 4", change.name)
+		}
+		var e *wire.Error
+		values[c], e = s.changedValue(current, c, change)
+		if e != nil {
+			return nil, e
+		}
+	}
 	arguments := map[string]string{}
-	for i := 0; i < len(changes) && e == nil; i++ {
-		e = s.applyConfig(arguments, changes[i].name, changes[i].value)
+	for i := range settings {
+		c := &settings[i]
+		if _, named := values[c]; !named && !replace {
+			continue
+		}
+		if e := s.setArguments(arguments, c, values[c]); e != nil {
+			return nil, e
+		}
+	}
+	result := func(name string) int64 {
+		c := findSetting(name)
+		value, named := values[c]
+		if !named && !replace {
+			value, _ = s.valueOf(current, c)
+		}
+		n, _ := strconv.ParseInt(cmp.Or(value, c.initial), 10, 64)
+		return n
+	}
+	if least, most := result(minLag), result(maxLag); least > most {
+		return nil, wire.Errorf(wire.InvalidConfig, "%s of %d exceeds %s of %d; change one of them", minLag, least, maxLag, most)
+	}
+	return arguments, nil
+}
+
+// alteration is the part of a request that concerns one resource.
+type alteration struct {
+	resource
+	changes []configChange
+	replace bool
+}
+
+// check applies Kafka's rules for the form of a request.
+func (a *alteration) check() *wire.Error {
+	seen := map[string]bool{}
+	for _, c := range a.changes {
+		switch {
+		case len(seen) > 4*len(settings): // bounds the work, because unknown names can be deleted
+			return wire.Errorf(wire.InvalidConfig, "the request names more settings than a topic has; omit the unknown ones")
+		case seen[c.name]:
+			return wire.Errorf(wire.InvalidRequest, "the request has the setting %.64q twice; send one change for each setting", c.name)
+		case c.op < kmsg.IncrementalAlterConfigOpSet || c.op > kmsg.IncrementalAlterConfigOpSubtract:
+			return wire.Errorf(wire.InvalidRequest, "unknown operation %d for %.64q; use set, delete, append or subtract", c.op, c.name)
+		}
+		seen[c.name] = true
+	}
+	if a.kind != kmsg.ConfigResourceTypeTopic {
+		return errResource
+	}
+	return nil
+}
+
+// alter applies all changes of a resource or none. It belongs to a step of a walk; see changeTopic.
+func (s *Session) alter(a *alteration, validateOnly bool, done func(*wire.Error)) {
+	var t *broker.KafkaTopic
+	var arguments map[string]string
+	e := a.check()
+	if e == nil {
+		t, e = s.topic(a.name, auth.Configure)
+	}
+	if e == nil {
+		arguments, e = s.planConfigs(settingsOf(t), a.changes, a.replace)
 	}
 	if e != nil || validateOnly || len(arguments) == 0 {
 		done(e)
@@ -189,48 +260,46 @@ func (s *Session) alter(kind kmsg.ConfigResourceType, name string, changes []con
 // replaceConfigs resets the settings that the request omits.
 func (s *Session) replaceConfigs(r *kmsg.AlterConfigsRequest) {
 	result := new(kmsg.AlterConfigsResponse)
-	resources := distinct(r.Resources, func(r kmsg.AlterConfigsRequestResource) string { return r.ResourceName })
+	key := func(r kmsg.AlterConfigsRequestResource) resource { return resource{r.ResourceType, r.ResourceName} }
+	resources, repeated := findRepeated(r.Resources, key)
 	walk(s, resources, topicCost, func(wanted *kmsg.AlterConfigsRequestResource) {
-		var changes []configChange
-		for _, c := range s.streamConfigs() {
-			changes = append(changes, configChange{c.name, nil})
-		}
+		a := alteration{resource: key(*wanted), replace: true}
 		for _, c := range wanted.Configs {
-			changes = append(changes, configChange{c.Name, c.Value})
+			a.changes = append(a.changes, configChange{name: c.Name, value: c.Value})
 		}
-		s.alter(wanted.ResourceType, wanted.ResourceName, changes, r.ValidateOnly, func(e *wire.Error) {
-			altered := kmsg.AlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
+		done := func(e *wire.Error) {
+			altered := kmsg.AlterConfigsResponseResource{ResourceType: a.kind, ResourceName: a.name}
 			altered.ErrorCode, altered.ErrorMessage = e.Fields()
 			result.Resources = append(result.Resources, altered)
-		})
+		}
+		if repeated[a.resource] {
+			done(errRepeated)
+			return
+		}
+		s.alter(&a, r.ValidateOnly, done)
 	}, func() { s.respondBuilt(len(resources), result, nil) })
 }
 
 func (s *Session) alterConfigs(r *kmsg.IncrementalAlterConfigsRequest) {
 	result := new(kmsg.IncrementalAlterConfigsResponse)
-	resources := distinct(r.Resources, func(r kmsg.IncrementalAlterConfigsRequestResource) string { return r.ResourceName })
+	key := func(r kmsg.IncrementalAlterConfigsRequestResource) resource {
+		return resource{r.ResourceType, r.ResourceName}
+	}
+	resources, repeated := findRepeated(r.Resources, key)
 	walk(s, resources, topicCost, func(wanted *kmsg.IncrementalAlterConfigsRequestResource) {
-		var changes []configChange
-		var e *wire.Error
+		a := alteration{resource: key(*wanted)}
 		for _, c := range wanted.Configs {
-			switch c.Op {
-			case kmsg.IncrementalAlterConfigOpSet:
-				changes = append(changes, configChange{c.Name, c.Value})
-			case kmsg.IncrementalAlterConfigOpDelete:
-				changes = append(changes, configChange{c.Name, nil})
-			default:
-				e = wire.Errorf(wire.InvalidConfig, "cannot append to or subtract from %.64q: no list setting can be changed", c.Name)
-			}
+			a.changes = append(a.changes, configChange{c.Name, c.Op, c.Value})
 		}
 		done := func(e *wire.Error) {
-			altered := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: wanted.ResourceType, ResourceName: wanted.ResourceName}
+			altered := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: a.kind, ResourceName: a.name}
 			altered.ErrorCode, altered.ErrorMessage = e.Fields()
 			result.Resources = append(result.Resources, altered)
 		}
-		if e != nil {
-			done(e)
+		if repeated[a.resource] {
+			done(errRepeated)
 			return
 		}
-		s.alter(wanted.ResourceType, wanted.ResourceName, changes, r.ValidateOnly, done)
+		s.alter(&a, r.ValidateOnly, done)
 	}, func() { s.respondBuilt(len(resources), result, nil) })
 }

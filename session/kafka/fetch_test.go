@@ -252,7 +252,7 @@ func TestIdlePartitionReportsItsNewStart(t *testing.T) {
 			c.fetch(at{0: 2})
 			c.wait(2 * time.Minute)
 			r := c.call(c.request(at{0: 2})).(*kmsg.FetchResponse)
-			s.equal("log start", r.Topics[0].Partitions[0].LogStartOffset, 1)
+			s.equal("log start", r.Topics[0].Partitions[0].LogStartOffset, 2)
 		})
 	}
 }

@@ -40,6 +40,7 @@ type producer struct {
 type batch struct {
 	wire.Checked
 	stream *broker.Queue
+	codec  int // see Queue.KafkaCodec
 	err    *wire.Error
 }
 
@@ -65,7 +66,7 @@ func (s *Session) produce() {
 		p.batches = append(p.batches, s.admitBatch(&part))
 		b, _ := wire.CutBatch(part.Records)
 		size += len(part.Records)
-		compressed = compressed || b != nil && b.Compressed()
+		compressed = compressed || b != nil && b.Compressed() || p.batches[len(p.batches)-1].needsRecoding(b)
 	}
 	if !compressed && s.conn.ReserveStreamWrite(size) {
 		p.check()
@@ -87,6 +88,7 @@ func (s *Session) checkAndStore() {
 	end := s.wait()
 	go func() {
 		s.producer.check()
+		s.producer.recode(s.opt.MaxMessageSize)
 		end(s.storeWhenFits)
 	}()
 }
@@ -103,6 +105,9 @@ func (s *Session) admitBatch(part *wire.ProducePartition) (b batch) {
 			len(part.Records), s.opt.MaxMessageSize)
 	default:
 		b.stream, b.err = s.partition(part.Topic, part.Index, auth.Write)
+	}
+	if b.err == nil {
+		b.codec = b.stream.KafkaCodec()
 	}
 	return b
 }
@@ -126,10 +131,10 @@ func (p *producer) check() {
 // storeWhenFits stores the remaining batches of the request, over as many turns as that takes.
 func (s *Session) storeWhenFits() {
 	p := &s.producer
-	next := p.request.Partitions[len(p.partitions):]
+	next := p.batches[len(p.partitions):]
 	n, size := min(len(next), batchesPerTurn), 0
-	for _, part := range next[:n] {
-		size += len(part.Records)
+	for i := range n {
+		size += len(next[i].Batch)
 	}
 	if s.conn.ReserveStreamWrite(size) {
 		s.store(n)
@@ -207,7 +212,7 @@ func (s *Session) storeBatch(index int32, b *batch) (r kmsg.ProduceResponseTopic
 		}
 		first, _ := b.stream.StreamRange()
 		if b.err == nil {
-			r.BaseOffset = int64(offset)
+			r.BaseOffset, r.LogAppendTime = int64(offset), b.AppendTime
 		}
 		r.LogStartOffset = int64(first)
 	}

@@ -2,14 +2,17 @@ package kafka
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"os"
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -36,13 +39,22 @@ type scene struct {
 	disk   vfs.Gate
 	log    bytes.Buffer
 	audit  bytes.Buffer
+	format atomic.Int64 // that all nodes of a cluster can read; 0 for the newest
 }
+
+// upgrading is the disk of a cluster whose version a test chooses.
+type upgrading struct {
+	vfs.FS
+	format *atomic.Int64
+}
+
+func (u upgrading) ReadableFormat() int { return int(cmp.Or(u.format.Load(), math.MaxInt32)) }
 
 func newScene(t testing.TB, journal string) *scene {
 	s := &scene{TB: t}
 	var err error
 	s.broker, _, err = broker.Open(broker.Options{
-		Start: broker.Snapshot{VHosts: []string{"/"}}, JournalDir: journal, FS: &vfs.Faults{FS: vfs.NewMem(), Check: s.disk.Check},
+		Start: broker.Snapshot{VHosts: []string{"/"}}, JournalDir: journal, FS: upgrading{&vfs.Faults{FS: vfs.NewMem(), Check: s.disk.Check}, &s.format},
 		Audit: slog.New(slog.NewTextHandler(&s.audit, nil)),
 	})
 	if err != nil || s.broker.AddFirstUser("guest", "guest") != nil {

@@ -31,6 +31,18 @@ func (s *Session) topicError(e *broker.Error) *wire.Error {
 	return s.refused(&wire.Error{Code: code, Text: e.Text})
 }
 
+var errRepeated = wire.Errorf(wire.InvalidRequest, "the request names this topic or resource more than once; name it once")
+
+// findRepeated is distinct for a request that makes changes. As in Kafka, a repeated item fails.
+func findRepeated[T any, K comparable](items []T, key func(T) K) (unique []T, repeated map[K]bool) {
+	repeated = make(map[K]bool, len(items))
+	return slices.DeleteFunc(items, func(item T) bool {
+		_, seen := repeated[key(item)]
+		repeated[key(item)] = seen
+		return seen
+	}), repeated
+}
+
 func topicExists(name string) *wire.Error {
 	return wire.Errorf(wire.TopicAlreadyExists, "Topic '%s' already exists.", name) // tools match this text
 }
@@ -70,8 +82,12 @@ var errAssignment = wire.Errorf(wire.InvalidReplicaAssignment,
 
 func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
 	result, budget, view := new(kmsg.CreateTopicsResponse), maxNewPartitions, s.view()
-	topics := distinct(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
+	topics, repeated := findRepeated(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	walk(s, topics, topicCost, func(t *kmsg.CreateTopicsRequestTopic) {
+		if repeated[t.Topic] {
+			result.Topics = append(result.Topics, s.describeCreated(t.Topic, 0, view, errRepeated))
+			return
+		}
 		partitions, arguments, e := s.planTopic(t, view, &budget)
 		done := func(e *wire.Error) {
 			result.Topics = append(result.Topics, s.describeCreated(t.Topic, partitions, view, e))
@@ -81,7 +97,7 @@ func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
 			return
 		}
 		s.createTopic(t.Topic, partitions, arguments, done)
-	}, func() { s.respondBuilt(len(topics), result, s.conn.AwaitTopology) })
+	}, func() { s.respondBuilt(len(topics)*len(settings), result, s.conn.AwaitTopology) })
 }
 
 func (s *Session) describeCreated(name string, partitions int, view clusterView, e *wire.Error) kmsg.CreateTopicsResponseTopic {
@@ -95,7 +111,7 @@ func (s *Session) describeCreated(name string, partitions int, view clusterView,
 	created.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 	if topic := s.findTopic(name); topic != nil {
 		created.TopicID = topicID(topic)
-		for _, c := range s.topicConfigs(topic) {
+		for _, c := range s.topicConfigs(topic, false) {
 			created.Configs = append(created.Configs, kmsg.CreateTopicsResponseTopicConfig{
 				Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source),
 			})
@@ -129,9 +145,8 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	default:
 		e = checkPartitions(0, partitions, budget)
 	}
-	arguments = map[string]string{}
-	for i := 0; i < len(t.Configs) && e == nil; i++ {
-		e = s.applyConfig(arguments, t.Configs[i].Name, t.Configs[i].Value)
+	if e == nil {
+		arguments, e = s.planConfigs(topicSettings{}, lastChanges(t.Configs), false)
 	}
 	maps.DeleteFunc(arguments, func(_, value string) bool { return value == "" })
 	if e != nil {
@@ -145,12 +160,25 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	return partitions, arguments, s.topicError(refusal)
 }
 
+// lastChanges returns the last value of each setting, and at least one unknown name if there is any.
+func lastChanges(configs []kmsg.CreateTopicsRequestTopicConfig) (changes []configChange) {
+	slices.Reverse(configs)
+	configs = distinct(configs, func(c kmsg.CreateTopicsRequestTopicConfig) string { return c.Name })
+	for _, c := range configs[:min(len(configs), len(settings)+1)] {
+		changes = append(changes, configChange{name: c.Name, value: c.Value})
+	}
+	return changes
+}
+
 func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
 	result, budget, view := new(kmsg.CreatePartitionsResponse), maxNewPartitions, s.view()
 	elsewhere := func(a kmsg.CreatePartitionsRequestTopicAssignment) bool { return !view.assignable(a.Replicas) }
-	topics := distinct(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
+	topics, repeated := findRepeated(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	walk(s, topics, lookupCost, func(wanted *kmsg.CreatePartitionsRequestTopic) {
 		t, e := s.topic(wanted.Topic, auth.Configure)
+		if repeated[wanted.Topic] {
+			e = errRepeated
+		}
 		if e == nil {
 			e = checkPartitions(len(t.Partitions), int(wanted.Count), &budget)
 		}
@@ -177,14 +205,28 @@ func (s *Session) deleteTopics(r *kmsg.DeleteTopicsRequest) {
 	for _, name := range r.TopicNames {
 		r.Topics = append(r.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
-	hasIDs := slices.ContainsFunc(r.Topics, func(t kmsg.DeleteTopicsRequestTopic) bool { return t.Topic == nil })
+	topics, repeated := findRepeated(r.Topics, deletedTopic)
+	hasIDs := slices.ContainsFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool { return t.Topic == nil })
 	s.indexTopics(hasIDs, func(byID map[[16]byte]*broker.KafkaTopic) {
-		result := &kmsg.DeleteTopicsResponse{Topics: make([]kmsg.DeleteTopicsResponseTopic, 0, len(r.Topics))}
-		walk(s, r.Topics, lookupCost, func(wanted *kmsg.DeleteTopicsRequestTopic) {
+		result := &kmsg.DeleteTopicsResponse{Topics: make([]kmsg.DeleteTopicsResponseTopic, 0, len(topics))}
+		walk(s, topics, lookupCost, func(wanted *kmsg.DeleteTopicsRequestTopic) {
 			result.Topics = append(result.Topics, kmsg.DeleteTopicsResponseTopic{Topic: wanted.Topic, TopicID: wanted.TopicID})
-			s.deleteTopic(&result.Topics[len(result.Topics)-1], byID[wanted.TopicID])
-		}, func() { s.respondBuilt(len(r.Topics), result, nil) })
+			deleted := &result.Topics[len(result.Topics)-1]
+			if repeated[deletedTopic(*wanted)] {
+				deleted.ErrorCode, deleted.ErrorMessage = errRepeated.Fields()
+				return
+			}
+			s.deleteTopic(deleted, byID[wanted.TopicID])
+		}, func() { s.respondBuilt(len(topics), result, nil) })
 	})
+}
+
+// deletedTopic returns the name or the ID. No valid name starts with the prefix of an ID.
+func deletedTopic(t kmsg.DeleteTopicsRequestTopic) string {
+	if t.Topic == nil {
+		return "\x00" + string(t.TopicID[:])
+	}
+	return *t.Topic
 }
 
 var errNoTopicID = wire.Errorf(wire.UnknownTopicID, "no topic has this ID")

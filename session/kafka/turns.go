@@ -11,11 +11,11 @@ import (
 
 // The cost of a step in units of the turn budget.
 const (
-	lookupCost = 2  // of a topic, a partition or a group, with its permission check
-	batchCost  = 8  // of an appended batch
-	groupCost  = 16 // of a call that takes the coordinator's lock
-	recordCost = 32 // of a stored offset
-	topicCost  = 64 // of a topic's settings
+	lookupCost = 2   // of a topic, a partition or a group, with its permission check
+	batchCost  = 8   // of an appended batch
+	groupCost  = 16  // of a call that takes the coordinator's lock
+	recordCost = 32  // of a stored offset
+	topicCost  = 128 // of a topic's settings
 )
 
 const (

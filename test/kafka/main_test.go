@@ -32,6 +32,9 @@ var goScenarios = scenarios{
 	"sarama": saramaClient, "delete-records": deleteRecords,
 	"transactions": transactions, "transaction-fencing": transactionFencing, "transaction-offsets": transactionOffsets,
 	"transaction-tools": transactionTools, "transactional-client": transactionalClient,
+	"all-settings": allSettings, "invalid-settings": invalidSettings, "list-settings": listSettings, "repeated-topics": repeatedTopics,
+	"timestamp-limits": timestampLimits, "append-time": appendTime, "topic-compression": topicCompression,
+	"exact-retention": exactRetention,
 }
 
 var interopScenarios = scenarios{

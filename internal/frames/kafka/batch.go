@@ -86,6 +86,10 @@ type Checked struct {
 	Batch
 	Newest   int64 // the highest timestamp of its records. Some clients leave the header's empty.
 	Expanded int   // bytes of its records without compression
+
+	Oldest     int64 // the lowest timestamp of the records that have one, or math.MaxInt64
+	AppendTime int64 // for the response: the time that the broker has given the records, or -1
+	largest    int   // bytes of one record with its length field
 }
 
 // Check validates what a producer sent for one partition, including every record. For a compressed
@@ -100,13 +104,18 @@ func Check(records []byte) (c Checked, e *Error) {
 		return Checked{Expanded: MaxExpanded}, e // the failure may have cost that much
 	}
 	defer all.Close()
-	c = Checked{Batch: b, Newest: -1, Expanded: len(all.d.rest)}
+	c = Checked{Batch: b, Newest: -1, Expanded: len(all.d.rest), Oldest: math.MaxInt64, AppendTime: -1}
 	var r Record
 	for i := range uint64(b.Count()) {
+		before := len(all.d.rest)
 		if !all.Next(&r) || r.Offset != b.Offset()+i {
 			return c, errRecords
 		}
 		c.Newest = max(c.Newest, r.Timestamp)
+		if r.Timestamp != -1 {
+			c.Oldest = min(c.Oldest, r.Timestamp)
+		}
+		c.largest = max(c.largest, before-len(all.d.rest))
 	}
 	if len(all.d.rest) > 0 {
 		return c, errRecords

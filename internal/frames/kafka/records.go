@@ -35,12 +35,16 @@ type Records struct {
 	d         decoder
 	offset    uint64
 	timestamp int64
+	stamped   bool      // all records have that timestamp, which is the broker's
 	buf       *pool.Buf // the decompressed records
 }
 
 // Records decompresses the batch, which may block. The caller closes the result.
 func (b Batch) Records() (Records, *Error) {
 	all := Records{offset: b.Offset(), timestamp: int64(be.Uint64(b[atTimestamp:]))}
+	if b.attributes()&logAppendTime != 0 {
+		all.timestamp, all.stamped = int64(be.Uint64(b[atMaxTimestamp:])), true
+	}
 	all.d.rest = b[BatchHeader:]
 	var err error
 	switch compression := byte(b.attributes() & compressionMask); compression {
@@ -69,6 +73,9 @@ func (all *Records) Next(r *Record) bool {
 	d := decoder{rest: all.d.take(all.d.varint())}
 	d.take(1) // attributes, which have no meaning yet
 	r.Timestamp = all.timestamp + d.varlong()
+	if all.stamped {
+		r.Timestamp = all.timestamp
+	}
 	r.Offset = all.offset + uint64(d.varint())
 	r.Key = d.take(d.varint())
 	r.Value = d.take(d.varint())

@@ -1,0 +1,154 @@
+package kafka
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
+)
+
+// set changes one setting of the topic "t". An empty value deletes it.
+func (c *client) set(name, value string) int16 {
+	change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value}
+	if value == "" {
+		change.Op = kmsg.IncrementalAlterConfigOpDelete
+	}
+	r := c.call(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{change},
+	}}})
+	return r.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode
+}
+
+func (c *client) get(name string) string {
+	r := c.call(&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t", ConfigNames: []string{name},
+	}}})
+	return *r.(*kmsg.DescribeConfigsResponse).Resources[0].Configs[0].Value
+}
+
+func (c *client) produceOne(batch []byte) kmsg.ProduceResponseTopicPartition {
+	return c.call(produce(batch)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+}
+
+// declareWith gives the stream "t" arguments, as a client of another protocol could.
+func (s *scene) declareWith(arguments map[string]string) {
+	admin, _ := s.broker.Administer("/")
+	defer admin.Close()
+	s.equal("alter the stream", admin.AlterKafkaTopic(admin.KafkaTopic("t"), arguments), "<nil>")
+}
+
+func TestSettingsAreSortedAndHaveValidDefaults(t *testing.T) {
+	if !slices.IsSortedFunc(settings, func(a, b setting) int { return cmp.Compare(a.name, b.name) }) {
+		t.Error("findSetting needs a sorted table")
+	}
+	play(t, func(s *scene) {
+		c := s.dial()
+		for _, row := range settings {
+			initial := c.get(row.name)
+			s.equal("set "+row.name, c.set(row.name, initial), 0)
+			s.equal(row.name, c.get(row.name), initial)
+		}
+		q, _ := s.broker.Queue("/", "t")
+		s.equal("arguments that are reported as ignored", q.Ignored(), "[]")
+	})
+}
+
+func TestSettingsWithoutAnImplementationAreRefused(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.dial()
+		for name, value := range map[string]string{
+			"min.insync.replicas": "2", "unclean.leader.election.enable": "true", "max.message.bytes": "1048577",
+			"errors.deadletterqueue.group.enable": "true", "message.timestamp.type": "never",
+		} {
+			initial := c.get(name)
+			s.equal("set "+name, c.set(name, value), wire.InvalidConfig)
+			s.declareWith(map[string]string{findSetting(name).reported(): value})
+			s.equal("declared "+name, c.get(name), initial)
+		}
+	})
+}
+
+func TestRetentionReplacesMaxAge(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.dial()
+		q, _ := s.broker.Queue("/", "t")
+		for value, want := range map[string]string{"90500": "90500", "0": "0", "-1": "-1", "": "-1"} {
+			s.declareWith(map[string]string{"max-age": "1m", "retention-ms": ""})
+			s.equal("retention.ms of a released topic", c.get("retention.ms"), 60000)
+			c.set("retention.ms", value)
+			s.equal("retention.ms", c.get("retention.ms"), want)
+			s.equal("x-max-age", q.StreamArgument("max-age"), "")
+		}
+	})
+}
+
+func TestRetentionCountsFromTimestamps(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.dial()
+		c.set("retention.ms", "3600000")
+		c.produceOne(kafkatest.Batch(0, kmsg.Record{TimestampDelta64: time.Now().Add(-2 * time.Hour).UnixMilli()}))
+		c.wait(6 * time.Minute)
+		q, _ := s.broker.Queue("/", "t")
+		first, _ := q.StreamRange()
+		s.equal("start offset", first, 1)
+	})
+}
+
+func TestSettingsDuringARollingUpgrade(t *testing.T) {
+	play(t, func(s *scene) {
+		s.format.Store(7)
+		c := s.dial()
+		s.equal("set retention.ms", c.set("retention.ms", "1500"), 0)
+		s.equal("retention.ms", c.get("retention.ms"), 2000)
+		s.equal("a default", c.set("message.timestamp.type", "CreateTime"), 0)
+		s.equal("a stored setting", c.set("preallocate", "true"), 0)
+		s.equal("a new behaviour", c.set("message.timestamp.type", "LogAppendTime"), wire.InvalidConfig)
+		future := kafkatest.Batch(0, kmsg.Record{TimestampDelta64: time.Now().UnixMicro()})
+		s.equal("a limit that could not be raised", c.produceOne(future).ErrorCode, 0)
+		s.format.Store(8)
+		s.equal("after the upgrade", c.produceOne(future).ErrorCode, wire.InvalidTimestamp)
+	})
+}
+
+func TestAppendTimeOfADuplicate(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.dial()
+		c.set("message.timestamp.type", "LogAppendTime")
+		batch, now := kafkatest.Sequenced(1, 0, 0, kafkatest.Values("a")...), time.Now().UnixMilli()
+		s.equal("first", c.produceOne(batch).LogAppendTime, now)
+		again := c.produceOne(batch)
+		s.equal("offset and time of the duplicate", []int64{again.BaseOffset, again.LogAppendTime}, "[0 -1]")
+	})
+}
+
+func TestDecompressedRecordLimit(t *testing.T) {
+	play(t, func(s *scene) {
+		c, records := s.dial(), kafkatest.Values("a", strings.Repeat("x", 1000))
+		c.set("max.decompressed.message.bytes", "1000")
+		s.equal("compressed", c.produceOne(kafkatest.Batch(1, records...)).ErrorCode, wire.InvalidRecord)
+		s.equal("small", c.produceOne(kafkatest.Batch(1, records[0])).ErrorCode, 0)
+		s.equal("uncompressed", c.produceOne(kafkatest.Batch(0, records...)).ErrorCode, 0)
+	})
+}
+
+func TestRecodingIsBounded(t *testing.T) {
+	const size = 3 << 20
+	sent := kafkatest.Batch(1, kafkatest.Values(strings.Repeat("x", size))...)
+	for maxBatch, want := range map[int][]int{2 * size: {0, 0, 1}, size: {1, 1, 1}} {
+		p := producer{batches: slices.Repeat([]batch{{Checked: wire.Checked{Batch: sent}}}, len(want))}
+		p.recode(maxBatch)
+		var got []int
+		for _, b := range p.batches {
+			got = append(got, b.Codec())
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("with batches of up to %d bytes, the codecs are %v, want %v", maxBatch, got, want)
+		}
+	}
+}
