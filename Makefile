@@ -301,6 +301,7 @@ soak: rabbitmq build
 ## Campaign: SEEDS runs of the crash and I/O fault simulation
 simulate:
 	FIREMQ_SEEDS=$(SEEDS) go test ./broker -count=1 -timeout=0 -run='^TestSimulation'
+	go test ./session/kafka/internal/kafkagroup -count=1 -timeout=0 -run='CrashAtEveryWrite' -seeds=$(SEEDS)
 
 ## Campaign: SEEDS runs of the cluster simulations, which must also fail without each safeguard
 cluster-simulate:

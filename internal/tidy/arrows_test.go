@@ -228,7 +228,7 @@ var testArrows = map[string][]string{
 
 	"broker/internal/stream":            {"internal/frames/kafka/kafkatest"},
 	"internal/frames/kafka":             {"internal/frames/kafka/kafkatest"},
-	"session/kafka/internal/kafkagroup": {"internal/vfs"},
+	"session/kafka/internal/kafkagroup": {"broker/message", "frames/amqp", "internal/frames/kafka/kafkatest", "internal/vfs"},
 	"session/kafka":                     {"internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
 	"test/kafka":                        {"internal/cluster/status"},
 

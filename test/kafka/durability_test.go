@@ -20,7 +20,7 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
-var kills = flag.Int("kills", 3, "number of kills in TestKill and TestFailover")
+var kills = flag.Int("kills", 3, "number of kills in TestKill, TestFailover and the exactly-once tests")
 
 // writer is an idempotent producer of one partition. Each record's value is its expected offset.
 type writer struct {

@@ -21,4 +21,4 @@ kcat:
 
 ## Campaign: KILLS times kill -9 of a broker, then of a cluster's leader, under Kafka clients
 kafka-kills: test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafka -count=1 -timeout=0 -v -run='^Test(Kill|Failover)$$' -kills=$(KILLS)
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafka -count=1 -timeout=0 -v -run='^Test(Kill|Failover|ExactlyOnce.*)$$' -kills=$(KILLS)

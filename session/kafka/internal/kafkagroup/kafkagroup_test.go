@@ -5,7 +5,10 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/vfs"
@@ -33,9 +38,14 @@ type scene struct {
 	disk    *vfs.Mem
 	broker  *broker.Broker
 	saved   broker.Snapshot
+
+	stopping chan struct{}
+	onWrite  atomic.Pointer[func()] // called before each change of the disk
 }
 
-// A journal allows crashes, but takes much of a test's time to prepare.
+var codecs = map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}}
+
+// A journal allows crashes.
 const inMemory, onDisk = "", "/journal"
 
 func play(t *testing.T, journal string, test func(*scene)) {
@@ -57,7 +67,20 @@ func (s *scene) check(err error) {
 
 func (s *scene) start() {
 	var err error
-	s.broker, _, err = broker.Open(broker.Options{FS: s.disk, JournalDir: s.journal, Start: s.saved})
+	stopping := make(chan struct{})
+	s.stopping = stopping
+	fs := &vfs.Faults{FS: s.disk, Check: func(op vfs.Op) error {
+		// The journal's two empty segments would take 128 MiB of each crash image, and much time.
+		if name := filepath.Base(op.Name); op.Kind == vfs.OpWrite && (name == "spare" || name == "reserve") {
+			<-stopping
+			return syscall.ENOSPC
+		}
+		if hook := s.onWrite.Load(); hook != nil && op.Changes() {
+			(*hook)()
+		}
+		return nil
+	}}
+	s.broker, _, err = broker.Open(broker.Options{FS: fs, JournalDir: s.journal, Start: s.saved, Codecs: codecs})
 	s.check(err)
 	hub, err := Open(s.broker, slog.New(slog.DiscardHandler), InitialDelay)
 	s.check(err)
@@ -67,6 +90,7 @@ func (s *scene) start() {
 
 func (s *scene) stop() {
 	s.hub.Close()
+	close(s.stopping)
 	s.check(s.broker.Close())
 }
 
