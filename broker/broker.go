@@ -301,6 +301,7 @@ func Open(o Options) (*Broker, Recovery, error) {
 
 // prepare makes a broker that is empty and has no goroutines yet.
 func prepare(o Options) *Broker {
+	o.Login.SaltKey = cmp.Or(o.Login.SaltKey, rand.Text())
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}

@@ -35,6 +35,12 @@ type LoginOptions struct {
 	// others are earlier spellings of it, which apply only to stored users.
 	CertificateUsers func(*x509.Certificate) []string
 
+	// SCRAMListener says that a listener offers SCRAM, so that even a large import derives credentials.
+	SCRAMListener bool
+	// SaltKey is the secret behind the SCRAM salts of unknown users. It should survive restarts, because
+	// the salts of real users do. The default is random.
+	SaltKey string
+
 	// Anonymous applies to clients without credentials, unless their protocol has its own value.
 	Anonymous, AnonymousMQTT, AnonymousSTOMP, AnonymousKafka Anonymous
 }
@@ -162,9 +168,13 @@ func (b *Broker) authenticate(chain *auth.Chain, l auth.Login) (*auth.User, *Err
 	if refusal == nil {
 		return u, nil
 	}
-	if refusal.Guess && refusal.Undecided {
+	switch {
+	case !refusal.Guess:
+	case l.Conversation != nil: // a proof does not show whether the password is a repeat
+		b.attempts.Failed(l.User, l.Remote, b.mono())
+	case refusal.Undecided:
 		b.attempts.Undecided(l.User, l.Password, l.Remote, b.mono())
-	} else if refusal.Guess {
+	default:
 		b.attempts.FailedWith(l.User, l.Password, l.Remote, b.mono())
 	}
 	return nil, refuseLogin(LoginRefused, refusal)
@@ -335,6 +345,16 @@ func (c *Conn) Relogin(u *User) bool {
 		c.setToken(u.user)
 	}
 	return true
+}
+
+// HasTag reports whether the connection's user has a tag now. Unlike the checks of messages, it
+// sees a change to a stored user at once.
+func (c *Conn) HasTag(tag string) bool {
+	if !c.user.user.FromStore() || c.UsesToken() {
+		return c.hasTag(tag)
+	}
+	stored, exists := c.b.users.User(c.user.Name())
+	return exists && stored.HasTag(tag)
 }
 
 // hasTag looks at the user of the connection's latest secret.

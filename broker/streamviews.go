@@ -63,6 +63,9 @@ func (k *streamCursor) describe(v *ConsumerView) {
 	v.Stream.Credit = int64(k.buffer.sm.Credit(&k.consumer.Consumer))
 }
 
+// StreamBytes returns the size of a stream's stored messages.
+func (q *Queue) StreamBytes() int64 { return q.stream.log.Stats().Bytes }
+
 // StreamTracking returns a stream's stored offsets and publisher sequences by name.
 func (q *Queue) StreamTracking() (offsets, sequences map[string]uint64) {
 	offsets, sequences = map[string]uint64{}, map[string]uint64{}

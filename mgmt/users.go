@@ -75,11 +75,15 @@ func putUser(r *request) error {
 	if err != nil {
 		return err
 	}
+	if err := r.s.opt.Broker.CheckUser(&u); err != nil {
+		return badUser(err, &u)
+	}
 	if password, ok := b["password"].(string); ok {
 		e := r.s.opt.Broker.CheckPassword(password)
 		if e != nil {
 			return refusal(e)
 		}
+		u.DeriveSCRAM(password)
 	}
 	var grants []auth.Permission
 	if in, ok := b["permissions"].(map[string]any); ok {

@@ -62,9 +62,9 @@ var authSettings = slices.Concat([]Setting{
 		apply: field(func(c *Config) *[]string { return &c.Options.Auth.APIBackends }, parseBackends),
 	},
 	{
-		Flag: "auth-mechanisms", Section: "auth", Key: "mechanisms", Default: "PLAIN,AMQPLAIN,EXTERNAL,ANONYMOUS", Arg: "names", kind: list,
-		Help:  "comma-separated SASL mechanisms of messaging clients",
-		apply: field(func(c *Config) *[]string { return &c.Options.AuthMechanisms }, listOf("PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS")),
+		Flag: "auth-mechanisms", Section: "auth", Key: "mechanisms", Default: "PLAIN,AMQPLAIN,EXTERNAL,ANONYMOUS,SCRAM-SHA-256,SCRAM-SHA-512", Arg: "names", kind: list,
+		Help:  "comma-separated SASL mechanisms of messaging clients; SCRAM is for Kafka clients",
+		apply: field(func(c *Config) *[]string { return &c.Options.AuthMechanisms }, listOf("PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS", "SCRAM-SHA-256", "SCRAM-SHA-512")),
 	},
 	{
 		Flag: "auth-mechanisms-sasl-only", Section: "auth", Key: "mechanisms_sasl_only", Default: "false", kind: boolean,

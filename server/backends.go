@@ -17,6 +17,7 @@ import (
 func (s *Server) openBackends() error {
 	a := &s.opt.Auth
 	s.login.Mechanisms, s.login.MechanismsForSASLOnly = s.opt.AuthMechanisms, a.MechanismsForSASLOnly
+	s.login.SCRAMListener = s.opt.Kafka.enabled()
 	s.login.PermissionTTL = max(cmp.Or(a.PermissionTTL, defaultPermissionTTL), 0)
 	s.login.Anonymous = a.Anonymous.forBroker()
 	s.login.AnonymousMQTT = a.MQTTAnonymous.forBroker()

@@ -23,6 +23,12 @@ type Kafka struct {
 	Partitions       int // of a new topic that names no number; 0: 1
 }
 
+func (k *Kafka) enabled() bool {
+	_, plain := address(k.Plain.Address)
+	_, secure := address(k.TLS.Address)
+	return plain || secure
+}
+
 var kafkaSettings = []Setting{
 	optionalListener("kafka", "Kafka protocol listener", func(c *Config) *string { return &c.Options.Kafka.Plain.Address }),
 	optionalListener("kafka-tls", "Kafka protocol over TLS", func(c *Config) *string { return &c.Options.Kafka.TLS.Address }),

@@ -42,18 +42,19 @@ func (k *kafkaNodes) update(view status.Cluster) {
 	}
 	var plain, tls []kafka.Member
 	for _, n := range slices.Insert(others, 0, own) {
-		plain = append(plain, k.describe(n, n.Kafka))
-		tls = append(tls, k.describe(n, n.KafkaTLS))
+		plain = append(plain, k.describe(n, n.Kafka, view.Term))
+		tls = append(tls, k.describe(n, n.KafkaTLS, view.Term))
 	}
 	k.plain.Store(&plain)
 	k.tls.Store(&tls)
 }
 
-func (k *kafkaNodes) describe(n status.Node, e status.Endpoint) kafka.Member {
+func (k *kafkaNodes) describe(n status.Node, e status.Endpoint, term uint64) kafka.Member {
 	return kafka.Member{
 		Name: n.Name, Host: e.Host, Port: e.Port, Advertised: e.Advertised, Reachable: n.Reachable,
 		Accepting: n.Reachable && n.Role != status.Joining && !n.Drained && !n.Suspended && n.ClaimedBy == "",
 		InSync:    n.Reachable && n.Voter() && n.Log.Last >= k.required,
+		Learner:   !n.Voter(), Term: term, LogEnd: n.Log.Last, Committed: n.Log.Commit,
 	}
 }
 

@@ -52,7 +52,7 @@ func TestRabbitMQKeys(t *testing.T) {
 		{"listeners.tcp.1 = ::1:6000\nlisteners.tcp.2 = 7000", "amqp=[::1]:6000 fire=[::1]:5673"},
 		{cert + "listeners.tcp = none\nlisteners.ssl.default = 5671", "amqp=off fire=off amqps=5671"},
 		{cert + "ssl_options.cacertfile = ca\nssl_options.verify = verify_peer\nmanagement.ssl.port = 15671",
-			"tls-client-ca=ca tls-client-auth=require https-client-auth=off https=15671 http=off auth-mechanisms=PLAIN,AMQPLAIN,ANONYMOUS"},
+			"tls-client-ca=ca tls-client-auth=require https-client-auth=off https=15671 http=off auth-mechanisms=PLAIN,AMQPLAIN,ANONYMOUS,SCRAM-SHA-256,SCRAM-SHA-512"},
 		{"auth_oauth2.resource_server_id = mq\nauth_oauth2.signing_keys.a = a.pem\nauth_oauth2.default_key = a\n" +
 			"auth_oauth2.scope_aliases.1.alias = api://ops\nauth_oauth2.scope_aliases.1.scope = mq.tag:monitoring\nauth_oauth2.scope_aliases.dev = mq.read:*/*",
 			"oauth-keys=a.pem oauth-scope-aliases=api://ops=mq.tag:monitoring,dev=mq.read:*/*"},

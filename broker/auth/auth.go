@@ -54,6 +54,7 @@ type User struct {
 	Algorithm Algorithm // empty: DefaultAlgorithm
 	Tags      []string
 	Limits    map[string]int // "max-connections", "max-channels"; negative: no limit
+	SCRAM     *SCRAM         `json:",omitempty"` // nil: cannot log in with SCRAM
 
 	token    *token    // nil unless an access token gives the permissions
 	external *external // nil unless a Backend does
@@ -108,10 +109,13 @@ func (s *Store) Authenticate(name, password string) (*User, error) {
 	if !known {
 		u = &nobody
 	}
-	if !u.verify(password) || !known || password == "" {
-		return nil, refuse(name, "invalid credentials")
+	switch {
+	case u.verify(password) && known && password != "":
+		return u, nil
+	case u.SCRAM != nil && u.SCRAM.Only:
+		return nil, refuse(name, "has only SCRAM credentials; log in with SCRAM, or set a password with firemq ctl change-password")
 	}
-	return u, nil
+	return nil, refuse(name, "invalid credentials")
 }
 
 // SetLoopbackUsers replaces the users that may log in from this machine only.
@@ -186,7 +190,8 @@ func (s *Store) AddUser(name, password string, tags ...string) error {
 	if name == "" {
 		return ErrNoName
 	}
-	u := &User{Name: name, Hash: HashPassword(password), Algorithm: DefaultAlgorithm, Tags: slices.Clone(tags)}
+	u := &User{Name: name, Tags: slices.Clone(tags)}
+	u.SetPassword(password)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.users[name] != nil {
@@ -197,8 +202,8 @@ func (s *Store) AddUser(name, password string, tags ...string) error {
 	return nil
 }
 
-// PutUser makes or replaces a user as it is, hash included: an import. Permissions stay.
-// Errors: ErrNoName, ErrBadHash, ErrBadAlgorithm.
+// PutUser makes or replaces a user as it is, hash included: an import. Permissions stay, and so do
+// SCRAM credentials if def has none and the same hash. Errors: those of User.Validate.
 func (s *Store) PutUser(def User) (created bool, err error) {
 	if def.Algorithm == "" {
 		def.Algorithm = DefaultAlgorithm
@@ -207,9 +212,13 @@ func (s *Store) PutUser(def User) (created bool, err error) {
 		return false, err
 	}
 	u := def.clone()
+	u.SCRAM = u.ownSCRAM(u.SCRAM)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, replaced := s.users[u.Name]
+	old, replaced := s.users[u.Name]
+	if replaced && u.SCRAM == nil && u.Hash == old.Hash && u.Algorithm == old.Algorithm {
+		u.SCRAM = old.SCRAM
+	}
 	s.users[u.Name] = u
 	s.epoch.Add(1)
 	return !replaced, nil
@@ -217,8 +226,9 @@ func (s *Store) PutUser(def User) (created bool, err error) {
 
 // SetPassword hashes a new password. Error: ErrNoUser.
 func (s *Store) SetPassword(name, password string) error {
-	hash := HashPassword(password)
-	return s.change(name, func(u *User) { u.Hash, u.Algorithm = hash, DefaultAlgorithm })
+	var secrets User
+	secrets.SetPassword(password)
+	return s.change(name, func(u *User) { u.Hash, u.Algorithm, u.SCRAM = secrets.Hash, secrets.Algorithm, secrets.SCRAM })
 }
 
 // SetTags replaces a user's tags. Error: ErrNoUser.

@@ -19,8 +19,10 @@ type Backend interface {
 // Login is an attempt to log in.
 type Login struct {
 	User, Password string
-	// Certified means that a client certificate proves the name, and there is no password.
+	// Certified means that a client certificate or SCRAM has proved the name, and there is no password.
 	Certified bool
+	// Conversation has a SCRAM proof in place of the password. Only stored users can be verified by it.
+	Conversation *Conversation
 	// Aliases are other spellings of a certified name. They apply only to stored users.
 	Aliases []string
 	// Authorizing means that another backend has authenticated the user.

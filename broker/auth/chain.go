@@ -68,6 +68,9 @@ func (c *Chain) Login(ctx context.Context, l Login, tokensOnly bool) (*User, *Ch
 		if verifies && !token || !verifies && tokensOnly || link.Authn.isStore() && token {
 			continue
 		}
+		if l.Conversation != nil && !link.Authn.isStore() {
+			continue
+		}
 		u, err := c.follow(ctx, link, l)
 		if err == nil {
 			return u, nil
@@ -91,6 +94,7 @@ func (c *Chain) follow(ctx context.Context, link Link, l Login) (*User, error) {
 	if err == nil && link.Authz.Name != link.Authn.Name {
 		first := u
 		l.User, l.Aliases, l.Authorizing = u.Name, nil, true
+		l.Certified, l.Conversation = l.Certified || l.Conversation != nil, nil
 		if u, authorizer, err = c.ask(ctx, link.Authz, l); err != nil {
 			return nil, err
 		}
@@ -141,6 +145,8 @@ func (c *Chain) ask(ctx context.Context, s Source, l Login) (u *User, _ Authoriz
 		err = refuse(l.User, "the backend internal_loopback accepts only local clients")
 	case l.Authorizing || l.Certified:
 		u, err = c.find(l)
+	case l.Conversation != nil:
+		u, err = l.Conversation.verify(c.Store)
 	default:
 		u, err = c.Store.Authenticate(l.User, l.Password)
 	}

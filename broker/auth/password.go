@@ -67,7 +67,8 @@ func (u *User) verify(password string) bool {
 	return subtle.ConstantTimeCompare(digest, raw[saltBytes:]) == 1
 }
 
-// Validate reports what keeps PutUser from taking the user: ErrNoName, ErrBadHash, ErrBadAlgorithm.
+// Validate reports what keeps PutUser from taking the user: ErrNoName, ErrBadHash, ErrBadAlgorithm,
+// or the fault of a SCRAM credential.
 func (u *User) Validate() error {
 	if u.Name == "" {
 		return ErrNoName
@@ -78,7 +79,7 @@ func (u *User) Validate() error {
 	if u.Algorithm.digest(nil, "") == nil {
 		return ErrBadAlgorithm
 	}
-	return nil
+	return u.SCRAM.validate()
 }
 
 func (u *User) clone() *User {

@@ -157,6 +157,7 @@ func (d *Dir) configure(o *broker.Options, src *source, format int) {
 	o.JournalDir, o.Start = d.path(journalDir), src.snapshot
 	AddDefaultVHost(&o.Start)
 	d.id = cmp.Or(o.Start.Directory, rand.Text())
+	o.Login.SaltKey = d.id // random, lasting and never shown to clients
 }
 
 // AddDefaultVHost adds RabbitMQ's default vhost to definitions that have no vhost.

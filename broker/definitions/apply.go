@@ -22,6 +22,7 @@ func (m *importer) apply() error {
 			errs = append(errs, e)
 		}
 	}
+	m.deriveSCRAM()
 	users := m.b.Users()
 	var changed []string
 	for _, u := range m.newUsers {

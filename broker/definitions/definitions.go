@@ -116,7 +116,7 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	d.value("rabbit_version", level)
 	d.value("rabbitmq_version", level)
 	d.value("product_name", "FireMQ")
-	listOf(d, "users", s.Users.Users, UserOf)
+	listOf(d, "users", s.Users.Users, userWithSCRAM)
 	listOf(d, "vhosts", s.VHosts, func(v *string) vhost {
 		return vhost{Name: *v, Metadata: metadata(s.VHostMeta[*v]), Tracing: s.VHostMeta[*v].Tracing}
 	})
@@ -334,7 +334,9 @@ func WriteFormat(fsys vfs.FS, path string) error {
 func (f *file) users(d *broker.UserDefs) {
 	for _, u := range f.Users {
 		d.Users = append(d.Users, auth.User{
-			Name: u.Name, Hash: u.PasswordHash, Algorithm: auth.Algorithm(u.HashingAlgorithm), Tags: u.Tags, Limits: u.Limits})
+			Name: u.Name, Hash: u.PasswordHash, Algorithm: auth.Algorithm(u.HashingAlgorithm), Tags: u.Tags, Limits: u.Limits,
+			SCRAM: scramOf(u.SCRAM),
+		})
 	}
 	for _, p := range f.Permissions {
 		d.Permissions = append(d.Permissions, auth.Permission(p))

@@ -14,7 +14,7 @@ func Export(b *broker.Broker, version, cluster string) api.Definitions {
 	return api.Definitions{
 		RabbitVersion: level, RabbitMQVersion: level, ProductName: "FireMQ", ProductVersion: version,
 		Format: "cluster", OriginalCluster: cluster, Explanation: "Definitions of cluster '" + cluster + "'",
-		Users:            convert(users.Users(), UserOf),
+		Users:            convert(users.Users(), userWithSCRAM),
 		Permissions:      convert(users.Permissions(), func(p auth.Permission) api.Permission { return api.Permission(p) }),
 		TopicPermissions: convert(users.TopicPermissions(), func(p auth.TopicPermission) api.TopicPermission { return api.TopicPermission(p) }),
 		VHosts: convert(b.VHosts(), func(name string) api.VHostDefinition {

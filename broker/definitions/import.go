@@ -32,7 +32,7 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 	if err != nil {
 		return api.ImportReport{}, SyntaxError{err}
 	}
-	m := &importer{b: b, only: o.VHost, vhosts: map[string]bool{}, users: map[string]bool{}}
+	m := &importer{b: b, only: o.VHost, vhosts: map[string]bool{}, users: map[string]bool{}, passwords: map[int]string{}}
 	for _, v := range b.VHosts() {
 		m.vhosts[v] = true
 	}
@@ -49,6 +49,7 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 		m.read(file)
 	}
 	m.prefix = ""
+	m.planSCRAM()
 	m.checkQueueLimits()
 	m.skipDanglingBindings()
 	m.skipTopicsWithoutStreams()
@@ -93,6 +94,7 @@ type importer struct {
 	native   bool   // FireMQ exported the current file
 
 	newUsers    []auth.User
+	passwords   map[int]string // in plain text, by the index in newUsers
 	newVHosts   map[string]newVHost
 	permissions []auth.Permission
 	topics      []auth.TopicPermission
@@ -220,6 +222,9 @@ func (m *importer) readUsers(doc jsonobject.Object) {
 			return
 		}
 		u, err := ParseUser(name, b)
+		if err == nil {
+			err = m.b.CheckUser(&u)
+		}
 		if err != nil {
 			m.fault("user '%s': %s", name, err)
 			return
@@ -236,6 +241,9 @@ func (m *importer) readUsers(doc jsonobject.Object) {
 		} else if err != nil {
 			m.fault("user '%s': %s", name, err)
 			return
+		}
+		if password, ok := b["password"].(string); ok {
+			m.passwords[len(m.newUsers)] = password
 		}
 		m.users[name] = true
 		m.newUsers = append(m.newUsers, u)

@@ -34,7 +34,7 @@ func limitsOf(l map[string]int) map[string]int {
 	return l
 }
 
-// UserOf returns the JSON form of a user.
+// UserOf returns the JSON form of a user, without its SCRAM credentials.
 func UserOf(u *auth.User) api.User {
 	return api.User{Name: u.Name, PasswordHash: u.Hash, HashingAlgorithm: string(u.Algorithm), Tags: orEmpty(u.Tags), Limits: limitsOf(u.Limits)}
 }

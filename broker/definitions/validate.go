@@ -37,7 +37,7 @@ func CheckSize(what string, bytes int) error {
 	return nil
 }
 
-// ParseUser reads a user's definition.
+// ParseUser reads a user's definition. It leaves the slow auth.User.DeriveSCRAM to the caller.
 func ParseUser(name string, b jsonobject.Object) (auth.User, error) {
 	u := auth.User{Name: name}
 	var err error
@@ -74,6 +74,10 @@ func ParseUser(name string, b jsonobject.Object) (auth.User, error) {
 		u.Hash, u.Algorithm = auth.HashPassword(password), auth.DefaultAlgorithm
 	case withHash:
 		u.Hash, u.Algorithm = hash, auth.Algorithm(algorithm)
+		u.SCRAM, err = parseSCRAM(b)
+		if err != nil {
+			return u, err
+		}
 	}
 	if limits, ok := b["limits"].(map[string]any); ok {
 		for k := range limits {

@@ -415,6 +415,23 @@ type User struct {
 	HashingAlgorithm string         `json:"hashing_algorithm"`
 	Tags             Tags           `json:"tags"`
 	Limits           map[string]int `json:"limits"`
+	SCRAM            *SCRAM         `json:"firemq_scram,omitempty"` // only in exported definitions
+}
+
+// SCRAM has a user's SCRAM credentials. They apply only with the password hash that HashID identifies.
+type SCRAM struct {
+	HashID      string            `json:"hash_id"`
+	Only        bool              `json:"scram_only,omitempty"` // the hash matches no password
+	Credentials []SCRAMCredential `json:"credentials"`
+}
+
+// SCRAMCredential has the values that RFC 5802 lets a server store. The salt and the keys are in base64.
+type SCRAMCredential struct {
+	Mechanism  string `json:"mechanism"`
+	Iterations int    `json:"iterations"`
+	Salt       string `json:"salt"`
+	StoredKey  string `json:"stored_key"`
+	ServerKey  string `json:"server_key"`
 }
 
 // Tags are a user's or a vhost's tags: a list, or a comma-separated string when read.

@@ -60,6 +60,27 @@ func init() { // the handlers refer to the table
 		kmsg.DescribeProducers:    {0, 0, decoded((*Session).describeProducers)},
 		kmsg.DescribeTransactions: {0, 0, decoded((*Session).describeTransactions)},
 		kmsg.ListTransactions:     {0, 1, decoded((*Session).listTransactions)},
+
+		kmsg.DescribeCluster:              {0, 2, decoded((*Session).describeCluster)},
+		kmsg.DescribeQuorum:               {0, 2, decoded((*Session).describeQuorum)},
+		kmsg.DescribeLogDirs:              {0, 4, decoded((*Session).describeLogDirs)},
+		kmsg.ElectLeaders:                 {0, 2, decoded((*Session).electLeaders)},
+		kmsg.ListPartitionReassignments:   {0, 0, decoded((*Session).listReassignments)},
+		kmsg.DescribeClientQuotas:         {0, 1, decoded((*Session).describeQuotas)},
+		kmsg.DescribeUserSCRAMCredentials: {0, 0, decoded((*Session).describeCredentials)},
+		kmsg.AlterUserSCRAMCredentials:    {0, 0, decoded((*Session).alterCredentials)},
+
+		// These only refuse; see unsupported.go.
+		kmsg.DescribeACLs:              {0, 3, decoded((*Session).describeACLs)},
+		kmsg.CreateACLs:                {0, 3, decoded((*Session).createACLs)},
+		kmsg.DeleteACLs:                {0, 3, decoded((*Session).deleteACLs)},
+		kmsg.AlterClientQuotas:         {0, 1, decoded((*Session).alterQuotas)},
+		kmsg.AlterPartitionAssignments: {0, 1, decoded((*Session).reassignPartitions)},
+		kmsg.ConsumerGroupHeartbeat:    {0, 1, decoded((*Session).consumerGroupHeartbeat)},
+		kmsg.CreateDelegationToken:     {0, 3, decoded((*Session).createDelegationToken)},
+		kmsg.RenewDelegationToken:      {0, 2, decoded((*Session).renewDelegationToken)},
+		kmsg.ExpireDelegationToken:     {0, 2, decoded((*Session).expireDelegationToken)},
+		kmsg.DescribeDelegationToken:   {0, 3, decoded((*Session).describeDelegationTokens)},
 	}
 }
 

@@ -21,6 +21,10 @@ type Member struct {
 	Accepting  bool // the node takes new clients
 	Reachable  bool
 	InSync     bool
+
+	// The node's part in the replicated log. Only the first member needs Term and Committed.
+	Learner                 bool // it does not vote
+	Term, LogEnd, Committed uint64
 }
 
 // id depends only on the name, because clients cache the address of each ID. It survives restarts,
@@ -33,7 +37,8 @@ func (m Member) id() int32 {
 type clusterView struct {
 	brokers                   []kmsg.MetadataResponseBroker // never empty; see leader
 	replicas, inSync, offline []int32
-	coordinates               bool // the client is connected to the leader
+	members                   []Member // in the order of replicas
+	coordinates               bool     // the client is connected to the leader
 }
 
 // leader returns the controller, which also leads every partition and coordinates every group. All
@@ -47,6 +52,7 @@ func (s *Session) view() (v clusterView) {
 	if s.opt.Members != nil {
 		members = s.opt.Members()
 	}
+	v.members = members
 	entry := Member{Name: s.opt.EntryNode}
 	for _, m := range addressed(members, entry.Name, s.reachedHost, s.reachedPort) {
 		if m.Accepting {

@@ -3,6 +3,8 @@ package kafka
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
@@ -23,6 +26,8 @@ type login struct {
 	mechanism    string // of the handshake that awaits its credentials
 	expectsToken bool   // after version 0 of the handshake, they come in a frame without a header
 	idleAllowed  bool   // the client has shown that it speaks Kafka
+
+	scram *auth.Conversation // between the two steps of SCRAM
 }
 
 func beforeLogin(key kmsg.Key) bool {
@@ -69,6 +74,11 @@ func (s *Session) mechanisms() (names []string) {
 	if s.b.AllowsMechanism(driver.Plain) {
 		names = append(names, driver.Plain)
 	}
+	for _, m := range auth.Mechanisms() {
+		if s.b.AllowsSCRAM(m) {
+			names = append(names, string(m))
+		}
+	}
 	if s.b.AcceptsTokens() {
 		names = append(names, oauthBearer)
 	}
@@ -89,7 +99,7 @@ func (s *Session) saslHandshake(r *kmsg.SASLHandshakeRequest) {
 	}
 	s.respond(result)
 	if result.ErrorCode != 0 {
-		s.fail("cannot use the SASL mechanism '" + session.Clip(r.Mechanism) + "' here; the listener offers " + strings.Join(s.mechanisms(), " and "))
+		s.fail("cannot use the SASL mechanism '" + session.Clip(r.Mechanism) + "' here; the listener offers " + strings.Join(s.mechanisms(), ", "))
 		return
 	}
 	s.login = login{mechanism: r.Mechanism, expectsToken: r.Version == 0}
@@ -101,11 +111,11 @@ func (s *Session) saslAuthenticate(r *kmsg.SASLAuthenticateRequest) {
 		s.fail("SaslAuthenticate without SaslHandshake")
 		return
 	}
-	s.authenticate(r.SASLAuthBytes, func(e *broker.Error) {
-		result := new(kmsg.SASLAuthenticateResponse)
+	s.authenticate(r.SASLAuthBytes, func(reply string, e *broker.Error) {
+		result := &kmsg.SASLAuthenticateResponse{SASLAuthBytes: []byte(reply)}
 		if e != nil {
 			result.ErrorCode, result.ErrorMessage = wire.Errorf(wire.SASLAuthenticationFailed, "Authentication failed: %s", e.Text).Fields()
-		} else if s.conn.UsesToken() { // the client renews the token in time
+		} else if s.state == open && s.conn.UsesToken() { // the client renews the token in time
 			result.SessionLifetimeMillis = max(time.Until(s.conn.TokenExpiry()).Milliseconds(), 1)
 		}
 		s.respond(result)
@@ -114,28 +124,49 @@ func (s *Session) saslAuthenticate(r *kmsg.SASLAuthenticateRequest) {
 
 // authenticateToken has no way to report a refusal, except by closing the connection.
 func (s *Session) authenticateToken(token []byte) {
-	s.authenticate(token, func(e *broker.Error) {
+	s.authenticate(token, func(reply string, e *broker.Error) {
 		if e == nil {
-			s.peer.Write(make([]byte, 4)) // an empty frame
+			s.peer.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(reply))), reply...))
 		}
 	})
 }
 
-// authenticate calls respond with the result, and ends the connection after a refusal.
-func (s *Session) authenticate(proof []byte, respond func(*broker.Error)) {
-	mechanism := s.login.mechanism
+// authenticate takes one step of the exchange. It calls respond with the mechanism's reply or the
+// refusal, and ends the connection after a refusal.
+func (s *Session) authenticate(proof []byte, respond func(reply string, e *broker.Error)) {
+	step := s.login
 	s.login = login{}
 	done := func(e *broker.Error) {
-		respond(e)
-		if e != nil {
+		switch {
+		case e != nil:
+			respond("", e)
 			s.peer.End()
+		case step.scram != nil:
+			respond(step.scram.Signature(), nil)
+		default:
+			respond("", nil)
 		}
 	}
-	c, ok := s.parseCredentials(mechanism, proof)
+	var c driver.Credentials
+	var err error
+	switch m := auth.Mechanism(step.mechanism); {
+	case step.scram != nil:
+		c = driver.Credentials{Mechanism: step.mechanism, User: step.scram.User, Conversation: step.scram}
+		err = step.scram.ReadProof(string(proof))
+	case slices.Contains(auth.Mechanisms(), m):
+		step.scram, err = s.b.BeginSCRAM(m, string(proof))
+		if err == nil {
+			s.login = step
+			respond(step.scram.Challenge, nil)
+			return
+		}
+	default:
+		c, err = s.parseCredentials(step.mechanism, proof)
+	}
+	c.VHost = s.peer.Info.VHost
 	switch {
-	case !ok:
-		const text = "the SASL response is malformed, or its bearer token is not a JWT"
-		s.peer.RefuseLogin("", &broker.Error{Kind: broker.LoginRefused, Text: text, Cause: text}, done)
+	case err != nil:
+		s.peer.RefuseLogin(c.User, &broker.Error{Kind: broker.LoginRefused, Text: err.Error(), Cause: err.Error()}, done)
 	case s.state == open:
 		s.wait()
 		s.peer.Refresh(c, func(e *broker.Error) {
@@ -152,7 +183,10 @@ func (s *Session) authenticate(proof []byte, respond func(*broker.Error)) {
 	}
 }
 
-func (s *Session) parseCredentials(mechanism string, proof []byte) (c driver.Credentials, ok bool) {
+var errMalformedSASL = errors.New("the SASL response is malformed, or its bearer token is not a JWT")
+
+func (s *Session) parseCredentials(mechanism string, proof []byte) (c driver.Credentials, err error) {
+	var ok bool
 	if mechanism == oauthBearer { // RFC 7628: a GS2 header, then key-value pairs between 0x01 bytes
 		_, rest, _ := bytes.Cut(proof, []byte("\x01auth="))
 		value, _, _ := bytes.Cut(rest, []byte{1})
@@ -163,6 +197,8 @@ func (s *Session) parseCredentials(mechanism string, proof []byte) (c driver.Cre
 	} else {
 		c, ok = driver.ParseSASL(mechanism, proof)
 	}
-	c.VHost = s.peer.Info.VHost
-	return c, ok
+	if !ok {
+		return driver.Credentials{}, errMalformedSASL
+	}
+	return c, nil
 }

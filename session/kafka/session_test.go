@@ -192,6 +192,15 @@ func commit() *kmsg.OffsetCommitRequest {
 func samples() []kmsg.Request {
 	const topic = kmsg.ConfigResourceTypeTopic
 	return []kmsg.Request{
+		&kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true}, quorumRequest(),
+		&kmsg.DescribeLogDirsRequest{}, &kmsg.ListPartitionReassignmentsRequest{}, &kmsg.DescribeClientQuotasRequest{},
+		&kmsg.ElectLeadersRequest{Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0, 1}}}},
+		&kmsg.DescribeUserSCRAMCredentialsRequest{}, upsertion("new", 1, 4096),
+		&kmsg.DescribeACLsRequest{}, &kmsg.CreateACLsRequest{Creations: make([]kmsg.CreateACLsRequestCreation, 1)},
+		&kmsg.DeleteACLsRequest{Filters: make([]kmsg.DeleteACLsRequestFilter, 1)}, &kmsg.AlterPartitionAssignmentsRequest{},
+		&kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: make([]kmsg.AlterClientQuotasRequestEntryEntity, 1)}}},
+		&kmsg.CreateDelegationTokenRequest{}, &kmsg.RenewDelegationTokenRequest{},
+		&kmsg.ExpireDelegationTokenRequest{}, &kmsg.DescribeDelegationTokenRequest{}, &kmsg.ConsumerGroupHeartbeatRequest{},
 		&kmsg.ApiVersionsRequest{ClientSoftwareName: "test"},
 		&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"},
 		&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00guest\x00guest")},

@@ -38,7 +38,7 @@ var goScenarios = scenarios{
 }
 
 var interopScenarios = scenarios{
-	"java": javaClient, "tools": tools, "kcat": kcat,
+	"java": javaClient, "tools": tools, "operator-tools": operatorTools, "kcat": kcat,
 	"confluent-kafka": pythonClient, "kafka-python": pythonClient,
 }
 

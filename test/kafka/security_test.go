@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -74,7 +73,6 @@ func TestLogins(t *testing.T) {
 		config.RootCAs.AddCert(broker.Leaf)
 		return append(options, kgo.SeedBrokers(n.Addr("kafka-tls")), kgo.DialTLSConfig(config))
 	}
-	scramLogin := kgo.SASL(scram.Auth{User: "app", Pass: "secret"}.AsSha256Mechanism())
 	refused := kerr.SaslAuthenticationFailed
 	root := newScene(t, n.Addr("kafka"), "login")
 	for name, test := range map[string]struct {
@@ -89,7 +87,9 @@ func TestLogins(t *testing.T) {
 		"wrong-password": {[]kgo.Opt{password("app", "wrong")}, refused},
 		"unknown-user":   {[]kgo.Opt{password("nobody", "secret")}, refused},
 		"no-vhost":       {[]kgo.Opt{password("outsider", "secret")}, refused},
-		"scram":          {[]kgo.Opt{scramLogin}, kerr.UnsupportedSaslMechanism},
+		"scram":          {[]kgo.Opt{scram256("app", "secret")}, nil},
+		"tls-scram":      {overTLS(app, scram512("app", "secret")), nil},
+		"scram-no-vhost": {[]kgo.Opt{scram256("outsider", "secret")}, refused},
 	} {
 		root.wantError(name, root.named(name).roundTrip(test.options...), test.want)
 	}
@@ -104,7 +104,7 @@ func TestLogins(t *testing.T) {
 		root.equal(name+" is refused", root.named(name).roundTrip(options...) != nil, true)
 	}
 	topics := must.Get(kadm.NewClient(root.client(password("app", "secret"))).ListTopics(root.ctx))(t)
-	root.equal("topics of accepted logins", len(topics), 5)
+	root.equal("topics of accepted logins", len(topics), 7)
 }
 
 func TestPermissions(t *testing.T) {

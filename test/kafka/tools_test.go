@@ -7,9 +7,12 @@ import (
 	"github.com/firemq/firemq/test/internal/must"
 )
 
-// toolSteps has the command lines of Kafka's tools, and a pattern for the output of each. The text
-// after "<" is the standard input, with ";" for line ends.
-var toolSteps = []struct{ command, want string }{
+// toolStep has the command line of one of Kafka's tools, and a pattern for its output. The text
+// after "<" is the standard input, with ";" for line ends. After a leading "!", the tool may fail,
+// and the output includes its errors. Without the word ADDRESS, the line gets --bootstrap-server.
+type toolStep struct{ command, want string }
+
+var toolSteps = []toolStep{
 	{"topics --create --topic tools --partitions 2 --config retention.ms=3600000", `Created topic tools`},
 	{"console-producer --topic tools --property parse.key=true --property key.separator=: < k:a;k:b;k:c", `^$`},
 	{"topics --list", `(?m)^tools$`},
@@ -33,20 +36,25 @@ var toolSteps = []struct{ command, want string }{
 	{"topics --delete --topic tools", `^$`},
 }
 
-// tools runs all steps in one JVM, because each start costs seconds.
 func tools(s *scene) {
+	s.runTools(toolSteps)
+	s.await("topic exists", false, func() any { return must.Get(s.admin.ListTopics(s.ctx))(s).Has(s.name) })
+}
+
+// runTools runs all steps in one JVM, because each start costs seconds.
+func (s *scene) runTools(steps []toolStep) {
+	s.Helper()
 	var script string
-	for _, step := range toolSteps {
+	for _, step := range steps {
 		script += step.command + "\n"
 	}
 	outputs := strings.Split(s.run(s.java("java/Tools.java", s.addr), script), "\x00")
-	if len(outputs) != len(toolSteps)+1 {
-		s.Fatalf("got the output of %d commands, want %d: %q", len(outputs)-1, len(toolSteps), outputs)
+	if len(outputs) != len(steps)+1 {
+		s.Fatalf("got the output of %d commands, want %d: %q", len(outputs)-1, len(steps), outputs)
 	}
-	for i, step := range toolSteps {
+	for i, step := range steps {
 		if !regexp.MustCompile(step.want).MatchString(outputs[i]) {
 			s.Errorf("%s: got %q, want %q", step.command, outputs[i], step.want)
 		}
 	}
-	s.await("topic exists", false, func() any { return must.Get(s.admin.ListTopics(s.ctx))(s).Has(s.name) })
 }

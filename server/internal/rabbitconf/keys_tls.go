@@ -239,7 +239,7 @@ func (f tlsFamily) applyVerify(l *loader, e entry) verdict {
 	}
 	l.setDefault("tls-client-auth", "off", e)
 	l.setDefault("https-client-auth", "off", e)
-	l.setDefault("auth-mechanisms", "PLAIN,AMQPLAIN,ANONYMOUS", e) // EXTERNAL is opt-in in RabbitMQ
+	l.setDefault("auth-mechanisms", "PLAIN,AMQPLAIN,ANONYMOUS,SCRAM-SHA-256,SCRAM-SHA-512", e) // EXTERNAL is opt-in in RabbitMQ
 	if f.listener == "https" {
 		l.set("https-client-auth", mode, e)
 	} else {

@@ -76,7 +76,7 @@ func setPassword(t *template, _, value string) error {
 	if strings.HasPrefix(value, "encrypted:") {
 		return errEncrypted
 	}
-	t.user.Hash = auth.HashPassword(value)
+	t.user.SetPassword(value)
 	return nil
 }
 

@@ -30,6 +30,8 @@ type Credentials struct {
 	VHost, ClientID           string // for backends, if the protocol has them before the login
 	// Implied says that a listener's setting chose the mechanism, so auth.mechanisms does not apply.
 	Implied bool
+	// Conversation has the proof of a SCRAM login, which has no password.
+	Conversation *auth.Conversation
 }
 
 // Mechanisms lists the SASL mechanisms that this client can use. ANONYMOUS is last, because some
@@ -135,11 +137,13 @@ func (d *Driver) authenticate(c Credentials, done func(name string, u *broker.Us
 	var user *broker.User
 	var e *broker.Error
 	login := func() { user, e = d.b.Login(c.User, c.Password, info) }
-	switch c.Mechanism {
-	case External:
+	switch {
+	case c.Conversation != nil:
+		login = func() { user, e = d.b.LoginSCRAM(c.Conversation, info) }
+	case c.Mechanism == External:
 		cert := d.Certificate()
 		login = func() { c.User, user, e = d.b.LoginExternal(cert, info) }
-	case Anonymous:
+	case c.Mechanism == Anonymous:
 		a, _ := d.b.AnonymousLogin(info)
 		c.User, c.Password = a.User, a.Password
 		login = func() { user, e = d.b.LoginAnonymous(info) }

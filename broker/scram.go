@@ -1,0 +1,52 @@
+package broker
+
+import (
+	"errors"
+
+	"github.com/firemq/firemq/broker/auth"
+)
+
+// ServesSCRAM reports whether a listener offers SCRAM; see LoginOptions.SCRAMListener.
+func (b *Broker) ServesSCRAM() bool { return b.opt.Login.SCRAMListener }
+
+// AllowsSCRAM reports whether clients can log in with a variant of SCRAM. Only stored users can.
+func (b *Broker) AllowsSCRAM(m auth.Mechanism) bool {
+	return b.AllowsMechanism(string(m)) && b.chain().HasStore()
+}
+
+// BeginSCRAM reads the first message of a SCRAM login. A client may see the error.
+func (b *Broker) BeginSCRAM(m auth.Mechanism, message string) (*auth.Conversation, error) {
+	return b.users.BeginConversation(m, message, b.opt.Login.SaltKey)
+}
+
+// LoginSCRAM is Login for a conversation that has read its proof.
+func (b *Broker) LoginSCRAM(x *auth.Conversation, info *ConnInfo) (*User, *Error) {
+	return b.login(auth.Login{User: x.User, Conversation: x}, info)
+}
+
+// scramOnlyFormat is needed for users that have only SCRAM credentials. Earlier releases drop the
+// credentials that they read. Other users can get theirs back, but these would lose their password.
+const scramOnlyFormat = 8
+
+// CheckUser refuses a user that a node of the cluster could not keep.
+func (b *Broker) CheckUser(u *auth.User) error {
+	if u.SCRAM != nil && u.SCRAM.Only {
+		return b.requireFormat(scramOnlyFormat)
+	}
+	return nil
+}
+
+// PutCredentials is auth.Store.PutCredentials. The caller then calls UsersChanged.
+func (b *Broker) PutCredentials(name string, credentials ...auth.Credential) error {
+	if err := b.requireFormat(scramOnlyFormat); err != nil {
+		return err
+	}
+	if e := checkUTF8("user name", name); e != nil {
+		return e
+	}
+	const maxName = 255
+	if len(name) > maxName {
+		return errors.New("a user name can have at most 255 bytes")
+	}
+	return b.users.PutCredentials(name, credentials...)
+}

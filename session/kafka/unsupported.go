@@ -1,0 +1,131 @@
+package kafka
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	wire "github.com/firemq/firemq/internal/frames/kafka"
+)
+
+// The APIs in this file are advertised only to refuse them with a reason. Some clients send them
+// without looking at ApiVersions, and would report nothing but a closed connection. No client retries
+// these error codes. APIs that clients use only because they are advertised, such as
+// OffsetForLeaderEpoch and ConsumerGroupDescribe, must not be added.
+
+var (
+	// MirrorMaker and UIs take this code to mean that there are no ACLs to copy or show.
+	errACLs = wire.Errorf(wire.SecurityDisabled,
+		"FireMQ has permissions instead of ACLs; use firemq ctl set-permissions")
+	errQuotas = wire.Errorf(wire.InvalidRequest,
+		"FireMQ does not support client quotas; limit connections with firemq ctl set-user-limit")
+	errReassignment = wire.Errorf(wire.InvalidReplicaAssignment,
+		"partitions cannot be reassigned, because every node of a FireMQ cluster stores every partition")
+	errConsumerProtocol = wire.Errorf(wire.UnsupportedVersion,
+		"FireMQ does not support group.protocol=consumer; set group.protocol=classic")
+	errDelegation = wire.Errorf(wire.DelegationTokenAuthDisabled,
+		"FireMQ does not support delegation tokens; log in with a password or an OAuth 2 token")
+)
+
+// maxExplained is how many items of a response get an error message. The others have only the code,
+// so that a response stays about as small as its request.
+const maxExplained = 100
+
+// explain returns the error fields of the item at a position in a response.
+func explain(e *wire.Error, position int) (code int16, message *string) {
+	if e != nil && position >= maxExplained {
+		return e.Code, nil
+	}
+	return e.Fields()
+}
+
+// describeACLs does not log, because MirrorMaker and UIs ask periodically.
+func (s *Session) describeACLs(*kmsg.DescribeACLsRequest) {
+	result := new(kmsg.DescribeACLsResponse)
+	result.ErrorCode, result.ErrorMessage = errACLs.Fields()
+	s.respond(result)
+}
+
+func (s *Session) createACLs(r *kmsg.CreateACLsRequest) {
+	s.refused(errACLs)
+	s.respondWith(len(r.Creations), func() response {
+		results := make([]kmsg.CreateACLsResponseResult, len(r.Creations))
+		for i := range results {
+			results[i].ErrorCode, results[i].ErrorMessage = explain(errACLs, i)
+		}
+		return &kmsg.CreateACLsResponse{Results: results}
+	}, nil)
+}
+
+func (s *Session) deleteACLs(r *kmsg.DeleteACLsRequest) {
+	s.refused(errACLs)
+	s.respondWith(len(r.Filters), func() response {
+		results := make([]kmsg.DeleteACLsResponseResult, len(r.Filters))
+		for i := range results {
+			results[i].ErrorCode, results[i].ErrorMessage = explain(errACLs, i)
+		}
+		return &kmsg.DeleteACLsResponse{Results: results}
+	}, nil)
+}
+
+func (s *Session) alterQuotas(r *kmsg.AlterClientQuotasRequest) {
+	s.refused(errQuotas)
+	items := len(r.Entries)
+	for _, entry := range r.Entries {
+		items += len(entry.Entity)
+	}
+	s.respondWith(items, func() response {
+		results := make([]kmsg.AlterClientQuotasResponseEntry, len(r.Entries))
+		for i, entry := range r.Entries {
+			results[i].ErrorCode, results[i].ErrorMessage = explain(errQuotas, i)
+			for _, part := range entry.Entity {
+				results[i].Entity = append(results[i].Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
+			}
+		}
+		return &kmsg.AlterClientQuotasResponse{Entries: results}
+	}, nil)
+}
+
+// reassignPartitions refuses each partition, because the Java client hides an error of the whole request.
+func (s *Session) reassignPartitions(r *kmsg.AlterPartitionAssignmentsRequest) {
+	s.refused(errReassignment)
+	items := len(r.Topics)
+	for _, t := range r.Topics {
+		items += len(t.Partitions)
+	}
+	s.respondWith(items, func() response {
+		result, position := &kmsg.AlterPartitionAssignmentsResponse{AllowReplicationFactorChange: r.AllowReplicationFactorChange}, 0
+		for _, t := range r.Topics {
+			results := make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(t.Partitions))
+			for i, p := range t.Partitions {
+				results[i].Partition = p.Partition
+				results[i].ErrorCode, results[i].ErrorMessage = explain(errReassignment, position)
+				position++
+			}
+			result.Topics = append(result.Topics, kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic, Partitions: results})
+		}
+		return result
+	}, nil)
+}
+
+// consumerGroupHeartbeat responds as Kafka does when the protocol is disabled. franz-go then falls back
+// to the classic one. Without the API, librdkafka would wait forever and report nothing.
+func (s *Session) consumerGroupHeartbeat(*kmsg.ConsumerGroupHeartbeatRequest) {
+	result := new(kmsg.ConsumerGroupHeartbeatResponse)
+	result.ErrorCode, result.ErrorMessage = s.refused(errConsumerProtocol).Fields()
+	s.respond(result)
+}
+
+func (s *Session) createDelegationToken(*kmsg.CreateDelegationTokenRequest) {
+	s.respond(&kmsg.CreateDelegationTokenResponse{ErrorCode: s.refused(errDelegation).Code})
+}
+
+func (s *Session) renewDelegationToken(*kmsg.RenewDelegationTokenRequest) {
+	s.respond(&kmsg.RenewDelegationTokenResponse{ErrorCode: s.refused(errDelegation).Code})
+}
+
+func (s *Session) expireDelegationToken(*kmsg.ExpireDelegationTokenRequest) {
+	s.respond(&kmsg.ExpireDelegationTokenResponse{ErrorCode: s.refused(errDelegation).Code})
+}
+
+func (s *Session) describeDelegationTokens(*kmsg.DescribeDelegationTokenRequest) {
+	s.respond(&kmsg.DescribeDelegationTokenResponse{ErrorCode: s.refused(errDelegation).Code})
+}
