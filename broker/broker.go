@@ -295,6 +295,7 @@ func Open(o Options) (*Broker, Recovery, error) {
 	b.timers.start()
 	b.upkeep.start()
 	b.streams.Start()
+	b.streams.compactor.Start()
 	b.store.Start()
 	return b, rec, nil
 }
@@ -375,6 +376,7 @@ func (b *Broker) Close() error {
 	b.timers.stop()
 	b.upkeep.stop()
 	b.cascades.running.Wait()
+	b.streams.compactor.Stop()
 	b.streams.Stop()
 	b.done.finishPass()
 	err := b.store.Close(quiescent)

@@ -8,6 +8,9 @@ import (
 // permission and reserved disk space with ReserveStreamWrite. It must call CommitProduced before the
 // turn ends.
 func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.Error) {
+	if b.Keyless && q.stream.compacted.Load() {
+		return 0, errKeyless
+	}
 	t := ch.conn.begin()
 	if e := q.applyBatchRules(b, t.now); e != nil {
 		return 0, e

@@ -75,10 +75,13 @@ func (q *Queue) Ignored() []string {
 
 // PutPolicy makes or replaces the policy of that name in its vhost and applies it at once to what
 // exists: queues over a new limit shrink, leases and expiries start. Any goroutine, no lock held.
-// Errors: NotFound (the vhost), PreconditionFailed (a cluster node is too old for a federation key).
+// Errors: NotFound (the vhost), PreconditionFailed (a cluster node is too old for one of its keys).
 func (b *Broker) PutPolicy(d PolicyDef) *Error {
 	err := b.requireFormat(5)
 	if err != nil && federates(d.Policy) {
+		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
+	}
+	if err := b.requireFormat(cleanupFormat); err != nil && d.Policy != nil && policy.SetsCompaction(d.Definition) {
 		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
 	}
 	if !b.changePolicy(&change{Op: opPutPolicy, VHost: d.VHost, Policy: describe(d)}) {

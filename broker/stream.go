@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/firemq/firemq/broker/internal/compact"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/internal/transcode"
@@ -38,16 +39,18 @@ const (
 // streams is the state that all streams of a broker share.
 type streams struct {
 	*stream.Set
-	feeds sync.WaitGroup
+	feeds     sync.WaitGroup
+	compactor *compact.Compactor
 }
 
 // streamState is the part of a Queue that only a stream has. Queue.mu guards all but the first
-// four fields.
+// five fields.
 type streamState struct {
 	log        *stream.Log
 	source     transcode.Source
 	altered    atomic.Pointer[alteredArguments]
 	removed    atomic.Bool // from its vhost
+	compacted  atomic.Bool // its cleanup policy includes compact
 	groups     map[string]*consumerGroup
 	publishers map[*StreamPublisher]struct{}
 	exclusive  bool // it has an exclusive consumer
@@ -63,6 +66,7 @@ func (b *Broker) prepareStreams() {
 		o.Dir = filepath.Join(filepath.Dir(b.opt.JournalDir), StreamDir)
 	}
 	b.streams.Set = b.store.NewStreams(o)
+	b.streams.compactor = compact.New(b.compactorOptions())
 }
 
 // PinStreams keeps the stream segments in place for a backup. Call files after listing the journal,
@@ -112,6 +116,7 @@ func (q *Queue) configureStream() {
 	if c.Retention > 0 {
 		c.SegmentAge = cmp.Or(c.SegmentAge, stream.DefaultSegmentAge)
 	}
+	q.configureCompaction(&c, s.Definition)
 	q.stream.log.Configure(c)
 }
 

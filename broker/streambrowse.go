@@ -121,6 +121,9 @@ func (b *streamBrowser) skipMissing(reader *transcode.Reader, to uint64) {
 		return
 	}
 	b.addGap(min(b.q.stream.log.Stats().First, to), false)
+	if reader.Lost <= b.next { // they are compacted
+		b.next = to
+	}
 	if missing := to - b.next; missing <= reader.Hidden()-b.hidden {
 		b.hidden += missing
 		b.next = to

@@ -26,6 +26,7 @@ var numericStreamArguments = []string{
 	"kafka-max-decompressed-bytes", "kafka-timestamp-before-max-ms", "kafka-timestamp-after-max-ms",
 	"max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes", "initial-cluster-size",
 	"kafka-max-message-bytes", "retention-ms", "segment-ms",
+	"delete-retention-ms", "min-compaction-lag-ms", "max-compaction-lag-ms",
 }
 
 // HasStream reports whether the connection's vhost has a stream with this name.

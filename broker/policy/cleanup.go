@@ -16,6 +16,11 @@ var cleanupArguments = []argument{
 	{"x-kafka-compression-type", Stream, checkCompressionType},
 	{"x-retention-ms", Stream, checkNatural},
 	{"x-segment-ms", Stream, checkPositive},
+	{"x-" + cleanupPolicy, Stream, checkCleanupPolicy},
+	{"x-" + deleteRetention, Stream, checkNatural},
+	{"x-" + minCompactionLag, Stream, checkNatural},
+	{"x-" + maxCompactionLag, Stream, checkPositive},
+	{"x-" + minDirtyRatio, Stream, checkRatio},
 }
 
 func cleanupArgument(key string) *argument {

@@ -87,6 +87,11 @@ var settings = []setting{
 	{"max-age", streams | Exchanges, false, isString, "max age"},
 	{"stream-max-segment-size-bytes", streams | Exchanges, false, atLeast(0), "segment size"},
 	{"stream-filter-size-bytes", streams | Exchanges, false, atLeast(0), "filter size"},
+	{cleanupPolicy, streams, false, passes(checkCleanupPolicy), "cleanup policy"},
+	{deleteRetention, streams, false, atLeast(0), "tombstone retention"},
+	{minCompactionLag, streams, false, atLeast(0), "minimum compaction lag"},
+	{maxCompactionLag, streams, false, atLeast(1), "maximum compaction lag"},
+	{minDirtyRatio, streams, false, passes(checkRatio), "dirty ratio"},
 	{"initial-cluster-size", streams | Exchanges, false, atLeast(1), "cluster size"},
 	{"alternate-exchange", everything, false, isString, "alternate exchange name"},
 	{FederationUpstream, everything, false, anyValue, ""}, // see checkFederation

@@ -75,8 +75,9 @@ var arrows = map[string][]string{
 		"broker/internal/store", "broker/internal/stream", "broker/message", "frames/table",
 		"internal/frames/amqp10", "internal/frames/chunk", "internal/frames/kafka", "pool",
 	},
+	"broker/internal/compact": {"broker/internal/stream", "broker/internal/transcode", "broker/message"},
 	"broker": {
-		"broker/internal/transcode",
+		"broker/internal/transcode", "broker/internal/compact",
 		"internal/monotonic",
 		"broker/internal/stream", "internal/frames/chunk", "internal/frames/amqp10", "internal/frames/kafka",
 		"internal/flow", "broker/internal/headers", "broker/internal/store",

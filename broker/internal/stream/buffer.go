@@ -127,12 +127,14 @@ func (l *Log) appendBuffered(dst []byte, from, to int64) []byte {
 }
 
 // readBuffered fills the part of p that is in memory. The first inFile bytes are left to the caller.
-func (l *Log) readBuffered(p []byte, address int64) (inFile int, err error) {
+func (l *Log) readBuffered(p []byte, s *segment, pos int64) (inFile int, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.segments) == 0 || address < l.segments[0].base {
-		return 0, fs.ErrNotExist // expired
+	i := l.indexOf(s)
+	if i < 0 {
+		return 0, fs.ErrNotExist // expired or replaced
 	}
+	address := l.segments[i].base + pos // compaction may have moved it
 	inFile = int(min(max(l.stored-address, 0), int64(len(p))))
 	l.appendBuffered(p[:inFile], address+int64(inFile), address+int64(len(p)))
 	return inFile, nil

@@ -113,6 +113,8 @@ const (
 	transactionEnded   // at its marker
 	transactionAborted // follows transactionEnded, and also has the first offset
 	earlierAborts      // in a state chunk: earlier segments may have transactionAborted fields
+	cleanOffset        // see cleanKey
+	mark               // see Mark; the name has its offsets
 )
 
 // Key identifies a tracked value.
@@ -168,7 +170,7 @@ func (t *tracking) appendTracking(b []byte) []byte {
 func (t *tracking) applyTrailer(trailer []byte) {
 	for tag, name, value, rest := cutField(trailer); tag != 0; tag, name, value, rest = cutField(rest) {
 		switch tag {
-		case filterValue:
+		case filterValue, mark:
 		case produced:
 			t.producers.apply(name, value)
 		case transactionOpened, transactionEnded, transactionAborted, earlierAborts:
@@ -192,10 +194,16 @@ type segment struct {
 	// recordsAfter is the highest record timestamp before the segment, or noRecordTime. It is 0 until
 	// loadRecordTime has read it.
 	recordsAfter int64
+
+	compacted
 }
 
 func (s *segment) name(id uint64) string {
-	return fmt.Sprintf("%d-%010d-%d-%d-%08x.seg", id, s.number, s.first, s.after, s.salt)
+	name := fmt.Sprintf("%d-%010d-%d-%d-%08x", id, s.number, s.first, s.after, s.salt)
+	if s.generation > 0 {
+		name += fmt.Sprintf("-%d-%d-%d-%d", s.oldest, s.generation, s.removed, s.marked)
+	}
+	return name + ".seg"
 }
 
 func (s *segment) sameFile(o *segment) bool {
@@ -206,13 +214,14 @@ func (s *segment) sameFile(o *segment) bool {
 func (s *segment) below(address int64) int64 { return min(max(address-s.base, 0), s.size) }
 
 func parseName(name string) (id uint64, s segment, ok bool) {
-	var fields [5]uint64
+	var fields [9]uint64
 	rest := strings.TrimSuffix(name, ".seg")
-	for i, base := range [...]int{10, 10, 10, 10, 16} {
+	for i, base := range [...]int{10, 10, 10, 10, 16, 10, 10, 10, 10} {
 		var text string
 		text, rest, _ = strings.Cut(rest, "-")
 		fields[i], _ = strconv.ParseUint(text, base, 64) // an invalid field fails the comparison
 	}
 	s = segment{number: fields[1], first: fields[2], after: int64(fields[3]), salt: uint32(fields[4])}
-	return fields[0], s, s.name(fields[0]) == name
+	s.compacted = compacted{oldest: fields[5], generation: fields[6], removed: fields[7], marked: int64(fields[8])}
+	return fields[0], s, s.name(fields[0]) == name && s.oldest <= s.number
 }

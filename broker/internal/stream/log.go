@@ -29,12 +29,13 @@ const (
 
 // Config is the part of a stream's settings that concerns its files.
 type Config struct {
-	Definition   []byte // opaque; stored in each segment
-	SegmentBytes int64  // 0: DefaultSegmentBytes
-	MaxBytes     int64  // negative: unlimited
-	MaxAge       int64  // ms; 0: unlimited
-	Retention    int64  // like MaxAge, but by record timestamps, and also for the newest segment
-	SegmentAge   int64  // ms after its first message at which a segment is closed; 0: never
+	Definition   []byte      // opaque; stored in each segment
+	SegmentBytes int64       // 0: DefaultSegmentBytes
+	MaxBytes     int64       // negative: unlimited
+	MaxAge       int64       // ms; 0: unlimited
+	Retention    int64       // like MaxAge, but by record timestamps, and also for the newest segment
+	SegmentAge   int64       // ms after its first message at which a segment is closed; 0: never
+	Compaction   *Compaction // nil: off
 	// OnChange is called under the log's lock when the number of messages may have changed. It may
 	// be nil.
 	OnChange func()
@@ -87,6 +88,8 @@ type Log struct {
 	stateSegment uint64 // number of the newest segment with an intact state chunk
 	stateSize    int64  // of the last segment's state chunk
 	begun        segmentTime
+	compaction   compactionState
+	forgotten    *forgottenAborts // the empty end of the list
 
 	waiting   map[*Reader]struct{}
 	holds     map[*Reader]hold
@@ -391,7 +394,7 @@ type Stats struct {
 	Bytes       int64
 	Tracked     int    // named publishers and consumers
 	Producers   int    // idempotent Kafka producers
-	Messages    uint64 // Next-First, without the offsets that were skipped after damage
+	Messages    uint64 // Next-First, without the offsets that were compacted or skipped after damage
 	Stable      uint64 // first offset of the oldest open Kafka transaction, or else Next
 	Aborted     int    // Kafka transactions
 }
@@ -412,6 +415,7 @@ func (l *Log) Stats() Stats {
 			s.Messages -= min(e.start-s.First-skippedBefore(all[1:], e.start), s.Messages)
 			s.First = e.start
 		}
+		s.Messages -= min(l.removedFrom(s.First), s.Messages)
 	}
 	s.Stable, s.Aborted = max(e.stable(), s.First), l.transactions.aborts
 	return s

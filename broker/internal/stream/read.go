@@ -71,11 +71,15 @@ type Reader struct {
 	// Missed counts the offsets that retention removed after the reader had started, but before it
 	// read them.
 	Missed uint64
+	// Lost is the end of the last offsets that were absent for another reason than compaction. It is
+	// the maximum between a Damage and the next chunk.
+	Lost uint64
 
 	log     *Log
 	wake    func()
 	time    timeStart
 	next    uint64 // offset at pos
+	resume  uint64 // it has read all earlier offsets from a file that was then replaced
 	exact   bool
 	started bool // it has chosen its first position, and may finish segments that are no longer visible
 	located bool
@@ -84,6 +88,8 @@ type Reader struct {
 	chunk   Chunk
 	stable  uint64 // the stable offset that it last saw; the maximum unless it reads committed
 	blocked uint64 // the end of the chunk for which it waits, or 0
+
+	forgotten *forgottenAborts // since it last checked that its file is current
 }
 
 // NewReader does no I/O. After Next has reached the end, wake is called when there are new messages,
@@ -100,7 +106,7 @@ func (l *Log) NewCommittedReader(start Start, wake func()) *Reader {
 func (l *Log) newReader(start Start, wake func(), stable uint64) *Reader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &Reader{From: l.appended.next, log: l, wake: wake, file: scanner{log: l}, stable: stable}
+	r := &Reader{From: l.appended.next, log: l, wake: wake, file: scanner{log: l}, stable: stable, forgotten: l.forgotten}
 	switch start.Origin {
 	case FromFirst:
 		r.From = 0
@@ -156,7 +162,7 @@ func (r *Reader) NextSize() int {
 func (r *Reader) Unread() { r.pos, r.next = r.pos-r.chunk.size(), r.chunk.First }
 
 func (r *Reader) wants(end uint64, timestamp int64) bool {
-	return end > r.From && r.time.reached(end, timestamp)
+	return end > max(r.From, r.resume) && r.time.reached(end, timestamp)
 }
 
 // Next returns the next chunk with messages, or nil at the end of the stream. It reads from disk. A
@@ -205,7 +211,7 @@ func (r *Reader) advance() (more bool, err error) {
 	if r.started {
 		all = l.retained()
 	}
-	if wanted := max(r.From, r.next); len(all) > 0 && wanted < all[0].first {
+	if wanted := max(r.From, r.next, r.resume); len(all) > 0 && wanted < all[0].first {
 		if r.exact {
 			return false, ErrExpired
 		}
@@ -218,10 +224,10 @@ func (r *Reader) advance() (more bool, err error) {
 		return all[i].number >= r.file.number && (i == len(all)-1 || r.wants(all[i+1].first, all[i+1].after))
 	})
 	for _, s := range all[i:] {
-		if s.number != r.file.number {
-			r.file.release()
-			r.pos, r.next = 0, s.first
+		if !s.sameFile(&r.file.segment) {
+			r.enter(&s)
 		}
+		r.forgotten = l.forgotten
 		r.file.moveTo(s, l.committed.at)
 		if r.pos < r.file.size {
 			if h, holding := l.holds[r]; holding {
@@ -232,6 +238,17 @@ func (r *Reader) advance() (more bool, err error) {
 	}
 	r.await(l.committed.next)
 	return false, nil
+}
+
+// enter begins another file. If that replaces the current one, the reader searches for its offset.
+func (r *Reader) enter(s *segment) {
+	if s.firstNumber() <= r.file.number {
+		r.resume, r.located = max(r.resume, r.next), false
+	} else if s.first > r.next {
+		r.Lost = max(r.Lost, s.first)
+	}
+	r.file.release()
+	r.pos, r.next = 0, s.first
 }
 
 // await registers the reader for a wake-up. l.mu is held.
@@ -265,12 +282,9 @@ func (l *Log) ageHolds() (oldest uint64) {
 	return oldest
 }
 
-// expired reports whether retention has removed the current segment, and leaves it if so.
+// expired reports whether the current segment has been removed or replaced, and leaves it if so.
 func (r *Reader) expired() bool {
-	l := r.log
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.segments) > 0 && l.segments[0].number <= r.file.number {
+	if r.log.has(&r.file.segment) {
 		return false
 	}
 	r.pos = r.file.size
@@ -297,8 +311,11 @@ func (r *Reader) step() (bool, error) {
 		}
 	}
 	if from := r.pos; at > from {
-		r.pos = at
+		r.pos, r.Lost = at, math.MaxUint64
 		return false, &Damage{r.file.path(), from, at - from, corruptChunk}
+	}
+	if r.Lost == math.MaxUint64 || c.First > r.next && r.file.generation == 0 {
+		r.Lost = c.First
 	}
 	r.pos, r.next = r.pos+c.size(), c.End()
 	wanted := r.wants(c.End(), c.Timestamp)
@@ -311,7 +328,7 @@ func (r *Reader) step() (bool, error) {
 // locate bisects the segment until the first wanted chunk is near.
 func (r *Reader) locate() error {
 	r.Passed = max(r.Passed, r.file.first)
-	for high := r.file.size; high-r.pos > readAhead && (r.From > r.file.first || r.time.since > r.file.after); {
+	for high := r.file.size; high-r.pos > readAhead && (max(r.From, r.resume) > r.file.first || r.time.since > r.file.after); {
 		middle := r.pos + (high-r.pos)/2
 		at, h, err := r.file.findHeader(middle)
 		if err != nil {

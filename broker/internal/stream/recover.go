@@ -8,6 +8,7 @@ import (
 	"math"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // The functions in this file and in salvage.go run before Start, on one goroutine. Only Repair
@@ -38,6 +39,9 @@ func (s *Set) Scan() error {
 		return err
 	}
 	for _, name := range names {
+		if strings.HasSuffix(name, temporarySuffix) {
+			s.repairs = append(s.repairs, repair{path: filepath.Join(s.o.Dir, name), remove: true})
+		}
 		id, g, ok := parseName(name)
 		if !ok {
 			continue
@@ -72,12 +76,16 @@ func (l *Log) Recover(verifyAll bool) (r Recovery, err error) {
 	l.replayed = nil
 	// Without lost records, the journal alone says what is committed.
 	exact := j != nil && j.completeAt > l.set.damagedAt && int64(len(j.tail)) == j.unstored
+	l.dropSuperseded()
 	var expected []int64
 	if j == nil {
 		expected = make([]int64, len(l.segments))
 	} else {
 		r.Definition = j.definition
+		adopted, complete := j.adopt(l.segments)
+		exact = exact && complete
 		expected = l.compare(j, exact, &r)
+		l.described = l.described && !adopted
 	}
 	if err := l.locate(); err != nil {
 		return r, err
@@ -97,6 +105,7 @@ func (l *Log) Recover(verifyAll bool) (r Recovery, err error) {
 	if len(l.segments) > 0 {
 		l.transactions.forgetAborted(l.segments[0].first)
 	}
+	l.resumeCompaction()
 	l.account()
 	l.commit(l.appended)
 	l.sealed, l.promised = l.appended.at, l.stored
@@ -116,9 +125,7 @@ func (l *Log) compare(j *replayed, exact bool, r *Recovery) (expected []int64) {
 		l.lastNumber = j.segments[n-1].number
 	}
 	for _, f := range files {
-		i, listed := slices.BinarySearchFunc(j.segments, f.number, func(s segment, n uint64) int {
-			return cmp.Compare(s.number, n)
-		})
+		i, listed := slices.BinarySearchFunc(j.segments, f.number, compareNumber)
 		want, unrecorded := int64(0), listed || f.number > l.lastNumber
 		if listed && j.segments[i].sameFile(&f) {
 			s := &j.segments[i]
@@ -191,7 +198,7 @@ func (l *Log) locate() error {
 	l.skipped = 0
 	for i := 1; i < len(l.segments); i++ {
 		s, before := &l.segments[i], &l.segments[i-1]
-		if before.number >= s.number || before.first > s.first {
+		if before.number >= s.firstNumber() || before.first > s.first {
 			return fmt.Errorf("stream segment %s overlaps %s; move away the file from another directory",
 				l.path(s), l.path(before))
 		}

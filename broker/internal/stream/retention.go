@@ -56,6 +56,7 @@ func (l *Log) scheduleSweep() {
 		l.set.unswept.add(l)
 	}
 	at := min(l.ageDeadline(), l.agingDeadline(0, l.config.MaxAge))
+	at = min(at, l.scheduleCompaction(l.set.o.Now()))
 	if len(l.producers) > 0 {
 		at = min(at, l.prunedAt+pruneInterval)
 	}
@@ -91,6 +92,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 		if oldest.number <= l.created {
 			l.expired = append(l.expired, l.path(oldest))
 		}
+		l.compaction.removed -= oldest.removed
 		l.lastExpired, l.segments = oldest.number, l.segments[1:]
 		if !gone {
 			l.dropBefore(l.segments[0].base)
@@ -101,7 +103,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 		}
 	}
 	if l.lastExpired > before && !gone {
-		l.transactions.forgetAborted(l.segments[0].first)
+		l.forgetAborted(l.segments[0].first)
 	}
 	l.measure()
 	return gone

@@ -44,7 +44,7 @@ func (l *Log) scan(expected []int64, unrecorded, verifyAll bool, r *Recovery) er
 			continue
 		}
 		switch next := &l.segments[i+1]; {
-		case next.number != s.number+1:
+		case next.firstNumber() != s.number+1:
 			r.Damaged = append(r.Damaged, Damage{File: l.path(next), Reason: "the stream segment before this one is missing"})
 		case read && l.appended.next < next.first && len(r.Damaged) == reported:
 			r.Damaged = append(r.Damaged, Damage{File: l.path(s), Offset: s.size, Reason: shortSegment})
@@ -96,6 +96,9 @@ func (l *Log) scanSegment(s *segment, expected int64, last bool, r *Recovery) er
 			break
 		}
 		r.Damaged, pos = append(r.Damaged, Damage{file.path(), pos, at - pos, corruptChunk}), at
+	}
+	if last && s.generation > 0 { // a compacted file never grows
+		l.stateSegment = 0
 	}
 	if last || short {
 		l.set.repairs = append(l.set.repairs, repair{path: file.path(), size: s.size})

@@ -109,7 +109,7 @@ type scanner struct {
 
 // moveTo selects the part of a segment that precedes the address limit.
 func (s *scanner) moveTo(g segment, limit int64) {
-	if g.number != s.number {
+	if !g.sameFile(&s.segment) {
 		s.file = ""
 	}
 	s.segment = g
@@ -141,7 +141,7 @@ func (s *scanner) read(pos, n int64) ([]byte, error) {
 	defer func() { set.readers <- slot }()
 	// Including the next header lets the next read have the exact size of its chunk.
 	s.buf, s.start = pool.Get(int(min(max(n+headerSize, readAhead), s.size-pos)), pool.Messages), pos
-	inFile, err := s.log.readBuffered(s.buf.B, s.base+pos)
+	inFile, err := s.log.readBuffered(s.buf.B, &s.segment, pos)
 	if inFile > 0 && err == nil {
 		err = slot.read(set.o.FS, s.path(), s.buf.B[:inFile], pos)
 	}

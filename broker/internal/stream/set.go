@@ -16,6 +16,7 @@
 //   - The newest segment that starts with the tracked values is never removed by retention.
 //   - A file is removed only after the journal has committed its expiry or its stream's deletion.
 //     The exception is retention while the journal is stalled.
+//   - A file that compaction has replaced is removed only after its replacement is fsynced.
 //
 // Lock order: Set.sweeping, Set.removing, Log.writing, the journal's lock, Log.mu, Set.mu or a
 // worklist's. No I/O happens from the journal's lock on.
@@ -94,6 +95,9 @@ type Set struct {
 	completed  worklist // may have a complete segment that is not in its file
 	deadlines  deadlines
 
+	compactable    worklist      // may be due for compaction
+	compactionWake chan struct{} // holds one token
+
 	// Guarded by the journal's lock.
 	sealing    commit
 	spareDirty []*Log
@@ -119,6 +123,7 @@ func NewSet(o Options) *Set {
 		writers: make(chan struct{}, maxWriters), wake: make(chan struct{}, 1), quit: make(chan struct{}),
 	}
 	s.unswept.bit, s.backlogged.bit, s.completed.bit = 1, 2, 4
+	s.compactable.bit, s.compactionWake = 8, make(chan struct{}, 1)
 	s.stop = sync.OnceFunc(func() { close(s.quit) })
 	for range maxReaders {
 		s.readers <- readSlot{}
@@ -137,7 +142,7 @@ func (s *Set) Log(id uint64) *Log {
 		s.logs[id] = &Log{
 			ID: id, set: s, salt: rand.Uint32(), config: Config{MaxBytes: -1},
 			tracking: newTracking(), changed: map[Key]uint64{}, waiting: map[*Reader]struct{}{},
-			holds: map[*Reader]hold{},
+			holds: map[*Reader]hold{}, forgotten: new(forgottenAborts),
 		}
 	}
 	return s.logs[id]

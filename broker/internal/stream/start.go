@@ -139,7 +139,7 @@ func (l *Log) loadRecordTime() {
 
 // followStart moves the reader to the start offset if that has passed it.
 func (r *Reader) followStart() error {
-	start, wanted := r.log.start.Load(), max(r.From, r.next)
+	start, wanted := r.log.start.Load(), max(r.From, r.next, r.resume)
 	switch {
 	case start <= wanted:
 		return nil

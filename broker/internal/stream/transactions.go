@@ -168,19 +168,23 @@ func (l *Log) AppendMarker(m Marker, now int64) {
 
 // Aborted returns the aborted transaction that a stored batch belongs to, if there is one. The result
 // is final for a batch below the stable offset.
-func (l *Log) Aborted(b kafka.Batch) (AbortedRange, bool) {
+func (l *Log) Aborted(b kafka.Batch) (AbortedRange, bool) { return l.findAborted(b, nil) }
+
+func (l *Log) findAborted(b kafka.Batch, forgotten *forgottenAborts) (AbortedRange, bool) {
 	if !b.Transactional() || b.Control() {
 		return AbortedRange{}, false
 	}
 	producer, _, _ := b.Producer()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	list := l.transactions.aborted[producer]
-	i, _ := findMarker(list, b.Offset())
-	if i == len(list) || list[i].First > b.Offset() {
-		return AbortedRange{}, false
+	for list := l.transactions.aborted[producer]; ; list, forgotten = forgotten.aborted[producer], forgotten.next {
+		if i, _ := findMarker(list, b.Offset()); i < len(list) && list[i].First <= b.Offset() {
+			return list[i], true
+		}
+		if forgotten == nil {
+			return AbortedRange{}, false
+		}
 	}
-	return list[i], true
 }
 
 // OpenTransactions returns the first offset of each open transaction by producer ID, including

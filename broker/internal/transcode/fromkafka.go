@@ -15,8 +15,8 @@ import (
 type chunkRecords struct {
 	kafka.Records
 	batches []byte
-	log     *stream.Log // if set, aborted batches are skipped, like markers
-	hidden  uint64      // counts the offsets of such batches
+	reader  *stream.Reader // if set, aborted batches are skipped, like markers
+	hidden  uint64         // counts the offsets of such batches
 }
 
 // next reads the next record at or after an offset. It skips a batch that cannot be decompressed,
@@ -45,10 +45,10 @@ func (all *chunkRecords) next(r *kafka.Record, from uint64) bool {
 }
 
 func (all *chunkRecords) aborted(b kafka.Batch) bool {
-	if all.log == nil {
+	if all.reader == nil {
 		return false
 	}
-	_, aborted := all.log.Aborted(b)
+	_, aborted := all.reader.Aborted(b)
 	return aborted
 }
 
@@ -71,7 +71,8 @@ type Reader struct {
 
 // NewReader takes the arguments of stream.Log.NewReader.
 func (s *Source) NewReader(start stream.Start, wake func()) *Reader {
-	return &Reader{Reader: s.Log.NewCommittedReader(start, wake), source: s, records: chunkRecords{log: s.Log}}
+	r := s.Log.NewCommittedReader(start, wake)
+	return &Reader{Reader: r, source: s, records: chunkRecords{reader: r}}
 }
 
 // Hidden counts the offsets of the markers and aborted records that the reader has skipped. It can

@@ -102,10 +102,10 @@ func (k *KafkaCursor) add(r *KafkaRecords, batches []byte, buf *pool.Buf, limit 
 		}
 		n += len(b)
 		if !b.Control() {
-			k.records += b.End() - max(b.Offset(), k.reader.From)
+			k.records += min(b.End()-max(b.Offset(), k.reader.From), uint64(b.Count()))
 		}
 		if k.committed {
-			r.noteAborted(k.source.Log, b)
+			r.noteAborted(k.reader, b)
 		}
 		k.reader.From = b.End()
 	}

@@ -51,8 +51,8 @@ func (r *KafkaRecords) Release() {
 
 // noteAborted lists the transaction of b if it was aborted. A client that is told of a transaction
 // drops its producer's batches until the marker, which is kept for as long as any of its batches.
-func (r *KafkaRecords) noteAborted(log *stream.Log, b kafka.Batch) {
-	aborted, found := log.Aborted(b)
+func (r *KafkaRecords) noteAborted(reader *stream.Reader, b kafka.Batch) {
+	aborted, found := reader.Aborted(b)
 	if !found || r.listed[aborted] {
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/frames/chunk"
 	"github.com/firemq/firemq/internal/frames/kafka"
@@ -66,7 +67,15 @@ func (w *KafkaConverter) addMessage(s *Source, kind stream.Kind, entry []byte) e
 		return err
 	}
 	defer m.Release()
-	key, value := []byte(nil), m.Body()
+	key, value, _ := w.split(s, m, &w.batch)
+	w.batch.Record(key, value)
+	return nil
+}
+
+// split returns the key and the value of a message's record, and whether a header gave the key. It
+// adds the record's headers to batch, unless that is nil.
+func (w *KafkaConverter) split(s *Source, m *message.Message, batch *kafka.Builder) (key, value []byte, explicit bool) {
+	value = m.Body()
 	if len(m.Exchange()) > 0 { // with the default exchange, the routing key only repeats the topic
 		key = m.Key()
 	}
@@ -77,15 +86,14 @@ func (w *KafkaConverter) addMessage(s *Source, kind stream.Kind, entry []byte) e
 	for _, f := range h {
 		switch {
 		case f.Name == kafkaKeyHeader:
-			key = recordField(f.Value)
+			key, explicit = recordField(f.Value), true
 		case f.Name == kafkaNullHeader && len(value) == 0:
 			value = nil
-		default:
-			w.batch.Header(f.Name, recordField(f.Value))
+		case batch != nil:
+			batch.Header(f.Name, recordField(f.Value))
 		}
 	}
-	w.batch.Record(key, value)
 	clear(h)
 	w.headers = reuse(h)
-	return nil
+	return key, value, explicit
 }

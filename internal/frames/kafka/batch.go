@@ -55,11 +55,11 @@ func CutBatch(b []byte) (batch Batch, rest []byte) {
 	return b[:size], b[size:]
 }
 
-// Offset returns the offset of the first record.
+// Offset returns the offset of the first record, even if compaction has removed that.
 func (b Batch) Offset() uint64 { return be.Uint64(b) }
 
-// End returns the offset after the last record.
-func (b Batch) End() uint64 { return b.Offset() + uint64(b.Count()) }
+// End returns the offset after the last record. Compaction can leave gaps before that.
+func (b Batch) End() uint64 { return b.Offset() + uint64(be.Uint32(b[atLastDelta:])) + 1 }
 
 // Count returns the number of records.
 func (b Batch) Count() int { return int(int32(be.Uint32(b[atCount:]))) }
@@ -90,6 +90,7 @@ type Checked struct {
 	Oldest     int64 // the lowest timestamp of the records that have one, or math.MaxInt64
 	AppendTime int64 // for the response: the time that the broker has given the records, or -1
 	largest    int   // bytes of one record with its length field
+	Keyless    bool  // one of its records has a null key
 }
 
 // Check validates what a producer sent for one partition, including every record. For a compressed
@@ -116,6 +117,7 @@ func Check(records []byte) (c Checked, e *Error) {
 			c.Oldest = min(c.Oldest, r.Timestamp)
 		}
 		c.largest = max(c.largest, before-len(all.d.rest))
+		c.Keyless = c.Keyless || r.Key == nil
 	}
 	if len(all.d.rest) > 0 {
 		return c, errRecords
