@@ -109,6 +109,11 @@ func keyEffects() []keyEffect {
 			n.putEach("q", "a b")
 			return fmt.Sprint(counts(n.b, "q").Stream.Segments)
 		}, "2"},
+		{word("cleanup-policy", "compact"), table.Table{streamType, segmentPerCommit}, compactedOnce, "a2 - b1 c1"},
+		{number("delete-retention-ms", 0), compactedStream, compactedOnce, "a2 b1 c1"},
+		{number("min-compaction-lag-ms", 60_000), compactedStream, compactedOnce, "a1 a2 - b1 c1"},
+		{number("max-compaction-lag-ms", 1), compactedStream, compactedTwice, "a2 - c1 b2 d1"},
+		{word("min-cleanable-dirty-ratio", "0.01"), compactedStream, compactedTwice, "a2 - c1 b2 d1"},
 		{key: number("stream-filter-size-bytes", 16)},
 		{key: number("initial-cluster-size", 3)},
 	}

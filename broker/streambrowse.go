@@ -34,7 +34,6 @@ type streamBrowser struct {
 	began   time.Time
 	page    Page
 	next    uint64 // the offset to examine next
-	hidden  uint64 // offsets of transactions that skipMissing has passed
 	full    bool
 	decoder transcode.Decoder
 }
@@ -121,14 +120,8 @@ func (b *streamBrowser) skipMissing(reader *transcode.Reader, to uint64) {
 		return
 	}
 	b.addGap(min(b.q.stream.log.Stats().First, to), false)
-	if reader.Lost <= b.next { // they are compacted
-		b.next = to
-	}
-	if missing := to - b.next; missing <= reader.Hidden()-b.hidden {
-		b.hidden += missing
-		b.next = to
-	}
-	b.addGap(to, true)
+	b.addGap(min(reader.Lost, to), true)
+	b.next = to // the other offsets are compacted, aborted or markers
 }
 
 func (b *streamBrowser) addGap(to uint64, damaged bool) {

@@ -47,7 +47,6 @@ type tableRun struct {
 	found Recovery
 	clock *clock
 	fault atomic.Pointer[func(vfs.Op) error]
-	space atomic.Int64
 
 	tableBytes int64
 	history    []logged
@@ -91,7 +90,8 @@ func (r *tableRun) options() Options {
 	if r.disk == nil {
 		return o
 	}
-	o.JournalDir, o.DiskSpace, o.tuning = testDir, r.space.Load, tuning{segmentBytes: 256 << 10}
+	o.JournalDir, o.tuning = testDir, tuning{segmentBytes: 256 << 10}
+	o.DiskSpace = func() int64 { return ample }
 	o.FS = &vfs.Faults{FS: r.disk, Check: func(op vfs.Op) error {
 		if f := r.fault.Load(); f != nil {
 			return (*f)(op)
@@ -102,7 +102,6 @@ func (r *tableRun) options() Options {
 }
 
 func (r *tableRun) boot() {
-	r.space.Store(1 << 40)
 	b, found, err := Open(r.options())
 	r.must(err)
 	if len(b.Users().Users()) == 0 {
@@ -231,7 +230,7 @@ func (r *tableRun) endTransaction(producer int64, commit bool) {
 	r.commit()
 }
 
-func keyedMessage(m logged) *message.Message {
+func keyedMessage(stream string, m logged) *message.Message {
 	headers := table.Table{word(filterHeader, "f"+m.key)}
 	if m.key != "" {
 		headers.Set("x-kafka-key", table.StringValue(m.key))
@@ -240,14 +239,14 @@ func keyedMessage(m logged) *message.Message {
 		headers.Set("x-kafka-null-value", table.BoolValue(true))
 	}
 	a := message.Attributes{Encoding: message.AMQP, Expiration: -1, Persistent: true, HasHeaders: true}
-	out := message.New(a, nil, []byte("s"), table.Append(nil, headers), len(m.value))
+	out := message.New(a, nil, []byte(stream), table.Append(nil, headers), len(m.value))
 	copy(out.Body(), m.value)
 	return out
 }
 
 func (r *tableRun) appendRouted(list []update) {
 	for _, u := range list {
-		r.ok(r.ch.Publish(&Publish{Msg: keyedMessage(r.note(u.key, u.size, 0))}))
+		r.ok(r.ch.Publish(&Publish{Msg: keyedMessage("s", r.note(u.key, u.size, 0))}))
 	}
 	r.commit()
 }
@@ -258,7 +257,7 @@ func (r *tableRun) appendNative(list []update, batched bool) {
 	var entries []chunk.Published
 	var plain []byte
 	for _, u := range list {
-		m := keyedMessage(r.note(u.key, u.size, 0))
+		m := keyedMessage("s", r.note(u.key, u.size, 0))
 		data := converter.AppendEntry(nil, m, plainCodec{})
 		m.Release()
 		entry := append(binary.BigEndian.AppendUint32(nil, uint32(len(data))), data...)

@@ -10,7 +10,8 @@ import (
 // StreamCounts are the figures of a stream.
 type StreamCounts struct {
 	StreamStats
-	MaxLag uint64 // of its active consumers
+	MaxLag     uint64           // of its active consumers
+	Compaction *CompactionStats // nil unless it is compacted
 }
 
 // StreamPosition is a consumer's progress in a stream.
@@ -34,6 +35,9 @@ func (k *streamCursor) lag(s *StreamStats, buffered int) uint64 {
 // streamCounts is counts for a stream. As in RabbitMQ, all stored messages count as ready.
 func (q *Queue) streamCounts() QueueCounts {
 	s := &StreamCounts{StreamStats: q.stream.log.Stats()}
+	if q.stream.compacted.Load() {
+		s.Compaction = q.stream.log.CompactionStats()
+	}
 	n := int(s.Messages)
 	c := QueueCounts{
 		Ready: n, ReadyBytes: s.Bytes, Persistent: n, PersistentBytes: s.Bytes, Stream: s,

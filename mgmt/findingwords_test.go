@@ -171,6 +171,8 @@ var findings = map[string]words{
 		"Bind each stream to the exchange, with the partition's number as the key and as x-stream-partition-order."},
 	"stream-time-in-future": {api.Warning, "queue", `The stream's newest message is dated in the future\.`, `It was stored at \S+Z\. .+`,
 		"Check the system clock. If it is correct, publish a message to the stream, so that max-age and starts by time work again."},
+	"stream-compaction-failing": {api.Warning, "queue", `The stream cannot be compacted completely, .+`, `The last pass reported: .+`,
+		"Check the disk and its free space. If a segment is damaged, restore it from a backup or delete the records up to its end."},
 	"stream-consumer-stalled": {api.Warning, "queue", `A stream consumer has not advanced for .+`,
 		`Consumer 'analytics', user guest, on connection .+, is at offset 1 and lags by 499 messages\. It has reached its prefetch limit, .+`,
 		"Check whether the client is hung. It must acknowledge messages or grant credit to receive more."},

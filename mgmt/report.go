@@ -230,6 +230,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	reportQueueFaults(q.Faults(), v, found)
 	if v.Stream != nil { // a stream keeps its messages, and drops the oldest, by design
 		d.streamTime(q, found)
+		reportCompaction(v.Stream.Compaction, found)
 		d.streamConsumers(q, found)
 		return
 	}

@@ -5,12 +5,14 @@ import (
 	"crypto/x509/pkix"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 func (s *Server) wantHealthy(t *testing.T, when string, now time.Time) {
@@ -206,5 +208,35 @@ func TestFindingOfStreamInTheFuture(t *testing.T) {
 		s.wantHealthy(t, "a stream that agrees with the broker's clock", time.Now())
 		ahead.Store(0)
 		CheckFinding(t, s.report([]string{"/"}, patience, time.Now()), "stream-time-in-future", "events")
+	})
+}
+
+func TestFindingOfFailingCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, fault := disk(t)
+		fault.Store(new(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRename && strings.HasSuffix(op.Name, ".seg.tmp") {
+				return syscall.EIO
+			}
+			return nil
+		}))
+		s, b := watchedBroker(t, o)
+		p := newClient(t, b)
+		args := table.Table{
+			{Name: "x-queue-type", Value: table.StringValue("stream")}, {Name: "x-cleanup-policy", Value: table.StringValue("compact")},
+			{Name: "x-stream-max-segment-size-bytes", Value: table.IntValue(1)},
+		}
+		if _, e := p.c.DeclareQueue(&broker.QueueDeclare{Name: "prices", Durable: true, Args: args}); e != nil {
+			t.Fatal(e)
+		}
+		for range 3 {
+			p.publish("prices", 1)
+			synctest.Wait()
+		}
+		time.Sleep(5 * time.Second)
+		CheckFinding(t, s.report([]string{"/"}, patience, time.Now()), "stream-compaction-failing", "prices")
+		fault.Store(nil)
+		time.Sleep(10 * time.Second)
+		s.wantHealthy(t, "a stream whose compaction has succeeded", time.Now())
 	})
 }

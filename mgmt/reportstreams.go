@@ -29,6 +29,15 @@ func (d *doctor) streamTime(stream *broker.Queue, found func(severity, code, sum
 	}
 }
 
+// reportCompaction reports a stream whose last compaction failed or left out a segment.
+func reportCompaction(c *broker.CompactionStats, found func(severity, code, summary, cause, action string)) {
+	if c != nil && c.Problem != nil {
+		found(api.Warning, "stream-compaction-failing", "The stream cannot be compacted completely, and may keep growing.",
+			fmt.Sprintf("The last pass reported: %v.", c.Problem),
+			"Check the disk and its free space. If a segment is damaged, restore it from a backup or delete the records up to its end.")
+	}
+}
+
 // streamConsumers reports the consumers of a stream that have stopped or are falling behind. A
 // consumer that replays old messages and gains on the publishers is healthy.
 func (d *doctor) streamConsumers(stream *broker.Queue, found func(severity, code, summary, cause, action string)) {

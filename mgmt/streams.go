@@ -45,6 +45,14 @@ type streamPublisher struct {
 func showStream(q *api.Queue, s *broker.StreamCounts) {
 	q.Segments, q.FirstOffset, q.CommittedOffset, q.MaxOffsetLag = &s.Segments, &s.First, new(int64(s.Next)-1), &s.MaxLag
 	q.MessagesRAM, q.MessagesReadyRAM, q.MessageBytesRAM = 0, 0, 0
+	if c := s.Compaction; c != nil {
+		q.Compaction = &api.StreamCompaction{
+			Running: c.Running, CleanOffset: c.CleanOffset, DirtyBytes: c.DirtyBytes, RemovedMessages: c.Removed, LastRun: c.LastRun,
+		}
+		if c.Problem != nil {
+			q.Compaction.Error = c.Problem.Error()
+		}
+	}
 	if q.Consumers > 0 && s.MaxLag == 0 {
 		q.ConsumerCapacity, q.ConsumerUtilisation = 1, 1
 	}

@@ -148,6 +148,8 @@ type Queue struct {
 	CommittedOffset *int64  `json:"committed_offset,omitempty"`
 	MaxOffsetLag    *uint64 `json:"max_offset_lag,omitempty"`
 
+	Compaction *StreamCompaction `json:"compaction,omitempty"` // only a compacted stream has it
+
 	// Readers counts a stream's consumers by the node that reads for them.
 	Readers map[string]int `json:"readers,omitempty" part:"settings"`
 

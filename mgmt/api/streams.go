@@ -42,3 +42,13 @@ type Partition struct {
 	Consumers    int    `json:"consumers"`
 	MaxOffsetLag uint64 `json:"max_offset_lag"`
 }
+
+// StreamCompaction is the state of a stream's log compaction.
+type StreamCompaction struct {
+	Running         bool   `json:"running"`
+	CleanOffset     uint64 `json:"clean_offset"`       // each key occurs at most once before it
+	DirtyBytes      int64  `json:"dirty_bytes"`        // of the closed segments after CleanOffset
+	RemovedMessages uint64 `json:"removed_messages"`   // from the first offset on
+	LastRun         int64  `json:"last_run,omitempty"` // Unix ms; absent until a pass has finished since the start
+	Error           string `json:"error,omitempty"`    // why the last pass failed or left out a segment
+}

@@ -16,7 +16,6 @@ type chunkRecords struct {
 	kafka.Records
 	batches []byte
 	reader  *stream.Reader // if set, aborted batches are skipped, like markers
-	hidden  uint64         // counts the offsets of such batches
 }
 
 // next reads the next record at or after an offset. It skips a batch that cannot be decompressed,
@@ -34,11 +33,7 @@ func (all *chunkRecords) next(r *kafka.Record, from uint64) bool {
 		if b == nil {
 			return false
 		}
-		switch {
-		case b.End() <= from:
-		case b.Control() || all.aborted(b):
-			all.hidden += b.End() - max(b.Offset(), from)
-		default:
+		if b.End() > from && !b.Control() && !all.aborted(b) {
 			all.Records, _ = b.Records()
 		}
 	}
@@ -74,10 +69,6 @@ func (s *Source) NewReader(start stream.Start, wake func()) *Reader {
 	r := s.Log.NewCommittedReader(start, wake)
 	return &Reader{Reader: r, source: s, records: chunkRecords{reader: r}}
 }
-
-// Hidden counts the offsets of the markers and aborted records that the reader has skipped. It can
-// include some after the last chunk.
-func (r *Reader) Hidden() uint64 { return r.records.hidden }
 
 // Close frees the buffers.
 func (r *Reader) Close() {

@@ -1,5 +1,7 @@
 package metrics
 
+import "github.com/firemq/firemq/broker"
+
 // writeStreams writes the families of the streams among the queues in e.
 func writeStreams(e *exposition, g *Registry) {
 	var streams []int
@@ -32,3 +34,24 @@ func writeStreams(e *exposition, g *Registry) {
 }
 
 const streamConsumerFamily = "stream_consumer_metrics"
+
+// writeCompaction writes the totals of log compaction.
+func writeCompaction(e *exposition, totals broker.CompactionTotals) {
+	var dirty, failing int64
+	for i := range e.queues {
+		if s := e.queues[i].stream; s != nil && s.Compaction != nil {
+			dirty += s.Compaction.DirtyBytes
+			if s.Compaction.Problem != nil {
+				failing++
+			}
+		}
+	}
+	const prefix = "firemq_stream_compaction_"
+	e.one(prefix+"dirty_bytes", "gauge", "Bytes in closed segments of compacted streams that no pass has covered", dirty)
+	e.one(prefix+"failing_streams", "gauge", "Streams whose last compaction failed or left out a damaged segment", failing)
+	e.one(prefix+"passes_total", "counter", "Completed compaction passes", int64(totals.Passes))
+	e.one(prefix+"failures_total", "counter", "Compaction passes that ended with an error", int64(totals.Failures))
+	e.one(prefix+"removed_messages_total", "counter", "Messages removed by compaction", int64(totals.Removed))
+	e.one(prefix+"read_bytes_total", "counter", "Message bytes read by compaction", int64(totals.BytesRead))
+	e.one(prefix+"written_bytes_total", "counter", "Bytes written by compaction", int64(totals.BytesWritten))
+}
