@@ -231,7 +231,7 @@ var testArrows = map[string][]string{
 	"internal/frames/kafka":             {"internal/frames/kafka/kafkatest"},
 	"session/kafka/internal/kafkagroup": {"broker/message", "frames/amqp", "internal/frames/kafka/kafkatest", "internal/vfs"},
 	"session/kafka":                     {"internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
-	"test/kafka":                        {"internal/cluster/status"},
+	"test/kafka":                        {"internal/cluster/status", "mgmt/api"},
 
 	"test/federationbench": {"frames/amqp", "internal/rawamqp"},
 }
