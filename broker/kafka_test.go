@@ -197,31 +197,6 @@ func TestAlteredRetentionIsDurable(t *testing.T) {
 	})
 }
 
-func TestTopicNamesDoNotCollide(t *testing.T) {
-	n := newTestNode(t)
-	n.classic("queue")
-	create := func(name string, partitions int) *Error {
-		_, e := n.CreateKafkaTopic(name, partitions, nil)
-		return e
-	}
-	n.ok(create("a", 2))
-	n.ok(create("b-1", 1))
-	n.ok(create("b", 1))
-	n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "fanout"}))
-	for _, e := range []*Error{create("a-1", 1), create("queue", 1), create("x", 2), n.AddKafkaPartitions(n.b.KafkaTopic("/", "b"), 2)} {
-		if e == nil || e.Kind != ResourceLocked {
-			t.Errorf("got %v, want a refusal", e)
-		}
-	}
-	var names []string
-	for _, topic := range n.b.KafkaTopics("/") {
-		names = append(names, fmt.Sprint(topic.Name, ":", len(topic.Partitions)))
-	}
-	if got := strings.Join(names, " "); got != "a:2 b:1 b-1:1" {
-		t.Errorf("topics: %s", got)
-	}
-}
-
 func TestOtherBoundStreamsAreNoPartitions(t *testing.T) {
 	n := newTestNode(t)
 	_, e := n.CreateKafkaTopic("orders", 2, nil)

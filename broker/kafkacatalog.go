@@ -18,7 +18,7 @@ type topicCatalog struct {
 }
 
 // topicChanged follows every change that can create, alter or remove the topic with this name. It
-// requires the topology lock, like the next two methods.
+// requires the topology lock, like the next three methods.
 func (v *VHost) topicChanged(name string) {
 	c := &v.catalog
 	c.mu.Lock()
@@ -42,8 +42,13 @@ func (v *VHost) streamAdded(q *Queue) {
 	if !q.IsStream() {
 		return
 	}
-	v.topicChanged(q.name)
-	for _, topic := range v.partitionOf[q.name] {
+	v.partitionChanged(q.name)
+}
+
+// partitionChanged follows a change of a stream, or of the topics that have it.
+func (v *VHost) partitionChanged(stream string) {
+	v.topicChanged(stream) // it may be or have been a topic of its own
+	for _, topic := range v.partitionOf[stream] {
 		v.topicChanged(topic.Name)
 	}
 }
@@ -104,6 +109,12 @@ func (v *VHost) snapshotTopic(d *TopicDef) *KafkaTopic {
 	t := &KafkaTopic{Name: d.Name, ID: d.ID, Partitions: make([]*Queue, n), Streams: make([]string, n), super: d.SuperStream}
 	for i, p := range d.Partitions {
 		t.Partitions[i], t.Streams[i] = v.stream(p.Stream), p.Stream
+		if v.isForeign(p.Stream, d.Name) {
+			if t.foreign == nil {
+				t.foreign = make([]bool, n)
+			}
+			t.foreign[i] = true
+		}
 	}
 	return t
 }

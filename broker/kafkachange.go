@@ -1,9 +1,6 @@
 package broker
 
-import (
-	"cmp"
-	"time"
-)
+import "time"
 
 // TopicChange is a change of a Kafka topic whose permissions have been checked. Changing a thousand
 // streams takes too long for an event loop, so the connection's reader plans the change, another
@@ -29,8 +26,9 @@ func (c *Conn) planTopicChange(refusal *Error, streams int, apply func(*Conn) *E
 
 // PlanCreateKafkaTopic plans CreateKafkaTopic.
 func (c *Conn) PlanCreateKafkaTopic(name string, partitions int, arguments map[string]string) (change *TopicChange) {
-	change = c.planTopicChange(c.mayGrowTopic(name, 0, partitions), partitions, func(admin *Conn) (e *Error) {
-		change.Existed, e = admin.CreateKafkaTopic(name, partitions, arguments)
+	claims, refusal := c.claimNames(name, 0, partitions)
+	change = c.planTopicChange(refusal, partitions, func(admin *Conn) (e *Error) {
+		change.Existed, e = admin.createTopic(name, claims, arguments)
 		return e
 	})
 	return change
@@ -38,25 +36,22 @@ func (c *Conn) PlanCreateKafkaTopic(name string, partitions int, arguments map[s
 
 // PlanAddKafkaPartitions plans AddKafkaPartitions.
 func (c *Conn) PlanAddKafkaPartitions(t *KafkaTopic, total int) *TopicChange {
-	return c.planTopicChange(c.mayAddPartitions(t, total), max(total-len(t.Partitions), 0), func(admin *Conn) *Error {
-		return admin.AddKafkaPartitions(t, total)
+	claims, refusal := c.mayAddPartitions(t, total)
+	return c.planTopicChange(refusal, max(total-len(t.Partitions), 0), func(admin *Conn) *Error {
+		return admin.addPartitions(t, claims)
 	})
 }
 
 // PlanDeleteKafkaTopic plans DeleteKafkaTopic.
 func (c *Conn) PlanDeleteKafkaTopic(t *KafkaTopic) *TopicChange {
-	return c.planTopicChange(c.mayDeleteTopic(t), len(t.Partitions), func(admin *Conn) *Error {
+	return c.planTopicChange(c.mayChangeTopic(t), len(t.Partitions), func(admin *Conn) *Error {
 		return admin.DeleteKafkaTopic(t)
 	})
 }
 
 // PlanAlterKafkaTopic plans AlterKafkaTopic.
 func (c *Conn) PlanAlterKafkaTopic(t *KafkaTopic, changes map[string]string) *TopicChange {
-	var e *Error
-	for _, q := range t.Online() {
-		e = cmp.Or(e, c.MayConfigureQueue(q.name))
-	}
-	return c.planTopicChange(e, len(t.Partitions), func(admin *Conn) *Error {
+	return c.planTopicChange(c.mayConfigureTopic(t), len(t.Partitions), func(admin *Conn) *Error {
 		return admin.AlterKafkaTopic(t, changes)
 	})
 }

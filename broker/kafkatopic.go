@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/frames/table"
 )
 
 // ProtocolKafka is the ConnInfo.Protocol of Kafka clients.
@@ -23,6 +25,7 @@ type KafkaTopic struct {
 	Partitions []*Queue
 	// Streams has the name of each partition's stream.
 	Streams []string
+	foreign []bool // by partition; nil if none is
 	super   bool
 	stale   atomic.Bool
 }
@@ -70,13 +73,16 @@ func (b *Broker) TopicDefs(vhost string) []TopicDef {
 }
 
 // ImportTopic creates a topic from existing streams, or appends the partitions that it lacks. It
-// checks no permission. Error: NotFound, if none of the streams exists.
+// checks no permission. Errors: NotFound, if none of the streams exists, and PreconditionFailed.
 func (b *Broker) ImportTopic(d TopicDef) *Error {
 	b.topo.Lock()
 	defer b.topo.Unlock()
 	v := b.topo.vhosts[d.VHost]
 	if v == nil || v.firstStream(d.Partitions) == nil {
 		return refuse(NotFound, "cannot import topic '%s' in vhost '%s': none of its streams exists", d.Name, d.VHost)
+	}
+	if err := b.CheckTopicSettings(); err != nil && len(d.Partitions) > 1 && !d.SuperStream {
+		return refuse(PreconditionFailed, "cannot import topic '%s' in vhost '%s', which has no super stream: %v", d.Name, d.VHost, err)
 	}
 	d.ID = 0 // ids belong to one data directory
 	b.topo.mustCommit(v.planAddition(&d)...)
@@ -89,83 +95,47 @@ func (c *Conn) MayUseQueue(right auth.Right, name string) bool {
 	return c.permits(onQueue(right, name))
 }
 
-// newStreamNames returns the streams of the partitions from have to want-1.
-func newStreamNames(topic string, have, want int) (names []string) {
-	if want == 1 {
-		return []string{topic}
-	}
-	for i := have; i < want; i++ {
-		names = append(names, topic+"-"+strconv.Itoa(i))
-	}
-	return names
-}
-
 // CheckKafkaTopic returns the error that creating a topic, or raising its number of partitions from
 // have to want, would meet. Errors: AccessRefused, PreconditionFailed, ResourceLocked (a name is taken).
 func (c *Conn) CheckKafkaTopic(name string, have, want int) *Error {
-	if e := c.mayGrowTopic(name, have, want); e != nil {
+	claims, e := c.claimNames(name, have, want)
+	if e != nil {
 		return e
 	}
 	c.b.topo.RLock()
 	defer c.b.topo.RUnlock()
-	return c.checkTopicNames(name, have, want)
-}
-
-func (c *Conn) mayGrowTopic(name string, have, want int) *Error {
-	if want <= have {
-		return refuse(PreconditionFailed, "topic '%s' needs more than %d partitions", name, have)
+	old := c.vhost.topic(name)
+	if old != nil && have == 0 {
+		return refuse(ResourceLocked, "topic '%s' exists; choose another name", name)
 	}
-	e := checkStreamName(name)
-	if want > 1 {
-		e = cmp.Or(e, c.allowExchange(rightConfigure, name), c.allowExchange(rightRead, name))
-	}
-	for _, stream := range newStreamNames(name, have, want) {
-		e = cmp.Or(e, c.MayConfigureQueue(stream))
-		if want > 1 {
-			e = cmp.Or(e, c.CheckQueueWrite(stream))
-		}
-	}
+	_, e = c.chooseNames(cmp.Or(old, &TopicDef{Name: name}), claims)
 	return e
-}
-
-// checkTopicNames requires the topology lock.
-func (c *Conn) checkTopicNames(name string, have, want int) *Error {
-	v := c.vhost
-	for _, stream := range newStreamNames(name, have, want) {
-		if v.queues[stream] != nil || len(v.partitionOf[stream]) > 0 {
-			return refuse(ResourceLocked, "%s exists and is not part of the topic; choose another topic name", queueName(stream, v.name))
-		}
-	}
-	x, topic := v.exchanges[name], v.topics[name]
-	if x == nil || want == 1 || topic != nil && topic.SuperStream {
-		return nil
-	}
-	marker, _ := x.Args.Get(superStreamMarker)
-	marked, _ := marker.AsBool()
-	other := func(p PartitionDef) bool { return p.Stream != name }
-	if !marked || !v.isDirect(name) || slices.ContainsFunc(c.b.topo.boundTopic(v, name).Partitions, other) {
-		return refuse(ResourceLocked, "%s exists and is not part of the topic; choose another topic name", exchangeName(name, v.name))
-	}
-	return nil
 }
 
 // CreateKafkaTopic takes arguments as CreateStream does. Channel.Answer waits until the topic is on
 // disk. Errors: those of CheckKafkaTopic and CreateSuperStream.
 func (c *Conn) CreateKafkaTopic(name string, partitions int, arguments map[string]string) (existed bool, e *Error) {
-	v := c.vhost
 	if c.KafkaTopic(name) != nil {
 		return true, nil
 	}
-	if e := c.mayGrowTopic(name, 0, partitions); e != nil {
+	claims, e := c.claimNames(name, 0, partitions)
+	if e != nil {
 		return false, e
 	}
-	e = c.declareStreams(newStreamNames(name, 0, partitions), streamArguments(arguments), func() ([]*change, *Error) {
-		existed = v.topic(name) != nil // another client may have been faster
+	return c.createTopic(name, claims, arguments)
+}
+
+func (c *Conn) createTopic(name string, claims *topicClaims, arguments map[string]string) (existed bool, e *Error) {
+	e = c.growTopic(claims, streamArguments(arguments), func() (*TopicDef, *Error) {
+		existed = c.vhost.topic(name) != nil // another client may have been faster
 		if existed {
 			return nil, nil
 		}
-		return c.planGrowth(&TopicDef{Name: name}, partitions)
+		return &TopicDef{Name: name}, nil
 	})
+	if existed {
+		c.promiseAll()
+	}
 	return existed, e
 }
 
@@ -173,51 +143,92 @@ func (c *Conn) CreateKafkaTopic(name string, partitions int, arguments map[strin
 // A topic's only stream keeps its name and becomes the first partition of a new super stream.
 // Errors: those of CreateKafkaTopic, and NotFound.
 func (c *Conn) AddKafkaPartitions(t *KafkaTopic, total int) *Error {
-	if e := c.mayAddPartitions(t, total); e != nil {
+	claims, e := c.mayAddPartitions(t, total)
+	if e != nil {
 		return e
 	}
-	have := len(t.Partitions)
-	return c.declareStreams(newStreamNames(t.Name, have, total), t.Online()[0].arguments(), func() ([]*change, *Error) {
+	return c.addPartitions(t, claims)
+}
+
+func (c *Conn) mayAddPartitions(t *KafkaTopic, total int) (*topicClaims, *Error) {
+	if e := c.mayChangeTopic(t); e != nil {
+		return nil, e
+	}
+	return c.claimNames(t.Name, len(t.Partitions), total)
+}
+
+func (c *Conn) addPartitions(t *KafkaTopic, claims *topicClaims) *Error {
+	return c.growTopic(claims, t.Online()[0].arguments(), func() (*TopicDef, *Error) {
 		if e := c.vhost.checkUnchanged(t); e != nil {
 			return nil, e
 		}
-		return c.planGrowth(c.vhost.topic(t.Name), total)
+		return c.vhost.topic(t.Name), nil
 	})
 }
 
-func (c *Conn) mayAddPartitions(t *KafkaTopic, total int) *Error {
-	e := cmp.Or(c.MayConfigureQueue(t.Streams[0]), c.mayGrowTopic(t.Name, len(t.Partitions), total))
-	if !t.super {
-		e = cmp.Or(e, c.CheckQueueWrite(t.Streams[0]))
+// growTopic declares the claimed partitions. current runs under the topology lock, and returns the
+// topic so far, or nil to change nothing.
+//
+// The streams are built without the lock, so another client can take a name meanwhile. That starts
+// another attempt.
+func (c *Conn) growTopic(claims *topicClaims, args table.Table, current func() (*TopicDef, *Error)) *Error {
+	const maxAttempts = 8
+	choose := func() (old *TopicDef, names topicNames, e *Error) {
+		old, e = current()
+		if old != nil {
+			names, e = c.chooseNames(old, claims)
+		}
+		return old, names, e
 	}
-	return e
+	for range maxAttempts {
+		c.b.topo.RLock()
+		old, chosen, e := choose()
+		c.b.topo.RUnlock()
+		if old == nil || e != nil {
+			return e
+		}
+		taken := false
+		e = c.declareStreams(chosen.streams, args, func() ([]*change, *Error) {
+			old, names, e := choose()
+			if old == nil || e != nil {
+				return nil, e
+			}
+			taken = !slices.Equal(names.streams, chosen.streams)
+			if taken {
+				return nil, nil
+			}
+			return c.vhost.planGrowth(old, names), nil
+		})
+		if !taken {
+			return e
+		}
+	}
+	return refuse(PreconditionFailed, "other clients keep declaring queues with the names of the new partitions; repeat the request")
 }
 
 // planGrowth returns the changes that give a topic its new partitions, apart from their streams.
-func (c *Conn) planGrowth(old *TopicDef, total int) ([]*change, *Error) {
-	v, have := c.vhost, len(old.Partitions)
-	if e := c.checkTopicNames(old.Name, have, total); e != nil {
-		return nil, e
-	}
-	d := &TopicDef{VHost: v.name, Name: old.Name, SuperStream: total > 1}
-	if !old.SuperStream { // its stream has no binding yet, and may have no list
+func (v *VHost) planGrowth(old *TopicDef, names topicNames) []*change {
+	have := len(old.Partitions)
+	d := &TopicDef{VHost: v.name, Name: old.Name, SuperStream: names.super}
+	if !old.SuperStream && have == 1 { // its stream has no binding yet, and may have no list
 		d.Partitions = slices.Clone(old.Partitions)
 	}
 	order := int64(have)
 	for _, p := range old.Partitions {
 		order = max(order, p.Order+1)
 	}
-	for i, stream := range newStreamNames(old.Name, have, total) {
+	for i, stream := range names.streams {
 		d.Partitions = append(d.Partitions, PartitionDef{stream, order + int64(i)})
 	}
 	if !d.SuperStream || old.SuperStream && !v.isDirect(old.Name) { // a deleted exchange stays deleted
-		return []*change{v.addition(d)}, nil
+		return []*change{v.addition(d)}
 	}
 	var keys []string
+	total := have + len(names.streams)
 	for i := total - len(d.Partitions); i < total; i++ {
 		keys = append(keys, strconv.Itoa(i))
 	}
-	return append(v.planBindings(d.Name, d.Partitions, keys), v.addition(d)), nil
+	return append(v.planBindings(d.Name, d.Partitions, keys), v.addition(d))
 }
 
 // checkUnchanged fails if the permissions were checked for other partitions than the topic has now.
@@ -234,25 +245,24 @@ func (v *VHost) checkUnchanged(t *KafkaTopic) *Error {
 // DeleteKafkaTopic atomically deletes a topic and its messages, but no other stream that is bound to
 // its exchange. Errors: AccessRefused, NotFound, PreconditionFailed.
 func (c *Conn) DeleteKafkaTopic(t *KafkaTopic) (e *Error) {
-	if e := c.mayDeleteTopic(t); e != nil {
+	if e := c.mayChangeTopic(t); e != nil {
 		return e
 	}
 	v := c.vhost
 	return c.deleteStreams(t.Streams, func() ([]*change, *Error) {
 		steps := []*change{{Op: opDeleteTopic, VHost: v.name, Name: t.Name}}
-		if t.super && v.isDirect(t.Name) {
+		if t.super && v.isDirect(t.Name) && !strings.HasPrefix(t.Name, reservedPrefix) {
 			steps = append(steps, &change{Op: opDeleteExchange, VHost: v.name, Name: t.Name})
 		}
 		return steps, v.checkUnchanged(t)
 	})
 }
 
-func (c *Conn) mayDeleteTopic(t *KafkaTopic) (e *Error) {
-	for _, stream := range t.Streams {
-		e = cmp.Or(e, c.MayConfigureQueue(stream))
-	}
-	if t.super {
-		e = cmp.Or(e, c.mayDeleteExchange(t.Name))
+// mayChangeTopic is mayConfigureTopic for a change that also affects the topic's exchange.
+func (c *Conn) mayChangeTopic(t *KafkaTopic) *Error {
+	e := c.mayConfigureTopic(t)
+	if e == nil && t.super {
+		e = c.allowExchange(rightConfigure, t.Name)
 	}
 	return e
 }
@@ -260,6 +270,9 @@ func (c *Conn) mayDeleteTopic(t *KafkaTopic) (e *Error) {
 // AlterKafkaTopic sets arguments of all partitions, in the form of CreateStream. An empty value
 // removes an argument. Errors: AccessRefused, PreconditionFailed.
 func (c *Conn) AlterKafkaTopic(t *KafkaTopic, changes map[string]string) *Error {
+	if e := c.mayConfigureTopic(t); e != nil {
+		return e
+	}
 	if e := c.alterStreams(t.Online(), changes); e != nil {
 		return e
 	}

@@ -41,13 +41,8 @@ func (q *Queue) ownSettings() *policy.Settings {
 }
 
 // alterStreams sets arguments in the form of CreateStream. An empty value removes an argument.
-// Errors: AccessRefused, PreconditionFailed.
+// The caller has checked the permissions. Error: PreconditionFailed.
 func (c *Conn) alterStreams(streams []*Queue, changes map[string]string) *Error {
-	for _, q := range streams {
-		if e := c.MayConfigureQueue(q.name); e != nil {
-			return e
-		}
-	}
 	var added table.Table
 	for key, value := range changes {
 		if value != "" {

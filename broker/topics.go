@@ -63,6 +63,17 @@ func (v *VHost) topic(name string) *TopicDef {
 	return &TopicDef{VHost: v.name, Name: q.name, ID: q.id, Partitions: []PartitionDef{{Stream: q.name}}}
 }
 
+// topicsOf returns the names of the topics that can have q as a partition.
+func (v *VHost) topicsOf(q *Queue) (names []string) {
+	if !q.IsStream() {
+		return nil
+	}
+	for _, topic := range v.partitionOf[q.name] {
+		names = append(names, topic.Name)
+	}
+	return append(names, q.name)
+}
+
 func (v *VHost) hasHadMessages(stream string) bool {
 	q := v.stream(stream)
 	return q != nil && q.stream.log.Stats().Next > 0
@@ -84,7 +95,9 @@ func (v *VHost) planAddition(d *TopicDef) (steps []*change) {
 	inUse := func(name string) bool { return v.topics[name] == nil && v.topic(name) != nil && v.hasHadMessages(name) }
 	topic := v.topics[d.Name]
 	switch {
-	case len(d.Partitions) == 0, topic != nil && !(topic.SuperStream && d.SuperStream):
+	case len(d.Partitions) == 0, topic != nil && topic.SuperStream != d.SuperStream:
+		return nil
+	case topic != nil && !d.SuperStream && topic.Partitions[0].Stream != d.Partitions[0].Stream: // an import of another topic
 		return nil
 	case inUse(d.Name) && d.Partitions[0].Stream != d.Name:
 		return []*change{v.addition(v.topic(d.Name))}
@@ -126,7 +139,7 @@ func (t *topology) extendTopic(v *VHost, d *TopicDef, index int) (changed bool) 
 		if !slices.Contains(v.partitionOf[p.Stream], topic) {
 			v.partitionOf[p.Stream] = append(v.partitionOf[p.Stream], topic)
 			added = append(added, p)
-			v.topicChanged(p.Stream) // it may have been a topic of its own
+			v.partitionChanged(p.Stream)
 		}
 	}
 	topic.Partitions = slices.Insert(topic.Partitions, min(index, len(topic.Partitions)), added...)
@@ -148,8 +161,8 @@ func (t *topology) removeTopic(v *VHost, topic *TopicDef) {
 		v.partitionOf[p.Stream] = slices.DeleteFunc(v.partitionOf[p.Stream], func(d *TopicDef) bool { return d == topic })
 		if len(v.partitionOf[p.Stream]) == 0 {
 			delete(v.partitionOf, p.Stream)
-			v.topicChanged(p.Stream)
 		}
+		v.partitionChanged(p.Stream)
 	}
 	v.topicChanged(topic.Name)
 }

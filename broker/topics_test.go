@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -77,10 +78,43 @@ func TestTopicsKeepTheirShape(t *testing.T) {
 		"a deleted stream": {func(n *testNode) {
 			n.deleteStream("t-0")
 			n.growTopic("t", 4)
-			if _, e := n.CreateKafkaTopic("t-0", 1, nil); e == nil {
-				n.t.Error("another topic took the stream of an offline partition")
+			n.createTopic("t-0", 1)
+		}, "t[? t-1 t-2 t-3] t-0[t-0~0]"},
+		"a topic with the name of a partition": {func(n *testNode) {
+			n.createTopic("t-1", 1)
+			n.growTopic("t-1", 2)
+		}, orders + " t-1[t-1~0 t-1-1]"},
+		"a partition with the name of a topic": {func(n *testNode) {
+			n.createTopic("t-4", 1)
+			n.growTopic("t", 6)
+		}, "t[t-0 t-1 t-2 t-3 t~4 t-5] t-4[t-4]"},
+		"a topic with the name of a queue": {func(n *testNode) {
+			n.classic("q")
+			n.classic("q~0")
+			n.createTopic("q", 1)
+			n.deleteStream("q")
+		}, "q[q~~0] " + orders},
+		"a topic with the name of an exchange": {func(n *testNode) {
+			n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "direct", Durable: true}))
+			n.createTopic("x", 2)
+			if bound, _ := n.Partitions("x"); bound != nil {
+				n.t.Errorf("the other exchange routes to %v", bound)
 			}
-		}, "t[? t-1 t-2 t-3]"},
+			n.bindStream("x", "s", 2)
+			n.deleteStream("x-0")
+			n.ok(n.DeleteExchange("x", false))
+			n.growTopic("x", 3)
+		}, "s[s] " + orders + " x[? x-1 x-2]"},
+		"a topic with a reserved name": {func(n *testNode) {
+			n.createTopic("amq.direct", 1)
+			n.growTopic("amq.direct", 2)
+		}, "amq.direct[~amq.direct~0 ~amq.direct~1] " + orders},
+		"a super stream that gets the name of a topic with other streams": {func(n *testNode) {
+			n.classic("s")
+			n.createTopic("s", 1)
+			n.bindStream("s", "a", 0)
+			n.deleteStream("s~0")
+		}, "s[a] " + orders},
 		"a stream that is declared again": {func(n *testNode) {
 			n.deleteStream("t-1")
 			n.classic("t-1", streamType)
@@ -127,6 +161,82 @@ func TestTopicsKeepTheirShape(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDeletedTopicLeavesItsNamesakes(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("x")
+	n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "direct"}))
+	for _, name := range []string{"x", "amq.direct"} {
+		n.createTopic(name, 1)
+		n.growTopic(name, 2)
+		n.ok(n.DeleteKafkaTopic(n.b.KafkaTopic("/", name)))
+		_, exists := n.b.Exchange("/", name)
+		if !exists {
+			t.Errorf("the exchange %s was deleted with the topic", name)
+		}
+	}
+	n.expectTopics("")
+	if left := n.b.Queues("/"); len(left) != 1 || left[0].name != "x" {
+		t.Errorf("%d queues are left, want only x", len(left))
+	}
+}
+
+func TestLongestTopicNames(t *testing.T) {
+	n := newTestNode(t)
+	name := "amq." + strings.Repeat("n", 245)
+	n.createTopic(name, 1001)
+	eq(t, "the last stream", n.b.KafkaTopic("/", name).Streams[1000:], []string{"~" + name + "~1000"})
+}
+
+func TestUnusualNamesWaitForTheClusterUpgrade(t *testing.T) {
+	n := newTestNode(t)
+	n.format.Store(topicFormat)
+	n.classic("queue")
+	n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "fanout"}))
+	for name, partitions := range map[string]int{"queue": 1, "x": 2, "amq.t": 1} {
+		if _, e := n.CreateKafkaTopic(name, partitions, nil); e == nil || !strings.Contains(e.Text, "cluster version 5") {
+			t.Errorf("%s: got %v, want a refusal", name, e)
+		}
+	}
+	n.expectTopics("")
+}
+
+func TestForeignPartitions(t *testing.T) {
+	n := newTestNode(t)
+	n.createTopic("t", 1)
+	n.growTopic("t", 2)
+	n.createTopic("t-2024", 1)
+	for i, stream := range []string{"t-eu", "other", "t-2024", "t2"} {
+		n.bindStream("t", stream, int64(2+i))
+	}
+	n.bindStream("all", "t-1", 0)
+	foreign := func(name string) (streams []string) {
+		topic := n.b.KafkaTopic("/", name)
+		for i, stream := range topic.Streams {
+			if topic.Foreign(i) {
+				streams = append(streams, stream)
+			}
+		}
+		return streams
+	}
+	eq(t, "of t", foreign("t"), []string{"other", "t-2024", "t2"})
+	eq(t, "of all", foreign("all"), []string{"t-1"})
+	eq(t, "of t-2024", foreign("t-2024"), nil)
+	n.bindStream("t-eu", "t-eu", 0)
+	eq(t, "of t, after a stream has got its own topic", foreign("t"), []string{"t-eu", "other", "t-2024", "t2"})
+}
+
+func TestReviewedPermissionsAreDurable(t *testing.T) {
+	eachRestart(t, func(n *testNode, restart func()) {
+		for name, reviewed := range map[string]bool{"old": false, "new": true} {
+			n.must(n.b.Users().AddUser(name, "secret"))
+			n.must(n.b.Users().RestorePermissions(auth.Permission{User: name, VHost: "/", Read: "^t$"}, reviewed))
+			n.b.UsersChanged(name)
+		}
+		restart()
+		eq(n.t, "inherited", n.b.Users().InheritedGrants(), []auth.Grant{{User: "old", VHost: "/"}})
+	})
 }
 
 func TestTopicEndsWithItsLastStream(t *testing.T) {

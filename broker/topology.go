@@ -53,6 +53,7 @@ type outcome struct {
 	transient bool            // the object does not survive a restart
 	removed   []*Queue        // no longer in the topology, but they still hold their messages
 	unbound   []route.Binding // removed bindings, unless a cascade reports them later
+	topics    []string        // that the change may have deleted
 	contents  *vhostContents  // of a deleted vhost; the caller must pass them to removeContents
 }
 
@@ -119,9 +120,11 @@ func (t *topology) followUp(c *change) {
 			t.mustCommit(&change{Op: opDeleteExchange, VHost: c.VHost, Name: x.Name})
 		}
 	}
-	// The stream's topic may have kept a super stream of the same name from being one.
-	if c.Op == opDeleteQueue && c.changed && c.removed[0].IsStream() {
-		t.mustCommit(v.planAddition(t.boundTopic(v, c.Name))...)
+	// A deleted topic may have kept a super stream of the same name from being one.
+	for _, name := range c.topics {
+		if v.topics[name] == nil {
+			t.mustCommit(v.planAddition(t.boundTopic(v, name))...)
+		}
 	}
 }
 
@@ -156,7 +159,7 @@ func (t *topology) apply(c *change) (err error) {
 	switch c.Op {
 	case opUser:
 		if t.b.users.DeleteUser(c.Name); c.User != nil {
-			err = t.b.importUsers(&UserDefs{[]auth.User{c.User.User}, c.User.Permissions, c.User.Topics})
+			err = t.b.importUsers(&UserDefs{[]auth.User{c.User.User}, c.User.Permissions, c.User.Topics, c.User.Reviewed})
 		}
 	case opGlobal:
 		if c.Value != nil {
@@ -203,6 +206,7 @@ func (t *topology) apply(c *change) (err error) {
 		q := t.storedQueue(c.VHost, c.Name)
 		if c.changed = q != nil; c.changed {
 			c.transient, c.removed = !q.durable, []*Queue{q}
+			c.topics = v.topicsOf(q)
 			t.unbind(v, c, t.removeQueue(v, q))
 		}
 	case opAlterStream:
@@ -213,6 +217,7 @@ func (t *topology) apply(c *change) (err error) {
 		c.changed = v.topics[c.Name] != nil
 		if c.changed {
 			t.removeTopic(v, v.topics[c.Name])
+			c.topics = []string{c.Name}
 		}
 	case opBind:
 		exist, durable := v.endsOf(c.Binding)
@@ -442,6 +447,7 @@ type userChange struct {
 	auth.User
 	Permissions []auth.Permission      `json:",omitempty"`
 	Topics      []auth.TopicPermission `json:",omitempty"`
+	Reviewed    []auth.Grant           `json:",omitempty"`
 }
 
 // policyChange is a policy without its definition, or the name of a deleted one.

@@ -31,6 +31,11 @@ func (b *Broker) UsersChanged(names ...string) {
 			u.Permissions = append(u.Permissions, p)
 		}
 	}
+	for _, g := range b.users.ReviewedGrants() {
+		if u := changed[g.User]; u != nil {
+			u.Reviewed = append(u.Reviewed, g)
+		}
+	}
 	for _, p := range b.users.TopicPermissions() {
 		if u := changed[p.User]; u != nil {
 			u.Topics = append(u.Topics, p)
@@ -70,6 +75,7 @@ type UserDefs struct {
 	Users       []auth.User
 	Permissions []auth.Permission
 	Topics      []auth.TopicPermission
+	Reviewed    []auth.Grant // see auth.Store.ReviewedGrants
 }
 
 func (b *Broker) exportUsers() UserDefs {
@@ -79,6 +85,7 @@ func (b *Broker) exportUsers() UserDefs {
 	}
 	d.Permissions = b.users.Permissions()
 	d.Topics = b.users.TopicPermissions()
+	d.Reviewed = b.users.ReviewedGrants()
 	return d
 }
 
@@ -88,9 +95,12 @@ func (b *Broker) importUsers(d *UserDefs) error {
 		_, err := b.users.PutUser(u)
 		errs = append(errs, err)
 	}
+	reviewed := make(map[auth.Grant]bool, len(d.Reviewed))
+	for _, g := range d.Reviewed {
+		reviewed[g] = true
+	}
 	for _, p := range d.Permissions {
-		_, err := b.users.SetPermissions(p)
-		errs = append(errs, err)
+		errs = append(errs, b.users.RestorePermissions(p, reviewed[auth.Grant{User: p.User, VHost: p.VHost}]))
 	}
 	for _, p := range d.Topics {
 		_, err := b.users.SetTopicPermission(p)

@@ -82,8 +82,8 @@ func (r *request) changeKafkaGroup(right auth.Right, change func(*broker.Conn, *
 	}
 	var state broker.State
 	err := r.act(func(c *broker.Conn) error {
-		if !c.MayUseQueue(right, r.vars["name"]) {
-			return notAuthorised("Access refused.").because(fmt.Sprintf("%s access to group '%s' refused", right, r.vars["name"]))
+		if name := r.s.groupPermission(r.vars["name"]); !c.MayUseQueue(right, name) {
+			return notAuthorised("Access refused.").because(fmt.Sprintf("%s access to group '%s' refused", right, name))
 		}
 		state = c.State()
 		return change(c, hub.Coordinator(r.vars["vhost"], state))
@@ -129,12 +129,6 @@ func (r *request) requestedOffsets(c *broker.Conn, b body, committed []kafka.Gro
 	if err != nil {
 		return nil, err
 	}
-	for _, o := range offsets {
-		e := c.CheckQueueRead(o.Stream.Name())
-		if e != nil {
-			return nil, refusal(e)
-		}
-	}
 	for i := range offsets {
 		offsets[i].Next, err = seek(offsets[i].Stream)
 		if err != nil {
@@ -151,7 +145,8 @@ func committedTopics(sorted []kafka.GroupOffset) (topics []string) {
 	return slices.Compact(topics)
 }
 
-// partitionsOf lists the online partitions of topics, or only the one that the body names.
+// partitionsOf lists the online partitions of topics, or only the one that the body names. The user
+// must be able to read them all.
 func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found []kafka.GroupOffset, err error) {
 	only, err := b.Int("partition", 0)
 	if err != nil {
@@ -162,11 +157,10 @@ func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found [
 		return nil, badRequest("the group reads several topics; name the topic of the partition")
 	}
 	for _, name := range topics {
-		t := c.KafkaTopic(name)
-		e := checkTopicRead(c, name, t, only)
-		if e != nil {
-			return nil, refusal(e)
+		if !c.MayUseQueue(auth.Read, name) { // precedes every error that reveals whether the topic exists
+			return nil, notAuthorised("Access refused.").because(fmt.Sprintf("read access to topic '%s' refused", name))
 		}
+		t := c.KafkaTopic(name)
 		if t == nil {
 			return nil, badRequest(fmt.Sprintf("no Kafka topic '%s' in vhost '%s'", name, r.vars["vhost"]))
 		}
@@ -174,29 +168,19 @@ func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found [
 			return nil, badRequest(fmt.Sprintf("topic '%s' has only the partitions 0 to %d", name, len(t.Partitions)-1))
 		}
 		for i, stream := range t.Partitions {
-			if stream != nil && (!single || i == only) {
-				found = append(found, kafka.GroupOffset{Partition: kafka.GroupPartition{Topic: name, Index: int32(i)}, Stream: stream})
+			if stream == nil || single && i != only {
+				continue
 			}
+			if t.Foreign(i) && !c.MayUseQueue(auth.Read, stream.Name()) {
+				return nil, refusal(c.CheckQueueRead(stream.Name()))
+			}
+			found = append(found, kafka.GroupOffset{Partition: kafka.GroupPartition{Topic: name, Index: int32(i)}, Stream: stream})
 		}
 	}
 	if len(found) == 0 {
 		return nil, badRequest("no partition to reset: the group has no committed offset, or the partition is offline")
 	}
 	return found, nil
-}
-
-// checkTopicRead precedes every error that reveals whether a topic or a partition exists. It applies
-// the rule of the Kafka protocol, where the first stream stands for a missing partition. t may be nil.
-func checkTopicRead(c *broker.Conn, name string, t *broker.KafkaTopic, index int) *broker.Error {
-	switch {
-	case t != nil && 0 <= index && index < len(t.Streams):
-		name = t.Streams[index]
-	case t != nil:
-		name = t.Streams[0]
-	case c.MayUseQueue(auth.Read, name+"-0"):
-		return nil
-	}
-	return c.CheckQueueRead(name)
 }
 
 // parseOffsetTarget returns a function that finds the target in a partition. A target outside the

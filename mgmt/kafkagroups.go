@@ -38,7 +38,11 @@ func (r *request) withKafkaGroups(respond func([]stats.KafkaGroup) error) error 
 			}
 			defer c.Close()
 		}
-		for _, g := range stats.KafkaGroups(r.s.opt.Broker, hub, vhost, revealed(c, name), revealed(c, stream)) {
+		wantGroup := func(id string) bool { return (name == "" || id == name) && revealed(c, r.s.groupPermission(id)) }
+		wantPartition := func(topic, queue string, foreign bool) bool {
+			return (stream == "" || queue == stream) && revealed(c, topic) && (!foreign || revealed(c, queue))
+		}
+		for _, g := range stats.KafkaGroups(r.s.opt.Broker, hub, vhost, wantGroup, wantPartition) {
 			if g.PartitionCount > 0 || stream == "" {
 				groups = append(groups, g)
 			}
@@ -48,14 +52,17 @@ func (r *request) withKafkaGroups(respond func([]stats.KafkaGroup) error) error 
 }
 
 // revealed applies the rule of the Kafka protocol, where any permission on a name reveals it. A nil c
-// sees everything. Unless only is empty, no other name matches.
-func revealed(c *broker.Conn, only string) func(string) bool {
-	return func(name string) bool {
-		if only != "" && name != only {
-			return false
-		}
-		return c == nil || c.MayUseQueue(auth.Read, name) || c.MayUseQueue(auth.Write, name) || c.MayUseQueue(auth.Configure, name)
+// sees everything.
+func revealed(c *broker.Conn, name string) bool {
+	return c == nil || c.MayUseQueue(auth.Read, name) || c.MayUseQueue(auth.Write, name) || c.MayUseQueue(auth.Configure, name)
+}
+
+// groupPermission returns the name that a pattern must match for a Kafka group.
+func (s *Server) groupPermission(group string) string {
+	if s.opt.KafkaPermissionPrefixes {
+		return kafka.GroupPrefix + group
 	}
+	return group
 }
 
 // viewKafkaGroup builds the rows of a group only if the response has them.

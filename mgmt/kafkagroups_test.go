@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/server"
 )
@@ -19,7 +21,7 @@ import (
 // startKafkaGroups returns a broker whose topic "orders" has 5 and 3 records in two partitions. The
 // group "billing" has committed offset 2 of the first, and its member owns both. The group "audit"
 // has no member, and has committed offset 1 of the second.
-func startKafkaGroups(t *testing.T, noQueueMetrics bool) *client {
+func startKafkaGroups(t *testing.T, o server.Options) *client {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -28,10 +30,9 @@ func startKafkaGroups(t *testing.T, noQueueMetrics bool) *client {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	s, err := server.Start(context.Background(), server.Options{
-		AMQP: "127.0.0.1:0", Fire: "127.0.0.1:0", HTTP: "127.0.0.1:0", Data: t.TempDir(), NoQueueMetrics: noQueueMetrics,
-		Kafka: server.Kafka{Plain: server.StreamListener{Address: "127.0.0.1:0"}},
-	})
+	o.AMQP, o.Fire, o.HTTP, o.Kafka.Plain.Address = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	o.Data = t.TempDir()
+	s, err := server.Start(context.Background(), o)
 	must(err)
 	t.Cleanup(func() { must(s.Shutdown(context.Background())) })
 	c := &client{t: t, s: s, base: "http://" + s.HTTPAddr().String(), user: "guest", password: "guest"}
@@ -72,7 +73,7 @@ func startKafkaGroups(t *testing.T, noQueueMetrics bool) *client {
 }
 
 func TestKafkaGroups(t *testing.T) {
-	c := startKafkaGroups(t, false)
+	c := startKafkaGroups(t, server.Options{})
 	const (
 		groups = "/kafka/groups"
 		owner  = `"owner":{"client_id":"worker","host":"127.0.0.1"}`
@@ -81,8 +82,8 @@ func TestKafkaGroups(t *testing.T) {
 		lags = "?columns=name,lag"
 	)
 	monitor := c.addUser("monitor", "monitoring")
-	writer := c.addUser("writer", "management").grant("/", "^$", "^(billing|orders-1)$", "^$")
-	reader := c.addUser("reader", "management").grant("/", "^audit$", "^$", "^orders-0$")
+	writer := c.addUser("writer", "management").grant("/", "^$", "^(billing|orders)$", "^$")
+	reader := c.addUser("reader", "management").grant("/", "^audit$", "^$", "^orders-.*")
 	for _, test := range []struct {
 		user       *client
 		path, want string
@@ -95,12 +96,12 @@ func TestKafkaGroups(t *testing.T) {
 			`{"stream":"orders-1","committed_offset":1,"end_offset":3,"lag":2,"owner":null}],"state":"Empty"}`},
 		{c, groups + "/%2F" + lags + "&stream=orders-0", `[{"lag":5,"name":"audit"},{"lag":3,"name":"billing"}]`},
 		{monitor, groups + lags + "&sort=lag&sort_reverse=true", `[{"lag":7,"name":"audit"},{"lag":6,"name":"billing"}]`},
-		{writer, groups + lags + ",partitions.stream", `[{"lag":3,"name":"billing","partitions":[{"stream":"orders-1"}]}]`},
+		{writer, groups + lags + ",partitions.stream", `[{"lag":6,"name":"billing","partitions":[{"stream":"orders-0"},{"stream":"orders-1"}]}]`},
 		{c, groups + "?paginate=true&search=orders&columns=name,topics", `[{"name":"audit","topics":["orders"]},{"name":"billing","topics":["orders"]}]`},
 		{c, groups + lags + "&paginate=true&search=bill", `[{"lag":6,"name":"billing"}]`},
 		{c, groups + lags + "&page=2&page_size=1", `[{"lag":7,"name":"audit"},{"lag":6,"name":"billing"}]`},
-		{writer, groups + "?stream=orders-0", `[]`},
-		{reader, groups + lags + ",partitions.stream", `[{"lag":5,"name":"audit","partitions":[{"stream":"orders-0"}]}]`},
+		{reader, groups + "?stream=orders-0", `[]`},
+		{reader, groups + lags + ",partitions.stream", `[{"lag":0,"name":"audit","partitions":[]}]`},
 		{c.addUser("stranger", "management"), groups, `[]`},
 	} {
 		got := strings.TrimSpace(test.user.want(200, "GET", test.path, nil).body)
@@ -123,19 +124,74 @@ func TestKafkaGroups(t *testing.T) {
 	}
 }
 
+func TestKafkaGroupsWithPrefixes(t *testing.T) {
+	c := startKafkaGroups(t, server.Options{Kafka: server.Kafka{PermissionPrefixes: true}})
+	const audit = "/kafka/groups/%2F/audit"
+	bare := c.addUser("bare", "management").grant("/", "^audit$", "^$", "^(audit|orders)$")
+	prefixed := c.addUser("prefixed", "management").grant("/", "^@group:audit$", "^$", "^(@group:audit|orders|billing)$")
+	report := get[api.Report](c, "/health/report")
+	mgmt.CheckFinding(t, report, "kafka-group-prefix-missing", "bare")
+	if users := usersIn(report); users != "bare" {
+		t.Errorf("the report names the users %q", users)
+	}
+	bare.want(404, "GET", audit, nil)
+	bare.want(401, "POST", audit+"/reset-offsets", object{"to": "latest"})
+	bare.want(401, "DELETE", audit, nil)
+	prefixed.want(404, "GET", "/kafka/groups/%2F/billing", nil)
+	prefixed.want(200, "GET", audit, nil)
+	prefixed.want(200, "POST", audit+"/reset-offsets", object{"to": "latest"})
+	prefixed.want(204, "DELETE", audit, nil)
+}
+
+func usersIn(r api.Report) string {
+	var names []string
+	for _, f := range r.Findings {
+		if f.Kind == "user" {
+			names = append(names, f.Name)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+func TestReportNamesChangedKafkaPermissions(t *testing.T) {
+	c := startKafkaGroups(t, server.Options{})
+	const documented = "^(orders(-[0-9]+)?|billing)$"
+	for _, p := range []auth.Permission{
+		{User: "changed", Write: "^orders$", Read: "^orders-.*"}, {User: "documented", Read: documented}, {User: "unrelated", Read: "^audit$"},
+	} {
+		c.addUser(p.User, "")
+		p.VHost = "/"
+		if err := c.s.Broker().Users().RestorePermissions(p, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.addUser("new", "").grant("/", "^$", "^orders$", "^orders-.*")
+	expect := func(reader *client, want string) {
+		t.Helper()
+		if got := usersIn(get[api.Report](reader, "/health/report")); got != want {
+			t.Errorf("the report for %s names the users %q, want %q", reader.user, got, want)
+		}
+	}
+	mgmt.CheckFinding(t, get[api.Report](c, "/health/report"), "kafka-permission-changed", "changed")
+	expect(c, "changed")
+	expect(c.addUser("monitor", "monitoring"), "")
+	c.want(204, "PUT", "/permissions/%2F/changed", object{"configure": "", "write": "^orders$", "read": "^orders-.*"})
+	expect(c, "")
+}
+
 func TestKafkaGroupActions(t *testing.T) {
-	c := startKafkaGroups(t, false)
+	c := startKafkaGroups(t, server.Options{})
 	const audit, reset = "/kafka/groups/%2F/audit", "/reset-offsets"
-	reader := c.addUser("reader", "management").grant("/", "^$", "^$", "^(audit|orders-0)$")
-	auditor := c.addUser("auditor", "management").grant("/", "^$", "^$", "^audit$")
-	owner := c.addUser("owner", "management").grant("/", "^audit$", "^$", "^orders-")
+	reader := c.addUser("reader", "management").grant("/", "^$", "^$", "^(audit|orders)$")
+	auditor := c.addUser("auditor", "management").grant("/", "^$", "^$", "^(audit|orders-.*)$")
+	owner := c.addUser("owner", "management").grant("/", "^audit$", "^$", "^orders")
 	for _, step := range []struct {
 		user   *client
 		body   object
 		status int
 		want   string // committed offsets
 	}{
-		{reader, object{"to": "latest"}, 401, "null 1"},
+		{auditor, object{"to": "latest"}, 401, "null 1"},
 		{owner, object{"to": "latest"}, 401, "null 1"},
 		{reader, object{"to": 0, "topic": "absent"}, 401, "null 1"},
 		{auditor, object{"to": 0, "topic": "orders", "partition": 2}, 401, "null 1"},
@@ -172,7 +228,7 @@ func TestKafkaGroupActions(t *testing.T) {
 }
 
 func TestKafkaGroupsHaveNoSeriesWithoutPerQueueMetrics(t *testing.T) {
-	c := startKafkaGroups(t, true)
+	c := startKafkaGroups(t, server.Options{NoQueueMetrics: true})
 	if strings.Contains(c.want(200, "GET", "//metrics", nil).body, "firemq_kafka_group") {
 		t.Error("/metrics lists consumer groups")
 	}

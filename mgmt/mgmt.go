@@ -91,6 +91,10 @@ type Options struct {
 	MQTTHub func(*broker.Broker) *mqtt.Hub // may be nil
 	// KafkaHub does the same for Kafka consumer groups.
 	KafkaHub func(*broker.Broker) *kafka.Hub
+	// KafkaVHost is the vhost of Kafka clients.
+	KafkaVHost string
+	// KafkaPermissionPrefixes is kafka.Options.PermissionPrefixes.
+	KafkaPermissionPrefixes bool
 	// EntryNode returns the cluster node that forwards the client with this local address, or "".
 	EntryNode func(local net.Addr) string // may be nil
 

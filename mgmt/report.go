@@ -36,7 +36,7 @@ func healthReport(r *request) error {
 	if err != nil {
 		return err
 	}
-	d := &doctor{s: r.s, patience: time.Duration(s) * time.Second, now: time.Now()}
+	d := &doctor{s: r.s, patience: time.Duration(s) * time.Second, now: time.Now(), administrator: r.user.HasTag(tagAdministrator)}
 	if !r.seesAll() {
 		d.onlyUser = r.user.Name
 	}
@@ -54,7 +54,8 @@ type doctor struct {
 	now      time.Time
 	list     []api.Finding
 
-	onlyUser string // the reader sees only this user's connections; empty: all connections
+	onlyUser      string // the reader sees only this user's connections; empty: all connections
+	administrator bool   // the reader may see permissions
 
 	// The offline MQTT sessions of the vhost that is being checked, by queue; nil until needed.
 	offline      map[string]MQTTOfflineQueue
@@ -79,6 +80,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 		d.queues(v, applied)
 	}
 	d.kafkaTopics(vhosts)
+	d.kafkaGrants(vhosts)
 	d.policies(vhosts, applied)
 	d.consumers(vhosts)
 	d.connections(vhosts)

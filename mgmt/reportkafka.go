@@ -9,14 +9,17 @@ import (
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// maxNamedPartitions keeps a finding short for a topic with many partitions.
-const maxNamedPartitions = 5
+// maxNames keeps a finding short for many partitions, topics or groups.
+const maxNames = 5
+
+func (d *doctor) servesKafka() bool {
+	return slices.ContainsFunc(d.s.listeners(), func(l api.Listener) bool { return strings.HasPrefix(l.Protocol, "kafka") })
+}
 
 // kafkaTopics reports the topics whose streams or bindings were deleted through another protocol.
 // Without a Kafka listener, a super stream is only its bindings, and neither change is a fault.
 func (d *doctor) kafkaTopics(vhosts []string) {
-	isKafka := func(l api.Listener) bool { return strings.HasPrefix(l.Protocol, "kafka") }
-	if !slices.ContainsFunc(d.s.listeners(), isKafka) {
+	if !d.servesKafka() {
 		return
 	}
 	for _, vhost := range vhosts {
@@ -50,7 +53,7 @@ func (d *doctor) kafkaTopic(t *broker.TopicDef) {
 		d.find(api.Finding{
 			Severity: api.Warning, Code: "kafka-partition-offline", Kind: "topic", VHost: t.VHost, Name: t.Name,
 			Summary: "Kafka clients cannot use some partitions of the topic.",
-			Cause:   "These partitions have no stream, because it was deleted: " + listPartitions(offline),
+			Cause:   "These partitions have no stream, because it was deleted: " + listNames(offline),
 			Action:  "Declare the streams again, or delete the topic with a Kafka client.",
 		})
 	}
@@ -58,15 +61,15 @@ func (d *doctor) kafkaTopic(t *broker.TopicDef) {
 		d.find(api.Finding{
 			Severity: api.Note, Code: "kafka-partition-unbound", Kind: "topic", VHost: t.VHost, Name: t.Name,
 			Summary: "The topic has partitions that its super stream lacks, so only Kafka clients use them.",
-			Cause:   "These partitions are not bound to the exchange: " + listPartitions(unbound),
+			Cause:   "These partitions are not bound to the exchange: " + listNames(unbound),
 			Action:  "Bind each stream to the exchange, with the partition's number as the key and as x-stream-partition-order.",
 		})
 	}
 }
 
-func listPartitions(names []string) string {
-	if len(names) <= maxNamedPartitions {
+func listNames(names []string) string {
+	if len(names) <= maxNames {
 		return strings.Join(names, ", ") + "."
 	}
-	return fmt.Sprintf("%s and %d more.", strings.Join(names[:maxNamedPartitions], ", "), len(names)-maxNamedPartitions)
+	return fmt.Sprintf("%s and %d more.", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
 }

@@ -21,6 +21,8 @@ type Kafka struct {
 	CertificateLogin bool
 	NoAutoCreate     bool
 	Partitions       int // of a new topic that names no number; 0: 1
+
+	PermissionPrefixes bool // see kafka.Options
 }
 
 func (k *Kafka) enabled() bool {
@@ -56,6 +58,11 @@ var kafkaSettings = []Setting{
 		Flag: "kafka-certificate-login", Section: "kafka", Key: "certificate_login", Default: "false", kind: boolean,
 		Help:  "log Kafka clients without credentials in with their TLS certificate",
 		apply: field(func(c *Config) *bool { return &c.Options.Kafka.CertificateLogin }, parseBool),
+	},
+	{
+		Flag: "kafka-permission-prefixes", Section: "kafka", Key: "permission_prefixes", Default: "false", kind: boolean,
+		Help:  "check permissions for groups as @group:NAME and for transactional IDs as @transaction:NAME",
+		apply: field(func(c *Config) *bool { return &c.Options.Kafka.PermissionPrefixes }, parseBool),
 	},
 	{
 		Flag: "kafka-auto-create", Section: "kafka", Key: "auto_create", Default: "true", kind: boolean,
@@ -100,7 +107,7 @@ func (s *Server) advertised(l, plain StreamListener) (host string, port int) {
 func (s *Server) kafkaOptions(o *Options) kafka.Options {
 	k := &s.opt.Kafka
 	return kafka.Options{
-		NoAutoCreate: k.NoAutoCreate, Partitions: k.Partitions,
+		NoAutoCreate: k.NoAutoCreate, Partitions: k.Partitions, PermissionPrefixes: k.PermissionPrefixes,
 		Options: session.Options{
 			MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout, VHost: cmp.Or(k.VHost, s.opt.DefaultVHost),
 			NoAnonymous: k.NoAnonymous, CertificateLogin: k.CertificateLogin, Pauses: &s.pauses, Log: s.part("kafka"),

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"net"
 
 	"github.com/firemq/firemq/broker"
@@ -22,7 +23,8 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.NoQueueMetrics, o.PathPrefix = s.opt.NoQueueMetrics, s.opt.Proxy.PathPrefix
 	o.MQTT = func() mgmt.MQTTStats { return s.current.Load().mqtt.Stats() }
 	o.MQTTHub = s.mqttHubOf
-	o.KafkaHub = s.kafkaHubOf
+	o.KafkaHub, o.KafkaPermissionPrefixes = s.kafkaHubOf, s.opt.Kafka.PermissionPrefixes
+	o.KafkaVHost = cmp.Or(s.opt.Kafka.VHost, s.opt.DefaultVHost, "/")
 	o.Shovels = &s.links
 	o.SSO = s.sso()
 	o.FailingBackends = s.failingBackends

@@ -36,6 +36,7 @@ func (e *PatternError) Unwrap() error { return e.Err }
 type grant struct {
 	permission *Permission // nil: only topic permissions, which are of no use yet
 	rights     [3]*pattern
+	inherited  bool              // see inherited.go
 	topics     map[string]*topic // by exchange; the map is never changed in place
 	access     *Access           // of the above, nil without permission
 }
@@ -77,6 +78,10 @@ func (s *Store) edit(m member, change func(*grant)) error {
 
 // SetPermissions gives or replaces a user's rights in a vhost. Errors: ErrNoUser, *PatternError.
 func (s *Store) SetPermissions(p Permission) (created bool, err error) {
+	return s.setPermissions(p, false)
+}
+
+func (s *Store) setPermissions(p Permission, inherited bool) (created bool, err error) {
 	var rights [3]*pattern
 	for r, expr := range [...]string{Configure: p.Configure, Write: p.Write, Read: p.Read} {
 		if rights[r], err = compile(expr); err != nil {
@@ -85,7 +90,7 @@ func (s *Store) SetPermissions(p Permission) (created bool, err error) {
 	}
 	err = s.edit(member{p.User, p.VHost}, func(g *grant) {
 		created = g.permission == nil
-		g.permission, g.rights = &p, rights
+		g.permission, g.rights, g.inherited = &p, rights, inherited
 	})
 	return created, err
 }

@@ -86,11 +86,12 @@ type queue struct {
 
 // own ties the document to the journal beside it.
 type own struct {
-	Position    uint64    `json:"journal_position"`
-	NextQueueID uint64    `json:"next_queue_id"`
-	Queues      []queueID `json:"queues"`
-	Directory   string    `json:"directory,omitempty"`
-	Checksum    string    `json:"checksum,omitempty"`
+	Position    uint64       `json:"journal_position"`
+	NextQueueID uint64       `json:"next_queue_id"`
+	Queues      []queueID    `json:"queues"`
+	Directory   string       `json:"directory,omitempty"`
+	Checksum    string       `json:"checksum,omitempty"`
+	Reviewed    []auth.Grant `json:"reviewed_permissions,omitempty"`
 	// Args holds the arguments of exchanges, queues and bindings as field tables, in
 	// their order here: JSON alone loses the types of numbers.
 	ExchangeArgs, QueueArgs, BindingArgs [][]byte
@@ -151,6 +152,9 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 		d.value("directory", o.Directory)
 	}
 	d.value("checksum", o.checksum())
+	if len(s.Users.Reviewed) > 0 {
+		listOf(d, "reviewed_permissions", s.Users.Reviewed, as)
+	}
 	listOf(d, "ExchangeArgs", s.Exchanges, func(x *broker.ExchangeDef) []byte { return encoded(x.Args) })
 	listOf(d, "QueueArgs", s.Queues, func(q *broker.QueueDef) []byte { return encoded(q.Args) })
 	listOf(d, "BindingArgs", s.Bindings, func(r *route.Binding) []byte { return encoded(r.Args) })
@@ -209,6 +213,7 @@ func Decode(p []byte) (broker.Snapshot, error) {
 	s.Directory, s.Unverified = o.Directory, o.Checksum != o.checksum()
 	exchangeArgs, bindingArgs := typedArguments{encoded: o.ExchangeArgs}, typedArguments{encoded: o.BindingArgs}
 	f.users(&s.Users)
+	s.Users.Reviewed = o.Reviewed
 	for _, v := range f.VHosts {
 		s.VHosts = append(s.VHosts, v.Name)
 		if m := v.meta(); !m.Empty() {

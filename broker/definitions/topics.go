@@ -38,8 +38,6 @@ func (m *importer) readTopic(b jsonobject.Object) {
 		m.fault("Kafka topic '%s' in vhost '%s': %s", name, vhost, err)
 	case len(t.Partitions) == 0 || slices.ContainsFunc(t.Partitions, unnamed):
 		m.fault("Kafka topic '%s' in vhost '%s' needs a list of partitions, each with a stream name of 1 to 255 bytes", name, vhost)
-	case len(t.Partitions) > 1 && !t.SuperStream:
-		m.fault("Kafka topic '%s' in vhost '%s' has several partitions, so super_stream must be true", name, vhost)
 	default:
 		t.VHost = vhost
 		m.kafkaTopics = append(m.kafkaTopics, topicDef(t))

@@ -13,6 +13,7 @@ function objectPage(f, user) {
   if (f.kind === "queue" || f.kind === "exchange") return link(`${f.kind}s`, f.vhost, f.name);
   if (f.kind === "topic") return link("streams");
   if (f.kind === "connection") return link("connections", f.name);
+  if (f.kind === "user") return user.admin && link("admin", "users", f.name);
   if (f.kind === "vhost") return user.admin && link("admin", "vhosts", f.name);
   if (f.kind === "node") return user.monitors && (f.code.startsWith("cluster") ? link("cluster") : link("nodes", f.name));
   return user.policies && link("admin", f.kind === "shovel" ? "shovels" : "policies");

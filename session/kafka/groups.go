@@ -8,22 +8,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
 const classicGroup = "classic"
 
-// checkGroup applies the permissions for queue names to the name of a group. Otherwise any user could
-// join another's group, and take its partitions.
+// checkGroup logs a refusal, because most responses about groups have only its code.
 func (s *Session) checkGroup(id string, rights ...auth.Right) (code int16) {
-	switch {
-	case len(id) > message.MaxName:
-		return s.refused(wire.Errorf(wire.InvalidGroupID, "a group name can have at most %d bytes", message.MaxName)).Code
-	case !s.mayUse(id, rights):
-		return s.refused(wire.Errorf(wire.GroupAuthorizationFailed, "%s access to group '%s' in vhost '%s' refused for user '%s'",
-			rights[0], id, s.conn.VHost(), s.conn.User())).Code
+	if e := s.checkID(groupID, id, rights); e != nil {
+		return s.refused(e).Code
 	}
 	return 0
 }
@@ -98,7 +92,7 @@ func (s *Session) listGroups(r *kmsg.ListGroupsRequest) {
 	var groups []kafkagroup.Group
 	s.offload(func() { groups = s.groups.Groups() }, func() {
 		walk(s, groups, 2*lookupCost, func(g *kafkagroup.Group) {
-			if states[g.State] && s.mayUse(g.ID, anyRight) {
+			if states[g.State] && s.mayUse(s.permissionName(groupID, g.ID), anyRight) {
 				result.Groups = append(result.Groups, kmsg.ListGroupsResponseGroup{
 					Group: g.ID, ProtocolType: g.ProtocolType, GroupState: g.State, GroupType: classicGroup,
 				})

@@ -22,12 +22,12 @@ func validTopicName(name string) bool {
 	invalid := func(c rune) bool {
 		return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-')
 	}
-	reserved := name == "" || name == "." || name == ".." || strings.HasPrefix(name, "amq.")
+	reserved := name == "" || name == "." || name == ".."
 	return !reserved && len(name) <= maxTopicName && !strings.ContainsFunc(name, invalid)
 }
 
 func invalidTopicName(name string) *wire.Error {
-	return wire.Errorf(wire.InvalidTopic, "invalid topic name %.255q: use 1 to %d letters, digits, dots, underscores and hyphens, without the prefix amq.", name, maxTopicName)
+	return wire.Errorf(wire.InvalidTopic, "invalid topic name %.255q: use 1 to %d letters, digits, dots, underscores and hyphens", name, maxTopicName)
 }
 
 // findTopic returns nil if there is no such topic. It checks no permission.
@@ -52,64 +52,53 @@ func (s *Session) listTopics(wanted bool, finish func([]*broker.KafkaTopic)) {
 	vhost := s.conn.VHost()
 	s.offload(func() { all = s.b.KafkaTopics(vhost) }, func() {
 		walk(s, all, 2*lookupCost, func(t **broker.KafkaTopic) {
-			if validTopicName((*t).Name) && s.mayUse((*t).Streams[0], anyRight) {
+			if validTopicName((*t).Name) && s.mayUse((*t).Name, anyRight) {
 				visible = append(visible, *t)
 			}
 		}, func() { finish(visible) })
 	})
 }
 
-// mayUse reports whether the user has one of the rights on a stream or a group.
-func (s *Session) mayUse(name string, rights []auth.Right) bool {
-	for _, right := range rights {
-		if s.conn.MayUseQueue(right, name) {
-			return true
-		}
-	}
-	return false
-}
-
-func (s *Session) unauthorized(stream string, rights []auth.Right) *wire.Error {
-	return s.refused(wire.Errorf(wire.TopicAuthorizationFailed, "%s access to stream '%.255s' in vhost '%s' refused for user '%s'",
-		rights[0], stream, s.conn.VHost(), s.conn.User()))
+// unauthorized names a topic, or the stream of a foreign partition.
+func (s *Session) unauthorized(kind, name string, rights []auth.Right) *wire.Error {
+	return s.refused(wire.Errorf(wire.TopicAuthorizationFailed, "%s access to %s '%.255s' in vhost '%s' refused for user '%s'",
+		rights[0], kind, name, s.conn.VHost(), s.conn.User()))
 }
 
 var errNoTopic = &wire.Error{Code: wire.UnknownTopicOrPartition, Text: "the topic or the partition does not exist"}
 
-// topic returns a topic on whose first stream the user has one of the rights. Without them, the user
-// does not learn whether it exists.
+// topic returns a topic on whose name the user has one of the rights. Without them, the user does
+// not learn whether it exists.
 func (s *Session) topic(name string, rights ...auth.Right) (*broker.KafkaTopic, *wire.Error) {
-	t, stream := s.findTopic(name), name
-	if t != nil {
-		stream = t.Streams[0]
+	if !s.mayUse(name, rights) {
+		return nil, s.unauthorized("topic", name, rights)
 	}
-	switch {
-	case t != nil && s.mayUse(stream, rights):
+	if t := s.findTopic(name); t != nil {
 		return t, nil
-	case t == nil && (s.mayUse(name, rights) || s.mayUse(name+"-0", rights)):
-		return nil, errNoTopic
 	}
-	return nil, s.unauthorized(stream, rights)
+	return nil, errNoTopic
 }
 
 // partition is topic for one partition.
 func (s *Session) partition(topic string, index int32, rights ...auth.Right) (*broker.Queue, *wire.Error) {
-	t := s.findTopic(topic)
-	if t == nil || index < 0 || int(index) >= len(t.Partitions) {
-		if _, e := s.topic(topic, rights...); e != nil {
-			return nil, e
-		}
-		return nil, errNoTopic
-	}
-	q, stream := t.Partitions[index], t.Streams[index]
+	t, e := s.topic(topic, rights...)
 	switch {
-	case !s.mayUse(stream, rights):
-		return nil, s.unauthorized(stream, rights)
-	case q == nil:
+	case e != nil:
+		return nil, e
+	case index < 0 || int(index) >= len(t.Partitions):
+		return nil, errNoTopic
+	case t.Foreign(int(index)) && !s.mayUse(t.Streams[index], rights):
+		return nil, s.unauthorized("stream", t.Streams[index], rights)
+	case t.Partitions[index] == nil:
 		return nil, s.refused(wire.Errorf(wire.UnknownTopicOrPartition,
-			"partition %d of topic '%s' is offline because its stream was deleted; declare the stream '%s' again", index, t.Name, stream))
+			"partition %d of topic '%s' is offline because its stream was deleted; declare the stream '%s' again", index, t.Name, t.Streams[index]))
 	}
-	return q, nil
+	return t.Partitions[index], nil
+}
+
+// maySee is partition for a list, which omits a partition without logging a refusal.
+func (s *Session) maySee(t *broker.KafkaTopic, index int) bool {
+	return s.mayUse(t.Name, anyRight) && (!t.Foreign(index) || s.mayUse(t.Streams[index], anyRight))
 }
 
 // topicID changes when a topic is deleted and created again.

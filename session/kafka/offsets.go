@@ -84,8 +84,8 @@ func (s *Session) fetchOffsets(r *kmsg.OffsetFetchRequest) {
 		var all []kafkagroup.Offset
 		s.offload(func() { all = s.groups.Offsets(r.Group) }, func() {
 			walk(s, all, 2*lookupCost, func(o *kafkagroup.Offset) {
-				switch {
-				case !s.inTopic(o) || !s.mayUse(o.Stream.Name(), anyRight):
+				switch t := s.topicOf(o); {
+				case t == nil || !s.maySee(t, int(o.Index)):
 				case r.RequireStable && o.Unstable:
 					add(o.Partition, wire.UnstableOffsetCommit, -1, "")
 				default:
@@ -103,25 +103,33 @@ func (s *Session) fetchOffsets(r *kmsg.OffsetFetchRequest) {
 			return
 		}
 		seen[p] = true
-		unstable := r.RequireStable && result.ErrorCode == 0 && s.groups.Unstable(r.Group, p)
-		switch o, exists := s.groups.Offset(r.Group, p); {
-		case unstable:
-			add(p, wire.UnstableOffsetCommit, -1, "")
-		case !exists || result.ErrorCode != 0 || !s.inTopic(&o):
+		o, exists := s.groups.Offset(r.Group, p)
+		topic := s.topicOf(&o)
+		switch {
+		case result.ErrorCode != 0:
 			add(p, result.ErrorCode, -1, "")
-		case s.mayUse(o.Stream.Name(), anyRight):
+		case !s.mayUse(p.Topic, anyRight):
+			add(p, s.unauthorized("topic", p.Topic, anyRight).Code, -1, "")
+		case r.RequireStable && s.groups.Unstable(r.Group, p):
+			add(p, wire.UnstableOffsetCommit, -1, "")
+		case !exists || topic == nil:
+			add(p, 0, -1, "")
+		case s.maySee(topic, int(p.Index)):
 			add(p, 0, o.Next, o.Metadata)
 		default:
-			add(p, s.unauthorized(o.Stream.Name(), anyRight).Code, -1, "")
+			add(p, s.unauthorized("stream", o.Stream.Name(), anyRight).Code, -1, "")
 		}
 	}, respond)
 }
 
-// inTopic reports whether an offset's stream is still that partition. The stream can outlive its
+// topicOf returns nil unless an offset's stream is still that partition. The stream can outlive its
 // topic, and a new topic can have it at another index.
-func (s *Session) inTopic(o *kafkagroup.Offset) bool {
+func (s *Session) topicOf(o *kafkagroup.Offset) *broker.KafkaTopic {
 	t := s.findTopic(o.Topic)
-	return t != nil && int(o.Index) < len(t.Partitions) && t.Partitions[o.Index] == o.Stream
+	if t == nil || int(o.Index) >= len(t.Partitions) || t.Partitions[o.Index] != o.Stream {
+		return nil
+	}
+	return t
 }
 
 func (s *Session) deleteOffsets(r *kmsg.OffsetDeleteRequest) {

@@ -34,6 +34,9 @@ type Options struct {
 	Partitions   int        // of a new topic that names no number; default 1
 	Nodes        func() int // the members of the cluster; nil for a single broker
 
+	// PermissionPrefixes checks groups and transactional IDs with GroupPrefix and TransactionPrefix.
+	PermissionPrefixes bool
+
 	// Members returns the nodes of the cluster, beginning with this one, and must not block. It is
 	// nil for a single broker. EntryNode names the member that the client is connected to.
 	Members   func() []Member
@@ -81,7 +84,8 @@ type Session struct {
 	login    login
 	producer producer
 
-	lastTopic *broker.KafkaTopic // spares the partitions of a request a lookup each
+	lastTopic    *broker.KafkaTopic // spares the partitions of a request a lookup each
+	lastPrefixed string             // spares each Produce request of a transaction an allocation
 
 	// The address that the client connected to; set at the login.
 	reachedHost string

@@ -9,7 +9,6 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
@@ -20,17 +19,8 @@ import (
 // the event loop.
 const maxInlineTransaction = 128
 
-// checkTransactionalID is checkGroup for a transactional ID. Otherwise any user could fence another's
-// producer.
 func (s *Session) checkTransactionalID(id string, rights ...auth.Right) *wire.Error {
-	switch {
-	case len(id) > message.MaxName:
-		return wire.Errorf(wire.InvalidRequest, "a transactional ID can have at most %d bytes", message.MaxName)
-	case !s.mayUse(id, rights):
-		return wire.Errorf(wire.TransactionAuthorizationFailed, "%s access to transactional ID '%s' in vhost '%s' refused for user '%s'",
-			rights[0], id, s.conn.VHost(), s.conn.User())
-	}
-	return nil
+	return s.checkID(transactionID, id, rights)
 }
 
 // changeTransaction calls the coordinator unless the request is refused already. It then responds

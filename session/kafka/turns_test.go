@@ -101,8 +101,8 @@ func TestBackgroundTopicChangesActForTheClient(t *testing.T) {
 			}
 		}
 		const refused = wire.TopicAuthorizationFailed
-		s.equal("with permission on one partition", codes("^wide(-0)?$"), []int{refused, refused, refused, refused})
-		s.equal("with all permissions", codes(".*"), "[0 0 0 0]")
+		s.equal("with permission on the streams", codes("^(wide|auto)-"), []int{refused, refused, refused, refused})
+		s.equal("with permission on the topics", codes("^(wide|auto)$"), "[0 0 0 0]")
 		// The alteration, the exchange and three streams.
 		s.equal("audit lines", strings.Count(s.audit.String(), "user=guest peer=127.0.0.1"), 5)
 	})

@@ -34,7 +34,7 @@ var goScenarios = scenarios{
 	"transaction-tools": transactionTools, "transactional-client": transactionalClient,
 	"all-settings": allSettings, "invalid-settings": invalidSettings, "list-settings": listSettings, "repeated-topics": repeatedTopics,
 	"timestamp-limits": timestampLimits, "append-time": appendTime, "topic-compression": topicCompression,
-	"exact-retention": exactRetention,
+	"exact-retention": exactRetention, "topic-names": topicNames,
 }
 
 var interopScenarios = scenarios{

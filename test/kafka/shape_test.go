@@ -214,7 +214,7 @@ func TestImportedSuperStreamIsATopic(t *testing.T) {
 	s.equal("partitions", s.shape(), "[s1 s2 s3]")
 	s.equal("topics", must.Get(s.admin.ListTopics(s.ctx))(t).Names(), "[orders]")
 
-	for _, topic := range []string{`"partitions": []`, `"partitions": [{}]`, `"partitions": 1`, `"partitions": [{"stream": "s1"}, {"stream": "s2"}]`} {
+	for _, topic := range []string{`"partitions": []`, `"partitions": [{}]`, `"partitions": 1`} {
 		_, err := n.API.Try("POST", "/api/definitions/%2F", `{"kafka_topics": [{"name": "bad", `+topic+`}]}`)
 		s.equal(fmt.Sprintf("%s is refused (%v)", topic, err), strings.Contains(fmt.Sprint(err), "Kafka topic 'bad'"), true)
 	}

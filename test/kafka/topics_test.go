@@ -131,6 +131,37 @@ func addPartitions(s *scene) {
 	}
 }
 
+// FireMQ's usual names for the streams of these topics overlap.
+func topicNames(s *scene) {
+	topic := func(name string) *scene {
+		other := *s
+		other.name = name
+		return &other
+	}
+	orders, logs := topic("names.orders"), topic("names.logs")
+	orders.create(2)
+	topic("names.orders-1").create(1)
+	topic("names.orders-2").create(1)
+	topic("names.logs-0").create(1)
+	logs.create(2)
+	topic("amq.topic").create(2)
+	must.Succeed(s, must.Get(s.admin.UpdatePartitions(s.ctx, 3, orders.name))(s).Error())
+	orders.awaitEnds(0, 0, 0)
+	topic("names.orders-0").produce(0, "auto", kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(-1))
+	orders.produce(1, "a b")
+	logs.produce(0, "c")
+	topic("amq.topic").produce(1, "d")
+	topic("names.orders-1").awaitEnds(0)
+	topic("names.logs-0").awaitEnds(0)
+	orders.awaitEnds(0, 2, 0)
+
+	must.Get(s.admin.DeleteTopics(s.ctx, orders.name, "names.logs-0"))(s)
+	s.await("deleted topic", kerr.UnknownTopicOrPartition, func() any { return orders.describe().Err })
+	topic("names.orders-0").awaitEnds(1)
+	topic("names.orders-2").awaitEnds(0)
+	logs.awaitEnds(1, 0)
+}
+
 func autoCreate(s *scene) {
 	s.wantError("metadata without creation", s.describe().Err, kerr.UnknownTopicOrPartition)
 	s.produce(0, "a", kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(-1))

@@ -18,9 +18,10 @@ func (s *Source) writeKafkaGroups(e *exposition, g *Registry) {
 		return
 	}
 	all := func(string) bool { return true }
+	allPartitions := func(string, string, bool) bool { return true }
 	var members, lags []*groupSeries
 	for _, vhost := range s.Broker.VHosts() {
-		for _, group := range stats.KafkaGroups(s.Broker, s.KafkaHub, vhost, all, all) {
+		for _, group := range stats.KafkaGroups(s.Broker, s.KafkaHub, vhost, all, allPartitions) {
 			members = append(members, &groupSeries{labels("vhost", vhost, "group", group.Name), uint64(len(group.Members)), group.Lag})
 			for i, topic := range group.Topics {
 				lags = append(lags, &groupSeries{labels("vhost", vhost, "group", group.Name, "topic", topic), group.TopicLags[i], group.TopicLags[i]})

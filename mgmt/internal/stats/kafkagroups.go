@@ -18,12 +18,15 @@ type KafkaGroup struct {
 	reader *groupReader
 }
 
+// PartitionFilter selects partitions. See broker.KafkaTopic.Foreign for its last argument.
+type PartitionFilter func(topic, stream string, foreign bool) bool
+
 // groupReader serves one request. It looks up each topic and its offsets once for all groups.
 type groupReader struct {
 	b           *broker.Broker
 	coordinator *kafka.Coordinator
 	vhost       string
-	wantStream  func(string) bool
+	want        PartitionFilter
 
 	topics  map[string]*topicRanges
 	scratch []kafka.GroupOffset
@@ -45,14 +48,14 @@ type streamRange struct {
 	first, end uint64
 }
 
-// KafkaGroups reads the groups of a vhost. It omits the groups and streams that are not wanted. A
+// KafkaGroups reads the groups of a vhost. It omits the groups and partitions that are not wanted. A
 // group has all partitions of every topic that it has committed or is assigned.
-func KafkaGroups(b *broker.Broker, hub *kafka.Hub, vhost string, wantGroup, wantStream func(string) bool) (list []KafkaGroup) {
+func KafkaGroups(b *broker.Broker, hub *kafka.Hub, vhost string, wantGroup func(string) bool, want PartitionFilter) (list []KafkaGroup) {
 	state, exists := b.State(vhost)
 	if !exists {
 		return nil
 	}
-	r := &groupReader{b: b, coordinator: hub.Coordinator(vhost, state), vhost: vhost, wantStream: wantStream, topics: map[string]*topicRanges{}}
+	r := &groupReader{b: b, coordinator: hub.Coordinator(vhost, state), vhost: vhost, want: want, topics: map[string]*topicRanges{}}
 	for _, g := range r.coordinator.Groups() {
 		if wantGroup(g.ID) {
 			r.scratch = r.coordinator.AppendOffsets(r.scratch[:0], g.ID)
@@ -72,7 +75,7 @@ func (r *groupReader) topic(name string) *topicRanges {
 	if topic := r.b.KafkaTopic(r.vhost, name); topic != nil {
 		t.partitions = make([]streamRange, len(topic.Partitions))
 		for i, q := range topic.Partitions {
-			t.partitions[i] = r.rangeOf(q)
+			t.partitions[i] = r.rangeOf(name, q, topic.Foreign(i))
 			t.add(t.partitions[i], &uncommitted, 1)
 		}
 	}
@@ -81,8 +84,8 @@ func (r *groupReader) topic(name string) *topicRanges {
 
 var uncommitted = kafka.GroupOffset{Next: -1}
 
-func (r *groupReader) rangeOf(q *broker.Queue) streamRange {
-	if q == nil || !r.wantStream(q.Name()) {
+func (r *groupReader) rangeOf(topic string, q *broker.Queue, foreign bool) streamRange {
+	if q == nil || !r.want(topic, q.Name(), foreign) {
 		return streamRange{}
 	}
 	first, end := q.StreamRange()
@@ -101,7 +104,7 @@ func (r *groupReader) committedRange(t *topicRanges, o *kafka.GroupOffset) strea
 	if p := t.partition(o.Index); p.stream == o.Stream {
 		return p
 	}
-	return r.rangeOf(o.Stream)
+	return r.rangeOf(o.Topic, o.Stream, true)
 }
 
 // add counts a partition, or with the sign -1 takes it back.

@@ -28,7 +28,7 @@ func TestKafkaGroupsLookAtEachPartitionOnce(t *testing.T) {
 		hub.Coordinator("/", admin.State()).Commit(&kmsg.OffsetCommitRequest{Group: fmt.Sprint(i), Generation: -1}, []kafka.GroupOffset{o})
 	}
 	lookups := 0
-	list := KafkaGroups(b, hub, "/", func(string) bool { return true }, func(string) bool {
+	list := KafkaGroups(b, hub, "/", func(string) bool { return true }, func(string, string, bool) bool {
 		lookups++
 		return true
 	})

@@ -1,0 +1,145 @@
+package broker
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/firemq/firemq/broker/message"
+)
+
+// Topics have a namespace of their own, but their streams share one with all queues. A new partition
+// gets its usual name, which super stream clients expect, unless that name is taken or belongs to
+// other users. It then gets a name with a tilde, which no topic can have.
+
+const reservedPrefix = "amq."
+
+// topicClaims are the usual names that a user may give to the new objects of a topic. The checks can
+// wait for a backend, so they precede the topology lock.
+type topicClaims struct {
+	have, want int
+	streams    []bool // by partition, from have on
+	exchange   bool   // the user may declare the super stream's exchange
+	bindings   bool   // or bind to one that exists
+}
+
+// usualStreamName returns the name of a partition's stream in a topic that has total partitions.
+func usualStreamName(topic string, index, total int) string {
+	if total == 1 {
+		return topic
+	}
+	return topic + "-" + strconv.Itoa(index)
+}
+
+// claimNames checks the permission to raise a topic's number of partitions from have to want.
+// Without configure permission on a usual name, the user would receive another user's messages.
+func (c *Conn) claimNames(topic string, have, want int) (*topicClaims, *Error) {
+	if want <= have {
+		return nil, refuse(PreconditionFailed, "topic '%s' needs more than %d partitions", topic, have)
+	}
+	if topic == "" || len(topic) > message.MaxName {
+		return nil, refuse(PreconditionFailed, "a topic name must have 1 to %d bytes", message.MaxName)
+	}
+	if e := c.MayConfigureQueue(topic); e != nil {
+		return nil, e
+	}
+	usable := !strings.HasPrefix(topic, reservedPrefix)
+	claims := &topicClaims{have: have, want: want}
+	claims.exchange = usable && want > 1 && c.permits(onExchange(rightConfigure, topic))
+	claims.bindings = claims.exchange && c.permits(onExchange(rightRead, topic))
+	for i := have; i < want; i++ {
+		claims.streams = append(claims.streams, usable && c.MayUseQueue(rightConfigure, usualStreamName(topic, i, want)))
+	}
+	return claims, nil
+}
+
+// topicNames are the names of a topic's new objects.
+type topicNames struct {
+	streams []string
+	super   bool // the topic is a super stream afterwards
+}
+
+// chooseNames requires the topology lock. old is the topic, without partitions if it is new.
+func (c *Conn) chooseNames(old *TopicDef, claims *topicClaims) (names topicNames, e *Error) {
+	v, unusual := c.vhost, ""
+	free := func(name string) bool { return v.queues[name] == nil && len(v.partitionOf[name]) == 0 }
+	for i, claimed := range claims.streams {
+		name := usualStreamName(old.Name, claims.have+i, claims.want)
+		if !claimed || !free(name) {
+			unusual = queueName(name, v.name)
+			name = otherStreamName(old.Name, claims.have+i, free)
+		}
+		if len(name) > message.MaxName {
+			return names, refuse(ResourceLocked, "no stream name is free for partition %d of topic '%s'; choose a shorter topic name", claims.have+i, old.Name)
+		}
+		names.streams = append(names.streams, name)
+	}
+	// A topic that has several partitions without an exchange keeps that form.
+	names.super = old.SuperStream || claims.have <= 1 && c.mayBecomeSuperStream(old.Name, claims)
+	if claims.want > 1 && !names.super {
+		unusual = cmp.Or(unusual, exchangeName(old.Name, v.name))
+	}
+	if err := c.b.CheckTopicSettings(); unusual != "" && err != nil {
+		return names, refuse(ResourceLocked, "topic '%s' needs another name than %s, which is taken or not permitted: %v", old.Name, unusual, err)
+	}
+	return names, nil
+}
+
+// otherStreamName returns a free name, which can be too long.
+func otherStreamName(topic string, index int, free func(string) bool) string {
+	if strings.HasPrefix(topic, reservedPrefix) {
+		topic = "~" + topic
+	}
+	for separator := "~"; ; separator += "~" {
+		if name := topic + separator + strconv.Itoa(index); free(name) {
+			return name
+		}
+	}
+}
+
+// mayBecomeSuperStream also accepts the exchange of a super stream that has no other partitions.
+func (c *Conn) mayBecomeSuperStream(topic string, claims *topicClaims) bool {
+	v := c.vhost
+	x := v.exchanges[topic]
+	if x == nil {
+		return claims.exchange
+	}
+	marker, _ := x.Args.Get(superStreamMarker)
+	marked, _ := marker.AsBool()
+	other := func(p PartitionDef) bool { return p.Stream != topic }
+	return claims.bindings && marked && v.isDirect(topic) && !slices.ContainsFunc(c.b.topo.boundTopic(v, topic).Partitions, other)
+}
+
+// namedAfter reports whether a stream has one of the names that a topic's partitions get, including
+// those that RabbitMQ's tools derive from binding keys.
+func namedAfter(stream, topic string) bool {
+	if strings.HasPrefix(topic, reservedPrefix) {
+		stream = strings.TrimPrefix(stream, "~")
+	}
+	rest, found := strings.CutPrefix(stream, topic)
+	return found && (rest == "" || rest[0] == '-' || rest[0] == '~')
+}
+
+// isForeign reports whether a partition's stream has an identity outside its topic. If it is named
+// after several of its topics, it belongs to the one with the longest name.
+func (v *VHost) isForeign(stream, topic string) bool {
+	closer := func(d *TopicDef) bool { return len(d.Name) > len(topic) && namedAfter(stream, d.Name) }
+	return !namedAfter(stream, topic) || slices.ContainsFunc(v.partitionOf[stream], closer)
+}
+
+// Foreign reports whether a permission on the topic is not enough for a partition, which then also
+// needs it on the stream. Binding a stream needs no read permission on it, so a user could otherwise
+// read any stream by making it a partition of their own topic.
+func (t *KafkaTopic) Foreign(index int) bool { return t.foreign != nil && t.foreign[index] }
+
+// mayConfigureTopic checks the permission to alter, extend or delete a topic.
+func (c *Conn) mayConfigureTopic(t *KafkaTopic) *Error {
+	e := c.MayConfigureQueue(t.Name)
+	for i := 0; i < len(t.Streams) && e == nil; i++ {
+		if t.Foreign(i) {
+			e = c.MayConfigureQueue(t.Streams[i])
+		}
+	}
+	return e
+}
