@@ -24,6 +24,15 @@ func (q *Queue) StreamArgument(key string) string {
 	return v.String()
 }
 
+// StreamPolicyValue returns the value that the stream's policies have for a key, or "".
+func (q *Queue) StreamPolicyValue(key string) string {
+	v, found := q.settings.Load().Definition.Get(key)
+	if !found {
+		return ""
+	}
+	return v.String()
+}
+
 // KafkaCodec returns the codec with which a stream stores batches, or -1 for that of the producer.
 func (q *Queue) KafkaCodec() int { return policy.BatchRulesOf(q.arguments()).Codec }
 

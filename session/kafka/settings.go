@@ -37,7 +37,7 @@ func (c *setting) reported() string { return "kafka-config-" + c.name }
 
 const (
 	unlimited         = "9223372036854775807"
-	defaultSegmentAge = "604800000"       // of a stream whose records expire
+	defaultSegmentAge = "604800000"       // of a stream with retention.ms or compaction
 	maxRecord         = math.MaxInt32 - 8 // Java's largest array
 
 	maxAge = "max-age" // implements retention.ms for released builds, in whole seconds and segments
@@ -51,11 +51,9 @@ const (
 	segmentMillis   = "segment.ms"
 )
 
-const noCompaction = "FireMQ does not support log compaction"
-
 // settings is sorted by name.
 var settings = []setting{
-	{name: cleanupPolicy, synonym: "log.cleanup.policy", initial: "delete", syntax: policyList, unsupported: noCompaction},
+	{name: cleanupPolicy, synonym: "log.cleanup.policy", initial: "delete", syntax: policyList, argument: "cleanup-policy"},
 	{name: "compression.gzip.level", synonym: "compression.gzip.level", initial: "-1", syntax: gzipLevel},
 	{name: "compression.lz4.level", synonym: "compression.lz4.level", initial: "9", syntax: intWithin(1, 17)},
 	{
@@ -63,7 +61,7 @@ var settings = []setting{
 		syntax: oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
 	},
 	{name: "compression.zstd.level", synonym: "compression.zstd.level", initial: "3", syntax: intWithin(-131072, 22)},
-	{name: "delete.retention.ms", synonym: "log.cleaner.delete.retention.ms", initial: "86400000", syntax: longFrom(0), unsupported: noCompaction},
+	{name: "delete.retention.ms", synonym: "log.cleaner.delete.retention.ms", initial: "86400000", syntax: longFrom(0), argument: "delete-retention-ms"},
 	{name: "errors.deadletterqueue.group.enable", initial: "false", syntax: boolean, unsupported: "FireMQ does not support share groups"},
 	{name: "file.delete.delay.ms", synonym: "log.segment.delete.delay.ms", initial: "60000", syntax: longFrom(0)},
 	{name: "flush.messages", synonym: "log.flush.interval.messages", initial: "1", syntax: longFrom(1)},
@@ -73,7 +71,7 @@ var settings = []setting{
 	{name: "leader.replication.throttled.replicas", syntax: replicaList},
 	{name: "local.retention.bytes", synonym: "log.local.retention.bytes", initial: "-2", syntax: longFrom(-2)},
 	{name: "local.retention.ms", synonym: "log.local.retention.ms", initial: "-2", syntax: longFrom(-2)},
-	{name: maxLag, synonym: "log.cleaner.max.compaction.lag.ms", initial: unlimited, syntax: longFrom(1), unsupported: noCompaction},
+	{name: maxLag, synonym: "log.cleaner.max.compaction.lag.ms", initial: unlimited, syntax: longFrom(1), argument: "max-compaction-lag-ms"},
 	{
 		name: "max.decompressed.message.bytes", synonym: "max.decompressed.message.bytes", initial: strconv.Itoa(maxRecord),
 		syntax: intWithin(1, maxRecord), argument: "kafka-max-decompressed-bytes",
@@ -91,8 +89,8 @@ var settings = []setting{
 		name: "message.timestamp.type", synonym: "log.message.timestamp.type", initial: "CreateTime",
 		syntax: oneOf("CreateTime", "LogAppendTime"), argument: "kafka-timestamp-type",
 	},
-	{name: "min.cleanable.dirty.ratio", synonym: "log.cleaner.min.cleanable.ratio", initial: "0.5", syntax: ratio, unsupported: noCompaction},
-	{name: minLag, synonym: "log.cleaner.min.compaction.lag.ms", initial: "0", syntax: longFrom(0), unsupported: noCompaction},
+	{name: "min.cleanable.dirty.ratio", synonym: "log.cleaner.min.cleanable.ratio", initial: "0.5", syntax: ratio, argument: "min-cleanable-dirty-ratio"},
+	{name: minLag, synonym: "log.cleaner.min.compaction.lag.ms", initial: "0", syntax: longFrom(0), argument: "min-compaction-lag-ms"},
 	{name: minInSync, synonym: minInSync, syntax: intWithin(1, math.MaxInt32)},
 	{name: "preallocate", synonym: "log.preallocate", initial: "false", syntax: boolean},
 	{name: "remote.copy.lag.bytes", synonym: "log.remote.copy.lag.bytes", initial: "-1", syntax: longFrom(-1)},
@@ -158,8 +156,8 @@ func (s *Session) valueOf(t topicSettings, c *setting) (value string, own bool) 
 			limit.Value = min(limit.Value, exact)
 		}
 	}
-	if c.name == segmentMillis && !own && t.stream.StreamArgument("retention-ms") != "" {
-		return defaultSegmentAge, false
+	if !own && !isLimit && c.argument != "" {
+		value = s.inheritedValue(t, c)
 	}
 	if !isLimit || limit.Value < 0 {
 		return cmp.Or(value, s.defaultOf(c)), own
@@ -171,6 +169,20 @@ func (s *Session) valueOf(t topicSettings, c *setting) (value string, own bool) 
 		limit.Value = min(limit.Value, math.MaxInt32)
 	}
 	return strconv.FormatInt(limit.Value, 10), own || limit.Argument
+}
+
+// inheritedValue returns what replaces the default of a setting that the topic has not set, or "".
+func (s *Session) inheritedValue(t topicSettings, c *setting) string {
+	if c.name == segmentMillis {
+		policy, _ := s.valueOf(t, findSetting(cleanupPolicy))
+		if strings.Contains(policy, "compact") || t.stream.StreamArgument("retention-ms") != "" {
+			return defaultSegmentAge
+		}
+	}
+	if value, ok := c.syntax.parse(t.stream.StreamPolicyValue(c.argument)); ok {
+		return value
+	}
+	return ""
 }
 
 // storedValue reverses setArguments. Clients of other protocols can declare any arguments, so it

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -28,12 +29,12 @@ func (s *scene) ownConfigs() any {
 
 // everySetting has each topic setting of Kafka 4.1.
 var everySetting = strings.Fields(`
-	cleanup.policy=delete compression.gzip.level=5 compression.lz4.level=3 compression.type=gzip
-	compression.zstd.level=-5 delete.retention.ms=86400000 file.delete.delay.ms=0 flush.messages=100 flush.ms=5
+	cleanup.policy=compact,delete compression.gzip.level=5 compression.lz4.level=3 compression.type=gzip
+	compression.zstd.level=-5 delete.retention.ms=1000 file.delete.delay.ms=0 flush.messages=100 flush.ms=5
 	follower.replication.throttled.replicas=* index.interval.bytes=8192 leader.replication.throttled.replicas=0:1,1:1
-	local.retention.bytes=-2 local.retention.ms=1000 max.compaction.lag.ms=9223372036854775807 max.message.bytes=500000
+	local.retention.bytes=-2 local.retention.ms=1000 max.compaction.lag.ms=60000 max.message.bytes=500000
 	message.timestamp.after.max.ms=9223372036854775807 message.timestamp.before.max.ms=5000
-	message.timestamp.type=LogAppendTime min.cleanable.dirty.ratio=0.5 min.compaction.lag.ms=0 min.insync.replicas=1
+	message.timestamp.type=LogAppendTime min.cleanable.dirty.ratio=0.01 min.compaction.lag.ms=5 min.insync.replicas=1
 	preallocate=false remote.log.copy.disable=false remote.log.delete.on.disable=false remote.storage.enable=false
 	retention.bytes=-1 retention.ms=-1 segment.bytes=52428800 segment.index.bytes=1024 segment.jitter.ms=10
 	segment.ms=604800000 unclean.leader.election.enable=false`)
@@ -105,10 +106,16 @@ func listSettings(s *scene) {
 		{kadm.AppendConfig, replicas, "1:1,0:1,2:1", "0:1,1:1,2:1"},
 		{kadm.SubtractConfig, replicas, "1:1,9:9", "0:1,2:1"},
 		{kadm.AppendConfig, "cleanup.policy", "delete", "delete"},
+		{kadm.AppendConfig, "cleanup.policy", "compact", "delete,compact"},
+		{kadm.SubtractConfig, "cleanup.policy", "delete", "compact"},
 	} {
 		must.Succeed(s, s.alter(change(step.op, step.name, step.value)))
 		s.awaitConfigs(step.name + "=" + step.want)
 	}
+	s.awaitConfigs("segment.ms=604800000")
+	s.await("error of a record without a key", kerr.InvalidRecord, func() any {
+		return kerr.ErrorForCode(s.dial().produceAt(s.name, -1).ErrorCode)
+	})
 }
 
 // Kafka 4.1 never responds to such a request for AlterConfigs, so the test omits that API.
@@ -129,6 +136,17 @@ func repeatedTopics(s *scene) {
 	}
 	s.wantError("the new topic", fresh.describe().Err, kerr.UnknownTopicOrPartition)
 	s.awaitEnds(0)
+}
+
+func TestSettingsFromAPolicy(t *testing.T) {
+	t.Parallel()
+	n := startFireMQ(t)
+	s := newScene(t, n.Addr("kafka"), "events")
+	s.create(2, "retention.ms=7200000", "delete.retention.ms=5")
+	n.API.Call(t, "PUT", "/api/policies/%2F/all", `{"pattern": "", "apply-to": "streams", "definition": {
+		"cleanup-policy": "compact, delete", "delete-retention-ms": 7, "min-cleanable-dirty-ratio": 0.25, "max-age": "1h"}}`)
+	s.awaitConfigs("cleanup.policy=compact,delete", "delete.retention.ms=5", "min.cleanable.dirty.ratio=0.25", "retention.ms=3600000")
+	s.equal("own settings", s.ownConfigs(), "[delete.retention.ms=5 retention.ms=3600000]")
 }
 
 func twice[T any](item T) []T { return []T{item, item} }

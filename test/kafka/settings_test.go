@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/test/internal/must"
@@ -46,11 +45,6 @@ func TestTopicsAreStreamsOfTheVhost(t *testing.T) {
 func TestUnsupportedFeatures(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, startFireMQ(t).Addr("kafka"), "events")
-	_, err := s.admin.CreateTopic(s.ctx, 1, -1, configMap("cleanup.policy=compact"), s.name)
-	s.wantError("create a compacted topic", err, kerr.InvalidConfig)
-	s.create(1)
-	s.wantError("enable compaction", s.alter(set("cleanup.policy", "compact")), kerr.InvalidConfig)
-
 	// Clients report UNSUPPORTED_VERSION for an API that the broker does not list.
 	c := s.dial()
 	for _, key := range []kmsg.Key{kmsg.ShareGroupHeartbeat, kmsg.ShareFetch} {

@@ -3,13 +3,7 @@ package kafka
 import (
 	"bytes"
 	"hash/crc32"
-	"io"
 	"sync"
-
-	"github.com/golang/snappy"
-	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/zstd"
-	"github.com/pierrec/lz4/v4"
 )
 
 // This file has the changes that a topic's settings make to a producer's batch.
@@ -38,6 +32,9 @@ func (c *Checked) LargestRecord() int {
 // recodeSlots bounds the CPU time and the encoder memory of Recode in the whole process.
 var recodeSlots = make(chan struct{}, 2)
 
+// recoders are used only for their encoders.
+var recoders = sync.Pool{New: func() any { return new(Filter) }}
+
 // Recode returns a copy of a checked batch with another codec. It may block, so it must not run on
 // an event loop.
 func (b Batch) Recode(codec int) (Batch, *Error) {
@@ -51,47 +48,17 @@ func (b Batch) Recode(codec int) (Batch, *Error) {
 	if len(all.d.rest) > MaxExpanded { // no reader would decompress it
 		return b, nil
 	}
-	recoded := Batch(appendEncoded(bytes.Clone(b[:BatchHeader]), all.d.rest, codec))
+	f := recoders.Get().(*Filter)
+	f.plain = all.d.rest
+	encoded, err := f.compress(bytes.Clone(b[:BatchHeader]), byte(codec))
+	f.plain = nil
+	recoders.Put(f)
+	if err != nil {
+		return nil, Errorf(UnknownServerError, "cannot apply the topic's compression.type: %v; set it to producer", err)
+	}
+	recoded := Batch(encoded)
 	be.PutUint32(recoded[atLength:], uint32(len(recoded)-atLeaderEpoch))
 	be.PutUint16(recoded[atAttributes:], b.attributes()&^compressionMask|uint16(codec))
 	be.PutUint32(recoded[atCRC:], crc32.Checksum(recoded[atAttributes:], castagnoli))
 	return recoded, nil
-}
-
-// streamEncoder is what the writers of gzip, LZ4 and Zstandard have in common.
-type streamEncoder interface {
-	io.WriteCloser
-	Reset(io.Writer)
-}
-
-// streamEncoders is indexed by codec. Their options are constant and valid.
-var streamEncoders = [...]sync.Pool{
-	1: {New: func() any { return gzip.NewWriter(nil) }},
-	3: {New: func() any {
-		w := lz4.NewWriter(nil)
-		w.Apply(lz4.BlockSizeOption(lz4.Block64Kb)) // consumers allocate a block for each batch
-		return w
-	}},
-	4: {New: func() any {
-		w, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
-		return w
-	}},
-}
-
-// appendEncoded ignores the errors of the encoders, because writes to memory cannot fail.
-func appendEncoded(dst, plain []byte, codec int) []byte {
-	switch codec {
-	case 0:
-		return append(dst, plain...)
-	case snappyCompression:
-		return append(dst, snappy.Encode(nil, plain)...)
-	}
-	out := bytes.NewBuffer(dst)
-	w := streamEncoders[codec].Get().(streamEncoder)
-	w.Reset(out)
-	w.Write(plain)
-	w.Close()
-	w.Reset(io.Discard) // the pool must not keep the batch
-	streamEncoders[codec].Put(w)
-	return out.Bytes()
 }
