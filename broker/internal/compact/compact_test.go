@@ -14,14 +14,15 @@ import (
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 func TestKeyTableStaysWithinItsLimit(t *testing.T) {
-	const base, limit = 1 << 40, 1000 * slotBytes
+	const base, limit = 1 << 40, int64(20_000 * slotBytes)
 	key := func(i uint64) []byte { return fmt.Append(nil, i) }
 	table := newKeyTable(base, math.MaxUint64, limit)
+	defer table.free()
 	n := uint64(0)
 	for table.put(key(n), base+n) {
 		n++
 	}
-	if n != 875 || len(table.slots) != 1000 {
+	if n != 17_500 || len(table.slots) != 20_000 {
 		t.Fatalf("%d slots took %d keys", len(table.slots), n)
 	}
 	for i := range n + 100 {

@@ -4,10 +4,11 @@ import (
 	"hash/maphash"
 	"math"
 	"math/bits"
+	"unsafe"
 )
 
 const (
-	slotBytes = 20
+	slotBytes = int(unsafe.Sizeof(slot{}))
 	// A table is full when this many of 8 slots are used. Linear probing then needs about 30 steps
 	// to find that a key is absent.
 	usedOfEight = 7
@@ -22,7 +23,8 @@ type keyTable struct {
 	seeds [2]maphash.Seed
 	base  uint64 // the lowest offset
 	slots []slot
-	room  int // further keys
+	room  int    // further keys
+	free  func() // ends the use of the table
 }
 
 type slot struct {
@@ -32,10 +34,11 @@ type slot struct {
 
 // newKeyTable returns a table for up to n messages from the offset base on, of at most limit bytes.
 func newKeyTable(base, n uint64, limit int64) *keyTable {
-	size := max(min(2*min(n, math.MaxUint32), uint64(limit)/slotBytes), minSlots)
+	size := max(min(2*min(n, math.MaxUint32), uint64(limit)/uint64(slotBytes)), minSlots)
+	slots, free := allocate(int(size))
 	return &keyTable{
 		seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()},
-		base:  base, slots: make([]slot, size), room: int(size * usedOfEight / 8),
+		base:  base, slots: slots, free: free, room: int(size * usedOfEight / 8),
 	}
 }
 

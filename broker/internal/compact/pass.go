@@ -1,7 +1,6 @@
 package compact
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -47,7 +46,15 @@ func newPass(c *Compactor, plan *stream.Plan, throttled bool) *pass {
 }
 
 func (p *pass) run() stream.Outcome {
-	err := p.readKeys()
+	all := p.plan.Segments
+	if len(all) == 0 {
+		return stream.Outcome{}
+	}
+	p.reached = all[len(all)-1].End
+	from := min(max(p.plan.Clean, p.plan.Start, all[0].First), p.reached)
+	p.keys = newKeyTable(from, p.reached-from, p.c.o.TableBytes())
+	defer p.keys.free()
+	err := p.readKeys(from)
 	for i := 0; err == nil && p.covers(i); {
 		i, err = p.compactFrom(i)
 	}
@@ -86,16 +93,9 @@ func (p *pass) paced(visit func(*stream.Chunk) error) func(*stream.Chunk) error 
 	}
 }
 
-// readKeys fills the table and sets p.reached.
-func (p *pass) readKeys() error {
-	all := p.plan.Segments
-	if len(all) == 0 {
-		return nil
-	}
-	p.reached = all[len(all)-1].End
-	from := min(max(p.plan.Clean, p.plan.Start, all[0].First), p.reached)
-	p.keys = newKeyTable(from, p.reached-from, p.c.o.TableBytes())
-	full := false
+// readKeys fills the table from an offset on. If it becomes full, that lowers p.reached.
+func (p *pass) readKeys(from uint64) error {
+	all, full := p.plan.Segments, false
 	add := func(m *transcode.Keyed) {
 		if full || m.Offset < from || m.Key == nil || m.Aborted {
 			return
@@ -248,7 +248,7 @@ func (p *pass) keeps(m *transcode.Keyed) bool {
 	needed := m.Offset >= p.reached || m.Aborted || m.Marker && p.remaining[m.Producer]
 	if since == 0 && !needed {
 		since = v.now
-		v.added = cmp.Or(v.added, since > 0)
+		v.added = v.added || since > 0
 	}
 	v.mark(m.Offset, since)
 	return true

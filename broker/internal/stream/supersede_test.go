@@ -50,3 +50,24 @@ func FuzzMarks(f *testing.F) {
 		}
 	})
 }
+
+func TestIdleCompactedStreamIsInNoList(t *testing.T) {
+	r := open(t, vfs.NewMem(), Config{MaxBytes: -1, SegmentBytes: 1, Compaction: &Compaction{MaxLag: 1000}})
+	for id := range uint64(3) {
+		publish(r, id, id+1, 0)
+		must(t, r.Commit())
+	}
+	passes := 0
+	for range 10 {
+		r.set.FlushAll()
+		must(t, r.Commit())
+		r.set.Sweep()
+		if p := r.set.NextCompaction(); p != nil {
+			p.Finish(Outcome{Reached: p.Segments[len(p.Segments)-1].End})
+			passes++
+		}
+	}
+	if listed := r.listed & (r.set.unswept.bit | r.set.compactable.bit); passes == 0 || listed != 0 || r.sweepAt != never {
+		t.Fatalf("after %d passes, the stream is in the lists %b and has the deadline %d", passes, listed, r.sweepAt)
+	}
+}

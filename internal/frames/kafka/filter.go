@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"slices"
 
 	"github.com/golang/snappy"
 	"github.com/klauspost/compress/gzip"
@@ -74,7 +75,9 @@ func (f *Filter) Append(dst []byte, b Batch, keep func(offset uint64) bool) ([]b
 func (f *Filter) compress(dst []byte, compression byte) (_ []byte, err error) {
 	switch compression {
 	case snappyCompression:
-		return append(dst, snappy.Encode(nil, f.plain)...), nil
+		dst = slices.Grow(dst, snappy.MaxEncodedLen(len(f.plain)))
+		block := snappy.Encode(dst[len(dst):cap(dst)], f.plain)
+		return dst[:len(dst)+len(block)], nil
 	case gzipCompression:
 		if f.gzip == nil {
 			f.gzip = gzip.NewWriter(nil)
