@@ -130,6 +130,39 @@ func compactEvents(s *scene, node brokertest.API, p peer) {
 	s.equal("browsed offsets and gaps", []any{browsed, page.Stream.Gaps}, []any{offsets, "[]"})
 }
 
+// Aborted records supersede nothing, and a marker outlasts only the records of its own transaction.
+func TestCompactionOfTransactions(t *testing.T) {
+	t.Parallel()
+	n := startFireMQ(t)
+	s := newScene(t, n.Addr("kafka"), "table")
+	s.declareCompacted(n.API)
+	c := s.client(kgo.TransactionalID(s.name))
+	for _, value := range []string{"superseded", "aborted", "committed", "aborted"} {
+		must.Succeed(t, c.BeginTransaction())
+		must.Succeed(t, c.ProduceSync(s.ctx, kgo.KeyStringRecord("k", value)).FirstErr())
+		must.Succeed(t, c.EndTransaction(s.ctx, value != "aborted"))
+	}
+	s.startCompaction(n.API)
+	s.awaitCompacted(n.API, 3, 8) // the value, its marker and the last marker
+	s.awaitCommitted(0, 8, "committed")
+	s.equal("uncommitted values", values(s.read(0, 0, 1)), "committed")
+}
+
+// Java's decompressors accept fewer variants of each format than those of Go.
+func TestInteropCompactedBatches(t *testing.T) {
+	n := startFireMQ(t)
+	s := newScene(t, n.Addr("kafka"), "table")
+	s.declareCompacted(n.API)
+	for i, codec := range allCodecs {
+		s.produceBatch(codec, kgo.KeyStringRecord("k", "old"), kgo.KeyStringRecord(fmt.Sprint(i), compressible(i)), kgo.KeyStringRecord("k", "new"))
+	}
+	s.startCompaction(n.API)
+	s.awaitCompacted(n.API, 6, 15)
+	s.runTools([]toolStep{{
+		"console-consumer --topic table --partition 0 --offset 0 --max-messages 6", `^0x{300}\n1x{300}\n2x{300}\n3x{300}\n4x{300}\nnew\n`,
+	}})
+}
+
 // Each leader is killed once it has begun to compact. The table must be that of all confirmed records.
 func TestCompactionAcrossFailovers(t *testing.T) {
 	t.Parallel()
@@ -165,14 +198,28 @@ func TestCompactionAcrossFailovers(t *testing.T) {
 	maps.DeleteFunc(want, func(_, value string) bool { return value == "" })
 	s.addr = leader.Addr("kafka")
 	s.awaitCompacted(leader.API, len(want), end)
-	got := map[string]string{}
-	for _, r := range s.read(0, 0, len(want)) {
-		got[string(r.Key)] = string(r.Value)
+	table := func() map[string]string {
+		got := map[string]string{}
+		for _, r := range s.read(0, 0, len(want)) {
+			got[string(r.Key)] = string(r.Value)
+		}
+		return got
 	}
-	s.equal("table", got, want)
+	s.equal("table", table(), want)
 	for _, node := range c {
 		if strings.Contains(node.Output(), "stream: damage") {
 			t.Errorf("a node reports damage:\n%s", node.Output())
 		}
 	}
+
+	restored := newNode(t)
+	data := restored.Options.Data
+	restore := brokertest.Run(t, leader.API.Call(t, "POST", "/api/backup", ""), nil, "restore", "-", "--data", data)
+	doctor := brokertest.Run(t, "", nil, "doctor", "--data", data, "--amqp=off", "--fire=127.0.0.1:0", "--http=off")
+	if restore.Code != 0 || doctor.Code != 0 {
+		t.Fatalf("restore: %+v\ndoctor: %+v", restore, doctor)
+	}
+	restored.Start(t)
+	s.addr = restored.Addr("kafka")
+	s.equal("table of a backup", table(), want)
 }
