@@ -88,6 +88,9 @@ func endpoints() []endpoint {
 		{path: "/kafka/groups/{vhost}", level: vhostReader, get: listKafkaGroups},
 		{path: "/kafka/groups/{vhost}/{name}", level: vhostReader, write: vhostUser, get: getKafkaGroup, delete: deleteKafkaGroup},
 		{path: "/kafka/groups/{vhost}/{name}/reset-offsets", write: vhostUser, post: resetKafkaOffsets},
+		{path: "/kafka/transactions", level: member, get: listKafkaTransactions},
+		{path: "/kafka/transactions/{vhost}", level: vhostReader, get: listKafkaTransactions},
+		{path: "/kafka/transactions/{vhost}/{name}", write: vhostUser, delete: abortKafkaTransaction},
 
 		{path: "/mqtt/sessions", level: member, get: listMQTTSessions},
 		{path: "/mqtt/sessions/{vhost}", level: vhostReader, get: listMQTTSessions},

@@ -74,16 +74,20 @@ func describeResets(committed, requested []kafka.GroupOffset) (resets []api.Kafk
 	return resets
 }
 
-// changeKafkaGroup checks a permission on the group, runs change, and waits until it is durable.
 func (r *request) changeKafkaGroup(right auth.Right, change func(*broker.Conn, *kafka.Coordinator) error) error {
+	return r.changeKafkaState(right, "group", r.s.groupPermission(r.vars["name"]), change)
+}
+
+// changeKafkaState checks a permission on a name, runs change, and waits until it is durable.
+func (r *request) changeKafkaState(right auth.Right, noun, name string, change func(*broker.Conn, *kafka.Coordinator) error) error {
 	hub := r.s.kafkaHub()
 	if hub == nil {
 		return r.unavailable(errLeaderChanged.Error())
 	}
 	var state broker.State
 	err := r.act(func(c *broker.Conn) error {
-		if name := r.s.groupPermission(r.vars["name"]); !c.MayUseQueue(right, name) {
-			return notAuthorised("Access refused.").because(fmt.Sprintf("%s access to group '%s' refused", right, name))
+		if !c.MayUseQueue(right, name) {
+			return notAuthorised("Access refused.").because(fmt.Sprintf("%s access to %s '%s' refused", right, noun, name))
 		}
 		state = c.State()
 		return change(c, hub.Coordinator(r.vars["vhost"], state))

@@ -44,6 +44,7 @@ func healthReport(r *request) error {
 		d.shovels(r.shovelVHosts())
 		d.federation(r.vhosts())
 	}
+	d.kafkaTransactions(r)
 	return r.ok(d.report(r.vhosts()))
 }
 

@@ -67,6 +67,34 @@ func (d *doctor) kafkaTopic(t *broker.TopicDef) {
 	}
 }
 
+// kafkaTransactions reports the transactions that have held up consumers for long.
+func (d *doctor) kafkaTransactions(r *request) {
+	hub := d.s.kafkaHub()
+	if hub == nil {
+		return
+	}
+	for _, vhost := range r.vhosts() {
+		for _, t := range r.visibleTransactions(hub, vhost) {
+			if t.Age < d.patience.Milliseconds() {
+				continue
+			}
+			var partitions []string
+			for _, p := range t.Partitions {
+				partitions = append(partitions, fmt.Sprintf("%d of '%s'", p.Partition, p.Topic))
+			}
+			cause := fmt.Sprintf("It times out in %d seconds.", (t.Timeout-t.Age)/1000)
+			if len(partitions) > 0 {
+				cause += " Consumers wait for it in these partitions: " + listNames(partitions)
+			}
+			d.find(api.Finding{
+				Severity: api.Warning, Code: "kafka-transaction-open", Kind: "transaction", VHost: vhost, Name: t.Name,
+				Summary: fmt.Sprintf("A Kafka transaction has been open for %d seconds.", t.Age/1000), Cause: cause,
+				Action: `Check whether its producer is hung. Restart the producer, or run "firemq ctl abort-kafka-transaction".`,
+			})
+		}
+	}
+}
+
 func listNames(names []string) string {
 	if len(names) <= maxNames {
 		return strings.Join(names, ", ") + "."

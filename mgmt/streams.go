@@ -44,6 +44,9 @@ type streamPublisher struct {
 // showStream adds the figures of a stream, whose messages are not in memory.
 func showStream(q *api.Queue, s *broker.StreamCounts) {
 	q.Segments, q.FirstOffset, q.CommittedOffset, q.MaxOffsetLag = &s.Segments, &s.First, new(int64(s.Next)-1), &s.MaxLag
+	if s.Stable < s.Next {
+		q.LastStableOffset = &s.Stable
+	}
 	q.MessagesRAM, q.MessagesReadyRAM, q.MessageBytesRAM = 0, 0, 0
 	if c := s.Compaction; c != nil {
 		q.Compaction = &api.StreamCompaction{

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	kafkaGroupsPath = "kafka/groups"
+	kafkaGroupsPath       = "kafka/groups"
+	kafkaTransactionsPath = "kafka/transactions"
 	// kafkaGroupTotals spares the broker a row for each partition of each group.
 	kafkaGroupTotals = "&columns=vhost,name,state,member_count,partition_count,lag"
 )
@@ -16,8 +17,13 @@ func (x *ctl) kafkaVerbs() []*cobra.Command {
 	remove := x.verb("delete-kafka-group GROUP", "Delete a Kafka group without members, and its offsets", func(a []string) error {
 		return x.change("DELETE", api.Path(kafkaGroupsPath, x.vhost, a[0]), nil, "Kafka group %s deleted", printable(a[0]))
 	})
-	return []*cobra.Command{x.resetKafkaOffsetsVerb(), remove}
+	abort := x.verb("abort-kafka-transaction ID", "Abort the open transaction of a transactional ID, and fence its producer", func(a []string) error {
+		return x.change("DELETE", api.Path(kafkaTransactionsPath, x.vhost, a[0]), nil, "Kafka transaction %s aborted", printable(a[0]))
+	})
+	return []*cobra.Command{x.resetKafkaOffsetsVerb(), remove, abort}
 }
+
+var kafkaTransactionColumns = []column{{"NAME", "name"}, {"AGE-MS", "age"}, {"TIMEOUT-MS", "timeout"}, {"PARTITIONS", "partition_count"}}
 
 var kafkaResetColumns = []column{{"TOPIC", "topic"}, {"PARTITION", "partition"}, {"OLD-OFFSET", "old_offset"}, {"NEW-OFFSET", "new_offset"}}
 

@@ -59,4 +59,13 @@ func TestCtlManagesKafkaGroups(t *testing.T) {
 	expect("reset-kafka-offsets audit soon", "must be earliest, latest")
 	expect("delete-kafka-group audit", "Kafka group audit deleted")
 	expect("delete-kafka-group audit", "no Kafka group 'audit' in vhost '/'")
+
+	producer, err := kgo.NewClient(kgo.SeedBrokers("127.0.0.1:"+port), kgo.TransactionalID("transfers"), kgo.DefaultProduceTopic("orders"))
+	must(err)
+	defer producer.Close()
+	must(producer.BeginTransaction())
+	must(producer.ProduceSync(ctx, kgo.StringRecord("c")).FirstErr())
+	expect("list kafka-transactions", `^NAME +AGE-MS +TIMEOUT-MS +PARTITIONS\ntransfers +\d+ +40000 +1\n$`)
+	expect("abort-kafka-transaction transfers", "Kafka transaction transfers aborted")
+	expect("abort-kafka-transaction transfers", "no open Kafka transaction 'transfers' in vhost '/'")
 }

@@ -147,6 +147,8 @@ type Queue struct {
 	FirstOffset     *uint64 `json:"first_offset,omitempty"`
 	CommittedOffset *int64  `json:"committed_offset,omitempty"`
 	MaxOffsetLag    *uint64 `json:"max_offset_lag,omitempty"`
+	// LastStableOffset is the first offset of a stream's oldest open Kafka transaction, if it has one.
+	LastStableOffset *uint64 `json:"last_stable_offset,omitempty"`
 
 	Compaction *StreamCompaction `json:"compaction,omitempty"` // only a compacted stream has it
 

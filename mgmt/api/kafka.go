@@ -38,3 +38,21 @@ type KafkaPartition struct {
 	Lag       uint64       `json:"lag"`
 	Owner     *KafkaMember `json:"owner"`
 }
+
+// KafkaTransaction is an open transaction. Its name is the producer's transactional ID.
+type KafkaTransaction struct {
+	Age            int64                       `json:"age"` // ms
+	Groups         []string                    `json:"groups"`
+	Name           string                      `json:"name"`
+	PartitionCount int                         `json:"partition_count"`
+	Partitions     []KafkaTransactionPartition `json:"partitions"`
+	Timeout        int64                       `json:"timeout"` // ms
+	VHost          string                      `json:"vhost"`
+}
+
+// KafkaTransactionPartition is a partition in which committed readers may wait for a transaction.
+type KafkaTransactionPartition struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Stream    string `json:"stream"`
+}

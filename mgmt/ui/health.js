@@ -11,7 +11,7 @@ let requested = 0;
 function objectPage(f, user) {
   if (f.code.startsWith("federation") && user.policies) return link("admin", "federation");
   if (f.kind === "queue" || f.kind === "exchange") return link(`${f.kind}s`, f.vhost, f.name);
-  if (f.kind === "topic") return link("streams");
+  if (f.kind === "topic" || f.kind === "transaction") return link("streams");
   if (f.kind === "connection") return link("connections", f.name);
   if (f.kind === "user") return user.admin && link("admin", "users", f.name);
   if (f.kind === "vhost") return user.admin && link("admin", "vhosts", f.name);

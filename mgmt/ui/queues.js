@@ -165,6 +165,7 @@ function queue(ctx, vhost, name) {
       ["Oldest ready message", q.oldest_message_age > 0 ? `since ${date(Date.now() - q.oldest_message_age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
       ["Offsets", stream && q.messages ? `${num(q.first_offset)} to ${num(q.committed_offset)}` : null], ["Segments", q.segments],
+      ["Open Kafka transaction", q.last_stable_offset == null ? null : `Consumers wait at offset ${num(q.last_stable_offset)}`],
       ["Delivery limit", q.delivery_limit],
       ["Memory", bytes(q.memory)],
       ["Duplicates dropped", q.messages_deduplicated ? num(q.messages_deduplicated) : null],
