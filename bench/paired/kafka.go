@@ -64,6 +64,46 @@ func (k kafkaLoad) replay(ctx context.Context, t *turn) error {
 	})
 }
 
+// transact commits transactions one after the other. Each counts as one message.
+func transact(ctx context.Context, t *turn) error {
+	const transactions = 500
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if t.broker.topic == "" {
+		if err := smallBatches.newTopic(ctx, t.broker); err != nil {
+			return err
+		}
+	}
+	producer, err := kgo.NewClient(kgo.SeedBrokers(t.broker.address(kafkaPort)), kgo.DefaultProduceTopic(t.broker.topic),
+		kgo.TransactionalID("bench"), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(100*time.Millisecond))
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	defer syncFileSystem(t.broker.dir)
+	value := make([]byte, recordSize)
+	commit := func() error {
+		if err := producer.BeginTransaction(); err != nil {
+			return err
+		}
+		if err := producer.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr(); err != nil {
+			return err
+		}
+		return producer.EndTransaction(ctx, kgo.TryCommit)
+	}
+	if err := commit(); err != nil { // it also connects
+		return err
+	}
+	t.messages = transactions
+	return t.measureWhenQuiet(ctx, func() (err error) {
+		for i := 0; err == nil && i < transactions; i++ {
+			err = commit()
+		}
+		return err
+	})
+}
+
 // measureWhenQuiet keeps background work, such as a JVM's compiler, from reaching into the measured
 // time or into the turn of the next broker.
 func (t *turn) measureWhenQuiet(ctx context.Context, run func() error) error {

@@ -27,6 +27,8 @@ controller.listener.names=CONTROLLER
 controller.quorum.voters=1@%[2]s
 log.dirs=%[3]s
 log.segment.delete.delay.ms=100
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
 `
 
 // apacheKafka is one process as broker and controller, with the heap and the collector of

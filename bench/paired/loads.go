@@ -55,6 +55,7 @@ var loads = []load{
 	{"kafka-replay", "kafka", "Replay 250 KB batches, 1 partition", kafkaPort, false, largeBatches.replay},
 	{"kafka-replay-100", "kafka", "Replay 16 KB batches, 100 partitions", kafkaPort, false, manyBatches.replay},
 	{"kafka-replay-small", "kafka", "Replay 2 KB batches, 1 partition", kafkaPort, false, smallBatches.replay},
+	{"kafka-transactions", "kafka", "Transactions of one record", kafkaPort, false, transact},
 	{shovelLoad, "shovel", "Publisher, shovel and consumer on one broker", amqpPort, false,
 		windowed(1000, amqp091(shovelSource, shovelDestination))},
 
