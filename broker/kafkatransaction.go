@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -87,6 +88,11 @@ func (q *Queue) KafkaProducers() []KafkaProducer { return q.stream.log.Producers
 func (q *Queue) StreamOffsets() (first, stable, next uint64) {
 	s := q.stream.log.Stats()
 	return s.First, s.Stable, s.Next
+}
+
+// StreamDeletes reports whether a stream's cleanup policy includes delete.
+func (q *Queue) StreamDeletes() bool {
+	return policy.StreamCleanup(q.arguments(), q.settings.Load().Definition).Delete
 }
 
 // TrimStream deletes the messages before an offset, at most up to the end, and returns the new first

@@ -110,7 +110,7 @@ func (s *Session) fetchOffsets(r *kmsg.OffsetFetchRequest) {
 			add(p, result.ErrorCode, -1, "")
 		case !s.mayUse(p.Topic, anyRight):
 			add(p, s.unauthorized("topic", p.Topic, anyRight).Code, -1, "")
-		case r.RequireStable && s.groups.Unstable(r.Group, p):
+		case r.RequireStable && o.Unstable:
 			add(p, wire.UnstableOffsetCommit, -1, "")
 		case !exists || topic == nil:
 			add(p, 0, -1, "")

@@ -290,6 +290,10 @@ func deleteRecords(s *scene) {
 	s.equal("start offset", must.Get(s.admin.ListStartOffsets(s.ctx, s.name))(s)[s.name][0].Offset, 4)
 	s.produce(0, "e")
 	s.equal("values", values(s.read(0, 4, 1)), "e")
+
+	s = s.named("compacted")
+	s.create(1, "cleanup.policy=compact")
+	s.wantError("compacted topic", trim(0).Err, kerr.PolicyViolation)
 }
 
 // Consumers of other protocols get neither deleted records nor those of open or aborted transactions.

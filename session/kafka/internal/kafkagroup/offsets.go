@@ -25,7 +25,7 @@ type Offset struct {
 	Stream   *broker.Queue
 	Next     int64 // the offset that the group reads next
 	Metadata string
-	Unstable bool // an open transaction may replace it; set only in lists
+	Unstable bool // an open transaction may replace it
 }
 
 // offset belongs to one incarnation of a stream. It is void once that is deleted.
@@ -46,8 +46,13 @@ func (o *offset) memory() int { return objectMemory + len(o.stream) + len(o.meta
 
 func (o *offset) void() bool { return o.queue == nil || o.queue.StreamRemoved() }
 
-func (o *offset) view(p Partition) Offset {
-	return Offset{Partition: p, Stream: o.queue, Next: o.next, Metadata: o.metadata}
+func (g *group) viewOffset(p Partition) Offset {
+	o := g.offsets[p]
+	return Offset{Partition: p, Stream: o.queue, Next: o.next, Metadata: o.metadata, Unstable: g.c.isUnstable(g.id, p)}
+}
+
+func (c *Coordinator) isUnstable(group string, p Partition) bool {
+	return c.transactions.unstable[groupPartition{group, p}] > 0
 }
 
 func (g *group) setOffset(p Partition, o *offset) {
@@ -138,15 +143,15 @@ func (c *Coordinator) commit(id string, o *Offset) (code int16) {
 	return 0
 }
 
-// Offset returns a group's committed offset for one partition.
+// Offset returns a group's committed offset for one partition. Without one, only Unstable is set.
 func (c *Coordinator) Offset(id string, p Partition) (_ Offset, exists bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	g := c.groups[id]
 	if g == nil || g.offsets[p] == nil || g.offsets[p].void() {
-		return Offset{}, false
+		return Offset{Unstable: c.isUnstable(id, p)}, false
 	}
-	return g.offsets[p].view(p), true
+	return g.viewOffset(p), true
 }
 
 // AppendOffsets appends the committed offsets of a group in no order.
@@ -160,9 +165,7 @@ func (c *Coordinator) AppendOffsets(list []Offset, id string) []Offset {
 	list = slices.Grow(list, len(g.offsets))
 	for p, o := range g.offsets {
 		if !o.void() {
-			view := o.view(p)
-			view.Unstable = c.transactions.unstable[groupPartition{id, p}] > 0
-			list = append(list, view)
+			list = append(list, g.viewOffset(p))
 		}
 	}
 	return list

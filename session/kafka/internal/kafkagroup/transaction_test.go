@@ -151,7 +151,8 @@ func TestTransactionTimeout(t *testing.T) {
 			s.elapse(time.Millisecond)
 			s.equal("open transactions", len(s.Transactions(true)), 0)
 			s.equal("values", s.readCommitted("t"), "map[0:committed]")
-			s.equal("offsets", []any{len(s.Offsets("g")), s.Unstable("g", Partition{"w", 0})}, "[0 false]")
+			o, exists := s.Offset("g", Partition{"w", 0})
+			s.equal("the offset exists or is unstable", exists || o.Unstable, false)
 			s.equal("commit", s.EndTransaction(w.id, w.Producer, true), errFenced)
 		})
 	}

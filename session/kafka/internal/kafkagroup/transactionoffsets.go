@@ -55,11 +55,3 @@ func (c *Coordinator) checkMember(r *kmsg.TxnOffsetCommitRequest) (code int16) {
 	_, code = g.current(r.MemberID, r.InstanceID, r.Generation)
 	return code
 }
-
-// Unstable reports whether an open transaction has an offset of a group for a partition. Ask before
-// reading the offset, or a commit in between would go unnoticed.
-func (c *Coordinator) Unstable(group string, p Partition) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.transactions.unstable[groupPartition{group, p}] > 0
-}
