@@ -31,6 +31,10 @@ func TestAlarmsBlockOnlyProducers(t *testing.T) {
 		s.create(1)
 		producer := s.client()
 		must.Succeed(s, producer.ProduceSync(s.ctx, kgo.StringRecord("a")).FirstErr())
+		other := s.named("transaction")
+		other.create(1)
+		x := other.transactor("a", timeout)
+		x.write(0, "a")
 		raise(true)
 		field := map[string]string{"memory": "mem_alarm", "disk": "disk_free_alarm"}[name]
 		s.await(name+" alarm", true, func() any {
@@ -50,6 +54,10 @@ func TestAlarmsBlockOnlyProducers(t *testing.T) {
 		case <-time.After(300 * time.Millisecond): // a slow machine can only hide a fault
 		}
 		s.awaitEnds(1)
+		s.wantCode("AddOffsetsToTxn during the "+name+" alarm", x.addGroup(), nil)
+		s.wantCode("TxnOffsetCommit during the "+name+" alarm", x.sendOffset(1, "", -1), nil)
+		s.wantCode("EndTxn during the "+name+" alarm", x.end(true), nil)
+		other.awaitCommitted(0, 2, "a")
 
 		raise(false)
 		must.Succeed(s, receive(s, "the blocked record", acked))

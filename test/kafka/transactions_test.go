@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -369,4 +370,67 @@ func TestTransactionAcrossFailover(t *testing.T) {
 		leader.Kill()
 		s.addr = c.Without(leader).Leader(t).Addr("kafka")
 	})
+}
+
+// A large transaction is stored outside the event loop, and still as one record.
+func TestLargeTransaction(t *testing.T) {
+	t.Parallel()
+	const partitions = 1000
+	n := startFireMQ(t)
+	s := newScene(t, n.Addr("kafka"), "events")
+	s.create(partitions)
+	x := s.transactor("a", timeout)
+	var all []int32
+	offsets := kmsg.TxnOffsetCommitRequestTopic{Topic: s.name}
+	for i := range int32(partitions) {
+		all = append(all, i)
+		offsets.Partitions = append(offsets.Partitions, kmsg.TxnOffsetCommitRequestTopicPartition{Partition: i, Offset: 1})
+	}
+	s.wantCode("AddPartitionsToTxn", x.add(all...), nil)
+	s.wantCode("AddOffsetsToTxn", x.addGroup(), nil)
+	call[*kmsg.TxnOffsetCommitResponse](x.conn, &kmsg.TxnOffsetCommitRequest{
+		TransactionalID: x.id, ProducerID: x.producer, ProducerEpoch: x.epoch, Group: s.name, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{offsets},
+	})
+	s.wantCode("commit", x.end(true), nil)
+	n.Kill()
+	n.Start(t)
+	s = newScene(t, n.Addr("kafka"), s.name)
+	s.awaitEnds(slices.Repeat([]int64{1}, partitions)...)
+	s.equal("committed offsets", len(s.committed(s.name)), partitions)
+}
+
+func TestTransactionPermissions(t *testing.T) {
+	t.Parallel()
+	n := startFireMQ(t)
+	s := newScene(t, n.Addr("kafka"), "events")
+	s.create(1)
+	s.produce(0, "a")
+	x := s.transactor("a", timeout)
+	x.write(0, "b")
+	grant := func(write, read string) {
+		n.API.Call(t, "PUT", "/api/permissions/%2F/guest", map[string]string{"configure": "^$", "write": write, "read": read})
+	}
+	grant("^events$", "^events$")
+	for name, code := range map[string]int16{
+		"Produce": x.send(0, "c"), "AddPartitionsToTxn": x.add(0), "AddOffsetsToTxn": x.addGroup(),
+		"TxnOffsetCommit": x.sendOffset(1, "", -1), "EndTxn": x.end(false), "InitProducerId": x.init(timeout),
+		"WriteTxnMarkers": call[*kmsg.WriteTxnMarkersResponse](x.conn, &kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+			ProducerID: x.producer, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: s.name, Partitions: []int32{0}}},
+		}}}).Markers[0].Topics[0].Partitions[0].ErrorCode,
+	} {
+		s.wantCode(name+" without the ID", code, kerr.TransactionalIDAuthorizationFailed)
+	}
+	s.equal("listed IDs", len(must.Get(s.admin.ListTransactions(s.ctx, nil, nil))(s)), 0)
+	trimmed := call[*kmsg.DeleteRecordsResponse](x.conn, &kmsg.DeleteRecordsRequest{Topics: []kmsg.DeleteRecordsRequestTopic{{
+		Topic: s.name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}},
+	}}})
+	s.wantCode("DeleteRecords without configure", trimmed.Topics[0].Partitions[0].ErrorCode, kerr.TopicAuthorizationFailed)
+
+	grant(`^events\.a$`, "^$")
+	s.wantCode("AddPartitionsToTxn without the topic", x.add(0), kerr.TopicAuthorizationFailed)
+	s.wantCode("Produce without the topic", x.send(0, "c"), kerr.TopicAuthorizationFailed)
+	s.wantCode("AddOffsetsToTxn without the group", x.addGroup(), kerr.GroupAuthorizationFailed)
+	s.wantCode("TxnOffsetCommit without the group", x.sendOffset(1, "", -1), kerr.GroupAuthorizationFailed)
+	s.wantCode("commit", x.end(true), nil)
 }
