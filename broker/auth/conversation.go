@@ -98,7 +98,7 @@ func (x *Conversation) ReadProof(message string) error {
 	if err != nil || len(proof) != len(x.credential.StoredKey) || len(fields) < 2 {
 		return errFinalMessage
 	}
-	// librdkafka before 2.6.1 repeats its own nonce, which Kafka accepts.
+	// librdkafka before 2.6.1 repeats its own nonce. Kafka 3 accepts that, and the proof covers ours.
 	fresh := fields[1] == "r="+x.nonce || fields[1] == "r="+x.clientNonce+x.nonce
 	if !fresh || fields[0] != "c="+base64.StdEncoding.EncodeToString([]byte(x.header)) {
 		return errFinalMessage
