@@ -1,7 +1,7 @@
 # Rules for test/kafka.
 
-.PHONY: kafka kcat kafka-kills
-deps: kafka kcat .cache/python-kafka/.installed
+.PHONY: kafka kcat kafka-kills kafka-mirror
+deps: kafka kcat .cache/java-kafka-applications/.installed .cache/python-kafka/.installed
 packaging-deps: kcat # for the commands in docs/kafka.md
 
 # Apache Kafka's broker, tools and Java client.
@@ -9,6 +9,13 @@ kafka: .cache/java-kafka/.installed
 .cache/java-kafka/.installed: test/kafka/java/pom.xml
 	rm -rf $(@D)
 	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	touch $@
+
+# Kafka Streams, the file connectors and MirrorMaker 2, which run with the libraries above.
+.cache/java-kafka-applications/.installed: test/kafka/java/applications/pom.xml
+	rm -rf $(@D)
+	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D) \
+		-DincludeArtifactIds=kafka-streams,rocksdbjni,connect-file,connect-mirror,connect-mirror-client
 	touch $@
 
 .cache/python-kafka/.installed: test/kafka/python/requirements.txt
@@ -22,3 +29,7 @@ kcat:
 ## Campaign: KILLS times kill -9 of a broker, then of a cluster's leader, under Kafka clients
 kafka-kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafka -count=1 -timeout=0 -v -run='^Test(Kill|Failover|ExactlyOnce.*)$$' -kills=$(KILLS)
+
+## Campaign: Migrate topics and group offsets from Apache Kafka with MirrorMaker 2
+kafka-mirror: kafka .cache/java-kafka-applications/.installed test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafka -count=1 -v -run='^TestMirrorMaker$$' -mirror
