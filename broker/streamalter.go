@@ -44,9 +44,12 @@ func (q *Queue) ownSettings() *policy.Settings {
 // The caller has checked the permissions. Error: PreconditionFailed.
 func (c *Conn) alterStreams(streams []*Queue, changes map[string]string) *Error {
 	var added table.Table
-	for key, value := range changes {
-		if value != "" {
-			added = append(added, streamArgument(key, value))
+	named := make(map[string]bool, len(changes))
+	for _, key := range slices.Sorted(maps.Keys(changes)) {
+		f := streamArgument(key, changes[key])
+		named[f.Name] = true
+		if changes[key] != "" {
+			added = append(added, f)
 		}
 	}
 	if e := c.b.checkCleanup(added, "a stream"); e != nil {
@@ -59,14 +62,8 @@ func (c *Conn) alterStreams(streams []*Queue, changes map[string]string) *Error 
 	var steps []*change
 	for _, q := range streams {
 		d := q.definition()
-		d.Args = slices.Clone(d.Args)
-		for _, key := range slices.Sorted(maps.Keys(changes)) {
-			f := streamArgument(key, changes[key])
-			d.Args.Delete(f.Name)
-			if changes[key] != "" {
-				d.Args = append(d.Args, f)
-			}
-		}
+		kept := slices.DeleteFunc(slices.Clone(d.Args), func(f table.Field) bool { return named[f.Name] })
+		d.Args = append(kept, added...)
 		if e := checkArguments(d.Args, func() string { return queueName(q.name, q.vhost) }); e != nil {
 			return e
 		}

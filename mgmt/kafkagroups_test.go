@@ -175,6 +175,8 @@ func TestReportNamesChangedKafkaPermissions(t *testing.T) {
 	mgmt.CheckFinding(t, get[api.Report](c, "/health/report"), "kafka-permission-changed", "changed")
 	expect(c, "changed")
 	expect(c.addUser("monitor", "monitoring"), "")
+	c.want(204, "POST", "/definitions", get[object](c, "/definitions"))
+	expect(c, "changed")
 	c.want(204, "PUT", "/permissions/%2F/changed", object{"configure": "", "write": "^orders$", "read": "^orders-.*"})
 	expect(c, "")
 }

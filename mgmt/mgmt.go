@@ -167,6 +167,8 @@ type Server struct {
 	// Set in the Server of a tenure.
 	tenure  *tenure
 	sampler *stats.Sampler
+
+	grantFindings grantFindings
 }
 
 // Listen binds addr and serves it. Errors are those of the bind.

@@ -2,8 +2,10 @@ package mgmt
 
 import (
 	"fmt"
+	"hash/maphash"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
@@ -11,9 +13,24 @@ import (
 	"github.com/firemq/firemq/session/kafka"
 )
 
-// maxGrantMatches bounds the pattern matches of one report, which take about a microsecond each.
-// Later grants are checked in a report once the earlier ones have been set again.
-const maxGrantMatches = 1 << 20
+// maxThoroughMatches is the number of pairs of a permission and a stream up to which all are compared.
+// Beyond it, the first and the last stream stand for their topic.
+const maxThoroughMatches = 1 << 18
+
+// grantFindings keeps the result of kafkaGrants, which can take a million pattern matches, because
+// the UI requests a report every few seconds.
+type grantFindings struct {
+	mu    sync.Mutex
+	basis grantBasis // guarded by mu, like list
+	list  []api.Finding
+}
+
+// grantBasis changes with anything that the findings depend on.
+type grantBasis struct {
+	checked         bool
+	topology, users uint64
+	groups          uint64 // a hash of their names
+}
 
 // kafkaGrants reports the permissions that mean something else to Kafka clients than they used to.
 func (d *doctor) kafkaGrants(vhosts []string) {
@@ -21,34 +38,58 @@ func (d *doctor) kafkaGrants(vhosts []string) {
 	if !d.administrator || !d.servesKafka() || !slices.Contains(vhosts, vhost) {
 		return
 	}
-	budget := maxGrantMatches
-	inherited := b.Users().InheritedGrants()
-	var topics []*broker.KafkaTopic
-	if len(inherited) > 0 {
-		topics = b.KafkaTopics(vhost)
-	}
-	for _, g := range inherited {
-		if access, ok := b.Users().Access(g.User, vhost); ok && g.VHost == vhost {
-			d.topicGrant(g, access, topics, &budget)
-		}
-	}
+	basis := grantBasis{checked: true, topology: b.TopologyVersion(), users: b.Users().Epoch()}
+	var groups []kafka.Group
 	state, exists := b.State(vhost)
 	if hub := d.s.kafkaHub(); hub != nil && exists && d.s.opt.KafkaPermissionPrefixes {
-		d.groupGrants(vhost, hub.Coordinator(vhost, state).Groups())
+		groups = hub.Coordinator(vhost, state).Groups()
+	}
+	for _, g := range groups {
+		basis.groups += maphash.String(groupSeed, g.ID)
+	}
+	known := &d.s.grantFindings
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	if known.basis != basis {
+		fresh := &doctor{s: d.s}
+		fresh.topicGrants(vhost)
+		fresh.groupGrants(vhost, groups)
+		known.basis, known.list = basis, fresh.list
+	}
+	d.list = append(d.list, known.list...)
+}
+
+var groupSeed = maphash.MakeSeed()
+
+func (d *doctor) topicGrants(vhost string) {
+	b := d.s.opt.Broker
+	grants := slices.DeleteFunc(b.Users().InheritedGrants(), func(g auth.Grant) bool { return g.VHost != vhost })
+	if len(grants) == 0 {
+		return
+	}
+	topics := slices.DeleteFunc(b.KafkaTopics(vhost), func(t *broker.KafkaTopic) bool { return slices.Equal(t.Streams, []string{t.Name}) })
+	streams := 0
+	for _, t := range topics {
+		streams += len(t.Streams)
+	}
+	for _, g := range grants {
+		if access, ok := b.Users().Access(g.User, vhost); ok {
+			d.topicGrant(g, access, topics, len(grants)*streams <= maxThoroughMatches)
+		}
 	}
 }
 
 // topicGrant compares what a permission allows by the names of topics and by those of their streams.
-func (d *doctor) topicGrant(g auth.Grant, access *auth.Access, topics []*broker.KafkaTopic, budget *int) {
+func (d *doctor) topicGrant(g auth.Grant, access *auth.Access, topics []*broker.KafkaTopic, thorough bool) {
 	var gained, lost []string
 	for _, t := range topics {
-		if *budget <= 0 || len(t.Streams) == 1 && t.Streams[0] == t.Name {
-			continue
+		step := 1
+		if !thorough {
+			step = max(len(t.Streams)-1, 1)
 		}
 		for _, right := range []auth.Right{auth.Configure, auth.Write, auth.Read} {
-			*budget -= 1 + len(t.Streams)
 			allowed, changed := access.Allowed(right, t.Name), false
-			for i := 0; i < len(t.Streams) && !changed; i++ {
+			for i := 0; i < len(t.Streams) && !changed; i += step {
 				before := access.Allowed(right, t.Streams[i])
 				changed = before != (allowed && (before || !t.Foreign(i)))
 			}
@@ -79,13 +120,12 @@ func (d *doctor) topicGrant(g auth.Grant, access *auth.Access, topics []*broker.
 // groupGrants reports the read patterns that name a group only without its prefix. A pattern that has
 // the prefix anywhere was written for it, and may name a topic that is called like another's group.
 func (d *doctor) groupGrants(vhost string, groups []kafka.Group) {
-	users, budget := d.s.opt.Broker.Users(), maxGrantMatches
+	users := d.s.opt.Broker.Users()
 	for _, p := range users.Permissions() {
 		access, ok := users.Access(p.User, vhost)
-		if !ok || p.VHost != vhost || strings.Contains(p.Read, kafka.GroupPrefix) || budget <= 0 {
+		if !ok || p.VHost != vhost || strings.Contains(p.Read, kafka.GroupPrefix) {
 			continue
 		}
-		budget -= len(groups)
 		var lost []string
 		for _, g := range groups {
 			if access.Allowed(auth.Read, g.ID) && !access.Allowed(auth.Read, kafka.GroupPrefix+g.ID) {

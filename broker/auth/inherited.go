@@ -29,6 +29,17 @@ func (s *Store) RestorePermissions(p Permission, reviewed bool) error {
 	return err
 }
 
+// ImportPermissions is SetPermissions for a file of definitions. Every start can import the same file,
+// so an unchanged permission stays inherited.
+func (s *Store) ImportPermissions(p Permission) error {
+	s.mu.RLock()
+	g := s.grants[member{p.User, p.VHost}]
+	inherited := g != nil && g.inherited && g.permission != nil && *g.permission == p
+	s.mu.RUnlock()
+	_, err := s.setPermissions(p, inherited)
+	return err
+}
+
 // ReviewedGrants lists the selective permissions that are not inherited, by user and vhost.
 func (s *Store) ReviewedGrants() []Grant { return s.selectiveGrants(false) }
 

@@ -39,8 +39,7 @@ func (m *importer) apply() error {
 		}))
 	}
 	for _, p := range m.permissions {
-		_, err := users.SetPermissions(p)
-		note(err)
+		note(users.ImportPermissions(p))
 		changed = append(changed, p.User)
 	}
 	for _, p := range m.topics {
