@@ -14,6 +14,9 @@ import (
 // It leaves the rest of maintenanceOverdraft to the journal.
 const compactionOverdraft = 8 << 20
 
+// maxKeyTable is the memory of one pass, in bytes. It holds 5.8 million keys.
+const maxKeyTable = 128 << 20
+
 var errKeyless = kafka.Errorf(kafka.InvalidRecord, "a compacted topic cannot accept a record without a key; set a key")
 
 type (
@@ -26,7 +29,7 @@ type (
 func (b *Broker) compactorOptions() compact.Options {
 	return compact.Options{
 		Streams: b.streams.Set, Codecs: &b.codecs, Now: b.opt.Now, Log: b.log, Spend: b.spendOnCompaction,
-		TableBytes: func() int64 { return b.pager.softLimit.Load() * 3 / 2 },
+		TableBytes: func() int64 { return min(b.pager.softLimit.Load(), maxKeyTable) },
 	}
 }
 

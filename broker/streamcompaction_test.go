@@ -411,6 +411,16 @@ func TestCompactionSurvivesDiskErrors(t *testing.T) {
 	}
 }
 
+func TestCompactionFollowsTheMemoryLimit(t *testing.T) {
+	b := memoryBroker(t, Options{})
+	for soft, want := range map[int64]int64{8 << 20: 8 << 20, 1 << 30: 128 << 20} {
+		b.pager.softLimit.Store(soft)
+		if got := b.compactorOptions().TableBytes(); got != want {
+			t.Errorf("got a table of %d bytes for the soft limit %d", got, soft)
+		}
+	}
+}
+
 func TestCompactionNeedsDiskCredit(t *testing.T) {
 	r := newTableRun(t, vfs.NewMem())
 	r.set("a a b")

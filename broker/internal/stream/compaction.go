@@ -195,6 +195,7 @@ type Plan struct {
 	began      int64 // Unix ms
 	mergeAge   int64 // ms
 	definition []byte
+	buffer     []byte // Replacement.pending between replacements
 }
 
 // Input is a segment of a Plan.

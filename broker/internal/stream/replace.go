@@ -65,7 +65,7 @@ func (c *Chunk) AppendEntry(e chunk.Entry, filter []byte) {
 	c.Records += uint32(e.Records())
 }
 
-// Replacement is a new segment that takes the place of consecutive ones. Commit or Discard ends it.
+// Replacement is a new segment that takes the place of consecutive ones. Discard must end it.
 type Replacement struct {
 	plan     *Plan
 	from, to int // of plan.Segments
@@ -87,7 +87,9 @@ func (p *Plan) Replace(i int, spend func(bytes int64) bool) *Replacement {
 	first := &p.Segments[i].segment
 	s := segment{first: first.first, after: first.after, salt: rand.Uint32()}
 	s.oldest = first.firstNumber()
-	return &Replacement{plan: p, from: i, to: i, segment: s, spend: spend, tracking: newTracking(), timestamp: s.after}
+	return &Replacement{
+		plan: p, from: i, to: i, segment: s, spend: spend, tracking: newTracking(), timestamp: s.after, pending: p.buffer,
+	}
 }
 
 // Size returns the bytes of the replacement so far.
@@ -203,7 +205,7 @@ func (r *Replacement) flush() error {
 	return nil
 }
 
-// Discard drops a replacement. It has no effect after a successful Commit.
+// Discard ends a replacement, and drops it unless Commit has succeeded.
 func (r *Replacement) Discard() {
 	l := r.plan.Log
 	for i := range r.blocks {
@@ -214,7 +216,7 @@ func (r *Replacement) Discard() {
 		l.expired = append(l.expired, r.temporaryPath())
 		l.set.sweeping.Unlock()
 	}
-	r.blocks, r.created = nil, false
+	r.blocks, r.created, r.plan.buffer = nil, false, r.pending[:0]
 }
 
 // Commit puts the replacement in the place of its inputs. It returns how many messages that has
