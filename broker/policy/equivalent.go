@@ -16,6 +16,7 @@ func Equivalent(current, received table.Table, resource string) (text string, ok
 		switch {
 		case a.types&t == 0:
 		case a.key == "x-consumer-timeout": // RabbitMQ does not compare it; the first value stays
+		case a.key == "x-max-age" && standsForRetention(current, received):
 		case a.key == "x-queue-type":
 			if v, asked := received.Get(a.key); asked && (v.Kind != table.String || v.Str != t.String()) {
 				return inequivalent(a.key, resource, bare(v), "'"+t.String()+"'"), false
@@ -26,12 +27,27 @@ func Equivalent(current, received table.Table, resource string) (text string, ok
 			}
 		}
 	}
-	for i := 0; t == Stream && i < len(cleanupArguments); i++ {
-		if text, ok := EquivalentArg(cleanupArguments[i].key, current, received, resource); !ok {
+	// Programs that were written for earlier releases omit these, also for a topic whose Kafka
+	// settings are now stored in them.
+	for _, f := range received {
+		if t != Stream || cleanupArgument(f.Name) == nil {
+			continue
+		}
+		if text, ok := EquivalentArg(f.Name, current, received, resource); !ok {
 			return text, false
 		}
 	}
 	return "", true
+}
+
+// standsForRetention reports whether a declare has the x-max-age that earlier releases stored for
+// Kafka's retention.ms, and the stream has the x-retention-ms that this release stores.
+func standsForRetention(current, received table.Table) bool {
+	_, hasAge := current.Get("x-max-age")
+	retention, _ := ExactRetention(current)
+	text, _ := received.Get("x-max-age")
+	age, _ := ParseAge(text.Str)
+	return !hasAge && retention > 0 && age/1000 == (retention-1)/1000+1
 }
 
 // EquivalentArg compares one argument of an existing queue or exchange with the one received.
