@@ -29,7 +29,7 @@ func newMember(t *testing.T) *session { return openMember(t, t.TempDir()) }
 
 func TestFixturesOpenWholeInACluster(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"1-clean", "1-killed", "2-killed", "3-killed", "4-killed", "5-killed", "6-killed", "7-killed"} {
+	for _, name := range []string{"1-clean", "1-killed", "2-killed", "3-killed", "4-killed", "5-killed", "6-killed", "7-killed", "8-killed"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			data, format := fixture(t, "format"+name), name[:1]

@@ -26,7 +26,7 @@ func TestFixturesOpenWhole(t *testing.T) {
 	if format := os.Getenv("FIREMQ_WRITE_FIXTURES"); format != "" {
 		writeFixtures(t, format)
 	}
-	for _, format := range []string{"1", "2", "4", "5", "7"} {
+	for _, format := range []string{"1", "2", "4", "5", "7", "8"} {
 		for _, end := range []string{"clean", "killed"} {
 			name := fmt.Sprintf("format%s-%s", format, end)
 			t.Run(name, func(t *testing.T) {

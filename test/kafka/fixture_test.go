@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -71,6 +72,50 @@ func populateFormat5(t *testing.T, n *brokertest.Broker) {
 	c.commit(member.MemberID, member.Generation, 0, "")
 	must.Succeed(t, s.alter(set("retention.bytes", "50000000")))
 	must.Succeed(t, must.Get(s.admin.UpdatePartitions(s.ctx, 2, s.name))(t).Error())
+}
+
+func TestFormat8OpensWhole(t *testing.T) {
+	t.Parallel()
+	n := openFixture(t, "format8-kafka", populateFormat8)
+	s := newScene(t, n.Addr("kafka"), "events")
+	s.awaitCommitted(0, 6, "committed") // the open transaction has timed out
+	s.equal("committed offsets", s.committed(s.name), "map[0:1]")
+	s.equal("epoch of a known transactional ID", s.transactor("a", timeout).epoch, 1)
+	s.equal("values after the start offset", values(s.poll(s.client(kgo.ConsumeTopics(s.name+"-1")), 1)), "kept")
+	s.equal("mechanisms of a user from Kafka's tools", s.mechanisms("app", "secret"), "[512]")
+
+	table := newScene(t, n.Addr("kafka"), "table")
+	table.awaitConfigs("cleanup.policy=compact", "retention.ms=1500", "segment.ms=1", "min.cleanable.dirty.ratio=0.0")
+	table.awaitCompacted(n.API, 2, 4)
+	table.equal("values of a compacted topic", values(table.read(0, 0, 2)), " new")
+}
+
+// populateFormat8 uses transactions, a start offset, compaction, a renamed partition and SCRAM.
+func populateFormat8(t *testing.T, n *brokertest.Broker) {
+	table := newScene(t, n.Addr("kafka"), "table")
+	table.create(1, "cleanup.policy=compact", "retention.ms=1500", "segment.ms=1", "min.cleanable.dirty.ratio=0")
+	table.produceBatch(kgo.GzipCompression(), kgo.KeyStringRecord("deleted", "old"), kgo.KeyStringRecord("kept", "old"),
+		&kgo.Record{Key: []byte("deleted")}, kgo.KeyStringRecord("kept", "new"))
+	table.awaitCompacted(n.API, 2, 4)
+
+	s := newScene(t, n.Addr("kafka"), "events")
+	s.upsert("app", "secret")
+	n.API.Call(t, "PUT", "/api/permissions/%2F/app", `{"configure": "^$", "write": "^$", "read": "^events$"}`)
+	s.create(2)
+	renamed := newScene(t, n.Addr("kafka"), "events-1")
+	renamed.create(1)
+	renamed.produce(0, "deleted kept")
+	must.Get(s.admin.DeleteRecords(s.ctx, offsetOf(renamed.name, 0, 1)))(t)
+	x, open := s.transactor("a", timeout), s.transactor("open", 5*time.Second)
+	x.write(0, "aborted")
+	s.wantCode("abort", x.end(false), nil)
+	x.write(0, "committed")
+	s.wantCode("AddOffsetsToTxn", x.addGroup(), nil)
+	s.wantCode("TxnOffsetCommit", x.sendOffset(1, "", -1), nil)
+	s.wantCode("commit", x.end(true), nil)
+	open.write(0, "open")
+	s.wantCode("AddOffsetsToTxn", open.addGroup(), nil)
+	s.wantCode("TxnOffsetCommit", open.sendOffset(2, "", -1), nil)
 }
 
 // populateTopics creates topics in every way. Those from "unsaved" on are only in the journal.
