@@ -172,7 +172,7 @@ func TestCompactionAcrossFailovers(t *testing.T) {
 	s.declareCompacted(leader.API)
 	s.startCompaction(leader.API)
 	rng, want, end := rand.New(rand.NewPCG(1, 1)), map[string]string{}, 0
-	for round := range *kills {
+	for round := range (*kills + 1) / 2 { // a round also waits for the old leader's return
 		var batch []*kgo.Record
 		for i := range 3000 {
 			r := kgo.KeyStringRecord(fmt.Sprint(rng.IntN(2000)), compressible(end+i))

@@ -18,7 +18,7 @@ const (
 // keyTable maps keys to their newest offsets, in a fixed amount of memory without pointers.
 //
 // It compares 128-bit hashes, whose seeds are random for each table and never leave the process. The
-// probability that any of a billion messages is taken for one of four million others is below 2^-75.
+// probability that any of a billion messages is taken for one of six million others is below 2^-75.
 type keyTable struct {
 	seeds [2]maphash.Seed
 	base  uint64 // the lowest offset
