@@ -1,11 +1,18 @@
 package loop
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // Read coalescing serves a client that writes each message separately. The event loop then reads
 // its socket once per interval, instead of waking up for each write. That is useful only for a client
 // that does not wait for the responses, which the broker cannot see in advance. So it measures the
 // connection, tries coalescing, and keeps it if reads grow and the client is no slower.
+//
+// A consumer with a full prefetch window waits for its acks to be read, and its queue grows even if it
+// is only slightly slower. Its reads then release the waiting deliveries, so the output that a read
+// causes counts too.
 //
 // Times are in intervals.
 const (
@@ -19,6 +26,11 @@ const (
 
 	minGrowth = 1.5 // of the bytes per read
 	minRate   = 0.9 // relative to the sample
+	// minProbeRate applies from the probe on, if the reads release more bytes than they have.
+	minProbeRate = 0.5
+
+	// maxReleased is the output per write of the client from which its reads are not worth saving.
+	maxReleased = 4 << 10
 
 	// coalescedBytes is the amount of input that wakes the loop before the interval has passed.
 	coalescedBytes = 32 << 10
@@ -35,18 +47,25 @@ type readPattern struct {
 type readSample struct {
 	active       time.Duration // without the long silences, which make the rate of bursts meaningless
 	reads, bytes uint32
+	released     uint32 // bytes of output that were staged during the reads
 }
 
 func (s readSample) rate() float64 { return float64(s.bytes) / float64(s.active) }
 func (s readSample) size() float64 { return float64(s.bytes) / float64(s.reads) }
+
+// releasesMuch reports whether writes of a given size have released maxReleased each.
+func (s readSample) releasesMuch(writeSize float64) bool {
+	return float64(s.released)*writeSize >= maxReleased*float64(s.bytes)
+}
 
 type trial struct {
 	before  readSample
 	reviews int // passed
 }
 
-// observe records a read of n bytes, and reports whether the next one should be coalesced.
-func (p *readPattern) observe(n int, now, interval time.Duration) bool {
+// observe records a read of n bytes with its output, and reports whether the next one should be
+// coalesced.
+func (p *readPattern) observe(n int, released uint32, now, interval time.Duration) bool {
 	if now < p.last {
 		return false
 	}
@@ -58,6 +77,7 @@ func (p *readPattern) observe(n int, now, interval time.Duration) bool {
 	p.last = now
 	p.reads++
 	p.bytes += uint32(n)
+	p.released += min(released, math.MaxUint32-p.released)
 	if p.trial == nil {
 		p.considerTrial(interval)
 	} else {
@@ -71,7 +91,8 @@ func (p *readPattern) considerTrial(interval time.Duration) {
 		return
 	}
 	intervals := float64(p.active) / float64(interval)
-	if float64(p.reads) >= minReads*intervals && float64(p.bytes) < coalescedBytes*intervals {
+	frequent := float64(p.reads) >= minReads*intervals
+	if frequent && float64(p.bytes) < coalescedBytes*intervals && !p.releasesMuch(p.size()) {
 		p.trial = &trial{before: p.readSample}
 	}
 	p.readSample = readSample{}
@@ -83,8 +104,11 @@ func (p *readPattern) reviewTrial(interval time.Duration) {
 	if !review && p.reads != probeReads {
 		return
 	}
-	useful := p.size() >= minGrowth*t.before.size()
-	harmless := !review || p.rate() >= minRate*t.before.rate()
+	useful := p.size() >= minGrowth*t.before.size() && !p.releasesMuch(t.before.size())
+	harmless := p.rate() >= minRate*t.before.rate()
+	if !review {
+		harmless = p.released <= p.bytes || p.rate() >= minProbeRate*t.before.rate()
+	}
 	switch {
 	case (!useful || !harmless) && t.reviews == 0:
 		// A client that waits for responses pays only for rare trials.

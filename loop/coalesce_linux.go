@@ -55,11 +55,11 @@ func (z *coalescer) open(l *eventLoop, fd int) error {
 }
 
 // observe records a read, and starts or stops coalescing.
-func (z *coalescer) observe(t *gnetTCP, n int, now time.Duration) {
+func (z *coalescer) observe(t *gnetTCP, n int, released uint32, now time.Duration) {
 	if z.interval == 0 || n == 0 {
 		return
 	}
-	if t.pattern.observe(n, now, z.interval) {
+	if t.pattern.observe(n, released, now, z.interval) {
 		z.add(t)
 	} else {
 		z.remove(t)

@@ -2,6 +2,7 @@ package loop
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
@@ -34,7 +35,7 @@ func (c modelClient) simulate(interval time.Duration, random *rand.Rand) (messag
 				break
 			}
 		}
-		coalesced = interval > 0 && p.observe(100*n, read, interval)
+		coalesced = interval > 0 && p.observe(100*n, 0, read, interval)
 	}
 	return messages, reads
 }
@@ -69,6 +70,61 @@ func TestCoalescingSlowsNoClient(t *testing.T) {
 		}
 		if float64(with) < least*float64(without) {
 			t.Errorf("seed %d, %+v: %d messages instead of %d", seed, c, with, without)
+		}
+	}
+}
+
+// modelConsumer acks messages of 100 bytes, which a publisher sends at a steady rate.
+type modelConsumer struct {
+	prefetch, ackEvery int
+	published, handled time.Duration // per message
+}
+
+// simulate returns the median length of the queue, and the reads of two seconds.
+func (c modelConsumer) simulate() (backlog, reads int) {
+	const step, ackSize = 5 * time.Microsecond, 21
+	var p readPattern
+	var lengths []int
+	var delivered, handled, acked int // messages so far
+	var idle time.Duration            // for which the consumer could handle messages
+	coalesced := false
+	for elapsed := step; elapsed < 2*time.Second; elapsed += step {
+		idle += step
+		n := min(int(idle/c.handled), delivered-handled)
+		handled, idle = handled+n, idle%c.handled
+		published := int(elapsed / c.published)
+		delivered = min(published, acked+c.prefetch)
+		if acks := (handled - acked) / c.ackEvery; acks > 0 && (!coalesced || elapsed%interval == 0) {
+			acked += acks * c.ackEvery
+			released := min(published, acked+c.prefetch) - delivered
+			delivered += released
+			coalesced = p.observe(acks*ackSize, uint32(100*released), time.Hour+elapsed, interval)
+			reads++
+		}
+		lengths = append(lengths, published-delivered)
+	}
+	slices.Sort(lengths)
+	return lengths[len(lengths)/2], reads
+}
+
+func TestCoalescingLeavesNoBacklog(t *testing.T) {
+	for name, c := range map[string]modelConsumer{
+		"large window": {prefetch: 1000, ackEvery: 100, published: 480, handled: 450},
+		"small window": {prefetch: 10, ackEvery: 5, published: 5000, handled: 4800},
+	} {
+		if backlog, _ := c.simulate(); backlog > 0 {
+			t.Errorf("%s: the median backlog is %d messages", name, backlog)
+		}
+	}
+}
+
+func TestCoalescingSavesReadsOfSingleAcks(t *testing.T) {
+	for name, c := range map[string]modelConsumer{
+		"empty queue": {prefetch: 1000, ackEvery: 1, published: 10_000, handled: 5000},
+		"long queue":  {prefetch: 1000, ackEvery: 1, published: 1000, handled: 10_000},
+	} {
+		if _, reads := c.simulate(); reads > 20_000 {
+			t.Errorf("%s: %d reads for 200,000 acks", name, reads)
 		}
 	}
 }

@@ -139,6 +139,7 @@ func (l *eventLoop) OnTraffic(gc gnet.Conn) gnet.Action {
 
 // receive gives a connection its input, and returns the time after that.
 func (l *eventLoop) receive(t *gnetTCP, b []byte, now time.Duration) (end time.Duration) {
+	staged := t.out.total.Load()
 	if t.tls != nil {
 		t.tls.decrypt(b, (*gnetTCP).receive)
 	} else {
@@ -147,7 +148,7 @@ func (l *eventLoop) receive(t *gnetTCP, b []byte, now time.Duration) (end time.D
 	if l.bulk.observe(t, len(b)) {
 		l.tasks.schedule()
 	}
-	l.coalescer.observe(t, len(b), now)
+	l.coalescer.observe(t, len(b), t.out.total.Load()-staged, now)
 	end = procs.Now()
 	l.balancer.charge(t, len(b), now, end)
 	return end

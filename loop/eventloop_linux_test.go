@@ -176,7 +176,7 @@ func TestCoalescedConnection(t *testing.T) {
 		}
 		coalesce := func() {
 			onLoop(func(z *coalescer) {
-				c.pattern = readPattern{last: procs.Now(), trial: &trial{before: readSample{time.Hour, 1, 1}}}
+				c.pattern = readPattern{last: procs.Now(), trial: &trial{before: readSample{active: time.Hour, reads: 1, bytes: 1}}}
 				z.add(c)
 			})
 		}

@@ -107,6 +107,8 @@ type outbox struct {
 	busy     bool        // somebody writes, or waits for a full socket
 	writable atomic.Bool // backlog < high and not sealed; written under mu, read by anybody
 
+	total atomic.Uint32 // bytes staged so far, modulo its range; written under mu
+
 	// Owned by the holder of busy.
 	flying *segs
 }
@@ -122,6 +124,7 @@ func (c *Conn) Unlock() (flush bool) {
 	if o.added > 0 {
 		o.backlog += o.added
 		o.size += o.added
+		o.total.Add(uint32(o.added))
 		o.added = 0
 		if o.backlog >= c.srv.opt.High {
 			o.full = true
