@@ -62,7 +62,7 @@ func (s *Session) listTopics(wanted bool, finish func([]*broker.KafkaTopic)) {
 // unauthorized names a topic, or the stream of a foreign partition.
 func (s *Session) unauthorized(kind, name string, rights []auth.Right) *wire.Error {
 	return s.refused(wire.Errorf(wire.TopicAuthorizationFailed, "%s access to %s '%.255s' in vhost '%s' refused for user '%s'",
-		rights[0], kind, name, s.conn.VHost(), s.conn.User()))
+		nameRights(rights), kind, name, s.conn.VHost(), s.conn.User()))
 }
 
 var errNoTopic = &wire.Error{Code: wire.UnknownTopicOrPartition, Text: "the topic or the partition does not exist"}

@@ -39,6 +39,16 @@ func (s *Session) mayUse(name string, rights []auth.Right) bool {
 	return false
 }
 
+// nameRights names what a refused user lacks. A producer's first request needs any of the rights, and
+// naming only one would suggest the wrong grant.
+func nameRights(rights []auth.Right) string {
+	names := make([]string, len(rights))
+	for i, right := range rights {
+		names[i] = right.String()
+	}
+	return strings.Join(names, " or ")
+}
+
 // permissionName returns the name that a pattern must match.
 func (s *Session) permissionName(kind *idKind, id string) string {
 	if !s.opt.PermissionPrefixes {
@@ -58,7 +68,7 @@ func (s *Session) checkID(kind *idKind, id string, rights []auth.Right) *wire.Er
 	}
 	if name := s.permissionName(kind, id); !s.mayUse(name, rights) {
 		return wire.Errorf(kind.refused, "%s access to %s '%s' in vhost '%s' refused for user '%s'",
-			rights[0], kind.noun, name, s.conn.VHost(), s.conn.User())
+			nameRights(rights), kind.noun, name, s.conn.VHost(), s.conn.User())
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -430,6 +431,12 @@ func TestTransactionPermissions(t *testing.T) {
 	grant(`^events\.a$`, "^$")
 	s.wantCode("AddPartitionsToTxn without the topic", x.add(0), kerr.TopicAuthorizationFailed)
 	s.wantCode("Produce without the topic", x.send(0, "c"), kerr.TopicAuthorizationFailed)
+	s.wantCode("Metadata without the topic", call[*kmsg.MetadataResponse](x.conn, &kmsg.MetadataRequest{
+		Topics: []kmsg.MetadataRequestTopic{{Topic: &s.name}},
+	}).Topics[0].ErrorCode, kerr.TopicAuthorizationFailed)
+	s.await("the log names every sufficient permission", true, func() any {
+		return strings.Contains(n.Output(), "read or write or configure access to topic 'events'")
+	})
 	s.wantCode("AddOffsetsToTxn without the group", x.addGroup(), kerr.GroupAuthorizationFailed)
 	s.wantCode("TxnOffsetCommit without the group", x.sendOffset(1, "", -1), kerr.GroupAuthorizationFailed)
 	s.wantCode("commit", x.end(true), nil)
