@@ -166,6 +166,7 @@ func TestPartitionDeletedDuringTransaction(t *testing.T) {
 		s.createStream()
 		_, e := w.send("t", "new")
 		s.equal("batch for the new stream", e, errNotAdded)
+		s.writer("later") // the crash waits for its record, and so for the new stream
 		s.crash()
 		s.succeed(s.EndTransaction(w.id, w.Producer, true))
 		s.equal("values and offsets", []any{s.readCommitted("t"), len(s.Offsets("g"))}, "[map[] 0]")
