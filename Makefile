@@ -15,6 +15,10 @@ NATS_SERVER  = v2.15.3
 FUZZTIME     = 20000x
 SEEDS        = 10000
 SOAK         = 2m
+DURATION     = 60m
+SEED        := $(shell date +%s)
+PREVIOUS     = ac3322e
+PREVIOUS_BIN = $(CURDIR)/.cache/bin/firemq-$(PREVIOUS)
 SECONDS_EACH = 0.5
 UNRACED      = ^Test(DeclarationsStayUnderTheLimit|MisbehavingPeers|NoAllocations|ConsumersThatLag|ManyIdleConnections|Unfinished|UnfinishedHandshakes|WhoNeverAcknowledgesIsStopped|MemoryStaysUnderItsLimit|SeveralWindowsAtOnce|SmallPublisherBesideAFlood|MillionUnacked|AcksBehindTinyMessagesEndTheAlarm|FullDiskInAnAlarm)$$
 RUNS         = 12
@@ -31,7 +35,7 @@ RUST         = .cache/cargo/.installed .cache/cargo/.sdk
 .PHONY: help build deps examples-deps amqp-tools rabbitmq prometheus proxies slapd chromium nats vet test check fmt staticcheck rust-lint race race-all generated generate fuzz
 .PHONY: compat bench scale bench-compare perftest bench-gate bench-allocs profile pressure soak clean
 .PHONY: test-binary test-interop oracle lint lint-deps shellcheck vet-platforms simulate kills
-.PHONY: cluster-simulate cluster-faults cluster-disk-faults cluster-upgrade cluster-scale iproute2
+.PHONY: cluster-simulate qualify qualify-mutations cluster-scale iproute2
 .PHONY: release images manifests test-packaging packaging-deps
 .DELETE_ON_ERROR:
 
@@ -237,7 +241,8 @@ test: test-binary
 
 ## Check: Clients in other languages, the RabbitMQ oracle, the UI and the race detector
 test-interop: deps test-binary
-	FIREMQ_BIN=$(TEST_BIN) FIREMQ_REQUIRE_CLIENTS=1 FIREMQ_REQUIRE_ORACLE=1 go run ./test/internal/suite -interop
+	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$$(ls $(PREVIOUS_BIN) 2>/dev/null) \
+	FIREMQ_REQUIRE_CLIENTS=1 FIREMQ_REQUIRE_ORACLE=1 go run ./test/internal/suite -interop
 
 ## Check: Only the comparison with RabbitMQ
 oracle: rabbitmq test-binary
@@ -303,30 +308,28 @@ simulate:
 	FIREMQ_SEEDS=$(SEEDS) go test ./broker -count=1 -timeout=0 -run='^TestSimulation'
 	go test ./session/kafka/internal/kafkagroup -count=1 -timeout=0 -run='CrashAtEveryWrite' -seeds=$(SEEDS)
 
-## Campaign: SEEDS runs of the cluster simulations, which must also fail without each safeguard
+## Campaign: SEEDS runs of the cluster simulations, which must also fail without each safeguard, and 1,000 demotions
 cluster-simulate:
 	go test ./internal/cluster -count=1 -timeout=0 -v -run='^TestSimulation' -seeds=$(SEEDS) -mutations
-
-FAULTS ?= 200
-## Campaign: FAULTS kills, pauses and partitions of real nodes (needs root), and 1,000 demotions
-cluster-faults: test-binary iproute2
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -count=1 -timeout=0 -v -run='^TestPartitionsAsRoot$$' -faults=$(FAULTS)
 	go test ./server -count=1 -timeout=0 -run='^TestDemotionsLeakNothing$$' -demotions=1000
 
-## Campaign: FAULTS kills, pauses, full disks and damaged files on real nodes (needs root)
-cluster-disk-faults: test-binary iproute2
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/cluster -count=1 -timeout=0 -v -run='^TestDiskFaultsAsRoot$$' -faults=$(FAULTS)
+## Campaign: Every protocol under every fault for DURATION, after an upgrade from PREVIOUS (needs root)
+qualify: test-binary iproute2 $(PREVIOUS_BIN)
+	export FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(PREVIOUS_BIN); \
+	go test ./test/kafka -count=1 -run='^TestRollingUpgrade$$' && \
+	go test ./test/qualify -count=1 -timeout=0 -v -run='^TestQualifyAsRoot$$' -seed=$(SEED) -duration=$(DURATION)
 
-PREVIOUS ?= ac3322e
-## Campaign: A rolling upgrade under load from the commit PREVIOUS
-cluster-upgrade: test-binary .cache/bin/firemq-$(PREVIOUS)
-	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(CURDIR)/.cache/bin/firemq-$(PREVIOUS) \
-	go test ./test/cluster ./test/kafka -count=1 -timeout=20m -v -run='^TestRollingUpgrade$$'
+## Campaign: Check that "make qualify" finds a loss without an fsync, the majority or a link's confirm (needs root)
+qualify-mutations: iproute2
+	go test ./test/qualify -count=1 -timeout=0 -v -run='^TestCampaignDetectsMutations$$' -mutations -seed=$(SEED)
 
-.cache/bin/firemq-$(PREVIOUS):
+# A shallow clone lacks the commit, and then tests no upgrade.
+deps: $(if $(shell git rev-parse --quiet --verify '$(PREVIOUS)^{commit}'),$(PREVIOUS_BIN))
+
+$(PREVIOUS_BIN):
 	rm -rf .cache/previous && mkdir -p .cache/previous
 	git archive --output=.cache/previous/source.tar $(PREVIOUS)
-	cd .cache/previous && tar -xf source.tar && go build -buildvcs=false -o $(CURDIR)/$@ ./cmd/firemq
+	cd .cache/previous && tar -xf source.tar && go build -buildvcs=false -o $@ ./cmd/firemq
 	rm -rf .cache/previous
 
 ## Benchmark: Failover with 10 million messages or 1,000 streams, and a 5 GB catch-up (needs 25 GB of disk)

@@ -166,6 +166,7 @@ var arrows = map[string][]string{
 	"test/internal/rawstream":  {"internal/frames/chunk", "internal/frames/stream"},
 	"test/internal/suite":      {},
 	"test/internal/vet":        {},
+	"test/qualify":             {},
 
 	"deploy/grafana": {},
 
@@ -233,6 +234,7 @@ var testArrows = map[string][]string{
 	"session/kafka":                     {"internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
 	"test/kafka":                        {"internal/cluster/status", "mgmt/api"},
 
+	"test/qualify":         {"internal/cluster/status", "sdk/go"},
 	"test/federationbench": {"frames/amqp", "internal/rawamqp"},
 }
 
@@ -272,10 +274,11 @@ var homes = map[string][]string{
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 
-	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/shovel", "test/stream", "bench/paired", "test/kafka"},
+	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/shovel", "test/stream", "bench/paired", "test/kafka", "test/qualify"},
 	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster", "test/kafka"},
-	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui"},
+	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui", "test/qualify"},
 	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends", "test/prometheus", "test/kafka"},
+	"github.com/go-stomp/stomp/v3":                  {"test/qualify"},
 	"github.com/Azure/go-amqp":                      {"test/ui", "examples/go/amqp10_hello", "bench/paired"},
 
 	"k8s.io/api":          {kubetypes},

@@ -13,6 +13,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/must"
 )
 
@@ -70,13 +71,13 @@ func TestDamageIsRepairedFromPeers(t *testing.T) {
 }
 
 func TestFullDiskAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	c := newCluster(t, quickElections)
 	for _, n := range c.nodes {
-		shell(t, "mkdir $1; mount -t tmpfs -o size=800m none $1", n.data)
-		defer shell(t, "umount -l $1", n.data)
+		brokertest.Shell(t, "mkdir $1; mount -t tmpfs -o size=800m none $1", n.data)
+		defer brokertest.Shell(t, "umount -l $1", n.data)
 	}
 	h := c.start().record()
 	for _, n := range c.healthy()[:2] {
@@ -98,14 +99,14 @@ func TestFullDiskAsRoot(t *testing.T) {
 			_, err := ch.QueuePurge("drained", false)
 			return err
 		})
-		shell(t, "mount -o remount,size=800m $1", n.data)
+		brokertest.Shell(t, "mount -o remount,size=800m $1", n.data)
 		h.progress()
 	}
 	h.verify(c.healthy()[0])
 }
 
 func TestStalledDiskAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	c := newCluster(t, quickElections)
@@ -114,14 +115,14 @@ func TestStalledDiskAsRoot(t *testing.T) {
 	if out, err := exec.Command("sh", "-ec", mount, "sh", n.data).CombinedOutput(); err != nil {
 		t.Skipf("needs a loop device: %s", out)
 	}
-	defer shell(t, "fsfreeze -u $1 || :; umount -l $1", n.data)
+	defer brokertest.Shell(t, "fsfreeze -u $1 || :; umount -l $1", n.data)
 	h := c.start().record()
 	c.promote(n)
 	for round := range 2 { // as leader, then as follower
-		shell(t, "fsfreeze -f $1", n.data)
+		brokertest.Shell(t, "fsfreeze -f $1", n.data)
 		h.progress()
 		c.await("the node disconnects its clients", func() bool { return strings.Count(n.output(), "disk does not respond") > round })
-		shell(t, "fsfreeze -u $1", n.data)
+		brokertest.Shell(t, "fsfreeze -u $1", n.data)
 		c.healthy()
 	}
 	h.verify(n)

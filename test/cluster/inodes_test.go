@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/must"
 )
 
@@ -88,7 +89,7 @@ func TestStreamThatTakesAllInodesIsBlockedAsRoot(t *testing.T) {
 
 // Another program takes the last inode of every node.
 func TestFailoverWithoutFreeInodesAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	c := newCluster(t).mountDisks(1000).start()

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/must"
 )
 
@@ -100,7 +101,7 @@ func (n *node) flood() (stop func()) {
 }
 
 func TestSlowFollowerThrottlesOrLagsAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	for name, allowLag := range map[string]bool{"throttle": false, "lag": true} {

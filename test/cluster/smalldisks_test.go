@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 // storedBytes returns the size of the node's replicated files.
@@ -32,7 +34,7 @@ func (n *node) largestFile() (largest os.FileInfo) {
 
 // The leader dies within a write to a segment that is larger than the free space.
 func TestFailoverCopiesNoSegmentAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	c := newCluster(t, "--disk-free-limit=10MB").mountDisks(1000)
@@ -63,7 +65,7 @@ func TestFailoverCopiesNoSegmentAsRoot(t *testing.T) {
 }
 
 func TestCatchUpNeedsSpaceOnlyForCurrentDataAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	c := newCluster(t).mountDisks(1500).start()
@@ -86,7 +88,7 @@ func TestCatchUpNeedsSpaceOnlyForCurrentDataAsRoot(t *testing.T) {
 }
 
 func TestNodeForgetsThatItsDiskWasFullAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	c := newCluster(t).mountDisks(1000).start()
@@ -112,7 +114,7 @@ func TestNodeForgetsThatItsDiskWasFullAsRoot(t *testing.T) {
 
 // The node cannot store the log entry that removes the stream's files until it has removed them.
 func TestDeletionFreesSpaceOnAFullNodeAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	c := newCluster(t).mountDisks(450).start() // too small for a reserve

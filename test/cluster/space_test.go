@@ -24,8 +24,8 @@ import (
 // mountDisks gives each node a tmpfs. The test must be isolated.
 func (c *cluster) mountDisks(mib int) *cluster {
 	for _, n := range c.nodes {
-		shell(c.t, "mkdir $1; mount -t tmpfs -o size=$2 none $1", n.data, fmt.Sprint(mib, "m"))
-		c.t.Cleanup(func() { shell(c.t, "umount -l $1", n.data) })
+		brokertest.Shell(c.t, "mkdir $1; mount -t tmpfs -o size=$2 none $1", n.data, fmt.Sprint(mib, "m"))
+		c.t.Cleanup(func() { brokertest.Shell(c.t, "umount -l $1", n.data) })
 	}
 	return c
 }
@@ -117,7 +117,7 @@ var (
 // forClusterAndStandalone runs a test on both kinds of broker. An election would interrupt the
 // publishes that these tests count, so the timeout is long.
 func forClusterAndStandalone(t *testing.T, test func(*testing.T, *cluster)) {
-	if isolate(t) {
+	if brokertest.Isolate(t) {
 		t.Run("cluster", func(t *testing.T) { test(t, newCluster(t).mountDisks(1500).start()) })
 		t.Run("standalone", func(t *testing.T) { test(t, newSingle(t).mountDisks(1500).start()) })
 	}
@@ -240,7 +240,7 @@ func TestWideFanoutBlocksOnlyItsPublisherAsRoot(t *testing.T) {
 // The disk limit is off, so only the lack of credit makes the writers wait. Without fsync the journal
 // preallocates nothing, which keeps the free space constant.
 func TestEveryProtocolWaitsForDiskSpaceAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	c := newSingle(t).mountDisks(500)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/must"
 )
 
@@ -24,7 +25,7 @@ func newStatefulSet(t *testing.T) *statefulSet {
 	s.nodes = nil
 	s.hosts = filepath.Join(s.dir, "hosts")
 	s.publishAddresses()
-	shell(t, `echo "hosts: files" >"$1.conf"; mount --bind "$1.conf" /etc/nsswitch.conf; mount --bind "$1" /etc/hosts`, s.hosts)
+	brokertest.Shell(t, `echo "hosts: files" >"$1.conf"; mount --bind "$1.conf" /etc/nsswitch.conf; mount --bind "$1" /etc/hosts`, s.hosts)
 	return s
 }
 
@@ -57,7 +58,7 @@ func startPods(size int, pods ...*node) {
 
 // The running pods keep the size with which they were started, as they do under RabbitMQ's operator.
 func TestPodsJoinByThemselvesAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	s := newStatefulSet(t)
@@ -86,7 +87,7 @@ func TestPodsJoinByThemselvesAsRoot(t *testing.T) {
 // The members cannot claim the first pod, because its name still resolves to its old address. Its size
 // says that it is alone, so only its own question to the next pods can prevent a second cluster.
 func TestFirstPodRejoinsWithoutItsVolumeAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	s := newStatefulSet(t)
@@ -109,7 +110,7 @@ func TestFirstPodRejoinsWithoutItsVolumeAsRoot(t *testing.T) {
 }
 
 func TestPodsWithDifferentSizesFoundOneClusterAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	s := newStatefulSet(t)
@@ -126,7 +127,7 @@ func TestPodsWithDifferentSizesFoundOneClusterAsRoot(t *testing.T) {
 }
 
 func TestStandaloneFirstPodIsConvertedAsRoot(t *testing.T) {
-	if !isolate(t) {
+	if !brokertest.Isolate(t) {
 		return
 	}
 	s := newStatefulSet(t)

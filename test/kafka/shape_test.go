@@ -220,11 +220,11 @@ func TestImportedSuperStreamIsATopic(t *testing.T) {
 	}
 }
 
-// TestRollingUpgrade needs the binary of the previous release; see "make cluster-upgrade".
+// TestRollingUpgrade needs the binary of the previous release; see "make qualify".
 func TestRollingUpgrade(t *testing.T) {
 	previous := os.Getenv("FIREMQ_PREVIOUS_BIN")
 	if previous == "" {
-		t.Skip("FIREMQ_PREVIOUS_BIN is not set; run make cluster-upgrade")
+		t.Skip("FIREMQ_PREVIOUS_BIN is not set; run make qualify")
 	}
 	o := nodeOptions()
 	o.Binary = previous

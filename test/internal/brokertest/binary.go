@@ -3,6 +3,7 @@ package brokertest
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // Root is the top folder of the repository.
@@ -68,6 +70,40 @@ func compile(source, suffix string, flags ...string) (string, error) {
 		return "", fmt.Errorf("build firemq: %w\n%s", err, out)
 	}
 	return bin, nil
+}
+
+// compileWith builds the binary as if the files, given by their paths, had this content.
+func compileWith(source, suffix string, files map[string]string) (string, error) {
+	dir, err := os.MkdirTemp("", "overlay")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(dir)
+	replace := map[string]string{}
+	for path, text := range files {
+		replace[path] = filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
+		if err := os.WriteFile(replace[path], []byte(text), 0o600); err != nil {
+			return "", err
+		}
+	}
+	list, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		return "", err
+	}
+	overlay := filepath.Join(dir, "overlay.json")
+	if err := os.WriteFile(overlay, list, 0o600); err != nil {
+		return "", err
+	}
+	return compile(source, suffix, "-overlay="+overlay)
+}
+
+// BuildWith returns a binary in which the source files with these paths have the given content. It
+// lasts until the test ends, and only one may exist at a time.
+func BuildWith(t testing.TB, files map[string]string) string {
+	t.Helper()
+	bin := must.Get(compileWith(Root(), "-changed", files))(t)
+	t.Cleanup(func() { os.Remove(bin) })
+	return bin
 }
 
 // Binary is the path of the firemq binary: FIREMQ_BIN, or else one built once for the test process.

@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,12 @@ import (
 // stopTimeout bounds the time from SIGTERM to the exit.
 const stopTimeout = time.Minute
 
+// Host is a machine of its own within an isolated test; see NewHosts.
+type Host struct {
+	IP     string
+	Prefix []string // runs a command on the host
+}
+
 // Options says how a broker is started.
 type Options struct {
 	Data  string   // data directory; "" keeps everything in memory
@@ -31,6 +38,8 @@ type Options struct {
 	Listeners []string
 	// KeepPorts chooses the ports in advance, so that they stay the same after a restart.
 	KeepPorts bool
+	// Host is where the broker runs, with KeepPorts. The zero value is the loopback address.
+	Host Host
 
 	Binary string // "": the result of Binary
 
@@ -73,7 +82,7 @@ func New(t testing.TB, o Options) *Broker {
 	b := &Broker{Options: o, chosen: map[string]string{}}
 	if o.KeepPorts {
 		for _, flag := range b.listeners() {
-			b.chosen[flag] = FreeAddress(t)
+			b.chosen[flag] = cmp.Or(o.Host.IP, "127.0.0.1") + ":" + Port(FreeAddress(t))
 		}
 	}
 	t.Cleanup(func() {
@@ -144,6 +153,7 @@ func (b *Broker) command() *exec.Cmd {
 	if o.OpenFiles > 0 {
 		args = []string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, o.OpenFiles), o.Binary}
 	}
+	args = slices.Concat(o.Host.Prefix, args)
 	for _, flag := range b.listeners() {
 		address, ok := b.chosen[flag]
 		if !ok {

@@ -2,7 +2,6 @@ package brokertest
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -105,47 +104,31 @@ var buildWithClock = sync.OnceValues(func() (string, error) {
 	if bin := os.Getenv("FIREMQ_CLOCK_BIN"); bin != "" {
 		return filepath.Abs(bin)
 	}
-	dir, err := os.MkdirTemp("", "overlay")
-	if err != nil {
-		return "", err
-	}
-	defer os.RemoveAll(dir)
-	overlay, err := writeOverlay(dir)
+	files, err := changedTimePackage()
 	if err != nil {
 		return "", fmt.Errorf("add an offset to time.Now: %w", err)
 	}
-	return compile(cmp.Or(os.Getenv("FIREMQ_CLOCK_SOURCE"), Root()), "-clock", "-overlay="+overlay)
+	return compileWith(cmp.Or(os.Getenv("FIREMQ_CLOCK_SOURCE"), Root()), "-clock", files)
 })
 
-// writeOverlay writes the changed files of package time to dir, and returns the file that lists
-// them for go build.
-func writeOverlay(dir string) (string, error) {
+// changedTimePackage returns the files of package time that differ, by their paths.
+func changedTimePackage() (map[string]string, error) {
 	goroot, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	pkg := filepath.Join(strings.TrimSpace(string(goroot)), "src", "time")
 	source, err := os.ReadFile(filepath.Join(pkg, "time.go"))
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	const now = "func Now() Time {\n\tsec, nsec, mono := "
 	before, after, found := strings.Cut(string(source), now+"runtimeNow()")
 	if !found {
-		return "", errors.New("this Go release reads the clock differently; update writeOverlay")
+		return nil, errors.New("this Go release reads the clock differently; update changedTimePackage")
 	}
-	files := map[string]string{"time.go": before + now + "offsetNow()" + after, "offset.go": offsetSource}
-	replace := map[string]string{}
-	for name, text := range files {
-		replace[filepath.Join(pkg, name)] = filepath.Join(dir, name)
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			return "", err
-		}
-	}
-	list, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		return "", err
-	}
-	overlay := filepath.Join(dir, "overlay.json")
-	return overlay, os.WriteFile(overlay, list, 0o600)
+	return map[string]string{
+		filepath.Join(pkg, "time.go"):   before + now + "offsetNow()" + after,
+		filepath.Join(pkg, "offset.go"): offsetSource,
+	}, nil
 }

@@ -17,7 +17,7 @@ const interopTests = `^Test(Interop.*|.*AsRoot|Rust|TypeScript.*|` +
 	`FullDisk|FullDiskInAnAlarm|SmallDisk|StopOnAFullDisk|ReadOnlyDirectory)$`
 
 // longPackages take the most time, in ascending order.
-var longPackages = []string{"test/conformance", "test/shovel", "test/pressure", "test/cluster"}
+var longPackages = []string{"test/conformance", "test/shovel", "test/pressure", "test/qualify", "test/cluster"}
 
 // parallel exceeds Go's default of one test per core, because tests of processes mostly wait.
 const parallel = "-parallel=5"

@@ -1,0 +1,83 @@
+package brokertest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"testing"
+	"unsafe"
+
+	"github.com/firemq/firemq/test/internal/must"
+)
+
+// Disk is an ext4 file system that can fill up, hang and lose its power.
+type Disk struct {
+	Dir   string // the mount point
+	image string
+}
+
+// NewDisk mounts an empty file system until the test ends. The test must be isolated, and is skipped
+// without loop devices. The image is in memory, so that the machine's disk does not set the pace.
+func NewDisk(t testing.TB, mib int) *Disk {
+	t.Helper()
+	dir := t.TempDir()
+	d := &Disk{Dir: filepath.Join(dir, "disk"), image: filepath.Join(dir, "image")}
+	Shell(t, "mount -t tmpfs none $1", dir)
+	t.Cleanup(func() { Shell(t, "umount -l $1", dir) })
+	// Reserved blocks would give root, and thus the broker, more space than statfs reports.
+	Shell(t, "mkdir $1; truncate -s $3 $2; mkfs.ext4 -q -m 0 $2", d.Dir, d.image, fmt.Sprint(mib, "M"))
+	out, err := exec.Command("mount", "-o", "loop", d.image, d.Dir).CombinedOutput()
+	if err != nil {
+		t.Skipf("needs a loop device: %s", out)
+	}
+	return d
+}
+
+// Used returns the number of bytes in use.
+func (d *Disk) Used(t testing.TB) int64 {
+	t.Helper()
+	var fs syscall.Statfs_t
+	must.Succeed(t, syscall.Statfs(d.Dir, &fs))
+	return int64(fs.Blocks-fs.Bfree) * fs.Bsize
+}
+
+// Fill takes all space but free bytes, until release is called.
+func (d *Disk) Fill(t testing.TB, free int64) (release func()) {
+	t.Helper()
+	var fs syscall.Statfs_t
+	must.Succeed(t, syscall.Statfs(d.Dir, &fs))
+	filler := must.Get(os.Create(filepath.Join(d.Dir, "filler")))(t)
+	defer filler.Close()
+	err := syscall.Fallocate(int(filler.Fd()), 0, 0, max(int64(fs.Bavail)*fs.Bsize-free, 1))
+	if !errors.Is(err, syscall.ENOSPC) { // another process has written meanwhile
+		must.Succeed(t, err)
+	}
+	return func() { must.Succeed(t, os.Remove(filler.Name())) }
+}
+
+// Hang blocks every write until resume is called. A process cannot exit while its write is blocked.
+func (d *Disk) Hang(t testing.TB) (resume func()) {
+	t.Helper()
+	Shell(t, "fsfreeze --freeze $1", d.Dir)
+	resume = sync.OnceFunc(func() { Shell(t, "fsfreeze --unfreeze $1", d.Dir) })
+	t.Cleanup(resume)
+	return resume
+}
+
+// CutPower discards what has not been synced, and mounts the file system again. No file may be open.
+func (d *Disk) CutPower(t testing.TB) {
+	t.Helper()
+	const shutdown = 0x8004587d // EXT4_IOC_SHUTDOWN
+	flags := uint32(2)          // EXT4_GOING_FLAGS_NOLOGFLUSH
+	root := must.Get(os.Open(d.Dir))(t)
+	_, _, errno := syscall.Syscall(syscall.SYS_IOCTL, root.Fd(), shutdown, uintptr(unsafe.Pointer(&flags)))
+	root.Close()
+	if errno != 0 {
+		t.Fatalf("shut down the file system %s: %v", d.Dir, errno)
+	}
+	Shell(t, "umount $1; mount -o loop $2 $1", d.Dir, d.image)
+}

@@ -1,0 +1,140 @@
+//go:build linux
+
+package qualify
+
+import (
+	"context"
+	"errors"
+	"net"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+)
+
+// openChannel connects over AMQP 0-9-1 until ctx ends.
+func openChannel(ctx context.Context, url string) (*amqp.Channel, error) {
+	conn, err := amqp.DialConfig(url, amqp.Config{
+		Dial: func(_, address string) (net.Conn, error) { return dial(ctx, address) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return conn.Channel()
+}
+
+func onChannel(f func(context.Context, *amqp.Channel) error) client {
+	return func(ctx context.Context, n *node) error {
+		ch, err := openChannel(ctx, n.url("amqp", "amqp"))
+		if err != nil {
+			return err
+		}
+		return f(ctx, ch)
+	}
+}
+
+func sendAMQP(ch *amqp.Channel, batch []message) error {
+	for _, m := range batch {
+		err := ch.Publish(loadExchange, m.source.routingKey(), false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: m.body()})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func publishAMQP(s *source) client {
+	return onChannel(func(ctx context.Context, ch *amqp.Channel) error {
+		if err := ch.Confirm(false); err != nil {
+			return err
+		}
+		confirms := ch.NotifyPublish(make(chan amqp.Confirmation, batchSize)) // in the order of the publishes
+		for batch := range s.batches(ctx) {
+			if err := sendAMQP(ch, batch); err != nil {
+				return err
+			}
+			for _, m := range batch {
+				if !(<-confirms).Ack {
+					return errors.New("the broker sent a nack or disconnected")
+				}
+				confirm(m)
+			}
+		}
+		return nil
+	})
+}
+
+func transactAMQP(s *source) client {
+	return onChannel(func(ctx context.Context, ch *amqp.Channel) error {
+		if err := ch.Tx(); err != nil {
+			return err
+		}
+		return transact(ctx, s, func(batch []message, commit bool) error {
+			if err := sendAMQP(ch, batch); err != nil {
+				return err
+			}
+			if commit {
+				return ch.TxCommit()
+			}
+			return ch.TxRollback()
+		})
+	})
+}
+
+// transact passes each batch to a function that sends it in a transaction, and ends that as told.
+func transact(ctx context.Context, s *source, send func(batch []message, commit bool) error) error {
+	for batch := range s.batches(ctx) {
+		commit := !batch[0].rolledBack()
+		if err := send(batch, commit); err != nil {
+			return err
+		}
+		if commit {
+			confirm(batch...)
+		}
+	}
+	return nil
+}
+
+func consumeAMQP(queue string, s *sink) client {
+	return onChannel(func(_ context.Context, ch *amqp.Channel) error {
+		return consume(ch, queue, nil, func(d amqp.Delivery) { s.deliver(d.Body, d.Redelivered) })
+	})
+}
+
+func readStreamAMQP(stream string, s *sink) client {
+	return onChannel(func(_ context.Context, ch *amqp.Channel) error {
+		return consume(ch, stream, amqp.Table{"x-stream-offset": s.resume()}, func(d amqp.Delivery) {
+			s.read(stream, d.Headers["x-stream-offset"].(int64), d.Body)
+		})
+	})
+}
+
+func consume(ch *amqp.Channel, queue string, args amqp.Table, record func(amqp.Delivery)) error {
+	if err := ch.Qos(200, 0, false); err != nil {
+		return err
+	}
+	deliveries, err := ch.Consume(queue, "", false, false, false, false, args)
+	if err != nil {
+		return err
+	}
+	for d := range deliveries {
+		record(d)
+		d.Ack(false) // a failure also closes deliveries
+	}
+	return errDisconnected
+}
+
+// publishBulk writes about 1.6 MB per second to a stream that keeps little. This makes the brokers
+// replace segments and log files, and leaves a node that was down behind the log in memory.
+var publishBulk = onChannel(func(ctx context.Context, ch *amqp.Channel) error {
+	if err := ch.Confirm(false); err != nil {
+		return err
+	}
+	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, 1))
+	body := make([]byte, 128<<10)
+	for range ticks(ctx) {
+		if err := ch.Publish("", "bulk", false, false, amqp.Publishing{Body: body}); err != nil {
+			return err
+		}
+		<-confirms
+	}
+	return nil
+})

@@ -1,0 +1,13 @@
+// Package qualify is the campaign that qualifies a release; see "make qualify".
+//
+// A cluster of three nodes and a downstream broker run on separate hosts and disks. The campaign
+// repeats this cycle on them:
+//
+//  1. It declares queues, streams and links, and starts clients of every protocol (workload_test.go).
+//  2. It injects every fault once, in an order that follows from the seed (faults_test.go).
+//  3. It stops the publishers, and reads everything that the brokers have stored.
+//  4. It deletes all objects, and checks that the brokers' resources are released (levels_test.go).
+//
+// Clients report every confirm and delivery to one ledger (ledger_test.go). The seed fixes the faults
+// and their durations, but not the timing of the processes, so a failure may need several replays.
+package qualify

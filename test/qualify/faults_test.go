@@ -1,0 +1,272 @@
+//go:build linux
+
+package qualify
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
+)
+
+// longestFault exceeds two election timeouts, and the time after which a leader gives up a follower.
+const longestFault = 3 * time.Second
+
+// fault is one kind of failure or intervention.
+type fault struct {
+	name string
+	// inject affects the target, and returns what undoes that. It returns nil if nothing is left to undo.
+	inject func(c *campaign, target *node) (heal func())
+	// outage allows publishers to wait until the fault is healed. Otherwise they must continue.
+	outage bool
+}
+
+// The cluster is healthy before each of these. None exceeds what its majority must tolerate.
+var clusterFaults = []fault{
+	{name: "kill", inject: kill},
+	{name: "terminate", inject: terminate},
+	{name: "pause", inject: pause},
+	{name: "power loss", inject: losePower},
+	{name: "power loss on all nodes", inject: onAll(losePower), outage: true},
+	{name: "hung disk", inject: hangDisk},
+	{name: "full disk", inject: fillDisk, outage: true},
+	{name: "full disks on all nodes", inject: onAll(fillDisk), outage: true},
+	{name: "restart on a full disk", inject: restartOnFullDisk, outage: true},
+	{name: "damaged file", inject: damageFile},
+	{name: "lost disk", inject: loseDisk},
+	{name: "isolated", inject: partition(0, sendPaths, receivePaths)},
+	{name: "cannot send", inject: partition(0, sendPaths)},
+	{name: "cannot receive", inject: partition(0, receivePaths)},
+	{name: "cannot accept", inject: partition(peerPort, receivePaths)},
+	{name: "cannot send to one node", inject: partition(0, func(n *node) []path { return sendPaths(n)[:1] })},
+	{name: "replace the node", inject: replaceNode},
+	{name: "transfer leadership", inject: transferLeadership},
+	{name: "drain", inject: drain},
+	{name: "backup", inject: backUp},
+}
+
+// Each of these coincides with a fault of the cluster.
+var downstreamFaults = []fault{
+	{name: "kill", inject: kill},
+	{name: "terminate", inject: terminate},
+	{name: "pause", inject: pause},
+	{name: "power loss", inject: losePower},
+	{name: "hung disk and power loss", inject: hangDiskAndLosePower},
+	{name: "full disk", inject: fillDisk},
+	{name: "cannot send", inject: partition(0, sendPaths)},
+	{name: "cannot receive", inject: partition(0, receivePaths)},
+}
+
+// injectFaults injects each fault once.
+func (c *campaign) injectFaults() {
+	selected := must.Get(regexp.Compile(*only))(c)
+	shuffled := func(faults []fault, count int) []fault {
+		faults = slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !selected.MatchString(f.name) })
+		faults = append(faults, make([]fault, max(count-len(faults), 0))...)
+		c.rng.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
+		return faults
+	}
+	upstream := shuffled(clusterFaults, 1)
+	for i, downstream := range shuffled(downstreamFaults, len(upstream)) {
+		f := upstream[i%len(upstream)]
+		leader := c.healthy()
+		target := leader
+		if c.rng.IntN(3) == 0 {
+			target = c.others(leader)[c.rng.IntN(2)]
+		}
+		healDownstream := downstream.start(c, c.downstream)
+		c.note("leader %s", leader.Name)
+		heal := f.start(c, target)
+		if !f.outage {
+			c.awaitConfirms()
+		}
+		c.hold(longestFault)
+		heal()
+		healDownstream()
+		// Otherwise the next fault hits clients and links that are still recovering.
+		if c.rng.IntN(3) == 0 {
+			c.healthy()
+			c.checkService()
+		}
+	}
+	c.healthy()
+}
+
+// start injects the fault, unless it is the zero value.
+func (f fault) start(c *campaign, target *node) (heal func()) {
+	if f.inject == nil {
+		return func() {}
+	}
+	c.note("fault on %s: %s", target.Name, f.name)
+	undo := f.inject(c, target)
+	return func() {
+		if undo != nil {
+			c.note("heal %s", target.Name)
+			undo()
+		}
+	}
+}
+
+// onAll applies a fault to all members. They are paused meanwhile, so that none can react to the others.
+func onAll(inject func(*campaign, *node) func()) func(*campaign, *node) func() {
+	return func(c *campaign, _ *node) func() {
+		var resumes, heals []func()
+		for _, n := range c.members {
+			resumes = append(resumes, pause(c, n))
+		}
+		for _, n := range c.members {
+			heals = append(heals, inject(c, n))
+		}
+		sequence(resumes...)()
+		return sequence(heals...)
+	}
+}
+
+func sequence(steps ...func()) func() {
+	return func() {
+		for _, step := range steps {
+			step()
+		}
+	}
+}
+
+func kill(_ *campaign, n *node) func() {
+	n.kill()
+	return n.start
+}
+
+func terminate(_ *campaign, n *node) func() {
+	n.stop()
+	return n.start
+}
+
+func pause(_ *campaign, n *node) func() {
+	n.Signal(syscall.SIGSTOP)
+	return func() { n.Signal(syscall.SIGCONT) }
+}
+
+func losePower(c *campaign, n *node) func() {
+	n.kill()
+	n.disk.CutPower(c)
+	return n.start
+}
+
+func hangDisk(c *campaign, n *node) func() { return n.disk.Hang(c) }
+
+// hangDiskAndLosePower widens the time in which a broker has accepted messages but not stored them.
+func hangDiskAndLosePower(c *campaign, n *node) func() {
+	resume := n.disk.Hang(c)
+	return func() {
+		n.up = false
+		n.Signal(syscall.SIGKILL) // takes effect when the blocked write returns
+		resume()
+		losePower(c, n)()
+	}
+}
+
+// fillDisk leaves no space, or so little that the broker reaches one of its limits.
+func fillDisk(c *campaign, n *node) func() {
+	free := []int64{0, 10, 100, 150}[c.rng.IntN(4)]
+	c.note("  %d MiB are free on %s", free, n.Name)
+	return n.disk.Fill(c, free<<20)
+}
+
+func restartOnFullDisk(c *campaign, n *node) func() {
+	release := fillDisk(c, n)
+	n.kill()
+	n.start()
+	return release
+}
+
+func loseDisk(_ *campaign, n *node) func() {
+	n.wipe()
+	return n.start
+}
+
+// path is a sender and a receiver.
+type path [2]*node
+
+func sendPaths(n *node) (paths []path) {
+	peers := n.c.others(n)
+	if !n.clustered() {
+		peers = n.c.hosts // the members can change meanwhile
+	}
+	for _, peer := range peers {
+		paths = append(paths, path{n, peer})
+	}
+	return paths
+}
+
+func receivePaths(n *node) (paths []path) {
+	for _, p := range sendPaths(n) {
+		paths = append(paths, path{p[1], p[0]})
+	}
+	return paths
+}
+
+// partition silently drops packets between brokers. Clients still reach all of them.
+func partition(port int, selectors ...func(*node) []path) func(*campaign, *node) func() {
+	return func(c *campaign, n *node) func() {
+		var restores []func()
+		for _, paths := range selectors {
+			for _, p := range paths(n) {
+				restores = append(restores, brokertest.Drop(c, p[0].Options.Host, p[1].Options.Host, port))
+			}
+		}
+		return sequence(restores...)
+	}
+}
+
+// replaceNode adds the spare host and removes the target, which becomes the spare.
+func replaceNode(c *campaign, old *node) func() {
+	spare := c.hosts[slices.IndexFunc(c.hosts, func(n *node) bool { return !slices.Contains(c.members, n) })]
+	entry := c.others(old)[0]
+	c.members = append(c.members, spare)
+	spare.start()
+	c.firemq("cluster", "add", spare.Name, spare.peerAddress(), "--url", entry.url("http", "http"))
+	c.healthy()
+	old.up = false
+	c.await(old.Name+" is removed", func() error { return entry.request("DELETE", "/api/cluster/nodes/"+old.Name, nil) })
+	old.Fails(c, *patience)
+	old.wipe()
+	c.members = c.others(old)
+	return nil
+}
+
+func transferLeadership(c *campaign, entry *node) func() {
+	c.firemq("cluster", "transfer", "--url", entry.url("http", "http"))
+	return nil
+}
+
+func drain(c *campaign, n *node) func() {
+	upgradeTool := func(command string) {
+		c.await(command+" succeeds", func() error {
+			result := brokertest.Run(c, "", []string{"FIREMQ_DATA=" + n.Options.Data}, "rabbitmq-upgrade", command)
+			if result.Code != 0 {
+				return fmt.Errorf("exit status %d: %s", result.Code, result.Stderr)
+			}
+			return nil
+		})
+	}
+	upgradeTool("drain")
+	return func() { upgradeTool("revive") }
+}
+
+// backUp restores a backup on another host, which must have all that was confirmed before it began.
+func backUp(c *campaign, n *node) func() {
+	archive := filepath.Join(c.restored.disk.Dir, "backup.tar")
+	before := c.load.mark()
+	c.firemq("ctl", "backup", archive, "--data", n.Options.Data)
+	return func() {
+		c.firemq("restore", archive, "--data", c.restored.Options.Data)
+		c.firemq("doctor", "--data", c.restored.Options.Data)
+		c.restored.start()
+		c.load.auditBackup(before)
+		c.restored.wipe()
+	}
+}

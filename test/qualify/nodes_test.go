@@ -1,0 +1,230 @@
+//go:build linux
+
+package qualify
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
+)
+
+const (
+	peerPort = 25672
+	diskMiB  = 1500
+	user     = "app" // and its password
+)
+
+// node is a broker with a host and a disk of its own. Clients may call Addr, url and api at any time.
+type node struct {
+	*brokertest.Broker
+	c       *campaign
+	disk    *brokertest.Disk
+	up      bool   // the campaign expects the process to run
+	earlier string // the output of the processes before the latest
+}
+
+// createHosts prepares three members, a spare host for membership changes, and the two standalone brokers.
+func (c *campaign) createHosts(binary string) {
+	names := []string{"a", "b", "c", "d", "downstream", "restored"}
+	var nodes []*node
+	for i, host := range brokertest.NewHosts(c, names...) {
+		n := &node{c: c, disk: brokertest.NewDisk(c, diskMiB)}
+		n.Broker = brokertest.New(c, brokertest.Options{
+			Binary: binary, Data: filepath.Join(n.disk.Dir, "data"), Host: host, KeepPorts: true,
+			Listeners: []string{"mqtt", "stomp", "stream", "kafka"},
+		})
+		n.Name = names[i]
+		c.Cleanup(n.kill)
+		nodes = append(nodes, n)
+	}
+	c.hosts = nodes[:4]
+	c.members = slices.Clone(nodes[:3])
+	c.downstream = nodes[4]
+	c.restored = nodes[5]
+	// A backup contains the shovel, whose copies would hide a loss downstream.
+	brokertest.Drop(c, c.restored.Options.Host, c.downstream.Options.Host, 0)
+	c.secret = filepath.Join(c.TempDir(), "secret")
+	must.Succeed(c, os.WriteFile(c.secret, []byte(rand.Text()+rand.Text()), 0o600))
+}
+
+func (c *campaign) startBrokers() {
+	for _, n := range c.members {
+		n.start()
+	}
+	c.downstream.start()
+	c.healthy()
+}
+
+func (c *campaign) allNodes() []*node { return append(slices.Clone(c.hosts), c.downstream, c.restored) }
+
+func (n *node) clustered() bool { return slices.Contains(n.c.hosts, n) }
+
+func (n *node) peerAddress() string { return fmt.Sprint(n.Options.Host.IP, ":", peerPort) }
+
+// url returns the URL of a listener, with the login.
+func (n *node) url(scheme, flag string) string {
+	return scheme + "://" + user + ":" + user + "@" + n.Addr(flag)
+}
+
+func (n *node) api() brokertest.API {
+	api := brokertest.NewAPI("http://"+n.Addr("http")).As(user, user)
+	api.Timeout = 10 * time.Second // the node may be paused
+	return api
+}
+
+func (n *node) start() {
+	n.c.Helper()
+	flags := []string{"--default-user", user, "--default-pass", user, "--log-level=info,amqp=error"}
+	if n.clustered() {
+		var peers []string
+		for _, member := range n.c.members {
+			peers = append(peers, member.Name+"="+member.peerAddress())
+		}
+		flags = append(flags, "--node-name", n.Name, "--cluster-listen", n.peerAddress(),
+			"--cluster-peers", strings.Join(peers, ","), "--cluster-secret-file", n.c.secret)
+	}
+	n.Options.Flags = flags
+	log := n.log()
+	n.Start(n.c)
+	n.earlier = log
+	n.up = true
+	n.c.note("  %s started", n.Name)
+}
+
+func (n *node) kill() {
+	n.up = false
+	n.Kill()
+}
+
+func (n *node) stop() {
+	n.c.Helper()
+	n.up = false
+	n.Stop(n.c)
+}
+
+func (n *node) wipe() {
+	n.kill()
+	must.Succeed(n.c, os.RemoveAll(n.Options.Data))
+}
+
+func (n *node) log() string {
+	if n.Process == nil {
+		return ""
+	}
+	return n.earlier + n.Output()
+}
+
+// firemq runs a command until it succeeds, because a busy machine can cause an election at any time.
+func (c *campaign) firemq(args ...string) {
+	c.Helper()
+	c.await("firemq "+strings.Join(args, " ")+" succeeds", func() error {
+		result := brokertest.Run(c, "", nil, args...)
+		if result.Code != 0 {
+			return fmt.Errorf("exit status %d: %s", result.Code, result.Stderr)
+		}
+		return nil
+	})
+}
+
+// call sends an idempotent request to the API until it succeeds. A missing object counts as deleted.
+func (n *node) call(method, path string, body any) {
+	n.c.Helper()
+	n.c.await(n.Name+" accepts "+method+" "+path, func() error { return n.request(method, path, body) })
+}
+
+func (n *node) request(method, path string, body any) error {
+	code, text := n.api().Request(method, path, body)
+	if code/100 == 2 || code == 404 && method == "DELETE" {
+		return nil
+	}
+	return fmt.Errorf("%s %s: status %d: %s", method, path, code, text)
+}
+
+func (n *node) status() (view status.Cluster, err error) {
+	err = n.api().TryGet("/api/cluster", &view)
+	return view, err
+}
+
+// healthy waits until all members vote, have intact data and follow one leader, which it returns.
+func (c *campaign) healthy() (leader *node) {
+	c.Helper()
+	c.await("the cluster is healthy", func() error {
+		leader = nil
+		var first status.Cluster
+		for i, n := range c.members {
+			view, err := n.status()
+			if err != nil {
+				return err
+			}
+			if i == 0 {
+				first = view
+			}
+			unwell := slices.ContainsFunc(view.Nodes, func(x status.Node) bool { return !x.Healthy() || x.Damaged > 0 || x.Drained })
+			if unwell || !view.Serving || view.Leader != first.Leader || len(view.Nodes) != len(c.members) {
+				return fmt.Errorf("%s reports %+v", n.Name, view)
+			}
+			if view.Leader == n.Name {
+				leader = n
+			}
+		}
+		if leader == nil {
+			return fmt.Errorf("the leader %s is not a member", first.Leader)
+		}
+		return nil
+	})
+	return leader
+}
+
+func (c *campaign) promote(n *node) {
+	for c.healthy() != n {
+		c.firemq("cluster", "transfer", n.Name, "--url", n.url("http", "http"))
+	}
+}
+
+// others returns the members except n.
+func (c *campaign) others(n *node) []*node {
+	return slices.DeleteFunc(slices.Clone(c.members), func(member *node) bool { return member == n })
+}
+
+// upgrade replaces the binary of one broker after the other, under load. While the releases are
+// mixed, each of them leads and is killed.
+func (c *campaign) upgrade() {
+	last := c.members[len(c.members)-1]
+	for _, n := range c.allNodes() {
+		n.Options.Binary = brokertest.Binary(c)
+		if !n.up {
+			continue
+		}
+		c.note("upgrade %s", n.Name)
+		n.stop()
+		n.start()
+		if !n.clustered() || n == last {
+			continue
+		}
+		for _, leader := range []*node{n, last} {
+			c.promote(leader)
+			c.awaitConfirms()
+			c.note("kill the leader %s", leader.Name)
+			leader.kill()
+			c.awaitConfirms()
+			leader.start()
+		}
+		c.promote(last) // its stop is then a handover from the previous release
+	}
+	c.await("the cluster version has risen", func() error {
+		view, err := c.members[0].status()
+		if err == nil && view.Version != view.Nodes[0].MaxVersion {
+			return fmt.Errorf("the version is %d", view.Version)
+		}
+		return err
+	})
+	c.checkService()
+}

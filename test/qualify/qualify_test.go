@@ -1,0 +1,142 @@
+//go:build linux
+
+package qualify
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
+)
+
+var (
+	seed     = flag.Uint64("seed", 1, "seed for the order, targets and durations of the faults")
+	duration = flag.Duration("duration", 0, "repeat the cycle of faults until this time has passed")
+	only     = flag.String("faults", "", "inject only the faults whose names match this regular expression")
+	follow   = flag.Bool("follow", false, "print the timeline as it happens")
+	patience = flag.Duration("patience", must.Timeout, "time in which a broker must recover, and a message arrive")
+)
+
+func TestMain(m *testing.M) {
+	slog.SetDefault(slog.New(slog.DiscardHandler)) // the stream client logs each failed connection
+	os.Exit(brokertest.Main(m.Run))
+}
+
+// campaign is the state of one run. It belongs to the test's goroutine.
+type campaign struct {
+	*testing.T
+	rng   *rand.Rand
+	began time.Time
+
+	hosts      []*node // every host that can be a member of the cluster; immutable
+	members    []*node
+	downstream *node // a standalone broker that the links lead to
+	restored   *node // runs a restored backup
+	secret     string
+	load       *workload // of the current cycle
+	timeline   []string
+}
+
+// TestQualifyAsRoot starts with an upgrade if FIREMQ_PREVIOUS_BIN names the binary of a release.
+func TestQualifyAsRoot(t *testing.T) {
+	if !brokertest.Isolate(t) {
+		return
+	}
+	c := &campaign{T: t, rng: rand.New(rand.NewPCG(*seed, 0)), began: time.Now()}
+	previous := os.Getenv("FIREMQ_PREVIOUS_BIN")
+	c.createHosts(cmp.Or(previous, brokertest.Binary(t)))
+	defer c.report()
+	c.startBrokers()
+	idle := c.idleLevels()
+
+	for cycle := 1; cycle == 1 || time.Since(c.began) < *duration; cycle++ {
+		c.note("cycle %d", cycle)
+		c.load = c.startWorkload(cycle)
+		c.checkService()
+		if cycle == 1 && previous != "" {
+			c.upgrade()
+		}
+		c.load.startNewestFeatures()
+		c.checkService()
+		c.injectFaults()
+		c.checkService()
+		c.load.audit()
+		c.load.remove()
+		c.checkLevels(idle)
+		confirms, deliveries := c.load.totals()
+		c.Logf("cycle %d passed after %s: %d messages confirmed, %d deliveries checked",
+			cycle, time.Since(c.began).Round(time.Second), confirms, deliveries)
+	}
+}
+
+// note adds an event to the timeline.
+func (c *campaign) note(format string, args ...any) {
+	event := time.Now().Format("15:04:05.000 ") + fmt.Sprintf(format, args...)
+	c.timeline = append(c.timeline, event)
+	if *follow {
+		fmt.Println(event)
+	}
+}
+
+// await polls check until it returns nil. A violation in the ledger ends the wait early, and so does
+// a broker that exits by itself.
+func (c *campaign) await(what string, check func() error) {
+	c.Helper()
+	err := brokertest.Poll(50*time.Millisecond, *patience, func() error {
+		c.Helper()
+		if c.load != nil {
+			must.Succeed(c, c.load.err())
+		}
+		for _, n := range c.allNodes() {
+			if n.up && !n.Running() {
+				c.Fatalf("%s exited with status %d", n.Name, n.Wait(c))
+			}
+		}
+		return check()
+	})
+	if err != nil {
+		c.Fatalf("wait until %s: %v", what, err)
+	}
+}
+
+// hold lets a fault last for a random time. Its duration is the subject here, not a guess at an event.
+func (c *campaign) hold(limit time.Duration) {
+	until := time.Now().Add(time.Duration(c.rng.Int64N(int64(limit))))
+	c.await("the fault ends", func() error {
+		if time.Now().Before(until) {
+			return errors.New("-patience is shorter than the fault")
+		}
+		return nil
+	})
+}
+
+// report prints the seed and the timeline of a failed run, and saves the brokers' logs.
+func (c *campaign) report() {
+	if !c.Failed() {
+		return
+	}
+	dir := filepath.Join(brokertest.Root(), ".cache", "qualify", fmt.Sprint("seed-", *seed))
+	must.Succeed(c, errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)))
+	for _, n := range c.allNodes() {
+		must.Succeed(c, os.WriteFile(filepath.Join(dir, n.Name+".log"), []byte(n.log()), 0o644))
+		if goroutines, err := n.api().Try("GET", "/api/pprof/goroutine?debug=1", nil); err == nil {
+			must.Succeed(c, os.WriteFile(filepath.Join(dir, n.Name+".goroutines"), []byte(goroutines), 0o644))
+		}
+	}
+	if c.load != nil {
+		c.Logf("last error of each client:\n%s", c.load.lastErrors())
+	}
+	must.Succeed(c, os.WriteFile(filepath.Join(dir, "timeline"), []byte(strings.Join(c.timeline, "\n")), 0o644))
+	c.Logf("timeline:\n%s", strings.Join(c.timeline[max(len(c.timeline)-100, 0):], "\n"))
+	c.Logf("failed with seed %d; the logs are in %s; replay with: make qualify SEED=%[1]d", *seed, dir)
+}

@@ -1,0 +1,107 @@
+//go:build linux
+
+package qualify
+
+import (
+	"context"
+	"sync"
+
+	streamamqp "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
+	streammessage "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
+	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
+)
+
+func onEnvironment(f func(context.Context, *stream.Environment) error) client {
+	return func(ctx context.Context, n *node) error {
+		env, err := stream.NewEnvironment(stream.NewEnvironmentOptions().SetUri(n.url("rabbitmq-stream", "stream") + "/%2f"))
+		if err != nil {
+			return err
+		}
+		defer env.Close()
+		return f(ctx, env)
+	}
+}
+
+// publishStream repeats its unconfirmed batch after a failure. The broker must drop the duplicates,
+// because the publisher has a name.
+func publishStream(name string, s *source) client {
+	var batch []message
+	return onEnvironment(func(ctx context.Context, env *stream.Environment) error {
+		producer, err := env.NewProducer(name, stream.NewProducerOptions().SetProducerName(s.name))
+		if err != nil {
+			return err
+		}
+		confirms := producer.NotifyPublishConfirmation()
+		closed := producer.NotifyClose()
+		defer func() {
+			go func() { // the library blocks on confirms that nobody takes
+				for range confirms {
+				}
+			}()
+		}()
+		for range ticks(ctx) {
+			if batch == nil {
+				batch = s.batch()
+			}
+			var encoded []streammessage.StreamMessage
+			for _, m := range batch {
+				e := streamamqp.NewMessage(m.body())
+				e.SetPublishingId(int64(m.number) + 1)
+				encoded = append(encoded, e)
+			}
+			if err := producer.BatchSend(encoded); err != nil {
+				return err
+			}
+			for pending := len(batch); pending > 0; {
+				select {
+				case statuses, open := <-confirms:
+					if !open {
+						return errDisconnected
+					}
+					for _, status := range statuses {
+						if !status.IsConfirmed() {
+							return errDisconnected
+						}
+						pending--
+					}
+				case <-closed:
+					return errDisconnected
+				case <-ctx.Done():
+					return nil
+				}
+			}
+			confirm(batch...)
+			batch = nil
+		}
+		return nil
+	})
+}
+
+func readStream(name string, s *sink) client {
+	return onEnvironment(func(ctx context.Context, env *stream.Environment) error {
+		// The library can still deliver after a disconnect, when the next connection has begun.
+		var delivering sync.Mutex
+		ended := false
+		defer func() {
+			delivering.Lock()
+			defer delivering.Unlock()
+			ended = true
+		}()
+		consumer, err := env.NewConsumer(name, func(c stream.ConsumerContext, m *streamamqp.Message) {
+			delivering.Lock()
+			defer delivering.Unlock()
+			if !ended {
+				s.read(name, c.Consumer.GetOffset(), m.GetData())
+			}
+		}, stream.NewConsumerOptions().SetCRCCheck(true).SetOffset(stream.OffsetSpecification{}.Offset(s.resume())))
+		if err != nil {
+			return err
+		}
+		select {
+		case <-consumer.NotifyClose():
+			return errDisconnected
+		case <-ctx.Done():
+			return nil
+		}
+	})
+}
