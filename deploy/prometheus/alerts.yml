@@ -107,7 +107,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.queue }} in vhost {{ $labels.vhost }} has stopped, {{ $value }} messages behind"
-          runbook_url: https://github.com/firemq/firemq/blob/main/docs/monitoring.md#find-a-lagging-stream-consumer
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/streams.md#find-a-lagging-consumer
 
       - alert: FireMQStreamConsumerLagging
         # A consumer that replays old messages does not match while its lag shrinks.
@@ -116,7 +116,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.queue }} in vhost {{ $labels.vhost }} is {{ $value }} messages behind, and its lag is growing"
-          runbook_url: https://github.com/firemq/firemq/blob/main/docs/monitoring.md#find-a-lagging-stream-consumer
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/streams.md#find-a-lagging-consumer
 
       - alert: FireMQKafkaGroupLagging
         # A group that is catching up does not match. A stopped group does, even on an idle topic.
