@@ -70,7 +70,7 @@ var table = bySection(slices.Concat(
 var baseSettings = []Setting{
 	{
 		Flag: "amqp", Section: "listeners", Key: "amqp", Default: "5672", Arg: "host:port", kind: listener,
-		Help:  "AMQP 0-9-1 listener: host:port, a port on all interfaces, or off",
+		Help:  "AMQP 0-9-1 and 1.0 listener: host:port, a port on all interfaces, or off",
 		apply: field(func(c *Config) *string { return &c.Options.AMQP }, parseListener),
 	},
 	{
@@ -80,7 +80,7 @@ var baseSettings = []Setting{
 	},
 	{
 		Flag: "amqps", Section: "listeners", Key: "amqps", Default: auto, Arg: "host:port", kind: listener, auto: "5671",
-		Help:  "AMQP 0-9-1 over TLS: host:port, port or off; auto is 5671 with a certificate, else off",
+		Help:  "AMQP 0-9-1 and 1.0 over TLS: host:port, port or off; auto is 5671 with a certificate, else off",
 		apply: field(func(c *Config) *string { return &c.Options.AMQPS }, parseAuto),
 	},
 	{
