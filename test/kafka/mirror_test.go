@@ -52,7 +52,7 @@ func migrate(t *testing.T, target string) {
 	old.await("commit", nil, func() any { return old.admin.CommitAllOffsets(old.ctx, "billing", offsetOf(old.name, 0, consumed)) })
 	must.Succeed(t, old.admin.CommitAllOffsets(old.ctx, "current", offsetOf(old.name, 0, count)))
 
-	manual := must.Get(os.ReadFile(filepath.Join(brokertest.Root(), "docs", "kafka-applications.md")))(t)
+	manual := must.Get(os.ReadFile(filepath.Join(brokertest.Root(), "docs", "from-kafka.md")))(t)
 	properties := regexp.MustCompile("(?s)```properties\n(clusters =.*?)```").FindSubmatch(manual)[1]
 	s.spawn("org.apache.kafka.connect.mirror.MirrorMaker",
 		strings.NewReplacer("kafka.example.com:9092", old.addr, "firemq.example.com:9092", target).Replace(string(properties)))
