@@ -85,7 +85,7 @@ test-packaging: packaging-deps
 	RELEASE_LINUX_AMD64_ONLY=1 $(MAKE) release
 	.cache/packaging/venv/bin/pytest -q -p no:cacheprovider --tb=short test/packaging
 
-packaging-deps: .cache/packaging/.installed .cache/bin/kubetypes
+packaging-deps: .cache/packaging/.installed .cache/bin/kubetypes mosquitto
 	@$(call debian,ruby,ruby)
 	@$(call debian,ip,iproute2)
 	@$(call debian,curl,curl)
