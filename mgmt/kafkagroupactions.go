@@ -84,22 +84,22 @@ func (r *request) changeKafkaState(right auth.Right, noun, name string, change f
 	if hub == nil {
 		return r.unavailable(errLeaderChanged.Error())
 	}
-	var state broker.State
+	var state *broker.State
 	err := r.act(func(c *broker.Conn) error {
 		if !c.MayUseQueue(right, name) {
 			return notAuthorised("Access refused.").because(fmt.Sprintf("%s access to %s '%s' refused", right, noun, name))
 		}
-		state = c.State()
-		return change(c, hub.Coordinator(r.vars["vhost"], state))
+		state = new(c.State())
+		return change(c, hub.Coordinator(r.vars["vhost"], *state))
 	})
-	if err != nil {
+	if state == nil || !isFinal(err) {
 		return err
 	}
 	select {
 	case <-state.Settled():
 	case <-r.s.ctx.Done(): // carryOut reports that the change may be lost
 	}
-	return nil
+	return err
 }
 
 // groupFailure converts a Kafka error code, which may be 0.

@@ -103,7 +103,7 @@ func publish(r *request) error {
 		select {
 		case e = <-out.settled:
 		case <-r.s.ctx.Done():
-			return failed(503, "service_unavailable", "the broker is stopping; the message may be lost")
+			return r.unavailable("the broker is stopping; the message may be lost")
 		case <-time.After(confirmWait):
 			return fmt.Errorf("no confirm within %s", confirmWait)
 		}

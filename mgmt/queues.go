@@ -278,7 +278,7 @@ func purgeQueue(r *request) error {
 	case <-durable:
 		return r.done(false)
 	case <-r.s.ctx.Done():
-		return failed(503, "service_unavailable", "the broker is stopping; repeat the purge after it restarts")
+		return r.unavailable("the broker is stopping; repeat the purge after it restarts")
 	}
 }
 

@@ -67,6 +67,11 @@ func notAuthorised(reason string) *failure {
 // missing is the answer for an object or a path that does not exist.
 var missing = failed(404, "Object Not Found", "Not Found")
 
+var errStopping = failed(fasthttp.StatusServiceUnavailable, temporary, "the broker is stopping or no longer leads its cluster; repeat the request")
+
+// temporary is the error of a failure that has the header Retry-After.
+const temporary = "service_unavailable"
+
 var errVHostMissing = failed(404, "not_found", "vhost_not_found")
 
 // refusal turns the broker's refusal of a verb into an answer. prefix is put before the text where an
@@ -77,6 +82,8 @@ func refusal(e *broker.Error) *failure {
 		return failed(404, "not_found", e.Text).because(e.Text)
 	case broker.AccessRefused, broker.NotAllowed:
 		return notAuthorised("Access refused.").because(e.Text)
+	case broker.ConnectionForced:
+		return errStopping
 	}
 	return badRequest(e.Text).because(e.Text)
 }
@@ -86,6 +93,9 @@ func (r *request) write(f *failure) {
 	r.SetStatusCode(f.status)
 	if f.status == fasthttp.StatusUnauthorized && f.error == "not_authorized" {
 		r.Response.Header.Set("WWW-Authenticate", challenge)
+	}
+	if f.error == temporary {
+		r.Response.Header.Set("Retry-After", "1")
 	}
 	if f.reason == nil {
 		return
@@ -237,8 +247,7 @@ func (r *request) busy() error {
 
 // unavailable has the client try again later.
 func (r *request) unavailable(reason string) error {
-	r.Response.Header.Set("Retry-After", "1")
-	return failed(fasthttp.StatusServiceUnavailable, "service_unavailable", reason)
+	return failed(fasthttp.StatusServiceUnavailable, temporary, reason)
 }
 
 // bodyFailure maps an error of httpd's body functions to a response.

@@ -328,7 +328,8 @@ func (r *request) carryOut() error {
 	if err := httpd.ReadBody(r.RequestCtx, r.most); err != nil {
 		return r.bodyFailure(err, r.most)
 	}
-	if err := r.handleAudited(); r.local || err != nil && r.s.ctx.Err() == nil {
+	err := r.handleAudited()
+	if r.local || !isFinal(err) && r.s.ctx.Err() == nil {
 		return err
 	}
 	// Success promises that the change outlives a crash.
@@ -339,7 +340,14 @@ func (r *request) carryOut() error {
 	if r.s.ctx.Err() != nil {
 		return r.unavailable("the broker is stopping or no longer leads its cluster; the change may be lost")
 	}
-	return nil
+	return err
+}
+
+// isFinal reports whether a client may rely on the outcome of a change. That includes 404, which a
+// client that repeats a deletion takes for success.
+func isFinal(err error) bool {
+	f, failed := errors.AsType[*failure](err)
+	return err == nil || failed && f.status == fasthttp.StatusNotFound
 }
 
 // identify checks the credentials.

@@ -277,6 +277,35 @@ func TestResponsesKeepTheirOrderAndFollowTheDisk(t *testing.T) {
 	})
 }
 
+// A client that repeats a request takes "exists already" and "unknown topic" for success.
+func TestRepeatedChangesFollowTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, "/journal")
+		first, second := s.dial(), s.dial()
+		for _, r := range []kmsg.Request{
+			&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "new", NumPartitions: 1, ReplicationFactor: -1}}},
+			&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "new", Count: 2}}},
+			&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "new",
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "retention.ms", Value: new("1000")}},
+			}}},
+			&kmsg.DeleteTopicsRequest{TopicNames: []string{"new"}},
+		} {
+			s.disk.Shut()
+			for _, c := range []*client{first, second} {
+				c.send(r)
+				c.wait(time.Second)
+				s.equal(kmsg.NameForKey(r.Key())+": responses before the fsync", c.answered(), "[]")
+			}
+			s.disk.Open()
+			for _, c := range []*client{first, second} {
+				c.wait(time.Second)
+				s.equal("responses", c.answered(), "[0]")
+			}
+		}
+	})
+}
+
 func TestLongPollEndsWithTheConnection(t *testing.T) {
 	play(t, func(s *scene) {
 		c := s.dial()

@@ -198,7 +198,7 @@ func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
 		default:
 			s.changeTopic(s.conn.PlanAddKafkaPartitions(t, int(wanted.Count)), done)
 		}
-	}, func() { s.respondBuilt(len(topics), result, nil) })
+	}, func() { s.respondBuilt(len(topics), result, s.conn.AwaitTopology) })
 }
 
 func (s *Session) deleteTopics(r *kmsg.DeleteTopicsRequest) {
@@ -217,7 +217,7 @@ func (s *Session) deleteTopics(r *kmsg.DeleteTopicsRequest) {
 				return
 			}
 			s.deleteTopic(deleted, byID[wanted.TopicID])
-		}, func() { s.respondBuilt(len(topics), result, nil) })
+		}, func() { s.respondBuilt(len(topics), result, s.conn.AwaitTopology) })
 	})
 }
 

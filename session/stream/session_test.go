@@ -146,6 +146,33 @@ func TestResponsesFollowFsync(t *testing.T) {
 	storer.expect(wire.Close)
 }
 
+// A client that repeats a request takes "exists already" and "does not exist" for success.
+func TestRepeatedChangesFollowFsync(t *testing.T) {
+	for key, request := range map[wire.Key]wire.Frame{
+		wire.Create:            call(wire.Create).Text("new").Map(),
+		wire.Delete:            call(wire.Delete).Text("r"),
+		wire.CreateSuperStream: call(wire.CreateSuperStream).Text("y").Texts("y-0").Texts("0").Map(),
+		wire.DeleteSuperStream: call(wire.DeleteSuperStream).Text("y"),
+	} {
+		var gate vfs.Gate
+		b := newBroker(t, broker.Options{FS: &vfs.Faults{FS: vfs.NewMem(), Check: gate.Check}, JournalDir: "journal"})
+		first, second := opened(t, b, "guest"), opened(t, b, "guest")
+		if key == wire.DeleteSuperStream {
+			first.send(call(wire.CreateSuperStream).Text("y").Texts("y-0").Texts("0").Map())
+			first.expect(wire.CreateSuperStream)
+		}
+		gate.Shut()
+		first.send(request)
+		second.send(request)
+		if !first.silent() || !second.silent() {
+			t.Errorf("a response to %#x preceded the fsync", key)
+		}
+		gate.Open()
+		first.expect(key)
+		second.expect(key)
+	}
+}
+
 // If a later frame overtook a compressed one, de-duplication would drop the compressed one.
 func TestCompressedPublishesKeepTheirOrder(t *testing.T) {
 	c := opened(t, newBroker(t, broker.Options{}), "guest")

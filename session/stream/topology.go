@@ -26,7 +26,7 @@ func (s *Session) createCode(existed bool, e *broker.Error) wire.Code {
 func (s *Session) create(r *request) {
 	name, arguments := r.Text(), r.Map()
 	if r.Valid() {
-		s.respond(s.result(s.createCode(s.conn.CreateStream(name, arguments))))
+		s.respondToChange(s.createCode(s.conn.CreateStream(name, arguments)))
 	}
 }
 
@@ -35,11 +35,18 @@ func (s *Session) delete(r *request) {
 	switch e := s.conn.MayConfigureQueue(name); {
 	case !r.Valid():
 	case e == nil && !s.conn.HasStream(name):
-		s.send(s.result(wire.NoStream))
+		s.respondToChange(wire.NoStream)
 	default:
 		_, e = s.conn.DeleteQueue(name, false, false)
-		s.respond(s.result(s.code(e)))
+		s.respondToChange(s.code(e))
 	}
+}
+
+// respondToChange also waits for the changes of other clients. A client that repeats a request takes
+// "exists already" and "does not exist" for success, so that state must be on disk.
+func (s *Session) respondToChange(code wire.Code) {
+	s.conn.AwaitTopology()
+	s.respond(s.result(code))
 }
 
 // metadata reports one node, which leads every stream. Each node of a cluster serves all streams.
@@ -97,13 +104,13 @@ func (s *Session) sendStreams(names []string, e *broker.Error) {
 func (s *Session) createSuperStream(r *request) {
 	name, partitions, keys, arguments := r.Text(), r.Texts(), r.Texts(), r.Map()
 	if r.Valid() {
-		s.respond(s.result(s.createCode(s.conn.CreateSuperStream(name, partitions, keys, arguments))))
+		s.respondToChange(s.createCode(s.conn.CreateSuperStream(name, partitions, keys, arguments)))
 	}
 }
 
 func (s *Session) deleteSuperStream(r *request) {
 	name := r.Text()
 	if r.Valid() {
-		s.respond(s.result(s.code(s.conn.DeleteSuperStream(name))))
+		s.respondToChange(s.code(s.conn.DeleteSuperStream(name)))
 	}
 }
