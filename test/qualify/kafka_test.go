@@ -12,14 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 )
 
-// kafkaOptions bootstrap from one node. The library finds the others, and retries by itself.
+// kafkaOptions leave it to the library to find the leader, and to retry.
 func kafkaOptions(ctx context.Context, n *node, more ...kgo.Opt) []kgo.Opt {
 	seeds := []string{n.Addr("kafka")}
-	if n.clustered() {
-		seeds = nil
-		for _, host := range n.c.hosts {
-			seeds = append(seeds, host.Addr("kafka"))
-		}
+	for _, host := range n.alternatives() {
+		seeds = append(seeds, host.Addr("kafka"))
 	}
 	return slices.Concat([]kgo.Opt{
 		kgo.WithContext(ctx), kgo.SeedBrokers(seeds...), kgo.SASL(plain.Auth{User: user, Pass: user}.AsMechanism()),

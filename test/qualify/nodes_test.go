@@ -4,6 +4,7 @@ package qualify
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -66,6 +67,14 @@ func (c *campaign) startBrokers() {
 func (c *campaign) allNodes() []*node { return append(slices.Clone(c.hosts), c.downstream, c.restored) }
 
 func (n *node) clustered() bool { return slices.Contains(n.c.hosts, n) }
+
+// alternatives returns the other hosts that a client of this node may use.
+func (n *node) alternatives() []*node {
+	if !n.clustered() {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(n.c.hosts), func(host *node) bool { return host == n })
+}
 
 func (n *node) peerAddress() string { return fmt.Sprint(n.Options.Host.IP, ":", peerPort) }
 
@@ -145,8 +154,15 @@ func (n *node) request(method, path string, body any) error {
 	if code/100 == 2 || code == 404 && method == "DELETE" {
 		return nil
 	}
-	return fmt.Errorf("%s %s: status %d: %s", method, path, code, text)
+	err := fmt.Errorf("%s %s: status %d: %s", method, path, code, text)
+	if code/100 == 4 {
+		return fmt.Errorf("%w: %w", errBlamed, err)
+	}
+	return err
 }
+
+// errBlamed marks a response that tells a client not to repeat a request, although it was valid.
+var errBlamed = errors.New("the broker blames the request")
 
 func (n *node) status() (view status.Cluster, err error) {
 	err = n.api().TryGet("/api/cluster", &view)

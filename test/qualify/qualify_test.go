@@ -3,6 +3,7 @@
 package qualify
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"flag"
@@ -11,6 +12,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime/pprof"
 	"strings"
 	"testing"
 	"time"
@@ -120,7 +122,8 @@ func (c *campaign) hold(limit time.Duration) {
 	})
 }
 
-// report prints the seed and the timeline of a failed run, and saves the brokers' logs.
+// report prints the seed and the timeline of a failed run, and saves the brokers' logs and the
+// last error of each client.
 func (c *campaign) report() {
 	if !c.Failed() {
 		return
@@ -133,9 +136,12 @@ func (c *campaign) report() {
 			must.Succeed(c, os.WriteFile(filepath.Join(dir, n.Name+".goroutines"), []byte(goroutines), 0o644))
 		}
 	}
+	var clients bytes.Buffer
 	if c.load != nil {
-		c.Logf("last error of each client:\n%s", c.load.lastErrors())
+		clients.WriteString(c.load.lastErrors())
 	}
+	must.Succeed(c, pprof.Lookup("goroutine").WriteTo(&clients, 1))
+	must.Succeed(c, os.WriteFile(filepath.Join(dir, "clients"), clients.Bytes(), 0o644))
 	must.Succeed(c, os.WriteFile(filepath.Join(dir, "timeline"), []byte(strings.Join(c.timeline, "\n")), 0o644))
 	c.Logf("timeline:\n%s", strings.Join(c.timeline[max(len(c.timeline)-100, 0):], "\n"))
 	c.Logf("failed with seed %d; the logs are in %s; replay with: make qualify SEED=%[1]d", *seed, dir)

@@ -13,7 +13,12 @@ import (
 
 func onEnvironment(f func(context.Context, *stream.Environment) error) client {
 	return func(ctx context.Context, n *node) error {
-		env, err := stream.NewEnvironment(stream.NewEnvironmentOptions().SetUri(n.url("rabbitmq-stream", "stream") + "/%2f"))
+		// The library tries these for ever, so they must include a node that stays in the cluster.
+		var uris []string
+		for _, host := range append([]*node{n}, n.alternatives()...) {
+			uris = append(uris, host.url("rabbitmq-stream", "stream")+"/%2f")
+		}
+		env, err := stream.NewEnvironment(stream.NewEnvironmentOptions().SetUris(uris))
 		if err != nil {
 			return err
 		}

@@ -88,7 +88,13 @@ func (c *campaign) startWorkload(cycle int) *workload {
 	w.publishers.run("bulk", c.hosts, publishBulk)
 	w.churns = []*churn{{list: "/api/queues/%2F", create: createQueue}, {list: "/api/users", create: createUser}}
 	for _, h := range w.churns {
-		w.publishers.run("churn of "+h.list, c.hosts, h.step)
+		w.publishers.run("churn of "+h.list, c.hosts, func(ctx context.Context, n *node) error {
+			err := h.step(ctx, n)
+			if errors.Is(err, errBlamed) {
+				w.violate("%s: %v", n.Name, err)
+			}
+			return err
+		})
 	}
 	return w
 }
