@@ -129,7 +129,7 @@ func (w *workload) startQueues() {
 	w.consume(dead, w.c.hosts, consumeAMQP("dead", dead))
 
 	var subscribed atomic.Bool
-	session := w.newSink("MQTT session", firstInOrder, w.routed...)
+	session := w.newSink("MQTT session", flagged, w.routed...)
 	w.consume(session, w.c.hosts, consumeMQTT(session, func() { subscribed.Store(true) }))
 	w.c.await("the MQTT client has subscribed", func() error {
 		if !subscribed.Load() {
@@ -201,7 +201,7 @@ func (w *workload) startLinks() {
 		"src-uri": "amqp://", "src-queue": "outbound", "dest-uri": downstream.url("amqp", "amqp"), "dest-queue": "shoveled", "reconnect-delay": 1,
 	}})
 	for _, queue := range []string{"federated", "shoveled"} {
-		s := w.newSink("queue "+queue, anyOrder, w.routed...)
+		s := w.newSink("queue "+queue, firstInOrder, w.routed...)
 		w.consume(s, []*node{downstream}, consumeAMQP(queue, s))
 	}
 }
