@@ -68,7 +68,7 @@ func TestQualifyAsRoot(t *testing.T) {
 		if cycle == 1 && previous != "" {
 			c.upgrade()
 		}
-		c.load.startNewestFeatures()
+		c.load.startAfterUpgrade()
 		c.checkService()
 		c.injectFaults()
 		c.checkService()

@@ -86,16 +86,6 @@ func (c *campaign) startWorkload(cycle int) *workload {
 	w.publish(w.idempotent, produceKafka("orders", w.idempotent))
 	w.publish(w.retained, publishMQTT(w.retained, true))
 	w.publishers.run("bulk", c.hosts, publishBulk)
-	w.churns = []*churn{{list: "/api/queues/%2F", create: createQueue}, {list: "/api/users", create: createUser}}
-	for _, h := range w.churns {
-		w.publishers.run("churn of "+h.list, c.hosts, func(ctx context.Context, n *node) error {
-			err := h.step(ctx, n)
-			if errors.Is(err, errBlamed) {
-				w.violate("%s: %v", n.Name, err)
-			}
-			return err
-		})
-	}
 	return w
 }
 
@@ -206,8 +196,19 @@ func (w *workload) startLinks() {
 	}
 }
 
-// startNewestFeatures starts what needs the current cluster version.
-func (w *workload) startNewestFeatures() {
+// startAfterUpgrade starts what the previous release lacks or gets wrong.
+func (w *workload) startAfterUpgrade() {
+	w.churns = []*churn{{list: "/api/queues/%2F", create: createQueue}, {list: "/api/users", create: createUser}}
+	for _, h := range w.churns {
+		w.publishers.run("churn of "+h.list, w.c.hosts, func(ctx context.Context, n *node) error {
+			err := h.step(ctx, n)
+			if errors.Is(err, errBlamed) {
+				w.violate("%s: %v", n.Name, err)
+			}
+			return err
+		})
+	}
+
 	w.createTopic("invoices", 1, nil)
 	w.createTopic("prices", 1, map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1000"})
 	w.publish(w.transactions, transactKafka("orders", w.transactions))
