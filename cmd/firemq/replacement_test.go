@@ -160,6 +160,16 @@ func TestDoctorTellsARestoreFromACrash(t *testing.T) {
 	restored.expect("doctor --data "+data, 0, "^.*: the broker was not shut down: it crashed or was killed\n")
 }
 
+func TestStatusShowsTheLimitOfClientSockets(t *testing.T) {
+	d := newDeployment(t)
+	d.launch("firemq")
+	limits := d.expect("rabbitmqctl status", 0, `Total: \d+, limit: (\d+)\nSockets: 0, limit: (\d+)\n`)
+	if limits[1] == limits[2] {
+		t.Errorf("the socket limit %s includes the reserved descriptors", limits[2])
+	}
+	d.get(d.ready.HTTP+"/metrics", 200, "\nrabbitmq_process_max_tcp_sockets "+limits[2]+"\n")
+}
+
 func TestHealthChecksWithoutAdminSocket(t *testing.T) {
 	d := newDeployment(t)
 	d.env["FIREMQ_EPHEMERAL"] = "true"
