@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/firemq/firemq/internal/adminsock"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
@@ -41,7 +43,7 @@ losses.json, or if the directory needs "firemq repair".`,
 					return err
 				}
 				printWarnings(t, config)
-				return checkMachine(t, &config.Options)
+				return checkMachine(c.Context(), t, &config.Options)
 			}
 			if cluster.IsMember(data) {
 				return checkMember(t, data)
@@ -59,7 +61,7 @@ losses.json, or if the directory needs "firemq repair".`,
 	return c
 }
 
-func checkMachine(t terminal, o *server.Options) error {
+func checkMachine(ctx context.Context, t terminal, o *server.Options) error {
 	fmt.Fprintf(t.out, "FireMQ %s\n\n", server.Version)
 	if soft, hard, ok := fileLimit(); ok {
 		advice := ""
@@ -68,22 +70,31 @@ func checkMachine(t terminal, o *server.Options) error {
 		}
 		fmt.Fprintf(t.out, "Open files        soft limit %d, hard limit %d%s\n", soft, hard, advice)
 	}
-	for _, l := range []struct{ name, value string }{
+	type listener struct{ name, value string }
+	all := []listener{
 		{"AMQP 0-9-1", o.AMQP}, {"AMQP over TLS", o.AMQPS}, {"FireMQ protocol", o.Fire},
-		{"FireMQ protocol over TLS", o.Fires}, {"HTTP", o.HTTP}, {"Metrics", o.Metrics},
-	} {
-		if _, port := splitListener(l.value); port != "" {
-			fmt.Fprintf(t.out, "Port %-12s %s: %s\n", port, l.name, portState(l.value))
-		}
+		{"FireMQ protocol over TLS", o.Fires}, {"HTTP", o.HTTP}, {"HTTPS", o.HTTPS},
+		{"Metrics", o.Metrics}, {"Metrics over TLS", o.TLS.Metrics},
 	}
 	for _, l := range o.ExtraListeners() {
-		if _, port := splitListener(l.Address); port != "" {
-			fmt.Fprintf(t.out, "Port %-12s %s: %s\n", port, l.Name, portState(l.Address))
+		all = append(all, listener{l.Name, l.Address})
+	}
+	broker := "no broker is listening on the configured ports"
+	for _, l := range all {
+		if _, port := splitListener(l.value); port != "" {
+			state := portState(l.value)
+			fmt.Fprintf(t.out, "Port %-12s %s: %s\n", port, l.name, state)
+			if state != "free" {
+				broker = "unknown: the AMQP port is off, and no admin socket responds"
+			}
 		}
 	}
 	if address := dialAddress(o.AMQP); address != "" {
-		fmt.Fprintf(t.out, "Broker            %s\n", runningBroker(address))
+		broker = runningBroker(address)
+	} else if !o.Ephemeral && adminsock.Reachable(ctx, o.Data) {
+		broker = "FireMQ is running"
 	}
+	fmt.Fprintf(t.out, "Broker            %s\n", broker)
 	return nil
 }
 

@@ -170,6 +170,24 @@ func TestStatusShowsTheLimitOfClientSockets(t *testing.T) {
 	d.get(d.ready.HTTP+"/metrics", 200, "\nrabbitmq_process_max_tcp_sockets "+limits[2]+"\n")
 }
 
+func TestDoctorFindsABrokerWithoutAMQP(t *testing.T) {
+	d := newDeployment(t)
+	d.env["FIREMQ_AMQP"] = "off"
+	d.expect("doctor", 0, "Broker +no broker is listening on the configured ports\n")
+	d.launch("firemq")
+	d.env["FIREMQ_HTTP"] = d.ready.HTTP
+	d.expect("doctor", 0, "HTTP: in use\nBroker +FireMQ is running\n")
+	d.env["FIREMQ_DATA"] = t.TempDir()
+	d.expect("doctor", 0, "HTTP: in use\nBroker +unknown: ")
+}
+
+func TestDoctorListsTheTLSPortsOfHTTP(t *testing.T) {
+	d := newDeployment(t)
+	d.env["FIREMQ_TLS_CERT"], d.env["FIREMQ_TLS_KEY"] = "cert.pem", "key.pem"
+	d.expect("doctor --amqp off --amqps off --fires off --https 127.0.0.1:0 --metrics-tls 127.0.0.1:0", 0,
+		"HTTPS: free\nPort 0 +Metrics over TLS: free\n")
+}
+
 func TestHealthChecksWithoutAdminSocket(t *testing.T) {
 	d := newDeployment(t)
 	d.env["FIREMQ_EPHEMERAL"] = "true"
