@@ -1,6 +1,7 @@
 """Runs the pods that the chart and the plain manifests describe, with the minimal image."""
 
 import json
+import re
 import socket
 import ssl
 import struct
@@ -9,6 +10,7 @@ from pathlib import Path
 
 import pika
 import pytest
+import yaml
 from kube import helm
 from kube.cluster import Cluster, until
 from kube.helm import Object, find, render
@@ -203,4 +205,15 @@ def test_only_tls(cluster: Cluster, certificate: Object, tmp_path: Path) -> None
     context.load_cert_chain(tmp_path / "tls.crt", tmp_path / "tls.key")
     with connect(address, **options) as connection:
         connection.channel().queue_declare("in", passive=True)
+    assert cluster.run_job(backup_job(objects)) == 0
+
+
+def test_secured_cluster_of_the_manual(cluster: Cluster, certificate: Object) -> None:
+    section = (helm.REPO / "docs/kubernetes.md").read_text().split("## Secure the cluster")[1]
+    values = yaml.safe_load(re.search(r"```yaml\n(.*?)```", section, re.DOTALL)[1])
+    objects = render(VALUES | values)
+    cluster.apply([SECRET, secret("firemq-tls", certificate["stringData"]), *objects])
+    ports = find(objects, "Service", "firemq")["spec"]["ports"]
+    assert [port["name"] for port in ports] == ["amqps", "fmq1s", "https"]
+    assert cluster.pod(0).get("metrics", "/metrics") == 401
     assert cluster.run_job(backup_job(objects)) == 0
