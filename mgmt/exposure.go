@@ -80,7 +80,7 @@ func (s *Server) admitsScrape(c *fasthttp.RequestCtx) bool {
 func (r *request) checkScraper() error {
 	local := r.s.onAdminSocket(r.RequestCtx)
 	if len(r.Request.Header.Peek("Authorization")) == 0 && !local {
-		const reason = "Metrics on this port require a monitoring user; use the metrics listener, or set --metrics-auth off"
+		const reason = "Metrics on this port require a monitoring user; log in as one, or see --metrics-auth"
 		return failed(401, "not_authorized", reason).because(reason)
 	}
 	if !local && !r.s.tenure.leading && r.s.opt.Provisional != nil && r.s.opt.Provisional() {

@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"cmp"
 	"crypto/x509"
 	"net"
 	"os"
@@ -178,7 +179,7 @@ func (r *request) nodeOf(w *stats.View) map[string]any {
 	n := map[string]any{
 		"name": s.opt.Node, "type": "disc", "running": true, "being_drained": false,
 		"os_pid":  strconv.Itoa(os.Getpid()),
-		"fd_used": m.FilesOpen, "fd_total": m.FilesMax, "sockets_used": s.opt.Broker.ConnectionCount(), "sockets_total": m.FilesMax,
+		"fd_used": m.FilesOpen, "fd_total": m.FilesMax, "sockets_used": s.opt.Broker.ConnectionCount(), "sockets_total": cmp.Or(m.SocketsMax, m.FilesMax),
 		"proc_used": runtime.NumGoroutine(), "proc_total": 1 << 20,
 		"mem_used": m.Resident, "mem_limit": m.MemoryLimit, "mem_alarm": m.MemoryAlarm, "mem_calculation_strategy": "rss",
 		"disk_free": m.DiskFree, "disk_free_limit": m.DiskLimit, "disk_free_alarm": m.DiskAlarm,

@@ -28,7 +28,6 @@ const (
 	replacedFile    = "definitions.json.replaced"
 	lossFile        = "losses.json"
 	seenFile        = "losses.seen"
-	restoredFile    = "restored" // empty; "firemq restore" creates it, and Open removes it
 	journalDir      = "journal"
 	catalogFile     = "journal/catalog"
 	checkpointFile  = "journal/checkpoint"
@@ -111,9 +110,6 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 		if err := d.UpgradeFormat(); err != nil {
 			return err
 		}
-		// From here on, a journal that is not closed means a crash. The file affects only a report,
-		// so a failure to remove it does not stop the broker.
-		d.FS.Remove(d.path(restoredFile))
 		// Recovery is about to remove the evidence.
 		d.recordLosses(damage, log)
 		return d.keepReplaced(src)

@@ -24,9 +24,6 @@ type Report struct {
 	Refusal error
 	// Unsaved reports a clean shutdown that could not save the definitions.
 	Unsaved bool
-	// Restored reports a directory from a backup that no broker has opened. Its journal is not
-	// Clean, because the backup copied it while it was open.
-	Restored bool
 	// Losses were found by earlier starts and have not been acknowledged.
 	Losses []Loss
 }
@@ -59,10 +56,6 @@ func (d *Dir) inspect(o broker.Options, skipFile bool) (r Report, src *source, e
 	}
 	r.Notices = append(r.Notices, src.notices...)
 	r.Unsaved = r.Clean && r.Definitions.Position > src.snapshot.Position
-	if f, err := d.FS.Open(d.path(restoredFile)); err == nil {
-		f.Close()
-		r.Restored = true
-	}
 	r.Losses = d.Losses()
 	return r, src, nil
 }

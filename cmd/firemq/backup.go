@@ -117,9 +117,6 @@ The result is a standalone directory. "firemq cluster init" converts it for a cl
 			if err := extract(c.Context(), t, a[0], data); err != nil {
 				return fmt.Errorf("%s was not restored: %w", a[0], err)
 			}
-			// Only doctor's wording depends on this file (see datadir.Report.Restored), so a failure
-			// to create it does not fail the restore.
-			os.WriteFile(filepath.Join(data, "restored"), nil, 0o600)
 			return reportRestored(t, data)
 		},
 	}

@@ -137,13 +137,11 @@ func runningBroker(address string) string {
 }
 
 func reportData(t terminal, dir string, in *server.Diagnosis) error {
-	state := "the broker was not shut down: it crashed or was killed"
-	if in.Clean {
-		state = "the broker was shut down cleanly"
-	} else if in.Restored {
-		state = "restored from a backup, and not started since"
+	stopped := "shut down cleanly"
+	if !in.Clean {
+		stopped = "not shut down: it crashed or was killed, or this is a restored backup"
 	}
-	fmt.Fprintf(t.out, "%s: %s\n\n", filepath.Clean(dir), state)
+	fmt.Fprintf(t.out, "%s: the broker was %s\n\n", filepath.Clean(dir), stopped)
 	w := tabwriter.NewWriter(t.out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	var size, live int64
 	var aside []string

@@ -142,24 +142,6 @@ func TestOwnerResetsPassword(t *testing.T) {
 	d.expect("rabbitmqctl -s list_permissions -p w", 0, "^guest")
 }
 
-func TestDoctorTellsARestoreFromACrash(t *testing.T) {
-	d := newDeployment(t)
-	d.launch("firemq")
-	t.Chdir(t.TempDir())
-	d.expect("ctl backup backup.tar", 0, "Backup saved")
-
-	restored := newDeployment(t)
-	data := restored.env["FIREMQ_DATA"]
-	restored.expect("restore backup.tar --data "+data, 0, "Restored")
-	for range 2 { // doctor changes nothing
-		restored.expect("doctor --data "+data, 0, "^.*: restored from a backup, and not started since\n")
-	}
-	restored.launch("firemq")
-	restored.Process.Kill()
-	restored.Wait()
-	restored.expect("doctor --data "+data, 0, "^.*: the broker was not shut down: it crashed or was killed\n")
-}
-
 func TestStatusShowsTheLimitOfClientSockets(t *testing.T) {
 	d := newDeployment(t)
 	d.launch("firemq")

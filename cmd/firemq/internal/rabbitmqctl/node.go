@@ -268,22 +268,6 @@ func (c *call) section(head string, lines ...string) {
 	fmt.Fprintf(c.t.Out, "%s\n\n%s\n\n", head, strings.Join(lines, "\n"))
 }
 
-// socketsLine prefers the metrics, because the node's sockets_total includes the descriptors that
-// are reserved for files and HTTP. A proxy may pass on only the API.
-func (c *call) socketsLine(n object) string {
-	metrics, _ := c.request(c.user, c.pass, "GET", "/metrics/detailed?family=node_coarse_metrics", nil)
-	value := func(metric, field string) any {
-		for line := range strings.Lines(string(metrics)) {
-			if v, ok := strings.CutPrefix(line, "rabbitmq_detailed_"+metric+" "); ok {
-				return strings.TrimSpace(v)
-			}
-		}
-		return n.at(field)
-	}
-	return fmt.Sprintf("Sockets: %v, limit: %v",
-		value("process_open_tcp_sockets", "sockets_used"), value("process_max_tcp_sockets", "sockets_total"))
-}
-
 func showStatus(c *call) error {
 	o, n, err := c.node()
 	if err != nil {
@@ -325,7 +309,8 @@ func showStatus(c *call) error {
 		lines = append(lines, fmt.Sprintf("%s: %s (%s %%)", k.name, gigabytes(k.bytes), decimal(k.share, 2)))
 	}
 	c.section("Memory", lines...)
-	c.section("File Descriptors", fmt.Sprintf("Total: %v, limit: %v", n.at("fd_used"), n.at("fd_total")), c.socketsLine(n))
+	c.section("File Descriptors", fmt.Sprintf("Total: %v, limit: %v", n.at("fd_used"), n.at("fd_total")),
+		fmt.Sprintf("Sockets: %v, limit: %v", n.at("sockets_used"), n.at("sockets_total")))
 	c.section("Free Disk Space", "Low free disk space watermark: "+gigabytes(n.number("disk_free_limit")), "Free disk space: "+gigabytes(n.number("disk_free")))
 	c.section("Totals", fmt.Sprintf("Connection count: %d", o.ObjectTotals.Connections), fmt.Sprintf("Queue count: %d", o.ObjectTotals.Queues),
 		fmt.Sprintf("Virtual host count: %d", len(vhosts)))
