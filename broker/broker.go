@@ -159,6 +159,9 @@ type Broker struct {
 	// vhostChange keeps a vhost's name from being used again during its deletion. It is locked
 	// before topo.
 	vhostChange sync.Mutex
+	// topicSettings is held from reading the settings of a Kafka topic until the change that depends
+	// on them has been made. It is locked before topo.
+	topicSettings sync.Mutex
 
 	// stoppedCleanly: recovery ended at the record of a clean stop. Immutable after recovery.
 	stoppedCleanly bool

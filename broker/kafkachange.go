@@ -49,10 +49,11 @@ func (c *Conn) PlanDeleteKafkaTopic(t *KafkaTopic) *TopicChange {
 	})
 }
 
-// PlanAlterKafkaTopic plans AlterKafkaTopic.
-func (c *Conn) PlanAlterKafkaTopic(t *KafkaTopic, changes map[string]string) *TopicChange {
+// PlanAlterKafkaTopic plans AlterKafkaTopic. Apply calls edit for the changes, which may be none. No
+// other client alters the topic between that call and the change.
+func (c *Conn) PlanAlterKafkaTopic(t *KafkaTopic, edit func(current *KafkaTopic) map[string]string) *TopicChange {
 	return c.planTopicChange(c.mayConfigureTopic(t), len(t.Partitions), func(admin *Conn) *Error {
-		return admin.AlterKafkaTopic(t, changes)
+		return admin.alterTopic(t, edit)
 	})
 }
 

@@ -158,6 +158,8 @@ func (c *Conn) mayAddPartitions(t *KafkaTopic, total int) (*topicClaims, *Error)
 }
 
 func (c *Conn) addPartitions(t *KafkaTopic, claims *topicClaims) *Error {
+	c.b.topicSettings.Lock()
+	defer c.b.topicSettings.Unlock()
 	return c.growTopic(claims, t.Online()[0].arguments(), func() (*TopicDef, *Error) {
 		if e := c.vhost.checkUnchanged(t); e != nil {
 			return nil, e
@@ -272,6 +274,27 @@ func (c *Conn) mayChangeTopic(t *KafkaTopic) *Error {
 func (c *Conn) AlterKafkaTopic(t *KafkaTopic, changes map[string]string) *Error {
 	if e := c.mayConfigureTopic(t); e != nil {
 		return e
+	}
+	return c.alterTopic(t, func(*KafkaTopic) map[string]string { return changes })
+}
+
+// alterTopic makes the changes that edit derives from the topic's current state. The permissions have
+// been checked for checked, and also cover the partitions that Kafka clients have added since.
+func (c *Conn) alterTopic(checked *KafkaTopic, edit func(*KafkaTopic) map[string]string) *Error {
+	c.b.topicSettings.Lock()
+	defer c.b.topicSettings.Unlock()
+	t := c.KafkaTopic(checked.Name)
+	if t == nil || t.ID != checked.ID {
+		return refuse(NotFound, "topic '%s' has been deleted", checked.Name)
+	}
+	for i := len(checked.Streams); i < len(t.Streams); i++ {
+		if t.Foreign(i) {
+			return refuse(PreconditionFailed, "another client has added partitions to topic '%s'; repeat the request", t.Name)
+		}
+	}
+	changes := edit(t)
+	if len(changes) == 0 {
+		return nil
 	}
 	if e := c.alterStreams(t.Online(), changes); e != nil {
 		return e

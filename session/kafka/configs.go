@@ -170,7 +170,7 @@ func changeList(list, items string, add bool) string {
 }
 
 // planConfigs validates changes and returns the stream arguments that they set or remove. With
-// replace, the settings that they omit return to their defaults.
+// replace, the settings that they omit return to their defaults. Any goroutine may call it.
 func (s *Session) planConfigs(current topicSettings, changes []configChange, replace bool) (map[string]string, *wire.Error) {
 	values := map[*setting]string{}
 	for _, change := range changes {
@@ -254,7 +254,13 @@ func (s *Session) alter(a *alteration, validateOnly bool, done func(*wire.Error)
 		done(e)
 		return
 	}
-	s.changeTopic(s.conn.PlanAlterKafkaTopic(t, arguments), done)
+	// The plan depends on the current settings, which another client may change before this one's turn.
+	var invalid *wire.Error
+	replan := func(current *broker.KafkaTopic) map[string]string {
+		arguments, invalid = s.planConfigs(settingsOf(current), a.changes, a.replace)
+		return arguments
+	}
+	s.changeTopic(s.conn.PlanAlterKafkaTopic(t, replan), func(e *wire.Error) { done(cmp.Or(e, invalid)) })
 }
 
 // replaceConfigs resets the settings that the request omits.

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -13,15 +14,20 @@ import (
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 )
 
+func alterRequest(topic, name string, op kmsg.IncrementalAlterConfigOp, value string) kmsg.Request {
+	return &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Op: op, Value: &value}},
+	}}}
+}
+
 // set changes one setting of the topic "t". An empty value deletes it.
 func (c *client) set(name, value string) int16 {
-	change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value}
+	op := kmsg.IncrementalAlterConfigOpSet
 	if value == "" {
-		change.Op = kmsg.IncrementalAlterConfigOpDelete
+		op = kmsg.IncrementalAlterConfigOpDelete
 	}
-	r := c.call(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{change},
-	}}})
+	r := c.call(alterRequest("t", name, op, value))
 	return r.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode
 }
 
@@ -72,6 +78,71 @@ func TestSettingsWithoutAnImplementationAreRefused(t *testing.T) {
 			s.equal("declared "+name, c.get(name), initial)
 		}
 	})
+}
+
+// race sends each request on its own connection, without waiting for the earlier ones.
+func (s *scene) race(requests ...kmsg.Request) {
+	var clients []*client
+	for range requests {
+		c := s.dial()
+		c.call(&kmsg.MetadataRequest{})
+		clients = append(clients, c)
+	}
+	for i, c := range clients {
+		c.session.OnData(new(kmsg.RequestFormatter).AppendRequest(nil, requests[i], 0))
+	}
+	for _, c := range clients {
+		c.wait(time.Second)
+		s.equal("responses", c.answered(), "[0]")
+	}
+}
+
+func TestConcurrentListChangesAreAllKept(t *testing.T) {
+	const name = "leader.replication.throttled.replicas"
+	play(t, func(s *scene) {
+		var old, want []string
+		var requests []kmsg.Request
+		for i := range 16 {
+			old = append(old, fmt.Sprint(i, ":0"))
+			want = append(want, fmt.Sprint(i, ":1"))
+			requests = append(requests,
+				alterRequest("t", name, kmsg.IncrementalAlterConfigOpSubtract, old[i]),
+				alterRequest("t", name, kmsg.IncrementalAlterConfigOpAppend, want[i]))
+		}
+		c := s.dial()
+		c.set(name, strings.Join(old, ","))
+		s.race(requests...)
+		s.equal(name, slices.Sorted(slices.Values(splitList(c.get(name)))), slices.Sorted(slices.Values(want)))
+	})
+}
+
+func TestConcurrentChangesKeepTheLagsInOrder(t *testing.T) {
+	play(t, func(s *scene) {
+		s.race(
+			alterRequest("t", minLag, kmsg.IncrementalAlterConfigOpSet, "9"),
+			alterRequest("t", maxLag, kmsg.IncrementalAlterConfigOpSet, "5"))
+		c := s.dial()
+		s.equal("both changes took effect", c.get(minLag) == "9" && c.get(maxLag) == "5", false)
+	})
+}
+
+func TestChangeReachesPartitionsThatAreBeingAdded(t *testing.T) {
+	requests := []kmsg.Request{
+		alterRequest("wide", segmentMillis, kmsg.IncrementalAlterConfigOpSet, "5000"),
+		&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "wide", Count: 4}}},
+	}
+	for range 2 {
+		slices.Reverse(requests)
+		play(t, func(s *scene) {
+			s.createWide(2)
+			s.race(requests...)
+			var values []string
+			for _, q := range s.broker.KafkaTopic("/", "wide").Partitions {
+				values = append(values, q.StreamArgument("segment-ms"))
+			}
+			s.equal("segment.ms of the partitions", values, "[5000 5000 5000 5000]")
+		})
+	}
 }
 
 func TestRetentionReplacesMaxAge(t *testing.T) {
