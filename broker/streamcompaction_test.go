@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/internal/transcode"
 	"github.com/firemq/firemq/frames/table"
@@ -162,6 +164,32 @@ func TestCompactionKeepsFilterValuesAndTimes(t *testing.T) {
 	if offset, _, err := r.stream("s").FindRecord(later, false, nil); offset != 4 || err != nil {
 		t.Fatalf("got offset %d, %v", offset, err)
 	}
+}
+
+func TestHighestTimestampOfTheRemainingRecords(t *testing.T) {
+	r := newTableRun(t, vfs.NewMem())
+	now := r.clock.Load()
+	produce := func(key string, age int64) {
+		r.produce("s", kafkatest.Batch(0, kmsg.Record{Key: []byte(key), Value: []byte("v"), TimestampDelta64: now - age}))
+	}
+	highest := func() []int64 {
+		r.commit()
+		offset, timestamp, err := r.stream("s").FindRecord(0, true, nil)
+		r.must(err)
+		return []int64{offset, timestamp}
+	}
+	produce("a", 20)
+	produce("b", 10)
+	produce("c", 20)
+	produce("d", 30)
+	produce("b", 40)
+	eq(t, "before compaction", highest(), []int64{1, now - 10})
+	r.compact(0)
+	eq(t, "after compaction", highest(), []int64{0, now - 20})
+	r.TrimStream(r.stream("s"), 3)
+	eq(t, "after a trim", highest(), []int64{3, now - 30})
+	r.TrimStream(r.stream("s"), 5)
+	eq(t, "without records", highest(), []int64{-1, -1})
 }
 
 // The time counts from the pass that removes the last older value, and it survives a restart.
