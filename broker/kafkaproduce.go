@@ -26,7 +26,6 @@ func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.
 	q.mu.Lock()
 	if duplicate {
 		q.stats.Duplicate += records
-		b.AppendTime = -1 // that of the stored batch is not known
 	} else {
 		q.stats.Publish += records
 	}

@@ -193,8 +193,11 @@ func TestAppendTimeOfADuplicate(t *testing.T) {
 		c.set("message.timestamp.type", "LogAppendTime")
 		batch, now := kafkatest.Sequenced(1, 0, 0, kafkatest.Values("a")...), time.Now().UnixMilli()
 		s.equal("first", c.produceOne(batch).LogAppendTime, now)
+		c.produceOne(kafkatest.Sequenced(1, 0, 1, kafkatest.Values("b")...))
 		again := c.produceOne(batch)
-		s.equal("offset and time of the duplicate", []int64{again.BaseOffset, again.LogAppendTime}, "[0 -1]")
+		s.equal("offset and time of the duplicate", []int64{again.BaseOffset, again.LogAppendTime}, []int64{0, now})
+		c.set("message.timestamp.type", "CreateTime")
+		s.equal("time without LogAppendTime", c.produceOne(batch).LogAppendTime, -1)
 	})
 }
 

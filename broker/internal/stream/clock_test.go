@@ -91,7 +91,7 @@ func TestStartByTimeAfterClockSteps(t *testing.T) {
 func TestProducersExpireAfterStepBack(t *testing.T) {
 	l := open(t, vfs.NewMem(), unlimited)
 	l.expireProducers(today + year)
-	l.producers.add(1, 0, producedBatch{records: 1}, today)
+	l.producers.add(1, 0, producedBatch{records: 1, appended: today})
 	l.expireProducers(today + 25*hour)
 	if len(l.producers) != 0 {
 		t.Error("an idle producer is still known")

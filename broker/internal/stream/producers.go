@@ -24,44 +24,45 @@ const (
 type producers map[int64]*producer
 
 type producer struct {
-	epoch    int16
-	lastUsed int64 // Unix ms
-	count    int
-	batches  [recentBatches]producedBatch // oldest first
+	epoch   int16
+	count   int
+	batches [recentBatches]producedBatch // oldest first
 }
 
 type producedBatch struct {
 	offset            uint64
+	appended          int64 // Unix ms
 	sequence, records int32
 }
 
 func (p *producer) newest() *producedBatch { return &p.batches[p.count-1] }
 
-// check returns the offset of a batch that is stored already, or why a new one is out of order.
-func (all producers) check(b kafka.Batch) (offset uint64, duplicate bool, e *kafka.Error) {
+// check returns the stored batch that b repeats, or why a new one is out of order.
+func (all producers) check(b kafka.Batch) (original *producedBatch, e *kafka.Error) {
 	id, epoch, sequence := b.Producer()
 	p, expected := all[id], int32(0)
 	switch {
 	case p == nil: // it may have expired, so any sequence number can be next
-		return 0, false, nil
+		return nil, nil
 	case epoch < p.epoch:
-		return 0, false, kafka.Errorf(kafka.InvalidProducerEpoch, "producer %d has used epoch %d after epoch %d", id, epoch, p.epoch)
+		return nil, kafka.Errorf(kafka.InvalidProducerEpoch, "producer %d has used epoch %d after epoch %d", id, epoch, p.epoch)
 	case epoch == p.epoch:
-		for _, old := range p.batches[:p.count] {
+		for i := range p.count {
+			old := &p.batches[i]
 			if old.sequence == sequence && int(old.records) == b.Count() {
-				return old.offset, true, nil
+				return old, nil
 			}
 		}
 		expected = (p.newest().sequence + p.newest().records) & math.MaxInt32 // it wraps to 0
 	}
 	if sequence != expected {
-		return 0, false, kafka.Errorf(kafka.OutOfOrderSequenceNumber, "producer %d sent sequence number %d instead of %d", id, sequence, expected)
+		return nil, kafka.Errorf(kafka.OutOfOrderSequenceNumber, "producer %d sent sequence number %d instead of %d", id, sequence, expected)
 	}
-	return 0, false, nil
+	return nil, nil
 }
 
 // add ignores a batch that precedes the producer's newest, so recovery may repeat and merge fields.
-func (all producers) add(id int64, epoch int16, b producedBatch, now int64) {
+func (all producers) add(id int64, epoch int16, b producedBatch) {
 	p := all[id]
 	switch {
 	case p == nil:
@@ -77,7 +78,7 @@ func (all producers) add(id int64, epoch int16, b producedBatch, now int64) {
 	case p.count == recentBatches:
 		p.count = copy(p.batches[:], p.batches[1:])
 	}
-	p.epoch, p.lastUsed, p.batches[p.count] = epoch, now, b
+	p.epoch, p.batches[p.count] = epoch, b
 	p.count++
 }
 
@@ -92,9 +93,9 @@ func (all producers) forgetHalf() {
 }
 
 // appendProduced encodes a trailer field whose value is the offset. Its name has the other numbers.
-func appendProduced(dst []byte, id int64, epoch int16, b producedBatch, now int64) []byte {
+func appendProduced(dst []byte, id int64, epoch int16, b producedBatch) []byte {
 	var scratch [5 * binary.MaxVarintLen64]byte
-	name := uvarint.Append(scratch[:0], uint64(id), uint64(epoch), uint64(b.sequence), uint64(b.records), uint64(now))
+	name := uvarint.Append(scratch[:0], uint64(id), uint64(epoch), uint64(b.sequence), uint64(b.records), uint64(b.appended))
 	return appendField(dst, produced, name, b.offset)
 }
 
@@ -102,16 +103,16 @@ func appendProduced(dst []byte, id int64, epoch int16, b producedBatch, now int6
 func (all producers) apply(name []byte, offset uint64) {
 	in := uvarint.Reader{Rest: name}
 	id, epoch := int64(in.Next()), int16(in.Next())
-	b := producedBatch{offset: offset, sequence: int32(in.Next()), records: int32(in.Next())}
-	if now := int64(in.Next()); !in.Malformed {
-		all.add(id, epoch, b, now)
+	b := producedBatch{offset: offset, sequence: int32(in.Next()), records: int32(in.Next()), appended: int64(in.Next())}
+	if !in.Malformed {
+		all.add(id, epoch, b)
 	}
 }
 
 func (all producers) appendTo(dst []byte) []byte {
 	for id, p := range all {
 		for _, b := range p.batches[:p.count] {
-			dst = appendProduced(dst, id, p.epoch, b, p.lastUsed)
+			dst = appendProduced(dst, id, p.epoch, b)
 		}
 	}
 	return dst
@@ -121,22 +122,28 @@ func (all producers) appendTo(dst []byte) []byte {
 func (l *Log) expireProducers(now int64) {
 	if since := now - l.prunedAt; since >= pruneInterval || since < -ClockTolerance {
 		l.prunedAt = now
-		maps.DeleteFunc(l.producers, func(_ int64, p *producer) bool { return now-p.lastUsed > producerExpiry })
+		maps.DeleteFunc(l.producers, func(_ int64, p *producer) bool { return now-p.newest().appended > producerExpiry })
 	}
 }
 
 // AppendKafka appends a batch and returns its offset. For a batch that an idempotent producer has
-// sent before, it returns the earlier offset. The producer's sequence number is stored in the same
-// chunk as the batch, so a crash keeps both or neither.
+// sent before, it returns the earlier offset, and replaces an AppendTime with the earlier one. The
+// producer's sequence number is stored in the same chunk as the batch, so a crash keeps both or neither.
 func (l *Log) AppendKafka(b *kafka.Checked, now int64) (offset uint64, duplicate bool, e *kafka.Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		return 0, false, kafka.Errorf(kafka.UnknownTopicOrPartition, "the stream is deleted")
 	}
-	offset, duplicate, e = l.producers.check(b.Batch)
-	if duplicate || e != nil {
-		return offset, duplicate, e
+	original, e := l.producers.check(b.Batch)
+	if e != nil {
+		return 0, false, e
+	}
+	if original != nil {
+		if b.AppendTime >= 0 {
+			b.AppendTime = original.appended
+		}
+		return original.offset, true, nil
 	}
 	l.followClock(now)
 	begins := l.beginsTransaction(b.Batch)
@@ -154,9 +161,9 @@ func (l *Log) AppendKafka(b *kafka.Checked, now int64) (offset uint64, duplicate
 	}
 	l.count(b.Count(), now)
 	if id, epoch, sequence := b.Producer(); id >= 0 {
-		stored := producedBatch{offset, sequence, int32(b.Count())}
-		l.producers.add(id, epoch, stored, now)
-		l.addFields(appendProduced(l.trailer, id, epoch, stored, now))
+		stored := producedBatch{offset, now, sequence, int32(b.Count())}
+		l.producers.add(id, epoch, stored)
+		l.addFields(appendProduced(l.trailer, id, epoch, stored))
 		if begins {
 			l.openTransaction(id, offset)
 		}
@@ -181,7 +188,7 @@ func (l *Log) Producers() []ProducerState {
 	list := make([]ProducerState, 0, len(l.producers))
 	for id, p := range l.producers {
 		last := (p.newest().sequence + p.newest().records - 1) & math.MaxInt32
-		s := ProducerState{ID: id, Epoch: p.epoch, LastSequence: last, LastUsed: p.lastUsed, Transaction: -1}
+		s := ProducerState{ID: id, Epoch: p.epoch, LastSequence: last, LastUsed: p.newest().appended, Transaction: -1}
 		if first, open := l.transactions.open[id]; open {
 			s.Transaction = int64(first)
 		}

@@ -30,6 +30,20 @@ func TestSequenceNumbersWrap(t *testing.T) {
 	}
 }
 
+func TestAppendTimesSurviveInAStateChunk(t *testing.T) {
+	l := memoryLog(t)
+	appendSequenced(l, 1, 0, 100)
+	appendSequenced(l, 1, 2, 200)
+	restored := newTracking()
+	restored.applyTrailer(l.appendTracking(nil))
+	l.tracking = restored
+	b, _ := kafka.Check(kafkatest.Sequenced(1, 0, 0, kafkatest.Values("a", "b")...))
+	b.AppendTime = 300
+	if _, duplicate, _ := l.AppendKafka(&b, 300); !duplicate || b.AppendTime != 100 {
+		t.Errorf("duplicate is %t, with the append time %d", duplicate, b.AppendTime)
+	}
+}
+
 func TestProducersAreBounded(t *testing.T) {
 	l := memoryLog(t)
 	const active = math.MaxInt64
