@@ -232,18 +232,35 @@ var errShareGroups = &wire.Error{Code: wire.InvalidRequest, Text: "FireMQ does n
 
 func (s *Session) findCoordinator(r *kmsg.FindCoordinatorRequest) {
 	const groupType, transactionType = 0, 1
+	const firstBatchedVersion = 4
 	leader := s.view().leader()
-	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: leader.NodeID, Host: leader.Host, Port: leader.Port}
-	if r.CoordinatorType != groupType && r.CoordinatorType != transactionType {
-		found = kmsg.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1}
-		found.ErrorCode, found.ErrorMessage = s.refused(errShareGroups).Fields()
+	var refusal *wire.Error // the last one, so that a request logs one line
+	find := func(key string) kmsg.FindCoordinatorResponseCoordinator {
+		var e *wire.Error
+		switch r.CoordinatorType {
+		case groupType:
+		case transactionType: // unlike the response to InitProducerId, this one can give the cause
+			e = unusableTransactionalID(key)
+		default:
+			e = errShareGroups
+		}
+		if e == nil {
+			return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: leader.NodeID, Host: leader.Host, Port: leader.Port}
+		}
+		refusal = e
+		return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1, ErrorCode: e.Code, ErrorMessage: &e.Text}
 	}
-	result := &kmsg.FindCoordinatorResponse{
-		ErrorCode: found.ErrorCode, ErrorMessage: found.ErrorMessage, NodeID: found.NodeID, Host: found.Host, Port: found.Port,
+	result := new(kmsg.FindCoordinatorResponse)
+	if r.Version < firstBatchedVersion {
+		found := find(r.CoordinatorKey)
+		result.ErrorCode, result.ErrorMessage = found.ErrorCode, found.ErrorMessage
+		result.NodeID, result.Host, result.Port = found.NodeID, found.Host, found.Port
 	}
 	for _, key := range distinct(r.CoordinatorKeys, itself) {
-		found.Key = key
-		result.Coordinators = append(result.Coordinators, found)
+		result.Coordinators = append(result.Coordinators, find(key))
+	}
+	if refusal != nil {
+		s.refused(refusal)
 	}
 	s.respond(result)
 }

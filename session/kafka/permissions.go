@@ -26,7 +26,7 @@ type idKind struct {
 
 var (
 	groupID       = &idKind{"group", GroupPrefix, wire.InvalidGroupID, wire.GroupAuthorizationFailed}
-	transactionID = &idKind{"transactional ID", TransactionPrefix, wire.InvalidRequest, wire.TransactionAuthorizationFailed}
+	transactionID = &idKind{"transactional ID", TransactionPrefix, wire.TransactionAuthorizationFailed, wire.TransactionAuthorizationFailed}
 )
 
 // mayUse reports whether the user has one of the rights on a name.

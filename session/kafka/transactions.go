@@ -2,13 +2,16 @@ package kafka
 
 import (
 	"cmp"
+	"fmt"
 	"math/rand/v2"
 	"time"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
@@ -20,7 +23,27 @@ import (
 const maxInlineTransaction = 128
 
 func (s *Session) checkTransactionalID(id string, rights ...auth.Right) *wire.Error {
+	if id != "" { // the coordinator refuses an empty ID with Kafka's code
+		if e := unusableTransactionalID(id); e != nil {
+			return e
+		}
+	}
 	return s.checkID(transactionID, id, rights)
+}
+
+// unusableTransactionalID refuses an ID that no producer can have. librdkafka retries after
+// INVALID_REQUEST until its timeout, but every client gives up after a failed authorization.
+func unusableTransactionalID(id string) *wire.Error {
+	var rule string
+	switch {
+	case len(id) > message.MaxName:
+		rule = fmt.Sprintf("can have at most %d bytes", message.MaxName)
+	case id == "" || !utf8.ValidString(id):
+		rule = "must be UTF-8 and not empty"
+	default:
+		return nil
+	}
+	return wire.Errorf(wire.TransactionAuthorizationFailed, "a transactional ID %s; change transactional.id", rule)
 }
 
 // changeTransaction calls the coordinator unless the request is refused already. It then responds

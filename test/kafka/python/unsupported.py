@@ -2,7 +2,7 @@
 
 import sys
 
-from confluent_kafka import Consumer, KafkaError, KafkaException
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 from confluent_kafka.admin import (
     AclBinding,
     AclOperation,
@@ -35,4 +35,8 @@ consumer = Consumer(BASE | {"group.id": TOPIC, "group.protocol": "consumer"})
 consumer.subscribe([TOPIC])
 error = failure(lambda: consumer.poll().error())
 assert "version not supported" in error.str(), error
+
+producer = Producer(BASE | {"transactional.id": "x" * 256})
+error = failure(lambda: producer.init_transactions(20))
+assert error.fatal() and "at most 255 bytes" in error.str(), error
 print("passed")
