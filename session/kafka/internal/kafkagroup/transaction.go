@@ -45,8 +45,7 @@ type transactions struct {
 	byID     map[string]*transaction
 	open     map[int64]*transaction // by producer ID
 	unstable map[groupPartition]int // how many open transactions have an offset for it
-
-	nextExpiry int64 // Unix ms before which no ID expires
+	byUse    usageHeap              // the IDs that can expire, which are those without an open transaction
 }
 
 func (all *transactions) init() {
@@ -72,6 +71,7 @@ type transaction struct {
 	record   broker.RecordID
 	memory   int
 	usedAt   time.Time // zero after a restart
+	place    int       // 1 + its index in transactions.byUse, or 0
 	timer    *time.Timer
 	deadline time.Time
 }
@@ -269,28 +269,4 @@ func (t *transaction) timeOut() {
 		c.hub.log.Warn("Kafka transaction timed out and was aborted; commit sooner or raise transaction.timeout.ms",
 			"transactional_id", t.id, "vhost", c.vhost, "timeout", t.timeout)
 	}
-}
-
-// expireTransactionalIDs forgets the IDs that have been unused for as long as a group's offsets are
-// kept. Both clocks must agree.
-func (c *Coordinator) expireTransactionalIDs(now int64, mono time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	all := &c.transactions
-	if c.closed || now <= all.nextExpiry {
-		return
-	}
-	all.nextExpiry = now + retention.Milliseconds()
-	var records []broker.RecordID
-	for id, t := range all.byID {
-		expiry := t.lastUsed + retention.Milliseconds()
-		if t.state == Ongoing || now <= expiry || mono.Sub(t.usedAt) <= retention {
-			all.nextExpiry = min(all.nextExpiry, expiry)
-			continue
-		}
-		records = append(records, t.record)
-		c.memory -= t.memory
-		delete(all.byID, id)
-	}
-	c.forget(records...)
 }

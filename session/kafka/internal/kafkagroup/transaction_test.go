@@ -210,6 +210,30 @@ func TestUnusedTransactionalIDsExpire(t *testing.T) {
 	})
 }
 
+func TestExpiryVisitsOnlyTheIDsThatAreDue(t *testing.T) {
+	play(t, inMemory, func(s *scene) {
+		const due = 2*expiryBatch + 1
+		renewed, open := s.writer("renewed"), s.writer("open")
+		open.add("t")
+		for i := range due {
+			s.writer(fmt.Sprint("due", i))
+		}
+		now, mono := s.broker.Now()+retention.Milliseconds()+1, time.Now().Add(retention+time.Millisecond)
+		s.elapse(time.Second)
+		s.writer(renewed.id)
+		s.writer("recent")
+		var removed []int
+		for range 4 {
+			removed = append(removed, s.expireSomeTransactionalIDs(now, mono))
+		}
+		s.equal("IDs per hold of the lock", removed, []int{expiryBatch, expiryBatch, 1, 0})
+		s.equal("remaining IDs", slices.Sorted(maps.Keys(s.transactions.byID)), "[open recent renewed]")
+		s.succeed(s.EndTransaction(open.id, open.Producer, true))
+		s.expireTransactionalIDs(now+time.Minute.Milliseconds(), mono.Add(time.Minute))
+		s.equal("IDs and memory in the end", []int{len(s.transactions.byID), s.memory}, "[0 0]")
+	})
+}
+
 // ledger is what the clients of a simulation know at one time.
 type ledger struct {
 	work    []work

@@ -151,6 +151,7 @@ func (t *transaction) apply(next transactionState, record broker.RecordID) {
 	}
 	t.transactionState, t.record, t.usedAt = next, record, time.Now()
 	all.byID[t.id] = t
+	all.byUse.update(t)
 	if t.state == Ongoing {
 		all.open[t.producer.ID] = t
 	}
