@@ -176,7 +176,7 @@ var findings = map[string]words{
 		"Bind each stream to the exchange, with the partition's number as the key and as x-stream-partition-order."},
 	"kafka-transaction-open": {api.Warning, "transaction", `A Kafka transaction has been open for \d+ seconds\.`,
 		`It times out in \d+ seconds\. Consumers wait for it in these partitions: 1 of 'orders'\.`,
-		`Check whether its producer is hung. Restart the producer, or run "firemq ctl abort-kafka-transaction".`},
+		`Check whether its producer is hung. Restart the producer, or run "firemq ctl abort-kafka-transaction transfers".`},
 	"stream-time-in-future": {api.Warning, "queue", `The stream's newest message is dated in the future\.`, `It was stored at \S+Z\. .+`,
 		"Check the system clock. If it is correct, publish a message to the stream, so that max-age and starts by time work again."},
 	"stream-compaction-failing": {api.Warning, "queue", `The stream cannot be compacted completely, .+`, `The last pass reported: .+`,

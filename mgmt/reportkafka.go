@@ -89,7 +89,8 @@ func (d *doctor) kafkaTransactions(r *request) {
 			d.find(api.Finding{
 				Severity: api.Warning, Code: "kafka-transaction-open", Kind: "transaction", VHost: vhost, Name: t.Name,
 				Summary: fmt.Sprintf("A Kafka transaction has been open for %d seconds.", t.Age/1000), Cause: cause,
-				Action: `Check whether its producer is hung. Restart the producer, or run "firemq ctl abort-kafka-transaction".`,
+				Action: fmt.Sprintf(`Check whether its producer is hung. Restart the producer, or run "%s".`,
+					ctlCommand("abort-kafka-transaction", vhost, t.Name)),
 			})
 		}
 	}
