@@ -299,7 +299,9 @@ func Inspect(o Options) (Inspection, error) {
 	}
 	for _, q := range r.queues {
 		r.install(q)
-		in.Queues = append(in.Queues, InspectedQueue{q.vhost, q.name, q.persistent, q.persistentBytes})
+		if q.name != stateQueue {
+			in.Queues = append(in.Queues, InspectedQueue{q.vhost, q.name, q.persistent, q.persistentBytes})
+		}
 	}
 	slices.SortFunc(in.Queues, func(a, b InspectedQueue) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))

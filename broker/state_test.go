@@ -77,6 +77,19 @@ func TestStateSurvivesCompactionCheckpointsAndCrashes(t *testing.T) {
 	}
 }
 
+func TestInspectionOmitsTheStateQueue(t *testing.T) {
+	r := newTableRun(t, vfs.NewMem())
+	_, e := r.State().Update([]byte("record"))
+	r.ok(e)
+	r.stop()
+	in, err := Inspect(r.options())
+	r.must(err)
+	r.boot()
+	if len(in.Queues) != 1 || in.Queues[0].Name != "s" {
+		t.Errorf("got the queues %v", in.Queues)
+	}
+}
+
 func TestStateIsHiddenAndEndsWithItsVHost(t *testing.T) {
 	b := smallBroker(t, vfs.NewMem(), Snapshot{VHosts: []string{"/"}})
 	defer b.Close()
