@@ -60,6 +60,11 @@ func TestCtlManagesKafkaGroups(t *testing.T) {
 	expect("delete-kafka-group audit", "Kafka group audit deleted")
 	expect("delete-kafka-group audit", "no Kafka group 'audit' in vhost '/'")
 
+	expect("list streams", `MAX-LAG\norders `)
+	_, err = kadm.NewClient(k).CreateTopic(ctx, 1, -1, map[string]*string{"cleanup.policy": new("compact")}, "table")
+	must(err)
+	expect("list streams --sort name", `MAX-LAG +COMPACTED\norders .* no\ntable .* yes\n$`)
+
 	producer, err := kgo.NewClient(kgo.SeedBrokers("127.0.0.1:"+port), kgo.TransactionalID("transfers"), kgo.DefaultProduceTopic("orders"))
 	must(err)
 	defer producer.Close()

@@ -59,6 +59,9 @@ func (x *ctl) show(p []byte, columns []column) error {
 	if !slices.ContainsFunc(rows, retains) {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == retainedColumn })
 	}
+	if !slices.ContainsFunc(rows, isCompacted) {
+		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == compactedColumn })
+	}
 	if !slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, "node") != cell(rows[0], "node") }) {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == nodeColumn })
 	}
@@ -229,9 +232,9 @@ func (x *ctl) showVerbs() []*cobra.Command {
 
 // sortQuery returns the query string that makes the API sort a list by a column heading.
 func sortQuery(heading, kind string, columns []column) (string, error) {
+	// The API has no fields for the columns that are computed here.
+	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == storedColumn || c == compactedColumn })
 	if kind == "queues" {
-		// The API has no field for storedColumn, which is computed here.
-		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == storedColumn })
 		columns = append([]column{{"DEPTH", "messages"}, {"MESSAGES", "messages"}}, columns...)
 	}
 	var headings []string

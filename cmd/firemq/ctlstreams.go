@@ -22,9 +22,11 @@ var (
 	maxLagColumn = column{"MAX-LAG", "max_offset_lag"}
 	// storedColumn comes last, and is shown only if a row has a value.
 	storedColumn = column{"STORED", "messages_stored"}
+	// compactedColumn is shown only if a stream is compacted.
+	compactedColumn = column{"COMPACTED", "compacted"}
 
 	streamColumns = []column{{"NAME", "name"}, {"STORED", "messages"}, {"BYTES", "message_bytes"}, {"FIRST", "first_offset"},
-		{"LAST", "committed_offset"}, {"SEGMENTS", "segments"}, {"CONSUMERS", "consumers"}, maxLagColumn}
+		{"LAST", "committed_offset"}, {"SEGMENTS", "segments"}, {"CONSUMERS", "consumers"}, maxLagColumn, compactedColumn}
 	streamConsumerColumns = []column{{"STREAM", "queue.name"}, {"NAME", "consumer_name"}, {"OFFSET", "offset"}, lagColumn,
 		{"CREDIT", "credits"}, {"STATE", "activity_status"}, {"USER", "channel_details.user"}, {"TAG", "consumer_tag"},
 		{"CONNECTION", "channel_details.connection_name"}}
@@ -57,6 +59,10 @@ func showAsStream(row map[string]any) {
 	if row["type"] == "stream" {
 		row[storedColumn.field] = row["messages_ready"]
 		row["messages_ready"] = "-"
+		row[compactedColumn.field] = "no"
+	}
+	if isCompacted(row) {
+		row[compactedColumn.field] = "yes"
 	}
 	if row["offset_lag"] == nil {
 		return
@@ -68,6 +74,8 @@ func showAsStream(row map[string]any) {
 		row["consumer_name"] = "-"
 	}
 }
+
+func isCompacted(row map[string]any) bool { return row["compaction"] != nil }
 
 func (x *ctl) superStreamVerbs() []*cobra.Command {
 	show := x.verb("show-super-stream SUPER-STREAM", "List the partitions of a super stream", func(a []string) error {

@@ -13,6 +13,7 @@ const MARKS = {
   "x-max-length": ["Lim", "Max length"], "x-max-length-bytes": ["Lim B", "Max length in bytes"],
   "x-dead-letter-exchange": ["DLX", "Dead letter exchange"], "x-max-priority": ["Pri", "Max priority"],
   "x-single-active-consumer": ["SAC", "Single active consumer"], "x-max-age": ["Age", "Max age"],
+  "x-retention-ms": ["Ret", "Retention in ms"],
 };
 
 export const features = (q) => [
@@ -20,11 +21,14 @@ export const features = (q) => [
   q.auto_delete && badge("AD", "Auto-delete: deleted when its last consumer unsubscribes"),
   q.exclusive && badge("Excl", "Exclusive to one connection"),
   Object.keys(q.arguments ?? {}).map((k) => MARKS[k] && badge(MARKS[k][0], `${MARKS[k][1]}: ${JSON.stringify(q.arguments[k])}`)),
+  q.compaction && badge("Compact", "Compacted: keeps the newest message of each key"),
   q.policy && badge(q.policy, "Policy", "policy"),
   q.operator_policy && badge(q.operator_policy, "Operator policy", "policy"),
 ];
 
 const r = (q, name) => rate(q.message_stats?.[`${name}_details`]?.rate);
+
+const compactionState = (c) => (c.error ? `Failing: ${c.error}` : `${plural(c.removed_messages, "message")} removed, ${bytes(c.dirty_bytes)} waiting`);
 
 export const queueLink = (q) => anchor(q.name, "queues", q.vhost, q.name);
 
@@ -59,7 +63,7 @@ export function queues(ctx) {
   return listPage(ctx, {
     title: "Queues", what: "queues", vhosts: true, sort: "name",
     where: () => (ctx.vhost ? `/queues${path(ctx.vhost)}` : "/queues"),
-    fields: "name,vhost,type,durable,auto_delete,exclusive,arguments,policy,operator_policy,messages,messages_ready,messages_unacknowledged,messages_delayed,oldest_message_age,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
+    fields: "name,vhost,type,durable,auto_delete,exclusive,arguments,compaction,policy,operator_policy,messages,messages_ready,messages_unacknowledged,messages_delayed,oldest_message_age,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
     actions: button("New queue", () => create(ctx), "primary"),
     empty: "There are no queues here yet.",
     columns: [
@@ -165,6 +169,7 @@ function queue(ctx, vhost, name) {
       ["Oldest ready message", q.oldest_message_age > 0 ? `since ${date(Date.now() - q.oldest_message_age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
       ["Offsets", stream && q.messages ? `${num(q.first_offset)} to ${num(q.committed_offset)}` : null], ["Segments", q.segments],
+      ["Compaction", q.compaction && compactionState(q.compaction)],
       ["Open Kafka transaction", q.last_stable_offset == null ? null : `Consumers wait at offset ${num(q.last_stable_offset)}`],
       ["Delivery limit", q.delivery_limit],
       ["Memory", bytes(q.memory)],

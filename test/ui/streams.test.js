@@ -143,3 +143,10 @@ test("streams and super streams are created, and a super stream is deleted", asy
   await page.getByText("There are no super streams here yet.").waitFor();
   assert.equal((await api("GET", `/queues/%2F/${encodeURIComponent(name)}-eu`)).status, 404);
 });
+
+test("a compacted stream is marked in the list and on its page", async (t) => {
+  await declare(t, "table", { ...STREAM, "x-cleanup-policy": "compact" }, ["a"]);
+  const page = await open(t, { hash: "#/queues" });
+  await page.getByRole("row", { name: /^table .*Compact/ }).getByRole("link", { name: "table" }).click();
+  await page.getByText("0 messages removed").waitFor();
+});
