@@ -69,6 +69,13 @@ func (b *Broker) prepareStreams() {
 	b.streams.compactor = compact.New(b.compactorOptions())
 }
 
+// CompactStreams runs the passes that are due and waits for them. The broker also does so in the
+// background, so this is for a caller that must choose the time, such as a simulation.
+func (b *Broker) CompactStreams() {
+	b.streams.FlushAll()
+	b.streams.compactor.RunDue()
+}
+
 // PinStreams keeps the stream segments in place for a backup. Call files after listing the journal,
 // so that the backup has every message that was moved from a queue to a stream.
 func (b *Broker) PinStreams() (files func() []stream.File, release func()) { return b.streams.Pin() }

@@ -17,8 +17,9 @@ import (
 )
 
 // TestSimulationOfBrokers runs a real broker on each leader, with a quorum queue, streams,
-// transactions and protocol state. Nothing confirmed may be lost, and the cluster must serve again
-// when the faults end. The broker's goroutines can vary a run, so a seed may need a few repetitions.
+// transactions, compaction and protocol state. Nothing confirmed may be lost, and the cluster must
+// serve again when the faults end. The broker's goroutines can vary a run, so a seed may need a few
+// repetitions.
 func TestSimulationOfBrokers(t *testing.T) {
 	simulate(t, threeNodes, func(s *simulation) {
 		w := &brokerRun{s: s, commits: make(chan proposal), ledger: newLedger(s.rng)}
@@ -28,13 +29,14 @@ func TestSimulationOfBrokers(t *testing.T) {
 			s.history.copying = true
 			w.format.Store(int64(dataFormats[2]))
 		}
-		for range 60 {
+		for range 80 {
 			w.step()
 		}
 		w.retire()
 		s.settle()
 		w.verify()
-	}, "promotion", "message", "transaction", "state", "ack", "failed commit", "cut", "power loss", "replace", "repair", "snapshot")
+	}, "promotion", "message", "transaction", "state", "ack", "compaction",
+		"failed commit", "cut", "power loss", "replace", "repair", "snapshot")
 }
 
 // brokerRun drives the simulation while it waits for a broker, whose commits arrive one at a time.
@@ -148,6 +150,11 @@ func (w *brokerRun) promote() error {
 		files.Recovered()
 		if w.client, err = newSimClient(l.ctx, w.broker); err != nil {
 			return err
+		}
+		if w.atomic {
+			if err := w.client.declareTable(); err != nil {
+				return err
+			}
 		}
 		return w.client.declare()
 	})

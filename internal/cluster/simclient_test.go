@@ -199,7 +199,18 @@ func (l *ledger) randomRequest(c *simClient, atomic bool) (event string, request
 		}
 		return nil
 	}
-	switch r := l.rng.IntN(8); {
+	kinds := 8
+	if atomic { // that format also has compaction
+		kinds = 12
+	}
+	switch r := l.rng.IntN(kinds); {
+	case r >= 8:
+		return "compaction", func() error {
+			if err := confirm(c.update(number, body), simTable); err != nil {
+				return err
+			}
+			return c.compact()
+		}
 	case r < len(simTargets):
 		return "message", func() error { return confirm(c.publish(simTargets[r], body, true), simTargets[r]) }
 	case r < 6:
@@ -279,7 +290,7 @@ func (l *ledger) verify(c *simClient) error {
 			}
 		}
 	}
-	return l.verifyState(c.conn.State())
+	return errors.Join(l.verifyTable(c), l.verifyState(c.conn.State()))
 }
 
 // verifyState expects one record, because each update replaces the previous one atomically.

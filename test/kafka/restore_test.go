@@ -1,0 +1,68 @@
+package kafka
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/must"
+)
+
+// restoreBackup starts a broker from a new backup of another one.
+func restoreBackup(t *testing.T, from *brokertest.Broker) *brokertest.Broker {
+	restored := newNode(t)
+	result := brokertest.Run(t, from.API.Call(t, "POST", "/api/backup", ""), nil, "restore", "-", "--data", restored.Options.Data)
+	if result.Code != 0 {
+		t.Fatalf("restore: %+v", result)
+	}
+	restored.Start(t)
+	return restored
+}
+
+func TestBackupDuringATransaction(t *testing.T) {
+	t.Parallel()
+	n := startFireMQ(t)
+	s := newScene(t, n.Addr("kafka"), "events")
+	s.create(1)
+	s.produce(0, "before")
+	x := s.transactor("open", 10*time.Minute)
+	x.write(0, "open")
+	s.produce(0, "after")
+	restored := restoreBackup(t, n)
+	s.wantCode("commit in the original", x.end(true), nil)
+
+	s.addr = restored.Addr("kafka")
+	s.awaitCommitted(0, 1, "before")
+	restored.API.Call(t, "DELETE", "/api/kafka/transactions/%2F/"+x.id, nil)
+	s.awaitCommitted(0, 4, "before after")
+}
+
+func TestReplacedNodeLeadsACompactedTopic(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	leader := c.Leader(t)
+	s := newScene(t, leader.Addr("kafka"), "table")
+	s.declareCompacted(leader.API)
+	s.startCompaction(leader.API)
+	s.produceBatch(kgo.NoCompression(), kgo.KeyStringRecord("a", "a1"), kgo.KeyStringRecord("b", "b1"), kgo.KeyStringRecord("a", "a2"))
+	s.awaitCompacted(leader.API, 2, 3)
+
+	replaced := c.Without(leader)[0]
+	replaced.Kill()
+	must.Succeed(t, os.RemoveAll(replaced.Options.Data))
+	replaced.Start(t)
+	name := 'a' + slices.Index(c, replaced)
+	c.Leader(t).API.Call(t, "POST", "/api/cluster/transfer", fmt.Sprintf(`{"node": "%c"}`, name))
+	s.await("the replaced node leads", true, func() any { return c.Leader(t) == replaced })
+
+	s.addr = replaced.Addr("kafka")
+	s.equal("values", values(s.read(0, 0, 2)), "b1 a2")
+	s.produceBatch(kgo.NoCompression(), kgo.KeyStringRecord("b", "b2"))
+	s.awaitCompacted(replaced.API, 2, 4)
+	s.equal("values after its own pass", values(s.read(0, 0, 2)), "a2 b2")
+}
