@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -75,6 +76,10 @@ func (b *Broker) CompactStreams() {
 	b.streams.FlushAll()
 	b.streams.compactor.RunDue()
 }
+
+// EraseRemoved frees the journal's copies of the messages that streams have removed, so that a backup
+// does not get them. It gives up if that would copy a large backlog, or when ctx ends.
+func (b *Broker) EraseRemoved(ctx context.Context) { b.store.EraseRemoved(ctx) }
 
 // PinStreams keeps the stream segments in place for a backup. Call files after listing the journal,
 // so that the backup has every message that was moved from a queue to a stream.

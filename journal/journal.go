@@ -175,6 +175,7 @@ type Journal struct {
 	log       atomic.Pointer[table]
 	floor     atomic.Uint64
 	released  atomic.Uint64 // see ReleaseStreams
+	erasing   atomic.Uint64 // see SealForErasure
 	covered   atomic.Uint64 // position of the last checkpoint since Open
 	committed atomic.Uint64
 	appended  atomic.Int64 // total, as of the last Unlock

@@ -124,7 +124,7 @@ func (j *Journal) free(s *segment) error {
 	}
 	spare = spare || next != nil && !next.exists // reuse costs less than filling a new file
 	var err error
-	whole := j.replica == nil && s.end <= s.segSize && (!s.grows || nearlyFull(s.end, s.segSize))
+	whole := j.replica == nil && j.reusable(s) && s.end <= s.segSize && (!s.grows || nearlyFull(s.end, s.segSize))
 	switch {
 	case whole && !j.hasSpare.Load() && spare:
 		if err = j.o.FS.Rename(s.name, j.path(spareName)); err == nil {

@@ -49,7 +49,7 @@ type segment struct {
 
 	end    int64 // file offset of the next record; guarded by Journal.mu
 	sealed bool  // guarded by Journal.mu
-	early  bool  // seal it at the next append: see keeper.prepare; guarded by Journal.mu
+	early  bool  // seal it at the next append: see prepare and SealForErasure; guarded by Journal.mu
 
 	live     atomic.Int64  // targets that are not settled; any goroutine
 	weight   atomic.Int64  // of these targets; any goroutine

@@ -1,13 +1,18 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"io"
+	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster"
 )
+
+// erasureTimeout bounds how long a backup waits for the journal to drop removed stream messages.
+const erasureTimeout = 10 * time.Second
 
 // backup implements mgmt.Options.Backup.
 func (s *Server) backup(b *broker.Broker) (archive io.ReadCloser, size int64, err error) {
@@ -40,6 +45,9 @@ func (s *Server) backup(b *broker.Broker) (archive io.ReadCloser, size int64, er
 }
 
 func (in *instance) snapshot() (*backup.Snapshot, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), erasureTimeout)
+	defer cancel()
+	in.broker.EraseRemoved(ctx)
 	if in.term != nil {
 		if err := in.dir.UpgradeFormat(); err != nil {
 			return nil, err

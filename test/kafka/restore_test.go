@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -65,4 +66,27 @@ func TestReplacedNodeLeadsACompactedTopic(t *testing.T) {
 	s.produceBatch(kgo.NoCompression(), kgo.KeyStringRecord("b", "b2"))
 	s.awaitCompacted(replaced.API, 2, 4)
 	s.equal("values after its own pass", values(s.read(0, 0, 2)), "a2 b2")
+}
+
+// The group's offset is a live record in the journal segment that has the superseded value.
+func TestBackupOmitsCompactedRecords(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T) *brokertest.Broker{
+		"node":    func(t *testing.T) *brokertest.Broker { return startFireMQ(t) },
+		"cluster": func(t *testing.T) *brokertest.Broker { return startCluster(t).Leader(t) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := start(t)
+			s := newScene(t, n.Addr("kafka"), "table")
+			s.declareCompacted(n.API)
+			s.startCompaction(n.API)
+			s.produceBatch(kgo.NoCompression(), kgo.KeyStringRecord("k", "superseded"), kgo.KeyStringRecord("k", "current"))
+			s.commit(1)
+			s.awaitCompacted(n.API, 1, 2)
+			s.equal("the backup has the old value", strings.Contains(n.API.Call(t, "POST", "/api/backup", ""), "superseded"), false)
+
+			s = newScene(t, restoreBackup(t, n).Addr("kafka"), s.name)
+			s.equal("restored values and offsets", []any{values(s.read(0, 0, 1)), s.committed(s.name)}, "[current map[0:1]]")
+		})
+	}
 }

@@ -31,6 +31,7 @@ type compactor struct {
 	quit    chan struct{}
 	running sync.WaitGroup
 	copied  atomic.Int64 // records
+	erasure erasure
 
 	// Guarded by Store.Maintenance.
 	segment    uint64   // the segment copied last
@@ -62,6 +63,9 @@ func (s *Store) runCompactor() {
 			s.Compact(false)
 		case <-tick.C:
 			s.Compact(true)
+			s.advanceErasure()
+		case c.erasure.waiter = <-c.erasure.nextRequest():
+			s.advanceErasure()
 		}
 	}
 }
@@ -180,9 +184,13 @@ func (s *Store) checkpointWhenDue() {
 	c, j := &s.compactor, s.j
 	due := j.Tail(c.checkpoint) >= max(cmp.Or(s.checkpointBytes, defaultCheckpointBytes), checkpointRatio*c.size)
 	frees := j.Low() && j.Kept()
-	if !frees && !(due && s.affords(c.size)) {
-		return
+	if frees || due && s.affords(c.size) {
+		s.writeCheckpoint()
 	}
+}
+
+func (s *Store) writeCheckpoint() {
+	c := &s.compactor
 	pos, size, err := s.Checkpoint(false)
 	switch {
 	case err == nil:

@@ -70,6 +70,7 @@ type Store struct {
 func New(o journal.Options, index Index, checkpointBytes int64) *Store {
 	s := &Store{options: o, index: index, checkpointBytes: checkpointBytes}
 	s.compactor.wake, s.compactor.quit = make(chan struct{}, 1), make(chan struct{})
+	s.compactor.erasure.requests = make(chan chan struct{})
 	_, s.replicated = o.FS.(vfs.Replicated)
 	s.options.OnWaste = s.compactor.signal
 	return s

@@ -70,8 +70,15 @@ func (s *Store) describeStreamsWhenDue() {
 	if size, ok := s.prepareDescription(); !ok || tail < ratio*size {
 		return
 	}
+	s.replaceStreamRecords()
+}
+
+// replaceStreamRecords lets the journal free all stream records so far. It reports whether it did.
+func (s *Store) replaceStreamRecords() bool {
 	described, _ := s.describeStreams()
-	if s.j.Sync(s.Barrier()) == nil {
-		s.j.ReleaseStreams(described)
+	if s.j.Sync(s.Barrier()) != nil {
+		return false
 	}
+	s.j.ReleaseStreams(described)
+	return true
 }

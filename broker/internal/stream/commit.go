@@ -146,6 +146,9 @@ func (l *Log) commit(e end) {
 		l.wakeReaders()
 		clear(l.waiting)
 	}
+	if e.start > l.committed.start {
+		l.set.removals.Add(1)
+	}
 	l.set.committed.Add(e.at - l.committed.at)
 	l.committed = e
 	l.start.Store(e.start)

@@ -84,6 +84,7 @@ func (s *Set) Replay(pos uint64, body []byte) error {
 		switch kind {
 		case itemDeleted:
 			l.replayed = nil
+			s.removals.Add(1)
 			continue
 		case itemComplete:
 			l.replayed = &replayed{definition: slices.Clone(in.bytes()), tracking: newTracking(), completeAt: pos}
@@ -96,6 +97,9 @@ func (s *Set) Replay(pos uint64, body []byte) error {
 		}
 		l.replayed.changedAt = pos
 		l.replayed.apply(&in)
+		if r := l.replayed; r.lastExpired > 0 || r.tracked[startKey] > 0 || r.tracked[cleanKey] > 0 {
+			s.removals.Add(1)
+		}
 	}
 	if in.Malformed {
 		return errRecord

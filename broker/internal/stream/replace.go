@@ -306,6 +306,7 @@ func (r *Replacement) exchange() (removed uint64) {
 	}
 	l.segments = slices.Replace(l.segments, from, to, s)
 	l.compaction.removed += removed
+	l.set.removals.Add(removed)
 	l.described = false
 	l.markDirty()
 	l.measure()

@@ -102,6 +102,9 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 			l.config.reportChange()
 		}
 	}
+	if l.lastExpired > before {
+		l.set.removals.Add(1)
+	}
 	if l.lastExpired > before && !gone {
 		l.forgetAborted(l.segments[0].first)
 	}

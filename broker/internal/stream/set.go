@@ -84,6 +84,7 @@ type Set struct {
 	journaled                   atomic.Bool  // see useJournal; never reset
 	full                        atomic.Bool  // the last deferred write found no space
 	failure                     atomic.Pointer[error]
+	removals                    atomic.Uint64
 
 	mu       sync.Mutex
 	logs     map[uint64]*Log
@@ -185,6 +186,10 @@ func (s *Set) unstored() int64 {
 	stored := s.stored.Load()
 	return s.appended.Load() - stored
 }
+
+// Removals is a count that rises whenever a stream has removed messages. It starts above 0 if the
+// journal may still have messages that an earlier process removed.
+func (s *Set) Removals() uint64 { return s.removals.Load() }
 
 // Start begins deferred writes and retention.
 func (s *Set) Start() {
