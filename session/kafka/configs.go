@@ -283,7 +283,7 @@ func (s *Session) replaceConfigs(r *kmsg.AlterConfigsRequest) {
 			return
 		}
 		s.alter(&a, r.ValidateOnly, done)
-	}, func() { s.respondBuilt(len(resources), result, nil) })
+	}, func() { s.respondBuilt(len(resources), result, s.conn.AwaitTopology) })
 }
 
 func (s *Session) alterConfigs(r *kmsg.IncrementalAlterConfigsRequest) {
@@ -307,5 +307,5 @@ func (s *Session) alterConfigs(r *kmsg.IncrementalAlterConfigsRequest) {
 			return
 		}
 		s.alter(&a, r.ValidateOnly, done)
-	}, func() { s.respondBuilt(len(resources), result, nil) })
+	}, func() { s.respondBuilt(len(resources), result, s.conn.AwaitTopology) })
 }
