@@ -4,12 +4,34 @@ package qualify
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"time"
 
 	streamamqp "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
 	streammessage "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 )
+
+// connectStream abandons a call that opens a connection. The library waits for ever if the socket
+// closes during its login.
+func connectStream[T any](connect func() (T, error)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	go func() {
+		value, err := connect()
+		done <- result{value, err}
+	}()
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-time.After(10 * time.Second):
+		return *new(T), errors.New("the stream client is still connecting")
+	}
+}
 
 func onEnvironment(f func(context.Context, *stream.Environment) error) client {
 	return func(ctx context.Context, n *node) error {
@@ -18,11 +40,13 @@ func onEnvironment(f func(context.Context, *stream.Environment) error) client {
 		for _, host := range append([]*node{n}, n.alternatives()...) {
 			uris = append(uris, host.url("rabbitmq-stream", "stream")+"/%2f")
 		}
-		env, err := stream.NewEnvironment(stream.NewEnvironmentOptions().SetUris(uris))
+		env, err := connectStream(func() (*stream.Environment, error) {
+			return stream.NewEnvironment(stream.NewEnvironmentOptions().SetUris(uris))
+		})
 		if err != nil {
 			return err
 		}
-		defer env.Close()
+		defer func() { go env.Close() }() // an abandoned call can hold its lock
 		return f(ctx, env)
 	}
 }
@@ -32,7 +56,9 @@ func onEnvironment(f func(context.Context, *stream.Environment) error) client {
 func publishStream(name string, s *source) client {
 	var batch []message
 	return onEnvironment(func(ctx context.Context, env *stream.Environment) error {
-		producer, err := env.NewProducer(name, stream.NewProducerOptions().SetProducerName(s.name))
+		producer, err := connectStream(func() (*stream.Producer, error) {
+			return env.NewProducer(name, stream.NewProducerOptions().SetProducerName(s.name))
+		})
 		if err != nil {
 			return err
 		}
@@ -92,13 +118,15 @@ func readStream(name string, s *sink) client {
 			defer delivering.Unlock()
 			ended = true
 		}()
-		consumer, err := env.NewConsumer(name, func(c stream.ConsumerContext, m *streamamqp.Message) {
+		receive := func(c stream.ConsumerContext, m *streamamqp.Message) {
 			delivering.Lock()
 			defer delivering.Unlock()
 			if !ended {
 				s.read(name, c.Consumer.GetOffset(), m.GetData())
 			}
-		}, stream.NewConsumerOptions().SetCRCCheck(true).SetOffset(stream.OffsetSpecification{}.Offset(s.resume())))
+		}
+		options := stream.NewConsumerOptions().SetCRCCheck(true).SetOffset(stream.OffsetSpecification{}.Offset(s.resume()))
+		consumer, err := connectStream(func() (*stream.Consumer, error) { return env.NewConsumer(name, receive, options) })
 		if err != nil {
 			return err
 		}
