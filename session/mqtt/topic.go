@@ -162,10 +162,16 @@ func parseFilter(filter string) (plain, sharedQueue string, ok bool) {
 	return plain, abbreviate("mqtt-shared-"+shared, message.MaxName), ok
 }
 
-// permissionVariable returns the value of {client_id} in topic permissions. An ID that could act as
-// a wildcard or contains "/" has none.
+// losslessMark makes auth.Access.ForClient map the client ID and the user name like topic levels.
+const losslessMark = "\x00"
+
+// permissionVariable returns the client ID for topic permissions. Under RabbitMQ's mapping, an ID
+// that could act as a wildcard or contains "/" has none.
 func (m mapping) permissionVariable(clientID string) string {
-	if strings.ContainsAny(clientID, "+#/") || m == rabbitMQ && strings.Contains(clientID, "*") {
+	if m == lossless {
+		return losslessMark + clientID
+	}
+	if strings.ContainsAny(clientID, "+#/*") {
 		return ""
 	}
 	return m.key(clientID)

@@ -207,3 +207,52 @@ func TestConcurrentTakeovers(t *testing.T) {
 	contains(t, b.resume(t, "same").read(), "t=kept q1")
 	b.await(t, "/api/overview", `"connections":2,`)
 }
+
+func TestUserNameInTopicPermissions(t *testing.T) {
+	t.Parallel()
+	start := func(flags ...string) *target {
+		b := fireMQ(t, flags...)
+		for _, user := range []string{"a.b", "a%2Fb", "%2B", "%23", "*"} {
+			b.api(t, "PUT", "/api/users/"+user, `{"password":"p","tags":""}`)
+			b.api(t, "PUT", "/api/permissions/%2F/"+user, `{"configure":".*","write":".*","read":".*"}`)
+			b.api(t, "PUT", "/api/topic-permissions/%2F/"+user,
+				`{"exchange":"amq.topic","write":"^d\\.{username}\\.t$","read":"^d\\.{username}\\.t$"}`)
+		}
+		return b
+	}
+	allowed := func(b *target, user, id, topic string) {
+		t.Helper()
+		b.device(t, id, as(user, "p")).subscribe(topic, 0).send(message(topic, "", 0)).expect(topic + "= q0").leave()
+	}
+	refused := func(b *target, user, id, filter string) {
+		t.Helper()
+		d := b.device(t, id, as(user, "p")).send(subscribe(options{Topic: filter})).expect("SUBACK 87")
+		if !strings.ContainsAny(filter, "+#") {
+			d.send(message(filter, "", 1)).expect("DISCONNECT 87")
+		}
+	}
+
+	b := start()
+	for _, id := range []string{"plain", "with/slash"} {
+		allowed(b, "a.b", id, "d/a.b/t")
+		refused(b, "a.b", id, "d/a/b/t")
+	}
+	allowed(b, "*", "", "d/*/t")
+	refused(b, "*", "", "d/+/t")
+	for _, user := range []string{"a/b", "+", "#"} {
+		for _, level := range []string{"a/b", "a.b", "+", "*", "{username}"} {
+			refused(b, user, "", "d/"+level+"/t")
+		}
+	}
+
+	// A connection keeps the mapping when permissions change.
+	d := b.device(t, "", as("a.b", "p"))
+	b.api(t, "PUT", "/api/topic-permissions/%2F/a.b", `{"exchange":"amq.topic","write":"^e\\.{username}\\.{client_id}$|^f\\.{username}$","read":""}`)
+	d.publish("f/a.b", "").send(message("f/a/b", "", 1)).expect("DISCONNECT 87")
+	b.device(t, "c.d", as("a.b", "p")).publish("e/a.b/c.d", "")
+	b.device(t, "c/d", as("a.b", "p")).send(message("e/a.b/{client_id}", "", 1)).expect("DISCONNECT 87")
+
+	// Other protocols and RabbitMQ's mapping insert the name unchanged.
+	b.session(t, "login:a.b|passcode:p").call("SEND|destination:/topic/f.a.b", "")
+	allowed(start("--mqtt-topic-mapping", "rabbitmq"), "a.b", "", "d/a/b/t")
+}
