@@ -159,13 +159,19 @@ func checkServing(r *request) error {
 	if r.s.suspended() {
 		return r.health("the rabbit node is not currently available to serve", nil)
 	}
-	if !slices.ContainsFunc(r.s.listeners(), func(l api.Listener) bool { return strings.HasPrefix(l.Protocol, "amqp") }) {
+	// RabbitMQ requires an AMQP listener. Any messaging listener counts here, because await_startup
+	// and check_running use this check, and must pass on a broker for MQTT or Kafka alone.
+	if !slices.ContainsFunc(r.s.listeners(), isMessaging) {
 		return r.health("no active listeners for AMQP/AMQPS", nil)
 	}
 	if full, open := r.s.connectionsFull(); full {
 		return r.health(connectionsFullReason, map[string]any{"connections": open})
 	}
 	return r.health("", nil)
+}
+
+func isMessaging(l api.Listener) bool {
+	return slices.ContainsFunc(listeners.Clients, func(c listeners.Listener) bool { return c.Protocol == l.Protocol })
 }
 
 // expiring is one listener whose certificate ends soon.

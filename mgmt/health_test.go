@@ -97,8 +97,13 @@ func TestHealthChecks(t *testing.T) {
 			local:  {"reason": "There are alarms in effect on the node", "alarms": alarm("disk space")},
 			whole:  {"reason": "resource alarm(s) in effect:[disk]"},
 		}},
-		"no AMQP": {func() { in.listeners = []mgmt.Listener{{Protocol: "fire", Addr: port(5680)}} }, map[string]object{
+		"no messaging listener": {func() { in.listeners = nil }, map[string]object{
 			serving:  {"reason": "no active listeners for AMQP/AMQPS"},
+			protocol: {"reason": "No active listener", "missing": []any{"amqp"}, "protocols": []any{"http", "http/prometheus"}},
+			pair:     {"reason": "No active listener", "missing": []any{"amqp/ssl", "amqp"}, "protocols": []any{"http", "http/prometheus"}},
+			fiveK:    {"reason": "No active listener", "missing": 5672.0, "ports": []any{float64(g.s.Addr().(*net.TCPAddr).Port)}},
+		}},
+		"no AMQP": {func() { in.listeners = []mgmt.Listener{{Protocol: "fire", Addr: port(5680)}} }, map[string]object{
 			protocol: {"reason": "No active listener", "missing": []any{"amqp"}, "protocols": []any{"fire", "http", "http/prometheus"}},
 			pair:     {"reason": "No active listener", "missing": []any{"amqp/ssl", "amqp"}, "protocols": []any{"fire", "http", "http/prometheus"}},
 			fiveK:    {"reason": "No active listener", "missing": 5672.0, "ports": []any{5680.0, float64(g.s.Addr().(*net.TCPAddr).Port)}},
