@@ -155,7 +155,7 @@ func (s *client) acquire(state *sessionState) (present bool, err error) {
 	case old.owner != nil:
 		owner := old.owner
 		owner.Do(func() { owner.Evict(errTakenOver) })
-	case s.request.CleanStart || s.queueDeleted(old):
+	case s.request.CleanStart || v.queueDeleted(old):
 		err = v.discard(old)
 		s.Conn.AwaitState()
 	default:
@@ -191,11 +191,6 @@ func (s *client) acquire(state *sessionState) (present bool, err error) {
 	v.online[s] = struct{}{}
 	v.peakOnline = max(v.peakOnline, len(v.online))
 	return present, nil
-}
-
-// queueDeleted reports whether an operator has ended a session by deleting its queue.
-func (s *client) queueDeleted(state *sessionState) bool {
-	return state.subscriptions.usesOwnQueue() && !s.vhost.hasQueue(state.queue)
 }
 
 // resume restarts the session's own queue and its unacknowledged messages.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/monotonic"
 )
 
 // A session with more records or shared subscriptions than this ends in the background.
@@ -19,12 +20,56 @@ const retryDelay = 1000
 
 // sweep applies the deadlines that have passed, and schedules the next ones.
 func (v *vhost) sweep() {
+	v.hub.mu.Lock()
+	orphans := v.orphans
+	v.orphans = nil
+	v.hub.mu.Unlock()
+	for _, s := range orphans {
+		v.expireOrphan(s)
+		runtime.Gosched()
+	}
 	now := v.hub.broker.Now()
 	for v.expireNext(now) {
 		runtime.Gosched() // otherwise this goroutine takes the lock again before a waiter wakes
 	}
 	for v.expireRetained(now) {
 		runtime.Gosched()
+	}
+}
+
+// watchQueue makes a sweep end the session if its queue is deleted or already missing.
+func (v *vhost) watchQueue(c *broker.Conn, s *sessionState) {
+	deleted := func() { // the deleting goroutine may hold v.mu
+		v.hub.mu.Lock()
+		defer v.hub.mu.Unlock()
+		v.orphans = append(v.orphans, s)
+		v.hub.setTimer(monotonic.Millis())
+	}
+	s.stopWatching()
+	var missing *broker.Error
+	if s.unwatch, missing = c.WatchQueue(s.queue, deleted); missing != nil {
+		deleted()
+	}
+}
+
+func (s *sessionState) stopWatching() {
+	if s.unwatch != nil {
+		s.unwatch()
+		s.unwatch = nil
+	}
+}
+
+// queueDeleted reports whether an operator has ended a session by deleting its queue.
+func (v *vhost) queueDeleted(s *sessionState) bool {
+	return s.subscriptions.usesOwnQueue() && !v.hasQueue(s.queue)
+}
+
+// expireOrphan skips a connected session, which expires when its cancelled client has left.
+func (v *vhost) expireOrphan(s *sessionState) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.session(s.id) == s && s.owner == nil && !s.ending {
+		v.retryAfter(s, v.expire(s))
 	}
 }
 
@@ -64,7 +109,7 @@ func (v *vhost) retryAfter(s *sessionState, err error) {
 // expire applies the deadlines of a session that has no owner, and schedules the next one.
 func (v *vhost) expire(s *sessionState) (err error) {
 	at := v.hub.broker.Now()
-	if s.expiresAt() <= at {
+	if s.expiresAt() <= at || v.queueDeleted(s) {
 		return v.discard(s)
 	}
 	if s.will != nil && s.dueAt() <= at {
@@ -81,6 +126,7 @@ func (v *vhost) discard(s *sessionState) error {
 	if err := v.publishOfflineWill(s); err != nil {
 		return err
 	}
+	s.stopWatching()
 	if s.subscriptions.shared > discardShares || s.persistent && s.recordCount() > discardRecords {
 		return v.beginDiscard(s)
 	}

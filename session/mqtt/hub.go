@@ -68,15 +68,26 @@ func Open(b *broker.Broker, o HubOptions) (*Hub, error) {
 	if o.RabbitMQTopics {
 		h.mapping = rabbitMQ
 	}
-	for _, name := range b.VHosts() {
-		if state, _ := b.State(name); len(state.Records()) > 0 {
-			if err := h.vhost(name, state).load(); err != nil {
-				return nil, fmt.Errorf("vhost '%s': %w", name, err)
-			}
-		}
+	if err := h.load(); err != nil {
+		h.Close()
+		return nil, err
 	}
 	h.sweep()
 	return h, nil
+}
+
+// load holds off sweeps, because vhost.load works without vhost.mu.
+func (h *Hub) load() error {
+	h.sweeping.Lock()
+	defer h.sweeping.Unlock()
+	for _, name := range h.broker.VHosts() {
+		if state, _ := h.broker.State(name); len(state.Records()) > 0 {
+			if err := h.vhost(name, state).load(); err != nil {
+				return fmt.Errorf("vhost '%s': %w", name, err)
+			}
+		}
+	}
+	return nil
 }
 
 // Close stops the expiry of sessions and the publishing of delayed wills.

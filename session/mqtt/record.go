@@ -122,10 +122,12 @@ func (v *vhost) load() error {
 	for _, queue := range v.shares.Keys() {
 		v.leaveShare(queue, 0) // a crash may have left it without members
 	}
-	if len(remapped) == 0 {
-		return nil
-	}
 	return v.administer(func(c *broker.Conn) {
+		for _, s := range v.sessions.Scan {
+			if s.subscriptions.usesOwnQueue() {
+				v.watchQueue(c, s)
+			}
+		}
 		for _, b := range remapped {
 			if err := v.rebind(c, b); err != nil {
 				v.hub.opt.Log.Warn("cannot apply mqtt.topic_mapping to a stored subscription until its client connects",

@@ -39,6 +39,7 @@ type sessionState struct {
 	record       broker.RecordID
 	memory       int64                      // of the subscriptions
 	received     map[uint16]broker.RecordID // QoS 2 messages that await PUBREL
+	unwatch      func()                     // stops watchQueue; may be nil
 
 	// Deliveries use these, so the owner changes them with its outbox locked.
 	subscriptions subscriptionSet

@@ -234,6 +234,9 @@ func (s *client) consume(queue, tag string, durable bool) error {
 	if e == nil {
 		consumer.Subscriptions = s.bindingsOf(queue)
 		consumer.Start()
+		if durable && tag == ownConsumer {
+			s.vhost.watchQueue(s.Conn, s.session)
+		}
 	}
 	return endpoint.Err(e)
 }

@@ -23,6 +23,8 @@ type vhost struct {
 	subscriptions      atomic.Int64
 	subscriptionMemory memoryShare
 
+	orphans []*sessionState // whose queues were deleted since the last sweep; guarded by hub.mu
+
 	mu          sync.Mutex // guards the remaining fields, and sessions that have no owner
 	sessions    btree.Map[string, *sessionState]
 	shares      btree.Map[string, *share] // by queue
