@@ -176,6 +176,8 @@ type ConnInfo struct {
 
 	// ClientID replaces {client_id} in topic permissions, unless it is empty.
 	ClientID string
+	// NamesAreLevels maps ClientID and the user's name in topic permissions like MQTT topic levels.
+	NamesAreLevels bool
 
 	// What the two sides agreed on, for operators.
 	Mechanism  string // of the login

@@ -138,7 +138,7 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	if u.user.HasExpiry() {
 		c.setToken(u.user)
 	}
-	c.access = c.access.ForClient(info.ClientID)
+	c.access = c.info.fillVariables(c.access)
 	b.conns[c] = struct{}{}
 	c.event("connection.created", textField("name", info.Name))
 	if !info.Internal {

@@ -321,7 +321,7 @@ func (c *Conn) Refresh(u *auth.User) *Error {
 		if !ok {
 			return refuse(NotAllowed, "the new token has no scope for vhost '%s'", c.vhost.name)
 		}
-		c.access = access.ForClient(c.info.ClientID)
+		c.access = c.info.fillVariables(access)
 		c.renewals++
 	} else if c.backend != nil {
 		c.backend.user = u

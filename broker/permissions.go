@@ -38,7 +38,7 @@ func (c *Conn) permits(op auth.Operation) bool {
 	}
 	if epoch := c.b.users.Epoch(); epoch != c.epoch && !c.scoped() {
 		c.access, _ = c.b.users.Access(c.user.Name(), c.vhost.name)
-		c.access, c.epoch = c.access.ForClient(c.info.ClientID), epoch
+		c.access, c.epoch = c.info.fillVariables(c.access), epoch
 	}
 	return c.access.Permits(op)
 }
@@ -147,3 +147,11 @@ func (c *Conn) CheckQueueWrite(name string) *Error { return c.allowQueue(rightWr
 
 // CheckVHost checks that the user still has permissions in the vhost. Error: NotAllowed.
 func (c *Conn) CheckVHost() *Error { return c.allow(auth.Operation{Resource: auth.VHost}) }
+
+// fillVariables returns a with the client's names in its topic permissions.
+func (i *ConnInfo) fillVariables(a *auth.Access) *auth.Access {
+	if i.NamesAreLevels {
+		return a.ForTopicLevels(i.ClientID)
+	}
+	return a.ForClient(i.ClientID)
+}

@@ -9,23 +9,20 @@ import (
 const (
 	clientVariable = "{client_id}"
 	userVariable   = "{username}"
-	losslessMark   = "\x00"    // cannot occur in an MQTT client ID
 	matchNothing   = `[^\s\S]` // a regular expression
 )
 
 // ForClient returns a, which may be nil, with {client_id} in its topic patterns replaced by id.
 // With an empty id the variable stays literal text.
-//
-// MQTT's lossless topic mapping puts losslessMark before id. The ID and the user's name then each
+func (a *Access) ForClient(id string) *Access { return a.forClient(id, regexp.QuoteMeta) }
+
+// ForTopicLevels is ForClient for MQTT's lossless topic mapping. The ID and the user's name each
 // stand for one topic level.
-func (a *Access) ForClient(id string) *Access {
+func (a *Access) ForTopicLevels(id string) *Access { return a.forClient(id, quoteLevel) }
+
+func (a *Access) forClient(id string, quote func(string) string) *Access {
 	if a == nil || id == "" {
 		return a
-	}
-	id, lossless := strings.CutPrefix(id, losslessMark)
-	quote := regexp.QuoteMeta
-	if lossless {
-		quote = quoteLevel
 	}
 	own := a
 	for exchange, t := range a.topics {

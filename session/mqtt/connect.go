@@ -48,6 +48,7 @@ func (s *client) connect(packet []byte) error {
 	login := &endpoint.Login{User: c.User, Password: c.Password, Anonymous: !c.HasCredentials, ClientID: id, Version: versionNames[c.Version]}
 	s.Info.VHost, login.User = s.chooseVHost(c.User)
 	s.Info.ClientID, s.Info.Heartbeat = s.hub.mapping.permissionVariable(id), c.KeepAlive
+	s.Info.NamesAreLevels = s.hub.mapping == lossless
 	s.Info.Properties = table.Table{{Name: "client_id", Value: table.StringValue(id)}}
 	s.Open(login, func() error {
 		if s.vhost = s.hub.vhost(s.Conn.VHost(), s.Conn.State()); c.Will != nil {

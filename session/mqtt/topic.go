@@ -162,14 +162,11 @@ func parseFilter(filter string) (plain, sharedQueue string, ok bool) {
 	return plain, abbreviate("mqtt-shared-"+shared, message.MaxName), ok
 }
 
-// losslessMark makes auth.Access.ForClient map the client ID and the user name like topic levels.
-const losslessMark = "\x00"
-
 // permissionVariable returns the client ID for topic permissions. Under RabbitMQ's mapping, an ID
 // that could act as a wildcard or contains "/" has none.
 func (m mapping) permissionVariable(clientID string) string {
 	if m == lossless {
-		return losslessMark + clientID
+		return clientID // see broker.ConnInfo.NamesAreLevels
 	}
 	if strings.ContainsAny(clientID, "+#/*") {
 		return ""
