@@ -66,6 +66,9 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 		in.mqtt.Close()
 		return nil, errors.Join(err, b.Close())
 	}
+	if dir != nil {
+		in.groups.AbortRestored(dir.RestoredAt())
+	}
 	in.recovery = Recovery{Queues: rec.Queues, Messages: rec.Messages, Damaged: len(rec.Damaged), Took: rec.Took}
 	in.saver.start(b)
 	return in, nil

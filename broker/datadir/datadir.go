@@ -14,10 +14,13 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -65,6 +68,14 @@ func (d *Dir) read(name string) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w", d.path(name), err)
 	}
 	return p, nil
+}
+
+// RestoredAt returns when the directory was restored from a backup, in Unix ms. It is 0 if the
+// directory has another origin, or if the time is unreadable, which must not keep a broker from starting.
+func (d *Dir) RestoredAt() int64 {
+	text, _ := d.read(backup.RestoredFile)
+	at, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	return at
 }
 
 // InconsistentError reports a directory that a broker cannot open without risking data.

@@ -8,12 +8,16 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/firemq/firemq/internal/vfs"
 )
 
 // unfinished is the content of node.json during a restore. A broker refuses to start with it.
 const unfinished = "An interrupted firemq restore left this directory. Empty it and restore again.\n"
+
+// RestoredFile has the time of the restore that created a directory, in Unix ms.
+const RestoredFile = "restored"
 
 // Restore extracts an archive into dir, which must be empty or absent. After an error, dir is as
 // it was before.
@@ -66,6 +70,11 @@ func Restore(r io.Reader, dir string) (err error) {
 			return err
 		})
 	})
+	if err != nil {
+		return err
+	}
+	created[RestoredFile] = true
+	err = vfs.WriteFile(vfs.OS{}, filepath.Join(dir, RestoredFile), fmt.Appendln(nil, time.Now().UnixMilli()))
 	if err != nil {
 		return err
 	}

@@ -69,8 +69,10 @@ func Init(dir string) error {
 // standaloneFiles lists the files with a broker's state. Preallocated space is left out.
 func standaloneFiles(dir string) ([]string, error) {
 	names := []string{formatFile}
-	if exists(dir, "definitions.json") {
-		names = append(names, "definitions.json")
+	for _, name := range []string{"definitions.json", "restored"} {
+		if exists(dir, name) {
+			names = append(names, name)
+		}
 	}
 	segments, err := vfs.OS{}.List(filepath.Join(dir, "streams"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -90,7 +92,7 @@ func standaloneFiles(dir string) ([]string, error) {
 
 func removeStandalone(dir string) error {
 	return errors.Join(os.RemoveAll(filepath.Join(dir, "journal")), os.RemoveAll(filepath.Join(dir, "streams")),
-		os.RemoveAll(filepath.Join(dir, "definitions.json")))
+		os.RemoveAll(filepath.Join(dir, "definitions.json")), os.RemoveAll(filepath.Join(dir, "restored")))
 }
 
 func copyFrom(name string, w io.Writer) error {

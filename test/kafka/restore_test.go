@@ -8,24 +8,30 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/must"
 )
 
-// restoreBackup starts a broker from a new backup of another one.
-func restoreBackup(t *testing.T, from *brokertest.Broker) *brokertest.Broker {
-	restored := newNode(t)
-	result := brokertest.Run(t, from.API.Call(t, "POST", "/api/backup", ""), nil, "restore", "-", "--data", restored.Options.Data)
+func restore(t *testing.T, archive string, to *brokertest.Broker) {
+	result := brokertest.Run(t, archive, nil, "restore", "-", "--data", to.Options.Data)
 	if result.Code != 0 {
 		t.Fatalf("restore: %+v", result)
 	}
+}
+
+// restoreBackup starts a broker from a new backup of another one.
+func restoreBackup(t *testing.T, from *brokertest.Broker) *brokertest.Broker {
+	restored := newNode(t)
+	restore(t, from.API.Call(t, "POST", "/api/backup", ""), restored)
 	restored.Start(t)
 	return restored
 }
 
-func TestBackupDuringATransaction(t *testing.T) {
+// The producer has aborted the transaction since the backup. Its next commit must not revive it.
+func TestRestoreAbortsOpenTransactions(t *testing.T) {
 	t.Parallel()
 	n := startFireMQ(t)
 	s := newScene(t, n.Addr("kafka"), "events")
@@ -34,13 +40,28 @@ func TestBackupDuringATransaction(t *testing.T) {
 	x := s.transactor("open", 10*time.Minute)
 	x.write(0, "open")
 	s.produce(0, "after")
-	restored := restoreBackup(t, n)
-	s.wantCode("commit in the original", x.end(true), nil)
+	archive := n.API.Call(t, "POST", "/api/backup", "")
+	s.wantCode("abort in the original", x.end(false), nil)
 
-	s.addr = restored.Addr("kafka")
-	s.awaitCommitted(0, 1, "before")
-	restored.API.Call(t, "DELETE", "/api/kafka/transactions/%2F/"+x.id, nil)
-	s.awaitCommitted(0, 4, "before after")
+	single := newNode(t)
+	restore(t, archive, single)
+	single.Start(t)
+	cluster := brokertest.NewCluster(t, nodeOptions())
+	restore(t, archive, cluster[0])
+	s.equal("exit status of cluster init", brokertest.Run(t, "", nil, "cluster", "init", "--data", cluster[0].Options.Data).Code, 0)
+	cluster.Start(t)
+	for _, restored := range []*brokertest.Broker{cluster.Leader(t), single} {
+		s.addr = restored.Addr("kafka")
+		x.connect()
+		s.wantCode("the old producer's commit", x.end(true), kerr.ProducerFenced)
+		s.awaitCommitted(0, 4, "before after")
+	}
+
+	later := s.transactor("later", 10*time.Minute)
+	later.write(0, "later")
+	single.Crash(t)
+	later.connect()
+	s.wantCode("commit of a transaction from after the restore", later.end(true), nil)
 }
 
 func TestReplacedNodeLeadsACompactedTopic(t *testing.T) {

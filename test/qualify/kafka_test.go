@@ -64,8 +64,8 @@ func produceKafka(topic string, s *source) client {
 	})
 }
 
-// transactional gives a transaction a short timeout, because one that is open in a backup holds up
-// the readers of the restored broker until then.
+// transactional gives a transaction a short timeout, because one that is open when the publishers
+// stop holds up the audit until then.
 func transactional(id string) []kgo.Opt {
 	return []kgo.Opt{kgo.TransactionalID(id), kgo.TransactionTimeout(8 * time.Second)}
 }

@@ -206,6 +206,23 @@ func (c *Coordinator) restoreContent(s *transactionState, r *transactionRecord) 
 	}
 }
 
+// AbortRestored aborts the open transactions that began before a restore at the given Unix ms, and
+// fences their producers. Those have ended them since the backup, and would otherwise commit the old
+// records with their next transaction.
+func (h *Hub) AbortRestored(restoredAt int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range h.vhosts {
+		c.mu.Lock()
+		for _, t := range slices.Collect(maps.Values(c.transactions.open)) {
+			if t.started < restoredAt && t.fence() == nil {
+				h.log.Warn("aborted a Kafka transaction that was open in the restored backup", "transactional_id", t.id, "vhost", c.vhost)
+			}
+		}
+		c.mu.Unlock()
+	}
+}
+
 // endOrphans aborts the transactions that are open in a stream, but not in the coordinator. Only
 // damage leaves one, and it would stop the stream's committed readers for ever.
 func (h *Hub) endOrphans() {
