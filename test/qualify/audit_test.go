@@ -73,14 +73,14 @@ func (w *workload) readAll(before mark, nodes []*node, readers []reader, sinks .
 		}
 		return err
 	})
-	running.stop()
+	running.stop(w.c)
 	must.Succeed(w.c, w.err())
 }
 
 // audit stops the publishers, and reads all that the cluster has stored once more from its start.
 func (w *workload) audit() {
 	w.c.note("audit")
-	w.publishers.stop()
+	w.publishers.stop(w.c)
 	prices := w.newSink("compacted topic prices", latestValue, w.prices)
 	retained := w.newSink("retained messages", latestValue, w.retained)
 	readers := append(w.streamReaders("stored"),

@@ -12,7 +12,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"testing"
 	"time"
+
+	"github.com/firemq/firemq/test/internal/must"
 )
 
 // pace is the time between the batches of a publisher, and between a client's connections.
@@ -60,9 +63,15 @@ func (g *clients) run(name string, nodes []*node, f client) {
 	})
 }
 
-func (g *clients) stop() {
+func (g *clients) stop(t testing.TB) {
+	t.Helper()
 	g.cancel()
-	g.running.Wait()
+	stopped := make(chan struct{})
+	go func() {
+		g.running.Wait()
+		close(stopped)
+	}()
+	must.Receive(t, stopped)
 }
 
 func (e *clientErrors) record(name string, n *node, err error) {

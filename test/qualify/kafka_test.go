@@ -32,7 +32,7 @@ func onKafka(options func() []kgo.Opt, f func(context.Context, *kgo.Client) erro
 		if err != nil {
 			return err
 		}
-		defer c.Close()
+		context.AfterFunc(ctx, c.Close) // only that ends a produce request in flight
 		return f(ctx, c)
 	}
 }
@@ -112,7 +112,7 @@ func copyKafka(from, to string) client {
 		if err != nil {
 			return err
 		}
-		defer session.Close()
+		context.AfterFunc(ctx, session.Close)
 		// This aborts the predecessor's transaction, which would otherwise hold the offsets until its timeout.
 		if _, _, err := session.Client().ProducerID(ctx); err != nil {
 			return err

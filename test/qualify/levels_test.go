@@ -18,8 +18,8 @@ var allowances = levels{
 	"goroutines":           15,
 	"open files":           15,
 	"MiB of live heap":     100, // a node keeps up to 64 MiB of its Raft log in memory
-	"MiB of resident size": 300,
-	"MiB of disk":          400, // the reserve, and the journal and log files that are kept for reuse
+	"MiB of resident size": 200,
+	"MiB of disk":          300, // the reserve, and the journal and log files that are kept for reuse
 }
 
 var levelMetrics = map[string]struct {

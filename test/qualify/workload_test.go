@@ -282,7 +282,7 @@ func (w *workload) createTopic(name string, partitions int32, settings map[strin
 
 // remove stops the consumers and deletes the cycle's objects. No queue may be left after that.
 func (w *workload) remove() {
-	w.consumers.stop()
+	w.consumers.stop(w.c)
 	for _, cleanup := range slices.Backward(w.cleanups) {
 		cleanup()
 	}
