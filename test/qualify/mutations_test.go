@@ -47,9 +47,10 @@ func TestCampaignDetectsMutations(t *testing.T) {
 			mutant := brokertest.BuildWith(t, map[string]string{file: strings.NewReplacer(m.changes...).Replace(source)})
 			cmd := exec.Command(os.Args[0], "-test.run=^TestQualifyAsRoot$", "-duration=5m", "-patience=30s", "-seed="+flag.Lookup("seed").Value.String())
 			cmd.Env = append(os.Environ(), "FIREMQ_BIN="+mutant, "FIREMQ_PREVIOUS_BIN=")
-			out, _ := cmd.CombinedOutput()
-			finding := regexp.MustCompile(`(loss|offset reused): .*`).Find(out)
-			if finding == nil {
+			out, err := cmd.CombinedOutput()
+			// A node that notices the loss in its log does not even start to serve.
+			finding := regexp.MustCompile(`(loss|offset reused): .*|the Raft log is damaged: \S+`).Find(out)
+			if err == nil || finding == nil {
 				t.Fatalf("the campaign finds no loss:\n%s", out)
 			}
 			t.Logf("%s", finding)

@@ -183,9 +183,13 @@ func (c *campaign) healthy() (leader *node) {
 			if i == 0 {
 				first = view
 			}
-			unwell := slices.ContainsFunc(view.Nodes, func(x status.Node) bool { return !x.Healthy() || x.Damaged > 0 || x.Drained })
-			if unwell || !view.Serving || view.Leader != first.Leader || len(view.Nodes) != len(c.members) {
-				return fmt.Errorf("%s reports %+v", n.Name, view)
+			for _, member := range view.Nodes {
+				if !member.Healthy() || member.Damaged > 0 || member.Drained {
+					return fmt.Errorf("%s reports %+v", n.Name, member)
+				}
+			}
+			if !view.Serving || view.Leader != first.Leader || len(view.Nodes) != len(c.members) {
+				return fmt.Errorf("%s reports %d nodes and the leader %q, serving: %t", n.Name, len(view.Nodes), view.Leader, view.Serving)
 			}
 			if view.Leader == n.Name {
 				leader = n
