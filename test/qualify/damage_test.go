@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/test/internal/brokertest"
 	"github.com/firemq/firemq/test/internal/must"
 )
 
@@ -52,6 +53,8 @@ func damageFile(c *campaign, n *node) func() {
 	} else {
 		must.Succeed(c, os.WriteFile(path, damaged, 0o600))
 	}
+	// Otherwise a later power loss could damage the file again, together with another node's.
+	brokertest.Shell(c, "sync --file-system $1", n.disk.Dir)
 	return func() {
 		n.start()
 		if strings.HasPrefix(name, "files/") {

@@ -56,7 +56,7 @@ func (d *Disk) Fill(t testing.TB, free int64) (release func()) {
 	if !errors.Is(err, syscall.ENOSPC) { // another process has written meanwhile
 		must.Succeed(t, err)
 	}
-	return func() { must.Succeed(t, os.Remove(filler.Name())) }
+	return func() { Shell(t, "rm $1; sync $2", filler.Name(), d.Dir) } // or CutPower could bring it back
 }
 
 // Hang blocks every write until resume is called. A process cannot exit while its write is blocked.
