@@ -43,7 +43,8 @@ type source struct {
 type fate struct {
 	connection int
 	confirmed  bool // the broker has acknowledged the message, or the commit of its transaction
-	committed  bool // a consumer has received it, or another message of its transaction
+	committed  bool // a queue has delivered it, or any reader has received a part of its transaction
+	streamed   bool // the reader of a stream has received it
 }
 
 type message struct {
@@ -66,7 +67,7 @@ const (
 	firstInOrder
 	// flagged allows duplicates and late messages only if they are marked as redelivered.
 	flagged
-	// exactlyOnce allows no duplicate and no late message.
+	// exactlyOnce is the contract of streams. It allows no duplicate and no late message.
 	exactlyOnce
 	// latestValue needs only the newest message of each key.
 	latestValue
@@ -254,14 +255,17 @@ func (s *sink) receive(m message, redelivered bool) {
 	r.latest[m.key()] = m.number + 1
 	s.count++
 
-	// The broker delivers only what it has stored, and stores a transaction as a whole.
-	first, end := m.number, m.number+1
-	if m.source.transactional {
-		first = m.number / batchSize * batchSize
-		end = first + batchSize
-	}
-	for number := first; number < end; number++ {
-		m.source.fates[number].committed = true
+	// The broker delivers only what it has stored, and stores a transaction as a whole. Outside of
+	// one, a stream can commit a message just before the queues do.
+	switch fates := m.source.fates; {
+	case m.source.transactional:
+		for i := range batchSize {
+			fates[m.number/batchSize*batchSize+i].committed = true
+		}
+	case s.contract == exactlyOnce:
+		fates[m.number].streamed = true
+	default:
+		fates[m.number].committed = true
 	}
 
 	switch {
@@ -309,7 +313,8 @@ func (s *sink) missing(before mark) error {
 			if s.contract == latestValue {
 				present = r.latest[number%keyCount] > number
 			}
-			if (f.confirmed || f.committed) && !present {
+			required := f.confirmed || f.committed || f.streamed && s.contract == exactlyOnce
+			if required && !present {
 				lacking = append(lacking, number)
 			}
 		}

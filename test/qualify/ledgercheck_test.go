@@ -8,8 +8,8 @@ import (
 
 func TestLedgerFindsViolations(t *testing.T) {
 	type fixture struct {
-		plain, tx   []message // 12 batches each
-		sink, other *sink
+		plain, tx           []message // 12 batches each
+		sink, other, stream *sink
 	}
 	deliver := func(s *sink, messages ...message) {
 		for _, m := range messages {
@@ -24,6 +24,9 @@ func TestLedgerFindsViolations(t *testing.T) {
 		"confirmed and missing":   {anyOrder, func(f fixture) { confirm(f.plain[0]) }, "loss"},
 		"unconfirmed and missing": {exactlyOnce, func(f fixture) { deliver(f.sink, f.plain[1]) }, ""},
 		"only in another queue":   {anyOrder, func(f fixture) { deliver(f.other, f.plain[0]) }, "atomicity"},
+		"only in a stream":        {flagged, func(f fixture) { deliver(f.stream, f.plain[0]) }, ""},
+		"gone from a stream":      {exactlyOnce, func(f fixture) { deliver(f.stream, f.plain[0]) }, "atomicity"},
+		"transaction in a stream": {flagged, func(f fixture) { deliver(f.stream, f.tx[:4]...) }, "atomicity"},
 		"part of a transaction":   {anyOrder, func(f fixture) { deliver(f.sink, f.tx[:3]...) }, "atomicity"},
 		"whole transaction":       {exactlyOnce, func(f fixture) { deliver(f.sink, f.tx[:4]...) }, ""},
 		"rolled back":             {anyOrder, func(f fixture) { deliver(f.sink, f.tx[36]) }, "rolled back"},
@@ -63,6 +66,7 @@ func TestLedgerFindsViolations(t *testing.T) {
 		l := newLedger(2)
 		plain, tx := l.newSource("plain", false), l.newSource("tx", true)
 		f := fixture{sink: l.newSink("sink", c.contract, plain, tx), other: l.newSink("other", anyOrder, plain)}
+		f.stream = l.newSink("stream", exactlyOnce, plain, tx)
 		for range 12 {
 			plain.connect()
 			f.plain = append(f.plain, plain.batch()...)
