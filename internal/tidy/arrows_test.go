@@ -75,7 +75,7 @@ var arrows = map[string][]string{
 		"broker/internal/store", "broker/internal/stream", "broker/message", "frames/table",
 		"internal/frames/amqp10", "internal/frames/chunk", "internal/frames/kafka", "pool",
 	},
-	"broker/internal/compact": {"broker/internal/stream", "broker/internal/transcode", "broker/message"},
+	"broker/internal/compact": {"broker/internal/stream", "broker/internal/transcode", "broker/message", "internal/procs"},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact",
 		"internal/monotonic",

@@ -10,7 +10,7 @@ import (
 
 const (
 	batchSize  = 4  // messages that a publisher sends at once, or in one transaction
-	abortEvery = 10 // a transactional source rolls back one batch in so many
+	abortEvery = 10 // a transactional source rolls back every tenth batch
 	keyCount   = 32 // of a source that overwrites values
 
 	maxViolations = 20 // a lost file would otherwise report each of its messages

@@ -25,6 +25,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/procs"
 )
 
 // workSlice is how long a pass works before it pauses for the same time. It thereby takes at most
@@ -148,6 +149,19 @@ type throttle struct {
 	quit    <-chan struct{}
 	enabled bool
 	resumed time.Time
+	steps   int
+}
+
+// stepsPerYield is about 50 µs of work.
+const stepsPerYield = 128
+
+// step is called for each message. The kernel can let a woken thread wait for the rest of this
+// thread's time slice, which is several times as long as a commit.
+func (t *throttle) step() {
+	t.steps++
+	if t.steps%stepsPerYield == 0 {
+		procs.YieldCore()
+	}
 }
 
 // pause is called between chunks.

@@ -97,6 +97,7 @@ func (p *pass) paced(visit func(*stream.Chunk) error) func(*stream.Chunk) error 
 func (p *pass) readKeys(from uint64) error {
 	all, full := p.plan.Segments, false
 	add := func(m *transcode.Keyed) {
+		p.throttle.step()
 		if full || m.Offset < from || m.Key == nil || m.Aborted {
 			return
 		}
@@ -217,6 +218,7 @@ func (p *pass) judge(i int, c *stream.Chunk) *verdict {
 		v.now = max(p.c.o.Now(), 1)
 	}
 	p.sieve.Scan(c, func(m *transcode.Keyed) {
+		p.throttle.step()
 		switch {
 		case !p.keeps(m):
 			v.removed.add(m.Offset)
