@@ -281,6 +281,8 @@ func TestResponsesKeepTheirOrderAndFollowTheDisk(t *testing.T) {
 func TestRepeatedChangesFollowTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t, "/journal")
+		// The first commit syncs a new segment under a mutex, and synctest cannot wait for a mutex.
+		synctest.Wait()
 		first, second := s.dial(), s.dial()
 		for _, r := range []kmsg.Request{
 			&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "new", NumPartitions: 1, ReplicationFactor: -1}}},
