@@ -274,3 +274,48 @@ func TestSimulationOfStreams(t *testing.T) {
 		})
 	}
 }
+
+// A shutdown has a timeout, so its fsyncs must not grow with the number of streams.
+func TestStopWithManyStreamsNeedsFewSyncs(t *testing.T) {
+	const streams = 1000
+	n := newTestNode(t)
+	restartQuickly := func() {
+		t.Helper()
+		var changes atomic.Int64
+		count := func() { changes.Add(1) }
+		n.onChange.Store(&count)
+		n.stop()
+		if changes.Load() >= streams {
+			t.Errorf("the stop changed the disk %d times", changes.Load())
+		}
+		n.start()
+		if !n.b.stoppedCleanly {
+			t.Error("the stop was not clean")
+		}
+	}
+	for i := range streams {
+		n.classic(strconv.Itoa(i), streamType)
+		n.publishKey(strconv.Itoa(i), "a", true)
+	}
+	n.commit()
+	restartQuickly()
+	for i := range streams {
+		n.consume(ConsumeArgs{Queue: strconv.Itoa(i), NoAck: true, Credited: true, Credit: 1, Args: table.Table{fromFirst}})
+	}
+	n.receive(streams)
+
+	n.b.streams.FlushAll()
+	_, release := n.b.streams.Pin() // leaves all removals to the stop
+	for i := range streams {
+		_, e := n.DeleteQueue(strconv.Itoa(i), false, false)
+		n.ok(e)
+	}
+	n.commit()
+	release()
+	restartQuickly()
+	n.b.streams.Sweep()
+	files, _ := n.disk.List(StreamDir)
+	if queues := n.b.queuesByID(); len(files) > 0 || len(queues) > 0 {
+		t.Errorf("the deleted streams left %d files and %d queues", len(files), len(queues))
+	}
+}

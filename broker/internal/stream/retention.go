@@ -36,7 +36,7 @@ func (s *Set) Sweep() {
 			}
 			l.removeFailed = err != nil
 		}
-		if gone[i] && !l.removeFailed {
+		if gone[i] && len(l.expired) == 0 {
 			s.deadlines.set(l, never)
 			s.mu.Lock()
 			delete(s.logs, l.ID)
@@ -129,7 +129,7 @@ func (l *Log) isExpired(i int, aged bool) bool {
 
 // removeExpired syncs each removal, so that a crash leaves no gap in the series.
 func (l *Log) removeExpired() error {
-	for o := &l.set.o; len(l.expired) > 0; l.expired = l.expired[1:] {
+	for o := &l.set.o; len(l.expired) > 0 && l.set.mayChangeFile(); l.expired = l.expired[1:] {
 		if err := o.FS.Remove(l.expired[0]); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -44,6 +44,10 @@ const (
 
 const tickInterval = time.Second
 
+// maxFilesAfterStop bounds the segments that are written or removed during a shutdown. Each costs an
+// fsync or two, so thousands would exceed its timeout. The next start continues from the journal.
+const maxFilesAfterStop = 64
+
 // Journal is what a Set needs from its write-ahead log, which in turn calls Seal, Cut,
 // BeforeCommit and Committed.
 type Journal interface {
@@ -110,6 +114,8 @@ type Set struct {
 	quit    chan struct{}
 	stop    func()
 	running sync.WaitGroup
+
+	filesAfterStop atomic.Int64 // see mayChangeFile
 
 	removing sync.RWMutex // read-locked by Pin
 	sweeping sync.Mutex
@@ -234,8 +240,18 @@ func (s *Set) Stop() {
 	s.running.Wait()
 }
 
+// mayChangeFile reports whether to do a write or removal that can also be left to the next start.
+func (s *Set) mayChangeFile() bool {
+	select {
+	case <-s.quit:
+		return s.filesAfterStop.Add(1) <= maxFilesAfterStop
+	default:
+		return true
+	}
+}
+
 // Close frees the buffers, after the journal has closed. If it closed cleanly, Close also removes
-// the files of deleted streams.
+// files of deleted streams.
 func (s *Set) Close(clean bool) {
 	s.Stop()
 	if clean {

@@ -76,8 +76,14 @@ func backlogsOf(logs []*Log) (list []backlog) {
 	return list
 }
 
-// FlushAll writes all committed chunks to their files, as far as the disk has space.
-func (s *Set) FlushAll() { s.flushBacklogs(backlogsOf(s.Logs())) }
+func largestFirst(list []backlog) []backlog {
+	slices.SortFunc(list, func(a, b backlog) int { return cmp.Compare(b.cost, a.cost) })
+	return list
+}
+
+// FlushAll writes all committed chunks to their files, as far as the disk has space. After Stop it
+// writes only the largest buffers.
+func (s *Set) FlushAll() { s.flushBacklogs(largestFirst(backlogsOf(s.Logs()))) }
 
 // flushDue writes completed segments, and the largest buffers while memory is above the threshold.
 func (s *Set) flushDue() {
@@ -87,8 +93,7 @@ func (s *Set) flushDue() {
 		logs = append(logs, s.backlogged.all()...)
 		excess += s.flushThreshold() / 4 // so that the next commit does not start another round
 	}
-	all := backlogsOf(byID(logs))
-	slices.SortFunc(all, func(a, b backlog) int { return cmp.Compare(b.cost, a.cost) })
+	all := largestFirst(backlogsOf(byID(logs)))
 	due := all[:0]
 	for _, b := range all {
 		if excess > 0 || b.completed {
@@ -121,6 +126,9 @@ func (s *Set) flushBacklogs(list []backlog) {
 		return
 	}
 	err := inParallel(len(list), func(i int) error {
+		if !s.mayChangeFile() {
+			return nil
+		}
 		err := list[i].log.flush(list[i].to, true)
 		s.o.Journal.CommitSoon() // records the progress, so that recovery has few files to repair
 		s.o.OnFlush()
