@@ -71,7 +71,7 @@ type Channel struct {
 	// What the open transaction holds, for inspection.
 	txPubs, txOps atomic.Int32
 
-	headUncommitted bool // see RetryGet; owned by the reader
+	getAwaitsCommit bool // see RetryGet; owned by the reader
 
 	targets quorumTargets // owned by the reader
 }
@@ -417,7 +417,27 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 // locked, so that tags leave in order; remaining is the number still ready. A message
 // whose record is on its way to the disk is handed out too: its confirm still waits. Errors: NotFound, AccessRefused,
 // ResourceLocked (as well a quorum queue with a single active consumer), ResourceError (too many unacknowledged).
+//
+// The first Get from an idle quorum queue needs a commit. A session on an event loop waits for it
+// with RetryGet, and any other caller blocks.
 func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining int)) (ok bool, err *Error) {
+	var unsealed store.Position
+	ok, err = ch.get(name, noAck, send, &unsealed)
+	if unsealed == 0 {
+		return ok, err
+	}
+	if _, onLoop := ch.peer.(outputHolder); onLoop {
+		ch.getAwaitsCommit = true
+		return false, nil
+	}
+	if err := ch.conn.b.store.SyncUnlessStalled(unsealed); err != nil {
+		return false, refuse(InternalError, "cannot record a delivery from %s: %v", queueName(name, ch.conn.vhost.name), err)
+	}
+	return ch.Get(name, noAck, send)
+}
+
+// get takes no message if it sets unsealed, the position of a delivery mark that is not committed.
+func (ch *Channel) get(name string, noAck bool, send func(*Delivery, int), unsealed *store.Position) (ok bool, err *Error) {
 	if e := ch.settleAndFlush(); e != nil {
 		return false, e
 	}
@@ -445,13 +465,20 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		return false, refuse(NotFound, "no %s", queueName(name, c.vhost.name))
 	}
 	q.used.Store(t.mono)
+	if q.quorum {
+		*unsealed = q.unsealForGet(t)
+	}
+	if *unsealed != 0 {
+		return false, nil
+	}
 	var entry queue.Entry
 	if c.b.store.Replicated() { // a failover could undo an uncommitted publish
-		entry, ok, ch.headUncommitted = q.sm.GetCommitted(t.now, c.b.store.Committed(), &t.fx)
+		entry, ok, ch.getAwaitsCommit = q.sm.GetCommitted(t.now, c.b.store.Committed(), &t.fx)
 	} else {
 		entry, ok = q.sm.Get(t.now, &t.fx)
 	}
-	if q.apply(t); ch.headUncommitted {
+	q.apply(t)
+	if ch.getAwaitsCommit {
 		return false, nil
 	}
 	if !ok {
@@ -470,7 +497,6 @@ func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining
 		return false, refuse(InternalError, "a message of %s cannot be read from disk", queueName(name, c.vhost.name))
 	}
 	if q.quorum {
-		q.unsealMark(t) // a get does not wait for the record
 		q.mark.advance(&entry)
 	}
 	// What has expired behind it does not count as remaining.

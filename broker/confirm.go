@@ -149,13 +149,14 @@ func (ch *Channel) Answer(b []byte) (kept bool) {
 	return true
 }
 
-// RetryGet reports whether the last Get found a message that the cluster has not committed yet. The
-// session then repeats the Get when the connection has no kept answers.
+// RetryGet reports whether the last Get must wait for a commit: of the message in a cluster, or of a
+// quorum queue's delivery mark. The session then repeats the Get when the connection has no kept
+// answers.
 func (ch *Channel) RetryGet() bool {
-	if !ch.headUncommitted {
+	if !ch.getAwaitsCommit {
 		return false
 	}
-	ch.headUncommitted, ch.conn.changed = false, ch.conn.b.store.Barrier()
+	ch.getAwaitsCommit, ch.conn.changed = false, ch.conn.b.store.Barrier()
 	ch.Answer([]byte{})
 	return true
 }

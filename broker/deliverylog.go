@@ -22,6 +22,9 @@ import (
 // by then and need none, which saves a commit for each batch of deliveries.
 const deliveryLogMillis = 10
 
+// maxHold bounds the wait for the records of a count, which delays the whole connection.
+const maxHold = time.Second
+
 // deliveryLog has the deliveries whose records are postponed. Guarded by Queue.mu.
 type deliveryLog struct {
 	seqs     []uint64 // ascending
@@ -61,7 +64,7 @@ func (ch *Channel) logDeliveries(t *turn, q *Queue, entries []queue.Entry, get b
 }
 
 // commitDeliveries schedules the postponed records. It releases held output when its batch has
-// committed, or after markMillis. q.mu must be held.
+// committed, or after maxHold. q.mu must be held.
 func (ch *Channel) commitDeliveries(t *turn, q *Queue, held *store.Batch) {
 	if l := &q.mark.log; len(l.seqs) > 0 && !l.timerSet {
 		l.timerSet = true
@@ -76,7 +79,7 @@ func (ch *Channel) commitDeliveries(t *turn, q *Queue, held *store.Batch) {
 		defer ch.peer.(outputHolder).ReleaseOutput()
 		select {
 		case <-b.done.await(pos):
-		case <-time.After(markMillis * time.Millisecond):
+		case <-time.After(maxHold):
 		}
 	})
 }

@@ -22,6 +22,7 @@ type testNode struct {
 	clock     *clock
 	saved     Snapshot
 	failReads atomic.Bool
+	diskFull  atomic.Bool
 	syncs     vfs.Gate
 	format    atomic.Int64           // that all nodes of its cluster can read; 0: any
 	onChange  atomic.Pointer[func()] // called before each operation that changes the disk
@@ -56,6 +57,9 @@ func (n *testNode) start() {
 	fs := &vfs.Faults{FS: n.disk, Check: func(op vfs.Op) error {
 		if op.Kind == vfs.OpRead && n.failReads.Load() {
 			return syscall.EIO
+		}
+		if op.Kind == vfs.OpWrite && n.diskFull.Load() {
+			return syscall.ENOSPC
 		}
 		if f := n.onChange.Load(); f != nil && op.Changes() {
 			(*f)()
@@ -116,9 +120,14 @@ func eachRestart(t *testing.T, f func(n *testNode, restart func())) {
 	t.Run("crash", func(t *testing.T) { n := newTestNode(t); f(n, n.crash) })
 }
 
-// elapse advances the clock and runs the timers that are due.
+// elapse is fireTimers after the journal has caught up.
 func (n *testNode) elapse(ms int64) {
 	n.commit()
+	n.fireTimers(ms)
+}
+
+// fireTimers advances the clock and runs the timers that are due.
+func (n *testNode) fireTimers(ms int64) {
 	n.b.timers.stop()
 	n.clock.Add(ms)
 	n.b.timers.fire()

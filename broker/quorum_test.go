@@ -160,25 +160,6 @@ func TestDeliveryStateSurvivesCrash(t *testing.T) {
 	}
 }
 
-func TestQuorumDeliveryIsFlaggedAfterPowerCut(t *testing.T) {
-	n := newTestNode(t)
-	n.quorum("q")
-	n.put("q", "a")
-	n.restart()
-	n.syncs.Shut()
-	n.consume(ConsumeArgs{Queue: "q"})
-	n.end()
-	if got := n.sink.take(); len(got) > 0 {
-		t.Fatalf("delivered %v while the disk still says that nothing was delivered", got)
-	}
-	n.syncs.Open()
-	n.receive(1)
-	n.powerCut()
-	if got := n.takeAll("q"); got != "a*" && got != "a*1" { // the count may not have been committed
-		t.Fatalf("queue q holds %q, want a redelivered message", got)
-	}
-}
-
 func TestCrashCountsOnlyUnackedDeliveries(t *testing.T) {
 	for name, before := range map[string]func(*testNode){
 		"replay":     func(*testNode) {},

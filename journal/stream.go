@@ -64,6 +64,9 @@ func (j *Journal) hasNeededStreams(s *segment) bool {
 	return pos != 0 && pos >= j.released.Load()
 }
 
+// Stalled reports whether the journal waits for disk space; see Options.OnStall. It takes no lock.
+func (j *Journal) Stalled() bool { return j.stalled.Load() }
+
 // SyncUnlessStalled is Sync, but it also returns nil while the journal waits for disk space.
 func (j *Journal) SyncUnlessStalled(pos Position) error {
 	j.mu.Lock()

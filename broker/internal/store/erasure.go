@@ -38,7 +38,7 @@ type erasure struct {
 // EraseRemoved frees the journal segments that may have messages which streams have removed. It
 // returns when that has succeeded or proved impossible, or when ctx ends.
 func (s *Store) EraseRemoved(ctx context.Context) {
-	if s.j == nil || s.streams == nil || s.streams.Removals() == 0 || s.j.Stats().Stalled {
+	if s.j == nil || s.streams == nil || s.streams.Removals() == 0 || s.j.Stalled() {
 		return
 	}
 	done := make(chan struct{})

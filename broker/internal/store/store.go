@@ -146,6 +146,9 @@ func (s *Store) Sync(pos Position) error {
 	return s.j.Sync(pos)
 }
 
+// SyncUnlessStalled is Sync, but it also returns nil while the journal waits for disk space.
+func (s *Store) SyncUnlessStalled(pos Position) error { return s.j.SyncUnlessStalled(pos) }
+
 // Pending returns the number of bytes that are appended but not committed. It also counts what the
 // buffers of streams hold beyond their limit, so that producers wait for them too.
 func (s *Store) Pending() int64 {
@@ -182,6 +185,9 @@ func (s *Store) affords(bytes int64) bool {
 
 // Full reports whether the disk has no space for another segment. Settlements still succeed.
 func (s *Store) Full() bool { return s.j != nil && s.j.Low() }
+
+// Stalled reports whether the journal commits nothing until disk space is free. It takes no lock.
+func (s *Store) Stalled() bool { return s.j != nil && s.j.Stalled() }
 
 // Memory returns the size of the commit buffers in bytes.
 func (s *Store) Memory() int64 {
