@@ -23,7 +23,7 @@ func TestDeliveryOfACutOffLeaderIsFlagged(t *testing.T) {
 	ch := leader.connect()
 	_, err := ch.QueueDeclare("q", true, false, false, false, amqp.Table{"x-queue-type": "quorum"})
 	must.Succeed(t, errors.Join(err, publish(ch.Channel, "q", []byte("m"))))
-	time.Sleep(idle)
+	time.Sleep(idle) // the idle period is the subject, and nothing shows its end
 
 	for _, n := range followers {
 		n.kill()
