@@ -7,11 +7,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // longestFault exceeds two election timeouts, and the time after which a leader gives up a follower.
@@ -62,9 +63,41 @@ var downstreamFaults = []fault{
 	{name: "cannot receive", inject: partition(0, receivePaths)},
 }
 
-// injectFaults injects each fault once.
-func (c *campaign) injectFaults() {
-	selected := must.Get(regexp.Compile(*only))(c)
+// selectFaults compiles the pattern of -faults. A campaign without faults would pass, so the
+// pattern must match at least one.
+func selectFaults(pattern string) (*regexp.Regexp, error) {
+	selected, err := regexp.Compile(pattern)
+	if err != nil {
+		return nil, fmt.Errorf("invalid -faults: %w", err)
+	}
+	var names []string
+	for _, f := range slices.Concat(clusterFaults, downstreamFaults) {
+		names = append(names, f.name)
+	}
+	if slices.ContainsFunc(names, selected.MatchString) {
+		return selected, nil
+	}
+	slices.Sort(names)
+	return nil, fmt.Errorf("-faults %q matches none of the faults: %s", pattern, strings.Join(slices.Compact(names), ", "))
+}
+
+func TestSelectFaults(t *testing.T) {
+	for pattern, want := range map[string]string{
+		"":                    "",
+		"power|disk":          "",
+		"disk and power loss": "", // only the downstream broker has this fault
+		"powr":                "matches none of the faults: backup, cannot accept,",
+		"(":                   "invalid -faults",
+	} {
+		_, err := selectFaults(pattern)
+		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("pattern %q: got the error %v, want %q", pattern, err, want)
+		}
+	}
+}
+
+// injectFaults injects each selected fault once.
+func (c *campaign) injectFaults(selected *regexp.Regexp) {
 	shuffled := func(faults []fault, count int) []fault {
 		faults = slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !selected.MatchString(f.name) })
 		faults = append(faults, make([]fault, max(count-len(faults), 0))...)

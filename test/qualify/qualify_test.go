@@ -51,6 +51,13 @@ type campaign struct {
 
 // TestQualifyAsRoot starts with an upgrade if FIREMQ_PREVIOUS_BIN names the binary of a release.
 func TestQualifyAsRoot(t *testing.T) {
+	selected := must.Get(selectFaults(*only))(t)
+	t.Cleanup(func() {
+		// A skipped test reports "ok", which must not qualify a release.
+		if t.Skipped() && *duration > 0 {
+			t.Error("the campaign did not run: it needs root, network namespaces and loop devices")
+		}
+	})
 	if !brokertest.Isolate(t) {
 		return
 	}
@@ -70,7 +77,7 @@ func TestQualifyAsRoot(t *testing.T) {
 		}
 		c.load.startAfterUpgrade()
 		c.checkService()
-		c.injectFaults()
+		c.injectFaults(selected)
 		c.checkService()
 		c.load.audit()
 		c.load.remove()
