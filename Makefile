@@ -313,7 +313,7 @@ cluster-simulate:
 	go test ./internal/cluster -count=1 -timeout=0 -v -run='^TestSimulation' -seeds=$(SEEDS) -mutations
 	go test ./server -count=1 -timeout=0 -run='^TestDemotionsLeakNothing$$' -demotions=1000
 
-## Campaign: Every protocol under every fault for DURATION, after an upgrade from PREVIOUS (needs root)
+## Campaign: Every protocol under every fault for DURATION (60m) from SEED, after an upgrade from PREVIOUS (needs root)
 qualify: test-binary iproute2 $(PREVIOUS_BIN)
 	export FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(PREVIOUS_BIN); \
 	go test ./test/kafka -count=1 -run='^TestRollingUpgrade$$' && \
