@@ -30,13 +30,15 @@ def binary(tmp_path_factory):
 
 
 @pytest.fixture
-def shell(tmp_path, binary):
+def shell(tmp_path, tmp_path_factory, binary):
     """Runs a bash script in an empty directory and returns its standard output."""
 
     def run(script):
         env = {
             "PATH": f"{binary.parent}:{os.environ['PATH']}",
             "HOME": str(tmp_path),
+            # Background commands are killed, so they cannot remove their temporary files.
+            "TMPDIR": str(tmp_path_factory.mktemp("tmp")),
             "REPO": str(REPO),
         }
         command = [
