@@ -86,7 +86,7 @@ var deviceScenarios = []scenario{
 		}
 	}},
 	{"each SUBSCRIBE gets the retained message", "", func(t *testing.T, b *target) {
-		b.device(t, "").deliver(retained("again", "online"))
+		b.device(t, "").retain("again", "online")
 		for _, level := range []byte{3, 4, 5} {
 			c := b.raw(t, level, 0x02)
 			io.WriteString(c, strings.Repeat(c.packet(0x82, "\x00\x01", text("again")+"\x00"), 3))

@@ -124,7 +124,7 @@ var mqttScenarios = []scenario{
 		sub.subscribe("r/+", 1).expect("r/a=1 q1 retained").idle()
 	}},
 	{"subscription options", "", func(t *testing.T, b *target) {
-		pub := b.device(t, "").deliver(retained("o", "old"))
+		pub := b.device(t, "").retain("o", "old")
 		request := subscribe(options{Topic: "o", NoLocal: true, RetainAsPublished: true, RetainHandling: 1})
 		request.Properties = &properties{SubscriptionIdentifier: new(300)}
 		sub := b.device(t, "").send(request).expect("SUBACK 00", "o=old q0 retained").send(request).expect("SUBACK 00")

@@ -165,6 +165,13 @@ func (d *device) publish(topic string, payloads ...string) *device {
 	return d
 }
 
+// retain publishes a retained message, and returns when other clients can read it. RabbitMQ can send
+// the PUBACK before it passes the message to its store, but handles the next packet only after that.
+func (d *device) retain(topic, payload string) *device {
+	d.t.Helper()
+	return d.deliver(retained(topic, payload)).idle()
+}
+
 // idle checks that no packet precedes the response to a ping.
 func (d *device) idle() *device {
 	d.t.Helper()
