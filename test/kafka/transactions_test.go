@@ -354,12 +354,11 @@ func continueAcross(s *scene, restart func()) {
 func TestTransactionAcrossRestart(t *testing.T) {
 	t.Parallel()
 	n := startFireMQ(t)
-	for name, stop := range map[string]func(){"kill": n.Kill, "stop": func() { n.Stop(t) }} {
-		continueAcross(newScene(t, n.Addr("kafka"), name), func() {
-			stop()
-			n.Start(t)
-		})
-	}
+	continueAcross(newScene(t, n.Addr("kafka"), "kill"), func() { n.Crash(t) })
+	continueAcross(newScene(t, n.Addr("kafka"), "stop"), func() {
+		n.Stop(t)
+		n.Start(t)
+	})
 }
 
 func TestTransactionAcrossFailover(t *testing.T) {

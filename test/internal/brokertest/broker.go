@@ -99,6 +99,10 @@ func (b *Broker) Start(t testing.TB) {
 	must.Succeed(t, b.start())
 }
 
+// Kill kills the latest process. Without this method, the method value b.Kill would stay bound to
+// the process that was running when it was evaluated, and would do nothing after a restart.
+func (b *Broker) Kill() { b.Process.Kill() }
+
 // Crash kills the broker and starts it again.
 func (b *Broker) Crash(t testing.TB) {
 	t.Helper()
