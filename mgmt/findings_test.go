@@ -105,12 +105,19 @@ func TestFindingsOfLimits(t *testing.T) {
 		return strings.Contains(f.Cause, "1 connection is blocked now")
 	})
 	c.finding("memory-alarm", node)
-	// What is used changes from one moment to the next: the limit follows until it is near and not reached.
-	waitFor(t, func() bool {
-		limit(c.s.SetMemoryLimit, c.s.Resources().Memory*108/100)
-		return found(get[api.Report](c, "/health/report"), "memory-low", node) != nil
-	})
-	c.finding("memory-low", node)
+	// A warning appears only while the reading is in a narrow range near the limit. Readings change,
+	// so the limit follows them, and the check uses the report that contained the warning.
+	nearLimit := func(code string, follow func()) {
+		t.Helper()
+		var r api.Report
+		waitFor(t, func() bool {
+			follow()
+			r = get[api.Report](c, "/health/report")
+			return found(r, code, node) != nil
+		})
+		mgmt.CheckFinding(t, r, code, node)
+	}
+	nearLimit("memory-low", func() { limit(c.s.SetMemoryLimit, c.s.Resources().Memory*108/100) })
 	limit(c.s.SetMemoryLimit, 0)
 
 	c.want(204, "POST", "/nodes/"+esc(node)+"/actions", object{"action": "suspend_listeners"})
@@ -119,11 +126,7 @@ func TestFindingsOfLimits(t *testing.T) {
 
 	limit(c.s.SetDiskFreeLimit, 1<<50)
 	c.finding("disk-alarm", node)
-	waitFor(t, func() bool {
-		limit(c.s.SetDiskFreeLimit, int64(machine()["disk_free"].(float64)*0.9))
-		return found(get[api.Report](c, "/health/report"), "disk-low", node) != nil
-	})
-	c.finding("disk-low", node)
+	nearLimit("disk-low", func() { limit(c.s.SetDiskFreeLimit, int64(machine()["disk_free"].(float64)*0.9)) })
 	limit(c.s.SetDiskFreeLimit, 0)
 	waitFor(t, func() bool { return get[api.Report](c, "/health/report").Status == "ok" })
 }
