@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -62,9 +63,26 @@ func (d *Disk) Fill(t testing.TB, free int64) (release func()) {
 // Hang blocks every write until resume is called. A process cannot exit while its write is blocked.
 func (d *Disk) Hang(t testing.TB) (resume func()) {
 	t.Helper()
-	Shell(t, "fsfreeze --freeze $1", d.Dir)
-	resume = sync.OnceFunc(func() { Shell(t, "fsfreeze --unfreeze $1", d.Dir) })
+	// The script resumes the disk at the end of its input, so also when the test process dies. Its
+	// own session keeps Ctrl-C from it, and it survives printing to a test that has already died.
+	const script = `trap '' PIPE; fsfreeze --freeze "$1" || exit; echo; cat; fsfreeze --unfreeze "$1"`
+	var stderr bytes.Buffer
+	cmd := exec.Command("sh", "-c", script, "sh", d.Dir)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Stderr = &stderr
+	input := must.Get(cmd.StdinPipe())(t)
+	output := must.Get(cmd.StdoutPipe())(t)
+	must.Succeed(t, cmd.Start())
+	resume = sync.OnceFunc(func() {
+		input.Close()
+		if err := cmd.Wait(); err != nil {
+			t.Fatalf("fsfreeze %s: %v: %s", d.Dir, err, &stderr)
+		}
+	})
 	t.Cleanup(resume)
+	if _, err := output.Read(make([]byte, 1)); err != nil {
+		resume() // reports why the script ended
+	}
 	return resume
 }
 
