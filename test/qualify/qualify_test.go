@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime/pprof"
 	"strings"
@@ -85,6 +86,15 @@ func TestQualifyAsRoot(t *testing.T) {
 		confirms, deliveries := c.load.totals()
 		c.Logf("cycle %d passed after %s: %d messages confirmed, %d deliveries checked",
 			cycle, time.Since(c.began).Round(time.Second), confirms, deliveries)
+	}
+}
+
+func TestCampaignThatCannotRunFails(t *testing.T) {
+	cmd := exec.Command(os.Args[0], "-test.run=^TestQualifyAsRoot$", "-duration=1s")
+	cmd.Env = append(os.Environ(), "PATH="+t.TempDir()) // without unshare, root cannot run it either
+	campaign := brokertest.Spawn(t, cmd)
+	if campaign.Wait(t) != 1 || !strings.Contains(campaign.Output(), "the campaign did not run") {
+		t.Errorf("the campaign did not report that it was skipped:\n%s", campaign.Output())
 	}
 }
 
