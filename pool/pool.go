@@ -15,6 +15,7 @@ package pool
 
 import (
 	"math/bits"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -97,13 +98,24 @@ func fresh(n, c int, use Use) *Buf {
 		b = new(Buf)
 	}
 	if b.class = int8(c); c >= 0 {
-		n = classSize(c)
+		b.B = make([]byte, classSize(c))
 		missed.Add(1)
 	} else {
+		b.B = uninitialized(n)
 		oversize.Add(1)
 	}
-	b.B = make([]byte, n)
 	return b
+}
+
+// uninitialized allocates n > 0 bytes whose pages become resident only as they are written. make
+// clears a buffer that overlaps freed memory, so a message that has only begun to arrive would take
+// its whole size at once, before flow control can react. strings.Builder is the standard library's
+// way to allocate without clearing. The string is discarded, so nothing sees it change.
+func uninitialized(n int) []byte {
+	var b strings.Builder
+	b.Grow(n)
+	b.WriteByte(0) // an empty string has no address
+	return unsafe.Slice(unsafe.StringData(b.String()), n)
 }
 
 // Retain adds a reference, RetainN n of them. The caller must hold one.
