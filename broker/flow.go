@@ -7,6 +7,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/pool"
 )
 
 // This file connects the broker to internal/flow. The methods of Conn belong to its reader.
@@ -153,6 +154,14 @@ func (c *Conn) Hold(n int64) *Error {
 	}
 	open := c.b.counters.ConnectionsOpened.Load() - c.b.counters.ConnectionsClosed.Load()
 	return resourceError(c.account.Hold(n, int64(open)))
+}
+
+// Received accounts for n bytes of input that may have gone into the buffer of a large message.
+// Buffers above pool.MaxPooled become resident only as they fill.
+func (c *Conn) Received(n int) {
+	if !c.quiet && !c.account.Fill(int64(n), pool.MaxPooled) {
+		c.wait(flow.Growth)
+	}
 }
 
 // HoldGuest is Conn.Hold for a client that has not logged in, whose total is *held. The caller

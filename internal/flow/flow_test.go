@@ -121,3 +121,33 @@ func TestOversizedMessageIsAcceptedOnlyAlone(t *testing.T) {
 		t.Error("the only sender is refused")
 	}
 }
+
+// A sample between the allocation of a buffer and its filling sees none of it.
+func TestFillingALargeBufferRequestsASample(t *testing.T) {
+	const size, above, room = 64 << 20, 2 << 20, 1 << 20
+	samples := 0
+	b := NewBudget(func() int64 { return 1 }, func() { samples++ })
+	var c client
+	c.Open(b, &c, false)
+	b.SetCredit(room)
+	c.Announce(above)
+	if !c.Fill(room, above) || samples != 0 {
+		t.Fatal("a message in a pooled buffer was charged twice")
+	}
+	c.Announce(size - above)
+	if !c.Fill(room-1, above) || c.Fill(1, above) || samples != 1 {
+		t.Fatalf("the credit did not end after %d bytes; %d samples", room, samples)
+	}
+
+	b.SetCredit(Unlimited)
+	b.SetAlarm(Memory)
+	b.SetAlarmGrant(AlarmGrant{InFlight: room})
+	c.Fill(room-1, above)
+	if !c.MayPublish(0) {
+		t.Fatal("a message in flight was blocked although there is headroom")
+	}
+	c.Fill(1, above)
+	if c.MayPublish(0) || samples != 2 {
+		t.Errorf("the headroom did not end after %d bytes; %d samples", room, samples)
+	}
+}

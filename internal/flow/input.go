@@ -105,6 +105,21 @@ func (a *Account) Obstructs() (int64, error) {
 // can become true without any action of its own. Any goroutine may call it.
 func (a *Account) Uploading() bool { return a.admitted.Load() != 0 }
 
+// Fill charges n received bytes if the admitted messages exceed above bytes, and reports whether
+// credit is left. The buffer of such a message was charged when it was allocated, but becomes
+// resident only as it fills, possibly many samples later. This second charge only brings the next
+// sample forward, so it leaves the reserve and the account's own allowances alone.
+func (a *Account) Fill(n, above int64) bool {
+	if a.admitted.Load() <= above {
+		return true
+	}
+	b := a.b
+	if b.Alarm() != 0 {
+		b.take(&b.headroom, n, b.ackOnly.Load())
+	}
+	return b.Charge(n) > 0
+}
+
 // The remaining methods need b.mu.
 
 func (b *Budget) fits(a *Account) bool {

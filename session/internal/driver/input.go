@@ -95,6 +95,9 @@ func (d *Driver) turn(b []byte) (n, want int) {
 	}
 	d.checkAlarm = d.checkAlarm || d.b.Budget().GraceOver()
 	n, size := d.proto.Read(slices.Clip(b), d.seen) // Defer goes by the capacity of a frame
+	if d.conn != nil {
+		d.conn.Received(max(len(b)-d.seen, 0))
+	}
 	d.proto.EndTurn()
 	d.seen = len(b) - n
 	if d.Stopped() {
