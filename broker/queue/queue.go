@@ -634,7 +634,7 @@ func (q *Queue) RestoreBlock(block []byte, first, last uint64, bytes int64) bool
 // RestorePacked is RestoreBlock with a choice: unless redelivered is set, each entry keeps the flag
 // stored in the block. It also accepts a quorum queue whose messages all have normal priority.
 func (q *Queue) RestorePacked(block []byte, first, last uint64, bytes int64, redelivered bool) bool {
-	if q.cfg.MaxPriority != None || q.ready.n == 0 || q.ready.levels != nil && q.ready.levels.all[levelNormal].fifo.empty() {
+	if q.cfg.MaxPriority != None || q.ready.n == 0 || q.ready.levels != nil && q.ready.levels.used[0]&(1<<levelNormal) == 0 {
 		return false
 	}
 	q.ready.restoreBlock(block, first, bytes, redelivered)
