@@ -35,7 +35,12 @@ func (x storeIndex) Locate(all []*store.Moves, relocate bool, whileLocked func()
 				moves[first+i].Mark = q.mark.Mark
 			}
 		}
-		held(group, func(i int, s *slot) { queue.Match(moves[first+i].Moves, &s.e, relocate) })
+		held(group, func(i int, s *slot) {
+			e := group[i].afterCrash(s.e)
+			if queue.Match(moves[first+i].Moves, &e, relocate) && relocate {
+				s.e.Pos = e.Pos
+			}
+		})
 		if whileLocked != nil {
 			whileLocked()
 		}
@@ -54,13 +59,7 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 	for range captureTries {
 		var busy []*Queue
 		inLockedGroups(queues, false, func(_ int, group []*Queue) {
-			found := held(group, func(i int, s *slot) {
-				e := s.e
-				if group[i].quorum { // see deliverylog.go
-					e.Deliveries = e.Interrupted().Deliveries
-				}
-				states[group[i]].AddUnacked(e)
-			})
+			found := held(group, func(i int, s *slot) { states[group[i]].AddUnacked(group[i].afterCrash(s.e)) })
 			for i, q := range group {
 				switch {
 				case q.deleted:
@@ -81,6 +80,16 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 		runtime.Gosched()
 	}
 	return store.ErrBusy
+}
+
+// afterCrash returns an unacked entry as a recovery must find it. Checkpoints and compaction replace
+// the records of deliverylog.go, so they store the same count and level. Otherwise later deliveries,
+// which still have their records, would overtake this one.
+func (q *Queue) afterCrash(e queue.Entry) queue.Entry {
+	if q.quorum {
+		e.Apply(e.Interrupted())
+	}
+	return e
 }
 
 // queuesByID returns the queues that can have records in the journal, in locking order.

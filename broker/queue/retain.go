@@ -18,6 +18,9 @@ func (e *Entry) Interrupted() State {
 	return State{Deliveries: max(e.Deliveries, e.Deliveries+1), Priority: levelReturned} // saturates
 }
 
+// Returned reports whether an entry of a quorum queue was requeued to the head.
+func (e *Entry) Returned() bool { return e.Priority == levelReturned }
+
 // Changed reports whether the state differs from that of a newly published message.
 func (s State) Changed() bool { return s.Deliveries > 0 || s.Death != 0 }
 

@@ -199,7 +199,11 @@ func (r *Replay) adopt(q *Backlog, packed []byte, entries []queue.Entry) {
 	for i := range entries {
 		e := &entries[i]
 		unordered = unordered || e.Due != 0 || e.Lag != 0
-		q.mixed = q.mixed || unordered || e.Priority != 0 || e.Death != 0
+		returned := q.quorum && e.Returned()
+		if returned {
+			q.lastReturned = max(q.lastReturned, e.Seq)
+		}
+		q.mixed = q.mixed || unordered || e.Priority != 0 && !returned || e.Death != 0
 		e.Lag = 0
 		b.bytes += int64(e.Size)
 		count, sum = count+1, sum+weight(e.Size)

@@ -51,6 +51,8 @@ type Backlog struct {
 	dedup  dedup.Config
 	states map[uint64]queue.State // by Seq, like keys
 	keys   map[uint64]dedup.Saved
+
+	lastReturned uint64 // highest Seq that a quorum queue's checkpoint has at the returned level
 }
 
 // NewReplay returns a replay without queues.
@@ -272,7 +274,7 @@ func (r *Replay) Restore(q *Backlog) (lost int, mark Mark) {
 	if len(q.runs) == 1 && !q.mixed {
 		// The common case: complete blocks stay packed, except for the first, the last, and those up
 		// to the last message with a state. Such messages were delivered, so they are near the head.
-		var lastState uint64
+		lastState := q.lastReturned
 		for seq := range q.states {
 			lastState = max(lastState, seq)
 		}
