@@ -1,7 +1,6 @@
 package crash
 
 import (
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -49,15 +48,7 @@ func BenchmarkCompaction(b *testing.B) {
 			for range 64 {
 				must.Succeed(b, (<-deliveries).Ack(false))
 			}
-			files, err := os.ReadDir(filepath.Join(data, "journal"))
-			must.Succeed(b, err)
-			var size int64
-			for _, f := range files {
-				if info, err := f.Info(); err == nil { // otherwise it was just freed
-					size += info.Size()
-				}
-			}
-			peak = max(peak, size)
+			peak = max(peak, brokertest.DiskUsed(b, filepath.Join(data, "journal")))
 		}
 	}
 	b.ReportMetric(float64(peak>>20), "peak-MiB")

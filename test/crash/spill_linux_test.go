@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"io/fs"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -330,32 +329,7 @@ func checkSpilled(t *testing.T, b *brokertest.Broker, data string, sent uint64, 
 			t.Logf("files: %q\n%s", files, b.Output())
 		}
 	}()
-	brokertest.Eventually(t, time.Minute, "the journal is small again", func() bool { return diskUsed(t, data) < segments })
-}
-
-// diskUsed is what the files of a folder take, in bytes.
-func diskUsed(t *testing.T, dir string) (n int64) {
-	t.Helper()
-	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if os.IsNotExist(err) {
-			return nil
-		}
-		if err != nil || d.IsDir() {
-			return err
-		}
-		i, err := d.Info()
-		if err == nil {
-			n += i.Size()
-		}
-		if os.IsNotExist(err) {
-			return nil
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
+	brokertest.Eventually(t, time.Minute, "the journal is small again", func() bool { return brokertest.DiskUsed(t, data) < segments })
 }
 
 // fill takes all that a disk has left.

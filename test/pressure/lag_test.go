@@ -4,7 +4,6 @@ package pressure
 
 import (
 	"context"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -209,17 +208,8 @@ func (l *lag) sample() {
 }
 
 // disk is how many bytes the journal has.
-func (l *lag) disk() (sum float64) {
-	filepath.WalkDir(filepath.Join(l.data, "journal"), func(_ string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return nil // it went away meanwhile
-		}
-		if info, err := d.Info(); err == nil && !d.IsDir() {
-			sum += float64(info.Size())
-		}
-		return nil
-	})
-	return sum
+func (l *lag) disk() float64 {
+	return float64(brokertest.DiskUsed(l.t, filepath.Join(l.data, "journal")))
 }
 
 // flat checks that of what was watched, the second half took no more memory than the first, and that nobody waits but

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"encoding/binary"
 	"fmt"
-	"io/fs"
 	"math"
 	"net"
 	"os"
@@ -411,7 +410,7 @@ func TestWhoNeverAcknowledgesIsStopped(t *testing.T) {
 	if n := filler.confirmed.Load() - before; n*bodySize > late+inFlight {
 		t.Errorf("who has nothing to acknowledge has published %d messages during the alarm", n)
 	}
-	used := diskUsed(t, dir)
+	used := brokertest.DiskUsed(t, dir)
 	const slack = 2 * late // and the window
 	taken := abuser.confirmed.Load() * bodySize
 	if taken > 2*memoryLimit+slack { // buffers are counted, some larger than what is in them
@@ -477,23 +476,4 @@ func (f *flood) run() {
 			return
 		}
 	}
-}
-
-// diskUsed is what the files of a folder take, in bytes.
-func diskUsed(t *testing.T, dir string) (n int64) {
-	t.Helper()
-	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		i, err := d.Info()
-		if err == nil {
-			n += i.Size()
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
 }

@@ -99,7 +99,7 @@ func TestSeveralWindowsAtOnce(t *testing.T) {
 	}
 	stayedWithin(t, memoryLimit+memoryLimit/16, peak)
 	const segments = 5 << 25 // two in use, two kept for later, and one that may be on its way out
-	brokertest.Eventually(t, within, "the journal is small again", func() bool { return diskUsed(t, dir) < segments })
+	brokertest.Eventually(t, within, "the journal is small again", func() bool { return brokertest.DiskUsed(t, dir) < segments })
 	if !strings.Contains(b.Output(), raised) {
 		t.Error("no alarm")
 	}
