@@ -60,11 +60,9 @@ func TestStateSurvivesCompactionCheckpointsAndCrashes(t *testing.T) {
 				bounded(t, b)
 			}
 			if possible = append(possible, maps.Clone(model)); i == 300 && round%2 == 0 {
-				b.store.Maintenance.Lock()
 				if _, _, err := b.store.Checkpoint(false); err != nil {
 					t.Error(err)
 				}
-				b.store.Maintenance.Unlock()
 			}
 		}
 		if copied += b.store.Copied(); round%3 > 0 {

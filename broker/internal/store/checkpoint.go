@@ -96,8 +96,15 @@ func (q *QueueState) pack(entries []queue.Entry) {
 }
 
 // Checkpoint writes a checkpoint and returns its position and size. final means that no message
-// will be delivered afterwards. It must not run concurrently with compaction.
+// will be delivered afterwards. It waits for compaction, because no record may move meanwhile.
 func (s *Store) Checkpoint(final bool) (pos Position, size int64, err error) {
+	s.Maintenance.Lock()
+	defer s.Maintenance.Unlock()
+	return s.checkpoint(final)
+}
+
+// checkpoint is Checkpoint for the holder of Maintenance.
+func (s *Store) checkpoint(final bool) (pos Position, size int64, err error) {
 	if _, ok := s.prepareDescription(); !ok {
 		return 0, 0, errNoSpace
 	}

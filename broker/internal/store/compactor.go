@@ -191,7 +191,7 @@ func (s *Store) checkpointWhenDue() {
 
 func (s *Store) writeCheckpoint() {
 	c := &s.compactor
-	pos, size, err := s.Checkpoint(false)
+	pos, size, err := s.checkpoint(false)
 	switch {
 	case err == nil:
 		c.checkpoint, c.size = pos, size

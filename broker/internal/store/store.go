@@ -61,7 +61,7 @@ type Store struct {
 	// Transactions is read-locked while a transaction changes queues and appends its batch, so
 	// that a checkpoint contains all of it or nothing. Take it with no queue lock held.
 	Transactions sync.RWMutex
-	// Maintenance is held during compaction and periodic checkpoints. It is the outermost lock.
+	// Maintenance is held during compaction and checkpoints. It is the outermost lock.
 	Maintenance sync.Mutex
 }
 
