@@ -135,7 +135,7 @@ func (n *testNode) churn() {
 func TestDeliveryStateSurvivesCrash(t *testing.T) {
 	for name, before := range map[string]func(*testNode){
 		"replay":     func(*testNode) {},
-		"checkpoint": func(n *testNode) { n.save(); _, _, err := n.b.store.Checkpoint(false); n.must(err) },
+		"checkpoint": (*testNode).checkpoint,
 		"compaction": (*testNode).churn,
 		"restart":    (*testNode).restart,
 	} {
@@ -163,7 +163,7 @@ func TestDeliveryStateSurvivesCrash(t *testing.T) {
 func TestCrashCountsOnlyUnackedDeliveries(t *testing.T) {
 	for name, before := range map[string]func(*testNode){
 		"replay":     func(*testNode) {},
-		"checkpoint": func(n *testNode) { n.save(); _, _, err := n.b.store.Checkpoint(false); n.must(err) },
+		"checkpoint": (*testNode).checkpoint,
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newTestNode(t)

@@ -2,6 +2,8 @@ package broker
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +15,7 @@ import (
 func TestUnackedDeliveriesKeepTheirOrderAfterCrash(t *testing.T) {
 	for name, between := range map[string]func(*testNode){
 		"replay":     func(*testNode) {},
-		"checkpoint": func(n *testNode) { n.save(); _, _, err := n.b.store.Checkpoint(false); n.must(err) },
+		"checkpoint": (*testNode).checkpoint,
 		"compaction": (*testNode).churn,
 	} {
 		// The larger counts fill blocks, which a recovery keeps packed if it can.
@@ -44,4 +46,101 @@ func TestUnackedDeliveriesKeepTheirOrderAfterCrash(t *testing.T) {
 			})
 		}
 	}
+}
+
+func (n *testNode) checkpoint() {
+	n.save()
+	_, _, err := n.b.store.Checkpoint(false)
+	n.must(err)
+}
+
+// Checkpoints and compaction only replace records. A history with them must therefore deliver the
+// same messages, in the same order and with the same counts, as the history without them.
+func TestMaintenanceDoesNotChangeDeliveries(t *testing.T) {
+	for seed := range uint64(16) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			want := deliveriesOfHistory(newTestNode(t), seed, false)
+			got := deliveriesOfHistory(newTestNode(t), seed, true)
+			for i := range min(len(got), len(want)) {
+				if got[i] != want[i] {
+					t.Fatalf("delivery %d is %s with maintenance and %s without", i, got[i], want[i])
+				}
+			}
+			if len(got) != len(want) {
+				t.Fatalf("%d deliveries with maintenance and %d without", len(got), len(want))
+			}
+		})
+	}
+}
+
+// deliveriesOfHistory runs seeded operations on one queue, and returns each delivery's body and count.
+// The seed also selects the queue's type and whether it has high-priority messages.
+func deliveriesOfHistory(n *testNode, seed uint64, maintain bool) (deliveries []string) {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	switch seed % 8 {
+	case 0:
+		n.classic("q")
+	case 1:
+		n.classic("q", number("x-max-priority", 9))
+	case 2, 3:
+		n.quorum("q", number("x-delivery-limit", 2))
+	default:
+		n.quorum("q", number("x-delivery-limit", -1))
+	}
+	n.save()
+
+	var unacked []uint64
+	published := 0
+	fetch := func(count int) {
+		for range count {
+			body, tag, returns := n.fetch("q")
+			if body == "" {
+				return
+			}
+			deliveries = append(deliveries, fmt.Sprint(body, "/", returns))
+			unacked = append(unacked, tag)
+		}
+	}
+	settle := func(count int, how func(tag uint64) *Error) {
+		for range min(count, len(unacked)) {
+			i := rng.IntN(len(unacked))
+			n.ok(how(unacked[i]))
+			unacked = slices.Delete(unacked, i, i+1)
+		}
+	}
+	for range 40 {
+		// Recovery treats complete blocks specially, so the counts favor their boundaries.
+		count := []int{1, 5, queue.BlockEntries, 3 * queue.BlockEntries}[rng.IntN(4)]
+		switch step := rng.IntN(12); {
+		case step < 2:
+			var bodies []string
+			for range 2 * count {
+				prefix := "n"
+				if seed%2 == 1 && rng.IntN(4) == 0 {
+					prefix = "h"
+				}
+				bodies = append(bodies, fmt.Sprint(prefix, published))
+				published++
+			}
+			n.put("q", strings.Join(bodies, " "))
+		case step < 5:
+			fetch(count)
+		case step == 5:
+			settle(count, func(tag uint64) *Error { return n.ch.Ack(tag, false) })
+		case step == 6:
+			settle(count, func(tag uint64) *Error { return n.ch.Nack(tag, false, true) })
+		case step < 9:
+			n.crash()
+			unacked = nil
+		case !maintain:
+		case step == 9:
+			n.churn()
+		default:
+			n.checkpoint()
+		}
+		n.commit()
+	}
+	n.crash()
+	fetch(published)
+	return deliveries
 }

@@ -30,6 +30,11 @@ func (s State) Merge(o State) State {
 	if o.Death > s.Death || o.Death == s.Death && o.Deliveries > s.Deliveries {
 		return o
 	}
+	// A delivery logs its Interrupted state in advance. A nack that then sends the message to the
+	// normal level has the same count, and is the newer of the two.
+	if o.Death == s.Death && o.Deliveries == s.Deliveries && s.Deliveries > 0 && o.Priority < s.Priority {
+		return o
+	}
 	return s
 }
 
