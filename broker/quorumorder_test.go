@@ -48,6 +48,33 @@ func TestUnackedDeliveriesKeepTheirOrderAfterCrash(t *testing.T) {
 	}
 }
 
+// Most checkpoints of a busy queue have unacked deliveries. A failover would take seconds if they
+// made the recovery decode a long backlog entry by entry.
+func TestBacklogBehindUnackedDeliveriesStaysPacked(t *testing.T) {
+	const blocks = 20
+	n := newTestNode(t)
+	n.quorum("q")
+	n.put("q", repeated("m", blocks*queue.BlockEntries))
+	n.fetch("q")
+	n.commit()
+	n.checkpoint()
+	n.crash()
+
+	q := n.b.queuesByID()[0]
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	adopted := 0
+	for piece := range q.sm.Pieces() {
+		if piece.Redelivered { // only blocks that were never decoded have this flag as a whole
+			adopted++
+		}
+	}
+	// The blocks at both ends are always decoded.
+	if adopted < blocks-4 {
+		t.Errorf("%d of %d blocks stayed packed", adopted, blocks)
+	}
+}
+
 func (n *testNode) checkpoint() {
 	n.save()
 	_, _, err := n.b.store.Checkpoint(false)
