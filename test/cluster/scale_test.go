@@ -38,13 +38,24 @@ func (n *node) fill(count, size int) (check func(*node)) {
 	}
 }
 
-// BenchmarkFailover reports the longest time without a confirm, over three faults of each kind.
+// awaitConfiguredTimeout waits until the nodes have the election timeout of quickElections again. They
+// lengthen it after a leader was paused, so a second pause soon afterwards takes longer by design.
+func (c *cluster) awaitConfiguredTimeout() {
+	for _, n := range c.healthy() {
+		brokertest.Eventually(c.t, 5*time.Minute, "the election timeout is 500 ms", func() bool {
+			return n.status().ElectionTimeoutMillis == 500
+		})
+	}
+}
+
+// BenchmarkFailover reports the longest time without a confirm, over three separate faults of each kind.
 func BenchmarkFailover(b *testing.B) {
 	c := newCluster(b, quickElections).start()
 	leader := c.healthy()[0]
 	checkLarge, checkBacklog, h := leader.store("huge", 128<<20), leader.fill(*backlog, 256), c.record()
 	for name, inject := range processFaults {
 		for range 3 {
+			c.awaitConfiguredTimeout()
 			heal := inject(c.healthy())
 			h.progress()
 			heal()
