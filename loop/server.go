@@ -51,6 +51,9 @@ type Options struct {
 	// Handshake is called with the time that TLS handshakes took of a processor, 0 for none, and says how long a
 	// TLS listener rests before it takes the next connection; nil: not at all. Any goroutine.
 	Handshake func(took time.Duration) time.Duration
+	// HandshakeTimeout, if set, is called for each TLS handshake, from any goroutine. A result above
+	// 10 s extends the time that the handshake may wait for its client.
+	HandshakeTimeout func() time.Duration
 	// ShortLived, if set, limits Handshake to the handshakes that fail or whose connection ends within
 	// this time. Clients that reconnect all the time are then throttled, but not those that stay.
 	ShortLived time.Duration

@@ -12,7 +12,8 @@ import (
 	"github.com/firemq/firemq/pool"
 )
 
-// handshakeTimeout is how long a TLS handshake may wait for its client in total.
+// handshakeTimeout is how long a TLS handshake may wait for its client in total, unless
+// Options.HandshakeTimeout is longer.
 const handshakeTimeout = 10 * time.Second
 
 // ListenTLS is Listen for connections inside TLS. Until its handshake is done, a client has no
@@ -35,7 +36,11 @@ func (s *Server) serveTLS(nc net.Conn, config *tls.Config, a *newcomer, h Handle
 	socket := &admission.Socket{Conn: nc, OnTurn: a.charge}
 	cork := &corked{Conn: socket}
 	secure := tls.Server(cork, config)
-	err := socket.Handshake(a.ticket, secure, handshakeTimeout)
+	timeout := handshakeTimeout
+	if s.opt.HandshakeTimeout != nil {
+		timeout = max(timeout, s.opt.HandshakeTimeout())
+	}
+	err := socket.Handshake(a.ticket, secure, timeout)
 	cork.Conn = nc
 	if err != nil {
 		nc.Close()

@@ -112,6 +112,8 @@ func (s *Server) startLoops() error {
 		Admitted:   func() time.Duration { return s.Broker().Admitted() },
 		Handshake:  func(took time.Duration) time.Duration { return s.Broker().Handshake(took) },
 		MaxWant:    maxFrame + fmq1frames.Overhead, // whatever a reload makes of MaxFrame
+
+		HandshakeTimeout: func() time.Duration { return s.limits.Load().handshakeTimeout },
 	})
 	if err != nil {
 		return fmt.Errorf("start the event loops: %w", err)

@@ -232,13 +232,15 @@ type limits struct {
 
 	mqtt, stomp [4]session.Options
 
-	loginThrottle   bool
-	consumerTimeout time.Duration
+	loginThrottle    bool
+	consumerTimeout  time.Duration
+	handshakeTimeout time.Duration
 }
 
 func (s *Server) limitsOf(o *Options) *limits {
 	l := &limits{
 		loginThrottle: !o.NoLoginThrottle, consumerTimeout: consumerTimeout(o.ConsumerTimeout),
+		handshakeTimeout: o.HandshakeTimeout,
 		amqp: amqp.Options{
 			ChannelMax: o.ChannelMax, Heartbeat: o.Heartbeat, MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout,
 			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("amqp"), DefaultVHost: s.opt.DefaultVHost,

@@ -170,17 +170,31 @@ func TestSimultaneousTLSClientsAllConnect(t *testing.T) {
 		mustConnect(t, clients, afterProxyHeader(overTLS(loginAMQP)), b.amqps)
 	})
 	t.Run("cluster", func(t *testing.T) {
-		identity := testca.SelfSigned(t, "broker", testca.RSA(), testca.ValidFor(365*24*time.Hour)).File
-		c := newCluster(t, noElections, patient, "--fires=off", "--tls-cert", identity, "--tls-key", identity)
-		var addresses []string
-		for _, n := range c.nodes {
-			address := n.address(c.port())
-			n.flags = []string{"--amqps", address}
-			addresses = append(addresses, address)
-		}
-		c.start().healthy()
-		mustConnect(t, 2*clients, overTLS(loginAMQP), addresses...)
+		mustConnect(t, 2*clients, overTLS(loginAMQP), startSecureCluster(t, patient)...)
 	})
+}
+
+// startSecureCluster returns the AMQPS address of each node.
+func startSecureCluster(t *testing.T, flags ...string) (addresses []string) {
+	identity := testca.SelfSigned(t, "broker", testca.RSA(), testca.ValidFor(365*24*time.Hour)).File
+	c := newCluster(t, append(flags, noElections, "--fires=off", "--tls-cert", identity, "--tls-key", identity)...)
+	for _, n := range c.nodes {
+		address := n.address(c.port())
+		n.flags = []string{"--amqps", address}
+		addresses = append(addresses, address)
+	}
+	c.start().healthy()
+	return addresses
+}
+
+func TestHandshakeTimeoutExtendsTheTLSHandshake(t *testing.T) {
+	t.Parallel()
+	const patient = "--handshake-timeout=2m"
+	addresses := append(startSecureCluster(t, patient), startSecure(t, patient).amqps)
+	mustConnect(t, len(addresses), func(c net.Conn) error {
+		time.Sleep(11 * time.Second) // a slow device, which exceeds the default timeout
+		return overTLS(loginAMQP)(c)
+	}, addresses...)
 }
 
 func TestStalledClientsDoNotKeepOthersOut(t *testing.T) {

@@ -33,7 +33,7 @@ var tlsRules = slices.Concat([]rule{
 	{"ssl_cert_login_from", applyLoginFrom},
 	{"ssl_cert_login_san_type", always(Applied, "")}, // by applyLoginFrom
 	{"ssl_cert_login_san_index", setting("tls-login-index")},
-	{"ssl_handshake_timeout", always(Irrelevant, "a TLS handshake times out after ten seconds")},
+	{"ssl_handshake_timeout", always(Irrelevant, "a TLS handshake times out after ten seconds; a longer handshake_timeout extends that")},
 	{"ssl_allow_poodle_attack", always(Satisfied, "SSL 3 is never offered")},
 	{"ssl_options management.listener.ssl_opts", only("none", "expected none")},
 	{"ssl_options.bypass_pem_cache ssl.bypass_pem_cache", always(Satisfied, "changed files are read again")},
