@@ -6,6 +6,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/adminsock"
+	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/session/kafka"
 )
@@ -62,10 +63,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 		o.MetricsTLSConfig, s.metricsTLSAddr = s.listenerTLS("--metrics-tls"), o.MetricsTLS.Addr()
 	}
 	if s.opt.AdminSocket && !s.opt.Ephemeral && adminsock.Supported {
-		// Not fatal: the disk may be full, or the file system may not support sockets.
-		if o.Admin, err = adminsock.Listen(s.opt.Data); err != nil {
-			s.log.Warn("cannot create admin socket; local commands need credentials", "error", err)
-		}
+		o.Admin = s.listenAdmin()
 	}
 	addr, on := address(s.opt.HTTP)
 	if !on {
@@ -79,6 +77,20 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	}
 	s.httpAddr = s.http.Addr()
 	return nil
+}
+
+// listenAdmin returns nil if there can be no admin socket, as on a file system without sockets. That
+// is not fatal, because the HTTP listener offers the same operations.
+func (s *Server) listenAdmin() net.Listener {
+	l, err := adminsock.Listen(s.opt.Data)
+	switch {
+	case vfs.Full(err):
+		s.log.Warn("cannot create admin socket until there is disk space; local commands need credentials", "error", err)
+		return adminsock.Postpone(s.opt.Data, func() { s.log.Info("admin socket created") })
+	case err != nil:
+		s.log.Warn("cannot create admin socket; local commands need credentials", "error", err)
+	}
+	return l
 }
 
 // kafkaHubOf returns nil unless b is the current broker.
