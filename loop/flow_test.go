@@ -67,10 +67,12 @@ func (s *sequence) OnData(b []byte) (n, want int) {
 		}
 	}
 	before := s.got.Load()
-	now := s.got.Add(int64(n))
+	now := before + int64(n)
 	if at := s.pauseAt.Load(); before < at && now >= at {
 		s.conn.Pause(1)
 	}
+	// Tests resume the connection when they see the count, so it must not precede the pause.
+	s.got.Store(now)
 	return n, 8
 }
 
@@ -82,6 +84,18 @@ func (f *flood) runTo(t *testing.T, q *sequence) {
 			t.Fatal("the flood was not stopped")
 		}
 	}
+}
+
+// finish writes at least size more bytes, and waits until the session has received everything.
+func (f *flood) finish(t *testing.T, q *sequence, size int64) {
+	t.Helper()
+	f.run(f.sent + size)
+	f.nc.SetWriteDeadline(time.Now().Add(patience))
+	if _, err := f.nc.Write(f.rest); err != nil {
+		t.Fatalf("the end of the flood: %v", err)
+	}
+	all := int64(f.next) * 8
+	eventually(t, "all is received", func() bool { return q.got.Load() == all })
 }
 
 func heapBytes() int64 {
@@ -131,11 +145,7 @@ func TestPauseStopsAFlood(t *testing.T) {
 			q.conn.Resume(1) // the other reason still holds
 			q.conn.Resume(2)
 		}
-		f.run(f.sent + round)
-		f.nc.SetWriteDeadline(time.Time{})
-		f.nc.Write(f.rest)
-		all := int64(f.next) * 8
-		eventually(t, "all is received", func() bool { return q.got.Load() == all })
+		f.finish(t, q, round)
 	})
 }
 
@@ -227,11 +237,7 @@ func TestReadLittle(t *testing.T) {
 		q.pauseAt.Store(1 << 60)
 		q.conn.ReadLittle(false)
 		q.conn.Resume(1)
-		f.run(f.sent + 4<<20)
-		f.nc.SetWriteDeadline(time.Time{})
-		f.nc.Write(f.rest)
-		all := int64(f.next) * 8
-		eventually(t, "all is received", func() bool { return q.got.Load() == all })
+		f.finish(t, q, 4<<20)
 		if n := longest.Load(); n < 2*littleRead {
 			t.Errorf("%d bytes taken at once of a flood", n)
 		}
