@@ -91,15 +91,21 @@ func (p preamble) origin() (forwarded.Origin, error) {
 	return o, nil
 }
 
-// Forward returns a tunnel for a client to the leader, waiting up to 5 s for one. It returns nil if
-// this node is the serving leader. The tunnel closes when the leader changes, so that clients do not
-// hang on a frozen one.
+// clientWait is how long a client waits for a leader. It outlasts an election, which takes up to
+// two timeouts. A Kafka client that every node refuses can forget all but its bootstrap servers.
+func (n *Node) clientWait() time.Duration {
+	return max(leaderWait, 3*n.cfg.ElectionTimeout)
+}
+
+// Forward returns a tunnel for a client to the leader, waiting up to clientWait for one. It returns
+// nil if this node is the serving leader. The tunnel closes when the leader changes, so that clients
+// do not hang on a frozen one.
 func (n *Node) Forward(ctx context.Context, o forwarded.Origin) (net.Conn, error) {
 	p, err := newPreamble(o)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaderWait)
+	ctx, cancel := context.WithTimeout(ctx, n.clientWait())
 	defer cancel()
 	for pause := retryInterval; ctx.Err() == nil && n.ctx.Err() == nil; {
 		v, connected, changed := n.watchLeader()
@@ -134,7 +140,7 @@ func (n *Node) Forward(ctx context.Context, o forwarded.Origin) (net.Conn, error
 // Leaderless returns ErrNoLeader if this node has known no leader for longer than a client waits.
 func (n *Node) Leaderless() error {
 	v := n.currentView()
-	if v.leader == "" && time.Since(v.lost) >= leaderWait {
+	if v.leader == "" && time.Since(v.lost) >= n.clientWait() {
 		return ErrNoLeader
 	}
 	return nil

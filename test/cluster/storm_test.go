@@ -248,6 +248,22 @@ func TestLeaderlessNodeRefusesAllItsClients(t *testing.T) {
 	}
 }
 
+// No election can succeed here, so the time until the refusal is the longest that a client can wait.
+func TestClientWaitsLongerThanAnElection(t *testing.T) {
+	t.Parallel()
+	const electionTimeout = 3 * time.Second
+	nodes := newCluster(t, fmt.Sprint("--cluster-election-timeout=", electionTimeout)).start().healthy()
+	began := time.Now()
+	nodes[0].kill()
+	nodes[1].kill()
+	if newCrowd(t).connect(nodes[2].address(nodes[2].amqp), patience, loginAMQP) {
+		t.Fatal("a node without a majority accepted a client")
+	}
+	if waited := time.Since(began); waited < 2*electionTimeout {
+		t.Errorf("the client was refused after %v, but an election can take %v", waited, 2*electionTimeout)
+	}
+}
+
 func TestClusterHoldsMoreClientsThanOneBroker(t *testing.T) {
 	const files = 1024
 	c := newCluster(t, noElections)
