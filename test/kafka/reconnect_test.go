@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -19,16 +20,23 @@ import (
 
 const echoSessionMillis = 6000 // the broker's minimum
 
-// An echo client has a producer and a group consumer of the scene's topic, each with the scene's
-// address as its only bootstrap server. It sends the values that it consumes to output.
-type echoClient func(s *scene, output chan<- string) (produce func(value string))
+// An echo client has a producer and a group consumer of the scene's topic. Unless it uses the
+// addresses in nodes, the scene's address is its only bootstrap server. It sends the values that it
+// consumes to output.
+type echoClient func(s *scene, nodes brokertest.Cluster, output chan<- string) (produce func(value string))
 
 func TestGoClientLeavesDeadNode(t *testing.T) {
 	testDeadNode(t, map[string]echoClient{"franz-go": echoFranz}, false)
 }
 
 func TestInteropClientsLeaveDeadNode(t *testing.T) {
-	clients := map[string]echoClient{"franz-go": echoFranz, "java": echoJava, "confluent-kafka": echoPython, "kafka-python": echoPython}
+	clients := map[string]echoClient{
+		"franz-go":                  echoFranz,
+		"java":                      echoJava,
+		"kafka-python":              echoPython,
+		"confluent-kafka":           echoPython,
+		"confluent-kafka-all-nodes": echoPythonWithAllNodes,
+	}
 	testDeadNode(t, clients, true)
 }
 
@@ -46,7 +54,7 @@ func testDeadNode(t *testing.T, clients map[string]echoClient, outlastSession bo
 			}
 			var echoes []func(string)
 			for name, start := range clients {
-				echoes = append(echoes, startEcho(newScene(t, own.Addr("kafka"), name), start))
+				echoes = append(echoes, startEcho(newScene(t, own.Addr("kafka"), name), c, start))
 			}
 			echo := func(value string) {
 				for _, e := range echoes {
@@ -65,10 +73,11 @@ func testDeadNode(t *testing.T, clients map[string]echoClient, outlastSession bo
 }
 
 // startEcho returns a function that produces a value and waits until the client has consumed it.
-func startEcho(s *scene, start echoClient) func(value string) {
+func startEcho(s *scene, nodes brokertest.Cluster, start echoClient) func(value string) {
 	s.create(1)
+	s.awaitBrokers(nodes, len(nodes)) // Metadata lists a node shortly after it has joined
 	output := make(chan string, 100)
-	produce := start(s, output)
+	produce := start(s, nodes, output)
 	return func(value string) {
 		produce(value)
 		for got := ""; got != value; { // earlier values can be repeated
@@ -88,7 +97,7 @@ func awaitSessionTimeout(s *scene) {
 	s.await("silent members", 0, func() any { return len(s.group().Members) })
 }
 
-func echoFranz(s *scene, output chan<- string) func(string) {
+func echoFranz(s *scene, _ brokertest.Cluster, output chan<- string) func(string) {
 	c := s.join(append(quickRetries, kgo.SessionTimeout(echoSessionMillis*time.Millisecond))...)
 	var consuming sync.WaitGroup
 	s.Cleanup(consuming.Wait)
@@ -100,19 +109,32 @@ func echoFranz(s *scene, output chan<- string) func(string) {
 	return func(value string) { c.Produce(context.Background(), kgo.StringRecord(value), nil) }
 }
 
-func echoJava(s *scene, output chan<- string) func(string) {
-	return runEcho(s, s.java("java/Echo.java"), output)
+func echoJava(s *scene, _ brokertest.Cluster, output chan<- string) func(string) {
+	return runEcho(s, s.java("java/Echo.java"), s.addr, output)
 }
 
-func echoPython(s *scene, output chan<- string) func(string) {
+func echoPython(s *scene, _ brokertest.Cluster, output chan<- string) func(string) {
+	return runEcho(s, pythonEchoCommand(s), s.addr, output)
+}
+
+func echoPythonWithAllNodes(s *scene, nodes brokertest.Cluster, output chan<- string) func(string) {
+	var addresses []string
+	for _, n := range nodes {
+		addresses = append(addresses, n.Addr("kafka"))
+	}
+	return runEcho(s, pythonEchoCommand(s), strings.Join(addresses, ","), output)
+}
+
+// pythonEchoCommand runs the client that has the scene's name.
+func pythonEchoCommand(s *scene) *exec.Cmd {
 	python := brokertest.Need(s, ".cache", "python-kafka", "bin", "python")
-	return runEcho(s, exec.Command(python, "python/echo.py", s.name), output)
+	return exec.Command(python, "python/echo.py", s.name)
 }
 
 // runEcho starts a program that produces the lines of its input and prints the values that it
 // consumes.
-func runEcho(s *scene, cmd *exec.Cmd, output chan<- string) func(string) {
-	cmd.Args = append(cmd.Args, s.addr, s.name, fmt.Sprint(echoSessionMillis))
+func runEcho(s *scene, cmd *exec.Cmd, bootstrap string, output chan<- string) func(string) {
+	cmd.Args = append(cmd.Args, bootstrap, s.name, fmt.Sprint(echoSessionMillis))
 	cmd.Stderr, cmd.SysProcAttr = s.Output(), brokertest.DieWithParent(syscall.SIGKILL)
 	input, lines := must.Get(cmd.StdinPipe())(s), bufio.NewScanner(must.Get(cmd.StdoutPipe())(s))
 	must.Succeed(s, cmd.Start())

@@ -1,4 +1,4 @@
-"""Echo clients (see reconnect_test.go): echo.py LIBRARY ADDRESS TOPIC SESSION_TIMEOUT_MS."""
+"""Echo clients (see reconnect_test.go): echo.py CLIENT BOOTSTRAP TOPIC SESSION_TIMEOUT_MS."""
 
 import sys
 import threading
@@ -6,7 +6,7 @@ import threading
 import confluent_kafka
 import kafka
 
-LIBRARY, ADDRESS, TOPIC, SESSION = sys.argv[1:]
+CLIENT, BOOTSTRAP, TOPIC, SESSION = sys.argv[1:]
 
 
 def send_lines(send):
@@ -17,8 +17,10 @@ def send_lines(send):
     threading.Thread(target=run, daemon=True).start()
 
 
-def with_confluent_kafka():
-    base = {"bootstrap.servers": ADDRESS}
+def with_confluent_kafka(settings):
+    # A leader change closes the connections to all nodes. A client that has one to each node then
+    # considers all brokers down. Sparse connections would make that depend on timing.
+    base = {"bootstrap.servers": BOOTSTRAP, "enable.sparse.connections": False} | settings
     send_lines(confluent_kafka.Producer(base).produce)
     group = {"group.id": TOPIC, "auto.offset.reset": "earliest", "session.timeout.ms": SESSION}
     consumer = confluent_kafka.Consumer(base | group)
@@ -30,10 +32,16 @@ def with_confluent_kafka():
 
 
 def with_kafka_python():
-    send_lines(kafka.KafkaProducer(bootstrap_servers=ADDRESS).send)
+    send_lines(kafka.KafkaProducer(bootstrap_servers=BOOTSTRAP).send)
     group = {"group_id": TOPIC, "auto_offset_reset": "earliest", "session_timeout_ms": int(SESSION)}
-    for message in kafka.KafkaConsumer(TOPIC, bootstrap_servers=ADDRESS, **group):
+    for message in kafka.KafkaConsumer(TOPIC, bootstrap_servers=BOOTSTRAP, **group):
         print(message.value.decode(), flush=True)
 
 
-{"confluent-kafka": with_confluent_kafka, "kafka-python": with_kafka_python}[LIBRARY]()
+CLIENTS = {
+    # By default, librdkafka forgets all but its bootstrap servers when all brokers are down.
+    "confluent-kafka": lambda: with_confluent_kafka({"metadata.recovery.strategy": "none"}),
+    "confluent-kafka-all-nodes": lambda: with_confluent_kafka({}),
+    "kafka-python": with_kafka_python,
+}
+CLIENTS[CLIENT]()
