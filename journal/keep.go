@@ -167,6 +167,9 @@ func (j *Journal) prepare() error {
 	}
 	if err == nil && !alone {
 		err = j.fill(reserveName, &j.hasReserve)
+		if vfs.Full(err) && j.littleSealed() {
+			err = nil
+		}
 	}
 	j.setLow(err)
 	return err

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/firemq/firemq/internal/vfs"
@@ -68,5 +69,30 @@ func TestSpareIsNotWrittenWithoutSpace(t *testing.T) {
 		if !written || j.Low() {
 			t.Errorf("space after %d bytes free: spare written %t, low %t", free, written, j.Low())
 		}
+	}
+}
+
+// The first segment is sealed as soon as the second is ready, however few messages it has.
+func TestEarlySealDoesNotBlockPublishers(t *testing.T) {
+	const segmentBytes = 64 << 10
+	j, _ := mustOpen(t, Options{SegmentBytes: segmentBytes, manual: true, FS: &vfs.Faults{FS: vfs.NewMem(), Check: func(op vfs.Op) error {
+		if op.Kind == vfs.OpCreate && strings.HasSuffix(op.Name, reserveName) {
+			return syscall.ENOSPC
+		}
+		return nil
+	}}})
+	message := strings.Repeat("m", 1<<10)
+	stored := 0
+	for seq := uint64(1); !j.Low(); seq++ {
+		if stored > 2*segmentBytes {
+			t.Fatalf("publishers are not blocked after %d bytes without a reserve", stored)
+		}
+		publish(j, message, Target{1, seq, 0})
+		stored += len(message)
+		j.step()
+		j.keepOnce()
+	}
+	if stored < segmentBytes*3/4 {
+		t.Errorf("publishers are blocked after %d bytes, with segments of %d bytes", stored, segmentBytes)
 	}
 }
