@@ -100,6 +100,9 @@ type Options struct {
 
 	// MaxSockets is the listener's share of the open-file limit; further clients wait. 0: no limit.
 	MaxSockets int
+	// HandshakeTimeout, if set, is called for each TLS handshake, from any goroutine. A result above
+	// 10 s extends the time that the handshake may wait for its client.
+	HandshakeTimeout func() time.Duration
 	// ReserveSocket counts a WebSocket that this node relays to the leader, until release is called.
 	// It returns nil to refuse the client. nil: no limit.
 	ReserveSocket func(remote net.Addr) (release func())
@@ -203,6 +206,7 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 		Timeouts: timeouts, Log: o.Log, MaxSockets: o.MaxSockets, MemoryLimit: s.memoryLimit,
 		Charge: func(n int64) { s.current.Load().opt.Broker.Budget().Charge(n) },
 		Handle: s.dispatch, Expect: s.dispatchExpect, Malformed: unreadable, IsProxy: o.Proxies.Trusts,
+		HandshakeTimeout: o.HandshakeTimeout,
 	})
 	s.SetBroker(o.Broker, o.Cluster == nil)
 	for _, l := range []net.Listener{l, o.Admin, o.Metrics} {

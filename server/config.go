@@ -184,7 +184,7 @@ var baseSettings = []Setting{
 	},
 	{
 		Flag: "handshake-timeout", Section: "limits", Key: "handshake_timeout", Default: "10s", Arg: "duration", kind: duration, Live: true,
-		Help:  "timeout for a client to complete its login; above 10s, also for its TLS handshake, except over HTTPS",
+		Help:  "timeout for a client to complete its login; above 10s, also for its TLS handshake",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.HandshakeTimeout }, durationWithin(time.Second, 10*time.Minute)),
 	},
 	{

@@ -26,6 +26,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MQTTHub = s.mqttHubOf
 	o.KafkaHub, o.KafkaPermissionPrefixes = s.kafkaHubOf, s.opt.Kafka.PermissionPrefixes
 	o.KafkaVHost = cmp.Or(s.opt.Kafka.VHost, s.opt.DefaultVHost, "/")
+	o.HandshakeTimeout = s.handshakeTimeout
 	o.Shovels = &s.links
 	o.SSO = s.sso()
 	o.FailingBackends = s.failingBackends

@@ -113,7 +113,7 @@ func (s *Server) startLoops() error {
 		Handshake:  func(took time.Duration) time.Duration { return s.Broker().Handshake(took) },
 		MaxWant:    maxFrame + fmq1frames.Overhead, // whatever a reload makes of MaxFrame
 
-		HandshakeTimeout: func() time.Duration { return s.limits.Load().handshakeTimeout },
+		HandshakeTimeout: s.handshakeTimeout,
 	})
 	if err != nil {
 		return fmt.Errorf("start the event loops: %w", err)

@@ -237,6 +237,9 @@ type limits struct {
 	handshakeTimeout time.Duration
 }
 
+// handshakeTimeout returns the current value of the setting, which a reload can change.
+func (s *Server) handshakeTimeout() time.Duration { return s.limits.Load().handshakeTimeout }
+
 func (s *Server) limitsOf(o *Options) *limits {
 	l := &limits{
 		loginThrottle: !o.NoLoginThrottle, consumerTimeout: consumerTimeout(o.ConsumerTimeout),

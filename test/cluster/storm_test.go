@@ -190,9 +190,13 @@ func startSecureCluster(t *testing.T, flags ...string) (addresses []string) {
 func TestHandshakeTimeoutExtendsTheTLSHandshake(t *testing.T) {
 	t.Parallel()
 	const patient = "--handshake-timeout=2m"
-	addresses := append(startSecureCluster(t, patient), startSecure(t, patient).amqps)
+	b := startSecure(t, patient)
+	addresses := append(startSecureCluster(t, patient), b.amqps, b.https)
 	mustConnect(t, len(addresses), func(c net.Conn) error {
 		time.Sleep(11 * time.Second) // a slow device, which exceeds the default timeout
+		if c.RemoteAddr().String() == b.https {
+			return overTLS(getHealth)(c)
+		}
 		return overTLS(loginAMQP)(c)
 	}, addresses...)
 }

@@ -44,7 +44,7 @@ type Timeouts struct {
 // DefaultTimeouts are the timeouts outside tests.
 var DefaultTimeouts = Timeouts{10 * time.Second, 10 * time.Second, 30 * time.Second, time.Minute}
 
-// Options configure a Server. All fields but MaxSockets, Charge and IsProxy are required.
+// Options configure a Server. MaxSockets, Charge, IsProxy and HandshakeTimeout are optional.
 type Options struct {
 	Timeouts
 	Log         *slog.Logger
@@ -53,6 +53,8 @@ type Options struct {
 	Charge      func(bytes int64) // reports reservations to the broker's flow budget
 	// IsProxy exempts a peer from the connection limit per address.
 	IsProxy func(net.Addr) bool
+	// HandshakeTimeout can give a TLS handshake more time than the header timeout.
+	HandshakeTimeout func() time.Duration
 
 	Handle fasthttp.RequestHandler
 	// Expect decides whether a client that sent "Expect: 100-continue" may send its body. If not,

@@ -8,11 +8,15 @@ import (
 	"github.com/firemq/firemq/internal/admission"
 )
 
-// handshake returns socket inside TLS. The client has the header timeout for its part.
+// handshake returns socket inside TLS. The client has at least the header timeout for its part.
 func (s *Server) handshake(socket net.Conn, config *tls.Config, ticket *admission.Ticket) (net.Conn, error) {
 	transport := &admission.Socket{Conn: socket}
 	secure := tls.Server(transport, config)
-	err := transport.Handshake(ticket, secure, s.options.Header)
+	timeout := s.options.Header
+	if s.options.HandshakeTimeout != nil {
+		timeout = max(timeout, s.options.HandshakeTimeout())
+	}
+	err := transport.Handshake(ticket, secure, timeout)
 	if err != nil && strings.Contains(err.Error(), "certificate") {
 		s.options.Log.Warn("TLS handshake failed", "remote", socket.RemoteAddr().String(), "err", err)
 	}
