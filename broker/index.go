@@ -32,7 +32,7 @@ func (x storeIndex) Locate(all []*store.Moves, relocate bool, whileLocked func()
 		for i, q := range group {
 			q.findRecords(moves[first+i].Moves, relocate)
 			if q.sm.Find(moves[first+i].Moves, relocate); q.quorum {
-				moves[first+i].Mark = q.mark.Mark
+				moves[first+i].Quorum, moves[first+i].Mark = true, q.mark.Mark
 			}
 		}
 		held(group, func(i int, s *slot) {

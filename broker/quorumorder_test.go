@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/frames/table"
 )
 
 // A checkpoint has the earlier deliveries and the journal has the later ones. Both must return to
@@ -45,6 +46,50 @@ func TestUnackedDeliveriesKeepTheirOrderAfterCrash(t *testing.T) {
 				n.expect("q", strings.Join(want, " "))
 			})
 		}
+	}
+}
+
+// The close of a link's channel requeues its messages without counting a delivery. Compaction then
+// copies the oldest of them first.
+func TestUncountedRequeuesKeepTheirOrderAfterCompaction(t *testing.T) {
+	for name, before := range map[string]func(*testNode){
+		"replay":     func(*testNode) {},
+		"checkpoint": (*testNode).checkpoint,
+		"restart":    (*testNode).restart,
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t)
+			n.quorum("q")
+			n.classic("churn")
+			n.save()
+			n.consume(ConsumeArgs{Queue: "q", Args: table.Table{{Name: "x-count-disconnects", Value: table.BoolValue(false)}}})
+			n.put("q", "a b")
+			n.receive(2)
+			first := n.b.store.Committed() - 1
+			waste := func() {
+				n.put("churn", strings.Repeat("x", 16<<10))
+				n.takeAll("churn")
+			}
+			for range 7 { // about two segments, so compaction can stop between b and c
+				waste()
+			}
+			n.put("q", "c d")
+			n.receive(2)
+			n.ch.Close()
+			n.client = connect(n.test, n.b)
+			n.put("q", "high")
+			before(n)
+			until(t, "compaction", func() bool {
+				waste()
+				return !n.b.store.Journal().Holds(first)
+			})
+			n.crash()
+			got, _ := n.drain("q")
+			// The records of c and d may have been postponed, in which case they return at normal priority.
+			if order := strings.Join(got, " "); order != "a b c d high" && (order != "a b high c d" || name != "replay") {
+				t.Errorf("the order is %q", order)
+			}
+		})
 	}
 }
 

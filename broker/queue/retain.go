@@ -24,6 +24,10 @@ func (e *Entry) Returned() bool { return e.Priority == levelReturned }
 // Changed reports whether the state differs from that of a newly published message.
 func (s State) Changed() bool { return s.Deliveries > 0 || s.Death != 0 }
 
+// Returned reports whether a message of a quorum queue was requeued to the head. After Reclaim, that
+// is its only change.
+func (s State) Returned() bool { return s.Priority == levelReturned }
+
 // Merge returns the newer of two states of one message. States only advance, so the order in which
 // they are merged does not matter.
 func (s State) Merge(o State) State {
@@ -33,6 +37,10 @@ func (s State) Merge(o State) State {
 	// A delivery logs its Interrupted state in advance. A nack that then sends the message to the
 	// normal level has the same count, and is the newer of the two.
 	if o.Death == s.Death && o.Deliveries == s.Deliveries && s.Deliveries > 0 && o.Priority < s.Priority {
+		return o
+	}
+	// Reclaim moves a message to the head without counting a delivery.
+	if !s.Changed() && !o.Changed() && o.Priority > s.Priority {
 		return o
 	}
 	return s

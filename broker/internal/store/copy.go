@@ -19,9 +19,10 @@ const (
 
 // Moves lists the messages of one queue that compaction asks about, in ascending Seq.
 type Moves struct {
-	ID    uint64
-	Moves []queue.Move
-	Mark  Mark
+	ID     uint64
+	Moves  []queue.Move
+	Quorum bool
+	Mark   Mark
 }
 
 // copyBatch is a group of records that compaction copies to the end of the journal.
@@ -123,7 +124,7 @@ func (s *Store) appendCopies(b *copyBatch, payloads [][]byte) {
 		b.last = s.j.Move(r.targets, r.weight, payloads[i])
 		for _, t := range r.targets {
 			m := b.move(r, t)
-			if m.To, m.Found = b.last, false; m.State.Changed() {
+			if m.To, m.Found = b.last, false; needsRecord(m.State, b.byID[t.Queue].Quorum) {
 				state = appendMessageState(state, t.Queue, t.Seq, m.State)
 			}
 		}

@@ -86,9 +86,13 @@ func (r *Replay) State(_ Position, body []byte) error {
 	return nil
 }
 
+// needsRecord reports whether a state differs from the one that the message's publish record gives.
+// A returned message that lost its level would be overtaken by later ones that kept theirs.
+func needsRecord(s queue.State, quorum bool) bool { return s.Changed() || quorum && s.Returned() }
+
 // setState remembers a message's state until the end of the replay.
 func (q *Backlog) setState(seq uint64, s queue.State) {
-	if !s.Changed() {
+	if !needsRecord(s, q.quorum) {
 		return
 	}
 	if q.states == nil {
