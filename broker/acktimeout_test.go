@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 )
 
 func timeoutArg(ms int64) table.Table {
@@ -372,5 +373,5 @@ func TestLateDeliveriesAreSeenWhileTheDiskIsBusy(t *testing.T) {
 	c.end()
 	b.upkeep.working.Lock() // as long as it waits
 	defer b.upkeep.working.Unlock()
-	until(t, "the look", func() bool { return c.peer.late.Load() > 0 })
+	must.Eventually(t, "the look", func() bool { return c.peer.late.Load() > 0 })
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/pool"
 )
@@ -423,7 +424,7 @@ func TestRejectPublishKnowsTheChannelsLimit(t *testing.T) {
 	c.consume(ConsumeArgs{Queue: "q", Tag: "2"})
 	c.publish("", "q", "held")
 	c.end()
-	until(t, "the delivery", func() bool { return len(c.sink.take()) == 1 })
+	must.Eventually(t, "the delivery", func() bool { return len(c.sink.take()) == 1 })
 
 	from := connect(t, b)
 	from.ok(from.ch.Confirms())
@@ -433,11 +434,11 @@ func TestRejectPublishKnowsTheChannelsLimit(t *testing.T) {
 		from.ok(from.ch.Publish(&Publish{Msg: m, Seq: seq + 2}))
 	}
 	from.end()
-	until(t, "the delivery", func() bool { return len(c.sink.take()) == 1 })
+	must.Eventually(t, "the delivery", func() bool { return len(c.sink.take()) == 1 })
 	if s, _ := c.DeclareQueue(&QueueDeclare{Name: "q", Passive: true}); s.Messages != 1 {
 		t.Errorf("%d messages are ready in a queue that takes 1", s.Messages)
 	}
-	until(t, "the confirms", func() bool { from.peer.mu.Lock(); defer from.peer.mu.Unlock(); return from.ch.told == 3 })
+	must.Eventually(t, "the confirms", func() bool { from.peer.mu.Lock(); defer from.peer.mu.Unlock(); return from.ch.told == 3 })
 	if !slices.Contains(from.sink.events, "nack 3 queue 'q' in vhost '/' is full") {
 		t.Errorf("confirms %q", from.sink.events)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -54,7 +55,7 @@ func TestBrowseFromJournal(t *testing.T) {
 		defer q.mu.Unlock()
 		return q.sm.Resident() < 100_000
 	}
-	until(t, "most is paged out", paged)
+	must.Eventually(t, "most is paged out", paged)
 	counts := q.Counts()
 	seqs, bodies := c.browseAll("q", StageReady, 33)
 	if len(seqs) != 1000 {

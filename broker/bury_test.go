@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -44,7 +45,7 @@ func TestDeadLettersThatMultiplyComeInPieces(t *testing.T) {
 	}
 	b.upkeep.buryLater(g)
 	c.end()
-	until(t, "the end of the dead letters", func() bool { return !b.upkeep.burying.Load() })
+	must.Eventually(t, "the end of the dead letters", func() bool { return !b.upkeep.burying.Load() })
 	if n := b.Totals(); n.Ready != 0 {
 		t.Fatalf("left: %+v", n)
 	}
@@ -116,7 +117,7 @@ func TestDeadLettersWaitForTheDisk(t *testing.T) {
 	}
 	c.consume(ConsumeArgs{Queue: "rejected"})
 	c.end()
-	until(t, "the deliveries", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.n == many })
+	must.Eventually(t, "the deliveries", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.n == many })
 	c.sink.take()
 
 	close(gate)
@@ -128,12 +129,12 @@ func TestDeadLettersWaitForTheDisk(t *testing.T) {
 		c.end()
 		look()
 	}
-	until(t, "the end of what is dropped", func() bool { b.timers.fire(); look(); n := counts(b, "dropped"); return n.Ready == 0 })
+	must.Eventually(t, "the end of what is dropped", func() bool { b.timers.fire(); look(); n := counts(b, "dropped"); return n.Ready == 0 })
 	if limit := int64(store.HighWater + 3*buryBytes); most > limit {
 		t.Errorf("%d MiB waited for the disk, want at most %d", most>>20, limit>>20)
 	}
 	close(release)
-	until(t, "all dead letters", func() bool { return counts(b, "dead").Ready == 2*many })
+	must.Eventually(t, "all dead letters", func() bool { return counts(b, "dead").Ready == 2*many })
 	c.end()
 	next := map[string]int{}
 	for {

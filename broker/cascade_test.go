@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/route"
 )
@@ -155,7 +156,7 @@ func TestResponseFollowsTheCascade(t *testing.T) {
 	_, e := c.DeleteQueue("q", false, false)
 	c.ok(e)
 	if c.ch.Answer([]byte("deleted")) {
-		until(t, "the response", func() bool { return !c.ch.Kept() })
+		must.Eventually(t, "the response", func() bool { return !c.ch.Kept() })
 	}
 	if _, exists := b.Exchange("/", "x"); exists || b.routes.Len() != 0 {
 		t.Errorf("the auto-delete exchange exists (%t) with %d bindings", exists, b.routes.Len())

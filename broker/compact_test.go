@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -44,7 +45,7 @@ func bounded(t *testing.T, b *Broker) (st journal.Stats) {
 			b.Close()
 		}
 	}()
-	until(t, "the journal to be within its bound", func() bool {
+	must.Eventually(t, "the journal to be within its bound", func() bool {
 		b.upkeep.tick()
 		st, _ = b.JournalStats()
 		return st.Bytes <= 2*st.LiveSize*11/10+3*testSegment
@@ -215,7 +216,7 @@ func TestCheckpointOfManyUnacked(t *testing.T) {
 	b.sync(t)
 	q, e := c.queue("q")
 	c.ok(e)
-	until(t, "all are delivered", func() bool {
+	must.Eventually(t, "all are delivered", func() bool {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		return q.sm.Unacked() == n

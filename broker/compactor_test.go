@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -60,7 +61,7 @@ func purgeBulk(c *client) {
 
 func awaitCompaction(t *testing.T, b *Broker) {
 	t.Helper()
-	until(t, "compaction", func() bool {
+	must.Eventually(t, "compaction", func() bool {
 		b.upkeep.tick()
 		st, _ := b.JournalStats()
 		return st.Segments <= 2 && st.Live == idleBacklog
@@ -97,11 +98,11 @@ func TestDeadLettersDoNotWaitForCompaction(t *testing.T) {
 	gate.Shut()
 	defer gate.Open()
 	purgeBulk(c)
-	until(t, "compaction to wait for the disk", func() bool { return b.store.Copied() > 0 })
+	must.Eventually(t, "compaction to wait for the disk", func() bool { return b.store.Copied() > 0 })
 	other.ok(other.ch.Nack(rejected, true, false))
 	other.end()
 	dead, _ := b.Queue("/", "dead")
-	until(t, "the dead letters", func() bool { return dead.View().Ready == rejected })
+	must.Eventually(t, "the dead letters", func() bool { return dead.View().Ready == rejected })
 }
 
 func TestCompactionRetriesAfterReadError(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -123,7 +124,7 @@ func TestClockJumps(t *testing.T) {
 		c.publish("", "hours", body)
 		c.end()
 		seq := c.seq
-		until(t, "the confirms", func() bool {
+		must.Eventually(t, "the confirms", func() bool {
 			c.peer.mu.Lock()
 			defer c.peer.mu.Unlock()
 			return c.sink.confirmed == seq

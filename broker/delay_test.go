@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -261,7 +262,7 @@ func TestDelayedMessagesAreDelivered(t *testing.T) {
 	c.delayed("", "q", "never", math.MaxInt64, false)
 	c.end()
 	var got []string
-	until(t, "the deliveries", func() bool { got = append(got, c.sink.bodies()...); return len(got) >= 3 })
+	must.Eventually(t, "the deliveries", func() bool { got = append(got, c.sink.bodies()...); return len(got) >= 3 })
 	eq(t, "deliveries", got, []string{"10", "20", "30"})
 }
 
@@ -425,9 +426,9 @@ func TestDelayedMessagesSurvive(t *testing.T) {
 			}
 			c.publish("", "q", "plain")
 			now.advance(50, c)
-			until(t, "the confirms", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == 301 })
+			must.Eventually(t, "the confirms", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == 301 })
 			q, _ := b.Queue("/", "q")
-			until(t, "the first ones to be due", func() bool {
+			must.Eventually(t, "the first ones to be due", func() bool {
 				done := b.newTurn()
 				defer done.free()
 				q.expire(done)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -48,7 +49,7 @@ func memDisk() vfs.FS {
 func (s *spaceBroker) setFree(n int64) {
 	s.end()
 	s.free.Store(n)
-	until(s.t, "a sample", func() bool {
+	must.Eventually(s.t, "a sample", func() bool {
 		s.b.disk.signal()
 		available := s.b.disk.credit.Available()
 		return available == n || n == ample && available > ample/2
@@ -92,8 +93,8 @@ func TestPublishWaitsUntilItsFanoutFits(t *testing.T) {
 	s.publish("", "other", "behind")
 	s.ch.Fence(4)
 	s.end()
-	until(t, "the client is blocked", s.diskBlocked)
-	until(t, "the first confirm", func() bool { return s.confirmedUpTo() > 0 })
+	must.Eventually(t, "the client is blocked", s.diskBlocked)
+	must.Eventually(t, "the first confirm", func() bool { return s.confirmedUpTo() > 0 })
 
 	other := connect(t, s.b)
 	other.publish("", "other", "unrelated")
@@ -107,7 +108,7 @@ func TestPublishWaitsUntilItsFanoutFits(t *testing.T) {
 	}
 	_, e := other.DeleteQueue("s1", false, false)
 	other.ok(e)
-	until(t, "the client continues", func() bool { return s.confirmedUpTo() == 4 && !s.diskBlocked() && !s.Kept() })
+	must.Eventually(t, "the client continues", func() bool { return s.confirmedUpTo() == 4 && !s.diskBlocked() && !s.Kept() })
 	if got, _ := other.get("other"); got != "behind" || readyAndRetained(kept)[0] != 1 {
 		t.Errorf("got %q, stream: %v", got, readyAndRetained(kept))
 	}
@@ -124,7 +125,7 @@ func TestWaitingPublishOfAClosedConnection(t *testing.T) {
 	plain.publish("x", "", "will")
 	plain.Close()
 	s.setFree(ample)
-	until(t, "both waits end", func() bool { return !confirming.AwaitsDisk() && !plain.AwaitsDisk() })
+	must.Eventually(t, "both waits end", func() bool { return !confirming.AwaitsDisk() && !plain.AwaitsDisk() })
 	if got, _ := s.get("q"); got != "will" || readyAndRetained(q)[0] != 0 {
 		t.Errorf("got %q and %v more", got, readyAndRetained(q))
 	}
@@ -143,7 +144,7 @@ func TestCommitWaitsForDiskSpace(t *testing.T) {
 	}
 	finish := make(chan func() *Error, 1)
 	s.ok(s.ch.StartTxCommit(func(f func() *Error) { finish <- f }))
-	until(t, "the client is blocked", s.diskBlocked)
+	must.Eventually(t, "the client is blocked", s.diskBlocked)
 	s.setFree(ample)
 	s.ok((<-finish)())
 	s.end()
@@ -169,7 +170,7 @@ func TestDeadLettersKeepTheirOrderWithoutDiskSpace(t *testing.T) {
 	}
 	s.ok(s.ch.Nack(count-1, true, false))
 	s.end()
-	until(t, "a failed retry", func() bool {
+	must.Eventually(t, "a failed retry", func() bool {
 		source.mu.Lock()
 		defer source.mu.Unlock()
 		if source.faults == nil || !source.faults.batchFull || source.limbo > 0 {
@@ -181,7 +182,7 @@ func TestDeadLettersKeepTheirOrderWithoutDiskSpace(t *testing.T) {
 	s.setFree(10_000) // the records of the others have used the credit
 	s.ok(s.ch.Nack(count, false, false))
 	s.end()
-	until(t, "the last dead letter", func() bool {
+	must.Eventually(t, "the last dead letter", func() bool {
 		source.mu.Lock()
 		defer source.mu.Unlock()
 		return source.limbo == 0
@@ -199,7 +200,7 @@ func TestDeadLettersKeepTheirOrderWithoutDiskSpace(t *testing.T) {
 		t.Errorf("a checkpoint would have only %d dead letters", captured)
 	}
 	s.setFree(ample)
-	until(t, "all are forwarded", func() bool { return readyAndRetained(target)[0] == count })
+	must.Eventually(t, "all are forwarded", func() bool { return readyAndRetained(target)[0] == count })
 	for i := range count {
 		if got, _ := s.get("target"); got != body(i) {
 			t.Fatalf("dead letter %d is %s", i, strings.TrimSpace(got))

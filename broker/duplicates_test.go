@@ -10,6 +10,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -46,7 +47,7 @@ func id(key string) table.Field {
 // confirmed waits until the broker has answered a publish.
 func (c *client) confirmed(seq uint64) {
 	c.t.Helper()
-	until(c.t, "the confirm", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.ch.told >= seq })
+	must.Eventually(c.t, "the confirm", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.ch.told >= seq })
 }
 
 func counts(b *Broker, queue string) QueueCounts {
@@ -253,7 +254,7 @@ func TestDuplicateWaitsForItsOriginal(t *testing.T) {
 		slow.publishKey("q", "2", true, header("k")) // of the same run: it waits with its original
 		slow.EndTurn()
 	}()
-	until(t, "the publish", func() bool { return counts(b, "q").Ready == 1 })
+	must.Eventually(t, "the publish", func() bool { return counts(b, "q").Ready == 1 })
 	c.publishKey("q", "3", true, header("k"))
 	c.ch.flush()
 	b.store.Journal().Unlock()
@@ -275,7 +276,7 @@ func TestDuplicateWaitsForItsOriginal(t *testing.T) {
 	}
 	tx.publishKey("q", "6", true, header("k"))
 	tx.ok(tx.ch.TxCommit())
-	until(t, "the commit", func() bool { tx.peer.mu.Lock(); defer tx.peer.mu.Unlock(); return tx.sink.committed == 1 })
+	must.Eventually(t, "the commit", func() bool { tx.peer.mu.Lock(); defer tx.peer.mu.Unlock(); return tx.sink.committed == 1 })
 	if n := counts(b, "q"); n.Ready != 2 || n.Stats.Duplicate != 4 {
 		t.Fatalf("%+v", n)
 	}
@@ -344,7 +345,7 @@ func TestKeysOutliveTheSegmentsOfTheirMessages(t *testing.T) {
 		segments := func(least, most int) { // and stays so
 			t.Helper()
 			seen := 0
-			until(t, "the journal to be of the right size", func() bool {
+			must.Eventually(t, "the journal to be of the right size", func() bool {
 				b.store.Compact(false)
 				st, _ := b.JournalStats()
 				if seen++; least > st.Segments || st.Segments > most {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -35,20 +36,6 @@ func diskBroker(t testing.TB, fs vfs.FS, start Snapshot) (*Broker, Recovery) {
 		}
 	}
 	return b, rec
-}
-
-// until polls a condition that other goroutines bring about.
-func until(t testing.TB, what string, f func() bool) {
-	t.Helper()
-	tick := time.NewTicker(100 * time.Microsecond)
-	defer tick.Stop()
-	for deadline := time.After(time.Minute); !f(); {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("%s did not happen", what)
-		}
-	}
 }
 
 // drain gets everything from a queue, and gives the bodies and the redelivered marks.
@@ -87,7 +74,7 @@ func TestConfirmedMessagesSurviveACleanStop(t *testing.T) {
 		t.Fatal(e.Text)
 	}
 	c.end()
-	until(t, "the confirm", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == 3 })
+	must.Eventually(t, "the confirm", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == 3 })
 	c.Close()
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
@@ -237,7 +224,7 @@ func crashRun(t *testing.T, seed uint64) {
 		if decided {
 			// Every publish is confirmed and every settlement on disk: nothing is in doubt.
 			seq := c.seq
-			until(t, "all confirms", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == seq })
+			must.Eventually(t, "all confirms", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == seq })
 			b.store.Journal().Lock()
 			pos := b.store.Journal().Settle(1<<40, 1, 1)
 			b.store.Journal().Unlock()
@@ -329,7 +316,7 @@ func TestGetDoesNotWaitForAnother(t *testing.T) {
 		slow.publish("", "q", "persistent")
 		slow.EndTurn()
 	}()
-	until(t, "the publish", func() bool { s, _ := c.DeclareQueue(&QueueDeclare{Name: "q", Passive: true}); return s.Messages == 1 })
+	must.Eventually(t, "the publish", func() bool { s, _ := c.DeclareQueue(&QueueDeclare{Name: "q", Passive: true}); return s.Messages == 1 })
 	m := message.New(message.Attributes{Encoding: message.AMQP, Expiration: -1}, nil, []byte("q"), nil, 1)
 	copy(m.Body(), "t")
 	c.ok(c.ch.Publish(&Publish{Msg: m, Seq: 1}))
@@ -349,7 +336,7 @@ func TestGetDoesNotWaitForAnother(t *testing.T) {
 	<-done
 	eq(t, "messages", got, []string{"persistent", "t"})
 	c.end()
-	until(t, "the settlement", func() bool {
+	must.Eventually(t, "the settlement", func() bool {
 		q := b.topo.vhosts["/"].queues["q"]
 		q.mu.Lock()
 		defer q.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -47,7 +48,7 @@ func TestHeldOfSeveralQueues(t *testing.T) {
 			}
 		}
 	}
-	until(t, "all deliveries", func() bool { return b.Totals().Unacked == sum(want) })
+	must.Eventually(t, "all deliveries", func() bool { return b.Totals().Unacked == sum(want) })
 	look := func(some []*Queue) []int {
 		for _, q := range some {
 			q.mu.Lock()

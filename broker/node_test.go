@@ -10,6 +10,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -112,7 +113,7 @@ func (n *testNode) crash() {
 
 func (n *testNode) commit() {
 	n.end()
-	until(n.t, "the commit", func() bool { return n.b.store.Pending() == 0 })
+	must.Eventually(n.t, "the commit", func() bool { return n.b.store.Pending() == 0 })
 }
 
 func eachRestart(t *testing.T, f func(n *testNode, restart func())) {
@@ -194,7 +195,7 @@ func (n *testNode) expect(queue, want string) {
 func (n *testNode) receive(count int) (got []delivered) {
 	n.t.Helper()
 	n.end()
-	until(n.t, "a delivery", func() bool {
+	must.Eventually(n.t, "a delivery", func() bool {
 		got = append(got, n.sink.take()...)
 		return len(got) >= count
 	})

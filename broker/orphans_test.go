@@ -6,6 +6,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/pool"
 )
@@ -58,19 +59,19 @@ func TestOrphans(t *testing.T) {
 				publisher.publish("", "q", "1")
 				publisher.end()
 			})
-			until(t, "the publish", func() bool { q.mu.Lock(); defer q.mu.Unlock(); return q.sm.Len() == 2 })
+			must.Eventually(t, "the publish", func() bool { q.mu.Lock(); defer q.mu.Unlock(); return q.sm.Len() == 2 })
 			both.Go(func() { leave(b, q, other) })
-			until(t, "the orphan", func() bool { q.mu.Lock(); defer q.mu.Unlock(); return len(q.orphans) == 1 })
+			must.Eventually(t, "the orphan", func() bool { q.mu.Lock(); defer q.mu.Unlock(); return len(q.orphans) == 1 })
 			// The completer looks at the queue before the record is there.
 			last.mu.Lock()
 			last.waiting = true
 			last.mu.Unlock()
 			b.done.again(last)
-			until(t, "a pass of the completer", func() bool { last.mu.Lock(); defer last.mu.Unlock(); return !last.waiting })
+			must.Eventually(t, "a pass of the completer", func() bool { last.mu.Lock(); defer last.mu.Unlock(); return !last.waiting })
 			b.store.Journal().Unlock()
 			close(release)
 			both.Wait()
-			until(t, "the orphan to be settled", func() bool {
+			must.Eventually(t, "the orphan to be settled", func() bool {
 				q.mu.Lock()
 				defer q.mu.Unlock()
 				return len(q.orphans) == 0 && b.store.Journal().Stats().Live == 0

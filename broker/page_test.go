@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -23,7 +24,7 @@ func (b *Broker) pageAll(t *testing.T) {
 	t.Helper()
 	b.pager.softLimit.Store(0)
 	b.pager.check()
-	until(t, "all bodies are paged", func() bool { return b.bodiesInMemory() == 0 })
+	must.Eventually(t, "all bodies are paged", func() bool { return b.bodiesInMemory() == 0 })
 }
 
 // fillTransient publishes n numbered messages of about 1 kB with the routing key q.
@@ -71,7 +72,7 @@ func TestPagingInEveryState(t *testing.T) {
 			case "unacked", "cancelled", "requeued", "persistent unacked":
 				holder.consume(ConsumeArgs{Queue: "q", Tag: "k"})
 				holder.end()
-				until(t, "the deliveries", func() bool { return b.Totals().Unacked == n })
+				must.Eventually(t, "the deliveries", func() bool { return b.Totals().Unacked == n })
 			}
 			switch state {
 			case "cancelled":
@@ -131,14 +132,14 @@ func TestPagingNeverDelaysOrLosesMessages(t *testing.T) {
 	defer c.Close()
 	c.declare(QueueDeclare{Name: "q"})
 	want := c.fillTransient("", 20, message.Attributes{})
-	until(t, "an idle journal", func() bool { return b.store.Pending() == 0 })
+	must.Eventually(t, "an idle journal", func() bool { return b.store.Pending() == 0 })
 	failing.Store(true)
 	b.pager.softLimit.Store(0)
 	b.pager.check()
-	until(t, "the write", func() bool { return b.store.Pending() > 0 })
+	must.Eventually(t, "the write", func() bool { return b.store.Pending() > 0 })
 	first, _ := c.get("q")
 	close(result)
-	until(t, "the failure", func() bool { return b.pager.state.Load() != pagerActive })
+	must.Eventually(t, "the failure", func() bool { return b.pager.state.Load() != pagerActive })
 	rest, _ := c.drain("q")
 	eq(t, "after the failure", append([]string{first}, rest...), want)
 }

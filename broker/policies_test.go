@@ -6,6 +6,7 @@ import (
 
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -37,7 +38,7 @@ func TestPolicyShrinksAQueueAtOnce(t *testing.T) {
 	c.end()
 	c.ok(b.PutPolicy(policyOf(t, "p", "^long$", "queues", 0, false, table.Table{
 		number("max-length", 10), word("dead-letter-exchange", ""), word("dead-letter-routing-key", "dead")})))
-	until(t, "the shrinking", func() bool {
+	must.Eventually(t, "the shrinking", func() bool {
 		s, e := c.DeclareQueue(&QueueDeclare{Name: "long", Passive: true})
 		c.ok(e)
 		d, e := c.DeclareQueue(&QueueDeclare{Name: "dead", Passive: true})
@@ -139,11 +140,11 @@ func TestPolicyStartsTimers(t *testing.T) {
 	c.ok(b.PutPolicy(policyOf(t, "t", "^ttl$", "queues", 0, false, table.Table{number("message-ttl", 5)})))
 	c.publish("", "ttl", "x")
 	c.end()
-	until(t, "the expiry", func() bool { return b.Totals().Ready == 0 })
+	must.Eventually(t, "the expiry", func() bool { return b.Totals().Ready == 0 })
 	c.ok(b.PutPolicy(policyOf(t, "e", "^lease$", "queues", 0, false, table.Table{number("expires", 3600000)})))
 	c.ok(b.DeletePolicy("/", "e", false))
 	c.ok(b.PutPolicy(policyOf(t, "e", "^lease$", "queues", 0, false, table.Table{number("expires", 1)})))
-	until(t, "the end of the lease", func() bool { return b.Totals().Queues == 1 })
+	must.Eventually(t, "the end of the lease", func() bool { return b.Totals().Queues == 1 })
 }
 
 // Policies, vhosts and limits survive by the journal alone, and by the snapshot.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 )
 
 func TestQuorumQueueStoresTransientMessages(t *testing.T) {
@@ -125,7 +126,7 @@ func (n *testNode) churn() {
 	n.classic("churn")
 	n.save()
 	pos := n.b.store.Committed() - 1
-	until(n.t, "compaction", func() bool {
+	must.Eventually(n.t, "compaction", func() bool {
 		n.put("churn", strings.Repeat("x", 16<<10))
 		n.takeAll("churn")
 		return !n.b.store.Journal().Holds(pos)
@@ -233,7 +234,7 @@ func TestQuorumConservesMessages(t *testing.T) {
 				t.Fatalf("%d messages left, want %d", len(got), len(live))
 			}
 			n.classic("dlq")
-			until(t, "dead-lettering", func() bool { n.elapse(1000); return counts(n.b, "dlq").Ready >= len(dead) })
+			must.Eventually(t, "dead-lettering", func() bool { n.elapse(1000); return counts(n.b, "dlq").Ready >= len(dead) })
 			got, _ := n.drain("dlq")
 			slices.Sort(got)
 			slices.Sort(dead)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // A checkpoint has the earlier deliveries and the journal has the later ones. Both must return to
@@ -79,7 +80,7 @@ func TestUncountedRequeuesKeepTheirOrderAfterCompaction(t *testing.T) {
 			n.client = connect(n.test, n.b)
 			n.put("q", "high")
 			before(n)
-			until(t, "compaction", func() bool {
+			must.Eventually(t, "compaction", func() bool {
 				waste()
 				return !n.b.store.Journal().Holds(first)
 			})

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // sealedQueue returns a node whose disk says that the quorum queue q has not delivered its message.
@@ -40,7 +42,7 @@ func TestQuorumDeliveryContinuesOnAFullDisk(t *testing.T) {
 	defer n.diskFull.Store(false)
 	n.consume(ConsumeArgs{Queue: "q"})
 	n.end()
-	until(t, "the stall", n.b.store.Stalled)
+	must.Eventually(t, "the stall", n.b.store.Stalled)
 	n.fireTimers(markMillis)
 	n.receive(1)
 }
@@ -63,7 +65,7 @@ func TestQuorumGetIsRetriedAfterAHungDisk(t *testing.T) {
 		n.fireTimers(markMillis)
 	}
 	n.syncs.Open()
-	until(t, "the commit", func() bool { return !n.ch.Kept() })
+	must.Eventually(t, "the commit", func() bool { return !n.ch.Kept() })
 	n.syncs.Shut()
 	n.expect("q", "a") // the queue has not sealed its mark again meanwhile
 	n.powerCut()

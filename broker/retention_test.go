@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 )
 
 func TestReadErrorKeepsMessages(t *testing.T) {
@@ -85,7 +86,7 @@ func TestPurgeIsDurableWhenAnswered(t *testing.T) {
 		}
 		other.Close()
 		n.syncs.Open()
-		until(t, "purge-ok", func() bool { return !n.ch.Kept() })
+		must.Eventually(t, "purge-ok", func() bool { return !n.ch.Kept() })
 		n.powerCut()
 		n.expect("q", "unacked*")
 	}

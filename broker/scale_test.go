@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -40,7 +41,7 @@ func TestManyDeliveriesSettleInPieces(t *testing.T) {
 	c.end()
 	unacked := func(want int) {
 		t.Helper()
-		until(t, fmt.Sprint(want, " unacked"), func() bool { return b.Totals().Unacked == want })
+		must.Eventually(t, fmt.Sprint(want, " unacked"), func() bool { return b.Totals().Unacked == want })
 	}
 	unacked(n)
 	c.ok(c.ch.Ack(settleNow+50, true)) // the smaller part is cut off
@@ -58,7 +59,7 @@ func TestManyDeliveriesSettleInPieces(t *testing.T) {
 	}
 	c.end()
 	unacked(0)
-	until(t, "the count of the acks", func() bool {
+	must.Eventually(t, "the count of the acks", func() bool {
 		traffic := b.Traffic()
 		return traffic.Total().Ack == n-10
 	})
@@ -71,7 +72,7 @@ func TestManyDeliveriesSettleInPieces(t *testing.T) {
 	c.end()
 	unacked(n)
 	c.Close()
-	until(t, "the requeue", func() bool { return b.Totals().Ready == n })
+	must.Eventually(t, "the requeue", func() bool { return b.Totals().Ready == n })
 	seq := uint64(0)
 	b.topo.RLock()
 	q := b.topo.vhosts["/"].queues["q"]
@@ -229,7 +230,7 @@ func BenchmarkMillion(b *testing.B) {
 				}
 				c.end()
 				took := time.Since(began)
-				until(b, "the end", func() bool {
+				must.Eventually(b, "the end", func() bool {
 					br.upkeep.mu.Lock()
 					busy := len(br.upkeep.rings) + len(br.upkeep.sweeps)
 					br.upkeep.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -106,7 +107,7 @@ func TestDeadLettersKeepTheirKeys(t *testing.T) {
 	p.Seq = 1
 	c.ok(c.ch.Publish(p))
 	c.end()
-	until(t, "the confirm", func() bool { return c.sink.last() == 1 })
+	must.Eventually(t, "the confirm", func() bool { return c.sink.last() == 1 })
 	s := b.Snapshot()
 	c.Close()
 	if err := b.Close(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -52,7 +53,7 @@ func (s *simulation) breakReads(skip int) {
 func (s *simulation) healReads() {
 	s.readFault.Store(nil)
 	q, _ := s.b.Queue("/", "b")
-	until(s.t, "retained dead letters to be forwarded", func() bool {
+	must.Eventually(s.t, "retained dead letters to be forwarded", func() bool {
 		done := false
 		t := s.b.newTurn()
 		q.locked(t, func(q *Queue, t *turn) {
@@ -184,7 +185,7 @@ func (s *simulation) checkConservation() {
 			s.t.Logf("ledger %+v; the broker has %d queued and removed %v", s.ledger, s.queued(), s.b.Removed())
 		}
 	}()
-	until(s.t, "conservation of messages", func() bool {
+	must.Eventually(s.t, "conservation of messages", func() bool {
 		accounted, removed := s.queued(), s.b.Removed()
 		for _, n := range removed {
 			accounted += n

@@ -17,6 +17,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -740,7 +741,7 @@ func (s *simulation) endTurns() {
 func (s *simulation) waitConfirms() {
 	s.healReads()
 	seq, txs := s.p.seq, len(s.txOpen)
-	until(s.t, "all confirms", func() bool {
+	must.Eventually(s.t, "all confirms", func() bool {
 		s.p.peer.mu.Lock()
 		confirmed := s.p.sink.confirmed
 		s.p.peer.mu.Unlock()
@@ -867,7 +868,7 @@ func (s *simulation) finish() {
 			}
 		}
 	}()
-	until(s.t, "an empty journal", func() bool {
+	must.Eventually(s.t, "an empty journal", func() bool {
 		for _, name := range append(simNames, "dead") {
 			s.k.drain(name) // each time: what expires just now becomes a dead letter a moment later
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/pool"
 )
@@ -23,7 +24,7 @@ func TestWhatBecomesOfLatePublishesIsOnTheDisk(t *testing.T) {
 		}
 	}
 	get := func(c *client) (tag uint64) {
-		until(t, "they are on the disk", func() bool { return c.b.store.Pending() == 0 })
+		must.Eventually(t, "they are on the disk", func() bool { return c.b.store.Pending() == 0 })
 		for range n {
 			ok, e := c.ch.Get("q", false, func(d *Delivery, _ int) { tag = d.Tag })
 			if !ok || e != nil {
@@ -74,7 +75,7 @@ func TestWhatBecomesOfLatePublishesIsOnTheDisk(t *testing.T) {
 			before := pool.Lent(pool.Messages)
 			b.SetAlarm(true, false)
 			do(c)
-			until(t, "it has left memory", func() bool { return pool.Lent(pool.Messages)-before <= 2*size })
+			must.Eventually(t, "it has left memory", func() bool { return pool.Lent(pool.Messages)-before <= 2*size })
 		})
 	}
 }
@@ -97,7 +98,7 @@ func TestCommitsWithoutAcksAllowNothing(t *testing.T) {
 	c.ok(c.ch.Publish(&Publish{Msg: m}))
 	c.ok(c.ch.TxCommit())
 	c.end()
-	until(t, "the disk", func() bool { return b.bodiesInMemory() == 0 && c.account.Waiting() == 0 })
+	must.Eventually(t, "the disk", func() bool { return b.bodiesInMemory() == 0 && c.account.Waiting() == 0 })
 	c.ok(c.ch.TxCommit())
 	c.end()
 	if c.MayPublish() {
@@ -161,13 +162,13 @@ func TestDeliveriesAreWithheld(t *testing.T) {
 			c.publish("", "q", body)
 			c.end()
 		}
-		until(t, "the disk", func() bool { return b.store.Pending() == 0 })
+		must.Eventually(t, "the disk", func() bool { return b.store.Pending() == 0 })
 		b.sync(t)
 	}
 	got := func(when string, want ...string) {
 		t.Helper()
 		var all []string
-		until(t, when, func() bool { all = append(all, c.sink.bodies()...); return len(all) >= len(want) })
+		must.Eventually(t, when, func() bool { all = append(all, c.sink.bodies()...); return len(all) >= len(want) })
 		eq(t, when, all, want)
 	}
 	const each = 64 << 20
@@ -182,7 +183,7 @@ func TestDeliveriesAreWithheld(t *testing.T) {
 	put("5", "6")
 	c.publish("", "other", "x")
 	c.end()
-	until(t, "what somebody else gets", func() bool { return len(other.sink.bodies()) > 0 })
+	must.Eventually(t, "what somebody else gets", func() bool { return len(other.sink.bodies()) > 0 })
 	c.ok(c.ch.Ack(1, false))
 	c.end()
 	got("with 4 to settle")
@@ -227,7 +228,7 @@ func TestWhatALimitRefusedIsNotWithheldForGood(t *testing.T) {
 	came := 0
 	await := func(n int) {
 		t.Helper()
-		until(t, "deliveries", func() bool { came += len(c.sink.bodies()); return came >= n })
+		must.Eventually(t, "deliveries", func() bool { came += len(c.sink.bodies()); return came >= n })
 	}
 	for range 4 {
 		c.publish("", "q", "first")

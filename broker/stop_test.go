@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -39,7 +40,7 @@ func TestStopFlushesConfirms(t *testing.T) {
 	c.ok(c.ch.Confirms())
 	c.publish("", "q", "1")
 	c.end()
-	until(t, "the confirm", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == 1 })
+	must.Eventually(t, "the confirm", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == 1 })
 	close(gate)
 	c.publish("", "q", "2")
 	c.publish("", "q", "3")
@@ -128,7 +129,7 @@ func TestStallIsTold(t *testing.T) {
 	if err := <-stalls; err != nil {
 		t.Errorf("goes on with %v", err)
 	}
-	until(t, "the confirm", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == 1 })
+	must.Eventually(t, "the confirm", func() bool { c.peer.mu.Lock(); defer c.peer.mu.Unlock(); return c.sink.confirmed == 1 })
 	c.Close()
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
@@ -159,7 +160,7 @@ func TestStopWhileTheDiskIsFull(t *testing.T) {
 	c.drain("q")
 	c.end()
 	b.sync(t)
-	until(t, "something to compact", func() bool { _, ok := b.store.Journal().Wasteful(2); return ok })
+	must.Eventually(t, "something to compact", func() bool { _, ok := b.store.Journal().Wasteful(2); return ok })
 	full.Store(true)
 	b.store.Maintenance.Unlock()
 	<-stalls

@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -33,7 +34,7 @@ func (n *testNode) putEach(queue, words string) {
 // replay reads a stream to its end. It starts at the first message unless args say otherwise.
 func (c *client) replay(queue string, args ...table.Field) string {
 	k := c.consume(ConsumeArgs{Queue: queue, NoAck: true, Credited: true, Credit: 1 << 30, Args: append(table.Table{fromFirst}, args...)})
-	until(c.t, "the end of the stream", k.StreamCaughtUp)
+	must.Eventually(c.t, "the end of the stream", k.StreamCaughtUp)
 	c.ch.Cancel(k.Tag)
 	c.end()
 	var bodies []string
@@ -142,7 +143,7 @@ func TestStreamReadErrorIsRetried(t *testing.T) {
 	n.b.streams.FlushAll()
 	n.failReads.Store(true)
 	n.consume(ConsumeArgs{Queue: "s", Credited: true, Credit: 1, Args: table.Table{fromFirst}})
-	until(t, "the error", func() bool { return n.b.counters.ReadErrors.Load() > 0 })
+	must.Eventually(t, "the error", func() bool { return n.b.counters.ReadErrors.Load() > 0 })
 	n.failReads.Store(false)
 	if got := n.receive(1); got[0].body != "a" {
 		t.Fatal(got)
@@ -206,7 +207,7 @@ func TestStreamOnAFullDisk(t *testing.T) {
 	full.Store(true)
 	seq := c.publishKey("s", large, false) // written directly
 	c.end()
-	until(t, "the stall", func() bool { s, _ := c.b.JournalStats(); return s.Stalled })
+	must.Eventually(t, "the stall", func() bool { s, _ := c.b.JournalStats(); return s.Stalled })
 	if c.expectStream("s", "a"); c.b.Channels()[0].Unconfirmed != 1 {
 		t.Fatal("an unwritten message was confirmed")
 	}
@@ -224,7 +225,7 @@ func TestStreamOnAFullDisk(t *testing.T) {
 	}
 	_, e := c.DeleteQueue("s", false, false)
 	c.ok(e)
-	until(t, "the removal", func() bool { c.b.streams.Sweep(); return c.b.store.Unwritten() == 0 })
+	must.Eventually(t, "the removal", func() bool { c.b.streams.Sweep(); return c.b.store.Unwritten() == 0 })
 }
 
 // The power fails at a random disk operation while messages reach a stream directly and as dead

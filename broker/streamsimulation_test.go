@@ -15,6 +15,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -185,7 +186,7 @@ func TestStreamRecordsDoNotKeepTheJournal(t *testing.T) {
 	n.save()
 	bodies := repeated(strings.Repeat("x", 10_000), 200)
 	n.putEach("s", bodies)
-	until(t, "the release of the segments", func() bool {
+	must.Eventually(t, "the release of the segments", func() bool {
 		n.b.store.Compact(true)
 		stats, _ := n.b.JournalStats()
 		return stats.Segments <= 10

@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -113,7 +114,7 @@ func TestReplay(t *testing.T) {
 	}
 	c.ok(c.ch.Nack(0, true, false))
 	c.end()
-	until(t, "all are dead", func() bool { return c.content("dead") == "alive j0 j1 j2 j3" })
+	must.Eventually(t, "all are dead", func() bool { return c.content("dead") == "alive j0 j1 j2 j3" })
 	r := c.transfer(Transfer{Browse: Browse{Queue: "dead", Limit: 2}, Deed: Replay})
 	if r.Done != 2 || r.Failed != 1 || !strings.Contains(r.Reason.Text, "is not a dead letter") {
 		t.Errorf("%+v", r)
@@ -211,7 +212,7 @@ func TestMoveBesideConsumers(t *testing.T) {
 		}
 	}()
 	moved := 0
-	until(t, "all are received", func() bool {
+	must.Eventually(t, "all are received", func() bool {
 		before := moved
 		moved += owner.transfer(Transfer{Browse: Browse{Queue: "a", Limit: 50}, Deed: Move, To: "b"}).Done
 		if before == 0 && moved > 0 {

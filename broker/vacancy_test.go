@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -70,7 +71,7 @@ func TestVacanciesEndAfterTheGracePeriod(t *testing.T) {
 		b.timers.fire()
 		for name, kept := range map[string]bool{"back": true, "gone": false} {
 			for _, name := range []string{name, vacancyName(name, true), vacancyName(name, false)} {
-				until(t, "the fate of "+name, func() bool {
+				must.Eventually(t, "the fate of "+name, func() bool {
 					_, queue := b.Queue("/", name)
 					_, exchange := b.Exchange("/", name)
 					return exchange == kept && (queue == kept || name == "back")

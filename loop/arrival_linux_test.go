@@ -2,7 +2,11 @@
 
 package loop
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/firemq/firemq/internal/must"
+)
 
 func TestLastArrivalIncludesUnreadInput(t *testing.T) {
 	both(t, func(t *testing.T, opt Options) {
@@ -18,7 +22,7 @@ func TestLastArrivalIncludesUnreadInput(t *testing.T) {
 		c := wait(t, paused, "pause")
 		// Both clocks are coarse, and the kernel's has steps of up to 10 ms.
 		const margin = int64(100e6)
-		eventually(t, "input that is later than the last read", func() bool {
+		must.Eventually(t, "input that is later than the last read", func() bool {
 			nc.Write([]byte("unread"))
 			return c.LastArrival() > c.LastRead()+margin
 		})

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // Many senders become readable at once and then close. They must take turns and lose nothing.
@@ -40,7 +42,7 @@ func TestBulkSendersTakeTurns(t *testing.T) {
 		})
 	}
 	last.Do(func() { close(begin); readable.Wait() })
-	eventually(t, "the end of every stream", func() bool { return closed.Load() == senders })
+	must.Eventually(t, "the end of every stream", func() bool { return closed.Load() == senders })
 	done.Wait()
 	if received.Load() != senders*size || waited.Load() == 0 || shortReads.Load() == 0 {
 		t.Errorf("received %d of %d bytes, with %d waits and %d short reads", received.Load(), senders*size, waited.Load(), shortReads.Load())

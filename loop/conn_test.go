@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -449,7 +450,7 @@ func TestRaceWithDeath(t *testing.T) {
 					}
 				}
 			})
-			eventually(t, "some traffic", func() bool { return staged.Load() > 500 })
+			must.Eventually(t, "some traffic", func() bool { return staged.Load() > 500 })
 			switch round % 4 {
 			case 0:
 				c.Abort(nil)

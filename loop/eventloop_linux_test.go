@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/procs"
 )
 
@@ -90,7 +91,7 @@ func TestMovesLoseNothing(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		eventually(t, "the end of all connections", func() bool { return s.Len() == 0 })
+		must.Eventually(t, "the end of all connections", func() bool { return s.Len() == 0 })
 		done.Store(true)
 		mover.Wait()
 		if tasks.Load() == 0 {
@@ -146,12 +147,12 @@ func TestLoadSpillsToASecondLoopAndReturns(t *testing.T) {
 		})
 	}
 	t.Cleanup(clients.Wait)
-	eventually(t, "one group on each loop", func() bool {
+	must.Eventually(t, "one group on each loop", func() bool {
 		on := onFirst()
 		return on[0] == on[2] && on[1] == on[3] && on[0] != on[1]
 	})
 	work.Store(0)
-	eventually(t, "the return", func() bool { return onFirst() == [4]bool{true, true, true, true} })
+	must.Eventually(t, "the return", func() bool { return onFirst() == [4]bool{true, true, true, true} })
 }
 
 // With a trial forced on it, a connection must still get all its input, respect a pause, and end.
@@ -197,13 +198,13 @@ func TestCoalescedConnection(t *testing.T) {
 			onLoop(func(z *coalescer) { idle = len(z.conns) == 0 })
 			return idle
 		}
-		eventually(t, "the end of the timer", idle)
+		must.Eventually(t, "the end of the timer", idle)
 
 		coalesce()
 		c.Pause(1)
 		before := c.received.Load()
 		nc.Write([]byte("paused"))
-		eventually(t, "the end of the timer", idle)
+		must.Eventually(t, "the end of the timer", idle)
 		if c.received.Load() != before {
 			t.Error("a paused connection was read")
 		}

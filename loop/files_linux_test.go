@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // childEnv says that the test binary is the server of TestOutOfFiles, and which.
@@ -88,7 +90,7 @@ func TestOutOfFiles(t *testing.T) {
 		for _, nc := range more {
 			nc.Close()
 		}
-		eventually(t, "a new connection is served", func() bool { return ping(dial(t, addr), time.Second) == nil })
+		must.Eventually(t, "a new connection is served", func() bool { return ping(dial(t, addr), time.Second) == nil })
 		if err := ping(old, patience); err != nil {
 			t.Fatalf("an open connection died: %v", err)
 		}

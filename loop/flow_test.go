@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -95,7 +96,7 @@ func (f *flood) finish(t *testing.T, q *sequence, size int64) {
 		t.Fatalf("the end of the flood: %v", err)
 	}
 	all := int64(f.next) * 8
-	eventually(t, "all is received", func() bool { return q.got.Load() == all })
+	must.Eventually(t, "all is received", func() bool { return q.got.Load() == all })
 }
 
 func heapBytes() int64 {
@@ -166,11 +167,11 @@ func TestPausedWhileReceiving(t *testing.T) {
 		nc := dial(t, addr)
 		c := wait(t, conns, "connection")
 		nc.Write([]byte("x"))
-		eventually(t, "the first byte", func() bool { return got.Load() == 1 })
+		must.Eventually(t, "the first byte", func() bool { return got.Load() == 1 })
 		c.Pause(1)
 		if opt.Goroutines {
 			nc.Write([]byte("y")) // its reader is in a read, which takes one chunk more
-			eventually(t, "the second byte", func() bool { return got.Load() == 2 })
+			must.Eventually(t, "the second byte", func() bool { return got.Load() == 2 })
 		}
 		was := got.Load()
 		nc.Write(make([]byte, 100_000))
@@ -197,7 +198,7 @@ func TestPausedWhileReceiving(t *testing.T) {
 			t.Errorf("%d bytes read while paused", got.Load()-was)
 		}
 		c.Resume(1)
-		eventually(t, "the bytes sent meanwhile", func() bool { return got.Load() == was+100_000 })
+		must.Eventually(t, "the bytes sent meanwhile", func() bool { return got.Load() == was+100_000 })
 	})
 }
 
@@ -230,7 +231,7 @@ func TestReadLittle(t *testing.T) {
 		}
 		q.pauseAt.Store(3 << 20)
 		q.conn.Resume(1)
-		eventually(t, "some more", func() bool { return q.got.Load() >= 3<<20 })
+		must.Eventually(t, "some more", func() bool { return q.got.Load() >= 3<<20 })
 		if n := longest.Load(); n > littleRead+8 {
 			t.Errorf("%d bytes taken at once", n)
 		}
@@ -399,7 +400,7 @@ func TestBacklogMarks(t *testing.T) {
 			if got := wait(t, drained, "OnDrained"); got >= opt.Low {
 				t.Errorf("round %d: drained at %d", round, got)
 			}
-			eventually(t, "the backlog is 0", func() bool { return c.Backlog() == 0 })
+			must.Eventually(t, "the backlog is 0", func() bool { return c.Backlog() == 0 })
 			if !c.Writable() || len(drained) != 0 {
 				t.Errorf("round %d: writable %t, %d more calls", round, c.Writable(), len(drained))
 			}
@@ -446,7 +447,7 @@ func TestKillWithBacklog(t *testing.T) {
 			}
 		}
 		shared.Release()
-		eventually(t, "all references are released", func() bool { return pool.Live() <= live+1 }) // a reader's own buffer
+		must.Eventually(t, "all references are released", func() bool { return pool.Live() <= live+1 }) // a reader's own buffer
 	})
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/monotonic"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/pool"
 	"github.com/firemq/firemq/session"
 )
@@ -124,18 +125,6 @@ func wait[T any](t testing.TB, ch <-chan T, what string) T {
 	case <-time.After(patience):
 		t.Fatalf("no %s", what)
 		panic("unreachable")
-	}
-}
-
-// eventually polls a condition that nothing signals.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	every := time.NewTicker(time.Millisecond)
-	defer every.Stop()
-	for until := time.Now().Add(patience); !cond(); <-every.C {
-		if time.Now().After(until) {
-			t.Fatalf("not reached: %s", what)
-		}
 	}
 }
 
@@ -286,8 +275,8 @@ func TestMaxConns(t *testing.T) {
 			t.Errorf("%d connections rejected, want 1", got)
 		}
 		a.Close()
-		eventually(t, "the connection is gone", func() bool { return s.Len() == 1 })
-		eventually(t, "a new connection is served", func() bool { return ping(dial(t, addr)) == nil })
+		must.Eventually(t, "the connection is gone", func() bool { return s.Len() == 1 })
+		must.Eventually(t, "a new connection is served", func() bool { return ping(dial(t, addr)) == nil })
 	})
 }
 
@@ -324,7 +313,7 @@ func TestDoRunsInTheReaderContextInOrder(t *testing.T) {
 		}
 		wg.Wait()
 		done := make(chan int)
-		eventually(t, "all is received", func() bool {
+		must.Eventually(t, "all is received", func() bool {
 			c.Do(func() { done <- total })
 			return wait(t, done, "answer of a task") == 4*each
 		})
@@ -333,7 +322,7 @@ func TestDoRunsInTheReaderContextInOrder(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Abort(nil)
-		eventually(t, "the connection is gone", func() bool { return c.srv.Len() == 0 })
+		must.Eventually(t, "the connection is gone", func() bool { return c.srv.Len() == 0 })
 		c.Do(func() { t.Error("a task ran after OnClose") })
 	})
 }
@@ -363,13 +352,13 @@ func TestTickAndClocks(t *testing.T) {
 			t.Error("an idle connection's clocks went on")
 		}
 		nc.Write([]byte("x"))
-		eventually(t, "LastRead goes on", func() bool { return c.LastRead() > opened })
+		must.Eventually(t, "LastRead goes on", func() bool { return c.LastRead() > opened })
 		if c.LastWrite() != opened {
 			t.Error("reading moved LastWrite")
 		}
 		stage(c, []byte("y"))
 		io.ReadFull(nc, make([]byte, 1))
-		eventually(t, "LastWrite goes on", func() bool { return c.LastWrite() > opened })
+		must.Eventually(t, "LastWrite goes on", func() bool { return c.LastWrite() > opened })
 		at := c.LastRead()
 		wait(t, ticks, "tick")
 		at = max(at, c.LastRead())
@@ -498,7 +487,7 @@ func TestHandlerRefusesWithNil(t *testing.T) {
 		if _, err := dial(t, addr).Read(make([]byte, 1)); err == nil {
 			t.Error("the connection lives")
 		}
-		eventually(t, "the server forgot it", func() bool {
+		must.Eventually(t, "the server forgot it", func() bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return s.live == 0

@@ -4,6 +4,8 @@ import (
 	"io"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // TestStats: what connections did is counted, also after they ended, and nothing of the engine's own check.
@@ -33,7 +35,7 @@ func TestStats(t *testing.T) {
 		check := func(when string) {
 			t.Helper()
 			// A sender counts what the peer may have already.
-			eventually(t, "all is counted", func() bool { return s.Stats().Sent == clients*rounds*10 })
+			must.Eventually(t, "all is counted", func() bool { return s.Stats().Sent == clients*rounds*10 })
 			st := s.Stats()
 			turns, busy := uint64(0), time.Duration(0)
 			for i, l := range st.Loops {
@@ -58,7 +60,7 @@ func TestStats(t *testing.T) {
 		for c := range s.Conns() {
 			c.Abort(nil)
 		}
-		eventually(t, "the connections end", func() bool { return s.Len() == 0 })
+		must.Eventually(t, "the connections end", func() bool { return s.Len() == 0 })
 		check("closed")
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/admission"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/pool"
@@ -123,7 +124,7 @@ func TestTLSHandshakesThatStall(t *testing.T) {
 	for range maxPending + 5 {
 		dial(t, addr)
 	}
-	eventually(t, "the excess is evicted", func() bool { return gate.Stats().Evicted == 5 })
+	must.Eventually(t, "the excess is evicted", func() bool { return gate.Stats().Evicted == 5 })
 	if n := sessions.Load(); n != 0 || s.Len() != 0 {
 		t.Errorf("%d sessions, %d connections without a handshake", n, s.Len())
 	}
@@ -137,7 +138,7 @@ func TestTLSHandshakesThatStall(t *testing.T) {
 	}
 	// Two places are there, and the handshakes have none of them.
 	second := encrypt(t, dial(t, addr))
-	eventually(t, "the second connection", func() bool { return s.Len() == 2 })
+	must.Eventually(t, "the second connection", func() bool { return s.Len() == 2 })
 	third := dial(t, addr)
 	if _, err := third.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("the connection beyond MaxConns: %v", err)
@@ -211,15 +212,15 @@ func TestTLSHandshakesTakeTurns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "all handshakes began", func() bool { return shaking() == clients })
-	eventually(t, "all turns are taken", func() bool { return computing.Load() == int64(cores) })
+	must.Eventually(t, "all handshakes began", func() bool { return shaking() == clients })
+	must.Eventually(t, "all turns are taken", func() bool { return computing.Load() == int64(cores) })
 	for range clients {
 		turns <- struct{}{}
 	}
 	if n := most.Load(); n != int64(cores) {
 		t.Errorf("%d handshakes computed at once, want %d", n, cores)
 	}
-	eventually(t, "nobody computes", func() bool { return computing.Load() == 0 && took.Load() > 0 })
+	must.Eventually(t, "nobody computes", func() bool { return computing.Load() == 0 && took.Load() > 0 })
 	if shaking() != clients {
 		t.Errorf("%d handshakes go on, want %d: their clients have not answered", shaking(), clients)
 	}
@@ -242,12 +243,12 @@ func TestOnlyShortLivedHandshakesAreCharged(t *testing.T) {
 			return 0
 		}})
 		nc := encrypt(t, dial(t, listenTLS(t, s, echo)))
-		eventually(t, "the connection opens", func() bool { return s.Len() == 1 })
+		must.Eventually(t, "the connection opens", func() bool { return s.Len() == 1 })
 		if n := charges.Load(); n != 0 {
 			t.Errorf("%d charges while the client is connected", n)
 		}
 		nc.Close()
-		eventually(t, "the connection ends", func() bool { return s.Len() == 0 })
+		must.Eventually(t, "the connection ends", func() bool { return s.Len() == 0 })
 		if n := charges.Load(); n != want {
 			t.Errorf("%d charges with ShortLived %s, want %d", n, shortLived, want)
 		}

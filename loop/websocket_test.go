@@ -18,6 +18,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -360,12 +361,12 @@ func TestWebSocketRefusals(t *testing.T) {
 		}
 	}
 	p := connect(t, addr)
-	eventually(t, "one connection", func() bool { return s.Len() == 1 })
+	must.Eventually(t, "one connection", func() bool { return s.Len() == 1 })
 	if got := ask(upgradeRequest("/fire", "")); got != 503 {
 		t.Errorf("beyond MaxConns: status %d, want 503", got)
 	}
 	p.Close()
-	eventually(t, "no connection", func() bool { return s.Len() == 0 })
+	must.Eventually(t, "no connection", func() bool { return s.Len() == 0 })
 	s.CloseListeners()
 	if got := ask(upgradeRequest("/fire", "")); got != 503 {
 		t.Errorf("after CloseListeners: status %d, want 503", got)
@@ -489,7 +490,7 @@ func TestWebSocketMutatedStreams(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	eventually(t, "no connection left", func() bool { return s.Len() == 0 })
+	must.Eventually(t, "no connection left", func() bool { return s.Len() == 0 })
 	p := connect(t, addr)
 	p.Write(wsFrame(0x82, []byte("still here")))
 	p.expect(0x82, "still here")

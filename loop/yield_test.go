@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // Connections that always have a continuation pending must not keep the loop from polling.
@@ -33,7 +35,7 @@ func TestContinuationsDoNotStarveOtherConnections(t *testing.T) {
 			dial(t, busy)
 		}
 		for i := range turns {
-			eventually(t, "turns of every busy connection", func() bool { return turns[i].Load() > 2 })
+			must.Eventually(t, "turns of every busy connection", func() bool { return turns[i].Load() > 2 })
 		}
 		c := dial(t, listen(t, s, echo))
 		c.SetDeadline(time.Now().Add(30 * time.Second))

@@ -10,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server"
 )
@@ -154,7 +155,7 @@ func TestAccess(t *testing.T) {
 			}
 			if e.Method != "GET" && status < 300 {
 				if strings.HasPrefix(e.Path, "/connections/") && e.Method == "DELETE" {
-					waitFor(t, conn.IsClosed)
+					must.Eventually(t, "the connection is closed", conn.IsClosed)
 				}
 				prepare()
 			}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // TestAnswers sends requests in order and looks at status and reason.
@@ -467,7 +469,7 @@ func TestGet(t *testing.T) {
 	if got := take("reject_requeue_false", 1); got[0]["payload"] != "first" {
 		t.Errorf("rejected: %v", got)
 	}
-	waitFor(t, func() bool { return get[object](c, "/queues/%2F/dead")["messages"] == 1.0 })
+	must.Eventually(t, "the dead letter arrives", func() bool { return get[object](c, "/queues/%2F/dead")["messages"] == 1.0 })
 	if got := take("ack_requeue_false", -1); len(got) != 1 || got[0]["redelivered"] != true {
 		t.Errorf("the rest: %v", got)
 	}
@@ -502,7 +504,7 @@ func TestCloseConnection(t *testing.T) {
 	if e := <-closed; e == nil || e.Code != 320 || e.Reason != "CONNECTION_FORCED - enough" {
 		t.Errorf("%v", e)
 	}
-	waitFor(t, func() bool { return u.do("DELETE", path, nil).status == 404 }) // its client has said goodbye
+	must.Eventually(t, "the connection is gone", func() bool { return u.do("DELETE", path, nil).status == 404 }) // its client has said goodbye
 	_, closed = dial()
 	c.want(204, "DELETE", "/connections/username/app", nil)
 	if e := <-closed; e == nil || e.Reason != "CONNECTION_FORCED - Closed via management plugin" {

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // TestControl: the limits and the listeners of a broker that runs are changed, and what makes no sense is refused.
@@ -49,9 +51,9 @@ func TestControl(t *testing.T) {
 		return c.do("GET", "/health/checks/local-alarms", nil).status == http.StatusServiceUnavailable
 	}
 	c.want(204, "PUT", "/nodes/"+node+"/limits", object{"memory_fraction": 0})
-	waitFor(t, alarm)
+	must.Eventually(t, "the alarm is raised", alarm)
 	c.want(204, "PUT", "/nodes/"+node+"/limits", object{"memory_fraction": 0.9})
-	waitFor(t, func() bool { return !alarm() })
+	must.Eventually(t, "the alarm clears", func() bool { return !alarm() })
 	// An alarm may be raised although nothing is short, each by itself.
 	for key, flag := range map[string]string{"memory_alarm": "mem_alarm", "disk_alarm": "disk_free_alarm"} {
 		raised := func() string {
@@ -59,12 +61,12 @@ func TestControl(t *testing.T) {
 			return fmt.Sprintf("%v of %v and %v", n[flag], n["mem_alarm"], n["disk_free_alarm"])
 		}
 		c.want(204, "PUT", "/nodes/"+node+"/limits", object{key: true})
-		waitFor(t, alarm)
+		must.Eventually(t, "the alarm is raised", alarm)
 		if got := raised(); got != "true of true and false" && got != "true of false and true" {
 			t.Errorf("%s: %s", key, got)
 		}
 		c.want(204, "PUT", "/nodes/"+node+"/limits", object{key: false})
-		waitFor(t, func() bool { return !alarm() })
+		must.Eventually(t, "the alarm clears", func() bool { return !alarm() })
 	}
 
 	fire := func() int {

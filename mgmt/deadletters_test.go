@@ -3,6 +3,7 @@ package mgmt_test
 import (
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -18,7 +19,7 @@ func TestRetainedDeadLettersAreReported(t *testing.T) {
 	if q := get[object](c, "/queues/%2F/q"); q["messages"] != 1.0 || q["messages_dlx"] != 1.0 || q["messages_ready"] != 0.0 {
 		t.Errorf("queue: %v", q)
 	}
-	waitFor(t, func() bool { // a purge does not see a dead letter in the middle of a retry
+	must.Eventually(t, "the purge removes the dead letters", func() bool { // a purge does not see a dead letter in the middle of a retry
 		c.want(204, "DELETE", "/queues/%2F/q/contents", nil)
 		samples, _ := scrape(t, c, "/metrics")
 		return samples[`firemq_messages_removed_total{reason="purged"}`] == "1"
@@ -38,7 +39,7 @@ func TestRetainedCursorSurvivesRetries(t *testing.T) {
 	// page returns n messages that end with the sequence number last, if that is not 0. It polls
 	// because a page omits dead letters in the middle of a retry.
 	page := func(query string, n int, last uint64) (b api.Browse) {
-		waitFor(t, func() bool {
+		must.Eventually(t, "the page is complete", func() bool {
 			b = get[api.Browse](c, "/queues/%2F/q/messages?state=retained&"+query)
 			return len(b.Messages) == n && (last == 0 || b.Messages[n-1].Sequence == last)
 		})
@@ -47,7 +48,7 @@ func TestRetainedCursorSurvivesRetries(t *testing.T) {
 	all := page("count=1000", total, 0).Messages
 	cursor := func() string { return page("count=100", 100, all[99].Sequence).Cursor }
 	before := cursor()
-	waitFor(t, func() bool { return cursor() != before }) // a retry has moved the message
+	must.Eventually(t, "the cursor changes", func() bool { return cursor() != before }) // a retry has moved the message
 	rest := page("count=1000&cursor="+before, total-100, all[total-1].Sequence)
 	if rest.More || rest.Messages[0].Sequence != all[100].Sequence {
 		t.Errorf("second page starts at %d, want %d; more: %t", rest.Messages[0].Sequence, all[100].Sequence, rest.More)

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // One channel acknowledges deliveries of all three types together, in each way that the broker
@@ -114,7 +116,7 @@ func TestStreamConsumersWithOneNameHaveOneSeries(t *testing.T) {
 		})
 	}
 	const labels = `{vhost="/",queue="events",consumer="worker"}`
-	waitFor(t, func() bool {
+	must.Eventually(t, "the consumer's lag is reported", func() bool {
 		samples, _ := scrape(t, c, "/metrics") // fails on a duplicate series
 		return samples["firemq_stream_consumer_lag"+labels] == "8" && samples["firemq_stream_consumer_position"+labels] == "2" &&
 			samples["firemq_stream_messages"] == "10"

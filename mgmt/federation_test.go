@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -25,11 +26,11 @@ func startFederated(t *testing.T) (c *client, running, failing api.FederationLin
 	t.Helper()
 	c = start(t)
 	c.want(204, "POST", "/definitions", strings.Replace(federated, "ADDRESS", c.s.AMQPAddr().String(), 1))
-	waitFor(t, func() bool {
+	must.Eventually(t, "the message is routed", func() bool {
 		return strings.Contains(c.want(200, "POST", "/exchanges/east/events/publish", message("", "x")).body, "true")
 	})
 	var links []api.FederationLink
-	waitFor(t, func() bool {
+	must.Eventually(t, "the link is running", func() bool {
 		links = get[[]api.FederationLink](c, "/federation-links")
 		// A link can forward a message just before it reports that it is running.
 		return len(links) == 2 && links[0].Status == "running" && links[0].Forwarded == 1 && links[1].Status == "error"
@@ -81,7 +82,7 @@ func TestFederationLinkRestart(t *testing.T) {
 		t.Errorf("a request in another vhost restarted the link: forwarded %d", n)
 	}
 	c.want(204, "DELETE", path("%2F"), nil)
-	waitFor(t, func() bool {
+	must.Eventually(t, "the link has reconnected", func() bool {
 		l := get[[]api.FederationLink](c, "/federation-links/%2F")[0]
 		return l.Status == "running" && l.LocalConnection != running.LocalConnection
 	})
@@ -110,7 +111,7 @@ func TestFindingsOfFederation(t *testing.T) {
 	c.finding("federation-upstream-missing", "p")
 	c.want(201, "PUT", "/parameters/federation-upstream-set/%2F/regions", `{"value": [{"upstream": "east"}]}`)
 	c.want(201, "PUT", "/policies/%2F/set", `{"pattern": "^events$", "priority": 1, "definition": {"federation-upstream-set": "regions"}}`)
-	waitFor(t, func() bool {
+	must.Eventually(t, "the missing upstream is reported", func() bool {
 		return found(get[api.Report](c, "/health/report"), "federation-upstream-missing", "set") != nil
 	})
 	c.finding("federation-upstream-missing 2", "set")

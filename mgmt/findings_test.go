@@ -14,6 +14,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -73,7 +74,7 @@ func (c *client) finding(key, name string) {
 	c.t.Helper()
 	code, _, _ := strings.Cut(key, " ")
 	var r api.Report
-	waitFor(c.t, func() bool {
+	must.Eventually(c.t, "the finding "+code, func() bool {
 		r = get[api.Report](c, "/health/report?patience=0")
 		return found(r, code, name) != nil
 	})
@@ -96,11 +97,11 @@ func TestFindingsOfLimits(t *testing.T) {
 	machine := func() object { return get[object](c, "/nodes/"+esc(node)) }
 
 	limit(c.s.SetMemoryLimit, 1<<20)
-	waitFor(t, func() bool { return found(get[api.Report](c, "/health/report"), "memory-alarm", node) != nil })
+	must.Eventually(t, "the memory alarm is reported", func() bool { return found(get[api.Report](c, "/health/report"), "memory-alarm", node) != nil })
 	if err := ch.PublishWithContext(t.Context(), "", "nowhere", false, false, amqp.Publishing{}); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, func() bool {
+	must.Eventually(t, "the connection is blocked", func() bool {
 		f := found(get[api.Report](c, "/health/report"), "memory-alarm", node)
 		return strings.Contains(f.Cause, "1 connection is blocked now")
 	})
@@ -110,7 +111,7 @@ func TestFindingsOfLimits(t *testing.T) {
 	nearLimit := func(code string, follow func()) {
 		t.Helper()
 		var r api.Report
-		waitFor(t, func() bool {
+		must.Eventually(t, "x", func() bool {
 			follow()
 			r = get[api.Report](c, "/health/report")
 			return found(r, code, node) != nil
@@ -128,7 +129,7 @@ func TestFindingsOfLimits(t *testing.T) {
 	c.finding("disk-alarm", node)
 	nearLimit("disk-low", func() { limit(c.s.SetDiskFreeLimit, int64(machine()["disk_free"].(float64)*0.9)) })
 	limit(c.s.SetDiskFreeLimit, 0)
-	waitFor(t, func() bool { return get[api.Report](c, "/health/report").Status == "ok" })
+	must.Eventually(t, "the report is ok", func() bool { return get[api.Report](c, "/health/report").Status == "ok" })
 }
 
 // publishUntil publishes to queues, over and over, until the test's part is done.

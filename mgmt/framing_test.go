@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt"
 )
 
@@ -95,7 +96,7 @@ func TestExpectContinue(t *testing.T) {
 	// What there is no room for is told before it is sent, too.
 	h := guard(t, 64<<20, time.Hour, time.Hour, time.Hour)
 	h.dial("127.0.0.1").send(head("POST", publishX, "guest:guest", length(900_000)) + `{"payload":"` + strings.Repeat("a", 800_000))
-	waitFor(t, func() bool { bodies, _ := h.s.Held(); return bodies > 3<<20 })
+	must.Within(t, patience, "the request body is held", func() bool { bodies, _ := h.s.Held(); return bodies > 3<<20 })
 	a := h.dial("127.0.0.1").send(head("POST", publishX, "guest:guest", expectation, length(900_000))).answer()
 	if a.status != 503 || a.header.Get("Retry-After") == "" {
 		t.Errorf("beside a large one: %d %s", a.status, a.body)
@@ -123,7 +124,7 @@ func TestOldHTTP(t *testing.T) {
 			}
 		}
 	}
-	waitFor(t, func() bool { _, answers := g.s.Held(); return answers == 0 })
+	must.Within(t, patience, "the responses are released", func() bool { _, answers := g.s.Held(); return answers == 0 })
 
 	// A scrape that has to be kept takes its part of what there is for answers.
 	h := guard(t, 1<<20, time.Hour, time.Hour, time.Hour)

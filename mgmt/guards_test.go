@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	messages "github.com/firemq/firemq/broker/message"
 	amqpframes "github.com/firemq/firemq/frames/amqp"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt"
 )
 
@@ -174,7 +175,7 @@ func TestBodies(t *testing.T) {
 			t.Errorf("a body %s: %d %s, want %d %s", r.name, a.status, a.body, r.status, r.reason)
 		}
 	}
-	waitFor(t, func() bool { bodies, _ := g.s.Held(); return bodies == 0 })
+	must.Within(t, patience, "the request bodies are released", func() bool { bodies, _ := g.s.Held(); return bodies == 0 })
 
 	// A sender that looks for the answer when it has sent everything gets one, too.
 	c := g.dial("127.0.0.1").send(head("PUT", putQueue, "guest:guest", length(3<<20)))
@@ -201,7 +202,7 @@ func TestBodies(t *testing.T) {
 	if a := c.send("GET /api/overview HTTP/1.1\r\nHost: x\r\nX: " + strings.Repeat("a", 64<<10)).answer(); a.status != 431 {
 		t.Errorf("a header beyond the limit: %d", a.status)
 	}
-	waitFor(t, func() bool { bodies, _ := g.s.Held(); return bodies == 0 })
+	must.Within(t, patience, "the request bodies are released", func() bool { bodies, _ := g.s.Held(); return bodies == 0 })
 }
 
 // TestLoginForm: the form of RabbitMQ's UI needs no other credentials than those in it.
@@ -229,7 +230,7 @@ func TestBodiesTogether(t *testing.T) {
 	if a := c.send(head("POST", publishX, "guest:guest", length(len(large))) + large).answer(); a.status != 200 {
 		t.Fatalf("the largest body alone: %d %s", a.status, a.body)
 	}
-	waitFor(t, func() bool { bodies, _ := g.s.Held(); return bodies == 0 })
+	must.Within(t, patience, "the request bodies are released", func() bool { bodies, _ := g.s.Held(); return bodies == 0 })
 
 	text := message(3 << 20)
 	request := func(user string) string { return head("POST", publishX, user, length(len(text))) + text }
@@ -239,7 +240,7 @@ func TestBodiesTogether(t *testing.T) {
 		before, _ := g.s.Held()
 		c := g.dial(from)
 		c.send(request(user)[:len(request(user))-10])
-		waitFor(t, func() bool { bodies, _ := g.s.Held(); return bodies >= before+4*int64(len(text)) })
+		must.Within(t, patience, "the request body is held", func() bool { bodies, _ := g.s.Held(); return bodies >= before+4*int64(len(text)) })
 		first = append(first, c)
 	}
 	refused := func(from, user string) {
@@ -274,9 +275,9 @@ func TestBodiesTogether(t *testing.T) {
 			t.Errorf("a body that was there first: %d %s", a.status, a.body)
 		}
 	}
-	waitFor(t, func() bool { bodies, _ := g.s.Held(); return bodies == 0 })
+	must.Within(t, patience, "the request bodies are released", func() bool { bodies, _ := g.s.Held(); return bodies == 0 })
 	// What they have left behind is swept up, but for less than what is worth it.
-	waitFor(t, func() bool { return g.s.Garbage() < mgmt.GarbageBytes })
+	must.Within(t, patience, "the garbage is collected", func() bool { return g.s.Garbage() < mgmt.GarbageBytes })
 }
 
 // TestBodiesOfManyValues: a short text that takes much memory to read counts for what it takes.
@@ -288,7 +289,7 @@ func TestBodiesOfManyValues(t *testing.T) {
 	}
 	// While another holds most of what there is for its user: half of an eighth of the limit.
 	g.dial("127.0.0.1").send(head("POST", publishX, "guest:guest", length(900_000)) + `{"payload":"` + strings.Repeat("a", 800_000))
-	waitFor(t, func() bool { bodies, _ := g.s.Held(); return bodies > 3<<20 })
+	must.Within(t, patience, "the request body is held", func() bool { bodies, _ := g.s.Held(); return bodies > 3<<20 })
 	if a := g.dial("127.0.0.1").send(head("POST", publishX, "guest:guest", length(len(text))) + text).answer(); a.status != 503 {
 		t.Errorf("30,000 values beside it: %d %s", a.status, a.body)
 	}
@@ -314,7 +315,7 @@ func TestSlowHeaders(t *testing.T) {
 			idle.send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").answer()
 		}
 	}
-	waitFor(t, func() bool { return g.s.Connections() == mgmt.MaxOfOne })
+	must.Within(t, patience, "the address reaches its limit", func() bool { return g.s.Connections() == mgmt.MaxOfOne })
 	for range 10 {
 		g.probe("127.0.0.2")
 	}
@@ -327,7 +328,7 @@ func TestSlowHeaders(t *testing.T) {
 		slow = append(slow, g.dial("127.0.0.1").send("GET /api/overview HTTP/1.1\r\nHost"))
 	}
 	// Those are evicted only once they are slow, and until then the address exceeds its share.
-	waitFor(t, func() bool {
+	must.Within(t, patience, "the excess connections are closed", func() bool {
 		g.probe("127.0.0.1")
 		return g.s.Connections() <= mgmt.MaxOfOne+10
 	})
@@ -346,7 +347,7 @@ func TestSlowHeaders(t *testing.T) {
 	for i := range mgmt.MaxConns {
 		g.dial(fmt.Sprint("127.0.1.", 1+i%8)).send("GET /api/overview HTTP/1.1\r\nHost")
 	}
-	waitFor(t, func() bool { return g.s.Connections() == mgmt.MaxConns })
+	must.Within(t, patience, "the server reaches its limit", func() bool { return g.s.Connections() == mgmt.MaxConns })
 	for range 20 {
 		g.probe("127.0.0.2")
 	}
@@ -371,7 +372,7 @@ func TestSlowBodies(t *testing.T) {
 	for range mgmt.MaxOfOne {
 		g.dial("127.0.0.1").send(head("POST", publishX, "guest:guest", length(60_000)) + "{")
 	}
-	waitFor(t, func() bool { return g.s.Serving() == mgmt.MaxOfOne })
+	must.Within(t, patience, "all requests are being served", func() bool { return g.s.Serving() == mgmt.MaxOfOne })
 	c := g.dial("127.0.0.1")
 	if a := c.answer(); a.status != 503 || a.header.Get("Retry-After") == "" {
 		t.Errorf("one more of that address: %d %s", a.status, a.body)
@@ -390,7 +391,7 @@ func TestSlowBodies(t *testing.T) {
 			t.Error("its connection stays")
 		}
 	}
-	waitFor(t, func() bool { return h.s.Connections() == 0 })
+	must.Within(t, patience, "the connections are closed", func() bool { return h.s.Connections() == 0 })
 }
 
 // TestSlowReaders: answers that are not taken count together, and are given up.
@@ -413,7 +414,7 @@ func TestSlowReaders(t *testing.T) {
 	}
 	get := put(g)
 	slow := g.dial("127.0.0.1").send(get)
-	waitFor(t, func() bool { _, answers := g.s.Held(); return answers > size })
+	must.Within(t, patience, "the response is held", func() bool { _, answers := g.s.Held(); return answers > size })
 	if a := g.dial("127.0.0.1").send(get).answer(); a.status != 503 || a.header.Get("Retry-After") == "" {
 		t.Errorf("beside an answer that nobody reads: %d %.200s", a.status, a.body)
 	}
@@ -421,15 +422,15 @@ func TestSlowReaders(t *testing.T) {
 	if a := slow.answer(); a.status != 200 || !json.Valid([]byte(a.body)) || len(a.body) < size {
 		t.Errorf("the slow one: %d, %d bytes", a.status, len(a.body))
 	}
-	waitFor(t, func() bool { _, answers := g.s.Held(); return answers == 0 })
+	must.Within(t, patience, "the responses are released", func() bool { _, answers := g.s.Held(); return answers == 0 })
 	if a := g.dial("127.0.0.1").send(get).answer(); a.status != 200 {
 		t.Errorf("afterwards: %d", a.status)
 	}
 
 	h := guard(t, 160<<20, time.Hour, time.Hour, 100*time.Millisecond)
 	h.dial("127.0.0.1").send(put(h))
-	waitFor(t, func() bool { _, answers := h.s.Held(); return answers > size })
-	waitFor(t, func() bool { _, answers := h.s.Held(); return answers == 0 && h.s.Connections() == 0 })
+	must.Within(t, patience, "the response is held", func() bool { _, answers := h.s.Held(); return answers > size })
+	must.Within(t, patience, "the responses are released", func() bool { _, answers := h.s.Held(); return answers == 0 && h.s.Connections() == 0 })
 }
 
 // TestGetsShareTheRoomForAnswers: beside an answer that nobody reads a get ends early, or gets nothing; what was taken out
@@ -472,7 +473,7 @@ func TestGetsShareTheRoomForAnswers(t *testing.T) {
 	text := `{"count":3,"ackmode":"ack_requeue_true","encoding":"auto"}`
 	slow.send(head("POST", putQueue+"/get", "guest:guest", length(len(text))) + text)
 	// What it shows counts while it is taken, and then goes back into the queue.
-	waitFor(t, func() bool { _, answers := g.s.Held(); return answers > 3*size && g.b.Totals().Ready == many })
+	must.Within(t, patience, "the response is held", func() bool { _, answers := g.s.Held(); return answers > 3*size && g.b.Totals().Ready == many })
 
 	early := got(post("POST", putQueue+"/get", get("ack_requeue_false"), 200))
 	if len(early) == 0 || len(early) == many {
@@ -481,7 +482,7 @@ func TestGetsShareTheRoomForAnswers(t *testing.T) {
 	if a := slow.answer(); a.status != 200 {
 		t.Fatal(a.status)
 	}
-	waitFor(t, func() bool { _, answers := g.s.Held(); return answers == 0 })
+	must.Within(t, patience, "the responses are released", func() bool { _, answers := g.s.Held(); return answers == 0 })
 	rest := got(post("POST", putQueue+"/get", get("reject_requeue_false"), 200))
 	if all := strings.Join(append(early, rest...), ""); all != "01234567" {
 		t.Errorf("got %s", all)

@@ -12,6 +12,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server"
 )
@@ -167,7 +168,7 @@ func TestHealthOfConnections(t *testing.T) {
 		t.Error("a third connection is taken")
 	}
 	last.Close()
-	waitFor(t, func() bool { return c.do("GET", "/health/checks/below-node-connection-limit", nil).status == 200 })
+	must.Eventually(t, "the check passes", func() bool { return c.do("GET", "/health/checks/below-node-connection-limit", nil).status == 200 })
 	conn, err := dial()
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // scrape reads an exposition: the samples by series, and the families by name. It fails on what Prometheus
@@ -229,14 +230,14 @@ func TestPauses(t *testing.T) {
 		which  broker.Reason
 	}{{"memory", broker.PauseMemory}, {"disk", broker.PauseDisk}} {
 		c.s.ForceAlarm(alarm.which, true)
-		waitFor(t, func() bool { // who publishes nothing is not paused
+		must.Eventually(t, "the publisher is blocked", func() bool { // who publishes nothing is not paused
 			if err := ch.PublishWithContext(t.Context(), "", "nowhere", false, false, amqp.Publishing{}); err != nil {
 				t.Fatal(err)
 			}
 			return paused(alarm.reason) != "0"
 		})
 		c.s.ForceAlarm(alarm.which, false)
-		waitFor(t, func() bool {
+		must.Eventually(t, "the alarms clear", func() bool {
 			r := c.s.Resources()
 			return !r.MemoryAlarm && !r.DiskAlarm
 		})

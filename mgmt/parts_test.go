@@ -8,6 +8,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // TestPartsOfAView: what is left out of a view because a field does not need it changes nothing of that field. Each is
@@ -42,7 +44,7 @@ func TestPartsOfAView(t *testing.T) {
 		}
 	}
 	<-deliveries
-	waitFor(t, func() bool {
+	must.Eventually(t, "one message is unacked", func() bool {
 		q := get[object](c, "/queues/%2F/busy")
 		return q["messages"] == 3.0 && q["messages_unacknowledged"] == 1.0 && len(get[[]object](c, "/channels")) == 1
 	})

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -89,7 +88,7 @@ func sample(t *testing.T, c *client) (connection string) {
 	must(err)
 	c.want(200, "POST", "/exchanges/%2F/amq.default/publish", object{"routing_key": "a/b", "properties": object{}, "payload": "x", "payload_encoding": "string"})
 	c.want(200, "POST", "/queues/%2F/a%2Fb/get", object{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"})
-	waitFor(t, func() bool { // the ack, and the second delivery to worker-1
+	must.Eventually(t, "the statistics are current", func() bool { // the ack, and the second delivery to worker-1
 		o := get[object](c, "/queues/sales/orders")
 		stats, _ := o["message_stats"].(object)
 		return stats["ack"] == 1.0
@@ -99,22 +98,6 @@ func sample(t *testing.T, c *client) (connection string) {
 		t.Fatalf("%d connections", len(list))
 	}
 	return list[0]["name"].(string)
-}
-
-// waitFor polls a condition of another process or goroutine.
-func waitFor(t testing.TB, ok func() bool) {
-	t.Helper()
-	late := time.NewTimer(patience)
-	defer late.Stop()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-late.C:
-			t.Fatal("it did not happen in time")
-		case <-tick.C:
-		}
-	}
 }
 
 // oldFields are fields of RabbitMQ 3.10 that newer versions dropped.

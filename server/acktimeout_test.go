@@ -14,6 +14,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -252,7 +253,7 @@ func TestHeldAcknowledgementsAreInTime(t *testing.T) {
 				}
 			}
 		}
-		eventually(t, "all is delivered", func() bool { return counts(q).Unacked == each })
+		must.Eventually(t, "all is delivered", func() bool { return counts(q).Unacked == each })
 	}
 	o.MemoryLimit = MemoryLimit{Bytes: flow.BlockAll}
 	s.Reload(o)
@@ -271,9 +272,9 @@ func TestHeldAcknowledgementsAreInTime(t *testing.T) {
 		}
 		return n
 	}
-	eventually(t, "the first ones are taken", func() bool { return counts("control").Ready == 2+len(queues) })
+	must.Eventually(t, "the first ones are taken", func() bool { return counts("control").Ready == 2+len(queues) })
 	read := make(map[string]uint64)
-	eventually(t, "all of them are to wait", func() bool {
+	must.Eventually(t, "all of them are to wait", func() bool {
 		return len(queues) == blocked(func(c broker.ConnView) bool {
 			read[c.Name] = c.Octets().Received
 			return true
@@ -282,7 +283,7 @@ func TestHeldAcknowledgementsAreInTime(t *testing.T) {
 	for _, f := range send {
 		f(false)
 	}
-	eventually(t, "all of them wait", func() bool {
+	must.Eventually(t, "all of them wait", func() bool {
 		return len(queues) == blocked(func(c broker.ConnView) bool { return c.Octets().Received > read[c.Name] })
 	})
 	o.ConsumerTimeout = 300 * time.Millisecond
@@ -308,7 +309,7 @@ func TestHeldAcknowledgementsAreInTime(t *testing.T) {
 	o.MemoryLimit = MemoryLimit{}
 	s.Reload(o)
 	for q := range queues {
-		eventually(t, q+": all is acknowledged", func() bool { n := counts(q); return n.Unacked == 0 && n.Ready == 0 })
+		must.Eventually(t, q+": all is acknowledged", func() bool { n := counts(q); return n.Unacked == 0 && n.Ready == 0 })
 	}
 	if n := s.Broker().Counters().AckTimeouts.Load(); n != 2 {
 		t.Errorf("%d are late, want those of the control", n)

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -49,7 +50,7 @@ func TestAdministratorAlarmsBlockOnlyPublishes(t *testing.T) {
 				t.Fatalf("%d messages were enqueued during the alarm", n)
 			}
 			noError(t, set(s, false))
-			eventually(t, "the message is enqueued", func() bool { return s.Broker().Totals().Ready == 1 })
+			must.Eventually(t, "the message is enqueued", func() bool { return s.Broker().Totals().Ready == 1 })
 		})
 	}
 }

@@ -14,6 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -133,21 +134,7 @@ func TestRefusedClientsLeave(t *testing.T) {
 		})
 	}
 	all.Wait()
-	eventually(t, "no connection is left", func() bool { return s.loop.Len() == 0 })
-}
-
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for limit := time.After(time.Minute); !ok(); {
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatal("not in time: " + what)
-		}
-	}
+	must.Eventually(t, "no connection is left", func() bool { return s.loop.Len() == 0 })
 }
 
 // Clients with right passwords come as fast as they like, beside one who guesses: none is refused, as one is that has to wait.

@@ -17,13 +17,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 )
 
 var stress = flag.Duration("stress", time.Second, "how long TestNothingIsLost publishes")
 
-const patience = 30 * time.Second
+const patience = must.Timeout
 
 func start(t *testing.T, data string) *server.Server {
 	t.Helper()

@@ -15,11 +15,12 @@ import (
 	trace "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/server"
 )
 
 // patience is how long something may take that should happen at once.
-const patience = 30 * time.Second
+const patience = must.Timeout
 
 func within(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

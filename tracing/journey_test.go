@@ -14,6 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	trace "go.opentelemetry.io/proto/otlp/trace/v1"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 )
@@ -53,33 +54,26 @@ func open(t testing.TB, conn *amqp.Connection) *amqp.Channel {
 	return ch
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // settled waits until the broker has carried out what the channel was told.
 func settled(t testing.TB, ch *amqp.Channel) {
 	t.Helper()
-	must(t, ch.Qos(0, 0, false))
+	must.Succeed(t, ch.Qos(0, 0, false))
 }
 
 func declare(t testing.TB, ch *amqp.Channel, name string, args amqp.Table) {
 	t.Helper()
 	_, err := ch.QueueDeclare(name, true, false, false, false, args)
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 // confirmed publishes and waits for the confirm.
 func confirmed(t testing.TB, ch *amqp.Channel, exchange, key string, p amqp.Publishing) (acked bool) {
 	t.Helper()
-	must(t, ch.Confirm(false))
+	must.Succeed(t, ch.Confirm(false))
 	c, err := ch.PublishWithDeferredConfirmWithContext(within(t), exchange, key, true, false, p)
-	must(t, err)
+	must.Succeed(t, err)
 	acked, err = c.WaitContext(within(t))
-	must(t, err)
+	must.Succeed(t, err)
 	return acked
 }
 
@@ -99,7 +93,7 @@ func next(t testing.TB, deliveries <-chan amqp.Delivery) amqp.Delivery {
 func consume(t testing.TB, ch *amqp.Channel, queue string, noAck bool) <-chan amqp.Delivery {
 	t.Helper()
 	d, err := ch.Consume(queue, "", noAck, false, false, false, nil)
-	must(t, err)
+	must.Succeed(t, err)
 	return d
 }
 
@@ -108,10 +102,10 @@ func TestJourney(t *testing.T) {
 	c := collect(t)
 	s, stop := c.start(server.Options{Version: "1.2.3", Tracing: server.Tracing{Service: "shop-broker"}})
 	ch := dial(t, s)
-	must(t, ch.ExchangeDeclare("x", "fanout", false, false, false, false, nil))
+	must.Succeed(t, ch.ExchangeDeclare("x", "fanout", false, false, false, false, nil))
 	for _, q := range []string{"a", "b"} {
 		declare(t, ch, q, nil)
-		must(t, ch.QueueBind(q, "", "x", false, nil))
+		must.Succeed(t, ch.QueueBind(q, "", "x", false, nil))
 	}
 	p := newProducer()
 	headers := amqp.Table{"traceparent": p.header("01"), "tracestate": "vendor=1,other=2", "n": int32(7)}
@@ -120,7 +114,7 @@ func TestJourney(t *testing.T) {
 	if !reflect.DeepEqual(d.Headers, headers) {
 		t.Errorf("the message was changed: %v", d.Headers)
 	}
-	must(t, d.Ack(false))
+	must.Succeed(t, d.Ack(false))
 	next(t, consume(t, ch, "b", true))
 	settled(t, ch)
 	stop()
@@ -242,7 +236,7 @@ func TestFates(t *testing.T) {
 			if err != nil || !ok {
 				t.Fatal(ok, err)
 			}
-			must(t, d.Ack(false))
+			must.Succeed(t, d.Ack(false))
 		}, []string{"0 < publish amq.default messaging.destination.name=q", "1 < enqueue q messaging.destination.name=q", "2 < get q messaging.operation.type=receive", "3 < ack q"}},
 		"got without an ack": {nil, func(t *testing.T, ch *amqp.Channel, send func(string, string) bool) {
 			send("", "q")
@@ -253,13 +247,13 @@ func TestFates(t *testing.T) {
 		"requeued": {nil, func(t *testing.T, ch *amqp.Channel, send func(string, string) bool) {
 			send("", "q")
 			deliveries := consume(t, ch, "q", false)
-			must(t, next(t, deliveries).Nack(false, true))
-			must(t, next(t, deliveries).Ack(true))
+			must.Succeed(t, next(t, deliveries).Nack(false, true))
+			must.Succeed(t, next(t, deliveries).Ack(true))
 		}, []string{"0 < publish amq.default", "1 < enqueue q", "2 < deliver q", "3 < nack q firemq.requeue=true", "2 < deliver q firemq.redelivered=true messaging.rabbitmq.message.delivery_tag=2", "5 < ack q"}},
 		"rejected": {dlx, func(t *testing.T, ch *amqp.Channel, send func(string, string) bool) {
 			send("", "q")
-			must(t, next(t, consume(t, ch, "q", false)).Reject(false))
-			must(t, next(t, consume(t, ch, "dlq", false)).Ack(false))
+			must.Succeed(t, next(t, consume(t, ch, "q", false)).Reject(false))
+			must.Succeed(t, next(t, consume(t, ch, "dlq", false)).Ack(false))
 		}, []string{"0 < publish amq.default", "1 < enqueue q", "2 < deliver q", "3 < reject q",
 			"2 < dead-letter q firemq.dead_letter.reason=rejected messaging.destination.name=dlq", "5 < enqueue dlq", "6 < deliver dlq", "7 < ack dlq"}},
 		"expired": {with(amqp.Table{"x-message-ttl": 1}), func(t *testing.T, ch *amqp.Channel, send func(string, string) bool) {
@@ -273,16 +267,16 @@ func TestFates(t *testing.T) {
 		"given back by a channel that closes": {nil, func(t *testing.T, ch *amqp.Channel, send func(string, string) bool) {
 			send("", "q")
 			next(t, consume(t, ch, "q", false))
-			must(t, ch.Close())
+			must.Succeed(t, ch.Close())
 		}, []string{"0 < publish amq.default", "1 < enqueue q", "2 < deliver q", "3 < nack q firemq.requeue=true"}},
 		"in a transaction": {nil, func(t *testing.T, ch *amqp.Channel, send func(string, string) bool) {
-			must(t, ch.Tx())
+			must.Succeed(t, ch.Tx())
 			send("", "q")
-			must(t, ch.TxRollback())
+			must.Succeed(t, ch.TxRollback())
 			send("", "q")
-			must(t, ch.TxCommit())
-			must(t, next(t, consume(t, ch, "q", false)).Ack(false))
-			must(t, ch.TxCommit())
+			must.Succeed(t, ch.TxCommit())
+			must.Succeed(t, next(t, consume(t, ch, "q", false)).Ack(false))
+			must.Succeed(t, ch.TxCommit())
 		}, []string{"0 < publish amq.default", "1 < enqueue q", "2 < deliver q", "3 < ack q"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -295,7 +289,7 @@ func TestFates(t *testing.T) {
 			f.play(t, ch, func(exchange, key string) bool {
 				m := amqp.Publishing{Headers: amqp.Table{"traceparent": p.header("01")}, Body: []byte("m"), DeliveryMode: amqp.Persistent}
 				if name == "in a transaction" {
-					must(t, ch.PublishWithContext(within(t), exchange, key, false, false, m))
+					must.Succeed(t, ch.PublishWithContext(within(t), exchange, key, false, false, m))
 					return true
 				}
 				return confirmed(t, ch, exchange, key, m)
@@ -389,7 +383,7 @@ func TestNotSampled(t *testing.T) {
 	for _, header := range []string{newProducer().header("00"), newProducer().header("fe")} {
 		confirmed(t, ch, "", "q", amqp.Publishing{Headers: amqp.Table{"traceparent": header}})
 		d := next(t, deliveries)
-		must(t, d.Ack(false))
+		must.Succeed(t, d.Ack(false))
 		if d.Headers["traceparent"] != header || len(d.Headers) != 1 {
 			t.Errorf("it came with %v", d.Headers)
 		}
@@ -408,29 +402,29 @@ func TestProtocols(t *testing.T) {
 	ch := dial(t, s)
 	declare(t, ch, "q", nil)
 	f, err := fire.Dial(within(t), "fire://"+s.FireAddr().String())
-	must(t, err)
+	must.Succeed(t, err)
 	defer f.Close()
 	p, r := newProducer(), newProducer()
 	long := strings.Repeat("x", 600)
 	requests, err := f.Subscribe(within(t), "q", fire.SubscribeOptions{})
-	must(t, err)
+	must.Succeed(t, err)
 	replies := consume(t, ch, "amq.rabbitmq.reply-to", true)
 	confirmed(t, ch, "", "q", amqp.Publishing{Headers: amqp.Table{"traceparent": p.header("01")}, ReplyTo: "amq.rabbitmq.reply-to"})
 	d, err := requests.Next(within(t))
-	must(t, err)
+	must.Succeed(t, err)
 	h, err := d.Headers()
-	must(t, err)
+	must.Succeed(t, err)
 	if h["traceparent"] != p.header("01") {
 		t.Errorf("came with %v", h)
 	}
 	props, err := d.Properties()
-	must(t, err)
-	must(t, f.Publish(within(t), fire.Message{Key: props.ReplyTo, Headers: map[string]any{"traceparent": r.header("01"), "tracestate": "a=" + long}}))
-	must(t, d.Ack())
+	must.Succeed(t, err)
+	must.Succeed(t, f.Publish(within(t), fire.Message{Key: props.ReplyTo, Headers: map[string]any{"traceparent": r.header("01"), "tracestate": "a=" + long}}))
+	must.Succeed(t, d.Ack())
 	if got := next(t, replies).Headers["traceparent"]; got != r.header("01") {
 		t.Errorf("the reply came with %v", got)
 	}
-	must(t, f.Close())
+	must.Succeed(t, f.Close())
 	stop()
 	if s := c.named("publish amq.default")[1]; s.trace != r.trace || s.TraceState != "" {
 		t.Errorf("%v", s.Span)
@@ -457,7 +451,7 @@ func TestRestart(t *testing.T) {
 	stop()
 	s, stop = c.start(o)
 	ch = dial(t, s)
-	must(t, next(t, consume(t, ch, "q", false)).Ack(false))
+	must.Succeed(t, next(t, consume(t, ch, "q", false)).Ack(false))
 	settled(t, ch)
 	stop()
 	if d, e := c.one("deliver q"), c.one("enqueue q"); d.parent != e.id || d.trace != p.trace || c.one("ack q").parent != d.id {
@@ -475,7 +469,7 @@ func TestBacklog(t *testing.T) {
 	const n = 300 // of 64 KiB: more than a queue keeps in memory
 	p := newProducer()
 	for range n {
-		must(t, ch.PublishWithContext(within(t), "", "q", false, false,
+		must.Succeed(t, ch.PublishWithContext(within(t), "", "q", false, false,
 			amqp.Publishing{Headers: amqp.Table{"traceparent": p.header("01")}, DeliveryMode: amqp.Persistent, Body: make([]byte, 64<<10)}))
 	}
 	confirmed(t, ch, "", "q", amqp.Publishing{DeliveryMode: amqp.Persistent})
@@ -483,7 +477,7 @@ func TestBacklog(t *testing.T) {
 	for range n {
 		next(t, deliveries)
 	}
-	must(t, next(t, deliveries).Ack(true))
+	must.Succeed(t, next(t, deliveries).Ack(true))
 	settled(t, ch)
 	stop()
 	for _, name := range []string{"publish amq.default", "enqueue q", "deliver q", "ack q"} {
@@ -504,7 +498,7 @@ func TestRatio(t *testing.T) {
 	const n = 4000
 	marked := 0
 	for range n {
-		must(t, ch.PublishWithContext(within(t), "", "q", false, false, amqp.Publishing{}))
+		must.Succeed(t, ch.PublishWithContext(within(t), "", "q", false, false, amqp.Publishing{}))
 	}
 	for range n {
 		if next(t, deliveries).Headers["traceparent"] != nil {
@@ -534,13 +528,13 @@ func TestMetrics(t *testing.T) {
 	confirmed(t, ch, "", "q", amqp.Publishing{Headers: amqp.Table{"traceparent": newProducer().header("01")}})
 	c.until(func(_, spans int) bool { return spans == 2 })
 	metrics := ""
-	until(t, func() bool {
+	must.Eventually(t, "the metrics count the spans", func() bool {
 		req, err := http.NewRequestWithContext(within(t), "GET", "http://"+s.HTTPAddr().String()+"/metrics", nil)
-		must(t, err)
+		must.Succeed(t, err)
 		resp, err := http.DefaultClient.Do(req)
-		must(t, err)
+		must.Succeed(t, err)
 		body, err := io.ReadAll(resp.Body)
-		must(t, err)
+		must.Succeed(t, err)
 		resp.Body.Close()
 		metrics = string(body)
 		return strings.Contains(metrics, "\nfiremq_trace_spans_exported_total 2\n")

@@ -21,6 +21,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/tracing"
 )
 
@@ -237,7 +238,7 @@ func TestAnswers(t *testing.T) {
 			e := tracing.New(tracing.Options{Endpoint: cl.url + "?key=hush", Timeout: patience, Log: slog.New(slog.NewTextHandler(&log, nil))}.
 				Hurry(0, time.Millisecond, patience).Batch(2))
 			take(e, 2)
-			until(t, func() bool { s := e.Stats(); return s.Exported+s.Dropped == 2 && s.Waiting == 0 })
+			must.Eventually(t, "both spans are counted", func() bool { s := e.Stats(); return s.Exported+s.Dropped == 2 && s.Waiting == 0 })
 			flush(t, e)
 			if got := e.Stats(); got != c.want {
 				t.Errorf("%+v, want %+v", got, c.want)
@@ -252,20 +253,6 @@ func TestAnswers(t *testing.T) {
 	}
 	if elsewhere.Load() {
 		t.Error("a redirection was followed")
-	}
-}
-
-// until waits until ok.
-func until(t testing.TB, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for ctx := within(t); !ok(); {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatal("it never happened")
-		}
 	}
 }
 
@@ -293,7 +280,7 @@ func TestCollectorAway(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	close(away)
-	until(t, func() bool { s := e.Stats(); return s.Waiting == 0 })
+	must.Eventually(t, "no span is waiting", func() bool { s := e.Stats(); return s.Waiting == 0 })
 	s = flush(t, e)
 	if s.Exported+s.Dropped != n || int(s.Exported) != len(c.all()) {
 		t.Errorf("%+v of %d; the collector has %d", s, n, len(c.all()))
@@ -360,7 +347,7 @@ func TestPatience(t *testing.T) {
 	})
 	e := tracing.New(tracing.Options{Endpoint: c.url, Timeout: patience}.Hurry(time.Millisecond, time.Millisecond, 20*time.Millisecond))
 	take(e, 5)
-	until(t, func() bool { return e.Stats().Dropped == 5 })
+	must.Eventually(t, "five spans are dropped", func() bool { return e.Stats().Dropped == 5 })
 	if s := flush(t, e); s.Failures == 0 || s.Exported != 0 {
 		t.Errorf("%+v", s)
 	}
@@ -395,7 +382,7 @@ func BenchmarkSpan(b *testing.B) {
 	for i := 0; b.Loop(); i++ {
 		if i%tracing.QueueSpans == 0 {
 			b.StopTimer()
-			until(b, func() bool { return e.Stats().Waiting == 0 })
+			must.Eventually(b, "no span is waiting", func() bool { return e.Stats().Waiting == 0 })
 			b.StartTimer()
 		}
 		e.Span(&s)

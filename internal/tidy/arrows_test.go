@@ -161,7 +161,7 @@ var arrows = map[string][]string{
 
 	// Tests of the whole and programs for readers.
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
-	"test/internal/must":       {},
+	"internal/must":            {},
 	"test/internal/brokertest": {"internal/apiclient", "internal/cluster/status", "internal/listeners", "internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
 	"test/internal/rawstream":  {"internal/frames/chunk", "internal/frames/stream"},
 	"test/internal/suite":      {},
@@ -184,8 +184,10 @@ var arrows = map[string][]string{
 	kubetypes: {},
 }
 
-// testArrows says what the tests of a package may import beside its arrows, itself, internal/leak
-// and internal/testca.
+// testSupport lists the packages that every test may import.
+var testSupport = []string{"internal/leak", "internal/must", "internal/testca"}
+
+// testArrows says what the tests of a package may import beside its arrows, itself and testSupport.
 var testArrows = map[string][]string{
 	"cmd/firemq/internal/rabbitmqadmin": {"server"},                                            // a whole broker
 	"":                                  {"pool", "sdk/go"},                                    // its leak check, and the other end of its benchmark

@@ -85,13 +85,13 @@ func importsGoDown(s *source, found report) {
 	dir := s.dir()
 	allowed, known := arrows[dir]
 	if s.isTest() {
-		allowed = slices.Concat(allowed, testArrows[dir], []string{dir, "internal/leak", "internal/testca"})
+		allowed = slices.Concat(allowed, testArrows[dir], []string{dir}, testSupport)
 	} else if !known {
 		found(s, s.ast.Name, "package %q is not in the table of arrows", dir)
 		return
 	}
 	if strings.HasPrefix(dir, "test/") {
-		allowed = slices.Concat(allowed, []string{"test/internal/brokertest", "test/internal/must"})
+		allowed = slices.Concat(allowed, []string{"test/internal/brokertest", "internal/must"})
 	}
 	imported(s, func(p string, node ast.Node) {
 		rest, ours := strings.CutPrefix(p, module)

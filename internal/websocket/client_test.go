@@ -16,9 +16,10 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/must"
 )
 
-const patience = 20 * time.Second
+const patience = must.Timeout
 
 var endpoint = &url.URL{Scheme: "http", Host: "broker:15672", Path: "/fire"}
 

@@ -14,7 +14,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	rmq "github.com/rabbitmq/rabbitmq-amqp-go-client/pkg/rabbitmqamqp"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 func TestTemporaryTopic(t *testing.T) {

@@ -11,16 +11,15 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/Azure/go-amqp"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
-const timeout = time.Minute
+const timeout = must.Timeout
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
@@ -96,7 +95,7 @@ func (s *scene) fails(err error, want amqp.ErrCond) {
 
 func (s *scene) eventually(what string, ok func() bool) {
 	s.Helper()
-	brokertest.Eventually(s, timeout, what, ok)
+	must.Eventually(s, what, ok)
 }
 
 // queue declares a durable queue with a new name.

@@ -9,7 +9,7 @@ import (
 	"github.com/Azure/go-amqp"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 const uuidURN = "urn:uuid:01020304-0506-0708-090a-0b0c0d0e0f10"

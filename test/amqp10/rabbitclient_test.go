@@ -11,7 +11,7 @@ import (
 	"github.com/Azure/go-amqp"
 	rmq "github.com/rabbitmq/rabbitmq-amqp-go-client/pkg/rabbitmqamqp"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // client connects with RabbitMQ's own AMQP 1.0 client.

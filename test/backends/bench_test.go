@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // BenchmarkCachedPublish compares a user of the cached HTTP backend with a stored user on one

@@ -20,10 +20,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 type flags = map[string]string
@@ -123,7 +123,7 @@ func (s *site) logged(pattern string) bool {
 
 func (s *site) wantLog(t *testing.T, pattern string) {
 	t.Helper()
-	brokertest.Eventually(t, must.Timeout, "the log line "+pattern, func() bool { return s.logged(pattern) })
+	must.Eventually(t, "the log line "+pattern, func() bool { return s.logged(pattern) })
 }
 
 func (n node) admin(t testing.TB, method, path, body string) {

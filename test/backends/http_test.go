@@ -14,9 +14,8 @@ import (
 	paho "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // The short TTL makes checks wait for the backend wherever they are.
@@ -119,7 +118,7 @@ func TestSlowBackendDelaysOnlyItsClients(t *testing.T) {
 			return publish("amq.topic", "slow")(ch)
 		})
 	})
-	brokertest.Eventually(t, must.Timeout, "all clients wait", func() bool { return stalled.Load() == count })
+	must.Eventually(t, "all clients wait", func() bool { return stalled.Load() == count })
 	heartbeatsMissed := time.After(3500 * time.Millisecond)
 
 	must.Receive(t, deliveries)
@@ -221,7 +220,7 @@ func TestConcurrentCallsAreBounded(t *testing.T) {
 	for range 20 {
 		all.Go(func() { want(t, "login", s.amqp("web", "/", nothing), ok) })
 	}
-	brokertest.Eventually(t, must.Timeout, "two requests", func() bool { return requests.Load() >= 2 })
+	must.Eventually(t, "two requests", func() bool { return requests.Load() >= 2 })
 	want(t, "stored user", s.amqp("guest", "/", declare("q")), ok)
 	want(t, "concurrent requests", requests.Load(), 2)
 	close(release)
@@ -274,7 +273,7 @@ func TestGuardsApplyToExternalUsers(t *testing.T) {
 	s.admin(t, "PUT", "/vhost-limits/full/max-connections", `{"value":0}`)
 	want(t, "connection limit", s.amqp("web", "full", nothing), noVHost)
 
-	brokertest.Eventually(t, must.Timeout, "throttling", func() bool {
+	must.Eventually(t, "throttling", func() bool {
 		return s.api(fmt.Sprint("web-victim:", time.Now().UnixNano()), "GET", "/whoami", "")[:3] == "429"
 	})
 }

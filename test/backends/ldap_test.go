@@ -12,9 +12,9 @@ import (
 	"github.com/go-ldap/ldap/v3"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // relay forwards to target, or accepts and never responds if target is empty. drop closes its
@@ -178,6 +178,6 @@ func TestInteropLDAP(t *testing.T) {
 		change.Delete("member", []string{person("writer")})
 		must.Succeed(t, d.root.Modify(change))
 		want(t, "cancelled consumer", must.Receive(t, cancelled), "tag")
-		brokertest.Eventually(t, must.Timeout, "a refused declaration", func() bool { return declare("q")(ch) != nil })
+		must.Eventually(t, "a refused declaration", func() bool { return declare("q")(ch) != nil })
 	})
 }

@@ -8,8 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 func TestWaitForBackendIsNotTheClientsTime(t *testing.T) {
@@ -25,7 +24,7 @@ func TestWaitForBackendIsNotTheClientsTime(t *testing.T) {
 	})
 	var login sync.WaitGroup
 	login.Go(func() { want(t, "login", s.amqp("web", "/", nothing), ok) })
-	brokertest.Eventually(t, must.Timeout, "the backend is asked", func() bool { return requests.Load() > 0 })
+	must.Eventually(t, "the backend is asked", func() bool { return requests.Load() > 0 })
 
 	// When this later connection has timed out, the login has lasted longer than the timeout.
 	silent := must.Get(net.Dial("tcp", s.node["amqp"]))(t)
@@ -49,7 +48,7 @@ func TestHungBackendDoesNotKeepStoredUsersOut(t *testing.T) {
 	for range 500 {
 		all.Go(func() { want(t, "login", s.amqp("web", "/", nothing), noLogin) })
 	}
-	brokertest.Eventually(t, must.Timeout, "the backend is asked", func() bool { return requests.Load() >= 2 })
+	must.Eventually(t, "the backend is asked", func() bool { return requests.Load() >= 2 })
 	want(t, "stored user", s.amqp("guest", "/", declare("q")), ok)
 	all.Wait()
 }

@@ -12,9 +12,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -61,7 +60,7 @@ func consumeEverywhere(t *testing.T, s *site, user string) (onQueue, onTopic []f
 
 func (s *site) wantConsumers(t *testing.T, n int, ends []func()) {
 	t.Helper()
-	brokertest.Eventually(t, must.Timeout, fmt.Sprint(n, " consumers"), func() bool {
+	must.Eventually(t, fmt.Sprint(n, " consumers"), func() bool {
 		return strings.Count(s.api("guest", "GET", "/consumers", ""), `"consumer_tag"`) == n
 	})
 	for _, ended := range ends {
@@ -107,7 +106,7 @@ func TestBackendRevocationTakesEffect(t *testing.T) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return true
 	})
-	brokertest.Eventually(t, must.Timeout, "several failed checks", func() bool { return failures.Load() > 30 })
+	must.Eventually(t, "several failed checks", func() bool { return failures.Load() > 30 })
 	want(t, "an outage cancels consumers", s.logged("consumer cancelled"), false)
 
 	deny := func(path string) {
@@ -123,7 +122,7 @@ func TestBackendRevocationTakesEffect(t *testing.T) {
 	must.Succeed(t, publish("amq.direct", "")(publisher))
 	deny("/vhost")
 	s.wantConsumers(t, 0, onQueue)
-	brokertest.Eventually(t, must.Timeout, "a refused publish", func() bool {
+	must.Eventually(t, "a refused publish", func() bool {
 		err, refused := publish("amq.direct", "")(publisher).(*amqp.Error)
 		return refused && err.Code == amqp.AccessRefused
 	})

@@ -10,8 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // publishAhead stores one message in a new stream while the clock is a year ahead.
@@ -37,7 +36,7 @@ func TestInteropStreamExpiresAfterFutureMessage(t *testing.T) {
 		for range 50 {
 			r.publish(ch, "s", 10_000)
 		}
-		brokertest.Eventually(t, patience, "only the last segment is left", func() bool {
+		must.Within(t, patience, "only the last segment is left", func() bool {
 			var stream struct{ Messages int }
 			r.API.Get(r.t, "/api/queues/%2F/s", &stream)
 			return stream.Messages == 1
@@ -73,5 +72,5 @@ func TestInteropStreamInTheFutureIsReported(t *testing.T) {
 		t.Error("the stream is not reported")
 	}
 	r.publish(r.channel(), "s", 1)
-	brokertest.Eventually(t, patience, "the finding clears", func() bool { return !r.reports("stream-time-in-future") })
+	must.Within(t, patience, "the finding clears", func() bool { return !r.reports("stream-time-in-future") })
 }

@@ -10,8 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // After a step forward, each test waits for a short timeout of the same kind. The broker has then
@@ -64,7 +63,7 @@ func TestInteropStepForwardKeepsDeliveries(t *testing.T) {
 
 func (r *rig) awaitDeletion(queue string) {
 	r.t.Helper()
-	brokertest.Eventually(r.t, patience, "the deletion of "+queue, func() bool { return !r.hasQueue(queue) })
+	must.Within(r.t, patience, "the deletion of "+queue, func() bool { return !r.hasQueue(queue) })
 }
 
 func TestInteropStepForwardKeepsUnusedQueues(t *testing.T) {
@@ -140,5 +139,5 @@ func TestInteropStepBackKeepsMQTTSessionExpiry(t *testing.T) {
 		t.Fatal("the session has no queue")
 	}
 	conn.Close()
-	brokertest.Eventually(t, patience, "the session expires", func() bool { return queues() == 0 })
+	must.Within(t, patience, "the session expires", func() bool { return queues() == 0 })
 }

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var standalone = []string{"--cluster-listen=off", "--cluster-peers=", "--cluster-secret-file="}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // withDeadNode runs a test once for each role of the node that the clients use first. The test gets

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // awaitFinding waits until the health report has a finding about a node.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/firemq/firemq/internal/cluster/status"
 	mqttwire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // run executes a command against the node and returns its output.

@@ -24,13 +24,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
-var patience = 2 * time.Minute
+var patience = must.Timeout
 
 type cluster struct {
 	t     testing.TB
@@ -170,7 +170,7 @@ func (n *node) logs(text string) {
 
 func (c *cluster) await(what string, done func() bool) {
 	c.t.Helper()
-	err := brokertest.Poll(50*time.Millisecond, patience, func() error {
+	err := must.Poll(50*time.Millisecond, patience, func() error {
 		if !done() {
 			return errors.New(what)
 		}

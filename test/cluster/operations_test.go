@@ -10,8 +10,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (c *cluster) firemq(args ...string) {

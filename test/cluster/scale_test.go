@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var (
@@ -42,7 +42,7 @@ func (n *node) fill(count, size int) (check func(*node)) {
 // lengthen it after a leader was paused, so a second pause soon afterwards takes longer by design.
 func (c *cluster) awaitConfiguredTimeout() {
 	for _, n := range c.healthy() {
-		brokertest.Eventually(c.t, 5*time.Minute, "the election timeout is 500 ms", func() bool {
+		must.Within(c.t, 5*time.Minute, "the election timeout is 500 ms", func() bool {
 			return n.status().ElectionTimeoutMillis == 500
 		})
 	}

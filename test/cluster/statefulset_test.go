@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // statefulSet is a cluster whose nodes are the pods mq-0, mq-1 and so on. It needs isolate.

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
@@ -65,7 +65,7 @@ func (n node) within(timeout time.Duration, line string, status int, pattern str
 	if timeout == 0 { // the command must succeed at its first run
 		must.Succeed(n.t, check())
 	} else {
-		must.Succeed(n.t, brokertest.Poll(100*time.Millisecond, timeout, check))
+		must.Succeed(n.t, must.Poll(100*time.Millisecond, timeout, check))
 	}
 	return groups
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // A broker that starts on a full disk cannot create the socket's directory. Local commands, such as

@@ -23,6 +23,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -85,7 +86,7 @@ func TestBadInput(t *testing.T) {
 	left(t, b, 0)
 	var after state
 	defer func() { t.Logf("before: %v\nafter:  %v", before, after) }()
-	brokertest.Eventually(t, closeLimit, "files and goroutines are as before", func() bool {
+	must.Within(t, closeLimit, "files and goroutines are as before", func() bool {
 		after = measure(t, b)
 		return after.files <= before.files+8 && after.goroutines <= before.goroutines+8
 	})
@@ -254,7 +255,7 @@ func measure(t *testing.T, b *brokertest.Broker) state {
 // left waits until the broker counts n connections.
 func left(t *testing.T, b *brokertest.Broker, n float64) {
 	t.Helper()
-	brokertest.Eventually(t, closeLimit, fmt.Sprintf("%v connections are left", n), func() bool {
+	must.Within(t, closeLimit, fmt.Sprintf("%v connections are left", n), func() bool {
 		return metric(t, b, "rabbitmq_connections") == n
 	})
 }

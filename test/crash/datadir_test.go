@@ -8,11 +8,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -245,12 +244,12 @@ func TestFailedSaveIsReported(t *testing.T) {
 	t.Parallel()
 	s := newSession(t)
 	obstacle := definitionsOf(s.data) + ".tmp"
-	brokertest.Eventually(t, time.Minute, "no save to be running", func() bool { return os.Mkdir(obstacle, 0o700) == nil })
+	must.Eventually(t, "no save to be running", func() bool { return os.Mkdir(obstacle, 0o700) == nil })
 	s.declare("orders", nil)
 	failing := func() bool { return strings.Contains(s.health(), "definitions-not-saved") }
-	brokertest.Eventually(t, must.Timeout, "the finding", failing)
+	must.Eventually(t, "the finding", failing)
 	must.Succeed(t, os.Remove(obstacle))
-	brokertest.Eventually(t, time.Minute, "the finding to clear", func() bool { return !failing() })
+	must.Eventually(t, "the finding to clear", func() bool { return !failing() })
 }
 
 // Until a change is in the definitions, the journal frees neither its segment nor any later one.
@@ -258,12 +257,12 @@ func TestChangeBeforeACrashIsSavedAfterIt(t *testing.T) {
 	t.Parallel()
 	s := newSession(t)
 	obstacle := definitionsOf(s.data) + ".tmp"
-	brokertest.Eventually(t, time.Minute, "no save to be running", func() bool { return os.Mkdir(obstacle, 0o700) == nil })
+	must.Eventually(t, "no save to be running", func() bool { return os.Mkdir(obstacle, 0o700) == nil })
 	s.declare("orders", nil)
 	s.Kill()
 	must.Succeed(t, os.Remove(obstacle))
 	s = openSession(t, s.data)
-	brokertest.Eventually(t, must.Timeout, "definitions.json has the queue", func() bool {
+	must.Eventually(t, "definitions.json has the queue", func() bool {
 		text, err := os.ReadFile(definitionsOf(s.data))
 		must.Succeed(t, err)
 		return strings.Contains(string(text), `"orders"`)

@@ -10,6 +10,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -120,16 +121,16 @@ func TestOutOfFiles(t *testing.T) {
 	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir()})
 	defer b.Stop(t)
 	f := startFlood(t, b.AMQPURL, "q")
-	brokertest.Eventually(t, time.Minute, "a first confirm", func() bool { return f.confirmed.Load() > 0 })
+	must.Eventually(t, "a first confirm", func() bool { return f.confirmed.Load() > 0 })
 	was := limitFiles(t, b.Pid(), 0)
-	brokertest.Eventually(t, time.Minute, "the journal blocks publishers for lack of files", func() bool {
+	must.Eventually(t, "the journal blocks publishers for lack of files", func() bool {
 		log := b.Output()
 		return lastOf(log, diskLow[0], diskLow[1]) && strings.Contains(log, "too many open files")
 	})
 	n := f.confirmed.Load()
 	t.Logf("blocked after %d messages", n)
 	limitFiles(t, b.Pid(), was)
-	brokertest.Eventually(t, time.Minute, "publishing to go on", func() bool { return f.confirmed.Load() > n+1000 })
+	must.Eventually(t, "publishing to go on", func() bool { return f.confirmed.Load() > n+1000 })
 	close(f.stop)
 	<-f.over
 	checkFlood(t, b.AMQPURL, "q", f.confirmed.Load())
@@ -141,7 +142,7 @@ func TestReadOnlyDirectory(t *testing.T) {
 	data := t.TempDir()
 	b := brokertest.Start(t, brokertest.Options{Data: data})
 	f := startFlood(t, b.AMQPURL, "q")
-	brokertest.Eventually(t, time.Minute, "a first confirm", func() bool { return f.confirmed.Load() > 0 })
+	must.Eventually(t, "a first confirm", func() bool { return f.confirmed.Load() > 0 })
 	dir := filepath.Join(data, "journal")
 	if err := syscall.Mount(dir, dir, "", syscall.MS_BIND, ""); err != nil {
 		b.Kill()

@@ -9,10 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -174,7 +172,7 @@ func (s *session) populateInvalid() {
 	}
 	pair("caf")
 	s.declare("marker", nil)
-	brokertest.Eventually(s.t, time.Minute, "a save", func() bool {
+	must.Eventually(s.t, "a save", func() bool {
 		saved, _ := os.ReadFile(definitionsOf(s.data))
 		return strings.Contains(string(saved), "marker")
 	})

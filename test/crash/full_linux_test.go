@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -62,13 +62,13 @@ func TestStopOnAFullDisk(t *testing.T) {
 	if err := ch.Publish("", "kept", false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: make([]byte, 100_000)}); err != nil {
 		t.Fatal(err)
 	}
-	brokertest.Eventually(t, time.Minute, "the journal to stall", func() bool { return strings.Contains(b.Output(), "journal stalled") })
+	must.Eventually(t, "the journal to stall", func() bool { return strings.Contains(b.Output(), "journal stalled") })
 	// Its answer waits for the disk, and so does what saves it.
 	_, och := dial(t, b.AMQPURL)
 	if _, err := och.QueueDeclare("lost", true, false, false, true, nil); err != nil {
 		t.Fatal(err)
 	}
-	brokertest.Eventually(t, time.Minute, "the declaration", func() bool {
+	must.Eventually(t, "the declaration", func() bool {
 		_, err := och.QueueDeclarePassive("none", false, false, false, false, nil)
 		return err != nil
 	})
@@ -155,7 +155,7 @@ func fullDisk(t *testing.T, size string, least uint64, flags ...string) {
 	for round := 0; round == 0 || time.Since(begin) < *soak; round++ {
 		goal.Store(1 << 60)
 		go publish()
-		brokertest.Eventually(t, time.Minute, "the full disk blocks the publisher", func() bool {
+		must.Eventually(t, "the full disk blocks the publisher", func() bool {
 			return confirmed.Load() >= next-1+least && full()
 		})
 		last := confirmed.Load()
@@ -193,7 +193,7 @@ func fullDisk(t *testing.T, size string, least uint64, flags ...string) {
 		if err := <-published; err != nil {
 			t.Fatal(err)
 		}
-		brokertest.Eventually(t, time.Minute, "the last confirm", func() bool { return confirmed.Load() == goal.Load() })
+		must.Eventually(t, "the last confirm", func() bool { return confirmed.Load() == goal.Load() })
 		if err := cch.Cancel("c", false); err != nil {
 			t.Fatal(err)
 		}

@@ -8,8 +8,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // A transient backlog that fills the disk blocks its publisher. Consuming it unblocks the

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -122,7 +122,7 @@ func (s *session) freeDeclarations() {
 	s.roll()
 	_, err := s.ch.QueuePurge("bulk", false)
 	must.Succeed(s.t, err)
-	brokertest.Eventually(s.t, must.Timeout, "segments to be freed", func() bool {
+	must.Eventually(s.t, "segments to be freed", func() bool {
 		return len(segments(s.data)) == 1 && !strings.HasSuffix(segments(s.data)[0], "2.seg")
 	})
 }

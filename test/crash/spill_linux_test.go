@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -201,7 +201,7 @@ func (s *sole) consume(t *testing.T, list <-chan amqp.Delivery, durable bool) {
 func (s *sole) spills(t *testing.T, n int64) {
 	t.Helper()
 	alarms, base := 0, int64(0)
-	brokertest.Eventually(t, time.Minute, "publishes by way of the disk", func() bool {
+	must.Eventually(t, "publishes by way of the disk", func() bool {
 		if now := strings.Count(s.b.Output(), memoryHeld); now != alarms {
 			alarms, base = now, s.volume.Load()
 		}
@@ -329,7 +329,7 @@ func checkSpilled(t *testing.T, b *brokertest.Broker, data string, sent uint64, 
 			t.Logf("files: %q\n%s", files, b.Output())
 		}
 	}()
-	brokertest.Eventually(t, time.Minute, "the journal is small again", func() bool { return brokertest.DiskUsed(t, data) < segments })
+	must.Eventually(t, "the journal is small again", func() bool { return brokertest.DiskUsed(t, data) < segments })
 }
 
 // fill takes all that a disk has left.
@@ -386,7 +386,7 @@ func fullDiskInAnAlarm(t *testing.T, limit string, kill bool) {
 	}
 	s.spills(t, 8<<20+rng.Int64N(16<<20))
 	fill(t, dir+"/fill")
-	brokertest.Eventually(t, time.Minute, says[0], func() bool { return lastOf(b.Output(), says[0], says[1]) })
+	must.Eventually(t, says[0], func() bool { return lastOf(b.Output(), says[0], says[1]) })
 	if !s.holds() || s.conn.IsClosed() {
 		t.Errorf("the memory alarm holds: %v; the connection is closed: %v\n%s", s.holds(), s.conn.IsClosed(), b.Output())
 	}
@@ -416,14 +416,14 @@ func fullDiskInAnAlarm(t *testing.T, limit string, kill bool) {
 	if !begun {
 		close(s.gate)
 	}
-	brokertest.Eventually(t, time.Minute, "publishes go on", func() bool { return s.done.Load() > before+spillWindow })
+	must.Eventually(t, "publishes go on", func() bool { return s.done.Load() > before+spillWindow })
 	close(s.quit)
-	brokertest.Eventually(t, time.Minute, "everything is confirmed and comes", func() bool {
+	must.Eventually(t, "everything is confirmed and comes", func() bool {
 		return s.done.Load() == s.sent.Load() && s.arrived.Load() == s.sent.Load()
 	})
-	brokertest.Eventually(t, time.Minute, says[1], func() bool { return lastOf(b.Output(), says[1], says[0]) })
+	must.Eventually(t, says[1], func() bool { return lastOf(b.Output(), says[1], says[0]) })
 	b.ForceMemoryAlarm(t, false)
-	brokertest.Eventually(t, time.Minute, "the memory alarm is over", func() bool { return !s.holds() })
+	must.Eventually(t, "the memory alarm is over", func() bool { return !s.holds() })
 	t.Logf("%d messages, %d MiB", s.done.Load(), s.volume.Load()>>20)
 	if err := s.conn.Close(); err != nil {
 		t.Fatal(err)

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -72,7 +72,7 @@ func (s *session) fillStream() {
 	for i := range 100 {
 		s.publish("events", numbered(i))
 	}
-	brokertest.Eventually(s.t, time.Minute, "the last message is in its segment", func() bool {
+	must.Eventually(s.t, "the last message is in its segment", func() bool {
 		files := streamSegments(s.data)
 		if len(files) == 0 {
 			return false

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/frames/amqp"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/rawamqp"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 type bufferedConn struct {

@@ -9,8 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 const links = 1000
@@ -34,7 +33,7 @@ func BenchmarkMemory(b *testing.B) {
 	downstream.federate(b, upstream, "exchanges", "link-")
 	// A faster poll would add the garbage of its large responses to the result.
 	poll := time.Tick(time.Second)
-	brokertest.Eventually(b, timeout, "all links run", func() bool {
+	must.Eventually(b, "all links run", func() bool {
 		<-poll
 		return downstream.runningLinks(b) == links
 	})

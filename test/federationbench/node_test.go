@@ -11,12 +11,12 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 const (
-	timeout  = 2 * time.Minute
+	timeout  = must.Timeout
 	prefetch = 1000
 	bodySize = 100
 )
@@ -114,7 +114,7 @@ func (c client) publish(exchange, key string, count int) {
 func (c client) watch(queue string, count int) float64 {
 	var start time.Time
 	var first int
-	brokertest.Eventually(c.b, timeout, "the backlog arrives in "+queue, func() bool {
+	must.Eventually(c.b, "the backlog arrives in "+queue, func() bool {
 		q, err := c.QueueDeclarePassive(queue, true, false, false, false, nil)
 		must.Succeed(c.b, err)
 		if first == 0 {

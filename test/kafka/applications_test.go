@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var applications = scenarios{"streams": kafkaStreams, "connect": kafkaConnect}

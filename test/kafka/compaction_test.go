@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // declareCompacted declares the scene's stream. Its segments close at once, but a pass needs a policy

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // ownConfigs returns the settings that the topic does not inherit, sorted.

@@ -6,15 +6,15 @@ import (
 	"os"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
 // timeout bounds every wait. It is reached only by a failing test.
-const timeout = 2 * time.Minute
+const timeout = must.Timeout
 
 // quickJVM trades peak speed for a fast start and a small heap.
 var quickJVM = []string{"-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"}

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // allCodecs is in the order of the codecs' numbers in a batch's attributes.

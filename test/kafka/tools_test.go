@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // toolStep has the command line of one of Kafka's tools, and a pattern for its output. The text

@@ -12,8 +12,8 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var kills = flag.Int("kills", 10, "kills in TestExactlyOncePipelined")

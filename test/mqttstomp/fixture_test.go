@@ -8,8 +8,8 @@ import (
 
 	amqp10 "github.com/Azure/go-amqp"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // format4 is a killed broker's directory with everything that the format added. It is never rewritten.

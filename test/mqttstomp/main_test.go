@@ -14,13 +14,13 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
-const patience = time.Minute
+const patience = must.Timeout
 
 func equal[T comparable](t testing.TB, got, want T) {
 	if t.Helper(); got != want {
@@ -130,7 +130,7 @@ func (b *target) tap(t testing.TB, key string) <-chan amqp.Delivery {
 
 func (b *target) await(t testing.TB, path, text string) {
 	t.Helper()
-	brokertest.Eventually(t, patience, path+" has "+text, func() bool {
+	must.Within(t, patience, path+" has "+text, func() bool {
 		_, body := b.process.API.Request("GET", path, nil)
 		return strings.Contains(body, text)
 	})

@@ -9,9 +9,9 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // ctl runs firemq ctl as a user whose password is its name, and returns all of its output.

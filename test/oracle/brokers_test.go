@@ -17,6 +17,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -131,7 +132,7 @@ func kick(api, port, reason string) error {
 		client.Header = http.Header{"X-Reason": {reason}}
 	}
 	var name string
-	err := brokertest.Poll(20*time.Millisecond, awaitLimit, func() error {
+	err := must.Poll(20*time.Millisecond, awaitLimit, func() error {
 		var list []struct{ Name string }
 		if err := client.TryGet("/api/connections", &list); err != nil {
 			return err
@@ -229,7 +230,7 @@ func (r *rabbit) setAlarms(memory, disk bool) error {
 		}
 		r.low[i] = low
 	}
-	return brokertest.Poll(10*time.Millisecond, awaitLimit, func() error {
+	return must.Poll(10*time.Millisecond, awaitLimit, func() error {
 		if err := r.call("GET", "/api/health/checks/alarms", nil); (err != nil) != (memory || disk) {
 			return errors.New("the alarms do not change")
 		}
@@ -343,7 +344,7 @@ func (f *fire) setAlarms(memory, disk bool) error {
 	if err := f.s.SetDiskFreeLimit(free, 0); err != nil {
 		return err
 	}
-	return brokertest.Poll(10*time.Millisecond, awaitLimit, func() error {
+	return must.Poll(10*time.Millisecond, awaitLimit, func() error {
 		if r := f.s.Resources(); r.MemoryAlarm != memory || r.DiskAlarm != disk {
 			return errors.New("the alarms do not change")
 		}

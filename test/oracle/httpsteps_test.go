@@ -12,8 +12,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // statisticsLimit is how long RabbitMQ may take to have counted everything: it does so every five seconds.
@@ -155,7 +154,7 @@ func (s *apiSide) connect(t *testing.T) {
 // until asks until an answer is as it should be.
 func (s *apiSide) until(t *testing.T, path string, ok func(answer []byte) bool) {
 	t.Helper()
-	must.Succeed(t, brokertest.Poll(100*time.Millisecond, statisticsLimit, func() error {
+	must.Succeed(t, must.Poll(100*time.Millisecond, statisticsLimit, func() error {
 		a := ask(t, s.addr, guest, "GET", s.fill(path), "")
 		if a.status != 200 || !ok(a.body) {
 			return fmt.Errorf("%s at %s: %d %s", path, s.addr, a.status, a.body)

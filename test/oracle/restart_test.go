@@ -7,8 +7,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // restarts returns the script's restart modes in order, or "" if it has no restart step.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -108,16 +109,16 @@ func TestAcksOfOneConnectionEndTheAlarm(t *testing.T) {
 			if round > 0 {
 				gate.Store(new(make(chan struct{})))
 			}
-			brokertest.Eventually(t, time.Minute, "the alarm", func() bool { return lastOf(b.Output(), raised, over) })
+			must.Within(t, time.Minute, "the alarm", func() bool { return lastOf(b.Output(), raised, over) })
 			ended := strings.Count(b.Output(), over) // it may soon begin again
 			close(*gate.Load())
-			brokertest.Eventually(t, time.Minute, "the alarm is over", func() bool { return strings.Count(b.Output(), over) > ended })
+			must.Within(t, time.Minute, "the alarm is over", func() bool { return strings.Count(b.Output(), over) > ended })
 		}
 		ends.Store(true)
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		brokertest.Eventually(t, time.Minute, "everything arrives", func() bool { return got.Load() == sent.Load() })
+		must.Within(t, time.Minute, "everything arrives", func() bool { return got.Load() == sent.Load() })
 		stayed(t, peak)
 	})
 }
@@ -142,8 +143,8 @@ func TestClientsThatIgnoreTheAlarm(t *testing.T) {
 		}()
 	}
 	for range rounds(sized(1, 3)) {
-		brokertest.Eventually(t, time.Minute, "the alarm", func() bool { return lastOf(b.Output(), raised, over) })
-		brokertest.Eventually(t, within, "all of them are blocked", func() bool { return states(t, b)["blocked"] >= peers })
+		must.Within(t, time.Minute, "the alarm", func() bool { return lastOf(b.Output(), raised, over) })
+		must.Within(t, within, "all of them are blocked", func() bool { return states(t, b)["blocked"] >= peers })
 		checkStopped(t, time.Second, confirmed.Load)
 		before, ended := confirmed.Load(), strings.Count(b.Output(), over)
 		s.publish(1) // until it is told

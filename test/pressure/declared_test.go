@@ -14,6 +14,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -156,7 +157,7 @@ func TestDeclarationsStayUnderTheLimit(t *testing.T) {
 			if _, err := ch.QueueDelete("flood", false, false, false); err != nil {
 				t.Fatal(err)
 			}
-			brokertest.Eventually(t, within, "what was declared is gone, and there is room again", func() bool {
+			must.Within(t, within, "what was declared is gone, and there is room again", func() bool {
 				if rss(b.Pid()) >= declaredLimit*9/10 || strings.Contains(b.Output(), raised) && !lastOf(b.Output(), over, raised) {
 					return false
 				}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -70,7 +71,7 @@ func TestDiskAlarm(t *testing.T) {
 	for range rounds(3) {
 		limit("1000TB")
 		syscall.Kill(b.Pid(), syscall.SIGHUP)
-		brokertest.Eventually(t, within, "the alarm", func() bool { return lastOf(b.Output(), "disk alarm: publishers are paused", "disk alarm is over") })
+		must.Within(t, within, "the alarm", func() bool { return lastOf(b.Output(), "disk alarm: publishers are paused", "disk alarm is over") })
 		// The publish that meets the alarm is the last that is taken, if it is.
 		publish()
 		if e := <-blocked; !e.Active || e.Reason != "low on disk" {
@@ -91,7 +92,7 @@ func TestDiskAlarm(t *testing.T) {
 		<-deliveries
 		<-deliveries
 		// The log is written later, and the next round must not see this round's alarm in it.
-		brokertest.Eventually(t, within, "the end of the alarm", func() bool {
+		must.Within(t, within, "the end of the alarm", func() bool {
 			return lastOf(b.Output(), "disk alarm is over", "disk alarm: publishers are paused")
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -190,7 +191,7 @@ func (l *lag) watch(units int) {
 func (l *lag) until(what string, ok func() bool) {
 	l.t.Helper()
 	last := time.Now()
-	brokertest.Eventually(l.t, 3*within, what, func() bool {
+	must.Within(l.t, 3*within, what, func() bool {
 		if time.Since(last) >= l.unit/12 {
 			last = time.Now()
 			l.sample()

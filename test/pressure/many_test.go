@@ -20,6 +20,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -64,7 +65,7 @@ func manyIdleConnections(t testing.TB, kind string, most int64) {
 		crowds[i].do(t, "open %s %d", kind, 50) // what the first connections bring along
 	}
 	open := 0
-	brokertest.Eventually(t, within, "the first are open", func() bool {
+	must.Within(t, within, "the first are open", func() bool {
 		was := open
 		open = files(t, b.Pid())
 		return open == was
@@ -82,7 +83,7 @@ func manyIdleConnections(t testing.TB, kind string, most int64) {
 		}
 	}
 	took, busy := time.Since(begin), cpu(t, b.Pid())-busy
-	brokertest.Eventually(t, within, "all are open", func() bool { return files(t, b.Pid()) >= open+many })
+	must.Within(t, within, "all are open", func() bool { return files(t, b.Pid()) >= open+many })
 	// What the logins left behind is collected, and given back, a little later.
 	var each int64
 	keep(t, fmt.Sprintf("%d bytes for each connection at most", most), func() bool {
@@ -96,7 +97,7 @@ func manyIdleConnections(t testing.TB, kind string, most int64) {
 		crowd.leave()
 	}
 	roundTrip(t, b)
-	brokertest.Eventually(t, within, "no connection is left", func() bool { return files(t, b.Pid()) < open }) // their first ones included
+	must.Within(t, within, "no connection is left", func() bool { return files(t, b.Pid()) < open }) // their first ones included
 }
 
 // 2,000 clients that are cut off at once come back while others send messages, and are served again.
@@ -117,7 +118,7 @@ func reconnectStorm(t testing.TB) (slowest time.Duration) {
 		took := time.Since(begin)
 		t.Logf("%d connections dropped at once are back after %s; %.0f messages a second meanwhile", many, took.Round(time.Millisecond), float64(p.passed.Load()-before)/took.Seconds())
 		slowest = max(slowest, took)
-		brokertest.Eventually(t, within, "the old connections are gone", func() bool { return files(t, b.Pid()) <= open })
+		must.Within(t, within, "the old connections are gone", func() bool { return files(t, b.Pid()) <= open })
 	}
 	p.stop()
 	roundTrip(t, b)
@@ -172,7 +173,7 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 		round()
 		return rounds >= 20
 	})
-	brokertest.Eventually(t, within, "descriptors and goroutines are as before", func() bool {
+	must.Within(t, within, "descriptors and goroutines are as before", func() bool {
 		return files(t, b.Pid()) <= fds+20 && goroutines() <= procs+20 // those of the API itself
 	})
 	after, _ := resident(b.Pid())
@@ -272,7 +273,7 @@ func (s *side) pause(on bool) {
 func (s *side) measure(t testing.TB) done {
 	used := func() float64 { return cpu(t, s.broker.Pid(), os.Getpid()) + idle(t, s.on) }
 	begin, passed, before := time.Now(), s.pair.passed.Load(), used()
-	brokertest.Eventually(t, within, "messages pass", func() bool {
+	must.Within(t, within, "messages pass", func() bool {
 		return s.pair.passed.Load() > passed+1000 && time.Since(begin) > time.Second/2
 	})
 	return done{float64(s.pair.passed.Load() - passed), time.Since(begin).Seconds(), used() - before}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -93,16 +94,16 @@ func drill(t *testing.T, publish func(*load, context.Context, int) error, alarm,
 		go func() { done <- publish(l, ctx, i) }()
 	}
 	holds := func() bool { return lastOf(b.Output(), raised, over) }
-	brokertest.Eventually(t, time.Minute, "alarm, or a multiple of the limit published", func() bool {
+	must.Within(t, time.Minute, "alarm, or a multiple of the limit published", func() bool {
 		return holds() || !alarm && l.sum(&l.published) > sized[int64](2, 3)*memoryLimit/bodySize
 	})
 	if rests {
-		brokertest.Eventually(t, within, "the publishers are blocked", func() bool {
+		must.Within(t, within, "the publishers are blocked", func() bool {
 			n := states(t, b)
 			return n["blocked"] >= 1 && n["blocked"]+n["blocking"] == publishers+1
 		})
 		checkStopped(t, time.Second, func() int64 { return l.sum(&l.confirmed) })
-		brokertest.Eventually(t, within, "the alarm holds", holds)
+		must.Within(t, within, "the alarm holds", holds)
 	}
 
 	keep(t, "the load has its time", func() bool { return true })
@@ -113,7 +114,7 @@ func drill(t *testing.T, publish func(*load, context.Context, int) error, alarm,
 			t.Fatal(err)
 		}
 	}
-	brokertest.Eventually(t, time.Minute, "the alarm ends and publishers go on", func() bool {
+	must.Within(t, time.Minute, "the alarm ends and publishers go on", func() bool {
 		return l.sum(&l.confirmed) > before+window*publishers && (!alarm || strings.Contains(b.Output(), over))
 	})
 	l.stop.Store(true)
@@ -152,7 +153,7 @@ func (l *load) arrived(t *testing.T) {
 	}
 	all := l.sum(&l.confirmed)
 	for last := total(); last < all; last = total() {
-		brokertest.Eventually(t, within, fmt.Sprintf("more than %d of the %d confirmed messages arrive", last, all), func() bool { return total() > last })
+		must.Within(t, within, fmt.Sprintf("more than %d of the %d confirmed messages arrive", last, all), func() bool { return total() > last })
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -20,6 +20,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/rawamqp"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -73,7 +74,7 @@ func TestMixedPressure(t *testing.T) {
 		longest = max(longest, time.Since(since))
 		return time.Since(since) < within
 	}
-	brokertest.Eventually(t, *soak+5*within, "the mixture has its time, and each kind a turn", func() bool {
+	must.Within(t, *soak+5*within, "the mixture has its time, and each kind a turn", func() bool {
 		if !moves() {
 			t.Fatalf("no message has come for %s\n%s", longest, b.Output())
 		}
@@ -82,7 +83,7 @@ func TestMixedPressure(t *testing.T) {
 	stop()
 	crowd.Wait()
 	before := total()
-	brokertest.Eventually(t, within, "publishers go on without it", func() bool { return total() > before+publishers*window })
+	must.Within(t, within, "publishers go on without it", func() bool { return total() > before+publishers*window })
 	l.stop.Store(true)
 	for range publishers {
 		if err := <-done; err != nil {

@@ -13,9 +13,9 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // startPaging starts a broker with a data directory. It is killed if a blocked client hangs the test.
@@ -130,7 +130,7 @@ func TestConcurrentLargeMessages(t *testing.T) {
 				})
 			}
 			all.Wait()
-			brokertest.Eventually(t, within, "all messages are queued", func() bool {
+			must.Within(t, within, "all messages are queued", func() bool {
 				if strings.Contains(b.Output(), "code=506") {
 					t.Fatal(b.Output())
 				}

@@ -27,6 +27,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/rawamqp"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -42,7 +43,7 @@ const within = time.Minute
 func keep(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	until := time.Now().Add(*soak)
-	brokertest.Eventually(t, *soak+within, what, func() bool { return ok() && time.Now().After(until) })
+	must.Within(t, *soak+within, what, func() bool { return ok() && time.Now().After(until) })
 }
 
 // rounds counts to n, and on for as long as soak asks.
@@ -96,7 +97,7 @@ func states(t testing.TB, b *brokertest.Broker) map[string]int {
 func checkStopped(t *testing.T, period time.Duration, confirmed func() int64) {
 	t.Helper()
 	last, since := confirmed(), time.Now()
-	brokertest.Eventually(t, 2*within, "blocked publishers get no more confirms", func() bool {
+	must.Within(t, 2*within, "blocked publishers get no more confirms", func() bool {
 		n := confirmed()
 		if n != last {
 			last, since = n, time.Now()
@@ -209,7 +210,7 @@ func TestUnfinished(t *testing.T) {
 				c.Close()
 			}
 			running.Wait()
-			brokertest.Eventually(t, within, "the alarm is over, if there was one", func() bool { return !lastOf(b.Output(), raised, over) })
+			must.Within(t, within, "the alarm is over, if there was one", func() bool { return !lastOf(b.Output(), raised, over) })
 			t.Logf("%d MiB sent, %d of 200 refused", sent.Load()>>20, refused.Load())
 			roundTrip(t, b)
 			stayed(t, peak)
@@ -285,7 +286,7 @@ func TestConfirmsThatAreNotRead(t *testing.T) {
 			// The broker does not report that. A lack of progress only ends the load early.
 			var last int64
 			still, until := 0, time.Now().Add(*soak+within/6)
-			brokertest.Eventually(t, *soak+2*within, "100,000 messages are taken, then no more, or for some time", func() bool {
+			must.Within(t, *soak+2*within, "100,000 messages are taken, then no more, or for some time", func() bool {
 				n := sent.Load()
 				if n != last {
 					last, still = n, 0
@@ -297,7 +298,7 @@ func TestConfirmsThatAreNotRead(t *testing.T) {
 				c.Close()
 			}
 			running.Wait()
-			brokertest.Eventually(t, within, "the alarm is over, if there was one", func() bool { return !lastOf(b.Output(), raised, over) })
+			must.Within(t, within, "the alarm is over, if there was one", func() bool { return !lastOf(b.Output(), raised, over) })
 			t.Logf("%d messages sent", sent.Load())
 			roundTrip(t, b)
 			stayed(t, peak)
@@ -339,7 +340,7 @@ func TestConsumerThatNeverReads(t *testing.T) {
 			}
 			keep(t, "an alarm", func() bool { return lastOf(b.Output(), raised, over) })
 			// Publishers that had the bad luck to wait for confirms are not blocked: they have not published since.
-			brokertest.Eventually(t, within, "a publisher is blocked, and nobody only slowed", func() bool {
+			must.Within(t, within, "a publisher is blocked, and nobody only slowed", func() bool {
 				n := states(t, b)
 				return n["blocked"] >= 1 && n["blocked"]+n["blocking"] == publishers+1
 			})
@@ -352,7 +353,7 @@ func TestConsumerThatNeverReads(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			brokertest.Eventually(t, within, "the alarm is over", func() bool { return lastOf(b.Output(), over, raised) })
+			must.Within(t, within, "the alarm is over", func() bool { return lastOf(b.Output(), over, raised) })
 			for range publishers {
 				if err := <-done; err != nil {
 					t.Error(err)
@@ -457,7 +458,7 @@ func TestMillionUnacked(t *testing.T) {
 		if err := ch.Ack(last, true); err != nil {
 			t.Fatal(err)
 		}
-		brokertest.Eventually(t, within, "all is acknowledged", func() bool { _, unacked := counts(); return unacked == 0 })
+		must.Within(t, within, "all is acknowledged", func() bool { _, unacked := counts(); return unacked == 0 })
 	}
 }
 
@@ -504,11 +505,11 @@ func TestAlarmComesAndGoes(t *testing.T) {
 	for range rounds(sized(10, 100)) {
 		alarms++
 		limit("1000TB")
-		brokertest.Eventually(t, within, "the alarm", alarm)
+		must.Within(t, within, "the alarm", alarm)
 		limit("0")
-		brokertest.Eventually(t, within, "the end of the alarm", func() bool { return !alarm() })
+		must.Within(t, within, "the end of the alarm", func() bool { return !alarm() })
 		before := l.sum(&l.confirmed)
-		brokertest.Eventually(t, within, "publishers go on", func() bool { return l.sum(&l.confirmed) > before })
+		must.Within(t, within, "publishers go on", func() bool { return l.sum(&l.confirmed) > before })
 	}
 	l.stop.Store(true)
 	for range publishers {

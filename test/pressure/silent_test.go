@@ -13,6 +13,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -59,7 +60,7 @@ func silentClients(t *testing.T) {
 	c := startCrowd(t, b)
 	c.do(t, "work AMQP %d", each)
 	c.do(t, "work FMQ1 %d", each)
-	brokertest.Eventually(t, within, "all is delivered", func() bool { return ready() == 0 })
+	must.Within(t, within, "all is delivered", func() bool { return ready() == 0 })
 	flooder, err := connectFMQ1(b.Addr("fire"), pulse)
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +69,7 @@ func silentClients(t *testing.T) {
 
 	limit("1000TB")
 	syscall.Kill(b.Pid(), syscall.SIGHUP)
-	brokertest.Eventually(t, within, "the alarm", func() bool { return lastOf(b.Output(), "disk alarm: publishers are paused", "disk alarm is over") })
+	must.Within(t, within, "the alarm", func() bool { return lastOf(b.Output(), "disk alarm: publishers are paused", "disk alarm is over") })
 	lost := make(chan error, 1)
 	go func() { _, err := io.Copy(io.Discard, flooder); lost <- err }()
 	go func() {
@@ -79,16 +80,16 @@ func silentClients(t *testing.T) {
 		}
 	}()
 	c.do(t, "publish") // it meets the alarm, and is taken
-	brokertest.Eventually(t, within, "all of them are to wait", func() bool { return states(t, b)["blocked"] == workers+1 })
+	must.Within(t, within, "all of them are to wait", func() bool { return states(t, b)["blocked"] == workers+1 })
 	c.do(t, "publish")
 	// Time is the subject: the clients must outlive several heartbeat intervals.
 	begin := time.Now()
-	brokertest.Eventually(t, within, "some intervals", func() bool { return time.Since(begin) > 7*pulse/2 })
+	must.Within(t, within, "some intervals", func() bool { return time.Since(begin) > 7*pulse/2 })
 	if n := states(t, b)["blocked"]; n != workers+1 || ready() != 0 {
 		t.Fatalf("%d clients are left, want %d; %d messages came back\n%s", n, workers+1, ready(), b.Output())
 	}
 	c.pause(true)
-	brokertest.Eventually(t, within, "those that hang are gone, and what they held is back", func() bool {
+	must.Within(t, within, "those that hang are gone, and what they held is back", func() bool {
 		return states(t, b)["blocked"] == 1 && ready() == workers*each
 	})
 	select {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -84,7 +85,7 @@ func stopUnderLoad(t testing.TB) (took, restart time.Duration) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	brokertest.Eventually(t, within, "2000 confirms of each publisher", func() bool {
+	must.Within(t, within, "2000 confirms of each publisher", func() bool {
 		for i := range confirmed {
 			if confirmed[i].Load() < 2000 {
 				return false

@@ -20,6 +20,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -72,7 +73,7 @@ func passWindow(t *testing.T, dial dialLooper, persistent bool, limit uint64, si
 	p.acknowledge(t)
 	p.settled(t, b, int64(limit), peak)
 	b.ForceMemoryAlarm(t, false)
-	brokertest.Eventually(t, within, "the alarm is over", func() bool { return lastOf(b.Output(), over, raised) })
+	must.Within(t, within, "the alarm is over", func() bool { return lastOf(b.Output(), over, raised) })
 }
 
 // The same with messages that are tiny: what they take in memory is their places, among those that are delivered and not
@@ -108,11 +109,11 @@ func TestAcksBehindAWindowInADiskAlarm(t *testing.T) {
 				p := dial(t, b, persistent)
 				for range rounds(1) {
 					p.send(t, largeBody)
-					brokertest.Eventually(t, within, "a delivery", p.waits)
+					must.Within(t, within, "a delivery", p.waits)
 					limit("1000TB")
 					syscall.Kill(b.Pid(), syscall.SIGHUP)
 					const raised, over = "disk alarm: publishers are paused", "disk alarm is over"
-					brokertest.Eventually(t, within, "the alarm", func() bool { return lastOf(b.Output(), raised, over) })
+					must.Within(t, within, "the alarm", func() bool { return lastOf(b.Output(), raised, over) })
 					for range size / largeBody {
 						p.send(t, largeBody)
 					}
@@ -123,7 +124,7 @@ func TestAcksBehindAWindowInADiskAlarm(t *testing.T) {
 					}
 					limit("0")
 					syscall.Kill(b.Pid(), syscall.SIGHUP)
-					brokertest.Eventually(t, within, "the end of the alarm", func() bool { return lastOf(b.Output(), over, raised) })
+					must.Within(t, within, "the end of the alarm", func() bool { return lastOf(b.Output(), over, raised) })
 				}
 			})
 		}
@@ -200,7 +201,7 @@ func (p *looper) acknowledge(t *testing.T) {
 // settled waits until nothing is left in the queue, and checks that memory was bounded.
 func (p *looper) settled(t *testing.T, b *brokertest.Broker, limit int64, peak func() int64) {
 	t.Helper()
-	brokertest.Eventually(t, within, "everything is acknowledged", func() bool {
+	must.Within(t, within, "everything is acknowledged", func() bool {
 		var q struct{ Messages float64 }
 		b.API.Get(t, "/api/queues/%2F/"+loopQueue, &q)
 		return q.Messages == 0
@@ -384,7 +385,7 @@ func TestWhoNeverAcknowledgesIsStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 	filler, abuser := newFlood(t, b, "full", amqp091.Transient), newFlood(t, b, "sink", amqp091.Transient, amqp091.Persistent)
-	brokertest.Eventually(t, within, "the bait", func() bool {
+	must.Within(t, within, "the bait", func() bool {
 		_, ok, err := abuser.ch.Get("bait", false)
 		if err != nil {
 			t.Fatal(err)
@@ -392,13 +393,13 @@ func TestWhoNeverAcknowledgesIsStopped(t *testing.T) {
 		return ok
 	})
 	go filler.run()
-	brokertest.Eventually(t, within, "a confirm", func() bool { return filler.confirmed.Load() > 0 })
+	must.Within(t, within, "a confirm", func() bool { return filler.confirmed.Load() > 0 })
 	b.ForceMemoryAlarm(t, true)
 	holds := func() bool { return lastOf(b.Output(), raised, over) }
-	brokertest.Eventually(t, time.Minute, "the alarm", holds)
+	must.Within(t, time.Minute, "the alarm", holds)
 	before := filler.confirmed.Load()
 	go abuser.run()
-	brokertest.Eventually(t, 2*within, "both are blocked, and the reserve is in use", func() bool {
+	must.Within(t, 2*within, "both are blocked, and the reserve is in use", func() bool {
 		return abuser.confirmed.Load()*bodySize >= memoryLimit && states(t, b)["blocked"] == 2
 	})
 	// The period spans several memory samples, each of which could grant more.
@@ -423,7 +424,7 @@ func TestWhoNeverAcknowledgesIsStopped(t *testing.T) {
 	}
 	filled, was := filler.confirmed.Load(), abuser.confirmed.Load()
 	b.ForceMemoryAlarm(t, false)
-	brokertest.Eventually(t, time.Minute, "both go on", func() bool {
+	must.Within(t, time.Minute, "both go on", func() bool {
 		return filler.confirmed.Load() > filled+window && abuser.confirmed.Load() > was+window
 	})
 }

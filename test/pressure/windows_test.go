@@ -12,6 +12,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -95,11 +96,11 @@ func TestSeveralWindowsAtOnce(t *testing.T) {
 	all.Wait()
 	b.ForceMemoryAlarm(t, false)
 	if brokertest.RaceFactor == 1 { // the race detector gives nothing back
-		brokertest.Eventually(t, within, "no alarm is left", func() bool { return !lastOf(b.Output(), raised, over) })
+		must.Within(t, within, "no alarm is left", func() bool { return !lastOf(b.Output(), raised, over) })
 	}
 	stayedWithin(t, memoryLimit+memoryLimit/16, peak)
 	const segments = 5 << 25 // two in use, two kept for later, and one that may be on its way out
-	brokertest.Eventually(t, within, "the journal is small again", func() bool { return brokertest.DiskUsed(t, dir) < segments })
+	must.Within(t, within, "the journal is small again", func() bool { return brokertest.DiskUsed(t, dir) < segments })
 	if !strings.Contains(b.Output(), raised) {
 		t.Error("no alarm")
 	}

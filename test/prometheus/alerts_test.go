@@ -15,9 +15,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func rulesText(t *testing.T) string {
@@ -48,7 +48,7 @@ func (p *prometheus) series(expr string) (list []map[string]string, err error) {
 // await waits until a query has a result.
 func (p *prometheus) await(t *testing.T, expr string) {
 	t.Helper()
-	err := brokertest.Poll(every, limit, func() error {
+	err := must.Poll(every, limit, func() error {
 		if why := p.check(expectation{expr: expr}); why != "" {
 			return errors.New(why)
 		}
@@ -65,7 +65,7 @@ func (p *prometheus) fires(t *testing.T, name, labels, summary string) {
 	t.Helper()
 	p.await(t, fmt.Sprintf(`ALERTS{alertname=%q, alertstate="firing", %s}`, name, labels))
 	want := regexp.MustCompile("^" + summary + "$")
-	brokertest.Eventually(t, limit, name+" says "+summary, func() bool {
+	must.Within(t, limit, name+" says "+summary, func() bool {
 		var data struct {
 			Alerts []struct{ Annotations map[string]string }
 		}
@@ -91,7 +91,7 @@ func findings(t *testing.T, b *brokertest.Broker, patience int) []api.Finding {
 func reports(t *testing.T, b *brokertest.Broker, code, cause string) {
 	t.Helper()
 	want := regexp.MustCompile(cause)
-	must.Succeed(t, brokertest.Poll(every, limit, func() error {
+	must.Succeed(t, must.Poll(every, limit, func() error {
 		all := findings(t, b, 1)
 		if !slices.ContainsFunc(all, func(f api.Finding) bool { return f.Code == code && want.MatchString(f.Cause) }) {
 			return fmt.Errorf("no finding %s with %q in %+v", code, cause, all)
@@ -135,7 +135,7 @@ func startHealthy(t *testing.T) *site {
 		}
 		return err
 	})
-	brokertest.Eventually(t, limit, "the links run and the sessions are offline", func() bool {
+	must.Within(t, limit, "the links run and the sessions are offline", func() bool {
 		metrics := string(get(t, s.HTTPURL+"/metrics"))
 		return strings.Contains(metrics, `firemq_shovel_up{vhost="/",shovel="move"} 1`) &&
 			strings.Contains(metrics, `rabbitmq_federation_links{status="running"} 1`) &&

@@ -12,8 +12,8 @@ import (
 	paho "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var queueTypes = []string{"classic", "quorum", "stream"}
@@ -52,7 +52,7 @@ func getAndDeadLetter(t *testing.T, ch *amqp.Channel, kind string, args amqp.Tab
 	_, _, err = ch.Get(q.Name, false)
 	must.Succeed(t, err)
 	next := func(autoAck bool) amqp.Delivery {
-		brokertest.Eventually(t, limit, "a message is ready", func() bool {
+		must.Within(t, limit, "a message is ready", func() bool {
 			q, err = ch.QueueDeclarePassive(q.Name, true, false, false, false, nil)
 			must.Succeed(t, err)
 			return q.Messages > 0
@@ -96,7 +96,7 @@ func directReply(t *testing.T, ch *amqp.Channel) {
 // has sent them.
 func awaitEmpty(t *testing.T, differences func() []string) {
 	t.Helper()
-	must.Succeed(t, brokertest.Poll(every, limit, func() error {
+	must.Succeed(t, must.Poll(every, limit, func() error {
 		if list := differences(); len(list) > 0 {
 			return errors.New("\n" + strings.Join(list, "\n"))
 		}

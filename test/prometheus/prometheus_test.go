@@ -20,8 +20,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
@@ -237,7 +237,7 @@ func (p *prometheus) ask(path string, data any) error {
 func (p *prometheus) label(t *testing.T, name string) string {
 	t.Helper()
 	var values []string
-	must.Succeed(t, brokertest.Poll(every, limit, func() error {
+	must.Succeed(t, must.Poll(every, limit, func() error {
 		err := p.ask("/api/v1/label/"+name+"/values?match[]=rabbitmq_identity_info", &values)
 		if err != nil || len(values) != 1 {
 			return fmt.Errorf("label %s: %q, %v", name, values, err)

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // awaitConfirms waits until the cluster confirms new messages through any node.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // pace is the time between the batches of a publisher, and between a client's connections.

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // corruptions return the new content of a file, or nil to remove it. at is within its used part.

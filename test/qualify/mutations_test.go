@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var mutate = flag.Bool("mutations", false, "check that the campaign finds a loss without each safeguard")

@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var (
@@ -111,7 +111,7 @@ func (c *campaign) note(format string, args ...any) {
 // a broker that exits by itself.
 func (c *campaign) await(what string, check func() error) {
 	c.Helper()
-	err := brokertest.Poll(50*time.Millisecond, *patience, func() error {
+	err := must.Poll(50*time.Millisecond, *patience, func() error {
 		c.Helper()
 		if c.load != nil {
 			must.Succeed(c, c.load.err())

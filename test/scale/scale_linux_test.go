@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 }
 
 const (
-	limit    = 2 * time.Minute        // for any single step
+	limit    = must.Timeout           // for any single step
 	after    = 2 * time.Second        // of probing behind a step, for what it left to the background
 	pace     = time.Millisecond       // between two messages of the probe
 	settle   = 250 * time.Millisecond // between two readings of memory
@@ -230,7 +230,7 @@ func (r *bench) ready(ch *amqp.Channel, queue string) int {
 
 func (r *bench) until(what string, ok func() bool) {
 	r.Helper()
-	brokertest.Eventually(r.B, limit, what, ok)
+	must.Within(r.B, limit, what, ok)
 }
 
 // A topic exchange with 100,000 bindings to 100 queues: patterns with and without wildcards.

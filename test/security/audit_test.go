@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/server"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (s *site) testAudit(t *testing.T) {

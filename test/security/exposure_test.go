@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (s *site) dialWebSocket(t *testing.T, url string, secure *tls.Config) error {
@@ -100,7 +100,7 @@ func TestForwardedFor(t *testing.T) {
 			return fetch(t, proxy, method, fmt.Sprint("http://", login, "@", s.HTTPAddr(), path), "X-Forwarded-For", client).StatusCode
 		}
 		guesses := 0
-		eventually(t, "the guessing client is throttled", func() bool {
+		must.Within(t, timeout, "the guessing client is throttled", func() bool {
 			guesses++
 			return request("192.0.2.9, 192.0.2.1", fmt.Sprint("admin:", guesses), "GET", "/api/vhosts") == 429
 		})

@@ -26,10 +26,10 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/server"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 const (
@@ -43,11 +43,6 @@ type (
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	brokertest.Eventually(t, timeout, what, ok)
-}
 
 func writeFile(t *testing.T, text string) string {
 	name := filepath.Join(t.TempDir(), "file")
@@ -171,7 +166,7 @@ func (s *site) logged(pattern string) bool {
 
 func (s *site) wantLog(t *testing.T, pattern string) {
 	t.Helper()
-	eventually(t, "the log line "+pattern, func() bool { return s.logged(pattern) })
+	must.Within(t, timeout, "the log line "+pattern, func() bool { return s.logged(pattern) })
 }
 
 func (s *site) tls(client *testca.Identity) *tls.Config {

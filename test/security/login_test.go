@@ -15,10 +15,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestLogins(t *testing.T) {
@@ -172,7 +172,7 @@ func TestKeyRotation(t *testing.T) {
 	s.stall.Lock()
 	fetches, waiting := s.fetches.Load(), make(chan *amqp.Connection)
 	go func() { waiting <- must.Get(s.dial(s.token(nil)))(t) }()
-	eventually(t, "a request for keys", func() bool { return s.fetches.Load() > fetches })
+	must.Within(t, timeout, "a request for keys", func() bool { return s.fetches.Load() > fetches })
 	for range 4 { // the event loops serve other clients meanwhile
 		must.Get(s.dial(old))(t).Close()
 	}
@@ -204,7 +204,7 @@ func TestFramesBehindTokenLogin(t *testing.T) {
 	hello := &fmq1.Hello{Ver: fmq1.Version, Auth: fmq1.Auth{Pass: s.token(nil)}, Client: fmq1.Map("\x81\xa4name\xa6worker")}
 	s.stall.Lock()
 	must.Get(c.Write(fmq1.Append(fmq1.Append([]byte(fmq1.Preface), fmq1.OpHello, hello), fmq1.OpClose, &fmq1.Close{})))(t)
-	eventually(t, "a request for keys", func() bool { return s.fetches.Load() > 0 })
+	must.Within(t, timeout, "a request for keys", func() bool { return s.fetches.Load() > 0 })
 	for range 4 { // overwrites the read buffers of the event loops
 		s.dial(strings.Repeat("x", 2000))
 	}

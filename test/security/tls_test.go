@@ -22,10 +22,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/youmark/pkcs8"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // issueFrom returns a certificate with only the names that edit sets. Its chain includes the root.
@@ -94,7 +94,7 @@ func (b target) external(client *testca.Identity, config *tls.Config) (*amqp.Con
 
 // connectionOf returns what the API shows of a user's connection.
 func (b target) connectionOf(t *testing.T, user string) (found claims) {
-	eventually(t, "the connection of "+user, func() bool {
+	must.Within(t, timeout, "the connection of "+user, func() bool {
 		var all []claims
 		_, body := b.api("GET", "/connections", "")
 		must.Succeed(t, json.Unmarshal([]byte(body), &all))

@@ -18,8 +18,8 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // testTopicScopes combines a scope without a routing key and one with a key.

@@ -11,8 +11,8 @@ import (
 	amqp10 "github.com/Azure/go-amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // over10 returns the keys that make one side of a definition an AMQP 1.0 endpoint.

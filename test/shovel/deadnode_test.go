@@ -5,9 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // A link has the URIs of all nodes of its source, and the node that it chose stays down.
@@ -32,12 +31,12 @@ func TestLinksLeaveDeadNode(t *testing.T) {
 			own := consumerNode(nodes)
 			own.kill()
 			survivors := slices.DeleteFunc(slices.Clone(nodes), func(n *node) bool { return n == own })
-			brokertest.Eventually(t, timeout, "a write through a surviving node", func() bool {
+			must.Eventually(t, "a write through a surviving node", func() bool {
 				status, _ := survivors[0].api.Request("PUT", "/api/vhosts/%2F", object{})
 				return status/100 == 2
 			})
 			survivors[0].fill("a", 1, 16)
-			brokertest.Eventually(t, timeout, "the message at the destination", func() bool {
+			must.Eventually(t, "the message at the destination", func() bool {
 				select {
 				case _, open := <-deliveries:
 					return open
@@ -52,7 +51,7 @@ func TestLinksLeaveDeadNode(t *testing.T) {
 // consumerNode waits for the cluster's only consumer, and returns the node that it is connected to.
 func consumerNode(nodes []*node) *node {
 	var consumers []api.Consumer
-	brokertest.Eventually(nodes[0].t, timeout, "the link's consumer", func() bool {
+	must.Eventually(nodes[0].t, "the link's consumer", func() bool {
 		_, text := nodes[0].api.Request("GET", "/api/consumers", nil)
 		return json.Unmarshal([]byte(text), &consumers) == nil && len(consumers) == 1
 	})

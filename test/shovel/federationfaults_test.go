@@ -10,9 +10,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var federated = flag.Int("federated", 60_000, "messages that cross a link in the fault tests")
@@ -40,13 +39,13 @@ func crossWithFaults(t *testing.T, up, down *node, faults ...func()) {
 	for _, fault := range faults {
 		start := proxy.total()
 		proxy.allow(start + share)
-		brokertest.Eventually(t, 5*timeout, "progress", func() bool { return proxy.total() > start+share/2 })
+		must.Within(t, 5*timeout, "progress", func() bool { return proxy.total() > start+share/2 })
 		fault()
 	}
 	proxy.allow(math.MaxInt64)
 	queue := a.awaitLinkQueues(1)[0].Name
 	b.awaitRunning(1)
-	brokertest.Eventually(t, 10*timeout, "an empty upstream", func() bool { return a.depth(queue) == 0 })
+	must.Within(t, 10*timeout, "an empty upstream", func() bool { return a.depth(queue) == 0 })
 	t.Logf("all %d messages arrived, with %d duplicates", *federated, b.drain("in", *federated))
 }
 
@@ -124,7 +123,7 @@ func changeUpstream(t *testing.T, a, b *site) {
 	b.setUpstream("up", a.amqp, object{"queue-type": "quorum", "expires": 600_000})
 	a.awaitBindings("#", "new")
 	b.expect("1", "2")
-	brokertest.Eventually(t, timeout, "the new queue under the old name", func() bool {
+	must.Eventually(t, "the new queue under the old name", func() bool {
 		q := a.awaitLinkQueues(1)[0]
 		return q.Name+" A" == name && q.Arguments["x-queue-type"] == "quorum"
 	})

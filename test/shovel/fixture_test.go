@@ -12,12 +12,12 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
-const timeout = time.Minute
+const timeout = must.Timeout
 
 type object = map[string]any
 
@@ -96,7 +96,7 @@ func (n *node) await(what string, ok func(api.Shovel) bool) {
 			n.t.Logf("status: %s", text)
 		}
 	}()
-	brokertest.Eventually(n.t, timeout, what, func() bool {
+	must.Eventually(n.t, what, func() bool {
 		var all []api.Shovel
 		_, text = n.api.Request("GET", "/api/shovels", nil)
 		return json.Unmarshal([]byte(text), &all) == nil && ok(append(all, api.Shovel{})[0])
@@ -105,7 +105,7 @@ func (n *node) await(what string, ok func(api.Shovel) bool) {
 
 func (n *node) awaitShovel(name, what string, ok func(api.Shovel) bool) {
 	n.t.Helper()
-	brokertest.Eventually(n.t, timeout, what, func() bool {
+	must.Eventually(n.t, what, func() bool {
 		var s api.Shovel
 		n.api.Get(n.t, "/api/shovels/vhost/%2F/"+name, &s)
 		return ok(s)

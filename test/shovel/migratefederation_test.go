@@ -8,8 +8,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 const upstreamParameter = "/api/parameters/federation-upstream/%2F/up"
@@ -25,7 +25,7 @@ func (n *node) federate(name string, upstream *node) {
 	n.call("POST", "/api/bindings/%2F/e/"+name+"/q/"+name, object{"routing_key": "k"})
 	n.setUpstream(upstream)
 	n.call("PUT", "/api/policies/%2F/federate", object{"pattern": "^" + name, "apply-to": "exchanges", "definition": object{"federation-upstream-set": "all"}})
-	brokertest.Eventually(n.t, timeout, "the link's binding", func() bool {
+	must.Eventually(n.t, "the link's binding", func() bool {
 		_, text := upstream.api.Request("GET", "/api/exchanges/%2F/"+name+"/bindings/source", nil)
 		return strings.Contains(string(text), "federation: ")
 	})
@@ -40,7 +40,7 @@ func (n *node) publish(exchange, body string) {
 // expect removes a queue's messages, and compares their exchanges, keys and bodies.
 func (n *node) expect(queue string, want ...string) {
 	n.t.Helper()
-	brokertest.Eventually(n.t, timeout, "messages in "+queue, func() bool { return n.depth(queue) == len(want) })
+	must.Eventually(n.t, "messages in "+queue, func() bool { return n.depth(queue) == len(want) })
 	ch := n.channel()
 	for _, text := range want {
 		d, _, _ := ch.Get(queue, true)
@@ -50,7 +50,7 @@ func (n *node) expect(queue string, want ...string) {
 
 func (n *node) awaitConsumers(queue string, count int) {
 	ch := n.channel()
-	brokertest.Eventually(n.t, timeout, "the consumers of "+queue, func() bool {
+	must.Eventually(n.t, "the consumers of "+queue, func() bool {
 		return must.Get(ch.QueueDeclarePassive(queue, false, false, false, false, nil))(n.t).Consumers == count
 	})
 }
@@ -65,7 +65,7 @@ func TestInteropMigrateFederation(t *testing.T) {
 		rabbit.federate("in", upstream)
 		contains(t, dest.migrateFrom(rabbit, 0, "--definitions-only"), "takes the cluster name 'test")
 		upstream.publish("in", "before")
-		brokertest.Eventually(t, timeout, "the first message", func() bool { return rabbit.depth("in") == 1 })
+		must.Eventually(t, "the first message", func() bool { return rabbit.depth("in") == 1 })
 
 		dest.kill() // so that a backlog builds up
 		rabbit.call("DELETE", upstreamParameter, nil)

@@ -16,8 +16,8 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var streamType = object{"x-queue-type": "stream"}
@@ -150,7 +150,7 @@ func testStreamContent(t *testing.T, src *node, env *stream.Environment) {
 	sendNative(t, env, "native", stream.NewProducerOptions().SetSubEntrySize(2).SetCompression(stream.Compression{}.Gzip()), "a", "b")
 	storeOffset := func(offset int64) {
 		must.Succeed(t, env.StoreOffset("billing", "native", offset))
-		brokertest.Eventually(t, timeout, "the stored offset", func() bool {
+		must.Eventually(t, "the stored offset", func() bool {
 			stored, _ := env.QueryOffset("billing", "native")
 			return stored == offset
 		})
@@ -195,7 +195,7 @@ func testStreamKills(t *testing.T, src *node) {
 	copied := 0
 	awaitProgress := func(next string) {
 		before := copied
-		brokertest.Eventually(t, timeout, next, func() bool {
+		must.Eventually(t, next, func() bool {
 			copied = dest.depth("long")
 			return copied > before+*messages/10 || copied == *messages
 		})

@@ -8,9 +8,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var (
@@ -276,7 +275,7 @@ func adaptPrefetch(t *testing.T, source, host *node) {
 					t.Fatalf("got message %s, want %d", got, i)
 				}
 			}
-			brokertest.Eventually(t, timeout, "one consumer with the shovel's tag", func() bool {
+			must.Eventually(t, "one consumer with the shovel's tag", func() bool {
 				var consumers []object
 				a.api.Get(a.t, "/api/consumers/"+a.vhost, &consumers)
 				return len(consumers) == 1 && consumers[0]["consumer_tag"] == "shovel"

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // proxy stands for the network between a link and its upstream.

@@ -7,8 +7,8 @@ import (
 	"os/exec"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 var messages = flag.Int("messages", 60_000, "messages in TestInteropMigrate")
@@ -67,7 +67,7 @@ func TestInteropMigrate(t *testing.T) {
 	dest.call("PUT", limit, object{"pattern": "", "definition": object{"max-length": each * 9 / 10, "overflow": "reject-publish"}})
 	reach := func(percent int, next string) {
 		moved := 0
-		brokertest.Eventually(t, 10*timeout, next, func() bool {
+		must.Within(t, 10*timeout, next, func() bool {
 			moved = dest.depth("classic") + dest.depth("quorum")
 			return moved >= *messages*percent/100
 		})

@@ -12,9 +12,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // awaitRefused returns the message that blocks the only shovel for a reason.
@@ -47,7 +47,7 @@ func (s *site) deadLetterAll() {
 
 func (s *site) awaitDepth(queue string, count int) {
 	s.t.Helper()
-	brokertest.Eventually(s.t, timeout, "the messages of "+queue, func() bool { return s.depth(queue) == count })
+	must.Eventually(s.t, "the messages of "+queue, func() bool { return s.depth(queue) == count })
 }
 
 func TestOversizedMessageBlocksOnlyItsLink(t *testing.T) {
@@ -172,7 +172,7 @@ func TestSetAsideAfterTheSourceRequeued(t *testing.T) {
 	n.setShovel(object{"src-uri": n.addUser("app", "", ".*").amqp, "dest-predeclared": true})
 	first := n.awaitRefused("cannot route")
 	n.call("DELETE", "/api/connections/username/app", nil)
-	brokertest.Eventually(t, timeout, "the lost source", func() bool { return strings.Contains(n.process.Output(), "lost its source") })
+	must.Eventually(t, "the lost source", func() bool { return strings.Contains(n.process.Output(), "lost its source") })
 	contains(t, n.call("POST", setAsidePath(first), object{"discard": true}), "already requeued")
 	contains(t, n.call("POST", setAsidePath(n.awaitRefused("cannot route")), object{"discard": true}), "message set aside")
 	n.await("an idle shovel", func(s api.Shovel) bool { return s.SetAside == 1 && s.Reason == "" })
@@ -254,7 +254,7 @@ func TestRetryOmitsTheQueuesThatAccepted(t *testing.T) {
 		}
 		connect(a, b)
 		a.fillExchange("x", "k", 20, 16)
-		brokertest.Eventually(t, timeout, "a refused message", func() bool {
+		must.Eventually(t, "a refused message", func() bool {
 			return strings.Contains(n.call("GET", "/api/shovels", nil)+n.call("GET", "/api/federation-links", nil), "rejects messages")
 		})
 		must.Succeed(t, b.ch.QueueUnbind("unbound", "#", "x", nil))

@@ -13,9 +13,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // site is a vhost that takes part in a federation. Its node's AMQP URL names the vhost.
@@ -69,7 +68,7 @@ func (s *site) awaitLinks(what string, ok func([]api.FederationLink) bool) (link
 			s.t.Logf("links: %+v", links)
 		}
 	}()
-	brokertest.Eventually(s.t, timeout, what, func() bool {
+	must.Eventually(s.t, what, func() bool {
 		_, text := s.api.Request("GET", "/api/federation-links", nil)
 		links = nil
 		err := json.Unmarshal([]byte(text), &links)
@@ -111,7 +110,7 @@ type remoteBinding struct {
 // awaitBindings waits until the links of other sites have exactly these keys bound to x.
 func (s *site) awaitBindings(keys ...string) (all []remoteBinding) {
 	s.t.Helper()
-	brokertest.Eventually(s.t, timeout, fmt.Sprintf("the bindings %q in %s", keys, s.vhost), func() bool {
+	must.Eventually(s.t, fmt.Sprintf("the bindings %q in %s", keys, s.vhost), func() bool {
 		_, text := s.api.Request("GET", s.path("exchanges", "x")+"/bindings/source", nil)
 		all = nil
 		json.Unmarshal([]byte(text), &all)
@@ -134,7 +133,7 @@ type linkQueue struct {
 // awaitLinkQueues waits for the number of queues that links have in this vhost.
 func (s *site) awaitLinkQueues(count int) (all []linkQueue) {
 	s.t.Helper()
-	brokertest.Eventually(s.t, timeout, fmt.Sprint(count, " link queues"), func() bool {
+	must.Eventually(s.t, fmt.Sprint(count, " link queues"), func() bool {
 		_, text := s.api.Request("GET", "/api/queues/"+s.vhost, nil)
 		all = nil
 		err := json.Unmarshal([]byte(text), &all)
@@ -163,7 +162,7 @@ func (s *site) publish(keys ...string) {
 func (s *site) expect(bodies ...string) (d amqp.Delivery) {
 	s.t.Helper()
 	for _, want := range bodies {
-		brokertest.Eventually(s.t, timeout, want+" in "+s.vhost, func() (found bool) {
+		must.Eventually(s.t, want+" in "+s.vhost, func() (found bool) {
 			d, found, _ = s.ch.Get("in", true)
 			return found
 		})
@@ -185,7 +184,7 @@ func (s *site) next(deliveries <-chan amqp.Delivery) amqp.Delivery {
 
 func (s *site) awaitConsumers(queue string, count int) {
 	s.t.Helper()
-	brokertest.Eventually(s.t, timeout, fmt.Sprint(count, " consumers of ", queue), func() bool {
+	must.Eventually(s.t, fmt.Sprint(count, " consumers of ", queue), func() bool {
 		return must.Get(s.ch.QueueDeclarePassive(queue, false, false, false, false, nil))(s.t).Consumers == count
 	})
 }

@@ -9,8 +9,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // staticShovels carry a message from the exchange "in" to the queue "out", through each format and
@@ -46,7 +46,7 @@ func staticConfig(t *testing.T) string {
 
 func checkStaticShovels(n *node) {
 	var d amqp.Delivery
-	brokertest.Eventually(n.t, timeout, "a shovelled message", func() (found bool) {
+	must.Eventually(n.t, "a shovelled message", func() (found bool) {
 		c := must.Get(amqp.Dial(n.amqp))(n.t)
 		defer c.Close()
 		ch := must.Get(c.Channel())(n.t)

@@ -9,9 +9,9 @@ import (
 
 	"github.com/youmark/pkcs8"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // encryptedKeyFile writes the key of id as encrypted PKCS #8.

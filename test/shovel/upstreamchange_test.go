@@ -5,8 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // moveUpstream points an upstream at another vhost while the old one holds messages for the link.
@@ -58,7 +57,7 @@ func TestLinkRemovedWhileDisconnected(t *testing.T) {
 	b.expect("1")
 
 	remove()
-	brokertest.Eventually(t, timeout, "the finding", func() bool {
+	must.Eventually(t, "the finding", func() bool {
 		return strings.Contains(a.call("GET", "/api/health/report?patience=0", nil), "link-queue-without-consumer")
 	})
 	proxy.restore()

@@ -11,7 +11,7 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 const batchSize = 500

@@ -22,15 +22,15 @@ import (
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
 // awaitHTTP waits until the status code or the body of a response contains want.
 func (g *target) awaitHTTP(t *testing.T, path, want string) {
 	t.Helper()
-	brokertest.Eventually(t, must.Timeout, path+" shows "+want, func() bool {
+	must.Eventually(t, path+" shows "+want, func() bool {
 		status, text := g.fire.API.Request("GET", path, nil)
 		return strings.Contains(fmt.Sprint(status, " ", text), want)
 	})

@@ -15,9 +15,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func (s *scene) browse(query string) (page api.Browse) {

@@ -15,7 +15,7 @@ import (
 
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 var (

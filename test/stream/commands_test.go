@@ -9,8 +9,8 @@ import (
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // command runs rabbitmq-streams, and returns its rows without headings.

@@ -8,8 +8,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestCtlFindsTheLaggingConsumer(t *testing.T) {

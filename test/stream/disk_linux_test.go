@@ -6,8 +6,7 @@ import (
 	"testing"
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -38,7 +37,7 @@ func TestFullDiskAsRoot(t *testing.T) {
 	}
 	fill("old", 100)
 	go fill("new", 100)
-	brokertest.Eventually(t, must.Timeout, "the publisher is blocked", func() bool {
+	must.Eventually(t, "the publisher is blocked", func() bool {
 		return strings.Contains(g.fire.Output(), "no space left for a publish; its connection is blocked")
 	})
 	if len(confirms) == cap(confirms) {

@@ -9,8 +9,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 func TestFieldsOfQueueTypes(t *testing.T) {
@@ -28,7 +28,7 @@ func awaitFields(t *testing.T, api brokertest.API, queue string, want map[string
 	t.Helper()
 	const columns = "?columns=messages_paged_out,message_bytes_paged_out,readers,publishers," +
 		"messages_ready_high,messages_ready_normal,messages_ready_returned"
-	must.Succeed(t, brokertest.Poll(100*time.Millisecond, must.Timeout, func() error {
+	must.Succeed(t, must.Poll(100*time.Millisecond, must.Timeout, func() error {
 		var got map[string]any
 		err := api.TryGet("/api/queues/%2F/"+queue+columns, &got)
 		if err != nil {

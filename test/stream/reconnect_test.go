@@ -21,8 +21,8 @@ import (
 	amqp10 "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // An echo client takes a port and a stream as arguments. It publishes each line of its input until
@@ -103,7 +103,7 @@ func (c *cluster) abandon(own, next int) {
 // promote makes the node i the leader.
 func (c *cluster) promote(i int) {
 	node := c.nodes[i]
-	brokertest.Eventually(c.t, must.Timeout, "the leadership moves to "+node.Name, func() bool {
+	must.Eventually(c.t, "the leadership moves to "+node.Name, func() bool {
 		leader := c.nodes.Leader(c.t)
 		if leader != node { // a node refuses until it has caught up
 			leader.API.Request("POST", "/api/cluster/transfer", map[string]string{"node": node.Name})
@@ -120,7 +120,7 @@ func (c *cluster) closeConnections() {
 		follower.Request("DELETE", "/api/connections/"+url.PathEscape(connection.Name), nil)
 	}
 	for _, connection := range connections {
-		brokertest.Eventually(c.t, must.Timeout, "the connection is closed", func() bool {
+		must.Eventually(c.t, "the connection is closed", func() bool {
 			status, _ := follower.Request("GET", "/api/connections/"+url.PathEscape(connection.Name), nil)
 			return status == http.StatusNotFound
 		})
@@ -181,7 +181,7 @@ func (e *echo) await(t *testing.T, after string) {
 }
 
 func newEcho(t *testing.T, g *target, stream string) *echo {
-	brokertest.Eventually(t, must.Timeout, "the stream is declared", func() bool {
+	must.Eventually(t, "the stream is declared", func() bool {
 		_, err := g.fire.API.Try("PUT", "/api/queues/%2F/"+stream, `{"durable": true, "arguments": {"x-queue-type": "stream"}}`)
 		return err == nil
 	})

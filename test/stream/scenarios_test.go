@@ -13,8 +13,7 @@ import (
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	wire "github.com/firemq/firemq/internal/frames/stream"
-	"github.com/firemq/firemq/test/internal/brokertest"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
@@ -104,7 +103,7 @@ func (s *scene) consume(args amqp.Table) <-chan amqp.Delivery {
 func offsets(s *scene) {
 	s.send(nil, messages("a b c"))
 	between := time.Now().UnixMilli() + 5
-	brokertest.Eventually(s, must.Timeout, "the clock advances", func() bool { return time.Now().UnixMilli() > between+5 })
+	must.Eventually(s, "the clock advances", func() bool { return time.Now().UnixMilli() > between+5 })
 	_, live := s.subscribe(from(at.Next()))
 	_, beyond := s.subscribe(from(at.Timestamp(between + 1e9)))
 	s.send(nil, messages("d"), messages("e"))
@@ -175,7 +174,7 @@ func singleActive(s *scene) {
 	s.send(nil, messages("a b c"))
 	s.expect(first, "a b c")
 	must.Succeed(s, active.StoreCustomOffset(1))
-	brokertest.Eventually(s, must.Timeout, "the offset is stored", func() bool { n, _ := active.QueryOffset(); return n == 1 })
+	must.Eventually(s, "the offset is stored", func() bool { n, _ := active.QueryOffset(); return n == 1 })
 	equal(s, len(second), 0)
 	must.Succeed(s, active.Close())
 	s.expect(second, "c")
@@ -234,7 +233,7 @@ func retention(s *scene) {
 	size := client.ByteCapacity{}
 	must.Succeed(s, s.env.DeclareStream(s.stream, client.NewStreamOptions().SetMaxLengthBytes(size.KB(30)).SetMaxSegmentSizeBytes(size.KB(10)).SetMaxAge(time.Hour)))
 	s.send(nil, slices.Collect(slices.Chunk(messages(strings.Repeat(strings.Repeat("x", 6000)+" ", 20)), 1))...)
-	brokertest.Eventually(s, must.Timeout, "old segments are removed", func() bool {
+	must.Eventually(s, "old segments are removed", func() bool {
 		stats, err := s.env.StreamStats(s.stream)
 		must.Succeed(s, err)
 		first, _ := stats.FirstOffset()

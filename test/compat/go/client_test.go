@@ -17,13 +17,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
-const limit = 20 * time.Second // for any single answer
+const limit = must.Timeout // for any single answer
 
 func dial(t *testing.T) *amqp.Connection {
 	t.Helper()

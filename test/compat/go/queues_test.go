@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -62,7 +63,7 @@ func TestExpiredMessagesAreDeadLettered(t *testing.T) {
 			}
 			queue := queueWith(t, ch, arguments)
 			publish(t, ch, queue, amqp.Publishing{Body: []byte("m"), Expiration: c.expiration})
-			brokertest.Eventually(t, limit, "the dead letter", func() bool { return ready(t, ch, dead) == 1 })
+			must.Within(t, limit, "the dead letter", func() bool { return ready(t, ch, dead) == 1 })
 			d, _ := get(t, ch, dead)
 			deaths, _ := d.Headers["x-death"].([]any)
 			if len(deaths) != 1 {

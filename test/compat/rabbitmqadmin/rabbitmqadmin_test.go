@@ -12,15 +12,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
 // limit is how long one call may take.
-const limit = 30 * time.Second
+const limit = must.Timeout
 
 // runner gives a function that runs the tool against the broker, with its home in dir.
 func runner(t *testing.T, tool string, b *brokertest.Broker, dir string) func(...string) (string, error) {

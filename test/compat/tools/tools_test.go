@@ -14,13 +14,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
 func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
 
-const limit = 20 * time.Second // for any single program
+const limit = must.Timeout // for any single program
 
 // start gives the broker and a channel on it for what the programs can't do.
 func start(t *testing.T) (*brokertest.Target, *amqp.Channel) {
@@ -138,7 +139,7 @@ func TestDeclareAndDelete(t *testing.T) {
 	refused(t, target, "PRECONDITION_FAILED - inequivalent arg 'durable' for queue '"+name+"' in vhost '/': received 'false' but current is 'true'",
 		"amqp-declare-queue", "-q", name)
 	want(t, target, "", "", "amqp-publish", "-r", name, "-b", "m")
-	brokertest.Eventually(t, limit, "the message is ready", func() bool { return ready(t, ch, name) == 1 })
+	must.Within(t, limit, "the message is ready", func() bool { return ready(t, ch, name) == 1 })
 	refused(t, target, "PRECONDITION_FAILED - queue '"+name+"' in vhost '/' not empty", "amqp-delete-queue", "-e", "-q", name)
 	want(t, target, "1\n", "", "amqp-delete-queue", "-q", name)
 	want(t, target, "0\n", "", "amqp-delete-queue", "-q", name)
@@ -195,10 +196,10 @@ func TestConsume(t *testing.T) {
 	q := queue(t, ch, false, nil)
 	want(t, target, "", "1\n2\n3\n", "amqp-publish", "-l", "-r", q)
 	want(t, target, "1\n2\n", "", "amqp-consume", "-q", q, "-c", "2", "-p", "1", "cat")
-	brokertest.Eventually(t, limit, "two are acknowledged, one is not", func() bool { return ready(t, ch, q) == 1 })
+	must.Within(t, limit, "two are acknowledged, one is not", func() bool { return ready(t, ch, q) == 1 })
 	// What the command fails on is not acknowledged.
 	run(t, target, "", "amqp-consume", "-q", q, "-c", "1", "sh", "-c", "cat >/dev/null; exit 1").code()
-	brokertest.Eventually(t, limit, "the message is back", func() bool { return ready(t, ch, q) == 1 })
+	must.Within(t, limit, "the message is back", func() bool { return ready(t, ch, q) == 1 })
 	want(t, target, "3\n", "", "amqp-consume", "-q", q, "-c", "1", "-A", "cat")
 	if n := ready(t, ch, q); n != 0 {
 		t.Errorf("%d messages are left", n)
@@ -217,7 +218,7 @@ func TestConsumeFromExchange(t *testing.T) {
 	defer idle.Stop()
 	<-idle.C
 	returns := ch.NotifyReturn(make(chan amqp.Return, 1000))
-	brokertest.Eventually(t, limit, "the message is routed to the consumer's queue", func() bool {
+	must.Within(t, limit, "the message is routed to the consumer's queue", func() bool {
 		c, err := ch.PublishWithDeferredConfirm("amq.topic", key, true, false, amqp.Publishing{Body: []byte("m")})
 		if err != nil {
 			t.Fatal(err)
@@ -259,7 +260,7 @@ func TestQueueArguments(t *testing.T) {
 		t.Fatal(err)
 	}
 	want(t, target, "", "", "amqp-publish", "-r", short, "-b", "expired")
-	brokertest.Eventually(t, limit, "the message is dead-lettered", func() bool { return ready(t, ch, dead) == 1 })
+	must.Within(t, limit, "the message is dead-lettered", func() bool { return ready(t, ch, dead) == 1 })
 	want(t, target, "expired", "", "amqp-get", "-q", dead)
 
 	full := dead + "-full"
@@ -277,13 +278,13 @@ func TestRestart(t *testing.T) {
 	}
 	q := queue(t, ch, true, nil)
 	want(t, target, "", "", "amqp-publish", "-p", "-r", q, "-b", "kept")
-	brokertest.Eventually(t, limit, "the message is ready", func() bool { return ready(t, ch, q) == 1 })
+	must.Within(t, limit, "the message is ready", func() bool { return ready(t, ch, q) == 1 })
 	waiting := q + "-waiting"
 	if _, err := ch.QueueDeclare(waiting, true, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
 	p := run(t, target, "", "amqp-consume", "-q", waiting, "cat")
-	brokertest.Eventually(t, limit, "the consumer is there", func() bool {
+	must.Within(t, limit, "the consumer is there", func() bool {
 		state, err := ch.QueueDeclarePassive(waiting, false, false, false, false, nil)
 		return err == nil && state.Consumers == 1
 	})

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/internal/listeners"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/ports"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // AnyPort lets the kernel choose a port on the loopback address.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/apiclient"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // API calls the HTTP listener of FireMQ or RabbitMQ. Paths are complete, such as "/api/overview" or

@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/ports"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // Root is the top folder of the repository.

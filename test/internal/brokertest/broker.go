@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // stopTimeout bounds the time from SIGTERM to the exit.

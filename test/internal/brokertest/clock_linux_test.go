@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // The broker follows an offset from its start, and later steps in both directions.
@@ -14,7 +16,7 @@ func TestInteropClock(t *testing.T) {
 	defer http.DefaultClient.CloseIdleConnections()
 	shows := func(offset time.Duration) {
 		t.Helper()
-		Eventually(t, time.Minute, "the Date header is off by "+offset.String(), func() bool {
+		must.Eventually(t, "the Date header is off by "+offset.String(), func() bool {
 			response, err := http.Head(b.HTTPURL)
 			if err != nil {
 				t.Fatal(err)

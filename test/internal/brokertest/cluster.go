@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // ElectionTimeout is long enough that a busy machine causes no election. Only tests of elections
@@ -43,7 +43,7 @@ func ClusterSettings(t testing.TB) []map[string]string {
 // member votes. It returns the leader's index.
 func AwaitLeader(t testing.TB, nodes ...API) (leader int) {
 	t.Helper()
-	Eventually(t, must.Timeout, "all nodes agree on a leader", func() bool {
+	must.Eventually(t, "all nodes agree on a leader", func() bool {
 		views := make([]status.Cluster, len(nodes))
 		for i, node := range nodes {
 			view := &views[i]

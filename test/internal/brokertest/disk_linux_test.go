@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // A test that is interrupted runs no cleanup. Its disk must resume all the same, because a broker

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // DiskUsed returns the total size of the files below a directory, in bytes. The directory may belong

@@ -10,6 +10,6 @@
 //   - FreeAddress is only for programs that cannot listen on port 0.
 //
 // Every process is stopped when its test ends, and the kernel kills it when the test process dies.
-// A panic in a broker's log fails the test. Package test/internal/must handles unexpected errors,
+// A panic in a broker's log fails the test. Package internal/must handles unexpected errors,
 // and package internal/testca issues certificates.
 package brokertest

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // Kafka is a running Apache Kafka process, which is both broker and KRaft controller.

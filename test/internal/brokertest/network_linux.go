@@ -12,7 +12,7 @@ import (
 
 	"testing"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 const isolatedVariable = "BROKERTEST_ISOLATED"

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/procgroup"
-	"github.com/firemq/firemq/test/internal/must"
 )
 
 // maxOutput is how much of the end of a process's output is kept.

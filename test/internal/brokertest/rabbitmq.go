@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/listeners"
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // rabbitMQTimeout bounds a start or a stop, which take minutes on a busy machine.

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/test/internal/must"
+	"github.com/firemq/firemq/internal/must"
 )
 
 // Target is the broker that a suite of one client library talks to. The suite may restart it and raise its

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/server"
 )
 
@@ -23,7 +24,7 @@ type result struct {
 }
 
 // limit is how long a broker may take to do what it was told.
-const limit = 20 * time.Second
+const limit = must.Timeout
 
 // start gives a broker in memory, what runs tools against it, and what is closed when it is told to stop.
 func start(t *testing.T) (s *server.Server, run func(tool, in string, args ...string) result, stopped <-chan struct{}) {
