@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 func TestStream(t *testing.T) {
@@ -50,7 +52,7 @@ func (s *stream) held() (n int) {
 
 // The stream against a plain set.
 func TestStreamModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		var s stream
 		seen := make(map[uint64]bool)
 		var again uint64

@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -391,8 +391,7 @@ func TestKeysOutliveTheSegmentsOfTheirMessages(t *testing.T) {
 // TestDuplicatesAfterACrash: publishers repeat what was not confirmed, the broker crashes at random and comes
 // back from the log or a checkpoint. No key is ever in the queue twice, and nothing confirmed is missing.
 func TestDuplicatesAfterACrash(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seeded.Seed(t)
 	for round := range uint64(12) {
 		r := rand.New(rand.NewPCG(seed, round))
 		args := deduplicates(table.Field{Name: "x-cache-size", Value: table.IntValue(1000)})

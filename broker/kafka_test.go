@@ -3,9 +3,7 @@ package broker
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -14,6 +12,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -217,24 +216,21 @@ func TestOtherBoundStreamsAreNoPartitions(t *testing.T) {
 // batches, including all that are unacknowledged. Every record must be stored once, in order, and at
 // the offset that its producer was told.
 func TestSimulationOfKafkaProducers(t *testing.T) {
-	seeds, _ := strconv.Atoi(os.Getenv("FIREMQ_SEEDS"))
-	for seed := range uint64(max(seeds, 20)) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			rng, disk, saved := rand.New(rand.NewPCG(seed, 4)), vfs.NewMem(), Snapshot{VHosts: []string{"/"}}
-			producers := []*simulatedProducer{{id: 1, stream: "s0"}, {id: 2, stream: "s0"}, {id: 3, stream: "s1"}}
-			for range 4 {
-				r := startStreamRun(t, disk, saved, rng.Uint64())
-				defer r.stop()
-				r.full.Store(false)
-				for _, p := range producers {
-					p.send(r, max(len(p.batches)-5, 0))
-					p.verify(r)
-				}
-				r.produceUntilFailure(rng, producers)
-				disk, saved = r.image.Load(), r.saved
+	seeded.Each(t, 5, 20, func(t *testing.T, seed uint64) {
+		rng, disk, saved := rand.New(rand.NewPCG(seed, 4)), vfs.NewMem(), Snapshot{VHosts: []string{"/"}}
+		producers := []*simulatedProducer{{id: 1, stream: "s0"}, {id: 2, stream: "s0"}, {id: 3, stream: "s1"}}
+		for range 4 {
+			r := startStreamRun(t, disk, saved, rng.Uint64())
+			defer r.stop()
+			r.full.Store(false)
+			for _, p := range producers {
+				p.send(r, max(len(p.batches)-5, 0))
+				p.verify(r)
 			}
-		})
-	}
+			r.produceUntilFailure(rng, producers)
+			disk, saved = r.image.Load(), r.saved
+		}
+	})
 }
 
 type simulatedProducer struct {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -38,8 +39,7 @@ func TestAMixedTurnKeepsTheOrderOfEachQueue(t *testing.T) {
 				// Another route to the same queue.
 				c.ok(c.BindQueue(d.Name, "amq.direct", d.Name, nil))
 			}
-			seed := rand.Uint64()
-			t.Log("seed", seed)
+			seed := seeded.Seed(t)
 			r := rand.New(rand.NewPCG(seed, 0))
 			want := make([][]string, queues)
 			refused := map[uint64]bool{}
@@ -121,11 +121,12 @@ func TestGather(t *testing.T) {
 		all[i] = &Queue{}
 	}
 	g := new(gathering)
+	rng := seeded.Rand(t)
 	for range 200 {
-		some := all[:1+rand.IntN(len(all))]
-		pubs := make([]publish, 1+rand.IntN(maxPublishBatch))
+		some := all[:1+rng.IntN(len(all))]
+		pubs := make([]publish, 1+rng.IntN(maxPublishBatch))
 		for i := range pubs {
-			q := rand.IntN(len(some))
+			q := rng.IntN(len(some))
 			pubs[i] = publish{queues: some[q : q+1], seq: uint64(i + 1)}
 		}
 		sorted := g.gather(pubs)

@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"time"
+
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // TestNobodyStalls does random things with a few connections and queues. After each turn no ready message may
 // lie beside a consumer that has room for it.
 func TestNobodyStalls(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seeded.Seed(t)
 	for round := range uint64(60) {
 		schedule(t, rand.New(rand.NewPCG(seed, round)), 300)
 	}

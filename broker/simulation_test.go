@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -26,20 +26,12 @@ import (
 // failures, and compares what is there afterwards with a model: every confirmed message that was
 // not taken, nothing whose settlement was on disk, in order, nothing twice, each with its body, and
 // transactions as a whole. simulation_faults_test.go adds read errors, lost files and conservation.
-// A failing seed is printed; FIREMQ_SEED runs it again, FIREMQ_SEEDS says
-// how many to run (0: without end).
 func TestSimulation(t *testing.T) {
-	seeds, first := uint64(1000), uint64(1)
-	if testing.Short() || raceEnabled {
-		seeds = 60
+	full := uint64(1000)
+	if raceEnabled {
+		full = 60
 	}
-	if s, err := strconv.ParseUint(os.Getenv("FIREMQ_SEED"), 10, 64); err == nil {
-		seeds, first = 1, s
-	} else if n, err := strconv.ParseUint(os.Getenv("FIREMQ_SEEDS"), 10, 64); err == nil {
-		if seeds, first = n, rand.Uint64N(1<<40); n == 0 {
-			seeds = 1 << 62
-		}
-	}
+	first, seeds := seeded.Range(t, 60, full)
 	// A run with a full disk waits for the journal's retry timer, so several runs overlap.
 	var did simCounts
 	var mu sync.Mutex // guards did
@@ -52,7 +44,7 @@ func TestSimulation(t *testing.T) {
 				s := &simulation{seed: seed, r: rand.New(rand.NewPCG(seed, 1)), did: new(simCounts)}
 				ok := t.Run(fmt.Sprint("seed", seed), s.run)
 				if !ok {
-					t.Errorf("failed with FIREMQ_SEED=%d", seed)
+					seeded.LogOnFailure(t, seed)
 					return
 				}
 				mu.Lock()

@@ -3,7 +3,6 @@ package broker
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -231,49 +231,46 @@ func TestStreamOnAFullDisk(t *testing.T) {
 // The power fails at a random disk operation while messages reach a stream directly and as dead
 // letters. Every confirmed message must be in the stream or still in its queue.
 func TestSimulationOfStreams(t *testing.T) {
-	seeds, _ := strconv.Atoi(os.Getenv("FIREMQ_SEEDS"))
-	for seed := range uint64(max(seeds, 60)) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			var mu sync.Mutex
-			var image atomic.Pointer[vfs.Mem]
-			rng, disk := rand.New(rand.NewPCG(seed, 1)), vfs.NewMem()
-			countdown := rng.IntN(120)
-			c := openOn(t, &vfs.Faults{FS: disk, Check: func(vfs.Op) error {
-				mu.Lock()
-				defer mu.Unlock()
-				if countdown--; countdown == -1 {
-					image.Store(disk.Crash(seed))
-				}
-				return nil
-			}})
-			source := QueueDeclare{Name: "q", Durable: true, Args: deadLetterTo("s")}
-			c.declare(source)
-			confirmed := 0
-			for ; ; confirmed++ {
-				queue := []string{"s", "q"}[rng.IntN(2)]
-				c.ok(c.StoreOffset("s", "reader", uint64(confirmed+1)))
-				if c.flushAndConfirm(c.publishKey(queue, fmt.Sprint(confirmed), true)); image.Load() != nil {
-					break
-				}
-				if queue == "q" {
-					_, tag, _ := c.fetch("q")
-					c.ok(c.ch.Reject(tag, false))
-				}
+	seeded.Each(t, 15, 60, func(t *testing.T, seed uint64) {
+		var mu sync.Mutex
+		var image atomic.Pointer[vfs.Mem]
+		rng, disk := rand.New(rand.NewPCG(seed, 1)), vfs.NewMem()
+		countdown := rng.IntN(120)
+		c := openOn(t, &vfs.Faults{FS: disk, Check: func(vfs.Op) error {
+			mu.Lock()
+			defer mu.Unlock()
+			if countdown--; countdown == -1 {
+				image.Store(disk.Crash(seed))
 			}
-			c = openOn(t, image.Load())
-			c.declare(source)
-			stored, _ := c.drain("q")
-			stored = append(stored, strings.Fields(c.replay("s"))...)
-			for i := range confirmed {
-				if !slices.Contains(stored, fmt.Sprint(i)) {
-					t.Fatalf("message %d is lost: %v", i, stored)
-				}
+			return nil
+		}})
+		source := QueueDeclare{Name: "q", Durable: true, Args: deadLetterTo("s")}
+		c.declare(source)
+		confirmed := 0
+		for ; ; confirmed++ {
+			queue := []string{"s", "q"}[rng.IntN(2)]
+			c.ok(c.StoreOffset("s", "reader", uint64(confirmed+1)))
+			if c.flushAndConfirm(c.publishKey(queue, fmt.Sprint(confirmed), true)); image.Load() != nil {
+				break
 			}
-			if offset, _, _ := c.StoredOffset("s", "reader"); offset < uint64(confirmed) {
-				t.Fatalf("stored offset %d, want at least %d", offset, confirmed)
+			if queue == "q" {
+				_, tag, _ := c.fetch("q")
+				c.ok(c.ch.Reject(tag, false))
 			}
-		})
-	}
+		}
+		c = openOn(t, image.Load())
+		c.declare(source)
+		stored, _ := c.drain("q")
+		stored = append(stored, strings.Fields(c.replay("s"))...)
+		for i := range confirmed {
+			if !slices.Contains(stored, fmt.Sprint(i)) {
+				t.Fatalf("message %d is lost: %v", i, stored)
+			}
+		}
+		if offset, _, _ := c.StoredOffset("s", "reader"); offset < uint64(confirmed) {
+			t.Fatalf("stored offset %d, want at least %d", offset, confirmed)
+		}
+	})
 }
 
 // A shutdown has a timeout, so its fsyncs must not grow with the number of streams.

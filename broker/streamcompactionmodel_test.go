@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +23,7 @@ import (
 	"github.com/firemq/firemq/internal/frames/chunk"
 	"github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -458,11 +458,10 @@ func (r *tableRun) bootIntact() {
 	}
 }
 
-func eachSeed(t *testing.T, n int, f func(t *testing.T, rng *rand.Rand)) {
-	seeds, _ := strconv.Atoi(os.Getenv("FIREMQ_SEEDS"))
-	for seed := range uint64(max(seeds, n)) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { f(t, rand.New(rand.NewPCG(seed, 3))) })
-	}
+func eachSeed(t *testing.T, n uint64, f func(t *testing.T, rng *rand.Rand)) {
+	seeded.Each(t, max(n/4, 1), n, func(t *testing.T, seed uint64) {
+		f(t, rand.New(rand.NewPCG(seed, 3)))
+	})
 }
 
 // Appends in all formats, transactions, passes with tiny key tables, trims and restarts alternate.

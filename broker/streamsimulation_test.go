@@ -3,7 +3,6 @@ package broker
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -145,39 +145,36 @@ func damageSegment(t *testing.T, disk *vfs.Mem, rng *rand.Rand) {
 // A transaction must be in all three or in none, unless the start reports damage. The number of
 // offsets must always equal the number of transactions.
 func TestSimulationOfStreamTransactions(t *testing.T) {
-	seeds, _ := strconv.Atoi(os.Getenv("FIREMQ_SEEDS"))
-	for seed := range uint64(max(seeds, 30)) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			rng, disk, saved := rand.New(rand.NewPCG(seed, 1)), vfs.NewMem(), Snapshot{VHosts: []string{"/"}}
-			var confirmed, lost []string
-			for run, damaged := 0, false; run < 4; run++ {
-				r := startStreamRun(t, disk, saved, rng.Uint64())
-				defer r.stop()
-				stored := transactionNumbers(strings.Fields(r.replay("s1")))
-				missing := func(from []string) []string {
-					return slices.DeleteFunc(slices.Clone(from), func(id string) bool { return slices.Contains(stored, id) })
-				}
-				if len(missing(confirmed)) > 0 || counts(r.b, "q").Ready != len(stored) {
-					t.Fatalf("s1 has %v and q has %d messages; confirmed: %v", stored, counts(r.b, "q").Ready, confirmed)
-				}
-				all := stored
-				stored = transactionNumbers(strings.Fields(r.replay("s0")))
-				reported := len(r.found.Damaged) > 0
-				if reported && !damaged || !reported && !slices.Equal(missing(all), lost) {
-					t.Fatalf("s0 lacks %v, and lacked %v before; reports: %v", missing(all), lost, r.found.Damaged)
-				}
-				lost = missing(all)
-				if s := counts(r.b, "s0").Stream; s.Next != uint64(len(all)) || len(stored)+len(lost) != len(all) {
-					t.Fatalf("s0 has %v and the next offset %d; s1 has %v", stored, s.Next, all)
-				}
-				confirmed = append(confirmed, r.transact(rng, 1000*run)...)
-				disk, saved, damaged = r.image.Load(), r.saved, rng.IntN(3) == 0
-				if damaged {
-					damageSegment(t, disk, rng)
-				}
+	seeded.Each(t, 8, 30, func(t *testing.T, seed uint64) {
+		rng, disk, saved := rand.New(rand.NewPCG(seed, 1)), vfs.NewMem(), Snapshot{VHosts: []string{"/"}}
+		var confirmed, lost []string
+		for run, damaged := 0, false; run < 4; run++ {
+			r := startStreamRun(t, disk, saved, rng.Uint64())
+			defer r.stop()
+			stored := transactionNumbers(strings.Fields(r.replay("s1")))
+			missing := func(from []string) []string {
+				return slices.DeleteFunc(slices.Clone(from), func(id string) bool { return slices.Contains(stored, id) })
 			}
-		})
-	}
+			if len(missing(confirmed)) > 0 || counts(r.b, "q").Ready != len(stored) {
+				t.Fatalf("s1 has %v and q has %d messages; confirmed: %v", stored, counts(r.b, "q").Ready, confirmed)
+			}
+			all := stored
+			stored = transactionNumbers(strings.Fields(r.replay("s0")))
+			reported := len(r.found.Damaged) > 0
+			if reported && !damaged || !reported && !slices.Equal(missing(all), lost) {
+				t.Fatalf("s0 lacks %v, and lacked %v before; reports: %v", missing(all), lost, r.found.Damaged)
+			}
+			lost = missing(all)
+			if s := counts(r.b, "s0").Stream; s.Next != uint64(len(all)) || len(stored)+len(lost) != len(all) {
+				t.Fatalf("s0 has %v and the next offset %d; s1 has %v", stored, s.Next, all)
+			}
+			confirmed = append(confirmed, r.transact(rng, 1000*run)...)
+			disk, saved, damaged = r.image.Load(), r.saved, rng.IntN(3) == 0
+			if damaged {
+				damageSegment(t, disk, rng)
+			}
+		}
+	})
 }
 
 func TestStreamRecordsDoNotKeepTheJournal(t *testing.T) {

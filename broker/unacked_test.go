@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/seeded"
 	"pgregory.net/rapid"
 )
 
 // Whatever is pushed, taken, popped and cut off, the outstanding deliveries are those of a plain list, and the
 // memory stays in proportion.
 func TestUnackedModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		q := &Queue{}
 		var u unacked
 		var want []uint64

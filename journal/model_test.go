@@ -2,36 +2,22 @@ package journal
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-var (
-	seeds    = flag.Int("journal.seeds", 600, "how many seeds TestCrash tries")
-	oneSeed  = flag.Uint64("journal.seed", 0, "the only seed TestCrash tries")
-	errCrash = errors.New("the power failed")
-)
+var errCrash = errors.New("the power failed")
 
 // TestCrash appends, settles, frees and reads at random, loses the power before, in or after any
 // write, sync or rename, or only the process, and opens again, several times over. The journal runs without its
 // goroutines, so a seed always does the same.
 func TestCrash(t *testing.T) {
-	if *oneSeed != 0 {
-		newModel(t, *oneSeed).run()
-		return
-	}
-	n := *seeds
-	if testing.Short() {
-		n /= 10
-	}
-	for seed := range uint64(n) {
-		newModel(t, seed+1).run()
-	}
+	seeded.Each(t, 60, 600, func(t *testing.T, seed uint64) { newModel(t, seed).run() })
 }
 
 type place struct{ queue, seq uint64 }
@@ -57,7 +43,7 @@ func newModel(t *testing.T, seed uint64) *model {
 
 func (m *model) fatalf(format string, args ...any) {
 	m.t.Helper()
-	m.t.Fatalf("%s\nafter %s\nrun it again with -run TestCrash -journal.seed %d", fmt.Sprintf(format, args...), strings.Join(m.did, ", "), m.seed)
+	m.t.Fatalf("%s\nafter %s", fmt.Sprintf(format, args...), strings.Join(m.did, ", "))
 }
 
 func (m *model) run() {

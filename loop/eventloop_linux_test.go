@@ -5,7 +5,6 @@ package loop
 import (
 	"bytes"
 	"io"
-	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/procs"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // withAndWithoutSpareProcs runs a test with the loops sleeping in gnet, and in the idler.
@@ -33,8 +33,9 @@ func TestMovesLoseNothing(t *testing.T) {
 			t.Fatal("the idler does not follow the spare Ps")
 		}
 		var tasks atomic.Int64
+		rng := seeded.Rand(t)
 		handler := func(c *Conn) Session {
-			waits, turns := rand.IntN(2) == 0, 0
+			waits, turns := rng.IntN(2) == 0, 0
 			if waits {
 				c.AllowWait()
 			}
@@ -66,7 +67,7 @@ func TestMovesLoseNothing(t *testing.T) {
 			defer pace.Stop()
 			for ; !done.Load(); <-pace.C {
 				for c := range s.Conns() {
-					conn, to := c.tr.(*gnetTCP), loops[rand.IntN(len(loops))]
+					conn, to := c.tr.(*gnetTCP), loops[rng.IntN(len(loops))]
 					if from := conn.loop.Load(); from != to {
 						conn.move(from, to)
 						if conn.loop.Load() == to {

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // A connection that waits gets no other call, and delays no other connection of its loop.
@@ -82,6 +84,7 @@ func echoInOrder(t *testing.T, nc net.Conn, seed uint64, size, piece int) {
 }
 
 func TestWaitKeepsInputInOrder(t *testing.T) {
+	rng := seeded.Rand(t)
 	both(t, func(t *testing.T, opt Options) {
 		opt.Loops = 1
 		addr := listen(t, start(t, opt), func(c *Conn) Session {
@@ -91,7 +94,7 @@ func TestWaitKeepsInputInOrder(t *testing.T) {
 				if inside.Swap(true) {
 					t.Error("two turns overlap")
 				}
-				if rand.IntN(2) == 0 {
+				if rng.IntN(2) == 0 {
 					c.Wait(func() { <-time.After(20 * time.Microsecond) }) // a backend's latency
 				}
 				inside.Store(false)

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // naive is the rules without any index: the model that Table is compared with.
@@ -192,7 +193,7 @@ func drawBinding(t *rapid.T) Binding {
 
 // A table, and a cache that lives as long, give what the rules give after any operations.
 func TestModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		tab, model := New[int](), &naive{exchanges: map[string]*naiveExchange{}, queues: map[string]int{}}
 		cache := tab.NewCache("/")
 		for i, name := range []string{"e1", "e2", "e3", "n1"} {

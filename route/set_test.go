@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // A set behaves like a count an item, below and above the size from which it keeps positions.
 func TestSet(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		var s set[int]
 		counts := map[int]int{}
 		item := rapid.IntRange(0, 2*indexed)

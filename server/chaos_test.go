@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/seeded"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 )
@@ -189,8 +190,7 @@ func chaosFire(url string, rng *rand.Rand, quit <-chan struct{}) {
 // goroutine and no buffer left, and starts again.
 func TestShutdownUnderLoad(t *testing.T) {
 	defer leak.Check(t)()
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seeded.Seed(t)
 	data := t.TempDir()
 	for round := range 3 {
 		s := start(t, data)

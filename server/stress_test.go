@@ -18,6 +18,7 @@ import (
 
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 )
@@ -383,8 +384,7 @@ func consumeFire(url string, l *ledger, rng *rand.Rand, quit <-chan struct{}) er
 // every confirmed message was settled once, or is still there; first deliveries came in order.
 func TestNothingIsLost(t *testing.T) {
 	defer leak.Check(t)()
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seeded.Seed(t)
 	s := start(t, t.TempDir())
 	url, fireURL := "amqp://guest:guest@"+s.AMQPAddr().String()+"/", "fire://guest:guest@"+s.FireAddr().String()
 	c, err := amqp.Dial(url)

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -22,11 +23,15 @@ import (
 // context is what a producer sends along.
 type producer struct{ trace, span string }
 
+// producers counts the calls of newProducer, whose IDs must differ and be other than zero.
+var producers atomic.Uint64
+
 func newProducer() producer {
+	rng := rand.New(rand.NewPCG(producers.Add(1), 0))
 	hexadecimal := func(n int) string {
 		b := make([]byte, n)
 		for i := range b {
-			b[i] = byte(rand.IntN(255) + 1)
+			b[i] = byte(rng.IntN(255) + 1)
 		}
 		return hex.EncodeToString(b)
 	}

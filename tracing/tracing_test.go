@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/tracing"
 )
 
@@ -138,10 +138,11 @@ func TestSample(t *testing.T) {
 			t.Errorf("ratio %v, ...%x: %v", c.ratio, c.last, !c.followed)
 		}
 	}
+	rng := seeded.Rand(t)
 	for _, ratio := range []float64{0, 1e-9, 0.01, 1.0 / 3, 0.5, 0.999, 1} {
 		e, sampler := export(t, tracing.Options{Endpoint: "http://127.0.0.1:1", Ratio: ratio}), sdk.TraceIDRatioBased(ratio)
 		for range 1000 {
-			id := id(rand.Uint64())
+			id := id(rng.Uint64())
 			if got := e.Sample(id); got != (sampler.ShouldSample(sdk.SamplingParameters{ParentContext: t.Context(), TraceID: trace.TraceID(id)}).Decision == sdk.RecordAndSample) {
 				t.Fatalf("ratio %v, %x: %v", ratio, id, got)
 			}

@@ -3,7 +3,6 @@ package definitions
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -308,19 +308,8 @@ func newDisk(t *testing.T) *vfs.Mem {
 // then, and cuts the power at a random operation of the disk. Afterwards each thing has the last value
 // that was promised, or one that it got later.
 func TestCrash(t *testing.T) {
-	seeds, first := uint64(300), uint64(1)
-	if testing.Short() {
-		seeds = 50
-	}
-	if s, err := strconv.ParseUint(os.Getenv("FIREMQ_SEED"), 10, 64); err == nil {
-		seeds, first = 1, s
-	}
 	crashes := 0
-	for seed := first; seed < first+seeds; seed++ {
-		if !t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { crashes += crashRun(t, seed) }) {
-			t.Fatalf("failed with FIREMQ_SEED=%d", seed)
-		}
-	}
+	seeds := seeded.Each(t, 20, 300, func(t *testing.T, seed uint64) { crashes += crashRun(t, seed) })
 	if crashes < int(seeds) {
 		t.Errorf("%d crashes in %d runs", crashes, seeds)
 	}
@@ -446,7 +435,7 @@ func TestNoFlippedBitYieldsAWrongMessage(t *testing.T) {
 		t.Fatal(err)
 	}
 	refusals, lost := 0, 0
-	for bit := rand.IntN(5); bit < 8*len(p); bit += 5 { // all of them in a few runs
+	for bit := seeded.Rand(t).IntN(5); bit < 8*len(p); bit += 5 { // other seeds flip the other bits
 		flipped := append([]byte(nil), p...)
 		flipped[bit/8] ^= 1 << (bit % 8)
 		again := fs.Crash(0)

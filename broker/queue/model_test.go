@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/seeded"
 	"pgregory.net/rapid"
 )
 
@@ -305,7 +306,7 @@ func TestModel(t *testing.T) {
 }
 
 func testModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		limit := func(name string, most int64) int64 {
 			return rapid.OneOf(rapid.Just(int64(None)), rapid.Int64Range(0, most)).Draw(t, name)
 		}

@@ -47,8 +47,10 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		mutant, overlay := filepath.Join(t.TempDir(), "mutant.go"), filepath.Join(t.TempDir(), "overlay.json")
 		noError(t, os.WriteFile(mutant, []byte(strings.Replace(string(source), m.from, m.to, 1)), 0o600))
 		noError(t, os.WriteFile(overlay, encodeJSON(map[string]any{"Replace": map[string]string{m.file: mutant}}), 0o600))
-		out, _ := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast",
-			"-run=^TestSimulation(|OfMembership|OfRollbacks)$", ".", "-seeds=500").CombinedOutput()
+		cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast",
+			"-run=^TestSimulation(|OfMembership|OfRollbacks)$", ".")
+		cmd.Env = append(os.Environ(), "FIREMQ_SEEDS=500")
+		out, _ := cmd.CombinedOutput()
 		if _, finding, found := strings.Cut(string(out), "invariant violated with"); found {
 			finding, _, _ = strings.Cut(finding, "\n")
 			t.Logf("without the %s:%s", m.name, finding)

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,11 +10,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
-)
 
-var (
-	seeds     = flag.Uint64("seeds", 100, "number of simulation seeds")
-	firstSeed = flag.Uint64("seed", 1, "first simulation seed")
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // The simulation runs the production core, WAL, state file and store of each node on a simulated
@@ -27,12 +23,12 @@ var threeNodes = []string{"a", "b", "c"}
 // simulate runs a scenario for each seed, and requires that the events occurred.
 func simulate(t *testing.T, founders []string, scenario func(*simulation), required ...string) {
 	events := map[string]int{}
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	seeds := seeded.Each(t, 10, 100, func(t *testing.T, seed uint64) {
 		scenario(newSimulation(t, seed, founders, events))
-	}
+	})
 	t.Log(events)
 	for _, event := range required {
-		if *seeds >= 50 && events[event] == 0 {
+		if seeds >= 50 && events[event] == 0 {
 			t.Errorf("no seed had the event %q", event)
 		}
 	}
@@ -125,7 +121,7 @@ func newSimulation(t *testing.T, seed uint64, founders []string, events map[stri
 func (s *simulation) must(err error) {
 	if err != nil {
 		s.t.Helper()
-		s.t.Fatalf("invariant violated with -seed=%d -seeds=1: %v", s.seed, err)
+		s.t.Fatalf("invariant violated with seed %d: %v", s.seed, err)
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 func key(n int) Key { return KeyOf(fmt.Sprint("key ", n)) }
@@ -26,7 +28,7 @@ func TestKeyOf(t *testing.T) {
 
 // TestModel compares a window with a list that is searched from its end.
 func TestModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		cfg := Config{
 			On: true, Size: rapid.IntRange(1, 40).Draw(t, "size"), TTL: rapid.SampledFrom([]int64{0, 5, 50}).Draw(t, "ttl"),
 			Present: rapid.Bool().Draw(t, "present"),

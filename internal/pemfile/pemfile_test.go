@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/testca"
 )
 
@@ -34,7 +35,7 @@ func serials(text string) (list []int64, err error) {
 
 func TestEditedFilesGiveTheCleanResult(t *testing.T) {
 	disabled := "# " + strings.ReplaceAll(sample(9), "\n", "\n# ") + "\n"
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		pick := func(choices ...string) string { return rapid.SampledFrom(choices).Draw(t, "edit") }
 		var text string
 		for n := range int64(3) {

@@ -162,6 +162,7 @@ var arrows = map[string][]string{
 	// Tests of the whole and programs for readers.
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
 	"internal/must":            {},
+	"internal/seeded":          {},
 	"test/internal/brokertest": {"internal/apiclient", "internal/cluster/status", "internal/listeners", "internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
 	"test/internal/rawstream":  {"internal/frames/chunk", "internal/frames/stream"},
 	"test/internal/suite":      {},
@@ -185,7 +186,7 @@ var arrows = map[string][]string{
 }
 
 // testSupport lists the packages that every test may import.
-var testSupport = []string{"internal/leak", "internal/must", "internal/testca"}
+var testSupport = []string{"internal/leak", "internal/must", "internal/seeded", "internal/testca"}
 
 // testArrows says what the tests of a package may import beside its arrows, itself and testSupport.
 var testArrows = map[string][]string{
@@ -274,6 +275,7 @@ var homes = map[string][]string{
 	"github.com/dlclark/regexp2":              {"broker/pattern"},
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth", "test/security", "test/kafka"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},
+	"pgregory.net/rapid":                      {"internal/seeded"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/shovel", "test/stream", "bench/paired", "test/kafka", "test/qualify"},

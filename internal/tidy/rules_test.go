@@ -61,6 +61,7 @@ var rules = []rule{
 	{"only the store uses the journal", onGo(onlyStoreUsesJournal)},
 	{"banned calls", onGo(bannedCalls)},
 	{"tests do not sleep", onGo(testsDoNotSleep)},
+	{"tests are seeded", onGo(testsAreSeeded)},
 	{"panics are bugs", onGo(panicsAreBugs)},
 	{"package names", onGo(packageNames)},
 	{"package comments", packageComments},
@@ -175,7 +176,7 @@ func bannedImports(s *source, found report) {
 func calls(s *source, each func(pkg, name string, node ast.Node)) {
 	names := make(map[string]string)
 	imported(s, func(p string, node ast.Node) {
-		name := path.Base(p)
+		name := path.Base(strings.TrimSuffix(p, "/v2"))
 		if n := node.(*ast.ImportSpec).Name; n != nil {
 			name = n.Name
 		}

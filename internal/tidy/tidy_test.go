@@ -162,7 +162,7 @@ func TestRulesCanFail(t *testing.T) {
 		{"modules have homes", "broker/a.go", `package broker; import "github.com/panjf2000/gnet/v2"`, "has its home in [loop]"},
 		{"modules have homes", "loop/a.go", `package loop; import "github.com/panjf2000/gnet/v2/pkg/netpoll"`, ""},
 		{"modules have homes", "loop/a.go", `package loop; import "example.org/new"`, "not in the table of modules"},
-		{"modules have homes", "loop/a.go", `package loop; import "pgregory.net/rapid"`, "not in the table of modules"},
+		{"modules have homes", "loop/a.go", `package loop; import "pgregory.net/rapid"`, "has its home in"},
 		{"modules have homes", "loop/a_test.go", `package loop; import "pgregory.net/rapid"`, ""},
 
 		{"banned imports", "server/a.go", `package server; import "log"`, "log/slog"},
@@ -186,6 +186,11 @@ func TestRulesCanFail(t *testing.T) {
 		{"tests do not sleep", "route/a_test.go", timed + "func f() { <-time.After(1); synctest.Wait() }", ""},
 		{"tests do not sleep", "route/a_test.go", timed + "func f() { synctest.Test(t, func() { synctest.Wait() }); <-time.After(1) }", "doesn't sleep"},
 		{"tests do not sleep", "route/a_test.go", timed + "func in(f func()) { synctest.Test(t, f) }; func f() { in(func() { <-time.After(1) }) }", ""},
+
+		{"tests are seeded", "route/a_test.go", `package route; import "math/rand/v2"; var n = rand.IntN(2)`, "use seeded.Rand"},
+		{"tests are seeded", "route/a_test.go", `package route; import "math/rand/v2"; var r = rand.New(rand.NewPCG(1, 2))`, ""},
+		{"tests are seeded", "route/a_test.go", `package route; import "math/rand/v2"; func BenchmarkA() { rand.IntN(2) }`, ""},
+		{"tests are seeded", "route/a_test.go", `package route; import "pgregory.net/rapid"; func f() { rapid.Check(t, p) }`, "use seeded.Check"},
 
 		{"banned calls", "route/a.go", `package route; import "fmt"; func f() { fmt.Println() }`, "only a program prints"},
 		{"banned calls", "cmd/firemq/a.go", `package main; import "fmt"; func f() { fmt.Println() }`, ""},

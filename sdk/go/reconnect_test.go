@@ -19,6 +19,7 @@ import (
 	"time"
 
 	wire "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // lineup connects a client to one script after the other. A connection that no script waits for fails.
@@ -611,8 +612,7 @@ func (p *cutter) some() int64 {
 // but for what comes again.
 func TestReconnectUnderLoad(t *testing.T) {
 	const messages = 3000
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seeded.Seed(t)
 	url, _ := startServer(t)
 	cfg, err := ParseURL(url)
 	must(t, err)

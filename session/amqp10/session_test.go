@@ -13,6 +13,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -186,7 +187,7 @@ func TestPromisesWaitForTheDisk(t *testing.T) {
 }
 
 func TestUnsettledList(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		var list unsettledList
 		var model []uint64
 		next := uint64(1)

@@ -13,6 +13,7 @@ import (
 
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // vectors are the frames of the document that clients send, with their headers.
@@ -144,8 +145,7 @@ func TestBeforeHello(t *testing.T) {
 // in order; one fate a publish, a nack before the upto that covers it, one upto for a row of them; deliveries
 // counted against credit to the last one; tags that grow; keys of later versions ignored.
 func TestRules(t *testing.T) {
-	first := rand.Uint64()
-	t.Logf("first seed %d", first)
+	first := seeded.Seed(t)
 	for seed := first; seed < first+30; seed++ {
 		newRules(t, seed).play()
 		if t.Failed() {

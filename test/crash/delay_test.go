@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -16,7 +17,7 @@ import (
 func TestKillDelayed(t *testing.T) {
 	t.Parallel()
 	const n, longest = 3000, 2 * time.Second
-	rng := random(t)
+	rng := seeded.Rand(t)
 	data := t.TempDir()
 	b := brokertest.Start(t, brokertest.Options{Data: data})
 	_, ch := dial(t, b.AMQPURL)

@@ -14,27 +14,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/internal/seeded"
+	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-var (
-	seed  = flag.Uint64("seed", 0, "seed of the random choices; 0 takes a new one, which is printed")
-	kills = flag.Int("kills", 6, "how often TestKill kills the broker; TestKillInAnAlarm does a fifth of that, at least 2")
-)
-
-// random prints its seed, so that a failure can be run again with -seed. The moments at which the
-// operating system runs the processes are not part of it.
-func random(t *testing.T) *rand.Rand {
-	t.Helper()
-	s := *seed
-	if s == 0 {
-		s = uint64(time.Now().UnixNano())
-	}
-	t.Logf("-seed=%d", s)
-	return rand.New(rand.NewPCG(s, 0))
-}
+var kills = flag.Int("kills", 6, "how often TestKill kills the broker; TestKillInAnAlarm does a fifth of that, at least 2")
 
 const (
 	inFlight = 256 // unconfirmed publishes of each publisher
@@ -91,7 +77,7 @@ func (h *history) due(consumed bool) int {
 // queue it was routed to, once, in the order of publishing, and the topology is there too, though it was
 // declared only once.
 func TestKill(t *testing.T) {
-	rng := random(t)
+	rng := seeded.Rand(t)
 	data := t.TempDir()
 	var histories []*history
 	made := newChangers()

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -223,7 +224,7 @@ func (s *sole) ended(t *testing.T) {
 // once and in order; nothing is that is transient, or of a queue that is not durable; and the journal gives back what
 // it was lent.
 func TestKillInAnAlarm(t *testing.T) {
-	rng := random(t)
+	rng := seeded.Rand(t)
 	data := t.TempDir()
 	confirmed := make(map[uint64]bool)
 	sent := uint64(0)
@@ -366,7 +367,7 @@ func TestFullDiskInAnAlarm(t *testing.T) {
 }
 
 func fullDiskInAnAlarm(t *testing.T, limit string, kill bool) {
-	rng := random(t)
+	rng := seeded.Rand(t)
 	says := diskAlarm
 	if limit == "0" {
 		says = diskLow

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -80,12 +81,13 @@ func (w *writer) commitUntil(stop context.Context, group string, committed *atom
 // survive calls kill while all writers have requests in flight, and then calls restart.
 func survive(writers []*writer, round int, kill, restart func()) {
 	s := writers[0].scene
+	rng := rand.New(rand.NewPCG(seeded.Seed(s), uint64(round)))
 	stop, cancel := context.WithCancel(s.ctx)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, w := range writers {
 		var committed atomic.Bool
-		target := w.acked.Load() + 1 + rand.Int64N(2000)
+		target := w.acked.Load() + 1 + rng.Int64N(2000)
 		wg.Go(func() { w.produceUntil(stop) })
 		wg.Go(func() { w.commitUntil(stop, fmt.Sprint("round-", round), &committed) })
 		s.await("progress", true, func() any { return w.acked.Load() >= target && committed.Load() })

@@ -11,12 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // pipeline copies every record of one topic to two partitions of another, in transactions.
 type pipeline struct {
 	input, output *scene
 	options       []kgo.Opt
+	rng           *rand.Rand
 	commits       atomic.Int64
 	aborts        atomic.Int64
 	restarts      atomic.Int64
@@ -56,7 +58,7 @@ func (p *pipeline) step(stop context.Context, session *kgo.GroupTransactSession)
 	for _, r := range records {
 		copies = append(copies, &kgo.Record{Partition: 0, Value: r.Value}, &kgo.Record{Partition: 1, Value: r.Value})
 	}
-	commit := session.ProduceSync(stop, copies...).FirstErr() == nil && rand.IntN(20) > 0
+	commit := session.ProduceSync(stop, copies...).FirstErr() == nil && p.rng.IntN(20) > 0
 	committed, err := session.End(stop, kgo.TransactionEndTry(commit))
 	if committed {
 		p.commits.Add(1)
@@ -71,6 +73,7 @@ func runPipeline(t *testing.T, addrs []string, interrupt func()) {
 	input := newScene(t, addrs[0], "input")
 	input.ctx = t.Context() // a campaign outlasts a scene's deadline
 	p := &pipeline{input: input, output: input.named("output"), options: append([]kgo.Opt{kgo.SeedBrokers(addrs...)}, quickRetries...)}
+	p.rng = seeded.Rand(t)
 	input.create(pipelinePartitions)
 	p.output.create(2, "segment.bytes=1048576")
 	stop, cancel := context.WithCancel(t.Context())
@@ -87,7 +90,7 @@ func runPipeline(t *testing.T, addrs []string, interrupt func()) {
 			records = append(records, &kgo.Record{Partition: int32(sent % pipelinePartitions), Value: fmt.Append(nil, sent)})
 			sent++
 		}
-		target := p.commits.Load() + 1 + rand.Int64N(10)
+		target := p.commits.Load() + 1 + p.rng.Int64N(10)
 		must.Succeed(t, source.ProduceSync(input.ctx, records...).FirstErr())
 		input.await("progress", true, func() any { return p.commits.Load() >= target })
 		interrupt()

@@ -31,9 +31,6 @@ var (
 	rewriteFlag = flag.Bool("rewrite", false, "write testdata/differences.txt anew, keeping the reasons that are in it")
 	verboseFlag = flag.Bool("transcripts", false, "log what RabbitMQ answered in every case")
 	ctlFlag     = flag.Bool("ctl", false, "run TestRabbitmqctl, too: each call of RabbitMQ's own takes a second or more")
-	seedFlag    = flag.Uint64("seed", 0, "TestRandom: run this seed alone")
-	seedsFlag   = flag.Int("seeds", 60, "TestRandom: how many seeds to run")
-	firstFlag   = flag.Uint64("first", 1, "TestRandom: the first of these seeds")
 )
 
 // workers is how many scripts run at a time, each in a vhost of its own.

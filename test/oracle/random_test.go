@@ -8,21 +8,16 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // TestRandom plays scripts that are made up from a seed. Where the brokers differ, it prints the
-// shortest script it finds that still makes them; -seed plays one seed again, and the printed script
+// shortest script it finds that still makes them; FIREMQ_SEED plays one seed again, and the printed script
 // can be put among the written cases as it is.
 func TestRandom(t *testing.T) {
 	b := both(t)
-	var seeds []uint64
-	if *seedFlag != 0 {
-		seeds = []uint64{*seedFlag}
-	} else {
-		for i := range *seedsFlag {
-			seeds = append(seeds, *firstFlag+uint64(i))
-		}
-	}
+	first, seeds := seeded.Range(t, 60, 60)
 	work := make(chan uint64)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -58,16 +53,16 @@ func TestRandom(t *testing.T) {
 				if again, err := run(sc, b.rabbit, b.fire, vhost(w), vhost(w), grace); err == nil && !again.same() {
 					sc, r = shrink(b, sc, r, w)
 				}
-				t.Errorf("the brokers differ; replay: go test ./test/oracle -run TestRandom -seed %d\n%s\n(-RabbitMQ +FireMQ)\n%s",
+				t.Errorf("the brokers differ; replay with FIREMQ_SEED=%d FIREMQ_SEEDS=1\n%s\n(-RabbitMQ +FireMQ)\n%s",
 					seed, sc, strings.Join(r.diff(), "\n"))
 			}
 		})
 	}
-	for i, seed := range seeds {
+	for i := uint64(0); i < seeds && !t.Failed(); i++ {
 		if i > 0 && i%500 == 0 {
 			t.Logf("%d seeds", i)
 		}
-		work <- seed
+		work <- first + i
 	}
 	close(work)
 	wg.Wait()
@@ -75,11 +70,11 @@ func TestRandom(t *testing.T) {
 	if len(unstable) > 0 {
 		t.Logf("RabbitMQ itself answers these differently from run to run: %v", unstable)
 	}
-	if len(late) > 1+len(seeds)/500 {
-		t.Errorf("in %d of %d seeds a message expired late: %v", len(late), len(seeds), late)
+	if len(late) > 1+int(seeds)/500 {
+		t.Errorf("in %d of %d seeds a message expired late: %v", len(late), seeds, late)
 	}
-	if len(unstable) > 1+len(seeds)/20 {
-		t.Errorf("%d of %d seeds depend on timing", len(unstable), len(seeds))
+	if len(unstable) > 1+int(seeds)/20 {
+		t.Errorf("%d of %d seeds depend on timing", len(unstable), seeds)
 	}
 }
 

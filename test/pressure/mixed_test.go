@@ -4,7 +4,6 @@ package pressure
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"math"
@@ -22,10 +21,9 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/rawamqp"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
-
-var seed = flag.Uint64("seed", 0, "of what the clients of TestMixedPressure choose; 0 takes a new one, which is printed")
 
 // All kinds of misbehaviour at once, in a random mixture: consumers that do not read, very many unacknowledged
 // deliveries, headers as long as may be, messages half sent, open transactions, floods of declarations. Memory stays
@@ -33,11 +31,7 @@ var seed = flag.Uint64("seed", 0, "of what the clients of TestMixedPressure choo
 func TestMixedPressure(t *testing.T) {
 	const clients = 16
 	atLeast := sized(time.Second, 12*time.Second)
-	from := *seed
-	if from == 0 {
-		from = rand.Uint64()
-	}
-	t.Logf("seed %d", from)
+	from := seeded.Seed(t)
 	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--memory-limit", fmt.Sprint(memoryLimit), "--log-level", "warn,amqp=off,fire=off"}})
 	peak := watchRSS(t, b.Pid())
 	ch := dialAMQP(t, b.AMQPURL)

@@ -45,7 +45,7 @@ func TestCampaignDetectsMutations(t *testing.T) {
 				return
 			}
 			mutant := brokertest.BuildWith(t, map[string]string{file: strings.NewReplacer(m.changes...).Replace(source)})
-			cmd := exec.Command(os.Args[0], "-test.run=^TestQualifyAsRoot$", "-duration=5m", "-patience=30s", "-seed="+flag.Lookup("seed").Value.String())
+			cmd := exec.Command(os.Args[0], "-test.run=^TestQualifyAsRoot$", "-duration=5m", "-patience=30s")
 			cmd.Env = append(os.Environ(), "FIREMQ_BIN="+mutant, "FIREMQ_PREVIOUS_BIN=")
 			out, err := cmd.CombinedOutput()
 			// A node that notices the loss in its log does not even start to serve.

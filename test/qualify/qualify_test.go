@@ -19,11 +19,11 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 var (
-	seed     = flag.Uint64("seed", 1, "seed for the order, targets and durations of the faults")
 	duration = flag.Duration("duration", 0, "repeat the cycle of faults until this time has passed")
 	only     = flag.String("faults", "", "inject only the faults whose names match this regular expression")
 	follow   = flag.Bool("follow", false, "print the timeline as it happens")
@@ -38,6 +38,7 @@ func TestMain(m *testing.M) {
 // campaign is the state of one run. It belongs to the test's goroutine.
 type campaign struct {
 	*testing.T
+	seed  uint64
 	rng   *rand.Rand
 	began time.Time
 
@@ -62,7 +63,8 @@ func TestQualifyAsRoot(t *testing.T) {
 	if !brokertest.Isolate(t) {
 		return
 	}
-	c := &campaign{T: t, rng: rand.New(rand.NewPCG(*seed, 0)), began: time.Now()}
+	seed := seeded.Seed(t)
+	c := &campaign{T: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
 	previous := os.Getenv("FIREMQ_PREVIOUS_BIN")
 	c.createHosts(cmp.Or(previous, brokertest.Binary(t)))
 	defer c.report()
@@ -145,7 +147,7 @@ func (c *campaign) report() {
 	if !c.Failed() {
 		return
 	}
-	dir := filepath.Join(brokertest.Root(), ".cache", "qualify", fmt.Sprint("seed-", *seed))
+	dir := filepath.Join(brokertest.Root(), ".cache", "qualify", fmt.Sprint("seed-", c.seed))
 	must.Succeed(c, errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)))
 	for _, n := range c.allNodes() {
 		must.Succeed(c, os.WriteFile(filepath.Join(dir, n.Name+".log"), []byte(n.log()), 0o644))
@@ -161,5 +163,5 @@ func (c *campaign) report() {
 	must.Succeed(c, os.WriteFile(filepath.Join(dir, "clients"), clients.Bytes(), 0o644))
 	must.Succeed(c, os.WriteFile(filepath.Join(dir, "timeline"), []byte(strings.Join(c.timeline, "\n")), 0o644))
 	c.Logf("timeline:\n%s", strings.Join(c.timeline[max(len(c.timeline)-100, 0):], "\n"))
-	c.Logf("failed with seed %d; the logs are in %s; replay with: make qualify SEED=%[1]d", *seed, dir)
+	c.Logf("failed with seed %d; the logs are in %s; replay with: make qualify SEED=%[1]d", c.seed, dir)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
@@ -29,7 +30,7 @@ func appendBatch(b []byte, records uint64, messages []byte) []byte {
 }
 
 func TestWalkerVisitsEveryOffsetOnce(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		const first = 100
 		from := rapid.Uint64Range(first-5, first+30).Draw(t, "from")
 		c := &stream.Chunk{Header: stream.Header{First: first}}

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 func encode(sections ...any) (b []byte) {
@@ -113,7 +114,7 @@ func TestSectionsInAnyOrder(t *testing.T) {
 		Composite(DescHeader, true), Described{DescMessageAnnotations, Map{Symbol("x-a"), true}}, Composite(DescProperties, "id"),
 		Described{DescApplicationProperties, Map{"a", true}}, Described{DescData, []byte("hello")},
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		m := new(Converter).FromEntry(encode(rapid.Permutation(sections).Draw(t, "sections")...), "stream", -1)
 		defer m.Release()
 		p, err := Codec{}.Decode(m.Props())
@@ -144,7 +145,7 @@ func drawValue(t *rapid.T, depth int) table.Value {
 
 func TestStreamEntriesKeep091Messages(t *testing.T) {
 	codec := amqp.PropertyCodec{}
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		text := func() string { return rapid.StringN(-1, -1, 255).Draw(t, "text") }
 		p := table.Properties{
 			Has:         table.Present(rapid.Uint16().Draw(t, "flags")) | table.HasDeliveryMode | table.HasHeaders,

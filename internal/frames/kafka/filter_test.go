@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 type failer interface{ Fatalf(string, ...any) }
@@ -54,7 +55,7 @@ func checkFilter(t failer, f *Filter, b Batch, keep func(uint64) bool) Batch {
 
 func TestFilterKeepsTheChosenRecords(t *testing.T) {
 	var f Filter
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		records := drawRecords(t)
 		b := Batch(kafkatest.Batch(rapid.Int16Range(0, 4).Draw(t, "compression"), records...))
 		b.Place(1000)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
@@ -35,7 +36,7 @@ func show(r *kmsg.Record) string {
 }
 
 func TestCheckAcceptsEveryValidBatch(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		want := drawRecords(t)
 		c, e := Check(kafkatest.Batch(rapid.Int16Range(0, 4).Draw(t, "compression"), want...))
 		if e != nil {
@@ -65,7 +66,7 @@ func TestCheckAcceptsEveryValidBatch(t *testing.T) {
 
 func TestBuilderAgreesWithKmsg(t *testing.T) {
 	var w Builder
-	rapid.Check(t, func(t *rapid.T) {
+	seeded.Check(t, func(t *rapid.T) {
 		records := drawRecords(t)
 		w.Reset()
 		for i, r := range records {

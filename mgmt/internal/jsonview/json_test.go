@@ -3,12 +3,12 @@ package jsonview
 import (
 	"encoding/json"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
 
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -102,11 +102,12 @@ func TestSortByTheFirst(t *testing.T) {
 	type item struct {
 		N int `json:"n"`
 	}
+	rng := seeded.Rand(t)
 	view := func(i *item, _ Parts) item { return *i }
 	for range 200 {
-		list := make([]item, rand.IntN(1000))
+		list := make([]item, rng.IntN(1000))
 		for i := range list {
-			list[i].N = rand.IntN(300)
+			list[i].N = rng.IntN(300)
 		}
 		for _, reverse := range []bool{false, true} {
 			whole := SortBy(list, "n", reverse, len(list), view)
@@ -118,7 +119,7 @@ func TestSortByTheFirst(t *testing.T) {
 			}) {
 				t.Fatal("not sorted")
 			}
-			first := rand.IntN(len(list) + 1)
+			first := rng.IntN(len(list) + 1)
 			if got := SortBy(list, "n", reverse, first, view); !slices.Equal(got, whole[:first]) {
 				t.Fatalf("the first %d of %d: %v, want %v", first, len(list), got, whole[:first])
 			}

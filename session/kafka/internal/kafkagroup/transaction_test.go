@@ -1,7 +1,6 @@
 package kafkagroup
 
 import (
-	"flag"
 	"fmt"
 	"maps"
 	"math"
@@ -17,10 +16,9 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
-
-var seeds = flag.Int("seeds", 20, "number of runs of the transaction simulation")
 
 const transactionTimeout = time.Minute
 
@@ -353,19 +351,16 @@ func (s *scene) decided(known ledger, n int) bool {
 }
 
 func TestTransactionsSurviveACrashAtEveryWrite(t *testing.T) {
-	for seed := range uint64(*seeds) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			play(t, onDisk, func(s *scene) {
-				images := s.simulate(rand.New(rand.NewPCG(seed, 0)))
-				s.equal("there are crash images", len(images) > 0, true)
-				for image, known := range images {
-					s.stop()
-					s.disk = image
-					s.start()
-					s.verify(known)
-				}
-			})
+	seeded.Each(t, 3, 20, func(t *testing.T, seed uint64) {
+		play(t, onDisk, func(s *scene) {
+			images := s.simulate(rand.New(rand.NewPCG(seed, 0)))
+			s.equal("there are crash images", len(images) > 0, true)
+			for image, known := range images {
+				s.stop()
+				s.disk = image
+				s.start()
+				s.verify(known)
+			}
 		})
-	}
+	})
 }
