@@ -16,7 +16,8 @@ cd "$(dirname "$0")/.."
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 trap 'exit 1' INT TERM
-go build -o "$dir" ./cmd/firemq ./bench/paired
+go build -o "$dir" ./cmd/firemq
+go build -C bench/paired -o "$dir" .
 
 case ${1:-0.5} in
 [0-9]*) set -- -publish -turn "${1:-0.5}s" -rounds "${2:-12}" ;;

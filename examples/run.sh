@@ -23,6 +23,6 @@ for program in hello work_queues; do
   LD_LIBRARY_PATH=.cache/c/lib run .cache/dart/bin/dart "examples/dart/$program.dart"
 done
 run go run ./examples/go/amqp_hello
-run go run ./examples/go/amqp10_hello
+run go run -C examples/go/amqp10_hello .
 run go run ./examples/go/stream_replay
-[ -z "${STREAM_URL:-}" ] || run go run ./examples/go/stream_protocol
+[ -z "${STREAM_URL:-}" ] || run go run -C examples/go/stream_protocol .

@@ -25,7 +25,6 @@ type place struct{ queue, seq uint64 }
 // model is what the journal should hold. Each message's target is settled at most once.
 type model struct {
 	t       *testing.T
-	seed    uint64
 	rng     *rand.Rand
 	mem     *vfs.Mem
 	j       *Journal
@@ -38,7 +37,7 @@ type model struct {
 }
 
 func newModel(t *testing.T, seed uint64) *model {
-	return &model{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), mem: vfs.NewMem(), settled: map[place]int{}}
+	return &model{t: t, rng: rand.New(rand.NewPCG(seed, 1)), mem: vfs.NewMem(), settled: map[place]int{}}
 }
 
 func (m *model) fatalf(format string, args ...any) {

@@ -1,18 +1,15 @@
 package mgmt_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/server"
@@ -22,54 +19,65 @@ import (
 // group "billing" has committed offset 2 of the first, and its member owns both. The group "audit"
 // has no member, and has committed offset 1 of the second.
 func startKafkaGroups(t *testing.T, o server.Options) *client {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
 	o.AMQP, o.Fire, o.HTTP, o.Kafka.Plain.Address = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	o.Data = t.TempDir()
-	s, err := server.Start(context.Background(), o)
-	must(err)
-	t.Cleanup(func() { must(s.Shutdown(context.Background())) })
-	c := &client{t: t, s: s, base: "http://" + s.HTTPAddr().String(), user: "guest", password: "guest"}
+	c := startWith(t, o)
 	c.want(204, "PUT", "/stream/super-streams/%2F/orders", object{"partitions": 2})
-	var addr string
-	for _, l := range get[api.Overview](c, "/overview").Listeners {
-		if l.Protocol == "kafka" {
-			addr = fmt.Sprint("127.0.0.1:", l.Port)
-		}
-	}
-	k, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ClientID("worker"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	must(err)
-	defer k.Close()
+	k := c.dialKafka()
 	for i := range int32(8) {
-		must(k.ProduceSync(ctx, &kgo.Record{Topic: "orders", Partition: i / 5}).FirstErr())
+		c.produceOrder(k, nil, i/5, kafkatest.Batch(0, kmsg.Record{}))
 	}
-	for group, o := range map[string]kadm.Offset{"billing": {At: 2}, "audit": {Partition: 1, At: 1}} {
-		must(kadm.NewClient(k).CommitAllOffsets(ctx, group, kadm.Offsets{"orders": {o.Partition: o}}))
+	for group, p := range map[string]kmsg.OffsetCommitRequestTopicPartition{"billing": {Offset: 2}, "audit": {Partition: 1, Offset: 1}} {
+		committed := kafkatest.Call[*kmsg.OffsetCommitResponse](k, &kmsg.OffsetCommitRequest{
+			Version: 8, Group: group, Generation: -1,
+			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}}},
+		})
+		c.wantKafkaCode(committed.Topics[0].Partitions[0].ErrorCode, 0)
 	}
 
-	// The member outlives its connection, because its session timeout is 30 minutes.
+	// The member needs no heartbeats, because its session timeout is 30 minutes.
 	join := &kmsg.JoinGroupRequest{
-		Group: "billing", SessionTimeoutMillis: 1800e3, RebalanceTimeoutMillis: 60e3, InstanceID: new("static"),
+		Version: 7, Group: "billing", SessionTimeoutMillis: 1800e3, RebalanceTimeoutMillis: 60e3, InstanceID: new("static"),
 		ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
 	}
-	joined, err := join.RequestWith(ctx, k)
-	must(err)
+	joined := kafkatest.Call[*kmsg.JoinGroupResponse](k, join)
+	c.wantKafkaCode(joined.ErrorCode, 0)
 	assignment := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{
 		{Topic: "orders", Partitions: []int32{1, 0, -1, 2}}, {Topic: "absent", Partitions: []int32{0}},
 	}}
 	sync := &kmsg.SyncGroupRequest{
-		Group: "billing", Generation: joined.Generation, MemberID: joined.MemberID, InstanceID: join.InstanceID,
+		Version: 4, Group: "billing", Generation: joined.Generation, MemberID: joined.MemberID, InstanceID: join.InstanceID,
 		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)}},
 	}
-	_, err = sync.RequestWith(ctx, k)
-	must(err)
+	c.wantKafkaCode(kafkatest.Call[*kmsg.SyncGroupResponse](k, sync).ErrorCode, 0)
 	return c
+}
+
+func (c *client) dialKafka() *kafkatest.Conn {
+	for _, l := range get[api.Overview](c, "/overview").Listeners {
+		if l.Protocol == "kafka" {
+			return kafkatest.Dial(c.t, fmt.Sprint("127.0.0.1:", l.Port), "worker")
+		}
+	}
+	c.t.Fatal("the overview has no Kafka listener")
+	return nil
+}
+
+func (c *client) produceOrder(k *kafkatest.Conn, transaction *string, partition int32, batch []byte) {
+	c.t.Helper()
+	partitions := []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}
+	produced := kafkatest.Call[*kmsg.ProduceResponse](k, &kmsg.ProduceRequest{
+		Version: 9, Acks: -1, TransactionID: transaction,
+		Topics: []kmsg.ProduceRequestTopic{{Topic: "orders", Partitions: partitions}},
+	})
+	c.wantKafkaCode(produced.Topics[0].Partitions[0].ErrorCode, 0)
+}
+
+func (c *client) wantKafkaCode(got, want int16) {
+	c.t.Helper()
+	if got != want {
+		c.t.Fatalf("Kafka error code %d, want %d", got, want)
+	}
 }
 
 func TestKafkaGroups(t *testing.T) {

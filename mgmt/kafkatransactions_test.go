@@ -1,14 +1,12 @@
 package mgmt_test
 
 import (
-	"errors"
-	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/server"
@@ -16,21 +14,21 @@ import (
 
 func TestKafkaTransactions(t *testing.T) {
 	c := startKafkaGroups(t, server.Options{})
-	var addr string
-	for _, l := range get[api.Overview](c, "/overview").Listeners {
-		if l.Protocol == "kafka" {
-			addr = fmt.Sprint("127.0.0.1:", l.Port)
-		}
-	}
-	k, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.TransactionalID("transfers"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer k.Close()
-	err = errors.Join(k.BeginTransaction(), k.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: 1}).FirstErr())
-	if err != nil {
-		t.Fatal(err)
-	}
+	k := c.dialKafka()
+	producer := kafkatest.Call[*kmsg.InitProducerIDResponse](k, &kmsg.InitProducerIDRequest{
+		Version: 4, TransactionalID: new("transfers"), TransactionTimeoutMillis: 40e3, ProducerID: -1, ProducerEpoch: -1,
+	})
+	c.wantKafkaCode(producer.ErrorCode, 0)
+	added := kafkatest.Call[*kmsg.AddPartitionsToTxnResponse](k, &kmsg.AddPartitionsToTxnRequest{
+		Version: 3, TransactionalID: "transfers", ProducerID: producer.ProducerID, ProducerEpoch: producer.ProducerEpoch,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "orders", Partitions: []int32{1}}},
+	})
+	c.wantKafkaCode(added.Topics[0].Partitions[0].ErrorCode, 0)
+	batch := kafkatest.Unsealed(0, kmsg.Record{})
+	batch.Attributes = kafkatest.Transactional
+	batch.ProducerID, batch.ProducerEpoch, batch.FirstSequence = producer.ProducerID, producer.ProducerEpoch, 0
+	c.produceOrder(k, new("transfers"), 1, kafkatest.Encode(batch))
+
 	const all, one, stable = "/kafka/transactions?columns=name,timeout,partitions", "/kafka/transactions/%2F/transfers", "/queues/%2F/orders-1?columns=last_stable_offset"
 	expect := func(user *client, path, want string) {
 		t.Helper()
@@ -57,7 +55,9 @@ func TestKafkaTransactions(t *testing.T) {
 	owner.want(404, "DELETE", one, nil)
 	expect(c, all, `[]`)
 	expect(c, stable, `{}`)
-	if err := k.EndTransaction(t.Context(), kgo.TryCommit); !errors.Is(err, kerr.ProducerFenced) {
-		t.Errorf("commit after the abort: %v", err)
-	}
+	ended := kafkatest.Call[*kmsg.EndTxnResponse](k, &kmsg.EndTxnRequest{
+		Version: 3, TransactionalID: "transfers", ProducerID: producer.ProducerID, ProducerEpoch: producer.ProducerEpoch, Commit: true,
+	})
+	const producerFenced = 90
+	c.wantKafkaCode(ended.ErrorCode, producerFenced)
 }

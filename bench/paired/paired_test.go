@@ -84,10 +84,12 @@ func TestDocumentsMatchTheResults(t *testing.T) {
 // The command runs in a process of its own, because it pins itself and Paho leaves goroutines.
 func buildPaired(t *testing.T) func(args ...string) (string, error) {
 	dir := t.TempDir()
-	build := exec.Command("go", "build", "-o", dir, ".", "../../cmd/firemq")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // the race detector's setting would miss the build cache
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+	for _, source := range []string{".", "../../cmd/firemq"} {
+		build := exec.Command("go", "build", "-C", source, "-o", dir, ".")
+		build.Env = append(os.Environ(), "CGO_ENABLED=0") // the race detector's setting would miss the build cache
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
 	}
 	return func(args ...string) (string, error) {
 		common := []string{"-build", "firemq=" + dir + "/firemq", "-rounds", "2", "-broker-cores", allCores, "-client-cores", allCores}

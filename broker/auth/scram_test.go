@@ -3,31 +3,30 @@ package auth
 import (
 	"context"
 	"crypto/pbkdf2"
+	"crypto/sha256"
+	"crypto/sha512"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/sasl/scram"
+	"github.com/firemq/firemq/internal/scramtest"
 )
 
-// converse runs franz-go's client up to its proof. finish checks the server's signature.
+// converse runs a client up to its proof. finish checks the server's signature.
 func converse(t testing.TB, s *Store, m Mechanism, name, password string) (x *Conversation, finish func() error) {
 	t.Helper()
-	client := scram.Auth{User: name, Pass: password}.AsSha256Mechanism()
+	h := sha256.New
 	if m == SCRAMSHA512 {
-		client = scram.Auth{User: name, Pass: password}.AsSha512Mechanism()
+		h = sha512.New
 	}
-	session, first, err := client.Authenticate(context.Background(), "")
+	session, first := scramtest.Begin(h, name, password)
+	x, err := s.BeginConversation(m, string(first), "key")
 	if err != nil {
 		t.Fatal(err)
 	}
-	x, err = s.BeginConversation(m, string(first), "key")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, final, err := session.Challenge([]byte(x.Challenge))
+	_, final, err := session.Respond([]byte(x.Challenge))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +34,7 @@ func converse(t testing.TB, s *Store, m Mechanism, name, password string) (x *Co
 		t.Fatal(err)
 	}
 	return x, func() error {
-		_, _, err := session.Challenge([]byte(x.Signature()))
+		_, _, err := session.Respond([]byte(x.Signature()))
 		return err
 	}
 }

@@ -97,7 +97,7 @@ var arrows = map[string][]string{
 	"internal/frames/mqtt":              {},
 	"session/stomp":                     {"broker", "broker/message", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/stomp", "session"},
 	"internal/frames/stomp":             {},
-	"internal/frames/kafka/kafkatest":   {},
+	"internal/frames/kafka/kafkatest":   {"internal/must"},
 	"session/kafka/internal/kafkagroup": {"broker", "internal/frames/kafka"},
 	"session/kafka":                     {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/flow", "internal/frames/kafka", "session/kafka/internal/kafkagroup", "pool", "session", "session/internal/driver"},
 	"internal/frames/stream":            {"internal/frames/chunk"},
@@ -162,6 +162,7 @@ var arrows = map[string][]string{
 	// Tests of the whole and programs for readers.
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
 	"internal/must":            {},
+	"internal/scramtest":       {},
 	"internal/seeded":          {},
 	"test/internal/brokertest": {"internal/apiclient", "internal/cluster/status", "internal/listeners", "internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
 	"test/internal/rawstream":  {"internal/frames/chunk", "internal/frames/stream"},
@@ -216,7 +217,7 @@ var testArrows = map[string][]string{
 	"test/oracle":   {"broker", "broker/auth", "broker/policy", "frames/amqp", "frames/amqp/text", "frames/table", "internal/rawamqp", "server"},
 	"test/pressure": {"frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go"},
 	"test/ui":       {"internal/frames/stream", "test/internal/rawstream"},
-	"mgmt":          {"frames/amqp", "internal/vfs", "server"}, // properties of messages, a broken disk, a whole broker
+	"mgmt":          {"frames/amqp", "internal/vfs", "server", "internal/frames/kafka/kafkatest"}, // properties of messages, a broken disk, a whole broker
 	"tracing":       {"sdk/go", "server"},
 
 	"mgmt/internal/stats":       {"broker/message", "frames/amqp", "frames/table"},
@@ -234,8 +235,9 @@ var testArrows = map[string][]string{
 	"broker/internal/stream":            {"internal/frames/kafka/kafkatest"},
 	"internal/frames/kafka":             {"internal/frames/kafka/kafkatest"},
 	"session/kafka/internal/kafkagroup": {"broker/message", "frames/amqp", "internal/frames/kafka/kafkatest", "internal/vfs"},
-	"session/kafka":                     {"internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
-	"test/kafka":                        {"internal/cluster/status", "mgmt/api"},
+	"session/kafka":                     {"frames/amqp", "internal/scramtest", "internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
+	"broker/auth":                       {"internal/scramtest"},
+	"test/kafka":                        {"internal/frames/kafka/kafkatest", "internal/scramtest", "internal/cluster/status", "mgmt/api"},
 
 	"test/qualify":         {"internal/cluster/status", "sdk/go"},
 	"test/federationbench": {"frames/amqp", "internal/rawamqp"},

@@ -1,6 +1,7 @@
 package tidy
 
 import (
+	"errors"
 	"go/parser"
 	"go/token"
 	"io/fs"
@@ -29,6 +30,9 @@ func parse(t *testing.T, path, text string) *source {
 func repository(t *testing.T) []*source {
 	t.Helper()
 	root := filepath.Join("..", "..")
+	if _, err := os.Stat(filepath.Join(root, "test")); errors.Is(err, fs.ErrNotExist) {
+		t.Skip("a module archive omits the repository's other modules")
+	}
 	var files []*source
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {

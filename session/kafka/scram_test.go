@@ -1,7 +1,7 @@
 package kafka
 
 import (
-	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"strings"
@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/firemq/firemq/internal/scramtest"
 )
 
 // loginSCRAM returns "ok", or what the client learns from a refusal. With version 0 of the handshake,
@@ -17,14 +18,15 @@ import (
 func (c *client) loginSCRAM(version int16, user, password string) string {
 	c.send(&kmsg.SASLHandshakeRequest{Version: version, Mechanism: "SCRAM-SHA-256"})
 	c.responses()
-	session, message, err := scram.Auth{User: user, Pass: password}.AsSha256Mechanism().Authenticate(context.Background(), "")
+	session, message := scramtest.Begin(sha256.New, user, password)
+	var err error
 	for step, done := 1, false; !done && err == nil; step++ {
 		if version == 0 {
 			c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...))
 			if c.Closed {
 				return fmt.Sprint("closed at step ", step)
 			}
-			done, message, err = session.Challenge(c.responses()[0])
+			done, message, err = session.Respond(c.responses()[0])
 			continue
 		}
 		c.send(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: message})
@@ -37,7 +39,7 @@ func (c *client) loginSCRAM(version int16, user, password string) string {
 		if r.ErrorCode != 0 {
 			return fmt.Sprint(*r.ErrorMessage, " at step ", step, string(r.SASLAuthBytes))
 		}
-		done, message, err = session.Challenge(r.SASLAuthBytes)
+		done, message, err = session.Respond(r.SASLAuthBytes)
 	}
 	if err != nil {
 		return err.Error()

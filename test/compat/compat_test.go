@@ -91,8 +91,10 @@ func TestExamples(t *testing.T) {
 		}
 	}
 	programs := t.TempDir()
-	if out, err := runEnv(t, suiteLimit, nil, ".", "go", "build", "-o", programs, "./examples/go/..."); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	for _, dir := range []string{"examples/go", "examples/go/amqp10_hello"} { // two modules
+		if out, err := runEnv(t, suiteLimit, nil, dir, "go", "build", "-o", programs, "./..."); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
 	}
 	for _, tutorial := range tutorials {
 		t.Run("python/"+tutorial.name, func(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 // The archives in testdata are data directories of each released format. They are never rewritten.
 // To add those of a new format:
 //
-//	FIREMQ_WRITE_FIXTURES=3 go test ./test/crash -run TestFixturesOpenWhole
+//	FIREMQ_WRITE_FIXTURES=3 go test -C test ./crash -run TestFixturesOpenWhole
 //
 // FIREMQ_BIN selects the binary that writes them.
 func TestFixturesOpenWhole(t *testing.T) {

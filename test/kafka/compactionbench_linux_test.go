@@ -33,7 +33,7 @@ const (
 // BenchmarkCompaction fills a stream, and turns compaction on while a producer appends to it. It
 // reports the broker's added memory, and the producer's p99 before, during and after the passes.
 //
-//	go test ./test/kafka -run '^$' -bench Compaction -timeout 1h -compaction-bytes 5000000000 -compaction-keys 10000000
+//	go test -C test ./kafka -run '^$' -bench Compaction -timeout 1h -compaction-bytes 5000000000 -compaction-keys 10000000
 func BenchmarkCompaction(b *testing.B) {
 	o := nodeOptions()
 	o.Data = b.TempDir()

@@ -181,7 +181,7 @@ const differencesFile = "differences.txt"
 const differencesHead = `# Known differences between FireMQ and RabbitMQ 4.2.5. Each entry has the script's name, the reason,
 # and the lines that differ: "- " is RabbitMQ's response and "+ " is FireMQ's. The test fails on an
 # unlisted difference and on a listed difference that no longer occurs.
-# "go test ./test/oracle -run TestCases -rewrite" regenerates the lines and keeps the reasons.
+# "go test -C test ./oracle -run TestCases -rewrite" regenerates the lines and keeps the reasons.
 `
 
 func loadDifferences(t *testing.T) (all []*difference) {

@@ -87,7 +87,7 @@ func runJava(t *testing.T, g *target) {
 func TestInteropExamples(t *testing.T) {
 	g := startFireMQ(t, "")
 	for name, want := range map[string]string{"stream_replay": "from 2: offset 2 is shipped", "stream_protocol": "stored offset 2"} {
-		cmd := exec.CommandContext(t.Context(), "go", "run", "../../examples/go/"+name)
+		cmd := exec.CommandContext(t.Context(), "go", "run", "-C", "../../examples/go/"+name, ".")
 		cmd.Env = append(os.Environ(), "AMQP_URL="+g.amqpURL, "STREAM_URL="+g.url())
 		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("%s: %v\n%s", name, err, out)

@@ -1,5 +1,5 @@
-// Package kafkatest encodes Kafka requests and record batches for tests. It uses kmsg, and so shares
-// no code with the parsers that it feeds.
+// Package kafkatest is a minimal Kafka client for tests. It uses kmsg, and so shares no code with
+// the parsers that it feeds.
 package kafkatest
 
 import (

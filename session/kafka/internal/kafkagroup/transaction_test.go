@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
@@ -112,11 +111,10 @@ func (s *scene) readCommitted(stream string) map[uint64]string {
 			p.AbortedTransactions = append(p.AbortedTransactions, kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: a.Producer, FirstOffset: a.First})
 		}
 		records.Release()
-		parsed, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: int64(offset), IsolationLevel: kgo.ReadCommitted()}, &p, nil, nil)
-		s.check(parsed.Err)
+		values, next := kafkatest.ReadCommitted(s, &p, int64(offset))
 		s.equal("the fetch advances", uint64(next) > offset, true)
-		for _, r := range parsed.Records {
-			fetched[uint64(r.Offset)] = string(r.Value)
+		for at, value := range values {
+			fetched[uint64(at)] = value
 		}
 		offset = uint64(next)
 	}

@@ -1,50 +1,41 @@
-package main
+package kafka
 
 import (
 	"context"
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/firemq/firemq/server"
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 func TestCtlManagesKafkaGroups(t *testing.T) {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	s, err := server.Start(ctx, server.Options{
-		AMQP: "127.0.0.1:0", Fire: "127.0.0.1:0", HTTP: "127.0.0.1:0", Data: t.TempDir(),
-		Kafka: server.Kafka{Plain: server.StreamListener{Address: "127.0.0.1:0"}},
-	})
-	must(err)
-	defer s.Shutdown(ctx)
-	env := map[string]string{"FIREMQ_HTTP_URL": "http://" + s.HTTPAddr().String()}
+	env := []string{"FIREMQ_HTTP_URL=" + startFireMQ(t).HTTPURL}
 	expect := func(line, want string) []string {
 		t.Helper()
-		got := runWith(ctx, env, "", strings.Fields("ctl "+line)...)
-		match := regexp.MustCompile(want).FindStringSubmatch(got.out + got.err)
+		got := brokertest.Run(t, "", env, strings.Fields("ctl "+line)...)
+		match := regexp.MustCompile(want).FindStringSubmatch(got.Stdout + got.Stderr)
 		if match == nil {
-			t.Fatalf("ctl %s: want %s\n%s%s", line, want, got.out, got.err)
+			t.Fatalf("ctl %s: want %s\n%s%s", line, want, got.Stdout, got.Stderr)
 		}
 		return match
 	}
 	port := expect("overview", `kafka on 127.0.0.1 port (\d+)`)[1]
 	k, err := kgo.NewClient(kgo.SeedBrokers("127.0.0.1:"+port), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("orders"))
-	must(err)
+	must.Succeed(t, err)
 	defer k.Close()
-	must(k.ProduceSync(ctx, kgo.StringRecord("a"), kgo.StringRecord("b")).FirstErr())
+	must.Succeed(t, k.ProduceSync(ctx, kgo.StringRecord("a"), kgo.StringRecord("b")).FirstErr())
 	for group, offset := range map[string]int64{"audit": 2, "billing\x1b": 1} {
-		must(kadm.NewClient(k).CommitAllOffsets(ctx, group, kadm.Offsets{"orders": {0: {At: offset}}}))
+		must.Succeed(t, kadm.NewClient(k).CommitAllOffsets(ctx, group, kadm.Offsets{"orders": {0: {At: offset}}}))
 	}
 	expect("list kafka-groups", `^NAME +STATE +MEMBERS +PARTITIONS +LAG\nbilling\? +Empty +0 +1 +1\naudit +Empty +0 +1 +0\n$`)
 	expect("list kafka-groups -A --sort name", `LAG\n/ +audit `)
@@ -62,15 +53,18 @@ func TestCtlManagesKafkaGroups(t *testing.T) {
 
 	expect("list streams", `MAX-LAG\norders `)
 	_, err = kadm.NewClient(k).CreateTopic(ctx, 1, -1, map[string]*string{"cleanup.policy": new("compact")}, "table")
-	must(err)
+	must.Succeed(t, err)
 	expect("list streams --sort name", `MAX-LAG +COMPACTED\norders .* no\ntable .* yes\n$`)
 
 	producer, err := kgo.NewClient(kgo.SeedBrokers("127.0.0.1:"+port), kgo.TransactionalID("transfers"), kgo.DefaultProduceTopic("orders"))
-	must(err)
+	must.Succeed(t, err)
 	defer producer.Close()
-	must(producer.BeginTransaction())
-	must(producer.ProduceSync(ctx, kgo.StringRecord("c")).FirstErr())
+	must.Succeed(t, producer.BeginTransaction())
+	must.Succeed(t, producer.ProduceSync(ctx, kgo.StringRecord("c")).FirstErr())
 	expect("list kafka-transactions", `^NAME +AGE-MS +TIMEOUT-MS +PARTITIONS\ntransfers +\d+ +40000 +1\n$`)
 	expect("abort-kafka-transaction transfers", "Kafka transaction transfers aborted")
 	expect("abort-kafka-transaction transfers", "no open Kafka transaction 'transfers' in vhost '/'")
+	if err := producer.EndTransaction(ctx, kgo.TryCommit); !errors.Is(err, kerr.ProducerFenced) {
+		t.Errorf("commit after the abort: %v", err)
+	}
 }
