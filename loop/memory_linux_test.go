@@ -10,6 +10,8 @@ import (
 	"runtime/debug"
 	"syscall"
 	"testing"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // rss is the resident memory of this process in bytes.
@@ -30,10 +32,7 @@ func rss(t *testing.T) int {
 // TestIdleConnectionsAreSmall measures 5,000 connections that have each echoed three messages.
 func TestIdleConnectionsAreSmall(t *testing.T) {
 	const n, limit = 5000, 2560
-	var files syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur < 2*n+200 {
-		t.Skipf("only %d files", files.Cur)
-	}
+	tier.NeedFiles(t, 2*n)
 	s := start(t, Options{Log: quiet})
 	addr := netip.MustParseAddrPort(listen(t, s, echo))
 	alone := rss(t)

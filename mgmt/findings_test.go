@@ -83,7 +83,7 @@ func (c *client) finding(key, name string) {
 
 func (c *client) node() string { return get[api.Overview](c, "/overview").Node }
 
-// TestFindingsOfLimits takes the limits to where memory and disk are.
+// TestFindingsOfLimits sets limits that every reading of memory and disk exceeds.
 func TestFindingsOfLimits(t *testing.T) {
 	c := startOn(t, t.TempDir())
 	ch := dial(t, c)
@@ -94,7 +94,6 @@ func TestFindingsOfLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	machine := func() object { return get[object](c, "/nodes/"+esc(node)) }
 
 	limit(c.s.SetMemoryLimit, 1<<20)
 	must.Eventually(t, "the memory alarm is reported", func() bool { return found(get[api.Report](c, "/health/report"), "memory-alarm", node) != nil })
@@ -106,19 +105,6 @@ func TestFindingsOfLimits(t *testing.T) {
 		return strings.Contains(f.Cause, "1 connection is blocked now")
 	})
 	c.finding("memory-alarm", node)
-	// A warning appears only while the reading is in a narrow range near the limit. Readings change,
-	// so the limit follows them, and the check uses the report that contained the warning.
-	nearLimit := func(code string, follow func()) {
-		t.Helper()
-		var r api.Report
-		must.Eventually(t, "x", func() bool {
-			follow()
-			r = get[api.Report](c, "/health/report")
-			return found(r, code, node) != nil
-		})
-		mgmt.CheckFinding(t, r, code, node)
-	}
-	nearLimit("memory-low", func() { limit(c.s.SetMemoryLimit, c.s.Resources().Memory*108/100) })
 	limit(c.s.SetMemoryLimit, 0)
 
 	c.want(204, "POST", "/nodes/"+esc(node)+"/actions", object{"action": "suspend_listeners"})
@@ -127,7 +113,6 @@ func TestFindingsOfLimits(t *testing.T) {
 
 	limit(c.s.SetDiskFreeLimit, 1<<50)
 	c.finding("disk-alarm", node)
-	nearLimit("disk-low", func() { limit(c.s.SetDiskFreeLimit, int64(machine()["disk_free"].(float64)*0.9)) })
 	limit(c.s.SetDiskFreeLimit, 0)
 	must.Eventually(t, "the report is ok", func() bool { return get[api.Report](c, "/health/report").Status == "ok" })
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
 const (
@@ -67,7 +68,7 @@ type doctor struct {
 func (d *doctor) sees(user string) bool { return d.onlyUser == "" || d.onlyUser == user }
 
 func (d *doctor) report(vhosts []string) api.Report {
-	d.resources()
+	d.resources(d.s.machine())
 	d.cluster()
 	d.sockets()
 	d.admission()
@@ -115,8 +116,7 @@ func (d *doctor) backends() {
 }
 
 // resources looks at memory and disk.
-func (d *doctor) resources() {
-	m := d.s.machine()
+func (d *doctor) resources(m stats.Machine) {
 	blocked := 0
 	for c := range d.s.opt.Broker.EachConnection() {
 		if c.State == broker.StateBlocked {

@@ -24,6 +24,7 @@ import (
 	frames "github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/rawamqp"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt"
 	fire "github.com/firemq/firemq/sdk/go"
 )
@@ -207,6 +208,7 @@ func (b *testBroker) publishTo(queue string, n, size int, mode uint8) *amqp.Chan
 // So does the kind that a load is for, where it is one alone. What the management API says of all kinds together is the
 // resident memory.
 func TestMemoryIsAccounted(t *testing.T) {
+	tier.NeedFiles(t, 4000)
 	messages := func(m *broker.Memory) int64 { return m.Messages }
 	queues := func(m *broker.Memory) int64 { return m.Queues }
 	topology := func(m *broker.Memory) int64 { return m.Topology }

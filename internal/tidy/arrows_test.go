@@ -162,6 +162,7 @@ var arrows = map[string][]string{
 	// Tests of the whole and programs for readers.
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
 	"internal/must":            {},
+	"internal/tier":            {},
 	"internal/scramtest":       {},
 	"internal/seeded":          {},
 	"test/internal/brokertest": {"internal/apiclient", "internal/cluster/status", "internal/listeners", "internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
@@ -187,7 +188,7 @@ var arrows = map[string][]string{
 }
 
 // testSupport lists the packages that every test may import.
-var testSupport = []string{"internal/leak", "internal/must", "internal/seeded", "internal/testca"}
+var testSupport = []string{"internal/leak", "internal/must", "internal/seeded", "internal/testca", "internal/tier"}
 
 // testArrows says what the tests of a package may import beside its arrows, itself and testSupport.
 var testArrows = map[string][]string{

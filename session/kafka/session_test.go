@@ -20,6 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/frames/amqp"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/internal/leak"
@@ -55,7 +57,8 @@ func newScene(t testing.TB, journal string) *scene {
 	var err error
 	s.broker, _, err = broker.Open(broker.Options{
 		Start: broker.Snapshot{VHosts: []string{"/"}}, JournalDir: journal, FS: upgrading{&vfs.Faults{FS: vfs.NewMem(), Check: s.disk.Check}, &s.format},
-		Audit: slog.New(slog.NewTextHandler(&s.audit, nil)),
+		Audit:  slog.New(slog.NewTextHandler(&s.audit, nil)),
+		Codecs: map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}},
 	})
 	if err != nil || s.broker.AddFirstUser("guest", "guest") != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,12 +16,14 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/testca"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -35,6 +38,16 @@ func openAMQP(c net.Conn) (*amqp.Connection, error) {
 func loginAMQP(c net.Conn) error {
 	_, err := openAMQP(c)
 	return err
+}
+
+// refusedAMQP succeeds only if the broker closes the connection without starting the handshake.
+func refusedAMQP(c net.Conn) error {
+	io.WriteString(c, "AMQP\x00\x00\x09\x01") // a failure shows in the read
+	_, err := c.Read(make([]byte, 1))
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return nil
+	}
+	return cmp.Or(err, errors.New("the broker started the handshake"))
 }
 
 func loginMQTT(c net.Conn) error {
@@ -156,6 +169,7 @@ const noElections = "--cluster-election-timeout=5s"
 
 func TestSimultaneousTLSClientsAllConnect(t *testing.T) {
 	const clients = 1200
+	tier.NeedFiles(t, 4*clients)
 	// All clients share one process. On a busy machine, one of them can pause for longer than the default.
 	const patient = "--handshake-timeout=2m"
 	t.Run("standalone", func(t *testing.T) {
@@ -202,6 +216,7 @@ func TestHandshakeTimeoutExtendsTheTLSHandshake(t *testing.T) {
 }
 
 func TestStalledClientsDoNotKeepOthersOut(t *testing.T) {
+	tier.NeedFiles(t, 7000)
 	b := startSecure(t, "--proxy-protocol=mqtts", "--trusted-proxies=127.0.0.1")
 	send := func(text string) login {
 		return func(c net.Conn) error {
@@ -231,25 +246,11 @@ func TestStalledClientsDoNotKeepOthersOut(t *testing.T) {
 // A node lets only a few clients wait for a leader. The others must not queue behind them for minutes.
 func TestLeaderlessNodeRefusesAllItsClients(t *testing.T) {
 	const clients = 2000
+	tier.NeedFiles(t, clients)
 	nodes := newCluster(t, quickElections).start().healthy()
 	nodes[0].kill()
 	nodes[1].kill()
-	c := newCrowd(t)
-	var all sync.WaitGroup
-	var expired atomic.Int64
-	for range clients {
-		all.Go(func() {
-			began := time.Now()
-			c.connect(nodes[2].address(nodes[2].amqp), patience, loginAMQP)
-			if time.Since(began) >= patience {
-				expired.Add(1)
-			}
-		})
-	}
-	all.Wait()
-	if c.failed.Load() != clients || expired.Load() > 0 {
-		t.Fatalf("%d of %d clients failed, and %d of them were left waiting", c.failed.Load(), clients, expired.Load())
-	}
+	mustConnect(t, clients, refusedAMQP, nodes[2].address(nodes[2].amqp))
 }
 
 // No election can succeed here, so the time until the refusal is the longest that a client can wait.
@@ -260,9 +261,7 @@ func TestClientWaitsLongerThanAnElection(t *testing.T) {
 	began := time.Now()
 	nodes[0].kill()
 	nodes[1].kill()
-	if newCrowd(t).connect(nodes[2].address(nodes[2].amqp), patience, loginAMQP) {
-		t.Fatal("a node without a majority accepted a client")
-	}
+	mustConnect(t, 1, refusedAMQP, nodes[2].address(nodes[2].amqp))
 	if waited := time.Since(began); waited < 2*electionTimeout {
 		t.Errorf("the client was refused after %v, but an election can take %v", waited, 2*electionTimeout)
 	}
@@ -270,6 +269,7 @@ func TestClientWaitsLongerThanAnElection(t *testing.T) {
 
 func TestClusterHoldsMoreClientsThanOneBroker(t *testing.T) {
 	const files = 1024
+	tier.NeedFiles(t, 3*files)
 	c := newCluster(t, noElections)
 	for _, n := range c.nodes {
 		n.prefix = []string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && GOMAXPROCS=2 exec "$@"`, files), "sh"}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -58,7 +59,7 @@ func TestManyIdleConnections(t *testing.T) {
 func manyIdleConnections(t testing.TB, kind string, most int64) {
 	const many, processes = 10_000, 2
 	b := brokertest.Start(t, brokertest.Options{Flags: []string{"--log-level", "error"}})
-	needFiles(t, b, many)
+	tier.NeedFiles(t, many)
 	var crowds [processes]*crowd
 	for i := range crowds {
 		crowds[i] = startCrowd(t, b)
@@ -106,7 +107,7 @@ func TestReconnectStorm(t *testing.T) { reconnectStorm(t) }
 func reconnectStorm(t testing.TB) (slowest time.Duration) {
 	const many = 2000
 	b := brokertest.Start(t, brokertest.Options{Flags: []string{"--log-level", "error"}})
-	needFiles(t, b, many)
+	tier.NeedFiles(t, many)
 	p := startPair(t, b)
 	c := startCrowd(t, b)
 	c.do(t, "open AMQP+channel %d", many)
@@ -123,19 +124,6 @@ func reconnectStorm(t testing.TB) (slowest time.Duration) {
 	p.stop()
 	roundTrip(t, b)
 	return slowest
-}
-
-// needFiles skips a test when the broker may not have so many open files.
-func needFiles(t testing.TB, b *brokertest.Broker, n int) {
-	t.Helper()
-	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", b.Pid()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, line, _ := strings.Cut(string(limits), "Max open files")
-	if limit, err := strconv.Atoi(strings.Fields(line)[0]); err == nil && limit < n+100 {
-		t.Skipf("the broker may open %d files, and the test needs %d: raise the hard limit (ulimit -Hn)", limit, n+100)
-	}
 }
 
 // Connections that come and go leave no memory, no goroutine and no descriptor behind.

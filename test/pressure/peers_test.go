@@ -29,6 +29,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/rawamqp"
+	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -227,7 +228,7 @@ func TestUnfinishedHandshakes(t *testing.T) {
 		}
 		t.Run(kind, func(t *testing.T) {
 			b, peak := limited(t, "--log-level", "error")
-			needFiles(t, b, many)
+			tier.NeedFiles(t, many)
 			c := startCrowd(t, b)
 			c.do(t, "stall %s %d", kind, many)
 			keep(t, "they are refused, or wait", func() bool { return true })
