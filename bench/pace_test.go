@@ -4,6 +4,8 @@ import (
 	"math"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func TestPace(t *testing.T) {
@@ -126,6 +128,7 @@ func TestJitter(t *testing.T) {
 // intended send times 50 messages or more have waited for 50 ms and more. A client that measured from
 // when it could send would have 10 of them (coordinated omission).
 func TestRateModeMeasuresFromTheIntendedTime(t *testing.T) {
+	tier.Load(t)
 	urls(t, faults{stall: 50, stallFor: 100 * time.Millisecond}, func(t *testing.T, b *fake, url string) {
 		o := short(url)
 		o.Rate, o.Window, o.Duration, o.Count = 1000, 10, 0, 300

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/server"
 )
 
@@ -95,6 +96,7 @@ func TestInvalidPatterns(t *testing.T) {
 // The broker closes the channel of a refused declaration. A cleanup on that channel would wait for
 // the whole timeout.
 func TestRefusedDeclarationEndsTheRunAtOnce(t *testing.T) {
+	tier.Load(t)
 	o := counted(startCountingBroker(t, new(atomic.Int64)))
 	o.QueueArguments = map[string]any{"x-max-length": -1}
 	o.Patience = time.Minute

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // short is a run that is over soon.
@@ -39,6 +41,7 @@ func urls(t *testing.T, f faults, test func(t *testing.T, b *fake, url string)) 
 }
 
 func TestRunDeliversEverything(t *testing.T) {
+	tier.Load(t)
 	for name, change := range map[string]func(*Options){
 		"one each":           func(o *Options) {},
 		"smallest body":      func(o *Options) { o.Size = MinSize },
@@ -116,6 +119,7 @@ func TestRunDeliversEverything(t *testing.T) {
 }
 
 func TestRunCountsLoss(t *testing.T) {
+	tier.System(t)
 	urls(t, faults{drop: 100}, func(t *testing.T, b *fake, url string) {
 		t.Parallel() // each run waits for the lost messages
 		o := counted(url)
@@ -177,6 +181,7 @@ func TestRunWaitsWhilePaused(t *testing.T) {
 }
 
 func TestRunEndsWithTheBrokersWords(t *testing.T) {
+	tier.System(t)
 	for name, c := range map[string]struct {
 		faults   faults
 		patience time.Duration
@@ -235,6 +240,7 @@ func TestRunOverTwoProtocols(t *testing.T) {
 }
 
 func TestRunWithoutConfirms(t *testing.T) {
+	tier.Load(t)
 	urls(t, faults{}, func(t *testing.T, b *fake, url string) {
 		o := counted(url)
 		o.NoConfirms, o.Size = true, tailCopy+5000
@@ -264,6 +270,7 @@ func TestRunLeavesPredeclaredQueues(t *testing.T) {
 
 // TestWorkDelaysWhatCameWithIt: of 20 messages that come together the last has waited for the work of 19.
 func TestWorkDelaysWhatCameWithIt(t *testing.T) {
+	tier.Load(t)
 	urls(t, faults{}, func(t *testing.T, b *fake, url string) {
 		o := short(url)
 		o.Duration, o.Count, o.Work = 0, 20, 5*time.Millisecond
@@ -276,6 +283,7 @@ func TestWorkDelaysWhatCameWithIt(t *testing.T) {
 
 // TestConsumeRate takes no more than the rate allows over the measured time, and all of it after that.
 func TestConsumeRate(t *testing.T) {
+	tier.Load(t)
 	urls(t, faults{}, func(t *testing.T, b *fake, url string) {
 		o := short(url)
 		o.Consumers, o.ConsumeRate, o.Duration = 2, 200, 300*time.Millisecond
@@ -379,6 +387,7 @@ func TestRunSaysWhyItCannotConnect(t *testing.T) {
 }
 
 func TestRunStopsEarlyAndStillCounts(t *testing.T) {
+	tier.Load(t)
 	b := newFake(t, faults{})
 	ctx, cancel := context.WithCancel(t.Context())
 	o := short(b.amqpURL())
@@ -394,6 +403,7 @@ func TestRunStopsEarlyAndStillCounts(t *testing.T) {
 }
 
 func TestRunMeasuresTheBroker(t *testing.T) {
+	tier.Load(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func timeoutArg(ms int64) table.Table {
@@ -365,6 +366,7 @@ func TestNoDeliveryIsLateBehindHeldFrames(t *testing.T) {
 
 // A disk that keeps upkeep waiting keeps nobody's deliveries from being late.
 func TestLateDeliveriesAreSeenWhileTheDiskIsBusy(t *testing.T) {
+	tier.System(t)
 	b := memoryBroker(t, Options{ConsumerTimeout: time.Millisecond})
 	c := connect(t, b)
 	c.declare(QueueDeclare{Name: "q"})

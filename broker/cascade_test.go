@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/route"
 )
@@ -76,6 +77,7 @@ func TestClosingDeletesManyQueuesOutsideTheLoop(t *testing.T) {
 }
 
 func TestDeletingAnEmptyQueueAllocatesLittle(t *testing.T) {
+	tier.Load(t)
 	c := connect(t, memoryBroker(t, Options{}))
 	for i := range manyObjects {
 		c.declare(QueueDeclare{Name: fmt.Sprint(i), Exclusive: true})

@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -79,6 +80,7 @@ func TestCompactionSharesSyncs(t *testing.T) {
 }
 
 func TestDeadLettersDoNotWaitForCompaction(t *testing.T) {
+	tier.System(t)
 	var gate vfs.Gate
 	b, c := wastefulBroker(t, gate.Check)
 	other := connect(t, b)

@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -154,6 +155,7 @@ func TestCommitWaitsForDiskSpace(t *testing.T) {
 }
 
 func TestDeadLettersKeepTheirOrderWithoutDiskSpace(t *testing.T) {
+	tier.System(t)
 	s := newSpaceBroker(t, memDisk(), Snapshot{})
 	target := s.bind("target", "quorum")
 	s.declare(QueueDeclare{Name: "source", Durable: true, Args: table.Table{{Name: "x-dead-letter-exchange", Value: table.StringValue("x")}}})

@@ -391,11 +391,10 @@ func TestKeysOutliveTheSegmentsOfTheirMessages(t *testing.T) {
 // TestDuplicatesAfterACrash: publishers repeat what was not confirmed, the broker crashes at random and comes
 // back from the log or a checkpoint. No key is ever in the queue twice, and nothing confirmed is missing.
 func TestDuplicatesAfterACrash(t *testing.T) {
-	seed := seeded.Seed(t)
-	for round := range uint64(12) {
-		r := rand.New(rand.NewPCG(seed, round))
+	seeded.Each(t, 2, 12, func(t *testing.T, seed uint64) {
+		r := rand.New(rand.NewPCG(seed, 0))
 		args := deduplicates(table.Field{Name: "x-cache-size", Value: table.IntValue(1000)})
-		present := round%2 == 1
+		present := seed%2 == 1
 		if present {
 			args = deduplicates()
 		}
@@ -477,22 +476,22 @@ func TestDuplicatesAfterACrash(t *testing.T) {
 		slices.Sort(got)
 		for i, k := range got {
 			if i > 0 && got[i-1] == k {
-				t.Fatalf("round %d: %s is there twice", round, k)
+				t.Fatalf("seed %d: %s is there twice", seed, k)
 			}
 			if settled[k] {
-				t.Fatalf("round %d: %s was acked and is there again", round, k)
+				t.Fatalf("seed %d: %s was acked and is there again", seed, k)
 			}
 		}
 		for k := range safe {
 			if _, found := slices.BinarySearch(got, k); !found && !settled[k] {
-				t.Fatalf("round %d: %s is missing", round, k)
+				t.Fatalf("seed %d: %s is missing", seed, k)
 			}
 		}
 		c.Close()
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-	}
+	})
 }
 
 // TestKeysOfAPolicyComeBack: a start finds policies in the journal that are in no snapshot yet, and keys are remembered by

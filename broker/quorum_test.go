@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 func TestQuorumQueueStoresTransientMessages(t *testing.T) {
@@ -187,60 +188,58 @@ func TestCrashCountsOnlyUnackedDeliveries(t *testing.T) {
 // Every message is acked or dead-lettered exactly once, and keeps its delivery count, through
 // random requeues, compaction and restarts. Batches are large enough to be packed.
 func TestQuorumConservesMessages(t *testing.T) {
-	for seed := range uint64(12) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, 0))
-			n := newTestNode(t)
-			n.quorum("q", atLeastOnceTo("dlq", number("x-delivery-limit", []int64{-1, 1000}[seed%2]))...)
-			live := make(map[string]int64)
-			var dead []string
-			for step := range 30 {
-				switch rng.IntN(8) {
-				case 0, 1:
-					var bodies []string
-					for i := range rng.IntN(500) {
-						bodies = append(bodies, fmt.Sprintf("%c%d.%d", "hnn"[rng.IntN(3)], step, i))
-						live[bodies[i]] = 0
-					}
-					n.put("q", strings.Join(bodies, " "))
-				case 2, 3, 4:
-					held := make(map[uint64]string)
-					var tags []uint64
-					for range rng.IntN(len(live) + 1) {
-						body, tag, count := n.fetch("q")
-						if want, ok := live[body]; !ok || count != want {
-							t.Fatalf("got %q with count %d, want count %d (queued: %t)", body, count, want, ok)
-						}
-						held[tag], tags = body, append(tags, tag)
-					}
-					for _, i := range rng.Perm(len(tags)) {
-						body, requeue := held[tags[i]], rng.IntN(4) > 0
-						n.ok(n.ch.Reject(tags[i], requeue))
-						if live[body]++; !requeue {
-							delete(live, body)
-							dead = append(dead, body)
-						}
-					}
-					n.elapse(1000)
-				case 5:
-					n.churn()
-				case 6:
-					n.restart()
-				case 7:
-					n.crash()
+	seeded.Each(t, 4, 12, func(t *testing.T, seed uint64) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		n := newTestNode(t)
+		n.quorum("q", atLeastOnceTo("dlq", number("x-delivery-limit", []int64{-1, 1000}[seed%2]))...)
+		live := make(map[string]int64)
+		var dead []string
+		for step := range 30 {
+			switch rng.IntN(8) {
+			case 0, 1:
+				var bodies []string
+				for i := range rng.IntN(500) {
+					bodies = append(bodies, fmt.Sprintf("%c%d.%d", "hnn"[rng.IntN(3)], step, i))
+					live[bodies[i]] = 0
 				}
+				n.put("q", strings.Join(bodies, " "))
+			case 2, 3, 4:
+				held := make(map[uint64]string)
+				var tags []uint64
+				for range rng.IntN(len(live) + 1) {
+					body, tag, count := n.fetch("q")
+					if want, ok := live[body]; !ok || count != want {
+						t.Fatalf("got %q with count %d, want count %d (queued: %t)", body, count, want, ok)
+					}
+					held[tag], tags = body, append(tags, tag)
+				}
+				for _, i := range rng.Perm(len(tags)) {
+					body, requeue := held[tags[i]], rng.IntN(4) > 0
+					n.ok(n.ch.Reject(tags[i], requeue))
+					if live[body]++; !requeue {
+						delete(live, body)
+						dead = append(dead, body)
+					}
+				}
+				n.elapse(1000)
+			case 5:
+				n.churn()
+			case 6:
+				n.restart()
+			case 7:
+				n.crash()
 			}
-			if got, _ := n.drain("q"); len(got) != len(live) {
-				t.Fatalf("%d messages left, want %d", len(got), len(live))
-			}
-			n.classic("dlq")
-			must.Eventually(t, "dead-lettering", func() bool { n.elapse(1000); return counts(n.b, "dlq").Ready >= len(dead) })
-			got, _ := n.drain("dlq")
-			slices.Sort(got)
-			slices.Sort(dead)
-			eq(t, "dead letters", got, dead)
-		})
-	}
+		}
+		if got, _ := n.drain("q"); len(got) != len(live) {
+			t.Fatalf("%d messages left, want %d", len(got), len(live))
+		}
+		n.classic("dlq")
+		must.Eventually(t, "dead-lettering", func() bool { n.elapse(1000); return counts(n.b, "dlq").Ready >= len(dead) })
+		got, _ := n.drain("dlq")
+		slices.Sort(got)
+		slices.Sort(dead)
+		eq(t, "dead letters", got, dead)
+	})
 }
 
 // The unacked messages fill whole blocks, so the normal level is empty when packed blocks follow.

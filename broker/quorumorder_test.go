@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 )
 
 // A checkpoint has the earlier deliveries and the journal has the later ones. Both must return to
@@ -130,20 +131,18 @@ func (n *testNode) checkpoint() {
 // Checkpoints and compaction only replace records. A history with them must therefore deliver the
 // same messages, in the same order and with the same counts, as the history without them.
 func TestMaintenanceDoesNotChangeDeliveries(t *testing.T) {
-	for seed := range uint64(16) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			want := deliveriesOfHistory(newTestNode(t), seed, false)
-			got := deliveriesOfHistory(newTestNode(t), seed, true)
-			for i := range min(len(got), len(want)) {
-				if got[i] != want[i] {
-					t.Fatalf("delivery %d is %s with maintenance and %s without", i, got[i], want[i])
-				}
+	seeded.Each(t, 4, 16, func(t *testing.T, seed uint64) {
+		want := deliveriesOfHistory(newTestNode(t), seed, false)
+		got := deliveriesOfHistory(newTestNode(t), seed, true)
+		for i := range min(len(got), len(want)) {
+			if got[i] != want[i] {
+				t.Fatalf("delivery %d is %s with maintenance and %s without", i, got[i], want[i])
 			}
-			if len(got) != len(want) {
-				t.Fatalf("%d deliveries with maintenance and %d without", len(got), len(want))
-			}
-		})
-	}
+		}
+		if len(got) != len(want) {
+			t.Fatalf("%d deliveries with maintenance and %d without", len(got), len(want))
+		}
+	})
 }
 
 // deliveriesOfHistory runs seeded operations on one queue, and returns each delivery's body and count.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -78,6 +79,7 @@ func TestStopFlushesConfirms(t *testing.T) {
 
 // A disk that does not write has clients wait for half of the time only.
 func TestStopDoesNotWaitForADeadDisk(t *testing.T) {
+	tier.System(t)
 	fs, gate, release := slowDisk()
 	b, _ := diskBroker(t, fs, Snapshot{})
 	c := connect(t, b)
@@ -139,6 +141,7 @@ func TestStallIsTold(t *testing.T) {
 // A broker that stops waits for nothing that a full disk cannot take: what a compaction copied, the topology of a
 // snapshot.
 func TestStopWhileTheDiskIsFull(t *testing.T) {
+	tier.System(t)
 	b, full, stalls := fillingBroker(t)
 	if err := b.AddFirstUser("guest", "guest"); err != nil {
 		t.Fatal(err)

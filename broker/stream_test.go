@@ -15,6 +15,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -137,6 +138,7 @@ func TestStreamPolicyAndTransaction(t *testing.T) {
 }
 
 func TestStreamReadErrorIsRetried(t *testing.T) {
+	tier.System(t)
 	n := newTestNode(t)
 	n.classic("s", streamType)
 	n.put("s", "a")

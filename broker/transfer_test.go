@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -232,7 +233,7 @@ func TestMoveBesideConsumers(t *testing.T) {
 
 // TestMoveSurvivesACrash cuts the power at any moment of a move: each message is in one of the queues, or in both.
 func TestMoveSurvivesACrash(t *testing.T) {
-	for seed := range uint64(40) {
+	seeded.Each(t, 10, 40, func(t *testing.T, seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		fs := vfs.NewMem()
 		open := func(fs *vfs.Mem, start Snapshot) *Broker {
@@ -308,5 +309,5 @@ func TestMoveSurvivesACrash(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-	}
+	})
 }

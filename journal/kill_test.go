@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -19,6 +20,7 @@ const killedDir = "FIREMQ_TEST_KILLED_JOURNAL"
 // TestKill kills a process that appends as fast as it can, and looks for all that it had said to
 // be safe.
 func TestKill(t *testing.T) {
+	tier.System(t)
 	if dir := os.Getenv(killedDir); dir != "" {
 		appendForever(dir)
 	}

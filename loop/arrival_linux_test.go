@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func TestLastArrivalIncludesUnreadInput(t *testing.T) {
+	tier.System(t)
 	both(t, func(t *testing.T, opt Options) {
 		paused := make(chan *Conn, 1)
 		nc := dial(t, listen(t, start(t, opt), func(c *Conn) Session {

@@ -14,6 +14,7 @@ import (
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // withAndWithoutSpareProcs runs a test with the loops sleeping in gnet, and in the idler.
@@ -103,6 +104,7 @@ func TestMovesLoseNothing(t *testing.T) {
 
 // The sessions block on a timer instead of computing, so that a second loop helps on a busy machine too.
 func TestLoadSpillsToASecondLoopAndReturns(t *testing.T) {
+	tier.Load(t)
 	s := start(t, Options{Log: quiet, Loops: 2})
 	first := s.engine.(*gnetEngine).loops[0]
 	var work atomic.Int64

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // childEnv says that the test binary is the server of TestOutOfFiles, and which.
@@ -24,6 +25,7 @@ const childEnv = "LOOP_TEST_OUT_OF_FILES"
 // and it accepts again when there are files. The child prints its address, and limits its files
 // when it reads a line.
 func TestOutOfFiles(t *testing.T) {
+	tier.System(t)
 	if kind := os.Getenv(childEnv); kind != "" {
 		outOfFiles(kind)
 		return

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -107,6 +108,7 @@ func heapBytes() int64 {
 }
 
 func TestPauseStopsAFlood(t *testing.T) {
+	tier.Load(t)
 	both(t, func(t *testing.T, opt Options) {
 		opt.Loops = 1
 		s := start(t, opt)

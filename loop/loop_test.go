@@ -19,6 +19,7 @@ import (
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/pool"
 	"github.com/firemq/firemq/session"
 )
@@ -412,6 +413,7 @@ func TestTickThatComesLate(t *testing.T) {
 }
 
 func TestPanicClosesOnlyItsConnection(t *testing.T) {
+	tier.System(t)
 	both(t, func(t *testing.T, opt Options) {
 		opt.Tick = time.Millisecond
 		opt.Loops = 1 // all share the loop that a panic must not end

@@ -31,6 +31,7 @@ func rss(t *testing.T) int {
 
 // TestIdleConnectionsAreSmall measures 5,000 connections that have each echoed three messages.
 func TestIdleConnectionsAreSmall(t *testing.T) {
+	tier.Load(t)
 	const n, limit = 5000, 2560
 	tier.NeedFiles(t, 2*n)
 	s := start(t, Options{Log: quiet})

@@ -17,6 +17,7 @@ import (
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/internal/testca"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -112,6 +113,7 @@ func testTLSSendsSegments(t *testing.T, opt Options) {
 
 // Clients that stall in the handshake have no session and no place, and keep nobody out.
 func TestTLSHandshakesThatStall(t *testing.T) {
+	tier.Load(t)
 	var sessions atomic.Int64
 	const maxPending = 16
 	gate := admission.New(admission.Options{MaxBusy: 2, MaxPending: maxPending, Log: quiet})
@@ -257,6 +259,7 @@ func TestOnlyShortLivedHandshakesAreCharged(t *testing.T) {
 
 // A TLS listener rests as long as Handshake says, other listeners do not.
 func TestTLSListenerRests(t *testing.T) {
+	tier.System(t)
 	const rest = 300 * time.Millisecond
 	s := start(t, Options{Log: quiet, Handshake: func(took time.Duration) time.Duration {
 		if took > 0 {

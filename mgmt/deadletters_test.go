@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -27,6 +28,7 @@ func TestRetainedDeadLettersAreReported(t *testing.T) {
 }
 
 func TestRetainedCursorSurvivesRetries(t *testing.T) {
+	tier.System(t)
 	const total = 600 // more than two browse batches
 	c := start(t)
 	c.want(201, "PUT", "/queues/%2F/q", object{"durable": true, "arguments": object{

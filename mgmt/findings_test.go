@@ -15,6 +15,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -150,6 +151,7 @@ func publishUntil(t *testing.T, c *client, size int, queues ...string) (stop fun
 
 // TestFindingsOfGrowth: one queue grows that nobody takes from, another one although somebody does.
 func TestFindingsOfGrowth(t *testing.T) {
+	tier.Load(t)
 	c := start(t)
 	for _, q := range []string{"alone", "slow"} {
 		c.want(201, "PUT", "/queues/%2F/"+q, object{})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt"
 )
 
@@ -183,6 +184,7 @@ func TestHead(t *testing.T) {
 // TestHeadHasNoBody: the answer to a HEAD, good or bad, is its header alone, so that the next answer on the connection is
 // that of the next request. RabbitMQ sends the body of an error behind it.
 func TestHeadHasNoBody(t *testing.T) {
+	tier.System(t)
 	g := guard(t, 0, time.Hour, time.Hour, time.Hour)
 	paths := []string{"/", "/api", "/healthz", "/metrics", "/none", "/api/none", "/api/queues/%zz", "/api/vhosts?columns=%"}
 	fill := strings.NewReplacer("{", "", "}", "")

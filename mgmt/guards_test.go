@@ -17,6 +17,7 @@ import (
 	messages "github.com/firemq/firemq/broker/message"
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt"
 )
 
@@ -152,6 +153,7 @@ const (
 
 // TestBodies: what a body may be depends on who sends it where, and all of that is known before it is read.
 func TestBodies(t *testing.T) {
+	tier.System(t)
 	g := guard(t, 0, time.Hour, time.Hour, time.Hour)
 	for _, r := range []struct {
 		name, head string
@@ -218,6 +220,7 @@ func TestLoginForm(t *testing.T) {
 
 // TestBodiesTogether: bodies under way share a part of the memory limit; one that is alone has it all.
 func TestBodiesTogether(t *testing.T) {
+	tier.System(t)
 	const memory = 256 << 20 // an eighth of it is 32 MiB; a body counts four times
 	g := guard(t, memory, time.Hour, time.Hour, time.Hour)
 	g.user("another", "third", "fourth")
@@ -302,6 +305,7 @@ func TestBodiesOfManyValues(t *testing.T) {
 // TestSlowHeaders: half of a header, sent as often as one address may, costs nobody else a connection, and not even
 // that address the next one; and it does not last.
 func TestSlowHeaders(t *testing.T) {
+	tier.System(t)
 	g := guard(t, 0, time.Hour, time.Hour, time.Hour)
 	idle := g.dial("127.0.0.1").send("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
 	if a := idle.answer(); a.status != 200 {
@@ -368,6 +372,7 @@ func TestSlowHeaders(t *testing.T) {
 // TestSlowBodies: bodies that do not come, of users that may send them, take the share of one address, until they are
 // given up.
 func TestSlowBodies(t *testing.T) {
+	tier.System(t)
 	g := guard(t, 0, time.Hour, time.Hour, time.Hour)
 	for range mgmt.MaxOfOne {
 		g.dial("127.0.0.1").send(head("POST", publishX, "guest:guest", length(60_000)) + "{")
@@ -396,6 +401,7 @@ func TestSlowBodies(t *testing.T) {
 
 // TestSlowReaders: answers that are not taken count together, and are given up.
 func TestSlowReaders(t *testing.T) {
+	tier.System(t)
 	const size = 12 << 20 // more than sockets take
 	g := guard(t, 160<<20, time.Hour, time.Hour, time.Hour)
 	put := func(g *guarded) string {

@@ -8,6 +8,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -103,6 +104,7 @@ func TestReport(t *testing.T) {
 
 // TestReportOfBusyBroker: many publishers and consumers, none of them stuck, give no finding.
 func TestReportOfBusyBroker(t *testing.T) {
+	tier.System(t)
 	c := start(t)
 	stop := make(chan struct{})
 	var ended []chan error

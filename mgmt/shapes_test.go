@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // sample makes the objects that the shapes were taken from, and gives a connection that uses them.
@@ -47,31 +49,25 @@ func sample(t *testing.T, c *client) (connection string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	one, err := conn.Channel()
-	must(err)
-	must(one.Confirm(false))
-	must(one.Qos(10, 0, false))
+	must.Succeed(t, err)
+	must.Succeed(t, one.Confirm(false))
+	must.Succeed(t, one.Qos(10, 0, false))
 	two, err := conn.Channel()
-	must(err)
-	must(two.Qos(3, 0, false))
+	must.Succeed(t, err)
+	must.Succeed(t, two.Qos(3, 0, false))
 	_, err = two.QueueDeclare("reply.excl", false, true, true, false, nil)
-	must(err)
+	must.Succeed(t, err)
 	deliveries, err := one.Consume("orders", "worker-1", false, false, false, false, nil)
-	must(err)
+	must.Succeed(t, err)
 	_, err = two.Consume("audit.log", "auditor", false, false, false, false, amqp.Table{"x-priority": int32(1)})
-	must(err)
+	must.Succeed(t, err)
 	replies, err := two.Consume("reply.excl", "ctag-excl", true, true, false, false, nil)
-	must(err)
+	must.Succeed(t, err)
 	publish := func(ch *amqp.Channel, exchange, key string) {
 		t.Helper()
 		confirm, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{Body: []byte("message"), DeliveryMode: 2, Headers: amqp.Table{"a": 1}})
-		must(err)
+		must.Succeed(t, err)
 		if confirm != nil && !confirm.Wait() {
 			t.Fatal("not confirmed")
 		}
@@ -83,9 +79,9 @@ func sample(t *testing.T, c *client) (connection string) {
 	publish(two, "", "reply.excl")
 	<-replies
 	d := <-deliveries
-	must(d.Ack(false))
+	must.Succeed(t, d.Ack(false))
 	_, _, err = one.Get("reply.excl", true)
-	must(err)
+	must.Succeed(t, err)
 	c.want(200, "POST", "/exchanges/%2F/amq.default/publish", object{"routing_key": "a/b", "properties": object{}, "payload": "x", "payload_encoding": "string"})
 	c.want(200, "POST", "/queues/%2F/a%2Fb/get", object{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"})
 	must.Eventually(t, "the statistics are current", func() bool { // the ack, and the second delivery to worker-1

@@ -208,6 +208,7 @@ func (b *testBroker) publishTo(queue string, n, size int, mode uint8) *amqp.Chan
 // So does the kind that a load is for, where it is one alone. What the management API says of all kinds together is the
 // resident memory.
 func TestMemoryIsAccounted(t *testing.T) {
+	tier.Load(t)
 	tier.NeedFiles(t, 4000)
 	messages := func(m *broker.Memory) int64 { return m.Messages }
 	queues := func(m *broker.Memory) int64 { return m.Queues }

@@ -15,6 +15,7 @@ import (
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -24,6 +25,7 @@ const timedOut = "PRECONDITION_FAILED - delivery acknowledgement on channel %d t
 // A delivery that is not acknowledged in time closes its channel, over AMQP, and no other; what the channel held
 // is delivered again. A reload changes the setting.
 func TestConsumerTimeoutOverAMQP(t *testing.T) {
+	tier.System(t)
 	o := Options{AMQP: free}
 	s, stop := run(t, o)
 	defer stop()
@@ -99,6 +101,7 @@ func TestConsumerTimeoutOverAMQP(t *testing.T) {
 // Over the FireMQ protocol the subscription ends, with the same error, and the connection goes on; a get is taken
 // back with an error that belongs to no request.
 func TestConsumerTimeoutOverFMQ1(t *testing.T) {
+	tier.System(t)
 	s, stop := run(t, Options{Fire: free})
 	defer stop()
 	cfg, err := fire.ParseURL("fire://" + s.FireAddr().String())
@@ -172,6 +175,7 @@ func TestConsumerTimeoutOverFMQ1(t *testing.T) {
 // Acknowledgements behind a publish that an alarm holds are in time, over both protocols, those that are held as well
 // as those that are still in the socket: the connection's deliveries have their time again when the alarm is over.
 func TestHeldAcknowledgementsAreInTime(t *testing.T) {
+	tier.Load(t)
 	o := Options{AMQP: free, Fire: free}
 	s, stop := run(t, o)
 	defer stop()

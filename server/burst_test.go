@@ -9,10 +9,12 @@ import (
 
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/internal/rawamqp"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // Requests, new connections and the shutdown overtake a burst. Progress is measured in messages.
 func TestBurstDoesNotDelayOthersOrTheShutdown(t *testing.T) {
+	tier.System(t)
 	const queues, publishers, messages = 1500, 20, 1000
 	s, _ := run(t, Options{AMQP: free})
 	addr := s.AMQPAddr().String()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 )
@@ -189,6 +190,7 @@ func chaosFire(url string, rng *rand.Rand, quit <-chan struct{}) {
 // TestShutdownUnderLoad has many clients do anything while the broker stops: it ends in time, with no
 // goroutine and no buffer left, and starts again.
 func TestShutdownUnderLoad(t *testing.T) {
+	tier.Load(t)
 	defer leak.Check(t)()
 	seed := seeded.Seed(t)
 	data := t.TempDir()

@@ -12,12 +12,14 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 var demotions = flag.Int("demotions", 10, "number of demotions in TestDemotionsLeakNothing")
 
 // The package's leak check finds goroutines, buffers and files that a discarded broker leaves.
 func TestDemotionsLeakNothing(t *testing.T) {
+	tier.System(t)
 	s, err := Start(t.Context(), Options{AMQP: "127.0.0.1:0", Data: t.TempDir(), NodeName: "a", Cluster: Cluster{
 		Listen: "127.0.0.1:0", Peers: []string{"a=127.0.0.1:1"}, SecretFile: testSecret, ElectionTimeout: time.Minute,
 	}})

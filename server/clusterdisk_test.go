@@ -4,10 +4,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // A broker that loses its term during a stall never reports that the stall has ended.
 func TestJournalStallEndsWithItsTerm(t *testing.T) {
+	tier.System(t)
 	s, err := Start(t.Context(), Options{AMQP: "127.0.0.1:0", Data: t.TempDir(), NodeName: "a", Cluster: Cluster{
 		Listen: "127.0.0.1:0", Peers: []string{"a=127.0.0.1:1"}, SecretFile: testSecret, ElectionTimeout: time.Minute,
 	}})

@@ -12,6 +12,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -88,6 +89,7 @@ func TestLimitsOfConnections(t *testing.T) {
 
 // A client that does not log in is dropped when its time is over.
 func TestHandshakeTimeout(t *testing.T) {
+	tier.System(t)
 	s, stop := run(t, Options{AMQP: free, Fire: free, HandshakeTimeout: time.Second})
 	defer stop()
 	begin := time.Now() // before the accept, so a slow machine can only lengthen the measured time

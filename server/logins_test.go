@@ -15,6 +15,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -29,6 +30,7 @@ func stoppedClock() *atomic.Int64 {
 // right or wrong, in the words that clients understand, after a pause. Other names, and that one when a pause has
 // passed, log in at once.
 func TestGuessersAreSlowedDown(t *testing.T) {
+	tier.System(t)
 	clock := stoppedClock()
 	s, stop := run(t, Options{AMQP: free, Fire: free, HTTP: free, now: clock.Load})
 	defer stop()

@@ -3,6 +3,8 @@ package server
 import (
 	"testing"
 	"testing/fstest"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func TestTotalMemory(t *testing.T) {
@@ -60,6 +62,7 @@ func TestTotalMemory(t *testing.T) {
 }
 
 func TestResidentMemory(t *testing.T) {
+	tier.Load(t)
 	if got, err := residentMemory(fstest.MapFS{"proc/self/statm": {Data: []byte("1000 250 10 5 0 123 0\n")}}); err != nil || got != 250*int64(pageSize) {
 		t.Errorf("%d, %v", got, err)
 	}
@@ -79,6 +82,7 @@ func TestResidentMemory(t *testing.T) {
 
 // The real system gives something that makes sense.
 func TestSystemProbe(t *testing.T) {
+	tier.Load(t)
 	p := systemProbe()
 	resident, err := p.resident()
 	if err != nil || resident < 1<<20 || resident > p.total() {

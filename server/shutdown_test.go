@@ -9,11 +9,13 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
 // A disk whose syncs hang holds up a shutdown no longer than clients may, and two seconds.
 func TestShutdownDoesNotWaitForADeadDisk(t *testing.T) {
+	tier.System(t)
 	hang, answer := make(chan struct{}), make(chan struct{})
 	hung := make(chan struct{}, 100)
 	dir := t.TempDir()

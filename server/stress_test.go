@@ -19,6 +19,7 @@ import (
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 )
@@ -383,6 +384,7 @@ func consumeFire(url string, l *ledger, rng *rand.Rand, quit <-chan struct{}) er
 // TestNothingIsLost has publishers and consumers of both protocols come and go on a few queues. Then
 // every confirmed message was settled once, or is still there; first deliveries came in order.
 func TestNothingIsLost(t *testing.T) {
+	tier.Load(t)
 	defer leak.Check(t)()
 	seed := seeded.Seed(t)
 	s := start(t, t.TempDir())

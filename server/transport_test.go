@@ -17,6 +17,7 @@ import (
 
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/transport"
 	fire "github.com/firemq/firemq/sdk/go"
 )
@@ -196,6 +197,7 @@ func TestWebSocketHandshake(t *testing.T) {
 
 // A client that says nothing is dropped with the handshake's deadline, and a stop does not wait for it.
 func TestWebSocketStopsWithSilentClients(t *testing.T) {
+	tier.System(t)
 	s, stop := run(t, Options{HTTP: free})
 	for range 5 {
 		nc, err := transport.Target{Scheme: "ws", Addr: s.HTTPAddr().String(), Path: "/fire"}.Open(within(t))

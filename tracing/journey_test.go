@@ -16,6 +16,7 @@ import (
 	trace "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 )
@@ -525,6 +526,7 @@ func TestRatio(t *testing.T) {
 
 // Prometheus sees what became of the spans.
 func TestMetrics(t *testing.T) {
+	tier.System(t)
 	c := collect(t)
 	s, stop := c.start(server.Options{HTTP: "127.0.0.1:0"})
 	defer stop()

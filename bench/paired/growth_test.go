@@ -5,9 +5,12 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
-func TestInteropEveryGrowthCaseRuns(t *testing.T) {
+func TestEveryGrowthCaseRuns(t *testing.T) {
+	tier.Load(t)
 	out, err := buildPaired(t)("-growth", "-brokers", "firemq", "-scale", "0.001", "-repeats", "1")
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)

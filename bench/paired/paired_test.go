@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
@@ -98,7 +99,8 @@ func buildPaired(t *testing.T) func(args ...string) (string, error) {
 	}
 }
 
-func TestInteropEveryClientRuns(t *testing.T) {
+func TestEveryClientRuns(t *testing.T) {
+	tier.Load(t)
 	paired := buildPaired(t)
 	names := []string{"kafka-replay-small", "tls", "amqp091-go", "go-amqp", "paho-qos1", "stomp", "stream-replay", "shovel", "rpc-beside-paced"}
 	out, err := paired(append([]string{"-brokers", "firemq-scraped"}, names...)...)

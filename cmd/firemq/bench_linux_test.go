@@ -7,10 +7,13 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // A real run on a real terminal of 80 columns: the chart is drawn, and drawn again, within them.
 func TestBenchOnATerminal(t *testing.T) {
+	tier.Load(t)
 	master, slave := openPTY(t)
 	if err := unix.IoctlSetWinsize(int(slave.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: 80}); err != nil {
 		t.Fatal(err)

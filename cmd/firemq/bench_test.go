@@ -13,11 +13,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/firemq/firemq/bench"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/server"
 	"github.com/rabbitmq/amqp091-go"
 )
 
 func TestBenchEmbedded(t *testing.T) {
+	tier.Load(t)
 	for name, flags := range map[string][]string{
 		"fire, transient":  nil,
 		"fire, persistent": {"--persistent"},
@@ -36,6 +38,7 @@ func TestBenchEmbedded(t *testing.T) {
 }
 
 func TestBenchJSON(t *testing.T) {
+	tier.Load(t)
 	got := runWith(t.Context(), nil, "", "bench", "--embedded", "--duration", "1.1s", "--warmup", "0", "--json")
 	var rep bench.Report
 	if err := json.Unmarshal([]byte(got.out), &rep); err != nil || got.status != 0 {
@@ -169,6 +172,7 @@ func TestBenchSizes(t *testing.T) {
 
 // TestBenchOptions has a real broker, over both protocols, with everything that a load can be made of.
 func TestBenchOptions(t *testing.T) {
+	tier.Load(t)
 	for _, flags := range []string{
 		"--exchange-type topic --keys 7 --queues 3 --publishers 2 --consumers 2",
 		"--exchange-type direct --keys 3 --queues 2 --persistent",
@@ -243,6 +247,7 @@ func TestBenchProperties(t *testing.T) {
 }
 
 func TestBenchSteps(t *testing.T) {
+	tier.Load(t)
 	sheet := filepath.Join(t.TempDir(), "seconds.csv")
 	got := runWith(t.Context(), nil, "", "bench", "--embedded", "--rate-steps", "2000:100ms,0:0.3", "--duration", "1.2", "--warmup", "0", "--quiet", "--csv", sheet)
 	if got.status != 0 || !strings.Contains(got.out, ", repeating 2,000 per second for 100ms, 0 per second for 300ms, ") {
@@ -266,6 +271,7 @@ func TestBenchSteps(t *testing.T) {
 
 // TestBenchOutlivesTheBroker: what was measured before the broker went away is reported.
 func TestBenchOutlivesTheBroker(t *testing.T) {
+	tier.Load(t)
 	for _, rates := range []string{"1000", "1000,2000"} {
 		s, err := server.Start(t.Context(), server.Options{AMQP: "off", Fire: "127.0.0.1:0", HTTP: "off", Ephemeral: true})
 		if err != nil {
@@ -380,6 +386,7 @@ func TestBenchPresets(t *testing.T) {
 }
 
 func TestBenchRates(t *testing.T) {
+	tier.Load(t)
 	page := filepath.Join(t.TempDir(), "report.html")
 	got := runWith(t.Context(), nil, "", "bench", "--embedded", "--rate", "500,1000", "--duration", "1.1", "--warmup", "0", "--html", page)
 	if got.status != 0 || strings.Count(got.out, "\n         500 ") != 1 || strings.Contains(got.out, " 0 lost") {

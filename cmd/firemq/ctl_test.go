@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/server"
 )
 
@@ -310,6 +311,7 @@ func TestCompletion(t *testing.T) {
 
 // TestShells: shells that are here take the scripts, and complete the names of what the broker has.
 func TestShells(t *testing.T) {
+	tier.System(t)
 	env := brokerEnv(t)
 	for _, name := range []string{"orders", "other"} {
 		if got := runWith(t.Context(), env, "", "ctl", "declare-queue", name); got.status != exitOK {

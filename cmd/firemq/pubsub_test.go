@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 	"github.com/rabbitmq/amqp091-go"
@@ -157,6 +158,7 @@ func (f writeFunc) Write(p []byte) (int, error) {
 }
 
 func TestPubSaysThatItWaitsDuringAnAlarm(t *testing.T) {
+	tier.System(t)
 	s, err := server.Start(t.Context(), server.Options{AMQP: "off", Fire: "127.0.0.1:0", HTTP: "off", Data: t.TempDir(), DiskFreeLimit: 1 << 60})
 	if err != nil {
 		t.Fatal(err)

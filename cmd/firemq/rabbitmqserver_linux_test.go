@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/nodefiles"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // detach runs "rabbitmq-server -detached". The test kills a broker that it leaves running.
@@ -79,6 +80,7 @@ func TestDefaultPIDFile(t *testing.T) {
 }
 
 func TestWaitForExitedProcess(t *testing.T) {
+	tier.System(t)
 	d := newDeployment(t)
 	d.env["FIREMQ_HTTP"] = "127.0.0.1:1"
 	zombie := exec.Command("true")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/testca"
+	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
 	"github.com/rabbitmq/amqp091-go"
@@ -140,6 +141,7 @@ func TestSecondSignalDoesNotWait(t *testing.T) {
 var anyPorts = []string{"--amqp", "127.0.0.1:0", "--fire", "127.0.0.1:0", "--http", "127.0.0.1:0"}
 
 func TestBrokerStopsOnSignal(t *testing.T) {
+	tier.System(t)
 	if runtime.GOOS == "windows" {
 		t.Skip("has no SIGTERM")
 	}
@@ -162,6 +164,7 @@ func TestBrokerStopsOnSignal(t *testing.T) {
 
 // Whoever reads the log and stops, or goes away, neither ends the broker nor holds it up, and it stops as ever.
 func TestLogWithoutAReader(t *testing.T) {
+	tier.System(t)
 	if runtime.GOOS == "windows" {
 		t.Skip("has no SIGTERM")
 	}
@@ -200,6 +203,7 @@ func TestLogWithoutAReader(t *testing.T) {
 
 // A hang-up has the certificate read again.
 func TestHangupReloadsTheCertificate(t *testing.T) {
+	tier.System(t)
 	if runtime.GOOS == "windows" {
 		t.Skip("has no SIGHUP")
 	}
@@ -245,6 +249,7 @@ func TestHangupReloadsTheCertificate(t *testing.T) {
 
 // The client commands reach a broker over TLS and WebSocket.
 func TestClientCommandsOverTLS(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	issue(t, cert, key, 1)
@@ -362,6 +367,7 @@ func (c *deafConn) Read(b []byte) (int, error) {
 
 // A client that does not answer is cut off when the time is over, and the end is orderly.
 func TestStopWithoutTheClientsAnswer(t *testing.T) {
+	tier.System(t)
 	p := startProcess(t, append(anyPorts, "--shutdown-timeout", "1s")...)
 	deaf(t, p)
 	begin := time.Now()
@@ -375,6 +381,7 @@ func TestStopWithoutTheClientsAnswer(t *testing.T) {
 }
 
 func TestSecondSignalLeavesAtOnce(t *testing.T) {
+	tier.System(t)
 	p := startProcess(t, append(anyPorts, "--shutdown-timeout", "1m")...)
 	deaf(t, p)
 	// Two different ones: equal signals may become one.
@@ -390,6 +397,7 @@ func TestSecondSignalLeavesAtOnce(t *testing.T) {
 
 // On SIGHUP the settings file is read again: what may change does, and the log says what does not.
 func TestReload(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	write := func(text string) {
 		t.Helper()
@@ -444,6 +452,7 @@ func TestReload(t *testing.T) {
 
 // Whatever keeps a broker from starting is said in one line that names the cause and the cure.
 func TestStartErrors(t *testing.T) {
+	tier.System(t)
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 var minimalBroker = []string{"--ephemeral", "--amqp", "127.0.0.1:0", "--fire", "off", "--http", "off"}
 
 func TestCrashStatusDiffersFromInvalidConfiguration(t *testing.T) {
+	tier.System(t)
 	for _, signal := range []syscall.Signal{syscall.SIGABRT, syscall.SIGSEGV} {
 		p := startProcess(t, minimalBroker...)
 		p.banner()
@@ -32,6 +35,7 @@ func TestCrashStatusDiffersFromInvalidConfiguration(t *testing.T) {
 }
 
 func TestSystemdIsNotified(t *testing.T) {
+	tier.System(t)
 	name := fmt.Sprintf("@firemq-test-%d", os.Getpid())
 	socket, err := net.ListenPacket("unixgram", name)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
@@ -85,6 +86,7 @@ func TestRestoreIsAllOrNothing(t *testing.T) {
 
 // Streams with small segments leave very many files, and so a large manifest.
 func TestArchiveOfManyFiles(t *testing.T) {
+	tier.System(t)
 	verifyEmptyFiles(t, 510_000, "")
 	verifyEmptyFiles(t, 3_000, strings.Repeat("<", 4_000)) // 72 MB of escapes
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -83,6 +84,7 @@ func FuzzFrame(f *testing.F) {
 
 // A list of files that exceeds a peer frame is stored, read and sent.
 func TestStateOfAnySize(t *testing.T) {
+	tier.System(t)
 	s := state{Index: 9, Term: 1}
 	for id := range uint64(3 * listingPiece) {
 		s.Files = append(s.Files, replica.NewFile(id, strings.Repeat("n", maxFrame/(6*listingPiece))))

@@ -49,7 +49,7 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		noError(t, os.WriteFile(overlay, encodeJSON(map[string]any{"Replace": map[string]string{m.file: mutant}}), 0o600))
 		cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast",
 			"-run=^TestSimulation(|OfMembership|OfRollbacks)$", ".")
-		cmd.Env = append(os.Environ(), "FIREMQ_SEEDS=500")
+		cmd.Env = append(os.Environ(), "FIREMQ_SEED=1", "FIREMQ_SEEDS=500")
 		out, _ := cmd.CombinedOutput()
 		if _, finding, found := strings.Cut(string(out), "invariant violated with"); found {
 			finding, _, _ = strings.Cut(finding, "\n")

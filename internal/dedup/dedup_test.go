@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func key(n int) Key { return KeyOf(fmt.Sprint("key ", n)) }
@@ -206,6 +207,7 @@ func BenchmarkWindow(b *testing.B) {
 
 // The account of a window's memory is about what the heap grew by.
 func TestMemory(t *testing.T) {
+	tier.Load(t)
 	var none *Window
 	if none.Memory() != 0 {
 		t.Error("no window takes memory")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -70,6 +71,7 @@ func leaves(t *testing.T, what, inside string) (status int, said string) {
 var left = map[string]string{"goroutine": "goroutine ", "file": "file: "}
 
 func TestMainFindsWhatIsLeft(t *testing.T) {
+	tier.System(t)
 	for what, want := range left {
 		t.Run(what, func(t *testing.T) {
 			if status, said := leaves(t, what, ""); status != 1 || !strings.Contains(said, want) {
@@ -81,6 +83,7 @@ func TestMainFindsWhatIsLeft(t *testing.T) {
 
 // Nothing is said of tests that leave nothing, that fail anyway, or whose program another test has started.
 func TestMainIsSilent(t *testing.T) {
+	tier.System(t)
 	for _, c := range []struct {
 		what, inside string
 		status       int
@@ -103,6 +106,7 @@ func (r *recorder) Errorf(format string, args ...any) { r.said += fmt.Sprintf(fo
 
 // Check fails a test that leaves a goroutine, and none whose goroutine ends a little later.
 func TestCheck(t *testing.T) {
+	tier.System(t)
 	var r recorder
 	none := Check(&r)
 	end, ended := make(chan struct{}), make(chan struct{})

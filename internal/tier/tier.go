@@ -1,7 +1,7 @@
 // Package tier lets a test state that it does not belong in "make test".
 //
 // A package test is in the first tier unless it calls System or Load. It then gives the same result
-// on a slow or busy machine, and takes about a second at most. test/internal/suite finds these calls
+// on a slow or busy machine, and takes a few seconds at most. test/internal/suite finds these calls
 // in the source, so each must be the first statement of its test.
 package tier
 
@@ -11,7 +11,7 @@ import (
 )
 
 // System marks a test that starts a process, waits on a real timer for over a second, or computes
-// for that long. "make test-system" runs it beside other tests.
+// for several. "make test-system" runs it beside other tests.
 func System(t testing.TB) {
 	if testing.Short() {
 		t.Helper()

@@ -11,7 +11,7 @@ CBINDGEN      = cbindgen --quiet --config sdk/c/cbindgen.toml sdk/c/src/lib.rs
 
 .PHONY: c-deps c-tools jansson c-header c-lint c-lint-deps bench-c
 
-deps: c-deps
+more-sdks-deps: c-deps
 examples-deps: $(C_EXAMPLES)
 lint-deps: c-lint-deps
 lint: c-lint
@@ -33,7 +33,7 @@ $(C_SDK): .cache/cargo/.sdk $(C_PACKAGE)
 	FIREMQ_BUILD_DIR=.cache/cargo/debug sdk/c/install.sh $(@D)
 	touch $@
 
-$(C_SDK_RELEASE): $(C_CRATE) $(C_PACKAGE) $(shell git ls-files sdk/rust 2>/dev/null || :)
+$(C_SDK_RELEASE): $(C_CRATE) $(C_PACKAGE) $(RUST_SOURCES)
 	CARGO_TARGET_DIR=.cache/cargo sdk/c/install.sh $(@D)
 	touch $@
 
@@ -57,7 +57,7 @@ $(C_EXAMPLES): .cache/c/bin/%: examples/c/%.c $(C_SDK)
 ## Benchmark: The C SDK's rate relative to the Rust SDK's (target 0.9), and its memory
 bench-c: .cache/c-release/bin/bench test-binary
 	cargo build --quiet --release --locked --example baseline --manifest-path sdk/c/Cargo.toml --target-dir .cache/cargo
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/conformance -run='^$$' -bench='^BenchmarkC$$' -benchtime=1x
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./conformance -run='^$$' -bench='^BenchmarkC$$' -benchtime=1x
 
 ## Build: Regenerate firemq.h after a change of the C API
 c-header: c-lint-deps

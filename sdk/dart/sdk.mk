@@ -8,7 +8,7 @@ DART_DRIVER   = .cache/bin/dart-driver
 
 .PHONY: dart-deps dart-lint dart-clean bench-dart-memory
 
-deps: dart-deps
+more-sdks-deps: dart-deps
 examples-deps lint-deps: $(DART_RESOLVED)
 lint: dart-lint
 clean: dart-clean
@@ -39,7 +39,7 @@ dart-lint: $(DART_RESOLVED)
 ## Benchmark: The Dart SDK's memory over 1,000,000 messages
 bench-dart-memory: dart-deps test-binary $(C_SDK_RELEASE)
 	$(DART) compile exe --output .cache/bin/dart-memory sdk/dart/tool/memory.dart
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/conformance -run='^$$' -bench=DartMemory -benchtime=1x
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./conformance -run='^$$' -bench=DartMemory -benchtime=1x
 
 dart-clean:
 	rm -rf $(addsuffix /.dart_tool,$(DART_PROJECTS)) $(addsuffix /pubspec.lock,$(DART_PROJECTS))

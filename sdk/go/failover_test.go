@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func TestParseHostList(t *testing.T) {
@@ -55,6 +57,7 @@ func workingNode(t *testing.T) (addr string, stop func()) {
 }
 
 func TestFailover(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	first, stop := workingNode(t)
 	second, _ := workingNode(t)

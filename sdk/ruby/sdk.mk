@@ -1,7 +1,7 @@
 # The Ruby SDK. Its tests load the library that sdk/c/sdk.mk builds.
 .PHONY: ruby ruby-deps ruby-lint ruby-lint-deps ruby-clean bench-ruby
 
-deps examples-deps: ruby-deps
+more-sdks-deps examples-deps: ruby-deps
 lint-deps: ruby-lint-deps
 lint: ruby-lint
 clean: ruby-clean
@@ -27,7 +27,7 @@ ruby-lint: ruby-lint-deps
 ## Benchmark: The Ruby SDK's rate relative to Bunny's (target 1), and its memory
 bench-ruby: ruby-deps .cache/c-release/.installed test-binary
 	@$(call ruby-library,bunny)
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/conformance -run='^$$' -bench='^BenchmarkRuby$$' -benchtime=1x
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./conformance -run='^$$' -bench='^BenchmarkRuby$$' -benchtime=1x
 
 ruby-clean:
 	rm -rf sdk/ruby/native sdk/ruby/*.gem

@@ -3,7 +3,7 @@
 SWIFT_ROOT     = .cache/swift-root
 SWIFT          = PKG_CONFIG_PATH=$(CURDIR)/.cache/c/lib/pkgconfig sdk/swift/in-root.sh swift
 SWIFT_BUILD    = $(SWIFT) build -Xswiftc -warnings-as-errors -Xlinker -rpath -Xlinker $(CURDIR)/.cache/c/lib
-SWIFT_GO_TEST  = FIREMQ_BIN=$(TEST_BIN) FIREMQ_TEST_SWIFT=1 go test ./test/conformance -count=1 -timeout=30m
+SWIFT_GO_TEST  = FIREMQ_BIN=$(TEST_BIN) FIREMQ_TEST_SWIFT=1 go test -C test ./conformance -count=1 -timeout=30m
 DEBIAN_MIRROR ?= $(firstword $(shell apt-get indextargets --format '$$(REPO_URI)' 'Label: Debian'))
 
 .PHONY: test-swift bench-swift-memory swift-build

@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/frames/amqp"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/session"
 )
 
 // A body of the largest size, in frames that also come apart, is in memory about once while it is
 // collected, queued and delivered: one eighth of it may be allocated before its own buffer is.
 func TestTheLargestBodyIsInMemoryOnce(t *testing.T) {
+	tier.Load(t)
 	const size = session.DefaultMaxMessageSize
 	b := newBroker(t)
 	out := &nullOutbox{}

@@ -17,6 +17,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // limitPackets routes the connections that n dials through a proxy, before n starts. While the result is
@@ -112,6 +113,7 @@ func TestStuckPeerConnectionIsReplaced(t *testing.T) {
 
 // Signals stand for an overload: whichever node leads gets no CPU time for more than an election timeout.
 func TestStarvedLeadersCauseNoElectionLoop(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	const pauses = 5
 	c := newCluster(t, quickElections).start()

@@ -18,6 +18,7 @@ import (
 	"github.com/firemq/firemq/internal/cluster/status"
 	mqttwire "github.com/firemq/firemq/internal/frames/mqtt"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -180,6 +181,7 @@ func (n *node) staysLeader() {
 }
 
 func TestConflictingPreferredLeadersMoveNothing(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	c := newCluster(t)
 	for i, n := range c.nodes {
@@ -189,6 +191,7 @@ func TestConflictingPreferredLeadersMoveNothing(t *testing.T) {
 }
 
 func TestPreferredLeader(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	c := newCluster(t, "--cluster-preferred-leader=c").start()
 	preferred := c.nodes[2]

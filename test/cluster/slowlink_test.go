@@ -16,6 +16,7 @@ import (
 
 	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -68,6 +69,7 @@ func relay(ctx context.Context, in net.Conn, target string, limit *rate.Limiter)
 // Each log entry of the message takes longer to send than an election timeout, and than the timeout
 // of a link. The nodes share one disk, so the election timeout must outlast its slowest fsync.
 func TestLargeWriteOverSlowLinksDisconnectsNobody(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	c := newCluster(t)
 	limits := c.throttleInput()

@@ -168,6 +168,7 @@ func fetch(address, path string) string {
 const noElections = "--cluster-election-timeout=5s"
 
 func TestSimultaneousTLSClientsAllConnect(t *testing.T) {
+	tier.Load(t)
 	const clients = 1200
 	tier.NeedFiles(t, 4*clients)
 	// All clients share one process. On a busy machine, one of them can pause for longer than the default.
@@ -202,6 +203,7 @@ func startSecureCluster(t *testing.T, flags ...string) (addresses []string) {
 }
 
 func TestHandshakeTimeoutExtendsTheTLSHandshake(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	const patient = "--handshake-timeout=2m"
 	b := startSecure(t, patient)
@@ -216,6 +218,7 @@ func TestHandshakeTimeoutExtendsTheTLSHandshake(t *testing.T) {
 }
 
 func TestStalledClientsDoNotKeepOthersOut(t *testing.T) {
+	tier.Load(t)
 	tier.NeedFiles(t, 7000)
 	b := startSecure(t, "--proxy-protocol=mqtts", "--trusted-proxies=127.0.0.1")
 	send := func(text string) login {
@@ -245,6 +248,7 @@ func TestStalledClientsDoNotKeepOthersOut(t *testing.T) {
 
 // A node lets only a few clients wait for a leader. The others must not queue behind them for minutes.
 func TestLeaderlessNodeRefusesAllItsClients(t *testing.T) {
+	tier.Load(t)
 	const clients = 2000
 	tier.NeedFiles(t, clients)
 	nodes := newCluster(t, quickElections).start().healthy()
@@ -268,6 +272,7 @@ func TestClientWaitsLongerThanAnElection(t *testing.T) {
 }
 
 func TestClusterHoldsMoreClientsThanOneBroker(t *testing.T) {
+	tier.Load(t)
 	const files = 1024
 	tier.NeedFiles(t, 3*files)
 	c := newCluster(t, noElections)

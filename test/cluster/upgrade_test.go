@@ -13,7 +13,7 @@ import (
 	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
-// The archive was written by "firemq ctl backup" of the previous release, through a cluster node.
+// The archive was written by "firemq ctl backup" of a release with format 4, through a cluster node.
 func TestBackupOfThePreviousReleaseIsRestored(t *testing.T) {
 	t.Parallel()
 	c := newSingle(t)

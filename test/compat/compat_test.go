@@ -2,7 +2,7 @@
 // tutorials in examples/ unchanged, and a suite for each language in a folder of its own.
 //
 // The clients are installed by "make deps". Without one the tests that need it are skipped, or fail when
-// FIREMQ_REQUIRE_CLIENTS is set, as "make test-interop" does.
+// FIREMQ_REQUIRE_CLIENTS is set, as every CI job does.
 package compat
 
 import (

@@ -15,11 +15,13 @@ func typeScript(t *testing.T, driver string) string {
 }
 
 func TestTypeScript(t *testing.T) {
+	t.Parallel()
 	suite(t, typeScript(t, "node.js"), "fire,fires,ws,wss")
 }
 
 // In a page of a headless browser.
 func TestTypeScriptInChromium(t *testing.T) {
+	t.Parallel()
 	brokertest.Need(t, "/usr/bin/chromium")
 	suite(t, typeScript(t, "chromium.js"), "ws")
 }

@@ -25,6 +25,7 @@ import (
 
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -40,6 +41,7 @@ const (
 // TestBadInput sends random streams and mutations of real clients' streams to each port. The broker
 // must end every one, serve other clients all the while, and be left as it was before.
 func TestBadInput(t *testing.T) {
+	tier.Load(t)
 	rng := seeded.Rand(t)
 	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--log-level", "error"}})
 	ports := []struct {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -224,6 +225,7 @@ func (s *sole) ended(t *testing.T) {
 // once and in order; nothing is that is transient, or of a queue that is not durable; and the journal gives back what
 // it was lent.
 func TestKillInAnAlarm(t *testing.T) {
+	tier.Load(t)
 	rng := seeded.Rand(t)
 	data := t.TempDir()
 	confirmed := make(map[uint64]bool)

@@ -1,7 +1,8 @@
 # Rules for test/kafka.
 
 .PHONY: kafka kcat kafka-kills kafka-mirror
-deps: kafka kcat .cache/java-kafka-applications/.installed .cache/python-kafka/.installed
+clients-deps: kafka kcat .cache/python-kafka/.installed
+more-clients-deps: .cache/java-kafka-applications/.installed
 packaging-deps: kcat # for the commands in docs/kafka.md
 
 # Apache Kafka's broker, tools and Java client.
@@ -28,8 +29,8 @@ kcat:
 
 ## Campaign: KILLS times kill -9 of a broker, then of a cluster's leader, under Kafka clients
 kafka-kills: test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafka -count=1 -timeout=0 -v -run='^Test(Kill|Failover|ExactlyOnce.*)$$' -kills=$(KILLS)
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./kafka -count=1 -timeout=0 -v -run='^Test(Kill|Failover|ExactlyOnce.*)$$' -kills=$(KILLS)
 
 ## Campaign: Migrate topics and group offsets from Apache Kafka with MirrorMaker 2
 kafka-mirror: kafka .cache/java-kafka-applications/.installed test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test ./test/kafka -count=1 -v -run='^TestMirrorMaker$$' -mirror
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./kafka -count=1 -v -run='^TestMirrorMaker$$' -mirror

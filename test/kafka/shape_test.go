@@ -220,11 +220,11 @@ func TestImportedSuperStreamIsATopic(t *testing.T) {
 	}
 }
 
-// TestRollingUpgrade needs the binary of the previous release; see "make qualify".
+// TestRollingUpgrade needs the binary of the previous release; see "make test-upgrade".
 func TestRollingUpgrade(t *testing.T) {
 	previous := os.Getenv("FIREMQ_PREVIOUS_BIN")
 	if previous == "" {
-		t.Skip("FIREMQ_PREVIOUS_BIN is not set; run make qualify")
+		t.Skip("FIREMQ_PREVIOUS_BIN is not set; run make test-upgrade")
 	}
 	o := nodeOptions()
 	o.Binary = previous

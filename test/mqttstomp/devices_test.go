@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // rawClient sends the packets of any version, which need not be valid.
@@ -129,6 +130,7 @@ func TestManySubscriptions(t *testing.T) {
 }
 
 func TestSubscriptionsCannotFillTheMemory(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	b := fireMQ(t, "--memory-limit", "256MiB")
 	deep := numbered("%d"+strings.Repeat("/", 20_000), 20) // 4 MB each

@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func TestInvalidMQTTPackets(t *testing.T) {
@@ -108,6 +109,7 @@ func TestMQTTLimits(t *testing.T) {
 }
 
 func TestRetainedMessagesCannotFillTheMemory(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	b, body := fireMQ(t, "--memory-limit", "256MiB", "--fsync=false"), strings.Repeat("x", 1<<20)
 	pub := b.device(t, "")

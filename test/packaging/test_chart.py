@@ -179,9 +179,10 @@ def test_manifest_is_current(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["firemq", "cluster"])
-def test_manifest_keeps_immutable_fields(name: str) -> None:
+@pytest.mark.parametrize("commit", helm.RELEASES)
+def test_manifest_keeps_immutable_fields(name: str, commit: str) -> None:
     fields = ["selector", "clusterIP", "serviceName", "podManagementPolicy", "volumeClaimTemplates"]
-    for old in helm.released(name):
+    for old in helm.released(name, commit):
         new = find(helm.plain(name), old["kind"], old["metadata"]["name"])
         for field in fields:
             assert new["spec"].get(field) == old["spec"].get(field), field

@@ -86,8 +86,9 @@ def test_defaults_are_safe(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("name", ["firemq", "cluster"])
-def test_manifest_replaces_the_released_one(cluster: Cluster, name: str) -> None:
-    cluster.apply([SECRET, *helm.released(name)])
+@pytest.mark.parametrize("commit", helm.RELEASES)
+def test_manifest_replaces_the_released_one(cluster: Cluster, name: str, commit: str) -> None:
+    cluster.apply([SECRET, *helm.released(name, commit)])
     with Publisher(cluster) as publisher:
         cluster.apply(helm.plain(name))
         cluster.rolling_restart(publisher.progress)

@@ -110,7 +110,7 @@ def test_go_install(shell, tmp_path):
 @pytest.mark.parametrize(
     "command",
     [
-        "actionlint .github/workflows/release.yml",
+        "actionlint .github/workflows/ci.yml .github/workflows/release.yml",
         "check-jsonschema --builtin-schema vendor.github-actions deploy/setup-firemq/action.yml",
         "docker-compose --file deploy/docker-compose.yml config --quiet",
         "kubernetes-validate --strict deploy/kubernetes/firemq.yaml",

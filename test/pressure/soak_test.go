@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// "make test" runs a small case of each scenario. Any -soak above 0 adds the other variants and
+// "make test-load" runs a small case of each scenario. Any -soak above 0 adds the other variants and
 // the full sizes, so -soak=1ms runs each of them once.
 
 // sized returns the size for this run.

@@ -75,11 +75,17 @@ func TestQualifyAsRoot(t *testing.T) {
 		c.note("cycle %d", cycle)
 		c.load = c.startWorkload(cycle)
 		c.checkService()
-		if cycle == 1 && previous != "" {
+		upgrades := cycle == 1 && previous != ""
+		// The upgrade happens under as much of the load as the old release supports.
+		upgradesFirst := upgrades && c.clusterVersion() < transactionsVersion
+		if upgradesFirst {
 			c.upgrade()
 		}
-		c.load.startAfterUpgrade()
+		c.load.startNewerFeatures()
 		c.checkService()
+		if upgrades && !upgradesFirst {
+			c.upgrade()
+		}
 		c.injectFaults(selected)
 		c.checkService()
 		c.load.audit()
@@ -89,6 +95,13 @@ func TestQualifyAsRoot(t *testing.T) {
 		c.Logf("cycle %d passed after %s: %d messages confirmed, %d deliveries checked",
 			cycle, time.Since(c.began).Round(time.Second), confirms, deliveries)
 	}
+}
+
+// transactionsVersion is the cluster version that added Kafka's transactions and compaction.
+const transactionsVersion = 5
+
+func (c *campaign) clusterVersion() int {
+	return int(must.Get(c.healthy().status())(c).Version)
 }
 
 func TestCampaignThatCannotRunFails(t *testing.T) {

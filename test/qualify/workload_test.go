@@ -42,7 +42,7 @@ type workload struct {
 	prices, retained                 *source // overwrite values
 }
 
-// startWorkload starts what the previous release supports too.
+// startWorkload starts what every release that it upgrades from supports.
 func (c *campaign) startWorkload(cycle int) *workload {
 	w := &workload{ledger: newLedger(cycle), clientErrors: &clientErrors{latest: map[string]string{}}, c: c}
 	w.publishers = w.newClients()
@@ -196,8 +196,8 @@ func (w *workload) startLinks() {
 	}
 }
 
-// startAfterUpgrade starts what the previous release lacks or gets wrong.
-func (w *workload) startAfterUpgrade() {
+// startNewerFeatures starts what releases before transactionsVersion lack or get wrong.
+func (w *workload) startNewerFeatures() {
 	w.churns = []*churn{{list: "/api/queues/%2F", create: createQueue}, {list: "/api/users", create: createUser}}
 	for _, h := range w.churns {
 		w.publishers.run("churn of "+h.list, w.c.hosts, func(ctx context.Context, n *node) error {

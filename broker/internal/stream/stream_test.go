@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/internal/frames/chunk"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -125,58 +126,56 @@ func fromFirst(l *rig) *Reader { return l.NewReader(Start{Origin: FromFirst}, fu
 // was not confirmed, so every ID must be stored exactly once. The first runs of some seeds belong
 // to a rolling upgrade.
 func TestPowerFailures(t *testing.T) {
-	for seed := range uint64(150) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			rng, disk := rand.New(rand.NewPCG(seed, 0)), vfs.NewMem()
-			config := Config{SegmentBytes: 1 + rng.Int64N(200_000), MaxBytes: []int64{-1, 0, 150_000}[seed%3]}
-			var confirmed uint64
-			var records [][]byte
-			for run := range uint64(5) {
-				var image *vfs.Mem
-				var l *rig
-				countdown := rng.IntN(40)
-				var fs vfs.FS = &vfs.Faults{FS: disk, Check: func(op vfs.Op) error {
-					if op.Changes() && l != nil {
-						countdown--
-					}
-					if countdown < 0 && image == nil {
-						image, records = disk.Crash(rng.Uint64()), slices.Clone(l.records)
-					}
-					if op.Kind == vfs.OpWrite && rng.IntN(8) == 0 {
-						return &vfs.Short{N: rng.IntN(op.Len), Err: syscall.ENOSPC}
-					}
-					return nil
-				}}
-				if run < seed%4 {
-					fs = oldCluster{fs}
+	seeded.Each(t, 30, 150, func(t *testing.T, seed uint64) {
+		rng, disk := rand.New(rand.NewPCG(seed, 0)), vfs.NewMem()
+		config := Config{SegmentBytes: 1 + rng.Int64N(200_000), MaxBytes: []int64{-1, 0, 150_000}[seed%3]}
+		var confirmed uint64
+		var records [][]byte
+		for run := range uint64(5) {
+			var image *vfs.Mem
+			var l *rig
+			countdown := rng.IntN(40)
+			var fs vfs.FS = &vfs.Faults{FS: disk, Check: func(op vfs.Op) error {
+				if op.Changes() && l != nil {
+					countdown--
 				}
-				l = open(t, fs, config, records...)
-				ids, damaged := readAll(t, fromFirst(l))
-				stats := l.Stats()
-				offset, _ := l.Tracked(Key{Offset, "c"})
-				_, early := l.Tracked(Key{Offset, "early"})
-				if damaged+len(l.found.Damaged) > 0 || stats.Next < confirmed || offset < confirmed ||
-					uint64(len(ids)) != stats.Messages || config.MaxBytes < 0 && stats.First > 0 || confirmed > 0 && !early {
-					t.Fatalf("%d confirmed; read %d, stored offset %d, %+v, %+v", confirmed, len(ids), offset, stats, l.found)
+				if countdown < 0 && image == nil {
+					image, records = disk.Crash(rng.Uint64()), slices.Clone(l.records)
 				}
-				l.Track(Key{Offset, "early"}, 1)
-				for image == nil {
-					to := confirmed + 1 + rng.Uint64N(40)
-					publish(l, confirmed, to, rng.IntN(3000))
-					l.Track(Key{Offset, "c"}, to)
-					must(t, l.Commit())
-					if image == nil {
-						confirmed = to
-					}
-					[]func(){l.set.Sweep, l.set.FlushAll, l.set.flushDue, l.set.DescribeAll}[rng.IntN(4)]()
+				if op.Kind == vfs.OpWrite && rng.IntN(8) == 0 {
+					return &vfs.Short{N: rng.IntN(op.Len), Err: syscall.ENOSPC}
 				}
-				if run < seed%4 && len(records) > 0 {
-					t.Fatal("the journal has a record that an old node cannot read")
-				}
-				disk = image
+				return nil
+			}}
+			if run < seed%4 {
+				fs = oldCluster{fs}
 			}
-		})
-	}
+			l = open(t, fs, config, records...)
+			ids, damaged := readAll(t, fromFirst(l))
+			stats := l.Stats()
+			offset, _ := l.Tracked(Key{Offset, "c"})
+			_, early := l.Tracked(Key{Offset, "early"})
+			if damaged+len(l.found.Damaged) > 0 || stats.Next < confirmed || offset < confirmed ||
+				uint64(len(ids)) != stats.Messages || config.MaxBytes < 0 && stats.First > 0 || confirmed > 0 && !early {
+				t.Fatalf("%d confirmed; read %d, stored offset %d, %+v, %+v", confirmed, len(ids), offset, stats, l.found)
+			}
+			l.Track(Key{Offset, "early"}, 1)
+			for image == nil {
+				to := confirmed + 1 + rng.Uint64N(40)
+				publish(l, confirmed, to, rng.IntN(3000))
+				l.Track(Key{Offset, "c"}, to)
+				must(t, l.Commit())
+				if image == nil {
+					confirmed = to
+				}
+				[]func(){l.set.Sweep, l.set.FlushAll, l.set.flushDue, l.set.DescribeAll}[rng.IntN(4)]()
+			}
+			if run < seed%4 && len(records) > 0 {
+				t.Fatal("the journal has a record that an old node cannot read")
+			}
+			disk = image
+		}
+	})
 }
 
 // countOps returns a disk that counts operations by kind.

@@ -33,7 +33,7 @@ func Root() string {
 }
 
 // Need skips the test unless a file that "make deps" installs is there, or fails it when
-// FIREMQ_REQUIRE_CLIENTS is set, as "make test-interop" does. The path is from the top folder, or absolute.
+// FIREMQ_REQUIRE_CLIENTS is set, as every CI job does. The path is from the top folder, or absolute.
 func Need(t testing.TB, path ...string) string {
 	t.Helper()
 	file := filepath.Join(path...)

@@ -1,66 +1,144 @@
 package main
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 )
 
-// interopPackages need more than Go in almost every test.
+// jobs has the steps of each job. make/jobs.mk says what a job installs, and .ci/run whether it runs
+// by default.
+var jobs = map[string][]step{
+	// The three tiers, which need only Go. Process tests mostly wait, so more run at once than there
+	// are cores.
+	"test":   {{selects: of("test"), short: true, packages: runtime.NumCPU() + 1, parallel: 4}},
+	"system": {{selects: of("system"), packages: 3, parallel: 6}},
+	"load": {
+		{selects: of("load"), newSeed: true, packages: 1, parallel: 1},
+		{selects: isSeeded, newSeed: true, packages: 1, parallel: 4},
+	},
+
+	// The oracle's FireMQ runs inside the test process, where the race detector covers it.
+	"oracle":       {{selects: of("oracle"), race: true, packages: 2, parallel: 2}},
+	"clients":      {{selects: of("clients"), packages: 3, parallel: 2}},
+	"sdks":         {{selects: of("sdks"), packages: 2, parallel: 4}},
+	"more-clients": {{selects: of("more-clients"), packages: 3, parallel: 2}},
+	"more-sdks":    {{selects: of("more-sdks"), packages: 2, parallel: 4}},
+	"peers":        {{selects: of("peers"), packages: 3, parallel: 2}},
+	"integrations": {{selects: of("integrations"), packages: 2, parallel: 2}},
+	"clock":        {{selects: of("clock"), packages: 1, parallel: 4}},
+	"root":         {{selects: of("root"), packages: 1, parallel: 2}},
+	"upgrade":      {{selects: of("upgrade"), packages: 1, parallel: 1}},
+
+	// These repeat package tests of the tiers.
+	"race": {{selects: isCore, race: true, short: true, packages: 2, parallel: 2}},
+	"more-race": {
+		{selects: raceTestsOf("test", "system"), race: true, packages: 2, parallel: 2},
+		{selects: raceTestsOf("load"), race: true, packages: 1, parallel: 1},
+	},
+}
+
+// interopPackages need more than Go in almost every test. Elsewhere, the name of such a test starts
+// with TestInterop.
 var interopPackages = []string{
 	"test/compat", "test/compat/rabbitmqadmin", "test/compat/tools",
 	"test/oracle", "test/prometheus", "test/ui",
 }
 
-// interopTests matches the tests in other packages under test/ that need another language or
-// root. A new test opts in with a name that starts with TestInterop or ends with AsRoot.
-const interopTests = `^Test(Interop.*|.*AsRoot|Rust|TypeScript.*|` +
-	`FullDisk|FullDiskInAnAlarm|SmallDisk|StopOnAFullDisk|ReadOnlyDirectory)$`
+// rules has the exceptions from defaultJob. The first match counts.
+var rules = []rule{
+	// The process tests of the first tier: each protocol, a kill, a failover and the fixtures.
+	{"test", "test/compat/go", "PersistentConfirm"},
+	{"test", "test/mqttstomp", "PropertiesCrossProtocols *OpensWhole"}, // also AMQP 1.0 and FMQ1
+	{"test", "test/stream", "GoClient"},
+	{"test", "test/kafka", "OtherProtocols RetryAfterFailover *OpensWhole *OfFormat*"},
+	{"test", "test/crash", "Kill *OpenWhole* *OpensWhole"},
+	{"test", "test/cluster", "BackupOfThePreviousReleaseIsRestored"},
+	{"test", "test/internal/suite", "Every* CIRunsEveryJob Assignment Omitted* Tally"},
 
-// longPackages take the most time, in ascending order.
-var longPackages = []string{"test/conformance", "test/shovel", "test/pressure", "test/qualify", "test/cluster"}
+	{"load", "test/pressure", "*"},
+	{"load", "test/scale", "*"},
 
-// parallel exceeds Go's default of one test per core, because tests of processes mostly wait.
-const parallel = "-parallel=5"
+	// These take too long or install too much for CI, and skip themselves without their target.
+	{"make compat", "test/compat", "Crates"},
+	{"make compat", "test/compat/rabbitmqadmin", "RoundV2"},
+	{"make compat", "test/oracle", "Rabbitmqctl"},
+	{"make cluster-simulate", "internal/cluster", "SimulationDetectsMutations"},
+	{"make kafka-mirror", "test/kafka", "MirrorMaker"},
+	{"make qualify-mutations", "test/qualify", "CampaignDetectsMutations"},
+	{"make test-swift", "test/conformance", "InteropSwift*"},
 
-// step is one invocation of go test.
-type step struct {
-	name     string
-	flags    []string
-	packages []string // relative to the module root
+	{"oracle", "test/oracle", "*"},
+	{"oracle", "server/internal/rabbitconf", "Interop*"},
+
+	{"clients", "test/compat", "Pika"},
+	{"clients", "test/amqp10", "InteropFireMQ"},
+	{"clients", "test/mqttstomp", "InteropFireMQ"},
+	{"clients", "test/stream", "InteropJavaClient"},
+	{"clients", "test/kafka", "InteropClients"},
+
+	{"sdks", "test/compat", "Python* TypeScript* Documents"},
+	{"sdks", "test/conformance", "Go InteropPython TypeScript*"},
+	{"more-sdks", "test/compat", "Rust* Package* *Example*"},
+	{"more-sdks", "test/conformance", "Rust Interop*"},
+
+	{"clock", "test/clock", "*"},
+	{"clock", "test/cluster", "InteropWrongClock*"},
+	{"clock", "test/internal/brokertest", "InteropClock"},
+	{"clock", "test/kafka", "InteropFormat*"},
+
+	{"root", "test/crash", "*FullDisk* SmallDisk PagingFillsTheDisk ReadOnlyDirectory"},
+
+	{"upgrade", "test/kafka", "RollingUpgrade"},
+	{"upgrade", "test/qualify", "QualifyAsRoot"},
+
+	{"peers", "test/amqp10", "InteropRabbitMQ"},
+	{"peers", "test/kafka", "InteropApacheKafka"},
+	{"peers", "test/mqttstomp", "InteropRabbitMQ InteropMosquitto*"},
+	{"peers", "test/rabbitconf", "Interop*"},
+	{"peers", "test/shovel", "Interop*"},
+	{"peers", "test/stream", "Interop*RabbitMQ*"},
+
+	{"integrations", "test/backends", "Interop*"},
+	{"integrations", "test/prometheus", "*"},
+	{"integrations", "test/security", "Interop*"},
+	{"integrations", "test/ui", "*"},
+
+	{"more-clients", "bench", "RunOverNATS"},
+	{"more-clients", "test/amqp10", "Interop*"},
+	{"more-clients", "test/cluster", "InteropForwardersReconnect"},
+	{"more-clients", "test/compat", "*"},
+	{"more-clients", "test/compat/rabbitmqadmin", "*"},
+	{"more-clients", "test/compat/tools", "*"},
+	{"more-clients", "test/kafka", "Interop*"},
+	{"more-clients", "test/mqttstomp", "Interop*"},
+	{"more-clients", "test/stream", "Interop*"},
 }
 
-// plan returns the steps of "make test" or "make test-interop" as lanes. Lanes run concurrently,
-// and the steps of a lane run in order.
-func plan(packages []string, interop bool) [][]step {
-	var unit, system, clients []string
-	for _, p := range packages {
-		switch {
-		case p == "test/oracle": // has its own step
-		case slices.Contains(interopPackages, p):
-			clients = append(clients, p)
-		case strings.HasPrefix(p, "test/"):
-			system = append(system, p)
-		default:
-			unit = append(unit, p)
-		}
+// corePackages carry a message from a socket to the disk and back. Each includes those below it.
+var corePackages = []string{
+	"broker", "journal", "loop", "pool", "route", "session",
+	"internal/admission", "internal/cluster", "internal/flow", "internal/forwarded",
+}
+
+func of(job string) func(test) bool {
+	return func(t test) bool { return t.job == job }
+}
+
+// isSeeded selects the tests that can have smaller inputs in the first tier, and a fixed seed.
+func isSeeded(t test) bool { return t.job == "test" && t.seeded }
+
+func isCore(t test) bool {
+	return t.job == "test" && slices.ContainsFunc(corePackages, func(dir string) bool {
+		return strings.HasPrefix(t.dir+"/", dir+"/")
+	})
+}
+
+// raceTestsOf selects the package tests of some jobs. It omits internal/tidy, which only reads
+// source files, and the benchmark drivers, which do their work in other processes.
+func raceTestsOf(jobs ...string) func(test) bool {
+	return func(t test) bool {
+		isDriver := t.module == "bench/paired" && t.job == "load"
+		return slices.Contains(jobs, t.job) && t.module != "test" && t.dir != "internal/tidy" && !isDriver
 	}
-	// Go starts packages in the order given, so the longest must not come last.
-	rank := func(p string) int { return -slices.Index(longPackages, p) }
-	slices.SortStableFunc(system, func(a, b string) int { return rank(a) - rank(b) })
-	// Go's test cache does not track the broker binary, hence -count=1 wherever tests start it.
-	if !interop {
-		return [][]step{
-			{{"packages", nil, unit}},
-			{{"broker process", []string{"-count=1", "-p=3", parallel, "-skip=" + interopTests}, system}},
-		}
-	}
-	// internal/tidy only reads source files, which "make test" has checked already.
-	raced := slices.DeleteFunc(unit, func(p string) bool { return p == "internal/tidy" })
-	return [][]step{{
-		{"packages, race detector", []string{"-race"}, raced},
-		{"RabbitMQ oracle, race detector", []string{"-race", "-count=1"}, []string{"test/oracle"}},
-	}, {
-		{"clients, browser and Prometheus", []string{"-count=1"}, clients},
-		{"SDK conformance and disk faults", []string{"-count=1", "-run=" + interopTests}, system},
-	}}
 }

@@ -43,9 +43,13 @@ def sample(name: str) -> Object:
     return yaml.safe_load((REPO / f"test/packaging/values/{name}.yaml").read_text())
 
 
-def released(name: str) -> list[Object]:
-    """Returns a plain manifest as it was before the chart generated it."""
-    command = ["git", "show", f"ac3322e:deploy/kubernetes/{name}.yaml"]
+# The previous release, and the last one whose manifests the chart did not generate.
+RELEASES = ["942d8bf1", "ac3322e"]
+
+
+def released(name: str, commit: str) -> list[Object]:
+    """Returns a plain manifest of an earlier release."""
+    command = ["git", "show", f"{commit}:deploy/kubernetes/{name}.yaml"]
     shown = subprocess.run(command, cwd=REPO, capture_output=True, text=True, check=False)
     if shown.returncode != 0:
         pytest.skip(f"needs a clone with the full history: {shown.stderr}")

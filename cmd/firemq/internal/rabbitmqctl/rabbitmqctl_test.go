@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/cmd/firemq/internal/rabbitmqctl"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/server"
 )
 
@@ -223,6 +224,7 @@ func TestCommands(t *testing.T) {
 
 // TestUnreachable: no broker is one clear error.
 func TestUnreachable(t *testing.T) {
+	tier.System(t)
 	var errs bytes.Buffer
 	env := func(name string) (string, bool) { return "http://127.0.0.1:1", name == "FIREMQ_HTTP_URL" }
 	status := rabbitmqctl.Run(t.Context(), rabbitmqctl.Terminal{In: strings.NewReader(""), Out: new(bytes.Buffer), Err: &errs, Env: env}, rabbitmqctl.Ctl, []string{"list_queues"})

@@ -1,0 +1,62 @@
+# Benchmarks. Run them on an idle machine.
+
+SECONDS_EACH = 0.5
+RUNS         = 12
+LIMIT        = 1.5
+
+.PHONY: bench bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
+.PHONY: pressure cluster-scale
+
+## Benchmark: All package benchmarks
+bench:
+	go test -run='^$$' -bench=. -benchmem ./...
+
+## Benchmark: The run of bench/run.sh that rewrites the comparisons in BENCHMARKS.md
+bench-compare: rabbitmq mosquitto perftest kafka
+	bench/run.sh $(SECONDS_EACH) $(RUNS)
+
+## Benchmark: CPU time and stalls at ten times the usual sizes; rewrites that table of BENCHMARKS.md
+bench-growth:
+	bench/run.sh growth -publish
+
+## Benchmark: Thousands of clients that connect at once, and the pause at a change of the leader
+bench-storm: rabbitmq test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormTLS -benchtime=1x -timeout=30m
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormCluster -benchtime=1x -exec='taskset -c 0'
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=Handover -benchtime=1x
+
+FEDERATION_ROUNDS = 5
+## Benchmark: The rate of links relative to RabbitMQ's, and the memory of 1,000 links
+bench-federation: rabbitmq test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./federationbench -run='^$$' -bench=Rate -benchtime=$(FEDERATION_ROUNDS)x
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./federationbench -run='^$$' -bench=Memory -benchtime=1x
+
+## Benchmark: Very many bindings, queues, channels, messages, MQTT clients and streams (needs 11 GB of disk)
+scale: build mosquitto
+	FIREMQ_BIN=$(CURDIR)/firemq go test -C test -p 1 ./scale ./mqttstomp ./stream -run='^$$' -bench=. -benchtime=1x -timeout=30m
+
+## Benchmark: CPU per message relative to the commit BASE; it fails above LIMIT times
+bench-gate: bench-allocs perftest
+	BASE=$(or $(BASE),$$(git merge-base HEAD main)) bench/run.sh -brokers firemq,base -limit $(LIMIT) amqp amqp10 mqtt
+
+bench-allocs:
+	bench/allocs.sh
+
+# Where the broker's time goes under all loads, what it waits for, and what it allocates. With the first file
+# "go build -pgo" optimises by what really runs. Releases do not use it: the gain over the network was
+# within the noise, and it recompiles every dependency.
+## Benchmark: CPU, lock contention and allocations under load
+profile: build
+	go run ./bench/profile -firemq ./firemq -cpu .cache/cpu.pprof -mutex .cache/mutex.pprof -count 1000000
+
+# Speed and memory targets, for an idle machine.
+# The rate of a pair of clients beside 500 that misbehave is given in percent of what another pair has at a broker
+# without them, in turns and in one run.
+## Benchmark: Misbehaving, flooding and idle clients, idle memory, shutdown time and the CPU of the API
+pressure: build
+	FIREMQ_BIN=$(CURDIR)/firemq go test -C test ./pressure -count=1 -v -run='^TestConnectionsLeaveNothing$$' -bench=. -benchtime=1x
+	FIREMQ_BIN=$(CURDIR)/firemq go test -p 1 ./mgmt ./bench -run='^$$' -bench='^Benchmark(ManyAreCheap|AlarmPrecision)$$' -benchtime=1x
+
+## Benchmark: Failover with 10 million messages or 1,000 streams, and a 5 GB catch-up (needs 25 GB of disk)
+cluster-scale: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -timeout=0 -run='^$$' -bench=. -benchtime=1x

@@ -1,0 +1,80 @@
+# The CI jobs that need more than Go. "make test-JOB" runs one, after "make JOB-deps" has installed
+# what it needs. test/internal/suite/plan.go assigns the Go tests to the jobs.
+
+# The last release.
+PREVIOUS = 942d8bf1
+# ac3322e has an older cluster version, so an upgrade from it also tests a change of that version.
+UPGRADE_FROM = $(PREVIOUS) ac3322e
+
+SUITE_JOBS = oracle clients sdks race more-clients more-sdks more-race peers integrations clock root
+JOBS       = $(SUITE_JOBS) upgrade allocs packaging
+
+.PHONY: deps test-interop oracle race $(JOBS:%=test-%) $(JOBS:%=%-deps) test-deps system-deps load-deps
+
+# In a job, a missing client is a failure. Under plain "go test", its test is skipped.
+$(SUITE_JOBS:%=test-%): test-%: %-deps test-binary
+	FIREMQ_REQUIRE_CLIENTS=1 FIREMQ_REQUIRE_ORACLE=1 $(SUITE) $*
+
+## Check: The comparison with RabbitMQ
+test-oracle:
+oracle-deps: rabbitmq
+
+## Check: A client in another language for each protocol
+test-clients:
+clients-deps: $(PYTHON) $(call npm,test/amqp10 test/mqttstomp) .cache/java-stream/.installed mosquitto chromium
+
+## Check: The Go, Python and TypeScript SDKs
+test-sdks:
+sdks-deps: $(PYTHON) .cache/python-sdk/.installed $(call npm,sdk/ts examples/typescript) $(TYPESCRIPT) chromium
+
+## Check: The core packages with the race detector
+test-race:
+
+## Check: All other clients and tools
+test-more-clients:
+more-clients-deps: clients-deps $(JAVA) $(call npm,test/compat/node test/stream/node) amqp-tools rabbitmq nats
+more-clients-deps: .cache/cargo/.installed .cache/java-jms/.installed .cache/python-stream/.installed
+
+## Check: The Rust, C, Ruby and Dart SDKs, the SDKs' packages and the examples
+test-more-sdks:
+more-sdks-deps: sdks-deps examples-deps
+
+## Check: All package tests at full size with the race detector
+test-more-race:
+
+## Check: The protocols' scenarios on RabbitMQ, Kafka and mosquitto, and links to them
+test-peers:
+peers-deps: clients-deps rabbitmq
+
+## Check: The UI in a browser, Prometheus, LDAP, OAuth 2 and proxies
+test-integrations:
+integrations-deps: $(call npm,test/ui) chromium prometheus proxies slapd rabbitmq
+
+## Check: Steps of the wall clock, and the format fixtures ten years ahead
+test-clock:
+
+## Check: Full and hung disks, and network faults (needs root)
+test-root:
+root-deps: iproute2
+
+## Check: Rolling upgrades from earlier releases, each with one cycle of "make qualify" (needs root)
+test-upgrade: upgrade-deps test-binary
+	set -e; for release in $(UPGRADE_FROM); do FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$$release $(SUITE) upgrade; done
+upgrade-deps: iproute2 $(UPGRADE_FROM:%=.cache/bin/firemq-%)
+
+## Check: The message path does not allocate
+test-allocs: bench-allocs
+
+## Check: Packages, images, the Helm chart and the manual's commands (needs root)
+test-packaging: export PATH := $(CURDIR)/.cache/packaging/venv/bin:$(CURDIR)/.cache/packaging/bin:$(PATH)
+test-packaging: packaging-deps
+	RELEASE_LINUX_AMD64_ONLY=1 $(MAKE) release
+	.cache/packaging/venv/bin/pytest -q -p no:cacheprovider --tb=short test/packaging
+
+## Build: Install the clients and servers of the Go tests
+deps: $(SUITE_JOBS:%=%-deps)
+
+# Shortcuts.
+test-interop: $(SUITE_JOBS:%=test-%) test-upgrade
+oracle: test-oracle
+race: test-more-race

@@ -1,0 +1,69 @@
+# Linters and generated files.
+
+STATICCHECK = v0.8.2
+PLATFORMS   = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
+MODULES     = . test bench/paired $(patsubst %/go.mod,%,$(wildcard examples/go/*/go.mod))
+
+# In this workspace, the pattern "work" covers all modules. The repository has no go.work, because
+# that would name directories that a module archive omits.
+WORKSPACE = GOWORK=$(CURDIR)/.cache/workspace/go.work
+
+.PHONY: workspace lint lint-deps check fmt staticcheck rust-lint vet vet-platforms tidy tidy-check generated generate
+
+## Check: Linters, and go vet for every release platform
+lint: lint-deps vet-platforms tidy-check
+	$(WORKSPACE) .ci/lint/run .cache/bin/staticcheck-$(STATICCHECK)
+
+lint-deps: .cache/bin/staticcheck-$(STATICCHECK) .cache/lint/.installed .ci/lint/node_modules/.installed shellcheck
+
+.cache/lint/.installed: .ci/lint/requirements.txt
+	python3 -m venv --clear .cache/lint
+	.cache/lint/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
+	touch $@
+
+## Check: Linters without exemptions, race tests, fuzzing, allocations and generated files
+check: fmt vet staticcheck rust-lint test-more-race generated fuzz bench-allocs
+
+fmt:
+	@files=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); test -z "$$files" || { echo "run gofmt -w on:"; echo "$$files"; exit 1; }
+
+staticcheck: .cache/bin/staticcheck-$(STATICCHECK) workspace
+	$(WORKSPACE) $< work
+
+rust-lint:
+	cd sdk/rust && cargo fmt --all --check && cargo clippy --quiet --locked --workspace --all-targets --target-dir ../../.cache/cargo -- -D warnings
+
+.cache/bin/staticcheck-$(STATICCHECK):
+	GOBIN=$(CURDIR)/.cache/bin go install honnef.co/go/tools/cmd/staticcheck@$(STATICCHECK)
+	mv .cache/bin/staticcheck $@
+
+workspace:
+	rm -rf .cache/workspace && mkdir -p .cache/workspace
+	$(WORKSPACE) go work init $(abspath $(MODULES))
+
+vet: workspace
+	$(WORKSPACE) go vet work
+
+# The same checks for the other platforms. scannererr is newer than the go vet of this Go release.
+vet-platforms: vet
+	go build -C test -o $(CURDIR)/.cache/bin/vet ./internal/vet
+	@set -e; for platform in $(filter-out $(shell go env GOOS)/$(shell go env GOARCH),$(PLATFORMS)); do \
+		echo "go vet: $$platform"; \
+		$(WORKSPACE) GOOS=$${platform%/*} GOARCH=$${platform#*/} .cache/bin/vet -scannererr=false work; \
+	done
+
+## Build: Update go.mod and go.sum in every module
+tidy:
+	set -e; for module in $(MODULES); do go mod tidy -C $$module; done
+
+tidy-check:
+	set -e; for module in $(MODULES); do go mod tidy -C $$module -diff; done
+
+# Generates again and compares.
+generated:
+	@sums() { git ls-files -z --cached --others --exclude-standard '*_gen.go' '*_gen_test.go' | xargs -0 -r sha256sum; }; \
+	before=$$(sums); go generate ./... && test "$$before" = "$$(sums)" || { echo "generated files were out of date: commit what changed"; exit 1; }
+
+## Build: Regenerate the generated Go files
+generate:
+	go generate ./...

@@ -1,0 +1,28 @@
+# Release artifacts.
+
+GORELEASER = 2.11.2
+
+.PHONY: release images manifests
+
+# Uses goreleaser from PATH, or builds it. GoReleaser ignores Git in a clone without a remote, so the
+# commit is passed to it.
+## Build: Archives, Debian packages, the Helm chart and checksums in dist/
+release:
+	RELEASE_COMMIT=$$(git rev-parse HEAD || echo unknown) \
+	RELEASE_VERSION=$$(sed -n 's/^const Version = "\(.*\)"/\1/p' server/version.go) \
+	$$(command -v goreleaser || echo go run github.com/goreleaser/goreleaser/v2@v$(GORELEASER)) release --snapshot --clean
+
+## Build: Both images for amd64 and arm64, as OCI archives in dist/ (needs Docker Buildx)
+images:
+	mkdir -p dist
+	set -e; for target in firemq rabbitmq; do \
+		docker buildx build --target $$target --platform linux/amd64,linux/arm64 --output type=oci,dest=dist/image_$$target.tar .; \
+	done
+
+## Build: Regenerate deploy/kubernetes from the Helm chart
+manifests: export PATH := $(CURDIR)/.cache/packaging/bin:$(PATH)
+manifests: .cache/packaging/.installed
+	set -e; for name in firemq cluster; do \
+		deploy/kubernetes/generate.sh $$name >.cache/manifest.yaml; \
+		mv .cache/manifest.yaml deploy/kubernetes/$$name.yaml; \
+	done

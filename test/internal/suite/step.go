@@ -1,0 +1,132 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// step runs a set of tests with the same flags. The steps of a job run in order.
+type step struct {
+	selects  func(test) bool
+	packages int  // how many run at once
+	parallel int  // how many parallel tests run at once in each package
+	short    bool // go test -short
+	race     bool // go test -race
+	newSeed  bool // choose FIREMQ_SEED at random, unless it is set
+
+	env []string // set by run
+}
+
+// run reports each package on w when it ends.
+func (s step) run(root string, tests []test, w io.Writer) *tally {
+	s.env = os.Environ()
+	if s.race {
+		s.env = append(s.env, "CGO_ENABLED=1")
+	}
+	if s.newSeed {
+		seed := cmp.Or(os.Getenv("FIREMQ_SEED"), fmt.Sprint(rand.Uint32()))
+		s.env = append(s.env, "FIREMQ_SEED="+seed)
+		fmt.Fprintln(w, "FIREMQ_SEED="+seed)
+	}
+	packages := s.group(tests, w)
+	s.compile(root, packages)
+
+	var mu sync.Mutex // guards total and w
+	total := newTally()
+	var running sync.WaitGroup
+	slots := make(chan struct{}, s.packages)
+	for _, tests := range packages {
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			var report bytes.Buffer
+			result := s.runPackage(root, tests, &report)
+			mu.Lock()
+			defer mu.Unlock()
+			total.add(result)
+			report.WriteTo(w)
+		})
+	}
+	running.Wait()
+	return total
+}
+
+// group returns the step's tests by package, and reports those that this platform lacks.
+func (s step) group(tests []test, w io.Writer) [][]test {
+	byDir := map[string][]test{}
+	omitted := map[string]int{}
+	for _, t := range tests {
+		switch {
+		case !s.selects(t):
+		case !t.builds:
+			omitted[t.dir]++
+		case !s.race || t.buildsRace:
+			byDir[t.dir] = append(byDir[t.dir], t)
+		}
+	}
+	for _, dir := range slices.Sorted(maps.Keys(omitted)) {
+		fmt.Fprintf(w, "omitted on %s: %d tests of %s\n", runtime.GOOS, omitted[dir], dir)
+	}
+	// Large packages start first, so that none runs alone at the end.
+	return slices.SortedFunc(maps.Values(byDir), func(a, b []test) int {
+		return cmp.Or(len(b)-len(a), strings.Compare(a[0].dir, b[0].dir))
+	})
+}
+
+// compile fills the build cache. Otherwise, concurrent go commands would each compile the same
+// dependencies, and would do so beside running tests.
+func (s step) compile(root string, packages [][]test) {
+	byModule := map[string][]string{}
+	for _, tests := range packages {
+		t := tests[0]
+		byModule[t.module] = append(byModule[t.module], "./"+strings.TrimPrefix(t.dir, t.module))
+	}
+	for module, dirs := range byModule {
+		// go test reports a compile error for each package that it affects.
+		s.command(filepath.Join(root, module), "list", append([]string{"-e", "-export", "-test"}, dirs...)...).Run()
+	}
+}
+
+// runPackage runs tests of one package. Each of them must report a result.
+func (s step) runPackage(root string, tests []test, w io.Writer) *tally {
+	dir := tests[0].dir
+	var names []string
+	for _, t := range tests {
+		names = append(names, t.name)
+	}
+	// Go's result cache does not track the broker binary, hence -count=1. "make lint" runs vet.
+	cmd := s.command(filepath.Join(root, dir), "test", "-json", "-count=1", "-vet=off", "-timeout=20m",
+		fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel), "-run=^("+strings.Join(names, "|")+")$", ".")
+	cmd.Stderr = w
+	events, err := cmd.Output()
+	result := newTally()
+	err = cmp.Or(result.read(bytes.NewReader(events), w), err)
+	missing := slices.DeleteFunc(names, func(name string) bool {
+		return slices.ContainsFunc(result.times, func(t timing) bool { return t.test == name })
+	})
+	if err == nil && len(missing) > 0 {
+		err = fmt.Errorf("no result for %s", strings.Join(missing, ", "))
+	}
+	if err != nil && result.failed == 0 {
+		fmt.Fprintf(w, "FAIL  %s: %v\n", dir, err)
+		result.failed++
+	}
+	return result
+}
+
+func (s step) command(dir, verb string, args ...string) *exec.Cmd {
+	cmd := exec.Command("go", append([]string{"-C", dir, verb, fmt.Sprint("-race=", s.race)}, args...)...)
+	cmd.Env = s.env
+	return cmd
+}

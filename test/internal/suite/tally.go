@@ -1,0 +1,151 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+)
+
+const module = "github.com/firemq/firemq"
+
+// event is one line of go test -json: what "go doc test2json" describes.
+type event struct {
+	Action      string
+	Package     string
+	ImportPath  string // of a build event
+	Test        string
+	Output      string
+	Elapsed     float64
+	FailedBuild string
+}
+
+// tally counts the tests that ran. A test with subtests counts beside them, as go test prints it.
+type tally struct {
+	passed, failed, skipped int
+	skips                   map[string]string // test -> why
+	output                  map[string]*bytes.Buffer
+	times                   []timing // of top-level tests
+}
+
+type timing struct {
+	pkg, test string
+	seconds   float64
+}
+
+func newTally() *tally {
+	return &tally{skips: make(map[string]string), output: make(map[string]*bytes.Buffer)}
+}
+
+func (t *tally) add(u *tally) {
+	t.passed += u.passed
+	t.failed += u.failed
+	t.skipped += u.skipped
+	maps.Copy(t.skips, u.skips)
+	t.times = append(t.times, u.times...)
+}
+
+// summarize prints the ten slowest tests, the skipped ones and the totals.
+func (t *tally) summarize(w io.Writer) {
+	slices.SortFunc(t.times, func(a, b timing) int { return cmp.Compare(b.seconds, a.seconds) })
+	fmt.Fprintln(w, "slowest:")
+	for _, slow := range t.times[:min(10, len(t.times))] {
+		fmt.Fprintf(w, "  %6.1fs  %s %s\n", slow.seconds, slow.pkg, slow.test)
+	}
+	if len(t.skips) > 0 {
+		fmt.Fprintln(w, "skipped:")
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.skips)) {
+		fmt.Fprintf(w, "  %s: %s\n", name, t.skips[name])
+	}
+	fmt.Fprintln(w, t)
+}
+
+func (t *tally) String() string {
+	return fmt.Sprintf("%d passed, %d failed, %d skipped", t.passed, t.failed, t.skipped)
+}
+
+func (t *tally) read(r io.Reader, w io.Writer) error {
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, 16<<20)
+	for lines.Scan() {
+		var e event
+		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
+			fmt.Fprintln(w, lines.Text()) // not from a test: go itself has something to say
+			continue
+		}
+		t.event(e, w)
+	}
+	return lines.Err()
+}
+
+func (t *tally) event(e event, w io.Writer) {
+	pkg := strings.TrimPrefix(e.Package, module+"/")
+	key := e.Package + " " + e.Test
+	switch e.Action {
+	case "build-output":
+		fmt.Fprint(w, e.Output)
+	case "output":
+		b := t.output[key]
+		if b == nil {
+			b = new(bytes.Buffer)
+			t.output[key] = b
+		}
+		b.WriteString(e.Output)
+	case "pass", "fail", "skip":
+		out := t.output[key]
+		delete(t.output, key)
+		if e.Test != "" && !strings.Contains(e.Test, "/") {
+			t.times = append(t.times, timing{pkg, e.Test, e.Elapsed})
+		}
+		switch {
+		case e.Test == "" && e.Action == "fail":
+			fmt.Fprintf(w, "FAIL  %-36s %6.1fs\n", pkg, e.Elapsed)
+			for k, b := range t.output { // of tests that a panic or a timeout cut short
+				if strings.HasPrefix(k, e.Package+" ") {
+					w.Write(b.Bytes())
+					delete(t.output, k)
+					t.failed++
+				}
+			}
+			if out != nil {
+				w.Write(out.Bytes())
+			}
+			if e.FailedBuild != "" {
+				t.failed++
+			}
+		case e.Test == "" && e.Action == "pass":
+			fmt.Fprintf(w, "ok    %-36s %6.1fs\n", pkg, e.Elapsed)
+		case e.Test == "": // no test files
+		case e.Action == "pass":
+			t.passed++
+		case e.Action == "fail":
+			t.failed++
+			fmt.Fprintf(w, "--- FAIL: %s %s\n", pkg, e.Test)
+			if out != nil {
+				w.Write(out.Bytes())
+			}
+		case e.Action == "skip":
+			t.skipped++
+			t.skips[pkg+" "+e.Test] = reason(out)
+		}
+	}
+}
+
+// reason is what a test said when it was skipped.
+func reason(out *bytes.Buffer) string {
+	if out == nil {
+		return ""
+	}
+	for line := range strings.Lines(out.String()) {
+		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "===") && !strings.HasPrefix(line, "---") {
+			return line
+		}
+	}
+	return ""
+}
