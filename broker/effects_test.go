@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // keyEffect shows the effect of a key on the queue q: observe returns want with the key, and
@@ -120,6 +121,7 @@ func keyEffects() []keyEffect {
 }
 
 func TestEveryAcceptedKeyHasAnEffectOrIsListedAsIgnored(t *testing.T) {
+	tier.System(t)
 	page, err := os.ReadFile("../docs/queues.md")
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -371,6 +372,7 @@ func TestNoCallAfterEnd(t *testing.T) {
 
 // TestRaceWithDeath has many goroutines use a connection while it dies, in several ways.
 func TestRaceWithDeath(t *testing.T) {
+	tier.System(t)
 	both(t, func(t *testing.T, opt Options) {
 		opt.Tick = 1e6
 		opt.High, opt.Low = 100_000, 50_000

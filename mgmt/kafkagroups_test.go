@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -25,7 +26,7 @@ func startKafkaGroups(t *testing.T, o server.Options) *client {
 	c.want(204, "PUT", "/stream/super-streams/%2F/orders", object{"partitions": 2})
 	k := c.dialKafka()
 	for i := range int32(8) {
-		c.produceOrder(k, nil, i/5, kafkatest.Batch(0, kmsg.Record{}))
+		c.produceOrder(k, nil, i/5, kafkatest.Unsealed(0, kmsg.Record{}))
 	}
 	for group, p := range map[string]kmsg.OffsetCommitRequestTopicPartition{"billing": {Offset: 2}, "audit": {Partition: 1, Offset: 1}} {
 		committed := kafkatest.Call[*kmsg.OffsetCommitResponse](k, &kmsg.OffsetCommitRequest{
@@ -63,9 +64,11 @@ func (c *client) dialKafka() *kafkatest.Conn {
 	return nil
 }
 
-func (c *client) produceOrder(k *kafkatest.Conn, transaction *string, partition int32, batch []byte) {
+func (c *client) produceOrder(k *kafkatest.Conn, transaction *string, partition int32, batch kmsg.RecordBatch) {
 	c.t.Helper()
-	partitions := []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}
+	batch.FirstTimestamp = time.Now().UnixMilli()
+	batch.MaxTimestamp = batch.FirstTimestamp
+	partitions := []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: kafkatest.Encode(batch)}}
 	produced := kafkatest.Call[*kmsg.ProduceResponse](k, &kmsg.ProduceRequest{
 		Version: 9, Acks: -1, TransactionID: transaction,
 		Topics: []kmsg.ProduceRequestTopic{{Topic: "orders", Partitions: partitions}},

@@ -27,7 +27,7 @@ func TestKafkaTransactions(t *testing.T) {
 	batch := kafkatest.Unsealed(0, kmsg.Record{})
 	batch.Attributes = kafkatest.Transactional
 	batch.ProducerID, batch.ProducerEpoch, batch.FirstSequence = producer.ProducerID, producer.ProducerEpoch, 0
-	c.produceOrder(k, new("transfers"), 1, kafkatest.Encode(batch))
+	c.produceOrder(k, new("transfers"), 1, batch)
 
 	const all, one, stable = "/kafka/transactions?columns=name,timeout,partitions", "/kafka/transactions/%2F/transfers", "/queues/%2F/orders-1?columns=last_stable_offset"
 	expect := func(user *client, path, want string) {

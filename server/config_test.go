@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the tables of docs/configuration.md again")
@@ -134,6 +136,7 @@ func value(c *Config, flag string) string { return c.values[c.at(flag)].text }
 
 // Every setting is taken from each source, and each source comes before those after it.
 func TestEverySettingFromEverySource(t *testing.T) {
+	tier.System(t)
 	for i := range table {
 		s := &table[i]
 		set, ok := samples[s.Flag]

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // browseAll gives the Seq of all that is behind a place, page by page.
@@ -24,6 +25,7 @@ func browseAll(q *Queue, at Place, limit int) (seqs []uint64) {
 // TestBrowseWhileUsed browses a long queue page by page while messages come, leave, come back, are paged out and
 // expire. A page must never repeat a message or miss one that is there all the time.
 func TestBrowseWhileUsed(t *testing.T) {
+	tier.System(t)
 	for _, seed := range []uint64{1, 2, 3, 4} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 0))

@@ -417,10 +417,16 @@ func generatedAlike(f *ast.File) bool {
 // Each pattern is spelt so that it doesn't match itself.
 var machineNames = regexp.MustCompile(`(?m)(?:^|[\s"'(=:` + "`" + `])/(?:work|farm)/|registry\.npmjs[.]org|pypi[.]org|pythonhosted[.]org|(?:proxy|sum)\.golang[.]org|index\.crates[.]io|repo1?\.maven[.]|deb\.debian[.]org`)
 
+// Every match of machineNames contains one of these. The expression alone takes seconds.
+var machineHints = []string{"work/", "farm/", ".org", "crates.", ".maven."}
+
 func nothingOfThisMachine(files []*source, found report) {
 	for _, s := range files {
 		if bytes.IndexByte(s.text, 0) >= 0 {
 			continue // not text
+		}
+		if !slices.ContainsFunc(machineHints, func(hint string) bool { return bytes.Contains(s.text, []byte(hint)) }) {
+			continue
 		}
 		for _, m := range machineNames.FindAllIndex(s.text, -1) {
 			name := bytes.TrimSpace(s.text[m[0]:m[1]])
