@@ -1,5 +1,6 @@
 """Each installation method yields a binary that works outside the checkout."""
 
+import json
 import os
 import re
 import subprocess
@@ -7,6 +8,7 @@ import subprocess
 import pytest
 from conftest import REPO
 
+MODULE = "github.com/firemq/firemq"
 BENCH = "bench --embedded --duration 1s"
 MIRROR = """
 mkdir mirror && cp "$REPO"/dist/{checksums.txt,firemq_linux_amd64.tar.gz} mirror
@@ -89,8 +91,9 @@ def test_setup_action(shell):
     """)
 
 
-def test_go_install(shell, tmp_path):
-    commit = subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=REPO, text=True).strip()
+@pytest.fixture
+def go(tmp_path):
+    """Runs the go command outside the checkout. It downloads FireMQ as a module archive."""
     env = os.environ | {
         "GOBIN": str(tmp_path),
         "GOPRIVATE": "github.com/firemq",
@@ -98,13 +101,40 @@ def test_go_install(shell, tmp_path):
         "GIT_CONFIG_KEY_0": f"url.{REPO.as_uri()}.insteadOf",
         "GIT_CONFIG_VALUE_0": "https://github.com/firemq/firemq",
     }
-    subprocess.run(
-        ["go", "install", f"github.com/firemq/firemq/cmd/firemq@{commit}"],
-        cwd=tmp_path,
-        env=env,
-        check=True,
-    )
+
+    def run(*args, cwd=tmp_path):
+        done = subprocess.run(["go", *args], cwd=cwd, env=env, capture_output=True, text=True)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    return run
+
+
+@pytest.fixture
+def commit():
+    return subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=REPO, text=True).strip()
+
+
+def test_go_install(shell, go, commit):
+    go("install", f"{MODULE}/cmd/firemq@{commit}")
     assert "0 lost, 0 duplicated" in shell(f"./firemq {BENCH}")
+
+
+def test_module_archive_passes_its_tests(go, commit):
+    archive = json.loads(go("mod", "download", "-json", f"{MODULE}@{commit}"))["Dir"]
+    go("install", "./cmd/firemq", cwd=archive)
+    go("test", "-short", "-vet=off", "./...", cwd=archive)
+
+
+def test_importer_inherits_no_test_client(go, commit, tmp_path):
+    source = f'package main; import (_ "{MODULE}"; _ "{MODULE}/sdk/go"); func main() {{}}'
+    (tmp_path / "main.go").write_text(source)
+    go("mod", "init", "importer")
+    go("get", f"{MODULE}@{commit}", f"{MODULE}/sdk/go@{commit}")
+    go("run", ".")
+    graph = go("mod", "graph")
+    for client in ["sarama", "paho", "go-amqp", "go-stomp", "-go-client", "franz-go@"]:
+        assert client not in graph
 
 
 @pytest.mark.parametrize(
