@@ -27,6 +27,12 @@ const tagFields = (tags) => TAGS.map(([t, what]) => ({ name: `tag-${t}`, label: 
 const otherTags = (tags) => tags.filter((t) => !TAGS.some(([known]) => known === t)).join(", ");
 const tagsOf = (v) => [...TAGS.map(([t]) => t).filter((t) => v[`tag-${t}`]), ...v.others.split(",").map((t) => t.trim()).filter(Boolean)];
 
+// refuseExisting precedes a PUT that is meant to create an object, because a PUT also replaces one.
+async function refuseExisting(where, what) {
+  const existing = await get(where).catch((e) => (e.status === 404 ? null : Promise.reject(e)));
+  if (existing !== null) throw new Error(`${what} already exists.`);
+}
+
 function users(ctx, name) {
   if (name !== undefined) return user(ctx, name);
   const create = () => formDialog("New user", [
@@ -36,8 +42,7 @@ function users(ctx, name) {
     { name: "others", label: "Other tags", hint: "Separated by commas" },
     { name: "all", label: `All permissions in ${ctx.vhost || "/"}`, type: "checkbox", value: true },
   ], "Create", async (v) => {
-    const existing = await get(`/users${path(v.name)}`).catch((e) => (e.status === 404 ? null : Promise.reject(e)));
-    if (existing !== null) throw new Error(`User ${v.name} already exists.`);
+    await refuseExisting(`/users${path(v.name)}`, `User ${v.name}`);
     await put(`/users${path(v.name)}`, { password: v.password, tags: tagsOf(v) });
     if (v.all) await put(`/permissions${path(ctx.vhost || "/", v.name)}`, { configure: ".*", write: ".*", read: ".*" });
     ctx.refresh();
@@ -238,6 +243,7 @@ function policies(ctx) {
     { name: "definition", label: "Definition", type: "json", rows: 5, wide: true, value: JSON.stringify(p?.definition ?? {}, null, 2), hint: `Such as {"max-length": 1000}. Valid keys: ${policyKeys(kind !== "policies").join(", ")}.` },
   ].filter(Boolean), "Save", async (v) => {
     checkPolicyKeys(v.definition, kind !== "policies");
+    if (!p) await refuseExisting(path(kind, v.vhost, v.name), `Policy ${v.name}`);
     await put(`/${kind}${path(p?.vhost ?? v.vhost, p?.name ?? v.name)}`, without({ pattern: v.pattern, "apply-to": v.apply, priority: v.priority, definition: v.definition }));
     ctx.refresh();
     return `Policy ${p?.name ?? v.name} saved.`;

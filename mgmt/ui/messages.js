@@ -118,12 +118,18 @@ function browser(ctx, vhost, queue, stream) {
   const all = h("input", { type: "checkbox", onchange: () => (boxes.forEach((b) => (b.checked = all.checked)), count()) });
   const target = h("span", { class: "quiet", "aria-live": "polite" });
   let shown, looked, boxes, filter, last, requests = 0;
+  const formState = () => new URLSearchParams(new FormData(el)).toString();
+  let browsedState; // of the form that the results belong to; undefined during a search
   const picked = () => boxes.filter((b) => b.checked).map((b) => Number(b.value));
   const count = () => {
     const n = picked().length;
     all.checked = n > 0 && n === boxes.length;
     all.indeterminate = n > 0 && n < boxes.length;
-    fill(target, n > 0 ? `${num(n)} selected` : `none selected: applies to all ${filter ? "matching" : "ready"} messages`);
+    // An action uses the last search, so it would ignore whatever was typed since.
+    const stale = formState() !== browsedState;
+    for (const action of tools.querySelectorAll("button")) action.disabled = stale;
+    if (stale) fill(target, "Press Browse to apply the search first.");
+    else fill(target, n > 0 ? `${num(n)} selected` : `none selected: applies to all ${filter ? "matching" : "ready"} messages`);
   };
   tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, h("div", { class: "buttons" }, Object.entries(DEEDS).map(([name, deed]) =>
     h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, picked(), filter, () => (browse(last).catch((e) => fill(said, e.message)), ctx.refresh())) }, `${deed.title}…`))));
@@ -155,13 +161,21 @@ function browser(ctx, vhost, queue, stream) {
     last = v;
     await page({ ...without(v), offset: startOf(v.offset?.trim()), use_regex: v.use_regex ? "true" : undefined, truncate: SHOWN });
   };
+  const search = async (v) => {
+    const state = formState();
+    browsedState = undefined;
+    count();
+    await browse(v);
+    browsedState = state;
+    count();
+  };
   const el = form([
     stream ? { name: "offset", label: "Start at", value: "first", hint: "first, last, an offset, an age such as 1h, or a time such as 2025-01-31 08:00" }
       : { name: "state", label: "Message state", type: "select", options: ["ready", "unacked", "delayed", "retained"] },
     { name: "body", label: "Body contains" },
     { name: "routing_key", label: "Routing key" },
     { name: "header", label: "Header", hint: "name, or name=value" },
-  ], [{ text: "Browse", run: browse }], {
+  ], [{ text: "Browse", run: search }], {
     label: "Browse messages", more: {
       title: "More filters", fields: [
         { name: "count", label: "Messages per page", type: "number", value: 20, min: 1, max: 1000, required: true },
@@ -173,6 +187,8 @@ function browser(ctx, vhost, queue, stream) {
       ],
     },
   });
+  browsedState = formState();
+  el.addEventListener("input", count);
   browse({ count: 20, state: stream ? "stored" : "ready" }).catch((e) => fill(said, e.message));
   const note = stream ? "Browsing does not affect consumers or stored offsets."
     : "Browsing does not change message order, delivery counts or redelivered flags. You can move, copy, replay or delete ready messages.";

@@ -456,6 +456,41 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
   assert.deepEqual(await bodies("from"), ["a 4"]);
 });
 
+test("message actions are disabled while the search form differs from the results", async (t) => {
+  await filled(t, "typed", 4);
+  const page = await open(t, { hash: "#/queues/%2F/typed?tab=messages" });
+  const enabled = () => page.getByRole("group", { name: "Message actions" }).locator("button:enabled").count();
+  await page.getByText("all ready messages").waitFor();
+  await page.getByLabel("Message state").selectOption("delayed");
+  assert.equal(await enabled(), 0);
+  await page.getByLabel("Message state").selectOption("ready");
+  assert.equal(await enabled(), 4);
+  await page.getByLabel("Body contains").fill("b 3");
+  assert.equal(await enabled(), 0);
+  await page.getByText("Press Browse to apply the search first.").waitFor();
+  await button(page, "Browse").click();
+  await button(page, "Delete…").click();
+  await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+  await toast(page, "1 deleted.");
+  assert.deepEqual(await bodies("typed"), ["a 0", "b 1", "a 2"]);
+});
+
+for (const [kind, title] of [["policies", "New policy"], ["operator-policies", "New operator policy"]]) {
+  test(`${title} does not replace a policy of the same name`, async (t) => {
+    const where = `/${kind}/%2F/taken`;
+    await api("PUT", where, { pattern: "^first$", "apply-to": "queues", definition: { "max-length": 1 } });
+    cleanUp(t, () => api("DELETE", where));
+    const page = await open(t, { hash: "#/admin/policies" });
+    await button(page, title).click();
+    await page.getByLabel("Name", { exact: true }).fill("taken");
+    await page.getByLabel("Pattern").fill("^second$");
+    await page.getByLabel("Definition").fill('{"max-length": 2}');
+    await button(page, "Save").click();
+    await page.getByRole("alert").filter({ hasText: "Policy taken already exists." }).waitFor();
+    assert.equal((await api("GET", where)).value.pattern, "^first$");
+  });
+}
+
 test("a cursor goes on where a step ended, and Cancel stops between steps", async (t) => {
   await filled(t, "steps", 5);
   const page = await open(t, { hash: "#/queues/%2F/steps?tab=messages" });
