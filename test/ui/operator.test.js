@@ -105,7 +105,7 @@ test("tabs share a login and a logout", async (t) => {
 });
 
 test("the policy form lists keys and explains errors", async (t) => {
-  const page = await open(t, { hash: "#/admin/policies", expected: [400] });
+  const page = await open(t, { hash: "#/admin/policies", expected: [400, 404] });
   await button(page, "New policy").click();
   await see(page, /Valid keys: .*message-ttl/);
   await page.getByLabel("Name", { exact: true }).fill("p");

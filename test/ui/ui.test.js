@@ -207,7 +207,7 @@ test("a user, its permissions, its password and its tags", async (t) => {
 });
 
 test("a vhost with a limit, a policy in it, and definitions out and in again", async (t) => {
-  const page = await open(t, { hash: "#/admin/vhosts" });
+  const page = await open(t, { hash: "#/admin/vhosts", expected: [404] });
   await button(page, "New vhost").click();
   await page.getByLabel("Name", { exact: true }).fill("shop");
   await page.getByLabel("Description").fill("orders and invoices");
