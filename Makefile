@@ -1,7 +1,8 @@
 # The targets in this file need only Go. "make help" also lists those in make/, which install more.
 
-# One setting for all targets lets them share the build cache. Only the race detector needs cgo.
+# With these settings, all targets and all clones share the build cache.
 export CGO_ENABLED = 0
+export GOFLAGS    := $(shell go env GOFLAGS) -trimpath
 
 TEST_BIN = $(CURDIR)/.cache/bin/firemq
 SUITE    = FIREMQ_BIN=$(TEST_BIN) .cache/bin/suite
@@ -11,7 +12,7 @@ SUITE    = FIREMQ_BIN=$(TEST_BIN) .cache/bin/suite
 
 ## Build: The static binary ./firemq
 build:
-	go build -trimpath -o firemq ./cmd/firemq
+	go build -o firemq ./cmd/firemq
 
 ## Check: Deterministic package tests, and a few tests of a broker process
 test: test-binary
@@ -29,7 +30,6 @@ test-load: test-binary
 test-list: test-binary
 	@$(SUITE) -list
 
-# Built without -trimpath, so that the binary and the tests share compiled packages.
 test-binary:
 	go build -o $(TEST_BIN) ./cmd/firemq
 	go build -C test -o ../.cache/bin/suite ./internal/suite

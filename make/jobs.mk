@@ -7,7 +7,7 @@ PREVIOUS = 942d8bf1
 UPGRADE_FROM = $(PREVIOUS) ac3322e
 
 SUITE_JOBS = oracle clients sdks race more-clients more-sdks more-race peers integrations clock root
-JOBS       = $(SUITE_JOBS) upgrade allocs packaging
+JOBS       = $(SUITE_JOBS) upgrade allocs platforms packaging
 
 .PHONY: deps test-interop oracle race $(JOBS:%=test-%) $(JOBS:%=%-deps) test-deps system-deps load-deps
 
@@ -39,8 +39,9 @@ more-clients-deps: .cache/cargo/.installed .cache/java-jms/.installed .cache/pyt
 test-more-sdks:
 more-sdks-deps: sdks-deps examples-deps
 
-## Check: All package tests at full size with the race detector
+## Check: All package tests at full size and the oracle, with the race detector
 test-more-race:
+more-race-deps: rabbitmq nats
 
 ## Check: The protocols' scenarios on RabbitMQ, Kafka and mosquitto, and links to them
 test-peers:
@@ -64,6 +65,9 @@ upgrade-deps: iproute2 $(UPGRADE_FROM:%=.cache/bin/firemq-%)
 
 ## Check: The message path does not allocate
 test-allocs: bench-allocs
+
+## Check: go vet for the other release platforms
+test-platforms: vet-platforms
 
 ## Check: Packages, images, the Helm chart and the manual's commands (needs root)
 test-packaging: export PATH := $(CURDIR)/.cache/packaging/venv/bin:$(CURDIR)/.cache/packaging/bin:$(PATH)

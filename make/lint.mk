@@ -10,8 +10,8 @@ WORKSPACE = GOWORK=$(CURDIR)/.cache/workspace/go.work
 
 .PHONY: workspace lint lint-deps check fmt staticcheck rust-lint vet vet-platforms tidy tidy-check generated generate
 
-## Check: Linters, and go vet for every release platform
-lint: lint-deps vet-platforms tidy-check
+## Check: The linters and type checkers of every language
+lint: lint-deps vet tidy-check
 	$(WORKSPACE) .ci/lint/run .cache/bin/staticcheck-$(STATICCHECK)
 
 lint-deps: .cache/bin/staticcheck-$(STATICCHECK) .cache/lint/.installed .ci/lint/node_modules/.installed shellcheck
@@ -45,7 +45,7 @@ vet: workspace
 	$(WORKSPACE) go vet work
 
 # The same checks for the other platforms. scannererr is newer than the go vet of this Go release.
-vet-platforms: vet
+vet-platforms: workspace
 	go build -C test -o $(CURDIR)/.cache/bin/vet ./internal/vet
 	@set -e; for platform in $(filter-out $(shell go env GOOS)/$(shell go env GOARCH),$(PLATFORMS)); do \
 		echo "go vet: $$platform"; \

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,13 +23,19 @@ import (
 )
 
 // Root is the top folder of the repository.
-func Root() string {
-	_, file, _, ok := runtime.Caller(0)
-	if !ok {
-		panic("BUG: the source position of brokertest is unknown")
+func Root() string { return root }
+
+// root is found from the directory in which a test starts. With -trimpath, the binary does not know
+// where its source is.
+var root = func() string {
+	dir, _ := os.Getwd()
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "test", "go.mod")); err == nil {
+			return dir
+		}
 	}
-	return filepath.Join(filepath.Dir(file), "..", "..", "..")
-}
+	return "."
+}()
 
 // Need skips the test unless a file that "make deps" installs is there, or fails it when
 // FIREMQ_REQUIRE_CLIENTS is set, as every CI job does. The path is from the top folder, or absolute.

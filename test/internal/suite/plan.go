@@ -18,8 +18,7 @@ var jobs = map[string][]step{
 		{selects: isSeeded, newSeed: true, packages: 1, parallel: 4},
 	},
 
-	// The oracle's FireMQ runs inside the test process, where the race detector covers it.
-	"oracle":       {{selects: of("oracle"), race: true, packages: 2, parallel: 2}},
+	"oracle":       {{selects: of("oracle"), packages: 2, parallel: 2}},
 	"clients":      {{selects: of("clients"), packages: 3, parallel: 2}},
 	"sdks":         {{selects: of("sdks"), packages: 2, parallel: 4}},
 	"more-clients": {{selects: of("more-clients"), packages: 3, parallel: 2}},
@@ -30,10 +29,11 @@ var jobs = map[string][]step{
 	"root":         {{selects: of("root"), packages: 1, parallel: 2}},
 	"upgrade":      {{selects: of("upgrade"), packages: 1, parallel: 1}},
 
-	// These repeat package tests of the tiers.
+	// These repeat tests of other jobs.
 	"race": {{selects: isCore, race: true, short: true, packages: 2, parallel: 2}},
 	"more-race": {
-		{selects: raceTestsOf("test", "system"), race: true, packages: 2, parallel: 2},
+		{selects: raceTestsOf("test", "system", "more-clients"), race: true, packages: 2, parallel: 2},
+		{selects: of("oracle"), race: true, packages: 1, parallel: 2}, // its FireMQ is in the test process
 		{selects: raceTestsOf("load"), race: true, packages: 1, parallel: 1},
 	},
 }

@@ -93,8 +93,9 @@ func (s step) compile(root string, packages [][]test) {
 		byModule[t.module] = append(byModule[t.module], "./"+strings.TrimPrefix(t.dir, t.module))
 	}
 	for module, dirs := range byModule {
-		// go test reports a compile error for each package that it affects.
-		s.command(filepath.Join(root, module), "list", append([]string{"-e", "-export", "-test"}, dirs...)...).Run()
+		cmd := s.command(filepath.Join(root, module), "list", append([]string{"-e", "-export", "-test"}, dirs...)...)
+		cmd.Env = append(cmd.Environ(), "GOGC=400") // the compiler otherwise spends much time in GC
+		cmd.Run()                                   // go test reports any error, for each package that it affects
 	}
 }
 
