@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -74,6 +75,7 @@ func TestFederationSurvivesCrashes(t *testing.T) {
 }
 
 func TestFederationSurvivesFailovers(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	up, down := startCluster(t), startCluster(t)
 	up[0].call("PUT", "/api/cluster-name", object{"name": "east"}) // the downstream keeps its default name

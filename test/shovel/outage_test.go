@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -286,6 +287,7 @@ func adaptPrefetch(t *testing.T, source, host *node) {
 }
 
 func TestPrefetchAdapts(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	adaptPrefetch(t, startFireMQ(t), startFireMQ(t))
 }

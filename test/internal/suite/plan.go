@@ -20,7 +20,7 @@ var jobs = map[string][]step{
 
 	"oracle":       {{selects: of("oracle"), packages: 2, parallel: 2}},
 	"clients":      {{selects: of("clients"), packages: 3, parallel: 2}},
-	"sdks":         {{selects: of("sdks"), packages: 2, parallel: 4}},
+	"sdks":         {{selects: of("sdks"), packages: 2, parallel: 6}},
 	"more-clients": {{selects: of("more-clients"), packages: 3, parallel: 2}},
 	"more-sdks":    {{selects: of("more-sdks"), packages: 2, parallel: 4}},
 	"peers":        {{selects: of("peers"), packages: 3, parallel: 2}},
@@ -78,7 +78,7 @@ var rules = []rule{
 	{"clients", "test/kafka", "InteropClients"},
 
 	{"sdks", "test/compat", "Python* TypeScript* Documents"},
-	{"sdks", "test/conformance", "Go InteropPython TypeScript*"},
+	{"sdks", "test/conformance", "Go InteropPython TypeScript* BrokenDrivers Usage"},
 	{"more-sdks", "test/compat", "Rust* Package* *Example*"},
 	{"more-sdks", "test/conformance", "Rust Interop*"},
 
