@@ -23,12 +23,17 @@ var threeNodes = []string{"a", "b", "c"}
 // simulate runs a scenario for each seed, and requires that the events occurred.
 func simulate(t *testing.T, founders []string, scenario func(*simulation), required ...string) {
 	events := map[string]int{}
-	seeds := seeded.Each(t, 10, 100, func(t *testing.T, seed uint64) {
+	const short, full = 10, 100
+	seeded.Each(t, short, full, func(t *testing.T, seed uint64) {
 		scenario(newSimulation(t, seed, founders, events))
 	})
 	t.Log(events)
+	// Some events occur about once in 100 seeds. The default seeds have them all, but another range
+	// must be much longer to have them for certain.
+	first, seeds := seeded.Range(t, short, full)
+	coversAll := first == 1 && seeds >= 50 || seeds >= 2000
 	for _, event := range required {
-		if seeds >= 50 && events[event] == 0 {
+		if coversAll && events[event] == 0 {
 			t.Errorf("no seed had the event %q", event)
 		}
 	}
