@@ -184,5 +184,5 @@ def test_manifest_keeps_immutable_fields(name: str, commit: str) -> None:
     fields = ["selector", "clusterIP", "serviceName", "podManagementPolicy", "volumeClaimTemplates"]
     for old in helm.released(name, commit):
         new = find(helm.plain(name), old["kind"], old["metadata"]["name"])
-        for field in fields:
-            assert new["spec"].get(field) == old["spec"].get(field), field
+        for field in fields:  # some kinds, such as a ConfigMap, have no spec
+            assert new.get("spec", {}).get(field) == old.get("spec", {}).get(field), field
