@@ -12,10 +12,13 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // many runs a broker with 10,000 queues and 1,000 connections, each with a channel and a consumer.
 func many(tb testing.TB) *client {
+	tier.NeedFiles(tb, 2000) // both ends of each connection
 	c := start(tb)
 	dial := func() *amqp.Channel {
 		conn, err := amqp.Dial("amqp://guest:guest@" + c.s.AMQPAddr().String())
@@ -92,6 +95,7 @@ var cpuBudgets = []struct {
 }
 
 func TestManyAreServed(t *testing.T) {
+	tier.System(t)
 	if raceEnabled {
 		t.Skip("the setup is too slow with the race detector")
 	}
