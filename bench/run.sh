@@ -6,6 +6,8 @@
 #   bench/run.sh cluster | spread     shortcuts for two such runs
 #   bench/run.sh growth [CASE...]     each kind of object at its usual size and at ten times that
 #   bench/run.sh growth -publish      all growth cases; rewrites their table in BENCHMARKS.md
+#   bench/run.sh backlog [CASE...]    backlogs on a simulated cloud volume; needs root, or -dir DIR
+#   bench/run.sh backlog -publish     the default backlog cases; rewrites their table in BENCHMARKS.md
 #   bench/run.sh tables               rewrites the documents from bench/results
 #   bench/run.sh profile [SECONDS]    CPU and lock shares by component, into .cache/profile.csv
 #
@@ -26,6 +28,10 @@ spread) set -- -brokers firemq,firemq-unpinned -turn "${2:-3}s" -rounds "${3:-4}
 growth)
 	shift
 	set -- -growth -brokers "firemq${BASE:+,base}" "$@"
+	;;
+backlog)
+	shift
+	set -- -backlog -brokers "firemq,firemq-cluster,rabbitmq,rabbitmq-quorum${BASE:+,base}" "$@"
 	;;
 tables) set -- -tables ;;
 profile)

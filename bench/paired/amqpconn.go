@@ -30,6 +30,7 @@ type amqpConn struct {
 	net.Conn
 	in      *bufio.Reader
 	pending []byte
+	timeout time.Duration // of each write and each response
 }
 
 type method interface {
@@ -38,7 +39,7 @@ type method interface {
 
 // loginAMQP opens the connection and its channel.
 func loginAMQP(socket net.Conn, user, vhost string, heartbeat time.Duration) (*amqpConn, error) {
-	c := &amqpConn{Conn: socket, in: bufio.NewReaderSize(socket, 512), pending: []byte(amqp.ProtocolHeader)}
+	c := &amqpConn{Conn: socket, in: bufio.NewReaderSize(socket, 512), pending: []byte(amqp.ProtocolHeader), timeout: patience}
 	for _, m := range []method{
 		&amqp.ConnectionStartOk{Mechanism: []byte("PLAIN"), Response: []byte("\x00" + user + "\x00" + password), Locale: []byte("en_US")},
 		&amqp.ConnectionTuneOk{ChannelMax: 2047, FrameMax: frameMax, Heartbeat: uint16(heartbeat.Seconds())},
@@ -53,41 +54,66 @@ func loginAMQP(socket net.Conn, user, vhost string, heartbeat time.Duration) (*a
 func (c *amqpConn) add(m method) { c.pending = m.AppendFrame(c.pending, 1) }
 
 func (c *amqpConn) addPublish(queue, properties []byte) {
-	c.add(&amqp.BasicPublish{RoutingKey: queue, Mandatory: true})
-	c.pending = amqp.AppendContentHeader(c.pending, 1, len(filler), properties)
-	c.pending = amqp.AppendBody(c.pending, 1, filler, frameMax)
+	c.addMessage(nil, queue, properties, filler)
+}
+
+func (c *amqpConn) addMessage(exchange, key, properties, body []byte) {
+	c.add(&amqp.BasicPublish{Exchange: exchange, RoutingKey: key, Mandatory: true})
+	c.pending = amqp.AppendContentHeader(c.pending, 1, len(body), properties)
+	c.pending = amqp.AppendBody(c.pending, 1, body, frameMax)
 }
 
 // call sends the pending frames and reads up to a response.
 func (c *amqpConn) call(response amqp.MethodID) error {
-	c.SetDeadline(time.Now().Add(patience))
-	frames := c.pending
-	c.pending = nil
-	if _, err := c.Write(frames); err != nil {
+	err := c.send()
+	c.pending = nil // an idle connection keeps no buffer
+	if err != nil {
 		return err
 	}
 	return c.await(response)
 }
 
+func (c *amqpConn) send() error {
+	c.SetWriteDeadline(time.Now().Add(c.timeout))
+	_, err := c.Write(c.pending)
+	c.pending = c.pending[:0]
+	return err
+}
+
 func (c *amqpConn) await(response amqp.MethodID) error {
-	c.SetReadDeadline(time.Now().Add(patience))
+	_, err := c.arguments(response)
+	return err
+}
+
+// receive reads up to a method of m's type, and decodes it into m.
+func (c *amqpConn) receive(m amqp.Method) error {
+	args, err := c.arguments(m.ID())
+	if err != nil {
+		return err
+	}
+	return m.Decode(args)
+}
+
+// arguments reads up to a response, and returns its encoded arguments.
+func (c *amqpConn) arguments(response amqp.MethodID) ([]byte, error) {
+	c.SetReadDeadline(time.Now().Add(c.timeout))
 	for {
 		var header [7]byte // type, channel and size
 		if _, err := io.ReadFull(c.in, header[:]); err != nil {
-			return err
+			return nil, err
 		}
 		payload := make([]byte, min(frameMax, binary.BigEndian.Uint32(header[3:]))+1) // with the end marker
 		if _, err := io.ReadFull(c.in, payload); err != nil {
-			return err
+			return nil, err
 		}
 		if header[0] != amqp.FrameMethod {
 			continue
 		}
-		switch id, _, _ := amqp.CutMethod(payload); id {
+		switch id, args, _ := amqp.CutMethod(payload[:len(payload)-1]); id {
 		case response:
-			return nil
+			return args, nil
 		case amqp.IDConnectionClose, amqp.IDChannelClose, amqp.IDBasicReturn, amqp.IDBasicNack:
-			return fmt.Errorf("the broker sent %v: %q", id, payload)
+			return nil, fmt.Errorf("the broker sent %v: %q", id, payload)
 		}
 	}
 }

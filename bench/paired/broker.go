@@ -51,6 +51,7 @@ type broker struct {
 	delayed, fsync                     bool
 
 	dir       string
+	dataDirs  []string // by node; empty if the data is in dir
 	ports     []int
 	listeners []port // that clients can use
 	shovel    bool   // it runs the shovel of the definitions file
@@ -68,6 +69,11 @@ type broker struct {
 }
 
 func (s *settings) start(ctx context.Context, name string) (*broker, error) {
+	return s.startOn(ctx, name, func(int) ([]string, error) { return nil, nil })
+}
+
+// startOn calls provide for the data directories of the nodes. The caller removes them.
+func (s *settings) startOn(ctx context.Context, name string, provide func(nodes int) ([]string, error)) (*broker, error) {
 	b := &broker{name: name, cores: s.brokerCores}
 	parts := strings.Split(name, "-")
 	options := map[string]*bool{
@@ -97,6 +103,9 @@ func (s *settings) start(ctx context.Context, name string) (*broker, error) {
 		return nil, errors.New("this broker does not support the suffix")
 	}
 	var err error
+	if b.dataDirs, err = provide(b.nodes()); err != nil {
+		return nil, err
+	}
 	if b.ports, err = ports.Free(clusterSize * int(portsPerNode)); err != nil {
 		return nil, err
 	}
@@ -128,6 +137,20 @@ func (b *broker) nodes() int {
 }
 
 func (b *broker) path(name ...string) string { return filepath.Join(b.dir, filepath.Join(name...)) }
+
+func (b *broker) dataDir(node int) string {
+	if len(b.dataDirs) > 0 {
+		return b.dataDirs[node]
+	}
+	return b.path(strconv.Itoa(node))
+}
+
+// leaderPIDs relies on the launchers, which start the nodes last and in order.
+func (b *broker) leaderPIDs() ([]int, error) {
+	return bench.Descendants(b.processes[len(b.processes)-b.nodes()+b.leader].Process.Pid)
+}
+
+func (s *settings) isFireMQ(name string) bool { return s.builds[strings.Split(name, "-")[0]] != nil }
 
 func (b *broker) port(node int, p port) string {
 	return strconv.Itoa(b.ports[node*int(portsPerNode)+int(p)])

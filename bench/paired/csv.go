@@ -5,17 +5,20 @@ package main
 import (
 	"bytes"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
 )
 
 var (
-	turnsHeader  = []string{"load", "broker", "round", "cpu_us", "kernel_us", "switches", "messages_s", "p50_ms", "p99_ms", "rss_mib"}
-	growthHeader = []string{"case", "broker", "size", "cpu_ms", "stall_ms", "floor_ms", "rss_mib"}
+	turnsHeader   = []string{"load", "broker", "round", "cpu_us", "kernel_us", "switches", "messages_s", "p50_ms", "p99_ms", "rss_mib"}
+	growthHeader  = []string{"case", "broker", "size", "cpu_ms", "stall_ms", "floor_ms", "rss_mib"}
+	backlogHeader = []string{"case", "broker", "backlog_mib", "messages_s", "mib_s", "p99_ms", "other_p99_ms",
+		"read_per_byte", "written_per_byte", "anonymous_mib", "full_percent"}
 )
 
-// row is a line of either file of results.
+// row is a line of a file of results.
 type row struct {
 	name, broker string
 	number       int // the round or the size
@@ -53,6 +56,26 @@ func readGrowth(file string) (samples growthResults, err error) {
 	for _, r := range rows {
 		c := cost{cpu: r.values[0], stall: r.values[1], floor: r.values[2], memory: r.values[3]}
 		samples = append(samples, growthSample{r.name, r.broker, r.number, c})
+	}
+	return samples, err
+}
+
+func writeBacklogs(file string, samples backlogResults) error {
+	var rows []row
+	for _, s := range samples {
+		rows = append(rows, row{s.name, s.broker, s.backlog, s.values[:]})
+	}
+	return writeRows(file, backlogHeader, rows)
+}
+
+// readBacklogs returns no samples if none have been published.
+func readBacklogs(file string) (samples backlogResults, err error) {
+	rows, err := readRows(file, backlogHeader)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	for _, r := range rows {
+		samples = append(samples, backlogSample{name: r.name, broker: r.broker, backlog: r.number, values: [figures]float64(r.values)})
 	}
 	return samples, err
 }

@@ -9,6 +9,7 @@ require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/eclipse/paho.mqtt.golang v1.5.2
 	github.com/firemq/firemq v0.0.0
+	github.com/hanwen/go-fuse/v2 v2.12.1
 	github.com/rabbitmq/amqp091-go v1.16.0
 	github.com/rabbitmq/rabbitmq-stream-go-client v1.8.3
 	github.com/twmb/franz-go v1.22.3

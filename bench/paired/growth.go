@@ -161,7 +161,7 @@ func (s *settings) scaledCount(n int) int { return max(1, int(math.Round(float64
 
 // runFixture measures the operations of a fixture on a new broker.
 func (s *settings) runFixture(ctx context.Context, f fixture, name string, size int) (samples growthResults, err error) {
-	if s.builds[strings.Split(name, "-")[0]] == nil {
+	if !s.isFireMQ(name) {
 		return nil, errors.New("growth cases need a build of FireMQ: add -build, or set BASE to a commit for base")
 	}
 	b, err := s.start(ctx, name+f.suffix)

@@ -64,7 +64,7 @@ func fireMQ(command []string) launcher {
 		}
 		err := errors.Join(s.writeShovel(b), os.WriteFile(b.path("secret"), []byte(rand.Text()+rand.Text()), 0o600))
 		for node := range b.nodes() {
-			args := append(slices.Clone(command), "--data", b.path(strconv.Itoa(node)), "--log-level", "warn",
+			args := append(slices.Clone(command), "--data", b.dataDir(node), "--log-level", "warn",
 				"--fires", "off", "--tls-cert", b.path(certificateFile), "--tls-key", b.path(keyFile))
 			for p, flag := range flags {
 				if p < mqttPort || p == httpPort || s.uses(p) { // early releases lack the other flags
@@ -136,7 +136,7 @@ func rabbitMQ(ctx context.Context, s *settings, b *broker) error {
 		env = []string{
 			"PATH=" + filepath.Join(root, "bin") + ":" + os.Getenv("PATH"), "HOME=" + b.dir,
 			"RABBITMQ_NODENAME=" + b.rabbitNode(node), "RABBITMQ_DIST_PORT=" + b.port(node, peerPort),
-			"ERL_EPMD_PORT=" + b.port(0, epmdPort), "RABBITMQ_MNESIA_BASE=" + file, "RABBITMQ_LOG_BASE=" + file,
+			"ERL_EPMD_PORT=" + b.port(0, epmdPort), "RABBITMQ_MNESIA_BASE=" + b.dataDir(node), "RABBITMQ_LOG_BASE=" + file,
 			"RABBITMQ_CONFIG_FILE=" + file + ".conf", "RABBITMQ_ENABLED_PLUGINS_FILE=" + file + ".plugins",
 			"RABBITMQ_USE_LONGNAME=" + strconv.FormatBool(b.delayed),
 			// Busy waiting would count as CPU time.
@@ -219,7 +219,7 @@ func mosquitto(ctx context.Context, _ *settings, b *broker) error {
 // lavinMQ needs tcp_nodelay, without which small windows wait for delayed TCP acks.
 func lavinMQ(ctx context.Context, _ *settings, b *broker) error {
 	b.listeners = []port{amqpPort, mqttPort}
-	err := os.WriteFile(b.path("lavinmq.ini"), []byte("[main]\ndata_dir = "+b.path("data")+"\ntcp_nodelay = true\n"), 0o644)
+	err := os.WriteFile(b.path("lavinmq.ini"), []byte("[main]\ndata_dir = "+b.dataDir(0)+"\ntcp_nodelay = true\n"), 0o644)
 	if err == nil {
 		err = b.spawn(nil, "lavinmq", "--config", b.path("lavinmq.ini"), "--bind", "127.0.0.1",
 			"--amqp-port", b.port(0, amqpPort), "--mqtt-port", b.port(0, mqttPort), "--http-port", b.port(0, httpPort),

@@ -38,11 +38,15 @@ type settings struct {
 	scale   float64
 	repeats int
 
+	userDir string // replaces the simulated volumes of the backlog cases
+	quiet   time.Duration
+
 	delays []float64 // ms that each proxy of a delayed cluster adds to a round trip
 }
 
 const usage = `Usage: bench/run.sh [flags] [load or group ...]
        bench/run.sh growth [flags] [case or fixture ...]
+       bench/run.sh backlog [flags] [case ...]
 
 A broker is firemq, base, rabbitmq, mosquitto, lavinmq, kafka or the name of a -build. Ratios of
 loads are relative to the first broker. A name may have these suffixes:
@@ -66,6 +70,9 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
+	if len(args) == 3 && args[0] == serveDiskMode {
+		return serveDisk(args[1], args[2], out)
+	}
 	s := &settings{builds: map[string][]string{}, out: out}
 	f := flag.NewFlagSet("paired", flag.ContinueOnError)
 	f.Func("build", "a FireMQ binary and its flags, as `NAME=COMMAND`; repeatable", func(text string) error {
@@ -86,16 +93,19 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&s.kafkaDir, "kafka", ".cache/java-kafka", "directory with the JAR files of Apache Kafka")
 	f.StringVar(&s.perfTest, "perftest", ".cache/perftest", "directory with the JAR files of RabbitMQ PerfTest")
 	f.BoolVar(&s.growth, "growth", false, "measure growth cases instead of loads")
-	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the idle periods of growth cases")
+	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the periods of growth and backlog cases, except -quiet")
+	backlog := f.Bool("backlog", false, "measure backlog cases instead of loads")
+	f.StringVar(&s.userDir, "dir", "", "run backlog cases in this `directory` instead of on simulated volumes, which need root")
+	f.DurationVar(&s.quiet, "quiet", time.Minute, "time without traffic before a settled backlog is drained")
 	f.IntVar(&s.repeats, "repeats", 3, "repetitions of each growth measurement; one that takes over a second gets fewer")
-	probed := f.String("probe", "", "run as the probe of a growth case, against this `address`")
+	probed := f.String("probe", "", "run as the probe of a growth or backlog case, against this `address`")
 	delayed := f.String("delay", "", "run as the proxy of a delayed cluster, for these comma-separated `ports`")
-	publish := f.Bool("publish", false, "run the published comparison, or all growth cases, and rewrite the tables")
+	publish := f.Bool("publish", false, "run the published comparison, or the growth or backlog cases, and rewrite the tables")
 	tables := f.Bool("tables", false, "only rewrite the published tables from "+resultsDir)
 	f.Usage = func() {
 		fmt.Fprint(f.Output(), usage)
 		f.PrintDefaults()
-		fmt.Fprint(f.Output(), "\n", describeLoads(), "\n", describeFixtures())
+		fmt.Fprint(f.Output(), "\n", describeLoads(), "\n", describeFixtures(), "\n", describeBacklogCases())
 	}
 	if err := f.Parse(args); err != nil {
 		return err
@@ -112,6 +122,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	if *delayed != "" {
 		return runProxy(ctx, strings.Split(*delayed, ","))
+	}
+	if *backlog && *publish {
+		return s.publishBacklogs(ctx, f.Args())
+	}
+	if *backlog {
+		_, err := s.measureBacklogs(ctx, f.Args())
+		return err
 	}
 	if s.growth && *publish {
 		return s.publishGrowth(ctx, f.Args())

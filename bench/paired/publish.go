@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +24,9 @@ const (
 
 	growthFile        = "growth.csv"
 	growthMachineFile = "growth-machine.txt"
+
+	backlogFile        = "backlog.csv"
+	backlogMachineFile = "backlog-machine.txt"
 )
 
 // published are the runs behind BENCHMARKS.md. RabbitMQ gets plugins only in the second.
@@ -73,6 +77,25 @@ func (s *settings) publishGrowth(ctx context.Context, names []string) error {
 	return errors.Join(
 		writeGrowth(filepath.Join(resultsDir, growthFile), all),
 		os.WriteFile(filepath.Join(resultsDir, growthMachineFile), []byte(machine), 0o644),
+		rewriteDocuments("."))
+}
+
+func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
+	if s.userDir != "" || len(names) > 0 && !slices.Contains(names, allCases) {
+		return errors.New("-publish replaces the whole table for the simulated volume, so it takes no -dir and no case except all")
+	}
+	all, err := s.measureBacklogs(ctx, names)
+	if err != nil {
+		return err
+	}
+	machine, err := describeMachine(fmt.Sprintf("in one run with a quiet period of %g s", s.quiet.Seconds()))
+	if err != nil {
+		return err
+	}
+	machine, _, _ = strings.Cut(machine, "\n") // the rest describes the machine's own disk
+	return errors.Join(
+		writeBacklogs(filepath.Join(resultsDir, backlogFile), all),
+		os.WriteFile(filepath.Join(resultsDir, backlogMachineFile), []byte(machine+"\n"), 0o644),
 		rewriteDocuments("."))
 }
 

@@ -44,6 +44,10 @@ func rewriteDocuments(root string) error {
 	if err != nil {
 		return err
 	}
+	backlogs, err := readBacklogs(filepath.Join(root, resultsDir, backlogFile))
+	if err != nil {
+		return err
+	}
 	r := results(samples)
 	sections := map[string]string{
 		"machine":  readText(filepath.Join(root, resultsDir, machineFile)),
@@ -53,6 +57,9 @@ func rewriteDocuments(root string) error {
 		"kafka":   r.table("kafka", "firemq", "kafka", "kafka-fsync"),
 		"cluster": r.clusterTable(),
 		"growth":  readText(filepath.Join(root, resultsDir, growthMachineFile)) + "\n" + growth.table("firemq"),
+	}
+	if len(backlogs) > 0 {
+		sections["backlog"] = readText(filepath.Join(root, resultsDir, backlogMachineFile)) + "\n" + backlogs.table()
 	}
 	for _, group := range []string{"amqp10", "stomp", "streams", "shovel"} {
 		sections[group] = r.table(group, "firemq", "rabbitmq")
