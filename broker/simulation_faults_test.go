@@ -73,6 +73,33 @@ func (s *simulation) must(err error) {
 	}
 }
 
+// cutPower returns what a power failure leaves of the disk. Half of the failures happen between the
+// write and the fsync of a commit, which the scheduler alone would rarely bring about.
+func (s *simulation) cutPower() *vfs.Mem {
+	seed := s.r.Uint64()
+	var after atomic.Pointer[vfs.Mem]
+	if seed%2 == 0 {
+		fs := s.fs
+		s.fault.Store(new(func(o vfs.Op) error {
+			if o.Kind == vfs.OpSync && strings.HasSuffix(o.Name, ".seg") && after.Load() == nil {
+				after.Store(fs.Crash(seed))
+			}
+			return nil
+		}))
+		j := s.b.store.Journal()
+		j.Lock()
+		for range 40 { // several sectors of records without effect
+			j.Settle(1<<40, 1, 1)
+		}
+		j.Unlock()
+		_ = s.syncJournal() // a failed journal does not reach the fsync
+	}
+	if after.Load() == nil {
+		return s.fs.Crash(seed)
+	}
+	return after.Load()
+}
+
 // simFiles lists the segments of a data directory, or its other files.
 func simFiles(fs *vfs.Mem, segments bool) (paths []string) {
 	for _, dir := range []string{simData, simJournal} {

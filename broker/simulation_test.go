@@ -809,7 +809,7 @@ func (s *simulation) gone() {
 }
 
 func (s *simulation) crash() {
-	after := s.fs.Crash(s.r.Uint64())
+	after := s.cutPower()
 	for _, c := range []*client{s.p, s.k, s.tx} {
 		c.Close()
 	}
