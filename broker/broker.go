@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/internal/readahead"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
@@ -138,6 +139,7 @@ type Broker struct {
 	codecs [256]message.Codec // immutable
 	log    *slog.Logger       // immutable
 	store  *store.Store       // immutable
+	reader *readahead.Reader  // immutable
 	routes *route.Table[*Queue]
 	users  *auth.Store
 	// attempts are the wrong passwords of all protocols. Any goroutine.
@@ -354,6 +356,7 @@ func prepare(o Options) *Broker {
 		OnCommit: func(store.Position) { b.done.signal() }, AfterCommit: b.done.committed, OnRoom: b.done.signal,
 		OnStall: o.OnStall, OnReplay: o.OnReplay, OnFatal: o.OnFatal,
 	}, storeIndex{b}, o.tuning.checkpointBytes)
+	b.reader = readahead.New(b.store)
 	b.prepareStreams()
 	b.disk = newDiskGate(b)
 	b.timers = newTimers(b)
@@ -374,6 +377,7 @@ func (b *Broker) Close() error {
 	quiescent := len(b.conns) == 0
 	b.connMu.Unlock()
 	b.stopEvents()
+	b.reader.Close() // first, because its deliveries can add to the commits
 	b.commits.pending.Wait()
 	b.stopFeeds()
 	b.timers.stop()

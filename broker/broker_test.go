@@ -266,6 +266,7 @@ func (c *client) end() {
 	if _, e := c.EndTurn(); e != nil {
 		c.t.Fatal(e.Text)
 	}
+	c.b.reader.Wait() // the turn's deliveries and dead letters can need a read
 }
 
 func (c *client) get(queue string) (body string, ok bool) {

@@ -299,13 +299,17 @@ func (q *Queue) read(m *Browsed, at Cursor) (there bool) {
 			return false
 		}
 		if pos == m.pos {
-			q.b.log.Error("cannot browse message: its journal record is unreadable", "queue", q.name, "vhost", q.vhost,
-				"seq", m.Seq, "position", m.pos, "error", err)
+			q.logUnreadable(m, err)
 			return true
 		}
 		m.pos = pos
 	}
 	return true
+}
+
+func (q *Queue) logUnreadable(m *Browsed, err error) {
+	q.b.log.Error("cannot browse message: its journal record is unreadable", "queue", q.name, "vhost", q.vhost,
+		"seq", m.Seq, "position", m.pos, "error", err)
 }
 
 // lookAgain tells where the record of a message that was seen at a cursor is now.
@@ -463,6 +467,7 @@ func (c *Conn) Unacked(name string, limit int, each func(m *Browsed)) *Error {
 // delivery and changes nothing; ok is false at the end of the queue. send is called with the Peer
 // locked and receives the number of ready messages and the cursor for the next call. Errors: those of
 // Conn.Browse, PreconditionFailed (invalid cursor), ResourceError (the message cannot be read).
+// If ok is false, a session on an event loop must check RetryGet.
 func (ch *Channel) Peek(name, cursor string, send func(d *Delivery, ready int, next string)) (ok bool, err *Error) {
 	if e := ch.settleAndFlush(); e != nil {
 		return false, e
@@ -479,8 +484,19 @@ func (ch *Channel) Peek(name, cursor string, send func(d *Delivery, ready int, n
 			return false, refuse(PreconditionFailed, "invalid cursor: use the cursor of the previous peek, or none")
 		}
 	}
-	q.browse(&Browse{From: from, Limit: 1}, func(m *Browsed) bool {
+	q.browse(&Browse{From: from, Limit: 1, unread: c.onEventLoop()}, func(m *Browsed) bool {
 		c.charge(browseBatch + m.Size/bytesPerUnit)
+		if m.Msg == nil && c.onEventLoop() {
+			var cause error
+			m.Msg, cause = c.load(m.pos)
+			if cause == ErrReadWait {
+				ch.getAwaitsRead = true
+				return false
+			}
+			if cause != nil {
+				q.logUnreadable(m, cause)
+			}
+		}
 		if m.Msg == nil {
 			err = refuse(ResourceError, "cannot read a message of %s from disk; see the broker's log", queueName(name, q.vhost))
 			return false

@@ -71,7 +71,7 @@ type Channel struct {
 	// What the open transaction holds, for inspection.
 	txPubs, txOps atomic.Int32
 
-	getAwaitsCommit bool // see RetryGet; owned by the reader
+	getAwaitsCommit, getAwaitsRead bool // see RetryGet; owned by the reader
 
 	targets quorumTargets // owned by the reader
 }
@@ -418,11 +418,18 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 // whose record is on its way to the disk is handed out too: its confirm still waits. Errors: NotFound, AccessRefused,
 // ResourceLocked (as well a quorum queue with a single active consumer), ResourceError (too many unacknowledged).
 //
-// The first Get from an idle quorum queue needs a commit. A session on an event loop waits for it
-// with RetryGet, and any other caller blocks.
+// The first Get from an idle quorum queue needs a commit, and a paged message may need a disk read.
+// A session on an event loop waits for these with RetryGet, and any other caller blocks.
 func (ch *Channel) Get(name string, noAck bool, send func(d *Delivery, remaining int)) (ok bool, err *Error) {
 	var unsealed store.Position
 	ok, err = ch.get(name, noAck, send, &unsealed)
+	for ch.conn.awaitedRead(err) {
+		ok, err = ch.get(name, noAck, send, &unsealed)
+	}
+	if err == ErrReadWait {
+		ch.getAwaitsRead = true
+		return false, nil
+	}
 	if unsealed == 0 {
 		return ok, err
 	}
@@ -472,14 +479,18 @@ func (ch *Channel) get(name string, noAck bool, send func(*Delivery, int), unsea
 		return false, nil
 	}
 	var entry queue.Entry
+	t.loadFrom(q)
 	if c.b.store.Replicated() { // a failover could undo an uncommitted publish
 		entry, ok, ch.getAwaitsCommit = q.sm.GetCommitted(t.now, c.b.store.Committed(), &t.fx)
 	} else {
 		entry, ok = q.sm.Get(t.now, &t.fx)
 	}
+	if t.loader.missed {
+		err = c.getAfterRead(t, q)
+	}
 	q.apply(t)
-	if ch.getAwaitsCommit {
-		return false, nil
+	if ch.getAwaitsCommit || err != nil {
+		return false, err
 	}
 	if !ok {
 		q.stats.GetEmpty++
@@ -493,9 +504,6 @@ func (ch *Channel) get(name string, noAck bool, send func(*Delivery, int), unsea
 		return false, nil
 	}
 	c.charge(1 + int(entry.Size/bytesPerUnit))
-	if entry.Msg == nil && !q.loadForDelivery(t, nil, &entry) {
-		return false, refuse(InternalError, "a message of %s cannot be read from disk", queueName(name, c.vhost.name))
-	}
 	if q.quorum {
 		q.mark.advance(&entry)
 	}

@@ -219,16 +219,52 @@ func (q *Queue) Head() Head {
 	head, oldest := q.heads()
 	for _, n := range [...]*headPlace{&head, &oldest} {
 		if n.pos != 0 {
-			if m, err := q.b.store.Load(n.pos); err == nil { // else it has left, or whoever takes it says what is wrong
-				n.note = q.b.headNote(n.note.seq, m)
-				m.Release()
-				q.mu.Lock()
-				*n.keep = n.note
-				q.mu.Unlock()
-			}
+			n.note = q.readNote(*n)
 		}
 	}
 	return Head{since(oldest.note.taken, oldest.due), head.note.timestamp, head.note.stamped}
+}
+
+// noteTimeout is how long Head waits for the disk. A slow read must not hold up the metrics and the
+// lists of all queues.
+const noteTimeout = time.Second
+
+// readNote reads a paged message for Head. After a timeout the read continues for later calls, and
+// those do not wait for it.
+func (q *Queue) readNote(p headPlace) headNote {
+	w, done := q.b.reader.NewWindow(), make(chan headNote, 1)
+	q.mu.Lock()
+	r := q.reading()
+	started := r.lateNote == nil && w.Fetch(p.pos, nil, func() {
+		m, _ := w.Take(p.pos, q.b.mono()) // the delivery reports an error
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		note := p.note
+		if m != nil {
+			note = q.b.headNote(note.seq, m)
+			*p.keep = note
+			m.Release()
+		}
+		if r.lateNote == done {
+			r.lateNote = nil
+		}
+		done <- note
+	})
+	q.mu.Unlock()
+	if !started {
+		return p.note
+	}
+	select {
+	case note := <-done:
+		return note
+	case <-time.After(noteTimeout):
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(done) == 0 {
+		r.lateNote = done
+	}
+	return p.note
 }
 
 // headPlace is a message at the head with what is known of it, and where the rest is.

@@ -149,10 +149,14 @@ func (ch *Channel) Answer(b []byte) (kept bool) {
 	return true
 }
 
-// RetryGet reports whether the last Get must wait for a commit: of the message in a cluster, or of a
-// quorum queue's delivery mark. The session then repeats the Get when the connection has no kept
-// answers.
+// RetryGet reports whether the last Get or Peek must wait for a disk read, or for a commit: of the
+// message in a cluster, or of a quorum queue's delivery mark. The session then repeats the request
+// when the connection has no kept answers.
 func (ch *Channel) RetryGet() bool {
+	if ch.getAwaitsRead {
+		ch.getAwaitsRead = false
+		return true
+	}
 	if !ch.getAwaitsCommit {
 		return false
 	}

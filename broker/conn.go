@@ -72,6 +72,8 @@ type Conn struct {
 	exclusive map[*Queue]struct{}    // exclusive queues; guarded by mu
 	consumers map[*Consumer]struct{} // of all channels; guarded by mu
 	consumed  uint64                 // consumers so far; guarded by mu
+
+	reads *connReads // nil before the first read from the journal; owned by the reader
 }
 
 // Connect opens info.VHost for a user that logged in. Errors: NotAllowed with RabbitMQ's texts.

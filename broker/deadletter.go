@@ -91,18 +91,29 @@ func (t *turn) burySome(g *burial, limit int) {
 	drops, enqueues := 4*turnBudget, t.enqueues+turnBudget
 	for bytes := int64(0); limit > 0 && drops > 0 && bytes < buryBytes && t.enqueues < enqueues && !g.done(); drops-- {
 		d := g.pop()
-		var err error
-		if s := d.q.settings.Load(); s.DeadLetterExchange != nil {
+		if d.lettered() {
 			limit--
-			err = t.deadLetter(&d, &s.Settings)
 			bytes += int64(d.Entry.Size)
-			t.b.pager.grew(int64(d.Entry.Size) + messageCost)
+			later, err := t.loadDeadLetter(&d)
+			if !later {
+				t.forward(&d, err)
+			}
+		} else {
+			t.finishDeadLetter(&d, nil)
 		}
-		t.finishDeadLetter(&d, err)
 		g.next = append(g.next, t.dead...)
 		clear(t.dead)
 		t.dead = t.dead[:0]
 	}
+}
+
+// forward publishes and settles a dead letter, or retains it if loading it gave an error.
+func (t *turn) forward(d *deadItem, err error) {
+	if s := d.q.settings.Load(); err == nil && s.DeadLetterExchange != nil {
+		err = t.deadLetter(d, &s.Settings)
+		t.b.pager.grew(int64(d.Entry.Size) + messageCost)
+	}
+	t.finishDeadLetter(d, err)
 }
 
 var errStopping = errors.New("the broker is stopping")
@@ -181,14 +192,6 @@ var reasons = [...]string{
 // queue must keep the message. Under the at-most-once strategy a missing or full target is not an error.
 func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	b, q := t.b, d.q
-	if q.deadLetterMustWait(&d.Entry) {
-		return ErrNoSpace
-	}
-	if d.Entry.Msg == nil {
-		if d.Entry.Msg, err = b.store.Load(d.Entry.Pos); err != nil {
-			return err
-		}
-	}
 	m := d.Entry.Msg
 	p, err := b.properties(m)
 	if err != nil {

@@ -119,6 +119,7 @@ func TestDeliveryCountSurvivesACleanStop(t *testing.T) {
 			t.Fatalf("got %q with count %d, want %d", body, count, back)
 		}
 		c.Close()
+		b.reader.Wait() // for the dead letter
 		start = b.Snapshot()
 		if err := b.Commit(&start); err != nil {
 			t.Fatal(err)

@@ -61,9 +61,12 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 		inLockedGroups(queues, false, func(_ int, group []*Queue) {
 			found := held(group, func(i int, s *slot) { states[group[i]].AddUnacked(group[i].afterCrash(s.e)) })
 			for i, q := range group {
+				for _, d := range q.unreadDead() {
+					states[q].AddUnacked(d.Entry)
+				}
 				switch {
 				case q.deleted:
-				case q.limbo > 0 || found[i] != q.sm.Unacked():
+				case q.limbo > len(q.unreadDead()) || found[i] != q.sm.Unacked():
 					states[q].Reset()
 					busy = append(busy, q)
 				case q.quorum:

@@ -18,15 +18,16 @@ import (
 // reads can fail. The broker keeps no committed message in memory.
 type testNode struct {
 	*client
-	test      *testing.T
-	disk      *vfs.Mem
-	clock     *clock
-	saved     Snapshot
-	failReads atomic.Bool
-	diskFull  atomic.Bool
-	syncs     vfs.Gate
-	format    atomic.Int64           // that all nodes of its cluster can read; 0: any
-	onChange  atomic.Pointer[func()] // called before each operation that changes the disk
+	test       *testing.T
+	disk       *vfs.Mem
+	clock      *clock
+	saved      Snapshot
+	failReads  atomic.Bool
+	beforeRead atomic.Pointer[func()] // called before the next read only
+	diskFull   atomic.Bool
+	syncs      vfs.Gate
+	format     atomic.Int64           // that all nodes of its cluster can read; 0: any
+	onChange   atomic.Pointer[func()] // called before each operation that changes the disk
 }
 
 // nodeDisk is the file system of a testNode.
@@ -56,6 +57,11 @@ func (n *testNode) must(err error) {
 
 func (n *testNode) start() {
 	fs := &vfs.Faults{FS: n.disk, Check: func(op vfs.Op) error {
+		if op.Kind == vfs.OpRead {
+			if f := n.beforeRead.Swap(nil); f != nil {
+				(*f)()
+			}
+		}
 		if op.Kind == vfs.OpRead && n.failReads.Load() {
 			return syscall.EIO
 		}
@@ -132,6 +138,7 @@ func (n *testNode) fireTimers(ms int64) {
 	n.b.timers.stop()
 	n.clock.Add(ms)
 	n.b.timers.fire()
+	n.b.reader.Wait()
 	n.b.timers.quit, n.b.timers.over = make(chan struct{}), make(chan struct{})
 	n.b.timers.start()
 }

@@ -38,8 +38,17 @@ func (b *Broker) properties(m *message.Message) (table.Properties, error) {
 
 // Annotate sets annotations, given as the entries of an AMQP 1.0 map, on an unacked delivery that
 // is about to be rejected. Only the message in memory changes, not its journal record. Errors:
-// ResourceError if the properties would exceed limit bytes, InternalError.
+// ResourceError if the properties would exceed limit bytes, InternalError, ErrReadWait.
 func (ch *Channel) Annotate(tag uint64, annotations []byte, limit int) *Error {
+	for {
+		e := ch.annotate(tag, annotations, limit)
+		if !ch.conn.awaitedRead(e) {
+			return e
+		}
+	}
+}
+
+func (ch *Channel) annotate(tag uint64, annotations []byte, limit int) *Error {
 	ch.peer.Lock()
 	delivery := *ch.unacked.at(ch.unacked.find(tag))
 	ch.peer.Unlock()
@@ -61,7 +70,11 @@ func (ch *Channel) Annotate(tag uint64, annotations []byte, limit int) *Error {
 	ch.peer.Unlock()
 	if m == nil {
 		var err error
-		if m, err = b.store.Load(entry.Pos); err != nil {
+		m, err = ch.conn.load(entry.Pos)
+		if err == ErrReadWait {
+			return ErrReadWait
+		}
+		if err != nil {
 			return refuse(InternalError, "a message of %s cannot be read from disk", queueName(q.name, q.vhost))
 		}
 	}

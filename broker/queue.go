@@ -82,6 +82,7 @@ type Queue struct {
 	// retrying is how many of those are retained dead letters on another attempt; guarded by mu.
 	retrying int
 	faults   *faultState // nil before the first error; guarded by mu
+	reads    *queueReads // nil before the first read from the journal; guarded by mu
 	demand   *demand     // valid while watched; guarded by mu
 	purges   purges
 	records  *stateRecords // nil unless it is a state queue
@@ -147,7 +148,11 @@ func (q *Queue) dispatch(t *turn) {
 		t.borrowScratch()
 	}
 	for round := 1; ; round++ {
+		t.loadFrom(q)
 		more := q.sm.Dispatch(t.now, committed, dispatchBatch, &t.fx)
+		if t.loader.missed {
+			q.dispatchAfterRead(t)
+		}
 		q.apply(t)
 		more, t.reopened = more || t.reopened && q.sm.Len() > 0, false
 		if !more || len(t.dead) >= deadBatch && q.overdue(t) {
@@ -236,18 +241,9 @@ func (q *Queue) die(t *turn, d queue.Dead) {
 // deliver sends t.fx.Deliver to the consumers' channels, each consumer's at once: its channel is locked once. Where
 // consumers share a channel, that one gets everything in the queue's order. Lock held.
 func (q *Queue) deliver(t *turn) {
-	unreadable := false
 	for i := range t.fx.Deliver {
 		d := &t.fx.Deliver[i]
 		c := d.Consumer.Receiver.(*Consumer)
-		if unreadable {
-			q.undeliver(t, c, &d.Entry)
-			continue
-		}
-		if d.Entry.Msg == nil && !q.loadForDelivery(t, c, &d.Entry) {
-			unreadable = q.inReadBackoff()
-			continue
-		}
 		if q.quorum {
 			q.mark.advance(&d.Entry)
 		}

@@ -24,6 +24,7 @@ func TestEachRemovalHasItsReason(t *testing.T) {
 			n.must(err)
 			n.must(f.Close())
 			n.consume(ConsumeArgs{Queue: "q"})
+			n.end()
 			if got := q.Faults().Corrupt; got != 1 {
 				n.t.Errorf("the queue reports %d corrupt messages, want 1", got)
 			}

@@ -1,6 +1,12 @@
 package broker
 
-import "github.com/firemq/firemq/broker/queue"
+import (
+	"errors"
+
+	"github.com/firemq/firemq/broker/queue"
+
+	"github.com/firemq/firemq/broker/internal/store"
+)
 
 // A message that cannot be read from disk, or forwarded as a dead letter, stays in its queue. A
 // timer retries the operation until it succeeds.
@@ -53,24 +59,23 @@ func (q *Queue) Faults() Faults {
 	return f
 }
 
-// loadForDelivery reads the body of an entry that was assigned to c, or to a get if c is nil. On
-// failure it cancels the delivery and, unless the record is corrupt, puts the entry back and pauses
-// the queue to preserve the order. q.mu must be held.
-func (q *Queue) loadForDelivery(t *turn, c *Consumer, e *queue.Entry) bool {
-	var err error
-	if e.Msg, err = q.b.store.Load(e.Pos); err == nil {
-		if f := q.faults; f != nil && f.ReadError != nil && f.ReadSeq == e.Seq {
-			f.ReadError = nil
-			q.b.log.Info("message is readable again; deliveries resumed", "queue", q.name, "vhost", q.vhost)
-		}
-		return true
+// noteReadable ends the read error of a message that has been loaded. q.mu must be held.
+func (q *Queue) noteReadable(e *queue.Entry) {
+	if f := q.faults; f != nil && f.ReadError != nil && f.ReadSeq == e.Seq {
+		f.ReadError = nil
+		q.b.log.Info("message is readable again; deliveries resumed", "queue", q.name, "vhost", q.vhost)
 	}
-	q.refund(t, c, e)
-	if q.removeIfCorrupt(t, e, err) {
-		q.b.timers.setEarlier(timerKey{q, readRetry}, t.mono) // c has room for another message
-		return false
+}
+
+// headUnreadable removes the head if err proves that its record is corrupt. Otherwise it pauses the
+// queue, which preserves the order. q.mu must be held.
+func (q *Queue) headUnreadable(t *turn, err error) {
+	e := q.sm.Head()
+	if errors.Is(err, store.ErrCorrupt) {
+		q.removeIfCorrupt(t, new(q.sm.DropHead()), err)
+		q.b.timers.setEarlier(timerKey{q, readRetry}, t.mono) // dispatches the next message
+		return
 	}
-	q.sm.Return(*e)
 	q.b.counters.ReadErrors.Add(1)
 	f := q.fault()
 	if f.ReadError == nil || f.ReadSeq != e.Seq {
@@ -80,7 +85,6 @@ func (q *Queue) loadForDelivery(t *turn, c *Consumer, e *queue.Entry) bool {
 	f.ReadError, f.ReadSeq, f.readBackoff = err, e.Seq, true
 	q.sm.Pause(true)
 	q.b.timers.setEarlier(timerKey{q, readRetry}, t.mono+readRetryMillis)
-	return false
 }
 
 func (q *Queue) inReadBackoff() bool { return q.faults != nil && q.faults.readBackoff }
@@ -88,19 +92,18 @@ func (q *Queue) inReadBackoff() bool { return q.faults != nil && q.faults.readBa
 // undeliver puts back an entry that was assigned to c but never sent. It does not count as a
 // delivery. q.mu must be held.
 func (q *Queue) undeliver(t *turn, c *Consumer, e *queue.Entry) {
-	q.refund(t, c, e)
+	q.sm.Refund(c.state(), e)
+	t.unreserve(c)
 	q.sm.Return(*e)
 }
 
-func (q *Queue) refund(t *turn, c *Consumer, e *queue.Entry) {
-	q.sm.Refund(c.state(), e)
-	if c != nil {
-		c.ch.unreserve(c)
-		t.refunded = append(t.refunded, c.ch)
-	}
+// unreserve undoes Consumer.Reserve.
+func (t *turn) unreserve(c *Consumer) {
+	c.ch.unreserve(c)
+	t.refunded = append(t.refunded, c.ch)
 }
 
-// wakeRefunded wakes consumers that wait for the channel capacity that refund released.
+// wakeRefunded wakes consumers that wait for the channel capacity that unreserve released.
 func (t *turn) wakeRefunded() {
 	channels := t.refunded
 	t.refunded = nil
@@ -140,12 +143,9 @@ func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 }
 
 // deadLetterMustWait reports whether e would overtake a dead letter that waits for disk space.
+// q.mu must be held.
 func (q *Queue) deadLetterMustWait(e *queue.Entry) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	switch f := q.faults; {
-	case e.Seq == 0:
-		return false
 	case e.Death != 0:
 		return f != nil && f.batchFull
 	case f == nil || f.DeadLetterError == nil: // any that it holds were recovered, without their cause

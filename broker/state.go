@@ -232,8 +232,18 @@ func (s State) Recovered() []RecordID {
 }
 
 // Read returns a committed record, or nil if it no longer exists. A record that is proven to be
-// damaged is logged and removed, like a message.
-func (s State) Read(id RecordID) ([]byte, error) {
+// damaged is logged and removed, like a message. It waits for the disk; see Conn.ReadState.
+func (s State) Read(id RecordID) ([]byte, error) { return s.read(id, s.b.store.Load) }
+
+// ReadState is State.Read for the connection's reader. It can return ErrReadWait.
+func (c *Conn) ReadState(id RecordID) ([]byte, error) {
+	if !c.onEventLoop() {
+		return c.State().Read(id)
+	}
+	return c.State().read(id, c.load)
+}
+
+func (s State) read(id RecordID, load func(store.Position) (*message.Message, error)) ([]byte, error) {
 	q := s.queue()
 	if q == nil {
 		return nil, nil
@@ -242,23 +252,33 @@ func (s State) Read(id RecordID) ([]byte, error) {
 	defer t.free()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	e := q.records.entries[id]
-	if e == nil || q.deleted {
-		return nil, nil
+	var tried store.Position
+	var err error
+	for {
+		e := q.records.entries[id]
+		switch {
+		case e == nil || q.deleted:
+			return nil, nil
+		case e.Pos >= s.b.store.Committed():
+			return nil, errors.New("the record is not committed yet")
+		case e.Pos != tried: // the first attempt, or compaction has moved the record during the last
+		case q.removeIfCorrupt(t, e, err):
+			delete(q.records.entries, id)
+			return nil, nil
+		default:
+			return nil, err
+		}
+		tried = e.Pos
+		var m *message.Message
+		q.mu.Unlock()
+		m, err = load(tried)
+		q.mu.Lock()
+		if err == nil {
+			value := bytes.Clone(m.Body())
+			m.Release()
+			return value, nil
+		}
 	}
-	if e.Pos >= s.b.store.Committed() {
-		return nil, errors.New("the record is not committed yet")
-	}
-	m, err := s.b.store.Load(e.Pos)
-	if q.removeIfCorrupt(t, e, err) {
-		delete(q.records.entries, id)
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer m.Release()
-	return bytes.Clone(m.Body()), nil
 }
 
 // AwaitState makes the connection's next Channel.Fence wait for all updates of its vhost's State.

@@ -232,6 +232,9 @@ func (q *Queue) expire(t *turn) {
 	if q.deleted {
 		return
 	}
+	if len(q.unreadDead()) > 0 {
+		return // nextUnread sets the timer again
+	}
 	if q.limbo > 0 {
 		// Another turn has its dead still at hand. They go first, so that dead letters keep their order.
 		wait := int64(1)

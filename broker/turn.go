@@ -20,6 +20,7 @@ type turn struct {
 	mono int64 // the monotonic clock at the same moment
 
 	fx        queue.Effects
+	loader    headLoader
 	dirty     []Peer      // outboxes this turn staged into first
 	changes   store.Batch // settlements, states, and the publishes of a transaction
 	published store.Batch // other publishes; empty between enqueues
@@ -179,7 +180,7 @@ func (t *turn) end() {
 	t.returnScratch()
 	t.record()
 	t.disk.Settle(t.b.disk.credit)
-	t.route = nil
+	t.route, t.loader.q = nil, nil
 	t.removed.flush(&t.b.counters)
 	t.await()
 	for i, m := range t.paged {

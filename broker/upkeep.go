@@ -154,7 +154,7 @@ func (u *upkeep) sweepAll() {
 		}
 		// Those first: somebody may wait for the messages.
 		for i := range rings {
-			for r := &rings[i]; r.left.live > 0; u.awaitRoom() {
+			for r := &rings[i]; r.left.live > 0; u.awaitRoom(u.quit) {
 				t := u.b.newTurn()
 				r.ch.settleSome(t, &r.settleAll, sweepNow)
 				t.free()
@@ -162,7 +162,7 @@ func (u *upkeep) sweepAll() {
 			rings[i] = ring{}
 		}
 		for i := range sweeps {
-			for s := &sweeps[i]; s.backlog.Len() > 0; u.awaitRoom() {
+			for s := &sweeps[i]; s.backlog.Len() > 0; u.awaitRoom(u.quit) {
 				t := u.b.newTurn()
 				s.step(t)
 				t.free()
@@ -210,7 +210,7 @@ func (u *upkeep) buryAll() {
 				t.burySome(&g, sweepNow)
 			}
 			t.free()
-			u.awaitRoom()
+			u.awaitRoom(u.quit)
 		}
 	}
 }
@@ -236,8 +236,8 @@ func (s *sweep) step(t *turn) {
 	}
 }
 
-// awaitRoom waits while too much waits for the disk, unless the broker stops.
-func (u *upkeep) awaitRoom() {
+// awaitRoom waits while too much waits for the disk, until quit is closed.
+func (u *upkeep) awaitRoom(quit <-chan struct{}) {
 	j := u.b.store
 	if j.Pending() < store.HighWater && !u.b.pager.behind(false) {
 		return
@@ -246,7 +246,7 @@ func (u *upkeep) awaitRoom() {
 	defer retry.Stop()
 	for j.Pending() >= store.HighWater/2 || u.b.pager.behind(false) {
 		select {
-		case <-u.quit:
+		case <-quit:
 			return
 		case <-retry.C:
 		}

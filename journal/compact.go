@@ -1,6 +1,9 @@
 package journal
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Space is bounded by copying forward: segments go in order, so one message that nobody takes would
 // keep everything behind it. When more than half of the log is waste, the owner of the messages is
@@ -82,58 +85,57 @@ func (j *Journal) Records(number uint64, from int64, f func(pos Position, target
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	m, err := s.view()
-	if err != nil {
-		return 0, fmt.Errorf("read segment %s: %w", s.name, err)
+	err = s.prepareRead()
+	if err == nil {
+		next, err = s.eachMessage(max(from, headerBytes), j.committedEnd(s), f)
 	}
-	j.mu.Lock()
-	end := s.end
-	j.mu.Unlock()
-	if c := j.committed.Load(); c < s.base+uint64(end) {
-		end = max(int64(c)-int64(s.base), 0)
-	}
-	// window returns at least n bytes from off on. Without a mapping it reads ahead.
-	start := int64(0) // file offset of m
-	window := func(off, n int64) ([]byte, error) {
-		if off+n > start+int64(len(m)) {
-			start, m = off, make([]byte, min(max(n, chunkBytes), end-off))
-			return m, s.readAt(m, off)
-		}
-		return m[off-start:], nil
-	}
-	err = guard(func() error {
-		var targets []Target
-		for off := max(from, headerBytes); off+recordHead <= end; {
-			b, err := window(off, recordHead)
-			if err != nil {
-				return err
-			}
-			pos := s.base + uint64(off)
-			h, ok := parseHead(b, off, s.epoch, pos)
-			if !ok {
-				off += alignment
-				continue
-			}
-			at := off
-			if off += padded(h.length); h.kind == kindBatch {
-				off = at + recordHead
-			}
-			if h.kind != kindPublish && h.kind != kindMoved || !h.wellFormed() || h.length > end-at {
-				continue
-			}
-			if b, err = window(at, h.length); err != nil {
-				return err
-			}
-			targets = appendTargets(targets[:0], b[recordHead:], h.count)
-			if !f(pos, targets, b[recordHead+int64(h.count)*targetBytes:h.length]) {
-				next = off
-				return nil
-			}
-		}
-		return nil
-	})
 	if err != nil {
 		return 0, fmt.Errorf("read segment %s: %w", s.name, err)
 	}
 	return next, nil
+}
+
+// eachMessage is Records between two file offsets. s.mu is read-locked.
+func (s *segment) eachMessage(off, end int64, f func(Position, []Target, []byte) bool) (next int64, err error) {
+	buffer := readBuffers.Get().(*[chunkBytes]byte)
+	defer readBuffers.Put(buffer)
+	data, start := buffer[:0], int64(0) // start is the file offset of data
+	// window returns at least n bytes from off on.
+	window := func(off, n int64) ([]byte, error) {
+		if off+n <= start+int64(len(data)) {
+			return data[off-start:], nil
+		}
+		n = min(max(n, chunkBytes), end-off)
+		data, start = slices.Grow(data[:0], int(n))[:n], off
+		return data, s.readAt(data, off)
+	}
+	var targets []Target
+	for off+recordHead <= end {
+		b, err := window(off, recordHead)
+		if err != nil {
+			return 0, err
+		}
+		at, pos := off, s.base+uint64(off)
+		h, ok := parseHead(b, at, s.epoch, pos)
+		switch {
+		case !ok:
+			off += alignment
+		case h.kind == kindBatch:
+			off += recordHead
+		default:
+			off += padded(h.length)
+		}
+		if h.kind != kindPublish && h.kind != kindMoved || !h.wellFormed() || h.length > end-at {
+			continue
+		}
+		b, err = window(at, h.length)
+		if err != nil {
+			return 0, err
+		}
+		targets = appendTargets(targets[:0], b[recordHead:], h.count)
+		if !f(pos, targets, h.payload(b[recordHead:h.length])) {
+			return off, nil
+		}
+	}
+	return 0, nil
 }

@@ -198,7 +198,7 @@ type Journal struct {
 	freeing sync.RWMutex // held by the keeper while it frees a segment, and read-locked by Pin
 
 	extent  extentFile
-	readers [readerSlots]readerSlot
+	readers readerPool
 	repairs []func() error // see afterReplay; owned by Open
 
 	writing   []*chunk // owned by the writer, who changes it under mu
@@ -401,6 +401,7 @@ func (j *Journal) init(o Options, segSize int64) {
 	j.shift = uint(bits.TrailingZeros64(uint64(segSize)))
 	j.limit = segSize - sealBytes
 	j.done.L = &j.mu
+	j.readers.idle.L = &j.readers.mu
 	j.unused = true
 	j.log.Store(&table{})
 	j.quit, j.kick = make(chan struct{}), make(chan struct{}, 1)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime/debug"
 
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -14,6 +15,18 @@ import (
 //
 // Only an error that matches ErrCorrupt is permanent. Any other read may succeed when retried.
 func (j *Journal) Read(pos Position, f func(payload []byte) error) error {
+	return j.read(pos, func(h head, body []byte) error { return f(h.payload(body)) })
+}
+
+// payload returns a record's body without its targets.
+func (h head) payload(body []byte) []byte {
+	if h.kind == kindPublish || h.kind == kindMoved {
+		return body[h.count*targetBytes:]
+	}
+	return body
+}
+
+func (j *Journal) read(pos Position, f func(h head, body []byte) error) error {
 	s := j.log.Load().find(pos >> j.shift)
 	if s == nil || pos < s.base+headerBytes {
 		return fmt.Errorf("read journal at %d: %w", pos, errGone)
@@ -23,23 +36,13 @@ func (j *Journal) Read(pos Position, f func(payload []byte) error) error {
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	m, err := s.view()
-	if err != nil {
+	if err := s.prepareRead(); err != nil {
 		return fmt.Errorf("read journal at %d: %w", pos, err)
 	}
-	off := int64(pos - s.base)
-	var h head
-	var rec []byte
-	var buf *pool.Buf
-	if m != nil {
-		rec = m[min(off, int64(len(m))):]
-		err = guard(func() (err error) {
-			h, err = verify(rec, off, s.epoch, pos)
-			return err
-		})
-	} else {
-		h, buf, err = s.readRecord(pos)
+	if h, body, ok := s.cachedRecord(pos, monotonic.Millis()); ok {
+		return f(h, body)
 	}
+	h, buf, err := s.readRecord(pos)
 	if err != nil && j.replica != nil {
 		// Damage to one node's copy must not remove the message from the whole cluster.
 		if local := j.replica.Verify(s.name); local != nil {
@@ -51,17 +54,10 @@ func (j *Journal) Read(pos Position, f func(payload []byte) error) error {
 		h, buf, err = s.readRecord(pos)
 	}
 	if err != nil {
-		return fmt.Errorf("read journal at %d: %s, offset %d: %w", pos, s.name, off, err)
+		return fmt.Errorf("read journal at %d: %s, offset %d cannot be read: %w", pos, s.name, pos-s.base, err)
 	}
-	if buf != nil {
-		defer buf.Release()
-		rec = buf.B
-	}
-	body := rec[recordHead:h.length]
-	if h.kind == kindPublish || h.kind == kindMoved {
-		body = body[h.count*targetBytes:]
-	}
-	return f(body)
+	defer buf.Release()
+	return f(h, buf.B[recordHead:h.length])
 }
 
 // ErrCorrupt reports proven corruption: a record failed its checksum, and failed it again when

@@ -68,12 +68,13 @@ type segment struct {
 
 	f vfs.File // owned by the writer, and by Close when that has ended
 
-	reader *readerSlot // immutable
+	readers *readerPool // immutable
 
-	mu     sync.RWMutex
-	m      []byte // mapping for Read, nil before the first one or if mapping failed; guarded by mu
-	mapped bool   // mapping was attempted; guarded by mu
-	gone   bool   // freed: it is not to be read; guarded by mu
+	opening sync.Mutex // taken before mu is write-locked, so either lock allows reading the fields below
+	mu      sync.RWMutex
+	m       mapping // empty before the first read or if mapping failed; guarded by mu
+	mapped  bool    // mapping was attempted; guarded by mu
+	gone    bool    // freed: it is not to be read; guarded by mu
 }
 
 func segmentName(number uint64) string { return fmt.Sprintf("%010d%s", number, segmentSuffix) }
@@ -98,7 +99,7 @@ func (j *Journal) segment(h header) *segment {
 	return &segment{
 		number: h.number, prev: h.prev, epoch: h.epoch, base: h.number * uint64(h.segSize), segSize: h.segSize,
 		fs: j.o.FS, name: filepath.Join(j.o.Dir, segmentName(h.number)), end: headerBytes,
-		reader: &j.readers[h.number%readerSlots],
+		readers: &j.readers,
 	}
 }
 
@@ -192,29 +193,29 @@ func parseHeader(b []byte) (h header, err error) {
 
 func validSegmentBytes(n int64) bool { return n >= minSegmentBytes && n <= 1<<32 && n&(n-1) == 0 }
 
-// view gives the segment's bytes for reading: a mapping, or nil for readAt. The
-// caller holds mu for reading, and it may have been given up meanwhile.
-func (s *segment) view() (m []byte, err error) {
+// prepareRead maps the segment at its first read. The caller holds mu for reading, and it may be
+// released meanwhile.
+func (s *segment) prepareRead() (err error) {
 	if !s.mapped && !s.gone {
 		s.mu.RUnlock()
-		s.mu.Lock()
 		err = s.open()
-		s.mu.Unlock()
 		s.mu.RLock()
 	}
-	if err != nil {
-		return nil, err
-	}
 	if s.gone {
-		return nil, errGone
+		return errGone
 	}
-	return s.m, nil
+	return err
 }
 
 func (s *segment) open() error {
+	// Only the first reader takes the write lock. A later one would wait for the first one's read.
+	s.opening.Lock()
+	defer s.opening.Unlock()
 	if s.mapped || s.gone {
 		return nil
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	defer s.releaseFile()
 	return s.withFile(func(f vfs.File) error {
 		size, err := f.Size()
@@ -222,8 +223,8 @@ func (s *segment) open() error {
 			return err
 		}
 		// A file that still grows is mapped at its full size: only committed records are read,
-		// and those are inside it. Without a mapping, as at an address space limit, readAt is used.
-		s.m, _ = f.Map(max(size, s.segSize))
+		// and those are inside it.
+		s.m = mapSegment(f, max(size, s.segSize))
 		s.mapped = true
 		return nil
 	})
@@ -231,14 +232,16 @@ func (s *segment) open() error {
 
 // close ends reading; with gone it never starts again.
 func (s *segment) close(gone bool) error {
+	s.opening.Lock()
+	defer s.opening.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var err error
-	if s.m != nil {
-		err = s.fs.Unmap(s.m)
+	if s.m.data != nil {
+		err = s.fs.Unmap(s.m.data)
 	}
 	s.releaseFile()
-	s.m, s.mapped, s.gone = nil, false, s.gone || gone
+	s.m, s.mapped, s.gone = mapping{}, false, s.gone || gone
 	return err
 }
 

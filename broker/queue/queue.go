@@ -175,6 +175,8 @@ type Dead struct {
 type Effects struct {
 	Deliver []Delivery
 	Dead    []Dead
+	// Loader is set by the owner, and Reset keeps it. Without one, paged entries leave with a nil Msg.
+	Loader Loader
 }
 
 // effectsKept is the most entries of which Reset keeps the memory.
@@ -722,7 +724,15 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 			q.consumers.park(c)
 			continue
 		}
+		m := e.Msg
+		if m == nil && out.Loader != nil {
+			m = out.Loader.Load(c, e)
+			if m == nil {
+				break
+			}
+		}
 		out.Deliver = append(out.Deliver, Delivery{Consumer: c, Entry: *e})
+		out.Deliver[len(out.Deliver)-1].Entry.Msg = m
 		bytes += int(e.Size)
 		if !c.NoAck {
 			c.inflight++
@@ -758,7 +768,7 @@ func (q *Queue) Get(now int64, out *Effects) (e Entry, ok bool) {
 	if !q.prepareHead(now, out) {
 		return Entry{}, false
 	}
-	return q.takeHead(), true
+	return q.takeHead(out)
 }
 
 // GetCommitted is Get, except that it leaves a head whose record is not committed and reports that.
@@ -766,7 +776,8 @@ func (q *Queue) GetCommitted(now int64, committed uint64, out *Effects) (e Entry
 	if ok = q.prepareHead(now, out); !ok || waits(q.head(), committed) {
 		return Entry{}, false, ok
 	}
-	return q.takeHead(), true, false
+	e, ok = q.takeHead(out)
+	return e, ok, false
 }
 
 // prepareHead applies delays and expiry, and reports whether a message is ready.
@@ -779,11 +790,17 @@ func (q *Queue) prepareHead(now int64, out *Effects) bool {
 	return !expiring && q.ready.n > 0
 }
 
-func (q *Queue) takeHead() Entry {
+func (q *Queue) takeHead(out *Effects) (Entry, bool) {
 	e := *q.head()
+	if e.Msg == nil && out.Loader != nil {
+		e.Msg = out.Loader.Load(nil, q.head())
+		if e.Msg == nil {
+			return Entry{}, false
+		}
+	}
 	q.pop()
 	q.Keep(&e)
-	return e
+	return e, true
 }
 
 // Keep counts a delivery to a NoAck consumer as unacked after all, because it could not be sent: settle it

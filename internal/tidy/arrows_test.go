@@ -58,7 +58,7 @@ var arrows = map[string][]string{
 	"internal/jsonobject":           {"frames/table"},
 	"broker/definitions":            {"internal/linkdef", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                         {"internal/dedup", "frames/table", "internal/prefetch"},
-	"journal":                       {"internal/vfs", "pool", "internal/prefetch", "internal/procs"},
+	"journal":                       {"internal/monotonic", "internal/vfs", "pool", "internal/prefetch", "internal/procs"},
 	"internal/flow":                 {},
 	"broker/dedup":                  {"frames/table", "internal/dedup"},
 	"broker/internal/uvarint":       {},
@@ -68,7 +68,8 @@ var arrows = map[string][]string{
 	"internal/frames/amqp10/filter": {"internal/frames/amqp10"},
 	"internal/frames/kafka":         {"internal/frames/chunk", "pool"},
 	"broker/internal/stream":        {"broker/internal/uvarint", "internal/frames/chunk", "internal/frames/kafka", "internal/vfs", "pool"},
-	"broker/internal/store":         {"broker/internal/uvarint", "broker/internal/stream", "broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
+	"broker/internal/readahead":     {"broker/message"},
+	"broker/internal/store":         {"internal/monotonic", "broker/internal/uvarint", "broker/internal/stream", "broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
 
 	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
 	"broker/internal/transcode": {
@@ -80,7 +81,7 @@ var arrows = map[string][]string{
 		"broker/internal/transcode", "broker/internal/compact",
 		"internal/monotonic",
 		"broker/internal/stream", "internal/frames/chunk", "internal/frames/amqp10", "internal/frames/kafka",
-		"internal/flow", "broker/internal/headers", "broker/internal/store",
+		"internal/flow", "broker/internal/headers", "broker/internal/readahead", "broker/internal/store",
 		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
 		"internal/prefetch", "internal/vfs", "journal", "pool", "route", "broker/pattern", "internal/procs",
 	},
@@ -150,7 +151,7 @@ var arrows = map[string][]string{
 	"sdk/go":        {"frames/fmq1", "frames/table", "internal/transport"},
 	"bench":         {"frames/amqp", "frames/fmq1", "frames/table", "internal/transport", "server"},
 	"bench/plot":    {},
-	"bench/paired":  {"internal/testca", "bench", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
+	"bench/paired":  {"frames/table", "internal/testca", "bench", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
 	"bench/profile": {"bench", "server"},
 	"cmd/firemq":    {"internal/apiclient", "internal/listeners", "internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
@@ -195,6 +196,7 @@ var testArrows = map[string][]string{
 	"cmd/firemq/internal/rabbitmqadmin": {"server"},                                            // a whole broker
 	"":                                  {"pool", "sdk/go"},                                    // its leak check, and the other end of its benchmark
 	"broker":                            {"broker/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory
+	"broker/internal/readahead":         {"pool"},
 	"broker/definitions":                {"broker/message", "journal"},
 	"frames/amqp":                       {"frames/amqp/text"},
 	"loop":                              {"session"}, // that a connection is the outbox that sessions need
@@ -254,6 +256,7 @@ var homes = map[string][]string{
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
 	"github.com/tidwall/btree":                {"broker", "session/mqtt"},
+	"github.com/hanwen/go-fuse/v2":            {"bench/paired"},
 	"github.com/cespare/xxhash/v2":            {"internal/cluster/wal", "internal/dedup", "journal", "route", "session/amqp10", "session/kafka"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
 	"github.com/klauspost/compress":           {"internal/frames/chunk", "mgmt/internal/metrics", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},

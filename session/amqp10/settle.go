@@ -1,9 +1,11 @@
 package amqp10
 
 import (
+	"slices"
 	"sort"
 	"strings"
 
+	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
 )
 
@@ -24,6 +26,18 @@ type unsettledList struct {
 func (u *unsettledList) add(d unsettled) {
 	u.push(d)
 	u.live++
+}
+
+// find returns the first outstanding delivery with an ID from first to last.
+func (u *unsettledList) find(first, last uint64) (unsettled, bool) {
+	items := u.items()
+	i := sort.Search(len(items), func(i int) bool { return items[i].id >= first })
+	for ; i < len(items) && items[i].id <= last; i++ {
+		if items[i].tag != 0 {
+			return items[i], true
+		}
+	}
+	return unsettled{}, false
 }
 
 // take removes deliveries with IDs from first to last and appends their tags to dst, up to its
@@ -103,63 +117,106 @@ func (s *session) onDisposition(f *wire.Fields) *fault {
 	if e == nil && int32(p.Last-p.First) < 0 {
 		e = faultf(invalidField, "the disposition's last (%d) precedes its first (%d)", p.Last, p.First)
 	}
-	if e == nil {
-		e = s.settleRange(p.First, p.Last, &v)
-	}
 	if e != nil {
 		s.fail(e)
-	} else if !p.Settled { // rcv-settle-mode second
-		if p.Receiver, p.Settled, p.State = false, true, accepted; !v.ack {
-			p.State = outcome(d)
-		}
-		s.sendDisposition(&p)
+		return nil
 	}
+	x := disposition{verdict: v, state: d, firstID: p.First, lastID: p.Last, settled: p.Settled}
+	s.c.d.Lock()
+	// The range is fixed here, so it cannot cover the redeliveries that it causes.
+	x.first = s.nextDelivery - uint64(uint32(s.nextDelivery)-p.First)
+	x.last = min(x.first+uint64(p.Last-p.First), s.nextDelivery-1)
+	if len(v.annotations) > 0 {
+		s.c.d.Unlock()
+		x.annotations = slices.Clone(v.annotations) // they may outlast the frame
+		s.annotateRange(x)
+		return nil
+	}
+	s.settleAndUnlock(x.first, x.last, &v)
+	s.confirmDisposition(&x)
 	return nil
+}
+
+// disposition is a client's outcome for a range of deliveries.
+type disposition struct {
+	verdict
+	state           wire.Descriptor
+	firstID, lastID uint32 // as the client sent them
+	settled         bool
+	first, last     uint64 // the deliveries that are left
+	annotated       int    // bytes so far
+}
+
+// confirmDisposition responds to a client with rcv-settle-mode second.
+func (s *session) confirmDisposition(x *disposition) {
+	if x.settled {
+		return
+	}
+	p := wire.Disposition{First: x.firstID, Last: x.lastID, Settled: true, State: accepted}
+	if !x.ack {
+		p.State = outcome(x.state)
+	}
+	s.sendDisposition(&p)
 }
 
 // maxAnnotated limits the bytes of annotations that one disposition adds to all its messages.
 const maxAnnotated = 4 << 20
 
-// settleRange ignores IDs that are not outstanding.
-func (s *session) settleRange(firstID, lastID uint32, v *verdict) *fault {
+// annotateRange annotates and settles one delivery at a time. If a message has to be read from disk,
+// it continues in a later turn, and the connection's further frames wait.
+func (s *session) annotateRange(x disposition) {
+	for s.ch != nil { // the session can end during a read
+		s.c.d.Lock()
+		next, found := s.unsettled.find(x.first, x.last)
+		s.c.d.Unlock()
+		if !found {
+			s.confirmDisposition(&x)
+			return
+		}
+		if x.annotated+len(x.annotations) > maxAnnotated {
+			s.fail(faultf(resourceLimitExceeded, "the disposition adds more than %d bytes of annotations; settle fewer messages at once", maxAnnotated))
+			return
+		}
+		e := s.ch.Annotate(next.tag, x.annotations, maxMetadata)
+		if e == broker.ErrReadWait {
+			s.c.d.Later(func() { s.annotateRange(x) })
+			return
+		}
+		if e != nil {
+			s.fail(refusal(e))
+			return
+		}
+		x.annotated += len(x.annotations)
+		x.first = next.id + 1
+		s.c.d.Lock()
+		s.settleAndUnlock(next.id, next.id, &x.verdict)
+	}
+}
+
+// settleAndUnlock is called with the outbox locked. It ignores IDs that are not outstanding.
+func (s *session) settleAndUnlock(first, last uint64, v *verdict) {
 	var buf [32]uint64
-	annotated := 0
-	s.c.d.Lock()
-	// The range is fixed here, so it cannot cover the redeliveries that it causes.
-	first := s.nextDelivery - uint64(uint32(s.nextDelivery)-firstID)
-	last := min(first+uint64(lastID-firstID), s.nextDelivery-1)
 	for {
 		tags, next := s.unsettled.take(buf[:0], first, last)
 		s.c.d.Unlock()
 		for _, tag := range tags {
-			if annotated += len(v.annotations); annotated > maxAnnotated {
-				return faultf(resourceLimitExceeded, "the disposition adds more than %d bytes of annotations; settle fewer messages at once", maxAnnotated)
-			}
-			if e := s.settle(tag, v); e != nil {
-				return e
-			}
+			s.settle(tag, v)
 		}
-		if first = next; len(tags) < len(buf) {
-			return nil
+		if len(tags) < len(buf) {
+			return
 		}
+		first = next
 		s.c.d.Lock()
 	}
 }
 
-func (s *session) settle(tag uint64, v *verdict) *fault {
-	if v.ack {
+func (s *session) settle(tag uint64, v *verdict) {
+	switch {
+	case v.ack:
 		mustSettle(s.ch.Ack(tag, false))
-		return nil
-	}
-	if len(v.annotations) > 0 {
-		if e := s.ch.Annotate(tag, v.annotations, maxMetadata); e != nil {
-			return refusal(e)
-		}
-	}
-	if v.failed {
+	case v.failed:
 		mustSettle(s.ch.Reject(tag, v.requeue))
-	} else {
+	default:
 		mustSettle(s.ch.Nack(tag, false, v.requeue))
 	}
-	return nil
 }

@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"errors"
 	"log/slog"
 
 	"github.com/firemq/firemq/broker"
@@ -120,8 +121,8 @@ func (s *client) peek(idle bool) (next outgoing, room, ok bool) {
 	return next, false, false
 }
 
-// blocked is returned instead of a size for a message that waits for the Receive Maximum, or for the
-// values of the $SYS topics.
+// blocked is returned instead of a size for a message that waits for the Receive Maximum, a disk read,
+// or the values of the $SYS topics.
 const blocked = -1
 
 func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
@@ -131,11 +132,15 @@ func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
 	if !room && (next.packet == nil || next.packet.QoS > 0) {
 		return blocked, nil
 	}
-	defer s.dequeue()
 	if next.packet == nil {
-		return s.resend(next.resend)
+		size, err = s.resend(next.resend)
+	} else {
+		size, err = s.send(next.packet, next.flight)
 	}
-	return s.send(next.packet, next.flight)
+	if size != blocked {
+		s.dequeue()
+	}
+	return size, err
 }
 
 // sendRetained takes one step of a request, which sends one retained message at most.
@@ -248,17 +253,24 @@ func (s *client) resend(id uint16) (int, error) {
 	if f == nil || f.sent {
 		return 0, nil
 	}
-	if table.markSent(f); f.awaits == wire.TypePubcomp {
+	if f.awaits == wire.TypePubcomp {
+		table.markSent(f)
 		s.replyAck(wire.TypePubrel, id, wire.Success)
 		return 0, nil
 	}
 	m := f.message
 	if m == nil {
-		r, err := readRecord(s.vhost.state, f.record)
-		if m = r.Message; err != nil {
+		r, err := readRecord(s.Conn.ReadState, f.record)
+		if errors.Is(err, broker.ErrReadWait) {
+			s.continueAfterRead()
+			return blocked, nil
+		}
+		if err != nil {
 			return 0, err
 		}
+		m = r.Message
 	}
+	table.markSent(f)
 	if m == nil || s.tooLarge(m.publish()) {
 		s.vhost.forget(f.record)
 		table.remove(f)
@@ -267,6 +279,15 @@ func (s *client) resend(id uint16) (int, error) {
 	p := m.publish()
 	p.ID, p.Duplicate = id, true
 	return s.replyPublish(p), nil
+}
+
+func (s *client) continueAfterRead() {
+	s.unfinished = true
+	s.RunLater(func() error {
+		s.unfinished = false
+		s.Notify()
+		return nil
+	})
 }
 
 // tooLarge reports whether the standard requires the message to be skipped.

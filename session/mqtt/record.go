@@ -76,8 +76,8 @@ func (r record) encode() []byte {
 }
 
 // readRecord returns a record without a kind if it is lost.
-func readRecord(state broker.State, id broker.RecordID) (r record, err error) {
-	encoded, err := state.Read(id)
+func readRecord(read func(broker.RecordID) ([]byte, error), id broker.RecordID) (r record, err error) {
+	encoded, err := read(id)
 	line, payload, _ := bytes.Cut(encoded, []byte{'\n'})
 	if encoded != nil {
 		err = json.Unmarshal(line, &r)
@@ -95,7 +95,7 @@ func readRecord(state broker.State, id broker.RecordID) (r record, err error) {
 func (v *vhost) load() error {
 	var remapped []staleBinding
 	for _, id := range v.state.Records() {
-		r, err := readRecord(v.state, id)
+		r, err := readRecord(v.state.Read, id)
 		if err != nil {
 			return err
 		}

@@ -23,7 +23,6 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/internal/uvarint"
-	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
@@ -220,20 +219,6 @@ func (s *Store) TopologySaved(pos Position) {
 	if s.j != nil {
 		s.j.Floor(pos + 1)
 	}
-}
-
-// Load reads a committed message. The caller owns the returned reference.
-func (s *Store) Load(pos Position) (m *message.Message, err error) {
-	err = s.j.Read(pos, func(payload []byte) error {
-		r, err := parseRecord(payload)
-		if err == nil {
-			m = message.NewBlind(r.Attributes, r.exchange, r.key, r.blind, r.props, len(r.body))
-			copy(m.Body(), r.body)
-			m.SetPosition(pos)
-		}
-		return err
-	})
-	return m, err
 }
 
 // Discard releases an entry's record without a settle record. Replay must drop the entry for

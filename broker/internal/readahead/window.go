@@ -1,0 +1,245 @@
+package readahead
+
+import (
+	"iter"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/broker/message"
+)
+
+const (
+	// Each fetch reads twice as far as the previous one, so the read-ahead follows the demand.
+	minFetchBytes = 32 << 10
+	maxFetchBytes = 4 << 20
+	// messageOverhead is about what a message takes beside its content, in memory and on disk.
+	messageOverhead = 256
+	// sweepInterval is the least time for which an unused result is kept.
+	sweepInterval = time.Second
+)
+
+// Ref locates a message. Size is that of its body.
+type Ref struct {
+	Pos  uint64
+	Size uint32
+}
+
+type result struct {
+	msg   *message.Message // nil if err is set
+	err   error
+	sweep int // Window.sweeps when it was read
+}
+
+func (r result) bytes() int64 {
+	if r.msg == nil {
+		return 0
+	}
+	return int64(len(r.msg.Bytes())) + messageOverhead
+}
+
+// Window runs one fetch at a time and holds its results. No method waits for the disk, and all may
+// be called with locks held.
+type Window struct {
+	r    *Reader
+	held atomic.Int32 // len(results), so that Take needs no lock for cached messages
+
+	mu       sync.Mutex
+	results  map[uint64]result
+	fetching bool
+	size     int64  // of the last fetch, in bytes
+	wanted   uint64 // the position that the last waiter needs
+	waiters  []func()
+	timer    *time.Timer // nil while the window is unused
+	sweeps   int
+	lastUse  int // sweeps at the last fetch
+}
+
+// Take returns a message, whose reference passes to the caller, or the error of a fetch. It returns
+// neither if the caller has to Fetch the message. now is a monotonic time in ms.
+func (w *Window) Take(pos uint64, now int64) (*message.Message, error) {
+	if w.held.Load() > 0 {
+		w.mu.Lock()
+		r := w.remove(pos)
+		w.mu.Unlock()
+		if r.msg != nil || r.err != nil {
+			return r.msg, r.err
+		}
+	}
+	return w.r.source.TryLoad(pos, now), nil
+}
+
+// Fetch reads the message at pos, and some of the upcoming ones, which may be nil. It calls ready
+// once, on another goroutine and without a lock, when Take is worth another attempt. It does nothing
+// and returns false if the reader is closed.
+func (w *Window) Fetch(pos uint64, upcoming iter.Seq[Ref], ready func()) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.fetching {
+		w.size = min(max(2*w.size, minFetchBytes), maxFetchBytes)
+		refs := collect(upcoming, pos, w.size)
+		if !w.r.start(w, func() { w.fetch(pos, refs) }) {
+			return false
+		}
+		w.fetching = true
+	}
+	if w.timer == nil {
+		w.timer = time.AfterFunc(sweepInterval, w.sweep)
+	}
+	w.lastUse = w.sweeps
+	w.wanted = pos
+	w.waiters = append(w.waiters, ready)
+	return true
+}
+
+func collect(upcoming iter.Seq[Ref], except uint64, bytes int64) (refs []Ref) {
+	if upcoming == nil {
+		return nil
+	}
+	for ref := range upcoming {
+		bytes -= int64(ref.Size) + messageOverhead
+		if bytes < 0 {
+			break
+		}
+		if ref.Pos != except {
+			refs = append(refs, ref)
+		}
+	}
+	return refs
+}
+
+func (w *Window) fetch(first uint64, refs []Ref) {
+	r := w.r
+	p := planner{source: r.source}
+	var next step
+	ok := r.inTurn(func() bool {
+		m, err := r.source.Load(first)
+		if err == nil {
+			// The other messages probably have similar properties.
+			p.overhead = uint64(len(m.Bytes())-len(m.Body())) + messageOverhead
+			next = p.begin(refs)
+		}
+		w.hold(first, result{msg: m, err: err})
+		return err == nil
+	})
+	for ok && len(refs) > 0 {
+		w.notify(false)
+		if w.wantsOther(refs) {
+			break
+		}
+		current := next
+		refs = refs[len(current.refs):]
+		ok = r.inTurn(func() bool {
+			next = p.begin(refs) // the disk works on it while the current messages are delivered
+			return w.complete(current)
+		})
+	}
+	w.notify(true)
+}
+
+// complete reads the messages of a step, and reports whether the fetch may continue. An error is not
+// stored, because the disk may have recovered by the time that its message is due.
+func (w *Window) complete(s step) bool {
+	source := w.r.source
+	cached := true
+	for _, x := range s.extents {
+		cached = cached && source.Warm(x.from, int64(x.to-x.from))
+	}
+	if cached {
+		return true
+	}
+	for _, ref := range s.refs {
+		if w.r.heldBytes.Load()+int64(ref.Size) > maxHeldBytes {
+			return false
+		}
+		m, err := source.Load(ref.Pos)
+		if err != nil {
+			return false
+		}
+		w.hold(ref.Pos, result{msg: m})
+	}
+	return true
+}
+
+// wantsOther reports whether a waiter needs a message that the rest of the fetch does not have.
+func (w *Window) wantsOther(rest []Ref) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.waiters) > 0 && !slices.ContainsFunc(rest, func(r Ref) bool { return r.Pos == w.wanted })
+}
+
+func (w *Window) notify(finished bool) {
+	w.mu.Lock()
+	waiters := w.waiters
+	w.waiters = nil
+	w.fetching = !finished
+	w.mu.Unlock()
+	for _, ready := range waiters {
+		ready()
+	}
+}
+
+func (w *Window) hold(pos uint64, r result) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.discard(pos)
+	if w.results == nil {
+		w.results = map[uint64]result{}
+	}
+	r.sweep = w.sweeps
+	w.results[pos] = r
+	w.held.Add(1)
+	w.r.heldBytes.Add(r.bytes())
+}
+
+// remove returns the zero value if there is no result. w.mu is held, as for discard.
+func (w *Window) remove(pos uint64) result {
+	r, found := w.results[pos]
+	if found {
+		delete(w.results, pos)
+		w.held.Add(-1)
+		w.r.heldBytes.Add(-r.bytes())
+	}
+	return r
+}
+
+func (w *Window) discard(pos uint64) {
+	r := w.remove(pos)
+	if r.msg != nil {
+		r.msg.Release()
+	}
+}
+
+// sweep releases the results that were already there at the previous call.
+func (w *Window) sweep() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.timer == nil {
+		return
+	}
+	for pos, r := range w.results {
+		if r.sweep < w.sweeps {
+			w.discard(pos)
+		}
+	}
+	if w.fetching || len(w.results) > 0 || w.lastUse == w.sweeps {
+		w.sweeps++
+		w.timer.Reset(sweepInterval)
+		return
+	}
+	w.timer, w.results, w.size = nil, nil, 0
+	w.r.forget(w)
+}
+
+func (w *Window) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for pos := range w.results {
+		w.discard(pos)
+	}
+	if w.timer != nil {
+		w.timer.Stop()
+		w.timer = nil
+	}
+}
