@@ -50,6 +50,8 @@ type Options struct {
 	// DiskSpace returns the free bytes that messages may use, which can be negative. It must leave
 	// room for settlements and topology changes. nil: unlimited.
 	DiskSpace func() int64
+	// DiskFreeLimit returns the part of DiskSpace below which the disk alarm begins. It may be nil.
+	DiskFreeLimit func() int64
 	// FreeInodes returns the number of files that can still be created. It may be nil. When few are
 	// left, streams keep their new messages in the journal.
 	FreeInodes func() int64

@@ -21,7 +21,7 @@ func (u *upkeep) tick() {
 
 const idleBacklog = 6000
 
-// wastefulBroker has idleBacklog messages in the queue "idle", followed by a large backlog in
+// wastefulBroker has idleBacklog messages in the queue "idle", mixed with a large backlog in
 // "bulk". Purging "bulk" starts compaction.
 func wastefulBroker(t *testing.T, check func(vfs.Op) error) (*Broker, *client) {
 	t.Helper()
@@ -41,11 +41,11 @@ func wastefulBroker(t *testing.T, check func(vfs.Op) error) (*Broker, *client) {
 	c := connect(t, b)
 	c.declare(QueueDeclare{Name: "idle", Durable: true})
 	c.declare(QueueDeclare{Name: "bulk", Durable: true})
-	for range idleBacklog {
+	for i := range idleBacklog {
 		c.publish("", "idle", "waiting")
-	}
-	for range 500 {
-		c.publish("", "bulk", strings.Repeat("x", 10_000))
+		if i%12 == 0 {
+			c.publish("", "bulk", strings.Repeat("x", 10_000))
+		}
 	}
 	c.end()
 	b.sync(t)
@@ -65,7 +65,7 @@ func awaitCompaction(t *testing.T, b *Broker) {
 	must.Eventually(t, "compaction", func() bool {
 		b.upkeep.tick()
 		st, _ := b.JournalStats()
-		return st.Segments <= 2 && st.Live == idleBacklog
+		return st.Reclaimable <= 1<<20+st.LiveSize && st.Live == idleBacklog
 	})
 }
 

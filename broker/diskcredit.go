@@ -45,6 +45,14 @@ func (b *Broker) diskSpace() int64 {
 	return b.opt.DiskSpace()
 }
 
+// diskMargin returns the space that messages can take before publishers are blocked.
+func (b *Broker) diskMargin() int64 {
+	if b.opt.DiskFreeLimit == nil {
+		return b.opt.DiskSpace()
+	}
+	return b.opt.DiskSpace() - b.opt.DiskFreeLimit()
+}
+
 // fanout counts the destinations of a route by how they store a message.
 type fanout struct{ streams, quorum, durable int }
 

@@ -56,6 +56,9 @@ func newDiskGate(b *Broker) *diskGate {
 	g.credit = flow.NewDiskCredit(g.signal)
 	g.renew()
 	b.store.SetAffordable(g.affordsMaintenance)
+	if b.opt.DiskSpace != nil {
+		b.store.SetMargin(b.diskMargin)
+	}
 	return g
 }
 

@@ -77,6 +77,7 @@ func (q *Queue) dispatchAfterRead(t *turn) {
 	switch r := q.reads; {
 	case t.loader.err != nil:
 		q.headUnreadable(t, t.loader.err)
+		t.reopened = true // a corrupt head is gone, and its consumer can take the next message
 	case !r.dispatchDue:
 		r.dispatchDue = r.window.Fetch(q.sm.Head().Pos, q.upcoming, q.resumeDispatch)
 	}

@@ -24,6 +24,9 @@ type testNode struct {
 	saved      Snapshot
 	failReads  atomic.Bool
 	beforeRead atomic.Pointer[func()] // called before the next read only
+	capacity   atomic.Int64           // of the disk, as the broker is told; 0: unlimited
+	written    atomic.Int64           // bytes, without the zeros of new files
+	recovered  Recovery
 	diskFull   atomic.Bool
 	syncs      vfs.Gate
 	format     atomic.Int64           // that all nodes of its cluster can read; 0: any
@@ -68,17 +71,26 @@ func (n *testNode) start() {
 		if op.Kind == vfs.OpWrite && n.diskFull.Load() {
 			return syscall.ENOSPC
 		}
+		if op.Kind == vfs.OpWrite && strings.Contains(op.Name, ".seg") {
+			n.written.Add(int64(op.Len))
+		}
 		if f := n.onChange.Load(); f != nil && op.Changes() {
 			(*f)()
 		}
 		return n.syncs.Check(op)
 	}}
-	b, _, err := Open(Options{
-		FS: nodeDisk{fs, n}, JournalDir: testDir, Start: n.saved, Now: n.clock.Load,
+	var space func() int64
+	if disk := n.disk; n.capacity.Load() > 0 {
+		space = func() int64 { return n.capacity.Load() - disk.Used() }
+	}
+	b, recovered, err := Open(Options{
+		DiskSpace: space,
+		FS:        nodeDisk{fs, n}, JournalDir: testDir, Start: n.saved, Now: n.clock.Load,
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 		tuning: tuning{segmentBytes: 64 << 10, queueResident: 1, queueKeep: 1},
 	})
 	n.must(err)
+	n.recovered = recovered
 	if len(b.Users().Users()) == 0 {
 		n.must(b.AddFirstUser("guest", "guest"))
 	}

@@ -122,15 +122,24 @@ func TestAtLeastOnceRetriesDoNotDuplicate(t *testing.T) {
 	n.expect("open", "a")
 }
 
-// churn passes messages through another queue until compaction has freed the current segments.
+// churn passes messages through another queue until compaction has freed the current segments. Format 8
+// makes it copy all their messages to the end of the journal.
 func (n *testNode) churn() {
+	defer n.format.Store(n.format.Swap(8))
+	n.churnUntilFreed(n.b.store.Committed() - 1)
+}
+
+// churnWithGaps lets summaries and copy segments replace the records so far.
+func (n *testNode) churnWithGaps() { n.churnUntilFreed(n.b.store.Committed() + 3*testSegment) }
+
+func (n *testNode) churnUntilFreed(pos uint64) {
 	n.classic("churn")
 	n.save()
-	pos := n.b.store.Committed() - 1
 	must.Eventually(n.t, "compaction", func() bool {
 		n.put("churn", strings.Repeat("x", 16<<10))
 		n.takeAll("churn")
-		return !n.b.store.Journal().Holds(pos)
+		n.b.store.Compact(true)
+		return pos < n.b.store.Committed() && !n.b.store.Journal().Holds(pos)
 	})
 }
 
@@ -139,6 +148,7 @@ func TestDeliveryStateSurvivesCrash(t *testing.T) {
 		"replay":     func(*testNode) {},
 		"checkpoint": (*testNode).checkpoint,
 		"compaction": (*testNode).churn,
+		"summary":    (*testNode).churnWithGaps,
 		"restart":    (*testNode).restart,
 	} {
 		t.Run(name, func(t *testing.T) {

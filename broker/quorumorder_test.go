@@ -20,6 +20,7 @@ func TestUnackedDeliveriesKeepTheirOrderAfterCrash(t *testing.T) {
 		"replay":     func(*testNode) {},
 		"checkpoint": (*testNode).checkpoint,
 		"compaction": (*testNode).churn,
+		"summary":    (*testNode).churnWithGaps,
 	} {
 		// The larger counts fill blocks, which a recovery keeps packed if it can.
 		for _, counts := range [][2]int{{2, 2}, {3 * queue.BlockEntries, 2}, {3 * queue.BlockEntries, 0}} {
@@ -205,8 +206,10 @@ func deliveriesOfHistory(n *testNode, seed uint64, maintain bool) (deliveries []
 			n.crash()
 			unacked = nil
 		case !maintain:
-		case step == 9:
+		case step == 9 && count%2 == 0:
 			n.churn()
+		case step == 9:
+			n.churnWithGaps()
 		default:
 			n.checkpoint()
 		}

@@ -59,7 +59,7 @@ func TestSimulation(t *testing.T) {
 	}
 	t.Logf("%+v", did)
 	if seeds >= 60 && (did.delayed == 0 || did.moved == 0 || did.paged == 0 || did.restored == 0 || did.torn == 0 || did.faults == 0 || did.spilled == 0 ||
-		did.failedReads == 0 || did.failedStarts == 0 || did.removed == 0 || did.rolledBack == 0 || did.balanced == 0) {
+		did.failedReads == 0 || did.failedStarts == 0 || did.removed == 0 || did.rolledBack == 0 || did.balanced == 0 || did.gaps == 0) {
 		t.Errorf("the simulation does not reach what it is for: %+v", did)
 	}
 }
@@ -69,7 +69,7 @@ type simCounts struct {
 	published, delayed, transient, moved, paged, restored, torn, faults, transactions int
 	spilled                                                                           int // transient ones seen that the journal has
 
-	failedReads, failedStarts, removed, rolledBack, reportedLosses, balanced int
+	failedReads, failedStarts, removed, rolledBack, reportedLosses, balanced, gaps int
 }
 
 func (c *simCounts) add(o *simCounts) {
@@ -89,6 +89,7 @@ func (c *simCounts) add(o *simCounts) {
 	c.rolledBack += o.rolledBack
 	c.reportedLosses += o.reportedLosses
 	c.balanced += o.balanced
+	c.gaps += o.gaps
 }
 
 type simState uint8
@@ -797,6 +798,7 @@ func (s *simulation) syncJournal() error {
 
 func (s *simulation) gone() {
 	s.did.moved += int(s.b.store.Copied())
+	s.did.gaps += len(s.b.store.Journal().Segments()) - 1
 	s.did.paged += int(s.b.upkeep.paged.Load())
 	for name, model := range s.queues {
 		maps.DeleteFunc(model, func(id int, _ *simMessage) bool { return s.transient[id] && name != simQuorum || name == fleeting })

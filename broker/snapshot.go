@@ -190,7 +190,7 @@ func (b *Broker) Saved(s *Snapshot) {
 func (b *Broker) PinJournal() (files func() []store.PinnedFile, release func()) { return b.store.Pin() }
 
 // clusterVersions has the cluster version that introduced each data format.
-var clusterVersions = map[int]int{4: 2, 5: 3, 7: 4, 8: 5}
+var clusterVersions = map[int]int{4: 2, 5: 3, 7: 4, 8: 5, 9: 6}
 
 // requireFormat refuses to store data of a format while a cluster node cannot read it. It does not
 // block on I/O.

@@ -202,13 +202,15 @@ func TestCompactionWaitsForSpace(t *testing.T) {
 	n.put("busy", repeated(strings.Repeat("x", 10_000), 100))
 	n.drain("busy")
 	n.commit()
-	n.b.store.Compact(true)
+	for range 3 { // consumers get a tick to empty a segment
+		n.b.store.Compact(true)
+	}
 	if copied := n.b.store.Copied(); copied > 0 {
 		t.Fatalf("%d records were copied without space", copied)
 	}
 	n.b.store.SetAffordable(nil)
-	n.b.store.Compact(true)
-	if n.b.store.Copied() == 0 {
-		t.Fatal("compaction did not continue")
-	}
+	must.Eventually(t, "compaction to continue", func() bool {
+		n.b.store.Compact(true)
+		return n.b.store.Copied() > 0
+	})
 }

@@ -2,9 +2,11 @@ package journal
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -67,6 +69,9 @@ func (j *Journal) BeginCheckpoint() *Checkpoint {
 		c.topology = max(c.topology, t)
 		c.segments = append(c.segments, checkpointed{s.number, s.epoch, s.end, s.whole.Load(), s.messages.Load(), t})
 	})
+	if j.hasGaps {
+		j.appendManifest() // earlier ones will not be replayed
+	}
 	return c
 }
 
@@ -125,6 +130,7 @@ func (c *Checkpoint) Save(write func(w io.Writer) error) (err error) {
 	if err := j.o.FS.SyncDir(j.o.Dir); err != nil {
 		return err
 	}
+	j.checkpointAt.Store(c.pos)
 	j.covered.Store(c.pos)
 	j.kickKeeper()
 	return nil
@@ -193,7 +199,7 @@ func (c *Checkpoint) usable(j *Journal, files []file, last *scan) error {
 	for i, f := range files {
 		k := c.find(f.number)
 		switch {
-		case f.number > number && k == nil:
+		case f.number > number && k == nil, c.lacks(&f):
 		case k == nil:
 			return fmt.Errorf("checkpoint does not list %s", segmentName(f.number))
 		case f.s == nil && f.number == number:
@@ -229,25 +235,25 @@ func (c *Checkpoint) within(k *checkpointed, s *segment) bool {
 }
 
 func (c *Checkpoint) find(number uint64) *checkpointed {
-	for i := range c.segments {
-		if c.segments[i].number == number {
-			return &c.segments[i]
-		}
+	i, found := slices.BinarySearchFunc(c.segments, number, func(k checkpointed, n uint64) int { return cmp.Compare(k.number, n) })
+	if !found {
+		return nil
 	}
-	return nil
+	return &c.segments[i]
 }
 
-// covers says that all records of f are in the checkpoint.
+// covers says that the replay in order skips f: its records are in the checkpoint, or follow its state.
 func (c *Checkpoint) covers(f *file) bool {
 	if c == nil || f.s == nil {
 		return false
 	}
 	k := c.find(f.number)
-	return k != nil && !c.within(k, f.s)
+	return k != nil && !c.within(k, f.s) || c.lacks(f)
 }
 
 // Adopt counts n targets of messages in pos's segment as live, with their weight together, when a
-// checkpoint's state is restored. It reports false when the log no longer holds pos: later records
+// checkpoint's state is restored or a copy segment is complete.
+// It reports false when the log no longer holds pos: later records
 // settle the targets, or their messages are lost.
 func (j *Journal) Adopt(pos Position, n int, weight int64) bool {
 	s := j.log.Load().find(pos >> j.shift)
@@ -264,10 +270,15 @@ func (j *Journal) Adopt(pos Position, n int, weight int64) bool {
 func (j *Journal) Tail(pos Position) int64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if s := j.log.Load().oldest(); s != nil {
-		pos = max(pos, s.base)
-	}
-	return int64(j.cur.base) + j.cur.end - int64(pos)
+	var bytes int64
+	j.log.Load().each(func(s *segment) {
+		if s.completedAt > pos {
+			bytes += s.end
+		} else {
+			bytes += max(0, int64(s.base)+s.end-int64(max(pos, s.base)))
+		}
+	})
+	return bytes
 }
 
 // SameSegment says whether Adopt and Free may count both positions together.

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Space is bounded by copying forward: segments go in order, so one message that nobody takes would
+// Without summaries (release.go), space is bounded by copying forward. Segments then go in order,
+// so one message that nobody takes would
 // keep everything behind it. When more than half of the log is waste, the owner of the messages is
 // told (Options.OnWaste) and copies those of the oldest segment that are still live to its end:
 //

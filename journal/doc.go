@@ -15,8 +15,8 @@
 // Three duties of the caller:
 //
 //   - Free is called for each target of each message once what settles it was appended. A segment
-//     whose targets are all freed is reused or removed when it is the oldest, so a target that is
-//     never freed keeps all segments behind it, and one freed early loses its message. What a
+//     whose targets are all freed is reused or removed when it is the oldest or Summarized, so a
+//     target that is never freed keeps its segment, and one freed early loses its message. What a
 //     record tells beyond that is kept up to the next checkpoint (Keep).
 //   - Pending has no bound here: whoever appends watches it and pauses its publishers.
 //   - The callbacks in Options run on the writer's goroutine: they must not block.
@@ -68,6 +68,7 @@
 //	     7 state     body: per-queue state (see AppendState)
 //	     8 batch     body: count records that hold together, each with its own head
 //	     9 stream    body: changes of streams (see AppendStream)
+//	    10 manifest  body: count x (first u64, last u64), the segments that must exist
 //
 // A record lies in one segment. One that is larger than a segment has a file of its own, which
 // is longer than SegmentBytes and takes as many numbers as it would fill; it is not recycled.

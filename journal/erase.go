@@ -28,5 +28,11 @@ func (j *Journal) LiveSegments(pos Position) (numbers []uint64) {
 	return numbers
 }
 
+// HoldsUpTo reports whether a segment up to that of pos remains. Copy segments do not count, because
+// they have only messages of queues.
+func (j *Journal) HoldsUpTo(pos Position) bool {
+	return j.log.Load().contains(func(s *segment) bool { return s.base <= pos && !s.isCopy() })
+}
+
 // reusable reports whether a freed segment's content may stay on disk. A full disk needs the file.
 func (j *Journal) reusable(s *segment) bool { return s.base > j.erasing.Load() || j.low.Load() }

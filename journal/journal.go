@@ -68,6 +68,8 @@ type Options struct {
 	OnRoom func()
 	// OnWaste says that Wasteful(2) or HeldByStreams found something. From the keeper's goroutine: it must not block.
 	OnWaste func()
+	// OnUsage says that Usage may have changed by a segment. From the keeper's goroutine: it must not block.
+	OnUsage func()
 	// OnFatal says that a write or a sync failed for another reason. Nothing is committed after
 	// it, and appends have no effect. Called once, from the writer's goroutine: it must not call
 	// Close.
@@ -91,13 +93,14 @@ type Replay interface {
 	Topology(pos Position, payload []byte) error
 	// Checkpoint is the state of the last one (see BeginCheckpoint), and comes before all else
 	// but Damage: only what is behind it is replayed. The receiver gives the places in it to Adopt.
+	// Moved records from before its position may follow; they apply only to targets that it has.
 	Checkpoint(state []byte) error
 	// Damage is a part of the log that cannot be read and was skipped.
 	Damage(d Damage)
 }
 
 // Damage is a part of the log that cannot be read. Reports come in the order of the log, those of
-// a segment before its records.
+// a segment before its records. Segments that are missing between others come after all records.
 type Damage struct {
 	File   string // path of the segment
 	Offset int64  // in the file
@@ -113,6 +116,8 @@ type Stats struct {
 	Live     int64 // targets that are not settled
 	LiveSize int64 // bytes of their records (an estimate where fan-outs differ)
 	Bytes    int64 // disk taken by the log's segments
+	// Reclaimable is the part of Bytes that sealed segments take beyond their live messages.
+	Reclaimable int64
 
 	Records  int64 // appended since Open
 	Appended int64 // bytes appended since Open
@@ -151,37 +156,40 @@ type Journal struct {
 
 	replica vfs.Replicated // o.FS if it is replicated, else nil; immutable
 
-	mu     sync.Mutex
-	cur    *segment  // where records go; guarded by mu, as is all up to kept
-	next   *segment  // its successor, nil until cur has a record
-	batch  []*chunk  // appended, not yet taken by the writer
-	tail   *chunk    // the last of batch, when cur's next record may go into it
-	start  int64     // file offset in cur of the batch's first record, 0 when it has none there
-	settle []byte    // the last record when it is a Settle in batch that may still grow, else nil
-	total  int64     // bytes appended since Open
-	count  int64     // records appended since Open
-	unused bool      // no record since Open: a folder that was clean needs no second mark
-	ending bool      // Close has begun: the writer ends when batch is empty
-	closed bool      // appends have no effect
-	failed error     // set once by the writer; appends have no effect
-	hasty  bool      // see Hurry
-	waits  int       // callers of Sync
-	done   sync.Cond // committed moved, failed, or nobody may wait for it any more
-	spares []*chunk  // for reuse, at most keptChunks
+	mu      sync.Mutex
+	cur     *segment  // where records go; guarded by mu, as is all up to kept
+	next    *segment  // its successor, nil until cur has a record
+	batch   []*chunk  // appended, not yet taken by the writer
+	tail    *chunk    // the last of batch, when cur's next record may go into it
+	start   int64     // file offset in cur of the batch's first record, 0 when it has none there
+	settle  []byte    // the last record when it is a Settle in batch that may still grow, else nil
+	total   int64     // bytes appended since Open
+	count   int64     // records appended since Open
+	unused  bool      // no record since Open: a folder that was clean needs no second mark
+	ending  bool      // Close has begun: the writer ends when batch is empty
+	closed  bool      // appends have no effect
+	failed  error     // set once by the writer; appends have no effect
+	hasGaps bool      // the log has a manifest
+	hasty   bool      // see Hurry
+	waits   int       // callers of Sync
+	done    sync.Cond // committed moved, failed, or nobody may wait for it any more
+	spares  []*chunk  // for reuse, at most keptChunks
 
 	deferral deferral
 	writers  writers
 
-	log       atomic.Pointer[table]
-	floor     atomic.Uint64
-	released  atomic.Uint64 // see ReleaseStreams
-	erasing   atomic.Uint64 // see SealForErasure
-	covered   atomic.Uint64 // position of the last checkpoint since Open
-	committed atomic.Uint64
-	appended  atomic.Int64 // total, as of the last Unlock
-	safe      atomic.Int64 // bytes committed since Open
-	dead      atomic.Bool  // failed or closed: Free and the keeper do nothing
-	wanting   atomic.Bool  // the keeper waits for a commit
+	log          atomic.Pointer[table]
+	floor        atomic.Uint64
+	released     atomic.Uint64 // see ReleaseStreams
+	erasing      atomic.Uint64 // see SealForErasure
+	covered      atomic.Uint64 // position of the last checkpoint since Open
+	checkpointAt atomic.Uint64 // the same, or that of the checkpoint which Open used
+	summarized   atomic.Uint64 // see Summarized
+	committed    atomic.Uint64
+	appended     atomic.Int64 // total, as of the last Unlock
+	safe         atomic.Int64 // bytes committed since Open
+	dead         atomic.Bool  // failed or closed: Free and the keeper do nothing
+	wanting      atomic.Bool  // the keeper waits for a commit
 
 	commits  atomic.Int64
 	syncs    atomic.Int64
@@ -195,11 +203,16 @@ type Journal struct {
 	hasSpare   atomic.Bool // written with files held, as is hasReserve; read by any goroutine
 	hasReserve atomic.Bool
 
+	keeping  sync.Mutex                     // held by the keeper while it works; taken before all other locks
+	lastFill struct{ bytes, commits int64 } // safe and commits at that time; guarded by keeping
+	skipped  SegmentRange                   // unused numbers for copy segments; owned by the caller of BeginCopy
+
 	freeing sync.RWMutex // held by the keeper while it frees a segment, and read-locked by Pin
 
-	extent  extentFile
-	readers readerPool
-	repairs []func() error // see afterReplay; owned by Open
+	extent   extentFile
+	readers  readerPool
+	manifest manifest       // owned by Open
+	repairs  []func() error // see afterReplay; owned by Open
 
 	writing   []*chunk // owned by the writer, who changes it under mu
 	recovered Stats    // immutable after Open
@@ -303,7 +316,7 @@ func (j *Journal) Free(pos Position, n int, weight int64) {
 	if left < 0 && !j.dead.Load() {
 		panic(fmt.Sprintf("BUG: journal: segment %d has %d live targets after freeing %d", s.number, left, n))
 	}
-	if j.log.Load().oldest() == s {
+	if all := j.log.Load().entries; all[len(all)-1].s != s { // sealing the last one wakes the keeper
 		j.kickKeeper()
 	}
 }
@@ -328,8 +341,7 @@ func (j *Journal) Keep(pos Position) {
 func (j *Journal) Kept() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	s := j.log.Load().oldest()
-	return s != nil && s.sealed && s.live.Load() <= 0 && !j.forgettable(s)
+	return j.log.Load().contains(func(s *segment) bool { return s.empty() && !j.forgettable(s) })
 }
 
 // forgettable says that all in s which Keep was called for is in a checkpoint.
@@ -362,6 +374,9 @@ func (j *Journal) Stats() Stats {
 		s.Live += g.live.Load()
 		s.LiveSize += g.liveBytes()
 		s.Bytes += g.disk()
+		if g.sealed {
+			s.Reclaimable += max(0, g.disk()-headerBytes-sealBytes-g.liveBytes())
+		}
 	})
 	j.mu.Unlock()
 	if j.hasSpare.Load() { // without files, which are held while the disk is waited for

@@ -19,7 +19,7 @@ const roomRetry = 2 * time.Second
 
 var zeros [64 << 10]byte
 
-// keep is the keeper's goroutine: it frees the oldest segments and makes the next one ahead of
+// keep is the keeper's goroutine: it frees unused segments and makes the next one ahead of
 // its need, so that the writer neither waits for that nor writes to a file that has to grow.
 func (j *Journal) keep() {
 	defer j.running.Done()
@@ -42,6 +42,9 @@ func (j *Journal) keep() {
 // keepOnce does all there is to do now. What fails is logged and tried again with the next
 // kick: nothing depends on it but disk space and speed.
 func (j *Journal) keepOnce() {
+	j.keeping.Lock()
+	defer j.keeping.Unlock()
+	j.unlist()
 	for s := j.freeable(); s != nil && j.freeing.TryLock(); s = j.freeable() {
 		err := j.free(s)
 		if j.freeing.Unlock(); err != nil {
@@ -57,6 +60,9 @@ func (j *Journal) keepOnce() {
 	if _, ok := j.Wasteful(2); (ok || j.HeldByStreams()) && j.o.OnWaste != nil {
 		j.o.OnWaste()
 	}
+	if j.o.OnUsage != nil {
+		j.o.OnUsage()
+	}
 }
 
 func (j *Journal) kickKeeper() {
@@ -66,48 +72,20 @@ func (j *Journal) kickKeeper() {
 	}
 }
 
-// freeable gives the oldest segment if nothing needs it any more. What settled its last target
-// must be committed first: a dead-lettered message is not to be lost with both its places.
-func (j *Journal) freeable() *segment {
-	if j.dead.Load() {
-		return nil
-	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	s := j.log.Load().oldest()
-	if s == nil || !s.sealed || s.live.Load() > 0 {
-		return nil
-	}
-	if t := s.topology.Load(); t != 0 && t >= j.floor.Load() || !j.forgettable(s) || j.hasNeededStreams(s) {
-		return nil
-	}
-	if s.barrier == 0 {
-		// One commit covers every segment that is unused by now.
-		j.log.Load().each(func(g *segment) {
-			if g.barrier == 0 && g.sealed && g.live.Load() <= 0 {
-				g.barrier = j.total + 1 // 0 stands for none
-			}
-		})
-	}
-	if j.safe.Load() < s.barrier-1 {
-		j.wanting.Store(true)
-		if j.safe.Load() < s.barrier-1 { // the writer kicks after its next commit
-			return nil
-		}
-	}
-	return s
-}
-
 // free takes the file away, for reuse if the place of the spare is empty. The next older one is
-// not touched before the loss of this name is safe: the log never has a hole, and a message
+// not touched before the loss of this name is safe, so a message
 // never comes back because its segment outlived the one that settled it.
 func (j *Journal) free(s *segment) error {
 	if err := s.close(true); err != nil {
 		return err
 	}
-	first := j.log.Load().drop(s).first
-	if err := j.updateExtent(func(e *extent) { e.first = first }); err != nil {
-		return err
+	if j.log.Load().oldest() == s {
+		j.mu.Lock()
+		first := j.nextOldest().number
+		j.mu.Unlock()
+		if err := j.updateExtent(func(e *extent) { e.first = first }); err != nil {
+			return err
+		}
 	}
 	used, _, live := j.usage()
 	// Beside what is left of the log there are the next segment, the reserve and this one.
@@ -225,7 +203,7 @@ func (j *Journal) fill(name string, has *atomic.Bool) error {
 	if err := vfs.CheckSpace(j.o.FS, j.o.Dir, j.segSize+j.segSize/32); err != nil {
 		return err
 	}
-	complete, err := j.zeroFill(j.path(name))
+	complete, err := j.makeFile(j.path(name), name == spareName && j.commitsAreSmall())
 	if !complete {
 		j.o.FS.Remove(j.path(name))
 	}
@@ -271,11 +249,27 @@ func (j *Journal) spendReserve() bool {
 	return true
 }
 
-// zeroFill writes a segment's worth of zeros; Close stops it.
-func (j *Journal) zeroFill(name string) (complete bool, err error) {
+// commitsAreSmall reports whether filling a segment with zeros pays, by the commits since the last
+// call. The zeros save each commit an update of the file's metadata, but double the bytes written.
+func (j *Journal) commitsAreSmall() bool {
+	const largeCommit = 64 << 10
+	before := j.lastFill
+	j.lastFill.bytes, j.lastFill.commits = j.safe.Load(), j.commits.Load()
+	return j.lastFill.bytes-before.bytes <= (j.lastFill.commits-before.commits)*largeCommit
+}
+
+// makeFile creates a file of a segment's size. It writes zeros if that is requested, or if the system
+// cannot allocate the space without them. Close stops it.
+func (j *Journal) makeFile(name string, zeroed bool) (complete bool, err error) {
 	f, err := j.o.FS.Create(name)
 	if err != nil {
 		return false, err
+	}
+	if !zeroed {
+		if err := vfs.Preallocate(f, j.segSize); !errors.Is(err, errors.ErrUnsupported) {
+			err = syncAndClose(f, err)
+			return err == nil, err
+		}
 	}
 	for off := int64(0); off < j.segSize && err == nil; {
 		select {

@@ -26,7 +26,8 @@ func (j *Journal) committedFiles() []PinnedFile {
 	end := j.committed.Load()
 	files := []PinnedFile{{Name: extent{first, end}.name()}}
 	j.log.Load().each(func(s *segment) {
-		if s.number >= first && end > s.base+headerBytes {
+		freed := s.number < first || s.unlisted && s.unlistedAt < end
+		if !freed && !s.incomplete && end > s.base+headerBytes {
 			files = append(files, PinnedFile{segmentName(s.number), min(s.end, int64(end-s.base))})
 		}
 	})

@@ -18,6 +18,14 @@ func (j *Journal) Read(pos Position, f func(payload []byte) error) error {
 	return j.read(pos, func(h head, body []byte) error { return f(h.payload(body)) })
 }
 
+// ReadMessage is Read for a message record, with its targets.
+func (j *Journal) ReadMessage(pos Position, f func(targets []Target, payload []byte) error) error {
+	return j.read(pos, func(h head, body []byte) error {
+		payload := h.payload(body)
+		return f(appendTargets(nil, body, (len(body)-len(payload))/targetBytes), payload)
+	})
+}
+
 // payload returns a record's body without its targets.
 func (h head) payload(body []byte) []byte {
 	if h.kind == kindPublish || h.kind == kindMoved {

@@ -28,12 +28,13 @@ const (
 	kindPublish  kind = 1
 	kindSettle   kind = 2
 	kindTopology kind = 3
-	kindSeal     kind = 4 // the last record of a segment: another segment follows
-	kindClosed   kind = 5 // the last record of a clean shutdown
-	kindMoved    kind = 6 // a message copied forward: its place for these targets is here now
-	kindState    kind = 7 // per-queue state, since data format 2
-	kindBatch    kind = 8 // its body is records that hold together
-	kindStream   kind = 9 // changes of streams, since data format 5
+	kindSeal     kind = 4  // the last record of a segment: another segment follows
+	kindClosed   kind = 5  // the last record of a clean shutdown
+	kindMoved    kind = 6  // a message copied forward: its place for these targets is here now
+	kindState    kind = 7  // per-queue state, since data format 2
+	kindBatch    kind = 8  // its body is records that hold together
+	kindStream   kind = 9  // changes of streams, since data format 5
+	kindManifest kind = 10 // the segments that must exist, since data format 9
 )
 
 var order = binary.LittleEndian
@@ -112,6 +113,8 @@ func (h head) wellFormed() bool {
 		return int64(h.count)*targetBytes <= body
 	case kindSettle:
 		return int64(h.count)*rangeBytes == body
+	case kindManifest:
+		return int64(h.count)*manifestRangeBytes == body
 	case kindTopology, kindState, kindStream:
 		return h.count == 0
 	case kindBatch:

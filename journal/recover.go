@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/firemq/firemq/internal/vfs"
@@ -36,6 +37,7 @@ func Open(o Options, r Replay) (*Journal, Stats, error) {
 	if o.Opened != nil {
 		o.Opened(j)
 	}
+	j.listRecovered()
 	if !o.manual {
 		j.startWriters()
 		j.running.Add(1)
@@ -88,6 +90,9 @@ func (j *Journal) recover(o Options, r Replay) error {
 	if err := j.replayAll(files, last, cp, r); err != nil {
 		return err
 	}
+	if err := j.checkGaps(files, r); err != nil {
+		return err
+	}
 	lost := j.checkTail(files, proven, r)
 	if lost {
 		j.o.After = proven - 1 // lost positions are not used again
@@ -99,7 +104,7 @@ func (j *Journal) recover(o Options, r Replay) error {
 		j.recovered.Recovered.Clean = false
 	}
 	if o.Replayed != nil {
-		complete := j.extent.first <= 1 && (len(files) == 0 && !lost || len(files) > 0 && files[0].number == 1)
+		complete := j.extent.first <= 1 && !j.hasGaps && (len(files) == 0 && !lost || len(files) > 0 && files[0].number == 1)
 		if err := o.Replayed(complete); err != nil {
 			return err
 		}
@@ -110,7 +115,7 @@ func (j *Journal) recover(o Options, r Replay) error {
 		}
 	}
 	j.repairs = nil
-	return j.updateExtent(func(e *extent) { *e = extent{j.log.Load().first, j.committed.Load()} })
+	return j.updateExtent(func(e *extent) { *e = extent{j.log.Load().oldest().number, j.committed.Load()} })
 }
 
 // afterReplay defers a change to the folder until Options.Replayed has accepted its content.
@@ -154,6 +159,7 @@ func (j *Journal) checkpoint(files []file, last *scan) (c *Checkpoint, proven Po
 		})
 		return nil, proven, nil
 	}
+	j.checkpointAt.Store(c.pos)
 	return c, proven, nil
 }
 
@@ -166,15 +172,13 @@ type file struct {
 // check refuses what cannot be recovered as a whole.
 func (j *Journal) check(found []foundFile) ([]file, error) {
 	var files []file
-	for i, f := range found {
+	for _, f := range found {
 		name := segmentName(f.number)
 		switch {
 		case errors.Is(f.err, errVersion):
 			return nil, fmt.Errorf("%s: %w", name, f.err)
 		case f.err == nil && f.segSize != j.segSize:
 			return nil, fmt.Errorf("%s has segments of %d bytes, others have %d", name, f.segSize, j.segSize)
-		case i > 0 && f.number-found[i-1].number > maxGap:
-			return nil, fmt.Errorf("%s does not belong to %s: too many segments are missing between them", name, segmentName(found[i-1].number))
 		}
 		file := file{foundFile: f}
 		if f.err == nil {
@@ -186,9 +190,6 @@ func (j *Journal) check(found []foundFile) ([]file, error) {
 	}
 	return files, nil
 }
-
-// maxGap bounds the segment numbers between two files, and with it the table that finds them.
-const maxGap = 1 << 20
 
 // dropEmpty scans from the end for the last segment with a record, which is where the log ends,
 // and takes those behind it away: they were made ahead, or hold nothing but a torn commit.
@@ -318,8 +319,8 @@ func (j *Journal) replayFile(files []file, sc *scan, last bool, cp *Checkpoint, 
 		return nil
 	}
 	s := f.s
-	if len(files) > 1 && s.prev > files[len(files)-2].number {
-		damage(0, 0, fmt.Sprintf("preceding segment %d is missing", s.prev))
+	if cp.lacks(&f) {
+		return nil
 	}
 	if cp.covers(&f) {
 		k := cp.find(s.number)
@@ -342,9 +343,9 @@ func (j *Journal) replayFile(files []file, sc *scan, last bool, cp *Checkpoint, 
 	if sc.newer != 0 {
 		return fmt.Errorf("%s: record at %d: %w", s.name, sc.newer, errVersion)
 	}
-	s.end, s.sealed = sc.end, sc.sealed || !last
+	s.end, s.sealed = sc.end, sc.sealed || !last || s.isCopy()
 	slots := max(1, s.slots(s.end))
-	if t := j.log.Load(); t.first+uint64(len(t.segs)) > s.number && len(t.segs) > 0 {
+	if j.log.Load().find(s.number) != nil {
 		return fmt.Errorf("%s overlaps the segment before it", s.name)
 	}
 	j.log.Store(j.log.Load().add(s, slots))
@@ -355,6 +356,9 @@ func (j *Journal) replayFile(files []file, sc *scan, last bool, cp *Checkpoint, 
 			k.restore(s)
 			if err := r.Checkpoint(cp.state); err != nil {
 				return fmt.Errorf("restore checkpoint: %w", err)
+			}
+			if err := j.replayLateCopies(files, cp, r); err != nil {
+				return err
 			}
 		}
 	}
@@ -452,6 +456,8 @@ func (p *replayer) replay(data []byte, off int64) error {
 			if r, ok := p.r.(StreamReplay); ok {
 				err = r.Stream(pos, b)
 			}
+		case kindManifest:
+			p.j.replayManifest(p.s, b)
 		case kindBatch:
 			if p.batch {
 				return fmt.Errorf("record at %d: %w", off, errVersion)
@@ -481,7 +487,8 @@ func (j *Journal) resume(files []file, last *scan, found []foundFile) error {
 		}
 	}
 	after := j.o.After >> j.shift
-	if len(files) > 0 && after > number+maxGap {
+	// Freed segments can leave any gap before lost ones, and the extent then proves the position.
+	if len(files) > 0 && after > max(number, j.extent.end>>j.shift)+maxGap {
 		return fmt.Errorf("journal does not match the definitions: it ends at position %d, but they refer to %d", j.committed.Load(), j.o.After)
 	}
 	if n := len(files); n > 0 && last != nil {
@@ -598,7 +605,10 @@ func (j *Journal) tidyFiles() error {
 			if e, ok := parseExtent(name); ok {
 				j.foundExtent(e)
 			}
-			continue
+			segment, incomplete := strings.CutSuffix(name, copySuffix)
+			if _, ok := parseSegmentName(segment); !ok || !incomplete {
+				continue
+			}
 		}
 		j.afterReplay(func() error { return j.o.FS.Remove(j.path(name)) })
 	}

@@ -258,11 +258,11 @@ func TestNewerVersionsAreRefused(t *testing.T) {
 			if herr != nil {
 				t.Fatal(herr)
 			}
-			putHead(b[headerBytes:headerBytes+recordHead], headerBytes, 10, 0)
+			putHead(b[headerBytes:headerBytes+recordHead], headerBytes, kindManifest+1, 0)
 			putChecks(b[headerBytes:], h.epoch, h.number*uint64(h.segSize)+headerBytes)
 		})
 		if !errors.Is(err, errVersion) || !strings.Contains(err.Error(), name) {
-			t.Fatalf("record kind 10 in %s: %v", name, err)
+			t.Fatalf("an unknown record kind in %s: %v", name, err)
 		}
 	}
 }

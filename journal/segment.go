@@ -40,7 +40,7 @@ const (
 // more for a record that alone is larger (an oversize segment).
 type segment struct {
 	number  uint64   // immutable: base / SegmentBytes
-	prev    uint64   // immutable: the number of the segment before it, 0 for the first
+	prev    uint64   // immutable: the number of the segment before it, 0 for the first; see isCopy
 	epoch   uint64   // immutable: random, mixed into every checksum
 	base    Position // immutable: the position of the file's first byte
 	fs      vfs.FS   // immutable
@@ -58,6 +58,12 @@ type segment struct {
 	topology atomic.Uint64 // position of its last topology record, 0 for none; any goroutine
 	stream   atomic.Uint64 // position of its last stream record, 0 for none; any goroutine
 	kept     atomic.Uint64 // position of its last record that Keep was called for, 0 for none; any goroutine
+
+	// Guarded by Journal.mu.
+	unlisted    bool // the manifest at unlistedAt and all later ones omit it
+	unlistedAt  Position
+	incomplete  bool     // a copy segment that is being written
+	completedAt Position // of a copy segment that was written since Open
 
 	barrier int64 // see Journal.freeable; owned by the keeper
 
@@ -243,66 +249,4 @@ func (s *segment) close(gone bool) error {
 	s.releaseFile()
 	s.m, s.mapped, s.gone = mapping{}, false, s.gone || gone
 	return err
-}
-
-// table finds a position's segment without a lock: segs[i] holds the positions of number
-// first+i. An oversize segment is there several times, and nil stands for a missing one. Readers
-// see immutable tables: whoever holds Journal.mu appends past their length or cuts the front
-// off, and stores a new one.
-type table struct {
-	first uint64
-	segs  []*segment
-}
-
-func (t *table) find(number uint64) *segment {
-	if i := number - t.first; i < uint64(len(t.segs)) {
-		return t.segs[i]
-	}
-	return nil
-}
-
-// add puts s at its number and gives the new table.
-func (t *table) add(s *segment, slots uint64) *table {
-	n := &table{first: t.first, segs: t.segs}
-	if len(n.segs) == 0 {
-		n.first = s.number
-	}
-	for n.first+uint64(len(n.segs)) < s.number+slots {
-		if n.first+uint64(len(n.segs)) < s.number {
-			n.segs = append(n.segs, nil)
-		} else {
-			n.segs = append(n.segs, s)
-		}
-	}
-	return n
-}
-
-// oldest is the first segment, nil when there is none.
-func (t *table) oldest() *segment {
-	for _, s := range t.segs {
-		if s != nil {
-			return s
-		}
-	}
-	return nil
-}
-
-// drop takes the oldest segment away.
-func (t *table) drop(s *segment) *table {
-	i := 0
-	for i < len(t.segs) && (t.segs[i] == nil || t.segs[i] == s) {
-		i++
-	}
-	return &table{first: t.first + uint64(i), segs: t.segs[i:]}
-}
-
-// each calls f once for each segment.
-func (t *table) each(f func(*segment)) {
-	var last *segment
-	for _, s := range t.segs {
-		if s != nil && s != last {
-			f(s)
-			last = s
-		}
-	}
 }

@@ -9,7 +9,7 @@ type StateReplay interface {
 
 // AppendState appends per-queue state that is opaque to the journal. The body is copied.
 //
-// The record pins no segment. Segments are freed oldest first, so it outlives every earlier
+// The record pins no segment. Until Summarized has passed it, it outlives every earlier
 // record, but not a later copy of one (Move). Records before a checkpoint are not replayed.
 // Lock is held.
 func (j *Journal) AppendState(body []byte) Position {

@@ -51,12 +51,11 @@ func (j *Journal) ReleaseStreams(pos Position) {
 // StreamTail is Tail for the position of the last ReleaseStreams.
 func (j *Journal) StreamTail() int64 { return j.Tail(j.released.Load()) }
 
-// HeldByStreams reports whether ReleaseStreams would free the oldest segment. Lock is not held.
+// HeldByStreams reports whether ReleaseStreams would leave a segment unused. Lock is not held.
 func (j *Journal) HeldByStreams() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	s := j.log.Load().oldest()
-	return s != nil && s.sealed && s.live.Load() <= 0 && j.hasNeededStreams(s)
+	return j.log.Load().contains(func(s *segment) bool { return s.empty() && j.hasNeededStreams(s) })
 }
 
 func (j *Journal) hasNeededStreams(s *segment) bool {

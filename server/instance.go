@@ -38,7 +38,8 @@ func (s *Server) brokerOptions() broker.Options {
 		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,
 		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke, Login: s.login, Audit: s.part(auditModule),
 		OnParameter: s.links.Notify, OnFederation: s.links.Notify, DiskSpace: s.diskSpace, Rules: s.opt.Rules,
-		FreeInodes: s.freeInodes,
+		DiskFreeLimit: func() int64 { return s.Resources().DiskFreeLimit },
+		FreeInodes:    s.freeInodes,
 	}
 	if s.spans != nil {
 		o.Tracer = s.spans

@@ -22,7 +22,7 @@ import (
 )
 
 // Format is the version of the data directory's layout, in node.json.
-const Format = 8
+const Format = 9
 
 // These formats mark the directory of a cluster node.
 const (

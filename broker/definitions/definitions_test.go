@@ -146,11 +146,11 @@ func TestNewerFormatIsRefused(t *testing.T) {
 		}
 	}
 	for content, want := range map[string]string{
-		`{"format": 3}`: "belongs to a cluster node",
-		`{"format": 6}`: "belongs to a cluster node",
-		`{"format": 9}`: "has format 9 and this version reads up to 8",
-		`{}`:            "has no format version",
-		`x`:             "has no format version",
+		`{"format": 3}`:  "belongs to a cluster node",
+		`{"format": 6}`:  "belongs to a cluster node",
+		`{"format": 10}`: "has format 10 and this version reads up to 9",
+		`{}`:             "has no format version",
+		`x`:              "has no format version",
 	} {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)

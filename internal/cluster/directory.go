@@ -19,7 +19,7 @@ const (
 )
 
 // standaloneFormat is the newest format of a directory that Init reads and Recover writes.
-const standaloneFormat = 8
+const standaloneFormat = 9
 
 // Paths in the data directory.
 const (

@@ -69,7 +69,9 @@ var arrows = map[string][]string{
 	"internal/frames/kafka":         {"internal/frames/chunk", "pool"},
 	"broker/internal/stream":        {"broker/internal/uvarint", "internal/frames/chunk", "internal/frames/kafka", "internal/vfs", "pool"},
 	"broker/internal/readahead":     {"broker/message"},
-	"broker/internal/store":         {"internal/monotonic", "broker/internal/uvarint", "broker/internal/stream", "broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
+	"broker/internal/reclaim":       {"journal"},
+	"internal/iopace":               {},
+	"broker/internal/store":         {"broker/internal/reclaim", "internal/iopace", "internal/monotonic", "broker/internal/uvarint", "broker/internal/stream", "broker/message", "broker/queue", "internal/dedup", "internal/vfs", "journal"},
 
 	// The broker imports journal only for types in its API; see onlyStoreUsesJournal.
 	"broker/internal/transcode": {
@@ -107,7 +109,7 @@ var arrows = map[string][]string{
 
 	// Replication, below the journal.
 	"internal/cluster/status":  {"internal/admission"},
-	"internal/cluster/replica": {"internal/vfs"},
+	"internal/cluster/replica": {"internal/iopace", "internal/vfs"},
 	"internal/cluster/wal":     {"internal/vfs"},
 	"internal/cluster":         {"internal/admission", "internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},
 
@@ -143,7 +145,7 @@ var arrows = map[string][]string{
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied",
 		"broker", "broker/message", "frames/amqp", "frames/fmq1", "broker/datadir", "internal/misspelt", "internal/vfs",
-		"journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing", "broker/pattern", "internal/pemfile", "internal/procs", "internal/secretfile", "internal/tlsnames", "server/internal/authbackend", "server/internal/httpauth", "server/internal/ldapauth",
+		"internal/iopace", "journal", "loop", "mgmt", "session", "session/amqp", "session/fmq1", "tracing", "broker/pattern", "internal/pemfile", "internal/procs", "internal/secretfile", "internal/tlsnames", "server/internal/authbackend", "server/internal/httpauth", "server/internal/ldapauth",
 	},
 	"": {"server"}, // package firemq
 

@@ -1,8 +1,15 @@
 package vfs
 
-import "os"
+import (
+	"errors"
+	"os"
+)
 
-func writeZeros(f *os.File, size int64) error {
+// Allocate gives an empty file size bytes of disk space.
+func Allocate(f *os.File, size int64) error {
+	if err := Preallocate(osFile{f}, size); !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
 	zeros := make([]byte, 256<<10)
 	for size > 0 {
 		n, err := f.Write(zeros[:min(size, int64(len(zeros)))])

@@ -7,11 +7,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Allocate gives an empty file size bytes of disk space.
-func Allocate(f *os.File, size int64) error {
-	err := unix.Fallocate(int(f.Fd()), 0, 0, size)
-	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINTR) {
-		return writeZeros(f, size)
+// Preallocate gives an empty file size bytes of disk space without writing them. It returns
+// errors.ErrUnsupported if the file or its file system cannot do that.
+func Preallocate(f File, size int64) error {
+	file, ok := f.(osFile)
+	if !ok {
+		return errors.ErrUnsupported
 	}
-	return err
+	err := unix.Fallocate(int(file.Fd()), 0, 0, size)
+	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINTR) {
+		return errors.ErrUnsupported
+	}
+	return os.NewSyscallError("fallocate", err)
 }

@@ -2,7 +2,7 @@
 
 package vfs
 
-import "os"
+import "errors"
 
-// Allocate gives an empty file size bytes of disk space.
-func Allocate(f *os.File, size int64) error { return writeZeros(f, size) }
+// Preallocate is not supported on this platform.
+func Preallocate(File, int64) error { return errors.ErrUnsupported }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -184,6 +185,31 @@ func TestPromisesWaitForTheDisk(t *testing.T) {
 	c.expect(attachSender(2, managementAddress)+attachReceiver(3, managementAddress)+frame(wire.DescFlow, "", 1, 100, 0, 0, 3, 0, 5), "attach", "flow", "attach")
 	stalled(request(2, "PUT", "/queues/new", wire.Map{}) + request(2, "GET", "/queues/missing", nil))
 	c.expect("", "transfer 201", "transfer 404")
+}
+
+// A modified outcome reads its paged messages in the background, and later frames wait for that.
+func TestAnnotationsWaitForARead(t *testing.T) {
+	var disk sync.RWMutex
+	fs := &vfs.Faults{FS: vfs.NewMem(), Check: func(vfs.Op) error {
+		disk.RLock()
+		defer disk.RUnlock()
+		return nil
+	}}
+	c := connect(t, broker.Options{FS: fs, JournalDir: "journal"})
+	c.expect(transfer(0, data("first"), true) + transfer(1, data("second"), true))
+	q, _ := c.b.Queue("/", "q")
+	c.b.SetAlarm(true, false)
+	must.Eventually(t, "paging", func() bool { return q.Counts().PagedOut == 2 })
+	c.b.SetAlarm(false, false)
+	c.expect(flow(0, 100, 0, 2), "transfer first", "transfer second")
+
+	modified := wire.Composite(wire.DescModified, false, false, wire.Map{wire.Symbol("x-note"), "retry"})
+	func() {
+		disk.Lock()
+		defer disk.Unlock()
+		c.expect(frame(wire.DescDisposition, "", true, 0, 1, false, modified) + flow(2, 100, 2, 2))
+	}()
+	c.expect("", "disposition [false,0,1,true", "transfer retry first", "transfer retry second")
 }
 
 func TestUnsettledList(t *testing.T) {

@@ -424,3 +424,29 @@ func TestRetainedLists(t *testing.T) {
 		}
 	})
 }
+
+// The fixture's disk has no page cache, so each stored message is read in the background.
+func TestStoredMessagesAreResentInOrder(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		subscriber, publisher := f.connect("subscriber", false), f.connect("publisher", true)
+		subscriber.send(encode(wire.TypeSubscribe, []byte{0, 1}, text("t"), []byte{2}))
+		f.settle(nil)
+		const exactlyOnce = 2 << 1
+		for id := range byte(3) {
+			publisher.send(encode(wire.TypePublish|exactlyOnce, text("t"), []byte{0, id + 1, 'a' + id}))
+		}
+		f.settle(nil)
+		f.expect(subscriber, wire.TypeSuback, wire.TypePublish, wire.TypePublish, wire.TypePublish)
+		subscriber.session.OnClose(io.EOF)
+		f.peers = f.peers[1:]
+
+		again := f.dial()
+		again.send(connectPacket("subscriber", false))
+		f.settle(nil)
+		for i, packet := range f.expect(again, wire.TypeConnack, wire.TypePublish, wire.TypePublish, wire.TypePublish)[1:] {
+			if packet[len(packet)-1] != 'a'+byte(i) {
+				f.Errorf("message %d is %q", i, packet)
+			}
+		}
+	})
+}

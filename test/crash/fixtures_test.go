@@ -24,7 +24,7 @@ func TestFixturesOpenWhole(t *testing.T) {
 	if format := os.Getenv("FIREMQ_WRITE_FIXTURES"); format != "" {
 		writeFixtures(t, format)
 	}
-	for _, format := range []string{"1", "2", "4", "5", "7", "8"} {
+	for _, format := range []string{"1", "2", "4", "5", "7", "8", "9"} {
 		for _, end := range []string{"clean", "killed"} {
 			name := fmt.Sprintf("format%s-%s", format, end)
 			t.Run(name, func(t *testing.T) {
@@ -41,7 +41,7 @@ func TestFixturesOpenWhole(t *testing.T) {
 				}
 				s.verifyFixture(format)
 				node, _ := os.ReadFile(filepath.Join(data, "node.json"))
-				mentions(t, string(node), `"format": 8`)
+				mentions(t, string(node), `"format": 9`)
 			})
 		}
 	}
@@ -72,6 +72,9 @@ func (s *session) populateFixture(format string) {
 	s.api(201, "PUT", "/permissions/tenant/app", `{"configure":"^app","write":".*","read":".*"}`)
 	s.api(201, "PUT", "/policies/%2F/cap", `{"pattern":"^audit$","definition":{"max-length":70}}`)
 	s.freeDeclarations()
+	if format >= "9" {
+		s.populateGaps()
+	}
 
 	s.publish("orders", "consumed")
 	s.expect("orders", "consumed")
@@ -126,6 +129,9 @@ func (s *session) verifyFixture(format string) {
 	s.expect("quorum", "q1", "q2")
 	s.expect("unsaved", "u1")
 	s.expect("bulk")
+	if format >= "9" {
+		s.expect("old", oldBody(1), oldBody(2))
+	}
 	for _, key := range []string{"a", "b", "c"} {
 		s.publishKey(key, "new "+key)
 	}

@@ -28,18 +28,21 @@ const checkpointVersion = 2
 // ErrBusy is returned by Index.Capture if a queue always had a message that it could not find.
 var ErrBusy = errors.New("a queue was too busy to capture")
 
-var errNoSpace = errors.New("the disk has no space for the state of the streams")
+var errNoSpace = errors.New("not enough free disk space")
 
-// QueueState collects one queue's part of a checkpoint. The queue is locked during each call.
+// QueueState collects one queue's part of a checkpoint or a summary.
+// The queue is locked during each call.
 type QueueState struct {
-	s       *Store
-	id      uint64
-	before  Position
-	final   bool
-	nextSeq uint64
-	blocks  [][]byte
-	unacked []queue.Entry // not yet packed
-	keys    []byte
+	s        *Store
+	id       uint64
+	before   Position
+	final    bool
+	withKeys bool
+	quorum   bool
+	nextSeq  uint64
+	blocks   [][]byte
+	unacked  []queue.Entry // not yet packed
+	keys     []byte
 }
 
 // Reset discards what has been added, for another attempt.
@@ -58,6 +61,7 @@ func (q *QueueState) AddUnacked(e queue.Entry) {
 func (q *QueueState) AddQueued(from *queue.Queue, mark *Mark) {
 	q.pack(q.unacked)
 	q.unacked, q.nextSeq = nil, from.NextSeq()
+	q.quorum = mark != nil
 	for p := range from.Pieces() {
 		switch {
 		case p.Redelivered && q.final: // only the final checkpoint needs exact flags
@@ -80,7 +84,9 @@ func (q *QueueState) AddQueued(from *queue.Queue, mark *Mark) {
 
 // AddKeys adds the queue's de-duplication keys.
 func (q *QueueState) AddKeys(w *dedup.Window) {
-	q.keys = w.Append(binary.AppendUvarint(nil, q.id), q.before)
+	if q.withKeys {
+		q.keys = w.Append(binary.AppendUvarint(nil, q.id), q.before)
+	}
 }
 
 // pack adds the entries whose records precede the checkpoint. It modifies the slice.
@@ -93,6 +99,31 @@ func (q *QueueState) pack(entries []queue.Entry) {
 	for part := range slices.Chunk(entries, queue.BlockEntries) {
 		q.blocks = append(q.blocks, queue.AppendBlock(nil, part))
 	}
+}
+
+// eachEntry visits the captured entries. No lock is needed, because blocks are immutable.
+func (q *QueueState) eachEntry(visit func(*queue.Entry)) {
+	var entries []queue.Entry
+	for _, block := range q.blocks {
+		entries = unpack(entries[:0], block)
+		for i := range entries {
+			visit(&entries[i])
+		}
+	}
+}
+
+// capture fills a copy of template for each durable queue, in ascending id. It returns when the
+// transactions whose changes it has seen are in the journal.
+func (s *Store) capture(template QueueState) (queues []*QueueState, err error) {
+	err = s.index.Capture(func(id uint64) *QueueState {
+		q := template
+		q.s, q.id = s, id
+		queues = append(queues, &q)
+		return &q
+	})
+	s.Transactions.Lock()
+	defer s.Transactions.Unlock()
+	return queues, err
 }
 
 // Checkpoint writes a checkpoint and returns its position and size. final means that no message
@@ -113,11 +144,8 @@ func (s *Store) checkpoint(final bool) (pos Position, size int64, err error) {
 	var described Position
 	err = c.Save(func(file io.Writer) error {
 		described, size = s.describeStreams() // earlier stream records will not be replayed
-		var queues []*QueueState
-		if err := s.index.Capture(func(id uint64) *QueueState {
-			queues = append(queues, &QueueState{s: s, id: id, before: pos, final: final})
-			return queues[len(queues)-1]
-		}); err != nil {
+		queues, err := s.capture(QueueState{before: pos, final: final, withKeys: true})
+		if err != nil {
 			return err
 		}
 		w := bufio.NewWriter(file) // keeps the first error for Flush
@@ -139,8 +167,6 @@ func (s *Store) checkpoint(final bool) (pos Position, size int64, err error) {
 		}
 		write(uvarint.Append(nil, uint64(len(keys))))
 		write(keys...)
-		s.Transactions.Lock()
-		defer s.Transactions.Unlock()
 		return w.Flush()
 	})
 	if err == nil {

@@ -3,11 +3,14 @@ package store
 import (
 	"cmp"
 	"errors"
-	"slices"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/reclaim"
+	"github.com/firemq/firemq/internal/iopace"
+	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
 
@@ -22,6 +25,14 @@ const (
 	defaultCheckpointBytes = 96 << 20
 	// checkpointRatio keeps checkpoints a small share of all writes when they are large.
 	checkpointRatio = 8
+	// captureRatio is how many times its duration passes after a summary or a survey, both of which
+	// visit all messages.
+	captureRatio    = 30
+	maxCaptureDelay = 30 * time.Second
+	// quietBytes is the traffic per tick below which the disk has bandwidth for regrouping.
+	quietBytes = 4 << 20
+	// gapFormat is the data format that has summaries and copy segments.
+	gapFormat = 9
 )
 
 // compactor compacts the journal and writes checkpoints. The two share a goroutine because no
@@ -34,11 +45,24 @@ type compactor struct {
 	erasure erasure
 
 	// Guarded by Store.Maintenance.
-	segment    uint64   // the segment copied last
-	attempts   int      // on segment, since the last tick
-	candidate  uint64   // a segment that was slightly wasteful at the last tick
-	checkpoint Position // of the last checkpoint
-	size       int64    // of the last checkpoint, in bytes
+	policy     reclaim.Policy
+	conditions reclaim.Conditions
+	usage      []journal.SegmentUsage // scratch
+	appended   int64                  // at the last tick
+	surveyAt   time.Time              // no survey starts earlier
+	checkpoint Position               // of the last checkpoint
+	size       int64                  // of the last checkpoint, in bytes
+	summary    struct {
+		ended    time.Time
+		took     time.Duration
+		size     int64
+		failures int // in a row
+	}
+	oldest struct { // see compactOldest
+		segment   uint64 // the segment copied last
+		attempts  int    // on segment, since the last tick
+		candidate uint64 // a segment that was slightly wasteful at the last tick
+	}
 }
 
 func (c *compactor) signal() {
@@ -79,111 +103,164 @@ func (c *compactor) stopping() bool {
 	}
 }
 
-// Compact compacts until the journal is within its bound, and writes checkpoints that are due. tick
-// means that a second has passed. The store calls it in the background.
+// Compact does one round of compaction, and writes a checkpoint or a summary if one is due. tick means
+// that a second has passed. The store calls it in the background.
 func (s *Store) Compact(tick bool) {
 	c := &s.compactor
 	s.Maintenance.Lock()
 	defer s.Maintenance.Unlock()
-	if tick {
-		c.attempts = 0
+	s.observe(tick)
+	s.releaseSegments()
+	compact := s.compactChosen
+	if !s.allowsGaps() || c.summary.failures >= compactAttempts {
+		compact = s.compactOldest
 	}
-	for started := false; ; started = true {
-		copied := s.compactOldest(started)
-		s.checkpointWhenDue()
-		s.describeStreamsWhenDue()
-		if !copied || c.stopping() {
-			break
-		}
+	copied, err := compact(tick)
+	if err != nil && err != errStopping && err != errNoSpace {
+		s.options.Log.Warn("journal compaction failed and will be retried", "error", err)
 	}
-	if tick {
-		c.candidate, _ = s.j.Wasteful(1)
+	if copied {
+		c.signal()
 	}
 }
 
-// compactOldest copies one segment forward if that is worthwhile, and reports whether it did.
-func (s *Store) compactOldest(started bool) bool {
+// allowsGaps is false while a cluster has a node that can free segments only in order.
+func (s *Store) allowsGaps() bool { return vfs.ReadableFormat(s.options.FS) >= gapFormat }
+
+// observe updates the policy's inputs.
+func (s *Store) observe(tick bool) {
 	c := &s.compactor
+	c.usage = s.j.Usage(c.usage[:0])
+	c.conditions.SegmentBytes, c.conditions.Free = s.j.SegmentBytes(), math.MaxInt64
+	if s.margin != nil && len(c.usage) > 1 {
+		c.conditions.Free = s.margin()
+	}
+	if s.j.Low() {
+		c.conditions.Free = min(c.conditions.Free, 0)
+	}
+	if tick {
+		appended := s.j.Stats().Appended
+		c.conditions.Quiet = appended-c.appended < quietBytes
+		c.appended = appended
+		c.policy.Tick(c.usage)
+	}
+}
+
+// releaseSegments writes the records that let the journal free its empty segments.
+func (s *Store) releaseSegments() {
+	s.checkpointWhenDue()
+	s.describeStreamsWhenDue()
+	s.summarizeWhenDue()
+}
+
+// compactChosen copies the segments that the policy chooses, and reports whether it did.
+func (s *Store) compactChosen(tick bool) (bool, error) {
+	c := &s.compactor
+	if tick {
+		s.surveyWhenDue()
+	}
+	c.usage = s.j.Usage(c.usage[:0])
+	plan := c.policy.Choose(c.usage, c.conditions)
+	if len(plan.Segments) == 0 || s.j.Stalled() {
+		return false, nil
+	}
+	if live := s.j.LiveBytes(plan.Segments[0]); !s.affords(live) || !s.j.CanMove(live) {
+		return false, errNoSpace
+	}
+	round := copyRound{Store: s}
+	if !plan.Urgent {
+		round.pacer = iopace.New(s.j.Committed, c.quit)
+	}
+	for _, number := range plan.Segments {
+		c.policy.Attempted(number)
+		if err := round.add(number); err != nil {
+			return false, err
+		}
+	}
+	err := round.copy(c.conditions.Tight())
+	return err == nil, err
+}
+
+// compactOldest replaces compactChosen while there are no summaries. Only the oldest segment can then
+// be freed, so it is copied even if it is mostly live.
+func (s *Store) compactOldest(tick bool) (bool, error) {
+	c := &s.compactor.oldest
 	number, ok := s.j.Wasteful(2)
 	if !ok {
 		// Consumers get one tick to empty a segment that is only slightly over the threshold.
 		number, ok = s.j.Wasteful(1)
-		ok = ok && (started || number == c.candidate)
+		ok = ok && number == c.candidate
+	}
+	if tick {
+		c.candidate, c.attempts = number, 0
 	}
 	if !ok || !s.affords(s.j.LiveBytes(number)) {
-		return false
+		return false, nil
 	}
 	if number != c.segment {
 		c.segment, c.attempts = number, 0
 	}
-	if c.attempts++; c.attempts > compactAttempts {
-		return false
+	c.attempts++
+	if c.attempts > compactAttempts {
+		return false, nil
 	}
-	if err := s.copySegment(number); err != nil {
-		s.options.Log.Warn("journal compaction failed and will be retried", "error", err)
-		c.attempts = compactAttempts
-		return false
-	}
-	return true
+	err := s.copySegment(number)
+	c.candidate, _ = s.j.Wasteful(1)
+	return err == nil, err
 }
 
-// copySegment copies the live messages of a segment to the end of the journal. It keeps copying
-// while earlier batches wait for their fsync.
-func (s *Store) copySegment(number uint64) (err error) {
-	c := &s.compactor
-	var pending []*copyBatch
-	var bytes int64
-	// drain relocates committed batches, and waits for others until at most limit bytes remain.
-	drain := func(limit int64) error {
-		for len(pending) > 0 && (bytes > limit || pending[0].last < s.j.Committed()) {
-			m := pending[0]
-			pending[0], pending, bytes = nil, pending[1:], bytes-m.bytes
-			if err := s.relocate(m); err != nil {
-				return err
-			}
-		}
-		return nil
+// summarizeWhenDue writes a summary if it frees much more than it costs.
+func (s *Store) summarizeWhenDue() {
+	last := &s.compactor.summary
+	waiting := s.j.AwaitingSummary()
+	if waiting == 0 {
+		last.failures = 0
 	}
-	defer func() {
-		// Also after a read error: a copy that is never relocated would pin its segment.
-		if drainErr := drain(0); err == nil {
-			err = drainErr
-		}
-	}()
-	for from := int64(0); !c.stopping(); {
-		var found []oldRecord
-		collect := func(pos Position, targets []journal.Target, payload []byte) bool {
-			if r, err := parseRecord(payload); err == nil {
-				found = append(found, oldRecord{pos, r.due, weight(uint32(len(r.body))), slices.Clone(targets)})
-			}
-			return len(found) < scanRecords
-		}
-		if from, err = s.j.Records(number, from, collect); err != nil {
-			return err
-		}
-		for live := s.liveRecords(found); len(live) > 0; {
-			m, err := s.copyForward(live)
-			if err != nil {
-				return err
-			}
-			live, pending, bytes = live[len(m.records):], append(pending, m), bytes+m.bytes
-			if err := drain(compactWindow); err != nil {
-				return err
-			}
-		}
-		if from == 0 {
-			break
-		}
+	if waiting == 0 || !s.allowsGaps() || s.j.Stalled() {
+		return
 	}
-	return nil
+	sizeRatio, delay := int64(checkpointRatio), min(captureRatio*last.took, maxCaptureDelay)
+	if waiting > s.compactor.conditions.Free/4 {
+		sizeRatio, delay = 2, delay/10
+	}
+	// The last size says little after the queues have changed, so it does not defer a summary for ever.
+	elapsed := time.Since(last.ended)
+	if elapsed < delay || last.size > summaryRecordBytes && waiting < sizeRatio*last.size && elapsed < maxCaptureDelay {
+		return
+	}
+	began := time.Now()
+	records, pos, size, err := s.prepareSummary()
+	last.took, last.size = time.Since(began), size
+	if err == nil {
+		err = s.commitSummary(records, pos)
+	}
+	last.ended = time.Now()
+	if err == nil {
+		last.failures = 0
+		return
+	}
+	last.failures++
+	s.options.Log.Debug("journal summary postponed", "reason", err)
+}
+
+// surveyWhenDue tells the policy which segments mix the backlogs of several queues.
+func (s *Store) surveyWhenDue() {
+	c, began := &s.compactor, time.Now()
+	if !c.conditions.Quiet || began.Before(c.surveyAt) || !c.policy.NeedsSurvey(c.usage) {
+		return
+	}
+	if seeks, err := s.survey(); err == nil {
+		c.policy.Surveyed(seeks)
+	}
+	c.surveyAt = began.Add(min(captureRatio*time.Since(began), maxCaptureDelay))
 }
 
 // checkpointWhenDue writes a checkpoint when replay would take too long without one, or when the
-// disk is full and a checkpoint would free segments.
+// disk is nearly full and a checkpoint would free segments.
 func (s *Store) checkpointWhenDue() {
 	c, j := &s.compactor, s.j
 	due := j.Tail(c.checkpoint) >= max(cmp.Or(s.checkpointBytes, defaultCheckpointBytes), checkpointRatio*c.size)
-	frees := j.Low() && j.Kept()
+	frees := (j.Low() || c.conditions.Tight() && s.affords(c.size)) && j.Kept()
 	if frees || due && s.affords(c.size) {
 		s.writeCheckpoint()
 	}

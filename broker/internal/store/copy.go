@@ -25,7 +25,7 @@ type Moves struct {
 	Mark   Mark
 }
 
-// copyBatch is a group of records that compaction copies to the end of the journal.
+// copyBatch is a group of records that compaction copies.
 type copyBatch struct {
 	records []oldRecord
 	byID    map[uint64]*Moves
@@ -39,6 +39,13 @@ type oldRecord struct {
 	due     int64
 	weight  int64
 	targets []Target
+	size    int    // of the payload
+	payload []byte // nil unless it is about to be copied
+}
+
+func newOldRecord(pos Position, targets []Target, payload []byte) (oldRecord, error) {
+	r, err := parseRecord(payload)
+	return oldRecord{pos: pos, due: r.due, weight: weight(uint32(len(r.body))), targets: slices.Clone(targets), size: len(payload)}, err
 }
 
 func compareMoves(a, b queue.Move) int {
@@ -78,64 +85,76 @@ func (b *copyBatch) dropMissing() {
 	}
 }
 
-// liveRecords returns the records that a queue still holds.
-func (s *Store) liveRecords(records []oldRecord) []oldRecord {
-	b := newCopyBatch(records)
-	s.index.Locate(b.queues, false, nil)
-	b.dropMissing()
-	return slices.DeleteFunc(records, func(r oldRecord) bool { return len(r.targets) == 0 })
-}
-
-// copyForward appends copies of the first records of live. The caller must pass the batch to
-// relocate.
-func (s *Store) copyForward(live []oldRecord) (*copyBatch, error) {
-	var payloads [][]byte
+// readBatch reads and verifies the first survivors, and returns the rest.
+func (s *Store) readBatch(survivors []survivor) (*copyBatch, []survivor, error) {
+	var records []oldRecord
 	var bytes int64
-	for i := 0; i < min(len(live), copyRecords) && bytes < copyBytes; i++ {
-		var payload []byte
-		err := s.j.Read(live[i].pos, func(p []byte) error { payload = slices.Clone(p); return nil })
-		if errors.Is(err, ErrCorrupt) {
+	for ; len(survivors) > 0 && len(records) < copyRecords && bytes < copyBytes; survivors = survivors[1:] {
+		pos := survivors[0].pos
+		err := s.j.ReadMessage(pos, func(targets []Target, payload []byte) error {
+			r, err := newOldRecord(pos, targets, payload)
+			if err == nil {
+				r.payload = slices.Clone(payload)
+				records = append(records, r)
+				bytes += journal.MessageSize(len(targets), len(payload))
+			}
+			return err
+		})
+		switch {
+		case errors.Is(err, ErrCorrupt):
 			// The message stays in its queue, which counts the loss at delivery.
-			s.options.Log.Error("cannot compact a corrupt journal record", "position", live[i].pos, "error", err)
-			live[i].targets = nil
-		} else if err != nil {
-			return nil, err
+			s.options.Log.Error("cannot compact a corrupt journal record", "position", pos, "error", err)
+		case err != nil && s.j.LiveBytes(s.j.SegmentOf(pos)) > 0: // otherwise it was consumed meanwhile
+			return nil, nil, err
 		}
-		payloads, bytes = append(payloads, payload), bytes+journal.MessageSize(len(live[i].targets), len(payload))
 	}
-	b := newCopyBatch(live[:len(payloads)])
+	b := newCopyBatch(records)
 	b.bytes = bytes
-	// With the queues locked, a record that settles a message can only follow its copy.
-	s.index.Locate(b.queues, false, func() { s.appendCopies(b, payloads) })
-	return b, nil
+	return b, survivors, nil
 }
 
-func (s *Store) appendCopies(b *copyBatch, payloads [][]byte) {
+// appendCopies runs while the queues are locked. The caller must pass the batch to relocate.
+func (s *Store) appendCopies(b *copyBatch) {
 	b.dropMissing()
 	s.j.Lock()
 	defer s.j.Unlock()
-	var state []byte // the original state records may be freed with their segments
 	for i := range b.records {
 		r := &b.records[i]
 		if len(r.targets) == 0 {
 			continue
 		}
 		s.compactor.copied.Add(1)
-		b.last = s.j.Move(r.targets, r.weight, payloads[i])
+		b.last = s.j.Move(r.targets, r.weight, r.payload)
+		r.payload = nil
 		for _, t := range r.targets {
-			m := b.move(r, t)
-			if m.To, m.Found = b.last, false; needsRecord(m.State, b.byID[t.Queue].Quorum) {
-				state = appendMessageState(state, t.Queue, t.Seq, m.State)
+			b.move(r, t).To = b.last
+		}
+	}
+	s.appendStates(b)
+	for _, q := range b.queues {
+		q.Moves = slices.DeleteFunc(q.Moves, func(m queue.Move) bool { return m.To == 0 })
+		for i := range q.Moves {
+			q.Moves[i].Found = false
+		}
+	}
+}
+
+// appendStates repeats the states of the messages that Locate has found, because their state records
+// may be freed with the originals. The queues and the journal are locked.
+func (s *Store) appendStates(b *copyBatch) {
+	var items []byte
+	for _, q := range b.queues {
+		for _, m := range q.Moves {
+			if m.Found && needsRecord(m.State, q.Quorum) {
+				items = appendMessageState(items, q.ID, m.Seq, m.State)
 			}
 		}
-	}
-	for _, q := range b.queues {
-		if q.Moves = slices.DeleteFunc(q.Moves, func(m queue.Move) bool { return m.To == 0 }); q.Mark.Sealed {
-			state = q.Mark.append(state, q.ID)
+		if q.Mark.Sealed {
+			items = q.Mark.append(items, q.ID)
 		}
 	}
-	if len(state) > 0 {
-		b.last = s.j.AppendState(state)
+	if len(items) > 0 {
+		b.last = s.j.AppendState(items)
 	}
 }
 
@@ -146,6 +165,12 @@ func (s *Store) relocate(b *copyBatch) error {
 		return err
 	}
 	s.index.Locate(b.queues, true, nil)
+	s.freeReplaced(b)
+	return nil
+}
+
+// freeReplaced releases the original of each relocated message, and the copy of each other one.
+func (s *Store) freeReplaced(b *copyBatch) {
 	for _, r := range b.records {
 		for _, t := range r.targets {
 			if m := b.move(&r, t); m.Found {
@@ -155,5 +180,4 @@ func (s *Store) relocate(b *copyBatch) error {
 			}
 		}
 	}
-	return nil
 }

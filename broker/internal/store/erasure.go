@@ -17,7 +17,7 @@ const (
 	erasureDelay = 3600
 	// erasureSteps is how many seconds an erasure waits for the segments to be freed.
 	erasureSteps = 10
-	// maxErasureCopy is the size of the live messages above which copying them is not worthwhile.
+	// maxErasureCopy is the size of the live messages above which compaction copies them gradually.
 	maxErasureCopy = 64 << 20
 	// erasureSpace is for the next segment and the reserve, beside the overdraft that affords allows.
 	erasureSpace = 4 * journal.DefaultSegmentBytes
@@ -90,7 +90,7 @@ func (s *Store) advanceErasure() {
 
 func (s *Store) erasureDue() bool {
 	e := &s.compactor.erasure
-	if e.end != 0 && !s.j.Holds(e.end) {
+	if e.end != 0 && !s.j.HoldsUpTo(e.end) {
 		e.end = 0
 	}
 	if removals := s.streams.Removals(); e.end == 0 && removals != e.removals {
@@ -104,12 +104,13 @@ func (s *Store) erasureDue() bool {
 
 func (s *Store) beginErasure() bool {
 	e, stats := &s.compactor.erasure, s.j.Stats()
-	if stats.LiveSize > maxErasureCopy {
-		s.options.Log.Info("the journal keeps its copies of removed stream messages until the queues are shorter",
+	gradual := stats.LiveSize > maxErasureCopy
+	if gradual && !s.allowsGaps() {
+		s.options.Log.Info("the journal keeps its copies of removed stream messages until the queues are shorter or all nodes are upgraded",
 			"live_bytes", stats.LiveSize, "limit", maxErasureCopy)
 		return false
 	}
-	if stats.Stalled || s.j.Low() || !s.affords(erasureSpace+stats.LiveSize+s.streams.DescriptionSize()) {
+	if stats.Stalled || s.j.Low() || !s.affords(erasureSpace+min(stats.LiveSize, maxErasureCopy)+s.streams.DescriptionSize()) {
 		s.options.Log.Info("the journal keeps its copies of removed stream messages until more disk space is free")
 		return false
 	}
@@ -118,9 +119,14 @@ func (s *Store) beginErasure() bool {
 		return false
 	}
 	// While something keeps the last sealed segment, each further one would only waste its space.
-	if e.sealed == 0 || !s.j.Holds(e.sealed) {
+	if e.sealed == 0 || !s.j.HoldsUpTo(e.sealed) {
 		e.sealed = s.j.SealForErasure()
 		e.removals, e.end = removals, e.sealed
+	}
+	if gradual {
+		s.compactor.conditions.EraseUpTo = e.sealed / uint64(s.j.SegmentBytes())
+		s.writeCheckpoint() // replaces the stream records, and the checkpoint that keeps an old segment
+		return false
 	}
 	return s.replaceStreamRecords()
 }
@@ -130,7 +136,7 @@ func (s *Store) continueErasure() {
 	c := &s.compactor
 	e := &c.erasure
 	e.steps--
-	if !s.j.Holds(e.sealed) {
+	if !s.j.HoldsUpTo(e.sealed) {
 		e.steps = 0
 		return
 	}

@@ -32,6 +32,7 @@ type Replay struct {
 	streams  *stream.Set
 	backlogs map[uint64]*Backlog
 	cache    blockCache
+	summary  replayedSummary
 	// checkpointAt is the position of the checkpoint in use. stoppedAt is that of the checkpoint
 	// of a clean stop that no start has followed. 0 means none.
 	checkpointAt, stoppedAt Position
@@ -151,8 +152,8 @@ func (r *Replay) Publish(pos Position, targets []Target, payload []byte, moved b
 			r.free(&e)
 		} else {
 			e.Priority = q.queue.Level(m.Priority)
-			r.add(q, e, moved)
-			if q.dedup.On && (!moved || q.dedup.Present) {
+			added := r.add(q, e, moved)
+			if added && q.dedup.On && (!moved || q.dedup.Present) {
 				r.replayKey(q, &e, m.Attributes, m.props)
 			}
 		}
@@ -163,22 +164,26 @@ func (r *Replay) Publish(pos Position, targets []Target, payload []byte, moved b
 	return weight(uint32(len(m.body))), nil
 }
 
-// add inserts an entry. A copy made by compaction replaces the original.
-func (r *Replay) add(q *Backlog, e queue.Entry, moved bool) {
-	duplicate := false
+// add inserts an entry, and reports whether the queue has its message now. A copy made by compaction
+// replaces the original.
+func (r *Replay) add(q *Backlog, e queue.Entry, moved bool) bool {
+	known := false
 	if e.Seq <= q.maxSeq {
 		q.removeIf(e.Seq, e.Seq, &r.cache, func(old *queue.Entry) bool {
 			q.setState(old.Seq, old.State())
-			duplicate = !moved
+			known = true
 			return moved && r.free(old)
 		})
 	}
-	if duplicate {
+	// A copy segment can precede the checkpoint, which then stands for the records between the two.
+	settled := !known && e.Pos < r.checkpointAt
+	if settled || known && !moved {
 		r.free(&e)
-		return
+		return known
 	}
 	q.mixed = q.mixed || e.Due != 0 || e.Priority != 0
 	q.runFor(e.Seq).push(e)
+	return true
 }
 
 // Settle implements journal.Replay.
@@ -260,6 +265,9 @@ func (r *Replay) Restore(q *Backlog) (lost int, mark Mark) {
 		delivered = [2]uint64{}
 	case q.mark.Sealed:
 		delivered = q.mark.Highest
+	}
+	if r.summary.pos != 0 && q.dedup.Present {
+		q.dropSettledKeys()
 	}
 	restore := func(e queue.Entry) {
 		if r.UsedCheckpoint() && !r.j.Holds(e.Pos) {

@@ -8,7 +8,7 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 )
 
-// A state record holds changes to queued messages other than their removal. Its body is a sequence
+// A state record holds changes to queued messages. Its body is a sequence
 // of items, each a kind followed by its fields, all as uvarints.
 const (
 	stateMessage    = 1 + iota // queue id, sequence number, deliveries, priority level, death
@@ -16,6 +16,9 @@ const (
 	stateDelivered             // queue id, highest delivered sequence number of each of 2 levels
 	stateStopped               // position of the checkpoint written by a clean stop
 	stateStarted               // no fields: cancels stateStopped
+	// Since data format 9; see summary.go.
+	stateSummary // position, number of segment ranges; for each: first, last - first
+	stateRemoved // position of the summary; up to the end of the record: first and end of each gap
 )
 
 var errStateRecord = errors.New("malformed state record")
@@ -76,6 +79,10 @@ func (r *Replay) State(_ Position, body []byte) error {
 			r.stoppedAt = in.Next()
 		case stateStarted:
 			r.stoppedAt = 0
+		case stateSummary:
+			r.beginSummary(&in)
+		case stateRemoved:
+			r.replayRemoved(&in)
 		default:
 			in.Malformed = true
 		}

@@ -9,7 +9,7 @@
 // Invariants:
 //   - A message's settle record follows its publish record and every copy of it.
 //   - Each target of a publish is released exactly once, by Batch.Settle or by Discard.
-//   - No record is copied while a checkpoint is written; one goroutine does both.
+//   - No record is relocated while a checkpoint or a summary is written; one goroutine does all three.
 //   - An error never releases a record.
 //
 // A Store without a directory is ephemeral. It has nothing pending, every position is 0, and the
@@ -42,7 +42,8 @@ type Index interface {
 	// Locate calls queue.Match for the ready and unacked messages of each queue, and fills in Mark.
 	// The list is sorted by id. If whileLocked is not nil, it runs while all queues are locked.
 	Locate(queues []*Moves, relocate bool, whileLocked func())
-	// Capture calls newState for each durable queue and adds the queue's messages to the result.
+	// Capture calls newState for each durable queue in ascending id,
+	// and adds the queue's messages to the result.
 	Capture(newState func(id uint64) *QueueState) error
 }
 
@@ -54,7 +55,8 @@ type Store struct {
 	j               *journal.Journal // nil if ephemeral, and before Open
 	compactor       compactor
 	replicated      bool
-	streams         *stream.Set // see NewStreams
+	streams         *stream.Set  // see NewStreams
+	margin          func() int64 // see SetMargin
 	affordable      atomic.Pointer[func(bytes int64) bool]
 
 	// Transactions is read-locked while a transaction changes queues and appends its batch, so
@@ -71,7 +73,7 @@ func New(o journal.Options, index Index, checkpointBytes int64) *Store {
 	s.compactor.wake, s.compactor.quit = make(chan struct{}, 1), make(chan struct{})
 	s.compactor.erasure.requests = make(chan chan struct{})
 	_, s.replicated = o.FS.(vfs.Replicated)
-	s.options.OnWaste = s.compactor.signal
+	s.options.OnUsage = s.compactor.signal
 	return s
 }
 
@@ -176,6 +178,10 @@ func (s *Store) Unwritten() int64 {
 // would write. f should refuse the space that acks need. No lock but Maintenance is held.
 // nil allows everything.
 func (s *Store) SetAffordable(f func(bytes int64) bool) { s.affordable.Store(&f) }
+
+// SetMargin supplies the free bytes that remain until publishers are blocked. Compaction starts
+// earlier as they shrink. Call it before Start.
+func (s *Store) SetMargin(f func() int64) { s.margin = f }
 
 func (s *Store) affords(bytes int64) bool {
 	f := s.affordable.Load()

@@ -11,7 +11,12 @@ import (
 	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/dedup"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/journal"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
@@ -67,6 +72,7 @@ func FuzzPublishRecord(f *testing.F) {
 func FuzzStateRecord(f *testing.F) {
 	f.Add(appendMessageState([]byte{stateStarted}, 1, 7, queue.State{Deliveries: 3, Priority: 2, Death: 1}))
 	f.Add(uvarint.Append(nil, stateDelivered, 1, 5, 6))
+	f.Add(uvarint.Append(nil, stateSummary, 9, 1, 1, 4, stateRemoved, 9, 0, 0, 1, 5, 0, 3, 7, 0))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		q := new(Backlog)
 		r := &Replay{backlogs: map[uint64]*Backlog{1: q}}
@@ -76,6 +82,54 @@ func FuzzStateRecord(f *testing.F) {
 		for seq, s := range q.states {
 			if seq > q.maxSeq || int(s.Death) > queue.Reasons {
 				t.Fatalf("accepted the state %+v for message %d of %d", s, seq, q.maxSeq)
+			}
+		}
+	})
+}
+
+func TestSummaryKeepsExactlyTheLiveMessages(t *testing.T) {
+	seeded.Each(t, 20, 200, func(t *testing.T, seed uint64) {
+		const summaryAt = 1 << 40
+		rng := rand.New(rand.NewPCG(seed, 0))
+		r := NewReplay(nil)
+		j, _, err := journal.Open(journal.Options{FS: vfs.NewMem(), Dir: "j"}, r)
+		must.Succeed(t, err)
+		defer j.Close()
+		r.j = j
+		e, want := summaryEncoder{pos: summaryAt}, map[uint64][]uint64{}
+		for id := uint64(1); id < 20; id += 1 + rng.Uint64N(3) {
+			q, state := r.Track(id, nil, false, dedup.Config{}), &QueueState{id: id, before: summaryAt}
+			percent := []int{0, 1, 50, 99, 100}[rng.IntN(5)]
+			var live []queue.Entry
+			for seq := range rng.Uint64N(1 << rng.IntN(17)) {
+				entry := queue.Entry{Seq: seq + 1, Pos: 8, Journaled: true}
+				if rng.IntN(100) == 0 { // published during the capture
+					entry.Pos = summaryAt
+				}
+				q.runFor(entry.Seq).push(entry)
+				if entry.Pos == summaryAt || rng.IntN(100) < percent {
+					live = append(live, entry)
+					want[id] = append(want[id], entry.Seq)
+				}
+			}
+			rng.Shuffle(len(live), func(a, b int) { live[a], live[b] = live[b], live[a] })
+			for part := range slices.Chunk(live, 1000) {
+				state.pack(part)
+			}
+			e.addQueue(state)
+		}
+		records, _ := e.finish()
+		must.Succeed(t, r.State(summaryAt, uvarint.Append(nil, stateSummary, summaryAt, 0)))
+		for _, record := range records {
+			must.Succeed(t, r.State(summaryAt, record))
+		}
+		for id, q := range r.backlogs {
+			var got []uint64
+			for entry := range q.all() {
+				got = append(got, entry.Seq)
+			}
+			if !slices.Equal(got, want[id]) {
+				t.Fatalf("queue %d has %d messages, want %d", id, len(got), len(want[id]))
 			}
 		}
 	})

@@ -1,0 +1,43 @@
+package crash
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/must"
+)
+
+// oldBody is large enough for two to get a copy segment.
+func oldBody(i int) string { return fmt.Sprint(i, strings.Repeat(".", 300<<10)) }
+
+// populateGaps leaves what format 9 has added: a copy segment, and a summary that stands for an ack in
+// a freed segment.
+func (s *session) populateGaps() {
+	s.declare("old", nil)
+	s.publish("old", oldBody(0), oldBody(1), oldBody(2))
+	s.send("", "bulk", amqp.Publishing{Body: make([]byte, 30<<20)})
+	s.passSegment()
+	s.send("", "bulk", amqp.Publishing{Body: make([]byte, 8<<20)}) // waste that makes the copy worthwhile
+	original := segments(s.data)[0]
+	must.Get(s.ch.QueuePurge("bulk", false))(s.t)
+	must.Eventually(s.t, "the copy", func() bool {
+		now := segments(s.data)
+		return len(now) == 2 && now[0] != original
+	})
+	_, _, err := s.ch.Get("old", true)
+	must.Succeed(s.t, err)
+	before := segments(s.data)
+	s.passSegment()
+	must.Eventually(s.t, "a gap", func() bool {
+		now := segments(s.data)
+		return len(now) == 2 && now[0] == before[0] && !slices.Contains(before, now[1])
+	})
+}
+
+func (s *session) passSegment() {
+	s.roll()
+	must.Get(s.ch.QueuePurge("bulk", false))(s.t)
+}
