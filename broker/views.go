@@ -282,6 +282,15 @@ type QueueCounts struct {
 	Publishers               int // open channels that have published to it
 }
 
+// JournalBytes returns about how many bytes of message bodies the queue keeps in the journal. It is
+// too low for a queue that has both persistent messages in memory and paged transient ones.
+func (c *QueueCounts) JournalBytes() int64 {
+	if c.Stream != nil {
+		return 0
+	}
+	return max(c.PersistentBytes, c.PagedOutBytes)
+}
+
 // Counts reads a queue's sizes and counters.
 func (q *Queue) Counts() QueueCounts {
 	q.mu.Lock()

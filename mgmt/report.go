@@ -76,6 +76,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 	d.certificates()
 	d.mqttQuotas(vhosts)
 	d.journal()
+	d.diskUsage(vhosts)
 	d.dataDirectory()
 	applied := make(map[*policy.Policy]bool)
 	for _, v := range vhosts {
@@ -187,9 +188,9 @@ func (d *doctor) journal() {
 	}
 	if want := 2 * j.LiveSize; j.Bytes > want+compactionBehind {
 		d.node(api.Warning, "compaction-behind", "The journal uses more disk space than expected.",
-			fmt.Sprintf("It uses %s for %s of live messages. Old unconsumed messages prevent segment deletion, and compaction is lagging or lacks disk space.",
+			fmt.Sprintf("It uses %s for %s of live messages. A backup keeps old segments, or compaction is lagging or lacks disk space.",
 				bytesText(uint64(j.Bytes)), bytesText(uint64(j.LiveSize))),
-			"If this persists for more than a minute, consume or purge the queues with the oldest messages, and check free disk space.")
+			"If this persists for more than a minute, check the broker log for journal errors, and check free disk space.")
 	}
 }
 

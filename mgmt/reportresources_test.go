@@ -1,9 +1,12 @@
 package mgmt
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
@@ -31,5 +34,29 @@ func TestFindingsNearTheLimits(t *testing.T) {
 		} else if len(d.list) > 0 {
 			t.Errorf("the reading %+v has the findings %+v", c.reading, d.list)
 		}
+	}
+}
+
+func TestDiskUsageNamesTheLargestVisibleQueues(t *testing.T) {
+	s, b := watchedBroker(t, broker.Options{FS: vfs.NewMem(), JournalDir: "journal"})
+	p := newClient(t, b)
+	for name, size := range map[string]int{"small": 2000, "large": 50_000} {
+		p.declare(name)
+		p.publish(name, size)
+	}
+	p.declare("empty")
+	report := func(reading stats.Machine, vhosts ...string) api.Report {
+		d := &doctor{s: s}
+		d.resources(reading)
+		d.diskUsage(vhosts)
+		return api.Report{Findings: d.list}
+	}
+	low := stats.Machine{DiskLimit: 1000, DiskFree: 1100}
+	CheckFinding(t, report(low, "/"), "disk-usage", s.opt.Node)
+	if text := fmt.Sprint(report(low)); strings.Contains(text, "'large'") {
+		t.Errorf("a reader without the vhost sees its queue: %s", text)
+	}
+	if r := report(stats.Machine{}, "/"); len(r.Findings) > 0 {
+		t.Errorf("findings with enough space: %+v", r)
 	}
 }

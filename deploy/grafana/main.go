@@ -199,7 +199,12 @@ var rows = []row{
 			{"p50 {{instance}}", `histogram_quantile(0.5, rate(firemq_journal_commit_bytes_bucket{i}[$__rate_interval]))`},
 			{"p99 {{instance}}", `histogram_quantile(0.99, rate(firemq_journal_commit_bytes_bucket{i}[$__rate_interval]))`},
 		}},
-		{line, "On disk", bytesIn, "", one("{{instance}}", `firemq_journal_bytes{i}`)},
+		{line, "On disk", bytesIn, "", []query{
+			{"total {{instance}}", `firemq_journal_bytes{i}`},
+			{"live {{instance}}", `firemq_journal_live_bytes{i}`},
+			{"reclaimable {{instance}}", `firemq_journal_reclaimable_bytes{i}`},
+		}},
+		{line, "Largest queues on disk", bytesIn, "", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_journal_bytes{q})`)},
 		{line, "Live messages", count, "", []query{
 			{"unsettled {{instance}}", `firemq_journal_live_records{i}`},
 			{"segments {{instance}}", `firemq_journal_segments{i}`},

@@ -150,6 +150,8 @@ func (s *Source) writeOwn(e *exposition) {
 	if j, ok := s.Broker.JournalStats(); ok {
 		e.one("firemq_journal_segments", "gauge", "Journal segment files", int64(j.Segments))
 		e.one("firemq_journal_bytes", "gauge", "Disk space used by the journal", j.Bytes)
+		e.one("firemq_journal_live_bytes", "gauge", "Disk space used by unsettled messages", j.LiveSize)
+		e.one("firemq_journal_reclaimable_bytes", "gauge", "Disk space of the journal that compaction can free", j.Reclaimable)
 		e.one("firemq_journal_live_records", "gauge", "Unsettled messages in the journal", j.Live)
 		e.one("firemq_journal_records_total", "counter", "Records appended to the journal", j.Records)
 		e.one("firemq_journal_appended_bytes_total", "counter", "Bytes appended to the journal", j.Appended)

@@ -14,6 +14,7 @@ import (
 type queueRow struct {
 	ready, unacked, delayed, dlx, persistent, consumers int
 	readyBytes, unackedBytes, persistentBytes, memory   int64
+	journalBytes                                        int64
 	pagedOut, pagedOutBytes                             int64
 	publish, duplicate, get, getNoAck, getEmpty         uint64
 	deliver, deliverNoAck, redeliver, ack               uint64
@@ -31,7 +32,7 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 		readyBytes: c.ReadyBytes, unackedBytes: c.UnackedBytes, persistentBytes: c.PersistentBytes, memory: stats.QueueMemory(&c),
 		publish: c.Stats.Publish, duplicate: c.Stats.Duplicate, get: c.Stats.Get, getNoAck: c.Stats.GetNoAck, getEmpty: c.Stats.GetEmpty,
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
-		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes,
+		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes, journalBytes: c.JournalBytes(),
 	}
 	r.head, r.stream, r.queue = math.NaN(), c.Stream, q
 	if c.Ready > 0 {
@@ -99,6 +100,7 @@ var ownQueueFamilies = []queueFamily{
 	{"", "firemq_queue_messages_ready", "gauge", "Messages ready for delivery, or stored in a stream", func(q *queueRow) int64 { return int64(q.ready) }},
 	{"", "firemq_queue_messages_unacked", "gauge", "Messages delivered but not yet acknowledged", func(q *queueRow) int64 { return int64(q.unacked) }},
 	{"", "firemq_queue_messages_delayed", "gauge", "Delayed messages that are not yet due", func(q *queueRow) int64 { return int64(q.delayed) }},
+	{"", "firemq_queue_journal_bytes", "gauge", "Size of the message bodies that a queue keeps in the journal", func(q *queueRow) int64 { return q.journalBytes }},
 	{"", "firemq_queue_consumers", "gauge", "Consumers on a queue", func(q *queueRow) int64 { return int64(q.consumers) }},
 	{"", "firemq_queue_messages_published_total", "counter", "Messages published to a queue", func(q *queueRow) int64 { return int64(q.publish) }},
 	{"", "firemq_queue_messages_delivered_total", "counter", "Messages delivered to consumers or fetched with basic.get", func(q *queueRow) int64 { return int64(q.get + q.getNoAck + q.deliver + q.deliverNoAck) }},
