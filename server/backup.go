@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/iopace"
 )
 
 // erasureTimeout bounds how long a backup waits for the journal to drop removed stream messages.
@@ -32,7 +33,11 @@ func (s *Server) backup(b *broker.Broker) (archive io.ReadCloser, size int64, er
 	stream := &backupStream{PipeReader: r, s: s, alarmed: s.Resources().DiskAlarm, done: make(chan struct{})}
 	go func() {
 		defer close(stream.done)
-		err := snapshot.Write(w)
+		pacer := iopace.New(func() uint64 {
+			stats, _ := b.JournalStats()
+			return uint64(stats.Commits)
+		}, nil)
+		err := snapshot.Write(pacer.Writer(w))
 		snapshot.Release()
 		in.backingUp.Unlock()
 		if w.CloseWithError(err); err != nil {

@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/cluster/wal"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -13,18 +15,24 @@ const (
 	checkpointInterval = 5 * time.Second
 	// checkpointShare limits the time that checkpoints of very many files take on a quiet node.
 	checkpointShare = 10
+	// Under heavy traffic, the durable state stays trailingStates checkpoints behind. That is longer
+	// than a journal segment lasts while consumers keep up, so such a file is never synced.
+	trailingStates = 2
+	// trailingSpace is the free space that a node needs for the longer WAL.
+	trailingSpace = 8 * DiskHeadroom
 
 	fullDiskRetry = 100 * time.Millisecond
 )
 
 // checkpointer runs one checkpoint at a time. The fields describe the last one.
 type checkpointer struct {
-	busy   atomic.Bool // while set, the checkpoint's goroutine owns the next two fields
+	busy   atomic.Bool // while set, the checkpoint's goroutine owns took, failed and trail
 	took   time.Duration
 	failed bool // for lack of space
 	at     time.Time
 	index  uint64
 	bytes  int
+	trail  []state // not yet durable, oldest first
 }
 
 func (k *checkpointer) due(n *Node, c *core) bool {
@@ -35,7 +43,7 @@ func (k *checkpointer) due(n *Node, c *core) bool {
 	case c.appliedBytes-k.bytes >= checkpointBytes:
 		return true
 	}
-	changed := c.applied.Index > k.index || n.disk.garbage.Load()
+	changed := c.applied.Index > k.index || len(k.trail) > 0 || n.disk.garbage.Load()
 	return changed && since >= max(checkpointInterval, checkpointShare*k.took)
 }
 
@@ -45,10 +53,12 @@ func (k *checkpointer) startIfDue(n *Node, c *core) {
 		return
 	}
 	s := c.state()
+	// Before cluster version 3, a truncation copies a file, which a replay must still find.
+	mayTrail := !k.failed && !n.diskFull.Load() && s.Membership.Version >= 3 && c.appliedBytes-k.bytes >= checkpointBytes
 	k.at, k.index, k.bytes = time.Now(), s.Index, c.appliedBytes
 	k.busy.Store(true)
 	n.running.Go(func() {
-		err := n.disk.checkpoint(s, c.log)
+		err := k.write(n.disk, s, c.log, mayTrail && n.cfg.FreeSpace() >= trailingSpace)
 		if err != nil && !vfs.Full(err) {
 			n.fail(n.explain(err)) // stays busy: a failed fsync must not be retried
 			return
@@ -59,6 +69,20 @@ func (k *checkpointer) startIfDue(n *Node, c *core) {
 		k.took, k.failed = time.Since(k.at), err != nil
 		k.busy.Store(false)
 	})
+}
+
+func (k *checkpointer) write(d *disk, s state, log *wal.Log, trailing bool) error {
+	if !trailing {
+		k.trail = nil
+		return d.checkpoint(s, log)
+	}
+	k.trail = append(k.trail, s)
+	if len(k.trail) <= trailingStates {
+		return nil
+	}
+	oldest := k.trail[0]
+	k.trail = slices.Delete(k.trail, 0, 1)
+	return d.checkpointBehind(oldest, s, log)
 }
 
 // awaitSpace repeats the core's unfinished work, which failed with err, until the disk has space for

@@ -18,6 +18,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/cluster/wal"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
@@ -128,4 +129,46 @@ func FuzzCheckedFile(f *testing.F) {
 			t.Error(err)
 		}
 	})
+}
+
+// A file that is removed within the trail is never synced, and the others stay verifiable.
+func TestTrailingCheckpointSkipsRemovedFiles(t *testing.T) {
+	h := osHome(t.TempDir())
+	var synced []string
+	h.fs = &vfs.Faults{FS: h.fs, Check: func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync {
+			synced = append(synced, filepath.Base(op.Name))
+		}
+		return nil
+	}}
+	s := state{Index: 1, Term: 1}
+	noError(t, errors.Join(h.writeFormat(Format), h.fs.MakeDir(h.path(filesDir)), h.createMember(identity{Cluster: "c"}, s)))
+	found, err := h.read(identity{})
+	noError(t, err)
+	log, err := wal.Open(h.walOptions(), found.log)
+	noError(t, err)
+	var k checkpointer
+	for _, op := range []replica.Op{
+		{Kind: replica.Create, Name: "stays", Data: []byte("x")},
+		{Kind: replica.Create, Name: "passes", Data: []byte("x")},
+		{Kind: replica.Rename, Name: "stays", Data: []byte("renamed")},
+		{Kind: replica.Remove, Name: "passes"},
+	} {
+		s.Index++
+		entry := &pb.Entry{Index: new(s.Index), Term: new(s.Term), Data: op.Encode(nil)}
+		noError(t, log.Save(&pb.HardState{Term: entry.Term, Commit: entry.Index}, []*pb.Entry{entry}))
+		noError(t, found.disk.store.Apply(s.Index, entry.Data))
+		s.Files = found.disk.store.Files()
+		noError(t, k.write(found.disk, s, log, true))
+	}
+	noError(t, log.Close())
+	if names := strings.Join(synced, " "); !strings.Contains(names, "stays") || strings.Contains(names, "passes") {
+		t.Errorf("synced %s", names)
+	}
+	for problems, content := range []string{"x", "y"} {
+		noError(t, os.WriteFile(found.disk.store.Path(s.Files[0]), []byte(content), 0o600))
+		if f, err := Check(h.dir); err != nil || f.Files != 2 || len(f.Problems) != problems || len(f.Notes) > 0 {
+			t.Errorf("with the content %q, the check finds %+v, %v", content, f, err)
+		}
+	}
 }

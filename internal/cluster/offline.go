@@ -166,10 +166,23 @@ func Check(dir string) (f Findings, err error) {
 	}
 	d := found.disk
 	f.Files = len(d.durable.Files)
-	if d.discarded.Load() > d.durable.Index {
+	// Files are deleted ahead of the state, and the log says which ones.
+	reached := d.durable.Index
+	var ahead [][]byte
+	for _, e := range found.log.Entries {
+		if e.GetIndex() > d.discarded.Load() {
+			break
+		}
+		reached = e.GetIndex()
+		if e.GetType() == pb.EntryNormal {
+			ahead = append(ahead, e.Data)
+		}
+	}
+	if d.discarded.Load() > reached {
 		f.Notes = append(f.Notes, "the files were not checked, because the node is catching up and has deleted outdated ones")
 		return f, nil
 	}
+	d.store.Reset(replica.Remaining(d.durable.Files, ahead))
 	f.Problems = append(f.Problems, verifyAll(d.store)...)
 	return f, nil
 }

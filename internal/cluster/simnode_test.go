@@ -338,6 +338,10 @@ func (s *simulation) checkpoint(n *simNode) {
 		return
 	}
 	n.checkpoint = nil
+	if current := n.core.state(); current.Index%2 == 0 && !s.history.copying && !n.stalled {
+		s.survives(n, n.core.disk.checkpointBehind(*begun, current, n.core.log))
+		return
+	}
 	s.survives(n, n.core.disk.checkpoint(*begun, n.core.log))
 }
 

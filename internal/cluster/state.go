@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -101,13 +102,17 @@ func openDisk(h home) (*disk, error) {
 }
 
 // persist makes s the durable state, unless a later one is durable already.
-func (d *disk) persist(s state) error {
+func (d *disk) persist(s state) error { return d.persistWith(s, s.Files) }
+
+// persistWith is persist for a state of which only some files are needed.
+func (d *disk) persistWith(s state, needed []replica.File) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if s.Index < d.durable.Index {
 		return nil
 	}
-	if err := d.store.Sync(replica.Sort(s.Files)); err != nil {
+	replica.Sort(s.Files)
+	if err := d.store.Sync(needed); err != nil {
 		return err
 	}
 	size, err := writeState(d.fs, d.dir, s)
@@ -136,6 +141,29 @@ func (d *disk) checkpoint(s state, log *wal.Log) error {
 	if err != nil {
 		return err
 	}
+	return d.release(s, log)
+}
+
+// checkpointBehind is checkpoint for an earlier state s, given the current one. It deletes the files
+// that were removed between the two instead of syncing them, so their bytes reach the disk only in the
+// log. A restart replays their removal before the node can lead; see discard.
+func (d *disk) checkpointBehind(s, current state, log *wal.Log) error {
+	remains := make(map[uint64]bool, len(current.Files))
+	for _, f := range current.Files {
+		remains[f.ID] = true
+	}
+	needed := slices.DeleteFunc(slices.Clone(s.Files), func(f replica.File) bool { return !remains[f.ID] })
+	if d.discard(current) != nil { // an ordinary checkpoint needs no deletion, and reports a failed disk
+		return d.checkpoint(current, log)
+	}
+	if err := d.persistWith(s, replica.Sort(needed)); err != nil {
+		return err
+	}
+	return d.release(s, log)
+}
+
+// release frees the log entries and files that the durable state s makes unnecessary.
+func (d *disk) release(s state, log *wal.Log) error {
 	pinned, err := d.store.Collect(s.Index, s.Files)
 	d.garbage.Store(pinned || err != nil) // the next checkpoint tries again
 	if err := log.Release(s.Index); err != nil {

@@ -17,7 +17,9 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -31,6 +33,7 @@ type Store struct {
 	dir string
 
 	syncError atomic.Pointer[error] // the first; see ErrSync
+	applied   atomic.Uint64         // the index of the last entry
 
 	writing sync.Mutex          // guards handles and the creation of files; taken before mu
 	handles map[uint64]vfs.File // files appended to since the last Sync
@@ -128,6 +131,7 @@ func (s *Store) Apply(index uint64, entry []byte) error {
 	if err != nil {
 		return err
 	}
+	s.applied.Store(index)
 	f, found := s.lookupID(op.ID)
 	switch op.Kind {
 	case Create:
@@ -163,6 +167,31 @@ func (s *Store) Apply(index uint64, entry []byte) error {
 		s.replace(old, &f)
 	}
 	return err
+}
+
+// Remaining returns those of the files that the log entries neither remove nor replace.
+func Remaining(files []File, entries [][]byte) []File {
+	byName := make(map[string]File, len(files))
+	for _, f := range files {
+		byName[f.Name] = f
+	}
+	for _, entry := range entries {
+		op, _ := DecodeOp(entry) // an invalid entry has no kind
+		f, found := byName[op.Name]
+		switch op.Kind {
+		case Create, Remove:
+			delete(byName, op.Name)
+		case Rename:
+			delete(byName, op.Name)
+			delete(byName, string(op.Data))
+			if found {
+				byName[string(op.Data)] = f
+			}
+		case Truncate:
+			maps.DeleteFunc(byName, func(_ string, f File) bool { return f.ID == op.ID })
+		}
+	}
+	return slices.Collect(maps.Values(byName))
 }
 
 // write stores p at the end of f.

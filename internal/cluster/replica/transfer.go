@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/firemq/firemq/internal/iopace"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -49,8 +50,12 @@ func CopyRange(w io.Writer, file io.ReaderAt, from, to int64) (err error) {
 var chunks = sync.Pool{New: func() any { return new([ChunkSize]byte) }}
 
 func (s *Store) compare(f File) error {
+	return s.compareThrough(f, func(w io.Writer) io.Writer { return w })
+}
+
+func (s *Store) compareThrough(f File, wrap func(io.Writer) io.Writer) error {
 	var stored File
-	err := s.copyRange(f, 0, &stored)
+	err := s.copyRange(f, 0, wrap(&stored))
 	if err == nil && stored.Sum != f.Sum {
 		return errChecksum
 	}
@@ -59,6 +64,11 @@ func (s *Store) compare(f File) error {
 
 // Verify compares the first f.Size stored bytes with f.Sum, and records a mismatch for repair.
 func (s *Store) Verify(f File) error { return s.noteDamage(f, s.compare(f)) }
+
+// Scrub is Verify in the background. It yields to commits until quit is closed.
+func (s *Store) Scrub(f File, quit <-chan struct{}) error {
+	return s.noteDamage(f, s.compareThrough(f, iopace.New(s.applied.Load, quit).Writer))
+}
 
 // noteDamage classifies an error from reading f. The result never matches fs.ErrNotExist.
 func (s *Store) noteDamage(f File, err error) error {
