@@ -89,6 +89,7 @@ func TestQualifyAsRoot(t *testing.T) {
 		c.injectFaults(selected)
 		c.checkService()
 		c.load.audit()
+		c.load.checkOldBacklog()
 		c.load.remove()
 		c.checkLevels(idle)
 		confirms, deliveries := c.load.totals()

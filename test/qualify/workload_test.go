@@ -72,6 +72,7 @@ func (c *campaign) startWorkload(cycle int) *workload {
 	w.prices = w.newSource("prices", false)
 	w.retained = w.newSource("retained", false)
 
+	w.fillOldBacklog()
 	w.startQueues()
 	w.startStreams()
 	w.startLinks()
