@@ -2,6 +2,7 @@ package crash
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -21,19 +22,19 @@ func (s *session) populateGaps() {
 	s.send("", "bulk", amqp.Publishing{Body: make([]byte, 30<<20)})
 	s.passSegment()
 	s.send("", "bulk", amqp.Publishing{Body: make([]byte, 8<<20)}) // waste that makes the copy worthwhile
-	original := segments(s.data)[0]
 	must.Get(s.ch.QueuePurge("bulk", false))(s.t)
 	must.Eventually(s.t, "the copy", func() bool {
-		now := segments(s.data)
-		return len(now) == 2 && now[0] != original
+		oldest, err := os.Stat(segments(s.data)[0])
+		return err == nil && oldest.Size() > 900<<10 && oldest.Size() < 1<<20
 	})
 	_, _, err := s.ch.Get("old", true)
 	must.Succeed(s.t, err)
 	before := segments(s.data)
 	s.passSegment()
+	s.passSegment() // the last file may have been prepared and still unused
 	must.Eventually(s.t, "a gap", func() bool {
 		now := segments(s.data)
-		return len(now) == 2 && now[0] == before[0] && !slices.Contains(before, now[1])
+		return len(now) <= 3 && now[0] == before[0] && !slices.Contains(before, now[1])
 	})
 }
 
