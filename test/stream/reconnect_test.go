@@ -249,6 +249,13 @@ func (c *goClient) run(ctx context.Context) bool {
 		return ctx.Err() == nil
 	}
 	producerClosed, confirms := producer.NotifyClose(), producer.NotifyPublishConfirmation()
+	// The client delivers confirms under a lock that Close needs, so they must be read until then.
+	defer func() {
+		go func() {
+			for range confirms {
+			}
+		}()
+	}()
 	for {
 		lines := c.lines
 		if c.unconfirmed != "" {
