@@ -82,7 +82,14 @@ func TestCompactionSharesSyncs(t *testing.T) {
 func TestDeadLettersDoNotWaitForCompaction(t *testing.T) {
 	tier.System(t)
 	var gate vfs.Gate
-	b, c := wastefulBroker(t, gate.Check)
+	var copying atomic.Bool
+	b, c := wastefulBroker(t, func(o vfs.Op) error {
+		if o.Kind != vfs.OpSync || !strings.HasSuffix(o.Name, ".seg.tmp") {
+			return nil
+		}
+		copying.Store(true)
+		return gate.Check(o)
+	})
 	other := connect(t, b)
 	other.declare(QueueDeclare{Name: "dead"})
 	other.declare(QueueDeclare{Name: "source", Args: table.Table{
@@ -100,7 +107,7 @@ func TestDeadLettersDoNotWaitForCompaction(t *testing.T) {
 	gate.Shut()
 	defer gate.Open()
 	purgeBulk(c)
-	must.Eventually(t, "compaction to wait for the disk", func() bool { return b.store.Copied() > 0 })
+	must.Eventually(t, "compaction to wait for the disk", copying.Load)
 	other.ok(other.ch.Nack(rejected, true, false))
 	other.end()
 	dead, _ := b.Queue("/", "dead")

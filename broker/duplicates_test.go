@@ -356,12 +356,12 @@ func TestKeysOutliveTheSegmentsOfTheirMessages(t *testing.T) {
 		}
 		roll()
 		segments(1, 2)
-		keyAt := b.store.Committed()
 		c.publishKey("q", "1", true, header("1"))
 		take("q")
+		afterKey := b.store.Committed()
 		roll()
 		segments(2, 3) // the later ones are freed out of order
-		if !b.store.Journal().Holds(keyAt) {
+		if !b.store.Journal().HoldsUpTo(afterKey) {
 			t.Fatal("the segment of the key was freed before a checkpoint")
 		}
 		for range 3 {

@@ -126,20 +126,35 @@ func TestAtLeastOnceRetriesDoNotDuplicate(t *testing.T) {
 // makes it copy all their messages to the end of the journal.
 func (n *testNode) churn() {
 	defer n.format.Store(n.format.Swap(8))
-	n.churnUntilFreed(n.b.store.Committed() - 1)
+	n.churnUntil(func(start uint64) bool { return !n.b.store.Journal().Holds(start - 1) })
 }
 
-// churnWithGaps lets summaries and copy segments replace the records so far.
-func (n *testNode) churnWithGaps() { n.churnUntilFreed(n.b.store.Committed() + 3*testSegment) }
+// churnWithGaps lets summaries and copy segments replace the records so far. It returns when most of
+// the new segments are freed.
+func (n *testNode) churnWithGaps() {
+	n.churnUntil(func(start uint64) bool {
+		var written, held int
+		for pos := start; pos < n.b.store.Committed(); pos += testSegment {
+			written++
+			if n.b.store.Journal().Holds(pos) {
+				held++
+			}
+		}
+		return written >= 8 && held <= written/2
+	})
+}
 
-func (n *testNode) churnUntilFreed(pos uint64) {
+// churnUntil passes done the end of the journal before the first message.
+func (n *testNode) churnUntil(done func(start uint64) bool) {
 	n.classic("churn")
 	n.save()
+	n.commit()
+	start := n.b.store.Committed()
 	must.Eventually(n.t, "compaction", func() bool {
 		n.put("churn", strings.Repeat("x", 16<<10))
 		n.takeAll("churn")
 		n.b.store.Compact(true)
-		return pos < n.b.store.Committed() && !n.b.store.Journal().Holds(pos)
+		return done(start)
 	})
 }
 

@@ -198,8 +198,10 @@ func TestCompactionWaitsForSpace(t *testing.T) {
 	n.classic("busy")
 	n.save()
 	n.b.store.SetAffordable(func(int64) bool { return false })
-	n.put("idle", "a")
-	n.put("busy", repeated(strings.Repeat("x", 10_000), 100))
+	for range 10 {
+		n.put("idle", "a")
+		n.put("busy", repeated(strings.Repeat("x", 10_000), 10))
+	}
 	n.drain("busy")
 	n.commit()
 	for range 3 { // consumers get a tick to empty a segment
