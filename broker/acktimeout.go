@@ -111,7 +111,7 @@ func (b *Broker) lookForLate(now int64) {
 // looks, and the rule for connections that are slowed all the time.
 const longHold = 1000
 
-// ackClock suspends a connection's acknowledgement timeouts while its frames are deferred. Times
+// ackClock suspends a connection's acknowledgement timeouts for one reason. Times
 // are monotonic ms. The reader writes all fields.
 type ackClock struct {
 	holding int64        // when the deferral began, or 0
@@ -122,20 +122,26 @@ type ackClock struct {
 // Holds says that the session holds frames, or no more: acknowledgements may be among them, or behind them in the
 // socket. Meanwhile no delivery of the connection is late. If that took long their times begin anew, so that what
 // the client has sent by then is read before. By the connection's reader.
-func (c *Conn) Holds(on bool) {
-	if on == (c.ackClock.holding != 0) {
+func (c *Conn) Holds(on bool) { c.ackClock.suspend(on, c.b) }
+
+// SuspendAckTimeouts is Holds for a client that holds back its publishes itself during an alarm.
+func (c *Conn) SuspendAckTimeouts(on bool) { c.pauseClock.suspend(on, c.b) }
+
+func (k *ackClock) suspend(on bool, b *Broker) {
+	if on == (k.holding != 0) {
 		return
 	}
-	now := c.b.mono()
+	now := b.mono()
 	if on {
-		c.ackClock.holding, c.ackClock.before = now, c.ackClock.timely.Swap(math.MaxInt64)
+		k.holding = now
+		k.before = k.timely.Swap(math.MaxInt64)
 		return
 	}
-	if now-c.ackClock.holding >= longHold {
-		c.ackClock.before = now
+	if now-k.holding >= longHold {
+		k.before = now
 	}
-	c.ackClock.holding = 0
-	c.ackClock.timely.Store(c.ackClock.before)
+	k.holding = 0
+	k.timely.Store(k.before)
 }
 
 // Late is a delivery that has waited for its acknowledgement for too long.
@@ -150,7 +156,7 @@ type Late struct {
 // late finds the first delivery whose time is over; without one it notes from when there may be one. Deliveries are in the order of their times: where all have the same timeout
 // the oldest alone is looked at, else those older than the shortest. Any goroutine, no lock held.
 func (ch *Channel) late(now int64) (l Late, found bool) {
-	timely := ch.conn.ackClock.timely.Load()
+	timely := max(ch.conn.ackClock.timely.Load(), ch.conn.pauseClock.timely.Load())
 	if timely > now {
 		return l, false
 	}
@@ -212,12 +218,18 @@ func (ch *Channel) Late() (l Late, e *Error) {
 
 // Withdraw requeues all that the consumer of a late delivery holds, or the one delivery of a get, and ends the
 // consumer. No Sink method tells of it. By the connection's reader.
-func (ch *Channel) Withdraw(l Late) {
+func (ch *Channel) Withdraw(l Late) { ch.withdraw(l, false) }
+
+// WithdrawAndRelease is Withdraw, except that only the late delivery counts toward a delivery limit.
+// The later ones were probably waiting behind it in the client's buffer.
+func (ch *Channel) WithdrawAndRelease(l Late) { ch.withdraw(l, true) }
+
+func (ch *Channel) withdraw(l Late, release bool) {
 	t := ch.conn.begin()
 	if l.Consumer != nil {
 		l.Consumer.started.Store(false) // it gets none of them again
 	}
-	var left unacked
+	var failed, released unacked
 	for tag, more := l.Tag, true; more; {
 		ch.peer.Lock()
 		u := &ch.unacked
@@ -228,7 +240,11 @@ func (ch *Channel) Withdraw(l Late) {
 			s := u.at(i)
 			tag = s.tag + 1
 			if s.q != nil && s.c == l.Consumer && (s.c != nil || s.tag == l.Tag) {
-				left.push(s.tag, s.q, s.c, &s.e, s.at)
+				to := &failed
+				if release && s.tag != l.Tag {
+					to = &released
+				}
+				to.push(s.tag, s.q, s.c, &s.e, s.at)
 				*s = slot{tag: s.tag}
 				u.live--
 			}
@@ -236,7 +252,8 @@ func (ch *Channel) Withdraw(l Late) {
 		u.trim()
 		ch.peer.Unlock()
 	}
-	ch.settleAll(t, settleAll{left: left, verb: VerbNack, requeue: true}, settleNow)
+	ch.settleAll(t, settleAll{left: failed, verb: VerbNack, requeue: true}, settleNow)
+	ch.settleAll(t, settleAll{left: released, verb: verbRelease, requeue: true}, settleNow)
 	if l.Consumer != nil {
 		l.Consumer.remove(t)
 	}

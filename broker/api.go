@@ -253,6 +253,8 @@ type ConsumeArgs struct {
 	// OwnOffsets says that the session sends Delivery.Offset. Otherwise messages are converted to
 	// AMQP 0-9-1 and get the header x-stream-offset.
 	OwnOffsets bool
+	// StreamID, unless it is 0, must be that of the stream; see Consumer.StreamID.
+	StreamID uint64
 	// Match selects messages, if it is not nil. It runs on another goroutine.
 	Match  func(*message.Message) bool
 	native *Subscription

@@ -40,6 +40,8 @@ type Channel struct {
 	exchange exchangeTally
 	partial  *PartialPublishes // nil for a client's channel; set before the first publish
 
+	countedOnClose *[]uint64 // see ReleaseOnClose; nil: all deliveries
+
 	// Guarded by the Peer's lock.
 	nextTag  uint64
 	unacked  unacked

@@ -60,7 +60,8 @@ type Conn struct {
 	inHandover atomic.Bool  // a handover ends it; see handover.go
 	paced      paced
 	account    flow.Account
-	ackClock   ackClock
+	ackClock   ackClock // while frames are deferred
+	pauseClock ackClock // see SuspendAckTimeouts
 	traffic    changeMark
 
 	since int64 // Unix ms of the login; immutable

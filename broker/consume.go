@@ -42,6 +42,10 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 	if e != nil {
 		return nil, e
 	}
+	if a.StreamID != 0 && a.StreamID != q.incarnation() {
+		return nil, refuse(NotFound, "%s was deleted and declared again, so its old offsets are invalid; subscribe again",
+			queueName(a.Queue, conn.vhost.name))
+	}
 	own, bad := policy.ParseConsumer(a.Args, queueName(a.Queue, conn.vhost.name))
 	if bad != nil {
 		return nil, refuse(PreconditionFailed, "%s", bad.Text)

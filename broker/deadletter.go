@@ -99,6 +99,7 @@ func (t *turn) burySome(g *burial, limit int) {
 				t.forward(&d, err)
 			}
 		} else {
+			t.reportDrop(&d)
 			t.finishDeadLetter(&d, nil)
 		}
 		g.next = append(g.next, t.dead...)
@@ -228,6 +229,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		}
 	}
 	if len(kept) == 0 {
+		t.reportDrop(d)
 		return nil
 	}
 	props := b.reencode(m, &p)
@@ -255,6 +257,9 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	}
 	switch {
 	case !s.AtLeastOnce():
+		if t.refused[0].why != taken && len(kept) == 1 {
+			t.reportDrop(d)
+		}
 	case t.refused[0].why != taken:
 		err = targetFull(t.refused[0].q)
 	case allGone(kept):

@@ -143,6 +143,9 @@ func (c *Conn) MayPublish() bool {
 	return c.account.MayPublish(c.ackClock.holding)
 }
 
+// HasUnacked reports whether the connection has unsettled deliveries. Only its reader may call it.
+func (c *Conn) HasUnacked() bool { return (*flowClient)(c).HasUnacked() }
+
 // Hold accounts for n more bytes of incomplete messages, frames or transactions, or releases them
 // if n is negative. Error: ResourceError; nothing is then held.
 func (c *Conn) Hold(n int64) *Error {

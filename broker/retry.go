@@ -26,13 +26,18 @@ type Faults struct {
 	DeadLetterError error
 	// Corrupt counts the messages removed since the start because their records were damaged.
 	Corrupt int
+	// Dropped counts the messages since the start that exceeded the delivery limit and reached no
+	// dead-letter queue. DroppedAt is the time of the last one, in Unix ms.
+	Dropped   int
+	DroppedAt int64
 }
 
 // faultState is allocated at a queue's first error and guarded by Queue.mu.
 type faultState struct {
 	Faults
-	readBackoff bool // deliveries are paused until the read retry timer fires
-	batchFull   bool // a dead letter of the current retry did not fit on the disk
+	readBackoff  bool  // deliveries are paused until the read retry timer fires
+	batchFull    bool  // a dead letter of the current retry did not fit on the disk
+	dropLoggedAt int64 // monotonic ms
 }
 
 func (q *Queue) fault() *faultState {

@@ -16,7 +16,8 @@ const (
 	VerbAck
 	VerbNack
 	VerbReject
-	verbClose // the channel closed with the delivery unacked
+	verbClose   // the channel closed with the delivery unacked
+	verbRelease // requeued without a failed attempt
 )
 
 // maxOps is how many settlements a channel collects before they are carried out.
@@ -275,7 +276,7 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	case q.isCursor: // a stream neither requeues nor dead-letters
 		q.sm.Ack(s.c.state(), &s.e)
 		t.release(&s.e)
-	case verb == verbClose && (ch.conn.InHandover() || s.c != nil && s.c.spares):
+	case verb == verbRelease, verb == verbClose && !ch.closeCounts(s):
 		q.reclaim(s.c, &s.e)
 	case requeue:
 		if q.countsDeliveries() {

@@ -331,7 +331,7 @@ func (ch *Channel) delivered(t *turn, q *Queue, d *Delivery, seq uint64, journal
 
 // concluded is the span of a settlement: from the delivery until now. The lock of the queue is held.
 func (ch *Channel) concluded(t *turn, s *slot, verb Verb, requeue bool) {
-	if verb == verbClose {
+	if verb == verbClose || verb == verbRelease {
 		verb = VerbNack
 	}
 	ch.peer.Lock()

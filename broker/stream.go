@@ -50,8 +50,9 @@ type streamState struct {
 	log        *stream.Log
 	source     transcode.Source
 	altered    atomic.Pointer[alteredArguments]
-	removed    atomic.Bool // from its vhost
-	compacted  atomic.Bool // its cleanup policy includes compact
+	removed    atomic.Bool   // from its vhost
+	compacted  atomic.Bool   // its cleanup policy includes compact
+	randomID   atomic.Uint64 // see incarnation
 	groups     map[string]*consumerGroup
 	publishers map[*StreamPublisher]struct{}
 	exclusive  bool // it has an exclusive consumer

@@ -265,6 +265,7 @@ type QueueCounts struct {
 	DelayedBytes             int64
 	DeadLetters              int // retained until their target accepts them
 	DeadLetterBytes          int64
+	Dropped                  int // see Faults.Dropped
 	Persistent               int // of all of the above
 	PersistentBytes          int64
 	Consumers                int
@@ -313,7 +314,7 @@ func (q *Queue) counts() QueueCounts {
 	return QueueCounts{
 		PagedOut: paged, PagedOutBytes: pagedBytes,
 		ReadyHigh: high, ReadyReturned: returned, Publishers: int(q.publishers.Load()),
-		DeadLetters: q.retained(), DeadLetterBytes: retainedBytes,
+		DeadLetters: q.retained(), DeadLetterBytes: retainedBytes, Dropped: q.dropped(),
 		Ready: q.sm.Len(), Unacked: q.sm.Unacked(), ReadyBytes: q.sm.Bytes(), UnackedBytes: q.sm.UnackedBytes(),
 		Delayed: q.sm.Delayed(), DelayedBytes: q.sm.DelayedBytes(),
 		// What was purged a moment ago may not be off these yet.

@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/tier"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -100,6 +101,35 @@ func TestReport(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	c.want(400, "GET", "/health/report?patience=-1", nil)
+}
+
+func TestReportOfDeliveryLimitDrops(t *testing.T) {
+	c := start(t)
+	ch := dial(t, c)
+	c.want(201, "PUT", "/queues/%2F/dead", object{})
+	for name, args := range map[string]object{
+		"no-exchange": {},
+		"unbound":     {"x-dead-letter-exchange": "amq.fanout"},
+		"kept":        {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"},
+	} {
+		args["x-delivery-limit"] = 0
+		c.want(201, "PUT", "/queues/%2F/"+name, object{"arguments": args})
+		c.do("POST", "/exchanges/%2F/amq.default/publish", message(name, "x"))
+		d, _, err := ch.Get(name, false)
+		if err != nil || d.Nack(false, true) != nil {
+			t.Fatalf("get and requeue from %s: %v", name, err)
+		}
+	}
+	const code = "delivery-limit-drops"
+	var r api.Report
+	must.Eventually(t, "three deaths", func() bool {
+		r = get[api.Report](c, "/health/report?patience=0")
+		return found(r, code, "no-exchange") != nil && found(r, code, "unbound") != nil && found(r, "messages-without-consumer", "dead") != nil
+	})
+	mgmt.CheckFinding(t, r, code, "no-exchange")
+	if f := found(r, code, "kept"); f != nil {
+		t.Errorf("a dead-lettered message is reported: %+v", f)
+	}
 }
 
 // TestReportOfBusyBroker: many publishers and consumers, none of them stuck, give no finding.

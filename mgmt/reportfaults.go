@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/mgmt/api"
@@ -22,6 +23,12 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 		found(api.Critical, "messages-corrupt", "The queue lost messages to disk corruption.",
 			fmt.Sprintf("%s failed the checksum since the broker started. The log lists the sequence numbers.", count(f.Corrupt, "message", "messages")),
 			"Check the disk. Stop the broker and run \"firemq doctor\" to verify the remaining data.")
+	}
+	const dropsShownFor = 24 * time.Hour
+	if age := time.Since(time.UnixMilli(f.DroppedAt)); f.Dropped > 0 && age < dropsShownFor {
+		found(api.Warning, "delivery-limit-drops", "The queue dropped messages that exceeded its delivery limit.",
+			fmt.Sprintf("%s reached no dead-letter queue since the broker started, the last one %s ago.", count(f.Dropped, "message", "messages"), lasted(max(age, 0))),
+			"Set a dead-letter exchange with a bound queue to keep such messages. Check why consumers requeue them or disconnect, or raise delivery-limit.")
 	}
 	if f.DeadLetterError != nil {
 		advice := "Bind a queue to the dead-letter exchange, or consume from the full target queue."

@@ -88,6 +88,13 @@ groups:
           summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} has messages but no consumers"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
 
+      - alert: FireMQDeliveryLimitDrops
+        expr: increase(firemq_queue_delivery_limit_drops_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} drops messages at its delivery limit; set a dead-letter exchange"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/queues.md#delivery-limit
+
       - alert: FireMQMessagesUnroutable
         # Publishing to a topic without subscribers is normal in MQTT.
         expr: sum by (instance) (rate(rabbitmq_global_messages_unroutable_dropped_total{protocol!~"mqtt.*"}[5m])) > 0

@@ -14,7 +14,7 @@ import (
 type queueRow struct {
 	ready, unacked, delayed, dlx, persistent, consumers int
 	readyBytes, unackedBytes, persistentBytes, memory   int64
-	journalBytes                                        int64
+	journalBytes, dropped                               int64
 	pagedOut, pagedOutBytes                             int64
 	publish, duplicate, get, getNoAck, getEmpty         uint64
 	deliver, deliverNoAck, redeliver, ack               uint64
@@ -32,7 +32,7 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 		readyBytes: c.ReadyBytes, unackedBytes: c.UnackedBytes, persistentBytes: c.PersistentBytes, memory: stats.QueueMemory(&c),
 		publish: c.Stats.Publish, duplicate: c.Stats.Duplicate, get: c.Stats.Get, getNoAck: c.Stats.GetNoAck, getEmpty: c.Stats.GetEmpty,
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
-		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes, journalBytes: c.JournalBytes(),
+		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes, journalBytes: c.JournalBytes(), dropped: int64(c.Dropped),
 	}
 	r.head, r.stream, r.queue = math.NaN(), c.Stream, q
 	if c.Ready > 0 {
@@ -105,6 +105,7 @@ var ownQueueFamilies = []queueFamily{
 	{"", "firemq_queue_messages_published_total", "counter", "Messages published to a queue", func(q *queueRow) int64 { return int64(q.publish) }},
 	{"", "firemq_queue_messages_delivered_total", "counter", "Messages delivered to consumers or fetched with basic.get", func(q *queueRow) int64 { return int64(q.get + q.getNoAck + q.deliver + q.deliverNoAck) }},
 	{"", "firemq_queue_messages_acked_total", "counter", "Messages acknowledged by consumers", func(q *queueRow) int64 { return int64(q.ack) }},
+	{"", "firemq_queue_delivery_limit_drops_total", "counter", "Messages that exceeded the delivery limit and reached no dead-letter queue", func(q *queueRow) int64 { return q.dropped }},
 	{"", "firemq_queue_messages_deduplicated_total", "counter", "Duplicate messages dropped", func(q *queueRow) int64 { return int64(q.duplicate) }},
 }
 

@@ -118,6 +118,19 @@ tests:
             exp_annotations:
               summary: "Queue orders in vhost / has messages but no consumers"
               runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
+  - name: FireMQDeliveryLimitDrops
+    interval: 1m
+    input_series:
+      - {series: 'firemq_queue_delivery_limit_drops_total{instance="b", vhost="/", queue="orders"}', values: '0x5 1x90'}
+    alert_rule_test:
+      - alertname: FireMQDeliveryLimitDrops
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b, vhost: /, queue: orders}
+            exp_annotations:
+              summary: "Queue orders in vhost / drops messages at its delivery limit; set a dead-letter exchange"
+              runbook_url: https://github.com/firemq/firemq/blob/main/docs/queues.md#delivery-limit
+      - {alertname: FireMQDeliveryLimitDrops, eval_time: 80m, exp_alerts: []}
   - name: FireMQMessagesUnroutable
     interval: 1m
     input_series:
