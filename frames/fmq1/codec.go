@@ -296,6 +296,9 @@ func appendValue(dst []byte, v *table.Value) []byte {
 	case table.Decimal:
 		return msgp.AppendFloat64(dst, float64(v.Num)/math.Pow10(int(v.Scale)))
 	case table.Time:
+		if int64(v.Num) < 0 { // before 1970; a header value cannot be a uint of that size
+			return msgp.AppendInt64(dst, int64(v.Num))
+		}
 		return msgp.AppendUint64(dst, v.Num)
 	case table.String:
 		if utf8.ValidString(v.Str) {

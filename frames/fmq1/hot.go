@@ -487,6 +487,7 @@ type Settle struct {
 	Tag      uint64
 	Multiple bool
 	Requeue  bool
+	Unseen   bool // with Requeue: the application never received it (CapRelease)
 }
 
 // AppendTo appends the header map.
@@ -500,6 +501,10 @@ func (m *Settle) AppendTo(dst []byte) []byte {
 	if m.Requeue {
 		dst[at]++
 		dst = append(dst, "\xa7requeue\xc3"...)
+	}
+	if m.Unseen {
+		dst[at]++
+		dst = append(dst, "\xa6unseen\xc3"...)
 	}
 	return dst
 }
@@ -521,6 +526,8 @@ func (m *Settle) Decode(b []byte) error {
 			m.Tag, b, err = readUint(b)
 		case "multiple":
 			m.Multiple, b, err = msgp.ReadBoolBytes(b)
+		case "unseen":
+			m.Unseen, b, err = msgp.ReadBoolBytes(b)
 		case "requeue":
 			m.Requeue, b, err = msgp.ReadBoolBytes(b)
 		default:

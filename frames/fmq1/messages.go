@@ -60,7 +60,8 @@ type OK struct {
 	Messages  uint64  `msg:"messages,omitempty"`
 	Consumers uint64  `msg:"consumers,omitempty"`
 	Empty     bool    `msg:"empty,omitempty"`
-	Offset    *uint64 `msg:"offset,omitempty"` // where a subscription to a stream starts
+	Offset    *uint64 `msg:"offset,omitempty"`    // where a subscription to a stream starts
+	StreamID  uint64  `msg:"stream_id,omitempty"` // of that stream
 }
 
 // ServerError refuses a request, or the connection when Fatal (op 0x07).
@@ -74,6 +75,8 @@ type ServerError struct {
 // Flow asks the client to stop or go on publishing (op 0x08).
 type Flow struct {
 	Pause bool `msg:"pause,omitempty"`
+	// UpTo permits the publishes up to this sequence number despite the pause.
+	UpTo uint64 `msg:"upto,omitempty"`
 }
 
 // UpdateSecret replaces the connection's access token or password (op 0x09).
@@ -154,6 +157,8 @@ type Subscribe struct {
 	Offset Raw `msg:"offset,omitzero"`
 	// Name resumes after the offset that is stored under it, if there is one.
 	Name string `msg:"name,omitempty"`
+	// StreamID, from an earlier OK, makes the request fail if the stream has been replaced.
+	StreamID uint64 `msg:"stream_id,omitempty"`
 }
 
 // CommitOffset stores the last offset that a named consumer has processed (op 0x39).
@@ -175,6 +180,8 @@ type Cancelled struct {
 	Sub  uint64 `msg:"sub,omitempty"`
 	Code uint16 `msg:"code,omitempty"`
 	Msg  string `msg:"msg,omitempty"`
+	// Requeued says that the server has taken back the subscription's unsettled deliveries.
+	Requeued bool `msg:"requeued,omitempty"`
 }
 
 // Get asks for one message (op 0x37).

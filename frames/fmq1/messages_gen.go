@@ -264,11 +264,11 @@ func (z *Bind) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Cancelled) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *Cancelled) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Sub == 0 {
 		zb0001Len--
@@ -281,6 +281,10 @@ func (z Cancelled) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Msg == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Requeued == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -301,6 +305,11 @@ func (z Cancelled) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "msg"
 			o = append(o, 0xa3, 0x6d, 0x73, 0x67)
 			o = msgp.AppendString(o, z.Msg)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "requeued"
+			o = append(o, 0xa8, 0x72, 0x65, 0x71, 0x75, 0x65, 0x75, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Requeued)
 		}
 	}
 	return
@@ -346,6 +355,12 @@ func (z *Cancelled) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Msg")
 				return
 			}
+		case "requeued":
+			z.Requeued, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Requeued")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -359,8 +374,8 @@ func (z *Cancelled) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Cancelled) Msgsize() (s int) {
-	s = 1 + 4 + msgp.Uint64Size + 5 + msgp.Uint16Size + 4 + msgp.StringPrefixSize + len(z.Msg)
+func (z *Cancelled) Msgsize() (s int) {
+	s = 1 + 4 + msgp.Uint64Size + 5 + msgp.Uint16Size + 4 + msgp.StringPrefixSize + len(z.Msg) + 9 + msgp.BoolSize
 	return
 }
 
@@ -1132,19 +1147,32 @@ func (z *DeleteQueue) Msgsize() (s int) {
 func (z Flow) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(1)
-	var zb0001Mask uint8 /* 1 bits */
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
 	_ = zb0001Mask
 	if z.Pause == false {
 		zb0001Len--
 		zb0001Mask |= 0x1
 	}
+	if z.UpTo == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
-	if (zb0001Mask & 0x1) == 0 { // if not omitted
-		// string "pause"
-		o = append(o, 0xa5, 0x70, 0x61, 0x75, 0x73, 0x65)
-		o = msgp.AppendBool(o, z.Pause)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "pause"
+			o = append(o, 0xa5, 0x70, 0x61, 0x75, 0x73, 0x65)
+			o = msgp.AppendBool(o, z.Pause)
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "upto"
+			o = append(o, 0xa4, 0x75, 0x70, 0x74, 0x6f)
+			o = msgp.AppendUint64(o, z.UpTo)
+		}
 	}
 	return
 }
@@ -1177,6 +1205,12 @@ func (z *Flow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Pause")
 				return
 			}
+		case "upto":
+			z.UpTo, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "UpTo")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1191,7 +1225,7 @@ func (z *Flow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z Flow) Msgsize() (s int) {
-	s = 1 + 6 + msgp.BoolSize
+	s = 1 + 6 + msgp.BoolSize + 5 + msgp.Uint64Size
 	return
 }
 
@@ -1511,8 +1545,8 @@ func (z *Hello) Msgsize() (s int) {
 func (z *OK) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.RID == 0 {
 		zb0001Len--
@@ -1537,6 +1571,10 @@ func (z *OK) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Offset == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.StreamID == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1576,6 +1614,11 @@ func (z *OK) MarshalMsg(b []byte) (o []byte, err error) {
 			} else {
 				o = msgp.AppendUint64(o, *z.Offset)
 			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "stream_id"
+			o = append(o, 0xa9, 0x73, 0x74, 0x72, 0x65, 0x61, 0x6d, 0x5f, 0x69, 0x64)
+			o = msgp.AppendUint64(o, z.StreamID)
 		}
 	}
 	return
@@ -1650,6 +1693,12 @@ func (z *OK) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "stream_id":
+			z.StreamID, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "StreamID")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1670,6 +1719,7 @@ func (z *OK) Msgsize() (s int) {
 	} else {
 		s += msgp.Uint64Size
 	}
+	s += 10 + msgp.Uint64Size
 	return
 }
 
@@ -1965,8 +2015,8 @@ func (z *ServerError) Msgsize() (s int) {
 func (z *Subscribe) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.RID == 0 {
 		zb0001Len--
@@ -2007,6 +2057,10 @@ func (z *Subscribe) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Name == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.StreamID == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2070,6 +2124,11 @@ func (z *Subscribe) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "name"
 			o = append(o, 0xa4, 0x6e, 0x61, 0x6d, 0x65)
 			o = msgp.AppendString(o, z.Name)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "stream_id"
+			o = append(o, 0xa9, 0x73, 0x74, 0x72, 0x65, 0x61, 0x6d, 0x5f, 0x69, 0x64)
+			o = msgp.AppendUint64(o, z.StreamID)
 		}
 	}
 	return
@@ -2157,6 +2216,12 @@ func (z *Subscribe) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Name")
 				return
 			}
+		case "stream_id":
+			z.StreamID, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "StreamID")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2171,7 +2236,7 @@ func (z *Subscribe) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Subscribe) Msgsize() (s int) {
-	s = 1 + 4 + msgp.Uint64Size + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Queue) + 7 + msgp.Uint64Size + 7 + msgp.BoolSize + 10 + msgp.BoolSize + 4 + msgp.StringPrefixSize + len(z.Tag) + 5 + z.Args.Msgsize() + 7 + z.Offset.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Name)
+	s = 1 + 4 + msgp.Uint64Size + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Queue) + 7 + msgp.Uint64Size + 7 + msgp.BoolSize + 10 + msgp.BoolSize + 4 + msgp.StringPrefixSize + len(z.Tag) + 5 + z.Args.Msgsize() + 7 + z.Offset.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Name) + 10 + msgp.Uint64Size
 	return
 }
 

@@ -31,13 +31,17 @@ func (s *Session) subscribe(f wire.Frame) {
 	}
 	c, e := s.ch.Consume(&broker.ConsumeArgs{
 		Queue: m.Queue, Tag: m.Tag, Handle: m.Sub, NoAck: m.NoAck, Exclusive: m.Exclusive, Credited: true, Credit: m.Credit, Args: args,
-		OwnOffsets: true,
+		OwnOffsets: true, StreamID: m.StreamID,
 	})
 	if s.failed(m.RID, e) {
 		return
 	}
 	s.subs[m.Sub] = c
-	s.reply(wire.OK{RID: m.RID, Offset: c.StartOffset()})
+	response := wire.OK{RID: m.RID, Offset: c.StartOffset()}
+	if s.streamID {
+		response.StreamID = c.StreamID()
+	}
+	s.reply(response)
 	c.Start()
 }
 
@@ -81,6 +85,10 @@ func (s *Session) nack(f wire.Frame) {
 		return
 	}
 	s.settling = true
+	if s.settle.Requeue && s.settle.Unseen {
+		s.failed(0, s.ch.Release(s.settle.Tag, s.settle.Multiple))
+		return
+	}
 	s.failed(0, s.ch.Nack(s.settle.Tag, s.settle.Multiple, s.settle.Requeue))
 }
 
@@ -131,7 +139,7 @@ func (s *Session) stagePeek(d *broker.Delivery, ready int, next string) {
 // giveBack requeues a delivery that could not be sent.
 func (s *Session) giveBack(tag uint64) *broker.Error {
 	s.settling = true
-	return s.ch.Nack(tag, false, true)
+	return s.ch.Release(tag, false)
 }
 
 // misfit is the fault for a message with a body of size bytes whose delivery is larger than a frame.
@@ -169,11 +177,15 @@ func (s *Session) late() {
 		if e == nil {
 			break
 		}
-		s.ch.Withdraw(l)
+		if s.release {
+			s.ch.WithdrawAndRelease(l)
+		} else {
+			s.ch.Withdraw(l)
+		}
 		if c := l.Consumer; c != nil && s.subs[c.Handle] == c {
 			delete(s.subs, c.Handle)
 			f := refused(e)
-			s.stage(wire.OpCancelled, &wire.Cancelled{Sub: c.Handle, Code: f.code, Msg: f.text})
+			s.stage(wire.OpCancelled, &wire.Cancelled{Sub: c.Handle, Code: f.code, Msg: f.text, Requeued: s.release})
 			continue
 		}
 		s.fail(0, refused(e))

@@ -6,11 +6,23 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
 // capabilities are what version 1 servers support.
 var capabilities = []string{"confirms", "credit", "mandatory", "exchange-bindings", "dead-letter", "ttl"}
+
+// optionalCapabilities are listed only to a client that lists them.
+var optionalCapabilities = []string{
+	wire.CapPeek, wire.CapStreams, wire.CapUpdateSecret, wire.CapRelease, wire.CapFlowPermits, wire.CapStreamID, wire.CapUTF8,
+}
+
+// needsUTF8 includes the SDKs from before wire.CapUTF8 that cannot represent other text.
+func needsUTF8(caps []string, client table.Table) bool {
+	lang, _ := client.Get("lang")
+	return slices.Contains(caps, wire.CapUTF8) || slices.Contains([]string{"python", "rust", "typescript"}, lang.Str)
+}
 
 // beforeWelcome handles a frame of a client that has not logged in. Errors are fatal, but an unknown
 // op and the heartbeat ops are no errors before hello either.
@@ -82,12 +94,18 @@ func (s *Session) finishLogin(m *wire.Hello, e *broker.Error) {
 		return
 	}
 	caps := capabilities
-	for _, optional := range []string{wire.CapPeek, wire.CapStreams, wire.CapUpdateSecret} {
+	for _, optional := range optionalCapabilities {
 		if slices.Contains(m.Caps, optional) {
 			caps = append(slices.Clip(caps), optional)
 		}
 	}
 	s.streams = slices.Contains(m.Caps, wire.CapStreams)
+	s.release = slices.Contains(m.Caps, wire.CapRelease)
+	s.streamID = slices.Contains(m.Caps, wire.CapStreamID)
+	s.permits.supported = slices.Contains(m.Caps, wire.CapFlowPermits)
+	if needsUTF8(m.Caps, s.peer.Info.Properties) {
+		s.text = new(escapers)
+	}
 	s.welcome(s.peer.Info.Name, negotiate(m.Heartbeat, s.opt.Heartbeat), caps)
 }
 
@@ -126,7 +144,7 @@ func (s *Session) welcome(id string, heartbeat uint32, caps []string) {
 	s.o.Put(wire.Append(s.o.Tail(wire.Overhead+m.Msgsize()), wire.OpWelcome, &m))
 	s.welcomed = true
 	if s.peer.Alarmed() {
-		s.stageFlow(true)
+		s.stageFlow(wire.Flow{Pause: true})
 	}
 	s.o.Unlock()
 }

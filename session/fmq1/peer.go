@@ -5,7 +5,6 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -46,6 +45,7 @@ func (p *peer) EndTurn() {
 		p.Throttle()
 	}
 	p.s.throttle = false
+	p.s.syncFlow()
 }
 
 func (p *peer) Heartbeat() {
@@ -55,15 +55,6 @@ func (p *peer) Heartbeat() {
 	if p.Unlock() {
 		p.Flush()
 	}
-}
-
-// classifyComplete lets a large publish pass the gate, which applied while it was being received.
-// In a queue it can be paged. Deferred, it would hold memory that nothing can free.
-func (s *Session) classifyComplete(op wire.Op, size int) driver.Class {
-	if op == wire.OpPublish && size > flow.LargeMessage {
-		return driver.Pipelined
-	}
-	return s.classify(op)
 }
 
 func (s *Session) classify(op wire.Op) driver.Class {
@@ -83,22 +74,6 @@ func (s *Session) classify(op wire.Op) driver.Class {
 	return driver.Barrier
 }
 
-// flow tells the client of an alarm, once it is welcome.
-func (s *Session) flow(pause bool) {
-	s.o.Lock()
-	if s.welcomed && !s.quiet {
-		s.stageFlow(pause)
-	}
-	if s.o.Unlock() {
-		s.o.Flush()
-	}
-}
-
-// stageFlow: outbox locked.
-func (s *Session) stageFlow(pause bool) {
-	s.o.Put(wire.Append(s.o.Tail(wire.Overhead), wire.OpFlow, &wire.Flow{Pause: pause}))
-}
-
 // sink is the session as broker.Sink: called with the outbox locked, from any goroutine.
 type sink Session
 
@@ -107,9 +82,9 @@ type sink Session
 func (k *sink) Deliver(d *broker.Delivery) {
 	s := (*Session)(k)
 	m := d.Msg
-	props, headers := wire.Split(s.stored(m, d.Count))
+	exchange, key, props, headers := s.fields(m, d.Count)
 	h := wire.Deliver{
-		Sub: d.Consumer.Handle, Tag: d.Tag, Redelivered: d.Redelivered, Exchange: m.Exchange(), Key: m.Key(), Props: props, Headers: headers,
+		Sub: d.Consumer.Handle, Tag: d.Tag, Redelivered: d.Redelivered, Exchange: exchange, Key: key, Props: props, Headers: headers,
 		HasOffset: d.HasOffset, Offset: d.Offset,
 	}
 	room := wire.Overhead + len(h.Exchange) + len(h.Key) + len(props) + len(headers)
@@ -118,6 +93,9 @@ func (k *sink) Deliver(d *broker.Delivery) {
 		d.Unsent = true
 		s.peer.After(func() { s.dropSubscription(c, tag, size) })
 		return
+	}
+	if s.peer.Alarmed() {
+		s.schedulePermit()
 	}
 	b := s.begin(room, m, wire.OpDeliver)
 	start := len(b) - wire.PrefixSize
@@ -145,6 +123,19 @@ func (s *Session) finish(b []byte, start int, m *message.Message) {
 	s.o.Ref(m.Buf(), body)
 }
 
+// fields returns the parts of a message's frame header. They are valid until the next call.
+func (s *Session) fields(m *message.Message, count int64) (exchange, key, props, headers []byte) {
+	exchange, key = m.Exchange(), m.Key()
+	maps := s.stored(m, count)
+	if s.text != nil {
+		e := &s.text.out
+		e.Reset()
+		exchange, key, maps = e.EscapeText(exchange), e.EscapeText(key), e.Escape(maps)
+	}
+	props, headers = wire.Split(maps)
+	return exchange, key, props, headers
+}
+
 // stored is m's property bytes in this protocol's encoding, with a Delivery.Count unless it is 0.
 func (s *Session) stored(m *message.Message, count int64) []byte {
 	if m.Encoding == message.FMQ1 && count == 0 {
@@ -168,9 +159,9 @@ func (s *Session) stored(m *message.Message, count int64) []byte {
 // stageGet answers a get; it is the send function of Channel.Get, called with the outbox locked.
 func (s *Session) stageGet(d *broker.Delivery, remaining int) {
 	m := d.Msg
-	props, headers := wire.Split(s.stored(m, d.Count))
+	exchange, key, props, headers := s.fields(m, d.Count)
 	h := wire.GetOK{
-		RID: s.get.rid, Tag: d.Tag, Redelivered: d.Redelivered, Exchange: m.Exchange(), Key: m.Key(),
+		RID: s.get.rid, Tag: d.Tag, Redelivered: d.Redelivered, Exchange: exchange, Key: key,
 		Remaining: uint64(remaining), Props: props, Headers: headers, Cursor: s.get.cursor,
 	}
 	// Overhead has room for a cursor (51 bytes at most), so every message that fits a get fits a peek.
@@ -189,8 +180,8 @@ var noRoute = []byte("NO_ROUTE")
 func (k *sink) Return(seq uint64, m *message.Message) {
 	s := (*Session)(k)
 	s.peer.Replied()
-	props, headers := wire.Split(s.stored(m, 0))
-	h := wire.Return{Seq: seq, Code: wire.NoRoute, Msg: noRoute, Exchange: m.Exchange(), Key: m.Key(), Props: props, Headers: headers}
+	exchange, key, props, headers := s.fields(m, 0)
+	h := wire.Return{Seq: seq, Code: wire.NoRoute, Msg: noRoute, Exchange: exchange, Key: key, Props: props, Headers: headers}
 	b := s.begin(wire.Overhead+len(h.Exchange)+len(h.Key)+len(props)+len(headers), m, wire.OpReturn)
 	start := len(b) - wire.PrefixSize
 	s.finish(h.AppendTo(b), start, m)

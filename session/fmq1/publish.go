@@ -31,6 +31,7 @@ var noMaps = []byte{0x80, 0x80}
 func (s *Session) publish(f wire.Frame) {
 	if s.peer.Alarmed() {
 		s.throttle = true
+		s.permits.open.Store(false)
 	}
 	p := &s.pub
 	err := tooLarge(f)

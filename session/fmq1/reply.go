@@ -3,6 +3,7 @@ package fmq1
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
@@ -31,7 +32,8 @@ type fault struct {
 }
 
 func faultOf(code uint16, format string, args ...any) fault {
-	return fault{code, wire.CodeName(code) + " - " + fmt.Sprintf(format, args...)}
+	// The text can quote any bytes that a client sent.
+	return fault{code, wire.CodeName(code) + " - " + strings.ToValidUTF8(fmt.Sprintf(format, args...), "\uFFFD")}
 }
 
 // refused is the fault for a broker error.
@@ -40,7 +42,7 @@ func refused(e *broker.Error) fault {
 	if int(e.Kind) < len(codeFor) && codeFor[e.Kind] != 0 {
 		code = codeFor[e.Kind]
 	}
-	return fault{code, wire.CodeName(code) + " - " + e.Text}
+	return faultOf(code, "%s", e.Text)
 }
 
 // malformed is the fault for an error of the codec.

@@ -72,6 +72,8 @@ type Session struct {
 	settling bool         // acks or nacks may be collected in the channel
 	throttle bool         // this turn published during an alarm
 	streams  bool         // the client listed wire.CapStreams
+	release  bool         // likewise wire.CapRelease
+	streamID bool         // likewise wire.CapStreamID
 	conn     *broker.Conn // immutable from the welcome on
 	ch       *broker.Channel
 	lastSeq  uint64
@@ -93,7 +95,15 @@ type Session struct {
 	quiet     bool   // the connection is ending: no pings and flows any more
 
 	// Any goroutine.
-	peer peer
+	peer    peer
+	permits permits
+	text    *escapers // nil without wire.CapUTF8; immutable from the welcome on
+}
+
+// escapers convert text for a client with wire.CapUTF8.
+type escapers struct {
+	in  wire.Escaper // owned by the reader
+	out wire.Escaper // guarded by the outbox
 }
 
 // New makes the session of a connection whose sending side is o. The transport then calls OnData and
@@ -166,12 +176,16 @@ func (s *Session) read(b []byte) (n, want int) {
 		}
 		if taken == 0 {
 			if op := n + 4; op < len(b) { // the op follows the length
-				s.peer.Incomplete(s.classify(wire.Op(b[op])), 0)
+				s.peer.Incomplete(s.classifySized(wire.Op(b[op]), more), 0)
 			}
 			s.throttle = s.throttle || len(b)-n > largeFrame && more > 2*largeFrame && s.peer.Alarmed()
 			return n, more
 		}
 		if !s.peer.Gated() || !s.peer.Defer(s.classifyComplete(f.Op, taken), b[n:n+taken]) {
+			if s.text != nil && f.Op != wire.OpUpdateSecret && len(f.Header) <= wire.MaxHeader {
+				s.text.in.Reset()
+				f.Header = s.text.in.Unescape(f.Header)
+			}
 			s.frame(f)
 		}
 		n += taken
@@ -206,6 +220,9 @@ func (s *Session) frame(f wire.Frame) {
 		s.pong()
 	case wire.OpPong:
 	case wire.OpClose:
+		if held, ok := wire.DecodeRelease(f.Header); ok {
+			s.ch.ReleaseOnClose(held)
+		}
 		s.closed()
 	default:
 		s.request(f)
@@ -333,7 +350,12 @@ func (s *Session) endTurn() {
 }
 
 // OnTick is the clock: heartbeats and the deadlines of handshake and close; see loop.Session.
-func (s *Session) OnTick(now int64) { s.peer.OnTick(now) }
+func (s *Session) OnTick(now int64) {
+	s.peer.OnTick(now)
+	if s.peer.Alarmed() && s.permits.wanted.Load() { // the reserve may have grown
+		s.peer.Post(s.syncFlow)
+	}
+}
 
 // overdue ends a connection whose deadline passed. Reader's goroutine.
 func (s *Session) overdue() {

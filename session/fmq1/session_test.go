@@ -44,7 +44,9 @@ func openBroker(t testing.TB, o broker.Options) *broker.Broker {
 	before := pool.Live()
 	o.Start.VHosts = []string{"/"}
 	o.Codecs = map[message.Encoding]message.Codec{message.FMQ1: wire.Codec{}, message.AMQP: amqpCodec{}}
-	o.Now = func() int64 { return 1700000000000 }
+	if o.Now == nil {
+		o.Now = func() int64 { return 1700000000000 }
+	}
 	b, _, err := broker.Open(o)
 	if err != nil {
 		t.Fatal(err)
@@ -390,6 +392,10 @@ func play(t *testing.T, b *broker.Broker, text string, feed func(l *link, p []by
 			l.s.OnTick(l.now)
 		case "alarm":
 			l.s.peer.Pause(broker.PauseAlarm)
+		case "reserve": // a real alarm, with this many bytes for connections that have unacked deliveries
+			n, _ := strconv.ParseInt(arg, 10, 64)
+			b.SetAlarm(true, false)
+			b.AllowLate(0, n, n)
 		case "over":
 			l.s.peer.Resume(broker.PauseAlarm)
 		case "pause":
