@@ -40,33 +40,34 @@ type Client struct {
 
 	mu sync.Mutex
 	// Guarded by mu.
-	err      error         // why the Client is closed; nil while it is open
-	link     *link         // nil while there is no connection
-	last     *link         // the one now or before
-	up       chan struct{} // closed when there is a connection again; nil while there is one
-	lost     error         // why there is none
-	secret   string        // for the next login
-	locked   int           // attempts to reconnect that found something exclusive in use
-	closing  bool          // close is sent: nothing is staged any more
-	peerDone bool          // the broker's close came: nothing is read any more
-	out      []byte
-	asleep   bool          // the writer waits for wake
-	drained  chan struct{} // closed at the next write, for those who wait for room; nil: nobody does
-	paused   chan struct{} // flow: closed when publishing may go on; nil: it may
-	rid      uint64
-	calls    map[uint64]*call
-	subID    uint64
-	subs     map[uint64]*Subscription
-	seq      uint64       // of the last publish
-	pending  pending      // publishes without a confirm
-	kept     keeper       // their frames, to be sent again
-	waiters  *waiter      // free ones
-	unacked  unacked      // deliveries without an ack
-	lastTag  uint64       // the highest delivery tag
-	gets     Subscription // stands for the deliveries of gets among them
-	topology topology     // what this client declared
-	results  []result
-	events   []func() // for the reader to run without mu
+	err       error         // why the Client is closed; nil while it is open
+	link      *link         // nil while there is no connection
+	last      *link         // the one now or before
+	up        chan struct{} // closed when there is a connection again; nil while there is one
+	lost      error         // why there is none
+	secret    string        // for the next login
+	closing   bool          // close is sent: nothing is staged any more
+	peerDone  bool          // the broker's close came: nothing is read any more
+	out       []byte
+	asleep    bool          // the writer waits for wake
+	drained   chan struct{} // closed at the next write, for those who wait for room; nil: nobody does
+	paused    bool          // by a flow frame
+	permitted uint64        // the last sequence number that may be published despite the pause
+	flowed    chan struct{} // closed at the next flow frame; nil: nobody waits
+	rid       uint64
+	calls     map[uint64]*call
+	subID     uint64
+	subs      map[uint64]*Subscription
+	seq       uint64       // of the last publish
+	pending   pending      // publishes without a confirm
+	kept      keeper       // their frames, to be sent again
+	waiters   *waiter      // free ones
+	unacked   unacked      // deliveries without an ack
+	lastTag   uint64       // the highest delivery tag
+	gets      Subscription // stands for the deliveries of gets among them
+	topology  topology     // what this client declared
+	results   []result
+	events    []func() // for the reader to run without mu
 
 	delay time.Duration // the last pause before an attempt to reconnect; owned by run
 	next  int           // index of the address to try next; owned by run
@@ -156,7 +157,10 @@ func (c *Client) Close() error {
 		c.fail(ErrClosed)
 		return c.gone()
 	default:
-		c.out = fmq1.Append(c.out, fmq1.OpClose, &fmq1.Close{Code: fmq1.ReplySuccess, Msg: "bye"})
+		for _, s := range c.subs {
+			s.discard()
+		}
+		c.out = fmq1.AppendRelease(c.out, c.unacked.wireTags(c.base.Load()))
 		c.closing = true
 		c.wakeWriter()
 	}
@@ -265,15 +269,15 @@ func (c *Client) connected(ctx context.Context) error {
 // socket has taken most of what is staged, the messages that are kept are not too large, and p, if there
 // is one, has a place in its window. It is called with mu held, gives it up while it waits, and holds it
 // again when it returns.
-func (c *Client) room(ctx context.Context, p *Publisher) error {
+func (c *Client) room(ctx context.Context, p *Publisher, size int) error {
 	for {
 		if err := c.connected(ctx); err != nil {
 			return err
 		}
 		var wait chan struct{}
 		switch {
-		case c.paused != nil:
-			wait = c.paused
+		case c.paused && (c.seq >= c.permitted || size > fmq1.MaxPermitted):
+			wait = waitFor(&c.flowed)
 		case len(c.out) >= maxStaged:
 			wait = waitFor(&c.drained)
 		case c.kept.bytes >= maxKept:

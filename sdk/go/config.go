@@ -43,8 +43,9 @@ type Config struct {
 	Heartbeat time.Duration
 	// Name is shown to the broker's operators.
 	Name string
-	// OnError is told of errors that belong to no call, such as an unknown delivery tag. It is called by
-	// the reading goroutine and must not block. Nil: they are ignored.
+	// OnError receives errors that belong to no call: an unknown delivery tag, or a login or an object
+	// that the broker refuses after a reconnection. It is called by the reading goroutine and must not
+	// block. Nil: they are logged with log/slog.
 	OnError func(*ServerError)
 	// OnFlow is told when the broker asks publishers to pause, and to go on; the Client obeys by itself.
 	// It is called like OnError.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"runtime"
 	"slices"
@@ -34,7 +35,8 @@ type link struct {
 
 	cause atomic.Pointer[error] // why writer or heartbeats broke it
 
-	useful bool // guarded by Client.mu: a message was confirmed or a call answered
+	useful   bool     // guarded by Client.mu: a message was confirmed or a call answered
+	recovery recovery // guarded by Client.mu
 }
 
 // open connects and logs in. Errors are those of Dial.
@@ -87,7 +89,9 @@ func (l *link) login(c *Config) error {
 	hello := fmq1.Hello{
 		Ver: fmq1.Version, VHost: c.VHost, Auth: c.auth(),
 		Heartbeat: uint32(c.Heartbeat / time.Second), Client: fmq1.AppendTable(nil, info),
-		Caps: []string{"confirms", "credit", "mandatory", fmq1.CapPeek, fmq1.CapStreams},
+		Caps: []string{
+			"confirms", "credit", "mandatory", fmq1.CapPeek, fmq1.CapStreams, fmq1.CapRelease, fmq1.CapFlowPermits, fmq1.CapStreamID,
+		},
 	}
 	if _, err := l.conn.Write(fmq1.Append(c.preface(), fmq1.OpHello, &hello)); err != nil {
 		return err
@@ -384,11 +388,13 @@ func (c *Client) serverError(f fmq1.Frame) error {
 	return nil
 }
 
-// report has OnError told of what belongs to no call. mu held.
+// report passes an error that belongs to no call to OnError, or logs it. mu held.
 func (c *Client) report(e *ServerError) {
-	if c.cfg.OnError != nil {
-		c.events = append(c.events, func() { c.cfg.OnError(e) })
+	handle := c.cfg.OnError
+	if handle == nil {
+		handle = func(e *ServerError) { slog.Warn("firemq: broker error", "code", e.Code, "error", e.Msg) }
 	}
+	c.events = append(c.events, func() { handle(e) })
 }
 
 func serverError(e *fmq1.ServerError) *ServerError {
@@ -401,20 +407,18 @@ func (c *Client) flow(f fmq1.Frame) error {
 		return err
 	}
 	c.pause(m.Pause)
+	c.permitted = m.UpTo
 	return nil
 }
 
 // pause has publishers wait, or go on. mu held.
 func (c *Client) pause(on bool) {
-	switch {
-	case on && c.paused == nil:
-		c.paused = make(chan struct{})
-	case !on && c.paused != nil:
-		close(c.paused)
-		c.paused = nil
-	default:
+	c.permitted = 0
+	happened(&c.flowed)
+	if on == c.paused {
 		return
 	}
+	c.paused = on
 	if c.cfg.OnFlow != nil {
 		c.events = append(c.events, func() { c.cfg.OnFlow(on) })
 	}

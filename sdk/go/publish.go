@@ -294,7 +294,7 @@ func (c *Client) send(ctx context.Context, m *Message, p *Publisher) (w *waiter,
 	size := fmq1.Overhead + len(m.Exchange) + len(m.Key) + len(props) + len(headers) + len(m.Body)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.room(ctx, p); err != nil {
+	if err := c.room(ctx, p, size); err != nil {
 		return nil, err
 	}
 	if size > int(c.link.maxFrame) {
@@ -320,6 +320,7 @@ func (c *Client) send(ctx context.Context, m *Message, p *Publisher) (w *waiter,
 	h := fmq1.Publish{
 		Seq: c.seq, Exchange: view(m.Exchange), Key: view(m.Key), Mandatory: m.Mandatory, Persistent: !m.Transient, Props: props, Headers: headers,
 	}
+	c.topology.resolveAliases(&h)
 	start := len(c.out)
 	c.out = h.AppendTo(fmq1.Begin(c.out, fmq1.OpPublish))
 	c.out = append(fmq1.End(c.out, start, len(m.Body)), m.Body...)

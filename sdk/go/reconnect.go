@@ -2,6 +2,7 @@ package fire
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -39,9 +40,6 @@ func (r *Reconnect) defaults() {
 const (
 	// attemptLimit bounds an attempt: connecting, logging in, declaring.
 	attemptLimit = 10 * time.Second
-	// maxLocked is how many attempts may find something exclusive in use: the broker may not have noticed
-	// yet that the connection before is lost. After that it is another client's.
-	maxLocked = 8
 	// declareBatch is how many declarations are sent before their answers are read.
 	declareBatch = 100
 )
@@ -57,9 +55,6 @@ func (c *Client) disconnected(l *link, err error) bool {
 	lived := time.Since(l.since) > c.cfg.Reconnect.MaxDelay
 	if l.useful || lived { // else something that is sent each time may be what breaks it
 		c.delay = 0
-	}
-	if lived {
-		c.locked = 0
 	}
 	c.lost = err
 	c.up = make(chan struct{})
@@ -106,6 +101,7 @@ func (c *Client) reconnect() *link {
 	late := time.AfterFunc(c.cfg.Reconnect.Wait, func() { c.giveUp(up) })
 	defer late.Stop()
 	r := &c.cfg.Reconnect
+	refusal := "" // of the last login that was reported
 	for attempt := 1; ; attempt++ {
 		c.delay = max(r.MinDelay, min(2*c.delay, r.MaxDelay))
 		timer := time.NewTimer(c.delay - rand.N(c.delay/5+1)) // not all clients of a broker at once
@@ -124,11 +120,21 @@ func (c *Client) reconnect() *link {
 		c.mu.Lock()
 		c.lost = err
 		c.pause(false)
+		if e, ok := errors.AsType[*ServerError](err); ok && sameOnEveryNode(e) && e.Msg != refusal {
+			refusal = e.Msg
+			c.report(e)
+		}
+		events := c.events
+		c.events = nil
+		c.mu.Unlock()
+		for _, f := range events {
+			f()
+		}
 		if r.MaxAttempts > 0 && attempt >= r.MaxAttempts {
+			c.mu.Lock()
 			c.fail(fmt.Errorf("%d attempts to reconnect failed: %w", attempt, err))
 			return nil
 		}
-		c.mu.Unlock()
 	}
 }
 
@@ -183,13 +189,14 @@ func (c *Client) attempt(ctx context.Context) (*link, error) {
 	return l, nil
 }
 
-// redeclare declares exchanges and queues again, before anything else is sent over the link. What the
-// broker refuses is reported; an attempt fails only when something exclusive is still in use.
+// redeclare declares exchanges and queues again, before anything else is sent over the link.
 func (c *Client) redeclare(l *link) error {
 	c.mu.Lock()
 	list := c.topology.declarations()
 	c.mu.Unlock()
-	for batch := range slices.Chunk(list, declareBatch) {
+	for len(list) > 0 {
+		batch := list[:min(len(list), declareBatch)]
+		list = list[len(batch):]
 		b := []byte(nil)
 		for i, d := range batch {
 			b = fmq1.Append(b, d.op, d.header(uint64(i+1)))
@@ -202,7 +209,7 @@ func (c *Client) redeclare(l *link) error {
 			if err != nil {
 				return err
 			}
-			n, err := c.redeclared(l, f, batch)
+			n, err := c.redeclared(l, f, batch, &list)
 			if err != nil {
 				return err
 			}
@@ -213,7 +220,8 @@ func (c *Client) redeclare(l *link) error {
 }
 
 // redeclared handles a frame that comes between declarations and their answers, and counts answers.
-func (c *Client) redeclared(l *link, f fmq1.Frame, batch []declaration) (answers int, err error) {
+// It adds the declaration of a probed queue that is gone to rest.
+func (c *Client) redeclared(l *link, f fmq1.Frame, batch []declaration, rest *[]declaration) (answers int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch f.Op {
@@ -225,9 +233,7 @@ func (c *Client) redeclared(l *link, f fmq1.Frame, batch []declaration) (answers
 		if m.RID == 0 || m.RID > uint64(len(batch)) {
 			return 0, fmt.Errorf("response to unknown request %d", m.RID)
 		}
-		if q := batch[m.RID-1].queue; q != nil {
-			c.topology.rename(q, m.Name)
-		}
+		c.restored(l, batch[m.RID-1], reply{ok: m})
 		return 1, nil
 	case fmq1.OpError:
 		var m fmq1.ServerError
@@ -235,12 +241,16 @@ func (c *Client) redeclared(l *link, f fmq1.Frame, batch []declaration) (answers
 			return 0, err
 		}
 		e := serverError(&m)
-		if m.Fatal || m.Code == fmq1.ResourceLocked && c.lockedAgain() {
+		switch {
+		case m.Fatal:
 			return 0, e
-		}
-		c.report(e)
-		if m.RID == 0 {
+		case m.RID == 0 || m.RID > uint64(len(batch)):
+			c.report(e)
 			return 0, nil
+		case batch[m.RID-1].probe:
+			*rest = append(*rest, c.topology.queueDeclaration(batch[m.RID-1].queue, false))
+		default:
+			c.restored(l, batch[m.RID-1], reply{err: e})
 		}
 		return 1, nil
 	case fmq1.OpFlow:
@@ -258,13 +268,6 @@ func (c *Client) redeclared(l *link, f fmq1.Frame, batch []declaration) (answers
 	return 0, nil
 }
 
-// lockedAgain counts an attempt that found something exclusive in use, and says whether to try again.
-// mu held.
-func (c *Client) lockedAgain() bool {
-	c.locked++
-	return c.locked <= maxLocked
-}
-
 // restore makes l the Client's link and has everything sent again that the broker has to know: bindings,
 // subscriptions, requests and publishes without an answer, in this order. mu held.
 func (c *Client) restore(l *link) {
@@ -272,9 +275,7 @@ func (c *Client) restore(l *link) {
 	c.start(l)
 	c.out = c.out[:0]
 	for _, d := range c.topology.bound() {
-		c.rid++
-		c.calls[c.rid] = &call{then: func(r reply) { c.reportReply(r) }}
-		c.out = fmq1.Append(c.out, d.op, d.header(c.rid))
+		c.sendDeclaration(l, d)
 	}
 	unanswered := make([]uint64, 0, len(c.calls))
 	for rid, w := range c.calls {
@@ -284,6 +285,7 @@ func (c *Client) restore(l *link) {
 	}
 	slices.Sort(unanswered)
 	c.resume()
+	c.scheduleRetry(l)
 	for _, rid := range unanswered {
 		w := c.calls[rid]
 		c.out = fmq1.Append(c.out, w.op, w.build(rid))
@@ -292,12 +294,6 @@ func (c *Client) restore(l *link) {
 	c.wakeWriter()
 	close(c.up)
 	c.up, c.lost = nil, nil
-}
-
-func (c *Client) reportReply(r reply) {
-	if e, ok := r.err.(*ServerError); ok {
-		c.report(e)
-	}
 }
 
 // resume subscribes again. mu held.
@@ -310,23 +306,8 @@ func (c *Client) resume() {
 	}
 	slices.SortFunc(subs, func(a, b *Subscription) int { return int(a.id) - int(b.id) })
 	for _, s := range subs {
-		c.rid++
-		c.calls[c.rid] = &call{then: func(r reply) { c.resumed(s, r) }}
-		c.out = fmq1.Append(c.out, fmq1.OpSubscribe, s.header(c.rid))
-	}
-}
-
-// resumed is the answer to a subscription that was resumed. mu held.
-func (c *Client) resumed(s *Subscription, r reply) {
-	e, refused := r.err.(*ServerError)
-	switch {
-	case !refused || c.subs[s.id] != s: // a broken connection: again over the next
-		return
-	case e.Code == fmq1.ResourceLocked && c.link != nil && c.lockedAgain():
-		c.link.breakOff(e)
-	default:
-		delete(c.subs, s.id)
-		s.end(&CancelledError{Code: e.Code, Msg: e.Msg})
+		wanted := func() bool { return c.subs[s.id] == s && !s.leaving }
+		c.sendDeclaration(c.link, declaration{op: fmq1.OpSubscribe, header: s.header, sub: s, wanted: wanted})
 	}
 }
 
@@ -358,6 +339,7 @@ func (c *Client) republish() {
 		}
 		c.seq++
 		h.Seq = c.seq
+		c.topology.resolveAliases(&h)
 		start := len(c.out)
 		c.out = h.AppendTo(fmq1.Begin(c.out, fmq1.OpPublish))
 		c.out = append(fmq1.End(c.out, start, len(f.Payload)), f.Payload...)

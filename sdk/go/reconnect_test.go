@@ -364,12 +364,16 @@ func TestReconnectRestores(t *testing.T) {
 	})
 }
 
-// An exclusive queue that is still in use is another attempt, a few times.
+// An exclusive queue that is still in use is declared again on the same connection, for Reconnect.Wait.
 func TestReconnectLocked(t *testing.T) {
-	for _, times := range []int{2, maxLocked + 1} {
+	for lockedFor, wantReports := range map[time.Duration]int32{20 * time.Second: 0, time.Hour: 1} {
 		synctest.Test(t, func(t *testing.T) {
-			var reported atomic.Int32
-			c, l, first := connected(t, Config{OnError: func(e *ServerError) { reported.Store(int32(e.Code)) }})
+			var reports atomic.Int32
+			c, l, first := connected(t, Config{OnError: func(e *ServerError) {
+				if e.Code == 405 {
+					reports.Add(1)
+				}
+			}})
 			go func() {
 				var m wire.DeclareQueue
 				first.expect(wire.OpDeclareQueue, &m)
@@ -378,25 +382,20 @@ func TestReconnectLocked(t *testing.T) {
 			}()
 			_, err := c.DeclareQueue(t.Context(), "q", QueueOptions{Exclusive: true})
 			must(t, err)
-			var s *script
-			for range times {
-				s = l.script()
-				s.login()
+			s := l.script()
+			s.login()
+			for began := time.Now(); time.Since(began) < 30*time.Second; {
 				var m wire.DeclareQueue
 				s.expect(wire.OpDeclareQueue, &m)
+				if time.Since(began) > lockedFor {
+					s.ok(m.RID, "q")
+					break
+				}
 				s.write(wire.Append(nil, wire.OpError, &wire.ServerError{RID: m.RID, Code: 405}))
 			}
-			if times > maxLocked { // it goes on without
-				synctest.Wait()
-				if reported.Load() != 405 {
-					t.Errorf("reported %d", reported.Load())
-				}
-			} else {
-				s = l.script()
-				s.login()
-				var m wire.DeclareQueue
-				s.expect(wire.OpDeclareQueue, &m)
-				s.ok(m.RID, "q")
+			time.Sleep(time.Minute) // of fake time, in which no retry may follow
+			if reports.Load() != wantReports {
+				t.Errorf("locked for %v: %d reports", lockedFor, reports.Load())
 			}
 			go func() {
 				s.publish()

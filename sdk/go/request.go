@@ -127,6 +127,15 @@ func (c *Client) do(ctx context.Context, w *call) (reply, error) {
 	}
 }
 
+// request sends a request that no caller waits for. then gets ErrClosed if the connection ends first.
+// mu held.
+func (c *Client) request(op fmq1.Op, build func(rid uint64) fmq1.Header, then func(reply)) {
+	c.rid++
+	c.calls[c.rid] = &call{then: then}
+	c.out = fmq1.Append(c.out, op, build(c.rid))
+	c.wakeWriter()
+}
+
 func (c *Client) failCalls(err error) {
 	for rid, w := range c.calls {
 		delete(c.calls, rid)
@@ -163,7 +172,7 @@ func (c *Client) answer(f fmq1.Frame) error {
 		if r.got.noAck = w.noAck; !w.noAck {
 			c.unacked.push(r.got.Tag, &c.gets)
 			if w.gone && c.live() {
-				c.settle(r.got.Tag, false, fmq1.OpNack, true)
+				c.release(r.got.Tag)
 			}
 		}
 	}

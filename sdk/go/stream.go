@@ -72,7 +72,9 @@ func (s *Subscription) start() (offset fmq1.Raw, name string) {
 
 // started handles the response to a subscribe request. mu held.
 func (s *Subscription) started(ok *fmq1.OK) {
-	if s.active = true; ok.Offset != nil {
+	s.active = true
+	s.streamID = ok.StreamID
+	if ok.Offset != nil {
 		s.resumeAt = position{*ok.Offset, true}
 	}
 }

@@ -1,8 +1,11 @@
 package fire
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/frames/fmq1"
 )
@@ -61,17 +64,33 @@ type Subscription struct {
 	granted   int      // total that the credit granted so far allows
 	err       error    // why no more come
 	resumeAt  position // in a stream, after a reconnection
+	streamID  uint64   // of that stream
+	leaving   bool     // unsubscribe is sent
 }
 
 // batch is deliveries with the memory that they alias.
 type batch struct {
 	items  []Delivery
-	next   int      // the first one not handed out
-	turn   uint64   // the Subscription's when it came
-	chunks [][]byte // memory; those after chunk are empty
+	next   atomic.Int64 // the first one not handed out; see claim
+	sealed bool         // receivers use it, so the reader adds no more
+	users  int          // calls of Handle that use it
+	turn   uint64       // the Subscription's when it came
+	chunks [][]byte     // memory; those after chunk are empty
 	chunk  int
 	given  bool // a delivery left the package: the memory is not used again
 }
+
+// claim hands out the next delivery of a sealed batch, or nil. It needs no lock, so goroutines share
+// a batch message by message at little cost.
+func (b *batch) claim() *Delivery {
+	i := b.next.Add(1) - 1
+	if i >= int64(len(b.items)) {
+		return nil
+	}
+	return &b.items[i]
+}
+
+func (b *batch) remaining() int { return len(b.items) - int(b.next.Load()) }
 
 // keep copies p into the batch's memory, where room has made room for it.
 func (b *batch) keep(p []byte) []byte {
@@ -100,7 +119,8 @@ func (b *batch) reset() bool {
 		return false
 	}
 	clear(b.items)
-	b.items, b.next, b.chunk = b.items[:0], 0, 0
+	b.items, b.sealed, b.chunk = b.items[:0], false, 0
+	b.next.Store(0)
 	kept := b.chunks[:0]
 	for _, c := range b.chunks {
 		if cap(c) <= maxChunk && len(kept) < keptChunks {
@@ -150,12 +170,7 @@ func (c *Client) Subscribe(ctx context.Context, queue string, o SubscribeOptions
 	}
 	// The caller gave up, but the request may still succeed: it is undone, and what is delivered until
 	// then goes back.
-	s.end(ErrUnsubscribed)
-	s.giveBack()
-	c.rid++
-	c.calls[c.rid] = &call{then: func(reply) { delete(c.subs, s.id) }}
-	c.out = fmq1.Append(c.out, fmq1.OpUnsubscribe, &fmq1.Unsubscribe{RID: c.rid, Sub: s.id})
-	c.wakeWriter()
+	s.leave()
 	return nil, err
 }
 
@@ -165,7 +180,7 @@ func (s *Subscription) header(rid uint64) fmq1.Header {
 	offset, name := s.start()
 	return &fmq1.Subscribe{
 		RID: rid, Sub: s.id, Queue: s.c.topology.queue(s.queue), Credit: s.grant(s.o.Prefetch), NoAck: s.noAck, Exclusive: s.o.Exclusive,
-		Tag: s.o.Tag, Args: s.args, Offset: offset, Name: name,
+		Tag: s.o.Tag, Args: s.args, Offset: offset, Name: name, StreamID: s.streamID,
 	}
 }
 
@@ -189,9 +204,7 @@ func (s *Subscription) Queue() string {
 func (s *Subscription) interrupt() {
 	s.processed = 0
 	s.turn++
-	if !s.noAck {
-		s.batches = nil
-	}
+	s.discard()
 }
 
 // Next waits for a message. The delivery owns its memory. Acknowledge it with its Ack, Nack or Reject.
@@ -200,13 +213,12 @@ func (s *Subscription) interrupt() {
 func (s *Subscription) Next(ctx context.Context) (*Delivery, error) {
 	for {
 		s.c.mu.Lock()
-		if len(s.batches) > 0 {
-			b := s.batches[0]
-			d := &b.items[b.next]
-			b.given = true
-			if b.next++; b.next == len(b.items) {
-				s.pop()
+		for b := s.front(); b != nil; b = s.front() {
+			d := b.claim()
+			if d == nil {
+				continue
 			}
+			b.given = true
 			if s.noAck {
 				s.process(1, b.turn)
 			}
@@ -228,65 +240,86 @@ func (s *Subscription) Next(ctx context.Context) (*Delivery, error) {
 // returns the reason: ctx's error, fn's, or one that Next has too. A delivery and its Body are valid until fn returns (see Delivery.Clone); this way
 // a message costs no allocation. Several goroutines may handle one subscription.
 func (s *Subscription) Handle(ctx context.Context, fn func(*Delivery) error) error {
-	var b *batch
-	from := 0 // where this call began in b
+	s.c.mu.Lock()
 	for {
-		s.c.mu.Lock()
-		if b != nil {
-			s.processBatch(b, from)
-		}
-		b = nil
-		if len(s.batches) > 0 {
-			b = s.batches[0]
-			from = b.next
-			s.pop()
-		}
-		err := s.err
-		s.c.mu.Unlock()
+		b, err := s.front(), s.err
 		if b == nil {
+			s.c.mu.Unlock()
+			if err == nil {
+				err = s.wait(ctx)
+			}
 			if err != nil {
 				return err
 			}
-			if err := s.wait(ctx); err != nil {
-				return err
-			}
+			s.c.mu.Lock()
 			continue
 		}
-		for b.next < len(b.items) {
-			if err = ctx.Err(); err != nil {
-				break
-			}
-			d := &b.items[b.next]
-			b.next++
-			if !s.noAck && d.Tag <= s.c.base.Load() {
-				continue // the connection was lost: it is delivered again
-			}
-			if err = fn(d); err != nil {
-				break
-			}
-		}
-		if b.next < len(b.items) || err != nil {
-			s.c.mu.Lock()
-			s.putBack(b, from)
+		b.users++
+		s.c.mu.Unlock()
+		handled, err := b.handle(ctx, fn)
+		s.c.mu.Lock()
+		s.finishBatch(b, handled)
+		if err != nil {
+			s.signal() // this call may have taken the wake-up for a message that it left
 			s.c.mu.Unlock()
 			return err
 		}
 	}
 }
 
-// Unsubscribe ends the subscription. Messages that were received but not handed out go back to the queue;
-// with NoAck, Next gives them still. Those that were handed out may still be acknowledged.
+func (b *batch) handle(ctx context.Context, fn func(*Delivery) error) (handled int, err error) {
+	for ; err == nil; handled++ {
+		if ctx.Err() != nil {
+			return handled, ctx.Err()
+		}
+		d := b.claim()
+		if d == nil {
+			break
+		}
+		err = fn(d)
+	}
+	return handled, err
+}
+
+// Unsubscribe ends the subscription. Messages that were received but not handed out go back to the queue,
+// and that does not count toward a delivery limit; with NoAck, Next gives them still. Those that were handed
+// out may still be acknowledged. Without a connection, it returns at once.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
-	_, err := s.c.do(ctx, &call{
-		op:    fmq1.OpUnsubscribe,
-		build: func(rid uint64) fmq1.Header { return &fmq1.Unsubscribe{RID: rid, Sub: s.id} },
-		ok: func(*fmq1.OK) {
-			s.c.forget(s)
-			s.end(ErrUnsubscribed)
-			s.giveBack()
-		},
-	})
-	return err
+	s.c.mu.Lock()
+	if err := cmp.Or(ctx.Err(), s.c.usable()); err != nil {
+		s.c.mu.Unlock()
+		return err
+	}
+	done := s.leave()
+	s.c.mu.Unlock()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// leave starts to end the subscription. The result is closed when no more deliveries can arrive. mu held.
+func (s *Subscription) leave() <-chan struct{} {
+	c, done := s.c, make(chan struct{})
+	finish := func(reply) {
+		c.forget(s)
+		s.end(ErrUnsubscribed)
+		close(done)
+	}
+	s.leaving = true
+	if !c.live() {
+		finish(reply{})
+		return done
+	}
+	// The request goes first, so that released messages do not return to this subscription.
+	c.request(fmq1.OpUnsubscribe, func(rid uint64) fmq1.Header { return &fmq1.Unsubscribe{RID: rid, Sub: s.id} }, finish)
+	if !s.noAck { // otherwise the deliveries in transit cannot be requeued
+		s.end(ErrUnsubscribed)
+		s.drain(c.release)
+	}
+	return done
 }
 
 // forget removes a subscription, and with the last one the record of a queue that goes with it. mu held.
@@ -315,13 +348,23 @@ func (s *Subscription) wait(ctx context.Context) error {
 	return nil
 }
 
-// pop takes the first batch off. c.mu held.
-func (s *Subscription) pop() {
-	n := copy(s.batches, s.batches[1:])
-	s.batches[n] = nil
-	s.batches = s.batches[:n]
-	if n > 0 {
+// front seals and returns the first batch that has a delivery left, or nil. c.mu held.
+func (s *Subscription) front() *batch {
+	s.dropExhausted()
+	if len(s.batches) == 0 {
+		return nil
+	}
+	b := s.batches[0]
+	b.sealed = true
+	if b.remaining() > 1 || len(s.batches) > 1 {
 		s.signal() // for other receivers
+	}
+	return b
+}
+
+func (s *Subscription) dropExhausted() {
+	for len(s.batches) > 0 && s.batches[0].remaining() <= 0 {
+		s.batches = slices.Delete(s.batches, 0, 1)
 	}
 }
 
@@ -332,30 +375,16 @@ func (s *Subscription) signal() {
 	}
 }
 
-// processBatch counts what Handle is done with, and keeps the memory. c.mu held.
-func (s *Subscription) processBatch(b *batch, from int) {
+// finishBatch ends one use of a batch by Handle. The last user recycles its memory. c.mu held.
+func (s *Subscription) finishBatch(b *batch, handled int) {
 	if s.noAck {
-		s.process(len(b.items)-from, b.turn)
+		s.process(handled, b.turn)
 	}
-	if s.free == nil && b.reset() {
+	b.users--
+	s.dropExhausted()
+	if b.users == 0 && b.remaining() <= 0 && s.free == nil && b.reset() {
 		s.free = b
 	}
-}
-
-// putBack returns what Handle did not get to. c.mu held.
-func (s *Subscription) putBack(b *batch, from int) {
-	if s.noAck {
-		s.process(b.next-from, b.turn)
-	}
-	if b.next == len(b.items) || b.turn != s.turn && !s.noAck {
-		return
-	}
-	b.items = b.items[b.next:]
-	b.next = 0
-	s.batches = append(s.batches, nil)
-	copy(s.batches[1:], s.batches)
-	s.batches[0] = b
-	s.signal()
 }
 
 // process counts n deliveries of a turn as processed and grants credit when an eighth of the prefetch is.
@@ -379,18 +408,21 @@ func (s *Subscription) process(n int, turn uint64) {
 	s.c.wakeWriter()
 }
 
-// giveBack requeues what nobody received. c.mu held.
-func (s *Subscription) giveBack() {
+// drain empties the buffer, unless its messages need no ack and so exist nowhere else. c.mu held.
+func (s *Subscription) drain(each func(tag uint64)) {
 	if s.noAck {
 		return
 	}
 	for _, b := range s.batches {
-		for i := b.next; i < len(b.items); i++ {
-			s.c.settle(b.items[i].Tag, false, fmq1.OpNack, true)
+		for d := b.claim(); d != nil; d = b.claim() {
+			each(d.Tag)
 		}
 	}
 	s.batches = nil
 }
+
+// discard forgets the buffered deliveries, which the broker requeues by itself. c.mu held.
+func (s *Subscription) discard() { s.drain(func(tag uint64) { s.c.unacked.take(tag) }) }
 
 // end says why no more deliveries come. c.mu held.
 func (s *Subscription) end(err error) {
@@ -398,8 +430,8 @@ func (s *Subscription) end(err error) {
 		return
 	}
 	s.err = err
-	if s.c.err != nil && !s.noAck {
-		s.batches = nil // they are delivered again, to whoever comes next
+	if s.c.err != nil {
+		s.discard()
 	}
 	close(s.ended)
 }
@@ -419,15 +451,13 @@ func (c *Client) deliver(f fmq1.Frame) error {
 	s.resumeAt = position{m.Offset + 1, m.HasOffset}
 	if !s.noAck {
 		c.unacked.push(m.Tag, s).offset = m.Offset
-		if s.err != nil { // its caller gave up: see Subscribe
-			if c.live() {
-				c.settle(m.Tag, false, fmq1.OpNack, true)
-			}
+		if s.err != nil || c.closing {
+			c.release(m.Tag)
 			return nil
 		}
 	}
 	var b *batch
-	if n := len(s.batches); n > 0 && s.batches[n-1].next == 0 && s.batches[n-1].turn == s.turn {
+	if n := len(s.batches); n > 0 && !s.batches[n-1].sealed && s.batches[n-1].turn == s.turn {
 		b = s.batches[n-1] // nobody has a part of it
 	} else {
 		if b = s.free; b == nil {
@@ -457,172 +487,10 @@ func (c *Client) cancelled(f fmq1.Frame) error {
 		if m.Code == fmq1.NotFound {
 			c.topology.deletedQueue(s.queue)
 		}
+		if m.Requeued {
+			s.discard()
+		}
 		s.end(&CancelledError{Code: int(m.Code), Msg: m.Msg})
 	}
 	return nil
-}
-
-// Ack acknowledges the delivery. Like Nack and Reject it does nothing on one that is settled, came with
-// NoAck, or came over a connection that was lost: the broker delivers that again. It does not wait for
-// the broker. The error is ErrClosed.
-func (d *Delivery) Ack() error { return d.settle(false, fmq1.OpAck, false) }
-
-// AckUpTo acknowledges this delivery and every earlier one of the connection, of all its subscriptions.
-func (d *Delivery) AckUpTo() error { return d.settle(true, fmq1.OpAck, false) }
-
-// Nack refuses the delivery: with requeue it is delivered again, else dead-lettered or dropped.
-func (d *Delivery) Nack(requeue bool) error { return d.settle(false, fmq1.OpNack, requeue) }
-
-// Reject is Nack without requeue.
-func (d *Delivery) Reject() error { return d.Nack(false) }
-
-func (d *Delivery) settle(multiple bool, op fmq1.Op, requeue bool) error {
-	c := d.client
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if d.noAck || c.err == nil && c.unacked.find(d.Tag) < 0 {
-		return nil
-	}
-	return c.settle(d.Tag, multiple, op, requeue)
-}
-
-// Ack acknowledges a delivery by its tag, with multiple every earlier one of the connection too; tag 0
-// with multiple is all of them. An unknown tag is told to Config.OnError by the broker; one of a
-// connection that was lost is ignored.
-func (c *Client) Ack(tag uint64, multiple bool) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.settle(tag, multiple, fmq1.OpAck, false)
-}
-
-// Nack refuses deliveries like Ack acknowledges them.
-func (c *Client) Nack(tag uint64, multiple, requeue bool) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.settle(tag, multiple, fmq1.OpNack, requeue)
-}
-
-// settle stages an ack or nack, and the credit that comes free. mu held.
-func (c *Client) settle(tag uint64, multiple bool, op fmq1.Op, requeue bool) error {
-	if err := c.usable(); err != nil {
-		return err
-	}
-	base := c.base.Load()
-	if c.link == nil || tag != 0 && tag <= base {
-		return nil // it is the broker's again
-	}
-	start := len(c.out)
-	m := fmq1.Settle{Tag: tag, Multiple: multiple, Requeue: requeue}
-	if tag != 0 {
-		m.Tag -= base
-	}
-	c.out = fmq1.End(m.AppendTo(fmq1.Begin(c.out, op)), start, 0)
-	c.wakeWriter()
-	if !multiple {
-		if s := c.unacked.take(tag); s != nil {
-			s.process(1, s.turn)
-		}
-		return nil
-	}
-	for s := c.unacked.takeUpTo(tag); s != nil; s = c.unacked.takeUpTo(tag) {
-		s.process(1, s.turn)
-	}
-	return nil
-}
-
-// unacked says which subscription an unacknowledged delivery is of. Tags grow and are mostly dense, so
-// a tag's place is a subtraction; settled ones stay as holes until the front passes them or, when
-// the ring is full and half of it holes, they are squeezed out. Guarded by Client.mu.
-type unacked struct {
-	ring []outstanding // length a power of two
-	head int
-	n    int // places in use, holes too
-	live int
-}
-
-type outstanding struct {
-	tag    uint64
-	sub    *Subscription // nil once settled
-	offset uint64        // in a stream
-}
-
-func (u *unacked) at(i int) *outstanding { return &u.ring[(u.head+i)&(len(u.ring)-1)] }
-
-func (u *unacked) push(tag uint64, s *Subscription) *outstanding {
-	if u.n == len(u.ring) {
-		u.grow()
-	}
-	*u.at(u.n) = outstanding{tag: tag, sub: s}
-	u.n++
-	u.live++
-	return u.at(u.n - 1)
-}
-
-func (u *unacked) grow() {
-	size := max(64, len(u.ring))
-	if u.live > len(u.ring)/2 {
-		size = 2 * size
-	}
-	ring := make([]outstanding, size)
-	n := 0
-	for i := range u.n {
-		if o := u.at(i); o.sub != nil {
-			ring[n] = *o
-			n++
-		}
-	}
-	u.ring, u.head, u.n = ring, 0, n
-}
-
-// find gives the place of an outstanding tag, or -1.
-func (u *unacked) find(tag uint64) int {
-	if u.n == 0 || tag < u.at(0).tag {
-		return -1
-	}
-	i := int(min(tag-u.at(0).tag, uint64(u.n-1)))
-	if u.at(i).tag != tag {
-		lo, hi := 0, u.n
-		for lo < hi {
-			if mid := (lo + hi) / 2; u.at(mid).tag < tag {
-				lo = mid + 1
-			} else {
-				hi = mid
-			}
-		}
-		if i = lo; i == u.n || u.at(i).tag != tag {
-			return -1
-		}
-	}
-	if u.at(i).sub == nil {
-		return -1
-	}
-	return i
-}
-
-// take settles one tag and gives its subscription, nil when it is not outstanding.
-func (u *unacked) take(tag uint64) *Subscription {
-	i := u.find(tag)
-	if i < 0 {
-		return nil
-	}
-	return u.settle(i)
-}
-
-// takeUpTo settles the oldest outstanding tag if it is at most tag, or any for tag 0.
-func (u *unacked) takeUpTo(tag uint64) *Subscription {
-	if u.n == 0 || tag != 0 && u.at(0).tag > tag {
-		return nil
-	}
-	return u.settle(0) // the front is never a hole
-}
-
-func (u *unacked) settle(i int) *Subscription {
-	s := u.at(i).sub
-	u.at(i).sub = nil
-	u.live--
-	for u.n > 0 && u.at(0).sub == nil {
-		u.head = (u.head + 1) & (len(u.ring) - 1)
-		u.n--
-	}
-	return s
 }

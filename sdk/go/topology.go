@@ -5,16 +5,18 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/frames/table"
 )
 
 // topology is what a client declared and did not delete, to be declared again: as much as the
-// application asked for. A queue that the broker named has two names here, the first and the one
-// it has now. Guarded by Client.mu.
+// application asked for. A queue that the broker named is known under every name that it has
+// had. Guarded by Client.mu.
 type topology struct {
 	n         uint64 // declarations, for their order
 	exchanges map[string]*exchangeRecord
-	queues    map[string]*queueRecord // by first name and name
+	queues    map[string]*queueRecord // by each name
 	bindings  map[binding]*bindingRecord
+	renamed   bool // some queue has had several names
 }
 
 type exchangeRecord struct {
@@ -26,6 +28,8 @@ type queueRecord struct {
 	order       uint64
 	first, name string
 	m           fmq1.DeclareQueue // without a name when the broker chooses one
+	later       []string          // its names after the first
+	locked      bool              // its declaration waits for a retry
 }
 
 // binding tells bindings apart. Queues are under their first names.
@@ -35,10 +39,14 @@ type bindingRecord struct{ order uint64 }
 
 // declaration is a request to be made again.
 type declaration struct {
-	order  uint64
-	op     fmq1.Op
-	header func(rid uint64) fmq1.Header
-	queue  *queueRecord // of a queue's
+	order    uint64
+	op       fmq1.Op
+	header   func(rid uint64) fmq1.Header
+	queue    *queueRecord  // of a queue's
+	probe    bool          // only checks whether that queue still exists
+	sub      *Subscription // of a subscription's
+	wanted   func() bool   // false once the application has removed the object; nil for an exchange
+	reported bool          // OnError knows that the binding is missing
 }
 
 func newTopology() topology {
@@ -96,7 +104,7 @@ func (t *topology) declaredQueue(m fmq1.DeclareQueue, name string) {
 		}
 		return
 	}
-	t.queues[name] = &queueRecord{t.next(), name, name, m}
+	t.queues[name] = &queueRecord{order: t.next(), first: name, name: name, m: m}
 }
 
 // deletedQueue forgets a queue that the client knows to be gone.
@@ -106,7 +114,9 @@ func (t *topology) deletedQueue(name string) {
 		q = &queueRecord{first: name, name: name}
 	}
 	delete(t.queues, q.first)
-	delete(t.queues, q.name)
+	for _, name := range q.later {
+		delete(t.queues, name)
+	}
 	for b := range t.bindings {
 		if b.queue == q.first {
 			delete(t.bindings, b)
@@ -116,11 +126,30 @@ func (t *topology) deletedQueue(name string) {
 
 // rename notes the name that the broker chose for a queue that is declared again.
 func (t *topology) rename(q *queueRecord, name string) {
-	if q.name != q.first {
-		delete(t.queues, q.name)
+	if name == q.name || !t.has(q) {
+		return
 	}
 	q.name = name
+	q.later = append(q.later, name)
 	t.queues[name] = q
+	t.renamed = true
+}
+
+func (t *topology) has(q *queueRecord) bool { return t.queues[q.first] == q }
+
+// resolveAliases replaces the former name of a server-named queue in the routing key and in reply_to.
+func (t *topology) resolveAliases(m *fmq1.Publish) {
+	if !t.renamed {
+		return
+	}
+	if q := t.queues[string(m.Key)]; q != nil && len(m.Exchange) == 0 {
+		m.Key = view(q.name)
+	}
+	var p table.Properties
+	if fmq1.DecodeProps(m.Props, &p) == nil && t.queue(p.ReplyTo) != p.ReplyTo {
+		p.ReplyTo = t.queue(p.ReplyTo)
+		m.Props = fmq1.AppendProps(nil, &p)
+	}
 }
 
 func (t *topology) bindingOf(m *fmq1.Bind) binding {
@@ -166,13 +195,25 @@ func (t *topology) declarations() []declaration {
 		if name != q.first {
 			continue
 		}
-		m := q.m
-		list = append(list, declaration{order: q.order, op: fmq1.OpDeclareQueue, queue: q, header: func(rid uint64) fmq1.Header {
-			m.RID = rid
-			return &m
-		}})
+		// A server-named queue can outlive the connection, and then has the messages of the outage.
+		list = append(list, t.queueDeclaration(q, q.m.Name == "" && !q.m.Exclusive))
 	}
 	return inOrder(list)
+}
+
+func (t *topology) queueDeclaration(q *queueRecord, probe bool) declaration {
+	m := q.m
+	if probe {
+		m = fmq1.DeclareQueue{Name: q.name, Passive: true}
+	}
+	return declaration{
+		order: q.order, op: fmq1.OpDeclareQueue, queue: q, probe: probe,
+		wanted: func() bool { return t.has(q) },
+		header: func(rid uint64) fmq1.Header {
+			m.RID = rid
+			return &m
+		},
+	}
 }
 
 // bound are the bindings, in their order.
@@ -183,7 +224,8 @@ func (t *topology) bound() []declaration {
 		if b.queue != "" {
 			m.Queue = t.queue(b.queue)
 		}
-		list = append(list, declaration{order: r.order, op: fmq1.OpBind, header: func(rid uint64) fmq1.Header {
+		wanted := func() bool { return t.bindings[b] == r }
+		list = append(list, declaration{order: r.order, op: fmq1.OpBind, wanted: wanted, header: func(rid uint64) fmq1.Header {
 			m.RID = rid
 			return &m
 		}})

@@ -16,6 +16,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/firemq/firemq/frames/fmq1"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -156,7 +157,7 @@ func (d *driver) do(ctx context.Context, c *command) (any, error) {
 		d.errors = nil
 		return object{"errors": append([]errorInfo{}, list...)}, nil
 	case "info":
-		return object{"name": "firemq-go", "version": fire.Version, "lang": "go", "features": []string{"reconnect", "streams"}}, nil
+		return object{"name": "firemq-go", "version": fire.Version, "lang": "go", "features": []string{"reconnect", "streams", "contract"}}, nil
 	}
 	if d.client == nil {
 		return nil, fire.ErrClosed
@@ -328,9 +329,9 @@ type properties struct {
 func (c *command) message(body []byte) fire.Message {
 	p := &c.Properties
 	m := fire.Message{
-		Exchange: c.Exchange, Key: c.Key, Body: body, Mandatory: c.Mandatory, Transient: !c.Persistent, Headers: plain(c.Headers),
+		Exchange: c.Exchange, Key: unescape(c.Key), Body: body, Mandatory: c.Mandatory, Transient: !c.Persistent, Headers: plain(c.Headers),
 		Properties: fire.Properties{
-			ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, CorrelationID: p.CorrelationID, ReplyTo: p.ReplyTo,
+			ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, CorrelationID: unescape(p.CorrelationID), ReplyTo: p.ReplyTo,
 			MessageID: p.MessageID, Type: p.Type, UserID: p.UserID, AppID: p.AppID, Priority: p.Priority,
 		},
 	}
@@ -371,7 +372,7 @@ func show(m *fire.Delivery, noAck bool) (any, error) {
 		return nil, err
 	}
 	out := properties{
-		ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, CorrelationID: p.CorrelationID, ReplyTo: p.ReplyTo,
+		ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, CorrelationID: escape(p.CorrelationID), ReplyTo: p.ReplyTo,
 		MessageID: p.MessageID, Type: p.Type, UserID: p.UserID, AppID: p.AppID, Priority: p.Priority,
 	}
 	if p.Expiration != nil {
@@ -381,7 +382,7 @@ func show(m *fire.Delivery, noAck bool) (any, error) {
 		out.Timestamp = new(p.Timestamp.Unix())
 	}
 	o := object{
-		"body": nil, "body_base64": base64.StdEncoding.EncodeToString(m.Body), "exchange": m.Exchange(), "routing_key": m.Key(),
+		"body": nil, "body_base64": base64.StdEncoding.EncodeToString(m.Body), "exchange": m.Exchange(), "routing_key": escape(m.Key()),
 		"redelivered": m.Redelivered, "tag": "", "properties": out, "headers": headers, // encoding/json makes base64 of []byte
 	}
 	if utf8.Valid(m.Body) {
@@ -421,3 +422,7 @@ func plainValue(v any) any {
 	}
 	return v
 }
+
+// A Go string holds any bytes, but JSON does not.
+func escape(s string) string   { return string(new(fmq1.Escaper).EscapeText([]byte(s))) }
+func unescape(s string) string { return string(new(fmq1.Escaper).UnescapeText([]byte(s))) }
