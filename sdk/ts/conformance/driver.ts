@@ -96,7 +96,7 @@ export class Driver {
         return { errors };
       }
       case "info":
-        return { name: "firemq-ts", version, lang: "typescript", features: ["reconnect", "streams"] };
+        return { name: "firemq-ts", version, lang: "typescript", features: ["reconnect", "streams", "contract"] };
     }
     if (this.#client === undefined) throw new ClosedError("not connected");
     return await this.#use(this.#client, c);

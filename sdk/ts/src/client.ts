@@ -3,9 +3,10 @@ import { type Answer, Connection, Lost, type Request, small } from "./connection
 import { Deque } from "./deque.js";
 import { CancelledError, ClosedError, FireError, FullError, InvalidError, NackedError, ServerError, UnroutableError } from "./errors.js";
 import { beginFrame, endFrame, endHeader, type Fields, type Frame, type Header, Op, ProtocolError } from "./frames.js";
-import { type Body, Delivery, type Message, type PublishOptions, short, spell, type Spelt } from "./message.js";
+import { type Body, Delivery, type Message, type PublishOptions, resolveAliases, short, spell, type Spelt } from "./message.js";
 import { FormatError, type ValueMap, Writer } from "./msgpack.js";
 import { checkOffset } from "./offset.js";
+import { Recovery } from "./recovery.js";
 import { type SubscribeOptions, Subscription } from "./subscription.js";
 import { type QueueRecord, Topology } from "./topology.js";
 import type { Dial } from "./transport.js";
@@ -35,13 +36,16 @@ export interface ConnectOptions {
   maxPendingMessages?: number | undefined;
   /** How many bytes they may have together. Default: 64 MiB. */
   maxPendingBytes?: number | undefined;
-  /** Is told of errors that belong to no call: an unknown delivery tag, something that can't be declared again. */
+  /**
+   * Receives errors that belong to no call: an unknown delivery tag, or a login or an object that the broker
+   * refuses after a reconnection. Default: console.warn.
+   */
   onError?: ((error: FireError) => void) | undefined;
   /** Is told when the broker asks publishers to pause, and to go on. The client obeys by itself. */
   onFlow?: ((paused: boolean) => void) | undefined;
   /** Is told why the connection was lost. */
   onDisconnect?: ((error: FireError) => void) | undefined;
-  /** Is told that the connection is back, with all that was declared and subscribed. */
+  /** Is told that the connection is back. An object that is locked or missing is restored later. */
   onReconnect?: (() => void) | undefined;
   /** Gives up connecting. It has no effect later. */
   signal?: AbortSignal | undefined;
@@ -97,6 +101,7 @@ export interface Got {
 
 /** One publish until it is confirmed or refused. */
 interface Publish extends Spelt {
+  bytes: Uint8Array; // emptied when it is over
   readonly resolve: () => void;
   readonly reject: (e: unknown) => void;
   deadline: number; // for a connection, in milliseconds since 1970
@@ -114,6 +119,8 @@ interface Waiter {
 const maxWaiting = 65_536; // calls that wait for a connection; beyond it they fail with a FullError
 const sweepMillis = 50; // how much later than its deadline a publish may fail
 const maxWindow = 65_536; // of publishAll
+const maxPermitted = 128 << 10; // the largest frame, with its length, that may be published during a pause
+const noBytes = new Uint8Array();
 
 /**
  * Client is one connection to a broker, and the ones that follow when it is lost: what was declared and
@@ -135,8 +142,10 @@ export class Client {
   readonly #stop = new AbortController(); // ends reconnecting
   readonly #waiters = new Set<Waiter>();
   readonly #topology = new Topology();
+  #recovery: Recovery | undefined; // of #live
 
   #paused = false;
+  #permitted = 0; // the last sequence number that may be published despite the pause
   #seq = 0; // the last sequence number of the connection
   readonly #waiting = new Deque<Publish>(); // not sent on this connection
   readonly #unconfirmed = new Deque<Publish>(); // sent; the last one has #seq
@@ -291,25 +300,32 @@ export class Client {
     return new Promise((resolve, reject) => {
       options.signal?.throwIfAborted();
       this.#usable();
-      const spelt = spell(exchange, key, body, options);
-      if (this.#ready !== undefined) fits(spelt, this.#ready.maxFrame);
-      const { maxPendingMessages = 65_536, maxPendingBytes = 64 << 20 } = this.#options;
-      if (this.#pendingMessages >= maxPendingMessages || (this.#pendingMessages > 0 && this.#pendingBytes + spelt.bytes.length > maxPendingBytes)) {
-        throw new FullError(`${this.#pendingMessages} publishes with ${this.#pendingBytes} bytes wait for their confirms`);
-      }
-      const deadline = this.#ready === undefined ? Date.now() + this.#reconnect!.wait : Infinity;
-      const p: Publish = { ...spelt, resolve, reject, deadline, returned: false, over: false, answered: false };
-      this.#pendingMessages++;
-      this.#pendingBytes += p.bytes.length;
-      if (options.signal !== undefined) this.#abortable(p, options.signal);
-      this.#waiting.push(p);
-      if (this.#ready === undefined) this.#sweepLater();
-      else this.#pump();
+      this.#submit(spell(exchange, key, body, options), resolve, reject, options.signal);
     });
   }
 
+  #hasRoom({ bytes }: Spelt): boolean {
+    const { maxPendingMessages = 65_536, maxPendingBytes = 64 << 20 } = this.#options;
+    return this.#pendingMessages < maxPendingMessages && (this.#pendingMessages === 0 || this.#pendingBytes + bytes.length <= maxPendingBytes);
+  }
+
+  #submit(spelt: Spelt, resolve: () => void, reject: (e: unknown) => void, signal?: AbortSignal): void {
+    if (this.#ready !== undefined) fits(spelt, this.#ready.maxFrame);
+    if (!this.#hasRoom(spelt)) throw new FullError(`${this.#pendingMessages} publishes with ${this.#pendingBytes} bytes wait for their confirms`);
+    const deadline = this.#ready === undefined ? Date.now() + this.#reconnect!.wait : Infinity;
+    const { entries, header, bytes, queue, replyTo } = spelt;
+    const p: Publish = { entries, header, bytes, queue, replyTo, resolve, reject, deadline, returned: false, over: false, answered: false };
+    this.#pendingMessages++;
+    this.#pendingBytes += p.bytes.length;
+    if (signal !== undefined) this.#abortable(p, signal);
+    this.#waiting.push(p);
+    if (this.#ready === undefined) this.#sweepLater();
+    else this.#pump();
+  }
+
   /**
-   * Publishes all messages with up to window of them in flight (1000 unless given), and gives their number
+   * Publishes all messages with up to window of them in flight (1000 unless given), or fewer at the
+   * client's limits on pending publishes. It gives their number
    * once all are confirmed. After a failure no more are taken; it rejects with the first failure once
    * the others are confirmed or refused. When signal is aborted it rejects at once, and does not wait for those
    * that are in flight.
@@ -332,21 +348,28 @@ export class Client {
       inFlight--;
       wake?.();
     };
+    const confirmed = (): void => {
+      count++;
+      landed();
+    };
+    const failed = (error: unknown): void => {
+      failure ??= { error };
+      landed();
+    };
+    const stopped = (): boolean => failure !== undefined || signal?.aborted === true;
     try {
       for await (const { exchange = "", key = "", body, ...options } of messages) {
-        await below(window);
-        if (failure !== undefined || signal?.aborted === true) break;
-        inFlight++;
-        this.publish(exchange, key, body, options).then(
-          () => {
-            count++;
-            landed();
-          },
-          (error: unknown) => {
-            failure ??= { error };
-            landed();
-          },
-        );
+        try {
+          const spelt = spell(exchange, key, body, options);
+          while (inFlight > 0 && (inFlight >= window || !this.#hasRoom(spelt)) && !stopped()) await below(inFlight);
+          if (stopped()) break;
+          this.#usable();
+          this.#submit(spelt, confirmed, failed);
+          inFlight++;
+        } catch (error) {
+          failure ??= { error };
+          break;
+        }
       }
       await below(1);
     } finally {
@@ -358,7 +381,13 @@ export class Client {
   }
 
   #abortable(p: Publish, signal: AbortSignal): void {
-    const abort = (): void => this.#finish(p, signal.reason);
+    const abort = (): void => {
+      this.#finish(p, signal.reason);
+      this.#pump(); // it may have been too large for a permit
+      if (this.#waiting.length <= 2 * this.#pendingMessages) return;
+      // Nothing leaves this queue during an alarm, so aborted publishes would accumulate.
+      for (const other of this.#waiting.drain()) if (!other.over) this.#waiting.push(other);
+    };
     signal.addEventListener("abort", abort, { once: true });
     const quiet = (): void => signal.removeEventListener("abort", abort);
     const { resolve, reject } = p;
@@ -371,6 +400,7 @@ export class Client {
     p.over = true;
     this.#pendingMessages--;
     this.#pendingBytes -= p.bytes.length;
+    p.bytes = noBytes;
     if (error === undefined) p.resolve();
     else p.reject(error);
   }
@@ -378,9 +408,10 @@ export class Client {
   /** Sends what waits to be published, as far as the connection takes it. */
   #pump(): void {
     const c = this.#ready;
-    if (c === undefined || this.#paused) return;
+    if (c === undefined) return;
     const limit = c.maxFrame;
     while (this.#waiting.length > 0 && c.writable) {
+      if (this.#paused && (this.#seq >= this.#permitted || frameSize(this.#waiting.at(0)!) + 4 > maxPermitted)) return;
       const p = this.#waiting.shift()!;
       if (p.over) continue;
       try {
@@ -390,14 +421,15 @@ export class Client {
         continue;
       }
       this.#unconfirmed.push(p);
+      const { header, bytes } = this.#topology.hasAliases ? resolveAliases(p, (name) => this.#now(name)) : p;
       const w = this.#writer;
       w.reset();
       const start = beginFrame(w, Op.publish, c.stream);
       w.mapHead(p.entries + 1);
       w.string("seq");
       w.value(++this.#seq);
-      w.bytes(p.bytes);
-      endHeader(w, start, p.bytes.length - p.header);
+      w.bytes(bytes);
+      endHeader(w, start, bytes.length - header);
       if (c.stream) endFrame(w, start);
       c.write(w.written());
     }
@@ -462,7 +494,7 @@ export class Client {
       else void this.#end(s).catch(() => {}); // nobody is left to hear of it
     };
     try {
-      await this.#call("subscribe", fields, o.signal, (a) => s.started(ok(a).offset), late);
+      await this.#call("subscribe", fields, o.signal, (a) => s.started(ok(a)), late);
       return s;
     } catch (e) {
       s.finish(undefined);
@@ -507,19 +539,31 @@ export class Client {
   readonly #supply = {
     grant: (sub: number, credit: number): void => this.#live?.send("credit", { sub, credit }),
     giveBack: (deliveries: Delivery[]): void => {
-      for (const d of deliveries) if (this.#unacked.has(d.tag)) this.#settle("nack", d.tag, false, true);
+      for (const { tag } of deliveries) {
+        if (this.#unacked.delete(tag)) this.#live?.send("nack", { tag: tag - this.#base, requeue: true, unseen: true });
+      }
     },
     unsubscribe: (s: Subscription, signal: AbortSignal | undefined): Promise<void> => this.#end(s, signal),
   };
 
   /** Ends a subscription here and at the broker. */
   async #end(s: Subscription, signal?: AbortSignal): Promise<void> {
-    // The request comes first, so that what is given back does not come again. Without a connection there
-    // is nothing to ask for: it is not resumed.
-    const gone = (): void => void this.#subscriptions.delete(s.id);
-    const request = this.#live === undefined ? gone() : this.#call("unsubscribe", () => ({ sub: s.id }), signal, gone);
-    s.finish(undefined);
-    await request;
+    await new Promise<void>((resolve, reject) => {
+      const abort = (): void => reject(signal!.reason);
+      signal?.addEventListener("abort", abort, { once: true });
+      if (signal?.aborted === true) abort();
+      // The loss of the connection ends the subscription too.
+      const gone = (): void => {
+        signal?.removeEventListener("abort", abort);
+        this.#subscriptions.delete(s.id);
+        s.finish(undefined);
+        resolve();
+      };
+      // The request comes first, so that what is given back does not come again.
+      if (this.#live === undefined) gone();
+      else this.#live.request("unsubscribe", { sub: s.id }, gone, gone);
+      s.leave();
+    });
     // The broker deletes an auto-delete queue with its last subscription: it is not to come back alone.
     const queue = this.#topology.queue(s.queue);
     if (queue?.fields.auto_delete === true && ![...this.#subscriptions.values()].some((other) => other.queue === s.queue)) {
@@ -534,7 +578,7 @@ export class Client {
     const take = (a: Answer): void => {
       if (a.op === "get_ok") got = { message: this.#delivery(a.header, a.payload, null, noAck), remaining: small(a.header.remaining) };
     };
-    const late = (): void => got.message?.nack();
+    const late = (): void => this.#supply.giveBack(got.message === null ? [] : [got.message]);
     await this.#call("get", () => ({ queue: this.#now(queue), no_ack: noAck }), o.signal, take, late);
     return got;
   }
@@ -606,14 +650,14 @@ export class Client {
         const s = this.#subscriptions.get(small(f.header.sub));
         if (s === undefined) return;
         this.#subscriptions.delete(s.id);
+        if (f.header.requeued) this.#discard(s);
         return s.finish(new CancelledError(f.header.msg, small(f.header.code)));
       }
       case "flow":
-        if (this.#paused !== f.header.pause) this.#tell(this.#options.onFlow, f.header.pause);
-        this.#paused = f.header.pause;
+        this.#setFlow(f.header.pause, small(f.header.upto));
         return this.#pump();
       case "error":
-        return this.#tell(this.#options.onError, new ServerError(f.header.msg, small(f.header.code)));
+        return this.#report(new ServerError(f.header.msg, small(f.header.code)));
       default: // nothing that a broker sends
     }
   }
@@ -623,6 +667,19 @@ export class Client {
     if (s === undefined) throw new ProtocolError(`delivery for unknown subscription ${m.sub}`);
     s.deliver(this.#delivery(m, payload, s, s.noAck));
   }
+
+  /** Forgets the buffered deliveries of a subscription, which the broker requeues by itself. */
+  #discard(s: Subscription): void {
+    for (const { tag } of s.discard()) this.#unacked.delete(tag);
+  }
+
+  #setFlow(paused: boolean, permitted = 0): void {
+    if (this.#paused !== paused) this.#tell(this.#options.onFlow, paused);
+    this.#paused = paused;
+    this.#permitted = permitted;
+  }
+
+  readonly #report = (error: FireError): void => this.#tell(this.#options.onError ?? ((e) => console.warn("firemq:", e.message)), error);
 
   /** Calls a function of the user's, apart from the work on frames: it may throw. */
   #tell<T>(fn: ((arg: T) => void) | undefined, arg: T): void {
@@ -742,11 +799,12 @@ export class Client {
     this.#lostBy = error;
     this.#unacked.clear();
     for (const s of this.#subscriptions.values()) {
-      if (s.ended) this.#subscriptions.delete(s.id);
-      else s.disconnected();
+      if (s.resumable) s.disconnected();
+      else this.#subscriptions.delete(s.id);
     }
     this.#seq = 0;
-    this.#paused = false;
+    this.#recovery?.stop();
+    this.#setFlow(false);
     if (!wasReady) return; // the attempt that is under way goes on to the next one
     // What was sent comes before what was not.
     const again = [...this.#unconfirmed.drain(), ...this.#waiting.drain()].filter((p) => !p.over);
@@ -763,8 +821,8 @@ export class Client {
   }
 
   /** Connects until it succeeds or the client is closed. */
-  async #return({ minDelay, maxDelay, maxAttempts }: { minDelay: number; maxDelay: number; maxAttempts: number }): Promise<void> {
-    const lostAt = Date.now();
+  async #return({ minDelay, maxDelay, maxAttempts, wait }: Record<keyof ReconnectOptions, number>): Promise<void> {
+    let refusal = ""; // of the last login that was reported
     for (let n = 0; ; n++) {
       if (n >= maxAttempts) {
         return this.#shut(new ClosedError(`no connection after ${n} attempts: ${this.#lostBy?.message}`, this.#lostBy), false);
@@ -775,17 +833,19 @@ export class Client {
       if (this.#over !== undefined) return;
       try {
         const c = await this.#attempt(this.#stop.signal);
-        await this.#restore(c, lostAt);
-        if (this.#live !== c) continue; // lost with the last answer
+        this.#recovery = new Recovery(c, { topology: this.#topology, subscriptions: this.#subscriptions, report: this.#report, minDelay, maxDelay, wait });
+        await this.#recovery.run();
+        if (this.#over !== undefined) return;
+        if (this.#live !== c) continue; // lost again
         return this.#restored(c);
       } catch (e) {
         if (this.#over !== undefined) return;
-        if (!(e instanceof FireError || e instanceof Lost)) throw e;
-        this.#lostBy = e instanceof Lost ? e.cause : e;
-        const live = this.#live;
-        if (live === undefined) continue;
-        live.destroy();
-        this.#lost(this.#lostBy);
+        if (!(e instanceof FireError)) throw e;
+        this.#lostBy = e;
+        if ((e.code === 403 || e.code === 530) && e.message !== refusal) {
+          refusal = e.message;
+          this.#report(e);
+        }
       }
     }
   }
@@ -801,36 +861,6 @@ export class Client {
       const timer = setTimeout(over, millis);
       signal.addEventListener("abort", over);
     });
-  }
-
-  /** Declares and subscribes again. What can't be is told to onError, and to the subscription. */
-  async #restore(c: Connection, lostAt: number): Promise<void> {
-    // While the broker has not noticed that the old connection is gone, what is exclusive belongs to it.
-    const patience = lostAt + 3000 * c.heartbeat;
-    const again = async <N extends Request>(op: N, fields: Fields<N>, refused?: (e: ServerError) => void): Promise<Answer | undefined> => {
-      try {
-        return await new Promise<Answer>((resolve, reject) => c.request(op, fields, resolve, reject));
-      } catch (e) {
-        if (!(e instanceof ServerError) || (e.code === 405 && Date.now() < patience)) throw e;
-        refused?.(e);
-        this.#tell(this.#options.onError, e);
-        return undefined;
-      }
-    };
-    const declareQueue = async (record: QueueRecord): Promise<void> => {
-      const answer = await again("declare_queue", record.fields);
-      if (answer === undefined) return;
-      const { name } = ok(answer);
-      if (name !== record.name) this.#topology.queueRenamed(record, name);
-    };
-    const subscribe = (s: Subscription): Promise<unknown> =>
-      again("subscribe", s.fields, (e) => {
-        this.#subscriptions.delete(s.id);
-        s.finish(new CancelledError(e.message, e.code));
-      });
-    await Promise.all([...this.#topology.exchanges().map((x) => again("declare_exchange", x)), ...this.#topology.queues().map(declareQueue)]);
-    await Promise.all(this.#topology.bindings().map((b) => again("bind", b)));
-    await Promise.all([...this.#subscriptions.values()].map(subscribe));
   }
 
   /** The connection is as the lost one was: what waited goes on. */
@@ -855,8 +885,8 @@ export class Client {
   async close(): Promise<void> {
     if (this.#over !== undefined) return;
     const live = this.#live;
-    this.#shut(new ClosedError(), true);
-    await live?.close();
+    this.#shut(new ClosedError(), true); // also removes the buffered deliveries from #unacked
+    await live?.close([...this.#unacked.keys()].map((tag) => tag - this.#base));
   }
 
   /** Everything that waits fails. own: because of close. */
@@ -865,6 +895,7 @@ export class Client {
     this.#ready = this.#live = undefined;
     clearTimeout(this.#sweep);
     this.#stop.abort();
+    this.#recovery?.stop();
     for (const p of [...this.#unconfirmed.drain(), ...this.#waiting.drain()]) this.#finish(p, error);
     for (const { fail, timer } of this.#waiters) {
       clearTimeout(timer);
@@ -877,10 +908,13 @@ export class Client {
   }
 }
 
+function frameSize(p: Spelt): number {
+  return p.bytes.length + 5 + 5 + 4 + 9; // op and hlen, the map's head, "seq" and its number
+}
+
 /** Checks that a publish fits in a frame. */
 function fits(p: Spelt, maxFrame: number): void {
-  const frame = p.bytes.length + 5 + 5 + 4 + 9; // op and hlen, the map's head, "seq" and its number
-  if (frame > maxFrame) throw new InvalidError(`a message of ${p.bytes.length} bytes exceeds the broker's maximum frame size of ${maxFrame}`);
+  if (frameSize(p) > maxFrame) throw new InvalidError(`a message of ${p.bytes.length} bytes exceeds the broker's maximum frame size of ${maxFrame}`);
 }
 
 /** The ok that a request is answered with that is no get. */

@@ -40,6 +40,7 @@ export interface Hello {
 }
 
 const maxRequests = 65_536; // that wait for an answer; beyond it the caller gets a FullError
+const maxHeld = 10_000; // tags that fit in a header
 const goodbyeMillis = 5_000;
 const language = "typescript";
 
@@ -102,7 +103,7 @@ export class Connection {
           auth: { mech: "plain", user: address.user, pass: address.password },
           heartbeat: hello.heartbeat,
           client,
-          caps: ["streams"],
+          caps: ["streams", "release", "flow-permits", "stream-id", "utf8"],
         });
       },
       received: (bytes) => this.#guarded(() => this.#receive(bytes)),
@@ -163,16 +164,24 @@ export class Connection {
    */
   request<N extends Request>(op: N, fields: Omit<Fields<N>, "rid">, done: (a: Answer) => void, fail: (e: Error) => void): void {
     if (this.#over !== undefined) return fail(new Lost(this.#over));
-    if (this.#requests.size >= maxRequests) return fail(new FullError(`${maxRequests} requests are awaiting a response`));
+    if (this.#requests.size >= maxRequests && op !== "unsubscribe") return fail(new FullError(`${maxRequests} requests are awaiting a response`));
     const rid = ++this.#rid;
     this.send(op, { ...fields, rid } as Fields<N>);
     this.#requests.set(rid, { op, done, fail });
   }
 
-  /** Says goodbye and waits until the broker has said it too, or for five seconds. */
-  async close(): Promise<void> {
+  /** Whether a request of one of these ops has no response yet. */
+  awaits(...ops: Request[]): boolean {
+    return [...this.#requests.values()].some(({ op }) => ops.includes(op));
+  }
+
+  /**
+   * Sends close and waits for the broker's, for up to five seconds. held are the unsettled deliveries that the
+   * application has received. The others do not count toward a delivery limit.
+   */
+  async close(held: number[]): Promise<void> {
     if (this.#over !== undefined) return;
-    this.send("close", { code: 200, msg: "" });
+    this.send("close", held.length <= maxHeld ? { code: 200, release: true, held } : { code: 200 });
     await new Promise<void>((resolve) => {
       const timer = setTimeout(resolve, goodbyeMillis);
       this.#leaving = () => {

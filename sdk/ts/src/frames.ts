@@ -39,7 +39,7 @@ export type OpName = keyof typeof Op;
 const names = new Map<number, OpName>(Object.entries(Op).map(([name, op]) => [op, name as OpName]));
 
 // An "offset" or a "start" has no zero value: 0 differs from an absent field.
-type Kind = "uint" | "str" | "bool" | "map" | "strs" | "offset" | "start";
+type Kind = "uint" | "str" | "bool" | "map" | "strs" | "uints" | "offset" | "start";
 
 const message = { exchange: "str", key: "str", props: "map", headers: "map" } as const;
 
@@ -49,10 +49,10 @@ const fields = {
   welcome: { ver: "uint", server: "map", conn_id: "str", heartbeat: "uint", max_frame: "uint", caps: "strs" },
   ping: {},
   pong: {},
-  close: { code: "uint", msg: "str" },
-  ok: { rid: "uint", name: "str", messages: "uint", consumers: "uint", empty: "bool", offset: "offset" },
+  close: { code: "uint", msg: "str", release: "bool", held: "uints" },
+  ok: { rid: "uint", name: "str", messages: "uint", consumers: "uint", empty: "bool", offset: "offset", stream_id: "uint" },
   error: { rid: "uint", code: "uint", msg: "str", fatal: "bool" },
-  flow: { pause: "bool" },
+  flow: { pause: "bool", upto: "uint" },
   declare_exchange: { rid: "uint", name: "str", type: "str", durable: "bool", auto_delete: "bool", internal: "bool", passive: "bool", args: "map" },
   delete_exchange: { rid: "uint", name: "str", if_unused: "bool" },
   declare_queue: { rid: "uint", name: "str", durable: "bool", exclusive: "bool", auto_delete: "bool", passive: "bool", args: "map" },
@@ -63,13 +63,13 @@ const fields = {
   publish: { seq: "uint", mandatory: "bool", persistent: "bool", ...message },
   confirm: { upto: "uint", seq: "uint", nack: "bool", code: "uint", msg: "str" },
   return: { seq: "uint", code: "uint", msg: "str", ...message },
-  subscribe: { rid: "uint", sub: "uint", queue: "str", credit: "uint", no_ack: "bool", exclusive: "bool", tag: "str", args: "map", offset: "start", name: "str" },
+  subscribe: { rid: "uint", sub: "uint", queue: "str", credit: "uint", no_ack: "bool", exclusive: "bool", tag: "str", args: "map", offset: "start", name: "str", stream_id: "uint" },
   unsubscribe: { rid: "uint", sub: "uint" },
   credit: { sub: "uint", credit: "uint" },
   deliver: { sub: "uint", tag: "uint", redelivered: "bool", offset: "offset", ...message },
-  cancelled: { sub: "uint", code: "uint", msg: "str" },
+  cancelled: { sub: "uint", code: "uint", msg: "str", requeued: "bool" },
   ack: { tag: "uint", multiple: "bool" },
-  nack: { tag: "uint", multiple: "bool", requeue: "bool" },
+  nack: { tag: "uint", multiple: "bool", requeue: "bool", unseen: "bool" },
   get: { rid: "uint", queue: "str", no_ack: "bool" },
   get_ok: { rid: "uint", tag: "uint", redelivered: "bool", remaining: "uint", ...message },
   update_secret: { rid: "uint", secret: "str" },
@@ -82,6 +82,7 @@ interface Types {
   bool: boolean;
   map: ValueMap;
   strs: string[];
+  uints: number[];
   offset: number | bigint | undefined;
   start: Value | undefined;
 }
@@ -200,6 +201,7 @@ function zeroOf(kind: Exclude<Kind, "offset" | "start">): Value {
     case "map":
       return {};
     case "strs":
+    case "uints":
       return [];
   }
 }
@@ -219,6 +221,8 @@ function is(v: Value, kind: Kind): boolean {
       return isMap(v);
     case "strs":
       return Array.isArray(v) && v.every((s) => typeof s === "string");
+    case "uints":
+      return Array.isArray(v) && v.every((n: Value) => is(n, "uint"));
   }
 }
 

@@ -1,7 +1,7 @@
 // Messages: what is published, and what is delivered.
 import { InvalidError } from "./errors.js";
 import { maxHeader, maxName } from "./frames.js";
-import { FormatError, type Value, type ValueMap, Writer } from "./msgpack.js";
+import { decode, FormatError, type Value, type ValueMap, Writer } from "./msgpack.js";
 
 /** What a message carries. A string is sent as UTF-8. */
 export type Body = string | Uint8Array | ArrayBuffer;
@@ -90,6 +90,8 @@ export interface Spelt {
   readonly entries: number; // of the header
   readonly header: number; // its bytes at the beginning of bytes
   readonly bytes: Uint8Array; // the header's entries, then the body
+  readonly queue: string | undefined; // the routing key, for the default exchange
+  readonly replyTo: string | undefined;
 }
 
 const utf8 = new TextEncoder();
@@ -119,7 +121,29 @@ export function spell(exchange: string, key: string, body: Body, o: PublishOptio
   const header = w.length;
   if (header > maxHeader - 64) throw new InvalidError(`properties and headers are larger than ${maxHeader} bytes`);
   w.bytes(bytesOf(body));
-  return { entries, header, bytes: w.written().slice() };
+  return { entries, header, bytes: w.written().slice(), queue: exchange === "" ? key : undefined, replyTo: o.properties?.replyTo };
+}
+
+/** Replaces the former name of a server-named queue in the routing key and in replyTo. */
+export function resolveAliases(p: Spelt, current: (name: string) => string): Spelt {
+  const queue = p.queue === undefined ? undefined : current(p.queue);
+  const replyTo = p.replyTo === undefined ? undefined : current(p.replyTo);
+  if (queue === p.queue && replyTo === p.replyTo) return p;
+  const w = scratch;
+  w.reset();
+  w.mapHead(p.entries);
+  w.bytes(p.bytes.subarray(0, p.header));
+  const fields = decode(w.written()) as Record<string, Value>;
+  if (queue !== p.queue) fields["key"] = queue!;
+  if (replyTo !== p.replyTo) fields["props"] = { ...(fields["props"] as ValueMap), reply_to: replyTo };
+  w.reset();
+  for (const [name, value] of Object.entries(fields)) {
+    w.string(name);
+    w.value(value);
+  }
+  const header = w.length;
+  w.bytes(p.bytes.subarray(p.header));
+  return { entries: p.entries, header, bytes: w.written().slice(), queue, replyTo };
 }
 
 function bytesOf(body: Body): Uint8Array {
@@ -129,10 +153,13 @@ function bytesOf(body: Body): Uint8Array {
   throw new InvalidError("the body must be a string, a Uint8Array or an ArrayBuffer");
 }
 
+/** The broker stores each of these characters as one byte that is not UTF-8. */
+const escapedByte = /[\u{10FE80}-\u{10FEFF}]/gu;
+
 /** Checks the length of a name. */
 export function short(s: string, what: string): string {
   if (typeof s !== "string") throw new InvalidError(`${what} must be a string`);
-  if (s.length > maxName || (3 * s.length > maxName && utf8.encode(s).length > maxName)) {
+  if (s.length > 2 * maxName || (3 * s.length > maxName && utf8.encode(s.replace(escapedByte, "?")).length > maxName)) {
     throw new InvalidError(`${what} is longer than ${maxName} bytes`);
   }
   return s;

@@ -14,7 +14,8 @@ export class FormatError extends Error {
 }
 
 const utf8 = new TextEncoder();
-const strictText = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+// A broker without the capability "utf8" can send other bytes, which must not make a message undeliverable.
+const text = new TextDecoder("utf-8", { ignoreBOM: true });
 
 const maxDepth = 72; // the protocol's 64 inside of headers, and what is around them
 const minInt64 = -(2n ** 63n);
@@ -369,11 +370,7 @@ class Reader {
   }
 
   #text(at: number, n: number): string {
-    try {
-      return strictText.decode(this.#bytes.subarray(at, at + n));
-    } catch {
-      throw new FormatError("a string is not UTF-8");
-    }
+    return text.decode(this.#bytes.subarray(at, at + n));
   }
 
   #array(n: number, depth: number): Value[] {

@@ -1,7 +1,7 @@
 // A subscription: the buffer between a connection and whoever receives, and the credit that fills it.
 import { CancelledError, ClosedError, type FireError, InvalidError } from "./errors.js";
 import { Deque } from "./deque.js";
-import type { Fields } from "./frames.js";
+import type { Fields, Header } from "./frames.js";
 import type { ValueMap } from "./msgpack.js";
 import { type Delivery, short } from "./message.js";
 import { encodeOffset, type Offset } from "./offset.js";
@@ -36,6 +36,23 @@ export interface Supply {
 }
 
 const defaultPrefetch = 100;
+// Awaiting a buffered message runs no I/O. After this long, a receiver waits for the event loop, so that the
+// acks and heartbeats of a synchronous handler are sent.
+const yieldMillis = 20;
+
+/** Runs fn in a later turn of the event loop. Browsers delay the timers of a background tab by a second. */
+function afterIO(fn: () => void): void {
+  if (typeof setImmediate === "function") {
+    setImmediate(fn);
+    return;
+  }
+  const { port1, port2 } = new MessageChannel();
+  port1.onmessage = () => {
+    port1.close();
+    fn();
+  };
+  port2.postMessage(null);
+}
 
 type Waiter = { resolve: (d: Delivery | undefined) => void; reject: (e: unknown) => void };
 
@@ -66,6 +83,10 @@ export class Subscription implements AsyncIterable<Delivery> {
   #processed = 0; // since the last grant
   #nextOffset: number | undefined; // in a stream
   readonly #unsettledOffsets = new Map<number, number>(); // by tag, oldest first
+  #streamId: number | bigint = 0;
+  #state: "subscribing" | "active" | "leaving" = "subscribing";
+  #servedAt = 0; // when a receiver last waited, in milliseconds
+  #serveScheduled = false;
   #end: { error: FireError | undefined; own: boolean } | undefined;
 
   /** @internal */
@@ -112,16 +133,39 @@ export class Subscription implements AsyncIterable<Delivery> {
 
   /** Takes a message, or waits for one and says who waits. */
   #take(waits: (w: Waiter) => void): Promise<Delivery | undefined> {
-    const d = this.#buffer.shift();
-    if (d !== undefined) {
-      if (this.noAck) this.processed();
-      return Promise.resolve(d);
+    if (this.#buffer.length > 0) {
+      if (this.#end !== undefined || Math.abs(Date.now() - this.#servedAt) < yieldMillis) return Promise.resolve(this.#shift());
+      this.#serveLater();
     }
     if (this.#end !== undefined) return this.#end.error === undefined ? Promise.resolve(undefined) : Promise.reject(this.#end.error);
     return new Promise((resolve, reject) => {
       const waiter = { resolve, reject };
       this.#waiters.add(waiter);
       waits(waiter);
+    });
+  }
+
+  #shift(): Delivery | undefined {
+    if (this.noAck) this.processed();
+    return this.#buffer.shift();
+  }
+
+  /** Hands buffered messages to the receivers that wait. */
+  #serve(): void {
+    for (const waiter of this.#waiters) {
+      if (this.#buffer.length === 0) return;
+      this.#waiters.delete(waiter);
+      this.#servedAt = Date.now();
+      waiter.resolve(this.#shift());
+    }
+  }
+
+  #serveLater(): void {
+    if (this.#serveScheduled) return;
+    this.#serveScheduled = true;
+    afterIO(() => {
+      this.#serveScheduled = false;
+      this.#serve();
     });
   }
 
@@ -182,8 +226,8 @@ export class Subscription implements AsyncIterable<Delivery> {
   }
 
   /**
-   * Ends the subscription. Messages that were not received yet go back to the queue; with noAck they can
-   * still be received. Those that were may still be acknowledged.
+   * Ends the subscription. Messages that were not received yet go back to the queue, and that does not count
+   * toward a delivery limit; with noAck they can still be received. Those that were may still be acknowledged.
    */
   async unsubscribe({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<void> {
     if (this.#end === undefined) await this.#supply.unsubscribe(this, signal);
@@ -191,20 +235,34 @@ export class Subscription implements AsyncIterable<Delivery> {
 
   // What is below is for the package alone.
 
-  /** Whether no more comes. @internal */
-  get ended(): boolean {
-    return this.#end !== undefined;
+  /** Whether a new connection must subscribe again. An unanswered request is resent by its caller. @internal */
+  get resumable(): boolean {
+    return this.#state === "active" && this.#end === undefined;
+  }
+
+  /** unsubscribe is sent. With noAck, the deliveries in transit must still be received. @internal */
+  leave(): void {
+    this.#state = "leaving";
+    if (!this.noAck) this.finish(undefined);
+  }
+
+  /** Removes and returns the buffered messages that the broker can deliver again. @internal */
+  discard(): Delivery[] {
+    return this.noAck ? [] : this.#buffer.drain();
   }
 
   /** The request on a new connection. Its credit is the prefetch, less what is buffered still. @internal */
   get fields(): Fields<"subscribe"> {
+    this.#processed = 0;
     // The stored offset of a name would take precedence.
     const resume = this.#nextOffset === undefined ? {} : { offset: this.#nextOffset, name: "" };
-    return { ...this.#asked, ...resume, queue: this.queue, credit: this.prefetch - this.#buffer.length };
+    return { ...this.#asked, ...resume, stream_id: this.#streamId, queue: this.queue, credit: this.prefetch - this.#buffer.length };
   }
 
   /** Records where a stream subscription starts. @internal */
-  started(offset: number | bigint | undefined): void {
+  started({ offset, stream_id }: Header<"ok">): void {
+    if (this.#state === "subscribing") this.#state = "active";
+    this.#streamId = stream_id;
     if (offset !== undefined) this.#nextOffset ??= Number(offset);
   }
 
@@ -221,12 +279,8 @@ export class Subscription implements AsyncIterable<Delivery> {
       if (!this.noAck) this.#unsettledOffsets.set(d.tag, d.offset);
     }
     if (this.#end !== undefined) return this.#supply.giveBack([d]);
-    for (const waiter of this.#waiters) {
-      this.#waiters.delete(waiter);
-      if (this.noAck) this.processed();
-      return waiter.resolve(d);
-    }
     this.#buffer.push(d);
+    this.#serve();
   }
 
   /** A delivery was settled or, with noAck, received. @internal */
@@ -242,14 +296,15 @@ export class Subscription implements AsyncIterable<Delivery> {
     this.#nextOffset = oldest;
     this.#unsettledOffsets.clear();
     this.#processed = 0;
-    if (!this.noAck) this.#buffer.drain();
+    this.discard();
   }
 
   /** Ends it: with an error, or quietly when it was unsubscribed. own: the client was closed here. @internal */
   finish(error: FireError | undefined, own = false): void {
     if (this.#end !== undefined) return;
     this.#end = { error, own };
-    if (!this.noAck && !(error instanceof CancelledError)) this.#supply.giveBack(this.#buffer.drain());
+    if (!(error instanceof CancelledError)) this.#supply.giveBack(this.discard());
+    this.#serve();
     for (const waiter of this.#waiters) {
       if (error === undefined) waiter.resolve(undefined);
       else waiter.reject(error);

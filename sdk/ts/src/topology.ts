@@ -8,6 +8,7 @@ export interface QueueRecord {
   fields: Declared<"declare_queue">; // with the name "" when the broker chooses it
   readonly first: string; // the name that it was given at first
   name: string; // the name now
+  readonly later: string[]; // the names after the first
 }
 
 interface BindingRecord {
@@ -18,7 +19,7 @@ interface BindingRecord {
 export class Topology {
   readonly #exchanges = new Map<string, Declared<"declare_exchange">>();
   readonly #queues = new Map<string, QueueRecord>(); // by first name
-  readonly #renamed = new Map<string, QueueRecord>(); // by the name now, if that is another
+  readonly #renamed = new Map<string, QueueRecord>(); // by each later name
   readonly #bindings = new Map<string, BindingRecord>();
 
   exchangeDeclared(fields: Declared<"declare_exchange">): void {
@@ -36,15 +37,15 @@ export class Topology {
       if (known.fields.name !== "") known.fields = fields; // else it is declared again under the name that it got
       return known;
     }
-    const record = { fields, first: name, name };
+    const record = { fields, first: name, name, later: [] };
     this.#queues.set(name, record);
     return record;
   }
 
   /** The broker chose another name. */
   queueRenamed(record: QueueRecord, name: string): void {
-    this.#renamed.delete(record.name);
     record.name = name;
+    record.later.push(name);
     this.#renamed.set(name, record);
   }
 
@@ -52,12 +53,12 @@ export class Topology {
     const record = this.queue(name);
     if (record !== undefined) {
       this.#queues.delete(record.first);
-      this.#renamed.delete(record.name);
+      for (const alias of record.later) this.#renamed.delete(alias);
     }
     this.#forget((b) => b.fields.queue === name || (record !== undefined && b.queue === record));
   }
 
-  /** The queue that has a name, or was given it at first. */
+  /** The queue that has a name, or had it. */
   queue(name: string): QueueRecord | undefined {
     return this.#queues.get(name) ?? this.#renamed.get(name);
   }
@@ -69,6 +70,15 @@ export class Topology {
 
   unbound(fields: Declared<"bind">): void {
     this.#bindings.delete(this.#key(fields));
+  }
+
+  hasBinding(fields: Declared<"bind">): boolean {
+    return this.#bindings.has(this.#key(fields));
+  }
+
+  /** Whether some queue has had several names. */
+  get hasAliases(): boolean {
+    return this.#renamed.size > 0;
   }
 
   exchanges(): Declared<"declare_exchange">[] {

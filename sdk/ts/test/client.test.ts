@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
+import v8 from "node:v8";
+import vm from "node:vm";
 
 import {
   CancelledError,
@@ -298,7 +300,7 @@ test("credit is granted by eighths, exactly", async (t) => {
   const { c, p } = await connected(t);
   const subscribing = c.subscribe("q", { prefetch: 20, exclusive: true, tag: "w", args: { "x-priority": 1 } });
   const { rid, ...asked } = await p.grant("subscribe");
-  assert.deepEqual(asked, { sub: 1, queue: "q", credit: 20, no_ack: false, exclusive: true, tag: "w", name: "", args: { "x-priority": 1 } });
+  assert.deepEqual(asked, { sub: 1, queue: "q", credit: 20, no_ack: false, exclusive: true, tag: "w", name: "", stream_id: 0, args: { "x-priority": 1 } });
   const s = await subscribing;
   p.deliver(1, "a", "b", "c", "d", "e");
   const got = [];
@@ -307,7 +309,7 @@ test("credit is granted by eighths, exactly", async (t) => {
   got[1]!.ack(); // settled: nothing
   assert.deepEqual((await p.expect("ack")).header, { tag: 2, multiple: false });
   got[0]!.nack();
-  assert.deepEqual((await p.expect("nack")).header, { tag: 1, multiple: false, requeue: true });
+  assert.deepEqual((await p.expect("nack")).header, { tag: 1, multiple: false, requeue: true, unseen: false });
   await p.settled();
   got[3]!.ackUpTo();
   assert.deepEqual((await p.expect("ack")).header, { tag: 4, multiple: true });
@@ -351,9 +353,9 @@ test("leaving a loop unsubscribes and gives the rest back", async (t) => {
   })();
   await p.expect("ack");
   const { rid } = (await p.expect("unsubscribe")).header;
-  assert.deepEqual((await p.expect("nack")).header, { tag: 2, multiple: false, requeue: true });
+  assert.deepEqual((await p.expect("nack")).header, { tag: 2, multiple: false, requeue: true, unseen: true });
   p.deliver(1, "c"); // was on its way
-  assert.deepEqual((await p.expect("nack")).header, { tag: 3, multiple: false, requeue: true });
+  assert.deepEqual((await p.expect("nack")).header, { tag: 3, multiple: false, requeue: true, unseen: true });
   p.send("ok", { rid });
   await loop;
   assert.equal(await s.receive(), undefined);
@@ -416,9 +418,9 @@ test("calls that are given up are undone", async (t) => {
   p.send("ok", { rid: subscribe.rid });
   p.send("deliver", { sub: subscribe.sub, tag: 2 }, "n");
   p.send("ok", { rid: declare.rid, name: "q" });
-  assert.deepEqual((await p.expect("nack")).header, { tag: 1, multiple: false, requeue: true });
+  assert.deepEqual((await p.expect("nack")).header, { tag: 1, multiple: false, requeue: true, unseen: true });
   assert.equal((await p.expect("unsubscribe")).header.sub, subscribe.sub);
-  assert.deepEqual((await p.expect("nack")).header, { tag: 2, multiple: false, requeue: true });
+  assert.deepEqual((await p.expect("nack")).header, { tag: 2, multiple: false, requeue: true, unseen: true });
 });
 
 test("errors that are no call's are told", async (t) => {
@@ -580,13 +582,11 @@ test("what is exclusive is waited for while the broker has not noticed the loss"
   await p.grant("declare_queue", { name: "mine" });
   await declaring;
   p.drop();
-  for (let i = 0; i < 3; i++) {
-    const again = await b.accept();
-    const { rid } = (await again.expect("declare_queue")).header;
-    again.send("error", { rid, code: 405, msg: "RESOURCE_LOCKED" });
-    await again.gone;
-  }
   const last = await b.accept();
+  for (let i = 0; i < 3; i++) {
+    const { rid } = (await last.expect("declare_queue")).header;
+    last.send("error", { rid, code: 405, msg: "RESOURCE_LOCKED" });
+  }
   await last.grant("declare_queue", { name: "mine" });
   const purging = c.purgeQueue("mine");
   await last.grant("purge_queue");
@@ -694,4 +694,64 @@ test("a reconnection uses the last secret that the broker has not refused", asyn
   await assert.rejects(refused, ServerError);
   p.drop();
   assert.equal((await b.accept()).hello?.auth["pass"], "second");
+});
+
+// ---- Workers
+
+test("a synchronous handler's ack is sent before the buffer is empty", async (t) => {
+  const { c, p } = await connected(t);
+  const subscribing = c.subscribe("q");
+  p.deliver((await p.grant("subscribe")).sub, ...Array.from({ length: 50 }, String));
+  const s = await subscribing;
+  await p.settled();
+  t.mock.timers.enable({ apis: ["Date"], now: Date.now() });
+  for (let handled = 0; p.waiting === 0; handled++) {
+    assert.ok(handled < 50, "the broker has received nothing");
+    (await s.receive())!.ack();
+    t.mock.timers.tick(800);
+  }
+  await p.expect("ack");
+});
+
+test("publishAll waits at maxPendingBytes", async (t) => {
+  const { c, p } = await connected(t, { maxPendingBytes: 2500 });
+  const all = c.publishAll(Array.from({ length: 9 }, () => ({ body: new Uint8Array(1000) })));
+  for (let n = 0; n < 9; n++) p.send("confirm", { upto: (await p.expect("publish")).header.seq });
+  assert.equal(await all, 9);
+});
+
+test("publishes that are aborted during a pause release their memory", async (t) => {
+  const { c, p } = await connected(t);
+  p.send("flow", { pause: true });
+  await p.settled();
+  v8.setFlagsFromString("--expose-gc");
+  const collect = vm.runInNewContext("gc") as () => void;
+  const body = new Uint8Array(500_000);
+  for (let n = 0; n < 400; n++) {
+    const timeout = new AbortController();
+    const publish = c.publish("", "q", body, { signal: timeout.signal });
+    timeout.abort();
+    await assert.rejects(publish);
+  }
+  collect();
+  collect(); // completes the first one's release of buffers
+  assert.ok(process.memoryUsage().arrayBuffers < 64 << 20);
+});
+
+test("the loss of the connection ends a pause", async (t) => {
+  const flows: boolean[] = [];
+  const { b, p } = await connected(t, { onFlow: (paused) => flows.push(paused) });
+  p.send("flow", { pause: true });
+  await p.settled();
+  p.drop();
+  await b.accept();
+  assert.deepEqual(flows, [true, false]);
+});
+
+test("an error without a callback is logged", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {});
+  const { p } = await connected(t, { onError: undefined });
+  p.send("error", { code: 406, msg: "unknown delivery tag" });
+  await p.settled();
+  assert.deepEqual(warn.mock.calls[0]?.arguments, ["firemq:", "unknown delivery tag"]);
 });

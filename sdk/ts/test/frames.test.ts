@@ -98,7 +98,7 @@ test("a frame over the limit is refused as soon as its length is known", () => {
 
 test("what is decoded has every field", () => {
   const { header } = decodeFrame(bytes("0600000000")) as Extract<Frame, { op: "ok" }>;
-  assert.deepEqual(header, { rid: 0, name: "", messages: 0, consumers: 0, empty: false });
+  assert.deepEqual(header, { rid: 0, name: "", messages: 0, consumers: 0, stream_id: 0, empty: false });
 });
 
 // A broken frame is refused, or means something; it never makes anything else happen.

@@ -89,11 +89,15 @@ test("every strict prefix is refused", () => {
 });
 
 test("lies about lengths, unknown types and depth are refused", () => {
-  for (const bytes of ["c1", "d40901", "d6ff00000001", "dd7fffffff", "df7fffffff", "db7fffffff", "c67fffffff", "a1ff", "810101", "0000"]) {
+  for (const bytes of ["c1", "d40901", "d6ff00000001", "dd7fffffff", "df7fffffff", "db7fffffff", "c67fffffff", "810101", "0000"]) {
     assert.throws(() => decode(unhex(bytes)), FormatError, bytes);
   }
   assert.throws(() => decode(new Uint8Array(100_000).fill(0x91)), FormatError);
   let deep: Value = 1;
   for (let i = 0; i < 100; i++) deep = [deep];
   assert.throws(() => encode(deep), FormatError);
+});
+
+test("a string that is not UTF-8 is still decoded", () => {
+  assert.equal(decode(Uint8Array.of(0xa2, 0xff, 0x61)), "\uFFFDa");
 });
