@@ -51,7 +51,7 @@ class Driver:
         match op:
             case "info":
                 sdk = {"name": "firemq-python", "version": firemq.__version__, "lang": "python"}
-                return {**sdk, "features": ["reconnect", "streams"]}
+                return {**sdk, "features": ["reconnect", "streams", "contract"]}
             case "errors":
                 errors = [self.errors.pop(0) for _ in range(len(self.errors))]
                 return {"errors": [{"code": e.code, "message": str(e)} for e in errors]}

@@ -4,6 +4,7 @@ import asyncio
 import json
 import ssl
 import sys
+import time
 from urllib.request import Request, urlopen
 from datetime import date
 
@@ -202,3 +203,18 @@ async def test_a_reconnection_uses_the_last_secret_that_was_not_refused(broker, 
             await client.update_secret("wrong")
         proxy.cut()
         await asyncio.wait_for(reconnected.wait(), 30)
+
+
+async def test_a_synchronous_handler_sends_its_acks(url, client, queue):
+    client.publish_all(Message("", queue, "job") for _ in range(9))
+    async with await connect_async(url) as worker:
+        jobs = await worker.subscribe(queue, prefetch=8)
+        await worker.declare_queue(queue, passive=True)  # its response follows the deliveries
+        first = await jobs.receive()
+        time.sleep(0.05)  # the handler's work
+        first.ack()
+        await jobs.receive()
+        # The event loop stays blocked, so the ninth message leaves only if the ack was sent.
+        deadline = time.monotonic() + 60
+        while client.declare_queue(queue, passive=True).messages:
+            assert time.monotonic() < deadline

@@ -279,8 +279,7 @@ class AsyncClient(BaseClient):
 
         def requeue_if_abandoned() -> None:
             if abandoned and delivery:
-                with suppress(ClosedError):
-                    delivery.nack()
+                self._session.release(delivery.tag)
 
         def accept(reply: Frame) -> None:
             nonlocal delivery

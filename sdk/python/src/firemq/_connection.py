@@ -13,6 +13,7 @@ from ._url import Address
 VERSION = "0.1.0"
 MAX_REQUESTS = 65_536
 _HIGH_WATER = 256 << 10  # queued bytes at which publishes wait, so that acks can overtake them
+_MAX_HELD = 10_000  # tags that fit in a header
 _CLOSE_TIMEOUT = 5.0
 
 OnReply: TypeAlias = Callable[[Frame], object]
@@ -35,7 +36,7 @@ class Connection:
         self._on_frame = on_frame
         self._on_writable = on_writable
         self._on_lost = on_lost
-        self._requests: dict[int, tuple[Reply, OnReply | None]] = {}
+        self._requests: dict[int, tuple[Reply, OnReply | None, Op]] = {}
         self._last_request = 0
         self._output: list[bytes] = []
         self._output_bytes = 0
@@ -58,7 +59,7 @@ class Connection:
             "auth": {"mech": "external"} if settings.certificate_login else plain,
             "heartbeat": settings.heartbeat,
             "client": client,
-            "caps": ["streams"],
+            "caps": ["streams", "release", "flow-permits", "stream-id", "utf8"],
         }
         try:
             self.send(Op.HELLO, hello)
@@ -92,11 +93,22 @@ class Connection:
             raise FullError(f"{MAX_REQUESTS} requests are awaiting a response")
         self._last_request += 1
         self.send(op, {"rid": self._last_request, **header})
-        self._requests[self._last_request] = reply, on_reply
+        self._requests[self._last_request] = reply, on_reply, op
         return reply
 
-    async def close(self) -> None:
-        self.send(Op.CLOSE, {"code": 200})
+    def awaits(self, *ops: Op) -> bool:
+        """Whether a request of one of these ops has no response yet."""
+        return any(op in ops for _, _, op in self._requests.values())
+
+    def start(self, job: Callable[[], Awaitable[None]]) -> None:
+        """Run a job until it or the connection ends."""
+        if not self.error:
+            self._tasks.append(asyncio.create_task(self._run(job)))
+
+    async def close(self, held: list[int]) -> None:
+        """Only the deliveries in held, which the application received, count toward a limit."""
+        release = {"release": True, "held": held} if len(held) <= _MAX_HELD else {}
+        self.send(Op.CLOSE, {"code": 200, **release})
         self._close_sent = True
         try:
             await asyncio.wait(self._tasks, timeout=_CLOSE_TIMEOUT)
@@ -111,7 +123,7 @@ class Connection:
         for task in self._tasks:
             task.cancel()
         self._handshake_done.set()
-        for reply, _ in self._requests.values():
+        for reply, _, _ in self._requests.values():
             if not reply.done():
                 reply.set_result(ClosedError(str(error), error))
         self._requests.clear()
@@ -178,7 +190,7 @@ class Connection:
             self.welcome = header
             self._transport.set_frame_limit(header["max_frame"])
             if header["heartbeat"]:
-                self._tasks.append(asyncio.create_task(self._run(self._heartbeat)))
+                self.start(self._heartbeat)
             self._handshake_done.set()
         else:
             raise ProtocolError(f"expected a version 1 welcome, received op {op:#x}")
@@ -187,7 +199,7 @@ class Connection:
         rid = frame.header["rid"]
         if rid not in self._requests:
             raise ProtocolError(f"response to unknown request {rid}")
-        reply, on_reply = self._requests[rid]
+        reply, on_reply, _ = self._requests[rid]
         result: Frame | FireError = frame
         if frame.op == Op.ERROR:
             result = ServerError(frame.header["msg"], frame.header["code"])

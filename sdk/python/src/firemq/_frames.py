@@ -61,9 +61,9 @@ _SCHEMAS: dict[int, Header] = {
     Op.PING: {},
     Op.PONG: {},
     Op.CLOSE: _fields("code", "msg"),
-    Op.OK: _fields("rid messages consumers offset", "name", "empty"),
+    Op.OK: _fields("rid messages consumers offset stream_id", "name", "empty"),
     Op.ERROR: _fields("rid code", "msg", "fatal"),
-    Op.FLOW: _fields(bools="pause"),
+    Op.FLOW: _fields("upto", bools="pause"),
     Op.DECLARE_EXCHANGE: _fields(
         "rid", "name type", "durable auto_delete internal passive", "args"
     ),
@@ -76,14 +76,14 @@ _SCHEMAS: dict[int, Header] = {
     Op.PUBLISH: _fields("seq", bools="mandatory persistent") | _MESSAGE,
     Op.CONFIRM: _fields("upto seq code", "msg", "nack"),
     Op.RETURN: _fields("seq code", "msg") | _MESSAGE,
-    Op.SUBSCRIBE: _fields("rid sub credit", "queue tag name", "no_ack exclusive", "args")
+    Op.SUBSCRIBE: _fields("rid sub credit stream_id", "queue tag name", "no_ack exclusive", "args")
     | {"offset": object},
     Op.UNSUBSCRIBE: _fields("rid sub"),
     Op.CREDIT: _fields("sub credit"),
     Op.DELIVER: _fields("sub tag offset", bools="redelivered") | _MESSAGE,
-    Op.CANCELLED: _fields("sub code", "msg"),
+    Op.CANCELLED: _fields("sub code", "msg", "requeued"),
     Op.ACK: _fields("tag", bools="multiple"),
-    Op.NACK: _fields("tag", bools="multiple requeue"),
+    Op.NACK: _fields("tag", bools="multiple requeue unseen"),
     Op.GET: _fields("rid", "queue", "no_ack"),
     Op.GET_OK: _fields("rid tag remaining", bools="redelivered") | _MESSAGE,
     Op.UPDATE_SECRET: _fields("rid", "secret"),
@@ -140,7 +140,7 @@ def decode(data: bytes) -> Frame | None:
 
 
 def _read_fields(packed: bytes, schema: Header, header: Header) -> None:
-    # Invalid UTF-8 from another publisher must not make a message undeliverable.
+    # Invalid UTF-8 from a broker without the capability utf8 must not make a message undeliverable.
     reader = msgpack.Unpacker(max_buffer_size=len(packed), unicode_errors="replace")
     reader.feed(packed)
     for _ in range(reader.read_map_header()):

@@ -11,9 +11,11 @@ from ._errors import FireError, FullError, InvalidError, NackedError, Unroutable
 from ._frames import Header
 from ._message import with_sequence
 from ._options import Settings
+from ._topology import Topology
 from ._values import check_int
 
 F = TypeVar("F")
+_MAX_PERMITTED = 128 << 10  # the largest frame, with its length, that a pause can permit
 
 
 @dataclass(slots=True)
@@ -25,8 +27,12 @@ class _Publish:
 
 
 class Publisher:
-    def __init__(self, settings: Settings, wait: float, expired: Callable[[], FireError]) -> None:
+    def __init__(
+        self, settings: Settings, topology: Topology, wait: float, expired: Callable[[], FireError]
+    ) -> None:
         self.paused = False
+        self.permitted = 0  # the last sequence number that may be published despite the pause
+        self._topology = topology
         self._settings = settings
         self._wait = wait
         self._expired = expired
@@ -53,7 +59,9 @@ class Publisher:
 
     def flush(self) -> None:
         connection = self._connection
-        while connection and self._unsent and connection.writable and not self.paused:
+        while connection and self._unsent and connection.writable:
+            if self.paused and not self._next_is_permitted():
+                return
             future, publish = self._unsent.popitem(last=False)
             future.remove_done_callback(self._withdraw)
             size, limit = len(publish.frame), connection.welcome["max_frame"]
@@ -65,7 +73,12 @@ class Publisher:
             else:
                 self._seq += 1
                 self._sent[self._seq] = publish
-                connection.send_encoded(with_sequence(publish.frame, self._seq))
+                frame = with_sequence(publish.frame, self._seq)
+                connection.send_encoded(self._topology.resolve_aliases(frame))
+
+    def _next_is_permitted(self) -> bool:
+        frame = next(iter(self._unsent.values())).frame
+        return self._seq < self.permitted and len(frame) + 4 <= _MAX_PERMITTED
 
     def on_return(self, header: Header) -> None:
         if publish := self._sent.get(header["seq"]):
@@ -115,6 +128,7 @@ class Publisher:
         """Drop an unsent publish that was cancelled or has waited too long for a connection."""
         if publish := self._unsent.pop(future, None):
             self._finish(publish, self._expired())
+            self.flush()  # it may have been too large for a permit
 
     def _finish(self, publish: _Publish, error: FireError | None) -> None:
         self._bytes -= len(publish.frame)

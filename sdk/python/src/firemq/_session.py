@@ -9,10 +9,9 @@ import random
 import ssl
 import threading
 from collections import OrderedDict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import TypeAlias
 
 from ._connection import MAX_REQUESTS, Connection, OnReply, Reply
 from ._errors import (
@@ -28,15 +27,13 @@ from ._frames import Frame, Header, Op, ProtocolError
 from ._message import Delivery
 from ._options import Reconnect, Settings
 from ._publisher import Publisher
+from ._recovery import Recovery
 from ._subscription import Consumer
-from ._topology import QueueRecord, Topology
+from ._topology import Topology
 from ._transport import dial
 from ._url import Address, parse_urls
 
 log = logging.getLogger("firemq")
-
-_RESTORE_BATCH = 1024
-_Request: TypeAlias = tuple[Header, OnReply | None]
 
 
 class Session:
@@ -58,7 +55,7 @@ class Session:
         self.pid = os.getpid()
 
         self.topology = Topology()
-        self.publisher = Publisher(settings, self._policy.wait, self._wait_expired)
+        self.publisher = Publisher(settings, self.topology, self._policy.wait, self._wait_expired)
         self.consumers: dict[int, Consumer] = {}
         # Application tags are wire tags plus _tag_base, so that they never repeat.
         self._tag_base = self._last_tag = 0
@@ -79,9 +76,12 @@ class Session:
 
     async def close(self) -> None:
         connection = self._connection
+        for consumer in self.consumers.values():
+            self._discard_buffer(consumer)
+        held = [tag - self._tag_base for tag in self._unsettled]
         self._shut_down(None)
         if connection:
-            await connection.close()
+            await connection.close(held)
 
     def check_process(self) -> None:
         if os.getpid() != self.pid:
@@ -140,22 +140,32 @@ class Session:
             if consumer:
                 consumer.replenish()
 
+    def release(self, tag: int) -> None:
+        """Requeue a delivery that the application never received."""
+        if self._unsettled.pop(tag, None):
+            self.send(Op.NACK, {"tag": tag - self._tag_base, "requeue": True, "unseen": True})
+
+    def _discard_buffer(self, consumer: Consumer) -> None:
+        """Forget the buffered deliveries that the broker requeues by itself."""
+        while consumer.buffer and not consumer.no_ack:
+            self._unsettled.pop(consumer.buffer.popleft().tag, None)
+
     def unsubscribe(self, consumer: Consumer) -> Reply | None:
         if consumer.ended or consumer.unsubscribing:
             return None
         consumer.unsubscribing = True
         if self._connection is None:
-            self._remove(consumer)
+            self.remove_consumer(consumer)
             return None
         # The request goes first, so that requeued messages do not return to this consumer.
         reply = self._connection.request(
-            Op.UNSUBSCRIBE, {"sub": consumer.id}, lambda _: self._remove(consumer)
+            Op.UNSUBSCRIBE, {"sub": consumer.id}, lambda _: self.remove_consumer(consumer)
         )
         if not consumer.no_ack:  # no_ack deliveries in transit cannot be requeued
             consumer.end()
         return reply
 
-    def _remove(self, consumer: Consumer, error: FireError | None = None) -> None:
+    def remove_consumer(self, consumer: Consumer, error: FireError | None = None) -> None:
         self.consumers.pop(consumer.id, None)
         consumer.end(error)
         queue = consumer.queue
@@ -176,14 +186,17 @@ class Session:
         elif op == Op.RETURN:
             self.publisher.on_return(header)
         elif op == Op.CANCELLED and (consumer := self.consumers.get(header["sub"])):
-            self._remove(consumer, CancelledError(header["msg"], header["code"]))
+            if header["requeued"]:
+                self._discard_buffer(consumer)
+            self.remove_consumer(consumer, CancelledError(header["msg"], header["code"]))
         elif op == Op.FLOW:
-            self._set_paused(header["pause"])
+            self._set_paused(header["pause"], header["upto"])
             self.publisher.flush()
         elif op == Op.ERROR:
-            self._report(ServerError(header["msg"], header["code"]))
+            self.report(ServerError(header["msg"], header["code"]))
 
-    def _set_paused(self, paused: bool) -> None:
+    def _set_paused(self, paused: bool, permitted: int = 0) -> None:
+        self.publisher.permitted = permitted
         if self.publisher.paused != paused:
             self.publisher.paused = paused
             self._notify(self.settings.on_flow, paused)
@@ -192,7 +205,7 @@ class Session:
         if callback:  # deferred, so that an exception in it cannot corrupt the session
             self.loop.call_soon(callback, *args)
 
-    def _report(self, error: FireError) -> None:
+    def report(self, error: FireError) -> None:
         self._notify(self.settings.on_error or partial(log.warning, "broker error: %s"), error)
 
     def _closed_error(self) -> ClosedError:
@@ -273,9 +286,9 @@ class Session:
         self._tag_base = self._last_tag
         for consumer in list(self.consumers.values()):
             if consumer.unsubscribing:
-                self._remove(consumer)
-            elif not consumer.no_ack:
-                consumer.buffer.clear()
+                self.remove_consumer(consumer)
+            else:
+                self._discard_buffer(consumer)
         if self.ready is None:
             return  # the attempt in progress handles the failure
         self.ready = None
@@ -290,20 +303,22 @@ class Session:
             self._shut_down(ClosedError(f"the connection was lost: {error}", error))
 
     async def _reconnect(self) -> None:
-        policy, lost_at = self._policy, self.loop.time()
+        policy = self._policy
         ceiling, refusal = policy.min_delay, ""
         for _ in itertools.islice(itertools.count(), policy.max_attempts):
             await asyncio.sleep(random.uniform(policy.min_delay, ceiling))
             ceiling = max(policy.min_delay, min(2 * ceiling, policy.max_delay))
             try:
                 connection = await self._connect_any()
-                await self._restore(connection, lost_at)
+                await Recovery(self, connection, policy).run()
                 self._activate(connection)
             except FireError as error:
                 # A refusal, such as an expired token, rarely ends without intervention.
                 is_new = isinstance(error, ServerError) and str(error) != refusal
                 if is_new:
                     refusal = str(error)
+                    if error.code in (403, 530):
+                        self._notify(self.settings.on_error, error)
                 log.log(logging.WARNING if is_new else logging.INFO, "cannot reconnect: %s", error)
                 self._last_error = error
                 if self._connection:
@@ -313,35 +328,6 @@ class Session:
                 return
         reason = f"no connection after {policy.max_attempts} attempts: {self._last_error}"
         self._shut_down(ClosedError(reason, self._last_error))
-
-    async def _restore(self, connection: Connection, lost_at: float) -> None:
-        # The old connection keeps its exclusive queues until the broker notices that it is gone.
-        locked_until = lost_at + 3 * (connection.welcome["heartbeat"] or 10)
-        topology = self.topology
-
-        async def replay(op: Op, requests: Iterable[_Request]) -> None:
-            sent = ((header, connection.request(op, header, done)) for header, done in requests)
-            while batch := list(itertools.islice(sent, _RESTORE_BATCH)):
-                for header, reply in batch:
-                    result = await reply
-                    if isinstance(result, Frame):
-                        continue
-                    locked = result.code == 405 and self.loop.time() < locked_until
-                    if locked or isinstance(result, ClosedError):
-                        raise result
-                    self._report(result)
-                    if op == Op.SUBSCRIBE and (consumer := self.consumers.get(header["sub"])):
-                        self._remove(consumer, CancelledError(str(result), result.code))
-
-        def rename(queue: QueueRecord) -> OnReply:
-            return lambda reply: topology.rename_queue(queue, reply.header["name"])
-
-        await replay(Op.DECLARE_EXCHANGE, [(x, None) for x in topology.exchanges.values()])
-        queues = [(queue.declaration, rename(queue)) for queue in topology.queues.values()]
-        await replay(Op.DECLARE_QUEUE, queues)
-        await replay(Op.BIND, [(binding, None) for binding in topology.bindings()])
-        active = (c for c in list(self.consumers.values()) if not c.unsubscribing)
-        await replay(Op.SUBSCRIBE, ((c.subscribe_request(), c.on_subscribed) for c in active))
 
     def _shut_down(self, failure: ClosedError | None) -> None:
         if self.closed.is_set():

@@ -3,6 +3,7 @@
 import asyncio
 import builtins
 import math
+import time
 from collections import deque
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
@@ -16,6 +17,11 @@ from ._values import Value, check_int
 
 if TYPE_CHECKING:
     from ._session import Session
+
+# Taking a buffered message runs no I/O. After this many seconds, a receiver yields to the event
+# loop, so that the acks and heartbeats of a synchronous handler are sent.
+_YIELD_AFTER = 0.02
+_YIELD_ROUNDS = 3  # a timer or a read wakes a task, and that task wakes the writer
 
 Offset: TypeAlias = str | int | datetime | timedelta
 """A stream position: "first", "last", "next", an offset, a time, or an age such as "1h"."""
@@ -58,6 +64,7 @@ class Consumer:
         return request
 
     def on_subscribed(self, reply: Frame) -> None:
+        self._request["stream_id"] = reply.header["stream_id"]
         if reply.header["offset"] is not None:
             self.resume_offset = reply.header["offset"]
 
@@ -65,7 +72,7 @@ class Consumer:
         if delivery.offset is not None:
             self.resume_offset = delivery.offset + 1
         if self.ended:
-            delivery.nack()
+            self._session.release(delivery.tag)
         else:
             self.buffer.append(delivery)
             self.changed.set()
@@ -83,8 +90,7 @@ class Consumer:
         self.changed.set()
         if not self.no_ack and not isinstance(error, CancelledError):
             while self.buffer:
-                tag = self.buffer.popleft().tag
-                self._session.apply_settlement(Op.NACK, {"tag": tag, "requeue": True})
+                self._session.release(self.buffer.popleft().tag)
 
 
 class AsyncSubscription:
@@ -97,6 +103,7 @@ class AsyncSubscription:
     def __init__(self, session: "Session", consumer: Consumer) -> None:
         self._session = session
         self._consumer = consumer
+        self._yielded_at = 0.0
 
     @property
     def queue(self) -> str:
@@ -106,6 +113,10 @@ class AsyncSubscription:
     async def receive(self, timeout: float | None = None) -> Delivery | None:
         """Wait for a message, or return None after unsubscribe(). A timeout loses no message."""
         consumer = self._consumer
+        if consumer.buffer and time.monotonic() - self._yielded_at > _YIELD_AFTER:
+            for _ in range(_YIELD_ROUNDS):
+                await asyncio.sleep(0)
+            self._yielded_at = time.monotonic()
         if not consumer.buffer:
             try:
                 async with asyncio.timeout(timeout):

@@ -1,8 +1,8 @@
 """The declarations to restore after a reconnection."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from ._frames import Header
+from ._frames import Header, decode, encode
 
 
 @dataclass
@@ -10,6 +10,7 @@ class QueueRecord:
     declaration: Header  # its name is empty for a server-named queue
     original_name: str
     name: str
+    later_names: list[str] = field(default_factory=list)
 
 
 class Queue:
@@ -22,18 +23,22 @@ class Queue:
 
     @property
     def name(self) -> str:
-        """The current name. A server-named queue gets a new one after a reconnection."""
+        """The current name. A server-named queue can get a new one after a reconnection."""
         return self._record.name
 
     def __repr__(self) -> str:
         return f"<Queue {self.name!r} messages={self.messages} consumers={self.consumers}>"
 
 
+def _binding_key(binding: Header) -> str:
+    return repr(binding | {"args": sorted(binding["args"].items())})
+
+
 class Topology:
     def __init__(self) -> None:
         self.exchanges: dict[str, Header] = {}
         self.queues: dict[str, QueueRecord] = {}  # by original name
-        self._renamed: dict[str, QueueRecord] = {}  # by current name
+        self._renamed: dict[str, QueueRecord] = {}  # by each later name
         self._bindings: dict[str, Header] = {}  # these refer to queues by original name
 
     def find(self, name: str) -> QueueRecord:
@@ -47,13 +52,15 @@ class Topology:
         self.queues[record.original_name] = record
 
     def rename_queue(self, record: QueueRecord, name: str) -> None:
-        self._renamed.pop(record.name, None)
-        record.name = name
-        self._renamed[name] = record
+        if name != record.name:
+            record.name = name
+            record.later_names.append(name)
+            self._renamed[name] = record
 
     def remove_queue(self, record: QueueRecord) -> None:
         self.queues.pop(record.original_name, None)
-        self._renamed.pop(record.name, None)
+        for name in record.later_names:
+            self._renamed.pop(name, None)
         self._remove_bindings("queue", record.original_name)
 
     def remove_exchange(self, name: str) -> None:
@@ -62,7 +69,7 @@ class Topology:
         self._remove_bindings("to_exchange", name)
 
     def set_binding(self, binding: Header, bound: bool) -> None:
-        key = repr(binding | {"args": sorted(binding["args"].items())})
+        key = _binding_key(binding)
         if bound:
             self._bindings[key] = binding
         else:
@@ -72,8 +79,23 @@ class Topology:
         return binding | {"queue": self.find(binding["queue"]).name}
 
     def bindings(self) -> list[Header]:
-        return [self.resolve(binding) for binding in self._bindings.values()]
+        return list(self._bindings.values())
 
-    def _remove_bindings(self, field: str, name: str) -> None:
+    def has_binding(self, binding: Header) -> bool:
+        return _binding_key(binding) in self._bindings
+
+    def resolve_aliases(self, publish: bytes) -> bytes:
+        """Replace the former name of a server-named queue in the routing key and in reply_to."""
+        frame = decode(publish) if self._renamed and b"amq.gen-" in publish else None
+        if frame is None:
+            return publish
+        header, props = frame.header, frame.header["props"]
+        if not header["exchange"]:
+            header["key"] = self.find(header["key"]).name
+        if "reply_to" in props:
+            props["reply_to"] = self.find(props["reply_to"]).name
+        return encode(*frame)
+
+    def _remove_bindings(self, end: str, name: str) -> None:
         if name:
-            self._bindings = {key: b for key, b in self._bindings.items() if b[field] != name}
+            self._bindings = {key: b for key, b in self._bindings.items() if b[end] != name}

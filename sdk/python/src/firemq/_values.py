@@ -1,5 +1,6 @@
 """Validation of the names, numbers and tables that an application passes in."""
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
@@ -15,12 +16,15 @@ Table: TypeAlias = Mapping[str, Value]
 MAX_NAME = 255
 MAX_DEPTH = 64
 MAX_INT = 2**63 - 1
+# The broker stores each of these characters as one byte that is not UTF-8.
+_ESCAPED_BYTE = re.compile("[\U0010fe80-\U0010feff]")
 
 
 def check_name(name: object, label: str) -> str:
     if not isinstance(name, str):
         raise InvalidError(f"{label} must be a str, not {type(name).__name__}")
-    if len(name.encode(errors="replace")) > MAX_NAME:
+    stored = name if name.isascii() else _ESCAPED_BYTE.sub("?", name).encode(errors="replace")
+    if len(stored) > MAX_NAME:
         raise InvalidError(f"{label} is longer than {MAX_NAME} bytes")
     return name
 
