@@ -256,7 +256,7 @@ static void run(void) {
     set("name", json_string("firemq-c"));
     set("version", json_string(firemq_version()));
     set("lang", json_string("c"));
-    set("features", json_pack("[ss]", "reconnect", "streams"));
+    set("features", json_pack("[sss]", "reconnect", "streams", "contract"));
   } else if (is("op", "connect")) {
     op_connect();
   } else if (is("op", "errors")) {

@@ -1,5 +1,7 @@
 //! Connecting, closing and connection events.
 
+use std::io::{stderr, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +31,8 @@ pub struct firemq_client {
     pub(crate) client: Client,
     pub(crate) pipeline: Arc<Pipeline>,
     events: Arc<Mutex<broadcast::Receiver<Event>>>,
+    /// The application has asked for an event.
+    observed: Arc<AtomicBool>,
 }
 
 /// Zero or an empty string selects a member's default.
@@ -84,13 +88,20 @@ pub unsafe extern "C" fn firemq_connect(
         let out = Out::required(client)?;
         let mut options = or_zeroed(options).apply(ConnectOptions::from_url(url.str("url")?)?)?;
         let (sender, events) = broadcast::channel(MAX_EVENTS);
-        options.on_event = Some(Arc::new(move |event| drop(sender.send(event))));
+        let observed = Arc::new(AtomicBool::new(false));
+        let has_reader = observed.clone();
+        options.on_event = Some(Arc::new(move |event| {
+            if let (Event::Error(error), false) = (&event, has_reader.load(Ordering::Relaxed)) {
+                drop(writeln!(stderr(), "firemq: {error}"));
+            }
+            drop(sender.send(event));
+        }));
         run(async move {
             tokio::task::yield_now().await; // only the library thread, which blocks SIGPIPE, may write
             let nodes = addresses(&options);
             let client = Client::connect_with(options).await.map_err(|error| connect_failure(error, &nodes))?;
             let pipeline = Pipeline::new(&client, u32::MAX);
-            output(out, || handle::new(firemq_client { client, pipeline, events: Arc::new(events.into()) }))
+            output(out, || handle::new(firemq_client { client, pipeline, events: Arc::new(events.into()), observed }))
         })
     })
 }
@@ -147,6 +158,7 @@ pub unsafe extern "C" fn firemq_closed(client: *const firemq_client) -> *mut fir
 pub unsafe extern "C" fn firemq_next_event(client: *const firemq_client, event: *mut firemq_event) -> *mut firemq_call {
     start(|| {
         let out = Out::required(event)?;
+        handle::get(client)?.observed.store(true, Ordering::Relaxed);
         let (events, client) = (handle::get(client)?.events.clone(), share(client)?);
         run(async move {
             let mut events = events.lock().await;

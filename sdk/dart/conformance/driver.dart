@@ -36,7 +36,7 @@ class Driver {
   Future<Json> run(Json c) async {
     switch (c['op']) {
       case 'info':
-        const features = ['reconnect', 'streams'];
+        const features = ['reconnect', 'streams', 'contract'];
         return {'name': 'firemq', 'version': libraryVersion, 'lang': 'dart', 'features': features};
       case 'connect':
         await client?.close();

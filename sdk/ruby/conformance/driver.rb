@@ -21,7 +21,7 @@ class Driver
   end
 
   def op_info
-    { name: 'firemq-ruby', version: FireMQ::VERSION, lang: 'ruby', features: %w[reconnect streams] }
+    { name: 'firemq-ruby', version: FireMQ::VERSION, lang: 'ruby', features: %w[reconnect streams contract] }
   end
 
   def op_connect(url:, reconnect:)

@@ -340,7 +340,7 @@ impl fmt::Debug for Client {
 }
 
 fn check(names: &[&str]) -> Result<(), Error> {
-    match names.iter().find(|n| n.len() > wire::MAX_NAME) {
+    match names.iter().find(|n| wire::too_long(n)) {
         Some(name) => Err(Error::Invalid(format!("a name of {} bytes is longer than {}", name.len(), wire::MAX_NAME))),
         None => Ok(()),
     }

@@ -1,5 +1,7 @@
 //! The client's task: it reads and writes on one connection after the other.
 
+use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::future::pending;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -11,7 +13,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::error::Error;
 use crate::options::{Event, Reconnect};
-use crate::state::{Shared, MAX_STAGED, RESOURCE_LOCKED};
+use crate::state::{Recovery, Request, Shared, MAX_STAGED};
 use crate::topology::Declaration;
 use crate::transport::{self, Connection, Reader, Writer};
 use crate::wire::{op, Encoder, Frame, Header};
@@ -61,6 +63,7 @@ async fn drive(sh: &Arc<Shared>, c: &mut Connection) -> Error {
     let why = tokio::select! {
         e = read(sh, &mut c.reader, c.heartbeat) => e,
         e = write(sh, &mut c.writer, c.heartbeat) => e,
+        never = retry_refused(sh) => match never {},
         () = overdue => Error::Closed("the broker did not answer close".into()),
     };
     let end = async {
@@ -72,6 +75,20 @@ async fn drive(sh: &Arc<Shared>, c: &mut Connection) -> Error {
     };
     drop(timeout(SHUTDOWN_TIMEOUT, end).await);
     why
+}
+
+/// Retries the objects that the connection could not restore yet.
+async fn retry_refused(sh: &Shared) -> Infallible {
+    let Some(r) = &sh.options.reconnect else {
+        return pending().await;
+    };
+    let mut delay = Duration::ZERO;
+    loop {
+        sh.until(|st| st.needs_retry().then_some(())).await;
+        delay = delay.saturating_mul(2).min(r.max_delay).max(r.min_delay);
+        sleep(delay).await;
+        sh.lock().retry(sh);
+    }
 }
 
 /// Handles what arrives, one lock for all that came with a read.
@@ -177,6 +194,7 @@ async fn reconnect(sh: &Arc<Shared>, delay: &mut Duration) -> Option<Connection>
 
 async fn attempts(sh: &Arc<Shared>, r: &Reconnect, delay: &mut Duration) -> Option<Connection> {
     let mut failed = 0;
+    let mut refusal = String::new(); // of the last login that was reported
     loop {
         *delay = delay.saturating_mul(2).min(r.max_delay).max(r.min_delay);
         sleep(shortened(*delay)).await;
@@ -186,6 +204,10 @@ async fn attempts(sh: &Arc<Shared>, r: &Reconnect, delay: &mut Duration) -> Opti
             failed += 1;
             st.lost = Some(e.clone());
             st.pause(sh, false);
+            if matches!(e, Error::Server { code: 403 | 530, .. }) && e.to_string() != refusal {
+                refusal = e.to_string();
+                st.events.push(Event::Error(e.clone()));
+            }
             if r.max_attempts.is_some_and(|max| failed >= max) {
                 st.fail(sh, Error::Closed(format!("{failed} attempts to reconnect failed: {e}")));
             }
@@ -215,6 +237,7 @@ async fn attempt(sh: &Arc<Shared>) -> Result<Connection, Error> {
         options.password.clone_from(secret);
     }
     let mut c = transport::open(&options, &sh.next_node).await?;
+    sh.lock().recovery = Recovery::new(sh.wait().max(3 * c.heartbeat));
     match timeout(sh.options.timeout, redeclare(sh, &mut c)).await {
         Ok(result) => result?,
         Err(_) => return Err(io::Error::new(io::ErrorKind::TimedOut, "the broker does not answer declarations").into()),
@@ -225,27 +248,33 @@ async fn attempt(sh: &Arc<Shared>) -> Result<Connection, Error> {
     Ok(c)
 }
 
-/// Declares exchanges and queues again, before anything else is sent. What the broker refuses is an event; the
-/// attempt fails only when something exclusive is still in use.
+/// Declares exchanges and queues again, before anything else is sent.
 async fn redeclare(sh: &Arc<Shared>, c: &mut Connection) -> Result<(), Error> {
-    let list = sh.lock().topology.declarations();
-    for batch in list.chunks(DECLARE_BATCH) {
+    let mut list = VecDeque::from(sh.lock().topology.declarations());
+    while !list.is_empty() {
+        let batch: Vec<_> = list.drain(..list.len().min(DECLARE_BATCH)).collect();
         let mut requests = Vec::new();
         for (i, d) in batch.iter().enumerate() {
             d.encode(i as u64 + 1, &mut requests);
         }
-        c.ask(requests, batch.len(), |frame| redeclared(sh, batch, &frame)).await?;
+        c.ask(requests, batch.len(), |frame| redeclared(sh, &batch, &frame, &mut list)).await?;
     }
     Ok(())
 }
 
-/// Handles a frame that comes between declarations and their answers, and says whether it is one.
-fn redeclared(sh: &Arc<Shared>, batch: &[Declaration], frame: &Frame) -> Result<bool, Error> {
+/// Handles a frame that comes between declarations and their answers, and says whether it is one. The declaration of a
+/// server-named queue that turns out to be gone is added to `rest`.
+fn redeclared(
+    sh: &Arc<Shared>,
+    batch: &[Declaration],
+    frame: &Frame,
+    rest: &mut VecDeque<Declaration>,
+) -> Result<bool, Error> {
     let h = Header::decode(&frame.header)?;
     let mut st = sh.lock();
+    let declared = usize::try_from(h.rid).ok().and_then(|rid| batch.get(rid.checked_sub(1)?));
     match frame.op {
         op::OK => {
-            let declared = usize::try_from(h.rid).ok().and_then(|rid| batch.get(rid.checked_sub(1)?));
             match declared {
                 Some(Declaration::Queue(first, _)) => st.topology.rename(first, &h.name),
                 Some(Declaration::Exchange(_)) => {}
@@ -254,11 +283,15 @@ fn redeclared(sh: &Arc<Shared>, batch: &[Declaration], frame: &Frame) -> Result<
             Ok(true)
         }
         op::ERROR => {
-            let e = Error::Server { code: h.code, message: h.msg, fatal: h.fatal };
-            if h.fatal || h.code == RESOURCE_LOCKED && st.locked_again() {
-                return Err(e);
+            let e = Error::Server { code: h.code, message: h.msg.clone(), fatal: h.fatal };
+            match declared {
+                _ if h.fatal => return Err(e),
+                Some(Declaration::Queue(first, q)) if q.passive => {
+                    rest.extend(st.topology.declaration(first).map(|q| Declaration::Queue(first.clone(), q.clone())));
+                }
+                Some(Declaration::Queue(_, q)) => st.not_restored(Request::DeclareQueue(q.clone()), h.code, h.msg, 0),
+                _ => st.events.push(Event::Error(e)),
             }
-            st.events.push(Event::Error(e));
             Ok(h.rid != 0)
         }
         op::FLOW => {

@@ -55,8 +55,8 @@ impl Transport {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// The broker reported an error that is no answer, such as an unknown delivery tag, or refused what the client
-    /// declared again.
+    /// The broker reported an error that is no answer, such as an unknown delivery tag, or refused a login or an
+    /// object after a reconnection. Without a handler, it is written to standard error.
     Error(Error),
     /// The connection was lost and will be made again.
     Disconnected(Error),

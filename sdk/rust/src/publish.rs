@@ -12,6 +12,7 @@ use tokio::sync::{oneshot, OwnedSemaphorePermit, Semaphore};
 use crate::client::Client;
 use crate::error::Error;
 use crate::message::PublishOptions;
+use crate::topology::Topology;
 use crate::wire;
 
 /// How many bytes wait for their confirms before publishers wait.
@@ -60,6 +61,11 @@ impl Publishes {
     pub(crate) fn number(&mut self, p: &mut Pending) {
         self.last += 1;
         wire::set_seq(&mut p.frame, self.last);
+    }
+
+    /// The sequence number of the last publish.
+    pub(crate) fn last(&self) -> u64 {
+        self.last
     }
 
     pub(crate) fn add(&mut self, mut p: Pending) {
@@ -111,7 +117,7 @@ impl Publishes {
     }
 
     /// Sends everything again over a new connection, under new numbers, but what nobody waits for.
-    pub(crate) fn again(&mut self, out: &mut Vec<u8>, max_frame: usize) {
+    pub(crate) fn again(&mut self, out: &mut Vec<u8>, max_frame: usize, topology: &Topology) {
         self.last = 0;
         self.kept = 0;
         for mut p in std::mem::take(&mut self.queue).into_iter().flatten() {
@@ -124,6 +130,7 @@ impl Publishes {
                 continue;
             }
             p.returned = false;
+            topology.resolve_aliases(&mut p.frame);
             self.number(&mut p);
             out.extend_from_slice(&p.frame);
             self.add(p);
@@ -157,7 +164,7 @@ pub(crate) async fn send(
     slot: Option<(Arc<Mutex<Option<Error>>>, OwnedSemaphorePermit)>,
 ) -> Result<Confirm, Error> {
     for (what, name) in [("exchange", exchange), ("routing key", key)] {
-        if name.len() > wire::MAX_NAME {
+        if wire::too_long(name) {
             return Err(Error::Invalid(format!(
                 "the {what} of {} bytes is longer than {}",
                 name.len(),
@@ -181,7 +188,7 @@ pub(crate) async fn send(
         if len > 4 + max_frame {
             return Some(Err(too_large(len, max_frame)));
         }
-        if !st.has_room() {
+        if !st.has_room(len) {
             return None;
         }
         st.publish(sh, pending.take()?);

@@ -1,6 +1,7 @@
 //! What a client knows, guarded by one lock that is never held over an await, and what frames do to it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::io::{stderr, Write};
 use std::pin::pin;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,14 +19,16 @@ use crate::publish::{Pending, Publishes};
 use crate::stream::{Offset, StreamOptions};
 use crate::topology::{Bind, DeclareExchange, DeclareQueue, Topology};
 use crate::transport::Connection;
-use crate::wire::{encode_offset, op, Encoder, Frame, Header};
+use crate::wire::{self, encode_offset, op, Encoder, Frame, Header};
+
+mod recovery;
+pub(crate) use recovery::Recovery;
 
 /// How many bytes wait for the socket before publishers wait too; acknowledgements and requests do not, they are
 /// bounded by credit and by callers.
 pub(crate) const MAX_STAGED: usize = 1 << 20;
-/// How many attempts to reconnect may find something exclusive in use: the broker may not have noticed yet that the
-/// connection before is lost. After that it is another client's.
-const MAX_LOCKED: u32 = 8;
+/// The largest frame, with its length, that a pause can permit.
+const MAX_PERMITTED: usize = 128 << 10;
 /// Bodies from this size on keep the memory that they were received in; smaller ones are copied, so that one that is
 /// kept does not keep its neighbours.
 const SHARED_BODY: usize = 16 << 10;
@@ -33,7 +36,6 @@ const SHARED_BODY: usize = 16 << 10;
 /// Longer than anybody waits, and short enough to be added to the time.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-pub(crate) const RESOURCE_LOCKED: u16 = 405;
 const NOT_FOUND: u16 = 404;
 
 /// What the client, its task, subscriptions and messages share.
@@ -72,6 +74,7 @@ pub(crate) struct Reply {
     pub(crate) messages: u64,
     pub(crate) consumers: u64,
     offset: Option<u64>,
+    stream_id: u64,
     pub(crate) message: Option<Message>,
 }
 
@@ -79,6 +82,8 @@ struct Call {
     request: Request,
     /// Who waits; none for what the client does by itself.
     reply: Option<oneshot::Sender<Result<Reply, Error>>>,
+    /// The code with which the broker refused the previous attempt to restore the object, or 0.
+    reported: u16,
 }
 
 impl Call {
@@ -114,6 +119,9 @@ pub(crate) struct Sub {
     pub(crate) args: Vec<u8>,
     /// Where the next subscribe request starts in a stream.
     pub(crate) start: Option<StreamOptions>,
+    stream_id: u64,
+    /// Unsubscribe is sent.
+    leaving: bool,
     /// The broker has it: it is resumed over another connection.
     active: bool,
     /// Received and not handed out. Bounded by credit.
@@ -137,6 +145,8 @@ impl Sub {
             tag: String::new(),
             args,
             start: None,
+            stream_id: 0,
+            leaving: false,
             active: false,
             received: VecDeque::new(),
             processed: 0,
@@ -151,6 +161,14 @@ impl Sub {
         if let Some(offset) = offset {
             self.start = Some(Offset::At(offset).into());
         }
+    }
+
+    /// Empties the buffer, unless its messages need no ack and so exist nowhere else.
+    fn take_unseen(&mut self) -> VecDeque<Message> {
+        if self.no_ack {
+            return VecDeque::new();
+        }
+        std::mem::take(&mut self.received)
     }
 
     fn wake(&mut self) {
@@ -177,7 +195,7 @@ pub(crate) struct State {
     /// Why there is no connection.
     pub(crate) lost: Option<Error>,
     lost_at: Option<Instant>,
-    locked: u32,
+    pub(crate) recovery: Recovery,
     /// Close is staged: nothing is behind it.
     pub(crate) closing: bool,
     /// The broker's close came: nothing is read any more.
@@ -185,6 +203,8 @@ pub(crate) struct State {
     /// Frames for the socket.
     pub(crate) out: Vec<u8>,
     paused: bool,
+    /// The last sequence number that may be published despite the pause.
+    permitted: u64,
     rid: u64,
     calls: BTreeMap<u64, Call>,
     last_sub: u64,
@@ -211,8 +231,12 @@ impl Shared {
     }
 
     pub(crate) fn tell(&self, events: Vec<Event>) {
-        if let Some(handler) = &self.options.on_event {
-            events.into_iter().for_each(|e| handler(e));
+        for event in events {
+            match (&self.options.on_event, event) {
+                (Some(handler), event) => handler(event),
+                (None, Event::Error(error)) => drop(writeln!(stderr(), "firemq: {error}")),
+                (None, _) => {}
+            }
         }
     }
 
@@ -285,7 +309,11 @@ impl Shared {
             st.fail(self, Error::Closed(String::new()));
             return;
         }
-        Encoder::new(&mut st.out, op::CLOSE).uint("code", 200).str("msg", "bye").end(&[]);
+        let State { subs, unacked, out, base, .. } = &mut *st;
+        for m in subs.values_mut().flat_map(Sub::take_unseen) {
+            unacked.remove(&m.tag);
+        }
+        wire::close(out, unacked.keys().map(|tag| tag - *base));
         st.closing = true;
         self.wake.notify_one();
         self.changed.notify_waiters();
@@ -308,8 +336,9 @@ impl State {
     }
 
     /// One more message may be published.
-    pub(crate) fn has_room(&self) -> bool {
-        !self.paused && self.out.len() < MAX_STAGED && self.publishes.has_room()
+    pub(crate) fn has_room(&self, frame_len: usize) -> bool {
+        let permitted = self.publishes.last() < self.permitted && frame_len <= MAX_PERMITTED;
+        (!self.paused || permitted) && self.out.len() < MAX_STAGED && self.publishes.has_room()
     }
 
     pub(crate) fn unreachable(&self, wait: Duration) -> Error {
@@ -317,11 +346,16 @@ impl State {
         Error::Closed(format!("no connection within {wait:?}{why}"))
     }
 
-    fn call(&mut self, sh: &Shared, request: Request, reply: Option<oneshot::Sender<Result<Reply, Error>>>) {
+    fn call(
+        &mut self,
+        sh: &Shared,
+        request: Request,
+        reply: Option<oneshot::Sender<Result<Reply, Error>>>,
+    ) -> &mut Call {
         self.rid += 1;
         self.stage(self.rid, &request);
-        self.calls.insert(self.rid, Call { request, reply });
         sh.wake.notify_one();
+        self.calls.entry(self.rid).or_insert(Call { request, reply, reported: 0 })
     }
 
     /// Stages a request, with the names that queues have now.
@@ -363,6 +397,7 @@ impl State {
                     .raw("args", &s.args)
                     .raw("offset", &s.start.as_ref().map_or_else(Vec::new, |start| encode_offset(start.offset)))
                     .str("name", s.start.as_ref().map_or("", |start| &start.consumer_name))
+                    .uint("stream_id", s.stream_id)
                     .end(&[]);
             }
             Request::CommitOffset { stream, name, offset } => Encoder::new(out, op::COMMIT_OFFSET)
@@ -417,6 +452,7 @@ impl State {
                     messages: h.messages,
                     consumers: h.consumers,
                     offset: h.offset,
+                    stream_id: h.stream_id,
                     message: None,
                 };
                 return self.answer(sh, h.rid, reply);
@@ -431,13 +467,22 @@ impl State {
                 if let Some(s) = self.subs.get_mut(&h.sub) {
                     let queue = s.queue.clone();
                     s.active = false;
+                    if h.requeued {
+                        for m in s.take_unseen() {
+                            self.unacked.remove(&m.tag);
+                        }
+                    }
                     s.end(Error::Cancelled { code: h.code, message: h.msg });
                     if h.code == NOT_FOUND {
                         self.topology.deleted_queue(&queue);
                     }
                 }
             }
-            op::FLOW => self.pause(sh, h.pause),
+            op::FLOW => {
+                self.pause(sh, h.pause);
+                self.permitted = h.upto;
+                sh.changed.notify_waiters();
+            }
             op::PING if self.live() => {
                 Encoder::new(&mut self.out, op::PONG).end(&[]);
                 sh.wake.notify_one();
@@ -478,11 +523,12 @@ impl State {
             Request::Unbind(b) => self.topology.unbound(b),
             Request::Subscribe { sub } => {
                 if let Some(s) = self.subs.get_mut(sub) {
-                    s.active = !s.abandoned;
+                    s.active = !s.leaving;
+                    s.stream_id = reply.stream_id;
                     s.resume_at(reply.offset);
                 }
             }
-            Request::Unsubscribe { sub } => self.unsubscribed(sh, *sub),
+            Request::Unsubscribe { sub } => self.unsubscribed(*sub),
             Request::Get { no_ack, .. } => {
                 if let Some(m) = &mut reply.message {
                     m.no_ack = *no_ack;
@@ -502,23 +548,16 @@ impl State {
     }
 
     fn refused(&mut self, sh: &Arc<Shared>, h: Header) -> Result<(), Error> {
-        let e = Error::Server { code: h.code, message: h.msg, fatal: h.fatal };
-        if let Some(call) = self.calls.remove(&h.rid) {
-            if let Request::Subscribe { sub } = call.request {
-                // One that was resumed has nobody who waits for the answer.
-                if call.reply.is_none() && h.code == RESOURCE_LOCKED && self.locked_again() {
-                    return Err(e);
-                }
-                if call.reply.is_some() {
+        let e = Error::Server { code: h.code, message: h.msg.clone(), fatal: h.fatal };
+        match self.calls.remove(&h.rid) {
+            Some(call) if call.reply.is_some() => {
+                if let Request::Subscribe { sub } = call.request {
                     self.subs.remove(&sub);
-                } else if let (Some(s), Error::Server { code, message, .. }) = (self.subs.get_mut(&sub), &e) {
-                    s.active = false;
-                    s.end(Error::Cancelled { code: *code, message: message.clone() });
                 }
-            } else if call.reply.is_none() && !matches!(call.request, Request::Unsubscribe { .. }) {
-                self.events.push(Event::Error(e.clone()));
+                call.finish(Err(e.clone()));
             }
-            call.finish(Err(e.clone()));
+            Some(call) if !h.fatal => self.not_restored(call.request, h.code, h.msg, call.reported),
+            _ => {}
         }
         if h.fatal {
             return Err(e);
@@ -530,14 +569,9 @@ impl State {
         Ok(())
     }
 
-    /// Counts an attempt that found something exclusive in use, and says whether to try again.
-    pub(crate) fn locked_again(&mut self) -> bool {
-        self.locked += 1;
-        self.locked <= MAX_LOCKED
-    }
-
     /// Has publishers wait, or go on.
     pub(crate) fn pause(&mut self, sh: &Shared, paused: bool) {
+        self.permitted = 0;
         if self.paused != paused {
             self.paused = paused;
             self.events.push(Event::Flow { paused });
@@ -565,14 +599,15 @@ impl State {
 
     fn delivered(&mut self, sh: &Arc<Shared>, h: Header, payload: Bytes) -> Result<(), Error> {
         let sub = h.sub;
-        let Some((no_ack, abandoned)) = self.subs.get(&sub).map(|s| (s.no_ack, s.abandoned)) else {
+        let unwanted = |s: &Sub| s.abandoned || !s.no_ack && (s.leaving || self.closing);
+        let Some((no_ack, unwanted)) = self.subs.get(&sub).map(|s| (s.no_ack, unwanted(s))) else {
             return Err(Error::protocol(format!("delivery for unknown subscription {sub}")));
         };
         let m = self.message(sh, h, payload, no_ack);
         if !no_ack {
             self.unacked.insert(m.tag, (sub, m.offset));
         }
-        if abandoned {
+        if unwanted {
             if !no_ack {
                 self.give_back(sh, m.tag);
             }
@@ -584,10 +619,12 @@ impl State {
         Ok(())
     }
 
-    /// Requeues a delivery that nobody receives.
+    /// Requeues a delivery that the application never received.
     fn give_back(&mut self, sh: &Shared, tag: u64) {
-        if self.live() {
-            drop(self.settle(sh, tag, false, false, true)); // it is live: there is no error
+        if self.unacked.remove(&tag).is_some() && self.live() {
+            let nack = Encoder::new(&mut self.out, op::NACK).uint("tag", tag - self.base);
+            nack.bool("requeue", true).bool("unseen", true).end(&[]);
+            sh.wake.notify_one();
         }
     }
 
@@ -654,21 +691,38 @@ impl State {
         Some(Ok(m))
     }
 
-    /// The broker has ended a subscription as it was told to: what was not handed out goes back. With no_ack the
-    /// broker has forgotten it, and it stays to be received.
-    fn unsubscribed(&mut self, sh: &Shared, sub: u64) {
+    /// Starts to end a subscription. With no_ack, the deliveries in transit must still be received. `reply` is used or
+    /// dropped when no more can arrive.
+    pub(crate) fn leave(&mut self, sh: &Shared, sub: u64, reply: Option<oneshot::Sender<Result<Reply, Error>>>) {
+        let live = self.live();
         let Some(s) = self.subs.get_mut(&sub) else {
             return;
         };
         s.active = false;
-        s.end(Error::Unsubscribed);
-        let (queue, abandoned) = (s.queue.clone(), s.abandoned);
-        if !s.no_ack {
-            for m in std::mem::take(&mut s.received) {
-                self.give_back(sh, m.tag);
-            }
+        if !live {
+            return self.unsubscribed(sub);
         }
-        if abandoned {
+        s.leaving = true;
+        if !s.no_ack {
+            s.end(Error::Unsubscribed);
+        }
+        let unseen = s.take_unseen();
+        // The request goes first, so that released messages do not return to this subscription.
+        self.call(sh, Request::Unsubscribe { sub }, reply);
+        for m in unseen {
+            self.give_back(sh, m.tag);
+        }
+    }
+
+    /// No more deliveries can arrive for a subscription.
+    fn unsubscribed(&mut self, sub: u64) {
+        let Some(s) = self.subs.get_mut(&sub) else {
+            return;
+        };
+        s.leaving = false;
+        s.end(Error::Unsubscribed);
+        let queue = s.queue.clone();
+        if s.abandoned {
             self.subs.remove(&sub);
         }
         self.forget_queue(sub, &queue);
@@ -684,35 +738,28 @@ impl State {
 
     /// Nobody receives from a subscription any more.
     pub(crate) fn abandon(&mut self, sh: &Shared, sub: u64) {
-        let live = self.live();
         let Some(s) = self.subs.get_mut(&sub) else {
             return;
         };
-        if s.ended.is_some() || !live {
-            let (queue, ended) = (s.queue.clone(), s.ended.is_some());
-            let received = std::mem::take(&mut s.received);
-            let no_ack = s.no_ack;
-            self.subs.remove(&sub);
-            if !no_ack {
-                received.iter().for_each(|m| self.give_back(sh, m.tag));
-            }
-            if !ended {
-                self.forget_queue(sub, &queue);
-            }
-            return;
-        }
         s.abandoned = true;
-        s.active = false;
-        for m in std::mem::take(&mut s.received) {
-            if !m.no_ack {
-                self.give_back(sh, m.tag);
-            }
+        if s.no_ack {
+            s.received.clear();
         }
-        self.call(sh, Request::Unsubscribe { sub }, None);
+        if s.leaving {
+            return; // the response removes it
+        }
+        if s.ended.is_none() {
+            return self.leave(sh, sub, None);
+        }
+        for m in s.take_unseen() {
+            self.give_back(sh, m.tag);
+        }
+        self.subs.remove(&sub);
     }
 
     /// Stages a publish.
     pub(crate) fn publish(&mut self, sh: &Shared, mut p: Pending) {
+        self.topology.resolve_aliases(&mut p.frame);
         self.publishes.number(&mut p);
         self.out.extend_from_slice(&p.frame);
         if sh.options.reconnect.is_none() {
@@ -741,9 +788,6 @@ impl State {
             return true;
         };
         let lived = link.since.elapsed() > max_delay;
-        if lived {
-            self.locked = 0;
-        }
         self.lost = Some(why.clone());
         self.lost_at = Some(Instant::now());
         self.peer_done = false;
@@ -757,14 +801,17 @@ impl State {
                 s.resume_at(offset);
             }
         }
-        self.subs.retain(|_, s| {
+        for s in self.subs.values_mut() {
             s.processed = 0;
-            if !s.no_ack {
-                s.received.clear();
+            s.take_unseen();
+        }
+        for (rid, call) in std::mem::take(&mut self.calls) {
+            if let Request::Unsubscribe { sub } = call.request {
+                self.unsubscribed(sub); // the loss of the connection ends it too
+            } else if !call.is_gone() {
+                self.calls.insert(rid, call);
             }
-            !s.abandoned
-        });
-        self.calls.retain(|_, call| !call.is_gone());
+        }
         sh.changed.notify_waiters();
         link.useful || lived
     }
@@ -811,7 +858,7 @@ impl State {
         for (rid, request) in unanswered {
             self.stage(rid, &request);
         }
-        self.publishes.again(&mut self.out, c.max_frame);
+        self.publishes.again(&mut self.out, c.max_frame, &self.topology);
         self.start(sh, c);
     }
 

@@ -4,11 +4,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
+use tokio::sync::oneshot;
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::message::Message;
-use crate::state::Request;
 
 /// Receives the messages of a queue. Credit is granted by itself: an eighth of the prefetch each time that an eighth
 /// of it was acknowledged, or with `no_ack` handed out.
@@ -48,11 +48,20 @@ impl Subscription {
 
     /// Ends the subscription. Messages that were received but not handed out go back to the queue; with `no_ack`,
     /// [`next`](Subscription::next) gives them still. Those that were handed out may still be settled.
+    /// The return does not count toward a delivery limit. Without a connection, the subscription ends at once.
     ///
     /// The future does not borrow the subscription, so `next` can wait at the same time.
     pub fn unsubscribe(&mut self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
         let (client, sub) = (self.client.clone(), self.id);
-        async move { client.request(&[], Request::Unsubscribe { sub }).await.map(drop) }
+        async move {
+            let (reply, ended) = oneshot::channel();
+            {
+                let mut state = client.shared().lock();
+                state.usable()?;
+                state.leave(client.shared(), sub, Some(reply));
+            }
+            ended.await.map_or(Ok(()), |result| result.map(drop))
+        }
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Message>> {

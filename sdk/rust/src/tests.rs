@@ -257,8 +257,8 @@ async fn a_dropped_subscription_gives_back_what_it_had() {
     });
     purged.unwrap();
     drop(sub);
-    peer.settled(op::NACK, 2).await;
     assert_eq!(peer.expect(op::UNSUBSCRIBE).await.0.sub, 1);
+    peer.settled(op::NACK, 2).await;
     peer.deliver(3, "late").await; // before the broker knew
     peer.ok(3).await;
     peer.settled(op::NACK, 3).await;
@@ -326,14 +326,23 @@ async fn what_is_exclusive_and_still_locked_is_tried_again() {
         peer.send(op::OK, |e| e.uint("rid", 1).str("name", "amq.gen-1")).await;
     });
     assert_eq!(queue.unwrap().name, "amq.gen-1");
+    let (named, ()) = tokio::join!(client.declare_queue("mine", QueueOptions::temporary()), async {
+        peer.expect(op::DECLARE_QUEUE).await;
+        peer.send(op::OK, |e| e.uint("rid", 2).str("name", "mine")).await;
+    });
+    named.unwrap();
     drop(peer);
 
     let mut peer = broker.accept().await;
     assert_eq!(peer.expect(op::DECLARE_QUEUE).await.0.name, "");
-    peer.send(op::ERROR, |e| e.uint("rid", 1).uint("code", 405).str("msg", "RESOURCE_LOCKED")).await;
-    let mut peer = broker.accept().await;
-    peer.expect(op::DECLARE_QUEUE).await;
     peer.send(op::OK, |e| e.uint("rid", 1).str("name", "amq.gen-2")).await;
+    for _ in 0..2 {
+        let rid = peer.expect(op::DECLARE_QUEUE).await.0.rid;
+        peer.send(op::ERROR, |e| e.uint("rid", rid).uint("code", 405).str("msg", "RESOURCE_LOCKED")).await;
+    }
+    let (retry, _) = peer.expect(op::DECLARE_QUEUE).await;
+    assert_eq!(retry.name, "mine");
+    peer.send(op::OK, |e| e.uint("rid", retry.rid).str("name", "mine")).await;
     let (purged, ()) = tokio::join!(client.purge_queue("amq.gen-1"), async {
         let (h, _) = peer.expect(op::PURGE_QUEUE).await;
         assert_eq!(h.name, "amq.gen-2"); // its first name goes on to mean it

@@ -1,11 +1,11 @@
 //! What a client declared and did not delete, to be declared again: as much as the application asked for.
 //!
-//! A queue that the broker named has two names here, the first and the one that it has now. Bindings and
+//! A queue that the broker named is known under every name that it has had. Bindings and
 //! subscriptions keep the first.
 
 use std::collections::BTreeMap;
 
-use crate::wire::{op, Encoder};
+use crate::wire::{self, op, Encoder};
 
 #[derive(Clone)]
 pub(crate) struct DeclareExchange {
@@ -85,7 +85,20 @@ impl Bind {
 struct Queue {
     order: u64,
     name: String,
+    later_names: Vec<String>,
     declare: DeclareQueue,
+}
+
+impl Queue {
+    /// A server-named queue can outlive the connection, and then has the messages of the outage. A passive declaration
+    /// checks that first.
+    fn redeclaration(&self) -> DeclareQueue {
+        let declare = self.declare.clone();
+        if declare.name.is_empty() && !declare.exclusive {
+            return DeclareQueue { name: self.name.clone(), passive: true, ..declare };
+        }
+        declare
+    }
 }
 
 /// A declaration to be made again.
@@ -110,7 +123,7 @@ pub(crate) struct Topology {
     declared: u64, // so far, for their order
     exchanges: BTreeMap<String, (u64, DeclareExchange)>,
     queues: BTreeMap<String, Queue>,   // by first name
-    renamed: BTreeMap<String, String>, // from the present name, where it is another, to the first
+    renamed: BTreeMap<String, String>, // from each later name to the first
     bindings: BTreeMap<Bind, u64>,
 }
 
@@ -120,14 +133,34 @@ impl Topology {
         self.declared
     }
 
-    /// The name under which a queue was declared, of which `name` is the first or the present one.
+    /// The name under which a queue was declared, of which `name` is any of the names.
     pub(crate) fn first<'a>(&'a self, name: &'a str) -> &'a str {
         self.renamed.get(name).map_or(name, |first| first)
     }
 
-    /// The name that a queue has now, of which `name` is the first or the present one.
+    /// The name that a queue has now, of which `name` is any of the names.
     pub(crate) fn queue<'a>(&'a self, name: &'a str) -> &'a str {
-        self.queues.get(name).map_or(name, |q| &q.name)
+        self.queues.get(self.first(name)).map_or(name, |q| &q.name)
+    }
+
+    /// Replaces the former name of a server-named queue in a publish that has no sequence number yet.
+    pub(crate) fn resolve_aliases(&self, frame: &mut Vec<u8>) {
+        if self.renamed.is_empty() {
+            return;
+        }
+        let current = |name: &str| self.queues.get(self.first(name)).map(|q| q.name.as_str()).filter(|n| *n != name);
+        if let Some(resolved) = wire::rename_in_publish(frame, current) {
+            *frame = resolved;
+        }
+    }
+
+    /// How a queue was declared, unless the client has deleted it.
+    pub(crate) fn declaration(&self, first: &str) -> Option<&DeclareQueue> {
+        self.queues.get(first).map(|q| &q.declare)
+    }
+
+    pub(crate) fn has_binding(&self, b: &Bind) -> bool {
+        self.bindings.contains_key(b)
     }
 
     pub(crate) fn declared_exchange(&mut self, e: &DeclareExchange) {
@@ -159,14 +192,17 @@ impl Topology {
             return;
         }
         let order = self.order();
-        self.queues.insert(first, Queue { order, name: name.into(), declare: declare.clone() });
+        self.queues
+            .insert(first, Queue { order, name: name.into(), later_names: Vec::new(), declare: declare.clone() });
     }
 
     /// Forgets a queue that is known to be gone.
     pub(crate) fn deleted_queue(&mut self, name: &str) {
         let first = self.first(name).to_owned();
         if let Some(q) = self.queues.remove(&first) {
-            self.renamed.remove(&q.name);
+            for name in &q.later_names {
+                self.renamed.remove(name);
+            }
         }
         self.bindings.retain(|b, _| b.queue != first);
     }
@@ -176,9 +212,9 @@ impl Topology {
         let Some(q) = self.queues.get_mut(first) else {
             return;
         };
-        self.renamed.remove(&q.name);
-        q.name = name.into();
-        if name != first {
+        if name != q.name {
+            q.name = name.into();
+            q.later_names.push(name.into());
             self.renamed.insert(name.into(), first.into());
         }
     }
@@ -211,7 +247,7 @@ impl Topology {
         let mut list: Vec<(u64, Declaration)> =
             self.exchanges.values().map(|(order, e)| (*order, Declaration::Exchange(e.clone()))).collect();
         list.extend(
-            self.queues.iter().map(|(first, q)| (q.order, Declaration::Queue(first.clone(), q.declare.clone()))),
+            self.queues.iter().map(|(first, q)| (q.order, Declaration::Queue(first.clone(), q.redeclaration()))),
         );
         in_order(list)
     }
@@ -255,7 +291,7 @@ mod tests {
         t.rename("amq.gen-1", "amq.gen-3");
         assert_eq!(t.queue("amq.gen-1"), "amq.gen-3");
         assert_eq!(t.first("amq.gen-3"), "amq.gen-1");
-        assert_eq!(t.first("amq.gen-2"), "amq.gen-2");
+        assert_eq!(t.queue("amq.gen-2"), "amq.gen-3");
         t.bound(&bind("amq.gen-3")); // the same binding
         assert_eq!(t.bindings().len(), 1);
         t.deleted_queue("amq.gen-3");

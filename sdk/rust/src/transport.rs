@@ -275,7 +275,7 @@ impl Connection {
             .raw("auth", &text(&[("mech", "plain"), ("user", &o.user), ("pass", &o.password)])?)
             .uint("heartbeat", o.heartbeat.as_secs())
             .raw("client", &text(&[("name", &o.name), ("version", env!("CARGO_PKG_VERSION")), ("lang", "rust")])?)
-            .raw("caps", &wire::encode_texts(&["confirms", "credit", "mandatory", "streams"]))
+            .raw("caps", &wire::encode_texts(wire::CAPABILITIES))
             .end(&[]);
         if hello.len() > 4 + wire::MAX_BEFORE_WELCOME {
             return Err(Error::Invalid("user, password, vhost and name are too long".into()));

@@ -6,6 +6,8 @@
 //!
 //! Staged bytes are always frames with `len`; the WebSocket transport leaves it out when it sends them.
 
+use std::borrow::Cow;
+
 use bytes::{Buf, Bytes, BytesMut};
 use rmp::{decode, encode, Marker};
 
@@ -16,6 +18,8 @@ use crate::value::{Map, Value};
 
 pub(crate) const PREFACE: &[u8] = b"FMQ1";
 pub(crate) const VERSION: u64 = 1;
+pub(crate) const CAPABILITIES: &[&str] =
+    &["confirms", "credit", "mandatory", "streams", "release", "flow-permits", "stream-id", "utf8"];
 /// The largest frame before welcome.
 pub(crate) const MAX_BEFORE_WELCOME: usize = 65_536;
 /// The largest header that the broker takes.
@@ -55,6 +59,12 @@ pub(crate) mod op {
     pub(crate) const GET: u8 = 0x37;
     pub(crate) const GET_OK: u8 = 0x38;
     pub(crate) const COMMIT_OFFSET: u8 = 0x39;
+}
+
+/// Whether a name exceeds `MAX_NAME`. The broker stores an escaped byte, which is not UTF-8, as one.
+pub(crate) fn too_long(name: &str) -> bool {
+    let stored = |c: char| if ('\u{10FE80}'..='\u{10FEFF}').contains(&c) { 1 } else { c.len_utf8() };
+    name.len() > MAX_NAME && name.chars().map(stored).sum::<usize>() > MAX_NAME
 }
 
 /// A received frame.
@@ -202,6 +212,31 @@ pub(crate) fn set_seq(frame: &mut [u8], seq: u64) {
     frame[SEQ_AT..SEQ_AT + 8].copy_from_slice(&seq.to_be_bytes());
 }
 
+/// Returns a publish with other queue names in its routing key and `reply_to`, if `rename` changes one.
+pub(crate) fn rename_in_publish<'a>(frame: &[u8], rename: impl Fn(&str) -> Option<&'a str>) -> Option<Vec<u8>> {
+    let length = u32::from_be_bytes(*frame[HEADER_AT - 4..].first_chunk()?) as usize;
+    let (header, body) = frame[HEADER_AT..].split_at(length);
+    let mut h = Header::decode(header).ok()?;
+    let key = rename(&h.key).filter(|_| h.exchange.is_empty());
+    let reply_to = h.props.reply_to.as_deref().and_then(&rename);
+    key.or(reply_to)?;
+    h.props.reply_to = reply_to.map(String::from).or(h.props.reply_to);
+    let (props, headers) = (encode_properties(&h.props).ok()?, encode_map(&h.headers).ok()?);
+    Some(publish(&h.exchange, key.unwrap_or(&h.key), h.mandatory, h.persistent, &props, &headers, body))
+}
+
+/// Writes a close frame. Only the deliveries in `held`, which the application received, count toward a delivery limit.
+pub(crate) fn close(out: &mut Vec<u8>, held: impl ExactSizeIterator<Item = u64>) {
+    const MAX_HELD: usize = 10_000; // tags that fit in a header
+    let mut tags = Vec::new();
+    if held.len() <= MAX_HELD {
+        never(encode::write_array_len(&mut tags, held.len() as u32));
+        held.for_each(|tag| never(encode::write_uint(&mut tags, tag)));
+    }
+    let frame = Encoder::new(out, op::CLOSE).uint("code", 200).str("msg", "bye");
+    frame.bool("release", !tags.is_empty()).raw("held", &tags).end(&[]);
+}
+
 /// Writing to a Vec does not fail.
 fn never<T, E>(r: Result<T, E>) {
     debug_assert!(r.is_ok(), "BUG: a Vec did not take bytes");
@@ -237,7 +272,7 @@ pub(crate) fn encode_offset(offset: Offset) -> Vec<u8> {
 fn write_map(out: &mut Vec<u8>, map: &Map, depth: usize) -> Result<(), Error> {
     never(encode::write_map_len(out, map.len() as u32));
     for (name, value) in map {
-        if depth == 1 && name.len() > MAX_NAME {
+        if depth == 1 && too_long(name) {
             return Err(Error::Invalid(format!("a name of {} bytes is longer than {MAX_NAME}", name.len())));
         }
         write_str(out, name);
@@ -286,7 +321,7 @@ pub(crate) fn encode_properties(p: &Properties) -> Result<Vec<u8>, Error> {
         let Some(text) = text.as_deref().filter(|t| !t.is_empty()) else {
             continue;
         };
-        if text.len() > MAX_NAME {
+        if too_long(text) {
             return Err(Error::Invalid(format!("{key} of {} bytes is longer than {MAX_NAME}", text.len())));
         }
         fields += 1;
@@ -339,6 +374,10 @@ pub(crate) struct Header {
     pub(crate) remaining: u64,
     pub(crate) offset: Option<u64>,
     pub(crate) has_streams: bool,
+    pub(crate) stream_id: u64,
+    pub(crate) requeued: bool,
+    mandatory: bool,
+    persistent: bool,
 }
 
 impl Header {
@@ -348,22 +387,22 @@ impl Header {
             match key {
                 "ver" => h.ver = d.uint()?,
                 "server" => h.server = d.map()?,
-                "conn_id" => h.conn_id = d.str()?.into(),
+                "conn_id" => h.conn_id = d.text()?,
                 "heartbeat" => h.heartbeat = d.uint()?,
                 "max_frame" => h.max_frame = d.uint()?,
                 "rid" => h.rid = d.uint()?,
-                "name" => h.name = d.str()?.into(),
+                "name" => h.name = d.text()?,
                 "messages" => h.messages = d.uint()?,
                 "consumers" => h.consumers = d.uint()?,
                 "code" => h.code = u16::try_from(d.uint()?).unwrap_or(u16::MAX),
-                "msg" => h.msg = d.str()?.into(),
+                "msg" => h.msg = d.text()?,
                 "fatal" => h.fatal = d.bool()?,
                 "pause" => h.pause = d.bool()?,
                 "upto" => h.upto = d.uint()?,
                 "seq" => h.seq = d.uint()?,
                 "nack" => h.nack = d.bool()?,
-                "exchange" => h.exchange = d.str()?.into(),
-                "key" => h.key = d.str()?.into(),
+                "exchange" => h.exchange = d.text()?,
+                "key" => h.key = d.text()?,
                 "props" => h.props = d.properties()?,
                 "headers" => h.headers = d.map()?,
                 "sub" => h.sub = d.uint()?,
@@ -371,6 +410,10 @@ impl Header {
                 "redelivered" => h.redelivered = d.bool()?,
                 "remaining" => h.remaining = d.uint()?,
                 "offset" => h.offset = Some(d.uint()?),
+                "stream_id" => h.stream_id = d.uint()?,
+                "requeued" => h.requeued = d.bool()?,
+                "mandatory" => h.mandatory = d.bool()?,
+                "persistent" => h.persistent = d.bool()?,
                 "caps" => h.has_streams = matches!(d.value(1)?, Value::Array(caps) if caps.contains(&"streams".into())),
                 _ => d.skip()?, // a key of a later version
             }
@@ -424,6 +467,16 @@ impl<'a> Decoder<'a> {
         Ok(s)
     }
 
+    /// A broker without the capability `utf8` can send other bytes, which must not make a message undeliverable.
+    fn lossy_str(&mut self) -> Result<Cow<'a, str>, Error> {
+        let length = decode::read_str_len(&mut self.0).map_err(malformed)?;
+        Ok(String::from_utf8_lossy(self.bytes(length as usize)?))
+    }
+
+    fn text(&mut self) -> Result<String, Error> {
+        self.lossy_str().map(Cow::into_owned)
+    }
+
     fn map(&mut self) -> Result<Map, Error> {
         let n = self.map_len()?;
         self.entries(n, 1)
@@ -432,7 +485,7 @@ impl<'a> Decoder<'a> {
     fn entries(&mut self, n: u32, depth: usize) -> Result<Map, Error> {
         let mut map = Map::new();
         for _ in 0..n {
-            let name = self.str()?.to_owned();
+            let name = self.text()?;
             map.insert(name, self.value(depth)?);
         }
         Ok(map)
@@ -454,11 +507,13 @@ impl<'a> Decoder<'a> {
             Marker::Null => Value::Nil,
             Marker::True => Value::Bool(true),
             Marker::False => Value::Bool(false),
+            // An older broker sends an AMQP timestamp before 1970 as an unsigned number.
+            Marker::U64 => Value::Int(i64::from_be_bytes(self.array()?)),
             Marker::F32 => Value::Float(f32::from_be_bytes(self.array()?).into()),
             Marker::F64 => Value::Float(f64::from_be_bytes(self.array()?)),
             Marker::FixStr(_) | Marker::Str8 | Marker::Str16 | Marker::Str32 => {
                 self.0 = all;
-                Value::Str(self.str()?.to_owned())
+                Value::Str(self.text()?)
             }
             Marker::Bin8 | Marker::Bin16 | Marker::Bin32 => {
                 self.0 = all;
@@ -559,8 +614,8 @@ impl<'a> Decoder<'a> {
     fn properties(&mut self) -> Result<Properties, Error> {
         let mut p = Properties::default();
         for _ in 0..self.map_len()? {
-            let key = self.str()?;
-            let text = match key {
+            let key = self.lossy_str()?;
+            let text = match &*key {
                 "content_type" => &mut p.content_type,
                 "content_encoding" => &mut p.content_encoding,
                 "correlation_id" => &mut p.correlation_id,
@@ -586,7 +641,7 @@ impl<'a> Decoder<'a> {
                     continue;
                 }
             };
-            *text = Some(self.str()?.to_owned());
+            *text = Some(self.text()?);
         }
         Ok(p)
     }

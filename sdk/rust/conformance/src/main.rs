@@ -207,7 +207,7 @@ impl Driver {
             }
             "info" => {
                 return Ok(json!({"name": "firemq-rust", "version": firemq_client::VERSION, "lang": "rust",
-                    "features": ["reconnect", "streams"]}))
+                    "features": ["reconnect", "streams", "contract"]}))
             }
             _ => {}
         }

@@ -131,7 +131,7 @@ fn what_is_malformed_is_an_error() {
     let others = [
         "payload where there is none",
         "float for uint",
-        "int for bool",
+        "integer above int64 in headers", // an older broker sends these
         "array for map, rare op",
         "str for bool, rare op",
         "key too long",

@@ -12,7 +12,7 @@ final class Driver {
     case "info":
       return [
         "name": "FireMQ", "version": .string(libraryVersion), "lang": "swift",
-        "features": ["reconnect", "streams"],
+        "features": ["reconnect", "streams", "contract"],
       ]
     case "connect":
       try await client?.close()
