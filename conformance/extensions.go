@@ -5,6 +5,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	wire "github.com/firemq/firemq/frames/fmq1"
 )
 
 // What the broker does beyond the model of AMQP 0-9-1 has arguments and headers alone: an SDK passes them on.
@@ -196,7 +198,8 @@ func consistentHash(s *scene) {
 }
 
 func acknowledgementTimeout(s *scene) {
-	s.connect()
+	t := s.connectThrough(false)
+	t.holdBack(wire.OpCancelled) // which empties the buffer
 	s.queue("q", nil)
 	s.queue("stays", nil)
 	s.publishAll("q", "1", "2")
@@ -205,6 +208,7 @@ func acknowledgementTimeout(s *scene) {
 	sub := s.subscribe("q", fields{"args": fields{"x-consumer-timeout": 100}})
 	s.next(sub, "1")
 	late := s.next(sub, "2")
+	s.must(t.release())
 	s.cancelled(sub)
 	s.equal("redelivered", *s.take("q", "1").Redelivered, true)
 	s.take("q", "2")

@@ -28,6 +28,7 @@ func reconnect(s *scene) {
 	t.set(func() { t.refuse = true })
 	t.drop()
 	s.amqpDeleteExchanges("events", "front")
+	s.awaitDeleted("mine")
 	t.set(func() { t.refuse = false })
 	s.receive("publish") // confirmed over the next connection
 

@@ -25,15 +25,16 @@ type tap struct {
 
 	mu sync.Mutex
 	// Guarded by mu.
-	cond    *sync.Cond // something below changed
-	conns   map[net.Conn]*pipe
-	hold    map[wire.Op]bool // of the broker's: kept until release
-	held    [][]byte
-	extra   bool // unknown keys are added to the broker's headers
-	refuse  bool
-	seen    map[wire.Op]int // frames of the driver
-	accepts int             // connections, refused ones too
-	closed  bool
+	cond     *sync.Cond // something below changed
+	conns    map[net.Conn]*pipe
+	hold     map[wire.Op]bool // of the broker's: kept until release
+	held     [][]byte
+	extra    bool // unknown keys are added to the broker's headers
+	refuse   bool
+	halfOpen bool            // the broker does not learn that a connection has ended
+	seen     map[wire.Op]int // frames of the driver
+	accepts  int             // connections, refused ones too
+	closed   bool
 	// heartbeat, when it is not 0, is the interval in seconds that the broker is asked for; wished is what
 	// the client asked for.
 	heartbeat, wished uint32
@@ -128,6 +129,11 @@ func (p *pipe) serve(raw net.Conn) {
 			_, err := up.Write(t.note(f))
 			return err
 		})
+		t.mu.Lock()
+		for t.halfOpen && !t.closed {
+			t.cond.Wait()
+		}
+		t.mu.Unlock()
 		up.Close()
 	}()
 	copyFrames(up, p.deliver)
@@ -221,6 +227,7 @@ func (t *tap) set(change func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	change()
+	t.cond.Broadcast()
 }
 
 // holdBack keeps the broker's frames of an op from now on.

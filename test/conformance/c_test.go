@@ -118,19 +118,17 @@ func runBindingReadme(t *testing.T, sdk string, files map[string]string) string 
 	return mustSucceed(t, cmd)
 }
 
-// checkHostListFailover kills the first of two hosts. The second has none of the first one's
-// state, so a delivery proves that the client moved its queue and its subscription.
-func checkHostListFailover(t *testing.T, driver ...string) {
-	first := brokertest.Start(t, brokertest.Options{})
-	second := brokertest.Start(t, brokertest.Options{})
+// startDriver returns a function that sends a command, which must succeed.
+func startDriver(t *testing.T, driver ...string) (send func(fields string) (body string)) {
 	cmd := bindingCommand(t, nil, driver...)
 	commands, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	replies, stop := startForLines(t, cmd)
-	defer stop()
-	send := func(fields string) (body string) {
+	t.Cleanup(stop)
+	replies.Buffer(nil, 1<<20)
+	return func(fields string) (body string) {
 		t.Helper()
 		fmt.Fprintf(commands, `{"id":1,%s}`+"\n", fields)
 		var reply struct {
@@ -142,6 +140,14 @@ func checkHostListFailover(t *testing.T, driver ...string) {
 		}
 		return reply.Result.Message.Body
 	}
+}
+
+// checkHostListFailover kills the first of two hosts. The second has none of the first one's
+// state, so a delivery proves that the client moved its queue and its subscription.
+func checkHostListFailover(t *testing.T, driver ...string) {
+	first := brokertest.Start(t, brokertest.Options{})
+	second := brokertest.Start(t, brokertest.Options{})
+	send := startDriver(t, driver...)
 	hosts := brokertest.Address(t, first.FireURL) + "," + brokertest.Address(t, second.FireURL)
 	send(`"op":"connect","reconnect":true,"url":"fire://` + hosts + `"`)
 	send(`"op":"declare_queue","name":"q","durable":true,"exclusive":false,"auto_delete":false,"passive":false,"args":{}`)

@@ -113,6 +113,7 @@ func suite(t *testing.T, driver, transports string, flags ...string) {
 	if status != 0 && !t.Failed() || len(lines) == 0 || !totalLine.MatchString(out) {
 		t.Errorf("status %d\n%s", status, out)
 	}
+	t.Run("other protocols", func(t *testing.T) { checkOtherProtocols(t, driver) })
 }
 
 func TestInteropGoThroughFollower(t *testing.T) {
