@@ -130,10 +130,11 @@ type Delivery struct {
 type Consumer struct {
 	queue.Consumer
 
-	ch      *Channel      // immutable
-	started atomic.Bool   // written under the Peer's lock
-	spares  bool          // its disconnects do not count toward a delivery limit; immutable
-	pending []queue.Entry // what a dispatch hands out, lent by its turn; guarded by q.mu
+	ch       *Channel      // immutable
+	started  atomic.Bool   // written under the Peer's lock
+	spares   bool          // its disconnects do not count toward a delivery limit; immutable
+	releases bool          // see ConsumeArgs.Releases; immutable
+	pending  []queue.Entry // what a dispatch hands out, lent by its turn; guarded by q.mu
 
 	// Prefix is the session's place to keep an encoded prefix of its deliveries: empty, with room for a short one
 	// beside what else a delivery needs. Set before Start.
@@ -246,6 +247,7 @@ type ConsumeArgs struct {
 	Exclusive bool
 	Credited  bool   // FMQ1: deliveries need granted credit
 	Credit    uint64 // the first grant
+	Releases  bool   // the client returns prefetched messages with Channel.Release
 	Args      table.Table
 
 	// The remaining fields matter only for streams.

@@ -320,8 +320,8 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		return
 	}
 	var held *store.Batch
-	if q.quorum && !c.NoAck && !c.spares && len(c.pending) > 0 {
-		held = ch.logDeliveries(t, q, c.pending, false)
+	if counted := c.countedOnCrash(); len(counted) > 0 {
+		held = ch.logDeliveries(t, q, counted, false)
 	}
 	redelivered, settled := uint64(0), 0
 	unsent, tapped := false, ch.conn.vhost.traced.Load() && !q.replies

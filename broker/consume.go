@@ -64,6 +64,7 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 	}
 	c := ch.newConsumer(a, from)
 	c.Priority, c.timeout = own.Priority, own.Timeout
+	c.releases = a.Releases
 	if v, found := a.Args.Get("x-count-disconnects"); found {
 		counts, _ := v.AsBool() // ParseConsumer has checked the type
 		c.spares = !counts

@@ -1,6 +1,10 @@
 package broker
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/firemq/firemq/broker/queue"
+)
 
 // A client library prefetches messages. When it gives back one that its application never received,
 // no attempt has failed, so the requeue does not count toward a delivery limit.
@@ -27,4 +31,19 @@ func (ch *Channel) closeCounts(s *slot) bool {
 	}
 	_, listed := slices.BinarySearch(*ch.countedOnClose, s.tag)
 	return listed
+}
+
+// countedOnCrash returns the pending deliveries for which a crash of the broker is a failed attempt.
+// A count in the journal cannot decrease, so that excludes the ones that may wait in a client's buffer
+// and then be released. The queue's lock must be held.
+func (c *Consumer) countedOnCrash() []queue.Entry {
+	switch {
+	case !c.q.quorum || c.NoAck || c.spares || len(c.pending) == 0:
+		return nil
+	case !c.releases:
+		return c.pending
+	case c.state().Unacked() == len(c.pending): // the application is waiting for the first one
+		return c.pending[:1]
+	}
+	return nil
 }

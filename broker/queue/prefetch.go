@@ -14,3 +14,6 @@ func (q *Queue) SetPrefetch(c *Consumer, n uint32) {
 	q.consumers.admit(c)
 	q.checkNow()
 }
+
+// Unacked returns the number of the consumer's unsettled deliveries.
+func (c *Consumer) Unacked() int { return int(c.inflight) }

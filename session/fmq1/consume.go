@@ -31,7 +31,7 @@ func (s *Session) subscribe(f wire.Frame) {
 	}
 	c, e := s.ch.Consume(&broker.ConsumeArgs{
 		Queue: m.Queue, Tag: m.Tag, Handle: m.Sub, NoAck: m.NoAck, Exclusive: m.Exclusive, Credited: true, Credit: m.Credit, Args: args,
-		OwnOffsets: true, StreamID: m.StreamID,
+		OwnOffsets: true, StreamID: m.StreamID, Releases: s.release,
 	})
 	if s.failed(m.RID, e) {
 		return
