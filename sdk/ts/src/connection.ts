@@ -64,7 +64,7 @@ export class Connection {
   #leaving: (() => void) | undefined; // close waits
   #ended = false; // the transport closes by itself
   #sentAt = 0; // milliseconds
-  #receivedAt = 0;
+  #silentBeats = 0; // counting these instead of time avoids a false timeout after the event loop was blocked
   #heart: ReturnType<typeof setInterval> | undefined;
 
   /** open connects and says hello. */
@@ -209,7 +209,7 @@ export class Connection {
   }
 
   #receive(bytes: Uint8Array): void {
-    this.#receivedAt = Date.now();
+    this.#silentBeats = 0;
     if (this.stream) {
       this.#splitter.push(bytes, (frame) => this.#frame(frame));
       return;
@@ -262,7 +262,8 @@ export class Connection {
 
   #beat(h: number): void {
     const now = Date.now();
-    if (now - this.#receivedAt >= 2 * h) this.#fail(new ClosedError(`the broker was silent for ${(2 * h) / 1000} seconds`));
+    this.#silentBeats++;
+    if (this.#silentBeats > 8) this.#fail(new ClosedError(`the broker was silent for ${(2 * h) / 1000} seconds`));
     else if (now - this.#sentAt >= h / 2) this.send("ping", {});
   }
 
