@@ -8,8 +8,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 )

@@ -24,7 +24,7 @@ func (d *doctor) diskUsage(vhosts []string) {
 	}
 	cause := fmt.Sprintf("Live messages take %s, and %s is reclaimable.", bytesText(uint64(j.LiveSize)), bytesText(uint64(j.Reclaimable)))
 	if names := d.largestOnDisk(vhosts); len(names) > 0 {
-		cause += " The largest queues are " + strings.Join(names, ", ") + "."
+		cause += " Largest queues: " + strings.Join(names, ", ") + "."
 	}
 	d.node(api.Note, "disk-usage", fmt.Sprintf("The journal uses %s of the disk.", bytesText(uint64(j.Bytes))), cause,
 		"Consume or purge the largest queues. The broker frees reclaimable space by itself, except during a backup.")

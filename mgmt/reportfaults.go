@@ -27,7 +27,8 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 	const dropsShownFor = 24 * time.Hour
 	if age := time.Since(time.UnixMilli(f.DroppedAt)); f.Dropped > 0 && age < dropsShownFor {
 		found(api.Warning, "delivery-limit-drops", "The queue dropped messages that exceeded its delivery limit.",
-			fmt.Sprintf("%s reached no dead-letter queue since the broker started, the last one %s ago.", count(f.Dropped, "message", "messages"), lasted(max(age, 0))),
+			fmt.Sprintf("It has dropped %s since the broker started, the last one %s ago, because no dead-letter queue received them.",
+				count(f.Dropped, "message", "messages"), lasted(max(age, 0))),
 			"Set a dead-letter exchange with a bound queue to keep such messages. Check why consumers requeue them or disconnect, or raise delivery-limit.")
 	}
 	if f.DeadLetterError != nil {
