@@ -160,7 +160,7 @@ var arrows = map[string][]string{
 	// What checks clients.
 	"conformance":            {"internal/testca", "internal/ports", "frames/fmq1", "internal/websocket"},
 	"cmd/firemq-conformance": {"conformance"},
-	"sdk/go/conformance":     {"sdk/go"},
+	"sdk/go/conformance":     {"sdk/go", "frames/fmq1"},
 
 	// Tests of the whole and programs for readers.
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
@@ -288,9 +288,9 @@ var homes = map[string][]string{
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/shovel", "test/stream", "bench/paired", "test/kafka", "test/qualify"},
 	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster", "test/kafka"},
-	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui", "test/qualify"},
+	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui", "test/qualify", "test/conformance"},
 	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends", "test/prometheus", "test/kafka"},
-	"github.com/go-stomp/stomp/v3":                  {"test/qualify"},
+	"github.com/go-stomp/stomp/v3":                  {"test/qualify", "test/conformance"},
 	"github.com/Azure/go-amqp":                      {"test/ui", "examples/go/amqp10_hello", "bench/paired"},
 
 	"k8s.io/api":          {kubetypes},
