@@ -106,7 +106,14 @@ extension on Pointer<Uint8> {
 
 extension on c.Str {
   Uint8List get bytes => Uint8List.fromList(data.asTypedList(len));
-  String get text => utf8.decode(data.asTypedList(len));
+
+  /// The decoder drops a leading byte order mark, which would change an echoed correlation ID.
+  String get text {
+    final decoded = utf8.decode(data.asTypedList(len));
+    final hasMark = len >= 3 && data[0] == 0xef && data[1] == 0xbb && data[2] == 0xbf;
+    return hasMark ? '\uFEFF$decoded' : decoded;
+  }
+
   String? get optional => len == 0 ? null : text;
 
   /// Copies and frees an owned string.
