@@ -119,14 +119,19 @@ func runBindingReadme(t *testing.T, sdk string, files map[string]string) string 
 }
 
 // startDriver returns a function that sends a command, which must succeed.
-func startDriver(t *testing.T, driver ...string) (send func(fields string) (body string)) {
+func startDriver(t *testing.T, driver ...string) (send func(fields string) (body string), stop func()) {
 	cmd := bindingCommand(t, nil, driver...)
 	commands, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	replies, stop := startForLines(t, cmd)
-	t.Cleanup(stop)
+	replies, kill := startForLines(t, cmd)
+	stop = func() { // a killed driver would leave its browser's files behind
+		commands.Close()
+		for replies.Scan() {
+		}
+		kill()
+	}
 	replies.Buffer(nil, 1<<20)
 	return func(fields string) (body string) {
 		t.Helper()
@@ -139,7 +144,7 @@ func startDriver(t *testing.T, driver ...string) (send func(fields string) (body
 			t.Fatalf("%s: got %q", fields, replies.Text())
 		}
 		return reply.Result.Message.Body
-	}
+	}, stop
 }
 
 // checkHostListFailover kills the first of two hosts. The second has none of the first one's
@@ -147,7 +152,8 @@ func startDriver(t *testing.T, driver ...string) (send func(fields string) (body
 func checkHostListFailover(t *testing.T, driver ...string) {
 	first := brokertest.Start(t, brokertest.Options{})
 	second := brokertest.Start(t, brokertest.Options{})
-	send := startDriver(t, driver...)
+	send, stop := startDriver(t, driver...)
+	defer stop()
 	hosts := brokertest.Address(t, first.FireURL) + "," + brokertest.Address(t, second.FireURL)
 	send(`"op":"connect","reconnect":true,"url":"fire://` + hosts + `"`)
 	send(`"op":"declare_queue","name":"q","durable":true,"exclusive":false,"auto_delete":false,"passive":false,"args":{}`)

@@ -21,7 +21,8 @@ import (
 // checkOtherProtocols sends random metadata to an SDK. The runner covers AMQP 0-9-1.
 func checkOtherProtocols(t *testing.T, driver string) {
 	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt", "stomp", "kafka"}, Flags: []string{"--ws-origins", "*"}})
-	send := startDriver(t, "sh", "-c", driver)
+	send, stop := startDriver(t, "sh", "-c", driver)
+	defer stop()
 	send(`"op":"connect","reconnect":false,"url":"ws://` + b.Addr("http") + `"`)
 	for queue, kind := range map[string]string{"q": "classic", "s": "stream"} {
 		send(`"op":"declare_queue","name":"` + queue + `","durable":true,"exclusive":false,"auto_delete":false,"passive":false,"args":{"x-queue-type":"` + kind + `"}`)

@@ -315,7 +315,7 @@ test("credit is granted by eighths, exactly", async (t) => {
   assert.deepEqual((await p.expect("ack")).header, { tag: 4, multiple: true });
   assert.deepEqual((await p.expect("credit")).header, { sub: 1, credit: 3 });
   got[4]!.reject();
-  assert.deepEqual((await p.expect("nack")).header, { tag: 5, multiple: false, requeue: false });
+  assert.deepEqual((await p.expect("nack")).header, { tag: 5, multiple: false, requeue: false, unseen: false });
   got[2]!.ack();
   await p.settled();
 });
@@ -656,7 +656,7 @@ test("callbacks tell of the loss and of the return, and may throw into nothing o
   p.drop();
   await b.accept();
   await returned;
-  assert.deepEqual(told, ["paused: true", "lost: the broker closed the connection", "back"]);
+  assert.deepEqual(told, ["paused: true", "paused: false", "lost: the broker closed the connection", "back"]);
 });
 
 test("an auto-delete queue does not come back without its subscription", async (t) => {
@@ -736,16 +736,6 @@ test("publishes that are aborted during a pause release their memory", async (t)
   collect();
   collect(); // completes the first one's release of buffers
   assert.ok(process.memoryUsage().arrayBuffers < 64 << 20);
-});
-
-test("the loss of the connection ends a pause", async (t) => {
-  const flows: boolean[] = [];
-  const { b, p } = await connected(t, { onFlow: (paused) => flows.push(paused) });
-  p.send("flow", { pause: true });
-  await p.settled();
-  p.drop();
-  await b.accept();
-  assert.deepEqual(flows, [true, false]);
 });
 
 test("an error without a callback is logged", async (t) => {

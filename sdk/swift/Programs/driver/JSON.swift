@@ -90,7 +90,7 @@ extension Message {
   func json(noAck: Bool) -> Value {
     var shown = textProperties.mapValues { Value(properties[keyPath: $0]) }
     shown["expiration"] = Value(properties.expiration.map { Int($0 / .milliseconds(1)) })
-    shown["timestamp"] = Value(properties.timestamp)
+    shown["timestamp"] = Value(properties.timestamp.map(Int64.init(bitPattern:)))
     shown["priority"] = Value(properties.priority)
     return [
       "body": text.utf8.elementsEqual(body) ? .string(text) : .null, "body_base64": .bytes(body),
