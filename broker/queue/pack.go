@@ -212,11 +212,12 @@ func DecodeBlock(dst []Entry, src []byte) (entries []Entry, rest []byte, err err
 				return dst, src, ErrBlock
 			}
 		}
-		dst = append(dst, Entry{
-			Seq: seq, Pos: pos, Expiry: expiry, Size: uint32(size), Deliveries: uint16(flags >> 9),
-			Priority: uint8(flags >> 1), Redelivered: flags&1 == 1, Journaled: true, Transient: flags>>flagBits&1 == 1,
-			Death: uint8(flags >> deathShift),
-		})
+		// Filling it in place is faster than copying a literal with such small fields.
+		dst = append(dst, Entry{})
+		e := &dst[len(dst)-1]
+		e.Seq, e.Pos, e.Expiry, e.Size = seq, pos, expiry, uint32(size)
+		e.Deliveries, e.Priority, e.Death = uint16(flags>>9), uint8(flags>>1), uint8(flags>>deathShift)
+		e.Redelivered, e.Journaled, e.Transient = flags&1 == 1, true, flags>>flagBits&1 == 1
 		p.step(seq, pos, size, expiry, flags)
 	}
 	return dst, r.src, nil

@@ -42,8 +42,10 @@ func (r result) bytes() int64 {
 // Window runs one fetch at a time and holds its results. No method waits for the disk, and all may
 // be called with locks held.
 type Window struct {
-	r    *Reader
-	held atomic.Int32 // len(results), so that Take needs no lock for cached messages
+	r *Reader
+	// heldBelow is above the position of every result. Take needs no lock for later messages, even
+	// while the result of one that has been delivered from the page cache waits for the sweep.
+	heldBelow atomic.Uint64
 
 	mu       sync.Mutex
 	results  map[uint64]result
@@ -59,7 +61,7 @@ type Window struct {
 // Take returns a message, whose reference passes to the caller, or the error of a fetch. It returns
 // neither if the caller has to Fetch the message. now is a monotonic time in ms.
 func (w *Window) Take(pos uint64, now int64) (*message.Message, error) {
-	if w.held.Load() > 0 {
+	if pos < w.heldBelow.Load() {
 		w.mu.Lock()
 		r := w.remove(pos)
 		w.mu.Unlock()
@@ -189,7 +191,7 @@ func (w *Window) hold(pos uint64, r result) {
 	}
 	r.sweep = w.sweeps
 	w.results[pos] = r
-	w.held.Add(1)
+	w.heldBelow.Store(max(w.heldBelow.Load(), pos+1))
 	w.r.heldBytes.Add(r.bytes())
 }
 
@@ -198,8 +200,10 @@ func (w *Window) remove(pos uint64) result {
 	r, found := w.results[pos]
 	if found {
 		delete(w.results, pos)
-		w.held.Add(-1)
 		w.r.heldBytes.Add(-r.bytes())
+	}
+	if len(w.results) == 0 {
+		w.heldBelow.Store(0)
 	}
 	return r
 }

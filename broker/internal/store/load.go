@@ -29,8 +29,8 @@ func decodeMessage(pos Position, payload []byte) (*message.Message, error) {
 		return nil, err
 	}
 	m := message.NewBlind(r.Attributes, r.exchange, r.key, r.blind, r.props, len(r.body))
+	m.SetPosition(pos) // after the copy, this atomic store would wait for it
 	copy(m.Body(), r.body)
-	m.SetPosition(pos)
 	return m, nil
 }
 
