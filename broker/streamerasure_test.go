@@ -140,6 +140,7 @@ func TestErasureDoesNotCopyALargeBacklog(t *testing.T) {
 		}
 		r.supersedeSecret()
 		r.b.EraseRemoved(t.Context())
+		synctest.Wait() // a gradual erasure returns while empty segments are being freed
 		r.expectSecret("with a backlog", true)
 	})
 }
