@@ -256,7 +256,7 @@ func (l *ledger) clone() ledger {
 var simulatedStreams = []string{"t", "u"}
 
 // simulate interleaves the transactions of three writers, and saves a crash image at every write.
-func (s *scene) simulate(rng *rand.Rand) (images map[*vfs.Mem]ledger) {
+func (s *scene) simulate(rng *rand.Rand) map[*vfs.Mem]ledger {
 	var mu sync.Mutex // guards known and images
 	known := ledger{first: map[string]uint64{}, trimmed: map[string]uint64{}, stable: map[string]uint64{}}
 	learn := func(change func()) {
@@ -267,7 +267,7 @@ func (s *scene) simulate(rng *rand.Rand) (images map[*vfs.Mem]ledger) {
 	s.administer(func(c *broker.Conn) { c.CreateStream("u", map[string]string{"stream-max-segment-size-bytes": "200"}) })
 	writers, open := []*writer{s.writer("a"), s.writer("b"), s.writer("c")}, map[int]int{}
 	<-s.state.Settled()
-	images = map[*vfs.Mem]ledger{}
+	images := map[*vfs.Mem]ledger{}
 	hook := func() { learn(func() { images[s.disk.Crash(uint64(len(images)))] = known.clone() }) }
 	s.onWrite.Store(&hook)
 	defer s.onWrite.Store(nil)
@@ -309,7 +309,9 @@ func (s *scene) simulate(rng *rand.Rand) (images map[*vfs.Mem]ledger) {
 		s.equal("the offsets have not decreased", first >= known.first[stream] && stable >= known.stable[stream], true)
 		learn(func() { known.first[stream], known.stable[stream] = first, stable })
 	}
-	return images
+	mu.Lock()
+	defer mu.Unlock()
+	return maps.Clone(images) // a background write can still be in the hook
 }
 
 // verify compares a restarted broker with what its clients knew at the crash.
