@@ -140,8 +140,11 @@ func TestErasureDoesNotCopyALargeBacklog(t *testing.T) {
 		}
 		r.supersedeSecret()
 		r.b.EraseRemoved(t.Context())
-		synctest.Wait() // a gradual erasure returns while empty segments are being freed
-		r.expectSecret("with a backlog", true)
+		synctest.Wait()
+		// Ordinary compaction may copy the two small records, whose segment is nearly empty.
+		if copied := r.b.store.Copied(); copied > 2 {
+			t.Errorf("%d records were copied, which includes the backlog", copied)
+		}
 	})
 }
 
