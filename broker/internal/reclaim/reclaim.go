@@ -18,9 +18,10 @@ const (
 	// sparseGroup is the number of nearly empty segments that are copied within the allowance. They are
 	// probably still in the page cache then.
 	sparseGroup = 8
-	// smallGroup is the number of small files that are merged. It also limits the segments of a plan,
-	// none of which is freed before all are copied.
-	smallGroup = 32
+	// smallGroup is the number of small files that are merged. The allowance does not count their headers.
+	smallGroup = 12
+	// maxPlan limits the segments of a plan, none of which is freed before all are copied.
+	maxPlan = 32
 	// quickAttempts is how often a segment is copied without a delay. An attempt misses the messages
 	// that are between a channel and their queue at that moment.
 	quickAttempts = 3
@@ -233,7 +234,7 @@ func fill(list []candidate, c Conditions) (numbers []uint64) {
 	var live int64
 	for i, x := range list {
 		live += x.Live
-		if i > 0 && (live > c.SegmentBytes || c.Tight()) || i == smallGroup {
+		if i > 0 && (live > c.SegmentBytes || c.Tight()) || i == maxPlan {
 			break
 		}
 		numbers = append(numbers, x.Number)
