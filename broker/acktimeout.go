@@ -26,11 +26,20 @@ type timeouts struct {
 
 const (
 	// The looks are an eighth of the shortest timeout apart, within these bounds in ms.
-	timeoutLookLeast = 1000
+	timeoutLookLeast = 250
 	timeoutLookMost  = 10_000
 	// timeoutBatch is how many deliveries of a channel are looked at with its Peer locked.
 	timeoutBatch = 4096
 )
+
+// interval returns the time between two checks, in ms.
+func (t *timeouts) interval() int64 {
+	shortest := t.shortest.Load()
+	if shortest == 0 {
+		return timeoutLookMost
+	}
+	return min(max(shortest/8, timeoutLookLeast), timeoutLookMost)
+}
 
 // note takes a timeout into account before a delivery has it. None and 0 are no timeout.
 func (t *timeouts) note(ms int64) {
@@ -63,13 +72,18 @@ func (b *Broker) SetConsumerTimeout(d time.Duration) {
 
 // ackTimeout is that of a delivery to c, nil for a get, in ms; 0: none. Any goroutine.
 func (q *Queue) ackTimeout(c *Consumer) int64 {
-	if c != nil && c.timeout != queue.None {
-		return c.timeout
-	}
-	if ms := q.settings.Load().ConsumerTimeout; ms != queue.None {
+	if ms := q.ownAckTimeout(c); ms != queue.None {
 		return ms
 	}
 	return q.b.timeouts.setting.Load()
+}
+
+// ownAckTimeout is ackTimeout, or queue.None if the broker's setting applies.
+func (q *Queue) ownAckTimeout(c *Consumer) int64 {
+	if c != nil && c.timeout != queue.None {
+		return c.timeout
+	}
+	return q.settings.Load().ConsumerTimeout
 }
 
 // lookForLate asks the sessions to see to deliveries that have waited for too long, if it is time to look.
@@ -79,7 +93,7 @@ func (b *Broker) lookForLate(now int64) {
 	// Read before the shortest: note writes them in the other order.
 	changed := t.changed.Swap(false)
 	shortest := t.shortest.Load()
-	apart := min(max(shortest/8, timeoutLookLeast), timeoutLookMost)
+	apart := t.interval() - timeoutLookLeast/2 // a tick can come slightly early after a late one
 	if since := now - t.looked; shortest == 0 || !changed && 0 <= since && since < apart {
 		return
 	}
@@ -183,6 +197,9 @@ func (ch *Channel) late(now int64) (l Late, found bool) {
 			if ms == 0 {
 				continue
 			}
+			if s.q.ownAckTimeout(s.c) == queue.None {
+				at = max(at, ch.settledAt.Load())
+			}
 			if due = min(due, at+ms+1); due <= now {
 				l, found, more = Late{Tag: s.tag, Consumer: s.c, Timeout: ms, queue: s.q}, true, false
 				break
@@ -230,6 +247,22 @@ func (ch *Channel) withdraw(l Late, release bool) {
 		l.Consumer.started.Store(false) // it gets none of them again
 	}
 	var failed, released unacked
+	ch.extract(l, func(s *slot) *unacked {
+		if release && s.tag != l.Tag {
+			return &released
+		}
+		return &failed
+	})
+	ch.settleAll(t, settleAll{left: failed, verb: VerbNack, requeue: true}, settleNow)
+	ch.settleAll(t, settleAll{left: released, verb: verbRelease, requeue: true}, settleNow)
+	if l.Consumer != nil {
+		l.Consumer.remove(t)
+	}
+}
+
+// extract offers the late delivery and the later ones of its consumer to choose, with the Peer locked.
+// It moves each to the ring that choose returns, unless that is nil.
+func (ch *Channel) extract(l Late, choose func(*slot) *unacked) {
 	for tag, more := l.Tag, true; more; {
 		ch.peer.Lock()
 		u := &ch.unacked
@@ -239,11 +272,10 @@ func (ch *Channel) withdraw(l Late, release bool) {
 		for ; i < end; i++ {
 			s := u.at(i)
 			tag = s.tag + 1
-			if s.q != nil && s.c == l.Consumer && (s.c != nil || s.tag == l.Tag) {
-				to := &failed
-				if release && s.tag != l.Tag {
-					to = &released
-				}
+			if s.q == nil || s.c != l.Consumer || s.c == nil && s.tag != l.Tag {
+				continue
+			}
+			if to := choose(s); to != nil {
 				to.push(s.tag, s.q, s.c, &s.e, s.at)
 				*s = slot{tag: s.tag}
 				u.live--
@@ -251,10 +283,5 @@ func (ch *Channel) withdraw(l Late, release bool) {
 		}
 		u.trim()
 		ch.peer.Unlock()
-	}
-	ch.settleAll(t, settleAll{left: failed, verb: VerbNack, requeue: true}, settleNow)
-	ch.settleAll(t, settleAll{left: released, verb: verbRelease, requeue: true}, settleNow)
-	if l.Consumer != nil {
-		l.Consumer.remove(t)
 	}
 }

@@ -280,12 +280,13 @@ func TestWithdraw(t *testing.T) {
 	c.ok(c.ch.Ack(keep, false))
 }
 
-// The broker looks an eighth of the shortest timeout apart, at least a second and at most ten.
+// The broker looks an eighth of the shortest timeout apart, at least 250 ms and at most ten seconds.
+// It accepts a tick that comes up to 125 ms early.
 func TestWhenTheBrokerLooksForLateDeliveries(t *testing.T) {
 	for _, tc := range []struct {
 		timeout time.Duration
 		apart   int64
-	}{{100 * time.Millisecond, 1000}, {40 * time.Second, 5000}, {time.Hour, 10_000}} {
+	}{{100 * time.Millisecond, 250 - 125}, {40 * time.Second, 5000 - 125}, {time.Hour, 10_000 - 125}} {
 		now := newClock()
 		b := memoryBroker(t, Options{Now: now.Load, ConsumerTimeout: tc.timeout})
 		look := func() int64 {

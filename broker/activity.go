@@ -15,7 +15,7 @@ type activityFeeds struct {
 
 // noteChange must accompany each change of a queue's lengths or QueueStats.
 func (q *Queue) noteChange() {
-	if q.isCursor {
+	if q.role == roleCursor {
 		q = q.cursor.source
 	}
 	q.b.activity.queues.note(q, &q.changed)

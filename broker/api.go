@@ -106,9 +106,11 @@ type Delivery struct {
 	// Count is how often it came back before, for the header x-delivery-count; 0 where that has none:
 	// on a first delivery, and in classic queues without a delivery limit.
 	Count int64
-	// Failures is the part of Count that was caused by Reject or by a closed channel. It is set for
-	// deliveries to consumers.
+	// Failures is the part of Count that was caused by Reject or by a closed channel.
 	Failures uint32
+	// Acquired is the number of all requeues, for the header x-acquired-count. It is 0 unless Count
+	// omits returns, as in RabbitMQ 4.3.
+	Acquired int64
 	Msg      *message.Message
 	// Unsent is for the session to set when its protocol cannot carry the message: the tag then waits for
 	// its settlement, although the consumer or the get is no-ack.
@@ -155,6 +157,8 @@ type Consumer struct {
 	order uint64 // among those of its connection, by age; immutable once it is known
 	ended *Error // the broker ended it before Start, which then says so; guarded by the Peer's lock
 
+	watchesActivation bool // guarded by q.mu
+
 	// Subscriptions is for a session that binds the queue on the client's behalf. It lists each
 	// exchange and binding key, whose permissions Conn.Recheck then requires. The reader owns it.
 	Subscriptions iter.Seq2[string, string]
@@ -171,6 +175,9 @@ type ConnInfo struct {
 	// AlarmsAtOnce: Peer.Pause for an alarm comes when it fires, for a protocol that asks its clients
 	// to stop before it stops reading them. Else it comes with the next publish.
 	AlarmsAtOnce bool
+	// TimeoutFromLastAck restarts the broker's consumer timeout with each settlement on a channel. It is
+	// for protocols whose clients prefetch a lot by default.
+	TimeoutFromLastAck bool
 
 	// TLS is the state of the client's TLS connection after the handshake, or nil.
 	TLS *tls.ConnectionState
@@ -306,7 +313,13 @@ type Error struct {
 	// Cause is for the log alone, "" where the text says it all.
 	Cause string
 
+	// FullQueue is the name of the queue that refused a publish because of its length limit, or "".
+	FullQueue string
+	// Partial says that other queues have accepted the refused publish.
+	Partial bool
+
 	permission bool
+	undecided  bool // the backend that decides the permission has failed
 }
 
 // ErrShutdown is the reason with which connections are closed when the broker stops.
@@ -314,6 +327,9 @@ var ErrShutdown = &Error{Kind: ConnectionForced, Text: "broker forced connection
 
 // IsPermission reports whether the user lacks a permission, as opposed to using a reserved name.
 func (e *Error) IsPermission() bool { return e.permission }
+
+// IsDenial is IsPermission, except that the failure of a backend does not count.
+func (e *Error) IsDenial() bool { return e.permission && !e.undecided }
 
 func refusePermission(format string, args ...any) *Error {
 	return &Error{Kind: AccessRefused, Text: fmt.Sprintf(format, args...), permission: true}

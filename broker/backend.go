@@ -39,6 +39,7 @@ type backendRights struct {
 	expiry  *time.Timer // nil while the connection relies on no decision
 
 	rechecking bool // a goroutine checks the consumers
+	failed     bool // the last decision was a refusal only because the backend failed
 }
 
 func newBackendRights(u *auth.User) *backendRights {
@@ -85,6 +86,7 @@ func (c *Conn) Interrupt() {
 // access to the vhost, because many backends restrict nothing else.
 func (c *Conn) backendAllows(op auth.Operation) bool {
 	r := c.backend
+	r.failed = false
 	if _, known := r.allowed[op]; known {
 		return true
 	}
@@ -114,6 +116,7 @@ func (c *Conn) askBackend(op auth.Operation) (allowed bool) {
 	ask := func() {
 		ok, err := c.backend.user.Ask(c.backend.ctx, c.vhost.name, op)
 		allowed = ok && err == nil
+		c.backend.failed = err != nil
 	}
 	start := time.Now()
 	if p, ok := c.peer.(reader); ok {

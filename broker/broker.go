@@ -18,7 +18,9 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/internal/readahead"
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/flow"
@@ -56,6 +58,9 @@ type Options struct {
 	// left, streams keep their new messages in the journal.
 	FreeInodes func() int64
 
+	// KafkaProducerExpiry is how long a stream remembers an idle idempotent producer; 0: one day.
+	KafkaProducerExpiry time.Duration
+
 	// OnGrowth is called when all that Allow or AllowLate granted is used up: publishers wait for more. It must not
 	// block.
 	OnGrowth func()
@@ -76,10 +81,12 @@ type Options struct {
 
 	Node string // the broker's name, for the firehose
 
-	// NoExtensions restricts delays to x-delayed-message exchanges, and policies with delivery-limit
-	// to quorum queues, as in RabbitMQ.
+	// NoExtensions restricts delays to x-delayed-message exchanges, which then hold their messages. It
+	// restricts delayed retry and policies with delivery-limit to quorum queues. Both are as in RabbitMQ.
 	NoExtensions bool
-	Product      string // the product name that clients see; "": FireMQ
+	// Compatibility selects the behaviour where RabbitMQ's releases conflict.
+	Compatibility policy.Series
+	Product       string // the product name that clients see; "": FireMQ
 
 	Tracer Tracer // gets the spans of messages; nil: there are none
 
@@ -171,7 +178,7 @@ type Broker struct {
 	stoppedCleanly bool
 
 	commits backgroundCommits
-	streams streams
+	streams streamSet
 
 	connRegistry
 
@@ -189,11 +196,12 @@ type Broker struct {
 
 // connRegistry tracks the open connections, including internal ones.
 type connRegistry struct {
-	connMu sync.Mutex
-	conns  map[*Conn]struct{} // guarded by connMu
-	usage  map[string]*usage  // by user; guarded by connMu
-	closed bool               // guarded by connMu
-	empty  chan struct{}      // closed when the last connection of a closed broker ends
+	connMu     sync.Mutex
+	conns      map[*Conn]struct{} // guarded by connMu
+	usage      map[string]*usage  // by user; guarded by connMu
+	byProtocol map[string]int     // by ConnInfo.family; guarded by connMu
+	closed     bool               // guarded by connMu
+	empty      chan struct{}      // closed when the last connection of a closed broker ends
 
 	listedConns nameIndex[*Conn] // without internal connections
 }
@@ -211,14 +219,12 @@ type VHost struct {
 	// Guarded by Broker.topo.
 	exchanges map[string]*Exchange
 	queues    map[string]*Queue
+	hidden    map[string]*Queue // see hidden.go
 	policies  policies
 	limits    Limits    // never changed in place
 	meta      VHostMeta // mirrored in traced
 
-	// Guarded by Broker.topo; see topics.go.
-	topics      map[string]*TopicDef
-	partitionOf map[string][]*TopicDef // by the name of a stream
-	catalog     topicCatalog           // has its own lock
+	topics *topics.Table[KafkaTopic] // guarded by Broker.topo
 
 	// Guarded by Broker.connMu.
 	conns int  // open connections
@@ -248,6 +254,7 @@ type Exchange struct {
 	noted     store.Position // of its declaration, 0 when it is not durable or was recovered; immutable
 	kind      route.Kind     // how it routes; immutable
 	governing Governing      // guarded by Broker.topo
+	holds     bool           // it routes delayed messages when they are due; guarded by Broker.topo
 	stats     *ExchangeStats // immutable
 
 	watchers []*bindingWatcher // of its federation links; guarded by Broker.topo
@@ -348,7 +355,7 @@ func prepare(o Options) *Broker {
 	b.timeouts.holding = map[*Channel]struct{}{}
 	b.SetConsumerTimeout(o.ConsumerTimeout)
 	b.users.SetLoopbackUsers(o.LoopbackUsers...)
-	b.connRegistry = connRegistry{conns: map[*Conn]struct{}{}, usage: map[string]*usage{}, empty: make(chan struct{})}
+	b.connRegistry = connRegistry{conns: map[*Conn]struct{}{}, usage: map[string]*usage{}, byProtocol: map[string]int{}, empty: make(chan struct{})}
 	b.pace.logins, b.pace.handshakes = flow.NewThrottle(loginBurst), flow.NewThrottle(loginBurst)
 	b.pager.b, b.pager.wake = b, make(chan struct{}, 1)
 	b.pager.softLimit.Store(flow.MaxSoftLimit)
@@ -395,6 +402,9 @@ func (b *Broker) Close() error {
 	defer b.topo.Unlock()
 	for _, v := range b.topo.vhosts {
 		for _, q := range v.queues {
+			q.discard()
+		}
+		for _, q := range v.hidden {
 			q.discard()
 		}
 	}
@@ -502,9 +512,12 @@ func exchangeName(x, vhost string) string {
 // NodeName returns Options.Node.
 func (b *Broker) NodeName() string { return b.opt.Node }
 
-// RabbitMQVersion is the RabbitMQ release whose behaviour the broker follows. Tools and frameworks
-// select features by it.
+// RabbitMQVersion is the RabbitMQ release whose behaviour the broker follows by default.
 const RabbitMQVersion = "4.2.0"
+
+// Compatibility returns the RabbitMQ series that the broker follows. Tools and frameworks select
+// features by its version.
+func (b *Broker) Compatibility() policy.Series { return b.opt.Compatibility }
 
 // Product is the product name that clients see.
 func (b *Broker) Product() string { return cmp.Or(b.opt.Product, "FireMQ") }
@@ -512,7 +525,7 @@ func (b *Broker) Product() string { return cmp.Or(b.opt.Product, "FireMQ") }
 // ProductVersion is the version that goes with Product, given FireMQ's own version.
 func (b *Broker) ProductVersion(own string) string {
 	if b.Product() == "RabbitMQ" {
-		return RabbitMQVersion
+		return b.Compatibility().Version()
 	}
 	return own
 }

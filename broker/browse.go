@@ -97,7 +97,13 @@ type Browsed struct {
 	Redelivered bool
 	Holder      *Holder // of an unacked message
 
-	place queue.Place // unless it is unacked
+	// A stream's message as Kafka consumers see it. The key is a string, so that Browsed stays comparable.
+	RecordKey    string
+	HasRecordKey bool
+	Tombstone    bool
+
+	place   queue.Place // unless it is unacked
+	counted uint16      // the part of Deliveries that counts toward a delivery limit
 
 	pos uint64   // of its record, where Msg is not in memory
 	ch  *Channel // of Holder
@@ -129,7 +135,8 @@ type Browse struct {
 	// newest Limit messages. nil: the oldest message.
 	Start *StreamStart
 
-	unread bool // bodies are read only if Match asks for them
+	unread  bool                        // bodies are read only if Match asks for them
+	visible func(*message.Message) bool // nil: all messages
 }
 
 // Page is how a Browse ended.
@@ -159,7 +166,7 @@ func (c *Conn) Browse(a *Browse, each func(m *Browsed) (more bool)) (Page, *Erro
 	switch {
 	case e != nil:
 		return Page{Next: a.From}, e
-	case q.stream != nil:
+	case q.IsStream():
 		return q.browseStream(a, each)
 	case a.From.Stage == StageStored:
 		return Page{Next: a.From}, refuse(PreconditionFailed,
@@ -224,6 +231,9 @@ func (q *Queue) matches(m *Browsed, at Cursor, a *Browse) bool {
 	if m.Msg == nil && !(a.unread && a.Match == nil) && !q.read(m, at) {
 		return false
 	}
+	if a.visible != nil && !a.visible(m.Msg) {
+		return false
+	}
 	return a.Match == nil || a.Match.matches(q.b, m)
 }
 
@@ -233,7 +243,7 @@ func (c *Conn) readable(name string) (*Queue, *Error) {
 		return nil, e
 	}
 	q, e := c.queue(name)
-	if e == nil && q.stream != nil {
+	if e == nil && q.IsStream() {
 		return nil, refuse(NotImplemented, "operation not supported by stream %s; browse it or consume from an offset instead", queueName(name, q.vhost))
 	}
 	return q, e
@@ -247,10 +257,10 @@ func (q *Queue) browseQueued(at Cursor, list []Browsed, cursors []Cursor) ([]Bro
 	more := !q.deleted && q.sm.Browse(&place, browseBatch, &entries)
 	for i := range entries {
 		list = append(list, look(&entries[i]))
+		cursors = append(cursors, Cursor{at.Stage, q.sm.PlaceOf(&entries[i], at.Stage == StageDelayed)})
 	}
 	q.mu.Unlock()
 	for i := range entries {
-		cursors = append(cursors, Cursor{at.Stage, entries[i].Place(at.Stage == StageDelayed)})
 		list[i].Stage, list[i].place = at.Stage, cursors[i].place
 	}
 	return list, cursors, more
@@ -260,7 +270,7 @@ func (q *Queue) browseQueued(at Cursor, list []Browsed, cursors []Cursor) ([]Bro
 func look(e *queue.Entry) Browsed {
 	m := Browsed{
 		Seq: e.Seq, Msg: e.Msg, Size: int(e.Size), Expiry: e.Expiry, Due: e.Due, Priority: e.Priority,
-		Deliveries: int(e.Deliveries), Redelivered: e.Redelivered, pos: e.Position(),
+		Deliveries: int(e.Requeues()), counted: e.Deliveries, Redelivered: e.Redelivered, pos: e.Position(),
 	}
 	if m.Msg != nil {
 		m.Msg.Retain(1)
@@ -503,7 +513,7 @@ func (ch *Channel) Peek(name, cursor string, send func(d *Delivery, ready int, n
 		}
 		d := Delivery{Msg: m.Msg, Redelivered: m.Redelivered}
 		if q.countsDeliveries() {
-			d.Count = int64(m.Deliveries)
+			d.Count = int64(m.counted)
 		}
 		ready := q.Counts().Ready
 		ch.peer.Lock()

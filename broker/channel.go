@@ -41,6 +41,7 @@ type Channel struct {
 	partial  *PartialPublishes // nil for a client's channel; set before the first publish
 
 	countedOnClose *[]uint64 // see ReleaseOnClose; nil: all deliveries
+	timedOut       *timedOut // nil if no delivery has timed out
 
 	// Guarded by the Peer's lock.
 	nextTag  uint64
@@ -69,6 +70,8 @@ type Channel struct {
 	changed  changeMark
 
 	kept atomic.Int64 // answers that wait: added by the reader, taken away under the Peer's lock
+
+	settledAt atomic.Int64 // monotonic ms; 0 without ConnInfo.TimeoutFromLastAck
 
 	// What the open transaction holds, for inspection.
 	txPubs, txOps atomic.Int32
@@ -324,18 +327,15 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		held = ch.logDeliveries(t, q, counted, false)
 	}
 	redelivered, settled := uint64(0), 0
-	unsent, tapped := false, ch.conn.vhost.traced.Load() && !q.replies
+	unsent, tapped := false, ch.conn.vhost.traced.Load() && q.role != roleReply
 	traced := t.b.opt.Tracer != nil
 	d := &ch.out
-	d.Consumer, d.HasOffset = c, q.isCursor
+	d.Consumer, d.HasOffset = c, q.role == roleCursor
 	for i := range c.pending {
 		e := &c.pending[i]
 		ch.nextTag++
-		d.Tag, d.Redelivered, d.Count, d.Msg, d.Unsent = ch.nextTag, e.Redelivered, q.count(e), e.Msg, false
-		d.Failures = 0
-		if d.Count > 0 {
-			d.Failures = uint32(q.failures.of(e))
-		}
+		d.Tag, d.Redelivered, d.Msg, d.Unsent = ch.nextTag, e.Redelivered, e.Msg, false
+		q.setCounts(d, e)
 		if e.Redelivered {
 			redelivered++
 		}
@@ -350,11 +350,11 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 		if traced && !d.Unsent {
 			ch.delivered(t, q, d, e.Seq, e.Journaled && !e.Transient, !c.NoAck && !d.Settled)
 		}
-		if q.replies && !c.Credited {
+		if q.role == roleReply && !c.Credited {
 			ch.nextTag-- // like RabbitMQ: over AMQP a reply takes no tag, it shows the next one
 		}
 		if d.Settled {
-			if d.MQTTQoS0 && !q.isQuorum && !q.isCursor {
+			if d.MQTTQoS0 && !q.isQuorum && q.role != roleCursor {
 				ch.types().MQTTQoS0++
 			}
 			c.pending[settled] = *e // the entries before e are no longer needed
@@ -389,7 +389,7 @@ func (ch *Channel) send(t *turn, q *Queue, c *Consumer) {
 	if s := ch.typeStats(q); s != nil {
 		s.delivered(c.NoAck, uint64(len(c.pending)-settled), redelivered)
 		s.delivered(true, uint64(settled), 0)
-	} else if q.replies && c.NoAck {
+	} else if q.role == roleReply && c.NoAck {
 		ch.types().DirectReplies += uint64(len(c.pending))
 	}
 	flush := ch.peer.Unlock()
@@ -458,7 +458,7 @@ func (ch *Channel) get(name string, noAck bool, send func(*Delivery, int), unsea
 	if e != nil {
 		return false, e
 	}
-	if q.stream != nil {
+	if q.IsStream() {
 		return false, q.refuseStream("basic.get")
 	}
 	if q.own.Type == policy.Quorum && q.own.Config.SingleActive {
@@ -482,9 +482,11 @@ func (ch *Channel) get(name string, noAck bool, send func(*Delivery, int), unsea
 	}
 	var entry queue.Entry
 	t.loadFrom(q)
-	if c.b.store.Replicated() { // a failover could undo an uncommitted publish
+	switch {
+	case q.Paused() && !c.info.Internal: // an operator can still take messages
+	case c.b.store.Replicated(): // a failover could undo an uncommitted publish
 		entry, ok, ch.getAwaitsCommit = q.sm.GetCommitted(t.now, c.b.store.Committed(), &t.fx)
-	} else {
+	default:
 		entry, ok = q.sm.Get(t.now, &t.fx)
 	}
 	if t.loader.missed {
@@ -519,7 +521,8 @@ func (ch *Channel) get(name string, noAck bool, send func(*Delivery, int), unsea
 	}
 	ch.nextTag++
 	d := &ch.out
-	d.Tag, d.Consumer, d.Redelivered, d.Count, d.Msg, d.Unsent = ch.nextTag, nil, entry.Redelivered, q.count(&entry), entry.Msg, false
+	d.Tag, d.Consumer, d.Redelivered, d.Msg, d.Unsent = ch.nextTag, nil, entry.Redelivered, entry.Msg, false
+	q.setCounts(d, &entry)
 	strays := false
 	send(d, q.sm.Len())
 	if c.b.opt.Tracer != nil && !d.Unsent {
@@ -557,19 +560,6 @@ func (ch *Channel) get(name string, noAck bool, send func(*Delivery, int), unsea
 		q.remove(t, &entry, RemovedAcknowledged)
 	}
 	return true, nil
-}
-
-// count is Delivery.Count.
-func (q *Queue) count(e *queue.Entry) int64 {
-	if e.Deliveries > 0 && q.countsDeliveries() {
-		return int64(e.Deliveries)
-	}
-	return 0
-}
-
-// countsDeliveries reports whether delivery counts are shown to clients and journaled.
-func (q *Queue) countsDeliveries() bool {
-	return q.own.Type == policy.Quorum || q.settings.Load().Config.DeliveryLimit != queue.None
 }
 
 // settleAndFlush carries out everything collected, before a verb that could see a difference.

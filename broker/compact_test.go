@@ -99,8 +99,13 @@ func TestAnUnackedMessageDoesNotKeepTheJournal(t *testing.T) {
 		c.end()
 	}
 	b.sync(t)
-	st := bounded(t, b)
-	if st.Appended < 10*testSegment || st.Segments > 4 || st.Live != 4 {
+	var st journal.Stats
+	// Copy segments are small, so the bytes can be within their bound before the empty ones are freed.
+	must.Eventually(t, "the empty segments to be freed", func() bool {
+		st = bounded(t, b)
+		return st.Segments <= 4
+	})
+	if st.Appended < 10*testSegment || st.Live != 4 {
 		t.Fatalf("%+v", st)
 	}
 	// A checkpoint finds them where they are now.

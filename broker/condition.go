@@ -47,7 +47,7 @@ func (q *Queue) Condition() (c Condition, exchange string) {
 		c.DeadLetters = q.b.deadLetters(q, &s.Settings)
 	}
 	c.Config, c.AtLeastOnce = s.Config, s.AtLeastOnce()
-	if q.stream != nil {
+	if q.IsStream() {
 		return c, exchange
 	}
 	q.mu.Lock()
@@ -56,6 +56,9 @@ func (q *Queue) Condition() (c Condition, exchange string) {
 	if c.Config.Overflow != queue.DropHead {
 		retained, retainedBytes := q.sm.Retained()
 		n, bytes = n+int64(q.sm.Delayed()+retained), bytes+q.sm.DelayedBytes()+retainedBytes
+	} else {
+		retries, retryBytes := q.sm.Retries()
+		n, bytes = n+int64(retries), bytes+retryBytes
 	}
 	limited := c.Config.MaxLength > 0 && n >= c.Config.MaxLength || c.Config.MaxBytes > 0 && bytes >= c.Config.MaxBytes
 	c.Rejecting = limited && c.Config.Overflow != queue.DropHead

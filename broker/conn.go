@@ -129,6 +129,9 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	case v.gone:
 		return nil, refuse(NotAllowed, "vhost %s not found", v.name)
 	}
+	if e := c.checkProtocol(u.user); e != nil {
+		return nil, e
+	}
 	if e := b.admit(c, limits); e != nil {
 		return nil, e
 	}
@@ -146,6 +149,7 @@ func (b *Broker) connect(u *User, p Peer, info *ConnInfo) (*Conn, *Error) {
 	c.event("connection.created", textField("name", info.Name))
 	if !info.Internal {
 		v.conns++
+		b.byProtocol[info.family()]++
 		b.activity.conns.add(&c.info, &c.traffic)
 		b.count(u.user.Name, 1, 0)
 		b.listConnection(c, b.counters.ConnectionsOpened.Add(1))
@@ -159,6 +163,7 @@ func (b *Broker) drop(c *Conn) {
 	c.event("connection.closed", textField("name", c.info.Name))
 	if !c.info.Internal {
 		c.vhost.conns--
+		b.byProtocol[c.info.family()]--
 		b.activity.conns.remove(&c.info, &c.traffic)
 		b.count(c.user.Name(), -1, 0)
 		b.listedConns.delete(c.listedAs)

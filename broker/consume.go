@@ -52,7 +52,7 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 	}
 	size := consumerMemory + int64(a.Args.Memory())
 	from := q
-	if q.stream != nil {
+	if q.IsStream() {
 		cursor, e := ch.newCursor(q, a)
 		if e != nil {
 			return nil, e
@@ -77,7 +77,7 @@ func (ch *Channel) Consume(a *ConsumeArgs) (*Consumer, *Error) {
 	switch {
 	case q.deleted:
 		e = refuse(NotFound, "no %s", queueName(a.Queue, conn.vhost.name))
-	case q.stream != nil:
+	case q.IsStream():
 		e = from.cursor.attach(c, a.Credit)
 	case q.sm.HasExclusive(), a.Exclusive && (q.sm.Consumers() > 0 || q.own.Config.SingleActive):
 		e = refuse(ExclusiveUse, "%s in exclusive use", queueName(a.Queue, conn.vhost.name))
@@ -197,12 +197,12 @@ func (ch *Channel) Cancel(tag string) bool {
 // loses its last consumer is deleted at the end of the turn.
 func (c *Consumer) remove(t *turn) {
 	q := c.q
-	if q.replies {
+	if q.role == roleReply {
 		c.endReplies(t)
 		c.forget()
 		return
 	}
-	if q.cursor != nil {
+	if q.role == roleCursor {
 		q.cursor.leave(t)
 	}
 	q.mu.Lock()
@@ -484,6 +484,7 @@ func (c *Consumer) Close() {
 	c.Suspend()
 	c.q.mu.Unlock()
 	c.ch.Withdraw(Late{Consumer: c})
+	c.ch.timedOut.drop(c)
 }
 
 // updateRunningConsumers applies the channel's per-consumer prefetch to the existing consumers of a

@@ -111,7 +111,11 @@ func (t *turn) burySome(g *burial, limit int) {
 // forward publishes and settles a dead letter, or retains it if loading it gave an error.
 func (t *turn) forward(d *deadItem, err error) {
 	if s := d.q.settings.Load(); err == nil && s.DeadLetterExchange != nil {
-		err = t.deadLetter(d, &s.Settings)
+		if d.q.role == roleHolder {
+			err = t.routeHeld(d)
+		} else {
+			err = t.deadLetter(d, &s.Settings)
+		}
 		t.b.pager.grew(int64(d.Entry.Size) + messageCost)
 	}
 	t.finishDeadLetter(d, err)
@@ -123,7 +127,7 @@ var errStopping = errors.New("the broker is stopping")
 // forwarded.
 func (t *turn) finishDeadLetter(d *deadItem, err error) {
 	q, e := d.q, &d.Entry
-	if err == nil {
+	if err == nil && q.role != roleHolder {
 		t.b.counters.countDead(&q.settings.Load().Settings, d.Reason)
 	}
 	if e.Seq == 0 { // a refused publish: it was never queued, and its publisher got a nack
@@ -216,7 +220,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	if v == nil {
 		return nil
 	}
-	queues, _ := b.routes.RouteKeys(nil, v.name, exchange, keys, decoded{&p})
+	queues, _ := b.routes.RouteKeys(nil, v.name, exchange, keys, republished{decoded{&p}, b, v})
 	kept := queues[:0]
 	for _, to := range queues {
 		if d.Reason == queue.Rejected || !headers.Cycle(deaths, to.name) {

@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/route"
 )
 
@@ -44,8 +45,15 @@ func (c *Conn) DeclareExchange(d *ExchangeDeclare) *Error {
 	if !IsExchangeType(d.Type) {
 		return fault
 	}
-	if err := b.requireFormat(5); err != nil && (kind == route.JMSTopic || kind == route.FederationUpstream) && d.Durable {
+	if err := b.requireFormat(dataformat.Federation); err != nil && (kind == route.JMSTopic || kind == route.FederationUpstream) && d.Durable {
 		return refuse(PreconditionFailed, "cannot declare %s: %v", exchangeName(d.Name, v.name), err)
+	}
+	routing, bad := policy.CheckDelayedRouting(d.Args, d.Type == typeDelayed, exchangeName(d.Name, v.name))
+	if bad != nil {
+		fault = cmp.Or(fault, refuse(PreconditionFailed, "%s", bad.Text))
+	}
+	if err := b.requireFormat(dataformat.RabbitMQ43); err != nil && (routing || kind == route.ModulusHash && d.Durable) {
+		fault = cmp.Or(fault, refuse(PreconditionFailed, "cannot declare %s: %v", exchangeName(d.Name, v.name), err))
 	}
 	alternate, bad := policy.AlternateExchange(d.Args, exchangeName(d.Name, v.name))
 	if bad != nil {
@@ -259,6 +267,9 @@ func (c *Conn) newQueue(name string, d *QueueDeclare) (*Queue, *Error) {
 	settings, bad := policy.Parse(d.Args, policy.Properties{
 		Durable: d.Durable, Exclusive: d.Exclusive, AutoDelete: d.AutoDelete, ServerNamed: d.Name == "",
 	}, queueName(name, vhost))
+	if bad == nil {
+		bad = b.compatibility().CheckNew(settings.Type, d.Args, queueName(name, vhost))
+	}
 	if bad != nil {
 		return nil, refuse(PreconditionFailed, "%s", bad.Text)
 	}
@@ -274,18 +285,15 @@ func (c *Conn) newQueue(name string, d *QueueDeclare) (*Queue, *Error) {
 		}
 	}
 	if settings.Type == policy.Stream {
-		if err := b.requireFormat(4); err != nil {
+		if err := b.requireFormat(dataformat.Streams); err != nil {
 			return nil, refuse(PreconditionFailed, "cannot declare stream %s: %s", queueName(name, vhost), err)
 		}
 		if e := b.checkCleanup(d.Args, queueName(name, vhost)); e != nil {
 			return nil, e
 		}
 	}
-	q := &Queue{
-		b: b, vhost: vhost, name: name,
-		durable: d.Durable && !d.Exclusive, declared: d.Durable, exclusive: d.Exclusive, autoDelete: d.AutoDelete,
-		args: d.Args, own: &settings,
-	}
+	q := b.makeQueue(&QueueDef{VHost: vhost, Name: name, AutoDelete: d.AutoDelete, Args: d.Args, User: c.User()}, &settings)
+	q.durable, q.declared, q.exclusive = d.Durable && !d.Exclusive, d.Durable, d.Exclusive
 	if d.Exclusive {
 		q.owner = c
 	}
@@ -329,7 +337,7 @@ func compareQueue(q *Queue, d *QueueDeclare) *Error {
 	case q.autoDelete != d.AutoDelete:
 		return differ("auto_delete", d.AutoDelete, q.autoDelete)
 	}
-	if text, ok := policy.Equivalent(q.arguments(), d.Args, queueName(q.name, q.vhost)); !ok {
+	if text, ok := q.b.compatibility().Equivalent(q.arguments(), d.Args, queueName(q.name, q.vhost)); !ok {
 		return refuse(PreconditionFailed, "%s", text)
 	}
 	return nil
@@ -422,11 +430,12 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 		return 0, e
 	}
 	q.deleted = true
+	waiting := q.sm.Delayed()
 	left := q.sm.Close()
 	q.page(t)
 	q.adopt(t)
 	n := left.Len()
-	if q.stream != nil {
+	if q.IsStream() {
 		n = q.ready()
 	}
 	members := make([]*Consumer, 0, len(q.members))
@@ -440,16 +449,19 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 	q.deletionWatchers = nil
 	q.mu.Unlock()
 
-	if v := b.topo.vhosts[q.vhost]; v != nil && v.queues[q.name] == q {
+	if b.topo.storedQueue(q.vhost, q.name) == q {
 		handover := q.owner != nil && q.owner.InHandover()
 		b.topo.mustCommit(&change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name, handover: handover})
 	}
 	b.topo.Unlock()
 
+	if waiting > 0 { // clients do not see these in the queue's length
+		b.log.Warn("queue deleted with delayed messages that were not due yet", "queue", q.name, "vhost", q.vhost, "messages", waiting)
+	}
 	q.eachRecord(b.store.Discard)
 	b.upkeep.sweep(t, sweep{q: q, backlog: left, why: RemovedQueueDeleted})
 	b.timers.forget(q)
-	if q.stream != nil {
+	if q.IsStream() {
 		q.dropStream(t, members)
 	}
 	if q.owner != nil {
@@ -457,7 +469,9 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, ok func() *Error) (int, *Error
 		delete(q.owner.exclusive, q)
 		q.owner.mu.Unlock()
 	}
-	b.counters.QueuesDeleted.Add(1)
+	if !isHidden(q.name) {
+		b.counters.QueuesDeleted.Add(1)
+	}
 	if len(members)+len(watchers) <= cascadeStep {
 		q.reportDeleted(t, members, watchers, nil)
 		return n, nil

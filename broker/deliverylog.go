@@ -44,7 +44,7 @@ type outputHolder interface {
 // q.mu and the Peer's lock must be held. The caller must call commitDeliveries with the result
 // after unlocking the Peer.
 func (ch *Channel) logDeliveries(t *turn, q *Queue, entries []queue.Entry, get bool) (held *store.Batch) {
-	urgent := get || ch.nextTag == 0 || entries[0].Deliveries > 0
+	urgent := get || ch.nextTag == 0 || entries[0].Requeues() > 0
 	batch := &t.changes
 	// Consumers must be able to drain a full disk at speed.
 	if p, ok := ch.peer.(outputHolder); ok && urgent && q.b.budget.Alarm()&flow.Disk == 0 && p.HoldOutput() {
@@ -54,7 +54,7 @@ func (ch *Channel) logDeliveries(t *turn, q *Queue, entries []queue.Entry, get b
 	l := &q.mark.log
 	for i := range entries {
 		e, n := &entries[i], len(l.seqs)
-		if urgent || e.Deliveries > 0 || n > 0 && e.Seq <= l.seqs[n-1] {
+		if urgent || e.Requeues() > 0 || n > 0 && e.Seq <= l.seqs[n-1] {
 			batch.SetState(q.id, e.Seq, e.Interrupted())
 			continue
 		}

@@ -59,7 +59,7 @@ type fanout struct{ streams, quorum, durable int }
 func fanoutOf(queues []*Queue) (f fanout) {
 	for _, q := range queues {
 		switch {
-		case q.isStream:
+		case q.IsStream(), q.role == roleHolder: // each stores a copy
 			f.streams++
 		case q.quorum:
 			f.quorum++
@@ -95,7 +95,7 @@ type footprint struct {
 func footprints(pubs ...publish) []footprint {
 	list := make([]footprint, len(pubs))
 	for i, p := range pubs {
-		list[i] = footprint{p.queues, store.RecordSize(p.msg, 0), p.msg.Persistent}
+		list[i] = footprint{p.queues, store.RecordSize(p.msg, 0), p.msg.Durable()}
 	}
 	return list
 }
@@ -128,7 +128,7 @@ func (t *turn) maxCost(p *publish) int64 {
 	case n != len(t.route) || &p.queues[0] != &t.route[0]:
 		t.route, t.fanout = p.queues, fanoutOf(p.queues)
 	}
-	return t.fanout.cost(store.RecordSize(p.msg, 0), p.msg.Persistent)
+	return t.fanout.cost(store.RecordSize(p.msg, 0), p.msg.Durable())
 }
 
 // singleCost bounds the cost for any one destination. Reading the queue's type would wait for the

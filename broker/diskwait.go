@@ -224,7 +224,7 @@ func (w *diskWait) enqueue(t *turn) {
 	ch.notePartial(t, w.pubs)
 	ch.peer.Lock()
 	if i := slices.IndexFunc(ch.wait, func(p pledge) bool { return p.pos == awaitsDisk && p.to == seq }); i >= 0 {
-		ch.wait[i] = pledge{to: seq, pos: ch.confirmAt(pos), err: t.refused[0].err()}
+		ch.wait[i] = pledge{to: seq, pos: ch.confirmAt(pos), err: t.refused[0].err(len(w.pubs[0].queues))}
 	}
 	ch.peer.Unlock()
 	t.b.done.signal()

@@ -13,20 +13,24 @@ func (t *turn) reportDrop(d *deadItem) {
 		return
 	}
 	q := d.q
-	q.mu.Lock()
-	f := q.fault()
-	f.Dropped++
-	f.DroppedAt = t.now
-	total := f.Dropped
-	due := total == 1 || t.mono-f.dropLoggedAt >= dropLogMillis
-	if due {
-		f.dropLoggedAt = t.mono
-	}
-	q.mu.Unlock()
-	if due {
+	if total, due := q.countDrop(t); due {
 		q.b.log.Warn("message dropped at the delivery limit; set a dead-letter exchange with a bound queue to keep such messages",
 			"queue", q.name, "vhost", q.vhost, "delivery_limit", q.DeliveryLimit(), "dropped_since_start", total)
 	}
+}
+
+// countDrop returns the number of drops so far, and whether to log this one. No lock is held.
+func (q *Queue) countDrop(t *turn) (total int, due bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	f := q.fault()
+	f.Dropped++
+	f.DroppedAt = t.now
+	due = f.Dropped == 1 || t.mono-f.dropLoggedAt >= dropLogMillis
+	if due {
+		f.dropLoggedAt = t.mono
+	}
+	return f.Dropped, due
 }
 
 // dropped returns Faults.Dropped. q.mu must be held.

@@ -40,6 +40,7 @@ func keyEffects() []keyEffect {
 		}
 		return names
 	}
+	retries := func(n *testNode) string { return fmt.Sprint(n.retryDelays("q", n.rejectHead)) }
 	dedup := needs(enabled("x-message-deduplication"))
 	return []keyEffect{
 		{number("message-ttl", 10), nil, contents, ""},
@@ -48,6 +49,18 @@ func keyEffects() []keyEffect {
 		{word("overflow", "reject-publish"), needs(number("x-max-length", 1)), contents, "a"},
 		{number("max-priority", 9), nil, contents, "h a b"},
 		{number("delivery-limit", 0), nil, requeued, ""},
+		{word("delayed-retry-type", "disabled"), retryAfter("all", 10), retries, "[0 0 0]"},
+		{number("delayed-retry-min", 5), retryAfter("all", 10), retries, "[5 5 5]"},
+		{number("delayed-retry-max", 25), retryAfter("all", 10), retries, "[10 20 25]"},
+		{word("delayed-retry-backoff", "exponential"), retryAfter("all", 10), retries, "[10 20 40]"},
+		{number("delayed-retry-jitter", 50), retryAfter("all", 1_000_000), func(n *testNode) string {
+			return fmt.Sprint(slices.Min(n.retryDelays("q", n.rejectHead)) < 1_000_000)
+		}, "true"},
+		{word("delayed-routing", "when-due"), nil, func(n *testNode) string {
+			n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "q", Type: typeDelayed, Args: needs(word("x-delayed-type", "fanout"))}))
+			n.putDelayed("q", "", "a")
+			return fmt.Sprint(n.b.Held("/", "q").Messages)
+		}, "1"},
 		{word("dead-letter-exchange", "amq.fanout"), nil, deadLetters, "a"},
 		{word("dead-letter-routing-key", "other"), needs(word("x-dead-letter-exchange", "")), deadLetters, "a"},
 		{word("dead-letter-strategy", "at-least-once"), deadLetterTo("late", word("x-overflow", "reject-publish")), func(n *testNode) string {
@@ -94,6 +107,7 @@ func keyEffects() []keyEffect {
 		{word("federation-upstream-pattern", "u"), nil, federated, "q from u"},
 		{key: number("max-in-memory-length", 1)},
 		{key: number("max-in-memory-bytes", 1)},
+		{key: number("consumer-disconnected-timeout", 1)},
 		{key: word("queue-mode", "lazy")},
 		{key: number("queue-version", 2)},
 		{key: word("queue-master-locator", "random")},
@@ -106,6 +120,20 @@ func keyEffects() []keyEffect {
 			n.b.streams.Sweep()
 			return n.replay("q")
 		}, "b"},
+		{number("retention-ms", 1000), table.Table{streamType}, func(n *testNode) string {
+			n.putEach("q", "a b")
+			n.clock.Add(2000)
+			n.b.streams.Sweep()
+			n.putEach("q", "c")
+			return n.replay("q")
+		}, "c"},
+		{number("segment-ms", 1000), table.Table{streamType}, func(n *testNode) string {
+			n.putEach("q", "a")
+			n.clock.Add(2000)
+			n.b.streams.Sweep()
+			n.putEach("q", "b")
+			return fmt.Sprint(counts(n.b, "q").Stream.Segments)
+		}, "2"},
 		{number("stream-max-segment-size-bytes", 1), table.Table{streamType}, func(n *testNode) string {
 			n.putEach("q", "a b")
 			return fmt.Sprint(counts(n.b, "q").Stream.Segments)
@@ -142,7 +170,7 @@ func TestEveryAcceptedKeyHasAnEffectOrIsListedAsIgnored(t *testing.T) {
 				withKey := append(slices.Clip(base), argument)
 				_, conflict := base.Get(argument.Name)
 				_, invalid := policy.Parse(withKey, policy.Properties{Durable: true}, "q")
-				if conflict || invalid != nil && (isArgument || effect.observe != nil) {
+				if conflict && isArgument || invalid != nil && (isArgument || effect.observe != nil) {
 					continue // this queue type does not accept the key
 				}
 				tested++

@@ -139,11 +139,16 @@ func (t *topology) announce(c *change) {
 			textField("destination_name", r.Dest), textField("routing_key", r.Key))
 	}
 	for _, q := range c.removed {
-		raise("queue.deleted", q.name)
+		if q.role != roleHolder {
+			raise("queue.deleted", q.name)
+		}
 	}
 	switch c.Op {
 	case opDeclareQueue:
 		q := c.queue
+		if q.role == roleHolder {
+			return
+		}
 		raise("queue.created", q.name, boolField("durable", q.durable),
 			boolField("auto_delete", q.autoDelete), boolField("exclusive", q.exclusive))
 	case opDeclareExchange:

@@ -71,7 +71,7 @@ func (x *Exchange) federated() bool { return !x.Internal && federates(x.governin
 // messages, so none of them creates a demand for more.
 func (q *Queue) federatingPolicy() *policy.Policy {
 	s := q.settings.Load()
-	if s == nil || !federates(s.User) || q.isStream {
+	if s == nil || !federates(s.User) || q.IsStream() {
 		return nil
 	}
 	_, internal := q.arguments().Get(policy.InternalPurpose)

@@ -20,6 +20,8 @@ type Filter struct {
 	// Before and After bound since when the message is there, Unix ms; 0: no bound. One whose time is not known
 	// is older than everything.
 	Before, After int64
+
+	RecordKey *Text // see Browsed.RecordKey
 }
 
 // NamedText is a header or a property, and what its value must be; nil: it must be there.
@@ -70,6 +72,9 @@ func (t *Text) in(b []byte) bool {
 
 func (f *Filter) matches(b *Broker, m *Browsed) bool {
 	if f.Before != 0 && m.Since >= f.Before || f.After != 0 && m.Since <= f.After {
+		return false
+	}
+	if f.RecordKey != nil && (!m.HasRecordKey || !f.RecordKey.is(m.RecordKey)) {
 		return false
 	}
 	if f.Exchange == nil && f.Key == nil && f.Body == nil && len(f.Headers)+len(f.Properties) == 0 {

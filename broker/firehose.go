@@ -32,7 +32,7 @@ func (ch *Channel) tapIn(t *turn, pubs []publish) {
 		p := &pubs[i]
 		routed := make([]table.Value, 0, len(p.queues))
 		for _, q := range p.queues {
-			if !q.replies { // a reply reaches its requester without a queue, as far as clients know
+			if q.role != roleReply { // a reply reaches its requester without a queue, as far as clients know
 				routed = append(routed, table.StringValue(q.name))
 			}
 		}

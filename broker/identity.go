@@ -189,9 +189,8 @@ func (r *recovery) Unknown(id uint64) {
 	}
 	// A placeholder lets later records settle the messages.
 	settings, _ := policy.Parse(keepAll, policy.Properties{Durable: true}, "")
-	q := &Queue{b: r.b, id: id, durable: true, own: &settings}
-	q.settings.Store(&effective{Settings: settings})
-	q.sm.Init(settings.Config)
+	q := r.b.privateQueue(roleQueue, "", "", settings)
+	q.id, q.durable = id, true
 	r.b.topo.nextID = max(r.b.topo.nextID, id+1)
 	r.unknown[id] = true
 	r.track(q)
@@ -273,7 +272,7 @@ func (r *recovery) resolve() (unknown []UnknownQueue) {
 		r.drop(q)
 	}
 	for name := range r.implied {
-		if v := r.b.topo.vhosts[name]; v != nil && len(v.queues) == 0 && r.b.topo.stateQueues[v] == nil {
+		if v := r.b.topo.vhosts[name]; v != nil && len(v.queues)+len(v.hidden) == 0 {
 			r.b.topo.apply(&change{Op: opDeleteVHost, VHost: name})
 		}
 	}

@@ -85,6 +85,20 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 	return store.ErrBusy
 }
 
+func (x storeIndex) CaptureRetried(id uint64, state *store.QueueState) {
+	x.b.topo.RLock()
+	q := x.b.topo.queueByID(id)
+	x.b.topo.RUnlock()
+	if q == nil {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.sm.HasRetried() {
+		state.AddQueued(&q.sm, nil)
+	}
+}
+
 // afterCrash returns an unacked entry as a recovery must find it. Checkpoints and compaction replace
 // the records of deliverylog.go, so they store the same count and level. Otherwise later deliveries,
 // which still have their records, would overtake this one.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/broker/internal/transcode"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
@@ -120,18 +121,18 @@ func TestMixedStreams(t *testing.T) {
 			}
 			timestamp := times[from] + int64(rng.IntN(3)-1)
 			want := slices.IndexFunc(times, func(t int64) bool { return t >= timestamp })
-			if got, _, err := n.stream("s").FindRecord(timestamp, false, nil); got != int64(want) || err != nil {
+			if got, _, err := n.stream("s").Stream().FindRecord(timestamp, false, nil); got != int64(want) || err != nil {
 				t.Fatalf("seed %d: time %d is at offset %d, want %d; %v", seed, timestamp, got, want, err)
 			}
 		}
-		if _, got, _ := n.stream("s").FindRecord(0, true, nil); got != slices.Max(times) {
+		if _, got, _ := n.stream("s").Stream().FindRecord(0, true, nil); got != slices.Max(times) {
 			t.Fatalf("seed %d: the highest timestamp is %d, want %d", seed, got, slices.Max(times))
 		}
 	}
 }
 
 func (c *client) replayFrom(stream string, offset int) string {
-	return c.replay(stream, number(offsetHeader, int64(offset))) // the last argument wins
+	return c.replay(stream, number(transcode.OffsetHeader, int64(offset))) // the last argument wins
 }
 
 func TestRecordsAsMessages(t *testing.T) {
@@ -188,8 +189,8 @@ func TestAlteredRetentionIsDurable(t *testing.T) {
 		restart()
 		n.ok(n.AddKafkaPartitions(n.b.KafkaTopic("/", "t"), 3))
 		for _, q := range n.b.KafkaTopic("/", "t").Partitions {
-			limits := q.StreamLimits()
-			if limits["max-age"] != (StreamLimit{60_000, true}) || limits["max-length-bytes"] != (StreamLimit{-1, false}) {
+			limits := q.Stream().Settings().Limits()
+			if limits["max-age"] != (StreamLimit{Value: 60_000, Argument: true}) || limits["max-length-bytes"] != (StreamLimit{Value: -1, Argument: false}) {
 				n.t.Errorf("%s has %v", q.name, limits)
 			}
 		}

@@ -18,7 +18,7 @@ func TestTopicSnapshotsAreSharedUntilTheirTopicChanges(t *testing.T) {
 		{"a deleted stream", func() { n.deleteStream("orders-1") }, true},
 		{"a restored stream", func() { n.classic("orders-1", streamType) }, true},
 		{"a partition binding", func() { n.bindStream("orders", "extra", 3) }, true},
-		{"the deletion", func() { n.ok(n.DeleteKafkaTopic(n.KafkaTopic("orders"))) }, true},
+		{"the deletion", func() { n.ok(n.PlanDeleteKafkaTopic(n.KafkaTopic("orders")).Run()) }, true},
 	} {
 		before := n.KafkaTopic("orders")
 		step.change()
@@ -27,7 +27,7 @@ func TestTopicSnapshotsAreSharedUntilTheirTopicChanges(t *testing.T) {
 			t.Errorf("after %s: stale is %t and replaced is %t, want %t", step.name, before.Stale(), replaced, step.stale)
 		}
 	}
-	if len(n.vhost.catalog.byName) != 1 {
-		t.Errorf("the catalog has %d entries for one topic", len(n.vhost.catalog.byName))
+	if len(n.vhost.topics.Names()) != 1 {
+		t.Errorf("the catalog has %d entries for one topic", len(n.vhost.topics.Names()))
 	}
 }

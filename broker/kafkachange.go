@@ -24,7 +24,8 @@ func (c *Conn) planTopicChange(refusal *Error, streams int, apply func(*Conn) *E
 	return &TopicChange{client: c, streams: streams, apply: apply}
 }
 
-// PlanCreateKafkaTopic plans CreateKafkaTopic.
+// PlanCreateKafkaTopic takes arguments as CreateStream does.
+// Errors: those of CheckKafkaTopic and CreateSuperStream.
 func (c *Conn) PlanCreateKafkaTopic(name string, partitions int, arguments map[string]string) (change *TopicChange) {
 	claims, refusal := c.claimNames(name, 0, partitions)
 	change = c.planTopicChange(refusal, partitions, func(admin *Conn) (e *Error) {
@@ -34,7 +35,9 @@ func (c *Conn) PlanCreateKafkaTopic(name string, partitions int, arguments map[s
 	return change
 }
 
-// PlanAddKafkaPartitions plans AddKafkaPartitions.
+// PlanAddKafkaPartitions raises the number of partitions. The new ones copy the arguments of the
+// first. A topic's only stream keeps its name and becomes the first partition of a new super stream.
+// Errors: those of PlanCreateKafkaTopic, and NotFound.
 func (c *Conn) PlanAddKafkaPartitions(t *KafkaTopic, total int) *TopicChange {
 	claims, refusal := c.mayAddPartitions(t, total)
 	return c.planTopicChange(refusal, max(total-len(t.Partitions), 0), func(admin *Conn) *Error {
@@ -42,15 +45,17 @@ func (c *Conn) PlanAddKafkaPartitions(t *KafkaTopic, total int) *TopicChange {
 	})
 }
 
-// PlanDeleteKafkaTopic plans DeleteKafkaTopic.
+// PlanDeleteKafkaTopic atomically deletes a topic and its messages, but no other stream that is
+// bound to its exchange. Errors: AccessRefused, NotFound, PreconditionFailed.
 func (c *Conn) PlanDeleteKafkaTopic(t *KafkaTopic) *TopicChange {
 	return c.planTopicChange(c.mayChangeTopic(t), len(t.Partitions), func(admin *Conn) *Error {
-		return admin.DeleteKafkaTopic(t)
+		return admin.deleteTopic(t)
 	})
 }
 
-// PlanAlterKafkaTopic plans AlterKafkaTopic. Apply calls edit for the changes, which may be none. No
-// other client alters the topic between that call and the change.
+// PlanAlterKafkaTopic sets arguments of all partitions, in the form of CreateStream. An empty value
+// removes an argument. Apply calls edit for the changes, which may be none. No other client alters
+// the topic between that call and the change. Errors: AccessRefused, NotFound, PreconditionFailed.
 func (c *Conn) PlanAlterKafkaTopic(t *KafkaTopic, edit func(current *KafkaTopic) map[string]string) *TopicChange {
 	return c.planTopicChange(c.mayConfigureTopic(t), len(t.Partitions), func(admin *Conn) *Error {
 		return admin.alterTopic(t, edit)
@@ -89,4 +94,10 @@ func (t *TopicChange) Finish() *Error {
 	c.paced.began = c.paced.began.Add(-t.took)
 	c.promiseAll()
 	return t.err
+}
+
+// Run calls Apply and Finish, for a caller that is not an event loop.
+func (t *TopicChange) Run() *Error {
+	t.Apply()
+	return t.Finish()
 }

@@ -48,7 +48,7 @@ type KafkaCursor struct {
 // NewKafkaCursor does no I/O. wake is called when a cursor that has reached the end has more to read,
 // or its stream is deleted. It must not block or take a lock.
 func (q *Queue) NewKafkaCursor(wake func()) *KafkaCursor {
-	return &KafkaCursor{q: q, cursor: q.stream.source.NewKafkaCursor(wake)}
+	return &KafkaCursor{q: q, cursor: q.stream.Source().NewKafkaCursor(wake)}
 }
 
 // Seek sets the first offset of the next Read.
@@ -109,16 +109,4 @@ func (ch *Channel) CountFetched(k *KafkaCursor) {
 	if ch.peer.Unlock() {
 		ch.peer.Flush()
 	}
-}
-
-func (q *Queue) reportKafkaReadError(err error) {
-	q.b.counters.ReadErrors.Add(1)
-	q.b.log.Error("cannot read stream for a Kafka client; check the disk", "queue", q.name, "vhost", q.vhost, "error", err)
-}
-
-// FindRecord returns the first record whose Kafka timestamp is at or after the given one. With
-// highest, it ignores that argument and looks for the highest timestamp. Without such a record, both
-// results are -1. It reads from disk until quit is closed.
-func (q *Queue) FindRecord(timestamp int64, highest bool, quit <-chan struct{}) (offset, found int64, err error) {
-	return q.stream.source.FindRecord(timestamp, highest, quit)
 }

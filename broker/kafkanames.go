@@ -3,17 +3,10 @@ package broker
 import (
 	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 
+	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/message"
 )
-
-// Topics have a namespace of their own, but their streams share one with all queues. A new partition
-// gets its usual name, which super stream clients expect, unless that name is taken or belongs to
-// other users. It then gets a name with a tilde, which no topic can have.
-
-const reservedPrefix = "amq."
 
 // topicClaims are the usual names that a user may give to the new objects of a topic. The checks can
 // wait for a backend, so they precede the topology lock.
@@ -22,14 +15,6 @@ type topicClaims struct {
 	streams    []bool // by partition, from have on
 	exchange   bool   // the user may declare the super stream's exchange
 	bindings   bool   // or bind to one that exists
-}
-
-// usualStreamName returns the name of a partition's stream in a topic that has total partitions.
-func usualStreamName(topic string, index, total int) string {
-	if total == 1 {
-		return topic
-	}
-	return topic + "-" + strconv.Itoa(index)
 }
 
 // claimNames checks the permission to raise a topic's number of partitions from have to want.
@@ -44,12 +29,12 @@ func (c *Conn) claimNames(topic string, have, want int) (*topicClaims, *Error) {
 	if e := c.MayConfigureQueue(topic); e != nil {
 		return nil, e
 	}
-	usable := !strings.HasPrefix(topic, reservedPrefix)
+	usable := !topics.HasReservedPrefix(topic)
 	claims := &topicClaims{have: have, want: want}
 	claims.exchange = usable && want > 1 && c.permits(onExchange(rightConfigure, topic))
 	claims.bindings = claims.exchange && c.permits(onExchange(rightRead, topic))
 	for i := have; i < want; i++ {
-		claims.streams = append(claims.streams, usable && c.MayUseQueue(rightConfigure, usualStreamName(topic, i, want)))
+		claims.streams = append(claims.streams, usable && c.MayUseQueue(rightConfigure, topics.UsualName(topic, i, want)))
 	}
 	return claims, nil
 }
@@ -63,12 +48,11 @@ type topicNames struct {
 // chooseNames requires the topology lock. old is the topic, without partitions if it is new.
 func (c *Conn) chooseNames(old *TopicDef, claims *topicClaims) (names topicNames, e *Error) {
 	v, unusual := c.vhost, ""
-	free := func(name string) bool { return v.queues[name] == nil && len(v.partitionOf[name]) == 0 }
 	for i, claimed := range claims.streams {
-		name := usualStreamName(old.Name, claims.have+i, claims.want)
-		if !claimed || !free(name) {
+		name := topics.UsualName(old.Name, claims.have+i, claims.want)
+		if !claimed || !v.topics.IsFree(name) {
 			unusual = queueName(name, v.name)
-			name = otherStreamName(old.Name, claims.have+i, free)
+			name = v.topics.OtherName(old.Name, claims.have+i)
 		}
 		if len(name) > message.MaxName {
 			return names, refuse(ResourceLocked, "no stream name is free for partition %d of topic '%s'; choose a shorter topic name", claims.have+i, old.Name)
@@ -86,18 +70,6 @@ func (c *Conn) chooseNames(old *TopicDef, claims *topicClaims) (names topicNames
 	return names, nil
 }
 
-// otherStreamName returns a free name, which can be too long.
-func otherStreamName(topic string, index int, free func(string) bool) string {
-	if strings.HasPrefix(topic, reservedPrefix) {
-		topic = "~" + topic
-	}
-	for separator := "~"; ; separator += "~" {
-		if name := topic + separator + strconv.Itoa(index); free(name) {
-			return name
-		}
-	}
-}
-
 // mayBecomeSuperStream also accepts the exchange of a super stream that has no other partitions.
 func (c *Conn) mayBecomeSuperStream(topic string, claims *topicClaims) bool {
 	v := c.vhost
@@ -109,23 +81,6 @@ func (c *Conn) mayBecomeSuperStream(topic string, claims *topicClaims) bool {
 	marked, _ := marker.AsBool()
 	other := func(p PartitionDef) bool { return p.Stream != topic }
 	return claims.bindings && marked && v.isDirect(topic) && !slices.ContainsFunc(c.b.topo.boundTopic(v, topic).Partitions, other)
-}
-
-// namedAfter reports whether a stream has one of the names that a topic's partitions get, including
-// those that RabbitMQ's tools derive from binding keys.
-func namedAfter(stream, topic string) bool {
-	if strings.HasPrefix(topic, reservedPrefix) {
-		stream = strings.TrimPrefix(stream, "~")
-	}
-	rest, found := strings.CutPrefix(stream, topic)
-	return found && (rest == "" || rest[0] == '-' || rest[0] == '~')
-}
-
-// isForeign reports whether a partition's stream has an identity outside its topic. If it is named
-// after several of its topics, it belongs to the one with the longest name.
-func (v *VHost) isForeign(stream, topic string) bool {
-	closer := func(d *TopicDef) bool { return len(d.Name) > len(topic) && namedAfter(stream, d.Name) }
-	return !namedAfter(stream, topic) || slices.ContainsFunc(v.partitionOf[stream], closer)
 }
 
 // Foreign reports whether a permission on the topic is not enough for a partition, which then also

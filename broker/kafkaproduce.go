@@ -8,19 +8,13 @@ import (
 // permission and reserved disk space with ReserveStreamWrite. It must call CommitProduced before the
 // turn ends.
 func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.Error) {
-	if b.Keyless && q.stream.compacted.Load() {
-		return 0, errKeyless
-	}
 	t := ch.conn.begin()
-	if e := q.applyBatchRules(b, t.now); e != nil {
-		return 0, e
-	}
-	offset, duplicate, e := q.stream.log.AppendKafka(b, t.now)
+	offset, duplicate, e := q.stream.Produce(b, t.now)
 	if e != nil {
 		return 0, e
 	}
 	if !q.b.store.Durable() {
-		q.b.store.CommitStream(q.stream.log)
+		q.b.store.CommitStream(q.stream.Log)
 	}
 	records := uint64(b.Count())
 	q.mu.Lock()
@@ -37,15 +31,6 @@ func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.
 	ch.grown += int64(len(b.Batch))
 	ch.conn.carried(b.Count(), t.mono)
 	return offset, nil
-}
-
-// maxBatch returns the stream's own limit for the bytes of a batch, or -1.
-func (q *Queue) maxBatch() int64 {
-	v, _ := q.arguments().Get("x-kafka-max-message-bytes")
-	if limit, ok := v.AsInt(); ok {
-		return limit
-	}
-	return -1
 }
 
 // CommitProduced starts one commit for all batches of the turn. Sink.Confirm is called with seq when

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/broker/internal/stream"
-	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/broker/internal/streams"
+	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
 )
 
 // ProtocolKafka is the ConnInfo.Protocol of Kafka clients.
@@ -33,33 +33,25 @@ type KafkaTopic struct {
 // EnableKafka must succeed before a Kafka client is served, because earlier releases cannot read its
 // batches and offsets. Error: PreconditionFailed.
 func (b *Broker) EnableKafka() *Error {
-	if err := b.requireFormat(5); err != nil {
+	if err := b.requireFormat(dataformat.Kafka); err != nil {
 		return refuse(PreconditionFailed, "cannot accept Kafka clients: %v", err)
 	}
 	return nil
 }
 
+// CheckTopicSettings fails while a cluster node would ignore the newer stream arguments.
+func (b *Broker) CheckTopicSettings() error { return b.requireFormat(dataformat.TopicSettings) }
+
+// CheckKafka4 fails while a cluster node lacks transaction version 2 and the consumer protocol.
+func (b *Broker) CheckKafka4() error { return b.requireFormat(dataformat.Kafka4) }
+
 // TopologyVersion changes with every durable change of the topology.
 func (b *Broker) TopologyVersion() uint64 { return b.topo.version.Load() }
-
-// StreamID distinguishes a stream from earlier ones of the same name. It survives restarts.
-func (q *Queue) StreamID() uint64 { return q.id }
-
-// StreamRange returns the first stored offset and the next one, counting only committed messages.
-func (q *Queue) StreamRange() (first, next uint64) {
-	s := q.stream.log.Stats()
-	return s.First, s.Next
-}
 
 // Online returns the streams that have not been deleted. There is at least one.
 func (t *KafkaTopic) Online() []*Queue {
 	return slices.DeleteFunc(slices.Clone(t.Partitions), func(q *Queue) bool { return q == nil })
 }
-
-// CreatingKafkaTopic reports whether a topic is partly created.
-//
-// Deprecated: creation is atomic, so the result is always false.
-func (b *Broker) CreatingKafkaTopic(vhost, name string) bool { return false }
 
 // TopicDefs returns the topics of a vhost that have a list of partitions, by name.
 func (b *Broker) TopicDefs(vhost string) []TopicDef {
@@ -69,7 +61,7 @@ func (b *Broker) TopicDefs(vhost string) []TopicDef {
 	if v == nil {
 		return nil
 	}
-	return v.copyTopics()
+	return v.topics.Lists()
 }
 
 // ImportTopic creates a topic from existing streams, or appends the partitions that it lacks. It
@@ -78,7 +70,7 @@ func (b *Broker) ImportTopic(d TopicDef) *Error {
 	b.topo.Lock()
 	defer b.topo.Unlock()
 	v := b.topo.vhosts[d.VHost]
-	if v == nil || v.firstStream(d.Partitions) == nil {
+	if v == nil || v.topics.FirstStream(d.Partitions) == 0 {
 		return refuse(NotFound, "cannot import topic '%s' in vhost '%s': none of its streams exists", d.Name, d.VHost)
 	}
 	if err := b.CheckTopicSettings(); err != nil && len(d.Partitions) > 1 && !d.SuperStream {
@@ -104,7 +96,7 @@ func (c *Conn) CheckKafkaTopic(name string, have, want int) *Error {
 	}
 	c.b.topo.RLock()
 	defer c.b.topo.RUnlock()
-	old := c.vhost.topic(name)
+	old := c.vhost.topics.Topic(name)
 	if old != nil && have == 0 {
 		return refuse(ResourceLocked, "topic '%s' exists; choose another name", name)
 	}
@@ -112,22 +104,9 @@ func (c *Conn) CheckKafkaTopic(name string, have, want int) *Error {
 	return e
 }
 
-// CreateKafkaTopic takes arguments as CreateStream does. Channel.Answer waits until the topic is on
-// disk. Errors: those of CheckKafkaTopic and CreateSuperStream.
-func (c *Conn) CreateKafkaTopic(name string, partitions int, arguments map[string]string) (existed bool, e *Error) {
-	if c.KafkaTopic(name) != nil {
-		return true, nil
-	}
-	claims, e := c.claimNames(name, 0, partitions)
-	if e != nil {
-		return false, e
-	}
-	return c.createTopic(name, claims, arguments)
-}
-
 func (c *Conn) createTopic(name string, claims *topicClaims, arguments map[string]string) (existed bool, e *Error) {
-	e = c.growTopic(claims, streamArguments(arguments), func() (*TopicDef, *Error) {
-		existed = c.vhost.topic(name) != nil // another client may have been faster
+	e = c.growTopic(claims, streams.ParseArguments(arguments), func() (*TopicDef, *Error) {
+		existed = c.vhost.topics.Topic(name) != nil // another client may have been faster
 		if existed {
 			return nil, nil
 		}
@@ -137,17 +116,6 @@ func (c *Conn) createTopic(name string, claims *topicClaims, arguments map[strin
 		c.promiseAll()
 	}
 	return existed, e
-}
-
-// AddKafkaPartitions raises the number of partitions. The new ones copy the arguments of the first.
-// A topic's only stream keeps its name and becomes the first partition of a new super stream.
-// Errors: those of CreateKafkaTopic, and NotFound.
-func (c *Conn) AddKafkaPartitions(t *KafkaTopic, total int) *Error {
-	claims, e := c.mayAddPartitions(t, total)
-	if e != nil {
-		return e
-	}
-	return c.addPartitions(t, claims)
 }
 
 func (c *Conn) mayAddPartitions(t *KafkaTopic, total int) (*topicClaims, *Error) {
@@ -164,7 +132,7 @@ func (c *Conn) addPartitions(t *KafkaTopic, claims *topicClaims) *Error {
 		if e := c.vhost.checkUnchanged(t); e != nil {
 			return nil, e
 		}
-		return c.vhost.topic(t.Name), nil
+		return c.vhost.topics.Topic(t.Name), nil
 	})
 }
 
@@ -210,32 +178,21 @@ func (c *Conn) growTopic(claims *topicClaims, args table.Table, current func() (
 
 // planGrowth returns the changes that give a topic its new partitions, apart from their streams.
 func (v *VHost) planGrowth(old *TopicDef, names topicNames) []*change {
-	have := len(old.Partitions)
-	d := &TopicDef{VHost: v.name, Name: old.Name, SuperStream: names.super}
-	if !old.SuperStream && have == 1 { // its stream has no binding yet, and may have no list
-		d.Partitions = slices.Clone(old.Partitions)
-	}
-	order := int64(have)
-	for _, p := range old.Partitions {
-		order = max(order, p.Order+1)
-	}
-	for i, stream := range names.streams {
-		d.Partitions = append(d.Partitions, PartitionDef{stream, order + int64(i)})
-	}
+	d := v.topics.Grow(old, names.streams, names.super)
 	if !d.SuperStream || old.SuperStream && !v.isDirect(old.Name) { // a deleted exchange stays deleted
-		return []*change{v.addition(d)}
+		return []*change{extension(d)}
 	}
 	var keys []string
-	total := have + len(names.streams)
+	total := len(old.Partitions) + len(names.streams)
 	for i := total - len(d.Partitions); i < total; i++ {
 		keys = append(keys, strconv.Itoa(i))
 	}
-	return append(v.planBindings(d.Name, d.Partitions, keys), v.addition(d))
+	return append(v.planBindings(d.Name, d.Partitions, keys), extension(d))
 }
 
 // checkUnchanged fails if the permissions were checked for other partitions than the topic has now.
 func (v *VHost) checkUnchanged(t *KafkaTopic) *Error {
-	switch d := v.topic(t.Name); {
+	switch d := v.topics.Topic(t.Name); {
 	case d == nil || d.ID != t.ID:
 		return refuse(NotFound, "topic '%s' has been deleted", t.Name)
 	case len(d.Partitions) != len(t.Partitions):
@@ -244,16 +201,11 @@ func (v *VHost) checkUnchanged(t *KafkaTopic) *Error {
 	return nil
 }
 
-// DeleteKafkaTopic atomically deletes a topic and its messages, but no other stream that is bound to
-// its exchange. Errors: AccessRefused, NotFound, PreconditionFailed.
-func (c *Conn) DeleteKafkaTopic(t *KafkaTopic) (e *Error) {
-	if e := c.mayChangeTopic(t); e != nil {
-		return e
-	}
+func (c *Conn) deleteTopic(t *KafkaTopic) *Error {
 	v := c.vhost
 	return c.deleteStreams(t.Streams, func() ([]*change, *Error) {
 		steps := []*change{{Op: opDeleteTopic, VHost: v.name, Name: t.Name}}
-		if t.super && v.isDirect(t.Name) && !strings.HasPrefix(t.Name, reservedPrefix) {
+		if t.super && v.isDirect(t.Name) && !topics.HasReservedPrefix(t.Name) {
 			steps = append(steps, &change{Op: opDeleteExchange, VHost: v.name, Name: t.Name})
 		}
 		return steps, v.checkUnchanged(t)
@@ -267,15 +219,6 @@ func (c *Conn) mayChangeTopic(t *KafkaTopic) *Error {
 		e = c.allowExchange(rightConfigure, t.Name)
 	}
 	return e
-}
-
-// AlterKafkaTopic sets arguments of all partitions, in the form of CreateStream. An empty value
-// removes an argument. Errors: AccessRefused, PreconditionFailed.
-func (c *Conn) AlterKafkaTopic(t *KafkaTopic, changes map[string]string) *Error {
-	if e := c.mayConfigureTopic(t); e != nil {
-		return e
-	}
-	return c.alterTopic(t, func(*KafkaTopic) map[string]string { return changes })
 }
 
 // alterTopic makes the changes that edit derives from the topic's current state. The permissions have
@@ -301,26 +244,4 @@ func (c *Conn) alterTopic(checked *KafkaTopic, edit func(*KafkaTopic) map[string
 	}
 	c.audit("topic.alter", "topic", t.Name)
 	return nil
-}
-
-// StreamLimit is one limit of a stream.
-type StreamLimit struct {
-	Value    int64 // in effect, with policies; -1 for no limit
-	Argument bool  // the stream has an argument for it
-}
-
-// StreamLimits returns the limits by their names in CreateStream. The age is in ms.
-func (q *Queue) StreamLimits() map[string]StreamLimit {
-	s, args := q.settings.Load(), q.arguments()
-	age, segment := policy.StreamLimits(args, s.Definition)
-	limits := map[string]StreamLimit{}
-	for key, value := range map[string]int64{
-		"max-age": cmp.Or(age, -1), "max-length-bytes": max(s.Config.MaxBytes, -1),
-		"stream-max-segment-size-bytes": cmp.Or(segment, stream.DefaultSegmentBytes),
-		"kafka-max-message-bytes":       q.maxBatch(),
-	} {
-		_, has := args.Get("x-" + key)
-		limits[key] = StreamLimit{value, has}
-	}
-	return limits
 }

@@ -3,7 +3,7 @@ package broker
 import (
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
-	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -15,7 +15,7 @@ type KafkaProducer = stream.ProducerState
 
 // EnableKafkaTransactions must succeed before a transaction is stored. Error: PreconditionFailed.
 func (b *Broker) EnableKafkaTransactions() *Error {
-	if err := b.requireFormat(cleanupFormat); err != nil {
+	if err := b.requireFormat(dataformat.Transactions); err != nil {
 		return refuse(PreconditionFailed, "cannot use Kafka transactions: %v", err)
 	}
 	return nil
@@ -36,8 +36,8 @@ func (s State) EndTransaction(end *TransactionEnd) ([]RecordID, *Error) {
 	ids, now := make([]RecordID, len(end.Add)), s.b.Now()
 	if !s.Durable() {
 		for _, q := range end.Streams {
-			q.stream.log.AppendMarker(end.Marker, now)
-			q.stream.log.CommitInMemory()
+			q.stream.Log.AppendMarker(end.Marker, now)
+			q.stream.Log.CommitInMemory()
 		}
 		return ids, nil
 	}
@@ -47,7 +47,7 @@ func (s State) EndTransaction(end *TransactionEnd) ([]RecordID, *Error) {
 	}
 	batch, size := store.Batch{Atomic: true}, int64(len(end.Streams)*kafka.MarkerSize)
 	for _, q := range end.Streams {
-		batch.EndTransaction(q.stream.log, end.Marker, now)
+		batch.EndTransaction(q.stream.Log, end.Marker, now)
 	}
 	for _, value := range end.Add {
 		size += int64(len(value))
@@ -66,45 +66,25 @@ func (s State) EndTransaction(end *TransactionEnd) ([]RecordID, *Error) {
 // transaction in it. It looks at every queue.
 func (b *Broker) OpenKafkaTransactions(visit func(vhost string, q *Queue, producer int64)) {
 	for _, q := range b.queuesByID() {
-		if q.stream == nil {
+		if !q.IsStream() {
 			continue
 		}
-		for producer := range q.stream.log.OpenTransactions() {
+		for producer := range q.stream.Log.OpenTransactions() {
 			visit(q.vhost, q, producer)
 		}
 	}
-}
-
-// HasOpenTransaction reports whether a producer has appended to a stream, and no marker has followed.
-func (q *Queue) HasOpenTransaction(producer int64) bool {
-	_, open := q.stream.log.OpenTransactions()[producer]
-	return open
-}
-
-// KafkaProducers lists the idempotent producers that a stream remembers, in no order.
-func (q *Queue) KafkaProducers() []KafkaProducer { return q.stream.log.Producers() }
-
-// StreamOffsets is StreamRange with the last stable offset, before which no transaction is open.
-func (q *Queue) StreamOffsets() (first, stable, next uint64) {
-	s := q.stream.log.Stats()
-	return s.First, s.Stable, s.Next
-}
-
-// StreamDeletes reports whether a stream's cleanup policy includes delete.
-func (q *Queue) StreamDeletes() bool {
-	return policy.StreamCleanup(q.arguments(), q.settings.Load().Definition).Delete
 }
 
 // TrimStream deletes the messages before an offset, at most up to the end, and returns the new first
 // offset. The caller has checked the permission. Channel.Answer waits until the change is on disk.
 // Error: PreconditionFailed.
 func (c *Conn) TrimStream(q *Queue, offset uint64) (first uint64, e *Error) {
-	if err := c.b.requireFormat(cleanupFormat); err != nil {
+	if err := c.b.requireFormat(dataformat.Cleanup); err != nil {
 		return 0, refuse(PreconditionFailed, "cannot delete records: %v", err)
 	}
-	before, _ := q.StreamRange()
-	first = max(q.stream.log.Trim(offset), before)
-	c.promise(c.b.store.CommitStream(q.stream.log))
+	before, _ := q.Stream().Range()
+	first = max(q.stream.Log.Trim(offset), before)
+	c.promise(c.b.store.CommitStream(q.stream.Log))
 	if first > before {
 		c.audit("stream.trim", "queue", q.name)
 	}

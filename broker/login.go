@@ -316,6 +316,9 @@ func (c *Conn) Refresh(u *auth.User) *Error {
 	if c.UsesToken() {
 		u = c.token.user.Renewed(u)
 	}
+	if e := c.checkProtocol(u); e != nil {
+		return e
+	}
 	if u.FromToken() {
 		access, ok := c.b.users.AccessOf(u, c.vhost.name)
 		if !ok {
@@ -355,6 +358,20 @@ func (c *Conn) HasTag(tag string) bool {
 	}
 	stored, exists := c.b.users.User(c.user.Name())
 	return exists && stored.HasTag(tag)
+}
+
+// checkProtocol applies auth.KafkaOnlyTag to a login of the connection. A stored user can have got the
+// tag since then. Any goroutine may call it. Error: NotAllowed.
+func (c *Conn) checkProtocol(u *auth.User) *Error {
+	restricted := u.HasTag(auth.KafkaOnlyTag)
+	if stored, exists := c.b.users.User(u.Name); exists && u.FromStore() {
+		restricted = restricted || stored.HasTag(auth.KafkaOnlyTag)
+	}
+	if !restricted || c.info.Protocol == ProtocolKafka {
+		return nil
+	}
+	return refuse(NotAllowed, "access to vhost '%s' refused for user '%s': the tag %s allows only the Kafka protocol",
+		c.vhost.name, u.Name, auth.KafkaOnlyTag)
 }
 
 // hasTag looks at the user of the connection's latest secret.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
@@ -18,19 +19,21 @@ import (
 // reads can fail. The broker keeps no committed message in memory.
 type testNode struct {
 	*client
-	test       *testing.T
-	disk       *vfs.Mem
-	clock      *clock
-	saved      Snapshot
-	failReads  atomic.Bool
-	beforeRead atomic.Pointer[func()] // called before the next read only
-	capacity   atomic.Int64           // of the disk, as the broker is told; 0: unlimited
-	written    atomic.Int64           // bytes, without the zeros of new files
-	recovered  Recovery
-	diskFull   atomic.Bool
-	syncs      vfs.Gate
-	format     atomic.Int64           // that all nodes of its cluster can read; 0: any
-	onChange   atomic.Pointer[func()] // called before each operation that changes the disk
+	test         *testing.T
+	disk         *vfs.Mem
+	clock        *clock
+	saved        Snapshot
+	failReads    atomic.Bool
+	beforeRead   atomic.Pointer[func()] // called before the next read only
+	capacity     atomic.Int64           // of the disk, as the broker is told; 0: unlimited
+	written      atomic.Int64           // bytes, without the zeros of new files
+	recovered    Recovery
+	diskFull     atomic.Bool
+	syncs        vfs.Gate
+	format       atomic.Int64           // that all nodes of its cluster can read; 0: any
+	onChange     atomic.Pointer[func()] // called before each operation that changes the disk
+	series       policy.Series          // from the next start on
+	noExtensions bool
 }
 
 // nodeDisk is the file system of a testNode.
@@ -84,8 +87,9 @@ func (n *testNode) start() {
 		space = func() int64 { return n.capacity.Load() - disk.Used() }
 	}
 	b, recovered, err := Open(Options{
-		DiskSpace: space,
-		FS:        nodeDisk{fs, n}, JournalDir: testDir, Start: n.saved, Now: n.clock.Load,
+		DiskSpace:     space,
+		Compatibility: n.series, NoExtensions: n.noExtensions,
+		FS: nodeDisk{fs, n}, JournalDir: testDir, Start: n.saved, Now: n.clock.Load,
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 		tuning: tuning{segmentBytes: 64 << 10, queueResident: 1, queueKeep: 1},
 	})
@@ -116,22 +120,29 @@ func (n *testNode) restart() {
 }
 
 // powerCut restarts the broker from what has been synced so far.
-func (n *testNode) powerCut() {
-	disk, saved := n.disk.Crash(1), n.saved
+func (n *testNode) powerCut() { n.restartOn(n.disk.Synced()) }
+
+func (n *testNode) restartOn(disk *vfs.Mem) {
+	saved := n.saved
 	n.stop()
 	n.disk, n.saved = disk, saved
 	n.start()
 }
 
-// crash is powerCut after the journal has caught up.
+// crash is powerCut after the journal has caught up. Other unsynced writes may be torn.
 func (n *testNode) crash() {
 	n.commit()
-	n.powerCut()
+	n.restartOn(n.disk.Crash(1))
 }
 
+// commit waits until the journal has caught up and the queues know it. A delayed message cannot
+// become due before that.
 func (n *testNode) commit() {
 	n.end()
 	must.Eventually(n.t, "the commit", func() bool { return n.b.store.Pending() == 0 })
+	n.b.done.passMu.Lock()
+	defer n.b.done.passMu.Unlock()
+	n.b.done.pass()
 }
 
 func eachRestart(t *testing.T, f func(n *testNode, restart func())) {

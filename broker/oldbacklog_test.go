@@ -1,7 +1,10 @@
 package broker
 
 import (
+	"bytes"
+	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -396,6 +399,26 @@ func TestMissingSegmentDiffersFromAFreedOne(t *testing.T) {
 	}
 }
 
+// summaryEnds returns where the summaries end in each segment. Their number and their places depend on
+// when the journal moves to a new segment. Each ends with the distance to the largest queue ID.
+func summaryEnds(t *testing.T, disk *vfs.Mem) map[string][]int {
+	last := binary.AppendUvarint(nil, math.MaxUint64-1)
+	ends := map[string][]int{}
+	for _, name := range must.Get(disk.List(testDir))(t) {
+		if !strings.HasSuffix(name, ".seg") {
+			continue
+		}
+		path := testDir + "/" + name
+		data := must.Get(vfs.ReadFile(disk, path, 1<<20))(t)
+		for end := range data {
+			if bytes.HasSuffix(data[:end], last) {
+				ends[path] = append(ends[path], end)
+			}
+		}
+	}
+	return ends
+}
+
 func TestDamagedSummaryLosesNoMessage(t *testing.T) {
 	n := backlogNode(t)
 	backlog := paddedRange(0, 8*perSegment)
@@ -404,18 +427,21 @@ func TestDamagedSummaryLosesNoMessage(t *testing.T) {
 	n.passTraffic(2)
 	n.get("old")
 	n.passTraffic(4)
-	from := n.b.store.Committed()
 	n.b.store.Maintenance.Unlock()
 	n.reclaim(3)
 	n.commit()
-	to := n.b.store.Committed()
 	n.restart()
 	image, returned := withoutCheckpoint(n.disk), false
 	n.must(image.SyncDir(testDir))
-	for pos := from; pos < min(to, from+256); pos += 8 {
+	ends := summaryEnds(t, image)
+	for distance := -72; distance < 64; distance += 8 { // the summary and the manifest after it
 		disk := image.Crash(1)
-		f := must.Get(disk.OpenWrite(fmt.Sprintf("%s/%010d.seg", testDir, pos/testSegment)))(t)
-		must.Get(f.WriteAt([]byte("damage"), int64(pos%testSegment)))(t)
+		for path, offsets := range ends {
+			f := must.Get(disk.OpenWrite(path))(t)
+			for _, end := range offsets {
+				must.Get(f.WriteAt([]byte("damage"), int64(end+distance)))(t)
+			}
+		}
 		n.startFrom(disk)
 		want := backlog[1:]
 		if len(n.recovered.Damaged) > 0 && counts(n.b, "old").Ready == len(backlog) {

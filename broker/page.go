@@ -232,15 +232,3 @@ func (q *Queue) page(t *turn) {
 	}
 	q.b.upkeep.paged.Add(int64(len(t.paged) - before))
 }
-
-// requeue puts an unacked entry back. While the queue is at its bound it goes without its body.
-// Lock held.
-func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry, nacked bool) {
-	if e.Journaled && e.Msg != nil && (q.sm.Resident() > q.b.opt.tuning.queueResident || q.b.pager.resident.Load() > q.b.opt.tuning.brokerResident) {
-		dropCommitted(e, q.b.store.Committed())
-	}
-	state := q.sm.RequeueAs(c.state(), *e, nacked, t.now, &t.fx)
-	if state != e.State() && q.countsDeliveries() {
-		t.logState(q, e, state)
-	}
-}

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/dataformat"
 )
 
 const (
@@ -53,12 +55,15 @@ func (b *Broker) PutParameter(p Parameter) error { return b.changeParameter(opPu
 func (b *Broker) DeleteParameter(p Parameter) error { return b.changeParameter(opDeleteParameter, p) }
 
 func (b *Broker) changeParameter(op string, p Parameter) error {
-	format := 4
+	format := dataformat.Parameters
 	if strings.HasPrefix(p.Component, "federation") { // an older leader would drop it from its snapshot
-		format = 5
+		format = dataformat.Federation
 	}
 	if strings.Contains(p.Value, `"dest-discard-unroutable"`) { // an older leader would terminate the shovel
-		format = 7
+		format = dataformat.DiscardUnroutable
+	}
+	if strings.Contains(p.Value, `"src-delete-after-duration"`) { // likewise
+		format = dataformat.RabbitMQ43
 	}
 	if err := b.requireFormat(format); err != nil {
 		return err

@@ -51,6 +51,7 @@ func (p *PartialPublishes) narrow(pub *publish) {
 
 // reject records that a queue has not taken a publish of the current run.
 func (t *turn) reject(index int, r refusal) {
+	r.count = t.refused[index].count + 1
 	t.refused[index] = r
 	t.rejections = append(t.rejections, rejection{index, r.q})
 }

@@ -47,7 +47,9 @@ func (c *Conn) allow(op auth.Operation) *Error {
 	if c.permits(op) {
 		return nil
 	}
-	return c.refusal(op)
+	e := c.refusal(op)
+	e.undecided = c.backend != nil && c.backend.failed
+	return e
 }
 
 // refusal has RabbitMQ's text for an operation that is not permitted.

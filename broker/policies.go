@@ -7,6 +7,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
 )
 
 // PolicyDef is a policy or an operator policy of a vhost.
@@ -55,13 +56,15 @@ type effective struct {
 	Governing
 }
 
-func (p *policies) settle(q *Queue) *effective {
-	own := q.ownSettings()
-	e := &effective{Settings: *own, Governing: p.governing(q.b, q.vhost, policy.Target(own.Type), q.name)}
-	if len(e.Definition) > 0 {
-		e.Settings = own.With(e.Definition)
-	}
-	return e
+func (p *policies) settle(q *Queue) *effective { return p.resolve(q, q.ownSettings()) }
+
+func (p *policies) resolve(q *Queue, own *policy.Settings) *effective {
+	g := p.governing(q.b, q.vhost, policy.Target(own.Type), q.name)
+	return &effective{Settings: q.b.compatibility().Resolve(own, g.Definition, g.User, g.Operator), Governing: g}
+}
+
+func (b *Broker) compatibility() policy.Compatibility {
+	return policy.Compatibility{Series: b.opt.Compatibility, Extensions: b.Extensions()}
 }
 
 // DeliveryLimit is the effective delivery limit, or queue.None.
@@ -77,11 +80,14 @@ func (q *Queue) Ignored() []string {
 // exists: queues over a new limit shrink, leases and expiries start. Any goroutine, no lock held.
 // Errors: NotFound (the vhost), PreconditionFailed (a cluster node is too old for one of its keys).
 func (b *Broker) PutPolicy(d PolicyDef) *Error {
-	err := b.requireFormat(5)
+	err := b.requireFormat(dataformat.Federation)
 	if err != nil && federates(d.Policy) {
 		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
 	}
-	if err := b.requireFormat(cleanupFormat); err != nil && d.Policy != nil && policy.SetsCompaction(d.Definition) {
+	if err := b.requireFormat(dataformat.Cleanup); err != nil && d.Policy != nil && policy.SetsCompaction(d.Definition) {
+		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
+	}
+	if err := b.requireFormat(dataformat.RabbitMQ43); err != nil && d.Policy != nil && d.NeedsFormat10() {
 		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
 	}
 	if !b.changePolicy(&change{Op: opPutPolicy, VHost: d.VHost, Policy: describe(d)}) {
@@ -189,6 +195,20 @@ func (b *Broker) Policies() (list []PolicyDef) {
 	return b.listPolicies()
 }
 
+// Policy returns nil if the vhost has no policy with that name.
+func (b *Broker) Policy(vhost, name string, operator bool) *policy.Policy {
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	if v := b.topo.vhosts[vhost]; v != nil {
+		for _, p := range *v.policies.of(operator) {
+			if p.Name == name {
+				return p
+			}
+		}
+	}
+	return nil
+}
+
 // listPolicies is Policies. topo locked.
 func (b *Broker) listPolicies() (list []PolicyDef) {
 	for name, v := range b.topo.vhosts {
@@ -221,8 +241,8 @@ func (q *Queue) reconfigure(t *turn, e *effective) {
 		q.b.timeouts.changed.Store(true)
 	}
 	q.rewindow(e.Dedup, t.now)
-	if q.stream != nil {
-		q.configureStream()
+	if q.IsStream() {
+		q.configureStream(q.arguments(), q.ownSettings())
 	}
 	if changed {
 		q.used.Store(t.mono) // its lease begins anew, as in RabbitMQ

@@ -87,6 +87,7 @@ func (b *Broker) newPublish(from publisher, p table.Properties, exchange, key st
 		Encoding: message.AMQP, Persistent: p.DeliveryMode == 2, Priority: p.Priority,
 		HasHeaders: p.Has&table.HasHeaders != 0, Expiration: -1,
 	}
+	a.NotePriority(p.Has&table.HasPriority != 0)
 	out := new(Publish)
 	blind, _ := b.prepare(from, &p, &a, out)
 	out.Msg = message.NewBlind(a, []byte(exchange), []byte(key), blind, b.codecs[message.AMQP].Append(nil, &p), len(body))

@@ -22,6 +22,13 @@ func (b *Broker) reencode(m *message.Message, p *table.Properties) []byte {
 	return b.codecs[m.Encoding].Append(nil, p)
 }
 
+// copyWith returns a copy of m with other attributes and properties.
+func copyWith(m *message.Message, a message.Attributes, props []byte) *message.Message {
+	out := message.NewBlind(a, m.Exchange(), m.Key(), m.Blind(), props, len(m.Body()))
+	copy(out.Body(), m.Body())
+	return out
+}
+
 // Properties decodes a message's properties whatever protocol published it, for a delivery that
 // crosses protocols. Strings may alias the message.
 func (c *Conn) Properties(m *message.Message) (table.Properties, error) { return c.b.properties(m) }
@@ -40,6 +47,9 @@ func (b *Broker) properties(m *message.Message) (table.Properties, error) {
 // is about to be rejected. Only the message in memory changes, not its journal record. Errors:
 // ResourceError if the properties would exceed limit bytes, InternalError, ErrReadWait.
 func (ch *Channel) Annotate(tag uint64, annotations []byte, limit int) *Error {
+	if ch.timedOut != nil && ch.timedOut.tags[tag] != nil { // its queue has taken it back
+		return nil
+	}
 	for {
 		e := ch.annotate(tag, annotations, limit)
 		if !ch.conn.awaitedRead(e) {
@@ -85,8 +95,7 @@ func (ch *Channel) annotate(tag uint64, annotations []byte, limit int) *Error {
 	}
 	a := m.Attributes
 	a.HasHeaders = true
-	annotated := message.NewBlind(a, m.Exchange(), m.Key(), m.Blind(), props, len(m.Body()))
-	copy(annotated.Body(), m.Body())
+	annotated := copyWith(m, a, props)
 	ch.conn.charge(len(annotated.Bytes()) / bytesPerUnit)
 
 	ch.peer.Lock()

@@ -343,7 +343,7 @@ func (b *Broker) beginEnqueue(t *turn, pubs []publish, n int) {
 	clear(t.refused)
 	clear(t.rejections)
 	t.rejections = kept(t.rejections)
-	t.spans, t.lasting, t.original = t.spans[:0], false, 0
+	t.spans, t.lasting, t.held, t.original = t.spans[:0], false, false, 0
 	for i := range pubs {
 		pubs[i].msg.Taken = t.now
 	}
@@ -362,11 +362,15 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 	if q.deleted || q.abandoned() {
 		return
 	}
-	if q.isStream {
+	if q.IsStream() {
 		for i := range pubs {
 			t.disk.Used += streamCost(store.RecordSize(pubs[i].msg, 0))
 		}
 		q.appendToStream(t, pubs)
+		return
+	}
+	if q.role == roleHolder {
+		q.hold(t, pubs)
 		return
 	}
 	q.paging = q.paging && q.sm.Len()+q.sm.Delayed()+q.sm.Unacked() > 0
@@ -380,16 +384,16 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 		if keyed && !pubs[i].dead {
 			if repeated, v := q.repeats(t, keys[i], first); repeated {
 				if v != taken {
-					t.reject(at+i, refusal{q, v})
+					t.reject(at+i, refusal{q: q, why: v})
 				}
 				continue
 			}
 		}
 		m.Retain(1)
-		durable := q.journaled() && (m.Persistent || q.quorum)
+		durable := q.journaled() && (m.Durable() || q.quorum)
 		e, ok := q.sm.Publish(m, durable, t.now, &t.fx)
 		if !ok {
-			t.reject(at+i, refusal{q, full})
+			t.reject(at+i, refusal{q: q, why: full})
 			m.Release()
 			continue
 		}
@@ -428,12 +432,17 @@ func (q *Queue) put(t *turn, pubs []publish, at, n int) {
 	}
 }
 
+// publishes returns the batch that takes the publish records of a run.
+func (t *turn) publishes() *store.Batch {
+	if t.batch != nil {
+		return &t.changes
+	}
+	return &t.published
+}
+
 // endEnqueue is the second step of enqueue, and takes over the messages' references.
 func (b *Broker) endEnqueue(t *turn, pubs []publish, n int) store.Position {
-	records := &t.published
-	if t.batch != nil {
-		records = &t.changes
-	}
+	records := t.publishes()
 	for i := range pubs {
 		targets := t.targets[i*n:][:t.counts[i]]
 		if len(targets) == 0 {
@@ -460,6 +469,9 @@ func (b *Broker) endEnqueue(t *turn, pubs []publish, n int) store.Position {
 	last := b.store.Append(records)
 	t.appended(last)
 	placed(t.spans, last)
+	if t.held { // t.counts does not show those publishes
+		t.original = max(t.original, last)
+	}
 	return max(last, t.original)
 }
 
@@ -477,7 +489,7 @@ func (ch *Channel) promise(t *turn, pubs []publish, places []uint16, pos store.P
 		switch {
 		case pubs[i].seq == 0:
 		case t.refused[at].why != taken: // it waits too, because a retry may omit the other queues
-			ch.pledge(pledge{to: pubs[i].seq, pos: due, err: t.refused[at].err()})
+			ch.pledge(pledge{to: pubs[i].seq, pos: due, err: t.refused[at].err(len(pubs[i].queues))})
 		default:
 			ch.pledge(pledge{to: pubs[i].seq, pos: due})
 		}
@@ -532,7 +544,5 @@ func (b *Broker) undelayed(m *message.Message) *message.Message {
 		return m
 	}
 	p.Headers = headers.WithDelay(p.Headers, m.Delay)
-	out := message.NewBlind(m.Attributes, m.Exchange(), m.Key(), m.Blind(), b.reencode(m, &p), len(m.Body()))
-	copy(out.Body(), m.Body())
-	return out
+	return copyWith(m, m.Attributes, b.reencode(m, &p))
 }

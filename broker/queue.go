@@ -33,7 +33,7 @@ type Queue struct {
 	b         *Broker     // immutable
 	id        uint64      // in the journal: from transientIDs on it does not survive, 0 has none; immutable
 	durable   bool        // survives a restart; an exclusive queue never does; immutable
-	replies   bool        // stands behind a direct reply-to token: unlisted; immutable
+	role      role        // immutable
 	quorum    bool        // a quorum queue in a broker with a journal; immutable
 	deleted   bool        // guarded by mu
 	waiting   bool        // the completer will dispatch it after a commit; guarded by mu
@@ -41,11 +41,10 @@ type Queue struct {
 	twins     bool        // a channel has, or had, several of its consumers; guarded by mu
 	exclusive bool        // immutable
 	dedups    atomic.Bool // it has a window: publishers make keys before they take mu
-	// These say whether stream and cursor are set, without another cache line. Immutable.
-	isStream, isCursor bool
-	isQuorum           bool // declared as a quorum queue, with or without a journal; immutable
-	watched            bool // a federation link watches demand; guarded by mu
-	changed            changeMark
+	isQuorum  bool        // declared as a quorum queue, with or without a journal; immutable
+	watched   bool        // a federation link watches demand; guarded by mu
+	announces bool        // a consumer watches which one is active; guarded by mu
+	changed   changeMark
 	// serves is who got a message last, nil if that one is gone: any goroutine may ask for its memory. Changed under mu.
 	serves atomic.Pointer[Consumer]
 	// orphans left the queue before their publish was in the journal: purged, dropped by a limit or settled
@@ -67,6 +66,7 @@ type Queue struct {
 
 	declared   bool // durable as declared, which an exclusive queue may be; immutable, like all up to noted
 	autoDelete bool
+	declaredBy string
 	args       table.Table
 	noted      store.Position // of its declaration; 0 when it is not durable or was recovered
 
@@ -75,10 +75,9 @@ type Queue struct {
 	channels map[*Channel]int
 	// limbo is how many messages have left it for a dead-letter exchange and are not settled yet;
 	// guarded by mu.
-	limbo int
-	mark  *deliveryMark // nil unless quorum; guarded by mu
-	// failures is empty unless the queue countsDeliveries; guarded by mu.
-	failures failureCounts
+	limbo     int
+	mark      *deliveryMark // nil unless quorum; guarded by mu
+	announced *Consumer     // the active one, as far as consumers know; guarded by mu
 	// retrying is how many of those are retained dead letters on another attempt; guarded by mu.
 	retrying int
 	faults   *faultState // nil before the first error; guarded by mu
@@ -105,6 +104,7 @@ type Queue struct {
 	used atomic.Int64 // monotonic ms of the last declare, get or consumer (x-expires)
 
 	publishers atomic.Int32 // of a quorum queue; see quorumTargets
+	paused     atomic.Bool  // changed under mu and the topology lock
 }
 
 // warmLines is how many cache lines of a queue a message needs.
@@ -130,6 +130,9 @@ func (q *Queue) journaled() bool { return q.durable && q.b.store.Durable() }
 func (q *Queue) dispatch(t *turn) {
 	t.lastQueue = q.id
 	q.noteChange()
+	if q.announces {
+		q.announceActive(t)
+	}
 	if len(q.orphans) > 0 {
 		q.adopt(t)
 	}

@@ -33,7 +33,9 @@ func (b *Broker) recheckUsers(names []string) {
 	}
 	b.connMu.Unlock()
 	for _, c := range conns {
-		if p, ok := c.peer.(reader); ok {
+		if e := c.checkProtocol(c.user.user); e != nil {
+			c.peer.Close(refuse(ConnectionForced, "%s", e.Text))
+		} else if p, ok := c.peer.(reader); ok {
 			p.Post(c.Recheck)
 		}
 	}
@@ -93,7 +95,7 @@ func (w *permissionWalk) run() {
 
 func (w *permissionWalk) checkConsumer() {
 	w.current, w.consumers = w.consumers[0], w.consumers[1:]
-	if w.current.q.replies || !w.current.registered() {
+	if w.current.q.role == roleReply || !w.current.registered() {
 		return
 	}
 	// Only the consumer ends, so the error names its queue also when the vhost is refused.

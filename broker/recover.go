@@ -45,10 +45,13 @@ func (b *Broker) recover() (Recovery, error) {
 	if !b.store.Durable() {
 		return Recovery{}, nil
 	}
-	rec := Recovery{Queues: len(r.queues) - len(b.topo.stateQueues), Notices: r.notices, Bytes: stats.Recovered.Bytes, Restored: r.replay.UsedCheckpoint()}
+	rec := Recovery{Notices: r.notices, Bytes: stats.Recovered.Bytes, Restored: r.replay.UsedCheckpoint()}
 	for _, q := range r.queues {
 		r.install(q)
 		rec.Messages += q.persistent
+		if !isHidden(q.name) {
+			rec.Queues++
+		}
 	}
 	if b.topo.pos > b.opt.Start.Position {
 		// A crash preceded the snapshot of these changes. Until there is one, the journal can free
@@ -92,7 +95,7 @@ func (r *recovery) restore(s *Snapshot) error {
 	}
 	for _, d := range s.Topics {
 		if v := t.vhosts[d.VHost]; v != nil {
-			apply(*v.addition(&d))
+			apply(*extension(v.topics.Append(&d)))
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -169,10 +172,9 @@ func (r *recovery) newQueue(d *QueueDef) (*Queue, error) {
 	if invalid != nil {
 		return nil, invalid
 	}
-	return &Queue{
-		b: r.b, vhost: d.VHost, name: d.Name, id: d.ID, durable: true, declared: true,
-		autoDelete: d.AutoDelete, args: d.Args, own: &settings,
-	}, nil
+	q := r.b.makeQueue(d, &settings)
+	q.durable, q.declared = true, true
+	return q, nil
 }
 
 // queue declares a stored queue. It updates d with the id and the name that the queue gets.
@@ -244,8 +246,8 @@ func (r *recovery) install(q *recovered) {
 	q.restoreRecords()
 	retained, retainedBytes := q.sm.Retained()
 	q.persistent, q.persistentBytes = q.sm.Len()+q.sm.Delayed()+retained, q.sm.Bytes()+q.sm.DelayedBytes()+retainedBytes
-	if q.stream != nil {
-		q.persistent, q.persistentBytes = q.ready(), q.stream.log.Stats().Bytes
+	if q.IsStream() {
+		q.persistent, q.persistentBytes = q.ready(), q.stream.Log.Stats().Bytes
 	}
 	q.scheduleDeadLetterRetry(1)
 	if at := q.sm.NextExpiry(); at != 0 {

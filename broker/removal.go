@@ -61,15 +61,12 @@ func (r *removalTally) flush(to *Counters) {
 
 // remove permanently removes an entry that is no longer ready or unacked. q.mu must be held.
 func (q *Queue) remove(t *turn, e *queue.Entry, why Removal) {
-	if !q.isCursor { // a stream keeps the message
+	if q.role != roleCursor && (q.role != roleHolder || why != RemovedExpired) { // a stream keeps it, and a holder has routed it
 		t.removed.used |= 1 << why
 		t.removed.counts[why]++
 	}
 	if q.dedups.Load() {
 		q.window.Forget(e.Seq)
-	}
-	if e.Deliveries > 0 {
-		q.failures.forget(e)
 	}
 	q.free(t, e)
 }
@@ -146,9 +143,14 @@ func (c *Conn) PurgeQueue(name string) (int, *Error) {
 	if e != nil {
 		return 0, e
 	}
-	if q.stream != nil {
+	if q.IsStream() {
 		return 0, q.refuseStream("queue.purge")
 	}
+	c.audit("queue.purge", "queue", name)
+	return c.purge(q), nil
+}
+
+func (c *Conn) purge(q *Queue) int {
 	t := c.begin()
 	q.mu.Lock()
 	s := sweep{q: q, backlog: q.sm.Purge(), why: RemovedPurged}
@@ -159,10 +161,9 @@ func (c *Conn) PurgeQueue(name string) (int, *Error) {
 	if q.journaled() {
 		c.purged = &q.purges
 	}
-	c.audit("queue.purge", "queue", name)
 	n := s.backlog.Len()
 	c.b.upkeep.sweep(t, s)
-	return n, nil
+	return n
 }
 
 // finishPurge is called when all settle records of a purge are appended, the last one at pos.

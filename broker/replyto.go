@@ -52,13 +52,8 @@ func (ch *Channel) consumeReplies(a *ConsumeArgs) (*Consumer, *Error) {
 	}
 	cfg := queue.Plain
 	cfg.MaxLength, cfg.MaxBytes, cfg.Overflow = replyLength, replyBytes, queue.RejectPublish
-	q := &Queue{
-		b: conn.b, vhost: conn.vhost.name, name: unique(replyPrefix),
-		members: make(map[*Consumer]struct{}, 1), replies: true,
-	}
-	q.sm.Init(cfg)
-	q.settings.Store(&effective{Settings: policy.Settings{Type: policy.Classic, Config: cfg}})
-	q.own = &q.settings.Load().Settings
+	q := conn.b.privateQueue(roleReply, conn.vhost.name, unique(replyPrefix), policy.Settings{Type: policy.Classic, Config: cfg})
+	q.members = make(map[*Consumer]struct{}, 1)
 	c := ch.newConsumer(a, q)
 	q.members[c] = struct{}{}
 	q.sm.AddConsumer(&c.Consumer)

@@ -137,7 +137,10 @@ func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 		if cause != ErrNoSpace || q.b.spendDisk(stateItemBytes, recordOverdraft) {
 			t.logState(q, e, state)
 		}
-		if q.retained() == 1 {
+		if q.retained() == 1 && q.role == roleHolder {
+			q.b.log.Warn("cannot route delayed message; its exchange keeps it and retries",
+				"exchange", q.heldExchange(), "vhost", q.vhost, "error", cause)
+		} else if q.retained() == 1 {
 			q.b.log.Warn("cannot forward dead letter; it stays in its queue and is retried",
 				"queue", q.name, "vhost", q.vhost, "error", cause)
 		}

@@ -42,6 +42,7 @@ func (ch *Channel) publishByKeys(p *Publish) *Error {
 		m.Release()
 		return e
 	}
+	// No exchange may hold the message, because it is stored without these keys.
 	queues, _ := ch.router().RouteKeys(nil, m.Exchange(), p.Keys, &content{b: ch.conn.b, m: m})
 	ch.targets.add(queues)
 	ch.conn.chargePublish(len(queues) + ch.routes.TakeSteps())
@@ -63,6 +64,7 @@ type matched struct {
 // content is a message as route.Message.
 type content struct {
 	b       *Broker
+	vhost   *VHost // nil if no exchange may hold the message
 	m       *message.Message
 	headers table.Table // scratch
 }
@@ -90,6 +92,7 @@ func (ch *Channel) match(m *message.Message, more [][]byte) []*Queue {
 	}
 	at := len(x.queues)
 	x.msg.b, x.msg.m, x.keys = ch.conn.b, m, append(append(x.keys[:0], m.Key()), more...)
+	x.msg.vhost = ch.conn.vhost
 	x.queues, _ = ch.routes.RouteKeys(x.queues, m.Exchange(), x.keys, &x.msg)
 	clear(x.keys)
 	clear(x.msg.headers)

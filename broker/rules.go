@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"encoding/json"
+	"strings"
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/pattern"
@@ -17,6 +18,8 @@ type Rules struct {
 
 	// 0 is no limit. MaxConsumers is per channel.
 	MaxVHosts, MaxQueues, MaxExchanges, MaxChannels, MaxConsumers int
+	MaxTxMessages                                                 int // per transaction
+	MaxMQTTConnections, MaxStreamConnections                      int
 
 	Passwords *pattern.Regexp // new passwords must match; nil: any password
 	NewVHosts []VHostDefault
@@ -36,6 +39,21 @@ type VHostDefault struct {
 func (r *Rules) limit(t *tuning) {
 	t.maxConsumers = min(t.maxConsumers, cmp.Or(int64(r.MaxConsumers), t.maxConsumers))
 	t.maxExchanges = min(t.maxExchanges, cmp.Or(int64(r.MaxExchanges), t.maxExchanges))
+}
+
+// family is the protocol in lower case, without its transport and version.
+func (i *ConnInfo) family() string {
+	name, _, _ := strings.Cut(strings.TrimPrefix(i.Protocol, "Web "), " ")
+	return strings.ToLower(name)
+}
+
+// admitProtocol applies the connection limit of a protocol. connMu must be held.
+func (b *Broker) admitProtocol(family string) *Error {
+	limits := map[string]int{"mqtt": b.opt.Rules.MaxMQTTConnections, "stream": b.opt.Rules.MaxStreamConnections}
+	if limit := limits[family]; limit > 0 && b.byProtocol[family] >= limit {
+		return refuse(ResourceError, "connection limit (%d) is reached; raise limits.%s_connections", limit, family)
+	}
+	return nil
 }
 
 // DefaultQueueType returns the queue type of vhosts that have no default of their own.

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/dataformat"
 )
 
 // ServesSCRAM reports whether a listener offers SCRAM; see LoginOptions.SCRAMListener.
@@ -24,21 +25,21 @@ func (b *Broker) LoginSCRAM(x *auth.Conversation, info *ConnInfo) (*User, *Error
 	return b.login(auth.Login{User: x.User, Conversation: x}, info)
 }
 
-// scramOnlyFormat is needed for users that have only SCRAM credentials. Earlier releases drop the
-// credentials that they read. Other users can get theirs back, but these would lose their password.
-const scramOnlyFormat = 8
-
-// CheckUser refuses a user that a node of the cluster could not keep.
+// CheckUser refuses a user that a node of the cluster could not keep. Earlier releases drop SCRAM
+// credentials, so a user that has only those would lose its password.
 func (b *Broker) CheckUser(u *auth.User) error {
+	if u.HasTag(auth.KafkaOnlyTag) { // an earlier leader would ignore it
+		return b.CheckKafka4()
+	}
 	if u.SCRAM != nil && u.SCRAM.Only {
-		return b.requireFormat(scramOnlyFormat)
+		return b.requireFormat(dataformat.SCRAMOnly)
 	}
 	return nil
 }
 
 // PutCredentials is auth.Store.PutCredentials. The caller then calls UsersChanged.
 func (b *Broker) PutCredentials(name string, credentials ...auth.Credential) error {
-	if err := b.requireFormat(scramOnlyFormat); err != nil {
+	if err := b.requireFormat(dataformat.SCRAMOnly); err != nil {
 		return err
 	}
 	if e := checkUTF8("user name", name); e != nil {

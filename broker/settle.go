@@ -18,6 +18,7 @@ const (
 	VerbReject
 	verbClose   // the channel closed with the delivery unacked
 	verbRelease // requeued without a failed attempt
+	verbFail    // a nack after a failed attempt
 )
 
 // maxOps is how many settlements a channel collects before they are carried out.
@@ -114,6 +115,10 @@ func (s *slot) warm() {
 // error, and tells how many ops it has dealt with, the wrong one included. Peer locked.
 func (ch *Channel) resolve(ops []op, to *settlements) (done int, err *Error) {
 	for n, o := range ops {
+		late := ch.timedOut != nil && ch.timedOut.settle(o)
+		if late && !o.multiple {
+			continue
+		}
 		if !o.multiple {
 			i := ch.unacked.find(o.tag)
 			if i < 0 {
@@ -134,7 +139,9 @@ func (ch *Channel) resolve(ops []op, to *settlements) (done int, err *Error) {
 			continue
 		}
 		upto := ch.unacked.n
-		if o.tag != 0 {
+		if late {
+			upto = ch.unacked.from(o.tag)
+		} else if o.tag != 0 {
 			if upto = ch.unacked.find(o.tag) + 1; upto == 0 {
 				return n + 1, ch.unknownTag(o)
 			}
@@ -216,10 +223,16 @@ func (ch *Channel) unknownTag(o op) *Error {
 // each ring the oldest now, see settleAll.
 func (ch *Channel) finish(now int) {
 	s, c := &ch.settling, ch.conn
+	if ch.timedOut != nil {
+		ch.resumeConsumers()
+	}
 	if len(s.list)+len(s.whole) == 0 {
 		return
 	}
 	t := c.begin()
+	if c.info.TimeoutFromLastAck {
+		ch.settledAt.Store(t.mono)
+	}
 	c.account.Acked()
 	c.carried(len(s.list), t.mono)
 	c.charge(len(s.list) + len(s.whole)*settleNow)
@@ -273,16 +286,13 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 		t.changes.Acked = true
 		q.sm.Ack(s.c.state(), &s.e)
 		q.remove(t, &s.e, RemovedAcknowledged)
-	case q.isCursor: // a stream neither requeues nor dead-letters
+	case q.role == roleCursor: // a stream neither requeues nor dead-letters
 		q.sm.Ack(s.c.state(), &s.e)
 		t.release(&s.e)
 	case verb == verbRelease, verb == verbClose && !ch.closeCounts(s):
 		q.reclaim(s.c, &s.e)
 	case requeue:
-		if q.countsDeliveries() {
-			q.failures.requeue(&s.e, verb != VerbNack)
-		}
-		q.requeue(t, s.c, &s.e, verb != verbClose)
+		q.requeue(t, s.c, &s.e, verb)
 	default:
 		q.sm.Ack(s.c.state(), &s.e)
 		q.die(t, queue.Dead{Entry: s.e, Reason: queue.Rejected})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/route"
 )
@@ -56,10 +57,14 @@ type QueueDef struct {
 	ID         uint64 // in the journal
 	AutoDelete bool
 	Args       table.Table
+	User       string `json:",omitempty"` // who declared it; "" if that is not known
+	Paused     bool   `json:",omitempty"`
 }
 
-func (q *Queue) definition() *QueueDef {
-	return &QueueDef{VHost: q.vhost, Name: q.name, ID: q.id, AutoDelete: q.autoDelete, Args: q.arguments()}
+func (q *Queue) definition() *QueueDef { return q.definitionWith(q.arguments()) }
+
+func (q *Queue) definitionWith(args table.Table) *QueueDef {
+	return &QueueDef{VHost: q.vhost, Name: q.name, ID: q.id, AutoDelete: q.autoDelete, Args: args, User: q.declaredBy, Paused: q.Paused()}
 }
 
 // Snapshot gives the durable state now. Before it is written where a start would find it, the caller
@@ -139,11 +144,9 @@ func (b *Broker) capture() (s Snapshot, objects capturedObjects, bindings iter.S
 			objects.exchanges = append(objects.exchanges, capturedExchange{name, x})
 		}
 		objects.queues = slices.AppendSeq(objects.queues, maps.Values(v.queues))
-		if q := b.topo.stateQueues[v]; q != nil {
-			objects.queues = append(objects.queues, q)
-		}
+		objects.queues = slices.AppendSeq(objects.queues, maps.Values(v.hidden))
 		if b.topo.storesTopics() {
-			s.Topics = append(s.Topics, v.copyTopics()...)
+			s.Topics = append(s.Topics, v.topics.Lists()...)
 		}
 	}
 	return s, objects, b.routes.Capture()
@@ -189,14 +192,11 @@ func (b *Broker) Saved(s *Snapshot) {
 // PinJournal keeps the segments in place for a backup. The broker must have a journal.
 func (b *Broker) PinJournal() (files func() []store.PinnedFile, release func()) { return b.store.Pin() }
 
-// clusterVersions has the cluster version that introduced each data format.
-var clusterVersions = map[int]int{4: 2, 5: 3, 7: 4, 8: 5, 9: 6}
-
 // requireFormat refuses to store data of a format while a cluster node cannot read it. It does not
 // block on I/O.
 func (b *Broker) requireFormat(format int) error {
 	if vfs.ReadableFormat(b.opt.FS) < format {
-		return refuse(PreconditionFailed, "this feature needs cluster version %d; upgrade and start all cluster nodes", clusterVersions[format])
+		return refuse(PreconditionFailed, "this feature needs cluster version %d; upgrade and start all cluster nodes", dataformat.ClusterVersion(format))
 	}
 	return nil
 }
@@ -204,7 +204,7 @@ func (b *Broker) requireFormat(format int) error {
 // EnableAMQP10Messages must succeed before a message with the encoding AMQP10 is published, because
 // earlier releases cannot read it from the journal. Error: PreconditionFailed.
 func (b *Broker) EnableAMQP10Messages() *Error {
-	if err := b.requireFormat(4); err != nil {
+	if err := b.requireFormat(dataformat.AMQP10Messages); err != nil {
 		return refuse(PreconditionFailed, "cannot accept AMQP 1.0 messages: %v", err)
 	}
 	return nil

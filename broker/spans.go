@@ -194,7 +194,7 @@ func (q *Queue) enqueueSpan(trace *TraceID, seq uint64, journaled bool) SpanID {
 
 // tracedName is the queue's name in spans. A reply token stays between those who talk over it.
 func (q *Queue) tracedName() string {
-	if q.replies {
+	if q.role == roleReply {
 		return ReplyTo
 	}
 	return q.name
@@ -331,7 +331,7 @@ func (ch *Channel) delivered(t *turn, q *Queue, d *Delivery, seq uint64, journal
 
 // concluded is the span of a settlement: from the delivery until now. The lock of the queue is held.
 func (ch *Channel) concluded(t *turn, s *slot, verb Verb, requeue bool) {
-	if verb == verbClose || verb == verbRelease {
+	if verb == verbClose || verb == verbRelease || verb == verbFail {
 		verb = VerbNack
 	}
 	ch.peer.Lock()

@@ -8,13 +8,11 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/dataformat"
 )
 
-// stateQueue is the name under which a vhost's protocol state is stored. Each record is a message
-// of this queue, so it is replayed, compacted, replicated and backed up like any other. The queue is
-// in neither the vhost nor the routing table, so clients and policies cannot reach it.
+// stateQueue is the hidden queue that has a vhost's protocol state. Each record is one of its messages.
 const stateQueue = "amq.firemq.state"
 
 // State holds the durable records of a vhost that protocols need beside queues, such as MQTT
@@ -49,68 +47,15 @@ func (c *Conn) State() State { return State{c.b, c.vhost} }
 // Durable reports whether records are stored.
 func (s State) Durable() bool { return s.b.store.Durable() }
 
-func (s State) queue() *Queue {
-	s.b.topo.RLock()
-	defer s.b.topo.RUnlock()
-	return s.b.topo.stateQueues[s.v]
-}
+func (s State) queue() *Queue { return s.b.hiddenQueue(s.v, stateQueue) }
 
-// ensureQueue declares the state queue at its first use.
 func (s State) ensureQueue() (*Queue, *Error) {
-	if q := s.queue(); q != nil {
-		return q, nil
-	}
-	if err := s.b.requireFormat(4); err != nil {
-		return nil, refuse(PreconditionFailed, "%s", err)
-	}
-	t := &s.b.topo
-	t.Lock()
-	defer t.Unlock()
-	if t.vhosts[s.v.name] != s.v {
-		return nil, refuse(NotAllowed, "vhost %s not found", s.v.name)
-	}
-	if t.stateQueues[s.v] == nil {
-		q := &Queue{b: s.b, vhost: s.v.name, name: stateQueue, durable: true}
-		t.mustCommit(&change{Op: opDeclareQueue, VHost: s.v.name, queue: q})
-	}
-	return t.stateQueues[s.v], nil
-}
-
-// storedQueue finds a queue by the name in its definition. Unlike clients, it sees state queues.
-func (t *topology) storedQueue(vhost, name string) *Queue {
-	v := t.vhosts[vhost]
-	if v == nil || name == stateQueue {
-		return t.stateQueues[v]
-	}
-	return v.queues[name]
-}
-
-// addStateQueue is the rest of addQueue for a state queue.
-func (t *topology) addStateQueue(v *VHost, q *Queue) {
-	settings, _ := policy.Parse(nil, policy.Properties{Durable: true}, "")
-	q.own, q.records = &settings, &stateRecords{entries: map[RecordID]*queue.Entry{}}
-	q.settings.Store(&effective{Settings: settings})
-	q.sm.Init(settings.Config)
-	if t.stateQueues == nil {
-		t.stateQueues = map[*VHost]*Queue{}
-	}
-	t.stateQueues[v] = q
-}
-
-// removeStateQueue detaches the state queue of a deleted vhost and returns it, if there is one.
-func (t *topology) removeStateQueue(v *VHost) []*Queue {
-	q := t.stateQueues[v]
-	if q == nil {
-		return nil
-	}
-	delete(t.stateQueues, v)
-	delete(t.byID, q.id)
-	return []*Queue{q}
+	return s.b.ensureHidden(s.v, stateQueue, dataformat.ProtocolState)
 }
 
 // restoreRecords moves the recovered messages of a state queue to its records.
 func (q *Queue) restoreRecords() {
-	if q.records == nil {
+	if q.role != roleState {
 		return
 	}
 	var entries []queue.Entry
@@ -126,7 +71,7 @@ func (q *Queue) restoreRecords() {
 // eachRecord visits the records of a state queue, and nothing of other queues. q.mu must be held,
 // unless the queue is deleted: its records then no longer change.
 func (q *Queue) eachRecord(visit func(*queue.Entry)) {
-	if q.records != nil {
+	if q.role == roleState {
 		for _, e := range q.records.entries {
 			visit(e)
 		}
@@ -135,7 +80,7 @@ func (q *Queue) eachRecord(visit func(*queue.Entry)) {
 
 // findRecords is queue.Queue.Find for a state queue. q.mu must be held.
 func (q *Queue) findRecords(moves []queue.Move, relocate bool) {
-	for i := 0; q.records != nil && !q.deleted && i < len(moves); i++ {
+	for i := 0; q.role == roleState && !q.deleted && i < len(moves); i++ {
 		if e := q.records.entries[RecordID(moves[i].Seq)]; e != nil {
 			queue.Match(moves[i:i+1], e, relocate)
 		}

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"path/filepath"
 	"sync"
@@ -10,10 +9,13 @@ import (
 	"github.com/firemq/firemq/broker/internal/compact"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/internal/streams"
 	"github.com/firemq/firemq/broker/internal/transcode"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // A stream is a Queue for routing, permissions and policies, but its state machine stays empty.
@@ -22,37 +24,29 @@ import (
 // StreamDir is the directory of the stream segments. It is next to Options.JournalDir.
 const StreamDir = "streams"
 
-// cleanupFormat is the data format that added start offsets, transactions and compaction.
-const cleanupFormat = 8
-
 // MaxStreamFiles is the number of file descriptors that all streams use at most.
 const MaxStreamFiles = stream.MaxOpenFiles
 
 const (
 	filterHeader = transcode.FilterHeader
-	offsetHeader = transcode.OffsetHeader
 
 	trackedMemory  = 512 // estimated bytes of a stored offset or sequence
 	producerMemory = 160 // likewise, of an idempotent Kafka producer
 	abortMemory    = 32  // likewise, of an aborted Kafka transaction
 )
 
-// streams is the state that all streams of a broker share.
-type streams struct {
+// streamSet is the state that all streams of a broker share.
+type streamSet struct {
 	*stream.Set
+	host      streams.Host
 	feeds     sync.WaitGroup
 	compactor *compact.Compactor
 }
 
-// streamState is the part of a Queue that only a stream has. Queue.mu guards all but the first
-// five fields.
+// streamState is a stream with its clients. Queue.mu guards all fields but the first two.
 type streamState struct {
-	log        *stream.Log
-	source     transcode.Source
-	altered    atomic.Pointer[alteredArguments]
-	removed    atomic.Bool   // from its vhost
-	compacted  atomic.Bool   // its cleanup policy includes compact
-	randomID   atomic.Uint64 // see incarnation
+	*streams.Stream
+	addresses  atomic.Pointer[knownAddresses]
 	groups     map[string]*consumerGroup
 	publishers map[*StreamPublisher]struct{}
 	exclusive  bool // it has an exclusive consumer
@@ -63,11 +57,17 @@ func (b *Broker) prepareStreams() {
 	o := stream.Options{
 		FS: b.opt.FS, NoSync: b.opt.NoSync, Now: b.opt.Now, Log: b.log, Upgrade: b.opt.UpgradeFormat,
 		MemoryLimit: b.pager.softLimit.Load, OnFlush: b.done.signal, FreeInodes: b.opt.FreeInodes,
+		ProducerExpiry: b.opt.KafkaProducerExpiry.Milliseconds(),
 	}
 	if b.store.Durable() {
 		o.Dir = filepath.Join(filepath.Dir(b.opt.JournalDir), StreamDir)
 	}
 	b.streams.Set = b.store.NewStreams(o)
+	b.streams.host = streams.Host{
+		Logs: b.streams.Set, Durable: b.store.Durable(), Codecs: &b.codecs, Now: b.opt.Now, Logger: b.log,
+		Format:      func() int { return vfs.ReadableFormat(b.opt.FS) },
+		OnReadError: func() { b.counters.ReadErrors.Add(1) },
+	}
 	b.streams.compactor = compact.New(b.compactorOptions())
 }
 
@@ -89,7 +89,7 @@ func (b *Broker) PinStreams() (files func() []stream.File, release func()) { ret
 // stopFeeds ends all reading from streams.
 func (b *Broker) stopFeeds() {
 	for _, q := range b.queuesByID() {
-		if q.stream != nil {
+		if q.IsStream() {
 			q.mu.Lock()
 			q.stream.stopped = true
 			for c := range q.members {
@@ -102,35 +102,48 @@ func (b *Broker) stopFeeds() {
 }
 
 // IsStream reports whether the queue is a stream.
-func (q *Queue) IsStream() bool { return q.stream != nil }
+func (q *Queue) IsStream() bool { return q.role == roleStream }
 
-func (q *Queue) initStream() {
-	q.isStream, q.stream = true, &streamState{
-		log: q.b.streams.Log(q.id), groups: map[string]*consumerGroup{}, publishers: map[*StreamPublisher]struct{}{},
+// Stream returns nil unless the queue is a stream. The result's type is internal to FireMQ, and its
+// methods can change in any release.
+func (q *Queue) Stream() *streams.Stream {
+	if !q.IsStream() {
+		return nil
 	}
-	q.stream.source = transcode.Source{
-		Log: q.stream.log, Name: q.name, Codecs: &q.b.codecs, OnDamage: q.reportCorruptChunk, OnFailure: q.reportKafkaReadError,
-	}
-	q.configureStream()
+	return q.stream.Stream
 }
 
-// configureStream passes the current settings to the log.
-func (q *Queue) configureStream() {
-	definition, err := (&change{Op: opDeclareQueue, VHost: q.vhost, Queue: q.definition()}).encode()
+// incarnation is 0 unless the queue is a stream.
+func (q *Queue) incarnation() uint64 {
+	if !q.IsStream() {
+		return 0
+	}
+	return q.stream.Incarnation()
+}
+
+func (q *Queue) initStream() {
+	q.role = roleStream // before Open, after which the journal's goroutine can call noteChange
+	o := streams.Options{ID: q.id, VHost: q.vhost, Name: q.name, Addresses: q.addresses, OnChange: q.noteChange, OnCorrupt: q.countCorrupt}
+	q.stream = &streamState{
+		Stream: q.b.streams.host.Open(o), groups: map[string]*consumerGroup{}, publishers: map[*StreamPublisher]struct{}{},
+	}
+	q.configureStream(q.args, q.own)
+}
+
+func (q *Queue) countCorrupt() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.fault().Corrupt++
+}
+
+// configureStream gives the stream its arguments and the queue's current policies.
+func (q *Queue) configureStream(args table.Table, own *policy.Settings) {
+	definition, err := (&change{Op: opDeclareQueue, VHost: q.vhost, Queue: q.definitionWith(args)}).encode()
 	if err != nil {
 		panic("BUG: broker: stream definition: " + err.Error())
 	}
 	s := q.settings.Load()
-	c := stream.Config{Definition: definition, MaxBytes: s.Config.MaxBytes, OnChange: q.noteChange}
-	c.MaxAge, c.SegmentBytes = policy.StreamLimits(q.arguments(), s.Definition)
-	if q.b.requireFormat(cleanupFormat) == nil {
-		c.Retention, c.SegmentAge = policy.ExactRetention(q.arguments())
-	}
-	if c.Retention > 0 {
-		c.SegmentAge = cmp.Or(c.SegmentAge, stream.DefaultSegmentAge)
-	}
-	q.configureCompaction(&c, s.Definition)
-	q.stream.log.Configure(c)
+	q.stream.Configure(streams.Declaration{Args: args, Own: own, User: s.User, Operator: s.Operator}, definition)
 }
 
 // checkCleanup validates new retention and compaction arguments. Error: PreconditionFailed.
@@ -139,7 +152,7 @@ func (b *Broker) checkCleanup(args table.Table, resource string) *Error {
 	if bad != nil {
 		return refuse(PreconditionFailed, "%s", bad.Text)
 	}
-	if err := b.requireFormat(cleanupFormat); found && err != nil {
+	if err := b.requireFormat(dataformat.Cleanup); found && err != nil {
 		return refuse(PreconditionFailed, "cannot set the retention, compaction or Kafka settings of %s: %v", resource, err)
 	}
 	return nil
@@ -151,14 +164,14 @@ func (q *Queue) appendToStream(t *turn, pubs []publish) {
 	q.noteChange()
 	if t.batch != nil && q.b.store.Durable() {
 		for i := range pubs {
-			t.changes.PublishToStream(q.stream.log, pubs[i].msg, t.filterValue(pubs[i].msg))
+			t.changes.PublishToStream(q.stream.Log, pubs[i].msg, t.filterValue(pubs[i].msg))
 		}
 		return
 	}
 	for i := range pubs {
-		store.AppendToStream(q.stream.log, pubs[i].msg, t.filterValue(pubs[i].msg), t.now)
+		store.AppendToStream(q.stream.Log, pubs[i].msg, t.filterValue(pubs[i].msg), t.now)
 	}
-	t.original = max(t.original, q.b.store.CommitStream(q.stream.log))
+	t.original = max(t.original, q.b.store.CommitStream(q.stream.Log))
 }
 
 // filterValue returns a string that aliases m.
@@ -178,7 +191,7 @@ func (q *Queue) dropStream(t *turn, members []*Consumer) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	s := q.stream
-	s.log.Delete(q.b.store.CommitStream(s.log))
+	s.Log.Delete(q.b.store.CommitStream(s.Log))
 	for _, c := range members {
 		c.q.cursor.detach()
 	}
@@ -195,8 +208,8 @@ func (q *Queue) refuseStream(operation string) *Error {
 
 // ready returns the number of ready messages, which for a stream is all that it stores.
 func (q *Queue) ready() int {
-	if q.stream == nil {
+	if !q.IsStream() {
 		return q.sm.Len()
 	}
-	return int(q.stream.log.Stats().Messages)
+	return int(q.stream.Log.Stats().Messages)
 }

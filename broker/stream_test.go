@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/firemq/firemq/broker/internal/streams"
+	"github.com/firemq/firemq/broker/internal/transcode"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
@@ -22,7 +24,7 @@ import (
 var (
 	streamType       = word("x-queue-type", "stream")
 	segmentPerCommit = number("x-stream-max-segment-size-bytes", 1)
-	fromFirst        = word(offsetHeader, "first")
+	fromFirst        = word(transcode.OffsetHeader, "first")
 )
 
 // putEach commits each word separately.
@@ -68,7 +70,7 @@ func TestStreamOffsets(t *testing.T) {
 			{table.IntValue(1), "b c d"}, {table.IntValue(99), ""}, {table.StringValue("1h"), "c d"},
 			{table.TimeValue(later / 1000), "c d"}, {table.TableValue(table.Table{number("ts", later+1)}), ""},
 		} {
-			n.expectStream("s", c.want, table.Field{Name: offsetHeader, Value: c.start})
+			n.expectStream("s", c.want, table.Field{Name: transcode.OffsetHeader, Value: c.start})
 		}
 		n.expectStream("s", "b c d", word("x-stream-consumer-name", "reader"))
 		n.expectStream("s", "a b c d", word("x-stream-consumer-name", "other"))
@@ -83,7 +85,7 @@ func TestStreamFiltersInMemory(t *testing.T) {
 	c.withHeaders("", "s", "c", table.Table{word(filterHeader, "blue")}, false)
 	c.expectStream("s", "c", word("x-stream-filter", "blue"))
 	c.expectStream("s", "a b", word("x-stream-filter", "red"), enabled("x-stream-match-unfiltered"))
-	_, e := c.ch.Consume(&ConsumeArgs{Queue: "s", Credited: true, Args: table.Table{word(offsetHeader, "soon")}})
+	_, e := c.ch.Consume(&ConsumeArgs{Queue: "s", Credited: true, Args: table.Table{word(transcode.OffsetHeader, "soon")}})
 	if e == nil || e.Kind != PreconditionFailed {
 		t.Fatalf("invalid offset: %v", e)
 	}
@@ -101,7 +103,7 @@ func TestStreamSettlementsOnlyGrantCredit(t *testing.T) {
 	if len(got) != 1 || got[0].body != "c" || c.Ready != 5003 || c.Stream.MaxLag != 5000 || c.Stats.Deliver != 3 {
 		t.Fatalf("got %v, counts %+v, %+v", got, c, c.Stream)
 	}
-	if buffered := k.q.Counts().Ready; buffered > 2*feedBatch {
+	if buffered := k.q.Counts().Ready; buffered > 2*streams.BatchMessages {
 		t.Errorf("%d messages are in memory", buffered)
 	}
 	n.save()
@@ -134,7 +136,7 @@ func TestStreamPolicyAndTransaction(t *testing.T) {
 	n.expectStream("s", "a b c")
 	n.ok(n.b.PutPolicy(policyOf(t, "p", "", "streams", 0, false, table.Table{number("max-length-bytes", 1)})))
 	n.b.streams.Sweep()
-	n.expectStream("s", "c", number(offsetHeader, 0))
+	n.expectStream("s", "c", number(transcode.OffsetHeader, 0))
 }
 
 func TestStreamReadErrorIsRetried(t *testing.T) {

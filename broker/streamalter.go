@@ -6,47 +6,34 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/streams"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 )
 
-// alteredArguments replace Queue.args and Queue.own, which are read without a lock and therefore
-// never change. Immutable.
-type alteredArguments struct {
-	args table.Table
-	own  policy.Settings
-}
-
-func (q *Queue) alteration() *alteredArguments {
-	if q.stream == nil {
-		return nil
-	}
-	return q.stream.altered.Load()
-}
-
-// arguments returns the queue's current arguments.
+// arguments returns the queue's current arguments. Only those of a stream can change.
 func (q *Queue) arguments() table.Table {
-	if a := q.alteration(); a != nil {
-		return a.args
+	if q.IsStream() {
+		return q.stream.Settings().Args
 	}
 	return q.args
 }
 
 // ownSettings returns the settings that the current arguments give without policies.
 func (q *Queue) ownSettings() *policy.Settings {
-	if a := q.alteration(); a != nil {
-		return &a.own
+	if q.IsStream() {
+		return q.stream.Settings().Own
 	}
 	return q.own
 }
 
 // alterStreams sets arguments in the form of CreateStream. An empty value removes an argument.
 // The caller has checked the permissions. Error: PreconditionFailed.
-func (c *Conn) alterStreams(streams []*Queue, changes map[string]string) *Error {
+func (c *Conn) alterStreams(queues []*Queue, changes map[string]string) *Error {
 	var added table.Table
 	named := make(map[string]bool, len(changes))
 	for _, key := range slices.Sorted(maps.Keys(changes)) {
-		f := streamArgument(key, changes[key])
+		f := streams.ParseArgument(key, changes[key])
 		named[f.Name] = true
 		if changes[key] != "" {
 			added = append(added, f)
@@ -60,7 +47,7 @@ func (c *Conn) alterStreams(streams []*Queue, changes map[string]string) *Error 
 	t.Lock()
 	defer t.Unlock()
 	var steps []*change
-	for _, q := range streams {
+	for _, q := range queues {
 		d := q.definition()
 		kept := slices.DeleteFunc(slices.Clone(d.Args), func(f table.Field) bool { return named[f.Name] })
 		d.Args = append(kept, added...)
@@ -83,15 +70,16 @@ func (t *topology) alterStream(v *VHost, d *QueueDef) (changed bool, err error) 
 		return false, fmt.Errorf("topology record '%s' without its content", opAlterStream)
 	}
 	q := v.queues[d.Name]
-	if q == nil || q.id != d.ID || q.stream == nil {
+	if q == nil || q.id != d.ID || !q.IsStream() {
 		return false, nil
 	}
 	own, bad := policy.Parse(d.Args, policy.Properties{Durable: true}, queueName(q.name, q.vhost))
 	if bad != nil {
 		return false, errors.New(bad.Text)
 	}
-	q.stream.altered.Store(&alteredArguments{d.Args, own})
-	q.settings.Store(v.policies.settle(q))
-	q.configureStream()
+	// A changed policy may not have reached the stream yet. The new settings then have it, and
+	// applyPolicy can skip the stream, so the stream must be configured afterwards.
+	q.settings.Store(v.policies.resolve(q, &own))
+	q.configureStream(d.Args, &own)
 	return true, nil
 }

@@ -161,7 +161,7 @@ func TestCompactionKeepsFilterValuesAndTimes(t *testing.T) {
 	r.expectStream("s", value(2)+" "+value(5), table.Field{
 		Name: "x-stream-filter", Value: table.ArrayValue(table.StringValue("fa"), table.StringValue("fc")),
 	})
-	if offset, _, err := r.stream("s").FindRecord(later, false, nil); offset != 4 || err != nil {
+	if offset, _, err := r.stream("s").Stream().FindRecord(later, false, nil); offset != 4 || err != nil {
 		t.Fatalf("got offset %d, %v", offset, err)
 	}
 }
@@ -174,7 +174,7 @@ func TestHighestTimestampOfTheRemainingRecords(t *testing.T) {
 	}
 	highest := func() []int64 {
 		r.commit()
-		offset, timestamp, err := r.stream("s").FindRecord(0, true, nil)
+		offset, timestamp, err := r.stream("s").Stream().FindRecord(0, true, nil)
 		r.must(err)
 		return []int64{offset, timestamp}
 	}
@@ -257,7 +257,7 @@ func TestSlowReaderNeverSeesCompactedAbortedRecords(t *testing.T) {
 	r.appendKafka(0, 1, updates("b"))
 	r.endTransaction(1, false)
 	r.set("c")
-	reader := r.stream("s").stream.source.NewReader(stream.Start{Origin: stream.FromFirst}, func() {})
+	reader := r.stream("s").stream.Source().NewReader(stream.Start{Origin: stream.FromFirst}, func() {})
 	defer reader.Close()
 	offsets := r.readChunks(reader, 1)
 	r.compact(0)
@@ -290,7 +290,7 @@ func TestReadersSurviveReplacements(t *testing.T) {
 		r := newTableRun(t, disk, number("x-stream-max-segment-size-bytes", 1+rng.Int64N(400_000)))
 		readers, read := make([]*transcode.Reader, 8), make([][]int, 8)
 		for i := range readers {
-			readers[i] = r.stream("s").stream.source.NewReader(stream.Start{Origin: stream.FromFirst}, func() {})
+			readers[i] = r.stream("s").stream.Source().NewReader(stream.Start{Origin: stream.FromFirst}, func() {})
 			defer readers[i].Close()
 		}
 		for range 6 {
@@ -326,7 +326,7 @@ func TestCompactionUnderLoad(t *testing.T) {
 	})
 	workers.Go(func() {
 		for !done.Load() {
-			reader := q.stream.source.NewReader(stream.Start{Origin: stream.FromFirst}, func() {})
+			reader := q.stream.Source().NewReader(stream.Start{Origin: stream.FromFirst}, func() {})
 			next := uint64(0)
 			c, err := reader.Next()
 			for ; c != nil && c.End() > next; c, err = reader.Next() {
@@ -411,6 +411,8 @@ func TestCompactionSurvivesDiskErrors(t *testing.T) {
 		for nth, failed := int64(1), true; failed; nth++ {
 			r := newTableRun(t, vfs.NewMem())
 			r.appendRandom(rand.New(rand.NewPCG(3, 3)), 6, 10, 500)
+			r.commit()
+			r.b.streams.Sweep() // its read of the segment's age is not part of the pass
 			var seen atomic.Int64
 			r.fault.Store(new(func(op vfs.Op) error {
 				concerned := strings.HasSuffix(op.Name, ".seg.tmp") ||

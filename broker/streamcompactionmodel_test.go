@@ -134,7 +134,7 @@ func (r *tableRun) fork(disk *vfs.Mem) *tableRun {
 	return f
 }
 
-func (r *tableRun) log() *stream.Log { return r.stream("s").stream.log }
+func (r *tableRun) log() *stream.Log { return r.stream("s").stream.Log }
 
 func (r *tableRun) commit() {
 	r.end()

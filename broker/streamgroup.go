@@ -17,10 +17,10 @@ func (k *streamCursor) grouped() bool { return k.native != nil && k.native.Singl
 // joinGroup runs when the consumer starts, so that SetActive follows the subscription's response.
 func (k *streamCursor) joinGroup(t *turn) {
 	k.source.locked(t, func(q *Queue, t *turn) {
-		g := q.stream.groups[k.name]
+		g := q.stream.groups[k.Name]
 		if g == nil {
 			g = &consumerGroup{partition: k.native.Partition}
-			q.stream.groups[k.name] = g
+			q.stream.groups[k.Name] = g
 		}
 		g.members = append(g.members, k)
 		g.rebalance(t)
@@ -29,7 +29,7 @@ func (k *streamCursor) joinGroup(t *turn) {
 
 // leaveGroup requires source.mu.
 func (k *streamCursor) leaveGroup(t *turn) {
-	g := k.source.stream.groups[k.name]
+	g := k.source.stream.groups[k.Name]
 	if g == nil || !k.grouped() {
 		return
 	}
@@ -37,7 +37,7 @@ func (k *streamCursor) leaveGroup(t *turn) {
 		g.active, g.stopping = nil, false
 	}
 	if g.members = slices.DeleteFunc(g.members, func(m *streamCursor) bool { return m == k }); len(g.members) == 0 {
-		delete(k.source.stream.groups, k.name)
+		delete(k.source.stream.groups, k.Name)
 		return
 	}
 	g.rebalance(t)
@@ -62,10 +62,10 @@ func (g *consumerGroup) rebalance(t *turn) {
 func (c *Consumer) ActiveSet(active bool, start *StreamStart) {
 	k := c.q.cursor
 	if start == nil {
-		start = &k.start
+		start = &k.Start
 	}
 	k.source.locked(c.ch.conn.begin(), func(q *Queue, t *turn) {
-		switch g := q.stream.groups[k.name]; {
+		switch g := q.stream.groups[k.Name]; {
 		case g == nil || g.active != k || g.stopping == active: // overtaken by a later change
 		case active:
 			k.stopFeed()

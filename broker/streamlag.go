@@ -19,21 +19,21 @@ type StreamProgress struct {
 
 // StreamProgress lists the active consumers of a stream in no order. It is empty for other queues.
 func (q *Queue) StreamProgress() (list []StreamProgress) {
-	if q.stream == nil {
+	if !q.IsStream() {
 		return nil
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	stats := q.stream.log.Stats()
+	stats := q.stream.Log.Stats()
 	for c := range q.members {
 		k := c.q.cursor
 		if k.feed.Load() == nil {
 			continue
 		}
 		buffered := k.addCounts(new(QueueStats))
-		loaded := k.loaded.Load()
+		loaded := k.feed.Load().Position()
 		list = append(list, StreamProgress{
-			Consumer: c, Name: cmp.Or(k.name, c.Tag), User: c.ch.conn.User(), Connection: &c.ch.conn.info,
+			Consumer: c, Name: cmp.Or(k.Name, c.Tag), User: c.ch.conn.User(), Connection: &c.ch.conn.info,
 			Position: loaded - min(uint64(buffered), loaded), Lag: k.lag(&stats, buffered), End: stats.Next,
 			NoCredit: k.native != nil && k.credit.Load() <= 0,
 		})

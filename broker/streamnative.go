@@ -73,7 +73,7 @@ func (c *Conn) StreamStats(name string) (StreamStats, *Error) {
 	if e != nil {
 		return StreamStats{}, e
 	}
-	return q.stream.log.Stats(), nil
+	return q.stream.Log.Stats(), nil
 }
 
 // StreamPublisher appends to one stream without routing. Its methods belong to the reader.
@@ -148,8 +148,8 @@ func (p *StreamPublisher) Publish(entries []chunk.Published, seq uint64) *Error 
 		q.mu.Unlock()
 		return refuse(NotFound, "no %s", queueName(q.name, q.vhost))
 	}
-	stored := q.stream.log.AppendNative(p.Name, entries, t.now)
-	pos := commit(q.stream.log)
+	stored := q.stream.Log.AppendNative(p.Name, entries, t.now)
+	pos := commit(q.stream.Log)
 	q.stats.Publish += stored
 	q.stats.Duplicate += stats.Publish - stored
 	q.noteChange()
@@ -228,32 +228,4 @@ func (ch *Channel) Subscribe(s *Subscription) (*Consumer, *Error) {
 func (c *Consumer) GrantChunks(n uint16) {
 	c.q.cursor.credit.Add(int64(n))
 	c.q.cursor.wake()
-}
-
-// sendChunk delivers the entries of a chunk from the first to the last one that passes the filter.
-func (f *streamFeed) sendChunk(c *stream.Chunk) {
-	end := c.End()
-	if !f.chunks.Prepare(f.decoder.Source, c, f.filters, f.reader.From) {
-		f.loaded.Store(end)
-		return
-	}
-	ch := f.consumer.ch
-	f.await(func() bool { return f.credit.Load() > 0 && f.consumer.started.Load() && ch.peer.Writable() })
-	lastChunk := f.source.stream.log.Stats().LastChunk
-	f.buffer.mu.Lock()
-	if ch.peer.Lock(); f.running() && !ch.gone {
-		ch.sink.(StreamSink).DeliverChunk(f.consumer, c, lastChunk)
-		f.credit.Add(-1)
-		f.loaded.Store(end)
-		f.delivered.Store(c.End() - 1)
-		ch.stats.DeliverNoAck += uint64(c.Records)
-		ch.types().Stream.DeliverNoAck += uint64(c.Records)
-		f.buffer.stats.DeliverNoAck += uint64(c.Records)
-		ch.noteChange()
-		f.buffer.noteChange()
-	}
-	flush := ch.peer.Unlock()
-	if f.buffer.mu.Unlock(); flush {
-		ch.peer.Flush()
-	}
 }

@@ -30,10 +30,10 @@ func (r *recovery) recoverStreams(verifyAll bool) error {
 			return err
 		}
 		switch defined := q != nil && !r.unknown[l.ID]; {
-		case (!defined || q.stream == nil || r.omitted[l.ID]) && l.Stats().Next == found.Skipped:
+		case (!defined || !q.IsStream() || r.omitted[l.ID]) && l.Stats().Next == found.Skipped:
 			l.Delete(0) // it never had a message
 			continue
-		case defined && q.stream == nil:
+		case defined && !q.IsStream():
 			return fmt.Errorf("%w: %s has stream segments, but its x-queue-type is not stream", ErrDefinitions, queueName(q.name, q.vhost))
 		case !defined:
 			r.drop(q)
@@ -70,6 +70,6 @@ func (r *recovery) reportStream(q *Queue, found *stream.Recovery) {
 	}
 	if found.Skipped > 0 {
 		r.b.log.Warn("stream skips offsets, because the damaged part of the journal may have used them",
-			"queue", q.name, "vhost", q.vhost, "next_offset", q.stream.log.Stats().Next)
+			"queue", q.name, "vhost", q.vhost, "next_offset", q.stream.Log.Stats().Next)
 	}
 }

@@ -2,11 +2,10 @@ package broker
 
 import (
 	"cmp"
-	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/firemq/firemq/broker/internal/streams"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/route"
@@ -22,13 +21,6 @@ const (
 	superStreamMarker = "x-super-stream"
 )
 
-var numericStreamArguments = []string{
-	"kafka-max-decompressed-bytes", "kafka-timestamp-before-max-ms", "kafka-timestamp-after-max-ms",
-	"max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes", "initial-cluster-size",
-	"kafka-max-message-bytes", "retention-ms", "segment-ms",
-	"delete-retention-ms", "min-compaction-lag-ms", "max-compaction-lag-ms",
-}
-
 // HasStream reports whether the connection's vhost has a stream with this name.
 func (c *Conn) HasStream(name string) bool {
 	q, ok := c.b.Queue(c.vhost.name, name)
@@ -42,24 +34,6 @@ func checkStreamName(name string) *Error {
 	return nil
 }
 
-// streamArgument converts an argument in the form of the stream protocol.
-func streamArgument(key, text string) table.Field {
-	value := table.StringValue(text)
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err == nil && slices.Contains(numericStreamArguments, key) {
-		value = table.IntValue(n)
-	}
-	return table.Field{Name: "x-" + key[:min(len(key), message.MaxName-2)], Value: value}
-}
-
-func streamArguments(arguments map[string]string) (args table.Table) {
-	for _, key := range slices.Sorted(maps.Keys(arguments)) {
-		args = append(args, streamArgument(key, arguments[key]))
-	}
-	args.Set("x-queue-type", table.StringValue("stream"))
-	return args
-}
-
 // CreateStream declares a stream. As in the stream protocol, the arguments lack the prefix "x-".
 // Errors: those of DeclareQueue.
 func (c *Conn) CreateStream(name string, arguments map[string]string) (existed bool, e *Error) {
@@ -67,7 +41,7 @@ func (c *Conn) CreateStream(name string, arguments map[string]string) (existed b
 		return false, e
 	}
 	existed = c.HasStream(name)
-	_, e = c.DeclareQueue(&QueueDeclare{Name: name, Durable: true, Args: streamArguments(arguments)})
+	_, e = c.DeclareQueue(&QueueDeclare{Name: name, Durable: true, Args: streams.ParseArguments(arguments)})
 	return existed, e
 }
 
@@ -98,12 +72,12 @@ func (c *Conn) CreateSuperStream(name string, partitions, keys []string, argumen
 	e = cmp.Or(checkUTF8("exchange name", name), c.allowExchange(rightRead, name))
 	for i, partition := range partitions {
 		e = cmp.Or(e, checkUTF8("binding key", keys[i]), c.CheckQueueWrite(partition))
-		topic.Partitions = append(topic.Partitions, PartitionDef{partition, int64(i)})
+		topic.Partitions = append(topic.Partitions, PartitionDef{Stream: partition, Order: int64(i)})
 	}
 	if e != nil {
 		return false, e
 	}
-	e = c.declareStreams(partitions, streamArguments(arguments), func() ([]*change, *Error) {
+	e = c.declareStreams(partitions, streams.ParseArguments(arguments), func() ([]*change, *Error) {
 		existed = exists() // another client may have been faster
 		if existed {
 			return nil, nil
@@ -208,7 +182,7 @@ func (c *Conn) DeleteSuperStream(name string) *Error {
 	v := c.vhost
 	return c.deleteStreams(partitions, func() ([]*change, *Error) {
 		steps := []*change{{Op: opDeleteExchange, VHost: v.name, Name: name}}
-		if topic := v.topics[name]; topic != nil && topic.SuperStream {
+		if topic := v.topics.List(name); topic != nil && topic.SuperStream {
 			steps = append(steps, &change{Op: opDeleteTopic, VHost: v.name, Name: name})
 		}
 		return steps, nil

@@ -12,7 +12,7 @@ func (c *Conn) findStream(right auth.Right, name string) (*Queue, *Error) {
 		return nil, e
 	}
 	q, e := c.queue(name)
-	if e == nil && q.stream == nil {
+	if e == nil && !q.IsStream() {
 		return nil, refuse(PreconditionFailed, "%s is not a stream", queueName(name, c.vhost.name))
 	}
 	return q, e
@@ -23,10 +23,10 @@ func (c *Conn) admitName(q *Queue, key stream.Key) *Error {
 	if key.Name == "" || len(key.Name) > message.MaxName {
 		return refuse(PreconditionFailed, "the name of a stream consumer or publisher must have 1 to %d bytes", message.MaxName)
 	}
-	if _, known := q.stream.log.Tracked(key); known {
+	if _, known := q.stream.Log.Tracked(key); known {
 		return nil
 	}
-	if q.stream.log.Stats().Tracked >= stream.MaxTracked {
+	if q.stream.Log.Stats().Tracked >= stream.MaxTracked {
 		return refuse(PreconditionFailed, "%s already tracks %d consumer and publisher names; reuse a name",
 			queueName(q.name, q.vhost), stream.MaxTracked)
 	}
@@ -49,8 +49,8 @@ func (c *Conn) StoreOffset(queue, name string, offset uint64) *Error {
 	if q.deleted {
 		return refuse(NotFound, "no %s", queueName(queue, q.vhost))
 	}
-	q.stream.log.Track(key, offset)
-	c.promise(c.b.store.CommitStream(q.stream.log))
+	q.stream.Log.Track(key, offset)
+	c.promise(c.b.store.CommitStream(q.stream.Log))
 	return nil
 }
 
@@ -76,9 +76,9 @@ func (c *Conn) tracked(right auth.Right, queue string, key stream.Key) (uint64, 
 	if e != nil {
 		return 0, false, e
 	}
-	value, found := q.stream.log.Tracked(key)
+	value, found := q.stream.Log.Tracked(key)
 	if found {
-		c.promise(c.b.store.CommitStream(q.stream.log))
+		c.promise(c.b.store.CommitStream(q.stream.Log))
 	}
 	return value, found, nil
 }

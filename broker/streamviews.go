@@ -3,8 +3,6 @@ package broker
 import (
 	"cmp"
 	"slices"
-
-	"github.com/firemq/firemq/broker/internal/stream"
 )
 
 // StreamCounts are the figures of a stream.
@@ -26,17 +24,18 @@ type StreamPosition struct {
 }
 
 func (k *streamCursor) lag(s *StreamStats, buffered int) uint64 {
-	if k.feed.Load() == nil {
+	f := k.feed.Load()
+	if f == nil {
 		return 0
 	}
-	return min(s.Stable-min(k.loaded.Load(), s.Stable), s.Messages) + uint64(buffered)
+	return min(s.Stable-min(f.Position(), s.Stable), s.Messages) + uint64(buffered)
 }
 
 // streamCounts is counts for a stream. As in RabbitMQ, all stored messages count as ready.
 func (q *Queue) streamCounts() QueueCounts {
-	s := &StreamCounts{StreamStats: q.stream.log.Stats()}
-	if q.stream.compacted.Load() {
-		s.Compaction = q.stream.log.CompactionStats()
+	s := &StreamCounts{StreamStats: q.stream.Log.Stats()}
+	if q.stream.Settings().Compacts {
+		s.Compaction = q.stream.Log.CompactionStats()
 	}
 	n := int(s.Messages)
 	c := QueueCounts{
@@ -54,10 +53,10 @@ func (q *Queue) streamCounts() QueueCounts {
 // describe completes the view of a stream consumer. source.mu is held.
 func (k *streamCursor) describe(v *ConsumerView) {
 	var sum QueueStats
-	s := k.source.stream.log.Stats()
+	s := k.source.stream.Log.Stats()
 	lag := k.lag(&s, k.addCounts(&sum))
 	v.Active, v.Single = k.feed.Load() != nil, k.grouped()
-	v.Stream = &StreamPosition{Offset: k.delivered.Load(), Lag: lag, Delivered: sum.Delivered(), Name: k.name}
+	v.Stream = &StreamPosition{Offset: k.delivered.Load(), Lag: lag, Delivered: sum.Delivered(), Name: k.Name}
 	if k.native != nil {
 		v.Stream.Native, v.Stream.ID, v.Stream.Credit = true, k.native.ID, k.credit.Load()
 		return
@@ -65,23 +64,6 @@ func (k *streamCursor) describe(v *ConsumerView) {
 	k.buffer.mu.Lock()
 	defer k.buffer.mu.Unlock()
 	v.Stream.Credit = int64(k.buffer.sm.Credit(&k.consumer.Consumer))
-}
-
-// StreamBytes returns the size of a stream's stored messages.
-func (q *Queue) StreamBytes() int64 { return q.stream.log.Stats().Bytes }
-
-// StreamTracking returns a stream's stored offsets and publisher sequences by name.
-func (q *Queue) StreamTracking() (offsets, sequences map[string]uint64) {
-	offsets, sequences = map[string]uint64{}, map[string]uint64{}
-	for key, value := range q.stream.log.AllTracked() {
-		switch key.Tag {
-		case stream.Offset:
-			offsets[key.Name] = value
-		case stream.Sequence:
-			sequences[key.Name] = value
-		}
-	}
-	return offsets, sequences
 }
 
 // StreamPublisherView is a publisher of the stream protocol.
@@ -109,13 +91,4 @@ func (q *Queue) StreamPublishers() (list []StreamPublisherView) {
 		return cmp.Or(cmp.Compare(a.Connection.Name, b.Connection.Name), cmp.Compare(a.ID, b.ID))
 	})
 	return list
-}
-
-// StreamFutureTime returns the Unix ms of a stream's newest message if that is well ahead of the
-// clock, or else 0. q must be a stream.
-func (q *Queue) StreamFutureTime() int64 {
-	if last := q.stream.log.Stats().LastTime; last-q.b.Now() > stream.ClockTolerance {
-		return last
-	}
-	return 0
 }

@@ -36,6 +36,7 @@ const (
 	markIdle
 	deliveryLogDue
 	queueVacancy
+	holderCheck
 	exchangeVacancy // has no queue
 	timerKinds
 )
@@ -210,6 +211,8 @@ func (t *timers) fire() {
 			it.q.locked(turn, (*Queue).flushDeliveryLog)
 		case queueVacancy:
 			it.q.endVacancy(turn)
+		case holderCheck:
+			it.q.checkHolder(turn)
 		case exchangeVacancy:
 			t.b.endExchangeVacancies(turn.mono)
 		}

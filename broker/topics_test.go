@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -36,13 +37,13 @@ func (n *testNode) expectTopics(want string) {
 
 func (n *testNode) createTopic(name string, partitions int) {
 	n.t.Helper()
-	_, e := n.CreateKafkaTopic(name, partitions, nil)
+	e := n.PlanCreateKafkaTopic(name, partitions, nil).Run()
 	n.ok(e)
 }
 
 func (n *testNode) growTopic(name string, total int) {
 	n.t.Helper()
-	n.ok(n.AddKafkaPartitions(n.b.KafkaTopic("/", name), total))
+	n.ok(n.PlanAddKafkaPartitions(n.b.KafkaTopic("/", name), total).Run())
 }
 
 func (n *testNode) deleteStream(name string) {
@@ -170,7 +171,7 @@ func TestDeletedTopicLeavesItsNamesakes(t *testing.T) {
 	for _, name := range []string{"x", "amq.direct"} {
 		n.createTopic(name, 1)
 		n.growTopic(name, 2)
-		n.ok(n.DeleteKafkaTopic(n.b.KafkaTopic("/", name)))
+		n.ok(n.PlanDeleteKafkaTopic(n.b.KafkaTopic("/", name)).Run())
 		_, exists := n.b.Exchange("/", name)
 		if !exists {
 			t.Errorf("the exchange %s was deleted with the topic", name)
@@ -191,11 +192,11 @@ func TestLongestTopicNames(t *testing.T) {
 
 func TestUnusualNamesWaitForTheClusterUpgrade(t *testing.T) {
 	n := newTestNode(t)
-	n.format.Store(topicFormat)
+	n.format.Store(dataformat.TopicLists)
 	n.classic("queue")
 	n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "fanout"}))
 	for name, partitions := range map[string]int{"queue": 1, "x": 2, "amq.t": 1} {
-		if _, e := n.CreateKafkaTopic(name, partitions, nil); e == nil || !strings.Contains(e.Text, "cluster version 5") {
+		if e := n.PlanCreateKafkaTopic(name, partitions, nil).Run(); e == nil || !strings.Contains(e.Text, "cluster version 5") {
 			t.Errorf("%s: got %v, want a refusal", name, e)
 		}
 	}
@@ -268,7 +269,7 @@ func TestFailedTopicCreationLeavesNothing(t *testing.T) {
 	n := newTestNode(t)
 	n.ok(n.b.ReplaceVHostLimits("/", Limits{MaxQueues: 3}))
 	n.createTopic("t", 2)
-	if n.AddKafkaPartitions(n.b.KafkaTopic("/", "t"), 4) == nil {
+	if n.PlanAddKafkaPartitions(n.b.KafkaTopic("/", "t"), 4).Run() == nil {
 		t.Error("the partitions exceed the queue limit")
 	}
 	n.expectTopics("t[t-0 t-1]")
@@ -291,7 +292,7 @@ func TestTopicChangesAreAtomic(t *testing.T) {
 			n.ok(e)
 		},
 		func() { n.ok(n.DeleteSuperStream("super")) },
-		func() { n.ok(n.DeleteKafkaTopic(n.b.KafkaTopic("/", "t"))) },
+		func() { n.ok(n.PlanDeleteKafkaTopic(n.b.KafkaTopic("/", "t")).Run()) },
 	} {
 		var mu sync.Mutex
 		var images []*vfs.Mem
@@ -335,7 +336,7 @@ func TestTopicsDuringARollingUpgrade(t *testing.T) {
 		n.createTopic("t", 1)
 		n.growTopic("t", 3)
 		n.createTopic("deleted", 2)
-		n.ok(n.DeleteKafkaTopic(n.b.KafkaTopic("/", "deleted")))
+		n.ok(n.PlanDeleteKafkaTopic(n.b.KafkaTopic("/", "deleted")).Run())
 		n.commit()
 		segments, err := n.disk.List(testDir)
 		n.must(err)
@@ -351,7 +352,7 @@ func TestTopicsDuringARollingUpgrade(t *testing.T) {
 		restart()
 		n.expectTopics("t[t t-1 t-2]")
 
-		n.format.Store(topicFormat)
+		n.format.Store(dataformat.TopicLists)
 		n.deleteStream("t-1")
 		restart()
 		n.expectTopics("t[t ? t-2]")

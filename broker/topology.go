@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
@@ -20,7 +21,7 @@ import (
 // topology owns the vhosts, exchanges, queues, bindings, topics, policies and parameters. They change
 // only through apply, whether the change comes from a client, a snapshot or the journal.
 //
-// Its lock is the outermost one: queue, route, auth and store locks may be taken under it, never
+// Queue, route, auth and store locks may be taken under its lock, never
 // the other way round. All methods require it, except during recovery, which has one goroutine.
 type topology struct {
 	sync.RWMutex
@@ -34,8 +35,6 @@ type topology struct {
 	version atomic.Uint64 // counts durable changes; needs no lock
 
 	parameters parameters
-
-	stateQueues map[*VHost]*Queue // see State
 
 	nextID          uint64         // of the next durable queue
 	transientQueues uint64         // ids assigned from transientIDs on
@@ -122,7 +121,7 @@ func (t *topology) followUp(c *change) {
 	}
 	// A deleted topic may have kept a super stream of the same name from being one.
 	for _, name := range c.topics {
-		if v.topics[name] == nil {
+		if v.topics.List(name) == nil {
 			t.mustCommit(v.planAddition(t.boundTopic(v, name))...)
 		}
 	}
@@ -172,7 +171,7 @@ func (t *topology) apply(c *change) (err error) {
 			err = t.addVHost(c.VHost)
 		}
 	case opDeleteVHost:
-		c.removed = t.removeStateQueue(v)
+		c.removed = t.removeHidden(v)
 		c.contents = t.removeVHost(v)
 		if t.recovering() {
 			c.removed = append(c.removed, t.removeContents(c.contents, nil)...)
@@ -206,17 +205,20 @@ func (t *topology) apply(c *change) (err error) {
 		q := t.storedQueue(c.VHost, c.Name)
 		if c.changed = q != nil; c.changed {
 			c.transient, c.removed = !q.durable, []*Queue{q}
-			c.topics = v.topicsOf(q)
+			if q.IsStream() {
+				c.topics = v.topics.Of(q.name)
+			}
 			t.unbind(v, c, t.removeQueue(v, q))
 		}
+	case opPauseQueue:
+		v.pauseQueue(c)
 	case opAlterStream:
 		c.changed, err = t.alterStream(v, c.Queue)
 	case opExtendTopic:
-		c.changed = t.extendTopic(v, c.Topic, c.Index)
+		c.changed = v.topics.Extend(topics.Addition{Def: c.Topic, Index: c.Index})
 	case opDeleteTopic:
-		c.changed = v.topics[c.Name] != nil
+		c.changed = v.topics.Remove(c.Name)
 		if c.changed {
-			t.removeTopic(v, v.topics[c.Name])
 			c.topics = []string{c.Name}
 		}
 	case opBind:
@@ -252,7 +254,7 @@ func isPredeclared(name string) bool {
 
 func (t *topology) addVHost(name string) (err error) {
 	v := &VHost{name: name, exchanges: make(map[string]*Exchange), queues: make(map[string]*Queue)}
-	v.topics, v.partitionOf = make(map[string]*TopicDef), make(map[string][]*TopicDef)
+	v.topics = topics.New(name, topicQueues{v}, &t.arguments)
 	t.vhosts[name] = v
 	t.b.activity.exchanges.add(&v.direct, &v.direct.changed)
 	for _, x := range predeclared {
@@ -285,7 +287,11 @@ func (t *topology) addExchange(v *VHost, x *Exchange) error {
 	t.exchanges++
 	v.listedExchanges.set(x.Name, x)
 	t.arguments.Add(x.kept)
-	t.b.routes.AddExchange(v.name, x.Name, kind, x.Args)
+	if x.Type == typeDelayed {
+		t.b.routes.AddDivertingExchange(v.name, x.Name, kind, x.Args)
+	} else {
+		t.b.routes.AddExchange(v.name, x.Name, kind, x.Args)
+	}
 	t.governExchange(v, x)
 	return nil
 }
@@ -293,6 +299,7 @@ func (t *topology) addExchange(v *VHost, x *Exchange) error {
 // governExchange applies the vhost's policies to x.
 func (t *topology) governExchange(v *VHost, x *Exchange) {
 	x.governing = v.policies.governing(t.b, v.name, policy.Exchanges, x.Name)
+	x.holds = x.Type == typeDelayed && t.b.compatibility().RoutesWhenDue(x.Args, x.governing.Definition)
 	t.b.routes.SetAlternate(v.name, x.Name, policy.Alternate(x.alternate, x.governing.Definition))
 }
 
@@ -303,6 +310,9 @@ func (t *topology) removeExchange(v *VHost, x *Exchange) route.Remains[*Queue] {
 	t.arguments.Add(-x.kept)
 	x.stats.gone.Store(true)
 	t.b.activity.exchanges.remove(x.stats, &x.stats.changed)
+	if q := v.hidden[holderPrefix+x.Name]; q != nil {
+		q.scheduleHolderCheck()
+	}
 	return t.b.routes.DetachExchange(v.name, x.Name)
 }
 
@@ -319,8 +329,8 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	if q.id != 0 {
 		t.byID[q.id] = q
 	}
-	if q.name == stateQueue {
-		t.addStateQueue(v, q)
+	if isHidden(q.name) {
+		v.addHidden(q)
 		return
 	}
 	s := v.policies.settle(q)
@@ -330,6 +340,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 		q.own = &s.Settings // identical, so keep one copy
 	}
 	q.sm.Init(s.Config)
+	q.sm.Halt(q.Paused())
 	if s.Type == policy.Stream {
 		q.initStream()
 	}
@@ -342,7 +353,9 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	q.kept = int64(q.args.Memory())
 	t.arguments.Add(q.kept)
 	v.queues[q.name] = q
-	v.streamAdded(q)
+	if q.IsStream() {
+		v.topics.StreamAdded(q.name)
+	}
 	b.activity.queues.add(q, &q.changed)
 	v.listedQueues.set(q.name, q)
 	b.routes.AddQueue(v.name, q.name, q)
@@ -352,15 +365,18 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 }
 
 func (t *topology) removeQueue(v *VHost, q *Queue) route.Remains[*Queue] {
-	if q.records != nil {
-		t.removeStateQueue(v)
+	if isHidden(q.name) {
+		delete(v.hidden, q.name)
+		delete(t.byID, q.id)
 		return route.Remains[*Queue]{}
 	}
 	delete(v.queues, q.name)
-	v.streamRemoved(q)
+	if q.IsStream() {
+		q.stream.MarkRemoved()
+		v.topics.StreamRemoved(q.name)
+	}
 	delete(t.byID, q.id)
 	t.b.activity.queues.remove(q, &q.changed)
-	t.removeEmptyTopics(v, v.partitionOf[q.name])
 	t.arguments.Add(-q.kept)
 	v.listedQueues.delete(q.name)
 	return t.b.routes.DetachQueue(v.name, q.name)
@@ -393,6 +409,7 @@ const (
 	opDeleteExchange  = "exchange.delete"
 	opDeclareQueue    = "queue.declare"
 	opDeleteQueue     = "queue.delete"
+	opPauseQueue      = "queue.pause"  // since format 10
 	opAlterStream     = "stream.alter" // since format 5
 	opExtendTopic     = "topic.extend" // since format 7, like the next two
 	opDeleteTopic     = "topic.delete"
@@ -428,6 +445,7 @@ type change struct {
 	Args []byte `json:"args,omitempty"`
 
 	Parameter *Parameter `json:"parameter,omitempty"`
+	Paused    bool       `json:"paused,omitempty"`
 
 	Topic *TopicDef `json:"topic,omitempty"` // with the partitions to add
 	Index int       `json:"index,omitempty"` // of the first of them

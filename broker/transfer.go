@@ -259,7 +259,7 @@ func (x *transfer) through(exchange string, keys [][]byte, p *table.Properties) 
 			}
 		}
 	}
-	queues, _ := c.b.routes.RouteKeys(nil, c.vhost.name, exchange, keys, decoded{p})
+	queues, _ := c.b.routes.RouteKeys(nil, c.vhost.name, exchange, keys, republished{decoded{p}, c.b, c.vhost})
 	switch {
 	case len(queues) == 0:
 		return nil, refuse(NotFound, "no queue is bound to %s for routing key '%s'", exchangeName(exchange, c.vhost.name), keys[0])

@@ -60,6 +60,9 @@ type turn struct {
 
 	reopened   bool // a delivery was settled at once, so its consumer has room again
 	fedBacklog bool // it enqueued to a queue that is being paged
+	held       bool // a holder has added records of its own to the current run
+
+	retryAt int64 // during Channel.RetryAt; otherwise 0
 
 	// Scratch of publish: journal targets and results, a row a message.
 	targets    []store.Target
@@ -78,15 +81,19 @@ type turn struct {
 
 // refusal is the queue that did not take a message, and why.
 type refusal struct {
-	q   *Queue
-	why verdict
+	q     *Queue
+	why   verdict
+	count int // of all queues that refused it; set by turn.reject
 }
 
 // err returns the reason for the publisher's nack, or nil if the message is confirmed.
-func (r refusal) err() *Error {
+// queues is the number of its destinations.
+func (r refusal) err(queues int) *Error {
 	switch r.why {
 	case full:
-		return refuse(ResourceError, "%s is full", queueName(r.q.name, r.q.vhost))
+		e := refuse(ResourceError, "%s is full", queueName(r.q.name, r.q.vhost))
+		e.FullQueue, e.Partial = r.q.name, r.count < queues
+		return e
 	case early:
 		return refuse(ResourceError, "the message is on its way to %s already", queueName(r.q.name, r.q.vhost))
 	}
@@ -132,7 +139,7 @@ func (t *turn) takeBack(l []queue.Entry) {
 	}
 }
 
-// listsKept is how many lists a turn keeps for later, each of at most dispatchBatch entries, 7 KiB.
+// listsKept is how many lists a turn keeps for later, each of at most dispatchBatch entries, 8 KiB.
 const listsKept = 8
 
 // lendBatch returns room for a channel's publishes until takeBackBatch. A channel that once

@@ -22,6 +22,8 @@ type transaction struct {
 	enqueues int       // destinations of all its publishes
 	commit   *txCommit // running in the background, or nil
 	record   txRecord
+	lenient  bool   // see TransactPartly
+	refusal  *Error // of the last message that a queue refused
 }
 
 // TxSelect makes the channel transactional; again is a no-op. Errors: PreconditionFailed in
@@ -130,6 +132,10 @@ func (tx *transaction) addPublish(ch *Channel, p publish) *Error {
 		p.msg.Release()
 		return refuse(ResourceError, "transaction holds more than %d messages", maxTx)
 	}
+	if limit := ch.conn.b.opt.Rules.MaxTxMessages; limit > 0 && len(tx.pubs) >= limit {
+		p.msg.Release()
+		return refuse(PreconditionFailed, "transaction exceeds the limit of %d messages; commit earlier or raise limits.tx_messages", limit)
+	}
 	size := store.RecordSize(p.msg, len(p.queues))
 	if tx.bytes+size > store.MaxAtomicBytes {
 		p.msg.Release()
@@ -158,6 +164,9 @@ func (ch *Channel) addTxOp(o op) *Error {
 	_, err := ch.resolve([]op{o}, &ch.inTx)
 	ch.txOps.Add(int32(before - ch.unacked.live))
 	ch.peer.Unlock()
+	if ch.timedOut != nil {
+		ch.resumeConsumers()
+	}
 	ch.failed = VerbNone // the error is the verb's own
 	return err
 }
@@ -185,7 +194,9 @@ type txCommit struct {
 
 	cancelled bool // the channel closed; guarded by the Peer's lock
 
-	partial bool           // a queue refused a message
+	lenient bool // as in transaction, like refusal
+	refusal *Error
+	partial bool           // the commit fails because of a refusal
 	pos     store.Position // tx.commit-ok waits for this record; 0 if there is none
 }
 
@@ -264,7 +275,7 @@ func (ch *Channel) beginCommit() txCommit {
 		conn.account.Acked()
 	}
 	conn.carried(len(pubs)+settled, conn.begin().mono)
-	return txCommit{ch: ch, pubs: pubs}
+	return txCommit{ch: ch, pubs: pubs, lenient: ch.tx.lenient}
 }
 
 // commitInline commits within the current turn. It releases Store.Transactions.
@@ -359,7 +370,10 @@ func (c *txCommit) enqueue(t *turn, run []publish) {
 	}
 	t.b.enqueue(t, run)
 	for _, r := range t.refused {
-		c.partial = c.partial || r.why != taken
+		if e := r.err(len(run[0].queues)); e != nil {
+			c.refusal = e
+			c.partial = c.partial || !c.lenient || !e.Partial
+		}
 	}
 	if traced {
 		c.ch.endSpans(t, run, t.refused)
@@ -382,6 +396,7 @@ func (c *txCommit) resumeConnection() *Error {
 func (c *txCommit) respond() *Error {
 	ch := c.ch
 	ch.tx.dropPublishes(ch)
+	ch.tx.refusal = c.refusal
 	if c.partial {
 		return refuse(PreconditionFailed, "partial tx completion")
 	}
@@ -405,7 +420,19 @@ type txRecord struct {
 // fails, nothing happens. Error: ResourceError if a queue refused a message; the other queues keep
 // it, and the record is not added. After ErrDiskWait nothing has happened.
 func (ch *Channel) Transact(record []byte, verbs func() *Error) (RecordID, *Error) {
-	e, tx := ch.settleAndFlush(), new(transaction)
+	return ch.transact(new(transaction), record, verbs)
+}
+
+// TransactPartly is Transact for one publish, except that it succeeds if any queue accepts the message.
+// full is the refusal of another queue, or nil.
+func (ch *Channel) TransactPartly(record []byte, publish func() *Error) (id RecordID, full, err *Error) {
+	tx := &transaction{lenient: true}
+	id, err = ch.transact(tx, record, publish)
+	return id, tx.refusal, err
+}
+
+func (ch *Channel) transact(tx *transaction, record []byte, verbs func() *Error) (RecordID, *Error) {
+	e := ch.settleAndFlush()
 	if state := ch.conn.State(); e == nil && record != nil && state.Durable() {
 		tx.record.value = record
 		tx.record.queue, e = state.ensureQueue()

@@ -53,7 +53,7 @@ func (ch *Channel) copyTypes() TypeStats {
 // is locked.
 func (ch *Channel) typeStats(q *Queue) *QueueStats {
 	switch {
-	case q.isCursor:
+	case q.role == roleCursor:
 		return &ch.types().Stream
 	case q.isQuorum:
 		return &ch.types().Quorum
@@ -88,7 +88,7 @@ func (ch *Channel) tallyAcks(to *ackTally, ring *unacked) {
 
 func (a *ackTally) attribute(q *Queue) {
 	switch {
-	case q.isCursor:
+	case q.role == roleCursor:
 		a.stream++
 	case q.isQuorum:
 		a.quorum++

@@ -91,6 +91,7 @@ func (u *upkeep) lookOut() {
 			return
 		case <-tick.C:
 			u.look()
+			tick.Reset(min(upkeepTick, time.Duration(u.b.timeouts.interval())*time.Millisecond))
 		}
 	}
 }

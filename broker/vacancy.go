@@ -148,7 +148,7 @@ func (t *topology) restoreVacancy(c *change, vacant bool) error {
 		if invalid != nil {
 			return invalid
 		}
-		c.queue = &Queue{b: t.b, vhost: d.VHost, name: d.Name, autoDelete: true, args: d.Args, own: &settings}
+		c.queue = t.b.makeQueue(&QueueDef{VHost: d.VHost, Name: d.Name, AutoDelete: true, Args: d.Args}, &settings)
 		t.mustCommit(c)
 	}
 	switch {

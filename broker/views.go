@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/route"
@@ -215,6 +216,7 @@ type VHostTotals struct {
 	Exchanges, Queues, Consumers int
 	Ready, Unacked               int
 	DeadLetters                  int // retained for a retry
+	Retries                      int // requeued with a delay
 	Streams, Stored              int // the part of Queues and Ready that is streams
 }
 
@@ -237,6 +239,8 @@ func (b *Broker) VHostTotals(vhost string) (t VHostTotals) {
 		}
 		t.Unacked += q.sm.Unacked()
 		t.DeadLetters += q.retained()
+		retries, _ := q.sm.Retries()
+		t.Retries += retries
 		q.mu.Unlock()
 	}
 	return t
@@ -257,12 +261,17 @@ func (b *Broker) Queue(vhost, name string) (*Queue, bool) {
 func (q *Queue) Name() string  { return q.name }
 func (q *Queue) VHost() string { return q.vhost }
 
+// DeclaredBy returns the user who created the queue, or "" if an earlier release has stored it.
+func (q *Queue) DeclaredBy() string { return q.declaredBy }
+
 // QueueCounts are a queue's sizes and counters at one instant.
 type QueueCounts struct {
 	Ready, Unacked           int
 	ReadyBytes, UnackedBytes int64
 	Delayed                  int // not due yet
 	DelayedBytes             int64
+	Retries                  int // the part of Delayed that waits for a retry
+	RetryBytes               int64
 	DeadLetters              int // retained until their target accepts them
 	DeadLetterBytes          int64
 	Dropped                  int // see Faults.Dropped
@@ -301,7 +310,7 @@ func (q *Queue) Counts() QueueCounts {
 
 // counts is Counts with the lock held.
 func (q *Queue) counts() QueueCounts {
-	if q.stream != nil {
+	if q.IsStream() {
 		return q.streamCounts()
 	}
 	keys := 0
@@ -311,12 +320,13 @@ func (q *Queue) counts() QueueCounts {
 	_, retainedBytes := q.sm.Retained()
 	paged, pagedBytes := q.sm.PagedOut()
 	high, returned := q.sm.QuorumLengths()
+	retries, retryBytes := q.sm.Retries()
 	return QueueCounts{
 		PagedOut: paged, PagedOutBytes: pagedBytes,
 		ReadyHigh: high, ReadyReturned: returned, Publishers: int(q.publishers.Load()),
 		DeadLetters: q.retained(), DeadLetterBytes: retainedBytes, Dropped: q.dropped(),
 		Ready: q.sm.Len(), Unacked: q.sm.Unacked(), ReadyBytes: q.sm.Bytes(), UnackedBytes: q.sm.UnackedBytes(),
-		Delayed: q.sm.Delayed(), DelayedBytes: q.sm.DelayedBytes(),
+		Delayed: q.sm.Delayed(), DelayedBytes: q.sm.DelayedBytes(), Retries: retries, RetryBytes: retryBytes,
 		// What was purged a moment ago may not be off these yet.
 		Persistent:      min(q.persistent, q.sm.Len()+q.sm.Unacked()+q.sm.Delayed()+q.retained()),
 		PersistentBytes: min(q.persistentBytes, q.sm.Bytes()+q.sm.UnackedBytes()+q.sm.DelayedBytes()+retainedBytes),
@@ -336,6 +346,11 @@ type QueueView struct {
 	QueueCounts
 	ExclusiveTag string // of an exclusive consumer
 	ActiveTag    string // of the single active consumer
+
+	Retry            *policy.Retry
+	NextDue, LastDue int64 // of the delayed messages, in Unix ms; 0 if there are none
+	// ByPriority counts the ready messages of a quorum queue that were not requeued.
+	ByPriority [queue.Priorities]int
 }
 
 // View reads all about a queue.
@@ -343,7 +358,7 @@ func (q *Queue) View() QueueView {
 	e := q.settings.Load()
 	v := QueueView{
 		VHost: q.vhost, Name: q.name, Durable: q.declared, AutoDelete: q.autoDelete, Exclusive: q.exclusive,
-		Args: q.arguments(), Type: e.Type, MaxPriority: e.Config.MaxPriority, Governing: e.Governing,
+		Args: q.arguments(), Type: e.Type, MaxPriority: e.Config.MaxPriority, Governing: e.Governing, Retry: e.Retry,
 	}
 	if q.owner != nil {
 		v.Owner = &q.owner.info
@@ -351,6 +366,8 @@ func (q *Queue) View() QueueView {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	v.QueueCounts = q.counts()
+	v.NextDue, v.LastDue = q.sm.DueTimes()
+	v.ByPriority = q.sm.ByPriority()
 	if active := q.sm.Active(); active != nil {
 		v.ActiveTag = active.Receiver.(*Consumer).Tag
 	}
@@ -414,7 +431,7 @@ func (q *Queue) appendConsumers(list []ConsumerView, consumers ...*Consumer) []C
 		}
 		list = append(list, ConsumerView{
 			Tag: c.Tag, VHost: q.vhost, Queue: q.name, NoAck: c.NoAck, Exclusive: c.Exclusive,
-			Prefetch: c.Prefetch, Active: active == nil || &c.Consumer == active, Single: active != nil, Args: c.Args, Timeout: q.ackTimeout(c),
+			Prefetch: c.Prefetch, Active: (active == nil || &c.Consumer == active) && !c.Suspended(), Single: active != nil, Args: c.Args, Timeout: q.ackTimeout(c),
 			Channel: c.ch.number, User: c.ch.conn.User(), Connection: &c.ch.conn.info,
 		})
 		if c.IsStream() {

@@ -133,9 +133,10 @@ func (j *Journal) freeable() *segment {
 	return nil
 }
 
-// SegmentUsage describes a segment for compaction. Sizes are in bytes, without the header.
+// SegmentUsage describes a segment for compaction. Sizes are in bytes, and only Header has the header.
 type SegmentUsage struct {
 	Number  uint64
+	Header  int64
 	Disk    int64 // space for records that its file takes
 	Records int64
 	Live    int64 // an estimate where fan-outs differ, but 0 only without live messages
@@ -153,6 +154,7 @@ func (j *Journal) Usage(dst []SegmentUsage) []SegmentUsage {
 		}
 		dst = append(dst, SegmentUsage{
 			Number:  s.number,
+			Header:  headerBytes,
 			Disk:    s.disk() - headerBytes,
 			Records: s.end - headerBytes,
 			Live:    max(s.liveBytes(), min(s.live.Load(), 1)),

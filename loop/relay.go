@@ -3,6 +3,7 @@ package loop
 import (
 	"bytes"
 	"context"
+	"errors"
 	"math"
 	"net"
 	"sync"
@@ -22,6 +23,10 @@ const (
 // Route finds the destination of a client: a connection to another node, or a local Handler. It may
 // block until ctx ends.
 type Route func(ctx context.Context) (upstream net.Conn, local Handler, err error)
+
+// ErrDetached is for the Read method of a destination. It ends a relay's output without closing the
+// client's connection, which the caller of Relay may then pass to another relay.
+var ErrDetached = errors.New("the relay's destination is detached")
 
 // Relay returns a session that copies bytes between c and its destination, with back-pressure in
 // both directions. An idle one has a single goroutine, which waits for the destination.
@@ -193,7 +198,6 @@ func (r *relay) copyUp(upstream net.Conn) {
 
 func (r *relay) copyDown(upstream net.Conn) {
 	c, buf := r.conn, pool.Get(relayIdle, pool.Receiving)
-	defer c.CloseAfterFlush()
 	defer func() { buf.Release() }()
 	for {
 		n, err := upstream.Read(buf.B)
@@ -204,6 +208,9 @@ func (r *relay) copyDown(upstream net.Conn) {
 			c.Flush()
 		}
 		if err != nil {
+			if err != ErrDetached {
+				c.CloseAfterFlush()
+			}
 			return
 		}
 		buf = fitBuffer(buf, n == len(buf.B), n, relayIdle)

@@ -4,6 +4,7 @@ export FIREMQ_RABBITMQ_DIR ?= $(CURDIR)/.cache/rabbitmq
 
 RABBITMQ    = 4.2.5
 HELM        = 4.2.0
+KUBERNETES  = 1.34
 NATS_SERVER = v2.15.3
 
 PYTHON     = .cache/venv/.installed
@@ -39,6 +40,11 @@ packaging-deps: .cache/packaging/.installed .cache/bin/kubetypes mosquitto
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge goreleaser=$(GORELEASER) actionlint docker-compose kubernetes-helm=$(HELM)
 	python3 -m venv $(@D)/venv
 	$(@D)/venv/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
+	touch $@
+
+.cache/kubernetes/.installed:
+	rm -rf $(@D)
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge etcd kubernetes-server=$(KUBERNETES) kubernetes-client=$(KUBERNETES)
 	touch $@
 
 # What examples/run.sh needs.

@@ -6,8 +6,8 @@ PREVIOUS = 942d8bf1
 # ac3322e has an older cluster version, so an upgrade from it also tests a change of that version.
 UPGRADE_FROM = $(PREVIOUS) ac3322e
 
-SUITE_JOBS = oracle clients sdks race more-clients more-sdks more-race peers integrations clock root
-JOBS       = $(SUITE_JOBS) upgrade allocs platforms packaging
+SUITE_JOBS = oracle oracle-next clients sdks race more-clients more-sdks more-race peers integrations clock root
+JOBS       = $(SUITE_JOBS) upgrade allocs platforms packaging kubernetes
 
 .PHONY: deps test-interop oracle race $(JOBS:%=test-%) $(JOBS:%=%-deps) test-deps system-deps load-deps
 
@@ -18,6 +18,11 @@ $(SUITE_JOBS:%=test-%): test-%: %-deps test-binary
 ## Check: The comparison with RabbitMQ
 test-oracle:
 oracle-deps: rabbitmq
+
+## Check: The comparison with RabbitMQ 4.3, with --rabbitmq-compatibility 4.3
+test-oracle-next: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
+oracle-next-deps:
+	make/rabbitmq-next.sh $(CURDIR)/.cache/rabbitmq-4.3 4.3
 
 ## Check: A client in another language for each protocol
 test-clients:
@@ -73,7 +78,15 @@ test-platforms: vet-platforms
 test-packaging: export PATH := $(CURDIR)/.cache/packaging/venv/bin:$(CURDIR)/.cache/packaging/bin:$(PATH)
 test-packaging: packaging-deps
 	RELEASE_LINUX_AMD64_ONLY=1 $(MAKE) release
-	.cache/packaging/venv/bin/pytest -q -p no:cacheprovider --tb=short test/packaging
+	.cache/packaging/venv/bin/pytest -q -p no:cacheprovider --tb=short test/packaging --ignore test/packaging/test_chart_operations.py
+
+## Check: Upgrades, rollbacks and recovery of the Helm chart on a Kubernetes control plane (needs root)
+test-kubernetes: export PATH := $(CURDIR)/.cache/kubernetes/bin:$(CURDIR)/.cache/packaging/bin:$(PATH)
+test-kubernetes: kubernetes-deps test-binary
+	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS) \
+		.cache/packaging/venv/bin/pytest -q -p no:cacheprovider --tb=short test/packaging/test_chart_operations.py
+kubernetes-deps: .cache/kubernetes/.installed .cache/packaging/.installed .cache/bin/firemq-$(PREVIOUS) iproute2
+	@$(call debian,openssl,openssl)
 
 ## Build: Install the clients and servers of the Go tests
 deps: $(SUITE_JOBS:%=%-deps)

@@ -2,38 +2,14 @@ package mgmt
 
 import (
 	"cmp"
-	"encoding/base64"
-	"encoding/binary"
-	"hash/fnv"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/route"
 )
-
-// propertiesKey names a binding among those of the same two ends: the routing key, and a hash of the
-// arguments if there are any. "~" is neither.
-func propertiesKey(key string, args table.Table) string {
-	if len(args) == 0 {
-		if key == "" {
-			return "~"
-		}
-		return formEscape(key)
-	}
-	h := fnv.New32a()
-	h.Write(table.Append(nil, args.Sorted()))
-	var sum [4]byte
-	binary.BigEndian.PutUint32(sum[:], h.Sum32())
-	return formEscape(key) + "~" + base64.RawURLEncoding.EncodeToString(sum[:])
-}
-
-// formEscape is form encoding with "~" escaped too.
-func formEscape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "~", "%7E") }
 
 func bindingOf(b *route.Binding) api.Binding {
 	kind := "queue"
@@ -190,27 +166,12 @@ func (r *request) bindingOf() (*route.Binding, error) {
 	if err != nil {
 		return nil, err
 	}
-	props, all := r.vars["props"], r.s.opt.Broker.Bindings(r.vars["vhost"], f)
-	i := slices.IndexFunc(all, func(b route.Binding) bool { return propertiesKey(b.Key, b.Args) == props })
-	if i < 0 { // second, because the decoded key of one binding can be the exact key of another
-		i = slices.IndexFunc(all, func(b route.Binding) bool { return matchesDecoded(&b, props) })
-	}
+	all := r.s.opt.Broker.Bindings(r.vars["vhost"], f)
+	i := findBinding(all, r.vars["props"])
 	if i < 0 {
 		return nil, missing
 	}
 	return &all[i], nil
-}
-
-// matchesDecoded reports whether props names b with other escapes than propertiesKey. Many clients
-// put the listed key into the path unchanged, so that it arrives decoded.
-func matchesDecoded(b *route.Binding, props string) bool {
-	key, found := props, true
-	if len(b.Args) > 0 {
-		key, found = strings.CutSuffix(props, propertiesKey("", b.Args))
-	}
-	listed, _ := url.PathUnescape(formEscape(b.Key)) // keeps the "+" of a space
-	unescaped, err := url.QueryUnescape(key)
-	return found && (key == b.Key || key == listed || err == nil && unescaped == b.Key)
 }
 
 func getBinding(r *request) error {

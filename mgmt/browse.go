@@ -36,18 +36,25 @@ func browseMessages(r *request) error {
 	if err != nil {
 		return err
 	}
+	return r.browseWith((*broker.Conn).Browse, a, g)
+}
+
+// browser is Conn.Browse or a method like it.
+type browser func(*broker.Conn, *broker.Browse, func(*broker.Browsed) bool) (broker.Page, *broker.Error)
+
+func (r *request) browseWith(browse browser, a *broker.Browse, g *getter) error {
 	page := api.Browse{Messages: []api.Browsed{}}
 	return r.act(func(c *broker.Conn) error {
 		now, size, taken := time.Now().UnixMilli(), 0, 0
 		var bad error
-		p, e := c.Browse(a, func(m *broker.Browsed) bool {
+		p, e := browse(c, a, func(m *broker.Browsed) bool {
 			var v api.Browsed
 			if v, bad = g.browsed(c, m, now); bad != nil {
 				return false
 			}
 			page.Messages = append(page.Messages, v)
-			size += len(v.Payload)
-			taken += textCopies*len(v.Payload) + messageCost
+			size += len(v.Payload) + len(m.RecordKey)
+			taken += textCopies*(len(v.Payload)+len(m.RecordKey)) + messageCost
 			return size < maxGetBytes && r.room(taken)
 		})
 		switch {
@@ -117,6 +124,9 @@ func (r *request) browse(stream bool) (*broker.Browse, *getter, error) {
 	default:
 		return nil, nil, badRequest("Unsupported encoding. Please use auto or base64.")
 	}
+	if r.has("record_key") && !stream {
+		return nil, nil, badRequest("only the messages of a stream have a record_key; use routing_key or header")
+	}
 	a.Match, err = r.filter()
 	return a, g, err
 }
@@ -137,7 +147,7 @@ func (r *request) number(name string, absent, least, most int) (int, error) {
 // property are NAME=VALUE or NAME, and may be given more than once.
 func (r *request) filter() (*broker.Filter, error) {
 	b := make(body)
-	for _, name := range [...]string{"exchange", "routing_key", "body", "older_than", "newer_than", "use_regex"} {
+	for _, name := range [...]string{"exchange", "routing_key", "record_key", "body", "older_than", "newer_than", "use_regex"} {
 		if r.has(name) {
 			b[name] = r.query(name)
 		}
@@ -188,6 +198,9 @@ func filterOf(b body) (*broker.Filter, error) {
 		return nil
 	}
 	if err := text("routing_key", &f.Key); err != nil {
+		return nil, err
+	}
+	if err := text("record_key", &f.RecordKey); err != nil {
 		return nil, err
 	}
 	if err := text("body", &f.Body); err != nil {
@@ -298,6 +311,11 @@ func (g *getter) browsed(c *broker.Conn, m *broker.Browsed, now int64) (api.Brow
 	}
 	v.Exchange, v.RoutingKey, v.Properties = string(m.Msg.Exchange()), string(m.Msg.Key()), props
 	v.Payload, v.PayloadEncoding = g.payload(m.Msg.Body())
+	v.Tombstone = m.Tombstone
+	if m.HasRecordKey {
+		key, encoding := (&getter{truncate: -1}).payload([]byte(m.RecordKey))
+		v.RecordKey, v.RecordKeyEncoding = &key, encoding
+	}
 	return v, nil
 }
 

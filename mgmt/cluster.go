@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -33,6 +34,8 @@ func (s *Server) cluster() status.Cluster {
 const noLeader = "the cluster has no leader that accepts clients"
 
 func (s *Server) leaderless() bool { return s.opt.Cluster != nil && !s.opt.Cluster.Status().Serving }
+
+func (s *Server) catchingUp() bool { return s.opt.Cluster != nil && s.opt.Cluster.Status().Starting }
 
 func getCluster(r *request) error { return r.ok(r.s.cluster()) }
 
@@ -100,6 +103,22 @@ func transferLeadership(r *request) error {
 	return r.ok(map[string]string{"leader": leader})
 }
 
+// awaitStopTimeout ends one request. The client repeats it, and can show the reason meanwhile.
+const awaitStopTimeout = 3 * time.Second
+
+func awaitStop(r *request) error {
+	if r.s.opt.AwaitStop == nil {
+		return r.done(false)
+	}
+	ctx, cancel := context.WithTimeout(r.leaveTenure(), awaitStopTimeout)
+	defer cancel()
+	reason := r.s.opt.AwaitStop(ctx)
+	if reason != "" {
+		return r.unavailable(reason)
+	}
+	return r.done(false)
+}
+
 func (r *request) clusterFailure(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, status.ErrRetry):
@@ -137,12 +156,15 @@ func (s *Server) isMember(node string) bool {
 	return ok || node == s.opt.Node
 }
 
+// seriesOf returns the RabbitMQ series that a node follows. Releases that report none follow the default.
+func seriesOf(n *status.Node) policy.Series { return policy.SeriesOf(n.Compatibility) }
+
 // peerView is another member in /api/nodes. As in RabbitMQ, a stopped node has no figures.
 func peerView(n status.Node) map[string]any {
 	view := map[string]any{"name": nodePrefix + n.Name, "type": "disc", "running": n.Reachable}
 	if n.Reachable {
 		maps.Copy(view, map[string]any{
-			"uptime": n.UptimeMillis, "partitions": []any{}, "rabbitmq_version": compatibleVersion,
+			"uptime": n.UptimeMillis, "partitions": []any{}, "rabbitmq_version": seriesOf(&n).Version(),
 			"mem_used": n.Memory, "mem_limit": n.MemoryLimit, "mem_alarm": n.MemoryAlarm,
 			"disk_free": n.DiskFree, "disk_free_limit": n.DiskFreeLimit, "disk_free_alarm": n.DiskAlarm,
 			"applications": []map[string]string{{"name": "firemq", "description": "FireMQ", "version": n.Version}},

@@ -301,11 +301,11 @@ func TestClusterHealth(t *testing.T) {
 	m.responds("GET //metrics", nil, 200, `member_commit_delay_seconds{member="c"} 2.5`, `member_blocks_publishers{member="c"} 1`)
 
 	m.change(func() { c.Lag, c.Damaged, c.DiskAlarm, c.Version = 5000, 1, true, "2" })
-	m.change(func() { c.LogDamage = "a wrong checksum" })
+	m.change(func() { c.LogDamage, c.Compatibility = "a wrong checksum", "4.3" })
 	m.responds(critical, nil, 503)
 	m.responds("GET /health/checks/alarms", nil, 503, "firemq@c")
 	m.responds("GET /health/checks/local-alarms", nil, 200)
-	for _, code := range []string{"node-behind", "node-damaged", "node-recovered", "disk-alarm", "mixed-versions"} {
+	for _, code := range []string{"node-behind", "node-damaged", "node-recovered", "disk-alarm", "mixed-versions", "mixed-compatibility"} {
 		m.finding("cluster-"+code, "firemq@c")
 	}
 

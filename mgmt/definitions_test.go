@@ -30,7 +30,9 @@ func TestImportExports(t *testing.T) {
 		"rabbitmq-3.8.json":    slices.Concat(plugins, mirrors),
 		"rabbitmq-3.10.8.json": slices.Concat(plugins, mirrors),
 		// An export of 4.3 has no internal exchanges.
-		"rabbitmq-4.3.6.json": append(slices.Clone(plugins), "binding of 'unrouted' to 'events' with the key '#' in vhost 'sales' was skipped: no exchange 'unrouted' in vhost 'sales'"),
+		"rabbitmq-4.3.6.json": append(slices.Clone(plugins), "binding of 'unrouted' to 'events' with the key '#' in vhost 'sales' was skipped: no exchange 'unrouted' in vhost 'sales'",
+			"the definitions are from RabbitMQ 4.3, but this broker follows 4.2; start it with --rabbitmq-compatibility 4.3 "+
+				"to keep the priorities, delivery limits and consumer timeouts"),
 	} {
 		t.Run(file, func(t *testing.T) {
 			text, err := os.ReadFile("testdata/definitions/" + file)

@@ -19,11 +19,11 @@ func listExchanges(r *request) error {
 	}
 	w.RLock()
 	defer w.RUnlock()
-	view := func(x *broker.ExchangeRef, _ jsonview.Parts) api.Exchange { return exchangeOf(w, new(x.View())) }
+	view := func(x *broker.ExchangeRef, _ jsonview.Parts) api.Exchange { return r.exchange(w, new(x.View())) }
 	return listingOf(all, (*broker.ExchangeRef).Name, view).named("name", len(vhosts) == 1).respond(r)
 }
 
-func exchangeOf(w *stats.View, v *broker.ExchangeView) api.Exchange {
+func (r *request) exchange(w *stats.View, v *broker.ExchangeView) api.Exchange {
 	x := api.Exchange{
 		Name: v.Name, VHost: v.VHost, Type: v.Type, Durable: v.Durable, AutoDelete: v.AutoDelete, Internal: v.Internal,
 		Arguments: argumentMap(v.Args), User: "firemq",
@@ -31,6 +31,7 @@ func exchangeOf(w *stats.View, v *broker.ExchangeView) api.Exchange {
 	if v.Governing.User != nil {
 		x.Policy = v.Governing.User.Name
 	}
+	r.showHeld(&x, v)
 	s := w.Exchanges[v.Stats]
 	if in := v.Stats.In.Load(); in > 0 {
 		x.MessageStats = append(x.MessageStats, api.Stat{Name: "publish_in", Total: in, Details: s.Details(0, int64(in), w.Now, w.Messages)})
@@ -60,7 +61,7 @@ func getExchange(r *request) error {
 	}
 	w.RLock()
 	defer w.RUnlock()
-	return r.ok(api.ExchangeDetail{Exchange: exchangeOf(w, &x), Incoming: []any{}, Outgoing: []any{}})
+	return r.ok(api.ExchangeDetail{Exchange: r.exchange(w, &x), Incoming: []any{}, Outgoing: []any{}})
 }
 
 func putExchange(r *request) error {

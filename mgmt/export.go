@@ -1,9 +1,14 @@
 package mgmt
 
 import (
+	"fmt"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
+	"github.com/valyala/fasthttp"
+
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
 func exportAll(r *request) error {
@@ -27,5 +32,12 @@ func (r *request) download(d any) error {
 		}, name)
 		r.Response.Header.Set("Content-Disposition", "attachment; filename="+name)
 	}
-	return r.ok(d)
+	body := jsonview.Encode(nil, d, jsonview.ParseColumns(r.query("columns")))
+	etag := fmt.Sprintf(`"%016x"`, xxhash.Sum64(body))
+	r.Response.Header.Set("ETag", etag)
+	if known := string(r.Request.Header.Peek("If-None-Match")); known == "*" || strings.Contains(known, etag) {
+		r.SetStatusCode(fasthttp.StatusNotModified)
+		return nil
+	}
+	return r.send(fasthttp.StatusOK, body)
 }

@@ -196,7 +196,7 @@ func parseOffsetTarget(to string, quit <-chan struct{}) (func(*broker.Queue) (in
 		return nil, badRequest(`the target of a reset must be earliest, latest, an offset or a time such as 2026-01-31T12:00:00Z`)
 	}
 	return func(q *broker.Queue) (int64, error) {
-		first, next := q.StreamRange()
+		first, next := q.Stream().Range()
 		switch {
 		case to == "earliest":
 			return int64(first), nil
@@ -205,7 +205,7 @@ func parseOffsetTarget(to string, quit <-chan struct{}) (func(*broker.Queue) (in
 		case numberErr == nil:
 			return int64(min(max(offset, first), next)), nil
 		}
-		found, _, err := q.FindRecord(max(at.UnixMilli(), 0), false, quit)
+		found, _, err := q.Stream().FindRecord(max(at.UnixMilli(), 0), false, quit)
 		if found < 0 {
 			found = int64(next)
 		}

@@ -51,6 +51,29 @@ func (r *request) withKafkaGroups(respond func([]stats.KafkaGroup) error) error 
 	return respond(groups)
 }
 
+// includeKafkaGroups adds the groups to a stream's consumers and lag, and returns their members. It
+// reads a vhost's groups once per request.
+func (r *request) includeKafkaGroups(q *broker.Queue, c *broker.QueueCounts) (members int) {
+	if c.Stream == nil {
+		return 0
+	}
+	positions, known := r.groupPositions[q.VHost()]
+	if !known {
+		positions = r.s.groupPositions.Of(r.s.opt.Broker, r.s.kafkaHub(), q.VHost())
+		if r.groupPositions == nil {
+			r.groupPositions = map[string]stats.GroupPositions{}
+		}
+		r.groupPositions[q.VHost()] = positions
+	}
+	p := positions[q.Stream().ID()]
+	if p == nil {
+		return 0
+	}
+	c.Consumers += p.Members
+	c.Stream.MaxLag = max(c.Stream.MaxLag, p.Lag(&c.Stream.StreamStats))
+	return p.Members
+}
+
 // revealed applies the rule of the Kafka protocol, where any permission on a name reveals it. A nil c
 // sees everything.
 func revealed(c *broker.Conn, name string) bool {

@@ -135,6 +135,25 @@ func TestKafkaGroups(t *testing.T) {
 	}
 }
 
+func TestStreamsIncludeKafkaGroups(t *testing.T) {
+	c := startKafkaGroups(t, server.Options{})
+	c.responds("GET /queues/%2F/orders-0", nil, 200, `"consumers":1`, `"kafka_consumers":1`, `"max_offset_lag":5`)
+	c.want(204, "DELETE", "/kafka/groups/%2F/audit", nil) // it had no offset for that partition
+	c.responds("GET /queues/%2F/orders-0", nil, 200, `"max_offset_lag":3`)
+	c.responds("GET /stream/super-streams/%2F/orders?columns=consumers,max_offset_lag", nil, 200, `"consumers":2`, `"max_offset_lag":3`)
+}
+
+func TestBrowsingShowsRecordKeys(t *testing.T) {
+	c := startKafkaGroups(t, server.Options{})
+	c.produceOrder(c.dialKafka(), nil, 0, kafkatest.Unsealed(0, kmsg.Record{Key: []byte("gone")}, kmsg.Record{Key: []byte{0xff}, Value: []byte{}}))
+	for key, want := range map[string]string{"gone": "5 gone string true", "%FF": "6 /w== base64 false"} {
+		found := get[api.Browse](c, "/queues/%2F/orders-0/messages?record_key="+key).Messages
+		if len(found) != 1 || fmt.Sprintln(found[0].Sequence, *found[0].RecordKey, found[0].RecordKeyEncoding, found[0].Tombstone) != want+"\n" {
+			t.Errorf("%s: got %+v, want %s", key, found, want)
+		}
+	}
+}
+
 func TestKafkaGroupsWithPrefixes(t *testing.T) {
 	c := startKafkaGroups(t, server.Options{Kafka: server.Kafka{PermissionPrefixes: true}})
 	const audit = "/kafka/groups/%2F/audit"
@@ -142,7 +161,7 @@ func TestKafkaGroupsWithPrefixes(t *testing.T) {
 	prefixed := c.addUser("prefixed", "management").grant("/", "^@group:audit$", "^$", "^(@group:audit|orders|billing)$")
 	report := get[api.Report](c, "/health/report")
 	mgmt.CheckFinding(t, report, "kafka-group-prefix-missing", "bare")
-	if users := usersIn(report); users != "bare" {
+	if users := usersIn(report, "kafka-group-prefix-missing"); users != "bare" {
 		t.Errorf("the report names the users %q", users)
 	}
 	bare.want(404, "GET", audit, nil)
@@ -154,10 +173,10 @@ func TestKafkaGroupsWithPrefixes(t *testing.T) {
 	prefixed.want(204, "DELETE", audit, nil)
 }
 
-func usersIn(r api.Report) string {
+func usersIn(r api.Report, code string) string {
 	var names []string
 	for _, f := range r.Findings {
-		if f.Kind == "user" {
+		if f.Code == code {
 			names = append(names, f.Name)
 		}
 	}
@@ -179,7 +198,7 @@ func TestReportNamesChangedKafkaPermissions(t *testing.T) {
 	c.addUser("new", "").grant("/", "^$", "^orders$", "^orders-.*")
 	expect := func(reader *client, want string) {
 		t.Helper()
-		if got := usersIn(get[api.Report](reader, "/health/report")); got != want {
+		if got := usersIn(get[api.Report](reader, "/health/report"), "kafka-permission-changed"); got != want {
 			t.Errorf("the report for %s names the users %q, want %q", reader.user, got, want)
 		}
 	}

@@ -247,6 +247,7 @@ type getter struct {
 	count, truncate int
 	base64          bool
 	noAck, requeue  bool
+	failed          bool // the requeue counts as a failed delivery
 }
 
 func getterOf(b body) (g getter, err error) {
@@ -259,6 +260,7 @@ func getterOf(b body) (g getter, err error) {
 		return g, badRequestf("Invalid ackmode value: %s. Valid values are: ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false", ackmode)
 	}
 	g.noAck, g.requeue = mode.noAck, mode.requeue
+	g.failed = ackmode == "reject_requeue_true"
 	if g.count, err = b.Int("count", 0); err != nil {
 		return g, err
 	}
@@ -329,7 +331,11 @@ func getMessages(r *request) error {
 			}
 		}
 		if last > 0 && !g.noAck {
-			if e := ch.Nack(0, true, g.requeue); e != nil {
+			settle := ch.Nack
+			if g.failed {
+				settle = ch.Fail
+			}
+			if e := settle(0, true, g.requeue); e != nil {
 				return refusal(e)
 			}
 			if e := ch.Settle(); e != nil {

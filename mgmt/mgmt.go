@@ -55,6 +55,9 @@ type Options struct {
 	// Transfer moves the cluster's leadership to a node, or to the best one for "", and returns the
 	// new leader. It is called on any node. nil: standalone.
 	Transfer func(ctx context.Context, node string) (leader string, err error)
+	// AwaitStop returns "" when the cluster no longer needs this node. If ctx ends first, it returns the
+	// reason. nil: standalone.
+	AwaitStop func(ctx context.Context) (reason string)
 	// Provisional reports that a cluster node has only its default user, not the replicated ones. That
 	// user may have been deleted from the cluster, so it may only read the cluster status. nil: never.
 	Provisional func() bool
@@ -171,7 +174,8 @@ type Server struct {
 	tenure  *tenure
 	sampler *stats.Sampler
 
-	grantFindings grantFindings
+	grantFindings  grantFindings
+	groupPositions stats.PositionCache
 }
 
 // Listen binds addr and serves it. Errors are those of the bind.
@@ -316,6 +320,8 @@ func (s *Server) serve(c *fasthttp.RequestCtx) {
 		c.Error("client listeners are suspended\n", fasthttp.StatusServiceUnavailable)
 	case path == "/healthz" && c.QueryArgs().Has("ready") && s.leaderless():
 		c.Error(noLeader+"\n", fasthttp.StatusServiceUnavailable)
+	case path == "/healthz" && c.QueryArgs().Has("ready") && s.catchingUp():
+		c.Error("this node has not caught up with the cluster yet\n", fasthttp.StatusServiceUnavailable)
 	case path == "/healthz":
 		c.SetContentType("text/plain; charset=utf-8")
 		c.WriteString("ok\n")

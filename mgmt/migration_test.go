@@ -190,7 +190,7 @@ func TestMigrationSettings(t *testing.T) {
 			t.Errorf("exchange %q, headers %v, error %v", d.Exchange, d.Headers, err)
 		}
 	}
-	c.wantQueues("messages_delayed", object{"q": 3.0})
+	c.responds("GET /exchanges/%2F/later", nil, 200, `"messages_delayed":3`)
 }
 
 func TestMigrationPrefetchOfRunningConsumers(t *testing.T) {

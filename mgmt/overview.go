@@ -17,7 +17,7 @@ import (
 )
 
 // compatibleVersion is the version of RabbitMQ whose API this is; tools compare it.
-const compatibleVersion = broker.RabbitMQVersion
+func (s *Server) compatibleVersion() string { return s.opt.Broker.Compatibility().Version() }
 
 var exchangeTypes = []api.ExchangeType{
 	{Name: "direct", Description: "routes by the whole routing key", Enabled: true},
@@ -27,6 +27,7 @@ var exchangeTypes = []api.ExchangeType{
 	{Name: "x-consistent-hash", Description: "routes to one binding, by a hash", Enabled: true},
 	{Name: "x-jms-topic", Description: "routes by JMS message selectors", Enabled: true},
 	{Name: "x-local-random", Description: "routes to one random queue", Enabled: true},
+	{Name: "x-modulus-hash", Description: "routes to one binding, by a hash of the routing key modulo their number", Enabled: true},
 	{Name: "x-random", Description: "routes to one random binding", Enabled: true},
 	{Name: "x-message-deduplication", Description: "routes the first message with a key to every binding", Enabled: true},
 	{Name: "x-delayed-message", Description: "delays messages and routes them as its x-delayed-type does", Enabled: true},
@@ -53,7 +54,7 @@ func overview(r *request) error {
 	}
 	all := r.seesAll()
 	o := api.Overview{
-		ManagementVersion: compatibleVersion, RabbitMQVersion: compatibleVersion,
+		ManagementVersion: r.s.compatibleVersion(), RabbitMQVersion: r.s.compatibleVersion(),
 		ProductName: r.s.opt.Broker.Product(), ProductVersion: r.s.opt.Broker.ProductVersion(r.s.opt.Version),
 		RatesMode: "basic", SampleRetention: retention, ExchangeTypes: exchangeTypes,
 		ClusterName: r.s.clusterName(), ClusterTags: map[string]any{}, NodeTags: map[string]any{},
@@ -61,11 +62,13 @@ func overview(r *request) error {
 		ReleaseSupport: "supported", DefaultQueueType: r.s.opt.Broker.DefaultQueueType(), OpPolicyUpdating: !r.s.opt.LockOperatorPolicies, Node: r.s.opt.Node,
 	}
 	var sum stats.Lengths
+	retries := 0
 	for _, v := range r.vhosts() {
 		t := r.s.opt.Broker.VHostTotals(v)
 		sum.Ready += t.Ready
 		sum.Unacked += t.Unacked
 		o.MessagesDLX += t.DeadLetters
+		retries += t.Retries
 		o.Streams += t.Streams
 		o.MessagesStored += t.Stored
 		o.ObjectTotals.Queues += t.Queues
@@ -98,6 +101,7 @@ func overview(r *request) error {
 		}
 	}
 	o.QueueTotals = w.LengthsOf(s, sum)
+	o.QueueTotals.Messages += retries
 	stored := s.Details(stats.StoredField, int64(o.MessagesStored), w.Now, w.Lengths)
 	if o.Streams > 0 || slices.ContainsFunc(stored.Samples, func(s api.Sample) bool { return s.Sample > 0 }) {
 		o.MessagesStoredDetails = &stored
@@ -193,7 +197,7 @@ func (r *request) nodeOf(w *stats.View) map[string]any {
 		"log_files": []string{"<stderr>"}, "db_dir": s.opt.Data, "config_files": []string{}, "enabled_plugins": []string{"rabbitmq_management", "rabbitmq_prometheus"},
 		"ra_open_file_metrics":    map[string]int{"ra_log_wal": 0, "ra_log_segment_writer": 0},
 		"metrics_gc_queue_length": gcQueues,
-		"rabbitmq_version":        compatibleVersion, "erlang_version": runtime.Version(), "erlang_full_version": platform(),
+		"rabbitmq_version":        s.compatibleVersion(), "erlang_version": runtime.Version(), "erlang_full_version": platform(),
 		"crypto_lib_version": cryptoVersion(),
 	}
 	zero := func(names ...string) {

@@ -63,7 +63,8 @@ func (r *request) putPolicyAs(b body, operator bool) error {
 	if err != nil {
 		return err
 	}
-	p, err := definitions.ParsePolicy(r.vars["name"], b, operator)
+	old := r.s.opt.Broker.Policy(r.vars["vhost"], r.vars["name"], operator)
+	p, err := definitions.ParseReplacement(old, r.vars["name"], b, operator)
 	if err != nil {
 		return err
 	}

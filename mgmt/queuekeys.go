@@ -11,7 +11,7 @@ import (
 
 // queueKey returns the sort key of a column of the UI's queue list without building the queue's view.
 // It returns nil for other fields. w must be locked while the key is used.
-func queueKey(w *stats.View, field string) func(**broker.Queue) jsonview.Key {
+func (r *request) queueKey(w *stats.View, field string) func(**broker.Queue) jsonview.Key {
 	count := func(of func(broker.QueueCounts) int) func(**broker.Queue) jsonview.Key {
 		return func(q **broker.Queue) jsonview.Key { return jsonview.NumberKey(of((*q).Counts())) }
 	}
@@ -21,7 +21,7 @@ func queueKey(w *stats.View, field string) func(**broker.Queue) jsonview.Key {
 	case "type":
 		return func(q **broker.Queue) jsonview.Key { return jsonview.TextKey((*q).Type().String()) }
 	case "messages":
-		return count(func(c broker.QueueCounts) int { return c.Ready + c.Unacked + c.DeadLetters })
+		return count(func(c broker.QueueCounts) int { return c.Ready + c.Unacked + c.DeadLetters + c.Retries })
 	case "messages_ready":
 		return count(func(c broker.QueueCounts) int { return c.Ready })
 	case "messages_unacknowledged":
@@ -29,7 +29,11 @@ func queueKey(w *stats.View, field string) func(**broker.Queue) jsonview.Key {
 	case "messages_delayed":
 		return count(func(c broker.QueueCounts) int { return c.Delayed })
 	case "consumers":
-		return count(func(c broker.QueueCounts) int { return c.Consumers })
+		return func(q **broker.Queue) jsonview.Key {
+			c := (*q).Counts()
+			r.includeKafkaGroups(*q, &c)
+			return jsonview.NumberKey(c.Consumers)
+		}
 	}
 	path, isCounter := strings.CutPrefix(field, "message_stats.")
 	if !isCounter {

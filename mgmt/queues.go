@@ -3,6 +3,7 @@ package mgmt
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -36,8 +37,14 @@ func (r *request) ofType(all []*broker.Queue) ([]*broker.Queue, error) {
 	return nil, badRequest("type must be classic, quorum or stream")
 }
 
-func listQueues(r *request) error {
-	queues, err := r.ofType(r.queues())
+func listQueues(r *request) error { return r.listQueues(r.queues()) }
+
+func listUserQueues(r *request) error {
+	return r.listQueues(slices.DeleteFunc(r.queues(), func(q *broker.Queue) bool { return q.DeclaredBy() != r.vars["user"] }))
+}
+
+func (r *request) listQueues(all []*broker.Queue) error {
+	queues, err := r.ofType(all)
 	if err != nil {
 		return err
 	}
@@ -62,7 +69,7 @@ func listQueues(r *request) error {
 		return shown
 	}
 	l := listingOf(queues, queueNameOf, view).named("name", oneVHost)
-	l.key = func(field string) func(**broker.Queue) jsonview.Key { return queueKey(v, field) }
+	l.key = func(field string) func(**broker.Queue) jsonview.Key { return r.queueKey(v, field) }
 	return l.respond(r)
 }
 
@@ -70,11 +77,11 @@ func (r *request) queueBasics(q *broker.Queue, totals bool) api.QueueBasics {
 	v := q.View()
 	b := api.QueueBasics{
 		Name: v.Name, VHost: v.VHost, Type: v.Type.String(), Durable: v.Durable, AutoDelete: v.AutoDelete,
-		Exclusive: v.Exclusive, Arguments: argumentMap(v.Args), Node: r.s.opt.Node, State: "running",
+		Exclusive: v.Exclusive, Arguments: argumentMap(v.Args), Node: r.s.opt.Node, State: queueState(q),
 		Policy: policyName(v.User), OperatorPolicy: policyName(v.Operator), Definition: argumentMap(v.Definition),
 	}
 	if totals {
-		n := v.Ready + v.Unacked
+		n := v.Ready + v.Unacked + v.Retries
 		b.Messages, b.Ready, b.Unacknowledged = &n, &v.Ready, &v.Unacked
 	}
 	return b
@@ -106,18 +113,18 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 	n := v.Ready + v.Unacked
 	bytes := v.ReadyBytes + v.UnackedBytes
 	capacity := 0.0
-	if v.Consumers > 0 && v.Ready == 0 {
+	if v.Consumers > 0 && v.Ready == 0 && !q.Paused() {
 		capacity = 1
 	}
 	shown := api.Queue{
-		Name: q.Name(), VHost: q.VHost(), Node: r.s.opt.Node, State: "running",
+		Name: q.Name(), VHost: q.VHost(), Node: r.s.opt.Node, State: queueState(q),
 		Lengths:   api.Lengths{Messages: n, Ready: v.Ready, Unacknowledged: v.Unacked},
 		Consumers: v.Consumers, ConsumerCapacity: capacity, ConsumerUtilisation: capacity,
 		Memory:      stats.QueueMemory(&v.QueueCounts),
 		MessagesRAM: n - v.PagedOut, MessagesReadyRAM: v.Ready - v.PagedOut, MessagesUnackedRAM: v.Unacked, MessagesPersistent: v.Persistent, MessagesDelayed: v.Delayed,
 		MessageBytes: bytes, MessageBytesReady: v.ReadyBytes, MessageBytesUnacked: v.UnackedBytes,
 		MessageBytesRAM: bytes - v.PagedOutBytes, MessageBytesPersistent: v.PersistentBytes, MessageBytesDelayed: v.DelayedBytes,
-		MessagesDLX: v.DeadLetters, MessageBytesDLX: v.DeadLetterBytes,
+		MessagesDLX: v.DeadLetters, MessageBytesDLX: v.DeadLetterBytes, MessagesRetrying: v.Retries,
 		StorageVersion: 1, Deduplicated: v.Stats.Duplicate, DeduplicationKeys: v.Keys,
 	}
 	if need&jsonview.PartSettings != 0 {
@@ -130,6 +137,10 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 			shown.DeliveryLimit = "unlimited"
 		}
 		shown.ExclusiveConsumerTag, shown.SingleActiveTag = optional(v.ExclusiveTag), optional(v.ActiveTag)
+		shown.NextDelayedAt, shown.LastDelayedAt = v.NextDue, v.LastDue
+		if v.Retry.Enabled() || v.Type == policy.Quorum {
+			shown.DelayedRetry = v.Retry.String()
+		}
 		showTypeFields(&shown, &v)
 	}
 	if need&jsonview.PartHead != 0 {
@@ -148,8 +159,11 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		shown.Lengths = w.LengthsOf(s, stats.Lengths{Ready: v.Ready, Unacked: v.Unacked})
 		shown.MessageStats = w.Stats(s, stats.LengthFields, &v.Stats, true)
 	}
-	shown.Messages += v.DeadLetters
+	shown.Messages += v.DeadLetters + v.Retries
+	shown.MessageBytes += v.RetryBytes
 	if v.Stream != nil {
+		shown.KafkaConsumers = r.includeKafkaGroups(q, &v.QueueCounts)
+		shown.Consumers = v.Consumers
 		showStream(&shown, v.Stream)
 	}
 	return shown
@@ -164,6 +178,13 @@ func showTypeFields(q *api.Queue, v *broker.QueueView) {
 		q.ReadyHigh, q.ReadyReturned = new(v.ReadyHigh), new(v.ReadyReturned)
 		q.ReadyNormal = new(v.Ready - v.ReadyHigh - v.ReadyReturned)
 		q.Publishers = new(v.Publishers)
+		lengths := map[string]int{}
+		for priority, n := range v.ByPriority {
+			if n > 0 {
+				lengths[strconv.Itoa(priority)] = n
+			}
+		}
+		q.ByPriority, q.ActivePriorities = lengths, new(len(lengths))
 	default:
 		q.MessagesPagedOut, q.MessageBytesPagedOut = new(v.PagedOut), new(v.PagedOutBytes)
 	}
@@ -261,9 +282,13 @@ func purgeQueue(r *request) error {
 	if _, err := r.queueOf(); err != nil {
 		return err
 	}
+	return r.purgeWith((*broker.Conn).PurgeQueue, r.vars["queue"])
+}
+
+func (r *request) purgeWith(purge func(*broker.Conn, string) (int, *broker.Error), name string) error {
 	var durable <-chan struct{}
 	err := r.act(func(c *broker.Conn) error {
-		n, e := c.PurgeQueue(r.vars["queue"])
+		n, e := purge(c, name)
 		if e != nil {
 			return refusal(e)
 		}
@@ -328,6 +353,8 @@ func (r *request) consumers(views []broker.ConsumerView) []api.Consumer {
 			status = "single_active"
 		case v.Single:
 			status = "waiting"
+		case !v.Active:
+			status = "timeout"
 		}
 		host, port := v.Connection.RemoteHost()
 		list[i] = api.Consumer{

@@ -84,6 +84,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 	}
 	d.kafkaTopics(vhosts)
 	d.kafkaGrants(vhosts)
+	d.kafkaMemory(vhosts)
 	d.policies(vhosts, applied)
 	d.consumers(vhosts)
 	d.connections(vhosts)
@@ -219,6 +220,7 @@ func (d *doctor) exchange(x *broker.ExchangeView) {
 				"Declare that exchange and bind a queue to it, or correct the exchange's argument or policy.")
 		}
 	}
+	reportHeld(d.s.opt.Broker.Held(x.VHost, x.Name), found)
 	in, out, window := d.s.sampler.Routed(x.Stats, monotonic.MillisAt(d.now))
 	if in > 0 && out == 0 && window >= d.patience/2 && x.Name != broker.TraceExchange {
 		found(api.Note, "nothing-routed", "No message published to this exchange reaches a queue.",
@@ -234,6 +236,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	reportQueueFaults(q.Faults(), v, found)
 	if v.Stream != nil { // a stream keeps its messages, and drops the oldest, by design
 		d.streamTime(q, found)
+		d.streamLimits(q, v, found)
 		reportCompaction(v.Stream.Compaction, found)
 		d.streamConsumers(q, found)
 		return
@@ -261,6 +264,12 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		found(api.Note, "queue-at-limit", "The queue is at its length limit and drops its oldest messages.",
 			fmt.Sprintf("It holds %s, and x-overflow is drop-head.", count(v.Ready, "message", "messages")),
 			"To avoid message loss, add consumers, raise the limit, or set x-overflow to reject-publish.")
+	}
+	if q.Paused() { // the remaining findings would blame the consumers
+		found(api.Warning, "queue-paused", "The queue is paused and delivers no messages.",
+			fmt.Sprintf("It has %s. Expiry and length limits still apply.", count(v.Ready, "ready message", "ready messages")),
+			fmt.Sprintf(`When its consumers can continue, run "%s".`, ctlCommand("resume-queue", v.VHost, v.Name)))
+		return
 	}
 	by, window := d.s.sampler.Change(q, v, monotonic.MillisAt(d.now))
 	if left := by.Published - by.Grown; left <= 0 && by.Redelivered >= int64(againAndAgain+2*(v.Ready+v.Unacked)) && window >= d.patience/2 {
@@ -447,4 +456,12 @@ func bytesText(n uint64) string {
 func capital(s string) string {
 	first, size := utf8.DecodeRuneInString(s)
 	return string(unicode.ToUpper(first)) + s[size:]
+}
+
+func reportHeld(h broker.Held, found func(severity, code, summary, cause, action string)) {
+	if h.BlockedBy != nil {
+		found(api.Warning, "delayed-messages-blocked", "The exchange cannot route delayed messages that are due.",
+			fmt.Sprintf("It keeps %s for a retry. The last attempt failed: %v.", count(h.Blocked, "message", "messages"), h.BlockedBy),
+			"Consume from the full queue, or free disk space.")
+	}
 }

@@ -132,7 +132,7 @@ func (d *doctor) cluster() {
 		}
 		if n.Behind() {
 			found(api.Note, "cluster-node-behind", "The node is catching up.",
-				fmt.Sprintf("Its role is %s, and it lacks %s.", n.Role, count(int(n.Lag), "log entry", "log entries")),
+				fmt.Sprintf("Its role is %s, and it lacks up to %s in %s.", n.Role, bytesText(uint64(n.LagBytes)), count(int(n.Lag), "log entry", "log entries")),
 				"If the lag does not shrink, check the node's disk and network.")
 		}
 		if n.Damaged > 0 {
@@ -150,6 +150,11 @@ func (d *doctor) cluster() {
 			found(api.Critical, "cluster-disk-alarm", "The node is low on disk space. Publishers are blocked on all nodes.",
 				"It lacks the space for the data that it has yet to copy.",
 				"Free or add disk space on that node, or consume or purge long queues.")
+		}
+		if own := d.s.opt.Broker.Compatibility(); n.Version != "" && seriesOf(&n) != own {
+			found(api.Warning, "cluster-mixed-compatibility", "The node follows another RabbitMQ release than the leader.",
+				fmt.Sprintf("It follows %s, and the leader follows %s. A failover to it changes priorities, delivery limits and consumer timeouts.", seriesOf(&n), own),
+				"Give all nodes the same --rabbitmq-compatibility.")
 		}
 		if n.Version != "" && n.Version != d.s.opt.Version {
 			found(api.Note, "cluster-mixed-versions", "The node's version differs from the leader's.",

@@ -32,7 +32,8 @@ type grantBasis struct {
 	groups          uint64 // a hash of their names
 }
 
-// kafkaGrants reports the permissions that mean something else to Kafka clients than they used to.
+// kafkaGrants reports the permissions that mean something else to Kafka clients than their author
+// may expect.
 func (d *doctor) kafkaGrants(vhosts []string) {
 	vhost, b := d.s.opt.KafkaVHost, d.s.opt.Broker
 	if !d.administrator || !d.servesKafka() || !slices.Contains(vhosts, vhost) {
@@ -53,6 +54,7 @@ func (d *doctor) kafkaGrants(vhosts []string) {
 	if known.basis != basis {
 		fresh := &doctor{s: d.s}
 		fresh.topicGrants(vhost)
+		fresh.exposedTopics(vhost)
 		fresh.groupGrants(vhost, groups)
 		known.basis, known.list = basis, fresh.list
 	}
@@ -68,10 +70,7 @@ func (d *doctor) topicGrants(vhost string) {
 		return
 	}
 	topics := slices.DeleteFunc(b.KafkaTopics(vhost), func(t *broker.KafkaTopic) bool { return slices.Equal(t.Streams, []string{t.Name}) })
-	streams := 0
-	for _, t := range topics {
-		streams += len(t.Streams)
-	}
+	streams := countStreams(topics)
 	for _, g := range grants {
 		if access, ok := b.Users().Access(g.User, vhost); ok {
 			d.topicGrant(g, access, topics, len(grants)*streams <= maxThoroughMatches)
@@ -83,10 +82,7 @@ func (d *doctor) topicGrants(vhost string) {
 func (d *doctor) topicGrant(g auth.Grant, access *auth.Access, topics []*broker.KafkaTopic, thorough bool) {
 	var gained, lost []string
 	for _, t := range topics {
-		step := 1
-		if !thorough {
-			step = max(len(t.Streams)-1, 1)
-		}
+		step := streamStep(t, thorough)
 		for _, right := range []auth.Right{auth.Configure, auth.Write, auth.Read} {
 			allowed, changed := access.Allowed(right, t.Name), false
 			for i := 0; i < len(t.Streams) && !changed; i += step {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/session/kafka"
 )
 
 // maxNames keeps a finding short for many partitions, topics or groups.
@@ -94,6 +95,29 @@ func (d *doctor) kafkaTransactions(r *request) {
 			})
 		}
 	}
+}
+
+// kafkaMemory reports the coordinator's budgets before idle state has to make way, and afterwards.
+func (d *doctor) kafkaMemory(vhosts []string) {
+	const warningPercent = 80
+	hub, vhost := d.s.kafkaHub(), d.s.opt.KafkaVHost
+	state, exists := d.s.opt.Broker.State(vhost)
+	if hub == nil || !exists || !slices.Contains(vhosts, vhost) {
+		return
+	}
+	report := func(u kafka.Usage, severity, code, noun, action string) {
+		if percent := 100 * u.Bytes / hub.Limits().Memory; percent >= warningPercent {
+			d.find(api.Finding{
+				Severity: severity, Code: code, Kind: "vhost", VHost: vhost, Name: vhost,
+				Summary: fmt.Sprintf("Kafka %s use %d%% of their memory limit.", noun, percent),
+				Cause:   fmt.Sprintf("There are %d. At the limit, the broker deletes the longest-idle ones. It has deleted %d since its start.", u.Count, u.Evicted),
+				Action:  action + ", or raise kafka.coordinator_memory.",
+			})
+		}
+	}
+	groups, ids := hub.Coordinator(vhost, state).Usage()
+	report(groups, api.Warning, "kafka-groups-near-limit", "consumer groups", "Delete unused groups, lower kafka.offset_expiry")
+	report(ids, api.Warning, "kafka-transactional-ids-near-limit", "transactional IDs", "Let producers reuse their IDs, lower kafka.transactional_id_expiry")
 }
 
 func listNames(names []string) string {

@@ -22,11 +22,37 @@ const (
 
 // streamTime reports a stream whose newest message is dated in the future.
 func (d *doctor) streamTime(stream *broker.Queue, found func(severity, code, summary, cause, action string)) {
-	if last := stream.StreamFutureTime(); last != 0 {
+	if last := stream.Stream().FutureTime(); last != 0 {
 		found(api.Warning, "stream-time-in-future", "The stream's newest message is dated in the future.",
 			fmt.Sprintf("It was stored at %s. The clock was ahead then, or is behind now.", time.UnixMilli(last).UTC().Format(time.RFC3339)),
 			"Check the system clock. If it is correct, publish a message to the stream, so that max-age and starts by time work again.")
 	}
+}
+
+// streamLimits reports a limit that does not have the effect that its author expects.
+func (d *doctor) streamLimits(stream *broker.Queue, v *broker.QueueView, found func(severity, code, summary, cause, action string)) {
+	settings := stream.Stream().Settings()
+	if settings.ExemptFromOperator() {
+		found(api.Warning, "stream-limit-exempt", "The operator policy does not limit the size of this stream.",
+			fmt.Sprintf("The stream is compacted, so it is exempt from max-length-bytes of the operator policy '%s'.", settings.Operator.Name),
+			"Exclude the stream from the policy and monitor its size. If it may lose its oldest keys, set its cleanup policy to compact,delete.")
+	}
+	if capped := settings.Capped(); len(capped) > 0 && v.VHost == d.s.opt.KafkaVHost && d.servesKafka() {
+		found(api.Note, "kafka-retention-capped", "A policy removes records that the topic's settings would keep.",
+			fmt.Sprintf("The %s has a lower limit than %s", namePolicies(&v.Governing), listNames(capped)),
+			"Raise that limit. Unless it is an operator policy's, you can instead set the topic's value again with a Kafka client.")
+	}
+}
+
+func namePolicies(g *broker.Governing) string {
+	var names []string
+	if g.User != nil {
+		names = append(names, "policy '"+g.User.Name+"'")
+	}
+	if g.Operator != nil {
+		names = append(names, "operator policy '"+g.Operator.Name+"'")
+	}
+	return strings.Join(names, " or the ")
 }
 
 // reportCompaction reports a stream whose last compaction failed or left out a segment.

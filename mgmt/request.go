@@ -32,6 +32,8 @@ type request struct {
 
 	handler handler // of a request that was checked
 	most    int     // bytes of its body
+
+	groupPositions map[string]stats.GroupPositions // by vhost; see includeKafkaGroups
 }
 
 // failure is an answer other than success.

@@ -380,6 +380,9 @@ func (r *request) identify() error {
 // authorise checks the tags and the vhost of a user.
 func (r *request) authorise(need level) error {
 	u := r.user
+	if u.HasTag(auth.KafkaOnlyTag) {
+		return notAuthorised("Not management user").because("the tag kafka-only allows only the Kafka protocol")
+	}
 	if !opensAPI(u) {
 		return notAuthorised("Not management user")
 	}
@@ -418,7 +421,7 @@ func (r *request) authorise(need level) error {
 }
 
 func opensAPI(u *auth.User) bool {
-	return slices.ContainsFunc(u.Tags, func(t string) bool {
+	return !u.HasTag(auth.KafkaOnlyTag) && slices.ContainsFunc(u.Tags, func(t string) bool {
 		return t == tagManagement || t == tagPolicymaker || t == tagMonitoring || t == tagAdministrator
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -70,9 +71,11 @@ func TestUIPolicyKeysMatchBroker(t *testing.T) {
 		slices.Sort(found)
 		return found
 	}
-	for list, operator := range map[string]string{"OPERATOR_KEYS": "true", "OTHER_KEYS": "false"} {
+	for list, operator := range map[string]bool{"OPERATOR_KEYS": true, "OTHER_KEYS": false} {
 		got := keys("ui/policykeys.js", list+" = `([^`]+)`")
-		want := keys("../broker/policy/policy.go", `\{"([a-z-]+)", [^,]+, `+operator)
+		_, want := policy.Keys()
+		want = slices.DeleteFunc(want, func(key string) bool { return policy.Known(key, true) != operator })
+		slices.Sort(want)
 		if len(want) == 0 || !slices.Equal(got, want) {
 			t.Errorf("%s = %v, want %v", list, got, want)
 		}

@@ -138,7 +138,7 @@ func getStreamTracking(r *request) error {
 		if _, e := c.StreamStats(q.Name()); e != nil { // checks the read permission
 			return refusal(e)
 		}
-		offsets, sequences := q.StreamTracking()
+		offsets, sequences := q.Stream().Tracking()
 		return r.ok(map[string]any{"offsets": offsets, "writers": sequences})
 	})
 }

@@ -27,7 +27,7 @@ func listSuperStreams(r *request) error {
 		}
 	}
 	return list(r, all, func(s *superStream) string { return s.name },
-		func(s *superStream, _ jsonview.Parts) api.SuperStream { return s.view() })
+		func(s *superStream, _ jsonview.Parts) api.SuperStream { return s.view(r) })
 }
 
 func getSuperStream(r *request) error {
@@ -40,14 +40,15 @@ func getSuperStream(r *request) error {
 		return missing
 	}
 	s := superStream{x.VHost, x.Name, partitions}
-	return r.ok(s.view())
+	return r.ok(s.view(r))
 }
 
-func (s *superStream) view() api.SuperStream {
+func (s *superStream) view(r *request) api.SuperStream {
 	v := api.SuperStream{Name: s.name, VHost: s.vhost, Partitions: []api.Partition{}}
 	counted := make(map[*broker.Queue]bool) // a stream can be bound with several keys
 	for _, p := range s.partitions {
 		c := p.Stream.Counts()
+		r.includeKafkaGroups(p.Stream, &c)
 		v.Partitions = append(v.Partitions, api.Partition{
 			Name: p.Stream.Name(), BindingKey: p.Key, Messages: c.Ready, MessageBytes: c.ReadyBytes,
 			Consumers: c.Consumers, MaxOffsetLag: c.Stream.MaxLag,

@@ -46,12 +46,13 @@ const (
 	LocalRandom
 	JMSTopic
 	FederationUpstream
+	ModulusHash
 )
 
 var kindNames = [...]string{
 	Direct: "direct", Fanout: "fanout", Topic: "topic", Headers: "headers", ConsistentHash: "x-consistent-hash", Random: "x-random",
 	Deduplication: "x-message-deduplication", LocalRandom: "x-local-random", JMSTopic: "x-jms-topic",
-	FederationUpstream: "x-federation-upstream",
+	FederationUpstream: "x-federation-upstream", ModulusHash: "x-modulus-hash",
 }
 
 // String is the type's name as exchange.declare spells it.
@@ -81,7 +82,8 @@ type reads uint8
 const (
 	readsHeaders reads = 1 << iota
 	readsProperties
-	readsChance // nothing of the message
+	readsChance    // nothing of the message
+	readsDiversion // see Diverter
 )
 
 // newIndex makes the index of an exchange, and says what it reads.
@@ -98,6 +100,8 @@ func newIndex[Q comparable](k Kind, args table.Table) (x index[Q], r reads, err 
 	case ConsistentHash:
 		on, err := newHashOn(args)
 		return &hashIndex[Q]{on: on}, on.reads(), err
+	case ModulusHash:
+		return &modulusIndex[Q]{}, 0, nil
 	case Random, LocalRandom: // all is local here
 		return &randomIndex[Q]{}, readsChance, nil
 	case Deduplication:
@@ -136,6 +140,13 @@ type Message interface {
 	Headers() table.Table
 	// Properties gives the properties without the headers, likewise.
 	Properties() table.Properties
+}
+
+// Diverter is a Message that is asked at each exchange from AddDivertingExchange.
+type Diverter[Q comparable] interface {
+	// Divert can return a queue that receives the message instead of the exchange's destinations. No
+	// lock is held.
+	Divert(exchange string) (q Q, diverted bool)
 }
 
 // CheckExchange reports the arguments that an exchange of this type cannot have: an *ArgumentError.

@@ -191,6 +191,15 @@ func (t *Table[Q]) destination(vhost, dest string, toExchange bool) *node[Q] {
 // is taken, or the arguments are refused (see CheckExchange). The default exchange "" is in every
 // vhost from the start and never added.
 func (t *Table[Q]) AddExchange(vhost, exchangeName string, k Kind, args table.Table) bool {
+	return t.addExchange(vhost, exchangeName, k, args, 0)
+}
+
+// AddDivertingExchange is AddExchange for an exchange that consults each Diverter. Its routes are not cached.
+func (t *Table[Q]) AddDivertingExchange(vhost, exchangeName string, k Kind, args table.Table) bool {
+	return t.addExchange(vhost, exchangeName, k, args, readsDiversion)
+}
+
+func (t *Table[Q]) addExchange(vhost, exchangeName string, k Kind, args table.Table, more reads) bool {
 	x, r, err := newIndex[Q](k, args)
 	if err != nil {
 		return false
@@ -199,7 +208,7 @@ func (t *Table[Q]) AddExchange(vhost, exchangeName string, k Kind, args table.Ta
 	ex := &exchange[Q]{
 		node:  node[Q]{name: name{vhost, exchangeName}, sh: sh},
 		kind:  k,
-		reads: r,
+		reads: r | more,
 		out:   make(map[identity[Q]]*binding[Q]),
 		index: x,
 	}

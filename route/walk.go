@@ -120,6 +120,9 @@ func (w *walk[Q]) run(seed uint64, vhost, exchange string, nameHash uint64, m Me
 		ex := w.queue[i]
 		w.steps += len(w.keys)
 		if ex.reads != 0 && m != nil {
+			if ex.reads&readsDiversion != 0 && w.divert(ex, m) {
+				continue
+			}
 			w.read(ex.reads, m)
 		}
 		alternate, o := w.visit(ex)
@@ -133,6 +136,19 @@ func (w *walk[Q]) run(seed uint64, vhost, exchange string, nameHash uint64, m Me
 		}
 	}
 	return routed
+}
+
+// divert reports whether the message has chosen a queue instead of the destinations of ex.
+func (w *walk[Q]) divert(ex *exchange[Q], m Message) bool {
+	d, ok := m.(Diverter[Q])
+	if !ok {
+		return false
+	}
+	q, diverted := d.Divert(ex.local)
+	if diverted && !w.has(q) {
+		w.out = append(w.out, q)
+	}
+	return diverted
 }
 
 // read reads what an exchange wants to know of the message.

@@ -58,7 +58,7 @@ func (s *Server) openMember(ctx context.Context) error {
 		ElectionTimeout: o.ElectionTimeout, MemoryLimit: s.Resources().MemoryLimit, Log: s.part("cluster"),
 		AllowLag: o.AllowLag, PreferredLeader: o.PreferredLeader, AutoJoin: o.Service != "", Further: further,
 		Clients: func() int { return s.loop.Len() }, // the loops exist before the node starts
-		Lead:    m.lead, Resources: m.resources, FreeSpace: m.freeSpace, OnFatal: s.fail,
+		Lead:    m.lead, Resources: m.resources, FreeSpace: m.freeSpace, OnFatal: s.fail, FindIntact: datadir.FindIntact,
 	})
 	if err != nil {
 		return err
@@ -112,7 +112,11 @@ func (m *member) lead(t *cluster.Term) error {
 		}
 		return nil
 	}
-	in, err := s.openInstance(&datadir.Dir{FS: t.FS, Path: s.opt.Data}, o)
+	dir := &datadir.Dir{FS: t.FS, Path: s.opt.Data}
+	if err := dir.SetAsideAmended(m.Store().Amended()); err != nil {
+		return err
+	}
+	in, err := s.openInstance(dir, o)
 	if err != nil {
 		return err
 	}
@@ -136,7 +140,8 @@ func (m *member) lead(t *cluster.Term) error {
 	t.Serve(cluster.Clients{Enqueue: m.enqueueForwarded, Accept: m.serveForwarded, CloseForHandover: in.closeForHandover})
 	s.log.Info("serving as cluster leader", "queues", in.recovery.Queues, "messages", in.recovery.Messages, "recovery", in.recovery.Took)
 
-	if <-running.Done(); t.Retired.Err() == nil {
+	m.recordLosses(running, dir)
+	if t.Retired.Err() == nil {
 		err = context.Cause(running)
 	}
 	in.clients.refuse()
@@ -161,6 +166,23 @@ func (m *member) lead(t *cluster.Term) error {
 	links.Wait()
 	t.HandoverState = in.broker.HandoverState()
 	return errors.Join(err, in.close())
+}
+
+// recordLosses reports the records that the cluster gives up, until ctx ends.
+func (m *member) recordLosses(ctx context.Context, dir *datadir.Dir) {
+	recorded := map[uint64]uint64{} // amendments by file ID
+	for ctx.Err() == nil {
+		for _, f := range m.Store().Amended() {
+			if recorded[f.ID] != f.Amendments {
+				dir.RecordAmended(f, m.s.log)
+				recorded[f.ID] = f.Amendments
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(clusterPoll):
+		}
+	}
 }
 
 // closeForHandover implements cluster.Clients.CloseForHandover.

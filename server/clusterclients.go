@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/loop"
+	"github.com/firemq/firemq/server/internal/kafkarelay"
 )
 
 // handler returns the handler of a client listener. A cluster node that does not lead relays the
@@ -27,6 +28,11 @@ func (s *Server) handler(p *clientPort) loop.Handler {
 		origin := forwarded.Origin{Protocol: p.protocol, Local: c.LocalAddr(), Remote: c.RemoteAddr()}
 		if state, ok := c.TLS(); ok {
 			origin.TLS = &state
+		}
+		if p.speaksKafka() {
+			return kafkarelay.New(c, s.member.Node, origin, func(r forwarded.Resumption) loop.Handler {
+				return s.localHandler(resuming(p.session, r))
+			})
 		}
 		return loop.Relay(c, func(ctx context.Context) (net.Conn, loop.Handler, error) {
 			tunnel, err := s.member.Forward(ctx, origin)
@@ -82,7 +88,7 @@ func (m *member) serveForwarded(c *forwarded.Conn) {
 	}
 	for i := range m.s.listeners {
 		if p := &m.s.listeners[i]; p.protocol == c.Origin.Protocol {
-			m.s.loop.ServeForwarded(c, m.s.localHandler(p.session))
+			m.s.loop.ServeForwarded(c, m.s.localHandler(resuming(p.session, c.Origin.Resumption)))
 			return
 		}
 	}

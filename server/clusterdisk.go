@@ -1,9 +1,10 @@
 package server
 
 import (
+	"time"
+
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/cluster/status"
-	"time"
 )
 
 const (
@@ -72,6 +73,7 @@ func (m *member) resources() status.Resources {
 		own.Admission = status.AdmissionOf(m.s.loop.Admission(), time.Now())
 		own.Admission.Sockets, own.Admission.MaxSockets = m.s.loop.Sockets(), m.s.sockets.clients
 	}
+	own.Compatibility = m.s.opt.Compatibility.String()
 	for _, c := range m.s.nodeCertificates() {
 		if end := c.NotAfter.Unix(); own.CertificateExpiry == 0 || end < own.CertificateExpiry {
 			own.CertificateStart, own.CertificateExpiry = c.NotBefore.Unix(), end

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/firemq/firemq/broker/policy"
 )
 
 // DefaultFile is the settings file that is read from the working directory when none is named.
@@ -252,8 +254,13 @@ var baseSettings = []Setting{
 
 	{
 		Flag: "extensions", Section: "compat", Key: "extensions", Default: "true", kind: boolean,
-		Help:  "honour x-delay on every exchange and delivery-limit policies on classic queues; false behaves like RabbitMQ",
+		Help:  "honour x-delay on every exchange, and delivery-limit policies and delayed retry on classic queues; false behaves like RabbitMQ",
 		apply: field(func(c *Config) *bool { return &c.Options.NoExtensions }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
+	},
+	{
+		Flag: "rabbitmq-compatibility", Section: "compat", Key: "rabbitmq", Default: "4.2", Arg: "series", kind: text,
+		Help:  "RabbitMQ release to follow where releases conflict, and to report to clients: 4.2 or 4.3",
+		apply: field(func(c *Config) *policy.Series { return &c.Options.Compatibility }, policy.ParseSeries),
 	},
 	{
 		Flag: "product", Section: "compat", Key: "product", Default: "FireMQ", Arg: "name", kind: text,
@@ -565,6 +572,9 @@ func (c *Config) combinations() (errs []error) {
 		if given, other := c.at(pair[0]), c.at(pair[1]); c.values[given].text != "" && c.values[other].text == "" {
 			errs = append(errs, fmt.Errorf("%s: TLS requires both a certificate and a key: also set --%s", c.place(given), pair[1]))
 		}
+	}
+	if err := c.Options.Kafka.check(); err != nil {
+		errs = append(errs, err)
 	}
 	if err := c.Options.checkSecurity(); err != nil {
 		errs = append(errs, err)

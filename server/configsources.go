@@ -76,6 +76,7 @@ func (c *Config) readRabbitMQ(from *Sources) []error {
 	}
 	c.Options.Rules.NewVHosts = r.NewVHosts
 	c.Options.staticShovels = r.Shovels
+	c.Options.linkTLS = r.LinkTLS
 	c.RabbitMQFiles, c.Warnings = r.Files, append(r.Warnings, c.Warnings...)
 	return r.Errors
 }

@@ -163,8 +163,8 @@ func (c *Config) warnOfWebSockets() {
 			"plaintext messaging: set --fire-websocket to strict or off, or to on behind a TLS proxy")
 	}
 	for _, flag := range listeners.Flags(func(l listeners.Listener) bool { return l.WebSocket }) {
-		i := c.at(flag)
-		if v := c.values[i]; v.source == byRabbitMQ && v.text != "off" && o.Origins == nil {
+		i, own := c.at(flag), c.at(strings.TrimSuffix(flag, "s")+"-origins")
+		if v := c.values[i]; v.source == byRabbitMQ && v.text != "off" && o.Origins == nil && c.values[own].text == "" {
 			c.Warnings = append(c.Warnings, c.place(i)+": unlike RabbitMQ, FireMQ refuses web pages of other hosts: "+
 				"list their origins in --ws-origins, or set it to * for all")
 		}

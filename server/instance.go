@@ -35,11 +35,12 @@ func (s *Server) brokerOptions() broker.Options {
 		MonotonicTimeouts: s.opt.now == nil, Now: s.opt.now,
 
 		Node: s.nodeName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
+		Compatibility: s.opt.Compatibility,
 		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,
 		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke, Login: s.login, Audit: s.part(auditModule),
 		OnParameter: s.links.Notify, OnFederation: s.links.Notify, DiskSpace: s.diskSpace, Rules: s.opt.Rules,
 		DiskFreeLimit: func() int64 { return s.Resources().DiskFreeLimit },
-		FreeInodes:    s.freeInodes,
+		FreeInodes:    s.freeInodes, KafkaProducerExpiry: s.opt.Kafka.ProducerExpiry,
 	}
 	if s.spans != nil {
 		o.Tracer = s.spans
@@ -62,7 +63,7 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 	if err := s.openMQTT(in); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
-	in.groups, err = kafka.OpenHub(b, s.part("kafka"), kafka.InitialRebalanceDelay)
+	in.groups, err = kafka.OpenHubWithLimits(b, s.part("kafka"), s.opt.Kafka.Limits)
 	if err != nil {
 		in.mqtt.Close()
 		return nil, errors.Join(err, b.Close())

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"net"
 	"strconv"
+	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/kafka"
@@ -23,6 +25,9 @@ type Kafka struct {
 	Partitions       int // of a new topic that names no number; 0: 1
 
 	PermissionPrefixes bool // see kafka.Options
+
+	Limits         kafka.Limits
+	ProducerExpiry time.Duration // 0: one day
 }
 
 func (k *Kafka) enabled() bool {
@@ -74,6 +79,41 @@ var kafkaSettings = []Setting{
 		Help:  "number of partitions of a new topic, unless the client specifies it",
 		apply: field(func(c *Config) *int { return &c.Options.Kafka.Partitions }, countWithin(1, broker.MaxPartitions)),
 	},
+	kafkaDuration("transaction_max_timeout", "15m", "highest transaction.timeout.ms that a producer may set",
+		func(k *Kafka) *time.Duration { return &k.Limits.MaxTransactionTimeout }),
+	kafkaDuration("transactional_id_expiry", "168h", "time after which an unused transactional ID is forgotten",
+		func(k *Kafka) *time.Duration { return &k.Limits.TransactionalIDExpiry }),
+	kafkaDuration("producer_expiry", "24h", "time for which a partition detects the duplicates of an idle producer",
+		func(k *Kafka) *time.Duration { return &k.ProducerExpiry }),
+	kafkaDuration("offset_expiry", "168h", "time after which a group without members loses its offsets",
+		func(k *Kafka) *time.Duration { return &k.Limits.OffsetExpiry }),
+	kafkaDuration("min_session_timeout", "6s", "lowest session timeout that a consumer or a group may set",
+		func(k *Kafka) *time.Duration { return &k.Limits.MinSessionTimeout }),
+	kafkaDuration("max_session_timeout", "30m", "highest session timeout that a consumer or a group may set",
+		func(k *Kafka) *time.Duration { return &k.Limits.MaxSessionTimeout }),
+	kafkaDuration("consumer_session_timeout", "45s", "default session timeout with group.protocol=consumer",
+		func(k *Kafka) *time.Duration { return &k.Limits.SessionTimeout }),
+	kafkaDuration("consumer_heartbeat", "5s", "default heartbeat interval with group.protocol=consumer; at most half of the session timeout applies",
+		func(k *Kafka) *time.Duration { return &k.Limits.HeartbeatInterval }),
+	{
+		Flag: "kafka-coordinator-memory", Section: "kafka", Key: "coordinator_memory", Default: "256MiB", Arg: "size", kind: size,
+		Help:  "memory for groups and their offsets, and as much again for transactional IDs; at the limit, the longest-idle ones are deleted",
+		apply: field(func(c *Config) *int { return &c.Options.Kafka.Limits.Memory }, sizeWithin(1<<20, 64<<30)),
+	},
+}
+
+func kafkaDuration(key, initial, help string, at func(*Kafka) *time.Duration) Setting {
+	const century = 100 * 365 * 24 * time.Hour
+	kafkaSection := section[Kafka]{name: "kafka", of: func(c *Config) *Kafka { return &c.Options.Kafka }}
+	row := Setting{Default: initial, Arg: "duration", kind: duration, Help: help}
+	return sectionSetting(kafkaSection, key, row, at, durationWithin(100*time.Millisecond, century))
+}
+
+func (k *Kafka) check() error {
+	if l := k.Limits.WithDefaults(); l.MinSessionTimeout > l.MaxSessionTimeout {
+		return errors.New("kafka.min_session_timeout exceeds kafka.max_session_timeout; change one of them")
+	}
+	return nil
 }
 
 // parseAdvertised reads a host with an optional port.
@@ -126,5 +166,18 @@ func (s *Server) kafkaSessions(l StreamListener) sessionFactory {
 			o.EntryNode = cmp.Or(s.member.EntryNode(c.LocalAddr()), s.opt.NodeName)
 		}
 		return kafka.New(c, in.broker, in.groups, o)
+	}
+}
+
+func (p *clientPort) speaksKafka() bool { return p.flag == "--kafka" || p.flag == "--kafka-tls" }
+
+// resuming starts sessions for a connection that may have had another leader. Only Kafka's can.
+func resuming(start sessionFactory, r forwarded.Resumption) sessionFactory {
+	return func(c *loop.Conn, in *instance) loop.Session {
+		started := start(c, in)
+		if k, ok := started.(*kafka.Session); ok {
+			k.Resume(r.Answered, r.Challenge)
+		}
+		return started
 	}
 }

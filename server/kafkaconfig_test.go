@@ -19,5 +19,11 @@ func init() {
 			bad:  []sample{{"0", "between 1 and 1024"}, {"1025", "between 1 and 1024"}},
 		},
 	})
+	for _, s := range kafkaSettings {
+		if s.kind == duration {
+			samples[s.Flag] = sampleSet{good: []sample{{"7s", ""}, {"10m", ""}}, bad: []sample{{"0", "between 100ms and"}}}
+		}
+	}
+	samples["kafka-coordinator-memory"] = sampleSet{good: []sample{{"1MiB", ""}, {"1GiB", ""}}, bad: []sample{{"1", "between 1MiB and"}}}
 	companions["kafka-tls"] = companions["amqps"]
 }

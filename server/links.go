@@ -32,7 +32,7 @@ func (s *Server) startLinks() {
 	d := &linkDialer{s: s, b: s.Broker()}
 	s.links.Start(&link.Host{
 		Broker: d.b, Dial: d.dial, MaxMessageSize: d.maxMessageSize, Static: s.opt.staticShovels,
-		ShovelLog: s.part("shovel"), FederationLog: s.part("federation"),
+		TLS: s.opt.linkTLS, ShovelLog: s.part("shovel"), FederationLog: s.part("federation"),
 	})
 }
 

@@ -19,6 +19,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	}
 	if s.member != nil {
 		o.Cluster, o.Transfer, o.Provisional = s.member, s.member.Transfer, s.member.provisional
+		o.AwaitStop = s.member.AwaitStop
 		o.EntryNode = s.member.EntryNode
 	}
 	o.NoQueueMetrics, o.PathPrefix = s.opt.NoQueueMetrics, s.opt.Proxy.PathPrefix

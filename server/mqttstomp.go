@@ -23,6 +23,7 @@ type ProtocolListeners struct {
 	VHost            string // of clients that name none; empty: the default vhost
 	NoAnonymous      bool
 	CertificateLogin bool
+	Origins          string // of web pages, separated by commas; empty: Options.Origins
 }
 
 // MQTT configures MQTT, like the mqtt settings. A limit of 0 selects its default.
@@ -33,7 +34,7 @@ type MQTT struct {
 	RabbitMQTopics   bool          // topic_mapping is "rabbitmq"
 	SystemInterval   time.Duration // negative for no $SYS topics
 
-	MaxSessions, MaxSubscriptions, MaxRetainedBytes, Prefetch int
+	MaxSessions, MaxSubscriptions, MaxRetainedBytes, MaxRetainedMessages, Prefetch int
 }
 
 var mqttStompSettings = slices.Concat(
@@ -79,6 +80,11 @@ var mqttSettings = []Setting{
 		apply: field(func(c *Config) *int { return &c.Options.MQTT.MaxRetainedBytes }, sizeWithin(1<<10, 64<<30)),
 	},
 	{
+		Flag: "mqtt-max-retained-messages", Section: "mqtt", Key: "max_retained_messages", Default: "0", Arg: "count", kind: count,
+		Help:  "maximum number of retained messages per vhost; 0 limits them only by size",
+		apply: field(func(c *Config) *int { return &c.Options.MQTT.MaxRetainedMessages }, countWithin(0, math.MaxInt32)),
+	},
+	{
 		Flag: "mqtt-prefetch", Section: "mqtt", Key: "prefetch", Default: "128", Arg: "count", kind: count,
 		Help:  "maximum number of unacknowledged messages per client",
 		apply: field(func(c *Config) *int { return &c.Options.MQTT.Prefetch }, countWithin(1, math.MaxUint16)),
@@ -111,12 +117,12 @@ func (l *ProtocolListeners) addresses() [4]*string {
 	return [4]*string{&l.TCP, &l.TLS, &l.WebSocket, &l.WebSocketTLS}
 }
 
-func listenerSettings(name string, of func(*Config) *ProtocolListeners) (list []Setting) {
+func listenerSettings(name string, of func(*Config) *ProtocolListeners) (all []Setting) {
 	title := strings.ToUpper(name)
 	for i, flag := range transportFlags(name) {
-		list = append(list, optionalListener(flag, listeners.Named(flag).Title, func(c *Config) *string { return of(c).addresses()[i] }))
+		all = append(all, optionalListener(flag, listeners.Named(flag).Title, func(c *Config) *string { return of(c).addresses()[i] }))
 	}
-	return append(list, Setting{
+	return append(all, Setting{
 		Flag: name + "-vhost", Section: name, Key: "vhost", Default: "", Arg: "name", kind: text,
 		Help:  "vhost of " + title + " clients that name none; leave empty for the default vhost",
 		apply: field(func(c *Config) *string { return &of(c).VHost }, parseText),
@@ -128,7 +134,23 @@ func listenerSettings(name string, of func(*Config) *ProtocolListeners) (list []
 		Flag: name + "-certificate-login", Section: name, Key: "certificate_login", Default: "false", kind: boolean,
 		Help:  "log " + title + " clients without credentials in with their TLS certificate",
 		apply: field(func(c *Config) *bool { return &of(c).CertificateLogin }, parseBool),
+	}, Setting{
+		Flag: "web-" + name + "-origins", Section: name, Key: "web_origins", Default: "", Arg: "origins", kind: list,
+		Help:  "comma-separated origins allowed to use " + title + " over WebSocket; leave empty for listeners.ws_origins",
+		apply: field(func(c *Config) *string { return &of(c).Origins }, parseOriginList),
 	})
+}
+
+func parseOriginList(text string) (string, error) {
+	origins, err := parseOrigins(text)
+	return strings.Join(origins, ","), err
+}
+
+func (l *ProtocolListeners) origins(o *Options) []string {
+	if l.Origins == "" {
+		return o.Origins
+	}
+	return strings.Split(l.Origins, ",")
 }
 
 // endpointOptions returns the session options of each transport. o has the reloadable ones.
@@ -137,7 +159,7 @@ func (s *Server) endpointOptions(name string, l *ProtocolListeners, o *Options) 
 		all[i] = session.Options{
 			MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout, VHost: cmp.Or(l.VHost, s.opt.DefaultVHost),
 			NoAnonymous: l.NoAnonymous, CertificateLogin: l.CertificateLogin, WebSocket: listeners.Named(flag).WebSocket,
-			Origins: s.opt.Origins, Proxies: s.opt.Proxy.Trusted, Pauses: &s.pauses, Log: s.part(name),
+			Origins: l.origins(&s.opt), Proxies: s.opt.Proxy.Trusted, Pauses: &s.pauses, Log: s.part(name),
 		}
 	}
 	return all
@@ -167,7 +189,8 @@ func (s *Server) openMQTT(in *instance) (err error) {
 	o := &s.opt.MQTT
 	in.mqtt, err = mqtt.Open(in.broker, mqtt.HubOptions{
 		Exchange: o.Exchange, MaxSessionExpiry: o.MaxSessionExpiry, MaxSessions: o.MaxSessions, Prefetch: o.Prefetch,
-		MaxSubscriptions: o.MaxSubscriptions, MaxRetainedBytes: int64(o.MaxRetainedBytes), Log: s.part("mqtt"),
+		MaxSubscriptions: o.MaxSubscriptions, MaxRetainedBytes: int64(o.MaxRetainedBytes),
+		MaxRetainedMessages: o.MaxRetainedMessages, Log: s.part("mqtt"),
 		RabbitMQTopics: o.RabbitMQTopics, SystemInterval: o.SystemInterval, Version: s.opt.Version,
 		MemoryLimit: func() int64 { return s.Resources().MemoryLimit },
 	})

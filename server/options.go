@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -66,9 +67,11 @@ type Options struct {
 	Rules broker.Rules
 	// ClusterName replaces the stored cluster name at every start; "": it is kept.
 	ClusterName string
-	// NoExtensions restricts delays to x-delayed-message exchanges, and policies with delivery-limit
+	// NoExtensions restricts delays to x-delayed-message exchanges, and delayed retry and policies with delivery-limit
 	// to quorum queues, as in RabbitMQ.
 	NoExtensions bool
+	// Compatibility selects the behaviour where RabbitMQ's releases conflict.
+	Compatibility policy.Series
 	// Product is the product name that AMQP clients and the HTTP API see; "": FireMQ.
 	Product string
 
@@ -122,6 +125,7 @@ type Options struct {
 	OnReplay func(read, of, records int64)
 
 	staticShovels map[string]*linkdef.Shovel // of RabbitMQ's configuration, by name
+	linkTLS       linkdef.TLSDefaults        // of RabbitMQ's configuration
 	inContainer   bool                       // the data directory must be on a volume
 
 	fs vfs.FS // of the journal, a seam for tests; nil: the system's

@@ -22,6 +22,12 @@ func TestBothFormatsGiveTheSameSettings(t *testing.T) {
 	for _, c := range []struct{ conf, erlang, want string }{
 		{"default_queue_type = quorum", "{rabbit, [{default_queue_type, rabbit_quorum_queue}]}", "default-queue-type=quorum"},
 		{"vhost_max = 3\ncluster_queue_limit = infinity", "{rabbit, [{vhost_max, 3}, {cluster_queue_limit, infinity}]}", "max-vhosts=3 max-queues=0"},
+		{"max_connections = 2\nmax_channels_per_connection = 20\nchannel_tx_message_max = 3",
+			"{rabbit, [{connection_max, 2}, {channel_max, 20}, {channel_tx_message_max, 3}]}", "max-connections=2 channel-max=20 max-tx-messages=3"},
+		{"mqtt.max_connections = 1\nmqtt.retained_message_store.max_messages = 2",
+			"{rabbitmq_mqtt, [{max_connections, 1}, {retained_message_store_max_messages, 2}]}", "max-mqtt-connections=1 mqtt-max-retained-messages=2"},
+		{"amqp_client.ssl_options.verify = verify_none\namqp_client.ssl_options.versions.1 = tlsv1.3",
+			"{amqp_client, [{ssl_options, [{verify, verify_none}, {versions, ['tlsv1.3']}]}]}", ""},
 		{"frame_max = 128KB", "{rabbit, [{frame_max, 131072}]}", "amqp-frame-max=131072"},
 		{"total_memory_available_override_value = 1GB", `{rabbit, [{total_memory_available_override_value, "1GB"}]}`, "memory-limit=600000000"},
 		{"listeners.tcp = none", "{rabbit, [{tcp_listeners, []}]}", "amqp=off fire=off fire-websocket=strict"},
@@ -47,6 +53,19 @@ func TestBothFormatsGiveTheSameSettings(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestKeysOfRabbitMQ43(t *testing.T) {
+	dir := etc(t, "rabbitmq.conf", `
+web_mqtt.allow_origins.1 = https://a.example
+web_stomp.allow_origins.1 = https://b.example
+stream.max_connections = 4
+quorum_queue.wal_max_size_bytes = 1000
+metadata_store.khepri.snapshot_interval = 1
+listeners.startup_delay = 1
+`, "enabled_plugins", "[rabbitmq_web_mqtt, rabbitmq_web_stomp, rabbitmq_stream].")
+	wantSettings(t, mustResolve(t, Sources{RabbitMQDir: dir}),
+		"web-mqtt-origins=https://a.example web-stomp-origins=https://b.example max-stream-connections=4")
 }
 
 func TestVHostDefaultsInTheErlangFormat(t *testing.T) {

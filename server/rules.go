@@ -26,6 +26,9 @@ var ruleSettings = []Setting{
 	countLimit("exchanges", "exchanges in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxExchanges }),
 	countLimit("channels", "channels on all connections", func(c *Config) *int { return &c.Options.Rules.MaxChannels }),
 	countLimit("consumers", "consumers per channel", func(c *Config) *int { return &c.Options.Rules.MaxConsumers }),
+	countLimit("tx-messages", "messages in a transaction", func(c *Config) *int { return &c.Options.Rules.MaxTxMessages }),
+	countLimit("mqtt-connections", "MQTT connections", func(c *Config) *int { return &c.Options.Rules.MaxMQTTConnections }),
+	countLimit("stream-connections", "stream protocol connections", func(c *Config) *int { return &c.Options.Rules.MaxStreamConnections }),
 	{
 		Flag: "password-pattern", Section: "users", Key: "password_pattern", Default: "", Arg: "pattern", kind: text,
 		Help:  "regular expression that new passwords must match, such as ^.{12,}",
@@ -55,7 +58,7 @@ var ruleSettings = []Setting{
 
 func countLimit(name, what string, at func(*Config) *int) Setting {
 	return Setting{
-		Flag: "max-" + name, Section: "limits", Key: name, Default: "0", Arg: "count", kind: count,
+		Flag: "max-" + name, Section: "limits", Key: strings.ReplaceAll(name, "-", "_"), Default: "0", Arg: "count", kind: count,
 		Help: "maximum number of " + what + "; 0 for no limit", apply: field(at, countWithin(0, 1<<31-1)),
 	}
 }

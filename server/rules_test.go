@@ -9,6 +9,8 @@ func init() {
 	counts := values("0", "500", sample{"-1", "between 0 and"})
 	maps.Copy(samples, map[string]sampleSet{
 		"max-vhosts": counts, "max-queues": counts, "max-exchanges": counts, "max-channels": counts, "max-consumers": counts,
+		"max-tx-messages": counts, "max-mqtt-connections": counts, "max-stream-connections": counts, "mqtt-max-retained-messages": counts,
+		"web-mqtt-origins": samples["ws-origins"], "web-stomp-origins": samples["ws-origins"],
 		"relaxed-redeclare": boolSamples, "import-if-changed": boolSamples, "lock-operator-policies": boolSamples,
 		"cors-origins": samples["ws-origins"], "password-pattern": patternSamples,
 

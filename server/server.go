@@ -381,6 +381,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 
 func (s *Server) shutdown(ctx context.Context) error {
 	s.control.Lock() // for good: nothing resumes a broker that stops
+	defer s.flushSpans(ctx)
 	s.loop.CloseListeners()
 	if s.member != nil {
 		s.Broker().BeginHandover() // before the links return their messages
@@ -408,7 +409,7 @@ func (s *Server) shutdown(ctx context.Context) error {
 		if s.http != nil {
 			s.http.Wait()
 		}
-		finished <- s.finish(ctx)
+		finished <- s.finish()
 	}()
 	select {
 	case err := <-finished:
@@ -428,8 +429,8 @@ const diskLeast = 2 * time.Second
 
 var errDisk = errors.New("timed out waiting for the disk")
 
-// finish stops what is behind the sessions. ctx bounds how long the last spans are waited for.
-func (s *Server) finish(ctx context.Context) error {
+// finish stops what is behind the sessions.
+func (s *Server) finish() error {
 	var errs []error
 	if s.member != nil {
 		errs = append(errs, s.member.close())
@@ -444,9 +445,6 @@ func (s *Server) finish(ctx context.Context) error {
 		errs = append(errs, in.close())
 	}
 	s.closeBackends()
-	if s.spans != nil {
-		s.spans.Shutdown(ctx)
-	}
 	if s.lock != nil {
 		errs = append(errs, s.lock.Close())
 	}
@@ -466,5 +464,18 @@ func (s *Server) abandon() {
 	if s.http != nil {
 		s.http.Wait()
 	}
-	s.finish(ctx)
+	s.finish()
+	s.flushSpans(ctx)
+}
+
+// flushSpans ends tracing. It follows the wait for the disk, so that a silent collector cannot pass for
+// a hung disk, and it has a limit of its own, so that it cannot delay a restart for long.
+func (s *Server) flushSpans(ctx context.Context) {
+	const limit = 3 * time.Second
+	if s.spans == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	s.spans.Shutdown(ctx)
 }

@@ -38,7 +38,7 @@ func (m *member) syncStandby() {
 	defer m.users.mu.Unlock()
 	f, ok := m.definitions()
 	var document bytes.Buffer
-	if !ok || f.ID == m.users.file || m.Store().Send(f, 0, &document) != nil { // the node logs and repairs damage
+	if !ok || f.ID == m.users.file || f.Amendments > 0 || m.Store().Send(f, 0, &document) != nil { // the node logs and repairs damage
 		return
 	}
 	m.users.file = f.ID

@@ -21,6 +21,7 @@ import (
 	fmq1wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/sessiontest"
@@ -184,6 +185,27 @@ func (c *client) lose() {
 func (c *client) received(text string) bool { return strings.Contains(string(c.Take()), text) }
 
 func (s *scene) message() string { return s.publish(new(table.Properties)) }
+
+func TestUserRestrictedToKafka(t *testing.T) {
+	forEachProtocol(t, func(s *scene) {
+		open := s.dial(s.connect("guest"))
+		s.want("without the tag", 1, 0)
+		stored, _ := s.broker.Users().User("guest")
+		tagged := *stored
+		tagged.Tags = []string{auth.KafkaOnlyTag}
+		must.Get(s.broker.Users().PutUser(tagged))(s)
+		s.broker.UsersChanged("guest")
+		open.wait(0)
+		open.wait(time.Second)                               // the close timeout counts from a tick
+		open.wait(session.DefaultCloseTimeout + time.Second) // the client does not confirm the close
+		s.dial(s.connect("guest") + s.message())
+		if strings.HasSuffix(strings.ToLower(s.Name()), "/kafka") {
+			s.want("with the tag", 2, 1)
+		} else {
+			s.want("with the tag", 0, 0)
+		}
+	})
+}
 
 func TestWrongPassword(t *testing.T) {
 	forEachProtocol(t, func(s *scene) {

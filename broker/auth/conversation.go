@@ -59,6 +59,15 @@ func (x *Conversation) challenge(serverNonce string) {
 	x.Challenge = fmt.Sprintf("r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(x.credential.Salt), x.credential.Iterations)
 }
 
+// Repeat adopts the nonce of an earlier challenge, so that the client's proof of then is valid again
+// unless the password has changed. Use it only for the connection that received that challenge.
+func (x *Conversation) Repeat(challenge string) {
+	nonce, _, _ := strings.Cut(challenge, ",")
+	if serverNonce, ok := strings.CutPrefix(nonce, "r="+x.clientNonce); ok && serverNonce != "" {
+		x.challenge(serverNonce)
+	}
+}
+
 // maxMessage bounds what a Conversation keeps.
 const maxMessage = 4 << 10
 

@@ -21,6 +21,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -36,8 +37,6 @@ const (
 	checkpointFile  = "journal/checkpoint"
 
 	maxFileBytes = 4 << 30
-
-	streamRecordFormat = 5 // the first format whose journal has stream records
 )
 
 // Dir is a data directory. The caller holds its lock.
@@ -122,7 +121,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 			return err
 		}
 		// Recovery is about to remove the evidence.
-		d.recordLosses(damage, log)
+		d.recordLosses(damage, identity, log)
 		return d.keepReplaced(src)
 	}
 	b, rec, err := broker.Open(o)
@@ -137,8 +136,8 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	case err != nil:
 		return nil, rec, fmt.Errorf("recover %s: %w", d.Path, err)
 	}
-	d.recordLosses(rec.Damaged, log)
-	if format >= 2 && src.noCatalog && !src.absent {
+	d.recordLosses(rec.Damaged, identity, log)
+	if format >= dataformat.Catalog && src.noCatalog && !src.absent {
 		src.notices = append(src.notices, catalogFile+" is missing; "+definitionsFile+" is used instead")
 	}
 	if src.absent && rec.Queues > 0 {
@@ -159,7 +158,7 @@ func (d *Dir) configure(o *broker.Options, src *source, format int) {
 	d.format = format
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
 	// keeps older releases out in between.
-	if format < streamRecordFormat {
+	if format < dataformat.StreamRecords {
 		o.UpgradeFormat = d.UpgradeFormat
 	}
 	if o.FS == nil {

@@ -50,7 +50,7 @@ func (d *Dir) readLosses() (losses []Loss, err error) {
 
 // recordLosses adds damage to losses.json. A full disk must not keep the broker from starting, so
 // after an error the losses are reported from memory.
-func (d *Dir) recordLosses(damage []journal.Damage, log *slog.Logger) {
+func (d *Dir) recordLosses(damage []journal.Damage, identity func(*journal.Damage) string, log *slog.Logger) {
 	if len(damage) == 0 {
 		return
 	}

@@ -16,19 +16,14 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/route"
 )
 
 // Format is the version of the data directory's layout, in node.json.
-const Format = 9
-
-// These formats mark the directory of a cluster node.
-const (
-	firstClusterFormat = 3
-	clusterFormat      = 6
-)
+const Format = dataformat.Current
 
 // level is the RabbitMQ version whose definitions format this is.
 const level = broker.RabbitMQVersion
@@ -101,6 +96,9 @@ type queueID struct {
 	VHost string `json:"vhost"`
 	Name  string `json:"name"`
 	ID    uint64 `json:"id"`
+	User  string `json:"user,omitempty"`
+
+	Paused bool `json:"paused,omitempty"`
 }
 
 // Encode writes s to w, an object at a time: there may be many, and what they are encoded with takes memory.
@@ -145,7 +143,7 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	d.value("next_queue_id", s.NextQueueID)
 	o := own{Directory: s.Directory, Position: s.Position, NextQueueID: s.NextQueueID, Queues: make([]queueID, len(s.Queues))}
 	for i, q := range s.Queues {
-		o.Queues[i] = queueID{q.VHost, q.Name, q.ID}
+		o.Queues[i] = queueID{q.VHost, q.Name, q.ID, q.User, q.Paused}
 	}
 	listOf(d, "queues", o.Queues, as)
 	if o.Directory != "" {
@@ -301,7 +299,7 @@ func ReadFormat(fsys vfs.FS, path string) (int, error) {
 	if err := json.Unmarshal(p, &n); err != nil || n.Format < 1 {
 		return 0, fmt.Errorf("%s has no format version: this is not a FireMQ data directory, or the file is damaged; choose another with --data", path)
 	}
-	if n.Format == clusterFormat || n.Format == firstClusterFormat {
+	if n.Format == dataformat.ClusterNode || n.Format == dataformat.LegacyClusterNode {
 		return 0, errors.New("the data directory belongs to a cluster node; start it with its cluster settings")
 	}
 	if n.Format > Format {
@@ -314,12 +312,12 @@ func ReadFormat(fsys vfs.FS, path string) (int, error) {
 // directory.
 func WriteFormat(fsys vfs.FS, path string) error {
 	format := min(Format, vfs.ReadableFormat(fsys))
-	content := fmt.Appendf(nil, "{\"format\": %d}\n", format)
+	content := fmt.Appendf(nil, "{\"format\":%2d}\n", format) // of the same length for all formats
 	err := vfs.WriteFile(fsys, path, content)
 	if !vfs.Full(err) {
 		return err
 	}
-	// A broker must start on a full disk so that consumers can free space. Changing one digit in
+	// A broker must start on a full disk so that consumers can free space. Changing the number in
 	// place is atomic and needs no new block.
 	f, openErr := fsys.OpenWrite(path)
 	if openErr != nil {

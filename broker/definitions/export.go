@@ -10,7 +10,7 @@ import (
 
 // Export returns the broker's definitions without exclusive queues and built-in objects.
 func Export(b *broker.Broker, version, cluster string) api.Definitions {
-	users := b.Users()
+	users, level := b.Users(), b.Compatibility().Version()
 	return api.Definitions{
 		RabbitVersion: level, RabbitMQVersion: level, ProductName: "FireMQ", ProductVersion: version,
 		Format: "cluster", OriginalCluster: cluster, Explanation: "Definitions of cluster '" + cluster + "'",
@@ -30,7 +30,7 @@ func Export(b *broker.Broker, version, cluster string) api.Definitions {
 
 // ExportVHost returns one vhost's definitions. Its queues, exchanges and bindings name no vhost.
 func ExportVHost(b *broker.Broker, version, name string) api.VHostDefinitions {
-	m := exportedMeta(b, name)
+	m, level := exportedMeta(b, name), b.Compatibility().Version()
 	return api.VHostDefinitions{
 		RabbitVersion: level, RabbitMQVersion: level, ProductName: "FireMQ", ProductVersion: version,
 		Format: "single_virtual_host", OriginalVHost: name, Limits: limitsOf(b.VHostLimits(name)),

@@ -37,7 +37,8 @@ func (f *file) queues(s *broker.Snapshot, o *own) error {
 		i, key := -1, [2]string{q.VHost, q.Name}
 		if list := indexes[key]; len(list) > 0 {
 			i, indexes[key] = list[0], list[1:]
-			d.ID, matched[i] = o.Queues[i].ID, true
+			d.ID, d.User, matched[i] = o.Queues[i].ID, o.Queues[i].User, true
+			d.Paused = o.Queues[i].Paused
 		}
 		var err error
 		if d.Args, err = typed.resolve(q.Arguments, i); err != nil {

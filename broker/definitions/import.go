@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
@@ -186,6 +187,11 @@ func (m *importer) vhost(b jsonobject.Object, section string) (string, bool) {
 
 func (m *importer) read(doc jsonobject.Object) {
 	m.native = doc["product_name"] == "FireMQ"
+	version, _ := doc["rabbit_version"].(string)
+	if source, own := policy.SeriesOf(version), m.b.Compatibility(); source > own {
+		m.notes = append(m.notes, fmt.Sprintf("%sthe definitions are from RabbitMQ %s, but this broker follows %s; "+
+			"start it with --rabbitmq-compatibility %[2]s to keep the priorities, delivery limits and consumer timeouts", m.prefix, source, own))
+	}
 	if m.only == "" {
 		m.readUsers(doc)
 		m.section(doc, "vhosts", m.readVHost)
@@ -408,11 +414,12 @@ func (m *importer) readPolicy(b, value jsonobject.Object, operator bool) {
 		if len(unsupported) > 0 {
 			m.warn("%s has unsupported keys (%s): %s; it still overrides policies of lower priority", what, strings.Join(unsupported, ", "), keyConsequences(unsupported))
 		}
-		if !m.native || len(unsupported) > 0 || b["firemq_semantics"] == rabbitMQSemantics {
+		value["firemq_semantics"] = b["firemq_semantics"]
+		if !m.native && b["firemq_semantics"] != fireMQSemantics || len(unsupported) > 0 {
 			value["firemq_semantics"] = rabbitMQSemantics
 		}
 	}
-	p, err := ParsePolicy(name, value, operator)
+	p, err := ParseReplacement(m.b.Policy(vhost, name, operator), name, value, operator)
 	if err != nil {
 		m.fault("%s (%s/%s)", err, vhost, name)
 		return

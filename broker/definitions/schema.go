@@ -16,8 +16,11 @@ import (
 
 // The API, exports and definitions.json share the types of package api and these conversions.
 
-// rabbitMQSemantics is the value of "firemq_semantics"; see policy.FromRabbitMQ.
-const rabbitMQSemantics = "rabbitmq"
+// The values of "firemq_semantics"; see policy.FromRabbitMQ.
+const (
+	rabbitMQSemantics = "rabbitmq"
+	fireMQSemantics   = "firemq"
+)
 
 func convert[S, T any](items []S, f func(S) T) []T {
 	out := make([]T, len(items))

@@ -115,6 +115,12 @@ func ParsePermission(user, vhost string, b jsonobject.Object) (auth.Permission, 
 
 // ParsePolicy checks a policy's definition.
 func ParsePolicy(name string, b jsonobject.Object, operator bool) (*policy.Policy, error) {
+	return ParseReplacement(nil, name, b, operator)
+}
+
+// ParseReplacement is ParsePolicy for a policy that replaces old, which may be nil. It keeps the
+// meaning of old unless it has the field firemq_semantics, which RabbitMQ's tools cannot send.
+func ParseReplacement(old *policy.Policy, name string, b jsonobject.Object, operator bool) (*policy.Policy, error) {
 	if err := b.Require("pattern", "definition"); err != nil {
 		return nil, err
 	}
@@ -131,8 +137,13 @@ func ParsePolicy(name string, b jsonobject.Object, operator bool) (*policy.Polic
 		return nil, err
 	}
 	create := policy.New
-	if b["firemq_semantics"] == rabbitMQSemantics {
+	switch semantics := b["firemq_semantics"]; {
+	case semantics == rabbitMQSemantics:
 		create = policy.FromRabbitMQ
+	case semantics == nil || semantics == "":
+		create = old.Replacement
+	case semantics != fireMQSemantics:
+		return nil, jsonobject.Invalidf("firemq_semantics must be '%s' or '%s'", rabbitMQSemantics, fireMQSemantics)
 	}
 	p, err := create(name, fields[0], fields[1], fields[2], fields[3], operator)
 	if err != nil {

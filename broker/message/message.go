@@ -57,15 +57,39 @@ type Attributes struct {
 	HasHeaders bool
 
 	// Of the Message that these are part of: here is room.
-	keyAt   uint8
-	DueAt   bool // see Delay
-	blindAt uint16
+	keyAt  uint8
+	DueAt  bool // see Delay
+	keyLen uint8
+	flags  uint8
 
 	Expiration int64 // the publisher's time to live in ms; negative when it set none
 	// Delay is how many ms its publisher wants it to wait, or with DueAt the time, Unix ms, until which; 0: not at all.
 	// A message read back has none.
 	Delay int64
 	Taken int64 // Unix ms at which the broker put it into its queues, 0: not yet, or not known
+}
+
+const (
+	explicitPriority = 1 << iota
+	storedWhileDelayed
+)
+
+// NotePriority records whether the publisher has set a priority. Quorum queues rank 0 below none.
+func (a *Attributes) NotePriority(present bool) {
+	if present {
+		a.flags |= explicitPriority
+	}
+}
+
+// HasPriority reports whether the publisher has set a priority.
+func (a *Attributes) HasPriority() bool { return a.Priority|a.flags&explicitPriority != 0 }
+
+// StoreDelayed makes durable queues store the message if it has a Delay, whatever its delivery mode.
+func (a *Attributes) StoreDelayed() { a.flags |= storedWhileDelayed }
+
+// Durable reports whether a durable queue of any type must store the message.
+func (a *Attributes) Durable() bool {
+	return a.Persistent || a.flags&storedWhileDelayed != 0 && a.Delay > 0
 }
 
 // Due is the time, Unix ms, at which a message with a Delay is due that is published now; it is not in the past.
@@ -110,12 +134,12 @@ func NewBlind(a Attributes, exchange, key, blind, props []byte, bodySize int) *M
 	m.Attributes = a
 	m.pos = 0
 	m.keyAt = uint8(len(exchange))
-	m.blindAt = uint16(len(exchange) + len(key))
+	m.keyLen = uint8(len(key))
 	m.propsAt = int32(len(exchange) + len(key) + len(blind))
 	m.bodyAt = m.propsAt + int32(len(props))
 	copy(m.buf.B, exchange)
 	copy(m.buf.B[m.keyAt:], key)
-	copy(m.buf.B[m.blindAt:], blind)
+	copy(m.buf.B[m.blindAt():], blind)
 	copy(m.buf.B[m.propsAt:], props)
 	return m
 }
@@ -139,15 +163,17 @@ func (m *Message) WarmContent() {
 
 // Exchange, Key, Blind, Props and Body alias the message: valid while the caller holds a reference.
 func (m *Message) Exchange() []byte { return m.buf.B[:m.keyAt] }
-func (m *Message) Key() []byte      { return m.buf.B[m.keyAt:m.blindAt] }
-func (m *Message) Blind() []byte    { return m.buf.B[m.blindAt:m.propsAt] }
+func (m *Message) Key() []byte      { return m.buf.B[m.keyAt:m.blindAt()] }
+func (m *Message) Blind() []byte    { return m.buf.B[m.blindAt():m.propsAt] }
 func (m *Message) Props() []byte    { return m.buf.B[m.propsAt:m.bodyAt] }
 func (m *Message) Body() []byte     { return m.buf.B[m.bodyAt:] }
+
+func (m *Message) blindAt() int { return int(m.keyAt) + int(m.keyLen) }
 
 // Bytes is the whole content, exchange to body; Split gives the four inner offsets.
 func (m *Message) Bytes() []byte { return m.buf.B }
 func (m *Message) Split() (key, blind, props, body int) {
-	return int(m.keyAt), int(m.blindAt), int(m.propsAt), int(m.bodyAt)
+	return int(m.keyAt), m.blindAt(), int(m.propsAt), int(m.bodyAt)
 }
 
 // AppendKey adds a key to blind keys: its length, 4 bytes big-endian, and its octets. Part of the

@@ -74,6 +74,14 @@ type Settings struct {
 	// long as the broker's setting says.
 	ConsumerTimeout int64
 
+	// TimeoutSuspends makes that timeout suspend the consumer instead of closing its channel.
+	TimeoutSuspends bool
+	// ShowsFailures gives AMQP 1.0 clients the number of failed deliveries, also without a delivery limit.
+	ShowsFailures bool
+
+	// Retry delays requeued messages.
+	Retry *Retry
+
 	// Dedup is what the queue remembers to know repetitions.
 	Dedup dedup.Config
 
@@ -229,6 +237,7 @@ func (s *Settings) apply(args table.Table) {
 		c.Overflow = s.overflow(*o)
 		s.ownOverflow = true
 	}
+	s.Retry = s.Retry.with(args, "x-")
 	s.dedup = readDedup(func(key string) (table.Value, bool) { return args.Get("x-" + key) })
 	s.Dedup = s.dedup.config()
 	s.DeadLetterExchange = text("x-dead-letter-exchange")

@@ -6,6 +6,15 @@ import (
 	"github.com/firemq/firemq/frames/table"
 )
 
+// These policy keys are defaults for the arguments of the same names. A policy with RabbitMQ's meaning
+// keeps them without effect, as earlier releases did.
+const (
+	retention  = "retention-ms"
+	segmentAge = "segment-ms"
+)
+
+func isRetentionKey(f table.Field) bool { return f.Name == retention || f.Name == segmentAge }
+
 // cleanupArguments are the stream arguments of data format 8. Earlier releases stored them like any
 // unknown argument, so Parse accepts every value, and an invalid one has no effect.
 var cleanupArguments = []argument{

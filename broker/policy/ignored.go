@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/frames/table"
@@ -25,6 +26,7 @@ var alwaysIgnored = map[string]string{
 	"target-group-size":         singleNode,
 	"stream-filter-size-bytes":  "streams store exact filter values",
 	"initial-cluster-size":      singleNode,
+	disconnectedTimeout:         "the consumers of a node that loses its leader are disconnected at once",
 }
 
 // Keys returns the queue arguments and the policy keys that the broker validates.
@@ -40,6 +42,17 @@ func Keys() (queueArguments, policyKeys []string) {
 	return queueArguments, policyKeys
 }
 
+// QueueArguments returns the arguments of all queue types.
+func QueueArguments() (names []string) {
+	for _, a := range slices.Concat(arguments, cleanupArguments) {
+		names = append(names, a.key)
+	}
+	for _, key := range []string{retryType, retryMin, retryMax, retryBackoff, retryJitter, disconnectedTimeout} {
+		names = append(names, "x-"+key)
+	}
+	return names
+}
+
 // Ignored returns "key (reason)" for each key of the policy that has no effect on any object.
 func (p *Policy) Ignored() (list []string) {
 	for _, f := range p.Definition {
@@ -47,6 +60,8 @@ func (p *Policy) Ignored() (list []string) {
 			list = append(list, f.Name+" ("+reason+")")
 		} else if _, ok := ParseAge(f.Value.Str); f.Name == "max-age" && !ok {
 			list = append(list, f.Name+" ("+invalidAge+")")
+		} else if p.rabbitMQ && isRetentionKey(f) {
+			list = append(list, f.Name+" (the policy was imported from RabbitMQ; delete it and set it again)")
 		}
 	}
 	return list
@@ -68,7 +83,9 @@ func (s *Settings) Ignored(args, definition table.Table) (list []string) {
 		case cleanupArgument(f.Name) != nil:
 			add(f.Name, cleanupArgument(f.Name).whyIgnored(s.Type, f.Value, args))
 		case s.Type == Stream && strings.HasPrefix(f.Name, KafkaConfigPrefix): // Kafka clients read it back
-		case argumentOf(f.Name) == nil:
+		case isRetryArgument(f):
+			add(f.Name, s.whyRetryIgnored(key, f.Value))
+		case argumentOf(f.Name) == nil && key != disconnectedTimeout:
 			add(f.Name, "unknown argument")
 		case alwaysIgnored[key] != "":
 			add(f.Name, alwaysIgnored[key])

@@ -8,7 +8,8 @@ import (
 	"github.com/firemq/firemq/frames/table"
 )
 
-// KafkaConfigPrefix begins the arguments that hold a Kafka topic setting only to report it.
+// KafkaConfigPrefix begins the arguments that hold a Kafka topic setting to report it, or to give it
+// precedence over a policy.
 const KafkaConfigPrefix = "x-kafka-config-"
 
 // DefaultTimestampAfter is Kafka's default for message.timestamp.after.max.ms.

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -61,6 +62,8 @@ const (
 	everything = queues | streams | Exchanges
 )
 
+const disconnectedTimeout = "consumer-disconnected-timeout"
+
 var settings = []setting{
 	{"expires", queues | Exchanges, true, atLeast(1), "queue expiry"},
 	{"message-ttl", queues | Exchanges, true, atLeast(0), "message TTL"},
@@ -75,6 +78,13 @@ var settings = []setting{
 	{"max-in-memory-bytes", QuorumQueues | Exchanges, true, atLeast(0), "maximum memory in bytes"},
 	{"target-group-size", QuorumQueues | Exchanges, true, atLeast(1), "target group size"},
 	{"consumer-timeout", queues | Exchanges, false, atLeast(0), "consumer timeout"},
+	{disconnectedTimeout, everything, false, atLeast(0), "consumer disconnected timeout"},
+	{retryType, everything, true, anyValue, ""}, // see checkRetry
+	{retryMin, everything, true, anyValue, ""},
+	{retryMax, everything, true, anyValue, ""},
+	{retryBackoff, everything, true, anyValue, ""},
+	{retryJitter, everything, true, anyValue, ""},
+	{delayedRouting, everything, false, isDelayedRouting, "delayed routing: use on-publish or when-due"},
 	{"message-deduplication", queues | Exchanges, false, isBool, "message deduplication value"},
 	{"cache-size", queues | Exchanges, false, between(1, dedup.MaxSize), "cache size"},
 	{"cache-ttl", queues | Exchanges, false, between(1, MaxTTL), "cache TTL"},
@@ -87,6 +97,8 @@ var settings = []setting{
 	{"max-age", streams | Exchanges, false, isString, "max age"},
 	{"stream-max-segment-size-bytes", streams | Exchanges, false, atLeast(0), "segment size"},
 	{"stream-filter-size-bytes", streams | Exchanges, false, atLeast(0), "filter size"},
+	{retention, streams, false, atLeast(0), "retention time"},
+	{segmentAge, streams, false, atLeast(1), "segment time"},
 	{cleanupPolicy, streams, false, passes(checkCleanupPolicy), "cleanup policy"},
 	{deleteRetention, streams, false, atLeast(0), "tombstone retention"},
 	{minCompactionLag, streams, false, atLeast(0), "minimum compaction lag"},
@@ -137,7 +149,7 @@ func New(name string, patternField, definition, priority, applyTo table.Value, o
 // validated adds the checks that a stored policy need not pass.
 func validated(p *Policy, err error) (*Policy, error) {
 	if err == nil {
-		err = checkFederation(p.Definition)
+		err = cmp.Or(checkFederation(p.Definition), checkRetry(p.Definition))
 	}
 	if err != nil {
 		return nil, err
@@ -176,7 +188,7 @@ func build(name string, patternField, definition, priority, applyTo table.Value,
 	}
 	p.fits = everything
 	for _, f := range p.Definition {
-		if imported && (f.Name == "queue-version" || f.Name == "stream-filter-size-bytes") {
+		if imported && (f.Name == "queue-version" || f.Name == "stream-filter-size-bytes" || isRetentionKey(f)) {
 			p.rabbitMQ = true // there, these keys do not restrict the queue type
 			continue
 		}
@@ -186,7 +198,7 @@ func build(name string, patternField, definition, priority, applyTo table.Value,
 		} else if strings.HasPrefix(f.Name, "ha-") {
 			p.fits &= ClassicQueues | Exchanges
 		}
-		p.rabbitMQ = p.rabbitMQ || imported && (s == nil || f.Name == "delivery-limit")
+		p.rabbitMQ = p.rabbitMQ || imported && (s == nil || f.Name == "delivery-limit" || isRetryKey(f))
 	}
 	return p, nil
 }
@@ -214,7 +226,7 @@ func checkDefinition(v table.Value, operator, allowUnknown bool) string {
 			twice = append(twice, binary(f.Name))
 		}
 		switch s := settingOf(f.Name, operator); {
-		case s == nil:
+		case s == nil || allowUnknown && isRetentionKey(f):
 			unknown = append(unknown, "{"+binary(f.Name)+","+term(f.Value)+"}")
 		case !s.good(f.Value) && complaint == "":
 			complaint = term(f.Value) + " is not a valid " + s.name
@@ -254,7 +266,7 @@ func Match(policies []*Policy, t Target, name string) *Policy {
 }
 
 // Effective merges an operator policy into a policy; either may be nil. Of two numbers the smaller
-// counts, of other values the operator's.
+// counts, except for the shortest retry delay. Of other values the operator's counts.
 func Effective(user, operator *Policy) table.Table {
 	var def table.Table
 	if user != nil {
@@ -267,7 +279,9 @@ func Effective(user, operator *Policy) table.Table {
 			}
 			n, isInt := f.Value.AsInt()
 			if have, ok := def.Get(f.Name); ok && isInt && f.Name != "queue-version" {
-				if m, ok := have.AsInt(); ok && uint64(m) <= uint64(n) { // negative is unlimited
+				m, ok := have.AsInt()
+				lower := uint64(m) <= uint64(n) // negative is unlimited
+				if ok && lower != (f.Name == retryMin) {
 					continue
 				}
 			}
@@ -310,6 +324,7 @@ func (s Settings) With(definition table.Table) Settings {
 	if n, ok := number(definition, "consumer-timeout"); ok {
 		s.ConsumerTimeout = shorter(s.ConsumerTimeout, n)
 	}
+	s.Retry = s.Retry.with(definition, "")
 	s.Dedup = s.dedup.with(readDedup(definition.Get)).config()
 	s.DeadLetterExchange = text("dead-letter-exchange", s.DeadLetterExchange)
 	s.DeadLetterKey = text("dead-letter-routing-key", s.DeadLetterKey)

@@ -2,15 +2,30 @@ package policy
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/firemq/firemq/frames/table"
 )
 
 // FromRabbitMQ is New for a policy that keeps RabbitMQ's meaning. With delivery-limit it does not
-// apply to classic queues. Unknown keys are kept without effect, so that the policy still takes
+// apply to classic queues, and neither does its delayed retry.
+// Unknown keys are kept without effect, so that the policy still takes
 // precedence over policies of lower priority.
 func FromRabbitMQ(name string, pattern, definition, priority, applyTo table.Value, operator bool) (*Policy, error) {
 	return validated(build(name, pattern, definition, priority, applyTo, operator, true))
+}
+
+// Replacement is New for a policy that replaces p, which may be nil. If p has RabbitMQ's meaning, so does
+// the result. It may then keep the unknown keys of p, but not add any.
+func (p *Policy) Replacement(name string, pattern, definition, priority, applyTo table.Value, operator bool) (*Policy, error) {
+	addsUnknown := func(f table.Field) bool {
+		_, had := p.Definition.Get(f.Name)
+		return !had && !Known(f.Name, operator)
+	}
+	if p == nil || !p.rabbitMQ || slices.ContainsFunc(definition.Table, addsUnknown) {
+		return New(name, pattern, definition, priority, applyTo, operator)
+	}
+	return FromRabbitMQ(name, pattern, definition, priority, applyTo, operator)
 }
 
 // Restore is Make for a stored policy. rabbitMQ is the stored result of RabbitMQSemantics.
@@ -56,6 +71,6 @@ func Select(policies []*Policy, t Target, name string, extensions bool) (best *P
 // WithoutExtensions returns a copy of p that has RabbitMQ's meaning on any broker.
 func (p *Policy) WithoutExtensions() *Policy {
 	c := *p
-	c.rabbitMQ = c.rabbitMQ || c.LimitsClassicQueues()
+	c.rabbitMQ = c.rabbitMQ || c.LimitsClassicQueues() || c.RetriesClassicQueues()
 	return &c
 }

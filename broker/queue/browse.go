@@ -30,6 +30,15 @@ func (e *Entry) Place(delayed bool) Place {
 	return Place{Priority: e.Priority, Key: e.rank()}
 }
 
+// PlaceOf is Entry.Place for any queue, including one with strict priorities.
+func (q *Queue) PlaceOf(e *Entry, delayed bool) Place {
+	p := e.Place(delayed)
+	if !delayed && q.ready.levels != nil {
+		p.Priority = uint8(q.ready.levels.of(e))
+	}
+	return p
+}
+
 // browseChunks is how many chunks one call of Browse passes at most, half a million messages.
 const browseChunks = 4096
 
@@ -42,12 +51,16 @@ const browseChunks = 4096
 func (q *Queue) Browse(at *Place, limit int, out *[]Entry) (more bool) {
 	before := len(*out)
 	if at.Delayed {
-		more = q.delays != nil && q.delays.browse(at, limit, out)
+		s := selection{limit: limit, order: compareDue}
+		for d := range q.delays.parts {
+			d.browse(at, limit, &s)
+		}
+		more = s.appendTo(out)
 	} else {
 		more = q.ready.browse(at, limit, out)
 	}
 	if n := len(*out); n > before {
-		*at = (*out)[n-1].Place(at.Delayed)
+		*at = q.PlaceOf(&(*out)[n-1], at.Delayed)
 	}
 	return more
 }
@@ -169,8 +182,7 @@ func (f *fifo) unmark(c *chunk) {
 	}
 }
 
-func (d *delays) browse(at *Place, limit int, out *[]Entry) (more bool) {
-	s := selection{limit: limit, order: compareDue}
+func (d *delays) browse(at *Place, limit int, s *selection) {
 	after := Entry{Due: int64(at.Key), Seq: at.Seq}
 	look := func(entries []Entry) {
 		for i := range entries {
@@ -185,6 +197,7 @@ func (d *delays) browse(at *Place, limit int, out *[]Entry) (more bool) {
 		}
 	}
 	look(d.warm)
+	look(d.cold)
 	look(d.loose)
 	look(d.front)
 	if len(d.blocks) > 0 {
@@ -200,7 +213,6 @@ func (d *delays) browse(at *Place, limit int, out *[]Entry) (more bool) {
 			}
 		}
 	}
-	return s.appendTo(out)
 }
 
 // selection keeps the first limit of the entries that it is given, in an order.
@@ -289,7 +301,7 @@ func (q *Queue) Withdraw(places []Place, out *[]Entry) {
 		q.ready.removed(&(*out)[before+i])
 	}
 	if q.ready.levels != nil && q.transit {
-		q.ready.levels.arrivals.drop((*out)[before:])
+		q.ready.levels.arrivals.drop(q.ready.levels, (*out)[before:])
 	}
 	q.checkNow()
 }

@@ -35,8 +35,8 @@ func (q *Queue) check() error {
 			}
 		}
 	}
-	if q.delays != nil {
-		if err := q.delays.check(q.nextSeq); err != nil {
+	for d := range q.delays.parts {
+		if err := d.check(q.nextSeq); err != nil {
 			return err
 		}
 	}
@@ -82,7 +82,7 @@ func (r *ready) check(anywhere bool, soonest int64) (n int, bytes, resident int6
 			if e.Expiry != 0 && anywhere && (soonest == 0 || e.Expiry < soonest) {
 				return 0, 0, 0, fmt.Errorf("a message expires at %d, the soonest at %d", e.Expiry, soonest)
 			}
-			if int(e.Priority) != p {
+			if r.levels == nil && e.Priority != 0 || r.levels != nil && r.levels.of(e) != p {
 				return 0, 0, 0, fmt.Errorf("priority %d in level %d", e.Priority, p)
 			}
 			if e.rank() <= last {
@@ -91,7 +91,7 @@ func (r *ready) check(anywhere bool, soonest int64) (n int, bytes, resident int6
 			last = e.rank()
 		}
 		n += count
-		if ls := r.levels; ls != nil && ls.weighted && (p == levelHigh && count != ls.high || p == levelReturned && count != ls.returned) {
+		if ls := r.levels; ls != nil && ls.quorum && !ls.strict && (p == levelHigh && count != ls.high || p == levelReturned && count != ls.returned) {
 			return 0, 0, 0, fmt.Errorf("level %d: %d messages, counted %d high and %d returned", p, count, ls.high, ls.returned)
 		}
 		if (count == 0) != l.empty() {
@@ -189,7 +189,7 @@ func (d *delays) check(nextSeq uint64) error {
 	for e := range d.fresh.each {
 		look(e)
 	}
-	for _, h := range [...]dueHeap{d.warm, d.loose} {
+	for _, h := range [...]dueHeap{d.warm, d.cold, d.loose} {
 		for i := range h {
 			look(&h[i])
 			if up := (i - 1) / 2; i > 0 && earlier(&h[i], &h[up]) {
@@ -303,7 +303,7 @@ func (cs *consumers) check(unacked int) error {
 			return fmt.Errorf("consumer is not in its place of the list")
 		}
 		last = c
-		mayTake := c.room > 0 && (!cs.single || c == cs.active && !cs.outranked())
+		mayTake := c.room > 0 && !c.suspended && !cs.halted && (!cs.single || c == cs.active && !cs.outranked())
 		switch c.state {
 		case taking:
 			turns++

@@ -22,10 +22,11 @@ const (
 
 // consumer is the queue's half of a Consumer. Owned by the queue.
 type consumer struct {
-	inflight uint64 // unacked deliveries
-	room     uint64 // deliveries that it may still get: what prefetch or credit leaves
-	state    state
-	rank     *rank
+	inflight  uint64 // unacked deliveries
+	room      uint64 // deliveries that it may still get: what prefetch or credit leaves
+	state     state
+	suspended bool
+	rank      *rank
 
 	ringPrev, ringNext *Consumer // the taking ones of its rank
 	listPrev, listNext *Consumer // all of its rank, in order of registration
@@ -53,6 +54,7 @@ type consumers struct {
 
 	n         int
 	exclusive int
+	halted    bool      // see Queue.Halt
 	single    bool      // x-single-active-consumer; immutable
 	active    *Consumer // single only
 	// preemptive: a consumer of higher priority replaces the single active one. Immutable.
@@ -139,7 +141,7 @@ func (cs *consumers) leave(c *Consumer) {
 
 // admit makes c taking if it is full and nothing holds it back any more.
 func (cs *consumers) admit(c *Consumer) {
-	if c.state != full || c.room == 0 || cs.single && (c != cs.active || cs.outranked()) {
+	if c.state != full || c.room == 0 || c.suspended || cs.halted || cs.single && (c != cs.active || cs.outranked()) {
 		return
 	}
 	c.state = taking
@@ -312,7 +314,7 @@ func (cs *consumers) remove(c *Consumer) {
 func (cs *consumers) failover() {
 	cs.active = nil
 	if len(cs.ranks) > 0 {
-		cs.active = cs.ranks[0].first
+		cs.active = cs.candidate()
 		cs.admit(cs.active)
 	}
 }

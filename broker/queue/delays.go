@@ -21,9 +21,11 @@ type delays struct {
 	n        int
 	bytes    int64
 	resident int64 // the cost of what could be paged out, as in ready
+	latest   int64 // no message is due later
 
-	fresh  fifo    // in order of Seq
+	fresh  fifo    // in order of arrival
 	warm   dueHeap // committed
+	cold   dueHeap // committed retries without their messages, until there are enough for merge
 	loose  dueHeap
 	front  []Entry // what is left of the first block, unpacked into room
 	room   []Entry
@@ -44,7 +46,7 @@ const (
 	dueEntries = 128
 	// pageDelays is how many messages one call pages out at most: each may be a block's work.
 	pageDelays = 256
-	// restoreBatch is how many restored entries are collected, 14 MiB, before they go into blocks.
+	// restoreBatch is how many restored entries are collected, 16 MiB, before they go into blocks.
 	restoreBatch = 1 << 18
 )
 
@@ -57,9 +59,13 @@ func (d *delays) count(e *Entry, by int) {
 	d.n += by
 	d.bytes += int64(by) * int64(e.Size)
 	d.resident += int64(by) * e.cost()
+	d.latest = max(d.latest, e.Due)
+	if d.n == 0 {
+		d.latest = 0
+	}
 }
 
-// push adds a message that was just published.
+// push adds a message that was just published or requeued.
 func (d *delays) push(e *Entry) {
 	d.count(e, 1)
 	if e.Journaled {
@@ -77,8 +83,16 @@ func (d *delays) settles(committed uint64) bool {
 // settle takes at most limit committed messages out of fresh.
 func (d *delays) settle(committed uint64, limit int) {
 	for ; limit > 0 && d.settles(committed); limit-- {
-		d.warm.push(d.fresh.front())
+		if e := d.fresh.front(); e.Msg == nil {
+			d.cold.push(e)
+		} else {
+			d.warm.push(e)
+		}
 		d.fresh.pop()
+	}
+	if len(d.cold) >= pageDelays {
+		d.merge(d.cold)
+		d.cold = nil
 	}
 }
 
@@ -95,11 +109,10 @@ func (d *delays) next() *Entry {
 	if len(d.front) > 0 {
 		e = &d.front[0]
 	}
-	if len(d.warm) > 0 && (e == nil || earlier(&d.warm[0], e)) {
-		e = &d.warm[0]
-	}
-	if len(d.loose) > 0 && (e == nil || earlier(&d.loose[0], e)) {
-		e = &d.loose[0]
+	for _, h := range [...]dueHeap{d.warm, d.cold, d.loose} {
+		if len(h) > 0 && (e == nil || earlier(&h[0], e)) {
+			e = &h[0]
+		}
 	}
 	return e
 }
@@ -111,6 +124,8 @@ func (d *delays) pop() {
 	switch {
 	case len(d.warm) > 0 && e == &d.warm[0]:
 		d.warm.pop()
+	case len(d.cold) > 0 && e == &d.cold[0]:
+		d.cold.pop()
 	case len(d.loose) > 0 && e == &d.loose[0]:
 		d.loose.pop()
 	default:
@@ -246,7 +261,7 @@ func (d *delays) take(limit int, out *[]Entry) (n int) {
 // match is Queue.Find for delayed messages.
 func (d *delays) match(moves []Move, relocate bool) {
 	d.fresh.find(moves, relocate)
-	for _, entries := range [...][]Entry{d.warm, d.front} {
+	for _, entries := range [...][]Entry{d.warm, d.cold, d.front} {
 		for i := range entries {
 			Match(moves, &entries[i], relocate)
 		}
@@ -272,7 +287,7 @@ func (d *delays) match(moves []Move, relocate bool) {
 		changed := false
 		for _, i := range delayed[:n] {
 			if e, ok := slices.BinarySearchFunc(entries, *key(i), compareDue); ok && entries[e].Pos == moves[i].From {
-				moves[i].Found, changed = true, relocate
+				moves[i].Found, moves[i].State, changed = true, entries[e].State(), relocate
 				if relocate {
 					entries[e].Pos = moves[i].To
 				}
@@ -287,7 +302,7 @@ func (d *delays) match(moves []Move, relocate bool) {
 
 // memory is how many bytes the places of the messages take.
 func (d *delays) memory() int64 {
-	n := d.fresh.memory + int64(cap(d.warm)+cap(d.loose)+cap(d.room))*int64(unsafe.Sizeof(Entry{}))
+	n := d.fresh.memory + int64(cap(d.warm)+cap(d.cold)+cap(d.loose)+cap(d.room))*int64(unsafe.Sizeof(Entry{}))
 	for _, b := range d.blocks {
 		n += int64(unsafe.Sizeof(b)) + int64(unsafe.Sizeof(*b)) + int64(cap(b.packed))
 	}
@@ -299,7 +314,7 @@ func (d *delays) pieces(yield func(Piece) bool) bool {
 	if !d.fresh.pieces(yield) {
 		return false
 	}
-	for _, entries := range [...][]Entry{d.warm, d.front} {
+	for _, entries := range [...][]Entry{d.warm, d.cold, d.front} {
 		if len(entries) > 0 && !yield(Piece{Entries: entries}) {
 			return false
 		}

@@ -143,7 +143,7 @@ func TestRestoreDelayed(t *testing.T) {
 		}
 		q.Ack(nil, &e)
 	}
-	if q.delays.room != nil || q.delays.blocks != nil || q.Delayed() != 0 || q.Len() != 0 {
+	if q.delays[published].room != nil || q.delays[published].blocks != nil || q.Delayed() != 0 || q.Len() != 0 {
 		t.Fatal("the memory of what was delayed is kept")
 	}
 }

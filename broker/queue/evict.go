@@ -6,7 +6,11 @@ import "slices"
 // visit may page the entry out: it then takes over Msg, sets it to nil, and makes the entry
 // Journaled at a committed Pos. Runs of entries that earlier calls paged out are not walked again.
 func (q *Queue) Evict(visit func(*Entry) bool) {
-	_ = q.delays.evict(visit) && q.retained.evict(visit) && q.ready.evict(visit)
+	more := true
+	for d := range q.delays.parts {
+		more = more && d.evict(visit)
+	}
+	_ = more && q.retained.evict(visit) && q.ready.evict(visit)
 	q.checkNow()
 }
 
@@ -89,9 +93,6 @@ func (c *cursor) passed(e *Entry) bool {
 }
 
 func (d *delays) evict(visit func(*Entry) bool) bool {
-	if d == nil {
-		return true
-	}
 	more := true
 	var paged []Entry
 	for _, h := range [...]*dueHeap{&d.loose, &d.warm} {

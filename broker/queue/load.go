@@ -31,7 +31,7 @@ func (q *Queue) Upcoming() iter.Seq[*Entry] {
 		}
 		l := &q.ready.plain
 		if q.ready.levels != nil {
-			l = q.ready.levels.all[q.head().Priority]
+			l = q.ready.levels.all[q.ready.levels.of(q.head())]
 		}
 		if len(l.back) > 0 {
 			l.back.ascend(yield)

@@ -7,20 +7,21 @@ import (
 )
 
 // A block is a run of journaled entries without their messages, in a form that a long backlog can
-// afford: a byte or two for each instead of 56, and no pointers for the garbage collector to follow.
+// afford: a byte or two for each instead of 64, and no pointers for the garbage collector to follow.
 // Blocks are also what a checkpoint holds: the format is part of the disk format (spec/storage.md).
 //
 //	uvarint  number of entries
 //	uvarint  first Seq, in the block's order
 //	uvarint  first Pos
 //	for each entry, the first one too:
-//	  byte     which of the fields below follow (bits 0 to 4); 0 stands for "as the one before"
+//	  byte     which of the fields below follow (bits 0 to 5); 0 stands for "as the one before"
 //	           and is followed by a uvarint, how many more entries are so too
 //	  uvarint  bit 0: Seq's distance from the entry before; without it 1 (the first one: 0)
 //	  varint   bit 1: growth of Pos beyond what was guessed
 //	  uvarint  bit 2: Size; without it as before
 //	  varint   bit 3: Expiry's distance from the entry before; without it 0
 //	  uvarint  bit 4: Death<<26 | Transient<<25 | Deliveries<<9 | Priority<<1 | Redelivered; without it as before
+//	  uvarint  bit 5: Uncounted<<23 | Returns<<7 | Grade<<1 | Retried; without it as before (format 10)
 //
 // Records of one queue follow each other more often than not, so the guess is that Pos grows by
 // the size of the entry before and by what it grew beyond that last time.
@@ -34,6 +35,7 @@ const (
 	hasSize
 	hasExpiry
 	hasFlags
+	hasExtension
 	allFields = 1<<iota - 1
 )
 
@@ -99,6 +101,7 @@ func AppendBlock(dst []byte, entries []Entry) []byte {
 	dst = binary.AppendUvarint(dst, p.seq+1)
 	dst = binary.AppendUvarint(dst, p.pos)
 	same := uint64(0) // entries since the last tag that are as the one before
+	extension := uint64(0)
 	flush := func() {
 		if same > 0 {
 			dst = append(dst, 0)
@@ -129,6 +132,10 @@ func AppendBlock(dst []byte, entries []Entry) []byte {
 		if flags != p.flags {
 			tag |= hasFlags
 		}
+		if x := e.extension(); x != extension {
+			tag |= hasExtension
+			extension = x
+		}
 		if tag == 0 {
 			same++
 		} else {
@@ -148,6 +155,9 @@ func AppendBlock(dst []byte, entries []Entry) []byte {
 			}
 			if tag&hasFlags != 0 {
 				dst = binary.AppendUvarint(dst, flags)
+			}
+			if tag&hasExtension != 0 {
+				dst = binary.AppendUvarint(dst, extension)
 			}
 		}
 		p.step(e.Seq, pos, size, e.Expiry, flags)
@@ -175,7 +185,7 @@ func DecodeBlock(dst []Entry, src []byte) (entries []Entry, rest []byte, err err
 	}
 	first, at := r.uvarint(), r.uvarint()
 	p := newPacker(first, at)
-	same := uint64(0)
+	var same, extension uint64
 	for i := range n {
 		seq, pos, size, expiry, flags := p.seq+1, p.pos+p.size+p.beyond, p.size, p.expiry, p.flags
 		if i == 0 {
@@ -207,6 +217,9 @@ func DecodeBlock(dst []Entry, src []byte) (entries []Entry, rest []byte, err err
 				if tag&hasFlags != 0 {
 					flags = r.uvarint()
 				}
+				if tag&hasExtension != 0 {
+					extension = r.uvarint()
+				}
 			}
 			if r.bad || bits.Len64(size) > 32 || flags>>deathShift > uint64(Reasons) || i > 0 && seq <= p.seq {
 				return dst, src, ErrBlock
@@ -218,6 +231,9 @@ func DecodeBlock(dst []Entry, src []byte) (entries []Entry, rest []byte, err err
 		e.Seq, e.Pos, e.Expiry, e.Size = seq, pos, expiry, uint32(size)
 		e.Deliveries, e.Priority, e.Death = uint16(flags>>9), uint8(flags>>1), uint8(flags>>deathShift)
 		e.Redelivered, e.Journaled, e.Transient = flags&1 == 1, true, flags>>flagBits&1 == 1
+		if extension != 0 && !e.setExtension(extension) {
+			return dst, src, ErrBlock
+		}
 		p.step(seq, pos, size, expiry, flags)
 	}
 	return dst, r.src, nil

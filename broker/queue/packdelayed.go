@@ -14,7 +14,7 @@ import (
 //	uvarint  Pos of the first one
 //	uvarint  Due of the first one
 //	for each run of up to 256 entries that have the same fields:
-//	  byte     which fields follow for each (bits 0 to 6); without one it is as guessed
+//	  byte     which fields follow for each (bits 0 to 7); without one it is as guessed
 //	  byte     number of entries - 1
 //	for each entry of the run:
 //	  varint   bit 0: Seq's distance from the one behind the entry before
@@ -25,6 +25,8 @@ import (
 //	  uvarint  bit 5: Death<<26 | Transient<<25 | Deliveries<<9 | Priority<<1 | Redelivered; without it as before
 //	  uvarint  bit 6: Lag; without it the rank is the one behind the entry before, if that had a Lag,
 //	           else there is none
+//	  uvarint  bit 7: the extension, as in the first form. A Retried entry can expire before it is due, so
+//	           its Expiry-Due is zigzag-encoded.
 //
 // In order of due time Seq goes up and down, and Pos with it: the guess is that Pos changes with each
 // Seq by as much as it did on average from the entry before the last to the last. Where messages
@@ -40,7 +42,7 @@ const (
 	dTTL
 	dFlags
 	dLag
-	dAll = 1<<iota - 1
+	dExtension
 )
 
 // delayedPacker is what both directions know when they come to an entry.
@@ -83,7 +85,20 @@ func (e *Entry) ttl() uint64 {
 	if e.Expiry == 0 {
 		return 0
 	}
-	return uint64(e.Expiry-e.Due) + 1
+	d := e.Expiry - e.Due
+	if e.Retried {
+		d = d<<1 ^ d>>63
+	}
+	return uint64(d) + 1
+}
+
+// setTTL is the inverse of ttl for an entry that expires.
+func (e *Entry) setTTL(ttl uint64) {
+	d := ttl - 1
+	if e.Retried {
+		d = d>>1 ^ -(d & 1)
+	}
+	e.Expiry = e.Due + int64(d)
 }
 
 func appendDelayed(dst []byte, entries []Entry) []byte {
@@ -93,6 +108,7 @@ func appendDelayed(dst []byte, entries []Entry) []byte {
 	dst = binary.AppendUvarint(dst, p.pos)
 	dst = binary.AppendUvarint(dst, uint64(p.due))
 	run := -1 // where the run begins in dst
+	extension := uint64(0)
 	for i := range entries {
 		e := &entries[i]
 		pos, size, ttl, flags, lag := e.Position(), uint64(e.Size), e.ttl(), e.flags(), uint64(e.Lag)
@@ -118,6 +134,10 @@ func appendDelayed(dst []byte, entries []Entry) []byte {
 		}
 		if lag != guessLag {
 			tag |= dLag
+		}
+		if x := e.extension(); x != extension {
+			tag |= dExtension
+			extension = x
 		}
 		if run >= 0 && dst[run] == tag && dst[run+1] < math.MaxUint8 {
 			dst[run+1]++
@@ -146,6 +166,9 @@ func appendDelayed(dst []byte, entries []Entry) []byte {
 		if tag&dLag != 0 {
 			dst = binary.AppendUvarint(dst, lag)
 		}
+		if tag&dExtension != 0 {
+			dst = binary.AppendUvarint(dst, extension)
+		}
 		p.step(i == 0, e.Seq, pos, size, e.Due, ttl, flags, lag)
 	}
 	return dst
@@ -160,10 +183,11 @@ func decodeDelayed(dst []Entry, src []byte, r *reader, n uint64) (entries []Entr
 	p := newDelayedPacker(first, at, int64(due0))
 	delayed := false                // as one of them is, at least
 	tag, left := byte(0), uint64(0) // of the run
+	extension := uint64(0)
 	for i := range n {
 		if left == 0 {
 			tag, left = r.byte(), uint64(r.byte())+1
-			r.bad = r.bad || tag > dAll || left > n-i
+			r.bad = r.bad || left > n-i
 		}
 		left--
 		seq, size, due, ttl, flags := p.seq+1, p.size, p.due, p.ttl, p.flags
@@ -189,6 +213,9 @@ func decodeDelayed(dst []Entry, src []byte, r *reader, n uint64) (entries []Entr
 		if tag&dLag != 0 {
 			lag = r.uvarint()
 		}
+		if tag&dExtension != 0 {
+			extension = r.uvarint()
+		}
 		if r.bad || bits.Len64(size) > 32 || flags>>deathShift > uint64(Reasons) || bits.Len64(lag) > 32 {
 			return dst, src, ErrBlock
 		}
@@ -197,8 +224,11 @@ func decodeDelayed(dst []Entry, src []byte, r *reader, n uint64) (entries []Entr
 			Priority: uint8(flags >> 1), Redelivered: flags&1 == 1, Journaled: true, Transient: flags>>flagBits&1 == 1,
 			Death: uint8(flags >> deathShift),
 		}
+		if !e.setExtension(extension) {
+			return dst, src, ErrBlock
+		}
 		if ttl != 0 {
-			e.Expiry = due + int64(ttl-1)
+			e.setTTL(ttl)
 		}
 		delayed = delayed || due != 0 || lag != 0
 		dst = append(dst, e)

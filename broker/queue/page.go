@@ -191,15 +191,15 @@ func (c *chunk) unpackTo(to []Entry) []Entry {
 // pieces. It belongs to the owner alone, who needs no lock for it.
 type Backlog struct {
 	ready    ready
-	delays   *delays // nil for none
-	retained *ready  // nil for none
+	delays   *schedule // nil for none
+	retained *ready    // nil for none
 }
 
 // Len is the number of messages left in it.
 func (b *Backlog) Len() int {
 	n := b.ready.n
-	if b.delays != nil {
-		n += b.delays.n
+	for d := range b.delays.parts {
+		n += d.n
 	}
 	if b.retained != nil {
 		n += b.retained.n
@@ -215,8 +215,8 @@ func (b *Backlog) Take(limit int, out *[]Entry) {
 			r.pop()
 		}
 	}
-	if b.delays != nil {
-		b.delays.take(limit, out)
+	for d := range b.delays.parts {
+		limit -= d.take(limit, out)
 	}
 }
 
@@ -226,7 +226,7 @@ func (r *ready) detach() ready {
 	*r = ready{}
 	if all.levels != nil {
 		r.levels = newLevels(len(all.levels.all))
-		r.levels.weighted = all.levels.weighted
+		r.levels.quorum, r.levels.strict = all.levels.quorum, all.levels.strict
 	}
 	return all
 }
@@ -236,7 +236,7 @@ type Move struct {
 	Seq   uint64
 	From  uint64 // position; a Seq may be there twice, with different ones
 	To    uint64
-	Due   int64 // 0 for a message that had no delay
+	Due   int64 // Entry.Due, by which delayed and formerly delayed messages are found
 	Found bool
 	State State // of the entry that was found
 }
@@ -260,8 +260,8 @@ func (q *Queue) Find(moves []Move, relocate bool) {
 		}
 		q.retained.plain.ripe.findRipe(moves, relocate)
 	}
-	if q.delays != nil {
-		q.delays.match(moves, relocate)
+	for d := range q.delays.parts {
+		d.match(moves, relocate)
 	}
 	q.checkNow()
 }
@@ -386,8 +386,10 @@ func (q *Queue) Pieces() iter.Seq[Piece] {
 		if q.retained != nil && !q.retained.plain.pieces(yield) {
 			return
 		}
-		if q.delays != nil {
-			q.delays.pieces(yield)
+		for d := range q.delays.parts {
+			if !d.pieces(yield) {
+				return
+			}
 		}
 	}
 }

@@ -29,9 +29,11 @@
 // everything that is ready, those due in order of due time, then of publishing. It stays delayed
 // while its record is not committed.
 //
+// A requeue can have a delay too. Such a retry returns to the head when it is due.
+//
 // # Memory
 //
-// A queue takes memory for what it holds only: 56 bytes for an entry beside its message. PageOut
+// A queue takes memory for what it holds only: 64 bytes for an entry beside its message. PageOut
 // leaves journaled messages to the journal, and their entries then take 1 to 8 bytes, or up to 12
 // where delays are mixed.
 //
@@ -80,7 +82,11 @@ type Config struct {
 	// RabbitMQ's quorum queues.
 	OfferFirst bool
 	// Quorum selects the priorities, requeue order and consumer takeover of quorum queues.
-	Quorum        bool
+	Quorum bool
+	// StrictPriorities gives a quorum queue one level for each priority, as in RabbitMQ 4.3.
+	StrictPriorities bool
+	// FreeReturns keeps requeues that are not failures from counting toward the delivery limit.
+	FreeReturns   bool
 	DeliveryLimit int64 // redeliveries until a message is dead-lettered, None: no limit
 	Expires       int64 // ms of disuse until the queue is deleted, None: never; the owner acts on it
 }
@@ -98,12 +104,17 @@ type Entry struct {
 	Due         int64            // Unix ms before which it is not ready, 0: it has no delay
 	Lag         uint32           // once it was due: by how much it goes behind its Seq (see rank)
 	Size        uint32           // body bytes
-	Deliveries  uint16           // times it came back by Requeue; stays at its maximum
+	Deliveries  uint16           // requeues that count toward a delivery limit; stays at its maximum
 	Priority    uint8            // already capped to MaxPriority
 	Redelivered bool
 	Journaled   bool  // it is in the journal for this queue: handed out only once committed
 	Transient   bool  // Journaled, for want of memory: it is not there after a restart
 	Death       uint8 // of a retained dead letter: its Reason plus 1; otherwise 0
+
+	Retried   bool   // a requeue was delayed, so Due is no longer that of the journal record
+	Uncounted uint32 // requeues that Deliveries omits
+	Returns   uint16 // the part of Deliveries that were not failures
+	Grade     uint8  // in a quorum queue, the publisher's priority plus 1; 0 for the default
 }
 
 // rank is a message's place among the ready ones of its priority, lowest first: its Seq, or where
@@ -213,8 +224,8 @@ type Queue struct {
 	nextSeq      uint64
 	unacked      int
 	unackedBytes int64
-	delays       *delays // nil while there never was one
-	retains      bool    // retained is not nil; kept here so that the hot path need not load it
+	delays       *schedule // nil while there never was one
+	retains      bool      // retained is not nil; kept here so that the hot path need not load it
 	closed       bool
 	paused       bool // see Pause
 	// transit: every ready message was published while a consumer was ready to take it and
@@ -223,6 +234,7 @@ type Queue struct {
 	// stranded: a message died because consumers had room only for those in transit before it. Once these are
 	// handed out, the consumers have lost a turn to it.
 	stranded bool
+	retried  bool // see HasRetried
 	cfg      Config
 	ready    ready
 
@@ -254,8 +266,7 @@ func (q *Queue) Init(cfg Config) {
 		cfg.MaxPriority = min(max(cfg.MaxPriority, 0), math.MaxUint8)
 		q.ready.levels = newLevels(cfg.MaxPriority + 1)
 	} else if cfg.Quorum {
-		q.ready.levels = newLevels(quorumLevels)
-		q.ready.levels.weighted = true
+		q.ready.levels = newQuorumLevels(cfg.StrictPriorities)
 		q.consumers.preemptive = cfg.SingleActive
 	}
 	q.configure(cfg)
@@ -302,10 +313,10 @@ func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effe
 	}
 	transit := e.Due == 0 && q.arrives()
 	// Field by field: a literal would be made apart and copied.
-	e.Msg, e.Size, e.Journaled, e.Transient = m, uint32(size), journaled, journaled && !m.Persistent && !q.cfg.Quorum
+	e.Msg, e.Size, e.Journaled, e.Transient = m, uint32(size), journaled, journaled && !m.Durable() && !q.cfg.Quorum
 	e.Expiry = q.expiry(m, from)
-	if m.Priority != 0 {
-		e.Priority = q.Level(m.Priority)
+	if m.HasPriority() {
+		q.Prioritize(&e, &m.Attributes)
 	}
 	if q.cfg.Overflow != DropHead && q.refuses(int64(size), transit) {
 		var fits bool
@@ -322,7 +333,7 @@ func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effe
 	e.Seq = q.nextSeq
 	q.nextSeq++
 	if e.Due != 0 {
-		q.delay().push(&e)
+		q.delay()[published].push(&e)
 		q.checkNow()
 		return e, true
 	}
@@ -443,7 +454,7 @@ func (q *Queue) arrive(e *Entry) {
 	if q.ready.n == 0 {
 		q.ready.levels.arrivals.reset()
 	}
-	q.ready.levels.arrivals.push(e.Priority)
+	q.ready.levels.arrivals.push(uint8(q.ready.levels.of(e)))
 }
 
 func (q *Queue) noteBeyond(e *Entry) {
@@ -459,9 +470,9 @@ func (q *Queue) noteBeyond(e *Entry) {
 	}
 }
 
-func (q *Queue) delay() *delays {
+func (q *Queue) delay() *schedule {
 	if q.delays == nil {
-		q.delays = new(delays)
+		q.delays = new(schedule)
 	}
 	return q.delays
 }
@@ -469,12 +480,16 @@ func (q *Queue) delay() *delays {
 // ripen makes at most limit delayed messages ready whose time has come. It says how many.
 func (q *Queue) ripen(now int64, limit int, out *Effects) (n int) {
 	for ; n < limit; n++ {
-		next := q.delays.next()
+		next, in := q.delays.next()
 		if next == nil || next.Due > now {
 			break
 		}
 		e := *next
-		q.delays.pop()
+		in.pop()
+		if e.Retried {
+			q.endRetry(&e, now, out)
+			continue
+		}
 		q.rankLast(&e)
 		if q.transit = q.arrives(); q.transit {
 			if q.strands(&e, now, out) {
@@ -538,13 +553,18 @@ func (q *Queue) refuses(size int64, transit bool) bool {
 	return false
 }
 
-// over says whether the ready messages exceed a limit that drops from the head.
+// over says whether the ready messages and waiting retries exceed a limit that drops from the head.
 func (q *Queue) over() bool {
-	if q.cfg.Overflow != DropHead || q.ready.n == 0 {
+	if q.cfg.MaxLength < 0 && q.cfg.MaxBytes < 0 || q.cfg.Overflow != DropHead || q.ready.n == 0 {
 		return false
 	}
-	return q.cfg.MaxLength >= 0 && int64(q.ready.n) > q.cfg.MaxLength ||
-		q.cfg.MaxBytes >= 0 && q.ready.bytes > q.cfg.MaxBytes
+	return q.exceedsLimits()
+}
+
+func (q *Queue) exceedsLimits() bool {
+	n, bytes := q.Retries()
+	return q.cfg.MaxLength >= 0 && int64(q.ready.n+n) > q.cfg.MaxLength ||
+		q.cfg.MaxBytes >= 0 && q.ready.bytes+bytes > q.cfg.MaxBytes
 }
 
 // trim drops at most limit messages from the head until the queue is within its limits.
@@ -597,6 +617,7 @@ func (q *Queue) Restore(e Entry) {
 		e.Priority = min(e.Priority, uint8(len(q.ready.levels.all)-1))
 	}
 	q.nextSeq = max(q.nextSeq, e.Seq+1)
+	q.retried = q.retried || e.Retried
 	if e.Death == 0 && q.cfg.Quorum && q.cfg.DeliveryLimit != None && int64(e.Deliveries) > q.cfg.DeliveryLimit {
 		e.Death = uint8(DeliveryLimit) + 1 // a crash was its last requeue
 	}
@@ -605,7 +626,11 @@ func (q *Queue) Restore(e Entry) {
 		return
 	}
 	if e.Due != 0 {
-		q.delay().restore(&e)
+		part := published
+		if e.Retried {
+			part = retries
+		}
+		q.delay()[part].restore(&e)
 		return
 	}
 	q.transit = false
@@ -616,8 +641,8 @@ func (q *Queue) Restore(e Entry) {
 
 // Restored ends a recovery.
 func (q *Queue) Restored() {
-	if q.delays != nil {
-		q.delays.restored()
+	for d := range q.delays.parts {
+		d.restored()
 	}
 	q.checkNow()
 }
@@ -636,7 +661,7 @@ func (q *Queue) RestoreBlock(block []byte, first, last uint64, bytes int64) bool
 // RestorePacked is RestoreBlock with a choice: unless redelivered is set, each entry keeps the flag
 // stored in the block. It also accepts a quorum queue whose messages all have normal priority.
 func (q *Queue) RestorePacked(block []byte, first, last uint64, bytes int64, redelivered bool) bool {
-	if q.cfg.MaxPriority != None || q.ready.n == 0 || q.ready.levels != nil && q.ready.levels.used[0]&(1<<levelNormal) == 0 {
+	if q.cfg.MaxPriority != None || q.ready.n == 0 || q.ready.levels != nil && q.ready.levels.used[0]&(1<<q.ready.levels.normal()) == 0 {
 		return false
 	}
 	q.ready.restoreBlock(block, first, bytes, redelivered)
@@ -659,7 +684,7 @@ func waits(e *Entry, committed uint64) bool {
 // Waiting says whether the next message is only held up by the journal, or a delayed one is:
 // Dispatch is worth another call after the next commit.
 func (q *Queue) Waiting(committed uint64) bool {
-	return q.ready.n > 0 && waits(q.head(), committed) || q.delays != nil && !q.delays.fresh.empty()
+	return q.ready.n > 0 && waits(q.head(), committed) || q.delays != nil && q.delays.hasFresh()
 }
 
 // dispatchBytes ends a Dispatch once it has delivered this many body bytes. Receivers see their
@@ -674,8 +699,8 @@ const dispatchBytes = 1 << 20
 // Before that, delayed messages that are due become ready: 1,024 at most, then there is more.
 func (q *Queue) Dispatch(now int64, committed uint64, limit int, out *Effects) (more bool) {
 	if q.delays != nil {
-		q.delays.settle(committed, sweep)
-		more = q.ripen(now, sweep, out) == sweep || q.delays.settles(committed)
+		more = q.delays.settle(committed, sweep)
+		more = q.ripen(now, sweep, out) == sweep || more
 	}
 	return q.dispatch(now, committed, limit, out) || more
 }
@@ -833,68 +858,6 @@ func (q *Queue) settle(c *Consumer, e *Entry) {
 	}
 }
 
-// Requeue puts an unacked entry back to its original position: by Seq within its priority level.
-// It is Redelivered from then on and keeps its Expiry. c as in Ack. The entry dies instead when it
-// came back more often than the delivery limit allows. Requeued ends a run of these.
-func (q *Queue) Requeue(c *Consumer, e Entry, now int64, out *Effects) {
-	q.RequeueAs(c, e, true, now, out)
-}
-
-// RequeueAs is Requeue with its cause: nacked is true if the client rejected the message, and
-// false if its channel closed. It returns the entry's new state.
-func (q *Queue) RequeueAs(c *Consumer, e Entry, nacked bool, now int64, out *Effects) State {
-	if q.closed {
-		panic("BUG: queue: requeue to a closed queue")
-	}
-	q.settle(c, &e)
-	e.Redelivered, e.Priority = true, q.requeueLevel(&e, nacked)
-	if e.Deliveries < math.MaxUint16 {
-		e.Deliveries++
-	}
-	switch {
-	case q.cfg.DeliveryLimit != None && int64(e.Deliveries) > q.cfg.DeliveryLimit:
-		out.Dead = append(out.Dead, Dead{Entry: e, Reason: DeliveryLimit})
-	case q.ready.n > 0 && q.transit:
-		// What is in transit counts as delivered already, so e meets an empty queue.
-		reason, dies := q.doom(&e, now)
-		if q.cfg.OfferFirst {
-			reason, dies = Expired, e.expired(now)
-		}
-		if dies {
-			out.Dead = append(out.Dead, Dead{Entry: e, Reason: reason})
-			break
-		}
-		q.arrive(&e)
-		q.reinsert(&e)
-	default:
-		q.transit = false
-		q.reinsert(&e)
-	}
-	q.checkNow()
-	return e.State()
-}
-
-// Reclaim is RequeueAs for a delivery that the broker itself interrupted, so it is not counted.
-func (q *Queue) Reclaim(c *Consumer, e Entry) {
-	if q.closed {
-		panic("BUG: queue: requeue to a closed queue")
-	}
-	q.settle(c, &e)
-	e.Redelivered, e.Priority = true, q.requeueLevel(&e, false)
-	q.transit = false
-	q.reinsert(&e)
-	q.checkNow()
-}
-
-// Requeued applies DropHead limits to what came back, all of it at once as in RabbitMQ: 1,024 messages at most
-// go, with OfferFirst none before Dispatch. Reject modes do not apply to it.
-func (q *Queue) Requeued(out *Effects) {
-	if !q.transit && !q.cfg.OfferFirst {
-		q.trim(sweep, out)
-	}
-	q.checkNow()
-}
-
 // due says whether the head has expired.
 func (q *Queue) due(now int64) bool {
 	if q.ready.n == 0 || q.transit {
@@ -935,7 +898,7 @@ func (q *Queue) Expire(now int64, out *Effects) {
 func (q *Queue) NextExpiry() int64 {
 	at := q.headExpiry()
 	if q.delays != nil {
-		if e := q.delays.next(); e != nil {
+		if e, _ := q.delays.next(); e != nil {
 			return earliest(at, e.Due)
 		}
 	}
@@ -957,6 +920,7 @@ func (q *Queue) headExpiry() int64 {
 // MaxPriority and SingleActive are fixed at New and keep their value.
 func (q *Queue) Reconfigure(cfg Config, now int64, out *Effects) {
 	cfg.MaxPriority, cfg.SingleActive, cfg.Quorum = q.cfg.MaxPriority, q.cfg.SingleActive, q.cfg.Quorum
+	cfg.StrictPriorities = q.cfg.StrictPriorities
 	if cfg.ExpireAnywhere && !q.cfg.ExpireAnywhere {
 		q.soonest, q.resume = 1, 0 // nobody kept it
 	}
@@ -1033,7 +997,7 @@ func (q *Queue) Wake(c *Consumer) {
 func (q *Queue) Resident() int64 {
 	n := q.ready.resident
 	if q.delays != nil {
-		n += q.delays.resident
+		n += q.delays.resident()
 	}
 	if q.retains {
 		n += q.retained.resident
@@ -1049,8 +1013,8 @@ func (q *Queue) IndexMemory() (n int64) {
 		}
 		n += int64(cap(l.back)) * int64(unsafe.Sizeof(Entry{}))
 	}
-	if q.delays != nil {
-		n += q.delays.memory()
+	for d := range q.delays.parts {
+		n += d.memory()
 	}
 	if q.retained != nil {
 		n += q.retained.plain.ripe.memory
@@ -1089,14 +1053,16 @@ func (q *Queue) Delayed() int {
 	if q.delays == nil {
 		return 0
 	}
-	return q.delays.n
+	n, _ := q.delays.total(published)
+	return n
 }
 
 func (q *Queue) DelayedBytes() int64 {
 	if q.delays == nil {
 		return 0
 	}
-	return q.delays.bytes
+	_, bytes := q.delays.total(published)
+	return bytes
 }
 
 // Unacked is the number of messages delivered or got and not yet settled, UnackedBytes the size

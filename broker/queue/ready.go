@@ -33,7 +33,7 @@ func (r *ready) removed(e *Entry) {
 		r.addPaged(-1, -int64(e.Size))
 	}
 	if r.levels != nil {
-		r.levels.count(int(e.Priority), -1)
+		r.levels.count(e, -1)
 	}
 }
 
@@ -43,10 +43,11 @@ type levels struct {
 	used [4]uint64 // those that hold messages
 	top  int       // the highest of them, while there are messages
 
-	weighted bool  // of a quorum queue; immutable
-	turn     uint8 // position in the cycle of high and normal priority; 0 unless weighted
-
-	high, returned int // lengths of those levels; 0 unless weighted
+	// The next fields are zero unless the queue is a quorum queue.
+	quorum, strict bool             // immutable; see Config.StrictPriorities
+	turn           uint8            // position in the cycle of high and normal priority
+	high, returned int              // entries with those values of Entry.Priority
+	graded         *[Priorities]int // entries with a Grade that were not returned; nil before the first
 
 	arrivals arrivals // the order in which messages in transit leave
 }
@@ -75,7 +76,7 @@ func (r *ready) pop() {
 func (r *ready) take(p int) {
 	l := r.levels.all[p]
 	r.levels.advance(p)
-	r.levels.count(p, -1)
+	r.levels.count(l.head(), -1)
 	if r.takeFrom(l); l.empty() {
 		r.leave(p)
 	}
@@ -131,7 +132,7 @@ func (f *fifo) checkOrder(seq uint64) {
 func (r *ready) restoreBlock(block []byte, first uint64, bytes int64, redelivered bool) {
 	f := &r.plain.fifo
 	if r.levels != nil {
-		f = &r.levels.all[levelNormal].fifo
+		f = &r.levels.all[r.levels.normal()].fifo
 	}
 	f.checkOrder(first)
 	if f.last.packed == nil {
@@ -171,14 +172,26 @@ func (r *ready) enter(e *Entry) *level {
 	if r.levels == nil {
 		return &r.plain
 	}
-	p, ls := int(e.Priority), r.levels
-	if ls.all[p] == nil {
-		ls.all[p] = new(level)
-	}
-	ls.count(p, 1)
+	p, ls := r.levels.of(e), r.levels
+	ls.count(e, 1)
 	ls.used[p/64] |= 1 << (p % 64)
 	if r.n == 1 || p > ls.top {
 		ls.top = p
+	}
+	return ls.level(p)
+}
+
+// levelOf finds or creates the level of an entry.
+func (r *ready) levelOf(e *Entry) *level {
+	if r.levels == nil {
+		return &r.plain
+	}
+	return r.levels.level(r.levels.of(e))
+}
+
+func (ls *levels) level(p int) *level {
+	if ls.all[p] == nil {
+		ls.all[p] = new(level)
 	}
 	return ls.all[p]
 }
@@ -259,7 +272,7 @@ type fifo struct {
 }
 
 const (
-	chunkEntries      = 128 // 7 KiB
+	chunkEntries      = 128 // 8 KiB
 	smallChunkEntries = 8
 )
 
@@ -385,7 +398,7 @@ func (f *fifo) free(c *chunk) {
 type heap []Entry
 
 // heapKeep is the capacity that a heap keeps when it is empty.
-const heapKeep = 64 // 3.5 KiB
+const heapKeep = 64 // 4 KiB
 
 func (h *heap) push(e *Entry) {
 	s := *h
@@ -472,10 +485,10 @@ func (a *arrivals) pop() {
 }
 
 // drop forgets as many of each priority as there are in gone.
-func (a *arrivals) drop(gone []Entry) {
+func (a *arrivals) drop(ls *levels, gone []Entry) {
 	var count [math.MaxUint8 + 1]int
 	for i := range gone {
-		count[gone[i].Priority]++
+		count[ls.of(&gone[i])]++
 	}
 	kept := a.all[:a.at]
 	for _, p := range a.all[a.at:] {

@@ -3,56 +3,6 @@ package queue
 // This file holds the operations that keep a message in its queue after a delivery or
 // dead-lettering attempt has failed.
 
-// State is the part of an entry that changes after the publish and must survive a restart.
-type State struct {
-	Deliveries uint16
-	Priority   uint8
-	Death      uint8
-}
-
-// State returns the entry's current state.
-func (e *Entry) State() State { return State{e.Deliveries, e.Priority, e.Death} }
-
-// Interrupted returns the state of a quorum queue's unacked entry after a crash has requeued it.
-func (e *Entry) Interrupted() State {
-	return State{Deliveries: max(e.Deliveries, e.Deliveries+1), Priority: levelReturned} // saturates
-}
-
-// Returned reports whether an entry of a quorum queue was requeued to the head.
-func (e *Entry) Returned() bool { return e.Priority == levelReturned }
-
-// Changed reports whether the state differs from that of a newly published message.
-func (s State) Changed() bool { return s.Deliveries > 0 || s.Death != 0 }
-
-// Returned reports whether a message of a quorum queue was requeued to the head. After Reclaim, that
-// is its only change.
-func (s State) Returned() bool { return s.Priority == levelReturned }
-
-// Merge returns the newer of two states of one message. States only advance, so the order in which
-// they are merged does not matter.
-func (s State) Merge(o State) State {
-	if o.Death > s.Death || o.Death == s.Death && o.Deliveries > s.Deliveries {
-		return o
-	}
-	// A delivery logs its Interrupted state in advance. A nack that then sends the message to the
-	// normal level has the same count, and is the newer of the two.
-	if o.Death == s.Death && o.Deliveries == s.Deliveries && s.Deliveries > 0 && o.Priority < s.Priority {
-		return o
-	}
-	// Reclaim moves a message to the head without counting a delivery.
-	if !s.Changed() && !o.Changed() && o.Priority > s.Priority {
-		return o
-	}
-	return s
-}
-
-// Apply merges a recovered state into the entry.
-func (e *Entry) Apply(s State) {
-	s = e.State().Merge(s)
-	e.Deliveries, e.Priority, e.Death = s.Deliveries, s.Priority, s.Death
-	e.Redelivered = e.Redelivered || e.Deliveries > 0
-}
-
 // Pause stops or resumes deliveries to consumers. Expiry and Get are not affected.
 func (q *Queue) Pause(paused bool) { q.paused = paused }
 

@@ -25,6 +25,7 @@ func newCluster(t terminal) *cobra.Command {
 		Long: `A cluster replicates all durable state and stays available while a majority of its nodes runs.
 
 The commands status, transfer, add and remove connect to any running node, like "firemq ctl".
+The command await-stop concerns the node that it connects to.
 The commands init and recover work on the data directory of a stopped node.`,
 		Example: `  firemq cluster local
   firemq cluster status
@@ -40,13 +41,14 @@ The commands init and recover work on the data directory of a stopped node.`,
 	for _, c := range []*cobra.Command{
 		x.verb("status", "Show the leader and all nodes; exit with 1 if no leader accepts clients", x.clusterStatus),
 		x.verb("transfer [NODE]", "Move leadership to NODE or to the best follower; all clients reconnect", x.transferLeadership),
+		x.awaitStopVerb(),
 		x.verb("add NAME HOST:PORT", "Add a node by its --node-name and peer address", x.addNode),
 		x.verb("remove NAME", "Remove a node permanently", x.removeNode),
 	} {
 		x.addConnectionFlags(c)
 		root.AddCommand(c)
 	}
-	root.AddCommand(newClusterInit(t), newClusterRecover(t), newClusterLocal(t))
+	root.AddCommand(newClusterInit(t), newClusterRecover(t), newClusterLocal(t), newCheckScaleDown(t))
 	return root
 }
 
@@ -78,9 +80,14 @@ func notServingAdvice(c status.Cluster) string {
 			return "this node has diverged; stop it, move its data directory aside and start it with an empty one"
 		case n.ClaimedBy != "":
 			return "another cluster claims this node; stop the cluster that is obsolete, and restart this node"
+		case n.Damaged > 0:
+			return "a damaged file is being repaired; check this node's log, and start any unreachable node, which may have an intact copy"
 		}
 	}
-	return "start the unreachable nodes, and check their logs and the network"
+	if c.Leader != "" {
+		return "the leader has not started its broker; check the log of node " + printable(c.Leader)
+	}
+	return "start the unreachable nodes, and check their logs and the network; if a majority has lost its data, see firemq cluster recover"
 }
 
 func writeClusterStatus(out io.Writer, c status.Cluster) error {
@@ -129,6 +136,16 @@ func nodeState(n status.Node) string {
 	state := "running"
 	if n.Drained {
 		state = "drained"
+	}
+	if n.Stopping {
+		state += ", stopping"
+	} else if n.AwaitsStop {
+		state += ", waiting to stop"
+	}
+	if n.Copy.TotalBytes > 0 {
+		state += fmt.Sprintf(", copying (%d of %d MiB)", n.Copy.Bytes>>20, n.Copy.TotalBytes>>20)
+	} else if n.Behind() {
+		state += fmt.Sprintf(", catching up (%d MiB)", n.LagBytes>>20)
 	}
 	if n.ClaimedBy != "" {
 		state += ", refusing clients (claimed by " + n.ClaimedBy + "; see its log)"
@@ -230,8 +247,7 @@ const (
 func (x *ctl) changeMembership(method, name string, body any) (retried bool, err error) {
 	for deadline := time.Now().Add(membershipTimeout); ; retried = true {
 		_, err = x.call(method, api.Path("cluster", "nodes", name), body)
-		temporary := hasStatus(err, http.StatusServiceUnavailable) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
-		if !temporary || time.Now().After(deadline) {
+		if !isTemporary(err) || time.Now().After(deadline) {
 			return retried, err
 		}
 		select {
@@ -240,6 +256,11 @@ func (x *ctl) changeMembership(method, name string, body any) (retried bool, err
 		case <-time.After(membershipRetry):
 		}
 	}
+}
+
+// isTemporary reports whether a request may succeed after a leader change has ended.
+func isTemporary(err error) bool {
+	return hasStatus(err, http.StatusServiceUnavailable) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
 func hasStatus(err error, code int) bool {

@@ -328,7 +328,7 @@ func refused(r *apiclient.Refusal, path string) error {
 	case r.WrongPassword():
 		text = wrongPassword
 	case text == "Not management user":
-		text = "the user needs the tag management, policymaker, monitoring or administrator"
+		text = "the user needs the tag management, policymaker, monitoring or administrator, and must not have kafka-only"
 	case text == "Not monitor user":
 		text = "the user needs the tag monitoring or administrator"
 	case text == "Not administrator user":

@@ -93,6 +93,9 @@ func TestCtl(t *testing.T) {
 		{[]string{"move", "spare", "absent", "--all"}, "", "!no queue 'absent'"},
 		{[]string{"delete-queue", "spare"}, "", "queue spare deleted"},
 		{[]string{"get", "orders", "--take"}, "", "hello"},
+		{[]string{"publish", "", "orders", "later", "-H", "x-delay-until=4102444800000"}, "", "published"},
+		{[]string{"browse", "orders", "--state", "delayed"}, "", "2100-01-01T00:00:00Z"},
+		{[]string{"retry-now", "orders"}, "", "queue orders: 0 messages released"},
 		{[]string{"purge", "orders"}, "", "queue orders purged"},
 		{[]string{"list", "queues", "--json"}, "", `"messages":0`},
 		{[]string{"unbind", "events", "orders"}, "", "!binding not found"},
@@ -222,10 +225,26 @@ func TestCtl(t *testing.T) {
 }
 
 // TestCtlTags: a tag that means nothing is set, and said to mean nothing; who has no other is told what is missing.
+func TestCtlSuggestsArguments(t *testing.T) {
+	ctl := ctlFor(t)
+	for command, meant := range map[string]string{
+		"declare-queue a --arg message-ttl=5": "x-message-ttl", "declare-queue b --arg x-mesage-ttl=5": "x-message-ttl",
+		"declare-queue c --arg x-message-ttl=5 --arg owner=me --arg x-queue-type=quorum": "",
+		"declare-exchange d direct --arg x-alternate-exchange=e":                         "alternate-exchange",
+		"declare-super-stream e --arg max-age=1D --arg retension-ms=5":                   "x-retention-ms",
+	} {
+		got := ctl("", strings.Fields(command)...)
+		_, suggested, _ := strings.Cut(strings.TrimSuffix(got.err, "?\n"), "did you mean ")
+		if got.status != exitOK || suggested != meant {
+			t.Errorf("%s: %+v", command, got)
+		}
+	}
+}
+
 func TestCtlTags(t *testing.T) {
 	ctl := ctlFor(t)
 	got := ctl("", "add-user", "app", "secret", "--tags", "management, adminstrator", "--json")
-	if got.status != exitOK || got.err != "warning: the tag adminstrator grants no access; the built-in tags are administrator, monitoring, policymaker, management, impersonator\n" {
+	if got.status != exitOK || got.err != "warning: the tag adminstrator grants no access; the built-in tags are administrator, monitoring, policymaker, management, impersonator, kafka-only\n" {
 		t.Errorf("%+v", got)
 	}
 	if got := ctl("", "memory", "--user", "app", "--pass", "secret"); got.status != exitFailure || !strings.Contains(got.err, "the user needs the tag monitoring or administrator") {

@@ -92,6 +92,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 	var (
 		count, truncate       int
 		state, cursor, offset string
+		recordKey             string
 		p                     pick
 	)
 	// page gets one page; n is how many messages are still wanted.
@@ -180,12 +181,17 @@ func (x *ctl) browseVerbs() []*cobra.Command {
   firemq ctl browse events --offset 2025-01-31T08:00:00Z`
 	search := common(x.verb("search QUEUE", "Search the messages of a queue or stream without consuming them", func(a []string) error {
 		q := p.query(x.c)
+		if x.c.Flags().Changed("record-key") {
+			q.Set("record_key", recordKey)
+			q.Set("use_regex", strconv.FormatBool(p.regex))
+		}
 		if len(q) == 0 {
 			return usagef("specify a filter such as --body, --key or --header: see %s --help", x.c.CommandPath())
 		}
 		return look(a[0], q)
 	}))
 	p.flags(search)
+	search.Flags().StringVar(&recordKey, "record-key", "", "in a stream, match the `key` that Kafka consumers see")
 	unacked := x.verb("unacked QUEUE", "List unacknowledged messages, oldest delivery first", func(a []string) error {
 		p, err := x.call("GET", api.Path("queues", x.vhost, a[0], "unacked")+"?count="+strconv.Itoa(count), nil)
 		if err != nil {
@@ -222,12 +228,20 @@ func age(ms int64) string {
 
 func (x *ctl) browsed(list []api.Browsed) error {
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "SEQUENCE\tAGE\tEXCHANGE\tKEY\tREDELIVERED\tBYTES\tPROPERTIES\tPAYLOAD")
+	times := "AGE"
+	delayed := len(list) > 0 && list[0].DueAt != 0
+	if delayed {
+		times += "\tDUE"
+	}
+	fmt.Fprintln(w, "SEQUENCE\t"+times+"\tEXCHANGE\tKEY\tREDELIVERED\tBYTES\tPROPERTIES\tPAYLOAD")
 	for i := range list {
 		m := &list[i]
 		since := "?"
 		if m.Age != nil {
 			since = age(*m.Age)
+		}
+		if delayed {
+			since += "\t" + time.UnixMilli(m.DueAt).UTC().Format(time.RFC3339)
 		}
 		props := ""
 		if len(m.Properties) > 0 {

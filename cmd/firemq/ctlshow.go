@@ -19,8 +19,12 @@ import (
 // column is one column of a table: its heading, and the path of its field.
 type column struct{ head, field string }
 
-// retainedColumn is shown only if a queue retains dead letters.
-var retainedColumn = column{"RETAINED", "messages_dlx"}
+// These columns are shown only if a row has a count other than zero.
+var (
+	retainedColumn = column{"RETAINED", "messages_dlx"}
+	retryingColumn = column{"RETRYING", "messages_retrying"}
+	heldColumn     = column{"HELD", "messages_delayed"}
+)
 
 // nodeColumn is shown only if the rows have different nodes.
 var nodeColumn = column{"NODE", "node"}
@@ -55,9 +59,12 @@ func (x *ctl) show(p []byte, columns []column) error {
 		showAsStream(row)
 		hideUpstreamCredentials(row)
 	}
-	retains := func(row map[string]any) bool { return cmp.Or(cell(row, retainedColumn.field), "0") != "0" }
-	if !slices.ContainsFunc(rows, retains) {
-		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == retainedColumn })
+	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
+		nonzero := func(row map[string]any) bool { return cmp.Or(cell(row, c.field), "0") != "0" }
+		return slices.Contains([]column{retainedColumn, retryingColumn, heldColumn}, c) && !slices.ContainsFunc(rows, nonzero)
+	})
+	if !slices.ContainsFunc(rows, func(row map[string]any) bool { return row["state"] == "paused" }) {
+		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == pausedColumn })
 	}
 	if !slices.ContainsFunc(rows, isCompacted) {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == compactedColumn })
@@ -139,7 +146,8 @@ var lists = map[string]struct {
 	columns []column
 }{
 	"queues": {"queues", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"READY", "messages_ready"},
-		{"UNACKED", "messages_unacknowledged"}, {"DELAYED", "messages_delayed"}, retainedColumn, {"CONSUMERS", "consumers"}, {"POLICY", "policy"}, {"ARGUMENTS", "arguments"}, storedColumn}},
+		{"UNACKED", "messages_unacknowledged"}, {"DELAYED", "messages_delayed"}, retryingColumn, retainedColumn, {"CONSUMERS", "consumers"}, pausedColumn,
+		{"POLICY", "policy"}, {"ARGUMENTS", "arguments"}, storedColumn}},
 	"streams":           {"queues", true, streamColumns},
 	"stream-consumers":  {"consumers", true, streamConsumerColumns},
 	"stream-publishers": {"stream/publishers", true, streamPublisherColumns},
@@ -148,7 +156,7 @@ var lists = map[string]struct {
 
 	"kafka-transactions": {kafkaTransactionsPath, true, kafkaTransactionColumns},
 	"exchanges": {"exchanges", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"AUTO-DELETE", "auto_delete"},
-		{"INTERNAL", "internal"}, {"ARGUMENTS", "arguments"}}},
+		{"INTERNAL", "internal"}, heldColumn, {"ARGUMENTS", "arguments"}}},
 	"bindings": {"bindings", true, []column{{"SOURCE", "source"}, {"KIND", "destination_type"}, {"DESTINATION", "destination"},
 		{"KEY", "routing_key"}, {"ARGUMENTS", "arguments"}}},
 	"connections": {"connections", false, []column{{"NAME", "name"}, {"USER", "user"}, {"VHOST", "vhost"}, {"PROTOCOL", "protocol"},
@@ -229,6 +237,9 @@ func (x *ctl) showVerbs() []*cobra.Command {
 		list,
 	}
 }
+
+// pausedColumn is shown only if a queue is paused.
+var pausedColumn = column{"DELIVERY", "state"}
 
 // sortQuery returns the query string that makes the API sort a list by a column heading.
 func sortQuery(heading, kind string, columns []column) (string, error) {

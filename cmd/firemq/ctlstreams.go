@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -116,10 +117,12 @@ func (x *ctl) declareSuperStreamVerb() *cobra.Command {
 			return err
 		}
 		// The API takes names without the prefix, and declare-queue takes them with it.
-		args := make(map[string]any)
+		args, prefixed := make(map[string]any), make(map[string]any)
 		for name, value := range given {
-			args[strings.TrimPrefix(name, "x-")] = value
+			name = strings.TrimPrefix(name, "x-")
+			args[name], prefixed["x-"+name] = value, value
 		}
+		x.suggestArguments(prefixed, policy.QueueArguments())
 		body := map[string]any{"arguments": args}
 		if x.c.Flags().Changed("binding-keys") {
 			body["binding-keys"] = keys

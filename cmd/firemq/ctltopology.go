@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -80,6 +81,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		if err != nil {
 			return err
 		}
+		x.suggestArguments(m, policy.QueueArguments())
 		body := map[string]any{"durable": !transient, "auto_delete": autoDelete, "arguments": m}
 		return x.change("PUT", api.Path("queues", x.vhost, a[0]), body, "queue %s declared", printable(a[0]))
 	}))
@@ -91,6 +93,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		if err != nil {
 			return err
 		}
+		x.suggestArguments(m, exchangeArguments)
 		body := map[string]any{"type": a[1], "durable": !transient, "auto_delete": autoDelete, "internal": internal, "arguments": m}
 		return x.change("PUT", api.Path("exchanges", x.vhost, a[0]), body, "exchange %s declared", printable(a[0]))
 	}))
@@ -152,7 +155,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		return errors.New("binding not found: --key and --arg must match an entry of firemq ctl list bindings")
 	}))
 
-	purge := x.verb("purge QUEUE", "Remove all ready messages from a queue", func(a []string) error {
+	purge := x.verb("purge QUEUE", "Remove all ready and delayed messages from a queue", func(a []string) error {
 		_, header, err := x.exchange("DELETE", api.Path("queues", x.vhost, a[0], "contents"), nil)
 		if err != nil {
 			return err
@@ -167,6 +170,26 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 			return x.say("%s: %s removed", result, count(n, "message"))
 		}
 	})
+	retryNow := x.verb("retry-now QUEUE", "End the wait of a queue's delayed retries", func(a []string) error {
+		body, _, err := x.exchange("POST", api.Path("queues", x.vhost, a[0], "retries", "release"), nil)
+		if err != nil {
+			return err
+		}
+		if x.asJSON {
+			return x.raw(body)
+		}
+		var result api.Released
+		if err := api.Decode(body, &result); err != nil {
+			return fmt.Errorf("invalid response from the management API: %w", err)
+		}
+		return x.say("queue %s: %s released", printable(a[0]), count(result.Released, "message"))
+	})
+	pause := x.verb("pause-queue QUEUE", "Stop a queue's deliveries; it still accepts messages", func(a []string) error {
+		return x.change("PUT", api.Path("queues", x.vhost, a[0], "pause"), nil, "queue %s paused", printable(a[0]))
+	})
+	resume := x.verb("resume-queue QUEUE", "Continue the deliveries of a paused queue", func(a []string) error {
+		return x.change("PUT", api.Path("queues", x.vhost, a[0], "resume"), nil, "queue %s resumed", printable(a[0]))
+	})
 	deleteQueue := x.verb("delete-queue QUEUE", "Delete a queue and its messages", func(a []string) error {
 		return x.change("DELETE", api.Path("queues", x.vhost, a[0])+query(), nil, "queue %s deleted", printable(a[0]))
 	})
@@ -176,7 +199,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		return x.change("DELETE", api.Path("exchanges", x.vhost, exchangePath(a[0]))+query(), nil, "exchange %s deleted", printable(a[0]))
 	})
 	deleteExchange.Flags().BoolVar(&ifUnused, "if-unused", false, "delete only if the exchange has no bindings")
-	return []*cobra.Command{declareQueue, declareExchange, bind, unbind, purge, deleteQueue, deleteExchange}
+	return []*cobra.Command{declareQueue, declareExchange, bind, unbind, purge, retryNow, pause, resume, deleteQueue, deleteExchange}
 }
 
 func sameJSON(a, b map[string]any) bool {
@@ -187,18 +210,22 @@ func sameJSON(a, b map[string]any) bool {
 
 func (x *ctl) policyVerbs() []*cobra.Command {
 	var priority int
-	var applyTo string
+	var applyTo, semantics string
 	set := x.verb("set-policy NAME PATTERN DEFINITION", "Set a policy; DEFINITION is a JSON object", func(a []string) error {
 		var def map[string]any
 		if err := api.Decode([]byte(a[2]), &def); err != nil || def == nil {
 			return usagef("the definition %s is not a JSON object", a[2])
 		}
-		return x.change("PUT", api.Path("policies", x.vhost, a[0]), map[string]any{
-			"pattern": a[1], "definition": def, "priority": priority, "apply-to": applyTo,
-		}, "policy %s set", printable(a[0]))
+		body := map[string]any{"pattern": a[1], "definition": def, "priority": priority, "apply-to": applyTo}
+		if semantics != "" {
+			body["firemq_semantics"] = semantics
+		}
+		return x.change("PUT", api.Path("policies", x.vhost, a[0]), body, "policy %s set", printable(a[0]))
 	})
 	set.Flags().IntVar(&priority, "priority", 0, "if several policies match, the highest priority applies")
 	set.Flags().StringVar(&applyTo, "apply-to", "all", "objects that the policy applies to: all, queues or exchanges")
+	set.Flags().StringVar(&semantics, "semantics", "",
+		"rules by which the policy matches queues: rabbitmq or firemq (default: those of the policy that it replaces)")
 	remove := x.verb("delete-policy POLICY", "Delete a policy", func(a []string) error {
 		return x.change("DELETE", api.Path("policies", x.vhost, a[0]), nil, "policy %s deleted", printable(a[0]))
 	})

@@ -42,7 +42,7 @@ func (x *ctl) userVerbs() []*cobra.Command {
 		x.warnOfTags(tags)
 		return x.change("PUT", api.Path("users", a[0]), map[string]any{"password": password, "tags": tags}, "user %s added", printable(a[0]))
 	})
-	addUser.Flags().StringVar(&tags, "tags", "", "comma-separated tags: administrator, monitoring, policymaker, management")
+	addUser.Flags().StringVar(&tags, "tags", "", "comma-separated tags: administrator, monitoring, policymaker, management, kafka-only")
 	changePassword := x.verb("change-password USER [PASSWORD]", "Change a user's password", func(a []string) error {
 		u, err := user(a[0])
 		if err != nil {
@@ -113,7 +113,7 @@ func (x *ctl) warnUnlessTopic(exchange string) {
 }
 
 // knownTags are those that mean something.
-var knownTags = []string{"administrator", "monitoring", "policymaker", "management", "impersonator"}
+var knownTags = []string{"administrator", "monitoring", "policymaker", "management", "impersonator", "kafka-only"}
 
 // warnOfTags says which tags give no rights: any are taken, for programs that look at them.
 func (x *ctl) warnOfTags(tags string) {

@@ -97,6 +97,9 @@ func run(ctx context.Context, t terminal, args []string) int {
 	if errors.Is(err, errLogged) {
 		return exitFailure
 	}
+	if _, ok := errors.AsType[brokerError](err); ok {
+		t.err = impatientWriter{t.err}
+	}
 	if p, ok := errors.AsType[*problems](err); ok {
 		fmt.Fprintln(t.err, p)
 		return exitFailure

@@ -71,6 +71,8 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 		if err != nil && config.LogJSON && log.Enabled(ctx, slog.LevelError) {
 			log.Error("broker failed", "error", oneLine(err))
 			err = errLogged
+		} else if err != nil {
+			err = brokerError{err}
 		}
 	}()
 	logConfiguration(log, config)
@@ -148,6 +150,29 @@ func serve(ctx context.Context, t terminal, config *server.Config, reload func()
 		return fmt.Errorf("shutdown could not flush all data: %w; the next start recovers all confirmed messages", err)
 	}
 	return nil
+}
+
+// brokerError is why a broker has ended.
+type brokerError struct{ error }
+
+func (e brokerError) Unwrap() error { return e.error }
+
+// impatientWriter abandons a write that blocks. A failed broker must exit, so that it is restarted,
+// even if nothing reads its log.
+type impatientWriter struct{ io.Writer }
+
+func (w impatientWriter) Write(p []byte) (int, error) {
+	text, written := string(p), make(chan error, 1)
+	go func() {
+		_, err := io.WriteString(w.Writer, text)
+		written <- err
+	}()
+	select {
+	case err := <-written:
+		return len(p), err
+	case <-time.After(5 * time.Second):
+		return 0, os.ErrDeadlineExceeded
+	}
 }
 
 func logConfiguration(log *server.Log, config *server.Config) {

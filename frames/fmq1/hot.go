@@ -22,10 +22,11 @@ type Publish struct {
 	Headers    []byte // a complete map, nil when absent
 
 	// Found in Props by Decode; AppendTo does not look at them.
-	Priority   uint8
-	Expiration int64  // ms, negative when absent: 0 is a time to live
-	UserID     []byte // empty when absent
-	ReplyTo    []byte // likewise
+	Priority    uint8
+	HasPriority bool
+	Expiration  int64  // ms, negative when absent: 0 is a time to live
+	UserID      []byte // empty when absent
+	ReplyTo     []byte // likewise
 }
 
 // Decode reads a publish. Props and Headers are checked as a whole: what it accepts can be delivered
@@ -79,7 +80,7 @@ func (m *Publish) HasHeaders() bool { return len(m.Headers) > 0 && m.Headers[0] 
 
 // readProps takes the property map and notes what m wants to know of it.
 func (m *Publish) readProps(b []byte) (raw, rest []byte, err error) {
-	m.Priority, m.Expiration, m.UserID, m.ReplyTo = 0, -1, nil, nil
+	m.Priority, m.HasPriority, m.Expiration, m.UserID, m.ReplyTo = 0, false, -1, nil, nil
 	if err = isMap(b); err != nil {
 		return nil, b, err
 	}
@@ -115,6 +116,7 @@ func (m *Publish) readProps(b []byte) (raw, rest []byte, err error) {
 				err = errBig
 			}
 		case "priority":
+			m.HasPriority = true
 			if v, rest, err = readUint(rest); err == nil {
 				if m.Priority = uint8(v); v > 255 {
 					err = syntaxError("field 'priority' is above 255: %d", v)

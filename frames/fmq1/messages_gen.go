@@ -263,58 +263,6 @@ func (z *Bind) Msgsize() (s int) {
 	return
 }
 
-// MarshalMsg implements msgp.Marshaler
-func (z *Cancelled) MarshalMsg(b []byte) (o []byte, err error) {
-	o = msgp.Require(b, z.Msgsize())
-	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
-	_ = zb0001Mask
-	if z.Sub == 0 {
-		zb0001Len--
-		zb0001Mask |= 0x1
-	}
-	if z.Code == 0 {
-		zb0001Len--
-		zb0001Mask |= 0x2
-	}
-	if z.Msg == "" {
-		zb0001Len--
-		zb0001Mask |= 0x4
-	}
-	if z.Requeued == false {
-		zb0001Len--
-		zb0001Mask |= 0x8
-	}
-	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
-
-	// skip if no fields are to be emitted
-	if zb0001Len != 0 {
-		if (zb0001Mask & 0x1) == 0 { // if not omitted
-			// string "sub"
-			o = append(o, 0xa3, 0x73, 0x75, 0x62)
-			o = msgp.AppendUint64(o, z.Sub)
-		}
-		if (zb0001Mask & 0x2) == 0 { // if not omitted
-			// string "code"
-			o = append(o, 0xa4, 0x63, 0x6f, 0x64, 0x65)
-			o = msgp.AppendUint16(o, z.Code)
-		}
-		if (zb0001Mask & 0x4) == 0 { // if not omitted
-			// string "msg"
-			o = append(o, 0xa3, 0x6d, 0x73, 0x67)
-			o = msgp.AppendString(o, z.Msg)
-		}
-		if (zb0001Mask & 0x8) == 0 { // if not omitted
-			// string "requeued"
-			o = append(o, 0xa8, 0x72, 0x65, 0x71, 0x75, 0x65, 0x75, 0x65, 0x64)
-			o = msgp.AppendBool(o, z.Requeued)
-		}
-	}
-	return
-}
-
 // UnmarshalMsg implements msgp.Unmarshaler
 func (z *Cancelled) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
@@ -370,12 +318,6 @@ func (z *Cancelled) UnmarshalMsg(bts []byte) (o []byte, err error) {
 		}
 	}
 	o = bts
-	return
-}
-
-// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Cancelled) Msgsize() (s int) {
-	s = 1 + 4 + msgp.Uint64Size + 5 + msgp.Uint16Size + 4 + msgp.StringPrefixSize + len(z.Msg) + 9 + msgp.BoolSize
 	return
 }
 

@@ -1,6 +1,9 @@
 package cluster
 
 import (
+	"cmp"
+	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -71,8 +74,8 @@ func (n *Node) watchCommits(c *core) {
 		}
 	}
 	if able <= voters/2 {
-		n.cfg.Log.Error("cannot send log entries to a majority, although heartbeats arrive; giving up leadership; " +
-			"check the network of this node, including its MTU")
+		n.cfg.Log.Error("cannot send log entries to a majority, although heartbeats arrive; giving up leadership",
+			"causes", n.appendErrors())
 		c.abdicate()
 	}
 }
@@ -88,4 +91,17 @@ func (n *Node) appendFailures() map[string]int {
 		}
 	}
 	return failures
+}
+
+// appendErrors describes, for each node, why its link is down or its last connection for log entries failed.
+func (n *Node) appendErrors() (causes []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for name, l := range n.links {
+		if err := cmp.Or(l.problem, l.appendError); err != nil {
+			causes = append(causes, fmt.Sprintf("%s: %v", name, err))
+		}
+	}
+	slices.Sort(causes)
+	return causes
 }

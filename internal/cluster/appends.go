@@ -20,7 +20,7 @@ type keepAlive struct {
 	Received int64 `json:"received,omitempty"` // bytes on the socket so far; 0 from older releases
 }
 
-var errNoProgress = errors.New("the node receives none of the data that was sent")
+var errNoProgress = errors.New("the node receives none of the data that was sent; check the network, including its MTU")
 
 // isBulk reports whether m travels on the connection for appends. Empty appends do too, because a
 // follower rejects one that overtakes the entries before it.
@@ -41,6 +41,7 @@ func (n *Node) keepAppending(ctx context.Context, l *link) {
 			drain(l.appends)
 			n.mu.Lock()
 			l.appendFailures++
+			l.appendError = err
 			n.mu.Unlock()
 		}
 	}

@@ -21,13 +21,14 @@ const autoJoinInterval = 500 * time.Millisecond
 // members of that cluster also connect to this node, but Kubernetes' DNS may give them its old
 // address for longer than claimWindow.
 func (n *Node) probeFurther() map[string]report {
-	ctx, cancel := context.WithTimeout(n.ctx, handshakeTimeout)
-	defer cancel()
 	found := map[string]report{}
 	var mu sync.Mutex
 	var probes sync.WaitGroup
-	for name := range n.cfg.Further {
+	for name, address := range n.cfg.Further {
 		probes.Go(func() {
+			n.addresses.await(address) // a slow answer must not pass for a missing node
+			ctx, cancel := context.WithTimeout(n.ctx, handshakeTimeout)
+			defer cancel()
 			c, peer, err := n.dial(ctx, name, forProbe)
 			if err != nil {
 				return // most of these nodes do not exist

@@ -14,7 +14,7 @@ import (
 // which is a claim on that node's name and address.
 
 // claimWindow is how long a node listens for claims before it founds a cluster or leads one alone.
-// A running member connects within a dial timeout and a retry.
+// A running member connects within a dial timeout, lookupGrace and a retry.
 const claimWindow = dialTimeout + 5*retryInterval
 
 // claims has, by name, the last report of each peer that counts this node as a member. A claim lasts

@@ -1,11 +1,14 @@
 package cluster
 
-import "github.com/firemq/firemq/internal/cluster/replica"
+import (
+	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/dataformat"
+)
 
 // newFS returns the data directory of the broker that holds l.
 func (n *Node) newFS(l *lease) *replica.FS {
 	fsys := replica.NewFS(n.disk.store, n.cfg.Dir, func(entry []byte) (uint64, error) { return n.commit(l, entry) })
-	fsys.Format = func() int { return dataFormats[n.currentView().membership.Version] }
+	fsys.Format = func() int { return dataformat.OfCluster(n.currentView().membership.Version) }
 	n.capacity.Store(newCapacity(n.currentView().membership, n.reachable(), tailStep))
 	fsys.Admit = func(used, size int64) error { return n.capacity.Load().admit(used, size) }
 	fsys.AdmitFile = func(count int64) error { return n.capacity.Load().admitFile(count) }

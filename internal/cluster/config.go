@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/cluster/status"
 )
 
@@ -45,6 +46,8 @@ type Config struct {
 	Clients func() int
 	// FreeSpace returns the bytes available on the file system of Dir.
 	FreeSpace func() int64
+	// FindIntact knows the records of the replicated files.
+	FindIntact replica.FindIntact
 	// OnFatal reports that the node has stopped participating. It must not block.
 	OnFatal func(error)
 }

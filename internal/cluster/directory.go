@@ -9,17 +9,12 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-// The numbers in node.json of a cluster member's data directory.
-const (
-	Format       = 6
-	legacyFormat = 3 // has the WAL and the state file of releases before cluster version 3
-)
-
-// standaloneFormat is the newest format of a directory that Init reads and Recover writes.
-const standaloneFormat = 9
+// Format is the number in node.json of a cluster member's data directory.
+const Format = dataformat.ClusterNode
 
 // Paths in the data directory.
 const (
@@ -66,7 +61,7 @@ func readFormat(dir string) (int, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
 	}
-	if node.Format > max(Format, standaloneFormat) {
+	if node.Format > max(Format, dataformat.Current) {
 		return 0, fmt.Errorf("%w: %s has format %d", errTooNew, dir, node.Format)
 	}
 	return node.Format, nil
@@ -87,7 +82,7 @@ func exists(dir, name string) bool {
 // IsMember reports whether dir is the data directory of a cluster node.
 func IsMember(dir string) bool {
 	format, err := readFormat(dir)
-	return format == Format || format == legacyFormat || format == 0 && err == nil && exists(dir, identityFile)
+	return format == Format || format == dataformat.LegacyClusterNode || format == 0 && err == nil && exists(dir, identityFile)
 }
 
 // identify returns the directory's identity, or a new one. It changes nothing.
@@ -98,7 +93,7 @@ func identify(dir, name string) (id identity, err error) {
 	}
 	if !IsMember(dir) && (format > 0 || exists(dir, "journal") || exists(dir, "definitions.json")) {
 		return id, fmt.Errorf("data directory %s belongs to a standalone broker and was not changed; "+
-			"use an empty directory, or convert it with: firemq cluster init --data %s", dir, dir)
+			"to keep its data, convert it with: firemq cluster init --data %s; to join another cluster, use an empty directory", dir, dir)
 	}
 	id, err = osHome(dir).readIdentity()
 	switch {

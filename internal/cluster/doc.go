@@ -13,6 +13,7 @@
 //   - A broker changes files only under its lease, which ends with the term or a dropped proposal.
 //   - The WAL is truncated only up to the durable state's index.
 //   - A file is deleted only after its removal is committed.
+//   - A damaged record is given up only after every member has answered that it has no intact copy.
 //   - A member that may have lost a synced entry or vote never takes part again.
 //   - A member whose log contradicts the leader's never counts as a copy, and keeps its files.
 //   - A node that a member of another cluster claims founds no cluster and serves no clients.

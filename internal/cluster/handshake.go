@@ -67,6 +67,11 @@ type report struct {
 
 	NeededTimeout time.Duration `json:"needed_timeout,omitempty"` // see timeoutPolicy
 	AutoJoin      bool          `json:"auto_join,omitempty"`      // see Config.AutoJoin
+
+	LagBytes   map[uint64]int64 `json:"lag_bytes,omitempty"` // by member ID; see core.lagBytes
+	Copy       status.Copy      `json:"copy,omitzero"`
+	AwaitsStop bool             `json:"awaits_stop,omitempty"` // see AwaitStop
+	MayStop    bool             `json:"may_stop,omitempty"`
 }
 
 // hasVersion3 reports whether the node knows the connections and messages of cluster version 3.
@@ -124,12 +129,24 @@ func compatible(own, peer report) error {
 }
 
 // dial connects to a node. The end of ctx interrupts the handshake only.
-func (n *Node) dial(ctx context.Context, name, purpose string) (_ *peerConn, _ report, err error) {
-	address := n.address(name)
-	socket, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, report{}, err
+func (n *Node) dial(ctx context.Context, name, purpose string) (c *peerConn, peer report, err error) {
+	host, port, _ := net.SplitHostPort(n.address(name))
+	addrs, lookupErr := n.addressesOf(ctx, name, host)
+	if len(addrs) == 0 {
+		return nil, report{}, lookupErr
 	}
+	socket, err := dialAny(ctx, addrs, port)
+	if err == nil {
+		c, peer, err = n.greet(ctx, socket, name, purpose)
+	}
+	if err != nil && lookupErr != nil {
+		err = fmt.Errorf("%v; at the last known address: %w", lookupErr, err)
+	}
+	return c, peer, err
+}
+
+// greet is the dialer's side of the handshake. It closes the socket if it fails.
+func (n *Node) greet(ctx context.Context, socket net.Conn, name, purpose string) (_ *peerConn, _ report, err error) {
 	c := newPeerConn(socket, tls.Client, n.tls)
 	defer context.AfterFunc(ctx, c.closeOnDone)()
 	own, reply := n.report(), hello{}
@@ -144,7 +161,7 @@ func (n *Node) dial(ctx context.Context, name, purpose string) (_ *peerConn, _ r
 		err = errWrongSecret
 	case err != nil:
 	case reply.Report.Name != name:
-		err = mismatch("the node at %s is named %s, not %s; correct --node-name or --cluster-peers", address, reply.Report.Name, name)
+		err = mismatch("the node at %s is named %s, not %s; correct --node-name or --cluster-peers", n.address(name), reply.Report.Name, name)
 	case reply.Duplicate != "":
 		err = fmt.Errorf("%w: another node named %s is running at %s; stop it, or choose another --node-name", errDuplicate, own.Name, reply.Duplicate)
 	default:
@@ -222,6 +239,7 @@ func (n *Node) serve(c *peerConn) error {
 	switch {
 	case h.To != n.cfg.Name || reply.Duplicate != "":
 	case h.Purpose == forLink:
+		n.addresses.noteCaller(n.address(h.Report.Name), c.remoteIP())
 		return n.receiveLink(c, h.Report)
 	case h.Purpose == forJoin:
 		return n.receiveApplication(c, h.Report)

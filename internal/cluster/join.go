@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -17,7 +18,8 @@ func (n *Node) join() error {
 	further := map[string]report{} // kept like claims, so that an outage does not allow a second cluster
 	logged := ""
 	for pause := leaderPoll; n.core == nil && sleep(n.ctx, pause); {
-		id, listened := n.identity, n.listened()
+		// A member may have to finish one query and start another to learn this node's address.
+		id, listened := n.identity, time.Since(n.listening) >= claimWindow+2*n.addresses.slowestAnswer()
 		if n.cfg.AutoJoin && listened {
 			maps.Copy(further, n.probeFurther())
 			pause = autoJoinInterval

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -30,10 +31,12 @@ type link struct {
 
 	// Guarded by Node.mu.
 	up      context.Context // ends with the connection; nil while disconnected
+	remote  netip.Addr      // of that connection
 	report  report          // the last one received
 	problem error           // why it is disconnected
 
-	appendFailures int // connections for log entries that have failed while the link was up
+	appendFailures int   // connections for log entries that have failed while the link was up
+	appendError    error // of the last one
 }
 
 // syncLinks connects to the members, or to the configured peers while those are unknown.
@@ -78,7 +81,8 @@ func (n *Node) linkFailed(l *link, err error) (pause time.Duration) {
 	n.mu.Unlock()
 	drain(l.queue)
 	drain(l.appends)
-	level, news, pause := slog.LevelWarn, previous == nil, retryInterval
+	news := previous == nil || errors.Is(previous, errLookupPending) && !errors.Is(err, errLookupPending)
+	level, pause := slog.LevelWarn, retryInterval
 	if _, ok := errors.AsType[*mismatchError](err); ok || errors.Is(err, errDuplicate) {
 		level, news, pause = slog.LevelError, news || previous.Error() != err.Error(), time.Second
 	}
@@ -117,6 +121,7 @@ func (n *Node) runLink(ctx context.Context, l *link) error {
 	for err == nil {
 		n.mu.Lock()
 		if l.up == nil {
+			l.remote = c.remoteIP()
 			n.announceChange()
 		}
 		l.up, l.report, l.problem = ctx, peer, nil

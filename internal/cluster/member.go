@@ -35,6 +35,8 @@ func (h home) walOptions() wal.Options {
 type stored struct {
 	disk *disk // nil if the state is unreadable
 	log  *wal.Content
+	// harmless is damage of the log that has lost nothing, or nil.
+	harmless error
 }
 
 var errAbandoned = errors.New("the node has lost Raft log entries, and has not rejoined the cluster since")
@@ -51,6 +53,14 @@ func (h home) read(id identity) (s stored, err error) {
 		return s, err
 	}
 	s.log, err = wal.Read(h.walOptions(), s.disk.durable.base())
+	// A larger cluster replaces the member, which also rids it of the damaged file.
+	if errors.Is(err, wal.ErrDamaged) && s.disk.durable.Index > 0 && len(s.disk.durable.Membership.Members) < minRecoverable {
+		o := h.walOptions()
+		o.Restore = s.disk.store.RestoreEntry
+		if log, failed := wal.Read(o, s.disk.durable.base()); failed == nil {
+			s.log, s.harmless, err = log, err, nil
+		}
+	}
 	if err == nil && id.Abandoned {
 		err = errAbandoned
 	}

@@ -11,14 +11,12 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/internal/dataformat"
 )
 
 // maxVersion is the newest cluster version that this release supports. A release may write a new
 // format of entries, records or definitions only when membership.Version has reached it.
-const maxVersion = 6
-
-// dataFormats has the newest data format that each cluster version allows.
-var dataFormats = [maxVersion + 1]int{1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9}
+const maxVersion = dataformat.MaxClusterVersion
 
 // promotionLag is how many entries a learner may be behind when it becomes a voter.
 const promotionLag = 64

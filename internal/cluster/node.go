@@ -33,17 +33,18 @@ const (
 
 // Node is a running member of a cluster. Its methods are safe for concurrent use.
 type Node struct {
-	cfg      Config
-	tls      *tls.Config
-	process  string
-	started  time.Time
-	clocks   *clocks // guarded by mu, except for Now
-	listener net.Listener
-	reserve  *reserve
-	home     home // on reserve
-	ctx      context.Context
-	cancel   context.CancelFunc
-	running  sync.WaitGroup
+	cfg       Config
+	tls       *tls.Config
+	process   string
+	started   time.Time
+	clocks    *clocks // guarded by mu, except for Now
+	listener  net.Listener
+	addresses *addressBook
+	reserve   *reserve
+	home      home // on reserve
+	ctx       context.Context
+	cancel    context.CancelFunc
+	running   sync.WaitGroup
 
 	// Input of the Raft goroutine.
 	appends   chan *pb.Message
@@ -74,9 +75,12 @@ type Node struct {
 	diskFull      atomic.Bool // see awaitSpace
 	capacity      atomic.Pointer[capacity]
 	receiving     sync.Mutex // held while a snapshot is fetched
+	copying       atomic.Pointer[snapshotCopy]
 	writeLimit    atomic.Pointer[rate.Limiter]
 	transferLimit *rate.Limiter
 	reachedAt     atomic.Pointer[net.TCPAddr] // see OwnIP
+
+	awaitsStop, mayStop, needed intent // see AwaitStop
 
 	fetched, repaired atomic.Uint64
 	lastTick          atomic.Int64 // time since started at which the Raft goroutine last ran
@@ -91,6 +95,7 @@ type Node struct {
 	changed  chan struct{} // see announceChange
 
 	clockWrong bool // as last logged
+	caughtUp   bool // at any time since the start, as a voter
 }
 
 // Open checks the configuration against the data directory and the running peers, loads the
@@ -108,6 +113,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.clocks = newClocks(n.readClocks())
 	n.home = home{n.reserve, cfg.Dir, walSegmentBytes}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.addresses = newAddressBook(n.ctx)
 	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
 	n.view.lost = n.started
 	defer func() {
@@ -202,6 +208,9 @@ func (n *Node) load(id identity, found *stored) (err error) {
 	if err := n.home.writeFormat(Format); err != nil {
 		return err
 	}
+	if found.harmless != nil {
+		n.cfg.Log.Error("the data files have replaced a damaged part of the Raft log; nothing is lost; check the disk", "error", found.harmless)
+	}
 	if torn := found.log.Torn; torn != "" {
 		n.cfg.Log.Warn("discarded an incomplete write at the end of the Raft log; it was never acknowledged", "position", torn)
 	}
@@ -285,7 +294,7 @@ func (n *Node) run(c *core) (err error) {
 			n.reviewClaims(c, reachable)
 			c.reconcile(reachable)
 			n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
-			n.publishProgress(c)
+			n.publishProgress(c, reachable)
 		}
 		for _, queue := range []chan *pb.Message{n.inbox, n.appends} { // one fsync covers them all
 			for waiting := len(queue); waiting > 0 && err == nil; waiting-- {
@@ -330,6 +339,7 @@ func (n *Node) Close() error {
 		n.listener.Close()
 	}
 	n.running.Wait()
+	n.addresses.wait()
 	if !n.loaded.Load() {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -158,6 +159,8 @@ func Check(dir string) (f Findings, err error) {
 		f.Problems = append(f.Problems, err.Error())
 	case err != nil:
 		return f, err
+	case found.harmless != nil:
+		f.Problems = append(f.Problems, found.harmless.Error()+"; nothing is lost, because the data files have that part")
 	case found.log.Torn != "":
 		f.Notes = append(f.Notes, "the Raft log ends with an incomplete write, which was never acknowledged: "+found.log.Torn)
 	}
@@ -183,6 +186,11 @@ func Check(dir string) (f Findings, err error) {
 		return f, nil
 	}
 	d.store.Reset(replica.Remaining(d.durable.Files, ahead))
+	for _, amended := range replica.Sort(d.store.Amended()) {
+		if amended.Lost > 0 {
+			f.Problems = append(f.Problems, fmt.Sprintf("%s: up to %d bytes were damaged on every node, and are skipped", amended.Name, amended.Lost))
+		}
+	}
 	f.Problems = append(f.Problems, verifyAll(d.store)...)
 	return f, nil
 }
@@ -235,7 +243,7 @@ func Recover(dir string) (warnings []string, err error) {
 			return nil, err
 		}
 	}
-	if err := osHome(dir).writeFormat(standaloneFormat); err != nil {
+	if err := osHome(dir).writeFormat(dataformat.Current); err != nil {
 		return nil, err
 	}
 	if len(warnings) > 0 {

@@ -211,8 +211,8 @@ func (c *core) apply(e *pb.Entry) error {
 		if err != nil && !errors.Is(err, replica.ErrRejected) {
 			return err
 		}
-		// A lease starts on a fully applied log, so while it lasts every change is its own.
-		if len(c.pending) > 0 {
+		// A lease starts on a fully applied log, so while it lasts every other change is its own.
+		if len(c.pending) > 0 && !replica.IsAmendment(e.Data) {
 			c.pending[0].done <- outcome{e.GetIndex(), err}
 			c.pending = append(c.pending[:0], c.pending[1:]...)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/journal"
 )
 
@@ -23,11 +24,11 @@ import (
 func TestSimulationOfBrokers(t *testing.T) {
 	simulate(t, threeNodes, func(s *simulation) {
 		w := &brokerRun{s: s, commits: make(chan proposal), ledger: newLedger(s.rng)}
-		w.format.Store(int64(dataFormats[maxVersion]))
+		w.format.Store(int64(dataformat.OfCluster(maxVersion)))
 		s.history.sampling = 100
 		if s.chance(4) { // a rolling upgrade that ends at some time
 			s.history.copying = true
-			w.format.Store(int64(dataFormats[2]))
+			w.format.Store(int64(dataformat.OfCluster(2)))
 		}
 		for range 80 {
 			w.step()
@@ -112,7 +113,7 @@ func (w *brokerRun) promote() error {
 	n := w.s.nodes[i]
 	l := n.core.lease
 	w.leader, w.lease = n, l
-	w.atomic = int(w.format.Load()) == dataFormats[maxVersion]
+	w.atomic = int(w.format.Load()) == dataformat.OfCluster(maxVersion)
 	files := replica.NewFS(n.core.disk.store, "/data", func(entry []byte) (uint64, error) {
 		p := proposal{l, bytes.Clone(entry), make(chan outcome, 1)}
 		select {
@@ -203,7 +204,7 @@ func (w *brokerRun) retire() {
 func (w *brokerRun) step() {
 	s := w.s
 	if s.chance(40) {
-		w.format.Store(int64(dataFormats[maxVersion]))
+		w.format.Store(int64(dataformat.OfCluster(maxVersion)))
 	}
 	switch {
 	case w.broker == nil:

@@ -30,6 +30,10 @@ const (
 type fetchRequest struct {
 	File *replica.File `json:"file"`
 	From int64         `json:"from"`
+
+	// Since surveyVersion.
+	Survey     bool `json:"survey,omitempty"`     // asks for a replica.Survey instead
+	Unverified bool `json:"unverified,omitempty"` // the rest of the file may be damaged
 }
 
 // catchUp tracks consecutive snapshots to one node.
@@ -188,10 +192,15 @@ func (n *Node) serveFiles(ctx context.Context, c *peerConn) (sent int64, err err
 		if err := c.readJSON(&request); err != nil || request.File == nil {
 			return sent, err
 		}
-		if sent > 0 && n.disk.garbage.Load() && n.cfg.Resources().DiskAlarm {
+		switch store := n.disk.store; {
+		case request.Survey:
+			err = c.writeJSON(store.Survey(*request.File, n.cfg.FindIntact))
+		case request.Unverified:
+			err = store.SendUnverified(*request.File, request.From, out)
+		case sent > 0 && n.disk.garbage.Load() && n.cfg.Resources().DiskAlarm:
 			err = errors.New("the sender must free the snapshot's disk space")
-		} else {
-			err = n.disk.store.Send(*request.File, request.From, out)
+		default:
+			err = store.Send(*request.File, request.From, out)
 		}
 		if err != nil {
 			c.write(frameError, []byte(err.Error()))
@@ -200,12 +209,17 @@ func (n *Node) serveFiles(ctx context.Context, c *peerConn) (sent int64, err err
 	}
 }
 
-// source fetches files from the peer at the other end of c.
-func (n *Node) source(c *peerConn) replica.Source {
+// prepareFetch must precede source.
+func (c *peerConn) prepareFetch() {
 	c.timeout = transferTimeout
 	c.socket.readAhead()
+}
+
+// source fetches files from the peer at the other end of c, with the options of request.
+func (n *Node) source(c *peerConn, request fetchRequest) replica.Source {
 	return func(f replica.File, from int64, w io.Writer) error {
-		err := c.writeJSON(fetchRequest{&f, from})
+		request.File, request.From = &f, from
+		err := c.writeJSON(request)
 		for err == nil && from < f.Size {
 			var chunk []byte
 			if chunk, err = c.expect(frameData); err == nil {
@@ -225,7 +239,7 @@ func (n *Node) receiveSnapshot(c *peerConn, from report) error {
 		return c.write(frameError, []byte("the node is busy with an earlier snapshot"))
 	}
 	defer n.receiving.Unlock()
-	src := n.source(c)
+	c.prepareFetch()
 	m, s, err := c.readSnapshot(from)
 	if err != nil {
 		return err
@@ -237,7 +251,7 @@ func (n *Node) receiveSnapshot(c *peerConn, from report) error {
 	}
 	if needed { // otherwise Raft only answers with its commit index
 		n.cfg.Log.Info("receiving snapshot", "from", from.Name, "index", s.Index, "files", len(s.Files))
-		err = n.fetchSnapshot(s, src)
+		err = n.fetchSnapshot(s, n.source(c, fetchRequest{}))
 	}
 	if err != nil {
 		n.cfg.Log.Warn("snapshot transfer failed; it will resume", "error", err)
@@ -266,6 +280,8 @@ func (c *peerConn) readSnapshot(from report) (m *pb.Message, s state, err error)
 
 // fetchSnapshot also syncs the files, which would otherwise hold up the Raft goroutine.
 func (n *Node) fetchSnapshot(s state, src replica.Source) error {
+	n.copying.Store(&snapshotCopy{bytes: n.disk.store.Missing(s.Files), fetched: n.fetched.Load()})
+	defer n.copying.Store(nil)
 	if err := n.disk.fetch(s, src, n.cfg.FreeSpace()-DiskHeadroom); err != nil {
 		if errors.Is(err, replica.ErrSync) {
 			n.fail(n.explain(err))

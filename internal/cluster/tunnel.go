@@ -44,6 +44,8 @@ type preamble struct {
 	Local    netip.AddrPort `json:"local"`
 	Remote   netip.AddrPort `json:"remote"`
 	TLS      *tlsPreamble   `json:"tls,omitempty"`
+
+	Resumption forwarded.Resumption `json:"resumption,omitzero"` // since resumeVersion
 }
 
 type tlsPreamble struct {
@@ -57,6 +59,7 @@ func newPreamble(o forwarded.Origin) (p preamble, err error) {
 	if p.Protocol = o.Protocol; o.Protocol == forwarded.Admin {
 		return p, nil
 	}
+	p.Resumption = o.Resumption
 	var localErr error
 	p.Local, localErr = netip.ParseAddrPort(o.Local.String())
 	p.Remote, err = netip.ParseAddrPort(o.Remote.String())
@@ -77,6 +80,7 @@ func (p preamble) origin() (forwarded.Origin, error) {
 		return forwarded.Origin{Protocol: p.Protocol, Local: socket, Remote: socket}, nil
 	}
 	o := forwarded.Origin{Protocol: p.Protocol, Local: net.TCPAddrFromAddrPort(p.Local), Remote: net.TCPAddrFromAddrPort(p.Remote)}
+	o.Resumption = p.Resumption
 	if t := p.TLS; t != nil {
 		o.TLS = &tls.ConnectionState{HandshakeComplete: true, Version: t.Version, CipherSuite: t.CipherSuite, ServerName: t.ServerName}
 		for _, der := range t.Chain {

@@ -23,6 +23,7 @@ type view struct {
 	membership               membership // as applied here
 	log                      status.Log
 	lag                      map[uint64]uint64
+	lagBytes                 map[uint64]int64
 	commitDelays             map[uint64]time.Duration
 	leaderChanges, installed uint64
 	diverged                 []uint64 // member IDs
@@ -81,7 +82,12 @@ func (n *Node) publish(c *core) {
 	v.leader, v.term = leader.Name, s.GetTerm()
 }
 
-func (n *Node) publishProgress(c *core) {
+func (c *core) logStatus() status.Log {
+	first, _ := c.FirstIndex()
+	return status.Log{Last: c.lastIndex(), Commit: c.raw.BasicStatus().GetCommit(), Applied: c.applied.Index, Snapshot: first - 1}
+}
+
+func (n *Node) publishProgress(c *core, reports map[string]report) {
 	s, lag := c.raw.Status(), map[uint64]uint64{}
 	for id, p := range s.Progress {
 		lag[id] = s.GetCommit() - min(p.Match, s.GetCommit())
@@ -90,8 +96,8 @@ func (n *Node) publishProgress(c *core) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.view.lag, n.view.commitDelays = lag, delays
-	first, _ := c.FirstIndex()
-	n.view.log = status.Log{Last: c.lastIndex(), Commit: s.GetCommit(), Applied: c.applied.Index, Snapshot: first - 1}
+	n.view.lagBytes = c.lagBytes(s.Progress, reports)
+	n.view.log = c.logStatus()
 	n.compareClocks()
 	for id := range c.diverged {
 		if x, isMember := n.latest.byID(id); isMember && !slices.Contains(n.view.diverged, id) {
@@ -141,7 +147,7 @@ func (n *Node) report() report {
 	r := report{
 		Name: n.cfg.Name, Process: n.process, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)), MaxVersion: maxVersion,
 		availability: n.availability(), Stalled: n.stalled.Load(), Resources: n.cfg.Resources(),
-		AutoJoin: n.cfg.AutoJoin,
+		AutoJoin: n.cfg.AutoJoin, Copy: n.copyProgress(), AwaitsStop: n.awaitsStop.holds(), MayStop: n.mayStop.holds(),
 	}
 	if n.loaded.Load() {
 		r.Damaged = len(n.damagedFiles())
@@ -151,6 +157,7 @@ func (n *Node) report() report {
 	defer n.mu.Unlock()
 	n.clocks.describe(n.readClocks(), &r)
 	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
+	r.LagBytes = n.view.lagBytes
 	r.NeededTimeout = time.Duration(n.neededTimeout.Load())
 	r.Log, r.DiskFull, r.Throttling = n.view.log, n.diskFull.Load(), n.throttling()
 	r.CommitDelays, r.Diverged, r.Rival = n.view.commitDelays, n.view.diverged, n.view.rival
@@ -213,7 +220,7 @@ func (n *Node) Status() status.Cluster {
 	}
 	for _, x := range n.knownMembers().Members {
 		r, up := reports[x.Name]
-		node := status.Node{Name: x.Name, Address: cmp.Or(n.cfg.Peers[x.Name], x.Address), Role: x.role(), Lag: leader.Lag[x.ID]}
+		node := status.Node{Name: x.Name, Address: cmp.Or(n.cfg.Peers[x.Name], x.Address), Role: x.role()}
 		if x.ID != 0 {
 			node.ID = fmt.Sprintf("%016x", x.ID)
 		}
@@ -240,6 +247,8 @@ func (n *Node) Status() status.Cluster {
 			node.Error = "the node's disk does not respond"
 		}
 		node.Reachable = up && node.Error == ""
+		describeLag(&node, x.ID, r, leader, own)
+		node.AwaitsStop, node.Stopping = up && r.AwaitsStop, up && (r.MayStop || r.Stopping)
 		node.Damaged, node.Log, node.Resources = r.Damaged, r.Log, r.Resources
 		node.Drained, node.DiskFull, node.Preferred = r.Drained, r.DiskFull, r.Preferred
 		node.Recovering, node.LogDamage = r.Recovering, r.LogDamage
@@ -251,8 +260,12 @@ func (n *Node) Status() status.Cluster {
 		if node.Reachable && x.Voter {
 			node.CommitDelayMillis, node.BlocksPublishers = leader.CommitDelays[x.ID].Milliseconds(), r.blocksPublishers(leader)
 		}
+		if x.Name == n.cfg.Name && s.Serving && node.Reachable && !node.Behind() {
+			n.caughtUp = true
+		}
 		s.Nodes = append(s.Nodes, node)
 	}
+	s.Starting = !n.caughtUp
 	return s
 }
 

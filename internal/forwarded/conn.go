@@ -18,6 +18,13 @@ type Origin struct {
 	Protocol      string
 	Local, Remote net.Addr
 	TLS           *tls.ConnectionState // nil without TLS
+	Resumption    Resumption
+}
+
+// Resumption describes the start of a connection's input, if that repeats what an earlier leader received.
+type Resumption struct {
+	Answered  int    `json:"answered,omitempty"`  // the number of requests whose responses the client has
+	Challenge string `json:"challenge,omitempty"` // of the SASL exchange among them
 }
 
 // Conn is a client's connection that an authenticated cluster node has tunneled to the leader.

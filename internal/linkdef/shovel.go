@@ -38,6 +38,7 @@ type Flow struct {
 	Confirm        bool // acknowledge a message only after the destination has confirmed it
 	Prefetch       int
 	ReconnectDelay time.Duration // 0: the first failure terminates the link
+	Lifetime       time.Duration // after which a connected shovel is complete; 0: no limit
 }
 
 // Shovel is a validated shovel.
@@ -170,6 +171,12 @@ func (f *fields) endpoint(side string) Endpoint {
 func isSet(s *string) bool { return s != nil && *s != "" }
 
 func (c *Shovel) readSource(f *fields) {
+	const duration, tenYears = "src-delete-after-duration", 315_360_000
+	seconds := f.number(duration, Never, tenYears)
+	if seconds == 0 {
+		f.fail("%s must be a positive number of seconds", duration)
+	}
+	c.Lifetime = time.Duration(max(seconds, 0)) * time.Second
 	const deleteAfter = "src-delete-after"
 	c.DeleteAfter = Never
 	if _, isText := f.rest[deleteAfter].(string); !isText {

@@ -55,7 +55,7 @@ var BuiltIn = []string{
 // accepts them in enabled_plugins.
 var Libraries = []string{
 	"accept", "amqp10_client", "amqp10_common", "amqp_client", "base64url", "cowboy", "cowlib", "ddskerl", "eldap", "gun",
-	"jose", "oauth2_client", "prometheus", "rabbitmq_stream_common",
+	"jose", "oauth2_client", "prometheus", "rabbitmq_amqp_client", "rabbitmq_stream_common",
 }
 
 // ListenerFlag returns the flag that opens the port of a protocol plugin, or "" for another plugin.

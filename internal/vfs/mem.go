@@ -62,26 +62,36 @@ func NewMem() *Mem {
 	return &Mem{dirs: map[string]*memDir{}, locks: map[string]struct{}{}}
 }
 
+// Synced is the Crash that leaves nothing except what was synced.
+func (m *Mem) Synced() *Mem {
+	return m.survivor(func(*memDir) int { return 0 }, func(n *memNode) []byte { return slices.Clone(n.safe) })
+}
+
 // Crash gives a new file system with what a power failure might leave of m, which stays as it
 // is. All that was synced is there. Of what was not, the seed decides: each folder keeps the
 // first few of its changed names (file systems journal them in order), each file any of the
 // written sectors, whatever their order, so writes may be lost, torn or swapped.
 func (m *Mem) Crash(seed uint64) *Mem {
+	rng := rand.New(rand.NewPCG(seed, 0x5bd1e995))
+	return m.survivor(func(d *memDir) int { return rng.IntN(len(d.ops) + 1) }, func(n *memNode) []byte { return n.crash(rng) })
+}
+
+// survivor copies m with a number of each directory's unsynced changes, and the given content of each file.
+func (m *Mem) survivor(changes func(*memDir) int, content func(*memNode) []byte) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	rng := rand.New(rand.NewPCG(seed, 0x5bd1e995))
 	after := NewMem()
 	copies := map[*memNode]*memNode{}
 	for _, path := range slices.Sorted(maps.Keys(m.dirs)) {
 		d := m.dirs[path]
 		names := maps.Clone(d.safe)
-		for _, op := range d.ops[:rng.IntN(len(d.ops)+1)] {
+		for _, op := range d.ops[:changes(d)] {
 			op.apply(names)
 		}
 		for _, name := range slices.Sorted(maps.Keys(names)) {
 			n := names[name]
 			if copies[n] == nil {
-				data := n.crash(rng)
+				data := content(n)
 				copies[n] = &memNode{data: data, safe: slices.Clone(data)}
 			}
 			names[name] = copies[n]

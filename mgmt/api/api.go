@@ -140,6 +140,12 @@ type Queue struct {
 	MessagesUnackedRAM  int     `json:"messages_unacknowledged_ram"`
 	MessagesPersistent  int     `json:"messages_persistent"`
 	MessagesDelayed     int     `json:"messages_delayed"`
+	MessagesRetrying    int     `json:"messages_retrying,omitempty"`               // the part of MessagesDelayed that waits for a retry
+	NextDelayedAt       int64   `json:"next_delayed_at,omitempty" part:"settings"` // Unix ms, like the next
+	LastDelayedAt       int64   `json:"last_delayed_at,omitempty" part:"settings"`
+	DelayedRetry        string  `json:"delayed_retry,omitempty" part:"settings"`
+	ByPriority          any     `json:"messages_by_priority,omitempty" part:"settings"` // an object, for a quorum queue
+	ActivePriorities    *int    `json:"messages_active_priorities,omitempty" part:"settings"`
 	DeliveryLimit       any     `json:"delivery_limit,omitempty" part:"settings"` // a number or "unlimited"
 
 	// Only a stream has the next four fields. CommittedOffset is -1 before its first message.
@@ -147,6 +153,8 @@ type Queue struct {
 	FirstOffset     *uint64 `json:"first_offset,omitempty"`
 	CommittedOffset *int64  `json:"committed_offset,omitempty"`
 	MaxOffsetLag    *uint64 `json:"max_offset_lag,omitempty"`
+	// KafkaConsumers is the part of Consumers that are members of Kafka groups.
+	KafkaConsumers int `json:"kafka_consumers,omitempty"`
 	// LastStableOffset is the first offset of a stream's oldest open Kafka transaction, if it has one.
 	LastStableOffset *uint64 `json:"last_stable_offset,omitempty"`
 
@@ -233,6 +241,18 @@ type Exchange struct {
 	Policy       string         `json:"policy,omitempty"`
 	User         string         `json:"user_who_performed_action"`
 	MessageStats Stats          `json:"message_stats,omitempty"`
+
+	// Only an x-delayed-message exchange has these.
+	DelayedRouting      string `json:"delayed_routing,omitempty"`
+	MessagesDelayed     *int   `json:"messages_delayed,omitempty"`
+	MessageBytesDelayed *int64 `json:"message_bytes_delayed,omitempty"`
+	NextDelayedAt       int64  `json:"next_delayed_at,omitempty"` // Unix ms, like the next
+	LastDelayedAt       int64  `json:"last_delayed_at,omitempty"`
+}
+
+// Released is the number of retries whose wait a request has ended.
+type Released struct {
+	Released int `json:"released"`
 }
 
 // ExchangeDetail is what the path of one exchange gives.

@@ -11,6 +11,8 @@ type KafkaGroup struct {
 	State          string           `json:"state"`
 	Topics         []string         `json:"topics"` // of Partitions
 	VHost          string           `json:"vhost"`
+
+	Type string `json:"type"` // its group.protocol: classic or consumer
 }
 
 // KafkaMember is a consumer in a group.

@@ -28,6 +28,11 @@ type Browsed struct {
 	StoredAt        int64          `json:"stored_at,omitempty"` // in a stream, the time of its chunk
 	Unacked         *Unacked       `json:"unacked,omitempty"`
 	Unreadable      bool           `json:"unreadable,omitempty"` // its record on disk is damaged
+
+	// A stream's message as Kafka consumers see it. The key is encoded like the payload.
+	RecordKey         *string `json:"record_key,omitempty"`
+	RecordKeyEncoding string  `json:"record_key_encoding,omitempty"`
+	Tombstone         bool    `json:"tombstone,omitempty"`
 }
 
 // Unacked is who has a message.

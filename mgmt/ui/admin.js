@@ -10,6 +10,7 @@ import { shovels } from "./shovels.js";
 const TAGS = [
   ["administrator", "everything"], ["policymaker", "manages policies and parameters in the user's vhosts"],
   ["monitoring", "sees all vhosts, connections, channels and the node"], ["management", "sees the user's own vhosts and connections"],
+  ["kafka-only", "logs in only over the Kafka protocol, and not to this page"],
 ];
 
 // admin is the page of one section, below a row of all of them.
@@ -242,7 +243,7 @@ function policies(ctx) {
     { name: "priority", label: "Priority", type: "number", value: p?.priority ?? 0, hint: "The matching policy with the highest priority applies" },
     { name: "definition", label: "Definition", type: "json", rows: 5, wide: true, value: JSON.stringify(p?.definition ?? {}, null, 2), hint: `Such as {"max-length": 1000}. Valid keys: ${policyKeys(kind !== "policies").join(", ")}.` },
   ].filter(Boolean), "Save", async (v) => {
-    checkPolicyKeys(v.definition, kind !== "policies");
+    checkPolicyKeys(v.definition, kind !== "policies", p?.definition);
     if (!p) await refuseExisting(path(kind, v.vhost, v.name), `Policy ${v.name}`);
     await put(`/${kind}${path(p?.vhost ?? v.vhost, p?.name ?? v.name)}`, without({ pattern: v.pattern, "apply-to": v.apply, priority: v.priority, definition: v.definition }));
     ctx.refresh();

@@ -33,7 +33,7 @@ let frame = null; // its parts: main, banner, nav, select
 let methods = {}; // of logging in, from /api/auth
 let timer, calls = new AbortController();
 
-const explain = (e) => (e.message === "Not management user" ? "This user has none of the tags administrator, monitoring, policymaker and management." : e.message);
+const explain = (e) => (e.message === "Not management user" ? "This user has none of the tags administrator, monitoring, policymaker and management, or has the tag kafka-only." : e.message);
 
 async function tryLogin(name, secret, invalid) {
   login(name, secret);

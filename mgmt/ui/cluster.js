@@ -60,7 +60,8 @@ const member = (n, connected, remove) => card(n.name,
   facts([
     ["Peer address", n.address], ["Version", n.version], ["Error", n.error],
     ...(n.reachable ? [
-      ["Lag (log entries)", num(n.lag)], ["Uptime", duration(n.uptime)], ["Memory", bytes(n.mem_used)],
+      ["Lag (log entries)", num(n.lag)], ["Lag (estimated size)", bytes(n.lag_bytes)],
+      ["Copied", n.copy && `${bytes(n.copy.bytes)} of ${bytes(n.copy.total_bytes)}`], ["Uptime", duration(n.uptime)], ["Memory", bytes(n.mem_used)],
       ["Disk free", n.disk_free > 0 ? bytes(n.disk_free) : null], ["Corrupt files", n.damaged_files || null],
     ] : []),
   ]),

@@ -1,13 +1,13 @@
 // Exchanges: the list, and the page of one.
 import { del, exchangeName, get, path, put } from "./api.js";
 import { Chart, drawRates, window } from "./chart.js";
-import { anchor, badge, button, card, facts, fill, h, heading, link, objectFacts, rate, toast } from "./dom.js";
+import { anchor, badge, button, card, date, facts, fill, h, heading, link, num, objectFacts, rate, toast } from "./dom.js";
 import { ask, formDialog } from "./form.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
 import { binder, bindingList, exchangeLink, publisher, tabs } from "./messages.js";
 
-const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-random", "x-local-random", "x-jms-topic", "x-message-deduplication", "x-delayed-message"];
+const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-modulus-hash", "x-random", "x-local-random", "x-jms-topic", "x-message-deduplication", "x-delayed-message"];
 
 const features = (x) => [
   x.durable && badge("D", "Durable: survives a restart"),
@@ -16,6 +16,12 @@ const features = (x) => [
   x.arguments?.["alternate-exchange"] && badge("AE", `Alternate exchange: ${x.arguments["alternate-exchange"]}`),
   x.arguments?.["x-super-stream"] && badge("Super stream", "Its partitions are listed under Streams"),
   x.policy && badge(x.policy, "Policy", "policy"),
+];
+
+const held = (x) => [
+  ["Delayed routing", x.delayed_routing],
+  ["Held messages", x.delayed_routing && num(x.messages_delayed)],
+  ["Next due", x.next_delayed_at && date(x.next_delayed_at)],
 ];
 
 function create(ctx) {
@@ -72,7 +78,7 @@ function exchange(ctx, vhost, name) {
     ]);
     fill(badges, badge(x.type, "Type"), features(x));
     drawRates(flow, x.message_stats, { publish_in: "In", publish_out: "Out" }, 60);
-    fill(details, facts([["Vhost", x.vhost], ["Type", x.type], ["Durable", x.durable ? "yes" : "no"], ["Auto-delete", x.auto_delete ? "yes" : "no"], ["Internal", x.internal ? "yes" : "no"], ["Policy", x.policy]]), h("h3", {}, "Arguments"), objectFacts(x.arguments));
+    fill(details, facts([["Vhost", x.vhost], ["Type", x.type], ["Durable", x.durable ? "yes" : "no"], ["Auto-delete", x.auto_delete ? "yes" : "no"], ["Internal", x.internal ? "yes" : "no"], ["Policy", x.policy], ...held(x)]), h("h3", {}, "Arguments"), objectFacts(x.arguments));
   };
   const remove = () => ask("Delete exchange", `The exchange ${shown} and its bindings will be deleted.`, "Delete", async () => {
     await del(where);

@@ -57,7 +57,7 @@ function groupPage(ctx, vhost, name) {
   const refresh = async (signal) => {
     const g = await get(GROUPS + path(vhost, name), {}, signal), empty = g.state === "Empty";
     fill(actions, empty && [button("Reset offsets", () => resetDialog(ctx, g)), button("Delete group", () => deleteDialog(g), "danger")]);
-    fill(body, h("p", { class: "note" }, `${g.state} in vhost ${vhost}, with ${plural(g.member_count, "member")} and a lag of ${num(g.lag)}.`,
+    fill(body, h("p", { class: "note" }, `${g.state} in vhost ${vhost}, with the ${g.type} protocol, ${plural(g.member_count, "member")} and a lag of ${num(g.lag)}.`,
       !empty && " Stop its consumers to reset its offsets or delete it."),
     table("Partitions", [
       text("Topic", "topic"), count("Partition", "partition"), LAG, count("Committed", "committed_offset"), count("End", "end_offset"),

@@ -30,7 +30,7 @@ export function publisher(ctx, vhost, exchange, key) {
 }
 
 // fetchFull repeats a browse request to get the message at index without truncation.
-async function fetchFull(where, query, index, { sequence, state }) {
+export async function fetchFull(where, query, index, { sequence, state }) {
   const from = state === "stored" ? { offset: sequence } : index === 0 ? query
     : { ...query, cursor: (await get(where, { ...query, count: index, truncate: 0 })).cursor };
   const [m] = (await get(where, { ...from, encoding: query.encoding, count: 1, truncate: undefined })).messages;
@@ -47,13 +47,25 @@ const DEEDS = {
 
 const STEP = 5000; // messages of one request: so often progress is shown, and Cancel is heard
 
+/** Returns the conditions of filterOf in words. @param {Record<string, any>} f */
+function describeFilter(f) {
+  const value = (text) => (f.use_regex ? `/${text}/` : `"${text}"`);
+  const pairs = (noun, all = {}) => Object.entries(all).map(([name, text]) => `the ${noun} ${name}${text === null ? "" : ` = ${value(text)}`}`);
+  return [
+    f.body && `${value(f.body)} in the body`, f.routing_key && `the routing key ${value(f.routing_key)}`, f.exchange && `the exchange "${f.exchange}"`,
+    ...pairs("header", f.headers), ...pairs("property", f.properties),
+    f.older_than >= 0 && `an age of at least ${f.older_than} s`, f.newer_than >= 0 && `an age of at most ${f.newer_than} s`,
+  ].filter(Boolean).join(" and ");
+}
+
 // treat asks how, and then treats messages in steps until it is through or the user leaves. picked are sequence numbers;
 // without any, all that fit the filter are meant. then is called when something was done.
 function treat(vhost, queue, name, picked, filter, then) {
   const deed = DEEDS[name];
   const which = picked.length > 0 ? { sequences: picked } : filter ? { filter } : { all: true };
   const whichText = picked.length > 0 ? (picked.length === 1 ? "Applies to the selected message." : `Applies to the ${num(picked.length)} selected messages.`)
-    : filter ? "Applies to ready messages that match the search, in delivery order." : "Applies to the queue's ready messages, in delivery order.";
+    : filter ? `Applies to the ready messages of ${queue} with ${describeFilter(filter)}, in delivery order, including those not shown.`
+      : `Applies to all ready messages of ${queue}, in delivery order, up to the maximum.`;
   const said = h("p", { class: "quiet", "aria-live": "polite" });
   const run = async (v, el, close) => {
     const limit = picked.length || v.limit;
@@ -106,7 +118,10 @@ function filterOf(v) {
 }
 
 // startOf converts a local time, because the broker does not know the user's time zone.
-const startOf = (text) => (/^\d{4}-/.test(text) && new Date(text).toJSON()) || text;
+export const startOf = (text) => (/^\d{4}-/.test(text) && new Date(text).toJSON()) || text;
+
+export const START_FIELD = { name: "offset", label: "Start at", value: "first", hint: "first, last, an offset, an age such as 1h, or a time such as 2025-01-31 08:00" };
+export const KEY_FIELD = { name: "record_key", label: "Record key", hint: "as Kafka consumers see it" };
 
 // browser pages through a queue and searches it, without disturbing it, and treats what is selected or found.
 function browser(ctx, vhost, queue, stream) {
@@ -170,8 +185,7 @@ function browser(ctx, vhost, queue, stream) {
     count();
   };
   const el = form([
-    stream ? { name: "offset", label: "Start at", value: "first", hint: "first, last, an offset, an age such as 1h, or a time such as 2025-01-31 08:00" }
-      : { name: "state", label: "Message state", type: "select", options: ["ready", "unacked", "delayed", "retained"] },
+    ...(stream ? [START_FIELD, KEY_FIELD] : [{ name: "state", label: "Message state", type: "select", options: ["ready", "unacked", "delayed", "retained"] }]),
     { name: "body", label: "Body contains" },
     { name: "routing_key", label: "Routing key" },
     { name: "header", label: "Header", hint: "name, or name=value" },

@@ -28,12 +28,44 @@ async function copy(text) {
   if (!copied) throw new Error("The browser denied clipboard access. Use Download.");
 }
 
+/** @param {Uint8Array} data */
+const hex = (data) => Array.from(data, (b) => b.toString(16).padStart(2, "0")).join(" ");
+
+/** @param {Uint8Array} data */
+function hexDump(data) {
+  const lines = [];
+  for (let at = 0; at < data.length; at += 16) {
+    const row = data.subarray(at, at + 16);
+    const ascii = String.fromCharCode(...row).replace(/[^ -~]/g, ".");
+    lines.push(`${at.toString(16).padStart(8, "0")}  ${hex(row).padEnd(47)}  ${ascii}`);
+  }
+  return lines.join("\n");
+}
+
+/** Returns the start of a record's key, if it has one. @param {Message} m */
+function recordKey(m) {
+  if (m.record_key === undefined) return null;
+  const start = m.record_key.slice(0, 80), rest = m.record_key.length > start.length && "…";
+  if (m.record_key_encoding !== "base64") return h("code", {}, start || '""', rest);
+  return [badge("hex", "The key is not text"), " ", h("code", {}, hex(decode({ payload: start, payload_encoding: "base64" })), rest)];
+}
+
 /** @param {Message} m @param {() => Promise<Message>} [fetchFull] */
 function payload(m, fetchFull) {
   const truncated = m.payload_bytes > SHOWN;
   const raw = truncated ? m.payload.slice(0, SHOWN) : m.payload;
   const pretty = indent(raw);
   const text = h("pre", { tabindex: "0" }, pretty);
+  const view = { Raw: false, Hex: false };
+  const option = (name) => h("label", { class: "inline" }, h("input", {
+    type: "checkbox",
+    onchange: (e) => {
+      view[name] = e.target.checked;
+      text.classList.toggle("hex", view.Hex);
+      if (view.Hex) fill(text, hexDump(decode(m).subarray(0, SHOWN)));
+      else fill(text, view.Raw ? raw : pretty);
+    },
+  }), name);
   const action = (label, run) => h("button", {
     type: "button", class: "small",
     onclick: () => Promise.resolve(truncated && fetchFull ? fetchFull() : m).then(run).catch((e) => toast(e.message)),
@@ -41,7 +73,8 @@ function payload(m, fetchFull) {
   return [text, h("div", { class: "buttons" },
     action("Copy payload", (full) => copy(full.payload).then(() => toast("Copied."))),
     action("Download", (full) => download(`message-${m.sequence ?? "taken"}.bin`, decode(full))),
-    pretty !== raw && h("label", { class: "inline" }, h("input", { type: "checkbox", onchange: (e) => fill(text, e.target.checked ? raw : pretty) }), "Raw"),
+    pretty !== raw && option("Raw"),
+    raw !== "" && option("Hex"),
     truncated && h("small", {}, "Truncated. Copy and Download use the whole payload."))];
 }
 
@@ -70,9 +103,10 @@ function metadata(m) {
 }
 
 // The style sheet shows the "death" columns only if the table has a dead letter, and "stored" only for a stream.
+// "partition" and "record-key" likewise need a row that has one.
 const COLUMNS = [
-  ["Message", "nowrap"], ["Stored", "stored optional nowrap"], ["Reason", "death"], ["Source queue", "death source"], ["Dead-lettered", "death optional nowrap"],
-  ["Routing key", "optional source"], ["Payload", "preview"], ["Size", "num optional"],
+  ["Message", "nowrap"], ["Partition", "partition source"], ["Stored", "stored optional nowrap"], ["Reason", "death"], ["Source queue", "death source"], ["Dead-lettered", "death optional nowrap"],
+  ["Routing key", "routing optional source"], ["Key", "record-key source"], ["Payload", "preview"], ["Size", "num optional"],
 ];
 
 /** Returns an empty table for messageRow's elements. */
@@ -81,25 +115,27 @@ export const messageTable = (stream) => h("table", { class: `message-table ${str
 
 /**
  * @param {string} vhost @param {Message} m
- * @param {{ index: number, open: boolean, checkbox?: Node, fetchFull?: () => Promise<Message> }} o
+ * @param {{ index: number, open: boolean, checkbox?: Node, partition?: string, fetchFull?: () => Promise<Message> }} o
  */
-export function messageRow(vhost, m, { index, open, checkbox, fetchFull }) {
+export function messageRow(vhost, m, { index, open, checkbox, partition, fetchFull }) {
   const [death] = deaths(m);
   const toggle = () => {
     const details = body.rows[1];
     button.setAttribute("aria-expanded", !details);
     if (details) return details.remove();
-    body.append(h("tr", {}, h("td", { colspan: COLUMNS.length, class: "expanded" }, metadata(m), !m.unreadable && payload(m, fetchFull))));
+    body.append(h("tr", {}, h("td", { colspan: COLUMNS.length, class: "expanded" }, metadata(m),
+      m.tombstone ? h("p", {}, "The value is null. In a compacted stream, this deletes the key.") : !m.unreadable && payload(m, fetchFull))));
   };
   const button = h("button", { type: "button", class: "small plain", "aria-expanded": "false", onclick: toggle }, `#${m.sequence ?? index + 1}`);
   const cells = [
-    h("span", { class: "inline" }, checkbox, button), m.stored_at && date(m.stored_at), show(death?.reason),
-    death && anchor(death.queue, "queues", vhost, death.queue), time(death?.time), m.routing_key,
-    [m.unreadable && badge("damaged", "The message cannot be read from disk", "warn"),
+    h("span", { class: "inline" }, checkbox, button), partition && anchor(partition, "queues", vhost, partition), m.stored_at && date(m.stored_at), show(death?.reason),
+    death && anchor(death.queue, "queues", vhost, death.queue), time(death?.time), m.routing_key, recordKey(m),
+    [m.tombstone && badge("tombstone", "The value is null"), m.unreadable && badge("damaged", "The message cannot be read from disk", "warn"),
       m.payload_encoding === "base64" && badge("base64", "Payload encoding"), h("code", {}, m.payload.slice(0, 200))],
     bytes(m.payload_bytes),
   ];
-  const body = h("tbody", { class: death ? "message dead" : "message" }, h("tr", {}, cells.map((c, i) => h("td", { class: COLUMNS[i][1] }, c))));
+  const kinds = ["message", death && "dead", partition && "partitioned", m.record_key !== undefined && "keyed"];
+  const body = h("tbody", { class: kinds.filter(Boolean).join(" ") }, h("tr", {}, cells.map((c, i) => h("td", { class: COLUMNS[i][1] }, c))));
   if (open) toggle();
   return body;
 }

@@ -1,5 +1,5 @@
 // Queues: the list, and the page of one.
-import { del, get, path, put } from "./api.js";
+import { del, get, path, post, put } from "./api.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
 import { anchor, badge, button, bytes, card, date, duration, facts, fill, h, heading, link, num, objectFacts, plural, rate, table, tile, toast } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
@@ -13,10 +13,11 @@ const MARKS = {
   "x-max-length": ["Lim", "Max length"], "x-max-length-bytes": ["Lim B", "Max length in bytes"],
   "x-dead-letter-exchange": ["DLX", "Dead letter exchange"], "x-max-priority": ["Pri", "Max priority"],
   "x-single-active-consumer": ["SAC", "Single active consumer"], "x-max-age": ["Age", "Max age"],
-  "x-retention-ms": ["Ret", "Retention in ms"],
+  "x-retention-ms": ["Ret", "Retention in ms"], "x-delayed-retry-type": ["Retry", "Delayed retry"],
 };
 
 export const features = (q) => [
+  q.state === "paused" && badge("Paused", "The queue delivers no messages", "warn"),
   q.durable && badge("D", "Durable: survives a restart"),
   q.auto_delete && badge("AD", "Auto-delete: deleted when its last consumer unsubscribes"),
   q.exclusive && badge("Excl", "Exclusive to one connection"),
@@ -29,6 +30,15 @@ export const features = (q) => [
 const r = (q, name) => rate(q.message_stats?.[`${name}_details`]?.rate);
 
 const compactionState = (c) => (c.error ? `Failing: ${c.error}` : `${plural(c.removed_messages, "message")} removed, ${bytes(c.dirty_bytes)} waiting`);
+
+/** @param {Record<string, any>} q */
+function consumerState(q) {
+  if (!q.consumers) return "no consumers";
+  if (q.state === "paused") return "paused";
+  if (q.kafka_consumers) return `${num(q.kafka_consumers)} in Kafka groups`;
+  if (q.type === "stream") return `${num(q.consumer_details.filter((c) => c.offset_lag).length)} with lag`;
+  return q.consumer_capacity > 0 ? "capacity available" : "at capacity";
+}
 
 export const queueLink = (q) => anchor(q.name, "queues", q.vhost, q.name);
 
@@ -63,7 +73,7 @@ export function queues(ctx) {
   return listPage(ctx, {
     title: "Queues", what: "queues", vhosts: true, sort: "name",
     where: () => (ctx.vhost ? `/queues${path(ctx.vhost)}` : "/queues"),
-    fields: "name,vhost,type,durable,auto_delete,exclusive,arguments,compaction,policy,operator_policy,messages,messages_ready,messages_unacknowledged,messages_delayed,oldest_message_age,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
+    fields: "name,vhost,type,state,durable,auto_delete,exclusive,arguments,compaction,policy,operator_policy,messages,messages_ready,messages_unacknowledged,messages_delayed,oldest_message_age,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
     actions: button("New queue", () => create(ctx), "primary"),
     empty: "There are no queues here yet.",
     columns: [
@@ -138,7 +148,7 @@ function queue(ctx, vhost, name) {
   const lengths = new Chart("Messages");
   const flow = new Chart("Rates");
   const details = h("div", {}), policies = h("div", {}), consumers = card(), clients = h("div", { class: "grid", hidden: true });
-  let setStream;
+  let setStream, latest;
   const isStream = new Promise((resolve) => (setStream = resolve));
   const bindings = bindingList(ctx, `${where}/bindings`, "source", "The queue is bound only to the default exchange, with its name as the routing key.");
   const range = rangeSelect(ctx);
@@ -150,16 +160,21 @@ function queue(ctx, vhost, name) {
     const stream = q.type === "stream";
     setStream(stream);
     purgeButton.hidden = stream;
+    pauseButton.hidden = stream || q.state === "paused";
+    resumeButton.hidden = q.state !== "paused";
+    latest = q;
+    retryButton.hidden = !q.messages_retrying;
     clients.hidden = !stream;
-    if (stream) fill(clients, card("Consumers", consumerTable(q.consumer_details)), await streamClients(q, signal));
+    if (stream) fill(clients, q.consumers !== q.kafka_consumers && card("Consumers", consumerTable(q.consumer_details)), await streamClients(q, signal));
     fill(tiles,
       tile(stream ? "Stored" : "Ready", num(q.messages_ready), q.oldest_message_age > 0 ? `${bytes(q.message_bytes_ready)}, oldest ${duration(q.oldest_message_age)}` : bytes(q.message_bytes_ready)),
       stream ? tile("Max lag", num(q.max_offset_lag), q.max_offset_lag === 1 ? "message" : "messages") : tile("Unacked", num(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
       q.messages_delayed > 0 && tile("Delayed", num(q.messages_delayed), bytes(q.message_bytes_delayed)),
+      q.messages_retrying > 0 && tile("Waiting retries", num(q.messages_retrying), "included in Delayed"),
       q.messages_dlx > 0 && tile("Retained", num(q.messages_dlx), "awaiting a dead-letter retry"),
       tile("In", r(q, "publish"), `${num(q.message_stats?.publish ?? 0)} published`),
       tile("Out", r(q, "deliver_get"), `${num(q.message_stats?.deliver_get ?? 0)} delivered`),
-      tile("Consumers", num(q.consumers), q.consumers ? (stream ? `${num(q.consumer_details.filter((c) => c.offset_lag).length)} with lag` : q.consumer_capacity > 0 ? "capacity available" : "at capacity") : "no consumers"));
+      tile("Consumers", num(q.consumers), consumerState(q)));
     drawLengths(lengths, q, seconds);
     drawRates(flow, q.message_stats, { publish: "Publish", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, seconds);
     fill(details, facts([
@@ -172,6 +187,9 @@ function queue(ctx, vhost, name) {
       ["Compaction", q.compaction && compactionState(q.compaction)],
       ["Open Kafka transaction", q.last_stable_offset == null ? null : `Consumers wait at offset ${num(q.last_stable_offset)}`],
       ["Delivery limit", q.delivery_limit],
+      ["Delayed retry", q.delayed_retry],
+      ["Next delayed message", q.next_delayed_at && date(q.next_delayed_at)],
+      ["Last delayed message", q.last_delayed_at && date(q.last_delayed_at)],
       ["Memory", bytes(q.memory)],
       ["Duplicates dropped", q.messages_deduplicated ? num(q.messages_deduplicated) : null],
       ["Active consumer", q.single_active_consumer_tag],
@@ -181,12 +199,27 @@ function queue(ctx, vhost, name) {
     if (!stream) fill(consumers, h("h2", {}, "Consumers"), consumerTable(q.consumer_details));
   };
 
-  const purge = () => ask("Purge queue", `All ready messages in ${name} will be deleted. This cannot be undone.`, "Purge", async () => {
+  const purge = () => ask("Purge queue", `All ready and delayed messages in ${name}, including waiting retries, will be deleted, whatever the search. It has ${num(latest.messages_ready)} ready and ${num(latest.messages_delayed)} delayed now. This cannot be undone.`, "Purge", async () => {
     await del(`${where}/contents`);
     ctx.refresh();
     return "Purged.";
   });
   const purgeButton = h("button", { type: "button", hidden: true, onclick: purge }, "Purge");
+  const retry = () => ask("Retry now", `All messages in ${name} that wait for a retry become ready at once. Another failure counts toward the delivery limit.`, "Retry now", async () => {
+    const { released } = await post(`${where}/retries/release`);
+    ctx.refresh();
+    return `${plural(released, "message")} released.`;
+  });
+  const retryButton = h("button", { type: "button", hidden: true, onclick: retry }, "Retry now");
+  const setState = async (action, result) => {
+    await put(`${where}/${action}`);
+    ctx.refresh();
+    return result;
+  };
+  const pause = () => ask("Pause queue", `The consumers of ${name} will get no messages until you resume it. It still accepts messages, and its TTL and length limits still apply.`, "Pause", () => setState("pause", "Paused."));
+  const resume = () => setState("resume", "Resumed.").then(toast, (e) => toast(e.message));
+  const pauseButton = h("button", { type: "button", hidden: true, onclick: pause }, "Pause");
+  const resumeButton = h("button", { type: "button", class: "primary", hidden: true, onclick: resume }, "Resume");
   const remove = () => ask("Delete queue", `The queue ${name}, its messages and its bindings will be deleted.`, "Delete", async () => {
     await del(where);
     ctx.leave(link("queues"));
@@ -198,7 +231,7 @@ function queue(ctx, vhost, name) {
     content: [
       heading(
         h("div", {}, h("p", { class: "crumbs" }, anchor("Queues", "queues"), " in vhost ", vhost), h("h1", {}, name), badges),
-        h("div", { class: "buttons" }, purgeButton, button("Delete", remove, "danger"))),
+        h("div", { class: "buttons" }, retryButton, pauseButton, resumeButton, purgeButton, button("Delete", remove, "danger"))),
       findingsFor(ctx, "queue", name, vhost), tiles,
       tabs(ctx, [
         { id: "state", title: "State", content: [clients, range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), consumers] },

@@ -6,6 +6,7 @@ import { kafkaGroups } from "./kafka.js";
 import { listPage } from "./list.js";
 import { exchangeLink } from "./messages.js";
 import { queueLink } from "./queues.js";
+import { topicSearch } from "./topicsearch.js";
 
 const SUPER = "/stream/super-streams";
 
@@ -57,8 +58,10 @@ function list(ctx, isSuper) {
 
 function superStream(ctx, vhost, name) {
   const where = SUPER + path(vhost, name), back = link("streams", "super"), partitions = h("div", { class: "grid" });
+  let names = [];
   const refresh = async (signal) => {
     const s = await get(where, {}, signal);
+    names = [...new Set(s.partitions.map((p) => p.name))]; // a stream can have several keys
     fill(partitions, h("p", { class: "note" }, "The exchange ", exchangeLink(vhost, name), ` routes to ${plural(s.partition_count, "stream")} with ${plural(s.messages, "message")}.`),
       card("Partitions", table("Partitions", [
         { title: "Stream", cell: (p) => queueLink({ vhost, name: p.name }) },
@@ -78,6 +81,7 @@ function superStream(ctx, vhost, name) {
         h("div", {}, h("p", { class: "crumbs" }, h("a", { href: back }, "Super streams"), " in vhost ", vhost), h("h1", {}, name)),
         button("Delete", remove, "danger")),
       partitions,
+      card("Search all partitions", topicSearch(vhost, () => names)),
     ],
   };
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/amqp"
-	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -103,7 +102,7 @@ func (ch *channel) sendGetOk(d *broker.Delivery, remaining int) {
 	}
 	out := ch.s.out
 	out.Put(m.AppendFrame(out.Tail(amqp.FrameOverhead+4+8+1+1+255+1+255+4), ch.id))
-	ch.sendContent(d.Msg, d.Count)
+	ch.sendContent(d.Msg, d)
 }
 
 // Deliver implements broker.Sink: basic.deliver and its content. The outbox is locked.
@@ -111,10 +110,10 @@ func (ch *channel) Deliver(d *broker.Delivery) {
 	m := d.Msg
 	out := ch.s.out
 	exchange, key, props, body := m.Exchange(), m.Key(), m.Props(), m.Body()
-	if m.Encoding != message.AMQP || len(body) >= driver.ByReference || d.Count != 0 {
+	if m.Encoding != message.AMQP || len(body) >= driver.ByReference || d.HasCounts() {
 		out.Put(amqp.AppendDeliver(out.Tail(amqp.DeliverLen(d.Consumer.Prefix, exchange, key)),
 			d.Consumer.Prefix, d.Tag, d.Redelivered, exchange, key))
-		ch.sendContent(m, d.Count)
+		ch.sendContent(m, d)
 		return
 	}
 	frameMax := ch.s.frameMax
@@ -124,12 +123,12 @@ func (ch *channel) Deliver(d *broker.Delivery) {
 	out.Put(amqp.AppendBody(b, ch.id, body, frameMax))
 }
 
-// sendContent stages a content header and a body. count is Delivery.Count. The outbox is locked.
-func (ch *channel) sendContent(m *message.Message, count int64) {
+// sendContent stages a content header and a body. d is nil for a returned publish. The outbox is locked.
+func (ch *channel) sendContent(m *message.Message, d *broker.Delivery) {
 	out, frameMax := ch.s.out, ch.s.frameMax
 	props, body := m.Props(), m.Body()
-	if m.Encoding != message.AMQP || count != 0 {
-		props = ch.convert(m, count)
+	if m.Encoding != message.AMQP || d.HasCounts() {
+		props = ch.convert(m, d)
 	}
 	if len(body) < driver.ByReference {
 		b := out.Tail(amqp.HeaderLen(len(props)) + amqp.BodyLen(len(body), frameMax))
@@ -152,15 +151,12 @@ func (ch *channel) sendContent(m *message.Message, count int64) {
 // convert spells the properties of another protocol's message in AMQP, or those with a delivery count
 // when there is one, into the session's scratch that the outbox's lock guards. Properties that do not
 // decode were checked when they were published: then the message goes out without any.
-func (ch *channel) convert(m *message.Message, count int64) []byte {
+func (ch *channel) convert(m *message.Message, d *broker.Delivery) []byte {
 	p, err := ch.conn.Properties(m)
 	if err != nil {
 		p.Has = 0
 	}
-	if count != 0 {
-		p.Headers = broker.WithDeliveryCount(p.Headers, count)
-		p.Has |= table.HasHeaders
-	}
+	d.AddCounts(&p)
 	props := amqp.PropertyCodec{}.Append(ch.s.props[:0], &p)
 	if cap(props) <= keptMeta {
 		ch.s.props = props
@@ -175,7 +171,7 @@ func (ch *channel) Return(_ uint64, m *message.Message) {
 	}
 	out := ch.s.out
 	out.Put(r.AppendFrame(out.Tail(amqp.FrameOverhead+4+2+9+1+255+1+255), ch.id))
-	ch.sendContent(m, 0)
+	ch.sendContent(m, nil)
 }
 
 // Cancelled implements broker.Sink: basic.cancel to a client that asked for it. The outbox is locked.
@@ -239,14 +235,28 @@ func (ch *channel) recoverAsync(args []byte) {
 	}
 }
 
-// late closes the channel for a delivery that was not acknowledged in time. Answers that are kept come first: it is
+// late handles deliveries that were not acknowledged in time. Answers that are kept come first: it is
 // found again. Outside of a turn.
 func (ch *channel) late(bc *broker.Channel) {
 	if ch.s.state != running || ch.bc != bc || bc.Kept() {
 		return
 	}
-	if _, e := bc.Late(); e != nil {
-		ch.raise(codeOf(e.Kind), e.Text, 0)
+	for {
+		l, e := bc.Late()
+		if e == nil {
+			return
+		}
+		if !l.Suspends() || !ch.s.wantsCancel {
+			bc.BeforeClose(l)
+			ch.raise(codeOf(e.Kind), e.Text, 0)
+			ch.s.endTurn()
+			return
+		}
+		if _, first := bc.Suspend(l); first {
+			ch.s.peer.Lock()
+			ch.Cancelled(l.Consumer, e)
+			ch.s.peer.Unlock()
+		}
 		ch.s.endTurn()
 	}
 }

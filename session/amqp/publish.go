@@ -107,6 +107,7 @@ func (ch *channel) examine(exchange, props []byte, l *letter) (stored []byte, ok
 		HasHeaders: len(scan.Headers) > 0,
 		Expiration: -1,
 	}
+	l.attr.NotePriority(scan.Has&table.HasPriority != 0)
 	needed := broker.NeedsPrepare(scan.ReplyTo, scan.Headers)
 	if !needed && scan.Has&(table.HasExpiration|table.HasUserID) == 0 {
 		return props, true

@@ -57,7 +57,19 @@ func (s *session) Confirm(seq uint64, _ bool) {
 }
 
 // Nack implements broker.Sink.
-func (s *session) Nack(seq uint64, e *broker.Error) { s.settlePublishes(seq, rejected(refusal(e))) }
+func (s *session) Nack(seq uint64, e *broker.Error) {
+	reason := refusal(e)
+	state := rejected(reason)
+	if e.FullQueue != "" {
+		info := wire.Map{wire.Symbol("queue"), e.FullQueue, wire.Symbol("reason"), wire.Symbol("maxlen")}
+		text := reason.description + ": exceeded maximum length" // clients look for RabbitMQ's words
+		detailed := outcome(wire.DescRejected, wire.Composite(wire.DescError, reason.condition, text, info))
+		if len(detailed)+wire.MaxControlSize <= s.c.maxFrameOut {
+			state = detailed
+		}
+	}
+	s.settlePublishes(seq, state)
+}
 
 // Return implements broker.Sink. The message's Confirm follows.
 func (s *session) Return(seq uint64, _ *message.Message) { s.unroutable.push(seq) }

@@ -95,6 +95,7 @@ func New(o transport.Outbox, b *broker.Broker, opt Options) transport.Session {
 		Protocol: broker.ProtocolAMQP10, Memory: connMemory, Advisory: true, AnnouncesMessages: true,
 		HandshakeTimeout: opt.HandshakeTimeout, Pauses: opt.Pauses, Log: opt.Log,
 	})
+	c.info.TimeoutFromLastAck = true
 	return c
 }
 
@@ -276,7 +277,12 @@ func (c *connection) AckTimeout(ch *broker.Channel) {
 	if s.ch == nil {
 		return
 	}
-	if late, e := ch.Late(); e != nil && late.Consumer != nil {
+	late, e := ch.Late()
+	for ; e != nil && late.Suspends(); late, e = ch.Late() {
+		tags, _ := ch.Suspend(late)
+		s.reportReleased(tags)
+	}
+	if e != nil && late.Consumer != nil {
 		s.detach(s.links[late.Consumer.Handle], refusal(e))
 	}
 }

@@ -36,7 +36,7 @@ func (s *session) Deliver(d *broker.Delivery) {
 	c.outbound.View(&m, d.Msg, c.b.Codec(d.Msg))
 	envelope := wire.Envelope{
 		Exchange: d.Msg.Exchange(), Key: d.Msg.Key(), FirstAcquirer: !d.Redelivered,
-		DeliveryCount: d.Failures, Returns: d.Count, HasOffset: d.HasOffset, Offset: d.Offset,
+		DeliveryCount: d.Failures, Returns: d.Count, Acquired: d.Acquired, HasOffset: d.HasOffset, Offset: d.Offset,
 	}
 	if m.WasRejected() { // section 3.4.3
 		envelope.DeliveryCount++

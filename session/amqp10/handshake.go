@@ -149,7 +149,7 @@ func (c *connection) sendOpen(properties ...any) {
 	c.sentOpen = true
 	// RabbitMQ's clients select features by "version", and fail without it.
 	properties = append(properties,
-		wire.Symbol("product"), c.b.Product(), wire.Symbol("version"), broker.RabbitMQVersion,
+		wire.Symbol("product"), c.b.Product(), wire.Symbol("version"), c.b.Compatibility().Version(),
 		wire.Symbol("firemq_version"), c.opt.Version, wire.Symbol("platform"), "Go "+runtime.Version(),
 		wire.Symbol("cluster_name"), cmp.Or(c.opt.ClusterName, c.b.ClusterName()), wire.Symbol("node"), c.b.NodeName(),
 	)

@@ -96,10 +96,12 @@ func request(handle int, method, path string, body any) string {
 	return frame(wire.DescTransfer, string(wire.Append(m, wire.Described{Descriptor: wire.DescValue, Value: body})), handle, 0, []byte{}, 0, true)
 }
 
-// prelude opens a session with 512-byte frames. Link 0 sends to the durable queue q, and link 1
-// receives from it.
-var prelude = login("PLAIN", "guest\x00guest\x00guest") + wire.HeaderAMQP + frame(wire.DescOpen, "", "test", nil, 512) +
-	frame(wire.DescBegin, "", nil, 0, 1000, 1000) +
+// opening opens a session with 512-byte frames.
+var opening = login("PLAIN", "guest\x00guest\x00guest") + wire.HeaderAMQP + frame(wire.DescOpen, "", "test", nil, 512) +
+	frame(wire.DescBegin, "", nil, 0, 1000, 1000)
+
+// prelude adds link 0, which sends to the durable queue q, and link 1, which receives from it.
+var prelude = opening +
 	frame(wire.DescAttach, "", "in", 0, false, nil, nil, nil, wire.Composite(wire.DescTarget, "q", uint32(1)), nil, nil, 0) + attachReceiver(1, "q")
 
 func connect(t testing.TB, o broker.Options) *client {

@@ -25,6 +25,7 @@ type outgoingLink struct {
 	queue    string
 	settled  bool
 	maxSize  uint64
+	watching bool // WatchActivation has been called
 
 	drainTimer *time.Timer // set while a drain waits
 	drainCount uint32      // count at drainSince
@@ -38,6 +39,7 @@ type outgoingLink struct {
 	flowDue      bool   // the link's state follows its backlog
 	drain        bool
 	available    uint32
+	properties   wire.Value   // for the next flow
 	unsent       []uint64     // tags of pre-settled deliveries that came after the end
 	responses    fifo[[]byte] // management responses that wait for credit
 }
@@ -150,6 +152,10 @@ func (l *outgoingLink) onFlow(p *wire.Flow) {
 		mustSettle(l.s.ch.Flush()) // the new credit covers messages that the client has just released
 		available = l.consumer.SetCredit(setLimit)
 	}
+	if l.consumer != nil && !l.watching {
+		l.watching = true
+		l.consumer.WatchActivation()
+	}
 	if l.stopDrain(); p.Drain {
 		l.drainSince = time.Now()
 		l.continueDrain()
@@ -203,12 +209,21 @@ func (l *outgoingLink) sendState(available int) {
 }
 
 func (l *outgoingLink) writeStateIfDue() {
-	if l.flowDue && l.backlogged == 0 {
-		l.flowDue = false
-		l.s.writeFlow(&wire.Flow{
-			HasHandle: true, Handle: l.handle, DeliveryCount: l.count, Credit: l.limit - l.count,
-			Available: l.available, Drain: l.drain,
-		})
+	if l.backlogged > 0 || !l.flowDue && (l.properties == nil || l.drain && l.count != l.limit) {
+		return // a client takes any flow during a drain for its end
+	}
+	l.s.writeFlow(&wire.Flow{
+		HasHandle: true, Handle: l.handle, DeliveryCount: l.count, Credit: l.limit - l.count,
+		Available: l.available, Drain: l.drain && l.flowDue, Properties: l.properties,
+	})
+	l.flowDue, l.properties = false, nil
+}
+
+// Activated implements broker.ActivationSink.
+func (s *session) Activated(consumer *broker.Consumer, active bool) {
+	if l := s.links[consumer.Handle].(*outgoingLink); !l.ended {
+		l.properties = wire.Append(nil, wire.Map{wire.Symbol("rabbitmq:active"), active})
+		l.writeStateIfDue()
 	}
 }
 

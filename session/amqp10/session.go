@@ -162,7 +162,7 @@ func remaining(granted, seen, current uint32) uint32 {
 // writeFlow adds the session's state to p and stages it. The outbox is locked.
 func (s *session) writeFlow(p *wire.Flow) {
 	p.NextIncomingID, p.IncomingWindow, p.NextOutgoingID = s.nextIncoming.Load(), incomingWindow, s.nextOutgoing
-	s.c.d.Put(p.AppendFrame(s.c.d.Tail(wire.MaxControlSize), s.channel))
+	s.c.d.Put(p.AppendFrame(s.c.d.Tail(wire.MaxControlSize+len(p.Properties)), s.channel))
 }
 
 // sendFlow is writeFlow for the reader, with the outbox unlocked.

@@ -76,6 +76,7 @@ type verdict struct {
 	ack, requeue bool
 	failed       bool // a requeue counts as a failed delivery attempt
 	annotations  wire.Entries
+	retryAt      int64 // x-opt-delivery-time, or 0
 }
 
 func parseOutcome(d wire.Descriptor, state wire.Value) (verdict, *fault) {
@@ -101,6 +102,7 @@ func parseOutcome(d wire.Descriptor, state wire.Value) (verdict, *fault) {
 			return v, faultf(invalidField, "the annotation '%s' of a modified outcome must start with 'x-'", name)
 		}
 	}
+	v.retryAt, _ = v.annotations.Get("x-opt-delivery-time").Int()
 	return v, nil
 }
 
@@ -214,9 +216,22 @@ func (s *session) settle(tag uint64, v *verdict) {
 	switch {
 	case v.ack:
 		mustSettle(s.ch.Ack(tag, false))
+	case v.requeue && v.retryAt > 0:
+		mustSettle(s.ch.RetryAt(tag, v.failed, v.retryAt))
 	case v.failed:
 		mustSettle(s.ch.Reject(tag, v.requeue))
 	default:
 		mustSettle(s.ch.Nack(tag, false, v.requeue))
+	}
+}
+
+// reportReleased tells the client that deliveries have timed out. It still has to settle them.
+func (s *session) reportReleased(tags []uint64) {
+	s.c.d.Lock()
+	defer s.c.d.Unlock()
+	for _, d := range s.unsettled.items() {
+		if _, late := slices.BinarySearch(tags, d.tag); late {
+			s.writeDisposition(&wire.Disposition{First: uint32(d.id), Last: uint32(d.id), State: released})
+		}
 	}
 }

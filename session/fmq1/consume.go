@@ -89,7 +89,8 @@ func (s *Session) nack(f wire.Frame) {
 		s.failed(0, s.ch.Release(s.settle.Tag, s.settle.Multiple))
 		return
 	}
-	s.failed(0, s.ch.Nack(s.settle.Tag, s.settle.Multiple, s.settle.Requeue))
+	// Messages that the application has not seen are released, so any other nack is a failure.
+	s.failed(0, s.ch.Fail(s.settle.Tag, s.settle.Multiple, s.settle.Requeue))
 }
 
 // getting is the get that is being answered.

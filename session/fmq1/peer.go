@@ -4,7 +4,6 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -82,7 +81,7 @@ type sink Session
 func (k *sink) Deliver(d *broker.Delivery) {
 	s := (*Session)(k)
 	m := d.Msg
-	exchange, key, props, headers := s.fields(m, d.Count)
+	exchange, key, props, headers := s.fields(m, d)
 	h := wire.Deliver{
 		Sub: d.Consumer.Handle, Tag: d.Tag, Redelivered: d.Redelivered, Exchange: exchange, Key: key, Props: props, Headers: headers,
 		HasOffset: d.HasOffset, Offset: d.Offset,
@@ -124,9 +123,9 @@ func (s *Session) finish(b []byte, start int, m *message.Message) {
 }
 
 // fields returns the parts of a message's frame header. They are valid until the next call.
-func (s *Session) fields(m *message.Message, count int64) (exchange, key, props, headers []byte) {
+func (s *Session) fields(m *message.Message, d *broker.Delivery) (exchange, key, props, headers []byte) {
 	exchange, key = m.Exchange(), m.Key()
-	maps := s.stored(m, count)
+	maps := s.stored(m, d)
 	if s.text != nil {
 		e := &s.text.out
 		e.Reset()
@@ -136,19 +135,16 @@ func (s *Session) fields(m *message.Message, count int64) (exchange, key, props,
 	return exchange, key, props, headers
 }
 
-// stored is m's property bytes in this protocol's encoding, with a Delivery.Count unless it is 0.
-func (s *Session) stored(m *message.Message, count int64) []byte {
-	if m.Encoding == message.FMQ1 && count == 0 {
+// stored is m's property bytes in this protocol's encoding, with the counts of d unless it is nil.
+func (s *Session) stored(m *message.Message, d *broker.Delivery) []byte {
+	if m.Encoding == message.FMQ1 && !d.HasCounts() {
 		return m.Props()
 	}
 	p, err := s.conn.Properties(m)
 	if err != nil {
 		panic("BUG: fmq1: a message in a queue has malformed properties: " + err.Error())
 	}
-	if count != 0 {
-		p.Headers = broker.WithDeliveryCount(p.Headers, count)
-		p.Has |= table.HasHeaders
-	}
+	d.AddCounts(&p)
 	b := wire.Codec{}.Append(s.converted[:0], &p)
 	if s.converted = b; cap(b) > keptScratch {
 		s.converted = nil
@@ -159,7 +155,7 @@ func (s *Session) stored(m *message.Message, count int64) []byte {
 // stageGet answers a get; it is the send function of Channel.Get, called with the outbox locked.
 func (s *Session) stageGet(d *broker.Delivery, remaining int) {
 	m := d.Msg
-	exchange, key, props, headers := s.fields(m, d.Count)
+	exchange, key, props, headers := s.fields(m, d)
 	h := wire.GetOK{
 		RID: s.get.rid, Tag: d.Tag, Redelivered: d.Redelivered, Exchange: exchange, Key: key,
 		Remaining: uint64(remaining), Props: props, Headers: headers, Cursor: s.get.cursor,
@@ -180,7 +176,7 @@ var noRoute = []byte("NO_ROUTE")
 func (k *sink) Return(seq uint64, m *message.Message) {
 	s := (*Session)(k)
 	s.peer.Replied()
-	exchange, key, props, headers := s.fields(m, 0)
+	exchange, key, props, headers := s.fields(m, nil)
 	h := wire.Return{Seq: seq, Code: wire.NoRoute, Msg: noRoute, Exchange: exchange, Key: key, Props: props, Headers: headers}
 	b := s.begin(wire.Overhead+len(h.Exchange)+len(h.Key)+len(props)+len(headers), m, wire.OpReturn)
 	start := len(b) - wire.PrefixSize

@@ -72,6 +72,7 @@ func (s *Session) publish(f wire.Frame) {
 	attr := message.Attributes{
 		Encoding: message.FMQ1, Persistent: p.Persistent, Priority: p.Priority, HasHeaders: p.HasHeaders(), Expiration: p.Expiration,
 	}
+	attr.NotePriority(p.HasPriority)
 	maps, blind := noMaps, []byte(nil)
 	if len(p.Props) > 0 || len(p.Headers) > 0 {
 		s.props = appendMap(appendMap(s.props[:0], p.Props), p.Headers)

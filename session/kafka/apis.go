@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session"
 )
@@ -23,13 +24,13 @@ var apis map[kmsg.Key]*api
 func init() { // the handlers refer to the table
 	apis = map[kmsg.Key]*api{
 		// librdkafka compresses only if Produce begins at version 0, and needs the other low minimums
-		// to enable its features. Later versions of Produce and Fetch add implicit transactions and IDs.
-		kmsg.Produce:                 {0, 11, (*Session).produce},
+		// to enable its features. Later versions of Produce and Fetch name topics by their IDs.
+		kmsg.Produce:                 {0, 12, (*Session).produce},
 		kmsg.Fetch:                   {4, 12, (*Session).fetch},
 		kmsg.ListOffsets:             {1, 7, decoded((*Session).listOffsets)},
 		kmsg.Metadata:                {0, 12, decoded((*Session).metadata)},
-		kmsg.OffsetCommit:            {2, 8, decoded((*Session).commitOffsets)},
-		kmsg.OffsetFetch:             {1, 7, decoded((*Session).fetchOffsets)},
+		kmsg.OffsetCommit:            {2, 9, decoded((*Session).commitOffsets)},
+		kmsg.OffsetFetch:             {1, 9, decoded((*Session).fetchOffsets)},
 		kmsg.FindCoordinator:         {0, 4, decoded((*Session).findCoordinator)},
 		kmsg.JoinGroup:               {0, 9, decoded((*Session).joinGroup)},
 		kmsg.Heartbeat:               {0, 4, decoded((*Session).heartbeat)},
@@ -41,7 +42,7 @@ func init() { // the handlers refer to the table
 		kmsg.ApiVersions:             {0, 4, decoded((*Session).apiVersions)},
 		kmsg.CreateTopics:            {0, 7, decoded((*Session).createTopics)},
 		kmsg.DeleteTopics:            {0, 6, decoded((*Session).deleteTopics)},
-		kmsg.InitProducerID:          {0, 4, decoded((*Session).initProducer)},
+		kmsg.InitProducerID:          {0, 5, decoded((*Session).initProducer)},
 		kmsg.DescribeConfigs:         {0, 4, decoded((*Session).describeConfigs)},
 		kmsg.AlterConfigs:            {0, 2, decoded((*Session).replaceConfigs)},
 		kmsg.SASLAuthenticate:        {0, 2, decoded((*Session).saslAuthenticate)},
@@ -51,11 +52,14 @@ func init() { // the handlers refer to the table
 		kmsg.OffsetDelete:            {0, 0, decoded((*Session).deleteOffsets)},
 		kmsg.DeleteRecords:           {0, 2, decoded((*Session).deleteRecords)},
 
-		// Later versions belong to transaction.version 2, in which clients add no partitions.
+		kmsg.ConsumerGroupHeartbeat: {0, 1, decoded((*Session).consumerGroupHeartbeat)},
+		kmsg.ConsumerGroupDescribe:  {0, 1, decoded((*Session).describeConsumerGroups)},
+
+		// Only Kafka's brokers send later versions of the first.
 		kmsg.AddPartitionsToTxn:   {0, 3, decoded((*Session).addPartitionsToTransaction)},
 		kmsg.AddOffsetsToTxn:      {0, 4, decoded((*Session).addGroupToTransaction)},
-		kmsg.TxnOffsetCommit:      {0, 4, decoded((*Session).commitOffsetsInTransaction)},
-		kmsg.EndTxn:               {0, 4, decoded((*Session).endTransaction)},
+		kmsg.TxnOffsetCommit:      {0, 5, decoded((*Session).commitOffsetsInTransaction)},
+		kmsg.EndTxn:               {0, 5, decoded((*Session).endTransaction)},
 		kmsg.WriteTxnMarkers:      {0, 1, decoded((*Session).writeMarkers)},
 		kmsg.DescribeProducers:    {0, 0, decoded((*Session).describeProducers)},
 		kmsg.DescribeTransactions: {0, 0, decoded((*Session).describeTransactions)},
@@ -76,7 +80,6 @@ func init() { // the handlers refer to the table
 		kmsg.DeleteACLs:                {0, 3, decoded((*Session).deleteACLs)},
 		kmsg.AlterClientQuotas:         {0, 1, decoded((*Session).alterQuotas)},
 		kmsg.AlterPartitionAssignments: {0, 1, decoded((*Session).reassignPartitions)},
-		kmsg.ConsumerGroupHeartbeat:    {0, 1, decoded((*Session).consumerGroupHeartbeat)},
 		kmsg.CreateDelegationToken:     {0, 3, decoded((*Session).createDelegationToken)},
 		kmsg.RenewDelegationToken:      {0, 2, decoded((*Session).renewDelegationToken)},
 		kmsg.ExpireDelegationToken:     {0, 2, decoded((*Session).expireDelegationToken)},
@@ -119,12 +122,52 @@ func (s *Session) decode(r request) bool {
 	return true
 }
 
-func versions(code int16) *kmsg.ApiVersionsResponse {
+// beforeKafka4 has the highest versions during a rolling upgrade, or -1 for none. Clients remember
+// versions and features, and the next leader may be of the earlier release.
+var beforeKafka4 = map[kmsg.Key]int16{
+	kmsg.Produce: 11, kmsg.InitProducerID: 4, kmsg.TxnOffsetCommit: 4, kmsg.EndTxn: 4,
+	kmsg.OffsetCommit: 8, kmsg.OffsetFetch: 7, kmsg.ConsumerGroupDescribe: -1,
+}
+
+// features tell clients to use transaction version 2. Those before Kafka 3.9 refuse a minimum of 0.
+var features = []kmsg.ApiVersionsResponseSupportedFeature{
+	{Name: "group.version", MinVersion: 1, MaxVersion: 1},
+	{Name: "transaction.version", MinVersion: 1, MaxVersion: 2},
+}
+
+func versions(code int16, kafka4 bool) *kmsg.ApiVersionsResponse {
 	r := &kmsg.ApiVersionsResponse{ErrorCode: code, FinalizedFeaturesEpoch: -1}
 	for _, key := range slices.Sorted(maps.Keys(apis)) {
-		r.ApiKeys = append(r.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: int16(key), MinVersion: apis[key].min, MaxVersion: apis[key].max})
+		highest, limited := beforeKafka4[key]
+		if kafka4 || !limited {
+			highest = apis[key].max
+		}
+		if highest >= 0 {
+			r.ApiKeys = append(r.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: int16(key), MinVersion: apis[key].min, MaxVersion: highest})
+		}
+	}
+	if !kafka4 {
+		return r
+	}
+	r.SupportedFeatures, r.FinalizedFeaturesEpoch = features, dataformat.Kafka4
+	for _, f := range features {
+		r.FinalizedFeatures = append(r.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
+			Name: f.Name, MinVersionLevel: f.MaxVersion, MaxVersionLevel: f.MaxVersion,
+		})
 	}
 	return r
+}
+
+// VersionsResponse returns the frame that answers an ApiVersions request. It needs no broker,
+// because a follower answers only in a cluster that has the format dataformat.Kafka4.
+func VersionsResponse(version int16, correlationID int32) []byte {
+	r := wire.Request{Key: int16(kmsg.ApiVersions), CorrelationID: correlationID}
+	if a := apis[kmsg.ApiVersions]; version < a.min || version > a.max {
+		// This tells a newer client which version to use, in the format of the first.
+		return appendResponse(nil, &r, versions(wire.UnsupportedVersion, false))
+	}
+	r.Version = version
+	return appendResponse(nil, &r, versions(0, true))
 }
 
 func (s *Session) apiVersions(r *kmsg.ApiVersionsRequest) {
@@ -134,7 +177,7 @@ func (s *Session) apiVersions(r *kmsg.ApiVersionsRequest) {
 		s.describeClient("product", r.ClientSoftwareName)
 		s.describeClient("version", r.ClientSoftwareVersion)
 	}
-	s.respond(versions(0))
+	s.respond(versions(0, s.b.CheckKafka4() == nil))
 }
 
 // describeClient sets a client property. They are immutable after the login.
@@ -142,12 +185,6 @@ func (s *Session) describeClient(name, value string) {
 	if value != "" {
 		s.peer.Info.Properties.Set(name, table.StringValue(session.Clip(value)))
 	}
-}
-
-// refuseVersion tells a newer client which version of ApiVersions to use, in the format of the first.
-func (s *Session) refuseVersion() {
-	s.request.Version = 0
-	s.respond(versions(wire.UnsupportedVersion))
 }
 
 // distinct removes the items whose key has occurred before. Otherwise a short request could repeat a

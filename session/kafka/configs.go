@@ -39,7 +39,8 @@ func (s *Session) topicConfigs(t *broker.KafkaTopic, withSynonyms bool) []config
 		if withSynonyms && row.synonym != "" {
 			inherited := synonym{Name: row.synonym, Value: c.Value, Source: kmsg.ConfigSourceDefaultConfig}
 			if own {
-				inherited.Value = new(s.defaultOf(row))
+				fallback, _ := s.valueOf(defaultsOf(t), row)
+				inherited.Value = &fallback
 			}
 			c.ConfigSynonyms = append(c.ConfigSynonyms, inherited)
 		}
@@ -55,6 +56,7 @@ func (s *Session) brokerConfigs(withSynonyms bool) []config {
 		newConfig("delete.topic.enable", "true", kmsg.ConfigTypeBoolean),
 		newConfig("num.partitions", strconv.Itoa(s.opt.Partitions), kmsg.ConfigTypeInt),
 	}
+	list = append(list, s.coordinatorConfigs()...)
 	for i := range settings {
 		if row := &settings[i]; row.synonym != "" {
 			list = append(list, newConfig(row.synonym, s.defaultOf(row), row.syntax.kind))
@@ -71,7 +73,7 @@ func (s *Session) brokerConfigs(withSynonyms bool) []config {
 }
 
 var (
-	errResource = wire.Errorf(wire.InvalidRequest, "only topics have settings here; configure the broker in firemq.toml")
+	errResource = wire.Errorf(wire.InvalidRequest, "only topics and groups have settings here; configure the broker in firemq.toml")
 	errBrokerID = wire.Errorf(wire.InvalidRequest, "no broker has this ID; use an ID from the metadata, or an empty name")
 )
 
@@ -99,6 +101,8 @@ func (s *Session) describeConfigs(r *kmsg.DescribeConfigsRequest) {
 			if view.namesBroker(wanted.ResourceName) {
 				described.Configs, e = s.brokerConfigs(r.IncludeSynonyms), nil
 			}
+		case kmsg.ConfigResourceTypeGroupConfig:
+			described.Configs, e = s.groupConfigs(wanted.ResourceName)
 		case kmsg.ConfigResourceTypeTopic:
 			var t *broker.KafkaTopic
 			t, e = s.topic(wanted.ResourceName, anyRight...)
@@ -233,7 +237,7 @@ func (a *alteration) check() *wire.Error {
 		}
 		seen[c.name] = true
 	}
-	if a.kind != kmsg.ConfigResourceTypeTopic {
+	if a.kind != kmsg.ConfigResourceTypeTopic && a.kind != kmsg.ConfigResourceTypeGroupConfig {
 		return errResource
 	}
 	return nil
@@ -244,6 +248,10 @@ func (s *Session) alter(a *alteration, validateOnly bool, done func(*wire.Error)
 	var t *broker.KafkaTopic
 	var arguments map[string]string
 	e := a.check()
+	if e == nil && a.kind == kmsg.ConfigResourceTypeGroupConfig {
+		done(s.alterGroup(a, validateOnly))
+		return
+	}
 	if e == nil {
 		t, e = s.topic(a.name, auth.Configure)
 	}
@@ -283,7 +291,7 @@ func (s *Session) replaceConfigs(r *kmsg.AlterConfigsRequest) {
 			return
 		}
 		s.alter(&a, r.ValidateOnly, done)
-	}, func() { s.respondBuilt(len(resources), result, s.conn.AwaitTopology) })
+	}, func() { s.respondBuilt(len(resources), result, s.awaitSettings) })
 }
 
 func (s *Session) alterConfigs(r *kmsg.IncrementalAlterConfigsRequest) {
@@ -307,5 +315,5 @@ func (s *Session) alterConfigs(r *kmsg.IncrementalAlterConfigsRequest) {
 			return
 		}
 		s.alter(&a, r.ValidateOnly, done)
-	}, func() { s.respondBuilt(len(resources), result, s.conn.AwaitTopology) })
+	}, func() { s.respondBuilt(len(resources), result, s.awaitSettings) })
 }

@@ -29,11 +29,11 @@ func (s *Session) trim(topic string, index int32, offset int64) (int64, *wire.Er
 	if e != nil {
 		return -1, e
 	}
-	if !q.StreamDeletes() { // the records are the current values of a table
+	if !q.Stream().Settings().Deletes { // the records are the current values of a table
 		return -1, s.refused(wire.Errorf(wire.PolicyViolation,
 			"cannot delete records of the compacted topic '%s'; set cleanup.policy to compact,delete first", topic))
 	}
-	_, next := q.StreamRange()
+	_, next := q.Stream().Range()
 	if offset == latest {
 		offset = int64(next)
 	}

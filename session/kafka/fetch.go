@@ -146,7 +146,7 @@ func (f *fetcher) checkPending() (beyondEnd bool) {
 			continue
 		}
 		if p.code == 0 {
-			_, next := p.stream.StreamRange() // the cursor checks the start, which can move later
+			_, next := p.stream.Stream().Range() // the cursor checks the start, which can move later
 			if p.offset < 0 || p.offset > int64(next) {
 				p.code = wire.OffsetOutOfRange
 			}
@@ -246,7 +246,7 @@ func (p *fetchPartition) updateRange() (changed bool) {
 	old := p.reported
 	p.reported = unknownRange
 	if p.code == 0 {
-		first, stable, next := p.stream.StreamOffsets()
+		first, stable, next := p.stream.Stream().Offsets()
 		// A cursor can finish segments that are beyond the size limit.
 		p.reported = offsetRange{min(int64(first), p.offset), int64(stable), int64(next)}
 	}

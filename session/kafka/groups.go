@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"net"
 	"slices"
 	"strings"
 
@@ -11,8 +10,6 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
-
-const classicGroup = "classic"
 
 // checkGroup logs a refusal, because most responses about groups have only its code.
 func (s *Session) checkGroup(id string, rights ...auth.Right) (code int16) {
@@ -33,9 +30,8 @@ func (s *Session) joinGroup(r *kmsg.JoinGroupRequest) {
 		s.respond(&kmsg.JoinGroupResponse{ErrorCode: code, Generation: -1, Protocol: new("")})
 		return
 	}
-	host, _, _ := net.SplitHostPort(s.peer.Info.Remote.String())
 	end := s.wait()
-	s.groups.Join(r, kafkagroup.Client{ID: s.request.ClientID, Host: host}, func(result *kmsg.JoinGroupResponse) {
+	s.groups.Join(r, s.client(), func(result *kmsg.JoinGroupResponse) {
 		end(func() { s.respondStored(result) })
 	})
 }
@@ -86,15 +82,19 @@ func (s *Session) listGroups(r *kmsg.ListGroupsRequest) {
 		return
 	}
 	states := map[string]bool{}
-	for _, state := range []string{kafkagroup.Empty, kafkagroup.Preparing, kafkagroup.Completing, kafkagroup.Stable} {
-		states[state] = matches(r.StatesFilter, state) && matches(r.TypesFilter, classicGroup)
+	for _, state := range []string{kafkagroup.Empty, kafkagroup.Preparing, kafkagroup.Completing, kafkagroup.Stable, kafkagroup.Assigning, kafkagroup.Reconciling} {
+		states[state] = matches(r.StatesFilter, state)
+	}
+	types := map[string]bool{}
+	for _, name := range []string{kafkagroup.ClassicType, kafkagroup.ConsumerType} {
+		types[name] = matches(r.TypesFilter, name)
 	}
 	var groups []kafkagroup.Group
 	s.offload(func() { groups = s.groups.Groups() }, func() {
 		walk(s, groups, 2*lookupCost, func(g *kafkagroup.Group) {
-			if states[g.State] && s.mayUse(s.permissionName(groupID, g.ID), anyRight) {
+			if states[g.State] && types[g.Type] && s.mayUse(s.permissionName(groupID, g.ID), anyRight) {
 				result.Groups = append(result.Groups, kmsg.ListGroupsResponseGroup{
-					Group: g.ID, ProtocolType: g.ProtocolType, GroupState: g.State, GroupType: classicGroup,
+					Group: g.ID, ProtocolType: g.ProtocolType, GroupState: g.State, GroupType: g.Type,
 				})
 			}
 		}, func() { s.respondBuilt(len(result.Groups), result, nil) })
@@ -122,12 +122,13 @@ func (s *Session) describeGroups(r *kmsg.DescribeGroupsRequest) {
 	}, func() { s.respondBuilt(items, result, nil) })
 }
 
-// describeGroup omits subscriptions and assignments during a rebalance, as Kafka does.
+// describeGroup omits subscriptions and assignments during a rebalance, as Kafka does. Unlike Kafka,
+// it also describes groups of the consumer protocol, so that older tools and lag monitors see them.
 func describeGroup(described *kmsg.DescribeGroupsResponseGroup, g kafkagroup.Group) {
 	described.State, described.ProtocolType = g.State, g.ProtocolType
 	for _, m := range g.Members {
 		member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.ID, InstanceID: m.InstanceID, ClientID: m.ClientID, ClientHost: "/" + m.Host}
-		if g.State == kafkagroup.Stable {
+		if g.State == kafkagroup.Stable || g.Type == kafkagroup.ConsumerType {
 			described.Protocol, member.MemberAssignment = g.Protocol, m.Assignment
 			member.ProtocolMetadata, _ = m.Metadata(g.Protocol)
 		}

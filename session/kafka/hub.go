@@ -22,6 +22,10 @@ type (
 	GroupOffset = kafkagroup.Offset
 	// GroupPartition identifies a partition of a topic.
 	GroupPartition = kafkagroup.Partition
+	// Limits are the settings of a Hub.
+	Limits = kafkagroup.Limits
+	// Usage describes the memory of a vhost's groups or transactional IDs.
+	Usage = kafkagroup.Usage
 )
 
 // InitialRebalanceDelay is how long a new group usually waits for further members.
@@ -29,5 +33,10 @@ const InitialRebalanceDelay = kafkagroup.InitialDelay
 
 // OpenHub restores the consumer groups of b. A new group waits initialDelay for further members.
 func OpenHub(b *broker.Broker, log *slog.Logger, initialDelay time.Duration) (*Hub, error) {
-	return kafkagroup.Open(b, log, initialDelay)
+	return kafkagroup.Open(b, log, initialDelay, Limits{})
+}
+
+// OpenHubWithLimits is OpenHub with the usual initial delay and other limits than Kafka's defaults.
+func OpenHubWithLimits(b *broker.Broker, log *slog.Logger, limits Limits) (*Hub, error) {
+	return kafkagroup.Open(b, log, InitialRebalanceDelay, limits)
 }

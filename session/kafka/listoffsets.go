@@ -54,7 +54,7 @@ func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartit
 		found.ErrorCode = e.Code
 		return
 	}
-	first, stable, next := q.StreamOffsets()
+	first, stable, next := q.Stream().Offsets()
 	if committed {
 		next = stable
 	}
@@ -77,7 +77,7 @@ func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch) {
 	for q, search := range searches {
 		var err error
 		found := search.result
-		found.Offset, found.Timestamp, err = q.FindRecord(search.timestamp, search.timestamp == highestTimestamp, s.quit)
+		found.Offset, found.Timestamp, err = q.Stream().FindRecord(search.timestamp, search.timestamp == highestTimestamp, s.quit)
 		if err != nil {
 			found.ErrorCode = wire.StorageError
 		}

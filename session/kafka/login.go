@@ -66,6 +66,7 @@ func (s *Session) connect() *broker.Error {
 	s.reachedHost, s.reachedPort = cmp.Or(s.peer.TLS().ServerName, host), port
 	s.opt.Host, s.opt.Port = cmp.Or(s.opt.Host, s.reachedHost), cmp.Or(s.opt.Port, s.reachedPort)
 	s.groups = s.hub.Coordinator(s.conn.VHost(), s.conn.State())
+	s.origin = s.groups.Connect()
 	s.state = open
 	return nil
 }
@@ -156,6 +157,9 @@ func (s *Session) authenticate(proof []byte, respond func(reply string, e *broke
 	case slices.Contains(auth.Mechanisms(), m):
 		step.scram, err = s.b.BeginSCRAM(m, string(proof))
 		if err == nil {
+			if s.answered > 0 {
+				step.scram.Repeat(s.challenge)
+			}
 			s.login = step
 			respond(step.scram.Challenge, nil)
 			return

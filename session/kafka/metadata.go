@@ -12,11 +12,15 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
 const maxTopicName = 249
 
-var anyRight = []auth.Right{auth.Read, auth.Write, auth.Configure}
+var (
+	anyRight  = []auth.Right{auth.Read, auth.Write, auth.Configure}
+	readRight = []auth.Right{auth.Read}
+)
 
 func validTopicName(name string) bool {
 	invalid := func(c rune) bool {
@@ -28,6 +32,15 @@ func validTopicName(name string) bool {
 
 func invalidTopicName(name string) *wire.Error {
 	return wire.Errorf(wire.InvalidTopic, "invalid topic name %.255q: use 1 to %d letters, digits, dots, underscores and hyphens", name, maxTopicName)
+}
+
+// internalTopics cannot be created. A lag monitor would read such a topic, and report no groups and no
+// error. A stream that has one of these names stays available.
+var internalTopics = []string{"__consumer_offsets", "__transaction_state", "__share_group_state", quorumTopic}
+
+func internalTopic(name string) *wire.Error {
+	return wire.Errorf(wire.InvalidTopic,
+		"FireMQ does not have Kafka's internal topic %s, and reserves its name; use the admin API to read groups and transactions", name)
 }
 
 // findTopic returns nil if there is no such topic. It checks no permission.
@@ -101,12 +114,7 @@ func (s *Session) maySee(t *broker.KafkaTopic, index int) bool {
 	return s.mayUse(t.Name, anyRight) && (!t.Foreign(index) || s.mayUse(t.Streams[index], anyRight))
 }
 
-// topicID changes when a topic is deleted and created again.
-func topicID(t *broker.KafkaTopic) (id [16]byte) {
-	binary.BigEndian.PutUint64(id[:], xxhash.Sum64String(t.Name)>>1) // tools reject a leading hyphen
-	binary.BigEndian.PutUint64(id[8:], t.ID)
-	return id
-}
+func topicID(t *broker.KafkaTopic) [16]byte { return kafkagroup.Topic{Name: t.Name, ID: t.ID}.UUID() }
 
 // indexTopics is listTopics for a request that names topics by their IDs.
 func (s *Session) indexTopics(wanted bool, finish func(map[[16]byte]*broker.KafkaTopic)) {
@@ -194,6 +202,8 @@ func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done 
 		done(t, code)
 	}
 	switch t, e := s.topic(name, anyRight...); {
+	case e == errNoTopic && slices.Contains(internalTopics, name):
+		report(nil, s.refused(internalTopic(name)))
 	case e != errNoTopic || !create:
 		report(t, e)
 	case *budget < s.opt.Partitions:

@@ -7,7 +7,6 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
-	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
@@ -65,71 +64,6 @@ func (s *Session) commitOffsets(r *kmsg.OffsetCommitRequest) {
 		store()
 		s.respondBuilt(items, result, s.awaitOffsets)
 	})
-}
-
-func (s *Session) fetchOffsets(r *kmsg.OffsetFetchRequest) {
-	result, items := &kmsg.OffsetFetchResponse{ErrorCode: s.checkGroup(r.Group, anyRight...)}, 0
-	add := func(p kafkagroup.Partition, code int16, next int64, metadata string) {
-		if n := len(result.Topics); n == 0 || result.Topics[n-1].Topic != p.Topic {
-			result.Topics = append(result.Topics, kmsg.OffsetFetchResponseTopic{Topic: p.Topic})
-		}
-		t := &result.Topics[len(result.Topics)-1]
-		t.Partitions = append(t.Partitions, kmsg.OffsetFetchResponseTopicPartition{
-			Partition: p.Index, Offset: next, LeaderEpoch: -1, Metadata: &metadata, ErrorCode: code,
-		})
-		items++
-	}
-	respond := func() { s.respondBuilt(items, result, s.awaitOffsets) }
-	if r.Topics == nil && result.ErrorCode == 0 {
-		var all []kafkagroup.Offset
-		s.offload(func() { all = s.groups.Offsets(r.Group) }, func() {
-			walk(s, all, 2*lookupCost, func(o *kafkagroup.Offset) {
-				switch t := s.topicOf(o); {
-				case t == nil || !s.maySee(t, int(o.Index)):
-				case r.RequireStable && o.Unstable:
-					add(o.Partition, wire.UnstableOffsetCommit, -1, "")
-				default:
-					add(o.Partition, 0, o.Next, o.Metadata)
-				}
-			}, respond)
-		})
-		return
-	}
-	seen := map[kafkagroup.Partition]bool{} // repetitions could make the response very large
-	enter := func(t *kmsg.OffsetFetchRequestTopic) []int32 { return t.Partitions }
-	walkPartitions(s, r.Topics, 4*lookupCost, enter, func(t *kmsg.OffsetFetchRequestTopic, index *int32, _ int) {
-		p := kafkagroup.Partition{Topic: t.Topic, Index: *index}
-		if seen[p] {
-			return
-		}
-		seen[p] = true
-		o, exists := s.groups.Offset(r.Group, p)
-		topic := s.topicOf(&o)
-		switch {
-		case result.ErrorCode != 0:
-			add(p, result.ErrorCode, -1, "")
-		case !s.mayUse(p.Topic, anyRight):
-			add(p, s.unauthorized("topic", p.Topic, anyRight).Code, -1, "")
-		case r.RequireStable && o.Unstable:
-			add(p, wire.UnstableOffsetCommit, -1, "")
-		case !exists || topic == nil:
-			add(p, 0, -1, "")
-		case s.maySee(topic, int(p.Index)):
-			add(p, 0, o.Next, o.Metadata)
-		default:
-			add(p, s.unauthorized("stream", o.Stream.Name(), anyRight).Code, -1, "")
-		}
-	}, respond)
-}
-
-// topicOf returns nil unless an offset's stream is still that partition. The stream can outlive its
-// topic, and a new topic can have it at another index.
-func (s *Session) topicOf(o *kafkagroup.Offset) *broker.KafkaTopic {
-	t := s.findTopic(o.Topic)
-	if t == nil || int(o.Index) >= len(t.Partitions) || t.Partitions[o.Index] != o.Stream {
-		return nil
-	}
-	return t
 }
 
 func (s *Session) deleteOffsets(r *kmsg.OffsetDeleteRequest) {

@@ -27,6 +27,9 @@ func (p *peer) EndTurn() {
 
 func (p *peer) Leaving() {
 	close(p.s.quit)
+	if p.s.origin != nil {
+		p.s.origin.Close()
+	}
 	if f := p.s.fetcher; f != nil {
 		p.s.conn.ReadStreams(f.close)
 	}

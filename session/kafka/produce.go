@@ -39,9 +39,10 @@ type producer struct {
 // batch is one partition of a request.
 type batch struct {
 	wire.Checked
-	stream *broker.Queue
-	codec  int // see Queue.KafkaCodec
-	err    *wire.Error
+	stream  *broker.Queue
+	codec   int // with which the topic stores it, or -1 for the producer's
+	err     *wire.Error
+	unadded bool // see findUnadded
 }
 
 func (s *Session) produce() {
@@ -68,12 +69,18 @@ func (s *Session) produce() {
 		size += len(part.Records)
 		compressed = compressed || b != nil && b.Compressed() || p.batches[len(p.batches)-1].needsRecoding(b)
 	}
-	if !compressed && s.conn.ReserveStreamWrite(size) {
+	transaction := s.findUnadded()
+	if !compressed && transaction <= maxInlineTransaction && s.conn.ReserveStreamWrite(size) {
 		p.check()
+		if transaction > 0 {
+			s.conn.Charge(recordCost + transaction)
+			s.addUnadded()
+		}
 		s.store(len(p.batches))
 		return
 	}
-	// Decompression is too slow for an event loop, and the input is gone when the disk has space.
+	// Decompression and a large transaction's record are too slow for an event loop, and the input is
+	// gone when the disk has space.
 	s.keepProduce()
 	s.checkAndStore()
 }
@@ -89,6 +96,9 @@ func (s *Session) checkAndStore() {
 	go func() {
 		s.producer.check()
 		s.producer.recode(s.opt.MaxMessageSize)
+		if s.findUnadded() > 0 {
+			s.addUnadded()
+		}
 		end(s.storeWhenFits)
 	}()
 }
@@ -107,7 +117,7 @@ func (s *Session) admitBatch(part *wire.ProducePartition) (b batch) {
 		b.stream, b.err = s.partition(part.Topic, part.Index, auth.Write)
 	}
 	if b.err == nil {
-		b.codec = b.stream.KafkaCodec()
+		b.codec = b.stream.Stream().Settings().Batch.Codec
 	}
 	return b
 }
@@ -210,7 +220,7 @@ func (s *Session) storeBatch(index int32, b *batch) (r kmsg.ProduceResponseTopic
 		} else {
 			offset, b.err = s.ch.Produce(b.stream, &b.Checked)
 		}
-		first, _ := b.stream.StreamRange()
+		first, _ := b.stream.Stream().Range()
 		if b.err == nil {
 			r.BaseOffset, r.LogAppendTime = int64(offset), b.AppendTime
 		}

@@ -75,6 +75,7 @@ type Session struct {
 	conn     *broker.Conn
 	ch       *broker.Channel
 	groups   *kafkagroup.Coordinator
+	origin   *kafkagroup.Connection
 	request  wire.Request // the one being handled; its bytes are valid only in its first turn
 	resume   func()       // ends the current wait; nil if there is none
 	draining bool         // the wait is for the outbox
@@ -83,6 +84,10 @@ type Session struct {
 	fetcher  *fetcher
 	login    login
 	producer producer
+	matched  patternMatch
+
+	answered  int // see Resume
+	challenge string
 
 	lastTopic    *broker.KafkaTopic // spares the partitions of a request a lookup each
 	lastPrefixed string             // spares each Produce request of a transaction an allocation
@@ -104,6 +109,12 @@ func New(o session.Outbox, b *broker.Broker, hub *Hub, opt Options) *Session {
 	})
 	s.peer.Info.VHost, s.peer.Info.ChannelMax = cmp.Or(opt.VHost, "/"), 1
 	return s
+}
+
+// Resume prepares a new session for a connection that another broker has served. Its input begins with
+// a number of requests whose responses the client has already. challenge is that of their SCRAM login.
+func (s *Session) Resume(answered int, challenge string) {
+	s.answered, s.challenge = answered, challenge
 }
 
 // OnData handles the complete requests in b.
@@ -199,7 +210,7 @@ func (s *Session) handle(frame []byte) {
 	case a.min <= r.Version && r.Version <= a.max:
 		a.handle(s)
 	case kmsg.Key(r.Key) == kmsg.ApiVersions:
-		s.refuseVersion()
+		s.sendResponse(VersionsResponse(r.Version, r.CorrelationID))
 	default:
 		s.fail(fmt.Sprintf("unsupported version %d of API key %d; use versions %d to %d", r.Version, r.Key, a.min, a.max))
 	}
@@ -238,6 +249,10 @@ func (s *Session) respond(r response) {
 
 func (s *Session) sendResponse(frame []byte) {
 	s.peer.Replied()
+	if s.answered > 0 {
+		s.answered--
+		return
+	}
 	if s.state != open || !s.ch.Answer(frame) {
 		s.peer.Write(frame)
 	}

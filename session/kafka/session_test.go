@@ -63,7 +63,7 @@ func newScene(t testing.TB, journal string) *scene {
 	if err != nil || s.broker.AddFirstUser("guest", "guest") != nil {
 		t.Fatal(err)
 	}
-	s.hub, _ = kafkagroup.Open(s.broker, slog.New(slog.DiscardHandler), 0)
+	s.hub, _ = OpenHub(s.broker, slog.New(slog.DiscardHandler), 0)
 	t.Cleanup(func() {
 		s.hub.Close()
 		if err := s.broker.Close(); err != nil || s.broker.Budget().Held() != 0 {
@@ -204,6 +204,7 @@ func samples() []kmsg.Request {
 		&kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: make([]kmsg.AlterClientQuotasRequestEntryEntity, 1)}}},
 		&kmsg.CreateDelegationTokenRequest{}, &kmsg.RenewDelegationTokenRequest{},
 		&kmsg.ExpireDelegationTokenRequest{}, &kmsg.DescribeDelegationTokenRequest{}, &kmsg.ConsumerGroupHeartbeatRequest{},
+		&kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}},
 		&kmsg.ApiVersionsRequest{ClientSoftwareName: "test"},
 		&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"},
 		&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00guest\x00guest")},

@@ -28,11 +28,14 @@ type setting struct {
 	argument string
 	// released means that all nodes know the argument during a rolling upgrade.
 	released bool
+	// inRabbitMQ means that the argument is one of RabbitMQ's; see reported.
+	inRabbitMQ bool
 	// unsupported explains why only the default is accepted.
 	unsupported string
 }
 
-// reported returns the argument for a value that needs no implementation.
+// reported returns the argument for a value that needs no implementation. Beside one of RabbitMQ's
+// limits, it says that the topic's value replaces a policy's, even if that is lower.
 func (c *setting) reported() string { return "kafka-config-" + c.name }
 
 const (
@@ -98,10 +101,10 @@ var settings = []setting{
 	{name: "remote.log.copy.disable", initial: "false", syntax: boolean},
 	{name: "remote.log.delete.on.disable", initial: "false", syntax: boolean},
 	{name: "remote.storage.enable", initial: "false", syntax: boolean, unsupported: "FireMQ does not support tiered storage"},
-	{name: "retention.bytes", synonym: "log.retention.bytes", initial: "-1", syntax: longFrom(math.MinInt64), argument: "max-length-bytes", released: true},
+	{name: "retention.bytes", synonym: "log.retention.bytes", initial: "-1", syntax: longFrom(math.MinInt64), argument: "max-length-bytes", released: true, inRabbitMQ: true},
 	{name: retentionMillis, synonym: "log.retention.ms", initial: "-1", syntax: longFrom(-1), argument: "retention-ms"},
 	// Kafka's minimum is 1 MiB, but released builds accept less.
-	{name: "segment.bytes", synonym: "log.segment.bytes", initial: "67108864", syntax: intWithin(1, math.MaxInt32), argument: "stream-max-segment-size-bytes", released: true},
+	{name: "segment.bytes", synonym: "log.segment.bytes", initial: "67108864", syntax: intWithin(1, math.MaxInt32), argument: "stream-max-segment-size-bytes", released: true, inRabbitMQ: true},
 	{name: "segment.index.bytes", synonym: "log.index.size.max.bytes", initial: "10485760", syntax: intWithin(4, math.MaxInt32)},
 	{name: "segment.jitter.ms", synonym: "log.roll.jitter.ms", initial: "0", syntax: longFrom(0)},
 	{name: segmentMillis, synonym: "log.roll.ms", initial: unlimited, syntax: longFrom(1), argument: "segment-ms"},
@@ -133,13 +136,25 @@ func (s *Session) defaultOf(c *setting) string {
 
 // topicSettings reads the settings of a topic from its first stream. The zero value has the defaults.
 type topicSettings struct {
-	stream *broker.Queue
+	stream streamSettings
 	limits map[string]broker.StreamLimit
 }
 
+// streamSettings is one version of a stream's arguments and policies.
+type streamSettings interface {
+	Argument(key string) string
+	PolicyValue(key string) string
+}
+
 func settingsOf(t *broker.KafkaTopic) topicSettings {
-	q := t.Online()[0]
-	return topicSettings{q, q.StreamLimits()}
+	s := t.Online()[0].Stream().Settings()
+	return topicSettings{s, s.Limits()}
+}
+
+// defaultsOf returns the settings that apply when a client deletes the topic's own.
+func defaultsOf(t *broker.KafkaTopic) topicSettings {
+	s := t.Online()[0].Stream().Settings().Defaults()
+	return topicSettings{s, s.Limits()}
 }
 
 // valueOf returns the value that is in effect, which may come from a policy. own reports whether the
@@ -152,7 +167,8 @@ func (s *Session) valueOf(t topicSettings, c *setting) (value string, own bool) 
 	limit, isLimit := t.limits[c.argument]
 	if c.name == retentionMillis {
 		limit, isLimit = t.limits[maxAge], true
-		if exact, _ := strconv.ParseInt(value, 10, 64); own && exact >= 0 {
+		value = cmp.Or(value, s.inheritedValue(t, c))
+		if exact, err := strconv.ParseInt(value, 10, 64); err == nil && exact >= 0 {
 			limit.Value = min(limit.Value, exact)
 		}
 	}
@@ -173,28 +189,29 @@ func (s *Session) valueOf(t topicSettings, c *setting) (value string, own bool) 
 
 // inheritedValue returns what replaces the default of a setting that the topic has not set, or "".
 func (s *Session) inheritedValue(t topicSettings, c *setting) string {
-	if c.name == segmentMillis {
-		policy, _ := s.valueOf(t, findSetting(cleanupPolicy))
-		if strings.Contains(policy, "compact") || t.stream.StreamArgument("retention-ms") != "" {
-			return defaultSegmentAge
-		}
-	}
-	if value, ok := c.syntax.parse(t.stream.StreamPolicyValue(c.argument)); ok {
+	if value, ok := c.syntax.parse(t.stream.PolicyValue(c.argument)); ok {
 		return value
+	}
+	if c.name != segmentMillis {
+		return ""
+	}
+	policy, _ := s.valueOf(t, findSetting(cleanupPolicy))
+	if strings.Contains(policy, "compact") || t.stream.Argument("retention-ms")+t.stream.PolicyValue("retention-ms") != "" {
+		return defaultSegmentAge
 	}
 	return ""
 }
 
 // storedValue reverses setArguments. Clients of other protocols can declare any arguments, so it
 // skips a value that is invalid or not in effect.
-func (s *Session) storedValue(q *broker.Queue, c *setting) (value string, found bool) {
+func (s *Session) storedValue(stream streamSettings, c *setting) (value string, found bool) {
 	if c.argument != "" {
-		value, found = c.syntax.parse(q.StreamArgument(c.argument))
+		value, found = c.syntax.parse(stream.Argument(c.argument))
 	}
 	if found {
 		return value, true
 	}
-	value, found = c.syntax.parse(q.StreamArgument(c.reported()))
+	value, found = c.syntax.parse(stream.Argument(c.reported()))
 	if !found || value == "" || s.checkSupported(c, value) != nil || c.argument != "" && value != c.initial && value[0] != '-' {
 		return "", false
 	}
@@ -232,8 +249,12 @@ func (s *Session) setArguments(arguments map[string]string, c *setting, value st
 		arguments[c.reported()] = value
 	case c.released || s.b.CheckTopicSettings() == nil:
 		arguments[c.argument] = value
+		if c.inRabbitMQ {
+			arguments[c.reported()] = value
+		}
 	case c.name == retentionMillis: // rounded up, so that nothing is deleted early
 		arguments[maxAge] = strconv.FormatInt(max(n-1, 0)/1000+1, 10) + "s"
+		arguments[c.reported()] = value
 	case value == c.initial:
 		arguments[c.reported()] = value
 	default:

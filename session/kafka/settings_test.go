@@ -10,6 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/dataformat"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 )
@@ -46,7 +49,7 @@ func (c *client) produceOne(batch []byte) kmsg.ProduceResponseTopicPartition {
 func (s *scene) declareWith(arguments map[string]string) {
 	admin, _ := s.broker.Administer("/")
 	defer admin.Close()
-	s.equal("alter the stream", admin.AlterKafkaTopic(admin.KafkaTopic("t"), arguments), "<nil>")
+	s.equal("alter the stream", admin.PlanAlterKafkaTopic(admin.KafkaTopic("t"), func(*broker.KafkaTopic) map[string]string { return arguments }).Run(), "<nil>")
 }
 
 func TestSettingsAreSortedAndHaveValidDefaults(t *testing.T) {
@@ -138,7 +141,7 @@ func TestChangeReachesPartitionsThatAreBeingAdded(t *testing.T) {
 			s.race(requests...)
 			var values []string
 			for _, q := range s.broker.KafkaTopic("/", "wide").Partitions {
-				values = append(values, q.StreamArgument("segment-ms"))
+				values = append(values, q.Stream().Settings().Argument("segment-ms"))
 			}
 			s.equal("segment.ms of the partitions", values, "[5000 5000 5000 5000]")
 		})
@@ -154,7 +157,7 @@ func TestRetentionReplacesMaxAge(t *testing.T) {
 			s.equal("retention.ms of a released topic", c.get("retention.ms"), 60000)
 			c.set("retention.ms", value)
 			s.equal("retention.ms", c.get("retention.ms"), want)
-			s.equal("x-max-age", q.StreamArgument("max-age"), "")
+			s.equal("x-max-age", q.Stream().Settings().Argument("max-age"), "")
 		}
 	})
 }
@@ -166,7 +169,7 @@ func TestRetentionCountsFromTimestamps(t *testing.T) {
 		c.produceOne(kafkatest.Batch(0, kmsg.Record{TimestampDelta64: time.Now().Add(-2 * time.Hour).UnixMilli()}))
 		c.wait(6 * time.Minute)
 		q, _ := s.broker.Queue("/", "t")
-		first, _ := q.StreamRange()
+		first, _ := q.Stream().Range()
 		s.equal("start offset", first, 1)
 	})
 }
@@ -225,4 +228,22 @@ func TestRecodingIsBounded(t *testing.T) {
 			t.Errorf("with batches of up to %d bytes, the codecs are %v, want %v", maxBatch, got, want)
 		}
 	}
+}
+
+func TestKafka4WaitsForTheLastNode(t *testing.T) {
+	play(t, func(s *scene) {
+		c := s.dial()
+		for _, step := range []struct {
+			format int64
+			want   string
+		}{{dataformat.Kafka4 - 1, "[11 0 35 false]"}, {dataformat.Kafka4, "[12 2 0 true]"}} {
+			s.format.Store(step.format)
+			versions := c.call(&kmsg.ApiVersionsRequest{Version: 3}).(*kmsg.ApiVersionsResponse)
+			joined := c.call(&kmsg.ConsumerGroupHeartbeatRequest{Group: "g", SubscribedTopicNames: []string{"t"}, RebalanceTimeoutMillis: 1})
+			s.equal("version of Produce, features, error of a join, and whether the tag is accepted", []any{
+				versions.ApiKeys[0].MaxVersion, len(versions.FinalizedFeatures), joined.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode,
+				s.broker.CheckUser(&auth.User{Tags: []string{auth.KafkaOnlyTag}}) == nil,
+			}, step.want)
+		}
+	})
 }

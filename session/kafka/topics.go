@@ -138,6 +138,8 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	case e == nil:
 		e = topicExists(t.Topic)
 	case e != errNoTopic:
+	case slices.Contains(internalTopics, t.Topic):
+		e = internalTopic(t.Topic)
 	case slices.ContainsFunc(t.ReplicaAssignment, elsewhere):
 		e = errAssignment
 	case t.ReplicationFactor == 0 || t.ReplicationFactor < -1 || int(t.ReplicationFactor) > s.nodes():

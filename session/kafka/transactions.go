@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -54,6 +55,13 @@ func (s *Session) changeTransaction(id string, added int, refusal *wire.Error, c
 		code := int16(0)
 		if e != nil {
 			code = s.refused(e).Code
+		} else {
+			s.origin.Hold(id)
+		}
+		if e == kafkagroup.ErrSuperseded { // a client with a pool of connections could otherwise retry for ever
+			s.respond(build(code))
+			s.fail(e.Text)
+			return
 		}
 		// A client gives up after most of these errors, so a deposed leader must not send them.
 		s.respondWith(1+added, func() response { return build(code) }, s.awaitOffsets)
@@ -70,6 +78,17 @@ func (s *Session) changeTransaction(id string, added int, refusal *wire.Error, c
 	s.conn.Charge(recordCost * (1 + size))
 	e = change()
 	respond()
+}
+
+// inOrder adds the check of transaction version 1 to a change by the current request.
+func (s *Session) inOrder(id string, p kafkagroup.Producer, change func() *wire.Error) func() *wire.Error {
+	key := kmsg.Key(s.request.Key)
+	return func() *wire.Error {
+		if e := s.origin.CheckOrder(key, id, p); e != nil {
+			return e
+		}
+		return change()
+	}
 }
 
 // fencedCode replaces PRODUCER_FENCED for the versions of a request that precede it.
@@ -144,9 +163,9 @@ func (s *Session) addPartitionsToTransaction(r *kmsg.AddPartitionsToTxnRequest) 
 		}
 		partitions[q] = kafkagroup.Partition{Topic: t.Topic, Index: *index}
 	}, func() {
-		s.changeTransaction(r.TransactionalID, items, refusal, func() *wire.Error {
-			return s.groups.AddToTransaction(r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}, partitions, "")
-		}, build)
+		id, producer := r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
+		add := func() *wire.Error { return s.groups.AddToTransaction(id, producer, partitions, "") }
+		s.changeTransaction(id, items, refusal, s.inOrder(id, producer, add), build)
 	})
 }
 
@@ -162,9 +181,9 @@ func (s *Session) checkTransactionalGroup(id, group string) *wire.Error {
 }
 
 func (s *Session) addGroupToTransaction(r *kmsg.AddOffsetsToTxnRequest) {
-	s.changeTransaction(r.TransactionalID, 0, s.checkTransactionalGroup(r.TransactionalID, r.Group), func() *wire.Error {
-		return s.groups.AddToTransaction(r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}, nil, r.Group)
-	}, func(code int16) response {
+	id, producer := r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
+	add := func() *wire.Error { return s.groups.AddToTransaction(id, producer, nil, r.Group) }
+	s.changeTransaction(id, 0, s.checkTransactionalGroup(id, r.Group), s.inOrder(id, producer, add), func(code int16) response {
 		return &kmsg.AddOffsetsToTxnResponse{ErrorCode: fencedCode(code, r.Version >= 2)}
 	})
 }
@@ -196,14 +215,73 @@ func (s *Session) commitOffsetsInTransaction(r *kmsg.TxnOffsetCommitRequest) {
 			offsets = append(offsets, kafkagroup.Offset{Partition: partition, Stream: q, Next: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))})
 		}
 	}, func() {
-		s.changeTransaction(r.TransactionalID, items, refusal, func() *wire.Error { return s.groups.CommitInTransaction(r, offsets) }, build)
+		commit := func() *wire.Error { return s.groups.CommitInTransaction(r, offsets) }
+		producer := kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
+		s.changeTransaction(r.TransactionalID, items, refusal, s.inOrder(r.TransactionalID, producer, commit), build)
 	})
 }
 
 func (s *Session) endTransaction(r *kmsg.EndTxnRequest) {
-	s.changeTransaction(r.TransactionalID, 0, s.checkTransactionalID(r.TransactionalID, auth.Write), func() *wire.Error {
-		return s.groups.EndTransaction(r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}, r.Commit)
-	}, func(code int16) response {
-		return &kmsg.EndTxnResponse{ErrorCode: fencedCode(code, r.Version >= 2)}
+	const firstWithNewEpoch = 5
+	id, producer := r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
+	end := func() (e *wire.Error) {
+		if r.Version < firstWithNewEpoch {
+			return s.groups.EndTransaction(id, producer, r.Commit)
+		}
+		producer, e = s.groups.EndEpoch(id, producer, r.Commit)
+		return e
+	}
+	s.changeTransaction(id, 0, s.checkTransactionalID(id, auth.Write), s.inOrder(id, producer, end), func(code int16) response {
+		if code != 0 {
+			return &kmsg.EndTxnResponse{ErrorCode: fencedCode(code, r.Version >= 2), ProducerID: -1, ProducerEpoch: -1}
+		}
+		return &kmsg.EndTxnResponse{ProducerID: producer.ID, ProducerEpoch: producer.Epoch}
 	})
+}
+
+// findUnadded marks the batches of a Produce request that add their partition to its transaction, as
+// they do in transaction version 2. It returns the size that the transaction then has, or 0 for none.
+func (s *Session) findUnadded() (size int) {
+	const firstImplicit = 12
+	p := &s.producer
+	if s.request.Version < firstImplicit || p.request.TransactionalID == "" {
+		return 0
+	}
+	t, _ := s.groups.Transaction(p.request.TransactionalID)
+	for i := range p.batches {
+		b := &p.batches[i]
+		b.unadded = b.err == nil && !t.Includes(b.stream)
+		if b.unadded {
+			size++
+		}
+	}
+	if size == 0 {
+		return 0
+	}
+	return size + s.groups.TransactionSize(t.ID)
+}
+
+// addUnadded stores one record for all marked batches that are valid. Any goroutine may call it.
+func (s *Session) addUnadded() {
+	p := &s.producer
+	var producer kafkagroup.Producer
+	var adding []*batch
+	partitions := map[*broker.Queue]kafkagroup.Partition{}
+	for i, part := range p.request.Partitions {
+		if b := &p.batches[i]; b.unadded && b.err == nil && b.Transactional() {
+			producer.ID, producer.Epoch, _ = b.Producer() // each batch is checked again when it is appended
+			partitions[b.stream] = kafkagroup.Partition{Topic: strings.Clone(part.Topic), Index: part.Index}
+			adding = append(adding, b)
+		}
+	}
+	if len(adding) == 0 {
+		return
+	}
+	e := kafkagroup.WithoutFenced(s.groups.AddToTransaction(p.request.TransactionalID, producer, partitions, ""))
+	if e != nil && e.Code == wire.CoordinatorNotAvailable { // after a retry, a later batch could overtake this one
+		e = &wire.Error{Code: wire.TransactionAbortable, Text: e.Text}
+	}
+	for _, b := range adding {
+		b.err = e
+	}
 }

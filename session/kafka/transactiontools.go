@@ -112,7 +112,7 @@ func (s *Session) describeProducers(r *kmsg.DescribeProducersRequest) {
 			return
 		}
 		seen[q] = true
-		for _, p := range q.KafkaProducers() {
+		for _, p := range q.Stream().Producers() {
 			described.ActiveProducers = append(described.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 				ProducerID: p.ID, ProducerEpoch: int32(p.Epoch), LastSequence: p.LastSequence, LastTimestamp: p.LastUsed,
 				CurrentTxnStartOffset: p.Transaction,

@@ -9,7 +9,7 @@ import (
 // The APIs in this file are advertised only to refuse them with a reason. Some clients send them
 // without looking at ApiVersions, and would report nothing but a closed connection. No client retries
 // these error codes. APIs that clients use only because they are advertised, such as
-// OffsetForLeaderEpoch and ConsumerGroupDescribe, must not be added.
+// OffsetForLeaderEpoch, must not be added.
 
 var (
 	// MirrorMaker and UIs take this code to mean that there are no ACLs to copy or show.
@@ -19,8 +19,6 @@ var (
 		"FireMQ does not support client quotas; limit connections with firemq ctl set-user-limit")
 	errReassignment = wire.Errorf(wire.InvalidReplicaAssignment,
 		"partitions cannot be reassigned, because every node of a FireMQ cluster stores every partition")
-	errConsumerProtocol = wire.Errorf(wire.UnsupportedVersion,
-		"FireMQ does not support group.protocol=consumer; set group.protocol=classic")
 	errDelegation = wire.Errorf(wire.DelegationTokenAuthDisabled,
 		"FireMQ does not support delegation tokens; log in with a password or an OAuth 2 token")
 )
@@ -104,14 +102,6 @@ func (s *Session) reassignPartitions(r *kmsg.AlterPartitionAssignmentsRequest) {
 		}
 		return result
 	}, nil)
-}
-
-// consumerGroupHeartbeat responds as Kafka does when the protocol is disabled. franz-go then falls back
-// to the classic one. Without the API, librdkafka would wait forever and report nothing.
-func (s *Session) consumerGroupHeartbeat(*kmsg.ConsumerGroupHeartbeatRequest) {
-	result := new(kmsg.ConsumerGroupHeartbeatResponse)
-	result.ErrorCode, result.ErrorMessage = s.refused(errConsumerProtocol).Fields()
-	s.respond(result)
 }
 
 func (s *Session) createDelegationToken(*kmsg.CreateDelegationTokenRequest) {

@@ -204,10 +204,17 @@ func (s *client) endRetainedPass(request *retainedRequest) error {
 
 // send sends a message for the first time. f.tag is 0 if it does not come from a queue.
 func (s *client) send(p *wire.Publish, f flight) (int, error) {
-	if s.tooLarge(p) {
+	var withheld bool
+	var err error
+	if fromShare := f.tag != 0 && f.seq == 0; !fromShare {
+		withheld, err = s.withholds(p.Topic)
+	}
+	if err != nil {
+		return 0, err
+	}
+	if withheld || s.tooLarge(p) {
 		return 0, s.settle(0, &f, false, true)
 	}
-	var err error
 	if p.QoS == 0 {
 		err = s.settle(0, &f, false, false)
 	} else {
@@ -270,8 +277,16 @@ func (s *client) resend(id uint16) (int, error) {
 		}
 		m = r.Message
 	}
+	skip := m == nil || s.tooLarge(m.publish())
+	if !skip {
+		var err error
+		skip, err = s.withholds(m.Topic)
+		if err != nil {
+			return 0, err
+		}
+	}
 	table.markSent(f)
-	if m == nil || s.tooLarge(m.publish()) {
+	if skip {
 		s.vhost.forget(f.record)
 		table.remove(f)
 		return 0, nil

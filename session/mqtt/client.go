@@ -5,6 +5,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/route"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 	"github.com/firemq/firemq/session/internal/endpoint"
@@ -34,21 +35,24 @@ type client struct {
 	session    *sessionState
 
 	// Owned by the reader.
-	request    *wire.Connect // until the session is attached
-	accepted   bool          // CONNACK is sent or pending
-	unroutable bool          // the message of the last transaction had no subscribers
-	aliases    *[maxAliases]string
-	unfinished bool          // a request continues in a later turn
-	retained   *retainedPass // of the first element of backlog
-	system     *systemWatch  // nil without a $SYS subscription
+	request      *wire.Connect // until the session is attached
+	accepted     bool          // CONNACK is sent or pending
+	unroutable   bool          // the message of the last transaction had no subscribers
+	aliases      *[maxAliases]string
+	unfinished   bool // a request continues in a later turn
+	loggedDenial bool
+	retained     *retainedPass              // of the first element of backlog
+	system       *systemWatch               // nil without a $SYS subscription
+	imported     map[string][]route.Binding // see findImported; nil before the first UNSUBSCRIBE
 
 	// The session's terms at CONNECT, for operators. Guarded by vhost.mu.
 	expiry uint32
 	will   *storedMessage
 
 	// Guarded by the outbox.
-	backlog     []outgoing
-	sentAliases map[string]uint16
+	backlog       []outgoing
+	sentAliases   map[string]uint16
+	loggedRefusal bool
 }
 
 // New returns the session of a connection whose sending side is o. opt must not change afterwards.

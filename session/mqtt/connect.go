@@ -17,6 +17,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/flow"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
 
@@ -49,15 +50,32 @@ func (s *client) connect(packet []byte) error {
 	s.Info.VHost, login.User = s.chooseVHost(c.User)
 	s.Info.ClientID, s.Info.Heartbeat = s.hub.mapping.permissionVariable(id), c.KeepAlive
 	s.Info.NamesAreLevels = s.hub.mapping == lossless
+	s.Info.TimeoutFromLastAck = true
 	s.Info.Properties = table.Table{{Name: "client_id", Value: table.StringValue(id)}}
 	s.Open(login, func() error {
-		if s.vhost = s.hub.vhost(s.Conn.VHost(), s.Conn.State()); c.Will != nil {
-			if err := s.mayPublish(c.Will.Topic); err != nil {
-				return err
-			}
+		s.vhost = s.hub.vhost(s.Conn.VHost(), s.Conn.State())
+		if err := s.checkWill(c); err != nil {
+			return err
 		}
 		return s.attach(id, claim{})
 	})
+	return nil
+}
+
+// checkWill discards a will that the user may not publish.
+func (s *client) checkWill(c *wire.Connect) error {
+	if c.Will == nil {
+		return nil
+	}
+	err := s.validate(c.Will)
+	if err == nil {
+		err = s.mayPublish(c.Will.Topic)
+		if !isDenial(err) {
+			return err
+		}
+	}
+	s.Log(slog.LevelWarn, "will discarded", "error", err)
+	c.Will = nil
 	return nil
 }
 
@@ -88,7 +106,7 @@ func (s *client) validateConnect(c *wire.Connect) error {
 		return wire.Errorf(wire.ProtocolError, "authentication data requires an authentication method")
 	case c.ClientID == "" && !c.CleanStart && c.Version < wire.V5:
 		return wire.Errorf(wire.InvalidClientID, "a persistent session needs a client ID")
-	case c.Will != nil:
+	case c.Will != nil && !s.hub.isSystemTopic(c.Will.Topic):
 		return s.validate(c.Will)
 	}
 	return nil
@@ -201,7 +219,7 @@ func (s *client) resume(present bool) error {
 		return e
 	}
 	if exists := s.vhost.hasQueue(state.queue); exists && present {
-		if err := s.consumeOwnQueue(0); err != nil {
+		if err := s.consumeOwnQueue(0); err != nil && !s.tolerates(err) {
 			return err
 		}
 	} else if exists && (s.request.CleanStart || !state.persistent) { // imported without its session
@@ -217,8 +235,17 @@ func (s *client) resume(present bool) error {
 
 // resumeSubscription restarts a subscription, which checks the user's current permissions.
 func (s *client) resumeSubscription(sub *subscription) error {
-	if err := s.bind(sub); err != nil {
+	err := s.bind(sub)
+	if err != nil && !s.tolerates(err) {
 		return err
+	}
+	s.Lock()
+	sub.denied = err != nil
+	s.session.restricted = s.session.restricted || sub.denied
+	s.Unlock()
+	if sub.denied && !s.loggedDenial {
+		s.loggedDenial = true
+		s.Log(slog.LevelWarn, "subscription is no longer permitted; its messages are withheld", "filter", session.Clip(sub.filter), "error", err)
 	}
 	if sub.retainedDue != nil {
 		s.enqueue(outgoing{retained: sub.retainedDue})

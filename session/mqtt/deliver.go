@@ -30,7 +30,8 @@ func (s *client) Deliver(d *broker.Delivery) {
 	if d.Consumer.Tag == ownConsumer {
 		f.seq = d.Seq
 	}
-	if s.Withheld() || size > s.maxPacket || p.QoS > 0 && state.flights.sent >= s.window || p.QoS == 2 && state.persistent {
+	needsReader := size > s.maxPacket || p.QoS == 2 && state.persistent || state.needsCheck(sharedQueue, p.Topic)
+	if needsReader || s.Withheld() || p.QoS > 0 && state.flights.sent >= s.window {
 		d.Msg.Retain(1)
 		later := &wire.Publish{
 			QoS: p.QoS, Retain: p.Retain, Duplicate: p.Duplicate,

@@ -25,17 +25,18 @@ import (
 
 // HubOptions configure MQTT on a broker. The zero value of a field selects its default.
 type HubOptions struct {
-	Exchange         string        // a topic exchange; "amq.topic"
-	MaxSessionExpiry time.Duration // 24 h; negative for no limit
-	MaxSessions      int           // persistent sessions per vhost; 100,000
-	MaxSubscriptions int           // per session; limited only by memory
-	MaxRetainedBytes int64         // per vhost; 64 MiB
-	Prefetch         int           // unacknowledged messages per client; 128
-	MemoryLimit      func() int64  // of the broker, or 0; may be nil
-	RabbitMQTopics   bool          // map topics to routing keys as RabbitMQ does
-	SystemInterval   time.Duration // between updates of the $SYS topics; 10 s; negative for none
-	Version          string        // of the broker
-	Log              *slog.Logger
+	Exchange            string        // a topic exchange; "amq.topic"
+	MaxSessionExpiry    time.Duration // 24 h; negative for no limit
+	MaxSessions         int           // persistent sessions per vhost; 100,000
+	MaxSubscriptions    int           // per session; limited only by memory
+	MaxRetainedBytes    int64         // per vhost; 64 MiB
+	MaxRetainedMessages int           // per vhost; no limit
+	Prefetch            int           // unacknowledged messages per client; 128
+	MemoryLimit         func() int64  // of the broker, or 0; may be nil
+	RabbitMQTopics      bool          // map topics to routing keys as RabbitMQ does
+	SystemInterval      time.Duration // between updates of the $SYS topics; 10 s; negative for none
+	Version             string        // of the broker
+	Log                 *slog.Logger
 }
 
 // Hub holds the sessions and retained messages of one broker. It is safe for concurrent use.

@@ -2,11 +2,13 @@ package mqtt
 
 import (
 	"cmp"
+	"errors"
 	"iter"
 	"strings"
 
 	"github.com/tidwall/btree"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
 
@@ -20,13 +22,50 @@ type claim struct {
 func (s *client) claimOn(fresh *sessionState) (c claim) {
 	old := s.vhost.session(fresh.id)
 	queue := cmp.Or(old, fresh).queue
-	if old == nil && s.vhost.hasQueue(queue) || old != nil && old.user != s.Conn.User() {
+	if old != nil && old.user == s.Conn.User() {
+		return c
+	}
+	if s.vhost.hasQueue(queue) || old != nil && !old.isBare() {
 		c.queue = queue
 	}
 	if old != nil && old.persistent && !s.request.CleanStart {
 		c.evicted = old.owner
 	}
 	return c
+}
+
+// isBare reports whether a session has no client, subscription, message or will that needs protection
+// from other users. vhost.mu must be held.
+func (s *sessionState) isBare() bool {
+	return s.owner == nil && !s.ending && s.will == nil && s.subscriptions.byFilter.Len()+s.flights.used == 0
+}
+
+// isDenial reports whether err says that a permission is missing. A backend's failure does not.
+func isDenial(err error) bool {
+	e, ok := errors.AsType[*broker.Error](err)
+	return ok && e.IsDenial()
+}
+
+// tolerates reports whether the session resumes without the part that err has refused. Another user
+// needs all permissions, because it would discard the messages that it may not read.
+func (s *client) tolerates(err error) bool { return isDenial(err) && s.session.user == s.Conn.User() }
+
+// needsCheck reports whether the permission for a message does not follow from a subscription. The
+// session consumes no shared queue without one.
+func (s *sessionState) needsCheck(sharedQueue, topic string) bool {
+	return s.restricted && sharedQueue == "" && !s.subscriptions.permitted(topic)
+}
+
+// withholds reports whether a restricted session's user may not read a topic.
+func (s *client) withholds(topic string) (bool, error) {
+	if !s.session.needsCheck("", topic) {
+		return false, nil
+	}
+	err := endpoint.Err(s.Conn.CheckSubscription(s.session.queue, s.hub.opt.Exchange, s.hub.mapping.key(topic)))
+	if isDenial(err) {
+		return true, nil
+	}
+	return false, err
 }
 
 // checkClaim unlocks vhost.mu, because a check may wait for a backend or take several turns. The claim
@@ -76,7 +115,7 @@ func (s *client) bindingsOf(queue string) iter.Seq2[string, string] {
 			shared = ""
 		}
 		s.session.subscriptions.queues.child(shared).walk(func(sub *subscription) bool {
-			return yield(s.hub.opt.Exchange, sub.bindingKey(s.hub.mapping))
+			return sub.denied || yield(s.hub.opt.Exchange, sub.bindingKey(s.hub.mapping))
 		})
 	}
 }

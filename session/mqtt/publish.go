@@ -20,6 +20,9 @@ func (s *client) publish(packet []byte) error {
 	if err := s.validate(&p); err != nil {
 		return err
 	}
+	if s.dropBridgeState(&p) {
+		return nil
+	}
 	if p.QoS == 2 {
 		return s.publishOnce(&p)
 	}
@@ -32,6 +35,18 @@ func (s *client) publish(packet []byte) error {
 	}
 	var ack [5]byte
 	return endpoint.Err(s.Publish(&request, wire.AppendAck(ack[:0], s.version, wire.TypePuback, p.ID, wire.Success)))
+}
+
+// dropBridgeState drops the state that a mosquitto bridge reports by default, if the user may not
+// publish it. Closing the connection would lock the bridge out.
+func (s *client) dropBridgeState(p *wire.Publish) bool {
+	if !strings.HasPrefix(p.Topic, systemPrefix+"broker/connection/") || !isDenial(s.mayPublish(p.Topic)) {
+		return false
+	}
+	if p.QoS > 0 {
+		s.replyAck(ackFor(p.QoS), p.ID, wire.NotAuthorized)
+	}
+	return true
 }
 
 func (s *client) route(p *wire.Publish) broker.Publish {
@@ -128,9 +143,12 @@ func (s *client) publishOnce(p *wire.Publish) error {
 		return s.refuse(p, err)
 	}
 	s.unroutable = false
-	id, e := s.Channel.Transact(marker, func() *broker.Error { return s.Channel.Publish(new(s.route(p))) })
-	if e != nil {
-		return s.refuse(p, e)
+	id, err := s.transactPublish(marker, p)
+	if err == endpoint.ErrNoReply {
+		return nil
+	}
+	if err != nil {
+		return s.refuse(p, err)
 	}
 	reason := byte(wire.Success)
 	if s.unroutable {
@@ -139,6 +157,22 @@ func (s *client) publishOnce(p *wire.Publish) error {
 	state.markReceived(p.ID, id)
 	s.replyAck(wire.TypePubrec, p.ID, reason)
 	return nil
+}
+
+// transactPublish routes a message and stores its marker atomically.
+func (s *client) transactPublish(marker []byte, p *wire.Publish) (broker.RecordID, error) {
+	publish := func() *broker.Error { return s.Channel.Publish(new(s.route(p))) }
+	if s.version == wire.V5 {
+		id, e := s.Channel.Transact(marker, publish)
+		return id, endpoint.Err(e)
+	}
+	id, full, e := s.Channel.TransactPartly(marker, publish)
+	if full == nil {
+		return id, endpoint.Err(e)
+	}
+	s.Lock()
+	defer s.Unlock()
+	return id, s.Refused(nil, full)
 }
 
 // release handles PUBREL. The client may reuse the identifier after PUBCOMP.
@@ -158,11 +192,26 @@ func (s *client) release(packet []byte) error {
 }
 
 func (s *client) Refused(reply []byte, cause *broker.Error) error {
-	if s.version < wire.V5 {
+	if s.version == wire.V5 {
+		reply[len(reply)-1] = wire.QuotaExceeded
+		return nil
+	}
+	if cause.FullQueue == "" {
 		return cause
 	}
-	reply[len(reply)-1] = wire.QuotaExceeded
-	return nil
+	// MQTT 3 cannot report a refusal. Closing the connection would make the client repeat all its
+	// unacknowledged messages, also to the queues that have them.
+	if !s.loggedRefusal {
+		s.loggedRefusal = true
+		s.After(func() {
+			s.Log(slog.LevelWarn, "a full queue refused a publish; MQTT 3 cannot report that to the client",
+				"queue", cause.FullQueue, "acknowledged", cause.Partial)
+		})
+	}
+	if cause.Partial {
+		return nil
+	}
+	return endpoint.ErrNoReply // a message that no queue has must not be acknowledged
 }
 
 func (s *client) Unroutable(reply []byte) {

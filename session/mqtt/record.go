@@ -30,6 +30,7 @@ type record struct {
 	User         string `json:"user,omitempty"`
 	Expiry       uint32 `json:"expiry,omitempty"`       // seconds
 	Disconnected int64  `json:"disconnected,omitempty"` // Unix ms
+	Restricted   bool   `json:"restricted,omitempty"`
 
 	Filter  string                `json:"filter,omitempty"`
 	Options wire.SubscribeOptions `json:"options,omitempty"`
@@ -171,6 +172,7 @@ func (v *vhost) restoreSession(r *record, id broker.RecordID) {
 	switch r.Kind {
 	case kindSession:
 		s.queue = cmp.Or(r.Queue, s.queue)
+		s.restricted = r.Restricted
 		if s.record, s.user, s.expiry, s.will = id, r.User, r.Expiry, r.Message; r.Disconnected != 0 {
 			s.disconnected = r.Disconnected
 		}

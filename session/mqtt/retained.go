@@ -178,6 +178,11 @@ func (v *vhost) retain(p *wire.Publish, origin string) error {
 		r.swap(topic, old)
 		return err
 	}
+	limit := v.hub.opt.MaxRetainedMessages
+	if limit > 0 && old == nil && m != nil && r.topics.Len() > limit {
+		r.swap(topic, nil)
+		return wire.Errorf(wire.QuotaExceeded, "the vhost has %d retained messages; delete some or raise mqtt.max_retained_messages", limit)
+	}
 	id, e := v.state.Update(encoded, old.records()...)
 	if e != nil {
 		r.swap(topic, old)

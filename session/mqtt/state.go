@@ -44,7 +44,10 @@ type sessionState struct {
 	// Deliveries use these, so the owner changes them with its outbox locked.
 	subscriptions subscriptionSet
 	highestQoS    byte // ever granted
-	flights       flights
+	// restricted is set for good when a subscription is denied. The queue can then have messages that the
+	// user may not read, also after an UNSUBSCRIBE.
+	restricted bool
+	flights    flights
 }
 
 func newSession(id string, persistent bool, expiry uint32) *sessionState {

@@ -189,7 +189,7 @@ func (s *client) bind(sub *subscription) (err error) {
 	if sub.sharedQueue == "" {
 		err = s.consumeOwnQueue(sub.options.QoS())
 	} else {
-		err = s.consume(sub.sharedQueue, sub.sharedQueue, true)
+		err = s.consumeShared(sub)
 	}
 	if err != nil {
 		return err
@@ -199,6 +199,15 @@ func (s *client) bind(sub *subscription) (err error) {
 	}
 	s.watchSystem(sub)
 	return nil
+}
+
+// consumeShared checks the topic permission first, because the queue has the messages of other members.
+func (s *client) consumeShared(sub *subscription) error {
+	e := s.Conn.CheckSubscription(sub.sharedQueue, s.hub.opt.Exchange, sub.bindingKey(s.hub.mapping))
+	if e != nil {
+		return e
+	}
+	return s.consume(sub.sharedQueue, sub.sharedQueue, true)
 }
 
 // chooseQueue names the queue of a new session. RabbitMQ has another queue for QoS 0, so
@@ -261,6 +270,9 @@ func (s *client) unsubscribe(packet []byte) error {
 			reason = wire.Success
 			units = bindUnits
 		}
+		if s.unbindImported(filter) {
+			reason, units = wire.Success, bindUnits
+		}
 		s.chargeFilter(units, filter)
 		if s.version == wire.V5 {
 			reasons = append(reasons, reason)
@@ -287,8 +299,8 @@ func (s *client) removeSubscription(sub *subscription) error {
 		v.leaveShare(sub.sharedQueue, 1)
 		v.mu.Unlock()
 	} else if !state.subscriptions.sharesBinding(sub) {
-		if e := s.Conn.UnbindQueue(state.queue, s.hub.opt.Exchange, sub.bindingKey(s.hub.mapping), nil); e != nil {
-			return e
+		if err := s.unbind(sub); err != nil {
+			return err
 		}
 	}
 	v.forget(sub.record)
@@ -296,6 +308,20 @@ func (s *client) removeSubscription(sub *subscription) error {
 	defer s.Unlock()
 	v.removeSubscription(state, sub)
 	return nil
+}
+
+// unbind needs no permission for a denied subscription, which its client could otherwise never end.
+func (s *client) unbind(sub *subscription) error {
+	var e *broker.Error
+	remove := func(c *broker.Conn) {
+		e = c.UnbindQueue(s.session.queue, s.hub.opt.Exchange, sub.bindingKey(s.hub.mapping), nil)
+	}
+	if !sub.denied {
+		remove(s.Conn)
+	} else if err := s.vhost.administer(remove); err != nil {
+		return err
+	}
+	return endpoint.Err(e)
 }
 
 // cancelRetained removes the requests of ended subscriptions from the backlog.

@@ -33,6 +33,8 @@ type subscription struct {
 	retainedDue *retainedRequest // nil if all retained messages have been sent
 	// retainedStored is set if the record makes a restart send the retained messages again.
 	retainedStored bool
+	// denied is set at CONNECT, with the outbox locked, if the user lacks a permission for it.
+	denied bool
 }
 
 func (sub *subscription) bindingKey(m mapping) string {
@@ -183,6 +185,21 @@ func (t *subscriptionSet) usesOwnQueue() bool { return t.queues.child("") != nil
 // sharesBinding reports whether another subscription of the set needs the binding of sub.
 func (t *subscriptionSet) sharesBinding(sub *subscription) bool {
 	return len(t.node(sub).subscriptions) > 1
+}
+
+// hasKey reports whether a subscription binds the session's own queue with a key.
+func (t *subscriptionSet) hasKey(key string) bool {
+	n := t.queues.child("")
+	for level := range strings.SplitSeq(string(appendSwapped(nil, key, '.')), "/") {
+		n = n.child(level)
+	}
+	return n != nil && len(n.subscriptions) > 0
+}
+
+// permitted reports whether a subscription that is not denied matches a topic.
+func (t *subscriptionSet) permitted(topic string) (found bool) {
+	t.match("", topic, func(sub *subscription) { found = found || !sub.denied })
+	return found
 }
 
 // match visits the subscriptions of one queue that match a topic. Unlike the exchange, it keeps a

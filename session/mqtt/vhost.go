@@ -108,6 +108,7 @@ func (v *vhost) save(s *sessionState) error {
 		return nil
 	}
 	r := record{Kind: kindSession, Client: s.id, User: s.user, Expiry: s.expiry, Disconnected: s.disconnected, Message: s.will}
+	r.Restricted = s.restricted
 	if s.queue != s.queueName(qos1Suffix) {
 		r.Queue = s.queue
 	}

@@ -30,9 +30,7 @@ func (s *client) Deliver(d *broker.Delivery) {
 	if p.Has&^table.HasDeliveryMode != 0 {
 		b = s.appendProperties(b, p)
 	}
-	if d.Count > 0 {
-		p.Headers = broker.WithDeliveryCount(p.Headers, d.Count)
-	}
+	d.AddCounts(p)
 	for i := range p.Headers {
 		var room [32]byte
 		if text, ok := endpoint.Text(&p.Headers[i].Value, &room); ok && !slices.Contains(brokerHeaders, p.Headers[i].Name) {

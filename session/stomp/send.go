@@ -60,6 +60,7 @@ func (s *client) convert(f *wire.Frame, out *broker.Publish) error {
 		Encoding: message.AMQP, Persistent: p.DeliveryMode == 2, Priority: p.Priority,
 		HasHeaders: len(scratch.Headers) > 0, Expiration: -1,
 	}
+	a.NotePriority(p.Has&table.HasPriority != 0)
 	p.ReplyTo = replyTo
 	if a.HasHeaders {
 		p.Headers, p.Has = scratch.Headers, p.Has|table.HasHeaders

@@ -31,7 +31,7 @@ func (s *Session) peerProperties(r *request) {
 		return
 	}
 	// Clients enable features by comparing "version" with RabbitMQ's releases.
-	s.send(s.result(wire.OK).Map("product", s.b.Product(), "version", broker.RabbitMQVersion, "firemq_version", s.opt.Version, "platform", "Go"))
+	s.send(s.result(wire.OK).Map("product", s.b.Product(), "version", s.b.Compatibility().Version(), "firemq_version", s.opt.Version, "platform", "Go"))
 }
 
 func (s *Session) mechanisms() []string {

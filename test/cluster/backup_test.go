@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -29,6 +30,7 @@ func newSingle(t testing.TB) *cluster {
 // The download stalls while the broker consumes, compacts and checkpoints, which would otherwise
 // reuse the backup's segments.
 func TestBackupUnderLoad(t *testing.T) {
+	tier.Load(t)
 	t.Parallel()
 	for name, create := range map[string]func(testing.TB) *cluster{
 		"standalone": newSingle, "follower": func(t testing.TB) *cluster { return newCluster(t) },

@@ -135,15 +135,19 @@ func TestNodeRestoredFromACopyRejoins(t *testing.T) {
 	check(n)
 }
 
-func TestDamagedNodeWithoutPeersExits(t *testing.T) {
+func TestDamagedNodeWithoutPeersExitsUnlessNothingIsLost(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, quickElections)
 	c.nodes = c.nodes[:1]
 	n := c.start().nodes[0]
-	n.store("q", 200_000)
+	check := n.store("q", 200_000)
 	n.kill()
-	files := n.files("wal/*.wal")
-	must.Succeed(t, zeroBlock(files[len(files)-1]))
+	must.Succeed(t, zeroBlock(slices.Max(n.files("wal/*.wal")))) // the journal has these bytes too
+	n.start()
+	n.logs("nothing is lost")
+	check(n)
+	n.kill()
+	overwrite(t, slices.Max(n.files("wal/*.wal")), 20)
 	before := listing(n.data)
 	n.start()
 	n.exits(1, "firemq cluster recover")

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -24,7 +25,7 @@ func TestFixturesOpenWhole(t *testing.T) {
 	if format := os.Getenv("FIREMQ_WRITE_FIXTURES"); format != "" {
 		writeFixtures(t, format)
 	}
-	for _, format := range []string{"1", "2", "4", "5", "7", "8", "9"} {
+	for _, format := range []string{"1", "2", "4", "5", "7", "8", "9", "10"} {
 		for _, end := range []string{"clean", "killed"} {
 			name := fmt.Sprintf("format%s-%s", format, end)
 			t.Run(name, func(t *testing.T) {
@@ -41,10 +42,15 @@ func TestFixturesOpenWhole(t *testing.T) {
 				}
 				s.verifyFixture(format)
 				node, _ := os.ReadFile(filepath.Join(data, "node.json"))
-				mentions(t, string(node), `"format": 9`)
+				mentions(t, string(node), `"format":10`)
 			})
 		}
 	}
+}
+
+func atLeast(format string, first int) bool {
+	n, _ := strconv.Atoi(format)
+	return n >= first
 }
 
 func (s *session) publishKey(key, body string) {
@@ -72,7 +78,7 @@ func (s *session) populateFixture(format string) {
 	s.api(201, "PUT", "/permissions/tenant/app", `{"configure":"^app","write":".*","read":".*"}`)
 	s.api(201, "PUT", "/policies/%2F/cap", `{"pattern":"^audit$","definition":{"max-length":70}}`)
 	s.freeDeclarations()
-	if format >= "9" {
+	if atLeast(format, 9) {
 		s.populateGaps()
 	}
 
@@ -113,9 +119,12 @@ func (s *session) populateFixture(format string) {
 		_, err = s.ch.QueuePurge("bulk", false)
 		must.Succeed(t, err)
 	}
+	if atLeast(format, 10) {
+		s.populateDelays()
+	}
 	s.declare("unsaved", nil) // after a kill, only the journal has it
 	s.publish("unsaved", "u1")
-	if format >= "5" {
+	if atLeast(format, 5) {
 		s.populateStreams()
 	}
 }
@@ -129,7 +138,7 @@ func (s *session) verifyFixture(format string) {
 	s.expect("quorum", "q1", "q2")
 	s.expect("unsaved", "u1")
 	s.expect("bulk")
-	if format >= "9" {
+	if atLeast(format, 9) {
 		s.expect("old", oldBody(1), oldBody(2))
 	}
 	for _, key := range []string{"a", "b", "c"} {
@@ -148,8 +157,11 @@ func (s *session) verifyFixture(format string) {
 	mentions(t, s.get("/queues/%2F/audit"), `"policy":"cap"`)
 	mentions(t, s.get("/permissions/tenant/app"), `"^app"`)
 	dial(t, "amqp://app:app@"+s.Addr("amqp")+"/tenant")
-	if format >= "5" {
+	if atLeast(format, 5) {
 		s.verifyStreams()
+	}
+	if atLeast(format, 10) {
+		s.verifyDelays()
 	}
 	if format != "1" {
 		d, _, err := s.ch.Get("retried", true)

@@ -71,6 +71,15 @@ func exactRetention(s *scene) {
 	})
 }
 
+// The second partition shows that retention has run.
+func futureTimestamps(s *scene) {
+	s.create(2, "retention.ms=500")
+	s.wantCode("Produce", s.dial().produceAt(s.name, time.Now().Add(30*time.Minute).UnixMilli()).ErrorCode, nil)
+	s.produce(1, "a")
+	s.await("start offset of the current record", 1, func() any { return s.start(1) })
+	s.equal("start offset of the future records", s.start(0), 0)
+}
+
 func invalidSettings(s *scene) {
 	s.create(1)
 	for setting := range strings.FieldsSeq(`
@@ -145,8 +154,8 @@ func TestSettingsFromAPolicy(t *testing.T) {
 	s.create(2, "retention.ms=7200000", "delete.retention.ms=5")
 	n.API.Call(t, "PUT", "/api/policies/%2F/all", `{"pattern": "", "apply-to": "streams", "definition": {
 		"cleanup-policy": "compact, delete", "delete-retention-ms": 7, "min-cleanable-dirty-ratio": 0.25, "max-age": "1h"}}`)
-	s.awaitConfigs("cleanup.policy=compact,delete", "delete.retention.ms=5", "min.cleanable.dirty.ratio=0.25", "retention.ms=3600000")
-	s.equal("own settings", s.ownConfigs(), "[delete.retention.ms=5 retention.ms=3600000]")
+	s.awaitConfigs("cleanup.policy=compact,delete", "delete.retention.ms=5", "min.cleanable.dirty.ratio=0.25", "retention.ms=7200000")
+	s.equal("own settings", s.ownConfigs(), "[delete.retention.ms=5 retention.ms=7200000]")
 }
 
 func twice[T any](item T) []T { return []T{item, item} }

@@ -4,14 +4,17 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // pipeline copies every record of one topic to two partitions of another, in transactions.
@@ -69,10 +72,10 @@ func (p *pipeline) step(stop context.Context, session *kgo.GroupTransactSession)
 }
 
 // runPipeline interrupts the pipeline *kills times while it has input, and then counts its output.
-func runPipeline(t *testing.T, addrs []string, interrupt func()) {
+func runPipeline(t *testing.T, addrs []string, interrupt func(), options ...kgo.Opt) {
 	input := newScene(t, addrs[0], "input")
 	input.ctx = t.Context() // a campaign outlasts a scene's deadline
-	p := &pipeline{input: input, output: input.named("output"), options: append([]kgo.Opt{kgo.SeedBrokers(addrs...)}, quickRetries...)}
+	p := &pipeline{input: input, output: input.named("output"), options: slices.Concat(options, quickRetries, []kgo.Opt{kgo.SeedBrokers(addrs...)})}
 	p.rng = seeded.Rand(t)
 	input.create(pipelinePartitions)
 	p.output.create(2, "segment.bytes=1048576")
@@ -111,20 +114,30 @@ func runPipeline(t *testing.T, addrs []string, interrupt func()) {
 func TestExactlyOnceAcrossKills(t *testing.T) {
 	t.Parallel()
 	n := startFireMQ(t)
+	version1 := kgo.MaxVersions(kversion.V3_9_0()) // the other tests use transaction version 2
 	runPipeline(t, []string{n.Addr("kafka")}, func() {
 		n.Kill()
 		n.Start(t)
-	})
+	}, version1)
 }
 
 func TestExactlyOnceAcrossFailovers(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	pipelineWithFailovers(t)
+}
+
+func TestExactlyOnceWithTheConsumerProtocol(t *testing.T) {
+	tier.Load(t)
+	pipelineWithFailovers(t, kgo.ServerSideBalancer())
+}
+
+func pipelineWithFailovers(t *testing.T, options ...kgo.Opt) {
+	c := startCluster(t, quickHeartbeats, "--kafka-consumer-session-timeout=10s")
 	c.Leader(t)
 	runPipeline(t, []string{c[0].Addr("kafka"), c[1].Addr("kafka"), c[2].Addr("kafka")}, func() {
 		leader := c.Leader(t)
 		leader.Kill()
 		c.Without(leader).Leader(t)
 		leader.Start(t)
-	})
+	}, options...)
 }

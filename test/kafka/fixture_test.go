@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -128,6 +129,37 @@ func populateFormat8(t *testing.T, n *brokertest.Broker) {
 	open.write(0, "open")
 	s.wantCode("AddOffsetsToTxn", open.addGroup(), nil)
 	s.wantCode("TxnOffsetCommit", open.sendOffset(2, "", -1), nil)
+}
+
+func TestFormat10OpensWhole(t *testing.T) {
+	t.Parallel()
+	n := openFixture(t, "format10-kafka", populateFormat10)
+	s := newScene(t, n.Addr("kafka"), "events")
+	member := s.member("m", new("static"))
+	member.MemberEpoch = 1
+	s.equal("error, partitions and heartbeat interval", []any{member.beat(), member.partitions(), member.interval}, "[0 [0 1] 7000]")
+	s.equal("committed offsets", s.committed(s.name), "map[0:1]")
+	s.awaitCommitted(0, 2, "committed")
+	s.awaitConfigs("retention.ms=-1", "retention.bytes=50000000", "segment.ms=60000")
+	s.equal("epoch of a known transactional ID", s.transactor("a", timeout).epoch, 2)
+	s.equal("a paused queue", strings.TrimSpace(n.API.Call(t, "GET", "/api/queues/%2F/jobs?columns=state", nil)), `{"state":"paused"}`)
+}
+
+// populateFormat10 uses the consumer protocol, transaction version 2, a default retention and a
+// paused queue.
+func populateFormat10(t *testing.T, n *brokertest.Broker) {
+	n.API.Call(t, "PUT", "/api/queues/%2F/jobs", `{"durable": true}`)
+	n.API.Call(t, "PUT", "/api/queues/%2F/jobs/pause", nil)
+	setPolicy(t, n, `{"retention-ms": 1000, "segment-ms": 60000, "max-length-bytes": 1}`)
+	s := newScene(t, n.Addr("kafka"), "events")
+	s.create(2, "retention.ms=-1", "retention.bytes=50000000")
+	s.wantCode("session timeout", s.configureGroup("consumer.session.timeout.ms", "1800000"), nil)
+	s.wantCode("heartbeat interval", s.configureGroup("consumer.heartbeat.interval.ms", "7000"), nil)
+	s.member("m", new("static")).awaitPartitions(2)
+	x := s.epochTransactor("a", timeout)
+	x.writeImplicitly(0, "committed")
+	s.wantCode("TxnOffsetCommit", x.sendOffset(1, "m", 1), nil)
+	s.wantCode("commit", x.end(true), nil)
 }
 
 // populateTopics creates topics in every way. Those from "unsaved" on are only in the journal.

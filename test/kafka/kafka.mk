@@ -1,6 +1,6 @@
 # Rules for test/kafka.
 
-.PHONY: kafka kcat kafka-kills kafka-mirror
+.PHONY: kafka kcat kafka-kills kafka-mirror kafka-flink
 clients-deps: kafka kcat .cache/python-kafka/.installed
 more-clients-deps: .cache/java-kafka-applications/.installed
 packaging-deps: kcat # for the commands in docs/kafka.md
@@ -34,3 +34,14 @@ kafka-kills: test-binary
 ## Campaign: Migrate topics and group offsets from Apache Kafka with MirrorMaker 2
 kafka-mirror: kafka .cache/java-kafka-applications/.installed test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./kafka -count=1 -v -run='^TestMirrorMaker$$' -mirror
+
+# Flink, with the version of the Java client that its connector requires.
+.cache/java-kafka-flink/.installed: test/kafka/java/flink/pom.xml
+	rm -rf $(@D)
+	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	touch $@
+
+## Campaign: KILLS (10) times kill -9 of a broker, then of a cluster's leader, under Flink's exactly-once sink
+kafka-flink: KILLS = 10
+kafka-flink: .cache/java-kafka-flink/.installed test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./kafka -count=1 -timeout=0 -v -run='^TestFlink$$' -flink -kills=$(KILLS)

@@ -19,6 +19,9 @@ const timeout = must.Timeout
 // quickJVM trades peak speed for a fast start and a small heap.
 var quickJVM = []string{"-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"}
 
+// quickHeartbeats shortens the rebalances of the consumer protocol.
+const quickHeartbeats = "--kafka-consumer-heartbeat=200ms"
+
 type scenarios map[string]func(*scene)
 
 var goScenarios = scenarios{
@@ -35,6 +38,10 @@ var goScenarios = scenarios{
 	"all-settings": allSettings, "invalid-settings": invalidSettings, "list-settings": listSettings, "repeated-topics": repeatedTopics,
 	"timestamp-limits": timestampLimits, "append-time": appendTime, "topic-compression": topicCompression,
 	"exact-retention": exactRetention, "topic-names": topicNames,
+	"future-timestamps": futureTimestamps, "transaction-epochs": transactionEpochs, "transaction-timeout": transactionTimeout,
+	"offset-order": offsetOrder, "deleted-offsets": deletedOffsets,
+	"consumer-rebalance": consumerRebalance, "consumer-errors": consumerErrors, "consumer-static": consumerStatic,
+	"consumer-pattern": consumerPattern, "consumer-conversion": consumerConversion, "consumer-settings": consumerSettings,
 }
 
 var interopScenarios = scenarios{
@@ -44,15 +51,18 @@ var interopScenarios = scenarios{
 
 func TestGoClients(t *testing.T) {
 	t.Parallel()
-	goScenarios.run(t, startFireMQ(t).Addr("kafka"))
+	goScenarios.run(t, startFireMQ(t, quickHeartbeats).Addr("kafka"))
 }
 
-func TestInteropClients(t *testing.T) { interopScenarios.run(t, startFireMQ(t).Addr("kafka")) }
+func TestInteropClients(t *testing.T) {
+	interopScenarios.run(t, startFireMQ(t, quickHeartbeats).Addr("kafka"))
+}
 
 func TestInteropApacheKafka(t *testing.T) {
 	k := brokertest.StartKafka(t, quickJVM, "log.cleaner.enable=false",
 		"log.retention.check.interval.ms=500", "log.initial.task.delay.ms=0",
-		"transaction.abort.timed.out.transaction.cleanup.interval.ms=500")
+		"transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
+		"group.consumer.min.heartbeat.interval.ms=200", "group.consumer.heartbeat.interval.ms=200")
 	// Kafka starts its group coordinator at the first request for it.
 	s := newScene(t, k.Addr, "first")
 	s.await("error of the group coordinator", nil, func() any {

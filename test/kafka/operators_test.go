@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -45,6 +46,7 @@ func TestInteropUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	s := newScene(t, startFireMQ(t).Addr("kafka"), "unsupported")
 	s.create(1)
 	s.produce(0, "a")
+	s.dial().joinAndSync(10 * timeout)
 	plan := writeFile(t, []byte(`{"version": 1, "partitions": [{"topic": "unsupported", "partition": 0, "replicas": [1]}]}`))
 	empty := writeFile(t, nil)
 	s.runTools([]toolStep{
@@ -54,7 +56,7 @@ func TestInteropUnsupportedFeaturesFailAtOnce(t *testing.T) {
 		{"! delegation-tokens --describe --command-config " + empty, `Delegation Token feature is not enabled`},
 		{"! delegation-tokens --create --max-life-time-period -1 --command-config " + empty, `Delegation Token feature is not enabled`},
 		{"! features --bootstrap-server ADDRESS upgrade --feature share.version=1", `does not support UPDATE_FEATURES`},
-		{"! console-consumer --topic unsupported --consumer-property group.protocol=consumer", `Set group.protocol=classic`},
+		{"! console-consumer --topic unsupported --group unsupported --consumer-property group.protocol=consumer", `has members of the classic protocol`},
 		{"! console-share-consumer --topic unsupported", `does not support the share group protocol`},
 	})
 	python := brokertest.Need(s, ".cache", "python-kafka", "bin", "python")
@@ -65,9 +67,14 @@ func TestClientsFallBackToClassicGroups(t *testing.T) {
 	t.Parallel()
 	n := startFireMQ(t)
 	s := newScene(t, n.Addr("kafka"), "fallback")
-	s.create(1)
+	s.create(2)
+	s.join(kgo.HeartbeatInterval(200 * time.Millisecond))
+	s.awaitStable(2)
+	second := s.join(kgo.ServerSideBalancer(), kgo.HeartbeatInterval(200*time.Millisecond))
+	s.awaitStable(1, 1)
 	s.produce(0, "a")
-	s.equal("values", values(s.poll(s.join(kgo.ServerSideBalancer()), 1)), "a")
+	s.produce(1, "a")
+	s.equal("values", values(s.poll(second, 1)), "a")
 	n.AwaitLog(t, "set group.protocol=classic")
 }
 

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -162,4 +163,58 @@ func TestTopicWithoutASuperStreamSurvivesExportAndRestart(t *testing.T) {
 	s.equal("partitions", s.shape(), "[p0 p1 p2]")
 	s.equal("settings", s.ownConfigs(), "[message.timestamp.type=LogAppendTime preallocate=true]")
 	s.equal("a new permission is reported", strings.Contains(target.API.Call(t, "GET", "/api/health/report", ""), "kafka-"), false)
+}
+
+func TestDeniedTopicIsDeniedOverEveryProtocol(t *testing.T) {
+	t.Parallel()
+	n := startFireMQ(t)
+	const deny = "^(?!payroll$)"
+	addUser(t, n, "app", patterns(deny, deny, deny))
+	s, allowed := newScene(t, n.Addr("kafka"), "payroll"), newScene(t, n.Addr("kafka"), "orders")
+	s.create(3)
+	allowed.create(1)
+	reported := func() bool {
+		return strings.Contains(n.API.Call(t, "GET", "/api/health/report", ""), "read on 'payroll' through 'payroll-0'")
+	}
+	url := strings.Replace(n.AMQPURL, "guest:guest", "app:secret", 1)
+	closed, earlier := s.channel(url).NotifyClose(make(chan *amqp.Error, 1)), allowed.dial().login("app")
+	s.equal("reported without the tag", reported(), true)
+
+	n.API.Call(t, "PUT", "/api/users/app", `{"password": "secret", "tags": "kafka-only,management"}`)
+	s.equal("reason for the open connection", strings.Contains(receive(s, "the close", closed).Reason, "kafka-only"), true)
+	_, err := amqp.Dial(url)
+	s.equal("reason for a new connection", strings.Contains(fmt.Sprint(err), "kafka-only"), true)
+	response := must.Get(http.Get("http://app:secret@" + n.Addr("http") + "/api/queues/%2F/payroll-0/messages"))(t)
+	response.Body.Close()
+	s.equal("status of the HTTP API", response.StatusCode, http.StatusUnauthorized)
+	s.equal("reported with the tag", reported(), false)
+	s.wantAccess("app", 0, kerr.TopicAuthorizationFailed)
+	allowed.wantAccess("app", 0, nil)
+	s.wantCode("open Kafka connection", earlier.commitTo("billing", 0), nil)
+}
+
+func TestConsumerProtocolPermissions(t *testing.T) {
+	t.Parallel()
+	n := startFireMQ(t)
+	addUser(t, n, "app", patterns("^$", "^$", `^events(\.open)?$`))
+	s := newScene(t, n.Addr("kafka"), "events")
+	s.named("open").create(1)
+	s.named("secret").create(2)
+	m := s.member("m", nil)
+	m.conn.login("app")
+	m.Group = "other"
+	s.wantCode("another group", m.beat(), kerr.GroupAuthorizationFailed)
+	m.Group, m.SubscribedTopicNames = s.name, []string{"events.secret"}
+	s.wantCode("a denied topic", m.beat(), kerr.TopicAuthorizationFailed)
+	m.SubscribedTopicNames, m.SubscribedTopicRegex = []string{}, new("events.*")
+	m.awaitPartitions(1)
+	m.SubscribedTopicRegex = nil // unchanged
+	n.API.Call(t, "PUT", "/api/permissions/%2F/app", patterns("^$", "^$", "^events"))
+	m.awaitPartitions(3)
+	n.API.Call(t, "PUT", "/api/permissions/%2F/app", patterns("^$", "^$", "^events$"))
+	described := call[*kmsg.ConsumerGroupDescribeResponse](m.conn, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{s.name}}).Groups[0]
+	s.equal("description with denied topics", []any{kerr.ErrorForCode(described.ErrorCode), described.Members}, []any{kerr.TopicAuthorizationFailed, "[]"})
+	m.awaitPartitions(0)
+	n.API.Call(t, "PUT", "/api/permissions/%2F/guest", patterns("^$", ".*", ".*"))
+	s.wantCode("settings without configure", s.configureGroup("consumer.session.timeout.ms", "50000"), kerr.GroupAuthorizationFailed)
 }

@@ -18,7 +18,7 @@ import (
 // versionCaps are the last versions that name one topic or group instead of an ID or a list.
 var versionCaps = map[kmsg.Key]int16{
 	kmsg.Produce: 12, kmsg.Fetch: 12, kmsg.OffsetCommit: 9, kmsg.DeleteTopics: 5,
-	kmsg.FindCoordinator: 3, kmsg.ApiVersions: 3,
+	kmsg.FindCoordinator: 3, kmsg.ApiVersions: 3, kmsg.OffsetFetch: 7, kmsg.TxnOffsetCommit: 5,
 }
 
 // rawConn sends requests as they are, without a client's corrections and retries.

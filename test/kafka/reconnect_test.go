@@ -35,6 +35,7 @@ func TestInteropClientsLeaveDeadNode(t *testing.T) {
 		"java":                      echoJava,
 		"kafka-python":              echoPython,
 		"confluent-kafka":           echoPython,
+		"confluent-kafka-connected": echoPython,
 		"confluent-kafka-all-nodes": echoPythonWithAllNodes,
 	}
 	testDeadNode(t, clients, true)

@@ -258,8 +258,8 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 	}
 	s := newScene(t, c[0].Addr("kafka"), topics[1])
-	s.await("cluster version 6", true, func() any {
-		return strings.Contains(c[0].API.Call(t, "GET", "/api/cluster", ""), `"cluster_version":6`)
+	s.await("cluster version 7", true, func() any {
+		return strings.Contains(c[0].API.Call(t, "GET", "/api/cluster", ""), `"cluster_version":7`)
 	})
 	s.reshape(c[0])
 	leader := c.Leader(t)

@@ -111,7 +111,11 @@ func (x *transactor) write(partition int32, words string) {
 func (x *transactor) end(commit bool) int16 {
 	return x.settled(func() int16 {
 		request := &kmsg.EndTxnRequest{TransactionalID: x.id, ProducerID: x.producer, ProducerEpoch: x.epoch, Commit: commit}
-		return call[*kmsg.EndTxnResponse](x.conn, request).ErrorCode
+		r := call[*kmsg.EndTxnResponse](x.conn, request)
+		if r.ErrorCode == 0 && r.Version >= 5 {
+			x.producer, x.epoch, x.sequence = r.ProducerID, r.ProducerEpoch, map[int32]int32{}
+		}
+		return r.ErrorCode
 	})
 }
 

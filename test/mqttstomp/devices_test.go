@@ -172,7 +172,9 @@ func TestFullLengthNames(t *testing.T) {
 	d = b.device(t, "", ends, will(allowed, 0))
 	equal(t, d.subscribeAll(0, allowed, refused), "\x00\x87")
 	d.send(message(allowed, "1", 0)).expect(allowed + "=1 q0")
-	b.open(t, "", ends, will(refused, 0)).expect("CONNACK 87")
+	watcher := b.device(t, "").subscribe(refused, 0)
+	b.device(t, "", ends, will(refused, 0)).send(&packets.Disconnect{ReasonCode: packets.DisconnectDisconnectWithWillMessage}).expect("closed")
+	watcher.send(message(refused, "no will", 0)).expect(refused + "=no will q0")
 	for qos := range byte(3) {
 		b.device(t, "", ends).send(message(refused, "", qos)).expect("DISCONNECT 87")
 	}

@@ -81,6 +81,10 @@ func TestWebSocketUpgrade(t *testing.T) {
 	const anonymous = "\r\n\x82\x90\x00\x00\x00\x00\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00\xe0\x00"
 	contains(t, exchange(t, b.webMQTT, upgrade+anonymous), "\x20\x02\x00\x00")
 	contains(t, exchange(t, b.webMQTT, upgrade+"X-Forwarded-For: 192.0.2.1\r\n"+anonymous), "\x20\x02\x00\x04")
+
+	b = fireMQIn(t, "", "--web-mqtt-origins", "https://app.example")
+	contains(t, exchange(t, b.webMQTT, upgrade+"Origin: https://app.example\r\n"+anonymous), "HTTP/1.1 101")
+	contains(t, exchange(t, b.webMQTT, upgrade+"Origin: https://other.example\r\n\r\n"), "HTTP/1.1 403")
 }
 
 func TestMQTTLimits(t *testing.T) {
@@ -133,7 +137,7 @@ func TestPermissions(t *testing.T) {
 
 	office := b.device(t, "office", admin, persistent).subscribe("#", 0)
 	b.open(t, "office", car).expect("CONNACK 87")
-	b.open(t, "car1", car, will("car/car2", 0)).expect("CONNACK 87")
+	b.device(t, "car1", car, will("car/car2", 0)).Close() // the office must not get this will
 	b.device(t, "#", car).send(subscribe(options{Topic: "car/#"})).expect("SUBACK 87")
 	for _, forbidden := range []*publish{message("car/car2", "", 0), message("car/car2", "", 1), message("car/car2", "", 2), retained("car/car2", "x")} {
 		b.device(t, "car1", car).send(forbidden).expect("DISCONNECT 87")
@@ -146,8 +150,8 @@ func TestPermissions(t *testing.T) {
 		b.session(t, "host:fleet|login:car|passcode:p").send(frame, "").expect("ERROR|message:access_refused")
 	}
 	b.api(t, "PUT", "/api/topic-permissions/fleet/car", `{"exchange":"amq.topic","write":"^$","read":"^$"}`)
-	b.open(t, "car1", car, persistent).expect("CONNACK 87")
-	b.resume(t, "car1", admin) // the refusal kept the session
+	b.resume(t, "car1", car).send(message("car/car1", "", 1)).expect("DISCONNECT 87")
+	b.resume(t, "car1", admin)
 
 	b.api(t, "DELETE", "/api/vhosts/fleet", "")
 	office.expect("DISCONNECT 98")

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/broker/policy"
 )
 
 // ackTimeout is the setting of both brokers of TestConsumerTimeout. RabbitMQ looks each tick, also at a channel whose
@@ -139,12 +141,50 @@ await a "channel.close"
 await a "channel.close"
 `
 
+// In RabbitMQ 4.3, only quorum queues have a timeout.
+var ackTimeoutCases43 = `
+== consumer timeout: a late acknowledgement resumes the consumer
+1 queue.declare queue="q" durable arguments={x-queue-type=S"quorum"}
+1 publish routing-key="q" "1"
++2 basic.consume queue="q" consumer-tag="t"
+await a "basic.cancel"
++2 basic.ack delivery-tag=1
+await a "basic.cancel"
+
+== consumer timeout: a client without consumer_cancel_notify
+a open caps={}
+1 queue.declare queue="q" durable arguments={x-queue-type=S"quorum"}
+1 publish routing-key="q" "1"
++2 basic.consume queue="q" consumer-tag="t"
+await a "channel.close"
+until "get-ok" 1 basic.get queue="q" no-ack
+
+== consumer timeout: a get
+1 queue.declare queue="q" durable arguments={x-queue-type=S"quorum"}
+1 confirm.select
+1 publish routing-key="q" "1"
++2 basic.get queue="q"
+await a "channel.close"
+until "get-ok" 1 basic.get queue="q" no-ack
+
+== consumer timeout: a classic queue
+1 queue.declare queue="q"
+1 publish routing-key="q" "1"
+2 basic.consume queue="q" consumer-tag="t"
+quiet 4s
+2 basic.ack delivery-tag=1
+`
+
 // TestConsumerTimeout plays what happens to deliveries that nobody acknowledges in time, on brokers of its own.
 func TestConsumerTimeout(t *testing.T) {
 	if *rabbitFlag != "" {
 		t.Skip("the RabbitMQ that was given has another timeout")
 	}
-	scripts, err := parseScripts(ackTimeoutCases)
+	cases := ackTimeoutCases
+	if series == policy.RabbitMQ43 {
+		cases = ackTimeoutCases43
+	}
+	scripts, err := parseScripts(cases)
 	if err != nil || len(scripts) > 2*workers {
 		t.Fatal(len(scripts), err)
 	}
@@ -157,6 +197,9 @@ func TestConsumerTimeout(t *testing.T) {
 				r, err := run(sc, b.rabbit, b.fire, vhost(i), vhost(i), grace)
 				if err != nil {
 					t.Fatal(err)
+				}
+				for i, line := range r.rabbit { // RabbitMQ 4.3 does not know the value when it closes a channel
+					r.rabbit[i] = strings.Replace(line, "used: -1 ms", fmt.Sprintf("used: %d ms", ackTimeout.Milliseconds()), 1)
 				}
 				if diff := r.diff(); len(diff) > 0 {
 					t.Errorf("the brokers differ (-RabbitMQ +FireMQ):\n%s\nof\n%s", strings.Join(diff, "\n"), strings.Join(r.rabbit, "\n"))

@@ -81,7 +81,7 @@ func startRabbit(environment string) (r *rabbit, skip string, err error) {
 	node, err := brokertest.LaunchRabbitMQ(dir, brokertest.RabbitMQOptions{
 		Listeners: []string{"http"},
 		Plugins:   "rabbitmq_consistent_hash_exchange,rabbitmq_random_exchange,rabbitmq_federation,rabbitmq_federation_management",
-		Advanced:  "[{rabbit, [" + strings.TrimSuffix(rabbitSettings+environment, ",") + "]}].",
+		Advanced:  "[{rabbit, [" + strings.TrimSuffix(rabbitSettings+seriesSettings()+environment, ",") + "]}].",
 		Env:       []string{"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlangFlags, "RABBITMQ_CTL_ERL_ARGS=" + erlangFlags},
 	})
 	if err != nil {
@@ -261,7 +261,7 @@ func startFire(timeout time.Duration) (*fire, error) {
 	if err := os.WriteFile(filepath.Join(dir, "definitions.json"), definitions, 0o644); err != nil {
 		return nil, err
 	}
-	s, err := server.Start(context.Background(), server.Options{AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Data: dir, NoSync: true, ConsumerTimeout: timeout, Version: "test"})
+	s, err := server.Start(context.Background(), server.Options{AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Data: dir, NoSync: true, ConsumerTimeout: timeout, Compatibility: series, Version: "test"})
 	if err != nil {
 		return nil, err
 	}

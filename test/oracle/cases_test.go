@@ -113,7 +113,7 @@ func TestCases(t *testing.T) {
 			kept = append(kept, n)
 		}
 	}
-	if err := saveDifferences(kept); err != nil {
+	if err := saveDifferences(kept, inheritedDifferences(t)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/broker/policy"
 )
 
 // How long two brokers that differ after a fence have to agree yet: long enough for a machine under
@@ -178,15 +180,33 @@ type difference struct {
 
 const differencesFile = "differences.txt"
 
-const differencesHead = `# Known differences between FireMQ and RabbitMQ 4.2.5. Each entry has the script's name, the reason,
+const differencesHead = `# Known differences between FireMQ and RabbitMQ %s. Each entry has the script's name, the reason,
 # and the lines that differ: "- " is RabbitMQ's response and "+ " is FireMQ's. The test fails on an
 # unlisted difference and on a listed difference that no longer occurs.
 # "go test -C test ./oracle -run TestCases -rewrite" regenerates the lines and keeps the reasons.
 `
 
-func loadDifferences(t *testing.T) (all []*difference) {
+// inheritedDifferences returns those of RabbitMQ 4.2 if the series is a later one.
+func inheritedDifferences(t *testing.T) []*difference {
+	if series == policy.RabbitMQ42 {
+		return nil
+	}
+	return readDifferences(t, filepath.Join("testdata", differencesFile))
+}
+
+func (d *difference) sameName(other *difference) bool { return d.name == other.name }
+
+// loadDifferences applies the series' file. An entry without lines cancels an inherited one.
+func loadDifferences(t *testing.T) []*difference {
 	t.Helper()
-	content, err := os.ReadFile(filepath.Join("testdata", differencesFile))
+	own := readDifferences(t, seriesFile(differencesFile))
+	inherited := slices.DeleteFunc(inheritedDifferences(t), func(d *difference) bool { return slices.ContainsFunc(own, d.sameName) })
+	return append(inherited, slices.DeleteFunc(own, func(d *difference) bool { return len(d.diff) == 0 })...)
+}
+
+func readDifferences(t *testing.T, file string) (all []*difference) {
+	t.Helper()
+	content, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,9 +228,17 @@ func loadDifferences(t *testing.T) (all []*difference) {
 	return all
 }
 
-func saveDifferences(all []*difference) error {
+func saveDifferences(all, inherited []*difference) error {
+	for _, d := range inherited {
+		i := slices.IndexFunc(all, d.sameName)
+		if i < 0 {
+			all = append(all, &difference{name: d.name, reason: []string{"The brokers agree."}})
+		} else if slices.Equal(all[i].diff, d.diff) {
+			all = slices.Delete(all, i, i+1)
+		}
+	}
 	var b strings.Builder
-	b.WriteString(differencesHead)
+	fmt.Fprintf(&b, differencesHead, series)
 	for _, d := range all {
 		fmt.Fprintf(&b, "\n== %s\n", d.name)
 		for _, line := range d.reason {
@@ -220,5 +248,5 @@ func saveDifferences(all []*difference) error {
 			b.WriteString(line + "\n")
 		}
 	}
-	return os.WriteFile(filepath.Join("testdata", differencesFile), []byte(b.String()), 0o644)
+	return os.WriteFile(seriesFile(differencesFile), []byte(b.String()), 0o644)
 }

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/firemq/firemq/broker/policy"
 )
 
 // volatile are fields of the API whose values differ between any two brokers or by themselves; their types are
@@ -181,7 +183,11 @@ func TestHTTP(t *testing.T) {
 			}
 		}
 	}
-	judge(t, "testdata/http/differences.txt", c.found)
+	if series != policy.RabbitMQ42 {
+		inherited := readReasons(t, "testdata/http/differences.txt")
+		c.found = slices.DeleteFunc(c.found, func(f string) bool { return inherited[f] != "" || general(inherited, f) != "" })
+	}
+	judge(t, seriesFile("http/differences.txt"), c.found)
 }
 
 // httpRequests are the lines of the file, comments left out.
@@ -449,10 +455,8 @@ func nameOf(v any) string {
 		m["exchange"], m["consumer_tag"], m["protocol"], m["component"], m["number"], m["consumer_count"])
 }
 
-// judge compares what was found with a file of what may differ: a line for each difference, behind a line with
-// its reason for each group. A line that begins with "* => " is for all requests, and what stands behind may be part of
-// a longer path of fields.
-func judge(t *testing.T, file string, found []string) {
+// readReasons maps each difference of a file to its reason.
+func readReasons(t *testing.T, file string) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil && !os.IsNotExist(err) {
@@ -467,6 +471,15 @@ func judge(t *testing.T, file string, found []string) {
 			reasons[line] = reason
 		}
 	}
+	return reasons
+}
+
+// judge compares what was found with a file of what may differ: a line for each difference, behind a line with
+// its reason for each group. A line that begins with "* => " is for all requests, and what stands behind may be part of
+// a longer path of fields.
+func judge(t *testing.T, file string, found []string) {
+	t.Helper()
+	reasons := readReasons(t, file)
 	if *rewriteFlag {
 		groups := make(map[string][]string)
 		for _, f := range found {

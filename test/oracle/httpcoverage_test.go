@@ -80,7 +80,7 @@ func TestHTTPEndpoints(t *testing.T) {
 	if b.rabbit.node == nil {
 		t.Skip("needs a RabbitMQ of its own")
 	}
-	const file = endpoints42
+	file := "testdata/http/endpoints-" + series.String() + ".txt"
 	// The node writes them: what rabbitmqctl prints of a long text is not made to be read again.
 	const name = "endpoints"
 	script := `

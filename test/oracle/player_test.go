@@ -201,7 +201,7 @@ func (p *player) order() []string {
 	})
 	lines := make([]string, len(all))
 	for i := range all {
-		lines[i] = p.normal(all[i].String())
+		lines[i] = p.script.withoutInheritedFailure(p.normal(all[i].String()))
 	}
 	return lines
 }

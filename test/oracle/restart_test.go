@@ -48,7 +48,7 @@ func playBatch(t *testing.T, r *rabbit, batch []*script, play func(*testing.T, *
 		t.Log("skipping restart scripts: cannot restart a node given with -rabbit")
 		return
 	}
-	broker := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), KeepPorts: true})
+	broker := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), KeepPorts: true, Flags: []string{"--rabbitmq-compatibility", series.String()}})
 	f := &fireProcess{rabbit{amqp: broker.Addr("amqp"), http: broker.Addr("http")}}
 	if err := f.prepare(); err != nil {
 		t.Fatal(err)

@@ -246,9 +246,18 @@ func publishLines(arg string) ([]string, error) {
 }
 
 // loadScripts reads the cases of testdata in the order of their files.
-func loadScripts(t *testing.T) (all []*script) {
+func loadScripts(t *testing.T) []*script {
 	t.Helper()
-	files, err := filepath.Glob("testdata/*.txt")
+	own := readScripts(t, seriesFile("*.txt"))
+	common := slices.DeleteFunc(readScripts(t, "testdata/*.txt"), func(s *script) bool {
+		return slices.ContainsFunc(own, func(o *script) bool { return o.name == s.name })
+	})
+	return append(common, own...)
+}
+
+func readScripts(t *testing.T, pattern string) (all []*script) {
+	t.Helper()
+	files, err := filepath.Glob(pattern)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -63,6 +63,39 @@ func damageFile(c *campaign, n *node) func() {
 	}
 }
 
+// damageEveryCopy flips a bit in each member's copy of the largest segment. The bits are further apart
+// than any record is long, so nothing may be lost.
+func damageEveryCopy(c *campaign, _ *node) func() {
+	start := onAll(kill)(c, nil)
+	var name string
+	var original []byte
+	for _, candidate := range must.Get(fs.Glob(os.DirFS(filepath.Join(c.members[0].Options.Data, "raft")), "files/*.seg"))(c) {
+		var copies [][]byte
+		for _, n := range c.members {
+			content, _ := os.ReadFile(filepath.Join(n.Options.Data, "raft", candidate)) // a missing copy is empty
+			copies = append(copies, content)
+		}
+		shortest := slices.MinFunc(copies, func(a, b []byte) int { return len(a) - len(b) })
+		if len(shortest) > len(original) {
+			name, original = candidate, shortest
+		}
+	}
+	part := len(original) / len(c.members)
+	first := c.pick(part)
+	for i, n := range c.members {
+		path := filepath.Join(n.Options.Data, "raft", name)
+		c.note("  flip a bit on %s: %s at byte %d of %d", n.Name, name, first+i*part, len(original))
+		must.Succeed(c, os.WriteFile(path, corruptions["flip a bit"](must.Get(os.ReadFile(path))(c), first+i*part), 0o600))
+		brokertest.Shell(c, "sync --file-system $1", n.disk.Dir)
+	}
+	return func() {
+		start()
+		for _, n := range c.members {
+			c.awaitRepair(n, name, original)
+		}
+	}
+}
+
 // pick returns a number below n. Unlike rng.IntN, it draws the same amount of randomness for every n,
 // so that file sizes do not change the faults that follow.
 func (c *campaign) pick(n int) int { return int(c.rng.Float64() * float64(n)) }

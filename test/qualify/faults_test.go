@@ -39,6 +39,8 @@ var clusterFaults = []fault{
 	{name: "full disks on all nodes", inject: onAll(fillDisk), outage: true},
 	{name: "restart on a full disk", inject: restartOnFullDisk, outage: true},
 	{name: "damaged file", inject: damageFile},
+	{name: "damaged records on all nodes", inject: damageEveryCopy, outage: true},
+	{name: "slow DNS and kill", inject: slowDNS},
 	{name: "lost disk", inject: loseDisk},
 	{name: "isolated", inject: partition(0, sendPaths, receivePaths)},
 	{name: "cannot send", inject: partition(0, sendPaths)},
@@ -171,6 +173,19 @@ func sequence(steps ...func()) func() {
 func kill(_ *campaign, n *node) func() {
 	n.kill()
 	return n.start
+}
+
+// slowDNS needs a failover, and a restart, while each answer takes longer than a connection may.
+func slowDNS(c *campaign, n *node) func() {
+	delay := []time.Duration{2 * time.Second, time.Hour}[c.rng.IntN(2)]
+	c.note("  DNS answers take %s", delay)
+	c.dns.Delay(delay)
+	n.kill()
+	return func() {
+		n.start()
+		c.healthy()
+		c.dns.Delay(0)
+	}
 }
 
 func terminate(_ *campaign, n *node) func() {

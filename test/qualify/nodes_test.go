@@ -20,6 +20,7 @@ import (
 const (
 	peerPort = 25672
 	diskMiB  = 1500
+	domain   = ".mq.test"
 	user     = "app" // and its password
 )
 
@@ -36,6 +37,7 @@ type node struct {
 func (c *campaign) createHosts(binary string) {
 	names := []string{"a", "b", "c", "d", "downstream", "restored"}
 	var nodes []*node
+	addresses := map[string]string{}
 	for i, host := range brokertest.NewHosts(c, names...) {
 		n := &node{c: c, disk: brokertest.NewDisk(c, diskMiB)}
 		n.Broker = brokertest.New(c, brokertest.Options{
@@ -43,9 +45,11 @@ func (c *campaign) createHosts(binary string) {
 			Listeners: []string{"mqtt", "stomp", "stream", "kafka"},
 		})
 		n.Name = names[i]
+		addresses[n.Name+domain] = host.IP
 		c.Cleanup(n.kill)
 		nodes = append(nodes, n)
 	}
+	c.dns = brokertest.NewDNS(c, brokertest.RouterIP, addresses)
 	c.hosts = nodes[:4]
 	c.members = slices.Clone(nodes[:3])
 	c.downstream = nodes[4]
@@ -76,7 +80,7 @@ func (n *node) alternatives() []*node {
 	return slices.DeleteFunc(slices.Clone(n.c.hosts), func(host *node) bool { return host == n })
 }
 
-func (n *node) peerAddress() string { return fmt.Sprint(n.Options.Host.IP, ":", peerPort) }
+func (n *node) peerAddress() string { return fmt.Sprint(n.Name, domain, ":", peerPort) }
 
 // url returns the URL of a listener, with the login.
 func (n *node) url(scheme, flag string) string {
@@ -97,7 +101,7 @@ func (n *node) start() {
 		for _, member := range n.c.members {
 			peers = append(peers, member.Name+"="+member.peerAddress())
 		}
-		flags = append(flags, "--node-name", n.Name, "--cluster-listen", n.peerAddress(),
+		flags = append(flags, "--node-name", n.Name, "--cluster-listen", fmt.Sprint(n.Options.Host.IP, ":", peerPort),
 			"--cluster-peers", strings.Join(peers, ","), "--cluster-secret-file", n.c.secret)
 	}
 	n.Options.Flags = flags

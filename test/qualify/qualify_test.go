@@ -47,6 +47,7 @@ type campaign struct {
 	downstream *node // a standalone broker that the links lead to
 	restored   *node // runs a restored backup
 	secret     string
+	dns        *brokertest.DNS
 	load       *workload // of the current cycle
 	timeline   []string
 }

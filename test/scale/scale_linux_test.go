@@ -48,8 +48,14 @@ type bench struct {
 
 func start(b *testing.B) *bench {
 	b.Helper()
-	r := &bench{B: b, broker: brokertest.Start(b, brokertest.Options{Data: b.TempDir()})}
+	r := startWithoutProbe(b)
 	r.probe = r.newProbe()
+	return r
+}
+
+func startWithoutProbe(b *testing.B) *bench {
+	b.Helper()
+	r := &bench{B: b, broker: brokertest.Start(b, brokertest.Options{Data: b.TempDir()})}
 	b.ReportMetric(0, "ns/op") // the whole run, which says nothing
 	return r
 }
@@ -200,6 +206,11 @@ func serveProbe(url string) error {
 // fill publishes n messages of 16 bytes and waits until all are confirmed.
 func (r *bench) fill(ch *amqp.Channel, queue string, n int, mode uint8, expiration string) {
 	r.Helper()
+	r.fillWith(ch, "", queue, n, amqp.Publishing{DeliveryMode: mode, Expiration: expiration})
+}
+
+func (r *bench) fillWith(ch *amqp.Channel, exchange, key string, n int, m amqp.Publishing) {
+	r.Helper()
 	must.Succeed(r, ch.Confirm(false))
 	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, 10_000))
 	all := make(chan bool, 1)
@@ -212,9 +223,9 @@ func (r *bench) fill(ch *amqp.Channel, queue string, n int, mode uint8, expirati
 		}
 		all <- true
 	}()
-	body := []byte("0123456789abcdef")
+	m.Body = []byte("0123456789abcdef")
 	for range n {
-		must.Succeed(r, ch.Publish("", queue, false, false, amqp.Publishing{DeliveryMode: mode, Expiration: expiration, Body: body}))
+		must.Succeed(r, ch.Publish(exchange, key, false, false, m))
 	}
 	if !<-all {
 		r.Fatal("not all messages were confirmed")

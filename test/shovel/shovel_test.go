@@ -57,6 +57,16 @@ func TestMessageFidelity(t *testing.T) {
 	contains(t, dest.process.Output(), "shovel running", "component=shovel")
 }
 
+func TestDeleteAfterDuration(t *testing.T) {
+	t.Parallel()
+	n := startFireMQ(t)
+	n.declare("a", nil)
+	n.fill("a", 10, 16)
+	n.setShovel(object{"src-delete-after-duration": 1})
+	n.awaitDeleted()
+	equal(t, "moved and left", n.depth("a")+n.depth("b"), 10)
+}
+
 func TestDeleteAfter(t *testing.T) {
 	t.Parallel()
 	n := startFireMQ(t)

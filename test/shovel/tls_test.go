@@ -65,3 +65,20 @@ func TestTLSParameters(t *testing.T) {
 	b.awaitForwarded(10)
 	contains(t, b.call("GET", "/api/federation-links", nil)+b.process.Output(), "amqps://"+address)
 }
+
+func TestTLSDefaultsFromRabbitMQConf(t *testing.T) {
+	t.Parallel()
+	root := testca.New(t, "root")
+	server := root.Issue(t, "mq.example.test", testca.Hosts("mq.example.test"))
+	address := brokertest.FreeAddress(t)
+	source := startFireMQ(t, "--amqps", address, "--tls-cert", server.CertFile, "--tls-key", server.KeyFile)
+	source.declare("a", nil)
+	source.fill("a", 10, 16)
+
+	file := filepath.Join(t.TempDir(), "rabbitmq.conf")
+	settings := "amqp_client.ssl_options.sni = mq.example.test\namqp_client.ssl_options.cacertfile = " + root.CertFile
+	must.Succeed(t, os.WriteFile(file, []byte(settings), 0o600))
+	n := nodeOf(t, brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Env: []string{"RABBITMQ_CONFIG_FILE=" + file}}))
+	n.setShovel(object{"src-uri": "amqps://guest:guest@" + address})
+	n.awaitForwarded(10)
+}

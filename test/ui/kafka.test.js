@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { checkPage } from "./check.js";
-import { button, heading, open, toast } from "./harness.js";
+import { api, button, heading, open, toast } from "./harness.js";
 
 test("the list of groups leads to the partition with the lag", async (t) => {
   const name = "<b>billing/eu";
@@ -22,6 +22,8 @@ test("the list of groups leads to the partition with the lag", async (t) => {
 
   await page.getByRole("link", { name: "orders" }).click();
   await page.getByRole("row", { name: "audit 3 Empty 0" }).waitFor();
+  await page.getByText("1 in Kafka groups").waitFor();
+  assert.equal(await page.locator(".tile", { hasText: "Max lag" }).locator("strong").textContent(), "5");
   await checkPage(page, "kafka-stream");
 });
 
@@ -47,4 +49,30 @@ test("a group is found among 1,000, reset and deleted", async (t) => {
   await button(page, "Delete").click();
   await toast(page, "Group deleted.");
   await page.getByText("1–50 of 999").waitFor();
+});
+
+test("a topic's page finds a key in all partitions", async (t) => {
+  await api("PUT", "/stream/super-streams/%2F/prices", { partitions: 3 });
+  const publish = (partition, headers, payload) => api("POST", "/exchanges/%2F/prices/publish", {
+    routing_key: String(partition), properties: { headers }, payload, payload_encoding: "string",
+  });
+  for (let i = 0; i < 72; i++) await publish(i % 3, {}, `filler ${i}`);
+  await publish(0, { "x-kafka-key": "<b>tea" }, '{"price":3}');
+  await publish(2, { "x-kafka-key": "<b>tea", "x-kafka-null-value": true }, "");
+  const page = await open(t, { hash: "#/streams/super/%2F/prices" });
+  await page.getByText("routes to 3 streams").waitFor();
+  await button(page, "Search").click();
+  await page.getByText("50 shown, 50 scanned; 3 partitions not finished.").waitFor();
+  await button(page, "More").click();
+  await page.getByText("74 shown, 74 scanned.").waitFor();
+
+  await page.getByLabel("Record key").fill("<b>tea");
+  await button(page, "Search").click();
+  await page.getByText("2 shown, 74 scanned.").waitFor();
+  await page.getByRole("row", { name: /prices-2 .* <b>tea .*tombstone/ }).waitFor();
+  await button(page, "#24").first().click();
+  assert.equal(await page.locator(".message pre").textContent(), '{\n  "price": 3\n}');
+  await page.getByLabel("Hex").check();
+  assert.match(await page.locator(".message pre").textContent(), /^0{8} {2}7b 22 70 .* 7d +\{"price":3\}$/);
+  await checkPage(page, "kafka-search");
 });

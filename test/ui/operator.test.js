@@ -54,6 +54,20 @@ test("a truncated binary payload downloads in full, despite a malformed x-death"
   await toast(page, "the queue has changed");
 });
 
+test("waiting retries are shown and released", async (t) => {
+  await api("PUT", "/queues/%2F/retrying", { durable: true, arguments: { "x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000 } });
+  await api("POST", "/exchanges/%2F/amq.default/publish", { routing_key: "retrying", payload: "task", payload_encoding: "string", properties: {} });
+  await api("POST", "/queues/%2F/retrying/get", { count: 1, ackmode: "reject_requeue_true", encoding: "auto" });
+  const page = await open(t, { hash: "#/queues/%2F/retrying" });
+  await see(page, "Waiting retries");
+  await checkPage(page, "retries");
+  await button(page, "Retry now").click();
+  await button(page.getByRole("dialog"), "Retry now").click();
+  await toast(page, "1 message released.");
+  assert.equal(JSON.parse(await rawGet("/queues/%2F/retrying")).messages_ready, 1);
+  await api("DELETE", "/queues/%2F/retrying");
+});
+
 test("a 64-bit argument survives a form, an export and an import", async (t) => {
   const page = await open(t, { hash: "#/queues" });
   await button(page, "New queue").click();

@@ -150,3 +150,25 @@ test("a compacted stream is marked in the list and on its page", async (t) => {
   await page.getByRole("row", { name: /^table .*Compact/ }).getByRole("link", { name: "table" }).click();
   await page.getByText("0 messages removed").waitFor();
 });
+
+test("a queue is paused while its bad messages are deleted", async (t) => {
+  await declare(t, "jobs", {}, ["good", "bad"]);
+  const page = await open(t, { hash: "#/queues/%2F/jobs?tab=messages" });
+  const dialog = page.getByRole("dialog");
+  await button(page, "Pause").click();
+  await button(dialog, "Pause").click();
+  await button(page, "Resume").waitFor();
+  assert.equal((await queue("jobs")).state, "paused");
+  await page.getByLabel("Body contains").fill("bad");
+  await button(page, "Browse").click();
+  await page.getByText("1 shown, 2 scanned.").waitFor();
+  await checkPage(page, "paused-queue");
+  await button(page, "Delete…").click();
+  await dialog.getByText('the ready messages of jobs with "bad" in the body').waitFor();
+  await checkPage(page, "delete-matches");
+  await button(dialog, "Delete").click();
+  await toast(page, "1 deleted.");
+  await button(page, "Resume").click();
+  await button(page, "Pause").waitFor();
+  assert.equal((await queue("jobs")).state, "running");
+});

@@ -449,7 +449,7 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
   await button(page, "Browse").click();
   await page.getByText("all matching messages").waitFor();
   dialog = await treat("Delete");
-  await dialog.getByText("ready messages that match the search").waitFor();
+  await dialog.getByText(/ready messages of from with .*"b".*including those not shown/).waitFor();
   await dialog.getByRole("button", { name: "Delete" }).click();
   await toast(page, "2 deleted.");
   await page.getByText("No matching messages.").waitFor();

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/internal/transcode"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/internal/procs"
 )
@@ -36,8 +37,10 @@ const workSlice = 2 * time.Millisecond
 type Options struct {
 	Streams *stream.Set
 	Codecs  *[256]message.Codec
-	Now     func() int64 // Unix ms
-	Log     *slog.Logger
+	// Addresses returns the routing keys that are not keys in a stream.
+	Addresses func(vhost, stream string) *transcode.Addresses
+	Now       func() int64 // Unix ms
+	Log       *slog.Logger
 
 	TableBytes func() int64           // the memory for the keys of one pass
 	Spend      func(bytes int64) bool // takes disk space for a write, if there is enough

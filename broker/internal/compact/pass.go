@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/stream"
@@ -37,10 +38,12 @@ type pass struct {
 }
 
 func newPass(c *Compactor, plan *stream.Plan, throttled bool) *pass {
+	// Both scans of a pass must see the same keys.
+	addresses := sync.OnceValue(func() *transcode.Addresses { return c.o.Addresses(plan.VHost, plan.Name) })
 	return &pass{
 		c: c, plan: plan, began: c.o.Now(), remaining: map[int64]bool{},
 		throttle: throttle{quit: c.quit, enabled: throttled, resumed: time.Now()},
-		sieve:    transcode.Sieve{Source: &transcode.Source{Log: plan.Log, Name: plan.Name, Codecs: c.o.Codecs}},
+		sieve:    transcode.Sieve{Source: &transcode.Source{Log: plan.Log, Name: plan.Name, Codecs: c.o.Codecs, Addresses: addresses}},
 		skipped:  make([]bool, len(plan.Segments)), firstDamaged: len(plan.Segments),
 	}
 }

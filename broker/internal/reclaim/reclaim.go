@@ -18,7 +18,7 @@ const (
 	// sparseGroup is the number of nearly empty segments that are copied within the allowance. They are
 	// probably still in the page cache then.
 	sparseGroup = 8
-	// smallGroup is the number of small files that are merged. The allowance does not count their headers.
+	// smallGroup is the number of small files that are merged. Copying only one saves no header.
 	smallGroup = 12
 	// maxPlan limits the segments of a plan, none of which is freed before all are copied.
 	maxPlan = 32
@@ -142,7 +142,7 @@ func (p *Policy) candidates(usage []journal.SegmentUsage, c Conditions) (list []
 			continue
 		}
 		sum.live += u.Live
-		sum.waste += size - u.Live
+		sum.waste += u.Header + size - u.Live
 		if !u.Sealed {
 			continue
 		}

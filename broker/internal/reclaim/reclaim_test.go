@@ -55,6 +55,17 @@ func TestChoose(t *testing.T) {
 	}
 }
 
+func TestHeadersCountAsWaste(t *testing.T) {
+	for header, want := range map[int64][]uint64{0: nil, segment / 16: {1}} {
+		usage := sealed(2)
+		usage[0].Header = header
+		plan := after(2, usage).Choose(usage, Conditions{SegmentBytes: segment, Free: 1000 * segment})
+		if !slices.Equal(plan.Segments, want) {
+			t.Errorf("header of %d bytes: chose %v, want %v", header, plan.Segments, want)
+		}
+	}
+}
+
 func TestFailingSegmentDoesNotStarveOthers(t *testing.T) {
 	usage := sealed(1, 50)
 	p, chosen := after(2, usage), map[uint64]int{}

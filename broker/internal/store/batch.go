@@ -34,7 +34,13 @@ type Batch struct {
 	streamed  []streamed
 	markers   []marker
 	settled   []settledRange
-	states    []byte
+	states    []stateChange
+	items     []byte // scratch for encoding states
+}
+
+type stateChange struct {
+	messageID
+	queue.State
 }
 
 type publish struct {
@@ -73,7 +79,7 @@ func (b *Batch) Settle(id uint64, e *queue.Entry) {
 
 // SetState records a queued message's new state.
 func (b *Batch) SetState(id, seq uint64, s queue.State) {
-	b.states = appendMessageState(b.states, id, seq, s)
+	b.states = append(b.states, stateChange{messageID{id, seq}, s})
 }
 
 // Append writes the batch and returns the position of its last record, or 0 if it is empty.
@@ -87,6 +93,10 @@ func (s *Store) Append(b *Batch) (last Position) {
 	if len(b.streamed)+len(b.markers) > 0 || atomic && len(publishes)+len(settled) > 0 {
 		last, settled = s.appendAtomic(b, hasKeys)
 		publishes = nil
+	}
+	extended := len(b.states) > 0 && s.extended()
+	for _, c := range b.states {
+		b.items = appendMessageState(b.items, c.messageID, c.State, extended)
 	}
 	var head [maxHeadSize]byte
 	j.Lock()
@@ -103,7 +113,7 @@ func (s *Store) Append(b *Batch) (last Position) {
 		streamJournal{s}.Seal()
 	}
 	if len(b.states) > 0 {
-		last = j.AppendState(b.states)
+		last = j.AppendState(b.items)
 	}
 	for _, r := range settled {
 		last = j.Settle(r.queue, r.first, r.last) // merges adjacent ranges
@@ -126,6 +136,7 @@ func (s *Store) Append(b *Batch) (last Position) {
 	b.streamed, b.markers = reuse(b.streamed), nil
 	clear(b.publishes)
 	b.publishes, b.settled, b.states = reuse(b.publishes), reuse(b.settled), reuse(b.states)
+	b.items = reuse(b.items)
 	return last
 }
 

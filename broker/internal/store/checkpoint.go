@@ -101,15 +101,34 @@ func (q *QueueState) pack(entries []queue.Entry) {
 	}
 }
 
-// eachEntry visits the captured entries. No lock is needed, because blocks are immutable.
-func (q *QueueState) eachEntry(visit func(*queue.Entry)) {
+// eachBlock visits the captured entries. No lock is needed, because blocks are immutable.
+func (q *QueueState) eachBlock(visit func(packed []byte, entries []queue.Entry)) {
 	var entries []queue.Entry
 	for _, block := range q.blocks {
 		entries = unpack(entries[:0], block)
+		visit(block, entries)
+	}
+}
+
+func (q *QueueState) eachEntry(visit func(*queue.Entry)) {
+	q.eachBlock(func(_ []byte, entries []queue.Entry) {
 		for i := range entries {
 			visit(&entries[i])
 		}
-	}
+	})
+}
+
+// downgrade makes the blocks readable for releases before dataformat.Retries.
+func (q *QueueState) downgrade() {
+	var blocks [][]byte
+	q.eachBlock(func(_ []byte, entries []queue.Entry) {
+		for i := range entries {
+			entries[i].Downgrade()
+		}
+		slices.SortFunc(entries, bySeq)
+		blocks = append(blocks, queue.AppendBlock(nil, entries))
+	})
+	q.blocks = blocks
 }
 
 // capture fills a copy of template for each durable queue, in ascending id. It returns when the
@@ -158,6 +177,9 @@ func (s *Store) checkpoint(final bool) (pos Position, size int64, err error) {
 		var keys [][]byte
 		write(uvarint.Append(nil, checkpointVersion, pos, uint64(len(queues))))
 		for _, q := range queues {
+			if !s.extended() {
+				q.downgrade()
+			}
 			write(uvarint.Append(nil, q.id, q.nextSeq))
 			write(append(q.blocks, queue.AppendBlock(nil, nil))...)
 			if q.keys != nil {
@@ -236,7 +258,7 @@ func (r *Replay) adopt(q *Backlog, packed []byte, entries []queue.Entry) {
 		if returned {
 			q.lastReturned = max(q.lastReturned, e.Seq)
 		}
-		q.mixed = q.mixed || unordered || e.Priority != 0 && !returned || e.Death != 0
+		q.mixed = q.mixed || unordered || e.Priority != 0 && !returned || e.Death != 0 || e.Grade != 0 || e.Retried
 		e.Lag = 0
 		b.bytes += int64(e.Size)
 		count, sum = count+1, sum+weight(e.Size)

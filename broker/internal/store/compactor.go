@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/reclaim"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/iopace"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
@@ -31,8 +32,6 @@ const (
 	maxCaptureDelay = 30 * time.Second
 	// quietBytes is the traffic per tick below which the disk has bandwidth for regrouping.
 	quietBytes = 4 << 20
-	// gapFormat is the data format that has summaries and copy segments.
-	gapFormat = 9
 )
 
 // compactor compacts the journal and writes checkpoints. The two share a goroutine because no
@@ -125,7 +124,7 @@ func (s *Store) Compact(tick bool) {
 }
 
 // allowsGaps is false while a cluster has a node that can free segments only in order.
-func (s *Store) allowsGaps() bool { return vfs.ReadableFormat(s.options.FS) >= gapFormat }
+func (s *Store) allowsGaps() bool { return vfs.ReadableFormat(s.options.FS) >= dataformat.JournalGaps }
 
 // observe updates the policy's inputs.
 func (s *Store) observe(tick bool) {
@@ -168,6 +167,7 @@ func (s *Store) compactChosen(tick bool) (bool, error) {
 		return false, errNoSpace
 	}
 	round := copyRound{Store: s}
+	defer s.retryTimes.reset()
 	if !plan.Urgent {
 		round.pacer = iopace.New(s.j.Committed, c.quit)
 	}

@@ -52,7 +52,7 @@ func compareMoves(a, b queue.Move) int {
 	return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.From, b.From))
 }
 
-func newCopyBatch(records []oldRecord) *copyBatch {
+func (s *Store) newCopyBatch(records []oldRecord) *copyBatch {
 	b := &copyBatch{records: records, byID: make(map[uint64]*Moves)}
 	for _, r := range records {
 		for _, t := range r.targets {
@@ -61,7 +61,7 @@ func newCopyBatch(records []oldRecord) *copyBatch {
 				q = &Moves{ID: t.Queue}
 				b.byID[t.Queue] = q
 			}
-			q.Moves = append(q.Moves, queue.Move{Seq: t.Seq, From: r.pos, Due: r.due})
+			q.Moves = append(q.Moves, queue.Move{Seq: t.Seq, From: r.pos, Due: s.dueOf(&r, t)})
 		}
 	}
 	b.queues = slices.SortedFunc(maps.Values(b.byID), func(a, b *Moves) int { return cmp.Compare(a.ID, b.ID) })
@@ -108,7 +108,7 @@ func (s *Store) readBatch(survivors []survivor) (*copyBatch, []survivor, error) 
 			return nil, nil, err
 		}
 	}
-	b := newCopyBatch(records)
+	b := s.newCopyBatch(records)
 	b.bytes = bytes
 	return b, survivors, nil
 }
@@ -143,10 +143,11 @@ func (s *Store) appendCopies(b *copyBatch) {
 // may be freed with the originals. The queues and the journal are locked.
 func (s *Store) appendStates(b *copyBatch) {
 	var items []byte
+	extended := s.extended()
 	for _, q := range b.queues {
 		for _, m := range q.Moves {
 			if m.Found && needsRecord(m.State, q.Quorum) {
-				items = appendMessageState(items, q.ID, m.Seq, m.State)
+				items = appendMessageState(items, messageID{q.ID, m.Seq}, m.State, extended)
 			}
 		}
 		if q.Mark.Sealed {

@@ -64,7 +64,7 @@ func (s *Store) eachRecordGroup(number uint64, use func([]oldRecord) error) (err
 // scan returns the live records of a segment and the size of their copies.
 func (r *copyRound) scan(number uint64) (found []survivor, bytes int64, err error) {
 	err = r.eachRecordGroup(number, func(group []oldRecord) error {
-		b := newCopyBatch(group)
+		b := r.newCopyBatch(group)
 		r.index.Locate(b.queues, false, nil)
 		b.dropMissing()
 		for _, record := range b.records {
@@ -167,7 +167,7 @@ func (s *Store) adoptCopies(group []oldRecord, copies []relocation) {
 		}
 		s.j.Adopt(to[i], len(record.targets), int64(len(record.targets))*record.weight)
 	}
-	b := newCopyBatch(group)
+	b := s.newCopyBatch(group)
 	for i, record := range group {
 		for _, t := range record.targets {
 			b.move(&record, t).To = to[i]
@@ -184,6 +184,7 @@ func (s *Store) adoptCopies(group []oldRecord, copies []relocation) {
 // copySegment copies all live messages of a segment to the end of the journal.
 func (s *Store) copySegment(number uint64) error {
 	r := copyRound{Store: s}
+	defer s.retryTimes.reset()
 	survivors, _, err := r.scan(number)
 	if err != nil {
 		return err

@@ -33,6 +33,8 @@ const (
 	flagHeaders
 	flagDue
 	flagPublishTime
+	flagPriority // the publisher has set one, even if it is 0
+	flagDurable  // every durable queue recovers the message, although it is not persistent
 )
 
 var le = binary.LittleEndian
@@ -50,6 +52,11 @@ func encodeHead(h *[maxHeadSize]byte, m *message.Message) []byte {
 	flags := byte(flagPublishTime)
 	if m.Persistent {
 		flags |= flagPersistent
+	} else if m.Durable() {
+		flags |= flagDurable
+	}
+	if m.HasPriority() {
+		flags |= flagPriority
 	}
 	if m.HasHeaders {
 		flags |= flagHeaders
@@ -72,6 +79,7 @@ func encodeHead(h *[maxHeadSize]byte, m *message.Message) []byte {
 type record struct {
 	message.Attributes
 	due                               int64
+	durable                           bool // see message.Attributes.Durable
 	exchange, key, blind, props, body []byte
 }
 
@@ -90,6 +98,8 @@ func parseRecord(p []byte) (r record, err error) {
 	}
 	r.Encoding, r.Priority, r.Expiration = message.Encoding(p[0]), p[2], int64(le.Uint64(p[16:]))
 	r.Persistent, r.HasHeaders = flags&flagPersistent != 0, flags&flagHeaders != 0
+	r.durable = flags&(flagPersistent|flagDurable) != 0
+	r.NotePriority(flags&flagPriority != 0)
 	if flags&flagDue != 0 {
 		r.due = int64(le.Uint64(p[minHeadSize:]))
 	}

@@ -54,6 +54,7 @@ type Backlog struct {
 	keys   map[uint64]dedup.Saved
 
 	lastReturned uint64 // highest Seq that a quorum queue's checkpoint has at the returned level
+	unmatched    int    // states that the last foldStates left
 }
 
 // NewReplay returns a replay without queues.
@@ -148,17 +149,17 @@ func (r *Replay) Publish(pos Position, targets []Target, payload []byte, moved b
 	for _, t := range targets {
 		e := queue.Entry{Seq: t.Seq, Pos: pos, Expiry: t.Expiry, Due: m.due, Size: uint32(len(m.body)), Journaled: true}
 		q := r.backlog(t.Queue)
-		if q == nil || !m.Persistent && !q.quorum { // deleted, or only paged out
+		if q == nil || !m.durable && !q.quorum { // deleted, or only paged out
 			r.free(&e)
 		} else {
-			e.Priority = q.queue.Level(m.Priority)
+			q.queue.Prioritize(&e, &m.Attributes)
 			added := r.add(q, e, moved)
 			if added && q.dedup.On && (!moved || q.dedup.Present) {
 				r.replayKey(q, &e, m.Attributes, m.props)
 			}
 		}
 		if q != nil {
-			q.maxSeq, q.NonPersistent = max(q.maxSeq, t.Seq), q.NonPersistent || !m.Persistent
+			q.maxSeq, q.NonPersistent = max(q.maxSeq, t.Seq), q.NonPersistent || !m.durable
 		}
 	}
 	return weight(uint32(len(m.body))), nil
@@ -181,7 +182,7 @@ func (r *Replay) add(q *Backlog, e queue.Entry, moved bool) bool {
 		r.free(&e)
 		return known
 	}
-	q.mixed = q.mixed || e.Due != 0 || e.Priority != 0
+	q.mixed = q.mixed || e.Due != 0 || e.Priority != 0 || e.Grade != 0
 	q.runFor(e.Seq).push(e)
 	return true
 }

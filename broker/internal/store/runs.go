@@ -16,7 +16,7 @@ type entrySet struct {
 }
 
 const (
-	maxUnsorted = 1 << 18 // entries sorted at a time: 14 MiB
+	maxUnsorted = 1 << 18 // entries sorted at a time: 16 MiB
 	maxRuns     = 300     // above it, all runs are merged into one
 )
 

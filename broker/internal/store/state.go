@@ -2,10 +2,14 @@ package store
 
 import (
 	"errors"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // A state record holds changes to queued messages. Its body is a sequence
@@ -19,7 +23,14 @@ const (
 	// Since data format 9; see summary.go.
 	stateSummary // position, number of segment ranges; for each: first, last - first
 	stateRemoved // position of the summary; up to the end of the record: first and end of each gap
+	// Since data format 10.
+	stateExtended // the fields of stateMessage, returns, uncounted requeues, retry time
+	stateBlock    // queue id, a block of entries whose states apply
 )
+
+// extended is false while a cluster node cannot read the newer fields of queue.Entry and queue.State.
+// The store then omits them.
+func (s *Store) extended() bool { return vfs.ReadableFormat(s.options.FS) >= dataformat.Retries }
 
 var errStateRecord = errors.New("malformed state record")
 
@@ -49,8 +60,33 @@ func (s *Store) appendState(body []byte) Position {
 	return s.j.AppendState(body)
 }
 
-func appendMessageState(dst []byte, id, seq uint64, s queue.State) []byte {
-	return uvarint.Append(dst, stateMessage, id, seq, uint64(s.Deliveries), uint64(s.Priority), uint64(s.Death))
+func appendMessageState(dst []byte, id messageID, s queue.State, extended bool) []byte {
+	kind := uint64(stateMessage)
+	if extended && s.Extended() {
+		kind = stateExtended
+	}
+	dst = uvarint.Append(dst, kind, id.queue, id.seq, uint64(s.Deliveries), uint64(s.Priority), uint64(s.Death))
+	if kind == stateExtended {
+		dst = uvarint.Append(dst, uint64(s.Returns), uint64(s.Uncounted), uint64(s.RetryAt))
+	}
+	return dst
+}
+
+func readMessageState(in *uvarint.Reader, extended bool) (s queue.State) {
+	upTo := func(limit uint64) uint64 {
+		n := in.Next()
+		in.Malformed = in.Malformed || n > limit
+		return n
+	}
+	s.Deliveries = uint16(upTo(math.MaxUint16))
+	s.Priority = uint8(upTo(math.MaxUint8))
+	s.Death = uint8(upTo(uint64(queue.Reasons)))
+	if extended {
+		s.Returns = uint16(upTo(uint64(s.Deliveries)))
+		s.Uncounted = uint32(upTo(math.MaxUint32))
+		s.RetryAt = int64(upTo(math.MaxInt64))
+	}
+	return s
 }
 
 // State implements journal.StateReplay.
@@ -63,13 +99,26 @@ func (r *Replay) State(_ Position, body []byte) error {
 		return new(Backlog) // deleted
 	}
 	for len(in.Rest) > 0 && !in.Malformed {
-		switch in.Next() {
-		case stateMessage:
-			q, seq, deliveries, priority, death := nextQueue(), in.Next(), in.Next(), in.Next(), in.Next()
-			if deliveries > math.MaxUint16 || priority > math.MaxUint8 || death > uint64(queue.Reasons) {
+		switch kind := in.Next(); kind {
+		case stateMessage, stateExtended:
+			q, seq := nextQueue(), in.Next()
+			s := readMessageState(&in, kind == stateExtended)
+			if in.Malformed {
 				return errStateRecord
 			}
-			q.setState(seq, queue.State{Deliveries: uint16(deliveries), Priority: uint8(priority), Death: uint8(death)})
+			q.setState(seq, s)
+			r.foldStates(q)
+		case stateBlock:
+			q := nextQueue()
+			entries, rest, err := queue.DecodeBlock(make([]queue.Entry, 0, queue.BlockEntries), in.Rest)
+			if err != nil {
+				return errStateRecord
+			}
+			for i := range entries {
+				q.setState(entries[i].Seq, entries[i].State())
+			}
+			r.foldStates(q)
+			in.Rest = rest
 		case stateDelivering:
 			nextQueue().mark = Mark{}
 		case stateDelivered:
@@ -107,4 +156,43 @@ func (q *Backlog) setState(seq uint64, s queue.State) {
 	}
 	q.states[seq] = q.states[seq].Merge(s)
 	q.maxSeq = max(q.maxSeq, seq) // the publish may be lost; its number must not be reused
+}
+
+// maxStates is the number of states that a replay collects for one queue, in about 20 MiB.
+const maxStates = 400_000
+
+// foldStates moves the states into the packed entries when there are too many. Millions of messages
+// can wait for a retry.
+func (r *Replay) foldStates(q *Backlog) {
+	if len(q.states) < q.unmatched+maxStates {
+		return
+	}
+	seqs := slices.Sorted(maps.Keys(q.states))
+	for _, run := range q.runs {
+		for _, b := range run.blocks {
+			i, _ := slices.BinarySearch(seqs, b.first)
+			if i < len(seqs) && seqs[i] <= b.last {
+				r.foldBlock(q, b, seqs[i:])
+			}
+		}
+	}
+	q.mixed, q.unmatched = true, len(q.states)
+}
+
+// foldBlock takes the keys of q.states in ascending order.
+func (r *Replay) foldBlock(q *Backlog, b *block, seqs []uint64) {
+	entries := r.cache.all(b)
+	for i := range entries {
+		e := &entries[i]
+		for len(seqs) > 1 && seqs[0] < e.Seq {
+			seqs = seqs[1:]
+		}
+		if seqs[0] == e.Seq && b.isLive(i) {
+			e.Apply(q.states[e.Seq])
+			delete(q.states, e.Seq)
+		}
+	}
+	if b.packed != nil {
+		b.packed = slices.Clone(queue.AppendBlock(nil, entries))
+	}
 }

@@ -45,6 +45,8 @@ type Index interface {
 	// Capture calls newState for each durable queue in ascending id,
 	// and adds the queue's messages to the result.
 	Capture(newState func(id uint64) *QueueState) error
+	// CaptureRetried adds the queued messages of one queue to state, if it has ever delayed a retry.
+	CaptureRetried(id uint64, state *QueueState)
 }
 
 // Store owns the journal.
@@ -52,6 +54,7 @@ type Store struct {
 	options         journal.Options
 	index           Index
 	checkpointBytes int64
+	retryTimes      retryTimes       // guarded by Maintenance
 	j               *journal.Journal // nil if ephemeral, and before Open
 	compactor       compactor
 	replicated      bool
@@ -148,7 +151,12 @@ func (s *Store) Sync(pos Position) error {
 }
 
 // SyncUnlessStalled is Sync, but it also returns nil while the journal waits for disk space.
-func (s *Store) SyncUnlessStalled(pos Position) error { return s.j.SyncUnlessStalled(pos) }
+func (s *Store) SyncUnlessStalled(pos Position) error {
+	if s.j == nil {
+		return nil
+	}
+	return s.j.SyncUnlessStalled(pos)
+}
 
 // Pending returns the number of bytes that are appended but not committed. It also counts what the
 // buffers of streams hold beyond their limit, so that producers wait for them too.

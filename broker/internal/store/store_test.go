@@ -70,7 +70,8 @@ func FuzzPublishRecord(f *testing.F) {
 }
 
 func FuzzStateRecord(f *testing.F) {
-	f.Add(appendMessageState([]byte{stateStarted}, 1, 7, queue.State{Deliveries: 3, Priority: 2, Death: 1}))
+	f.Add(appendMessageState([]byte{stateStarted}, messageID{1, 7}, queue.State{Deliveries: 3, Priority: 2, Death: 1}, false))
+	f.Add(appendMessageState(nil, messageID{1, 7}, queue.State{Deliveries: 3, Returns: 1, RetryAt: 5000}, true))
 	f.Add(uvarint.Append(nil, stateDelivered, 1, 5, 6))
 	f.Add(uvarint.Append(nil, stateSummary, 9, 1, 1, 4, stateRemoved, 9, 0, 0, 1, 5, 0, 3, 7, 0))
 	f.Fuzz(func(t *testing.T, body []byte) {

@@ -17,7 +17,7 @@ import (
 //
 //	stateSummary    its position, and the segments that it describes
 //	stateDelivered  for each sealed mark
-//	stateMessage    for each message whose state has changed
+//	stateMessage    for each message whose state has changed, or its shorter or longer forms
 //	stateRemoved    the gaps between the live messages of all queues
 //
 // Each item is true by itself, and none adds a message. A torn or damaged summary can therefore only
@@ -49,30 +49,39 @@ func readMessageID(in *uvarint.Reader, previous messageID) messageID {
 
 // summaryEncoder takes the queues in ascending id.
 type summaryEncoder struct {
-	pos     Position
-	records [][]byte
-	states  []byte
-	removed []byte
-	encoded messageID // the last one in removed
-	next    messageID // follows the last live message
+	pos      Position
+	extended bool // see dataformat.Retries
+	records  [][]byte
+	states   []byte
+	removed  []byte
+	encoded  messageID // the last one in removed
+	next     messageID // follows the last live message
 }
 
 func (e *summaryEncoder) addQueue(q *QueueState) {
 	// Priorities and delays put the entries in any order. A bitmap sorts them in little memory.
 	live := map[uint64]uint64{}
 	var index, word uint64
-	q.eachEntry(func(entry *queue.Entry) {
-		if entry.Transient {
-			return
+	q.eachBlock(func(packed []byte, entries []queue.Entry) {
+		start := len(e.states)
+		for i := range entries {
+			entry := &entries[i]
+			if entry.Transient {
+				continue
+			}
+			if entry.Seq/64 != index {
+				live[index] |= word
+				index, word = entry.Seq/64, 0
+			}
+			word |= 1 << (entry.Seq % 64)
+			if s := entry.State(); needsRecord(s, q.quorum) {
+				e.states = appendMessageState(e.states, messageID{q.id, entry.Seq}, s, e.extended)
+			}
 		}
-		if entry.Seq/64 != index {
-			live[index] |= word
-			index, word = entry.Seq/64, 0
+		if e.extended && len(packed) < len(e.states)-start {
+			e.states = append(uvarint.Append(e.states[:start], stateBlock, q.id), packed...)
 		}
-		word |= 1 << (entry.Seq % 64)
-		if needsRecord(entry.State(), q.quorum) {
-			e.states = e.cut(appendMessageState(e.states, q.id, entry.Seq, entry.State()), summaryRecordBytes)
-		}
+		e.states = e.cut(e.states, summaryRecordBytes)
 	})
 	live[index] |= word
 	for _, index := range slices.Sorted(maps.Keys(live)) {
@@ -134,7 +143,7 @@ func (s *Store) beginSummary() Position {
 // prepareSummary begins a summary and encodes the rest. Maintenance is held until commitSummary has
 // returned, because no record may move.
 func (s *Store) prepareSummary() (records [][]byte, pos Position, size int64, err error) {
-	e := summaryEncoder{pos: s.beginSummary()}
+	e := summaryEncoder{pos: s.beginSummary(), extended: s.extended()}
 	queues, err := s.capture(QueueState{before: e.pos})
 	if err != nil {
 		return nil, 0, 0, err

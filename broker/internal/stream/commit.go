@@ -1,10 +1,11 @@
 package stream
 
-import "github.com/firemq/firemq/internal/vfs"
+import (
+	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/vfs"
+)
 
 const (
-	// journalFormat is the first data format whose journal has stream records.
-	journalFormat = 5
 
 	// directBytes is the size from which an fsync costs less than writing the data twice.
 	directBytes = 64 << 10
@@ -224,7 +225,7 @@ func (l *Log) measure() {
 // useJournal begins to write stream records, as soon as every node of a cluster can read them.
 // Until then, all chunks are written directly, and the files alone define each stream.
 func (s *Set) useJournal() error {
-	if s.journaled.Load() || !s.durable() || vfs.ReadableFormat(s.o.FS) < journalFormat {
+	if s.journaled.Load() || !s.durable() || vfs.ReadableFormat(s.o.FS) < dataformat.StreamRecords {
 		return nil
 	}
 	if s.o.Upgrade != nil {

@@ -34,6 +34,7 @@ type Config struct {
 	MaxBytes     int64       // negative: unlimited
 	MaxAge       int64       // ms; 0: unlimited
 	Retention    int64       // like MaxAge, but by record timestamps, and also for the newest segment
+	RecordLead   int64       // ms by which a timestamp in the future can extend Retention
 	SegmentAge   int64       // ms after its first message at which a segment is closed; 0: never
 	Compaction   *Compaction // nil: off
 	// OnChange is called under the log's lock when the number of messages may have changed. It may
@@ -114,7 +115,7 @@ type Log struct {
 	replayed *replayed // until Recover
 }
 
-// segmentTime is the time of a segment's first message; see rollAt.
+// segmentTime is the time of a segment's first message; see loadBeginning.
 type segmentTime struct {
 	segment uint64 // number
 	at      int64  // Unix ms

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"encoding/binary"
 	"maps"
 	"math"
@@ -13,7 +14,7 @@ import (
 const (
 	// recentBatches is the number of requests that an idempotent producer may have in flight.
 	recentBatches = 5
-	// A stream forgets a producer that has been idle for producerExpiry, as Kafka does. At
+	// A stream forgets a producer that has been idle for producerExpiry by default, as Kafka does. At
 	// maxProducers it forgets the half that has been idle longest.
 	producerExpiry = 24 * 3600e3 // ms
 	maxProducers   = 10_000
@@ -118,11 +119,19 @@ func (all producers) appendTo(dst []byte) []byte {
 	return dst
 }
 
-// expireProducers requires l.mu.
+func (o *Options) producerExpiry() int64 { return cmp.Or(o.ProducerExpiry, producerExpiry) }
+
+func (o *Options) pruneInterval() int64 { return min(pruneInterval, o.producerExpiry()) }
+
+// expireProducers keeps those with an open transaction. l.mu is held.
 func (l *Log) expireProducers(now int64) {
-	if since := now - l.prunedAt; since >= pruneInterval || since < -ClockTolerance {
+	o := &l.set.o
+	if since := now - l.prunedAt; since >= o.pruneInterval() || since < -ClockTolerance {
 		l.prunedAt = now
-		maps.DeleteFunc(l.producers, func(_ int64, p *producer) bool { return now-p.newest().appended > producerExpiry })
+		maps.DeleteFunc(l.producers, func(id int64, p *producer) bool {
+			_, open := l.transactions.open[id]
+			return !open && now-p.newest().appended > o.producerExpiry()
+		})
 	}
 }
 

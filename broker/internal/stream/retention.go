@@ -21,6 +21,7 @@ func (s *Set) Sweep() {
 	gone := make([]bool, len(logs))
 	for i, l := range logs {
 		l.loadRecordTime()
+		l.loadBeginning()
 		gone[i] = l.expire(s.o.Now(), s.o.Journal.Position())
 	}
 	if s.anyDirty.Load() {
@@ -58,7 +59,7 @@ func (l *Log) scheduleSweep() {
 	at := min(l.ageDeadline(), l.agingDeadline(0, l.config.MaxAge))
 	at = min(at, l.scheduleCompaction(l.set.o.Now()))
 	if len(l.producers) > 0 {
-		at = min(at, l.prunedAt+pruneInterval)
+		at = min(at, l.prunedAt+l.set.o.pruneInterval())
 	}
 	if at == math.MaxInt64 {
 		at = never

@@ -32,6 +32,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -72,6 +73,8 @@ type Options struct {
 	OnFlush     func()       // Pending may have fallen; it must not block
 	FreeInodes  func() int64 // may be nil; it is called under the journal's lock
 	Log         *slog.Logger
+	// ProducerExpiry is how many ms a stream remembers an idle Kafka producer; 0: one day.
+	ProducerExpiry int64
 	// Upgrade is set if the directory's format has no stream records, and raises that format.
 	Upgrade func() error
 }
@@ -135,7 +138,7 @@ func NewSet(o Options) *Set {
 	for range maxReaders {
 		s.readers <- readSlot{}
 	}
-	s.journaled.Store(s.durable() && o.Upgrade == nil && vfs.ReadableFormat(o.FS) >= journalFormat)
+	s.journaled.Store(s.durable() && o.Upgrade == nil && vfs.ReadableFormat(o.FS) >= dataformat.StreamRecords)
 	return s
 }
 

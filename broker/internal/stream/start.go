@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -28,7 +29,7 @@ func (l *Log) Trim(offset uint64) uint64 {
 	return l.appended.start
 }
 
-// trim requires l.mu, like the remaining methods except for loadRecordTime.
+// trim requires l.mu, like the remaining methods except for those that load a time.
 func (l *Log) trim(offset uint64) {
 	if offset > l.appended.start && !l.closed {
 		l.track(startKey, offset)
@@ -46,19 +47,24 @@ func (l *Log) liveSegment() int {
 	return i
 }
 
-// segmentEnd returns the offset after a segment, and the time at which Config.Retention expires its
-// messages. That time is not final while the segment's record time is unknown.
-func (l *Log) segmentEnd(i int) (offset uint64, expiry int64) {
-	offset, stored, created := l.appended.next, l.appended.timestamp, int64(l.tracked[recordTimeKey])
+// segmentEnd returns the offset after a segment, when its newest message was stored, and when
+// Config.Retention expires its messages. While its record time is unknown, that is the latest
+// possible time.
+func (l *Log) segmentEnd(i int) (offset uint64, stored, expiry int64) {
+	offset, stored = l.appended.next, l.appended.timestamp
+	highest, hasRecords := l.tracked[recordTimeKey]
+	created := int64(highest)
 	if i+1 < len(l.segments) {
 		next := &l.segments[i+1]
-		offset, stored, created = next.first, next.after, next.recordsAfter
+		offset, stored, created = next.first, next.after, cmp.Or(next.recordsAfter, math.MaxInt64)
 	}
-	expiry = addTime(stored, l.config.Retention)
-	if created > 0 { // a timestamp in the future does not extend the time
-		expiry = min(expiry, max(addTime(created, l.config.Retention), stored+recordGrace))
+	limit := l.config.Retention
+	if !hasRecords || created <= 0 {
+		return offset, stored, addTime(stored, limit)
 	}
-	return offset, expiry
+	// The record time never falls, so without this bound one wrong timestamp would keep all later segments.
+	created = min(created, addTime(stored, l.config.RecordLead))
+	return offset, stored, max(addTime(created, limit), stored+min(limit, recordGrace))
 }
 
 func addTime(at, ms int64) int64 { return at + min(ms, math.MaxInt64-max(at, 0)) }
@@ -71,8 +77,9 @@ func (l *Log) applyRetention(now int64, held uint64) {
 	}
 	aged := l.agedSegments(now, l.config.Retention)
 	for i := l.liveSegment(); i < len(l.segments) && l.segments[i].number < held; i++ {
-		offset, expiry := l.segmentEnd(i)
-		if now <= expiry && i >= aged || offset > l.committed.stable() {
+		offset, stored, expiry := l.segmentEnd(i)
+		expired := now > expiry || stored > now && i < aged // the clock was ahead; see agedSegments
+		if !expired || offset > l.committed.stable() {
 			return
 		}
 		l.trim(offset)
@@ -92,11 +99,41 @@ func (l *Log) rollAt() int64 {
 	if l.config.SegmentAge == 0 {
 		return math.MaxInt64
 	}
-	// The time of the first message is not stored. After a restart, that of the newest replaces it.
-	if l.begun.segment != newest.number || l.begun.at > l.committed.timestamp {
-		l.begun.segment, l.begun.at = newest.number, l.committed.timestamp
+	began := l.committed.timestamp // until loadBeginning has succeeded
+	if l.begun.segment == newest.number {
+		began = min(began, l.begun.at)
 	}
-	return addTime(l.begun.at, l.config.SegmentAge)
+	return addTime(began, l.config.SegmentAge)
+}
+
+// loadBeginning reads the time of the newest segment's first message, if rollAt needs it. A time that
+// existed only in memory would begin again at every restart.
+func (l *Log) loadBeginning() {
+	l.mu.Lock()
+	if l.config.SegmentAge == 0 || l.rollAt() == math.MaxInt64 || l.begun.segment == l.segments[len(l.segments)-1].number {
+		l.mu.Unlock()
+		return
+	}
+	file := scanner{log: l}
+	file.moveTo(l.segments[len(l.segments)-1], l.committed.at)
+	began := l.committed.timestamp // if damage has left no message
+	l.mu.Unlock()
+	defer file.release()
+
+	for pos := int64(0); pos < file.size; {
+		at, h, err := file.findHeader(pos)
+		if err != nil { // the next sweep tries again
+			return
+		}
+		if h.Records > 0 {
+			began = h.Timestamp
+			break
+		}
+		pos = at + h.size()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.begun = segmentTime{file.number, began}
 }
 
 // ageDeadline returns when applyRetention or rollAt is due, if the stream does not change.
@@ -104,8 +141,11 @@ func (l *Log) ageDeadline() int64 {
 	at := l.rollAt()
 	if l.config.Retention > 0 && l.appended.start < l.appended.next && len(l.segments) > 0 {
 		live := l.liveSegment()
-		_, expiry := l.segmentEnd(live)
-		at = min(at, expiry, l.agingDeadline(live, l.config.Retention))
+		_, stored, expiry := l.segmentEnd(live)
+		at = min(at, expiry)
+		if stored > l.set.o.Now() {
+			at = min(at, l.agingDeadline(live, l.config.Retention))
+		}
 	}
 	return at
 }

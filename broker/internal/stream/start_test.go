@@ -70,17 +70,19 @@ func TestRetention(t *testing.T) {
 		now     int64
 		first   uint64
 	}{
-		"newest segment, at the limit":     {[]record{{today, today}}, today + hour, 0},
-		"newest segment, beyond the limit": {[]record{{today, today}}, today + hour + 1, 1},
-		"only the older segment":           {[]record{{today, today}, {today + 5, today + 5}}, today + hour + 1, 1},
-		"old timestamps, within the grace": {[]record{{1, today}, {2, today}}, today + recordGrace, 0},
-		"old timestamps, then a new one":   {[]record{{1, today}, {2, today}, {today, today}}, today + recordGrace + 1, 2},
-		"a new timestamp, then an old one": {[]record{{today, today}, {1, today}}, today + recordGrace + 1, 0},
-		"no timestamp":                     {[]record{{-1, today}, {-1, today}}, today + hour, 0},
-		"timestamp in the future":          {[]record{{today + year, today}}, today + hour + 1, 1},
+		"newest segment, at the limit":       {[]record{{today, today}}, today + hour, 0},
+		"newest segment, beyond the limit":   {[]record{{today, today}}, today + hour + 1, 1},
+		"only the older segment":             {[]record{{today, today}, {today + 5, today + 5}}, today + hour + 1, 1},
+		"old timestamps, within the grace":   {[]record{{1, today}, {2, today}}, today + recordGrace, 0},
+		"old timestamps, then a new one":     {[]record{{1, today}, {2, today}, {today, today}}, today + recordGrace + 1, 2},
+		"a new timestamp, then an old one":   {[]record{{today, today}, {1, today}}, today + recordGrace + 1, 0},
+		"no timestamp":                       {[]record{{-1, today}, {-1, today}}, today + hour, 0},
+		"future timestamp, at the limit":     {[]record{{today, today}, {today + 9, today}, {today, today}}, today + hour + 9, 1},
+		"future timestamp, beyond the limit": {[]record{{today + 9, today}, {today, today}}, today + hour + 10, 2},
+		"timestamp beyond the lead":          {[]record{{today + year, today}}, today + 2*hour + 1, 1},
 	} {
 		for _, restart := range []bool{false, true} {
-			disk, config := vfs.NewMem(), Config{SegmentBytes: 1, MaxBytes: -1, Retention: hour}
+			disk, config := vfs.NewMem(), Config{SegmentBytes: 1, MaxBytes: -1, Retention: hour, RecordLead: hour}
 			l := open(t, disk, config)
 			for _, r := range c.records {
 				l.produceAt(t, r.timestamp, r.stored)
@@ -115,6 +117,21 @@ func TestSegmentAgeCountsFromTheFirstMessage(t *testing.T) {
 		l.sweepUntilIdle(t, step.now)
 		if n := l.Stats().Segments; n != step.segments {
 			t.Errorf("%+v: %d segments", step, n)
+		}
+	}
+}
+
+func TestRestartsDoNotPostponeTheSegmentAge(t *testing.T) {
+	disk, config := vfs.NewMem(), Config{MaxBytes: -1, SegmentAge: 6 * hour, Retention: 4 * hour}
+	l := open(t, disk, config)
+	for i := range int64(12) {
+		l.publishAt(t, today+i*hour)
+		if i%4 == 3 {
+			l.set.FlushAll()
+			l = open(t, disk, config)
+		}
+		if first := l.sweepUntilIdle(t, today+i*hour); (first == 7) != (i == 11) {
+			t.Errorf("after %d hours, the stream starts at %d", i, first)
 		}
 	}
 }

@@ -52,6 +52,9 @@ func (all *chunkRecords) aborted(b kafka.Batch) bool {
 // committed transactions.
 type Reader struct {
 	*stream.Reader
+	// Continue, if set, is asked before each stored chunk. If it returns false, Next returns nil.
+	Continue func(*stream.Chunk) bool
+
 	source *Source
 
 	records   chunkRecords // the rest of the current Kafka chunk
@@ -80,6 +83,9 @@ func (r *Reader) Close() {
 func (r *Reader) Next() (*stream.Chunk, error) {
 	for !r.hasRecord {
 		c, err := r.Reader.Next()
+		if c != nil && r.Continue != nil && !r.Continue(c) {
+			c = nil
+		}
 		if c == nil {
 			r.converted, r.result, r.props = stream.Chunk{}, stream.Chunk{}, reuse(r.props)
 		}

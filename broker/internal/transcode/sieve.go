@@ -36,6 +36,7 @@ func (v *Sieve) Scan(c *stream.Chunk, visit func(*Keyed)) {
 		}
 		return
 	}
+	v.converter.addresses = v.Source.addresses()
 	var w Walker
 	w.Start(c, 0)
 	defer w.Close()

@@ -1,7 +1,7 @@
 // Package transcode reads a stream for clients of every protocol. A chunk holds routed messages,
 // entries of the stream protocol or Kafka batches, and this package converts each to the others.
 //
-// Nothing here takes a lock of the broker. Each type belongs to one goroutine at a time.
+// Each type belongs to one goroutine at a time.
 package transcode
 
 import (
@@ -27,6 +27,8 @@ type Source struct {
 	Log    *stream.Log
 	Name   string
 	Codecs *[256]message.Codec
+	// Addresses may be nil. It is called once per chunk, and may take the topology lock.
+	Addresses func() *Addresses
 
 	// OnDamage reports corrupt data that a reader skips, and OnFailure an error of the disk.
 	OnDamage, OnFailure func(error)

@@ -20,9 +20,10 @@ func recordField(v table.Value) []byte {
 
 // KafkaConverter is the scratch space for converting messages to records. The zero value is ready.
 type KafkaConverter struct {
-	batch   kafka.Builder
-	decoder Decoder
-	headers table.Table
+	batch     kafka.Builder
+	decoder   Decoder
+	headers   table.Table
+	addresses *Addresses // for the current chunk
 }
 
 // convert returns a batch with the messages of c from an offset on. It ends at about limit
@@ -31,6 +32,7 @@ type KafkaConverter struct {
 func (w *KafkaConverter) convert(s *Source, c *stream.Chunk, from uint64, limit int) (batch []byte, resume uint64) {
 	from = max(from, c.First)
 	w.batch.Reset()
+	w.addresses = s.addresses()
 	var walker Walker
 	walker.Start(c, from)
 	defer walker.Close()
@@ -72,11 +74,26 @@ func (w *KafkaConverter) addMessage(s *Source, kind stream.Kind, entry []byte) e
 	return nil
 }
 
+// Keys finds the keys of decoded messages. Reset must precede its use.
+type Keys struct {
+	source    *Source
+	converter KafkaConverter
+}
+
+// Reset reads the current addresses of a stream.
+func (k *Keys) Reset(s *Source) { k.source, k.converter.addresses = s, s.addresses() }
+
+// Of returns the key that Kafka consumers see, which aliases m or is nil, and whether the value is null.
+func (k *Keys) Of(m *message.Message) (key []byte, tombstone bool) {
+	key, value, _ := k.converter.split(k.source, m, nil)
+	return key, value == nil
+}
+
 // split returns the key and the value of a message's record, and whether a header gave the key. It
 // adds the record's headers to batch, unless that is nil.
 func (w *KafkaConverter) split(s *Source, m *message.Message, batch *kafka.Builder) (key, value []byte, explicit bool) {
 	value = m.Body()
-	if len(m.Exchange()) > 0 { // with the default exchange, the routing key only repeats the topic
+	if !w.addresses.include(m) {
 		key = m.Key()
 	}
 	h := w.headers[:0]

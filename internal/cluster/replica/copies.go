@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/firemq/firemq/internal/vfs"
@@ -133,9 +131,8 @@ func (s *Store) Collect(index uint64, current []File) (pinned bool, err error) {
 	}
 	names, err := s.fs.List(s.dir)
 	for _, name := range names {
-		digits, _, _ := strings.Cut(name, "-")
-		id, invalid := strconv.ParseUint(digits, 10, 64)
-		if invalid != nil || id > index || keep[id] {
+		id, ok := storedID(name)
+		if !ok || id > index || keep[id] {
 			continue
 		}
 		if s.isPinned(id) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/firemq/firemq/internal/vfs"
@@ -20,6 +21,10 @@ type File struct {
 	Size   int64  `json:"size"`   // of the stored bytes, including gaps, as is Sum
 	Sum    uint32 `json:"crc32c"`
 	Gaps   []Gap  `json:"gaps,omitempty"` // ascending; the slice is immutable
+
+	// Amendments counts how often the file was damaged on every node; see amend.go.
+	Amendments uint64 `json:"amendments,omitempty"`
+	Lost       int64  `json:"lost,omitempty"` // bytes outside of intact records, at the last amendment
 }
 
 // Gap is a range of stored bytes that was cut off. It stays on disk, because stored bytes never
@@ -33,6 +38,13 @@ type Gap struct {
 func NewFile(id uint64, name string) File {
 	hint := strings.TrimSuffix(path.Base(name), ".tmp")
 	return File{ID: id, Name: name, Stored: fmt.Sprintf("%012d-%s", id, hint)}
+}
+
+// storedID returns the ID in a name on disk.
+func storedID(name string) (id uint64, ok bool) {
+	digits, _, _ := strings.Cut(name, "-")
+	id, err := strconv.ParseUint(digits, 10, 64)
+	return id, err == nil
 }
 
 // Sort orders files by age, oldest first, and returns them.

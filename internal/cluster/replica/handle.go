@@ -6,11 +6,9 @@ import (
 	"hash/crc32"
 	"io"
 
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
 )
-
-// cutFormat is the data format from which all members can apply Cut.
-const cutFormat = 5
 
 // handle is an open file, for reading or for writing. One goroutine at a time may write.
 type handle struct {
@@ -127,7 +125,7 @@ func (h *handle) Truncate(size int64) error {
 	if size < 0 || size > f.Length() {
 		return fmt.Errorf("truncate %s to %d bytes: invalid size", f.Name, size)
 	}
-	if h.fs.ReadableFormat() < cutFormat {
+	if h.fs.ReadableFormat() < dataformat.ReplicatedCut {
 		return h.replaceByPrefix(f, size)
 	}
 	h.end, h.skipped = size, f.Size-size

@@ -17,6 +17,7 @@ const (
 	Remove   Kind = 4 // removes file Name
 	Truncate Kind = 5 // replaces file ID by a copy of its first Offset bytes, with checksum Sum
 	Cut      Kind = 6 // shortens the content of file ID to Offset bytes; replaces Truncate since format 5
+	Amend    Kind = 7 // changes the checksum of the first Offset bytes of file ID by xor with Sum; since format 10
 )
 
 // Op is the content of one log entry. Its encoding is little-endian:
@@ -56,7 +57,7 @@ func DecodeOp(b []byte) (Op, error) {
 		return Op{}, errors.New("truncated log entry")
 	}
 	op := Op{Kind: Kind(b[1]), ID: order.Uint64(b[2:]), Offset: int64(order.Uint64(b[10:])), Sum: order.Uint32(b[18:])}
-	if b[0] != opVersion || op.Kind < Create || op.Kind > Cut {
+	if b[0] != opVersion || op.Kind < Create || op.Kind > Amend {
 		return Op{}, fmt.Errorf("unknown log entry (version %d, operation %d); upgrade this node", b[0], b[1])
 	}
 	end := opHeaderSize + int(order.Uint16(b[22:]))

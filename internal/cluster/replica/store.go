@@ -7,6 +7,7 @@
 // Invariants:
 //   - A byte of a file, once committed, is the same on every node and never changes. Replaying the
 //     log is therefore idempotent, and a transfer can write in place, resume, and overlap with Apply.
+//     The exception is a byte that is damaged on every node; see amend.go.
 //   - Only committed bytes are written.
 //   - A file leaves the disk only when its removal is committed and no transfer has pinned it.
 //   - Local damage is reported as an error. It never looks like a missing or a shorter file.
@@ -43,8 +44,9 @@ type Store struct {
 	byID    map[uint64]*File
 	pins    map[uint64]int
 	damaged map[uint64]error
+	amended map[uint64]bool // may include removed files
 	copies  map[uint64]localCopy
-	repairs atomic.Uint64 // that are complete; changes under mu
+	repairs atomic.Uint64 // that are complete
 	used    atomic.Int64  // by copies; changes under mu
 }
 
@@ -52,7 +54,7 @@ type Store struct {
 func NewStore(fsys vfs.FS, dir string, files []File) *Store {
 	s := &Store{
 		fs: fsys, dir: dir, handles: map[uint64]vfs.File{},
-		pins: map[uint64]int{}, damaged: map[uint64]error{}, copies: map[uint64]localCopy{},
+		pins: map[uint64]int{}, damaged: map[uint64]error{}, copies: map[uint64]localCopy{}, amended: map[uint64]bool{},
 	}
 	for _, f := range files {
 		s.note(f.ID, f.Size, f.Size, f.Size)
@@ -67,7 +69,15 @@ func (s *Store) Reset(files []File) {
 	defer s.mu.Unlock()
 	s.byName, s.byID = map[string]*File{}, map[uint64]*File{}
 	for _, f := range files {
-		s.byName[f.Name], s.byID[f.ID] = &f, &f
+		s.put(&f)
+	}
+}
+
+// put lists a file. s.mu must be held.
+func (s *Store) put(f *File) {
+	s.byName[f.Name], s.byID[f.ID] = f, f
+	if f.Amendments > 0 {
+		s.amended[f.ID] = true
 	}
 }
 
@@ -117,7 +127,7 @@ func (s *Store) replace(old string, f *File) {
 	}
 	if drop(old); f != nil {
 		drop(f.Name)
-		s.byName[f.Name], s.byID[f.ID] = f, f
+		s.put(f)
 	}
 }
 
@@ -157,6 +167,8 @@ func (s *Store) Apply(index uint64, entry []byte) error {
 		return nil
 	case Cut:
 		f.cut(op.Offset)
+	case Amend:
+		err = f.amend(op)
 	case Truncate:
 		source := f
 		f = NewFile(index, f.Name)

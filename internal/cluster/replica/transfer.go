@@ -77,7 +77,7 @@ func (s *Store) noteDamage(f File, err error) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if own := s.byID[f.ID]; own == nil || own.Size < f.Size {
+	if own := s.byID[f.ID]; own == nil || own.Size < f.Size || own.Amendments != f.Amendments {
 		return fmt.Errorf("%s is not available on this node", f.Name)
 	}
 	s.damaged[f.ID] = fmt.Errorf("%s: %w: %v", s.Path(f), ErrDamaged, err)
@@ -142,22 +142,39 @@ func (s *Store) Repair(f File, src Source) error {
 	if err := s.download(f, src, false); err != nil {
 		return err
 	}
-	s.mu.Lock()
+	return s.repaired(f)
+}
+
+// Recheck ends the damage of a file if it has the committed checksum again.
+func (s *Store) Recheck(f File) error {
+	if err := s.compare(f); err != nil {
+		return err
+	}
+	return s.repaired(f)
+}
+
+func (s *Store) repaired(f File) error {
 	s.repairs.Add(1)
-	c := s.copies[f.ID]
-	c.synced = -1
-	s.copies[f.ID] = c
-	s.mu.Unlock()
-	if err := s.Sync([]File{f}); err != nil {
+	if err := s.syncAgain(f); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	delete(s.damaged, f.ID)
 	s.mu.Unlock()
-	if grown, ok := s.lookupID(f.ID); ok && grown.Size > f.Size {
-		s.Verify(grown) // records any damage in the newer part
+	if now, ok := s.lookupID(f.ID); ok && (now.Size > f.Size || now.Amendments > f.Amendments) {
+		s.Verify(now) // records any damage in the newer part
 	}
 	return nil
+}
+
+// syncAgain is Sync for a file whose synced bytes were overwritten.
+func (s *Store) syncAgain(f File) error {
+	s.mu.Lock()
+	c := s.copies[f.ID]
+	c.synced = -1
+	s.copies[f.ID] = c
+	s.mu.Unlock()
+	return s.Sync([]File{f})
 }
 
 func (s *Store) download(f File, src Source, resume bool) error {

@@ -8,14 +8,37 @@ import (
 // NodePrefix turns a member's name into its name in RabbitMQ's API and tools.
 const NodePrefix = "firemq@"
 
-// maxLag is the number of log entries above which a node counts as catching up.
-const maxLag = 1000
+// A node counts as catching up above these numbers of log entries and bytes. A healthy follower can
+// have half of maxLagBytes in flight.
+const (
+	maxLag      = 1000
+	maxLagBytes = 16 << 20
+)
 
 // Behind reports whether the node is still copying data.
-func (n Node) Behind() bool { return !n.Voter() || n.Lag > maxLag }
+func (n Node) Behind() bool {
+	return !n.Voter() || n.Lag > maxLag || n.LagBytes > maxLagBytes || n.Copy.TotalBytes > 0
+}
 
-// Healthy reports whether the node can vote and store new entries now.
-func (n Node) Healthy() bool { return n.Reachable && !n.Behind() && !n.Recovering && !n.DiskFull }
+// Healthy reports whether the node has a complete copy, and can vote and store new entries.
+func (n Node) Healthy() bool { return n.problem() == "" }
+
+// problem completes the sentence "The node ...", or is empty.
+func (n Node) problem() string {
+	switch {
+	case !n.Reachable:
+		return "is unreachable"
+	case n.Recovering || n.Damaged > 0:
+		return "has damaged data"
+	case n.DiskFull:
+		return "has a full disk"
+	case n.Behind():
+		return "is catching up"
+	case n.Stopping:
+		return "is stopping"
+	}
+	return ""
+}
 
 // ClockOffset returns how far the node's clock is ahead, and whether that exceeds MaxClockOffset.
 func (n Node) ClockOffset() (offset time.Duration, wrong bool) {
@@ -44,20 +67,6 @@ func (c Cluster) Voters() (all, reachable int) {
 		}
 	}
 	return all, reachable
-}
-
-// Critical reports whether stopping the named voter would leave no up-to-date majority.
-func (c Cluster) Critical(name string) bool {
-	votes, others := false, 0
-	for _, n := range c.Nodes {
-		if n.Name == name {
-			votes = n.Voter()
-		} else if n.Healthy() {
-			others++
-		}
-	}
-	all, _ := c.Voters()
-	return votes && others <= all/2
 }
 
 // Names returns the prefixed names of all members and of the reachable ones.

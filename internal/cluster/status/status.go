@@ -34,6 +34,8 @@ type Cluster struct {
 	Version int    `json:"cluster_version"` // the replication format that all members support
 	Term    uint64 `json:"term"`
 	Serving bool   `json:"serving"` // the leader accepts clients
+	// Starting reports that this node has not been an up-to-date voter since its start.
+	Starting bool `json:"starting,omitempty"`
 
 	// Figures of this node. Counters start with the process.
 	LeaderChanges      uint64 `json:"leader_changes"`
@@ -56,6 +58,14 @@ type Node struct {
 	Error     string `json:"error,omitempty"` // why it is not reachable
 	Damaged   int    `json:"damaged_files"`   // files that await repair from a peer
 	Log       Log    `json:"log"`
+	// LagBytes estimates the committed data that the node lacks. If it needs a Copy, that is an upper
+	// bound until the copy begins.
+	LagBytes int64 `json:"lag_bytes"`
+	Copy     Copy  `json:"copy,omitzero"`
+	// AwaitsStop reports that the node will stop once the majority no longer needs it.
+	AwaitsStop bool `json:"awaits_stop,omitempty"`
+	// Stopping reports that the node is shutting down, or has just been allowed to.
+	Stopping bool `json:"stopping,omitempty"`
 	// Drained reports that an operator has taken the node out of service.
 	Drained bool `json:"drained"`
 	// Preferred reports that the node is configured as the preferred leader and has not yielded.
@@ -87,6 +97,12 @@ type Node struct {
 	Resources
 }
 
+// Copy is the progress of a node that fetches files from the leader.
+type Copy struct {
+	Bytes      int64 `json:"bytes"`
+	TotalBytes int64 `json:"total_bytes"`
+}
+
 // Log has a node's positions in the Raft log.
 type Log struct {
 	Last     uint64 `json:"last_index"` // fsynced
@@ -110,6 +126,9 @@ type Resources struct {
 	DiskAlarm     bool   `json:"disk_free_alarm"`
 	InodeAlarm    bool   `json:"inode_alarm"`           // DiskAlarm is raised for lack of inodes
 	InodesFree    *int64 `json:"inodes_free,omitempty"` // nil if the file system has no limit
+
+	// The RabbitMQ release series that the node follows. Empty for builds that only know 4.2.
+	Compatibility string `json:"rabbitmq_compatibility,omitempty"`
 
 	// The validity of the node's TLS certificate that expires first, in Unix seconds; 0 without one.
 	CertificateStart  int64 `json:"certificate_start,omitempty"`

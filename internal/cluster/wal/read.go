@@ -180,6 +180,13 @@ func (c *Content) readSegment(o Options, i int) error {
 	var batch []*pb.Entry
 	for pos := c.end; pos < want; {
 		r, ok := h.recordAt(file, pos)
+		if !ok && o.Restore != nil {
+			if r, ok = h.supersedingRecord(file[:min(want, len(file))], pos, c.base.Index+1); ok {
+				c.end, batch = r.batch, nil
+			} else {
+				r, ok = h.restoreAt(file, pos, o.Restore)
+			}
+		}
 		if !ok || r.batch != c.end {
 			break
 		}

@@ -38,6 +38,8 @@ type Options struct {
 	FS           vfs.FS
 	Dir          string
 	SegmentBytes int // a segment ends after the batch that reaches this size
+	// Restore, if not nil, overwrites the data of a damaged entry from another copy, as far as it can.
+	Restore func(index uint64, data []byte)
 }
 
 // Log is an open log. One goroutine calls Save and Reset, and another one may call Release.

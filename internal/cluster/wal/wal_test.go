@@ -301,7 +301,10 @@ func FuzzSegment(f *testing.F) {
 	f.Add(readAll(f, mem, name), readAll(f, mem, markFile))
 	f.Fuzz(func(t *testing.T, segment, mark []byte) {
 		noError(t, errors.Join(vfs.WriteFile(mem, "/wal/"+name, segment), vfs.WriteFile(mem, "/wal/"+markFile, mark)))
-		checkFuzzed(t, options(mem))
+		o := options(mem)
+		checkFuzzed(t, o)
+		o.Restore = func(index uint64, data []byte) { copy(data, entry(1, index).Data) }
+		checkFuzzed(t, o)
 	})
 }
 

@@ -122,6 +122,7 @@ type Flow struct {
 	NextIncomingID, IncomingWindow, NextOutgoingID uint32
 	Handle, DeliveryCount, Credit, Available       uint32
 	HasHandle, HasCredit, Drain, Echo              bool
+	Properties                                     Value // only sent; may be empty
 }
 
 // OutgoingWindow is the outgoing window that the broker advertises; it sets no limit.
@@ -147,7 +148,11 @@ func (p *Flow) AppendFrame(dst []byte, channel uint16) []byte {
 	}
 	dst = appendUint(appendUint(dst, p.Handle), p.DeliveryCount)
 	dst = appendUint(appendUint(dst, p.Credit), p.Available)
-	return closeFrame(appendBool(appendBool(dst, p.Drain), p.Echo), at, 10, 0)
+	dst = appendBool(appendBool(dst, p.Drain), p.Echo)
+	if len(p.Properties) == 0 {
+		return closeFrame(dst, at, 10, 0)
+	}
+	return closeFrame(append(dst, p.Properties...), at, 11, 0)
 }
 
 // Disposition is the disposition performative.

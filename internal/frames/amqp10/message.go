@@ -81,6 +81,7 @@ const (
 	annotationRoutingKey = "x-routing-key"
 	annotationOffset     = "x-stream-offset"
 	annotationReturns    = "x-delivery-count"
+	annotationAcquired   = "x-acquired-count"
 	annotationDeaths     = "x-opt-deaths"
 	annotationType       = "x-basic-type"
 	annotationClusterID  = "x-basic-cluster-id"
@@ -270,7 +271,8 @@ type Envelope struct {
 	Exchange, Key []byte
 	FirstAcquirer bool
 	DeliveryCount uint32 // failed attempts
-	Returns       int64  // all requeues
+	Returns       int64  // requeues that count toward a delivery limit
+	Acquired      int64  // all requeues, if the client is told
 	HasOffset     bool
 	Offset        uint64 // in a stream
 }
@@ -278,7 +280,8 @@ type Envelope struct {
 // replaces reports whether the envelope has its own value for an annotation.
 func (e *Envelope) replaces(key Value) bool {
 	return key.Is(annotationExchange) || key.Is(annotationRoutingKey) ||
-		e.HasOffset && key.Is(annotationOffset) || e.Returns > 0 && key.Is(annotationReturns)
+		e.HasOffset && key.Is(annotationOffset) || e.Returns > 0 && key.Is(annotationReturns) ||
+		e.Acquired > 0 && key.Is(annotationAcquired)
 }
 
 // AppendHead writes the start of the message. The complete encoding is head, body and m.Footer,
@@ -292,6 +295,10 @@ func (m *Message) AppendHead(dst []byte, e *Envelope) (head, body []byte) {
 	count := 4
 	if e.HasOffset {
 		dst = appendLong(appendSymbol(dst, annotationOffset), int64(e.Offset))
+		count += 2
+	}
+	if e.Acquired > 0 {
+		dst = appendLong(appendSymbol(dst, annotationAcquired), e.Acquired)
 		count += 2
 	}
 	if e.Returns > 0 {

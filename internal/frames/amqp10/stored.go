@@ -101,6 +101,7 @@ func (m *Message) Attributes() message.Attributes {
 		Encoding: message.AMQP10, Persistent: m.Durable, Priority: m.Priority, Expiration: -1,
 		HasHeaders: len(m.Annotations)+len(m.Application) > 0,
 	}
+	a.NotePriority(m.HasPriority)
 	if m.HasTTL {
 		a.Expiration = int64(m.TTL)
 	}

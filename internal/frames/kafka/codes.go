@@ -59,8 +59,13 @@ const (
 	DuplicateResource           = 92
 	UnacceptableCredential      = 93
 	UnknownTopicID              = 100
+	FencedMemberEpoch           = 110
+	UnreleasedInstanceID        = 111
+	UnsupportedAssignor         = 112
+	StaleMemberEpoch            = 113
 	MismatchedEndpointType      = 114
 	UnsupportedEndpointType     = 115
+	InvalidRegularExpression    = 128
 )
 
 // Error is an error code with its explanation.

@@ -47,6 +47,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeMQTT(e)
 		s.writeMQTTQuotas(e, g)
 		s.writeKafkaGroups(e, g)
+		s.writeKafkaCoordinator(e)
 		s.writeCertificates(e, g)
 		s.writeAuthBackends(e)
 	}

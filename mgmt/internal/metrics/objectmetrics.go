@@ -14,7 +14,7 @@ import (
 type queueRow struct {
 	ready, unacked, delayed, dlx, persistent, consumers int
 	readyBytes, unackedBytes, persistentBytes, memory   int64
-	journalBytes, dropped                               int64
+	journalBytes, dropped, retries                      int64
 	pagedOut, pagedOutBytes                             int64
 	publish, duplicate, get, getNoAck, getEmpty         uint64
 	deliver, deliverNoAck, redeliver, ack               uint64
@@ -32,7 +32,7 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 		readyBytes: c.ReadyBytes, unackedBytes: c.UnackedBytes, persistentBytes: c.PersistentBytes, memory: stats.QueueMemory(&c),
 		publish: c.Stats.Publish, duplicate: c.Stats.Duplicate, get: c.Stats.Get, getNoAck: c.Stats.GetNoAck, getEmpty: c.Stats.GetEmpty,
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
-		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes, journalBytes: c.JournalBytes(), dropped: int64(c.Dropped),
+		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes, journalBytes: c.JournalBytes(), dropped: int64(c.Dropped), retries: int64(c.Retries),
 	}
 	r.head, r.stream, r.queue = math.NaN(), c.Stream, q
 	if c.Ready > 0 {
@@ -71,7 +71,7 @@ type queueFamily struct {
 var queueFamilies = []queueFamily{
 	{"queue_coarse_metrics", "queue_messages_ready", "gauge", "Messages ready for delivery, including all stored messages of streams", func(q *queueRow) int64 { return int64(q.ready) }},
 	{"queue_coarse_metrics", "queue_messages_unacked", "gauge", "Messages delivered to consumers but not yet acknowledged", func(q *queueRow) int64 { return int64(q.unacked) }},
-	{"queue_coarse_metrics", "queue_messages", "gauge", "Ready and unacknowledged messages, and retained dead letters", func(q *queueRow) int64 { return int64(q.ready + q.unacked + q.dlx) }},
+	{"queue_coarse_metrics", "queue_messages", "gauge", "Ready and unacknowledged messages, waiting retries and retained dead letters", func(q *queueRow) int64 { return int64(q.ready+q.unacked+q.dlx) + q.retries }},
 	{"queue_consumer_count", "queue_consumers", "gauge", "Consumers on a queue", func(q *queueRow) int64 { return int64(q.consumers) }},
 	{"queue_metrics", "queue_messages_ram", "gauge", "Ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(int64(q.ready+q.unacked) - q.pagedOut) }},
 	{"queue_metrics", "queue_messages_ram_bytes", "gauge", "Size of ready and unacknowledged messages stored in memory", func(q *queueRow) int64 { return q.inRAM(q.readyBytes + q.unackedBytes - q.pagedOutBytes) }},

@@ -24,6 +24,9 @@ func (s *Source) writeReplication(e *exposition) {
 	}
 	perMember("member_reachable", "1 if the member is reachable", func(n status.Node) int64 { return bit(n.Reachable) })
 	perMember("member_lag_entries", "Committed log entries that the member lacks", func(n status.Node) int64 { return int64(n.Lag) })
+	perMember("member_lag_bytes", "Estimate of the committed bytes that the member lacks", func(n status.Node) int64 { return n.LagBytes })
+	perMember("member_behind", "1 if the member does not vote or is catching up", func(n status.Node) int64 { return bit(n.Behind()) })
+	perMember("member_critical", "1 if the other complete copies are no majority", func(n status.Node) int64 { return bit(c.Critical(n.Name)) })
 	perMember("member_damaged_files", "Corrupt files awaiting repair", func(n status.Node) int64 { return int64(n.Damaged) })
 	perMember("member_drained", "1 if the member is drained", func(n status.Node) int64 { return bit(n.Drained) })
 	perMember("member_throttling", "1 if the leader throttles publishers for the member", func(n status.Node) int64 { return bit(n.Throttling) })

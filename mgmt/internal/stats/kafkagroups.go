@@ -88,7 +88,7 @@ func (r *groupReader) rangeOf(topic string, q *broker.Queue, foreign bool) strea
 	if q == nil || !r.want(topic, q.Name(), foreign) {
 		return streamRange{}
 	}
-	first, end := q.StreamRange()
+	first, end := q.Stream().Range()
 	return streamRange{q, first, end}
 }
 
@@ -134,7 +134,7 @@ func (r *groupReader) summarize(g kafka.Group, offsets []kafka.GroupOffset) Kafk
 		sum.add(r.committedRange(t, o), o, 1)
 	}
 	group := KafkaGroup{source: g, reader: r, KafkaGroup: api.KafkaGroup{
-		VHost: r.vhost, Name: g.ID, State: g.State, MemberCount: len(g.Members), Members: []*api.KafkaMember{}, Topics: []string{},
+		VHost: r.vhost, Name: g.ID, State: g.State, Type: g.Type, MemberCount: len(g.Members), Members: []*api.KafkaMember{}, Topics: []string{},
 	}}
 	for _, m := range g.Members {
 		group.Members = append(group.Members, &api.KafkaMember{ID: m.ID, ClientID: m.ClientID, Host: m.Host})

@@ -22,7 +22,7 @@ func TestKafkaGroupsLookAtEachPartitionOnce(t *testing.T) {
 	defer hub.Close()
 	admin, _ := b.Administer("/")
 	defer admin.Close()
-	admin.CreateKafkaTopic("t", partitions, nil)
+	admin.PlanCreateKafkaTopic("t", partitions, nil).Run()
 	for i := range int32(groups) {
 		o := kafka.GroupOffset{Partition: kafka.GroupPartition{Topic: "t", Index: i}, Stream: admin.KafkaTopic("t").Partitions[i]}
 		hub.Coordinator("/", admin.State()).Commit(&kmsg.OffsetCommitRequest{Group: fmt.Sprint(i), Generation: -1}, []kafka.GroupOffset{o})

@@ -28,6 +28,7 @@ type Host struct {
 	// MaxMessageSize returns the broker's current limit. It must not block.
 	MaxMessageSize func() int
 	Static         map[string]*linkdef.Shovel // the shovels of the configuration, by name
+	TLS            linkdef.TLSDefaults
 
 	ShovelLog, FederationLog *slog.Logger
 }

@@ -50,6 +50,7 @@ type transfer struct {
 	src     source      // nil between connections
 	dest    destination // likewise
 	blocked string      // the destination's last reason
+	expired bool        // Flow.Lifetime has passed, so only the last confirms are awaited
 
 	// lost is the failed connection whose deliveries the transfer still holds, or nil. Meanwhile src
 	// does not consume, but keeps its queue and bindings alive.
@@ -90,7 +91,10 @@ func (t *transfer) move(ctx context.Context) error {
 	}
 	t.report(running, nil)
 
-	var deadline <-chan time.Time
+	var deadline, end <-chan time.Time
+	if t.flow.Lifetime > 0 {
+		end = time.After(t.flow.Lifetime)
+	}
 	stop := ctx.Done()
 	for tick := false; ; {
 		done, err := t.advance(ctx, tick)
@@ -104,6 +108,8 @@ func (t *transfer) move(ctx context.Context) error {
 			tick = true
 		case request := <-t.setAsideRequests():
 			request.reply <- t.setAside(request)
+		case <-end:
+			t.expired = true
 		case <-stop: // wait for the last confirms, which avoids duplicates
 			stop = nil
 			deadline = time.After(client.CloseTimeout)
@@ -129,6 +135,9 @@ func (t *transfer) advance(ctx context.Context, tick bool) (done bool, err error
 	}
 	if err != nil {
 		return false, err
+	}
+	if t.expired && t.lost == nil {
+		t.quota = 0
 	}
 	if !stopping && !t.recovering {
 		t.forward()

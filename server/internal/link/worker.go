@@ -154,7 +154,7 @@ func connect[T any](ctx context.Context, w *worker, uris []*linkdef.URI, open fu
 		if err != nil {
 			continue
 		}
-		conn, err = open(nc, uri)
+		conn, err = open(nc, w.host.TLS.Apply(uri, w.parameter.Owner == ""))
 		if err != nil {
 			continue
 		}

@@ -116,6 +116,7 @@ var httpRules = slices.Concat([]rule{
 	httpKeys.rule("resource_path", setting("auth-http-resource-url")),
 	httpKeys.rule("topic_path", setting("auth-http-topic-url")),
 	httpKeys.rule("request_timeout", millisecondsSetting("auth-http-timeout", "1m")),
+	httpKeys.rule("authorization_failure_disclosure", matching("false", "clients never see the reason that the backend gives for a refusal")),
 	httpKeys.rule("connection_timeout", always(Irrelevant, "auth_http.request_timeout also limits the time to connect")),
 }, httpKeys.clientTLSRules("auth-http-tls"))
 

@@ -34,6 +34,7 @@ var listenerRules = []rule{
 	{"tcp_listen_options.* $plugin.tcp_listen_options.* mqtt.rabbit.tcp_listen_options stream.ssl_listen_options.*", checkSocketOption},
 	{`num_acceptors.$kind $plugin.num_acceptors.$kind num_tcp_acceptors num_ssl_acceptors num_conns_sups $plugin.num_tcp_acceptors
 		$plugin.num_ssl_acceptors $plugin.num_conns_sups web_mqtt.tcp.backlog web_stomp.tcp.backlog`, always(Irrelevant, ownSockets)},
+	{"listeners.startup_delay listeners_startup_delay", matching("0", "FireMQ accepts clients as soon as it has recovered")},
 	{"reverse_dns_lookups", matching("false", "FireMQ shows IP addresses")},
 }
 

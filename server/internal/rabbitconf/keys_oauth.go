@@ -12,7 +12,7 @@ var oauthRules = translatingOAuth(append([]rule{{strings.Join(oauthTerms, " "), 
 // oauthTerms are the parameters of the Erlang format whose terms oauthOptions converts.
 var oauthTerms = slices.Concat(
 	strings.Fields(below("auth_backend_oauth2", `resource_server_id resource_server_type scope_prefix extra_scopes_source
-		scope_aliases verify_aud preferred_username_claims key_config issuer jwks_uri token_endpoint authorization_endpoint
+		scope_aliases verify_aud require_exp preferred_username_claims key_config issuer jwks_uri token_endpoint authorization_endpoint
 		end_session_endpoint discovery_endpoint_path discovery_endpoint_params default_oauth_provider oauth_providers resource_servers`)),
 	strings.Fields(below("management", "oauth_resource_servers oauth_authorization_endpoint_params oauth_token_endpoint_params")),
 )
@@ -41,6 +41,7 @@ var oauthOptionRules = []rule{
 	{"auth_oauth2.default_oauth_provider auth_oauth2.resource_servers.$name.oauth_provider_id", checkProviderID},
 	{below(resourceServerKeys, "scope_prefix resource_server_type"), always(Applied, "")},
 	{below(resourceServerKeys, "verify_aud"), checkBoolean},
+	{below(resourceServerKeys, "require_exp"), matching("true", "FireMQ always refuses tokens without an expiry")},
 	{below(resourceServerKeys, "additional_scopes_key preferred_username_claims.$claim"), checkListItem},
 	{below(resourceServerKeys, "scope_aliases.$alias scope_aliases.$index.alias scope_aliases.$index.scope"), checkAlias},
 

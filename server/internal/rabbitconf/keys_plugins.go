@@ -31,16 +31,20 @@ var pluginRules = []rule{
 	{pluginKey + "*", func(*loader, entry) verdict { return unsupportedPlugin }},
 
 	{"management.path_prefix", setting("path-prefix")},
-	{"management.cors.allow_origins.* management.cors_allow_origins.*", addCORSOrigin},
+	{"management.cors.allow_origins.* management.cors_allow_origins.*", allowOrigin("cors-origins")},
 	{"management.cors.max_age management.cors_max_age", matching("1800", "browsers keep a CORS preflight for 30 minutes")},
 	{"management.hsts.policy management.strict_transport_security", setting("hsts")},
 	{`management.csp.policy management.content_security_policy management.headers.content_type_options
-		management.headers.frame_options management.headers.xss_protection`, always(Irrelevant, "the UI sends its own strict security headers")},
+		management.headers.frame_options management.headers.xss_protection management.headers.referrer_policy`, always(Irrelevant, "the UI sends its own strict security headers")},
 	{"management.restrictions.operator_policy_changes.disabled", setting("lock-operator-policies")},
 	{"management.restrictions.quorum_queue_replica_operations.disabled", always(Satisfied, "queues have no replicas of their own to change")},
 	{"management.require_auth_for_api_reference", always(Satisfied, "FireMQ serves no API reference")},
+	{"management.credential_encryption_secret", always(Irrelevant, "the UI keeps a login in the browser tab's session storage, without encryption")},
+	{"management.definitions.require_json_extension management.require_definition_json_extension",
+		matching("false", "FireMQ validates the content of uploaded definitions, whatever the file's name")},
+	{"management.http.hide_allow_header management.hide_http_allow_header", matching("false", "a response with the status 405 lists the allowed methods")},
 	{"management.login_session_timeout", mapping{flag: "login-session-timeout", unit: "m"}.apply},
-	{"management.http_log_dir", always(Irrelevant, "FireMQ logs changes and refused requests to standard error")},
+	{"management.http_log_dir http_dispatch.access_log_dir web_dispatch.access_log_dir", always(Irrelevant, "FireMQ logs changes and refused requests to standard error")},
 	{`management.disable_stats management.disable_management_stats management.enable_queue_totals management.rates_mode
 		management.sample_retention_policies.* management.db_cache_multiplier management.management_db_cache_multiplier
 		management.delegate_count management.process_stats_gc_timeout management.stats_event_max_backlog management_agent.*
@@ -63,6 +67,11 @@ var pluginRules = []rule{
 		mapping{flag: "mqtt-max-session-expiry", unit: "ms", aliases: spellings{"infinity": "0", "undefined": "0", "0": "1ms"}}.apply)},
 	{"mqtt.durable_queue_type", always(Satisfied, "FireMQ stores the QoS 1 messages of persistent sessions, and a cluster replicates them")},
 	{"mqtt.retained_message_store", checkRetainedStore},
+	{"mqtt.retained_message_store.max_size_bytes mqtt.retained_message_store_max_size_bytes",
+		mapping{flag: "mqtt-max-retained", aliases: spellings{"infinity": "64GiB"}}.apply},
+	{"mqtt.retained_message_store.max_messages mqtt.retained_message_store_max_messages",
+		mapping{flag: "mqtt-max-retained-messages", aliases: spellings{"infinity": "0"}}.apply},
+	{"mqtt.max_connections", limit("max-mqtt-connections")},
 	{"mqtt.sparkplug", only("false", "FireMQ keeps Sparkplug topics intact, but their routing keys do not start with spBv1___0; change the AMQP bindings")},
 	{"mqtt.ignore_colons_in_username", only("false", "FireMQ reads the text before the last colon as the vhost; prefix such names with it")},
 	{"mqtt.ssl_cert_client_id_from", always(Refused, "FireMQ does not compare client IDs with certificates; use {username} in topic permissions")},
@@ -80,9 +89,13 @@ var pluginRules = []rule{
 	{"stomp.trailing_lf", always(Irrelevant, "STOMP clients must accept frames with and without a final newline")},
 
 	{"mqtt.login_timeout stomp.login_timeout", always(Irrelevant, "handshake_timeout applies to all protocols")},
-	{`mqtt.max_packet_size_authenticated mqtt.max_packet_size_unauthenticated stomp.max_frame_size
+	{`mqtt.max_packet_size_authenticated mqtt.max_packet_size_unauthenticated stomp.max_frame_size stomp.max_frame_size_unauthenticated
 		web_mqtt.ws_opts.max_frame_size web_stomp.ws_opts.max_frame_size`, always(Irrelevant, "max_message_size applies to all protocols")},
 	{"web_mqtt.max_connections web_stomp.max_connections", only("infinity", "FireMQ has no limit per listener; use connection_max or a vhost limit")},
+	{"web_mqtt.allow_origins.*", allowOrigin("web-mqtt-origins")},
+	{"web_stomp.allow_origins.*", allowOrigin("web-stomp-origins")},
+	{below("web_mqtt web_stomp", "hsts.policy strict_transport_security"),
+		always(Irrelevant, "only the management listener sends this header, which covers all ports of its host")},
 	{"web_mqtt.ws_path web_stomp.ws_path", always(Satisfied, "FireMQ accepts WebSockets on every path")},
 	{"web_stomp.ws_frame", matching("text", "FireMQ sends valid UTF-8 as text and other frames as binary")},
 	{`web_mqtt.cowboy_opts.* web_mqtt.ws_opts.* web_mqtt.cowboy_ws_opts.* web_mqtt.use_file_handle_cache
@@ -95,6 +108,9 @@ var pluginRules = []rule{
 	{"stream.advertised_tls_host", unlessUndefined(setting("stream-tls-host"))},
 	{"stream.advertised_tls_port", unlessUndefined(setting("stream-tls-port"))},
 	{"stream.frame_max", mapping{flag: "stream-frame-max", aliases: spellings{"0": "512MiB"}}.apply},
+	{"stream.max_connections", limit("max-stream-connections")},
+	{"stream.initial_frame_max stream.max_super_stream_partitions stream.max_uncompressed_sub_entry_batch_size",
+		always(Irrelevant, "FireMQ has a fixed limit")},
 	{"stream.heartbeat", always(Irrelevant, "heartbeat applies to all protocols")},
 	{"stream.ssl_cert_login", always(Satisfied, "stream clients log in with a certificate if auth_mechanisms lists EXTERNAL")},
 	{"stream.initial_credits stream.credits_required_for_unblocking", always(Irrelevant, ownEngine)},
@@ -105,6 +121,7 @@ var pluginRules = []rule{
 	{"shovel.operating_mode", only("standard", "FireMQ runs all shovels on the leader")},
 	{"shovel.topology.predeclared", only("false", "static shovels do not need it; set src-predeclared and dest-predeclared on each dynamic shovel")},
 	{"shovel.defaults.*", always(Irrelevant, "RabbitMQ 4.2 does not apply it either; set the key in each shovel")},
+	{"shovel.delete_after_duration_floor", always(Irrelevant, "src-delete-after-duration has no minimum")},
 	{"shovel.local.max_credit shovel.max_local_shovel_credit", always(Irrelevant, "each shovel has its own prefetch count")},
 	{"federation.* exchange_federation.* queue_federation.* federation_common.*",
 		always(Irrelevant, "FireMQ's federation links have fixed timeouts and no process groups")},
@@ -122,7 +139,7 @@ func enabled(names ...string) string { return pluginKey + strings.Join(names, " 
 // httpOptions returns the tuning keys of HTTP listeners.
 func httpOptions(families ...string) (keys string) {
 	for _, family := range families {
-		for name := range strings.FieldsSeq("compress idle_timeout inactivity_timeout request_timeout shutdown_timeout max_keepalive cowboy_opts.*") {
+		for name := range strings.FieldsSeq("compress idle_timeout inactivity_timeout request_timeout shutdown_timeout max_keepalive max_connections cowboy_opts.*") {
 			keys += " " + family + "." + name
 		}
 	}
@@ -165,11 +182,13 @@ func unlessUndefined(act action) action {
 	}
 }
 
-func addCORSOrigin(l *loader, e entry) verdict {
-	if e.value == "none" {
-		return verdict{Satisfied, "FireMQ allows no other origin by default"}
+func allowOrigin(flag string) action {
+	return func(l *loader, e entry) verdict {
+		if e.value == "none" {
+			return verdict{Satisfied, "FireMQ allows no other origin by default"}
+		}
+		return appliedUnless(l.addItem(flag, e.value, e))
 	}
-	return appliedUnless(l.addItem("cors-origins", e.value, e))
 }
 
 func checkRetainedStore(_ *loader, e entry) verdict {

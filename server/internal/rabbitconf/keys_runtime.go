@@ -29,6 +29,13 @@ var runtimeRules = []rule{
 		dead_letter_worker_consumer_prefetch dead_letter_worker_publisher_confirm_timeout definition_import_work_pool_size
 		vhost_restart_strategy vhost_process_reconciliation_enabled vhost_process_reconciliation_run_interval
 		forced_feature_flags_on_init.* feature_flags_file enabled_plugins_file plugins_dir plugins_expand_dir`, always(Irrelevant, ownEngine)},
+	{`quorum_queue.compress_mem_tables quorum_compress_mem_tables quorum_queue.snapshot_chunk_size quorum_snapshot_chunk_size
+		quorum_queue.max_append_entries_rpc_batch_size quorum_max_append_entries_rpc_batch_size
+		quorum_queue.segment_compute_checksums quorum_segment_compute_checksums quorum_queue.segment_max_entries
+		quorum_queue.segment_max_size_bytes quorum_segment_max_size_bytes quorum_queue.wal_compute_checksums quorum_wal_compute_checksums
+		quorum_queue.wal_max_batch_size quorum_wal_max_batch_size quorum_queue.wal_max_entries quorum_wal_max_entries
+		quorum_queue.wal_max_size_bytes metadata_store.khepri.snapshot_interval stream.read_ahead_limit stream_read_ahead_limit`,
+		always(Irrelevant, ownEngine)},
 	{`product.version product_version motd_file license_line server_properties.* cluster_tags.* node_tags.*`,
 		always(Irrelevant, "FireMQ does not display this text")},
 	{"trace_vhosts.*", always(Irrelevant, "turn the firehose on with rabbitmqctl trace_on; FireMQ stores that")},

@@ -71,6 +71,7 @@ func (f tlsFamily) rules() []rule {
 			"backlog hibernate_after compress idle_timeout inactivity_timeout request_timeout shutdown_timeout max_keepalive cowboy_opts.*",
 			always(Irrelevant, "it tunes Erlang's sockets or web server"),
 		},
+		{"max_connections", always(Irrelevant, ownHTTP)},
 		{"*", always(Refused, "unsupported TLS option; remove it, or terminate TLS at a proxy that has it")},
 	}
 	for i, r := range rules {

@@ -48,6 +48,7 @@ type Result struct {
 	Settings  map[string]Value // by flag name
 	NewVHosts []broker.VHostDefault
 	Shovels   map[string]*linkdef.Shovel // by name
+	LinkTLS   linkdef.TLSDefaults
 	Keys      []Key
 	Files     []string
 	Warnings  []string

@@ -42,7 +42,7 @@ type action func(l *loader, e entry) verdict
 
 // rules is the table of all keys. The first matching rule counts.
 var rules = slices.Concat(
-	tlsRules, oauthRules, authRules, listenerRules, clusterRules, brokerRules, vhostRules, pluginRules, runtimeRules,
+	tlsRules, oauthRules, authRules, listenerRules, clusterRules, brokerRules, vhostRules, pluginRules, linkRules, runtimeRules,
 )
 
 // keyRule is one key of a rule, in segments.

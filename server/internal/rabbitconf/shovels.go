@@ -109,7 +109,7 @@ func (d *dynamicForm) parse() (*linkdef.Shovel, error) {
 
 // shovelKeys are the optional keys of both formats.
 var shovelKeys = []string{
-	"ack_mode", "reconnect_delay", "protocol", "declarations", "prefetch_count", "delete_after", "consumer_args",
+	"ack_mode", "reconnect_delay", "protocol", "declarations", "prefetch_count", "delete_after", "delete_after_duration", "consumer_args",
 	"publish_fields", "publish_properties", "dest_exchange", "dest_routing_key", "add_forward_headers", "add_timestamp_header",
 }
 
@@ -184,6 +184,7 @@ func (d *dynamicForm) endpoint(p *proplist, side string, legacy bool) []amqp.Met
 func (d *dynamicForm) source(p *proplist, declarations []amqp.Method) (queue string, consumerArgs table.Table) {
 	d.move(p, "prefetch_count", "src-prefetch-count")
 	d.move(p, "delete_after", "src-delete-after")
+	d.move(p, "delete_after_duration", "src-delete-after-duration")
 	if d.values["src-protocol"] == linkdef.AMQP10 {
 		d.move(p, "source_address", "src-address")
 		return "", nil

@@ -39,9 +39,9 @@ func loadShovels(shovels, plugins, ignore string) Result {
 
 func TestShovelFormats(t *testing.T) {
 	for text, want := range map[string]string{
-		currentShovel: `{false 7 2.5s} -2 amqp://a/v amqp091 "" -> local "" "k_1" 0 []`,
-		legacyShovel:  `{true 1000 5s} -1 amqp://a amqp091 "q" -> amqp091 "x" nil 1 []`,
-		amqp10Shovel: `{true 1000 5s} -1 amqp://a amqp10 "/queues/a" -> amqp10/queues/b nil nil 0 ` +
+		currentShovel: `{false 7 2.5s 0s} -2 amqp://a/v amqp091 "" -> local "" "k_1" 0 []`,
+		legacyShovel:  `{true 1000 5s 0s} -1 amqp://a amqp091 "q" -> amqp091 "x" nil 1 []`,
+		amqp10Shovel: `{true 1000 5s 0s} -1 amqp://a amqp10 "/queues/a" -> amqp10/queues/b nil nil 0 ` +
 			`[f:1: shovel.shovels.s: destination.properties is ignored: it has no effect in this place or with this protocol]`,
 	} {
 		r := loadShovels(text, "", "")

@@ -67,7 +67,7 @@ func (l *loader) classify(e entry) verdict {
 	if isCritical(e.key) {
 		return refuse("unknown key that may affect access, storage or topology%s", cmp.Or(hint, "; correct or remove it"))
 	}
-	return verdict{Irrelevant, "RabbitMQ 4.2 has no such key" + hint}
+	return verdict{Irrelevant, "RabbitMQ 4.3 has no such key" + hint}
 }
 
 // record adds an entry to the report, and to the warnings or errors.

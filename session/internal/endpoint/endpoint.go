@@ -6,6 +6,7 @@ package endpoint
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,9 @@ import (
 
 // closeTimeout bounds the wait for pending replies before a connection closes.
 const closeTimeout = 30 * time.Second
+
+// ErrNoReply is a result of Protocol.Refused.
+var ErrNoReply = errors.New("the publish gets no reply")
 
 // Protocol is the protocol's side of an Endpoint.
 type Protocol interface {
@@ -37,7 +41,7 @@ type Protocol interface {
 
 	Deliver(d *broker.Delivery)
 	// Refused changes the reply to a publish that a queue refused, or returns the error that ends the
-	// connection instead.
+	// connection instead. With ErrNoReply, the connection continues without that reply.
 	Refused(reply []byte, cause *broker.Error) error
 	// Unroutable changes the reply to a mandatory publish. reply is nil within a transaction.
 	Unroutable(reply []byte)
@@ -229,8 +233,11 @@ func (h *hooks) Shutdown(e *broker.Error)           { (*Endpoint)(h).Evict(e) }
 func (h *hooks) Blocked(broker.Reason)              {} // neither protocol can announce an alarm
 
 func (h *hooks) AckTimeout(ch *broker.Channel) {
-	if _, late := ch.Late(); late != nil && !h.closing {
-		(*Endpoint)(h).Evict(late)
+	late, e := ch.Late()
+	if e != nil && !h.closing {
+		ch.BeforeClose(late)
+		h.EndTurn()
+		(*Endpoint)(h).Evict(e)
 	}
 }
 

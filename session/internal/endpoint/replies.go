@@ -148,7 +148,14 @@ func (s *sink) Confirm(seq uint64, _ bool) {
 }
 
 func (s *sink) Nack(seq uint64, cause *broker.Error) {
-	s.fail(s.proto.Refused(s.frame(seq), cause))
+	err := s.proto.Refused(s.frame(seq), cause)
+	if err == ErrNoReply {
+		s.Confirm(seq-1, false)
+		s.sent = seq
+		s.compact()
+		return
+	}
+	s.fail(err)
 	s.Confirm(seq, false)
 }
 

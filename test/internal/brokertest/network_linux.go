@@ -60,6 +60,9 @@ func Shell(t testing.TB, script string, args ...string) {
 	}
 }
 
+// RouterIP is an address at which every host of NewHosts reaches the test.
+const RouterIP = "10.0.0.1"
+
 // NewHosts creates a network namespace for each name, and returns the hosts in the same order. The
 // test must be isolated. Its own namespace is the router between the hosts, and reaches all of them.
 func NewHosts(t testing.TB, names ...string) (hosts []Host) {

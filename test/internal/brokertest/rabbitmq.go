@@ -43,6 +43,15 @@ func RabbitMQDir() string {
 	return filepath.Join(Root(), dir)
 }
 
+// RabbitMQVersion returns the version of the installed RabbitMQ, or "".
+func RabbitMQVersion() string {
+	found, _ := filepath.Glob(filepath.Join(RabbitMQDir(), "lib", "rabbitmq", "plugins", "rabbit-*"))
+	if len(found) == 0 {
+		return ""
+	}
+	return strings.TrimPrefix(filepath.Base(found[0]), "rabbit-")
+}
+
 // RabbitMQProgram returns the path of a script such as rabbitmqctl. The wrappers in bin/ are
 // bypassed, because they change the working directory and may pick another Erlang cookie.
 func RabbitMQProgram(name string) string {

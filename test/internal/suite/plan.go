@@ -30,7 +30,8 @@ var jobs = map[string][]step{
 	"upgrade":      {{selects: of("upgrade"), packages: 1, parallel: 1}},
 
 	// These repeat tests of other jobs.
-	"race": {{selects: isCore, race: true, short: true, packages: 2, parallel: 2}},
+	"oracle-next": {{selects: of("oracle"), packages: 2, parallel: 2}},
+	"race":        {{selects: isCore, race: true, short: true, packages: 2, parallel: 2}},
 	"more-race": {
 		{selects: raceTestsOf("test", "system", "more-clients"), race: true, packages: 2, parallel: 2},
 		{selects: of("oracle"), race: true, packages: 1, parallel: 2}, // its FireMQ is in the test process
@@ -64,6 +65,7 @@ var rules = []rule{
 	{"make compat", "test/compat/rabbitmqadmin", "RoundV2"},
 	{"make compat", "test/oracle", "Rabbitmqctl"},
 	{"make cluster-simulate", "internal/cluster", "SimulationDetectsMutations"},
+	{"make kafka-flink", "test/kafka", "Flink"},
 	{"make kafka-mirror", "test/kafka", "MirrorMaker"},
 	{"make qualify-mutations", "test/qualify", "CampaignDetectsMutations"},
 	{"make test-swift", "test/conformance", "InteropSwift*"},
@@ -93,7 +95,7 @@ var rules = []rule{
 	{"upgrade", "test/qualify", "QualifyAsRoot"},
 
 	{"peers", "test/amqp10", "InteropRabbitMQ"},
-	{"peers", "test/kafka", "InteropApacheKafka"},
+	{"peers", "test/kafka", "InteropApacheKafka*"},
 	{"peers", "test/mqttstomp", "InteropRabbitMQ InteropMosquitto*"},
 	{"peers", "test/rabbitconf", "Interop*"},
 	{"peers", "test/shovel", "Interop*"},

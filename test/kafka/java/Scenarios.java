@@ -33,8 +33,11 @@ public class Scenarios {
       equal(admin.describeCluster().nodes().get().isEmpty(), false);
       produce();
       consume();
-      rebalance(admin, RangeAssignor.class, "range");
-      rebalance(admin, CooperativeStickyAssignor.class, "cooperative-sticky");
+      String strategy = "partition.assignment.strategy=";
+      rebalance(admin, "classic", strategy + RangeAssignor.class.getName(), "range");
+      rebalance(admin, "classic", strategy + CooperativeStickyAssignor.class.getName(), "cooperative-sticky");
+      rebalance(admin, "consumer", "group.remote.assignor=uniform", "uniform");
+      continueAfterTimeout();
       admin.deleteTopics(List.of(topic)).all().get();
     }
     System.out.println("passed");
@@ -86,10 +89,10 @@ public class Scenarios {
     }
   }
 
-  static void rebalance(Admin admin, Class<?> assignor, String protocol) throws Exception {
+  static void rebalance(Admin admin, String type, String assignor, String protocol) throws Exception {
     String group = topic + "." + protocol;
     String[] settings = {"group.id=" + group, "auto.offset.reset=earliest",
-        "partition.assignment.strategy=" + assignor.getName()};
+        "group.protocol=" + type, assignor};
     try (var a = consumer(settings); var b = consumer(settings)) {
       a.subscribe(List.of(topic));
       int received = 0;
@@ -97,7 +100,11 @@ public class Scenarios {
         received += a.poll(POLL).count();
       }
       a.commitSync();
-      b.subscribe(List.of(topic));
+      if (type.equals("consumer")) {
+        b.subscribe(new SubscriptionPattern(topic + "|other"));
+      } else {
+        b.subscribe(List.of(topic));
+      }
       while (a.assignment().size() != 1 || b.assignment().size() != 1) {
         equal(a.poll(POLL).count() + b.poll(POLL).count(), 0);
       }
@@ -109,6 +116,25 @@ public class Scenarios {
     var offsets = admin.listConsumerGroupOffsets(group).partitionsToOffsetAndMetadata().get();
     equal(offsets.get(first).offset(), (long) COUNT);
     admin.deleteConsumerGroups(List.of(group)).all().get();
+  }
+
+  static void continueAfterTimeout() throws Exception {
+    var text = new StringSerializer();
+    var settings = config("transactional.id=" + topic, "transaction.timeout.ms=1000");
+    try (var producer = new KafkaProducer<>(settings, text, text); var consumer = consumer("isolation.level=read_committed")) {
+      var second = List.of(new TopicPartition(topic, 1));
+      consumer.assign(second);
+      consumer.seekToBeginning(second);
+      producer.initTransactions();
+      for (long end = 2; end <= 4; end += 2) {
+        producer.beginTransaction();
+        equal(producer.send(new ProducerRecord<>(topic, 1, "", "late")).get().offset(), end - 2);
+        while (consumer.position(second.get(0)) < end) { // until the marker
+          equal(consumer.poll(POLL).count(), 0);
+        }
+        producer.abortTransaction();
+      }
+    }
   }
 
   static KafkaConsumer<String, String> consumer(String... settings) {

@@ -33,12 +33,14 @@ def produce():
     assert reports == list(range(COUNT)), reports
 
 
-def consume(admin, strategy):
-    group = f"{TOPIC}.{strategy}"
+def consume(admin, strategy, protocol="classic"):
+    group = f"{TOPIC}.{protocol}.{strategy}"
+    setting = "partition.assignment.strategy" if protocol == "classic" else "group.remote.assignor"
     config = BASE | {
         "group.id": group,
         "auto.offset.reset": "earliest",
-        "partition.assignment.strategy": strategy,
+        "group.protocol": protocol,
+        setting: strategy,
     }
     first = Consumer(config)
     first.subscribe([TOPIC])
@@ -51,7 +53,7 @@ def consume(admin, strategy):
     assert first.offsets_for_times([TopicPartition(TOPIC, 0, START + 10)])[0].offset == 10
 
     second = Consumer(config)
-    second.subscribe([TOPIC])
+    second.subscribe([TOPIC if protocol == "classic" else f"^{TOPIC}$"])
     while len(first.assignment()) != 1 or len(second.assignment()) != 1:
         assert first.poll(0.05) is None
         assert second.poll(0.05) is None
@@ -74,6 +76,7 @@ def main():
     assert admin.describe_configs([resource])[resource].result()["retention.ms"].value == "3600000"
     consume(admin, "range")
     consume(admin, "cooperative-sticky")
+    consume(admin, "range", "consumer")
     admin.delete_topics([TOPIC])[TOPIC].result()
     print("passed")
 

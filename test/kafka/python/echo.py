@@ -18,9 +18,7 @@ def send_lines(send):
 
 
 def with_confluent_kafka(settings):
-    # A leader change closes the connections to all nodes. A client that has one to each node then
-    # considers all brokers down. Sparse connections would make that depend on timing.
-    base = {"bootstrap.servers": BOOTSTRAP, "enable.sparse.connections": False} | settings
+    base = {"bootstrap.servers": BOOTSTRAP} | settings
     send_lines(confluent_kafka.Producer(base).produce)
     group = {"group.id": TOPIC, "auto.offset.reset": "earliest", "session.timeout.ms": SESSION}
     consumer = confluent_kafka.Consumer(base | group)
@@ -39,9 +37,11 @@ def with_kafka_python():
 
 
 CLIENTS = {
-    # By default, librdkafka forgets all but its bootstrap servers when all brokers are down.
-    "confluent-kafka": lambda: with_confluent_kafka({"metadata.recovery.strategy": "none"}),
-    "confluent-kafka-all-nodes": lambda: with_confluent_kafka({}),
+    "confluent-kafka": lambda: with_confluent_kafka({}),
+    # librdkafka forgets all but its bootstrap servers if it loses a connection to every broker.
+    # With sparse connections, it depends on timing whether it has one to each.
+    "confluent-kafka-connected": lambda: with_confluent_kafka({"enable.sparse.connections": False}),
+    "confluent-kafka-all-nodes": lambda: with_confluent_kafka({"enable.sparse.connections": False}),
     "kafka-python": with_kafka_python,
 }
 CLIENTS[CLIENT]()

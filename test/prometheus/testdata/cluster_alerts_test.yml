@@ -6,7 +6,8 @@ tests:
       - {series: 'firemq_cluster_has_leader{instance="a"}', values: '1x20 0x20'}
       - {series: 'firemq_cluster_is_leader{instance="b"}', values: '1x40'}
       - {series: 'firemq_cluster_member_reachable{instance="b", member="c"}', values: '1x20 0x20'}
-      - {series: 'firemq_cluster_member_lag_entries{instance="b", member="c"}', values: '2x20 5000x20'}
+      - {series: 'firemq_cluster_member_lag_bytes{instance="b", member="c"}', values: '1048576x20 300000000x20'}
+      - {series: 'firemq_cluster_member_behind{instance="b", member="c"}', values: '0x20 1x20'}
       - {series: 'firemq_cluster_member_damaged_files{instance="b", member="c"}', values: '0x20 1x20'}
       - {series: 'firemq_cluster_leader_changes_total{instance="a"}', values: '1x20 1+1x20'}
       - {series: 'firemq_cluster_repaired_files_total{instance="a"}', values: '0x20 1x20'}

@@ -1,6 +1,7 @@
-// Package kafkagroup coordinates Kafka consumer groups with the classic protocol, and keeps their
-// committed offsets. The clients assign the partitions, so eager and cooperative rebalancing are the
-// same here.
+// Package kafkagroup coordinates Kafka consumer groups, and keeps their committed offsets. With the
+// classic protocol (group.go), the clients assign the partitions, so eager and cooperative rebalancing
+// are the same here. With the consumer protocol (consumergroup.go), the broker assigns them. The first
+// member of an empty group chooses its protocol.
 //
 // Offsets and the members of each completed rebalance are records of the vhost's broker.State. A
 // group therefore continues without a rebalance after a restart or a failover. The caller checks
@@ -13,11 +14,13 @@
 package kafkagroup
 
 import (
+	"container/list"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -30,22 +33,12 @@ import (
 // and can lose the assignment of the second rebalance that this would cause.
 const InitialDelay = 500 * time.Millisecond
 
-const (
-	// retention is how long a group without members keeps its offsets, as in Kafka.
-	retention     = 7 * 24 * time.Hour
-	sweepInterval = 10 * time.Minute
-
-	// These limits, in bytes, count the estimated memory of members and offsets.
-	maxGroupMemory = 32 << 20
-	maxMemory      = 256 << 20
-	objectMemory   = 256 // of a group, a member or an offset, without its strings
-)
-
 // Hub has the coordinators of one broker.
 type Hub struct {
 	broker       *broker.Broker
 	log          *slog.Logger
 	initialDelay time.Duration
+	limits       Limits
 
 	mu     sync.Mutex // taken before a coordinator's
 	vhosts map[broker.State]*Coordinator
@@ -54,8 +47,8 @@ type Hub struct {
 }
 
 // Open restores the groups that the broker recovered. Their members have one session timeout to reconnect.
-func Open(b *broker.Broker, log *slog.Logger, initialDelay time.Duration) (*Hub, error) {
-	h := &Hub{broker: b, log: log, initialDelay: initialDelay, vhosts: map[broker.State]*Coordinator{}}
+func Open(b *broker.Broker, log *slog.Logger, initialDelay time.Duration, limits Limits) (*Hub, error) {
+	h := &Hub{broker: b, log: log, initialDelay: initialDelay, limits: limits.WithDefaults(), vhosts: map[broker.State]*Coordinator{}}
 	for _, name := range b.VHosts() {
 		if state, _ := b.State(name); len(state.Records()) > 0 {
 			if err := h.Coordinator(name, state).load(); err != nil {
@@ -67,7 +60,7 @@ func Open(b *broker.Broker, log *slog.Logger, initialDelay time.Duration) (*Hub,
 	h.endOrphans()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.timer = time.AfterFunc(sweepInterval, h.sweep)
+	h.timer = time.AfterFunc(h.limits.sweepInterval(), h.sweep)
 	return h, nil
 }
 
@@ -89,7 +82,10 @@ func (h *Hub) Coordinator(vhost string, state broker.State) *Coordinator {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.vhosts[state] == nil {
-		h.vhosts[state] = &Coordinator{hub: h, vhost: vhost, state: state, groups: map[string]*group{}, changed: map[*group]struct{}{}}
+		h.vhosts[state] = &Coordinator{
+			hub: h, vhost: vhost, state: state,
+			groups: map[string]*group{}, changed: map[*group]struct{}{}, settings: map[string]storedSettings{},
+		}
 		h.vhosts[state].transactions.init()
 	}
 	return h.vhosts[state]
@@ -114,7 +110,7 @@ func (h *Hub) sweep() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.closed {
-		h.timer.Reset(sweepInterval)
+		h.timer.Reset(h.limits.sweepInterval())
 	}
 }
 
@@ -124,10 +120,16 @@ type Coordinator struct {
 	vhost string
 	state broker.State
 
-	mu     sync.Mutex
-	groups map[string]*group
-	memory int
-	closed bool
+	connections atomic.Uint64 // so far
+
+	mu       sync.Mutex
+	groups   map[string]*group
+	settings map[string]storedSettings
+	byUse    list.List // of *group, least recently used first
+	memory   int       // of the groups
+	evicted  uint64    // groups
+	commits  uint64    // the highest offset.order
+	closed   bool
 
 	transactions transactions
 
@@ -157,25 +159,13 @@ func validID(id string) bool { return id != "" && utf8.ValidString(id) }
 func (c *Coordinator) create(id string) *group {
 	if c.groups[id] == nil {
 		g := &group{c: c, id: id, state: Empty}
+		g.use = c.byUse.PushBack(g)
 		g.touch()
 		g.invited, g.offsets = map[string]time.Time{}, map[Partition]*offset{}
 		c.groups[id] = g
 		g.account(objectMemory + len(id))
 	}
 	return c.groups[id]
-}
-
-// fits reports whether a group, which may not exist yet, can grow by n bytes.
-func (c *Coordinator) fits(id string, n int) bool {
-	own := 0
-	if g := c.groups[id]; g != nil {
-		own = g.memory
-	}
-	if n <= 0 || own+n <= maxGroupMemory && c.memory+n <= maxMemory {
-		return true
-	}
-	c.hub.log.Warn("consumer groups have reached their memory limit; delete unused groups", "group", id, "vhost", c.vhost)
-	return false
 }
 
 func (c *Coordinator) remove(g *group) {
@@ -188,13 +178,17 @@ func (c *Coordinator) remove(g *group) {
 	g.account(-g.memory)
 	delete(c.groups, g.id)
 	delete(c.changed, g)
+	c.byUse.Remove(g.use)
 }
 
-// Delete removes a group without members, and its offsets.
+// Delete removes a group without members, and its offsets, including those in open transactions.
 func (c *Coordinator) Delete(id string) (code int16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	code = c.checkEmpty(id)
+	if code == 0 {
+		code = c.dropPending(id, func(Partition) bool { return true })
+	}
 	if code == 0 {
 		c.remove(c.groups[id])
 	}

@@ -2,6 +2,7 @@ package kafkagroup
 
 import (
 	"bytes"
+	"container/list"
 	"maps"
 	"slices"
 	"time"
@@ -41,6 +42,8 @@ type group struct {
 	memory       int
 	changed      bool // in Coordinator.changed
 	offsets      map[Partition]*offset
+	use          *list.Element  // in Coordinator.byUse
+	consumers    *consumerGroup // nil with the classic protocol
 }
 
 // Protocol is an assignment strategy that a member supports, with its subscription.
@@ -97,6 +100,7 @@ func millis(n int32) time.Duration { return time.Duration(n) * time.Millisecond 
 
 func (g *group) touch() {
 	g.lastUsed, g.usedAt = g.c.hub.broker.Now(), time.Now()
+	g.c.byUse.MoveToBack(g.use)
 	g.markChanged()
 }
 
@@ -256,6 +260,10 @@ func (g *group) rebalance() {
 // advance applies the deadlines, completes the joining if possible, and sets the timer. It follows
 // every change of the members.
 func (g *group) advance() {
+	if g.consumers != nil {
+		g.consumers.advance()
+		return
+	}
 	now := time.Now()
 	overdue := !now.Before(g.deadline)
 	maps.DeleteFunc(g.invited, func(id string, deadline time.Time) bool {
@@ -328,17 +336,42 @@ func (g *group) setTimer(now time.Time) {
 	if g.state == Preparing && now.Before(g.notBefore) {
 		deadlines = append(deadlines, g.notBefore)
 	}
+	g.advanceAt(deadlines)
+}
+
+// advanceAt sets the timer to the earliest deadline.
+func (g *group) advanceAt(deadlines []time.Time) {
 	g.stopTimer()
 	if len(deadlines) == 0 || g.c.closed {
 		return
 	}
-	g.timer = time.AfterFunc(slices.MinFunc(deadlines, time.Time.Compare).Sub(now), func() {
-		g.c.mu.Lock()
-		defer g.c.mu.Unlock()
-		if !g.c.closed && g.c.groups[g.id] == g {
-			g.advance()
+	due := slices.MinFunc(deadlines, time.Time.Compare)
+	g.timer = time.AfterFunc(time.Until(due), func() { g.onTimer(due) })
+}
+
+// onTimer takes Coordinator.mu. A timer is very late if the broker was frozen, and the heartbeats then
+// wait in its sockets.
+func (g *group) onTimer(due time.Time) {
+	g.c.mu.Lock()
+	defer g.c.mu.Unlock()
+	if g.c.closed || g.c.groups[g.id] != g {
+		return
+	}
+	if time.Since(due) > time.Second {
+		g.renewSessions()
+	}
+	g.advance()
+}
+
+func (g *group) renewSessions() {
+	for _, m := range g.members {
+		m.keepAlive()
+	}
+	if g.consumers != nil {
+		for _, m := range g.consumers.byID {
+			g.consumers.keepAlive(m)
 		}
-	})
+	}
 }
 
 func (g *group) stopTimer() {

@@ -38,6 +38,7 @@ type scene struct {
 	disk    *vfs.Mem
 	broker  *broker.Broker
 	saved   broker.Snapshot
+	limits  Limits
 
 	stopping chan struct{}
 	onWrite  atomic.Pointer[func()] // called before each change of the disk
@@ -82,7 +83,7 @@ func (s *scene) start() {
 	}}
 	s.broker, _, err = broker.Open(broker.Options{FS: fs, JournalDir: s.journal, Start: s.saved, Codecs: codecs})
 	s.check(err)
-	hub, err := Open(s.broker, slog.New(slog.DiscardHandler), InitialDelay)
+	hub, err := Open(s.broker, slog.New(slog.DiscardHandler), InitialDelay, s.limits)
 	s.check(err)
 	state, _ := s.broker.State("/")
 	s.Coordinator = hub.Coordinator("/", state)

@@ -14,10 +14,6 @@ import (
 )
 
 const (
-	// These are Kafka's default bounds.
-	minSessionTimeout = 6 * time.Second
-	maxSessionTimeout = 30 * time.Minute
-
 	maxProtocols = 64  // of one member
 	maxName      = 255 // bytes of a client ID that are kept, and of an instance ID
 
@@ -28,7 +24,14 @@ const (
 )
 
 // Client describes the connection of a request.
-type Client struct{ ID, Host string }
+type Client struct {
+	ID, Host   string
+	Connection *Connection
+}
+
+func (c Client) shortID() string {
+	return strings.Clone(strings.ToValidUTF8(c.ID[:min(len(c.ID), maxName)], ""))
+}
 
 func joinError(memberID string, code int16) *kmsg.JoinGroupResponse {
 	return &kmsg.JoinGroupResponse{ErrorCode: code, Generation: -1, MemberID: memberID}
@@ -57,7 +60,7 @@ func (c *Coordinator) Join(r *kmsg.JoinGroupRequest, client Client, done func(*k
 		}
 		done(response)
 	}
-	if code := checkJoin(r); code != 0 {
+	if code := c.checkJoin(r); code != 0 {
 		respond(joinError(r.MemberID, code))
 		return
 	}
@@ -70,6 +73,7 @@ func (c *Coordinator) Join(r *kmsg.JoinGroupRequest, client Client, done func(*k
 		return
 	}
 	g := c.create(r.Group)
+	g.consumers = nil
 	defer g.advance()
 	switch {
 	case m != nil:
@@ -87,12 +91,12 @@ func (c *Coordinator) Join(r *kmsg.JoinGroupRequest, client Client, done func(*k
 	}
 }
 
-func checkJoin(r *kmsg.JoinGroupRequest) (code int16) {
+func (c *Coordinator) checkJoin(r *kmsg.JoinGroupRequest) (code int16) {
 	invalid := func(p kmsg.JoinGroupRequestProtocol) bool { return !validID(p.Name) }
 	switch timeout := millis(r.SessionTimeoutMillis); {
 	case !validID(r.Group):
 		return kafka.InvalidGroupID
-	case timeout < minSessionTimeout || timeout > maxSessionTimeout:
+	case timeout < c.hub.limits.MinSessionTimeout || timeout > c.hub.limits.MaxSessionTimeout:
 		return kafka.InvalidSessionTimeout
 	case !validID(r.ProtocolType) || len(r.Protocols) > maxProtocols || slices.ContainsFunc(r.Protocols, invalid):
 		return kafka.InconsistentGroupProtocol
@@ -105,7 +109,7 @@ func checkJoin(r *kmsg.JoinGroupRequest) (code int16) {
 func newMember(r *kmsg.JoinGroupRequest, client Client) Member {
 	m := Member{
 		ID: r.MemberID, InstanceID: r.InstanceID, Host: client.Host,
-		ClientID:      strings.Clone(strings.ToValidUTF8(client.ID[:min(len(client.ID), maxName)], "")),
+		ClientID:      client.shortID(),
 		SessionMillis: r.SessionTimeoutMillis, RebalanceMillis: r.RebalanceTimeoutMillis,
 	}
 	if m.RebalanceMillis <= 0 { // version 0 has none
@@ -123,6 +127,11 @@ func newMember(r *kmsg.JoinGroupRequest, client Client) Member {
 // admit returns the member that joins again, or nil for a new one.
 func (c *Coordinator) admit(r *kmsg.JoinGroupRequest, joiner *Member) (m *member, code int16) {
 	g := c.groups[r.Group]
+	if g.hasConsumers() { // the response cannot give the reason
+		c.hub.log.Warn("cannot join with group.protocol=classic: the group has members of the consumer protocol; stop all of them first",
+			"group", g.id, "vhost", c.vhost, "host", joiner.Host)
+		return nil, kafka.InconsistentGroupProtocol
+	}
 	m = g.byInstance(r.InstanceID)
 	if r.MemberID != "" && (g == nil || r.InstanceID != nil || g.invited[r.MemberID].IsZero()) {
 		m, code = g.identify(r.MemberID, r.InstanceID)
@@ -257,6 +266,9 @@ func (c *Coordinator) Leave(group, memberID string, instance *string) (code int1
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	g := c.groups[group]
+	if g.hasConsumers() {
+		return g.consumers.expel(memberID, instance)
+	}
 	if g != nil && g.withdrawInvitation(memberID) {
 		g.advance()
 		return 0

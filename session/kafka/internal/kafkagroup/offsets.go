@@ -34,17 +34,18 @@ type offset struct {
 	streamID uint64
 	next     int64
 	metadata string
+	order    uint64 // in which the coordinator received it; 0 in the records of earlier releases
 	record   broker.RecordID
 	queue    *broker.Queue // nil if the stream was gone when the offset was restored
 }
 
 func newOffset(o *Offset) *offset {
-	return &offset{stream: o.Stream.Name(), streamID: o.Stream.StreamID(), next: o.Next, metadata: o.Metadata, queue: o.Stream}
+	return &offset{stream: o.Stream.Name(), streamID: o.Stream.Stream().ID(), next: o.Next, metadata: o.Metadata, queue: o.Stream}
 }
 
 func (o *offset) memory() int { return objectMemory + len(o.stream) + len(o.metadata) }
 
-func (o *offset) void() bool { return o.queue == nil || o.queue.StreamRemoved() }
+func (o *offset) void() bool { return o.queue == nil || o.queue.Stream().Removed() }
 
 func (g *group) viewOffset(p Partition) Offset {
 	o := g.offsets[p]
@@ -106,6 +107,8 @@ func (c *Coordinator) checkCommit(r *kmsg.OffsetCommitRequest) (code int16) {
 		return 0
 	case g == nil:
 		return kafka.IllegalGeneration
+	case g.consumers != nil:
+		return g.consumers.checkEpoch(r.MemberID, r.InstanceID, r.Generation)
 	}
 	m, code := g.current(r.MemberID, r.InstanceID, r.Generation)
 	switch {
@@ -127,7 +130,8 @@ func (c *Coordinator) commit(id string, o *Offset) (code int16) {
 	if g := c.groups[id]; g != nil && g.offsets[o.Partition] != nil {
 		old := g.offsets[o.Partition]
 		stored.record, growth = old.record, stored.memory()-old.memory()
-		if *stored == *old && g.state != Empty { // idle consumers repeat their commits
+		stored.order = old.order
+		if *stored == *old && g.state != Empty && !c.isUnstable(id, o.Partition) { // idle consumers repeat their commits
 			return 0
 		}
 	}
@@ -136,11 +140,28 @@ func (c *Coordinator) commit(id string, o *Offset) (code int16) {
 	}
 	g := c.create(id)
 	g.touch()
+	stored.order = c.nextOrder()
 	if !g.saveOffset(o.Partition, stored) {
 		return kafka.CoordinatorNotAvailable
 	}
 	g.setOffset(o.Partition, stored)
 	return 0
+}
+
+func (c *Coordinator) nextOrder() uint64 {
+	c.commits++
+	return c.commits
+}
+
+// CheckFetch fences a member of the consumer protocol that asks for offsets. Tools name no member.
+func (c *Coordinator) CheckFetch(q *kmsg.OffsetFetchRequestGroup) (code int16) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g := c.groups[q.Group]
+	if g == nil || g.consumers == nil || q.MemberID == nil || q.MemberEpoch < 0 {
+		return 0
+	}
+	return g.consumers.checkEpoch(*q.MemberID, nil, q.MemberEpoch)
 }
 
 // Offset returns a group's committed offset for one partition. Without one, only Unstable is set.
@@ -191,6 +212,9 @@ func (c *Coordinator) DeleteOffsets(id string, partitions []Partition) (code int
 	if !known {
 		return kafka.NonEmptyGroup, nil
 	}
+	if code := c.dropPending(id, func(p Partition) bool { return !subscribed[p.Topic] && slices.Contains(partitions, p) }); code != 0 {
+		return code, nil
+	}
 	codes = make([]int16, len(partitions))
 	for i, p := range partitions {
 		if subscribed[p.Topic] {
@@ -205,6 +229,12 @@ func (c *Coordinator) DeleteOffsets(id string, partitions []Partition) (code int
 // subscriptions returns the topics of all members, if they are consumers.
 func (g *group) subscriptions() (topics map[string]bool, known bool) {
 	topics = map[string]bool{}
+	if g.hasConsumers() {
+		g.consumers.refreshTargets()
+		for name := range g.consumers.topics {
+			topics[name] = true
+		}
+	}
 	for _, m := range g.members {
 		var subscription kmsg.ConsumerMemberMetadata
 		if g.protocolType != consumerProtocol || subscription.ReadFrom(m.Protocols[0].Metadata) != nil {

@@ -13,6 +13,10 @@ import (
 const (
 	kindGroup  = "kafka.group"
 	kindOffset = "kafka.offset"
+
+	// Since format 10.
+	kindConsumer = "kafka.consumer"
+	kindSettings = "kafka.settings"
 )
 
 // record is stored as one line of JSON that starts with its kind, like those of other protocols.
@@ -27,12 +31,17 @@ type record struct {
 	Leader       string   `json:"leader,omitempty"`
 	Members      []Member `json:"members,omitempty"`
 
+	UsesConsumerProtocol bool           `json:"consumer_protocol,omitempty"`
+	Consumer             *consumerState `json:"consumer,omitempty"`
+	Settings             *GroupSettings `json:"settings,omitempty"`
+
 	Topic     string `json:"topic,omitempty"`
 	Partition int32  `json:"partition,omitempty"`
 	Stream    string `json:"stream,omitempty"`
 	StreamID  uint64 `json:"stream_id,omitempty"`
 	Offset    int64  `json:"offset,omitempty"`
 	Metadata  []byte `json:"metadata,omitempty"`
+	Order     uint64 `json:"order,omitempty"`
 }
 
 func encodeRecord(r any) []byte {
@@ -63,6 +72,7 @@ func (c *Coordinator) forget(ids ...broker.RecordID) { _, _ = c.state.Update(nil
 // save stores a group that is stable or empty.
 func (g *group) save() {
 	r := record{Kind: kindGroup, Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol}
+	r.UsesConsumerProtocol = g.consumers != nil
 	for _, m := range g.members {
 		r.Leader, r.Members = g.leader.ID, append(r.Members, m.Member)
 	}
@@ -80,13 +90,14 @@ func (g *group) saveOffset(p Partition, o *offset) bool { return g.replace(&o.re
 func (o *offset) stored(p Partition) record {
 	return record{
 		Kind: kindOffset, Topic: p.Topic, Partition: p.Index, Stream: o.stream, StreamID: o.streamID,
-		Offset: o.next, Metadata: []byte(o.metadata),
+		Offset: o.next, Metadata: []byte(o.metadata), Order: o.order,
 	}
 }
 
 // restoreOffset reverses offset.stored.
 func (c *Coordinator) restoreOffset(r *record) (Partition, *offset) {
-	o := &offset{stream: r.Stream, streamID: r.StreamID, next: r.Offset, metadata: string(r.Metadata)}
+	o := &offset{stream: r.Stream, streamID: r.StreamID, next: r.Offset, metadata: string(r.Metadata), order: r.Order}
+	c.commits = max(c.commits, r.Order)
 	o.queue = c.findStream(r.Stream, r.StreamID)
 	return Partition{r.Topic, r.Partition}, o
 }
@@ -94,7 +105,7 @@ func (c *Coordinator) restoreOffset(r *record) (Partition, *offset) {
 // findStream returns nil if that incarnation of the stream has been deleted.
 func (c *Coordinator) findStream(name string, id uint64) *broker.Queue {
 	q, exists := c.hub.broker.Queue(c.vhost, name)
-	if !exists || !q.IsStream() || q.StreamID() != id {
+	if !exists || !q.IsStream() || q.Stream().ID() != id {
 		return nil
 	}
 	return q
@@ -115,11 +126,16 @@ func (c *Coordinator) load() error {
 		if err != nil {
 			return fmt.Errorf("read consumer group record %d: %w", id, err)
 		}
-		if r.Kind == kindGroup || r.Kind == kindOffset {
+		switch {
+		case r.Settings != nil:
+			c.forget(c.settings[r.Group].record) // if damage has lost its deletion
+			c.settings[r.Group] = storedSettings{*r.Settings, id}
+		case r.Kind == kindGroup, r.Kind == kindOffset, r.Consumer != nil:
 			c.restore(&r, id)
 		}
 	}
 	for _, g := range c.groups {
+		g.renewSessions() // with the settings, which can be later records
 		g.advance()
 	}
 	return nil
@@ -129,17 +145,31 @@ func (c *Coordinator) load() error {
 func (c *Coordinator) restore(r *record, id broker.RecordID) {
 	g := c.create(r.Group)
 	g.lastUsed, g.usedAt = r.Time, time.Time{}
+	c.byUse.MoveToBack(g.use)
 	if r.Kind == kindOffset {
 		p, o := c.restoreOffset(r)
 		o.record = id
 		g.setOffset(p, o)
 		return
 	}
-	if g.record != 0 { // damage has lost the deletion of its predecessor
-		c.forget(g.record)
-		g.drop(func(*member) bool { return true })
+	// The group's earlier records remain if it has changed its protocol, or if a crash or damage has
+	// lost their deletion.
+	g.drop(func(*member) bool { return true })
+	if r.Consumer != nil {
+		g.generation = max(g.generation, r.Generation)
+		g.useConsumerProtocol().restore(*r.Consumer, id)
+		return
 	}
-	g.record, g.state = id, Empty
+	c.forget(g.record)
+	if g.consumers != nil {
+		for _, m := range g.consumers.byID {
+			g.consumers.discard(m)
+		}
+	}
+	g.record, g.state, g.consumers = id, Empty, nil
+	if r.UsesConsumerProtocol {
+		g.useConsumerProtocol()
+	}
 	g.generation, g.protocolType, g.protocol = r.Generation, r.ProtocolType, r.Protocol
 	for _, stored := range r.Members {
 		m := g.add(stored)

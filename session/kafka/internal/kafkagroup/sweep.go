@@ -51,11 +51,12 @@ func (g *group) sweep(now int64, mono time.Time) {
 	}
 	g.changed = false
 	delete(c.changed, g)
-	switch expiry := g.lastUsed + retention.Milliseconds(); {
-	case g.state != Empty || len(g.invited) > 0:
+	limit := c.hub.limits.OffsetExpiry
+	switch expiry := g.lastUsed + limit.Milliseconds(); {
+	case !g.idle():
 	case len(g.offsets) == 0:
 		c.remove(g)
-	case now > expiry && mono.Sub(g.usedAt) > retention:
+	case now > expiry && mono.Sub(g.usedAt) > limit:
 		c.hub.log.Info("offsets of an unused consumer group expired", "group", g.id, "vhost", c.vhost)
 		c.remove(g)
 	default:

@@ -13,9 +13,6 @@ import (
 // A transaction ends with one journal record that has its markers, its offsets and its new state.
 // Unlike in Kafka, there is thus no state between open and complete, and nothing to retry.
 
-// MaxTransactionTimeout is Kafka's default for transaction.max.timeout.ms.
-const MaxTransactionTimeout = 15 * time.Minute
-
 // The states of a transactional ID, as Kafka names them. The first one is Empty.
 const (
 	Ongoing   = "Ongoing"
@@ -46,6 +43,8 @@ type transactions struct {
 	open     map[int64]*transaction // by producer ID
 	unstable map[groupPartition]int // how many open transactions have an offset for it
 	byUse    usageHeap              // the IDs that can expire, which are those without an open transaction
+	memory   int
+	evicted  uint64
 }
 
 func (all *transactions) init() {
@@ -74,13 +73,16 @@ type transaction struct {
 	place    int       // 1 + its index in transactions.byUse, or 0
 	timer    *time.Timer
 	deadline time.Time
+
+	connections      int                          // that hold it
+	newestConnection [len(orderedRequests)]uint64 // see Connection.CheckOrder
 }
 
 // transactionState is what a record stores. A change builds a new state, which takes effect only if
 // it can be stored.
 type transactionState struct {
 	producer Producer
-	previous Producer // asked for the current epoch, and may repeat that request
+	previous Producer // may not have learned of the current epoch, which no transaction has used yet
 	timeout  time.Duration
 	state    string
 	started  int64 // Unix ms
@@ -97,13 +99,13 @@ var (
 	errProducerID = &kafka.Error{Code: kafka.InvalidProducerIDMapping,
 		Text: "the producer ID does not belong to the transactional ID; initialize the producer again"}
 	errNotOpen = &kafka.Error{Code: kafka.InvalidTransactionState,
-		Text: "the producer has no open transaction, or has ended it in the other way"}
+		Text: "the producer has no open transaction, because that has timed out, has ended in the other way or never began"}
 	errNotAdded = &kafka.Error{Code: kafka.TransactionAbortable,
 		Text: "the partition or the group has not been added to an open transaction"}
 	errNotStored = &kafka.Error{Code: kafka.CoordinatorNotAvailable,
 		Text: "cannot store the transaction; check the free disk space"}
 	errTooLarge = &kafka.Error{Code: kafka.PolicyViolation,
-		Text: "groups and transactions have reached their memory limit; use fewer transactional IDs or smaller transactions"}
+		Text: "open transactions have reached their memory limit; use smaller transactions, or raise kafka.coordinator_memory"}
 )
 
 // InitProducer returns the next epoch of a transactional ID, and aborts its open transaction. A
@@ -112,9 +114,10 @@ func (c *Coordinator) InitProducer(id string, timeout time.Duration, current Pro
 	switch {
 	case !validID(id):
 		return noProducer, kafka.Errorf(kafka.InvalidRequest, "a transactional ID must be UTF-8 and not empty")
-	case timeout <= 0 || timeout > MaxTransactionTimeout:
+	case timeout <= 0 || timeout > c.hub.limits.MaxTransactionTimeout:
 		return noProducer, kafka.Errorf(kafka.InvalidTransactionTimeout,
-			"transaction.timeout.ms must be between 1 and %d", MaxTransactionTimeout.Milliseconds())
+			"transaction.timeout.ms must be between 1 and %d; lower it, or raise --kafka-transaction-max-timeout",
+			c.hub.limits.MaxTransactionTimeout.Milliseconds())
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,6 +150,8 @@ func (c *Coordinator) find(id string, p Producer) (*transaction, *kafka.Error) {
 
 func (t *transaction) check(p Producer) *kafka.Error {
 	switch {
+	case p == t.previous && p != noProducer: // the last epoch of an ID is followed by another ID
+		return errFenced
 	case p.ID != t.producer.ID:
 		return errProducerID
 	case p.Epoch != t.producer.Epoch:
@@ -163,15 +168,20 @@ func (c *Coordinator) AddToTransaction(id string, p Producer, partitions map[*br
 	if e != nil {
 		return e
 	}
+	return t.update(t.including(partitions, group))
+}
+
+// including returns the state after AddToTransaction.
+func (t *transaction) including(partitions map[*broker.Queue]Partition, group string) transactionState {
 	next := t.transactionState
 	if t.state != Ongoing {
-		next.state, next.started = Ongoing, c.hub.broker.Now()
+		next.state, next.started, next.previous = Ongoing, t.c.hub.broker.Now(), noProducer
 	}
 	next.partitions = merged(t.partitions, partitions)
 	if group != "" {
 		next.groups = merged(t.groups, map[string]bool{group: true})
 	}
-	return t.update(next)
+	return next
 }
 
 // Produce is broker.Channel.Produce for a batch of a transaction. It does not keep id.
@@ -210,13 +220,13 @@ func (c *Coordinator) EndTransaction(id string, p Producer, commit bool) *kafka.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t, e := c.find(id, p)
+	if e == errFenced && commit && p == t.previous && t.state == Committed {
+		return nil // Flink repeats an EndEpoch in this version after a restore, and would report a loss
+	}
 	if e != nil {
 		return e
 	}
-	next := transactionState{producer: t.producer, previous: t.previous, timeout: t.timeout, state: Aborted, started: t.started}
-	if commit {
-		next.state = Committed
-	}
+	next := transactionState{producer: t.producer, previous: noProducer, timeout: t.timeout, state: outcome(commit), started: t.started}
 	switch t.state {
 	case Ongoing:
 		return t.end(commit, next)
@@ -224,6 +234,37 @@ func (c *Coordinator) EndTransaction(id string, p Producer, commit bool) *kafka.
 		return nil
 	}
 	return errNotOpen
+}
+
+func outcome(commit bool) string {
+	if commit {
+		return Committed
+	}
+	return Aborted
+}
+
+// EndEpoch is EndTransaction for transaction version 2 (KIP-890). It returns the producer's next epoch,
+// so that no late request of this transaction can affect another.
+func (c *Coordinator) EndEpoch(id string, p Producer, commit bool) (Producer, *kafka.Error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t, e := c.find(id, p)
+	switch ended := e == errFenced && p == t.previous && (t.state == Committed || t.state == Aborted); {
+	case ended && t.state == outcome(commit): // a repeated request, or an abort after the timeout
+		return t.producer, nil
+	case ended:
+		return noProducer, errNotOpen
+	case e != nil:
+		return noProducer, e
+	}
+	next := transactionState{producer: p.successor(), previous: p, timeout: t.timeout, state: outcome(commit), started: t.started}
+	switch {
+	case t.state == Ongoing:
+		return next.producer, t.end(commit, next)
+	case commit:
+		return noProducer, errNotOpen
+	}
+	return next.producer, t.update(next) // the batch that would open the transaction may be on its way
 }
 
 // AbortTransaction aborts the open transaction of a producer on behalf of an operator, and fences
@@ -238,13 +279,14 @@ func (c *Coordinator) AbortTransaction(id string, p Producer) *kafka.Error {
 	case t.state != Ongoing:
 		return errNotOpen
 	}
-	return t.fence()
+	return t.fence(noProducer)
 }
 
 // fence aborts without the producer. With its epoch, it could commit the rest of its work alone.
-func (t *transaction) fence() *kafka.Error {
+// resumer, unless it is noProducer, gets the next epoch when it aborts too.
+func (t *transaction) fence(resumer Producer) *kafka.Error {
 	return t.end(false, transactionState{
-		producer: t.producer.successor(), previous: noProducer, timeout: t.timeout, state: Aborted, started: t.started,
+		producer: t.producer.successor(), previous: resumer, timeout: t.timeout, state: Aborted, started: t.started,
 	})
 }
 
@@ -265,7 +307,7 @@ func (t *transaction) timeOut() {
 	if c.closed || t.state != Ongoing || time.Now().Before(t.deadline) { // the timer was an earlier transaction's
 		return
 	}
-	if t.fence() == nil { // otherwise the vhost is gone
+	if t.fence(t.producer) == nil { // otherwise the vhost is gone
 		c.hub.log.Warn("Kafka transaction timed out and was aborted; commit sooner or raise transaction.timeout.ms",
 			"transactional_id", t.id, "vhost", c.vhost, "timeout", t.timeout)
 	}

@@ -97,7 +97,7 @@ func (s *scene) readCommitted(stream string) map[uint64]string {
 	cursor := s.stream(stream).NewKafkaCursor(func() {})
 	defer cursor.Close()
 	cursor.SetCommitted(true)
-	offset, stable, _ := s.stream(stream).StreamOffsets()
+	offset, stable, _ := s.stream(stream).Stream().Offsets()
 	for offset < stable {
 		var records broker.KafkaRecords
 		cursor.Seek(offset)
@@ -202,7 +202,7 @@ func TestUnusedTransactionalIDsExpire(t *testing.T) {
 		s.expireTransactionalIDs(now, time.Now())
 		s.equal("IDs before the expiry, and after a step of the clock", len(s.Transactions(false)), 1)
 		s.expireTransactionalIDs(later(2 * retention))
-		s.equal("IDs, records and memory", []int{len(s.Transactions(false)), len(s.state.Records()), s.memory}, "[0 0 0]")
+		s.equal("IDs, records and memory", []int{len(s.Transactions(false)), len(s.state.Records()), s.transactions.memory}, "[0 0 0]")
 	})
 }
 
@@ -226,7 +226,7 @@ func TestExpiryVisitsOnlyTheIDsThatAreDue(t *testing.T) {
 		s.equal("remaining IDs", slices.Sorted(maps.Keys(s.transactions.byID)), "[open recent renewed]")
 		s.succeed(s.EndTransaction(open.id, open.Producer, true))
 		s.expireTransactionalIDs(now+time.Minute.Milliseconds(), mono.Add(time.Minute))
-		s.equal("IDs and memory in the end", []int{len(s.transactions.byID), s.memory}, "[0 0]")
+		s.equal("IDs and memory in the end", []int{len(s.transactions.byID), s.transactions.memory}, "[0 0]")
 	})
 }
 
@@ -299,13 +299,13 @@ func (s *scene) simulate(rng *rand.Rand) map[*vfs.Mem]ledger {
 			s.equal("batch of a fenced writer", e.Code, kafka.InvalidProducerEpoch)
 			delete(open, i)
 		case step == 10:
-			_, stable, _ := s.stream(stream).StreamOffsets()
+			_, stable, _ := s.stream(stream).Stream().Offsets()
 			learn(func() { known.trimmed[stream] = max(known.trimmed[stream], stable/2) })
 			s.administer(func(c *broker.Conn) { c.TrimStream(s.stream(stream), stable/2) })
 		default:
 			s.elapse(time.Second) // segments are written and removed
 		}
-		first, stable, _ := s.stream(stream).StreamOffsets()
+		first, stable, _ := s.stream(stream).Stream().Offsets()
 		s.equal("the offsets have not decreased", first >= known.first[stream] && stable >= known.stable[stream], true)
 		learn(func() { known.first[stream], known.stable[stream] = first, stable })
 	}
@@ -317,7 +317,7 @@ func (s *scene) simulate(rng *rand.Rand) map[*vfs.Mem]ledger {
 // verify compares a restarted broker with what its clients knew at the crash.
 func (s *scene) verify(known ledger) {
 	for _, stream := range simulatedStreams {
-		first, stable, _ := s.stream(stream).StreamOffsets()
+		first, stable, _ := s.stream(stream).Stream().Offsets()
 		if first < known.first[stream] || first > known.trimmed[stream] || stable < known.stable[stream] {
 			s.Fatalf("%s starts at %d and is stable at %d, with %+v", stream, first, stable, known)
 		}
@@ -325,7 +325,7 @@ func (s *scene) verify(known ledger) {
 	s.elapse(transactionTimeout)
 	<-s.state.Settled()
 	for _, stream := range simulatedStreams {
-		first, stable, next := s.stream(stream).StreamOffsets()
+		first, stable, next := s.stream(stream).Stream().Offsets()
 		s.equal("stable offset after the timeout", stable, next)
 		want := map[uint64]string{}
 		for n, w := range known.work {

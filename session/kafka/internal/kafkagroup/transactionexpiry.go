@@ -11,8 +11,8 @@ import (
 // expiryBatch is how many IDs expire in one hold of the coordinator's lock.
 const expiryBatch = 256
 
-// expireTransactionalIDs forgets the IDs that have been unused for as long as a group's offsets are
-// kept. Both clocks must agree.
+// expireTransactionalIDs forgets the IDs that have been unused for Limits.TransactionalIDExpiry.
+// Both clocks must agree.
 func (c *Coordinator) expireTransactionalIDs(now int64, mono time.Time) {
 	for c.expireSomeTransactionalIDs(now, mono) == expiryBatch {
 	}
@@ -23,17 +23,15 @@ func (c *Coordinator) expireTransactionalIDs(now int64, mono time.Time) {
 func (c *Coordinator) expireSomeTransactionalIDs(now int64, mono time.Time) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	all := &c.transactions
+	all, limit := &c.transactions, c.hub.limits.TransactionalIDExpiry
 	var records []broker.RecordID
 	for !c.closed && len(all.byUse) > 0 && len(records) < expiryBatch {
 		t := all.byUse[0]
-		if now <= t.lastUsed+retention.Milliseconds() || mono.Sub(t.usedAt) <= retention {
+		if now <= t.lastUsed+limit.Milliseconds() || mono.Sub(t.usedAt) <= limit {
 			break
 		}
 		heap.Pop(&all.byUse)
-		delete(all.byID, t.id)
-		c.memory -= t.memory
-		records = append(records, t.record)
+		records = append(records, all.remove(t))
 	}
 	c.forget(records...)
 	return len(records)

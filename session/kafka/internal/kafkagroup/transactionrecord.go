@@ -55,7 +55,7 @@ func (s *transactionState) encode(id string) []byte {
 		Timeout: s.timeout.Milliseconds(), State: s.state, Started: s.started, Groups: slices.Collect(maps.Keys(s.groups)),
 	}
 	for q, p := range s.partitions {
-		r.Partitions = append(r.Partitions, partitionRecord{p.Topic, p.Index, q.Name(), q.StreamID()})
+		r.Partitions = append(r.Partitions, partitionRecord{p.Topic, p.Index, q.Name(), q.Stream().ID()})
 	}
 	for key, o := range s.offsets {
 		stored := o.stored(key.Partition)
@@ -82,8 +82,7 @@ func (s *transactionState) estimateMemory(id string) int {
 // update stores a state that needs no markers.
 func (t *transaction) update(next transactionState) *kafka.Error {
 	c := t.c
-	memory := next.estimateMemory(t.id)
-	if memory > t.memory && (memory > maxGroupMemory || c.memory+memory-t.memory > maxMemory) {
+	if !t.fits(next.estimateMemory(t.id)) {
 		return errTooLarge
 	}
 	next.lastUsed = c.hub.broker.Now()
@@ -112,7 +111,7 @@ func (t *transaction) end(commit bool, next transactionState) *kafka.Error {
 	}
 	var committed []groupPartition
 	for key, o := range t.offsets {
-		if !commit || o.void() {
+		if !commit || o.void() || c.superseded(key, o) {
 			continue
 		}
 		stored := o.stored(key.Partition)
@@ -149,6 +148,9 @@ func (t *transaction) apply(next transactionState, record broker.RecordID) {
 			delete(all.unstable, key)
 		}
 	}
+	if next.producer != t.producer {
+		clear(t.newestConnection[:])
+	}
 	t.transactionState, t.record, t.usedAt = next, record, time.Now()
 	all.byID[t.id] = t
 	all.byUse.update(t)
@@ -159,7 +161,7 @@ func (t *transaction) apply(next transactionState, record broker.RecordID) {
 		all.unstable[key]++
 	}
 	memory := t.estimateMemory(t.id)
-	t.c.memory += memory - t.memory
+	all.memory += memory - t.memory
 	t.memory = memory
 }
 
@@ -202,6 +204,7 @@ func (c *Coordinator) restoreContent(s *transactionState, r *transactionRecord) 
 	}
 	for i := range r.Offsets {
 		p, o := c.restoreOffset(&r.Offsets[i])
+		c.create(r.Offsets[i].Group)
 		s.offsets[groupPartition{r.Offsets[i].Group, p}] = o
 	}
 }
@@ -215,7 +218,7 @@ func (h *Hub) AbortRestored(restoredAt int64) {
 	for _, c := range h.vhosts {
 		c.mu.Lock()
 		for _, t := range slices.Collect(maps.Values(c.transactions.open)) {
-			if t.started < restoredAt && t.fence() == nil {
+			if t.started < restoredAt && t.fence(noProducer) == nil {
 				h.log.Warn("aborted a Kafka transaction that was open in the restored backup", "transactional_id", t.id, "vhost", c.vhost)
 			}
 		}
@@ -236,7 +239,7 @@ func (h *Hub) endOrphans() {
 				return
 			}
 		}
-		if !q.HasOpenTransaction(producer) { // it has just timed out
+		if !q.Stream().HasOpenTransaction(producer) { // it has just timed out
 			return
 		}
 		_, e := state.EndTransaction(&broker.TransactionEnd{Marker: kafka.Marker{Producer: producer}, Streams: []*broker.Queue{q}})

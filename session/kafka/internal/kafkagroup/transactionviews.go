@@ -31,7 +31,7 @@ type TransactionPartition struct {
 // Partitions lists the existing partitions of an open transaction in order.
 func (t *Transaction) Partitions() (list []TransactionPartition) {
 	for q, p := range t.partitions {
-		if !q.StreamRemoved() {
+		if !q.Stream().Removed() {
 			list = append(list, TransactionPartition{p, q})
 		}
 	}

@@ -19,10 +19,14 @@ type Group struct {
 	ProtocolType, Protocol string
 	Generation             int32
 	Members                []Member
+	Type                   string // ClassicType or ConsumerType
 }
 
 func (g *group) view() Group {
-	v := Group{ID: g.id, State: g.state, ProtocolType: g.protocolType, Protocol: g.protocol, Generation: g.generation}
+	v := Group{ID: g.id, State: g.state, ProtocolType: g.protocolType, Protocol: g.protocol, Generation: g.generation, Type: ClassicType}
+	if g.consumers != nil {
+		g.consumers.describe(&v)
+	}
 	for _, m := range g.members {
 		v.Members = append(v.Members, m.Member)
 	}
@@ -54,9 +58,9 @@ func (c *Coordinator) Groups() []Group {
 	return list
 }
 
-// assignments yields each member with each topic of its assignment, and nothing during a rebalance.
+// assignments yields each member with each topic of its assignment, and nothing during a classic rebalance.
 func (g *Group) assignments(yield func(*Member, *kmsg.ConsumerMemberAssignmentTopic) bool) {
-	if g.State != Stable || g.ProtocolType != consumerProtocol {
+	if g.State != Stable && g.Type != ConsumerType || g.ProtocolType != consumerProtocol {
 		return
 	}
 	for i := range g.Members {
@@ -82,7 +86,7 @@ func (g *Group) AssignedTopics() (topics []string) {
 	return topics
 }
 
-// Owners returns the member to which each partition is assigned. It is empty during a rebalance.
+// Owners returns the member to which each partition is assigned. It is empty during a classic rebalance.
 func (g *Group) Owners() map[Partition]*Member {
 	owners := map[Partition]*Member{}
 	for m, t := range g.assignments {
@@ -98,7 +102,7 @@ func (g *Group) Owners() map[Partition]*Member {
 
 // Lag returns the stream's next offset, and how many of its stored messages follow the offset.
 func (o *Offset) Lag() (end, lag uint64) {
-	first, end := o.Stream.StreamRange()
+	first, end := o.Stream.Stream().Range()
 	return end, o.LagIn(first, end)
 }
 

@@ -1,0 +1,111 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/firemq/firemq/frames/table"
+)
+
+// Series is a RabbitMQ release series. It decides the behaviour where releases conflict.
+type Series uint8
+
+// The default is RabbitMQ42.
+const (
+	RabbitMQ42 Series = iota
+	RabbitMQ43
+)
+
+var seriesNames = []string{RabbitMQ42: "4.2", RabbitMQ43: "4.3"}
+
+// ParseSeries is the inverse of Series.String.
+func ParseSeries(name string) (Series, error) {
+	i := slices.Index(seriesNames, name)
+	if i < 0 {
+		return 0, fmt.Errorf("unsupported RabbitMQ series %q; use 4.2 or 4.3", name)
+	}
+	return Series(i), nil
+}
+
+// SeriesOf returns the closest series for the version of a RabbitMQ server, such as "4.3.6".
+func SeriesOf(version string) Series {
+	var major, minor int
+	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
+	if err == nil && (major > 4 || major == 4 && minor >= 3) {
+		return RabbitMQ43
+	}
+	return RabbitMQ42
+}
+
+func (s Series) String() string { return seriesNames[s] }
+
+// Version is the RabbitMQ version that clients see.
+func (s Series) Version() string { return s.String() + ".0" }
+
+// Compatibility has the broker's settings that change the meaning of arguments and policies. All
+// decisions that depend on the series are in this file.
+type Compatibility struct {
+	Series     Series
+	Extensions bool
+}
+
+// Resolve returns the settings of a queue, given those of its arguments. definition is the Effective
+// one of its policies, which may be nil. The result for an empty definition can replace own.
+func (c Compatibility) Resolve(own *Settings, definition table.Table, user, operator *Policy) Settings {
+	s := *own
+	if len(definition) > 0 {
+		s = own.With(definition)
+	}
+	switch {
+	case s.Retry == nil:
+	case s.Type == Stream, s.Type == Classic && !c.Extensions:
+		s.Retry = nil
+	case s.Type == Classic:
+		s.Retry = own.Retry.with(Effective(user.ifExtended(), operator.ifExtended()), "")
+	case !c.Extensions:
+		s.Retry = &Retry{kind: s.Retry.kind, min: s.Retry.min, max: s.Retry.max}
+	}
+	if c.Series == RabbitMQ42 {
+		return s
+	}
+	s.ShowsFailures = true
+	if s.Type == Quorum {
+		s.Config.StrictPriorities, s.Config.FreeReturns = true, true
+		s.TimeoutSuspends = true
+	} else {
+		// Only the queue's argument sets a timeout. RabbitMQ refuses that argument.
+		s.ConsumerTimeout = max(own.ConsumerTimeout, 0)
+	}
+	return s
+}
+
+// ifExtended returns nil for a policy that keeps RabbitMQ's meaning.
+func (p *Policy) ifExtended() *Policy {
+	if p == nil || p.rabbitMQ {
+		return nil
+	}
+	return p
+}
+
+// CheckNew adds to Parse the checks that a stored queue need not pass.
+func (c Compatibility) CheckNew(t Type, args table.Table, resource string) *Invalid {
+	i := slices.IndexFunc(args, isRetryArgument)
+	if c.Series == RabbitMQ42 || i < 0 || t == Quorum || t == Classic && c.Extensions {
+		return nil
+	}
+	return invalid("invalid arg '%s' for %s of queue type %s", args[i].Name, resource, t.module())
+}
+
+// Equivalent is the function Equivalent with the arguments that only RabbitMQ 4.3 compares.
+func (c Compatibility) Equivalent(current, received table.Table, resource string) (text string, ok bool) {
+	text, ok = Equivalent(current, received, resource)
+	if c.Series == RabbitMQ42 || typeOf(current) != Quorum {
+		return text, ok
+	}
+	for _, key := range []string{disconnectedTimeout, "consumer-timeout", retryType, retryMin, retryMax} {
+		if ok {
+			text, ok = EquivalentArg("x-"+key, current, received, resource)
+		}
+	}
+	return text, ok
+}

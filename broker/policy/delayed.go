@@ -1,0 +1,40 @@
+package policy
+
+import (
+	"slices"
+
+	"github.com/firemq/firemq/frames/table"
+)
+
+// delayedRouting says when an x-delayed-message exchange routes a message. Its argument has the prefix "x-".
+const delayedRouting = "delayed-routing"
+
+const routeWhenDue = "when-due"
+
+var isDelayedRouting = among([]string{"on-publish", routeWhenDue})
+
+// RoutesWhenDue reports whether an x-delayed-message exchange holds delayed messages itself. Its
+// argument takes precedence over its policy.
+func (c Compatibility) RoutesWhenDue(args, definition table.Table) bool {
+	v, _ := args.Get("x-" + delayedRouting)
+	if !isDelayedRouting(v) {
+		v, _ = definition.Get(delayedRouting)
+	}
+	return !c.Extensions || v.Str == routeWhenDue
+}
+
+// CheckDelayedRouting validates the argument of a new exchange, and reports whether it has one.
+func CheckDelayedRouting(args table.Table, delayedType bool, resource string) (found bool, _ *Invalid) {
+	v, found := args.Get("x-" + delayedRouting)
+	if found && (!delayedType || !isDelayedRouting(v)) {
+		return true, invalid("invalid arg 'x-%s' for %s: it must be on-publish or when-due, on an x-delayed-message exchange", delayedRouting, resource)
+	}
+	return found, nil
+}
+
+// NeedsFormat10 reports whether the policy has a key that releases before that data format refuse.
+func (p *Policy) NeedsFormat10() bool {
+	return !p.rabbitMQ && slices.ContainsFunc(p.Definition, func(f table.Field) bool {
+		return isRetryKey(f) || isRetentionKey(f) || f.Name == delayedRouting || f.Name == disconnectedTimeout
+	})
+}

@@ -1,0 +1,61 @@
+// Package dataformat names the formats of a data directory, which spec/storage.md describes.
+//
+// Each constant is the first format that can store a feature. During a rolling upgrade, code must
+// compare it with vfs.ReadableFormat before every such write, because the format rises at run time.
+package dataformat
+
+import "slices"
+
+// Current is the format that a standalone broker writes.
+const Current = 10
+
+// The features of each format.
+const (
+	Catalog = 2 // the journal has a list of its segments
+
+	Streams        = 4
+	AMQP10Messages = 4
+	ProtocolState  = 4
+	Parameters     = 4
+
+	StreamRecords = 5 // the journal is the write-ahead log of streams
+	Kafka         = 5
+	Federation    = 5 // also the JMS topic exchange
+	ReplicatedCut = 5 // a cluster can shorten a file
+
+	TopicLists        = 7
+	DiscardUnroutable = 7 // an option of shovels
+
+	Cleanup       = 8 // start offsets, exact retention and compaction of streams
+	Transactions  = 8 // of Kafka
+	TopicSettings = 8 // also partitions whose streams have unusual names
+	SCRAMOnly     = 8 // users without a password hash
+
+	JournalGaps = 9 // summaries and copy segments
+
+	Retries      = 10 // also held messages, and all fields of queue.Entry and queue.State
+	RabbitMQ43   = 10 // the policy keys, exchange types and shovel options of that release
+	Kafka4       = 10 // transaction version 2, the consumer protocol and users restricted to Kafka
+	PausedQueues = 10
+)
+
+// These numbers mark the directory of a cluster node instead, whatever the format of its data.
+const (
+	LegacyClusterNode = 3 // has the WAL and the state file of cluster versions 1 and 2
+	ClusterNode       = 6
+)
+
+// byClusterVersion has the newest format that each cluster version allows.
+var byClusterVersion = [...]int{1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9, 7: Current}
+
+// MaxClusterVersion is the newest cluster version that this release supports.
+const MaxClusterVersion = len(byClusterVersion) - 1
+
+// OfCluster returns the newest format that a cluster version allows.
+func OfCluster(version int) int { return byClusterVersion[version] }
+
+// ClusterVersion returns the first cluster version that allows a format.
+func ClusterVersion(format int) int {
+	version, _ := slices.BinarySearch(byClusterVersion[:], format)
+	return version
+}

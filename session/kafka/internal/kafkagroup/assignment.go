@@ -1,0 +1,117 @@
+package kafkagroup
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Topic is one incarnation of a topic.
+type Topic struct {
+	Name string `json:"topic"`
+	ID   uint64 `json:"id"`
+}
+
+// UUID returns the ID that clients see. It changes when a topic is deleted and created again.
+func (t Topic) UUID() (id [16]byte) {
+	binary.BigEndian.PutUint64(id[:], xxhash.Sum64String(t.Name)>>1) // tools reject a leading hyphen
+	binary.BigEndian.PutUint64(id[8:], t.ID)
+	return id
+}
+
+type topicPartition struct {
+	Topic
+	index int32
+}
+
+func (p topicPartition) compare(o topicPartition) int {
+	if p.ID != o.ID || p.Name != o.Name {
+		return cmp.Or(cmp.Compare(p.ID, o.ID), cmp.Compare(p.Name, o.Name))
+	}
+	return cmp.Compare(p.index, o.index)
+}
+
+// assignment is a sorted set of partitions, which is never changed in place.
+type assignment []topicPartition
+
+func (a assignment) has(p topicPartition) bool {
+	_, found := slices.BinarySearchFunc(a, p, topicPartition.compare)
+	return found
+}
+
+func (a assignment) split(match func(topicPartition) bool) (matching, others assignment) {
+	for _, p := range a {
+		if match(p) {
+			matching = append(matching, p)
+		} else {
+			others = append(others, p)
+		}
+	}
+	return matching, others
+}
+
+// share is the part of an assignment that is in one topic.
+type share struct {
+	Topic
+	Partitions []int32 `json:"partitions"`
+}
+
+func (a assignment) byTopic() (shares []share) {
+	for i, p := range a {
+		if i == 0 || p.Topic != a[i-1].Topic {
+			shares = append(shares, share{Topic: p.Topic})
+		}
+		last := &shares[len(shares)-1]
+		last.Partitions = append(last.Partitions, p.index)
+	}
+	return shares
+}
+
+func (a assignment) MarshalJSON() ([]byte, error) { return json.Marshal(a.byTopic()) }
+
+func (a *assignment) UnmarshalJSON(encoded []byte) error {
+	var shares []share
+	err := json.Unmarshal(encoded, &shares)
+	for _, s := range shares {
+		for _, index := range s.Partitions {
+			*a = append(*a, topicPartition{s.Topic, index})
+		}
+	}
+	return err
+}
+
+// ownership is the partitions that a consumer says it reads. It is nil if the heartbeat omits them.
+type ownership map[ownedPartition]bool
+
+type ownedPartition struct {
+	topic [16]byte
+	index int32
+}
+
+func ownershipOf(r *kmsg.ConsumerGroupHeartbeatRequest) ownership {
+	if r.Topics == nil && r.MemberEpoch != joinEpoch {
+		return nil
+	}
+	owned := ownership{}
+	for _, t := range r.Topics {
+		for _, index := range t.Partitions {
+			owned[ownedPartition{t.TopicID, index}] = true
+		}
+	}
+	return owned
+}
+
+func (o ownership) has(p topicPartition) bool { return o[ownedPartition{p.UUID(), p.index}] }
+
+func (o ownership) count(a assignment) (n int) {
+	for _, p := range a {
+		if o.has(p) {
+			n++
+		}
+	}
+	return n
+}
