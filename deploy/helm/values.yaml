@@ -10,6 +10,7 @@ image:
 mode: cluster
 replicas: 3
 stopped: false # stop all pods, but keep their volumes and load balancers
+partition: 0 # an upgrade replaces only the pods from this ordinal on
 
 auth:
   # A Secret with the keys username, password and, for a cluster, cluster-secret. If it is empty,
@@ -53,6 +54,10 @@ config:
 rabbitmqConf: ""
 advancedConfig: ""
 
+# Keep the three files in one ConfigMap instead of each pod's annotations. A pod that restarts then
+# reads the new files, even if the rollout has stopped because they are invalid.
+sharedConfig: false
+
 # Definitions to import, from either a Secret or a ConfigMap.
 definitions:
   existingSecret: ""
@@ -85,6 +90,7 @@ metrics:
   podMonitor:
     enabled: false
     interval: 15s
+    existingSecret: "" # the username and password of a monitoring user, in place of metrics.enabled
     labels: {}
   prometheusRule:
     enabled: false
@@ -111,6 +117,11 @@ backup:
 restore:
   archive: "" # a file on the backup volume to restore into the first pod's volume
 
+# Runs a command on the volume of one pod, while the release is stopped.
+maintenance:
+  pod: "" # such as firemq-2
+  command: "" # "cluster recover", "cluster init", "repair" or "doctor", with any flags
+
 resources:
   requests: {cpu: 250m, memory: 512Mi}
   limits: {memory: 512Mi}
@@ -121,7 +132,7 @@ spread:
   zones: preferred
 
 startupTimeoutSeconds: 600 # for the recovery of a large backlog
-preStopTimeoutSeconds: 120 # for the other pods to form an up-to-date majority
+preStopTimeoutSeconds: 604800 # a week, for the other pods to form an up-to-date majority
 
 podSecurityContext:
   runAsNonRoot: true

@@ -22,6 +22,9 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: firemq
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: firemq-check-scale-down
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -95,6 +98,9 @@ spec:
   replicas: 3
   podManagementPolicy: Parallel # a cluster forms only when all of its pods run
   minReadySeconds: 15
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {partition: 0}
   selector:
     matchLabels:
       app.kubernetes.io/name: firemq
@@ -114,7 +120,7 @@ spec:
         runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault
-      terminationGracePeriodSeconds: 150
+      terminationGracePeriodSeconds: 604830
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -186,7 +192,7 @@ spec:
           lifecycle:
             preStop: # wait until the other nodes have an up-to-date majority
               exec:
-                command: [firemq, rabbitmq-upgrade, await_online_quorum_plus_one, --timeout, "120"]
+                command: [firemq, cluster, await-stop, --timeout, "604800s"]
           resources:
             limits:
               memory: 512Mi

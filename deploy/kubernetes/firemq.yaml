@@ -59,6 +59,9 @@ metadata:
 spec:
   serviceName: firemq
   replicas: 1
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {partition: 0}
   selector:
     matchLabels:
       app.kubernetes.io/name: firemq

@@ -255,11 +255,11 @@ groups:
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#monitor
 
       - alert: FireMQClusterMemberLagging
-        expr: firemq_cluster_member_lag_entries > 1000 and on (instance) firemq_cluster_is_leader == 1
+        expr: firemq_cluster_member_lag_bytes and firemq_cluster_member_behind == 1 and on (instance) firemq_cluster_is_leader == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.member }} is {{ $value }} log entries behind the leader"
+          summary: "Node {{ $labels.member }} is catching up, and lacks up to {{ $value | humanize1024 }}B"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/cluster.md#monitor
 
       - alert: FireMQClusterMemberThrottling

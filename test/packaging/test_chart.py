@@ -11,7 +11,7 @@ from kube.helm import CHART, REPO, Object, find, render
 
 SOURCE = REPO / "deploy/helm"
 VALUES = {"auth": {"existingSecret": "firemq"}}
-SAMPLES = {name: helm.sample(name) for name in ["everything", "tls-only", "restore"]} | {
+SAMPLES = {name: helm.sample(name) for name in ["everything", "tls-only", "restore", "recover"]} | {
     path.stem: yaml.safe_load(path.read_text())
     for path in sorted(REPO.glob("deploy/kubernetes/values/*.yaml"))
 }
@@ -106,6 +106,11 @@ def test_release_configuration(tmp_path: Path) -> None:
         ({"listeners": {"http": False}, "backup": {"enabled": True}}, "uses the HTTP API"),
         (SAMPLES["tls-only"] | {"config": {}}, "no client certificate"),
         ({"restore": {"archive": "backup.tar"}}, "set stopped to true"),
+        (SAMPLES["recover"] | {"stopped": False}, "set stopped to true"),
+        (SAMPLES["recover"] | {"maintenance": {"command": "doctor"}}, "set maintenance.pod"),
+        (SAMPLES["recover"] | {"networkPolicy": {}}, "networkPolicy.metrics"),
+        ({"metrics": {"podMonitor": {"existingSecret": "a"}}}, "needs metrics.podMonitor.enabled"),
+        ({"rabbitmqConf": "#" * 250_000}, "set sharedConfig"),
         (SAMPLES["everything"] | {"metrics": UNKNOWN_ALERT}, "unknown alerts: FireMQAbsent"),
     ],
 )

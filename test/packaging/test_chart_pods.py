@@ -1,5 +1,6 @@
 """Runs the pods that the chart and the plain manifests describe, with the minimal image."""
 
+import base64
 import json
 import re
 import socket
@@ -83,6 +84,22 @@ def test_defaults_are_safe(cluster: Cluster) -> None:
         pika.BlockingConnection(pika.ConnectionParameters(pod.address))  # as guest
     assert "read-only file system" in pod.run("firemq", "init", "/tmp/firemq.toml").stderr
     assert Path(f"/proc/{pod.pid}/status").read_text().split("Uid:")[1].split()[0] == "65532"
+
+
+def test_monitor_logs_in(cluster: Cluster) -> None:
+    objects = render(helm.sample("recover") | {"stopped": False, "maintenance": {}})
+    cluster.apply([SECRET, secret("monitor", {"username": "m", "password": PASSWORD}), *objects])
+    cluster.pod(0).exec("firemq", "ctl", "add-user", "m", PASSWORD, "--tags", "monitoring")
+    [endpoint] = find(objects, "PodMonitor")["spec"]["podMetricsEndpoints"]
+    keys = [endpoint["basicAuth"][part] for part in ["username", "password"]]
+    login = ":".join(cluster.store.data("Secret", key["name"])[key["key"]] for key in keys)
+
+    def statuses(**headers: str) -> set[int]:
+        return {pod.get(endpoint["port"], "/metrics", **headers) for pod in cluster.pods.values()}
+
+    assert statuses() == {401}
+    header = f"Basic {base64.b64encode(login.encode()).decode()}"
+    until(lambda: statuses(Authorization=header) == {200}, "every pod accepts the login")
 
 
 @pytest.mark.parametrize("name", ["firemq", "cluster"])

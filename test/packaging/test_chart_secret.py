@@ -88,4 +88,7 @@ def test_secret_is_generated_once(api: dict[str, Object], path: str, kind: str) 
     assert rendered_secret()["data"]["password"] != first["data"]["password"]
     assert "is missing" in connected("--is-upgrade").stderr
     api[SECRET] = first
-    assert rendered_secret("--is-upgrade") == first
+    for flags in [[], ["--is-upgrade"]]:
+        kinds = [item["kind"] for item in helm.parse(connected(*flags).stdout)]
+        assert "StatefulSet" in kinds
+        assert "Secret" not in kinds

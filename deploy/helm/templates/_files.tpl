@@ -16,3 +16,11 @@ rabbitmq.conf: {{ toJson . }}
 advanced.config: {{ toJson . }}
 {{- end }}
 {{- end }}
+
+{{/* Is not empty while a pod reads its files from the ConfigMap, or could be created to do so. */}}
+{{- define "firemq.sharedConfigInUse" -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "firemq.name" .) -}}
+{{- $shared := not (dig "spec" "template" "metadata" "annotations" "config/firemq.toml" "" $set) -}}
+{{- $rolling := ne (dig "status" "currentRevision" "" $set) (dig "status" "updateRevision" "" $set) -}}
+{{- if or $shared $rolling }}true{{ end -}}
+{{- end }}

@@ -27,6 +27,9 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "firemq.selector" . | nindent 14 }}
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: {{ include "firemq.name" . }}-check-scale-down
     {{- end }}
     {{- with .Values.external.listeners }}
     {{- /* The load balancer applies external.sourceRanges, and may replace the client's address. */}}

@@ -12,6 +12,11 @@ spec:
   podMetricsEndpoints:
     - port: metrics
       interval: {{ .Values.metrics.podMonitor.interval }}
+      {{- with .Values.metrics.podMonitor.existingSecret }}
+      basicAuth:
+        username: {name: {{ quote . }}, key: username}
+        password: {name: {{ quote . }}, key: password}
+      {{- end }}
       relabelings:
         # A pod's address changes at every restart, which would reset its alerts.
         - sourceLabels: [__meta_kubernetes_pod_name]

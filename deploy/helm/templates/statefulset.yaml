@@ -1,5 +1,6 @@
 {{- $cluster := eq .Values.mode "cluster" }}
 {{- $definitions := or .Values.definitions.existingSecret .Values.definitions.existingConfigMap }}
+{{- $files := include "firemq.files" . | fromYaml }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,6 +16,9 @@ spec:
   {{- if $cluster }}
   minReadySeconds: 15
   {{- end }}
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {partition: {{ int .Values.partition }}}
   selector:
     matchLabels:
       {{- include "firemq.selector" . | nindent 6 }}
@@ -23,7 +27,14 @@ spec:
       labels:
         {{- merge (include "firemq.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
+        {{- if .Values.sharedConfig }}
         checksum/config: {{ include "firemq.files" . | sha256sum | quote }}
+        {{- else }}
+        {{- /* The files are part of the revision, so a pod keeps them until the rollout replaces it. */}}
+        {{- range $file, $text := $files }}
+        config/{{ $file }}: {{ toJson $text }}
+        {{- end }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -80,7 +91,7 @@ spec:
           lifecycle:
             preStop: # wait until the other nodes have an up-to-date majority
               exec:
-                command: [firemq, rabbitmq-upgrade, await_online_quorum_plus_one, --timeout, "{{ .Values.preStopTimeoutSeconds }}"]
+                command: [firemq, cluster, await-stop, --timeout, "{{ int .Values.preStopTimeoutSeconds }}s"]
           {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
@@ -101,7 +112,15 @@ spec:
             {{- end }}
       volumes:
         - name: config
+          {{- if .Values.sharedConfig }}
           configMap: {name: {{ include "firemq.name" . }}-config}
+          {{- else }}
+          downwardAPI:
+            items:
+              {{- range $file, $_ := $files }}
+              - {path: {{ $file }}, fieldRef: {fieldPath: "metadata.annotations['config/{{ $file }}']"}}
+              {{- end }}
+          {{- end }}
         {{- if $cluster }}
         - name: cluster-secret
           secret:

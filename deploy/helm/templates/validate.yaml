@@ -44,13 +44,16 @@
 {{- fail "external.annotations and external.sourceRanges apply only to external listeners: set external.listeners" }}
 {{- end }}
 
-{{- if and $v.metrics.podMonitor.enabled (not $v.metrics.enabled) }}
-{{- fail "metrics.podMonitor needs metrics.enabled" }}
+{{- if and $v.metrics.podMonitor.enabled (not (or $v.metrics.enabled $v.metrics.podMonitor.existingSecret)) }}
+{{- fail "metrics.podMonitor needs metrics.enabled, or a login in metrics.podMonitor.existingSecret" }}
+{{- end }}
+{{- if and $v.metrics.podMonitor.existingSecret (or $v.metrics.enabled (not $v.metrics.podMonitor.enabled)) }}
+{{- fail "metrics.podMonitor.existingSecret needs metrics.podMonitor.enabled, and metrics.enabled set to false so that the port requires a login" }}
 {{- end }}
 {{- if and $v.metrics.prometheusRule.enabled (not $v.metrics.podMonitor.enabled) }}
 {{- fail "the alert rules select the PodMonitor's job: set metrics.podMonitor.enabled" }}
 {{- end }}
-{{- if and $v.metrics.enabled $v.networkPolicy.enabled (not $v.networkPolicy.metrics) }}
+{{- if and (or $v.metrics.enabled $v.metrics.podMonitor.enabled) $v.networkPolicy.enabled (not $v.networkPolicy.metrics) }}
 {{- fail "the network policy would block every scrape: name Prometheus in networkPolicy.metrics" }}
 {{- end }}
 {{- if and (or $v.networkPolicy.clients $v.networkPolicy.metrics) (not $v.networkPolicy.enabled) }}
@@ -70,6 +73,9 @@
 {{- end }}
 {{- if and $v.restore.archive (not $v.stopped) }}
 {{- fail "a restore needs stopped brokers: set stopped to true, or clear restore.archive" }}
+{{- end }}
+{{- if and (not $v.sharedConfig) (gt (len (include "firemq.files" .)) 200000) }}
+{{- fail "the configuration is too large for a pod's annotations: set sharedConfig to true" }}
 {{- end }}
 
 {{- $memory := dig "limits" "memory" "" $v.config | toString }}
@@ -97,7 +103,7 @@
 {{- end }}
 {{- end }}
 {{- if regexMatch "(pass|password|secret)$" $key }}
-{{- fail (printf "config.%s would be stored in a ConfigMap: pass it from a Secret in extraEnv" $name) }}
+{{- fail (printf "config.%s would be stored outside of a Secret: pass it from a Secret in extraEnv" $name) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -119,11 +125,11 @@
 {{- end }}
 
 {{- with regexFind "(?m)^[ \\t]*[\\w.]*(pass|password|secret)[ \\t]*=[ \\t]*[^$\\s]" $v.rabbitmqConf }}
-{{- fail (printf "%s in rabbitmqConf would be stored in a ConfigMap: write $(NAME), and pass NAME from a Secret in extraEnv" (regexFind "[\\w.]+" .)) }}
+{{- fail (printf "%s in rabbitmqConf would be stored outside of a Secret: write $(NAME), and pass NAME from a Secret in extraEnv" (regexFind "[\\w.]+" .)) }}
 {{- end }}
 {{- with regexFind "\\{\\s*\\w*(pass|password|secret)\\s*," $v.advancedConfig }}
-{{- fail (printf "%s in advancedConfig would be stored in a ConfigMap: pass the setting from a Secret in extraEnv" (regexFind "\\w+" .)) }}
+{{- fail (printf "%s in advancedConfig would be stored outside of a Secret: pass the setting from a Secret in extraEnv" (regexFind "\\w+" .)) }}
 {{- end }}
 {{- with regexFind "\\{\\s*(other_bind|dn_lookup_bind)\\s*,\\s*\\{" $v.advancedConfig }}
-{{- fail (printf "%s in advancedConfig has a password, which would be stored in a ConfigMap: pass the setting from a Secret in extraEnv" (regexFind "\\w+" .)) }}
+{{- fail (printf "%s in advancedConfig has a password, which would be stored outside of a Secret: pass the setting from a Secret in extraEnv" (regexFind "\\w+" .)) }}
 {{- end }}

@@ -4,3 +4,4 @@ auth: {existingSecret: firemq, loopbackUsers: []}
 mode: standalone
 replicas: 1
 service: {single: true}
+sharedConfig: true # a ConfigMap is easier to edit by hand

@@ -73,6 +73,7 @@ class Cluster:
         spec = self.stateful_set["spec"]
         template = copy.deepcopy(spec["template"])
         template["metadata"]["name"] = name
+        template["spec"]["subdomain"] = spec["serviceName"]
         for claim in spec["volumeClaimTemplates"]:
             volume = claim["metadata"]["name"]
             self.store.create_claim(f"{volume}-{name}")
@@ -80,14 +81,14 @@ class Cluster:
             template["spec"].setdefault("volumes", []).append(source)
         return template
 
-    def create(self, template: Object) -> Pod:
+    def create(self, template: Object, image: Image | None = None) -> Pod:
         name = template["metadata"]["name"]
         serial = next(self.serial)
         # A restarted pod keeps its address, because Go caches /etc/hosts for five seconds.
         sandbox = Sandbox(name, self.numbers.setdefault(name, serial))
         directory = self.directory / f"{serial:02}-{name}"
         directory.mkdir()
-        self.pods[name] = Pod(template, self.image, self.store, sandbox, directory)
+        self.pods[name] = Pod(template, image or self.image, self.store, sandbox, directory)
         self.publish_names()
         return self.pods[name]
 
@@ -101,7 +102,7 @@ class Cluster:
                 if not spec["selector"].items() <= pod.metadata["labels"].items():
                     continue
                 hosts = [name]
-                if spec.get("clusterIP") and name == self.stateful_set["spec"]["serviceName"]:
+                if spec.get("clusterIP") == "None" and name == pod.spec.get("subdomain"):
                     hosts.append(f"{pod.name}.{name}")
                 lines.append(" ".join([pod.address, *(h + s for h in hosts for s in suffixes)]))
         # Pods have this file mounted, so it is overwritten in place and is never empty.

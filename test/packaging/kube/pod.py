@@ -117,14 +117,14 @@ class Pod:
             script.append(f"mount -o remount,bind,ro {root}")
         return script
 
-    def run(self, *command: str) -> subprocess.CompletedProcess[str]:
+    def run(self, *command: str, timeout: int | None = TIMEOUT) -> subprocess.CompletedProcess[str]:
         join = ["nsenter", "--target", self.pid, "--mount", "--net", "--uts", "--pid"]
         return subprocess.run(
             [*join, *self.enter, *command],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=TIMEOUT,
+            timeout=timeout,
             check=False,
         )
 
@@ -136,17 +136,23 @@ class Pod:
     def port(self, name: str) -> int:
         return {port["name"]: port["containerPort"] for port in self.container["ports"]}[name]
 
-    def get(self, port: str, path: str) -> int:
-        """Returns the status of an HTTP request without credentials."""
+    def get(self, port: str, path: str, **headers: str) -> int:
+        """Returns the status of an HTTP request."""
         connection = http.client.HTTPConnection(self.address, self.port(port), timeout=TIMEOUT)
         try:
-            connection.request("GET", path)
+            connection.request("GET", path, headers=headers)
             return connection.getresponse().status
         finally:
             connection.close()
 
     def probe(self, kind: str) -> bool:
-        assert self.process.poll() is None, f"{self.name} exited with {self.process.returncode}"
+        assert self.running(), f"{self.name} exited with {self.process.returncode}"
+        return self.passes(kind)
+
+    def running(self) -> bool:
+        return self.process.poll() is None
+
+    def passes(self, kind: str) -> bool:
         try:
             match self.container[f"{kind}Probe"]:
                 case {"exec": {"command": command}}:

@@ -14,22 +14,25 @@ PASSWORD = "password-of-the-test"
 QUEUE = "orders"
 
 
-def connect(address: str, **options: object) -> pika.BlockingConnection:
-    credentials = pika.PlainCredentials(USER, PASSWORD)
+def connect(
+    address: str, user: str = USER, password: str = PASSWORD, **options: object
+) -> pika.BlockingConnection:
+    credentials = pika.PlainCredentials(user, password)
     parameters = pika.ConnectionParameters(address, credentials=credentials, heartbeat=0, **options)
     return pika.BlockingConnection(parameters)
 
 
 class Publisher:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, user: str = USER) -> None:
         self.cluster = cluster
+        self.user = user
         self.confirmed: set[int] = set()
         self.numbers = itertools.count()
         self.stopping = threading.Event()
         self.thread = threading.Thread(target=self.run, daemon=True)
 
     def __enter__(self) -> "Publisher":
-        with connect(self.cluster.pod(0).address) as connection:
+        with connect(self.cluster.pod(0).address, self.user) as connection:
             # Declared only once, so that the loss of the queue stops all confirms.
             arguments = {"x-queue-type": "quorum"}
             connection.channel().queue_declare(QUEUE, durable=True, arguments=arguments)
@@ -53,7 +56,7 @@ class Publisher:
 
     def publish(self, address: str) -> None:
         persistent = pika.BasicProperties(delivery_mode=2)
-        with connect(address) as connection:
+        with connect(address, self.user) as connection:
             channel = connection.channel()
             channel.confirm_delivery()
             while not self.stopping.wait(0.002):  # leaves CPU time to the brokers
@@ -68,7 +71,7 @@ class Publisher:
     def assert_none_lost(self) -> None:
         """Consumes the queue through the first pod. The publisher must have stopped."""
         received = set()
-        with connect(self.cluster.pod(0).address) as connection:
+        with connect(self.cluster.pod(0).address, self.user) as connection:
             channel = connection.channel()
             count = channel.queue_declare(QUEUE, passive=True).method.message_count
             deliveries = channel.consume(QUEUE, inactivity_timeout=TIMEOUT)
@@ -82,7 +85,7 @@ def await_voters(cluster: Cluster) -> None:
     """Waits until every pod sees all pods, and no other node, as reachable voters."""
 
     def agree() -> bool:
-        for pod in cluster.pods.values():
+        for pod in list(cluster.pods.values()):
             status = pod.run("firemq", "cluster", "status", "--json")
             if status.returncode != 0:
                 return False

@@ -1,5 +1,6 @@
 """The applied objects, and the files and variables that pods get from them."""
 
+import base64
 import os
 import re
 from pathlib import Path
@@ -21,8 +22,8 @@ def expand(text: str, variables: dict[str, str]) -> str:
 
 def field(metadata: Object, reference: Object) -> str:
     path = reference["fieldPath"]
-    if label := re.fullmatch(r"metadata\.labels\['(.+)'\]", path):
-        return metadata["labels"].get(label[1], "")
+    if entry := re.fullmatch(r"metadata\.(labels|annotations)\['(.+)'\]", path):
+        return metadata[entry[1]].get(entry[2], "")
     return {"metadata.name": metadata["name"], "metadata.namespace": NAMESPACE}[path]
 
 
@@ -46,7 +47,10 @@ class Store:
         return [item for item in self.objects.values() if item["kind"] == kind]
 
     def data(self, kind: str, name: str) -> dict[str, str]:
-        return self.objects[kind, name]["stringData" if kind == "Secret" else "data"]
+        item = self.objects[kind, name]
+        if kind == "Secret" and "data" in item:
+            return {key: base64.b64decode(value).decode() for key, value in item["data"].items()}
+        return item.get("stringData" if kind == "Secret" else "data", {})
 
     def environment(self, container: Object, metadata: Object) -> dict[str, str]:
         variables: dict[str, str] = {}
