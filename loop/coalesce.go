@@ -14,9 +14,13 @@ import (
 // is only slightly slower. Its reads then release the waiting deliveries, so the output that a read
 // causes counts too.
 //
+// Coalescing adds latency, so only a busy loop starts a trial. The number of the loop's reads decides
+// that, because its busy time in a short sample would include every preemption.
+//
 // Times are in intervals.
 const (
 	minReads     = 2  // per interval, for a trial
+	minLoopReads = 8  // the same for all connections of the loop together
 	maxGap       = 2  // of a silence, in the time that rates are based on
 	sampleTime   = 16 // before a trial
 	probeReads   = 3  // after which reads must have grown
@@ -40,14 +44,16 @@ const (
 type readPattern struct {
 	last time.Duration // of the previous read; in the future during a backoff
 	readSample
-	backoff int32
-	trial   *trial // nil while the connection is read at once
+	backoff   int32
+	loopReads uint32 // the loop's count at the previous read
+	trial     *trial // nil while the connection is read at once
 }
 
 type readSample struct {
 	active       time.Duration // without the long silences, which make the rate of bursts meaningless
 	reads, bytes uint32
 	released     uint32 // bytes of output that were staged during the reads
+	allReads     uint32 // of the loop, in the active time
 }
 
 func (s readSample) rate() float64 { return float64(s.bytes) / float64(s.active) }
@@ -63,9 +69,21 @@ type trial struct {
 	reviews int // passed
 }
 
+// weight returns the number of reads that n bytes would have taken without coalescing. A loop must
+// not count as idle because its connections are coalesced.
+func (p *readPattern) weight(n int) uint32 {
+	if p.trial == nil {
+		return 1
+	}
+	return uint32(max(1, math.Round(float64(n)/p.trial.before.size())))
+}
+
 // observe records a read of n bytes with its output, and reports whether the next one should be
-// coalesced.
-func (p *readPattern) observe(n int, released uint32, now, interval time.Duration) bool {
+// coalesced. loopReads is the total weight of the loop's reads, and can wrap.
+func (p *readPattern) observe(n int, released, loopReads uint32, now, interval time.Duration) bool {
+	// The limit covers a silence, and a move from a loop with another count.
+	sincePrevious := min(loopReads-p.loopReads, maxGap*minLoopReads)
+	p.loopReads = loopReads
 	if now < p.last {
 		return false
 	}
@@ -76,6 +94,7 @@ func (p *readPattern) observe(n int, released uint32, now, interval time.Duratio
 	p.active += min(now-p.last, longest)
 	p.last = now
 	p.reads++
+	p.allReads += sincePrevious
 	p.bytes += uint32(n)
 	p.released += min(released, math.MaxUint32-p.released)
 	if p.trial == nil {
@@ -91,7 +110,7 @@ func (p *readPattern) considerTrial(interval time.Duration) {
 		return
 	}
 	intervals := float64(p.active) / float64(interval)
-	frequent := float64(p.reads) >= minReads*intervals
+	frequent := float64(p.reads) >= minReads*intervals && float64(p.allReads) >= minLoopReads*intervals
 	if frequent && float64(p.bytes) < coalescedBytes*intervals && !p.releasesMuch(p.size()) {
 		p.trial = &trial{before: p.readSample}
 	}

@@ -22,6 +22,7 @@ type coalescer struct {
 	err      error         // of open
 	conns    []*gnetTCP
 	buffer   []byte
+	reads    uint32 // the total weight, over all connections of the loop
 }
 
 // start adds the timer to the loop. gnet accepts only sockets, so it gets one, and open replaces it.
@@ -59,7 +60,8 @@ func (z *coalescer) observe(t *gnetTCP, n int, released uint32, now time.Duratio
 	if z.interval == 0 || n == 0 {
 		return
 	}
-	if t.pattern.observe(n, released, now, z.interval) {
+	z.reads += t.pattern.weight(n)
+	if t.pattern.observe(n, released, z.reads, now, z.interval) {
 		z.add(t)
 	} else {
 		z.remove(t)

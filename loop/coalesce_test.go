@@ -14,6 +14,7 @@ type modelClient struct {
 	gap      time.Duration // between two writes
 	window   int           // writes after which it waits; 0: it never does
 	response time.Duration // from the read of the window's last write to the next write
+	others   int           // reads of other connections of the loop, for each of its own
 }
 
 // simulate returns the messages and the reads of ten seconds. It models the coalescer's timer.
@@ -35,7 +36,7 @@ func (c modelClient) simulate(interval time.Duration, random *rand.Rand) (messag
 				break
 			}
 		}
-		coalesced = interval > 0 && p.observe(100*n, 0, read, interval)
+		coalesced = interval > 0 && p.observe(100*n, 0, uint32(reads*(1+c.others)), read, interval)
 	}
 	return messages, reads
 }
@@ -44,13 +45,29 @@ func TestCoalescingSavesReadsOfPipeliningClients(t *testing.T) {
 	const µs = time.Microsecond
 	for name, c := range map[string]modelClient{
 		"steady":     {gap: 10 * µs},
-		"paced":      {gap: 200 * µs},
-		"long burst": {gap: 50 * µs, window: 400, response: 20 * time.Millisecond},
+		"paced":      {gap: 200 * µs, others: 4},
+		"long burst": {gap: 50 * µs, window: 400, response: 20 * time.Millisecond, others: 1},
 	} {
 		messages, reads := c.simulate(interval, rand.New(rand.NewPCG(1, 1)))
 		if reads > messages/2 {
 			t.Errorf("%s: %d reads for %d messages", name, reads, messages)
 		}
+	}
+}
+
+func TestLightlyLoadedLoopReadsAtOnce(t *testing.T) {
+	c := modelClient{gap: time.Second / 6000, others: 1} // the other reads are the consumer's acks
+	if messages, reads := c.simulate(interval, rand.New(rand.NewPCG(1, 1))); reads != messages {
+		t.Errorf("%d reads for %d messages", reads, messages)
+	}
+}
+
+func TestCoalescedReadWeighsAsItsWrites(t *testing.T) {
+	var plain readPattern
+	coalesced := readPattern{trial: &trial{before: readSample{reads: 10, bytes: 1000}}}
+	got := [...]uint32{plain.weight(700), coalesced.weight(700), coalesced.weight(1)}
+	if got != [...]uint32{1, 7, 1} {
+		t.Errorf("weights: %v", got)
 	}
 }
 
@@ -61,6 +78,7 @@ func TestCoalescingSlowsNoClient(t *testing.T) {
 			gap:      time.Duration(5+random.IntN(100)) * time.Microsecond,
 			window:   []int{1, 2, 3, 10, 50, 200}[random.IntN(6)],
 			response: 30 * time.Microsecond << random.IntN(8),
+			others:   minLoopReads,
 		}
 		without, _ := c.simulate(0, random)
 		with, _ := c.simulate(interval, random)
@@ -98,7 +116,7 @@ func (c modelConsumer) simulate() (backlog, reads int) {
 			acked += acks * c.ackEvery
 			released := min(published, acked+c.prefetch) - delivered
 			delivered += released
-			coalesced = p.observe(acks*ackSize, uint32(100*released), time.Hour+elapsed, interval)
+			coalesced = p.observe(acks*ackSize, uint32(100*released), uint32(reads*minLoopReads), time.Hour+elapsed, interval)
 			reads++
 		}
 		lengths = append(lengths, published-delivered)
