@@ -39,8 +39,11 @@ type Source interface {
 type Reader struct {
 	source    Source
 	steps     chan struct{} // a semaphore, whose waiters are served in order
+	express   chan struct{} // one more turn, only for single messages
 	quit      chan struct{}
 	heldBytes atomic.Int64
+	queued    atomic.Int32 // calls of inTurn that wait
+	sharing   sharing
 
 	mu      sync.Mutex // taken after Window.mu
 	idle    sync.Cond  // fetches has become 0
@@ -51,10 +54,11 @@ type Reader struct {
 // New returns a reader, which has goroutines only while it fetches.
 func New(source Source) *Reader {
 	r := &Reader{
-		source: source,
-		steps:  make(chan struct{}, maxSteps),
-		quit:   make(chan struct{}),
-		active: map[*Window]struct{}{},
+		source:  source,
+		steps:   make(chan struct{}, maxSteps),
+		express: make(chan struct{}, 1),
+		quit:    make(chan struct{}),
+		active:  map[*Window]struct{}{},
 	}
 	r.idle.L = &r.mu
 	return r
@@ -115,14 +119,29 @@ func (r *Reader) forget(w *Window) {
 	delete(r.active, w)
 }
 
+// crowded reports whether a window waits for its turn.
+func (r *Reader) crowded() bool { return r.queued.Load() > 0 }
+
 // inTurn calls read when fewer than maxSteps other calls are running. It returns the result, or
-// false if the reader closes first.
-func (r *Reader) inTurn(read func() bool) bool {
+// false if the reader closes first. A single message need not wait behind every queue that catches
+// up, because a scrape reads the heads of all queues one after the other.
+func (r *Reader) inTurn(single bool, read func() bool) bool {
+	var express, turn chan struct{}
+	if single {
+		express = r.express
+	}
+	r.queued.Add(1)
 	select {
 	case r.steps <- struct{}{}:
-		defer func() { <-r.steps }()
-		return read()
+		turn = r.steps
+	case express <- struct{}{}:
+		turn = express
 	case <-r.quit:
+	}
+	r.queued.Add(-1)
+	if turn == nil {
 		return false
 	}
+	defer func() { <-turn }()
+	return read()
 }

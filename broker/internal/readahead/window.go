@@ -2,7 +2,6 @@ package readahead
 
 import (
 	"iter"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,6 +45,7 @@ type Window struct {
 	// heldBelow is above the position of every result. Take needs no lock for later messages, even
 	// while the result of one that has been delivered from the page cache waits for the sweep.
 	heldBelow atomic.Uint64
+	region    uint64 // for sharing.visit; owned by the fetch
 
 	mu       sync.Mutex
 	results  map[uint64]result
@@ -113,31 +113,45 @@ func collect(upcoming iter.Seq[Ref], except uint64, bytes int64) (refs []Ref) {
 
 func (w *Window) fetch(first uint64, refs []Ref) {
 	r := w.r
-	p := planner{source: r.source}
-	var next step
-	ok := r.inTurn(func() bool {
+	p := planner{window: w}
+	ok := r.inTurn(len(refs) == 0, func() bool {
 		m, err := r.source.Load(first)
 		if err == nil {
 			// The other messages probably have similar properties.
 			p.overhead = uint64(len(m.Bytes())-len(m.Body())) + messageOverhead
-			next = p.begin(refs)
 		}
 		w.hold(first, result{msg: m, err: err})
-		return err == nil
+		return err == nil && w.readSteps(p, &refs)
 	})
 	for ok && len(refs) > 0 {
 		w.notify(false)
-		if w.wantsOther(refs) {
-			break
-		}
-		current := next
-		refs = refs[len(current.refs):]
-		ok = r.inTurn(func() bool {
-			next = p.begin(refs) // the disk works on it while the current messages are delivered
-			return w.complete(current)
+		ok = r.inTurn(false, func() bool {
+			refs = w.stillWanted(refs)
+			return w.readSteps(p, &refs)
 		})
 	}
 	w.notify(true)
+}
+
+// readSteps reads and removes the first refs, and reports whether the fetch may continue. It ends
+// its turn when another window waits for one. It leaves no request behind, because the requests of
+// hundreds of waiting windows would all be ahead of the next commit.
+func (w *Window) readSteps(p planner, refs *[]Ref) bool {
+	wanted := true
+	for current := p.begin(*refs); len(current.refs) > 0; {
+		w.notify(false)
+		wanted = len(w.stillWanted(*refs)) > 0
+		*refs = (*refs)[len(current.refs):]
+		var next step
+		if wanted && !w.r.crowded() {
+			next = p.begin(*refs) // the disk works on it while the current messages are delivered
+		}
+		if !w.complete(current) {
+			return false
+		}
+		current = next
+	}
+	return wanted
 }
 
 // complete reads the messages of a step, and reports whether the fetch may continue. An error is not
@@ -164,11 +178,15 @@ func (w *Window) complete(s step) bool {
 	return true
 }
 
-// wantsOther reports whether a waiter needs a message that the rest of the fetch does not have.
-func (w *Window) wantsOther(rest []Ref) bool {
+// stillWanted drops the refs before the message that a waiter needs, which were delivered from the
+// page cache meanwhile. It drops all if that message is not among them.
+func (w *Window) stillWanted(refs []Ref) []Ref {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.waiters) > 0 && !slices.ContainsFunc(rest, func(r Ref) bool { return r.Pos == w.wanted })
+	for len(w.waiters) > 0 && len(refs) > 0 && refs[0].Pos != w.wanted {
+		refs = refs[1:]
+	}
+	return refs
 }
 
 func (w *Window) notify(finished bool) {
