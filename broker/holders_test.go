@@ -102,3 +102,24 @@ func TestHeldOfSeveralQueues(t *testing.T) {
 		t.Errorf("%d locked together", m)
 	}
 }
+
+func TestLongBacklogEndsALockedGroup(t *testing.T) {
+	c := connect(t, memoryBroker(t, Options{}))
+	var queues []*Queue
+	for i, length := range []int{5000, 5000, 1, 1} {
+		name := fmt.Sprint("q", i)
+		c.declare(QueueDeclare{Name: name})
+		for range length {
+			c.publish("", name, "x")
+		}
+		q, e := c.queue(name)
+		c.ok(e)
+		queues = append(queues, q)
+	}
+	c.end()
+	for all, want := range map[bool][]int{false: {1, 1, 2}, true: {4}} {
+		var sizes []int
+		inLockedGroups(queues, all, func(_ int, group []*Queue) { sizes = append(sizes, len(group)) })
+		eq(t, "groups", sizes, want)
+	}
+}

@@ -144,16 +144,34 @@ func (q *Queue) captureKeys(state *store.QueueState) bool {
 // inLockedGroups calls f for consecutive groups of queues while they are locked. first is the
 // group's index in queues. With all, there is only one group.
 func inLockedGroups(queues []*Queue, all bool, f func(first int, group []*Queue)) {
+	maxReady := readyPerGroup(queues)
 	for first, end := 0, 0; end < len(queues); first = end {
-		for unacked := 0; end < len(queues) && (all || end-first < together && unacked < togetherHeld); end++ {
+		var unacked, ready int
+		for end < len(queues) && (all || end-first < together && unacked < togetherHeld && ready < maxReady) {
 			queues[end].mu.Lock()
 			unacked += queues[end].sm.Unacked()
+			ready += queues[end].sm.Len()
+			end++
 		}
 		f(first, queues[first:end])
 		for _, q := range queues[first:end] {
 			q.mu.Unlock()
 		}
 	}
+}
+
+// readyPerGroup returns the backlog at which a group ends, so that a queue is not locked while the
+// backlogs of many others are visited. Each group may have to search all unacked messages, so it gets
+// at least as many ready ones.
+func readyPerGroup(queues []*Queue) int {
+	const minReady = 4096
+	unacked := 0
+	for _, q := range queues {
+		q.mu.Lock()
+		unacked += q.sm.Unacked()
+		q.mu.Unlock()
+	}
+	return max(minReady, unacked)
 }
 
 // An unacked message is in the ring of the channel that it was delivered to, not in its queue.
