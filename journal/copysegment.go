@@ -71,12 +71,14 @@ func (j *Journal) BeginCopy(newest uint64) (*CopyWriter, error) {
 func (j *Journal) skipNumbers() (SegmentRange, Position, error) {
 	j.keeping.Lock()
 	defer j.keeping.Unlock()
-	j.files.Lock() // also keeps the writer from opening another segment
+	j.opening.Lock()
+	defer j.opening.Unlock()
+	j.files.Lock()
 	defer j.files.Unlock()
 	j.mu.Lock()
 	next := j.next
 	j.mu.Unlock()
-	if next != nil && next.exists {
+	if next != nil && next.exists.Load() {
 		if err := j.uninstall(next); err != nil {
 			return SegmentRange{}, 0, err
 		}
@@ -97,13 +99,13 @@ func (j *Journal) skipNumbers() (SegmentRange, Position, error) {
 func (j *Journal) uninstall(s *segment) error {
 	if j.hasSpare.Load() || s.grows {
 		err := j.o.FS.Remove(s.name) // the next install syncs the directory
-		s.exists = err != nil
+		s.exists.Store(err != nil)
 		return err
 	}
 	if err := j.o.FS.Rename(s.name, j.path(spareName)); err != nil {
 		return err
 	}
-	s.exists = false
+	s.exists.Store(false)
 	// The old name must be gone for good before the file gets another header.
 	if err := j.o.FS.SyncDir(j.o.Dir); err != nil {
 		return errors.Join(err, j.o.FS.Remove(j.path(spareName)))
@@ -126,7 +128,8 @@ func (j *Journal) insertCopy(number uint64) *segment {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	s := j.newSegment(number, j.End())
-	s.sealed, s.incomplete, s.exists, s.grows = true, true, true, true
+	s.sealed, s.incomplete, s.grows = true, true, true
+	s.exists.Store(true)
 	s.short.Store(true)
 	s.live.Store(1) // until Close
 	j.log.Store(j.log.Load().add(s, 1))

@@ -204,6 +204,7 @@ type Journal struct {
 	hasReserve atomic.Bool
 
 	keeping  sync.Mutex                     // held by the keeper while it works; taken before all other locks
+	opening  sync.Mutex                     // keeps the writer from opening a segment whose file is taken back; before files
 	lastFill struct{ bytes, commits int64 } // safe and commits at that time; guarded by keeping
 	skipped  SegmentRange                   // unused numbers for copy segments; owned by the caller of BeginCopy
 

@@ -95,12 +95,12 @@ func (j *Journal) free(s *segment) error {
 	j.mu.Unlock()
 	j.files.Lock()
 	defer j.files.Unlock()
-	if next != nil && !next.exists && j.hasSpare.Load() {
+	if next != nil && !next.exists.Load() && j.hasSpare.Load() {
 		// Use the spare first, so that s can replace it. Otherwise s is deleted, and the following
 		// segment has to be zero-filled. prepare retries and reports a failure.
 		_ = j.install(next)
 	}
-	spare = spare || next != nil && !next.exists // reuse costs less than filling a new file
+	spare = spare || next != nil && !next.exists.Load() // reuse costs less than filling a new file
 	var err error
 	whole := j.replica == nil && j.reusable(s) && s.end <= s.segSize && (!s.grows || nearlyFull(s.end, s.segSize))
 	switch {
@@ -156,7 +156,7 @@ func (j *Journal) prepare() error {
 // succeed gives next its file.
 func (j *Journal) succeed(cur, next *segment) error {
 	j.files.Lock()
-	exists := next.exists
+	exists := next.exists.Load()
 	j.files.Unlock()
 	if !exists && !j.o.NoSync { // without syncs a file may as well grow
 		if err := j.fill(spareName, &j.hasSpare); err != nil {
@@ -165,12 +165,12 @@ func (j *Journal) succeed(cur, next *segment) error {
 	}
 	j.files.Lock()
 	defer j.files.Unlock()
-	if !next.exists && j.hasSpare.Load() {
+	if !next.exists.Load() && j.hasSpare.Load() {
 		if err := j.install(next); err != nil {
 			return err
 		}
 	}
-	if cur.grows && next.exists && !next.grows {
+	if cur.grows && next.exists.Load() && !next.grows {
 		j.mu.Lock()
 		cur.early = true
 		j.mu.Unlock()
@@ -226,14 +226,14 @@ func (j *Journal) giveRoom(s *segment) bool {
 		return j.o.FS.Remove(j.path(reserveName)) == nil
 	}
 	j.log.Load().each(func(g *segment) { // what was appended may be for several, none of which is written yet
-		if g.number > s.number && g.exists {
+		if g.number > s.number && g.exists.Load() {
 			behind = g
 		}
 	})
-	if behind == nil || !behind.exists {
+	if behind == nil || !behind.exists.Load() {
 		return false
 	}
-	behind.exists = false
+	behind.exists.Store(false)
 	return j.o.FS.Remove(behind.name) == nil
 }
 
@@ -289,22 +289,31 @@ func (j *Journal) makeFile(name string, zeroed bool) (complete bool, err error) 
 	return err == nil, err
 }
 
-// openForWrite gives the writer a segment's file, made if the keeper did not come to it. One that it has open it gets
-// without files, which the keeper holds while it waits for the disk.
+// openForWrite returns a segment's file for the writer, and creates it if the keeper has not. An
+// existing file must not need j.files: the keeper holds it through two fsyncs for the next segment.
 func (j *Journal) openForWrite(s *segment) (vfs.File, error) {
 	if s.f != nil {
 		return s.f, nil
 	}
-	j.files.Lock()
-	defer j.files.Unlock()
-	if !s.exists {
-		if err := j.install(s); err != nil {
+	j.opening.Lock()
+	defer j.opening.Unlock()
+	if !s.exists.Load() {
+		if err := j.installIfMissing(s); err != nil {
 			return nil, err
 		}
 	}
 	f, err := j.o.FS.OpenWrite(s.name)
 	s.f = f
 	return f, err
+}
+
+func (j *Journal) installIfMissing(s *segment) error {
+	j.files.Lock()
+	defer j.files.Unlock()
+	if s.exists.Load() {
+		return nil
+	}
+	return j.install(s)
 }
 
 // install makes a segment's file out of the spare or a new one. The header is safe before the
@@ -340,7 +349,7 @@ func (j *Journal) install(s *segment) error {
 	if err := j.o.FS.SyncDir(j.o.Dir); err != nil {
 		return err
 	}
-	s.exists = true
+	s.exists.Store(true)
 	return nil
 }
 

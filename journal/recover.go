@@ -183,7 +183,8 @@ func (j *Journal) check(found []foundFile) ([]file, error) {
 		file := file{foundFile: f}
 		if f.err == nil {
 			file.s = j.segment(f.header)
-			file.s.exists, file.s.grows = true, f.size < j.segSize
+			file.s.grows = f.size < j.segSize
+			file.s.exists.Store(true)
 			file.s.short.Store(file.s.grows)
 		}
 		files = append(files, file)

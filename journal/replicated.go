@@ -26,7 +26,8 @@ func (j *Journal) createReplicated(s *segment) error {
 	}
 	_, err = f.WriteAt(header{s.number, s.prev, s.segSize, s.epoch}.append(nil), 0)
 	err = syncAndClose(f, err)
-	s.exists, s.grows = err == nil, true
+	s.grows = true
+	s.exists.Store(err == nil)
 	s.short.Store(true)
 	return err
 }

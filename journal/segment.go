@@ -69,8 +69,8 @@ type segment struct {
 
 	short atomic.Bool // its file ends with its records; any goroutine
 
-	exists bool // the file has its name and header; guarded by Journal.files
-	grows  bool // the file is not written to its full size yet; guarded by Journal.files
+	exists atomic.Bool // the file has its name and header; changes under Journal.files
+	grows  bool        // the file is not written to its full size yet; guarded by Journal.files
 
 	f vfs.File // owned by the writer, and by Close when that has ended
 

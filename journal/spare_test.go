@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -32,6 +33,25 @@ func TestSpareSurvivesALateKeeper(t *testing.T) {
 	}
 	if creates > 8 {
 		t.Errorf("%d files were created for 40 segments", creates)
+	}
+}
+
+func TestPreparedSegmentOpensWhileTheKeeperWaitsForTheDisk(t *testing.T) {
+	j, _ := mustOpen(t, Options{SegmentBytes: 16 << 10, manual: true, FS: vfs.NewMem()})
+	segment := strings.Repeat("m", 11<<10)
+	publish(j, segment, Target{1, 1, 0})
+	j.step()
+	j.keepOnce()
+	second := publish(j, segment, Target{1, 2, 0})
+	j.files.Lock()
+	defer j.files.Unlock()
+	committed := make(chan Position, 1)
+	go func() {
+		j.step()
+		committed <- j.Committed()
+	}()
+	if end := must.Receive(t, committed); end <= second.pos {
+		t.Errorf("committed up to %d, but the message is at %d", end, second.pos)
 	}
 }
 
