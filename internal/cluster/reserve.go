@@ -136,6 +136,9 @@ type reservedFile struct {
 	reserve *reserve
 }
 
+// Unwrap serves vfs.AwaitWriteback.
+func (f reservedFile) Unwrap() vfs.File { return f.File }
+
 func (f reservedFile) WriteAt(p []byte, off int64) (int, error) {
 	return retry(f.reserve, func() (int, error) { return f.File.WriteAt(p, off) })
 }

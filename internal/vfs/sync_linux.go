@@ -34,6 +34,25 @@ func StartWriteback(f File, from, to int64) {
 	}
 }
 
+// AwaitWriteback writes the pages between two offsets to the device and waits for them. It makes
+// nothing durable. The caller must treat an error as a failed Sync, which will not report it again.
+// It does nothing unless f is a file of the operating system, or its Unwrap method returns one.
+func AwaitWriteback(f File, from, to int64) error {
+	if wrapper, ok := f.(interface{ Unwrap() File }); ok {
+		f = wrapper.Unwrap()
+	}
+	file, ok := f.(osFile)
+	if !ok || to <= from {
+		return nil
+	}
+	switch err := unix.SyncFileRange(int(file.Fd()), from, to-from, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT); err {
+	case unix.ENOSYS, unix.EPERM, unix.EINVAL, unix.EOPNOTSUPP, unix.EINTR:
+		return nil // a sandbox can refuse the call, and Sync then writes the pages
+	default:
+		return os.NewSyscallError("sync_file_range", err)
+	}
+}
+
 // madvPopulateRead is MADV_POPULATE_READ (Linux 5.14): older kernels refuse it.
 const madvPopulateRead = 22
 

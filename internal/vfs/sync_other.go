@@ -12,3 +12,6 @@ func Populate([]byte) {}
 
 // StartWriteback does nothing on this platform.
 func StartWriteback(File, int64, int64) {}
+
+// AwaitWriteback does nothing on this platform.
+func AwaitWriteback(File, int64, int64) error { return nil }

@@ -90,7 +90,7 @@ func (s *Store) Sync(files []File) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(h.Sync(), h.Close()); err != nil {
+		if err := errors.Join(s.syncGradually(h, f), h.Close()); err != nil {
 			s.dropUnsynced(f)
 			return s.syncFailed(err)
 		}
@@ -104,6 +104,25 @@ func (s *Store) Sync(files []File) error {
 		return s.syncFailed(err)
 	}
 	return err
+}
+
+// minWriteback takes a cloud volume 4 ms.
+const minWriteback = 512 << 10
+
+// syncGradually writes a file in steps before its fsync, so that a commit of the Raft log waits for
+// one step instead of the whole file. A step is at least twice what the store received during the
+// previous one. Otherwise checkpoints would fall behind, and the log would grow.
+func (s *Store) syncGradually(h vfs.File, f File) error {
+	step := int64(minWriteback)
+	for from := max(0, s.copyOf(f.ID).synced); from+step < s.copyOf(f.ID).written; {
+		before := s.Used()
+		if err := vfs.AwaitWriteback(h, from, from+step); err != nil {
+			return err
+		}
+		from += step
+		step = max(minWriteback, 2*(s.Used()-before))
+	}
+	return h.Sync()
 }
 
 // dropUnsynced removes the fetched bytes of a file whose fsync has failed. A transfer that resumes
