@@ -3,8 +3,13 @@ package mgmt
 import (
 	"bytes"
 	"cmp"
+	"context"
+	"errors"
+	"io"
+	"runtime"
 	"runtime/pprof"
 	"strconv"
+	"sync"
 	"time"
 )
 
@@ -29,19 +34,16 @@ func putLogLevel(r *request) error {
 func getProfile(r *request) error {
 	var out bytes.Buffer
 	switch name := r.vars["profile"]; name {
-	case "profile":
+	case "profile", "mutex", "block":
 		seconds, err := strconv.Atoi(cmp.Or(r.query("seconds"), "10"))
 		if err != nil || seconds < 1 || seconds > maxProfileSeconds {
 			return badRequestf("seconds must be between 1 and %d", maxProfileSeconds)
 		}
-		if pprof.StartCPUProfile(&out) != nil {
-			return r.unavailable("another CPU profile is running; retry later")
+		ctx, cancel := context.WithTimeout(r.s.ctx, time.Duration(seconds)*time.Second)
+		defer cancel()
+		if err := recordProfile(ctx, name, &out); err != nil {
+			return r.unavailable(err.Error())
 		}
-		select {
-		case <-time.After(time.Duration(seconds) * time.Second):
-		case <-r.s.ctx.Done():
-		}
-		pprof.StopCPUProfile()
 	case "heap", "allocs", "goroutine", "threadcreate":
 		debug, err := strconv.Atoi(cmp.Or(r.query("debug"), "0"))
 		if err != nil || debug < 0 || debug > 2 {
@@ -51,7 +53,7 @@ func getProfile(r *request) error {
 			return err
 		}
 	default:
-		return failed(404, "not_found", "unknown profile; use profile, heap, allocs, goroutine or threadcreate")
+		return failed(404, "not_found", "unknown profile; use profile, mutex, block, heap, allocs, goroutine or threadcreate")
 	}
 	if !r.room(out.Len()) {
 		return r.busy()
@@ -59,4 +61,33 @@ func getProfile(r *request) error {
 	r.SetContentType("application/octet-stream")
 	r.Response.SetBodyRaw(out.Bytes())
 	return nil
+}
+
+// recordingWaits is held during a mutex or block profile, whose sampling rates apply to the process.
+var recordingWaits sync.Mutex
+
+// recordProfile samples until ctx ends. The runtime cannot reset a mutex or block profile, so those
+// include the earlier recordings.
+func recordProfile(ctx context.Context, name string, out io.Writer) error {
+	if name == "profile" {
+		if pprof.StartCPUProfile(out) != nil {
+			return errors.New("another CPU profile is running; retry later")
+		}
+		<-ctx.Done()
+		pprof.StopCPUProfile()
+		return nil
+	}
+	if !recordingWaits.TryLock() {
+		return errors.New("another mutex or block profile is running; retry later")
+	}
+	defer recordingWaits.Unlock()
+	if name == "mutex" {
+		previous := runtime.SetMutexProfileFraction(1)
+		defer runtime.SetMutexProfileFraction(previous)
+	} else {
+		runtime.SetBlockProfileRate(int(100 * time.Microsecond))
+		defer runtime.SetBlockProfileRate(0)
+	}
+	<-ctx.Done()
+	return pprof.Lookup(name).WriteTo(out, 0)
 }

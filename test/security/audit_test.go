@@ -66,6 +66,7 @@ func TestDiagnosis(t *testing.T) {
 	for path, want := range map[string]string{
 		"/metrics": "rabbitmq_queues", "/metrics/per-object": "disabled", "/mq": `src="ui/app.js"`,
 		"/api/pprof/goroutine?debug=1": "goroutine profile", "/api/pprof/profile?seconds=1": "\x1f\x8b",
+		"/api/pprof/mutex?seconds=1": "\x1f\x8b",
 	} {
 		if _, body := s.request(s.token(nil), "GET", path, ""); !strings.Contains(body, want) || strings.Contains(body, "payroll") {
 			t.Errorf("%s: %.200q", path, body)
