@@ -8,6 +8,8 @@
 #   bench/run.sh growth -publish      all growth cases; rewrites their table in BENCHMARKS.md
 #   bench/run.sh backlog [CASE...]    backlogs on a simulated cloud volume; needs root, or -dir DIR
 #   bench/run.sh backlog -publish     the default backlog cases; rewrites their table in BENCHMARKS.md
+#   bench/run.sh mixed [FLAG...]      ten minutes of mixed load per broker, on that volume
+#   bench/run.sh mixed -publish       the same; rewrites its table and its plot
 #   bench/run.sh tables               rewrites the documents from bench/results
 #   bench/run.sh profile [SECONDS]    CPU and lock shares by component, into .cache/profile.csv
 #
@@ -32,6 +34,11 @@ growth)
 backlog)
 	shift
 	set -- -backlog -brokers "firemq,firemq-cluster,rabbitmq,rabbitmq-quorum${BASE:+,base}" "$@"
+	;;
+mixed)
+	shift
+	: "${FIREMQ_RABBITMQ_DIR:=.cache/rabbitmq-4.3}"
+	set -- -mixed -brokers "firemq-quorum,rabbitmq-quorum,firemq-cluster,rabbitmq-cluster${BASE:+,base-quorum}" "$@"
 	;;
 tables) set -- -tables ;;
 profile)

@@ -4,12 +4,16 @@ SECONDS_EACH = 0.5
 RUNS         = 12
 LIMIT        = 1.5
 
-.PHONY: bench bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
+.PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
 .PHONY: pressure cluster-scale
 
 ## Benchmark: All package benchmarks
 bench:
 	go test -run='^$$' -bench=. -benchmem ./...
+
+## Benchmark: Ten minutes of mixed load per broker; rewrites that part of BENCHMARKS.md (needs root)
+bench-mixed: oracle-next-deps
+	bench/run.sh mixed -publish -rabbitmq .cache/rabbitmq-4.3
 
 ## Benchmark: The run of bench/run.sh that rewrites the comparisons in BENCHMARKS.md
 bench-compare: rabbitmq mosquitto perftest kafka

@@ -78,18 +78,14 @@ func describeBacklogCases() string {
 // because a closed pipe ends the process.
 func (s *settings) measureBacklogs(ctx context.Context, names []string) (all backlogResults, err error) {
 	selected, err := findBacklogCases(names)
-	if err == nil {
-		err = s.checkStorage()
-	}
 	if err != nil {
 		return nil, err
 	}
-	if !signal.Ignored(syscall.SIGHUP) { // a closed terminal must not leave volumes mounted
-		var stop context.CancelFunc
-		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
-		defer stop()
+	ctx, stop, err := s.prepareVolumes(ctx)
+	if err != nil {
+		return nil, err
 	}
-	s.brokerCores = allCores
+	defer stop()
 	fmt.Fprint(s.out, backlogHeading())
 	var errs []error
 	for _, c := range selected {
@@ -98,7 +94,7 @@ func (s *settings) measureBacklogs(ctx context.Context, names []string) (all bac
 				fmt.Fprintf(s.out, backlogFormat, c.name, name, "skipped: "+reason)
 				continue
 			}
-			sample, err := s.runBacklogCase(ctx, c, name)
+			sample, err := s.runBacklogCase(ctx, c, name, s.volumesFor(c))
 			if ctx.Err() != nil {
 				return nil, errors.Join(context.Cause(ctx), err)
 			}
@@ -113,6 +109,20 @@ func (s *settings) measureBacklogs(ctx context.Context, names []string) (all bac
 		}
 	}
 	return all, errors.Join(errs...)
+}
+
+// prepareVolumes precedes runs on volumes, in which all processes share all cores. Its context also
+// ends at SIGHUP, because a closed terminal must not leave volumes mounted.
+func (s *settings) prepareVolumes(ctx context.Context) (context.Context, context.CancelFunc, error) {
+	if err := s.checkStorage(); err != nil {
+		return nil, nil, err
+	}
+	s.brokerCores = allCores
+	if signal.Ignored(syscall.SIGHUP) {
+		return ctx, func() {}, nil
+	}
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
+	return ctx, stop, nil
 }
 
 func (s *settings) checkStorage() (err error) {
@@ -151,8 +161,8 @@ func (s *settings) volumesFor(c backlogCase) *volumes {
 	return &volumes{userDir: s.userDir, size: int64(max(volumeMiB, volumeMiB/2+stored*5/2)) * mebibyte, throttled: true}
 }
 
-func (s *settings) runBacklogCase(ctx context.Context, c backlogCase, name string) (_ backlogSample, err error) {
-	v := s.volumesFor(c)
+// runBacklogCase closes the volumes.
+func (s *settings) runBacklogCase(ctx context.Context, c backlogCase, name string, v *volumes) (_ backlogSample, err error) {
 	defer func() { err = errors.Join(err, v.close()) }()
 	b, err := s.startOn(ctx, name, v.provide)
 	if err != nil {

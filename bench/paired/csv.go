@@ -16,12 +16,14 @@ var (
 	growthHeader  = []string{"case", "broker", "size", "cpu_ms", "stall_ms", "floor_ms", "rss_mib"}
 	backlogHeader = []string{"case", "broker", "backlog_mib", "messages_s", "mib_s", "p99_ms", "other_p99_ms",
 		"read_per_byte", "written_per_byte", "anonymous_mib", "full_percent"}
+	mixedHeader = []string{"period", "broker", "end_s", "offered_s", "messages_s", "p99_ms", "waiting", "cores",
+		"memory_mib", "disk_mib", "disk_mib_s", "catch_up_s"}
 )
 
 // row is a line of a file of results.
 type row struct {
 	name, broker string
-	number       int // the round or the size
+	number       int // the round, the size or the time
 	values       []float64
 }
 
@@ -76,6 +78,22 @@ func readBacklogs(file string) (samples backlogResults, err error) {
 	}
 	for _, r := range rows {
 		samples = append(samples, backlogSample{name: r.name, broker: r.broker, backlog: r.number, values: [figures]float64(r.values)})
+	}
+	return samples, err
+}
+
+func writeMixed(file string, samples mixedResults) error {
+	var rows []row
+	for _, s := range samples {
+		rows = append(rows, row{s.name, s.broker, s.second, s.values[:]})
+	}
+	return writeRows(file, mixedHeader, rows)
+}
+
+func readMixed(file string) (samples mixedResults, err error) {
+	rows, err := readRows(file, mixedHeader)
+	for _, r := range rows {
+		samples = append(samples, mixedSample{r.name, r.broker, r.number, [gauges]float64(r.values)})
 	}
 	return samples, err
 }

@@ -22,11 +22,15 @@ type deviceBytes struct{ read, written int64 }
 
 // readDevice syncs the file system of dir, and returns the counters of its device.
 func readDevice(dir string) (deviceBytes, error) {
+	syncFileSystem(dir)
+	return readDeviceCounters(dir)
+}
+
+func readDeviceCounters(dir string) (deviceBytes, error) {
 	var stat unix.Stat_t
 	if err := unix.Stat(dir, &stat); err != nil {
 		return deviceBytes{}, fmt.Errorf("find the device of %s: %w", dir, err)
 	}
-	syncFileSystem(dir)
 	text, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(stat.Dev), unix.Minor(stat.Dev)))
 	if err != nil {
 		return deviceBytes{}, fmt.Errorf("find the device of %s: %w; use a file system on one block device, such as ext4 or XFS", dir, err)

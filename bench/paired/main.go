@@ -40,6 +40,7 @@ type settings struct {
 
 	userDir string // replaces the simulated volumes of the backlog cases
 	quiet   time.Duration
+	rate    float64 // of the mixed load before its steps; 0 selects the default
 
 	delays []float64 // ms that each proxy of a delayed cluster adds to a round trip
 }
@@ -47,6 +48,7 @@ type settings struct {
 const usage = `Usage: bench/run.sh [flags] [load or group ...]
        bench/run.sh growth [flags] [case or fixture ...]
        bench/run.sh backlog [flags] [case ...]
+       bench/run.sh mixed [flags]
 
 A broker is firemq, base, rabbitmq, mosquitto, lavinmq, kafka or the name of a -build. Ratios of
 loads are relative to the first broker. A name may have these suffixes:
@@ -93,14 +95,17 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&s.kafkaDir, "kafka", ".cache/java-kafka", "directory with the JAR files of Apache Kafka")
 	f.StringVar(&s.perfTest, "perftest", ".cache/perftest", "directory with the JAR files of RabbitMQ PerfTest")
 	f.BoolVar(&s.growth, "growth", false, "measure growth cases instead of loads")
-	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the periods of growth and backlog cases, except -quiet")
+	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the periods of growth cases, backlog cases and the mixed load, except -quiet")
 	backlog := f.Bool("backlog", false, "measure backlog cases instead of loads")
-	f.StringVar(&s.userDir, "dir", "", "run backlog cases in this `directory` instead of on simulated volumes, which need root")
+	f.StringVar(&s.userDir, "dir", "", "run backlog cases or the mixed load in this `directory` instead of on simulated volumes, which need root")
 	f.DurationVar(&s.quiet, "quiet", time.Minute, "time without traffic before a settled backlog is drained")
+	mixed := f.Bool("mixed", false, "measure the sustained mixed load")
+	f.Float64Var(&s.rate, "rate", 0, fmt.Sprintf("`messages` per second of the mixed load before its steps (default %d, or %d on a cluster)", singleNodeRate, clusterRate))
+	output := f.String("output", ".cache", "`directory` for the samples and the plot of the mixed load, without -publish")
 	f.IntVar(&s.repeats, "repeats", 3, "repetitions of each growth measurement; one that takes over a second gets fewer")
 	probed := f.String("probe", "", "run as the probe of a growth or backlog case, against this `address`")
 	delayed := f.String("delay", "", "run as the proxy of a delayed cluster, for these comma-separated `ports`")
-	publish := f.Bool("publish", false, "run the published comparison, or the growth or backlog cases, and rewrite the tables")
+	publish := f.Bool("publish", false, "run the published comparison, or the growth cases, backlog cases or mixed load, and rewrite the tables")
 	tables := f.Bool("tables", false, "only rewrite the published tables from "+resultsDir)
 	f.Usage = func() {
 		fmt.Fprint(f.Output(), usage)
@@ -113,27 +118,29 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if s.rounds < 2 || s.turn <= 0 {
 		return errors.New("an error estimate needs at least 2 rounds and a positive turn")
 	}
-	if !(s.scale > 0) || s.repeats < 1 {
-		return errors.New("-scale and -repeats must be positive")
+	if !(s.scale > 0) || s.repeats < 1 || !(s.rate >= 0) {
+		return errors.New("-scale, -rate and -repeats must be positive")
 	}
 	s.brokers = strings.Split(*brokers, ",")
-	if *probed != "" {
+	switch {
+	case *probed != "":
 		return probe(*probed, os.Stdin, out)
-	}
-	if *delayed != "" {
+	case *delayed != "":
 		return runProxy(ctx, strings.Split(*delayed, ","))
-	}
-	if *backlog && *publish {
+	case *mixed && f.NArg() > 0:
+		return fmt.Errorf("unexpected argument %q: the mixed load takes only flags", f.Arg(0))
+	case *mixed && *publish:
+		return s.publishMixed(ctx)
+	case *mixed:
+		return s.saveMixed(ctx, *output)
+	case *backlog && *publish:
 		return s.publishBacklogs(ctx, f.Args())
-	}
-	if *backlog {
+	case *backlog:
 		_, err := s.measureBacklogs(ctx, f.Args())
 		return err
-	}
-	if s.growth && *publish {
+	case s.growth && *publish:
 		return s.publishGrowth(ctx, f.Args())
-	}
-	if s.growth {
+	case s.growth:
 		_, err := s.measureGrowth(ctx, f.Args())
 		return err
 	}

@@ -27,6 +27,10 @@ const (
 
 	backlogFile        = "backlog.csv"
 	backlogMachineFile = "backlog-machine.txt"
+
+	mixedFile        = "mixed.csv"
+	mixedMachineFile = "mixed-machine.txt"
+	mixedPlotFile    = "mixed.svg"
 )
 
 // published are the runs behind BENCHMARKS.md. RabbitMQ gets plugins only in the second.
@@ -97,6 +101,36 @@ func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
 		writeBacklogs(filepath.Join(resultsDir, backlogFile), all),
 		os.WriteFile(filepath.Join(resultsDir, backlogMachineFile), []byte(machine+"\n"), 0o644),
 		rewriteDocuments("."))
+}
+
+// saveMixed runs the mixed load, and writes its samples and its plot into dir.
+func (s *settings) saveMixed(ctx context.Context, dir string) error {
+	machine, err := describeMachine("in one run") // first, because the commit can change meanwhile
+	if err != nil {
+		return err
+	}
+	machine, _, _ = strings.Cut(machine, "\n") // the rest describes the machine's own disk
+	all, err := s.measureMixed(ctx)
+	if len(all) == 0 {
+		return err
+	}
+	fmt.Fprintln(s.out, "\nPlot:", filepath.Join(dir, mixedPlotFile))
+	return errors.Join(
+		err,
+		os.MkdirAll(dir, 0o755),
+		writeMixed(filepath.Join(dir, mixedFile), all),
+		os.WriteFile(filepath.Join(dir, mixedPlotFile), []byte(all.plot()), 0o644),
+		os.WriteFile(filepath.Join(dir, mixedMachineFile), []byte(machine+"\n"), 0o644))
+}
+
+func (s *settings) publishMixed(ctx context.Context) error {
+	if s.userDir != "" || s.scale != 1 {
+		return errors.New("-publish describes ten minutes on the simulated volume, so it takes no -dir and no -scale")
+	}
+	if err := s.saveMixed(ctx, resultsDir); err != nil {
+		return err
+	}
+	return rewriteDocuments(".")
 }
 
 func describeMachine(method string) (string, error) {

@@ -104,13 +104,30 @@ type Line struct {
 }
 
 // SVG draws the lines; the Y axis begins at 0.
-func (l Lines) SVG() string {
+func (l Lines) SVG() string { return l.draw(linearAxis) }
+
+// LogSVG draws the lines with a logarithmic Y axis.
+func (l Lines) LogSVG() string { return l.draw(logAxis) }
+
+// Stack puts the images of several Lines below each other in one image.
+func Stack(images ...string) string {
+	var c canvas
+	for i, image := range images {
+		c.printf(`<g transform="translate(0 %d)">%s</g>`, i*lineHeight, image)
+	}
+	return c.svg(len(images) * lineHeight)
+}
+
+func (l Lines) draw(newAxis func(low, high float64) yAxis) string {
 	var xs []float64
-	high := 0.0
+	low, high := math.Inf(1), 0.0
 	for _, s := range l.Series {
 		for i, y := range s.Y {
 			xs = append(xs, s.X[i])
 			high = max(high, y)
+			if y > 0 {
+				low = min(low, y)
+			}
 		}
 	}
 	slices.Sort(xs)
@@ -118,8 +135,7 @@ func (l Lines) SVG() string {
 	if high == 0 {
 		high = 1
 	}
-	step := niceStep(high / axisDivision)
-	high = math.Ceil(high/step) * step
+	axis := newAxis(min(low, high), high)
 	at := func(x float64) float64 { return x }
 	if l.LogX {
 		least := 1.0
@@ -139,7 +155,7 @@ func (l Lines) SVG() string {
 		last = first + 1
 	}
 	px := func(x float64) float64 { return left + (at(x)-first)/(last-first)*(width-left-right) }
-	py := func(y float64) float64 { return lineHeight - bottom - y/high*(lineHeight-top-bottom) }
+	py := func(y float64) float64 { return lineHeight - bottom - axis.share(y)*(lineHeight-top-bottom) }
 
 	var c canvas
 	names := make([]string, len(l.Series))
@@ -147,7 +163,7 @@ func (l Lines) SVG() string {
 		names[i] = s.Name
 	}
 	c.legend(l.Title, names)
-	for y := 0.0; y <= high*1.0001; y += step {
+	for _, y := range axis.ticks {
 		c.printf(`<line x1="%d" x2="%d" y1="%.1f" y2="%.1f" stroke="#8885"/>`, left, width-right, py(y), py(y))
 		c.text(left-6, py(y)+4, "end", Short(y))
 	}

@@ -71,3 +71,16 @@ func TestShort(t *testing.T) {
 		}
 	}
 }
+
+func TestStackWithLogarithmicAxis(t *testing.T) {
+	l := Lines{Series: []Line{{X: []float64{0, 1, 2}, Y: []float64{0, 2, 700}}}}
+	image := Stack(l.LogSVG(), Lines{}.LogSVG())
+	if count := wellFormed(t, image); count["svg"] != 3 || count["polyline"] != 1 {
+		t.Errorf("elements: %v", count)
+	}
+	for text, want := range map[string]bool{">10<": true, ">100<": true, ">1k<": true, "NaN": false, "Inf": false} {
+		if strings.Contains(image, text) != want {
+			t.Errorf("%q present: %v, want %v", text, !want, want)
+		}
+	}
+}

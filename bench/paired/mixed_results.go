@@ -1,0 +1,161 @@
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/bench/plot"
+)
+
+// gauge is the index of one of a mixed sample's values. mixedHeader gives the units.
+type gauge int
+
+const (
+	offeredRate gauge = iota
+	deliveredRate
+	mixedP99
+	waiting
+	busyCores
+	mixedMemory
+	diskUse
+	diskTraffic
+	catchUpTime
+	gauges
+)
+
+// seriesRow is the name of the samples that are plotted. The other samples each cover a phase.
+const seriesRow = "sample"
+
+// mixedSample describes a period of the mixed load.
+type mixedSample struct {
+	name, broker string
+	second       int // at which the period ended
+	values       [gauges]float64
+}
+
+type mixedResults []mixedSample
+
+var mixedTitles = map[string]string{
+	"firemq-quorum": "FireMQ", "firemq-cluster": "FireMQ, 3 nodes",
+	"rabbitmq-quorum": "RabbitMQ", "rabbitmq-cluster": "RabbitMQ, 3 nodes",
+}
+
+func (r mixedResults) brokers() (names []string) {
+	for _, s := range r {
+		names = append(names, s.broker)
+	}
+	return slices.Compact(names)
+}
+
+func (r mixedResults) only(broker, name string) mixedResults {
+	return slices.DeleteFunc(slices.Clone(r), func(s mixedSample) bool { return s.broker != broker || s.name != name })
+}
+
+func (r mixedResults) peak(g gauge) (v float64) {
+	for _, s := range r {
+		v = max(v, s.values[g])
+	}
+	return v
+}
+
+// minDelivered is the share of the offered rate that a sustained step delivers. It allows for the
+// random send times.
+const minDelivered = 0.95
+
+// sustained returns the highest rate of a step with a p99 of at most limit ms, or 0.
+func (r mixedResults) sustained(limit float64) float64 {
+	return slices.DeleteFunc(slices.Clone(r), func(s mixedSample) bool {
+		return s.values[mixedP99] > limit || s.values[deliveredRate] < minDelivered*s.values[offeredRate]
+	}).peak(offeredRate)
+}
+
+// phases lists all figures of each phase, for the terminal.
+func (r mixedResults) phases() string {
+	var text strings.Builder
+	line := func(name, broker string, cells []string) {
+		fmt.Fprintf(&text, "%-9s %-17s", name, broker)
+		for _, cell := range cells {
+			fmt.Fprintf(&text, "%12s", cell)
+		}
+		text.WriteByte('\n')
+	}
+	line(mixedHeader[0], mixedHeader[1], mixedHeader[csvLabels:])
+	for _, s := range r {
+		if s.name == seriesRow {
+			continue
+		}
+		var cells []string
+		for _, v := range s.values {
+			cells = append(cells, number(v, 3))
+		}
+		line(s.name, s.broker, cells)
+	}
+	return text.String()
+}
+
+func (r mixedResults) table() string {
+	peak := func(g gauge) func(mixedResults) float64 {
+		return func(r mixedResults) float64 { return r.peak(g) }
+	}
+	within := func(limit float64) func(mixedResults) float64 {
+		return func(r mixedResults) float64 { return r.sustained(limit) }
+	}
+	rows := [][]string{{"Figure"}}
+	for _, b := range r.brokers() {
+		rows[0] = append(rows[0], cmp.Or(mixedTitles[b], b))
+	}
+	for _, f := range []struct {
+		title, samples string
+		value          func(mixedResults) float64
+	}{
+		{"Fixed rate, messages per second", steadyPhase, peak(offeredRate)},
+		{"Busy cores before the outage", steadyPhase, peak(busyCores)},
+		{"p99 before the outage, ms", steadyPhase, peak(mixedP99)},
+		{"p99 during the outage, ms", outagePhase, peak(mixedP99)},
+		{"p99 after the outage, ms", catchUpPhase, peak(mixedP99)},
+		{"Time to catch up, s", catchUpPhase, peak(catchUpTime)},
+		{"Highest step with a p99 within 20 ms", stepPhase, within(20)},
+		{"Highest step with a p99 within 100 ms", stepPhase, within(100)},
+		{"Highest step with a p99 within 1 s", stepPhase, within(1000)},
+		{"Highest delivery rate in a step", stepPhase, peak(deliveredRate)},
+		{"Highest disk traffic in a step, MiB/s", stepPhase, peak(diskTraffic)},
+		{"Peak anonymous memory, MiB", seriesRow, peak(mixedMemory)},
+		{"Peak disk use, MiB", seriesRow, peak(diskUse)},
+	} {
+		row := []string{f.title}
+		for _, b := range r.brokers() {
+			cell := "none"
+			if v := f.value(r.only(b, f.samples)); v > 0 {
+				cell = number(v, 2)
+			}
+			row = append(row, cell)
+		}
+		rows = append(rows, row)
+	}
+	return markdown(rows)
+}
+
+// plot returns an SVG image with a chart for each of four gauges.
+func (r mixedResults) plot() string {
+	chart := func(title, unit string, g gauge) plot.Lines {
+		c := plot.Lines{Title: title, X: "minutes", Y: unit}
+		for _, b := range r.brokers() {
+			line := plot.Line{Name: cmp.Or(mixedTitles[b], b)}
+			for _, s := range r.only(b, seriesRow) {
+				line.X = append(line.X, float64(s.second)/60)
+				line.Y = append(line.Y, s.values[g])
+			}
+			c.Series = append(c.Series, line)
+		}
+		return c
+	}
+	return plot.Stack(
+		chart("Delivery rate", "messages per second", deliveredRate).SVG(),
+		chart("p99 from the scheduled publish to the delivery", "ms (logarithmic)", mixedP99).LogSVG(),
+		chart("Anonymous memory", "MiB", mixedMemory).SVG(),
+		chart("Disk use", "MiB", diskUse).SVG())
+}

@@ -1,0 +1,95 @@
+//go:build linux
+
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/internal/tier"
+)
+
+func TestMixedScheduleIsAsDocumented(t *testing.T) {
+	s := mixedSchedule(100, 1)
+	last := s[len(s)-1]
+	if last.end != 10*time.Minute || s.outage() != (phase{outagePhase, time.Minute, 3 * time.Minute, 100}) {
+		t.Errorf("schedule: %v", s)
+	}
+	bytes := 0
+	for n := range 1000 {
+		bytes += messageSize(n)
+	}
+	if offered := last.rate * float64(bytes) / 1000; offered < diskBytesPerSecond {
+		t.Errorf("the last step offers %.0f bytes per second, which is within the volume's limit", offered)
+	}
+}
+
+func TestSustainedStepDeliversItsRateInTime(t *testing.T) {
+	var steps mixedResults
+	for _, v := range [][gauges]float64{
+		{offeredRate: 1000, deliveredRate: 990, mixedP99: 8},
+		{offeredRate: 2000, deliveredRate: 2000, mixedP99: 90},
+		{offeredRate: 4000, deliveredRate: 3000, mixedP99: 95},
+	} {
+		steps = append(steps, mixedSample{values: v})
+	}
+	for limit, want := range map[float64]float64{5: 0, 20: 1000, 100: 2000} {
+		if got := steps.sustained(limit); got != want {
+			t.Errorf("within %v ms: got %v, want %v", limit, got, want)
+		}
+	}
+}
+
+func TestAppDetectsWrongDeliveries(t *testing.T) {
+	body := func(sequence uint32) []byte {
+		b := make([]byte, 100)
+		stamp{sequence: sequence, size: 100}.put(b)
+		return b
+	}
+	for name, c := range map[string]struct {
+		second  []byte
+		fails   bool
+		waiting int
+	}{
+		"next":        {second: body(1)},
+		"redelivered": {second: body(0), waiting: 1},
+		"unpublished": {second: body(2), fails: true, waiting: 1},
+		"truncated":   {second: body(1)[:99], fails: true, waiting: 1},
+		"empty":       {fails: true, waiting: 1},
+	} {
+		var failure error
+		r := &mixedRun{schedule: mixedSchedule(1, 1), began: time.Now(), fail: func(err error) { failure = err }}
+		r.meter = newMixedMeter(r.schedule)
+		a := &app{mixedRun: r}
+		for range 2 {
+			a.nextSequence()
+			r.meter.countPublish()
+		}
+		a.receive(body(0))
+		a.receive(c.second)
+		if (failure != nil) != c.fails || r.meter.waiting() != c.waiting {
+			t.Errorf("%s: %d waiting, error %v", name, r.meter.waiting(), failure)
+		}
+	}
+}
+
+func TestMixedLoadRuns(t *testing.T) {
+	tier.Load(t)
+	dir := t.TempDir()
+	if _, err := readDevice(dir); err != nil {
+		t.Skip(err)
+	}
+	out, err := buildPaired(t)("-mixed", "-brokers", "firemq-quorum,firemq-cluster", "-scale", "0.01", "-dir", dir, "-output", dir)
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	samples, err := readMixed(filepath.Join(dir, mixedFile))
+	if err != nil || len(samples.brokers()) != 2 || samples.only("firemq-quorum", outagePhase).peak(waiting) == 0 {
+		t.Errorf("%v: %s", err, out)
+	}
+	if lines := strings.Count(readText(filepath.Join(dir, mixedPlotFile)), "<polyline"); lines != 8 {
+		t.Errorf("the plot has %d lines, want four for each broker", lines)
+	}
+}
