@@ -1,4 +1,4 @@
-# "make release" builds everything into dist/. A version tag publishes it; see CONTRIBUTING.md.
+# "make release-broker" builds this into dist/. A version tag publishes it; see CONTRIBUTING.md.
 version: 2
 project_name: firemq
 

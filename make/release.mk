@@ -2,15 +2,23 @@
 
 GORELEASER = 2.11.2
 
-.PHONY: release images manifests
+.PHONY: release release-broker release-sdks images manifests
+
+## Build: The release files of the broker and the SDKs
+release: release-broker
+	$(MAKE) release-sdks
 
 # Uses goreleaser from PATH, or builds it. GoReleaser ignores Git in a clone without a remote, so the
 # commit is passed to it.
 ## Build: Archives, Debian packages, the Helm chart and checksums in dist/
-release:
+release-broker:
 	RELEASE_COMMIT=$$(git rev-parse HEAD || echo unknown) \
 	RELEASE_VERSION=$$(sed -n 's/^const Version = "\(.*\)"/\1/p' server/version.go) \
 	$$(command -v goreleaser || echo go run github.com/goreleaser/goreleaser/v2@v$(GORELEASER)) release --snapshot --clean
+
+## Build: The SDK packages in dist/sdk/ (needs Python, Node.js, Rust and Ruby)
+release-sdks: .cache/python-sdk/.installed
+	make/sdk-packages.sh dist/sdk $(CURDIR)/.cache/python-sdk/bin/python
 
 ## Build: Both images for amd64 and arm64, as OCI archives in dist/ (needs Docker Buildx)
 images:

@@ -27,6 +27,10 @@ jobs:
           args: release --clean
         env:
           GITHUB_TOKEN: ${{ github.token }}
+      - run: make release-sdks
+      - run: gh release upload "$GITHUB_REF_NAME" dist/sdk/*
+        env:
+          GH_TOKEN: ${{ github.token }}
 
   images:
     needs: archives

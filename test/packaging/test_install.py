@@ -10,6 +10,10 @@ from conftest import REPO
 
 MODULE = "github.com/firemq/firemq"
 BENCH = "bench --embedded --duration 1s"
+EXAMPLE, EXAMPLE_OUTPUT = re.search(
+    "```sh\n(.*?)```\n\n```text\n(.*?)```", (REPO / "README.md").read_text(), re.DOTALL
+).groups()
+START = "firemq >log 2>&1 & firemq rabbitmqctl await_startup"
 MIRROR = """
 mkdir mirror && cp "$REPO"/dist/{checksums.txt,firemq_linux_amd64.tar.gz} mirror
 python3 -m http.server --bind 127.0.0.1 --directory mirror 8000 >/dev/null 2>&1 &
@@ -22,6 +26,7 @@ def test_archive(shell):
     assert "0 lost, 0 duplicated" in shell(
         f'(cd "$REPO/dist" && sha256sum --check checksums.txt) && firemq {BENCH}'
     )
+    assert EXAMPLE_OUTPUT in shell(f"{START}; ({EXAMPLE}) 2>&1")
 
 
 def test_release_names_its_commit(shell):
@@ -54,10 +59,12 @@ def test_deb(shell):
         install -d -o firemq /var/lib/firemq
         runuser -u firemq -- $(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/firemq.service) &
         eventually firemq ctl declare-queue q
+        ({EXAMPLE}) 2>&1
         dpkg --purge firemq
         ls /var/lib/firemq
     """)
     assert "definitions.json" in output
+    assert EXAMPLE_OUTPUT in output
 
 
 def test_install_script(shell, tmp_path):
@@ -118,6 +125,7 @@ def commit():
 def test_go_install(shell, go, commit):
     go("install", f"{MODULE}/cmd/firemq@{commit}")
     assert "0 lost, 0 duplicated" in shell(f"./firemq {BENCH}")
+    assert EXAMPLE_OUTPUT in shell(f"PATH=$PWD; {START}; ({EXAMPLE}) 2>&1")
 
 
 def test_module_archive_passes_its_tests(go, commit):
@@ -153,6 +161,14 @@ def test_files_that_cannot_run_here_are_valid(command):
     assert subprocess.call(command.split(), cwd=REPO) == 0
 
 
-def test_formula_has_the_current_version():
+def test_sdk_packages(shell):
     version = re.search(r'Version = "(.+)"', (REPO / "server/version.go").read_text())[1]
-    assert f'tag: "v{version}"' in (REPO / "deploy/homebrew/firemq.rb").read_text()
+    checked = shell('cd "$REPO/dist/sdk" && sha256sum --check sdk-checksums.txt')
+    assert set(re.findall("(.+): OK", checked)) == {
+        f"firemq-{version}-py3-none-any.whl",
+        f"firemq-{version}.tar.gz",
+        f"firemq-{version}.gem",
+        f"firemq-client-{version}.tgz",
+        f"firemq-client-{version}.crate",
+        f"firemq-sdks-{version}.tar.gz",
+    }
