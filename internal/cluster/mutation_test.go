@@ -14,7 +14,7 @@ var mutations = flag.Bool("mutations", false, "check that the simulation fails w
 // TestSimulationDetectsMutations recompiles the package with one safeguard removed at a time.
 func TestSimulationDetectsMutations(t *testing.T) {
 	for _, m := range []struct{ name, file, from, to string }{
-		{"file sync", "replica/copies.go", "errors.Join(h.Sync(), h.Close())", "h.Close()"},
+		{"file sync", "replica/copies.go", "errors.Join(s.syncGradually(h, f), h.Close())", "h.Close()"},
 		{"directory sync", "replica/copies.go", "err := s.fs.SyncDir(s.dir)", "err := error(nil)"},
 		{"log sync", "wal/wal.go", "err := syncFile(l.file)", "err := error(nil)"},
 		{"vote sync", "ready.go", "if w.MustSync {", "if len(w.Entries) > 0 {"},

@@ -13,6 +13,7 @@ BENCH = "bench --embedded --duration 1s"
 EXAMPLE, EXAMPLE_OUTPUT = re.search(
     "```sh\n(.*?)```\n\n```text\n(.*?)```", (REPO / "README.md").read_text(), re.DOTALL
 ).groups()
+RUN_EXAMPLE = f"(set +x; {EXAMPLE}) 2>&1"
 START = "firemq >log 2>&1 & firemq rabbitmqctl await_startup"
 MIRROR = """
 mkdir mirror && cp "$REPO"/dist/{checksums.txt,firemq_linux_amd64.tar.gz} mirror
@@ -26,7 +27,7 @@ def test_archive(shell):
     assert "0 lost, 0 duplicated" in shell(
         f'(cd "$REPO/dist" && sha256sum --check checksums.txt) && firemq {BENCH}'
     )
-    assert EXAMPLE_OUTPUT in shell(f"{START}; ({EXAMPLE}) 2>&1")
+    assert EXAMPLE_OUTPUT in shell(f"{START}; {RUN_EXAMPLE}")
 
 
 def test_release_names_its_commit(shell):
@@ -59,7 +60,7 @@ def test_deb(shell):
         install -d -o firemq /var/lib/firemq
         runuser -u firemq -- $(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/firemq.service) &
         eventually firemq ctl declare-queue q
-        ({EXAMPLE}) 2>&1
+        {RUN_EXAMPLE}
         dpkg --purge firemq
         ls /var/lib/firemq
     """)
@@ -125,7 +126,7 @@ def commit():
 def test_go_install(shell, go, commit):
     go("install", f"{MODULE}/cmd/firemq@{commit}")
     assert "0 lost, 0 duplicated" in shell(f"./firemq {BENCH}")
-    assert EXAMPLE_OUTPUT in shell(f"PATH=$PWD; {START}; ({EXAMPLE}) 2>&1")
+    assert EXAMPLE_OUTPUT in shell(f"PATH=$PWD; {START}; {RUN_EXAMPLE}")
 
 
 def test_module_archive_passes_its_tests(go, commit):
