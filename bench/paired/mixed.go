@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -15,8 +16,8 @@ import (
 
 const (
 	samplePeriod   = 5 * time.Second
-	deadLettersMiB = 200 // before the load starts
-	mixedVolumeMiB = 12 << 10
+	deadLettersMiB = 200      // before the load starts
+	mixedVolumeMiB = 14 << 10 // of all nodes together, so that the images can fit into memory
 
 	// The default rates before the steps. RabbitMQ's quorum queues sustain them on two cores.
 	singleNodeRate = 2000
@@ -38,7 +39,11 @@ func (s *settings) measureMixed(ctx context.Context) (all mixedResults, err erro
 			samples, err = runMixed(t)
 			return err
 		}}
-		v := &volumes{userDir: s.userDir, size: int64(max(volumeMiB, s.scaledCount(mixedVolumeMiB))) * mebibyte, throttled: true}
+		size := s.scaledCount(mixedVolumeMiB)
+		if strings.Contains(name, "-cluster") {
+			size /= clusterSize
+		}
+		v := &volumes{userDir: s.userDir, size: int64(max(volumeMiB, size)) * mebibyte, throttled: true}
 		_, err := s.runBacklogCase(ctx, backlogCase{workload: load, backlog: deadLettersMiB}, name, v)
 		fmt.Fprintln(s.out, samples.phases())
 		if ctx.Err() != nil {
