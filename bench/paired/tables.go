@@ -48,6 +48,13 @@ func rewriteDocuments(root string) error {
 	if err != nil {
 		return err
 	}
+	mixed, err := readMixed(filepath.Join(root, resultsDir, mixedFile))
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(root, resultsDir, mixedPlotFile), []byte(mixed.plot()), 0o644); err != nil {
+		return err
+	}
 	r := results(samples)
 	sections := map[string]string{
 		"machine":  readText(filepath.Join(root, resultsDir, machineFile)),
@@ -57,6 +64,8 @@ func rewriteDocuments(root string) error {
 		"kafka":   r.table("kafka", "firemq", "kafka", "kafka-fsync"),
 		"cluster": r.clusterTable(),
 		"growth":  readText(filepath.Join(root, resultsDir, growthMachineFile)) + "\n" + growth.table("firemq"),
+		"mixed":   readText(filepath.Join(root, resultsDir, mixedMachineFile)) + "\n" + mixed.table(),
+		"volume":  volumeHeadline(mixed, backlogs),
 	}
 	if len(backlogs) > 0 {
 		sections["backlog"] = readText(filepath.Join(root, resultsDir, backlogMachineFile)) + "\n" + backlogs.table()
@@ -154,6 +163,28 @@ func (r results) headline() string {
 		rows = append(rows, []string{titleOf(load), r.lead(load, "rabbitmq", "firemq"), r.lead(load, "rabbitmq-quorum", "firemq")})
 	}
 	return markdown(rows)
+}
+
+// volumeHeadline has the README's rates on the simulated volume.
+func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
+	sustained := func(broker string) string { return number(mixed.only(broker, stepPhase).sustained(100), 2) }
+	backlogRow := func(title, name string) []string {
+		row := []string{title, "", "", ""}
+		for _, s := range backlogs {
+			column := slices.Index([]string{"firemq", "rabbitmq", "rabbitmq-quorum"}, s.broker)
+			if s.name == name && column >= 0 {
+				row[1+column] = number(s.values[messageRate], 2)
+			}
+		}
+		return row
+	}
+	return markdown([][]string{
+		{"Load", "FireMQ", "Classic queue", "Quorum queue"},
+		{"Mixed load on 200 queues, p99 within 100 ms", sustained("firemq-quorum"), "", sustained("rabbitmq-quorum")},
+		{"The same on three nodes", sustained("firemq-cluster"), "", sustained("rabbitmq-cluster")},
+		backlogRow("4 KiB messages beside an idle backlog", "beside-backlog"),
+		backlogRow("Draining a backlog of 1 KiB messages from disk", "cold-single"),
+	})
 }
 
 // wins lists every figure in which a peer is better by more than the error.
