@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"context"
+	"encoding/binary"
 	"io"
 	"net"
 	"slices"
@@ -21,7 +22,7 @@ import (
 )
 
 // limitPackets routes the connections that n dials through a proxy, before n starts. While the result is
-// true, a connection stops forwarding for good at its first large read, as with a wrong MTU.
+// true, a connection stops forwarding for good at its first large write, as with a wrong MTU.
 func (n *node) limitPackets() *atomic.Bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -45,7 +46,7 @@ func (n *node) limitPackets() *atomic.Bool {
 		for packet := make([]byte, 64<<10); err == nil; {
 			var size int
 			size, err = in.Read(packet)
-			if size > 8000 && limited.Load() {
+			if hasLargeWrite(packet[:size]) && limited.Load() {
 				io.Copy(io.Discard, in)
 				return
 			}
@@ -70,6 +71,20 @@ func (n *node) limitPackets() *atomic.Bool {
 	}
 	n.flags = append(n.flags, "--cluster-peers", strings.Join(peers, ","))
 	return limited
+}
+
+// hasLargeWrite checks the sizes of the TLS records too. A proxy that was delayed reads many reports
+// at once, and must not cut off the heartbeats for that.
+func hasLargeWrite(read []byte) bool {
+	const recordHeader, largeRecord, largeWrite = 5, 4000, 8000
+	for at := 0; len(read) > largeWrite && at+recordHeader <= len(read); {
+		size := int(binary.BigEndian.Uint16(read[at+3:]))
+		if size > largeRecord {
+			return true
+		}
+		at += recordHeader + size
+	}
+	return false
 }
 
 // startWithLimitedLeader returns a client of a leader whose packets are limited from now on.
