@@ -89,7 +89,7 @@ type Conn struct {
 	closing atomic.Bool // OnData is not called any more
 	slow    atomic.Bool // the last run of its tasks took slowTurn or longer
 
-	// The number of OnTick and OnDrained calls going on, and the bits notOpen and ended: no more then.
+	// The number of OnTick and OnDrained calls going on, and the bit ended: no more then.
 	callbacks     atomic.Int32
 	callbacksDone chan struct{} // made by end before it sets ended; the last call sends on it
 
@@ -109,11 +109,8 @@ type Conn struct {
 	out outbox
 }
 
-// Bits of Conn.callbacks above the count.
-const (
-	notOpen = 1 << 29
-	ended   = 1 << 30
-)
+// ended is a bit of Conn.callbacks, above the count.
+const ended = 1 << 30
 
 // minCarry is how large a carry buffer may be, in bytes, whatever has come of the frame.
 const minCarry = 4 << 10
@@ -122,7 +119,6 @@ func (c *Conn) init(s *Server, tr transport, nc net.Conn) {
 	c.srv, c.tr, c.index = s, tr, -1
 	c.meter = &s.streams[rand.IntN(len(s.streams))]
 	c.local, c.remote = nc.LocalAddr(), nc.RemoteAddr()
-	c.callbacks.Store(notOpen)
 	c.out.grow = minBlock
 	c.out.writable.Store(true)
 	now := monotonic.Nanos()
@@ -141,7 +137,7 @@ func (c *Conn) open(h Handler) (ok bool) {
 	if c.session = h(c); c.session == nil {
 		return false
 	}
-	c.callbacks.Store(0)
+	c.startDrainReports()
 	c.srv.list(c)
 	c.Flush()
 	return true
@@ -424,7 +420,7 @@ func (c *Conn) disconnect(err error) error {
 func (c *Conn) finish(err error) {
 	c.dropCarry()
 	c.callbacksDone = make(chan struct{}, 1)
-	if was := c.callbacks.Add(ended) - ended; 0 < was && was < notOpen {
+	if c.callbacks.Add(ended) > ended {
 		<-c.callbacksDone // they do not block
 	}
 	if c.session != nil {
@@ -474,7 +470,7 @@ func (c *Conn) tick(now int64) {
 	}
 }
 
-// callback calls f unless the session is not there yet or has ended: end waits for it.
+// callback calls f unless the session has ended: end waits for it.
 func (c *Conn) callback(name string, f func(Session)) {
 	defer func() {
 		if c.callbacks.Add(-1) == ended {
@@ -484,7 +480,7 @@ func (c *Conn) callback(name string, f func(Session)) {
 			}
 		}
 	}()
-	if c.callbacks.Add(1) >= notOpen {
+	if c.callbacks.Add(1) >= ended {
 		return
 	}
 	defer func() {

@@ -35,7 +35,7 @@ func newFake(session Session, opt Options) *fake {
 	opt.High, opt.Low, opt.MaxWant = 1<<20, 1<<19, 1<<20
 	f.init(&Server{opt: opt}, f, &net.TCPConn{})
 	f.session = session
-	f.callbacks.Store(0)
+	f.startDrainReports()
 	return f
 }
 

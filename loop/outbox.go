@@ -82,7 +82,7 @@ func (l *segs) free() {
 // Invariants, with mu free:
 //   - dirty is set exactly when something is staged;
 //   - backlog is the bytes staged and the bytes swapped out but not yet in the kernel;
-//   - full is set when backlog reached the high-water mark and has not been below the low one since.
+//   - full is set when backlog reached the high-water mark and has not been reported as drained since.
 type outbox struct {
 	mu sync.Mutex
 
@@ -98,6 +98,7 @@ type outbox struct {
 	writes   uint64
 	dirty    bool
 	full     bool
+	opened   bool        // the session exists, and can receive OnDrained
 	sealed   bool        // closing or gone: what is staged is dropped
 	junk     *pool.Buf   // takes what is staged while sealed, until Unlock
 	finish   bool        // shut the sending side down after the last byte
@@ -354,12 +355,7 @@ func (c *Conn) sent(n int, done bool) step {
 		if o.backlog < c.srv.opt.High && !o.sealed && !o.writable.Load() {
 			o.writable.Store(true)
 		}
-		if o.full && o.backlog < c.srv.opt.Low {
-			o.full = false
-			o.mu.Unlock()
-			c.callback("OnDrained", Session.OnDrained)
-			o.mu.Lock()
-		}
+		c.reportDrain()
 	}
 	s := stepWrite
 	if done {
@@ -367,6 +363,25 @@ func (c *Conn) sent(n int, done bool) step {
 	}
 	o.mu.Unlock()
 	return s
+}
+
+// reportDrain calls OnDrained if it is due. The caller holds mu, which is released during the call.
+func (c *Conn) reportDrain() {
+	o := &c.out
+	if o.full && o.opened && o.backlog < c.srv.opt.Low {
+		o.full = false
+		o.mu.Unlock()
+		c.callback("OnDrained", Session.OnDrained)
+		o.mu.Lock()
+	}
+}
+
+// startDrainReports also reports a backlog that drained while the Handler was still running.
+func (c *Conn) startDrainReports() {
+	c.out.mu.Lock()
+	defer c.out.mu.Unlock()
+	c.out.opened = true
+	c.reportDrain()
 }
 
 // dropOutbox releases all that is staged and, for the holder of busy, all that is flying: a

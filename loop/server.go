@@ -95,6 +95,7 @@ type Server struct {
 	past       octets                // of connections that have ended
 	empty      chan struct{}         // closed when live falls to 0; nil when nobody waits
 	logged     time.Time             // when an accept problem was last logged
+	closeConn  func(*Conn)           // see closeAll; nil before Shutdown
 
 	acceptors sync.WaitGroup // and handshakes
 	accepting chan struct{}  // closed by CloseListeners
@@ -268,8 +269,12 @@ func (s *Server) list(c *Conn) {
 	s.mu.Lock()
 	c.index = len(s.conns)
 	s.conns = append(s.conns, c)
+	closeConn := s.closeConn
 	s.mu.Unlock()
 	s.schedule.open(c)
+	if closeConn != nil {
+		closeConn(c)
+	}
 }
 
 // release forgets a connection that has ended; c is nil for one that never began.
@@ -377,17 +382,13 @@ func (s *Server) Shutdown(ctx context.Context) error {
 
 func (s *Server) stop(ctx context.Context) (err error) {
 	s.CloseListeners()
-	for c := range s.Conns() {
-		c.CloseAfterFlush()
-	}
+	s.closeAll((*Conn).CloseAfterFlush)
 	empty := s.emptied()
 	select {
 	case <-empty:
 	case <-ctx.Done():
 		err = ctx.Err()
-		for c := range s.Conns() {
-			c.Abort(ErrServerClosed)
-		}
+		s.closeAll(func(c *Conn) { c.Abort(ErrServerClosed) })
 		<-empty // nobody is waited for but sessions, which do not block
 	}
 	s.readers.Wait()
@@ -397,6 +398,16 @@ func (s *Server) stop(ctx context.Context) (err error) {
 		s.engine.stop()
 	}
 	return err
+}
+
+// closeAll applies closeConn to the open connections, and later to those whose Handler is still running.
+func (s *Server) closeAll(closeConn func(*Conn)) {
+	s.mu.Lock()
+	s.closeConn = closeConn
+	s.mu.Unlock()
+	for c := range s.Conns() {
+		closeConn(c)
+	}
 }
 
 // emptied gives a chan that is closed when no connection is left. By one caller at a time.
