@@ -377,16 +377,17 @@ func TestTickThatComesLate(t *testing.T) {
 		opt.Tick = time.Millisecond
 		conns, got, ticks := make(chan *Conn, 1), make(chan struct{}, 1), make(chan struct{})
 		held, release := make(chan struct{}), make(chan struct{})
-		sessions := 0
+		// The connection holds the ticker itself, so that its next tick belongs to a later round.
+		hold := sync.OnceFunc(func() {
+			close(held)
+			<-release
+		})
 		addr := listen(t, start(t, opt), func(c *Conn) Session {
 			conns <- c
-			if sessions++; sessions > 1 { // it is told of a tick after the first one
-				var once sync.Once
-				return &funcs{tick: func(int64) { once.Do(func() { close(held); <-release }) }}
-			}
 			return &funcs{
 				data: func(b []byte) (int, int) { got <- struct{}{}; return len(b), 0 },
 				tick: func(int64) {
+					hold()
 					select {
 					case ticks <- struct{}{}:
 					default:
@@ -396,9 +397,7 @@ func TestTickThatComesLate(t *testing.T) {
 		})
 		nc := dial(t, addr)
 		c := wait(t, conns, "connection")
-		dial(t, addr)
-		wait(t, conns, "the second connection")
-		wait(t, held, "tick of the second connection")
+		wait(t, held, "first tick")
 		<-time.After(20 * opt.Tick) // the next one waits for the ticker
 		before := monotonic.Nanos()
 		nc.Write([]byte("x"))
