@@ -68,6 +68,9 @@ func TestBrowseFromJournal(t *testing.T) {
 	}
 	after := q.Counts()
 	counts.Memory, after.Memory = QueueMemory{}, QueueMemory{} // what waits is packed meanwhile
+	// Paging continues in the background, but browsing must not load anything.
+	counts.PagedOut = max(counts.PagedOut, after.PagedOut)
+	counts.PagedOutBytes = max(counts.PagedOutBytes, after.PagedOutBytes)
 	if after != counts {
 		t.Errorf("counts %+v, before %+v", after, counts)
 	}

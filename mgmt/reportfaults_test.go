@@ -10,6 +10,7 @@ import (
 
 func TestFindingsOfUnreadableAndCorruptMessages(t *testing.T) {
 	o, fault := disk(t)
+	o.NoSync = true // otherwise the journal can leave its first segment before the publish
 	s, b := watchedBroker(t, o)
 	p := newClient(t, b)
 	p.declare("q")

@@ -22,7 +22,8 @@ func filled(t *testing.T) string {
 func filledWith(t *testing.T, args map[string]any, pub ...string) string {
 	t.Helper()
 	dir := t.TempDir()
-	s, err := server.Start(t.Context(), server.Options{Data: dir, Fire: "127.0.0.1:0"})
+	// With fsync, the journal leaves its first segment as soon as it has preallocated the next one.
+	s, err := server.Start(t.Context(), server.Options{Data: dir, Fire: "127.0.0.1:0", NoSync: true})
 	if err != nil {
 		t.Fatal(err)
 	}
