@@ -23,9 +23,9 @@ import (
 // Each finding of a report is brought about in a broker here, or in reportwords_test.go where that takes a clock or a
 // disk of the test's own.
 
-// TestFindingsAreListed: the table in docs/monitoring.md has the codes that there are, with their severities.
+// TestFindingsAreListed: the table in spec/monitoring.md has the codes that there are, with their severities.
 func TestFindingsAreListed(t *testing.T) {
-	page, err := os.ReadFile("../docs/monitoring.md")
+	page, err := os.ReadFile("../spec/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// leftOut are RabbitMQ's metrics that are not here, and why, in the words of docs/monitoring.md. Each has to match one that
+// leftOut are RabbitMQ's metrics that are not here, and why, in the words of spec/monitoring.md. Each has to match one that
 // is in the list and not here.
 var leftOut = []struct {
 	why   string
@@ -61,7 +61,7 @@ func TestNamesOfMetrics(t *testing.T) {
 			}
 		}
 	}
-	page, err := os.ReadFile("../docs/monitoring.md")
+	page, err := os.ReadFile("../spec/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestNamesOfMetrics(t *testing.T) {
 			t.Errorf("not left out any more: %s", leftOut[i].why)
 		}
 		if !strings.Contains(string(page), leftOut[i].why) {
-			t.Errorf("docs/monitoring.md does not say %q", leftOut[i].why)
+			t.Errorf("spec/monitoring.md does not say %q", leftOut[i].why)
 		}
 	}
 }

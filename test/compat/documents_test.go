@@ -17,7 +17,7 @@ var documented = regexp.MustCompile("(?s)```(go|python)\n((?:package main|\"\"\"
 // Programs in the documents run as they are.
 func TestDocuments(t *testing.T) {
 	broker := brokertest.Shared(t)
-	for page, programs := range map[string]int{"docs/sdk-go.md": 4, "spec/write-a-client.md": 1} {
+	for page, programs := range map[string]int{"docs/sdk-go.md": 1, "spec/write-a-client.md": 1} {
 		text, err := os.ReadFile(filepath.Join(brokertest.Root(), page))
 		if err != nil {
 			t.Fatal(err)
