@@ -135,8 +135,8 @@ var features = []kmsg.ApiVersionsResponseSupportedFeature{
 	{Name: "transaction.version", MinVersion: 1, MaxVersion: 2},
 }
 
-func versions(code int16, kafka4 bool) *kmsg.ApiVersionsResponse {
-	r := &kmsg.ApiVersionsResponse{ErrorCode: code, FinalizedFeaturesEpoch: -1}
+func versions(kafka4 bool) *kmsg.ApiVersionsResponse {
+	r := &kmsg.ApiVersionsResponse{FinalizedFeaturesEpoch: -1}
 	for _, key := range slices.Sorted(maps.Keys(apis)) {
 		highest, limited := beforeKafka4[key]
 		if kafka4 || !limited {
@@ -163,11 +163,13 @@ func versions(code int16, kafka4 bool) *kmsg.ApiVersionsResponse {
 func VersionsResponse(version int16, correlationID int32) []byte {
 	r := wire.Request{Key: int16(kmsg.ApiVersions), CorrelationID: correlationID}
 	if a := apis[kmsg.ApiVersions]; version < a.min || version > a.max {
-		// This tells a newer client which version to use, in the format of the first.
-		return appendResponse(nil, &r, versions(wire.UnsupportedVersion, false))
+		// This tells a newer client which version to use, in the format of the first (KIP-511). If it
+		// listed other APIs, franz-go would use them instead of asking again, and miss the features.
+		keys := []kmsg.ApiVersionsResponseApiKey{{ApiKey: r.Key, MinVersion: a.min, MaxVersion: a.max}}
+		return appendResponse(nil, &r, &kmsg.ApiVersionsResponse{ErrorCode: wire.UnsupportedVersion, ApiKeys: keys})
 	}
 	r.Version = version
-	return appendResponse(nil, &r, versions(0, true))
+	return appendResponse(nil, &r, versions(true))
 }
 
 func (s *Session) apiVersions(r *kmsg.ApiVersionsRequest) {
@@ -177,7 +179,19 @@ func (s *Session) apiVersions(r *kmsg.ApiVersionsRequest) {
 		s.describeClient("product", r.ClientSoftwareName)
 		s.describeClient("version", r.ClientSoftwareVersion)
 	}
-	s.respond(versions(0, s.b.CheckKafka4() == nil))
+	s.limitedVersions = s.b.CheckKafka4() != nil
+	s.respond(versions(!s.limitedVersions))
+}
+
+// closeIfVersionsChanged makes a transactional producer negotiate again after a rolling upgrade. It
+// can have learned of transaction version 2 from another broker. It then no longer adds partitions and
+// groups to a transaction, and this connection's versions do not add them either.
+func (s *Session) closeIfVersionsChanged() (closed bool) {
+	if !s.limitedVersions || s.b.CheckKafka4() != nil {
+		return false
+	}
+	s.fail("the cluster has been upgraded; the transactional producer must reconnect to learn the new API versions")
+	return true
 }
 
 // describeClient sets a client property. They are immutable after the login.

@@ -53,6 +53,9 @@ func (s *Session) produce() {
 	}
 	p.batches, p.partitions, p.denied = p.batches[:0], p.partitions[:0], nil
 	if id := p.request.TransactionalID; id != "" {
+		if s.closeIfVersionsChanged() {
+			return
+		}
 		p.denied = s.checkTransactionalID(id, auth.Write)
 	}
 	if len(p.request.Partitions) > batchesPerTurn {

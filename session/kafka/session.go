@@ -86,6 +86,8 @@ type Session struct {
 	producer producer
 	matched  patternMatch
 
+	limitedVersions bool // the client was told those of beforeKafka4
+
 	answered  int // see Resume
 	challenge string
 

@@ -247,3 +247,26 @@ func TestKafka4WaitsForTheLastNode(t *testing.T) {
 		}
 	})
 }
+
+func TestTransactionalProducersNegotiateAgainAfterAnUpgrade(t *testing.T) {
+	records := produce(one(0))
+	records.TransactionID = new("id")
+	offsets := &kmsg.TxnOffsetCommitRequest{Version: 4, TransactionalID: "id", Group: "g"}
+	for _, transactional := range []kmsg.Request{records, offsets} {
+		play(t, func(s *scene) {
+			s.format.Store(dataformat.Kafka4 - 1)
+			c := s.dial()
+			c.call(&kmsg.ApiVersionsRequest{Version: 3})
+			c.call(transactional)
+
+			s.format.Store(dataformat.Kafka4)
+			c.call(produce(one(0)))
+			c.send(transactional)
+			s.equal("closed, and responses", []any{c.Closed, len(c.responses())}, "[true 0]")
+
+			c = s.dial()
+			c.call(&kmsg.ApiVersionsRequest{Version: 3})
+			c.call(transactional)
+		})
+	}
+}

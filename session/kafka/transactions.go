@@ -189,6 +189,9 @@ func (s *Session) addGroupToTransaction(r *kmsg.AddOffsetsToTxnRequest) {
 }
 
 func (s *Session) commitOffsetsInTransaction(r *kmsg.TxnOffsetCommitRequest) {
+	if s.closeIfVersionsChanged() {
+		return
+	}
 	result, refusal, items := new(kmsg.TxnOffsetCommitResponse), s.checkTransactionalGroup(r.TransactionalID, r.Group), 0
 	var results []kmsg.TxnOffsetCommitResponseTopicPartition // of the current topic
 	var offsets []kafkagroup.Offset
