@@ -198,7 +198,9 @@ func TestUserRestrictedToKafka(t *testing.T) {
 		open.wait(0)
 		open.wait(time.Second)                               // the close timeout counts from a tick
 		open.wait(session.DefaultCloseTimeout + time.Second) // the client does not confirm the close
-		s.dial(s.connect("guest") + s.message())
+		if s.dial(s.connect("guest") + s.message()).received("host header") {
+			s.Error("the refusal blames the vhost")
+		}
 		if strings.HasSuffix(strings.ToLower(s.Name()), "/kafka") {
 			s.want("with the tag", 2, 1)
 		} else {

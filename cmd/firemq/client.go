@@ -75,13 +75,7 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 		at = u.Redacted()
 	}
 	if _, ok := errors.AsType[*fire.ServerError](err); ok {
-		if strings.Contains(err.Error(), "connection limit") { // the same code also means a refused vhost
-			return nil, fmt.Errorf("log in at %s: %s: close other connections, or raise the limit", at, plain(err))
-		}
-		if f.certLogin {
-			return nil, fmt.Errorf("log in at %s: %s: %s", at, plain(err), certLoginHint)
-		}
-		return nil, fmt.Errorf("log in at %s: %s: check user, password and vhost in --url", at, plain(err))
+		return nil, fmt.Errorf("log in at %s: %s: %s", at, plain(err), f.loginHint(err.Error()))
 	}
 	if _, ok := errors.AsType[*fire.InvalidError](err); ok {
 		return nil, usagef("--ca-file: %s", plain(err))
@@ -152,4 +146,17 @@ func explain(err error, queue string) error {
 		return fmt.Errorf("queue '%s' not found: declare the queue first", queue)
 	}
 	return errors.New(plain(err))
+}
+
+// loginHint returns the fix for a refused login. It uses the text, because the causes share a code.
+func (f *clientFlags) loginHint(refusal string) string {
+	switch {
+	case strings.Contains(refusal, "connection limit"):
+		return "close other connections, or raise the limit"
+	case strings.Contains(refusal, "the tag kafka-only"):
+		return "use a Kafka client, or another user"
+	case f.certLogin:
+		return certLoginHint
+	}
+	return "check user, password and vhost in --url"
 }

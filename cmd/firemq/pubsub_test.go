@@ -345,3 +345,18 @@ func TestJSONProperties(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestPubAsKafkaOnlyUser(t *testing.T) {
+	const free = "127.0.0.1:0"
+	s, err := server.Start(t.Context(), server.Options{AMQP: free, Fire: free, HTTP: free, Ephemeral: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Shutdown(t.Context())
+	env := map[string]string{"FIREMQ_HTTP_URL": "http://" + s.HTTPAddr().String(), "FIREMQ_URL": "fire://app:secret@" + s.FireAddr().String()}
+	runWith(t.Context(), env, "", "ctl", "add-user", "app", "secret", "--tags", "kafka-only")
+	got := runWith(t.Context(), env, "", "pub", "--queue", "jobs", "x")
+	if got.status != exitFailure || !strings.HasSuffix(got.err, "use a Kafka client, or another user\n") {
+		t.Errorf("%+v", got)
+	}
+}

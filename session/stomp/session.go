@@ -153,7 +153,9 @@ func (s *client) Goodbye(err error) []byte {
 			message, detail = name, strings.ToUpper(name)+" - "+detail
 		}
 	} else if ok {
-		if message = "Bad CONNECT"; e.Kind == broker.NotAllowed {
+		message = "Bad CONNECT"
+		hasCause := strings.Contains(detail, "': ") // a limit or a tag, after the user's name
+		if e.Kind == broker.NotAllowed && !hasCause {
 			detail += "; the host header names the vhost"
 		}
 	}
