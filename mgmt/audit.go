@@ -45,6 +45,7 @@ func (r *request) handleAudited() error {
 			}
 		}
 	}
+	details = append(details, r.auditDetails...)
 	action := string(r.Method()) + " " + r.path
 	r.s.opt.Broker.Audit(r.user.Name, r.RemoteAddr(), action, details...)
 	if key := userEvents[action]; key != "" {

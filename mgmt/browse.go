@@ -156,6 +156,9 @@ func (r *request) filter() (*broker.Filter, error) {
 		m := make(map[string]any)
 		for _, p := range r.QueryArgs().PeekMulti(param) {
 			name, value, given := strings.Cut(string(p), "=")
+			if _, repeated := m[name]; repeated {
+				return nil, badRequestf("the %s %s is given twice: use one regular expression", param, name)
+			}
 			m[name] = nil
 			if given {
 				m[name] = value

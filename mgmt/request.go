@@ -34,6 +34,7 @@ type request struct {
 	most    int     // bytes of its body
 
 	groupPositions map[string]stats.GroupPositions // by vhost; see includeKafkaGroups
+	auditDetails   []any                           // keys and values that the handler adds to its audit line
 }
 
 // failure is an answer other than success.

@@ -1,9 +1,11 @@
 package mgmt
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -39,6 +41,7 @@ func transfer(deed broker.Deed) handler {
 			if e != nil && done.Done == 0 {
 				return refusal(e)
 			}
+			r.auditDetails = []any{"selected_by", selectedBy(b), "messages", done.Done}
 			v := api.Transferred{Done: done.Done, Failed: done.Failed, Scanned: done.Scanned, More: done.More, Cursor: done.Next.String()}
 			if e == nil {
 				e = done.Reason
@@ -94,6 +97,9 @@ func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
 		if a.Match, err = filterOf(f); err != nil {
 			return nil, err
 		}
+		if key := emptyPattern(f); key != "" && !all {
+			return nil, badRequestf(`the filter's %s is empty, which matches any value: specify it, or add --all ("all": true)`, key)
+		}
 	}
 	if b["sequences"] != nil {
 		if a.Sequences, a.From, err = sequencesOf(b["sequences"]); err != nil {
@@ -114,6 +120,42 @@ func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
 		a.From = c
 	}
 	return a, nil
+}
+
+// emptyPattern names a part of a valid filter that matches any value, or returns "". An unset variable
+// in a script would otherwise select every message.
+func emptyPattern(filter body) string {
+	keys := []string{"body"}
+	regex, _ := filter.Bool("use_regex", false)
+	if regex { // otherwise it must be equal
+		keys = append(keys, "routing_key")
+	}
+	for _, key := range keys {
+		_, given := filter[key]
+		if text, _ := filter.Text(key); given && text == "" {
+			return key
+		}
+	}
+	for _, key := range []string{"headers", "properties"} {
+		values, _ := filter[key].(map[string]any)
+		for _, name := range sortedKeys(values) {
+			if regex && values[name] == "" {
+				return "value for " + name
+			}
+		}
+	}
+	return ""
+}
+
+// selectedBy describes a valid request for the audit log. It omits the filter's values, which are
+// message contents.
+func selectedBy(b body) string {
+	filter, _ := b["filter"].(map[string]any)
+	keys := sortedKeys(filter)
+	if b["sequences"] != nil {
+		keys = append(keys, "sequences")
+	}
+	return cmp.Or(strings.Join(keys, ","), "all")
 }
 
 // sequencesOf reads a list of sequence numbers, and gives a place before them all.

@@ -55,6 +55,10 @@ func TestTransfer(t *testing.T) {
 		{work + "/delete", object{}, 400, "select messages"},
 		{work + "/delete", object{"filter": object{}}, 400, "select messages"},
 		{work + "/delete", object{"filter": object{"bdoy": "x"}}, 400, "bdoy is not known"},
+		{work + "/delete", object{"filter": object{"body": "", "older_than": 0}}, 400, "body is empty"},
+		{work + "/delete", object{"filter": object{"body": nil}}, 400, "body"},
+		{work + "/replay", object{"filter": object{"routing_key": "", "use_regex": true}}, 400, "routing_key is empty"},
+		{work + "/delete", object{"filter": object{"headers": object{"id": ""}, "use_regex": true}}, 400, "value for id is empty"},
 		{work + "/delete", object{"all": true, "to": "other"}, 400, "to is not known"},
 		{work + "/delete", object{"sequences": []any{"x"}}, 400, "must be a list"},
 		{work + "/delete", object{"all": true, "limit": 0}, 400, "limit must be a number"},
@@ -67,6 +71,9 @@ func TestTransfer(t *testing.T) {
 			t.Errorf("%s %v: %d %s", x.path, x.body, a.status, a.body)
 		}
 	}
+	c.responds("POST "+work+"/delete", object{"filter": object{"routing_key": "", "headers": object{"id": ""}}}, 200, `"done":0`)
+	c.responds("POST "+work+"/copy", object{"filter": object{"body": ""}, "all": true, "to": "other"}, 200, `"done":2`)
+	c.responds("GET "+work+"?header=id=1&header=id", nil, 400, "given twice")
 	c.addUser("app", "management").grant("/", ".*", "^other$", ".*").want(401, "POST", work+"/move", object{"all": true, "to": "other"})
 	if content("work") != "b1 c" {
 		t.Error(content("work"))

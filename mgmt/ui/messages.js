@@ -87,7 +87,8 @@ function treat(vhost, queue, name, picked, filter, then) {
       if (done > 0) then();
     }
     const gone = picked.length > 0 && el.isConnected ? picked.length - done - failed : 0;
-    const told = [`${num(done)} ${deed.done}.`, failed > 0 && `${num(failed)} failed and ${failed === 1 ? "remains" : "remain"} in the queue.`, reason, gone > 0 && `${plural(gone, "is", "are")} no longer in the queue.`].filter(Boolean).join(" ");
+    const limited = picked.length === 0 && next.more && done >= limit && "The maximum was reached; more messages may match.";
+    const told = [`${num(done)} ${deed.done}.`, limited, failed > 0 && `${num(failed)} failed and ${failed === 1 ? "remains" : "remain"} in the queue.`, reason, gone > 0 && `${plural(gone, "is", "are")} no longer in the queue.`].filter(Boolean).join(" ");
     if (failed > 0 || reason || gone > 0) {
       if (el.isConnected) throw new Error(told);
       return told;

@@ -34,6 +34,14 @@ func (s *site) testAudit(t *testing.T) {
 	s.wantLog(t, `"connection closed".*connection_name=orders-worker.*user=guest.*duration=`)
 }
 
+func TestAuditCountsDeletedMessages(t *testing.T) {
+	s := start(t, 1, flags{})
+	s.admin(t, "PUT", "/api/queues/%2F/q", `{"durable":true}`)
+	s.admin(t, "POST", "/api/exchanges/%2F/amq.default/publish", `{"routing_key":"q","payload":"hunter2","payload_encoding":"string","properties":{}}`)
+	s.admin(t, "POST", "/api/queues/%2F/q/messages/delete", `{"filter":{"body":"hunter2"}}`)
+	s.wantLog(t, `messages/delete" queue=q vhost=/ selected_by=body messages=1`)
+}
+
 func TestEventBindingsSurviveRestarts(t *testing.T) {
 	const bindings = "/api/bindings/%2F/e/amq.rabbitmq.event/q/events"
 	data := t.TempDir()

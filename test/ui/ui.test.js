@@ -508,7 +508,7 @@ test("a cursor goes on where a step ended, and Cancel stops between steps", asyn
   await button(page, "Delete…").click();
   await page.getByLabel("Maximum").fill("3");
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
-  await toast(page, "3 deleted.");
+  await toast(page, "3 deleted. The maximum was reached");
   assert.equal(asked.length, 2);
   assert.equal(asked[0], null);
   assert.notEqual(asked[1], null);
