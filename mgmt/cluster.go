@@ -107,6 +107,9 @@ func transferLeadership(r *request) error {
 const awaitStopTimeout = 3 * time.Second
 
 func awaitStop(r *request) error {
+	if tunnelOf(r.RequestCtx) != nil { // from a node that lacks the route; the result would be the leader's
+		return failed(404, "not_found", "this request needs FireMQ 0.2.0 on the node that receives it")
+	}
 	if r.s.opt.AwaitStop == nil {
 		return r.done(false)
 	}

@@ -183,6 +183,20 @@ func TestClusterForwardsRequests(t *testing.T) {
 	}
 }
 
+// A node of an earlier release forwards the paths that it does not know.
+func TestLeaderRefusesForwardedAwaitStop(t *testing.T) {
+	_, follower := startPair(t)
+	follower.responds("POST /cluster/await-stop", nil, 204)
+	address := follower.server.Addr()
+	tunnel, err := follower.Forward(t.Context(), forwarded.Origin{Protocol: forwarded.HTTP, Local: address, Remote: address})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tunnel.Close()
+	io.WriteString(tunnel, "POST /api/cluster/await-stop"+guestHeaders+"Content-Length: 0\r\n\r\n")
+	rawHTTP{tunnel, t, bufio.NewReader(tunnel)}.expect(404)
+}
+
 func TestClusterForwardsFraming(t *testing.T) {
 	_, follower := startPair(t)
 	const put = "PUT /api/queues/%2F/q" + guestHeaders

@@ -2,7 +2,9 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,6 +33,9 @@ func (x *ctl) awaitStop(timeout time.Duration) error {
 		_, err := x.call("POST", api.Path("cluster", "await-stop"), nil)
 		if err == nil {
 			return x.sayMayStop()
+		}
+		if r, refused := errors.AsType[*refusal](err); refused && r.status == http.StatusNotFound {
+			return errors.New("await-stop needs FireMQ 0.2.0 on the node: check that firemq cluster status shows all nodes as reachable and without lag")
 		}
 		if !isTemporary(err) || timeout > 0 && time.Since(began) > timeout {
 			return err
