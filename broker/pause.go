@@ -14,7 +14,7 @@ func (c *Conn) PauseQueue(name string, paused bool) *Error {
 		return e
 	}
 	if q.IsStream() {
-		return q.refuseStream("pausing")
+		return refuse(NotImplemented, "cannot pause %s, because it is a stream", queueName(name, q.vhost))
 	}
 	if err := c.b.requireFormat(dataformat.PausedQueues); err != nil && paused {
 		return refuse(PreconditionFailed, "cannot pause %s: %v", queueName(name, q.vhost), err)

@@ -138,6 +138,10 @@ func TestKafkaGroups(t *testing.T) {
 func TestStreamsIncludeKafkaGroups(t *testing.T) {
 	c := startKafkaGroups(t, server.Options{})
 	c.responds("GET /queues/%2F/orders-0", nil, 200, `"consumers":1`, `"kafka_consumers":1`, `"max_offset_lag":5`)
+	samples, _ := scrape(t, c, "/metrics")
+	if lag := samples["rabbitmq_stream_consumer_max_offset_lag"]; lag != "5" {
+		t.Errorf("the metric has a lag of %s, want 5", lag)
+	}
 	c.want(204, "DELETE", "/kafka/groups/%2F/audit", nil) // it had no offset for that partition
 	c.responds("GET /queues/%2F/orders-0", nil, 200, `"max_offset_lag":3`)
 	c.responds("GET /stream/super-streams/%2F/orders?columns=consumers,max_offset_lag", nil, 200, `"consumers":2`, `"max_offset_lag":3`)

@@ -17,6 +17,9 @@ func TestQueueIsPausedAndResumed(t *testing.T) {
 	c.responds("PUT /queues/%2F/q/pause", nil, 204)
 	c.publishWith("amq.default", "q", object{})
 	c.responds("GET /queues/%2F/q", nil, 200, `"state":"paused"`)
+	if samples, _ := scrape(t, c, "/metrics"); samples["firemq_paused_queues"] != "1" {
+		t.Errorf("firemq_paused_queues is %q", samples["firemq_paused_queues"])
+	}
 	mgmt.CheckFinding(t, get[api.Report](c, "/health/report"), "queue-paused", "q")
 	c.responds("POST /queues/%2F/q/get", object{"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}, 200, `"payload":"q"`)
 	c.responds("PUT /queues/%2F/q/resume", nil, 204)

@@ -227,6 +227,9 @@ func (x *ctl) showVerbs() []*cobra.Command {
 		if err != nil {
 			return err
 		}
+		if args[0] == "stream-consumers" && !x.asJSON {
+			defer x.mentionKafkaGroups(allVHosts)
+		}
 		return x.show(p, l.columns)
 	})
 	list.Flags().BoolVarP(&allVHosts, "all-vhosts", "A", false, "list the objects of every vhost")

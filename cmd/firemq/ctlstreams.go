@@ -54,6 +54,19 @@ func streamListQuery(kind, sorted string) string {
 	return sorted
 }
 
+// mentionKafkaGroups points to the lag that a list of stream consumers omits.
+func (x *ctl) mentionKafkaGroups(allVHosts bool) {
+	path := api.Path(kafkaGroupsPath, x.vhost)
+	if allVHosts {
+		path = api.Path(kafkaGroupsPath)
+	}
+	var groups []struct{}
+	p, err := x.call("GET", path+"?columns=name", nil)
+	if err == nil && json.Unmarshal(p, &groups) == nil && len(groups) > 0 {
+		fmt.Fprintln(x.t.err, count(len(groups), "Kafka group"), "not shown: see firemq ctl list kafka-groups")
+	}
+}
+
 // showAsStream replaces the values of a row that mean something else for a stream. The API counts
 // stored messages as ready, and gives the offset 0 before the first delivery, as RabbitMQ does.
 func showAsStream(row map[string]any) {
@@ -156,8 +169,12 @@ func (x *ctl) browsedStream(page *api.Browse) error {
 		m := &page.Messages[i]
 		stored := time.UnixMilli(m.StoredAt).UTC().Format("2006-01-02T15:04:05.000Z")
 		props := cell(map[string]any{"properties": m.Properties}, "properties")
+		payload := printable(m.Payload)
+		if m.Tombstone {
+			payload = "(tombstone)"
+		}
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%d\t%s\t%s\n", m.Sequence, stored, printable(m.Exchange), printable(m.RoutingKey),
-			m.PayloadBytes, props, printable(m.Payload))
+			m.PayloadBytes, props, payload)
 	}
 	err := w.Flush()
 	if err == nil && page.More {

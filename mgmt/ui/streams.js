@@ -80,8 +80,8 @@ function superStream(ctx, vhost, name) {
       heading(
         h("div", {}, h("p", { class: "crumbs" }, h("a", { href: back }, "Super streams"), " in vhost ", vhost), h("h1", {}, name)),
         button("Delete", remove, "danger")),
-      partitions,
       card("Search all partitions", topicSearch(vhost, () => names)),
+      partitions,
     ],
   };
 }

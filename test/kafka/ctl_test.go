@@ -38,6 +38,7 @@ func TestCtlManagesKafkaGroups(t *testing.T) {
 		must.Succeed(t, kadm.NewClient(k).CommitAllOffsets(ctx, group, kadm.Offsets{"orders": {0: {At: offset}}}))
 	}
 	expect("list kafka-groups", `^NAME +STATE +MEMBERS +PARTITIONS +LAG\nbilling\? +Empty +0 +1 +1\naudit +Empty +0 +1 +0\n$`)
+	expect("list stream-consumers", "2 Kafka groups not shown")
 	expect("list kafka-groups -A --sort name", `LAG\n/ +audit `)
 	expect("list kafka-groups --sort lag", `LAG\nbilling`)
 	expect("list kafka-groups --vhost absent", "vhost absent not found")
@@ -55,6 +56,8 @@ func TestCtlManagesKafkaGroups(t *testing.T) {
 	_, err = kadm.NewClient(k).CreateTopic(ctx, 1, -1, map[string]*string{"cleanup.policy": new("compact")}, "table")
 	must.Succeed(t, err)
 	expect("list streams --sort name", `MAX-LAG +COMPACTED\norders .* no\ntable .* yes\n$`)
+	must.Succeed(t, k.ProduceSync(ctx, &kgo.Record{Topic: "table", Key: []byte("gone")}).FirstErr())
+	expect("browse table", `gone.* \(tombstone\)\n$`)
 
 	producer, err := kgo.NewClient(kgo.SeedBrokers("127.0.0.1:"+port), kgo.TransactionalID("transfers"), kgo.DefaultProduceTopic("orders"))
 	must.Succeed(t, err)

@@ -166,6 +166,9 @@ func (s *Source) writeQueues(e *exposition, g *Registry) {
 			e.one(g.Prefix+f.name, f.kind, f.help, sums.families[i])
 		}
 	}
+	if g.has(streamConsumerFamily) {
+		s.includeKafkaLag(e)
+	}
 	writeStreams(e, g)
 	if g.has("queue_metrics") {
 		for _, f := range [...][2]string{{"queue_consumer_capacity", "1 if a queue has consumers and no backlog"}, {"queue_consumer_utilisation", "Alias of queue_consumer_capacity"}} {

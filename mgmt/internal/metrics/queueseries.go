@@ -13,9 +13,14 @@ const maxQueueSeries = 10_000
 func (s *Source) writeQueueSeries(e *exposition, g *Registry) {
 	rows := e.queues
 	shown := make([]int, len(rows))
+	var paused int64
 	for i := range shown {
 		shown[i] = i
+		if rows[i].queue.Paused() {
+			paused++
+		}
 	}
+	e.one("firemq_paused_queues", "gauge", "Queues whose deliveries an operator has paused", paused)
 	if g.NoQueues {
 		shown = nil
 	} else if !g.Objects && len(rows) > maxQueueSeries {

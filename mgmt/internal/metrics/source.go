@@ -42,8 +42,9 @@ type Source struct {
 	Cluster                      status.Cluster
 	Shovels                      []api.Shovel
 	FederationLinks              []api.FederationLink
-	MQTT                         func() MQTTStats // may be nil
-	KafkaHub                     *kafka.Hub       // may be nil
+	MQTT                         func() MQTTStats     // may be nil
+	KafkaHub                     *kafka.Hub           // may be nil
+	GroupPositions               *stats.PositionCache // needed with KafkaHub
 	Started                      time.Time
 	Machine                      stats.Machine
 	Spans                        func() SpanStats // may be nil, like Network

@@ -1,6 +1,27 @@
 package metrics
 
-import "github.com/firemq/firemq/broker"
+import (
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/internal/stats"
+)
+
+// includeKafkaLag adds the Kafka groups to the lag of the streams in e.
+func (s *Source) includeKafkaLag(e *exposition) {
+	byVHost := map[string]stats.GroupPositions{}
+	for i := range e.queues {
+		row := &e.queues[i]
+		if row.stream == nil {
+			continue
+		}
+		vhost := row.queue.VHost()
+		if _, known := byVHost[vhost]; !known {
+			byVHost[vhost] = s.GroupPositions.Of(s.Broker, s.KafkaHub, vhost)
+		}
+		if p := byVHost[vhost][row.queue.Stream().ID()]; p != nil {
+			row.stream.MaxLag = max(row.stream.MaxLag, p.Lag(&row.stream.StreamStats))
+		}
+	}
+}
 
 // writeStreams writes the families of the streams among the queues in e.
 func writeStreams(e *exposition, g *Registry) {
