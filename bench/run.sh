@@ -37,7 +37,6 @@ backlog)
 	;;
 mixed)
 	shift
-	: "${FIREMQ_RABBITMQ_DIR:=.cache/rabbitmq-4.3}"
 	set -- -mixed -brokers "firemq-quorum,rabbitmq-quorum,firemq-cluster,rabbitmq-cluster${BASE:+,base-quorum}" "$@"
 	;;
 tables) set -- -tables ;;
@@ -55,5 +54,5 @@ if [ -n "${BASE:-}" ]; then
 	(cd "$dir/source" && tar -xf ../source.tar && go build -buildvcs=false -o "$dir/base" ./cmd/firemq)
 	set -- -build "base=$dir/base" "$@"
 fi
-"$dir/paired" -build "firemq=$dir/firemq" -rabbitmq "${FIREMQ_RABBITMQ_DIR:-.cache/rabbitmq}" \
+"$dir/paired" -build "firemq=$dir/firemq" -rabbitmq "${FIREMQ_RABBITMQ_DIR:-.cache/rabbitmq-4.3}" \
 	-kafka "${FIREMQ_KAFKA_DIR:-.cache/java-kafka}" "$@"

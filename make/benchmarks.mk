@@ -5,7 +5,9 @@ RUNS         = 12
 LIMIT        = 1.5
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
-.PHONY: pressure cluster-scale
+.PHONY: bench-backlog pressure cluster-scale
+
+bench-mixed bench-compare bench-backlog: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
 
 ## Benchmark: All package benchmarks
 bench:
@@ -13,11 +15,15 @@ bench:
 
 ## Benchmark: Ten minutes of mixed load per broker; rewrites that part of BENCHMARKS.md (needs root)
 bench-mixed: oracle-next-deps
-	bench/run.sh mixed -publish -rabbitmq .cache/rabbitmq-4.3
+	bench/run.sh mixed -publish
 
 ## Benchmark: The run of bench/run.sh that rewrites the comparisons in BENCHMARKS.md
-bench-compare: rabbitmq mosquitto perftest kafka
+bench-compare: oracle-next-deps mosquitto perftest kafka
 	bench/run.sh $(SECONDS_EACH) $(RUNS)
+
+## Benchmark: Backlogs on a simulated cloud volume; rewrites that table of BENCHMARKS.md (needs root)
+bench-backlog: oracle-next-deps
+	bench/run.sh backlog -publish
 
 ## Benchmark: CPU time and stalls at ten times the usual sizes; rewrites that table of BENCHMARKS.md
 bench-growth:

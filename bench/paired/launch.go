@@ -126,7 +126,7 @@ func rabbitMQ(ctx context.Context, s *settings, b *broker) error {
 	// A port mapper that Erlang starts itself would outlive the nodes.
 	err = errors.Join(err, b.spawn(nil, filepath.Join(root, "bin/epmd"), "-address", b.peerHost(), "-port", b.port(0, epmdPort)))
 	if err != nil {
-		return fmt.Errorf("%w; run make rabbitmq", err)
+		return fmt.Errorf("%w; run make oracle-next-deps", err)
 	}
 	b.listeners = []port{amqpPort, tlsPort}
 	var env []string

@@ -91,7 +91,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.Float64Var(&s.limit, "limit", 0, "fail if the first broker costs more than this multiple of another, beyond the error")
 	f.StringVar(&s.brokerCores, "broker-cores", "0", "`cores` of the brokers, as for taskset")
 	f.StringVar(&s.clientCores, "client-cores", "1", "`cores` of the clients")
-	f.StringVar(&s.rabbitDir, "rabbitmq", ".cache/rabbitmq", "conda environment with RabbitMQ")
+	f.StringVar(&s.rabbitDir, "rabbitmq", ".cache/rabbitmq-4.3", "conda environment with RabbitMQ")
 	f.StringVar(&s.kafkaDir, "kafka", ".cache/java-kafka", "directory with the JAR files of Apache Kafka")
 	f.StringVar(&s.perfTest, "perftest", ".cache/perftest", "directory with the JAR files of RabbitMQ PerfTest")
 	f.BoolVar(&s.growth, "growth", false, "measure growth cases instead of loads")
