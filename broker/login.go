@@ -76,11 +76,11 @@ func (b *Broker) AllowsMechanism(name string) bool {
 	return b.opt.Login.Mechanisms == nil || slices.Contains(b.opt.Login.Mechanisms, name)
 }
 
-func (i *ConnInfo) isMQTT() bool  { return strings.HasPrefix(i.Protocol, "MQTT") }
-func (i *ConnInfo) isSTOMP() bool { return strings.HasPrefix(i.Protocol, "STOMP") }
+func isMQTT(i *ConnInfo) bool  { return strings.HasPrefix(i.Protocol, "MQTT") }
+func isSTOMP(i *ConnInfo) bool { return strings.HasPrefix(i.Protocol, "STOMP") }
 
 func (b *Broker) checkMechanism(info *ConnInfo) *Error {
-	exempt := b.opt.Login.MechanismsForSASLOnly && (info.isMQTT() || info.isSTOMP())
+	exempt := b.opt.Login.MechanismsForSASLOnly && (isMQTT(info) || isSTOMP(info))
 	if info.Mechanism == "" || exempt || b.AllowsMechanism(info.Mechanism) {
 		return nil
 	}
@@ -247,9 +247,9 @@ var (
 // AnonymousLogin returns the credentials of a client that sent none, or why it has none.
 func (b *Broker) AnonymousLogin(info *ConnInfo) (Anonymous, error) {
 	a := b.opt.Login.Anonymous
-	if info.isMQTT() {
+	if isMQTT(info) {
 		a = cmp.Or(b.opt.Login.AnonymousMQTT, a)
-	} else if info.isSTOMP() {
+	} else if isSTOMP(info) {
 		a = cmp.Or(b.opt.Login.AnonymousSTOMP, a)
 	} else if info.Protocol == ProtocolKafka {
 		a = cmp.Or(b.opt.Login.AnonymousKafka, a)
@@ -324,7 +324,7 @@ func (c *Conn) Refresh(u *auth.User) *Error {
 		if !ok {
 			return refuse(NotAllowed, "the new token has no scope for vhost '%s'", c.vhost.name)
 		}
-		c.access = c.info.fillVariables(access)
+		c.access = fillVariables(&c.info, access)
 		c.renewals++
 	} else if c.backend != nil {
 		c.backend.user = u

@@ -87,6 +87,7 @@ var arrows = map[string][]string{
 		"broker/internal/stream", "broker/internal/transcode", "broker/message", "broker/policy", "frames/table",
 		"broker/queue", "internal/dataformat", "internal/frames/kafka",
 	},
+	"broker/internal/base": {"frames/table"},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -94,6 +95,7 @@ var arrows = map[string][]string{
 		"internal/flow", "broker/internal/headers", "broker/internal/readahead", "broker/internal/store",
 		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
 		"internal/prefetch", "internal/vfs", "journal", "pool", "route", "broker/pattern", "internal/procs",
+		"broker/internal/base",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
