@@ -64,7 +64,7 @@ type Attributes struct {
 
 	Expiration int64 // the publisher's time to live in ms; negative when it set none
 	// Delay is how many ms its publisher wants it to wait, or with DueAt the time, Unix ms, until which; 0: not at all.
-	// A message read back has none.
+	// A message read back has none. It is negative after EndDelay.
 	Delay int64
 	Taken int64 // Unix ms at which the broker put it into its queues, 0: not yet, or not known
 }
@@ -87,9 +87,19 @@ func (a *Attributes) HasPriority() bool { return a.Priority|a.flags&explicitPrio
 // StoreDelayed makes durable queues store the message if it has a Delay, whatever its delivery mode.
 func (a *Attributes) StoreDelayed() { a.flags |= storedWhileDelayed }
 
+// delayEnded is the Delay of a message that has waited outside its queues.
+const delayEnded = -1
+
+// EndDelay makes a held message ready at once. Durable queues still store it, as they store a message
+// that has waited in them. Setting Delay to 0, as for a dead letter, ends that in both cases.
+func (a *Attributes) EndDelay() {
+	a.Delay = delayEnded
+	a.StoreDelayed() // a message that was read from disk has lost the flag
+}
+
 // Durable reports whether a durable queue of any type must store the message.
 func (a *Attributes) Durable() bool {
-	return a.Persistent || a.flags&storedWhileDelayed != 0 && a.Delay > 0
+	return a.Persistent || a.flags&storedWhileDelayed != 0 && (a.Delay > 0 || a.Delay == delayEnded)
 }
 
 // Due is the time, Unix ms, at which a message with a Delay is due that is published now; it is not in the past.
