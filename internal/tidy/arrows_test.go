@@ -87,7 +87,8 @@ var arrows = map[string][]string{
 		"broker/internal/stream", "broker/internal/transcode", "broker/message", "broker/policy", "frames/table",
 		"broker/queue", "internal/dataformat", "internal/frames/kafka",
 	},
-	"broker/internal/base": {"frames/table"},
+	"broker/internal/base":   {"frames/table"},
+	"broker/internal/access": {"broker/auth", "broker/internal/base"},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -96,6 +97,7 @@ var arrows = map[string][]string{
 		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
 		"internal/prefetch", "internal/vfs", "journal", "pool", "route", "broker/pattern", "internal/procs",
 		"broker/internal/base",
+		"broker/internal/access",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
