@@ -89,6 +89,7 @@ var arrows = map[string][]string{
 	},
 	"broker/internal/base":   {"frames/table"},
 	"broker/internal/access": {"broker/auth", "broker/internal/base"},
+	"broker/internal/commit": {"broker/internal/base"},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -98,6 +99,7 @@ var arrows = map[string][]string{
 		"internal/prefetch", "internal/vfs", "journal", "pool", "route", "broker/pattern", "internal/procs",
 		"broker/internal/base",
 		"broker/internal/access",
+		"broker/internal/commit",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
