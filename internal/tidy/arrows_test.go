@@ -90,6 +90,10 @@ var arrows = map[string][]string{
 	"broker/internal/base":   {"frames/table"},
 	"broker/internal/access": {"broker/auth", "broker/internal/base"},
 	"broker/internal/commit": {"broker/internal/base"},
+	"broker/internal/browse": {
+		"broker/internal/base", "broker/internal/stream", "broker/internal/streams", "broker/internal/transcode",
+		"broker/message", "broker/queue", "frames/table",
+	},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -100,6 +104,7 @@ var arrows = map[string][]string{
 		"broker/internal/base",
 		"broker/internal/access",
 		"broker/internal/commit",
+		"broker/internal/browse",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.

@@ -1,0 +1,82 @@
+package browse
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// Stage is the state of a message within its queue.
+type Stage uint8
+
+const (
+	StageReady Stage = iota
+	StageUnacked
+	StageDelayed
+	StageRetained // dead letters that wait for a retry
+	StageStored   // the messages of a stream
+)
+
+var stageNames = [...]string{
+	StageReady: "ready", StageUnacked: "unacked", StageDelayed: "delayed", StageRetained: "retained", StageStored: "stored",
+}
+
+// String returns the stage's name in the API.
+func (s Stage) String() string { return stageNames[s] }
+
+// ParseStage is the inverse of Stage.String.
+func ParseStage(name string) (Stage, bool) {
+	i := slices.Index(stageNames[:], name)
+	return Stage(max(i, 0)), i >= 0
+}
+
+// Cursor is the position after one message in one stage of a queue.
+type Cursor struct {
+	Stage Stage
+	place queue.Place // unacked messages use only Seq; in a stream, Seq is the next offset
+}
+
+// Before returns the cursor before all messages of a stage.
+func Before(s Stage) Cursor {
+	if s == StageUnacked || s == StageStored {
+		return Cursor{Stage: s}
+	}
+	return Cursor{Stage: s, place: queue.Before(s == StageDelayed)}
+}
+
+// BeforeSequence returns a cursor before all ready messages whose sequence numbers are at least
+// seq.
+func BeforeSequence(seq uint64) Cursor {
+	c := Before(StageReady)
+	c.place.Key = max(seq, 1) - 1
+	return c
+}
+
+// After returns the cursor that follows a message of a queue.
+func After(m *Browsed) Cursor { return Cursor{m.Stage, m.place} }
+
+// String encodes the cursor for clients.
+func (c Cursor) String() string {
+	return fmt.Sprintf("%s.%d.%d.%d", c.Stage, c.place.Priority, c.place.Key, c.place.Seq)
+}
+
+// ParseCursor is the inverse of Cursor.String.
+func ParseCursor(s string) (c Cursor, err error) {
+	parts := strings.Split(s, ".")
+	bad := errors.New("invalid cursor: use the cursor of the previous response")
+	if len(parts) != 4 {
+		return c, bad
+	}
+	stage, ok := ParseStage(parts[0])
+	priority, e1 := strconv.ParseUint(parts[1], 10, 8)
+	key, e2 := strconv.ParseUint(parts[2], 10, 64)
+	seq, e3 := strconv.ParseUint(parts[3], 10, 64)
+	if !ok || e1 != nil || e2 != nil || e3 != nil {
+		return c, bad
+	}
+	return Cursor{stage, queue.Place{Delayed: stage == StageDelayed, Priority: uint8(priority), Key: key, Seq: seq}}, nil
+}
