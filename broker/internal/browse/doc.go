@@ -1,7 +1,8 @@
 // Package browse pages through the messages of a queue or stream without changing it.
 //
 // A Browser reads one queue through a Source, which lends the queue's state under the broker's
-// locks. Browse describes a request, and Browser.Page executes it.
+// locks. Browse describes a request, and Browser.Page executes it. Browser.Select feeds the same
+// pages to the broker when an operator copies, moves, deletes or replays messages.
 //
 // Invariants:
 //   - A queue is locked for at most Batch messages at a time.

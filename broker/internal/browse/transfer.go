@@ -1,0 +1,135 @@
+package browse
+
+import (
+	"time"
+
+	"github.com/firemq/firemq/broker/internal/base"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/frames/table"
+)
+
+// Action is the operation that a Transfer applies to its messages.
+type Action uint8
+
+const (
+	Copy Action = iota
+	Move
+	Delete
+	Replay // move a dead letter back to its origin
+)
+
+// Transfer is a request to apply an action to ready messages.
+type Transfer struct {
+	Browse // Limit counts only the messages for which the action succeeds
+	Deed   Action
+	To     string // the target queue of Copy and Move
+	// Through makes Replay publish to the original exchange with the original routing keys, rather than
+	// directly to the original queue.
+	Through bool
+}
+
+// Transferred is the result of a Transfer.
+type Transferred struct {
+	Page
+	Done   int
+	Failed int         // selected messages that stay in their queue
+	Reason *base.Error // the error of the first failed message
+}
+
+// A batch ends when it reaches either limit, which bounds the memory of its copies.
+const (
+	transferBatch = 128
+	transferBytes = 4 << 20
+)
+
+// Executor applies the action of a Transfer. It counts each message in the result's Done or Failed,
+// unless a consumer takes the message first.
+type Executor interface {
+	// Add adds a message to the batch. m is valid only during the call.
+	Add(m *Browsed)
+	// Execute applies the action to the batch, and empties it. An error ends the transfer.
+	Execute() *base.Error
+}
+
+// Select passes the messages of req to x in batches, and records its progress in result.Page. The
+// limits of req apply to all batches together.
+func (b *Browser) Select(req *Transfer, result *Transferred, x Executor) *base.Error {
+	b.SkipBodies = req.Deed == Delete
+	result.Page = Page{Next: req.From, More: true}
+	batch := req.Browse
+	for result.More && req.withinLimits(result) && batch.Time >= 0 {
+		began := time.Now()
+		batch.From = result.Next
+		batch.Limit = transferBatch
+		if req.Limit > 0 {
+			batch.Limit = min(transferBatch, req.Limit-result.Done)
+		}
+		if req.Scan > 0 {
+			batch.Scan = req.Scan - result.Scanned
+		}
+		size := 0
+		page := b.Page(&batch, func(m *Browsed) bool {
+			size += m.Size
+			x.Add(m)
+			return size < transferBytes
+		})
+		batch.Skip = 0
+		result.Next, result.More = page.Next, page.More
+		result.Scanned += page.Scanned
+		result.Shown += page.Shown
+		if err := x.Execute(); err != nil {
+			return err
+		}
+		if req.Sequences != nil && result.Done+result.Failed >= len(req.Sequences) {
+			result.More = false
+		}
+		if batch.Time > 0 {
+			batch.Time -= time.Since(began)
+			if batch.Time <= 0 { // 0 would mean no limit
+				break
+			}
+		}
+	}
+	return nil
+}
+
+func (req *Transfer) withinLimits(result *Transferred) bool {
+	return (req.Limit == 0 || result.Done < req.Limit) && (req.Scan == 0 || result.Scanned < req.Scan)
+}
+
+// Origin is the route that a message took before it was last dead-lettered. Its strings may alias
+// the message.
+type Origin struct {
+	Exchange, Queue string
+	Keys            [][]byte         // at least one
+	Properties      table.Properties // for routing the message again
+}
+
+// Origin reads the x-death header of m.Msg. A publisher can set that header, so the caller must
+// check its permissions on the result. Errors: InternalError, PreconditionFailed.
+func (b *Browser) Origin(m *Browsed) (Origin, *base.Error) {
+	props, err := b.Properties(m.Msg)
+	if err != nil {
+		return Origin{}, base.Errorf(base.InternalError, "the properties of message %d cannot be read", m.Seq)
+	}
+	deaths, _ := props.Headers.Get("x-death")
+	if deaths.Kind != table.Array || len(deaths.List) == 0 || deaths.List[0].Kind != table.Nested {
+		return Origin{}, base.Errorf(base.PreconditionFailed, "message %d is not a dead letter: it has no x-death", m.Seq)
+	}
+	latest := deaths.List[0].Table
+	exchange, _ := latest.Get("exchange")
+	from, _ := latest.Get("queue")
+	keys, _ := latest.Get("routing-keys")
+	o := Origin{Exchange: exchange.Str, Queue: from.Str, Properties: props}
+	for _, key := range keys.List {
+		if isName(key) {
+			o.Keys = append(o.Keys, []byte(key.Str))
+		}
+	}
+	if !isName(exchange) || from.Kind != table.String || len(o.Keys) == 0 {
+		return Origin{}, base.Errorf(base.PreconditionFailed, "x-death of message %d does not name its origin", m.Seq)
+	}
+	return o, nil
+}
+
+func isName(v table.Value) bool { return v.Kind == table.String && len(v.Str) <= message.MaxName }
