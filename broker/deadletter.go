@@ -251,13 +251,14 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		out.Release()
 		return ErrNoSpace
 	}
-	var span Span
+	var span *Span
 	if b.opt.Tracer != nil {
-		span = t.beginDeadLetter(d)
+		from := d.q.spanEntry(d.Entry.Seq, d.Entry.Journaled && !d.Entry.Transient)
+		span = t.tracing().BeginDeadLetter(d.Entry.Msg, from, reasons[d.Reason], t.now)
 	}
 	b.enqueue(t, []publish{pub})
 	if b.opt.Tracer != nil {
-		t.endDeadLetter(&span, []byte(exchange), keys[0], len(m.Body()))
+		t.tracing().EndDeadLetter(span, exchange, keys[0])
 	}
 	switch {
 	case !s.AtLeastOnce():

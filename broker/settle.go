@@ -8,17 +8,11 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 )
 
-// Verb names a collected verb (see Channel.FailedVerb).
-type Verb uint8
-
+// The settlements that only the broker itself uses.
 const (
-	VerbNone Verb = iota
-	VerbAck
-	VerbNack
-	VerbReject
-	verbClose   // the channel closed with the delivery unacked
-	verbRelease // requeued without a failed attempt
-	verbFail    // a nack after a failed attempt
+	verbClose   = VerbReject + 1 + iota // the channel closed with the delivery unacked
+	verbRelease                         // requeued without a failed attempt
+	verbFail                            // a nack after a failed attempt
 )
 
 // maxOps is how many settlements a channel collects before they are carried out.
@@ -272,8 +266,8 @@ func (ch *Channel) applySettlements(t *turn, all *settlements, now int) {
 func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	q := s.q
 	ch.unreserve(s.c)
-	if t.b.tracedDeliveries.Load() > 0 {
-		ch.concluded(t, s, verb, requeue)
+	if t.b.spans.Unsettled.Load() > 0 {
+		ch.observeSettlement(t, s, verb, requeue)
 	}
 	if q.quorum {
 		q.mark.log.cancel(s.e.Seq)

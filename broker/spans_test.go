@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker/internal/headers"
+	"github.com/firemq/firemq/broker/internal/observe"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 )
@@ -41,31 +42,12 @@ func TestTraceParent(t *testing.T) {
 	}
 }
 
-// The span of an enqueue is one's own, and the same after a restart where the entry's number is.
-func TestEnqueueSpan(t *testing.T) {
-	queue := func(run uint64, id uint64, name string) *Queue {
-		return &Queue{b: &Broker{spanSalt: run}, id: id, vhost: "/", name: name}
-	}
-	trace := newTraceID()
-	q := queue(1, 7, "q")
-	seen := make(map[SpanID]string)
-	for what, id := range map[string]SpanID{
-		"first":        q.enqueueSpan(&trace, 1, true),
-		"second":       q.enqueueSpan(&trace, 2, true),
-		"transient":    q.enqueueSpan(&trace, 1, false),
-		"other run":    queue(2, 7, "q").enqueueSpan(&trace, 1, false),
-		"other queue":  queue(1, 8, "q").enqueueSpan(&trace, 1, true),
-		"other name":   queue(1, 7, "r").enqueueSpan(&trace, 1, true),
-		"other trace":  q.enqueueSpan(&TraceID{1}, 1, true),
-		"high numbers": q.enqueueSpan(&trace, 1<<40, true),
-	} {
-		if seen[id] != "" {
-			t.Errorf("%s and %s have one id", what, seen[id])
-		}
-		seen[id] = what
-	}
-	if q.enqueueSpan(&trace, 1, true) != queue(2, 7, "q").enqueueSpan(&trace, 1, true) {
-		t.Error("it is another one after a restart")
+// Only an entry that keeps its sequence number after a restart may keep the ID of its span.
+func TestSpanEntry(t *testing.T) {
+	durable, transient := &Queue{id: 7}, &Queue{id: transientIDs + 7}
+	got := [...]uint64{durable.spanEntry(1, true).DurableID, durable.spanEntry(1, false).DurableID, transient.spanEntry(1, true).DurableID}
+	if got != [...]uint64{7, 0, 0} {
+		t.Errorf("durable IDs %v", got)
 	}
 }
 
@@ -110,15 +92,15 @@ func TestSpansAreBounded(t *testing.T) {
 	pub, con := connect(t, b), connect(t, b)
 	pub.declare(QueueDeclare{Name: "q"})
 	pub.send(100, traced("01"))
-	b.tracedDeliveries.Store(maxTracedDeliveries - 2)
+	b.spans.Unsettled.Store(observe.MaxUnsettled - 2)
 	con.consume(ConsumeArgs{Queue: "q"})
-	if n := b.tracedDeliveries.Load(); n != maxTracedDeliveries {
+	if n := b.spans.Unsettled.Load(); n != observe.MaxUnsettled {
 		t.Errorf("%d deliveries are remembered", n)
 	}
 	con.ok(con.ch.Ack(100, true))
 	con.end()
-	if tracer.steps[StepDeliver] != 100 || tracer.steps[StepSettle] != 2 || tracer.dropped != 98 || b.tracedDeliveries.Load() != maxTracedDeliveries-2 {
-		t.Errorf("spans %v, dropped %d, %d remembered", tracer.steps, tracer.dropped, b.tracedDeliveries.Load())
+	if tracer.steps[StepDeliver] != 100 || tracer.steps[StepSettle] != 2 || tracer.dropped != 98 || b.spans.Unsettled.Load() != observe.MaxUnsettled-2 {
+		t.Errorf("spans %v, dropped %d, %d remembered", tracer.steps, tracer.dropped, b.spans.Unsettled.Load())
 	}
 }
 

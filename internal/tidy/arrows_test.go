@@ -94,6 +94,7 @@ var arrows = map[string][]string{
 		"broker/internal/base", "broker/internal/stream", "broker/internal/streams", "broker/internal/transcode",
 		"broker/message", "broker/queue", "frames/table",
 	},
+	"broker/internal/observe": {"broker/internal/base", "broker/internal/headers", "broker/message", "frames/table"},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -105,6 +106,7 @@ var arrows = map[string][]string{
 		"broker/internal/access",
 		"broker/internal/commit",
 		"broker/internal/browse",
+		"broker/internal/observe",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
@@ -218,6 +220,7 @@ var testArrows = map[string][]string{
 	"cmd/firemq/internal/rabbitmqadmin": {"server"},                                            // a whole broker
 	"":                                  {"pool", "sdk/go"},                                    // its leak check, and the other end of its benchmark
 	"broker":                            {"broker/datadir", "internal/frames/kafka/kafkatest"}, // the simulation runs on a whole data directory
+	"broker/internal/observe":           {"frames/amqp"},
 	"broker/internal/readahead":         {"pool"},
 	"broker/definitions":                {"broker/message", "journal"},
 	"frames/amqp":                       {"frames/amqp/text"},
