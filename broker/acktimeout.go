@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/stats"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 )
@@ -20,7 +21,7 @@ type timeouts struct {
 
 	// Guarded by upkeep.looking.
 	looked  int64                   // monotonic ms of the last look
-	active  *changeReader[*Channel] // the channels that may have new deliveries
+	active  *stats.Reader[*Channel] // the channels that may have new deliveries
 	holding map[*Channel]struct{}   // those that had unacked deliveries at the last look
 }
 
@@ -98,7 +99,7 @@ func (b *Broker) lookForLate(now int64) {
 		return
 	}
 	t.looked = now
-	for _, ch := range t.active.take().Updated {
+	for _, ch := range t.active.Take().Updated {
 		if !ch.conn.info.Internal {
 			t.holding[ch] = struct{}{}
 		}

@@ -3,14 +3,16 @@ package broker
 import (
 	"maps"
 	"slices"
+
+	"github.com/firemq/firemq/broker/internal/stats"
 )
 
 // activityFeeds report changes of the lengths and counters that the management API samples.
 type activityFeeds struct {
-	queues    changeFeed[*Queue]
-	exchanges changeFeed[*ExchangeStats]
-	conns     changeFeed[*ConnInfo]
-	channels  changeFeed[*Channel]
+	queues    stats.Feed[*Queue]
+	exchanges stats.ExchangeFeed
+	conns     stats.Feed[*ConnInfo]
+	channels  stats.Feed[*Channel]
 }
 
 // noteChange must accompany each change of a queue's lengths or QueueStats.
@@ -18,23 +20,23 @@ func (q *Queue) noteChange() {
 	if q.role == roleCursor {
 		q = q.cursor.source
 	}
-	q.b.activity.queues.note(q, &q.changed)
+	q.b.activity.queues.Note(q, &q.changed)
 }
 
 // noteChange must accompany each change of a channel's stats, and each new unacked delivery.
-func (ch *Channel) noteChange() { ch.conn.b.activity.channels.note(ch, &ch.changed) }
+func (ch *Channel) noteChange() { ch.conn.b.activity.channels.Note(ch, &ch.changed) }
 
 // NoteTraffic reports that the result of ConnInfo.Octets may have changed. Any goroutine may call it.
-func (c *Conn) NoteTraffic() { c.b.activity.conns.note(&c.info, &c.traffic) }
+func (c *Conn) NoteTraffic() { c.b.activity.conns.Note(&c.info, &c.traffic) }
 
 // Activity lets a sampler read only the objects whose lengths or counters have changed. One
 // goroutine at a time may use it.
 type Activity struct {
 	b         *Broker
-	queues    *changeReader[*Queue]
-	exchanges *changeReader[*ExchangeStats]
-	conns     *changeReader[*ConnInfo]
-	channels  *changeReader[*Channel]
+	queues    *stats.Reader[*Queue]
+	exchanges *stats.Reader[*ExchangeStats]
+	conns     *stats.Reader[*ConnInfo]
+	channels  *stats.Reader[*Channel]
 }
 
 // Changes is what happened between two calls of Activity.Take.
@@ -55,27 +57,27 @@ func (b *Broker) WatchActivity() *Activity {
 	feeds := &b.activity
 	a := &Activity{
 		b:         b,
-		queues:    feeds.queues.subscribe(),
-		exchanges: feeds.exchanges.subscribe(),
-		conns:     feeds.conns.subscribe(),
-		channels:  feeds.channels.subscribe(),
+		queues:    feeds.queues.Subscribe(),
+		exchanges: feeds.exchanges.Subscribe(),
+		conns:     feeds.conns.Subscribe(),
+		channels:  feeds.channels.Subscribe(),
 	}
 	for _, vhost := range b.VHosts() {
 		for _, q := range b.queuesOf(vhost) {
-			feeds.queues.list(q, &q.changed)
+			feeds.queues.List(q, &q.changed)
 		}
 		for _, x := range b.Exchanges(vhost) {
-			feeds.exchanges.list(x.Stats, &x.Stats.changed)
+			feeds.exchanges.List(x.Stats)
 		}
 	}
 	for _, c := range b.allConns() {
-		feeds.conns.list(&c.info, &c.traffic)
+		feeds.conns.List(&c.info, &c.traffic)
 	}
 	b.census.mu.Lock()
 	channels := slices.Collect(maps.Keys(b.census.channels))
 	b.census.mu.Unlock()
 	for _, ch := range channels {
-		feeds.channels.list(ch, &ch.changed)
+		feeds.channels.List(ch, &ch.changed)
 	}
 	return a
 }
@@ -84,9 +86,9 @@ func (b *Broker) WatchActivity() *Activity {
 func (a *Activity) Take() *Changes {
 	b := a.b
 	c := &Changes{
-		Queues:      a.queues.take(),
-		Exchanges:   a.exchanges.take(),
-		Connections: a.conns.take(),
+		Queues:      a.queues.Take(),
+		Exchanges:   a.exchanges.Take(),
+		Connections: a.conns.Take(),
 		Closed:      map[string]*MessageStats{},
 	}
 	b.topo.RLock()
@@ -95,7 +97,7 @@ func (a *Activity) Take() *Changes {
 
 	// One hold of the lock, so that a channel counts either as open or as closed.
 	b.census.mu.Lock()
-	channels := a.channels.detach()
+	channels := a.channels.Detach()
 	for _, v := range vhosts {
 		c.Closed[v.name] = new(v.past)
 	}
@@ -103,16 +105,16 @@ func (a *Activity) Take() *Changes {
 		c.ClosedTotal.Add(&past.total)
 	}
 	b.census.mu.Unlock()
-	c.Channels = resolveChanges(channels)
+	c.Channels = channels.Resolve()
 	return c
 }
 
 // Close stops collecting changes.
 func (a *Activity) Close() {
-	a.queues.close()
-	a.exchanges.close()
-	a.conns.close()
-	a.channels.close()
+	a.queues.Close()
+	a.exchanges.Close()
+	a.conns.Close()
+	a.channels.Close()
 }
 
 // Identity returns the channel's connection and number. Any goroutine may call it.

@@ -128,7 +128,7 @@ var errStopping = errors.New("the broker is stopping")
 func (t *turn) finishDeadLetter(d *deadItem, err error) {
 	q, e := d.q, &d.Entry
 	if err == nil && q.role != roleHolder {
-		t.b.counters.countDead(&q.settings.Load().Settings, d.Reason)
+		countDead(&t.b.counters, &q.settings.Load().Settings, d.Reason)
 	}
 	if e.Seq == 0 { // a refused publish: it was never queued, and its publisher got a nack
 		t.release(e)
@@ -153,7 +153,7 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 	}
 }
 
-func (c *Counters) countDead(s *policy.Settings, reason queue.Reason) {
+func countDead(c *Counters, s *policy.Settings, reason queue.Reason) {
 	if s.DeadLetterExchange != nil && s.AtLeastOnce() {
 		c.DeadAtLeastOnce[reason].Add(1)
 		return

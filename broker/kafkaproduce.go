@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/firemq/firemq/broker/internal/stats"
 	"github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -25,7 +26,7 @@ func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.
 	}
 	q.noteChange()
 	q.mu.Unlock()
-	ch.fresh.countBatch(b.Count(), len(b.Batch))
+	stats.CountBatch(&ch.fresh, b.Count(), len(b.Batch))
 	ch.fresh.PublishConfirm += records
 	ch.fresh.Routed += records
 	ch.grown += int64(len(b.Batch))

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/stats"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
@@ -233,7 +234,7 @@ func (r *recovery) Key(a *message.Attributes, props []byte, by string) (dedup.Ke
 func (r *recovery) install(q *recovered) {
 	lost, mark := r.replay.Restore(q.backlog)
 	if lost > 0 {
-		r.b.counters.removed[RemovedCorrupt].Add(uint64(lost))
+		stats.CountRemoved(&r.b.counters, RemovedCorrupt, uint64(lost))
 		r.b.log.Error("messages lost: the journal no longer has their segment", "queue", q.name, "vhost", q.vhost, "messages", lost)
 		r.replay.Damage(journal.Damage{Reason: fmt.Sprintf("%d messages of %s are lost with their segment", lost, queueName(q.name, q.vhost))})
 	}

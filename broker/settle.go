@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/broker/internal/stats"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -403,7 +404,7 @@ func (ch *Channel) settleOnDelivery(t *turn, c *Consumer, entries []queue.Entry)
 		q.sm.Ack(c.state(), &entries[i])
 		q.remove(t, &entries[i], RemovedAcknowledged)
 	}
-	q.stats.delivered(true, uint64(len(entries)), 0)
+	stats.CountDeliveries(&q.stats, true, uint64(len(entries)), 0)
 	t.reopened = true
 	if ch.inflight.Add(-int64(len(entries))); ch.denials.Load() > 0 {
 		t.refunded = append(t.refunded, ch)

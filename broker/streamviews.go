@@ -5,24 +5,6 @@ import (
 	"slices"
 )
 
-// StreamCounts are the figures of a stream.
-type StreamCounts struct {
-	StreamStats
-	MaxLag     uint64           // of its active consumers
-	Compaction *CompactionStats // nil unless it is compacted
-}
-
-// StreamPosition is a consumer's progress in a stream.
-type StreamPosition struct {
-	Offset    uint64 // of its last delivery
-	Lag       uint64 // stored messages that it has not been sent; 0 while it is inactive
-	Delivered uint64
-	Name      string // under which it stores its offset; may be empty
-	Native    bool   // it uses the stream protocol, and ID is set
-	ID        uint8
-	Credit    int64 // chunks if Native, otherwise the messages that its credit or prefetch still allows
-}
-
 func (k *streamCursor) lag(s *StreamStats, buffered int) uint64 {
 	f := k.feed.Load()
 	if f == nil {
@@ -64,16 +46,6 @@ func (k *streamCursor) describe(v *ConsumerView) {
 	k.buffer.mu.Lock()
 	defer k.buffer.mu.Unlock()
 	v.Stream.Credit = int64(k.buffer.sm.Credit(&k.consumer.Consumer))
-}
-
-// StreamPublisherView is a publisher of the stream protocol.
-type StreamPublisherView struct {
-	ID         uint8
-	Name, User string
-	Published  uint64
-	Connection *ConnInfo
-
-	Confirmed, Errored uint64 // the other published entries await their confirms
 }
 
 // StreamPublishers lists a stream's publishers by connection.

@@ -256,7 +256,7 @@ func (t *topology) addVHost(name string) (err error) {
 	v := &VHost{name: name, exchanges: make(map[string]*Exchange), queues: make(map[string]*Queue)}
 	v.topics = topics.New(name, topicQueues{v}, &t.arguments)
 	t.vhosts[name] = v
-	t.b.activity.exchanges.add(&v.direct, &v.direct.changed)
+	t.b.activity.exchanges.Add(&v.direct)
 	for _, x := range predeclared {
 		x.Durable = true
 		err = errors.Join(err, t.addExchange(v, &x))
@@ -267,7 +267,7 @@ func (t *topology) addVHost(name string) (err error) {
 // removeVHost leaves v empty. Its name cannot be used again before removeContents has run.
 func (t *topology) removeVHost(v *VHost) *vhostContents {
 	delete(t.vhosts, v.name)
-	t.b.activity.exchanges.remove(&v.direct, &v.direct.changed)
+	t.b.activity.exchanges.Remove(&v.direct)
 	t.removeParameters(v.name)
 	t.b.users.DeleteVHost(v.name)
 	contents := &vhostContents{v, v.exchanges, v.queues}
@@ -283,9 +283,9 @@ func (t *topology) addExchange(v *VHost, x *Exchange) error {
 	alternate, _ := x.Args.Get("alternate-exchange")
 	x.kind, x.alternate, x.stats, x.kept = kind, alternate.Str, new(ExchangeStats), int64(x.Args.Memory())
 	v.exchanges[x.Name] = x
-	t.b.activity.exchanges.add(x.stats, &x.stats.changed)
+	t.b.activity.exchanges.Add(x.stats)
 	t.exchanges++
-	v.listedExchanges.set(x.Name, x)
+	v.listedExchanges.Set(x.Name, x)
 	t.arguments.Add(x.kept)
 	if x.Type == typeDelayed {
 		t.b.routes.AddDivertingExchange(v.name, x.Name, kind, x.Args)
@@ -306,10 +306,9 @@ func (t *topology) governExchange(v *VHost, x *Exchange) {
 func (t *topology) removeExchange(v *VHost, x *Exchange) route.Remains[*Queue] {
 	delete(v.exchanges, x.Name)
 	t.exchanges--
-	v.listedExchanges.delete(x.Name)
+	v.listedExchanges.Delete(x.Name)
 	t.arguments.Add(-x.kept)
-	x.stats.gone.Store(true)
-	t.b.activity.exchanges.remove(x.stats, &x.stats.changed)
+	t.b.activity.exchanges.Remove(x.stats)
 	if q := v.hidden[holderPrefix+x.Name]; q != nil {
 		q.scheduleHolderCheck()
 	}
@@ -356,8 +355,8 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	if q.IsStream() {
 		v.topics.StreamAdded(q.name)
 	}
-	b.activity.queues.add(q, &q.changed)
-	v.listedQueues.set(q.name, q)
+	b.activity.queues.Add(q, &q.changed)
+	v.listedQueues.Set(q.name, q)
 	b.routes.AddQueue(v.name, q.name, q)
 	if s.Config.Expires != queue.None {
 		b.timers.lease(q, s.Config.Expires)
@@ -376,9 +375,9 @@ func (t *topology) removeQueue(v *VHost, q *Queue) route.Remains[*Queue] {
 		v.topics.StreamRemoved(q.name)
 	}
 	delete(t.byID, q.id)
-	t.b.activity.queues.remove(q, &q.changed)
+	t.b.activity.queues.Remove(q, &q.changed)
 	t.arguments.Add(-q.kept)
-	v.listedQueues.delete(q.name)
+	v.listedQueues.Delete(q.name)
 	return t.b.routes.DetachQueue(v.name, q.name)
 }
 

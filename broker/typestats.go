@@ -2,36 +2,6 @@ package broker
 
 import "github.com/firemq/firemq/broker/policy"
 
-// TypeStats are the parts of a MessageStats that RabbitMQ attributes to queue types other than
-// classic. The remainder belongs to classic queues, whose deliveries therefore update no second
-// counter. Only deliveries, gets and acks are counted.
-type TypeStats struct {
-	Quorum, Stream QueueStats
-	// Deliveries without an ack: of direct replies, and those marked with Delivery.MQTTQoS0.
-	DirectReplies, MQTTQoS0 uint64
-}
-
-// Classic returns the remainder. total must have been read together with s.
-func (s *TypeStats) Classic(total *QueueStats) QueueStats {
-	q, r := &s.Quorum, &s.Stream
-	return QueueStats{
-		Deliver:      total.Deliver - q.Deliver - r.Deliver,
-		DeliverNoAck: total.DeliverNoAck - q.DeliverNoAck - r.DeliverNoAck - s.DirectReplies - s.MQTTQoS0,
-		Redeliver:    total.Redeliver - q.Redeliver - r.Redeliver,
-		Ack:          total.Ack - q.Ack - r.Ack,
-		Get:          total.Get - q.Get - r.Get,
-		GetNoAck:     total.GetNoAck - q.GetNoAck - r.GetNoAck,
-		GetEmpty:     total.GetEmpty - q.GetEmpty - r.GetEmpty,
-	}
-}
-
-func (s *TypeStats) add(o *TypeStats) {
-	s.Quorum.add(&o.Quorum)
-	s.Stream.add(&o.Stream)
-	s.DirectReplies += o.DirectReplies
-	s.MQTTQoS0 += o.MQTTQoS0
-}
-
 // types allocates the counters once, at their first use, so that idle channels and those of classic
 // queues do not pay for them. The Peer is locked.
 func (ch *Channel) types() *TypeStats {

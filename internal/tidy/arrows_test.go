@@ -95,6 +95,7 @@ var arrows = map[string][]string{
 		"broker/message", "broker/queue", "frames/table",
 	},
 	"broker/internal/observe": {"broker/internal/base", "broker/internal/headers", "broker/message", "frames/table"},
+	"broker/internal/stats":   {"broker/internal/base", "broker/internal/stream", "broker/queue", "frames/table"},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -107,6 +108,7 @@ var arrows = map[string][]string{
 		"broker/internal/commit",
 		"broker/internal/browse",
 		"broker/internal/observe",
+		"broker/internal/stats",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
@@ -281,7 +283,7 @@ var homes = map[string][]string{
 	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
-	"github.com/tidwall/btree":                {"broker", "session/mqtt"},
+	"github.com/tidwall/btree":                {"broker/internal/stats", "session/mqtt"},
 	"github.com/hanwen/go-fuse/v2":            {"bench/paired"},
 	"github.com/cespare/xxhash/v2":            {"internal/cluster/wal", "internal/dedup", "journal", "mgmt", "route", "session/amqp10", "session/kafka", "session/kafka/internal/kafkagroup"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
