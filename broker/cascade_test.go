@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
@@ -128,7 +129,7 @@ func (c *client) bindMany(autoDelete bool) {
 }
 
 func TestManyBindingsLeaveInTheBackground(t *testing.T) {
-	for _, deletion := range []change{{Op: opDeleteQueue, Name: "q"}, {Op: opDeleteExchange, Name: "x"}} {
+	for _, deletion := range []change{{Op: catalog.OpDeleteQueue, Name: "q"}, {Op: catalog.OpDeleteExchange, Name: "x"}} {
 		b := memoryBroker(t, Options{})
 		connect(t, b).bindMany(false)
 		deletion.VHost = "/"
@@ -240,7 +241,7 @@ func TestVHostIsEmptiedInSteps(t *testing.T) {
 	}
 	c.Close()
 
-	deletion := &change{Op: opDeleteVHost, VHost: "/"}
+	deletion := &change{Op: catalog.OpDeleteVHost, VHost: "/"}
 	b.topo.Lock()
 	b.topo.mustCommit(deletion)
 	b.topo.Unlock()
@@ -249,7 +250,7 @@ func TestVHostIsEmptiedInSteps(t *testing.T) {
 	}
 	lock := &stepLock{t: &b.topo, last: manyObjects + 1}
 	b.topo.Lock()
-	b.topo.removeContents(deletion.contents, &pacer{lock: lock})
+	b.topo.removeContents(deletion.Local.contents, &pacer{lock: lock})
 	b.topo.Unlock()
 	lock.Unlock()
 	if lock.most > cascadeStep || lock.last != 0 || b.routes.Len() != 0 {
@@ -277,7 +278,7 @@ func TestPolicyReconfiguresOnlyWhatItAffects(t *testing.T) {
 			}
 			settings[name] = s
 			x, _ := b.Exchange("/", name)
-			all := b.topo.vhosts["/"].policies.governing(b, "/", policy.Exchanges, name)
+			all := b.topo.vhosts["/"].governing(b, policy.Exchanges, name)
 			if s.User != all.User || x.Governing.User != all.User {
 				t.Errorf("%s has the policies %v and %v, want %v", name, s.User, x.Governing.User, all.User)
 			}

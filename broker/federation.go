@@ -3,6 +3,7 @@ package broker
 import (
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/route"
 )
@@ -18,7 +19,7 @@ type Federated struct {
 	Key, Value  string // see policy.Federation
 
 	b        *Broker
-	exchange *Exchange // nil for a queue
+	exchange *liveExchange // nil for a queue
 	queue    *Queue
 }
 
@@ -29,7 +30,7 @@ func (b *Broker) Federated() (list []Federated) {
 	// An object that changes between two steps may be listed twice. Its change causes another call.
 	steps := &pacer{lock: b.topo.RLocker()}
 	for _, v := range b.topo.vhosts {
-		if !slices.ContainsFunc(v.policies.user, federates) {
+		if !slices.ContainsFunc(v.policies.User, federates) {
 			continue
 		}
 		for _, x := range v.exchanges {
@@ -65,7 +66,7 @@ func federates(p *policy.Policy) bool {
 
 // federated excludes internal exchanges, which include those of other brokers' links. The topology
 // lock is held.
-func (x *Exchange) federated() bool { return !x.Internal && federates(x.governing.User) }
+func (x *liveExchange) federated() bool { return !x.Internal && federates(x.governing.User) }
 
 // federatingPolicy returns nil unless q is federated. A stream never is: its consumers read the same
 // messages, so none of them creates a demand for more.
@@ -128,29 +129,29 @@ func without[T comparable](list []T, item T) []T {
 
 // notifyFederation reports a change that has been applied.
 func (t *topology) notifyFederation(c *change) {
-	if !c.changed {
+	if !c.Local.changed {
 		return
 	}
-	for _, r := range c.unbound {
+	for _, r := range c.Local.unbound {
 		t.notifyWatchers(c, r, false)
 	}
-	if c.Op == opBind {
+	if c.Op == catalog.OpBind {
 		t.notifyWatchers(c, *c.Binding, true)
 	}
 	v := t.vhosts[c.VHost]
 	switch c.Op {
-	case opDeclareQueue:
-		if c.queue.federatingPolicy() != nil {
+	case catalog.OpDeclareQueue:
+		if c.Local.queue.federatingPolicy() != nil {
 			t.b.federationChanged()
 		}
-	case opDeleteQueue:
-		if c.removed[0].federatingPolicy() != nil {
+	case catalog.OpDeleteQueue:
+		if c.Local.removed[0].federatingPolicy() != nil {
 			t.b.federationChanged()
 		}
-	case opGlobal, opDeleteVHost: // a global parameter may be the cluster name
+	case catalog.OpGlobal, catalog.OpDeleteVHost: // a global parameter may be the cluster name
 		t.b.federationChanged()
-	case opDeclareExchange, opDeleteExchange:
-		if slices.ContainsFunc(v.policies.user, federates) {
+	case catalog.OpDeclareExchange, catalog.OpDeleteExchange:
+		if slices.ContainsFunc(v.policies.User, federates) {
 			t.b.federationChanged()
 		}
 	}
@@ -162,7 +163,7 @@ func (t *topology) notifyWatchers(c *change, r route.Binding, added bool) {
 		return
 	}
 	for _, w := range source.watchers {
-		if c.cascade == 0 || c.cascade > w.cascades {
+		if c.Local.cascade == 0 || c.Local.cascade > w.cascades {
 			w.watch(r, added)
 		}
 	}

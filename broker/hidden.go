@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 )
@@ -41,7 +42,7 @@ func (b *Broker) ensureHidden(v *VHost, name string, format int) (*Queue, *Error
 	if v.hidden[name] == nil {
 		q := b.makeQueue(&QueueDef{VHost: v.name, Name: name}, nil)
 		q.durable = true
-		b.topo.mustCommit(&change{Op: opDeclareQueue, VHost: v.name, queue: q})
+		b.topo.mustCommit(&change{Op: catalog.OpDeclareQueue, VHost: v.name, Local: changeState{queue: q}})
 	}
 	return v.hidden[name], nil
 }

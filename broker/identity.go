@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
@@ -129,7 +130,7 @@ func (r *recovery) restoreOmitted(d QueueDef) error {
 
 // implyVHost returns the vhost of a queue, and creates it if the definitions lack it.
 func (r *recovery) implyVHost(name string) *VHost {
-	if c := (&change{Op: opAddVHost, VHost: name}); r.b.topo.apply(c) == nil && c.changed {
+	if c := (&change{Op: catalog.OpAddVHost, VHost: name}); r.b.topo.apply(c) == nil && c.Local.changed {
 		r.implied[name] = true
 	}
 	return r.b.topo.vhosts[name]
@@ -161,7 +162,7 @@ func mangled(name string) bool { return strings.ContainsRune(name, utf8.RuneErro
 func (r *recovery) resolveCollision(holder *Queue, d *QueueDef) {
 	if !mangled(d.VHost + d.Name) {
 		// The record that deleted the holder is gone. Without that proof its messages are kept.
-		r.b.topo.apply(&change{Op: opDeleteQueue, VHost: d.VHost, Name: d.Name})
+		r.b.topo.apply(&change{Op: catalog.OpDeleteQueue, VHost: d.VHost, Name: d.Name})
 		r.unknown[holder.id] = true
 		return
 	}
@@ -175,7 +176,7 @@ func (r *recovery) resolveCollision(holder *Queue, d *QueueDef) {
 // ambiguous reports whether c deletes one of several objects that were stored under one name.
 func (r *recovery) ambiguous(c *change) bool {
 	_, collides := r.collisions[queueKey{c.VHost, c.Name}]
-	return collides && (c.Op == opDeleteQueue || c.Op == opDeleteVHost)
+	return collides && (c.Op == catalog.OpDeleteQueue || c.Op == catalog.OpDeleteVHost)
 }
 
 // Unknown implements store.Catalog. It tracks the queue unless its deletion is proven.
@@ -220,14 +221,14 @@ func (r *recovery) audit(payload []byte) error {
 		}
 	}
 	switch key := (queueKey{c.VHost, c.Name}); {
-	case c.Op == opDeclareQueue && !mangled(c.VHost+c.Queue.Name):
+	case c.Op == catalog.OpDeclareQueue && !mangled(c.VHost+c.Queue.Name):
 		r.declared[c.Queue.ID] = c.Queue
 		r.declaredAs[queueKey{c.VHost, c.Queue.Name}] = c.Queue.ID
-	case c.Op == opDeleteQueue && r.declaredAs[key] != 0:
+	case c.Op == catalog.OpDeleteQueue && r.declaredAs[key] != 0:
 		deleted(key, r.declaredAs[key])
-	case c.Op == opDeleteQueue:
+	case c.Op == catalog.OpDeleteQueue:
 		r.unmatched++
-	case c.Op == opDeleteVHost:
+	case c.Op == catalog.OpDeleteVHost:
 		for key, id := range r.declaredAs {
 			if key.vhost == c.VHost {
 				deleted(key, id)
@@ -244,7 +245,7 @@ func (r *recovery) drop(q *recovered) {
 		return
 	}
 	if r.b.topo.storedQueue(q.vhost, q.name) == q.Queue {
-		r.b.topo.apply(&change{Op: opDeleteQueue, VHost: q.vhost, Name: q.name})
+		r.b.topo.apply(&change{Op: catalog.OpDeleteQueue, VHost: q.vhost, Name: q.name})
 	}
 	r.forget(q.Queue)
 }
@@ -273,7 +274,7 @@ func (r *recovery) resolve() (unknown []UnknownQueue) {
 	}
 	for name := range r.implied {
 		if v := r.b.topo.vhosts[name]; v != nil && len(v.queues)+len(v.hidden) == 0 {
-			r.b.topo.apply(&change{Op: opDeleteVHost, VHost: name})
+			r.b.topo.apply(&change{Op: catalog.OpDeleteVHost, VHost: name})
 		}
 	}
 	older := 0
@@ -311,7 +312,7 @@ func (r *recovery) number() error {
 		if err := r.queue(&d); err != nil {
 			return err
 		}
-		r.b.topo.log(&change{Op: opDeclareQueue, VHost: d.VHost, Queue: &d})
+		r.b.topo.log(&change{Op: catalog.OpDeclareQueue, VHost: d.VHost, Queue: &d})
 	}
 	for _, x := range r.unnumberedBindings {
 		if r.b.topo.vhosts[x.VHost] == nil {

@@ -3,6 +3,7 @@ package broker
 import (
 	"testing"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 )
 
@@ -11,7 +12,7 @@ func TestQueueIDSeenBeforeItsDeclaration(t *testing.T) {
 	n := newTestNode(t)
 	settings, _ := policy.Parse(nil, policy.Properties{Durable: true}, "")
 	q := &Queue{b: n.b, vhost: "/", name: "new", durable: true, declared: true, own: &settings}
-	c := &change{Op: opDeclareQueue, VHost: "/", queue: q}
+	c := &change{Op: catalog.OpDeclareQueue, VHost: "/", Local: changeState{queue: q}}
 	n.b.topo.Lock()
 	n.must(n.b.topo.apply(c))
 	n.b.topo.Unlock()

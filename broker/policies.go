@@ -1,53 +1,19 @@
 package broker
 
 import (
-	"cmp"
-	"slices"
-
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dataformat"
 )
 
-// PolicyDef is a policy or an operator policy of a vhost.
-type PolicyDef struct {
-	VHost    string
-	Operator bool
-	*policy.Policy
-}
-
-// policies are those of one vhost. The slices are never changed in place.
-type policies struct {
-	user, operator []*policy.Policy
-}
-
-func (p *policies) of(operator bool) *[]*policy.Policy {
-	if operator {
-		return &p.operator
+// governing returns the policies that apply to one object. The topology lock must be held.
+func (v *VHost) governing(b *Broker, t policy.Target, name string) Governing {
+	g, err := v.policies.Select(t, name, b.Extensions())
+	if err != nil {
+		b.log.Error("cannot match policy; no policy applies to this object until the pattern is simplified", "vhost", v.name, "name", name, "error", err)
 	}
-	return &p.user
-}
-
-// Governing says which policies apply to a queue or exchange; nil for none.
-type Governing struct {
-	User, Operator *policy.Policy
-	Definition     table.Table // the two merged
-}
-
-// governing finds what applies to one object.
-func (p *policies) governing(b *Broker, vhost string, t policy.Target, name string) Governing {
-	if len(p.user) == 0 && len(p.operator) == 0 {
-		return Governing{}
-	}
-	user, userErr := policy.Select(p.user, t, name, b.Extensions())
-	operator, operatorErr := policy.Select(p.operator, t, name, b.Extensions())
-	if err := cmp.Or(userErr, operatorErr); err != nil {
-		// Any other policy, or the default delivery limit, might drop what the undecided one keeps.
-		b.log.Error("cannot match policy; no policy applies to this object until the pattern is simplified", "vhost", vhost, "name", name, "error", err)
-		return Governing{Definition: table.Table{{Name: "delivery-limit", Value: table.IntValue(-1)}}}
-	}
-	return Governing{user, operator, policy.Effective(user, operator)}
+	return g
 }
 
 // effective is what arguments and policies make of a queue. Immutable.
@@ -56,10 +22,10 @@ type effective struct {
 	Governing
 }
 
-func (p *policies) settle(q *Queue) *effective { return p.resolve(q, q.ownSettings()) }
+func (v *VHost) settingsOf(q *Queue) *effective { return v.resolve(q, q.ownSettings()) }
 
-func (p *policies) resolve(q *Queue, own *policy.Settings) *effective {
-	g := p.governing(q.b, q.vhost, policy.Target(own.Type), q.name)
+func (v *VHost) resolve(q *Queue, own *policy.Settings) *effective {
+	g := v.governing(q.b, policy.Target(own.Type), q.name)
 	return &effective{Settings: q.b.compatibility().Resolve(own, g.Definition, g.User, g.Operator), Governing: g}
 }
 
@@ -90,7 +56,7 @@ func (b *Broker) PutPolicy(d PolicyDef) *Error {
 	if err := b.requireFormat(dataformat.RabbitMQ43); err != nil && d.Policy != nil && d.NeedsFormat10() {
 		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
 	}
-	if !b.changePolicy(&change{Op: opPutPolicy, VHost: d.VHost, Policy: describe(d)}) {
+	if !b.changePolicy(&change{Op: catalog.OpPutPolicy, VHost: d.VHost, Policy: catalog.PutPolicy(d)}) {
 		return refuse(NotFound, "vhost %s not found", d.VHost)
 	}
 	if ignored := d.Ignored(); len(ignored) > 0 {
@@ -101,7 +67,7 @@ func (b *Broker) PutPolicy(d PolicyDef) *Error {
 
 // DeletePolicy takes a policy away from what it applied to. Error: NotFound.
 func (b *Broker) DeletePolicy(vhost, name string, operator bool) *Error {
-	if !b.changePolicy(&change{Op: opDeletePolicy, VHost: vhost, Policy: &policyChange{Name: name, Operator: operator}}) {
+	if !b.changePolicy(&change{Op: catalog.OpDeletePolicy, VHost: vhost, Policy: &catalog.PolicyChange{Name: name, Operator: operator}}) {
 		return refuse(NotFound, "no policy '%s' in vhost '%s'", name, vhost)
 	}
 	return nil
@@ -110,7 +76,7 @@ func (b *Broker) DeletePolicy(vhost, name string, operator bool) *Error {
 // changePolicy commits c and reconfigures the vhost's queues. It reports whether anything changed.
 func (b *Broker) changePolicy(c *change) bool {
 	b.topo.Lock()
-	if _, err := b.topo.commit(c); err != nil || !c.changed {
+	if _, err := b.topo.commit(c); err != nil || !c.Local.changed {
 		b.topo.Unlock()
 		return false
 	}
@@ -122,8 +88,8 @@ func (b *Broker) changePolicy(c *change) bool {
 }
 
 // applyPolicy reconfigures the exchanges and queues that a changed policy affects. No lock is held.
-func (b *Broker) applyPolicy(v *VHost, c *policyChange) {
-	var exchanges []*Exchange
+func (b *Broker) applyPolicy(v *VHost, c *catalog.PolicyChange) {
+	var exchanges []*liveExchange
 	var governing []Governing
 	var queues []*Queue
 	b.topo.RLock()
@@ -141,7 +107,7 @@ func (b *Broker) applyPolicy(v *VHost, c *policyChange) {
 
 	var p pacer
 	for i, x := range exchanges {
-		if c.affects(b, &governing[i], policy.Exchanges, x.Name) {
+		if c.Affects(&governing[i], policy.Exchanges, x.Name, b.Extensions()) {
 			b.topo.Lock()
 			if v.exchanges[x.Name] == x {
 				b.topo.governExchange(v, x)
@@ -152,40 +118,11 @@ func (b *Broker) applyPolicy(v *VHost, c *policyChange) {
 	}
 	for _, q := range queues {
 		s := q.settings.Load()
-		if c.affects(b, &s.Governing, policy.Target(s.Type), q.name) {
+		if c.Affects(&s.Governing, policy.Target(s.Type), q.name, b.Extensions()) {
 			q.applyPolicies(v)
 		}
 		p.count()
 	}
-}
-
-// affects reports whether the change can alter the policies of an object. It tests only the
-// changed pattern: a policy that neither matches nor applied before has no influence.
-func (c *policyChange) affects(b *Broker, g *Governing, t policy.Target, name string) bool {
-	applied := g.User
-	if c.Operator {
-		applied = g.Operator
-	}
-	undecided := g.User == nil && g.Operator == nil && len(g.Definition) > 0 // a pattern timed out
-	if undecided || applied != nil && applied.Name == c.Name {
-		return true
-	}
-	if c.compiled == nil {
-		return false
-	}
-	match, timeout := policy.Select([]*policy.Policy{c.compiled}, t, name, b.Extensions())
-	return match != nil || timeout != nil
-}
-
-// replace replaces or adds the named policy, or deletes it if with is nil.
-func (p *policies) replace(name string, operator bool, with *policy.Policy) (changed bool) {
-	list := p.of(operator)
-	n := len(*list)
-	*list = slices.DeleteFunc(slices.Clone(*list), func(p *policy.Policy) bool { return p.Name == name })
-	if with != nil {
-		*list = append(*list, with)
-	}
-	return with != nil || len(*list) < n
 }
 
 // Policies lists all policies and operator policies.
@@ -200,11 +137,7 @@ func (b *Broker) Policy(vhost, name string, operator bool) *policy.Policy {
 	b.topo.RLock()
 	defer b.topo.RUnlock()
 	if v := b.topo.vhosts[vhost]; v != nil {
-		for _, p := range *v.policies.of(operator) {
-			if p.Name == name {
-				return p
-			}
-		}
+		return v.policies.Find(name, operator)
 	}
 	return nil
 }
@@ -212,12 +145,7 @@ func (b *Broker) Policy(vhost, name string, operator bool) *policy.Policy {
 // listPolicies is Policies. topo locked.
 func (b *Broker) listPolicies() (list []PolicyDef) {
 	for name, v := range b.topo.vhosts {
-		for _, p := range v.policies.user {
-			list = append(list, PolicyDef{name, false, p})
-		}
-		for _, p := range v.policies.operator {
-			list = append(list, PolicyDef{name, true, p})
-		}
+		list = v.policies.AppendDefs(list, name)
 	}
 	return list
 }
@@ -228,7 +156,7 @@ func (q *Queue) applyPolicies(v *VHost) {
 	defer t.free()
 	q.b.topo.RLock() // so that the last of several concurrent changes wins
 	defer q.b.topo.RUnlock()
-	q.reconfigure(t, v.policies.settle(q))
+	q.reconfigure(t, v.settingsOf(q))
 }
 
 // reconfigure applies new settings at once.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/stats"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
@@ -70,29 +71,29 @@ func (r *recovery) restore(s *Snapshot) error {
 	for _, w := range s.Warnings {
 		r.b.log.Warn("definitions: " + w)
 	}
-	errs := []error{r.b.importUsers(&s.Users)}
+	errs := []error{catalog.ImportUsers(r.b.users, &s.Users)}
 	apply := func(c change) { errs = append(errs, r.apply(&c)) }
 	for name, value := range s.Globals {
-		apply(change{Op: opGlobal, Name: name, Value: value})
+		apply(change{Op: catalog.OpGlobal, Name: name, Value: value})
 	}
 	for _, name := range s.VHosts {
-		apply(change{Op: opAddVHost, VHost: name})
-		apply(change{Op: opVHostMeta, VHost: name, Meta: new(s.VHostMeta[name])})
-		apply(change{Op: opVHostLimits, VHost: name, Limits: s.VHostLimits[name]})
+		apply(change{Op: catalog.OpAddVHost, VHost: name})
+		apply(change{Op: catalog.OpVHostMeta, VHost: name, Meta: new(s.VHostMeta[name])})
+		apply(change{Op: catalog.OpVHostLimits, VHost: name, Limits: s.VHostLimits[name]})
 	}
 	for _, p := range s.Parameters {
 		if t.vhosts[p.VHost] != nil {
-			apply(change{Op: opPutParameter, VHost: p.VHost, Parameter: &p})
+			apply(change{Op: catalog.OpPutParameter, VHost: p.VHost, Parameter: &p})
 		}
 	}
 	for _, p := range s.Policies {
 		if t.vhosts[p.VHost] != nil {
-			apply(change{Op: opPutPolicy, VHost: p.VHost, Policy: describe(p)})
+			apply(change{Op: catalog.OpPutPolicy, VHost: p.VHost, Policy: catalog.PutPolicy(p)})
 		}
 	}
 	for _, x := range s.Exchanges {
 		x.Durable = true
-		apply(change{Op: opDeclareExchange, VHost: x.VHost, Exchange: &x.Exchange})
+		apply(change{Op: catalog.OpDeclareExchange, VHost: x.VHost, Exchange: &x.Exchange})
 	}
 	for _, d := range s.Topics {
 		if v := t.vhosts[d.VHost]; v != nil {
@@ -114,14 +115,14 @@ func (r *recovery) Topology(pos store.Position, payload []byte) error {
 	c, err := decodeChange(payload)
 	switch {
 	case err != nil || r.ambiguous(c):
-	case c.Op == opBatch:
+	case c.Op == catalog.OpBatch:
 		for _, step := range c.Steps {
 			err = cmp.Or(err, r.Topology(pos, step))
 		}
-	case c.Op == opDeclareQueue:
+	case c.Op == catalog.OpDeclareQueue:
 		r.implyVHost(c.VHost)
 		err = r.queue(c.Queue)
-	case c.Op == opBind:
+	case c.Op == catalog.OpBind:
 		err = r.bind(*c.Binding)
 	default:
 		err = r.apply(c)
@@ -137,23 +138,23 @@ func (r *recovery) apply(c *change) error {
 	if err := r.b.topo.apply(c); err != nil {
 		return err
 	}
-	for _, q := range c.removed {
+	for _, q := range c.Local.removed {
 		r.forget(q)
 	}
 	switch v := r.b.topo.vhosts[c.VHost]; c.Op {
-	case opAddVHost:
-		if delete(r.implied, c.VHost); !c.changed && mangled(c.VHost) {
+	case catalog.OpAddVHost:
+		if delete(r.implied, c.VHost); !c.Local.changed && mangled(c.VHost) {
 			r.collisions[queueKey{vhost: c.VHost}] = nil // two vhosts were stored under one name
 		}
-	case opDeclareQueue:
-		r.track(c.queue)
-	case opPutPolicy, opDeletePolicy: // later keys are replayed under the policy of their time
+	case catalog.OpDeclareQueue:
+		r.track(c.Local.queue)
+	case catalog.OpPutPolicy, catalog.OpDeletePolicy: // later keys are replayed under the policy of their time
 		for _, x := range v.exchanges {
 			r.b.topo.governExchange(v, x)
 		}
 		for _, q := range v.queues {
 			s := q.settings.Load()
-			if !c.Policy.affects(r.b, &s.Governing, policy.Target(s.Type), q.name) {
+			if !c.Policy.Affects(&s.Governing, policy.Target(s.Type), q.name, r.b.Extensions()) {
 				continue
 			}
 			window := q.window
@@ -194,13 +195,13 @@ func (r *recovery) queue(d *QueueDef) error {
 		q.name = d.Name
 	}
 	delete(r.unknown, d.ID) // a concurrent checkpoint or publish can precede the declaration
-	err = r.apply(&change{Op: opDeclareQueue, VHost: d.VHost, queue: q})
+	err = r.apply(&change{Op: catalog.OpDeclareQueue, VHost: d.VHost, Local: changeState{queue: q}})
 	d.ID = q.id
 	return err
 }
 
 func (r *recovery) bind(x route.Binding) error {
-	err := r.apply(&change{Op: opBind, VHost: x.VHost, Binding: &x})
+	err := r.apply(&change{Op: catalog.OpBind, VHost: x.VHost, Binding: &x})
 	if errors.Is(err, errDanglingBinding) {
 		r.b.log.Warn("skipping a stored binding: "+err.Error(), "vhost", x.VHost, "source", x.Source, "destination", x.Dest, "key", x.Key)
 		return nil

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/streams"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
@@ -54,7 +55,7 @@ func (c *Conn) alterStreams(queues []*Queue, changes map[string]string) *Error {
 		if e := checkArguments(d.Args, func() string { return queueName(q.name, q.vhost) }); e != nil {
 			return e
 		}
-		steps = append(steps, &change{Op: opAlterStream, VHost: q.vhost, Queue: d})
+		steps = append(steps, &change{Op: catalog.OpAlterStream, VHost: q.vhost, Queue: d})
 	}
 	pos, err := t.commit(steps...)
 	if err != nil {
@@ -64,10 +65,10 @@ func (c *Conn) alterStreams(queues []*Queue, changes map[string]string) *Error {
 	return nil
 }
 
-// alterStream applies opAlterStream. It has no effect on a stream that has been deleted.
+// alterStream applies catalog.OpAlterStream. It has no effect on a stream that has been deleted.
 func (t *topology) alterStream(v *VHost, d *QueueDef) (changed bool, err error) {
 	if d == nil {
-		return false, fmt.Errorf("topology record '%s' without its content", opAlterStream)
+		return false, fmt.Errorf("topology record '%s' without its content", catalog.OpAlterStream)
 	}
 	q := v.queues[d.Name]
 	if q == nil || q.id != d.ID || !q.IsStream() {
@@ -79,7 +80,7 @@ func (t *topology) alterStream(v *VHost, d *QueueDef) (changed bool, err error) 
 	}
 	// A changed policy may not have reached the stream yet. The new settings then have it, and
 	// applyPolicy can skip the stream, so the stream must be configured afterwards.
-	q.settings.Store(v.policies.resolve(q, &own))
+	q.settings.Store(v.resolve(q, &own))
 	q.configureStream(d.Args, &own)
 	return true, nil
 }

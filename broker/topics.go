@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
@@ -61,7 +62,7 @@ func (v *VHost) stream(name string) *Queue {
 }
 
 func extension(a topics.Addition) *change {
-	return &change{Op: opExtendTopic, VHost: a.VHost, Topic: a.Def, Index: a.Index}
+	return &change{Op: catalog.OpExtendTopic, VHost: a.VHost, Topic: a.Def, Index: a.Index}
 }
 
 // planAddition returns the changes for topics.Table.Plan.

@@ -9,12 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/route"
 )
 
@@ -34,7 +33,7 @@ type topology struct {
 
 	version atomic.Uint64 // counts durable changes; needs no lock
 
-	parameters parameters
+	parameters catalog.Parameters
 
 	nextID          uint64         // of the next durable queue
 	transientQueues uint64         // ids assigned from transientIDs on
@@ -45,6 +44,19 @@ type topology struct {
 
 // transientIDs is the first id of queues that do not survive a restart. Replay frees their records.
 const transientIDs = 1 << 63
+
+// change is a topology record with its state in this broker.
+type change = catalog.Change[changeState]
+
+// changeState is the part of a change that is not stored.
+type changeState struct {
+	queue    *Queue // of OpDeclareQueue: the queue to add; apply derives change.Queue from it
+	handover bool   // of a deletion: auto-delete exchanges become vacant; see vacancy.go
+	cascade  uint64 // the number of the cascade that the change is part of, or 0
+	outcome
+}
+
+func decodeChange(record []byte) (*change, error) { return catalog.Decode[changeState](record) }
 
 // outcome is what apply reports about a change.
 type outcome struct {
@@ -77,17 +89,17 @@ func (t *topology) commit(steps ...*change) (store.Position, error) {
 			steps = steps[:i]
 			break
 		}
-		transient = transient && c.transient
-		if c.changed && !c.transient {
+		transient = transient && c.Local.transient
+		if c.Local.changed && !c.Local.transient {
 			t.version.Add(1)
 			durable = append(durable, c)
 		}
 	}
 	if current && len(durable) > 1 {
-		durable = []*change{{Op: opBatch, VHost: durable[0].VHost, steps: durable}}
+		durable = []*change{{Op: catalog.OpBatch, VHost: durable[0].VHost, Batch: durable}}
 	}
 	for _, c := range durable {
-		if !current && (c.Op == opExtendTopic || c.Op == opDeleteTopic) {
+		if !current && (c.Op == catalog.OpExtendTopic || c.Op == catalog.OpDeleteTopic) {
 			t.unloggedTopics = true
 		} else {
 			t.log(c)
@@ -107,20 +119,20 @@ func (t *topology) commit(steps ...*change) (store.Position, error) {
 func (t *topology) followUp(c *change) {
 	t.announce(c)
 	v := t.vhosts[c.VHost]
-	if c.handover {
-		for _, r := range c.unbound {
+	if c.Local.handover {
+		for _, r := range c.Local.unbound {
 			t.vacateExchange(v, r.Source, t.b.mono())
 		}
 		return
 	}
 	t.notifyFederation(c)
-	for _, r := range c.unbound {
+	for _, r := range c.Local.unbound {
 		if x := v.exchanges[r.Source]; x != nil && x.AutoDelete && t.b.routes.Sources(c.VHost, x.Name) == 0 {
-			t.mustCommit(&change{Op: opDeleteExchange, VHost: c.VHost, Name: x.Name})
+			t.mustCommit(&change{Op: catalog.OpDeleteExchange, VHost: c.VHost, Name: x.Name})
 		}
 	}
 	// A deleted topic may have kept a super stream of the same name from being one.
-	for _, name := range c.topics {
+	for _, name := range c.Local.topics {
 		if v.topics.List(name) == nil {
 			t.mustCommit(v.planAddition(t.boundTopic(v, name))...)
 		}
@@ -139,7 +151,7 @@ func (t *topology) mustCommit(steps ...*change) store.Position {
 // log appends a change to the journal and schedules a snapshot.
 func (t *topology) log(c *change) {
 	if t.b.store.Durable() {
-		payload, err := c.encode()
+		payload, err := c.Encode()
 		if err != nil {
 			panic("BUG: broker: topology record: " + err.Error())
 		}
@@ -148,89 +160,91 @@ func (t *topology) log(c *change) {
 	t.b.opt.OnChange()
 }
 
-// apply makes a change in memory and sets c.outcome. Applying a change twice is harmless.
+// apply makes a change in memory and sets c.Local.outcome. Applying a change twice is harmless.
 func (t *topology) apply(c *change) (err error) {
 	v := t.vhosts[c.VHost]
-	if v == nil && c.Op != opUser && c.Op != opGlobal && c.Op != opAddVHost {
+	if v == nil && c.Op != catalog.OpUser && c.Op != catalog.OpGlobal && c.Op != catalog.OpAddVHost {
 		return fmt.Errorf("%s in vhost '%s': %w", c.Op, c.VHost, errNoVHost)
 	}
-	c.outcome = outcome{changed: true}
+	c.Local.outcome = outcome{changed: true}
 	switch c.Op {
-	case opUser:
+	case catalog.OpUser:
 		if t.b.users.DeleteUser(c.Name); c.User != nil {
-			err = t.b.importUsers(&UserDefs{[]auth.User{c.User.User}, c.User.Permissions, c.User.Topics, c.User.Reviewed})
+			err = catalog.ImportUsers(t.b.users, c.User.Defs())
 		}
-	case opGlobal:
+	case catalog.OpGlobal:
 		if c.Value != nil {
 			t.globals[c.Name] = c.Value
-		} else if _, c.changed = t.globals[c.Name]; c.changed {
+		} else if _, c.Local.changed = t.globals[c.Name]; c.Local.changed {
 			delete(t.globals, c.Name)
 		}
-	case opAddVHost:
-		if c.changed = v == nil; c.changed {
+	case catalog.OpAddVHost:
+		if c.Local.changed = v == nil; c.Local.changed {
 			err = t.addVHost(c.VHost)
 		}
-	case opDeleteVHost:
-		c.removed = t.removeHidden(v)
-		c.contents = t.removeVHost(v)
+	case catalog.OpDeleteVHost:
+		c.Local.removed = t.removeHidden(v)
+		c.Local.contents = t.removeVHost(v)
 		if t.recovering() {
-			c.removed = append(c.removed, t.removeContents(c.contents, nil)...)
+			c.Local.removed = append(c.Local.removed, t.removeContents(c.Local.contents, nil)...)
 		}
-	case opPutParameter, opDeleteParameter:
-		c.changed = t.applyParameter(c)
-	case opVHostMeta:
+	case catalog.OpPutParameter:
+		c.Local.changed = t.parameters.Put(c.VHost, *c.Parameter)
+	case catalog.OpDeleteParameter:
+		c.Local.changed = t.parameters.Delete(c.VHost, *c.Parameter)
+	case catalog.OpVHostMeta:
 		v.meta = *c.Meta
 		v.traced.Store(c.Meta.Tracing)
-	case opVHostLimits:
+	case catalog.OpVHostLimits:
 		v.limits = c.Limits
-	case opPutPolicy, opDeletePolicy:
+	case catalog.OpPutPolicy, catalog.OpDeletePolicy:
 		// The caller applies it after unlocking, because that can take long and dead-letter.
-		c.changed = v.policies.replace(c.Policy.Name, c.Policy.Operator, c.Policy.compiled)
-	case opDeclareExchange:
-		if c.changed, c.transient = v.exchanges[c.Exchange.Name] == nil, !c.Exchange.Durable; c.changed {
-			err = t.addExchange(v, c.Exchange)
+		c.Local.changed = v.policies.Apply(c.Policy)
+	case catalog.OpDeclareExchange:
+		if c.Local.changed, c.Local.transient = v.exchanges[c.Exchange.Name] == nil, !c.Exchange.Durable; c.Local.changed {
+			err = t.addExchange(v, *c.Exchange)
 		}
-	case opDeleteExchange:
+	case catalog.OpDeleteExchange:
 		x := v.exchanges[c.Name]
-		if c.changed = x != nil; c.changed {
-			c.transient = !x.Durable
+		if c.Local.changed = x != nil; c.Local.changed {
+			c.Local.transient = !x.Durable
 			t.unbind(v, c, t.removeExchange(v, x))
 		}
-	case opDeclareQueue:
-		if c.changed, c.transient = v.queues[c.queue.name] == nil, !c.queue.durable; c.changed {
-			t.addQueue(v, c.queue)
-			c.Queue = c.queue.definition()
+	case catalog.OpDeclareQueue:
+		if c.Local.changed, c.Local.transient = v.queues[c.Local.queue.name] == nil, !c.Local.queue.durable; c.Local.changed {
+			t.addQueue(v, c.Local.queue)
+			c.Queue = c.Local.queue.definition()
 		}
-	case opDeleteQueue:
+	case catalog.OpDeleteQueue:
 		q := t.storedQueue(c.VHost, c.Name)
-		if c.changed = q != nil; c.changed {
-			c.transient, c.removed = !q.durable, []*Queue{q}
+		if c.Local.changed = q != nil; c.Local.changed {
+			c.Local.transient, c.Local.removed = !q.durable, []*Queue{q}
 			if q.IsStream() {
-				c.topics = v.topics.Of(q.name)
+				c.Local.topics = v.topics.Of(q.name)
 			}
 			t.unbind(v, c, t.removeQueue(v, q))
 		}
-	case opPauseQueue:
+	case catalog.OpPauseQueue:
 		v.pauseQueue(c)
-	case opAlterStream:
-		c.changed, err = t.alterStream(v, c.Queue)
-	case opExtendTopic:
-		c.changed = v.topics.Extend(topics.Addition{Def: c.Topic, Index: c.Index})
-	case opDeleteTopic:
-		c.changed = v.topics.Remove(c.Name)
-		if c.changed {
-			c.topics = []string{c.Name}
+	case catalog.OpAlterStream:
+		c.Local.changed, err = t.alterStream(v, c.Queue)
+	case catalog.OpExtendTopic:
+		c.Local.changed = v.topics.Extend(topics.Addition{Def: c.Topic, Index: c.Index})
+	case catalog.OpDeleteTopic:
+		c.Local.changed = v.topics.Remove(c.Name)
+		if c.Local.changed {
+			c.Local.topics = []string{c.Name}
 		}
-	case opBind:
+	case catalog.OpBind:
 		exist, durable := v.endsOf(c.Binding)
-		if c.transient = !durable; !exist {
+		if c.Local.transient = !durable; !exist {
 			return errDanglingBinding
 		}
-		c.changed, err = t.b.routes.Bind(*c.Binding)
-	case opUnbind:
-		if c.changed = t.b.routes.Unbind(*c.Binding); c.changed {
+		c.Local.changed, err = t.b.routes.Bind(*c.Binding)
+	case catalog.OpUnbind:
+		if c.Local.changed = t.b.routes.Unbind(*c.Binding); c.Local.changed {
 			_, durable := v.endsOf(c.Binding)
-			c.transient, c.unbound = !durable, []route.Binding{*c.Binding}
+			c.Local.transient, c.Local.unbound = !durable, []route.Binding{*c.Binding}
 		}
 	default:
 		err = fmt.Errorf("topology record with the unknown operation '%s'", c.Op)
@@ -253,13 +267,13 @@ func isPredeclared(name string) bool {
 }
 
 func (t *topology) addVHost(name string) (err error) {
-	v := &VHost{name: name, exchanges: make(map[string]*Exchange), queues: make(map[string]*Queue)}
+	v := &VHost{name: name, exchanges: make(map[string]*liveExchange), queues: make(map[string]*Queue)}
 	v.topics = topics.New(name, topicQueues{v}, &t.arguments)
 	t.vhosts[name] = v
 	t.b.activity.exchanges.Add(&v.direct)
 	for _, x := range predeclared {
 		x.Durable = true
-		err = errors.Join(err, t.addExchange(v, &x))
+		err = errors.Join(err, t.addExchange(v, x))
 	}
 	return err
 }
@@ -268,14 +282,15 @@ func (t *topology) addVHost(name string) (err error) {
 func (t *topology) removeVHost(v *VHost) *vhostContents {
 	delete(t.vhosts, v.name)
 	t.b.activity.exchanges.Remove(&v.direct)
-	t.removeParameters(v.name)
+	t.parameters.DeleteVHost(v.name)
 	t.b.users.DeleteVHost(v.name)
 	contents := &vhostContents{v, v.exchanges, v.queues}
-	v.exchanges, v.queues = map[string]*Exchange{}, map[string]*Queue{}
+	v.exchanges, v.queues = map[string]*liveExchange{}, map[string]*Queue{}
 	return contents
 }
 
-func (t *topology) addExchange(v *VHost, x *Exchange) error {
+func (t *topology) addExchange(v *VHost, declared Exchange) error {
+	x := &liveExchange{Exchange: declared}
 	kind, invalid := ExchangeKind(x.Type, x.Args)
 	if invalid != nil {
 		return fmt.Errorf("exchange '%s' in vhost '%s': %w", x.Name, v.name, invalid)
@@ -297,13 +312,13 @@ func (t *topology) addExchange(v *VHost, x *Exchange) error {
 }
 
 // governExchange applies the vhost's policies to x.
-func (t *topology) governExchange(v *VHost, x *Exchange) {
-	x.governing = v.policies.governing(t.b, v.name, policy.Exchanges, x.Name)
+func (t *topology) governExchange(v *VHost, x *liveExchange) {
+	x.governing = v.governing(t.b, policy.Exchanges, x.Name)
 	x.holds = x.Type == typeDelayed && t.b.compatibility().RoutesWhenDue(x.Args, x.governing.Definition)
 	t.b.routes.SetAlternate(v.name, x.Name, policy.Alternate(x.alternate, x.governing.Definition))
 }
 
-func (t *topology) removeExchange(v *VHost, x *Exchange) route.Remains[*Queue] {
+func (t *topology) removeExchange(v *VHost, x *liveExchange) route.Remains[*Queue] {
 	delete(v.exchanges, x.Name)
 	t.exchanges--
 	v.listedExchanges.Delete(x.Name)
@@ -332,7 +347,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 		v.addHidden(q)
 		return
 	}
-	s := v.policies.settle(q)
+	s := v.settingsOf(q)
 	q.settings.Store(s)
 	b.timeouts.note(s.ConsumerTimeout)
 	if len(s.Definition) == 0 {
@@ -400,148 +415,4 @@ func (v *VHost) endsOf(r *route.Binding) (exist, durable bool) {
 	default:
 		return q != nil, q != nil && source.Durable && q.durable
 	}
-}
-
-// The operations of a topology record.
-const (
-	opDeclareExchange = "exchange.declare"
-	opDeleteExchange  = "exchange.delete"
-	opDeclareQueue    = "queue.declare"
-	opDeleteQueue     = "queue.delete"
-	opPauseQueue      = "queue.pause"  // since format 10
-	opAlterStream     = "stream.alter" // since format 5
-	opExtendTopic     = "topic.extend" // since format 7, like the next two
-	opDeleteTopic     = "topic.delete"
-	opBatch           = "batch" // several changes in one record
-	opBind            = "bind"
-	opUnbind          = "unbind"
-	opAddVHost        = "vhost.add"
-	opDeleteVHost     = "vhost.delete"
-	opVHostLimits     = "vhost.limits"
-	opPutPolicy       = "policy.put"
-	opDeletePolicy    = "policy.delete"
-	opUser            = "user" // all there is of a user now, or that it is gone
-	opVHostMeta       = "vhost.meta"
-	opGlobal          = "global"
-)
-
-// change is one topology change. Its JSON form is the body of a topology record.
-type change struct {
-	Op       string         `json:"op"`
-	VHost    string         `json:"vhost"`
-	Name     string         `json:"name,omitempty"`
-	Exchange *Exchange      `json:"exchange,omitempty"`
-	Queue    *QueueDef      `json:"queue,omitempty"`
-	Binding  *route.Binding `json:"binding,omitempty"`
-	Policy   *policyChange  `json:"policy,omitempty"`
-	Limits   Limits         `json:"limits,omitempty"`
-	User     *userChange    `json:"user,omitempty"`
-	Meta     *VHostMeta     `json:"meta,omitempty"`
-	// Value is that of a global parameter, none for a deleted one.
-	Value json.RawMessage `json:"value,omitempty"`
-	// Args are the arguments of whichever of the first three is set, or the definition of the policy, as
-	// an AMQP field table: JSON alone would lose their types.
-	Args []byte `json:"args,omitempty"`
-
-	Parameter *Parameter `json:"parameter,omitempty"`
-	Paused    bool       `json:"paused,omitempty"`
-
-	Topic *TopicDef `json:"topic,omitempty"` // with the partitions to add
-	Index int       `json:"index,omitempty"` // of the first of them
-
-	Steps []json.RawMessage `json:"steps,omitempty"` // of opBatch: the bodies of topology records
-
-	queue *Queue    // of opDeclareQueue: the queue to add; apply derives Queue from it
-	steps []*change // of opBatch: encode derives Steps from them
-
-	handover bool   // of a deletion: auto-delete exchanges become vacant; see vacancy.go
-	cascade  uint64 // the number of the cascade that the change is part of, or 0
-	outcome
-}
-
-// userChange is a user with its permissions.
-type userChange struct {
-	auth.User
-	Permissions []auth.Permission      `json:",omitempty"`
-	Topics      []auth.TopicPermission `json:",omitempty"`
-	Reviewed    []auth.Grant           `json:",omitempty"`
-}
-
-// policyChange is a policy without its definition, or the name of a deleted one.
-type policyChange struct {
-	Name     string `json:"name"`
-	Operator bool   `json:"operator,omitempty"`
-	Pattern  string `json:"pattern,omitempty"`
-	ApplyTo  string `json:"apply_to,omitempty"`
-	Priority int64  `json:"priority,omitempty"`
-	RabbitMQ bool   `json:"rabbitmq,omitempty"` // see policy.FromRabbitMQ
-
-	compiled *policy.Policy // nil for a deletion
-}
-
-func describe(d PolicyDef) *policyChange {
-	return &policyChange{Name: d.Name, Operator: d.Operator, Pattern: d.Pattern, ApplyTo: d.ApplyTo, Priority: d.Priority, RabbitMQ: d.RabbitMQSemantics(), compiled: d.Policy}
-}
-
-func (c *change) encode() ([]byte, error) {
-	out := *c
-	for _, step := range c.steps {
-		encoded, err := step.encode()
-		if err != nil {
-			return nil, err
-		}
-		out.Steps = append(out.Steps, encoded)
-	}
-	switch {
-	case c.Exchange != nil:
-		x := *c.Exchange
-		out.Args, x.Args = table.Append(nil, x.Args), nil
-		out.Exchange = &x
-	case c.Queue != nil:
-		q := *c.Queue
-		out.Args, q.Args = table.Append(nil, q.Args), nil
-		out.Queue = &q
-	case c.Op == opPutPolicy:
-		out.Args = table.Append(nil, c.Policy.compiled.Definition)
-	case c.Binding != nil:
-		r := *c.Binding
-		out.Args, r.Args = table.Append(nil, r.Args), nil
-		out.Binding = &r
-	}
-	return json.Marshal(&out)
-}
-
-func decodeChange(p []byte) (*change, error) {
-	c := new(change)
-	if err := json.Unmarshal(p, c); err != nil {
-		return nil, fmt.Errorf("topology record: %w", err)
-	}
-	var args table.Table
-	if len(c.Args) > 0 {
-		var err error
-		if args, err = table.Decode(c.Args); err != nil {
-			return nil, fmt.Errorf("topology record: arguments: %w", err)
-		}
-	}
-	switch {
-	case c.Exchange != nil:
-		c.Exchange.Args = args
-	case c.Queue != nil:
-		c.Queue.Args = args
-	case c.Binding != nil:
-		c.Binding.Args = args
-	case c.Op == opPutPolicy && c.Policy != nil:
-		p, err := policy.Restore(c.Policy.Name, c.Policy.Pattern, args, c.Policy.Priority, c.Policy.ApplyTo, c.Policy.Operator, c.Policy.RabbitMQ)
-		if err != nil {
-			return nil, fmt.Errorf("topology record: policy '%s': %w", c.Policy.Name, err)
-		}
-		c.Policy.compiled = p
-	case c.Op == opDeletePolicy && c.Policy != nil:
-	case c.Op == opVHostMeta && c.Meta == nil, (c.Op == opPutParameter || c.Op == opDeleteParameter) && c.Parameter == nil,
-		c.Op == opExtendTopic && c.Topic == nil:
-		return nil, fmt.Errorf("topology record '%s' without its content", c.Op)
-	case c.Op == opPutPolicy, c.Op == opDeletePolicy:
-		return nil, fmt.Errorf("topology record '%s' without a policy", c.Op)
-	}
-	return c, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/route"
 )
@@ -17,7 +18,7 @@ const vacancyMillis = 30_000
 
 type vacantExchange struct {
 	vhost *VHost
-	*Exchange
+	*liveExchange
 }
 
 // vacate starts the grace period of a queue without consumers. q.mu must be held.
@@ -39,7 +40,7 @@ func (t *topology) vacateExchange(v *VHost, name string, now int64) {
 
 // unused reports whether the exchange still exists and has no bindings.
 func (t *topology) unused(x vacantExchange) bool {
-	return x.vhost.exchanges[x.Name] == x.Exchange && t.b.routes.Sources(x.vhost.name, x.Name) == 0
+	return x.vhost.exchanges[x.Name] == x.liveExchange && t.b.routes.Sources(x.vhost.name, x.Name) == 0
 }
 
 func (b *Broker) endExchangeVacancies(now int64) {
@@ -52,7 +53,7 @@ func (b *Broker) endExchangeVacancies(now int64) {
 		}
 		delete(b.timers.vacantExchanges, x)
 		if b.topo.unused(x) {
-			b.topo.mustCommit(&change{Op: opDeleteExchange, VHost: x.vhost.name, Name: x.Name})
+			b.topo.mustCommit(&change{Op: catalog.OpDeleteExchange, VHost: x.vhost.name, Name: x.Name})
 		}
 	}
 }
@@ -71,13 +72,13 @@ func (b *Broker) HandoverState() []byte {
 	defer b.topo.RUnlock()
 	var steps []vacancy
 	add := func(c change, vacant bool) {
-		if encoded, err := c.encode(); err == nil { // topology.log encodes the same values
+		if encoded, err := c.Encode(); err == nil { // topology.log encodes the same values
 			steps = append(steps, vacancy{encoded, vacant})
 		}
 	}
 	for x := range b.timers.vacantExchanges {
 		if b.topo.unused(x) {
-			add(change{Op: opDeclareExchange, VHost: x.vhost.name, Exchange: x.Exchange}, true)
+			add(change{Op: catalog.OpDeclareExchange, VHost: x.vhost.name, Exchange: &x.Exchange}, true)
 		}
 	}
 	for _, v := range b.topo.vhosts {
@@ -85,11 +86,11 @@ func (b *Broker) HandoverState() []byte {
 			if !q.vacant() {
 				continue
 			}
-			add(change{Op: opDeclareQueue, VHost: v.name, Queue: q.definition()}, true)
+			add(change{Op: catalog.OpDeclareQueue, VHost: v.name, Queue: q.definition()}, true)
 			b.routes.BindingsTo(v.name, false, q.name, func(r route.Binding) bool {
 				if exist, durable := v.endsOf(&r); exist && !durable {
-					add(change{Op: opDeclareExchange, VHost: v.name, Exchange: v.exchanges[r.Source]}, false)
-					add(change{Op: opBind, VHost: v.name, Binding: &r}, false)
+					add(change{Op: catalog.OpDeclareExchange, VHost: v.name, Exchange: &v.exchanges[r.Source].Exchange}, false)
+					add(change{Op: catalog.OpBind, VHost: v.name, Binding: &r}, false)
 				}
 				return true
 			})
@@ -138,24 +139,24 @@ func (t *topology) restoreVacancy(c *change, vacant bool) error {
 		return errNoVHost
 	}
 	switch {
-	case c.Op == opDeclareExchange && !c.Exchange.Durable, c.Op == opBind:
+	case c.Op == catalog.OpDeclareExchange && !c.Exchange.Durable, c.Op == catalog.OpBind:
 		if _, err := t.commit(c); err != nil {
 			return err
 		}
-	case c.Op == opDeclareQueue && c.Queue.ID >= transientIDs:
+	case c.Op == catalog.OpDeclareQueue && c.Queue.ID >= transientIDs:
 		d := c.Queue
 		settings, invalid := policy.Parse(d.Args, policy.Properties{AutoDelete: true}, queueName(d.Name, d.VHost))
 		if invalid != nil {
 			return invalid
 		}
-		c.queue = t.b.makeQueue(&QueueDef{VHost: d.VHost, Name: d.Name, AutoDelete: true, Args: d.Args}, &settings)
+		c.Local.queue = t.b.makeQueue(&QueueDef{VHost: d.VHost, Name: d.Name, AutoDelete: true, Args: d.Args}, &settings)
 		t.mustCommit(c)
 	}
 	switch {
 	case !vacant:
-	case c.Op == opDeclareExchange:
+	case c.Op == catalog.OpDeclareExchange:
 		t.vacateExchange(v, c.Exchange.Name, now)
-	case c.Op == opDeclareQueue:
+	case c.Op == catalog.OpDeclareQueue:
 		if q := v.queues[c.Queue.Name]; q != nil && q.autoDelete {
 			q.mu.Lock()
 			defer q.mu.Unlock()

@@ -96,6 +96,9 @@ var arrows = map[string][]string{
 	},
 	"broker/internal/observe": {"broker/internal/base", "broker/internal/headers", "broker/message", "frames/table"},
 	"broker/internal/stats":   {"broker/internal/base", "broker/internal/stream", "broker/queue", "frames/table"},
+	"broker/internal/catalog": {
+		"broker/auth", "broker/internal/topics", "broker/policy", "frames/table", "internal/dataformat", "route",
+	},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -109,6 +112,7 @@ var arrows = map[string][]string{
 		"broker/internal/browse",
 		"broker/internal/observe",
 		"broker/internal/stats",
+		"broker/internal/catalog",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
