@@ -55,20 +55,36 @@ func TestDeadLettersThatMultiplyComeInPieces(t *testing.T) {
 	}
 }
 
-// A broker that stops does not wait for them.
+// A broker that stops does not wait for them. Their queues retain them for the next start.
 func TestDeadLettersThatMultiplyDoNotHoldTheStop(t *testing.T) {
-	b := memoryBroker(t, Options{})
+	b, _ := diskBroker(t, memDisk(), Snapshot{})
 	c := connect(t, b)
 	c.ok(c.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "fanout"}))
 	for i := range 14 {
-		name := c.declare(QueueDeclare{Name: fmt.Sprint("q", i), Args: table.Table{
+		name := c.declare(QueueDeclare{Name: fmt.Sprint("q", i), Durable: true, Args: table.Table{
 			{Name: "x-message-ttl", Value: table.IntValue(0)},
 			{Name: "x-dead-letter-exchange", Value: table.StringValue("x")},
 		}})
 		c.ok(c.BindQueue(name, "x", "", nil))
 	}
-	c.publish("x", "", "a")
+	c.publish("x", "", "a") // more than 14! copies would follow
 	c.end()
+	c.Close()
+
+	closed := make(chan error, 1)
+	go func() { closed <- b.Close() }()
+	must.Succeed(t, must.Receive(t, closed))
+
+	var enqueued, stored uint64
+	for _, q := range b.Queues("/") {
+		enqueued += q.Counts().Stats.Publish
+	}
+	for _, q := range must.Get(Inspect(b.opt))(t).Queues {
+		stored += uint64(q.Messages)
+	}
+	if forwarded := b.Removed()[RemovedExpired]; stored == 0 || stored != enqueued-forwarded {
+		t.Errorf("the journal retains %d dead letters, but %d were enqueued and %d forwarded", stored, enqueued, forwarded)
+	}
 }
 
 // TestDeadLettersWaitForTheDisk: while the journal cannot write, dead letters stay where they are and take no memory, what
