@@ -15,7 +15,7 @@ type Batch struct {
 	pos      Position
 	streams  bool // it has a stream record
 
-	live, weight, size int64 // of the messages, see segment.count
+	tally Tally // of the messages
 }
 
 // Len is the size in bytes of the record that the batch becomes; a batch of more than MaxRecord
@@ -35,9 +35,7 @@ func (b *Batch) Publish(targets []Target, weight int64, head, body []byte) (numb
 	putTargets(rec[recordHead:], targets)
 	copy(rec[at:], head)
 	copy(rec[at+len(head):], body)
-	b.live += int64(len(targets))
-	b.weight += int64(len(targets)) * weight
-	b.size += padded(int64(len(rec)))
+	b.tally.Add(len(targets), weight, padded(int64(len(rec))))
 	b.messages = append(b.messages, len(b.buf)-int(padded(int64(len(rec)))))
 	return len(b.messages) - 1
 }
@@ -89,10 +87,9 @@ func (j *Journal) Append(b *Batch) Position {
 	if b.streams {
 		j.cur.stream.Store(pos)
 	}
-	j.cur.live.Add(b.live)
-	j.cur.weight.Add(b.weight)
-	j.cur.whole.Add(b.weight)
-	j.cur.messages.Add(b.size)
+	j.cur.live.Add(b.tally.targets)
+	j.cur.weight.Add(b.tally.weight)
+	j.cur.tally.merge(&b.tally)
 	putHead(rec, j.start, kindBatch, b.parts)
 	return pos
 }

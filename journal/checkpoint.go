@@ -20,8 +20,8 @@ import (
 //	0   "FireMQ-C"   8 version u32 = 1   12 number of segments u32
 //	16  position u64: all records before it are in the state
 //	24  position of the last topology record before that, 0 for none u64
-//	32  for each segment, 48 bytes: number, epoch, end of its records before position, weight of
-//	    all its targets, bytes of its message records, position of its last topology record
+//	32  for each segment, 48 bytes: number, epoch, end of its records before position, weight and
+//	    bytes of its messages (see savedTally), position of its last topology record
 //	    the state
 //	-8  XXH64 of all before
 //
@@ -67,7 +67,8 @@ func (j *Journal) BeginCheckpoint() *Checkpoint {
 	j.log.Load().each(func(s *segment) {
 		t := s.topology.Load()
 		c.topology = max(c.topology, t)
-		c.segments = append(c.segments, checkpointed{s.number, s.epoch, s.end, s.whole.Load(), s.messages.Load(), t})
+		weight, bytes := s.savedTally()
+		c.segments = append(c.segments, checkpointed{s.number, s.epoch, s.end, weight, bytes, t})
 	})
 	if j.hasGaps {
 		j.appendManifest() // earlier ones will not be replayed
@@ -224,8 +225,7 @@ func (c *Checkpoint) usable(j *Journal, files []file, last *scan) error {
 
 // restore sets what reading the records before the checkpoint would.
 func (k *checkpointed) restore(s *segment) {
-	s.whole.Store(k.whole)
-	s.messages.Store(k.messages)
+	s.tally = partialTally(k.whole, k.messages)
 	s.topology.Store(k.topology)
 }
 

@@ -183,6 +183,7 @@ func (j *Journal) begin(s *segment, room int64) {
 	if slots > 1 {
 		j.log.Store(j.log.Load().add(s, slots))
 	}
+	s.large = room > j.limit/3
 	j.next = j.newSegment(s.number+slots, s.number)
 	j.kickKeeper()
 }

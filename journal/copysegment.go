@@ -33,6 +33,7 @@ type CopyWriter struct {
 	f       vfs.File // nil once closed
 	buf     []byte
 	written int64
+	tally   Tally
 }
 
 // CopyCapacity returns the total MessageSize that fits into a copy segment.
@@ -130,7 +131,6 @@ func (j *Journal) insertCopy(number uint64) *segment {
 	s := j.newSegment(number, j.End())
 	s.sealed, s.incomplete, s.grows = true, true, true
 	s.exists.Store(true)
-	s.short.Store(true)
 	s.live.Store(1) // until Close
 	j.log.Store(j.log.Load().add(s, 1))
 	return s
@@ -143,8 +143,7 @@ func (w *CopyWriter) Add(targets []Target, weight int64, payload []byte) Positio
 	if w.written+int64(len(w.buf))+size > w.j.limit {
 		panic("BUG: journal: the copies exceed CopyCapacity")
 	}
-	w.s.whole.Add(int64(len(targets)) * weight)
-	w.s.messages.Add(size)
+	w.tally.Add(len(targets), weight, size)
 	return w.append(kindMoved, targets, payload)
 }
 
@@ -194,6 +193,7 @@ func (w *CopyWriter) Commit() (uint64, error) {
 	defer j.Unlock()
 	// If the name is not durable, the segment stays unused and is freed like any other.
 	s.end, s.incomplete, s.unlisted = w.written, false, err != nil
+	s.tally = w.tally
 	s.completedAt = j.appendManifest()
 	return s.number, err
 }

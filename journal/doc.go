@@ -1,4 +1,16 @@
-// Package journal remembers: one append-only log for the whole broker, group commit, recovery.
+// Package journal is the broker's append-only log, with group commit and crash recovery. It knows
+// queues only by number and messages only as bytes. Its one user is broker/internal/store.
+//
+// # Where to start
+//
+// Read the contract below, and then follow a record:
+//
+//	commit.go, writer.go        Publish and Settle append it, and the writer syncs it
+//	read.go, mapping.go         Read returns it to a queue that has paged it out
+//	livebytes.go                Free releases it, and its segment counts what remains
+//	release.go, keep.go         the keeper frees or reuses a segment without live records
+//	copysegment.go, trim.go     compaction copies it out of a sparse segment, or truncates the file
+//	recover.go, checkpoint.go   Open replays it, unless a checkpoint covers it
 //
 // # Contract
 //

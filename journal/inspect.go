@@ -15,7 +15,7 @@ type Segment struct {
 	Bytes    int64  // the file's size
 	Used     int64  // up to the end of its last record
 	Live     int64  // targets that are not settled
-	LiveSize int64  // bytes of their records (an estimate where fan-outs differ)
+	LiveSize int64  // bytes of their records (an upper bound)
 	Damaged  bool   // the whole file cannot be read
 	Aside    bool   // it could not be read at an earlier start, which moved it aside
 }

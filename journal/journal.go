@@ -114,7 +114,7 @@ type Stats struct {
 	Segments int   // files in the log
 	Spare    int   // files kept for reuse, 0 or 1
 	Live     int64 // targets that are not settled
-	LiveSize int64 // bytes of their records (an estimate where fan-outs differ)
+	LiveSize int64 // bytes of their records (see SegmentUsage.Live)
 	Bytes    int64 // disk taken by the log's segments
 	// Reclaimable is the part of Bytes that sealed segments take beyond their live messages.
 	Reclaimable int64

@@ -158,7 +158,7 @@ func (j *Journal) succeed(cur, next *segment) error {
 	j.files.Lock()
 	exists := next.exists.Load()
 	j.files.Unlock()
-	if !exists && !j.o.NoSync { // without syncs a file may as well grow
+	if !exists && !j.o.NoSync && !j.skipsPreallocation(cur) { // without syncs a file may as well grow
 		if err := j.fill(spareName, &j.hasSpare); err != nil {
 			return err
 		}
@@ -344,7 +344,10 @@ func (j *Journal) install(s *segment) error {
 		return err
 	}
 	s.grows = !j.hasSpare.Load()
-	s.short.Store(s.grows)
+	s.allocated.Store(s.segSize)
+	if s.grows {
+		s.allocated.Store(0)
+	}
 	j.hasSpare.Store(false)
 	if err := j.o.FS.SyncDir(j.o.Dir); err != nil {
 		return err

@@ -185,7 +185,7 @@ func (j *Journal) check(found []foundFile) ([]file, error) {
 			file.s = j.segment(f.header)
 			file.s.grows = f.size < j.segSize
 			file.s.exists.Store(true)
-			file.s.short.Store(file.s.grows)
+			file.s.allocated.Store(f.size)
 		}
 		files = append(files, file)
 	}
@@ -435,12 +435,12 @@ func (p *replayer) replay(data []byte, off int64) error {
 		switch h.kind {
 		case kindPublish, kindMoved:
 			p.targets = appendTargets(p.targets[:0], b, h.count)
-			p.s.count(h.count, 0, padded(h.length))
+			p.s.live.Add(int64(h.count))
 			stats.Messages += int64(h.count)
 			var weight int64
 			weight, err = p.r.Publish(pos, p.targets, b[h.count*targetBytes:], h.kind == kindMoved)
 			p.s.weight.Add(weight * int64(h.count))
-			p.s.whole.Add(weight * int64(h.count))
+			p.s.tally.Add(h.count, weight, padded(h.length))
 		case kindSettle:
 			for ; len(b) >= rangeBytes && err == nil; b = b[rangeBytes:] {
 				err = p.r.Settle(order.Uint64(b), order.Uint64(b[8:]), order.Uint64(b[16:]))

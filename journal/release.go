@@ -139,9 +139,11 @@ type SegmentUsage struct {
 	Header  int64
 	Disk    int64 // space for records that its file takes
 	Records int64
-	Live    int64 // an estimate where fan-outs differ, but 0 only without live messages
+	Live    int64 // what copies of its live messages would take; 0 only without any
 	Sealed  bool  // and committed
 	Copy    bool  // it is a copy segment
+
+	Uncertain int64 // the most by which Live can be wrong; see Journal.Measured
 }
 
 // Usage appends the usage of each segment to dst, oldest first. Lock is not held.
@@ -149,27 +151,26 @@ func (j *Journal) Usage(dst []SegmentUsage) []SegmentUsage {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.log.Load().each(func(s *segment) {
-		if s.incomplete {
-			return
+		if !s.incomplete {
+			dst = append(dst, j.usageOf(s))
 		}
-		dst = append(dst, SegmentUsage{
-			Number:  s.number,
-			Header:  headerBytes,
-			Disk:    s.disk() - headerBytes,
-			Records: s.end - headerBytes,
-			Live:    max(s.liveBytes(), min(s.live.Load(), 1)),
-			Sealed:  s.sealed && s.base+uint64(s.end) <= j.committed.Load(),
-			Copy:    s.isCopy(),
-		})
 	})
 	return dst
 }
 
-// CorrectLiveBytes replaces the estimate of a sealed segment's live bytes by a measurement. The
-// estimate is too low while only some queues of a fan-out hold the messages.
-func (j *Journal) CorrectLiveBytes(number uint64, bytes int64) {
-	if s := j.log.Load().find(number); s != nil && bytes > 0 {
-		s.whole.Store(max(1, int64(float64(s.messages.Load())*float64(s.weight.Load())/float64(bytes))))
+// usageOf describes one segment. mu is held.
+func (j *Journal) usageOf(s *segment) SegmentUsage {
+	targets := s.live.Load()
+	live, uncertain := s.tally.remaining(targets, s.weight.Load())
+	return SegmentUsage{
+		Number:    s.number,
+		Header:    headerBytes,
+		Disk:      s.disk() - headerBytes,
+		Records:   s.end - headerBytes,
+		Live:      max(live, min(targets, 1)),
+		Sealed:    s.sealed && s.base+uint64(s.end) <= j.committed.Load(),
+		Copy:      s.isCopy(),
+		Uncertain: uncertain,
 	}
 }
 

@@ -28,18 +28,21 @@ func (j *Journal) createReplicated(s *segment) error {
 	err = syncAndClose(f, err)
 	s.grows = true
 	s.exists.Store(err == nil)
-	s.short.Store(true)
 	return err
 }
 
-// truncate cuts a segment's file after its last record, so that the next one can be appended.
+// truncate cuts a segment's file after its last record.
 func (j *Journal) truncate(s *segment, end int64) error {
 	f, err := j.o.FS.OpenWrite(s.name)
 	if err != nil {
 		return err
 	}
-	// Replay may have mapped the file, and a mapping does not follow the cut.
-	return errors.Join(syncAndClose(f, f.Truncate(end)), s.close(false))
+	err = syncAndClose(f, f.Truncate(end))
+	if err == nil {
+		s.allocated.Store(end)
+	}
+	// A reader may have mapped the file, and a mapping does not follow the cut.
+	return errors.Join(err, s.close(false))
 }
 
 func syncAndClose(f vfs.File, err error) error {

@@ -49,25 +49,25 @@ type segment struct {
 
 	end    int64 // file offset of the next record; guarded by Journal.mu
 	sealed bool  // guarded by Journal.mu
+	large  bool  // its first record takes more than a third of it; guarded by Journal.mu
 	early  bool  // seal it at the next append: see prepare and SealForErasure; guarded by Journal.mu
 
 	live     atomic.Int64  // targets that are not settled; any goroutine
 	weight   atomic.Int64  // of these targets; any goroutine
-	whole    atomic.Int64  // weight of all its targets, settled or not; any goroutine
-	messages atomic.Int64  // bytes of its message records; any goroutine
 	topology atomic.Uint64 // position of its last topology record, 0 for none; any goroutine
 	stream   atomic.Uint64 // position of its last stream record, 0 for none; any goroutine
 	kept     atomic.Uint64 // position of its last record that Keep was called for, 0 for none; any goroutine
 
 	// Guarded by Journal.mu.
-	unlisted    bool // the manifest at unlistedAt and all later ones omit it
+	tally       Tally // gives the bytes of live and weight
+	unlisted    bool  // the manifest at unlistedAt and all later ones omit it
 	unlistedAt  Position
 	incomplete  bool     // a copy segment that is being written
 	completedAt Position // of a copy segment that was written since Open
 
 	barrier int64 // see Journal.freeable; owned by the keeper
 
-	short atomic.Bool // its file ends with its records; any goroutine
+	allocated atomic.Int64 // size of its file, unless the records have extended it; any goroutine
 
 	exists atomic.Bool // the file has its name and header; changes under Journal.files
 	grows  bool        // the file is not written to its full size yet; guarded by Journal.files
@@ -109,28 +109,10 @@ func (j *Journal) segment(h header) *segment {
 	}
 }
 
-// count adds a message record of size bytes.
-func (s *segment) count(targets int, weight, size int64) {
-	s.live.Add(int64(targets))
-	s.weight.Add(int64(targets) * weight)
-	s.whole.Add(int64(targets) * weight)
-	s.messages.Add(size)
-}
-
-// liveBytes is how many bytes its live messages take. It is exact when its messages go to the
-// same number of queues, and else an estimate by weight.
-func (s *segment) liveBytes() int64 {
-	whole := s.whole.Load()
-	if whole <= 0 || s.live.Load() <= 0 {
-		return 0
-	}
-	return int64(float64(s.messages.Load()) * float64(s.weight.Load()) / float64(whole))
-}
-
 // disk is how many bytes its file takes, once all its records are written. Journal.mu is held.
 func (s *segment) disk() int64 {
-	if s.sealed && s.short.Load() {
-		return s.end
+	if s.sealed {
+		return max(s.end, s.allocated.Load())
 	}
 	return max(s.end, s.segSize)
 }

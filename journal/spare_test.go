@@ -116,3 +116,31 @@ func TestEarlySealDoesNotBlockPublishers(t *testing.T) {
 		t.Errorf("publishers are blocked after %d bytes, with segments of %d bytes", stored, segmentBytes)
 	}
 }
+
+func TestLargeRecordsGetNoSpareOnANearlyFullDisk(t *testing.T) {
+	const segmentBytes = 64 << 10
+	for _, c := range []struct {
+		record, free  int64
+		prepared, low bool
+	}{
+		{segmentBytes / 2, 20 * segmentBytes, true, false},
+		{segmentBytes / 4, 2 * segmentBytes, true, false},
+		{segmentBytes / 2, 2 * segmentBytes, false, false},
+		{segmentBytes / 2, segmentBytes, false, true},
+	} {
+		disk := &reportingDisk{FS: vfs.NewMem()}
+		j, _ := mustOpen(t, Options{SegmentBytes: segmentBytes, manual: true, FS: disk})
+		for seq := range uint64(12) {
+			if seq == 6 {
+				disk.free = c.free
+			}
+			publish(j, strings.Repeat("x", int(c.record)), Target{1, seq + 1, 0})
+			j.step()
+			j.keepOnce()
+		}
+		if prepared := j.next.exists.Load(); prepared != c.prepared || j.Low() != c.low {
+			t.Errorf("%+v: prepared %t, low %t", c, prepared, j.Low())
+		}
+		mustClose(t, j)
+	}
+}

@@ -90,7 +90,7 @@ func TestStopOnAFullDisk(t *testing.T) {
 }
 
 // smallDisk mounts one.
-func smallDisk(t *testing.T, size string) string {
+func smallDisk(t testing.TB, size string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := syscall.Mount("none", dir, "tmpfs", 0, "size="+size); err != nil {

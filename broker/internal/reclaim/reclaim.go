@@ -1,7 +1,13 @@
-// Package reclaim decides which journal segments compaction copies. It does no I/O and has no clock.
+// Package reclaim decides which journal segments compaction measures, truncates and copies. It does
+// no I/O and has no clock.
 //
 // A segment without live messages needs no copy, and a mostly live one stays where it is. The others
 // are copied, sparsest first, when their waste exceeds an allowance that shrinks with the free space.
+//
+// Invariants:
+//   - Live bytes that the journal does not know are measured, so no estimate can hide waste.
+//   - A copy that serves to free space must free more than it writes, by the measurement that precedes
+//     it. The other copies happen once per segment. Compaction therefore ends when clients stop.
 package reclaim
 
 import (
@@ -22,6 +28,10 @@ const (
 	smallGroup = 12
 	// maxPlan limits the segments of a plan, none of which is freed before all are copied.
 	maxPlan = 32
+	// minGainShare is the smallest fraction of a segment that is worth a copy.
+	minGainShare = 32
+	// minTrimShare is the smallest fraction of a segment that is worth a truncation.
+	minTrimShare = 256
 	// quickAttempts is how often a segment is copied without a delay. An attempt misses the messages
 	// that are between a channel and their queue at that moment.
 	quickAttempts = 3
@@ -33,6 +43,8 @@ type Conditions struct {
 	SegmentBytes int64
 	Free         int64  // bytes until publishers are blocked; can be negative
 	Quiet        bool   // the disk has spare bandwidth
+	Idle         bool   // nothing was appended during the last tick
+	SummaryBytes int64  // size of the summary that lets the journal free a copied segment
 	EraseUpTo    uint64 // segments up to this number have copies of removed stream messages
 }
 
@@ -43,20 +55,37 @@ func (c Conditions) Tight() bool { return c.Free < 3*c.SegmentBytes }
 type Plan struct {
 	Segments []uint64
 	Urgent   bool // the copying must not yield to commits
+	Reclaims bool // the purpose is to free space, so each segment must pass Policy.Gains
 }
 
-// history is what the policy remembers of a sealed segment.
+// backoff makes an operation rare that does not achieve its purpose.
+type backoff struct{ attempts, retryAt int }
+
+func (b *backoff) attempt(ticks int) {
+	b.attempts++
+	if b.attempts >= quickAttempts {
+		b.retryAt = ticks + 1<<min(b.attempts-quickAttempts, maxBackoff)
+	}
+}
+
+// history is what the policy remembers of a segment with live messages.
 type history struct {
-	live                int64
-	seenAt, changedAt   int // ticks
-	attempts, retryAt   int
-	surveyed, scattered bool
+	live                        int64
+	seenAt, changedAt           int // ticks
+	copies, measurements, trims backoff
+	surveyed, scattered         bool
+	sealed                      bool // at the last tick
+
+	// The last measurement. Before the first, measuredAt is when the policy first saw the segment.
+	measuredAt               int
+	measuredLive, stateBytes int64
 }
 
 // Policy belongs to one goroutine. Its zero value is ready for use.
 type Policy struct {
-	ticks    int
-	segments map[uint64]*history
+	ticks       int
+	segments    map[uint64]*history
+	measureDebt int64 // bytes of the budget for measurements that are spent
 }
 
 func (p *Policy) history(number uint64) *history {
@@ -65,23 +94,32 @@ func (p *Policy) history(number uint64) *history {
 		if p.segments == nil {
 			p.segments = map[uint64]*history{}
 		}
-		h = &history{changedAt: p.ticks}
+		h = &history{changedAt: p.ticks, measuredAt: p.ticks}
 		p.segments[number] = h
 	}
 	return h
 }
 
+// unchanged returns for how many ticks a segment has had the same live messages.
+func (p *Policy) unchanged(u journal.SegmentUsage) int {
+	if h := p.history(u.Number); h.live == u.Live && h.sealed == u.Sealed {
+		return p.ticks - h.changedAt
+	}
+	return 0
+}
+
 // Tick records the usage once per second.
-func (p *Policy) Tick(usage []journal.SegmentUsage) {
+func (p *Policy) Tick(usage []journal.SegmentUsage, c Conditions) {
 	p.ticks++
+	p.measureDebt = max(p.measureDebt-c.SegmentBytes/measureTicks, 0)
 	for _, u := range usage {
-		if !u.Sealed || u.Live == 0 {
+		if u.Live == 0 {
 			continue
 		}
 		h := p.history(u.Number)
 		h.seenAt = p.ticks
-		if h.live != u.Live {
-			h.live, h.changedAt = u.Live, p.ticks
+		if h.live != u.Live || h.sealed != u.Sealed {
+			h.live, h.sealed, h.changedAt = u.Live, u.Sealed, p.ticks
 		}
 	}
 	maps.DeleteFunc(p.segments, func(_ uint64, h *history) bool { return h.seenAt != p.ticks })
@@ -89,19 +127,13 @@ func (p *Policy) Tick(usage []journal.SegmentUsage) {
 
 // Attempted notes a copy of a segment. If messages remain in it, such as a corrupt one, further
 // attempts become rare, so that other segments get their turn.
-func (p *Policy) Attempted(number uint64) {
-	h := p.history(number)
-	h.attempts++
-	if h.attempts >= quickAttempts {
-		h.retryAt = p.ticks + 1<<min(h.attempts-quickAttempts, maxBackoff)
-	}
-}
+func (p *Policy) Attempted(number uint64) { p.history(number).copies.attempt(p.ticks) }
 
 // NeedsSurvey reports whether an idle segment may be scattered.
 func (p *Policy) NeedsSurvey(usage []journal.SegmentUsage) bool {
 	return slices.ContainsFunc(usage, func(u journal.SegmentUsage) bool {
 		h := p.segments[u.Number]
-		return h != nil && !u.Copy && !h.surveyed && p.ticks-h.changedAt >= idleTicks
+		return h != nil && h.sealed && !u.Copy && !h.surveyed && p.ticks-h.changedAt >= idleTicks
 	})
 }
 
@@ -110,7 +142,7 @@ func (p *Policy) Surveyed(seeks map[uint64]int) {
 	// Below minRun bytes per request, a cloud volume is limited by its requests.
 	const minSeeks, minRun = 64, 32 << 10
 	for number, h := range p.segments {
-		h.surveyed = true
+		h.surveyed = h.sealed
 		h.scattered = seeks[number] >= minSeeks && int64(seeks[number])*minRun > h.live
 	}
 }
@@ -118,8 +150,8 @@ func (p *Policy) Surveyed(seeks map[uint64]int) {
 // candidate is a sealed segment with live messages.
 type candidate struct {
 	journal.SegmentUsage
-	size      int64 // that copying frees
-	unchanged int   // ticks
+	gains     bool // see Policy.Gains
+	unchanged int  // ticks
 	scattered bool
 }
 
@@ -130,40 +162,80 @@ type totals struct {
 	unfreed int64 // of sealed segments without live messages
 }
 
-// candidates returns them sparsest first.
-func (p *Policy) candidates(usage []journal.SegmentUsage, c Conditions) (list []candidate, sum totals) {
+func total(usage []journal.SegmentUsage) (sum totals) {
 	for _, u := range usage {
-		size := u.Disk
-		if !u.Sealed || c.Tight() { // only a copy segment saves the unused end of a file
-			size = u.Records
-		}
-		if u.Sealed && u.Live == 0 {
-			sum.unfreed += u.Disk
-			continue
-		}
 		sum.live += u.Live
-		sum.waste += u.Header + size - u.Live
-		if !u.Sealed {
+		switch {
+		case !u.Sealed:
+			sum.waste += u.Header + u.Records - u.Live
+		case u.Live > 0:
+			sum.waste += u.Header + u.Disk - u.Live
+		default:
+			sum.unfreed += u.Disk
+		}
+	}
+	return sum
+}
+
+// excess returns the waste above the allowance, which is the lower of the live bytes and half of the
+// free space. short reports that the free space is the limit.
+func (sum totals) excess(c Conditions) (bytes int64, short bool) {
+	// Compaction starts early, because the journal keeps growing while messages are copied.
+	allowance := sum.live - min(sum.live/2, 4*c.SegmentBytes) + c.SegmentBytes
+	return sum.waste - min(allowance, max(c.Free/2, 0)), c.Free/2 < allowance
+}
+
+// Gains reports whether a copy of a segment frees clearly more than it writes.
+func (p *Policy) Gains(u journal.SegmentUsage, c Conditions) bool {
+	freed, written := u.Disk, u.Live
+	if h := p.history(u.Number); h.measuredLive > 0 {
+		written += h.stateBytes * min(u.Live, h.measuredLive) / h.measuredLive
+	}
+	if c.Tight() {
+		// The copies share their segment with the summary, and may leave its end unused again.
+		freed = u.Records
+		written += min(c.SummaryBytes, u.Records/2) // a larger one serves several segments
+	}
+	return freed-written >= freed/minGainShare
+}
+
+// Trims returns the segments whose unused end should be truncated now. That is much cheaper than a
+// copy, but the journal cannot reuse a short file, so it waits for a reason.
+func (p *Policy) Trims(usage []journal.SegmentUsage, c Conditions) (numbers []uint64) {
+	excess, _ := total(usage).excess(c)
+	for _, u := range usage {
+		unused := u.Disk - u.Records
+		if !u.Sealed || u.Live == 0 || unused < c.SegmentBytes/minTrimShare {
 			continue
 		}
-		h := p.history(u.Number)
-		x := candidate{SegmentUsage: u, size: size, scattered: h.scattered}
-		if h.live == u.Live {
-			x.unchanged = p.ticks - h.changedAt
+		idle := p.unchanged(u) >= idleTicks && unused >= c.SegmentBytes/minGainShare
+		if h := p.history(u.Number); (excess > 0 || idle) && h.trims.retryAt <= p.ticks {
+			h.trims.attempt(p.ticks)
+			numbers = append(numbers, u.Number)
 		}
-		if h.retryAt <= p.ticks {
-			list = append(list, x)
+	}
+	return numbers
+}
+
+// candidates returns them sparsest first.
+func (p *Policy) candidates(usage []journal.SegmentUsage, c Conditions) (list []candidate) {
+	for _, u := range usage {
+		if !u.Sealed || u.Live == 0 {
+			continue
+		}
+		if h := p.history(u.Number); h.copies.retryAt <= p.ticks {
+			list = append(list, candidate{u, p.Gains(u, c), p.unchanged(u), h.scattered})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b candidate) int {
-		return cmp.Compare(float64(a.Live)/float64(a.size), float64(b.Live)/float64(b.size))
+		return cmp.Compare(float64(a.Live)/float64(a.Disk), float64(b.Live)/float64(b.Disk))
 	})
-	return list, sum
+	return list
 }
 
 // Choose returns the segments to copy next, which may be none.
 func (p *Policy) Choose(usage []journal.SegmentUsage, c Conditions) Plan {
-	list, sum := p.candidates(usage, c)
+	list, sum := p.candidates(usage, c), total(usage)
 	// While a backup or an error keeps empty segments, copies only take more space.
 	kept := sum.unfreed > 2*c.SegmentBytes
 	if kept && c.Tight() {
@@ -177,8 +249,8 @@ func (p *Policy) Choose(usage []journal.SegmentUsage, c Conditions) Plan {
 		least int
 		match func(candidate) bool
 	}{
-		{sparseGroup, func(x candidate) bool { return x.unchanged > 0 && x.Live <= x.size/8 }},
-		{smallGroup, func(x candidate) bool { return x.unchanged >= idleTicks && x.size < c.SegmentBytes/8 }},
+		{sparseGroup, func(x candidate) bool { return x.unchanged > 0 && x.Live <= x.Disk/8 }},
+		{smallGroup, func(x candidate) bool { return x.unchanged >= idleTicks && x.Disk < c.SegmentBytes/8 }},
 		{1, func(x candidate) bool {
 			return x.unchanged >= idleTicks && !x.Copy && (x.scattered && c.Quiet || x.Number <= c.EraseUpTo)
 		}},
@@ -190,34 +262,38 @@ func (p *Policy) Choose(usage []journal.SegmentUsage, c Conditions) Plan {
 	return Plan{}
 }
 
-// reduceWaste keeps the waste below the live bytes, and below half of the free space.
+// reduceWaste keeps the waste within the allowance.
 func reduceWaste(list []candidate, sum totals, c Conditions) Plan {
-	// Compaction starts early, because the journal keeps growing while messages are copied.
-	allowance := sum.live - min(sum.live/2, 4*c.SegmentBytes) + c.SegmentBytes
-	short := c.Free/2 < allowance
-	excess := sum.waste - min(allowance, max(c.Free/2, 0))
+	excess, short := sum.excess(c)
 	if excess <= 0 {
 		return Plan{}
 	}
 	urgent := excess > c.SegmentBytes || c.Tight()
 	worthwhile := filter(list, func(x candidate) bool {
 		switch {
+		case !x.gains:
+			return false
 		case x.unchanged == 0: // its consumers may be about to empty it
-			return excess > c.SegmentBytes && x.Live <= x.size/2
-		case short:
-			return x.Live <= x.size-x.size/32
+			return excess > c.SegmentBytes && x.Live <= x.Disk/2
 		}
-		return x.Live <= x.size-x.size/4
+		return short || x.Live <= x.Disk-x.Disk/4
 	})
+	var gain int64
+	for _, x := range worthwhile {
+		gain += x.Disk - x.Live
+	}
+	if c.Tight() && gain <= c.SummaryBytes+c.SummaryBytes/8 { // the waste may be just the last summary
+		return Plan{}
+	}
 	// A dense segment is expensive, so it is not copied just to fill the plan.
 	for i, x := range worthwhile {
-		if excess <= 0 && x.Live > x.size/4 {
+		if excess <= 0 && x.Live > x.Disk/4 {
 			worthwhile = worthwhile[:i]
 			break
 		}
-		excess -= x.size - x.Live
+		excess -= x.Disk - x.Live
 	}
-	return Plan{Segments: fill(worthwhile, c), Urgent: urgent}
+	return Plan{Segments: fill(worthwhile, c), Urgent: urgent, Reclaims: true}
 }
 
 func filter(list []candidate, match func(candidate) bool) (matching []candidate) {

@@ -22,7 +22,7 @@ func sealed(percents ...int64) (usage []journal.SegmentUsage) {
 func after(ticks int, usage []journal.SegmentUsage) *Policy {
 	p := new(Policy)
 	for range ticks {
-		p.Tick(usage)
+		p.Tick(usage, Conditions{SegmentBytes: segment})
 	}
 	return p
 }
@@ -75,7 +75,7 @@ func TestFailingSegmentDoesNotStarveOthers(t *testing.T) {
 		if number == 1 {
 			p.Attempted(number)
 		}
-		p.Tick(usage)
+		p.Tick(usage, Conditions{SegmentBytes: segment})
 	}
 	if chosen[1] <= quickAttempts || chosen[1] > 10 {
 		t.Errorf("%d attempts in 100 ticks", chosen[1])

@@ -55,7 +55,9 @@ type compactor struct {
 		ended    time.Time
 		took     time.Duration
 		size     int64
-		failures int // in a row
+		targets  int64 // that were live
+		stranded int64 // bytes of empty segments that it has filled itself
+		failures int   // in a row
 	}
 	oldest struct { // see compactOldest
 		segment   uint64 // the segment copied last
@@ -110,15 +112,18 @@ func (s *Store) Compact(tick bool) {
 	defer s.Maintenance.Unlock()
 	s.observe(tick)
 	s.releaseSegments()
+	s.trimSegments()
+	measured, measureErr := s.measureWhenDue()
 	compact := s.compactChosen
 	if !s.allowsGaps() || c.summary.failures >= compactAttempts {
 		compact = s.compactOldest
 	}
 	copied, err := compact(tick)
+	err = cmp.Or(measureErr, err)
 	if err != nil && err != errStopping && err != errNoSpace {
 		s.options.Log.Warn("journal compaction failed and will be retried", "error", err)
 	}
-	if copied {
+	if copied || measured {
 		c.signal()
 	}
 }
@@ -138,10 +143,31 @@ func (s *Store) observe(tick bool) {
 		c.conditions.Free = min(c.conditions.Free, 0)
 	}
 	if tick {
-		appended := s.j.Stats().Appended
-		c.conditions.Quiet = appended-c.appended < quietBytes
-		c.appended = appended
-		c.policy.Tick(c.usage)
+		stats := s.j.Stats()
+		c.conditions.Quiet = stats.Appended-c.appended < quietBytes
+		c.conditions.Idle = stats.Appended == c.appended
+		c.appended = stats.Appended
+		if stats.Live < c.summary.targets-c.summary.targets/8 {
+			c.conditions.SummaryBytes = 0 // outdated; the next copy leads to a new summary
+		}
+		c.policy.Tick(c.usage, c.conditions)
+	}
+}
+
+// trimSegments truncates the unused ends of the segments that the policy chooses.
+func (s *Store) trimSegments() {
+	c := &s.compactor
+	numbers := c.policy.Trims(c.usage, c.conditions)
+	for _, number := range numbers {
+		if c.stopping() {
+			return
+		}
+		if err := s.j.Trim(number); err != nil {
+			s.options.Log.Warn("cannot truncate the unused end of a journal segment; retrying later", "error", err)
+		}
+	}
+	if len(numbers) > 0 {
+		s.observe(false)
 	}
 }
 
@@ -173,7 +199,7 @@ func (s *Store) compactChosen(tick bool) (bool, error) {
 	}
 	for _, number := range plan.Segments {
 		c.policy.Attempted(number)
-		if err := round.add(number); err != nil {
+		if err := round.add(number, plan); err != nil {
 			return false, err
 		}
 	}
@@ -216,7 +242,9 @@ func (s *Store) summarizeWhenDue() {
 	if waiting == 0 {
 		last.failures = 0
 	}
-	if waiting == 0 || !s.allowsGaps() || s.j.Stalled() {
+	// Another summary would only replace the segments that the last one has filled.
+	last.stranded = min(last.stranded, waiting)
+	if waiting == last.stranded || !s.allowsGaps() || s.j.Stalled() {
 		return
 	}
 	sizeRatio, delay := int64(checkpointRatio), min(captureRatio*last.took, maxCaptureDelay)
@@ -236,7 +264,9 @@ func (s *Store) summarizeWhenDue() {
 	}
 	last.ended = time.Now()
 	if err == nil {
-		last.failures = 0
+		last.failures, last.targets = 0, s.j.Stats().Live
+		last.stranded = min(s.j.AwaitingSummary(), size+size/8)
+		s.compactor.conditions.SummaryBytes = size
 		return
 	}
 	last.failures++

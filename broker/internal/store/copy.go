@@ -142,7 +142,12 @@ func (s *Store) appendCopies(b *copyBatch) {
 // appendStates repeats the states of the messages that Locate has found, because their state records
 // may be freed with the originals. The queues and the journal are locked.
 func (s *Store) appendStates(b *copyBatch) {
-	var items []byte
+	if items := s.encodeStates(b); len(items) > 0 {
+		b.last = s.j.AppendState(items)
+	}
+}
+
+func (s *Store) encodeStates(b *copyBatch) (items []byte) {
 	extended := s.extended()
 	for _, q := range b.queues {
 		for _, m := range q.Moves {
@@ -154,9 +159,7 @@ func (s *Store) appendStates(b *copyBatch) {
 			items = q.Mark.append(items, q.ID)
 		}
 	}
-	if len(items) > 0 {
-		b.last = s.j.AppendState(items)
-	}
+	return items
 }
 
 // relocate waits until the copies are committed, then points the queues at them. A message that

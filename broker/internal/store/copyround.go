@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/reclaim"
 	"github.com/firemq/firemq/internal/iopace"
 	"github.com/firemq/firemq/journal"
 )
@@ -61,40 +62,20 @@ func (s *Store) eachRecordGroup(number uint64, use func([]oldRecord) error) (err
 	}
 }
 
-// scan returns the live records of a segment and the size of their copies.
-func (r *copyRound) scan(number uint64) (found []survivor, bytes int64, err error) {
-	err = r.eachRecordGroup(number, func(group []oldRecord) error {
-		b := r.newCopyBatch(group)
-		r.index.Locate(b.queues, false, nil)
-		b.dropMissing()
-		for _, record := range b.records {
-			if len(record.targets) > 0 {
-				first := record.targets[0]
-				found = append(found, survivor{record.pos, first.Queue, b.move(&record, first).State.Priority})
-				bytes += journal.MessageSize(len(record.targets), record.size)
-			}
-		}
-		return r.yield()
-	})
-	return found, bytes, err
-}
-
-// add includes a segment, unless it has far more live bytes than the policy has assumed.
-func (r *copyRound) add(number uint64) error {
-	estimate := r.j.LiveBytes(number)
-	found, bytes, err := r.scan(number)
+// add includes a segment of a plan, unless its measurement contradicts the reason for choosing it.
+func (r *copyRound) add(number uint64, plan reclaim.Plan) error {
+	c := &r.compactor
+	m, err := r.measure(number)
 	switch {
-	case err != nil && r.j.LiveBytes(number) > 0: // otherwise consumers have emptied it
-		return err
-	case err != nil || len(found) == 0:
-	case bytes > estimate+max(estimate/8, r.j.SegmentBytes()/minCopyShare):
-		r.j.CorrectLiveBytes(number, bytes)
-	case r.bytes == 0 || r.bytes+bytes <= r.j.CopyCapacity():
-		r.survivors = append(r.survivors, found...)
-		r.bytes += bytes
+	case err != nil || len(m.survivors) == 0:
+	case m.after.Live > m.before.Live+max(m.before.Live/8, r.j.SegmentBytes()/minCopyShare):
+	case plan.Reclaims && !c.policy.Gains(m.after, c.conditions):
+	case r.bytes == 0 || r.bytes+m.bytes <= r.j.CopyCapacity():
+		r.survivors = append(r.survivors, m.survivors...)
+		r.bytes += m.bytes
 		r.newest = number
 	}
-	return nil
+	return err
 }
 
 // copy writes the survivors, grouped by queue and priority so that consumers read them together.
@@ -131,7 +112,7 @@ func (r *copyRound) copyToSegment() error {
 		r.index.Locate(b.queues, false, nil)
 		b.dropMissing()
 		for _, record := range b.records {
-			// The scan may have missed a target, which makes the copy larger than planned.
+			// The measurement may have missed a target, which makes the copy larger than planned.
 			if size := journal.MessageSize(len(record.targets), record.size); len(record.targets) > 0 && size <= space {
 				space -= size
 				copies = append(copies, relocation{record.pos, w.Add(record.targets, record.weight, record.payload)})
@@ -185,11 +166,11 @@ func (s *Store) adoptCopies(group []oldRecord, copies []relocation) {
 func (s *Store) copySegment(number uint64) error {
 	r := copyRound{Store: s}
 	defer s.retryTimes.reset()
-	survivors, _, err := r.scan(number)
+	m, err := r.measure(number)
 	if err != nil {
 		return err
 	}
-	return s.copyToEnd(survivors)
+	return s.copyToEnd(m.survivors)
 }
 
 // copyToEnd appends copies like other records. It continues while earlier ones wait for their fsync.
