@@ -106,7 +106,7 @@ func (b *Broker) lookForLate(now int64) {
 	}
 	for ch := range t.holding {
 		ch.peer.Lock()
-		holds := ch.unacked.live > 0
+		holds := ch.unacked.Len() > 0
 		due := changed || ch.lateFrom <= now
 		ch.peer.Unlock()
 		if !holds {
@@ -180,29 +180,29 @@ func (ch *Channel) late(now int64) (l Late, found bool) {
 	for tag, more := uint64(0), true; more; {
 		ch.peer.Lock()
 		u := &ch.unacked
-		i := u.from(tag)
-		end := min(u.n, i+timeoutBatch)
-		more = end < u.n
+		i := u.From(tag)
+		end := min(u.End(), i+timeoutBatch)
+		more = end < u.End()
 		for ; i < end; i++ {
-			s := u.at(i)
-			tag = s.tag + 1
-			if s.q == nil {
+			s := u.At(i)
+			tag = s.Tag + 1
+			if s.Queue == nil {
 				continue
 			}
-			at := max(s.at, timely)
+			at := max(s.At, timely)
 			if at+shortest >= due {
 				more = false
 				break
 			}
-			ms := s.q.ackTimeout(s.c)
+			ms := s.Queue.ackTimeout(s.Consumer)
 			if ms == 0 {
 				continue
 			}
-			if s.q.ownAckTimeout(s.c) == queue.None {
+			if s.Queue.ownAckTimeout(s.Consumer) == queue.None {
 				at = max(at, ch.settledAt.Load())
 			}
 			if due = min(due, at+ms+1); due <= now {
-				l, found, more = Late{Tag: s.tag, Consumer: s.c, Timeout: ms, queue: s.q}, true, false
+				l, found, more = Late{Tag: s.Tag, Consumer: s.Consumer, Timeout: ms, queue: s.Queue}, true, false
 				break
 			}
 		}
@@ -247,9 +247,9 @@ func (ch *Channel) withdraw(l Late, release bool) {
 	if l.Consumer != nil {
 		l.Consumer.started.Store(false) // it gets none of them again
 	}
-	var failed, released unacked
-	ch.extract(l, func(s *slot) *unacked {
-		if release && s.tag != l.Tag {
+	var failed, released unackedRing
+	ch.extract(l, func(s *slot) *unackedRing {
+		if release && s.Tag != l.Tag {
 			return &released
 		}
 		return &failed
@@ -263,26 +263,25 @@ func (ch *Channel) withdraw(l Late, release bool) {
 
 // extract offers the late delivery and the later ones of its consumer to choose, with the Peer locked.
 // It moves each to the ring that choose returns, unless that is nil.
-func (ch *Channel) extract(l Late, choose func(*slot) *unacked) {
+func (ch *Channel) extract(l Late, choose func(*slot) *unackedRing) {
 	for tag, more := l.Tag, true; more; {
 		ch.peer.Lock()
 		u := &ch.unacked
-		i := u.from(tag)
-		end := min(u.n, i+timeoutBatch)
-		more = end < u.n && l.Consumer != nil
+		i := u.From(tag)
+		end := min(u.End(), i+timeoutBatch)
+		more = end < u.End() && l.Consumer != nil
 		for ; i < end; i++ {
-			s := u.at(i)
-			tag = s.tag + 1
-			if s.q == nil || s.c != l.Consumer || s.c == nil && s.tag != l.Tag {
+			s := u.At(i)
+			tag = s.Tag + 1
+			if s.Queue == nil || s.Consumer != l.Consumer || s.Consumer == nil && s.Tag != l.Tag {
 				continue
 			}
 			if to := choose(s); to != nil {
-				to.push(s.tag, s.q, s.c, &s.e, s.at)
-				*s = slot{tag: s.tag}
-				u.live--
+				to.Push(s.Tag, s.Queue, s.Consumer, &s.Entry, s.At)
+				u.Clear(s)
 			}
 		}
-		u.trim()
+		u.Trim()
 		ch.peer.Unlock()
 	}
 }

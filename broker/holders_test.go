@@ -56,8 +56,8 @@ func TestHeldOfSeveralQueues(t *testing.T) {
 		}
 		seen := make([]int, len(some))
 		n := held(some, func(i int, s *slot) {
-			if s.q != some[i] {
-				t.Errorf("a message of %s for %s", s.q.name, some[i].name)
+			if s.Queue != some[i] {
+				t.Errorf("a message of %s for %s", s.Queue.name, some[i].name)
 			}
 			seen[i]++
 		})

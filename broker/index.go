@@ -36,9 +36,9 @@ func (x storeIndex) Locate(all []*store.Moves, relocate bool, whileLocked func()
 			}
 		}
 		held(group, func(i int, s *slot) {
-			e := group[i].afterCrash(s.e)
+			e := group[i].afterCrash(s.Entry)
 			if queue.Match(moves[first+i].Moves, &e, relocate) && relocate {
-				s.e.Pos = e.Pos
+				s.Entry.Pos = e.Pos
 			}
 		})
 		if whileLocked != nil {
@@ -59,7 +59,7 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 	for range captureTries {
 		var busy []*Queue
 		inLockedGroups(queues, false, func(_ int, group []*Queue) {
-			found := held(group, func(i int, s *slot) { states[group[i]].AddUnacked(group[i].afterCrash(s.e)) })
+			found := held(group, func(i int, s *slot) { states[group[i]].AddUnacked(group[i].afterCrash(s.Entry)) })
 			for i, q := range group {
 				for _, d := range q.unreadDead() {
 					states[q].AddUnacked(d.Entry)
@@ -231,10 +231,10 @@ func held(queues []*Queue, f func(i int, s *slot)) []int {
 			before[i] = n[i]
 		}
 		ch.eachSlot(false, func(s *slot) {
-			if s.q == nil || !sieve.has(s.q) {
+			if s.Queue == nil || !sieve.has(s.Queue) {
 				return
 			}
-			if i, ok := index[s.q]; ok {
+			if i, ok := index[s.Queue]; ok {
 				f(i, s)
 				n[i]++
 			}
@@ -269,13 +269,13 @@ func sieveBit(q *Queue) (word int, bit uint64) {
 // eachSlot calls f for each slot of the channel's rings, those of its open transaction and settled ones too, with its Peer locked.
 // skipPaged omits the oldest slots, as far as they have no body in memory.
 func (ch *Channel) eachSlot(skipPaged bool, f func(*slot)) {
-	each := func(u *unacked) {
+	each := func(u *unackedRing) {
 		i := 0
 		if skipPaged {
-			i = u.firstInMemory()
+			i = u.FirstInMemory()
 		}
-		for ; i < u.n; i++ {
-			f(u.at(i))
+		for ; i < u.End(); i++ {
+			f(u.At(i))
 		}
 	}
 	ch.peer.Lock()

@@ -95,8 +95,8 @@ func (c *many) unacked() {
 	c.declare(QueueDeclare{Name: "q"})
 	c.consumeOn(c.ch, "q", "c", nil)
 	c.flood("q", c.n)
-	if c.ch.unacked.live != c.n {
-		c.b.Fatal(c.ch.unacked.live, "unacked")
+	if c.ch.unacked.Len() != c.n {
+		c.b.Fatal(c.ch.unacked.Len(), "unacked")
 	}
 }
 

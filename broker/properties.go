@@ -47,7 +47,7 @@ func (b *Broker) properties(m *message.Message) (table.Properties, error) {
 // is about to be rejected. Only the message in memory changes, not its journal record. Errors:
 // ResourceError if the properties would exceed limit bytes, InternalError, ErrReadWait.
 func (ch *Channel) Annotate(tag uint64, annotations []byte, limit int) *Error {
-	if ch.timedOut != nil && ch.timedOut.tags[tag] != nil { // its queue has taken it back
+	if ch.timedOut != nil && ch.timedOut.Has(tag) { // its queue has taken it back
 		return nil
 	}
 	for {
@@ -60,19 +60,19 @@ func (ch *Channel) Annotate(tag uint64, annotations []byte, limit int) *Error {
 
 func (ch *Channel) annotate(tag uint64, annotations []byte, limit int) *Error {
 	ch.peer.Lock()
-	delivery := *ch.unacked.at(ch.unacked.find(tag))
+	delivery := *ch.unacked.At(ch.unacked.Find(tag))
 	ch.peer.Unlock()
-	if delivery.c.IsStream() { // neither redelivers nor dead-letters
+	if delivery.Consumer.IsStream() { // neither redelivers nor dead-letters
 		return nil
 	}
-	b, q := ch.conn.b, delivery.q
+	b, q := ch.conn.b, delivery.Queue
 	q.mu.Lock() // keeps paging and compaction away from the entry
 	defer q.mu.Unlock()
 	if q.deleted {
 		return nil
 	}
 	ch.peer.Lock()
-	entry := ch.unacked.at(ch.unacked.find(tag)).e
+	entry := ch.unacked.At(ch.unacked.Find(tag)).Entry
 	m := entry.Msg
 	if m != nil {
 		m.Retain(1)
@@ -100,7 +100,7 @@ func (ch *Channel) annotate(tag uint64, annotations []byte, limit int) *Error {
 
 	ch.peer.Lock()
 	defer ch.peer.Unlock()
-	e := &ch.unacked.at(ch.unacked.find(tag)).e
+	e := &ch.unacked.At(ch.unacked.Find(tag)).Entry
 	if annotated.SetPosition(e.Position()); e.Msg != nil {
 		e.Msg.Release()
 	}

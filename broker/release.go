@@ -23,13 +23,13 @@ func (ch *Channel) ReleaseOnClose(except []uint64) {
 
 // closeCounts reports whether the close of the channel is a failed attempt for a delivery.
 func (ch *Channel) closeCounts(s *slot) bool {
-	if ch.conn.InHandover() || s.c != nil && s.c.spares {
+	if ch.conn.InHandover() || s.Consumer != nil && s.Consumer.spares {
 		return false
 	}
 	if ch.countedOnClose == nil {
 		return true
 	}
-	_, listed := slices.BinarySearch(*ch.countedOnClose, s.tag)
+	_, listed := slices.BinarySearch(*ch.countedOnClose, s.Tag)
 	return listed
 }
 

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -88,45 +87,6 @@ func TestManyDeliveriesSettleInPieces(t *testing.T) {
 		}
 		seq = list[0].Seq
 		list[0].Msg.Release()
-	}
-}
-
-// cut must keep every slot on its side, wherever the ring starts and whatever is settled.
-func TestUnackedCut(t *testing.T) {
-	for seed := range uint64(200) {
-		r := rand.New(rand.NewPCG(seed, 1))
-		var u unacked
-		q := &Queue{}
-		tag, live := uint64(0), map[uint64]bool{}
-		for range r.IntN(300) {
-			tag++
-			u.push(tag, q, nil, &queue.Entry{Seq: tag}, 0)
-			live[tag] = true
-			if r.IntN(3) == 0 {
-				if i := u.find(1 + r.Uint64N(tag)); i >= 0 {
-					s := u.take(i)
-					delete(live, s.tag)
-				}
-			}
-		}
-		if u.n == 0 {
-			continue
-		}
-		at := 1 + r.IntN(u.n)
-		last := u.at(at - 1).tag
-		first := u.cut(at)
-		for _, side := range []*unacked{&first, &u} {
-			for side.live > 0 {
-				s := side.pop()
-				if !live[s.tag] || s.e.Seq != s.tag || (s.tag <= last) != (side == &first) {
-					t.Fatalf("seed %d: tag %d (cut at %d) on the wrong side or twice", seed, s.tag, last)
-				}
-				delete(live, s.tag)
-			}
-		}
-		if len(live) > 0 {
-			t.Fatalf("seed %d: lost %v", seed, live)
-		}
 	}
 }
 

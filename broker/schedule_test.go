@@ -138,13 +138,13 @@ func schedule(t *testing.T, rng *rand.Rand, steps int) {
 		for j, c := range clients {
 			var kept []uint64
 			for _, tag := range tags[j] {
-				if c.ch.unacked.find(tag) >= 0 {
+				if c.ch.unacked.Find(tag) >= 0 {
 					kept = append(kept, tag)
 				}
 			}
 			tags[j] = kept
-			if c.ch.unacked.live != len(kept) {
-				t.Fatalf("%v: channel %d has %d unacked, the client %d", log, j, c.ch.unacked.live, len(kept))
+			if c.ch.unacked.Len() != len(kept) {
+				t.Fatalf("%v: channel %d has %d unacked, the client %d", log, j, c.ch.unacked.Len(), len(kept))
 			}
 		}
 		if stalled := b.stalled(); stalled != "" {
@@ -161,10 +161,10 @@ func (b *Broker) stalled() string {
 		}
 		for c := range q.members {
 			inflight, total := 0, int64(0)
-			for i := range c.ch.unacked.n {
-				if s := c.ch.unacked.at(i); s.q != nil && s.c != nil {
+			for i := range c.ch.unacked.End() {
+				if s := c.ch.unacked.At(i); s.Queue != nil && s.Consumer != nil {
 					total++
-					if s.c == c {
+					if s.Consumer == c {
 						inflight++
 					}
 				}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker/internal/stats"
+	"github.com/firemq/firemq/broker/internal/unacked"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -19,6 +20,11 @@ const (
 // maxOps is how many settlements a channel collects before they are carried out.
 // Every channel that acks in bursts keeps about 100 bytes for each.
 const maxOps = 64
+
+type (
+	slot        = unacked.Slot[Queue, Consumer]
+	unackedRing = unacked.Ring[Queue, Consumer]
+)
 
 // op is one collected ack, nack or reject.
 type op struct {
@@ -99,9 +105,9 @@ func (ch *Channel) Settle() *Error {
 	return err
 }
 
-// warm asks for the memory of the message, which the settlement gives back.
-func (s *slot) warm() {
-	if m := s.e.Msg; m != nil {
+// warmMessage asks for the memory of the message, which the settlement gives back.
+func warmMessage(s *slot) {
+	if m := s.Entry.Msg; m != nil {
 		m.Warm()
 	}
 }
@@ -110,39 +116,39 @@ func (s *slot) warm() {
 // error, and tells how many ops it has dealt with, the wrong one included. Peer locked.
 func (ch *Channel) resolve(ops []op, to *settlements) (done int, err *Error) {
 	for n, o := range ops {
-		late := ch.timedOut != nil && ch.timedOut.settle(o)
+		late := ch.timedOut != nil && ch.timedOut.Settle(o.tag, o.multiple)
 		if late && !o.multiple {
 			continue
 		}
 		if !o.multiple {
-			i := ch.unacked.find(o.tag)
+			i := ch.unacked.Find(o.tag)
 			if i < 0 {
 				return n + 1, ch.unknownTag(o)
 			}
-			s := ch.unacked.take(i)
-			if n := len(to.list); n == 0 || to.list[n-1].q != s.q {
-				s.q.warm()
+			s := ch.unacked.Take(i)
+			if n := len(to.list); n == 0 || to.list[n-1].Queue != s.Queue {
+				s.Queue.warm()
 			}
-			if n := len(to.list); s.c != nil && (n == 0 || to.list[n-1].c != s.c) {
-				s.c.warm()
+			if n := len(to.list); s.Consumer != nil && (n == 0 || to.list[n-1].Consumer != s.Consumer) {
+				s.Consumer.warm()
 			}
-			s.warm()
+			warmMessage(&s)
 			to.list = append(to.list, settling{s, o.verb, o.requeue, o.requeue})
 			if o.verb == VerbAck {
-				ch.tallyAck(&to.acks, s.q)
+				ch.tallyAck(&to.acks, s.Queue)
 			}
 			continue
 		}
-		upto := ch.unacked.n
+		upto := ch.unacked.End()
 		if late {
-			upto = ch.unacked.from(o.tag)
+			upto = ch.unacked.From(o.tag)
 		} else if o.tag != 0 {
-			if upto = ch.unacked.find(o.tag) + 1; upto == 0 {
+			if upto = ch.unacked.Find(o.tag) + 1; upto == 0 {
 				return n + 1, ch.unknownTag(o)
 			}
 		}
 		if upto > settleNow {
-			whole := settleAll{ch.unacked.cut(upto), o.verb, o.requeue}
+			whole := settleAll{ch.unacked.Cut(upto), o.verb, o.requeue}
 			if o.verb == VerbAck {
 				ch.tallyAcks(&to.acks, &whole.left)
 			}
@@ -151,19 +157,18 @@ func (ch *Channel) resolve(ops []op, to *settlements) (done int, err *Error) {
 		}
 		from := len(to.list)
 		for i := range upto {
-			s := ch.unacked.at(i)
-			if s.q == nil {
+			s := ch.unacked.At(i)
+			if s.Queue == nil {
 				continue
 			}
-			s.warm()
+			warmMessage(s)
 			to.list = append(to.list, settling{*s, o.verb, o.requeue, false})
 			if o.verb == VerbAck {
-				ch.tallyAck(&to.acks, s.q)
+				ch.tallyAck(&to.acks, s.Queue)
 			}
-			*s = slot{tag: s.tag}
-			ch.unacked.live--
+			ch.unacked.Clear(s)
 		}
-		ch.unacked.trim()
+		ch.unacked.Trim()
 		arrange(to.list[from:])
 	}
 	return len(ops), nil
@@ -176,26 +181,26 @@ func (ch *Channel) resolve(ops []op, to *settlements) (done int, err *Error) {
 func arrange(list []settling) {
 	mixed, ranked := false, false
 	for i := 1; i < len(list) && !mixed; i++ {
-		mixed = list[i].q != list[0].q || list[i].c != list[0].c
-		ranked = ranked || list[i].e.Priority != list[0].e.Priority
+		mixed = list[i].Queue != list[0].Queue || list[i].Consumer != list[0].Consumer
+		ranked = ranked || list[i].Entry.Priority != list[0].Entry.Priority
 	}
 	if mixed || ranked && list[0].dies() {
 		slices.SortFunc(list, func(a, b settling) int {
 			if c := byQueue(&a, &b); c != 0 {
 				return c
 			}
-			if c := strings.Compare(a.c.tag(), b.c.tag()); c != 0 {
+			if c := strings.Compare(a.Consumer.tag(), b.Consumer.tag()); c != 0 {
 				return c
 			}
-			if a.c != nil && a.dies() && a.e.Priority != b.e.Priority && !a.q.own.Config.Quorum {
-				return cmp.Compare(b.e.Priority, a.e.Priority)
+			if a.Consumer != nil && a.dies() && a.Entry.Priority != b.Entry.Priority && !a.Queue.own.Config.Quorum {
+				return cmp.Compare(b.Entry.Priority, a.Entry.Priority)
 			}
-			return cmp.Compare(a.slot.tag, b.slot.tag)
+			return cmp.Compare(a.slot.Tag, b.slot.Tag)
 		})
 	}
 	for i := range list {
 		s := &list[i]
-		s.apart = s.requeue && (i == 0 || s.c == nil) || mixed && i > 0 && s.c.tag() != list[i-1].c.tag()
+		s.apart = s.requeue && (i == 0 || s.Consumer == nil) || mixed && i > 0 && s.Consumer.tag() != list[i-1].Consumer.tag()
 	}
 }
 
@@ -203,10 +208,10 @@ func arrange(list []settling) {
 func (s *settling) dies() bool { return s.verb != VerbAck && !s.requeue }
 
 func byQueue(a, b *settling) int {
-	if a.q == b.q {
+	if a.Queue == b.Queue {
 		return 0
 	}
-	return strings.Compare(a.q.name, b.q.name)
+	return strings.Compare(a.Queue.name, b.Queue.name)
 }
 
 func (ch *Channel) unknownTag(o op) *Error {
@@ -238,9 +243,9 @@ func (ch *Channel) finish(now int) {
 func (ch *Channel) applySettlements(t *turn, all *settlements, now int) {
 	if list := all.list; len(list) > 0 {
 		for i := 0; i < len(list); {
-			q := list[i].q
+			q := list[i].Queue
 			q.mu.Lock()
-			for first := i; i < len(list) && list[i].q == q; i++ {
+			for first := i; i < len(list) && list[i].Queue == q; i++ {
 				s := &list[i]
 				if s.apart && i > first {
 					q.served(t)
@@ -265,32 +270,32 @@ func (ch *Channel) applySettlements(t *turn, all *settlements, now int) {
 
 // conclude settles one delivery. The lock of its queue is held, and the caller ends with served.
 func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
-	q := s.q
-	ch.unreserve(s.c)
+	q := s.Queue
+	ch.unreserve(s.Consumer)
 	if t.b.spans.Unsettled.Load() > 0 {
 		ch.observeSettlement(t, s, verb, requeue)
 	}
 	if q.quorum {
-		q.mark.log.cancel(s.e.Seq)
+		q.mark.log.cancel(s.Entry.Seq)
 	}
 	switch {
 	case q.deleted:
-		q.remove(t, &s.e, RemovedQueueDeleted)
+		q.remove(t, &s.Entry, RemovedQueueDeleted)
 	case verb == VerbAck:
 		q.stats.Ack++
 		t.changes.Acked = true
-		q.sm.Ack(s.c.state(), &s.e)
-		q.remove(t, &s.e, RemovedAcknowledged)
+		q.sm.Ack(s.Consumer.state(), &s.Entry)
+		q.remove(t, &s.Entry, RemovedAcknowledged)
 	case q.role == roleCursor: // a stream neither requeues nor dead-letters
-		q.sm.Ack(s.c.state(), &s.e)
-		t.release(&s.e)
+		q.sm.Ack(s.Consumer.state(), &s.Entry)
+		t.release(&s.Entry)
 	case verb == verbRelease, verb == verbClose && !ch.closeCounts(s):
-		q.reclaim(s.c, &s.e)
+		q.reclaim(s.Consumer, &s.Entry)
 	case requeue:
-		q.requeue(t, s.c, &s.e, verb)
+		q.requeue(t, s.Consumer, &s.Entry, verb)
 	default:
-		q.sm.Ack(s.c.state(), &s.e)
-		q.die(t, queue.Dead{Entry: s.e, Reason: queue.Rejected})
+		q.sm.Ack(s.Consumer.state(), &s.Entry)
+		q.die(t, queue.Dead{Entry: s.Entry, Reason: queue.Rejected})
 	}
 }
 
@@ -307,13 +312,13 @@ func (q *Queue) served(t *turn) {
 }
 
 // giveBack requeues what a channel held that is closed: all of a queue at once, as RabbitMQ does.
-func (ch *Channel) giveBack(t *turn, left unacked) {
-	if left.live > settleNow {
+func (ch *Channel) giveBack(t *turn, left unackedRing) {
+	if left.Len() > settleNow {
 		ch.settleAll(t, settleAll{left: left, verb: verbClose, requeue: true}, settleNow)
 		return
 	}
-	for left.trim(); left.live > 0; {
-		ch.settling.list = append(ch.settling.list, settling{slot: left.pop(), verb: verbClose, requeue: true})
+	for left.Trim(); left.Len() > 0; {
+		ch.settling.list = append(ch.settling.list, settling{slot: left.Pop(), verb: verbClose, requeue: true})
 	}
 	slices.SortStableFunc(ch.settling.list, func(a, b settling) int { return byQueue(&a, &b) })
 	ch.finish(settleNow)
@@ -321,7 +326,7 @@ func (ch *Channel) giveBack(t *turn, left unacked) {
 
 // settleAll is a ring of deliveries that have one fate.
 type settleAll struct {
-	left    unacked
+	left    unackedRing
 	verb    Verb
 	requeue bool
 }
@@ -334,22 +339,22 @@ const settleNow = 16 << 10
 
 // settleAll settles a ring: the oldest now deliveries as part of t.
 func (ch *Channel) settleAll(t *turn, s settleAll, now int) {
-	if s.left.trim(); s.left.live == 0 {
+	if s.left.Trim(); s.left.Len() == 0 {
 		return
 	}
 	ch.settleSome(t, &s, now)
-	if s.left.live > 0 {
+	if s.left.Len() > 0 {
 		ch.conn.b.upkeep.settle(ch, s)
 	}
 }
 
 // settleSome settles the oldest limit deliveries of a ring. Any goroutine, no lock held.
 func (ch *Channel) settleSome(t *turn, s *settleAll, limit int) {
-	for limit > 0 && s.left.live > 0 {
-		q := s.left.at(0).q
+	for limit > 0 && s.left.Len() > 0 {
+		q := s.left.At(0).Queue
 		q.mu.Lock()
-		for n := 0; n < sweepBatch && s.left.live > 0 && s.left.at(0).q == q; n++ {
-			d := s.left.pop()
+		for n := 0; n < sweepBatch && s.left.Len() > 0 && s.left.At(0).Queue == q; n++ {
+			d := s.left.Pop()
 			ch.conclude(t, &d, s.verb, s.requeue)
 			limit--
 		}
@@ -375,13 +380,13 @@ func (ch *Channel) SettleUpTo(tag uint64, verb Verb, requeue bool) *Error {
 		return e
 	}
 	ch.peer.Lock()
-	last := ch.unacked.find(tag)
+	last := ch.unacked.Find(tag)
 	sole := true // no other consumer has an earlier delivery
 	for i := range last {
-		if s := ch.unacked.at(i); s.q != nil && s.c != ch.unacked.at(last).c {
+		if s := ch.unacked.At(i); s.Queue != nil && s.Consumer != ch.unacked.At(last).Consumer {
 			sole = false
-		} else if s.q != nil {
-			ch.ops = append(ch.ops, op{tag: s.tag, verb: verb, requeue: requeue})
+		} else if s.Queue != nil {
+			ch.ops = append(ch.ops, op{tag: s.Tag, verb: verb, requeue: requeue})
 		}
 	}
 	ch.peer.Unlock()
@@ -406,7 +411,7 @@ func (ch *Channel) settleOnDelivery(t *turn, c *Consumer, entries []queue.Entry)
 	}
 	stats.CountDeliveries(&q.stats, true, uint64(len(entries)), 0)
 	t.reopened = true
-	if ch.inflight.Add(-int64(len(entries))); ch.denials.Load() > 0 {
+	if ch.inflight.Add(-int64(len(entries))); ch.waiters.Len() > 0 {
 		t.refunded = append(t.refunded, ch)
 	}
 }

@@ -83,12 +83,12 @@ func (ch *Channel) observeSettlement(t *turn, s *slot, verb Verb, requeue bool) 
 		verb = VerbNack
 	}
 	ch.peer.Lock()
-	span := ch.traced.Take(s.tag, s.at+t.now-t.mono)
+	span := ch.traced.Take(s.Tag, s.At+t.now-t.mono)
 	dirty := ch.peer.Unlock()
 	if dirty {
 		t.touch(ch.peer)
 	}
 	if span != nil {
-		t.b.spans.Settled(span, s.q.spanEntry(s.e.Seq, false), ch.conn.info.Name, verb, requeue)
+		t.b.spans.Settled(span, s.Queue.spanEntry(s.Entry.Seq, false), ch.conn.info.Name, verb, requeue)
 	}
 }

@@ -206,7 +206,7 @@ func TestDeliveriesAreWithheld(t *testing.T) {
 		}
 		c.consume(ConsumeArgs{Queue: "many", Tag: "k"})
 		c.end()
-		if c.ch.denials.Load() == 0 {
+		if c.ch.waiters.Len() == 0 {
 			t.Fatal("a channel with 3 to settle gets more")
 		}
 		gone(c)
@@ -238,14 +238,14 @@ func TestWhatALimitRefusedIsNotWithheldForGood(t *testing.T) {
 	c.publish("", "q", "refused")
 	c.end()
 	await(4)
-	if n := c.ch.denials.Load(); n != 1 {
+	if n := c.ch.waiters.Len(); n != 1 {
 		t.Fatalf("%d consumers were refused", n)
 	}
 	b.SetAlarm(true, false)
 	b.AllowLate(0, 0, 64<<20)
 	c.ok(c.ch.Qos(0, true))
 	c.end()
-	if n := c.ch.denials.Load(); n != 1 {
+	if n := c.ch.waiters.Len(); n != 1 {
 		t.Fatalf("%d consumers are held back", n)
 	}
 	b.SetAlarm(false, false)

@@ -44,13 +44,13 @@ func (ch *Channel) tallyAck(to *ackTally, q *Queue) {
 }
 
 // tallyAcks is tallyAck for every outstanding delivery of a ring.
-func (ch *Channel) tallyAcks(to *ackTally, ring *unacked) {
-	to.all += uint64(ring.live)
+func (ch *Channel) tallyAcks(to *ackTally, ring *unackedRing) {
+	to.all += uint64(ring.Len())
 	if ch.byType == nil {
 		return
 	}
-	for i := range ring.n {
-		if q := ring.at(i).q; q != nil {
+	for i := range ring.End() {
+		if q := ring.At(i).Queue; q != nil {
 			to.attribute(q)
 		}
 	}

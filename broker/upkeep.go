@@ -155,7 +155,7 @@ func (u *upkeep) sweepAll() {
 		}
 		// Those first: somebody may wait for the messages.
 		for i := range rings {
-			for r := &rings[i]; r.left.live > 0; u.awaitRoom(u.quit) {
+			for r := &rings[i]; r.left.Len() > 0; u.awaitRoom(u.quit) {
 				t := u.b.newTurn()
 				r.ch.settleSome(t, &r.settleAll, sweepNow)
 				t.free()

@@ -99,6 +99,7 @@ var arrows = map[string][]string{
 	"broker/internal/catalog": {
 		"broker/auth", "broker/internal/topics", "broker/policy", "frames/table", "internal/dataformat", "route",
 	},
+	"broker/internal/unacked": {"broker/queue"},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -113,6 +114,7 @@ var arrows = map[string][]string{
 		"broker/internal/observe",
 		"broker/internal/stats",
 		"broker/internal/catalog",
+		"broker/internal/unacked",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.

@@ -1,0 +1,6 @@
+//go:build race
+
+package unacked
+
+// raceEnabled: the race detector makes sync.Pool forget on purpose.
+const raceEnabled = true
