@@ -33,7 +33,7 @@ func (q *Queue) announceActive(t *turn) {
 }
 
 func (q *Queue) announce(t *turn, c *Consumer, active bool) {
-	if _, member := q.members[c]; !member || !c.watchesActivation {
+	if !q.consumers.Has(c) || !c.watchesActivation {
 		return
 	}
 	ch := c.ch

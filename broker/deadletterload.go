@@ -48,7 +48,7 @@ func (t *turn) loadDeadLetter(d *deadItem) (later bool, err error) {
 // takeOrFetchDead gives the next dead letter its message, or starts a fetch that will call
 // forwardUnread. An error means that the queue must retain the dead letter. q.mu must be held.
 func (q *Queue) takeOrFetchDead(t *turn, e *queue.Entry) (fetching bool, err error) {
-	if q.deadLetterMustWait(e) {
+	if q.faults.MustWait(e, q.retained()) {
 		return false, ErrNoSpace
 	}
 	if e.Msg != nil {

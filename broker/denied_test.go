@@ -125,14 +125,14 @@ func TestConsumersOf(t *testing.T) {
 		defer q.mu.Unlock()
 		distinct := 0
 		for i, c := range clients {
-			if n := q.consumersOf(c.ch); n != have[i] || q.consuming()[c.ch] != n {
+			if n := q.consumers.OnChannel(c.ch); n != have[i] || q.consumers.Channels()[c.ch] != n {
 				t.Fatalf("%d consumers of client %d, want %d", n, i, have[i])
 			}
 			if have[i] > 0 {
 				distinct++
 			}
 		}
-		if n := len(q.consuming()); n != distinct {
+		if n := len(q.consumers.Channels()); n != distinct {
 			t.Fatalf("%d channels, want %d", n, distinct)
 		}
 	}

@@ -2,9 +2,6 @@ package broker
 
 import "github.com/firemq/firemq/broker/queue"
 
-// dropLogMillis is the least time between two log entries about one queue's drops.
-const dropLogMillis = 60_000
-
 // reportDrop is called for a dead message that reaches no other queue. A TTL, a length limit and a
 // reject drop messages on purpose. A quorum queue has a delivery limit by default, so the operator
 // may not expect that loss.
@@ -23,20 +20,5 @@ func (t *turn) reportDrop(d *deadItem) {
 func (q *Queue) countDrop(t *turn) (total int, due bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	f := q.fault()
-	f.Dropped++
-	f.DroppedAt = t.now
-	due = f.Dropped == 1 || t.mono-f.dropLoggedAt >= dropLogMillis
-	if due {
-		f.dropLoggedAt = t.mono
-	}
-	return f.Dropped, due
-}
-
-// dropped returns Faults.Dropped. q.mu must be held.
-func (q *Queue) dropped() int {
-	if q.faults == nil {
-		return 0
-	}
-	return q.faults.Dropped
+	return q.faults.CountDrop(t.now, t.mono)
 }

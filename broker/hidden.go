@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/broker/internal/queuestate"
 	"github.com/firemq/firemq/broker/policy"
-	"github.com/firemq/firemq/broker/queue"
 )
 
 // A hidden queue stores the broker's own data as messages, so it is replayed, compacted, replicated and
@@ -63,7 +63,7 @@ func (t *topology) storedQueue(vhost, name string) *Queue {
 func (v *VHost) addHidden(q *Queue) {
 	settings, _ := policy.Parse(nil, policy.Properties{Durable: true}, "")
 	if q.name == stateQueue {
-		q.records = &stateRecords{entries: map[RecordID]*queue.Entry{}}
+		q.records = queuestate.NewRecords()
 		q.initFixed(roleState, settings)
 	} else {
 		q.initHolder(settings)

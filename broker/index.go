@@ -30,7 +30,9 @@ func (x storeIndex) Locate(all []*store.Moves, relocate bool, whileLocked func()
 	x.b.topo.RUnlock()
 	inLockedGroups(queues, whileLocked != nil, func(first int, group []*Queue) {
 		for i, q := range group {
-			q.findRecords(moves[first+i].Moves, relocate)
+			if q.role == roleState && !q.deleted {
+				q.records.Find(moves[first+i].Moves, relocate)
+			}
 			if q.sm.Find(moves[first+i].Moves, relocate); q.quorum {
 				moves[first+i].Quorum, moves[first+i].Mark = true, q.mark.Mark
 			}
@@ -72,7 +74,7 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 				case q.quorum:
 					states[q].AddQueued(&q.sm, &q.mark.Mark)
 				default:
-					q.eachRecord(func(e *queue.Entry) { states[q].AddUnacked(*e) })
+					q.records.Each(func(e *queue.Entry) { states[q].AddUnacked(*e) })
 					states[q].AddQueued(&q.sm, nil)
 				}
 			}
@@ -212,7 +214,7 @@ func held(queues []*Queue, f func(i int, s *slot)) []int {
 		}
 		index[q] = i
 		sieve.add(q)
-		consuming := q.consuming()
+		consuming := q.consumers.Channels()
 		for ch := range consuming {
 			if _, known := channels[ch]; !known {
 				channels[ch] = nil

@@ -48,7 +48,10 @@ func (t *turn) loadFrom(q *Queue) {
 func (l *headLoader) Load(consumer *queue.Consumer, head *queue.Entry) *message.Message {
 	m, err := l.q.reading().window.Take(head.Pos, l.t.mono)
 	if m != nil {
-		l.q.noteReadable(head)
+		recovered := l.q.faults.ReadSucceeded(head.Seq)
+		if recovered {
+			l.q.b.log.Info("message is readable again; deliveries resumed", "queue", l.q.name, "vhost", l.q.vhost)
+		}
 		return m
 	}
 	l.missed, l.err = true, err

@@ -245,7 +245,9 @@ func (r *recovery) install(q *recovered) {
 	for _, key := range q.backlog.Keys() {
 		q.window.Restore(key, r.b.opt.Now())
 	}
-	q.restoreRecords()
+	if q.role == roleState {
+		q.records.Restore(&q.sm)
+	}
 	retained, retainedBytes := q.sm.Retained()
 	q.persistent, q.persistentBytes = q.sm.Len()+q.sm.Delayed()+retained, q.sm.Bytes()+q.sm.DelayedBytes()+retainedBytes
 	if q.IsStream() {

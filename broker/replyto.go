@@ -53,9 +53,8 @@ func (ch *Channel) consumeReplies(a *ConsumeArgs) (*Consumer, *Error) {
 	cfg := queue.Plain
 	cfg.MaxLength, cfg.MaxBytes, cfg.Overflow = replyLength, replyBytes, queue.RejectPublish
 	q := conn.b.privateQueue(roleReply, conn.vhost.name, unique(replyPrefix), policy.Settings{Type: policy.Classic, Config: cfg})
-	q.members = make(map[*Consumer]struct{}, 1)
 	c := ch.newConsumer(a, q)
-	q.members[c] = struct{}{}
+	q.consumers.Add(c, ch)
 	q.sm.AddConsumer(&c.Consumer)
 	if a.Credited && a.Credit > 0 {
 		q.sm.Grant(&c.Consumer, a.Credit)
@@ -80,7 +79,7 @@ func (c *Consumer) endReplies(t *turn) {
 		return
 	}
 	q.deleted = true
-	clear(q.members)
+	q.consumers.Clear()
 	left := q.sm.Close()
 	q.mu.Unlock()
 	q.b.upkeep.sweep(t, sweep{q: q, backlog: left, why: RemovedQueueDeleted})

@@ -17,59 +17,11 @@ const (
 	stateItemBytes        = 32 // upper estimate
 )
 
-// Faults describes a queue's storage and dead-lettering errors.
-type Faults struct {
-	// ReadError is why the ready message with the sequence number ReadSeq cannot be read.
-	ReadError error
-	ReadSeq   uint64
-	// DeadLetterError is why the most recently retained dead letter could not be forwarded.
-	DeadLetterError error
-	// Corrupt counts the messages removed since the start because their records were damaged.
-	Corrupt int
-	// Dropped counts the messages since the start that exceeded the delivery limit and reached no
-	// dead-letter queue. DroppedAt is the time of the last one, in Unix ms.
-	Dropped   int
-	DroppedAt int64
-}
-
-// faultState is allocated at a queue's first error and guarded by Queue.mu.
-type faultState struct {
-	Faults
-	readBackoff  bool  // deliveries are paused until the read retry timer fires
-	batchFull    bool  // a dead letter of the current retry did not fit on the disk
-	dropLoggedAt int64 // monotonic ms
-}
-
-func (q *Queue) fault() *faultState {
-	if q.faults == nil {
-		q.faults = new(faultState)
-	}
-	return q.faults
-}
-
 // Faults returns the errors that currently affect the queue.
 func (q *Queue) Faults() Faults {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.faults == nil {
-		return Faults{}
-	}
-	f := q.faults.Faults
-	if head := q.sm.Head(); head == nil || head.Seq != f.ReadSeq {
-		f.ReadError = nil // the message has left the queue
-	}
-	if q.retained() == 0 {
-		f.DeadLetterError = nil
-	}
-	return f
-}
-
-// noteReadable ends the read error of a message that has been loaded. q.mu must be held.
-func (q *Queue) noteReadable(e *queue.Entry) {
-	if f := q.faults; f != nil && f.ReadError != nil && f.ReadSeq == e.Seq {
-		f.ReadError = nil
-		q.b.log.Info("message is readable again; deliveries resumed", "queue", q.name, "vhost", q.vhost)
-	}
+	return q.faults.Current(&q.sm, q.retained())
 }
 
 // headUnreadable removes the head if err proves that its record is corrupt. Otherwise it pauses the
@@ -82,17 +34,14 @@ func (q *Queue) headUnreadable(t *turn, err error) {
 		return
 	}
 	q.b.counters.ReadErrors.Add(1)
-	f := q.fault()
-	if f.ReadError == nil || f.ReadSeq != e.Seq {
+	first := q.faults.ReadFailed(e.Seq, err)
+	if first {
 		q.b.log.Error("cannot read message from the journal; it stays queued and the read is retried",
 			"queue", q.name, "vhost", q.vhost, "seq", e.Seq, "error", err)
 	}
-	f.ReadError, f.ReadSeq, f.readBackoff = err, e.Seq, true
 	q.sm.Pause(true)
 	q.b.timers.setEarlier(timerKey{q, readRetry}, t.mono+readRetryMillis)
 }
-
-func (q *Queue) inReadBackoff() bool { return q.faults != nil && q.faults.readBackoff }
 
 // undeliver puts back an entry that was assigned to c but never sent. It does not count as a
 // delivery. q.mu must be held.
@@ -119,7 +68,7 @@ func (t *turn) wakeRefunded() {
 
 // retryRead resumes deliveries after a failed read. q.mu must be held.
 func (q *Queue) retryRead(t *turn) {
-	q.faults.readBackoff = false
+	q.faults.EndReadBackoff()
 	q.sm.Pause(false)
 	q.dispatch(t)
 }
@@ -131,7 +80,6 @@ func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	dropCommitted(e, q.b.store.Committed())
 	if cause == ErrNoSpace && e.Death != 0 {
 		q.sm.RetainFirst(*e)
-		q.fault().batchFull = true
 	} else if state := q.sm.Retain(*d); e.Death == 0 {
 		// Millions of these could fill the space for acks. Without one, a crash requeues the message.
 		if cause != ErrNoSpace || q.b.spendDisk(stateItemBytes, recordOverdraft) {
@@ -145,22 +93,9 @@ func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 				"queue", q.name, "vhost", q.vhost, "error", cause)
 		}
 	}
-	q.fault().DeadLetterError = cause
+	q.faults.DeadLetterFailed(e, cause, cause == ErrNoSpace)
 	q.page(t)
 	q.scheduleDeadLetterRetry(t.mono + deadLetterRetryMillis)
-}
-
-// deadLetterMustWait reports whether e would overtake a dead letter that waits for disk space.
-// q.mu must be held.
-func (q *Queue) deadLetterMustWait(e *queue.Entry) bool {
-	switch f := q.faults; {
-	case e.Death != 0:
-		return f != nil && f.batchFull
-	case f == nil || f.DeadLetterError == nil: // any that it holds were recovered, without their cause
-		return q.retained() > 0
-	default:
-		return f.DeadLetterError == ErrNoSpace && q.retained() > 0
-	}
 }
 
 // retained returns the number of dead letters that q holds. q.mu must be held.
@@ -181,7 +116,7 @@ func (q *Queue) scheduleDeadLetterRetry(at int64) {
 // order. q.mu must be held.
 func (q *Queue) retryDeadLetters(t *turn) {
 	if q.retrying == 0 { // otherwise the previous batch still waits for the disk
-		q.fault().batchFull = false
+		q.faults.BeginRetry()
 		q.sm.Retry(deadLetterRetryBatch, buryBytes, &t.fx)
 		q.retrying = len(t.fx.Dead)
 		q.apply(t)

@@ -159,7 +159,7 @@ func (b *Broker) stalled() string {
 		if q.sm.Len() == 0 {
 			continue
 		}
-		for c := range q.members {
+		for c := range q.consumers.All() {
 			inflight, total := 0, int64(0)
 			for i := range c.ch.unacked.End() {
 				if s := c.ch.unacked.At(i); s.Queue != nil && s.Consumer != nil {

@@ -276,7 +276,7 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 		ch.observeSettlement(t, s, verb, requeue)
 	}
 	if q.quorum {
-		q.mark.log.cancel(s.Entry.Seq)
+		q.mark.Log.Cancel(s.Entry.Seq)
 	}
 	switch {
 	case q.deleted:

@@ -3,12 +3,10 @@ package broker
 import (
 	"bytes"
 	"errors"
-	"maps"
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dataformat"
 )
 
@@ -21,16 +19,6 @@ const stateQueue = "amq.firemq.state"
 type State struct {
 	b *Broker
 	v *VHost
-}
-
-// RecordID identifies a record. Later records have higher IDs. 0 is no record.
-type RecordID uint64
-
-// stateRecords is the content of a state queue. Queue.mu guards it.
-type stateRecords struct {
-	entries   map[RecordID]*queue.Entry
-	last      store.Position // of the last change
-	recovered RecordID       // the newest record that existed when the broker opened
 }
 
 // State returns the protocol state of a vhost.
@@ -51,40 +39,6 @@ func (s State) queue() *Queue { return s.b.hiddenQueue(s.v, stateQueue) }
 
 func (s State) ensureQueue() (*Queue, *Error) {
 	return s.b.ensureHidden(s.v, stateQueue, dataformat.ProtocolState)
-}
-
-// restoreRecords moves the recovered messages of a state queue to its records.
-func (q *Queue) restoreRecords() {
-	if q.role != roleState {
-		return
-	}
-	var entries []queue.Entry
-	for backlog := q.sm.Purge(); backlog.Len() > 0; entries = entries[:0] {
-		backlog.Take(sweepBatch, &entries)
-		for _, e := range entries {
-			q.records.entries[RecordID(e.Seq)] = &e
-			q.records.recovered = max(q.records.recovered, RecordID(e.Seq))
-		}
-	}
-}
-
-// eachRecord visits the records of a state queue, and nothing of other queues. q.mu must be held,
-// unless the queue is deleted: its records then no longer change.
-func (q *Queue) eachRecord(visit func(*queue.Entry)) {
-	if q.role == roleState {
-		for _, e := range q.records.entries {
-			visit(e)
-		}
-	}
-}
-
-// findRecords is queue.Queue.Find for a state queue. q.mu must be held.
-func (q *Queue) findRecords(moves []queue.Move, relocate bool) {
-	for i := 0; q.role == roleState && !q.deleted && i < len(moves); i++ {
-		if e := q.records.entries[RecordID(moves[i].Seq)]; e != nil {
-			queue.Match(moves[i:i+1], e, relocate)
-		}
-	}
 }
 
 // Update adds a record unless value is nil, and deletes others. A crash keeps all of this or
@@ -127,9 +81,9 @@ func (q *Queue) appendRecords(batch *store.Batch, values [][]byte, drop []Record
 		return 0, q.b.store.Append(batch)
 	}
 	for _, id := range drop {
-		if e := q.records.entries[id]; e != nil {
+		if e := q.records.Get(id); e != nil {
 			batch.Settle(q.id, e)
-			delete(q.records.entries, id)
+			q.records.Remove(id)
 		}
 	}
 	base, added := q.sm.NextSeq(), make([]*message.Message, 0, 1)
@@ -144,11 +98,10 @@ func (q *Queue) appendRecords(batch *store.Batch, values [][]byte, drop []Record
 	q.sm.SetNextSeq(base + uint64(len(values)))
 	pos = q.b.store.Append(batch)
 	for i, m := range added {
-		seq := base + uint64(i)
-		q.records.entries[RecordID(seq)] = &queue.Entry{Seq: seq, Pos: m.Position(), Size: uint32(len(m.Body())), Journaled: true}
+		q.records.Add(first+RecordID(i), m.Position(), len(m.Body()))
 		m.Release()
 	}
-	q.records.last = max(q.records.last, pos)
+	q.records.Last = max(q.records.Last, pos)
 	return first, pos
 }
 
@@ -159,7 +112,7 @@ func (s State) Records() []RecordID {
 		return nil
 	}
 	q.mu.Lock()
-	ids := slices.AppendSeq(make([]RecordID, 0, len(q.records.entries)), maps.Keys(q.records.entries))
+	ids := q.records.IDs()
 	q.mu.Unlock()
 	slices.Sort(ids)
 	return ids
@@ -172,8 +125,7 @@ func (s State) Recovered() []RecordID {
 	if q == nil {
 		return nil
 	}
-	// recovered does not change after the broker has opened.
-	return slices.DeleteFunc(s.Records(), func(id RecordID) bool { return id > q.records.recovered })
+	return slices.DeleteFunc(s.Records(), q.records.IsNew)
 }
 
 // Read returns a committed record, or nil if it no longer exists. A record that is proven to be
@@ -200,7 +152,7 @@ func (s State) read(id RecordID, load func(store.Position) (*message.Message, er
 	var tried store.Position
 	var err error
 	for {
-		e := q.records.entries[id]
+		e := q.records.Get(id)
 		switch {
 		case e == nil || q.deleted:
 			return nil, nil
@@ -208,7 +160,7 @@ func (s State) read(id RecordID, load func(store.Position) (*message.Message, er
 			return nil, errors.New("the record is not committed yet")
 		case e.Pos != tried: // the first attempt, or compaction has moved the record during the last
 		case q.removeIfCorrupt(t, e, err):
-			delete(q.records.entries, id)
+			q.records.Remove(id)
 			return nil, nil
 		default:
 			return nil, err
@@ -231,7 +183,7 @@ func (c *Conn) AwaitState() {
 	if q := c.State().queue(); q != nil {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		c.changed = max(c.changed, q.records.last)
+		c.changed = max(c.changed, q.records.Last)
 	}
 }
 
@@ -240,7 +192,7 @@ func (s State) Settled() <-chan struct{} {
 	var last store.Position
 	if q := s.queue(); q != nil {
 		q.mu.Lock()
-		last = q.records.last
+		last = q.records.Last
 		q.mu.Unlock()
 	}
 	return s.b.committed(last)

@@ -56,16 +56,16 @@ func (ch *Channel) newCursor(q *Queue, a *ConsumeArgs) (*streamCursor, *Error) {
 // attach registers the consumer with the stream and its buffer. source.mu is held.
 func (k *streamCursor) attach(c *Consumer, credit uint64) *Error {
 	q := k.source
-	if q.stream.exclusive || c.Exclusive && len(q.members) > 0 {
+	if q.stream.exclusive || c.Exclusive && q.consumers.Len() > 0 {
 		return refuse(ExclusiveUse, "%s in exclusive use", queueName(q.name, q.vhost))
 	}
 	if g := q.stream.groups[k.Name]; g != nil && k.grouped() && g.partition != k.native.Partition {
 		return refuse(PreconditionFailed, "the other consumers named '%s' use another super stream", k.Name)
 	}
-	q.enrol(c)
+	q.addConsumer(c)
 	k.consumer, q.stream.exclusive = c, c.Exclusive
 	k.buffer.mu.Lock()
-	k.buffer.enrol(c)
+	k.buffer.addConsumer(c)
 	k.buffer.sm.AddConsumer(&c.Consumer)
 	if c.Credited {
 		k.buffer.sm.Grant(&c.Consumer, credit)
@@ -83,8 +83,8 @@ func (k *streamCursor) leave(t *turn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	k.detach()
-	if _, member := q.members[k.consumer]; member {
-		q.strike(k.consumer)
+	if q.consumers.Has(k.consumer) {
+		q.consumers.Remove(k.consumer)
 		q.stream.exclusive = false
 		k.addCounts(&q.stats)
 		k.leaveGroup(t)
@@ -96,8 +96,8 @@ func (k *streamCursor) detach() {
 	k.stopFeed()
 	q := k.buffer
 	q.mu.Lock()
-	attached := len(q.members) > 0
-	clear(q.members)
+	attached := q.consumers.Len() > 0
+	q.consumers.Clear()
 	q.mu.Unlock()
 	if attached {
 		q.discard()

@@ -25,7 +25,7 @@ func (q *Queue) StreamProgress() (list []StreamProgress) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	stats := q.stream.Log.Stats()
-	for c := range q.members {
+	for c := range q.consumers.All() {
 		k := c.q.cursor
 		if k.feed.Load() == nil {
 			continue

@@ -22,10 +22,10 @@ func (q *Queue) streamCounts() QueueCounts {
 	n := int(s.Messages)
 	c := QueueCounts{
 		Ready: n, ReadyBytes: s.Bytes, Persistent: n, PersistentBytes: s.Bytes, Stream: s,
-		Consumers: len(q.members), Stats: MessageStats{QueueStats: q.stats}, Memory: q.memory(),
+		Consumers: q.consumers.Len(), Stats: MessageStats{QueueStats: q.stats}, Memory: q.memory(),
 	}
-	c.Memory.Queues += int64(s.Tracked*trackedMemory + s.Producers*producerMemory + s.Aborted*abortMemory + len(q.members)*cursorMemory)
-	for member := range q.members {
+	c.Memory.Queues += int64(s.Tracked*trackedMemory + s.Producers*producerMemory + s.Aborted*abortMemory + q.consumers.Len()*cursorMemory)
+	for member := range q.consumers.All() {
 		k := member.q.cursor
 		s.MaxLag = max(s.MaxLag, k.lag(&s.StreamStats, k.addCounts(&c.Stats.QueueStats)))
 	}

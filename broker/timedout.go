@@ -22,7 +22,7 @@ func (ch *Channel) BeforeClose(l Late) {
 func (ch *Channel) Suspend(l Late) (tags []uint64, first bool) {
 	t, c, q := ch.conn.begin(), l.Consumer, l.queue
 	q.mu.Lock()
-	_, member := q.members[c]
+	member := q.consumers.Has(c)
 	first = member && !c.Suspended()
 	q.sm.Suspend(&c.Consumer, true)
 	q.mu.Unlock()

@@ -259,7 +259,7 @@ func (t *timers) idle(q *Queue, turn *turn) {
 		return
 	}
 	q.mu.Lock()
-	if len(q.members) > 0 {
+	if q.consumers.Len() > 0 {
 		q.used.Store(turn.mono)
 	}
 	left := q.used.Load() + ms - turn.mono
@@ -272,7 +272,7 @@ func (t *timers) idle(q *Queue, turn *turn) {
 		t.lease(q, left)
 		return
 	}
-	t.b.deleteQueue(q, turn, func() bool { return len(q.members) == 0 && q.used.Load()+ms <= turn.mono })
+	t.b.deleteQueue(q, turn, func() bool { return q.consumers.Len() == 0 && q.used.Load()+ms <= turn.mono })
 }
 
 // timerHeap orders entries by time (container/heap).

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/broker/internal/queuestate"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/policy"
@@ -360,7 +361,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	}
 	q.isQuorum = s.Type == policy.Quorum
 	if s.Config.Quorum && b.store.Durable() {
-		q.quorum, q.mark = true, new(deliveryMark)
+		q.quorum, q.mark = true, queuestate.NewDeliveryMark(b.store, q.id)
 	}
 	q.rewindow(s.Dedup, b.opt.Now())
 	q.used.Store(b.mono())

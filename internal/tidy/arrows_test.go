@@ -99,7 +99,8 @@ var arrows = map[string][]string{
 	"broker/internal/catalog": {
 		"broker/auth", "broker/internal/topics", "broker/policy", "frames/table", "internal/dataformat", "route",
 	},
-	"broker/internal/unacked": {"broker/queue"},
+	"broker/internal/unacked":    {"broker/queue"},
+	"broker/internal/queuestate": {"broker/internal/store", "broker/queue"},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -115,6 +116,7 @@ var arrows = map[string][]string{
 		"broker/internal/stats",
 		"broker/internal/catalog",
 		"broker/internal/unacked",
+		"broker/internal/queuestate",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.

@@ -14,7 +14,7 @@ var brokerMethods = map[string]methodCount{
 	"Broker":  {all: 207, exported: 123},
 	"Conn":    {all: 176, exported: 100},
 	"Channel": {all: 138, exported: 55},
-	"Queue":   {all: 153, exported: 34},
+	"Queue":   {all: 141, exported: 34},
 }
 
 func TestBrokerTypesDoNotGrow(t *testing.T) {
